@@ -31,7 +31,7 @@ var allowedImports = map[string][]string{
 	},
 	"connector": {
 		"authz", "bridge", "bridge/broker", "bridge/fairqueue", "bridge/nodes", "bridge/redo", "bridge/user", "connector/auth",
-		"bridge/message", "bridge/storecheck", "bridge/cluster", "bridge/natserr",
+		"bridge/message", "bridge/storecheck", "bridge/warning", "bridge/cluster", "bridge/natserr",
 		"connector/config", "connector/frame", "connector/internal/...", "connector/localtoken", "connector/logqueue", "connector/resolve",
 		"router",
 	},

@@ -7,6 +7,7 @@ import (
 	"os"
 	"reflect"
 	"regexp"
+	"slices"
 	"strconv"
 	"strings"
 	"unicode/utf8"
@@ -22,6 +23,7 @@ import (
 // error belongs to.
 type fileParser struct {
 	fileName   string
+	text       string
 	knownPaths []string          // the paths of all settings, for "did you mean" hints
 	values     map[string]any    // the parsed values, by path
 	sources    map[string]source // the position of every key and list item, by path
@@ -39,8 +41,22 @@ func readFile(name string, keys []settingKey) *fileParser {
 		f.addError(0, "", "", "cannot be read: "+cli.FileErrorReason(err), "")
 		return f
 	}
-	f.parse(string(text))
+	f.text = string(text)
+	f.parse(f.text)
 	return f
+}
+
+var topLevelKey = regexp.MustCompile(`(?m)^\w+:`)
+
+// parseSectionsSeparately parses each top-level section as a file of its own, so that a syntax error hides only the
+// settings of one section. It records no errors, and the line numbers of the values are relative to their section.
+func (f *fileParser) parseSectionsSeparately() {
+	errs, end := f.errs, len(f.text)
+	for _, match := range slices.Backward(topLevelKey.FindAllStringIndex(f.text, -1)) {
+		f.parse(f.text[match[0]:end])
+		end = match[0]
+	}
+	f.errs = errs
 }
 
 func (f *fileParser) addError(line int, path, value, reason, hint string) {

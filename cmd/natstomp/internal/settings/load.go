@@ -38,6 +38,7 @@ type loader struct {
 	environ     []string       // "NAME=value" entries, as returned by os.Environ
 	searchPaths []string       // files to try if none is specified
 	flags       *pflag.FlagSet // populated by addSettingFlags
+	isLenient   bool           // use the readable parts of a broken configuration file
 
 	keys         []settingKey
 	valuesByPath map[string]any    // parsed values by path; later layers overwrite earlier ones
@@ -118,10 +119,17 @@ func (l *loader) merge(explicitFile string) (commandConfig, string, error) {
 // loadFile finds and applies the configuration file. It returns the file's name, or "" if there is none.
 func (l *loader) loadFile(explicitFile string) (string, error) {
 	name, err := l.findFile(explicitFile)
+	if err != nil && l.isLenient {
+		l.addError(source{kind: sourceKindFile}, "", "", err.Error(), "")
+		return "", nil
+	}
 	if err != nil || name == "" {
 		return "", err
 	}
 	f := readFile(name, l.keys)
+	if l.isLenient && len(f.values) == 0 {
+		f.parseSectionsSeparately()
+	}
 	l.errs = append(l.errs, f.errs...)
 	maps.Copy(l.sources, f.sources)
 	maps.Copy(l.valuesByPath, f.values)

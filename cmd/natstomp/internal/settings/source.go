@@ -1,7 +1,10 @@
 package settings
 
 import (
+	"errors"
 	"fmt"
+	"io/fs"
+	"os"
 	"slices"
 
 	"github.com/natstomp/natstomp/cmd/natstomp/internal/cli"
@@ -13,10 +16,13 @@ import (
 
 // Source loads the configuration on behalf of a command, using the command's flags.
 type Source struct {
-	process      cli.Process
-	command      *cobra.Command
-	File         string            // the configuration file given on the command line, if any
-	cachedConfig *connector.Config // the result of the first successful call to Config
+	process cli.Process
+	command *cobra.Command
+	File    string // the configuration file given on the command line, if any
+
+	// cachedConfig and cachedErrs are the result of the first call to Config.
+	cachedConfig *connector.Config
+	cachedErrs   Errors
 }
 
 const configFlagUsage = "configuration `file` [$" + configFileEnvVar + "] " +
@@ -67,21 +73,60 @@ func (s *Source) Load() (LoadedConfig, error) {
 func (s *Source) LoadAndWarn() (LoadedConfig, error) {
 	l := newLoader(s.process.Environ, s.command.Flags())
 	loadedConfig, err := l.load(s.File)
-	for _, warning := range l.warnings {
-		_, _ = fmt.Fprintf(s.process.Stderr, "warning: %s\n", warning)
-	}
+	s.printWarnings(l)
 	return loadedConfig, err
 }
 
-// Config loads the configuration on first use and caches it. A command that does not always need the configuration can
-// thus load it only when necessary.
-func (s *Source) Config() (connector.Config, error) {
+func (s *Source) printWarnings(l *loader) {
+	for _, warning := range l.warnings {
+		_, _ = fmt.Fprintf(s.process.Stderr, "warning: %s\n", warning)
+	}
+}
+
+// Config returns the configuration for a command that uses only the settings and sections with the given paths. It
+// fails with Errors if one of those or a flag is invalid, or if the file cannot be parsed. It ignores all other errors.
+// The first call loads the configuration and prints its warnings to stderr.
+func (s *Source) Config(paths ...string) (connector.Config, error) {
 	if s.cachedConfig == nil {
-		loaded, err := s.Load()
+		l := newLoader(s.process.Environ, s.command.Flags())
+		config, _, err := l.merge(s.File)
 		if err != nil {
-			return loaded.Config, err
+			return connector.Config{}, err
 		}
-		s.cachedConfig = &loaded.Config
+		l.validate(config)
+		l.errs.sort()
+		s.printWarnings(l)
+		s.cachedConfig, s.cachedErrs = &config.Config, l.errs
+	}
+	errs := slices.DeleteFunc(slices.Clone(s.cachedErrs), func(e settingError) bool {
+		return e.Path != "" && e.source.kind != sourceKindFlag && !slices.ContainsFunc(paths, func(path string) bool {
+			return e.Path == path || isDescendantPath(e.Path, path) || isDescendantPath(path, e.Path)
+		})
+	})
+	if len(errs) > 0 {
+		return connector.Config{}, errs
 	}
 	return *s.cachedConfig, nil
+}
+
+// Lookup returns as much of the configuration as can be read, for a command that needs the setting at path and must
+// work while the configuration is broken. It validates nothing, and opens no file except the configuration file.
+//
+// If an error in that file may have hidden the setting, Lookup prints a warning to stderr, and the setting has its
+// default value. Lookup fails only if that is because the file given with --config does not exist. After such a typo,
+// the default could lead a command to another broker.
+func (s *Source) Lookup(path string) (connector.Config, error) {
+	l := newLoader(s.process.Environ, s.command.Flags())
+	l.isLenient = true
+	config, _, _ := l.merge(s.File) // A lenient loader records all errors in l.errs.
+	_, isSet := l.valuesByPath[path]
+	i := slices.IndexFunc(l.errs, func(e settingError) bool { return e.source.kind == sourceKindFile })
+	if isSet || i < 0 {
+		return config.Config, nil
+	}
+	if _, err := os.Stat(s.File); s.File != "" && errors.Is(err, fs.ErrNotExist) {
+		return connector.Config{}, l.errs[i : i+1]
+	}
+	_, _ = fmt.Fprintf(s.process.Stderr, "warning: %v; using the default of %s\n", l.errs[i], path)
+	return config.Config, nil
 }

@@ -4,14 +4,17 @@ import (
 	"bytes"
 	"cmp"
 	"context"
-	"crypto/tls"
+	"crypto/x509"
 	"encoding/json"
+	"encoding/pem"
 	"errors"
 	"fmt"
 	"io"
 	"net"
 	"net/http"
 	"net/url"
+	"os"
+	"path/filepath"
 	"strings"
 	"syscall"
 	"time"
@@ -35,8 +38,8 @@ const (
 )
 
 // Client calls the admin API of a running node. It takes the address from --admin-url, or else from the same
-// configuration that the serve command uses. If the user gives no token, it uses the token file of a node on this
-// machine.
+// configuration that the serve command uses, which need not be valid. If the user gives no token, it uses the token
+// file of a node on this machine.
 type Client struct {
 	cli.Process
 	command      *cobra.Command
@@ -129,7 +132,7 @@ func (c *Client) init() error {
 // If that listener uses TLS and --tls-ca is not given, the client is set up to trust the listener's own certificate
 // file. The host name in that certificate does not have to match the URL.
 func (c *Client) urlFromConfig() (string, error) {
-	config, err := c.configSource.Config()
+	config, err := c.configSource.Lookup("listeners.admin.address")
 	if err != nil {
 		return "", err
 	}
@@ -142,12 +145,24 @@ func (c *Client) urlFromConfig() (string, error) {
 		return "http://" + address, nil
 	}
 	if c.tls.CAFile == "" {
-		c.tls.CAFile = listener.CertFile
-		if keyPair, err := tls.LoadX509KeyPair(listener.CertFile, listener.KeyFile); err == nil && len(keyPair.Leaf.DNSNames) > 0 {
-			c.tlsServerName = keyPair.Leaf.DNSNames[0]
-		}
+		c.trustCertificate(listener.CertFile)
 	}
 	return "https://" + address, nil
+}
+
+// trustCertificate makes the client trust the first certificate in a PEM file. If the user cannot read the file, the
+// client trusts the system's certificate authorities.
+func (c *Client) trustCertificate(file string) {
+	text, _ := os.ReadFile(filepath.Clean(file)) // An unreadable file has no PEM blocks.
+	for block, rest := pem.Decode(text); block != nil; block, rest = pem.Decode(rest) {
+		if certificate, err := x509.ParseCertificate(block.Bytes); err == nil {
+			c.tls.CAFile = file
+			if len(certificate.DNSNames) > 0 {
+				c.tlsServerName = certificate.DNSNames[0]
+			}
+			return
+		}
+	}
 }
 
 // do sends a request, decodes the JSON response into v unless v is nil, and returns the response body. For a status

@@ -39,7 +39,7 @@ func resolvePolicyFiles(source *settings.Source, policyFile, modelFile string) (
 	if policyFile != "" {
 		return policyFile, modelFile, nil
 	}
-	config, err := source.Config()
+	config, err := source.Config("authz")
 	switch {
 	case err != nil:
 		return "", "", err
@@ -146,7 +146,7 @@ func parseAccessRequest(words []string, source *settings.Source) (request access
 	}
 	request.args = words
 	if isDestination {
-		config, err := source.Config()
+		config, err := source.Config("profile", "destinations")
 		if err == nil {
 			request.resource, request.channel, err = resolve.PolicyResourceAndChannel(config.Destinations, request.action, words[1])
 		}

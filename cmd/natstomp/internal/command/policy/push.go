@@ -47,7 +47,7 @@ The command requires external NATS, and connects with the same configuration as
 	source := settings.AddFlags(c, p)
 	source.HideFlagsExcept("nats.url", "nats.context", "nats.creds")
 	c.RunE = func(c *cobra.Command, args []string) error {
-		config, err := source.Load()
+		config, err := source.Config("nats", "cluster", "authz.model")
 		if err != nil {
 			return err
 		}
@@ -57,7 +57,7 @@ The command requires external NATS, and connects with the same configuration as
 		}
 		ctx, cancel := context.WithTimeout(c.Context(), pushTimeout)
 		defer cancel()
-		revision, err := pushPolicy(ctx, config.Config, args[0], text)
+		revision, err := pushPolicy(ctx, config, args[0], text)
 		var policyErr *authz.PolicyError
 		if errors.As(err, &policyErr) {
 			_, _ = fmt.Fprintln(p.Stderr, policyErr)

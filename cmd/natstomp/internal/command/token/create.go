@@ -52,15 +52,15 @@ server with the same settings therefore accepts the JWT.`,
 		case f.keyFile != "" && f.secretFile != "":
 			return cli.NewUsageError(c, errors.New("--key-file and --secret-file cannot be used together"))
 		}
-		config, err := source.LoadAndWarn()
+		config, err := source.Config("auth.mode", "auth.jwt")
 		if err != nil {
 			return err
 		}
-		key, err := f.signingKey(config.Config.Auth)
+		key, err := f.signingKey(config.Auth)
 		if err != nil {
 			return err
 		}
-		signedToken, err := f.sign(config.Config.Auth.JWT, key, time.Now())
+		signedToken, err := f.sign(config.Auth.JWT, key, time.Now())
 		if err != nil {
 			return fmt.Errorf("creating the token: %w", err)
 		}

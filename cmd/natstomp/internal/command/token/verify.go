@@ -82,14 +82,14 @@ reason to clients.` + inputHelp,
 	addTokenFlag(c, &file)
 	source := settings.AddAuthFlags(c, p)
 	c.RunE = func(c *cobra.Command, _ []string) error {
-		config, err := source.LoadAndWarn()
+		config, err := source.Config("auth.mode", "auth.jwt")
 		if err != nil {
 			return err
 		}
-		if mode := config.Config.Auth.Mode; mode != "jwt" {
+		if mode := config.Auth.Mode; mode != "jwt" {
 			return fmt.Errorf("auth.mode is %s, but must be jwt to verify a token", mode)
 		}
-		service, err := auth.New(resolve.AuthConfig(config.Config.Auth))
+		service, err := auth.New(resolve.AuthConfig(config.Auth))
 		if err != nil {
 			return fmt.Errorf("auth.jwt: %w", err)
 		}

@@ -1,7 +1,7 @@
 # The natstomp image contains one static binary and no shell, and runs as a non-root user.
 #
 #   docker build -t natstomp .
-#   docker run -p 61613:61613 -v natstomp:/data natstomp
+#   docker run -p 127.0.0.1:61613:61613 -p 127.0.0.1:8161:8161 -v natstomp:/data natstomp
 FROM golang:1.26.8 AS build
 WORKDIR /src
 COPY go.mod go.sum ./

@@ -18,8 +18,11 @@ import (
 	"github.com/natstomp/natstomp/connector/resolve"
 )
 
-// localOperatorName is the operator's name in the audit log for requests with the token from the token file.
-const localOperatorName = "(token file)"
+// The operator's name in the audit log for requests with a token that has no name.
+const (
+	localOperatorName     = "(token file)"
+	generatedOperatorName = "(generated token)" // for Config.AdminToken
+)
 
 // openAdminListener opens the admin listener. If admin tokens are configured, it also writes the token file for the
 // natstomp command, before it serves the first request.
@@ -29,7 +32,7 @@ func (s *Server) openAdminListener() error {
 	listenHost, _, _ := net.SplitHostPort(cfg.Address)
 	accessGuard := admin.AccessGuard{ListenerHost: listenHost, ProtectMetrics: cfg.ProtectMetrics, AuthFailureDelay: s.env.LoginThrottle.RecordFailure}
 	spec := adminListenSpec(cfg)
-	if len(cfg.Tokens) == 0 {
+	if len(cfg.Tokens) == 0 && s.cfg.AdminToken == "" {
 		return s.openHTTPListener(spec, accessGuard.Handler(s.adminService.Handler()))
 	}
 	operators, err := auth.NewOperators(cfg.Tokens)
@@ -40,6 +43,9 @@ func (s *Server) openAdminListener() error {
 	accessGuard.Authenticate = func(ctx context.Context, token string, clientIP netip.Addr) (string, bool, error) {
 		if localToken.Matches(token) {
 			return localOperatorName, true, nil
+		}
+		if s.cfg.AdminToken != "" && localtoken.Token(s.cfg.AdminToken.Reveal()).Matches(token) {
+			return generatedOperatorName, true, nil
 		}
 		name, role, err := operators.Authenticate(ctx, token, clientIP)
 		// A caller that hangs up early is logged too. A cached token is accepted at once, so the missing response

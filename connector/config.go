@@ -81,9 +81,13 @@ type Config struct {
 	// Audit receives the audit log, which records logins, rejected requests and operator actions. Each record has the
 	// attribute stream=audit. Default nil: the records go to Logger.
 	Audit *slog.Logger `yaml:"-"`
+	// AdminToken is a token with full access to the admin listener, in addition to listeners.admin.tokens. It must be
+	// long and random. If it is set, callers on the same machine need credentials too. The natstomp command passes its
+	// generated token here. Default none.
+	AdminToken Secret `yaml:"-"`
 	// AdminTokenDirs lists directories for the token file, which gives the natstomp command full access to the admin
-	// listener. If listeners.admin.tokens is set, Start writes the file (mode 0600) to the first directory that it can
-	// create or write to, and Shutdown removes it. Default none: no file is written.
+	// listener. If listeners.admin.tokens or AdminToken is set, Start writes the file (mode 0600) to the first
+	// directory that it can create or write to, and Shutdown removes it. Default none: no file is written.
 	AdminTokenDirs []string `yaml:"-"`
 	// Settings is the effective configuration as the admin API shows it to operators. It is only used for display.
 	// Default none.

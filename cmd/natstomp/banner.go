@@ -11,8 +11,9 @@ import (
 )
 
 // formatStartupBanner returns the summary that serve prints after starting: the version, the sources of the
-// configuration, the listeners, the web UI, NATS, durability, authentication and readiness.
-func formatStartupBanner(build buildInfo, config settings.LoadedConfig, status connector.Status) string {
+// configuration, the listeners, the web UI, NATS, durability, authentication and readiness. tokenDescription is the
+// result of setGeneratedToken.
+func formatStartupBanner(build buildInfo, config settings.LoadedConfig, status connector.Status, tokenDescription string) string {
 	var text strings.Builder
 	addLine := func(name, value string) { fmt.Fprintf(&text, "  %-14s %s\n", name, value) }
 	fmt.Fprintf(&text, "natstomp %s\n", build.version)
@@ -26,7 +27,10 @@ func formatStartupBanner(build buildInfo, config settings.LoadedConfig, status c
 	for _, l := range status.Listeners {
 		addLine(l.Name, l.Address)
 		if l.Name == "admin" {
-			addLine("web UI", webUIURL(l.Address, config.Config.Listeners.Admin.CertFile != ""))
+			addLine("web UI", webUIURL(l.Address, config.Config))
+			if tokenDescription != "" {
+				addLine("admin token", tokenDescription)
+			}
 		}
 	}
 	natsStatus := status.NATS
@@ -51,11 +55,15 @@ func formatStartupBanner(build buildInfo, config settings.LoadedConfig, status c
 	return text.String()
 }
 
-// webUIURL returns the URL at which a browser on this machine reaches the web UI.
-func webUIURL(adminAddress string, hasTLS bool) string {
+// webUIURL returns the URL at which a browser on this machine reaches the web UI. A generated token is in the URL's
+// fragment, which browsers do not send to servers or proxies.
+func webUIURL(adminAddress string, config connector.Config) string {
 	u := url.URL{Scheme: "http", Host: cli.DialAddress(adminAddress), Path: "/"}
-	if hasTLS {
+	if config.Listeners.Admin.CertFile != "" {
 		u.Scheme = "https"
+	}
+	if config.AdminToken != "" {
+		u.Fragment = "token=" + config.AdminToken.Reveal()
 	}
 	return u.String()
 }

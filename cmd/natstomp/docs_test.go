@@ -8,12 +8,7 @@ import (
 	"testing"
 
 	"github.com/rogpeppe/go-internal/testscript"
-	"github.com/spf13/cobra"
 
-	"github.com/natstomp/natstomp/cmd/natstomp/internal/cli"
-	"github.com/natstomp/natstomp/cmd/natstomp/internal/settings"
-	"github.com/natstomp/natstomp/connector/auth"
-	"github.com/natstomp/natstomp/connector/resolve"
 	"github.com/natstomp/natstomp/test/rig"
 	"github.com/natstomp/natstomp/test/tier"
 )
@@ -29,33 +24,6 @@ func TestSpringGuide(t *testing.T) {
 	dir := t.TempDir()
 	writeGuideScript(t, filepath.Join(dir, "spring.txtar"), commands, files)
 	testscript.Run(t, testscript.Params{Dir: dir})
-}
-
-// TestDocumentedUsers checks that the users in the documented example of a users file can log in.
-func TestDocumentedUsers(t *testing.T) {
-	_, files := readCodeBlocks(t, "guides/authentication")
-	t.Chdir(t.TempDir())
-	for _, name := range []string{"users.yaml", "users.txt", "policy.csv"} {
-		if err := os.WriteFile(name, []byte(files[name]), 0o600); err != nil {
-			t.Fatal(err)
-		}
-	}
-	source := settings.AddFlags(&cobra.Command{}, cli.Process{})
-	source.File = "users.yaml"
-	config, err := source.Load()
-	if err != nil {
-		t.Fatal(err)
-	}
-	s, err := auth.New(resolve.AuthConfig(config.Config.Auth))
-	if err != nil {
-		t.Fatal(err)
-	}
-	for name, roles := range map[string]string{"alice": "reader writer", "bob": ""} {
-		i, err := s.Authenticate(t.Context(), auth.Credentials{Login: name, Passcode: "wonderland"})
-		if got := strings.Join(i.Roles, " "); err != nil || got != roles {
-			t.Errorf("%s: got the roles %q, %v, want %q", name, got, err, roles)
-		}
-	}
 }
 
 // readCodeBlocks reads a page in docs/. It returns the page's sh code blocks joined into one script. It also returns

@@ -10,6 +10,7 @@ import (
 	"github.com/natstomp/natstomp/cmd/natstomp/internal/cli"
 	"github.com/natstomp/natstomp/cmd/natstomp/internal/command/admin"
 	"github.com/natstomp/natstomp/cmd/natstomp/internal/command/bench"
+	"github.com/natstomp/natstomp/cmd/natstomp/internal/command/credentials"
 	"github.com/natstomp/natstomp/cmd/natstomp/internal/command/message"
 	"github.com/natstomp/natstomp/cmd/natstomp/internal/command/policy"
 	"github.com/natstomp/natstomp/cmd/natstomp/internal/command/token"
@@ -93,7 +94,12 @@ queues, topics, and request and reply messaging over TCP, TLS and WebSocket.`,
 		admin.NewDrainCommand(p),
 		admin.NewLogLevelCommand(p),
 	)
-	addGroup(root, "security", "Security Commands:", policy.NewCommand(p), token.NewCommand(p))
+	addGroup(root, "security", "Security Commands:",
+		credentials.NewUserCommand(p),
+		credentials.NewAdminTokenCommand(p),
+		policy.NewCommand(p),
+		token.NewCommand(p),
+	)
 	root.AddCommand(newVersionCommand(p))
 	return root
 }

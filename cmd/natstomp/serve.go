@@ -36,6 +36,10 @@ You can change a setting in the configuration file, with an environment variable
 or with a flag. Flags override environment variables, which override the file.
 Settings that hold secrets, such as passwords, have no flags.
 
+If other machines can reach the admin listener and it has no credentials,
+natstomp generates an admin token and prints a link to the web UI that contains
+the token.
+
 SIGINT or SIGTERM starts a graceful shutdown, and a second signal stops natstomp
 immediately. SIGHUP reloads the policy, users, keys and certificates, and
 reopens the audit log. natstomp also reloads the policy, users, keys and
@@ -105,6 +109,7 @@ func serve(p cli.Process, config settings.LoadedConfig, signals, reloadSignals <
 	defer func() { err = errors.Join(err, auditLog.close()) }()
 	config.Config.Logger, config.Config.LogLevel, config.Config.Audit = log, level, auditLog.logger()
 	config.Config.Version, config.Config.AdminTokenDirs = build.version, localtoken.Dirs(p.Getenv)
+	tokenDescription := setGeneratedToken(&config.Config, log)
 	stopTracing, err := startTracing(&config.Config.Tracing, build.version, log)
 	if err != nil {
 		return err
@@ -115,7 +120,7 @@ func serve(p cli.Process, config settings.LoadedConfig, signals, reloadSignals <
 		return err
 	}
 	onReady := func() {
-		if err := cli.WriteWithTimeout(p.Stdout, formatStartupBanner(build, config, s.Status())); err != nil {
+		if err := cli.WriteWithTimeout(p.Stdout, formatStartupBanner(build, config, s.Status(), tokenDescription)); err != nil {
 			log.Warn("failed to print startup banner", "err", err)
 		}
 		if err := notifyReady(p); err != nil {

@@ -148,7 +148,7 @@ func TestBanner(t *testing.T) {
 		NATS:       connector.NATSStatus{Mode: "embedded", ServerVersion: "2.15.3", ClientAddress: "127.0.0.1:4222", StoreDir: "/data"},
 		Durability: "os",
 		AuthMode:   "none",
-	})
+	}, "")
 	want := `natstomp 1.2.3
   configuration  natstomp.yaml
   tcp            127.0.0.1:61613
@@ -175,7 +175,7 @@ func TestBannerWebUIURL(t *testing.T) {
 		var config settings.LoadedConfig
 		config.Config.Listeners.Admin.CertFile = tt.certFile
 		status := connector.Status{Listeners: []connector.ListenerStatus{{Name: "admin", Address: tt.address}}}
-		out := formatStartupBanner(buildInfo{}, config, status)
+		out := formatStartupBanner(buildInfo{}, config, status, "")
 		if want := "\n  web UI         " + tt.want + "\n"; !strings.Contains(out, want) {
 			t.Errorf("got\n%s\nwant %q in it", out, want)
 		}
@@ -188,7 +188,7 @@ func TestBannerWithExternalNATS(t *testing.T) {
 			Mode: "external", ServerVersion: "2.15.3", ServerName: "n1", Cluster: "c", Address: "nats://a:1,nats://b:1", Replicas: 3,
 		},
 		Durability: "nats;r=3", AuthMode: "jwt",
-	})
+	}, "")
 	for _, want := range []string{
 		"external nats-server 2.15.3 n1 in cluster c at nats://a:1,nats://b:1, 3 replicas for new streams\n", "\nready\n",
 		"nats;r=3 (a receipt confirms that a queue message is stored by NATS", "jwt (clients log in with a JWT)",
@@ -203,7 +203,7 @@ func TestBannerWithExternalNATS(t *testing.T) {
 func TestBannerWithoutNATS(t *testing.T) {
 	out := formatStartupBanner(buildInfo{}, settings.LoadedConfig{}, connector.Status{
 		NATS: connector.NATSStatus{Mode: "external", Address: "nats://a:1"}, AuthMode: "none", NotReadyReason: "NATS is not available: why",
-	})
+	}, "")
 	for _, want := range []string{"external NATS at nats://a:1, not connected\n", "\nnot ready, retrying: NATS is not available: why\n"} {
 		if !strings.Contains(out, want) {
 			t.Errorf("got\n%s\nwant %q in it", out, want)

@@ -32,7 +32,7 @@ func parseUsers(fileName string, content []byte) (map[string]user, error) {
 	users := make(map[string]user)
 	lineByName := make(map[string]int)
 	var errs []error
-	for i, line := range bytes.Split(bytes.TrimPrefix(content, []byte("\ufeff")), []byte("\n")) {
+	for i, line := range bytes.Split(bytes.TrimPrefix(content, []byte(byteOrderMark)), []byte("\n")) {
 		line = bytes.TrimSuffix(line, []byte("\r"))
 		if len(bytes.TrimSpace(line)) == 0 || line[0] == '#' {
 			continue
@@ -65,20 +65,27 @@ func parseUser(line string) (string, user, error) {
 	cost, err := bcrypt.Cost(u.hash)
 	switch {
 	case err != nil || len(parts[1]) != 60:
-		return "", user{}, errors.New("the second field is not a bcrypt hash; create one with: htpasswd -nB -C 10 NAME")
+		return "", user{}, errors.New("the second field is not a bcrypt hash; add users with natstomp user add, and admin tokens with natstomp admin-token")
 	case cost > maxBcryptCost:
 		return "", user{}, fmt.Errorf("bcrypt cost %d exceeds the limit of %d; each login would take seconds", cost, maxBcryptCost)
 	}
 	if len(parts) == 3 && parts[2] != "" {
 		u.roles = strings.Split(parts[2], ",")
 	}
-	for _, role := range u.roles {
-		if err := checkNameOrRole(role); err != nil {
-			return "", user{}, fmt.Errorf("a role %w", err)
-		}
-		if role != strings.TrimSpace(role) {
-			return "", user{}, errors.New("a role has leading or trailing spaces")
-		}
+	if err := checkRoles(u.roles); err != nil {
+		return "", user{}, err
 	}
 	return parts[0], u, nil
+}
+
+func checkRoles(roles []string) error {
+	for _, role := range roles {
+		if err := checkNameOrRole(role); err != nil {
+			return fmt.Errorf("a role %w", err)
+		}
+		if role != strings.TrimSpace(role) {
+			return errors.New("a role has leading or trailing spaces")
+		}
+	}
+	return nil
 }

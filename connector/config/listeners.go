@@ -69,7 +69,9 @@ type AdminListener struct {
 	ProxyProtocol []string `yaml:"proxy_protocol"`
 	// Tokens are the admin tokens, which give access to the admin listener. Each entry has the form
 	// name:bcrypt-hash:role and contains the hash of one token. The role is "read" (view only) or "operate" (full
-	// access). Once a token is configured, callers on the same machine need credentials too. Default none.
+	// access). Once a token is configured, callers on the same machine need credentials too. "natstomp admin-token"
+	// creates an entry. If the list is empty and other machines can reach the listener, "natstomp serve" generates a
+	// token and prints it. Default none.
 	Tokens []string `yaml:"tokens" secret:"true"`
 	// ProtectMetrics makes /metrics require the same credentials as the admin API. Default false.
 	ProtectMetrics bool `yaml:"protect_metrics"`

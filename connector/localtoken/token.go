@@ -5,6 +5,8 @@
 // may be left over from a crash, and another program may listen on the same port of another local address. The command
 // therefore sends a random challenge first. The node responds with an HMAC, keyed with the token, of the challenge and
 // the address at which it was reached. A server that only relays the challenge has a different address.
+//
+// The package also keeps the token that a node generates for the first access to its web UI; see [StoredPath].
 package localtoken
 
 import (

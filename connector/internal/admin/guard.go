@@ -35,7 +35,7 @@ const (
 	msgUntrustedHostHeader = "the Host header is not allowed: use localhost or the IP address of the admin listener"
 	msgCrossSite           = "cross-origin requests are not allowed to make changes"
 	msgNoCredentials       = "remote access requires an admin token or a client certificate (see listeners.admin.tokens)"
-	msgTokenRequired       = "this node requires an admin token (see listeners.admin.tokens); " +
+	msgTokenRequired       = "this node requires an admin token (printed at startup, or from listeners.admin.tokens); " +
 		"pass one with --admin-token-file, or run the command on the node's machine as the user that runs the node"
 	msgInvalidToken  = "invalid admin token"
 	msgReadOnlyToken = "this admin token is read-only"

@@ -4,9 +4,9 @@ info:
   version: v1
   description: >-
     The HTTP API of the natstomp admin listener. Clients need an admin token (listeners.admin.tokens) or a client
-    certificate. If no admin tokens are configured, local clients need no credentials.
+    certificate. If the node has no admin token, configured or generated, local clients need no credentials.
     The probes /livez, /readyz and /startupz are public. /metrics is
-    public unless listeners.admin.protect_metrics is set. If admin tokens are configured, the static files of the web UI
+    public unless listeners.admin.protect_metrics is set. If the node has an admin token, the static files of the web UI
     are also public. An admin token with the role "read" cannot make changes.
 security: [{}, {token: []}]
 paths:

@@ -38,15 +38,17 @@ func MaxArgs(n int) cobra.PositionalArgs {
 }
 
 // RequireSubcommand is the argument validator for a command that only groups subcommands. It always returns a
-// UsageError, because Cobra calls it only when no subcommand matches. The error suggests similar names.
+// UsageError, because Cobra calls it only when no subcommand matches. The error suggests the most similar names.
 func RequireSubcommand(c *cobra.Command, args []string) error {
 	if len(args) == 0 {
 		return NewUsageError(c, errors.New("missing command"))
 	}
-	c.SuggestionsMinimumDistance = 2
 	err := fmt.Errorf("unknown command %q", args[0])
-	if suggestions := c.SuggestionsFor(args[0]); len(suggestions) > 0 {
-		err = fmt.Errorf("%w, did you mean %s?", err, strings.Join(suggestions, " or "))
+	for distance := 1; distance <= 2; distance++ {
+		c.SuggestionsMinimumDistance = distance
+		if suggestions := c.SuggestionsFor(args[0]); len(suggestions) > 0 {
+			return NewUsageError(c, fmt.Errorf("%w, did you mean %s?", err, strings.Join(suggestions, " or ")))
+		}
 	}
 	return NewUsageError(c, err)
 }

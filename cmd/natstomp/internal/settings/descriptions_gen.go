@@ -36,7 +36,7 @@ var descriptions = map[string]string{
 	"listeners.admin.address":         "The host:port to listen on. An empty value or \"off\" disables the listener. Port 0 selects a free port.",
 	"listeners.admin.optional":        "Lets natstomp start even if this listener fails to start.",
 	"listeners.admin.proxy_protocol":  "The networks of trusted proxies, such as 10.0.0.0/8. Connections from these networks must start with a PROXY protocol header (version 1 or 2), which carries the client's address. Other connections are treated as direct clients.",
-	"listeners.admin.tokens":          "The admin tokens, which give access to the admin listener. Each entry has the form name:bcrypt-hash:role and contains the hash of one token. The role is \"read\" (view only) or \"operate\" (full access). Once a token is configured, callers on the same machine need credentials too.",
+	"listeners.admin.tokens":          "The admin tokens, which give access to the admin listener. Each entry has the form name:bcrypt-hash:role and contains the hash of one token. The role is \"read\" (view only) or \"operate\" (full access). Once a token is configured, callers on the same machine need credentials too. \"natstomp admin-token\" creates an entry. If the list is empty and other machines can reach the listener, \"natstomp serve\" generates a token and prints it.",
 	"listeners.admin.protect_metrics": "Makes /metrics require the same credentials as the admin API.",
 	"listeners.admin.cert_file":       "The path of a PEM file with the server's certificate chain. Setting it enables HTTPS.",
 	"listeners.admin.key_file":        "The path of a PEM file with the private key of the server's certificate.",

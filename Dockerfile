@@ -19,7 +19,8 @@ COPY --from=build /src/deploy/image.yaml /etc/natstomp/natstomp.yaml
 COPY --from=build --chown=65532:65532 /out/data /data
 WORKDIR /data
 USER 65532:65532
-EXPOSE 61613 15674 8161
+# STOMP, STOMP over WebSocket, the web UI, and the port between the nodes if cluster.listen is set.
+EXPOSE 61613 15674 8161 6222
 # The start period allows for recovering a large message store after a crash.
 HEALTHCHECK --interval=10s --timeout=15s --start-period=10m CMD ["/natstomp", "health"]
 ENTRYPOINT ["/natstomp"]

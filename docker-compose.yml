@@ -1,56 +1,78 @@
-# Runs two natstomp nodes on a three-server NATS cluster, monitored by Prometheus.
+# Runs a cluster of three natstomp nodes behind HAProxy, monitored by Prometheus. See docs/guides/high-availability.md.
 #
 #   docker compose up --build
 #
-# Clients are not authenticated, so all ports are published only on the loopback address:
+# This example is for trying natstomp. Clients are not authenticated, so all ports are published only on the loopback
+# address:
 #
-#   STOMP                  127.0.0.1:61613 and 127.0.0.1:62613
-#   STOMP over WebSocket   ws://127.0.0.1:15674/stomp and ws://127.0.0.1:16674/stomp
-#   metrics and probes     ports 8161 and 8162 (the web UI needs an admin token, see docs/guides/web-ui.md)
-#   NATS                   port 4222
+#   STOMP                  127.0.0.1:61613
+#   STOMP over WebSocket   ws://127.0.0.1:15674/stomp
+#   web UI                 ports 8161, 8162 and 8163, one for each node. Each shows the whole cluster.
 #   Prometheus             port 9090
+#
+# Each node generates its own admin token, and prints a link to its web UI that contains the token. To find the links:
+#
+#   docker compose logs | grep token=
 name: natstomp
 
-services:
-  nats-1: &nats
-    image: nats:2.15.3
-    command: ["--config", "/etc/nats/nats.conf", "--name", "nats-1"]
-    volumes:
-      - ./deploy/nats.conf:/etc/nats/nats.conf:ro
-      - nats-1:/data
-    ports: ["127.0.0.1:4222:4222"]
-    restart: unless-stopped
-  nats-2:
-    <<: *nats
-    command: ["--config", "/etc/nats/nats.conf", "--name", "nats-2"]
-    volumes:
-      - ./deploy/nats.conf:/etc/nats/nats.conf:ro
-      - nats-2:/data
-    ports: []
-  nats-3:
-    <<: *nats
-    command: ["--config", "/etc/nats/nats.conf", "--name", "nats-3"]
-    volumes:
-      - ./deploy/nats.conf:/etc/nats/nats.conf:ro
-      - nats-3:/data
-    ports: []
+x-environment: &environment
+  # The nodes log in to each other with this password. The default is public, so set your own outside of a trial.
+  NATSTOMP_CLUSTER_TOKEN: ${NATSTOMP_CLUSTER_TOKEN:-insecure-example-token}
 
-  natstomp-1: &natstomp
-    build: .
-    image: natstomp
-    command: ["serve", "--config", "/etc/natstomp/natstomp.yaml"]
+x-node: &node
+  build: .
+  read_only: true
+  cap_drop: [ALL]
+  security_opt: ["no-new-privileges:true"]
+  stop_grace_period: 15s
+  restart: unless-stopped
+
+services:
+  natstomp-1:
+    <<: *node
+    environment:
+      <<: *environment
+      NATSTOMP_CLUSTER_NAME: natstomp-1
+      NATSTOMP_CLUSTER_ADVERTISE: natstomp-1:6222
+      NATSTOMP_LISTENERS_ADMIN_ADDRESS: 0.0.0.0:8161
     volumes:
       - ./deploy/natstomp.yaml:/etc/natstomp/natstomp.yaml:ro
-    ports: ["127.0.0.1:61613:61613", "127.0.0.1:15674:15674", "127.0.0.1:8161:8161"]
-    depends_on: [nats-1, nats-2, nats-3]
-    read_only: true
-    cap_drop: [ALL]
-    security_opt: ["no-new-privileges:true"]
-    stop_grace_period: 15s
-    restart: unless-stopped
+      - natstomp-1:/data
   natstomp-2:
-    <<: *natstomp
-    ports: ["127.0.0.1:62613:61613", "127.0.0.1:16674:15674", "127.0.0.1:8162:8161"]
+    <<: *node
+    environment:
+      <<: *environment
+      NATSTOMP_CLUSTER_NAME: natstomp-2
+      NATSTOMP_CLUSTER_ADVERTISE: natstomp-2:6222
+      NATSTOMP_LISTENERS_ADMIN_ADDRESS: 0.0.0.0:8162
+    volumes:
+      - ./deploy/natstomp.yaml:/etc/natstomp/natstomp.yaml:ro
+      - natstomp-2:/data
+  natstomp-3:
+    <<: *node
+    environment:
+      <<: *environment
+      NATSTOMP_CLUSTER_NAME: natstomp-3
+      NATSTOMP_CLUSTER_ADVERTISE: natstomp-3:6222
+      NATSTOMP_LISTENERS_ADMIN_ADDRESS: 0.0.0.0:8163
+    volumes:
+      - ./deploy/natstomp.yaml:/etc/natstomp/natstomp.yaml:ro
+      - natstomp-3:/data
+
+  haproxy:
+    image: haproxy:3.2
+    volumes:
+      - ./deploy/haproxy.cfg:/usr/local/etc/haproxy/haproxy.cfg:ro
+    ports:
+      - 127.0.0.1:61613:61613
+      - 127.0.0.1:15674:15674
+      - 127.0.0.1:8161:8161
+      - 127.0.0.1:8162:8162
+      - 127.0.0.1:8163:8163
+    depends_on: [natstomp-1, natstomp-2, natstomp-3]
+    # The image's default signal makes HAProxy wait until all clients have disconnected.
+    stop_signal: SIGTERM
+    restart: unless-stopped
 
   prometheus:
     image: prom/prometheus:v3.5.0
@@ -59,11 +81,11 @@ services:
       - ./deploy/alerts.yml:/etc/prometheus/alerts.yml:ro
       - prometheus:/prometheus
     ports: ["127.0.0.1:9090:9090"]
-    depends_on: [natstomp-1, natstomp-2]
+    depends_on: [natstomp-1, natstomp-2, natstomp-3]
     restart: unless-stopped
 
 volumes:
-  nats-1:
-  nats-2:
-  nats-3:
+  natstomp-1:
+  natstomp-2:
+  natstomp-3:
   prometheus:

@@ -1,14 +1,14 @@
-# The configuration of the natstomp nodes in docker-compose.yml. The nodes store no data locally, so any number of them
-# can share this file.
+# The configuration that the nodes in docker-compose.yml share. That file sets the cluster token, and each node's name
+# and admin port.
 
-# Each node listens on all addresses of its container. docker-compose.yml publishes the ports only on the host's
-# loopback address.
+# Each node listens on all addresses of its container, and does not authenticate clients. docker-compose.yml publishes
+# the ports only on the host's loopback address.
 allow_insecure: true
 listeners:
   tcp: {address: "0.0.0.0:61613"}
   ws: {address: "0.0.0.0:15674"}
-  admin: {address: "0.0.0.0:8161"}
 nats:
-  url: nats://nats-1:4222,nats://nats-2:4222,nats://nats-3:4222
-  replicas: "3"
-log: {format: json}
+  embedded: {listen: "off"}
+cluster:
+  listen: "0.0.0.0:6222"
+  routes: ["natstomp-1:6222", "natstomp-2:6222", "natstomp-3:6222"]

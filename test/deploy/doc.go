@@ -1,4 +1,4 @@
-// Package deploy checks that the container files agree with each other and with the server: docker-compose.yml, the
-// Dockerfile, the Kubernetes manifests and the files that they mount. It needs no container engine. It also checks the
-// release archive and the Debian package.
+// Package deploy tests docker-compose.yml, the Dockerfile and the examples in the deploy directory. It needs no
+// container engine: it reads those files, and starts their containers as plain processes on loopback ports. It also
+// checks the release archive and the Debian package.
 package deploy

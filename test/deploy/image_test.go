@@ -20,17 +20,11 @@ import (
 func TestImageServes(t *testing.T) {
 	t.Parallel()
 	var configFile string
-	var command, exposedPorts []string
+	command, exposedPorts := dockerfileCommand(t), dockerfileArguments(t, "EXPOSE")
 	for _, words := range dockerfileInstructions(t) {
 		switch {
 		case words[0] == "COPY" && words[len(words)-1] == "/etc/natstomp/natstomp.yaml":
 			configFile = strings.TrimPrefix(words[len(words)-2], "/src/")
-		case words[0] == "CMD":
-			if err := json.Unmarshal([]byte(strings.Join(words[1:], " ")), &command); err != nil {
-				t.Fatal(err)
-			}
-		case words[0] == "EXPOSE":
-			exposedPorts = words[1:]
 		case words[0] == "ENV":
 			t.Errorf("%v: an environment variable would override a mounted configuration file", words)
 		}
@@ -40,16 +34,14 @@ func TestImageServes(t *testing.T) {
 	}
 	var s serverConfig
 	parseYAML(t, configFile, &s)
-	var listenPorts []string
 	for name, l := range s.Listeners {
 		host, port, _ := strings.Cut(l.Address, ":")
 		if host != "0.0.0.0" {
 			t.Errorf("%s listens on %s, where docker run -p does not reach it", name, l.Address)
 		}
-		listenPorts = append(listenPorts, port)
-	}
-	if slices.Sort(listenPorts); !slices.Equal(listenPorts, slices.Sorted(slices.Values(exposedPorts))) {
-		t.Errorf("the image exposes the ports %q, but the server listens on %q", exposedPorts, listenPorts)
+		if !slices.Contains(exposedPorts, port) {
+			t.Errorf("the image exposes the ports %q, but %s listens on %s", exposedPorts, name, l.Address)
+		}
 	}
 	path, err := filepath.Abs(filepath.Join(repoRoot, configFile))
 	if err != nil {

@@ -7,12 +7,12 @@
 #
 #   STOMP                  127.0.0.1:61613
 #   STOMP over WebSocket   ws://127.0.0.1:15674/stomp
-#   web UI                 ports 8161, 8162 and 8163, one for each node. Each shows the whole cluster.
-#   Prometheus             port 9090
+#   web UI                 http://127.0.0.1:8161/
+#   Prometheus             http://127.0.0.1:9090/
 #
-# Each node generates its own admin token, and prints a link to its web UI that contains the token. To find the links:
+# Each node prints a link to the web UI that contains an admin token. Open any of these links to log in:
 #
-#   docker compose logs | grep token=
+#   docker compose logs | grep 'web UI'
 name: natstomp
 
 x-environment: &environment
@@ -34,7 +34,6 @@ services:
       <<: *environment
       NATSTOMP_CLUSTER_NAME: natstomp-1
       NATSTOMP_CLUSTER_ADVERTISE: natstomp-1:6222
-      NATSTOMP_LISTENERS_ADMIN_ADDRESS: 0.0.0.0:8161
     volumes:
       - ./deploy/natstomp.yaml:/etc/natstomp/natstomp.yaml:ro
       - natstomp-1:/data
@@ -44,7 +43,6 @@ services:
       <<: *environment
       NATSTOMP_CLUSTER_NAME: natstomp-2
       NATSTOMP_CLUSTER_ADVERTISE: natstomp-2:6222
-      NATSTOMP_LISTENERS_ADMIN_ADDRESS: 0.0.0.0:8162
     volumes:
       - ./deploy/natstomp.yaml:/etc/natstomp/natstomp.yaml:ro
       - natstomp-2:/data
@@ -54,7 +52,6 @@ services:
       <<: *environment
       NATSTOMP_CLUSTER_NAME: natstomp-3
       NATSTOMP_CLUSTER_ADVERTISE: natstomp-3:6222
-      NATSTOMP_LISTENERS_ADMIN_ADDRESS: 0.0.0.0:8163
     volumes:
       - ./deploy/natstomp.yaml:/etc/natstomp/natstomp.yaml:ro
       - natstomp-3:/data
@@ -63,12 +60,7 @@ services:
     image: haproxy:3.2
     volumes:
       - ./deploy/haproxy.cfg:/usr/local/etc/haproxy/haproxy.cfg:ro
-    ports:
-      - 127.0.0.1:61613:61613
-      - 127.0.0.1:15674:15674
-      - 127.0.0.1:8161:8161
-      - 127.0.0.1:8162:8162
-      - 127.0.0.1:8163:8163
+    ports: ["127.0.0.1:61613:61613", "127.0.0.1:15674:15674", "127.0.0.1:8161:8161"]
     depends_on: [natstomp-1, natstomp-2, natstomp-3]
     # The image's default signal makes HAProxy wait until all clients have disconnected.
     stop_signal: SIGTERM

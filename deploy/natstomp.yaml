@@ -1,5 +1,4 @@
-# The configuration that the nodes in docker-compose.yml share. That file sets the cluster token, and each node's name
-# and admin port.
+# The configuration that the nodes in docker-compose.yml share. That file sets the cluster token and each node's name.
 
 # Each node listens on all addresses of its container, and does not authenticate clients. docker-compose.yml publishes
 # the ports only on the host's loopback address.
@@ -7,6 +6,7 @@ allow_insecure: true
 listeners:
   tcp: {address: "0.0.0.0:61613"}
   ws: {address: "0.0.0.0:15674"}
+  admin: {address: "0.0.0.0:8161"}
 nats:
   embedded: {listen: "off"}
 cluster:

@@ -7,4 +7,4 @@ rule_files: [alerts.yml]
 scrape_configs:
   - job_name: natstomp
     static_configs:
-      - targets: ["natstomp-1:8161", "natstomp-2:8162", "natstomp-3:8163"]
+      - targets: ["natstomp-1:8161", "natstomp-2:8161", "natstomp-3:8161"]

@@ -9,6 +9,9 @@
 #   STOMP over WebSocket   ws://127.0.0.1:15674/stomp and ws://127.0.0.1:16674/stomp
 #   web UI and metrics     ports 8161 and 8162
 #   NATS                   port 4222
+#
+# Each node prints a link with an admin token that is valid only on that node. For natstomp-2, change the link's port to
+# 8162.
 name: natstomp-external-nats
 
 services:

@@ -126,7 +126,7 @@ func TestComposeCluster(t *testing.T) {
 	for i, address := range adminAddresses {
 		poll.True(t, "HAProxy sends no client to "+nodes[i].name(), func() bool {
 			connect(t, e.stomp, stompclient.Dial)
-			return rig.Metric(t, address, `natstomp_connections{listener="tcp"}`) != "0"
+			return rig.Metric(t, address, `natstomp_connections{transport="tcp",version="1.2"}`) != "0"
 		})
 	}
 	if !tier.IsLong() {

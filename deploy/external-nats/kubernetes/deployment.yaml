@@ -21,7 +21,7 @@ spec:
         - name: natstomp
           image: natstomp
           env:
-            # Optional admin tokens for all pods. Without them, each pod generates a token and prints it.
+            # Optional admin tokens for all pods. Without them, each pod prints a token that only this pod accepts.
             - name: NATSTOMP_LISTENERS_ADMIN_TOKENS
               valueFrom: {secretKeyRef: {name: natstomp-admin, key: tokens, optional: true}}
           ports:

@@ -1,6 +1,6 @@
 # Deploys a cluster of three natstomp nodes, each with a volume for its messages. See docs/guides/install.md.
 #
-#   kubectl create secret generic natstomp-cluster --from-literal=token="$(openssl rand -hex 24)"
+#   kubectl create secret generic natstomp-cluster --from-literal=token="$(openssl rand -hex 32)"
 #   kubectl apply -k deploy/kubernetes
 #
 # To customize it, write an overlay that lists this directory under "resources", names the image you built from the

@@ -118,38 +118,47 @@ func TestHAProxy(t *testing.T) {
 	}
 }
 
-// TestHighAvailabilityGuide checks that HAProxy and natstomp accept their configuration files in
-// docs/guides/high-availability.md.
-func TestHighAvailabilityGuide(t *testing.T) {
+// TestHighAvailabilityGuides checks that HAProxy and natstomp accept their configuration files in the guides.
+func TestHighAvailabilityGuides(t *testing.T) {
 	t.Parallel()
-	page, err := os.ReadFile("../../../docs/guides/high-availability.md")
-	if err != nil {
-		t.Fatal(err)
-	}
 	binary, err := testserver.Binary()
 	if err != nil {
 		t.Fatal(err)
 	}
+	run := func(dir string, env []string, args ...string) {
+		cmd := exec.Command(args[0], args[1:]...)
+		cmd.Dir, cmd.Env = dir, append(os.Environ(), env...)
+		if out, err := cmd.CombinedOutput(); err != nil {
+			t.Errorf("%s: %v\n%s", cmd, err, out)
+		}
+	}
+	dir := writeGuideFiles(t, "high-availability.md")
+	run(dir, nil, "haproxy", "-c", "-f", "haproxy.cfg")
+	run(dir, []string{"NATSTOMP_CLUSTER_TOKEN_FILE=cluster-token"}, binary, "check-config", "natstomp.yaml")
+	run(writeGuideFiles(t, "external-nats-cluster.md"), nil, binary, "check-config", "natstomp.yaml")
+}
+
+// writeGuideFiles writes the named code blocks of a guide, and the files that they refer to, into a new directory. That
+// directory stands in for /etc/natstomp.
+func writeGuideFiles(t *testing.T, guide string) (dir string) {
+	t.Helper()
+	page, err := os.ReadFile("../../../docs/guides/" + guide)
+	if err != nil {
+		t.Fatal(err)
+	}
+	dir = t.TempDir()
 	files := map[string]string{
-		"users.txt":  "bob:$2a$10$PCbL4hkaMus9C4FFMD/1ceaLoESMUhw1KKWsEUwYWdMtw4sKA5Fru\n",
-		"policy.csv": "p, *, *, >, *, allow\n",
+		"users.txt":     "bob:$2a$10$PCbL4hkaMus9C4FFMD/1ceaLoESMUhw1KKWsEUwYWdMtw4sKA5Fru\n",
+		"policy.csv":    "p, *, *, >, *, allow\n",
+		"cluster-token": "the-token-of-this-test\n",
 	}
 	for _, m := range regexp.MustCompile("(?ms)^```[a-z]+ (\\S+)\n(.*?)^```$").FindAllStringSubmatch(string(page), -1) {
-		files[m[1]] = m[2]
+		files[m[1]] = strings.ReplaceAll(m[2], "/etc/natstomp", dir)
 	}
-	dir := t.TempDir()
 	for name, text := range files {
 		if err := os.WriteFile(filepath.Join(dir, name), []byte(text), 0o600); err != nil {
 			t.Fatal(err)
 		}
 	}
-	for _, cmd := range []*exec.Cmd{
-		exec.Command("haproxy", "-c", "-f", "haproxy.cfg"),
-		exec.Command(binary, "check-config", "natstomp.yaml"),
-	} {
-		cmd.Dir = dir
-		if out, err := cmd.CombinedOutput(); err != nil {
-			t.Errorf("%s: %v\n%s", cmd, err, out)
-		}
-	}
+	return dir
 }

@@ -106,42 +106,46 @@ func startCompose(t *testing.T, file string) (n *network, published map[string]s
 	return n, published
 }
 
-// TestComposeCluster runs docker-compose.yml. Clients use only the published ports, and so go through HAProxy.
+// TestComposeCluster runs docker-compose.yml. The clients use only the ports that HAProxy publishes.
 func TestComposeCluster(t *testing.T) {
 	tier.Full(t)
 	t.Parallel()
 	n, published := startCompose(t, clusterCompose)
 	nodes := n.withImage("natstomp")
-	adminAddresses := []string{published["8161"], published["8162"], published["8163"]}
-	if len(nodes) != len(adminAddresses) {
-		t.Fatalf("got %d nodes, want %d", len(nodes), len(adminAddresses))
+	if len(nodes) != 3 {
+		t.Fatalf("got %d nodes, want 3", len(nodes))
+	}
+	for _, node := range nodes {
+		if !slices.Contains(node.volumes, dockerfileArguments(t, "WORKDIR")[0]) {
+			t.Errorf("%s has no volume for its messages", node.name())
+		}
+		waitUntilOK(t, n.address(node, "8161"), "/readyz")
 	}
 	e := endpoints{stomp: []string{published["61613"]}, webSocket: []string{published["15674"]}}
-	for i, address := range adminAddresses {
-		if !slices.Contains(nodes[i].volumes, dockerfileArguments(t, "WORKDIR")[0]) {
-			t.Errorf("%s has no volume for its messages", nodes[i].name())
-		}
-		waitUntilOK(t, address, "/readyz?store")
-	}
-	for i, address := range adminAddresses {
-		poll.True(t, "HAProxy sends no client to "+nodes[i].name(), func() bool {
+	for _, node := range nodes {
+		poll.True(t, "HAProxy sends no client to "+node.name(), func() bool {
 			connect(t, e.stomp, stompclient.Dial)
-			return rig.Metric(t, address, `natstomp_connections{transport="tcp",version="1.2"}`) != "0"
+			return rig.Metric(t, n.address(node, "8161"), `natstomp_connections{transport="tcp",version="1.2"}`) != "0"
 		})
 	}
+	// The first node serves the web UI until it stops.
+	checkSurvivesStop(t, e, nodes[0])
+	waitUntilOK(t, published["8161"], "/")
 	if !tier.IsLong() {
-		checkSurvivesStop(t, e, nodes[0])
 		return
+	}
+	restart := func(node *container) {
+		n.start(node)
+		waitUntilOK(t, n.address(node, "8161"), "/readyz")
+	}
+	restart(nodes[0])
+	for _, node := range nodes[1:] {
+		checkSurvivesStop(t, e, node)
+		restart(node)
 	}
 	poll.Equal(t, "the number of nodes that Prometheus has scraped", func() (got, want any) {
 		return strings.Count(rig.HTTPGet(t, "http://"+published["9090"]+"/api/v1/targets"), `"health":"up"`), len(nodes)
 	})
-	for i, node := range nodes {
-		checkSurvivesStop(t, e, node)
-		n.start(node)
-		n.waitForAddresses()
-		waitUntilOK(t, adminAddresses[i], "/readyz?store")
-	}
 }
 
 // TestComposeExternalNATS runs the Compose file for external NATS, and stops a natstomp node and a NATS server.

@@ -41,7 +41,7 @@ func dialWebSocket(address string) (*stompclient.Conn, error) {
 	return stompclient.DialWebSocket("ws://" + address + "/stomp")
 }
 
-// waitUntilOK waits until a probe at a loopback address succeeds.
+// waitUntilOK waits until a GET request for path returns status 200.
 func waitUntilOK(t *testing.T, address, path string) {
 	t.Helper()
 	client := http.Client{Timeout: poll.Timeout, Transport: &http.Transport{DisableKeepAlives: true}}
@@ -64,11 +64,11 @@ func waitUntilOK(t *testing.T, address, path string) {
 func checkSurvivesStop(t *testing.T, e endpoints, containers ...*container) {
 	t.Helper()
 	queue := "/queue/without-" + containers[0].name()
-	connect(t, e.stomp, stompclient.Dial).Publish(queue, "before")
+	connect(t, e.stomp, stompclient.Dial).SendFrameWithReceipt(rig.Send(queue, "before"))
 	for _, c := range containers {
 		c.stop(t)
 	}
-	connect(t, e.stomp, stompclient.Dial).Publish(queue, "after")
+	connect(t, e.stomp, stompclient.Dial).SendFrameWithReceipt(rig.Send(queue, "after"))
 	webSocket := slices.Clone(e.webSocket)
 	slices.Reverse(webSocket) // Use another node than the producer, if the client can choose.
 	consumer := connect(t, webSocket, dialWebSocket)

@@ -16,6 +16,7 @@ import (
 	"github.com/natstomp/natstomp/bridge/fairqueue"
 	"github.com/natstomp/natstomp/bridge/message"
 	"github.com/natstomp/natstomp/bridge/nodes"
+	"github.com/natstomp/natstomp/bridge/peertoken"
 	"github.com/natstomp/natstomp/bridge/redo"
 	"github.com/natstomp/natstomp/bridge/user"
 	"github.com/natstomp/natstomp/connector/config"
@@ -54,6 +55,7 @@ type Server struct {
 	redoLog             *redo.Log
 	nodeGroup           *nodes.Group
 	userRelay           *user.Relay        // forwards messages for /user destinations to other nodes
+	peerTokens          peertoken.Set      // the generated admin tokens of the other nodes of an embedded cluster
 	stopBackgroundTasks context.CancelFunc // stops the background goroutines
 
 	natsStarted     atomic.Bool           // true once Start has connected to NATS
@@ -174,6 +176,7 @@ func (s *Server) Start(ctx context.Context) error {
 	s.memoryLimitGuard.Start()
 	s.startAuthWatchers(serverCtx)
 	s.startStoreWatcher(serverCtx)
+	s.startSharingAdminToken(serverCtx)
 	s.adminService.StartHistory(serverCtx, &s.wg)
 	s.natsStarted.Store(true)
 	if err := s.openListeners(); err != nil {

@@ -15,6 +15,9 @@ var allowedImports = map[string][]string{
 	"cmd/natstomp/internal/command/bench": {
 		"cmd/natstomp/internal/cli", "cmd/natstomp/internal/client", "connector/frame",
 	},
+	"cmd/natstomp/internal/command/credentials": {
+		"cmd/natstomp/internal/cli", "cmd/natstomp/internal/settings", "connector/auth", "connector/localtoken",
+	},
 	"cmd/natstomp/internal/command/message": {
 		"cmd/natstomp/internal/cli", "cmd/natstomp/internal/client", "connector/frame",
 	},
@@ -31,7 +34,7 @@ var allowedImports = map[string][]string{
 	},
 	"connector": {
 		"authz", "bridge", "bridge/broker", "bridge/fairqueue", "bridge/nodes", "bridge/redo", "bridge/user", "connector/auth",
-		"bridge/message", "bridge/storecheck", "bridge/warning", "bridge/cluster", "bridge/natserr",
+		"bridge/message", "bridge/storecheck", "bridge/peertoken", "bridge/warning", "bridge/cluster", "bridge/natserr",
 		"connector/config", "connector/frame", "connector/internal/...", "connector/localtoken", "connector/logqueue", "connector/resolve",
 		"router",
 	},
@@ -190,7 +193,7 @@ var allowedImports = map[string][]string{
 var allowedImportersByLibrary = map[string][]string{
 	"github.com/nats-io/nats.go": {
 		"bridge/queueargs", "bridge/queueedit", "bridge/queuelength",
-		"bridge/internal/window",
+		"bridge/internal/window", "bridge/peertoken",
 		"bridge/backlog", "bridge/durable",
 		"bridge/clusterlock", "bridge/dispatch", "bridge/queueusage", "bridge/sessionqueue",
 		"bridge/storecheck", "bridge/cluster", "bridge/natserr",

@@ -1,6 +1,7 @@
 package connector
 
 import (
+	"github.com/natstomp/natstomp/bridge/cluster"
 	"github.com/natstomp/natstomp/connector/auth"
 	"github.com/natstomp/natstomp/connector/internal/clienterr"
 	"github.com/natstomp/natstomp/connector/internal/metrics"
@@ -57,6 +58,9 @@ func (s *Server) sampleMetrics() metrics.Sample {
 		m.Dispatch = metrics.Dispatch(s.bridge.Dispatch.Stats())
 		if s.bridge.Sessions.IsEnabled() {
 			m.SessionQueues = new(metrics.SessionQueues(s.bridge.Sessions.Stats()))
+		}
+		if q := s.adminService.Quorum(); q != nil {
+			m.Cluster = &metrics.Cluster{NodeCount: q.NodeCount, UpCount: q.UpCount, HasQuorum: q.State == string(cluster.QuorumOK)}
 		}
 		m.WarningsByKind = s.currentWarnings().CountByKind()
 		m.WaitingTransactions = len(s.redoLog.WaitingTransactions())

@@ -287,6 +287,7 @@ func (s *Server) stopBridge(ctx context.Context) error {
 	bridgeCtx, cancel := context.WithTimeout(context.WithoutCancel(ctx), minNATSStopTimeout)
 	defer cancel()
 	s.env.Scheduler.Stop()
+	s.adminService.Detach()
 	s.nodeGroup.Stop()
 	s.redoLog.Stop()
 	watermarks, timeout := s.bridge.Stop(bridgeCtx), minNATSStopTimeout

@@ -30,6 +30,8 @@ type Node struct {
 	// Process and Store are zero if the node is Down. Store is also nil for an external NATS server.
 	Process Process
 	Store   *Store
+
+	peerID string // identifies a member to JetStream
 }
 
 // Process is the state of a node's STOMP server.

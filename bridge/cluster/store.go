@@ -1,9 +1,21 @@
 package cluster
 
 import (
+	"context"
 	"math"
+	"slices"
+	"time"
+
+	"github.com/nats-io/nats-server/v2/server"
 
 	"github.com/natstomp/natstomp/bridge/broker"
+)
+
+const (
+	// A node of a cluster inspects its store every minInspectInterval, or less often if it has so many streams that
+	// inspectIntervalPerStream is longer. While the store is not healthy, it waits only half as long.
+	minInspectInterval       = 2 * time.Second
+	inspectIntervalPerStream = 5 * time.Millisecond
 )
 
 // Store is the state of a node's embedded NATS server.
@@ -18,6 +30,10 @@ type Store struct {
 	StreamCount     int `json:"streams"`
 	LeadingCount    int `json:"leading"`
 	NotCurrentCount int `json:"not_current"`
+	// IsCurrent is true if the node has caught up with the metadata and with all of its streams.
+	IsCurrent bool `json:"current"`
+	// IncompleteCount is the number of streams that the node leads and that have fewer replicas than configured.
+	IncompleteCount int `json:"incomplete"`
 }
 
 // InspectStore returns the state of the embedded server, or nil for an external server. Its cost grows with the number
@@ -31,8 +47,63 @@ func InspectStore(b *broker.Broker) *Store {
 	if free, total, err := b.DiskSpace(); err == nil && total < math.MaxInt64 {
 		s.FreeBytes, s.TotalBytes = free, total
 	}
-	if info, err := srv.Jsz(nil); err == nil {
-		s.UsedBytes, s.StreamCount, s.LeadingCount = int64(info.Store), info.Streams, info.Streams
+	if !b.IsCluster() {
+		if info, err := srv.Jsz(nil); err == nil {
+			s.UsedBytes, s.StreamCount, s.LeadingCount, s.IsCurrent = int64(info.Store), info.Streams, info.Streams, true
+		}
+		return &s
 	}
+	info, err := srv.Jsz(&server.JSzOptions{Streams: true, Config: true, StreamLeaderOnly: true})
+	if err != nil || info.Disabled {
+		return &s
+	}
+	s.UsedBytes, s.StreamCount = int64(info.Store), info.Streams
+	for _, account := range info.AccountDetails {
+		for i := range account.Streams {
+			s.LeadingCount++
+			if isIncomplete(&account.Streams[i]) {
+				s.IncompleteCount++
+			}
+		}
+	}
+	healthErrors, isStreamBehind := srv.Healthz(&server.HealthzOptions{Details: true}).Errors, map[string]bool{}
+	for _, e := range healthErrors {
+		if e.Stream != "" {
+			isStreamBehind[e.Stream] = true
+		}
+	}
+	s.NotCurrentCount, s.IsCurrent = len(isStreamBehind), len(healthErrors) == 0
 	return &s
+}
+
+// isIncomplete reports whether a stream that this node leads lacks a replica, or is moving one to another node.
+func isIncomplete(stream *server.StreamDetail) bool {
+	c := stream.Cluster
+	return c != nil && (len(c.Replicas)+1 < stream.Config.Replicas || c.Desired != nil ||
+		slices.ContainsFunc(c.Replicas, func(p *server.PeerInfo) bool { return p.Pending }))
+}
+
+// watchStore keeps m.store up to date until ctx is done. It has its own goroutine, so that a slow disk does not delay
+// the reports and make the node look down.
+func (m *Monitor) watchStore(ctx context.Context) {
+	for wasHealthy := false; ; {
+		store := InspectStore(m.cfg.Broker)
+		isHealthy := store.IsCurrent && store.IncompleteCount == 0
+		interval := max(minInspectInterval, time.Duration(store.StreamCount)*inspectIntervalPerStream)
+		if !isHealthy {
+			interval /= 2
+		}
+		// A stream that is just being created or deleted looks unhealthy, so a first bad result needs confirmation.
+		if isHealthy || !wasHealthy {
+			m.mu.Lock()
+			m.store = *store
+			m.mu.Unlock()
+		}
+		wasHealthy = isHealthy
+		select {
+		case <-time.After(interval):
+		case <-ctx.Done():
+			return
+		}
+	}
 }

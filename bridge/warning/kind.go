@@ -29,6 +29,14 @@ const (
 	// SettingsRejected means that a reload failed, so that the node still uses the previous version of its policy,
 	// users or keys. The key is "policy" or "authentication".
 	SettingsRejected Kind = "settings_rejected"
+	// NoQuorum means that the embedded cluster has too few nodes or no leader.
+	NoQuorum Kind = "no_quorum"
+	// MissingNode means that a node of the embedded cluster is down, has not joined or was not replaced. The key is the
+	// name of the node, or "cluster.routes".
+	MissingNode Kind = "missing_node"
+	// LaggingReplicas means that replicas in the embedded cluster are behind or missing. The key is the name of the
+	// node, or "streams".
+	LaggingReplicas Kind = "lagging_replicas"
 )
 
 // kinds lists all kinds.
@@ -39,4 +47,5 @@ var kinds = []Kind{
 	WaitingTransaction,
 	WeakDurability, OfflineStream, UnreachableMessages, LostStream,
 	DurableStoreFull,
+	NoQuorum, MissingNode, LaggingReplicas,
 }

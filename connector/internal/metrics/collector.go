@@ -63,6 +63,9 @@ var (
 	sessionSubscribersDesc   = newDesc("session_queue_subscribers", "Number of session queues that have a subscriber on this node.")
 	sessionAbandonedDesc     = newDesc("session_queue_abandoned_total", "Total messages that this node removed from session queues that had no subscriber.")
 	sessionDiscardedDesc     = newDesc("session_queue_discarded_total", "Total messages of session queues that this node discarded where another queue would dead-letter them.")
+	clusterNodesDesc         = newDesc("cluster_nodes", "Number of nodes in the embedded cluster.")
+	clusterNodesUpDesc       = newDesc("cluster_nodes_up", "Number of nodes of the embedded cluster that this node can reach, including itself.")
+	clusterQuorumDesc        = newDesc("cluster_quorum", "1 if this node reaches a majority of the embedded cluster and that majority has a leader, otherwise 0.")
 	natsConnectedDesc        = newDesc("nats_connected", "1 if the NATS connection is up, otherwise 0, by connection role.", "role")
 	natsReconnectsDesc       = newDesc("nats_reconnects_total", "Total reconnects to NATS, by connection role.", "role")
 	buildInfoDesc            = newDesc("build_info", "Always 1. The labels contain the versions of natstomp, Go and the NATS server.", "version", "go", "nats_server")
@@ -74,6 +77,7 @@ var serverDescs = []*prometheus.Desc{
 	authReloadFailedDesc, storeAlarmDesc, deadLettersDesc, lateAcksDesc, expiredMessagesDesc, deletedQueuesDesc, droppedRepliesDesc, pullRequestsDesc, outageDropsDesc, groupDropsDesc, durableDropsDesc, trimmedMessagesDesc, publishRetriesDesc, lostStreamsDesc,
 	natsConnectedDesc, natsReconnectsDesc, buildInfoDesc, warningsDesc, compatWarningsDesc, waitingTransactionsDesc,
 	dispatchersDesc, dispatchBytesDesc, dispatchedDesc, setAsideDesc, sessionSubscribersDesc, sessionAbandonedDesc, sessionDiscardedDesc,
+	clusterNodesDesc, clusterNodesUpDesc, clusterQuorumDesc,
 }
 
 // Describe implements prometheus.Collector.
@@ -151,11 +155,22 @@ func (c *sampleCollector) Collect(ch chan<- prometheus.Metric) {
 		emitCounter(sessionDiscardedDesc, sessions.Discarded)
 	}
 	s.QueueTotals.collect(emitGauge)
+	s.Cluster.collect(emitGauge)
 	for role, link := range s.NATSConnsByRole {
 		emitGauge(natsConnectedDesc, boolToFloat(link.Connected), role)
 		emitCounter(natsReconnectsDesc, link.Reconnects, role)
 	}
 	emitGauge(buildInfoDesc, 1, c.cfg.Version, c.goVersion, s.NATSServerVersion)
+}
+
+// collect emits the state of the cluster. It emits no metrics if c is nil.
+func (c *Cluster) collect(emitGauge func(d *prometheus.Desc, value float64, labels ...string)) {
+	if c == nil {
+		return
+	}
+	emitGauge(clusterNodesDesc, float64(c.NodeCount))
+	emitGauge(clusterNodesUpDesc, float64(c.UpCount))
+	emitGauge(clusterQuorumDesc, boolToFloat(c.HasQuorum))
 }
 
 // boolToFloat returns 1 for true and 0 for false.

@@ -81,10 +81,20 @@ type Sample struct {
 	SessionQueues *SessionQueues
 	// QueueTotals holds the totals over all queues, or nil if they are unknown.
 	QueueTotals *QueueTotals
+	// Cluster is nil unless the node is part of an embedded cluster.
+	Cluster *Cluster
 	// NATSConnsByRole holds the state of each connection to NATS, keyed by the connection's role.
 	NATSConnsByRole map[string]NATSConnState
 	// NATSServerVersion is the version of the NATS server, or empty if it is unknown.
 	NATSServerVersion string
+}
+
+// Cluster is the state of the embedded cluster as one node sees it.
+type Cluster struct {
+	// NodeCount is the number of members, and UpCount is the number that the node can reach, including itself.
+	NodeCount, UpCount int
+	// HasQuorum is true if a majority of the members is up and has a leader.
+	HasQuorum bool
 }
 
 // Dispatch holds the totals over the dispatchers of one node.

@@ -3,17 +3,20 @@ package operator
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
+	"net/http"
 	"slices"
 
+	"github.com/natstomp/natstomp/bridge/broker"
 	"github.com/natstomp/natstomp/bridge/cluster"
 	"github.com/natstomp/natstomp/connector/internal/admin"
 )
 
-// DescribeProcess returns the state of this node's STOMP server. It may be called while the server starts.
-func (o *Operator) DescribeProcess() cluster.Process {
+// describeProcess returns the state of this node's STOMP server. It may be called while the server starts.
+func (o *Operator) describeProcess() cluster.Process {
 	p := cluster.Process{Version: o.cfg.Version, StartedAt: o.createdAt, IsDraining: o.cfg.Env.Draining.Load()}
-	p.ConnectionCount = len(o.cfg.Sessions.Conns())
+	p.ConnectionCount = o.cfg.Sessions.ClientCount()
 	if err := o.cfg.Node.Ready(); err != nil {
 		p.Problem = err.Error()
 	} else if err := o.cfg.Node.StoreError(); err != nil {
@@ -24,7 +27,7 @@ func (o *Operator) DescribeProcess() cluster.Process {
 
 // localNode describes this node, if it is not part of an embedded cluster.
 func (o *Operator) localNode() admin.Node {
-	n := cluster.Node{Name: o.nodeGroup.Name(), State: cluster.Up, Process: o.DescribeProcess(), Store: cluster.InspectStore(o.broker)}
+	n := cluster.Node{Name: o.nodeGroup.Name(), State: cluster.Up, Process: o.describeProcess(), Store: cluster.InspectStore(o.broker)}
 	if n.Process.IsDraining {
 		n.State = cluster.Draining
 	}
@@ -53,6 +56,9 @@ func (o *Operator) Nodes(ctx context.Context) (admin.NodeList, error) {
 	if !o.cfg.Node.IsStarted() {
 		return admin.NodeList{}, ErrNotStarted
 	}
+	if o.cluster != nil {
+		return o.clusterNodes(), nil
+	}
 	list := admin.NodeList{Mode: admin.ModeSingle, Nodes: []admin.Node{o.localNode()}, Problems: []string{}}
 	if o.broker.IsExternal() {
 		list.Mode = admin.ModeExternal
@@ -76,7 +82,61 @@ func (o *Operator) Nodes(ctx context.Context) (admin.NodeList, error) {
 	return list, nil
 }
 
+// clusterNodes describes the nodes of the embedded cluster.
+func (o *Operator) clusterNodes() admin.NodeList {
+	status := o.cluster.Status()
+	list := admin.NodeList{Mode: admin.ModeCluster, Quorum: newAdminQuorum(status), Problems: []string{}}
+	for _, p := range status.Problems {
+		list.Problems = append(list.Problems, p.Text)
+	}
+	for _, n := range status.Nodes {
+		node := newAdminNode(n, n.Name)
+		node.IsSelf = n.Name == o.nodeName()
+		list.Nodes = append(list.Nodes, node)
+		if node.Problem != "" && status.Quorum == cluster.QuorumOK { // Otherwise every node would repeat the cause.
+			list.Problems = append(list.Problems, fmt.Sprintf("node %s: %s", n.Name, node.Problem))
+		}
+	}
+	return list
+}
+
+func newAdminQuorum(s cluster.Status) *admin.Quorum {
+	return &admin.Quorum{State: string(s.Quorum), NodeCount: s.Size, UpCount: s.UpCount, NeededCount: s.NeededCount}
+}
+
+// Quorum returns the state of the quorum, or nil unless the node has started and is part of an embedded cluster.
+func (o *Operator) Quorum() *admin.Quorum {
+	if !o.cfg.Node.IsStarted() || o.cluster == nil {
+		return nil
+	}
+	return newAdminQuorum(o.cluster.Status())
+}
+
+// checkMajority returns an error if this node is cut off from the majority of its embedded cluster. A request to
+// JetStream would then only time out.
+func (o *Operator) checkMajority() error {
+	if err := o.broker.CheckReady(); errors.Is(err, broker.ErrNoMajority) {
+		return err
+	}
+	return nil
+}
+
 // RemoveNode implements admin.Server.
-func (o *Operator) RemoveNode(context.Context, string) error {
-	return conflictError("this node is not part of an embedded cluster, so there is no node to remove")
+func (o *Operator) RemoveNode(ctx context.Context, name string) error {
+	if !o.cfg.Node.IsStarted() {
+		return ErrNotStarted
+	}
+	if o.cluster == nil {
+		return conflictError("this node is not part of an embedded cluster, so there is no node to remove")
+	}
+	err := o.cluster.Remove(ctx, name)
+	switch {
+	case errors.Is(err, cluster.ErrNoNode):
+		return &admin.StatusError{Status: http.StatusNotFound, Text: err.Error()}
+	case errors.Is(err, cluster.ErrUnsafe):
+		return conflictError("%v", err)
+	case err == nil:
+		o.cfg.Env.Logs.Audit.Info("node.removed", "by", admin.CallerName(ctx), "node", name)
+	}
+	return err
 }

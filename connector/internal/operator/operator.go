@@ -17,6 +17,7 @@ import (
 
 	"github.com/natstomp/natstomp/bridge"
 	"github.com/natstomp/natstomp/bridge/broker"
+	"github.com/natstomp/natstomp/bridge/cluster"
 	"github.com/natstomp/natstomp/bridge/monitor"
 	"github.com/natstomp/natstomp/bridge/nodes"
 	"github.com/natstomp/natstomp/bridge/queueedit"
@@ -97,6 +98,7 @@ type Operator struct {
 	redoLog      *redo.Log
 	nodeGroup    *nodes.Group
 	queueMonitor *monitor.Monitor
+	cluster      *cluster.Monitor // nil unless the node is part of an embedded cluster
 	queueEditor  *queueedit.Editor
 
 	history        statsHistory
@@ -116,8 +118,15 @@ func (o *Operator) Attach(b *broker.Broker, br *bridge.Bridge, r *redo.Log, grou
 	o.broker, o.bridge, o.redoLog, o.nodeGroup = b, br, r, group
 	o.queueEditor = queueedit.New(br, b)
 	o.queueMonitor, err = o.newMonitor()
-	return err
+	if err != nil || !b.IsCluster() {
+		return err
+	}
+	o.cluster = cluster.NewMonitor(cluster.Config{Broker: b, DescribeProcess: o.describeProcess, Warnings: br.Warnings, Logger: o.cfg.Env.Logs.Log})
+	return o.cluster.Start()
 }
+
+// Detach stops the work that Attach has started. The server calls it once, before it stops NATS.
+func (o *Operator) Detach() { o.cluster.Stop() }
 
 // Handler returns the handler of the admin API, the probes, the metrics and the web UI. It does no authentication.
 func (o *Operator) Handler() http.Handler {

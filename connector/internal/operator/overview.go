@@ -29,7 +29,7 @@ func (o *Operator) Overview(historySince time.Time) admin.Overview {
 	if overview.NotReadyReason == "" && o.backlog.isUnused() {
 		o.QueueTotals() // The node has just started. Its scan takes the first sample.
 	}
-	overview.Backlog = o.backlog.totalsAfter(historySince)
+	overview.Backlog, overview.Quorum = o.backlog.totalsAfter(historySince), o.Quorum()
 	return overview
 }
 

@@ -107,6 +107,9 @@ func (o *Operator) Queues(ctx context.Context) (admin.QueueList, error) {
 	if err != nil {
 		return admin.QueueList{}, err
 	}
+	if err := o.checkMajority(); err != nil {
+		return admin.QueueList{}, err
+	}
 	listing, err := o.queueMonitor.Queues(ctx)
 	if err != nil {
 		return admin.QueueList{}, err
@@ -188,7 +191,7 @@ func (o *Operator) resolveQueue(name string) (router.Route, error) {
 		return route, &admin.StatusError{Status: http.StatusBadRequest, Text: err.Error()}
 	}
 	route = o.bridge.ResolveQueue(route)
-	return route, nil
+	return route, o.checkMajority()
 }
 
 // resolveManagedQueue is like resolveQueue, but rejects a queue that is bound to an existing stream. Operators may

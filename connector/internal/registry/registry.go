@@ -153,6 +153,13 @@ func (r *Registry) Conns() []*session.Conn {
 	return conns
 }
 
+// ClientCount returns the number of clients that have logged in, excluding the host application.
+func (r *Registry) ClientCount() int {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.connsTowardLimit
+}
+
 // RecheckPermissions closes every connection that has a subscription which the current policy does not allow.
 func (r *Registry) RecheckPermissions() {
 	for _, c := range r.Conns() {

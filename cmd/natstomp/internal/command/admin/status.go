@@ -69,6 +69,7 @@ type serverStatus struct {
 	Checks         []struct{ Name, Reason string }
 	Warnings       []struct{ Kind, Text string }
 	NATS           struct{ Mode, Version, Server, Address, Durability string }
+	Quorum         *quorumInfo
 
 	queueList
 	OfflineNATSServers []string `json:"absent_servers"`
@@ -119,7 +120,10 @@ func (s *serverStatus) printReport(w io.Writer, now time.Time) error {
 	} else {
 		printRow("nats\t%s %s, server %s, durability %s", n.Mode, n.Version, n.Server, n.Durability)
 	}
-	if len(s.OfflineNATSServers) > 0 {
+	if s.Quorum != nil {
+		printRow("cluster\t%s; see \"natstomp cluster status\"", s.Quorum.describe())
+	}
+	if len(s.OfflineNATSServers) > 0 && s.Quorum == nil { // In a cluster, a warning names the node.
 		printRow("offline\tNATS server %s (queues have fewer replicas than configured)", strings.Join(s.OfflineNATSServers, ", "))
 	}
 	for _, text := range s.warningTexts() {
@@ -130,7 +134,7 @@ func (s *serverStatus) printReport(w io.Writer, now time.Time) error {
 		return cmp.Or(cmp.Compare(warningPriority[b.Warning], warningPriority[a.Warning]), cmp.Compare(b.MessageCount, a.MessageCount))
 	})
 	if s.queuesErr != nil {
-		printRow("queues\tunavailable, check that a majority of the NATS servers is running (%v)", s.queuesErr)
+		printRow("queues\tunavailable: %v", s.queuesErr)
 	} else if len(s.OfflineStreams) > 0 {
 		printRow("queues\t%d online, %d with warnings; %d offline and not listed", len(s.Queues), len(queuesWithWarnings), len(s.OfflineStreams))
 	} else {

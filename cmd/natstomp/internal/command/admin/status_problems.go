@@ -26,7 +26,9 @@ func (s *serverStatus) problems() []string {
 	for _, w := range s.Warnings {
 		addIf(w.Kind != harmlessWarningKind, "warning "+w.Kind)
 	}
-	addIf(len(s.OfflineNATSServers) > 0, "a NATS server is offline")
+	addIf(s.Quorum != nil && s.Quorum.State != "ok", "the cluster has no quorum")
+	addIf(s.Quorum != nil && s.Quorum.UpCount < s.Quorum.Nodes, "a node is down")
+	addIf(s.Quorum == nil && len(s.OfflineNATSServers) > 0, "a NATS server is offline")
 	addIf(len(s.UnresponsiveNodes) > 0, "a node does not respond")
 	addIf(s.queuesErr != nil || len(s.OfflineStreams) > 0, "queues are unavailable")
 	addIf(s.refusalsErr != nil || s.compatibilityErr != nil, "the report is incomplete")

@@ -1,0 +1,232 @@
+package cluster
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"log/slog"
+	"maps"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/nats-io/nats-server/v2/server"
+	"github.com/nats-io/nats.go"
+
+	"github.com/natstomp/natstomp/bridge/broker"
+	"github.com/natstomp/natstomp/bridge/warning"
+)
+
+const (
+	// reportSubject is in the system account, which clients cannot reach.
+	reportSubject  = "_natstomp.cluster.report"
+	reportInterval = time.Second
+	// maxMissedReports is the number of intervals without a report after which a node is down. Intervals are counted
+	// instead of timed, so that a node that was suspended does not declare all others down when it resumes.
+	maxMissedReports = 3
+	// transientProblemTimeout is how long a problem that normally ends by itself may last before it becomes a warning.
+	transientProblemTimeout = 30 * time.Second
+	// metaGroupName is the name of the Raft group that holds JetStream's metadata.
+	metaGroupName = "_meta_"
+)
+
+// report is what a node tells the others about itself.
+type report struct {
+	Name      string    `json:"name"`
+	IsStopped bool      `json:"stopped"` // set in the last report before a clean stop
+	Process   Process   `json:"process"`
+	Store     Store     `json:"store"`
+	Meta      metaGroup `json:"meta"`
+
+	receivedAt  time.Time
+	missedCount int
+}
+
+func (r *report) isUp() bool { return !r.IsStopped && r.missedCount <= maxMissedReports }
+
+// metaGroup is one node's view of the Raft group that holds the metadata. It is zero if JetStream is not running.
+type metaGroup struct {
+	PeerID      string `json:"peer_id"`
+	IsLeader    bool   `json:"leader"`
+	Term        uint64 `json:"term"`
+	CommitIndex uint64 `json:"commit"`
+	// Size also counts the nodes that a new cluster is still waiting for.
+	Size int `json:"size"`
+	// NameByPeerID lists the members. A name is empty if that member has been down since the reporting node started.
+	NameByPeerID map[string]string `json:"peers"`
+}
+
+// Config holds the dependencies of a Monitor. All fields are required.
+type Config struct {
+	// Broker must be part of an embedded cluster.
+	Broker *broker.Broker
+	// DescribeProcess returns the state of this node's STOMP server. It must not block.
+	DescribeProcess func() Process
+	// Warnings receives the lasting problems of the cluster.
+	Warnings *warning.Set
+	Logger   *slog.Logger
+}
+
+// Monitor tracks the nodes of the embedded cluster. Its methods are safe for concurrent use.
+type Monitor struct {
+	cfg  Config
+	stop context.CancelFunc
+	wg   sync.WaitGroup
+	// reportSoon asks for a report ahead of time.
+	reportSoon chan struct{}
+
+	mu           sync.Mutex
+	reportByName map[string]*report // guarded by mu; the latest report of each node, including this one
+	store        Store              // guarded by mu; the latest result of watchStore
+}
+
+// NewMonitor returns a Monitor. Call Start before using it.
+func NewMonitor(cfg Config) *Monitor {
+	return &Monitor{cfg: cfg, reportSoon: make(chan struct{}, 1), reportByName: map[string]*report{}}
+}
+
+// Start starts exchanging reports with the other nodes. If it succeeds, the caller must call Stop.
+func (m *Monitor) Start() error {
+	if _, err := m.cfg.Broker.SystemConn.Subscribe(reportSubject, m.handleReport); err != nil {
+		return fmt.Errorf("subscribing to the reports of other nodes: %w", err)
+	}
+	var ctx context.Context
+	ctx, m.stop = context.WithCancel(context.Background())
+	m.publishReport(false)
+	m.wg.Go(func() { m.run(ctx) })
+	m.wg.Go(func() { m.watchStore(ctx) })
+	return nil
+}
+
+// Stop tells the other nodes that this node is stopping. It does nothing if m is nil or has not been started.
+func (m *Monitor) Stop() {
+	if m == nil || m.stop == nil {
+		return
+	}
+	m.stop()
+	m.wg.Wait()
+	m.publishReport(true)
+}
+
+// Status returns the state of the cluster as this node sees it. It does not block.
+func (m *Monitor) Status() Status {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return newStatus(slices.Collect(maps.Values(m.reportByName)), m.cfg.Broker.ClusterSize())
+}
+
+func (m *Monitor) run(ctx context.Context) {
+	ticker := time.NewTicker(reportInterval)
+	defer ticker.Stop()
+	var problemSince map[problemID]time.Time
+	for intervalCount := 0; ; {
+		select {
+		case <-ticker.C:
+			m.ageReports()
+			m.publishReport(false)
+			if intervalCount++; intervalCount > maxMissedReports { // The other nodes have had time to report.
+				problemSince = m.raiseWarnings(problemSince)
+			}
+		case <-m.reportSoon:
+			m.publishReport(false)
+		case <-ctx.Done():
+			return
+		}
+	}
+}
+
+func (m *Monitor) requestReport() {
+	select {
+	case m.reportSoon <- struct{}{}:
+	default:
+	}
+}
+
+// ageReports counts one more interval for each report, and forgets the nodes that are neither up nor members.
+func (m *Monitor) ageReports() {
+	status := m.Status()
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	for name, r := range m.reportByName {
+		r.missedCount++
+		if _, isListed := status.find(name); !isListed && !r.isUp() {
+			delete(m.reportByName, name)
+		}
+	}
+}
+
+func (m *Monitor) publishReport(isStopped bool) {
+	r := report{
+		Name: m.cfg.Broker.NodeName(), IsStopped: isStopped, Process: m.cfg.DescribeProcess(), Meta: m.inspectMetaGroup(),
+		receivedAt: time.Now(),
+	}
+	m.mu.Lock()
+	r.Store = m.store
+	m.reportByName[r.Name] = new(r)
+	m.mu.Unlock()
+	data, err := json.Marshal(r)
+	if err == nil {
+		err = m.cfg.Broker.SystemConn.Publish(reportSubject, data)
+	}
+	if err != nil {
+		m.cfg.Logger.Debug("failed to report to the other nodes", "err", err)
+	}
+}
+
+// handleReport saves the report of another node. A node that has just come up gets this node's report at once.
+func (m *Monitor) handleReport(msg *nats.Msg) {
+	r := &report{receivedAt: time.Now()}
+	if json.Unmarshal(msg.Data, r) != nil || r.Name == m.cfg.Broker.NodeName() {
+		return
+	}
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if previous := m.reportByName[r.Name]; previous == nil || !previous.isUp() {
+		m.requestReport()
+	}
+	m.reportByName[r.Name] = r
+}
+
+func (m *Monitor) inspectMetaGroup() metaGroup {
+	groupsByAccount := m.cfg.Broker.EmbeddedServer().Raftz(&server.RaftzOptions{GroupFilter: metaGroupName})
+	if groupsByAccount == nil {
+		return metaGroup{}
+	}
+	g, exists := (*groupsByAccount)[server.DEFAULT_SYSTEM_ACCOUNT][metaGroupName]
+	if !exists {
+		return metaGroup{}
+	}
+	meta := metaGroup{
+		PeerID: g.ID, IsLeader: g.Leader == g.ID, Term: g.Term, CommitIndex: g.Committed, Size: g.Size,
+		NameByPeerID: map[string]string{g.ID: m.cfg.Broker.NodeName()},
+	}
+	for id, peer := range g.Peers {
+		meta.NameByPeerID[id] = peer.Name
+	}
+	return meta
+}
+
+// problemID identifies a problem over time.
+type problemID struct {
+	kind warning.Kind
+	key  string
+}
+
+// raiseWarnings updates the warnings about the cluster. Its result holds the time at which each current problem was
+// first seen, and must be passed to the next call.
+func (m *Monitor) raiseWarnings(previousSince map[problemID]time.Time) map[problemID]time.Time {
+	since := map[problemID]time.Time{}
+	textsByKind := map[warning.Kind]map[string]string{warning.NoQuorum: {}, warning.MissingNode: {}, warning.LaggingReplicas: {}}
+	for _, p := range m.Status().Problems {
+		if since[p.id] = previousSince[p.id]; since[p.id].IsZero() {
+			since[p.id] = time.Now()
+		}
+		if !p.isTransient || time.Since(since[p.id]) >= transientProblemTimeout {
+			textsByKind[p.id.kind][p.id.key] = p.Text
+		}
+	}
+	for kind, texts := range textsByKind {
+		m.cfg.Warnings.Replace(kind, texts)
+	}
+	return since
+}

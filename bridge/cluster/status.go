@@ -1,0 +1,179 @@
+package cluster
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+
+	"github.com/natstomp/natstomp/bridge/warning"
+)
+
+// Quorum says whether the cluster can store messages.
+type Quorum string
+
+// The states of the quorum.
+const (
+	// QuorumOK means that a majority of the nodes is up and has a leader.
+	QuorumOK Quorum = "ok"
+	// QuorumElecting means that a majority of the nodes is up, but has no leader.
+	QuorumElecting Quorum = "electing"
+	// QuorumLost means that this node reaches fewer than a majority of the nodes.
+	QuorumLost Quorum = "lost"
+)
+
+// Status is the state of the cluster as one node sees it.
+type Status struct {
+	Quorum Quorum
+	// Size is the number of members, UpCount is the number that are up, and NeededCount is a majority of them. Size
+	// includes the nodes that a new cluster is still waiting for.
+	Size, UpCount, NeededCount int
+	// Nodes is sorted by name. It holds the members and the other nodes that are running.
+	Nodes []Node
+	// Problems is empty if the cluster is healthy. It does not repeat Process.Problem.
+	Problems []Problem
+}
+
+// Problem is something that is wrong with the cluster.
+type Problem struct {
+	// Text says what is wrong and what to do.
+	Text string
+
+	id          problemID
+	isTransient bool // the problem normally ends by itself
+}
+
+// unknownNamePrefix precedes the peer ID in the name of a member whose real name no running node has heard. JetStream
+// stores only the IDs.
+const unknownNamePrefix = "unknown-"
+
+// newStatus combines the latest reports of the nodes. configuredSize is the number of entries in cluster.routes.
+func newStatus(reports []*report, configuredSize int) Status {
+	meta := bestMetaView(reports)
+	s := Status{Quorum: QuorumElecting, Size: max(meta.Size, len(meta.NameByPeerID))}
+	if meta.CommitIndex == 0 { // The cluster has not formed yet, or this node has not heard from it.
+		s.Size = max(s.Size, configuredSize)
+	}
+	s.NeededCount = s.Size/2 + 1
+	for id := range meta.NameByPeerID {
+		n := Node{Name: nameOfPeer(reports, id), State: Down, peerID: id}
+		if i := slices.IndexFunc(reports, func(r *report) bool { return r.Name == n.Name }); i >= 0 {
+			n = newNode(reports[i])
+			n.peerID, n.IsLeader = id, meta.IsLeader && id == meta.PeerID
+		}
+		if n.State != Down {
+			s.UpCount++
+		}
+		s.Nodes = append(s.Nodes, n)
+	}
+	for _, r := range reports {
+		if _, isMember := s.find(r.Name); !isMember && r.isUp() {
+			n := newNode(r)
+			n.State = NotMember
+			s.Nodes = append(s.Nodes, n)
+		}
+	}
+	slices.SortFunc(s.Nodes, func(a, b Node) int { return cmp.Compare(a.Name, b.Name) })
+	if s.UpCount < s.NeededCount {
+		s.Quorum = QuorumLost
+	} else if meta.IsLeader {
+		s.Quorum = QuorumOK
+	}
+	for i := range s.Nodes {
+		n := &s.Nodes[i]
+		// A leader that has lost its majority takes a while to notice. Without a leader, there is nothing to catch up with.
+		n.IsLeader = n.IsLeader && s.Quorum == QuorumOK
+		if n.State == Up && s.Quorum == QuorumOK && !n.Store.IsCurrent {
+			n.State = CatchingUp
+		}
+	}
+	s.findQuorumProblems(configuredSize)
+	s.findNodeProblems()
+	return s
+}
+
+// bestMetaView returns the leader's view of the metadata group, or else the newest view of a node that is up.
+func bestMetaView(reports []*report) (best metaGroup) {
+	for _, r := range reports {
+		isBetter := r.Meta.IsLeader
+		if r.Meta.IsLeader == best.IsLeader {
+			isBetter = cmp.Or(cmp.Compare(r.Meta.CommitIndex, best.CommitIndex), cmp.Compare(r.Meta.Term, best.Term),
+				cmp.Compare(len(r.Meta.NameByPeerID), len(best.NameByPeerID))) > 0
+		}
+		if r.isUp() && isBetter {
+			best = r.Meta
+		}
+	}
+	return best
+}
+
+func nameOfPeer(reports []*report, id string) string {
+	for _, r := range reports {
+		if name := r.Meta.NameByPeerID[id]; name != "" {
+			return name
+		}
+	}
+	return unknownNamePrefix + id
+}
+
+func newNode(r *report) Node {
+	if !r.isUp() {
+		return Node{Name: r.Name, State: Down, DownSince: r.receivedAt}
+	}
+	n := Node{Name: r.Name, State: Up, Process: r.Process, Store: new(r.Store)}
+	if r.Process.IsDraining {
+		n.State = Draining
+	}
+	return n
+}
+
+func (s *Status) find(name string) (Node, bool) {
+	i := slices.IndexFunc(s.Nodes, func(n Node) bool { return n.Name == name })
+	if i < 0 {
+		return Node{}, false
+	}
+	return s.Nodes[i], true
+}
+
+func (s *Status) addProblem(kind warning.Kind, key string, isTransient bool, format string, args ...any) {
+	s.Problems = append(s.Problems, Problem{Text: fmt.Sprintf(format, args...), id: problemID{kind, key}, isTransient: isTransient})
+}
+
+func (s *Status) findQuorumProblems(configuredSize int) {
+	switch s.Quorum {
+	case QuorumLost:
+		s.addProblem(warning.NoQuorum, "cluster", false, "the cluster has no quorum, so messages can be neither stored nor delivered: "+
+			"this node reaches %d of %d nodes and needs %d; start the other nodes, or repair the network", s.UpCount, s.Size, s.NeededCount)
+	case QuorumElecting:
+		s.addProblem(warning.NoQuorum, "cluster", true, "the cluster is electing a leader; if that takes more than a few seconds, read the logs of the nodes")
+	}
+	if s.Size < configuredSize {
+		s.addProblem(warning.MissingNode, "cluster.routes", false, "the cluster has %d nodes, but cluster.routes lists %d; "+
+			"start a new node in place of the removed one", s.Size, configuredSize)
+	}
+}
+
+func (s *Status) findNodeProblems() {
+	hasMissingNode, incompleteCount := s.UpCount < s.Size, 0
+	for _, n := range s.Nodes {
+		switch {
+		case n.State == Down && s.Quorum == QuorumLost:
+			s.addProblem(warning.MissingNode, n.Name, false, "node %s is down or unreachable; start it again", n.Name)
+		case n.State == Down:
+			s.addProblem(warning.MissingNode, n.Name, false, "node %s is down or unreachable; start it again, "+
+				"or run \"natstomp cluster remove %[1]s\" if it will not come back", n.Name)
+		case n.State == NotMember:
+			s.addProblem(warning.MissingNode, n.Name, true, "node %s is running, but is not a member of the cluster; "+
+				"if it was removed, start it with an empty store directory and a new cluster.name", n.Name)
+		case s.Quorum == QuorumOK && !n.Store.IsCurrent:
+			s.addProblem(warning.LaggingReplicas, n.Name, true, "node %s is catching up with the other nodes; "+
+				"do not stop another node until it has finished, and check its disk and network if it does not", n.Name)
+		}
+		if n.Store != nil {
+			incompleteCount += n.Store.IncompleteCount
+		}
+	}
+	if incompleteCount > 0 && !hasMissingNode && len(s.Problems) == 0 { // Another problem would be the cause.
+		s.addProblem(warning.LaggingReplicas, "streams", true, "new replicas are still being added (streams: %d); "+
+			"do not stop a node until that has finished, and check that all nodes have room if it does not", incompleteCount)
+	}
+}

@@ -1,0 +1,211 @@
+package admin
+
+import (
+	"cmp"
+	"fmt"
+	"io"
+	"net/http"
+	"net/url"
+	"strings"
+	"text/tabwriter"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/natstomp/natstomp/cmd/natstomp/internal/cli"
+)
+
+const nodesAPIPath = "/api/v1/nodes"
+
+// NewClusterCommand returns the cluster command and its subcommands.
+func NewClusterCommand(p cli.Process) *cobra.Command {
+	c := &cobra.Command{
+		Use:   "cluster",
+		Short: "Show the nodes of a cluster, and remove a lost node",
+		Long: `Show the nodes of a cluster, and remove a node that will not come back. You can
+run these commands against any node that is up.`,
+		Args: cli.RequireSubcommand,
+		RunE: func(*cobra.Command, []string) error { return nil },
+	}
+	c.AddCommand(newClusterStatusCommand(p), newClusterRemoveCommand(p))
+	return c
+}
+
+// nodeList is the admin API's list of nodes.
+type nodeList struct {
+	Mode     string
+	Quorum   *quorumInfo
+	Nodes    []nodeInfo
+	Problems []string
+}
+
+// quorumInfo says whether an embedded cluster has enough nodes, as reported by the admin API.
+type quorumInfo struct {
+	State         string
+	Nodes, Needed int
+	UpCount       int `json:"nodes_up"`
+}
+
+// nodeInfo describes a node, as reported by the admin API.
+type nodeInfo struct {
+	Name, State, Version string
+	IsLeader             bool      `json:"leader"`
+	DownSince            time.Time `json:"down_since"`
+	StartedAt            time.Time `json:"started_at"`
+	Connections          int
+	NATSServer           string `json:"nats_server"`
+	Disk                 *struct {
+		UsedBytes  uint64 `json:"used_bytes"`
+		FreeBytes  uint64 `json:"free_bytes"`
+		TotalBytes uint64 `json:"total_bytes"`
+	}
+	Replicas *struct {
+		Streams, Leading int
+		NotCurrent       int `json:"not_current"`
+	}
+}
+
+func newClusterStatusCommand(p cli.Process) *cobra.Command {
+	c := &cobra.Command{
+		Use:   "status",
+		Short: "Show the nodes and whether the cluster has a quorum",
+		Long: `Show the nodes and whether the cluster has a quorum, as one node sees them. The
+command also works without a quorum. A node that fails is shown as down within
+5 seconds.
+
+STREAMS counts the streams of which a node holds a replica. LEADING counts those
+that it leads, and BEHIND those in which it has yet to catch up. With external
+NATS, the command lists the running nodes and their NATS servers instead.
+
+The exit code is 0 if all nodes are up, ready and current, 1 if the node cannot
+be reached, and 3 if something is wrong. During a rolling restart, wait for exit
+code 0 before you stop the next node.`,
+		Example: "  natstomp cluster status\n  natstomp cluster status --output json",
+		Args:    cli.MaxArgs(0),
+	}
+	return withTableOutput(c, p, func(api *Client, _ []string) error {
+		var list nodeList
+		printed, err := api.getAndMaybePrintJSON(nodesAPIPath, &list)
+		if err == nil && !printed {
+			err = list.print(api.Stdout, time.Now())
+		}
+		if err == nil && len(list.Problems) > 0 {
+			err = fmt.Errorf("%w: %s", cli.ErrUnhealthy, cli.FormatCount(len(list.Problems), "problem"))
+		}
+		return err
+	})
+}
+
+// describe returns the state of the quorum in one line.
+func (q *quorumInfo) describe() string {
+	state := cmp.Or(map[string]string{"ok": "has a quorum", "electing": "is electing a leader", "lost": "has NO QUORUM"}[q.State], q.State)
+	return fmt.Sprintf("%s: %d of %d nodes up, %d needed", state, q.UpCount, q.Nodes, q.Needed)
+}
+
+func (l *nodeList) print(w io.Writer, now time.Time) error {
+	table := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
+	// printRow ignores write errors; the final table.Flush reports them.
+	printRow := func(cells ...string) { _, _ = fmt.Fprintln(table, strings.Join(cells, "\t")) }
+	isExternal, storeColumns := l.Mode == "external", "DISK USED\tDISK FREE\tSTREAMS\tLEADING\tBEHIND"
+	switch {
+	case l.Quorum != nil:
+		printRow("The cluster " + l.Quorum.describe() + ".\n")
+	case isExternal:
+		storeColumns = "NATS SERVER"
+		printRow("The nodes use external NATS. Run \"natstomp status\" to check its servers.\n")
+	default:
+		printRow("This is a single node, not a cluster.\n")
+	}
+	printRow("NODE\tSTATE\tVERSION\tUPTIME\tCONNECTIONS", storeColumns)
+	for i := range l.Nodes {
+		n := &l.Nodes[i]
+		cells := []string{sanitizeForTerminal(n.Name), n.describeState(now), "-", "-", "-"}
+		if !n.StartedAt.IsZero() {
+			cells = append(cells[:2], cmp.Or(sanitizeForTerminal(n.Version), "-"), formatAge(n.StartedAt, now), fmt.Sprint(n.Connections))
+		}
+		if isExternal {
+			printRow(append(cells, cmp.Or(sanitizeForTerminal(n.NATSServer), "-"))...)
+		} else {
+			printRow(append(cells, n.storeCells()...)...)
+		}
+	}
+	if len(l.Problems) > 0 {
+		printRow()
+	}
+	for _, problem := range l.Problems {
+		printRow("problem: " + sanitizeForTerminal(problem))
+	}
+	return table.Flush()
+}
+
+func (n *nodeInfo) describeState(now time.Time) string {
+	state := sanitizeForTerminal(strings.ReplaceAll(n.State, "_", " "))
+	if !n.DownSince.IsZero() {
+		state += " for " + formatAge(n.DownSince, now)
+	}
+	if n.IsLeader {
+		state += ", leader"
+	}
+	return state
+}
+
+// storeCells returns the columns from DISK USED to BEHIND.
+func (n *nodeInfo) storeCells() []string {
+	if n.Disk == nil || n.Replicas == nil {
+		return []string{"-", "-", "-", "-", "-"}
+	}
+	free := "-"
+	if n.Disk.TotalBytes > 0 {
+		free = formatSize(n.Disk.FreeBytes)
+	}
+	return []string{formatSize(n.Disk.UsedBytes), free, fmt.Sprint(n.Replicas.Streams), fmt.Sprint(n.Replicas.Leading), fmt.Sprint(n.Replicas.NotCurrent)}
+}
+
+func newClusterRemoveCommand(p cli.Process) *cobra.Command {
+	c := &cobra.Command{
+		Use:   "remove NODE",
+		Short: "Remove a node that will not come back",
+		Long: `Remove a node that is down and will not come back, so that a new node with
+another name can take over its replicas. You can start the new node before or
+after you run this command. A node that comes back under its old name does not
+need to be removed, even if its disk is empty.
+
+The command refuses to remove a node that is running. It also refuses while the
+cluster has no quorum, another node is catching up, or a stream has no leader.
+It asks for confirmation unless you pass --yes.`,
+		Example: "  natstomp cluster remove node-3",
+		Args:    exactlyOneArg("node name", `see "natstomp cluster status"`),
+	}
+	skipConfirmation := cli.AddYesFlag(c)
+	return withClient(c, p, func(api *Client, args []string) error {
+		if !*skipConfirmation {
+			if err := api.confirmNodeRemoval(args[0]); err != nil {
+				return err
+			}
+		}
+		if _, err := api.do(http.MethodDelete, nodesAPIPath+"/"+url.PathEscape(args[0]), nil); err != nil {
+			return err
+		}
+		_, err := fmt.Fprintf(api.Stdout, "Removed node %s. Start its replacement if you have not yet done so, "+
+			"and wait until \"natstomp cluster status\" reports no problem.\n", args[0])
+		return err
+	})
+}
+
+// confirmNodeRemoval asks for confirmation. If the node is not down, it fails with the reason instead.
+func (c *Client) confirmNodeRemoval(name string) error {
+	var list nodeList
+	if _, err := c.do(http.MethodGet, nodesAPIPath, &list); err != nil {
+		return err
+	}
+	for i := range list.Nodes {
+		switch n := &list.Nodes[i]; {
+		case n.Name != name:
+		case n.State == "down":
+			return c.Confirm(fmt.Sprintf("Node %s is %s. Remove it from the cluster for good?", name, n.describeState(time.Now())))
+		default:
+			return fmt.Errorf("cannot remove the node: %s is running; stop it first", name)
+		}
+	}
+	return fmt.Errorf(`node %q not found; see "natstomp cluster status"`, name)
+}

@@ -18,6 +18,14 @@ groups:
           summary: "{{ $labels.instance }} is disconnected from NATS"
           description: "The node rejects new clients until it reconnects. Check that NATS is running and reachable from the node."
 
+      - alert: NatstompNoQuorum
+        expr: natstomp_warnings{kind="no_quorum"} > 0
+        for: 30s
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} has no quorum"
+          description: "The node does not reach a majority of the cluster, so it cannot store or deliver messages. Run 'natstomp cluster status' to see which nodes are down."
+
       - alert: NatstompCannotStore
         expr: natstomp_store_alarm == 1
         for: 1m
@@ -48,8 +56,24 @@ groups:
           summary: "{{ $labels.instance }} is low on memory and has paused publishers"
           description: "Memory usage is near memory_limit. Run 'natstomp connections ls --sort pending_bytes' to find slow clients."
 
+      - alert: NatstompNodeMissing
+        expr: max by (job) (natstomp_warnings{kind="missing_node"}) > 0
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: "The cluster is missing a node"
+          description: "Another failure may stop the cluster. Run 'natstomp cluster status' to see which node is missing, and start or replace it."
+
+      - alert: NatstompReplicasLagging
+        expr: max by (job) (natstomp_warnings{kind="lagging_replicas"}) > 0
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "Replicas in the cluster are behind"
+          description: "Run 'natstomp cluster status' to see which node is catching up. Do not stop another node until it has finished."
+
       - alert: NatstompNATSServerAbsent
-        expr: max by (job) (natstomp_nats_absent_servers) > 0
+        expr: max by (job) (natstomp_nats_absent_servers) > 0 unless max by (job) (natstomp_warnings{kind="missing_node"}) > 0
         for: 2m
         labels: {severity: warning}
         annotations:
@@ -57,7 +81,7 @@ groups:
           description: "Storing messages requires a majority of the NATS servers to be running. Run 'natstomp status' to see which servers are not responding."
 
       - alert: NatstompNodeWarning
-        expr: natstomp_warnings{kind!="native_requests", kind!="settings_rejected"} > 0
+        expr: natstomp_warnings{kind!~"native_requests|settings_rejected|no_quorum|missing_node|lagging_replicas"} > 0
         for: 2m
         labels: {severity: warning}
         annotations:

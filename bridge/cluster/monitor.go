@@ -52,7 +52,7 @@ type metaGroup struct {
 	CommitIndex uint64 `json:"commit"`
 	// Size also counts the nodes that a new cluster is still waiting for.
 	Size int `json:"size"`
-	// NameByPeerID lists the members. A name is empty if that member has been down since the reporting node started.
+	// NameByPeerID lists the members. A name is empty if the reporting node has never heard it.
 	NameByPeerID map[string]string `json:"peers"`
 }
 
@@ -162,6 +162,11 @@ func (m *Monitor) publishReport(isStopped bool) {
 	}
 	m.mu.Lock()
 	r.Store = m.store
+	for id, name := range r.Meta.NameByPeerID {
+		if name == "" { // Keep the name of a node that is down known while the other nodes restart in turn.
+			r.Meta.NameByPeerID[id] = nameOfPeer(slices.Collect(maps.Values(m.reportByName)), id)
+		}
+	}
 	m.reportByName[r.Name] = new(r)
 	m.mu.Unlock()
 	data, err := json.Marshal(r)

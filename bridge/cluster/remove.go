@@ -70,7 +70,7 @@ func (m *Monitor) checkRemovable(name string) (Node, error) {
 		return n, fmt.Errorf("%w: the cluster is electing a leader; try again in a few seconds", ErrUnsafe)
 	}
 	if i := slices.IndexFunc(s.Nodes, func(n Node) bool { return n.State != Down && n.State != NotMember && !n.Store.IsCurrent }); i >= 0 {
-		return n, fmt.Errorf("%w: %s is still catching up; try again when it has finished", ErrUnsafe, s.Nodes[i].Name)
+		return n, fmt.Errorf("%w: %s is catching up, or some of its streams are electing a leader; try again shortly", ErrUnsafe, s.Nodes[i].Name)
 	}
 	return n, nil
 }

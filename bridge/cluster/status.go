@@ -55,7 +55,7 @@ func newStatus(reports []*report, configuredSize int) Status {
 	}
 	s.NeededCount = s.Size/2 + 1
 	for id := range meta.NameByPeerID {
-		n := Node{Name: nameOfPeer(reports, id), State: Down, peerID: id}
+		n := Node{Name: cmp.Or(nameOfPeer(reports, id), unknownNamePrefix+id), State: Down, peerID: id}
 		if i := slices.IndexFunc(reports, func(r *report) bool { return r.Name == n.Name }); i >= 0 {
 			n = newNode(reports[i])
 			n.peerID, n.IsLeader = id, meta.IsLeader && id == meta.PeerID
@@ -106,13 +106,14 @@ func bestMetaView(reports []*report) (best metaGroup) {
 	return best
 }
 
+// nameOfPeer returns the name of a member, or "" if no report has it.
 func nameOfPeer(reports []*report, id string) string {
 	for _, r := range reports {
 		if name := r.Meta.NameByPeerID[id]; name != "" {
 			return name
 		}
 	}
-	return unknownNamePrefix + id
+	return ""
 }
 
 func newNode(r *report) Node {
@@ -153,7 +154,6 @@ func (s *Status) findQuorumProblems(configuredSize int) {
 }
 
 func (s *Status) findNodeProblems() {
-	hasMissingNode, incompleteCount := s.UpCount < s.Size, 0
 	for _, n := range s.Nodes {
 		switch {
 		case n.State == Down && s.Quorum == QuorumLost:
@@ -165,15 +165,20 @@ func (s *Status) findNodeProblems() {
 			s.addProblem(warning.MissingNode, n.Name, true, "node %s is running, but is not a member of the cluster; "+
 				"if it was removed, start it with an empty store directory and a new cluster.name", n.Name)
 		case s.Quorum == QuorumOK && !n.Store.IsCurrent:
-			s.addProblem(warning.LaggingReplicas, n.Name, true, "node %s is catching up with the other nodes; "+
+			s.addProblem(warning.LaggingReplicas, n.Name, true, "node %s is catching up, or some of its streams are electing a leader; "+
 				"do not stop another node until it has finished, and check its disk and network if it does not", n.Name)
 		}
-		if n.Store != nil {
-			incompleteCount += n.Store.IncompleteCount
-		}
 	}
-	if incompleteCount > 0 && !hasMissingNode && len(s.Problems) == 0 { // Another problem would be the cause.
-		s.addProblem(warning.LaggingReplicas, "streams", true, "new replicas are still being added (streams: %d); "+
-			"do not stop a node until that has finished, and check that all nodes have room if it does not", incompleteCount)
+	// Any other problem would be the cause of missing replicas.
+	if len(s.Problems) == 0 && slices.ContainsFunc(s.Nodes, s.leadsIncompleteStream) {
+		s.addProblem(warning.LaggingReplicas, "streams", true, "new replicas are still being added to some streams; "+
+			"do not stop a node until that has finished, and check that all nodes have room if it does not")
 	}
+}
+
+// leadsIncompleteStream reports whether n, which must be up, leads a stream that lacks a replica.
+func (s *Status) leadsIncompleteStream(n Node) bool {
+	return n.Store.IncompleteCount > 0 || slices.ContainsFunc(n.Store.ReplicaPeerIDs, func(id string) bool {
+		return !slices.ContainsFunc(s.Nodes, func(member Node) bool { return member.peerID == id })
+	})
 }

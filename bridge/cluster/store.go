@@ -34,6 +34,9 @@ type Store struct {
 	IsCurrent bool `json:"current"`
 	// IncompleteCount is the number of streams that the node leads and that have fewer replicas than configured.
 	IncompleteCount int `json:"incomplete"`
+	// ReplicaPeerIDs identifies the other nodes that hold replicas of the streams that the node leads. An ID that is
+	// not a member shows that those streams have yet to be moved, even if the other fields predate the removal.
+	ReplicaPeerIDs []string `json:"replica_peers"`
 }
 
 // InspectStore returns the state of the embedded server, or nil for an external server. Its cost grows with the number
@@ -60,10 +63,7 @@ func InspectStore(b *broker.Broker) *Store {
 	s.UsedBytes, s.StreamCount = int64(info.Store), info.Streams
 	for _, account := range info.AccountDetails {
 		for i := range account.Streams {
-			s.LeadingCount++
-			if isIncomplete(&account.Streams[i]) {
-				s.IncompleteCount++
-			}
+			s.addLedStream(&account.Streams[i])
 		}
 	}
 	healthErrors, isStreamBehind := srv.Healthz(&server.HealthzOptions{Details: true}).Errors, map[string]bool{}
@@ -76,11 +76,23 @@ func InspectStore(b *broker.Broker) *Store {
 	return &s
 }
 
-// isIncomplete reports whether a stream that this node leads lacks a replica, or is moving one to another node.
-func isIncomplete(stream *server.StreamDetail) bool {
+// addLedStream counts a stream that this node leads. A stream is also incomplete while it moves a replica.
+func (s *Store) addLedStream(stream *server.StreamDetail) {
+	s.LeadingCount++
 	c := stream.Cluster
-	return c != nil && (len(c.Replicas)+1 < stream.Config.Replicas || c.Desired != nil ||
-		slices.ContainsFunc(c.Replicas, func(p *server.PeerInfo) bool { return p.Pending }))
+	if c == nil {
+		return
+	}
+	isIncomplete := len(c.Replicas)+1 < stream.Config.Replicas || c.Desired != nil
+	for _, replica := range c.Replicas {
+		isIncomplete = isIncomplete || replica.Pending
+		if !slices.Contains(s.ReplicaPeerIDs, replica.Peer) {
+			s.ReplicaPeerIDs = append(s.ReplicaPeerIDs, replica.Peer)
+		}
+	}
+	if isIncomplete {
+		s.IncompleteCount++
+	}
 }
 
 // watchStore keeps m.store up to date until ctx is done. It has its own goroutine, so that a slow disk does not delay

@@ -120,10 +120,18 @@ func (c *Checker) listStreams(ctx context.Context) (broker.StreamList, error) {
 	return list, errors.Join(ctx.Err(), c.cfg.Broker.CheckReady()) // Without a connection, all streams look offline.
 }
 
+// serverNoun returns the operator's word for the servers that store the streams.
+func (c *Checker) serverNoun() string {
+	if c.cfg.Broker.IsCluster() {
+		return "nodes"
+	}
+	return "NATS servers"
+}
+
 func (c *Checker) reportOffline(names []string) {
 	texts := make(map[string]string, len(names))
 	for _, name := range names {
-		texts[name] = "stream " + name + " is offline, so its messages are unavailable; start the NATS servers that store it"
+		texts[name] = "stream " + name + " is offline, so its messages are unavailable; start the " + c.serverNoun() + " that store it"
 	}
 	c.warnings.Replace(warning.OfflineStream, texts)
 }

@@ -50,7 +50,7 @@ func (c *Checker) checkDurability(ctx context.Context, streams []*jetstream.Stre
 			}
 			if err != nil && !errors.Is(err, jetstream.ErrStreamNotFound) && !errors.Is(err, errQueueLocked) {
 				texts[name] = fmt.Sprintf("stream %s has %d of %d replicas, and adding replicas failed (%v); "+
-					"check that %[3]d NATS servers are running and have room, or lower nats.replicas", name, replicas, want, err)
+					"check that %[3]d %[5]s are running and have room, or lower nats.replicas", name, replicas, want, err, c.serverNoun())
 			}
 		}
 	}

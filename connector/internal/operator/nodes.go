@@ -62,14 +62,15 @@ func (o *Operator) Nodes(ctx context.Context) (admin.NodeList, error) {
 	list := admin.NodeList{Mode: admin.ModeSingle, Nodes: []admin.Node{o.localNode()}, Problems: []string{}}
 	if o.broker.IsExternal() {
 		list.Mode = admin.ModeExternal
-		// If NATS is unavailable, only this node is listed, and its problem says why.
-		others, unresponsiveNodes, _ := requestFromAllNodes[admin.Node](ctx, o, nodeRequestName, nil)
-		for _, name := range unresponsiveNodes {
-			others = append(others, admin.Node{Name: name, State: string(cluster.Down)})
-		}
-		list.Nodes = append(list.Nodes, slices.DeleteFunc(others, func(n admin.Node) bool { return n.Name == o.nodeName() })...)
-		slices.SortFunc(list.Nodes, func(a, b admin.Node) int { return cmp.Compare(a.Name, b.Name) })
 	}
+	// Other nodes may also use the embedded server of a single node as their external NATS.
+	// If NATS is unavailable, only this node is listed, and its problem says why.
+	others, unresponsiveNodes, _ := requestFromAllNodes[admin.Node](ctx, o, nodeRequestName, nil)
+	for _, name := range unresponsiveNodes {
+		others = append(others, admin.Node{Name: name, State: string(cluster.Down)})
+	}
+	list.Nodes = append(list.Nodes, slices.DeleteFunc(others, func(n admin.Node) bool { return n.Name == o.nodeName() })...)
+	slices.SortFunc(list.Nodes, func(a, b admin.Node) int { return cmp.Compare(a.Name, b.Name) })
 	for i := range list.Nodes {
 		n := &list.Nodes[i]
 		n.IsSelf = n.Name == o.nodeName()

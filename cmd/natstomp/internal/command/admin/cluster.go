@@ -114,7 +114,7 @@ func (l *nodeList) print(w io.Writer, now time.Time) error {
 		storeColumns = "NATS SERVER"
 		printRow("The nodes use external NATS. Run \"natstomp status\" to check its servers.\n")
 	default:
-		printRow("This is a single node, not a cluster.\n")
+		printRow("The messages are stored on a single node, not in a cluster.\n")
 	}
 	printRow("NODE\tSTATE\tVERSION\tUPTIME\tCONNECTIONS", storeColumns)
 	for i := range l.Nodes {
@@ -166,9 +166,10 @@ func newClusterRemoveCommand(p cli.Process) *cobra.Command {
 		Use:   "remove NODE",
 		Short: "Remove a node that will not come back",
 		Long: `Remove a node that is down and will not come back, so that a new node with
-another name can take over its replicas. You can start the new node before or
-after you run this command. A node that comes back under its old name does not
-need to be removed, even if its disk is empty.
+another name can take over its replicas. Start the new node first if you can,
+because new queues cannot be created while the cluster has only two members.
+A node that comes back under its old name does not need to be removed, even if
+its disk is empty.
 
 The command refuses to remove a node that is running. It also refuses while the
 cluster has no quorum, another node is catching up, or a stream has no leader.

@@ -1,0 +1,73 @@
+package cluster
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+)
+
+// reportOf returns the report of a healthy node that knows the given members. Peer IDs are the names in upper case.
+func reportOf(name string, members ...string) *report {
+	r := &report{Name: name, Store: Store{IsCurrent: true}}
+	r.Meta = metaGroup{PeerID: strings.ToUpper(name), CommitIndex: 1, Size: len(members), NameByPeerID: map[string]string{}}
+	for _, member := range members {
+		r.Meta.NameByPeerID[strings.ToUpper(member)] = member
+	}
+	return r
+}
+
+func TestStatus(t *testing.T) {
+	const down = maxMissedReports + 1
+	for _, tt := range []struct {
+		name   string
+		change func(a, b, c *report)
+		want   string
+	}{
+		{"healthy", func(_, _, _ *report) {}, "ok 3/3 a:up* b:up c:up []"},
+		{"late report", func(_, _, c *report) { c.missedCount = maxMissedReports }, "ok 3/3 a:up* b:up c:up []"},
+		{"killed", func(_, _, c *report) { c.missedCount = down }, "ok 2/3 a:up* b:up c:down [{missing_node c}]"},
+		{"leader stopped", func(a, _, _ *report) { a.IsStopped = true }, "electing 2/3 a:down b:up c:up [{no_quorum cluster} {missing_node a}]"},
+		{
+			"leader cut off", func(a, b, c *report) { a.Store.IsCurrent, b.missedCount, c.missedCount = false, down, down },
+			"lost 1/3 a:up b:down c:down [{no_quorum cluster} {missing_node b} {missing_node c}]",
+		},
+		{"behind", func(_, b, _ *report) { b.Store.IsCurrent = false }, "ok 3/3 a:up* b:catching_up c:up [{lagging_replicas b}]"},
+		{"replica missing", func(_, b, _ *report) { b.Store.IncompleteCount = 1 }, "ok 3/3 a:up* b:up c:up [{lagging_replicas streams}]"},
+		{"replica on a removed node", func(_, b, _ *report) { b.Store.ReplicaPeerIDs = []string{"A", "D"} }, "ok 3/3 a:up* b:up c:up [{lagging_replicas streams}]"},
+		{"drained", func(_, b, _ *report) { b.Process.IsDraining = true }, "ok 3/3 a:up* b:draining c:up []"},
+		{
+			"removed and running", func(a, _, _ *report) { delete(a.Meta.NameByPeerID, "C"); a.Meta.Size = 2 },
+			"ok 2/2 a:up* b:up c:not_member [{missing_node cluster.routes} {missing_node c}]",
+		},
+		{
+			"name forgotten", func(a, _, _ *report) { a.Meta.NameByPeerID["D"] = "" },
+			"ok 3/4 a:up* b:up c:up unknown-D:down [{missing_node unknown-D}]",
+		},
+		{
+			"first node of a new cluster", func(a, b, c *report) {
+				*a = *reportOf("a", "a")
+				a.Meta.CommitIndex, b.missedCount, c.missedCount = 0, down, down
+			},
+			"lost 1/3 a:up [{no_quorum cluster}]",
+		},
+	} {
+		reports := []*report{reportOf("a", "a", "b", "c"), reportOf("b", "a", "b", "c"), reportOf("c", "a", "b", "c")}
+		reports[0].Meta.IsLeader = true
+		tt.change(reports[0], reports[1], reports[2])
+		s := newStatus(reports, 3)
+		got := fmt.Sprintf("%s %d/%d", s.Quorum, s.UpCount, s.Size)
+		for _, n := range s.Nodes {
+			got += " " + n.Name + ":" + string(n.State)
+			if n.IsLeader {
+				got += "*"
+			}
+		}
+		var ids []problemID
+		for _, p := range s.Problems {
+			ids = append(ids, p.id)
+		}
+		if got += fmt.Sprint(" ", ids); got != tt.want {
+			t.Errorf("%s: got %s, want %s", tt.name, got, tt.want)
+		}
+	}
+}

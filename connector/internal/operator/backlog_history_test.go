@@ -1,0 +1,51 @@
+package operator
+
+import (
+	"fmt"
+	"testing"
+	"time"
+
+	"github.com/natstomp/natstomp/bridge/monitor"
+	"github.com/natstomp/natstomp/connector/internal/metrics"
+)
+
+func TestBacklogHistory(t *testing.T) {
+	var h backlogHistory
+	start := time.Now()
+	add := func(seconds int, listing monitor.Listing) {
+		at := start.Add(time.Duration(seconds) * time.Second)
+		h.add(at, at, listing, &metrics.QueueTotals{Messages: uint64(seconds)})
+	}
+	add(0, monitor.Listing{Queues: []monitor.Queue{{Channel: "a", MessageCount: 1}, {Channel: "b", MessageCount: 2}}})
+	add(1, monitor.Listing{Queues: []monitor.Queue{{Channel: "a", MessageCount: 9}}}) // Too early.
+	add(10, monitor.Listing{OfflineStreams: []string{"a"}})
+	add(20, monitor.Listing{Queues: []monitor.Queue{{Channel: "a"}, {Channel: "b", MessageCount: 3}}})
+	for channel, want := range map[string]string{"a": "0s:1 20s:0 ", "b": "0s:2 20s:3 ", "c": "0s:0 20s:0 "} {
+		got := ""
+		for _, s := range h.ofQueue(channel) {
+			got += fmt.Sprintf("%v:%d ", s.At.Sub(start), s.MessageCount)
+		}
+		if got != want {
+			t.Errorf("queue %s: got %q, want %q", channel, got, want)
+		}
+	}
+	if got := h.totalsAfter(start); len(got) != 1 || got[0].MessageCount != 20 {
+		t.Errorf("got the totals %v, want only the second sample", got)
+	}
+}
+
+// TestBacklogHistoryIsBounded offers a listing of many queues every 10 s for two hours.
+func TestBacklogHistoryIsBounded(t *testing.T) {
+	var h backlogHistory
+	var listing monitor.Listing
+	for i := range 2_000 {
+		listing.Queues = append(listing.Queues, monitor.Queue{Channel: fmt.Sprint(i), MessageCount: 1})
+	}
+	start := time.Now()
+	for at := start; at.Sub(start) < 2*time.Hour; at = at.Add(historyInterval) {
+		h.add(at, at, listing, &metrics.QueueTotals{})
+	}
+	if got := len(h.ofQueue("0")); got != 91 {
+		t.Errorf("got %d samples, want one every 40 s for an hour", got)
+	}
+}

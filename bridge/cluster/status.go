@@ -163,7 +163,7 @@ func (s *Status) findNodeProblems() {
 				"or run \"natstomp cluster remove %[1]s\" if it will not come back", n.Name)
 		case n.State == NotMember:
 			s.addProblem(warning.MissingNode, n.Name, true, "node %s is running, but is not a member of the cluster; "+
-				"if it was removed, start it with an empty store directory and a new cluster.name", n.Name)
+				"a removed node joins again 5 minutes after its removal, so stop it if it has been replaced", n.Name)
 		case s.Quorum == QuorumOK && !n.Store.IsCurrent:
 			s.addProblem(warning.LaggingReplicas, n.Name, true, "node %s is catching up, or some of its streams are electing a leader; "+
 				"do not stop another node until it has finished, and check its disk and network if it does not", n.Name)

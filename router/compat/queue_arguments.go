@@ -16,7 +16,7 @@ var (
 		Name: "any queue argument", Brokers: RabbitMQ, Scope: createsQueue, Handling: Warned,
 		Condition: "the queue exists with another value, or the server's settings override the value",
 		Text: "the queue has another value, from its creation or from the server's settings; " +
-			"`natstomp queues show` lists the values, and `queues.settings` changes them",
+			"`natstomp queues show` lists the values, and `natstomp queues set` changes them",
 	}
 	ArgumentNotPermitted = &Rule{
 		Name: "any queue argument", Brokers: RabbitMQ, Scope: createsQueue, Handling: Warned,

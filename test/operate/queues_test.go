@@ -213,7 +213,7 @@ func TestQueueCommandErrors(t *testing.T) {
 func TestShowQueueArguments(t *testing.T) {
 	firstNode, secondNode := sharedNodes(t)
 	rig.Connect(t, firstNode.TCPAddr).Publish("/queue/with.arguments", "x", "x-max-length", "17")
-	if text := strings.Join(strings.Fields(secondNode.run("queues", "show", "with.arguments")), " "); !strings.Contains(text, "max_length 17 overflow drop-head") {
+	if text := strings.Join(strings.Fields(secondNode.run("queues", "show", "with.arguments")), " "); !strings.Contains(text, "max_length 17 creator max_length_bytes none default overflow drop-head default") {
 		t.Errorf("got %s", text)
 	}
 	secondNode.run("queues", "delete", "with.arguments", "--yes")

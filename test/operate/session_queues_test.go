@@ -114,8 +114,8 @@ func TestSessionQueueByName(t *testing.T) {
 	first.holdMessages("/queue/a-user2", "other")
 	subscriber, ackID := first.holdMessages("/queue/a-user1", "one", "two", "three")
 	for _, n := range []*node{first, second} {
-		n.expectMatch(`\ntype +session queue\nmessages +3 \(1 unacked\)\nwaiting +2\noldest .* ago\nmax_length +10000\noverflow +reject-publish\n`+
-			`JetStream +stream SESSIONS\nconsumers +1\n\nUNACKED .*\n1 +client-individual +\w+ +ann .*\n$`, "queues", "show", "/queue/a-user1")
+		n.expectMatch(`\ntype +session queue\nmessages +3 \(1 unacked\)\nwaiting +2\noldest .* ago\nJetStream +stream SESSIONS\nconsumers +1\n\n`+
+			`SETTING .*\nmax_length +10000 +default\noverflow +reject-publish +default\n\nUNACKED .*\n1 +client-individual +\w+ +ann .*\n$`, "queues", "show", "/queue/a-user1")
 		n.expectMatch(`^\{"destination":"/queue/a-user1".*"one"\}\n.*"two"\}\n.*"three"\}\n$`, "queues", "peek", "a-user1")
 	}
 	second.expectFailure("is a session queue", "queues", "delete", "unused-user3")

@@ -130,15 +130,13 @@ paths:
       summary: Create a queue
       description: >-
         The queue stays until it is deleted, unless the request sets expires. The request fails with 409 if the queue
-        exists, if limits.queues has been reached, or if the name is that of a session queue, a bound queue or a
-        virtual topic's queue.
+        exists, if limits.queues has been reached, or if the name is that of a session queue or a bound queue.
       requestBody: {content: {application/json: {schema: {$ref: "#/components/schemas/QueueSettingValues"}}}}
       responses: {"200": {$ref: "#/components/responses/QueueChange"}, default: {$ref: "#/components/responses/Error"}}
     patch:
       summary: Change the settings of a queue on all nodes
       description: >-
-        The request changes only the settings that it names. It fails with 409 for a session queue, a bound queue and a
-        virtual topic's queue.
+        The request changes only the settings that it names. It fails with 409 for a session queue and a bound queue.
       parameters:
         - {name: allow_drop, in: query, description: Set to true to confirm a drop-head limit that is below the queue's backlog, schema: {type: boolean, default: false}}
       requestBody: {required: true, content: {application/json: {schema: {$ref: "#/components/schemas/QueueSettingValues"}}}}

@@ -67,7 +67,7 @@ func (o *Operator) ChangeQueue(ctx context.Context, name string, values admin.Qu
 	return o.announceQueue(ctx, route, result), nil
 }
 
-// resolveEditableQueue is like resolveManagedQueue, but also rejects the queues that have no stream of their own.
+// resolveEditableQueue is like resolveManagedQueue, but also rejects a session queue.
 func (o *Operator) resolveEditableQueue(name string) (router.Route, error) {
 	route, err := o.resolveManagedQueue(name)
 	if err != nil {
@@ -76,10 +76,6 @@ func (o *Operator) resolveEditableQueue(name string) (router.Route, error) {
 	if route.IsSessionQueue {
 		return route, conflictError("%q is a session queue (see queues.sessions), which needs no creation and has the limits "+
 			"queues.session_max_length and queues.session_max_bytes", name)
-	}
-	if _, isVirtual := o.cfg.Env.Router.VirtualTopic(route); isVirtual {
-		return route, conflictError("%q is the queue of a virtual topic, which its first subscriber creates and which has the limits "+
-			"store.max_age and store.max_bytes", name)
 	}
 	return route, nil
 }

@@ -216,7 +216,7 @@ func (c *Client) doWithBody(method, path string, body io.Reader, v any) ([]byte,
 		if json.Unmarshal(responseBody, &errorBody) != nil {
 			errorBody.Error = strings.TrimSpace(string(responseBody))
 		}
-		return nil, errors.New(errorBody.Error)
+		return nil, &responseError{response.StatusCode, errorBody.Error}
 	}
 	if v == nil {
 		return responseBody, nil
@@ -226,6 +226,14 @@ func (c *Client) doWithBody(method, path string, body io.Reader, v any) ([]byte,
 	}
 	return responseBody, nil
 }
+
+// responseError is the error message of a response with a status other than 200.
+type responseError struct {
+	status int
+	text   string
+}
+
+func (e *responseError) Error() string { return e.text }
 
 // warnUnresponsiveNodes prints a warning about the nodes that did not respond to a cluster-wide request.
 func (c *Client) warnUnresponsiveNodes(nodes []string) {

@@ -20,7 +20,7 @@ import (
 func NewQueuesCommand(p cli.Process) *cobra.Command {
 	c := &cobra.Command{
 		Use:   "queues",
-		Short: "List, inspect, purge and delete queues",
+		Short: "Manage queues and their messages",
 		Long: `Manage the queues of a running broker. The commands call the admin API. They
 read the API's address from the same configuration as "natstomp serve", unless
 you set --admin-url. Nodes that share a NATS cluster have the same queues.
@@ -32,6 +32,7 @@ You can identify a queue by its name (orders.eu) or by its destination
 	}
 	c.AddCommand(newQueuesListCommand(p), newQueuesShowCommand(p), newQueuesPeekCommand(p), newQueuesPurgeCommand(p), newQueuesDeleteCommand(p))
 	c.AddCommand(newQueuesMoveCommand(p), newQueuesRedriveCommand(p), newQueuesDeleteMessagesCommand(p))
+	c.AddCommand(newQueuesCreateCommand(p), newQueuesSetCommand(p))
 	return c
 }
 
@@ -55,9 +56,9 @@ type queueInfo struct {
 	DeadLetterCount      uint64     `json:"dead_letters"`
 	Warning              string     `json:"remark"`
 
-	Arguments map[string]string `json:"arguments"`
-	// IsSessionQueue is set only in the response for a single queue.
-	IsSessionQueue bool `json:"session_queue"`
+	// Settings and IsSessionQueue are set only in the response for a single queue.
+	Settings       []queueSetting `json:"settings"`
+	IsSessionQueue bool           `json:"session_queue"`
 }
 
 // sessionQueueSummary holds the totals over all session queues, as reported by the admin API.

@@ -4,8 +4,6 @@ import (
 	"cmp"
 	"fmt"
 	"io"
-	"maps"
-	"slices"
 	"text/tabwriter"
 	"time"
 
@@ -18,7 +16,10 @@ func newQueuesShowCommand(p cli.Process) *cobra.Command {
 	c := &cobra.Command{
 		Use:   "show QUEUE",
 		Short: "Show a queue and its consumers",
-		Long: `Show a queue and its consumers on all nodes.
+		Long: `Show a queue, its settings and its consumers on all nodes.
+
+The source of a setting is "default", "configuration", "creator" (the client
+that created the queue) or "operator" ("natstomp queues create" or "set").
 
 The mode is "dispatched" while the queue uses selectors, message groups,
 priorities or exclusive consumers, and otherwise "plain". It is "unknown" if the
@@ -86,7 +87,7 @@ func (d queueDispatch) describeMode() string {
 	return text
 }
 
-// printQueueDetails prints a queue's statistics and a table of its consumers.
+// printQueueDetails prints a queue's statistics, and tables of its settings and its consumers.
 func printQueueDetails(w io.Writer, q queueInfo, dispatch queueDispatch, consumers []queueConsumer, now time.Time) error {
 	table := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
 	// printRow ignores write errors; the final table.Flush reports them.
@@ -118,9 +119,6 @@ func printQueueDetails(w io.Writer, q queueInfo, dispatch queueDispatch, consume
 		}
 		printRow("size", "%s, %s", formatSize(q.Bytes), limitText)
 	}
-	for _, name := range slices.Sorted(maps.Keys(q.Arguments)) {
-		printRow(name, "%s", sanitizeForTerminal(q.Arguments[name]))
-	}
 	if q.IsSessionQueue {
 		printRow("JetStream", "stream %s", q.Stream)
 	} else {
@@ -132,6 +130,7 @@ func printQueueDetails(w io.Writer, q queueInfo, dispatch queueDispatch, consume
 		printRow("JetStream", "stream %s, consumer %s", q.Stream, q.Consumer)
 	}
 	printRow("consumers", "%d", q.ConsumerCount)
+	printSettingsTable(table, q.Settings)
 	if len(consumers) > 0 {
 		printConsumerTable(table, consumers, dispatch.Mode != "plain")
 	}

@@ -27,7 +27,7 @@ type apiNode struct {
 func startAPINode(t *testing.T, configure func(*connector.Config)) *apiNode {
 	t.Helper()
 	return &apiNode{t: t, Server: rig.Start(t, func(c *connector.Config) {
-		c.Listeners.Admin.Address, c.Audit = "127.0.0.1:0", c.Logger
+		c.Listeners.Admin.Address = "127.0.0.1:0"
 		if configure != nil {
 			configure(c)
 		}
@@ -58,6 +58,15 @@ func (n *apiNode) call(method, path, body string, wantStatus int, wantText strin
 		n.t.Errorf("%s %s %.200s: got %d %s, %v; want %d with %q", method, path, body, response.StatusCode, text, err, wantStatus, wantText)
 	}
 	return string(text)
+}
+
+// expectLogged stops the node, which flushes its logs, and checks how often they contain text.
+func (n *apiNode) expectLogged(text string, want int) {
+	n.t.Helper()
+	n.Stop()
+	if got := strings.Count(n.Log.String(), text); got != want {
+		n.t.Errorf("the log has %s %d times, want %d", text, got, want)
+	}
 }
 
 // publish sends an empty message through the admin API.
@@ -117,12 +126,10 @@ func TestPublishRefusesInvalidMessages(t *testing.T) {
 	}
 	n.call("POST", "messages", strings.Repeat(" ", 2*1024+1<<20+1), 413, "larger than")
 	n.call("GET", "queues/a", "", 404, "")
-	if log := n.Log.String(); strings.Contains(log, "message.published") {
-		t.Errorf("a refused message was audited as published:\n%s", log)
-	}
 	n.call("POST", "messages", `{"destination":"/queue/a","headers":{"x-max-length":"1","x-overflow":"reject-publish"}}`, 200, "")
 	n.publish("/queue/a", 409, "queue full")
 	n.publish("/queue/b", 409, "limits.queues")
+	n.expectLogged("message.published", 1)
 }
 
 // TestEditingNeedsOperateToken checks who may publish, create a queue and change it, and what the audit log records.
@@ -137,14 +144,15 @@ func TestEditingNeedsOperateToken(t *testing.T) {
 		c.Headers.VerifyUserID = true
 		c.Hooks.Login = func(context.Context, *connector.Login) (*connector.User, error) { return nil, connector.Refuse("no") }
 	})
-	for _, tt := range []struct{ method, path, body, wantAudit string }{
-		{"PUT", "queues/q", `{"max_length":7}`, `"queue.created","by":"ann","queue":"q","settings":"max_length=7","confirmed":true`},
-		{"PATCH", "queues/q", `{"max_length":null,"max_age":"1h"}`, `"queue.changed","by":"ann","queue":"q","settings":"max_age=1h max_length=inherited"`},
+	requests := []struct{ method, path, body, wantAudit string }{
+		{"PUT", "queues/q", `{"max_length":7}`, `"queue.created","stream":"audit","by":"ann","queue":"q","settings":"max_length=7","confirmed":true`},
+		{"PATCH", "queues/q", `{"max_length":null,"max_age":"1h"}`, `"queue.changed","stream":"audit","by":"ann","queue":"q","settings":"max_age=1h max_length=inherited"`},
 		{
 			"POST", "messages", `{"destination":"/queue/q","headers":{"h":"confidential"},"body":"confidential"}`,
-			`"message.published","by":"ann","destination":"/queue/q","bytes":12,"confirmed":true`,
+			`"message.published","stream":"audit","by":"ann","destination":"/queue/q","bytes":12,"confirmed":true`,
 		},
-	} {
+	}
+	for _, tt := range requests {
 		n.token = ""
 		n.call(tt.method, tt.path, tt.body, 401, "")
 		n.token = "bob:secret"
@@ -156,12 +164,13 @@ func TestEditingNeedsOperateToken(t *testing.T) {
 		}
 		n.token = "ann:secret"
 		n.call(tt.method, tt.path, tt.body, 200, "")
-		if log := n.Log.String(); strings.Count(log, tt.wantAudit) != 1 || strings.Contains(log, "confidential") {
-			t.Errorf("want one record with %s and no message content, got\n%s", tt.wantAudit, log)
-		}
 	}
 	n.call("POST", "messages", `{"destination":"/queue/q","headers":{"user-id":"ann"}}`, 400, "headers.verify_user_id")
 	n.expectLength("q", 1)
+	for _, tt := range requests {
+		n.expectLogged(tt.wantAudit, 1)
+	}
+	n.expectLogged("confidential", 0)
 }
 
 func TestPublishCommand(t *testing.T) {

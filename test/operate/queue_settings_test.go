@@ -139,9 +139,6 @@ func TestLoweringLimitDropsOnlyAfterConfirmation(t *testing.T) {
 		n.expectLength(queue, 2)
 		n.call("GET", "queues/"+queue+"/messages?limit=1", "", 200, `"body":"3"`)
 	}
-	if got := strings.Count(n.Log.String(), `"drops_messages":true`); got != 2 {
-		t.Errorf("got %d audit records of dropped messages, want 2", got)
-	}
 	// A change of the policy alone, or going back to an inherited limit, can also drop messages.
 	n.fill("inherited", 1, "x-max-length", "2")
 	n.call("PATCH", "queues/inherited", `{"max_length":"none"}`, 200, "")
@@ -150,6 +147,7 @@ func TestLoweringLimitDropsOnlyAfterConfirmation(t *testing.T) {
 	n.call("PATCH", "queues/inherited", `{"max_length":null,"overflow":"reject-publish"}`, 200, "No message was dropped")
 	n.call("PATCH", "queues/inherited", `{"overflow":null}`, 428, "2 more than max_length")
 	n.expectLength("inherited", 4)
+	n.expectLogged(`"drops_messages":true`, 2)
 }
 
 // TestChangedLimitsSurviveRestart also checks that neither the change nor the restart deletes the messages above a

@@ -1,0 +1,59 @@
+package bridge_test
+
+import (
+	"errors"
+	"testing"
+	"time"
+
+	"github.com/natstomp/natstomp/bridge"
+	"github.com/natstomp/natstomp/bridge/queueargs"
+	"github.com/natstomp/natstomp/bridge/queueedit"
+	"github.com/natstomp/natstomp/bridge/stream"
+	"github.com/natstomp/natstomp/router"
+)
+
+// setOverrides replaces the overrides of a queue. It does not tell the other nodes.
+func (node *testNode) setOverrides(destination string, overrides queueargs.Overrides) queueedit.Result {
+	node.t.Helper()
+	patch := func(o *queueargs.Overrides) { *o = overrides }
+	result, err := queueedit.New(node.Bridge, node.broker).Change(node.t.Context(), node.route(destination, router.Send), patch, false)
+	if err != nil {
+		node.t.Fatal(err)
+	}
+	return result
+}
+
+func TestLateNoticeDoesNotRestoreOldOverrides(t *testing.T) {
+	t.Parallel()
+	node := newTestNode(t, nil)
+	node.mustSend("/queue/q", "1", "2")
+	earlier := node.setOverrides("/queue/q", queueargs.Overrides{MessageTTL: time.Hour})
+	node.setOverrides("/queue/q", queueargs.Overrides{MaxLength: 1, Overflow: queueargs.RejectPublish})
+	if err := queueedit.New(node.Bridge, node.broker).Load(earlier.Notice); err != nil {
+		t.Fatal(err)
+	}
+	if err := node.send("/queue/q", "3"); !errors.Is(err, stream.ErrQueueFull) || node.queueLength("q") != 2 {
+		t.Errorf("got %v and %d messages, want a full queue with 2", err, node.queueLength("q"))
+	}
+}
+
+func TestNodeThatMissedOverridesKeepsQueue(t *testing.T) {
+	t.Parallel()
+	node := newNodeOnServer(t, startNATS(t), func(cfg *bridge.Config) {
+		cfg.Queues.MaxQueues, cfg.ExpiryCheckInterval = 2, time.Hour
+		cfg.Queues.Settings = func(string) bridge.QueueSettings { return bridge.QueueSettings{IdleExpiry: time.Nanosecond} }
+	})
+	peer := node.newPeerNode()
+	for _, destination := range []string{"/queue/expiring", "/queue/evictable"} {
+		if err := node.EnsureQueue(node.route(destination, router.Send), ""); err != nil {
+			t.Fatal(err)
+		}
+		peer.setOverrides(destination, queueargs.Overrides{Expires: queueargs.None})
+	}
+	if err := node.ExpireQueue("expiring"); !errors.Is(err, bridge.ErrInUse) {
+		t.Errorf("expiry: got %v, want ErrInUse", err)
+	}
+	if err := node.send("/queue/third", "1"); !errors.Is(err, bridge.ErrQueueLimit) {
+		t.Errorf("eviction: got %v, want ErrQueueLimit", err)
+	}
+}

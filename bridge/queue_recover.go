@@ -136,6 +136,11 @@ func (b *Bridge) InitShared(ctx context.Context) error {
 	return b.storedTopics.applyConfiguredTopics(ctx, false)
 }
 
+// DiscoverStreams registers the queues and stored topics that a restore has created.
+func (b *Bridge) DiscoverStreams(ctx context.Context) error {
+	return errors.Join(b.queues.discoverQueues(ctx), b.storedTopics.applyConfiguredTopics(ctx, false))
+}
+
 // discoverQueues registers the queues that exist on NATS. It does not modify them.
 func (qm *queueManager) discoverQueues(ctx context.Context) error {
 	streams, err := qm.b.listStreams(ctx, stream.DedupMarkerWildcard)

@@ -107,7 +107,7 @@ func (s *topicStream) recoverStream(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	return s.requeueUnacked(ctx)
+	return s.b.RequeueUnacked(ctx, s.name)
 }
 
 // open returns the stream. The first call creates the stream or updates its settings.
@@ -177,7 +177,7 @@ func (s *topicStream) adoptExistingStream(ctx context.Context, desiredConfig jet
 	case !streamNeedsUpdate(currentConfig, desiredConfig):
 		return nil
 	}
-	desiredConfig.Storage, desiredConfig.Replicas = currentConfig.Storage, currentConfig.Replicas
+	desiredConfig.Storage, desiredConfig.Replicas, desiredConfig.Metadata = currentConfig.Storage, currentConfig.Replicas, currentConfig.Metadata
 	_, err = s.b.cfg.Broker.JS.UpdateStream(ctx, desiredConfig)
 	return err
 }

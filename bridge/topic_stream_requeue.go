@@ -16,7 +16,7 @@ import (
 )
 
 const (
-	// maxStartupNacksPerStream limits how many nacks requeueUnacked sends per stream at startup. A durable subscription
+	// maxStartupNacksPerStream limits how many nacks RequeueUnacked sends per stream at startup. A durable subscription
 	// that would exceed the limit is skipped, and JetStream redelivers its unacked messages after the ack wait.
 	maxStartupNacksPerStream = 250_000
 	// jetStreamListTimeout is the time limit for listing all streams or consumers. A long list takes many requests, for
@@ -24,15 +24,15 @@ const (
 	jetStreamListTimeout = time.Minute
 )
 
-// requeueUnacked requeues the messages that the stream's durable subscriptions had not acked when the server stopped.
-// Otherwise they would be redelivered only after the ack wait, behind newer messages.
-func (s *topicStream) requeueUnacked(ctx context.Context) error {
+// RequeueUnacked requeues the messages that a stream's durable subscriptions had not acked when the server stopped, or
+// when it made a backup. Otherwise they would be redelivered only after the ack wait, behind newer messages.
+func (b *Bridge) RequeueUnacked(ctx context.Context, streamName string) error {
 	ctx, cancel := context.WithTimeout(ctx, jetStreamListTimeout)
 	defer cancel()
 	// List all consumers before requeueing any messages. Requeueing during the listing could make the listing exceed
 	// jetStreamListTimeout.
 	var consumers []*jetstream.ConsumerInfo
-	err := s.b.forEachConsumer(ctx, s.name, func(info *jetstream.ConsumerInfo) {
+	err := b.forEachConsumer(ctx, streamName, func(info *jetstream.ConsumerInfo) {
 		if info.NumAckPending > 0 && strings.HasPrefix(info.Name, durable.ConsumerPrefix) {
 			consumers = append(consumers, info)
 		}
@@ -47,11 +47,11 @@ func (s *topicStream) requeueUnacked(ctx context.Context) error {
 	remainingNackBudget := uint64(maxStartupNacksPerStream)
 	for _, info := range consumers {
 		if unackedRangeLength(info) > remainingNackBudget {
-			s.b.log.Warn("too many unacknowledged messages to requeue at startup; they will be redelivered after the JetStream ack wait", "stream", info.Stream, "consumer", info.Name)
+			b.log.Warn("too many unacknowledged messages to requeue at startup; they will be redelivered after the JetStream ack wait", "stream", info.Stream, "consumer", info.Name)
 			continue
 		}
 		remainingNackBudget -= unackedRangeLength(info)
-		if err := s.requeueUnackedOfConsumer(info); err != nil {
+		if err := b.requeueUnackedOfConsumer(info); err != nil {
 			return err
 		}
 	}
@@ -64,7 +64,7 @@ func (s *topicStream) requeueUnacked(ctx context.Context) error {
 // The original ack subjects were lost in the restart, so requeueUnackedOfConsumer constructs them. This works because
 // the server identifies a message only by the stream sequence in the subject. The delivery sequence in the subject can
 // be any value above the ack floor, up to the last delivery.
-func (s *topicStream) requeueUnackedOfConsumer(info *jetstream.ConsumerInfo) error {
+func (b *Bridge) requeueUnackedOfConsumer(info *jetstream.ConsumerInfo) error {
 	firstSequence, lastSequence := info.AckFloor.Stream+1, info.Delivered.Stream
 	ackSubjectPrefix := "$JS.ACK." + info.Stream + "." + info.Name + ".1."
 	ackSubjectSuffix := "." + strconv.FormatUint(info.Delivered.Consumer, 10) + "." + strconv.FormatInt(info.Created.UnixNano(), 10) + ".0"
@@ -72,7 +72,7 @@ func (s *topicStream) requeueUnackedOfConsumer(info *jetstream.ConsumerInfo) err
 	for sequence := firstSequence; sequence <= lastSequence; sequence++ {
 		deliveries = append(deliveries, stream.Delivery{Reply: ackSubjectPrefix + strconv.FormatUint(sequence, 10) + ackSubjectSuffix, Sequence: sequence})
 	}
-	if err := s.b.Streams.Requeue(deliveries); err != nil {
+	if err := b.Streams.Requeue(deliveries); err != nil {
 		return fmt.Errorf("requeuing unacknowledged messages of consumer %s in stream %s: %w", info.Name, info.Stream, err)
 	}
 	return nil

@@ -201,11 +201,11 @@ func (s *Server) acquirePipeClient() (*pipeClient, error) {
 	for n := len(s.idlePipeClients); n > 0; n-- {
 		client := s.idlePipeClients[n-1]
 		s.idlePipeClients = s.idlePipeClients[:n-1]
-		if !client.session.IsClosing() {
+		if !client.session.IsClosing() && s.backups.CheckNotRestoring() == nil {
 			s.mu.Unlock()
 			return client, nil
 		}
-		// The server closed this client's session while the client was in the pool, so discard the client.
+		// The server closed this client's session while the client was in the pool, or it now refuses sessions.
 		client.close()
 	}
 	s.mu.Unlock()

@@ -217,7 +217,7 @@ func (s *Server) startBridge(ctx, serverCtx context.Context) error {
 	if err != nil {
 		return errors.Join(err, b.Stop(minNATSStopTimeout, watermarks))
 	}
-	s.nodeGroup = nodes.New(b.ControlConn, b.NodeName(), s.log, s.adminService.NodeHandlers())
+	s.nodeGroup = nodes.New(b.ControlConn, b.NodeName(), s.log, s.nodeHandlers())
 	s.bridge = bridge.New(bridge.Config{
 		NodeName:        s.nodeGroup.Name(),
 		Broker:          b,
@@ -253,6 +253,7 @@ func (s *Server) startBridge(ctx, serverCtx context.Context) error {
 		Broker: b, Bridge: s.bridge, Router: s.env.Router, Logger: s.log, UserShare: s.cfg.Limits.UserShare,
 		ApplyTimeout: s.cfg.NATS.PublishTimeout,
 	})
+	s.backups = s.newBackupNode()
 	s.env.Backend = backend.New(s.bridge, s.redoLog, b)
 	err = s.adminService.Attach(b, s.bridge, s.redoLog, s.nodeGroup)
 	if err == nil {
@@ -286,6 +287,7 @@ func (s *Server) startBridge(ctx, serverCtx context.Context) error {
 func (s *Server) stopBridge(ctx context.Context) error {
 	bridgeCtx, cancel := context.WithTimeout(context.WithoutCancel(ctx), minNATSStopTimeout)
 	defer cancel()
+	s.backups.Stop()
 	s.env.Scheduler.Stop()
 	s.adminService.Detach()
 	s.nodeGroup.Stop()

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/natstomp/natstomp/bridge/backup"
 	"github.com/natstomp/natstomp/bridge/broker"
 	"github.com/natstomp/natstomp/bridge/natserr"
 	"github.com/natstomp/natstomp/connector/internal/admin"
@@ -52,6 +53,8 @@ func (s *Server) checkCanOpenSessions() error {
 		return s.env.Backend.Ready()
 	case !s.natsInitialized.Load():
 		return fmt.Errorf("%w: queues have not been loaded yet", broker.ErrNotReady)
+	case s.backups.CheckNotRestoring() != nil:
+		return backup.ErrRestoring
 	case s.cfg.Authz.KV && s.env.Authorizer.Status().PolicyEpoch == 0:
 		return errNoPolicy
 	}

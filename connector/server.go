@@ -12,6 +12,7 @@ import (
 
 	"github.com/natstomp/natstomp/authz"
 	"github.com/natstomp/natstomp/bridge"
+	"github.com/natstomp/natstomp/bridge/backup"
 	"github.com/natstomp/natstomp/bridge/broker"
 	"github.com/natstomp/natstomp/bridge/fairqueue"
 	"github.com/natstomp/natstomp/bridge/message"
@@ -54,6 +55,7 @@ type Server struct {
 	bridge              *bridge.Bridge
 	redoLog             *redo.Log
 	nodeGroup           *nodes.Group
+	backups             *backup.Node
 	userRelay           *user.Relay        // forwards messages for /user destinations to other nodes
 	peerTokens          peertoken.Set      // the generated admin tokens of the other nodes of an embedded cluster
 	stopBackgroundTasks context.CancelFunc // stops the background goroutines

@@ -33,6 +33,7 @@ var allowedImports = map[string][]string{
 		"authz", "cmd/natstomp/internal/cli", "connector", "connector/auth", "connector/resolve",
 	},
 	"connector": {
+		"bridge/backup",
 		"authz", "bridge", "bridge/broker", "bridge/fairqueue", "bridge/nodes", "bridge/redo", "bridge/user", "connector/auth",
 		"bridge/message", "bridge/storecheck", "bridge/peertoken", "bridge/warning", "bridge/cluster", "bridge/natserr",
 		"connector/config", "connector/frame", "connector/internal/...", "connector/localtoken", "connector/logqueue", "connector/resolve",
@@ -50,6 +51,7 @@ var allowedImports = map[string][]string{
 		"connector/frame", "router",
 	},
 	"connector/internal/clienterr": {
+		"bridge/backup",
 		"bridge/sessionqueue",
 		"bridge", "bridge/broker", "bridge/redo", "bridge/rpc", "bridge/stream", "connector/frame", "router",
 		"bridge/share", "router/exchange",
@@ -63,6 +65,7 @@ var allowedImports = map[string][]string{
 	},
 	"connector/internal/listen": {"connector/internal/pending", "connector/stompws"},
 	"connector/internal/operator": {
+		"bridge/backup",
 		"bridge/browse", "bridge/durable", "bridge/queueargs", "bridge/queueedit", "bridge/share", "connector/internal/clienterr",
 		"authz", "bridge", "bridge/broker", "bridge/message", "bridge/monitor", "bridge/nodes", "bridge/redo", "bridge/sessionqueue", "bridge/stream",
 		"connector/config", "connector/frame", "connector/internal/admin", "connector/internal/metrics",
@@ -126,6 +129,9 @@ var allowedImports = map[string][]string{
 		"bridge/sessionqueue",
 		"bridge/queueargs",
 		"authz", "bridge", "bridge/stream", "connector/auth", "connector/config", "router", "router/exchange",
+	},
+	"bridge/backup": {
+		"bridge", "bridge/broker", "bridge/nodes", "bridge/redo", "bridge/sessionqueue", "bridge/stream", "router",
 	},
 	"bridge/backlog": {"bridge/broker", "bridge/message", "bridge/stream", "bridge/warning", "router"},
 	"bridge": {
@@ -192,6 +198,7 @@ var allowedImports = map[string][]string{
 // matching path applies. Add a library here when you introduce it.
 var allowedImportersByLibrary = map[string][]string{
 	"github.com/nats-io/nats.go": {
+		"bridge/backup",
 		"bridge/queueargs", "bridge/queueedit", "bridge/queuelength",
 		"bridge/internal/window", "bridge/peertoken",
 		"bridge/backlog", "bridge/durable",
@@ -201,7 +208,8 @@ var allowedImportersByLibrary = map[string][]string{
 		"bridge/nodes", "bridge/redo", "bridge/rpc", "bridge/stream", "bridge/user",
 		"bridge/fanout", "bridge/internal/msgsize", "bridge/livetopic", "bridge/replay",
 	},
-	"github.com/nats-io/nats-server/v2":          {"bridge/broker", "bridge/cluster"},
+	"github.com/klauspost/compress":              {"bridge/backup"},
+	"github.com/nats-io/nats-server/v2":          {"bridge/backup", "bridge/broker", "bridge/cluster"},
 	"github.com/synadia-io/orbit.go/natscontext": {"bridge/broker"},
 	"github.com/casbin/casbin/v2":                {"authz"},
 	"github.com/golang-jwt/jwt/v5":               {"connector/auth"},
@@ -234,7 +242,7 @@ var allowedImportersByLibrary = map[string][]string{
 		"cmd/natstomp/internal/command/policy", "cmd/natstomp/internal/settings",
 	},
 	"golang.org/x/crypto": {"connector/auth"},
-	"golang.org/x/sync":   {"bridge", "bridge/broker", "bridge/durable", "bridge/monitor", "bridge/pacer", "bridge/redo", "bridge/sessionqueue"},
+	"golang.org/x/sync":   {"bridge", "bridge/backup", "bridge/broker", "bridge/durable", "bridge/monitor", "bridge/pacer", "bridge/redo", "bridge/sessionqueue"},
 	"golang.org/x/sys": {
 		"bridge/broker", "bridge/internal/fsync", "cmd/natstomp/internal/command/message",
 		"connector/internal/listen",

@@ -180,12 +180,17 @@ func (n *Node) streamConfig() jetstream.StreamConfig {
 	c := n.cfg.BaseStreamConfig()
 	c.Name, c.Description, c.Metadata = StreamName, "natstomp session queues", map[string]string{MetadataKey: "1"}
 	c.Subjects = []string{router.SessionSubjectPrefix + ">", n.stream.DedupMarkerSubject(">")}
-	c.RePublish = &jetstream.RePublish{Source: router.SessionSubjectPrefix + ">", Destination: copySubjectPrefix + ">"}
+	c.RePublish = CopyRule()
 	c.MaxBytes, c.Discard = int64(n.cfg.MaxBytes), jetstream.DiscardNew
 	c.MaxMsgsPerSubject, c.DiscardNewPerSubject = int64(n.cfg.MaxLength), !n.cfg.DropsOldest
 	// JetStream would republish the messages of a fast batch before the batch is complete.
 	c.AllowBatchPublish = false
 	return c
+}
+
+// CopyRule returns the stream setting that makes JetStream send each message to the node of its subscriber.
+func CopyRule() *jetstream.RePublish {
+	return &jetstream.RePublish{Source: router.SessionSubjectPrefix + ">", Destination: copySubjectPrefix + ">"}
 }
 
 // updateStream applies the limits of desired to the existing stream.

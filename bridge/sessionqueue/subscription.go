@@ -111,7 +111,7 @@ func (s *Subscription) start() error {
 	}
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	q.newest, q.maybeDeliveredUpTo = max(q.newest, last.seq), n.lastSeqAtStart
+	q.newest, q.maybeDeliveredUpTo = max(q.newest, last.seq), max(n.lastSeqAtStart, n.stream.Watermark.Sequence())
 	if n.cfg.Broker.IsShared() {
 		q.maybeDeliveredUpTo = last.seq
 	}

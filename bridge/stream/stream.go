@@ -238,6 +238,7 @@ func (st *Stream) MarkExists(info *jetstream.StreamInfo) {
 		st.recreatedAtNanos.Store(time.Now().UnixNano())
 		defer st.Resubscribe()
 	}
+	st.Watermark.raiseIfRestored(info.Config.Metadata)
 	connGeneration := st.client.cfg.Broker.ControlConn.ReconnectGeneration()
 	st.connGenerationWhenLastSeen.Store(connGeneration)
 	if st.client.cfg.Broker.IsShared() {

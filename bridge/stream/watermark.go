@@ -1,6 +1,7 @@
 package stream
 
 import (
+	"strconv"
 	"sync/atomic"
 )
 
@@ -23,6 +24,17 @@ type Watermark struct {
 // connGenerationOffset is added to the reconnect counter that is stored in Watermark.connGenerationAtUpdate. The offset
 // keeps the values 0 and 1 free to mean "never updated" and "invalidated".
 const connGenerationOffset = 2
+
+// RestoredMetadataKey is the metadata key of a stream that was restored from a backup. Its value is the last restored
+// sequence. The server that made the backup may have delivered any of those messages.
+const RestoredMetadataKey = "natstomp_restored"
+
+// raiseIfRestored raises the watermark above the restored messages of the stream with the given metadata.
+func (w *Watermark) raiseIfRestored(metadata map[string]string) {
+	if sequence, err := strconv.ParseUint(metadata[RestoredMetadataKey], 10, 64); err == nil {
+		w.Raise(sequence)
+	}
+}
 
 // Sequence returns the highest stream sequence that may have been delivered before.
 func (w *Watermark) Sequence() uint64 { return w.sequence.Load() }

@@ -93,6 +93,8 @@ queues, topics, and request and reply messaging over TCP, TLS and WebSocket.`,
 		admin.NewPublishCommand(p),
 		admin.NewTransactionsCommand(p),
 		admin.NewTopCommand(p),
+		admin.NewBackupCommand(p),
+		admin.NewRestoreCommand(p),
 		admin.NewDrainCommand(p),
 		admin.NewLogLevelCommand(p),
 	)

@@ -73,6 +73,8 @@ type Server interface {
 	// DropTransaction discards the messages that a waiting transaction has yet to store, and returns their number.
 	DropTransaction(ctx context.Context, id string) (int, error)
 
+	Backups
+
 	// Policy returns the state of the authorization policy.
 	Policy() PolicyStatus
 	// Explain reports whether the current policy allows the action in q, and why. The result is an authz.Explanation.
@@ -168,6 +170,9 @@ func routes(s Server, metrics, perQueueMetrics http.Handler) map[string]http.Han
 		"GET /api/v1/config":   handleSettings(s),
 		"GET /api/v1/topics":   handleTopics(s),
 		"GET /api/v1/tail":     handleTail(s),
+
+		"POST /api/v1/backup":  handleBackup(s),
+		"POST /api/v1/restore": handleRestore(s),
 
 		"GET /api/v1/refusals":               handleRefusals(s),
 		"GET /api/v1/compatibility-warnings": handleCompatibilityWarnings(s),

@@ -512,6 +512,32 @@ paths:
       summary: Set the log level until the node restarts
       parameters: [{name: level, in: query, required: true, schema: {type: string, enum: [debug, info, warn, error]}}]
       responses: {"200": {$ref: "#/components/responses/Level"}, default: {$ref: "#/components/responses/Error"}}
+  /api/v1/backup:
+    post:
+      summary: Download a backup of all stored messages. If the backup fails after the response has begun, the response ends with the reason and is aborted.
+      responses:
+        "200": {description: The backup, content: {application/zip: {}}}
+        default: {$ref: "#/components/responses/Error"}
+  /api/v1/restore:
+    post:
+      summary: Restore a backup. All nodes disconnect their clients and refuse new ones meanwhile. The status is 400 for a damaged file, and 409 if messages would be overwritten.
+      parameters: [{name: replace, in: query, description: Delete the messages and durable subscriptions that the backup overwrites, schema: {type: boolean, default: false}}]
+      requestBody: {required: true, content: {application/zip: {}}}
+      responses:
+        "200":
+          description: The content of the backup
+          content:
+            application/json:
+              schema:
+                type: object
+                properties:
+                  started_at: {type: string, format: date-time, description: When the backup began.}
+                  queues: {type: integer}
+                  messages: {type: integer}
+                  subscriptions: {type: integer, description: Durable subscriptions and the queues of virtual topics.}
+                  transactions: {type: integer, description: Committed transactions that had yet to store some of their messages.}
+                  policy: {type: boolean, description: Whether the restore has stored the policy in NATS.}
+        default: {$ref: "#/components/responses/Error"}
   /api/v1/drain:
     post:
       summary: Drain this node. The node closes all client connections without an ERROR frame and stops accepting new connections.

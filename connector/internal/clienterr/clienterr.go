@@ -12,6 +12,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/natstomp/natstomp/bridge"
+	"github.com/natstomp/natstomp/bridge/backup"
 	"github.com/natstomp/natstomp/bridge/broker"
 	"github.com/natstomp/natstomp/bridge/redo"
 	"github.com/natstomp/natstomp/bridge/rpc"
@@ -217,6 +218,7 @@ var clientErrorsByCause = []struct {
 	{exchange.ErrNoMatchingBinding, &Error{Text: "no destination is bound to the routing key"}},
 	{broker.ErrNoMajority, &Error{Text: "this node cannot reach a majority of the cluster, try another node", reason: "nats_unavailable"}},
 	{broker.ErrNotReady, errNATSUnavailable},
+	{backup.ErrRestoring, &Error{Text: "a backup is being restored, try again later", reason: errNATSUnavailable.reason}},
 }
 
 // jetStreamErrorDetails maps a JetStream error code to an explanation for the ERROR frame.

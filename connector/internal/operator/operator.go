@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"github.com/natstomp/natstomp/bridge"
+	"github.com/natstomp/natstomp/bridge/backup"
 	"github.com/natstomp/natstomp/bridge/broker"
 	"github.com/natstomp/natstomp/bridge/cluster"
 	"github.com/natstomp/natstomp/bridge/monitor"
@@ -67,6 +68,8 @@ type Node interface {
 	// Publish sends a message without checking permissions, and waits for its confirmation. If the message is
 	// invalid or rejected, the error wraps a *clienterr.Error.
 	Publish(ctx context.Context, destination string, headers map[string]string, body []byte) error
+	// Backups returns the part of the server that makes and restores backups, once IsStarted returns true.
+	Backups() *backup.Node
 	// Subscribe subscribes to a topic without checking permissions and calls handleMessage for each message.
 	Subscribe(ctx context.Context, destination string, headers map[string]string,
 		handleMessage func(hooks.Message)) (admin.TailSubscription, error)

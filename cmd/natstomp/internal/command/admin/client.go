@@ -182,17 +182,27 @@ func (c *Client) doJSON(method, path string, body, v any) error {
 
 // doWithBody is like do, but sends a JSON body unless it is nil.
 func (c *Client) doWithBody(method, path string, body io.Reader, v any) ([]byte, error) {
+	ctx, cancel := context.WithTimeout(c.command.Context(), requestTimeout)
+	defer cancel()
+	response, err := c.send(ctx, method, path, "application/json", body)
+	if err != nil {
+		return nil, err
+	}
+	return c.readResponse(response, v)
+}
+
+// send sends a request without a timeout of its own. contentType describes body, which may be nil. The caller must
+// close the body of the response, for example with readResponse.
+func (c *Client) send(ctx context.Context, method, path, contentType string, body io.Reader) (*http.Response, error) {
 	if err := c.init(); err != nil {
 		return nil, err
 	}
-	ctx, cancel := context.WithTimeout(c.command.Context(), requestTimeout)
-	defer cancel()
 	request, err := http.NewRequestWithContext(ctx, method, strings.TrimSuffix(c.baseURL.String(), "/")+path, body)
 	if err != nil {
 		return nil, err
 	}
 	if body != nil {
-		request.Header.Set("Content-Type", "application/json")
+		request.Header.Set("Content-Type", contentType)
 	}
 	if c.token != "" {
 		request.Header.Set("Authorization", "Bearer "+c.token)
@@ -206,6 +216,11 @@ func (c *Client) doWithBody(method, path string, body io.Reader, v any) ([]byte,
 	if err != nil {
 		return nil, fmt.Errorf("calling the admin API: %w", err)
 	}
+	return response, nil
+}
+
+// readResponse reads and closes the body of a response. See do for its results.
+func (c *Client) readResponse(response *http.Response, v any) ([]byte, error) {
 	defer response.Body.Close() //nolint:errcheck // Closing a response body cannot lose data.
 	responseBody, err := io.ReadAll(io.LimitReader(response.Body, maxResponseSize))
 	if err != nil {

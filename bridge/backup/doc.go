@@ -1,0 +1,21 @@
+// Package backup writes the streams of a running server to one file, and restores them. It uses the snapshot and
+// restore requests of JetStream, so it works in the same way on one node, on a cluster and on external NATS.
+//
+// A backup is a ZIP file with one snapshot for each stream, followed by a manifest (file.go). [Node.Create] takes the
+// snapshots one after the other (create.go). The redo stream comes first: a transaction that was committed before the
+// backup began is then either complete in the later snapshots, or has its record in the backup.
+//
+// [Node.Restore] takes these steps (restore.go):
+//
+//  1. Store the file and check all of it. The file is not trusted, so the settings of streams and consumers are built
+//     from a list of known fields (plan.go, stream_config.go).
+//  2. Make sure that no messages would be overwritten (existing.go).
+//  3. Make all nodes disconnect their clients and refuse new ones (pause.go).
+//  4. Send each snapshot to JetStream (transfer.go), without the entries that step 1 has rejected (snapshot.go). The
+//     redo stream comes last, because recovery applies its records as soon as it finds them.
+//  5. Wait for the replicas. Then make all nodes read the streams again and accept clients.
+//
+// If step 4 or 5 fails, the restored streams are deleted again.
+//
+// This package is not a supported API and may change in any release.
+package backup

@@ -1,0 +1,146 @@
+package backup
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"sync"
+
+	"github.com/nats-io/nats.go/jetstream"
+
+	"github.com/natstomp/natstomp/bridge/redo"
+	"github.com/natstomp/natstomp/bridge/stream"
+)
+
+// maxListedConflicts limits the destinations that an error names.
+const maxListedConflicts = 5
+
+// existingStream is a stream of the server that has the name of a stream in the backup.
+type existingStream struct {
+	config jetstream.StreamConfig
+	// content says what would be lost with the stream, such as "3 messages". It is empty if nothing would.
+	content string
+}
+
+// findExisting returns the stream that s would replace, or nil.
+func (r *restoration) findExisting(s *plannedStream) (existing *existingStream, err error) {
+	err = r.streams.Retry(func(ctx context.Context) error {
+		handle, err := r.cfg.Broker.JS.Stream(ctx, s.config.Name)
+		if err != nil {
+			return err
+		}
+		filter := stream.DedupMarkerWildcard
+		if s.kind == redoStream {
+			filter = redo.RecordSubjects
+		}
+		info, err := handle.Info(ctx, jetstream.WithSubjectFilter(filter))
+		if err == nil {
+			existing = &existingStream{config: info.Config, content: describeContent(s.kind, &info.State)}
+		}
+		return err
+	})
+	switch {
+	case errors.Is(err, jetstream.ErrStreamNotFound):
+		return nil, nil
+	case err != nil:
+		return nil, fmt.Errorf("looking up stream %s: %w", s.config.Name, err)
+	case r.kindOf(&existing.config) != s.kind || r.queueChannel(&existing.config) != r.queueChannel(&s.config):
+		return nil, refusef("the stream %s exists and stores other data than %s", s.config.Name, r.describe(&s.config))
+	}
+	return existing, nil
+}
+
+// describeContent returns existingStream.content. state.Subjects lists the records of the redo stream, and the markers
+// of any other stream.
+func describeContent(kind streamKind, state *jetstream.StreamState) string {
+	var listedCount uint64
+	for _, count := range state.Subjects {
+		listedCount += count
+	}
+	switch {
+	case kind == redoStream && listedCount > 0:
+		return fmt.Sprintf("records: %d", listedCount)
+	case kind != redoStream && state.Msgs > listedCount:
+		return fmt.Sprintf("messages: %d", state.Msgs-listedCount)
+	case kind == topicStream && state.Consumers > 0:
+		return fmt.Sprintf("subscriptions: %d", state.Consumers)
+	}
+	return ""
+}
+
+// checkConflicts returns an error if the restore would delete data without permission.
+func (r *restoration) checkConflicts(ctx context.Context) error {
+	var (
+		mu        sync.Mutex
+		conflicts []string // guarded by mu
+	)
+	err := forEach(ctx, r.planned, func(_ context.Context, s *plannedStream) error {
+		existing, err := r.findExisting(s)
+		if existing != nil && existing.content != "" && !r.replace {
+			mu.Lock()
+			defer mu.Unlock()
+			conflicts = append(conflicts, r.describe(&s.config)+" ("+existing.content+")")
+		}
+		return err
+	})
+	if err != nil || len(conflicts) == 0 {
+		return err
+	}
+	return conflictError(conflicts...)
+}
+
+func conflictError(conflicts ...string) error {
+	if slices.Sort(conflicts); len(conflicts) > maxListedConflicts {
+		conflicts = append(conflicts[:maxListedConflicts], fmt.Sprintf("and %d more", len(conflicts)-maxListedConflicts))
+	}
+	return refusef("the restore would overwrite %s; use --replace to allow that", strings.Join(conflicts, ", "))
+}
+
+// deleteExisting deletes the stream that s replaces, if there is one.
+func (r *restoration) deleteExisting(s *plannedStream) error {
+	existing, err := r.findExisting(s)
+	if existing == nil {
+		return err
+	}
+	if r.replace {
+		return r.deleteStream(s.config.Name)
+	}
+	// Native NATS clients are not paused. Make the stream reject their messages before its content is checked.
+	closed := existing.config
+	closed.MaxMsgSize = 1
+	var current *existingStream
+	if err = r.updateStream(closed); err == nil {
+		current, err = r.findExisting(s)
+	}
+	if current != nil && current.content != "" {
+		err = conflictError(r.describe(&s.config) + " (" + current.content + ")")
+	}
+	if err == nil {
+		err = r.deleteStream(s.config.Name)
+	}
+	if err != nil {
+		return errors.Join(err, r.updateStream(existing.config))
+	}
+	return nil
+}
+
+func (n *Node) updateStream(cfg jetstream.StreamConfig) error {
+	return n.streams.Retry(func(ctx context.Context) error {
+		_, err := n.cfg.Broker.JS.UpdateStream(ctx, cfg)
+		return err
+	})
+}
+
+// deleteStream deletes a stream if it exists.
+func (n *Node) deleteStream(name string) error {
+	if err := n.cfg.Broker.DeleteWatermark(name); err != nil {
+		return err
+	}
+	err := n.streams.Retry(func(ctx context.Context) error { return n.cfg.Broker.JS.DeleteStream(ctx, name) })
+	if err != nil && !errors.Is(err, jetstream.ErrStreamNotFound) {
+		return fmt.Errorf("deleting stream %s: %w", name, err)
+	}
+	return nil
+}

@@ -1,0 +1,212 @@
+package backup
+
+import (
+	"context"
+	"crypto/rand"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/nats-io/nats.go/jetstream"
+
+	"github.com/natstomp/natstomp/bridge/stream"
+)
+
+const (
+	// PauseRequestName names the request with which a restore pauses and resumes all nodes.
+	PauseRequestName = "restore"
+	// The restoring node repeats its request after each renewalInterval. A node resumes by itself after pauseTimeout
+	// without a request, because the restoring node may have crashed.
+	renewalInterval, pauseTimeout = time.Second, 15 * time.Second
+	// pauseChangeTimeout limits the wait for all nodes to close their connections, or to reload the streams.
+	pauseChangeTimeout = 5 * time.Minute
+)
+
+// pauseRequest asks a node to pause for a restore, or to resume.
+type pauseRequest struct {
+	RestoreID string
+	Resume    bool
+}
+
+// pauseResponse is the state of a node after a pauseRequest.
+type pauseResponse struct {
+	RestoreID    string // the restore for which the node is paused, or empty
+	HasNoClients bool
+	ReloadError  string
+}
+
+// pause is the time during which a node refuses clients for a restore.
+type pause struct {
+	restoreID    string
+	timer        *time.Timer // calls end after pauseTimeout
+	end          context.CancelFunc
+	hasNoClients bool // guarded by Node.mu
+}
+
+// CheckNotRestoring returns ErrRestoring while a restore is running on any node. It does not block.
+func (n *Node) CheckNotRestoring() error {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	if n.pause != nil {
+		return ErrRestoring
+	}
+	return nil
+}
+
+// HandlePauseRequest is the nodes.Handler for PauseRequestName.
+func (n *Node) HandlePauseRequest(data []byte) []byte {
+	var request pauseRequest
+	if json.Unmarshal(data, &request) != nil {
+		return nil
+	}
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	if n.pause == nil && !request.Resume {
+		ctx, end := context.WithCancel(n.streams.Lifetime())
+		p := &pause{restoreID: request.RestoreID, timer: time.AfterFunc(pauseTimeout, end), end: end}
+		n.pause, n.reloadError = p, nil
+		n.streams.StartGoroutine(func() { n.runPause(ctx, p) })
+	}
+	var response pauseResponse
+	if p := n.pause; p != nil {
+		response.RestoreID, response.HasNoClients = p.restoreID, p.hasNoClients
+		if p.restoreID == request.RestoreID && request.Resume {
+			p.end()
+		} else if p.restoreID == request.RestoreID {
+			p.timer.Reset(pauseTimeout)
+		}
+	} else if n.reloadError != nil {
+		response.ReloadError = n.reloadError.Error()
+	}
+	data, _ = json.Marshal(response) // Strings and booleans can always be encoded.
+	return data
+}
+
+// runPause disconnects the clients, waits until ctx ends, and reloads the streams.
+func (n *Node) runPause(ctx context.Context, p *pause) {
+	n.cfg.Logger.Info("refusing clients while a backup is restored")
+	_, err := n.cfg.CloseClients(ctx)
+	n.mu.Lock()
+	p.hasNoClients = err == nil
+	n.mu.Unlock()
+	<-ctx.Done()
+	if err = n.reloadStreams(n.lifetime); err != nil && n.lifetime.Err() == nil {
+		n.cfg.Logger.Error("failed to load the streams after a restore; restart this node", "err", err)
+	}
+	n.mu.Lock()
+	p.timer.Stop()
+	n.pause, n.reloadError = nil, err
+	n.mu.Unlock()
+	n.cfg.Logger.Info("accepting clients again")
+}
+
+// reloadStreams replaces what this node remembers about the streams that a restore has replaced or deleted, and syncs
+// the store.
+func (n *Node) reloadStreams(ctx context.Context) error {
+	err := forEach(ctx, n.streams.KnownStreams(), func(_ context.Context, st *stream.Stream) error {
+		if st.EnsureExists == nil {
+			return nil
+		}
+		_, err := n.streams.FindStream(st.Name)
+		if errors.Is(err, jetstream.ErrStreamNotFound) {
+			st.ExpectDeletion()
+		}
+		return n.streams.Retry(st.EnsureExists)
+	})
+	return errors.Join(err, n.cfg.Bridge.DiscoverStreams(ctx), n.cfg.Broker.Sync())
+}
+
+// whilePaused calls restore while no node has clients. It returns after all nodes have resumed.
+func (n *Node) whilePaused(ctx context.Context, restore func(context.Context) error) error {
+	id := rand.Text()
+	err := n.pauseAll(ctx, id)
+	if err == nil {
+		renewalCtx, stopRenewals := context.WithCancel(n.streams.Lifetime())
+		var renewals sync.WaitGroup
+		renewals.Go(func() {
+			for range stream.Ticks(renewalCtx, renewalInterval) {
+				// A node that misses requests for pauseTimeout has lost contact with NATS, and accepts no clients either.
+				_, _, _ = n.requestAll(renewalCtx, pauseRequest{RestoreID: id})
+			}
+		})
+		err = restore(ctx)
+		stopRenewals()
+		renewals.Wait()
+	}
+	resumeErr := n.resumeAll(ctx, id)
+	if err == nil && resumeErr != nil {
+		return fmt.Errorf("the backup is restored, but %w", resumeErr)
+	}
+	return err
+}
+
+func (n *Node) pauseAll(ctx context.Context, id string) error {
+	ctx, cancel := context.WithTimeout(ctx, pauseChangeTimeout)
+	defer cancel()
+	for silentRounds := 0; ; {
+		responses, unresponsiveNodes, err := n.requestAll(ctx, pauseRequest{RestoreID: id})
+		if err != nil {
+			return err
+		}
+		isPaused := len(unresponsiveNodes) == 0
+		if !isPaused {
+			if silentRounds++; silentRounds == maxAttempts {
+				return fmt.Errorf("a restore needs all running nodes, but these did not respond: %s", strings.Join(unresponsiveNodes, ", "))
+			}
+		}
+		for node, response := range responses {
+			if response.RestoreID != id {
+				return refusef("node %s takes part in another restore", node)
+			}
+			isPaused = isPaused && response.HasNoClients
+		}
+		if isPaused {
+			return nil
+		}
+		if err := sleep(ctx, pollInterval); err != nil {
+			return fmt.Errorf("waiting for the nodes to disconnect their clients: %w", err)
+		}
+	}
+}
+
+// resumeAll asks the nodes to resume, even if ctx has ended. It waits for those that respond.
+func (n *Node) resumeAll(ctx context.Context, id string) error {
+	ctx, cancel := context.WithTimeout(ctx, pauseChangeTimeout)
+	defer cancel()
+	for {
+		responses, _, err := n.requestAll(ctx, pauseRequest{RestoreID: id, Resume: true})
+		isPaused := false
+		for node, response := range responses {
+			isPaused = isPaused || response.RestoreID == id
+			if response.ReloadError != "" {
+				err = fmt.Errorf("node %s failed to load the streams and must be restarted: %s", node, response.ReloadError)
+			}
+		}
+		if !isPaused {
+			return err
+		}
+		if err := sleep(ctx, pollInterval); err != nil {
+			return fmt.Errorf("not all nodes accept clients yet: %w", err)
+		}
+	}
+}
+
+// requestAll sends a request to all nodes, and returns the responses by node name.
+func (n *Node) requestAll(ctx context.Context, request pauseRequest) (_ map[string]pauseResponse, unresponsiveNodes []string, err error) {
+	data, err := json.Marshal(request)
+	if err != nil {
+		return nil, nil, err
+	}
+	list, unresponsiveNodes, err := n.cfg.Nodes.RequestAll(ctx, PauseRequestName, data)
+	responses := make(map[string]pauseResponse, len(list))
+	for _, r := range list {
+		var response pauseResponse
+		if json.Unmarshal(r.Data, &response) == nil {
+			responses[r.Node] = response
+		}
+	}
+	return responses, unresponsiveNodes, err
+}

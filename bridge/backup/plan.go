@@ -1,0 +1,169 @@
+package backup
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/nats-io/nats-server/v2/server"
+	"github.com/nats-io/nats-server/v2/server/archive"
+	"github.com/nats-io/nats.go/jetstream"
+
+	"github.com/natstomp/natstomp/bridge/redo"
+	"github.com/natstomp/natstomp/bridge/stream"
+)
+
+const (
+	// fileOverheadBytes is how much more than its subject, headers and body a message needs in a stream on disk. A
+	// message without headers needs fileHeaderLengthBytes less.
+	fileOverheadBytes, fileHeaderLengthBytes = 34, 4
+	// maxSequencesInMemory limits the range of sequences of a stream in memory, which records each deleted message.
+	maxSequencesInMemory = 1 << 30
+)
+
+// plannedStream is a stream of a backup that has passed all checks.
+type plannedStream struct {
+	entry  string
+	kind   streamKind
+	config jetstream.StreamConfig
+	// state describes the messages and consumers that are restored.
+	state server.StreamState
+	// expiringConsumerCount counts the consumers that JetStream deletes when they are unused, even during the restore.
+	expiringConsumerCount int
+	// isStarted is true once JetStream may have created the stream for this restore.
+	isStarted bool
+}
+
+// plan reads the whole backup and decides how to restore each stream. It changes nothing.
+func (r *restoration) plan(ctx context.Context) error {
+	slices.Sort(r.file.Transactions)
+	r.summary = Summary{StartedAt: r.file.Summary.StartedAt, Transactions: len(r.file.Transactions)}
+	isPlanned := make(map[string]bool)
+	for _, saved := range r.file.Streams {
+		s := &plannedStream{entry: saved.Entry, kind: r.kindOf(&saved.Config)}
+		if s.kind == foreignStream || isPlanned[saved.Config.Name] {
+			return fmt.Errorf("%w: unexpected stream %.100q", ErrInvalid, saved.Config.Name)
+		}
+		isPlanned[saved.Config.Name] = true
+		var err error
+		if s.config, err = r.restoredConfig(&saved.Config, s.kind); err != nil {
+			return err
+		}
+		err = r.file.readEntry(s.entry, func(entry io.Reader) error { return r.checkSnapshot(ctx, s, entry) })
+		if errors.Is(err, ErrRefused) || ctx.Err() != nil {
+			return cmp.Or(ctx.Err(), err)
+		}
+		if err != nil {
+			return fmt.Errorf("%w: stream %s: %w", ErrInvalid, s.config.Name, err)
+		}
+		r.planned = append(r.planned, s)
+	}
+	slices.SortStableFunc(r.planned, func(a, b *plannedStream) int { return cmp.Compare(a.kind, b.kind) })
+	return nil
+}
+
+// checkSnapshot checks the snapshot of s. It completes s and the summary.
+func (r *restoration) checkSnapshot(ctx context.Context, s *plannedStream, entry io.Reader) error {
+	snapshot, err := newSnapshotReader(entry)
+	if err != nil {
+		return err
+	}
+	s.state = server.StreamState{FirstSeq: snapshot.state.FirstSeq, LastSeq: snapshot.state.LastSeq}
+	if s.config.Storage == jetstream.MemoryStorage && s.state.LastSeq > s.state.FirstSeq+maxSequencesInMemory {
+		return refusef("%s cannot be restored into memory; see nats.embedded.durability", r.describe(&s.config))
+	}
+	for c := range snapshot.consumers() {
+		if s.state.Consumers++; c.InactiveThreshold > 0 {
+			s.expiringConsumerCount++
+		}
+	}
+	if s.kind != topicStream && s.state.Consumers > 0 {
+		return errors.New("the stream must not have consumers")
+	}
+	records := redo.NewRecordChecker(r.isDestination)
+	maxPayload := int(r.cfg.Broker.ControlConn.MaxPayload())
+	for m, data := range snapshot.messages() {
+		switch {
+		case ctx.Err() != nil:
+			return ctx.Err()
+		case !r.isRestored(s, m):
+			continue
+		case len(data) > maxPayload:
+			return refusef("a message of %s has %d bytes, but NATS accepts only %d; raise limits.body, or max_payload of an external server",
+				r.describe(&s.config), len(data), maxPayload)
+		case s.kind == redoStream:
+			if err := records.Add(m.Name, data[m.HeaderSize:]); err != nil {
+				return err
+			}
+		case !strings.HasPrefix(m.Name, internalSubjectPrefix):
+			r.summary.Messages++
+		}
+		s.state.Msgs++
+		s.state.Bytes += uint64(storedSize(m))
+	}
+	if s.kind == queueStream {
+		r.summary.Queues++
+	}
+	r.summary.Subscriptions += s.state.Consumers
+	s.config.Metadata[stream.RestoredMetadataKey] = strconv.FormatUint(s.state.LastSeq, 10)
+	// Messages need more room on disk than in memory. JetStream would make room by dropping the oldest ones.
+	if s.config.MaxBytes > 0 && s.config.Storage == jetstream.FileStorage {
+		s.config.MaxBytes = max(s.config.MaxBytes, int64(s.state.Bytes))
+	}
+	return cmp.Or(snapshot.err, records.Finish())
+}
+
+func storedSize(m *archive.Header) int {
+	size := len(m.Name) + int(m.HeaderSize+m.PayloadSize) + fileOverheadBytes
+	if m.HeaderSize == 0 {
+		size -= fileHeaderLengthBytes
+	}
+	return size
+}
+
+// isRestored reports whether a message of a snapshot is restored. Redo records and their markers are restored only for
+// the transactions in the manifest. No node would delete the other markers.
+func (r *restoration) isRestored(s *plannedStream, m *archive.Header) bool {
+	if !strings.HasPrefix(m.Name, internalSubjectPrefix) {
+		return s.kind != redoStream
+	}
+	id, isMarker := strings.CutPrefix(m.Name, stream.DedupMarkerSubject(s.config.Name, ""))
+	switch {
+	case s.kind == redoStream && isMarker:
+		return m.Sequence <= r.file.LastRedoSequence
+	case s.kind == redoStream:
+		id = redo.RecordID(m.Name)
+	}
+	_, isListed := slices.BinarySearch(r.file.Transactions, id)
+	return isListed
+}
+
+// copySnapshot writes the snapshot of s as it is restored.
+func (r *restoration) copySnapshot(w io.Writer, s *plannedStream, entry io.Reader) error {
+	in, err := newSnapshotReader(entry)
+	if err != nil {
+		return err
+	}
+	out := newSnapshotWriter(w, s.state)
+	for c := range in.consumers() {
+		out.writeJSON(consumerEntryPrefix+c.Name, c)
+	}
+	for m, data := range in.messages() {
+		if !r.isRestored(s, m) {
+			continue
+		}
+		if err := cmp.Or(out.err, r.cfg.Broker.ReserveDiskSpace(storedSize(m))); err != nil {
+			return err
+		}
+		out.write(m, data)
+	}
+	if in.err != nil {
+		return in.err
+	}
+	return out.finish()
+}

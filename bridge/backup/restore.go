@@ -1,0 +1,247 @@
+package backup
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+	"time"
+
+	"github.com/nats-io/nats.go/jetstream"
+	"golang.org/x/sync/errgroup"
+
+	"github.com/natstomp/natstomp/bridge/broker"
+	"github.com/natstomp/natstomp/bridge/stream"
+)
+
+const (
+	// codeStreamExists is JetStream's error for the restore of a stream that exists.
+	codeStreamExists = 10130
+	// catchUpDelay is the time that replicas get to ask for the messages of a restored stream. Until they have asked,
+	// JetStream reports them as current.
+	catchUpDelay = time.Second
+	// minReplicationTimeout and minReplicationBytesPerSecond limit how long a restore waits for the replicas.
+	minReplicationTimeout, minReplicationBytesPerSecond = time.Minute, 1 << 20
+)
+
+// restoration is a restore that is running.
+type restoration struct {
+	*Node
+	file    *file
+	replace bool
+	planned []*plannedStream // sorted by kind
+	summary Summary
+}
+
+// Restore reads a backup from source and restores it for all nodes. It first copies the backup to a temporary file, in
+// the store directory if there is one. Once the backup has passed all checks, the restore no longer depends on ctx.
+// Clients are disconnected and refused until it ends. Streams that are not in the backup stay as they are.
+//
+// A stream that has messages or durable subscriptions is overwritten only if replace is true. Otherwise the error
+// matches ErrRefused, as it does if the backup needs other settings. A damaged backup gives ErrInvalid. After any
+// error, the streams that were restored so far are deleted.
+func (n *Node) Restore(ctx context.Context, source io.Reader, replace bool) (Summary, error) {
+	ctx, end, err := n.begin(ctx)
+	if err != nil {
+		return Summary{}, err
+	}
+	defer end()
+	f, err := n.receiveFile(source)
+	if err != nil {
+		return Summary{}, err
+	}
+	defer f.close()
+	r := &restoration{Node: n, file: f, replace: replace}
+	if err := r.plan(ctx); err != nil {
+		return Summary{}, err
+	}
+	if err := r.checkConflicts(ctx); err != nil {
+		return Summary{}, err
+	}
+	// A load balancer may cut the caller off as soon as this node is not ready.
+	if err := n.whilePaused(n.lifetime, r.restoreOrUndo); err != nil {
+		return Summary{}, err
+	}
+	return r.summary, nil
+}
+
+func (r *restoration) restoreOrUndo(ctx context.Context) error {
+	// Clients may have sent messages until they were disconnected.
+	if err := r.checkConflicts(ctx); err != nil {
+		return err
+	}
+	if err := r.restorePolicy(); err != nil {
+		return err
+	}
+	err := r.restoreStreams(ctx)
+	if err == nil {
+		err = r.activateStreams(ctx)
+	}
+	if err == nil {
+		return nil
+	}
+	undoErr := forEach(r.streams.Lifetime(), r.planned, func(_ context.Context, s *plannedStream) error {
+		if !s.isStarted {
+			return nil
+		}
+		return r.deleteStream(s.config.Name)
+	})
+	if undoErr != nil {
+		return fmt.Errorf("%w; a part of the backup remains, so repeat the restore with --replace (%w)", err, undoErr)
+	}
+	return err
+}
+
+// restorePolicy stores the policy of the backup, unless the server has one. An admin token does not allow changing the
+// permissions of clients.
+func (r *restoration) restorePolicy() error {
+	if !r.cfg.HasStoredPolicy || r.file.Policy == nil {
+		return nil
+	}
+	current, err := r.readPolicy()
+	if err != nil || current != nil {
+		return err
+	}
+	r.summary.Policy = true
+	return r.streams.Retry(func(ctx context.Context) error {
+		_, err := broker.PutPolicy(ctx, r.cfg.Broker.JS, r.cfg.Broker.Replicas(), r.file.Policy)
+		return err
+	})
+}
+
+func (r *restoration) restoreStreams(ctx context.Context) error {
+	queues, others := r.planned[:r.summary.Queues], r.planned[r.summary.Queues:]
+	// These streams are deleted first. A topic may be stored in another stream than it was when the backup was made, and
+	// recovery must not apply an old redo record to a restored queue.
+	if err := forEach(ctx, others, func(_ context.Context, s *plannedStream) error { return r.deleteExisting(s) }); err != nil {
+		return err
+	}
+	err := forEach(ctx, queues, func(ctx context.Context, s *plannedStream) error {
+		if err := r.deleteExisting(s); err != nil {
+			return err
+		}
+		return r.restoreStream(ctx, s)
+	})
+	for i := 0; i < len(others) && err == nil; i++ {
+		err = r.restoreStream(ctx, others[i])
+	}
+	return err
+}
+
+func (r *restoration) restoreStream(ctx context.Context, s *plannedStream) error {
+	for attempt := 1; ; attempt++ {
+		err := r.writeSnapshot(ctx, s.config, s.state, func(w io.Writer) error {
+			return r.file.readEntry(s.entry, func(entry io.Reader) error { return r.copySnapshot(w, s, entry) })
+		})
+		if stream.HasErrorCode(err, codeStreamExists) && attempt == 1 {
+			// A node that has just started, or the host application, has created the stream again.
+			if err = r.deleteExisting(s); err == nil {
+				continue
+			}
+			return err
+		}
+		s.isStarted = !stream.HasErrorCode(err, codeStreamExists)
+		if err == nil {
+			return nil
+		}
+		canRetry := s.isStarted && s.config.Replicas > 1 && attempt < maxAttempts && !errors.Is(err, broker.ErrDenied)
+		if !canRetry || r.deleteStream(s.config.Name) != nil || sleep(ctx, retryDelay) != nil {
+			return fmt.Errorf("restoring %s: %w", r.describe(&s.config), err)
+		}
+		r.cfg.Logger.Info("failed to restore a stream; trying again", "stream", s.config.Name, "err", err)
+	}
+}
+
+// activateStreams waits until the restored streams are replicated, and prepares them for their subscribers.
+func (r *restoration) activateStreams(ctx context.Context) error {
+	if r.cfg.Broker.Replicas() > 1 {
+		if err := sleep(ctx, catchUpDelay); err != nil {
+			return err
+		}
+	}
+	err := forEach(ctx, r.planned, func(ctx context.Context, s *plannedStream) error {
+		deadline := time.Now().Add(minReplicationTimeout + time.Duration(s.state.Bytes/minReplicationBytesPerSecond)*time.Second)
+		for err := r.checkReplicated(ctx, s); err != nil; err = r.checkReplicated(ctx, s) {
+			if time.Now().After(deadline) || sleep(ctx, 5*pollInterval) != nil {
+				return fmt.Errorf("waiting for the replicas of %s: %w", r.describe(&s.config), err)
+			}
+		}
+		if s.kind != topicStream {
+			return nil
+		}
+		// A node may have removed subjects as unused, because the stream's consumers appear later than the stream.
+		err := r.cfg.Bridge.WithTopicStreamsLocked(ctx, func() error { return r.updateStream(s.config) })
+		if err != nil {
+			return fmt.Errorf("updating stream %s: %w", s.config.Name, err)
+		}
+		return r.cfg.Bridge.RequeueUnacked(ctx, s.config.Name)
+	})
+	if err != nil {
+		return err
+	}
+	return r.createQueueConsumers(ctx)
+}
+
+// createQueueConsumers gives each restored queue its consumer, which is not part of a backup.
+func (r *restoration) createQueueConsumers(ctx context.Context) error {
+	// Known queues do not need room within limits.queues, so none of them is evicted for another.
+	if err := r.cfg.Bridge.DiscoverStreams(ctx); err != nil {
+		return err
+	}
+	return forEach(ctx, r.planned[:r.summary.Queues], func(_ context.Context, s *plannedStream) error {
+		route, err := r.cfg.Router.ParseQueueName(r.queueChannel(&s.config))
+		if err != nil {
+			return err
+		}
+		return r.cfg.Bridge.EnsureQueue(route, "")
+	})
+}
+
+// checkReplicated returns nil if a stream and its consumers have leaders, and their running replicas are current.
+func (r *restoration) checkReplicated(ctx context.Context, s *plannedStream) error {
+	ctx, cancel := context.WithTimeout(ctx, stream.APITimeout)
+	defer cancel()
+	handle, err := r.cfg.Broker.JS.Stream(ctx, s.config.Name)
+	if err != nil {
+		return err
+	}
+	if info := handle.CachedInfo(); !isCurrent(info.Cluster) || info.State.LastSeq < s.state.LastSeq {
+		return errors.New("a replica is not current")
+	}
+	if s.state.Consumers == 0 {
+		return nil
+	}
+	missingCount, consumers := s.state.Consumers-s.expiringConsumerCount, handle.ListConsumers(ctx)
+	for info := range consumers.Info() {
+		if info.Config.Durable != "" && info.Config.InactiveThreshold == 0 && isCurrent(info.Cluster) {
+			missingCount--
+		}
+	}
+	if consumers.Err() == nil && missingCount > 0 {
+		return fmt.Errorf("%d durable subscriptions are not ready", missingCount)
+	}
+	return consumers.Err()
+}
+
+func isCurrent(cluster *jetstream.ClusterInfo) bool {
+	if cluster == nil || len(cluster.Replicas) == 0 {
+		return true
+	}
+	return cluster.Leader != "" && !slices.ContainsFunc(cluster.Replicas, func(p *jetstream.PeerInfo) bool { return !p.Current && !p.Offline })
+}
+
+// forEach calls f for several items at a time. It stops at the first error, and returns that error.
+func forEach[T any](ctx context.Context, items []T, f func(context.Context, T) error) error {
+	group, ctx := errgroup.WithContext(ctx)
+	group.SetLimit(maxParallelStreams)
+	for _, item := range items {
+		group.Go(func() error {
+			if ctx.Err() != nil {
+				return ctx.Err()
+			}
+			return f(ctx, item)
+		})
+	}
+	return group.Wait()
+}

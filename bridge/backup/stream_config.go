@@ -1,0 +1,153 @@
+package backup
+
+import (
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/nats-io/nats.go/jetstream"
+
+	"github.com/natstomp/natstomp/bridge"
+	"github.com/natstomp/natstomp/bridge/redo"
+	"github.com/natstomp/natstomp/bridge/sessionqueue"
+	"github.com/natstomp/natstomp/bridge/stream"
+	"github.com/natstomp/natstomp/router"
+)
+
+// internalSubjectPrefix starts the subjects of markers and redo records.
+const internalSubjectPrefix = "_natstomp."
+
+// streamKind says what a stream stores. The streams of a backup are restored in this order.
+type streamKind int
+
+const (
+	foreignStream streamKind = iota
+	queueStream
+	topicStream
+	sessionStream // Session queues are emptied 30 s after their restore, unless their subscribers have returned.
+	redoStream
+)
+
+// permanentSubjects maps the streams that store /topic destinations to the subject that they always have.
+var permanentSubjects = map[string]string{"TOPICS": "_natstomp.topics", "DURABLE_TOPICS": "_natstomp.durable_topics"}
+
+// hasOwnName reports whether a backup includes a stream of this name, if natstomp uses it. Locks, leases and health
+// probes are not included.
+func hasOwnName(name string) bool {
+	return bridge.IsQueueOrStoreName(name) || permanentSubjects[name] != "" || name == sessionqueue.StreamName || name == redo.StreamName
+}
+
+func (n *Node) kindOf(cfg *jetstream.StreamConfig) streamKind {
+	_, hasRole := bridge.RoleOfStream(cfg)
+	switch {
+	case n.queueChannel(cfg) != "":
+		return queueStream
+	case cfg.Name == sessionqueue.StreamName && cfg.Metadata[sessionqueue.MetadataKey] != "":
+		return sessionStream
+	case cfg.Name == redo.StreamName:
+		return redoStream
+	case hasRole && (cfg.Name == "STORE" || permanentSubjects[cfg.Name] != ""):
+		return topicStream
+	}
+	return foreignStream
+}
+
+// queueChannel returns the channel of the queue that a stream holds, or "". The stream of a queue lacks natstomp's
+// metadata if an operator has created it.
+func (n *Node) queueChannel(cfg *jetstream.StreamConfig) string {
+	if role, _ := bridge.RoleOfStream(cfg); role.Channel != "" {
+		return role.Channel
+	}
+	for _, subject := range cfg.Subjects {
+		channel, ok := n.cfg.Router.Channel(router.Queues, subject)
+		if ok && bridge.QueueStream(channel) == cfg.Name && cfg.Retention == jetstream.WorkQueuePolicy {
+			return channel
+		}
+	}
+	return ""
+}
+
+// restoredConfig returns the configuration with which a saved stream is restored. It keeps the stream's limits, so that
+// all messages fit. It leaves out the settings with which a stream could read or publish other data, such as sources.
+func (n *Node) restoredConfig(saved *jetstream.StreamConfig, kind streamKind) (cfg jetstream.StreamConfig, err error) {
+	cfg = jetstream.StreamConfig{
+		Name: saved.Name, Description: saved.Description, Metadata: map[string]string{},
+		Retention: saved.Retention, Discard: saved.Discard, DiscardNewPerSubject: saved.DiscardNewPerSubject,
+		MaxAge: saved.MaxAge, MaxBytes: saved.MaxBytes, MaxMsgs: saved.MaxMsgs, MaxMsgsPerSubject: saved.MaxMsgsPerSubject,
+		Duplicates: saved.Duplicates, Replicas: n.cfg.Broker.Replicas(), Storage: n.cfg.Broker.Storage(),
+		AllowMsgTTL: true, AllowAtomicPublish: true, AllowDirect: kind != redoStream,
+		AllowBatchPublish: !n.cfg.Broker.IsShared() && (kind == queueStream || kind == topicStream),
+	}
+	maps.Copy(cfg.Metadata, saved.Metadata)
+	maps.DeleteFunc(cfg.Metadata, func(key, _ string) bool { return strings.HasPrefix(key, "_nats.") })
+	if permanentSubjects[cfg.Name] != "" {
+		cfg.Subjects = saved.Subjects
+		return cfg, n.checkStoredTopics(&cfg)
+	}
+	var subject string
+	switch kind {
+	case queueStream:
+		route, err := n.cfg.Router.ParseQueueName(n.queueChannel(saved))
+		if err != nil || route.Binding != nil {
+			return cfg, refusef("%s is not an ordinary queue on this server; see destinations.bindings", n.describe(saved))
+		}
+		subject, cfg.Retention = route.Subject, jetstream.WorkQueuePolicy
+	case sessionStream:
+		subject, cfg.RePublish = router.SessionSubjectPrefix+">", sessionqueue.CopyRule()
+	case redoStream:
+		subject = redo.RecordSubjects
+	default:
+		subject = n.cfg.Store.SubjectFilter
+	}
+	if !slices.Contains(saved.Subjects, subject) {
+		return cfg, refusef("the backup does not store %s on the subject %s; destinations.subjects must be as on the server that made it",
+			n.describe(saved), subject)
+	}
+	cfg.Subjects = []string{subject, stream.DedupMarkerSubject(cfg.Name, ">")}
+	return cfg, nil
+}
+
+// checkStoredTopics returns an error unless the settings allow a stream to store all of its subjects. On a shared NATS
+// server, a stream could otherwise capture the messages of other applications.
+func (n *Node) checkStoredTopics(cfg *jetstream.StreamConfig) error {
+	configured := router.MergeOverlappingPatterns(slices.Clone(n.cfg.Store.Topics))
+	for _, subject := range cfg.Subjects {
+		isConfigured := slices.ContainsFunc(configured, func(filter string) bool { return router.Covers(filter, subject) })
+		if subject != permanentSubjects[cfg.Name] && !isConfigured && (!n.isTopicSubject(subject) || !n.cfg.Store.AllowDurable(subject)) {
+			return refusef("the backup stores the topics on the subject %.200q, which this server does not allow; "+
+				"add them to destinations.stored_topics or destinations.durable_topics", subject)
+		}
+	}
+	return nil
+}
+
+// isTopicSubject reports whether a subject, which may have wildcards, belongs to topics or exchanges.
+func (n *Node) isTopicSubject(subject string) bool {
+	_, _, isExchange := router.ExchangeOf(router.Route{Pattern: router.Events, Channel: subject, Subject: subject})
+	return isValidSubject(subject) && subject[0] != '*' && subject[0] != '>' && (isExchange || !n.cfg.Router.IsReserved(subject))
+}
+
+// isDestination reports whether a client of this server could send to the route.
+func (n *Node) isDestination(route router.Route) bool {
+	switch route.Pattern {
+	case router.Queues:
+		queue, err := n.cfg.Router.ParseQueueName(route.Channel)
+		return err == nil && route.Binding == nil && (route == queue || route == n.cfg.Router.SessionQueue(queue))
+	case router.Store:
+		return route.Binding == nil && isValidSubject(route.Subject) && router.Covers(n.cfg.Store.SubjectFilter, route.Subject)
+	case router.Events:
+		return n.isTopicSubject(route.Subject)
+	}
+	return false
+}
+
+// describe names the content of a stream for an operator.
+func (n *Node) describe(cfg *jetstream.StreamConfig) string {
+	if channel := n.queueChannel(cfg); channel != "" {
+		return "/queue/" + channel
+	}
+	return map[string]string{
+		"STORE": "/topic-store", "TOPICS": "the stored topics", "DURABLE_TOPICS": "the topics with durable subscriptions",
+		sessionqueue.StreamName: "the session queues", redo.StreamName: "the unfinished transactions",
+	}[cfg.Name]
+}

@@ -1,0 +1,181 @@
+package admin
+
+import (
+	"archive/zip"
+	"bytes"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"os"
+	"os/signal"
+	"path/filepath"
+	"runtime"
+	"syscall"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/natstomp/natstomp/cmd/natstomp/internal/cli"
+)
+
+// backupFailurePrefix starts the last line of a backup that the node could not finish.
+const backupFailurePrefix = "\nnatstomp backup failed: "
+
+// backupSummary describes the content of a backup.
+type backupSummary struct {
+	StartedAt                                     time.Time `json:"started_at"`
+	Queues, Messages, Subscriptions, Transactions int
+	Policy                                        bool
+}
+
+func (s backupSummary) String() string {
+	text := cli.FormatCount(s.Messages, "message") + ", " + cli.FormatCount(s.Queues, "queue") + ", " +
+		cli.FormatCount(s.Subscriptions, "durable subscription")
+	if s.Transactions > 0 {
+		text += ", " + cli.FormatCount(s.Transactions, "unfinished transaction")
+	}
+	if s.Policy {
+		text += ", the policy"
+	}
+	return text
+}
+
+// NewBackupCommand returns the backup command, which saves the stored messages of a running server in a file.
+func NewBackupCommand(p cli.Process) *cobra.Command {
+	c := &cobra.Command{
+		Use:   "backup FILE",
+		Short: "Save all stored messages in a file",
+		Long: `Save the queues, stored topics and durable subscriptions of a running server or
+cluster in FILE. Clients keep working. The backup has every message that was
+receipted before it began, unless the message has left its queue since.
+
+Only your user can read FILE. An existing FILE is replaced once the new backup is
+complete and verified. The configuration and users files are not included.`,
+		Example: "  natstomp backup natstomp-backup.zip",
+		Args:    exactlyOneArg("file", "example: natstomp backup natstomp-backup.zip"),
+	}
+	return withClient(c, p, func(api *Client, args []string) error {
+		// Handle the signals, so that the temporary file is removed.
+		ctx, stop := signal.NotifyContext(c.Context(), os.Interrupt, syscall.SIGTERM)
+		defer stop()
+		summary, err := api.saveBackup(ctx, args[0])
+		if err != nil {
+			return err
+		}
+		_, err = fmt.Fprintf(api.Stdout, "Saved to %s: %s.\n", args[0], summary)
+		return err
+	})
+}
+
+// saveBackup downloads a backup into a temporary file, verifies it, and renames it to path.
+func (c *Client) saveBackup(ctx context.Context, path string) (summary backupSummary, err error) {
+	if info, err := os.Stat(path); err == nil && !info.Mode().IsRegular() {
+		return summary, fmt.Errorf("%s is not a regular file", path)
+	}
+	file, err := os.CreateTemp(filepath.Dir(path), "."+filepath.Base(path)+".*")
+	if err != nil {
+		return summary, fmt.Errorf("cannot write %s: %s", path, cli.FileErrorReason(err))
+	}
+	defer os.Remove(file.Name()) //nolint:errcheck // The file no longer exists after the rename.
+	size, err := c.downloadBackup(ctx, file)
+	if err == nil {
+		summary, err = verifyBackup(file, size)
+	}
+	if err == nil {
+		err = file.Sync()
+	}
+	if err = errors.Join(err, file.Close()); err != nil {
+		return summary, err
+	}
+	if err := os.Rename(file.Name(), path); err != nil || runtime.GOOS == "windows" {
+		return summary, err
+	}
+	dir, err := os.Open(filepath.Dir(path))
+	if err != nil {
+		return summary, err
+	}
+	return summary, errors.Join(dir.Sync(), dir.Close())
+}
+
+func (c *Client) downloadBackup(ctx context.Context, file *os.File) (size int64, err error) {
+	response, err := c.send(ctx, http.MethodPost, "/api/v1/backup", "", nil)
+	if err == nil && response.StatusCode != http.StatusOK {
+		_, err = c.readResponse(response, nil)
+	}
+	if err != nil {
+		return 0, err
+	}
+	defer response.Body.Close() //nolint:errcheck // Closing a response body cannot lose data.
+	if size, err = io.Copy(file, response.Body); err == nil {
+		return size, nil
+	}
+	tail := make([]byte, min(size, 4<<10))
+	_, _ = file.ReadAt(tail, size-int64(len(tail))) // After an error, the tail has no reason.
+	if i := bytes.LastIndex(tail, []byte(backupFailurePrefix)); i >= 0 {
+		err = errors.New(sanitizeForTerminal(string(bytes.TrimSpace(tail[i+len(backupFailurePrefix):]))))
+	}
+	return size, fmt.Errorf("the backup failed: %w", err)
+}
+
+// verifyBackup verifies the checksums of a backup, and returns the summary in its manifest.
+func verifyBackup(file io.ReaderAt, size int64) (backupSummary, error) {
+	var manifest struct{ Summary *backupSummary }
+	archive, err := zip.NewReader(file, size)
+	for i := 0; err == nil && i < len(archive.File); i++ {
+		var entry io.ReadCloser
+		if entry, err = archive.File[i].Open(); err != nil {
+			break
+		}
+		if archive.File[i].Name == "manifest.json" {
+			err = json.NewDecoder(entry).Decode(&manifest)
+		}
+		_, readErr := io.Copy(io.Discard, entry)
+		err = errors.Join(err, readErr, entry.Close())
+	}
+	if err == nil && manifest.Summary == nil {
+		err = errors.New("it has no manifest")
+	}
+	if err != nil {
+		return backupSummary{}, fmt.Errorf("the received backup is damaged: %w", err)
+	}
+	return *manifest.Summary, nil
+}
+
+// NewRestoreCommand returns the restore command, which loads a backup into a running server.
+func NewRestoreCommand(p cli.Process) *cobra.Command {
+	c := &cobra.Command{
+		Use:   "restore FILE",
+		Short: "Load a backup into a running server",
+		Long: `Load a file from "natstomp backup" into a running server or cluster. The restored
+data gets the replicas of that server, wherever the backup was made. All nodes
+disconnect their clients, and refuse new ones until the restore has finished.
+
+The server checks the whole file before it changes anything. Without --replace,
+it refuses to overwrite messages or durable subscriptions. Queues that are not
+in the backup stay as they are. Restored messages are flagged as redelivered.`,
+		Example: "  natstomp restore natstomp-backup.zip\n  natstomp restore natstomp-backup.zip --replace",
+		Args:    exactlyOneArg("file", "example: natstomp restore natstomp-backup.zip"),
+	}
+	replace := c.Flags().Bool("replace", false, "delete the messages and durable subscriptions that the backup overwrites")
+	return withClient(c, p, func(api *Client, args []string) error {
+		file, err := os.Open(args[0])
+		if err != nil {
+			return fmt.Errorf("cannot read %s: %s", args[0], cli.FileErrorReason(err))
+		}
+		defer file.Close() //nolint:errcheck // The file is only read.
+		path := fmt.Sprintf("/api/v1/restore?replace=%t", *replace)
+		response, err := api.send(c.Context(), http.MethodPost, path, "application/zip", file) //nolint:bodyclose // readResponse closes it.
+		if err != nil {
+			return err
+		}
+		var summary backupSummary
+		if _, err := api.readResponse(response, &summary); err != nil {
+			return err
+		}
+		_, err = fmt.Fprintf(api.Stdout, "Restored the backup of %s: %s.\n", summary.StartedAt.Format(time.RFC3339), summary)
+		return err
+	})
+}

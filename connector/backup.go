@@ -1,0 +1,26 @@
+package connector
+
+import (
+	"github.com/natstomp/natstomp/bridge"
+	"github.com/natstomp/natstomp/bridge/backup"
+	"github.com/natstomp/natstomp/bridge/nodes"
+)
+
+// nodeHandlers returns the handlers for the requests of other nodes. They are not called before nodes.Group.Start.
+func (s *Server) nodeHandlers() map[string]nodes.Handler {
+	handlers := s.adminService.NodeHandlers()
+	handlers[backup.PauseRequestName] = func(request []byte) []byte { return s.backups.HandlePauseRequest(request) }
+	return handlers
+}
+
+func (s *Server) newBackupNode() *backup.Node {
+	return backup.New(backup.Config{
+		Broker: s.broker, Bridge: s.bridge, Redo: s.redoLog, Router: s.env.Router, Logger: s.log, Nodes: s.nodeGroup,
+		Store: bridge.StoreConfig{
+			SubjectFilter: s.cfg.Destinations.Subjects.Store + ">", Topics: s.env.StoredTopics, AllowDurable: s.newDurableTopicFilter(),
+		},
+		HasStoredPolicy: s.cfg.Authz.KV, CloseClients: s.sessions.Drain,
+	})
+}
+
+func (n adminNode) Backups() *backup.Node { return n.server.backups }

@@ -1,0 +1,104 @@
+package admin
+
+import (
+	"context"
+	"encoding/json"
+	"io"
+	"net/http"
+	"time"
+)
+
+// Backups is the part of Server that makes and restores backups.
+type Backups interface {
+	// Backup writes a backup of the stored messages to w.
+	Backup(ctx context.Context, w io.Writer) error
+	// Restore restores the backup that it reads from r. It overwrites existing messages only if replace is true.
+	Restore(ctx context.Context, r io.Reader, replace bool) (BackupSummary, error)
+}
+
+// BackupSummary describes the content of a backup.
+type BackupSummary struct {
+	StartedAt     time.Time `json:"started_at"`
+	Queues        int       `json:"queues"`
+	Messages      uint64    `json:"messages"`
+	Subscriptions int       `json:"subscriptions"`
+	Transactions  int       `json:"transactions"`
+	Policy        bool      `json:"policy"` // The restore has stored the policy.
+}
+
+const (
+	// transferStallTimeout is how long the sender or receiver of a backup may make no progress.
+	transferStallTimeout = time.Minute
+	// backupFailurePrefix starts the last line of a backup that has failed after the response began.
+	backupFailurePrefix = "\nnatstomp backup failed: "
+)
+
+// handleBackup streams a backup. Its method is POST, so that it needs the permission to make changes.
+func handleBackup(s Backups) http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		setResponseHeaders(w, "application/zip")
+		out := &backupWriter{w: w}
+		// The error is ignored, because the host application's HTTP server may not support deadlines.
+		defer func() { _ = http.NewResponseController(w).SetWriteDeadline(time.Time{}) }()
+		err := s.Backup(r.Context(), out)
+		if err == nil {
+			return
+		}
+		if !out.hasStarted {
+			writeError(w, r, err)
+			return
+		}
+		// The status has been sent. Abort the response, so that no HTTP client takes it for complete. Errors mean that
+		// the client has already disconnected.
+		_, _ = io.WriteString(out, backupFailurePrefix+err.Error()+"\n")
+		_ = http.NewResponseController(w).Flush()
+		panic(http.ErrAbortHandler)
+	})
+}
+
+// backupWriter writes a response that may take any time, but must not stall.
+type backupWriter struct {
+	w          http.ResponseWriter
+	hasStarted bool
+}
+
+func (b *backupWriter) Write(p []byte) (int, error) {
+	b.hasStarted = true
+	// The error is ignored, because the host application's HTTP server may not support deadlines.
+	_ = http.NewResponseController(b.w).SetWriteDeadline(time.Now().Add(transferStallTimeout))
+	return b.w.Write(p)
+}
+
+// backupReader reads a request that may take any time, but must not stall.
+type backupReader struct {
+	body       io.Reader
+	controller *http.ResponseController
+}
+
+func (b backupReader) Read(p []byte) (int, error) {
+	// The errors are ignored, because the host application's HTTP server may not support deadlines.
+	_ = b.controller.SetReadDeadline(time.Now().Add(transferStallTimeout))
+	n, err := b.body.Read(p)
+	if err == io.EOF {
+		_ = b.controller.SetReadDeadline(time.Time{}) // A later timeout would cancel the request.
+	}
+	return n, err
+}
+
+func handleRestore(s Backups) http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		replace := r.URL.Query().Get("replace")
+		if replace != "" && replace != "true" && replace != "false" {
+			writeError(w, r, &StatusError{http.StatusBadRequest, "replace must be true or false"})
+			return
+		}
+		summary, err := s.Restore(r.Context(), backupReader{r.Body, http.NewResponseController(w)}, replace == "true")
+		if err != nil {
+			writeError(w, r, err)
+			return
+		}
+		setResponseHeaders(w, "application/json")
+		// A write error means that the client has disconnected, so the error is ignored.
+		_ = json.NewEncoder(w).Encode(summary)
+	})
+}

@@ -2,6 +2,7 @@ package backup_test
 
 import (
 	"bytes"
+	"encoding/json"
 	"io"
 	"net/http"
 	"strings"
@@ -41,6 +42,7 @@ func startNode(t *testing.T, options ...option) *node {
 	n, url := &node{t: t}, ""
 	n.Server = rig.Start(t, func(c *connector.Config) {
 		c.Listeners.Admin.Address, c.NATS.Embedded.Listen = "127.0.0.1:0", "127.0.0.1:0"
+		c.Store.MaxBytes, c.Queues.MaxBytes = 16<<20, 16<<20 // NATS reserves this room for each stream.
 		for _, apply := range options {
 			apply(c)
 		}
@@ -141,10 +143,17 @@ func (n *node) streamInfo(name string) *jetstream.StreamInfo {
 	return s.CachedInfo()
 }
 
+// expectNoWarnings ignores the warning about native requests, which any durable subscription on external NATS causes.
 func (n *node) expectNoWarnings() {
 	n.t.Helper()
-	if overview := rig.HTTPGet(n.t, "http://"+n.ListenerAddr("admin")+"/api/v1/overview"); !strings.Contains(overview, `"warnings":[]`) {
-		n.t.Errorf("got warnings: %s", overview)
+	var overview struct{ Warnings []struct{ Kind, Text string } }
+	if err := json.Unmarshal([]byte(rig.HTTPGet(n.t, "http://"+n.ListenerAddr("admin")+"/api/v1/overview")), &overview); err != nil {
+		n.t.Fatal(err)
+	}
+	for _, w := range overview.Warnings {
+		if w.Kind != "native_requests" {
+			n.t.Errorf("got the warning %v", w)
+		}
 	}
 }
 

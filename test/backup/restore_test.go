@@ -125,7 +125,7 @@ func TestFlagsSurviveRestart(t *testing.T) {
 	target := startNode(t, withStore)
 	target.restore(source.backup())
 	target.Stop()
-	target = startNode(t, withStore, func(c *connector.Config) { c.Store.MaxBytes, c.Queues.MaxBytes = 1<<20, 1<<20 })
+	target = startNode(t, withStore, func(c *connector.Config) { c.Store.MaxBytes, c.Queues.MaxBytes = 8<<20, 8<<20 })
 	target.expectNoWarnings()
 	target.expectRestored("/queue/orders", []string{"1"})
 	target.expectRestored("/topic-store/log", []string{"1"}, "durable", "true")

@@ -1,6 +1,9 @@
 package operate_test
 
 import (
+	"io"
+	"net/http"
+	"net/http/httptest"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -8,88 +11,99 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/natstomp/natstomp/test/poll"
+	"golang.org/x/crypto/bcrypt"
+
+	"github.com/natstomp/natstomp/connector"
 	"github.com/natstomp/natstomp/test/rig"
 	"github.com/natstomp/natstomp/test/testserver"
 )
 
-// TestBackupAndRestore checks that the backup and restore commands in docs/guides/backup-and-upgrade.md return a queue
-// to its earlier state.
-func TestBackupAndRestore(t *testing.T) {
-	t.Parallel()
-	// The pattern leaves out the systemctl commands, because the test stops and starts its own server.
-	blockPattern := regexp.MustCompile("```sh\nsystemctl stop natstomp\n([^`]*)systemctl start natstomp\n```")
-	blocks := blockPattern.FindAllStringSubmatch(readDocPage(t, "guides/backup-and-upgrade.md"), -1)
-	if len(blocks) != 2 {
-		t.Fatalf("the page has %d blocks of commands, want one for the backup and one for the restore", len(blocks))
-	}
-	storeParentDir := t.TempDir()
-	run := func(commands string) {
-		t.Helper()
-		cmd := exec.CommandContext(t.Context(), "sh", "-euc", strings.ReplaceAll(commands, "/var/lib/natstomp", storeParentDir))
-		cmd.Dir = storeParentDir
-		if out, err := cmd.CombinedOutput(); err != nil {
-			t.Fatalf("%s: %v\n%s", commands, err, out)
-		}
-	}
-	storeDir := filepath.Join(storeParentDir, "natstomp-data")
-	if err := os.Mkdir(storeDir, 0o700); err != nil {
-		t.Fatal(err)
-	}
-	srv, err := testserver.Launch(storeDir)
+// runInShell runs a command line in dir, with natstomp on the path and the given extra environment variables.
+func runInShell(t *testing.T, dir, commandLine string, env ...string) (string, error) {
+	t.Helper()
+	binary, err := testserver.Binary()
 	if err != nil {
 		t.Fatal(err)
 	}
-	runWhileStopped := func(commands string) *rig.Client {
-		t.Helper()
-		if err := srv.Stop(); err != nil {
-			t.Fatal(err)
-		}
-		run(commands)
-		if err := srv.Restart(); err != nil {
-			t.Fatal(err)
-		}
-		return rig.Connect(t, srv.TCPAddr)
-	}
-	defer func() {
-		if err := srv.Stop(); err != nil {
-			t.Error(err)
-		}
-	}()
+	cmd := exec.CommandContext(t.Context(), "sh", "-euc", commandLine)
+	cmd.Dir, cmd.Env = dir, append(append(os.Environ(), "PATH="+filepath.Dir(binary)+":"+os.Getenv("PATH")), env...)
+	out, err := cmd.CombinedOutput()
+	return string(out), err
+}
 
-	c := rig.Connect(t, srv.TCPAddr)
-	for _, body := range []string{"one", "two", "three"} {
-		c.SendFrameWithReceipt(rig.Send("/queue/orders", body))
+// TestBackupAndRestore checks that the commands in docs/guides/backup-and-upgrade.md return a queue to its earlier
+// state, that they need the role operate, and that they are audited.
+func TestBackupAndRestore(t *testing.T) {
+	t.Parallel()
+	commands := regexp.MustCompile(`(?m)^\$ (natstomp .*)$`).FindAllStringSubmatch(readDocPage(t, "guides/backup-and-upgrade.md"), -1)
+	if len(commands) != 3 {
+		t.Fatalf("the page has %d commands, want a backup, a restore, and a restore with --replace", len(commands))
 	}
-	consume := func(body string) {
-		t.Helper()
-		c.Subscribe("1", "/queue/orders", "ack", "client-individual", "prefetch-count", "1")
-		c.SendCommand("ACK", "id", c.ExpectMessage(body).Get("ack"), "receipt", "acked")
-		for { // Skip any MESSAGE that arrives before the RECEIPT. It stays unacked and returns to the queue.
-			f, err := c.Read(poll.Timeout)
+	s := rig.Start(t, func(c *connector.Config) {
+		c.Listeners.Admin.Address = "127.0.0.1:0"
+		for _, role := range []string{"read", "operate"} {
+			hash, err := bcrypt.GenerateFromPassword([]byte(role), bcrypt.MinCost)
 			if err != nil {
 				t.Fatal(err)
 			}
-			if f.Command == "RECEIPT" {
-				return
+			c.Listeners.Admin.Tokens = append(c.Listeners.Admin.Tokens, role+"-user:"+string(hash)+":"+role)
+		}
+	})
+	dir := t.TempDir()
+	expectOutput := func(command int, token string, wantSuccess bool, want string) {
+		t.Helper()
+		out, err := runInShell(t, dir, commands[command][1], "NATSTOMP_ADMIN_URL=http://"+s.ListenerAddr("admin"), "NATSTOMP_ADMIN_TOKEN="+token)
+		if (err == nil) != wantSuccess || !strings.Contains(out, want) {
+			t.Fatalf("%s: got %v, %s; want %q", commands[command][1], err, out, want)
+		}
+	}
+	c := rig.Connect(t, s.ListenerAddr("tcp"))
+	c.SendFrameWithReceipt(rig.Send("/queue/orders", "one"))
+	expectOutput(0, "read", false, "this admin token is read-only")
+	expectOutput(0, "operate", true, "1 message, 1 queue, 0 durable subscriptions.")
+	files, err := os.ReadDir(dir)
+	if err != nil || len(files) != 1 {
+		t.Fatalf("got the files %v, %v", files, err)
+	}
+	if info, err := files[0].Info(); err != nil || info.Mode() != 0o600 {
+		t.Errorf("got %v, %v; want mode 0600", info, err)
+	}
+
+	c.SendFrameWithReceipt(rig.Send("/queue/orders", "sent after the backup"))
+	expectOutput(1, "operate", false, "would overwrite /queue/orders (messages: 2)")
+	expectOutput(2, "read", false, "this admin token is read-only")
+	expectOutput(2, "operate", true, "1 message, 1 queue, 0 durable subscriptions.")
+	c = rig.Connect(t, s.ListenerAddr("tcp"))
+	c.Subscribe("1", "/queue/orders")
+	c.ExpectMessage("one")
+	c.Publish("/queue/orders", "two")
+	c.ExpectMessage("two")
+	for _, event := range []string{"backup.started", "backup.finished", "restore.started", "restore.failed", "restore.finished"} {
+		if !regexp.MustCompile(`"` + event + `".*"stream":"audit".*"by":"operate-user"`).MatchString(s.Log.String()) {
+			t.Errorf("the audit log has no event %s", event)
+		}
+	}
+}
+
+// TestFailedBackupKeepsOldFile checks that a backup that breaks off leaves no file behind and replaces none.
+func TestFailedBackupKeepsOldFile(t *testing.T) {
+	t.Parallel()
+	for want, isAborted := range map[string]bool{"the backup failed: a stream is offline": true, "the received backup is damaged": false} {
+		api := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+			_, _ = io.WriteString(w, "PK\nnatstomp backup failed: a stream is offline\n")
+			if _ = http.NewResponseController(w).Flush(); isAborted {
+				panic(http.ErrAbortHandler)
 			}
+		}))
+		t.Cleanup(api.Close)
+		path := rig.WriteFile(t, "backup.zip", "old")
+		out, err := runInShell(t, filepath.Dir(path), "natstomp backup backup.zip", "NATSTOMP_ADMIN_URL="+api.URL)
+		if err == nil || !strings.Contains(out, want) {
+			t.Errorf("got %v, %s; want %q", err, out, want)
+		}
+		files, _ := os.ReadDir(filepath.Dir(path))
+		if text, _ := os.ReadFile(path); string(text) != "old" || len(files) != 1 {
+			t.Errorf("got the content %q and the files %v", text, files)
 		}
 	}
-	consume("one")
-
-	c = runWhileStopped(blocks[0][1])
-	c.SendFrameWithReceipt(rig.Send("/queue/orders", "four"))
-	consume("two")
-
-	c = runWhileStopped(blocks[1][1])
-	c.Subscribe("1", "/queue/orders", "ack", "client-individual")
-	for _, body := range []string{"two", "three"} {
-		if got := c.ExpectMessage(body).Get("redelivered"); got != "true" {
-			t.Errorf("%s: got redelivered %q", body, got)
-		}
-	}
-	c.Publish("/queue/orders", "five")
-	// The message "four" was sent after the backup, so the restore must have removed it. If it were still in the queue,
-	// it would arrive before "five".
-	c.ExpectMessage("five")
 }

@@ -128,7 +128,8 @@ func (n *Node) whilePaused(ctx context.Context, restore func(context.Context) er
 		var renewals sync.WaitGroup
 		renewals.Go(func() {
 			for range stream.Ticks(renewalCtx, renewalInterval) {
-				// A node that misses requests for pauseTimeout has lost contact with NATS, and accepts no clients either.
+				// A node that misses requests for pauseTimeout has lost contact with NATS, and accepts no clients
+				// either.
 				_, _, _ = n.requestAll(renewalCtx, pauseRequest{RestoreID: id})
 			}
 		})

@@ -112,8 +112,8 @@ func (r *restoration) restorePolicy() error {
 
 func (r *restoration) restoreStreams(ctx context.Context) error {
 	queues, others := r.planned[:r.summary.Queues], r.planned[r.summary.Queues:]
-	// These streams are deleted first. A topic may be stored in another stream than it was when the backup was made, and
-	// recovery must not apply an old redo record to a restored queue.
+	// These streams are deleted first. A topic may be stored in another stream than it was when the backup was made,
+	// and recovery must not apply an old redo record to a restored queue.
 	if err := forEach(ctx, others, func(_ context.Context, s *plannedStream) error { return r.deleteExisting(s) }); err != nil {
 		return err
 	}

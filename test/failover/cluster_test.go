@@ -1,0 +1,135 @@
+package failover_test
+
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/natstomp/natstomp/test/faultproxy"
+	"github.com/natstomp/natstomp/test/testserver"
+)
+
+// cluster is three natstomp processes whose addresses do not change when they restart.
+type cluster struct {
+	nodes []*testserver.Server
+	args  [][]string // the arguments of each node's serve command
+	// proxies has, for each node, the proxies through which it exchanges data with other nodes. It is only set by
+	// startPartitionableCluster.
+	proxies [][]*faultproxy.Proxy
+}
+
+// startCluster runs the commands of the high-availability guide with the extra arguments, and waits until all nodes are
+// ready.
+func startCluster(t *testing.T, extraArgs ...string) *cluster {
+	t.Helper()
+	c := &cluster{args: commandsFromGuide(t)}
+	c.start(t, extraArgs)
+	return c
+}
+
+// startPartitionableCluster is like startCluster, but the nodes reach each other only through proxies.
+func startPartitionableCluster(t *testing.T, extraArgs ...string) *cluster {
+	t.Helper()
+	c := &cluster{args: commandsFromGuide(t), proxies: make([][]*faultproxy.Proxy, 3)}
+	// Nodes also dial the addresses that they learn from each other, so they advertise one where nothing listens.
+	unusedAddress := testserver.FreeAddresses(t, 1)[0]
+	for from := range c.args {
+		var routes []string
+		for to := range c.args {
+			proxy := faultproxy.Start(t, c.flag(to, "--cluster-listen"))
+			routes = append(routes, proxy.Addr())
+			c.proxies[from], c.proxies[to] = append(c.proxies[from], proxy), append(c.proxies[to], proxy)
+		}
+		c.args[from][slices.Index(c.args[from], "--cluster-routes")+1] = strings.Join(routes, ",")
+		c.args[from] = append(c.args[from], "--cluster-advertise", unusedAddress)
+	}
+	c.start(t, extraArgs)
+	return c
+}
+
+func (c *cluster) start(t *testing.T, extraArgs []string) {
+	t.Helper()
+	for _, args := range c.args {
+		c.nodes = append(c.nodes, testserver.StartWithoutWaiting(t, slices.Concat(args, extraArgs)...))
+	}
+	testserver.WaitUntilReady(t, c.nodes...)
+}
+
+// commandsFromGuide returns the arguments of the guide's three serve commands, with free ports.
+func commandsFromGuide(t *testing.T) (commands [][]string) {
+	t.Helper()
+	guide, err := os.ReadFile(filepath.Join("..", "..", "docs", "guides", "high-availability.md"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	_, section, _ := strings.Cut(string(guide), "## Try a cluster on one machine")
+	_, block, _ := strings.Cut(section, "```sh\n")
+	block, _, _ = strings.Cut(block, "```")
+	freeAddresses := map[string]string{}
+	block = regexp.MustCompile(`127\.0\.0\.1:\d+`).ReplaceAllStringFunc(block, func(address string) string {
+		if freeAddresses[address] == "" {
+			freeAddresses[address] = testserver.FreeAddresses(t, 1)[0]
+		}
+		return freeAddresses[address]
+	})
+	for line := range strings.Lines(strings.ReplaceAll(block, "\\\n", "")) {
+		if args, ok := strings.CutPrefix(line, "natstomp serve "); ok {
+			commands = append(commands, strings.Fields(strings.TrimSuffix(args, "&\n")))
+		}
+	}
+	if len(commands) != 3 {
+		t.Fatalf("the guide has %d serve commands, want 3", len(commands))
+	}
+	return commands
+}
+
+// flag returns the value of a flag in the command of a node.
+func (c *cluster) flag(node int, name string) string {
+	return c.args[node][slices.Index(c.args[node], name)+1]
+}
+
+// addresses returns the STOMP addresses of all nodes.
+func (c *cluster) addresses() (list []string) {
+	for node := range c.nodes {
+		list = append(list, c.flag(node, "--listeners-tcp-address"))
+	}
+	return list
+}
+
+// restart starts the stopped nodes again and waits until they are ready.
+func (c *cluster) restart(t *testing.T, nodes ...int) {
+	t.Helper()
+	for _, node := range nodes {
+		if err := c.nodes[node].Restart(); err != nil {
+			t.Fatal(err)
+		}
+	}
+	for _, node := range nodes {
+		testserver.WaitUntilReady(t, c.nodes[node])
+	}
+}
+
+// eraseDisk deletes the data directory of a stopped node.
+func (c *cluster) eraseDisk(t *testing.T, node int) {
+	t.Helper()
+	dir := filepath.Join(c.nodes[node].StoreDir(), c.flag(node, "--nats-embedded-store-dir"))
+	if _, err := os.Stat(filepath.Join(dir, "jetstream")); err != nil {
+		t.Fatal(err)
+	}
+	if err := os.RemoveAll(dir); err != nil {
+		t.Fatal(err)
+	}
+}
+
+// checkReadiness returns an error unless the response of a node's /readyz contains want.
+func checkReadiness(node *testserver.Server, want string) error {
+	got, err := node.Readiness()
+	if err == nil && !strings.Contains(got, want) {
+		err = fmt.Errorf("/readyz returns %q, want %q", got, want)
+	}
+	return err
+}

@@ -9,6 +9,7 @@ import (
 
 	"github.com/nats-io/nats.go/jetstream"
 
+	"github.com/natstomp/natstomp/bridge/internal/lazy"
 	"github.com/natstomp/natstomp/bridge/stream"
 	"github.com/natstomp/natstomp/router"
 )
@@ -30,8 +31,8 @@ var (
 // bindingResolver resolves the destinations that the configuration binds to existing JetStream streams and consumers.
 type bindingResolver struct {
 	b                     *Bridge
-	streamsByName         lazyCache[*stream.Stream]
-	subjectsByDestination lazyCache[string] // caches, by destination, the subject that findSingleSubject chose for SENDs
+	streamsByName         lazy.Cache[*stream.Stream]
+	subjectsByDestination lazy.Cache[string] // caches, by destination, the subject that findSingleSubject chose for SENDs
 }
 
 // resolveStream returns the stream that a binding refers to, and caches it. If the binding names only a subject, the
@@ -41,7 +42,7 @@ func (bs *bindingResolver) resolveStream(binding *router.Binding) (*stream.Strea
 	if streamName == "" {
 		streamName = " " + binding.Subject // The leading space keeps this cache key distinct from all stream names.
 	}
-	return bs.streamsByName.get(streamName, func() (*stream.Stream, error) { return bs.findStream(binding) })
+	return bs.streamsByName.Get(streamName, func() (*stream.Stream, error) { return bs.findStream(binding) })
 }
 
 func (bs *bindingResolver) findStream(binding *router.Binding) (*stream.Stream, error) {
@@ -76,7 +77,7 @@ func (bs *bindingResolver) resolveStreamAndSubject(route router.Route) (*stream.
 	if err != nil || route.Subject != "" {
 		return st, route.Subject, err
 	}
-	subject, err := bs.subjectsByDestination.get(route.Binding.Destination, func() (string, error) { return bs.findSingleSubject(route.Binding) })
+	subject, err := bs.subjectsByDestination.Get(route.Binding.Destination, func() (string, error) { return bs.findSingleSubject(route.Binding) })
 	return st, subject, err
 }
 

@@ -123,8 +123,8 @@ func (qm *queueManager) recoverQueue(ctx context.Context, q *queue, info *jetstr
 	return nil
 }
 
-// InitShared discovers the queues on an external NATS server, without changing them, and creates the stream for
-// stored topics. It may be called again after an error. With an embedded server it has no effect.
+// InitShared discovers the queues of a cluster or an external NATS server, and creates the stream for stored topics. It
+// may be called again after an error. On a single node it has no effect.
 func (b *Bridge) InitShared(ctx context.Context) error {
 	if !b.cfg.Broker.IsShared() {
 		return nil
@@ -133,7 +133,11 @@ func (b *Bridge) InitShared(ctx context.Context) error {
 		return err
 	}
 	b.Streams.TrustDeliveryCountsUntilReconnect()
-	return b.storedTopics.applyConfiguredTopics(ctx, false)
+	if err := b.storedTopics.applyConfiguredTopics(ctx, b.cfg.Broker.IsCluster()); err != nil || !b.cfg.Broker.IsCluster() {
+		return err
+	}
+	b.Streams.StartGoroutine(b.applySettingsToCluster)
+	return nil
 }
 
 // DiscoverStreams registers the queues and stored topics that a restore has created.

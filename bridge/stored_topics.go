@@ -23,6 +23,8 @@ import (
 )
 
 const (
+	// topicsLockName names the lock that guards changes to the streams of stored topics.
+	topicsLockName = "topics"
 	// topicsStreamName names the stream that stores the topics that are configured for replay. durableTopicsStreamName
 	// names the stream that stores other topics while they have durable subscriptions.
 	topicsStreamName, durableTopicsStreamName = "TOPICS", "DURABLE_TOPICS"
@@ -170,8 +172,8 @@ func (t *storedTopics) stop() {
 }
 
 // applyConfiguredTopics adds the topics of StoreConfig.Topics to the TOPICS stream and reloads the index of stored
-// subjects. If removeUnused is set, it also removes the subjects that are no longer needed. Set removeUnused only if no
-// other node uses the stream, because another node may be configured to store different topics.
+// subjects. If removeUnused is set, it also removes the subjects that are no longer needed. Do not set removeUnused on
+// external NATS, because another node may be configured to store different topics.
 func (t *storedTopics) applyConfiguredTopics(ctx context.Context, removeUnused bool) error {
 	var storableSubjects []string
 	for _, subject := range t.b.cfg.Store.Topics {
@@ -293,7 +295,7 @@ func (b *Bridge) forEachConsumer(ctx context.Context, streamName string, f func(
 func (t *storedTopics) updateSubjects(s *topicStream, update func(ctx context.Context, currentSubjects []string) ([]string, error)) error {
 	subjectsChanged := false
 	err := t.b.Streams.Retry(func(ctx context.Context) error {
-		return t.b.locker.Do(ctx, "topics", func() error {
+		return t.b.locker.Do(ctx, topicsLockName, func() error {
 			info, err := t.b.Streams.StreamInfo(ctx, s.name)
 			if err != nil {
 				return err

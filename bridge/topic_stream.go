@@ -10,6 +10,7 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/natstomp/natstomp/bridge/backlog"
+	"github.com/natstomp/natstomp/bridge/internal/lazy"
 	"github.com/natstomp/natstomp/bridge/message"
 	"github.com/natstomp/natstomp/bridge/replay"
 	"github.com/natstomp/natstomp/bridge/stream"
@@ -48,7 +49,7 @@ type StoreConfig struct {
 // topicStream manages one of the streams that store topic messages: STORE, TOPICS or DURABLE_TOPICS.
 type topicStream struct {
 	b                  *Bridge
-	cache              lazyCache[*stream.Stream] // holds the stream once it has been opened
+	cache              lazy.Cache[*stream.Stream] // holds the stream once it has been opened
 	name               string
 	description        string
 	permanentSubject   string // a subject that the stream has even if it stores no other subjects
@@ -112,7 +113,7 @@ func (s *topicStream) recoverStream(ctx context.Context) error {
 
 // open returns the stream. The first call creates the stream or updates its settings.
 func (s *topicStream) open() (*stream.Stream, error) {
-	return s.cache.get(s.name, func() (*stream.Stream, error) {
+	return s.cache.Get(s.name, func() (*stream.Stream, error) {
 		st := stream.NewStream(s.b.Streams, s.name)
 		if s.hasDynamicSubjects {
 			st.EnableResend(markAsRepublished)
@@ -138,13 +139,19 @@ func (s *topicStream) open() (*stream.Stream, error) {
 	})
 }
 
-func (s *topicStream) config(st *stream.Stream) jetstream.StreamConfig {
+// limits returns the stream's configuration without its subjects.
+func (s *topicStream) limits() jetstream.StreamConfig {
 	c := s.b.baseStreamConfig(s.name, s.b.cfg.Store.MaxBytes, s.b.cfg.Store.MaxAge)
 	c.Description, c.Metadata = s.description, map[string]string{createdByNatstompMetadataKey: "1"}
 	c.Retention, c.Discard = s.retention, jetstream.DiscardOld
 	if s.name == durableTopicsStreamName {
 		backlog.Configure(&c)
 	}
+	return c
+}
+
+func (s *topicStream) config(st *stream.Stream) jetstream.StreamConfig {
+	c := s.limits()
 	c.Subjects = []string{s.permanentSubject}
 	if !s.hasDynamicSubjects {
 		c.Subjects = append(c.Subjects, st.DedupMarkerSubject(">"))
@@ -167,8 +174,8 @@ func (s *topicStream) adoptExistingStream(ctx context.Context, desiredConfig jet
 	switch {
 	case !isCreatedByNatstomp:
 		return fmt.Errorf("%w: %v", ErrForeignStore, currentConfig.Subjects)
-	case s.b.cfg.Broker.IsExternal():
-		// Other nodes may share an external server, so do not overwrite the stream's size and age limits.
+	case s.b.cfg.Broker.IsShared():
+		// Other nodes may share the stream, so do not overwrite its size and age limits here.
 		err := s.b.enableStreamFeatures(ctx, currentConfig, desiredConfig.Subjects...)
 		if err == nil && s.name == durableTopicsStreamName && !backlog.IsConfigured(&currentConfig) {
 			s.b.storedTopics.enableTrimming(ctx)

@@ -65,7 +65,7 @@ func (s *Server) initNATS(ctx, serverCtx context.Context) error {
 		declaredQueues = append(declaredQueues, route)
 	}
 	s.broker.OnReconnect(s.handleNATSReconnect)
-	s.wg.Go(func() { s.broker.WatchMajority(serverCtx, s.handleMajorityChange) })
+	s.wg.Go(func() { s.broker.WatchCluster(serverCtx, s.handleMajorityChange) })
 	s.updateMaxBodySize()
 	checker := storecheck.New(storecheck.Config{
 		Broker: s.broker, Bridge: s.bridge, Router: s.env.Router, Destinations: s.cfg.Destinations, Logger: s.log,

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"strconv"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/nats-io/nats.go"
@@ -21,8 +22,8 @@ var ErrNoMajority = fmt.Errorf("%w: waiting for a majority of the cluster", ErrN
 const (
 	// defaultClusterReplicas is the replica count of a cluster's streams for `nats.replicas: auto`.
 	defaultClusterReplicas = 3
-	// majorityCheckInterval is how often WatchMajority counts the reachable nodes.
-	majorityCheckInterval = 250 * time.Millisecond
+	// clusterCheckInterval is how often WatchCluster counts the reachable nodes and checks the disk.
+	clusterCheckInterval = 250 * time.Millisecond
 	// clusterProbeTimeout limits one attempt of probeCluster. JetStream does not respond while it elects a leader.
 	clusterProbeTimeout = time.Second
 	// handoverTimeout limits how long a stopping node waits for the other nodes to take over.
@@ -36,6 +37,8 @@ type embeddedCluster struct {
 	// handedOver is closed when the server has asked other nodes to lead its streams, and has given them time to do so.
 	handedOver     chan struct{}
 	handedOverOnce sync.Once
+	// diskAlarm is the most recent report of a node whose disk is full, or nil.
+	diskAlarm atomic.Pointer[diskAlarm]
 }
 
 // IsCluster reports whether the embedded server is part of a cluster.
@@ -80,17 +83,18 @@ func (b *Broker) checkMajority() error {
 		ErrNoMajority, reachable-1, b.ClusterSize()-1, needed-1)
 }
 
-// WatchMajority calls report whenever this node loses contact with the majority of its cluster or regains it, until ctx
-// is done. The error wraps ErrNoMajority or is nil. A node starts without a majority. WatchMajority returns immediately
-// if the embedded server is not part of a cluster.
-func (b *Broker) WatchMajority(ctx context.Context, report func(error)) {
-	ticker := time.NewTicker(majorityCheckInterval)
+// WatchCluster calls report whenever this node loses contact with the majority of its cluster or regains it, until ctx
+// is done. The error wraps ErrNoMajority or is nil. A node starts without a majority. WatchCluster also tells the other
+// nodes while this node's disk is full. It returns immediately if the embedded server is not part of a cluster.
+func (b *Broker) WatchCluster(ctx context.Context, report func(error)) {
+	ticker := time.NewTicker(clusterCheckInterval)
 	defer ticker.Stop()
 	for hadMajority := false; b.IsCluster() && ctx.Err() == nil; {
 		if err := b.checkMajority(); hadMajority != (err == nil) {
 			hadMajority = err == nil
 			report(err)
 		}
+		b.raiseDiskAlarmIfFull()
 		select {
 		case <-ticker.C:
 		case <-ctx.Done():
@@ -130,7 +134,8 @@ func (b *Broker) connectSystem(login nats.Option) (err error) {
 	if err != nil {
 		return fmt.Errorf("connecting to the embedded NATS server (system connection): %w", err)
 	}
-	return nil
+	_, err = b.SystemConn.Subscribe(diskAlarmSubject, b.cluster.handleDiskAlarm)
+	return err
 }
 
 // handOverLeadership makes other nodes the leaders of this node's streams and consumers, so that they need not wait for

@@ -49,13 +49,16 @@ func newDiskMonitor(storeDir string) (*diskMonitor, error) {
 }
 
 // ReserveDiskSpace reserves size bytes for a message on the embedded server's disk. It returns ErrStoreUnavailable if
-// the disk is full, has failed or has disappeared. For an external NATS server it is a no-op. It is fast enough to be
-// called for every message.
+// the disk is full, has failed or has disappeared, or if the disk of another node in the cluster is full. For an
+// external NATS server it is a no-op. It is fast enough to be called for every message.
 func (b *Broker) ReserveDiskSpace(size int) error {
 	if b.disk == nil {
 		return nil
 	}
 	if err := b.syncError(); err != nil {
+		return err
+	}
+	if err := b.checkDiskAlarm(); err != nil {
 		return err
 	}
 	return b.disk.reserveSpace(int64(size))
@@ -108,7 +111,7 @@ func (d *diskMonitor) refreshAndReserve(messageSize int64) error {
 		return fmt.Errorf("%w: checking free disk space in %s: %w", ErrStoreUnavailable, d.dir, err)
 	}
 	freeBytes -= heldBytes
-	reservedBytes := min(maxReservedDiskBytes, totalBytes/diskReserveDivisor)
+	reservedBytes := reservedDiskBytes(totalBytes)
 	d.availableBytes.Store(freeBytes - reservedBytes - messageSize)
 	d.lastRefreshNanos.Store(int64(time.Since(d.startedAt)))
 	if freeBytes-reservedBytes < messageSize || freeBytes <= reservedBytes {
@@ -116,4 +119,9 @@ func (d *diskMonitor) refreshAndReserve(messageSize int64) error {
 		return fmt.Errorf("%w: the disk that holds %s is full (%d KiB are reserved so that consumers can still empty the queues)", ErrStoreUnavailable, d.dir, reservedBytes>>10)
 	}
 	return nil
+}
+
+// reservedDiskBytes returns how many bytes natstomp keeps free on a disk of the given size.
+func reservedDiskBytes(totalBytes int64) int64 {
+	return min(maxReservedDiskBytes, totalBytes/diskReserveDivisor)
 }

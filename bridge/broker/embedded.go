@@ -51,6 +51,9 @@ func (b *Broker) prepareEmbedded(o Options) (*server.Options, error) {
 	}
 	if o.Cluster.Enabled() {
 		b.cluster = &embeddedCluster{cfg: o.Cluster, nodeName: nodeName, handedOver: make(chan struct{})}
+		if err := nodestore.DiscardConsumerStates(dir); err != nil {
+			return nil, err
+		}
 	}
 	if b.watermarks, err = readWatermarks(dir); err != nil {
 		return nil, err

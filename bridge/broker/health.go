@@ -1,6 +1,7 @@
 package broker
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -87,12 +88,12 @@ func (b *Broker) newEmbeddedStoreCheck() func() error {
 	}
 }
 
-// newClusterStoreCheck returns a function that checks this node's disk and, less often, stores a probe message.
+// newClusterStoreCheck returns a function that checks the nodes' disks and, less often, stores a probe message.
 func (b *Broker) newClusterStoreCheck(ctx context.Context, timeout time.Duration) func() error {
 	var probeErr error
 	var probedAt time.Time
 	return func() error {
-		if err := b.disk.checkFreeSpace(); err != nil {
+		if err := cmp.Or(b.disk.checkFreeSpace(), b.checkDiskAlarm()); err != nil {
 			return err
 		}
 		if probeErr != nil || time.Since(probedAt) >= healthCheckInterval {

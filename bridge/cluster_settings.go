@@ -1,0 +1,51 @@
+package bridge
+
+import (
+	"context"
+	"errors"
+
+	"github.com/nats-io/nats.go/jetstream"
+)
+
+// applySettingsToCluster updates the existing streams to this node's settings, as a single node does at startup. After
+// a rolling restart, a changed configuration is therefore in effect everywhere.
+func (b *Bridge) applySettingsToCluster() {
+	streams, err := b.listStreams(b.Streams.Lifetime(), "")
+	if err != nil && b.Streams.Lifetime().Err() == nil {
+		b.log.Error("failed to apply the configuration to the streams; restart this node to try again", "err", err)
+	}
+	for _, info := range streams {
+		name, desiredConfig := info.Config.Name, info.Config
+		if b.applySettings(info, &desiredConfig) != nil || !streamNeedsUpdate(info.Config, desiredConfig) {
+			continue
+		}
+		update := func(ctx context.Context) error {
+			_, err := b.UpdateStream(ctx, name, b.applySettings)
+			return err
+		}
+		err := b.Streams.Retry(func(ctx context.Context) error {
+			if QueueChannel(&info.Config) != "" {
+				return update(ctx)
+			}
+			return b.locker.Do(ctx, topicsLockName, func() error { return update(ctx) })
+		})
+		if err != nil && !errors.Is(err, jetstream.ErrStreamNotFound) && b.Streams.Lifetime().Err() == nil {
+			b.log.Error("failed to apply the configuration to a stream; restart this node to try again", "stream", name, "err", err)
+		}
+	}
+}
+
+// applySettings is a clusterlock.StreamChange that applies the settings of queues and stored topics.
+func (b *Bridge) applySettings(info *jetstream.StreamInfo, cfg *jetstream.StreamConfig) error {
+	if q, ok := b.queues.queueFromStream(info); ok {
+		*cfg = b.queues.streamConfig(q, info)
+		cfg.Replicas = info.Config.Replicas
+	}
+	for _, s := range []*topicStream{b.storeStream, &b.storedTopics.configuredTopicsStream, &b.storedTopics.durableTopicsStream} {
+		if s.name == cfg.Name && cfg.Metadata[createdByNatstompMetadataKey] != "" {
+			desired := s.limits()
+			cfg.MaxBytes, cfg.MaxAge, cfg.Duplicates = desired.MaxBytes, desired.MaxAge, desired.Duplicates
+		}
+	}
+	return nil
+}

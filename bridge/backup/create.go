@@ -15,7 +15,6 @@ import (
 
 	"github.com/natstomp/natstomp/bridge/broker"
 	"github.com/natstomp/natstomp/bridge/redo"
-	"github.com/natstomp/natstomp/bridge/stream"
 )
 
 // maxTransactionWait is how long a backup waits for the records of recent transactions to be deleted, which normally
@@ -135,17 +134,14 @@ func (c *creation) saveStream(ctx context.Context, name string) error {
 		switch {
 		case err == nil || errors.Is(err, jetstream.ErrStreamNotFound):
 			return nil
-		case errors.Is(err, errSnapshotFormat) || stream.HasErrorCode(err, codeInvalidJSON):
-			return refusef("backups need nats-server 2.15 or later on all servers; use \"nats account backup\" with older ones")
+		case errors.Is(err, errSnapshotFormat):
+			return errOldServer
 		case attempt == maxAttempts || errors.Is(err, broker.ErrDenied) || c.zip.Flush() != nil || sleep(ctx, retryDelay) != nil:
 			return fmt.Errorf("saving stream %s: %w", name, err)
 		}
 		c.cfg.Logger.Info("failed to save a stream; trying again", "stream", name, "err", err)
 	}
 }
-
-// codeInvalidJSON is JetStream's error for a request with a field that it does not know.
-const codeInvalidJSON = 10025
 
 func (c *creation) trySaveStream(ctx context.Context, current *jetstream.StreamConfig) error {
 	kind := c.kindOf(current)

@@ -34,6 +34,8 @@ var (
 	ErrRefused = errors.New("refused")
 	// ErrRestoring means that the node accepts no clients because a restore is running.
 	ErrRestoring = errors.New("a backup is being restored")
+
+	errOldServer = refusef(`backups need nats-server 2.15 or later on all servers; use "nats account backup" with older ones`)
 )
 
 // refusal is an error that matches ErrRefused and has its own text.
@@ -109,6 +111,9 @@ func (n *Node) begin(ctx context.Context) (_ context.Context, end func(), err er
 	if err := n.CheckNotRestoring(); err != nil {
 		return nil, nil, refusal(err.Error())
 	}
+	if isOldServer(n.cfg.Broker.ServerVersion()) {
+		return nil, nil, errOldServer
+	}
 	select {
 	case n.semaphore <- struct{}{}:
 	default:
@@ -121,6 +126,13 @@ func (n *Node) begin(ctx context.Context) (_ context.Context, end func(), err er
 		cancel()
 		<-n.semaphore
 	}, nil
+}
+
+// isOldServer reports whether a version of nats-server, such as "2.12.1", has the earlier format of snapshots.
+func isOldServer(version string) bool {
+	var major, minor int
+	_, err := fmt.Sscanf(version, "%d.%d", &major, &minor)
+	return err == nil && major == 2 && minor < 15
 }
 
 // sleep waits for d, and returns an error if ctx ends first.

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"iter"
 	"slices"
 	"strconv"
 	"strings"
@@ -31,6 +32,8 @@ type plannedStream struct {
 	entry  string
 	kind   streamKind
 	config jetstream.StreamConfig
+	// hasNewSubject is true for a queue that had another subject prefix. Its messages get the first subject of config.
+	hasNewSubject bool
 	// state describes the messages and consumers that are restored.
 	state server.StreamState
 	// expiringConsumerCount counts the consumers that JetStream deletes when they are unused, even during the restore.
@@ -54,6 +57,7 @@ func (r *restoration) plan(ctx context.Context) error {
 		if s.config, err = r.restoredConfig(&saved.Config, s.kind); err != nil {
 			return err
 		}
+		s.hasNewSubject = s.kind == queueStream && !slices.Contains(saved.Config.Subjects, s.config.Subjects[0])
 		err = r.file.readEntry(s.entry, func(entry io.Reader) error { return r.checkSnapshot(ctx, s, entry) })
 		if errors.Is(err, ErrRefused) || ctx.Err() != nil {
 			return cmp.Or(ctx.Err(), err)
@@ -87,12 +91,10 @@ func (r *restoration) checkSnapshot(ctx context.Context, s *plannedStream, entry
 	}
 	records := redo.NewRecordChecker(r.isDestination)
 	maxPayload := int(r.cfg.Broker.ControlConn.MaxPayload())
-	for m, data := range snapshot.messages() {
+	for m, data := range r.restoredMessages(s, snapshot) {
 		switch {
 		case ctx.Err() != nil:
 			return ctx.Err()
-		case !r.isRestored(s, m):
-			continue
 		case len(data) > maxPayload:
 			return refusef("a message of %s has %d bytes, but NATS accepts only %d; raise limits.body, or max_payload of an external server",
 				r.describe(&s.config), len(data), maxPayload)
@@ -126,6 +128,20 @@ func storedSize(m *archive.Header) int {
 	return size
 }
 
+// restoredMessages yields the messages of a snapshot as they are restored.
+func (r *restoration) restoredMessages(s *plannedStream, snapshot *snapshotReader) iter.Seq2[*archive.Header, []byte] {
+	return func(yield func(*archive.Header, []byte) bool) {
+		for m, data := range snapshot.messages() {
+			if s.hasNewSubject && !strings.HasPrefix(m.Name, internalSubjectPrefix) {
+				m.Name = s.config.Subjects[0]
+			}
+			if r.isRestored(s, m) && !yield(m, data) {
+				return
+			}
+		}
+	}
+}
+
 // isRestored reports whether a message of a snapshot is restored. Redo records and their markers are restored only for
 // the transactions in the manifest. No node would delete the other markers.
 func (r *restoration) isRestored(s *plannedStream, m *archive.Header) bool {
@@ -153,10 +169,7 @@ func (r *restoration) copySnapshot(w io.Writer, s *plannedStream, entry io.Reade
 	for c := range in.consumers() {
 		out.writeJSON(consumerEntryPrefix+c.Name, c)
 	}
-	for m, data := range in.messages() {
-		if !r.isRestored(s, m) {
-			continue
-		}
+	for m, data := range r.restoredMessages(s, in) {
 		if err := cmp.Or(out.err, r.cfg.Broker.ReserveDiskSpace(storedSize(m))); err != nil {
 			return err
 		}

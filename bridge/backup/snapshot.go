@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"iter"
+	"maps"
 	"strings"
 
 	"github.com/klauspost/compress/s2"
@@ -98,11 +99,20 @@ func (s *snapshotReader) consumers() iter.Seq[server.SnapshotConsumerState] {
 				continue
 			}
 			c.Name, c.Replicas, c.MemoryStorage = c.Durable, 0, false // Use the replicas and storage of the stream.
+			skipRemovedMessages(c.ConsumerState, max(s.state.FirstSeq, 1)-1)
 			if !yield(c) {
 				return
 			}
 		}
 	}
+}
+
+// skipRemovedMessages moves a consumer past the sequences up to lastRemoved, which are no longer in its stream.
+// JetStream ignores a position before the start of the stream, and would deliver the later acked messages again.
+func skipRemovedMessages(state *server.ConsumerState, lastRemoved uint64) {
+	state.AckFloor.Stream, state.Delivered.Stream = max(state.AckFloor.Stream, lastRemoved), max(state.Delivered.Stream, lastRemoved)
+	maps.DeleteFunc(state.Pending, func(sequence uint64, _ *server.Pending) bool { return sequence <= lastRemoved })
+	maps.DeleteFunc(state.Redelivered, func(sequence, _ uint64) bool { return sequence <= lastRemoved })
 }
 
 func checkConsumer(c server.SnapshotConsumerState) error {

@@ -31,8 +31,8 @@ const (
 // permanentSubjects maps the streams that store /topic destinations to the subject that they always have.
 var permanentSubjects = map[string]string{"TOPICS": "_natstomp.topics", "DURABLE_TOPICS": "_natstomp.durable_topics"}
 
-// hasOwnName reports whether a backup includes a stream of this name, if natstomp uses it. Locks, leases and health
-// probes are not included.
+// hasOwnName reports whether a backup includes a stream of this name, if natstomp uses it. Locks, leases, health
+// probes and the times at which subscriptions were last attached are not included.
 func hasOwnName(name string) bool {
 	return bridge.IsQueueOrStoreName(name) || permanentSubjects[name] != "" || name == sessionqueue.StreamName || name == redo.StreamName
 }
@@ -99,7 +99,7 @@ func (n *Node) restoredConfig(saved *jetstream.StreamConfig, kind streamKind) (c
 	default:
 		subject = n.cfg.Store.SubjectFilter
 	}
-	if !slices.Contains(saved.Subjects, subject) {
+	if kind != queueStream && !slices.Contains(saved.Subjects, subject) {
 		return cfg, refusef("the backup does not store %s on the subject %s; destinations.subjects must be as on the server that made it",
 			n.describe(saved), subject)
 	}
@@ -113,7 +113,9 @@ func (n *Node) checkStoredTopics(cfg *jetstream.StreamConfig) error {
 	configured := router.MergeOverlappingPatterns(slices.Clone(n.cfg.Store.Topics))
 	for _, subject := range cfg.Subjects {
 		isConfigured := slices.ContainsFunc(configured, func(filter string) bool { return router.Covers(filter, subject) })
-		if subject != permanentSubjects[cfg.Name] && !isConfigured && (!n.isTopicSubject(subject) || !n.cfg.Store.AllowDurable(subject)) {
+		// A subscription to "a.>" can include its parent "a".
+		isAllowed := n.isTopicSubject(subject) && (n.cfg.Store.AllowDurable(subject) || n.cfg.Store.AllowDurable(subject+".>"))
+		if subject != permanentSubjects[cfg.Name] && !isConfigured && !isAllowed {
 			return refusef("the backup stores the topics on the subject %.200q, which this server does not allow; "+
 				"add them to destinations.stored_topics or destinations.durable_topics", subject)
 		}
@@ -132,7 +134,7 @@ func (n *Node) isDestination(route router.Route) bool {
 	switch route.Pattern {
 	case router.Queues:
 		queue, err := n.cfg.Router.ParseQueueName(route.Channel)
-		return err == nil && route.Binding == nil && (route == queue || route == n.cfg.Router.SessionQueue(queue))
+		return err == nil && route.Binding == nil && (route.Subject == queue.Subject || route.Subject == n.cfg.Router.SessionQueue(queue).Subject)
 	case router.Store:
 		return route.Binding == nil && isValidSubject(route.Subject) && router.Covers(n.cfg.Store.SubjectFilter, route.Subject)
 	case router.Events:

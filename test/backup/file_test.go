@@ -120,8 +120,7 @@ func TestForgedFileIsRefused(t *testing.T) {
 		return jetstream.StreamConfig{Name: name, Subjects: subjects, Metadata: map[string]string{"natstomp_store": "1"}}
 	}
 	queue := jetstream.StreamConfig{Name: rig.QueueStream("a"), Subjects: []string{"stomp.queue.a"}, Metadata: map[string]string{"natstomp_channel": "a"}}
-	movedQueue, store := queue, topics("STORE", "stomp.store.>")
-	movedQueue.Subjects = []string{"billing.>"}
+	store := topics("STORE", "stomp.store.>")
 	redo := jetstream.StreamConfig{Name: "natstomp_redo", Subjects: []string{"_natstomp.redo.>"}}
 	type send struct{ To router.Route }
 	var record bytes.Buffer
@@ -135,7 +134,7 @@ func TestForgedFileIsRefused(t *testing.T) {
 		`unexpected stream \"../STORE\"`:        pack(topics("../STORE"), empty),
 		`subject \"billing.`:                    pack(topics("DURABLE_TOPICS", "billing.>"), empty),
 		`subject \"_INBOX.`:                     pack(topics("TOPICS", "_INBOX.>"), empty),
-		"destinations.subjects must be":         pack(movedQueue, empty),
+		"destinations.subjects must be":         pack(topics("STORE", "billing.>"), empty),
 		"the sequences of the stream":           pack(queue, forgeSnapshot(`{"first_seq":1,"last_seq":18446744073709551615}`)),
 		"message 1 has an invalid":              pack(queue, forgeSnapshot(one, entry{"a 1 0\r\nPING", 1, ""})),
 		"message 2 has an invalid":              pack(queue, forgeSnapshot(one, entry{"stomp.queue.a", 2, ""})),

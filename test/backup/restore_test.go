@@ -114,6 +114,32 @@ func (n *node) countUnacked(streamName string) (count int) {
 	return count
 }
 
+// TestPositionBeforeFirstMessage restores a subscription whose last in-order ack is older than the stream's messages.
+func TestPositionBeforeFirstMessage(t *testing.T) {
+	t.Parallel()
+	target := startNode(t)
+	store := jetstream.StreamConfig{Name: "STORE", Subjects: []string{"stomp.store.>"}, Metadata: map[string]string{"natstomp_store": "1"}}
+	target.restore(pack(store, forgeSnapshot(`{"first_seq":5,"last_seq":7,"consumer_count":1}`,
+		entry{"consumers/d", 0, `{"config":{"durable_name":"d","ack_policy":"explicit"},"state":{"ack_floor":{"consumer_seq":1,"stream_seq":1},` +
+			`"delivered":{"consumer_seq":3,"stream_seq":6},"pending":{"5":{"Sequence":2,"Timestamp":1}}}}`},
+		entry{"stomp.store.a", 5, "unacked"}, entry{"stomp.store.a", 6, "acked"}, entry{"stomp.store.a", 7, "undelivered"})))
+	c, err := target.js.Consumer(t.Context(), "STORE", "d")
+	if err != nil {
+		t.Fatal(err)
+	}
+	if info := c.CachedInfo(); info.NumAckPending != 1 || info.NumPending != 1 {
+		t.Errorf("got %d unacked and %d undelivered messages, want one of each", info.NumAckPending, info.NumPending)
+	}
+}
+
+func TestQueueIsRestoredWithNewSubjectPrefix(t *testing.T) {
+	t.Parallel()
+	source, target := startNode(t), startNode(t, func(c *connector.Config) { c.Destinations.Subjects.Queue = "work.queue." })
+	source.send("/queue/orders", "1")
+	target.restore(source.backup())
+	target.expectRestored("/queue/orders", []string{"1"})
+}
+
 // TestFlagsSurviveRestart checks that restored messages are still flagged after a clean restart with other limits.
 func TestFlagsSurviveRestart(t *testing.T) {
 	t.Parallel()

@@ -216,8 +216,9 @@ func checkMaxBytes(info *jetstream.StreamInfo, maxBytes int64) error {
 		queueargs.CanLowerLimit(info, info.State.Bytes, maxBytes) {
 		return nil
 	}
-	return fmt.Errorf("%w, because lowering max_bytes to %d could delete messages: the queue holds %d bytes, and must be idle "+
-		"and at most half full, or have 256 MiB to spare; to limit it now, set max_length_bytes with the overflow reject-publish",
+	return fmt.Errorf("%w, because lowering max_bytes to %d could delete messages: the queue (%d bytes) must either have "+
+		"256 MiB to spare, or be at most half full and have received no message for a second; "+
+		"to limit it now, set max_length_bytes with the overflow reject-publish",
 		ErrRefused, maxBytes, info.State.Bytes)
 }
 
@@ -235,7 +236,7 @@ func (e *Editor) countMessages(ctx context.Context, route router.Route) (int64, 
 func (e *Editor) finish(route router.Route, info *jetstream.StreamInfo, result Result) (_ Result, err error) {
 	e.bridge.LoadQueue(info)
 	result.Queue = queueOf(&info.Config)
-	result.Notes = append(result.Notes, describeRisks(e.bridge.QueueArguments(route.Channel, result.Stored))...)
+	result.Notes = append(result.Notes, describeRisks(e.bridge.SettingsOfQueue(route.Channel), result.Stored)...)
 	result.Notice, err = json.Marshal(jetstream.StreamInfo{Config: info.Config, Created: info.Created})
 	return result, err
 }

@@ -49,7 +49,8 @@ func hasSameLengthLimits(a, b queueargs.Arguments) bool {
 }
 
 // describeRisks returns notes on the arguments in effect that an operator may not expect.
-func describeRisks(inEffect queueargs.Arguments) (notes []string) {
+func describeRisks(settings queueargs.Settings, stored queueargs.Arguments) (notes []string) {
+	inEffect := settings.Arguments(stored)
 	switch {
 	case inEffect.HasLengthLimit() && inEffect.Overflow == "":
 		notes = append(notes, "At its length limit, the queue drops its oldest messages. To reject new ones instead, set overflow to reject-publish.")
@@ -58,6 +59,9 @@ func describeRisks(inEffect queueargs.Arguments) (notes []string) {
 	}
 	if inEffect.Expires > 0 || inEffect.AutoDelete {
 		notes = append(notes, "When the queue is unused, it expires with its messages and these settings. To keep it, set expires to none.")
+	}
+	if !stored.HasOverrides() && !settings.IsDeclared {
+		notes = append(notes, "The queue has no operator's values left, so it can be deleted to stay within limits.queues when it is empty and unused.")
 	}
 	return notes
 }

@@ -92,7 +92,7 @@ func TestSettingsNameTheirSource(t *testing.T) {
 		200, `{"name":"max_length","value":"none","source":"operator","inherited":"5","changeable":true}`)
 	n.expectSettings("q", "max_length none operator", "max_length_bytes 1MiB operator", "overflow reject-publish creator",
 		"max_age 1h30m operator", "max_bytes 3GiB operator", "expires none operator", "auto_delete false operator")
-	n.call("PATCH", "queues/q", `{"max_length":null,"max_length_bytes":null,"max_age":null,"max_bytes":null,"expires":null}`, 200, "")
+	n.call("PATCH", "queues/q", `{"max_length":null,"max_length_bytes":null,"max_age":null,"max_bytes":null,"expires":null}`, 200, "limits.queues")
 	n.expectSettings("q", inherited...)
 }
 

@@ -42,6 +42,9 @@ func TestNoQuorum(t *testing.T) {
 	c.SendFrameWithReceipt(rig.Send("/queue/quorum", "2"))
 	natsServers[1].kill()
 	waitForStoreStatus(t, srv, "messages cannot be stored: test write to JetStream failed")
+	waitForStoreStatus(t, srv, `run "natstomp cluster status"`)
+	waitForCommand(t, srv, "queues ls", false, `run "natstomp cluster status"`)
+	waitForCommand(t, srv, "cluster status", false, "problem: node .*: messages cannot be stored")
 	if got := rig.Metric(t, srv.AdminAddr, "natstomp_store_alarm"); got != "1" {
 		t.Errorf("natstomp_store_alarm: got %s, want 1", got)
 	}

@@ -80,7 +80,7 @@ func newStatus(reports []*report, configuredSize int) Status {
 	}
 	for i := range s.Nodes {
 		n := &s.Nodes[i]
-		// A leader that has lost its majority takes a while to notice. Without a leader, there is nothing to catch up with.
+		// A leader that has lost its majority takes a while to notice.
 		n.IsLeader = n.IsLeader && s.Quorum == QuorumOK
 		if n.State == Up && s.Quorum == QuorumOK && !n.Store.IsCurrent {
 			n.State = CatchingUp

@@ -81,6 +81,11 @@ type Sample struct {
 	SessionQueues *SessionQueues
 	// QueueTotals holds the totals over all queues, or nil if they are unknown.
 	QueueTotals *QueueTotals
+	NATSState
+}
+
+// NATSState is the part of a Sample that describes NATS.
+type NATSState struct {
 	// Cluster is nil unless the node is part of an embedded cluster.
 	Cluster *Cluster
 	// NATSConnsByRole holds the state of each connection to NATS, keyed by the connection's role.

@@ -144,6 +144,19 @@ func (n *Node) whilePaused(ctx context.Context, restore func(context.Context) er
 	return err
 }
 
+// checkAllNodesRunning returns an error if a node of an embedded cluster is down. JetStream may choose that node to
+// receive a stream, and the restore would then fail after it has deleted the streams that it replaces.
+func (n *Node) checkAllNodesRunning(ctx context.Context) error {
+	if !n.cfg.Broker.IsCluster() {
+		return nil
+	}
+	responses, _, err := n.requestAll(ctx, pauseRequest{Resume: true}) // No restore has an empty ID.
+	if size := n.cfg.Broker.ClusterSize(); err == nil && len(responses) < size {
+		return refusef(`a restore needs all %d nodes of the cluster, but only %d responded; see "natstomp cluster status"`, size, len(responses))
+	}
+	return err
+}
+
 func (n *Node) pauseAll(ctx context.Context, id string) error {
 	ctx, cancel := context.WithTimeout(ctx, pauseChangeTimeout)
 	defer cancel()

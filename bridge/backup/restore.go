@@ -56,6 +56,9 @@ func (n *Node) Restore(ctx context.Context, source io.Reader, replace bool) (Sum
 	if err := r.plan(ctx); err != nil {
 		return Summary{}, err
 	}
+	if err := n.checkAllNodesRunning(ctx); err != nil {
+		return Summary{}, err
+	}
 	if err := r.checkConflicts(ctx); err != nil {
 		return Summary{}, err
 	}

@@ -170,6 +170,10 @@ func TestBackupUnderLoad(t *testing.T) {
 			run(target[0], "restore")
 			if len(target) > 1 {
 				target = checkReplicasAndKillLeader(t, target)
+				out, err := target[0].Command("restore", path, "--replace", "--admin-url", "http://"+target[0].AdminAddr)
+				if err == nil || !strings.Contains(out, "a restore needs all 3 nodes") {
+					t.Fatalf("restore with a node down: got %v: %s", err, out)
+				}
 			}
 			restored := readRestored(t, target)
 			requiredCount := 0

@@ -27,8 +27,8 @@ var backupDestinations = []string{"/queue/plain", "/topic/news", "/topic-store/l
 
 // backupLoad sends receipted messages, and consumes about half of them. Each body starts with its destination.
 type backupLoad struct {
-	isStopped atomic.Bool
-	clients   sync.WaitGroup
+	hasBackupBegun, isStopped atomic.Bool
+	clients                   sync.WaitGroup
 
 	mu                        sync.Mutex
 	receipted, ackSent, acked map[string]bool // guarded by mu; by body
@@ -102,9 +102,10 @@ func (l *backupLoad) produce(c *rig.Client, destinations []string, n int) (err e
 	return err
 }
 
-// consume acks message n once message 2n has been receipted.
+// consume acks message n once message 2n+20 has been receipted. During the backup it acks slowly and at most 150
+// messages, so that some of the earlier ones must be in the backup.
 func (l *backupLoad) consume(c *rig.Client) {
-	for !l.isStopped.Load() {
+	for acksLeft := 150; acksLeft > 0 && !l.isStopped.Load(); {
 		f, err := c.Read(poll.Timeout)
 		if err != nil {
 			return
@@ -122,6 +123,10 @@ func (l *backupLoad) consume(c *rig.Client) {
 			l.mu.Lock()
 			isDue = l.receipted[fmt.Sprint(destination, " ", 2*n+20)]
 			l.mu.Unlock()
+		}
+		if l.hasBackupBegun.Load() {
+			acksLeft--
+			time.Sleep(30 * time.Millisecond)
 		}
 		l.record(l.ackSent, body)
 		if c.Send(rig.Frame("ACK", "id", f.Get("ack"), "receipt", body)) != nil {
@@ -159,6 +164,7 @@ func TestBackupUnderLoad(t *testing.T) {
 				acked := load.copyOf(load.acked)
 				return !slices.ContainsFunc(backupDestinations, func(destination string) bool { return !acked[destination+" 200"] })
 			})
+			load.hasBackupBegun.Store(true)
 			receipted, acked := load.copyOf(load.receipted), load.copyOf(load.acked)
 			run(source[len(source)-1], "backup")
 			load.stop()

@@ -33,8 +33,8 @@ build_binary() {
 	CGO_ENABLED=0 "$go" build -trimpath -ldflags "-s -w -X main.version=$version" -o "$1/" ./cmd/natstomp
 }
 
-# print_licenses prints the licenses of Go and of the modules that are linked into the binary for the current GOOS and
-# GOARCH. These licenses require that a copy accompanies the binary.
+# print_licenses prints the licenses of Go, of the modules that are linked into the binary for the current GOOS and
+# GOARCH, and of the web UI's font. These licenses require that a copy accompanies the binary.
 print_licenses() {
 	local module dir file
 	{
@@ -49,6 +49,8 @@ print_licenses() {
 				echo
 			done
 	done
+	printf '==== Inter (the font of the web UI) ====\n\n'
+	cat connector/internal/admin/page/inter-license.txt
 }
 
 # Shell completions and the example configuration are printed by natstomp, so they need a binary that runs here.

@@ -15,12 +15,13 @@ var webUIFiles embed.FS
 
 // contentSecurityPolicy lets the web UI load only its own files. It also forbids inline scripts and styles, so the
 // browser cannot execute text that the UI displays.
-const contentSecurityPolicy = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; connect-src 'self'; " +
-	"base-uri 'none'; form-action 'none'; frame-ancestors 'none'; require-trusted-types-for 'script'; trusted-types 'none'"
+const contentSecurityPolicy = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; font-src 'self'; " +
+	"connect-src 'self'; base-uri 'none'; form-action 'none'; frame-ancestors 'none'; require-trusted-types-for 'script'; trusted-types 'none'"
 
 // contentTypes maps the extensions of the web UI's files to their media types.
 var contentTypes = map[string]string{
 	".html": "text/html;charset=utf-8", ".css": "text/css;charset=utf-8", ".js": "text/javascript;charset=utf-8", ".svg": "image/svg+xml",
+	".woff2": "font/woff2", ".txt": "text/plain;charset=utf-8",
 }
 
 // isWebUIPath reports whether urlPath belongs to the web UI.

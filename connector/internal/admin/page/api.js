@@ -20,6 +20,7 @@ export const token = {
     token.isNeeded = false;
     sessionStorage.setItem(tokenKey, text);
   },
+  forget: () => sessionStorage.removeItem(tokenKey),
 };
 
 // takeTokenFromURL logs in with the link that natstomp prints at startup, which ends in #token=. It removes the token
@@ -37,21 +38,22 @@ addEventListener("hashchange", takeTokenFromURL); // This listener runs before t
 let tokenNeededHandler = () => {};
 export const onTokenNeeded = (handler) => { tokenNeededHandler = handler; };
 
-async function request(path, { method = "GET", query = {}, signal } = {}) {
+async function request(path, { method = "GET", query = {}, body, signal } = {}) {
   const url = new URL(path, apiRoot);
   for (const [name, value] of Object.entries(query)) {
     for (const item of [value].flat()) if (item !== undefined && item !== "") url.searchParams.append(name, item);
   }
   const sentToken = token.get(), headers = sentToken ? { Authorization: `Bearer ${sentToken}` } : {};
+  if (body) headers["Content-Type"] = "application/json";
   let response;
   try {
-    response = await fetch(url, { method, headers, signal, cache: "no-store" });
+    response = await fetch(url, { method, headers, body: body && JSON.stringify(body), signal, cache: "no-store" });
   } catch (err) {
     if (err.name === "AbortError") throw err;
     throw new APIError(0, "The node is not responding.");
   }
   if (response.ok) return response;
-  const text = await response.json().then((body) => body.error, () => response.statusText);
+  const text = await response.json().then(({ error }) => error, () => response.statusText);
   if (response.status === 401 && sentToken === token.get() && !token.isNeeded) {
     token.isNeeded = true;
     tokenNeededHandler();
@@ -59,7 +61,7 @@ async function request(path, { method = "GET", query = {}, signal } = {}) {
   throw new APIError(response.status, text);
 }
 
-// fetchJSON sends a request and returns the decoded JSON response.
+// fetchJSON sends a request and returns the decoded JSON response. The options are method, query, body and signal.
 export const fetchJSON = async (path, options) => (await request(path, options)).json();
 
 // streamJSONLines calls onOpen when the response starts, and then onLine for each JSON line as it arrives.

@@ -1,97 +1,75 @@
-// The application shell: routing, the status line of the node, and the token form.
+// The entry point: it builds the page and shows the view that the URL names.
 import { onTokenNeeded, token } from "./api.js";
-import { h, setText, setChildren } from "./dom.js";
-import { formatTime } from "./format.js";
-import { node, onNodeUpdate, startNodePolling } from "./node.js";
+import { toast } from "./dialog.js";
+import { setChildren } from "./dom.js";
+import { startNodePolling } from "./node.js";
+import { createShell } from "./shell.js";
+import { signInView } from "./sign_in.js";
 import { configurationView } from "./configuration.js";
 import { connectionView, connectionListView } from "./connections.js";
 import { overviewView } from "./overview.js";
 import { policyView } from "./policy.js";
-import { queueView, queueListView } from "./queues.js";
+import { queueView } from "./queue.js";
+import { queueListView } from "./queues.js";
 import { tailView } from "./tail.js";
 import { topicView, topicListView } from "./topics.js";
 
-// Each route is [path, title, list view, detail view]. A list view gets the URL query, and a detail view the rest of
-// the path. A view returns { element, dispose }, where dispose is optional.
+// A route's list view gets the URL query, and its detail view the rest of the path. A view returns { element, dispose },
+// where dispose is optional. group starts a new section of the menu.
 const routes = [
-  ["", "Overview", overviewView],
-  ["connections", "Connections", connectionListView, connectionView],
-  ["queues", "Queues", queueListView, queueView],
-  ["topics", "Topics", topicListView, topicView],
-  ["tail", "Live tail", tailView],
-  ["policy", "Permissions", policyView],
-  ["config", "Configuration", configurationView],
+  { path: "", title: "Overview", icon: "overview", list: overviewView },
+  { path: "queues", title: "Queues", icon: "queue", list: queueListView, detail: queueView, group: "Messaging" },
+  { path: "topics", title: "Topics", icon: "topic", list: topicListView, detail: topicView },
+  { path: "tail", title: "Live tail", icon: "tail", list: tailView },
+  { path: "connections", title: "Connections", icon: "connection", list: connectionListView, detail: connectionView, group: "Broker" },
+  { path: "policy", title: "Permissions", icon: "policy", list: policyView },
+  { path: "config", title: "Configuration", icon: "settings", list: configurationView },
 ];
 
-const links = routes.map(([path, title]) => h("a", { href: `#/${path}` }, title));
-const nodeName = h("span", { class: "node" });
-const statusLine = h("p", { class: "node-status", role: "status" });
-const main = h("main", { id: "main", tabindex: "-1" });
+const shell = createShell(routes);
+let view = null;
 
-let disposeView = () => {};
+function closeView() {
+  view?.dispose?.();
+  view = null;
+  document.querySelector("dialog")?.close();
+}
 
 function navigate() {
   if (token.isNeeded) return;
   const [path, query = ""] = location.hash.replace(/^#\/?/, "").split("?");
   const [firstSegment, ...otherSegments] = path.split("/");
-  const routeIndex = Math.max(0, routes.findIndex(([routePath]) => routePath === firstSegment));
-  const [, title, listView, detailView] = routes[routeIndex];
-  links.forEach((link, i) => i === routeIndex ? link.setAttribute("aria-current", "page") : link.removeAttribute("aria-current"));
-  disposeView();
-  let itemName = otherSegments.join("/");
+  const route = routes.find((candidate) => candidate.path === firstSegment) ?? routes[0];
+  let itemName = route.detail ? otherSegments.join("/") : "";
   try {
     itemName = decodeURIComponent(itemName);
   } catch { /* Use a malformed escape as it was typed. */ }
-  const view = itemName && detailView ? detailView(itemName) : listView(new URLSearchParams(query));
-  disposeView = view.dispose ?? (() => {});
-  document.title = `${itemName && detailView ? itemName : title} – natstomp`;
-  setChildren(main, view.element);
+  closeView();
+  if (!shell.element.isConnected) {
+    setChildren(document.body, shell.element, toast);
+    refreshNode();
+  }
+  view = itemName ? route.detail(itemName) : route.list(new URLSearchParams(query));
+  document.title = `${itemName || route.title} – natstomp`;
+  shell.show(route, view.element);
   scrollTo(0, 0);
 }
 
-function renderStatus() {
-  const { overview, pollError, polledAt } = node;
-  if (overview) setText(nodeName, overview.node);
-  statusLine.classList.toggle("error", Boolean(pollError || overview?.not_ready));
-  if (pollError) setText(statusLine, pollError.status ? pollError.message : `No response since ${formatTime(node.points.at(-1)?.time ?? polledAt)}`);
-  else setText(statusLine, overview.not_ready ? `Not ready: ${overview.not_ready}` : overview.caller.reads_only ? "Ready (read-only access)" : "Ready");
-}
-
-// showTokenForm replaces the current view with a form that asks for a token.
-function showTokenForm() {
-  disposeView();
-  disposeView = () => {};
-  const tokenRejected = token.get() !== "";
-  const input = h("input", { id: "token", type: "password", autocomplete: "off", required: true, spellcheck: "false" });
-  setChildren(main, h("form", {
-    class: "token",
-    onsubmit: (event) => {
-      event.preventDefault();
-      token.set(input.value.trim());
-      navigate();
-      refreshNode();
-    },
-  }, h("h1", {}, "Log in"),
-  h("p", {}, "This node requires an admin token. Admin tokens are configured in ", h("code", {}, "listeners.admin.tokens"), ". The browser remembers your token until you close this tab."),
-  tokenRejected && h("p", { class: "error", role: "alert" }, "The admin token is not valid."),
-  h("label", { for: "token" }, "Admin token"), h("div", { class: "input-row" }, input, h("button", {}, "Log in"))));
-  input.focus();
-}
-
-onTokenNeeded(showTokenForm);
-document.body.append(
-  h("a", { class: "skip", href: "#main", onclick: (event) => { event.preventDefault(); main.focus(); } }, "Skip to content"),
-  h("header", {}, h("p", { class: "brand" }, h("strong", {}, "natstomp"), " ", nodeName), h("nav", { "aria-label": "Main navigation" }, links), statusLine),
-  main);
+onTokenNeeded(() => {
+  closeView();
+  document.title = "Sign in – natstomp";
+  setChildren(document.body, signInView(navigate));
+  document.querySelector("input").focus();
+});
 document.addEventListener("keydown", (event) => {
   if (event.key !== "/" || event.ctrlKey || event.metaKey || event.altKey || event.target.closest("input, select, textarea, dialog")) return;
-  const search = main.querySelector("input[type=search]");
+  const search = document.querySelector("input[type=search]");
   if (!search) return;
   event.preventDefault();
   search.focus();
   search.select();
 });
 addEventListener("hashchange", navigate);
-onNodeUpdate(renderStatus);
+setChildren(document.body, shell.element, toast);
 const refreshNode = startNodePolling();
 navigate();

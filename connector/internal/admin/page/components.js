@@ -1,50 +1,59 @@
-// Components shared by several views.
-import { definitionList, h, setChildren } from "./dom.js";
-import { formatBytes } from "./format.js";
+// The building blocks of the views. A tone is "ok", "warning", "failure", "info" or "neutral".
+import { classes, h, svg } from "./dom.js";
+import { toSentence } from "./format.js";
+import { icon } from "./icons.js";
 
-// searchInput returns a search field. It calls onSearch 200 ms after the user stops typing.
-export function searchInput(label, text, onSearch) {
-  let timer = 0;
-  return h("input", {
-    type: "search", value: text, placeholder: label, "aria-label": label, title: "Press / to search", spellcheck: "false", autocomplete: "off",
-    oninput: (event) => {
-      clearTimeout(timer);
-      timer = setTimeout(() => event.target.isConnected && onSearch(event.target.value.trim()), 200);
-    },
-  });
+// page returns the root element of a view. back is the [URL, text] of the list that a detail view belongs to.
+export function page({ title, status, subtitle, back, actions }, ...content) {
+  return h("section", { class: "stack" },
+    h("div", { class: "page-header" },
+      h("div", {}, back && h("a", { class: "back", href: back[0] }, icon("left"), back[1]),
+        h("div", { class: "title" }, h("h1", {}, title), status), subtitle && h("p", {}, subtitle)),
+      actions && h("div", { class: "actions" }, actions)),
+    content);
 }
 
-// showWarnings explains why a list is incomplete: nodes that did not respond, and an optional extra warning.
-export function showWarnings(element, silentNodes, extraWarning) {
-  const texts = [silentNodes.length > 0 && `This list is incomplete because these nodes did not respond: ${silentNodes.join(", ")}.`, extraWarning].filter(Boolean);
-  if (texts.join() === element.dataset.shownWarnings) return;
-  element.dataset.shownWarnings = texts.join();
-  setChildren(element, texts.map((text) => h("p", { class: "error", role: "alert" }, text)));
+// card returns a box with a title. note follows the title, and actions are at the right.
+export function card({ title, note, actions, class: className }, ...content) {
+  return h("div", { class: classes("card", className) },
+    h("div", { class: "card-header" }, title && h("h2", {}, title), note, actions && h("div", { class: "actions" }, actions)), content);
 }
 
-const bodyPreviewLength = 2_000;
-
-// saveStateInURL stores the search and sort state in the URL, so that the browser's back button restores it.
-export function saveStateInURL(path, state) {
-  const query = new URLSearchParams(Object.entries(state).filter(([, value]) => value));
-  history.replaceState(null, "", `#/${path}${query.size ? `?${query}` : ""}`);
+// stats renders a row of headline numbers. Each has a label and a value, and optionally a detail, a tone and a link.
+export function stats(list) {
+  return h("div", { class: "stats" }, list.filter(Boolean).map(({ label, value, detail, tone, href }) => h(href ? "a" : "div", { class: "card stat", href },
+    h("span", { class: "label" }, label), h("span", { class: classes("value", tone), title: value }, value), h("span", { class: "detail" }, detail))));
 }
 
-// renderBody renders a message body. For a binary body it shows the first 256 bytes in hexadecimal.
-export function renderBody(message) {
-  if (message.body_base64) {
-    const text = atob(message.body_base64);
-    const hexBytes = Array.from(text.slice(0, 256), (c) => c.charCodeAt(0).toString(16).padStart(2, "0")).join(" ");
-    return h("pre", {}, hexBytes, text.length > 256 ? " …" : "");
-  }
-  const text = message.body ?? "";
-  if (text === "") return h("p", { class: "muted" }, "(empty body)");
-  if (text.length <= bodyPreviewLength) return h("pre", {}, text);
-  const pre = h("pre", {}, text.slice(0, bodyPreviewLength), " …");
-  return h("div", {}, pre, h("button", {
-    type: "button", onclick: (event) => { setChildren(pre, text); event.target.remove(); },
-  }, `Show full body (${formatBytes(new Blob([text]).size)})`));
+// badge renders a short state.
+export const badge = (tone, text) => h("span", { class: `badge ${tone}` }, tone !== "neutral" && tone !== "info" && icon(tone), text);
+
+// banner renders a message across the page. The title is optional.
+export const banner = (tone, title, ...content) =>
+  h("div", { class: `banner ${tone}`, role: tone === "failure" && "alert" }, icon(tone), h("div", {}, title && [h("b", {}, title), " "], content));
+
+// errorBanner explains a failed request.
+export const errorBanner = (title, err) => banner("failure", title, withCode(toSentence(err.message)));
+
+// silentNodesBanner warns that a list lacks the data of nodes that did not respond.
+export const silentNodesBanner = (names) => names.length > 0 && banner("warning", "This list is incomplete.", `These nodes did not respond: ${names.join(", ")}.`);
+
+// withCode renders the parts of a text that are in backquotes as code.
+export const withCode = (text) => text.split("`").map((part, i) => i % 2 ? h("code", {}, part) : part);
+
+// emptyState takes the place of a list without items.
+export const emptyState = (iconName, title, text) => h("p", { class: "empty" }, icon(iconName), h("b", {}, title), text);
+
+// meter renders a bar that is filled to a fraction between 0 and 1.
+export const meter = (fraction, tone = "blue") => svg("svg", { class: `meter ${tone}`, role: "img", "aria-label": `${Math.round(fraction * 100)}% used` },
+  svg("rect", { width: `${fraction > 0 ? Math.min(Math.max(fraction * 100, 1.5), 100) : 0}%`, height: "100%", rx: 3 }));
+
+// definitionList renders [name, value] pairs. Pairs with an undefined or empty value are omitted.
+export function definitionList(list) {
+  return h("dl", { class: "definitions" }, list.filter(([, value]) => value !== undefined && value !== "")
+    .map(([name, value]) => h("div", {}, h("dt", {}, name), h("dd", {}, value))));
 }
 
-// renderHeaders renders the headers of a message, sorted by name.
-export const renderHeaders = (message) => definitionList(Object.entries(message.headers).sort(([a], [b]) => a.localeCompare(b)));
+// brand renders the logo and the name as a link to the overview.
+export const brand = () => h("a", { class: "brand", href: "#/", "aria-label": "natstomp" },
+  h("img", { src: new URL("icon.svg", import.meta.url), width: 28, height: 28, alt: "" }), h("span", {}, "natstomp"));

@@ -1,35 +1,32 @@
 // The view of the effective configuration.
 import { fetchJSON } from "./api.js";
-import { h, setText, setChildren } from "./dom.js";
+import { card, emptyState, errorBanner, page } from "./components.js";
+import { checkbox, searchInput } from "./controls.js";
+import { h, setText, setChildren, slot } from "./dom.js";
 import { pluralize } from "./format.js";
-import { searchInput } from "./components.js";
+
+const renderSettings = (settings) => h("table", { class: "settings", "aria-label": "Configuration" },
+  h("thead", {}, h("tr", {}, ["Setting", "Value", "Source"].map((title) => h("th", { scope: "col" }, title)))),
+  h("tbody", {}, settings.map((s) => h("tr", {}, h("th", { scope: "row" }, s.key), h("td", {}, h("code", {}, s.value)), h("td", { class: "muted" }, s.source)))));
 
 // configurationView lists the settings, with a search field and an option to include the defaults.
 export function configurationView() {
   let settings = [], search = "", showDefaults = false;
-  const body = h("div"), totalLabel = h("span", { class: "total", role: "status" });
+  const content = slot(), totalLabel = h("span", { class: "total", role: "status" });
   const draw = () => {
-    const matchingSettings = settings.filter((s) => (showDefaults || s.source !== "default") && `${s.key} ${s.value} ${s.source}`.toLowerCase().includes(search.toLowerCase()));
-    setText(totalLabel, pluralize(matchingSettings.length, "setting"));
-    if (matchingSettings.length === 0) {
-      const text = settings.length === 0 ? "The settings are not available because natstomp is embedded in a host application."
-        : search ? "No settings match your search." : "All settings have their default values.";
-      return setChildren(body, h("p", { class: "empty" }, text));
-    }
-    let section = "";
-    setChildren(body, h("table", { class: "settings", "aria-label": "Configuration" }, h("tbody", {}, matchingSettings.map((s) => {
-      const [keySection] = s.key.split("."), startsSection = keySection !== section;
-      section = keySection;
-      return h("tr", { class: startsSection && "section-start" }, h("th", { scope: "row" }, s.key), h("td", {}, h("code", {}, s.value)), h("td", { class: "muted" }, s.source));
-    }))));
+    const rows = settings.filter((s) => (showDefaults || s.source !== "default") && `${s.key} ${s.value} ${s.source}`.toLowerCase().includes(search.toLowerCase()));
+    const emptyText = settings.length === 0 ? "The settings are not available because natstomp is embedded in a host application."
+      : showDefaults ? "No settings match your search." : "Select Show defaults to include the settings that have their default values.";
+    setText(totalLabel, pluralize(rows.length, "setting"));
+    setChildren(content, rows.length > 0 ? renderSettings(rows) : emptyState("settings", "No settings found", emptyText));
   };
   fetchJSON("config").then((response) => {
     settings = response.settings;
     draw();
-  }, (err) => setChildren(body, h("p", { class: "error", role: "alert" }, err.message)));
-  const element = h("section", {},
-    h("div", { class: "bar" }, h("h1", {}, "Configuration"), totalLabel, searchInput("Search by setting, value or source", "", (text) => { search = text; draw(); }),
-      h("label", { class: "check" }, h("input", { type: "checkbox", onchange: (event) => { showDefaults = event.target.checked; draw(); } }), "Show defaults")),
-    body);
+  }, (err) => setChildren(content, h("div", { class: "card-body" }, errorBanner("The configuration could not be loaded.", err))));
+  const element = page({ title: "Configuration", subtitle: "The settings of this node. Secrets are hidden." }, card({
+    note: [searchInput("Search by setting, value or source", "", (text) => { search = text; draw(); }), totalLabel],
+    actions: checkbox("Show defaults", false, (isChecked) => { showDefaults = isChecked; draw(); }),
+  }, content));
   return { element };
 }

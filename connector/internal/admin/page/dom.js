@@ -3,69 +3,55 @@
 
 const svgNamespace = "http://www.w3.org/2000/svg";
 
+// flatten returns the children as a flat list, without the values that stand for "nothing".
+const flatten = (children) => children.flat(Infinity).filter((child) => child !== undefined && child !== null && child !== false && child !== "");
+
 function populate(element, attributes, children) {
   for (const [name, value] of Object.entries(attributes ?? {})) {
-    if (name.startsWith("on")) element.addEventListener(name.slice(2), value);
+    if (name.startsWith("on")) element[name] = value;
     else if (value === true) element.setAttribute(name, "");
     else if (value !== undefined && value !== null && value !== false) element.setAttribute(name, value);
   }
-  element.append(...children.flat(Infinity).filter((child) => child !== undefined && child !== null && child !== false));
+  setChildren(element, children);
   return element;
 }
 
-// h creates an HTML element. Attributes that start with "on" become event listeners.
+// h creates an HTML element. Attributes that start with "on" become event handlers.
 export const h = (tag, attributes, ...children) => populate(document.createElement(tag), attributes, children);
 
 // svg creates an SVG element.
 export const svg = (tag, attributes, ...children) => populate(document.createElementNS(svgNamespace, tag), attributes, children);
 
+// slot returns a container for content that is drawn later. It does not affect the layout.
+export const slot = () => h("div", { class: "slot" });
+
+// classes joins class names, and skips the empty ones.
+export const classes = (...names) => names.filter(Boolean).join(" ") || undefined;
+
 // setChildren replaces the children of an element.
-export const setChildren = (element, ...children) => element.replaceChildren(...children.flat(Infinity).filter((child) => child !== undefined && child !== null && child !== false));
+export const setChildren = (element, ...children) => element.replaceChildren(...flatten(children));
 
-// updateChildren is like setChildren, for content that is redrawn periodically. It keeps the focus on the focused link,
-// and leaves the DOM untouched if the content is unchanged.
+// updateChildren is like setChildren, for content that is redrawn periodically. It changes the existing nodes to match
+// the new ones, which preserves the focus and the text selection. The content's only event handler may be onclick.
 export function updateChildren(element, ...children) {
-  const updated = populate(element.cloneNode(), {}, children);
-  if (updated.isEqualNode(element)) return;
-  const focusedHref = element.contains(document.activeElement) && document.activeElement.href;
-  setChildren(element, [...updated.childNodes]);
-  [...element.querySelectorAll("a")].find((link) => link.href === focusedHref)?.focus({ preventScroll: true });
+  const nodes = flatten(children).map((child) => child instanceof Node ? child : new Text(child));
+  while (element.childNodes.length > nodes.length) element.lastChild.remove();
+  for (const [i, node] of nodes.entries()) {
+    if (i < element.childNodes.length) updateNode(element.childNodes[i], node);
+    else element.append(node);
+  }
 }
 
-// setText sets the text of an element if it differs from the current text.
-export function setText(element, text) {
-  if (element.textContent !== text) element.textContent = text;
+function updateNode(current, wanted) {
+  if (current.nodeName !== wanted.nodeName) return current.replaceWith(wanted);
+  if (current instanceof Text) return setText(current, wanted.data);
+  for (const name of current.getAttributeNames()) if (!wanted.hasAttribute(name)) current.removeAttribute(name);
+  for (const { name, value } of wanted.attributes) if (current.getAttribute(name) !== value) current.setAttribute(name, value);
+  current.onclick = wanted.onclick;
+  updateChildren(current, [...wanted.childNodes]);
 }
 
-// definitionList renders [name, value] pairs. Pairs with an undefined or empty value are omitted.
-export function definitionList(list) {
-  return h("dl", { class: "definitions" }, list.filter(([, value]) => value !== undefined && value !== "")
-    .map(([name, value]) => h("div", {}, h("dt", {}, name), h("dd", {}, value))));
-}
-
-// buttonGroup renders a row of toggle buttons of which exactly one is selected.
-export function buttonGroup(label, options, selected, onSelect) {
-  const buttons = options.map(([value, text]) => h("button", {
-    type: "button", "aria-pressed": String(value === selected),
-    onclick: () => {
-      for (const [i, button] of buttons.entries()) button.setAttribute("aria-pressed", String(options[i][0] === value));
-      onSelect(value);
-    },
-  }, text));
-  return h("div", { class: "button-group", role: "group", "aria-label": label }, buttons);
-}
-
-// confirmDialog asks the user to confirm an irreversible action. The promise resolves to true if they confirm.
-export function confirmDialog({ title, text, action }) {
-  return new Promise((resolve) => {
-    let confirmed = false;
-    const dialog = h("dialog", { "aria-labelledby": "question", onclose: () => { dialog.remove(); resolve(confirmed); } },
-      h("h2", { id: "question" }, title),
-      h("p", {}, text),
-      h("div", { class: "actions" },
-        h("button", { type: "button", autofocus: true, onclick: () => dialog.close() }, "Cancel"),
-        h("button", { type: "button", class: "danger", onclick: () => { confirmed = true; dialog.close(); } }, action)));
-    document.body.append(dialog);
-    dialog.showModal();
-  });
+// setText sets the text of a node if it differs from the current text.
+export function setText(node, text) {
+  if (node.textContent !== text) node.textContent = text;
 }

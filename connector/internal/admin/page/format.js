@@ -54,3 +54,14 @@ const timeFormats = {
 
 // formatTime formats a time of day. kind is "short", "long" or "date".
 export const formatTime = (time, kind = "long") => timeFormats[kind].format(new Date(time));
+
+// capitalize makes the first letter of a text upper case.
+export const capitalize = (text) => text.charAt(0).toUpperCase() + text.slice(1);
+
+// toSentence turns an error message of the node into a sentence. It leaves a leading name such as max_bytes unchanged.
+export const toSentence = (text) => (/^[a-z]+[ :,]/.test(text) ? capitalize(text) : text) + (/[.?!]$/.test(text) ? "" : ".");
+
+const compactFormat = new Intl.NumberFormat("en-US", { notation: "compact", maximumFractionDigits: 1 });
+
+// formatCompact formats a number in few characters, such as "1.5K".
+export const formatCompact = (n) => compactFormat.format(n);

@@ -1,61 +1,68 @@
-// Tables. Grid is virtualized: it can have any number of rows, and only the visible ones are in the DOM.
-import { h, setText, setChildren } from "./dom.js";
+// A long, sortable table. It can have any number of rows, because only the visible ones are in the DOM.
+import { classes, h, updateChildren } from "./dom.js";
+import { icon } from "./icons.js";
+import { chevronCell, chevronHeader, columnClasses, followRowLink } from "./table.js";
 
-const rowHeight = 28, overscanRows = 12;
+const rowHeight = 40, overscanRows = 12;
 
 let gridCount = 0;
 
 // Grid is a scrollable, sortable table. A column has a title, a width, and a cell function that returns a string or an
 // element for a row. Optional fields of a column: number (numeric alignment), wideScreenOnly, key (its sort key),
-// ascending, tooltip, and isWarning (reports whether to highlight a row's cell).
+// ascending (the key sorts in ascending order), tooltip, and tone (returns the tone of a row's cell).
 //
 // get returns the row at an index, or undefined if it is not loaded yet. onRange is called with the range of rendered
-// rows. href returns the link of a row. sort is called with the chosen sort key, and sortKey is the initial sort key.
-// emptyText is shown when the table has no rows.
+// rows. href returns the link of a row. empty is shown when the table has no rows.
+//
+// The grid stores the user's choice in state.sort and state.reverse, and then calls onSort. The caller sorts the rows by
+// state.sort, and the grid reverses them if needed.
 export class Grid {
-  constructor({ label, columns, get, onRange, href, sort, sortKey, emptyText }) {
-    Object.assign(this, { columns, get, onRange, href, total: 0, activeIndex: -1, id: `grid${++gridCount}` });
+  constructor({ label, columns, get, onRange, href, state, onSort, empty }) {
+    Object.assign(this, { columns, get, onRange, href, state, onSort, total: 0, activeIndex: -1, id: `grid${++gridCount}` });
     this.headerCells = columns.map((column) => {
-      const headerCell = h("th", { scope: "col", class: this.#classes(column) },
-        column.key ? h("button", { type: "button", title: column.tooltip, onclick: () => { this.markSorted(column.key); sort(column.key); } }, column.title)
-          : h("span", { title: column.tooltip }, column.title));
+      const headerCell = h("th", { scope: "col", class: columnClasses(column), title: column.tooltip });
       if (column.width) headerCell.style.width = column.width;
       return headerCell;
     });
     this.topSpacer = h("tr", { "aria-hidden": "true" }, h("td"));
     this.bottomSpacer = h("tr", { "aria-hidden": "true" }, h("td"));
     this.body = h("tbody", {}, this.topSpacer, this.bottomSpacer);
-    this.table = h("table", { role: "grid", "aria-label": label }, h("thead", {}, h("tr", {}, this.headerCells)), this.body);
+    this.table = h("table", { role: "grid", "aria-label": label }, h("thead", {}, h("tr", {}, this.headerCells, chevronHeader())), this.body);
     // In a narrow window the table scrolls sideways. Otherwise the column without a width would shrink to nothing.
     this.table.style.setProperty("--min-width", `calc(${columns.map((column) => column.width ?? "10rem").join(" + ")})`);
-    this.emptyNotice = h("p", { class: "empty", hidden: true }, emptyText);
+    this.emptyNotice = h("div", { hidden: true }, empty);
     this.viewport = h("div", {
       class: "grid", tabindex: "0", role: "group", "aria-label": `${label}. Use the arrow keys to select a row. Press Enter to open it.`,
       onscroll: () => this.#scheduleDraw(), onkeydown: (event) => this.#onKeyDown(event), onfocus: () => this.#selectRow(Math.max(this.activeIndex, 0), false),
     }, this.table, this.emptyNotice);
     this.element = this.viewport;
     this.renderedRows = new Map();
-    this.markSorted(sortKey);
+    this.#drawHeader();
     new ResizeObserver(() => this.#scheduleDraw()).observe(this.viewport);
   }
 
-  #classes(column) {
-    return [column.number && "number", column.wideScreenOnly && "wide-screen-only"].filter(Boolean).join(" ") || undefined;
-  }
-
-  // markSorted marks the header of the column with the given sort key.
-  markSorted(key) {
-    for (const [i, column] of this.columns.entries()) {
-      if (column.key && column.key === key) this.headerCells[i].setAttribute("aria-sort", column.ascending ? "ascending" : "descending");
-      else this.headerCells[i].removeAttribute("aria-sort");
+  #drawHeader() {
+    for (const [i, { title, key, ascending }] of this.columns.entries()) {
+      const direction = key === this.state.sort && (Boolean(ascending) === !this.state.reverse ? "ascending" : "descending");
+      this.headerCells[i].ariaSort = direction || null;
+      updateChildren(this.headerCells[i], key ? h("button", { type: "button", onclick: () => this.#sortBy(key) }, title, icon(direction || "sortable")) : title);
     }
   }
 
-  // update redraws the visible rows after the data has changed. isTotalKnown is false until the number of rows has
-  // been loaded.
-  update(total, isTotalKnown = true) {
+  #sortBy(key) {
+    Object.assign(this.state, { sort: key, reverse: key === this.state.sort && !this.state.reverse });
+    this.#drawHeader();
+    this.onSort();
+  }
+
+  #rowAt(index) {
+    return this.get(this.state.reverse ? this.total - 1 - index : index);
+  }
+
+  // update redraws the visible rows after the data has changed.
+  update(total) {
     this.total = total;
-    this.emptyNotice.hidden = total > 0 || !isTotalKnown;
+    this.emptyNotice.hidden = total > 0;
     this.table.setAttribute("aria-rowcount", total + 1);
     this.#draw();
   }
@@ -86,42 +93,30 @@ export class Grid {
     for (let index = first; index < last; index++) {
       let row = this.renderedRows.get(index);
       if (!row) {
-        row = h("tr", { id: `${this.id}-${index}`, "aria-rowindex": index + 2, onclick: (event) => this.#onClick(event, index) },
-          this.columns.map((column) => h("td", { class: this.#classes(column) })));
+        row = h("tr", { id: `${this.id}-${index}`, class: "link", "aria-rowindex": index + 2, onclick: followRowLink });
         this.renderedRows.set(index, row);
         this.body.insertBefore(row, nextRow);
       }
       nextRow = row.nextSibling;
-      this.#fillRow(row, this.get(index), index);
+      this.#fillRow(row, this.#rowAt(index), index);
     }
-    this.onRange?.(first, last);
+    if (this.state.reverse) this.onRange?.(this.total - last, Math.max(0, this.total - first));
+    else this.onRange?.(first, last);
   }
 
   #fillRow(row, value, index) {
     row.classList.toggle("active", index === this.activeIndex);
-    for (const [i, column] of this.columns.entries()) {
-      const cell = row.cells[i], text = value === undefined ? "" : column.cell(value);
-      if (i === 0 && value !== undefined && this.href) {
-        let link = cell.firstChild;
-        if (!link) cell.append(link = h("a", { tabindex: "-1" }));
-        link.setAttribute("href", this.href(value));
-        setText(link, text);
-        link.title = text;
-      } else if (text instanceof Node) setChildren(cell, text);
-      else setText(cell, text);
-      cell.classList.toggle("zero", Boolean(column.number) && /^0( |\/|$)/.test(text));
-      if (column.isWarning) cell.classList.toggle("error", value !== undefined && column.isWarning(value));
-    }
-  }
-
-  #onClick(event, index) {
-    if (event.target.closest("a") || String(getSelection())) return;
-    this.#openRow(index);
+    updateChildren(row, this.columns.map((column, i) => {
+      if (value === undefined) return h("td", { class: columnClasses(column) });
+      const content = column.cell(value), isZero = column.number && /^0( |\/|$)/.test(content);
+      return h("td", { class: classes(columnClasses(column), isZero && "zero", column.tone?.(value)) },
+        i === 0 ? h("a", { href: this.href(value), title: content, tabindex: "-1" }, content) : content);
+    }), chevronCell());
   }
 
   #openRow(index) {
-    const value = this.get(index);
-    if (value !== undefined && this.href) location.hash = this.href(value);
+    const value = this.#rowAt(index);
+    if (value !== undefined) location.hash = this.href(value);
   }
 
   #onKeyDown(event) {
@@ -147,13 +142,8 @@ export class Grid {
   }
 }
 
-// staticTable renders a short table with all of its rows. A column with the function isUsed is shown only if that
-// function accepts at least one row.
-export function staticTable(label, allColumns, rows, emptyText) {
-  if (rows.length === 0) return h("p", { class: "empty" }, emptyText);
-  const columns = allColumns.filter((column) => !column.isUsed || rows.some(column.isUsed));
-  const classes = (column) => [column.number && "number", column.wideScreenOnly && "wide-screen-only", column.class].filter(Boolean).join(" ") || undefined;
-  return h("div", { class: "scroll" }, h("table", { "aria-label": label },
-    h("thead", {}, h("tr", {}, columns.map((column) => h("th", { scope: "col", class: classes(column) }, column.title)))),
-    h("tbody", {}, rows.map((row) => h("tr", {}, columns.map((column) => h("td", { class: classes(column) }, column.cell(row))))))));
+// listState returns the search text and the sort order in a URL query, for use as the state of a Grid.
+export function listState(query, columns, defaultSort) {
+  const sort = columns.some((column) => column.key === query.get("sort")) ? query.get("sort") : defaultSort;
+  return { search: query.get("search") ?? "", sort, reverse: query.has("reverse") };
 }

@@ -1,6 +1,9 @@
+import { APIError } from "./api.js";
+
 // startPolling calls poll immediately, and again intervalMs after each call finishes, while the tab is visible. It
-// returns { stop, pollNow }: stop ends the polling, and pollNow triggers a call.
-export function startPolling(intervalMs, poll) {
+// returns { stop, pollNow }: stop ends the polling, and pollNow triggers a call. If a request fails, onError gets the
+// error and the polling continues.
+export function startPolling(intervalMs, poll, onError) {
   const controller = new AbortController();
   let timer = 0, running = false, rerun = false;
   const run = async () => {
@@ -11,7 +14,9 @@ export function startPolling(intervalMs, poll) {
     try {
       await poll(controller.signal);
     } catch (err) {
-      if (err.name !== "AbortError") throw err;
+      if (err.name === "AbortError") return;
+      if (!(err instanceof APIError)) throw err;
+      onError(err);
     } finally {
       running = false;
       if (!controller.signal.aborted) timer = setTimeout(run, rerun ? 0 : intervalMs);

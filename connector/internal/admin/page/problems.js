@@ -1,20 +1,27 @@
-// Problems on any node: unavailable NATS servers, queues that need attention, recent ERROR frames, and compatibility
-// warnings.
-import { fetchJSON, encodeName } from "./api.js";
-import { h, updateChildren } from "./dom.js";
+// The overview's lists of problems: queues that need attention, recent ERROR frames, and compatibility warnings.
+import { fetchJSON } from "./api.js";
+import { card, withCode } from "./components.js";
+import { button } from "./controls.js";
+import { h, slot, updateChildren } from "./dom.js";
 import { formatTime, formatCount } from "./format.js";
-import { staticTable } from "./grid.js";
 import { startPolling } from "./poll.js";
-import { sessionQueuesAlarm, urgency } from "./queue_status.js";
+import { byUrgency, queueBadge, queueURL } from "./queue_status.js";
+import { table } from "./table.js";
 
 const maxRows = 5;
 
 const queueColumns = [
-  { title: "Queue", class: "wraps", cell: (q) => h("a", { href: `#/queues/${encodeName(q.name)}` }, q.name) },
-  { title: "Warning", cell: (q) => h("span", { class: "error" }, q.remark) },
-  { title: "Messages", number: true, cell: (q) => formatCount(q.messages) },
-  { title: "Unacked", number: true, wideScreenOnly: true, cell: (q) => formatCount(q.unacked) },
+  { title: "Queue", class: "wraps", cell: (q) => q.name },
+  { title: "Status", cell: queueBadge },
+  { title: "Messages", number: true, wideScreenOnly: true, cell: (q) => formatCount(q.messages) },
 ];
+
+// problemQueuesCard lists the queues that have a warning, if there are any.
+export function problemQueuesCard(queues) {
+  const title = "Queues that need attention", rows = queues.filter((q) => q.remark).sort(byUrgency);
+  return rows.length > 0 && card({ title, actions: rows.length > maxRows && h("a", { href: "#/queues?sort=remark" }, `Show all ${formatCount(rows.length)}`) },
+    table({ label: title, columns: queueColumns, rows: rows.slice(0, maxRows), href: (q) => queueURL(q.name) }));
+}
 
 // explainURL returns the link to the policy view that explains a denied action.
 const explainURL = ({ username, roles = [], action, destination }) =>
@@ -28,7 +35,7 @@ const countColumns = [
 
 const clientErrorColumns = [
   clientColumn,
-  { title: "Error", class: "wraps", cell: (r) => r.action ? h("a", { href: explainURL(r) }, r.text) : r.text },
+  { title: "Error", class: "wraps", cell: (r) => [r.text, r.action && [" ", h("a", { href: explainURL(r) }, "Why?")]] },
   ...countColumns,
 ];
 
@@ -36,68 +43,37 @@ const compatibilityColumns = [
   clientColumn,
   { title: "Header", class: "wraps", cell: (w) => w.header || w.kind },
   { title: "Destination", class: "wraps", wideScreenOnly: true, cell: (w) => w.destination },
-  { title: "Advice", class: "wraps advice", cell: (w) => w.advice.split("`").map((text, i) => i % 2 ? h("code", {}, text) : text) },
+  { title: "Advice", class: "wraps advice", cell: (w) => withCode(w.advice) },
   ...countColumns,
 ];
 
-function renderQueueProblems({ queues, session_queues: sessionQueues, absent_servers: absentServers, offline_streams: offlineStreams }) {
-  const problemQueues = queues.filter((q) => q.remark).sort((a, b) => urgency(b) - urgency(a) || b.messages - a.messages);
-  return [
-    absentServers.length > 0 && h("p", { class: "alarm" }, `Some queue replicas are offline because these NATS servers are unavailable: ${absentServers.join(", ")}.`),
-    offlineStreams.length > 0 && h("p", { class: "alarm" }, `Queues that are offline and not listed: ${formatCount(offlineStreams.length)}.`),
-    sessionQueuesAlarm(sessionQueues),
-    problemQueues.length > 0 && h("div", {}, h("h2", {}, "Queues that need attention"), staticTable("Queues that need attention", queueColumns, problemQueues.slice(0, maxRows)),
-      problemQueues.length > maxRows && h("p", { class: "empty" }, h("a", { href: "#/queues?sort=remark" }, `Show ${formatCount(problemQueues.length - maxRows)} more`))),
-  ];
-}
-
-function renderClientErrors({ refusals }) {
-  const recent = refusals.filter((r) => Date.now() - Date.parse(r.at) < 3600e3);
-  return recent.length > 0 && h("div", {}, h("h2", {}, "Recent client errors"), staticTable("Recent client errors", clientErrorColumns, recent.slice(0, maxRows)));
-}
-
-// compatibilityPanel shows the latest compatibility warning of each kind. A button shows the others.
-function compatibilityPanel() {
-  const title = "Compatibility warnings";
-  let warnings = [], showsAll = false;
-  const toggle = () => {
-    showsAll = !showsAll;
-    updateChildren(panel.element, render());
-    panel.element.querySelector("button")?.focus();
-  };
-  const render = () => {
-    const latest = warnings.filter((w, i) => warnings.findIndex((other) => other.kind === w.kind && other.advice === w.advice) === i);
-    const moreCount = warnings.length - latest.length;
-    return warnings.length > 0 && h("div", { class: "compatibility" }, h("h2", {}, title), staticTable(title, compatibilityColumns, showsAll ? warnings : latest),
-      moreCount > 0 && h("p", { class: "empty" }, h("button", { type: "button", onclick: toggle }, showsAll ? "Show fewer" : `Show ${formatCount(moreCount)} more`)));
-  };
-  const panel = polledPanel("compatibility-warnings", (response) => {
-    warnings = response.compatibility_warnings;
-    return render();
-  });
-  return panel;
-}
-
-// polledPanel returns an element that shows draw's rendering of the response from path, refreshed every 5 s.
-function polledPanel(path, draw, renderError) {
-  const element = h("div");
-  const { stop } = startPolling(5e3, async (signal) => {
-    try {
-      updateChildren(element, draw(await fetchJSON(path, { signal })));
-    } catch (err) {
-      if (err.name === "AbortError") throw err;
-      updateChildren(element, err.status === 503 && renderError?.(err)); // The status line reports other errors.
-    }
-  });
+// polledPanel shows render's result for the response from path, refreshed every 5 s. It returns { element, stop }.
+function polledPanel(path, render) {
+  const element = slot();
+  const { stop } = startPolling(5e3, async (signal) => updateChildren(element, render(await fetchJSON(path, { signal }))),
+    () => updateChildren(element)); // The header reports a node that has a problem.
   return { element, stop };
 }
 
-// problemsPanel returns the problems section of the overview. It is empty while there are no problems.
-export function problemsPanel() {
-  const panels = [
-    polledPanel("queues", renderQueueProblems, (err) => h("p", { class: "alarm" }, `Queue statistics are unavailable. Check that enough NATS servers are running. Error: ${err.message}`)),
-    polledPanel("refusals", renderClientErrors),
-    compatibilityPanel(),
-  ];
-  return { element: h("div", { class: "problems" }, panels.map((panel) => panel.element)), dispose: () => panels.forEach((panel) => panel.stop()) };
+// clientErrorsPanel shows the ERROR frames of the last hour.
+export const clientErrorsPanel = () => polledPanel("refusals", ({ refusals }) => {
+  const title = "Recent client errors", rows = refusals.filter((r) => Date.now() - Date.parse(r.at) < 3600e3).slice(0, maxRows);
+  return rows.length > 0 && card({ title }, table({ label: title, columns: clientErrorColumns, rows }));
+});
+
+// compatibilityPanel shows the latest compatibility warning of each kind. A button shows the others.
+export function compatibilityPanel() {
+  const title = "Compatibility warnings";
+  let showsAll = false;
+  const render = (response) => {
+    const warnings = response.compatibility_warnings;
+    const latest = warnings.filter((w, i) => warnings.findIndex((other) => other.kind === w.kind && other.advice === w.advice) === i);
+    const moreCount = warnings.length - latest.length;
+    const toggleButton = moreCount > 0 && button(showsAll ? "Show fewer" : `Show ${formatCount(moreCount)} more`, {
+      class: "small", onclick: () => { showsAll = !showsAll; updateChildren(panel.element, render(response)); },
+    });
+    return warnings.length > 0 && card({ title, class: "compatibility", actions: toggleButton }, table({ label: title, columns: compatibilityColumns, rows: showsAll ? warnings : latest }));
+  };
+  const panel = polledPanel("compatibility-warnings", render);
+  return panel;
 }

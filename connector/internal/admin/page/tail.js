@@ -1,55 +1,48 @@
 // The live tail, which shows the messages of a topic as they arrive.
 import { streamJSONLines } from "./api.js";
-import { h, setText } from "./dom.js";
-import { formatTime, formatCount, pluralize, formatBytes } from "./format.js";
-import { renderBody, renderHeaders, saveStateInURL } from "./components.js";
+import { card, emptyState, errorBanner, page } from "./components.js";
+import { field, saveStateInURL, textInput } from "./controls.js";
+import { h, setChildren, setText, slot } from "./dom.js";
+import { formatTime, formatCount, pluralize } from "./format.js";
+import { renderMessage } from "./message.js";
 
 const maxMessages = 500;
 
-// previewText returns the preview of a collapsed message.
-function previewText(m) {
-  if (m.body_base64) return "(binary body)";
-  return (m.body ?? "").slice(0, 300).replace(/\s+/g, " ");
-}
-
-function renderMessage(m) {
-  const expanded = h("div", { class: "more" });
-  return h("details", { ontoggle: () => { if (!expanded.firstChild) expanded.append(renderHeaders(m), renderBody(m)); } },
-    h("summary", {}, h("time", {}, formatTime(m.at)), h("span", { class: "from" }, m.destination), h("span", { class: "size" }, formatBytes(m.size)), h("span", { class: "text" }, previewText(m))), expanded);
-}
-
 // tailView shows the form and the latest messages. Its URL query has destination and selector.
 export function tailView(query) {
-  const destination = h("input", { id: "destination", required: true, value: query.get("destination") ?? "", placeholder: "/topic/orders/*", spellcheck: "false", autocomplete: "off" });
-  const selector = h("input", { id: "selector", value: query.get("selector") ?? "", placeholder: "amount > 100", spellcheck: "false", autocomplete: "off" });
-  const button = h("button", {}, "Start"), statusLine = h("p", { class: "notice", role: "status" });
-  const list = h("div", { class: "tail", "aria-label": "Messages, newest first" });
+  const destination = textInput({ required: true, value: query.get("destination") ?? "", placeholder: "/topic/orders/*" });
+  const selector = textInput({ value: query.get("selector") ?? "", placeholder: "amount > 100" });
+  const button = h("button", { class: "primary" }, "Start"), totalLabel = h("span", { class: "total", role: "status" }), error = slot();
+  const list = h("ol", { class: "tail", "aria-label": "Messages, newest first" });
+  const placeholder = emptyState("tail", "No messages yet", "Messages appear here while the tail is running.");
   let controller = null, receivedCount = 0, pendingMessages = [];
 
   const draw = () => {
     if (pendingMessages.length === 0) return;
     const newestFirst = pendingMessages.slice(-maxMessages).reverse();
     pendingMessages = [];
-    list.prepend(...newestFirst.map(renderMessage));
+    placeholder.hidden = true;
+    list.prepend(...newestFirst.map((m) => renderMessage(m, { title: m.destination, time: formatTime(m.at), size: m.size })));
     while (list.childElementCount > maxMessages) list.lastChild.remove();
-    setText(statusLine, `${pluralize(receivedCount, "message")} received${receivedCount > maxMessages ? `, showing the latest ${formatCount(maxMessages)}` : ""}`);
+    setText(totalLabel, `${pluralize(receivedCount, "message")} received${receivedCount > maxMessages ? `, showing the latest ${formatCount(maxMessages)}` : ""}`);
   };
   const stop = () => {
     controller?.abort();
     controller = null;
     setText(button, "Start");
+    if (receivedCount === 0) setText(totalLabel, "");
   };
   const follow = async () => {
     const currentController = controller = new AbortController();
     const params = { destination: destination.value.trim(), selector: selector.value.trim() };
     saveStateInURL("tail", params);
     receivedCount = 0;
-    list.replaceChildren();
+    placeholder.hidden = false;
+    for (const element of [list, error, totalLabel]) setChildren(element);
     setText(button, "Stop");
-    setText(statusLine, "");
-    let endReason = "The node stopped the live tail.";
+    let endReason = "The node closed the stream.";
     try {
-      await streamJSONLines("tail", { query: params, signal: currentController.signal }, () => setText(statusLine, "Waiting for messages."), (m) => {
+      await streamJSONLines("tail", { query: params, signal: currentController.signal }, () => setText(totalLabel, "Waiting for messages"), (m) => {
         if (m.error) return void (endReason = m.error);
         receivedCount += 1 + m.skipped;
         if (pendingMessages.push(m) === 1) requestAnimationFrame(draw);
@@ -61,13 +54,12 @@ export function tailView(query) {
     if (controller !== currentController) return;
     draw();
     stop();
-    setText(statusLine, endReason);
+    setChildren(error, errorBanner("The live tail stopped.", new Error(endReason)));
   };
-  const element = h("section", {},
-    h("div", { class: "bar" }, h("h1", {}, "Live tail")),
-    h("form", { class: "fields", onsubmit: (event) => { event.preventDefault(); if (controller) stop(); else follow(); } },
-      h("p", {}, h("label", { for: "destination" }, "Topic"), destination), h("p", {}, h("label", { for: "selector" }, "Selector (optional)"), selector), button),
-    statusLine, list);
+  const element = page({ title: "Live tail", subtitle: "Watch the messages of a topic as they arrive. Wildcards are allowed." },
+    h("form", { class: "card card-body inline-form", onsubmit: (event) => { event.preventDefault(); if (controller) stop(); else follow(); } },
+      field("Topic", destination), field("Selector (optional)", selector), button),
+    error, card({ title: "Messages", note: totalLabel }, placeholder, list));
   if (destination.value) follow();
   return { element, dispose: stop };
 }

@@ -7,10 +7,13 @@ import { createShell } from "./shell.js";
 import { signInView } from "./sign_in.js";
 import { configurationView } from "./configuration.js";
 import { connectionView, connectionListView } from "./connections.js";
+import { nodeListView } from "./nodes.js";
 import { overviewView } from "./overview.js";
 import { policyView } from "./policy.js";
 import { queueView } from "./queue.js";
 import { queueListView } from "./queues.js";
+import { subscriptionView } from "./subscription.js";
+import { subscriptionListView } from "./subscriptions.js";
 import { tailView } from "./tail.js";
 import { topicView, topicListView } from "./topics.js";
 
@@ -20,8 +23,10 @@ const routes = [
   { path: "", title: "Overview", icon: "overview", list: overviewView },
   { path: "queues", title: "Queues", icon: "queue", list: queueListView, detail: queueView, group: "Messaging" },
   { path: "topics", title: "Topics", icon: "topic", list: topicListView, detail: topicView },
+  { path: "subscriptions", title: "Subscriptions", icon: "subscription", list: subscriptionListView, detail: subscriptionView },
   { path: "tail", title: "Live tail", icon: "tail", list: tailView },
-  { path: "connections", title: "Connections", icon: "connection", list: connectionListView, detail: connectionView, group: "Broker" },
+  { path: "nodes", title: "Nodes", icon: "node", list: nodeListView, group: "Broker" },
+  { path: "connections", title: "Connections", icon: "connection", list: connectionListView, detail: connectionView },
   { path: "policy", title: "Permissions", icon: "policy", list: policyView },
   { path: "config", title: "Configuration", icon: "settings", list: configurationView },
 ];

@@ -36,7 +36,7 @@ class Chart {
     this.plot = svg("svg", { class: "plot", height, role: "img", "aria-label": spec.title });
     this.element = h("figure", { class: "card", onpointermove: (event) => this.timeAt && onPointAt(this.timeAt(event.clientX - this.plot.getBoundingClientRect().left)) },
       h("figcaption", {}, h("div", {}, h("h2", {}, spec.title), this.scope),
-        spec.series.map((series, i) => h("span", { class: `legend ${series.color}` }, this.values[i], series.name && ` ${series.name}`))),
+        spec.series.map((series, i) => h("span", { class: `legend ${series.color}` }, this.values[i], series.name && ` ${series.name}`)), spec.actions),
       this.plot);
   }
 
@@ -100,8 +100,8 @@ class Chart {
 // Charts draws a group of charts. Each spec has a title, a format function for values, and series. A series has a name,
 // a color (a CSS class) and a function that returns its value at a point. Optional fields of a spec: formatAxis (formats
 // the axis labels), isBytes, minRange (the smallest range of the axis, by default 4), scope (returns a note for the
-// title), limit (returns the value of a limit line), missingText (shown for a missing value) and isOutage (reports
-// whether to mark a point on the time axis).
+// title), limit (returns the value of a limit line), missingText (shown for a missing value), isOutage (reports whether
+// to mark a point on the time axis) and actions (an element for the caption).
 export class Charts {
   #cursorTime = null;
   #pointLists = [];

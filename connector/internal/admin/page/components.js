@@ -28,15 +28,15 @@ export function stats(list) {
 // badge renders a short state.
 export const badge = (tone, text) => h("span", { class: `badge ${tone}` }, tone !== "neutral" && tone !== "info" && icon(tone), text);
 
-// banner renders a message across the page. The title is optional.
-export const banner = (tone, title, ...content) =>
-  h("div", { class: `banner ${tone}`, role: tone === "failure" && "alert" }, icon(tone), h("div", {}, title && [h("b", {}, title), " "], content));
+// banner renders a message across the page. The title and the actions are optional.
+export const banner = (tone, title, content, actions) =>
+  h("div", { class: `banner ${tone}`, role: tone === "failure" && "alert" }, icon(tone), h("div", {}, title && [h("b", {}, title), " "], content), actions);
 
 // errorBanner explains a failed request.
 export const errorBanner = (title, err) => banner("failure", title, withCode(toSentence(err.message)));
 
 // silentNodesBanner warns that a list lacks the data of nodes that did not respond.
-export const silentNodesBanner = (names) => names.length > 0 && banner("warning", "This list is incomplete.", `These nodes did not respond: ${names.join(", ")}.`);
+export const silentNodesBanner = (names) => names.length > 0 && banner("warning", "Some data is missing.", `These nodes did not respond: ${names.join(", ")}.`);
 
 // withCode renders the parts of a text that are in backquotes as code.
 export const withCode = (text) => text.split("`").map((part, i) => i % 2 ? h("code", {}, part) : part);
@@ -45,7 +45,7 @@ export const withCode = (text) => text.split("`").map((part, i) => i % 2 ? h("co
 export const emptyState = (iconName, title, text) => h("p", { class: "empty" }, icon(iconName), h("b", {}, title), text);
 
 // meter renders a bar that is filled to a fraction between 0 and 1.
-export const meter = (fraction, tone = "blue") => svg("svg", { class: `meter ${tone}`, role: "img", "aria-label": `${Math.round(fraction * 100)}% used` },
+export const meter = (fraction, tone = "blue") => svg("svg", { class: `meter ${tone}`, role: "img", "aria-label": `${Math.round(fraction * 100)}%` },
   svg("rect", { width: `${fraction > 0 ? Math.min(Math.max(fraction * 100, 1.5), 100) : 0}%`, height: "100%", rx: 3 }));
 
 // definitionList renders [name, value] pairs. Pairs with an undefined or empty value are omitted.

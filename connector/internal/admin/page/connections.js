@@ -88,7 +88,7 @@ export function connectionListView(query) {
 }
 
 const subscriptionColumns = [
-  { title: "Destination", class: "wraps", cell: (s) => s.filter },
+  { title: "Destination", class: "wraps", cell: (s) => s.durable_id ? h("a", { href: `#/subscriptions/${encodeName(s.durable_id)}` }, s.filter) : s.filter },
   { title: "ID", class: "name", wideScreenOnly: true, cell: (s) => s.id },
   { title: "Ack mode", wideScreenOnly: true, cell: (s) => s.browser ? "queue browser" : s.ack },
   { title: "Selector", class: "selector", cell: (s) => s.selector && h("code", {}, s.selector), isUsed: (s) => s.selector },

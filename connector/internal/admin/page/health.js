@@ -1,17 +1,28 @@
-// The state of this node, as the header shows it.
+// The state of this node and its cluster, as the header shows it.
 import { withCode } from "./components.js";
 import { formatTime, pluralize, toSentence } from "./format.js";
 import { node } from "./node.js";
 
-// nodeHealth returns a tone and a short label. For a failure, it also returns a title and an explanation.
+const problem = (tone, label, title, text, href = "#/nodes") => ({ tone, label, title, explanation: withCode(toSentence(text)), href });
+
+// nodeHealth returns a tone, a short label and a link to the details. If clients are affected, it also returns a title
+// and an explanation. The label is "Ready" only if the node can serve clients and store messages.
 export function nodeHealth() {
   const { overview, pollError, polledAt, points } = node;
-  const failure = (label, title, text) => ({ tone: "failure", label, title, explanation: withCode(toSentence(text)) });
   if (pollError?.status === 0) {
-    return failure("No response", "The node is not responding.", `This page shows the state at ${formatTime(points.at(-1)?.time ?? polledAt)}, and updates when the node is back`);
+    const time = formatTime(points.at(-1)?.time ?? polledAt);
+    return problem("failure", "No response", "The node is not responding.", `This page shows the state at ${time}, and updates when the node is back`);
   }
-  if (pollError) return failure("Unknown", "The node's state is not available.", pollError.message);
-  if (overview.not_ready) return failure("Not ready", "This node cannot serve clients.", overview.not_ready);
-  if (overview.warnings.length > 0) return { tone: "warning", label: pluralize(overview.warnings.length, "warning") };
-  return { tone: "ok", label: "Ready" };
+  if (pollError) return problem("failure", "Unknown", "The node's state is not available.", pollError.message);
+  const { quorum, not_ready: notReadyReason, warnings } = overview, failedCheck = overview.checks.find((check) => !check.ok);
+  if (quorum?.state === "lost") {
+    return problem("failure", "No quorum", "The cluster cannot store or deliver queued messages.",
+      `This node reaches ${quorum.nodes_up} of ${quorum.nodes} nodes, and the cluster needs ${quorum.needed}. It recovers by itself when enough nodes are running`);
+  }
+  if (quorum?.state === "electing") return problem("warning", "Electing", "The cluster is electing a leader.", "This normally takes a few seconds. Clients may have to wait");
+  if (notReadyReason) return problem("failure", "Not ready", "This node cannot serve clients.", notReadyReason);
+  if (failedCheck) return problem("failure", "Failing", `The ${failedCheck.name} check has failed.`, failedCheck.reason);
+  if (quorum && quorum.nodes_up < quorum.nodes) return { tone: "warning", label: `${quorum.nodes_up} of ${quorum.nodes} nodes`, href: "#/nodes" };
+  if (warnings.length > 0) return { tone: "warning", label: pluralize(warnings.length, "warning"), href: "#/" };
+  return { tone: "ok", label: "Ready", href: "#/nodes" };
 }

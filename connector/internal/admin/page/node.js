@@ -1,4 +1,5 @@
-// The state of this node, shared by all views: the latest overview and one hour of samples.
+// The state of this node, shared by all views: the latest overview, and one hour of its samples (points) and of the
+// backlog of all queues.
 import { fetchJSON, token } from "./api.js";
 import { startPolling } from "./poll.js";
 
@@ -6,7 +7,7 @@ import { startPolling } from "./poll.js";
 const fullResolutionAge = 10 * 60e3, maxAge = 60 * 60e3, coarseInterval = 9e3;
 const minSampleGap = 1e3; // Rates over a shorter interval would be meaningless spikes.
 
-export const node = { overview: null, points: [], pollError: null, polledAt: 0 };
+export const node = { overview: null, points: [], backlog: [], pollError: null, polledAt: 0 };
 
 const listeners = new Set();
 
@@ -41,6 +42,8 @@ function applyOverview(response) {
     if (keep) lastKeptTime = time;
     return keep;
   });
+  const newBacklog = response.backlog.map((sample) => ({ ...sample, time: Date.parse(sample.at) }));
+  node.backlog = [...node.backlog.filter(({ time }) => now - time < maxAge && !(time >= newBacklog[0]?.time)), ...newBacklog];
   node.overview = response;
 }
 

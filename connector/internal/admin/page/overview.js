@@ -4,9 +4,13 @@ import { Charts, timeSpanButtons } from "./chart.js";
 import { banner, card, definitionList, errorBanner, page, stats, withCode } from "./components.js";
 import { h, slot, updateChildren } from "./dom.js";
 import { formatAge, formatByteRate, formatBytes, formatCompact, formatCount, formatLatency, formatMessageRate, pluralize, toSentence } from "./format.js";
+import { nodeHealth } from "./health.js";
 import { node, onNodeUpdate } from "./node.js";
+import { nodeCountStat, nodeTotal } from "./nodes.js";
 import { startPolling } from "./poll.js";
-import { clientErrorsPanel, compatibilityPanel, problemQueuesCard } from "./problems.js";
+import { attentionCard, clientErrorsPanel, compatibilityPanel } from "./problems.js";
+import { publishButton } from "./publish.js";
+import { isDeadLetterQueue } from "./queue_actions.js";
 import { storageBanners } from "./queue_status.js";
 
 const maxWarnings = 10;
@@ -15,7 +19,10 @@ const inAndOut = (inName, outName) => [{ name: "in", color: "blue", value: (poin
 const sampleSeries = (name) => [{ color: "blue", value: (point) => point.sample[name] }];
 
 const mainCharts = [
-  { title: "Unacked messages", format: formatCount, formatAxis: formatCompact, series: sampleSeries("unacked") },
+  {
+    title: "Backlog", scope: () => "all queues", format: formatCount, formatAxis: formatCompact,
+    series: [{ name: "queued", color: "blue", value: (point) => point.messages }, { name: "dead letters", color: "warning", value: (point) => point.dead_letters }],
+  },
   { title: "Message rates", scope: () => "this node", format: formatMessageRate, formatAxis: formatCompact, series: inAndOut("messagesIn", "messagesOut") },
 ];
 
@@ -29,26 +36,27 @@ const nodeCharts = [
   },
 ];
 
-function renderAlarms({ checks, warnings, not_ready: notReady }) {
+function renderWarnings({ warnings }) {
   const moreCount = warnings.length - maxWarnings;
-  return [
-    checks.filter((check) => !check.ok && !notReady.includes(check.reason)).map((check) => banner("failure", `The ${check.name} check failed.`, toSentence(check.reason))),
-    warnings.length > 0 && banner("warning", "", h("ul", {}, warnings.slice(0, maxWarnings).map((warning) => h("li", {}, withCode(toSentence(warning.text)))),
-      moreCount > 0 && h("li", {}, `And ${formatCount(moreCount)} more.`))),
-  ];
+  return warnings.length > 0 && banner("warning", "", h("ul", {}, warnings.slice(0, maxWarnings).map((warning) => h("li", {}, withCode(toSentence(warning.text)))),
+    moreCount > 0 && h("li", {}, `And ${formatCount(moreCount)} more.`)));
 }
 
-// renderStats shows the headline numbers. queueList is null while it is not available.
-function renderStats(point, queueList) {
-  const queues = queueList ? [...queueList.queues, queueList.session_queues].filter(Boolean) : [];
-  const total = (name) => queueList ? formatCount(queues.reduce((sum, q) => sum + q[name], 0)) : "–";
+// renderStats shows the headline numbers. Each list is undefined while it is not available.
+function renderStats(point, { queues: queueList, nodes: nodeList }) {
+  const all = queueList?.queues ?? [], queues = all.filter((q) => !isDeadLetterQueue(q)), deadLetterQueues = all.filter((q) => isDeadLetterQueue(q) && q.messages > 0);
+  const total = (list, name) => queueList ? formatCount(list.reduce((sum, q) => sum + q[name], 0)) : "–";
   const rate = (value) => value === null ? "–" : formatMessageRate(value);
   return stats([
-    { label: "Queued messages", value: total("messages"), detail: queueList ? `in ${pluralize(queueList.queues.length, "queue")}` : "", href: "#/queues?sort=messages" },
-    { label: "Unacked", value: total("unacked"), detail: queueList ? `at ${total("consumers")} consumers` : "", href: "#/queues?sort=unacked" },
+    { label: "Queued messages", value: total(queues, "messages"), detail: queueList && `${total(queues, "unacked")} unacked`, href: "#/queues?sort=messages" },
+    {
+      label: "Dead letters", value: total(deadLetterQueues, "messages"), tone: deadLetterQueues.length > 0 && "warning", href: "#/queues?sort=dead",
+      detail: queueList && `in ${pluralize(deadLetterQueues.length, "queue")}`,
+    },
     { label: "Incoming", value: rate(point.messagesIn), detail: "on this node" },
     { label: "Outgoing", value: rate(point.messagesOut), detail: "on this node" },
-    { label: "Connections", value: formatCount(point.sample.connections), detail: "on this node", href: "#/connections" },
+    { label: "Connections", value: nodeList ? formatCount(nodeTotal(nodeList, (n) => n.connections)) : "–", detail: "on all nodes", href: "#/connections" },
+    { label: "Nodes up", value: "–", ...nodeList && nodeCountStat(nodeList), href: "#/nodes" },
   ]);
 }
 
@@ -58,6 +66,7 @@ function renderDetails(overview, point) {
     card({ title: "Node" }, definitionList([
       ["Name", overview.node], ["Version", overview.version], ["Uptime", formatAge(overview.started_at)],
       ["Authentication", overview.auth_mode === "none" ? "disabled" : overview.auth_mode], ["Subscriptions", formatCount(point.sample.subscriptions)],
+      ["Unacked messages", formatCount(point.sample.unacked)],
       ...transports.map(([name, n]) => [`Connections (${name})`, formatCount(n)]),
     ])),
     card({ title: "NATS" }, definitionList([
@@ -70,29 +79,33 @@ function renderDetails(overview, point) {
 
 // overviewView shows the state of the broker, with the most urgent information first.
 export function overviewView() {
-  const charts = new Charts(mainCharts, 190), smallCharts = new Charts(nodeCharts, 130);
-  const summary = slot(), problemQueues = slot(), details = h("div", { class: "columns" }), clientErrors = clientErrorsPanel(), compatibility = compatibilityPanel();
-  let queueList = null, queueError = null;
+  const charts = new Charts(mainCharts, 190), smallCharts = new Charts(nodeCharts, 130), clientErrors = clientErrorsPanel(), compatibility = compatibilityPanel();
+  const summary = slot(), attention = slot(), details = h("div", { class: "columns" });
+  const lists = {}, errors = {}; // The latest response or error of each polled API path.
   const draw = () => {
-    const { overview, points } = node;
+    const { overview, points, backlog } = node;
     if (!overview) return;
-    // While the node itself has failed, the banner above the view explains why the queues are missing.
-    const showsQueueError = queueError && !overview.not_ready && !node.pollError;
-    updateChildren(summary, renderAlarms(overview), queueList && storageBanners(queueList),
-      showsQueueError && errorBanner("Queue statistics are not available.", queueError), renderStats(points.at(-1), queueList));
-    updateChildren(problemQueues, queueList && problemQueuesCard(queueList.queues));
+    // During an outage, the banner above the view already explains why the queues are missing.
+    const queueError = !nodeHealth().explanation && errors.queues;
+    updateChildren(summary, renderWarnings(overview), lists.queues && storageBanners(lists.queues),
+      queueError && errorBanner("Queue statistics are not available.", queueError), renderStats(points.at(-1), lists));
+    updateChildren(attention, attentionCard(lists.queues?.queues ?? [], lists.subscriptions?.subscriptions ?? []));
     updateChildren(details, renderDetails(overview, points.at(-1)));
-    charts.update(points);
+    charts.update(backlog, points);
     smallCharts.update(points);
   };
-  const setQueues = (list, err) => {
-    [queueList, queueError] = [list, err];
-    draw();
+  const pollList = (path, query) => {
+    const store = (list, err) => {
+      [lists[path], errors[path]] = [list, err];
+      draw();
+    };
+    return startPolling(5e3, async (signal) => store(await fetchJSON(path, { query, signal })), (err) => store(undefined, err)).stop;
   };
-  const polling = startPolling(5e3, async (signal) => setQueues(await fetchJSON("queues", { signal }), null), (err) => setQueues(null, err));
-  const element = page({ title: "Overview", actions: timeSpanButtons(draw) },
-    summary, charts.element, h("div", { class: "columns wide problems" }, problemQueues, clientErrors.element), compatibility.element,
-    h("div", { class: "section-header" }, h("h2", {}, "This node")), smallCharts.element, details);
-  const disposers = [onNodeUpdate(draw), polling.stop, clientErrors.stop, compatibility.stop];
+  const element = page({ title: "Overview", actions: [timeSpanButtons(draw), publishButton()] },
+    summary, charts.element, h("div", { class: "columns wide problems" }, attention, clientErrors.element), compatibility.element,
+    h("h2", { class: "section-title" }, "This node"), smallCharts.element, details);
+  const disposers = [
+    pollList("queues"), pollList("nodes"), pollList("subscriptions", { state: "detached", sort: "messages", limit: 10 }), onNodeUpdate(draw), clientErrors.stop, compatibility.stop,
+  ];
   return { element, dispose: () => disposers.forEach((dispose) => dispose()) };
 }

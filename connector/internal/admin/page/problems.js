@@ -1,4 +1,5 @@
-// The overview's lists of problems: queues that need attention, recent ERROR frames, and compatibility warnings.
+// The overview's lists of problems: queues and subscriptions that need attention, recent ERROR frames, and compatibility
+// warnings.
 import { fetchJSON } from "./api.js";
 import { card, withCode } from "./components.js";
 import { button } from "./controls.js";
@@ -6,21 +7,27 @@ import { h, slot, updateChildren } from "./dom.js";
 import { formatTime, formatCount } from "./format.js";
 import { startPolling } from "./poll.js";
 import { byUrgency, queueBadge, queueURL } from "./queue_status.js";
+import { subscriptionBadge, subscriptionURL } from "./subscriptions.js";
 import { table } from "./table.js";
 
 const maxRows = 5;
 
-const queueColumns = [
-  { title: "Queue", class: "wraps", cell: (q) => q.name },
-  { title: "Status", cell: queueBadge },
-  { title: "Messages", number: true, wideScreenOnly: true, cell: (q) => formatCount(q.messages) },
+const attentionColumns = [
+  { title: "Name", class: "wraps", cell: (item) => item.name },
+  { title: "Type", wideScreenOnly: true, cell: (item) => item.type },
+  { title: "Status", cell: (item) => item.badge },
+  { title: "Messages", number: true, wideScreenOnly: true, cell: (item) => formatCount(item.messages) },
 ];
 
-// problemQueuesCard lists the queues that have a warning, if there are any.
-export function problemQueuesCard(queues) {
-  const title = "Queues that need attention", rows = queues.filter((q) => q.remark).sort(byUrgency);
-  return rows.length > 0 && card({ title, actions: rows.length > maxRows && h("a", { href: "#/queues?sort=remark" }, `Show all ${formatCount(rows.length)}`) },
-    table({ label: title, columns: queueColumns, rows: rows.slice(0, maxRows), href: (q) => queueURL(q.name) }));
+// attentionCard lists the most urgent queues and subscriptions that have a warning, if there are any.
+export function attentionCard(queues, subscriptions) {
+  const title = "Needs attention", items = [
+    ...queues.filter((q) => q.remark).map((q) => ({ ...q, type: "queue", badge: queueBadge(q), href: queueURL(q.name) })),
+    ...subscriptions.filter((s) => s.remark).map((s) => ({ ...s, type: "subscription", badge: subscriptionBadge(s), href: subscriptionURL(s) })),
+  ].sort(byUrgency);
+  const links = [h("a", { href: "#/queues?sort=remark" }, "All queues"), "·", h("a", { href: "#/subscriptions?sort=messages&state=detached" }, "All detached subscriptions")];
+  return items.length > 0 && card({ title, class: "attention", actions: items.length > maxRows && links },
+    table({ label: title, columns: attentionColumns, rows: items.slice(0, maxRows), href: (item) => item.href }));
 }
 
 // explainURL returns the link to the policy view that explains a denied action.

@@ -1,36 +1,26 @@
 // The view of one queue.
 import { fetchJSON } from "./api.js";
-import { card, definitionList, emptyState, errorBanner, meter, page, stats } from "./components.js";
-import { connectionURL, loginName } from "./connections.js";
+import { Charts, timeSpanButtons } from "./chart.js";
+import { banner, card, definitionList, emptyState, errorBanner, page, silentNodesBanner, stats } from "./components.js";
+import { consumersCard } from "./consumers.js";
 import { button } from "./controls.js";
 import { h, slot, updateChildren } from "./dom.js";
-import { formatAge, formatBytes, formatCount, formatMessageRate, toSentence } from "./format.js";
-import { messageBrowser } from "./message_browser.js";
+import { formatAge, formatBytes, formatCompact, formatCount, formatMessageRate, pluralize, toSentence } from "./format.js";
+import { MessageBrowser } from "./message_browser.js";
 import { startPolling } from "./poll.js";
-import { deadLetterCount, deleteQueue, purgeQueue, queuePath, redriveQueue } from "./queue_actions.js";
-import { queueAdvice, queueBadge, queueTone, queueURL } from "./queue_status.js";
-import { table } from "./table.js";
-
-const consumerColumns = [
-  { title: "User", class: "name", cell: loginName },
-  { title: "Client address", wideScreenOnly: true, cell: (r) => r.remote_addr },
-  { title: "Node", wideScreenOnly: true, cell: (r) => r.node },
-  { title: "Ack mode", wideScreenOnly: true, cell: (r) => r.ack },
-  { title: "Selector", class: "selector", cell: (r) => r.selector && h("code", {}, r.selector), isUsed: (r) => r.selector },
-  { title: "Exclusive", cell: (r) => r.exclusive ? "requested" : "", isUsed: (r) => r.exclusive },
-  { title: "Priority", number: true, cell: (r) => String(r.priority), isUsed: (r) => r.priority },
-  { title: "Unacked", number: true, cell: (r) => formatCount(r.unacked) },
-];
+import { publishButton } from "./publish.js";
+import { deadLetterCount, deleteMessages, deleteQueue, isDeadLetterQueue, moveMessages, purgeQueue, redriveMessages } from "./queue_actions.js";
+import { settingsCard } from "./queue_settings.js";
+import { queueAdvice, queueBadge, queuePath, queueTone, queueURL } from "./queue_status.js";
 
 function renderStats(q) {
-  const hasSize = !q.session_queue && !q.bound;
   return stats([
     { label: "Messages", value: formatCount(q.messages), tone: queueTone(q), detail: `${formatCount(q.waiting)} waiting` },
-    { label: "Unacked", value: formatCount(q.unacked), detail: `at ${formatCount(q.consumers)} ${q.consumers === 1 ? "consumer" : "consumers"}` },
-    { label: "Oldest message", value: q.oldest_at ? formatAge(q.oldest_at) : "–" },
-    !q.session_queue && { label: "Incoming", value: formatMessageRate(q.in_per_second) },
-    !q.session_queue && { label: "Outgoing", value: formatMessageRate(q.out_per_second) },
-    hasSize && { label: "Size", value: formatBytes(q.bytes), detail: q.max_bytes > 0 && `of ${formatBytes(q.max_bytes)}` },
+    { label: "Unacked", value: formatCount(q.unacked), detail: pluralize(q.consumers, "consumer") },
+    { label: "Oldest message", value: q.oldest_at ? formatAge(q.oldest_at) : "–", detail: q.oldest_at && "in the queue" },
+    !q.session_queue && { label: "Incoming", value: formatMessageRate(q.in_per_second), detail: "messages added" },
+    !q.session_queue && { label: "Outgoing", value: formatMessageRate(q.out_per_second), detail: "messages removed" },
+    !q.session_queue && !q.bound && { label: "Size", value: formatBytes(q.bytes), detail: q.max_bytes > 0 ? `of ${formatBytes(q.max_bytes)}` : "no limit" },
   ]);
 }
 
@@ -40,47 +30,70 @@ function describeDeadLetters({ name, dead_letter_queue: target, dead_letters: co
 }
 
 function renderDetails(q) {
-  const { dispatch } = q;
+  const { dispatch } = q, type = q.session_queue ? "session queue" : q.bound ? "bound to an existing stream" : isDeadLetterQueue(q) ? "dead-letter queue" : "queue";
   return [
     card({ title: "Details" }, definitionList([
-      ["Destination", q.destination], ["Type", q.session_queue ? "session queue" : q.bound ? "bound to an existing stream" : "queue"], ["Mode", q.session_queue ? "" : dispatch.mode],
-      ["Dead letters", describeDeadLetters(q)], ["JetStream stream", q.stream], ["JetStream consumer", q.consumer],
+      ["Destination", q.destination], ["Type", type], ["Mode", q.session_queue ? "" : dispatch.mode],
+      ["Dead letters", describeDeadLetters(q)], ["NATS stream", q.stream], ["NATS consumer", q.consumer],
     ])),
     dispatch.mode === "dispatched" && card({ title: "Dispatcher" }, definitionList([
       ["Node", dispatch.node], ["In the window", formatCount(dispatch.in_window)], ["Set aside", formatCount(dispatch.set_aside)], ["Message groups", formatCount(dispatch.groups)],
       ["Message priorities", dispatch.max_priority ? `0 to ${dispatch.max_priority}` : "ignored"], ["Exclusive", dispatch.exclusive ? "yes" : "no"],
     ])),
-    Object.keys(q.arguments).length > 0 && card({ title: "Arguments" }, definitionList(Object.entries(q.arguments))),
   ];
 }
 
-function renderActions(q, onChange) {
-  return !q.bound && [
-    deadLetterCount(q) > 0 && button("Redrive", { icon: "redrive", onclick: () => redriveQueue(q, onChange) }),
+const renderActions = (q, onChange) => [
+  publishButton(q.destination, onChange),
+  !q.bound && [
+    !q.session_queue && button("Move", { icon: "move", onclick: () => moveMessages(q, onChange) }),
     button("Purge", { icon: "purge", class: "danger", onclick: () => purgeQueue(q, onChange) }),
     !q.session_queue && button("Delete", { icon: "delete", class: "danger", onclick: () => deleteQueue(q) }),
-  ];
+  ],
+];
+
+const renderSelectionActions = (q, onChange, ids) => [
+  isDeadLetterQueue(q) && button("Redrive", { icon: "redrive", class: "small", "aria-label": "Redrive selected", onclick: () => redriveMessages(q, onChange, ids) }),
+  !q.session_queue && button("Move", { icon: "move", class: "small", "aria-label": "Move selected", onclick: () => moveMessages(q, onChange, ids) }),
+  button("Delete", { icon: "delete", class: "small danger", "aria-label": "Delete selected", onclick: () => deleteMessages(q, onChange, ids) }),
+];
+
+// deadLettersBanner offers to redrive the dead letters of a queue, or the messages of a dead-letter queue.
+function deadLettersBanner(q, onChange) {
+  const count = deadLetterCount(q), isElsewhere = !isDeadLetterQueue(q);
+  return count > 0 && !q.bound && banner("warning", `${pluralize(count, "dead letter")}.`,
+    "These messages could not be processed. Fix the cause, then redrive them to their original queue.",
+    h("div", { class: "actions" }, isElsewhere && h("a", { class: "button small", href: queueURL(q.dead_letter_queue) }, "View"),
+      button("Redrive", { icon: "redrive", class: "small needs-write", onclick: () => redriveMessages(q, onChange) })));
 }
 
-// queueView shows a queue with its consumers, its oldest messages and its settings.
+// queueView shows a queue with its backlog, its consumers, its oldest messages and its settings.
 export function queueView(name) {
-  const status = slot(), actions = h("div", { class: "slot needs-write" }), error = slot(), summary = slot(), consumers = slot(), details = h("div", { class: "columns" });
-  const messages = messageBrowser(`${queuePath(name)}/messages`);
-  const content = h("div", { class: "slot", hidden: true }, summary, consumers, messages.element, details);
+  let queue = null;
+  const status = slot(), actions = h("div", { class: "slot needs-write" }), error = slot(), summary = slot(), consumers = slot(), sideCards = h("div", { class: "stack" });
+  const drawChart = () => chart.update(queue.backlog.map(({ at, messages }) => ({ time: Date.parse(at), messages })));
+  const chart = new Charts([{
+    title: "Backlog", format: formatCount, formatAxis: formatCompact, series: [{ name: "messages", color: "blue", value: (point) => point.messages }], actions: timeSpanButtons(drawChart),
+  }]);
   const onChange = () => {
     polling.pollNow();
     messages.reload();
   };
+  const messages = new MessageBrowser(`${queuePath(name)}/messages`, (ids) => renderSelectionActions(queue, onChange, ids));
+  const content = h("div", { class: "slot", hidden: true }, summary,
+    h("div", { class: "with-side-column" }, h("div", { class: "stack" }, chart.element, consumers, messages.element), sideCards));
   const polling = startPolling(3000, async (signal) => {
-    const q = await fetchJSON(queuePath(name), { signal });
+    queue = await fetchJSON(queuePath(name), { signal });
+    if (messages.isEmpty && queue.waiting > 0) messages.reload();
     content.hidden = false;
-    updateChildren(error);
-    updateChildren(status, queueBadge(q));
-    updateChildren(actions, renderActions(q, onChange));
-    updateChildren(summary, queueAdvice(q), renderStats(q));
-    updateChildren(consumers, card({ title: "Consumers" },
-      table({ label: "Consumers", columns: consumerColumns, rows: q.readers, href: (r) => connectionURL(r.connection), emptyText: "This queue has no consumers." })));
-    updateChildren(details, renderDetails(q));
+    chart.element.hidden = queue.session_queue;
+    updateChildren(error, silentNodesBanner(queue.silent_nodes));
+    updateChildren(status, queueBadge(queue));
+    updateChildren(actions, renderActions(queue, onChange));
+    updateChildren(summary, queueAdvice(queue), deadLettersBanner(queue, onChange), renderStats(queue));
+    updateChildren(consumers, consumersCard(queue.readers));
+    updateChildren(sideCards, settingsCard(queue, onChange), renderDetails(queue));
+    drawChart();
   }, (err) => {
     updateChildren(status);
     if (err.status !== 404) return updateChildren(error, errorBanner("The queue could not be loaded.", err));

@@ -6,6 +6,9 @@ import { capitalize } from "./format.js";
 // queueURL returns the link to a queue's view.
 export const queueURL = (name) => `#/queues/${encodeName(name)}`;
 
+// queuePath returns the API path of a queue.
+export const queuePath = (name) => `queues/${encodeName(name)}`;
+
 // urgency ranks a queue by its status. A larger number is more urgent.
 const urgency = (q) => ({ "nearly full": 3, "not acknowledged": 2, "": 0 })[q.remark] ?? 1;
 
@@ -21,13 +24,12 @@ export const queueBadge = (q) => q.remark ? badge(queueTone(q), capitalize(q.rem
 
 const adviceByStatus = {
   "nearly full": "When this queue reaches its size limit, new messages are rejected.",
-  "dead letters": "These messages could not be processed. Fix the cause, then use Redrive to move them back to their original queue.",
   "no consumers": "Messages are waiting. Check that the consumer is running and subscribes to the correct destination.",
   "not acknowledged": "Consumers have received messages but are not acknowledging them. To requeue a consumer's messages now, close its connection.",
 };
 
-// queueAdvice explains a queue's status to the operator.
-export const queueAdvice = (q) => q.remark && banner(queueTone(q), `${capitalize(q.remark)}.`, adviceByStatus[q.remark]);
+// queueAdvice explains a queue's status to the operator. The queue's view has its own banner for dead letters.
+export const queueAdvice = (q) => q.remark in adviceByStatus && banner(queueTone(q), `${capitalize(q.remark)}.`, adviceByStatus[q.remark]);
 
 // storageBanners returns the problems in a response that lists the queues.
 export function storageBanners({ absent_servers: absentServers, offline_streams: offlineStreams, session_queues: sessionQueues }) {

@@ -1,11 +1,13 @@
 // The list of queues.
 import { fetchJSON } from "./api.js";
 import { card, emptyState, errorBanner, page, silentNodesBanner } from "./components.js";
-import { saveStateInURL, searchInput, textInput } from "./controls.js";
+import { button, saveStateInURL, searchInput, textInput } from "./controls.js";
 import { h, setText, slot, updateChildren } from "./dom.js";
 import { formatAge, formatBytes, formatCount, formatMessageRate, pluralize } from "./format.js";
 import { Grid, listState } from "./grid.js";
 import { startPolling } from "./poll.js";
+import { publishButton } from "./publish.js";
+import { createQueue } from "./queue_settings.js";
 import { byUrgency, queueBadge, queueTone, queueURL, storageBanners } from "./queue_status.js";
 import { table } from "./table.js";
 
@@ -29,7 +31,7 @@ const columns = [
   { title: "Out", key: "out", width: "4.5rem", number: true, wideScreenOnly: true, tooltip: "Messages removed from the queue per second", cell: (q) => formatMessageRate(q.out_per_second) },
   { title: "Size", key: "bytes", width: "5.25rem", number: true, wideScreenOnly: true, cell: (q) => q.bound ? "" : formatBytes(q.bytes) },
   {
-    title: "Dead letters", key: "dead", width: "6.5rem", number: true, wideScreenOnly: true, tooltip: "Messages in this queue's dead-letter queue",
+    title: "Dead", key: "dead", width: "4rem", number: true, wideScreenOnly: true, tooltip: "Dead letters: messages in this queue's dead-letter queue",
     tone: (q) => q.dead_letters > 0 && "warning", cell: (q) => formatCount(q.dead_letters),
   },
 ];
@@ -93,7 +95,8 @@ export function queueListView(query) {
     sessionQueues.update(response.session_queues);
     draw();
   }, (err) => updateChildren(banners, errorBanner("The queues could not be loaded.", err)));
-  const element = page({ title: "Queues", subtitle: "Each message is stored until one consumer acknowledges it." }, banners,
+  const actions = [button("Create queue", { icon: "add", class: "needs-write", onclick: createQueue }), publishButton("", polling.pollNow)];
+  const element = page({ title: "Queues", subtitle: "A queue keeps each message until it is acknowledged.", actions }, banners,
     card({ note: [searchInput("Search by name", state.search, (text) => { state.search = text; onQueryChange(); }), totalLabel] }, grid.element),
     sessionQueues.element);
   return { element, dispose: polling.stop };

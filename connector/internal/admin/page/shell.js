@@ -45,9 +45,9 @@ export function createShell(routes) {
     sidebar, h("header", {}, brand(), nodeName, status, buttonGroup("Theme", themes, savedTheme(), setTheme), account, menuButton), main);
 
   onNodeUpdate(() => {
-    const { overview } = node, { tone, label, title, explanation } = nodeHealth();
+    const { overview } = node, { tone, label, title, explanation, href } = nodeHealth();
     document.body.classList.toggle("can-write", canWrite());
-    updateChildren(status, h("a", { href: "#/" }, badge(tone, label)));
+    updateChildren(status, h("a", { href }, badge(tone, label)));
     updateChildren(outage, explanation && banner(tone, title, explanation));
     if (!overview) return;
     updateChildren(nodeName, "Node ", h("b", {}, overview.node));

@@ -5,6 +5,7 @@ import { field, saveStateInURL, textInput } from "./controls.js";
 import { h, setChildren, setText, slot } from "./dom.js";
 import { formatTime, formatCount, pluralize } from "./format.js";
 import { renderMessage } from "./message.js";
+import { publishButton } from "./publish.js";
 
 const maxMessages = 500;
 
@@ -56,7 +57,7 @@ export function tailView(query) {
     stop();
     setChildren(error, errorBanner("The live tail stopped.", new Error(endReason)));
   };
-  const element = page({ title: "Live tail", subtitle: "Watch the messages of a topic as they arrive. Wildcards are allowed." },
+  const element = page({ title: "Live tail", subtitle: "Watch the messages of a topic as they arrive. Wildcards are allowed.", actions: publishButton() },
     h("form", { class: "card card-body inline-form", onsubmit: (event) => { event.preventDefault(); if (controller) stop(); else follow(); } },
       field("Topic", destination), field("Selector (optional)", selector), button),
     error, card({ title: "Messages", note: totalLabel }, placeholder, list));

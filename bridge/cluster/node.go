@@ -40,6 +40,9 @@ type Process struct {
 	StartedAt       time.Time `json:"started_at"`
 	ConnectionCount int       `json:"connections"`
 	IsDraining      bool      `json:"draining"`
+	// InPerSecond and OutPerSecond are the recent rates of SEND and MESSAGE frames.
+	InPerSecond  float64 `json:"in_per_second"`
+	OutPerSecond float64 `json:"out_per_second"`
 	// Problem says why the node is not ready or cannot store messages. It is empty if the node is healthy.
 	Problem string `json:"problem"`
 }

@@ -49,10 +49,12 @@ type Node struct {
 	Version         string     `json:"version"`
 	StartedAt       *time.Time `json:"started_at"`
 	ConnectionCount int        `json:"connections"`
-	Problem         string     `json:"problem"`     // Why the node is not ready or cannot store messages.
-	NATSServer      string     `json:"nats_server"` // The NATS server that the node is connected to.
-	Disk            *Disk      `json:"disk"`        // null with an external NATS server.
-	Replicas        *Replicas  `json:"replicas"`    // null with an external NATS server.
+	InPerSecond     float64    `json:"in_per_second"`  // SEND frames, averaged over 10 s.
+	OutPerSecond    float64    `json:"out_per_second"` // MESSAGE frames, averaged over 10 s.
+	Problem         string     `json:"problem"`        // Why the node is not ready or cannot store messages.
+	NATSServer      string     `json:"nats_server"`    // The NATS server that the node is connected to.
+	Disk            *Disk      `json:"disk"`           // null with an external NATS server.
+	Replicas        *Replicas  `json:"replicas"`       // null with an external NATS server.
 }
 
 // Disk describes the disk that holds a node's store directory.

@@ -682,6 +682,8 @@ components:
         version: {type: string}
         started_at: {type: [string, "null"], format: date-time}
         connections: {type: integer}
+        in_per_second: {type: number, description: "Messages that the node's clients sent, averaged over 10 seconds"}
+        out_per_second: {type: number, description: "Messages delivered to the node's clients, averaged over 10 seconds"}
         problem: {type: string, description: Why the node is not ready or cannot store messages. Empty if the node is healthy.}
         nats_server: {type: string, description: The name of the NATS server that the node is connected to}
         disk:

@@ -17,6 +17,7 @@ import (
 func (o *Operator) describeProcess() cluster.Process {
 	p := cluster.Process{Version: o.cfg.Version, StartedAt: o.createdAt, IsDraining: o.cfg.Env.Draining.Load()}
 	p.ConnectionCount = o.cfg.Sessions.ClientCount()
+	p.InPerSecond, p.OutPerSecond = o.history.messageRates(o.createdAt)
 	if err := o.cfg.Node.Ready(); err != nil {
 		p.Problem = err.Error()
 	} else if err := o.cfg.Node.StoreError(); err != nil {
@@ -44,6 +45,7 @@ func newAdminNode(n cluster.Node, natsServer string) admin.Node {
 	}
 	node.Version, node.StartedAt, node.NATSServer = n.Process.Version, &n.Process.StartedAt, natsServer
 	node.ConnectionCount, node.Problem = n.Process.ConnectionCount, n.Process.Problem
+	node.InPerSecond, node.OutPerSecond = n.Process.InPerSecond, n.Process.OutPerSecond
 	if s := n.Store; s != nil {
 		node.Disk = &admin.Disk{UsedBytes: s.UsedBytes, FreeBytes: s.FreeBytes, TotalBytes: s.TotalBytes}
 		node.Replicas = &admin.Replicas{StreamCount: s.StreamCount, LeadingCount: s.LeadingCount, NotCurrentCount: s.NotCurrentCount}

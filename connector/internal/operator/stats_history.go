@@ -45,6 +45,22 @@ func (h *statsHistory) samplesAfter(t time.Time) []admin.MetricsSample {
 	return nil
 }
 
+// messageRates returns the messages per second between the last two samples, or between startedAt and the only sample.
+func (h *statsHistory) messageRates(startedAt time.Time) (in, out float64) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	count := len(h.samples)
+	if count == 0 {
+		return 0, 0
+	}
+	previous, last := admin.MetricsSample{At: startedAt}, h.samples[count-1]
+	if count > 1 {
+		previous = h.samples[count-2]
+	}
+	seconds := max(last.At.Sub(previous.At), time.Second).Seconds() // The clock may have been set back.
+	return float64(last.MessagesIn-previous.MessagesIn) / seconds, float64(last.MessagesOut-previous.MessagesOut) / seconds
+}
+
 // StartHistory starts a goroutine in wg that records a sample every 10 s until ctx is done.
 func (o *Operator) StartHistory(ctx context.Context, wg *sync.WaitGroup) {
 	wg.Go(func() {

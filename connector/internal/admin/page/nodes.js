@@ -4,7 +4,7 @@ import { badge, banner, card, definitionList, errorBanner, meter, page, stats, w
 import { button } from "./controls.js";
 import { openDialog } from "./dialog.js";
 import { h, slot, updateChildren } from "./dom.js";
-import { formatAge, formatBytes, formatCount, formatTime, pluralize, toSentence } from "./format.js";
+import { formatAge, formatBytes, formatCount, formatMessageRate, formatTime, pluralize, toSentence } from "./format.js";
 import { startPolling } from "./poll.js";
 
 const modeDescriptions = {
@@ -72,7 +72,8 @@ const renderRunningNode = (n, mode) => [
   definitionList([
     ["Stored data", n.disk ? formatBytes(n.disk.used_bytes) : ""],
     mode === "cluster" ? ["Leader of", n.replicas ? pluralize(n.replicas.leading, "stream") : ""] : ["Streams", n.replicas ? formatCount(n.replicas.streams) : ""],
-    ["Connections", formatCount(n.connections)], ["Uptime", n.started_at ? formatAge(n.started_at) : ""], ["Version", n.version], ["NATS server", mode === "external" ? n.nats_server : ""],
+    ["Connections", formatCount(n.connections)], ["Messages", `${formatMessageRate(n.in_per_second)} in, ${formatMessageRate(n.out_per_second)} out`],
+    ["Uptime", n.started_at ? formatAge(n.started_at) : ""], ["Version", n.version], ["NATS server", mode === "external" ? n.nats_server : ""],
   ]),
 ];
 

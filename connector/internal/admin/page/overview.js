@@ -46,16 +46,21 @@ function renderWarnings({ warnings }) {
 function renderStats(point, { queues: queueList, nodes: nodeList }) {
   const all = queueList?.queues ?? [], queues = all.filter((q) => !isDeadLetterQueue(q)), deadLetterQueues = all.filter((q) => isDeadLetterQueue(q) && q.messages > 0);
   const total = (list, name) => queueList ? formatCount(list.reduce((sum, q) => sum + q[name], 0)) : "–";
-  const rate = (value) => value === null ? "–" : formatMessageRate(value);
+  // A single node uses the latest point of its chart, which is more recent than the rate in the node list.
+  const rate = (name, ownRate) => {
+    const value = nodeList?.nodes.length > 1 ? nodeTotal(nodeList, (n) => n[name]) : ownRate;
+    return nodeList && value !== null ? formatMessageRate(value) : "–";
+  };
+  const scope = nodeList?.nodes.length > 1 ? "on all nodes" : "on this node";
   return stats([
     { label: "Queued messages", value: total(queues, "messages"), detail: queueList && `${total(queues, "unacked")} unacked`, href: "#/queues?sort=messages" },
     {
       label: "Dead letters", value: total(deadLetterQueues, "messages"), tone: deadLetterQueues.length > 0 && "warning", href: "#/queues?sort=dead",
       detail: queueList && `in ${pluralize(deadLetterQueues.length, "queue")}`,
     },
-    { label: "Incoming", value: rate(point.messagesIn), detail: "on this node" },
-    { label: "Outgoing", value: rate(point.messagesOut), detail: "on this node" },
-    { label: "Connections", value: nodeList ? formatCount(nodeTotal(nodeList, (n) => n.connections)) : "–", detail: "on all nodes", href: "#/connections" },
+    { label: "Incoming", value: rate("in_per_second", point.messagesIn), detail: scope },
+    { label: "Outgoing", value: rate("out_per_second", point.messagesOut), detail: scope },
+    { label: "Connections", value: nodeList ? formatCount(nodeTotal(nodeList, (n) => n.connections)) : "–", detail: scope, href: "#/connections" },
     { label: "Nodes up", value: "–", ...nodeList && nodeCountStat(nodeList), href: "#/nodes" },
   ]);
 }

@@ -1,21 +1,16 @@
 package interop_test
 
 import (
-	"bytes"
 	"context"
-	"encoding/json"
 	"flag"
 	"fmt"
 	"math"
 	"math/rand/v2"
-	"os/exec"
-	"path/filepath"
 	"strings"
 	"sync"
 	"testing"
 	"time"
 
-	"github.com/natstomp/natstomp/connector"
 	"github.com/natstomp/natstomp/test/rig"
 	"github.com/natstomp/natstomp/test/stompclient"
 	"github.com/natstomp/natstomp/test/testserver"
@@ -39,36 +34,32 @@ p, role:service, queues, >, *, allow
 `
 
 // TestScreenshots writes the screenshots of the web UI for the documentation. It simulates an online shop on a real
-// server. Run it with make screenshots.
+// cluster. Run it with make screenshots.
 func TestScreenshots(t *testing.T) {
 	if *screenshotDir == "" {
 		t.Skip("run make screenshots to regenerate the screenshots")
 	}
-	modules, chromiumPath := requireChromium(t)
-	srv := testserver.Start(t, "--auth-mode", "users", "--auth-users-file", writeShopUsers(t),
-		"--authz-policy", rig.WriteFile(t, "policy.csv", shopPolicy),
-		"--nats-embedded-store-dir", t.TempDir(), // The default for tests is a RAM disk, which the overview would report.
-		"--nats-embedded-durability", connector.DefaultConfig().NATS.Embedded.Durability)
-	t.Logf("the web UI is at http://%s/", srv.AdminAddr)
+	users, policy := writeShopUsers(t), rig.WriteFile(t, "policy.csv", shopPolicy)
+	routes := testserver.FreeAddresses(t, 3)
+	var nodes []*testserver.Server
+	for i, address := range routes {
+		nodes = append(nodes, testserver.StartClusterNode(t, fmt.Sprint("node-", i+1), address, routes,
+			"--auth-mode", "users", "--auth-users-file", users, "--authz-policy", policy,
+			"--nats-embedded-store-dir", t.TempDir())) // The default for tests is a RAM disk, which causes a warning.
+	}
+	testserver.WaitUntilReady(t, nodes...)
+	t.Logf("the web UI is at http://%s/", nodes[0].AdminAddr)
 	ctx, cancel := context.WithCancel(t.Context())
-	s := &shop{t: t, ctx: ctx, srv: srv}
+	s := &shop{t: t, ctx: ctx, nodes: nodes}
 	t.Cleanup(s.wg.Wait) // Cleanups run in reverse order, so this one runs after the connections are closed.
 	defer cancel()
 	s.startQueueTraffic()
+	s.createSubscriptions()
 	s.startTopicTraffic()
 
-	scriptInput, err := json.Marshal(map[string]any{
-		"address": "http://" + srv.AdminAddr, "chromium": chromiumPath, "directory": *screenshotDir,
-		"warmupMs": screenshotWarmup.Milliseconds(), "queue": "invoices",
+	runWebUIScript(t, "screenshots.mjs", nodes[0], map[string]any{
+		"directory": *screenshotDir, "warmupMs": screenshotWarmup.Milliseconds(), "queue": "invoices",
 	})
-	if err != nil {
-		t.Fatal(err)
-	}
-	cmd := exec.CommandContext(ctx, "node", filepath.Join(jsDir, "screenshots.mjs"), modules)
-	cmd.Stdin = bytes.NewReader(scriptInput)
-	if out, err := cmd.CombinedOutput(); err != nil {
-		t.Fatalf("%v\n%s", err, out)
-	}
 }
 
 // writeShopUsers writes a users file for shopUsers and returns its path.
@@ -87,10 +78,10 @@ func writeShopUsers(t *testing.T) string {
 
 // A shop is a set of STOMP clients that send and receive messages until ctx is done.
 type shop struct {
-	t   *testing.T
-	ctx context.Context
-	srv *testserver.Server
-	wg  sync.WaitGroup
+	t     *testing.T
+	ctx   context.Context
+	nodes []*testserver.Server
+	wg    sync.WaitGroup
 }
 
 // startQueueTraffic starts the producers and consumers. The consumers of invoices and thumbnails are too slow, so these
@@ -125,6 +116,32 @@ func (s *shop) startQueueTraffic() {
 	}
 }
 
+// createSubscriptions creates durable subscriptions and the queues of a virtual topic. Two of them are abandoned.
+func (s *shop) createSubscriptions() {
+	for _, sub := range []struct {
+		user, destination, name string
+		isAbandoned             bool
+	}{
+		{"dashboard", "/topic/prices/eur", "price-history", true},
+		{"search-indexer", "/topic/stock/berlin", "stock-index", false},
+		{"warehouse", "/queue/Consumer.picking.VirtualTopic.orders", "", false},
+		{"mailer", "/queue/Consumer.survey.VirtualTopic.orders", "", true},
+	} {
+		c := s.connect(sub.user, "client-id", sub.user)
+		if sub.name == "" {
+			c.Subscribe("1", sub.destination)
+		} else {
+			c.Subscribe("1", sub.destination, "durable-subscription-name", sub.name)
+		}
+		if sub.isAbandoned {
+			c.SendWithReceipt("DISCONNECT")
+		} else {
+			s.consume(c, 0)
+		}
+	}
+	s.produce(s.connect("checkout"), "/topic/VirtualTopic.orders", 2)
+}
+
 // startTopicTraffic starts the publishers and subscribers. Storefront pages subscribe over WebSocket, and more of them
 // connect during the warm-up.
 func (s *shop) startTopicTraffic() {
@@ -156,7 +173,7 @@ func (s *shop) startTopicTraffic() {
 
 // runStorefrontPage receives prices over WebSocket until the shop stops.
 func (s *shop) runStorefrontPage() error {
-	c, err := stompclient.DialWebSocket(s.srv.WebSocketURL)
+	c, err := stompclient.DialWebSocket(s.nodes[rand.N(len(s.nodes))].WebSocketURL)
 	if err != nil {
 		return err
 	}
@@ -171,8 +188,9 @@ func (s *shop) runStorefrontPage() error {
 	return err
 }
 
-func (s *shop) connect(user string) *rig.Client {
-	return rig.Connect(s.t, s.srv.TCPAddr, "login", user, "passcode", user)
+// connect connects a user to a random node. headers are added to the CONNECT frame.
+func (s *shop) connect(user string, headers ...string) *rig.Client {
+	return rig.Connect(s.t, s.nodes[rand.N(len(s.nodes))].TCPAddr, append([]string{"login", user, "passcode", user}, headers...)...)
 }
 
 // createDeadLetters sends count messages to a queue and rejects each of them.

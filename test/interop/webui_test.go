@@ -45,7 +45,6 @@ var htmlInjectionDestinationNames = []string{
 // with injection attempts in the data.
 func TestWebUI(t *testing.T) {
 	t.Parallel()
-	modules, chromiumPath := requireChromium(t)
 	srv := testserver.Start(t, "--config", rig.WriteFile(t, "natstomp.yaml", "listeners:\n  admin:\n    tokens: ["+adminTokenSetting(t, "looks", "read")+", "+adminTokenSetting(t, "acts", "operate")+"]\n"),
 		"--limits-queues", "0", "--queues-sessions", "*-user*", "--log-level", "warn")
 	createClientsAndQueues(t, srv)
@@ -69,24 +68,33 @@ func TestWebUI(t *testing.T) {
 	stop := startInjectionPublisher(t, srv)
 	defer stop()
 
-	scriptInput, err := json.Marshal(map[string]any{
-		"address": "http://" + srv.AdminAddr, "chromium": chromiumPath, "texts": htmlInjectionTexts, "tokens": htmlInjectionDestinationNames, "clients": clientCount, "queues": queueCount,
+	runWebUIScript(t, "webui.mjs", srv, map[string]any{
+		"texts": htmlInjectionTexts, "tokens": htmlInjectionDestinationNames, "clients": clientCount, "queues": queueCount,
 	})
+	sender.ExpectMessage("letter")
+	clientToDisconnect.ExpectError("disconnected by an operator")
+	if out, err := srv.Command("queues", "ls", "--listeners-admin-address", srv.AdminAddr); err != nil || strings.Contains(out, "shown") {
+		t.Errorf("got %v, %s, want a list without the deleted queue", err, out)
+	}
+}
+
+// runWebUIScript runs a script in testdata/js that opens srv's web UI in Chromium. It adds the address of the UI and
+// the path of Chromium to task, and passes task to the script as JSON.
+func runWebUIScript(t *testing.T, script string, srv *testserver.Server, task map[string]any) {
+	t.Helper()
+	modules, chromiumPath := requireChromium(t)
+	task["address"], task["chromium"] = "http://"+srv.AdminAddr, chromiumPath
+	input, err := json.Marshal(task)
 	if err != nil {
 		t.Fatal(err)
 	}
-	cmd := exec.CommandContext(t.Context(), "node", filepath.Join(jsDir, "webui.mjs"), modules)
-	cmd.Stdin = bytes.NewReader(scriptInput)
+	cmd := exec.CommandContext(t.Context(), "node", filepath.Join(jsDir, script), modules)
+	cmd.Stdin = bytes.NewReader(input)
 	cmd.WaitDelay = time.Second
 	out, err := cmd.CombinedOutput()
 	t.Logf("%s", out)
 	if err != nil {
 		t.Fatal(err)
-	}
-	sender.ExpectMessage("letter")
-	clientToDisconnect.ExpectError("disconnected by an operator")
-	if out, err := srv.Command("queues", "ls", "--listeners-admin-address", srv.AdminAddr); err != nil || strings.Contains(out, "shown") {
-		t.Errorf("got %v, %s, want a list without the deleted queue", err, out)
 	}
 }
 

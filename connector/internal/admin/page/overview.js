@@ -99,18 +99,19 @@ export function overviewView() {
     charts.update(backlog, points);
     smallCharts.update(points);
   };
-  const pollList = (path, query) => {
+  const pollList = (path, intervalMs, query) => {
     const store = (list, err) => {
       [lists[path], errors[path]] = [list, err];
       draw();
     };
-    return startPolling(5e3, async (signal) => store(await fetchJSON(path, { query, signal })), (err) => store(undefined, err)).stop;
+    return startPolling(intervalMs, async (signal) => store(await fetchJSON(path, { query, signal })), (err) => store(undefined, err)).stop;
   };
   const element = page({ title: "Overview", actions: [timeSpanButtons(draw), publishButton()] },
     summary, charts.element, h("div", { class: "columns wide problems" }, attention, clientErrors.element), compatibility.element,
     h("h2", { class: "section-title" }, "This node"), smallCharts.element, details);
   const disposers = [
-    pollList("queues"), pollList("nodes"), pollList("subscriptions", { state: "detached", sort: "messages", limit: 10 }), onNodeUpdate(draw), clientErrors.stop, compatibility.stop,
+    pollList("queues", 5e3), pollList("nodes", 5e3), pollList("subscriptions", 15e3, { state: "detached", sort: "messages", limit: 10 }),
+    onNodeUpdate(draw), clientErrors.stop, compatibility.stop,
   ];
   return { element, dispose: () => disposers.forEach((dispose) => dispose()) };
 }

@@ -1,98 +1,10 @@
 /**
- * Tests the web UI in Chromium. It exercises every view and action with the keyboard alone, and the topic list with the
- * mouse as well.
- *
- *     node webui.mjs MODULES
- *
- * MODULES is the directory that contains node_modules. The script reads a JSON object from standard input with the
- * address of the admin listener, the expected contents of the broker, and texts that must be displayed verbatim. It
- * exits with a non-zero status at the first failure.
+ * Tests the views of the web UI with the keyboard alone, and the topic list with the mouse as well. The task has the
+ * expected contents of the broker, and texts that must be displayed verbatim. See webui_helpers.mjs.
  */
 
 import assert from "node:assert/strict";
-import { readFileSync } from "node:fs";
-import { createRequire } from "node:module";
-
-const require = createRequire(`${process.argv[2]}/`);
-const { chromium } = require("playwright-core");
-const task = JSON.parse(readFileSync(0, "utf8"));
-const waitTimeoutMs = 20_000;
-
-const browser = await chromium.launch({ executablePath: task.chromium, args: ["--no-sandbox", "--disable-dev-shm-usage"] });
-
-/** openPage returns a page that records problems: cross-origin requests, errors, and the effects of injected text. */
-async function openPage(options = {}, expectedConsoleMessages = /^$/) {
-  const context = await browser.newContext({ viewport: { width: 1280, height: 800 }, ...options });
-  const page = await context.newPage();
-  page.setDefaultTimeout(waitTimeoutMs);
-  const pageProblems = [];
-  page.on("request", (request) => { if (new URL(request.url()).origin !== task.address) pageProblems.push(`unexpected request to ${request.url()}`); });
-  page.on("console", (message) => { if (message.type() !== "log" && !expectedConsoleMessages.test(message.text())) pageProblems.push(`unexpected console message: ${message.text()}`); });
-  page.on("pageerror", (error) => pageProblems.push(error.stack));
-  page.on("dialog", (dialog) => { pageProblems.push(`unexpected dialog: ${dialog.message()}`); dialog.dismiss(); });
-  page.assertNoProblems = async () => {
-    assert.deepEqual(pageProblems, []);
-    assert.equal(await page.evaluate(() => typeof pwned), "undefined");
-    assert.equal(await page.locator("main :is(script, img, iframe, style, base, meta, math, form form)").count(), 0, "injected text created an element");
-    assert.equal(await page.locator("[onfocus], [onclick], [onload], [onerror], [style*=display]").count(), 0, "injected text created an attribute");
-  };
-  return page;
-}
-
-/** step runs f and reports how long it took. */
-async function step(name, page, f) {
-  const startTime = performance.now();
-  try {
-    await f();
-    await page.assertNoProblems();
-  } catch (error) {
-    console.log(`${name}: ${error.stack}`);
-    console.log((await page.locator("body").innerText().catch(() => "")).slice(0, 2000));
-    await browser.close();
-    process.exit(1);
-  }
-  console.log(`${String(Math.round(performance.now() - startTime)).padStart(6)} ms  ${name}`);
-}
-
-/** waitForText waits for an element that matches selector and contains text. */
-const waitForText = (page, selector, text) => page.locator(selector).filter({ hasText: text }).first().waitFor();
-
-/** tabTo presses key until an element that matches selector has the focus. */
-async function tabTo(page, selector, key = "Tab") {
-  for (let n = 0; n < 60; n++) {
-    await page.keyboard.press(key);
-    if (await page.evaluate((selector) => document.activeElement.matches(selector), selector)) return;
-  }
-  assert.fail(`the Tab key never focused ${selector}`);
-}
-
-/** focusWithKeyboard tabs towards element until it has the focus, and checks that the focus is visible. */
-async function focusWithKeyboard(element) {
-  for (let n = 0; n < 100; n++) {
-    const outlineStyle = await element.evaluate((e) => e === document.activeElement && getComputedStyle(e).outlineStyle);
-    assert.notEqual(outlineStyle, "none", `${element} has the focus but no visible outline`);
-    if (outlineStyle) return;
-    const isBeforeFocus = await element.evaluate((e) => document.activeElement.compareDocumentPosition(e) & Node.DOCUMENT_POSITION_PRECEDING);
-    await element.page().keyboard.press(isBeforeFocus ? "Shift+Tab" : "Tab");
-  }
-  assert.fail(`the Tab key never focused ${element}`);
-}
-
-/** press focuses element with the keyboard and presses key. */
-async function press(element, key = "Enter") {
-  await focusWithKeyboard(element);
-  await element.page().keyboard.press(key);
-}
-
-/** typeInto replaces the text of a field using the keyboard. */
-async function typeInto(field, text) {
-  await press(field, "ControlOrMeta+a");
-  // Insert all text at once, so that the list is not rendered for a partial search term.
-  await field.page().keyboard.insertText(text);
-}
-
-/** openView navigates to the named view using the keyboard. */
-const openView = (page, name) => press(page.locator(`nav a[href$=${name}]`));
+import { browser, confirmDialog, openPage, openView, press, pressButton, step, tabTo, task, typeInto, waitForText } from "./webui_helpers.mjs";
 
 /** searchList searches a list and returns the text of the first cell of each row. */
 async function searchList(page, viewPath, search, count) {
@@ -113,11 +25,19 @@ await step("headers", page, async () => {
 });
 
 await step("overview", page, async () => {
-  await waitForText(page, "figure", /^Connections5,0\d\d/);
-  await page.waitForFunction(() => document.querySelectorAll("path.trace[d^=M]").length === 8);
-  await waitForText(page, "figure", /^Message rates[1-9]\d*\/s in/);
+  await waitForText(page, ".stat", /^Connections5,0\d\d/);
+  await waitForText(page, ".stat", /^Queued messages1,0\d\d/);
+  await waitForText(page, ".stat", /^Dead letters1in 1 queue/);
+  await waitForText(page, "figure", /^Connections.*5,0\d\d/);
+  await page.waitForFunction(() => document.querySelectorAll("path.trace[d^=M]").length === 9);
+  await waitForText(page, "figure", /^Message ratesthis node[1-9]\d*\/s in/);
+  const labelsInPlots = await page.locator(".plot").evaluateAll((plots) => plots.flatMap((plot) => {
+    const axis = plot.querySelector(".base").getBoundingClientRect();
+    return [...plot.querySelectorAll("text")].filter((text) => text.getBoundingClientRect().right > axis.left && text.getBoundingClientRect().top < axis.top).map((text) => text.textContent);
+  }));
+  assert.deepEqual(labelsInPlots, []);
   await waitForText(page, "dl", /^Namenatstomp|^Name.+Versiondev/);
-  await waitForText(page, ".problems td", "no consumers");
+  await waitForText(page, ".problems td", "No consumers");
   // An ERROR frame and the client that received it.
   for (const text of task.texts.slice(0, 2)) await waitForText(page, ".problems td", text);
   // Two compatibility warnings of one kind.
@@ -125,10 +45,10 @@ await step("overview", page, async () => {
   await waitForText(page, ".compatibility td", "the header has no effect");
   await press(page.locator(".compatibility button"));
   await waitForText(page, ".compatibility td", task.texts[0]);
-  await press(page.getByRole("button", { name: "Last hour" }));
+  await press(page.getByRole("button", { name: "1 hour" }));
   await tabTo(page, ".charts");
   await page.keyboard.press("ArrowLeft");
-  await waitForText(page, ".cursor-time", /^\d\d:\d\d:\d\d$/);
+  await waitForText(page, "figcaption .scope", /^\d\d:\d\d:\d\d$/);
 });
 
 await step("disconnect a client with the keyboard", page, async () => {
@@ -144,9 +64,7 @@ await step("disconnect a client with the keyboard", page, async () => {
   await waitForText(page, "td", "/topic/quiet");
   await tabTo(page, "button.danger");
   await page.keyboard.press("Enter");
-  await tabTo(page, "dialog .danger");
-  await page.keyboard.press("Enter");
-  await waitForText(page, ".notice", "The connection was closed.");
+  await confirmDialog(page, "Close this connection?", "The connection was closed.");
 });
 
 await step(`${task.clients} connections`, page, async () => {
@@ -195,7 +113,9 @@ await step("open a topic with the keyboard", page, async () => {
 
 await step("injection attempts in bodies and headers", page, async () => {
   await page.goto(`${task.address}/stomp#/queues/bodies`);
-  await press(page.getByRole("button", { name: "Show more" }));
+  await pressButton(page, "Show more");
+  await waitForText(page, "summary", `#${task.texts.length}`);
+  await pressButton(page, "Expand all");
   await page.waitForFunction((count) => document.querySelectorAll("pre").length === count, task.texts.length);
   assert.deepEqual(await page.locator("pre").allTextContents(), task.texts);
   for (const text of task.texts) assert.ok((await page.locator("dd").allTextContents()).includes(text), text);
@@ -203,10 +123,10 @@ await step("injection attempts in bodies and headers", page, async () => {
 
 await step("a dispatched queue, with injection attempts in selectors", page, async () => {
   await page.goto(`${task.address}/stomp#/queues/selectors`);
-  for (const row of [/^Modedispatched$/, /^Waiting1$/, /^Unacked0$/, /^In the window1$/, /^Message groups0$/]) await waitForText(page, "dl > div", row);
+  for (const row of [/^Modedispatched$/, /^Messages11 waiting$/, /^Unacked016 consumers$/, /^In the window1$/, /^Message groups0$/]) await waitForText(page, "dl > div, .stat", row);
   const selectors = task.texts.map((text) => `note = '${text.replaceAll("'", "''")}'`);
   assert.deepEqual(await page.locator("td.selector").allTextContents(), selectors);
-  assert.deepEqual((await page.locator("thead th").allTextContents()).slice(-3), ["Selector", "Priority", "Unacked"]);
+  assert.deepEqual((await page.locator("thead th[scope]").allTextContents()).slice(-3), ["Selector", "Priority", "Unacked"]);
   await press(page.locator("tbody a").first());
   await waitForText(page, "h2", "Subscriptions");
   assert.deepEqual(await page.locator("td.selector code").allTextContents(), selectors);
@@ -216,7 +136,7 @@ await step("live tail", page, async () => {
   await openView(page, "tail");
   await typeInto(page.getByLabel("Topic"), "/queue/shown");
   await page.keyboard.press("Enter");
-  await waitForText(page, ".notice", "is not a topic");
+  await waitForText(page, "[role=alert]", "is not a topic");
   await typeInto(page.getByLabel("Topic"), "/topic/live/*");
   await page.keyboard.press("Enter");
   for (const text of task.texts) await waitForText(page, ".tail .text", text);
@@ -236,12 +156,10 @@ await step("purge and delete a queue", page, async () => {
   await press(page.getByRole("button", { name: "Purge" }));
   await page.keyboard.press("Escape");
   await press(page.getByRole("button", { name: "Purge" }));
-  await waitForText(page, "dialog", "3 messages will be permanently deleted");
-  await press(page.locator("dialog .danger"));
-  await waitForText(page, ".notice", "3 messages purged.");
+  await confirmDialog(page, "3 messages will be permanently deleted", "3 messages purged.");
   await press(page.getByRole("button", { name: "Delete" }));
-  await press(page.locator("dialog .danger"));
-  await waitForText(page, ".notice", "The queue and its 0 messages were deleted.");
+  await confirmDialog(page, "Delete shown?", "The queue and its 0 messages were deleted.");
+  await waitForText(page, "h1", "Queues");
 });
 
 await step("look up and purge a session queue", page, async () => {
@@ -252,26 +170,23 @@ await step("look up and purge a session queue", page, async () => {
   await waitForText(page, "dl > div", /^Typesession queue$/);
   await waitForText(page, "td", "browser");
   await waitForText(page, "pre", "headline");
-  assert.deepEqual(await page.locator(".actions button:visible").allTextContents(), ["Purge"]);
+  assert.deepEqual(await page.locator(".page-header button").allTextContents(), ["Publish", "Purge"]);
   await press(page.getByRole("button", { name: "Purge" }));
-  await press(page.locator("dialog .danger"));
-  await waitForText(page, ".notice", "1 message purged.");
+  await confirmDialog(page, "1 unacknowledged message", "1 message purged.");
 });
 
 await step("redrive dead letters", page, async () => {
   await page.goto(`${task.address}/stomp#/queues/failed`);
   await press(page.getByRole("button", { name: "Redrive" }));
-  await waitForText(page, "dialog", "1 dead letter will be moved back");
-  await press(page.locator("dialog .danger"));
-  await waitForText(page, ".notice", "1 message moved back to the original queue.");
+  await confirmDialog(page, "1 dead letter will be moved back", "1 message moved back to the original queue.");
 });
 
 await step("policy view", page, async () => {
   await openView(page, "policy");
   await typeInto(page.getByLabel("Destination"), "/queue/orders");
   await page.keyboard.press("Enter");
-  await waitForText(page, ".verdict", "Allowed: no policy is configured");
-  await waitForText(page, ".total", "all actions are allowed");
+  await waitForText(page, ".verdict", /^AllowedNo policy is configured/);
+  await waitForText(page, ".page-header", "all actions are allowed");
 });
 
 await step("configuration", page, async () => {
@@ -288,18 +203,38 @@ const loginPage = await openPage({ viewport: { width: 400, height: 800 } }, /sta
 
 await step("the token is requested once and stored for the tab", loginPage, async () => {
   await loginPage.goto(`${task.address}/stomp#/queues/bodies`);
+  await waitForText(loginPage, ".help", "natstomp admin-token");
   await typeInto(loginPage.getByLabel("Admin token"), "wrong");
   await loginPage.keyboard.press("Enter");
   await waitForText(loginPage, "[role=alert]", "The admin token is not valid.");
   await typeInto(loginPage.getByLabel("Admin token"), "looks");
   await loginPage.keyboard.press("Enter");
-  await waitForText(loginPage, ".node-status", "read-only");
+  await waitForText(loginPage, ".node-status", "Ready");
   await waitForText(loginPage, "pre", "pwned");
-  assert.equal(await loginPage.getByRole("button", { name: "Purge" }).count(), 0, "a read-only user is offered the Purge button");
+  assert.deepEqual(await loginPage.getByRole("main").getByRole("button").allTextContents(), ["10 minutes", "1 hour", "Expand all", "Refresh", "Show more"], "a read-only user is offered an action");
+  assert.equal(await loginPage.getByRole("checkbox").count(), 0, "a read-only user can select messages");
   await loginPage.reload();
   await waitForText(loginPage, "pre", "pwned");
   assert.equal(await loginPage.evaluate(() => localStorage.length + document.cookie.length), 0);
-  assert.ok(await loginPage.evaluate(() => document.documentElement.scrollWidth <= innerWidth), "the page is wider than the window");
+});
+
+await step("every view fits into a narrow window", loginPage, async () => {
+  const views = [["queues", "tbody a"], ["topics", "tbody a"], ["subscriptions", ".empty"], ["tail", ".empty"], ["nodes", ".node"], ["connections", "tbody a"], ["policy", ".empty"], ["config", "td"], ["'/'", ".compatibility"]];
+  const assertFits = async () => assert.ok(await loginPage.evaluate(() => document.documentElement.scrollWidth <= innerWidth), `${loginPage.url()} is wider than the window`);
+  await assertFits();
+  for (const [name, selector] of views) {
+    await pressButton(loginPage, "Menu");
+    await openView(loginPage, name);
+    await loginPage.locator(`nav a[href$=${name}][aria-current]`).waitFor({ state: "attached" });
+    await loginPage.locator(selector).first().waitFor();
+    await assertFits();
+  }
+});
+
+await step("sign out", loginPage, async () => {
+  await pressButton(loginPage, "Sign out");
+  await waitForText(loginPage, "h1", "Sign in");
+  assert.equal(await loginPage.evaluate(() => sessionStorage.length), 0);
 });
 
 await browser.close();

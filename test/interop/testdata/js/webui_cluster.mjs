@@ -1,0 +1,43 @@
+/**
+ * Tests the web UI of node-1 while the other nodes of its cluster fail. A POST request to task.killURL/NAME kills a
+ * node. See webui_helpers.mjs.
+ */
+
+import assert from "node:assert/strict";
+import { browser, confirmDialog, openPage, openView, pressButton, step, task, waitForText } from "./webui_helpers.mjs";
+
+const page = await openPage({}, /status of 503|ERR_/);
+page.setDefaultTimeout(60_000); // An election can take a while on a busy machine.
+
+const kill = async (name) => assert.ok((await fetch(`${task.killURL}/${name}`, { method: "POST" })).ok);
+
+await step("three healthy nodes", page, async () => {
+  await page.goto(`${task.address}/stomp#/nodes`);
+  await waitForText(page, ".node-status .ok", "Ready");
+  await waitForText(page, ".stat", "Nodes up3 of 3");
+  for (const n of [1, 2, 3]) await waitForText(page, ".node", new RegExp(`^node-${n}.*UpDisk.* free.*Replicas([1-9]\\d*) of \\1 up to date`));
+  assert.equal(await page.getByRole("button", { name: "Remove node" }).count(), 0);
+});
+
+await step("a node that is down is a warning, and can be removed", page, async () => {
+  await kill("node-3");
+  await waitForText(page, ".node-status .warning", "2 of 3 nodes");
+  await waitForText(page, ".node", /^node-3Down/);
+  await pressButton(page, "Remove node");
+  await confirmDialog(page, "Remove node-3 from the cluster?", "The node node-3 was removed.");
+  await waitForText(page, ".stat", "Nodes up2 of 2");
+});
+
+await step("a lost quorum is a failure on every view", page, async () => {
+  await kill("node-2");
+  await openView(page, "tail");
+  await waitForText(page, ".node-status .failure", "No quorum");
+  await waitForText(page, "[role=alert]", "This node reaches 1 of 2 nodes");
+});
+
+await step("a node that does not respond is a failure", page, async () => {
+  await kill("node-1");
+  await waitForText(page, ".node-status .failure", "No response");
+});
+
+await browser.close();

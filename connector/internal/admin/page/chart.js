@@ -3,7 +3,7 @@ import { buttonGroup } from "./controls.js";
 import { h, setText, setChildren, svg } from "./dom.js";
 import { formatTime } from "./format.js";
 
-const marginLeft = 56, marginRight = 4, marginTop = 8, marginBottom = 24, minTimeSpan = 60e3;
+const digitWidth = 7, marginRight = 4, marginTop = 8, marginBottom = 24, minTimeSpan = 60e3;
 
 const timeSpans = [[10 * 60e3, "10 minutes"], [60 * 60e3, "1 hour"]];
 let maxTimeSpan = timeSpans[0][0];
@@ -42,22 +42,20 @@ class Chart {
 
   draw(points, start, end) {
     const { spec } = this, right = this.plot.clientWidth - marginRight, bottom = this.height - marginBottom;
-    if (right <= marginLeft) return;
+    if (right <= 0) return;
     const limit = spec.limit?.() || Infinity;
     let maxValue = spec.minRange ?? 4;
     for (const point of points) for (const series of spec.series) maxValue = Math.max(maxValue, series.value(point) ?? 0);
     if (limit < maxValue * 4) maxValue = Math.max(maxValue, limit);
     const step = gridStep(maxValue, spec.isBytes), axisMax = Math.ceil(maxValue / step) * step;
-    this.x = (time) => marginLeft + (time - start) / (end - start) * (right - marginLeft);
+    const ticks = Array.from({ length: Math.round(axisMax / step) + 1 }, (_, i) => [i * step, i === 0 ? "0" : (spec.formatAxis ?? spec.format)(i * step)]);
+    const left = 8 + digitWidth * Math.max(3, ...ticks.map(([, label]) => label.length));
+    this.x = (time) => left + (time - start) / (end - start) * (right - left);
     this.y = (value) => bottom - value / axisMax * (bottom - marginTop);
-    this.timeAt = (x) => start + (x - marginLeft) / (right - marginLeft) * (end - start);
+    this.timeAt = (x) => start + (x - left) / (right - left) * (end - start);
 
-    const horizontalLine = (value, className) => svg("line", { class: className, x1: marginLeft, x2: right, y1: Math.round(this.y(value)) + 0.5, y2: Math.round(this.y(value)) + 0.5 });
-    const shapes = [];
-    for (let value = 0; value <= axisMax * 1.001; value += step) {
-      shapes.push(horizontalLine(value, value === 0 && "base"),
-        svg("text", { x: marginLeft - 8, y: this.y(value) + 4, "text-anchor": "end" }, value === 0 ? "0" : (spec.formatAxis ?? spec.format)(value)));
-    }
+    const horizontalLine = (value, className) => svg("line", { class: className, x1: left, x2: right, y1: Math.round(this.y(value)) + 0.5, y2: Math.round(this.y(value)) + 0.5 });
+    const shapes = ticks.map(([value, label]) => [horizontalLine(value, value === 0 && "base"), svg("text", { x: left - 8, y: this.y(value) + 4, "text-anchor": "end" }, label)]);
     if (limit <= axisMax) shapes.push(horizontalLine(limit, "limit"));
     setChildren(this.plot, shapes, this.#timeAxis(start, end, right, bottom), spec.series.map((series) => this.#series(series, points, bottom)),
       spec.isOutage && runs(points, spec.isOutage).map((run) => svg("path", { class: "outage", d: `M${this.x(run[0].time) - 1} ${bottom}H${this.x(run.at(-1).time) + 1}` })),
@@ -65,7 +63,7 @@ class Chart {
   }
 
   #timeAxis(start, end, right, bottom) {
-    const minSpacing = (end - start) / Math.max(2, Math.floor((right - marginLeft) / 70));
+    const minSpacing = (end - start) / Math.max(2, Math.floor((right - this.x(start)) / 70));
     const step = [15, 30, 60, 120, 300, 600, 900, 1200].map((n) => n * 1e3).find((n) => n >= minSpacing) ?? 1800e3;
     const shapes = [];
     for (let time = Math.ceil(start / step) * step; time <= end; time += step) {

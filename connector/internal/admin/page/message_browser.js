@@ -70,7 +70,7 @@ export class MessageBrowser {
     this.selectionBar.hidden = this.#ids.length === 0;
     this.selectAllBox.checked = ids.length > 0;
     this.selectAllBox.indeterminate = ids.length > 0 && ids.length < this.#ids.length;
-    setText(this.selectionLabel, ids.length > 0 ? `${formatCount(ids.length)} selected` : "Select messages to act on them");
+    setText(this.selectionLabel, ids.length > 0 ? `${formatCount(ids.length)} selected` : "Select messages to move or delete them");
     updateChildren(this.selectionActions, ids.length > 0 && this.renderActions(ids));
   }
 

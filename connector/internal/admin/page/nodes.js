@@ -43,7 +43,7 @@ function renderDisk({ free_bytes: free, total_bytes: total }) {
   const usedFraction = 1 - free / total;
   return h("div", { class: "gauge" },
     h("p", {}, h("span", { class: "muted" }, "Disk"), h("span", {}, h("b", {}, formatBytes(free)), " free", total > 0 && ` of ${formatBytes(total)}`)),
-    total > 0 && meter(usedFraction, usedFraction > 0.95 ? "failure" : usedFraction > 0.85 ? "warning" : "blue"));
+    total > 0 && meter(usedFraction, usedFraction > 0.9 ? "warning" : "blue"));
 }
 
 function renderReplicas({ streams, not_current: behindCount }) {

@@ -46,9 +46,9 @@ function renderDetails(q) {
 const renderActions = (q, onChange) => [
   publishButton(q.destination, onChange),
   !q.bound && [
-    !q.session_queue && button("Move", { icon: "move", onclick: () => moveMessages(q, onChange) }),
+    !q.session_queue && button("Move messages", { icon: "move", onclick: () => moveMessages(q, onChange) }),
     button("Purge", { icon: "purge", class: "danger", onclick: () => purgeQueue(q, onChange) }),
-    !q.session_queue && button("Delete", { icon: "delete", class: "danger", onclick: () => deleteQueue(q) }),
+    !q.session_queue && button("Delete queue", { icon: "delete", class: "danger", onclick: () => deleteQueue(q) }),
   ],
 ];
 
@@ -91,7 +91,7 @@ export function queueView(name) {
     updateChildren(status, queueBadge(queue));
     updateChildren(actions, renderActions(queue, onChange));
     updateChildren(summary, queueAdvice(queue), deadLettersBanner(queue, onChange), renderStats(queue));
-    updateChildren(consumers, consumersCard(queue.readers));
+    updateChildren(consumers, (queue.readers.length > 0 || !isDeadLetterQueue(queue)) && consumersCard(queue.readers));
     updateChildren(sideCards, settingsCard(queue, onChange), renderDetails(queue));
     drawChart();
   }, (err) => {

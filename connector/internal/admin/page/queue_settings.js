@@ -7,7 +7,7 @@ import { h, setChildren, slot } from "./dom.js";
 import { queuePath, queueURL } from "./queue_status.js";
 
 const labels = {
-  max_length: "Maximum length", max_length_bytes: "Maximum body total", overflow: "Overflow", max_age: "Message TTL", max_bytes: "Storage limit",
+  max_length: "Maximum length", max_length_bytes: "Maximum length in bytes", overflow: "Overflow", max_age: "Message TTL", max_bytes: "Storage limit",
   expires: "Expires when unused", auto_delete: "Auto-delete", max_priority: "Highest priority", exclusive: "Exclusive consumer", prioritized: "Consumer priorities",
   ack_timeout: "Ack timeout", max_deliveries: "Maximum deliveries", dead_letter_queue: "Dead-letter queue",
 };
@@ -17,8 +17,8 @@ const limitHints = {
   max_length: "A number of messages, such as 10000.",
   max_length_bytes: "The total size of all bodies, such as 64MiB.",
   overflow: "What happens at one of the two maximums.",
-  max_age: "How long new messages are kept, such as 24h.",
-  max_bytes: "Messages are rejected at this size, such as 2GiB.",
+  max_age: "The lifetime of new messages, such as 24h.",
+  max_bytes: "The size in storage at which the queue rejects messages, such as 2GiB.",
   expires: "Deletes the queue after this time without a consumer, such as 30m.",
 };
 
@@ -44,9 +44,9 @@ export function settingsCard(queue, onChange) {
 // limitFields returns the form fields for settings. A field shows the operator's value, and is empty if the inherited
 // value applies. changes returns the edited values in the API's format.
 function limitFields(settings) {
-  const inputs = settings.map(({ name, value, source, inherited = "default" }) => {
-    const input = name !== "overflow" ? textInput({ placeholder: inherited })
-      : h("select", {}, [["", `Inherited (${inherited})`], ...overflowOptions].map(([option, text]) => h("option", { value: option }, text)));
+  const inputs = settings.map(({ name, value, source, inherited }) => {
+    const input = name !== "overflow" ? textInput({ placeholder: inherited ?? "default" })
+      : h("select", {}, [["", inherited ? `Inherited (${inherited})` : "Default"], ...overflowOptions].map(([option, text]) => h("option", { value: option }, text)));
     input.value = source === "operator" ? value : "";
     return { name, input, initialValue: input.value };
   });

@@ -101,7 +101,7 @@ await step("delete and move chosen messages, and move the oldest ones", page, as
   await pressButton(page, "Move selected");
   await typeInto(dialogField("Target queue"), "target");
   await confirmDialog(page, "Move 1 message from source", "1 message moved to target.");
-  await pressButton(page, "Move");
+  await pressButton(page, "Move messages");
   await typeInto(dialogField("Target queue"), "target");
   await typeInto(dialogField("Number of messages"), "2");
   await confirmDialog(page, "Move messages from source", "2 messages moved to target.");

@@ -152,7 +152,7 @@ await step("purge and delete a queue", page, async () => {
   await waitForText(page, ".total", /^1 queue/);
   await tabTo(page, ".grid");
   await page.keyboard.press("Enter");
-  await waitForText(page, "pre", "three");
+  await waitForText(page, "summary", "three");
   await press(page.getByRole("button", { name: "Purge" }));
   await page.keyboard.press("Escape");
   await press(page.getByRole("button", { name: "Purge" }));

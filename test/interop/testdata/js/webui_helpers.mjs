@@ -65,17 +65,17 @@ export async function tabTo(page, selector, key = "Tab") {
   assert.fail(`the Tab key never focused ${selector}`);
 }
 
-/** focusWithKeyboard tabs towards element until it has the focus, and checks that the focus is visible. */
+/** focusWithKeyboard checks that the Tab key reaches element from its neighbour, and that the focus is visible. */
 async function focusWithKeyboard(element) {
-  await element.waitFor();
-  for (let n = 0; n < 100; n++) {
-    const outlineStyle = await element.evaluate((e) => e === document.activeElement && getComputedStyle(e).outlineStyle);
-    assert.notEqual(outlineStyle, "none", `${element} has the focus but no visible outline`);
-    if (outlineStyle) return;
-    const isBeforeFocus = await element.evaluate((e) => document.activeElement.compareDocumentPosition(e) & Node.DOCUMENT_POSITION_PRECEDING);
-    await element.page().keyboard.press(isBeforeFocus ? "Shift+Tab" : "Tab");
-  }
-  assert.fail(`the Tab key never focused ${element}`);
+  // A text field can be the first element of a dialog, and a button the last. Stay inside the page in both cases.
+  const isTextField = await element.filter({ visible: true }).evaluate((e) => {
+    e.focus();
+    return e.matches(":read-write");
+  });
+  for (const key of isTextField ? ["Tab", "Shift+Tab"] : ["Shift+Tab", "Tab"]) await element.page().keyboard.press(key);
+  const outlineStyle = await element.evaluate((e) => e === document.activeElement && getComputedStyle(e).outlineStyle);
+  assert.ok(outlineStyle, `the Tab key does not focus ${element}`);
+  assert.notEqual(outlineStyle, "none", `${element} has the focus but no visible outline`);
 }
 
 /** press focuses element with the keyboard and presses key. */

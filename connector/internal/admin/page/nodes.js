@@ -54,7 +54,7 @@ function renderReplicas({ streams, not_current: behindCount }) {
 
 const removeNode = (name, onChange) => openDialog({
   title: `Remove ${name} from the cluster?`, action: "Remove", isDestructive: true,
-  text: "Remove a node only if it will not come back. Its replicas move to another node as soon as one is available. A node that you restart catches up by itself.",
+  text: "Remove a node only if it will not come back. Start its replacement first, which then takes over its replicas. With fewer than three nodes, new queues cannot be created.",
   run: async () => {
     await fetchJSON(`nodes/${encodeName(name)}`, { method: "DELETE" });
     onChange();
@@ -64,7 +64,7 @@ const removeNode = (name, onChange) => openDialog({
 
 const renderDownNode = (n, mode, onChange) => h("div", { class: "card-body stack" },
   h("p", {}, n.down_since ? `This node has not responded for ${formatAge(n.down_since)}, since ${formatTime(n.down_since, "date")}.` : "This node does not respond."),
-  mode === "cluster" && [h("p", { class: "muted" }, "Start it again, and it catches up by itself. If its machine is lost, remove it and add a new node."),
+  mode === "cluster" && [h("p", { class: "muted" }, "Start it again, and it catches up by itself. If its machine is lost, start a new node and then remove this one."),
     h("div", { class: "needs-write" }, button("Remove node", { icon: "delete", class: "danger", onclick: () => removeNode(n.name, onChange) }))]);
 
 const renderRunningNode = (n, mode) => [

@@ -23,6 +23,12 @@ await step("a node that is down is a warning, and can be removed", page, async (
   await kill("node-3");
   await waitForText(page, ".node-status .warning", "2 of 3 nodes");
   await waitForText(page, ".node", /^node-3Down/);
+  // The node refuses the removal until the other nodes have taken over all leadership from node-3.
+  await page.waitForFunction(() => {
+    const texts = [...document.querySelectorAll(".node")].map((card) => card.textContent);
+    const reports = texts.map((text) => text.match(/UpDisk.*Replicas(\d+) of \1 up to date.*Leader of(\d+) stream/)).filter(Boolean);
+    return reports.length === 2 && texts.some((text) => text.includes("leaderUp")) && Number(reports[0][2]) + Number(reports[1][2]) === Number(reports[0][1]);
+  });
   await pressButton(page, "Remove node");
   await confirmDialog(page, "Remove node-3 from the cluster?", "The node node-3 was removed.");
   await waitForText(page, ".stat", "Nodes up2 of 2");

@@ -162,7 +162,8 @@ var allowedImports = map[string][]string{
 	"bridge/internal/nackbatch": {},
 	"bridge/livetopic":          {"bridge/broker", "bridge/fanout", "bridge/message", "bridge/rpc", "bridge/stream", "router"},
 	"bridge/message":            {"bridge/fairqueue", "connector/frame", "router", "router/selector"},
-	"bridge/monitor":            {"bridge/broker", "bridge/browse", "bridge/queueargs", "bridge/stream", "router"},
+	"bridge/markers":            {"bridge/broker", "bridge/browse", "bridge/stream"},
+	"bridge/monitor":            {"bridge/broker", "bridge/browse", "bridge/markers", "bridge/queueargs", "bridge/stream", "router"},
 	"bridge/native":             {"bridge/broker", "bridge/warning", "router"},
 	"bridge/nodes":              {"bridge/broker"},
 	"bridge/pacer":              {},
@@ -173,7 +174,7 @@ var allowedImports = map[string][]string{
 	"bridge/sessionqueue":       {"bridge/broker", "bridge/browse", "bridge/message", "bridge/share", "bridge/stream", "router"},
 	"bridge/queueusage":         {"bridge/broker", "bridge/stream"},
 	"bridge/redo": {
-		"bridge/browse", "bridge/queueargs",
+		"bridge/browse", "bridge/markers", "bridge/queueargs",
 		"bridge/internal/msgsize", "bridge/internal/window", "bridge/warning",
 		"bridge", "bridge/broker", "bridge/message", "bridge/share", "bridge/stream", "router",
 	},
@@ -199,7 +200,7 @@ var allowedImports = map[string][]string{
 // matching path applies. Add a library here when you introduce it.
 var allowedImportersByLibrary = map[string][]string{
 	"github.com/nats-io/nats.go": {
-		"bridge/backup",
+		"bridge/backup", "bridge/markers",
 		"bridge/queueargs", "bridge/queueedit", "bridge/queuelength",
 		"bridge/internal/window", "bridge/peertoken",
 		"bridge/backlog", "bridge/durable",

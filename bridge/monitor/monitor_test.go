@@ -23,6 +23,13 @@ func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 // ORDERS.
 func startMonitor(t *testing.T) (*monitor.Monitor, *router.Router, jetstream.JetStream) {
 	t.Helper()
+	b := startBroker(t)
+	m, r := newMonitor(t, b)
+	return m, r, b.JS
+}
+
+func startBroker(t *testing.T) *broker.Broker {
+	t.Helper()
 	_, nc := natstest.InProcess(t)
 	c, err := broker.NewConn(nc, poll.Timeout)
 	if err != nil {
@@ -33,6 +40,11 @@ func startMonitor(t *testing.T) (*monitor.Monitor, *router.Router, jetstream.Jet
 	if b.JS, err = jetstream.New(nc); err != nil {
 		t.Fatal(err)
 	}
+	return b
+}
+
+func newMonitor(t *testing.T, b *broker.Broker) (*monitor.Monitor, *router.Router) {
+	t.Helper()
 	cfg := router.DefaultConfig()
 	cfg.Bindings = []router.Binding{{Destination: "/queue/orders", Subject: "orders.new", Stream: "ORDERS", Consumer: "workers"}}
 	r, err := router.New(cfg)
@@ -46,7 +58,7 @@ func startMonitor(t *testing.T) (*monitor.Monitor, *router.Router, jetstream.Jet
 	return monitor.New(monitor.Config{
 		Broker: b, Router: r, QueueSubjectWildcard: "stomp.queue.>", StreamNameFor: streamName, BoundQueueRoutes: []router.Route{boundRoute},
 		SessionStream: "SESSIONS", SessionMaxBytes: 1 << 20,
-	}), r, b.JS
+	}), r
 }
 
 func streamName(channel string) string { return "Q_" + strings.ReplaceAll(channel, ".", "_") }

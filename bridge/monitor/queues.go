@@ -10,9 +10,9 @@ import (
 	"time"
 
 	"github.com/nats-io/nats.go/jetstream"
-	"golang.org/x/sync/errgroup"
 
 	"github.com/natstomp/natstomp/bridge/broker"
+	"github.com/natstomp/natstomp/bridge/markers"
 	"github.com/natstomp/natstomp/bridge/queueargs"
 	"github.com/natstomp/natstomp/router"
 )
@@ -64,9 +64,9 @@ type Queue struct {
 	// StoredPerSecond and RemovedPerSecond are the messages stored and removed per second.
 	StoredPerSecond, RemovedPerSecond float64
 
-	subject      string
-	subjectCount uint64 // number of distinct subjects in the stream
-	cluster      *jetstream.ClusterInfo
+	subject     string
+	listedState *jetstream.StreamState
+	cluster     *jetstream.ClusterInfo
 }
 
 // Listing is the state of all queues.
@@ -93,7 +93,8 @@ func (l Listing) entries() []*Queue {
 
 // Monitor reports on the queues in one NATS server or cluster. Its methods are safe for concurrent use.
 type Monitor struct {
-	cfg Config
+	cfg     Config
+	markers *markers.Ledger
 
 	mu                           sync.Mutex
 	newerSnapshot, olderSnapshot *queuesSnapshot // guarded by mu; baselines for computing rates
@@ -115,7 +116,7 @@ const (
 )
 
 // New returns a Monitor.
-func New(cfg Config) *Monitor { return &Monitor{cfg: cfg} }
+func New(cfg Config) *Monitor { return &Monitor{cfg: cfg, markers: markers.NewLedger(cfg.Broker)} }
 
 // Queues is like List, but also measures the rates. If it has not been called within the last minute, it takes an extra
 // 250 ms for that. The rates are 0 if there is no earlier result to compare with and some streams are offline.
@@ -145,10 +146,12 @@ func (m *Monitor) Queues(ctx context.Context) (Listing, error) {
 	elapsedSeconds := currentSnapshot.takenAt.Sub(baseline.takenAt).Seconds()
 	for _, q := range list.entries() {
 		baselineQueue := baseline.queues[q.Stream+" "+q.Consumer]
-		if !baselineQueue.Created.Equal(q.Created) || baselineQueue.TotalStoredCount > q.TotalStoredCount || baselineQueue.TotalRemovedCount > q.TotalRemovedCount {
+		if !baselineQueue.Created.Equal(q.Created) {
 			baselineQueue = Queue{} // The queue is newer than the baseline snapshot, so its counters started at zero.
 		}
-		q.StoredPerSecond, q.RemovedPerSecond = float64(q.TotalStoredCount-baselineQueue.TotalStoredCount)/elapsedSeconds, float64(q.TotalRemovedCount-baselineQueue.TotalRemovedCount)/elapsedSeconds
+		// A counter can fall a little if the ledger of markers was unavailable.
+		q.StoredPerSecond = float64(q.TotalStoredCount-min(baselineQueue.TotalStoredCount, q.TotalStoredCount)) / elapsedSeconds
+		q.RemovedPerSecond = float64(q.TotalRemovedCount-min(baselineQueue.TotalRemovedCount, q.TotalRemovedCount)) / elapsedSeconds
 	}
 	return list, nil
 }
@@ -204,7 +207,8 @@ func (m *Monitor) List(ctx context.Context) (Listing, error) {
 			queues = append(queues, q)
 		}
 	}
-	if err := m.excludeInternalMessages(ctx, queues); err != nil {
+	m.markers.Refresh(ctx, list.Offline)
+	if err := m.countMessages(ctx, queues); err != nil {
 		return Listing{}, err
 	}
 	queues = append(queues, boundQueues...)
@@ -239,54 +243,20 @@ func (m *Monitor) listBoundQueues(ctx context.Context) (queues []Queue, offlineS
 	return queues, offlineStreams, nil
 }
 
-// queueFromStream returns the queue that a stream stores. It returns false if the stream is not a queue.
+// queueFromStream returns the queue that a stream stores, without the figures that countMessages sets. It returns
+// false if the stream is not a queue.
 func (m *Monitor) queueFromStream(info *jetstream.StreamInfo) (Queue, bool) {
 	for _, subject := range info.Config.Subjects {
 		channel, ok := m.cfg.Router.Channel(router.Queues, subject)
 		if !ok || m.cfg.StreamNameFor(channel) != info.Config.Name {
 			continue
 		}
-		s := &info.State
-		q := Queue{
+		return Queue{
 			Channel: channel, Stream: info.Config.Name, Consumer: "stomp", Created: info.Created, Arguments: queueargs.FromStream(&info.Config),
-			MessageCount: s.Msgs, Bytes: s.Bytes, MaxBytes: uint64(max(info.Config.MaxBytes, 0)),
-			subject: subject, TotalStoredCount: s.LastSeq, TotalRemovedCount: s.LastSeq - s.Msgs, subjectCount: s.NumSubjects, cluster: info.Cluster,
-		}
-		if s.Msgs > 0 {
-			q.OldestMessageAt = s.FirstTime
-		}
-		return q, true
+			MaxBytes: uint64(max(info.Config.MaxBytes, 0)), subject: subject, listedState: &info.State, cluster: info.Cluster,
+		}, true
 	}
 	return Queue{}, false
-}
-
-// excludeInternalMessages corrects the message counts of the queues, so that they exclude the deduplication markers
-// that natstomp stores in the same streams. The correction takes one API request per queue. Each marker has a subject
-// of its own, so the request is skipped if a stream holds several messages that all have the same subject.
-func (m *Monitor) excludeInternalMessages(ctx context.Context, queues []Queue) error {
-	apiCallGroup, ctx := errgroup.WithContext(ctx)
-	apiCallGroup.SetLimit(maxConcurrentAPICalls)
-	for i := range queues {
-		if q := &queues[i]; q.MessageCount == 1 || q.subjectCount > 1 {
-			apiCallGroup.Go(func() error { return m.countQueueMessages(ctx, q) })
-		}
-	}
-	return apiCallGroup.Wait()
-}
-
-func (m *Monitor) countQueueMessages(ctx context.Context, q *Queue) error {
-	var info struct {
-		broker.APIResponse
-		State jetstream.StreamState `json:"state"`
-	}
-	err := m.cfg.Broker.CallAPI(ctx, "STREAM.INFO."+q.Stream, map[string]any{"subjects_filter": q.subject}, &info)
-	if err != nil && !errors.Is(err, jetstream.ErrStreamNotFound) { // A deleted stream counts as empty.
-		return fmt.Errorf("counting messages in stream %s: %w", q.Stream, err)
-	}
-	if q.MessageCount = info.State.Subjects[q.subject]; q.MessageCount == 0 {
-		q.Bytes, q.OldestMessageAt = 0, time.Time{}
-	}
-	return nil
 }
 
 // fetchBoundQueue returns the state of a queue that is bound to an existing consumer.

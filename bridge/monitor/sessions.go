@@ -3,7 +3,6 @@ package monitor
 import (
 	"context"
 	"errors"
-	"fmt"
 	"time"
 
 	"github.com/nats-io/nats.go/jetstream"
@@ -36,7 +35,9 @@ func (m *Monitor) fetchSessionTotals(ctx context.Context) *SessionTotals {
 	}
 	// Each deduplication marker has a subject of its own. With this offset, JetStream returns only their number.
 	request := map[string]any{"subjects_filter": stream.DedupMarkerWildcard, "offset": 1 << 30}
-	err := m.cfg.Broker.CallAPI(ctx, "STREAM.INFO."+m.cfg.SessionStream, request, &response)
+	entry, err := m.markers.Measure(ctx, m.cfg.SessionStream, func() error {
+		return m.cfg.Broker.CallAPI(ctx, "STREAM.INFO."+m.cfg.SessionStream, request, &response)
+	})
 	if errors.Is(err, jetstream.ErrStreamNotFound) { // The stream is created on first use.
 		return &SessionTotals{Queue: Queue{Stream: m.cfg.SessionStream, MaxBytes: m.cfg.SessionMaxBytes}}
 	}
@@ -44,26 +45,19 @@ func (m *Monitor) fetchSessionTotals(ctx context.Context) *SessionTotals {
 		return nil
 	}
 	s := &response.State
-	return &SessionTotals{
-		Queue: Queue{
-			Stream: m.cfg.SessionStream, Created: response.Created, cluster: response.Cluster,
-			MessageCount: s.Msgs - min(response.MarkerCount, s.Msgs), Bytes: s.Bytes, MaxBytes: uint64(max(response.Config.MaxBytes, 0)),
-			TotalStoredCount: s.LastSeq, TotalRemovedCount: s.LastSeq - s.Msgs,
-		},
-		QueueCount: int(s.NumSubjects - min(response.MarkerCount, s.NumSubjects)),
-	}
+	q := Queue{Stream: m.cfg.SessionStream, Created: response.Created, cluster: response.Cluster, MaxBytes: uint64(max(response.Config.MaxBytes, 0))}
+	q.setCounts(s, response.MarkerCount, entry.DeletedFrom(q.Created))
+	m.subtractMarkerBytes(ctx, &q, response.MarkerCount)
+	q.OldestMessageAt = time.Time{}
+	return &SessionTotals{Queue: q, QueueCount: int(s.NumSubjects - min(response.MarkerCount, s.NumSubjects))}
 }
 
 // SessionQueue returns the state of one session queue. Only Channel, Stream, MessageCount and OldestMessageAt are set.
 func (m *Monitor) SessionQueue(ctx context.Context, route router.Route) (Queue, error) {
 	q := Queue{Channel: route.Channel, Stream: m.cfg.SessionStream, subject: route.Subject}
-	if err := m.countQueueMessages(ctx, &q); err != nil || q.MessageCount == 0 {
-		return q, err
+	state, err := m.fetchState(ctx, &q)
+	if q.MessageCount = state.Subjects[q.subject]; q.MessageCount > 0 {
+		err = m.fetchOldestMessageTime(ctx, &q)
 	}
-	oldest, err := m.cfg.Broker.GetFromLeader(ctx, q.Stream, map[string]any{"seq": 1, "next_by_subj": q.subject})
-	if err != nil && !errors.Is(err, jetstream.ErrMsgNotFound) { // The queue may have been emptied in the meantime.
-		return q, fmt.Errorf("reading the oldest message of %s: %w", q.subject, err)
-	}
-	q.OldestMessageAt = oldest.Time
-	return q, nil
+	return q, err
 }

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/nats-io/nats.go/jetstream"
+	"golang.org/x/sync/errgroup"
 
 	"github.com/natstomp/natstomp/bridge/stream"
 )
@@ -27,6 +28,8 @@ const (
 	multiNodeDedupMarkerRetention = time.Minute
 	// cleanupInterval is how often applied records and their markers are checked for deletion.
 	cleanupInterval = 500 * time.Millisecond
+	// maxConcurrentMarkerDeletions limits the streams from which markers are deleted at the same time.
+	maxConcurrentMarkerDeletions = 8
 )
 
 // recordIDGenerator creates record IDs of the form <group>.<counter>, which sort in the order of their creation. A
@@ -151,6 +154,7 @@ func (l *Log) runDueCleanups(now time.Time) {
 	// acks after its redo record is gone. A crash could also bring back a record without its deduplication markers, and
 	// recovery would then store its messages twice.
 	syncToDiskOnce := sync.OnceValue(l.cfg.Broker.Sync)
+	dueMarkers := make(map[string][]string) // ID patterns, by stream name
 	for _, c := range cleanups {
 		delay := recordCleanupDelay
 		if len(c.recordIDs) == 0 && !c.appliedOnlyByThisNode {
@@ -160,9 +164,7 @@ func (l *Log) runDueCleanups(now time.Time) {
 		case now.Sub(c.cleanupDelayStart) < delay || syncToDiskOnce() != nil:
 		case len(c.recordIDs) == 0:
 			for _, name := range c.markerStreams {
-				if err := l.purgeSubject(name, stream.DedupMarkerSubject(name, c.idPattern)); err != nil {
-					l.cfg.Logger.Debug("failed to delete transaction marker; it expires, or is deleted at the next start", "stream", name, "err", err)
-				}
+				dueMarkers[name] = append(dueMarkers[name], c.idPattern)
 			}
 			continue
 		// If the purge fails, the records still exist, so their markers are kept too. Without the markers, recovery
@@ -175,6 +177,24 @@ func (l *Log) runDueCleanups(now time.Time) {
 		}
 		l.startedCleanups = append(l.startedCleanups, c)
 	}
+	if err := l.deleteMarkers(dueMarkers); err != nil {
+		l.cfg.Logger.Debug("failed to delete transaction marker; it expires, or is deleted at the next start", "err", err)
+	}
+}
+
+// deleteMarkers deletes the markers that match the ID patterns from their streams. It returns the first error.
+func (l *Log) deleteMarkers(idPatternsByStream map[string][]string) error {
+	var deletions errgroup.Group
+	deletions.SetLimit(maxConcurrentMarkerDeletions)
+	for name, idPatterns := range idPatternsByStream {
+		deletions.Go(func() error {
+			if err := l.markers.Delete(name, idPatterns); err != nil {
+				return fmt.Errorf("deleting markers from stream %s: %w", name, err)
+			}
+			return nil
+		})
+	}
+	return deletions.Wait()
 }
 
 // purgeStaleDedupMarkers deletes the deduplication markers that an earlier process left in the streams of the embedded
@@ -188,6 +208,7 @@ func (l *Log) purgeStaleDedupMarkers(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	staleMarkers := make(map[string][]string)
 	for _, info := range list.Streams {
 		name := info.Config.Name
 		// Each marker has its own subject, so a stream with several messages on a single subject has none.
@@ -198,13 +219,11 @@ func (l *Log) purgeStaleDedupMarkers(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		for _, idPattern := range staleMarkerPatterns(name, target, scan.records) {
-			if err := l.purgeSubject(name, stream.DedupMarkerSubject(name, idPattern)); err != nil {
-				return err
-			}
+		if idPatterns := staleMarkerPatterns(name, target, scan.records); len(idPatterns) > 0 {
+			staleMarkers[name] = idPatterns
 		}
 	}
-	return nil
+	return l.deleteMarkers(staleMarkers)
 }
 
 // staleMarkerPatterns returns ID patterns that match exactly those markers in a stream whose records are gone. target

@@ -14,6 +14,7 @@ import (
 
 	"github.com/natstomp/natstomp/bridge"
 	"github.com/natstomp/natstomp/bridge/broker"
+	"github.com/natstomp/natstomp/bridge/markers"
 	"github.com/natstomp/natstomp/bridge/stream"
 	"github.com/natstomp/natstomp/router"
 )
@@ -60,6 +61,7 @@ type Config struct {
 type Log struct {
 	cfg          Config
 	recordStream *stream.Stream
+	markers      *markers.Ledger
 	dedupIDs     dedupIDUsage
 	writeBudgets writeBudgets
 	recoveryMu   sync.Mutex // serializes recovery and DropTransaction; locked before mu
@@ -109,7 +111,7 @@ func New(cfg Config) *Log {
 	l := &Log{
 		cfg: cfg, recordIDs: newRecordIDGenerator(), recordsInProgress: make(map[string]bool),
 		orphanRecords: make(map[string]*orphanRecord), waitingRecords: make(map[string]*waitingRecord),
-		pendingCleanups: make(map[string][]pendingCleanup), deadLetters: newDeadLetterBacklog(),
+		pendingCleanups: make(map[string][]pendingCleanup), deadLetters: newDeadLetterBacklog(), markers: markers.NewLedger(cfg.Broker),
 	}
 	l.recordStream = stream.NewStream(cfg.Bridge.Streams, redoStreamName)
 	l.recordStream.EnsureExists = l.ensureStream

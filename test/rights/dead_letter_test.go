@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 	"net/http"
 	"strconv"
+	"strings"
 	"testing"
 
 	"github.com/natstomp/natstomp/connector"
@@ -132,10 +133,30 @@ func TestDeadLetterTargetOfOneQueue(t *testing.T) {
 	s.expectBrowsed("app", "/queue/q", "x")
 }
 
+// TestMovedDeadLetterKeepsItsPermission checks that a dead letter that an operator has moved to another queue is still
+// hidden from the users who may not read its original queue.
+func TestMovedDeadLetterKeepsItsPermission(t *testing.T) {
+	t.Parallel()
+	s := startServer(t, tenantPolicy+"p, *, queues, parked, *, allow\n", func(cfg *connector.Config) {
+		useSharedDLQ(cfg)
+		cfg.Listeners.Admin.Address = "127.0.0.1:0"
+	})
+	s.deadLetter("/queue/anna/jobs", "x")
+	s.expectMoved("ActiveMQ.DLQ/move", `{"to":"parked"}`, 1)
+	s.expectBrowsed("eve", "/queue/parked")
+	s.expectBrowsed("anna", "/queue/parked", "x")
+}
+
 // redrive redrives a queue through the admin API, and checks the number of moved messages.
 func (s *server) redrive(queue string, want int) {
 	s.t.Helper()
-	request, err := http.NewRequestWithContext(s.t.Context(), http.MethodPost, "http://"+s.ListenerAddr("admin")+"/api/v1/queues/"+queue+"/redrive", nil)
+	s.expectMoved(queue+"/redrive", "", want)
+}
+
+// expectMoved posts body to a path below /api/v1/queues, and checks the number of moved messages.
+func (s *server) expectMoved(path, body string, want int) {
+	s.t.Helper()
+	request, err := http.NewRequestWithContext(s.t.Context(), http.MethodPost, "http://"+s.ListenerAddr("admin")+"/api/v1/queues/"+path, strings.NewReader(body))
 	if err != nil {
 		s.t.Fatal(err)
 	}
@@ -147,7 +168,7 @@ func (s *server) redrive(queue string, want int) {
 	defer response.Body.Close()
 	var result struct{ Messages int }
 	if err := json.NewDecoder(response.Body).Decode(&result); err != nil || result.Messages != want {
-		s.t.Fatalf("redrive of %s: got status %d, %d messages and error %v, want %d messages", queue, response.StatusCode, result.Messages, err, want)
+		s.t.Fatalf("%s: got status %d, %d messages and error %v, want %d messages", path, response.StatusCode, result.Messages, err, want)
 	}
 }
 

@@ -179,6 +179,9 @@ func TestGuardEveryRoute(t *testing.T) {
 		if got, _ := req.send(readOnlyGuard.Handler(okHandler)); (got == 200) != (method == "GET") {
 			t.Errorf("%s with a read-only token: got %d", pattern, got)
 		}
+		if got, _ := req.send(admin.ReadOnlyHandler(okHandler)); (got == 200) != (method == "GET") {
+			t.Errorf("%s on the read-only handler: got %d", pattern, got)
+		}
 	}
 }
 

@@ -82,7 +82,7 @@ var (
 	queueBytesDesc            = newDesc("queue_bytes", "Size of the queue on disk, in bytes.", "queue")
 	queueOldestMessageAgeDesc = newDesc("queue_oldest_message_age_seconds", "Age of the oldest message in the queue, or 0 if the queue is empty.", "queue")
 	queueStoredMessagesDesc   = newDesc("queue_stored_total", "Total messages added to the queue.", "queue")
-	queueRemovedMessagesDesc  = newDesc("queue_removed_total", "Total messages removed from the queue because they were acknowledged, expired or purged.", "queue")
+	queueRemovedMessagesDesc  = newDesc("queue_removed_total", "Total messages removed from the queue because they were acknowledged, expired, moved, deleted or purged.", "queue")
 )
 
 // collect emits the totals. It emits no metrics if q is nil, which means that the totals are unknown.

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"net/http"
 	"slices"
 	"strconv"
 	"time"
@@ -28,11 +27,6 @@ var targetRefusals = []error{
 	bridge.ErrQueueLimit, bridge.ErrDelayExceedsMaxAge, share.ErrQueues,
 }
 
-// invalidMoveRequest returns an error with the HTTP status 400 and a formatted text.
-func invalidMoveRequest(format string, args ...any) error {
-	return &admin.StatusError{Status: http.StatusBadRequest, Text: fmt.Sprintf(format, args...)}
-}
-
 // identifyMessages gives the first messages of a queue their positions and IDs.
 func identifyMessages(route router.Route, messages []admin.Message) {
 	for i := range messages {
@@ -49,12 +43,12 @@ func identifyMessages(route router.Route, messages []admin.Message) {
 // parseMessageIDs parses the field "ids" of a request, and removes repetitions. It returns nil if the field is absent.
 func parseMessageIDs(texts []string) (ids []browse.MessageID, err error) {
 	if texts != nil && len(texts) == 0 || len(texts) > admin.MaxMessageIDs {
-		return nil, invalidMoveRequest("ids must list 1 to %d messages, not %d", admin.MaxMessageIDs, len(texts))
+		return nil, badRequestError("ids must list 1 to %d messages, not %d", admin.MaxMessageIDs, len(texts))
 	}
 	for _, text := range texts {
 		id, err := browse.ParseMessageID(text)
 		if err != nil {
-			return nil, invalidMoveRequest("%.40q is not a message ID: use the id that a peek shows", text)
+			return nil, badRequestError("%.40q is not a message ID: use the id that a peek shows", text)
 		}
 		if !slices.Contains(ids, id) {
 			ids = append(ids, id)
@@ -70,11 +64,11 @@ func (o *Operator) MoveMessages(ctx context.Context, name string, r admin.MoveRe
 	case err != nil:
 		return result, err
 	case r.To == "":
-		return result, invalidMoveRequest(`"to" must name the queue to move the messages to`)
+		return result, badRequestError(`"to" must name the queue to move the messages to`)
 	case r.Limit != nil && r.IDs != nil:
-		return result, invalidMoveRequest("limit and ids cannot be combined")
+		return result, badRequestError("limit and ids cannot be combined")
 	case r.Limit != nil && *r.Limit < 1:
-		return result, invalidMoveRequest("limit must be at least 1")
+		return result, badRequestError("limit must be at least 1")
 	case r.Limit != nil:
 		selection.Limit = *r.Limit
 	}
@@ -87,7 +81,7 @@ func (o *Operator) MoveMessages(ctx context.Context, name string, r admin.MoveRe
 		return result, err
 	}
 	if source.Channel == target.Channel {
-		return result, invalidMoveRequest("cannot move messages from queue %q to itself", name)
+		return result, badRequestError("cannot move messages from queue %q to itself", name)
 	}
 	moveCtx, cancel := context.WithTimeout(ctx, moveTimeout)
 	defer cancel()
@@ -162,7 +156,7 @@ func (o *Operator) Redrive(ctx context.Context, name string, r admin.RedriveRequ
 // DeleteMessages implements admin.Server.
 func (o *Operator) DeleteMessages(ctx context.Context, name string, texts []string) (result admin.DeleteMessagesResult, err error) {
 	if texts == nil {
-		return result, invalidMoveRequest("ids must list the messages to delete; to delete all messages, purge the queue")
+		return result, badRequestError("ids must list the messages to delete; to delete all messages, purge the queue")
 	}
 	ids, err := parseMessageIDs(texts)
 	if err != nil {

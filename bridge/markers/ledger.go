@@ -1,0 +1,172 @@
+// Package markers deletes the markers of transactions, and keeps them out of the counters that operators see.
+//
+// A transaction stores a marker in each stream that it writes to (see package redo). The marker has to be there,
+// because only writes to one stream are atomic. It takes a sequence number, and JetStream has no other count of the
+// messages that a stream has stored. A [Ledger] therefore records how many markers were deleted from each stream, in a
+// small stream that all nodes share.
+//
+// Nothing but statistics depends on the ledger. If it cannot be written, or a node crashes between deleting markers and
+// recording them, those markers count as messages that were stored and removed.
+//
+// This package is not a supported API and may change in any release.
+package markers
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"strings"
+	"sync/atomic"
+	"time"
+
+	"github.com/nats-io/nats.go/jetstream"
+
+	"github.com/natstomp/natstomp/bridge/broker"
+	"github.com/natstomp/natstomp/bridge/stream"
+)
+
+// StreamName is the name of the stream that holds the ledger.
+const StreamName = "natstomp_markers"
+
+const (
+	// subjectPrefix is followed by the name of the stream that an entry describes.
+	subjectPrefix = "_natstomp.markers."
+	// ledgerTimeout limits each read or update of the ledger, so that its failure delays nothing else for long.
+	ledgerTimeout = 2 * time.Second
+	// pruneInterval is the shortest time between two searches for the entries of deleted streams.
+	pruneInterval = 10 * time.Minute
+)
+
+// Entry is the ledger's record of one stream. The zero value describes a stream from which no marker was deleted.
+type Entry struct {
+	// StreamCreatedAt is in Unix nanoseconds. It tells a recreated stream from the earlier one.
+	StreamCreatedAt int64 `json:"created"`
+	// DeletedCount is the number of deleted markers.
+	DeletedCount uint64 `json:"deleted"`
+	// IsDeleting is true while a node deletes markers that DeletedCount does not include yet.
+	IsDeleting bool `json:"deleting,omitempty"`
+}
+
+// DeletedFrom returns the number of markers that were deleted from the stream that was created at the given time.
+func (e Entry) DeletedFrom(streamCreatedAt time.Time) uint64 {
+	if e.StreamCreatedAt != streamCreatedAt.UnixNano() {
+		return 0
+	}
+	return e.DeletedCount
+}
+
+// Ledger reads and writes the counts of deleted markers. Its methods are safe for concurrent use.
+type Ledger struct {
+	broker   *broker.Broker
+	copy     atomic.Pointer[ledgerCopy]
+	prunedAt atomic.Int64 // Unix seconds
+}
+
+// NewLedger returns a Ledger. Its stream is created when the first marker is deleted.
+func NewLedger(b *broker.Broker) *Ledger {
+	l := &Ledger{broker: b}
+	l.copy.Store(&ledgerCopy{})
+	return l
+}
+
+// Delete deletes the markers whose IDs match one of the patterns from a stream, and records their number. It deletes
+// them even if the ledger is unavailable, and does not report that. A missing stream is not an error.
+func (l *Ledger) Delete(streamName string, idPatterns []string) (err error) {
+	ctx, cancel := context.WithTimeout(context.Background(), ledgerTimeout)
+	defer cancel()
+	s, ledgerErr := l.broker.JS.Stream(ctx, streamName)
+	if errors.Is(ledgerErr, jetstream.ErrStreamNotFound) {
+		return nil
+	}
+	if ledgerErr == nil {
+		ledgerErr = l.add(streamName, s.CachedInfo().Created, 0, true)
+	}
+	var deletedCount uint64
+	for i := 0; i < len(idPatterns) && err == nil; i++ {
+		ctx, cancel := context.WithTimeout(context.Background(), stream.APITimeout)
+		var n uint64
+		n, err = l.broker.PurgeSubject(ctx, streamName, stream.DedupMarkerSubject(streamName, idPatterns[i]))
+		cancel()
+		deletedCount += n
+	}
+	if ledgerErr == nil && l.add(streamName, s.CachedInfo().Created, deletedCount, false) == nil {
+		l.pruneIfDue()
+	}
+	if errors.Is(err, jetstream.ErrStreamNotFound) {
+		return nil
+	}
+	return err
+}
+
+// add adds deletedCount to the entry of a stream, and sets Entry.IsDeleting.
+func (l *Ledger) add(streamName string, streamCreatedAt time.Time, deletedCount uint64, isDeleting bool) error {
+	ctx, cancel := context.WithTimeout(context.Background(), ledgerTimeout)
+	defer cancel()
+	for {
+		old, revision, err := l.read(ctx, streamName)
+		if errors.Is(err, jetstream.ErrStreamNotFound) {
+			_, err = l.broker.JS.CreateStream(ctx, jetstream.StreamConfig{
+				Name: StreamName, Description: "natstomp counts of deleted transaction markers", Subjects: []string{subjectPrefix + "*"},
+				Storage: l.broker.Storage(), Replicas: l.broker.Replicas(), MaxMsgsPerSubject: 1, AllowDirect: true,
+			})
+		}
+		if err != nil {
+			return err
+		}
+		// An Entry can always be encoded.
+		data, _ := json.Marshal(Entry{streamCreatedAt.UnixNano(), old.DeletedFrom(streamCreatedAt) + deletedCount, isDeleting})
+		_, err = l.broker.JS.Publish(ctx, subjectPrefix+streamName, data, jetstream.WithExpectLastSequencePerSubject(revision))
+		if !stream.HasErrorCode(err, stream.CodeWrongLastSequence, stream.CodeConflictingWriteInProgress) {
+			return err
+		}
+	}
+}
+
+// read returns the current entry of a stream and its sequence in the ledger, or zero values if there is none.
+func (l *Ledger) read(ctx context.Context, streamName string) (e Entry, revision uint64, err error) {
+	m, err := l.broker.GetFromLeader(ctx, StreamName, map[string]any{"last_by_subj": subjectPrefix + streamName})
+	if errors.Is(err, jetstream.ErrMsgNotFound) {
+		err = nil
+	}
+	return decodeEntry(m.Data), m.Sequence, err
+}
+
+func decodeEntry(data []byte) (e Entry) {
+	_ = json.Unmarshal(data, &e) // An invalid entry counts as none, and is overwritten.
+	return e
+}
+
+// pruneIfDue removes the entries of deleted streams, unless it has done so recently. After an error, the remaining
+// entries wait for the next time.
+func (l *Ledger) pruneIfDue() {
+	prunedAt := l.prunedAt.Load()
+	if time.Since(time.Unix(prunedAt, 0)) < pruneInterval || !l.prunedAt.CompareAndSwap(prunedAt, time.Now().Unix()) {
+		return
+	}
+	ctx, cancel := context.WithTimeout(context.Background(), ledgerTimeout)
+	defer cancel()
+	s, err := l.broker.JS.Stream(ctx, StreamName)
+	if err != nil {
+		return
+	}
+	info, err := s.Info(ctx, jetstream.WithSubjectFilter(">"))
+	if err != nil {
+		return
+	}
+	names, exists := l.broker.JS.StreamNames(ctx), make(map[string]bool)
+	for name := range names.Name() {
+		exists[name] = true
+	}
+	err = names.Err()
+	for subject := range info.State.Subjects {
+		if name := strings.TrimPrefix(subject, subjectPrefix); err == nil && !exists[name] {
+			// A list of several pages can miss a stream if others are deleted meanwhile.
+			if _, infoErr := l.broker.JS.Stream(ctx, name); errors.Is(infoErr, jetstream.ErrStreamNotFound) {
+				_, err = l.broker.PurgeSubject(ctx, StreamName, subject)
+			}
+		}
+	}
+	if ctx.Err() != nil && info.State.NumSubjects > uint64(len(exists)) && names.Err() == nil {
+		l.prunedAt.Store(0) // Too many streams were deleted for one attempt.
+	}
+}

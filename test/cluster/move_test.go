@@ -1,0 +1,129 @@
+package cluster_test
+
+import (
+	"errors"
+	"fmt"
+	"strconv"
+	"strings"
+	"testing"
+
+	"github.com/natstomp/natstomp/test/poll"
+	"github.com/natstomp/natstomp/test/rig"
+	"github.com/natstomp/natstomp/test/testserver"
+	"github.com/natstomp/natstomp/test/tier"
+)
+
+// TestKillDuringMove kills each node of an embedded cluster in turn while it moves messages. In the end, the target
+// must hold each message exactly once, and every node must count exactly those messages.
+func TestKillDuringMove(t *testing.T) {
+	tier.Long(t)
+	const messageCount, killCount = 6_000, 6
+	nodes := testserver.StartCluster(t)
+	c := rig.Connect(t, nodes[0].TCPAddr)
+	for i := range messageCount - 1 {
+		c.SendFrame(rig.Send("/queue/source", strconv.Itoa(i)))
+	}
+	c.SendFrameWithReceipt(rig.Send("/queue/source", strconv.Itoa(messageCount-1)))
+	move := func(srv *testserver.Server) error {
+		out, err := srv.Command("queues", "move", "source", "target", "--listeners-admin-address", srv.AdminAddr)
+		if err != nil {
+			err = fmt.Errorf("%w: %s", err, out)
+		}
+		return err
+	}
+	interruptedCount := 0
+	for round := range killCount {
+		srv := nodes[round%len(nodes)]
+		nc, js := connectNative(t, srv.NATSURL)
+		if round == 0 {
+			// The next move then gets the messages of the killed one before recovery has completed it.
+			rig.ShortenAckWait(t, js, rig.QueueStream("source"))
+		}
+		progress, err := nc.SubscribeSync([]string{"_natstomp.redo.>", "stomp.queue.target"}[round%2])
+		if err = errors.Join(err, nc.Flush()); err != nil {
+			t.Fatal(err)
+		}
+		moveDone := make(chan error, 1)
+		go func() {
+			moveDone <- move(srv)
+			nc.Close()
+		}()
+		_, _ = progress.NextMsg(poll.Timeout) // This fails if the move ends first, for example during an election.
+		srv.Kill()
+		if <-moveDone != nil {
+			interruptedCount++
+		}
+		if err := srv.Restart(); err != nil {
+			t.Fatal(err)
+		}
+		testserver.WaitUntilReady(t, nodes...)
+	}
+	if interruptedCount == 0 {
+		t.Error("no move was interrupted")
+	}
+	t.Logf("%d of %d moves were interrupted", interruptedCount, killCount)
+	expectMetrics := func(srv *testserver.Server, lines ...string) error {
+		text := rig.HTTPGet(t, "http://"+srv.AdminAddr+"/metrics/per-object")
+		for _, line := range lines {
+			if !strings.Contains(text, line+"\n") {
+				return fmt.Errorf("%s is missing from\n%s", line, text)
+			}
+		}
+		return nil
+	}
+	poll.Until(t, func() error {
+		return errors.Join(move(nodes[0]), expectMetrics(nodes[0], `natstomp_queue_messages{queue="source"} 0`))
+	})
+	_, js := connectNative(t, nodes[0].NATSURL)
+	rig.WaitForRedo(t, js)
+	for _, srv := range nodes {
+		poll.Until(t, func() error {
+			return expectMetrics(srv, fmt.Sprint(`natstomp_queue_messages{queue="target"} `, messageCount))
+		})
+	}
+	c = rig.Connect(t, nodes[1].TCPAddr)
+	c.SendFrame(rig.Subscribe("s", "/queue/target"))
+	seen := make(map[string]bool)
+	for range messageCount {
+		seen[string(c.ExpectFrame("MESSAGE").Body)] = true
+	}
+	c.ExpectIdle()
+	if len(seen) != messageCount {
+		t.Errorf("got %d different messages, want %d", len(seen), messageCount)
+	}
+}
+
+// TestClusterCountersExcludeMarkers lets all nodes of an embedded cluster dead-letter messages into one queue. Every
+// node must report the exact counters at all times, while the nodes delete the markers and after a restart.
+func TestClusterCountersExcludeMarkers(t *testing.T) {
+	tier.Long(t)
+	nodes := testserver.StartCluster(t)
+	for i := range 12 {
+		c := rig.Connect(t, nodes[i%len(nodes)].TCPAddr)
+		c.Subscribe("s", "/queue/work", "ack", "client-individual")
+		c.SendFrame(rig.Send("/queue/work", "x"))
+		c.SendWithReceipt("NACK", "id", c.ExpectMessage("x").Get("ack"), "requeue", "false")
+		c.SendWithReceipt("DISCONNECT")
+	}
+	checkCounters := func() {
+		for i, srv := range nodes {
+			text := rig.HTTPGet(t, "http://"+srv.AdminAddr+"/metrics/per-object")
+			if !strings.Contains(text, `stored_total{queue="dlq.work"} 12`+"\n") || !strings.Contains(text, `removed_total{queue="dlq.work"} 0`+"\n") {
+				t.Fatalf("node %d reports\n%s", i+1, text)
+			}
+		}
+	}
+	_, js := connectNative(t, nodes[0].NATSURL)
+	poll.True(t, "the markers are deleted", func() bool {
+		checkCounters()
+		s, err := js.Stream(t.Context(), rig.QueueStream("dlq.work"))
+		return err == nil && s.CachedInfo().State.Msgs == 12
+	})
+	for _, srv := range nodes {
+		if err := errors.Join(srv.Stop(), srv.Restart()); err != nil {
+			t.Fatal(err)
+		}
+		testserver.WaitUntilReady(t, nodes...)
+	}
+	checkCounters()
+}

@@ -36,7 +36,8 @@ const (
 	msgCrossSite           = "cross-origin requests are not allowed to make changes"
 	msgNoCredentials       = "remote access requires an admin token or a client certificate (see listeners.admin.tokens)"
 	msgTokenRequired       = "this node requires an admin token (printed at startup, or from listeners.admin.tokens); " +
-		"pass one with --admin-token-file, or run the command on the node's machine as the user that runs the node"
+		"pass one with --admin-token-file or $NATSTOMP_ADMIN_TOKEN, " +
+		"or run the command on the node's machine as the user that runs the node"
 	msgInvalidToken  = "invalid admin token"
 	msgReadOnlyToken = "this admin token is read-only"
 )
@@ -67,7 +68,8 @@ func callerOf(ctx context.Context) Caller {
 // The handler also protects against malicious web pages that make a browser send requests. It responds with 403 in
 // these cases:
 //   - The listener has a loopback address and the Host header is not trusted. That indicates DNS rebinding.
-//   - The request changes state, and comes from a page of another site or with an untrusted host name.
+//   - The request changes state, and comes from a page of another site, or from a page with an untrusted host name
+//     that does not send a Bearer token.
 func (g AccessGuard) Handler(next http.Handler) http.Handler {
 	csrfProtection := http.NewCrossOriginProtection()
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -107,15 +109,28 @@ func (g AccessGuard) checkHostAndOrigin(csrfProtection *http.CrossOriginProtecti
 	if !isMutating(r) {
 		return ""
 	}
+	if csrfProtection.Check(r) != nil {
+		return msgCrossSite
+	}
 	// DNS rebinding makes an attacker's page appear to have the same origin as this listener, so the page would pass
-	// the CSRF check. The host name in the Origin header must therefore be trusted as well.
+	// the CSRF check. The host name in the Origin header must therefore be trusted as well, unless the page has to
+	// know a token.
 	origin := r.Header.Get("Origin")
 	originURL, err := url.Parse(origin)
-	if csrfProtection.Check(r) != nil || origin != "" && (err != nil || !g.isTrustedHost(originURL.Host)) {
+	if origin != "" && !g.dependsOnBearerToken(r) && (err != nil || !g.isTrustedHost(originURL.Host)) {
 		return msgCrossSite
 	}
 	return ""
 }
+
+// dependsOnBearerToken reports whether authorize admits r only if its Bearer token is valid. Unlike a client
+// certificate or Basic credentials, a browser never adds such a token by itself.
+func (g AccessGuard) dependsOnBearerToken(r *http.Request) bool {
+	_, _, isBasic := r.BasicAuth()
+	return g.Authenticate != nil && !hasClientCertificate(r) && !isBasic && tokenOf(r) != ""
+}
+
+func hasClientCertificate(r *http.Request) bool { return r.TLS != nil && len(r.TLS.VerifiedChains) > 0 }
 
 // isPublic reports whether a request needs no credentials, wherever it comes from.
 func (g AccessGuard) isPublic(r *http.Request) bool {
@@ -129,7 +144,7 @@ func (g AccessGuard) isPublic(r *http.Request) bool {
 // authorize identifies the caller and checks that it may send this request. It returns anonymous if the request is
 // admitted only because it is public.
 func (g AccessGuard) authorize(r *http.Request) (caller Caller, statusErr *StatusError) {
-	if r.TLS != nil && len(r.TLS.VerifiedChains) > 0 {
+	if hasClientCertificate(r) {
 		return Caller{Name: r.TLS.VerifiedChains[0][0].Subject.CommonName}, nil
 	}
 	token := tokenOf(r)

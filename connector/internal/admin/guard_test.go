@@ -85,6 +85,7 @@ func TestGuard(t *testing.T) {
 		{"the web UI under a foreign host name", "GET", "/stomp", loopbackListener, localClient, "evil.example:8161", "", 403},
 		{"local change on a public listener", "DELETE", disconnectPath, publicListener, localClient, "10.0.0.5:8161", "", 200},
 		{"rebinding to the network", "DELETE", disconnectPath, publicListener, localClient, "evil.example:8161", "Origin:http://evil.example:8161", 403},
+		{"rebinding with an unchecked token", "DELETE", disconnectPath, publicListener, localClient, "evil.example:8161", "Origin:http://evil.example:8161 Authorization:Bearer.x", 403},
 		// The health probes are open to all clients.
 		{"a probe by any name", "GET", probePath, loopbackListener, localClient, "node-7.cluster", "", 200},
 		{"a remote probe", "GET", "/livez", publicListener, remoteClient, "10.0.0.5:8161", "", 200},
@@ -134,6 +135,9 @@ func TestGuardTokens(t *testing.T) {
 		{"a browser that reads the API", "GET", listPath, publicListener, remoteClient, host, "Accept:text/html", 401},
 		{"a file of the web UI", "GET", "/stomp/app.js", publicListener, remoteClient, host, "", 200},
 		{"a path outside the web UI", "GET", "/stomp/..%2fadmin.go", publicListener, remoteClient, host, "", 404},
+		{"the web UI under a host name", "DELETE", disconnectPath, publicListener, remoteClient, host, writeToken + " Origin:http://" + host, 200},
+		{"rebinding with a guessed token", "DELETE", disconnectPath, publicListener, remoteClient, host, "Authorization:Bearer.guess Origin:http://" + host, 401},
+		{"rebinding with Basic credentials", "DELETE", disconnectPath, publicListener, remoteClient, host, "Origin:http://" + host + " Authorization:Basic." + base64.StdEncoding.EncodeToString([]byte(":writer")), 403},
 		{"a page of another site with a token", "DELETE", disconnectPath, publicListener, remoteClient, host, writeToken + " Origin:https://evil.example", 403},
 		{"this machine", "DELETE", disconnectPath, loopbackListener, localClient, "localhost", "", 401},
 		{"this machine with a token", "DELETE", disconnectPath, loopbackListener, localClient, "localhost", writeToken, 200},

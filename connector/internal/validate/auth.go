@@ -62,7 +62,7 @@ func (v *validator) checkAuthModeSettings(a config.Auth) {
 		{"auth.jwt.jwks", a.JWT.JWKS != ""},
 	}
 	if a.Mode == "users" {
-		v.checkRequired("auth.users_file", a.UsersFile, "auth.mode is users")
+		v.checkRequired("auth.users_file", a.UsersFile, "auth.mode is users; create the file with natstomp user add")
 	} else if a.UsersFile != "" {
 		v.addQuotedError("auth.users_file", a.UsersFile, "is not used with auth.mode "+a.Mode, "set auth.mode to users, or remove this setting")
 	}

@@ -30,7 +30,8 @@ restart the nodes:
       tokens:
         - "%[3]s"
 
-Or set the environment variable, which takes a comma-separated list:
+Or set the environment variable, which takes a comma-separated list (in a
+Compose file, write each $ as $$):
 
   NATSTOMP_LISTENERS_ADMIN_TOKENS='%[3]s'
 

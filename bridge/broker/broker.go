@@ -15,6 +15,7 @@ import (
 	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
 
+	"github.com/natstomp/natstomp/bridge/internal/barrier"
 	"github.com/natstomp/natstomp/bridge/internal/fsync"
 	"github.com/natstomp/natstomp/connector/config"
 )
@@ -129,6 +130,9 @@ func (b *Broker) connectEmbedded(serverOpts *server.Options) error {
 	for r, c := range b.conns() {
 		opts := append(b.commonOptions(Role(r)), nats.InProcessServer(readAheadProvider{b.srv}), nats.WriteBufferSize(writeBufferSize))
 		nc, err := nats.Connect("", append(opts, loginOption(serverOpts, internalUser))...)
+		if err == nil && b.IsCluster() {
+			c.barrier, err = barrier.New(nc, b.reachableNodeCount)
+		}
 		if err == nil {
 			err = c.start(nc)
 		}
@@ -145,7 +149,7 @@ func (b *Broker) connectEmbedded(serverOpts *server.Options) error {
 	if err != nil || !b.IsCluster() {
 		return err
 	}
-	return b.connectSystem(loginOption(serverOpts, systemUser))
+	return b.connectCluster(serverOpts)
 }
 
 // commonOptions returns the options that apply to every connection. The reconnect buffer of nats.go is disabled, so
@@ -323,7 +327,10 @@ func (b *Broker) shutdown(timeout time.Duration) (serverStopped bool, syncErr er
 	for _, c := range b.conns() {
 		c.Close()
 	}
-	b.SystemConn.Close()
+	if b.IsCluster() {
+		b.SystemConn.Close()
+		b.cluster.barrierConn.Close()
+	}
 	if b.srv == nil {
 		return true, nil
 	}

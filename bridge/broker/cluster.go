@@ -9,9 +9,11 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/nats-io/nats-server/v2/server"
 	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
 
+	"github.com/natstomp/natstomp/bridge/internal/barrier"
 	"github.com/natstomp/natstomp/connector/config"
 )
 
@@ -34,6 +36,8 @@ const (
 type embeddedCluster struct {
 	cfg      config.Cluster
 	nodeName string
+	// barrierConn responds to the barriers of all nodes.
+	barrierConn *nats.Conn
 	// handedOver is closed when the server has asked other nodes to lead its streams, and has given them time to do so.
 	handedOver     chan struct{}
 	handedOverOnce sync.Once
@@ -127,15 +131,19 @@ func (b *Broker) probeCluster(ctx context.Context) (replicas int, err error) {
 	return replicas, nil
 }
 
-// connectSystem opens Broker.SystemConn.
-func (b *Broker) connectSystem(login nats.Option) (err error) {
-	b.SystemConn, err = nats.Connect("", nats.Name("natstomp-system"), nats.InProcessServer(b.srv), login,
+// connectCluster opens the connections that only a cluster node needs.
+func (b *Broker) connectCluster(opts *server.Options) (err error) {
+	b.SystemConn, err = nats.Connect("", nats.Name("natstomp-system"), nats.InProcessServer(b.srv), loginOption(opts, systemUser),
 		nats.LameDuckModeHandler(func(*nats.Conn) { b.cluster.handedOverOnce.Do(func() { close(b.cluster.handedOver) }) }))
 	if err != nil {
 		return fmt.Errorf("connecting to the embedded NATS server (system connection): %w", err)
 	}
+	b.cluster.barrierConn, err = nats.Connect("", nats.Name("natstomp-barrier"), nats.InProcessServer(b.srv), loginOption(opts, internalUser))
+	if err != nil {
+		return fmt.Errorf("connecting to the embedded NATS server (barrier connection): %w", err)
+	}
 	_, err = b.SystemConn.Subscribe(diskAlarmSubject, b.cluster.handleDiskAlarm)
-	return err
+	return errors.Join(err, barrier.Respond(b.cluster.barrierConn))
 }
 
 // handOverLeadership makes other nodes the leaders of this node's streams and consumers, so that they need not wait for

@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"github.com/nats-io/nats.go"
+
+	"github.com/natstomp/natstomp/bridge/internal/barrier"
 )
 
 var (
@@ -41,8 +43,9 @@ const inboxIDLength = 10
 // Its publish methods return ErrUnavailable if the network connection fails.
 type Conn struct {
 	*nats.Conn
-	reconnectGuard *reconnectGuard // detects reconnects; nil for an in-process connection, which cannot break
-	denials        *denialTracker  // records permission errors; nil for an in-process connection
+	reconnectGuard *reconnectGuard  // detects reconnects; nil for an in-process connection, which cannot break
+	denials        *denialTracker   // records permission errors; nil for an in-process connection
+	barrier        *barrier.Barrier // extends each flush to the other nodes; nil outside of the embedded cluster
 
 	// IsResponse distinguishes responses to RequestAsync from other messages sent to the same inbox. If it is nil,
 	// every message is a response. It must be set before the first request.

@@ -33,7 +33,7 @@ type flushWaiter struct {
 
 // FlushAsync calls done when the server has processed all data sent on the connection before this call. By then,
 // CheckDenied reports any permission errors for that data. If the connection is down for too long, done gets
-// ErrTimeout. done must not block.
+// ErrTimeout. done must not block. In the embedded cluster, FlushAsync also waits briefly for the other nodes.
 func (c *Conn) FlushAsync(done func(error)) {
 	f := &c.flusher
 	f.mu.Lock()
@@ -109,6 +109,9 @@ func (c *Conn) flushOnce() {
 		return
 	}
 	pauseDetector, err := PauseDetector{time.Now()}, ErrTimeout
+	if c.barrier != nil {
+		c.barrier.Wait()
+	}
 	if !c.IsReconnecting() {
 		err = c.Conn.FlushTimeout(flushAttemptTimeout)
 	}

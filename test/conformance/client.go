@@ -36,18 +36,23 @@ func (r *runner) findClient(name string) (*client, error) {
 	return nil, fmt.Errorf("script: no connection %s", name)
 }
 
-func (e Env) dialServer() (*stompclient.Conn, error) {
-	if e.UseWebSocket {
-		return stompclient.DialWebSocket(e.Server.WebSocketURL)
+// dialServer opens a script's connection with the given number, counted from 0.
+func (e Env) dialServer(number int) (*stompclient.Conn, error) {
+	server := e.Server
+	if i := number % (1 + len(e.OtherNodes)); i > 0 {
+		server = e.OtherNodes[i-1]
 	}
-	return stompclient.Dial(e.Server.TCPAddr)
+	if e.UseWebSocket {
+		return stompclient.DialWebSocket(server.WebSocketURL)
+	}
+	return stompclient.Dial(server.TCPAddr)
 }
 
 func (r *runner) dial(name string) (*client, error) {
 	if c, err := r.findClient(name); err == nil && !c.closed {
 		return nil, fmt.Errorf("script: connection %s is already open", name)
 	}
-	conn, err := r.env.dialServer()
+	conn, err := r.env.dialServer(len(r.clients))
 	if err != nil {
 		return nil, err
 	}

@@ -11,6 +11,7 @@ import (
 
 	"github.com/nats-io/nats.go"
 
+	"github.com/natstomp/natstomp/test/poll"
 	"github.com/natstomp/natstomp/test/testserver"
 )
 
@@ -19,6 +20,8 @@ type Env struct {
 	// Server is the server under test. A script may stop it only if the script has the "alone" setting, which gives it
 	// a server of its own.
 	Server *testserver.Server
+	// OtherNodes are the other nodes of Server's cluster. The connections of a script go to all nodes in turn.
+	OtherNodes []*testserver.Server
 	// UseWebSocket makes the script run over WebSocket instead of TCP.
 	UseWebSocket bool
 	// IDSuffix is appended to the script variable ${id}, which scripts use in destination names. Different suffixes
@@ -192,17 +195,25 @@ func (r *runner) runServerStep(action string) error {
 		return r.env.Server.Terminate()
 	case "kill":
 		r.env.Server.Kill()
-		return r.env.Server.Restart()
+		return r.restartServer()
 	case "restart":
 		if err := r.env.Server.Stop(); err != nil {
 			return err
 		}
-		return r.env.Server.Restart()
+		return r.restartServer()
 	case "stop":
 		return r.env.Server.Stop()
 	case "start":
-		return r.env.Server.Restart()
+		return r.restartServer()
 	default:
 		return fmt.Errorf("script: unknown server step %q", action)
 	}
+}
+
+// restartServer starts the stopped server and waits until it is ready, which a cluster node is only after a while.
+func (r *runner) restartServer() error {
+	if err := r.env.Server.Restart(); err != nil {
+		return err
+	}
+	return r.env.Server.WaitReady(poll.Timeout)
 }

@@ -29,6 +29,9 @@ const (
 	// Every failure therefore finds messages that have been delivered and must not be lost.
 	withholdOneIn    = 50
 	consumerLifetime = 15 * time.Second
+	// drainTimeout is how long the consumers may need at the end. The unacknowledged messages of a killed node are
+	// redelivered after JetStream's ack wait of 30 s, which can happen to a message twice in a row.
+	drainTimeout = 100 * time.Second
 )
 
 // loadArgs are the arguments that the nodes of a load need.
@@ -281,7 +284,7 @@ func (l *load) finish(t *testing.T) {
 	l.stopProducers()
 	l.producers.Wait()
 	l.startConsumer(0, "/queue/backlog")
-	for deadline := time.Now().Add(poll.Timeout); l.checkComplete() != nil && time.Now().Before(deadline); {
+	for deadline := time.Now().Add(drainTimeout); l.checkComplete() != nil && time.Now().Before(deadline); {
 		time.Sleep(time.Second) // The check blocks the consumers, so it must not run as often as poll would run it.
 	}
 	if err := l.checkComplete(); err != nil {

@@ -9,8 +9,6 @@ import (
 )
 
 func TestMain(m *testing.M) {
-	// The unacknowledged messages of a killed node are redelivered after JetStream's ack wait of 30 s. That can happen
-	// twice in a row to one message.
-	poll.Timeout = 90 * time.Second
+	poll.Timeout = 40 * time.Second // Some waits span several elections.
 	rig.Main(m, nil)
 }

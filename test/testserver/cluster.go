@@ -31,22 +31,21 @@ func StartCluster(tb testing.TB, args ...string) []*Server {
 // its Restart method. address is its cluster.listen, and routes lists that address for all nodes.
 func StartClusterNode(tb testing.TB, name, address string, routes []string, args ...string) *Server {
 	tb.Helper()
-	s, err := LaunchClusterNode(natstest.StoreDir(tb), name, address, routes, args...)
-	if err != nil {
-		tb.Fatal(err)
-	}
-	s.stopOnCleanup(tb)
-	return s
+	return StartClusterNodeInDir(tb, natstest.StoreDir(tb), name, address, routes, args...)
 }
 
-// LaunchClusterNode is like [StartClusterNode], but uses dir as the working and store directory. The caller must Stop or
-// Kill the server.
-func LaunchClusterNode(dir, name, address string, routes []string, args ...string) (*Server, error) {
+// StartClusterNodeInDir is like [StartClusterNode], but uses dir as the working and store directory.
+func StartClusterNodeInDir(tb testing.TB, dir, name, address string, routes []string, args ...string) *Server {
+	tb.Helper()
 	s := &Server{dir: dir, skipReadyWait: true, args: slices.Concat([]string{
 		"--cluster-name", name, "--cluster-listen", address, "--cluster-routes", strings.Join(routes, ","),
 	}, args)}
 	s.env = []string{"NATSTOMP_CLUSTER_TOKEN=" + ClusterToken}
-	return s, s.Restart()
+	if err := s.Restart(); err != nil {
+		tb.Fatal(err)
+	}
+	s.stopOnCleanup(tb)
+	return s
 }
 
 // WaitUntilReady waits until all servers are ready, and fails the test if one is not.

@@ -12,6 +12,7 @@ import (
 
 	"github.com/natstomp/natstomp/connector"
 	"github.com/natstomp/natstomp/test/poll"
+	"github.com/natstomp/natstomp/test/rig"
 	"github.com/natstomp/natstomp/test/stompclient"
 	"github.com/natstomp/natstomp/test/tier"
 )
@@ -60,23 +61,6 @@ func (srv *node) expectStoreAlarmLogs(wantCount int) {
 	}
 }
 
-// mountSmallDisk mounts a tmpfs of the given size and returns its path. It skips the test if mounting is not permitted.
-func mountSmallDisk(t *testing.T, size string) string {
-	t.Helper()
-	dir := t.TempDir()
-	if err := syscall.Mount("tmpfs", dir, "tmpfs", 0, "size="+size); errors.Is(err, os.ErrPermission) {
-		t.Skip("only root may mount a disk")
-	} else if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() {
-		if err := syscall.Unmount(dir, 0); err != nil {
-			t.Error(err)
-		}
-	})
-	return dir
-}
-
 // TestFullDisk checks that the server reports a full disk and recovers when space is freed. In the first round,
 // messages fill the disk and a consumer frees the space by acking them. In the second round, an unrelated file fills
 // the disk and the test removes it.
@@ -84,7 +68,7 @@ func TestFullDisk(t *testing.T) {
 	// This test is slow, because it waits for the server's periodic check of the message store.
 	tier.Full(t)
 	t.Parallel()
-	dir := mountSmallDisk(t, "24m")
+	dir := rig.MountSmallDisk(t, "24m")
 	srv := startNode(t, func(c *connector.Config) { c.NATS.Embedded.StoreDir = dir })
 	srv.waitForStoreStatus(http.StatusOK, "ok")
 	body := make([]byte, 1<<20)

@@ -152,8 +152,8 @@ func (s *Server) newSessionEnv() (*session.Env, error) {
 // Start starts the embedded NATS server or connects to the external one, opens the listeners, and returns when clients
 // can connect. The context only limits the startup; canceling it later does not stop the Server.
 //
-// Start does not wait for an external NATS server that is down. The Server retries in the background, and
-// [Server.Ready] returns an error until it succeeds.
+// Start does not wait for the other nodes of a cluster, or for an external NATS server that is down. The Server retries
+// in the background, and [Server.Ready] returns an error until it succeeds.
 //
 // Start can only be called once. If it fails, it stops all components that it had started.
 func (s *Server) Start(ctx context.Context) error {
@@ -189,7 +189,7 @@ func (s *Server) Start(ctx context.Context) error {
 }
 
 // Shutdown stops the Server gracefully. It closes the listeners, closes all sessions, and then stops the embedded NATS
-// server or disconnects from the external one.
+// server or disconnects from the external one. A cluster node first hands its queues over to the other nodes.
 //
 // Each session is closed without an ERROR frame, after its pending receipts have been sent and its unacked messages
 // requeued. A client is disconnected early if it reads no data for 2 s or has not read all data within 5 s. Handlers
@@ -203,6 +203,7 @@ func (s *Server) Shutdown(ctx context.Context) error {
 	s.memoryLimitGuard.Stop()
 	// The admin listener is not closed yet, so that it can respond to readiness probes during the shutdown.
 	s.closeListeners("tcp", "tls", "ws", "wss", hostAppListenerName)
+	s.broker.HandOverLeadership()
 	defer s.startNATSAbortTimer().Stop()
 	s.sessions.HaltPulls()
 	if !s.broker.IsShared() {

@@ -321,5 +321,41 @@ func invalidQueueCases() []invalidCase {
 }
 
 func allInvalidCases() []invalidCase {
-	return slices.Concat(invalidListenerCases(), invalidAuthCases(), invalidNATSCases(), invalidDestinationCases(), invalidLimitCases())
+	return slices.Concat(invalidListenerCases(), invalidAuthCases(), invalidNATSCases(), invalidClusterCases(), invalidDestinationCases(), invalidLimitCases())
+}
+
+// useCluster makes c a valid configuration of a cluster node, and returns its cluster section.
+func useCluster(c *connector.Config) *connector.Cluster {
+	c.Cluster.Listen, c.Cluster.Routes = "127.0.0.1:6222", []string{"127.0.0.1:6222", "b:6222", "[::1]:6223"}
+	return &c.Cluster
+}
+
+func invalidClusterCases() []invalidCase {
+	return []invalidCase{
+		{"routes without listen", func(c *connector.Config) { useCluster(c).Listen = "" }, wantErrorPaths("cluster.listen")},
+		{"cluster port 0", func(c *connector.Config) { useCluster(c).Listen = "127.0.0.1:0" }, wantErrorPaths("cluster.listen")},
+		{"cluster on the NATS port", func(c *connector.Config) { useCluster(c).Listen = "127.0.0.1:4222" }, wantErrorPaths("cluster.listen")},
+		{"cluster with external NATS", func(c *connector.Config) { useCluster(c); useExternalNATS(c) }, wantErrorPaths("cluster.listen")},
+		{"two routes", func(c *connector.Config) { useCluster(c).Routes = []string{"a:1", "b:1"} }, wantErrorPaths("cluster.routes")},
+		{"invalid routes", func(c *connector.Config) {
+			useCluster(c).Routes = []string{"a:1", "A:1", "nats://u:secret@c:1", "0.0.0.0:1", "d"}
+		}, wantErrorPaths("cluster.routes[1]", "cluster.routes[2]", "cluster.routes[3]", "cluster.routes[4]")},
+		{"advertise", func(c *connector.Config) { useCluster(c).Advertise = ":6222" }, wantErrorPaths("cluster.advertise")},
+		{"node name", func(c *connector.Config) { useCluster(c).Name = "a.b" }, wantErrorPaths("cluster.name")},
+		{"public cluster without a token", func(c *connector.Config) {
+			useCluster(c).Listen, c.AllowInsecure = "0.0.0.0:6222", true
+		}, wantErrorPaths("cluster.token")},
+		{"logins without a cluster token", func(c *connector.Config) {
+			useCluster(c)
+			c.Auth.Mode, c.Auth.UsersFile = "users", "f"
+		}, wantErrorPaths("cluster.token")},
+		{"NATS users without a cluster token", func(c *connector.Config) {
+			useCluster(c)
+			c.NATS.Embedded.Users = []string{"a:b"}
+		}, wantErrorPaths("cluster.token")},
+		{"cluster authority alone", func(c *connector.Config) { useCluster(c).TLS.CAFile = "f" }, wantErrorPaths("cluster.tls.cert_file", "cluster.tls.key_file")},
+		{"cluster certificate alone", func(c *connector.Config) { useCluster(c).TLS.CertFile = "f" }, wantErrorPaths("cluster.tls.ca_file", "cluster.tls.key_file")},
+		{"cluster in memory", func(c *connector.Config) { useCluster(c); c.NATS.Embedded.Durability = "memory" }, wantErrorPaths("nats.embedded.durability")},
+		{"five replicas on three nodes", func(c *connector.Config) { useCluster(c); c.NATS.Replicas = "5" }, wantErrorPaths("nats.replicas")},
+	}
 }

@@ -322,8 +322,6 @@ func (b *Broker) Stop(timeout time.Duration, watermarks DeliveryWatermarks) erro
 // shutdown closes the connections and stops the embedded server. It reports whether the server stopped within the
 // timeout. An error means that the store may not be completely on disk.
 func (b *Broker) shutdown(timeout time.Duration) (serverStopped bool, syncErr error) {
-	deadline := time.Now().Add(timeout)
-	waitForHandover := b.handOverLeadership()
 	for _, c := range b.conns() {
 		c.Close()
 	}
@@ -334,9 +332,7 @@ func (b *Broker) shutdown(timeout time.Duration) (serverStopped bool, syncErr er
 	if b.srv == nil {
 		return true, nil
 	}
-	if serverStopped = b.stopServer(time.Until(deadline)); serverStopped {
-		waitForHandover()
-	}
+	serverStopped = b.stopServer(timeout)
 	if b.syncer != nil {
 		syncErr = b.syncer.Stop()
 	}
@@ -350,6 +346,9 @@ func (b *Broker) stopServer(timeout time.Duration) bool {
 		defer close(stopped)
 		b.srv.Shutdown()
 		b.srv.WaitForShutdown()
+		if b.IsCluster() {
+			b.cluster.lameDuckWG.Wait()
+		}
 	}()
 	timer := time.NewTimer(timeout)
 	defer timer.Stop()

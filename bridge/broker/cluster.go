@@ -41,6 +41,7 @@ type embeddedCluster struct {
 	// handedOver is closed when the server has asked other nodes to lead its streams, and has given them time to do so.
 	handedOver     chan struct{}
 	handedOverOnce sync.Once
+	lameDuckWG     sync.WaitGroup // tracks the goroutine that HandOverLeadership starts, which ends with the server
 	// diskAlarm is the most recent report of a node whose disk is full, or nil.
 	diskAlarm atomic.Pointer[diskAlarm]
 }
@@ -146,19 +147,21 @@ func (b *Broker) connectCluster(opts *server.Options) (err error) {
 	return errors.Join(err, barrier.Respond(b.cluster.barrierConn))
 }
 
-// handOverLeadership makes other nodes the leaders of this node's streams and consumers, so that they need not wait for
-// an election timeout. The caller must shut the server down afterwards, and then call wait.
-func (b *Broker) handOverLeadership() (wait func()) {
-	var wg sync.WaitGroup
-	if b.SystemConn == nil || b.checkMajority() != nil {
-		return wg.Wait
+// HandOverLeadership makes other nodes the leaders of this node's streams and consumers, so that they need not wait for
+// an election timeout when this node stops. It takes about a second, and returns immediately if the node is not part of
+// a cluster or has no majority. The node keeps working, but must be stopped soon. Call it at most once.
+//
+// Call it before requeuing the messages of clients. A new leader does not know which messages were requeued at the old
+// leader, and would redeliver them only after the ack wait.
+func (b *Broker) HandOverLeadership() {
+	if !b.IsCluster() || b.checkMajority() != nil {
+		return
 	}
-	wg.Go(b.srv.LameDuckShutdown)
+	b.cluster.lameDuckWG.Go(b.srv.LameDuckShutdown)
 	timer := time.NewTimer(handoverTimeout)
 	defer timer.Stop()
 	select {
 	case <-b.cluster.handedOver:
 	case <-timer.C:
 	}
-	return wg.Wait
 }

@@ -59,7 +59,7 @@ func addClusterOptions(opts *server.Options, cfg config.Cluster, name string) (e
 		opts.Routes = append(opts.Routes, &url.URL{Scheme: "nats-route", User: login, Host: address})
 	}
 	opts.SyncAlways, opts.SyncInterval = cfg.SyncAlways, time.Second
-	// Broker.handOverLeadership uses lame duck mode, but ends it long before the server would close connections.
+	// Broker.HandOverLeadership uses lame duck mode, but ends it long before the server would close connections.
 	opts.LameDuckGracePeriod, opts.LameDuckDuration = time.Hour, 2*time.Hour
 	addClusterUsers(opts)
 	return nil

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"strconv"
+	"time"
 
 	"github.com/nats-io/nats.go/jetstream"
 
@@ -21,13 +22,13 @@ func (r *runner) runJetStreamStep(ctx context.Context, js jetstream.JetStream, s
 	// The queue's message count is polled, because the server may not yet have applied an ACK that requested no
 	// receipt.
 	case "count":
-		return poll.Wait(func() error { return checkMessageCount(ctx, js, words[1], words[2]) })
+		return pollJetStream(ctx, func(ctx context.Context) error { return checkMessageCount(ctx, js, words[1], words[2]) })
 	case "stored":
-		return poll.Wait(func() error { return checkStoredCount(ctx, js, words[1], words[2]) })
+		return pollJetStream(ctx, func(ctx context.Context) error { return checkStoredCount(ctx, js, words[1], words[2]) })
 	case "gone":
-		return poll.Wait(func() error { return checkQueueDeleted(ctx, js, words[1]) })
+		return pollJetStream(ctx, func(ctx context.Context) error { return checkQueueDeleted(ctx, js, words[1]) })
 	case "waiting":
-		return poll.Wait(func() error { return checkPendingPullRequests(ctx, js, words[1], words[2]) })
+		return pollJetStream(ctx, func(ctx context.Context) error { return checkPendingPullRequests(ctx, js, words[1], words[2]) })
 	case "stream":
 		_, err := js.CreateStream(ctx, jetstream.StreamConfig{Name: words[1], Subjects: words[2:]})
 		return err
@@ -102,4 +103,14 @@ func (r *runner) pullFromConsumer(ctx context.Context, js jetstream.JetStream, s
 		return err
 	}
 	return m.DoubleAck(ctx)
+}
+
+// pollJetStream calls check until it returns nil. Each call has a short timeout, because a cluster does not respond to
+// a request for a stream that has no leader yet.
+func pollJetStream(ctx context.Context, check func(context.Context) error) error {
+	return poll.Wait(func() error {
+		ctx, cancel := context.WithTimeout(ctx, 3*time.Second)
+		defer cancel()
+		return check(ctx)
+	})
 }

@@ -5,7 +5,6 @@ import (
 	"path/filepath"
 	"slices"
 	"strconv"
-	"strings"
 	"sync"
 	"testing"
 
@@ -15,18 +14,39 @@ import (
 	"github.com/natstomp/natstomp/test/tier"
 )
 
-// maxConcurrentScripts limits the scripts that run at once on each cluster. maxConcurrentClusters limits the clusters,
-// which spend most of their time waiting for their first election.
 const (
-	maxConcurrentScripts  = 4
+	// maxScriptsPerCluster keeps the number of Raft groups on a cluster low enough for a small machine.
+	maxScriptsPerCluster = 100
+	// maxConcurrentScripts limits the scripts that run at once on each cluster.
+	maxConcurrentScripts = 4
+	// maxConcurrentClusters can be high, because most clusters mainly wait for their first election.
 	maxConcurrentClusters = 6
 )
 
-// oneNodeScripts must open all their connections to one node of the cluster.
-var oneNodeScripts = []string{}
+// oneNodeScripts expect something that holds only among the clients of one node, so they use only one. The
+// high-availability guide lists these differences.
+var oneNodeScripts = []string{
+	// Each node counts the failures of a message separately.
+	"deadletter/lost-connections", "session-queue/discard-max-returns",
+	// Strict round-robin applies to the subscribers of one node.
+	"queue/round-robin", "durable/round-robin",
+	// A message that is in flight between two nodes when its consumer changes is flagged as redelivered.
+	"dispatch/single-active-consumer", "dispatch/switch-on-idle",
+	// Other nodes learn a moment later that a member has left a subscriber group.
+	"disconnect/subscriptions-end",
+}
 
-// excludedScripts cannot run on a cluster.
-var excludedScripts = []string{}
+// excludedScripts describe a single node. The other tests of this package cover kills of a cluster node.
+var excludedScripts = []string{
+	// A cluster has other durability levels.
+	"connect/connected-headers", "lifecycle/memory",
+	// The unacknowledged messages of a killed node return after the ack wait, and thus after newer messages.
+	"lifecycle/kill", "lifecycle/kill-transaction", "topic-durable/restart",
+	// A session queue flags all messages that were stored before the SUBSCRIBE.
+	"session-queue/redelivered",
+	// The replicas of a queue do not remove an expired message at exactly the same moment.
+	"settings/max-age",
+}
 
 // TestConformance runs the conformance scripts on clusters, one for each configuration that the scripts need. The
 // connections of a script go to different nodes.
@@ -38,10 +58,11 @@ func TestConformance(t *testing.T) {
 	}
 	var groups [][]*conformance.Script
 	for _, s := range scripts {
-		i := slices.IndexFunc(groups, func(group []*conformance.Script) bool { return canShareServer(group[0], s) })
+		i := slices.IndexFunc(groups, func(group []*conformance.Script) bool {
+			return len(group) < maxScriptsPerCluster && canShareServer(group[0], s)
+		})
 		switch {
 		case slices.Contains(excludedScripts, s.Name):
-		case !strings.Contains(os.Getenv("ONLY")+" ", s.Name+" ") && os.Getenv("ONLY") != "":
 		case i < 0:
 			groups = append(groups, []*conformance.Script{s})
 		default:
@@ -94,7 +115,7 @@ func startClusterFor(t *testing.T, s *conformance.Script) (nodes []*testserver.S
 
 func runScript(t *testing.T, s *conformance.Script, nodes []*testserver.Server) {
 	env := conformance.Env{Server: nodes[0], OtherNodes: nodes[1:]}
-	if s.NeedsOwnServer || slices.Contains(oneNodeScripts, s.Name) || os.Getenv("ONE") != "" {
+	if s.NeedsOwnServer || slices.Contains(oneNodeScripts, s.Name) {
 		env.OtherNodes = nil
 	}
 	if err := conformance.Run(env, s, slices.Max(s.Versions)); err != nil {

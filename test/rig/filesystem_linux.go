@@ -2,8 +2,10 @@ package rig
 
 import (
 	"bytes"
+	"errors"
 	"os"
 	"os/exec"
+	"syscall"
 	"testing"
 )
 
@@ -49,4 +51,21 @@ func runCommand(tb testing.TB, name string, args ...string) string {
 		tb.Fatalf("%s %v: %v\n%s", name, args, err, out)
 	}
 	return string(bytes.TrimSpace(out))
+}
+
+// MountSmallDisk mounts a tmpfs of the given size and returns its path. It skips the test if mounting is not permitted.
+func MountSmallDisk(tb testing.TB, size string) string {
+	tb.Helper()
+	dir := tb.TempDir()
+	if err := syscall.Mount("tmpfs", dir, "tmpfs", 0, "size="+size); errors.Is(err, os.ErrPermission) {
+		tb.Skip("only root may mount a disk")
+	} else if err != nil {
+		tb.Fatal(err)
+	}
+	tb.Cleanup(func() {
+		if err := syscall.Unmount(dir, 0); err != nil {
+			tb.Error(err)
+		}
+	})
+	return dir
 }

@@ -26,17 +26,17 @@ func (s *Server) newMetrics() *metrics.Metrics {
 	})
 }
 
-// sampleMetricsForScrape is like sampleMetrics, and adds the totals over all queues. Those need the state of every
-// queue from NATS, so they are collected only for a scrape.
+// sampleMetricsForScrape is like sampleMetrics, and adds the totals over all queues and durable subscriptions.
+// Those need many requests to NATS, so they are collected only for a scrape.
 func (s *Server) sampleMetricsForScrape() metrics.Sample {
 	m := s.sampleMetrics()
 	if s.natsStarted.Load() {
-		m.QueueTotals = s.adminService.QueueTotals()
+		m.QueueTotals, m.DurableTotals = s.adminService.Totals()
 	}
 	return m
 }
 
-// sampleMetrics collects the current values of the server's metrics, except for Sample.QueueTotals.
+// sampleMetrics collects the current values of the server's metrics, except for the totals from NATS.
 func (s *Server) sampleMetrics() metrics.Sample {
 	m := s.sessions.Sample()
 	m.DroppedLogRecords, m.NATSConnsByRole = s.countDroppedLogRecords(), make(map[string]metrics.NATSConnState)

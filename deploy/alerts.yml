@@ -119,6 +119,14 @@ groups:
           summary: "The oldest queued message is {{ $value | humanizeDuration }} old"
           description: "The queue's consumers may be slow or disconnected. Run 'natstomp queues ls --sort oldest' to find the queue."
 
+      - alert: NatstompSubscriptionAbandoned
+        expr: max by (job) (natstomp_durable_subscriptions_detached_seconds) > 86400
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "A durable subscription has a backlog and has had no client for {{ $value | humanizeDuration }}"
+          description: "It keeps collecting messages. Run 'natstomp subscriptions ls --state detached --sort last_attached' to find it."
+
       - alert: NatstompDeadLetters
         expr: sum by (job, reason) (increase(natstomp_dead_letters_total[15m])) > 0
         labels: {severity: warning}

@@ -31,8 +31,8 @@ paths:
       responses: {"200": {$ref: "#/components/responses/Text"}}
   /metrics/per-object:
     get:
-      summary: Get per-queue Prometheus metrics for up to 1,000 queues
-      parameters: [{name: family, in: query, schema: {type: string, enum: [queues]}}]
+      summary: Get Prometheus metrics for up to 1,000 queues and 1,000 durable subscriptions
+      parameters: [{name: family, in: query, schema: {type: string, enum: [queues, subscriptions]}}]
       responses: {"200": {$ref: "#/components/responses/Text"}}
   /api/stomp/connections:
     get:

@@ -82,7 +82,7 @@ var serverDescs = []*prometheus.Desc{
 
 // Describe implements prometheus.Collector.
 func (c *sampleCollector) Describe(ch chan<- *prometheus.Desc) {
-	for _, d := range slices.Concat(serverDescs, queueTotalDescs) {
+	for _, d := range slices.Concat(serverDescs, queueTotalDescs, durableTotalDescs) {
 		ch <- d
 	}
 }
@@ -156,6 +156,7 @@ func (c *sampleCollector) Collect(ch chan<- prometheus.Metric) {
 	}
 	s.QueueTotals.collect(emitGauge)
 	s.Cluster.collect(emitGauge)
+	s.DurableTotals.collect(emitGauge)
 	for role, link := range s.NATSConnsByRole {
 		emitGauge(natsConnectedDesc, boolToFloat(link.Connected), role)
 		emitCounter(natsReconnectsDesc, link.Reconnects, role)

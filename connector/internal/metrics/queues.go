@@ -143,21 +143,30 @@ func (qs perQueueCollector) Collect(ch chan<- prometheus.Metric) {
 	}
 }
 
-// NewPerQueueHandler returns a handler that serves separate metrics for each queue that listQueues returns. The
-// optional query parameter "family" selects the kind of object. The only supported value is "queues".
-func NewPerQueueHandler(listQueues func(context.Context) ([]Queue, error)) http.Handler {
+// NewPerObjectHandler returns a handler that serves separate metrics for each queue and each durable subscription that
+// the two functions return. The optional query parameter "family" selects only "queues" or only "subscriptions".
+func NewPerObjectHandler(listQueues func(context.Context) ([]Queue, error), listDurables func(context.Context) ([]Durable, error)) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if family := r.URL.Query().Get("family"); family != "" && family != "queues" {
-			http.Error(w, "the family parameter must be 'queues' or omitted", http.StatusBadRequest)
+		family := r.URL.Query().Get("family")
+		if family != "" && family != "queues" && family != "subscriptions" {
+			http.Error(w, "the family parameter must be 'queues', 'subscriptions' or omitted", http.StatusBadRequest)
 			return
 		}
-		queues, err := listQueues(r.Context())
+		var queues []Queue
+		var durables []Durable
+		var err error
+		if family != "subscriptions" {
+			queues, err = listQueues(r.Context())
+		}
+		if family != "queues" && err == nil {
+			durables, err = listDurables(r.Context())
+		}
 		if err != nil {
 			http.Error(w, natserr.ExplainText(err.Error()), http.StatusServiceUnavailable)
 			return
 		}
 		registry := prometheus.NewPedanticRegistry()
-		registry.MustRegister(perQueueCollector(queues))
+		registry.MustRegister(perQueueCollector(queues), perDurableCollector(durables))
 		promhttp.HandlerFor(registry, promhttp.HandlerOpts{}).ServeHTTP(w, r)
 	})
 }

@@ -88,6 +88,8 @@ type Sample struct {
 type NATSState struct {
 	// Cluster is nil unless the node is part of an embedded cluster.
 	Cluster *Cluster
+	// DurableTotals holds the totals over all durable subscriptions, or nil if they are unknown.
+	DurableTotals *DurableTotals
 	// NATSConnsByRole holds the state of each connection to NATS, keyed by the connection's role.
 	NATSConnsByRole map[string]NATSConnState
 	// NATSServerVersion is the version of the NATS server, or empty if it is unknown.

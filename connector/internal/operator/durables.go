@@ -15,6 +15,7 @@ import (
 	"github.com/natstomp/natstomp/bridge/message"
 	"github.com/natstomp/natstomp/connector/frame"
 	"github.com/natstomp/natstomp/connector/internal/admin"
+	"github.com/natstomp/natstomp/connector/internal/metrics"
 	"github.com/natstomp/natstomp/connector/resolve"
 )
 
@@ -201,4 +202,38 @@ func (o *Operator) DeleteDurable(ctx context.Context, id string) (uint64, error)
 func (o *Operator) auditDurable(ctx context.Context, event string, s *durable.Subscription, messageCount uint64) {
 	o.cfg.Env.Logs.Audit.Info(event, "by", admin.CallerName(ctx), "subscription", s.ID(), "name", s.Name, "owner", s.Owner,
 		"destination", s.Destination(), "messages", messageCount)
+}
+
+// durableMetrics returns the metrics of all subscriptions.
+func (o *Operator) durableMetrics(ctx context.Context) ([]metrics.Durable, error) {
+	all, err := o.listDurables(ctx)
+	series := make([]metrics.Durable, len(all.Subscriptions))
+	for i := range series {
+		s := &all.Subscriptions[i]
+		series[i] = metrics.Durable{ID: s.ID, Name: s.Name, Owner: s.Owner, Destination: s.Destination, Messages: s.MessageCount}
+		if s.OldestMessageAt != nil {
+			series[i].OldestStoredAt = *s.OldestMessageAt
+		}
+		if !s.IsAttached {
+			series[i].DetachedSince = s.LastAttachedAt
+		}
+	}
+	return series, err
+}
+
+// scanDurables returns the totals over all subscriptions.
+func (o *Operator) scanDurables(ctx context.Context) (*metrics.DurableTotals, error) {
+	series, err := o.durableMetrics(ctx)
+	return metrics.SumDurables(series), err
+}
+
+// perDurableMetrics returns the metrics of the maxObjectSeries subscriptions with the largest backlogs.
+func (o *Operator) perDurableMetrics(ctx context.Context) ([]metrics.Durable, error) {
+	ctx, cancel := context.WithTimeout(ctx, scanTimeout)
+	defer cancel()
+	series, err := o.durableMetrics(ctx)
+	slices.SortFunc(series, func(a, b metrics.Durable) int {
+		return cmp.Or(cmp.Compare(b.Messages, a.Messages), cmp.Compare(a.ID, b.ID))
+	})
+	return series[:min(len(series), maxObjectSeries)], err
 }

@@ -59,7 +59,7 @@ type Node interface {
 	StoreError() error
 	// Checks returns the results of the readiness checks.
 	Checks() []admin.ReadinessCheck
-	// Sample returns the current metrics, except for Sample.QueueTotals.
+	// Sample returns the current metrics, except for Sample.QueueTotals and Sample.DurableTotals.
 	Sample() metrics.Sample
 	// Describe returns the parts of the overview that come from the configuration, the listeners and NATS.
 	Describe() admin.Overview
@@ -108,7 +108,8 @@ type Operator struct {
 	backlog        backlogHistory
 	topicBaselines rateBaselines
 	recentRefusals admin.RefusalLog
-	queueTotals    queueTotalsCache
+	queueTotals    totalsCache[metrics.QueueTotals]
+	durableTotals  totalsCache[metrics.DurableTotals]
 }
 
 var _ admin.Server = (*Operator)(nil)
@@ -133,7 +134,7 @@ func (o *Operator) Detach() { o.cluster.Stop() }
 
 // Handler returns the handler of the admin API, the probes, the metrics and the web UI. It does no authentication.
 func (o *Operator) Handler() http.Handler {
-	return admin.Handler(o, o.cfg.Env.Metrics.Handler(), metrics.NewPerQueueHandler(o.perQueueMetrics))
+	return admin.Handler(o, o.cfg.Env.Metrics.Handler(), metrics.NewPerObjectHandler(o.perQueueMetrics, o.perDurableMetrics))
 }
 
 // kickRequest asks a node to close a session. ID is the id of the connection. Text is the message of the ERROR frame

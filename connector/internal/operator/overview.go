@@ -27,7 +27,7 @@ func (o *Operator) Overview(historySince time.Time) admin.Overview {
 		overview.Node, overview.StartedAt = o.nodeName(), o.createdAt
 	}
 	if overview.NotReadyReason == "" && o.backlog.isUnused() {
-		o.QueueTotals() // The node has just started. Its scan takes the first sample.
+		waitForScans(o.startQueueScan()) // The node has just started. Its scan takes the first sample.
 	}
 	overview.Backlog, overview.Quorum = o.backlog.totalsAfter(historySince), o.Quorum()
 	return overview

@@ -150,7 +150,8 @@ columns:
   WARNING    a problem that needs attention
 
 If queues.sessions is set, the first row sums up the session queues of all
-nodes. To see one of them, use "natstomp queues show".`,
+nodes. To see one of them, use "natstomp queues show". The queues of virtual
+topics are listed by "natstomp subscriptions ls".`,
 		Example: "  natstomp queues ls\n  natstomp queues ls --sort messages\n  natstomp queues ls --output json",
 		Args:    cli.MaxArgs(0),
 	}
@@ -168,7 +169,11 @@ nodes. To see one of them, use "natstomp queues show".`,
 		}
 		api.warnUnresponsiveNodes(list.UnresponsiveNodes)
 		api.warnIncomplete("these streams are offline", list.OfflineStreams)
-		return printQueueTable(api.Stdout, list.rows(), time.Now())
+		if err := printQueueTable(api.Stdout, list.rows(), time.Now()); err != nil {
+			return err
+		}
+		api.mentionVirtualQueues()
+		return nil
 	})
 }
 
@@ -201,7 +206,6 @@ var requireQueueNameArg = exactlyOneArg("queue name", "list them with 'natstomp 
 func queueAPIPath(name string) string { return "/api/v1/queues/" + url.PathEscape(name) }
 
 func newQueuesPeekCommand(p cli.Process) *cobra.Command {
-	var maxMessages int
 	c := &cobra.Command{
 		Use:   "peek QUEUE",
 		Short: "Print the first messages of a queue without consuming them",
@@ -212,6 +216,12 @@ message, pass its "id" to the --id flag of that command.`,
 		Example: "  natstomp queues peek orders.eu\n  natstomp queues peek orders.eu --count 100",
 		Args:    requireQueueNameArg,
 	}
+	return withPeek(c, p, "queue", queueAPIPath)
+}
+
+// withPeek makes c print the first messages of the queue or subscription that its argument names. It returns c.
+func withPeek(c *cobra.Command, p cli.Process, noun string, apiPath func(name string) string) *cobra.Command {
+	var maxMessages int
 	c.Flags().IntVar(&maxMessages, "count", 10, "maximum `number` of messages to show, up to 1000")
 	return withClient(c, p, func(api *Client, args []string) error {
 		var list struct {
@@ -219,7 +229,7 @@ message, pass its "id" to the --id flag of that command.`,
 			// More is true if the queue has more messages than were requested.
 			More bool
 		}
-		if _, err := api.do(http.MethodGet, fmt.Sprintf("%s/messages?limit=%d", queueAPIPath(args[0]), maxMessages), &list); err != nil {
+		if _, err := api.do(http.MethodGet, fmt.Sprintf("%s/messages?limit=%d", apiPath(args[0]), maxMessages), &list); err != nil {
 			return err
 		}
 		for _, m := range list.Messages {
@@ -228,7 +238,7 @@ message, pass its "id" to the --id flag of that command.`,
 			}
 		}
 		if list.More {
-			return cli.WriteWithTimeout(api.Stderr, "The queue has more messages. Use --count to see more.\n")
+			return cli.WriteWithTimeout(api.Stderr, "The "+noun+" has more messages. Use --count to see more.\n")
 		}
 		return nil
 	})

@@ -25,19 +25,20 @@ func NewStatusCommand(p cli.Process) *cobra.Command {
 		Short: "Show the health of a running node",
 		Long: `Show the health of a running node. Run this command first when you troubleshoot.
 It shows whether the node is ready, which problems need your attention, which
-NATS servers are offline and which queues have warnings. It also lists the
-latest ERROR frames that any node sent to clients, and the compatibility
-warnings: headers of other brokers that natstomp accepted but ignored.
+NATS servers are offline, which queues have warnings, and which durable
+subscriptions collect messages without a client. It also lists the latest ERROR
+frames that any node sent to clients, and the compatibility warnings: headers of
+other brokers that natstomp accepted but ignored.
 
 The exit code is 0 if all is well, 1 if the node cannot be reached, and 3 if
 something is wrong:
 
   - The node is not ready, cannot store messages or has a warning.
-  - Another node, a NATS server or a queue is unavailable.
+  - Another node, a NATS server, a queue or a subscription is unavailable.
   - A queue is nearly full.
 
 Errors of single clients, compatibility warnings, the warning native_requests
-and messages that wait in a queue do not change the exit code.`,
+and messages that wait for a consumer do not change the exit code.`,
 		Example: "  natstomp status",
 		Args:    cli.MaxArgs(0),
 	}
@@ -47,6 +48,9 @@ and messages that wait in a queue do not change the exit code.`,
 			return err
 		}
 		_, s.queuesErr = api.do(http.MethodGet, "/api/v1/queues", &s)
+		if s.queuesErr == nil { // Otherwise this request would most likely time out too.
+			s.subscriptions = api.fetchSubscriptionStatus()
+		}
 		_, s.refusalsErr = api.do(http.MethodGet, "/api/v1/refusals", &s)
 		_, s.compatibilityErr = api.do(http.MethodGet, "/api/v1/compatibility-warnings", &s)
 		api.warnUnresponsiveNodes(s.UnresponsiveNodes)
@@ -60,8 +64,8 @@ and messages that wait in a queue do not change the exit code.`,
 	})
 }
 
-// serverStatus combines four responses of the admin API: the node's overview, its queues, the ERROR frames
-// recently sent to clients ("refusals"), and the compatibility warnings.
+// serverStatus combines responses of the admin API: the node's overview, its queues and subscriptions, the ERROR
+// frames recently sent to clients ("refusals"), and the compatibility warnings.
 type serverStatus struct {
 	Node, Version  string
 	StartedAt      time.Time `json:"started_at"`
@@ -74,6 +78,8 @@ type serverStatus struct {
 	queueList
 	OfflineNATSServers []string `json:"absent_servers"`
 	queuesErr          error
+
+	subscriptions subscriptionStatus
 
 	Refusals          []refusalInfo
 	UnresponsiveNodes []string `json:"silent_nodes"`
@@ -143,6 +149,9 @@ func (s *serverStatus) printReport(w io.Writer, now time.Time) error {
 	if s.SessionQueues != nil {
 		printRow("session queues\t%s", s.SessionQueues.describe())
 	}
+	if text := s.subscriptions.describe(); text != "" {
+		printRow("subscriptions\t%s", text)
+	}
 	if s.refusalsErr != nil {
 		printRow("errors\tunavailable, see the log (%v)", s.refusalsErr)
 	}
@@ -154,6 +163,9 @@ func (s *serverStatus) printReport(w io.Writer, now time.Time) error {
 		if err := printQueueTable(table, queuesWithWarnings[:min(len(queuesWithWarnings), maxStatusRows)], now); err != nil {
 			return err
 		}
+	}
+	if err := s.subscriptions.printBacklogs(table, now); err != nil {
+		return err
 	}
 	printRefusals(printRow, s.Refusals, now)
 	printCompatibilityWarnings(printRow, s.CompatibilityWarnings, now)

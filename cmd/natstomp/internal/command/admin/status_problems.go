@@ -31,6 +31,7 @@ func (s *serverStatus) problems() []string {
 	addIf(s.Quorum == nil && len(s.OfflineNATSServers) > 0, "a NATS server is offline")
 	addIf(len(s.UnresponsiveNodes) > 0, "a node does not respond")
 	addIf(s.queuesErr != nil || len(s.OfflineStreams) > 0, "queues are unavailable")
+	addIf(s.subscriptions.err != nil || s.subscriptions.all.Offline > 0, "durable subscriptions are unavailable")
 	addIf(s.refusalsErr != nil || s.compatibilityErr != nil, "the report is incomplete")
 	for _, q := range s.rows() {
 		addIf(q.Warning == warningNearlyFull, "a queue is nearly full")

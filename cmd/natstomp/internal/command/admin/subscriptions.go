@@ -1,0 +1,381 @@
+package admin
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"net/url"
+	"slices"
+	"strconv"
+	"strings"
+	"text/tabwriter"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/natstomp/natstomp/cmd/natstomp/internal/cli"
+)
+
+const (
+	subscriptionsPath = "/api/v1/subscriptions"
+	// kindVirtualQueue is the admin API's kind for the queue of a virtual topic.
+	kindVirtualQueue = "virtual-topic-queue"
+	// maxCellLength is the number of characters of a client's text that the table of subscriptions shows.
+	maxCellLength = 60
+)
+
+// NewSubscriptionsCommand returns the subscriptions command and its subcommands.
+func NewSubscriptionsCommand(p cli.Process) *cobra.Command {
+	c := &cobra.Command{
+		Use:   "subscriptions",
+		Short: "List, inspect, purge and delete durable subscriptions",
+		Long: `Manage the durable subscriptions and the virtual-topic queues of a running
+broker. Both keep collecting messages while no client is attached. The commands
+call the admin API, like "natstomp queues". All nodes of a cluster have the same
+subscriptions.
+
+Identify a subscription by the ID that "natstomp subscriptions ls" shows. For a
+virtual-topic queue, you can also use its name or destination
+(Consumer.billing.VirtualTopic.orders).`,
+		Args: cli.RequireSubcommand,
+		RunE: func(*cobra.Command, []string) error { return nil },
+	}
+	c.AddCommand(newSubscriptionsListCommand(p), newSubscriptionsShowCommand(p), newSubscriptionsPeekCommand(p),
+		newSubscriptionsPurgeCommand(p), newSubscriptionsDeleteCommand(p))
+	return c
+}
+
+// subscriptionInfo describes a durable subscription or a virtual-topic queue, as reported by the admin API. Clients
+// choose Name, Owner, ClientID, Destination and Selector.
+type subscriptionInfo struct {
+	ID, Kind, Name, Owner, Destination, Selector, Stream, Consumer string
+
+	ClientID        string     `json:"client_id"`
+	MessageCount    int        `json:"messages"`
+	OldestMessageAt *time.Time `json:"oldest_at"`
+	IsAttached      bool       `json:"attached"`
+	Nodes           []string   `json:"nodes"`
+	LastAttachedAt  time.Time  `json:"last_attached_at"`
+	CreatedAt       time.Time  `json:"created_at"`
+	ExpiresSeconds  float64    `json:"expires_seconds"`
+	Warning         string     `json:"remark"`
+
+	// The following fields are set only in the response for a single subscription.
+	UnackedCount      int             `json:"unacked"`
+	Readers           []queueConsumer `json:"readers"`
+	UnresponsiveNodes []string        `json:"silent_nodes"`
+}
+
+// subscriptionPage is one page of the admin API's list of subscriptions. The counts cover all pages.
+type subscriptionPage struct {
+	Subscriptions                      []subscriptionInfo
+	Total, Attached, Messages, Offline int
+
+	UnresponsiveNodes []string `json:"silent_nodes"`
+}
+
+// describe identifies the subscription in a question or a result.
+func (s *subscriptionInfo) describe() string {
+	if s.Kind == kindVirtualQueue {
+		return "virtual-topic queue " + formatCell(s.Name)
+	}
+	text := fmt.Sprintf("subscription %s (%s on %s", s.ID, formatCell(s.Name), formatCell(s.Destination))
+	if s.Owner != "" {
+		text += ", owner " + formatCell(s.Owner)
+	}
+	return text + ")"
+}
+
+// describeAttachment says when a client was last attached, or on which nodes clients are attached now.
+func (s *subscriptionInfo) describeAttachment(now time.Time) string {
+	if s.IsAttached {
+		return "now, on " + strings.Join(s.Nodes, ", ")
+	}
+	return formatAge(s.LastAttachedAt, now) + " ago"
+}
+
+// formatCell returns a client's text in a form that is safe to print and at most maxCellLength characters long.
+func formatCell(text string) string {
+	if runes := []rune(text); len(runes) > maxCellLength {
+		text = string(runes[:maxCellLength-3]) + "..."
+	}
+	return cmp.Or(sanitizeForTerminal(text), "-")
+}
+
+func newSubscriptionsListCommand(p cli.Process) *cobra.Command {
+	var searchText, state, sortKey string
+	var limit, offset int
+	c := &cobra.Command{
+		Use:   "ls",
+		Short: "List durable subscriptions and virtual-topic queues",
+		Long: `List the durable subscriptions and the virtual-topic queues, including those
+without an attached client. The table has these columns:
+
+  ID           identifies the subscription in the other commands
+  NAME         the name that the client chose
+  OWNER        the user who created the subscription
+  DESTINATION  the destination that clients subscribe to
+  MESSAGES     the backlog, including unacknowledged messages
+  OLDEST       age of the oldest message
+  ATTACHED     when a client was last attached, or where it is attached now
+
+A selector is applied when messages are delivered, so the backlog also includes
+the messages that the selector will skip.`,
+		Example: `  natstomp subscriptions ls
+
+  # Find abandoned subscriptions
+  natstomp subscriptions ls --state detached --sort last_attached`,
+		Args: cli.MaxArgs(0),
+	}
+	c.Flags().StringVar(&searchText, "search", "", "list only subscriptions whose ID, name, owner, client ID or destination contains this `text`")
+	c.Flags().StringVar(&state, "state", "", "list only subscriptions in this `state`: attached or detached")
+	c.Flags().StringVar(&sortKey, "sort", "name", "sort `key`: name, owner, destination, messages, oldest or last_attached")
+	c.Flags().IntVar(&limit, "limit", 1_000, "maximum `number` of subscriptions to list, up to 10000")
+	c.Flags().IntVar(&offset, "offset", 0, "`number` of subscriptions to skip")
+	return withTableOutput(c, p, func(api *Client, _ []string) error {
+		query := url.Values{"search": {searchText}, "state": {state}, "sort": {sortKey}, "limit": {strconv.Itoa(limit)}, "offset": {strconv.Itoa(offset)}}
+		var page subscriptionPage
+		if printed, err := api.getAndMaybePrintJSON(subscriptionsPath+"?"+query.Encode(), &page); err != nil || printed {
+			return err
+		}
+		api.warnUnresponsiveNodes(page.UnresponsiveNodes)
+		if page.Offline > 0 {
+			api.warnIncomplete("no NATS server responds for some of the data", []string{cli.FormatCount(page.Offline, "subscription")})
+		}
+		if err := printSubscriptionTable(api.Stdout, page.Subscriptions, time.Now()); err != nil || offset+len(page.Subscriptions) >= page.Total {
+			return err
+		}
+		return cli.WriteWithTimeout(api.Stderr, fmt.Sprintf("Showing %d of %d subscriptions. Use --offset and --limit to see more.\n", len(page.Subscriptions), page.Total))
+	})
+}
+
+// printSubscriptionTable prints one row per subscription.
+func printSubscriptionTable(w io.Writer, subscriptions []subscriptionInfo, now time.Time) error {
+	table := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
+	// Write errors are ignored here; the final table.Flush reports them.
+	_, _ = fmt.Fprintln(table, "ID\tNAME\tOWNER\tDESTINATION\tMESSAGES\tOLDEST\tATTACHED")
+	for i := range subscriptions {
+		s, oldestMessageAge := &subscriptions[i], "-"
+		if s.OldestMessageAt != nil {
+			oldestMessageAge = formatAge(*s.OldestMessageAt, now)
+		}
+		_, _ = fmt.Fprintf(table, "%s\t%s\t%s\t%s\t%d\t%s\t%s\n",
+			s.ID, formatCell(s.Name), formatCell(s.Owner), formatCell(s.Destination), s.MessageCount, oldestMessageAge, s.describeAttachment(now))
+	}
+	return table.Flush()
+}
+
+// mentionVirtualQueues tells the reader of a list of queues where to find the queues of virtual topics, if there are
+// any. It is only a hint, so it ignores errors.
+func (c *Client) mentionVirtualQueues() {
+	var page subscriptionPage
+	if _, err := c.do(http.MethodGet, subscriptionsPath+"?limit=0&kind="+kindVirtualQueue, &page); err == nil && page.Total > 0 {
+		_ = cli.WriteWithTimeout(c.Stderr, fmt.Sprintf("Not listed: %s with %s. Run 'natstomp subscriptions ls'.\n",
+			cli.FormatCount(page.Total, "virtual-topic queue"), cli.FormatCount(page.Messages, "message")))
+	}
+}
+
+// requireSubscriptionArg requires exactly one argument, the ID of a subscription.
+var requireSubscriptionArg = exactlyOneArg("subscription ID", "list them with 'natstomp subscriptions ls'")
+
+// subscriptionAPIPath returns the admin API path of a subscription.
+func subscriptionAPIPath(id string) string { return subscriptionsPath + "/" + url.PathEscape(id) }
+
+func newSubscriptionsShowCommand(p cli.Process) *cobra.Command {
+	c := &cobra.Command{
+		Use:     "show ID",
+		Short:   "Show a subscription and its attached clients",
+		Long:    "Show a durable subscription or a virtual-topic queue, and the clients that are\nattached to it on any node. A selector is cut off after 256 bytes.",
+		Example: "  natstomp subscriptions show k3xq7mfa2dwe\n  natstomp subscriptions show Consumer.billing.VirtualTopic.orders",
+		Args:    requireSubscriptionArg,
+	}
+	return withTableOutput(c, p, func(api *Client, args []string) error {
+		var s subscriptionInfo
+		if printed, err := api.getAndMaybePrintJSON(subscriptionAPIPath(args[0]), &s); err != nil || printed {
+			return err
+		}
+		api.warnUnresponsiveNodes(s.UnresponsiveNodes)
+		return s.printDetails(api.Stdout, time.Now())
+	})
+}
+
+// printDetails prints the subscription's properties and a table of its clients.
+func (s *subscriptionInfo) printDetails(w io.Writer, now time.Time) error {
+	table := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
+	// printRow omits an empty value. It ignores write errors; the final table.Flush reports them.
+	printRow := func(name, value string) {
+		if value != "" {
+			_, _ = fmt.Fprintf(table, "%s\t%s\n", name, sanitizeForTerminal(value))
+		}
+	}
+	printRow("id", s.ID)
+	printRow("kind", s.Kind)
+	printRow("name", s.Name)
+	printRow("owner", cmp.Or(s.Owner, "-"))
+	printRow("client-id", s.ClientID)
+	printRow("destination", s.Destination)
+	printRow("selector", s.Selector)
+	printRow("warning", s.Warning)
+	messages := fmt.Sprintf("%d (%d unacked)", s.MessageCount, s.UnackedCount)
+	if s.Selector != "" {
+		messages += ", including those that the selector will skip"
+	}
+	printRow("messages", messages)
+	if s.OldestMessageAt != nil {
+		printRow("oldest", formatAge(*s.OldestMessageAt, now)+" ago")
+	}
+	printRow("attached", s.describeAttachment(now))
+	printRow("created", formatAge(s.CreatedAt, now)+" ago")
+	if s.ExpiresSeconds > 0 {
+		printRow("expires", fmt.Sprintf("after %v without a client", time.Duration(s.ExpiresSeconds*float64(time.Second))))
+	}
+	printRow("JetStream", fmt.Sprintf("stream %s, consumer %s", s.Stream, s.Consumer))
+	printRow("consumers", strconv.Itoa(len(s.Readers)))
+	if len(s.Readers) > 0 {
+		printConsumerTable(table, s.Readers, s.Kind == kindVirtualQueue)
+	}
+	return table.Flush()
+}
+
+func newSubscriptionsPeekCommand(p cli.Process) *cobra.Command {
+	c := &cobra.Command{
+		Use:   "peek ID",
+		Short: "Print the first messages of a subscription without consuming them",
+		Long: `Print the first messages of a subscription's backlog that match its selector,
+one JSON object per line. The messages stay in the backlog, and their order and
+delivery counts do not change.
+
+The output starts at the oldest unacknowledged message. If a client has
+acknowledged later messages first, the output can include those too.`,
+		Example: "  natstomp subscriptions peek k3xq7mfa2dwe\n  natstomp subscriptions peek k3xq7mfa2dwe --count 100",
+		Args:    requireSubscriptionArg,
+	}
+	return withPeek(c, p, "subscription", subscriptionAPIPath)
+}
+
+func newSubscriptionsPurgeCommand(p cli.Process) *cobra.Command {
+	c := &cobra.Command{
+		Use:   "purge ID",
+		Short: "Discard the backlog of a subscription",
+		Long: `Discard the backlog of a subscription, including unacknowledged messages. Other
+subscriptions to the same topic keep their messages, and a stored topic can
+still be replayed. Attached clients stay attached. They can finish processing
+the messages that they have already received, but those messages are never
+redelivered. The command asks for confirmation unless you pass --yes.`,
+		Example: "  natstomp subscriptions purge k3xq7mfa2dwe\n  natstomp subscriptions purge k3xq7mfa2dwe --yes",
+		Args:    requireSubscriptionArg,
+	}
+	skipConfirmation := cli.AddYesFlag(c)
+	return withClient(c, p, func(api *Client, args []string) error {
+		var s subscriptionInfo
+		_, err := api.do(http.MethodGet, subscriptionAPIPath(args[0]), &s)
+		if err == nil && !*skipConfirmation {
+			err = api.Confirm(fmt.Sprintf("Purge %s from %s?", cli.FormatCount(s.MessageCount, "message"), s.describe()))
+		}
+		if err != nil {
+			return err
+		}
+		count, err := api.purgeSubscription(s.ID)
+		if err == nil || count > 0 {
+			_, printErr := fmt.Fprintf(api.Stdout, "Purged %s from %s.\n", cli.FormatCount(count, "message"), s.describe())
+			err = cmp.Or(err, printErr)
+		}
+		return err
+	})
+}
+
+// purgeSubscription repeats the purge request until the backlog is gone. It returns the number of discarded messages,
+// even if it fails.
+func (c *Client) purgeSubscription(id string) (count int, _ error) {
+	for {
+		var result struct {
+			Messages int
+			More     bool
+		}
+		if _, err := c.do(http.MethodPost, subscriptionAPIPath(id)+"/purge", &result); err != nil {
+			return count, err
+		}
+		switch count += result.Messages; {
+		case !result.More:
+			return count, nil
+		case result.Messages == 0:
+			return count, errors.New("the purge ran out of time before it had discarded all messages; try again")
+		}
+	}
+}
+
+func newSubscriptionsDeleteCommand(p cli.Process) *cobra.Command {
+	c := &cobra.Command{
+		Use:   "delete ID",
+		Short: "Delete a subscription and its backlog",
+		Long: `Delete a durable subscription or a virtual-topic queue, and its backlog. Other
+subscriptions to the same topic keep their messages. The command asks for
+confirmation unless you pass --yes.
+
+You cannot delete a subscription while a client is attached to it. If a client
+subscribes again later, it gets a new subscription.`,
+		Example: "  natstomp subscriptions delete k3xq7mfa2dwe\n  natstomp subscriptions delete k3xq7mfa2dwe --yes",
+		Args:    requireSubscriptionArg,
+	}
+	skipConfirmation := cli.AddYesFlag(c)
+	return withClient(c, p, func(api *Client, args []string) error {
+		var s subscriptionInfo
+		_, err := api.do(http.MethodGet, subscriptionAPIPath(args[0]), &s)
+		switch {
+		case err != nil:
+		case s.IsAttached && !*skipConfirmation:
+			// The request is not sent, because it would succeed without a confirmation if the client has just left.
+			err = fmt.Errorf("cannot delete %s because it has consumers: disconnect them first, or purge it instead", s.describe())
+		case !*skipConfirmation:
+			err = api.Confirm(fmt.Sprintf("Delete %s and its %s?", s.describe(), cli.FormatCount(s.MessageCount, "message")))
+		}
+		if err != nil {
+			return err
+		}
+		return api.removeMessages(http.MethodDelete, subscriptionAPIPath(s.ID), s.describe(), "Deleted %[2]s and %[1]s.\n")
+	})
+}
+
+// subscriptionStatus is the part of the status report that concerns subscriptions.
+type subscriptionStatus struct {
+	all      subscriptionPage // only the counts
+	detached subscriptionPage // the detached subscriptions with the largest backlogs
+	err      error
+}
+
+func (c *Client) fetchSubscriptionStatus() (s subscriptionStatus) {
+	if _, s.err = c.do(http.MethodGet, subscriptionsPath+"?limit=0", &s.all); s.err == nil && s.all.Attached < s.all.Total {
+		_, s.err = c.do(http.MethodGet, fmt.Sprintf("%s?state=detached&sort=messages&limit=%d", subscriptionsPath, maxStatusRows), &s.detached)
+	}
+	return s
+}
+
+// describe returns the totals in one line, or "" if there are no subscriptions.
+func (s *subscriptionStatus) describe() string {
+	switch {
+	case s.err != nil:
+		return fmt.Sprintf("unavailable (%v)", s.err)
+	case s.all.Total+s.all.Offline == 0:
+		return ""
+	}
+	text := fmt.Sprintf("%d durable, with %s; %d detached, with %s", s.all.Total, cli.FormatCount(s.all.Messages, "message"),
+		s.detached.Total, cli.FormatCount(s.detached.Messages, "message"))
+	if s.all.Offline > 0 {
+		text += fmt.Sprintf("; %d offline and not counted", s.all.Offline)
+	}
+	return text
+}
+
+// printBacklogs prints a table of the detached subscriptions that have a backlog, unless there are none.
+func (s *subscriptionStatus) printBacklogs(w io.Writer, now time.Time) error {
+	rows := slices.DeleteFunc(slices.Clone(s.detached.Subscriptions), func(row subscriptionInfo) bool { return row.MessageCount == 0 })
+	if len(rows) == 0 {
+		return nil
+	}
+	if _, err := fmt.Fprintln(w); err != nil {
+		return err
+	}
+	return printSubscriptionTable(w, rows, now)
+}

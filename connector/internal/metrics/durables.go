@@ -1,0 +1,97 @@
+package metrics
+
+import (
+	"strings"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+)
+
+// DurableTotals holds totals over all durable subscriptions and virtual-topic queues on NATS.
+type DurableTotals struct {
+	// Count is the number of subscriptions, and Messages is the sum of their backlogs.
+	Count    int
+	Messages uint64
+	// OldestStoredAt is the time at which the oldest message of any backlog was stored, or zero if there is none.
+	OldestStoredAt time.Time
+	// DetachedSince is the earliest Durable.DetachedSince of a subscription with a backlog, or zero if there is none.
+	DetachedSince time.Time
+}
+
+// Durable holds the metrics of one durable subscription or virtual-topic queue.
+type Durable struct {
+	// ID identifies the subscription. Clients choose Name, Owner and Destination.
+	ID, Name, Owner, Destination string
+	// Messages is the size of the backlog.
+	Messages uint64
+	// OldestStoredAt is the time at which the oldest message was stored, or zero if the backlog is empty.
+	OldestStoredAt time.Time
+	// DetachedSince is when a client was last attached, or zero if one is attached now.
+	DetachedSince time.Time
+}
+
+// SumDurables returns the totals over durables.
+func SumDurables(durables []Durable) *DurableTotals {
+	totals := &DurableTotals{Count: len(durables)}
+	keepEarlier := func(earliest *time.Time, t time.Time) {
+		if !t.IsZero() && (earliest.IsZero() || t.Before(*earliest)) {
+			*earliest = t
+		}
+	}
+	for i := range durables {
+		if d := &durables[i]; d.Messages > 0 {
+			totals.Messages += d.Messages
+			keepEarlier(&totals.OldestStoredAt, d.OldestStoredAt)
+			keepEarlier(&totals.DetachedSince, d.DetachedSince)
+		}
+	}
+	return totals
+}
+
+var (
+	durableCountDesc     = newDesc("durable_subscriptions", "Number of durable subscriptions and virtual-topic queues. All nodes report the same value.")
+	durablesMessagesDesc = newDesc("durable_subscriptions_messages", "Sum of the backlogs of all durable subscriptions, including unacknowledged messages.")
+	durablesOldestDesc   = newDesc("durable_subscriptions_oldest_message_age_seconds", "Age of the oldest message in the backlog of any durable subscription, or 0 if there is none.")
+	durablesDetachedDesc = newDesc("durable_subscriptions_detached_seconds", "Longest time that a durable subscription with a backlog has had no client, or 0 if there is none.")
+	durableTotalDescs    = []*prometheus.Desc{durableCountDesc, durablesMessagesDesc, durablesOldestDesc, durablesDetachedDesc}
+
+	durableLabels       = []string{"id", "name", "owner", "destination"}
+	durableMessagesDesc = newDesc("durable_subscription_messages", "Number of messages in the subscription's backlog, including unacknowledged messages.", durableLabels...)
+	durableOldestDesc   = newDesc("durable_subscription_oldest_message_age_seconds", "Age of the oldest message in the subscription's backlog, or 0 if it is empty.", durableLabels...)
+	durableDetachedDesc = newDesc("durable_subscription_detached_seconds", "Time since a client was last attached to the subscription, or 0 if one is attached.", durableLabels...)
+)
+
+// collect emits the totals. It emits no metrics if t is nil, which means that the totals are unknown.
+func (t *DurableTotals) collect(emitGauge func(d *prometheus.Desc, value float64, labels ...string)) {
+	if t == nil {
+		return
+	}
+	emitGauge(durableCountDesc, float64(t.Count))
+	emitGauge(durablesMessagesDesc, float64(t.Messages))
+	emitGauge(durablesOldestDesc, ageSeconds(t.OldestStoredAt))
+	emitGauge(durablesDetachedDesc, ageSeconds(t.DetachedSince))
+}
+
+// perDurableCollector emits one series per subscription for each subscription metric.
+type perDurableCollector []Durable
+
+// Describe implements prometheus.Collector.
+func (perDurableCollector) Describe(ch chan<- *prometheus.Desc) {
+	for _, d := range []*prometheus.Desc{durableMessagesDesc, durableOldestDesc, durableDetachedDesc} {
+		ch <- d
+	}
+}
+
+// Collect implements prometheus.Collector.
+func (ds perDurableCollector) Collect(ch chan<- prometheus.Metric) {
+	for i := range ds {
+		d := &ds[i]
+		emit := func(desc *prometheus.Desc, value float64) {
+			// The name of an exchange is unescaped from a subject, so a native client can make it invalid.
+			ch <- prometheus.MustNewConstMetric(desc, prometheus.GaugeValue, value, d.ID, d.Name, d.Owner, strings.ToValidUTF8(d.Destination, "?"))
+		}
+		emit(durableMessagesDesc, float64(d.Messages))
+		emit(durableOldestDesc, ageSeconds(d.OldestStoredAt))
+		emit(durableDetachedDesc, ageSeconds(d.DetachedSince))
+	}
+}

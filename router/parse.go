@@ -141,7 +141,7 @@ func (r *Router) parseChannel(route *Route, pattern Pattern, path string, use Us
 		return err
 	}
 	err = r.fillRoute(route, pattern, subject, hasWildcard)
-	if err == nil && use == Send && pattern == Queues && route.IsVirtualQueue() {
+	if err == nil && use == Send && pattern == Queues && route.isVirtualQueue() {
 		err = errSendToVirtualQueue
 	}
 	return err

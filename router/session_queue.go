@@ -7,7 +7,7 @@ const SessionSubjectPrefix = "stomp.session."
 // cannot be a session queue, because it is not a queue, has a binding, belongs to a virtual topic or is a dead-letter
 // queue.
 func (r *Router) SessionQueue(route Route) Route {
-	if route.Pattern != Queues || route.IsSessionQueue || route.Binding != nil || route.IsVirtualQueue() || route.IsDeadLetterQueue() {
+	if route.Pattern != Queues || route.IsSessionQueue || route.Binding != nil || route.isVirtualQueue() || route.IsDeadLetterQueue() {
 		return route
 	}
 	route.Subject, route.IsSessionQueue = SessionSubjectPrefix+route.Subject[len(r.subjectPrefixes[Queues]):], true

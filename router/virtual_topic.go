@@ -9,9 +9,9 @@ const (
 	virtualTopicPrefix = "VirtualTopic."
 )
 
-// IsVirtualQueue reports whether the route is a consumer queue of a virtual topic. A queue that has a binding is always
+// isVirtualQueue reports whether the route is a consumer queue of a virtual topic. A queue that has a binding is always
 // an ordinary queue.
-func (r Route) IsVirtualQueue() bool { return r.virtualTopicChannel() != "" }
+func (r Route) isVirtualQueue() bool { return r.virtualTopicChannel() != "" }
 
 // virtualTopicChannel returns the channel of the virtual topic that feeds this queue, or "" if the route is not a
 // consumer queue of a virtual topic.
@@ -40,4 +40,15 @@ func (r *Router) VirtualTopic(route Route) (Route, bool) {
 	var topic Route
 	err := r.fillRoute(&topic, Events, r.subjectPrefixes[Events]+channel, false)
 	return topic, err == nil
+}
+
+// VirtualQueueChannel returns the channel of a virtual topic's consumer queue, given its destination or its channel. It
+// returns false if name stands for anything else.
+func (r *Router) VirtualQueueChannel(name string) (string, bool) {
+	if !strings.HasPrefix(name, "/") {
+		name = patternNames[Queues].prefix + name
+	}
+	var route Route
+	err := r.parse(&route, name, Subscribe, len(patternNames[Queues].prefix)+maxDestinationLength)
+	return route.Channel, err == nil && route.isVirtualQueue()
 }

@@ -16,7 +16,6 @@ import (
 	"github.com/natstomp/natstomp/connector/frame"
 	"github.com/natstomp/natstomp/connector/internal/admin"
 	"github.com/natstomp/natstomp/connector/internal/metrics"
-	"github.com/natstomp/natstomp/connector/resolve"
 )
 
 // durablePurgeTimeout limits how long one admin request spends purging a subscription.
@@ -105,8 +104,8 @@ func (o *Operator) findDurable(ctx context.Context, id string) (*durable.Subscri
 		return nil, ErrNotStarted
 	}
 	matches := func(key durable.Key) bool { return strings.EqualFold(key.ID(), id) }
-	if route, err := resolve.QueueRoute(o.cfg.Env.Router, id); err == nil && route.IsVirtualQueue() {
-		consumer := durable.VirtualQueueConsumer(route.Channel)
+	if channel, isVirtual := o.cfg.Env.Router.VirtualQueueChannel(id); isVirtual {
+		consumer := durable.VirtualQueueConsumer(channel)
 		matches = func(key durable.Key) bool { return key.Consumer == consumer }
 	}
 	s, err := o.bridge.Durables.Find(ctx, matches)
@@ -117,7 +116,7 @@ func (o *Operator) findDurable(ctx context.Context, id string) (*durable.Subscri
 func mapDurableError(id string, err error) error {
 	if errors.Is(err, durable.ErrNotFound) {
 		return &admin.StatusError{
-			Status: http.StatusNotFound, Text: fmt.Sprintf("subscription %q not found: use an ID from \"natstomp subscriptions ls\"", id),
+			Status: http.StatusNotFound, Text: fmt.Sprintf("subscription %q not found: use an ID from 'natstomp subscriptions ls'", id),
 		}
 	}
 	return err

@@ -187,6 +187,9 @@ func (o *Operator) resolveQueue(name string) (router.Route, error) {
 		return router.Route{}, ErrNotStarted
 	}
 	route, err := resolve.QueueRoute(o.cfg.Env.Router, name)
+	if channel, isVirtual := o.cfg.Env.Router.VirtualQueueChannel(name); isVirtual {
+		err = fmt.Errorf("%q is the queue of a virtual topic, which natstomp manages as a subscription: run 'natstomp subscriptions show %s'", name, channel)
+	}
 	if err != nil {
 		return route, &admin.StatusError{Status: http.StatusBadRequest, Text: err.Error()}
 	}
@@ -207,14 +210,10 @@ func (o *Operator) resolveManagedQueue(name string) (router.Route, error) {
 
 // mapQueueError converts monitor.ErrNoQueue to a 404 error and returns other errors unchanged.
 func mapQueueError(name string, err error) error {
-	if !errors.Is(err, monitor.ErrNoQueue) {
-		return err
+	if errors.Is(err, monitor.ErrNoQueue) {
+		return &admin.StatusError{Status: http.StatusNotFound, Text: fmt.Sprintf("queue %q not found", name)}
 	}
-	text := fmt.Sprintf("queue %q not found", name)
-	if (router.Route{Pattern: router.Queues, Channel: strings.ReplaceAll(strings.TrimPrefix(name, "/queue/"), "/", ".")}).IsVirtualQueue() {
-		text = fmt.Sprintf("%q is the queue of a virtual topic, which natstomp manages as a subscription: run \"natstomp subscriptions show %[1]s\"", name)
-	}
-	return &admin.StatusError{Status: http.StatusNotFound, Text: text}
+	return err
 }
 
 // conflictError returns an error with the HTTP status 409 and a formatted text.

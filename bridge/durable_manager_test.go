@@ -1,0 +1,101 @@
+package bridge_test
+
+import (
+	"log/slog"
+	"testing"
+	"time"
+
+	"github.com/nats-io/nats.go/jetstream"
+
+	"github.com/natstomp/natstomp/bridge/durable"
+	"github.com/natstomp/natstomp/test/poll"
+)
+
+// startDurableManager returns a Manager with a short refresh interval, and the keys of two subscriptions to the subject
+// "a" of a new stream.
+func startDurableManager(t *testing.T, node *testNode) (_ *durable.Manager, first, second durable.Key) {
+	t.Helper()
+	s, err := node.js.CreateStream(t.Context(), jetstream.StreamConfig{Name: "S", Subjects: []string{"a"}})
+	if err != nil {
+		t.Fatal(err)
+	}
+	first, second = durable.Key{Stream: "S", Consumer: "d_1"}, durable.Key{Stream: "S", Consumer: "d_2"}
+	for _, key := range []durable.Key{first, second} {
+		cfg := jetstream.ConsumerConfig{Durable: key.Consumer, FilterSubject: "a", Metadata: map[string]string{durable.NameKey: key.Consumer}}
+		if _, err := s.CreateConsumer(t.Context(), cfg); err != nil {
+			t.Fatal(err)
+		}
+	}
+	m := durable.New(durable.Config{
+		Broker: node.broker, Router: node.router, Streams: node.Streams, Logger: slog.New(slog.DiscardHandler),
+		TopicStreams: []string{"S"}, StoreStream: "STORE", RefreshInterval: 10 * time.Millisecond,
+	})
+	m.Start()
+	return m, first, second
+}
+
+func findDurable(t *testing.T, m *durable.Manager, key durable.Key) *durable.Subscription {
+	t.Helper()
+	s, err := m.Find(t.Context(), func(k durable.Key) bool { return k == key })
+	if err != nil {
+		t.Fatal(err)
+	}
+	return &s
+}
+
+// TestAttachmentIsRefreshed checks that the recorded time advances while a client stays attached, so that it is recent
+// after a crash. The record of a deleted subscription must be removed.
+func TestAttachmentIsRefreshed(t *testing.T) {
+	t.Parallel()
+	node := newTestNode(t, nil)
+	m, attached, deleted := startDurableManager(t, node)
+	m.Attach(attached)
+	m.Attach(deleted)()
+	waitForRecords := func(want uint64) {
+		poll.True(t, "the number of records is right", func() bool {
+			s, err := node.js.Stream(t.Context(), durable.RecordStream)
+			return err == nil && s.CachedInfo().State.Msgs == want
+		})
+	}
+	waitForRecords(2)
+	firstRecordedBy := time.Now()
+	poll.True(t, "the time advances", func() bool { return findDurable(t, m, attached).LastAttachedAt.After(firstRecordedBy) })
+	if err := node.js.DeleteConsumer(t.Context(), deleted.Stream, deleted.Consumer); err != nil {
+		t.Fatal(err)
+	}
+	waitForRecords(1)
+}
+
+// TestOldestMessageFollowsAcks checks that a listing does not reuse the time of a message that has been acked, and that
+// a purge without time says that it is incomplete.
+func TestOldestMessageFollowsAcks(t *testing.T) {
+	t.Parallel()
+	node := newTestNode(t, nil)
+	m, key, _ := startDurableManager(t, node)
+	for range 2 {
+		if _, err := node.js.Publish(t.Context(), "a", nil); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if count, hasMore, err := m.Purge(t.Context(), findDurable(t, m, key), 0); count != 0 || !hasMore || err != nil {
+		t.Errorf("Purge: got %d, %v, %v", count, hasMore, err)
+	}
+	c, err := node.js.Consumer(t.Context(), key.Stream, key.Consumer)
+	if err != nil {
+		t.Fatal(err)
+	}
+	for range 2 {
+		msg, err := c.Next(jetstream.FetchMaxWait(poll.Timeout))
+		if err != nil {
+			t.Fatal(err)
+		}
+		metadata, _ := msg.Metadata() // Every message of a consumer has metadata.
+		listing, err := m.List(t.Context())
+		if err != nil || len(listing.Subscriptions) != 2 || !listing.Subscriptions[0].OldestMessageAt.Equal(metadata.Timestamp) {
+			t.Fatalf("got %+v, %v, want a message from %v", listing, err, metadata.Timestamp)
+		}
+		if err := msg.DoubleAck(t.Context()); err != nil {
+			t.Fatal(err)
+		}
+	}
+}

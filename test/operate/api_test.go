@@ -13,13 +13,13 @@ import (
 
 // TestOpenAPIGetEndpoints checks that every GET endpoint in the OpenAPI file responds with status 200.
 func TestOpenAPIGetEndpoints(t *testing.T) {
-	_, n := sharedNodes(t)
+	firstNode, n := sharedNodes(t)
 	var spec struct{ Paths map[string]map[string]any }
 	if err := yaml.Unmarshal([]byte(rig.HTTPGet(t, "http://"+n.AdminAddr+"/api/v1/openapi.yaml")), &spec); err != nil || len(spec.Paths) < 20 {
 		t.Fatalf("got %d paths, %v", len(spec.Paths), err)
 	}
 	const virtualQueue = "Consumer.api.VirtualTopic.api"
-	rig.Connect(t, n.TCPAddr).Subscribe("s", "/queue/"+virtualQueue)
+	rig.Connect(t, firstNode.TCPAddr).Subscribe("s", "/queue/"+virtualQueue)
 	for path, methods := range spec.Paths {
 		if methods["get"] == nil {
 			continue

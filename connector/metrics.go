@@ -31,12 +31,12 @@ func (s *Server) newMetrics() *metrics.Metrics {
 func (s *Server) sampleMetricsForScrape() metrics.Sample {
 	m := s.sampleMetrics()
 	if s.natsStarted.Load() {
-		m.QueueTotals, m.DurableTotals = s.adminService.Totals()
+		m.Totals = s.adminService.Totals()
 	}
 	return m
 }
 
-// sampleMetrics collects the current values of the server's metrics, except for the totals from NATS.
+// sampleMetrics collects the current values of the server's metrics, except for Sample.Totals.
 func (s *Server) sampleMetrics() metrics.Sample {
 	m := s.sessions.Sample()
 	m.DroppedLogRecords, m.NATSConnsByRole = s.countDroppedLogRecords(), make(map[string]metrics.NATSConnState)

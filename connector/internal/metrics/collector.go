@@ -154,9 +154,9 @@ func (c *sampleCollector) Collect(ch chan<- prometheus.Metric) {
 		emitCounter(sessionAbandonedDesc, sessions.Abandoned)
 		emitCounter(sessionDiscardedDesc, sessions.Discarded)
 	}
-	s.QueueTotals.collect(emitGauge)
+	s.Totals.Queues.collect(emitGauge)
+	s.Totals.Durables.collect(emitGauge)
 	s.Cluster.collect(emitGauge)
-	s.DurableTotals.collect(emitGauge)
 	for role, link := range s.NATSConnsByRole {
 		emitGauge(natsConnectedDesc, boolToFloat(link.Connected), role)
 		emitCounter(natsReconnectsDesc, link.Reconnects, role)

@@ -79,8 +79,8 @@ type Sample struct {
 	Dispatch Dispatch
 	// SessionQueues describes this node's part in the session queues. It is nil if they are turned off.
 	SessionQueues *SessionQueues
-	// QueueTotals holds the totals over all queues, or nil if they are unknown.
-	QueueTotals *QueueTotals
+	// Totals describes the stored messages of all nodes.
+	Totals Totals
 	NATSState
 }
 
@@ -88,12 +88,16 @@ type Sample struct {
 type NATSState struct {
 	// Cluster is nil unless the node is part of an embedded cluster.
 	Cluster *Cluster
-	// DurableTotals holds the totals over all durable subscriptions, or nil if they are unknown.
-	DurableTotals *DurableTotals
 	// NATSConnsByRole holds the state of each connection to NATS, keyed by the connection's role.
 	NATSConnsByRole map[string]NATSConnState
 	// NATSServerVersion is the version of the NATS server, or empty if it is unknown.
 	NATSServerVersion string
+}
+
+// Totals holds the totals over all queues and over all durable subscriptions. A field is nil if it is unknown.
+type Totals struct {
+	Queues   *QueueTotals
+	Durables *DurableTotals
 }
 
 // Cluster is the state of the embedded cluster as one node sees it.

@@ -59,7 +59,7 @@ type Node interface {
 	StoreError() error
 	// Checks returns the results of the readiness checks.
 	Checks() []admin.ReadinessCheck
-	// Sample returns the current metrics, except for Sample.QueueTotals and Sample.DurableTotals.
+	// Sample returns the current metrics, except for Sample.Totals.
 	Sample() metrics.Sample
 	// Describe returns the parts of the overview that come from the configuration, the listeners and NATS.
 	Describe() admin.Overview

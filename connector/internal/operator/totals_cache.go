@@ -35,9 +35,9 @@ type totalsCache[T any] struct {
 // Totals returns the totals over all queues and over all durable subscriptions. Either is nil if there are no recent
 // totals. If the cached totals are stale, it starts scans in the background and waits up to one second for them. The
 // caller must not modify the results.
-func (o *Operator) Totals() (*metrics.QueueTotals, *metrics.DurableTotals) {
+func (o *Operator) Totals() metrics.Totals {
 	waitForScans(o.startQueueScan(), o.durableTotals.startScan(o, o.scanDurables))
-	return o.queueTotals.get(), o.durableTotals.get()
+	return metrics.Totals{Queues: o.queueTotals.get(), Durables: o.durableTotals.get()}
 }
 
 // waitForScans waits until the results of startScan are closed, but at most for scrapeWaitTimeout.

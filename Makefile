@@ -44,7 +44,7 @@ PRODUCT    := ./authz/... ./bridge/... ./cmd/... ./connector/... ./examples/... 
 FAST       := ./test/conformance $(PRODUCT) ./test ./test/backup ./test/commit ./test/model ./test/peers ./test/rights ./test/shares ./test/stompclient ./test/testserver
 END_TO_END := ./test/identity ./test/operate ./test/field ./test/deploy
 # These load the machine or measure time, so the long tier runs them one package at a time.
-LOAD       := ./test/cluster ./test/isolation ./test/soak
+LOAD       := ./test/cluster ./test/failover ./test/isolation ./test/soak
 
 # Interop tests need other people's clients and have their own target.
 benchmark_packages = $$($(GO) list $(PKG) | grep -Ev '/test/interop(/|$$)')

@@ -134,8 +134,8 @@ func (s *Server) tryInitNATS(ctx context.Context, declaredQueues []router.Route,
 	return nil
 }
 
-// startNATSAbortTimer starts the timer that limits how long Shutdown waits for a cluster or external NATS. When the timer
-// fires, all operations that still wait for NATS are aborted. The timer fires immediately if NATS is known to be
+// startNATSAbortTimer starts the timer that limits how long Shutdown waits for a cluster or external NATS. When the
+// timer fires, all operations that still wait for NATS are aborted. The timer fires immediately if NATS is known to be
 // unavailable. On a single node the timer has no effect. The caller must stop the timer.
 func (s *Server) startNATSAbortTimer() *time.Timer {
 	if !s.broker.IsShared() {

@@ -201,7 +201,7 @@ var allowedImports = map[string][]string{
 // matching path applies. Add a library here when you introduce it.
 var allowedImportersByLibrary = map[string][]string{
 	"github.com/nats-io/nats.go": {
-		"bridge/backup", "bridge/markers",
+		"bridge/backup", "bridge/internal/barrier", "bridge/markers",
 		"bridge/queueargs", "bridge/queueedit", "bridge/queuelength",
 		"bridge/internal/window", "bridge/peertoken",
 		"bridge/backlog", "bridge/durable",

@@ -108,22 +108,23 @@ func (b *Broker) WatchCluster(ctx context.Context, report func(error)) {
 }
 
 // probeCluster checks that the cluster works and that this node has caught up with it, and returns the replica count
-// for new streams. A new cluster does not work until it has one node for each replica. The existence of the health
-// stream shows that the cluster has reached that size before.
+// for new streams.
 func (b *Broker) probeCluster(ctx context.Context) (replicas int, err error) {
 	if replicas, err = strconv.Atoi(b.cfg.Replicas); err != nil {
 		replicas = defaultClusterReplicas
 	}
-	if !b.srv.JetStreamIsCurrent() {
+	switch reachable := b.reachableNodeCount(); {
+	case b.srv.JetStreamIsCurrent():
+	case reachable < b.ClusterSize():
+		return 0, fmt.Errorf("%w: waiting for the cluster to elect a leader: %d of %d nodes are running, and a new cluster needs all of them",
+			ErrNotReady, reachable, b.ClusterSize())
+	default:
 		return 0, fmt.Errorf("%w: waiting for the cluster to elect a leader and send this node the list of queues", ErrNotReady)
 	}
 	ctx, cancel := context.WithTimeout(ctx, clusterProbeTimeout)
 	defer cancel()
 	if _, err = b.JS.StreamNameBySubject(ctx, healthSubject); errors.Is(err, jetstream.ErrStreamNotFound) {
-		if reachable := b.reachableNodeCount(); reachable < replicas {
-			return 0, fmt.Errorf("%w: waiting for more nodes: a new cluster needs %d, and %d have joined", ErrNotReady, replicas, reachable)
-		}
-		err = b.createHealthStream(ctx, replicas)
+		err = b.createHealthStream(ctx, replicas) // This shows that a new cluster can place all replicas.
 	}
 	if err != nil {
 		b.log.Debug("the cluster does not respond yet", "err", err)

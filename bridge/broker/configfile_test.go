@@ -70,8 +70,8 @@ func TestConfigFileWithCluster(t *testing.T) {
 		"cluster { name: c, port: 6222 }\n",
 	} {
 		_, err := broker.Start(t.Context(), configWithFile(t, text), testOptions())
-		if err == nil || !strings.Contains(err.Error(), "nats.url") {
-			t.Errorf("%s: got %v, want an error that names nats.url", text, err)
+		if err == nil || !strings.Contains(err.Error(), "cluster.listen") {
+			t.Errorf("%s: got %v, want an error that names cluster.listen", text, err)
 		}
 	}
 }

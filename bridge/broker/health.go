@@ -144,9 +144,9 @@ func (b *Broker) checkSharedStore(ctx context.Context, timeout time.Duration) er
 	return fmt.Errorf("%w: test write to JetStream failed: %s", ErrStoreUnavailable, lastErr.Error())
 }
 
-// publishHealthProbe publishes a test message to the health stream, and creates the stream if that fails. On an external
-// server it deletes the old stream first. That helps if the stream's only replica was on a lost server, or if the
-// stream keeps rejecting messages because its disk was once full.
+// publishHealthProbe publishes a test message to the health stream, and creates the stream if that fails. On an
+// external server it deletes the old stream first. That helps if the stream's only replica was on a lost server, or if
+// the stream keeps rejecting messages because its disk was once full.
 func (b *Broker) publishHealthProbe(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
 	defer cancel()

@@ -21,8 +21,8 @@ type Cluster struct {
 	// Advertise is the host:port at which the other nodes reach this node, if that differs from cluster.listen, for
 	// example behind network address translation. Default empty.
 	Advertise string `yaml:"advertise"`
-	// SyncAlways syncs every write to disk before it is confirmed, so that confirmed messages survive a power cut on all
-	// nodes at once. This lowers throughput. Otherwise each node syncs once a second. Default false.
+	// SyncAlways syncs every write to disk before it is confirmed, so that confirmed messages survive a power cut on
+	// all nodes at once. This lowers throughput. Otherwise each node syncs once a second. Default false.
 	SyncAlways bool `yaml:"sync_always"`
 	// TLS configures mutual TLS between the nodes.
 	TLS ClusterTLS `yaml:"tls"`

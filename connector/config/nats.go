@@ -39,9 +39,9 @@ type NATS struct {
 	// Domain is the JetStream domain to use. A domain names one of several separate JetStream systems in a NATS
 	// deployment. Leave the setting empty if your deployment has only one JetStream system. Default empty.
 	Domain string `yaml:"domain"`
-	// Replicas is the number of copies that a cluster or external NATS keeps of each new stream. For example, each queue
-	// is one stream. The values are 1, 3, 5 and "auto". With "auto", natstomp uses 3, or 1 if external NATS cannot hold
-	// three copies. The embedded cluster does not accept 1. Default auto.
+	// Replicas is the number of copies that a cluster or external NATS keeps of each new stream. For example, each
+	// queue is one stream. The values are 1, 3, 5 and "auto". With "auto", natstomp uses 3, or 1 if external NATS
+	// cannot hold three copies. The embedded cluster does not accept 1. Default auto.
 	Replicas string `yaml:"replicas"`
 	// Durability is the text that natstomp sends in the "durability" header of CONNECTED when it uses external NATS.
 	// The text only informs clients and does not change how messages are stored. If the setting is empty, natstomp

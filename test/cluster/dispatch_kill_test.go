@@ -3,6 +3,10 @@ package cluster_test
 import (
 	"errors"
 	"flag"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
 	"slices"
 	"syscall"
 	"testing"
@@ -60,6 +64,7 @@ func TestDispatchKills(t *testing.T) {
 			t.Logf("%s kill %d: server %s, which leads the %s of %s", time.Now().Format("15:04:05.000"), i+1, leader.name, role, queue)
 			leader.kill()
 			load.waitForDeliveries(t)
+			discardConsumerStates(t, leader)
 			leader.start(t)
 		}
 		if (i+1)%killsPerCatchUp == 0 {
@@ -67,6 +72,23 @@ func TestDispatchKills(t *testing.T) {
 		}
 	}
 	load.finish(t, js)
+}
+
+// discardConsumerStates runs the documented workaround for a defect of nats-server on a stopped server.
+func discardConsumerStates(t *testing.T, n *natsServer) {
+	t.Helper()
+	guide, err := os.ReadFile(filepath.Join("..", "..", "docs", "guides", "external-nats-cluster.md"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	command := regexp.MustCompile(`(?m)^find /var/lib/nats(/.*)$`).FindSubmatch(guide)
+	if command == nil {
+		t.Fatal("the guide has no find command")
+	}
+	output, err := exec.Command("sh", "-c", `find "$0"`+string(command[1])+" -print", filepath.Join(n.dir, "store")).CombinedOutput()
+	if err != nil || len(output) == 0 {
+		t.Fatalf("the command deleted no file: %v: %s", err, output)
+	}
 }
 
 // TestFrozenDispatcher suspends the dispatching node under a groupLoad, first for longer than its lease and then for

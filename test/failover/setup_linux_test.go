@@ -56,10 +56,10 @@ func TestStartOrder(t *testing.T) {
 	}
 
 	first := testserver.StartClusterNode(t, "a", routes[0], routes, argsFor(issuer)...)
-	waitForReadiness(t, third, "a new cluster needs 3, and 2 have joined")
+	waitForReadiness(t, third, "2 of 3 nodes are running, and a new cluster needs all of them")
 	second := testserver.StartClusterNode(t, "b", routes[1], routes, argsFor(issuer)...)
 	testserver.WaitUntilReady(t, first, second, third)
-	rig.Connect(t, third.TCPAddr).Publish("/queue/a", "hello")
+	rig.Connect(t, third.TCPAddr).SendFrameWithReceipt(rig.Send("/queue/a", "hello"))
 	c := rig.Connect(t, first.TCPAddr)
 	c.SendFrame(rig.Subscribe("s", "/queue/a"))
 	if f := c.ReadAny(); string(f.Body) != "hello" {
@@ -77,11 +77,11 @@ func TestFiveNodes(t *testing.T) {
 		nodes = append(nodes, testserver.StartClusterNode(t, "n"+strconv.Itoa(i), address, routes, "--nats-replicas", "5"))
 	}
 	testserver.WaitUntilReady(t, nodes...)
-	rig.Connect(t, nodes[0].TCPAddr).Publish("/queue/a", "before")
+	rig.Connect(t, nodes[0].TCPAddr).SendFrameWithReceipt(rig.Send("/queue/a", "before"))
 	nodes[0].Kill()
 	nodes[1].Kill()
 	c := rig.Connect(t, nodes[2].TCPAddr)
-	c.Publish("/queue/a", "after")
+	c.SendFrameWithReceipt(rig.Send("/queue/a", "after"))
 	c.SendFrame(rig.Subscribe("s", "/queue/a"))
 	for _, want := range []string{"before", "after"} {
 		if f := c.ReadAny(); string(f.Body) != want {
@@ -100,8 +100,8 @@ func TestChangedSettings(t *testing.T) {
 	configFile := rig.WriteFile(t, "natstomp.yaml", "")
 	nodes := testserver.StartCluster(t, "--config", configFile)
 	c := rig.Connect(t, nodes[0].TCPAddr)
-	c.Publish("/queue/a", "x")
-	c.Publish("/topic-store/a", "x")
+	c.SendFrameWithReceipt(rig.Send("/queue/a", "x"))
+	c.SendFrameWithReceipt(rig.Send("/topic-store/a", "x"))
 	rig.ReplaceFile(t, configFile, "queues: {max_bytes: 3GiB}\nstore: {max_bytes: 4GiB}\n")
 	if err := nodes[0].Stop(); err != nil {
 		t.Fatal(err)
@@ -145,5 +145,5 @@ func TestFullDisk(t *testing.T) {
 		t.Fatal(err)
 	}
 	nodes[1].WaitForLog(t, "messages can be stored again")
-	rig.Connect(t, nodes[1].TCPAddr).Publish("/queue/a", "x")
+	rig.Connect(t, nodes[1].TCPAddr).SendFrameWithReceipt(rig.Send("/queue/a", "x"))
 }

@@ -1,8 +1,9 @@
 // Package barrier extends the flush of a NATS connection to all servers of a cluster.
 //
-// A flush proves only that the local server has processed a subscription or a message. Without a barrier, a client could
-// get the RECEIPT for a SUBSCRIBE and still miss a message that is then sent to another node. A barrier is a request to
-// which every node responds. It travels on the same routes as the earlier data, so it cannot overtake that data.
+// A flush proves only that the local server has processed a subscription or a message. Without a barrier, a client
+// could get the RECEIPT for a SUBSCRIBE and still miss a message that is then sent to another node. A barrier is a
+// request to which every node responds. It travels on the same routes as the earlier data, so it cannot overtake that
+// data.
 package barrier
 
 import (

@@ -16,7 +16,8 @@ import (
 // consumer's Raft group. It can then reject the leader's snapshot as outdated, and regard the messages that were
 // delivered in its absence as acknowledged. If it becomes the leader, those messages are deleted.
 //
-// A consumer without a Raft snapshot keeps its file, because the initial state of a restored consumer is not in its log.
+// A consumer without a Raft snapshot keeps its file, because the initial state of a restored consumer is not in its
+// log.
 func DiscardConsumerStates(dir string) error {
 	for _, groupDir := range subdirs(filepath.Join(dir, "jetstream", "$SYS", "_js_")) {
 		var group struct {

@@ -33,9 +33,14 @@ const (
 	subjectPrefix = "_natstomp.markers."
 	// ledgerTimeout limits each read or update of the ledger, so that its failure delays nothing else for long.
 	ledgerTimeout = 2 * time.Second
+	// retryDelay is how long Delete does not ask the ledger again after it has not responded.
+	retryDelay = 250 * time.Millisecond
 	// pruneInterval is the shortest time between two searches for the entries of deleted streams.
 	pruneInterval = 10 * time.Minute
 )
+
+// ErrUnavailable means that no markers were deleted because the ledger did not respond.
+var ErrUnavailable = errors.New("the ledger of markers is unavailable")
 
 // Entry is the ledger's record of one stream. The zero value describes a stream from which no marker was deleted.
 type Entry struct {
@@ -45,6 +50,8 @@ type Entry struct {
 	DeletedCount uint64 `json:"deleted"`
 	// IsDeleting is true while a node deletes markers that DeletedCount does not include yet.
 	IsDeleting bool `json:"deleting,omitempty"`
+	// IsStale is true if the ledger did not respond, so that DeletedCount may be too low. It is not stored.
+	IsStale bool `json:"-"`
 }
 
 // DeletedFrom returns the number of markers that were deleted from the stream that was created at the given time.
@@ -59,7 +66,8 @@ func (e Entry) DeletedFrom(streamCreatedAt time.Time) uint64 {
 type Ledger struct {
 	broker   *broker.Broker
 	copy     atomic.Pointer[ledgerCopy]
-	prunedAt atomic.Int64 // Unix seconds
+	prunedAt atomic.Int64              // Unix seconds
+	failedAt atomic.Pointer[time.Time] // when the ledger last did not respond to Delete
 }
 
 // NewLedger returns a Ledger. Its stream is created when the first marker is deleted.
@@ -69,17 +77,25 @@ func NewLedger(b *broker.Broker) *Ledger {
 	return l
 }
 
-// Delete deletes the markers whose IDs match one of the patterns from a stream, and records their number. It deletes
-// them even if the ledger is unavailable, and does not report that. A missing stream is not an error.
-func (l *Ledger) Delete(streamName string, idPatterns []string) (err error) {
+// Delete deletes the markers whose IDs match one of the patterns from a stream, and records their number. A missing
+// stream is not an error. If the ledger does not respond, for example during an election, Delete returns ErrUnavailable
+// if canWait is true. In all other cases it deletes the markers even if it cannot record that.
+func (l *Ledger) Delete(streamName string, idPatterns []string, canWait bool) (err error) {
 	ctx, cancel := context.WithTimeout(context.Background(), ledgerTimeout)
 	defer cancel()
 	s, ledgerErr := l.broker.JS.Stream(ctx, streamName)
 	if errors.Is(ledgerErr, jetstream.ErrStreamNotFound) {
 		return nil
 	}
-	if ledgerErr == nil {
-		ledgerErr = l.add(streamName, s.CachedInfo().Created, 0, true)
+	if failedAt := l.failedAt.Load(); failedAt != nil && time.Since(*failedAt) < retryDelay {
+		ledgerErr = stream.ErrTimeout
+	} else if ledgerErr == nil {
+		if ledgerErr = l.add(streamName, s.CachedInfo().Created, 0, true); stream.IsUnavailable(ledgerErr) {
+			l.failedAt.Store(new(time.Now()))
+		}
+	}
+	if canWait && stream.IsUnavailable(ledgerErr) {
+		return ErrUnavailable
 	}
 	var deletedCount uint64
 	for i := 0; i < len(idPatterns) && err == nil; i++ {
@@ -114,7 +130,7 @@ func (l *Ledger) add(streamName string, streamCreatedAt time.Time, deletedCount 
 			return err
 		}
 		// An Entry can always be encoded.
-		data, _ := json.Marshal(Entry{streamCreatedAt.UnixNano(), old.DeletedFrom(streamCreatedAt) + deletedCount, isDeleting})
+		data, _ := json.Marshal(Entry{StreamCreatedAt: streamCreatedAt.UnixNano(), DeletedCount: old.DeletedFrom(streamCreatedAt) + deletedCount, IsDeleting: isDeleting})
 		_, err = l.broker.JS.Publish(ctx, subjectPrefix+streamName, data, jetstream.WithExpectLastSequencePerSubject(revision))
 		if !stream.HasErrorCode(err, stream.CodeWrongLastSequence, stream.CodeConflictingWriteInProgress) {
 			return err

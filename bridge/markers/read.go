@@ -77,21 +77,26 @@ func (l *Ledger) readChanges(ctx context.Context, old ledgerCopy, info *jetstrea
 }
 
 // Entry returns the entry of a stream as of the last Refresh.
-func (l *Ledger) Entry(streamName string) Entry { return l.copy.Load().entries[streamName] }
+func (l *Ledger) Entry(streamName string) Entry {
+	c := l.copy.Load()
+	e := c.entries[streamName]
+	e.IsStale = c.isStale
+	return e
+}
 
 // Measure calls readState, which reads the state of a stream, and returns the entry that matches that state. It calls
 // readState again if markers were deleted meanwhile. It returns only the errors of readState.
 func (l *Ledger) Measure(ctx context.Context, streamName string, readState func() error) (Entry, error) {
-	c := l.copy.Load()
-	before := c.entries[streamName]
+	before := l.Entry(streamName)
 	for attempt := 1; ; attempt++ {
-		if err := readState(); err != nil || c.isStale || attempt == maxMeasureAttempts {
+		if err := readState(); err != nil || before.IsStale || attempt == maxMeasureAttempts {
 			return before, err
 		}
 		readCtx, cancel := context.WithTimeout(ctx, ledgerTimeout)
 		after, _, err := l.read(readCtx, streamName)
 		cancel()
-		if isSettled := err != nil || after == before && !after.IsDeleting; isSettled {
+		before.IsStale = err != nil && !errors.Is(err, jetstream.ErrStreamNotFound)
+		if err != nil || after == before && !after.IsDeleting {
 			return before, nil
 		}
 		if before = after; after.IsDeleting {

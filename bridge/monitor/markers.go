@@ -10,6 +10,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/natstomp/natstomp/bridge/broker"
+	"github.com/natstomp/natstomp/bridge/markers"
 	"github.com/natstomp/natstomp/bridge/stream"
 )
 
@@ -18,12 +19,12 @@ import (
 const storageOverheadBytes, headerOverheadBytes = 30, 16
 
 // setCounts sets the figures of a queue from the state of its stream. The stream holds markerCount markers of
-// transactions, and deletedMarkerCount more were deleted from it (see package markers). No figure counts them.
-func (q *Queue) setCounts(s *jetstream.StreamState, markerCount, deletedMarkerCount uint64) {
+// transactions, and entry says how many more were deleted from it. No figure counts them.
+func (q *Queue) setCounts(s *jetstream.StreamState, markerCount uint64, entry markers.Entry) {
 	q.MessageCount = s.Msgs - min(markerCount, s.Msgs)
 	removedCount := s.LastSeq - s.Msgs
-	q.TotalRemovedCount = removedCount - min(deletedMarkerCount, removedCount)
-	q.TotalStoredCount = q.TotalRemovedCount + q.MessageCount
+	q.TotalRemovedCount = removedCount - min(entry.DeletedFrom(q.Created), removedCount)
+	q.TotalStoredCount, q.HasInexactTotals = q.TotalRemovedCount+q.MessageCount, entry.IsStale
 	if q.Bytes, q.OldestMessageAt = s.Bytes, s.FirstTime; q.MessageCount == 0 {
 		q.Bytes, q.OldestMessageAt = 0, time.Time{}
 	}
@@ -39,7 +40,7 @@ func (m *Monitor) countMessages(ctx context.Context, queues []Queue) error {
 		if q.listedState.Msgs == 1 || q.listedState.NumSubjects > 1 || entry.IsDeleting {
 			apiCallGroup.Go(func() error { return m.countWithoutMarkers(ctx, q) })
 		} else {
-			q.setCounts(q.listedState, 0, entry.DeletedFrom(q.Created))
+			q.setCounts(q.listedState, 0, entry)
 		}
 	}
 	return apiCallGroup.Wait()
@@ -56,7 +57,7 @@ func (m *Monitor) countWithoutMarkers(ctx context.Context, q *Queue) error {
 		return err
 	}
 	markerCount := state.NumSubjects - min(uint64(len(state.Subjects)), state.NumSubjects)
-	q.setCounts(&state, markerCount, entry.DeletedFrom(q.Created))
+	q.setCounts(&state, markerCount, entry)
 	// The stream can also hold unreachable messages, whose subject has an old prefix.
 	if q.MessageCount = state.Subjects[q.subject]; q.MessageCount == 0 {
 		q.Bytes, q.OldestMessageAt = 0, time.Time{}

@@ -48,7 +48,7 @@ func TestMarkersChangeNoFigure(t *testing.T) {
 		go func() {
 			ledger, err := markers.NewLedger(b), error(nil)
 			for i := node; i < messageCount; i += 2 {
-				err = errors.Join(err, ledger.Delete("Q_a", []string{fmt.Sprint(i)}), ledger.Delete("SESSIONS", []string{fmt.Sprint(i)}))
+				err = errors.Join(err, ledger.Delete("Q_a", []string{fmt.Sprint(i)}, false), ledger.Delete("SESSIONS", []string{fmt.Sprint(i)}, false))
 			}
 			deletions <- err
 		}()
@@ -65,7 +65,7 @@ func TestMarkersChangeNoFigure(t *testing.T) {
 		t.Fatal(err)
 	}
 	poll.Equal(t, "the entries of the ledger", func() (got, want any) {
-		err := markers.NewLedger(b).Delete("SESSIONS", nil)
+		err := markers.NewLedger(b).Delete("SESSIONS", nil, false)
 		s, infoErr := b.JS.Stream(t.Context(), markers.StreamName)
 		if err = errors.Join(err, infoErr); err != nil {
 			t.Fatal(err)

@@ -61,6 +61,8 @@ type Queue struct {
 	// TotalStoredCount counts the messages added since Created. TotalRemovedCount counts those that were acked, expired
 	// or purged.
 	TotalStoredCount, TotalRemovedCount uint64
+	// HasInexactTotals is true if both may be too high, because the ledger of markers did not respond.
+	HasInexactTotals bool
 	// StoredPerSecond and RemovedPerSecond are the messages stored and removed per second.
 	StoredPerSecond, RemovedPerSecond float64
 

@@ -46,7 +46,7 @@ func (m *Monitor) fetchSessionTotals(ctx context.Context) *SessionTotals {
 	}
 	s := &response.State
 	q := Queue{Stream: m.cfg.SessionStream, Created: response.Created, cluster: response.Cluster, MaxBytes: uint64(max(response.Config.MaxBytes, 0))}
-	q.setCounts(s, response.MarkerCount, entry.DeletedFrom(q.Created))
+	q.setCounts(s, response.MarkerCount, entry)
 	m.subtractMarkerBytes(ctx, &q, response.MarkerCount)
 	q.OldestMessageAt = time.Time{}
 	return &SessionTotals{Queue: q, QueueCount: int(s.NumSubjects - min(response.MarkerCount, s.NumSubjects))}

@@ -14,6 +14,7 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 	"golang.org/x/sync/errgroup"
 
+	"github.com/natstomp/natstomp/bridge/markers"
 	"github.com/natstomp/natstomp/bridge/stream"
 )
 
@@ -30,6 +31,8 @@ const (
 	cleanupInterval = 500 * time.Millisecond
 	// maxConcurrentMarkerDeletions limits the streams from which markers are deleted at the same time.
 	maxConcurrentMarkerDeletions = 8
+	// maxLedgerWait is how long markers are kept while their deletion cannot be recorded. It outlasts an election.
+	maxLedgerWait = 20 * time.Second
 )
 
 // recordIDGenerator creates record IDs of the form <group>.<counter>, which sort in the order of their creation. A
@@ -154,7 +157,6 @@ func (l *Log) runDueCleanups(now time.Time) {
 	// acks after its redo record is gone. A crash could also bring back a record without its deduplication markers, and
 	// recovery would then store its messages twice.
 	syncToDiskOnce := sync.OnceValue(l.cfg.Broker.Sync)
-	dueMarkers := make(map[string][]string) // ID patterns, by stream name
 	for _, c := range cleanups {
 		delay := recordCleanupDelay
 		if len(c.recordIDs) == 0 && !c.appliedOnlyByThisNode {
@@ -164,7 +166,7 @@ func (l *Log) runDueCleanups(now time.Time) {
 		case now.Sub(c.cleanupDelayStart) < delay || syncToDiskOnce() != nil:
 		case len(c.recordIDs) == 0:
 			for _, name := range c.markerStreams {
-				dueMarkers[name] = append(dueMarkers[name], c.idPattern)
+				l.dueMarkers[name] = append(l.dueMarkers[name], c.idPattern)
 			}
 			continue
 		// If the purge fails, the records still exist, so their markers are kept too. Without the markers, recovery
@@ -177,24 +179,45 @@ func (l *Log) runDueCleanups(now time.Time) {
 		}
 		l.startedCleanups = append(l.startedCleanups, c)
 	}
-	if err := l.deleteMarkers(dueMarkers); err != nil {
+	if len(l.dueMarkers) == 0 {
+		return
+	}
+	if l.markersDueSince.IsZero() {
+		l.markersDueSince = roundStart
+	}
+	err := l.deleteMarkers(l.dueMarkers, l.lifetimeCtx.Err() == nil && time.Since(l.markersDueSince) < maxLedgerWait)
+	if len(l.dueMarkers) == 0 {
+		l.markersDueSince = time.Time{}
+	}
+	if err != nil {
 		l.cfg.Logger.Debug("failed to delete transaction marker; it expires, or is deleted at the next start", "err", err)
 	}
 }
 
-// deleteMarkers deletes the markers that match the ID patterns from their streams. It returns the first error.
-func (l *Log) deleteMarkers(idPatternsByStream map[string][]string) error {
+// deleteMarkers deletes the markers that match the ID patterns from their streams, and returns the first error. Only
+// the streams that wait for the ledger remain in the map; see markers.Ledger.Delete.
+func (l *Log) deleteMarkers(idPatternsByStream map[string][]string, canWait bool) (firstErr error) {
+	names := slices.Collect(maps.Keys(idPatternsByStream))
+	errs := make([]error, len(names))
 	var deletions errgroup.Group
 	deletions.SetLimit(maxConcurrentMarkerDeletions)
-	for name, idPatterns := range idPatternsByStream {
+	for i, name := range names {
 		deletions.Go(func() error {
-			if err := l.markers.Delete(name, idPatterns); err != nil {
-				return fmt.Errorf("deleting markers from stream %s: %w", name, err)
-			}
+			errs[i] = l.markers.Delete(name, idPatternsByStream[name], canWait)
 			return nil
 		})
 	}
-	return deletions.Wait()
+	_ = deletions.Wait() // The errors are in errs.
+	for i, name := range names {
+		if errors.Is(errs[i], markers.ErrUnavailable) {
+			continue
+		}
+		delete(idPatternsByStream, name)
+		if errs[i] != nil && firstErr == nil {
+			firstErr = fmt.Errorf("deleting markers from stream %s: %w", name, errs[i])
+		}
+	}
+	return firstErr
 }
 
 // purgeStaleDedupMarkers deletes the deduplication markers that an earlier process left in the streams of the embedded
@@ -223,7 +246,7 @@ func (l *Log) purgeStaleDedupMarkers(ctx context.Context) error {
 			staleMarkers[name] = idPatterns
 		}
 	}
-	return l.deleteMarkers(staleMarkers)
+	return l.deleteMarkers(staleMarkers, false)
 }
 
 // staleMarkerPatterns returns ID patterns that match exactly those markers in a stream whose records are gone. target

@@ -67,6 +67,10 @@ type Log struct {
 	recoveryMu   sync.Mutex // serializes recovery and DropTransaction; locked before mu
 	// startedCleanups are the cleanups that have been due once and are not finished. Only runDueCleanups uses them.
 	startedCleanups []pendingCleanup
+	// dueMarkers holds the ID patterns of the markers to delete, by stream. It has not been empty since
+	// markersDueSince. Only runDueCleanups uses both.
+	dueMarkers      map[string][]string
+	markersDueSince time.Time
 	deadLetters     deadLetterBacklog
 	// lastFallbackWarningMinute limits the warnings about full dead-letter queues to one a minute.
 	lastFallbackWarningMinute atomic.Int64
@@ -111,7 +115,8 @@ func New(cfg Config) *Log {
 	l := &Log{
 		cfg: cfg, recordIDs: newRecordIDGenerator(), recordsInProgress: make(map[string]bool),
 		orphanRecords: make(map[string]*orphanRecord), waitingRecords: make(map[string]*waitingRecord),
-		pendingCleanups: make(map[string][]pendingCleanup), deadLetters: newDeadLetterBacklog(), markers: markers.NewLedger(cfg.Broker),
+		pendingCleanups: make(map[string][]pendingCleanup), deadLetters: newDeadLetterBacklog(),
+		markers: markers.NewLedger(cfg.Broker), dueMarkers: make(map[string][]string),
 	}
 	l.recordStream = stream.NewStream(cfg.Bridge.Streams, redoStreamName)
 	l.recordStream.EnsureExists = l.ensureStream

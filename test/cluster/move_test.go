@@ -94,7 +94,8 @@ func TestKillDuringMove(t *testing.T) {
 }
 
 // TestClusterCountersExcludeMarkers lets all nodes of an embedded cluster dead-letter messages into one queue. Every
-// node must report the exact counters at all times, while the nodes delete the markers and after a restart.
+// node must report the exact counters, while the nodes delete the markers and after a restart. A node may omit the
+// counters for a while, but must never report wrong ones.
 func TestClusterCountersExcludeMarkers(t *testing.T) {
 	tier.Long(t)
 	nodes := testserver.StartCluster(t)
@@ -107,7 +108,11 @@ func TestClusterCountersExcludeMarkers(t *testing.T) {
 	}
 	checkCounters := func() {
 		for i, srv := range nodes {
-			text := rig.HTTPGet(t, "http://"+srv.AdminAddr+"/metrics/per-object")
+			var text string
+			poll.True(t, "the counters are present", func() bool {
+				text = rig.HTTPGet(t, "http://"+srv.AdminAddr+"/metrics/per-object")
+				return strings.Contains(text, `stored_total{queue="dlq.work"}`)
+			})
 			if !strings.Contains(text, `stored_total{queue="dlq.work"} 12`+"\n") || !strings.Contains(text, `removed_total{queue="dlq.work"} 0`+"\n") {
 				t.Fatalf("node %d reports\n%s", i+1, text)
 			}

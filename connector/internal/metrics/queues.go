@@ -57,6 +57,8 @@ type Queue struct {
 	OldestStoredAt time.Time
 	// StoredCount and RemovedCount count the messages that entered and left the queue since it was created.
 	StoredCount, RemovedCount uint64
+	// OmitsCounts leaves both out, because they may be too high. Their later fall would look like a reset.
+	OmitsCounts bool
 }
 
 var (
@@ -138,6 +140,9 @@ func (qs perQueueCollector) Collect(ch chan<- prometheus.Metric) {
 		emit(queueConsumersDesc, prometheus.GaugeValue, float64(q.ConsumerCount))
 		emit(queueBytesDesc, prometheus.GaugeValue, float64(q.Bytes))
 		emit(queueOldestMessageAgeDesc, prometheus.GaugeValue, ageSeconds(q.OldestStoredAt))
+		if q.OmitsCounts {
+			continue
+		}
 		emit(queueStoredMessagesDesc, prometheus.CounterValue, float64(q.StoredCount))
 		emit(queueRemovedMessagesDesc, prometheus.CounterValue, float64(q.RemovedCount))
 	}

@@ -75,6 +75,7 @@ func (o *Operator) perQueueMetrics(ctx context.Context) ([]metrics.Queue, error)
 	for i, q := range queues {
 		series[i] = metrics.Queue{
 			Name: q.Channel, Messages: q.MessageCount, Bytes: q.Bytes, OldestStoredAt: q.OldestMessageAt, StoredCount: q.TotalStoredCount, RemovedCount: q.TotalRemovedCount,
+			OmitsCounts: q.HasInexactTotals,
 		}
 		for _, usage := range usagePerNode {
 			series[i].ConsumerCount += usage[q.Channel].Consumers

@@ -13,7 +13,7 @@ func TestCommitRespectsLengthLimit(t *testing.T) {
 	runOnBothServers(t, func(t *testing.T, n *node) {
 		for header, limit := range map[string]string{"x-max-length": "4", "x-max-length-bytes": "8"} {
 			limited, other := "/queue/"+header, "/queue/other."+header
-			n.connect().Publish(limited, "m1", header, limit, "x-overflow", "reject-publish")
+			n.connect().SendFrameWithReceipt(rig.Send(limited, "m1", header, limit, "x-overflow", "reject-publish"))
 			n.commit(sends(limited, "m2"), sends(other, "a"))
 			n.expectRefusedCommit("queue full", sends(limited, "no", "no", "no"), sends(other, "no"))
 			n.expectRefusedCommit("queue full", sends(limited, "no", "no", "no"))

@@ -35,6 +35,7 @@ func TestGuideCommands(t *testing.T) {
 		c.SendFrameWithReceipt(rig.Send(queue, "one coffee"))
 	}
 	defer firstNode.run("queues", "delete", "emails", "--yes") // The guide deletes the other queue.
+	defer firstNode.run("queues", "delete", "parked", "--yes")
 	// An sh block contains only commands. A console block contains one command, followed by sample output.
 	blockPattern := regexp.MustCompile("```(?:sh\n([^`]*)|console\n\\$ (.*)\n[^`]*)```")
 	for page, minBlocks := range map[string]int{"guides/operations.md": 8, "guides/sizing.md": 1} {

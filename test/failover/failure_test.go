@@ -110,7 +110,7 @@ func TestEmptyDisk(t *testing.T) {
 		c.restart(t, node)
 		l.expectResumed(t, fmt.Sprintf("replacement of node %d", node+1), maxPauseAfterKill)
 		poll.Until(t, func() error {
-			if out, err := server.Command("cluster", "status", "--admin", server.AdminAddr); err != nil {
+			if out, err := server.Command("cluster", "status", "--admin-url", "http://"+server.AdminAddr); err != nil {
 				return fmt.Errorf("%w: %s", err, out)
 			}
 			return nil

@@ -335,7 +335,7 @@ func invalidClusterCases() []invalidCase {
 		{"routes without listen", func(c *connector.Config) { useCluster(c).Listen = "" }, wantErrorPaths("cluster.listen")},
 		{"cluster port 0", func(c *connector.Config) { useCluster(c).Listen = "127.0.0.1:0" }, wantErrorPaths("cluster.listen")},
 		{"cluster on the NATS port", func(c *connector.Config) { useCluster(c).Listen = "127.0.0.1:4222" }, wantErrorPaths("cluster.listen")},
-		{"cluster with external NATS", func(c *connector.Config) { useCluster(c); useExternalNATS(c) }, wantErrorPaths("cluster.listen")},
+		{"cluster with external NATS", func(c *connector.Config) { useCluster(c); c.NATS.URL = "nats://a" }, wantErrorPaths("cluster.listen")},
 		{"two routes", func(c *connector.Config) { useCluster(c).Routes = []string{"a:1", "b:1"} }, wantErrorPaths("cluster.routes")},
 		{"invalid routes", func(c *connector.Config) {
 			useCluster(c).Routes = []string{"a:1", "A:1", "nats://u:secret@c:1", "0.0.0.0:1", "d"}

@@ -29,9 +29,9 @@ const (
 	// Every failure therefore finds messages that have been delivered and must not be lost.
 	withholdOneIn    = 50
 	consumerLifetime = 15 * time.Second
-	// drainTimeout is how long the consumers may need at the end. The unacknowledged messages of a killed node are
-	// redelivered after JetStream's ack wait of 30 s, which can happen to a message twice in a row.
-	drainTimeout = 100 * time.Second
+	// maxStall is how long the consumers may make no progress at the end. The unacknowledged messages of a killed node
+	// are redelivered after JetStream's ack wait of 30 s, which can happen to a message twice in a row.
+	maxStall = 70 * time.Second
 )
 
 // loadArgs are the arguments that the nodes of a load need.
@@ -284,10 +284,15 @@ func (l *load) finish(t *testing.T) {
 	l.stopProducers()
 	l.producers.Wait()
 	l.startConsumer(0, "/queue/backlog")
-	for deadline := time.Now().Add(drainTimeout); l.checkComplete() != nil && time.Now().Before(deadline); {
+	err := l.checkComplete()
+	for lastProgressAt := time.Now(); err != nil && time.Since(lastProgressAt) < maxStall; {
 		time.Sleep(time.Second) // The check blocks the consumers, so it must not run as often as poll would run it.
+		previousText := err.Error()
+		if err = l.checkComplete(); err != nil && err.Error() != previousText {
+			lastProgressAt = time.Now()
+		}
 	}
-	if err := l.checkComplete(); err != nil {
+	if err != nil {
 		t.Error(err)
 	}
 	l.mu.Lock()

@@ -154,8 +154,8 @@ func New(cfg Config) *Bridge {
 	return b
 }
 
-// Start subscribes to replies and starts the background tasks. With an embedded NATS server it also recovers the stored
-// queues and topics before it returns. With an external server, call InitShared afterwards.
+// Start subscribes to replies and starts the background tasks. On a single node it also recovers the stored
+// queues and topics before it returns. Otherwise, call InitShared afterwards.
 func (b *Bridge) Start(ctx context.Context) error {
 	if err := b.RPC.Start(); err != nil {
 		return err
@@ -185,7 +185,7 @@ func (b *Bridge) Start(ctx context.Context) error {
 	return b.queues.startUsageTrackingAndExpiry(ctx, streams)
 }
 
-// Stop shuts the Bridge down. All subscriptions must be closed first. With an embedded NATS server, Stop returns the
+// Stop shuts the Bridge down. All subscriptions must be closed first. On a single node, Stop returns the
 // highest sequence that may have been delivered from each stream. Pass that map as QueueConfig.Watermarks at the next
 // start.
 func (b *Bridge) Stop(ctx context.Context) map[string]uint64 {

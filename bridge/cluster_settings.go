@@ -39,7 +39,7 @@ func (b *Bridge) applySettingsToCluster() {
 func (b *Bridge) applySettings(info *jetstream.StreamInfo, cfg *jetstream.StreamConfig) error {
 	if q, ok := b.queues.queueFromStream(info); ok {
 		*cfg = b.queues.streamConfig(q, info)
-		cfg.Replicas = info.Config.Replicas
+		cfg.Replicas, cfg.Subjects = info.Config.Replicas, info.Config.Subjects // A deletion removes the subject first.
 	}
 	for _, s := range []*topicStream{b.storeStream, &b.storedTopics.configuredTopicsStream, &b.storedTopics.durableTopicsStream} {
 		if s.name == cfg.Name && cfg.Metadata[createdByNatstompMetadataKey] != "" {

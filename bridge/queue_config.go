@@ -135,8 +135,8 @@ func baseConsumerConfig(name string) jetstream.ConsumerConfig {
 // consumerConfig returns the configuration of a queue's durable consumer. maxDeliveredSeq is the highest sequence that
 // an earlier consumer may have delivered.
 //
-// On the embedded server the consumer's state is in memory. Disk storage would not help, because JetStream writes
-// delivery counts with a delay and a crash could lose them. On an external server the consumer uses the stream's
+// On a single node the consumer's state is in memory. Disk storage would not help, because JetStream writes
+// delivery counts with a delay and a crash could lose them. On shared NATS the consumer uses the stream's
 // storage.
 func (qm *queueManager) consumerConfig(q *queue, maxDeliveredSeq uint64) jetstream.ConsumerConfig {
 	c := baseConsumerConfig(stream.DurableName)

@@ -85,7 +85,7 @@ func (qm *queueManager) runExpiryLoop() {
 // long expiry is announced only in some rounds.
 func (qm *queueManager) announceUsedQueues(tickNumber int) {
 	if !qm.b.cfg.Broker.IsShared() {
-		return // With an embedded NATS server, no other node outlives a crash of this node, so no notices are needed.
+		return // A single node has nobody to notify.
 	}
 	for _, q := range qm.table.All() {
 		idleExpiry := q.idleExpiry()

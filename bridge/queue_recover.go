@@ -19,7 +19,7 @@ import (
 )
 
 // startUsageTrackingAndExpiry begins to track which queues other nodes use, and starts the loop that deletes expired
-// queues. With an embedded NATS server it also recovers the queues among the given streams.
+// queues. On a single node it also recovers the queues among the given streams.
 func (qm *queueManager) startUsageTrackingAndExpiry(ctx context.Context, streams []*jetstream.StreamInfo) error {
 	if err := qm.usageTracker.Start(); err != nil {
 		return err

@@ -140,7 +140,7 @@ func (t *storedTopics) streamForSubject(subject string) (*stream.Stream, error) 
 	return t.durableTopicsStream.open()
 }
 
-// start subscribes to the changes made by other nodes. With an embedded server it also recovers the streams.
+// start subscribes to the changes made by other nodes. On a single node it also recovers the streams.
 func (t *storedTopics) start(ctx context.Context) (err error) {
 	t.b.Streams.StartGoroutine(t.watchDeletedDurables)
 	t.trimmer.Start()

@@ -59,7 +59,7 @@ func (n *Node) CheckNotRestoring() error {
 // HandlePauseRequest is the nodes.Handler for PauseRequestName.
 func (n *Node) HandlePauseRequest(data []byte) []byte {
 	var request pauseRequest
-	if json.Unmarshal(data, &request) != nil {
+	if json.Unmarshal(data, &request) != nil || request.RestoreID == "" && !request.Resume {
 		return nil
 	}
 	n.mu.Lock()

@@ -40,6 +40,9 @@ func addClusterOptions(opts *server.Options, cfg config.Cluster, name string) (e
 		return errors.New("nats.embedded.config_file: a cluster supports only users with passwords or NKeys; " +
 			"remove the accounts, operator, token or auth_callout")
 	}
+	if opts.JetStreamKey != "" { // Package nodestore cannot read an encrypted store.
+		return errors.New("nats.embedded.config_file: a cluster does not support JetStream encryption; encrypt the disk instead")
+	}
 	c := &opts.Cluster
 	if c.Host, c.Port, err = splitFreeAddress(cfg.Listen); err != nil {
 		return fmt.Errorf("cluster.listen: %w", err)

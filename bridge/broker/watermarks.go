@@ -61,7 +61,7 @@ func (b *Broker) DeleteWatermark(stream string) error {
 // next start notices if the stream is missing. Use it for streams that natstomp never deletes. It is a no-op unless the
 // embedded server of a single node stores new streams in files.
 func (b *Broker) RecordStream(stream string) error {
-	if b.IsShared() || b.Storage() != jetstream.FileStorage {
+	if b.storeDir == "" || b.IsShared() || b.Storage() != jetstream.FileStorage {
 		return nil
 	}
 	b.watermarksMu.Lock()

@@ -90,7 +90,7 @@ func (l *Locker) openBucket(ctx context.Context, config jetstream.KeyValueConfig
 	kv, err := l.broker.JS.KeyValue(ctx, config.Bucket)
 	if errors.Is(err, jetstream.ErrBucketNotFound) {
 		if config.Replicas = l.broker.Replicas(); !l.broker.IsShared() {
-			config.Storage = jetstream.MemoryStorage // No lock needs to survive a restart of the embedded server.
+			config.Storage = jetstream.MemoryStorage // No lock needs to survive a restart of a single node.
 		}
 		kv, err = l.broker.JS.CreateKeyValue(ctx, config)
 	}

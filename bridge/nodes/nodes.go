@@ -180,8 +180,10 @@ func (g *Group) removeNode(name string) {
 // handleRequest runs the handler for a request and publishes the response in chunks that fit the server's max_payload.
 func (g *Group) handleRequest(m *nats.Msg) {
 	handler := g.handlers[strings.TrimPrefix(m.Subject, requestSubjectPrefix)]
-	if handler == nil {
-		return // Ignore unknown requests, which a node with another natstomp version may send.
+	// A node with another natstomp version may send an unknown request. A message without a reply subject is not from a
+	// node: any NATS client can make JetStream send a PubAck here, by naming this subject as its reply subject.
+	if handler == nil || m.Reply == "" {
+		return
 	}
 	response := handler(m.Data)
 	if response == nil {

@@ -112,3 +112,20 @@ func TestKilledNodeIsNotReported(t *testing.T) {
 		t.Errorf("got responses from %v and none from %v, want only the first node", responded, unresponsive)
 	}
 }
+
+// TestMessageWithoutReplyIsIgnored checks that a PubAck is not taken for a request. Any NATS client can have one sent
+// to any subject.
+func TestMessageWithoutReplyIsIgnored(t *testing.T) {
+	srv, _ := natstest.InProcess(t)
+	g, c := startNode(t, srv, func(request []byte) []byte {
+		if string(request) != "request" {
+			t.Errorf("the handler got %q", request)
+		}
+		return echo(request)
+	})
+	defer g.Stop()
+	if err := c.Publish("_natstomp.nodes.ask.echo", []byte(`{"stream":"S","seq":1}`)); err != nil {
+		t.Fatal(err)
+	}
+	requestEcho(t, g, []byte("request"))
+}

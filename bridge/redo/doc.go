@@ -1,7 +1,7 @@
 // Package redo makes operations atomic that span several JetStream streams, or that combine publishes with acks.
 // JetStream's own atomic batches cover only publishes to one stream. The package is used for a COMMIT that sends to
-// several streams or combines SENDs with ACKs, for moving a message to its dead-letter queue or another queue. On
-// the embedded server it also replaces atomic batches, which are slow there.
+// several streams or combines SENDs with ACKs, and for moving a message to its dead-letter queue or another queue. On
+// a single node it also replaces atomic batches, which are slow there.
 //
 // It works like a redo log. The messages of a [Transaction] for one stream are called a part. [Log.Commit] takes these
 // steps:
@@ -11,8 +11,8 @@
 //     Keep the user within its share of the redo stream (dedup_ids.go, write_budget.go).
 //  2. Write the whole transaction as a redo record to the stream natstomp_redo (record.go). The PubAck of that write is
 //     the commit point.
-//  3. Apply it: send the acks, and store each part followed by a marker with the record's ID (apply.go). A part is an
-//     atomic batch on an external server, and a fast batch on the embedded server.
+//  3. Apply it: send the acks, and store each part followed by a marker with the record's ID (apply.go). A part is a
+//     fast batch on a single node, and an atomic batch otherwise.
 //  4. A little later, delete the record, and after that the markers (cleanup.go).
 //
 // If a node fails after step 2, any node that finds the record (recover.go) stores what is missing (resume.go). A part

@@ -193,12 +193,13 @@ func (l *Log) removeAckedMessages(ctx context.Context, streams streamCache, rec 
 // fetchUpToDelivery fetches messages from a consumer until the consumer has delivered targetDelivery. It returns the
 // fetched deliveries, which the caller must requeue.
 //
-// JetStream saves a consumer's position with a delay, so a crash of the embedded server can move the position back.
+// JetStream saves a consumer's position with a delay, so a crash of a single node can move the position back.
 // JetStream ignores acks for messages beyond that position until they have been delivered again. fetchUpToDelivery does
 // nothing if the consumer was created after recordCreatedAt.
 func (l *Log) fetchUpToDelivery(ctx context.Context, targetDelivery message.DeliveryInfo, recordCreatedAt time.Time) (fetchedDeliveries []stream.Delivery, err error) {
 	if l.cfg.Broker.IsShared() {
-		// An external server keeps running when this process crashes, so its consumers have not lost their position.
+		// A cluster or an external server keeps running when this process crashes, so its consumers have not lost their
+		// position.
 		return nil, nil
 	}
 	consumer, err := l.cfg.Broker.JS.Consumer(ctx, targetDelivery.Stream, targetDelivery.Consumer)

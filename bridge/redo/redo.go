@@ -124,7 +124,7 @@ func New(cfg Config) *Log {
 	return l
 }
 
-// Start starts the background recovery. With the embedded server it first completes the transactions that the previous
+// Start starts the background recovery. On a single node it first completes the transactions that the previous
 // process left unfinished.
 func (l *Log) Start(ctx context.Context) error {
 	if !l.cfg.Broker.IsShared() {
@@ -148,8 +148,8 @@ func (l *Log) Stop() {
 	l.cancelLifetime()
 	l.mu.Unlock()
 	l.wg.Wait()
-	// runDueCleanups is called with future times, so that it does not wait for its usual delays. With the embedded
-	// server, all deduplication markers are deleted. With an external server, the markers that another node may still
+	// runDueCleanups is called with future times, so that it does not wait for its usual delays. On a single
+	// node, all deduplication markers are deleted. Otherwise, the markers that another node may still
 	// need are kept.
 	markerDeletionDelay := multiNodeDedupMarkerRetention
 	if l.cfg.Broker.IsShared() {
@@ -246,7 +246,7 @@ func (l *Log) decide(rec *redoRecord) (writtenAt time.Time, err error) {
 // CommitBatch atomically stores messages that belong to one stream, and calls done with the result. It behaves like
 // bridge.Bridge.SendBatch, except that it may call Commit and return that method's errors.
 func (l *Log) CommitBatch(owner string, sends []bridge.Send, done func(error)) {
-	// On the embedded server, a redo record and a fast batch cost much less than an atomic batch. But only an atomic
+	// On a single node, a redo record and a fast batch cost much less than an atomic batch. But only an atomic
 	// batch reveals that all of its messages were duplicates, and the stream of session queues allows no fast batches.
 	needsAtomicBatch := func(s bridge.Send) bool {
 		return s.Route.Binding != nil || s.Route.IsSessionQueue || s.Options.DedupID != ""

@@ -203,8 +203,8 @@ func (s *Subscription) Halted() <-chan struct{} {
 	return halted
 }
 
-// Stop ends the subscription and requeues the deliveries that takeUnacked returns. The receiver must be closed. With an
-// external server, Stop waits briefly for NATS, so that a subscriber on another node does not get acked messages.
+// Stop ends the subscription and requeues the deliveries that takeUnacked returns. The receiver must be closed. With
+// shared NATS, Stop waits briefly for NATS, so that a subscriber on another node does not get acked messages.
 func (s *Subscription) Stop(takeUnacked func() []stream.Delivery) {
 	n := s.node
 	s.Halt()

@@ -160,7 +160,7 @@ func sortDeliveries(deliveries []Delivery) {
 
 // requeueDelay returns the redelivery delay for requeued messages. The delay is normally 0.
 //
-// Just before the embedded server shuts down, the delay is one nanosecond. JetStream saves a nack to disk only if the
+// Just before a single node shuts down, the delay is one nanosecond. JetStream saves a nack to disk only if the
 // nack has a delay. The saved nack makes JetStream redeliver the message right after the restart.
 func (c *Client) requeueDelay() time.Duration {
 	if c.serverClosing.Load() {
@@ -206,7 +206,7 @@ func (a *bufferedAck) Complete(error) {}
 // sendConfirmedAcks sends an ack or nack for each delivery as a request. It calls done when each request has been
 // confirmed or has failed.
 //
-// With an external server, an ack is also resent if its confirmation is overdue. A nack is resent only after an error
+// With shared NATS, an ack is also resent if its confirmation is overdue. A nack is resent only after an error
 // or a reconnect. If a nack arrived twice, the second copy could take the redelivered message away from another client.
 func (c *Client) sendConfirmedAcks(deliveries []Delivery, payloadFor func(Delivery) []byte, done func(error)) {
 	if len(deliveries) == 0 {
@@ -263,7 +263,7 @@ func (a *confirmedAck) Transmit(attempt int, _ uint64) {
 			info, _ := message.ParseAckSubject(a.ackSubject)
 			// "No responders" means that the consumer does not exist. For a queue this can be temporary, because
 			// natstomp briefly deletes the consumer while it checks whether the queue is in use. Retry in that case,
-			// even on the embedded server.
+			// even on a single node.
 			mayRetry = mayRetry || info.Consumer == DurableName
 		}
 		a.ReportResult(attempt, err, mayRetry && isRetryablePublishError(err))

@@ -58,7 +58,7 @@ const (
 	maxLeaderElectionDuration    = 8 * time.Second
 )
 
-// Retry runs f, which calls the JetStream API. With the embedded server, f runs once. With an external server, f is
+// Retry runs f, which calls the JetStream API. On a single node, f runs once. With shared NATS, f is
 // retried with backoff while NATS is temporarily unavailable. Retry gives up with ErrTimeout after the publish timeout,
 // or with ErrStopped when the Client stops.
 func (c *Client) Retry(f func(context.Context) error) error {

@@ -146,7 +146,7 @@ func (c *Client) abortPendingRequests() {
 	}
 }
 
-// SetServerClosing tells the Client that the embedded NATS server is about to shut down. From then on, messages are
+// SetServerClosing tells the Client that a single node's NATS server is about to shut down. From then on, messages are
 // requeued with nacks that JetStream saves to disk, so that they are redelivered right after the restart.
 func (c *Client) SetServerClosing() { c.serverClosing.Store(true) }
 

@@ -17,7 +17,7 @@ const (
 	pullExpiry = 30 * time.Second
 	// heartbeatInterval is how often the server confirms that an idle pull is still open.
 	heartbeatInterval = 5 * time.Second
-	// externalHeartbeatInterval is used instead of heartbeatInterval with an external server. It is shorter, so that
+	// externalHeartbeatInterval is used instead of heartbeatInterval with shared NATS. It is shorter, so that
 	// pull requests lost in a server failure are noticed sooner.
 	externalHeartbeatInterval = 2 * time.Second
 	// maxMissedHeartbeats is the number of silent heartbeat intervals after which a pull counts as lost.
@@ -136,7 +136,7 @@ func newPullLoop(consumer *Consumer, maxOutstandingMessages int, availableCredit
 	}
 	st, heartbeatPeriod, channelCapacity := consumer.Source, heartbeatInterval, maxOutstandingMessages
 	if st.client.cfg.Broker.IsShared() {
-		// An external server can lose a pull request, which is then repeated with a new inbox. If the first request was
+		// Shared NATS can lose a pull request, which is then repeated with a new inbox. If the first request was
 		// not lost after all, both inboxes deliver to the same channel, so the channel needs twice the capacity.
 		heartbeatPeriod, channelCapacity = externalHeartbeatInterval, 2*maxOutstandingMessages
 	}

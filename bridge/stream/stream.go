@@ -119,7 +119,7 @@ func NewStream(c *Client, name string) *Stream {
 	return st
 }
 
-// EnableResend makes the stream resend a message whose PubAck does not arrive, even on the embedded server. Streams of
+// EnableResend makes the stream resend a message whose PubAck does not arrive, even on a single node. Streams of
 // stored topics need this, because they can miss a message while their list of subjects is being updated.
 //
 // The topic's live subscribers receive the resent message too. copyForResend must therefore return a copy that they can

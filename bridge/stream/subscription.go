@@ -406,7 +406,7 @@ func (s *Subscription) deliver(m *nats.Msg, info *message.DeliveryInfo, unseenCo
 
 // detectAndCountExpiry reports whether the message's TTL has run out, and if so counts the message in
 // Stats.ExpiredMessages. The check is needed because JetStream can deliver expired messages shortly after the server
-// has started. With an external server the result is always false, because that server's clock may differ from this
+// has started. With shared NATS the result is always false, because another server's clock may differ from this
 // node's.
 func (s *Subscription) detectAndCountExpiry(m *nats.Msg, meta *message.Metadata) bool {
 	if s.client.cfg.Broker.IsShared() {

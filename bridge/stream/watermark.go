@@ -9,12 +9,12 @@ import (
 // redelivered, whatever their JetStream delivery count. The count alone is not enough, because the server writes it to
 // disk with a delay. After a restart, the server can report a second delivery as the first.
 //
-// With the embedded server, the watermark is set at startup (see Client.RestoreWatermark). With an external server, it
+// On a single node, the watermark is set at startup (see Client.RestoreWatermark). Otherwise, it
 // is needed only for streams with a single replica. After every outage it is raised to the stream's last sequence, and
 // subscriptions do not pull until that is done.
 type Watermark struct {
 	sequence     atomic.Uint64
-	replicaCount atomic.Int32 // the stream's replica count; set only for an external server
+	replicaCount atomic.Int32 // the stream's replica count; set only for shared NATS
 	// connGenerationAtUpdate is used to tell whether NATS has reconnected since the watermark was last updated. It
 	// holds the control connection's reconnect counter at that time, plus connGenerationOffset. The value 0 means that
 	// the watermark was never updated, and 1 that it was invalidated.
@@ -68,7 +68,7 @@ func (c *Client) Watermarks() map[string]uint64 {
 }
 
 // isWatermarkValid reports whether it is known which of the stream's messages to flag as redelivered. Subscriptions
-// pull only while it is true. It is always true for the embedded server. It is also always true for replicated streams,
+// pull only while it is true. It is always true on a single node. It is also always true for replicated streams,
 // whose delivery counts survive the loss of a server.
 func (st *Stream) isWatermarkValid() bool {
 	return !st.client.cfg.Broker.IsShared() || st.Watermark.replicaCount.Load() > 1 || st.Watermark.connGenerationAtUpdate.Load() == st.client.cfg.Broker.ControlConn.ReconnectGeneration()+connGenerationOffset

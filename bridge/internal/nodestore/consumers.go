@@ -9,6 +9,9 @@ import (
 	"path/filepath"
 )
 
+// queueConsumerName is the name of the consumer of every queue.
+const queueConsumerName = "stomp"
+
 // DiscardConsumerStates deletes the state files of the replicated JetStream consumers in the data directory dir. NATS
 // then rebuilds each state from the consumer's Raft snapshot and log. Call it before the NATS server starts.
 //
@@ -16,18 +19,21 @@ import (
 // consumer's Raft group. It can then reject the leader's snapshot as outdated, and regard the messages that were
 // delivered in its absence as acknowledged. If it becomes the leader, those messages are deleted.
 //
-// A consumer without a Raft snapshot keeps its file, because the initial state of a restored consumer is not in its
-// log.
+// A durable subscription keeps its file until it has a Raft snapshot, because the initial state of a restored consumer
+// is not in its log. The consumer of a queue is never restored.
 func DiscardConsumerStates(dir string) error {
 	for _, groupDir := range subdirs(filepath.Join(dir, "jetstream", "$SYS", "_js_")) {
 		var group struct {
 			Metadata struct{ Account, Stream, Consumer string } `json:"metadata"`
 		}
 		description, err := os.ReadFile(filepath.Join(groupDir, "meta.inf"))
-		if err != nil || json.Unmarshal(description, &group) != nil || group.Metadata.Consumer == "" || !hasSnapshot(groupDir) {
+		if err != nil || json.Unmarshal(description, &group) != nil || group.Metadata.Consumer == "" {
 			continue // The group belongs to a stream, or NATS will recreate it.
 		}
 		m := group.Metadata
+		if m.Consumer != queueConsumerName && !hasSnapshot(groupDir) {
+			continue
+		}
 		err = os.Remove(filepath.Join(dir, "jetstream", m.Account, "streams", m.Stream, "obs", m.Consumer, "o.dat"))
 		if err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return fmt.Errorf("preparing the data directory: %w", err)

@@ -46,7 +46,8 @@ func (v *validator) checkCluster(c Input) (endpoint, bool) {
 	case cluster.Token != "" || hasTLS:
 	case !e.isLoopback():
 		v.addError("cluster.token", "", "is required, because cluster.listen is reachable from other machines", hint)
-	case c.Auth.Mode != "none" || c.HasLoginHook || len(c.NATS.Embedded.Users) > 0:
+	case c.Auth.Mode != "none" || c.HasLoginHook || len(c.NATS.Embedded.Users) > 0 ||
+		c.NATS.Embedded.ConfigFile != "" || len(c.Listeners.Admin.Tokens) > 0 || c.Listeners.Admin.ClientCAFile != "":
 		v.addError("cluster.token", "", "is required, because a local program could otherwise bypass the login through cluster.listen", hint)
 	}
 	return e, ok

@@ -150,7 +150,7 @@ func TestSubscriptionsOfEveryKind(t *testing.T) {
 		if c.name == virtualQueue {
 			wantDestination, wantKind, wantOwner = c.destination, "virtual-topic-queue", ""
 		}
-		publisher.Publish(sendTo, "before", "color", "red")
+		publisher.SendFrameWithReceipt(rig.Send(sendTo, "before", "color", "red"))
 		n.abandon(c.name, c.destination, c.headers...)
 		start := time.Now()
 		if c.skippedSendTo != "" {

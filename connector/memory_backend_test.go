@@ -11,6 +11,7 @@ import (
 	"github.com/nats-io/nats.go"
 
 	"github.com/natstomp/natstomp/bridge"
+	"github.com/natstomp/natstomp/bridge/backup"
 	"github.com/natstomp/natstomp/bridge/message"
 	"github.com/natstomp/natstomp/bridge/stream"
 	"github.com/natstomp/natstomp/connector/frame"
@@ -48,6 +49,7 @@ func StartInMemory(cfg Config) (s *Server, b *MemoryBackend, stop func() error, 
 	b = &MemoryBackend{router: s.env.Router, queues: make(map[string]*memoryQueue)}
 	s.env.Backend, s.stopBackgroundTasks = b, func() {}
 	s.natsInitialized.Store(true)
+	s.backups = new(backup.Node)
 	s.natsStarted.Store(true)
 	return s, b, func() error {
 		s.env.Stopping.Store(true)

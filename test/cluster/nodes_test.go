@@ -29,7 +29,7 @@ func waitForCommand(t *testing.T, srv *testserver.Server, command string, wantSu
 	poll.Until(t, func() error {
 		out, err := runAdminCommand(srv, strings.Fields(command)...)
 		if wantSuccess != (err == nil) || slices.ContainsFunc(patterns, func(p string) bool { return !regexp.MustCompile(p).MatchString(out) }) {
-			return fmt.Errorf("%s: got %v, want success %t and %q:\n%s", command, err, wantSuccess, patterns, out)
+			return fmt.Errorf("%s: got the error %s, want success %t and %q:\n%s", command, fmt.Sprint(err), wantSuccess, patterns, out)
 		}
 		return nil
 	})

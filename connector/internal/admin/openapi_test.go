@@ -87,7 +87,9 @@ func (populatedServer) Redrive(context.Context, string, admin.RedriveRequest) (a
 }
 
 func (populatedServer) Publish(context.Context, string, map[string]string, []byte) error { return nil }
-func (populatedServer) MaxBodyBytes() int64                                              { return 1 << 20 }
+
+func (populatedServer) MaxBodyBytes() int64 { return 1 << 20 }
+
 func (populatedServer) CreateQueue(context.Context, string, admin.QueueSettingValues) (admin.QueueChange, error) {
 	return newPopulated[admin.QueueChange](), nil
 }

@@ -174,7 +174,8 @@ func (o *Operator) DeleteMessages(ctx context.Context, name string, texts []stri
 		o.cfg.Env.Logs.Audit.Info("messages.deleted", "by", admin.CallerName(ctx), "queue", route.Channel, "messages", n)
 	}
 	if n > 0 && !route.IsSessionQueue {
-		err = errors.Join(err, o.bridge.Dispatch.Flush(ctx, bridge.QueueStream(route.Channel), stream.DurableName, 0))
+		// The dispatcher must drop the deleted messages even if the request has ended.
+		err = errors.Join(err, o.bridge.Dispatch.Flush(context.WithoutCancel(ctx), bridge.QueueStream(route.Channel), stream.DurableName, 0))
 	}
 	if err != nil {
 		return result, fmt.Errorf("the request failed after deleting %d messages: %w", n, err)

@@ -167,7 +167,7 @@ in the backup stay as they are. Restored messages are flagged as redelivered.`,
 		}
 		defer file.Close() //nolint:errcheck // The file is only read.
 		path := fmt.Sprintf("/api/v1/restore?replace=%t", *replace)
-		response, err := api.send(c.Context(), http.MethodPost, path, "application/zip", file) //nolint:bodyclose // readResponse closes it.
+		response, err := api.send(c.Context(), http.MethodPost, path, "application/zip", file)
 		if err != nil {
 			return err
 		}

@@ -95,7 +95,8 @@ messages that are in the queue when it starts.
 
 The messages keep their headers, expiry and delay. Each ends up in exactly one
 of the two queues, even if a failure interrupts the command. If the target fills
-up, the command stops, and the remaining messages stay where they are.
+up, the command stops, and the remaining messages stay where they are. However,
+a target with the overflow policy drop-head drops its oldest messages instead.
 
 The command skips a message that a consumer has received but not acknowledged,
 or that is waiting for redelivery. Neither queue may be a session queue or be

@@ -7,8 +7,8 @@
 //
 // [Node.Restore] takes these steps (restore.go):
 //
-//  1. Store the file and check all of it. The file is not trusted, so the settings of streams and consumers are built
-//     from a list of known fields (plan.go, stream_config.go).
+//  1. Store the file and check all of it. The file is not trusted, so the settings of streams are built from a list of
+//     known fields (plan.go, stream_config.go).
 //  2. Make sure that no messages would be overwritten (existing.go).
 //  3. Make all nodes disconnect their clients and refuse new ones (pause.go).
 //  4. Send each snapshot to JetStream (transfer.go), without the entries that step 1 has rejected (snapshot.go). The

@@ -83,12 +83,41 @@ func (r *restoration) checkConflicts(ctx context.Context) error {
 			defer mu.Unlock()
 			conflicts = append(conflicts, r.describe(&s.config)+" ("+existing.content+")")
 		}
-		return err
+		if err != nil || !r.replace {
+			return err
+		}
+		return r.checkSubjectsAreFree(s)
 	})
 	if err != nil || len(conflicts) == 0 {
 		return err
 	}
 	return conflictError(conflicts...)
+}
+
+// checkSubjectsAreFree returns an error if a subject of s belongs to a stream that the restore does not replace.
+// JetStream would reject s only after the restore has deleted the existing queues.
+func (r *restoration) checkSubjectsAreFree(s *plannedStream) error {
+	for _, subject := range s.config.Subjects {
+		var names []string
+		err := r.streams.Retry(func(ctx context.Context) error {
+			lister := r.cfg.Broker.JS.StreamNames(ctx, jetstream.WithStreamListSubject(subject))
+			names = nil
+			for name := range lister.Name() {
+				names = append(names, name)
+			}
+			return lister.Err()
+		})
+		if err != nil {
+			return fmt.Errorf("looking up the streams of the subject %s: %w", subject, err)
+		}
+		for _, name := range names {
+			if !slices.ContainsFunc(r.planned, func(other *plannedStream) bool { return other.config.Name == name }) {
+				return refusef("cannot restore %s, because the stream %s, which is not in the backup, stores the subject %.200q",
+					r.describe(&s.config), name, subject)
+			}
+		}
+	}
+	return nil
 }
 
 func conflictError(conflicts ...string) error {

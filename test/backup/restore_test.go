@@ -202,6 +202,16 @@ func TestFailedRestoreCanBeRepeated(t *testing.T) {
 	}
 	target.expectNoWarnings()
 
+	// With replace, the conflict must be found before any existing message is deleted.
+	target.send("/queue/orders", "existing")
+	target.expectResponse("restore?replace=true", file, http.StatusConflict, "the stream OTHER, which is not in the backup")
+	if count := rig.QueueLength(t, target.js, "orders"); count != 1 {
+		t.Errorf("got %d messages after the refused restore, want 1", count)
+	}
+	if stream, err := target.js.Stream(t.Context(), rig.QueueStream("orders")); err != nil || stream.Purge(t.Context()) != nil {
+		t.Fatal("cannot purge the queue", err)
+	}
+
 	if err := target.js.DeleteStream(t.Context(), "OTHER"); err != nil {
 		t.Fatal(err)
 	}

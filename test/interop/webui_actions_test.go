@@ -83,7 +83,12 @@ func TestWebUICluster(t *testing.T) {
 	rig.Connect(t, nodes[0].TCPAddr).SendFrameWithReceipt(rig.Send("/queue/replicated", "x"))
 	mux := http.NewServeMux()
 	for i, node := range nodes {
-		mux.HandleFunc(fmt.Sprintf("POST /node-%d", i+1), func(http.ResponseWriter, *http.Request) { node.Kill() })
+		mux.HandleFunc(fmt.Sprintf("POST /node-%d", i+1), func(http.ResponseWriter, *http.Request) {
+			// A clean stop hands over all leadership, so that the removal does not have to wait for elections.
+			if err := node.Stop(); err != nil {
+				t.Error(err)
+			}
+		})
 	}
 	killer := httptest.NewServer(mux)
 	defer killer.Close()

@@ -9,11 +9,15 @@ import (
 	"github.com/natstomp/natstomp/test/poll"
 	"github.com/natstomp/natstomp/test/rig"
 	"github.com/natstomp/natstomp/test/testserver"
+	"github.com/natstomp/natstomp/test/tier"
 )
 
 // TestSubscriptionsCountTowardsMemoryLimit lets one user subscribe until it is refused. Another user must still be able
 // to subscribe and publish.
+//
+// The result depends on the memory that the process really uses, so the test must run without the race detector.
 func TestSubscriptionsCountTowardsMemoryLimit(t *testing.T) {
+	tier.Long(t)
 	t.Parallel()
 	for _, tt := range []struct {
 		name, destination, selector string // A %d in the destination makes each subscription use a different one.

@@ -13,6 +13,7 @@ import (
 	"github.com/natstomp/natstomp/bridge/browse"
 	"github.com/natstomp/natstomp/bridge/durable"
 	"github.com/natstomp/natstomp/bridge/message"
+	"github.com/natstomp/natstomp/bridge/stream"
 	"github.com/natstomp/natstomp/connector/frame"
 	"github.com/natstomp/natstomp/connector/internal/admin"
 	"github.com/natstomp/natstomp/connector/internal/metrics"
@@ -191,6 +192,9 @@ func (o *Operator) DeleteDurable(ctx context.Context, id string) (uint64, error)
 		return 0, conflictError("cannot delete subscription %s because it may have consumers on nodes that did not respond: %s",
 			s.ID(), strings.Join(unresponsiveNodes, ", "))
 	}
+	// A caller who hangs up must not be able to keep the deletion out of the audit log.
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), stream.APITimeout)
+	defer cancel()
 	if err := o.bridge.Durables.Delete(ctx, s); err != nil {
 		return 0, mapDurableError(id, err)
 	}

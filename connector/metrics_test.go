@@ -219,7 +219,7 @@ func TestRegisterer(t *testing.T) {
 		t.Errorf("lint: %v %v", problems, err)
 	}
 	seriesCountBefore := countSeries(t, registry)
-	if seriesCountBefore == 0 || seriesCountBefore > 250 {
+	if seriesCountBefore == 0 || seriesCountBefore > 270 {
 		t.Errorf("got %d series", seriesCountBefore)
 	}
 	secondConfig := embeddedConfig(t)

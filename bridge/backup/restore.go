@@ -120,12 +120,14 @@ func (r *restoration) restoreStreams(ctx context.Context) error {
 	if err := forEach(ctx, others, func(_ context.Context, s *plannedStream) error { return r.deleteExisting(s) }); err != nil {
 		return err
 	}
-	err := forEach(ctx, queues, func(ctx context.Context, s *plannedStream) error {
-		if err := r.deleteExisting(s); err != nil {
-			return err
+	// The streams are restored one at a time. At the start of a restore, nats-server 2.15 reads its list of streams
+	// without a lock, and can crash if another stream is created or deleted at that moment.
+	var err error
+	for i := 0; i < len(queues) && err == nil; i++ {
+		if err = r.deleteExisting(queues[i]); err == nil {
+			err = r.restoreStream(ctx, queues[i])
 		}
-		return r.restoreStream(ctx, s)
-	})
+	}
 	for i := 0; i < len(others) && err == nil; i++ {
 		err = r.restoreStream(ctx, others[i])
 	}

@@ -64,8 +64,9 @@ func (node *testNode) storedSubjects(stream string) []string {
 
 // TestSubjectsChangeUnderLoad replaces a stream's literal subject with a wildcard while messages are being sent. Every
 // confirmed message must be stored exactly once, and non-durable subscribers must receive it exactly once.
+//
+// The test is not parallel. It keeps the processor busy, and its SENDs can time out if it has to share it.
 func TestSubjectsChangeUnderLoad(t *testing.T) {
-	t.Parallel()
 	const publisherCount, messagesPerPublisher = 4, 1_000
 	iterationCount := tier.Pick(1, 3, 8)
 	node := newTestNode(t, nil)

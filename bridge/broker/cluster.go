@@ -25,7 +25,10 @@ const (
 	// defaultClusterReplicas is the replica count of a cluster's streams for `nats.replicas: auto`.
 	defaultClusterReplicas = 3
 	// clusterCheckInterval is how often WatchCluster counts the reachable nodes and checks the disk.
-	clusterCheckInterval = 250 * time.Millisecond
+	clusterCheckInterval = 100 * time.Millisecond
+	// MaxElectionDuration is the longest time that JetStream needs to replace a leader that has failed. The followers
+	// wait for a random time of 4 to 9 s, and then vote.
+	MaxElectionDuration = 9100 * time.Millisecond
 	// clusterProbeTimeout limits one attempt of probeCluster. JetStream does not respond while it elects a leader.
 	clusterProbeTimeout = time.Second
 	// handoverTimeout limits how long a stopping node waits for the other nodes to take over.
@@ -88,13 +91,31 @@ func (b *Broker) checkMajority() error {
 		ErrNoMajority, reachable-1, b.ClusterSize()-1, needed-1)
 }
 
+// ElectionTimeLeft returns how much longer streams may lack a leader because a node of the embedded cluster has just
+// become unreachable, or 0. JetStream ignores requests to such a stream, so callers should try again when that time is
+// over. The result is always 0 unless WatchCluster is running.
+func (c *Conn) ElectionTimeLeft() time.Duration {
+	lostAt := c.nodeLostAt.Load()
+	if lostAt == nil {
+		return 0
+	}
+	return max(MaxElectionDuration-time.Since(*lostAt), 0)
+}
+
 // WatchCluster calls report whenever this node loses contact with the majority of its cluster or regains it, until ctx
 // is done. The error wraps ErrNoMajority or is nil. A node starts without a majority. WatchCluster also tells the other
 // nodes while this node's disk is full. It returns immediately if the embedded server is not part of a cluster.
 func (b *Broker) WatchCluster(ctx context.Context, report func(error)) {
 	ticker := time.NewTicker(clusterCheckInterval)
 	defer ticker.Stop()
-	for hadMajority := false; b.IsCluster() && ctx.Err() == nil; {
+	for hadMajority, previousCount := false, 0; b.IsCluster() && ctx.Err() == nil; {
+		count := b.reachableNodeCount()
+		if count < previousCount {
+			for _, c := range b.conns() {
+				c.nodeLostAt.Store(new(time.Now()))
+			}
+		}
+		previousCount = count
 		if err := b.checkMajority(); hadMajority != (err == nil) {
 			hadMajority = err == nil
 			report(err)

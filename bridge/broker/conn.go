@@ -46,6 +46,8 @@ type Conn struct {
 	reconnectGuard *reconnectGuard  // detects reconnects; nil for an in-process connection, which cannot break
 	denials        *denialTracker   // records permission errors; nil for an in-process connection
 	barrier        *barrier.Barrier // extends each flush to the other nodes; nil outside of the embedded cluster
+	// nodeLostAt is when a node of the embedded cluster last became unreachable, or nil.
+	nodeLostAt atomic.Pointer[time.Time]
 
 	// IsResponse distinguishes responses to RequestAsync from other messages sent to the same inbox. If it is nil,
 	// every message is a response. It must be set before the first request.

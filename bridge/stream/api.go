@@ -51,11 +51,10 @@ const (
 const (
 	// APITimeout is the timeout for one call of the JetStream API.
 	APITimeout = 10 * time.Second
-	// attemptTimeoutDuringElection is the timeout for each attempt of Retry until maxLeaderElectionDuration has passed.
-	// JetStream never responds to a request that arrives during a leader election, so a short timeout lets Retry try
-	// again sooner. Later attempts use existenceCheckTimeout.
+	// attemptTimeoutDuringElection is the timeout for each attempt of Retry until broker.MaxElectionDuration has
+	// passed. JetStream never responds to a request that arrives during a leader election, so a short timeout lets
+	// Retry try again sooner. Later attempts use existenceCheckTimeout.
 	attemptTimeoutDuringElection = 2 * time.Second
-	maxLeaderElectionDuration    = 8 * time.Second
 )
 
 // Retry runs f, which calls the JetStream API. On a single node, f runs once. With shared NATS, f is
@@ -71,8 +70,11 @@ func (c *Client) Retry(f func(context.Context) error) error {
 	defer cancel()
 	startTime := time.Now()
 	for backoff := resend.MinBackoff / 2; ; backoff = min(2*backoff, resend.MaxBackoff) {
-		timeout := attemptTimeoutDuringElection
-		if time.Since(startTime) > maxLeaderElectionDuration {
+		attemptStart, timeout, minInterval := time.Now(), attemptTimeoutDuringElection, backoff
+		if left := c.cfg.Broker.ControlConn.ElectionTimeLeft(); left > 0 {
+			minInterval = resend.MinBackoff / 2
+			timeout = min(timeout, max(left, minInterval))
+		} else if time.Since(startTime) > broker.MaxElectionDuration {
 			timeout = existenceCheckTimeout
 		}
 		err := c.callAPIOnce(ctx, timeout, f)
@@ -83,7 +85,7 @@ func (c *Client) Retry(f func(context.Context) error) error {
 			return err
 		}
 		c.log.Debug("JetStream request failed; retrying", "err", err)
-		c.Sleep(backoff)
+		c.Sleep(minInterval - time.Since(attemptStart))
 		if ctx.Err() != nil && !c.isStopping() {
 			c.log.Warn("JetStream request timed out", "err", err)
 			return fmt.Errorf("%w: %s", ErrTimeout, err.Error())

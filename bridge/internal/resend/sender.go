@@ -22,7 +22,8 @@ import (
 	"github.com/natstomp/natstomp/bridge/broker"
 )
 
-// MinBackoff and MaxBackoff bound the delay between two tries of an item. The delay doubles with each try.
+// MinBackoff and MaxBackoff bound the delay between two tries of an item. The delay doubles with each try, except
+// during the elections after the loss of a cluster node.
 const (
 	MinBackoff = 500 * time.Millisecond
 	MaxBackoff = 2 * time.Second
@@ -375,7 +376,9 @@ func (s *Sender) processQueue(now time.Time) (hasQueuedItems bool) {
 		s.markAllUnsent()
 		s.state = stateSendingBacklog
 	case s.state == stateRetrying && !now.Before(s.retryAt), s.state == stateSending && isResponseOverdue && s.shouldResendOldest(now):
-		s.startRetrying(now)
+		if s.startRetrying(now); s.Conn.ElectionTimeLeft() > 0 {
+			s.backoff = MinBackoff
+		}
 		s.retryAt, s.backoff = now.Add(s.backoff), min(2*s.backoff, MaxBackoff)
 		s.retryOldest(now)
 	}

@@ -140,13 +140,13 @@ func New(cfg Config) *Bridge {
 		AfterOutage: func() { b.storedTopics.refreshSubjectIndex() }, OnDataLoss: b.Warnings.RaiseLostStream,
 	})
 	b.pacer = pacer.New(cfg.Broker.DataConn, cfg.Broker.WildcardConn)
-	b.Dispatch = b.newDispatchNode()
+	b.Dispatch, b.locker = b.newDispatchNode(), clusterlock.New(cfg.Broker, b.Streams, cfg.Logger)
 	b.Streams.Dispatch, b.queues = b.Dispatch, newQueueManager(b)
 	b.Sessions, b.Durables = b.newSessionQueueNode(), b.newDurableManager()
 	b.RPC = rpc.New(rpc.Config{Broker: cfg.Broker, Router: cfg.Router, Logger: cfg.Logger, MaxReplyTimeout: cfg.RequestTimeout})
 	b.liveTopics = livetopic.New(livetopic.Config{Broker: cfg.Broker, Router: cfg.Router, Streams: b.Streams, RPC: b.RPC, Logger: cfg.Logger})
 	b.storeStream = &topicStream{b: b, name: storeStreamName, description: "natstomp /topic-store", permanentSubject: cfg.Store.SubjectFilter}
-	b.storedTopics, b.locker = newStoredTopics(b), clusterlock.New(cfg.Broker, b.Streams, cfg.Logger)
+	b.storedTopics = newStoredTopics(b)
 	if cfg.Broker.IsShared() {
 		b.shareGate.Lock = b.locker.Lock
 	}

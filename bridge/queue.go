@@ -84,7 +84,8 @@ func newQueueManager(b *Bridge) *queueManager {
 		MaxQueues: b.cfg.Queues.MaxQueues, UserShare: b.cfg.UserShare, Evict: qm.evictQueue, EvictionTimeout: b.cfg.PublishTimeout,
 	})
 	qm.usageTracker = queueusage.New(queueusage.Config{
-		Broker: b.cfg.Broker, Streams: b.Streams, OnUsed: qm.handleUseByOtherNode, OnDeleted: qm.handleDeletionByOtherNode, DeletionTimeout: deletionTimeout,
+		Broker: b.cfg.Broker, Streams: b.Streams, Locker: b.locker, DeletionTimeout: deletionTimeout,
+		OnUsed: qm.handleUseByOtherNode, OnDeleted: qm.handleDeletionByOtherNode,
 	})
 	return qm
 }

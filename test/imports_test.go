@@ -173,7 +173,7 @@ var allowedImports = map[string][]string{
 	"bridge/queuelength":        {"bridge/broker", "bridge/browse", "bridge/internal/window", "bridge/message", "bridge/queueargs", "bridge/stream"},
 	"bridge/queuetable":         {"bridge/share"},
 	"bridge/sessionqueue":       {"bridge/broker", "bridge/browse", "bridge/message", "bridge/share", "bridge/stream", "router"},
-	"bridge/queueusage":         {"bridge/broker", "bridge/stream"},
+	"bridge/queueusage":         {"bridge/broker", "bridge/clusterlock", "bridge/stream"},
 	"bridge/redo": {
 		"bridge/browse", "bridge/markers", "bridge/queueargs",
 		"bridge/internal/msgsize", "bridge/internal/window", "bridge/warning",

@@ -27,22 +27,21 @@ var ErrInUse = errors.New("queue is in use or not empty")
 //
 // If the deletion is abandoned, the node that recreates the consumer restores the subject.
 func (u *Tracker) RemoveSubjectIfEmpty(ctx context.Context, st *stream.Stream) error {
-	info, err := u.cfg.Streams.StreamInfo(ctx, st.Name)
+	var lastSequence uint64
+	_, err := u.cfg.Locker.UpdateStream(ctx, st.Name, func(info *jetstream.StreamInfo, cfg *jetstream.StreamConfig) error {
+		if info.State.Msgs > 0 {
+			return ErrInUse
+		}
+		lastSequence, cfg.Subjects = info.State.LastSeq, []string{st.DedupMarkerSubject(">")}
+		return nil
+	})
 	if err != nil {
-		return err
-	}
-	if info.State.Msgs > 0 {
-		return ErrInUse
-	}
-	configWithoutSubject := info.Config
-	configWithoutSubject.Subjects = []string{st.DedupMarkerSubject(">")}
-	if _, err := u.cfg.Broker.JS.UpdateStream(ctx, configWithoutSubject); err != nil {
 		return err
 	}
 	u.cfg.Streams.Sleep(subjectRemovalDelay)
 	response, err := u.cfg.Broker.DataConn.RequestMsgWithContext(ctx, &nats.Msg{
 		Subject: st.DedupMarkerSubject("empty"),
-		Header:  nats.Header{nats.ExpectedLastSeqHdr: {strconv.FormatUint(info.State.LastSeq, 10)}, jetstream.MsgTTLHeader: {"60"}},
+		Header:  nats.Header{nats.ExpectedLastSeqHdr: {strconv.FormatUint(lastSequence, 10)}, jetstream.MsgTTLHeader: {"60"}},
 	})
 	if err == nil {
 		err = stream.ParsePubAck(response)

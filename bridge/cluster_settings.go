@@ -16,11 +16,14 @@ func (b *Bridge) applySettingsToCluster() {
 	}
 	for _, info := range streams {
 		name, desiredConfig := info.Config.Name, info.Config
-		if b.applySettings(info, &desiredConfig) != nil || !streamNeedsUpdate(info.Config, desiredConfig) {
+		if b.applySettings(info, &desiredConfig); !streamNeedsUpdate(info.Config, desiredConfig) {
 			continue
 		}
 		update := func(ctx context.Context) error {
-			_, err := b.UpdateStream(ctx, name, b.applySettings)
+			_, err := b.UpdateStream(ctx, name, func(info *jetstream.StreamInfo, cfg *jetstream.StreamConfig) error {
+				b.applySettings(info, cfg)
+				return nil
+			})
 			return err
 		}
 		err := b.Streams.Retry(func(ctx context.Context) error {
@@ -35,8 +38,8 @@ func (b *Bridge) applySettingsToCluster() {
 	}
 }
 
-// applySettings is a clusterlock.StreamChange that applies the settings of queues and stored topics.
-func (b *Bridge) applySettings(info *jetstream.StreamInfo, cfg *jetstream.StreamConfig) error {
+// applySettings applies the settings of queues and stored topics to cfg, which is a copy of info.Config.
+func (b *Bridge) applySettings(info *jetstream.StreamInfo, cfg *jetstream.StreamConfig) {
 	if q, ok := b.queues.queueFromStream(info); ok {
 		*cfg = b.queues.streamConfig(q, info)
 		cfg.Replicas, cfg.Subjects = info.Config.Replicas, info.Config.Subjects // A deletion removes the subject first.
@@ -47,5 +50,4 @@ func (b *Bridge) applySettings(info *jetstream.StreamInfo, cfg *jetstream.Stream
 			cfg.MaxBytes, cfg.MaxAge, cfg.Duplicates = desired.MaxBytes, desired.MaxAge, desired.Duplicates
 		}
 	}
-	return nil
 }

@@ -82,6 +82,11 @@ func (b *Bridge) baseStreamConfig(name string, maxBytes int64, maxAge time.Durat
 func (qm *queueManager) streamConfig(q *queue, existing *jetstream.StreamInfo) jetstream.StreamConfig {
 	requested := *q.requestedArguments.Load()
 	c := qm.b.baseStreamConfig(q.stream.Name, q.settings.StreamMaxBytes(requested.Overrides), q.settings.MaxAge)
+	if existing != nil && !queueargs.CanSetMaxBytes(existing, c.MaxBytes, qm.b.cfg.Broker.IsShared()) {
+		qm.b.log.Warn("the queue keeps its previous max_bytes, because the new limit could delete messages; empty the queue and restart",
+			"queue", q.channel, "bytes", existing.State.Bytes, "max_bytes", c.MaxBytes)
+		c.MaxBytes = existing.Config.MaxBytes
+	}
 	c.Description, c.Metadata = "natstomp queue "+q.channel, map[string]string{channelMetadataKey: q.channel}
 	c.Subjects = []string{q.subject, q.stream.DedupMarkerSubject(">")}
 	c.Retention, c.Discard = jetstream.WorkQueuePolicy, jetstream.DiscardNew

@@ -111,24 +111,14 @@ func (q *queue) adaptStreamConfig(info *jetstream.StreamInfo, cfg *jetstream.Str
 	if q.settings.MaxLength > 0 || q.settings.MaxLengthBytes > 0 || q.settings.Overflow != "" || q.settings.IsDeclared && stored.MaxLength > 0 {
 		q.settings.Arguments(stored).ApplyMaxLength(cfg, info)
 	}
-	addStreamFeatures(cfg, q.subject, q.stream.DedupMarkerSubject(">"))
+	stream.AddFeatures(cfg, q.subject, q.stream.DedupMarkerSubject(">"))
 }
 
-// addStreamFeatures turns on the stream features that natstomp needs and adds the missing subjects.
-func addStreamFeatures(cfg *jetstream.StreamConfig, subjects ...string) {
-	cfg.AllowMsgTTL, cfg.AllowAtomicPublish, cfg.AllowDirect = true, true, true
-	for _, subject := range subjects {
-		if !slices.Contains(cfg.Subjects, subject) {
-			cfg.Subjects = append(slices.Clip(cfg.Subjects), subject)
-		}
-	}
-}
-
-// enableStreamFeatures applies addStreamFeatures to a stream. All nodes ask for the same values, so concurrent updates
-// do not conflict.
+// enableStreamFeatures applies stream.AddFeatures to a stream. All nodes ask for the same values, so concurrent
+// updates do not conflict.
 func (b *Bridge) enableStreamFeatures(ctx context.Context, current jetstream.StreamConfig, subjects ...string) error {
 	cfg := current
-	addStreamFeatures(&cfg, subjects...)
+	stream.AddFeatures(&cfg, subjects...)
 	if !streamNeedsUpdate(current, cfg) {
 		return nil
 	}

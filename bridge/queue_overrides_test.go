@@ -2,6 +2,7 @@ package bridge_test
 
 import (
 	"errors"
+	"strings"
 	"testing"
 	"time"
 
@@ -55,5 +56,24 @@ func TestNodeThatMissedOverridesKeepsQueue(t *testing.T) {
 	}
 	if err := node.send("/queue/third", "1"); !errors.Is(err, bridge.ErrQueueLimit) {
 		t.Errorf("eviction: got %v, want ErrQueueLimit", err)
+	}
+}
+
+func TestLowerMaxBytesAtStartupDeletesNoMessages(t *testing.T) {
+	t.Parallel()
+	srv := startNATS(t)
+	node := newNodeOnServer(t, srv, func(cfg *bridge.Config) { cfg.Queues.Settings = queueSettingsWithMaxBytes(1 << 20) })
+	body := strings.Repeat("x", 1_000)
+	node.mustSend("/queue/large", body, body, body, body)
+	node.mustSend("/queue/small", body)
+	newNodeOnServer(t, srv, func(cfg *bridge.Config) { cfg.Queues.Settings = queueSettingsWithMaxBytes(2_000) })
+	for channel, want := range map[string][2]int64{"large": {4, 1 << 20}, "small": {1, 2_000}} {
+		s, err := node.js.Stream(t.Context(), bridge.QueueStream(channel))
+		if err != nil {
+			t.Fatal(err)
+		}
+		if got := [2]int64{int64(s.CachedInfo().State.Msgs), s.CachedInfo().Config.MaxBytes}; got != want {
+			t.Errorf("the length and the size limit of %s: got %v, want %v", channel, got, want)
+		}
 	}
 }

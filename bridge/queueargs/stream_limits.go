@@ -7,6 +7,18 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 )
 
+// minSpareBytes is the room that a queue must have under a lower size limit while it receives messages. It is more than
+// the nodes can store between the check and the update.
+const minSpareBytes = 256 << 20
+
+// CanSetMaxBytes reports whether a stream keeps all its messages if its size limit becomes maxBytes. canGrow is true if
+// clients may store messages in the meantime.
+func CanSetMaxBytes(info *jetstream.StreamInfo, maxBytes int64, canGrow bool) bool {
+	spareBytes := maxBytes - int64(info.State.Bytes)
+	return !IsLower(maxBytes, info.Config.MaxBytes) || spareBytes >= minSpareBytes || spareBytes >= 0 && !canGrow ||
+		CanLowerLimit(info, info.State.Bytes, maxBytes)
+}
+
 // ApplyMaxLength makes JetStream enforce MaxLength in a stream whose discard policy is DiscardNew. existing is the
 // current state of the stream, or nil if cfg is for a new one.
 //

@@ -24,10 +24,6 @@ import (
 	"github.com/natstomp/natstomp/router"
 )
 
-// minSpareBytes is the room that a queue must have under a lower max_bytes while it receives messages. It is more than
-// the nodes can store between the check and the update.
-const minSpareBytes = 256 << 20
-
 var (
 	// ErrNotFound means that the queue does not exist.
 	ErrNotFound = errors.New("queue not found")
@@ -212,8 +208,7 @@ func checkAgainstSettings(settings queueargs.Settings, previous, o queueargs.Ove
 
 // checkMaxBytes returns an error if JetStream might delete messages when the stream is given the size limit maxBytes.
 func checkMaxBytes(info *jetstream.StreamInfo, maxBytes int64) error {
-	if !queueargs.IsLower(maxBytes, info.Config.MaxBytes) || int64(info.State.Bytes) <= maxBytes-minSpareBytes ||
-		queueargs.CanLowerLimit(info, info.State.Bytes, maxBytes) {
+	if queueargs.CanSetMaxBytes(info, maxBytes, true) {
 		return nil
 	}
 	return fmt.Errorf("%w, because lowering max_bytes to %d could delete messages: the queue (%d bytes) must either have "+

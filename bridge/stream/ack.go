@@ -214,15 +214,15 @@ func (c *Client) sendConfirmedAcks(deliveries []Delivery, payloadFor func(Delive
 		return
 	}
 	reportResult := CallAfterNResults(len(deliveries), done)
-	isExternalServer := c.cfg.Broker.IsShared()
+	isShared := c.cfg.Broker.IsShared()
 	sender := &resend.Sender{
 		Scheduler:  c.scheduler,
 		Conn:       c.cfg.Broker.ControlConn,
-		Idempotent: isExternalServer && bytes.Equal(payloadFor(deliveries[0]), ackPayload),
+		Idempotent: isShared && bytes.Equal(payloadFor(deliveries[0]), ackPayload),
 	}
 	deadline := time.Now().Add(c.cfg.PublishTimeout)
 	for _, d := range deliveries {
-		sender.Send(&confirmedAck{RetryState: resend.RetryState{Deadline: deadline}, done: reportResult, ackSubject: d.Reply, payload: payloadFor(d), serverIsExternal: isExternalServer})
+		sender.Send(&confirmedAck{RetryState: resend.RetryState{Deadline: deadline}, done: reportResult, ackSubject: d.Reply, payload: payloadFor(d), serverIsExternal: isShared})
 	}
 }
 

@@ -17,9 +17,9 @@ const (
 	pullExpiry = 30 * time.Second
 	// heartbeatInterval is how often the server confirms that an idle pull is still open.
 	heartbeatInterval = 5 * time.Second
-	// externalHeartbeatInterval is used instead of heartbeatInterval with shared NATS. It is shorter, so that
+	// sharedHeartbeatInterval is used instead of heartbeatInterval with shared NATS. It is shorter, so that
 	// pull requests lost in a server failure are noticed sooner.
-	externalHeartbeatInterval = 2 * time.Second
+	sharedHeartbeatInterval = 2 * time.Second
 	// maxMissedHeartbeats is the number of silent heartbeat intervals after which a pull counts as lost.
 	maxMissedHeartbeats = 3
 	// maxPullBytes limits the bytes requested by one pull.
@@ -138,7 +138,7 @@ func newPullLoop(consumer *Consumer, maxOutstandingMessages int, availableCredit
 	if st.client.cfg.Broker.IsShared() {
 		// Shared NATS can lose a pull request, which is then repeated with a new inbox. If the first request was
 		// not lost after all, both inboxes deliver to the same channel, so the channel needs twice the capacity.
-		heartbeatPeriod, channelCapacity = externalHeartbeatInterval, 2*maxOutstandingMessages
+		heartbeatPeriod, channelCapacity = sharedHeartbeatInterval, 2*maxOutstandingMessages
 	}
 	return pullLoop{
 		client: st.client, stream: st, consumer: consumer, availableCredit: availableCredit, maxOutstandingMessages: maxOutstandingMessages, heartbeatPeriod: heartbeatPeriod,

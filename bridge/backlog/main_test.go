@@ -17,6 +17,7 @@ import (
 	"github.com/natstomp/natstomp/test/natstest"
 	"github.com/natstomp/natstomp/test/poll"
 	"github.com/natstomp/natstomp/test/rig"
+	"github.com/natstomp/natstomp/test/testserver"
 )
 
 const (
@@ -44,7 +45,7 @@ func deploy(t *testing.T, natsURL string, configure func(*connector.Config)) *de
 	usersFile := rig.WriteFile(t, "users.txt", fmt.Sprintf("alice:%s:\neve:%s:\n", hash, hash))
 	d, nodeCount, listenAddr := &deployment{T: t}, 2, ""
 	if natsURL == "" {
-		nodeCount, listenAddr = 1, fmt.Sprintf("127.0.0.1:%d", rig.FreePorts(t, 1)[0])
+		nodeCount, listenAddr = 1, testserver.FreeAddresses(t, 1)[0]
 		natsURL = "nats://native:secret@" + listenAddr
 	}
 	for range nodeCount {
@@ -79,7 +80,7 @@ func startNATS(t *testing.T) string {
 func startCluster(t *testing.T) string {
 	t.Helper()
 	var routes, urls []string
-	ports := rig.FreePorts(t, 3)
+	ports := testserver.FreePorts(t, 3)
 	for _, port := range ports {
 		routes = append(routes, fmt.Sprintf("nats-route://127.0.0.1:%d", port))
 	}

@@ -219,7 +219,7 @@ func startSyncAlwaysNATS(b *testing.B, dir string) durableServer {
 	if err != nil {
 		b.Fatal(err)
 	}
-	address := net.JoinHostPort("127.0.0.1", strconv.Itoa(rig.FreePorts(b, 1)[0]))
+	address := testserver.FreeAddresses(b, 1)[0]
 	config := rig.WriteFile(b, "nats.conf", fmt.Sprintf("listen: %q\njetstream { store_dir: %q, sync_interval: always, max_file_store: 1TB }\n",
 		address, createSubdir(b, dir, "nats")))
 	cmd := exec.Command(binary, "-c", config)

@@ -7,7 +7,6 @@ import (
 	"path/filepath"
 	"regexp"
 	"slices"
-	"strconv"
 	"strings"
 	"syscall"
 	"testing"
@@ -114,7 +113,7 @@ func (n *network) withImage(image string) []*container {
 func (n *network) address(c *container, port string) string {
 	key := c.name() + ":" + port
 	if n.addresses[key] == "" {
-		n.addresses[key] = "127.0.0.1:" + strconv.Itoa(rig.FreePorts(n.t, 1)[0])
+		n.addresses[key] = testserver.FreeAddresses(n.t, 1)[0]
 	}
 	return n.addresses[key]
 }

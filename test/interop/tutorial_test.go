@@ -9,7 +9,6 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/natstomp/natstomp/test/rig"
 	"github.com/natstomp/natstomp/test/testserver"
 )
 
@@ -119,7 +118,7 @@ func newTutorialRunner(t *testing.T) *tutorialRunner {
 
 	pagePorts := []string{"61613", "15674", "8161", "4222", "8000"}
 	var portPairs []string
-	for i, port := range rig.FreePorts(t, len(pagePorts)) {
+	for i, port := range testserver.FreePorts(t, len(pagePorts)) {
 		portPairs = append(portPairs, pagePorts[i], strconv.Itoa(port))
 	}
 	r := &tutorialRunner{t: t, dir: t.TempDir(), ports: strings.NewReplacer(portPairs...), named: map[string]*terminal{}}

@@ -15,6 +15,7 @@ import (
 	"github.com/natstomp/natstomp/test/poll"
 	"github.com/natstomp/natstomp/test/rig"
 	"github.com/natstomp/natstomp/test/stompclient"
+	"github.com/natstomp/natstomp/test/testserver"
 )
 
 func TestMain(m *testing.M) { rig.Main(m, nil) }
@@ -53,7 +54,7 @@ func startNodes(t *testing.T) ([]node, jetstream.JetStream) {
 // startCluster starts three nodes, each on its own server of a NATS cluster.
 func startCluster(t *testing.T) []node {
 	t.Helper()
-	ports := rig.FreePorts(t, 3)
+	ports := testserver.FreePorts(t, 3)
 	routes := natsserver.RoutesFromStr(fmt.Sprintf("nats://127.0.0.1:%d,nats://127.0.0.1:%d,nats://127.0.0.1:%d", ports[0], ports[1], ports[2]))
 	var servers []*natsserver.Server
 	for _, port := range ports {

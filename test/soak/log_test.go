@@ -34,7 +34,7 @@ type redirectedServer struct {
 // freeAddress returns a loopback address that is not in use.
 func freeAddress(t *testing.T) string {
 	t.Helper()
-	return fmt.Sprint("127.0.0.1:", rig.FreePorts(t, 1)[0])
+	return testserver.FreeAddresses(t, 1)[0]
 }
 
 // newRedirectedServer prepares a server on a free port. The caller sets its output and starts it.

@@ -1,8 +1,6 @@
 package testserver
 
 import (
-	"fmt"
-	"net"
 	"slices"
 	"strconv"
 	"strings"
@@ -57,28 +55,6 @@ func WaitUntilReady(tb testing.TB, servers ...*Server) {
 			tb.Fatalf("natstomp at %s: %v: %s", s.AdminAddr, err, reason)
 		}
 	}
-}
-
-// FreeAddresses returns count loopback addresses on which a process can listen later, also after a restart. The ports
-// are below the range from which the kernel assigns ports to other sockets. Until the test ends, each port is reserved
-// against other callers, in any process, by a UDP socket with the same number.
-func FreeAddresses(tb testing.TB, count int) (addresses []string) {
-	tb.Helper()
-	for port := 20000; len(addresses) < count; port++ {
-		if port == 30000 {
-			tb.Fatal("no free ports")
-		}
-		address := fmt.Sprintf("127.0.0.1:%d", port)
-		reservation, err := net.ListenPacket("udp", address)
-		if err != nil {
-			continue
-		}
-		tb.Cleanup(func() { _ = reservation.Close() })
-		if l, err := net.Listen("tcp", address); err == nil && l.Close() == nil {
-			addresses = append(addresses, address)
-		}
-	}
-	return addresses
 }
 
 // StoreDir returns the server's working and store directory.

@@ -19,7 +19,7 @@ import (
 // resubscribes silently, so stompcat must print only the messages.
 func TestStompcat(t *testing.T) {
 	t.Parallel()
-	address := loopbackAddr(rig.FreePorts(t, 1)[0])
+	address := loopbackAddr(testserver.FreePorts(t, 1)[0])
 	srv := testserver.Start(t, "--listeners-tcp-address", address)
 	host, port := splitHostPort(t, address)
 	cmd := exec.Command("stompcat", "/queue/ruby")
@@ -54,7 +54,7 @@ func TestSyslogNG(t *testing.T) {
 	t.Parallel()
 	srv := testserver.Start(t)
 	_, stompPort := splitHostPort(t, srv.TCPAddr)
-	dir, syslogPort := t.TempDir(), rig.FreePorts(t, 1)[0]
+	dir, syslogPort := t.TempDir(), testserver.FreePorts(t, 1)[0]
 	text, err := os.ReadFile("testdata/syslog-ng.conf")
 	if err != nil {
 		t.Fatal(err)

@@ -189,7 +189,7 @@ var allowedImports = map[string][]string{
 		"bridge/dispatch",
 		"bridge/fairqueue", "bridge/internal/msgsize", "bridge/internal/rotation", "bridge/internal/window", "bridge/internal/withhold",
 		"bridge/broker", "bridge/internal/nackbatch", "bridge/internal/resend", "bridge/message", "router",
-		"bridge/internal/readlimit", "bridge/replay",
+		"bridge/internal/nodestore", "bridge/internal/readlimit", "bridge/replay",
 	},
 	"bridge/user":     {"bridge/broker", "bridge/message", "connector/frame", "router"},
 	"router":          {"router/compat"},

@@ -13,6 +13,7 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/natstomp/natstomp/bridge/internal/msgsize"
+	"github.com/natstomp/natstomp/bridge/internal/nodestore"
 	"github.com/natstomp/natstomp/bridge/internal/withhold"
 	"github.com/natstomp/natstomp/bridge/message"
 	"github.com/natstomp/natstomp/router"
@@ -21,7 +22,7 @@ import (
 const (
 	// DurableName is the name of the consumer that all readers of a natstomp queue share, including native clients. The
 	// consumer is briefly deleted while a node checks whether the queue is still in use.
-	DurableName = "stomp"
+	DurableName = nodestore.QueueConsumerName
 	// AckWait is how long JetStream waits for an ack or a progress report before it redelivers a message. It determines
 	// how soon the messages of a crashed node are redelivered.
 	AckWait = 30 * time.Second

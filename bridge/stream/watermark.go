@@ -3,6 +3,8 @@ package stream
 import (
 	"strconv"
 	"sync/atomic"
+
+	"github.com/natstomp/natstomp/bridge/internal/nodestore"
 )
 
 // Watermark is the highest stream sequence that may already have been delivered. Messages at or below it are flagged as
@@ -27,7 +29,7 @@ const connGenerationOffset = 2
 
 // RestoredMetadataKey is the metadata key of a stream that was restored from a backup. Its value is the last restored
 // sequence. The server that made the backup may have delivered any of those messages.
-const RestoredMetadataKey = "natstomp_restored"
+const RestoredMetadataKey = nodestore.RestoredMetadataKey
 
 // raiseIfRestored raises the watermark above the restored messages of the stream with the given metadata.
 func (w *Watermark) raiseIfRestored(metadata map[string]string) {

@@ -9,8 +9,12 @@ import (
 	"path/filepath"
 )
 
-// queueConsumerName is the name of the consumer of every queue.
-const queueConsumerName = "stomp"
+const (
+	// QueueConsumerName is the name of the consumer of every queue.
+	QueueConsumerName = "stomp"
+	// RestoredMetadataKey is a key in the metadata of each stream that was restored from a backup.
+	RestoredMetadataKey = "natstomp_restored"
+)
 
 // DiscardConsumerStates deletes the state files of the replicated JetStream consumers in the data directory dir. NATS
 // then rebuilds each state from the consumer's Raft snapshot and log. Call it before the NATS server starts.
@@ -19,27 +23,39 @@ const queueConsumerName = "stomp"
 // consumer's Raft group. It can then reject the leader's snapshot as outdated, and regard the messages that were
 // delivered in its absence as acknowledged. If it becomes the leader, those messages are deleted.
 //
-// A durable subscription keeps its file until it has a Raft snapshot, because the initial state of a restored consumer
-// is not in its log. The consumer of a queue is never restored.
+// A durable subscription in a restored stream keeps its file until it has a Raft snapshot, because the initial state of
+// a restored consumer is not in its log. The consumer of a queue is never restored.
 func DiscardConsumerStates(dir string) error {
 	for _, groupDir := range subdirs(filepath.Join(dir, "jetstream", "$SYS", "_js_")) {
 		var group struct {
 			Metadata struct{ Account, Stream, Consumer string } `json:"metadata"`
 		}
-		description, err := os.ReadFile(filepath.Join(groupDir, "meta.inf"))
-		if err != nil || json.Unmarshal(description, &group) != nil || group.Metadata.Consumer == "" {
+		if !readDescription(groupDir, &group) || group.Metadata.Consumer == "" {
 			continue // The group belongs to a stream, or NATS will recreate it.
 		}
 		m := group.Metadata
-		if m.Consumer != queueConsumerName && !hasSnapshot(groupDir) {
+		streamDir := filepath.Join(dir, "jetstream", m.Account, "streams", m.Stream)
+		if m.Consumer != QueueConsumerName && !hasSnapshot(groupDir) && mayBeRestored(streamDir) {
 			continue
 		}
-		err = os.Remove(filepath.Join(dir, "jetstream", m.Account, "streams", m.Stream, "obs", m.Consumer, "o.dat"))
+		err := os.Remove(filepath.Join(streamDir, "obs", m.Consumer, "o.dat"))
 		if err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return fmt.Errorf("preparing the data directory: %w", err)
 		}
 	}
 	return nil
+}
+
+// readDescription decodes the file in which NATS describes a stream or a Raft group, and reports whether it succeeded.
+func readDescription(dir string, v any) bool {
+	data, err := os.ReadFile(filepath.Join(dir, "meta.inf"))
+	return err == nil && json.Unmarshal(data, v) == nil
+}
+
+// mayBeRestored reports whether a stream was restored from a backup, or has no readable description.
+func mayBeRestored(streamDir string) bool {
+	var stream struct{ Metadata map[string]string }
+	return !readDescription(streamDir, &stream) || stream.Metadata[RestoredMetadataKey] != ""
 }
 
 // hasSnapshot reports whether a Raft group has a complete snapshot. Its file is named snap.<term>.<index>.

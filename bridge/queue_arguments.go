@@ -7,6 +7,7 @@ import (
 
 	"github.com/nats-io/nats.go/jetstream"
 
+	"github.com/natstomp/natstomp/bridge/internal/parallel"
 	"github.com/natstomp/natstomp/bridge/internal/window"
 	"github.com/natstomp/natstomp/bridge/queueargs"
 	"github.com/natstomp/natstomp/bridge/stream"
@@ -99,7 +100,7 @@ func (qm *queueManager) handleRepeatedArguments(q *queue, request *queueargs.Req
 // runTrimLoop periodically trims the queues to which this node has sent messages, until the manager stops.
 func (qm *queueManager) runTrimLoop() {
 	for range stream.Ticks(qm.ctx, qm.b.cfg.ExpiryCheckInterval) {
-		forEachParallel(slices.DeleteFunc(qm.table.All(), func(q *queue) bool {
+		parallel.ForEach(slices.DeleteFunc(qm.table.All(), func(q *queue) bool {
 			return !q.needsTrimming() || q.trimmedAtBytes.Load() == q.stream.PublishWindow.PublishedBytes()
 		}), qm.trim)
 	}

@@ -10,6 +10,7 @@ import (
 
 	"github.com/nats-io/nats.go/jetstream"
 
+	"github.com/natstomp/natstomp/bridge/internal/parallel"
 	"github.com/natstomp/natstomp/bridge/queueusage"
 	"github.com/natstomp/natstomp/bridge/share"
 	"github.com/natstomp/natstomp/bridge/stream"
@@ -62,7 +63,7 @@ func (qm *queueManager) runExpiryLoop() {
 			}
 		}
 		expiredQueues := slices.DeleteFunc(qm.table.All(), func(q *queue) bool { return !q.hasExpired() })
-		forEachParallel(expiredQueues, func(q *queue) {
+		parallel.ForEach(expiredQueues, func(q *queue) {
 			idleExpiry := q.idleExpiry()
 			if idleExpiry == 0 {
 				return // The queue no longer has an expiry, so it must not be deleted.

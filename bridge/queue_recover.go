@@ -12,8 +12,8 @@ import (
 	"time"
 
 	"github.com/nats-io/nats.go/jetstream"
-	"golang.org/x/sync/errgroup"
 
+	"github.com/natstomp/natstomp/bridge/internal/parallel"
 	"github.com/natstomp/natstomp/bridge/share"
 	"github.com/natstomp/natstomp/bridge/stream"
 )
@@ -46,7 +46,7 @@ func (qm *queueManager) stop() {
 func (qm *queueManager) recoverQueues(ctx context.Context, streams []*jetstream.StreamInfo) error {
 	missingStreams := maps.Clone(qm.b.cfg.Queues.Watermarks)
 	var firstErr atomic.Pointer[error]
-	forEachParallel(streams, func(info *jetstream.StreamInfo) {
+	parallel.ForEach(streams, func(info *jetstream.StreamInfo) {
 		q, ok := qm.queueFromStream(info)
 		if !ok || firstErr.Load() != nil {
 			return
@@ -170,21 +170,6 @@ func (qm *queueManager) registerDiscovered(info *jetstream.StreamInfo) {
 	}
 }
 
-// forEachParallel calls f for each item, with a bounded number of calls running at once. It speeds up operations that
-// send a NATS request for each of possibly thousands of queues.
-func forEachParallel[T any](items []T, f func(T)) {
-	const maxParallel = 32
-	var group errgroup.Group
-	group.SetLimit(maxParallel)
-	for _, item := range items {
-		group.Go(func() error {
-			f(item)
-			return nil
-		})
-	}
-	_ = group.Wait() // Wait cannot fail, because every goroutine of the group returns nil.
-}
-
 // restoreWatermarks sets each stream's watermark, the highest sequence that may have been delivered before this start.
 // Messages up to the watermark are flagged as redelivered. JetStream's own delivery state is not enough, because it
 // reaches the disk with a delay.
@@ -234,10 +219,10 @@ func (b *Bridge) collectWatermarks(ctx context.Context) map[string]uint64 {
 	}
 	nonQueueStreams := slices.DeleteFunc(slices.Collect(maps.Keys(watermarks)), func(name string) bool { return strings.HasPrefix(name, queueStreamPrefix) })
 	previousWatermarks := maps.Clone(watermarks)
-	forEachParallel(nonQueueStreams, func(name string) {
+	parallel.ForEach(nonQueueStreams, func(name string) {
 		updateWatermark(name, previousWatermarks[name], b.hasConsumerBelowWatermark(ctx, name, previousWatermarks[name]))
 	})
-	forEachParallel(b.queues.table.All(), func(q *queue) {
+	parallel.ForEach(b.queues.table.All(), func(q *queue) {
 		maxDeliveredSeq, isKnown := b.queues.finalWatermark(ctx, q)
 		updateWatermark(q.stream.Name, maxDeliveredSeq, isKnown)
 	})

@@ -131,14 +131,15 @@ var allowedImports = map[string][]string{
 		"authz", "bridge", "bridge/stream", "connector/auth", "connector/config", "router", "router/exchange",
 	},
 	"bridge/backup": {
-		"bridge", "bridge/broker", "bridge/nodes", "bridge/redo", "bridge/sessionqueue", "bridge/stream", "router",
+		"bridge", "bridge/broker", "bridge/durable", "bridge/internal/parallel", "bridge/nodes", "bridge/redo", "bridge/sessionqueue",
+		"bridge/stream", "router",
 	},
 	"bridge/backlog": {"bridge/broker", "bridge/message", "bridge/stream", "bridge/warning", "router"},
 	"bridge": {
 		"bridge/sessionqueue",
 		"bridge/dispatch", "bridge/fairqueue",
 		"bridge/queueargs", "bridge/queuelength",
-		"bridge/internal/lazy", "bridge/internal/window",
+		"bridge/internal/lazy", "bridge/internal/parallel", "bridge/internal/window",
 		"bridge/backlog", "bridge/durable",
 		"bridge/clusterlock", "bridge/queuetable", "bridge/queueusage", "bridge/share",
 		"bridge/broker", "bridge/browse", "bridge/message", "bridge/rpc", "bridge/stream", "connector/frame",
@@ -245,7 +246,7 @@ var allowedImportersByLibrary = map[string][]string{
 		"cmd/natstomp/internal/command/policy", "cmd/natstomp/internal/settings",
 	},
 	"golang.org/x/crypto": {"connector/auth"},
-	"golang.org/x/sync":   {"bridge", "bridge/backup", "bridge/broker", "bridge/durable", "bridge/monitor", "bridge/pacer", "bridge/redo", "bridge/sessionqueue"},
+	"golang.org/x/sync":   {"bridge", "bridge/broker", "bridge/durable", "bridge/internal/parallel", "bridge/monitor", "bridge/pacer", "bridge/redo", "bridge/sessionqueue"},
 	"golang.org/x/sys": {
 		"bridge/broker", "bridge/internal/fsync", "cmd/natstomp/internal/command/message",
 		"connector/internal/listen",

@@ -10,6 +10,7 @@ import (
 
 	"github.com/nats-io/nats.go/jetstream"
 
+	"github.com/natstomp/natstomp/bridge/internal/parallel"
 	"github.com/natstomp/natstomp/bridge/redo"
 	"github.com/natstomp/natstomp/bridge/stream"
 )
@@ -76,7 +77,7 @@ func (r *restoration) checkConflicts(ctx context.Context) error {
 		mu        sync.Mutex
 		conflicts []string // guarded by mu
 	)
-	err := forEach(ctx, r.planned, func(_ context.Context, s *plannedStream) error {
+	err := parallel.Try(ctx, maxParallelRequests, r.planned, func(_ context.Context, s *plannedStream) error {
 		existing, err := r.findExisting(s)
 		if existing != nil && existing.content != "" && !r.replace {
 			mu.Lock()

@@ -23,8 +23,8 @@ const (
 	retryDelay = time.Second
 	// pollInterval is how often a backup or restore checks a condition that it waits for.
 	pollInterval = 20 * time.Millisecond
-	// maxParallelStreams limits the streams that a restore works on at once.
-	maxParallelStreams = 8
+	// maxParallelRequests limits the streams or consumers that a backup or restore works on at once.
+	maxParallelRequests = 8
 )
 
 var (

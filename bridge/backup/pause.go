@@ -12,6 +12,7 @@ import (
 
 	"github.com/nats-io/nats.go/jetstream"
 
+	"github.com/natstomp/natstomp/bridge/internal/parallel"
 	"github.com/natstomp/natstomp/bridge/stream"
 )
 
@@ -106,7 +107,7 @@ func (n *Node) runPause(ctx context.Context, p *pause) {
 // reloadStreams replaces what this node remembers about the streams that a restore has replaced or deleted, and syncs
 // the store.
 func (n *Node) reloadStreams(ctx context.Context) error {
-	err := forEach(ctx, n.streams.KnownStreams(), func(_ context.Context, st *stream.Stream) error {
+	err := parallel.Try(ctx, maxParallelRequests, n.streams.KnownStreams(), func(_ context.Context, st *stream.Stream) error {
 		if st.EnsureExists == nil {
 			return nil
 		}

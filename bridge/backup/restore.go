@@ -9,9 +9,9 @@ import (
 	"time"
 
 	"github.com/nats-io/nats.go/jetstream"
-	"golang.org/x/sync/errgroup"
 
 	"github.com/natstomp/natstomp/bridge/broker"
+	"github.com/natstomp/natstomp/bridge/internal/parallel"
 	"github.com/natstomp/natstomp/bridge/stream"
 )
 
@@ -84,7 +84,7 @@ func (r *restoration) restoreOrUndo(ctx context.Context) error {
 	if err == nil {
 		return nil
 	}
-	undoErr := forEach(r.streams.Lifetime(), r.planned, func(_ context.Context, s *plannedStream) error {
+	undoErr := parallel.Try(r.streams.Lifetime(), maxParallelRequests, r.planned, func(_ context.Context, s *plannedStream) error {
 		if !s.isStarted {
 			return nil
 		}
@@ -117,7 +117,7 @@ func (r *restoration) restoreStreams(ctx context.Context) error {
 	queues, others := r.planned[:r.summary.Queues], r.planned[r.summary.Queues:]
 	// These streams are deleted first. A topic may be stored in another stream than it was when the backup was made,
 	// and recovery must not apply an old redo record to a restored queue.
-	if err := forEach(ctx, others, func(_ context.Context, s *plannedStream) error { return r.deleteExisting(s) }); err != nil {
+	if err := parallel.Try(ctx, maxParallelRequests, others, func(_ context.Context, s *plannedStream) error { return r.deleteExisting(s) }); err != nil {
 		return err
 	}
 	// The streams are restored one at a time. At the start of a restore, nats-server 2.15 reads its list of streams
@@ -165,7 +165,7 @@ func (r *restoration) activateStreams(ctx context.Context) error {
 			return err
 		}
 	}
-	err := forEach(ctx, r.planned, func(ctx context.Context, s *plannedStream) error {
+	err := parallel.Try(ctx, maxParallelRequests, r.planned, func(ctx context.Context, s *plannedStream) error {
 		deadline := time.Now().Add(minReplicationTimeout + time.Duration(s.state.Bytes/minReplicationBytesPerSecond)*time.Second)
 		for err := r.checkReplicated(ctx, s); err != nil; err = r.checkReplicated(ctx, s) {
 			if time.Now().After(deadline) || sleep(ctx, 5*pollInterval) != nil {
@@ -194,7 +194,7 @@ func (r *restoration) createQueueConsumers(ctx context.Context) error {
 	if err := r.cfg.Bridge.DiscoverStreams(ctx); err != nil {
 		return err
 	}
-	return forEach(ctx, r.planned[:r.summary.Queues], func(_ context.Context, s *plannedStream) error {
+	return parallel.Try(ctx, maxParallelRequests, r.planned[:r.summary.Queues], func(_ context.Context, s *plannedStream) error {
 		route, err := r.cfg.Router.ParseQueueName(r.queueChannel(&s.config))
 		if err != nil {
 			return err
@@ -234,19 +234,4 @@ func isCurrent(cluster *jetstream.ClusterInfo) bool {
 		return true
 	}
 	return cluster.Leader != "" && !slices.ContainsFunc(cluster.Replicas, func(p *jetstream.PeerInfo) bool { return !p.Current && !p.Offline })
-}
-
-// forEach calls f for several items at a time. It stops at the first error, and returns that error.
-func forEach[T any](ctx context.Context, items []T, f func(context.Context, T) error) error {
-	group, ctx := errgroup.WithContext(ctx)
-	group.SetLimit(maxParallelStreams)
-	for _, item := range items {
-		group.Go(func() error {
-			if ctx.Err() != nil {
-				return ctx.Err()
-			}
-			return f(ctx, item)
-		})
-	}
-	return group.Wait()
 }

@@ -1,0 +1,33 @@
+package parallel
+
+import (
+	"context"
+
+	"golang.org/x/sync/errgroup"
+)
+
+// ForEach calls f for each item, with up to 32 calls running at once.
+func ForEach[T any](items []T, f func(T)) {
+	const limit = 32
+	// The context never ends and the function returns nil, so there is no error.
+	_ = Try(context.Background(), limit, items, func(_ context.Context, item T) error {
+		f(item)
+		return nil
+	})
+}
+
+// Try calls f for each item, with up to limit calls running at once. It stops at the first error or when ctx ends, and
+// returns that error after the running calls have returned.
+func Try[T any](ctx context.Context, limit int, items []T, f func(context.Context, T) error) error {
+	group, ctx := errgroup.WithContext(ctx)
+	group.SetLimit(limit)
+	for _, item := range items {
+		group.Go(func() error {
+			if ctx.Err() != nil {
+				return ctx.Err()
+			}
+			return f(ctx, item)
+		})
+	}
+	return group.Wait()
+}

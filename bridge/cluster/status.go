@@ -82,6 +82,9 @@ func newStatus(reports []*report, configuredSize int) Status {
 		n := &s.Nodes[i]
 		// A leader that has lost its majority takes a while to notice.
 		n.IsLeader = n.IsLeader && s.Quorum == QuorumOK
+		if n.Store != nil && n.Store.StreamCount == 0 && s.isReplica(n.peerID) {
+			n.Store.IsCurrent = false // The node's report is from before it got its replicas.
+		}
 		if n.State == Up && s.Quorum == QuorumOK && !n.Store.IsCurrent {
 			n.State = CatchingUp
 		}
@@ -133,6 +136,11 @@ func (s *Status) find(name string) (Node, bool) {
 		return Node{}, false
 	}
 	return s.Nodes[i], true
+}
+
+// isReplica reports whether the leader of any stream lists a member among its replicas.
+func (s *Status) isReplica(peerID string) bool {
+	return slices.ContainsFunc(s.Nodes, func(n Node) bool { return n.Store != nil && slices.Contains(n.Store.ReplicaPeerIDs, peerID) })
 }
 
 func (s *Status) addProblem(kind warning.Kind, key string, isTransient bool, format string, args ...any) {

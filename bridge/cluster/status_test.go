@@ -8,7 +8,7 @@ import (
 
 // reportOf returns the report of a healthy node that knows the given members. Peer IDs are the names in upper case.
 func reportOf(name string, members ...string) *report {
-	r := &report{Name: name, Store: Store{IsCurrent: true}}
+	r := &report{Name: name, Store: Store{StreamCount: 1, IsCurrent: true}}
 	r.Meta = metaGroup{PeerID: strings.ToUpper(name), CommitIndex: 1, Size: len(members), NameByPeerID: map[string]string{}}
 	for _, member := range members {
 		r.Meta.NameByPeerID[strings.ToUpper(member)] = member
@@ -34,6 +34,11 @@ func TestStatus(t *testing.T) {
 		{"behind", func(_, b, _ *report) { b.Store.IsCurrent = false }, "ok 3/3 a:up* b:catching_up c:up [{lagging_replicas b}]"},
 		{"replica missing", func(_, b, _ *report) { b.Store.IncompleteCount = 1 }, "ok 3/3 a:up* b:up c:up [{lagging_replicas streams}]"},
 		{"replica on a removed node", func(_, b, _ *report) { b.Store.ReplicaPeerIDs = []string{"A", "D"} }, "ok 3/3 a:up* b:up c:up [{lagging_replicas streams}]"},
+		{
+			"report from before the replicas arrived", func(a, _, c *report) { a.Store.ReplicaPeerIDs, c.Store.StreamCount = []string{"B", "C"}, 0 },
+			"ok 3/3 a:up* b:up c:catching_up [{lagging_replicas c}]",
+		},
+		{"node without replicas", func(a, _, c *report) { a.Store.ReplicaPeerIDs, c.Store.StreamCount = []string{"B"}, 0 }, "ok 3/3 a:up* b:up c:up []"},
 		{"drained", func(_, b, _ *report) { b.Process.IsDraining = true }, "ok 3/3 a:up* b:draining c:up []"},
 		{
 			"removed and running", func(a, _, _ *report) { delete(a.Meta.NameByPeerID, "C"); a.Meta.Size = 2 },

@@ -13,7 +13,7 @@ import (
 
 const (
 	// A node of a cluster inspects its store every minInspectInterval, or less often if it has so many streams that
-	// inspectIntervalPerStream is longer. While the store is not healthy, it waits only half as long.
+	// inspectIntervalPerStream is longer. While the store is empty or not healthy, it waits only half as long.
 	minInspectInterval       = 2 * time.Second
 	inspectIntervalPerStream = 5 * time.Millisecond
 )
@@ -102,7 +102,7 @@ func (m *Monitor) watchStore(ctx context.Context) {
 		store := InspectStore(m.cfg.Broker)
 		isHealthy := store.IsCurrent && store.IncompleteCount == 0
 		interval := max(minInspectInterval, time.Duration(store.StreamCount)*inspectIntervalPerStream)
-		if !isHealthy {
+		if !isHealthy || store.StreamCount == 0 {
 			interval /= 2
 		}
 		// A stream that is just being created or deleted looks unhealthy, so a first bad result needs confirmation.

@@ -5,7 +5,10 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"os"
+	"path/filepath"
 	"regexp"
+	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -14,6 +17,9 @@ import (
 	"github.com/natstomp/natstomp/connector/auth"
 	"github.com/natstomp/natstomp/connector/localtoken"
 )
+
+// serviceWorkingDir is the working directory of the systemd service (deploy/natstomp.service).
+const serviceWorkingDir = "/var/lib/natstomp"
 
 // tokenNamePattern matches the names that need no escaping in YAML, in a shell or in a comma-separated list.
 var tokenNamePattern = regexp.MustCompile(`^[\pL\pN_.@-]+$`)
@@ -53,7 +59,8 @@ configuration of each node, and restart the nodes. To revoke the token, remove
 the entry and restart again.
 
 With --show-generated, the command creates nothing. It prints the token that the
-node on this machine has generated because no token is configured.`,
+node on this machine has generated because no token is configured. Use sudo if
+systemd runs the node.`,
 		Example: `  natstomp admin-token ann > ann.token
   natstomp admin-token prometheus --role read
   natstomp admin-token --show-generated`,
@@ -113,12 +120,30 @@ func printGeneratedToken(p cli.Process, source *settings.Source) error {
 	if len(config.Listeners.Admin.Tokens) > 0 {
 		return errors.New("the node has no generated token, because listeners.admin.tokens is set")
 	}
-	storeDir := config.NATS.Embedded.StoreDir
-	token := localtoken.ReadStored(storeDir)
-	if token == "" {
-		return fmt.Errorf("no readable token in %s; a node generates one only if other machines can reach its admin listener",
-			localtoken.StoredPath(storeDir))
+	token, err := findGeneratedToken(config.NATS.Embedded.StoreDir, serviceWorkingDir)
+	if err == nil {
+		_, err = fmt.Fprintln(p.Stdout, token)
 	}
-	_, err = fmt.Fprintln(p.Stdout, token)
 	return err
+}
+
+// findGeneratedToken returns the generated token in storeDir. A relative storeDir is looked up in the current directory
+// first, and then in serviceDir.
+func findGeneratedToken(storeDir, serviceDir string) (localtoken.Token, error) {
+	dirs, hint := []string{storeDir}, ""
+	if _, err := os.Lstat(serviceDir); err == nil { // Only root can follow the link that systemd creates.
+		hint = "use sudo if systemd runs the node; "
+		if !filepath.IsAbs(storeDir) {
+			dirs = append(dirs, filepath.Join(serviceDir, storeDir))
+		}
+	}
+	var paths []string
+	for _, dir := range dirs {
+		if token := localtoken.ReadStored(dir); token != "" {
+			return token, nil
+		}
+		paths = append(paths, localtoken.StoredPath(dir))
+	}
+	return "", fmt.Errorf("no readable token in %s; %sa node generates one only if other machines can reach its admin listener",
+		strings.Join(paths, " or "), hint)
 }

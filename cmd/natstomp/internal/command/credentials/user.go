@@ -114,7 +114,8 @@ closes that user's connections. The user's roles stay unless you set --role.`,
 			return err
 		}
 		if isNewFile {
-			format += "The file is new, and only you can read it. If natstomp runs as another user, give that user access.\n"
+			format += "The file is new, and only you can read it. If natstomp runs as another user, give that user access.\n" +
+				"For the systemd service, give the file a group that can read it, and add that group to the service's SupplementaryGroups.\n"
 		}
 		_, err = fmt.Fprintf(p.Stdout, format, entry.Name, path)
 		return err

@@ -183,6 +183,13 @@ func (b *Bridge) createDurable(ctx context.Context, streamName string, route rou
 	}
 	stream.SetFilters(&cfg, filters)
 	startPosition.Apply(&cfg)
+	if startPosition.Kind == replay.StartNew && b.cfg.Broker.IsShared() {
+		info, err := b.Streams.StreamInfo(ctx, streamName)
+		if err != nil {
+			return nil, err
+		}
+		cfg.Metadata[durable.CreatedAfterKey] = fmt.Sprint(info.State.LastSeq)
+	}
 	var c jetstream.Consumer
 	err := b.shareGate.Create(ctx, b.durableQuota(streamName, id.Owner), cfg.Durable, func() (err error) {
 		if err = b.checkDurableLimit(ctx, streamName); err == nil {

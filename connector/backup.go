@@ -4,6 +4,7 @@ import (
 	"github.com/natstomp/natstomp/bridge"
 	"github.com/natstomp/natstomp/bridge/backup"
 	"github.com/natstomp/natstomp/bridge/nodes"
+	"github.com/natstomp/natstomp/connector/resolve"
 )
 
 // nodeHandlers returns the handlers for the requests of other nodes. They are not called before nodes.Group.Start.
@@ -19,6 +20,7 @@ func (s *Server) newBackupNode() *backup.Node {
 		Store: bridge.StoreConfig{
 			SubjectFilter: s.cfg.Destinations.Subjects.Store + ">", Topics: s.env.StoredTopics, AllowDurable: s.newDurableTopicFilter(),
 		},
+		DurableTopics:   resolve.TopicSubjects(s.env.Router, s.cfg.Destinations.DurableTopics),
 		HasStoredPolicy: s.cfg.Authz.KV, CloseClients: s.sessions.Drain,
 	})
 }

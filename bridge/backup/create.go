@@ -11,6 +11,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/nats-io/nats-server/v2/server"
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/natstomp/natstomp/bridge/broker"
@@ -29,9 +30,10 @@ type creation struct {
 	entryCount int
 }
 
-// Create writes a backup to w. It holds a few MiB in memory, and slows down to the speed of w. JetStream gives up on a
-// snapshot if w blocks for 5 s, and Create then starts that stream again. After an error, w has an incomplete file that
-// Restore rejects. The error matches ErrRefused if another backup or a restore is running.
+// Create writes a backup to w. It holds one stream's consumers and a few MiB of messages in memory, and slows down to
+// the speed of w. JetStream gives up on a snapshot if w blocks for 5 s, and Create then starts that stream again. After
+// an error, w has an incomplete file that Restore rejects. The error matches ErrRefused if another backup or a restore
+// is running.
 func (n *Node) Create(ctx context.Context, w io.Writer) (Summary, error) {
 	ctx, end, err := n.begin(ctx)
 	if err != nil {
@@ -43,11 +45,11 @@ func (n *Node) Create(ctx context.Context, w io.Writer) (Summary, error) {
 	if err := c.saveTransactions(ctx); err != nil {
 		return Summary{}, err
 	}
-	names, err := n.listStreamNames()
+	names, err := n.listNames("STREAM.NAMES")
 	if err != nil {
-		return Summary{}, err
+		return Summary{}, fmt.Errorf("listing the streams: %w", err)
 	}
-	for _, name := range slices.DeleteFunc(names, func(name string) bool { return name == redo.StreamName }) {
+	for _, name := range slices.DeleteFunc(names, func(name string) bool { return !hasOwnName(name) || name == redo.StreamName }) {
 		if err := c.saveStream(ctx, name); err != nil {
 			return Summary{}, err
 		}
@@ -96,31 +98,34 @@ func (c *creation) saveTransactions(ctx context.Context) (err error) {
 	return err
 }
 
-// listStreamNames returns the sorted names of the streams that may be natstomp's. It includes every stream that exists
-// during the whole call. The pages overlap, because the deletion of a stream shifts the later names to earlier pages.
-func (n *Node) listStreamNames() (names []string, err error) {
+// listNames returns the sorted names of streams or consumers that a JetStream API subject lists. It includes all that
+// exist during the whole call. The pages overlap, because a deletion shifts the later names to earlier pages.
+func (n *Node) listNames(subject string) (names []string, err error) {
 	const overlap = 64
 	for offset := 0; ; {
 		var page struct {
 			broker.APIResponse
-			Total   int      `json:"total"`
-			Streams []string `json:"streams"`
+			Total     int      `json:"total"`
+			Streams   []string `json:"streams"`
+			Consumers []string `json:"consumers"`
 		}
 		err := n.streams.Retry(func(ctx context.Context) error {
-			return n.cfg.Broker.CallAPI(ctx, "STREAM.NAMES", map[string]any{"offset": offset}, &page)
+			page.Error = nil // A successful response does not overwrite the error of the previous attempt.
+			return n.cfg.Broker.CallAPI(ctx, subject, map[string]any{"offset": offset}, &page)
 		})
 		if err != nil {
-			return nil, fmt.Errorf("listing the streams: %w", err)
+			return nil, err
 		}
-		if offset > 0 && (len(page.Streams) == 0 || page.Streams[0] > names[len(names)-1]) {
+		pageNames := slices.Concat(page.Streams, page.Consumers)
+		if offset > 0 && (len(pageNames) == 0 || pageNames[0] > names[len(names)-1]) {
 			offset = max(offset-overlap, 0)
 			continue
 		}
-		names = append(names, page.Streams...)
-		if slices.Sort(names); offset+len(page.Streams) >= page.Total {
-			return slices.DeleteFunc(slices.Compact(names), func(name string) bool { return !hasOwnName(name) }), nil
+		names = append(names, pageNames...)
+		if slices.Sort(names); offset+len(pageNames) >= page.Total {
+			return slices.Compact(names), nil
 		}
-		offset += max(len(page.Streams)-overlap, 1)
+		offset += max(len(pageNames)-overlap, 1)
 	}
 }
 
@@ -129,7 +134,10 @@ func (c *creation) saveStream(ctx context.Context, name string) error {
 	for attempt := 1; ; attempt++ {
 		s, err := c.streams.FindStream(name)
 		if err == nil {
-			err = c.trySaveStream(ctx, &s.CachedInfo().Config)
+			// Only on a single server does a snapshot record each unacked message, which makes it worth one attempt.
+			info := s.CachedInfo()
+			isClustered := info.Cluster != nil && info.Cluster.Name != ""
+			err = c.trySaveStream(ctx, &info.Config, isClustered || attempt > 1)
 		}
 		switch {
 		case err == nil || errors.Is(err, jetstream.ErrStreamNotFound):
@@ -143,25 +151,30 @@ func (c *creation) saveStream(ctx context.Context, name string) error {
 	}
 }
 
-func (c *creation) trySaveStream(ctx context.Context, current *jetstream.StreamConfig) error {
+// trySaveStream makes one attempt to save a stream. The consumers of a topic stream come from readConsumers if
+// readConsumersFirst is true, and otherwise from the snapshot.
+func (c *creation) trySaveStream(ctx context.Context, current *jetstream.StreamConfig, readConsumersFirst bool) (err error) {
 	kind := c.kindOf(current)
 	if kind == foreignStream {
 		return nil
 	}
+	var consumers []server.SnapshotConsumerState
+	if kind == topicStream && readConsumersFirst {
+		if consumers, err = c.readConsumers(ctx, current.Name); err != nil {
+			return err
+		}
+	}
 	c.entryCount++
 	entryName, summary := fmt.Sprintf("streams/%06d-%s", c.entryCount, current.Name), c.Summary
-	cfg, err := c.readSnapshot(ctx, current.Name, kind == topicStream, func(r io.Reader) error {
+	if kind == queueStream {
+		summary.Queues++
+	}
+	cfg, err := c.readSnapshot(ctx, current.Name, kind == topicStream && !readConsumersFirst, func(r io.Reader) error {
 		entry, err := createEntry(c.zip, entryName)
 		if err != nil {
 			return err
 		}
-		// Reading the snapshot proves that it is complete.
-		r = io.TeeReader(r, entry)
-		if err := countContent(r, kind, &summary); err != nil {
-			return err
-		}
-		_, err = io.Copy(io.Discard, r)
-		return err
+		return saveSnapshot(entry, r, consumers, &summary)
 	})
 	if err == nil {
 		c.Summary, c.Streams = summary, append(c.Streams, savedStream{Entry: entryName, Config: cfg})
@@ -169,24 +182,38 @@ func (c *creation) trySaveStream(ctx context.Context, current *jetstream.StreamC
 	return err
 }
 
-// countContent reads a snapshot and adds its content to summary.
-func countContent(r io.Reader, kind streamKind, summary *Summary) error {
-	snapshot, err := newSnapshotReader(r)
+// saveSnapshot copies a snapshot from r to w, and adds consumers to it. It adds the content to summary.
+func saveSnapshot(w io.Writer, r io.Reader, consumers []server.SnapshotConsumerState, summary *Summary) error {
+	in, err := newSnapshotReader(r)
 	if err != nil {
 		return err
 	}
-	if kind == queueStream {
-		summary.Queues++
+	for _, c := range consumers { // A subscription can start at a sequence that the stream has yet to reach.
+		c.Delivered.Stream, c.AckFloor.Stream = min(c.Delivered.Stream, in.state.LastSeq), min(c.AckFloor.Stream, in.state.LastSeq)
 	}
-	for range snapshot.consumers() {
-		summary.Subscriptions++
+	consumers = slices.AppendSeq(consumers, in.consumers())
+	summary.Subscriptions += len(consumers)
+	state := in.state
+	state.Consumers = len(consumers)
+	out := newSnapshotWriter(w, state)
+	for _, c := range consumers {
+		out.writeJSON(consumerEntryPrefix+c.Durable, c)
 	}
-	for m := range snapshot.messages() {
+	for m, data := range in.messages() {
+		if out.write(m, data); out.err != nil {
+			return out.err
+		}
 		if !strings.HasPrefix(m.Name, internalSubjectPrefix) {
 			summary.Messages++
 		}
 	}
-	return snapshot.err
+	if in.err != nil {
+		return in.err
+	}
+	if _, err := io.Copy(io.Discard, r); err != nil { // JetStream reports its result after the last chunk.
+		return err
+	}
+	return out.finish()
 }
 
 // readPolicy returns the policy that is stored in NATS, or nil if there is none.

@@ -3,7 +3,8 @@
 //
 // A backup is a ZIP file with one snapshot for each stream, followed by a manifest (file.go). [Node.Create] takes the
 // snapshots one after the other (create.go). The redo stream comes first: a transaction that was committed before the
-// backup began is then either complete in the later snapshots, or has its record in the backup.
+// backup began is then either complete in the later snapshots, or has its record in the backup. In a cluster, the
+// positions of durable subscriptions are read separately and added to their stream's snapshot (consumers.go).
 //
 // [Node.Restore] takes these steps (restore.go):
 //

@@ -77,7 +77,7 @@ func (r *restoration) checkConflicts(ctx context.Context) error {
 		mu        sync.Mutex
 		conflicts []string // guarded by mu
 	)
-	err := parallel.Try(ctx, maxParallelRequests, r.planned, func(_ context.Context, s *plannedStream) error {
+	err := parallel.Try(ctx, maxParallelRequests, r.replaced, func(_ context.Context, s *plannedStream) error {
 		existing, err := r.findExisting(s)
 		if existing != nil && existing.content != "" && !r.replace {
 			mu.Lock()

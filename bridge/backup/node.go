@@ -57,6 +57,8 @@ type Config struct {
 	Nodes *nodes.Group
 	// Store holds the settings that say which subjects the streams of stored topics may have.
 	Store bridge.StoreConfig
+	// DurableTopics lists the subjects of destinations.durable_topics. It may be empty.
+	DurableTopics []string
 	// HasStoredPolicy is true if the nodes read their policy from NATS.
 	HasStoredPolicy bool
 	// CloseClients closes the connections of this node's clients, and waits until they have ended.

@@ -68,6 +68,10 @@ func (r *restoration) plan(ctx context.Context) error {
 		r.planned = append(r.planned, s)
 	}
 	slices.SortStableFunc(r.planned, func(a, b *plannedStream) int { return cmp.Compare(a.kind, b.kind) })
+	r.replaced = slices.Clone(r.planned)
+	if !isPlanned[redo.StreamName] {
+		r.replaced = append(r.replaced, &plannedStream{kind: redoStream, config: jetstream.StreamConfig{Name: redo.StreamName}})
+	}
 	return nil
 }
 

@@ -31,12 +31,16 @@ type restoration struct {
 	file    *file
 	replace bool
 	planned []*plannedStream // sorted by kind
-	summary Summary
+	// replaced holds the planned streams, and the redo stream even if the backup lacks it. An old redo record would
+	// change the restored queues, and an old deduplication ID would suppress a transaction that they lack.
+	replaced []*plannedStream
+	summary  Summary
 }
 
 // Restore reads a backup from source and restores it for all nodes. It first copies the backup to a temporary file, in
 // the store directory if there is one. Once the backup has passed all checks, the restore no longer depends on ctx.
-// Clients are disconnected and refused until it ends. Streams that are not in the backup stay as they are.
+// Clients are disconnected and refused until it ends. Streams that are not in the backup stay as they are, except for
+// the redo stream.
 //
 // A stream that has messages or durable subscriptions is overwritten only if replace is true. Otherwise the error
 // matches ErrRefused, as it does if the backup needs other settings. A damaged backup gives ErrInvalid. After any
@@ -117,12 +121,11 @@ func (r *restoration) restoreStreams(ctx context.Context) error {
 	queues, others := r.planned[:r.summary.Queues], r.planned[r.summary.Queues:]
 	// These streams are deleted first. A topic may be stored in another stream than it was when the backup was made,
 	// and recovery must not apply an old redo record to a restored queue.
-	if err := parallel.Try(ctx, maxParallelRequests, others, func(_ context.Context, s *plannedStream) error { return r.deleteExisting(s) }); err != nil {
-		return err
-	}
+	err := parallel.Try(ctx, maxParallelRequests, r.replaced[len(queues):], func(_ context.Context, s *plannedStream) error {
+		return r.deleteExisting(s)
+	})
 	// The streams are restored one at a time. At the start of a restore, nats-server 2.15 reads its list of streams
 	// without a lock, and can crash if another stream is created or deleted at that moment.
-	var err error
 	for i := 0; i < len(queues) && err == nil; i++ {
 		if err = r.deleteExisting(queues[i]); err == nil {
 			err = r.restoreStream(ctx, queues[i])

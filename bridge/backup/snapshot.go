@@ -80,8 +80,7 @@ func (s *snapshotReader) next() *archive.Header {
 	return header
 }
 
-// consumers yields the consumers that belong in a restore, with the settings that they need there. These are the
-// durable pull consumers. A push consumer would make NATS publish on a subject that the file chooses.
+// consumers yields the consumers that belong in a restore, with the settings that they need there.
 func (s *snapshotReader) consumers() iter.Seq[server.SnapshotConsumerState] {
 	return func(yield func(server.SnapshotConsumerState) bool) {
 		for range s.state.Consumers {
@@ -95,7 +94,7 @@ func (s *snapshotReader) consumers() iter.Seq[server.SnapshotConsumerState] {
 			if s.err != nil {
 				return
 			}
-			if c.Durable == "" || c.DeliverSubject != "" || c.Direct {
+			if !isDurablePullConsumer(c.ConsumerConfig) {
 				continue
 			}
 			c.Name, c.Replicas, c.MemoryStorage = c.Durable, 0, false // Use the replicas and storage of the stream.

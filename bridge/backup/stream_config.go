@@ -79,7 +79,7 @@ func (n *Node) restoredConfig(saved *jetstream.StreamConfig, kind streamKind) (c
 		AllowBatchPublish: !n.cfg.Broker.IsShared() && (kind == queueStream || kind == topicStream),
 	}
 	maps.Copy(cfg.Metadata, saved.Metadata)
-	maps.DeleteFunc(cfg.Metadata, func(key, _ string) bool { return strings.HasPrefix(key, "_nats.") })
+	maps.DeleteFunc(cfg.Metadata, isServerMetadata)
 	if permanentSubjects[cfg.Name] != "" {
 		cfg.Subjects = saved.Subjects
 		return cfg, n.checkStoredTopics(&cfg)
@@ -112,15 +112,35 @@ func (n *Node) restoredConfig(saved *jetstream.StreamConfig, kind streamKind) (c
 func (n *Node) checkStoredTopics(cfg *jetstream.StreamConfig) error {
 	configured := router.MergeOverlappingPatterns(slices.Clone(n.cfg.Store.Topics))
 	for _, subject := range cfg.Subjects {
-		isConfigured := slices.ContainsFunc(configured, func(filter string) bool { return router.Covers(filter, subject) })
-		// A subscription to "a.>" can include its parent "a".
-		isAllowed := n.isTopicSubject(subject) && (n.cfg.Store.AllowDurable(subject) || n.cfg.Store.AllowDurable(subject+".>"))
+		isConfigured := coversSubject(configured, subject)
+		isAllowed := n.isTopicSubject(subject) && (n.cfg.Store.AllowDurable(subject) || coversSubject(n.widestDurableSubjects(subject), subject))
 		if subject != permanentSubjects[cfg.Name] && !isConfigured && !isAllowed {
 			return refusef("the backup stores the topics on the subject %.200q, which this server does not allow; "+
 				"add them to destinations.stored_topics or destinations.durable_topics", subject)
 		}
 	}
 	return nil
+}
+
+func coversSubject(patterns []string, subject string) bool {
+	return slices.ContainsFunc(patterns, func(pattern string) bool { return router.Covers(pattern, subject) })
+}
+
+// widestDurableSubjects returns the widest subjects that allowed durable subscriptions can give a stream, among those
+// with the same first token as subject. The subjects of a stream must not overlap, so the server merges the filters of
+// overlapping subscriptions.
+func (n *Node) widestDurableSubjects(subject string) []string {
+	firstToken, _, _ := strings.Cut(subject, ".")
+	var filters []string
+	for _, filter := range n.cfg.DurableTopics {
+		// No subscription starts with a wildcard. Merging such a filter would allow the subjects of other applications.
+		if rest, hasLeadingWildcard := strings.CutPrefix(filter, "*"); hasLeadingWildcard {
+			filter = firstToken + rest
+		}
+		// A subscription to "a.>" can include its parent "a".
+		filters = append(filters, filter, strings.TrimSuffix(filter, ".>"))
+	}
+	return router.MergeOverlappingPatterns(filters)
 }
 
 // isTopicSubject reports whether a subject, which may have wildcards, belongs to topics or exchanges.

@@ -5,6 +5,7 @@ import (
 	"crypto/sha256"
 	"encoding/base32"
 	"encoding/hex"
+	"strconv"
 	"strings"
 	"time"
 
@@ -27,6 +28,9 @@ const (
 	// RoutingPatternKey holds the routing key pattern of a subscription to an exchange (router.Route.Filter). It is set
 	// only if the consumer's subject filter matches more than the pattern does.
 	RoutingPatternKey = "natstomp_pattern"
+	// CreatedAfterKey holds the last sequence of the stream just before a subscription to new messages was created. It
+	// is set only with shared NATS. See AckFloor.
+	CreatedAfterKey = "natstomp_created_after"
 )
 
 // idLength is the number of characters in an ID. They hold 60 bits, so a client cannot find a name that results in the
@@ -48,6 +52,16 @@ func Filters(cfg jetstream.ConsumerConfig) []string {
 		return cfg.FilterSubjects
 	}
 	return []string{cfg.FilterSubject}
+}
+
+// AckFloor returns a stream sequence up to which a consumer needs no messages, given the ack floor that JetStream
+// reports. A replicated consumer reports 0 until its first message is acked, wherever it has started.
+func AckFloor(reported uint64, metadata map[string]string) uint64 {
+	createdAfter, err := strconv.ParseUint(metadata[CreatedAfterKey], 10, 64)
+	if err != nil {
+		return reported
+	}
+	return max(reported, createdAfter)
 }
 
 // Key names the JetStream consumer of a subscription.
@@ -97,7 +111,8 @@ func (m *Manager) newSubscription(info *jetstream.ConsumerInfo) (Subscription, b
 	s := Subscription{
 		Key: Key{info.Stream, info.Name}, Name: metadata[NameKey], Owner: share.Owner(metadata), ClientID: metadata[ClientIDKey],
 		Selector: metadata[SelectorKey], Expires: info.Config.InactiveThreshold, CreatedAt: info.Created, LastAttachedAt: info.Created,
-		Backlog: info.NumPending + uint64(info.NumAckPending), filters: Filters(info.Config), firstSeq: info.AckFloor.Stream + 1,
+		Backlog: info.NumPending + uint64(info.NumAckPending), filters: Filters(info.Config),
+		firstSeq: AckFloor(info.AckFloor.Stream, metadata) + 1,
 	}
 	if s.Name == "" || !strings.HasPrefix(info.Name, ConsumerPrefix) {
 		return s, false

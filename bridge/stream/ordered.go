@@ -16,6 +16,9 @@ import (
 	"github.com/natstomp/natstomp/bridge/replay"
 )
 
+// OrderedConsumerPrefix starts the names of the temporary consumers of OrderedReaders.
+const OrderedConsumerPrefix = "replay_"
+
 const (
 	// orderedReaderInactiveTimeout is how long an OrderedReader may go without pulling before the server deletes its
 	// consumer. If the reader continues later, it creates a new consumer.
@@ -269,7 +272,7 @@ func (o *OrderedReader) deleteConsumer() {
 // nextSeq.
 func (o *OrderedReader) createConsumer(ctx context.Context) error {
 	cfg := jetstream.ConsumerConfig{
-		Name:              rand.Text(),
+		Name:              OrderedConsumerPrefix + rand.Text(),
 		Description:       "natstomp subscription",
 		AckPolicy:         jetstream.AckNonePolicy,
 		MaxDeliver:        -1,

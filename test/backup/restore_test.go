@@ -140,6 +140,26 @@ func TestQueueIsRestoredWithNewSubjectPrefix(t *testing.T) {
 	target.expectRestored("/queue/orders", []string{"1"})
 }
 
+// TestMergedSubjectsAreRestored restores overlapping subscriptions, whose stream stores a wider pattern than any entry
+// of destinations.durable_topics.
+func TestMergedSubjectsAreRestored(t *testing.T) {
+	t.Parallel()
+	n := startNode(t, externalNATS(t), func(c *connector.Config) {
+		c.Destinations.DurableTopics = []string{"/topic/news/*/sport", "/topic/news/eu/*", "/topic/*/audit", "/topic/app/>"}
+	})
+	n.subscribeDurably("/topic/news/*/sport")
+	n.subscribeDurably("/topic/news/eu/*")
+	n.send("/topic/news/eu/art", "1")
+	n.expectResponse("restore?replace=true", n.backup(), http.StatusOK, `"messages":1,"subscriptions":2`)
+
+	// No subscriptions can make the stream store these subjects.
+	forged := n.streamInfo("DURABLE_TOPICS").Config
+	for _, subject := range []string{"news.>", "billing.>", "billing.*", "*.audit"} {
+		forged.Subjects = []string{subject}
+		n.expectResponse("restore?replace=true", pack(forged, forgeSnapshot("{}")), http.StatusConflict, "which this server does not allow")
+	}
+}
+
 // TestFlagsSurviveRestart checks that restored messages are still flagged after a clean restart with other limits.
 func TestFlagsSurviveRestart(t *testing.T) {
 	t.Parallel()

@@ -23,6 +23,33 @@ func TestRecentTransactionIsRestoredOnce(t *testing.T) {
 	target.expectRestored("/queue/b", []string{"1"})
 }
 
+// TestLaterTransactionIsForgotten returns to a backup that predates the first transaction, and so lacks the redo
+// stream. The record of a later transaction would remove its input from the restored queue, and its ID would make the
+// server ignore the client's second attempt.
+func TestLaterTransactionIsForgotten(t *testing.T) {
+	t.Parallel()
+	n := startNode(t)
+	n.send("/queue/in", "input")
+	n.send("/queue/out", "old")
+	file := n.backup()
+	process := func(output string) {
+		c := n.connect()
+		c.Subscribe("s", "/queue/in", "ack", "client-individual")
+		ack := rig.Frame("ACK", "id", c.ExpectMessage("input").Get("ack"))
+		commit(c, []string{"x-dedup-id", "input"}, ack, rig.Send("/queue/out", output))
+	}
+	process("first output")
+	n.expectResponse("restore?replace=true", file, http.StatusOK, `"messages":2,`)
+	process("second output")
+	n.send("/queue/out", "end")
+	c := n.connect()
+	c.Subscribe("s", "/queue/out")
+	for _, body := range []string{"old", "second output", "end"} {
+		c.ExpectMessage(body)
+	}
+	n.expectNoWarnings()
+}
+
 // TestWaitingTransactionIsCompletedAfterRestore backs up a receipted transaction that has acked its input and stored
 // one of its two outputs.
 func TestWaitingTransactionIsCompletedAfterRestore(t *testing.T) {

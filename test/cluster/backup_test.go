@@ -1,6 +1,7 @@
 package cluster_test
 
 import (
+	"crypto/rand"
 	"fmt"
 	"maps"
 	"path/filepath"
@@ -264,4 +265,56 @@ func readRestored(t *testing.T, nodes []*testserver.Server) map[string]int {
 		}
 	}
 	return counts
+}
+
+// TestBackupOfSubscriptions backs up a cluster in which a crashed node holds the consumer of a replay. The durable
+// subscriptions have never acked a message, so JetStream does not report where they started.
+func TestBackupOfSubscriptions(t *testing.T) {
+	tier.Long(t)
+	const topic = "/topic-store/log"
+	nodes := testserver.StartCluster(t)
+	c := rig.Connect(t, nodes[0].TCPAddr)
+	subscribeForBackup(c, "/topic/news")
+	c.SendWithReceipt("DISCONNECT")
+	c = rig.Connect(t, nodes[0].TCPAddr)
+	c.SendFrameWithReceipt(rig.Send("/topic/news", "undelivered"))
+	c.SendFrameWithReceipt(rig.Send(topic, "before the subscription"))
+	subscribeForBackup(c, topic)
+	c.Publish(topic, "unacked")
+	c.ExpectMessage("unacked")
+
+	// The replay's client must be on the crashed node too. Another node would replace the consumer.
+	nc, js := natstest.Connect(t, nodes[0].NATSURL)
+	stream, err := js.Stream(t.Context(), "STORE")
+	if err != nil {
+		t.Fatal(err)
+	}
+	poll.True(t, "node-1 holds the consumer of a replay", func() bool {
+		c.Subscribe(rand.Text(), topic)
+		isHolder := false
+		for info := range stream.ListConsumers(t.Context()).Info() {
+			isHolder = isHolder || info.Config.Durable == "" && info.Cluster.Leader == "node-1"
+		}
+		return isHolder
+	})
+	nc.Close()
+	nodes[0].Kill()
+	source := nodes[1]
+	waitForCommand(t, source, "cluster status", false, "has a quorum: 2 of 3")
+	path := filepath.Join(t.TempDir(), "backup.zip")
+	if out, err := runAdminCommand(source, "backup", path); err != nil {
+		t.Fatalf("backup: %v: %s", err, out)
+	}
+	for _, s := range nodes[1:] {
+		s.Kill()
+	}
+	target := testserver.StartCluster(t)[0]
+	if out, err := runAdminCommand(target, "restore", path); err != nil {
+		t.Fatalf("restore: %v: %s", err, out)
+	}
+	for destination, want := range map[string]string{topic: "unacked", "/topic/news": "undelivered"} {
+		c = rig.Connect(t, target.TCPAddr)
+		subscribeForBackup(c, destination)
+		c.ExpectMessage(want)
+	}
 }

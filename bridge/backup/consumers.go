@@ -1,0 +1,94 @@
+package backup
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"sync"
+
+	"github.com/nats-io/nats-server/v2/server"
+	"github.com/nats-io/nats.go/jetstream"
+
+	"github.com/natstomp/natstomp/bridge/broker"
+	"github.com/natstomp/natstomp/bridge/durable"
+	"github.com/natstomp/natstomp/bridge/internal/parallel"
+	"github.com/natstomp/natstomp/bridge/stream"
+)
+
+// readConsumers returns the consumers of a topic stream that belong in a backup. Each is positioned before its oldest
+// unacked message. Call it before the snapshot of the messages, so that no position is ahead of the snapshot.
+//
+// JetStream can include the consumers in a snapshot, but then fails if any of them is deleted meanwhile or is on a
+// server that is down. Clients cause both with ordinary replays.
+func (n *Node) readConsumers(ctx context.Context, streamName string) (consumers []server.SnapshotConsumerState, err error) {
+	names, err := n.listNames("CONSUMER.NAMES." + streamName)
+	if err != nil {
+		return nil, fmt.Errorf("listing the consumers: %w", err)
+	}
+	names = slices.DeleteFunc(names, func(name string) bool { return strings.HasPrefix(name, stream.OrderedConsumerPrefix) })
+	// A server that is starting may report that an existing consumer was not found, so ask several times.
+	for attempt := 1; ; attempt++ {
+		var (
+			mu           sync.Mutex // guards consumers and missingNames
+			missingNames []string
+		)
+		err := parallel.Try(ctx, maxParallelRequests, names, func(_ context.Context, name string) error {
+			c, err := n.readConsumer(streamName, name)
+			if err != nil && !errors.Is(err, jetstream.ErrConsumerNotFound) {
+				if strings.HasPrefix(name, durable.ConsumerPrefix) {
+					return fmt.Errorf("reading consumer %s: %w", name, err)
+				}
+				n.cfg.Logger.Warn("the backup leaves out an unavailable NATS consumer that is not a durable subscription",
+					"stream", streamName, "consumer", name, "err", err)
+				return nil
+			}
+			mu.Lock()
+			defer mu.Unlock()
+			if err != nil {
+				missingNames = append(missingNames, name)
+			} else if isDurablePullConsumer(c.ConsumerConfig) {
+				consumers = append(consumers, c)
+			}
+			return nil
+		})
+		if names = missingNames; err != nil || len(names) == 0 || attempt == maxAttempts {
+			return consumers, err
+		}
+		if err := sleep(ctx, retryDelay); err != nil {
+			return nil, err
+		}
+	}
+}
+
+func (n *Node) readConsumer(streamName, name string) (server.SnapshotConsumerState, error) {
+	var info struct {
+		broker.APIResponse
+		server.ConsumerInfo
+	}
+	err := n.streams.Retry(func(ctx context.Context) error {
+		info.Error = nil // A successful response does not overwrite the error of the previous attempt.
+		return n.cfg.Broker.CallAPI(ctx, "CONSUMER.INFO."+streamName+"."+name, map[string]any{}, &info)
+	})
+	if err != nil {
+		return server.SnapshotConsumerState{}, err
+	}
+	// JetStream does not say which of the messages after the ack floor are acked.
+	position := server.SequencePair{Consumer: info.AckFloor.Consumer, Stream: durable.AckFloor(info.AckFloor.Stream, info.Config.Metadata)}
+	if info.NumAckPending == 0 && info.Delivered.Consumer == info.AckFloor.Consumer {
+		position.Stream = max(position.Stream, info.Delivered.Stream)
+	}
+	maps.DeleteFunc(info.Config.Metadata, isServerMetadata)
+	return server.SnapshotConsumerState{ConsumerConfig: info.Config, ConsumerState: &server.ConsumerState{Delivered: position, AckFloor: position}}, nil
+}
+
+// isDurablePullConsumer reports whether a consumer belongs in a backup and in a restore. A push consumer would make
+// NATS publish on a subject that the file chooses.
+func isDurablePullConsumer(cfg *server.ConsumerConfig) bool {
+	return cfg.Durable != "" && cfg.DeliverSubject == "" && !cfg.Direct
+}
+
+// isServerMetadata reports whether NATS has added an entry to the metadata of a stream or consumer.
+func isServerMetadata(key, _ string) bool { return strings.HasPrefix(key, "_nats.") }

@@ -138,6 +138,9 @@ func (m *Meter) withState(ctx context.Context, f func(queueargs.Arguments, *jets
 // updatePages makes the pages describe the messages that the queue has in the given state.
 func (m *Meter) updatePages(ctx context.Context, state *jetstream.StreamState) error {
 	m.pages = slices.DeleteFunc(m.pages, func(p page) bool { return p.lastSeq < state.FirstSeq || p.Messages == 0 })
+	if len(m.pages) > 0 { // A replica may still have the messages before FirstSeq.
+		m.pages[0].firstSeq = max(m.pages[0].firstSeq, state.FirstSeq)
+	}
 	err := m.read(ctx, max(m.lastSeq+1, state.FirstSeq), state.LastSeq, func(seq uint64, bodyBytes int64) {
 		if n := len(m.pages); n == 0 || m.pages[n-1].Messages >= maxPageMessages || m.pages[n-1].BodyBytes >= maxPageBytes {
 			m.pages = append(m.pages, page{firstSeq: seq})
@@ -233,17 +236,9 @@ func sum(pages []page) (total window.Length) {
 	return total
 }
 
-// read calls f for each message of the queue from firstSeq to lastSeq. A replica that lags behind may omit the newest.
-func (m *Meter) read(ctx context.Context, firstSeq, lastSeq uint64, f func(seq uint64, bodyBytes int64)) (err error) {
-	for hasMore := true; hasMore && err == nil && firstSeq <= lastSeq; {
-		request := browse.BatchRequest{
-			Sequence: firstSeq, Subject: m.cfg.Subject, MaxMessages: int(min(lastSeq-firstSeq+1, maxPageMessages)), MaxBytes: stream.MaxPageBytes,
-		}
-		hasMore, err = browse.GetBatch(ctx, m.cfg.Broker, m.cfg.Stream, request, lastSeq, func(msg *nats.Msg, seq uint64, _ time.Time) error {
-			f(seq, int64(len(msg.Data)))
-			firstSeq = seq + 1
-			return nil
-		})
-	}
-	return err
+// read calls f for each message of the queue from firstSeq to lastSeq. A replica that lags behind may still report a
+// message that has just been removed.
+func (m *Meter) read(ctx context.Context, firstSeq, lastSeq uint64, f func(seq uint64, bodyBytes int64)) error {
+	return browse.Scan(ctx, m.cfg.Broker, m.cfg.Stream, []string{m.cfg.Subject}, firstSeq, lastSeq, math.MaxInt,
+		func(msg *nats.Msg, seq uint64) { f(seq, int64(len(msg.Data))) })
 }

@@ -34,6 +34,8 @@ var oneNodeScripts = []string{
 	"dispatch/single-active-consumer", "dispatch/switch-on-idle",
 	// Other nodes learn a moment later that a member has left a subscriber group.
 	"disconnect/subscriptions-end",
+	// A new subscription can receive a topic message that was sent earlier and is still on its way from another node.
+	"limits/prefetch-backlog-close",
 }
 
 // excludedScripts describe a single node. The other tests of this package cover kills of a cluster node.

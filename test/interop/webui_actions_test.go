@@ -9,6 +9,7 @@ import (
 
 	"github.com/natstomp/natstomp/test/rig"
 	"github.com/natstomp/natstomp/test/testserver"
+	"github.com/natstomp/natstomp/test/tier"
 )
 
 // publishedJSON has values that JSON.parse would change, and a string that looks like HTML and JSON. formattedJSON is
@@ -76,7 +77,8 @@ func TestWebUIActions(t *testing.T) {
 }
 
 // TestWebUICluster checks the nodes view and the header in Chromium while the nodes of a cluster fail one by one, and
-// removes a node.
+// removes a node. The long tier kills the nodes. The other tiers stop them cleanly, which hands over all leadership and
+// saves the time for elections.
 func TestWebUICluster(t *testing.T) {
 	t.Parallel()
 	nodes := testserver.StartCluster(t)
@@ -84,13 +86,14 @@ func TestWebUICluster(t *testing.T) {
 	mux := http.NewServeMux()
 	for i, node := range nodes {
 		mux.HandleFunc(fmt.Sprintf("POST /node-%d", i+1), func(http.ResponseWriter, *http.Request) {
-			// A clean stop hands over all leadership, so that the removal does not have to wait for elections.
-			if err := node.Stop(); err != nil {
+			if tier.IsLong() {
+				node.Kill()
+			} else if err := node.Stop(); err != nil {
 				t.Error(err)
 			}
 		})
 	}
-	killer := httptest.NewServer(mux)
-	defer killer.Close()
-	runWebUIScript(t, "webui_cluster.mjs", nodes[0], map[string]any{"killURL": killer.URL})
+	stopper := httptest.NewServer(mux)
+	defer stopper.Close()
+	runWebUIScript(t, "webui_cluster.mjs", nodes[0], map[string]any{"stopURL": stopper.URL})
 }

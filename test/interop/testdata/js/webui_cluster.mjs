@@ -1,6 +1,6 @@
 /**
- * Tests the web UI of node-1 while the other nodes of its cluster fail. A POST request to task.killURL/NAME kills a
- * node. See webui_helpers.mjs.
+ * Tests the web UI of node-1 while the other nodes of its cluster fail. A POST request to task.stopURL/NAME stops a
+ * node, with SIGKILL in the long tier and with SIGTERM otherwise. See webui_helpers.mjs.
  */
 
 import assert from "node:assert/strict";
@@ -9,7 +9,7 @@ import { browser, confirmDialog, openPage, openView, pressButton, step, task, wa
 const page = await openPage({}, /status of 503|ERR_/);
 page.setDefaultTimeout(60_000); // An election can take a while on a busy machine.
 
-const kill = async (name) => assert.ok((await fetch(`${task.killURL}/${name}`, { method: "POST" })).ok);
+const stopNode = async (name) => assert.ok((await fetch(`${task.stopURL}/${name}`, { method: "POST" })).ok);
 
 await step("three healthy nodes", page, async () => {
   await page.goto(`${task.address}/stomp#/nodes`);
@@ -20,7 +20,7 @@ await step("three healthy nodes", page, async () => {
 });
 
 await step("a node that is down is a warning, and can be removed", page, async () => {
-  await kill("node-3");
+  await stopNode("node-3");
   await waitForText(page, ".node-status .warning", "2 of 3 nodes");
   await waitForText(page, ".node", /^node-3Down/);
   // The node refuses the removal until the other nodes have taken over all leadership from node-3.
@@ -35,14 +35,14 @@ await step("a node that is down is a warning, and can be removed", page, async (
 });
 
 await step("a lost quorum is a failure on every view", page, async () => {
-  await kill("node-2");
+  await stopNode("node-2");
   await openView(page, "tail");
   await waitForText(page, ".node-status .failure", "No quorum");
   await waitForText(page, "[role=alert]", "This node reaches 1 of 2 nodes");
 });
 
 await step("a node that does not respond is a failure", page, async () => {
-  await kill("node-1");
+  await stopNode("node-1");
   await waitForText(page, ".node-status .failure", "No response");
 });
 

@@ -122,8 +122,14 @@ paths:
                   readers: {type: array, description: "The consumers, sorted by unacknowledged messages in descending order", items: {$ref: "#/components/schemas/Reader"}}
                   backlog:
                     type: array
-                    description: The length of the queue over the last hour, oldest first, sampled like the backlog in the overview. The last sample is the current length. A session queue has only that sample.
-                    items: {type: object, properties: {at: {type: string, format: date-time}, messages: {type: integer}}}
+                    description: The length and the rates of the queue over the last hour, oldest first, sampled like the backlog in the overview. The last sample is the current state. A session queue has only that sample.
+                    items:
+                      type: object
+                      properties:
+                        at: {type: string, format: date-time}
+                        messages: {type: integer}
+                        in_per_second: {type: number, description: Messages added since the previous sample. 0 in the node's first sample.}
+                        out_per_second: {type: number, description: Messages removed since the previous sample. 0 in the node's first sample.}
                   silent_nodes: {$ref: "#/components/schemas/SilentNodes"}
         default: {$ref: "#/components/responses/Error"}
     put:
@@ -654,6 +660,18 @@ components:
               at: {type: string, format: date-time}
               messages: {type: integer, description: "Messages in all queues except dead-letter queues, including unacknowledged messages"}
               dead_letters: {type: integer, description: Messages in dead-letter queues}
+        cluster_samples:
+          type: array
+          description: >-
+            The totals over the nodes of an embedded cluster, every 10 seconds, oldest first. The last sample has the
+            current values. Empty for a single node and for an external NATS server.
+          items:
+            type: object
+            properties:
+              at: {type: string, format: date-time}
+              connections: {type: integer}
+              in_per_second: {type: number, description: "Messages that clients sent, averaged over 10 seconds"}
+              out_per_second: {type: number, description: "Messages delivered to clients, averaged over 10 seconds"}
         quorum: {$ref: "#/components/schemas/Quorum"}
         caller:
           type: object

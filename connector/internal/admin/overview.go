@@ -26,6 +26,8 @@ type Overview struct {
 	Samples []MetricsSample `json:"samples"`
 	// Backlog holds the totals over all queues of all nodes, oldest first. It is never null.
 	Backlog []TotalBacklogSample `json:"backlog"`
+	// ClusterSamples are ordered like Samples. The list is empty unless the node is part of an embedded cluster.
+	ClusterSamples []ClusterSample `json:"cluster_samples"`
 	// Quorum is null unless the node is part of an embedded cluster.
 	Quorum *Quorum `json:"quorum"`
 	// Caller is the sender of the request.
@@ -82,6 +84,21 @@ type MetricsSample struct {
 type BacklogSample struct {
 	At           time.Time `json:"at"`
 	MessageCount uint64    `json:"messages"`
+}
+
+// QueueSample is the length of one queue, and its rates since the previous sample.
+type QueueSample struct {
+	BacklogSample
+	InPerSecond  float32 `json:"in_per_second"`
+	OutPerSecond float32 `json:"out_per_second"`
+}
+
+// ClusterSample sums up the nodes of an embedded cluster that were up at one point in time. See Node for the fields.
+type ClusterSample struct {
+	At              time.Time `json:"at"`
+	ConnectionCount int       `json:"connections"`
+	InPerSecond     float64   `json:"in_per_second"`
+	OutPerSecond    float64   `json:"out_per_second"`
 }
 
 // TotalBacklogSample sums up all queues except session queues. MessageCount excludes the dead-letter queues.

@@ -76,8 +76,8 @@ type QueueDetail struct {
 	Settings          []QueueSetting    `json:"settings"` // Never null.
 	Subscribers       []QueueSubscriber `json:"readers"`
 	UnresponsiveNodes []string          `json:"silent_nodes"` // See QueueList.
-	// Backlog is the length of the queue over the last hour, oldest first. The last sample is the current length.
-	Backlog []BacklogSample `json:"backlog"`
+	// Backlog is the history of the queue over the last hour, oldest first. The last sample is the current state.
+	Backlog []QueueSample `json:"backlog"`
 }
 
 // The values of QueueDispatch.Mode.

@@ -18,30 +18,50 @@ const (
 	// minBacklogInterval is a little less than historyInterval, so that every tick of the history takes a sample.
 	minBacklogInterval = historyInterval * 9 / 10
 	// backlogIntervalPerQueue spaces out the samples if there are many queues. It bounds both the time spent on
-	// listing queues and the memory: an hour has room for 180,000 queue lengths of 16 bytes.
+	// listing queues and the memory: an hour has room for 180,000 queue samples of 24 bytes.
 	backlogIntervalPerQueue = 20 * time.Millisecond
 )
 
 // queueNameSeed is the seed for the hashes of queue names.
 var queueNameSeed = maphash.MakeSeed()
 
-// backlogHistory holds the lengths of all queues over the last hour. The zero value is ready to use, and its methods
-// are safe for concurrent use.
+// backlogHistory holds the lengths and rates of all queues over the last hour. The zero value is ready to use, and its
+// methods are safe for concurrent use.
 type backlogHistory struct {
 	mu           sync.Mutex
 	samples      []backlogSample // guarded by mu; oldest first
 	nextSampleAt time.Time       // guarded by mu
+	// lastCounters holds the counters of each queue at the time of the last sample, by name hash. It is guarded by mu.
+	lastCounters map[uint64]queueCounters
 }
 
 type backlogSample struct {
-	total   admin.TotalBacklogSample
-	lengths []queueLength // sorted by nameHash; empty queues are omitted
+	total  admin.TotalBacklogSample
+	queues []queueSample // sorted by nameHash; queues that are empty and idle are omitted
 }
 
-// queueLength identifies its queue by a hash, so that the history does not retain the names that clients chose.
-type queueLength struct{ nameHash, messageCount uint64 }
+// queueSample identifies its queue by a hash, so that the history does not retain the names that clients chose.
+type queueSample struct {
+	nameHash, messageCount    uint64
+	inPerSecond, outPerSecond float32 // since the previous sample
+}
 
-func compareNameHashes(a, b queueLength) int { return cmp.Compare(a.nameHash, b.nameHash) }
+type queueCounters struct {
+	createdAt                 time.Time
+	storedCount, removedCount uint64
+}
+
+// ratesSince returns the messages stored and removed per second since the counters had the values in previous.
+func (c queueCounters) ratesSince(previous queueCounters, elapsed time.Duration) (in, out float32) {
+	if !previous.createdAt.Equal(c.createdAt) {
+		previous = queueCounters{} // The queue is new, so its counters started at zero.
+	}
+	// A counter can fall a little if the ledger of markers was unavailable.
+	rate := func(from, to uint64) float32 { return float32(to-min(from, to)) / float32(elapsed.Seconds()) }
+	return rate(previous.storedCount, c.storedCount), rate(previous.removedCount, c.removedCount)
+}
+
+func compareNameHashes(a, b queueSample) int { return cmp.Compare(a.nameHash, b.nameHash) }
 
 // isDue reports whether it is time for the next sample.
 func (h *backlogHistory) isDue(now time.Time) bool {
@@ -71,13 +91,24 @@ func (h *backlogHistory) add(start, now time.Time, listing monitor.Listing, tota
 		BacklogSample:   admin.BacklogSample{At: now.UTC(), MessageCount: totals.Messages},
 		DeadLetterCount: totals.DeadLetterCount,
 	}}
+	var elapsed time.Duration
+	if len(h.samples) > 0 {
+		elapsed = sample.total.At.Sub(h.samples[len(h.samples)-1].total.At)
+	}
+	counters := make(map[uint64]queueCounters, len(listing.Queues))
 	for i := range listing.Queues {
-		if q := &listing.Queues[i]; q.MessageCount > 0 {
-			sample.lengths = append(sample.lengths, queueLength{maphash.String(queueNameSeed, q.Channel), q.MessageCount})
+		q := &listing.Queues[i]
+		s := queueSample{nameHash: maphash.String(queueNameSeed, q.Channel), messageCount: q.MessageCount}
+		counters[s.nameHash] = queueCounters{q.Created, q.TotalStoredCount, q.TotalRemovedCount}
+		if elapsed > 0 {
+			s.inPerSecond, s.outPerSecond = counters[s.nameHash].ratesSince(h.lastCounters[s.nameHash], elapsed)
+		}
+		if s != (queueSample{nameHash: s.nameHash}) {
+			sample.queues = append(sample.queues, s)
 		}
 	}
-	slices.SortFunc(sample.lengths, compareNameHashes)
-	h.samples = append(h.samples, sample)
+	slices.SortFunc(sample.queues, compareNameHashes)
+	h.samples, h.lastCounters = append(h.samples, sample), counters
 }
 
 // totalsAfter returns the totals that were sampled after t, oldest first. The result is not nil.
@@ -94,16 +125,25 @@ func (h *backlogHistory) totalsAfter(t time.Time) []admin.TotalBacklogSample {
 }
 
 // ofQueue returns the samples of one queue, oldest first. A queue that did not exist counts as empty.
-func (h *backlogHistory) ofQueue(channel string) []admin.BacklogSample {
-	key := queueLength{nameHash: maphash.String(queueNameSeed, channel)}
+func (h *backlogHistory) ofQueue(channel string) []admin.QueueSample {
+	key := queueSample{nameHash: maphash.String(queueNameSeed, channel)}
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	samples := make([]admin.BacklogSample, len(h.samples))
+	samples := make([]admin.QueueSample, len(h.samples))
 	for i, s := range h.samples {
 		samples[i].At = s.total.At
-		if index, found := slices.BinarySearchFunc(s.lengths, key, compareNameHashes); found {
-			samples[i].MessageCount = s.lengths[index].messageCount
+		if index, found := slices.BinarySearchFunc(s.queues, key, compareNameHashes); found {
+			q := s.queues[index]
+			samples[i].MessageCount, samples[i].InPerSecond, samples[i].OutPerSecond = q.messageCount, q.inPerSecond, q.outPerSecond
 		}
 	}
 	return samples
+}
+
+// currentSample returns the state of a queue as the last sample of its history.
+func currentSample(q *admin.Queue) admin.QueueSample {
+	return admin.QueueSample{
+		BacklogSample: admin.BacklogSample{At: time.Now().UTC(), MessageCount: q.MessageCount},
+		InPerSecond:   float32(q.InPerSecond), OutPerSecond: float32(q.OutPerSecond),
+	}
 }

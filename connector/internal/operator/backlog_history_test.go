@@ -34,6 +34,28 @@ func TestBacklogHistory(t *testing.T) {
 	}
 }
 
+func TestBacklogHistoryRates(t *testing.T) {
+	var h backlogHistory
+	start := time.Now()
+	for i, q := range []monitor.Queue{
+		{Created: start, TotalStoredCount: 500, TotalRemovedCount: 500},
+		{Created: start, TotalStoredCount: 550, TotalRemovedCount: 520, MessageCount: 30},
+		{Created: start, TotalStoredCount: 560, TotalRemovedCount: 560},           // Empty, but not idle.
+		{Created: start, TotalStoredCount: 559, TotalRemovedCount: 559},           // The counters fell.
+		{Created: start.Add(time.Second), TotalStoredCount: 70, MessageCount: 70}, // Deleted and created again.
+	} {
+		at := start.Add(time.Duration(i) * 10 * time.Second)
+		h.add(at, at, monitor.Listing{Queues: []monitor.Queue{q}}, &metrics.QueueTotals{})
+	}
+	got := ""
+	for _, s := range h.ofQueue("") {
+		got += fmt.Sprintf("%v/%v ", s.InPerSecond, s.OutPerSecond)
+	}
+	if want := "0/0 5/2 1/4 0/0 7/0 "; got != want {
+		t.Errorf("got the rates %q, want %q", got, want)
+	}
+}
+
 // TestBacklogHistoryIsBounded offers a listing of many queues every 10 s for two hours.
 func TestBacklogHistoryIsBounded(t *testing.T) {
 	var h backlogHistory

@@ -30,6 +30,10 @@ func (o *Operator) Overview(historySince time.Time) admin.Overview {
 		waitForScans(o.startQueueScan()) // The node has just started. Its scan takes the first sample.
 	}
 	overview.Backlog, overview.Quorum = o.backlog.totalsAfter(historySince), o.Quorum()
+	overview.ClusterSamples = o.history.clusterSamplesAfter(historySince)
+	if overview.Quorum != nil {
+		overview.ClusterSamples = append(overview.ClusterSamples, newClusterSample(o.clusterNodes().Nodes))
+	}
 	return overview
 }
 

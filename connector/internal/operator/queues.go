@@ -229,7 +229,7 @@ func (o *Operator) Queue(ctx context.Context, name string) (admin.QueueDetail, e
 	}
 	if route.IsSessionQueue {
 		detail, err := o.describeSessionQueue(ctx, route)
-		detail.Backlog = []admin.BacklogSample{{At: time.Now().UTC(), MessageCount: detail.MessageCount}}
+		detail.Backlog = []admin.QueueSample{currentSample(&detail.Queue)}
 		return detail, err
 	}
 	streamName, consumerName := bridge.QueueStream(route.Channel), stream.DurableName
@@ -253,7 +253,7 @@ func (o *Operator) Queue(ctx context.Context, name string) (admin.QueueDetail, e
 		return admin.QueueDetail{}, mapQueueError(name, monitor.ErrNoQueue)
 	}
 	detail := admin.QueueDetail{Queue: list.Queues[index], Dispatch: dispatch}
-	detail.Backlog = append(o.backlog.ofQueue(route.Channel), admin.BacklogSample{At: time.Now().UTC(), MessageCount: detail.MessageCount})
+	detail.Backlog = append(o.backlog.ofQueue(route.Channel), currentSample(&detail.Queue))
 	if detail.Settings, err = o.readSettings(route); err != nil {
 		return admin.QueueDetail{}, err
 	}

@@ -3,6 +3,7 @@ package operator
 import (
 	"context"
 	runtimemetrics "runtime/metrics"
+	"slices"
 	"sync"
 	"time"
 
@@ -19,18 +20,38 @@ const (
 
 // statsHistory holds the samples of the last hour, so that the web UI can show activity from before it was opened.
 type statsHistory struct {
-	mu      sync.Mutex
-	samples []admin.MetricsSample // guarded by mu; oldest first
+	mu             sync.Mutex
+	samples        []admin.MetricsSample // guarded by mu; oldest first
+	clusterSamples []admin.ClusterSample // guarded by mu; oldest first
 }
 
 // add appends a sample and drops the oldest one if the history is full.
 func (h *statsHistory) add(sample admin.MetricsSample) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	if len(h.samples) == maxHistorySamples {
-		h.samples = append(h.samples[:0], h.samples[1:]...)
+	h.samples = appendSample(h.samples, sample)
+}
+
+// addClusterSample is like add, for the totals of an embedded cluster.
+func (h *statsHistory) addClusterSample(sample admin.ClusterSample) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	h.clusterSamples = appendSample(h.clusterSamples, sample)
+}
+
+func appendSample[T any](samples []T, sample T) []T {
+	if len(samples) == maxHistorySamples {
+		samples = slices.Delete(samples, 0, 1)
 	}
-	h.samples = append(h.samples, sample)
+	return append(samples, sample)
+}
+
+// clusterSamplesAfter returns a copy of the cluster's samples taken after t. The result is not nil.
+func (h *statsHistory) clusterSamplesAfter(t time.Time) []admin.ClusterSample {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	samples := append([]admin.ClusterSample{}, h.clusterSamples...)
+	return slices.DeleteFunc(samples, func(s admin.ClusterSample) bool { return !s.At.After(t) })
 }
 
 // samplesAfter returns a copy of the samples taken after t.
@@ -70,6 +91,9 @@ func (o *Operator) StartHistory(ctx context.Context, wg *sync.WaitGroup) {
 			select {
 			case now := <-ticker.C:
 				o.history.add(o.newSample(o.cfg.Node.Sample()))
+				if o.cluster != nil {
+					o.history.addClusterSample(newClusterSample(o.clusterNodes().Nodes))
+				}
 				o.topicBaselines.oldest(now) // Frees the baselines once the topics are no longer being listed.
 				if o.backlog.isDue(now) && o.broker.CheckReady() == nil {
 					o.startQueueScan()
@@ -104,6 +128,17 @@ func (o *Operator) newSample(m metrics.Sample) admin.MetricsSample {
 			roundTripSeconds := time.Since(start).Seconds()
 			sample.NATSRoundTripSeconds = &roundTripSeconds
 		}
+	}
+	return sample
+}
+
+// newClusterSample sums up the given nodes.
+func newClusterSample(nodes []admin.Node) admin.ClusterSample {
+	sample := admin.ClusterSample{At: time.Now().UTC()}
+	for i := range nodes {
+		sample.ConnectionCount += nodes[i].ConnectionCount
+		sample.InPerSecond += nodes[i].InPerSecond
+		sample.OutPerSecond += nodes[i].OutPerSecond
 	}
 	return sample
 }

@@ -39,6 +39,7 @@ type Process struct {
 	Version         string    `json:"version"`
 	StartedAt       time.Time `json:"started_at"`
 	ConnectionCount int       `json:"connections"`
+	MemoryBytes     uint64    `json:"memory_bytes"`
 	IsDraining      bool      `json:"draining"`
 	// InPerSecond and OutPerSecond are the recent rates of SEND and MESSAGE frames.
 	InPerSecond  float64 `json:"in_per_second"`

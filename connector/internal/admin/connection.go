@@ -95,7 +95,7 @@ type ConnectionQuery struct {
 	// DurableID selects the clients that are attached to this durable subscription.
 	DurableID string
 	// SortKey is the sort key, one of the keys of connectionComparators. Sessions are sorted in ascending order for
-	// "connected_at" and in descending order for all other keys.
+	// "connected_at", "username" and "node", and in descending order for all other keys.
 	SortKey string
 	Offset  int
 	Limit   int
@@ -107,6 +107,8 @@ const maxOffsetPlusLimit = 10_000
 // connectionComparators maps each sort key to its comparison function.
 var connectionComparators = map[string]func(a, b *Connection) int{
 	"connected_at":  func(a, b *Connection) int { return a.ConnectedAt.Compare(b.ConnectedAt) },
+	"username":      func(a, b *Connection) int { return cmp.Compare(a.Username, b.Username) },
+	"node":          func(a, b *Connection) int { return cmp.Compare(a.Node, b.Node) },
 	"unacked":       func(a, b *Connection) int { return cmp.Compare(b.Unacked, a.Unacked) },
 	"pending_bytes": func(a, b *Connection) int { return cmp.Compare(b.PendingBytes, a.PendingBytes) },
 	"bytes_in":      func(a, b *Connection) int { return cmp.Compare(b.BytesIn, a.BytesIn) },
@@ -120,7 +122,7 @@ func ParseConnectionQuery(values url.Values) (ConnectionQuery, error) {
 		DurableID: values.Get("durable_id"), SortKey: cmp.Or(values.Get("sort"), "connected_at"),
 	}
 	if connectionComparators[q.SortKey] == nil {
-		return q, &StatusError{http.StatusBadRequest, fmt.Sprintf("invalid sort %q: must be connected_at, unacked, pending_bytes, bytes_in or bytes_out", q.SortKey)}
+		return q, &StatusError{http.StatusBadRequest, fmt.Sprintf("invalid sort %q: must be connected_at, username, node, unacked, pending_bytes, bytes_in or bytes_out", q.SortKey)}
 	}
 	var err error
 	if q.Limit, err = intParam(values, "limit", 100, maxOffsetPlusLimit); err == nil {

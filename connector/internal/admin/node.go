@@ -49,6 +49,7 @@ type Node struct {
 	Version         string     `json:"version"`
 	StartedAt       *time.Time `json:"started_at"`
 	ConnectionCount int        `json:"connections"`
+	MemoryBytes     uint64     `json:"memory_bytes"`   // Memory obtained from the operating system.
 	InPerSecond     float64    `json:"in_per_second"`  // SEND frames, averaged over 10 s.
 	OutPerSecond    float64    `json:"out_per_second"` // MESSAGE frames, averaged over 10 s.
 	Problem         string     `json:"problem"`        // Why the node is not ready or cannot store messages.

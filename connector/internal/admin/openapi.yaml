@@ -62,7 +62,7 @@ paths:
         - {name: topic, in: query, description: "List only the subscribers of this topic. Use the topic name, such as prices.eur.", schema: {type: string}}
         - {name: durable_id, in: query, description: List only the clients that are attached to the durable subscription with this ID, schema: {type: string}}
         - {name: id, in: query, description: List only the connection with this ID, schema: {type: string}}
-        - {name: sort, in: query, description: "The sort key. connected_at sorts in ascending order, and the other keys in descending order.", schema: {type: string, enum: [connected_at, unacked, pending_bytes, bytes_in, bytes_out], default: connected_at}}
+        - {name: sort, in: query, description: "The sort key. connected_at, username and node sort in ascending order, and the other keys in descending order.", schema: {type: string, enum: [connected_at, username, node, unacked, pending_bytes, bytes_in, bytes_out], default: connected_at}}
         - {name: offset, in: query, schema: {type: integer, minimum: 0, default: 0}}
         - {name: limit, in: query, schema: {type: integer, minimum: 0, maximum: 10000, default: 100}}
       responses:
@@ -700,6 +700,7 @@ components:
         version: {type: string}
         started_at: {type: [string, "null"], format: date-time}
         connections: {type: integer}
+        memory_bytes: {type: integer, description: Memory that the process has obtained from the operating system}
         in_per_second: {type: number, description: "Messages that the node's clients sent, averaged over 10 seconds"}
         out_per_second: {type: number, description: "Messages delivered to the node's clients, averaged over 10 seconds"}
         problem: {type: string, description: Why the node is not ready or cannot store messages. Empty if the node is healthy.}
@@ -774,6 +775,15 @@ components:
         destination: {type: string}
         stream: {type: string}
         consumer: {type: string}
+        replicas:
+          type: array
+          description: The copies of the queue, the leader first. Omitted if the queue is not replicated, has no leader, or is bound.
+          items:
+            type: object
+            properties:
+              server: {type: string, description: "The NATS server. In an embedded cluster, it has the name of its node."}
+              leader: {type: boolean}
+              online: {type: boolean, description: False if the leader has not heard from the server for 5 seconds}
         bound: {type: boolean, description: True if destinations.bindings maps the queue to an existing JetStream stream and consumer}
         messages: {type: integer, description: "The number of messages, including unacknowledged messages"}
         unacked: {type: integer, description: Messages that STOMP clients have not yet acknowledged}

@@ -38,8 +38,17 @@ type Queue struct {
 	// Arguments holds the queue's arguments in effect, from its creator, the settings or an operator. The keys are
 	// those of queues.settings, and auto_delete. It is never null.
 	Arguments map[string]string `json:"arguments"`
+	// Replicas lists the copies of a replicated queue, the leader first. It is omitted for other queues.
+	Replicas []QueueReplica `json:"replicas,omitempty"`
 	// Warning is a short warning if the queue needs attention, and otherwise empty.
 	Warning string `json:"remark"`
+}
+
+// QueueReplica is the copy of a queue on one NATS server. In an embedded cluster, a server has the name of its node.
+type QueueReplica struct {
+	Server   string `json:"server"`
+	IsLeader bool   `json:"leader"`
+	IsActive bool   `json:"online"` // False if the leader has not heard from the server for five seconds.
 }
 
 // SessionQueueSummary sums up the session queues of all nodes. Except for QueueCount, its fields are as in Queue.

@@ -16,7 +16,7 @@ import (
 // describeProcess returns the state of this node's STOMP server. It may be called while the server starts.
 func (o *Operator) describeProcess() cluster.Process {
 	p := cluster.Process{Version: o.cfg.Version, StartedAt: o.createdAt, IsDraining: o.cfg.Env.Draining.Load()}
-	p.ConnectionCount = o.cfg.Sessions.ClientCount()
+	p.ConnectionCount, p.MemoryBytes = o.cfg.Sessions.ClientCount(), usedMemoryBytes()
 	p.InPerSecond, p.OutPerSecond = o.history.messageRates(o.createdAt)
 	if err := o.cfg.Node.Ready(); err != nil {
 		p.Problem = err.Error()
@@ -44,7 +44,7 @@ func newAdminNode(n cluster.Node, natsServer string) admin.Node {
 		return node
 	}
 	node.Version, node.StartedAt, node.NATSServer = n.Process.Version, &n.Process.StartedAt, natsServer
-	node.ConnectionCount, node.Problem = n.Process.ConnectionCount, n.Process.Problem
+	node.ConnectionCount, node.MemoryBytes, node.Problem = n.Process.ConnectionCount, n.Process.MemoryBytes, n.Process.Problem
 	node.InPerSecond, node.OutPerSecond = n.Process.InPerSecond, n.Process.OutPerSecond
 	if s := n.Store; s != nil {
 		node.Disk = &admin.Disk{UsedBytes: s.UsedBytes, FreeBytes: s.FreeBytes, TotalBytes: s.TotalBytes}

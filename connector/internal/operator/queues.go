@@ -134,6 +134,11 @@ func (o *Operator) Queues(ctx context.Context) (admin.QueueList, error) {
 		if !q.OldestMessageAt.IsZero() {
 			adminQueue.OldestMessageAt = &q.OldestMessageAt
 		}
+		if replicas := q.Replicas(); len(replicas) > 1 {
+			for _, r := range replicas {
+				adminQueue.Replicas = append(adminQueue.Replicas, admin.QueueReplica(r))
+			}
+		}
 		recentlySelected := 0
 		for _, usage := range usagePerNode {
 			recentlySelected += usage[q.Channel].RecentlySelected

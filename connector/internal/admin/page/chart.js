@@ -11,6 +11,9 @@ let maxTimeSpan = timeSpans[0][0];
 // timeSpanButtons returns the switch for the time range of all charts. onChange must update the visible charts.
 export const timeSpanButtons = (onChange) => buttonGroup("Chart time range", timeSpans, maxTimeSpan, (value) => { maxTimeSpan = value; onChange(); });
 
+// inAndOut returns the series of a chart of rates, given the names of their values in a point.
+export const inAndOut = (inName, outName) => [{ name: "in", color: "blue", value: (point) => point[inName] }, { name: "out", color: "green", value: (point) => point[outName] }];
+
 // gridStep returns the distance between grid lines: 1, 2 or 5 times a power of ten, or a power of two for bytes.
 function gridStep(maxValue, isBytes) {
   const minStep = maxValue / 4;

@@ -1,14 +1,15 @@
 // The building blocks of the views. A tone is "ok", "warning", "failure", "info" or "neutral".
-import { classes, h, svg } from "./dom.js";
+import { breakable, classes, h, svg } from "./dom.js";
 import { toSentence } from "./format.js";
 import { icon } from "./icons.js";
+import { node } from "./node.js";
 
 // page returns the root element of a view. back is the [URL, text] of the list that a detail view belongs to.
 export function page({ title, status, subtitle, back, actions }, ...content) {
   return h("section", { class: "stack" },
     h("div", { class: "page-header" },
       h("div", {}, back && h("a", { class: "back", href: back[0] }, icon("left"), back[1]),
-        h("div", { class: "title" }, h("h1", {}, title), status), subtitle && h("p", {}, subtitle)),
+        h("div", { class: "title" }, h("h1", {}, typeof title === "string" ? breakable(title) : title), status), subtitle && h("p", {}, subtitle)),
       actions && h("div", { class: "actions" }, actions)),
     content);
 }
@@ -32,8 +33,12 @@ export const badge = (tone, text) => h("span", { class: `badge ${tone}` }, tone 
 export const banner = (tone, title, content, actions) =>
   h("div", { class: `banner ${tone}`, role: tone === "failure" && "alert" }, icon(tone), h("div", {}, title && [h("b", {}, title), " "], content), actions);
 
-// errorBanner explains a failed request.
-export const errorBanner = (title, err) => banner("failure", title, withCode(toSentence(err.message)));
+// errorBanner explains a failed request. Without a quorum, the banner above the view already gives the cause.
+export const errorBanner = (title, err) => err.status === 503 && node.overview?.quorum?.state === "lost"
+  ? banner("info", title, "This page updates when the cluster has a quorum again.") : banner("failure", title, withCode(toSentence(err.message)));
+
+// loadingSlot returns a slot that shows a notice until its content is drawn for the first time.
+export const loadingSlot = () => h("div", { class: "slot" }, h("p", { class: "loading" }, "Loading…"));
 
 // silentNodesBanner warns that a list lacks the data of nodes that did not respond.
 export const silentNodesBanner = (names) => names.length > 0 && banner("warning", "Some data is missing.", `These nodes did not respond: ${names.join(", ")}.`);
@@ -51,7 +56,7 @@ export const meter = (fraction, tone = "blue") => svg("svg", { class: `meter ${t
 // definitionList renders [name, value] pairs. Pairs with an undefined or empty value are omitted.
 export function definitionList(list) {
   return h("dl", { class: "definitions" }, list.filter(([, value]) => value !== undefined && value !== "")
-    .map(([name, value]) => h("div", {}, h("dt", {}, name), h("dd", {}, value))));
+    .map(([name, value]) => h("div", {}, h("dt", {}, name), h("dd", {}, typeof value === "string" ? breakable(value) : value))));
 }
 
 // brand renders the logo and the name as a link to the overview.

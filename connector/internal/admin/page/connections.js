@@ -1,12 +1,13 @@
 // The connection list and the detail view of one connection.
 import { fetchJSON, encodeName } from "./api.js";
-import { banner, card, definitionList, emptyState, errorBanner, page, silentNodesBanner, stats } from "./components.js";
+import { banner, card, definitionList, emptyState, errorBanner, loadingSlot, page, silentNodesBanner, stats } from "./components.js";
 import { button, checkbox, saveStateInURL, searchInput } from "./controls.js";
 import { openDialog } from "./dialog.js";
 import { h, setText, setChildren, slot, updateChildren } from "./dom.js";
-import { formatTime, formatCount, pluralize, formatBytes, formatAge } from "./format.js";
+import { formatTime, formatCount, pluralize, formatByteRate, formatBytes, formatAge } from "./format.js";
 import { Grid, listState } from "./grid.js";
 import { startPolling } from "./poll.js";
+import { queueURL } from "./queue_status.js";
 import { table } from "./table.js";
 
 const pageSize = 100, maxRows = 10_000;
@@ -17,23 +18,40 @@ export const loginName = (c) => c.username || "(anonymous)";
 // connectionURL returns the link to a connection's view.
 export const connectionURL = (id) => `#/connections/${encodeName(id)}`;
 
+const minRateIntervalMs = 1000;
+
+// withRates adds byte rates to a connection, measured since the same connection was loaded before. previous may be
+// undefined, and the rates are then missing.
+function withRates(c, previous) {
+  const loadedAt = performance.now(), elapsedMs = loadedAt - previous?.loadedAt;
+  if (elapsedMs < minRateIntervalMs) return previous;
+  const rate = (name) => previous && formatByteRate((c[name] - previous[name]) * 1000 / elapsedMs);
+  return { ...c, loadedAt, inRate: rate("bytes_in"), outRate: rate("bytes_out") };
+}
+
 const columns = (showNode) => [
-  { title: "User", cell: loginName },
+  { title: "User", key: "username", ascending: true, cell: loginName, detail: (c) => h("small", { class: "narrow-screen-only" }, c.remote_addr) },
   { title: "Client address", width: "9.5rem", wideScreenOnly: true, cell: (c) => c.remote_addr },
-  { title: "Protocol", width: "5rem", wideScreenOnly: true, tooltip: "Transport and STOMP version", cell: (c) => `${c.transport} ${c.version}` },
-  showNode && { title: "Node", width: "6.5rem", wideScreenOnly: true, cell: (c) => c.node },
+  { title: "Protocol", width: "4.75rem", wideScreenOnly: true, tooltip: "Transport and STOMP version", cell: (c) => `${c.transport} ${c.version}` },
+  showNode && { title: "Node", key: "node", ascending: true, width: "5.5rem", wideScreenOnly: true, isName: true, cell: (c) => c.node },
   { title: "Age", key: "connected_at", width: "5.25rem", number: true, wideScreenOnly: true, tooltip: "Time since the client connected", cell: (c) => formatAge(c.connected_at) },
   { title: "Subscriptions", width: "6.25rem", number: true, wideScreenOnly: true, cell: (c) => formatCount(c.subscriptions.length) },
   { title: "Unacked", key: "unacked", width: "5.25rem", number: true, tooltip: "Messages that the client has not acknowledged", cell: (c) => formatCount(c.unacked) },
   { title: "Send buffer", key: "pending_bytes", width: "6.25rem", number: true, tooltip: "Bytes waiting to be sent to the client", cell: (c) => formatBytes(c.pending_bytes) },
-  { title: "From client", key: "bytes_in", width: "6rem", number: true, wideScreenOnly: true, tooltip: "Total bytes received from the client", cell: (c) => formatBytes(c.bytes_in) },
-  { title: "To client", key: "bytes_out", width: "5.5rem", number: true, wideScreenOnly: true, tooltip: "Total bytes sent to the client", cell: (c) => formatBytes(c.bytes_out) },
+  {
+    title: "From client", key: "bytes_in", width: "6rem", number: true, wideScreenOnly: true, tooltip: "Total bytes received from the client, and the current rate",
+    cell: (c) => formatBytes(c.bytes_in), detail: (c) => h("small", {}, c.inRate),
+  },
+  {
+    title: "To client", key: "bytes_out", width: "5.5rem", number: true, wideScreenOnly: true, tooltip: "Total bytes sent to the client, and the current rate",
+    cell: (c) => formatBytes(c.bytes_out), detail: (c) => h("small", {}, c.outRate),
+  },
 ].filter(Boolean);
 
 // connectionListView lists the connections, loading pages as they scroll into view. Its URL query has search, sort,
 // reverse and scope.
 export function connectionListView(query) {
-  const state = { ...listState(query, columns(), "connected_at"), scope: query.get("scope") ?? "cluster" };
+  const state = { ...listState(query, columns(true), "connected_at"), scope: query.get("scope") ?? "cluster" };
   const totalLabel = h("span", { class: "total", role: "status" }), banners = slot(), gridContainer = slot(), loadingPages = new Set();
   let pages = new Map(), visibleRange = [0, 0], generation = 0, grid;
 
@@ -42,7 +60,8 @@ export function connectionListView(query) {
     const requestGeneration = generation, { search, sort } = state, scope = state.scope === "cluster" ? "cluster" : "";
     const { connections, total, silent_nodes: silentNodes } = await fetchJSON("connections", { query: { search, sort, scope, offset: index * pageSize, limit: pageSize }, signal });
     if (requestGeneration !== generation) return;
-    pages.set(index, connections);
+    const previousByID = new Map([...pages.values()].flat().map((c) => [c.id, c]));
+    pages.set(index, connections.map((c) => withRates(c, previousByID.get(c.id))));
     setText(totalLabel, pluralize(total, "connection"));
     updateChildren(banners, silentNodesBanner(silentNodes),
       total > maxRows && banner("info", "", `Only the first ${formatCount(maxRows)} connections are shown. Use the search to find the others.`));
@@ -87,8 +106,15 @@ export function connectionListView(query) {
   return { element, dispose: polling.stop };
 }
 
+// destinationURL returns the link to the source of a subscription's messages, if that source has a view.
+function destinationURL(s) {
+  if (s.durable_id) return `#/subscriptions/${encodeName(s.durable_id)}`;
+  if (s.pattern === "queues") return queueURL(s.channel);
+  return s.pattern.startsWith("events") && `#/topics/${encodeName(s.channel)}`;
+}
+
 const subscriptionColumns = [
-  { title: "Destination", class: "wraps", cell: (s) => s.durable_id ? h("a", { href: `#/subscriptions/${encodeName(s.durable_id)}` }, s.filter) : s.filter },
+  { title: "Destination", class: "wraps", cell: (s) => destinationURL(s) ? h("a", { href: destinationURL(s) }, s.filter) : s.filter },
   { title: "ID", class: "name", wideScreenOnly: true, cell: (s) => s.id },
   { title: "Ack mode", wideScreenOnly: true, cell: (s) => s.browser ? "queue browser" : s.ack },
   { title: "Selector", class: "selector", cell: (s) => s.selector && h("code", {}, s.selector), isUsed: (s) => s.selector },
@@ -111,8 +137,8 @@ const renderConnection = (c) => [
     { label: "Connected for", value: formatAge(c.connected_at) },
     { label: "Unacked", value: formatCount(c.unacked) },
     { label: "Send buffer", value: formatBytes(c.pending_bytes) },
-    { label: "From client", value: formatBytes(c.bytes_in), detail: pluralize(c.frames_in, "frame") },
-    { label: "To client", value: formatBytes(c.bytes_out), detail: pluralize(c.frames_out, "frame") },
+    { label: "From client", value: formatBytes(c.bytes_in), detail: [c.inRate && `${c.inRate}, `, pluralize(c.frames_in, "frame")] },
+    { label: "To client", value: formatBytes(c.bytes_out), detail: [c.outRate && `${c.outRate}, `, pluralize(c.frames_out, "frame")] },
   ]),
   card({ title: "Subscriptions" }, table({ label: "Subscriptions", columns: subscriptionColumns, rows: c.subscriptions, emptyText: "This connection has no subscriptions." })),
   h("div", { class: "columns" },
@@ -123,9 +149,11 @@ const renderConnection = (c) => [
 
 // connectionView shows one connection and lets the user close it.
 export function connectionView(id) {
-  const title = h("span", {}, "Connection"), actions = slot(), content = slot();
+  const title = h("span", {}, "Connection"), actions = slot(), content = loadingSlot();
+  let c;
   const polling = startPolling(3000, async (signal) => {
-    const { connections: [c] } = await fetchJSON("connections", { query: { id, scope: "cluster" }, signal });
+    const { connections: [latest] } = await fetchJSON("connections", { query: { id, scope: "cluster" }, signal });
+    c = latest && withRates(latest, c);
     if (c) setText(title, loginName(c));
     updateChildren(actions, c && button("Close connection", { class: "danger needs-write", onclick: () => closeConnection(id, polling.pollNow) }));
     updateChildren(content, c ? renderConnection(c) : h("div", { class: "card" }, emptyState("connection", "This connection is closed")));

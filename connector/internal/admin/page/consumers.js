@@ -7,7 +7,7 @@ import { table } from "./table.js";
 
 const columns = [
   { title: "User", class: "name", cell: loginName },
-  { title: "Client address", wideScreenOnly: true, cell: (r) => r.remote_addr },
+  { title: "Client address", cell: (r) => r.remote_addr },
   { title: "Node", wideScreenOnly: true, cell: (r) => r.node },
   { title: "Ack mode", wideScreenOnly: true, cell: (r) => r.ack },
   { title: "Selector", class: "selector", cell: (r) => r.selector && h("code", {}, r.selector), isUsed: (r) => r.selector },

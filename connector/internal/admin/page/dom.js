@@ -25,6 +25,9 @@ export const svg = (tag, attributes, ...children) => populate(document.createEle
 // slot returns a container for content that is drawn later. It does not affect the layout.
 export const slot = () => h("div", { class: "slot" });
 
+// breakable returns a name that wraps after its dots and slashes, rather than in the middle of a word.
+export const breakable = (name) => name.split(/(?<=[./])/).map((part, i) => [i > 0 && h("wbr"), part]);
+
 // classes joins class names, and skips the empty ones.
 export const classes = (...names) => names.filter(Boolean).join(" ") || undefined;
 

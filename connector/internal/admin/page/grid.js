@@ -1,5 +1,5 @@
 // A long, sortable table. It can have any number of rows, because only the visible ones are in the DOM.
-import { classes, h, updateChildren } from "./dom.js";
+import { breakable, classes, h, updateChildren } from "./dom.js";
 import { icon } from "./icons.js";
 import { chevronCell, chevronHeader, columnClasses, followRowLink } from "./table.js";
 
@@ -9,7 +9,8 @@ let gridCount = 0;
 
 // Grid is a scrollable, sortable table. A column has a title, a width, and a cell function that returns a string or an
 // element for a row. Optional fields of a column: number (numeric alignment), wideScreenOnly, key (its sort key),
-// ascending (the key sorts in ascending order), tooltip, and tone (returns the tone of a row's cell).
+// ascending (the key sorts in ascending order), tooltip, tone (returns the tone of a row's cell), isName (the cell is a
+// string that may take two lines) and detail (returns a second, smaller line).
 //
 // get returns the row at an index, or undefined if it is not loaded yet. onRange is called with the range of rendered
 // rows. href returns the link of a row. empty is shown when the table has no rows.
@@ -29,7 +30,7 @@ export class Grid {
     this.body = h("tbody", {}, this.topSpacer, this.bottomSpacer);
     this.table = h("table", { role: "grid", "aria-label": label }, h("thead", {}, h("tr", {}, this.headerCells, chevronHeader())), this.body);
     // In a narrow window the table scrolls sideways. Otherwise the column without a width would shrink to nothing.
-    this.table.style.setProperty("--min-width", `calc(${columns.map((column) => column.width ?? "10rem").join(" + ")})`);
+    this.table.style.setProperty("--min-width", `calc(${columns.map((column) => column.width ?? "7rem").join(" + ")} + var(--chevron-width))`);
     this.emptyNotice = h("div", { hidden: true }, empty);
     this.viewport = h("div", {
       class: "grid", tabindex: "0", role: "group", "aria-label": `${label}. Use the arrow keys to select a row. Press Enter to open it.`,
@@ -109,8 +110,9 @@ export class Grid {
     updateChildren(row, this.columns.map((column, i) => {
       if (value === undefined) return h("td", { class: columnClasses(column) });
       const content = column.cell(value), isZero = column.number && /^0( |\/|$)/.test(content);
+      const text = column.isName ? h("span", { class: "two-lines", title: content }, breakable(content)) : content;
       return h("td", { class: classes(columnClasses(column), isZero && "zero", column.tone?.(value)) },
-        i === 0 ? h("a", { href: this.href(value), title: content, tabindex: "-1" }, content) : content);
+        i === 0 ? h("a", { href: this.href(value), title: content, tabindex: "-1" }, text) : text, column.detail?.(value));
     }), chevronCell());
   }
 

@@ -17,7 +17,7 @@ export function nodeHealth() {
   const { quorum, not_ready: notReadyReason, warnings } = overview, failedCheck = overview.checks.find((check) => !check.ok);
   if (quorum?.state === "lost") {
     return problem("failure", "No quorum", "The cluster cannot store or deliver queued messages.",
-      `This node reaches ${quorum.nodes_up} of ${quorum.nodes} nodes, and the cluster needs ${quorum.needed}. It recovers by itself when enough nodes are running`);
+      `This node reaches ${quorum.nodes_up} of ${quorum.nodes} nodes, and the cluster needs ${quorum.needed}. Start the other nodes or repair the network, and it recovers by itself`);
   }
   if (quorum?.state === "electing") return problem("warning", "Electing", "The cluster is electing a leader.", "This normally takes a few seconds. Clients may have to wait");
   if (notReadyReason) return problem("failure", "Not ready", "This node cannot serve clients.", notReadyReason);

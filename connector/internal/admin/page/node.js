@@ -1,5 +1,5 @@
-// The state of this node, shared by all views: the latest overview, and one hour of its samples (points) and of the
-// backlog of all queues.
+// The state of this node, shared by all views: the latest overview, and one hour of its samples (points), of the
+// backlog of all queues, and of the totals of an embedded cluster (clusterPoints).
 import { fetchJSON, token } from "./api.js";
 import { startPolling } from "./poll.js";
 
@@ -7,7 +7,7 @@ import { startPolling } from "./poll.js";
 const fullResolutionAge = 10 * 60e3, maxAge = 60 * 60e3, coarseInterval = 9e3;
 const minSampleGap = 1e3; // Rates over a shorter interval would be meaningless spikes.
 
-export const node = { overview: null, points: [], backlog: [], pollError: null, polledAt: 0 };
+export const node = { overview: null, points: [], backlog: [], clusterPoints: [], pollError: null, polledAt: 0 };
 
 const listeners = new Set();
 
@@ -25,8 +25,14 @@ function toPoint(sample, previous) {
   const perSecond = (name) => previous ? Math.max(0, sample[name] - previous.sample[name]) * 1000 / (time - previous.time) : null;
   return {
     time, sample,
-    messagesIn: perSecond("messages_in"), messagesOut: perSecond("messages_out"), bytesIn: perSecond("bytes_in"), bytesOut: perSecond("bytes_out"), errors: perSecond("errors"),
+    in_per_second: perSecond("messages_in"), out_per_second: perSecond("messages_out"), bytesIn: perSecond("bytes_in"), bytesOut: perSecond("bytes_out"), errors: perSecond("errors"),
   };
+}
+
+// appendSamples returns the points that are not too old, followed by the new samples.
+function appendSamples(points, samples, now) {
+  const newPoints = samples.map((sample) => ({ ...sample, time: Date.parse(sample.at) }));
+  return [...points.filter(({ time }) => now - time < maxAge && !(time >= newPoints[0]?.time)), ...newPoints];
 }
 
 function applyOverview(response) {
@@ -42,8 +48,9 @@ function applyOverview(response) {
     if (keep) lastKeptTime = time;
     return keep;
   });
-  const newBacklog = response.backlog.map((sample) => ({ ...sample, time: Date.parse(sample.at) }));
-  node.backlog = [...node.backlog.filter(({ time }) => now - time < maxAge && !(time >= newBacklog[0]?.time)), ...newBacklog];
+  node.backlog = appendSamples(node.backlog, response.backlog, now);
+  // The last sample of the cluster is its current state, which the next response replaces.
+  node.clusterPoints = appendSamples(node.clusterPoints.slice(0, -1), response.cluster_samples, now);
   node.overview = response;
 }
 

@@ -1,6 +1,6 @@
 // The view of all nodes, with their disks and replicas.
 import { encodeName, fetchJSON } from "./api.js";
-import { badge, banner, card, definitionList, errorBanner, meter, page, stats, withCode } from "./components.js";
+import { badge, banner, card, definitionList, errorBanner, loadingSlot, meter, page, stats, withCode } from "./components.js";
 import { button } from "./controls.js";
 import { openDialog } from "./dialog.js";
 import { h, slot, updateChildren } from "./dom.js";
@@ -46,7 +46,10 @@ function renderDisk({ free_bytes: free, total_bytes: total }) {
     total > 0 && meter(usedFraction, usedFraction > 0.9 ? "warning" : "blue"));
 }
 
-function renderReplicas({ streams, not_current: behindCount }) {
+function renderReplicas({ streams, not_current: behindCount }, quorum) {
+  if (quorum.state === "lost") {
+    return h("div", { class: "gauge" }, h("p", {}, h("span", { class: "muted" }, "Replicas"), h("span", {}, h("b", {}, formatCount(streams)), " without a quorum")), meter(1, "failure"));
+  }
   return h("div", { class: "gauge" },
     h("p", {}, h("span", { class: "muted" }, "Replicas"), h("span", {}, h("b", {}, formatCount(Math.max(0, streams - behindCount))), ` of ${formatCount(streams)} up to date`)),
     meter(streams > 0 ? 1 - behindCount / streams : 1, behindCount > 0 ? "warning" : "ok"));
@@ -62,35 +65,37 @@ const removeNode = (name, onChange) => openDialog({
   },
 });
 
-const renderDownNode = (n, mode, onChange) => h("div", { class: "card-body stack" },
+const renderDownNode = (n, { mode, quorum }, onChange) => h("div", { class: "card-body stack" },
   h("p", {}, n.down_since ? `This node has not responded for ${formatAge(n.down_since)}, since ${formatTime(n.down_since, "date")}.` : "This node does not respond."),
-  mode === "cluster" && [h("p", { class: "muted" }, "Start it again, and it catches up by itself. If its machine is lost, start a new node and then remove this one."),
+  quorum?.state === "lost" ? h("p", { class: "muted" }, "Start it again. A node cannot be removed without a quorum.") : mode === "cluster" && [
+    h("p", { class: "muted" }, "Start it again, and it catches up by itself. If its machine is lost, start a new node and then remove this one."),
     h("div", { class: "needs-write" }, button("Remove node", { icon: "delete", class: "danger", onclick: () => removeNode(n.name, onChange) }))]);
 
-const renderRunningNode = (n, mode) => [
-  n.disk && h("div", { class: "card-body stack gauges" }, renderDisk(n.disk), mode === "cluster" && n.replicas && renderReplicas(n.replicas)),
+const renderRunningNode = (n, { mode, quorum }) => [
+  n.disk && h("div", { class: "card-body stack gauges" }, renderDisk(n.disk), mode === "cluster" && n.replicas && renderReplicas(n.replicas, quorum)),
   definitionList([
     ["Stored data", n.disk ? formatBytes(n.disk.used_bytes) : ""],
     mode === "cluster" ? ["Leader of", n.replicas ? pluralize(n.replicas.leading, "stream") : ""] : ["Streams", n.replicas ? formatCount(n.replicas.streams) : ""],
-    ["Connections", formatCount(n.connections)], ["Messages", `${formatMessageRate(n.in_per_second)} in, ${formatMessageRate(n.out_per_second)} out`],
+    ["Memory", n.memory_bytes ? formatBytes(n.memory_bytes) : ""], ["Connections", formatCount(n.connections)], ["Messages", `${formatMessageRate(n.in_per_second)} in, ${formatMessageRate(n.out_per_second)} out`],
     ["Uptime", n.started_at ? formatAge(n.started_at) : ""], ["Version", n.version], ["NATS server", mode === "external" ? n.nats_server : ""],
   ]),
 ];
 
-function renderNode(n, mode, onChange) {
+function renderNode(n, list, onChange) {
   const [tone, state] = n.state === "up" && n.problem ? ["failure", "Not ready"] : stateBadges[n.state];
   return card({ title: n.name, class: "node", note: [n.self && badge("neutral", "this node"), n.leader && badge("info", "leader")], actions: badge(tone, state) },
-    isUp(n) ? renderRunningNode(n, mode) : renderDownNode(n, mode, onChange));
+    isUp(n) ? renderRunningNode(n, list) : renderDownNode(n, list, onChange));
 }
 
 // nodeListView shows one card for each node.
 export function nodeListView() {
-  const subtitle = h("span"), banners = slot(), content = slot();
+  const subtitle = h("span"), banners = loadingSlot(), content = slot();
   const polling = startPolling(3000, async (signal) => {
     const list = await fetchJSON("nodes", { signal });
     updateChildren(subtitle, modeDescriptions[list.mode]);
-    updateChildren(banners, list.problems.length > 0 && banner("warning", "", h("ul", {}, list.problems.map((text) => h("li", {}, withCode(toSentence(text)))))));
-    updateChildren(content, renderStats(list), h("div", { class: "columns" }, list.nodes.map((n) => renderNode(n, list.mode, polling.pollNow))));
+    const problems = list.problems.filter((text) => !text.includes("has no quorum")); // It has its own banner above the view.
+    updateChildren(banners, problems.length > 0 && banner("warning", "", h("ul", {}, problems.map((text) => h("li", {}, withCode(toSentence(text)))))));
+    updateChildren(content, renderStats(list), h("div", { class: "columns" }, list.nodes.map((n) => renderNode(n, list, polling.pollNow))));
   }, (err) => updateChildren(banners, errorBanner("The nodes could not be loaded.", err)));
   return { element: page({ title: "Nodes", subtitle }, banners, content), dispose: polling.stop };
 }

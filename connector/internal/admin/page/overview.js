@@ -1,6 +1,6 @@
 // The overview: headline numbers, charts, problems, and details of the node's setup.
 import { fetchJSON } from "./api.js";
-import { Charts, timeSpanButtons } from "./chart.js";
+import { Charts, inAndOut, timeSpanButtons } from "./chart.js";
 import { banner, card, definitionList, errorBanner, page, stats, withCode } from "./components.js";
 import { h, slot, updateChildren } from "./dom.js";
 import { formatAge, formatByteRate, formatBytes, formatCompact, formatCount, formatLatency, formatMessageRate, pluralize, toSentence } from "./format.js";
@@ -15,7 +15,6 @@ import { storageBanners } from "./queue_status.js";
 
 const maxWarnings = 10;
 
-const inAndOut = (inName, outName) => [{ name: "in", color: "blue", value: (point) => point[inName] }, { name: "out", color: "teal", value: (point) => point[outName] }];
 const sampleSeries = (name) => [{ color: "blue", value: (point) => point.sample[name] }];
 
 const mainCharts = [
@@ -23,7 +22,10 @@ const mainCharts = [
     title: "Backlog", scope: () => "all queues", format: formatCount, formatAxis: formatCompact,
     series: [{ name: "queued", color: "blue", value: (point) => point.messages }, { name: "dead letters", color: "warning", value: (point) => point.dead_letters }],
   },
-  { title: "Message rates", scope: () => "this node", format: formatMessageRate, formatAxis: formatCompact, series: inAndOut("messagesIn", "messagesOut") },
+  {
+    title: "Message rates", scope: () => node.overview.quorum ? "all nodes" : "this node", format: formatMessageRate, formatAxis: formatCompact,
+    series: inAndOut("in_per_second", "out_per_second"),
+  },
 ];
 
 const nodeCharts = [
@@ -36,7 +38,24 @@ const nodeCharts = [
   },
 ];
 
-function renderWarnings({ warnings }) {
+// ratePoints returns the points of the chart of message rates. Only an embedded cluster has a history of all nodes.
+const ratePoints = () => node.overview.quorum ? node.clusterPoints : node.points;
+
+// backlogPoints returns the history of the backlog. It ends with the latest list of queues, like the headline numbers.
+function backlogPoints(queueList) {
+  if (!queueList || queueList.offline_streams.length > 0) return node.backlog;
+  const time = node.points.at(-1).time, total = (isDead) => queueList.queues.reduce((sum, q) => isDeadLetterQueue(q) === isDead ? sum + q.messages : sum, 0);
+  return [...node.backlog.filter((point) => point.time < time), { time, messages: total(false), dead_letters: total(true) }];
+}
+
+// renderStorageBanners omits the servers that a warning already reports as down.
+function renderStorageBanners(queueList, { warnings }) {
+  const isReported = (name) => warnings.some((warning) => warning.kind === "missing_node" && warning.key === name);
+  return storageBanners({ ...queueList, absent_servers: queueList.absent_servers.filter((name) => !isReported(name)) });
+}
+
+function renderWarnings(overview) {
+  const warnings = overview.warnings.filter((warning) => warning.kind !== "no_quorum"); // It has its own banner above the view.
   const moreCount = warnings.length - maxWarnings;
   return warnings.length > 0 && banner("warning", "", h("ul", {}, warnings.slice(0, maxWarnings).map((warning) => h("li", {}, withCode(toSentence(warning.text)))),
     moreCount > 0 && h("li", {}, `And ${formatCount(moreCount)} more.`)));
@@ -46,10 +65,10 @@ function renderWarnings({ warnings }) {
 function renderStats(point, { queues: queueList, nodes: nodeList }) {
   const all = queueList?.queues ?? [], queues = all.filter((q) => !isDeadLetterQueue(q)), deadLetterQueues = all.filter((q) => isDeadLetterQueue(q) && q.messages > 0);
   const total = (list, name) => queueList ? formatCount(list.reduce((sum, q) => sum + q[name], 0)) : "–";
-  // A single node uses the latest point of its chart, which is more recent than the rate in the node list.
-  const rate = (name, ownRate) => {
-    const value = nodeList?.nodes.length > 1 ? nodeTotal(nodeList, (n) => n[name]) : ownRate;
-    return nodeList && value !== null ? formatMessageRate(value) : "–";
+  // The rates are the latest point of their chart, unless that chart omits the other nodes on an external NATS server.
+  const rate = (name) => {
+    const value = nodeList?.nodes.length > 1 && !nodeList.quorum ? nodeTotal(nodeList, (n) => n[name]) : point?.[name];
+    return nodeList && Number.isFinite(value) ? formatMessageRate(value) : "–";
   };
   const scope = nodeList?.nodes.length > 1 ? "on all nodes" : "on this node";
   return stats([
@@ -58,8 +77,8 @@ function renderStats(point, { queues: queueList, nodes: nodeList }) {
       label: "Dead letters", value: total(deadLetterQueues, "messages"), tone: deadLetterQueues.length > 0 && "warning", href: "#/queues?sort=dead",
       detail: queueList && `in ${pluralize(deadLetterQueues.length, "queue")}`,
     },
-    { label: "Incoming", value: rate("in_per_second", point.messagesIn), detail: scope },
-    { label: "Outgoing", value: rate("out_per_second", point.messagesOut), detail: scope },
+    { label: "Incoming", value: rate("in_per_second"), detail: scope },
+    { label: "Outgoing", value: rate("out_per_second"), detail: scope },
     { label: "Connections", value: nodeList ? formatCount(nodeTotal(nodeList, (n) => n.connections)) : "–", detail: scope, href: "#/connections" },
     { label: "Nodes up", value: "–", ...nodeList && nodeCountStat(nodeList), href: "#/nodes" },
   ]);
@@ -88,15 +107,15 @@ export function overviewView() {
   const summary = slot(), attention = slot(), details = h("div", { class: "columns" });
   const lists = {}, errors = {}; // The latest response or error of each polled API path.
   const draw = () => {
-    const { overview, points, backlog } = node;
+    const { overview, points } = node;
     if (!overview) return;
     // During an outage, the banner above the view already explains why the queues are missing.
     const queueError = !nodeHealth().explanation && errors.queues;
-    updateChildren(summary, renderWarnings(overview), lists.queues && storageBanners(lists.queues),
-      queueError && errorBanner("Queue statistics are not available.", queueError), renderStats(points.at(-1), lists));
+    updateChildren(summary, renderWarnings(overview), lists.queues && renderStorageBanners(lists.queues, overview),
+      queueError && errorBanner("Queue statistics are not available.", queueError), renderStats(ratePoints().at(-1), lists));
     updateChildren(attention, attentionCard(lists.queues?.queues ?? [], lists.subscriptions?.subscriptions ?? []));
     updateChildren(details, renderDetails(overview, points.at(-1)));
-    charts.update(backlog, points);
+    charts.update(backlogPoints(lists.queues), ratePoints());
     smallCharts.update(points);
   };
   const pollList = (path, intervalMs, query) => {

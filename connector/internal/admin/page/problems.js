@@ -3,7 +3,7 @@
 import { fetchJSON } from "./api.js";
 import { card, withCode } from "./components.js";
 import { button } from "./controls.js";
-import { h, slot, updateChildren } from "./dom.js";
+import { breakable, h, slot, updateChildren } from "./dom.js";
 import { formatTime, formatCount } from "./format.js";
 import { startPolling } from "./poll.js";
 import { byUrgency, queueBadge, queueURL } from "./queue_status.js";
@@ -13,8 +13,7 @@ import { table } from "./table.js";
 const maxRows = 5;
 
 const attentionColumns = [
-  { title: "Name", class: "wraps", cell: (item) => item.name },
-  { title: "Type", wideScreenOnly: true, cell: (item) => item.type },
+  { title: "Name", class: "wraps", cell: (item) => breakable(item.name) },
   { title: "Status", cell: (item) => item.badge },
   { title: "Messages", number: true, wideScreenOnly: true, cell: (item) => formatCount(item.messages) },
 ];
@@ -22,8 +21,8 @@ const attentionColumns = [
 // attentionCard lists the most urgent queues and subscriptions that have a warning, if there are any.
 export function attentionCard(queues, subscriptions) {
   const title = "Needs attention", items = [
-    ...queues.filter((q) => q.remark).map((q) => ({ ...q, type: "queue", badge: queueBadge(q), href: queueURL(q.name) })),
-    ...subscriptions.filter((s) => s.remark).map((s) => ({ ...s, type: "subscription", badge: subscriptionBadge(s), href: subscriptionURL(s) })),
+    ...queues.filter((q) => q.remark).map((q) => ({ ...q, badge: queueBadge(q), href: queueURL(q.name) })),
+    ...subscriptions.filter((s) => s.remark).map((s) => ({ ...s, badge: subscriptionBadge(s), href: subscriptionURL(s) })),
   ].sort(byUrgency);
   const links = [h("a", { href: "#/queues?sort=remark" }, "All queues"), "·", h("a", { href: "#/subscriptions?sort=messages&state=detached" }, "All detached subscriptions")];
   return items.length > 0 && card({ title, class: "attention", actions: items.length > maxRows && links },

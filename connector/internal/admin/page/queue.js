@@ -1,11 +1,11 @@
 // The view of one queue.
 import { fetchJSON } from "./api.js";
-import { Charts, timeSpanButtons } from "./chart.js";
-import { banner, card, definitionList, emptyState, errorBanner, page, silentNodesBanner, stats } from "./components.js";
+import { Charts, inAndOut, timeSpanButtons } from "./chart.js";
+import { badge, banner, card, definitionList, emptyState, errorBanner, loadingSlot, page, silentNodesBanner, stats } from "./components.js";
 import { consumersCard } from "./consumers.js";
 import { button } from "./controls.js";
 import { h, slot, updateChildren } from "./dom.js";
-import { formatAge, formatBytes, formatCompact, formatCount, formatMessageRate, pluralize, toSentence } from "./format.js";
+import { formatAge, formatBytes, formatCompact, formatCount, formatMessageRate, pluralize } from "./format.js";
 import { MessageBrowser } from "./message_browser.js";
 import { startPolling } from "./poll.js";
 import { publishButton } from "./publish.js";
@@ -27,6 +27,15 @@ function renderStats(q) {
 function describeDeadLetters({ name, dead_letter_queue: target, dead_letters: count }) {
   if (count) return h("a", { href: queueURL(target) }, `${formatCount(count)} in ${target}`);
   return target === `dlq.${name}` ? "0" : target && h("a", { href: queueURL(target) }, `see ${target}`);
+}
+
+const replicaBadge = (r) => r.leader ? badge("info", "leader") : r.online ? badge("neutral", "follower") : badge("warning", "offline");
+
+const replicasCard = ({ replicas }) => replicas && card({ title: "Replicas", class: "replicas" }, definitionList(replicas.map((r) => [r.server, replicaBadge(r)])));
+
+function replicasBanner({ replicas = [] }) {
+  const offline = replicas.filter((r) => !r.online).map((r) => r.server);
+  return offline.length > 0 && banner("warning", `${replicas.length - offline.length} of ${replicas.length} replicas are online.`, `The queue's leader cannot reach ${offline.join(", ")}.`);
 }
 
 function renderDetails(q) {
@@ -70,36 +79,40 @@ function deadLettersBanner(q, onChange) {
 // queueView shows a queue with its backlog, its consumers, its oldest messages and its settings.
 export function queueView(name) {
   let queue = null;
-  const status = slot(), actions = h("div", { class: "slot needs-write" }), error = slot(), summary = slot(), consumers = slot(), sideCards = h("div", { class: "stack" });
-  const drawChart = () => chart.update(queue.backlog.map(({ at, messages }) => ({ time: Date.parse(at), messages })));
-  const chart = new Charts([{
-    title: "Backlog", format: formatCount, formatAxis: formatCompact, series: [{ name: "messages", color: "blue", value: (point) => point.messages }], actions: timeSpanButtons(drawChart),
-  }]);
+  const status = slot(), actions = h("div", { class: "slot needs-write" }), error = loadingSlot(), summary = slot(), consumers = slot(), sideCards = h("div", { class: "stack" });
+  const drawCharts = () => {
+    const points = queue.backlog.map((sample) => ({ ...sample, time: Date.parse(sample.at) }));
+    charts.update(points, points.length > 1 ? points.slice(1) : points); // The node's first sample has no rates.
+  };
+  const charts = new Charts([
+    { title: "Backlog", format: formatCount, formatAxis: formatCompact, series: [{ name: "messages", color: "blue", value: (point) => point.messages }], actions: timeSpanButtons(drawCharts) },
+    { title: "Message rates", format: formatMessageRate, formatAxis: formatCompact, series: inAndOut("in_per_second", "out_per_second") },
+  ]);
   const onChange = () => {
     polling.pollNow();
     messages.reload();
   };
   const messages = new MessageBrowser(`${queuePath(name)}/messages`, (ids) => renderSelectionActions(queue, onChange, ids));
-  const content = h("div", { class: "slot", hidden: true }, summary,
-    h("div", { class: "with-side-column" }, h("div", { class: "stack" }, chart.element, consumers, messages.element), sideCards));
+  const content = h("div", { class: "slot", hidden: true }, summary, charts.element,
+    h("div", { class: "with-side-column" }, h("div", { class: "stack" }, consumers, messages.element), sideCards));
   const polling = startPolling(3000, async (signal) => {
     queue = await fetchJSON(queuePath(name), { signal });
     if (messages.isEmpty && queue.waiting > 0) messages.reload();
     content.hidden = false;
-    chart.element.hidden = queue.session_queue;
+    charts.element.hidden = queue.session_queue;
     updateChildren(error, silentNodesBanner(queue.silent_nodes));
     updateChildren(status, queueBadge(queue));
     updateChildren(actions, renderActions(queue, onChange));
-    updateChildren(summary, queueAdvice(queue), deadLettersBanner(queue, onChange), renderStats(queue));
+    updateChildren(summary, queueAdvice(queue), replicasBanner(queue), deadLettersBanner(queue, onChange), renderStats(queue));
     updateChildren(consumers, (queue.readers.length > 0 || !isDeadLetterQueue(queue)) && consumersCard(queue.readers));
-    updateChildren(sideCards, settingsCard(queue, onChange), renderDetails(queue));
-    drawChart();
+    updateChildren(sideCards, replicasCard(queue), settingsCard(queue, onChange), renderDetails(queue));
+    drawCharts();
   }, (err) => {
     updateChildren(status);
     if (err.status !== 404) return updateChildren(error, errorBanner("The queue could not be loaded.", err));
     content.hidden = true;
     updateChildren(actions);
-    updateChildren(error, h("div", { class: "card" }, emptyState("queue", "Queue not found", toSentence(err.message))));
+    updateChildren(error, h("div", { class: "card" }, emptyState("queue", "Queue not found", "It may have been deleted, or have expired.")));
   });
   return { element: page({ title: name, status, actions, back: ["#/queues", "Queues"] }, error, content), dispose: polling.stop };
 }

@@ -27,8 +27,14 @@ const overflowOptions = [["drop-head", "Drop the oldest messages"], ["reject-pub
 // sources maps the source of a value to its label and tooltip. Default values have neither.
 const sources = { configuration: ["config", "Set in the configuration"], creator: ["client", "Set by the client that created the queue"], operator: ["operator", "Set by an operator"] };
 
-function renderValue({ value, source }) {
-  const text = { true: "yes", false: "no" }[value] ?? value, [label, tooltip] = sources[source] ?? [];
+// formatValue spells sizes and durations like the other views do: "1GiB" as "1 GiB", and "1h30m" as "1 h 30 min".
+function formatValue(name, value) {
+  if (name === "dead_letter_queue") return value;
+  return { true: "yes", false: "no" }[value] ?? value.replace(/(?<=\d)[a-z]+/gi, (unit) => ` ${unit === "m" ? "min" : unit} `).trim();
+}
+
+function renderValue({ name, value, source }) {
+  const text = formatValue(name, value), [label, tooltip] = sources[source] ?? [];
   return label ? [h("span", { title: tooltip }, badge("info", label)), " ", h("b", {}, text)] : text;
 }
 

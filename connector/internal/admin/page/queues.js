@@ -21,8 +21,8 @@ const comparators = {
 };
 
 const columns = [
-  { title: "Name", key: "name", ascending: true, cell: (q) => q.name },
-  { title: "Status", key: "remark", width: "9.75rem", wideScreenOnly: true, cell: queueBadge },
+  { title: "Name", key: "name", ascending: true, isName: true, cell: (q) => q.name },
+  { title: "Status", key: "remark", width: "10rem", wideScreenOnly: true, cell: queueBadge },
   { title: "Messages", key: "messages", width: "5.5rem", number: true, tooltip: "Total messages, including unacked messages", tone: queueTone, cell: (q) => formatCount(q.messages) },
   { title: "Unacked", key: "unacked", width: "5.25rem", number: true, wideScreenOnly: true, tooltip: "Messages that were delivered but not yet acknowledged", cell: (q) => formatCount(q.unacked) },
   { title: "Consumers", key: "consumers", width: "6rem", number: true, tooltip: "Subscriptions on all nodes", cell: (q) => formatCount(q.consumers) },
@@ -96,7 +96,8 @@ export function queueListView(query) {
     draw();
   }, (err) => updateChildren(banners, errorBanner("The queues could not be loaded.", err)));
   const actions = [button("Create queue", { icon: "add", class: "needs-write", onclick: createQueue }), publishButton("", polling.pollNow)];
-  const element = page({ title: "Queues", subtitle: "A queue keeps each message until it is acknowledged.", actions }, banners,
+  const subtitle = ["A queue keeps each message until it is acknowledged. Virtual-topic queues are under ", h("a", { href: "#/subscriptions" }, "Subscriptions"), "."];
+  const element = page({ title: "Queues", subtitle, actions }, banners,
     card({ note: [searchInput("Search by name", state.search, (text) => { state.search = text; onQueryChange(); }), totalLabel] }, grid.element),
     sessionQueues.element);
   return { element, dispose: polling.stop };

@@ -1,11 +1,11 @@
 // The view of one durable subscription or virtual-topic queue.
 import { encodeName, fetchJSON } from "./api.js";
-import { banner, card, definitionList, emptyState, errorBanner, page, silentNodesBanner, stats } from "./components.js";
+import { banner, card, definitionList, emptyState, errorBanner, loadingSlot, page, silentNodesBanner, stats } from "./components.js";
 import { consumersCard } from "./consumers.js";
 import { button } from "./controls.js";
 import { openDialog } from "./dialog.js";
-import { h, setText, slot, updateChildren } from "./dom.js";
-import { formatAge, formatCount, formatDuration, formatTime, pluralize, toSentence } from "./format.js";
+import { breakable, h, slot, updateChildren } from "./dom.js";
+import { formatAge, formatCount, formatDuration, formatTime, pluralize } from "./format.js";
 import { MessageBrowser } from "./message_browser.js";
 import { startPolling } from "./poll.js";
 import { lastAttached, ownerName, subscriptionBadge } from "./subscriptions.js";
@@ -56,7 +56,7 @@ const renderDetails = (s) => card({ title: "Details" }, definitionList([
 // subscriptionView shows a subscription with its clients and its oldest messages.
 export function subscriptionView(id) {
   const title = h("span", {}, "Subscription"), status = slot(), actions = h("div", { class: "slot needs-write" });
-  const error = slot(), summary = slot(), consumers = slot(), details = h("div", { class: "stack" }), messages = new MessageBrowser(`${subscriptionPath(id)}/messages`);
+  const error = loadingSlot(), summary = slot(), consumers = slot(), details = h("div", { class: "stack" }), messages = new MessageBrowser(`${subscriptionPath(id)}/messages`);
   const content = h("div", { class: "slot", hidden: true }, summary, h("div", { class: "with-side-column" }, h("div", { class: "stack" }, consumers, messages.element), details));
   const onChange = () => {
     polling.pollNow();
@@ -65,7 +65,7 @@ export function subscriptionView(id) {
   const polling = startPolling(3000, async (signal) => {
     const s = await fetchJSON(subscriptionPath(id), { signal });
     content.hidden = false;
-    setText(title, s.name);
+    updateChildren(title, breakable(s.name));
     updateChildren(error, silentNodesBanner(s.silent_nodes));
     updateChildren(status, subscriptionBadge(s));
     updateChildren(actions, button("Purge", { icon: "purge", class: "danger", onclick: () => purgeSubscription(s, onChange) }),
@@ -78,7 +78,7 @@ export function subscriptionView(id) {
     if (err.status !== 404) return updateChildren(error, errorBanner("The subscription could not be loaded.", err));
     content.hidden = true;
     updateChildren(actions);
-    updateChildren(error, h("div", { class: "card" }, emptyState("subscription", "Subscription not found", toSentence(err.message))));
+    updateChildren(error, h("div", { class: "card" }, emptyState("subscription", "Subscription not found", "It may have been deleted, or have expired.")));
   });
   return { element: page({ title, status, actions, back: ["#/subscriptions", "Subscriptions"] }, error, content), dispose: polling.stop };
 }

@@ -21,14 +21,12 @@ export const ownerName = (s) => s.owner === "" || s.owner === "*" ? "(anonymous)
 // lastAttached says how long ago a client was attached.
 export const lastAttached = (s) => s.attached ? "now" : `${formatAge(s.last_attached_at)} ago`;
 
-const withTooltip = (text) => h("span", { title: text }, text);
-
 const columns = [
-  { title: "Name", key: "name", ascending: true, cell: (s) => s.name },
+  { title: "Name", key: "name", ascending: true, isName: true, cell: (s) => s.name },
   { title: "Status", width: "7rem", cell: subscriptionBadge },
-  { title: "Type", width: "5.5rem", wideScreenOnly: true, tooltip: "A durable subscription, or the queue of a virtual topic", cell: (s) => s.kind === "durable" ? "durable" : "queue" },
-  { title: "Destination", key: "destination", ascending: true, wideScreenOnly: true, cell: (s) => withTooltip(s.destination) },
-  { title: "Owner", key: "owner", ascending: true, width: "7rem", wideScreenOnly: true, cell: (s) => withTooltip(ownerName(s)) },
+  { title: "Type", width: "4.5rem", wideScreenOnly: true, tooltip: "A durable subscription, or the queue of a virtual topic", cell: (s) => s.kind === "durable" ? "durable" : "queue" },
+  { title: "Destination", key: "destination", ascending: true, wideScreenOnly: true, isName: true, cell: (s) => s.destination },
+  { title: "Owner", key: "owner", ascending: true, width: "7.5rem", wideScreenOnly: true, isName: true, cell: ownerName },
   { title: "Backlog", key: "messages", width: "5rem", number: true, tone: (s) => s.remark && "warning", cell: (s) => formatCount(s.messages) },
   { title: "Oldest", key: "oldest", width: "5.5rem", number: true, wideScreenOnly: true, tooltip: "Age of the oldest message", cell: (s) => s.oldest_at ? formatAge(s.oldest_at) : "" },
   { title: "Last attached", key: "last_attached", width: "7.25rem", number: true, wideScreenOnly: true, cell: lastAttached },

@@ -1,6 +1,6 @@
 // The list of topics that have subscribers, and the detail view of one topic.
 import { fetchJSON, encodeName } from "./api.js";
-import { banner, card, emptyState, errorBanner, page, silentNodesBanner, stats } from "./components.js";
+import { banner, card, emptyState, errorBanner, loadingSlot, page, silentNodesBanner, stats } from "./components.js";
 import { connectionURL, loginName } from "./connections.js";
 import { saveStateInURL, searchInput } from "./controls.js";
 import { h, setText, slot, updateChildren } from "./dom.js";
@@ -13,12 +13,13 @@ import { table } from "./table.js";
 
 const maxRows = 10_000, maxSubscribers = 500;
 
+const incomingNote = "Only a topic with an ordinary subscriber is measured.";
 const formatIncoming = (t) => t.in_per_second === null ? "–" : formatMessageRate(t.in_per_second);
 
 const columns = [
-  { title: "Topic", key: "destination", ascending: true, cell: (t) => t.destination },
+  { title: "Topic", key: "destination", ascending: true, isName: true, cell: (t) => t.destination },
   { title: "Subscribers", key: "subscribers", width: "6.5rem", number: true, tooltip: "Subscriptions on all nodes", cell: (t) => formatCount(t.subscribers) },
-  { title: "In", key: "in", width: "5rem", number: true, tooltip: "Messages published per second, on all nodes", cell: formatIncoming },
+  { title: "In", key: "in", width: "5rem", number: true, tooltip: `Messages published per second, on all nodes. ${incomingNote}`, cell: formatIncoming },
   { title: "Out", key: "out", width: "7rem", number: true, wideScreenOnly: true, tooltip: "Messages delivered per second, to all subscribers", cell: (t) => formatMessageRate(t.out_per_second) },
   {
     title: "Dropped", key: "dropped", width: "7rem", number: true, wideScreenOnly: true, tooltip: "Messages dropped because a subscriber was too slow",
@@ -58,7 +59,7 @@ const subscriberColumns = (channel) => {
   const topicSubscriptions = (c) => c.subscriptions.filter((s) => s.channel === channel && s.pattern.startsWith("events"));
   return [
     { title: "User", class: "name", cell: loginName },
-    { title: "Client address", wideScreenOnly: true, cell: (c) => c.remote_addr },
+    { title: "Client address", cell: (c) => c.remote_addr },
     { title: "Node", wideScreenOnly: true, cell: (c) => c.node },
     { title: "Connected for", number: true, wideScreenOnly: true, cell: (c) => formatAge(c.connected_at) },
     { title: "Dropped", number: true, cell: (c) => formatCount(topicSubscriptions(c).reduce((sum, s) => sum + s.dropped, 0)) },
@@ -67,14 +68,14 @@ const subscriberColumns = (channel) => {
 
 const renderStats = (t) => stats([
   { label: "Subscribers", value: formatCount(t.subscribers), detail: "on all nodes" },
-  { label: "Incoming", value: formatIncoming(t), detail: "messages published" },
+  { label: "Incoming", value: formatIncoming(t), detail: t.in_per_second === null ? "needs an ordinary subscriber" : "messages published" },
   { label: "Outgoing", value: formatMessageRate(t.out_per_second), detail: "to all subscribers" },
   { label: "Dropped", value: formatCount(t.dropped), tone: t.dropped > 0 && "warning", detail: "for slow subscribers" },
 ]);
 
 // topicView shows the rates and the subscribers of the topic with the given channel.
 export function topicView(channel) {
-  const destination = `/topic/${channel.replaceAll(".", "/")}`, content = slot();
+  const destination = `/topic/${channel.replaceAll(".", "/")}`, content = loadingSlot();
   const polling = startPolling(3000, async (signal) => {
     // The search matches the destination as a client spelled it, which may have dots or slashes between the tokens.
     const search = channel.split(".").reduce((a, b) => b.length > a.length ? b : a);

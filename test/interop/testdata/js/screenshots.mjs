@@ -26,12 +26,12 @@ try {
   // An open page adds a point to the charts every 2 s. The node's own history has only one point every 10 s.
   await page.goto(`${task.address}/stomp#/`);
   await page.waitForTimeout(task.warmupMs);
-  await saveScreenshot("overview", "", ".problems td", 800);
-  await saveScreenshot("queues", "queues", "[aria-label=Queues] tbody a", 680);
+  await saveScreenshot("overview", "", ".problems td", 830);
+  await saveScreenshot("queues", "queues", "[aria-label=Queues] tbody a", 700);
   await saveScreenshot("queue", `queues/${task.queue}`, "section:has(td a) pre", 1120);
   await saveScreenshot("subscriptions", "subscriptions", "[aria-label=Subscriptions] tbody a", 540);
-  await saveScreenshot("nodes", "nodes", ".node", 680, "dark");
-  await saveScreenshot("connections", "connections?sort=unacked", "[aria-label=Connections] tbody a", 620);
+  await saveScreenshot("nodes", "nodes", ".node", 720, "dark");
+  await saveScreenshot("connections", "connections?sort=unacked", "[aria-label=Connections] small:has-text('/s')", 646);
 } finally {
   await browser.close();
 }

@@ -61,7 +61,7 @@ await step("disconnect a client with the keyboard", page, async () => {
   await waitForText(page, ".total", /^1 connection$/);
   await tabTo(page, ".grid");
   await page.keyboard.press("Enter");
-  await waitForText(page, "td", "/topic/quiet");
+  await waitForText(page, "td a[href='#/topics/quiet']", "/topic/quiet");
   await tabTo(page, "button.danger");
   await page.keyboard.press("Enter");
   await confirmDialog(page, "Close this connection?", "The connection was closed.");
@@ -70,6 +70,8 @@ await step("disconnect a client with the keyboard", page, async () => {
 await step(`${task.clients} connections`, page, async () => {
   await page.goto(`${task.address}/stomp#/connections`);
   await waitForText(page, "tbody td a", "client 0");
+  await waitForText(page, "td small", /^0 B\/s$/);
+  assert.ok(await page.locator(".grid").evaluate((e) => e.scrollWidth <= e.clientWidth), "the list is wider than its card");
   await page.evaluate(() => {
     window.longestFrameMs = 0;
     let lastFrameTime = performance.now();
@@ -84,6 +86,12 @@ await step(`${task.clients} connections`, page, async () => {
   const [index, longestFrameMs] = await page.evaluate(() => [Number(document.querySelector("tr.active").getAttribute("aria-rowindex")), window.longestFrameMs]);
   assert.ok(index > task.clients, `the last row has index ${index}, want more than ${task.clients}`);
   console.log(`${String(Math.round(longestFrameMs)).padStart(6)} ms  longest animation frame`);
+});
+
+await step("sort the connections by user", page, async () => {
+  await page.goto(`${task.address}/stomp#/connections?search=client+`);
+  await pressButton(page, "User");
+  await page.waitForFunction(() => [...document.querySelectorAll("tbody td a")].slice(0, 20).filter((a, i) => a.textContent === `client ${String(i).padStart(4, "0")}`).length === 20);
 });
 
 await step("injection attempts in logins", page, async () => {

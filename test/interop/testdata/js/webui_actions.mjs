@@ -4,7 +4,7 @@
  */
 
 import assert from "node:assert/strict";
-import { browser, confirmDialog, openPage, openView, press, pressButton, step, tabTo, task, typeInto, waitForText } from "./webui_helpers.mjs";
+import { browser, clippedTexts, confirmDialog, openPage, openView, press, pressButton, step, tabTo, task, typeInto, waitForText } from "./webui_helpers.mjs";
 
 const page = await openPage({ colorScheme: "light" }, /status of (400|409|428)/); // Some requests are expected to be refused.
 const dialogField = (label) => page.locator("dialog").getByLabel(label, { exact: true });
@@ -62,6 +62,7 @@ await step("create a queue", page, async () => {
   await confirmDialog(page, "Create a queue", "The queue created.eu was created.");
   await waitForText(page, ".queue-settings dl > div", /^Maximum lengthoperator 50$/);
   await waitForText(page, ".queue-settings dl > div", /^Maximum deliveries5$/);
+  await waitForText(page, ".queue-settings dl > div", /^Ack timeout10 min$/);
 });
 
 await step("publish JSON, which is formatted without changing its values", page, async () => {
@@ -76,6 +77,7 @@ await step("publish JSON, which is formatted without changing its values", page,
   await waitForTexts("pre", [task.formattedJSON]);
   await waitForText(page, ".message dd", task.injection);
   await waitForText(page, "figure .legend", /^1 messages?$/);
+  await waitForText(page, "figure", /^Message rates[\d.]+\/s in0\/s out/);
   await pressButton(page, "Raw");
   await waitForTexts("pre", [task.json]);
 });
@@ -151,7 +153,13 @@ async function openSubscription(search) {
 
 await step("the overview lists abandoned subscriptions", page, async () => {
   await openView(page, "'/'");
-  await waitForText(page, ".attention tr", `${task.injection}subscriptionDetached2`);
+  await waitForText(page, ".attention tr", `${task.injection}Detached2`);
+});
+
+await step("the name of a virtual-topic queue is not cut off", page, async () => {
+  await openView(page, "subscriptions");
+  await waitForText(page, "tbody a", "Consumer.audit");
+  assert.deepEqual(await clippedTexts(page, "tr:has-text('Consumer.audit')"), []);
 });
 
 await step("purge a durable subscription", page, async () => {

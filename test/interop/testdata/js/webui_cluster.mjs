@@ -15,13 +15,23 @@ await step("three healthy nodes", page, async () => {
   await page.goto(`${task.address}/stomp#/nodes`);
   await waitForText(page, ".node-status .ok", "Ready");
   await waitForText(page, ".stat", "Nodes up3 of 3");
-  for (const n of [1, 2, 3]) await waitForText(page, ".node", new RegExp(`^node-${n}.*UpDisk.* free.*Replicas([1-9]\\d*) of \\1 up to date`));
+  for (const n of [1, 2, 3]) await waitForText(page, ".node", new RegExp(`^node-${n}.*UpDisk.* free.*Replicas([1-9]\\d*) of \\1 up to date.*Memory[1-9]`));
   assert.equal(await page.getByRole("button", { name: "Remove node" }).count(), 0);
+});
+
+await step("the rates cover all nodes, and a queue shows its replicas", page, async () => {
+  await openView(page, "'/'");
+  await waitForText(page, "figure", /^Message ratesall nodes[\d.]+\/s in/);
+  await page.goto(`${task.address}/stomp#/queues/replicated`);
+  await waitForText(page, ".replicas", /^Replicasnode-\dleader(node-\dfollower){2}$/);
 });
 
 await step("a node that is down is a warning, and can be removed", page, async () => {
   await stopNode("node-3");
   await waitForText(page, ".node-status .warning", "2 of 3 nodes");
+  await waitForText(page, ".replicas", "node-3offline");
+  await waitForText(page, ".banner.warning", "2 of 3 replicas are online");
+  await openView(page, "nodes");
   await waitForText(page, ".node", /^node-3Down/);
   // The node refuses the removal until the other nodes have taken over all leadership from node-3.
   await page.waitForFunction(() => {
@@ -39,6 +49,12 @@ await step("a lost quorum is a failure on every view", page, async () => {
   await openView(page, "tail");
   await waitForText(page, ".node-status .failure", "No quorum");
   await waitForText(page, "[role=alert]", "This node reaches 1 of 2 nodes");
+  await openView(page, "queues");
+  await waitForText(page, ".banner.info", "The queues could not be loaded.");
+  await openView(page, "nodes");
+  await waitForText(page, ".node", /^node-1.*without a quorum/);
+  assert.equal(await page.getByRole("button", { name: "Remove node" }).count(), 0);
+  assert.equal(await page.locator(".banner.warning", { hasText: "quorum" }).count(), 0, "the failure is repeated as a warning");
 });
 
 await step("a node that does not respond is a failure", page, async () => {

@@ -56,6 +56,10 @@ export async function step(name, page, f) {
 /** waitForText waits for an element that matches selector and contains text. */
 export const waitForText = (page, selector, text) => page.locator(selector).filter({ hasText: text }).first().waitFor();
 
+/** clippedTexts returns the texts that do not fit into their boxes, in the elements that match selector. */
+export const clippedTexts = (page, selector) => page.locator(selector).locator("td, .two-lines").evaluateAll((boxes) =>
+  boxes.filter((e) => e.scrollWidth > e.clientWidth || e.scrollHeight > e.clientHeight).map((e) => e.textContent));
+
 /** tabTo presses key until an element that matches selector has the focus. */
 export async function tabTo(page, selector, key = "Tab") {
   for (let n = 0; n < 60; n++) {

@@ -72,7 +72,7 @@ number of bytes that are waiting to be written to the client.`,
 	}
 	c.Flags().BoolVar(&allNodes, "cluster", false, "list the connections of all nodes")
 	c.Flags().StringVar(&searchText, "search", "", "list only connections whose ID, session name, user, address or subscribed destination contains this `text`")
-	c.Flags().StringVar(&sortKey, "sort", "connected_at", "sort `key`: connected_at, unacked, pending_bytes, bytes_in or bytes_out")
+	c.Flags().StringVar(&sortKey, "sort", "connected_at", "sort `key`: connected_at, username, node, unacked, pending_bytes, bytes_in or bytes_out")
 	c.Flags().IntVar(&limit, "limit", 1_000, "maximum `number` of connections to list, up to 10000")
 	c.Flags().IntVar(&offset, "offset", 0, "`number` of connections to skip")
 	return withTableOutput(c, p, func(api *Client, _ []string) error {

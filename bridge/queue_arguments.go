@@ -69,16 +69,16 @@ func (qm *queueManager) loadArguments(q *queue, info *jetstream.StreamInfo) {
 	}
 	inEffect := q.settings.Arguments(created)
 	var limit window.LengthLimit
-	if inEffect.RejectsOverflow() {
-		limit = func(needed window.Length) (free window.Length, err error) {
+	if inEffect.HasLengthLimit() {
+		limit = func(needed window.Length, mustNotDrop bool) (free window.Length, err error) {
 			err = qm.b.Streams.Retry(func(ctx context.Context) (err error) {
-				free, err = q.meter.Free(ctx, needed)
+				free, err = q.meter.Free(ctx, needed, mustNotDrop)
 				return err
 			})
 			return free, err
 		}
 	}
-	q.stream.PublishWindow.SetLengthLimit(limit)
+	q.stream.PublishWindow.SetLengthLimit(limit, inEffect.RejectsOverflow())
 	q.requestedArguments.Store(&created)
 	if known := q.arguments.Swap(&loadedArguments{inEffect, info.Created}); known == nil || known.Arguments != inEffect {
 		q.trimmedAtBytes.Store(-1)

@@ -60,13 +60,14 @@ type page struct {
 // New returns a Meter. It does not contact NATS.
 func New(cfg Config) *Meter { return &Meter{cfg: cfg, turn: make(chan struct{}, 1)} }
 
-// Free returns a lower bound on the room in a queue that rejects overflow. The result is less than needed only if the
-// room really is. If ctx ends first, the next call continues the work.
-func (m *Meter) Free(ctx context.Context, needed window.Length) (free window.Length, err error) {
+// Free returns a lower bound on the room in the queue. The result is less than needed only if the room really is. A
+// queue that drops overflow has unlimited room, unless mustNotDrop is set. If ctx ends first, the next call continues
+// the work.
+func (m *Meter) Free(ctx context.Context, needed window.Length, mustNotDrop bool) (free window.Length, err error) {
 	free = window.Length{Messages: math.MaxInt64, BodyBytes: math.MaxInt64}
 	err = m.withState(ctx, func(limits queueargs.Arguments, info *jetstream.StreamInfo) (err error) {
 		state := &info.State
-		if !limits.RejectsOverflow() {
+		if !limits.RejectsOverflow() && !mustNotDrop {
 			return nil
 		}
 		if limits.MaxLength > 0 {

@@ -55,7 +55,8 @@ type MoveResult struct {
 //
 // When ctx ends, Move finishes the current batch and returns. If the target refuses a message, for example with
 // stream.ErrQueueFull, Move returns that error after it has moved all earlier messages. After ErrCommitInDoubt, one
-// more batch than the result counts may be moved later.
+// more batch than the result counts may be moved later. A target that would drop its oldest messages to make room
+// counts as full.
 func (l *Log) Move(ctx context.Context, channel string, target router.Route, selection Selection) (MoveResult, error) {
 	return l.moveFrom(ctx, selection, &moveSource{
 		channel: channel, movesAnyMessage: true,

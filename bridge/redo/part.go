@@ -188,8 +188,11 @@ func (l *Log) admitBatches(rec *redoRecord) (rs reservations, err error) {
 	rec.fastBatchStarts = make(map[string]uint64)
 	for _, p := range rec.streamParts() {
 		w := p.batch.Stream.PublishWindow
-		endClaim := w.Claim(0)
-		if err := w.Admit(len(p.batch.Messages)+1, p.batch.Bytes, p.batch.Length); err != nil {
+		admit, endClaim := w.Admit, w.Claim(0)
+		if rec.isMove {
+			admit = w.AdmitWithoutDrop
+		}
+		if err := admit(len(p.batch.Messages)+1, p.batch.Bytes, p.batch.Length); err != nil {
 			endClaim()
 			return rs, err
 		}

@@ -106,7 +106,7 @@ type Transaction struct {
 	Acks             []stream.Delivery
 	OldestDeliveryAt time.Time
 
-	// isMove is true if an operator moves the acked messages; see checkNotAlreadyAcked.
+	// isMove is true if an operator moves the acked messages; see checkNotAlreadyAcked and admitBatches.
 	isMove bool
 }
 

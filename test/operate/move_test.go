@@ -97,6 +97,7 @@ func TestMoveMessages(t *testing.T) {
 			"selection": checkMoveSelection, "stale IDs": checkStaleIDs, "unacked": checkMoveSkipsUnacked, "headers": checkMoveKeepsHeaders,
 			"full target": checkMoveToFullQueue, "until": checkMoveIgnoresLaterMessages, "dead letters": checkChosenDeadLetters,
 			"delete": checkDeleteMessages, "invalid requests": checkInvalidMoves, "competing consumer": checkMoveWhileConsuming,
+			"redrive to a full queue": checkRedriveToFullQueue,
 		} {
 			t.Run(kind+"/"+name, func(t *testing.T) { test(&node{srv, t}) })
 		}
@@ -179,19 +180,38 @@ func checkMoveKeepsHeaders(n *node) {
 	}
 }
 
-// checkMoveToFullQueue checks that a move fills its target, and leaves the other messages in order.
+// checkMoveToFullQueue checks that a move fills its target, drops nothing, and leaves the other messages in order.
 func checkMoveToFullQueue(n *node) {
-	c := n.sendNumbers("many", 120)
-	c.SendFrameWithReceipt(rig.Send("/queue/small", "first", "x-max-length", "4", "x-overflow", "reject-publish"))
-	out, err := n.tryRun("queues", "move", "many", "small")
-	if err == nil || !strings.Contains(out, "Moved 3 messages") || !strings.Contains(out, `queue "small" does not accept the next message: queue full`) {
-		n.t.Errorf("got %v: %s", err, out)
+	for target, arguments := range map[string][]string{
+		"rejecting": {"x-max-length", "4", "x-overflow", "reject-publish"}, "dropping": {"x-max-length", "4"}, "dropping.bytes": {"x-max-length-bytes", "8"},
+	} {
+		source := "to." + target
+		c := n.sendNumbers(source, 120)
+		c.SendFrameWithReceipt(rig.Send("/queue/"+target, "first", arguments...))
+		out, err := n.tryRun("queues", "move", source, target)
+		if err == nil || !strings.Contains(out, "Moved 3 messages") || !strings.Contains(out, `queue "`+target+`" does not accept the next message: queue full`) {
+			n.t.Fatalf("got %v: %s", err, out)
+		}
+		n.expectBodies(target, "first 0 1 2")
+		c.Subscribe("s", "/queue/"+source)
+		for i := 3; i < 120; i++ {
+			c.ExpectMessage(strconv.Itoa(i))
+		}
 	}
-	n.expectBodies("small", "first 0 1 2")
-	c.Subscribe("s", "/queue/many")
-	for i := 3; i < 120; i++ {
-		c.ExpectMessage(strconv.Itoa(i))
-	}
+}
+
+// checkRedriveToFullQueue checks that a redrive drops nothing from a drop-head queue, whereas a SEND still does.
+func checkRedriveToFullQueue(n *node) {
+	createDeadLetters(n.t, n.TCPAddr, "/queue/latest", 3)
+	n.run("queues", "set", "latest", "--max-length", "3")
+	n.expectOutput("queues redrive latest --id "+n.peekMessages("dlq.latest")[0].ID, "Moved 1 dead letter back")
+	c := rig.Connect(n.t, n.TCPAddr)
+	c.Publish("/queue/latest", "a")
+	n.expectFailure("does not accept the next message: queue full", "queues", "redrive", "latest")
+	n.expectBodies("latest", "0 a 1")
+	n.expectBodies("dlq.latest", "2")
+	c.Publish("/queue/latest", "b")
+	n.expectBodies("latest", "a 1 b")
 }
 
 // checkMoveIgnoresLaterMessages checks that a repeated request leaves the messages that have arrived since the first.

@@ -14,26 +14,34 @@ func (l Length) covers(other Length) bool {
 }
 
 // LengthLimit asks the server how much more a queue accepts. It may return less than that, but not less than needed if
-// needed fits.
-type LengthLimit func(needed Length) (free Length, err error)
+// needed fits. A queue that drops its oldest messages to make room accepts any amount, unless mustNotDrop is set.
+type LengthLimit func(needed Length, mustNotDrop bool) (free Length, err error)
 
-// SetLengthLimit makes Admit check every publish against limit. A nil limit ends the checks.
-func (w *Window) SetLengthLimit(limit LengthLimit) {
+// lengthLimit holds the arguments of SetLengthLimit.
+type lengthLimit struct {
+	measure         LengthLimit
+	rejectsOverflow bool
+}
+
+// SetLengthLimit makes AdmitWithoutDrop check every publish against limit. If rejectsOverflow is set, so does Admit. A
+// nil limit ends the checks.
+func (w *Window) SetLengthLimit(limit LengthLimit, rejectsOverflow bool) {
 	if limit == nil {
 		w.lengthLimit.Store(nil)
 	} else {
-		w.lengthLimit.Store(&limit)
+		w.lengthLimit.Store(&lengthLimit{limit, rejectsOverflow})
 	}
 }
 
 // takeLength subtracts needed from the room in the queue, or returns ErrFull. It asks the server only when the room of
 // the last measurement is used up or may be outdated. The caller must hold w.admission.
-func (w *Window) takeLength(limit *LengthLimit, needed Length) error {
-	if limit != w.freeLengthOf || time.Since(w.freeLengthAt) >= maxMeasurementAge || !w.freeLength.covers(needed) {
+func (w *Window) takeLength(limit *lengthLimit, needed Length) error {
+	// If the queue drops overflow, other publishes have used its room without subtracting from w.freeLength.
+	if !limit.rejectsOverflow || limit != w.freeLengthOf || time.Since(w.freeLengthAt) >= maxMeasurementAge || !w.freeLength.covers(needed) {
 		if !w.Drain(w.timeout) {
 			return broker.ErrTimeout
 		}
-		free, err := (*limit)(needed)
+		free, err := limit.measure(needed, !limit.rejectsOverflow)
 		if err != nil {
 			return err
 		}

@@ -53,10 +53,23 @@ func (w *Window) Claim(extraBytes int) (endClaim func()) {
 // messages do not fit. Without a claim it leaves that check to JetStream. It returns ErrDeleted where Acquire returns
 // false.
 //
-// If the Window has a length limit, Admit also returns ErrFull if length exceeds it, and may block for that check too.
-func (w *Window) Admit(messageCount, byteCount int, length Length) (err error) {
-	lengthLimit := w.lengthLimit.Load()
-	if w.claimCount.Load() == 0 && lengthLimit == nil {
+// If the queue rejects overflow, Admit also returns ErrFull if length does not fit, and may block for that check too.
+func (w *Window) Admit(messageCount, byteCount int, length Length) error {
+	limit := w.lengthLimit.Load()
+	if limit != nil && !limit.rejectsOverflow {
+		limit = nil
+	}
+	return w.admit(messageCount, byteCount, length, limit)
+}
+
+// AdmitWithoutDrop is like Admit, but also returns ErrFull if the queue would drop its oldest messages to make room.
+// The caller must hold a claim, so that other publishes wait while the queue is measured.
+func (w *Window) AdmitWithoutDrop(messageCount, byteCount int, length Length) error {
+	return w.admit(messageCount, byteCount, length, w.lengthLimit.Load())
+}
+
+func (w *Window) admit(messageCount, byteCount int, length Length, limit *lengthLimit) (err error) {
+	if w.claimCount.Load() == 0 && limit == nil {
 		if !w.Acquire(messageCount, byteCount) {
 			return ErrDeleted
 		}
@@ -73,8 +86,8 @@ func (w *Window) Admit(messageCount, byteCount int, length Length) (err error) {
 	if w.claimCount.Load() > 0 {
 		err = w.checkRoom(int64(byteCount))
 	}
-	if err == nil && lengthLimit != nil {
-		err = w.takeLength(lengthLimit, length)
+	if err == nil && limit != nil {
+		err = w.takeLength(limit, length)
 	}
 	if err == nil && !w.Acquire(messageCount, byteCount) {
 		err = ErrDeleted

@@ -32,10 +32,10 @@ type Window struct {
 	claimCount      atomic.Int64
 	claimedBytes    atomic.Int64
 	lastMeasurement atomic.Pointer[measurement]
-	lengthLimit     atomic.Pointer[LengthLimit]
+	lengthLimit     atomic.Pointer[lengthLimit]
 	freeLength      Length       // guarded by admission; the room that this node may still use without asking the server
 	freeLengthAt    time.Time    // guarded by admission; when the server was last asked
-	freeLengthOf    *LengthLimit // guarded by admission; the limit for which it was asked
+	freeLengthOf    *lengthLimit // guarded by admission; the limit for which it was asked
 
 	mu                              sync.Mutex
 	stateChanged                    sync.Cond

@@ -201,6 +201,7 @@ paths:
       description: >-
         The messages keep their order, headers, expiry and due time. Unacknowledged messages stay. The request fails
         with status 409 for a session queue or a bound queue, and if the target does not accept the next message.
+        That includes a drop-head queue that would have to drop a message to make room.
       requestBody:
         required: true
         content:

@@ -95,8 +95,8 @@ messages that are in the queue when it starts.
 
 The messages keep their headers, expiry and delay. Each ends up in exactly one
 of the two queues, even if a failure interrupts the command. If the target fills
-up, the command stops, and the remaining messages stay where they are. However,
-a target with the overflow policy drop-head drops its oldest messages instead.
+up, the command stops, and the remaining messages stay where they are. That also
+applies to a target with the overflow policy drop-head.
 
 The command skips a message that a consumer has received but not acknowledged,
 or that is waiting for redelivery. Neither queue may be a session queue or be
@@ -135,6 +135,7 @@ func newQueuesRedriveCommand(p cli.Process) *cobra.Command {
 Each message is moved only once, even if a failure interrupts the command.
 If QUEUE is a shared dead-letter queue, each message returns to its own queue.
 To move only some dead letters, peek at the dead-letter queue and pass their IDs.
+If the queue fills up, the command stops, even if its overflow is drop-head.
 
 The command skips a dead letter if a consumer has received it but has not yet
 acknowledged it, or if it is waiting for redelivery. The command also skips dead

@@ -77,8 +77,8 @@ func TestOldestMessageFollowsAcks(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	if count, hasMore, err := m.Purge(t.Context(), findDurable(t, m, key), 0); count != 0 || !hasMore || err != nil {
-		t.Errorf("Purge: got %d, %v, %v", count, hasMore, err)
+	if result, err := m.Purge(t.Context(), findDurable(t, m, key), 0, 0); result.Count != 0 || !result.HasMore || err != nil {
+		t.Errorf("Purge: got %+v, %v", result, err)
 	}
 	c, err := node.js.Consumer(t.Context(), key.Stream, key.Consumer)
 	if err != nil {

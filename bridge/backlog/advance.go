@@ -53,7 +53,7 @@ func (d *dropper) hasTimeLeft() bool { return time.Now().Before(d.advanceDeadlin
 // reset would move the consumer backwards if its client or another node had advanced it in the meantime.
 func (d *dropper) advance(s subscription, c *cut) (err error) {
 	if s.undeliveredCount > 0 && s.deliveredSeq < c.lastSeq() {
-		if err := d.skipUndelivered(s, c); err != nil {
+		if err := d.skipUndelivered(s, c.lastSeq()); err != nil {
 			return err
 		}
 		if s, err = d.fetchSubscription(s.name); err != nil {
@@ -63,13 +63,19 @@ func (d *dropper) advance(s subscription, c *cut) (err error) {
 	return d.ackDelivered(s, c.lastSeq())
 }
 
-// skipUndelivered pulls and acks the messages of s up to the end of c. It requeues later messages that it receives.
-func (d *dropper) skipUndelivered(s subscription, c *cut) error {
+// skipUndelivered pulls and acks the messages of s up to lastSeq. It requeues later messages that it receives. That
+// flags them as redelivered, so it pulls no more new messages than s counts.
+func (d *dropper) skipUndelivered(s subscription, lastSeq uint64) error {
 	maxBytes := int(d.cfg.Broker.ControlConn.MaxPayload()) + skipBytes
-	for seq := s.deliveredSeq; seq < c.lastSeq() && d.hasTimeLeft(); {
+	for seq := s.deliveredSeq; seq < lastSeq && s.undeliveredCount > 0 && d.hasTimeLeft(); {
 		var ackSubjects, nackSubjects []string
-		count, err := d.pull(s.name, int(min(maxSkipMessages, c.lastSeq()-seq)), maxBytes, func(m *nats.Msg, messageSeq uint64) {
-			if seq = max(seq, messageSeq); messageSeq > c.lastSeq() {
+		maxMessages := min(maxSkipMessages, lastSeq-seq, uint64(s.undeliveredCount))
+		count, err := d.pull(s.name, int(maxMessages), maxBytes, func(m *nats.Msg, messageSeq uint64) {
+			if messageSeq > seq {
+				seq = messageSeq
+				s.undeliveredCount--
+			}
+			if messageSeq > lastSeq {
 				nackSubjects = append(nackSubjects, m.Reply)
 			} else {
 				ackSubjects = append(ackSubjects, m.Reply)

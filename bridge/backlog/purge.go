@@ -1,52 +1,48 @@
 package backlog
 
 import (
-	"errors"
+	"cmp"
 	"time"
 
-	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/natstomp/natstomp/bridge/broker"
 	"github.com/natstomp/natstomp/bridge/stream"
 )
 
-// Purge acks the whole backlog of a consumer of any stream, including the messages that its clients hold. Messages that
-// are stored during the call may be acked too. No other consumer is affected.
+// PurgeResult is the outcome of a call to Purge. It is valid after an error too.
+type PurgeResult struct {
+	// Count is the number of acked messages.
+	Count uint64
+	// HasMore is true if the call ran out of time. LastSeq is the argument with which the next call continues.
+	HasMore bool
+	LastSeq uint64
+}
+
+// Purge acks the backlog of a consumer of any stream up to the sequence lastSeq, including the messages that its
+// clients hold. A lastSeq of 0 stands for the stream's last sequence. No other consumer is affected. Purge stops after
+// about timeLimit.
 //
-// Purge returns the number of acked messages, even if it fails. After about timeLimit, it stops and sets hasMore.
-func Purge(b *broker.Broker, client *stream.Client, streamName, consumer string, timeLimit time.Duration) (count uint64, hasMore bool, err error) {
+// Later messages stay. Purge may pull and requeue some of them if lastSeq is given or a client consumes meanwhile.
+func Purge(b *broker.Broker, client *stream.Client, streamName, consumer string, lastSeq uint64, timeLimit time.Duration) (PurgeResult, error) {
 	d := dropper{
 		Trimmer:         New(Config{Stream: streamName, Broker: b, Client: client, Owner: func(*jetstream.ConsumerInfo) string { return "" }}),
 		advanceDeadline: time.Now().Add(timeLimit),
 	}
+	// The consumer is read first, so that it counts no message after the stream's last sequence.
+	s, err := d.fetchSubscription(consumer)
+	if err != nil {
+		return PurgeResult{}, err
+	}
 	st, err := client.FindStream(streamName)
 	if err != nil {
-		return 0, false, err
+		return PurgeResult{}, err
 	}
-	lastSeq, err := d.purgeUndelivered(consumer, st.CachedInfo().State.LastSeq)
-	if err == nil {
+	lastSeq = cmp.Or(lastSeq, st.CachedInfo().State.LastSeq)
+	if err = d.skipUndelivered(s, lastSeq); err == nil {
 		err = d.purgeDelivered(consumer, lastSeq)
 	}
-	return d.DroppedCount(), err == nil && !d.hasTimeLeft(), err
-}
-
-// purgeUndelivered pulls and acks messages until it has passed lastSeq. It also acks the later messages of its last
-// pull, because a nack would flag them as redelivered. It returns the sequence at which the purge therefore ends.
-func (d *dropper) purgeUndelivered(consumer string, lastSeq uint64) (uint64, error) {
-	maxBytes := int(d.cfg.Broker.ControlConn.MaxPayload()) + skipBytes
-	for seq := uint64(0); seq < lastSeq && d.hasTimeLeft(); {
-		var ackSubjects []string
-		count, err := d.pull(consumer, maxAcksInFlight, maxBytes, func(m *nats.Msg, messageSeq uint64) {
-			seq, ackSubjects = max(seq, messageSeq), append(ackSubjects, m.Reply)
-		})
-		d.droppedCount.Add(uint64(count))
-		lastSeq = max(lastSeq, seq)
-		if err := errors.Join(err, d.respond(ackSubjects, "+ACK")); err != nil || count == 0 {
-			return lastSeq, err
-		}
-	}
-	return lastSeq, nil
+	return PurgeResult{Count: d.DroppedCount(), HasMore: err == nil && !d.hasTimeLeft(), LastSeq: lastSeq}, err
 }
 
 // purgeDelivered acks the unacked messages up to lastSeq. As in ackDelivered, it acks every sequence above the floor.

@@ -158,9 +158,8 @@ func (s *Subscription) Destination() string {
 }
 
 // Purge discards the backlog of s, including the messages that clients have not acked yet. Other subscriptions keep
-// their messages. After about timeLimit, Purge stops and sets hasMore. It returns the number of discarded messages even
-// if it fails, and ErrNotFound if the subscription was deleted.
-func (m *Manager) Purge(ctx context.Context, s *Subscription, timeLimit time.Duration) (count uint64, hasMore bool, err error) {
+// their messages. See backlog.Purge for lastSeq and timeLimit. Purge returns ErrNotFound if s was deleted.
+func (m *Manager) Purge(ctx context.Context, s *Subscription, lastSeq uint64, timeLimit time.Duration) (backlog.PurgeResult, error) {
 	// A dispatcher holds messages in memory, and would deliver them although they were acked.
 	flush := func(pause time.Duration) error {
 		if !s.IsVirtualQueue {
@@ -169,10 +168,10 @@ func (m *Manager) Purge(ctx context.Context, s *Subscription, timeLimit time.Dur
 		return m.cfg.Dispatch.Flush(context.WithoutCancel(ctx), s.Stream, s.Consumer, pause)
 	}
 	if err := flush(timeLimit); err != nil {
-		return 0, false, err
+		return backlog.PurgeResult{}, err
 	}
-	count, hasMore, err = backlog.Purge(m.cfg.Broker, m.cfg.Streams, s.Stream, s.Consumer, timeLimit)
-	return count, hasMore, errors.Join(consumerError("purging", s.Key, err), flush(0))
+	result, err := backlog.Purge(m.cfg.Broker, m.cfg.Streams, s.Stream, s.Consumer, lastSeq, timeLimit)
+	return result, errors.Join(consumerError("purging", s.Key, err), flush(0))
 }
 
 // Delete deletes s and its backlog, or returns ErrNotFound. Attached clients receive an ERROR.

@@ -286,6 +286,27 @@ func TestPurgeAttachedSubscription(t *testing.T) {
 	}
 }
 
+// TestPurgeKeepsLaterMessages checks that a repeated request leaves the messages that have arrived since the first.
+func TestPurgeKeepsLaterMessages(t *testing.T) {
+	t.Parallel()
+	n := startAPINode(t, nil)
+	const name = "Consumer.a.VirtualTopic.b"
+	c := n.connect()
+	c.Subscribe("s", "/queue/"+name)
+	c.Subscribe("other", "/queue/Consumer.a.VirtualTopic.other")
+	c.SendWithReceipt("DISCONNECT")
+	c = n.connect()
+	// The other topic leaves a gap in the sequences, so the purge cannot tell where to stop without pulling.
+	for i, topic := range []string{"b", "other", "other", "b", "b"} {
+		c.Publish("/topic/VirtualTopic."+topic, fmt.Sprint(i+1))
+	}
+	n.call("POST", "subscriptions/"+name+"/purge?last_seq=3", "", 200, `{"messages":1,"more":false,"last_seq":3}`)
+	n.call("POST", "subscriptions/Consumer.a.VirtualTopic.other/purge", "", 200, `{"messages":2,"more":false,"last_seq":5}`)
+	c.Subscribe("s", "/queue/"+name)
+	c.ExpectMessage("4")
+	c.ExpectMessage("5")
+}
+
 // TestLastAttachedSurvivesRestart attaches a client to an old subscription, and then stops or kills the node.
 func TestLastAttachedSurvivesRestart(t *testing.T) {
 	t.Parallel()

@@ -157,7 +157,7 @@ func routes(s Server, metrics, perQueueMetrics http.Handler) map[string]http.Han
 		"GET /api/v1/subscriptions":               handleDurables(s),
 		"GET /api/v1/subscriptions/{id}":          handleDurable(s.DurableSubscription),
 		"GET /api/v1/subscriptions/{id}/messages": handleDurableMessages(s),
-		"POST /api/v1/subscriptions/{id}/purge":   handleDurable(s.PurgeDurable),
+		"POST /api/v1/subscriptions/{id}/purge":   handlePurgeDurable(s),
 		"DELETE /api/v1/subscriptions/{id}":       handleDeleteDurable(s),
 
 		"GET /api/v1/transactions":         handleTransactions(s),

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"math"
 	"net/http"
 	"net/url"
 	"slices"
@@ -20,8 +21,8 @@ type DurableServer interface {
 	DurableSubscription(ctx context.Context, id string) (DurableDetail, error)
 	// PeekDurable returns the first messages of a subscription's backlog without consuming them.
 	PeekDurable(ctx context.Context, id string, limit int) (MessageList, error)
-	// PurgeDurable discards the backlog of a subscription.
-	PurgeDurable(ctx context.Context, id string) (DurablePurgeResult, error)
+	// PurgeDurable discards the backlog of a subscription. lastSeq is 0, or the LastSeq of an earlier result.
+	PurgeDurable(ctx context.Context, id string, lastSeq uint64) (DurablePurgeResult, error)
 	// DeleteDurable deletes a subscription that has no attached client, and returns the size of its backlog.
 	DeleteDurable(ctx context.Context, id string) (uint64, error)
 }
@@ -82,6 +83,8 @@ type DurablePage struct {
 type DurablePurgeResult struct {
 	RemovedCount uint64 `json:"messages"`
 	HasMore      bool   `json:"more"` // True if the request ran out of time.
+	// LastSeq is the value to pass to the next request, so that it leaves the messages that have arrived meanwhile.
+	LastSeq uint64 `json:"last_seq"`
 }
 
 // DurableQuery filters, sorts and pages the subscription list. Empty filters match all subscriptions.
@@ -190,6 +193,16 @@ func handleDurableMessages(s DurableServer) http.Handler {
 			return MessageList{}, err
 		}
 		return s.PeekDurable(ctx, r.PathValue("id"), limit)
+	})
+}
+
+func handlePurgeDurable(s DurableServer) http.Handler {
+	return jsonHandler(func(ctx context.Context, r *http.Request) (DurablePurgeResult, error) {
+		lastSeq, err := intParam(r.URL.Query(), "last_seq", 0, math.MaxInt)
+		if err != nil {
+			return DurablePurgeResult{}, err
+		}
+		return s.PurgeDurable(ctx, r.PathValue("id"), uint64(lastSeq))
 	})
 }
 

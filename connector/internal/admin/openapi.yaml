@@ -333,6 +333,8 @@ paths:
     parameters: [{$ref: "#/components/parameters/DurableSubscription"}]
     post:
       summary: Discard a subscription's backlog, including unacknowledged messages. Other subscriptions keep their messages.
+      parameters:
+        - {name: last_seq, in: query, description: The last_seq of the previous response. With 0 the purge ends at the newest message., schema: {type: integer, minimum: 0, default: 0}}
       responses:
         "200":
           description: The number of messages discarded
@@ -343,6 +345,7 @@ paths:
                 properties:
                   messages: {type: integer}
                   more: {type: boolean, description: True if the request ran out of time. Repeat the request as long as it discards messages.}
+                  last_seq: {type: integer, description: The stream sequence at which the purge ends. Pass it to the next request to keep the messages that have arrived meanwhile.}
         default: {$ref: "#/components/responses/Error"}
   /api/v1/transactions:
     get:

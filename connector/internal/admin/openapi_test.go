@@ -118,7 +118,7 @@ func (populatedServer) PeekDurable(context.Context, string, int) (admin.MessageL
 	return newPopulated[admin.MessageList](), nil
 }
 
-func (populatedServer) PurgeDurable(context.Context, string) (admin.DurablePurgeResult, error) {
+func (populatedServer) PurgeDurable(context.Context, string, uint64) (admin.DurablePurgeResult, error) {
 	return admin.DurablePurgeResult{}, nil
 }
 func (populatedServer) DeleteDurable(context.Context, string) (uint64, error) { return 1, nil }

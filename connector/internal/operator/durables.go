@@ -162,16 +162,16 @@ func (o *Operator) PeekDurable(ctx context.Context, id string, limit int) (admin
 }
 
 // PurgeDurable implements admin.Server.
-func (o *Operator) PurgeDurable(ctx context.Context, id string) (admin.DurablePurgeResult, error) {
+func (o *Operator) PurgeDurable(ctx context.Context, id string, lastSeq uint64) (admin.DurablePurgeResult, error) {
 	s, err := o.findDurable(ctx, id)
 	if err != nil {
 		return admin.DurablePurgeResult{}, err
 	}
-	count, hasMore, err := o.bridge.Durables.Purge(ctx, s, durablePurgeTimeout)
-	if err == nil || count > 0 {
-		o.auditDurable(ctx, "subscription.purged", s, count)
+	purged, err := o.bridge.Durables.Purge(ctx, s, lastSeq, durablePurgeTimeout)
+	if err == nil || purged.Count > 0 {
+		o.auditDurable(ctx, "subscription.purged", s, purged.Count)
 	}
-	return admin.DurablePurgeResult{RemovedCount: count, HasMore: hasMore}, mapDurableError(id, err)
+	return admin.DurablePurgeResult{RemovedCount: purged.Count, HasMore: purged.HasMore, LastSeq: purged.LastSeq}, mapDurableError(id, err)
 }
 
 // DeleteDurable implements admin.Server. It refuses to delete a subscription that has an attached client, because that

@@ -18,7 +18,7 @@ const purgeSubscription = (s, onChange) => openDialog({
   run: async (showProgress) => {
     let response, count = 0;
     do {
-      response = await fetchJSON(`${subscriptionPath(s.id)}/purge`, { method: "POST" });
+      response = await fetchJSON(`${subscriptionPath(s.id)}/purge?last_seq=${response?.last_seq ?? 0}`, { method: "POST" });
       count += response.messages;
       showProgress(`${pluralize(count, "message")} purged so far.`);
     } while (response.more && response.messages > 0);

@@ -263,7 +263,8 @@ func newSubscriptionsPurgeCommand(p cli.Process) *cobra.Command {
 subscriptions to the same topic keep their messages, and a stored topic can
 still be replayed. Attached clients stay attached. They can finish processing
 the messages that they have already received, but those messages are never
-redelivered. The command asks for confirmation unless you pass --yes.`,
+redelivered. Messages that arrive during the purge stay. The command asks for
+confirmation unless you pass --yes.`,
 		Example: "  natstomp subscriptions purge k3xq7mfa2dwe\n  natstomp subscriptions purge k3xq7mfa2dwe --yes",
 		Args:    requireSubscriptionArg,
 	}
@@ -289,12 +290,13 @@ redelivered. The command asks for confirmation unless you pass --yes.`,
 // purgeSubscription repeats the purge request until the backlog is gone. It returns the number of discarded messages,
 // even if it fails.
 func (c *Client) purgeSubscription(id string) (count int, _ error) {
+	var result struct {
+		Messages int
+		More     bool
+		LastSeq  uint64 `json:"last_seq"`
+	}
 	for {
-		var result struct {
-			Messages int
-			More     bool
-		}
-		if _, err := c.do(http.MethodPost, subscriptionAPIPath(id)+"/purge", &result); err != nil {
+		if _, err := c.do(http.MethodPost, fmt.Sprintf("%s/purge?last_seq=%d", subscriptionAPIPath(id), result.LastSeq), &result); err != nil {
 			return count, err
 		}
 		switch count += result.Messages; {

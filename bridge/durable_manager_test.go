@@ -1,7 +1,9 @@
 package bridge_test
 
 import (
+	"fmt"
 	"log/slog"
+	"strings"
 	"testing"
 	"time"
 
@@ -97,5 +99,47 @@ func TestOldestMessageFollowsAcks(t *testing.T) {
 		if err := msg.DoubleAck(t.Context()); err != nil {
 			t.Fatal(err)
 		}
+	}
+}
+
+// TestListReadsLimitedBytes gives many subscriptions with different filters the same large message. One listing must
+// not read it for each of them, and later listings must read the rest.
+func TestListReadsLimitedBytes(t *testing.T) {
+	t.Parallel()
+	node := newTestNode(t, nil)
+	s, err := node.js.CreateStream(t.Context(), jetstream.StreamConfig{Name: "STORE", Subjects: []string{"x.>"}})
+	const subscriptionCount = 24
+	for i := 0; i < subscriptionCount && err == nil; i++ {
+		filter := "x." + strings.NewReplacer("0", "a.", "1", "*.").Replace(fmt.Sprintf("%05b", i)) + "z"
+		_, err = s.CreateConsumer(t.Context(), jetstream.ConsumerConfig{Durable: fmt.Sprint("d_", i), FilterSubject: filter, Metadata: map[string]string{durable.NameKey: "s"}})
+	}
+	if err == nil {
+		_, err = node.js.Publish(t.Context(), "x.a.a.a.a.a.z", make([]byte, 1<<20))
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	poll.True(t, "all subscriptions count the message", func() bool {
+		count := uint64(0)
+		for info := range s.ListConsumers(t.Context()).Info() {
+			count += info.NumPending
+		}
+		return count == subscriptionCount
+	})
+	m, _, _ := startDurableManager(t, node)
+	countKnownAges := func() (count int) {
+		listing, err := m.List(t.Context())
+		if err != nil {
+			t.Fatal(err)
+		}
+		for _, s := range listing.Subscriptions {
+			if !s.OldestMessageAt.IsZero() {
+				count++
+			}
+		}
+		return count
+	}
+	if first, second := countKnownAges(), countKnownAges(); first == subscriptionCount || second != subscriptionCount {
+		t.Errorf("the listings have %d and %d ages, want all %d only in the second", first, second, subscriptionCount)
 	}
 }

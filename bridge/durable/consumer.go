@@ -98,7 +98,8 @@ type Subscription struct {
 	// Backlog counts the stored messages that the subscription has not acked. Selector and Topic.Filter are applied on
 	// delivery, so it includes the messages that they will skip.
 	Backlog uint64
-	// OldestMessageAt is when the oldest message of the backlog was stored, or zero if there is none.
+	// OldestMessageAt is when the oldest message of the backlog was stored, or zero if there is none. See also
+	// Manager.List.
 	OldestMessageAt time.Time
 
 	filters  []string

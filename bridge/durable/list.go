@@ -3,9 +3,13 @@ package durable
 import (
 	"context"
 	"fmt"
+	"maps"
+	"slices"
 	"strings"
+	"sync/atomic"
 	"time"
 
+	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
 	"golang.org/x/sync/errgroup"
 
@@ -15,6 +19,9 @@ import (
 const (
 	// maxParallelReads limits the concurrent requests for oldest messages. Each response includes the message's body.
 	maxParallelReads = 4
+	// maxReadBytesPerScan limits the total size of those responses, because users choose the number of subscriptions
+	// and the size of the messages. JetStream cannot omit the body.
+	maxReadBytesPerScan = 16 << 20
 	// oldestMessageCacheTTL is how long List reuses the time of an oldest message while the backlog does not shrink.
 	// It limits how late List notices that the message has expired.
 	oldestMessageCacheTTL = time.Minute
@@ -54,6 +61,9 @@ type oldestMessage struct {
 
 // List returns all subscriptions. The result reflects all changes made before the call. The node runs one scan at a
 // time, and the calls that wait for it share the next scan.
+//
+// If the oldest messages are too large to read in one scan, some values of OldestMessageAt are zero or outdated. The
+// next scans read those first.
 func (m *Manager) List(ctx context.Context) (Listing, error) {
 	l, calledAt := &m.lister, time.Now()
 	select {
@@ -127,20 +137,23 @@ func (m *Manager) addTimes(ctx context.Context, subs []Subscription) error {
 	return err
 }
 
-// updateOldestMessages makes lister.oldest hold an entry for each backlog in subs. If it fails, the entries that it has
-// fetched remain, so that the next call has less to do.
+// updateOldestMessages updates the entries of lister.oldest for the backlogs in subs, until it has read
+// maxReadBytesPerScan. If it fails, the entries that it has fetched remain, so that the next call has less to do.
 func (m *Manager) updateOldestMessages(ctx context.Context, subs []Subscription) error {
 	previous, current, outdated := m.lister.oldest, map[backlogStart]oldestMessage{}, map[backlogStart]*Subscription{}
 	for i := range subs {
 		s := &subs[i]
-		switch entry := previous[s.backlogStart()]; {
-		case s.Backlog == 0:
-		case time.Since(entry.fetchedAt) < oldestMessageCacheTTL && s.Backlog >= entry.backlog:
-			current[s.backlogStart()] = entry
-		default:
-			outdated[s.backlogStart()] = s
+		if s.Backlog == 0 {
+			continue
+		}
+		start := s.backlogStart()
+		entry := previous[start]
+		if current[start] = entry; time.Since(entry.fetchedAt) >= oldestMessageCacheTTL || s.Backlog < entry.backlog {
+			outdated[start] = s
 		}
 	}
+	// Backlogs that were never read come first, in random order, so that no user can always be ahead of another.
+	starts := slices.SortedFunc(maps.Keys(outdated), func(a, b backlogStart) int { return current[a].fetchedAt.Compare(current[b].fetchedAt) })
 	type result struct {
 		start backlogStart
 		entry oldestMessage
@@ -148,11 +161,15 @@ func (m *Manager) updateOldestMessages(ctx context.Context, subs []Subscription)
 	results := make(chan result, len(outdated))
 	reads, ctx := errgroup.WithContext(ctx)
 	reads.SetLimit(maxParallelReads)
-	for _, s := range outdated {
+	var readBytes atomic.Int64
+	for _, start := range starts {
 		reads.Go(func() error {
-			storedAt, err := m.fetchOldestMessageTime(ctx, s)
-			if err == nil {
-				results <- result{s.backlogStart(), oldestMessage{storedAt, time.Now(), s.Backlog}}
+			if readBytes.Load() >= maxReadBytesPerScan {
+				return nil
+			}
+			storedAt, size, err := m.fetchOldestMessageTime(ctx, outdated[start])
+			if readBytes.Add(int64(size)); err == nil {
+				results <- result{start, oldestMessage{storedAt, time.Now(), outdated[start].Backlog}}
 			}
 			return err
 		})
@@ -166,20 +183,22 @@ func (m *Manager) updateOldestMessages(ctx context.Context, subs []Subscription)
 	return err
 }
 
-// fetchOldestMessageTime returns when the oldest message of the backlog was stored, or zero if there is none.
-func (m *Manager) fetchOldestMessageTime(ctx context.Context, s *Subscription) (oldest time.Time, _ error) {
+// fetchOldestMessageTime returns when the oldest message of the backlog was stored, or zero if there is none. It also
+// returns the size of the messages that it has read.
+func (m *Manager) fetchOldestMessageTime(ctx context.Context, s *Subscription) (oldest time.Time, readBytes int, _ error) {
 	if s.Backlog == 0 {
-		return oldest, nil
+		return oldest, 0, nil
 	}
 	for _, filter := range s.filters {
 		msg, err := m.cfg.Broker.GetFromLeader(ctx, s.Stream, map[string]any{"seq": s.firstSeq, "next_by_subj": filter})
+		readBytes += (&nats.Msg{Subject: msg.Subject, Header: msg.Header, Data: msg.Data}).Size()
 		switch {
 		case isNotFound(err):
 		case err != nil:
-			return time.Time{}, fmt.Errorf("reading the oldest message of consumer %s of stream %s: %w", s.Consumer, s.Stream, err)
+			return time.Time{}, readBytes, fmt.Errorf("reading the oldest message of consumer %s of stream %s: %w", s.Consumer, s.Stream, err)
 		case oldest.IsZero() || msg.Time.Before(oldest):
 			oldest = msg.Time
 		}
 	}
-	return oldest, nil
+	return oldest, readBytes, nil
 }

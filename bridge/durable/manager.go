@@ -110,7 +110,7 @@ func (m *Manager) fetch(ctx context.Context, key Key) (Subscription, error) {
 	if !ok {
 		return Subscription{}, ErrNotFound
 	}
-	if s.OldestMessageAt, err = m.fetchOldestMessageTime(ctx, &s); err != nil {
+	if s.OldestMessageAt, _, err = m.fetchOldestMessageTime(ctx, &s); err != nil {
 		return Subscription{}, err
 	}
 	records, err := m.readRecords(ctx, key.recordSubject())

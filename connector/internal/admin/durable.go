@@ -47,7 +47,7 @@ type DurableSubscription struct {
 	Consumer    string `json:"consumer"`
 	// MessageCount is the size of the backlog. It includes unacked messages, and those that the selector will skip.
 	MessageCount    uint64     `json:"messages"`
-	OldestMessageAt *time.Time `json:"oldest_at"` // null if the backlog is empty.
+	OldestMessageAt *time.Time `json:"oldest_at"` // null if the backlog is empty or has not been read yet.
 	IsAttached      bool       `json:"attached"`
 	Nodes           []string   `json:"nodes"` // The nodes on which clients are attached.
 	// LastAttachedAt is the current time if IsAttached is true.

@@ -841,7 +841,7 @@ components:
         stream: {type: string}
         consumer: {type: string}
         messages: {type: integer, description: "The backlog, including unacknowledged messages and messages that the selector will skip"}
-        oldest_at: {type: [string, "null"], format: date-time, description: When the oldest message of the backlog was stored}
+        oldest_at: {type: [string, "null"], format: date-time, description: "When the oldest message of the backlog was stored. One list request reads about 16 MiB of such messages, and leaves the others null or outdated until later requests."}
         attached: {type: boolean, description: True if a client is attached on any node}
         nodes: {type: array, description: The nodes on which clients are attached, items: {type: string}}
         last_attached_at: {type: string, format: date-time, description: "When a client was last attached. The current time if attached is true. After a crash of the client's node, it is up to a minute too early."}

@@ -123,6 +123,7 @@ func checkMoveSelection(n *node) {
 	if line := n.WaitForLog(n.t, `"queue":"to","to":"from","messages":5`); !strings.Contains(line, "messages.moved") {
 		n.t.Errorf("got the audit event %s", line)
 	}
+	n.WaitForLog(n.t, `"queue":"from","to":"to","messages":1,"ids":"`+messages[1].ID+`","confirmed":true`)
 }
 
 // checkStaleIDs checks that an ID matches no other message with the same sequence, in another queue or after its queue

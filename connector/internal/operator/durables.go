@@ -168,9 +168,7 @@ func (o *Operator) PurgeDurable(ctx context.Context, id string, lastSeq uint64) 
 		return admin.DurablePurgeResult{}, err
 	}
 	purged, err := o.bridge.Durables.Purge(ctx, s, lastSeq, durablePurgeTimeout)
-	if err == nil || purged.Count > 0 {
-		o.auditDurable(ctx, "subscription.purged", s, purged.Count)
-	}
+	o.auditDurable(ctx, "subscription.purged", err, s, purged.Count)
 	return admin.DurablePurgeResult{RemovedCount: purged.Count, HasMore: purged.HasMore, LastSeq: purged.LastSeq}, mapDurableError(id, err)
 }
 
@@ -192,19 +190,16 @@ func (o *Operator) DeleteDurable(ctx context.Context, id string) (uint64, error)
 		return 0, conflictError("cannot delete subscription %s because it may have consumers on nodes that did not respond: %s",
 			s.ID(), strings.Join(unresponsiveNodes, ", "))
 	}
-	// A caller who hangs up must not be able to keep the deletion out of the audit log.
+	// The deletion must finish even if the caller hangs up, or the backlog could stay in the stream.
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), stream.APITimeout)
 	defer cancel()
-	if err := o.bridge.Durables.Delete(ctx, s); err != nil {
-		return 0, mapDurableError(id, err)
-	}
-	o.auditDurable(ctx, "subscription.deleted", s, s.Backlog)
-	return s.Backlog, nil
+	err = o.bridge.Durables.Delete(ctx, s)
+	o.auditDurable(ctx, "subscription.deleted", err, s, s.Backlog)
+	return s.Backlog, mapDurableError(id, err)
 }
 
-func (o *Operator) auditDurable(ctx context.Context, event string, s *durable.Subscription, messageCount uint64) {
-	o.cfg.Env.Logs.Audit.Info(event, "by", admin.CallerName(ctx), "subscription", s.ID(), "name", s.Name, "owner", s.Owner,
-		"destination", s.Destination(), "messages", messageCount)
+func (o *Operator) auditDurable(ctx context.Context, event string, err error, s *durable.Subscription, messageCount uint64) {
+	o.auditChange(ctx, event, err, "subscription", s.ID(), "name", s.Name, "owner", s.Owner, "destination", s.Destination(), "messages", messageCount)
 }
 
 // durableMetrics returns the metrics of all subscriptions.

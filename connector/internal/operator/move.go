@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 	"strconv"
+	"strings"
 	"time"
 
 	"github.com/natstomp/natstomp/bridge"
@@ -89,10 +90,27 @@ func (o *Operator) MoveMessages(ctx context.Context, name string, r admin.MoveRe
 	if errors.Is(err, redo.ErrNoSource) {
 		return result, mapQueueError(name, monitor.ErrNoQueue)
 	}
-	if moved.MovedCount > 0 || errors.Is(err, redo.ErrCommitInDoubt) {
-		o.cfg.Env.Logs.Audit.Info("messages.moved", "by", admin.CallerName(ctx), "queue", source.Channel, "to", target.Channel, "messages", moved.MovedCount)
-	}
+	o.auditMove(ctx, "messages.moved", selection.IDs, moved, err, "queue", source.Channel, "to", target.Channel)
 	return describeMove(moved, err, fmt.Sprintf("queue %q", r.To))
+}
+
+// auditMove records a move or a redrive, unless it has certainly moved nothing.
+func (o *Operator) auditMove(ctx context.Context, event string, ids []browse.MessageID, moved redo.MoveResult, err error, attrs ...any) {
+	if !errors.Is(err, redo.ErrCommitInDoubt) {
+		err = nil // The count is exact after any other error.
+	}
+	if moved.MovedCount > 0 || err != nil {
+		o.auditChange(ctx, event, err, append(attrs, "messages", moved.MovedCount, "ids", formatMessageIDs(ids))...)
+	}
+}
+
+// formatMessageIDs returns the IDs separated by spaces.
+func formatMessageIDs(ids []browse.MessageID) string {
+	texts := make([]string, len(ids))
+	for i, id := range ids {
+		texts[i] = id.String()
+	}
+	return strings.Join(texts, " ")
 }
 
 // resolveQueueForMove is like resolveManagedQueue, but also rejects a session queue.
@@ -144,9 +162,7 @@ func (o *Operator) Redrive(ctx context.Context, name string, r admin.RedriveRequ
 		result.MissingCount = len(ids)
 		return result, mapQueueError(name, o.queueMonitor.CheckExists(ctx, route))
 	}
-	if moved.MovedCount > 0 || errors.Is(err, redo.ErrCommitInDoubt) {
-		o.cfg.Env.Logs.Audit.Info("queue.redriven", "by", admin.CallerName(ctx), "queue", route.Channel, "messages", moved.MovedCount)
-	}
+	o.auditMove(ctx, "queue.redriven", ids, moved, err, "queue", route.Channel)
 	_, hasTarget := o.bridge.DeadLetterTarget(route)
 	result.IsShared = !hasTarget && !route.IsDeadLetterQueue()
 	result.MoveResult, err = describeMove(moved, err, "the original queue")
@@ -170,10 +186,11 @@ func (o *Operator) DeleteMessages(ctx context.Context, name string, texts []stri
 		return result, err
 	}
 	n, err := o.queueMonitor.DeleteMessages(ctx, route, ids)
-	if n > 0 {
-		o.cfg.Env.Logs.Audit.Info("messages.deleted", "by", admin.CallerName(ctx), "queue", route.Channel, "messages", n)
+	mayHaveDeleted := n > 0 || err != nil
+	if mayHaveDeleted {
+		o.auditChange(ctx, "messages.deleted", err, "queue", route.Channel, "messages", n, "ids", formatMessageIDs(ids))
 	}
-	if n > 0 && !route.IsSessionQueue {
+	if mayHaveDeleted && !route.IsSessionQueue {
 		// The dispatcher must drop the deleted messages even if the request has ended.
 		err = errors.Join(err, o.bridge.Dispatch.Flush(context.WithoutCancel(ctx), bridge.QueueStream(route.Channel), stream.DurableName, 0))
 	}

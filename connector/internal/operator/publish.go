@@ -35,8 +35,7 @@ func (o *Operator) Publish(ctx context.Context, destination string, headers map[
 			return &admin.StatusError{Status: status, Text: clientErr.Text}
 		}
 	}
-	o.cfg.Env.Logs.Audit.Info("message.published", "by", admin.CallerName(ctx), "destination", clienterr.Printable(destination),
-		"bytes", len(body), "confirmed", err == nil)
+	o.auditChange(ctx, "message.published", err, "destination", clienterr.Printable(destination), "bytes", len(body))
 	if err != nil {
 		return fmt.Errorf("the message was not confirmed, but may have been published: %w", err)
 	}

@@ -34,8 +34,7 @@ func (o *Operator) CreateQueue(ctx context.Context, name string, values admin.Qu
 	if refusal := mapEditError(name, err); refusal != nil {
 		return admin.QueueChange{}, refusal
 	}
-	o.cfg.Env.Logs.Audit.Info("queue.created", "by", admin.CallerName(ctx), "queue", route.Channel,
-		"settings", formatValues(values), "confirmed", err == nil)
+	o.auditChange(ctx, "queue.created", err, "queue", route.Channel, "settings", formatValues(values))
 	if err != nil {
 		return admin.QueueChange{}, fmt.Errorf("the request was not confirmed, but the queue may have been created: %w", err)
 	}
@@ -59,8 +58,7 @@ func (o *Operator) ChangeQueue(ctx context.Context, name string, values admin.Qu
 	if refusal := mapEditError(name, err); refusal != nil {
 		return admin.QueueChange{}, refusal
 	}
-	o.cfg.Env.Logs.Audit.Info("queue.changed", "by", admin.CallerName(ctx), "queue", route.Channel,
-		"settings", formatValues(values), "drops_messages", result.DropsMessages, "confirmed", err == nil)
+	o.auditChange(ctx, "queue.changed", err, "queue", route.Channel, "settings", formatValues(values), "drops_messages", result.DropsMessages)
 	if err != nil {
 		return admin.QueueChange{}, fmt.Errorf("the change was not confirmed, but may have been made, so repeat it: %w", err)
 	}

@@ -309,10 +309,12 @@ func (o *Operator) PurgeQueue(ctx context.Context, name string) (uint64, error) 
 		return 0, err
 	}
 	n, err := o.queueMonitor.Purge(ctx, route)
+	if !errors.Is(err, monitor.ErrNoQueue) {
+		o.auditChange(ctx, "queue.purged", err, "queue", route.Channel, "messages", n)
+	}
 	if err != nil {
 		return 0, mapQueueError(name, err)
 	}
-	o.cfg.Env.Logs.Audit.Info("queue.purged", "by", admin.CallerName(ctx), "queue", route.Channel, "messages", n)
 	if route.IsSessionQueue {
 		return n, nil // A session queue has no dispatcher.
 	}
@@ -343,9 +345,14 @@ func (o *Operator) DeleteQueue(ctx context.Context, name string) (uint64, error)
 	if q.SubscriberCount > 0 {
 		return 0, conflictError("cannot delete queue %q because it has consumers: disconnect them first, or purge the queue instead", name)
 	}
-	purgedCount := uint64(0)
-	// Only an empty queue can be deleted, so purge it first. A new message may arrive between the purge and the
-	// deletion. In that case both steps are repeated.
+	purgedCount, err := o.purgeAndDelete(ctx, name, route)
+	o.auditChange(ctx, "queue.deleted", err, "queue", route.Channel, "messages", purgedCount)
+	return purgedCount, err
+}
+
+// purgeAndDelete purges a queue, because only an empty queue can be deleted, and deletes it. If a new message arrives
+// in between, it repeats both steps. It returns the number of purged messages even if it fails.
+func (o *Operator) purgeAndDelete(ctx context.Context, name string, route router.Route) (purgedCount uint64, _ error) {
 	for range 5 {
 		n, err := o.queueMonitor.Purge(ctx, route)
 		if err != nil {
@@ -353,11 +360,10 @@ func (o *Operator) DeleteQueue(ctx context.Context, name string) (uint64, error)
 		}
 		purgedCount += n
 		// A dispatcher outlives its last consumer. Its pull would make the queue look as if a NATS client used it.
-		if err = o.bridge.Dispatch.Flush(ctx, q.Stream, q.Consumer, 0); err == nil {
+		if err = o.bridge.Dispatch.Flush(ctx, bridge.QueueStream(route.Channel), stream.DurableName, 0); err == nil {
 			err = o.bridge.DeleteQueue(route)
 		}
 		if err == nil {
-			o.cfg.Env.Logs.Audit.Info("queue.deleted", "by", admin.CallerName(ctx), "queue", route.Channel, "messages", purgedCount)
 			return purgedCount, nil
 		}
 		if !errors.Is(err, bridge.ErrInUse) {

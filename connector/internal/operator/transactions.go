@@ -36,9 +36,6 @@ func (o *Operator) DropTransaction(ctx context.Context, id string) (int, error) 
 	if errors.Is(err, redo.ErrNotWaiting) {
 		return 0, &admin.StatusError{Status: http.StatusNotFound, Text: fmt.Sprintf("no waiting transaction has the ID %q", id)}
 	}
-	if err != nil {
-		return 0, err
-	}
-	o.cfg.Env.Logs.Audit.Info("transaction.dropped", "by", admin.CallerName(ctx), "transaction", id, "messages", droppedCount)
-	return droppedCount, nil
+	o.auditChange(ctx, "transaction.dropped", err, "transaction", id, "messages", droppedCount)
+	return droppedCount, err
 }

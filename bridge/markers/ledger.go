@@ -35,6 +35,8 @@ const (
 	ledgerTimeout = 2 * time.Second
 	// retryDelay is how long Delete does not ask the ledger again after it has not responded.
 	retryDelay = 250 * time.Millisecond
+	// deletionTimeout is how long a deletion counts as running if its node does not record its end.
+	deletionTimeout = 30 * time.Second
 	// pruneInterval is the shortest time between two searches for the entries of deleted streams.
 	pruneInterval = 10 * time.Minute
 )
@@ -48,11 +50,17 @@ type Entry struct {
 	StreamCreatedAt int64 `json:"created"`
 	// DeletedCount is the number of deleted markers.
 	DeletedCount uint64 `json:"deleted"`
-	// IsDeleting is true while a node deletes markers that DeletedCount does not include yet.
-	IsDeleting bool `json:"deleting,omitempty"`
-	// IsStale is true if the ledger did not respond, so that DeletedCount may be too low. It is not stored.
+	// DeleterCount is the number of nodes that are deleting markers that DeletedCount does not include yet. A node can
+	// crash meanwhile, so the number is valid only until DeletersExpireAt, which is in Unix seconds.
+	DeleterCount     int   `json:"deleters,omitempty"`
+	DeletersExpireAt int64 `json:"deleters_expire,omitempty"`
+	// IsStale is true if DeletedCount may be too low, because the ledger did not respond or a deletion has not ended.
+	// It is not stored.
 	IsStale bool `json:"-"`
 }
+
+// IsDeleting reports whether a node is deleting markers that DeletedCount does not include yet.
+func (e Entry) IsDeleting() bool { return e.DeleterCount > 0 && time.Now().Unix() < e.DeletersExpireAt }
 
 // DeletedFrom returns the number of markers that were deleted from the stream that was created at the given time.
 func (e Entry) DeletedFrom(streamCreatedAt time.Time) uint64 {
@@ -90,7 +98,7 @@ func (l *Ledger) Delete(streamName string, idPatterns []string, canWait bool) (e
 	if failedAt := l.failedAt.Load(); failedAt != nil && time.Since(*failedAt) < retryDelay {
 		ledgerErr = stream.ErrTimeout
 	} else if ledgerErr == nil {
-		if ledgerErr = l.add(streamName, s.CachedInfo().Created, 0, true); stream.IsUnavailable(ledgerErr) {
+		if ledgerErr = l.add(streamName, s.CachedInfo().Created, 0, +1); stream.IsUnavailable(ledgerErr) {
 			l.failedAt.Store(new(time.Now()))
 		}
 	}
@@ -105,7 +113,7 @@ func (l *Ledger) Delete(streamName string, idPatterns []string, canWait bool) (e
 		cancel()
 		deletedCount += n
 	}
-	if ledgerErr == nil && l.add(streamName, s.CachedInfo().Created, deletedCount, false) == nil {
+	if ledgerErr == nil && l.add(streamName, s.CachedInfo().Created, deletedCount, -1) == nil {
 		l.pruneIfDue()
 	}
 	if errors.Is(err, jetstream.ErrStreamNotFound) {
@@ -114,8 +122,8 @@ func (l *Ledger) Delete(streamName string, idPatterns []string, canWait bool) (e
 	return err
 }
 
-// add adds deletedCount to the entry of a stream, and sets Entry.IsDeleting.
-func (l *Ledger) add(streamName string, streamCreatedAt time.Time, deletedCount uint64, isDeleting bool) error {
+// add adds deletedCount and deleterCount to the entry of a stream.
+func (l *Ledger) add(streamName string, streamCreatedAt time.Time, deletedCount uint64, deleterCount int) error {
 	ctx, cancel := context.WithTimeout(context.Background(), ledgerTimeout)
 	defer cancel()
 	for {
@@ -129,8 +137,13 @@ func (l *Ledger) add(streamName string, streamCreatedAt time.Time, deletedCount 
 		if err != nil {
 			return err
 		}
-		// An Entry can always be encoded.
-		data, _ := json.Marshal(Entry{StreamCreatedAt: streamCreatedAt.UnixNano(), DeletedCount: old.DeletedFrom(streamCreatedAt) + deletedCount, IsDeleting: isDeleting})
+		if !old.IsDeleting() {
+			old.DeleterCount, old.DeletersExpireAt = 0, time.Now().Add(deletionTimeout).Unix()
+		}
+		data, _ := json.Marshal(Entry{ // An Entry can always be encoded.
+			StreamCreatedAt: streamCreatedAt.UnixNano(), DeletedCount: old.DeletedFrom(streamCreatedAt) + deletedCount,
+			DeleterCount: max(old.DeleterCount+deleterCount, 0), DeletersExpireAt: old.DeletersExpireAt,
+		})
 		_, err = l.broker.JS.Publish(ctx, subjectPrefix+streamName, data, jetstream.WithExpectLastSequencePerSubject(revision))
 		if !stream.HasErrorCode(err, stream.CodeWrongLastSequence, stream.CodeConflictingWriteInProgress) {
 			return err

@@ -85,21 +85,26 @@ func (l *Ledger) Entry(streamName string) Entry {
 }
 
 // Measure calls readState, which reads the state of a stream, and returns the entry that matches that state. It calls
-// readState again if markers were deleted meanwhile. It returns only the errors of readState.
+// readState again if markers were deleted meanwhile, and sets Entry.IsStale if it gives up. It returns only the errors
+// of readState.
 func (l *Ledger) Measure(ctx context.Context, streamName string, readState func() error) (Entry, error) {
 	before := l.Entry(streamName)
 	for attempt := 1; ; attempt++ {
-		if err := readState(); err != nil || before.IsStale || attempt == maxMeasureAttempts {
+		if err := readState(); err != nil || before.IsStale {
 			return before, err
 		}
 		readCtx, cancel := context.WithTimeout(ctx, ledgerTimeout)
 		after, _, err := l.read(readCtx, streamName)
 		cancel()
 		before.IsStale = err != nil && !errors.Is(err, jetstream.ErrStreamNotFound)
-		if err != nil || after == before && !after.IsDeleting {
+		if err != nil || after == before && !after.IsDeleting() {
 			return before, nil
 		}
-		if before = after; after.IsDeleting {
+		if attempt == maxMeasureAttempts {
+			before.IsStale = true
+			return before, nil
+		}
+		if before = after; after.IsDeleting() {
 			time.Sleep(measureRetryDelay)
 		}
 	}

@@ -61,12 +61,14 @@ type Queue struct {
 	// TotalStoredCount counts the messages added since Created. TotalRemovedCount counts those that were acked, expired
 	// or purged.
 	TotalStoredCount, TotalRemovedCount uint64
-	// HasInexactTotals is true if both may be too high, because the ledger of markers did not respond.
+	// HasInexactTotals is true if both may be too high, because the ledger of markers did not respond or markers were
+	// being deleted. Otherwise they are at least as high as in all earlier results that were exact.
 	HasInexactTotals bool
 	// StoredPerSecond and RemovedPerSecond are the messages stored and removed per second.
 	StoredPerSecond, RemovedPerSecond float64
 
 	subject     string
+	lastSeq     uint64
 	listedState *jetstream.StreamState
 	cluster     *jetstream.ClusterInfo
 }
@@ -99,7 +101,8 @@ type Monitor struct {
 	markers *markers.Ledger
 
 	mu                           sync.Mutex
-	newerSnapshot, olderSnapshot *queuesSnapshot // guarded by mu; baselines for computing rates
+	newerSnapshot, olderSnapshot *queuesSnapshot           // guarded by mu; baselines for computing rates
+	totals                       map[string]reportedTotals // guarded by mu; by stream name
 }
 
 // queuesSnapshot is the state of all queues at one time, keyed by stream and consumer name.
@@ -151,7 +154,7 @@ func (m *Monitor) Queues(ctx context.Context) (Listing, error) {
 		if !baselineQueue.Created.Equal(q.Created) {
 			baselineQueue = Queue{} // The queue is newer than the baseline snapshot, so its counters started at zero.
 		}
-		// A counter can fall a little if the ledger of markers was unavailable.
+		// A counter can fall a little if the baseline has inexact totals.
 		q.StoredPerSecond = float64(q.TotalStoredCount-min(baselineQueue.TotalStoredCount, q.TotalStoredCount)) / elapsedSeconds
 		q.RemovedPerSecond = float64(q.TotalRemovedCount-min(baselineQueue.TotalRemovedCount, q.TotalRemovedCount)) / elapsedSeconds
 	}
@@ -194,6 +197,7 @@ func (m *Monitor) List(ctx context.Context) (Listing, error) {
 		boundErr            error
 		wg                  sync.WaitGroup
 	)
+	startedAt := time.Now()
 	// All requests may have to wait for offline streams, so they run at the same time.
 	wg.Go(func() { boundQueues, offlineBound, boundErr = m.listBoundQueues(ctx) })
 	if m.cfg.SessionStream != "" {
@@ -220,7 +224,9 @@ func (m *Monitor) List(ctx context.Context) (Listing, error) {
 		offlineStreams = append(offlineStreams, m.cfg.SessionStream)
 	}
 	slices.Sort(offlineStreams)
-	return Listing{Queues: queues, Sessions: sessions, OfflineStreams: slices.Compact(offlineStreams)}, nil
+	listing := Listing{Queues: queues, Sessions: sessions, OfflineStreams: slices.Compact(offlineStreams)}
+	m.keepTotalsFromFalling(listing, startedAt)
+	return listing, nil
 }
 
 // listBoundQueues returns the queues that are bound to existing consumers, and the streams of those that are offline.

@@ -1,10 +1,14 @@
 package bridge_test
 
 import (
+	"cmp"
+	"context"
 	"errors"
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/natstomp/natstomp/bridge"
 	"github.com/natstomp/natstomp/bridge/queueargs"
@@ -75,5 +79,44 @@ func TestLowerMaxBytesAtStartupDeletesNoMessages(t *testing.T) {
 		if got := [2]int64{int64(s.CachedInfo().State.Msgs), s.CachedInfo().Config.MaxBytes}; got != want {
 			t.Errorf("the length and the size limit of %s: got %v, want %v", channel, got, want)
 		}
+	}
+}
+
+// unconfirmedUpdates makes each update of a stream time out. update decides whether the server gets the request.
+type unconfirmedUpdates struct {
+	jetstream.JetStream
+	update func(apply func() error) error
+}
+
+func (js *unconfirmedUpdates) UpdateStream(ctx context.Context, cfg jetstream.StreamConfig) (jetstream.Stream, error) {
+	if !queueargs.FromStream(&cfg).HasOverrides() {
+		return js.JetStream.UpdateStream(ctx, cfg)
+	}
+	return nil, cmp.Or(js.update(func() error {
+		_, err := js.JetStream.UpdateStream(ctx, cfg)
+		return err
+	}), context.DeadlineExceeded)
+}
+
+// TestUnconfirmedChangeIsNotRefused lets a request end while its update is unconfirmed. The result must not say that
+// nothing was changed.
+func TestUnconfirmedChangeIsNotRefused(t *testing.T) {
+	t.Parallel()
+	js := &unconfirmedUpdates{}
+	node := newExternalNode(t, startExternalNATS(t), func(cfg *bridge.Config) { js.JetStream, cfg.Broker.JS = cfg.Broker.JS, js })
+	for destination, want := range map[string]error{"/queue/applied": nil, "/queue/delayed": stream.ErrTimeout} {
+		node.mustSend(destination, "1")
+		ctx, cancel := context.WithCancel(t.Context())
+		js.update = func(apply func() error) error {
+			if cancel(); want == nil {
+				return apply()
+			}
+			return nil
+		}
+		patch := func(o *queueargs.Overrides) { o.MaxLength = 5 }
+		if _, err := queueedit.New(node.Bridge, node.broker).Change(ctx, node.route(destination, router.Send), patch, false); !errors.Is(err, want) {
+			t.Errorf("%s: got %v, want %v", destination, err, want)
+		}
+		cancel()
 	}
 }

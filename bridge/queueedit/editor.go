@@ -119,7 +119,7 @@ func (e *Editor) Create(route router.Route, overrides queueargs.Overrides) (Resu
 
 // Change applies patch to the overrides of a queue. patch may be called several times. The errors that leave the queue
 // unchanged wrap ErrNotFound, ErrRefused, ErrWouldDrop or stream.ErrNoStorage. After any other error, the change may
-// have been made.
+// have been made, and only Result.DropsMessages is set.
 func (e *Editor) Change(ctx context.Context, route router.Route, patch func(*queueargs.Overrides), allowDrop bool) (Result, error) {
 	info, err := e.findStream(route)
 	if err != nil {
@@ -136,17 +136,27 @@ func (e *Editor) Change(ctx context.Context, route router.Route, patch func(*que
 	}
 	defer release()
 	name, result := info.Config.Name, Result{}
+	wasSent, wasSentBefore := false, false // whether an update was sent by any attempt, and by an earlier one
 	err = e.bridge.Streams.Retry(func(attemptCtx context.Context) (err error) {
+		wasSentBefore = wasSent
 		info, err = e.bridge.UpdateStream(attemptCtx, name, func(current *jetstream.StreamInfo, cfg *jetstream.StreamConfig) error {
+			err := e.applyPatch(attemptCtx, route, patch, allowDrop, current, cfg, &result)
+			if err != nil || queueargs.FromStream(cfg) == queueargs.FromStream(&current.Config) {
+				return err
+			}
 			if ctx.Err() != nil {
 				return fmt.Errorf("%w, because NATS did not respond in time", ErrRefused)
 			}
-			return e.applyPatch(attemptCtx, route, patch, allowDrop, current, cfg, &result)
+			wasSent = true
+			return nil
 		})
 		return stream.WrapStorageError(err)
 	})
+	if err != nil && wasSentBefore {
+		err = stream.ErrTimeout // The unconfirmed update may still be applied, whatever has refused the last attempt.
+	}
 	if err != nil {
-		return Result{}, err
+		return Result{DropsMessages: result.DropsMessages}, err
 	}
 	if result.DropsMessages { // JetStream does not tell a dispatcher about the messages that it has removed.
 		if err := e.bridge.Dispatch.Flush(ctx, name, stream.DurableName, 0); err != nil {

@@ -131,8 +131,8 @@ var allowedImports = map[string][]string{
 		"authz", "bridge", "bridge/stream", "connector/auth", "connector/config", "router", "router/exchange",
 	},
 	"bridge/backup": {
-		"bridge", "bridge/broker", "bridge/durable", "bridge/internal/parallel", "bridge/nodes", "bridge/redo", "bridge/sessionqueue",
-		"bridge/stream", "router",
+		"bridge", "bridge/broker", "bridge/cluster", "bridge/durable", "bridge/internal/parallel", "bridge/nodes", "bridge/redo",
+		"bridge/sessionqueue", "bridge/stream", "router",
 	},
 	"bridge/backlog": {"bridge/broker", "bridge/message", "bridge/stream", "bridge/warning", "router"},
 	"bridge": {

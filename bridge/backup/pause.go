@@ -12,6 +12,7 @@ import (
 
 	"github.com/nats-io/nats.go/jetstream"
 
+	"github.com/natstomp/natstomp/bridge/cluster"
 	"github.com/natstomp/natstomp/bridge/internal/parallel"
 	"github.com/natstomp/natstomp/bridge/stream"
 )
@@ -30,12 +31,15 @@ const (
 type pauseRequest struct {
 	RestoreID string
 	Resume    bool
+	// CheckReplicas asks for pauseResponse.IsBehind.
+	CheckReplicas bool
 }
 
 // pauseResponse is the state of a node after a pauseRequest.
 type pauseResponse struct {
 	RestoreID    string // the restore for which the node is paused, or empty
 	HasNoClients bool
+	IsBehind     bool // the node has yet to catch up with some stream or consumer
 	ReloadError  string
 }
 
@@ -63,6 +67,10 @@ func (n *Node) HandlePauseRequest(data []byte) []byte {
 	if json.Unmarshal(data, &request) != nil || request.RestoreID == "" && !request.Resume {
 		return nil
 	}
+	var response pauseResponse
+	if request.CheckReplicas && n.cfg.Broker.IsCluster() {
+		response.IsBehind = !cluster.InspectStore(n.cfg.Broker).IsCurrent
+	}
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	if n.pause == nil && !request.Resume {
@@ -71,7 +79,6 @@ func (n *Node) HandlePauseRequest(data []byte) []byte {
 		n.pause, n.reloadError = p, nil
 		n.streams.StartGoroutine(func() { n.runPause(ctx, p) })
 	}
-	var response pauseResponse
 	if p := n.pause; p != nil {
 		response.RestoreID, response.HasNoClients = p.restoreID, p.hasNoClients
 		if p.restoreID == request.RestoreID && request.Resume {
@@ -156,6 +163,33 @@ func (n *Node) checkAllNodesRunning(ctx context.Context) error {
 		return refusef(`a restore needs all %d nodes of the cluster, but only %d responded; see "natstomp cluster status"`, size, len(responses))
 	}
 	return err
+}
+
+// waitForNodesToCatchUp waits until each node of an embedded cluster reports that its replicas are current. The leader
+// of a restored stream cannot tell: it can miss a replica's first request for the messages, and then reports the empty
+// replica as current until that asks again 5 s later.
+//
+// The wait ends with a warning after timeout, because a node may be behind in a stream that was not restored.
+func (n *Node) waitForNodesToCatchUp(ctx context.Context, timeout time.Duration) error {
+	for deadline := time.Now().Add(timeout); n.cfg.Broker.IsCluster(); {
+		responses, behindNodes, err := n.requestAll(ctx, pauseRequest{Resume: true, CheckReplicas: true}) // No restore has an empty ID.
+		for node, response := range responses {
+			if response.IsBehind {
+				behindNodes = append(behindNodes, node)
+			}
+		}
+		if err == nil && len(behindNodes) == 0 {
+			break
+		}
+		if time.Now().After(deadline) {
+			n.cfg.Logger.Warn("the restore ends before all nodes have caught up", "nodes", behindNodes, "err", err)
+			break
+		}
+		if err := sleep(ctx, 10*pollInterval); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 func (n *Node) pauseAll(ctx context.Context, id string) error {

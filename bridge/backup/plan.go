@@ -171,6 +171,9 @@ func (r *restoration) copySnapshot(w io.Writer, s *plannedStream, entry io.Reade
 	}
 	out := newSnapshotWriter(w, s.state)
 	for c := range in.consumers() {
+		if s.config.Replicas > 1 {
+			rewindToOldestUnacked(c.ConsumerState)
+		}
 		out.writeJSON(consumerEntryPrefix+c.Name, c)
 	}
 	for m, data := range r.restoredMessages(s, in) {

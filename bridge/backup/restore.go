@@ -169,7 +169,7 @@ func (r *restoration) activateStreams(ctx context.Context) error {
 		}
 	}
 	err := parallel.Try(ctx, maxParallelRequests, r.planned, func(ctx context.Context, s *plannedStream) error {
-		deadline := time.Now().Add(minReplicationTimeout + time.Duration(s.state.Bytes/minReplicationBytesPerSecond)*time.Second)
+		deadline := time.Now().Add(replicationTimeout(s.state.Bytes))
 		for err := r.checkReplicated(ctx, s); err != nil; err = r.checkReplicated(ctx, s) {
 			if time.Now().After(deadline) || sleep(ctx, 5*pollInterval) != nil {
 				return fmt.Errorf("waiting for the replicas of %s: %w", r.describe(&s.config), err)
@@ -188,7 +188,18 @@ func (r *restoration) activateStreams(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	var totalBytes uint64
+	for _, s := range r.planned {
+		totalBytes += s.state.Bytes
+	}
+	if err := r.waitForNodesToCatchUp(ctx, replicationTimeout(totalBytes)); err != nil {
+		return err
+	}
 	return r.createQueueConsumers(ctx)
+}
+
+func replicationTimeout(bytes uint64) time.Duration {
+	return minReplicationTimeout + time.Duration(bytes/minReplicationBytesPerSecond)*time.Second
 }
 
 // createQueueConsumers gives each restored queue its consumer, which is not part of a backup.

@@ -7,6 +7,7 @@ import (
 	"io"
 	"iter"
 	"maps"
+	"slices"
 	"strings"
 
 	"github.com/klauspost/compress/s2"
@@ -112,6 +113,16 @@ func skipRemovedMessages(state *server.ConsumerState, lastRemoved uint64) {
 	state.AckFloor.Stream, state.Delivered.Stream = max(state.AckFloor.Stream, lastRemoved), max(state.Delivered.Stream, lastRemoved)
 	maps.DeleteFunc(state.Pending, func(sequence uint64, _ *server.Pending) bool { return sequence <= lastRemoved })
 	maps.DeleteFunc(state.Redelivered, func(sequence, _ uint64) bool { return sequence <= lastRemoved })
+}
+
+// rewindToOldestUnacked makes a consumer deliver everything from its oldest unacked message again. A replicated
+// consumer needs this, because it forgets which messages were requeued when its leader changes, and would deliver them
+// only after the ack wait.
+func rewindToOldestUnacked(state *server.ConsumerState) {
+	if len(state.Pending) > 0 {
+		state.AckFloor.Stream = slices.Min(slices.Collect(maps.Keys(state.Pending))) - 1
+		*state = server.ConsumerState{Delivered: state.AckFloor, AckFloor: state.AckFloor}
+	}
 }
 
 func checkConsumer(c server.SnapshotConsumerState) error {

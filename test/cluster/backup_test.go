@@ -221,6 +221,9 @@ func checkReplicasAndKillLeader(t *testing.T, nodes []*testserver.Server) []*tes
 			if len(info.Cluster.Replicas) != 2 {
 				t.Errorf("consumer %s of stream %s has the replicas %+v", info.Name, name, info.Cluster)
 			}
+			if info.NumAckPending > 0 { // A new leader would deliver these messages only after the ack wait.
+				t.Errorf("consumer %s of stream %s has %d unacked messages", info.Name, name, info.NumAckPending)
+			}
 		}
 	}
 	leader := slices.Index([]string{"node-1", "node-2", "node-3"}, stream.CachedInfo().Cluster.Leader)

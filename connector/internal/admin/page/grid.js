@@ -1,4 +1,5 @@
 // A long, sortable table. It can have any number of rows, because only the visible ones are in the DOM.
+import { loadingSlot } from "./components.js";
 import { breakable, classes, h, updateChildren } from "./dom.js";
 import { icon } from "./icons.js";
 import { chevronCell, chevronHeader, columnClasses, followRowLink } from "./table.js";
@@ -6,6 +7,9 @@ import { chevronCell, chevronHeader, columnClasses, followRowLink } from "./tabl
 const rowHeight = 40, overscanRows = 12;
 
 let gridCount = 0;
+
+// nameWidth estimates the width of a column in which a name of this length fits on two lines.
+const nameWidth = (length) => `clamp(7rem, ${length / 4 + 1.25}rem, 26rem)`;
 
 // Grid is a scrollable, sortable table. A column has a title, a width, and a cell function that returns a string or an
 // element for a row. Optional fields of a column: number (numeric alignment), wideScreenOnly, key (its sort key),
@@ -19,7 +23,7 @@ let gridCount = 0;
 // state.sort, and the grid reverses them if needed.
 export class Grid {
   constructor({ label, columns, get, onRange, href, state, onSort, empty }) {
-    Object.assign(this, { columns, get, onRange, href, state, onSort, total: 0, activeIndex: -1, id: `grid${++gridCount}` });
+    Object.assign(this, { columns, get, onRange, href, state, onSort, total: 0, maxNameLength: 0, activeIndex: -1, id: `grid${++gridCount}` });
     this.headerCells = columns.map((column) => {
       const headerCell = h("th", { scope: "col", class: columnClasses(column), title: column.tooltip });
       if (column.width) headerCell.style.width = column.width;
@@ -29,13 +33,14 @@ export class Grid {
     this.bottomSpacer = h("tr", { "aria-hidden": "true" }, h("td"));
     this.body = h("tbody", {}, this.topSpacer, this.bottomSpacer);
     this.table = h("table", { role: "grid", "aria-label": label }, h("thead", {}, h("tr", {}, this.headerCells, chevronHeader())), this.body);
-    // In a narrow window the table scrolls sideways. Otherwise the column without a width would shrink to nothing.
-    this.table.style.setProperty("--min-width", `calc(${columns.map((column) => column.width ?? "7rem").join(" + ")} + var(--chevron-width))`);
+    // In a narrow window or with long names, the table scrolls sideways instead of squeezing the columns without a width.
+    this.table.style.setProperty("--min-width", `calc(${columns.map((column) => column.width ?? "var(--name-width)").join(" + ")} + var(--chevron-width))`);
     this.emptyNotice = h("div", { hidden: true }, empty);
+    this.loadingNotice = loadingSlot();
     this.viewport = h("div", {
       class: "grid", tabindex: "0", role: "group", "aria-label": `${label}. Use the arrow keys to select a row. Press Enter to open it.`,
       onscroll: () => this.#scheduleDraw(), onkeydown: (event) => this.#onKeyDown(event), onfocus: () => this.#selectRow(Math.max(this.activeIndex, 0), false),
-    }, this.table, this.emptyNotice);
+    }, this.table, this.loadingNotice, this.emptyNotice);
     this.element = this.viewport;
     this.renderedRows = new Map();
     this.#drawHeader();
@@ -63,6 +68,7 @@ export class Grid {
   // update redraws the visible rows after the data has changed.
   update(total) {
     this.total = total;
+    this.loadingNotice.remove();
     this.emptyNotice.hidden = total > 0;
     this.table.setAttribute("aria-rowcount", total + 1);
     this.#draw();
@@ -101,6 +107,7 @@ export class Grid {
       nextRow = row.nextSibling;
       this.#fillRow(row, this.#rowAt(index), index);
     }
+    this.table.style.setProperty("--name-width", nameWidth(this.maxNameLength));
     if (this.state.reverse) this.onRange?.(this.total - last, Math.max(0, this.total - first));
     else this.onRange?.(first, last);
   }
@@ -110,6 +117,7 @@ export class Grid {
     updateChildren(row, this.columns.map((column, i) => {
       if (value === undefined) return h("td", { class: columnClasses(column) });
       const content = column.cell(value), isZero = column.number && /^0( |\/|$)/.test(content);
+      if (column.isName && !column.width) this.maxNameLength = Math.max(this.maxNameLength, content.length);
       const text = column.isName ? h("span", { class: "two-lines", title: content }, breakable(content)) : content;
       return h("td", { class: classes(columnClasses(column), isZero && "zero", column.tone?.(value)) },
         i === 0 ? h("a", { href: this.href(value), title: content, tabindex: "-1" }, text) : text, column.detail?.(value));

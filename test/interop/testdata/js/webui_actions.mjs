@@ -156,7 +156,14 @@ await step("the overview lists abandoned subscriptions", page, async () => {
   await waitForText(page, ".attention tr", `${task.injection}Detached2`);
 });
 
-await step("the name of a virtual-topic queue is not cut off", page, async () => {
+await step("long names are not cut off", page, async () => {
+  await openView(page, "queues");
+  await pressButton(page, "Create queue");
+  await typeInto(dialogField("Name"), "fulfilment.europe.warehouse-berlin.returns.inspection");
+  await confirmDialog(page, "Create a queue", "inspection was created.");
+  await openView(page, "queues");
+  await waitForText(page, "tbody a", "fulfilment");
+  assert.deepEqual(await clippedTexts(page, "tbody"), []);
   await openView(page, "subscriptions");
   await waitForText(page, "tbody a", "Consumer.audit");
   assert.deepEqual(await clippedTexts(page, "tr:has-text('Consumer.audit')"), []);

@@ -26,7 +26,7 @@ try {
   // An open page adds a point to the charts every 2 s. The node's own history has only one point every 10 s.
   await page.goto(`${task.address}/stomp#/`);
   await page.waitForTimeout(task.warmupMs);
-  await saveScreenshot("overview", "", ".problems td", 830);
+  await saveScreenshot("overview", "", ".problems td", 790);
   await saveScreenshot("queues", "queues", "[aria-label=Queues] tbody a", 700);
   await saveScreenshot("queue", `queues/${task.queue}`, "section:has(td a) pre", 1120);
   await saveScreenshot("subscriptions", "subscriptions", "[aria-label=Subscriptions] tbody a", 540);

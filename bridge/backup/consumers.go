@@ -69,7 +69,6 @@ func (n *Node) readConsumer(streamName, name string) (server.SnapshotConsumerSta
 		server.ConsumerInfo
 	}
 	err := n.streams.Retry(func(ctx context.Context) error {
-		info.Error = nil // A successful response does not overwrite the error of the previous attempt.
 		return n.cfg.Broker.CallAPI(ctx, "CONSUMER.INFO."+streamName+"."+name, map[string]any{}, &info)
 	})
 	if err != nil {

@@ -110,7 +110,6 @@ func (n *Node) listNames(subject string) (names []string, err error) {
 			Consumers []string `json:"consumers"`
 		}
 		err := n.streams.Retry(func(ctx context.Context) error {
-			page.Error = nil // A successful response does not overwrite the error of the previous attempt.
 			return n.cfg.Broker.CallAPI(ctx, subject, map[string]any{"offset": offset}, &page)
 		})
 		if err != nil {

@@ -17,7 +17,7 @@ type APIResponse struct {
 	Error *jetstream.APIError `json:"error"`
 }
 
-func (r *APIResponse) apiError() *jetstream.APIError { return r.Error }
+func (r *APIResponse) apiResponse() *APIResponse { return r }
 
 // APIPrefix returns the subject prefix of the JetStream API, including the trailing dot.
 func (b *Broker) APIPrefix() string {
@@ -31,7 +31,7 @@ func (b *Broker) APIPrefix() string {
 // CallAPI sends a request to a JetStream API subject such as "STREAM.LIST". Use it for data that nats.go does not
 // return, or not in a single call. The response is decoded into a struct that embeds APIResponse. An error from
 // JetStream is returned as a *jetstream.APIError.
-func (b *Broker) CallAPI(ctx context.Context, subject string, request map[string]any, response interface{ apiError() *jetstream.APIError }) error {
+func (b *Broker) CallAPI(ctx context.Context, subject string, request map[string]any, response interface{ apiResponse() *APIResponse }) error {
 	data, err := json.Marshal(request)
 	if err != nil {
 		return err
@@ -40,10 +40,12 @@ func (b *Broker) CallAPI(ctx context.Context, subject string, request map[string
 	if err != nil {
 		return err
 	}
-	if err := json.Unmarshal(m.Data, response); err != nil || response.apiError() == nil {
+	common := response.apiResponse()
+	common.Error = nil // The caller may reuse response after a failed attempt.
+	if err := json.Unmarshal(m.Data, response); err != nil || common.Error == nil {
 		return err
 	}
-	return response.apiError()
+	return common.Error
 }
 
 // GetFromLeader reads one message from a stream's leader, even if the stream allows replicas to respond. request is the

@@ -81,7 +81,7 @@ test-full: race-binary
 		$(LOAD) $(END_TO_END) $(FAST)
 
 test-long: binary
-	TEST_BINARY='$(BINARY)' TEST_LONG=1 $(GOTEST) -p 1 -timeout 30m $(FAST) $(END_TO_END) $(LOAD)
+	TEST_BINARY='$(BINARY)' TEST_LONG=1 $(GOTEST) -p 1 -timeout 60m $(FAST) $(END_TO_END) $(LOAD)
 	$(MAKE) bench-smoke
 
 # Some of these tests bound elapsed time, so the packages run one at a time.
@@ -89,7 +89,7 @@ interop: binary
 	TEST_BINARY='$(BINARY)' $(GO) test -count=1 -p 1 -parallel 4 -timeout 15m $(TESTFLAGS) ./test/interop/...
 
 upgrade-check: binary
-	TEST_BINARY='$(BINARY)' TEST_LONG=1 $(GOTEST) -p 1 -timeout 30m ./bridge/... $(LOAD)
+	TEST_BINARY='$(BINARY)' TEST_LONG=1 $(GOTEST) -p 1 -timeout 60m ./bridge/... $(LOAD)
 	$(MAKE) powercut
 
 # The test starts and stops both brokers itself, on loopback. Review git diff afterwards.

@@ -443,7 +443,7 @@ func (c *chooser) next() (*consumer, *entry, *nats.Msg) {
 		if e == nil || owned != nil && owned.rank < e.rank {
 			e = owned
 		}
-		if e == nil || k.filter.mayFindBefore(e) || c.root.blocks(e, k.filter) {
+		if e == nil || k.filter.mayFindBefore(e) || c.mustWaitForMissing(k, e) {
 			k.moveTo(&k.filter.idle)
 			continue
 		}

@@ -257,6 +257,25 @@ func TestRequeuedMessageComesFirst(t *testing.T) {
 	c.expect("a4")
 }
 
+func TestConsumerKeepsItsPriorityWhileItWaitsForRequeuedMessage(t *testing.T) {
+	c := newTestChooser(t)
+	c.subscribe("a", 2, Options{})
+	c.send(1, "n=1", "n=2")
+	c.expect("a1 a2")
+	c.markRequeued(1, "ack.1")
+	c.markRequeued(2, "ack.2")
+	c.subscribe("high", 9, Options{Priority: 1})
+	c.subscribe("low", 9, Options{Selector: "n = 1"})
+	c.send(3, "n=3 priority=1") // This is the best message for high, but it has to wait for message 2.
+	c.send(1, "n=1")
+	c.expect("")
+	c.send(2, "n=2")
+	c.expect("high3 high1 high2")
+	c.grant("high", 0)
+	c.send(4, "n=1")
+	c.expect("low4")
+}
+
 func TestSetAsideMessageHoldsUpOnlyNewSelectors(t *testing.T) {
 	c := newTestChooser(t)
 	c.subscribe("a", 1, Options{Selector: "n = 1"})

@@ -31,6 +31,8 @@ type groupState struct {
 	// messages if isOrdered is set.
 	root      group
 	isOrdered bool // the queue has an exclusive consumer, or had one last
+	// blockedConsumer has the highest priority among the consumers that root has blocked since it changed, or is nil.
+	blockedConsumer *consumer
 }
 
 // group is a message group.
@@ -93,6 +95,19 @@ func (g *group) blocks(e *entry, f *filter) bool {
 	return first < e.sequence
 }
 
+// mustWaitForMissing reports whether k must wait for a missing message of the whole queue before it gets e. It also
+// waits while a consumer with a higher priority does, because that consumer may want e next.
+func (c *chooser) mustWaitForMissing(k *consumer, e *entry) bool {
+	if blocked := c.blockedConsumer; blocked != nil && blocked.list != nil && blocked.priority > k.priority {
+		return true
+	}
+	if !c.root.blocks(e, k.filter) {
+		return false
+	}
+	c.blockedConsumer = k
+	return true
+}
+
 func (g *group) mustPark(e *entry, f *filter) bool {
 	return g.blocks(e, f) || g.owner != nil && g.owner.filter != f
 }
@@ -120,6 +135,7 @@ func (c *chooser) updateGroups() {
 	for _, g := range c.changedGroups {
 		g.isChanged, g.blocker = false, 0
 		if g == &c.root {
+			c.blockedConsumer = nil
 			c.scheduleAll()
 		}
 		for f, parked := range g.parked {

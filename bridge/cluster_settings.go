@@ -10,11 +10,12 @@ import (
 // applySettingsToCluster updates the existing streams to this node's settings, as a single node does at startup. After
 // a rolling restart, a changed configuration is therefore in effect everywhere.
 func (b *Bridge) applySettingsToCluster() {
-	streams, err := b.listStreams(b.Streams.Lifetime(), "")
+	streams, err := b.Streams.ListStreamsAfterElections()
 	if err != nil && b.Streams.Lifetime().Err() == nil {
 		b.log.Error("failed to apply the configuration to the streams; restart this node to try again", "err", err)
 	}
 	for _, info := range streams {
+		b.queues.registerDiscovered(info) // The queue may have been electing a leader when this node started.
 		name, desiredConfig := info.Config.Name, info.Config
 		if b.applySettings(info, &desiredConfig); !streamNeedsUpdate(info.Config, desiredConfig) {
 			continue

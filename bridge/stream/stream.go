@@ -28,8 +28,9 @@ const (
 	streamRecheckDelay = time.Second
 	// topicResendTimeout is how long to wait for a PubAck before a message to a stored topic is sent again (see
 	// EnableResend). The timeout is long to keep resends rare, because native NATS subscribers receive each resend as a
-	// duplicate.
-	topicResendTimeout = 5 * time.Second
+	// duplicate. The embedded cluster uses clusterTopicResendTimeout, because a stopping node can drop a message while
+	// it hands the stream over, and sends must resume within 2 s.
+	topicResendTimeout, clusterTopicResendTimeout = 5 * time.Second, time.Second
 )
 
 // Stream is this node's handle on a JetStream stream that it publishes to or reads from.
@@ -126,6 +127,9 @@ func NewStream(c *Client, name string) *Stream {
 // recognize as a repeat.
 func (st *Stream) EnableResend(copyForResend func(*nats.Msg) *nats.Msg) {
 	st.copyForResend, st.sender.Idempotent, st.sender.ResponseTimeout = copyForResend, true, topicResendTimeout
+	if st.client.cfg.Broker.IsCluster() {
+		st.sender.ResponseTimeout = clusterTopicResendTimeout
+	}
 }
 
 // IsKnownToExist reports whether the stream existed when this node last checked.

@@ -46,8 +46,8 @@ var excludedScripts = []string{
 	"lifecycle/kill", "lifecycle/kill-transaction", "topic-durable/restart",
 	// A session queue flags all messages that were stored before the SUBSCRIBE.
 	"session-queue/redelivered",
-	// The replicas of a queue do not remove an expired message at exactly the same moment.
-	"settings/max-age",
+	// The replicas of a queue do not remove an expired or dropped message at exactly the same moment.
+	"settings/max-age", "arguments/max-length-bytes",
 }
 
 // TestConformance runs the conformance scripts on clusters, one for each configuration that the scripts need. The

@@ -77,6 +77,7 @@ func TestPartition(t *testing.T) {
 		}
 		testserver.WaitUntilReady(t, server)
 		l.expectResumed(t, fmt.Sprintf("partition of node %d", node+1), 2*maxPauseAfterKill)
+		waitUntilHealthy(t, server)
 	}
 	l.finish(t)
 }
@@ -109,14 +110,20 @@ func TestEmptyDisk(t *testing.T) {
 		c.eraseDisk(t, node)
 		c.restart(t, node)
 		l.expectResumed(t, fmt.Sprintf("replacement of node %d", node+1), maxPauseAfterKill)
-		poll.Until(t, func() error {
-			if out, err := server.Command("cluster", "status", "--admin-url", "http://"+server.AdminAddr); err != nil {
-				return fmt.Errorf("%w: %s", err, out)
-			}
-			return nil
-		})
+		waitUntilHealthy(t, server)
 	}
 	l.finish(t)
+}
+
+// waitUntilHealthy waits until all replicas are current, as the guide asks before another node is taken out.
+func waitUntilHealthy(t *testing.T, server *testserver.Server) {
+	t.Helper()
+	poll.Until(t, func() error {
+		if out, err := server.Command("cluster", "status", "--admin-url", "http://"+server.AdminAddr); err != nil {
+			return fmt.Errorf("%w: %s", err, out)
+		}
+		return nil
+	})
 }
 
 // TestMajorityLost kills two nodes, and later all three. The cluster must recover as soon as two nodes are running.

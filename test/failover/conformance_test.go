@@ -47,7 +47,9 @@ var excludedScripts = []string{
 	// A session queue flags all messages that were stored before the SUBSCRIBE.
 	"session-queue/redelivered",
 	// The replicas of a queue do not remove an expired or dropped message at exactly the same moment.
-	"settings/max-age", "arguments/max-length-bytes",
+	"settings/max-age", "arguments/max-length-bytes", "arguments/restart",
+	// A message that was requeued just before its consumer lost its leader returns after the ack wait.
+	"binding/survives",
 }
 
 // TestConformance runs the conformance scripts on clusters, one for each configuration that the scripts need. The

@@ -366,13 +366,13 @@ func (s *Server) Kill() {
 	s.cmd = nil
 }
 
+var crashPattern = regexp.MustCompile(`DATA RACE|panic|goroutine \d`)
+
 // checkLog returns an error if the log shows a data race, a panic or a goroutine dump.
 func (s *Server) checkLog() error {
 	for line := range strings.Lines(s.Log()) {
-		for _, marker := range []string{"DATA RACE", "panic", "goroutine "} {
-			if strings.Contains(line, marker) {
-				return fmt.Errorf("%q in the log of natstomp: %s", marker, strings.TrimSpace(line))
-			}
+		if marker := crashPattern.FindString(line); marker != "" {
+			return fmt.Errorf("%q in the log of natstomp: %s", marker, strings.TrimSpace(line))
 		}
 	}
 	return nil

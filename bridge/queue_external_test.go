@@ -190,9 +190,15 @@ func TestDedupDuringOutage(t *testing.T) {
 	if got, want := node.storedBodies(streamName), []string{"a", "b", "-", "c", "-"}; !slices.Equal(got, want) {
 		t.Errorf("stored: got %q, want %q", got, want)
 	}
+	// A batch that was sent twice succeeds, because its first attempt may have stored it. A slow response causes that.
+	retriesBefore = node.Stats().PublishRetries
 	sendBatch("a", "b")
-	if err := awaitResult(t, "SendBatch", results); !errors.Is(err, stream.ErrDuplicate) {
+	err := awaitResult(t, "SendBatch", results)
+	if wasResent := node.Stats().PublishRetries > retriesBefore; !errors.Is(err, stream.ErrDuplicate) && (err != nil || !wasResent) {
 		t.Errorf("a batch of duplicates: got %v, want %v", err, stream.ErrDuplicate)
+	}
+	if got := node.storedBodies(streamName); len(got) != 5 {
+		t.Errorf("a batch of duplicates was stored: %q", got)
 	}
 }
 

@@ -83,6 +83,9 @@ func (f TLSFiles) load() (*tls.Config, *x509.Certificate, error) {
 		MinVersion:   tls.VersionTLS12,
 		CipherSuites: cipherSuites,
 		Certificates: []tls.Certificate{cert},
+		// TLS 1.3 sends a session ticket after the handshake. If stomp.py reads it in one thread while another thread
+		// writes the CONNECT frame, the connection can hang.
+		SessionTicketsDisabled: true,
 	}
 	if f.ClientCA != "" {
 		caPEM, err := os.ReadFile(f.ClientCA)

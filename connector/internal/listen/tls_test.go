@@ -65,6 +65,26 @@ func TestTLSVersionsAndCipherSuites(t *testing.T) {
 	}
 }
 
+// TestNoSessionTickets checks that the server sends no session ticket, which can make stomp.py hang.
+func TestNoSessionTickets(t *testing.T) {
+	t.Parallel()
+	ca, f := validCertFiles(t)
+	s := serveTLS(t, f.TLSFiles)
+	config := ca.ClientConfig()
+	config.ServerName, config.ClientSessionCache = "127.0.0.1", tls.NewLRUClientSessionCache(1)
+	nc, err := tls.Dial("tcp", s.address, config)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer nc.Close()
+	if err := checkEcho(nc); err != nil { // A ticket would arrive before the echo.
+		t.Fatal(err)
+	}
+	if _, ok := config.ClientSessionCache.Get(config.ServerName); ok {
+		t.Error("the client received a session ticket")
+	}
+}
+
 // TestCertificateReload replaces the certificate files of a running listener. New connections must get the new
 // certificate, and existing connections must keep working. An invalid replacement must be ignored.
 func TestCertificateReload(t *testing.T) {

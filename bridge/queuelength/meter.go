@@ -31,6 +31,9 @@ import (
 // longer to read again when some of their messages have left the queue.
 const maxPageMessages, maxPageBytes = 128, 256 << 10
 
+// Trim waits up to maxReplicaWait for a replica to apply a purge, and checks every replicaPollInterval.
+const maxReplicaWait, replicaPollInterval = 500 * time.Millisecond, 10 * time.Millisecond
+
 // Config configures a Meter. All fields are required.
 type Config struct {
 	Broker *broker.Broker
@@ -104,8 +107,12 @@ func (m *Meter) Trim(ctx context.Context) (droppedCount uint64, err error) {
 			return err
 		}
 		lastSeqToDrop, err := m.findLastToDrop(ctx, limits.MaxLengthBytes)
-		if err == nil && lastSeqToDrop > 0 {
-			droppedCount, err = m.cfg.Broker.PurgeSubjectBefore(ctx, m.cfg.Stream, m.cfg.Subject, lastSeqToDrop+1)
+		if err != nil || lastSeqToDrop == 0 {
+			return err
+		}
+		droppedCount, err = m.cfg.Broker.PurgeSubjectBefore(ctx, m.cfg.Stream, m.cfg.Subject, lastSeqToDrop+1)
+		if err == nil && info.Config.Replicas > 1 {
+			m.waitForConsumer(ctx, lastSeqToDrop)
 		}
 		return err
 	})
@@ -113,6 +120,24 @@ func (m *Meter) Trim(ctx context.Context) (droppedCount uint64, err error) {
 		err = nil
 	}
 	return droppedCount, err
+}
+
+// waitForConsumer waits until the queue's consumer has moved past the messages up to lastDroppedSeq. The consumer reads
+// from the replica on its own leader, which may apply a purge later than the stream's leader does. After an error or
+// maxReplicaWait, waitForConsumer gives up, and a dropped message may still be delivered.
+func (m *Meter) waitForConsumer(ctx context.Context, lastDroppedSeq uint64) {
+	ctx, cancel := context.WithTimeout(ctx, maxReplicaWait)
+	defer cancel()
+	for {
+		consumer, err := m.cfg.Broker.JS.Consumer(ctx, m.cfg.Stream, stream.DurableName)
+		if err != nil {
+			return
+		}
+		if info := consumer.CachedInfo(); info.Delivered.Stream >= lastDroppedSeq || info.NumPending == 0 {
+			return
+		}
+		time.Sleep(replicaPollInterval)
+	}
 }
 
 // withState calls f with the queue's current limits and state, while no other call uses the pages.

@@ -46,8 +46,8 @@ var excludedScripts = []string{
 	"lifecycle/kill", "lifecycle/kill-transaction", "topic-durable/restart",
 	// A session queue flags all messages that were stored before the SUBSCRIBE.
 	"session-queue/redelivered",
-	// The replicas of a queue do not remove an expired or dropped message at exactly the same moment.
-	"settings/max-age", "arguments/max-length-bytes", "arguments/restart",
+	// The replicas of a queue do not remove an expired message at exactly the same moment.
+	"settings/max-age",
 	// A message that was requeued just before its consumer lost its leader returns after the ack wait.
 	"binding/survives",
 }

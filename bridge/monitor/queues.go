@@ -73,6 +73,27 @@ type Queue struct {
 	cluster     *jetstream.ClusterInfo
 }
 
+// Counters holds the totals of a queue at one time. The zero value stands for a queue that did not exist.
+type Counters struct {
+	createdAt                 time.Time
+	storedCount, removedCount uint64
+}
+
+// Counters returns the values from which the queue's rates are computed.
+func (q *Queue) Counters() Counters {
+	return Counters{q.Created, q.TotalStoredCount, q.TotalRemovedCount}
+}
+
+// RatesSince returns the messages stored and removed per second since previous was read. elapsed must be positive.
+func (c Counters) RatesSince(previous Counters, elapsed time.Duration) (stored, removed float64) {
+	if !previous.createdAt.Equal(c.createdAt) {
+		previous = Counters{} // The queue is new, so its counters started at zero.
+	}
+	// A counter can fall a little if previous has inexact totals.
+	rate := func(from, to uint64) float64 { return float64(to-min(from, to)) / elapsed.Seconds() }
+	return rate(previous.storedCount, c.storedCount), rate(previous.removedCount, c.removedCount)
+}
+
 // Listing is the state of all queues.
 type Listing struct {
 	// Queues holds the queues, sorted by channel. It includes no session queue.
@@ -105,10 +126,10 @@ type Monitor struct {
 	totals                       map[string]reportedTotals // guarded by mu; by stream name
 }
 
-// queuesSnapshot is the state of all queues at one time, keyed by stream and consumer name.
+// queuesSnapshot holds the counters of all queues at one time, keyed by stream and consumer name.
 type queuesSnapshot struct {
 	takenAt time.Time
-	queues  map[string]Queue
+	queues  map[string]Counters
 }
 
 const (
@@ -148,15 +169,9 @@ func (m *Monitor) Queues(ctx context.Context) (Listing, error) {
 		return Listing{}, err
 	}
 	currentSnapshot := m.takeSnapshot(list)
-	elapsedSeconds := currentSnapshot.takenAt.Sub(baseline.takenAt).Seconds()
+	elapsed := currentSnapshot.takenAt.Sub(baseline.takenAt)
 	for _, q := range list.entries() {
-		baselineQueue := baseline.queues[q.Stream+" "+q.Consumer]
-		if !baselineQueue.Created.Equal(q.Created) {
-			baselineQueue = Queue{} // The queue is newer than the baseline snapshot, so its counters started at zero.
-		}
-		// A counter can fall a little if the baseline has inexact totals.
-		q.StoredPerSecond = float64(q.TotalStoredCount-min(baselineQueue.TotalStoredCount, q.TotalStoredCount)) / elapsedSeconds
-		q.RemovedPerSecond = float64(q.TotalRemovedCount-min(baselineQueue.TotalRemovedCount, q.TotalRemovedCount)) / elapsedSeconds
+		q.StoredPerSecond, q.RemovedPerSecond = q.Counters().RatesSince(baseline.queues[q.Stream+" "+q.Consumer], elapsed)
 	}
 	return list, nil
 }
@@ -176,9 +191,9 @@ func (m *Monitor) baselineSnapshot(now time.Time) *queuesSnapshot {
 // takeSnapshot returns a timestamped snapshot of the given queues. It also saves the snapshot as a baseline for rates
 // if the newest saved snapshot is older than snapshotInterval.
 func (m *Monitor) takeSnapshot(list Listing) *queuesSnapshot {
-	s := &queuesSnapshot{time.Now(), make(map[string]Queue, len(list.Queues))}
+	s := &queuesSnapshot{time.Now(), make(map[string]Counters, len(list.Queues))}
 	for _, q := range list.entries() {
-		s.queues[q.Stream+" "+q.Consumer] = *q
+		s.queues[q.Stream+" "+q.Consumer] = q.Counters()
 	}
 	m.mu.Lock()
 	defer m.mu.Unlock()

@@ -32,7 +32,7 @@ type backlogHistory struct {
 	samples      []backlogSample // guarded by mu; oldest first
 	nextSampleAt time.Time       // guarded by mu
 	// lastCounters holds the counters of each queue at the time of the last sample, by name hash. It is guarded by mu.
-	lastCounters map[uint64]queueCounters
+	lastCounters map[uint64]monitor.Counters
 }
 
 type backlogSample struct {
@@ -44,21 +44,6 @@ type backlogSample struct {
 type queueSample struct {
 	nameHash, messageCount    uint64
 	inPerSecond, outPerSecond float32 // since the previous sample
-}
-
-type queueCounters struct {
-	createdAt                 time.Time
-	storedCount, removedCount uint64
-}
-
-// ratesSince returns the messages stored and removed per second since the counters had the values in previous.
-func (c queueCounters) ratesSince(previous queueCounters, elapsed time.Duration) (in, out float32) {
-	if !previous.createdAt.Equal(c.createdAt) {
-		previous = queueCounters{} // The queue is new, so its counters started at zero.
-	}
-	// A counter can fall a little if the ledger of markers was unavailable.
-	rate := func(from, to uint64) float32 { return float32(to-min(from, to)) / float32(elapsed.Seconds()) }
-	return rate(previous.storedCount, c.storedCount), rate(previous.removedCount, c.removedCount)
 }
 
 func compareNameHashes(a, b queueSample) int { return cmp.Compare(a.nameHash, b.nameHash) }
@@ -95,13 +80,14 @@ func (h *backlogHistory) add(start, now time.Time, listing monitor.Listing, tota
 	if len(h.samples) > 0 {
 		elapsed = sample.total.At.Sub(h.samples[len(h.samples)-1].total.At)
 	}
-	counters := make(map[uint64]queueCounters, len(listing.Queues))
+	counters := make(map[uint64]monitor.Counters, len(listing.Queues))
 	for i := range listing.Queues {
 		q := &listing.Queues[i]
 		s := queueSample{nameHash: maphash.String(queueNameSeed, q.Channel), messageCount: q.MessageCount}
-		counters[s.nameHash] = queueCounters{q.Created, q.TotalStoredCount, q.TotalRemovedCount}
+		counters[s.nameHash] = q.Counters()
 		if elapsed > 0 {
-			s.inPerSecond, s.outPerSecond = counters[s.nameHash].ratesSince(h.lastCounters[s.nameHash], elapsed)
+			in, out := q.Counters().RatesSince(h.lastCounters[s.nameHash], elapsed)
+			s.inPerSecond, s.outPerSecond = float32(in), float32(out)
 		}
 		if s != (queueSample{nameHash: s.nameHash}) {
 			sample.queues = append(sample.queues, s)

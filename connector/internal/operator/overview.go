@@ -29,10 +29,11 @@ func (o *Operator) Overview(historySince time.Time) admin.Overview {
 	if overview.NotReadyReason == "" && o.backlog.isUnused() {
 		waitForScans(o.startQueueScan()) // The node has just started. Its scan takes the first sample.
 	}
-	overview.Backlog, overview.Quorum = o.backlog.totalsAfter(historySince), o.Quorum()
+	overview.Backlog = o.backlog.totalsAfter(historySince)
 	overview.ClusterSamples = o.history.clusterSamplesAfter(historySince)
-	if overview.Quorum != nil {
-		overview.ClusterSamples = append(overview.ClusterSamples, newClusterSample(o.clusterNodes().Nodes))
+	if o.cfg.Node.IsStarted() && o.cluster != nil {
+		list := o.clusterNodes()
+		overview.Quorum, overview.ClusterSamples = list.Quorum, append(overview.ClusterSamples, newClusterSample(list.Nodes))
 	}
 	return overview
 }

@@ -170,10 +170,11 @@ func (b *Bridge) Start(ctx context.Context) error {
 	}
 	var streams []*jetstream.StreamInfo
 	if !b.cfg.Broker.IsShared() {
-		var err error
-		if streams, err = b.listStreams(ctx, ""); err != nil {
+		list, err := b.cfg.Broker.ListStreams(ctx, "")
+		if err != nil {
 			return err
 		}
+		streams = list.Streams
 		b.restoreWatermarks(streams)
 		if err := b.storeStream.recoverStream(ctx); err != nil {
 			return err

@@ -16,8 +16,12 @@ func (b *Bridge) applySettingsToCluster() {
 	}
 	for _, info := range streams {
 		b.queues.registerDiscovered(info) // The queue may have been electing a leader when this node started.
+		if q, ok := b.queues.queueFromStream(info); ok {
+			b.queues.warnIfMaxBytesIsKept(q, info)
+		}
 		name, desiredConfig := info.Config.Name, info.Config
-		if b.applySettings(info, &desiredConfig); !streamNeedsUpdate(info.Config, desiredConfig) {
+		b.applySettings(info, &desiredConfig)
+		if !streamNeedsUpdate(info.Config, desiredConfig) {
 			continue
 		}
 		update := func(ctx context.Context) error {

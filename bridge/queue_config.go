@@ -83,8 +83,6 @@ func (qm *queueManager) streamConfig(q *queue, existing *jetstream.StreamInfo) j
 	requested := *q.requestedArguments.Load()
 	c := qm.b.baseStreamConfig(q.stream.Name, q.settings.StreamMaxBytes(requested.Overrides), q.settings.MaxAge)
 	if existing != nil && !queueargs.CanSetMaxBytes(existing, c.MaxBytes, qm.b.cfg.Broker.IsShared()) {
-		qm.b.log.Warn("the queue keeps its previous max_bytes, because the new limit could delete messages; empty the queue and restart",
-			"queue", q.channel, "bytes", existing.State.Bytes, "max_bytes", c.MaxBytes)
 		c.MaxBytes = existing.Config.MaxBytes
 	}
 	c.Description, c.Metadata = "natstomp queue "+q.channel, map[string]string{channelMetadataKey: q.channel}
@@ -101,6 +99,14 @@ func (qm *queueManager) streamConfig(q *queue, existing *jetstream.StreamInfo) j
 		c.Metadata[share.OwnerMetadataKey] = owner
 	}
 	return c
+}
+
+// warnIfMaxBytesIsKept logs a warning if streamConfig cannot apply the configured size limit to an existing queue.
+func (qm *queueManager) warnIfMaxBytesIsKept(q *queue, existing *jetstream.StreamInfo) {
+	if maxBytes := qm.streamConfig(q, nil).MaxBytes; maxBytes != qm.streamConfig(q, existing).MaxBytes {
+		qm.b.log.Warn("the queue keeps its previous max_bytes, because the new limit could delete messages; empty the queue and restart",
+			"queue", q.channel, "bytes", existing.State.Bytes, "max_bytes", maxBytes)
+	}
 }
 
 // loadExpiry reads from the stream's metadata how long the queue may be unused before it is deleted.

@@ -58,8 +58,8 @@ func (qm *queueManager) quota(kind queuetable.Kind, owner string) share.Quota {
 // because one of them may have to be evicted next. A queue can be deleted while it is being listed, so it is not
 // recorded as known to exist. Otherwise its absence would later be reported as data loss.
 func (qm *queueManager) listOwnedQueues(ctx context.Context, kind queuetable.Kind, owner string) (names []string, err error) {
-	streams, err := qm.b.listStreams(ctx, stream.DedupMarkerWildcard)
-	for _, info := range streams {
+	list, err := qm.b.cfg.Broker.ListStreams(ctx, stream.DedupMarkerWildcard)
+	for _, info := range list.Streams {
 		if share.Owner(info.Config.Metadata) != owner {
 			continue
 		}

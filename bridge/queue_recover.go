@@ -75,14 +75,6 @@ func (qm *queueManager) recoverQueues(ctx context.Context, streams []*jetstream.
 	return nil
 }
 
-// listStreams returns the streams on NATS that overlap subjectFilter, which may be empty. It omits offline streams.
-func (b *Bridge) listStreams(ctx context.Context, subjectFilter string) ([]*jetstream.StreamInfo, error) {
-	ctx, cancel := context.WithTimeout(ctx, jetStreamListTimeout)
-	defer cancel()
-	list, err := b.cfg.Broker.ListStreams(ctx, subjectFilter)
-	return list.Streams, err
-}
-
 // queueFromStream returns the queue that a stream represents. It returns false if the stream is not a queue.
 func (qm *queueManager) queueFromStream(info *jetstream.StreamInfo) (*queue, bool) {
 	streamConfig := &info.Config
@@ -104,6 +96,7 @@ func (qm *queueManager) queueFromStream(info *jetstream.StreamInfo) (*queue, boo
 
 // recoverQueue applies the current settings to a stored queue and replaces its consumer.
 func (qm *queueManager) recoverQueue(ctx context.Context, q *queue, info *jetstream.StreamInfo) error {
+	qm.warnIfMaxBytesIsKept(q, info)
 	currentConfig := info.Config
 	if desiredConfig := qm.streamConfig(q, info); streamNeedsUpdate(currentConfig, desiredConfig) {
 		desiredConfig.Storage = currentConfig.Storage
@@ -147,8 +140,8 @@ func (b *Bridge) DiscoverStreams(ctx context.Context) error {
 
 // discoverQueues registers the queues that exist on NATS. It does not modify them.
 func (qm *queueManager) discoverQueues(ctx context.Context) error {
-	streams, err := qm.b.listStreams(ctx, stream.DedupMarkerWildcard)
-	for _, info := range streams {
+	list, err := qm.b.cfg.Broker.ListStreams(ctx, stream.DedupMarkerWildcard)
+	for _, info := range list.Streams {
 		qm.registerDiscovered(info)
 	}
 	return err

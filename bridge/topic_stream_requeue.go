@@ -7,30 +7,25 @@ import (
 	"slices"
 	"strconv"
 	"strings"
-	"time"
 
 	"github.com/nats-io/nats.go/jetstream"
 
+	"github.com/natstomp/natstomp/bridge/broker"
 	"github.com/natstomp/natstomp/bridge/durable"
 	"github.com/natstomp/natstomp/bridge/stream"
 )
 
-const (
-	// maxStartupNacksPerStream limits how many nacks RequeueUnacked sends per stream at startup. A durable subscription
-	// that would exceed the limit is skipped, and JetStream redelivers its unacked messages after the ack wait.
-	maxStartupNacksPerStream = 250_000
-	// jetStreamListTimeout is the time limit for listing all streams or consumers. A long list takes many requests, for
-	// which the default JetStream API timeout is too short.
-	jetStreamListTimeout = time.Minute
-)
+// maxStartupNacksPerStream limits how many nacks RequeueUnacked sends per stream at startup. A durable subscription
+// that would exceed the limit is skipped, and JetStream redelivers its unacked messages after the ack wait.
+const maxStartupNacksPerStream = 250_000
 
 // RequeueUnacked requeues the messages that a stream's durable subscriptions had not acked when the server stopped, or
 // when it made a backup. Otherwise they would be redelivered only after the ack wait, behind newer messages.
 func (b *Bridge) RequeueUnacked(ctx context.Context, streamName string) error {
-	ctx, cancel := context.WithTimeout(ctx, jetStreamListTimeout)
+	ctx, cancel := context.WithTimeout(ctx, broker.ListTimeout)
 	defer cancel()
 	// List all consumers before requeueing any messages. Requeueing during the listing could make the listing exceed
-	// jetStreamListTimeout.
+	// broker.ListTimeout.
 	var consumers []*jetstream.ConsumerInfo
 	err := b.forEachConsumer(ctx, streamName, func(info *jetstream.ConsumerInfo) {
 		if info.NumAckPending > 0 && strings.HasPrefix(info.Name, durable.ConsumerPrefix) {

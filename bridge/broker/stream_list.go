@@ -41,10 +41,16 @@ type streamListPage struct {
 	Missing []string                `json:"missing"`
 }
 
+// ListTimeout is the time limit for listing all streams or consumers. A long list takes many requests, for which the
+// default JetStream API timeout is too short.
+const ListTimeout = time.Minute
+
 // ListStreams returns the streams that have a subject that overlaps subjectFilter, or all streams if subjectFilter is
 // empty. Unlike the listing in nats.go, it also works if some streams are offline. The call then takes up to 5 s,
-// because JetStream waits for those streams.
+// because JetStream waits for those streams. It fails after ListTimeout.
 func (b *Broker) ListStreams(ctx context.Context, subjectFilter string) (StreamList, error) {
+	ctx, cancel := context.WithTimeout(ctx, ListTimeout)
+	defer cancel()
 	pages, err := b.fetchStreamListPages(ctx, subjectFilter)
 	if err != nil {
 		return StreamList{}, fmt.Errorf("listing streams: %w", err)
@@ -60,8 +66,8 @@ func (b *Broker) ListStreams(ctx context.Context, subjectFilter string) (StreamL
 		}
 	}
 	// A stream is also missing from the list if it is being deleted or has just elected a leader.
-	recheckCtx, cancel := context.WithTimeout(ctx, offlineRecheckTimeout)
-	defer cancel()
+	recheckCtx, cancelRecheck := context.WithTimeout(ctx, offlineRecheckTimeout)
+	defer cancelRecheck()
 	list := b.LookUpStreams(recheckCtx, slices.Collect(maps.Keys(isMissing)))
 	list.Streams = slices.AppendSeq(list.Streams, maps.Values(infoByName))
 	slices.SortFunc(list.Streams, compareStreamNames)

@@ -222,7 +222,7 @@ func (c *Client) sendConfirmedAcks(deliveries []Delivery, payloadFor func(Delive
 	}
 	deadline := time.Now().Add(c.cfg.PublishTimeout)
 	for _, d := range deliveries {
-		sender.Send(&confirmedAck{RetryState: resend.RetryState{Deadline: deadline}, done: reportResult, ackSubject: d.Reply, payload: payloadFor(d), serverIsExternal: isShared})
+		sender.Send(&confirmedAck{RetryState: resend.RetryState{Deadline: deadline}, done: reportResult, ackSubject: d.Reply, payload: payloadFor(d), isServerShared: isShared})
 	}
 }
 
@@ -251,13 +251,13 @@ type confirmedAck struct {
 	done             func(error)
 	ackSubject       string
 	payload          []byte
-	serverIsExternal bool // if true, temporary errors are retried
+	isServerShared bool // if true, temporary errors are retried
 }
 
 // Transmit implements resend.Resendable.
 func (a *confirmedAck) Transmit(attempt int, _ uint64) {
 	a.Conn().RequestAsync(&nats.Msg{Subject: a.ackSubject, Data: a.payload}, func(m *nats.Msg, err error) {
-		mayRetry := a.serverIsExternal
+		mayRetry := a.isServerShared
 		if err == nil && message.IsNoResponders(m) {
 			err = ErrNoStream
 			info, _ := message.ParseAckSubject(a.ackSubject)

@@ -96,11 +96,9 @@ func (c *Client) Retry(f func(context.Context) error) error {
 // ListStreamsAfterElections returns all streams. A listing omits the streams that are electing a leader, so it is
 // repeated a few times while any stream is offline. If one remains so, the others are returned with an error.
 func (c *Client) ListStreamsAfterElections() ([]*jetstream.StreamInfo, error) {
-	const maxAttempts, listTimeout, retryDelay = 6, time.Minute, 2 * time.Second
+	const maxAttempts, retryDelay = 6, 2 * time.Second
 	for attempt := 1; ; attempt++ {
-		ctx, cancel := c.WithTimeout(listTimeout)
-		list, err := c.cfg.Broker.ListStreams(ctx, "")
-		cancel()
+		list, err := c.cfg.Broker.ListStreams(c.Lifetime(), "")
 		if err == nil && len(list.Offline) > 0 {
 			err = fmt.Errorf("%d streams are offline, such as %s", len(list.Offline), list.Offline[0])
 		}

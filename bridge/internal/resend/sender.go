@@ -376,7 +376,8 @@ func (s *Sender) processQueue(now time.Time) (hasQueuedItems bool) {
 		s.markAllUnsent()
 		s.state = stateSendingBacklog
 	case s.state == stateRetrying && !now.Before(s.retryAt), s.state == stateSending && isResponseOverdue && s.shouldResendOldest(now):
-		if s.startRetrying(now); s.Conn.ElectionTimeLeft() > 0 {
+		s.startRetrying(now)
+		if s.Conn.ElectionTimeLeft() > 0 {
 			s.backoff = MinBackoff
 		}
 		s.retryAt, s.backoff = now.Add(s.backoff), min(2*s.backoff, MaxBackoff)

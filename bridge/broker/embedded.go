@@ -8,6 +8,7 @@ import (
 	"io/fs"
 	"log/slog"
 	"os"
+	"regexp"
 	"strings"
 	"sync/atomic"
 	"time"
@@ -212,12 +213,18 @@ func (l *serverLogAdapter) Noticef(format string, v ...any) { l.write(slog.Level
 func (l *serverLogAdapter) Debugf(format string, v ...any)  { l.write(slog.LevelDebug, format, v) }
 func (l *serverLogAdapter) Tracef(string, ...any)           {}
 
-// Warnf logs a warning of the embedded server. It drops the warning about plaintext passwords, which the generated
-// passwords of natstomp's own connections always cause.
+// harmlessWarning matches the warnings that need no action. The generated passwords of natstomp's own connections cause
+// the first. A cluster node logs the second for each consumer when it stops, and later recovers the consumer from its
+// Raft log.
+var harmlessWarning = regexp.MustCompile(`^Plaintext passwords|^Failed to install snapshot .*: store is closed$`)
+
+// Warnf logs a warning of the embedded server. Harmless warnings are logged at debug level.
 func (l *serverLogAdapter) Warnf(format string, v ...any) {
-	if !strings.HasPrefix(format, "Plaintext passwords") {
-		l.write(slog.LevelWarn, format, v)
+	level := slog.LevelWarn
+	if harmlessWarning.MatchString(fmt.Sprintf(format, v...)) {
+		level = slog.LevelDebug
 	}
+	l.write(level, format, v)
 }
 
 // Errorf logs an error of the embedded server. If the error is a failed fsync, Errorf also passes it to natstomp's own

@@ -248,9 +248,9 @@ func CallAfterNResults(n int, done func(error)) func(error) {
 // confirmedAck is an ack or nack that is sent as a request, so that JetStream confirms it.
 type confirmedAck struct {
 	resend.RetryState
-	done             func(error)
-	ackSubject       string
-	payload          []byte
+	done           func(error)
+	ackSubject     string
+	payload        []byte
 	isServerShared bool // if true, temporary errors are retried
 }
 

@@ -92,7 +92,7 @@ func (d *dispatcher) closeWindow(mayRequeue bool) {
 	// Drain receives the messages that are in flight. All errors mean that NATS is unavailable, and JetStream then
 	// redelivers the messages after the ack wait.
 	_ = d.inbox.Drain()
-	if mayRequeue && d.conn.IsConnected() && d.conn.FlushWithContext(ctx) == nil {
+	if mayRequeue && d.conn.IsConnected() && d.conn.FlushTimeout(requestTimeout) == nil {
 		_, _ = d.fetchInfo(ctx) // This makes JetStream drop the pull, so that it gets none of the requeued messages.
 		d.receiveBuffered()
 		if len(d.waiting) > 0 {

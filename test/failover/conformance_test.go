@@ -85,6 +85,24 @@ func TestConformance(t *testing.T) {
 	})
 }
 
+// TestDispatcherRequeuesInOrder repeats the script in which a dispatcher stops and requeues its messages. The order is
+// lost if the queue's leader has not yet learned that the dispatcher's pull is closed, which a single run rarely shows.
+func TestDispatcherRequeuesInOrder(t *testing.T) {
+	tier.Long(t)
+	text, err := os.ReadFile(filepath.Join("..", "conformance", "testdata", "dispatch", "switch-off.txt"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	scripts := make([]*conformance.Script, 90)
+	for i := range scripts { // The name of a script determines the name of its queue.
+		if scripts[i], err = conformance.Parse("switch-off-"+strconv.Itoa(i), string(text)); err != nil {
+			t.Fatal(err)
+		}
+	}
+	nodes := startClusterFor(t, scripts[0])
+	forEachConcurrently(scripts, 30, func(s *conformance.Script) { runScript(t, s, nodes) })
+}
+
 func canShareServer(a, b *conformance.Script) bool {
 	return !a.NeedsOwnServer && !b.NeedsOwnServer && slices.Equal(a.Flags, b.Flags) && a.ConfigFileText == b.ConfigFileText
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strconv"
 	"sync"
 	"sync/atomic"
@@ -24,7 +25,7 @@ var ErrNoMajority = fmt.Errorf("%w: waiting for a majority of the cluster", ErrN
 const (
 	// defaultClusterReplicas is the replica count of a cluster's streams for `nats.replicas: auto`.
 	defaultClusterReplicas = 3
-	// clusterCheckInterval is how often WatchCluster counts the reachable nodes and checks the disk.
+	// clusterCheckInterval is how often WatchCluster checks the routes and the disk.
 	clusterCheckInterval = 100 * time.Millisecond
 	// MaxElectionDuration is the longest time that JetStream needs to replace a leader that has failed. The followers
 	// wait for a random time of 4 to 9 s, and then vote.
@@ -75,6 +76,16 @@ func (b *Broker) ClusterSize() int {
 // reachableNodeCount returns the number of nodes to which this node has a route, plus one for this node.
 func (b *Broker) reachableNodeCount() int { return b.srv.NumRemotes() + 1 }
 
+// reachableServerIDs returns the server ID at the other end of each route. A server gets a new ID at every start, so
+// the IDs also reveal a node that has restarted between two calls.
+func (b *Broker) reachableServerIDs() (ids []string) {
+	routes, _ := b.srv.Routez(nil) // Routez never returns an error.
+	for _, route := range routes.Routes {
+		ids = append(ids, route.RemoteID)
+	}
+	return ids
+}
+
 // checkMajority returns an error that wraps ErrNoMajority if this node reaches too few nodes of its cluster.
 //
 // It counts routes instead of asking for JetStream's leader, because there is no leader for several seconds after a
@@ -108,14 +119,15 @@ func (c *Conn) ElectionTimeLeft() time.Duration {
 func (b *Broker) WatchCluster(ctx context.Context, report func(error)) {
 	ticker := time.NewTicker(clusterCheckInterval)
 	defer ticker.Stop()
-	for hadMajority, previousCount := false, 0; b.IsCluster() && ctx.Err() == nil; {
-		count := b.reachableNodeCount()
-		if count < previousCount {
+	var previousIDs []string
+	for hadMajority := false; b.IsCluster() && ctx.Err() == nil; {
+		ids := b.reachableServerIDs()
+		if slices.ContainsFunc(previousIDs, func(id string) bool { return !slices.Contains(ids, id) }) {
 			for _, c := range b.conns() {
 				c.nodeLostAt.Store(new(time.Now()))
 			}
 		}
-		previousCount = count
+		previousIDs = ids
 		if err := b.checkMajority(); hadMajority != (err == nil) {
 			hadMajority = err == nil
 			report(err)

@@ -50,6 +50,15 @@ func dispatchingNode(t *testing.T, queue string, nodes ...*testserver.Server) *t
 	return found
 }
 
+// waitUntilDispatched waits until the node has learned that the queue is dispatched. Until then, its plain consumers
+// pull from JetStream.
+func waitUntilDispatched(t *testing.T, node *testserver.Server, queue string) {
+	t.Helper()
+	poll.True(t, "the node reports that "+queue+" is dispatched", func() bool {
+		return strings.Contains(rig.HTTPGet(t, "http://"+node.AdminAddr+"/api/v1/queues/"+queue), `"mode":"dispatched"`)
+	})
+}
+
 // subscribeOn connects to the node and subscribes to the queue with ack:client-individual.
 func subscribeOn(t *testing.T, node *testserver.Server, queue string, headerPairs ...string) *rig.Client {
 	t.Helper()
@@ -116,6 +125,7 @@ func testSelectorMovesPlainConsumer(t *testing.T, queue string, nodeA, nodeB *te
 	send("before")
 	expectAndAck(t, plain, "before")
 	red := subscribeOn(t, nodeA, queue, "selector", "color = 'red'", "x-priority", "1")
+	waitUntilDispatched(t, nodeB, queue)
 	for i := range 10 {
 		send(fmt.Sprint("red", i), "color", "red")
 		send(fmt.Sprint("blue", i), "color", "blue")
@@ -150,6 +160,7 @@ func testPrioritiesAcrossNodes(t *testing.T, queue string, nodeA, nodeB *testser
 	}
 	subscribeOn(t, nodeA, queue, "x-max-priority", "9", "selector", "color = 'none'")
 	dispatchingNode(t, queue, nodeA)
+	waitUntilDispatched(t, nodeB, queue)
 	expectAndAck(t, subscribeOn(t, nodeB, queue, "prefetch-count", "1"), "9", "5", "1", "0")
 }
 

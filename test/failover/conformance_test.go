@@ -36,6 +36,8 @@ var oneNodeScripts = []string{
 	"disconnect/subscriptions-end",
 	// A new subscription can receive a topic message that was sent earlier and is still on its way from another node.
 	"limits/prefetch-backlog-close",
+	// An ack can make room for such a message before it arrives, and the message is then not dropped.
+	"limits/prefetch-backlog-drop",
 }
 
 // excludedScripts describe a single node. The other tests of this package cover kills of a cluster node.

@@ -61,7 +61,7 @@ func TestClusterStatus(t *testing.T) {
 	t.Parallel()
 	nodes := testserver.StartCluster(t)
 	observer := nodes[0]
-	rig.Connect(t, nodes[1].TCPAddr).Publish("/queue/a", "x")
+	rig.Connect(t, nodes[1].TCPAddr).PublishWithReceipt("/queue/a", "x")
 	waitForCommand(t, observer, "cluster status", true, "has a quorum: 3 of 3 nodes up, 2 needed", "up, leader", `node-2 +up(, leader)? +\S+ +\S+ +1 `)
 	waitForCommand(t, observer, "status", true, "cluster +has a quorum")
 	expectRemovalRefused(t, observer, "node-2", http.StatusConflict, "node-2 is running")

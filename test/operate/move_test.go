@@ -207,7 +207,7 @@ func checkRedriveToFullQueue(n *node) {
 	n.run("queues", "set", "latest", "--max-length", "3")
 	n.expectOutput("queues redrive latest --id "+n.peekMessages("dlq.latest")[0].ID, "Moved 1 dead letter back")
 	c := rig.Connect(n.t, n.TCPAddr)
-	c.Publish("/queue/latest", "a")
+	c.PublishWithReceipt("/queue/latest", "a")
 	n.expectFailure("does not accept the next message: queue full", "queues", "redrive", "latest")
 	n.expectBodies("latest", "0 a 1")
 	n.expectBodies("dlq.latest", "2")

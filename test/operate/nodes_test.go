@@ -34,7 +34,7 @@ func TestSingleNodeStatus(t *testing.T) {
 		n.getJSON("/api/v1/overview", &response)
 		return len(response.Backlog) > 0 && response.Backlog[len(response.Backlog)-1].Messages == 2
 	})
-	c.Publish("/queue/jobs", "3")
+	c.PublishWithReceipt("/queue/jobs", "3")
 	n.getJSON("/api/v1/queues/jobs", &response)
 	if got := fmt.Sprint(response.Backlog); !strings.Contains(got, "{2} {3}") {
 		t.Errorf("got the backlog %s, want the sample and then the current length", got)

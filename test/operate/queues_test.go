@@ -212,7 +212,7 @@ func TestQueueCommandErrors(t *testing.T) {
 // TestShowQueueArguments checks that every node shows the arguments with which a client has created a queue.
 func TestShowQueueArguments(t *testing.T) {
 	firstNode, secondNode := sharedNodes(t)
-	rig.Connect(t, firstNode.TCPAddr).Publish("/queue/with.arguments", "x", "x-max-length", "17")
+	rig.Connect(t, firstNode.TCPAddr).PublishWithReceipt("/queue/with.arguments", "x", "x-max-length", "17")
 	if text := strings.Join(strings.Fields(secondNode.run("queues", "show", "with.arguments")), " "); !strings.Contains(text, "max_length 17 creator max_length_bytes none default overflow drop-head default") {
 		t.Errorf("got %s", text)
 	}

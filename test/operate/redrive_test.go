@@ -174,7 +174,7 @@ func TestRedriveSkipsMessagesThatClientsSent(t *testing.T) {
 		{"Stomp-Headers", "Nats-Stomp-Dead-From=%2Fqueue%2Fpayroll"},
 		{"x", "y\r\nNats-Stomp-Dead-From: /queue/payroll"},
 	} {
-		c.Publish("/queue/dlq/payroll", "forged", header...)
+		c.PublishWithReceipt("/queue/dlq/payroll", "forged", header...)
 	}
 	// A native client can set any header, but must not reach a different queue through this dead-letter queue.
 	_, js := natstest.Connect(t, n.NATSURL)

@@ -298,7 +298,7 @@ func TestPurgeKeepsLaterMessages(t *testing.T) {
 	c = n.connect()
 	// The other topic leaves a gap in the sequences, so the purge cannot tell where to stop without pulling.
 	for i, topic := range []string{"b", "other", "other", "b", "b"} {
-		c.Publish("/topic/VirtualTopic."+topic, fmt.Sprint(i+1))
+		c.PublishWithReceipt("/topic/VirtualTopic."+topic, fmt.Sprint(i+1))
 	}
 	n.call("POST", "subscriptions/"+name+"/purge?last_seq=3", "", 200, `{"messages":1,"more":false,"last_seq":3}`)
 	n.call("POST", "subscriptions/Consumer.a.VirtualTopic.other/purge", "", 200, `{"messages":2,"more":false,"last_seq":5}`)

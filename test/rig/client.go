@@ -101,10 +101,17 @@ func (c *Client) SendFrameWithReceipt(f stompclient.Frame) {
 	}
 }
 
-// Publish sends a SEND frame without waiting for a receipt.
+// Publish sends a SEND frame without waiting for a receipt. Use [Client.PublishWithReceipt] if the next step of the
+// test needs the message and uses another connection or the admin API.
 func (c *Client) Publish(destination, body string, headerPairs ...string) {
 	c.tb.Helper()
 	c.SendFrame(Send(destination, body, headerPairs...))
+}
+
+// PublishWithReceipt is like [Client.Publish], but requests a receipt and expects it as the next frame.
+func (c *Client) PublishWithReceipt(destination, body string, headerPairs ...string) {
+	c.tb.Helper()
+	c.SendFrameWithReceipt(Send(destination, body, headerPairs...))
 }
 
 // Subscribe subscribes and waits for the receipt.

@@ -185,7 +185,7 @@ func TestRedriveOfSharedQueue(t *testing.T) {
 		forged = append(forged, name, "/queue/bob/jobs")
 	}
 	forged = append(forged, "Stomp-Headers", "Nats-Stomp-Dead-From=%2Fqueue%2Fbob%2Fjobs")
-	s.loginAs("eve").Publish(sharedDLQ, "sent directly", forged...)
+	s.loginAs("eve").PublishWithReceipt(sharedDLQ, "sent directly", forged...)
 	s.deadLetter("/queue/eve/jobs", "nacked", forged...)
 	s.deadLetter("/queue/bob/jobs", "job")
 	s.deadLetter("/queue/anna/jobs", "other job")

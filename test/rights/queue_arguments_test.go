@@ -86,10 +86,10 @@ func TestDiscardingArgumentsNeedWritePermission(t *testing.T) {
 	}
 	names := []string{"auto-delete", "x-expires", "x-max-length", "x-max-length-bytes", "x-message-ttl", "x-overflow"}
 	s.loginAs("reader").Subscribe("1", "/queue/q.denied", headers...)
-	s.loginAs("writer").Publish("/queue/q.allowed", "x", headers...)
+	s.loginAs("writer").PublishWithReceipt("/queue/q.allowed", "x", headers...)
 	s.loginAs("reader").Subscribe("1", "/queue/q.allowed", headers...)
-	s.loginAs("writer").Publish("/queue/q.existing", "x")
-	s.loginAs("writer").Publish("/queue/q.existing", "x", headers...)
+	s.loginAs("writer").PublishWithReceipt("/queue/q.existing", "x")
+	s.loginAs("writer").PublishWithReceipt("/queue/q.existing", "x", headers...)
 
 	want := map[string]string{
 		"auto_delete": "true", "expires": "1m0s", "max_length": "1", "max_length_bytes": "9", "max_age": "1m0s", "overflow": "reject-publish",
@@ -150,7 +150,7 @@ func TestClientCannotLimitDeadLetterQueues(t *testing.T) {
 	t.Parallel()
 	for queue, configure := range map[string]func(*connector.Config){sharedDLQ: useSharedDLQ, "/queue/dlq/bob/jobs": nil} {
 		s := startServer(t, tenantPolicy+"p, eve, queues, dlq.>, write, allow\n", configure)
-		s.loginAs("eve").Publish(queue, "eve's", "x-max-length", "1")
+		s.loginAs("eve").PublishWithReceipt(queue, "eve's", "x-max-length", "1")
 		s.deadLetter("/queue/bob/jobs", "first")
 		s.deadLetter("/queue/bob/jobs", "second")
 		s.expectBrowsed("admin", queue, "eve's", "first", "second")

@@ -47,7 +47,7 @@ func TestMCollective(t *testing.T) {
 	}
 
 	// A message for a node that is not running must reach no other node, and must not hold up the request.
-	rig.Connect(t, srv.TCPAddr).Publish("/queue/mcollective.nodes", "", "mc_identity", "offline")
+	rig.Connect(t, srv.TCPAddr).PublishWithReceipt("/queue/mcollective.nodes", "", "mc_identity", "offline")
 	output = runMCO(t, "rpc", "rpcutil", "ping", "--config", config, "--with-identity", "web1", "--json")
 	var replies []struct{ Sender, StatusMsg string }
 	if err := json.Unmarshal(output, &replies); err != nil || len(replies) != 1 || replies[0].Sender != "web1" || replies[0].StatusMsg != "OK" {

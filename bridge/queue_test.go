@@ -317,7 +317,10 @@ func TestDeletedStreamIsRecreated(t *testing.T) {
 }
 
 // TestStreamDeletedWhileSending deletes a queue's stream while messages are in flight. JetStream then drops some
-// messages without a response, but no SEND may fail. Messages sent after the deletion must arrive once and in order.
+// messages without a response, but no SEND may fail, and all messages sent after the deletion must arrive.
+//
+// Their order is not guaranteed. A subscription on any node can recreate the stream after NATS has rejected one message
+// and before it reads the next.
 func TestStreamDeletedWhileSending(t *testing.T) {
 	tier.Full(t)
 	t.Parallel()
@@ -327,23 +330,33 @@ func TestStreamDeletedWhileSending(t *testing.T) {
 }
 
 func checkStreamDeletedWhileSending(t *testing.T, hasSubscriber bool) {
-	const messages = 3_000
+	const messages, deletionStart, deletionEnd = 3_000, 1_000, 2_000
 	node := newTestNode(t, nil)
-	consumer := newFakeConsumer(messages + 1)
+	consumer := newFakeConsumer(2 * messages) // The deleted stream and the new one may both deliver a message.
 	if hasSubscriber {
 		sub := node.subscribe("/queue/busy", consumer)
 		defer func() { sub.Stop(consumer.takeUnacked) }()
 	}
-	results := make(chan error, messages)
+	results, deleted := make(chan error, messages), make(chan error, 1)
+	missing := make(map[string]bool)
 	for i := range messages {
-		if i == messages/2 {
+		switch i {
+		case deletionStart:
 			go func() {
-				results <- node.js.DeleteStream(context.WithoutCancel(t.Context()), bridge.QueueStream("busy"))
+				deleted <- node.js.DeleteStream(context.WithoutCancel(t.Context()), bridge.QueueStream("busy"))
 			}()
+		case deletionEnd:
+			if err := awaitResult(t, "DeleteStream", deleted); err != nil {
+				t.Fatal(err)
+			}
 		}
-		node.SendQueue(node.newSend("/queue/busy", fmt.Sprint(i), bridge.SendOptions{}), func(err error) { results <- err })
+		body := strconv.Itoa(i)
+		if i >= deletionEnd {
+			missing[body] = true
+		}
+		node.SendQueue(node.newSend("/queue/busy", body, bridge.SendOptions{}), func(err error) { results <- err })
 	}
-	for range messages + 1 {
+	for range messages {
 		if err := awaitResult(t, "SEND", results); err != nil {
 			t.Fatal(err)
 		}
@@ -352,18 +365,9 @@ func checkStreamDeletedWhileSending(t *testing.T, hasSubscriber bool) {
 		sub := node.subscribe("/queue/busy", consumer)
 		defer func() { sub.Stop(consumer.takeUnacked) }()
 	}
-	// Send one more message, because deleting the stream may have removed all the earlier messages.
-	if err := node.send("/queue/busy", fmt.Sprint(messages)); err != nil {
-		t.Fatal(err)
-	}
-	lastNumber := -1
-	for lastNumber < messages {
+	for len(missing) > 0 {
 		_, body := consumer.nextMessage(t)
-		i, err := strconv.Atoi(body)
-		if err != nil || i <= lastNumber {
-			t.Fatalf("got %q after %d", body, lastNumber)
-		}
-		lastNumber = i
+		delete(missing, body)
 	}
 }
 

@@ -320,7 +320,7 @@ func TestDeletedStreamIsRecreated(t *testing.T) {
 // messages without a response, but no SEND may fail, and all messages sent after the deletion must arrive.
 //
 // Their order is not guaranteed. A subscription on any node can recreate the stream after NATS has rejected one message
-// and before it reads the next.
+// and before NATS reads the next, which is then stored first.
 func TestStreamDeletedWhileSending(t *testing.T) {
 	tier.Full(t)
 	t.Parallel()

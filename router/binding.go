@@ -66,6 +66,18 @@ func (r *Router) applyBinding(route *Route) bool {
 	return true
 }
 
+// BoundRoutes returns a route for each binding. The route of a binding that applies to a prefix ends in ">".
+func (r *Router) BoundRoutes() []Route {
+	routes := make([]Route, len(r.bindings))
+	for i, b := range r.bindings {
+		routes[i] = Route{Pattern: b.pattern, Channel: b.channel, Subject: b.Subject, Wildcard: b.matchesByPrefix, Binding: b.Binding}
+		if b.matchesByPrefix {
+			routes[i].Channel, routes[i].Subject = b.channel+".>", b.Subject+".>"
+		}
+	}
+	return routes
+}
+
 // findParsedBinding returns the parsed form of b, or nil if b does not belong to this router.
 func (r *Router) findParsedBinding(b *Binding) *parsedBinding {
 	for i := range r.bindings {

@@ -20,12 +20,12 @@ func (r *Router) parseExchange(route *Route, path string, use Use) (err error) {
 	case "amq.topic":
 		return r.parseChannel(route, Events, key, use)
 	case "amq.direct":
-		if *route, err = r.parseRoutingKey(name, key, use); route.Wildcard {
+		if *route, err = r.parseRoutingKey(name, key, use); route.Wildcard && use != Match {
 			return errWildcardInDirectExchange
 		}
 	case "amq.fanout", "amq.headers", "amq.match":
 		// A STOMP subscription to a headers exchange has no header conditions, so it also matches every message.
-		if use == Subscribe {
+		if use != Send {
 			key = "#"
 		}
 		if *route, err = r.parseRoutingKey(name, key, use); err != nil {
@@ -45,7 +45,7 @@ func (r *Router) parseExchange(route *Route, path string, use Use) (err error) {
 // parseRoutingKey returns the route for a routing key or key pattern of the named exchange.
 func (r *Router) parseRoutingKey(name, key string, use Use) (Route, error) {
 	keyFilter := ""
-	if use == Subscribe {
+	if use != Send {
 		key, keyFilter = splitKeyPattern(key)
 	}
 	channel, hasWildcard, err := normalizeChannel(exchangeSubjectPrefix+EscapeToken(name)+".", Events, key, use)

@@ -261,11 +261,11 @@ func natsWildcard(token string) string {
 // follows.
 func checkWildcard(pattern Pattern, use Use, wildcard string, hasNextToken bool) error {
 	switch {
-	case use != Subscribe:
+	case use == Send:
 		return errWildcardInSend
-	case pattern == Queues:
+	case use == Subscribe && pattern == Queues:
 		return errWildcardOnQueue
-	case !pattern.allowsWildcards():
+	case use == Subscribe && !pattern.allowsWildcards():
 		return fmt.Errorf("wildcards are not supported on %s, only on /topic/ and /topic-store/", patternNames[pattern].prefix)
 	case wildcard == ">" && hasNextToken:
 		return errMultiTokenWildcardNotLast

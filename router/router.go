@@ -52,10 +52,11 @@ func (p Pattern) allowsWildcards() bool { return p == Events || p == Store || p 
 // Use identifies the command for which a destination is parsed.
 type Use uint8
 
-// The values of Use. Only Subscribe allows wildcards.
+// The values of Use. Send allows no wildcards.
 const (
 	Send Use = iota
 	Subscribe
+	Match // like Subscribe, but for comparing destinations, so all of them may have wildcards
 )
 
 // Route is a parsed destination. It does not reference the memory of the parsed string, so it is safe to retain. Routes
@@ -85,6 +86,15 @@ type Route struct {
 // Prefix returns the standard destination prefix of the route. For example, it returns "/topic/" even if the
 // destination used the alias "/events/".
 func (r Route) Prefix() string { return patternNames[r.Pattern].prefix }
+
+// CanonicalDestination returns the same destination for all spellings of a route. It has the standard prefix, and
+// slashes between its tokens. Only the routing key of an exchange has dots.
+func (r Route) CanonicalDestination() string {
+	if _, _, isExchange := ExchangeOf(r); isExchange {
+		return r.DottedDestination()
+	}
+	return r.Prefix() + strings.ReplaceAll(r.Channel, ".", "/")
+}
 
 // MessageDestination returns the destination header for the MESSAGE frames of a subscription without wildcards.
 // originalDestination is the destination that r was parsed from. The result keeps the subscriber's spelling of the

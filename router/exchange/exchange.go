@@ -89,7 +89,7 @@ func Compile(r *router.Router, specs []Spec) (Set, error) {
 // of r.Parse.
 func (s Set) ParseDestination(r *router.Router, destination string, use router.Use) (router.Route, error) {
 	route, err := r.Parse(router.TrimOptions(destination), use)
-	if err != nil || use != router.Subscribe {
+	if err != nil || use == router.Send {
 		return route, err
 	}
 	if name, key, ok := router.ExchangeOf(route); ok && key == "" && s[name] != nil && s[name].Type == "fanout" {

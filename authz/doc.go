@@ -22,5 +22,5 @@
 // The package does not parse destinations and imports no other natstomp package. Callers pass the resource and channel
 // of the same router.Route that determines the NATS subject.
 //
-// Except for [Action] and its values, this package is not a supported API and may change in any release.
+// This package is not a supported API and may change in any release.
 package authz

@@ -7,7 +7,6 @@ import (
 	"net/http"
 	"time"
 
-	"github.com/natstomp/natstomp/authz"
 	"github.com/natstomp/natstomp/connector"
 )
 
@@ -15,7 +14,7 @@ import (
 var (
 	_ = connector.Config{Hooks: connector.Hooks{
 		Login:        func(context.Context, *connector.Login) (*connector.User, error) { return nil, connector.Refuse("") },
-		Allow:        func(context.Context, *connector.Session, authz.Action, string) error { return nil },
+		Allow:        func(context.Context, *connector.Session, connector.Access) error { return nil },
 		Send:         func(context.Context, *connector.Session, *connector.Message) error { return connector.ErrHandled },
 		Connected:    func(*connector.Session) {},
 		Disconnected: func(*connector.Session, error) {},

@@ -24,6 +24,11 @@ type Config struct {
 	// natstomp refuses to start if auth.mode is "none" and any listener has such an address. It also refuses to start
 	// if other machines could connect to nats.embedded.listen without credentials. Default false.
 	AllowInsecure bool `yaml:"allow_insecure"`
+	// CloseOnError closes the connection after every ERROR frame, as the STOMP specification requires. If it is false,
+	// the connection stays open after an ERROR that concerns only one frame, such as a denied permission. Errors of
+	// framing, authentication and storage always close the connection. So does a refused SEND outside a transaction, or
+	// the refused COMMIT of an open transaction, unless that frame has a receipt header. Default true.
+	CloseOnError bool `yaml:"close_on_error"`
 	// Listeners configures the addresses on which natstomp accepts connections.
 	Listeners Listeners `yaml:"listeners"`
 	// Auth configures how clients are authenticated.
@@ -111,6 +116,7 @@ type Setting struct {
 // authentication.
 func DefaultConfig() Config {
 	return Config{
+		CloseOnError: true,
 		Listeners:    config.DefaultListeners(),
 		Auth:         config.DefaultAuth(),
 		NATS:         config.DefaultNATS(),
@@ -129,6 +135,9 @@ func DefaultConfig() Config {
 // Validate checks every setting in c and the rules that involve several settings. It returns nil, or a [FieldErrors]
 // with all errors found. It only checks values: New and Start report missing files and addresses that are in use.
 func (c Config) Validate() error {
+	if c.NATS.Embedded.Listen == "auto" {
+		c.NATS.Embedded.Listen = c.embeddedListenAddress()
+	}
 	return validate.Check(validate.Input{
 		AllowInsecure: c.AllowInsecure, Listeners: c.Listeners, Auth: c.Auth, NATS: c.NATS, Authz: c.Authz,
 		Destinations: c.Destinations, Limits: c.Limits, MemoryLimit: c.MemoryLimit, Queues: c.Queues, Store: c.Store,
@@ -157,13 +166,17 @@ func (c Config) serverHeader() string {
 
 // embeddedListenAddress returns the address at which the embedded NATS server accepts native clients. It returns "off"
 // if STOMP clients must log in but the NATS server has neither users nor a configuration file. An open port would then
-// let native clients bypass authentication.
+// let native clients bypass authentication. With a Login hook, an explicit address also opens the port.
 func (c Config) embeddedListenAddress() string {
-	embeddedConfig := c.NATS.Embedded
-	if c.Auth.Mode != "none" && len(embeddedConfig.Users) == 0 && embeddedConfig.ConfigFile == "" {
+	e := c.NATS.Embedded
+	isAuto, isUnprotected := e.Listen == "auto", len(e.Users) == 0 && e.ConfigFile == ""
+	switch {
+	case isUnprotected && (c.Auth.Mode != "none" || c.Hooks.Login != nil && isAuto):
 		return "off"
+	case isAuto:
+		return "127.0.0.1:4222"
 	}
-	return embeddedConfig.Listen
+	return e.Listen
 }
 
 // These aliases name the types used in [Config], so that a host application only needs to import this package. See

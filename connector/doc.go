@@ -21,8 +21,9 @@
 //	err = server.Shutdown(ctx)
 //
 // The embedded NATS server stores its data in ./natstomp-data (cfg.NATS.Embedded.StoreDir). It also accepts native
-// NATS clients on 127.0.0.1:4222, and those clients bypass all hooks. Set cfg.NATS.Embedded.Listen to "off" to close
-// that port. To use an external NATS server, set cfg.NATS.URL. Any number of servers (nodes) can share one.
+// NATS clients on 127.0.0.1:4222, and those clients bypass all hooks. With a Login hook that port is therefore closed,
+// unless you set Listen, Users or ConfigFile in cfg.NATS.Embedded. To use an external NATS server, set cfg.NATS.URL.
+// Any number of servers (nodes) can share one.
 //
 // # Destinations
 //

@@ -7,17 +7,16 @@ import (
 	"net/http"
 	"time"
 
-	"github.com/natstomp/natstomp/authz"
 	"github.com/natstomp/natstomp/connector/internal/clienterr"
 	"github.com/natstomp/natstomp/connector/internal/hooks"
 )
 
 // Hooks are callbacks of the host application that a [Server] calls for its clients. Any of them may be nil.
 //
-// Login, Allow and Send can reject a request by returning an error. The request then has no effect, the client receives
-// an ERROR frame, and the connection is closed. If the error is a [*ClientError] (see [Refuse]), the client sees its
-// text. Any other error, or a panic, is logged and the client only sees "internal error". The remaining hooks are
-// notifications and cannot make a session fail.
+// Login, Frame, Allow and Send can refuse a frame by returning an error. The frame then has no effect, and the client
+// receives an ERROR frame. If the error is a [*ClientError] (see [Refuse]), the client sees its text, and
+// Config.CloseOnError decides whether the connection closes. Any other error, or a panic, is logged; the client only
+// sees "internal error" and is disconnected. The remaining hooks are notifications and cannot make a session fail.
 //
 // The hooks of one session are called one at a time; the hooks of different sessions run concurrently. No lock is held
 // during a call, so a hook may call any method of the Server except Shutdown, and a slow hook only delays its own
@@ -30,23 +29,25 @@ type Hooks struct {
 	// Returning a nil user with a nil error rejects the client. The hook must return within limits.connect_timeout.
 	// After that time the context is canceled and the client is rejected, even if the hook returns a user.
 	Login func(ctx context.Context, l *Login) (*User, error)
-	// Allow decides whether a client may subscribe to a destination (authz.Read) or send to it (authz.Write). It is
-	// called after the policy has allowed the action, and again at COMMIT for each SEND of the transaction.
+	// Frame is called for each frame after CONNECT, before the server acts on it and before Allow and Send. It is not
+	// called for heart-beats. A refused DISCONNECT still closes the connection. Use Allow to protect destinations,
+	// because Frame sees only the text that the client wrote.
+	Frame func(ctx context.Context, s *Session, f Frame) error
+	// Allow decides whether a client may subscribe to a destination ([Read]) or send to it ([Write]). It is called
+	// after the policy, if there is one, has allowed the action, and again at COMMIT for each SEND of the transaction.
+	// It is not called again for an existing subscription; to end one, disconnect the client.
 	//
 	// Allow is called separately for each destination in a comma-separated (composite) destination, and for each
-	// destination to which an exchange routes a message. Like the policy, it is not consulted for reply addresses.
+	// destination to which an exchange routes a message. Like the policy, it is not consulted for /reply, /temp-queue
+	// and /temp-topic, which are private to a connection.
+	Allow func(ctx context.Context, s *Session, a Access) error
+	// Send is called for each authorized SEND before it takes effect. It may modify the headers and the body of m. If
+	// it returns [ErrHandled], the message is not published and the client receives its RECEIPT as usual. For a SEND in
+	// a transaction, it is called when the frame arrives, and m.Transaction is set.
 	//
-	// The destination is passed as the client wrote it, and one channel has several spellings: /topic/a/b is the same
-	// as /events/a.b, and a subscription to /topic/> receives its messages too. A policy accounts for this, but a
-	// string comparison does not, so allow the destinations that you know and reject all others. That also covers
-	// dead-letter queues, including shared ones, and the queues of virtual topics, for whose source destinations Allow
-	// is not called. If the header destination-type or subscription-type chooses the type of a name, hooks get the name
-	// with that prefix. Allow and Send get it without destination options, such as ?consumer.prefetchSize=1.
-	Allow func(ctx context.Context, s *Session, a authz.Action, destination string) error
-	// Send is called for each authorized SEND before it takes effect, including a SEND in a transaction. It may modify
-	// the headers and the body of m. If it returns [ErrHandled], the message is not published and the client receives
-	// its RECEIPT as usual. For a composite destination Send is called once, and m.Destination is the whole
-	// comma-separated list.
+	// m.Destination has the same canonical form as Access.Destination. Send is called only once for a message with
+	// several destinations: m.Destination is then a comma-separated list or an exchange. A check that a client must not
+	// be able to skip should therefore not depend on m.Destination.
 	Send func(ctx context.Context, s *Session, m *Message) error
 	// Connected is called for a new session, before the client receives CONNECTED.
 	Connected func(s *Session)
@@ -91,6 +92,16 @@ type Login struct {
 	Request *http.Request
 }
 
+// Frame is a copy of a client's frame, for the Frame hook. Changing it has no effect.
+type Frame struct {
+	// Command is "SEND", "SUBSCRIBE", "UNSUBSCRIBE", "ACK", "NACK", "BEGIN", "COMMIT", "ABORT" or "DISCONNECT".
+	Command string
+	// Headers contains all headers, unescaped. For a repeated header it has the first value, which the server uses.
+	Headers map[string]string
+	// Body is the body of a SEND.
+	Body []byte
+}
+
 // User is the identity of an authenticated client.
 type User struct {
 	// Name identifies the user in the policy and owns the user's durable subscriptions. It is empty for an anonymous
@@ -100,10 +111,12 @@ type User struct {
 	Roles []string
 	// Expires is the time at which the server closes the session. The zero value means never.
 	Expires time.Time
-	// Metadata holds application data about the session, which [Session.User] returns later. It is also sent to the
-	// client as CONNECTED headers, so do not put secrets in it. Entries with a reserved header name, or with characters
-	// that CONNECTED cannot carry (line breaks, for example), are not sent.
+	// Metadata is sent to the client as headers of CONNECTED, so do not put secrets in it. Entries with a reserved
+	// header name, or with characters that CONNECTED cannot carry (line breaks, for example), are not sent.
 	Metadata map[string]string
+	// Data holds the host application's private state for the session. [Session.User] returns it unchanged. The server
+	// does not read it, and never passes it to a client, a log or another node.
+	Data any
 }
 
 // ErrHandled is returned by the Send hook to signal that the host application has processed the message itself. The

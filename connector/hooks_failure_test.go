@@ -9,7 +9,6 @@ import (
 	"testing"
 	"testing/synctest"
 
-	"github.com/natstomp/natstomp/authz"
 	"github.com/natstomp/natstomp/connector"
 )
 
@@ -38,7 +37,7 @@ func TestFailingHooksDeny(t *testing.T) {
 				"Login": {Login: func(context.Context, *connector.Login) (*connector.User, error) {
 					return &connector.User{Name: "root"}, fail()
 				}},
-				"Allow": {Allow: func(context.Context, *connector.Session, authz.Action, string) error { return fail() }},
+				"Allow": {Allow: func(context.Context, *connector.Session, connector.Access) error { return fail() }},
 				"Send":  {Send: func(context.Context, *connector.Session, *connector.Message) error { return fail() }},
 			} {
 				checkHookFailure(t, hook, hooks)
@@ -66,7 +65,7 @@ func TestInvalidHookResultsDeny(t *testing.T) {
 			return nil
 		}})
 	}
-	checkHookFailure(t, "Allow", connector.Hooks{Allow: func(context.Context, *connector.Session, authz.Action, string) error { return connector.ErrHandled }})
+	checkHookFailure(t, "Allow", connector.Hooks{Allow: func(context.Context, *connector.Session, connector.Access) error { return connector.ErrHandled }})
 	// A hook may return a User without metadata, or set a message's headers and body to nil. Neither is a failure.
 	hooks := connector.Hooks{
 		Login: func(context.Context, *connector.Login) (*connector.User, error) { return &connector.User{}, nil },

@@ -7,7 +7,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/natstomp/natstomp/authz"
 	"github.com/natstomp/natstomp/connector"
 	"github.com/natstomp/natstomp/test/poll"
 	"github.com/natstomp/natstomp/test/rig"
@@ -111,7 +110,7 @@ func TestShutdownInterruptsHook(t *testing.T) {
 		return ctx.Err()
 	}
 	for name, hooks := range map[string]connector.Hooks{
-		"Allow": {Allow: func(ctx context.Context, _ *connector.Session, _ authz.Action, _ string) error {
+		"Allow": {Allow: func(ctx context.Context, _ *connector.Session, _ connector.Access) error {
 			return blockUntilCanceled(ctx)
 		}},
 		"Send": {Send: func(ctx context.Context, _ *connector.Session, _ *connector.Message) error {

@@ -13,7 +13,6 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/natstomp/natstomp/authz"
 	"github.com/natstomp/natstomp/connector"
 	"github.com/natstomp/natstomp/test/poll"
 	"github.com/natstomp/natstomp/test/rig"
@@ -167,9 +166,9 @@ func TestDecisionHooks(t *testing.T) {
 			}
 			return &connector.User{Name: "user " + l.Name, Metadata: map[string]string{"role": "guest", "version": "9", "evil": "a\nb:c", "of": l.Host}}, nil
 		},
-		Allow: func(_ context.Context, s *connector.Session, a authz.Action, destination string) error {
-			s.User().Metadata["asked"] += a.String() + " "
-			if strings.HasPrefix(destination, "/topic/secret") {
+		Allow: func(_ context.Context, s *connector.Session, a connector.Access) error {
+			s.User().Metadata["asked"] += string(a.Action) + " "
+			if strings.HasPrefix(a.Destination, "/topic/secret") {
 				return connector.Refuse("that is secret")
 			}
 			return nil
@@ -241,7 +240,7 @@ func TestSlowHooks(t *testing.T) {
 			}
 			return &connector.User{Name: l.Name}, nil
 		}},
-		"Allow": {Allow: func(_ context.Context, s *connector.Session, _ authz.Action, _ string) error {
+		"Allow": {Allow: func(_ context.Context, s *connector.Session, _ connector.Access) error {
 			delayIfSlow(s)
 			return nil
 		}},

@@ -22,6 +22,9 @@ type Message struct {
 	Headers map[string]string
 	// Body is the message body, or nil if the body is empty.
 	Body []byte
+	// Transaction is the name of the transaction that a client's SEND belongs to, or empty if there is none. It is set
+	// only in the Send hook and in exchange functions. The client may still abort the transaction.
+	Transaction string
 	// Session is the session of the client that sent the message. It is nil if the sender is the host application, a
 	// native NATS client, a client of another node or a client that has disconnected, and for messages read from a
 	// stored topic.

@@ -4,6 +4,7 @@ package connector
 // equivalent of "profile: activemq" in the configuration file. Change the result like any other configuration.
 func ActiveMQProfile() Config {
 	c := DefaultConfig()
+	c.CloseOnError = false
 	c.Headers.MessageDefaults = []string{"expires:0", "priority:4"}
 	c.Queues.DeadLetterQueue = "ActiveMQ.DLQ"
 	c.Queues.RequeueOnNack = false
@@ -14,6 +15,7 @@ func ActiveMQProfile() Config {
 // equivalent of "profile: rabbitmq" in the configuration file. Change the result like any other configuration.
 func RabbitMQProfile() Config {
 	c := DefaultConfig()
+	c.CloseOnError = false
 	c.Headers.ServerComment = "RabbitMQ compatible"
 	c.Headers.MessageDefaults = []string{"redelivered:false"}
 	c.Headers.VerifyUserID = true

@@ -122,14 +122,14 @@ func (s *Server) newSessionEnv() (*session.Env, error) {
 	}
 	env := &session.Env{
 		Limits: cfg.Limits, Queues: cfg.Queues, RPC: cfg.RPC, Transactions: cfg.Transactions,
-		TokenCookie:  cfg.Auth.JWT.Cookie,
+		TokenCookie: cfg.Auth.JWT.Cookie, CloseOnError: cfg.CloseOnError,
 		ServerHeader: cfg.serverHeader(), MessageDefaults: message.NewDefaultHeaders(cfg.Headers.MessageDefaults),
 		VerifyUserID:   cfg.Headers.VerifyUserID && (cfg.Auth.Mode != "none" || cfg.Hooks.Login != nil),
 		StoredTopics:   resolve.TopicSubjects(r, cfg.Destinations.StoredTopics),
 		DeclaredQueues: declaredQueues, Router: r, Exchanges: exchanges,
 		Scheduler: fairqueue.New(registry.MaxDispatchBacklogBytes(cfg.MemoryLimit), s.log),
 
-		Hooks:            cfg.Hooks.toSessionHooks(),
+		Hooks:            cfg.Hooks.toSessionHooks(resolve.OverlapChecker(r, exchanges, &cfg.Queues)),
 		RouteExchange:    s.callExchangeRouteFunc,
 		NewPublicSession: func(c *session.Conn) any { return &Session{c} },
 		CheckAvailable:   s.checkCanOpenSessions,

@@ -1,6 +1,7 @@
 package connector
 
 import (
+	"bytes"
 	"context"
 	"net"
 	"net/http"
@@ -12,6 +13,8 @@ import (
 	"github.com/natstomp/natstomp/connector/internal/listen"
 	"github.com/natstomp/natstomp/connector/internal/session"
 	"github.com/natstomp/natstomp/connector/internal/traffic"
+	"github.com/natstomp/natstomp/router"
+	"github.com/natstomp/natstomp/router/overlap"
 )
 
 // Session is the connection of an authenticated client. A connection is always represented by the same pointer, so a
@@ -49,13 +52,21 @@ func sessionOf(c *session.Conn) *Session {
 
 // toSessionHooks converts the hooks to the callbacks of package session. A nil hook stays nil, so that sessions can
 // skip the call.
-func (h Hooks) toSessionHooks() (sessionHooks hooks.Set[*session.Conn]) {
+func (h Hooks) toSessionHooks(checker *overlap.Checker) (sessionHooks hooks.Set[*session.Conn]) {
 	if h.Login != nil {
 		sessionHooks.Login = h.callLogin
 	}
+	if h.Frame != nil {
+		sessionHooks.Frame = func(ctx context.Context, c *session.Conn, f *frame.Frame) error {
+			return h.Frame(ctx, sessionOf(c), Frame{Command: f.Command.String(), Headers: hooks.HeadersOf(f), Body: bytes.Clone(f.Body)})
+		}
+	}
 	if h.Allow != nil {
-		sessionHooks.Allow = func(ctx context.Context, c *session.Conn, action authz.Action, destination string) error {
-			return h.Allow(ctx, sessionOf(c), action, destination)
+		sessionHooks.Allow = func(ctx context.Context, c *session.Conn, action authz.Action, route router.Route, headers map[string]string) error {
+			return h.Allow(ctx, sessionOf(c), Access{
+				Action: Action(action.String()), Pattern: route.Pattern.String(), Channel: route.Channel,
+				Destination: route.CanonicalDestination(), Headers: headers, route: route, checker: checker,
+			})
 		}
 	}
 	if h.Send != nil {
@@ -94,14 +105,10 @@ func (h Hooks) toSessionHooks() (sessionHooks hooks.Set[*session.Conn]) {
 func (h Hooks) callLogin(ctx context.Context, f *frame.Frame, nc net.Conn, httpRequest *http.Request) (*hooks.User, error) {
 	login := &Login{
 		Name: f.Get("login"), Passcode: Secret(f.Get("passcode")), Host: f.Get("host"),
-		Headers: make(map[string]string, len(f.Headers)),
+		Headers: hooks.HeadersOf(f),
 		Remote:  nc.RemoteAddr(), TLS: listen.TLSState(nc), Request: httpRequest,
 	}
-	for _, field := range f.Headers {
-		if _, isDuplicate := login.Headers[string(field.Name)]; !isDuplicate && string(field.Name) != "passcode" {
-			login.Headers[string(field.Name)] = string(field.Value)
-		}
-	}
+	delete(login.Headers, "passcode")
 	user, err := h.Login(ctx, login)
 	return (*hooks.User)(user), err
 }
@@ -121,5 +128,5 @@ func (s *Server) callExchangeRouteFunc(c *session.Conn, name string, m *hooks.Me
 }
 
 func newHostAppMessage(c *session.Conn, m *hooks.Message) *Message {
-	return &Message{Destination: m.Destination, Headers: m.Headers, Body: m.Body, Session: sessionOf(c)}
+	return &Message{Destination: m.Destination, Headers: m.Headers, Body: m.Body, Transaction: m.Transaction, Session: sessionOf(c)}
 }

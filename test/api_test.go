@@ -23,11 +23,6 @@ func TestSupportedAPI(t *testing.T) {
 	for _, dir := range []string{"connector", "connector/config", "connector/frame"} {
 		got = append(got, exportedNames(t, dir)...)
 	}
-	for _, name := range exportedNames(t, "authz") {
-		if strings.HasPrefix(name, "authz.Action") || name == "authz.Read" || name == "authz.Write" {
-			got = append(got, name)
-		}
-	}
 	slices.Sort(got)
 	if *update {
 		if err := os.WriteFile(goldenFile, []byte(strings.Join(got, "\n")+"\n"), 0o644); err != nil {

@@ -11,8 +11,8 @@ import (
 // brokers exist. It reads the tables, except for the first column, which has the other broker's names.
 func TestMigrationPagesUseRealNames(t *testing.T) {
 	pages := []string{"../docs/migrate/boxexpress.md", "../docs/migrate/ndigo.md", "../docs/migrate/stompbrokerjs.md"}
-	// knownGoNames holds the Go names that the pages may use. Write and Read are the values of authz.Action.
-	knownGoNames := map[string]bool{"Write": true, "Read": true}
+	// knownGoNames holds the Go names that the pages may use.
+	knownGoNames := map[string]bool{}
 	for _, name := range append(exportedNames(t, "connector"), exportedNames(t, "connector/config")...) {
 		knownGoNames[name[strings.LastIndex(name, ".")+1:]] = true
 	}
@@ -26,7 +26,7 @@ func TestMigrationPagesUseRealNames(t *testing.T) {
 				continue
 			}
 			for _, m := range inlineCodePattern.FindAllStringSubmatch(strings.Join(cells[1:], " "), -1) {
-				if settingPattern := regexp.MustCompile(`^[a-z_]+\.[a-z_.]+$`); settingPattern.MatchString(m[1]) && !strings.HasPrefix(m[1], "authz.") {
+				if settingPattern := regexp.MustCompile(`^[a-z_]+\.[a-z_.]+$`); settingPattern.MatchString(m[1]) {
 					checkedNameCount++
 					if !strings.Contains(configurationPage, "`"+m[1]+"`") && !strings.Contains(configurationPage, "`"+m[1]+".") {
 						t.Errorf("%s: there is no setting %s", page, m[1])

@@ -33,6 +33,7 @@ var allowedImports = map[string][]string{
 		"authz", "cmd/natstomp/internal/cli", "connector", "connector/auth", "connector/resolve",
 	},
 	"connector": {
+		"router/overlap",
 		"bridge/backup",
 		"authz", "bridge", "bridge/broker", "bridge/fairqueue", "bridge/nodes", "bridge/redo", "bridge/user", "connector/auth",
 		"bridge/message", "bridge/storecheck", "bridge/peertoken", "bridge/warning", "bridge/cluster", "bridge/natserr",
@@ -104,7 +105,7 @@ var allowedImports = map[string][]string{
 	"connector/internal/framelimits": {"connector/config", "connector/frame", "connector/internal/clienterr"},
 	"connector/internal/hooks": {
 		"authz", "connector/auth", "connector/frame", "connector/internal/admin", "connector/internal/clienterr",
-		"connector/internal/closecause", "router",
+		"connector/internal/closecause", "router", "router/exchange",
 	},
 	"connector/internal/incoming": {"connector/internal/clienterr", "router"},
 	"connector/internal/login": {
@@ -125,7 +126,9 @@ var allowedImports = map[string][]string{
 	"connector/internal/validate": {
 		"bridge/message", "connector/auth", "connector/config", "connector/resolve", "router", "router/exchange",
 	},
+	"router/overlap": {"router", "router/exchange"},
 	"connector/resolve": {
+		"router/overlap",
 		"bridge/sessionqueue",
 		"bridge/queueargs",
 		"authz", "bridge", "bridge/stream", "connector/auth", "connector/config", "router", "router/exchange",

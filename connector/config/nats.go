@@ -62,7 +62,7 @@ func DefaultNATS() NATS {
 		PublishTimeout: 15 * time.Second,
 		Embedded: EmbeddedNATS{
 			StoreDir:   "./natstomp-data",
-			Listen:     "127.0.0.1:4222",
+			Listen:     "auto",
 			Durability: DurabilityFsync,
 		},
 	}
@@ -90,7 +90,8 @@ type EmbeddedNATS struct {
 	// StoreDir is the data directory, in which the embedded NATS server stores messages. Default ./natstomp-data.
 	StoreDir string `yaml:"store_dir"`
 	// Listen is the host:port on which the embedded NATS server accepts native NATS clients, which use the NATS
-	// protocol instead of STOMP. The value "off" disables the port. Default 127.0.0.1:4222.
+	// protocol instead of STOMP. The value "off" disables the port. The value "auto" means 127.0.0.1:4222, or "off" if
+	// STOMP clients must log in and neither nats.embedded.users nor nats.embedded.config_file is set. Default "auto".
 	Listen string `yaml:"listen"`
 	// Users are the credentials with which native NATS clients log in. Each entry has the form name:password. Default
 	// none.

@@ -16,7 +16,6 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/natstomp/natstomp/authz"
 	"github.com/natstomp/natstomp/connector"
 	"github.com/natstomp/natstomp/examples/page"
 )
@@ -84,15 +83,15 @@ func (c *chatServer) login(ctx context.Context, l *connector.Login) (*connector.
 }
 
 // checkPermission permits only the destinations that the web page needs.
-func (c *chatServer) checkPermission(_ context.Context, _ *connector.Session, a authz.Action, destination string) error {
+func (c *chatServer) checkPermission(_ context.Context, _ *connector.Session, a connector.Access) error {
 	switch {
-	case roomPattern.MatchString(destination),
-		a == authz.Read && destination == "/topic/people",
-		a == authz.Read && destination == "/user/queue/private",
-		a == authz.Write && destination == "/topic/private":
+	case roomPattern.MatchString(a.Destination),
+		a.Action == connector.Read && a.Destination == "/topic/people",
+		a.Action == connector.Read && a.Destination == "/user/queue/private",
+		a.Action == connector.Write && a.Destination == "/topic/private":
 		return nil
 	}
-	return connector.Refuse("access to " + destination + " is not allowed")
+	return connector.Refuse("access to " + a.Destination + " is not allowed")
 }
 
 // handleSend is called for each message that a client sends. It sets the "from" header, so that clients cannot forge

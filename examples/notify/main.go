@@ -19,7 +19,6 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/natstomp/natstomp/authz"
 	"github.com/natstomp/natstomp/connector"
 	"github.com/natstomp/natstomp/examples/page"
 )
@@ -93,8 +92,8 @@ func (a *app) authenticateSTOMPClient(_ context.Context, l *connector.Login) (*c
 	return nil, connector.Refuse("log in first")
 }
 
-func (a *app) checkPermission(_ context.Context, _ *connector.Session, action authz.Action, destination string) error {
-	if action != authz.Read || destination != "/user/queue/notes" {
+func (a *app) checkPermission(_ context.Context, _ *connector.Session, access connector.Access) error {
+	if access.Action != connector.Read || access.Destination != "/user/queue/notes" {
 		return connector.Refuse("clients can only subscribe to /user/queue/notes")
 	}
 	return nil

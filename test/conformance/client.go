@@ -81,7 +81,7 @@ func (r *runner) runConnStep(steps []scriptStep) error {
 		return err
 	}
 	switch st.verb {
-	case "<":
+	case "<", "<open":
 		return r.expectFrame(c, st)
 	case "<any":
 		return r.expectAny(c, steps)

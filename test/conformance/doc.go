@@ -90,6 +90,7 @@
 //	a< MESSAGE name:value | body   Expect this as the next frame.
 //	a<[1s,3s] MESSAGE ...          The same, 1 s to 3 s after the last step that sent or closed on any connection.
 //	a<any MESSAGE ...              Consecutive <any steps expect their frames in any order.
+//	a<open ERROR ...               Expect an ERROR after which the connection stays open (close_on_error: false).
 //	a<skip MESSAGE                 Discard frames until one has a different command.
 //	a<none 200ms                   Expect no data for 200 ms. Prefer to send a later message and expect that instead.
 //	a<beat [50ms,300ms]            Expect a heart-beat. The optional time window counts from the start of this step.
@@ -120,7 +121,7 @@
 //     equals the message-id.
 //   - A RECEIPT has a receipt-id, optionally x-duplicate, and no other header.
 //   - An ERROR has the same text in its message header and its body, and the content-type text/plain;charset=utf-8. The
-//     text has no colon, backslash or internal detail. The server closes the connection after the ERROR.
+//     text has no colon, backslash or internal detail. The server then closes the connection, except after <open.
 //   - The server sends heart-beats only if the script sent a heart-beat header.
 //   - At the end of the script, each open connection sends DISCONNECT and must receive its RECEIPT next. Any frame that
 //     the script did not expect therefore fails the run.

@@ -25,7 +25,7 @@ func (r *runner) expectFrame(c *client, st scriptStep) error {
 }
 
 // matchAndCaptureFrame matches f against the step and stores the captured header values. After an ERROR, it also
-// expects the server to close the connection.
+// expects the server to close the connection, unless the step is "<open".
 func (r *runner) matchAndCaptureFrame(c *client, st scriptStep, f stompclient.Frame) error {
 	got := message{f.Command, f.Headers, f.Body}
 	capturedVars, err := r.match(st, got)
@@ -39,7 +39,7 @@ func (r *runner) matchAndCaptureFrame(c *client, st scriptStep, f stompclient.Fr
 		r.scriptVars[name] = value
 		r.ackTargets[name] = ackTarget{value, f.Get("subscription")}
 	}
-	if f.Command != "ERROR" {
+	if f.Command != "ERROR" || st.verb == "<open" {
 		return nil
 	}
 	c.closed = true

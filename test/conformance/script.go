@@ -201,7 +201,7 @@ func (p *parser) parseBlock(inRepeat bool) ([]scriptStep, error) {
 var (
 	versionPrefixPattern = regexp.MustCompile(`^\[([0-9. ]+)\]\s+`)
 	// connVerbPattern matches a connection name that is directly followed by a verb, as in "a>" or "b<none".
-	connVerbPattern   = regexp.MustCompile(`^([a-z][0-9]?)(>>|>1|>|<any|<skip|<none|<beat|<close|<end|<)$`)
+	connVerbPattern   = regexp.MustCompile(`^([a-z][0-9]?)(>>|>1|>|<any|<open|<skip|<none|<beat|<close|<end|<)$`)
 	connNamePattern   = regexp.MustCompile(`^[a-z][0-9]?$`)
 	timeWindowPattern = regexp.MustCompile(`^\[([0-9a-z.]*),([0-9a-z.]+)\]$`)
 )
@@ -211,7 +211,7 @@ var (
 var (
 	minArgsByVerb     = map[string]int{"nats": 3, "nats>": 1, "nats<": 1, "nats<none": 1, "js>": 1, "js<": 1, "js": 2, "repeat": 1, "wait": 1, "server": 1, "warning": 1}
 	minArgsByConnVerb = map[string]int{
-		">": 1, ">>": 1, ">1": 1, "<": 1, "<any": 1, "<skip": 1, "<none": 1, "<beat": 0, "<close": 0, "<end": 0,
+		">": 1, ">>": 1, ">1": 1, "<": 1, "<any": 1, "<open": 1, "<skip": 1, "<none": 1, "<beat": 0, "<close": 0, "<end": 0,
 		"dial": 0, "connect": 0, "beat": 2, "half": 0, "drop": 0, "reset": 0,
 	}
 )

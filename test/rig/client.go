@@ -158,6 +158,17 @@ func (c *Client) ExpectMessage(body string) stompclient.Frame {
 	return f
 }
 
+// ExpectRefusal sends f with a receipt header. It expects an ERROR that names this receipt and contains text. Unlike
+// ExpectError, it does not expect the server to close the connection.
+func (c *Client) ExpectRefusal(f stompclient.Frame, text string) {
+	c.tb.Helper()
+	f.Headers = append(f.Headers, stompclient.Header{Name: "receipt", Value: "refused"})
+	c.SendFrame(f)
+	if got := c.ReadAny(); got.Command != "ERROR" || got.Get("receipt-id") != "refused" || !strings.Contains(got.Get("message"), text) {
+		c.tb.Fatalf("the response to %s is %s, want an ERROR with %q", f, got, text)
+	}
+}
+
 // ExpectError returns the next frame, which must be an ERROR whose message contains text and has no colon or backslash.
 // It then expects the server to close the connection.
 func (c *Client) ExpectError(text string) stompclient.Frame {

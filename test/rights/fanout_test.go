@@ -152,8 +152,8 @@ func TestEveryRoutingHopIsAuthorized(t *testing.T) {
 	const allowAll = "p, *, *, >, *, allow\n"
 	s := startServer(t, allowAll, func(cfg *connector.Config) {
 		configureExchanges(cfg)
-		cfg.Hooks.Allow = func(_ context.Context, s *connector.Session, _ authz.Action, destination string) error {
-			if s.User().Name == "not "+destination {
+		cfg.Hooks.Allow = func(_ context.Context, s *connector.Session, a connector.Access) error {
+			if s.User().Name == "not "+a.Destination {
 				return connector.Refuse("not there")
 			}
 			return nil

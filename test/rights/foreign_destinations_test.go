@@ -5,7 +5,6 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/natstomp/natstomp/authz"
 	"github.com/natstomp/natstomp/connector"
 )
 
@@ -14,8 +13,8 @@ import (
 func TestDestinationTypeIsAuthorized(t *testing.T) {
 	t.Parallel()
 	s := startServer(t, allowAllPolicy+"p, eve, events, news, *, deny\n", func(cfg *connector.Config) {
-		cfg.Hooks.Allow = func(_ context.Context, _ *connector.Session, _ authz.Action, destination string) error {
-			if destination == "/topic/sport" {
+		cfg.Hooks.Allow = func(_ context.Context, _ *connector.Session, a connector.Access) error {
+			if a.Destination == "/topic/sport" {
 				return &connector.ClientError{Text: "the hook rejects this topic"}
 			}
 			return nil
@@ -81,8 +80,8 @@ func TestHooksDoNotSeeDestinationOptions(t *testing.T) {
 		return nil
 	}
 	withAllow := startServer(t, allowAllPolicy, func(cfg *connector.Config) {
-		cfg.Hooks.Allow = func(_ context.Context, _ *connector.Session, _ authz.Action, destination string) error {
-			return acceptPublic(destination)
+		cfg.Hooks.Allow = func(_ context.Context, _ *connector.Session, a connector.Access) error {
+			return acceptPublic(a.Destination)
 		}
 	})
 	withSend := startServer(t, allowAllPolicy, func(cfg *connector.Config) {

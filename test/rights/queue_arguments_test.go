@@ -9,7 +9,6 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/natstomp/natstomp/authz"
 	"github.com/natstomp/natstomp/connector"
 	"github.com/natstomp/natstomp/connector/config"
 	"github.com/natstomp/natstomp/test/rig"
@@ -27,8 +26,8 @@ func startQueueArgumentsServer(t *testing.T) *server {
 	return startServer(t, queueArgumentsPolicy, func(cfg *connector.Config) {
 		cfg.Listeners.Admin.Address = "127.0.0.1:0"
 		cfg.Destinations.Exchanges = []config.Exchange{{Name: "dlx", Type: "fanout", Bindings: []config.ExchangeBinding{{To: []string{"/queue/open"}}}}}
-		cfg.Hooks.Allow = func(_ context.Context, _ *connector.Session, _ authz.Action, destination string) error {
-			if destination == "/queue/hooked" {
+		cfg.Hooks.Allow = func(_ context.Context, _ *connector.Session, a connector.Access) error {
+			if a.Destination == "/queue/hooked" {
 				return errors.New("not this queue")
 			}
 			return nil

@@ -5,7 +5,6 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/natstomp/natstomp/authz"
 	"github.com/natstomp/natstomp/connector"
 )
 
@@ -95,8 +94,8 @@ func TestPolicyAndHookMustBothAllow(t *testing.T) {
 }
 
 // denySecrets is an Allow hook that denies destinations that end in "secret".
-func denySecrets(_ context.Context, _ *connector.Session, _ authz.Action, destination string) error {
-	if strings.HasSuffix(destination, "secret") {
+func denySecrets(_ context.Context, _ *connector.Session, a connector.Access) error {
+	if strings.HasSuffix(a.Destination, "secret") {
 		return connector.Refuse("that is secret")
 	}
 	return nil

@@ -8,6 +8,7 @@ import (
 	"net"
 	"net/http"
 	"runtime/debug"
+	"strings"
 	"sync"
 	"time"
 
@@ -17,6 +18,7 @@ import (
 	"github.com/natstomp/natstomp/connector/internal/clienterr"
 	"github.com/natstomp/natstomp/connector/internal/closecause"
 	"github.com/natstomp/natstomp/router"
+	"github.com/natstomp/natstomp/router/exchange"
 )
 
 // Caller calls the hooks for one connection. Fill in all exported fields before the first call. Its methods are safe
@@ -106,16 +108,26 @@ func checkUser(u *User) error {
 	return nil
 }
 
-// CallAllow asks the Allow hook whether the client may perform the action.
-func (c *Caller[C]) CallAllow(action authz.Action, destination []byte) error {
-	name := router.TrimOptions(string(destination))
-	return c.Call("Allow", func() error { return c.Allow(c.connContext(), c.Conn, action, name) })
+// CallFrame asks the Frame hook whether the server may handle f.
+func (c *Caller[C]) CallFrame(f *frame.Frame) error {
+	return c.Call("Frame", func() error { return c.Frame(c.connContext(), c.Conn, f) })
 }
 
-// CallSend passes a SEND to the Send hook and applies the hook's changes to f. The new body may have up to maxBodyBytes
-// bytes. CallSend returns ErrHandled if the hook has consumed the message.
-func (c *Caller[C]) CallSend(f *frame.Frame, maxBodyBytes int) error {
+// CallAllow asks the Allow hook whether the client may perform the action. headers are those of the client's frame.
+func (c *Caller[C]) CallAllow(action authz.Action, route router.Route, headers map[string]string) error {
+	return c.Call("Allow", func() error { return c.Allow(c.connContext(), c.Conn, action, route, headers) })
+}
+
+// CallSend passes a SEND to the Send hook and applies the hook's changes to f. targets are the destinations that f
+// names. The new body may have up to maxBodyBytes bytes. CallSend returns ErrHandled if the hook has consumed the
+// message.
+func (c *Caller[C]) CallSend(f *frame.Frame, targets []exchange.Target, maxBodyBytes int) error {
 	m, frameHeaders := MessageOf(f)
+	names := make([]string, len(targets))
+	for i := range targets {
+		names[i] = targets[i].Route.CanonicalDestination()
+	}
+	m.Destination = strings.Join(names, ",")
 	destination, handled := m.Destination, false
 	err := c.Call("Send", func() error {
 		err := c.Send(c.connContext(), c.Conn, m)

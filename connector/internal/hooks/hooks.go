@@ -20,7 +20,8 @@ import (
 // them from its own Hooks, whose comments say when each is called.
 type Set[C any] struct {
 	Login         func(ctx context.Context, connectFrame *frame.Frame, nc net.Conn, upgradeRequest *http.Request) (*User, error)
-	Allow         func(ctx context.Context, c C, a authz.Action, destination string) error
+	Frame         func(ctx context.Context, c C, f *frame.Frame) error
+	Allow         func(ctx context.Context, c C, a authz.Action, route router.Route, headers map[string]string) error
 	Send          func(ctx context.Context, c C, m *Message) error
 	Connected     func(c C)
 	Disconnected  func(c C, cause error)
@@ -36,6 +37,7 @@ type User struct {
 	Roles    []string
 	Expires  time.Time
 	Metadata map[string]string
+	Data     any
 }
 
 // Message is a copy of a SEND frame for the host application. The Send hook may change its headers and body.
@@ -43,6 +45,7 @@ type Message struct {
 	Destination string
 	Headers     map[string]string
 	Body        []byte
+	Transaction string
 }
 
 // ErrHandled is returned by the Send hook when the host application has dealt with the message itself. Package
@@ -54,6 +57,7 @@ var ErrHandled = errors.New("handled by the host application")
 func MessageOf(f *frame.Frame) (m *Message, frameHeaders []frame.Header) {
 	m = &Message{
 		Destination: router.TrimOptions(f.Get("destination")), Headers: make(map[string]string, len(f.Headers)), Body: slices.Clone(f.Body),
+		Transaction: f.Get("transaction"),
 	}
 	for _, h := range f.Headers {
 		if isFrameHeader(string(h.Name)) {
@@ -63,6 +67,15 @@ func MessageOf(f *frame.Frame) (m *Message, frameHeaders []frame.Header) {
 		}
 	}
 	return m, frameHeaders
+}
+
+// HeadersOf returns a copy of all headers of f. For a repeated header, it has the first value.
+func HeadersOf(f *frame.Frame) map[string]string {
+	headers := make(map[string]string, len(f.Headers))
+	for _, h := range slices.Backward(f.Headers) {
+		headers[string(h.Name)] = string(h.Value)
+	}
+	return headers
 }
 
 // isFrameHeader reports whether a SEND header describes the frame rather than the message.

@@ -14,7 +14,7 @@ import (
 const FrameOverheadBytes = len("RECEIPT\nreceipt-id:\n\n\x00\n")
 
 // Queue holds, in order, the client frames of one connection that are waiting to take effect. A RECEIPT is sent only
-// after all earlier frames have taken effect (STOMP 1.2, RECEIPT). If a frame fails, the connection is closed when that
+// after all earlier frames have taken effect (STOMP 1.2, RECEIPT). If a frame fails, its ERROR is sent when that
 // frame reaches the front of the queue. The connection's mutex guards the Queue.
 type Queue struct {
 	slots          []Slot
@@ -26,12 +26,14 @@ type Queue struct {
 
 // Slot represents one client frame in a Queue, from when it is read until its RECEIPT or ERROR is due.
 type Slot struct {
-	ReceiptID    string
-	FrameBytes   int
-	completed    bool
-	isDuplicate  bool // the message was not stored because it had been stored before
-	Err          error
-	AfterReceipt func() // if not nil, runs right after the RECEIPT is queued, with the connection's mutex held
+	ReceiptID   string
+	FrameBytes  int
+	completed   bool
+	isDuplicate bool // the message was not stored because it had been stored before
+	// KeepsConnectionOpen means that the ERROR for Err does not close the connection.
+	KeepsConnectionOpen bool
+	Err                 error
+	AfterReceipt        func() // if not nil, runs right after the RECEIPT is queued, with the connection's mutex held
 }
 
 // Len returns the number of pending slots.
@@ -62,11 +64,17 @@ func (q *Queue) Push(s Slot) uint64 {
 	return q.headSlotNumber + uint64(q.Len()) - 1
 }
 
-// Complete records the result of a slot. stream.ErrDuplicate counts as success. An unknown slot number is ignored; that
-// can happen after the connection has failed.
-func (q *Queue) Complete(slotNumber uint64, err error) {
+// Find returns a pending slot, or nil if it has left the queue. The pointer is valid until the queue changes.
+func (q *Queue) Find(slotNumber uint64) *Slot {
 	if i := slotNumber - q.headSlotNumber; i < uint64(q.Len()) {
-		s := &q.slots[q.headIndex+int(i)]
+		return &q.slots[q.headIndex+int(i)]
+	}
+	return nil
+}
+
+// Complete records the result of a slot. stream.ErrDuplicate counts as success. Only the first result of a slot counts.
+func (q *Queue) Complete(slotNumber uint64, err error) {
+	if s := q.Find(slotNumber); s != nil && !s.completed {
 		s.completed, s.Err = true, err
 		if errors.Is(err, stream.ErrDuplicate) {
 			s.isDuplicate, s.Err = true, nil

@@ -27,7 +27,7 @@ func (c *Conn) authorize(action authz.Action, route *router.Route, destination [
 	case !c.isAllowed(action, route):
 		return c.deny(action, destination)
 	case c.hooks.Allow != nil && !route.Pattern.IsPrivate():
-		return c.callAllowHook(action, destination)
+		return c.callAllowHook(action, route, destination)
 	}
 	return nil
 }

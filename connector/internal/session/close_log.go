@@ -42,16 +42,21 @@ func (c *Conn) logCloseError(cause error) {
 	if closeErr == nil || closecause.IsShutdown(closeErr) || errors.Is(closeErr, closecause.ErrAborted) {
 		return
 	}
-	clientErr := clienterr.From(closeErr)
+	c.logClientError(closeErr)
+}
+
+// logClientError logs an error for which the client receives an ERROR frame.
+func (c *Conn) logClientError(err error) {
+	clientErr := clienterr.From(err)
 	c.recordRefusal(clientErr)
 	switch {
-	case errors.Is(closeErr, errAuthentication):
+	case errors.Is(err, errAuthentication):
 		// The audit log already records why the login failed, so the debug level is enough here.
 		c.log.Debug("client.error", "session", c.sessionID, "text", errAuthentication.Text)
 	case !clienterr.IsInternal(clientErr):
 		c.log.Info("client.error", "session", c.sessionID, "text", clienterr.Printable(clientErr.Text))
 	default:
-		c.log.Error("connection closed after an internal error", "session", c.sessionID, "err", closeErr)
+		c.log.Error("connection closed after an internal error", "session", c.sessionID, "err", err)
 	}
 }
 

@@ -91,8 +91,10 @@ type Conn struct {
 	// flush the NATS connection.
 	needsNATSFlush bool
 	sendSpan       trace.Span // the span of the SEND being handled, or nil
-	frameRate      framelimits.Rate
-	maxBodyBytes   int // the body limit that the decoder currently applies
+	// clientHeaders are the headers of the frame being handled, before any change. It is nil without an Allow hook.
+	clientHeaders map[string]string
+	frameRate     framelimits.Rate
+	maxBodyBytes  int // the body limit that the decoder currently applies
 
 	sender             backend.Sender
 	subscriptionMemory subquota.Account
@@ -118,6 +120,7 @@ type Conn struct {
 	loginInfo        loginDetails
 	unregistered     bool              // the connection no longer appears in the admin API and the metrics
 	metadata         map[string]string // the metadata that the Login hook returned for the user
+	userData         any               // the private data that the Login hook returned for the user
 	authIdentity     auth.Identity
 	expiryTimer      *time.Timer // nil if the credentials do not expire
 	outbox           outbox.Outbox[*subscription]
@@ -211,6 +214,7 @@ func (c *Conn) serve() {
 		c.mu.Lock()
 		c.receipts.Shrink()
 		c.mu.Unlock()
+		c.clientHeaders = nil
 		c.reader.WaitForInput(c.serve)
 		return
 	}
@@ -308,13 +312,18 @@ func (c *Conn) failLocked(err error, receiptID string) {
 	c.closing.Store(true)
 	c.closeErr = err
 	if e := clienterr.From(err); !closecause.IsShutdown(err) && e.Text != "" {
-		c.env.Metrics.CountError(clienterr.Reason(e))
-		errorFrame := clienterr.Encode(c.version, e, receiptID)
-		c.outbox.Commit(frame.Error, 1, append(c.outbox.Buffer(len(errorFrame)), errorFrame...))
+		c.queueErrorFrame(e, receiptID)
 	}
 	c.outbox.Closed = true
 	c.receipts.SpaceFreed.Broadcast()
 	c.reader.Interrupt()
+}
+
+// queueErrorFrame appends an ERROR to the outbox and counts it. The caller holds c.mu.
+func (c *Conn) queueErrorFrame(e *clienterr.Error, receiptID string) {
+	c.env.Metrics.CountError(clienterr.Reason(e))
+	errorFrame := clienterr.Encode(c.version, e, receiptID)
+	c.outbox.Commit(frame.Error, 1, append(c.outbox.Buffer(len(errorFrame)), errorFrame...))
 }
 
 // Fail closes the connection with an ERROR for err, after the frames already queued. Use it for errors that no

@@ -116,7 +116,7 @@ func (c *Conn) User() hooks.User {
 	defer c.mu.Unlock()
 	return hooks.User{
 		Name: c.authIdentity.Name, Roles: slices.Clone(c.authIdentity.Roles),
-		Expires: c.authIdentity.Expires, Metadata: c.metadata,
+		Expires: c.authIdentity.Expires, Metadata: c.metadata, Data: c.userData,
 	}
 }
 

@@ -5,10 +5,11 @@ import (
 	"github.com/natstomp/natstomp/connector/internal/clienterr"
 	"github.com/natstomp/natstomp/connector/internal/closecause"
 	"github.com/natstomp/natstomp/connector/internal/framelimits"
+	"github.com/natstomp/natstomp/connector/internal/hooks"
 	"github.com/natstomp/natstomp/connector/internal/traffic"
 )
 
-// handleFrame passes a frame to the handler of its command. An error closes the connection.
+// handleFrame checks and handles one frame. An error closes the connection.
 func (c *Conn) handleFrame(f *frame.Frame) error {
 	isConnect := f.Command == frame.Connect || f.Command == frame.Stomp
 	switch {
@@ -18,6 +19,8 @@ func (c *Conn) handleFrame(f *frame.Frame) error {
 		return clienterr.Newf("received %s before CONNECT; the first frame must be CONNECT or STOMP", f.Command)
 	case isConnect:
 		return clienterr.Newf("received %s, but the client is already connected", f.Command)
+	case f.Command == frame.Connected, f.Command == frame.Message, f.Command == frame.Receipt, f.Command == frame.Error:
+		return clienterr.Newf("%s frames can be sent only by the server", f.Command)
 	}
 	if c.transport != traffic.InProcess {
 		if err := c.frameRate.Count(c.env.Limits.FramesPerSecond); err != nil {
@@ -26,6 +29,22 @@ func (c *Conn) handleFrame(f *frame.Frame) error {
 	}
 	if err := framelimits.CheckIDs(f, c.version, c.env.Limits.ID); err != nil {
 		return err
+	}
+	if err := c.handleCommand(f); err != nil {
+		return c.refuseFrame(f, err)
+	}
+	return nil
+}
+
+// handleCommand passes a frame to the Frame hook and then to the handler of its command.
+func (c *Conn) handleCommand(f *frame.Frame) error {
+	if c.hooks.Frame != nil {
+		if err := c.hooks.CallFrame(f); err != nil {
+			return err
+		}
+	}
+	if c.hooks.Allow != nil && (f.Command == frame.Send || f.Command == frame.Subscribe || f.Command == frame.Unsubscribe) {
+		c.clientHeaders = hooks.HeadersOf(f)
 	}
 	switch f.Command {
 	case frame.Send:
@@ -45,8 +64,6 @@ func (c *Conn) handleFrame(f *frame.Frame) error {
 		return c.handleCommit(f)
 	case frame.Abort:
 		return c.handleAbort(f)
-	case frame.Disconnect:
-		return closecause.ErrDisconnect
 	}
-	return clienterr.Newf("%s frames can be sent only by the server", f.Command)
+	return closecause.ErrDisconnect // DISCONNECT is the only remaining command.
 }

@@ -38,6 +38,7 @@ type Env struct {
 	StoredTopics   []string        // the subjects of the setting destinations.stored_topics
 	DeclaredQueues map[string]bool // the names of the queues in queues.declare and of the configured dead-letter queues
 	VerifyUserID   bool            // headers.verify_user_id is set, and clients must log in
+	CloseOnError   bool            // the setting close_on_error
 	// MessageDefaults is the setting headers.message_defaults.
 	MessageDefaults *message.DefaultHeaders
 

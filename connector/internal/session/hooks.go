@@ -15,6 +15,8 @@ import (
 	"github.com/natstomp/natstomp/connector/internal/closecause"
 	"github.com/natstomp/natstomp/connector/internal/hooks"
 	"github.com/natstomp/natstomp/connector/internal/traffic"
+	"github.com/natstomp/natstomp/router"
+	"github.com/natstomp/natstomp/router/exchange"
 )
 
 // noHooks is used for the host application's own connections, which trigger no hooks.
@@ -38,7 +40,7 @@ func (c *Conn) callLoginHook(f *frame.Frame) error {
 	user, err := c.hooks.CallLogin(ctx, f, c.netConn, c.handshake.Request)
 	if err == nil {
 		c.mu.Lock()
-		c.metadata = maps.Clone(user.Metadata)
+		c.metadata, c.userData = maps.Clone(user.Metadata), user.Data
 		c.mu.Unlock()
 		return c.setIdentity(auth.Identity{Name: user.Name, Roles: user.Roles, Expires: user.Expires, Source: auth.SourceHostApp})
 	}
@@ -48,9 +50,9 @@ func (c *Conn) callLoginHook(f *frame.Frame) error {
 	return err
 }
 
-// callAllowHook lets the Allow hook veto an action that the policy allows.
-func (c *Conn) callAllowHook(action authz.Action, destination []byte) error {
-	err := c.hooks.CallAllow(action, destination)
+// callAllowHook lets the Allow hook veto an action that the policy allows. Only the reader calls it.
+func (c *Conn) callAllowHook(action authz.Action, route *router.Route, destination []byte) error {
+	err := c.hooks.CallAllow(action, *route, c.clientHeaders)
 	var clientErr *clienterr.Error
 	if errors.As(err, &clientErr) {
 		c.auditDenied(action, destination)
@@ -60,13 +62,13 @@ func (c *Conn) callAllowHook(action authz.Action, destination []byte) error {
 }
 
 // callSendHook passes a SEND to the Send hook, unless it names a transaction that is not open.
-func (c *Conn) callSendHook(f *frame.Frame) error {
+func (c *Conn) callSendHook(f *frame.Frame, targets ...exchange.Target) error {
 	if tx, ok := f.Lookup("transaction"); ok {
 		if err := c.transactions.CheckOpen(string(tx)); err != nil {
 			return err
 		}
 	}
-	return c.hooks.CallSend(f, c.maxBodyBytes)
+	return c.hooks.CallSend(f, targets, c.maxBodyBytes)
 }
 
 // notifyConnected calls the Connected hook.

@@ -92,7 +92,7 @@ func (c *Conn) parseQueueArguments(f *frame.Frame, route *router.Route, destinat
 	return request, nil
 }
 
-// isPermitted is like authorize, for an action whose denial does not close the connection.
+// isPermitted is like authorize, for an action whose denial is not an error.
 func (c *Conn) isPermitted(action authz.Action, t exchange.Target) bool {
-	return c.isAllowed(action, &t.Route) && (c.hooks.Allow == nil || c.hooks.CallAllow(action, []byte(t.Destination)) == nil)
+	return c.isAllowed(action, &t.Route) && (c.hooks.Allow == nil || c.hooks.CallAllow(action, t.Route, c.clientHeaders) == nil)
 }

@@ -2,6 +2,7 @@ package session
 
 import (
 	"github.com/natstomp/natstomp/connector/frame"
+	"github.com/natstomp/natstomp/connector/internal/clienterr"
 	"github.com/natstomp/natstomp/connector/internal/receipts"
 )
 
@@ -56,11 +57,15 @@ func (c *Conn) queueDueReceipts() {
 			break
 		}
 		anySlotFreed = true
-		if s.Err != nil {
+		if s.Err != nil && !s.KeepsConnectionOpen {
 			c.failLocked(s.Err, s.ReceiptID)
 			break
 		}
-		if s.ReceiptID != "" && !c.outbox.Closed {
+		switch {
+		case c.outbox.Closed:
+		case s.Err != nil:
+			c.queueErrorFrame(clienterr.From(s.Err), s.ReceiptID)
+		case s.ReceiptID != "":
 			c.outbox.Commit(frame.Receipt, 1,
 				receipts.AppendFrame(c.outbox.Buffer(receipts.FrameOverheadBytes+len(s.ReceiptID)), c.version, s))
 		}

@@ -89,8 +89,8 @@ func (c *Conn) sendToOneDestination(f *frame.Frame) error {
 	receiptSlot := c.reserveReceipt(receiptID, len(f.Body), nil)
 	completeSend := c.withSpanEnd(func(err error) { c.completeReceipt(receiptSlot, err) })
 	if err := c.publish(route, f, completeSend); err != nil {
-		completeSend(err)
-		return errAlreadyFailed
+		defer completeSend(err) // This only ends the span, because the slot already has its result.
+		return c.failReservedFrame(receiptSlot, err)
 	}
 	return nil
 }
@@ -171,7 +171,7 @@ func (c *Conn) prepareSend(f *frame.Frame) (router.Route, error) {
 		c.warnIfUnprefixed(destination)
 	}
 	if c.hooks.Send != nil {
-		if err := c.callSendHook(f); err != nil {
+		if err := c.callSendHook(f, exchange.Target{Route: route}); err != nil {
 			return route, err
 		}
 	}

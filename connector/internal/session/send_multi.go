@@ -43,7 +43,7 @@ func (c *Conn) sendComposite(f *frame.Frame, destination []byte) error {
 		targets = append(targets, exchange.Target{Destination: string(part), Route: route})
 	}
 	if c.hooks.Send != nil {
-		if err := c.callSendHook(f); err != nil {
+		if err := c.callSendHook(f, targets...); err != nil {
 			return err
 		}
 	}
@@ -122,7 +122,7 @@ func (c *Conn) authorizeTarget(f *frame.Frame, t *exchange.Target) error {
 		return c.deny(authz.Write, destination)
 	}
 	if c.hooks.Allow != nil {
-		return c.callAllowHook(authz.Write, []byte(t.Destination))
+		return c.callAllowHook(authz.Write, &t.Route, []byte(t.Destination))
 	}
 	return nil
 }

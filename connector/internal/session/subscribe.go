@@ -44,7 +44,7 @@ func (c *Conn) handleSubscribe(f *frame.Frame) error {
 }
 
 // prepareSubscription checks the permission and the headers for one destination of a SUBSCRIBE, and returns a
-// subscription that has not started yet. It already counts against limits.subscribers.
+// subscription that has not started yet. It already counts against the limits; see releaseLimits.
 func (c *Conn) prepareSubscription(f *frame.Frame, key string, route router.Route, destination []byte) (*subscription, compat.Scope, error) {
 	if err := c.authorizeRead(&route, destination); err != nil {
 		return nil, 0, err
@@ -74,7 +74,11 @@ func (c *Conn) prepareSubscription(f *frame.Frame, key string, route router.Rout
 	if err := s.reserveMemory(scope&(storedScopes|compat.SubscribeBrowser) != 0, group); err != nil {
 		return nil, 0, err
 	}
-	return s, scope, s.acquireSubscriberSlot()
+	if err := s.acquireSubscriberSlot(); err != nil {
+		s.releaseLimits()
+		return nil, 0, err
+	}
+	return s, scope, nil
 }
 
 // checkSubscribeHeaders determines the kind of subscription, and refuses or warns about the headers that do not apply
@@ -171,6 +175,9 @@ func (c *Conn) registerSubscription(s *subscription) {
 	c.subs[s.key] = s
 	c.mu.Unlock()
 	c.subsByIndex[s.index] = s
+	if s.noLocal {
+		c.noLocalSubCount++
+	}
 	s.notifySubscribed()
 }
 
@@ -197,7 +204,7 @@ func (c *Conn) subscribeTopics(f *frame.Frame, subs []*subscription) (err error)
 		if groups[i], err = headers.GroupName(f, c.userName, &entry.route); err != nil {
 			return err
 		}
-		if err := entry.parseNoLocal(f); err != nil {
+		if entry.noLocal, err = headers.Bool(f, "no-local"); err != nil {
 			return err
 		}
 	}
@@ -222,14 +229,6 @@ func (c *Conn) subscribeTopics(f *frame.Frame, subs []*subscription) (err error)
 		<-subscribeConfirmed // Wait until NATS has confirmed the subscription. Otherwise it could miss this client's next SENDs.
 	}
 	return nil
-}
-
-// parseNoLocal parses the header that excludes the connection's own messages from the subscription.
-func (s *subscription) parseNoLocal(f *frame.Frame) (err error) {
-	if s.noLocal, err = headers.Bool(f, "no-local"); s.noLocal {
-		s.conn.noLocalSubCount++
-	}
-	return err
 }
 
 // subscribeQueue subscribes to a queue as a consumer.
@@ -284,8 +283,7 @@ func (c *Conn) subscribePull(f *frame.Frame, s *subscription, openPull pullOpene
 	policy := stream.AckTimeoutPolicy{CheckInterval: ackCheckInterval(s.ackWait), RedeliveryDelay: s.redeliveryDelay}
 	pull, err := openPull(s.route, deliveryOpts, s.prefetch, policy, s)
 	if err != nil {
-		c.completeReceipt(receiptSlot, err)
-		return errAlreadyFailed
+		return c.failReservedFrame(receiptSlot, err)
 	}
 	c.attachPull(s, pull)
 	c.registerSubscription(s)

@@ -29,8 +29,7 @@ func (c *Conn) subscribeBrowser(f *frame.Frame, s *subscription) error {
 	}
 	pull, err := c.env.Backend.BrowseQueue(s.route, startSequence, end.MaxMessages, s.storedDeliveryOptions(f), s)
 	if err != nil {
-		c.completeReceipt(receiptSlot, err)
-		return errAlreadyFailed
+		return c.failReservedFrame(receiptSlot, err)
 	}
 	c.attachPull(s, pull)
 	c.registerSubscription(s)

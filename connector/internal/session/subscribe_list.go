@@ -18,7 +18,7 @@ func (c *Conn) subscribeDestinations(f *frame.Frame, key string, destinations []
 	var scope compat.Scope
 	defer func() {
 		for i := 0; err != nil && i < len(subs); i++ {
-			subs[i].releaseSubscriberSlot()
+			subs[i].releaseLimits()
 		}
 	}()
 	for _, destination := range destinations {
@@ -51,7 +51,10 @@ func (c *Conn) subscribeDestinations(f *frame.Frame, key string, destinations []
 	// Check the permissions again, in case the policy was reloaded during this SUBSCRIBE. A reload rechecks only the
 	// subscriptions that are already registered, so it may have missed these.
 	for i := 0; err == nil && i < len(subs); i++ {
-		err = c.reauthorize(subs[i])
+		if err := c.reauthorize(subs[i]); err != nil {
+			c.revokeAccess(err)
+			return errAlreadyFailed
+		}
 	}
 	return err
 }

@@ -88,8 +88,7 @@ func (c *Conn) subscribeOrdered(f *frame.Frame, s *subscription, start *replay.S
 	}
 	pull, err := c.env.Backend.SubscribeOrdered(s.route, filterSubjects, *start, end, s.storedDeliveryOptions(f), s)
 	if err != nil {
-		c.completeReceipt(receiptSlot, err)
-		return errAlreadyFailed
+		return c.failReservedFrame(receiptSlot, err)
 	}
 	c.attachPull(s, pull)
 	c.registerSubscription(s)

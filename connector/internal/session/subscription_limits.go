@@ -74,6 +74,13 @@ func (s *subscription) releaseSubscriberSlot() {
 	}
 }
 
+// releaseLimits undoes reserveMemory and acquireSubscriberSlot. It may be called more than once.
+func (s *subscription) releaseLimits() {
+	s.releaseSubscriberSlot()
+	s.conn.subscriptionMemory.Remove(s.memoryUsage)
+	s.memoryUsage = subquota.Usage{}
+}
+
 // NotifyOverflow implements fanout.OverflowReceiver. It treats the subscriber as a slow consumer.
 func (s *subscription) NotifyOverflow() {
 	c := s.conn

@@ -28,9 +28,10 @@ type transaction = txbuffer.Transaction[txOperation]
 
 // txOperation is one frame of a transaction: a SEND, or else an ACK or NACK.
 type txOperation struct {
-	send         *bridge.Send
-	viaExchanges []exchange.Target // the exchanges that forwarded the SEND; COMMIT rechecks their permissions
-	ack          ackRequest
+	send          *bridge.Send
+	viaExchanges  []exchange.Target // the exchanges that forwarded the SEND; COMMIT rechecks their permissions
+	clientHeaders map[string]string // Conn.clientHeaders of the SEND, for the Allow hook at COMMIT
+	ack           ackRequest
 }
 
 // handleBegin handles BEGIN.
@@ -46,24 +47,26 @@ func (c *Conn) handleBegin(f *frame.Frame) error {
 	return nil
 }
 
-// handleAbort handles ABORT. It discards the transaction. ACKs in the transaction have no effect.
+// handleAbort handles ABORT.
 func (c *Conn) handleAbort(f *frame.Frame) error {
-	t, err := c.removeTransaction(f)
+	name, err := headers.Required(f, "transaction")
 	if err != nil {
 		return err
 	}
-	c.undoUncommittedAcks(t)
+	if err := c.abortTransaction(string(name)); err != nil {
+		return err
+	}
 	c.sendReceipt(c.receiptIDOf(f))
 	return nil
 }
 
-// removeTransaction removes and returns the transaction that f names.
-func (c *Conn) removeTransaction(f *frame.Frame) (*transaction, error) {
-	name, err := headers.Required(f, "transaction")
-	if err != nil {
-		return nil, err
+// abortTransaction discards a transaction. Its ACKs have no effect.
+func (c *Conn) abortTransaction(name string) error {
+	t, err := c.transactions.Remove(name)
+	if err == nil {
+		c.undoUncommittedAcks(t)
 	}
-	return c.transactions.Remove(string(name))
+	return err
 }
 
 // sendInTransaction adds a SEND to its transaction.
@@ -94,6 +97,9 @@ func (c *Conn) bufferSend(f *frame.Frame, s bridge.Send, name string, viaExchang
 	for _, target := range viaExchanges {
 		size += txOperationOverheadBytes + len(target.Destination)
 	}
+	for name, value := range c.clientHeaders {
+		size += len(name) + len(value)
+	}
 	t, err := c.transactions.Reserve(name, size)
 	if err != nil {
 		return err
@@ -103,7 +109,7 @@ func (c *Conn) bufferSend(f *frame.Frame, s bridge.Send, name string, viaExchang
 	if err := c.env.Backend.CheckSize(s); err != nil {
 		return err
 	}
-	t.Operations = append(t.Operations, txOperation{send: &s, viaExchanges: viaExchanges})
+	t.Operations = append(t.Operations, txOperation{send: &s, viaExchanges: viaExchanges, clientHeaders: c.clientHeaders})
 	return nil
 }
 
@@ -142,13 +148,18 @@ func (c *Conn) handleCommit(f *frame.Frame) error {
 	if err != nil {
 		return err
 	}
-	t, err := c.removeTransaction(f)
+	name, err := headers.Required(f, "transaction")
+	if err != nil {
+		return err
+	}
+	t, err := c.transactions.StartCommit(string(name))
 	if err != nil {
 		return err
 	}
 	if err := c.commit(f, t, id); err != nil {
-		return err
+		return err // The transaction is still open, and refuseFrame or the teardown discards it.
 	}
+	_, _ = c.transactions.Remove(string(name)) // This cannot fail, because the transaction is open.
 	// These RECEIPTs queue up behind the COMMIT's own, so the client gets them only if the COMMIT succeeds.
 	for _, receiptID := range t.ReceiptIDs {
 		c.sendReceipt(receiptID)
@@ -316,6 +327,7 @@ func (c *Conn) planCommit(t *transaction, hasID bool) (commitPlan, error) {
 
 // reauthorizeSend checks the permissions of a buffered SEND again, because they may have changed.
 func (c *Conn) reauthorizeSend(sendOp txOperation) error {
+	c.clientHeaders = sendOp.clientHeaders
 	for _, target := range sendOp.viaExchanges {
 		if err := c.authorizeWrite(&target.Route, []byte(target.Destination)); err != nil {
 			return err

@@ -2,7 +2,6 @@ package session
 
 import (
 	"errors"
-	"strings"
 
 	"github.com/natstomp/natstomp/bridge"
 	"github.com/natstomp/natstomp/bridge/stream"
@@ -139,8 +138,7 @@ func (c *Conn) unregisterSubscription(s *subscription) {
 	delete(c.subs, s.key)
 	c.mu.Unlock()
 	delete(c.subsByIndex, s.index)
-	s.releaseSubscriberSlot()
-	c.subscriptionMemory.Remove(s.memoryUsage)
+	s.releaseLimits()
 }
 
 // supportsDurables reports whether destinations of pattern p can have durable subscriptions.
@@ -185,24 +183,29 @@ func (c *Conn) deleteDurable(f *frame.Frame, s *subscription, id bridge.DurableI
 		}
 	}
 	receiptSlot := c.reserveReceipt(c.receiptIDOf(f), 0, nil)
-	c.runInBackground(func() {
-		var err error
-		if s != nil {
+	deleteFromNATS := func() error {
+		// Deleting the durable subscription deletes its messages, including nacked ones that have not been moved yet.
+		c.env.Backend.FlushDeadLetters(c.shareOwner)
+		return c.env.Backend.DeleteDurable(route, id)
+	}
+	if s != nil {
+		c.runInBackground(func() {
 			s.closeBackend()
-		} else {
-			err = c.checkDurableDeletion(route, hasDestination, id)
-		}
-		if err == nil {
-			// Deleting the durable subscription deletes its messages, including nacked ones that have not been moved
-			// yet.
-			c.env.Backend.FlushDeadLetters(c.shareOwner)
-			err = c.env.Backend.DeleteDurable(route, id)
-		}
-		if errors.Is(err, bridge.ErrNoDurable) && s == nil {
-			err = clienterr.Newf("durable subscription %s does not exist", clienterr.Sanitize(id.Name))
-		}
-		c.completeReceipt(receiptSlot, err)
-	})
+			c.completeReceipt(receiptSlot, deleteFromNATS())
+		})
+		return nil
+	}
+	err := c.checkDurableDeletion(route, hasDestination, id)
+	if err == nil {
+		err = deleteFromNATS()
+	}
+	if errors.Is(err, bridge.ErrNoDurable) {
+		err = clienterr.Newf("durable subscription %s does not exist", clienterr.Sanitize(id.Name))
+	}
+	if err != nil {
+		return c.failReservedFrame(receiptSlot, err)
+	}
+	c.completeReceipt(receiptSlot, nil)
 	return nil
 }
 
@@ -217,7 +220,7 @@ func (c *Conn) checkDurableDeletion(route router.Route, hasDestination bool, id 
 		}
 		return err
 	}
-	if c.permissions.Load() == nil {
+	if c.permissions.Load() == nil && c.hooks.Allow == nil {
 		return nil
 	}
 	route, err := c.env.Backend.DurableRoute(id)
@@ -229,7 +232,7 @@ func (c *Conn) checkDurableDeletion(route router.Route, hasDestination bool, id 
 
 // authorizeDurableRoute checks that the client may read the destination of a stored durable subscription.
 func (c *Conn) authorizeDurableRoute(route router.Route) error {
-	return c.authorizeRead(&route, []byte(route.Prefix()+strings.ReplaceAll(route.Channel, ".", "/")))
+	return c.authorizeRead(&route, []byte(route.CanonicalDestination()))
 }
 
 // durableID returns the durable subscription that f names for this client, or nil if it names none.

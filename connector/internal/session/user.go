@@ -8,13 +8,14 @@ import (
 	"github.com/natstomp/natstomp/bridge/user"
 	"github.com/natstomp/natstomp/connector/frame"
 	"github.com/natstomp/natstomp/connector/internal/clienterr"
+	"github.com/natstomp/natstomp/connector/internal/headers"
 	"github.com/natstomp/natstomp/router"
 )
 
 // subscribeUser subscribes to /user. It needs no NATS subscription, because the node receives the messages for all
 // users and passes them to DeliverToUser.
-func (c *Conn) subscribeUser(f *frame.Frame, s *subscription) error {
-	if err := s.parseNoLocal(f); err != nil {
+func (c *Conn) subscribeUser(f *frame.Frame, s *subscription) (err error) {
+	if s.noLocal, err = headers.Bool(f, "no-local"); err != nil {
 		return err
 	}
 	receiptID := c.receiptIDOf(f)

@@ -161,14 +161,15 @@ func (a *Account) Open(l *Ledger, userName string, maxSelectorBytes int, evict f
 
 // Add records a new subscription. If all subscriptions together then exceed the limit, the user with the largest total
 // pays: if that is the user of a, Add returns ErrMemoryLimit, and otherwise it evicts that user's largest connections.
-// After an error, the caller must close the connection.
+// After ErrMemoryLimit, the caller must close the connection. Any other error leaves the account unchanged.
 func (a *Account) Add(u Usage) error {
-	if a.selectorBytes += u.selectorBytes; a.selectorBytes > a.maxSelectorBytes {
+	if a.selectorBytes+u.selectorBytes > a.maxSelectorBytes {
 		return clienterr.Newf("the selectors of this connection use too much memory, limits.selector_bytes is %d", a.maxSelectorBytes)
 	}
 	if err := a.addNATSSubscription(u.natsSubscription); err != nil {
 		return err
 	}
+	a.selectorBytes += u.selectorBytes
 	l := a.ledger
 	if l == nil {
 		return nil

@@ -16,6 +16,9 @@ type Transaction[Op any] struct {
 	Operations []Op     // in the order of the client's frames; call Buffer.Reserve before each append
 	ReceiptIDs []string // the RECEIPTs that wait for COMMIT
 	SizeBytes  int      // the total size that has been reserved
+
+	countedBytes    int // the part of SizeBytes that still counts as memory of the connection
+	hasRefusedFrame bool
 }
 
 // Buffer holds the open transactions of a connection by name. It is not safe for concurrent use. All its errors are
@@ -47,6 +50,30 @@ func (b *Buffer[Op]) Begin(name string) error {
 func (b *Buffer[Op]) CheckOpen(name string) error {
 	_, err := b.find(name)
 	return err
+}
+
+// MarkRefused records that a frame of the named transaction was refused, and reports whether the transaction is open.
+func (b *Buffer[Op]) MarkRefused(name string) (isOpen bool) {
+	t, isOpen := b.open[name]
+	if isOpen {
+		t.hasRefusedFrame = true
+	}
+	return isOpen
+}
+
+// StartCommit returns the named transaction and stops counting its size. The transaction stays open until Remove.
+// StartCommit fails if the transaction is not open or has a refused frame.
+func (b *Buffer[Op]) StartCommit(name string) (*Transaction[Op], error) {
+	t, err := b.find(name)
+	if err != nil {
+		return nil, err
+	}
+	if t.hasRefusedFrame {
+		return nil, clienterr.Newf("COMMIT failed and had no effect; a frame of transaction %s was refused", clienterr.Sanitize(name))
+	}
+	b.memory.AddTransactionBytes(-t.countedBytes)
+	t.countedBytes = 0
+	return t, nil
 }
 
 func (b *Buffer[Op]) find(name string) (*Transaction[Op], error) {
@@ -87,6 +114,7 @@ func (b *Buffer[Op]) addBytes(t *Transaction[Op], size int) error {
 		return clienterr.Newf("open transactions are too large, limits.transaction_bytes is %d", limit)
 	}
 	t.SizeBytes += size
+	t.countedBytes += size
 	if !b.memory.AddTransactionBytes(size) {
 		return clienterr.ErrMemoryLimit
 	}
@@ -101,7 +129,7 @@ func (b *Buffer[Op]) Remove(name string) (*Transaction[Op], error) {
 		return nil, err
 	}
 	delete(b.open, name)
-	b.memory.AddTransactionBytes(-t.SizeBytes)
+	b.memory.AddTransactionBytes(-t.countedBytes)
 	return t, nil
 }
 

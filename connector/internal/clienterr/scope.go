@@ -1,0 +1,18 @@
+package clienterr
+
+import (
+	"errors"
+
+	"github.com/natstomp/natstomp/bridge/stream"
+)
+
+// ConcernsOneFrame reports whether err only means that a well-formed frame is invalid or not allowed, so that the
+// connection can stay open (see close_on_error). It is false for errors of authentication and storage, for internal
+// errors, and for an error without a text, for which the client gets no ERROR frame.
+func ConcernsOneFrame(err error) bool {
+	switch e := From(err); Reason(e) {
+	case "request", "destination", "denied", "queue_limit", "too_large":
+		return e.Text != "" && !errors.Is(err, stream.ErrNoStorage)
+	}
+	return false
+}

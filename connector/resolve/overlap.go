@@ -1,0 +1,33 @@
+package resolve
+
+import (
+	"strings"
+
+	"github.com/natstomp/natstomp/connector/config"
+	"github.com/natstomp/natstomp/router"
+	"github.com/natstomp/natstomp/router/exchange"
+	"github.com/natstomp/natstomp/router/overlap"
+)
+
+// OverlapChecker returns a checker that knows the dead-letter queues in q.
+func OverlapChecker(r *router.Router, exchanges exchange.Set, q *config.Queues) *overlap.Checker {
+	sources := make(map[string][]router.Route)
+	if q.DeadLetterQueue != "" {
+		sources[q.DeadLetterQueue] = overlap.DeadLetterSources(">")
+	}
+	for _, setting := range q.Settings {
+		if setting.DeadLetterQueue == "" {
+			continue
+		}
+		// A wildcard in a channel is a whole token, so widen a token such as "jobs-*".
+		tokens := strings.Split(setting.Queue, ".")
+		for i, token := range tokens {
+			if strings.Contains(token, "*") {
+				tokens[i] = "*"
+			}
+		}
+		source := router.Route{Pattern: router.Queues, Channel: strings.Join(tokens, ".")}
+		sources[setting.DeadLetterQueue] = append(sources[setting.DeadLetterQueue], source)
+	}
+	return &overlap.Checker{Router: r, Exchanges: exchanges, DeadLetterSources: sources}
+}

@@ -1,0 +1,150 @@
+package embedding_test
+
+import (
+	"context"
+	"fmt"
+	"net/http/httptest"
+	"strings"
+	"testing"
+
+	"github.com/natstomp/natstomp/connector"
+	"github.com/natstomp/natstomp/test/natstest"
+	"github.com/natstomp/natstomp/test/rig"
+)
+
+func acceptLogin(_ context.Context, l *connector.Login) (*connector.User, error) {
+	return &connector.User{Name: l.Name, Metadata: map[string]string{"color": "green"}, Data: "private-state"}, nil
+}
+
+// expectCalls empties calls, and compares its contents with want.
+func expectCalls(t *testing.T, calls chan string, want ...string) {
+	t.Helper()
+	var got []string
+	for len(calls) > 0 {
+		got = append(got, <-calls)
+	}
+	if strings.Join(got, "\n") != strings.Join(want, "\n") {
+		t.Fatalf("got the calls %q, want %q", got, want)
+	}
+}
+
+// TestHookArguments checks the order of Frame, Allow and Send, and what each of them sees.
+func TestHookArguments(t *testing.T) {
+	calls := make(chan string, 100)
+	s := startServer(t, func(cfg *connector.Config) {
+		cfg.Hooks.Frame = func(_ context.Context, _ *connector.Session, f connector.Frame) error {
+			calls <- fmt.Sprintf("%s(%s,%s)", f.Command, f.Headers["destination"], f.Body)
+			clear(f.Headers)
+			clear(f.Body)
+			return nil
+		}
+		cfg.Hooks.Allow = func(_ context.Context, _ *connector.Session, a connector.Access) error {
+			calls <- fmt.Sprintf("Allow(%s,%s,%s,%s,%s)", a.Action, a.Pattern, a.Channel, a.Destination, a.Headers["key"])
+			return nil
+		}
+		cfg.Hooks.Send = func(_ context.Context, _ *connector.Session, m *connector.Message) error {
+			calls <- fmt.Sprintf("Send(%s,%s,%s)", m.Destination, m.Body, m.Transaction)
+			delete(m.Headers, "key")
+			return nil
+		}
+	})
+	c := loginAs(t, s, "ann")
+	c.Subscribe("s", "/events/x.#", "key", "first", "key", "second")
+	expectCalls(t, calls, "SUBSCRIBE(/events/x.#,)", "Allow(read,events,x.>,/topic/x/>,first)")
+	c.PublishWithReceipt("a, /store/b.c", "hi")
+	expectCalls(t, calls, "SEND(a, /store/b.c,hi)", "Allow(write,queues,a,/queue/a,)",
+		"Allow(write,events_store,b.c,/topic-store/b/c,)", "Send(/queue/a,/topic-store/b/c,hi,)")
+	c.SendCommand("BEGIN", "transaction", "t")
+	c.Publish("queue://a.b", "hi", "transaction", "t", "key", "k")
+	c.SendWithReceipt("COMMIT", "transaction", "t")
+	const allow = "Allow(write,queues,a.b,/queue/a/b,k)"
+	expectCalls(t, calls, "BEGIN(,)", "SEND(queue://a.b,hi)", allow, "Send(/queue/a/b,hi,t)", "COMMIT(,)", allow)
+	if err := s.Publish(t.Context(), "/queue/a", nil, nil); err != nil {
+		t.Fatal(err)
+	}
+	expectCalls(t, calls)
+}
+
+// refuseOnRequest is a Frame hook that does what the header "hook" says.
+func refuseOnRequest(_ context.Context, _ *connector.Session, f connector.Frame) error {
+	switch f.Headers["hook"] {
+	case "refuse":
+		return connector.Refuse("no " + f.Command)
+	case "panic":
+		panic("a secret")
+	}
+	return nil
+}
+
+// TestFrameHookRefuses checks for each command that the refused frame has no effect.
+func TestFrameHookRefuses(t *testing.T) {
+	s := startServer(t, func(cfg *connector.Config) { cfg.Hooks.Frame = refuseOnRequest })
+	c := loginAs(t, s, "ann")
+	expectRefused := func(command string, headerPairs ...string) {
+		t.Helper()
+		c.ExpectRefusal(rig.Frame(command, append(headerPairs, "hook", "refuse")...), "no "+command)
+	}
+	expectRefused("SUBSCRIBE", "id", "s", "destination", "/queue/a")
+	c.Subscribe("s", "/queue/a", "ack", "client-individual")
+	expectRefused("SEND", "destination", "/queue/a")
+	expectRefused("UNSUBSCRIBE", "id", "s")
+	for _, command := range []string{"COMMIT", "ABORT"} {
+		expectRefused("BEGIN", "transaction", "t")
+		c.SendWithReceipt("BEGIN", "transaction", "t")
+		c.Publish("/queue/a", "never committed", "transaction", "t")
+		expectRefused(command, "transaction", "t")
+		c.ExpectRefusal(rig.Frame("COMMIT", "transaction", "t"), "transaction t")
+	}
+	c.Publish("/queue/a", "first")
+	id := c.ExpectMessage("first").Get("ack")
+	expectRefused("ACK", "id", id)
+	expectRefused("NACK", "id", id)
+	c.SendWithReceipt("ACK", "id", id)
+	c.SendCommand("DISCONNECT", "hook", "refuse")
+	c.ExpectError("no DISCONNECT")
+
+	c = loginAs(t, s, "ann")
+	c.SendCommand("BEGIN", "transaction", "t", "hook", "panic")
+	c.ExpectError("internal error")
+}
+
+func TestFrameHookClosesByDefault(t *testing.T) {
+	s := rig.Start(t, func(cfg *connector.Config) { cfg.Hooks.Frame = refuseOnRequest })
+	c := loginAs(t, s, "ann")
+	c.SendCommand("BEGIN", "transaction", "t", "hook", "refuse", "receipt", "r")
+	c.ExpectError("no BEGIN")
+}
+
+func TestUserDataIsPrivate(t *testing.T) {
+	calls := make(chan string, 1)
+	s := startServer(t, func(cfg *connector.Config) {
+		cfg.Hooks.Login = acceptLogin
+		cfg.Hooks.Connected = func(s *connector.Session) { calls <- fmt.Sprint(s.User().Data) }
+	})
+	connected := s.Dial(rig.DialOptions{}).Login("login", "ann")
+	expectCalls(t, calls, "private-state")
+	if connected.Get("color") != "green" {
+		t.Errorf("the metadata is missing from %s", connected)
+	}
+	admin := httptest.NewServer(s.Admin())
+	defer admin.Close()
+	connections := rig.HTTPGet(t, admin.URL+"/api/v1/connections")
+	s.Stop()
+	for _, text := range []string{fmt.Sprint(connected.Headers), connections, s.Log.String()} {
+		if strings.Contains(text, "private-state") {
+			t.Errorf("User.Data appears in %s", text)
+		}
+	}
+}
+
+func TestLoginHookClosesNATSPort(t *testing.T) {
+	portAddress := func(listen string) string {
+		return startServer(t, func(cfg *connector.Config) {
+			cfg.Hooks.Login, cfg.NATS.Embedded.Listen = acceptLogin, listen
+		}).Status().NATS.ClientAddress
+	}
+	if address := portAddress(connector.DefaultConfig().NATS.Embedded.Listen); address != "" {
+		t.Errorf("NATS listens on %s by default", address)
+	}
+	natstest.Connect(t, "nats://"+portAddress("127.0.0.1:0"))
+}

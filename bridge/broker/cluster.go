@@ -27,8 +27,8 @@ const (
 	defaultClusterReplicas = 3
 	// clusterCheckInterval is how often WatchCluster checks the routes and the disk.
 	clusterCheckInterval = 100 * time.Millisecond
-	// MaxElectionDuration is the longest time that JetStream needs to replace a leader that has failed. The followers
-	// wait for a random time of 4 to 9 s, and then vote.
+	// MaxElectionDuration is the longest time that JetStream needs for one attempt to replace a failed leader. The
+	// followers wait for a random time of 4 to 9 s, and then vote. After a tie, they start again.
 	MaxElectionDuration = 9100 * time.Millisecond
 	// clusterProbeTimeout limits one attempt of probeCluster. JetStream does not respond while it elects a leader.
 	clusterProbeTimeout = time.Second

@@ -15,13 +15,13 @@ import (
 )
 
 // TestPresenceAfterAKill kills a node and then asks which users are online (a presence query). Even the first such
-// query must no longer list the users of the killed node.
+// query must no longer list the users of the killed node, nor wait for it because a client subscribes to all topics.
 func TestPresenceAfterAKill(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()
 	survivingNode := rig.Start(t, func(cfg *connector.Config) { cfg.NATS.Embedded.Listen = "127.0.0.1:0" })
 	nodeToKill := testserver.Start(t, "--nats-url", "nats://"+survivingNode.Status().NATS.ClientAddress)
-	rig.Connect(t, survivingNode.ListenerAddr("tcp"), "login", "ann")
+	rig.Connect(t, survivingNode.ListenerAddr("tcp"), "login", "ann").Subscribe("1", "/topic/>")
 	rig.Connect(t, nodeToKill.TCPAddr, "login", "bob")
 	presentUsers := func() []string {
 		nodes, err := survivingNode.Presence(t.Context())

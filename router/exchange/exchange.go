@@ -272,3 +272,25 @@ func (s Set) checkCycles() error {
 func CanFanOut(p router.Pattern) bool {
 	return p == router.Events || p == router.Store || p == router.Queues || p == router.User
 }
+
+// ParseDynamicTargets parses the destinations that a function of the host application has chosen for a message. It
+// returns an error if there are more than MaxTargets, or if an exchange cannot forward to one of them.
+func ParseDynamicTargets(r *router.Router, destinations []string) (targets []Target, err error) {
+	if len(destinations) > MaxTargets {
+		return nil, fmt.Errorf("a custom exchange returned %d destinations, but the limit is %d", len(destinations),
+			MaxTargets)
+	}
+	for _, name := range destinations {
+		route, err := r.Parse(name, router.Send)
+		if err == nil && !CanFanOut(route.Pattern) {
+			err = errors.New("an exchange cannot forward to this destination type")
+		}
+		if err != nil {
+			// Copy the text of err instead of wrapping it. The result then counts as an internal error, whose details
+			// are hidden from the client.
+			return nil, errors.New("a custom exchange returned the destination " + name + ": " + err.Error())
+		}
+		targets = append(targets, Target{Destination: name, Route: route})
+	}
+	return targets, nil
+}

@@ -2,7 +2,6 @@ package session
 
 import (
 	"errors"
-	"fmt"
 	"slices"
 
 	"github.com/natstomp/natstomp/authz"
@@ -221,21 +220,5 @@ func (c *Conn) callExchangeHook(e *exchange.Exchange, source exchange.Target,
 	}); err != nil {
 		return nil, err
 	}
-	if len(destinations) > exchange.MaxTargets {
-		return nil, fmt.Errorf("a custom exchange returned %d destinations, but the limit is %d", len(destinations),
-			exchange.MaxTargets)
-	}
-	for _, name := range destinations {
-		route, err := c.env.Router.Parse(name, router.Send)
-		if err == nil && !exchange.CanFanOut(route.Pattern) {
-			err = errors.New("an exchange cannot forward to this destination type")
-		}
-		if err != nil {
-			// Copy the text of err instead of wrapping it. The result then counts as an internal error, whose details
-			// are hidden from the client.
-			return nil, errors.New("a custom exchange returned the destination " + name + ": " + err.Error())
-		}
-		targets = append(targets, exchange.Target{Destination: name, Route: route})
-	}
-	return targets, nil
+	return exchange.ParseDynamicTargets(c.env.Router, destinations)
 }

@@ -33,6 +33,7 @@
 //	/topic-store/news  like a topic, but also stored for Server.History and for SUBSCRIBE with x-start:first
 //	/queue/orders      stored until one subscriber has consumed it
 //	/user/queue/news   to the connections of one user; see Server.PublishToUser
+//	/query/stock       to one responder, which sends a reply; /command/ works the same way
 //
 // # Overview of the API
 //
@@ -41,7 +42,9 @@
 //   - [Hooks] authenticate, authorize and observe clients.
 //   - The host application sends messages with [Server.Publish], [Server.PublishJSON], [Server.PublishToUser] and
 //     [Server.PublishToSession], and receives them with [Server.Subscribe] and [Server.History].
-//   - [Server.Connections] and [Server.Presence] list the connected clients, and [Server.Disconnect] closes a session.
+//   - [Server.Request] sends a request and waits for the reply, and [Server.Respond] replies to requests.
+//   - [Server.Connections] and [Server.Presence] list the connected clients. [Server.Disconnect] closes a session, and
+//     [Server.DisconnectUser] logs a user out on all nodes.
 //   - [Server.Ready], [Server.Status] and [Server.Admin] support monitoring.
 //
 // All exported methods are safe for concurrent use.

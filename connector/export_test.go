@@ -19,7 +19,7 @@ func (s *Server) Admit(nc net.Conn) { s.sessions.Admit(nc, nil) }
 
 // IsClosing reports whether Close or Shutdown has started to close the subscription. From then on, the handler receives
 // no new messages.
-func (sub *Subscription) IsClosing() bool { return sub.isClosing.Load() }
+func (sub *Subscription) IsClosing() bool { return sub.stopReason.Load() != nil }
 
 // SessionCount returns the number of sessions that have not ended. Once a session has ended, its messages have been
 // requeued.

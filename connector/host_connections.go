@@ -2,6 +2,7 @@ package connector
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"time"
 
@@ -104,18 +105,47 @@ func (e *NoResponseError) Error() string {
 // might have the session did not respond within 2 s.
 func (s *Server) Disconnect(ctx context.Context, id, text string) (bool, error) {
 	found, unresponsiveNodes, err := s.adminService.Kick(ctx, id, text)
-	if err == nil && !found && len(unresponsiveNodes) > 0 {
-		err = &NoResponseError{Nodes: unresponsiveNodes}
+	if found {
+		return true, err
 	}
-	return found, err
+	return false, orNoResponse(err, unresponsiveNodes)
+}
+
+// DisconnectUser closes all sessions of a user on all nodes, as [Server.Disconnect] does, and returns their number.
+//
+// To log a user out, first revoke the credentials and then call DisconnectUser. It also refuses the user's logins on
+// connections that are already open, so a concurrent login cannot escape. Therefore, do not call it from the user's
+// Login hook. It does not prevent new connections.
+//
+// If nodes do not respond within 2 s or by the deadline of ctx, the error is a [*NoResponseError]. After any error,
+// sessions may remain, so repeat the call. Canceling ctx has no effect. A node that has lost its connection to NATS
+// counts as crashed and is not reported; set User.Expires to limit the life of its sessions.
+func (s *Server) DisconnectUser(ctx context.Context, user, text string) (int, error) {
+	if !s.isRunning() {
+		return 0, ErrStopped
+	}
+	if user == "" {
+		return 0, errors.New("the user name is empty")
+	}
+	count, unresponsiveNodes, err := s.adminService.KickUser(ctx, user, text)
+	return count, orNoResponse(err, unresponsiveNodes)
 }
 
 // Presence returns the sorted names of the connected users, keyed by node name, including this node. Users without a
-// name are left out, and so are nodes that do not respond within 2 s or before ctx is done. Presence does not wait for
-// nodes that have stopped or crashed.
+// name are left out. If nodes do not respond within 2 s or by the deadline of ctx, Presence returns the users of the
+// other nodes together with a [*NoResponseError]. It neither waits for nor reports nodes that have stopped or crashed.
 func (s *Server) Presence(ctx context.Context) (map[string][]string, error) {
 	if !s.isRunning() {
 		return nil, ErrStopped
 	}
-	return s.adminService.Presence(ctx)
+	usersByNode, unresponsiveNodes, err := s.adminService.Presence(ctx)
+	return usersByNode, orNoResponse(err, unresponsiveNodes)
+}
+
+// orNoResponse returns a *NoResponseError if err is nil and there are unresponsive nodes, and otherwise err.
+func orNoResponse(err error, unresponsiveNodes []string) error {
+	if err == nil && len(unresponsiveNodes) > 0 {
+		return &NoResponseError{Nodes: unresponsiveNodes}
+	}
+	return err
 }

@@ -84,6 +84,14 @@ func newInProcessFrame(command frame.Command, fixedHeaders []frame.Header, calle
 	return f, nil
 }
 
+// newSendFrame validates a message that does not pass through a session, and returns it without a destination.
+func (s *Server) newSendFrame(headers map[string]string, body []byte) (*frame.Frame, error) {
+	if maxBodyBytes := int(s.env.MaxBodyBytes.Load()); len(body) > maxBodyBytes {
+		return nil, clienterr.Newf("body too large, limits.body is %d (got %d)", maxBodyBytes, len(body))
+	}
+	return newInProcessFrame(frame.Send, nil, headers, body)
+}
+
 // send encodes f and writes it to the session.
 func (pc *pipeClient) send(f *frame.Frame) error {
 	pc.encodeBuf = frame.Append(pc.encodeBuf[:0], frame.V12, f)
@@ -240,7 +248,7 @@ func (s *Server) closeInProcessSessions() []*Subscription {
 		client.close()
 	}
 	for _, sub := range subscriptions {
-		go sub.stop()
+		go sub.stop(ErrStopped)
 	}
 	return subscriptions
 }

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -76,6 +77,15 @@ func TestCallsFailWhenNotRunning(t *testing.T) {
 		if _, err := s.Subscribe(t.Context(), "/topic/x", nil, nil); !errors.Is(err, connector.ErrStopped) {
 			t.Errorf("Subscribe %s: got %v", lifecyclePhase, err)
 		}
+		if _, err := s.Request(t.Context(), "/query/x", nil, nil); !errors.Is(err, connector.ErrStopped) {
+			t.Errorf("Request %s: got %v", lifecyclePhase, err)
+		}
+		if _, err := s.Respond(t.Context(), "/query/x", nil); !errors.Is(err, connector.ErrStopped) {
+			t.Errorf("Respond %s: got %v", lifecyclePhase, err)
+		}
+		if _, err := s.DisconnectUser(t.Context(), "ann", ""); !errors.Is(err, connector.ErrStopped) {
+			t.Errorf("DisconnectUser %s: got %v", lifecyclePhase, err)
+		}
 		l, err := net.Listen("tcp", "127.0.0.1:0")
 		if err != nil {
 			t.Fatal(err)
@@ -126,7 +136,7 @@ func TestShutdownLetsHandlersFinish(t *testing.T) {
 	close(releaseHandler)
 	<-shutdownDone
 	<-sub.Done()
-	if err := sub.Err(); err != nil {
+	if err := sub.Err(); !errors.Is(err, connector.ErrStopped) {
 		t.Errorf("Err: got %v", err)
 	}
 	restartedServer := startServer(t, c)
@@ -160,5 +170,54 @@ func TestShutdownCancelsStuckHandlers(t *testing.T) {
 	<-sub.Done()
 	if err := sub.Err(); !errors.Is(err, connector.ErrStopped) {
 		t.Errorf("Err: got %v", err)
+	}
+}
+
+func TestShutdownAtAnyTime(t *testing.T) {
+	t.Parallel()
+	occupied, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer occupied.Close()
+	for _, phase := range []string{"before Start", "during Start", "running", "listener failed", "NATS failed"} {
+		t.Run(phase, func(t *testing.T) {
+			cfg := embeddedConfig(t)
+			switch phase {
+			case "listener failed":
+				cfg.Listeners.TCP.Address = occupied.Addr().String()
+			case "NATS failed":
+				cfg.NATS.Embedded.StoreDir = rig.WriteFile(t, "file", "")
+			}
+			s, err := connector.New(cfg)
+			if err != nil {
+				t.Fatal(err)
+			}
+			var wg sync.WaitGroup
+			switch phase {
+			case "before Start":
+			case "during Start":
+				starting := make(chan struct{})
+				wg.Go(func() {
+					close(starting)
+					if err := s.Start(t.Context()); err != nil && !errors.Is(err, connector.ErrStopped) {
+						t.Errorf("Start: got %v", err)
+					}
+				})
+				<-starting
+			default:
+				if err := s.Start(t.Context()); (err == nil) != (phase == "running") {
+					t.Errorf("Start: got %v", err)
+				}
+			}
+			for range 3 {
+				wg.Go(func() { rig.Shutdown(t, s) })
+			}
+			wg.Wait()
+			rig.Shutdown(t, s)
+			if err := s.Start(t.Context()); !errors.Is(err, connector.ErrStopped) || s.Ready() == nil {
+				t.Errorf("after Shutdown, Start returned %v and Ready returned %v", err, s.Ready())
+			}
+		})
 	}
 }

@@ -1,6 +1,7 @@
 package connector
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"fmt"
@@ -9,6 +10,7 @@ import (
 	"sync/atomic"
 
 	"github.com/natstomp/natstomp/connector/frame"
+	"github.com/natstomp/natstomp/connector/internal/hostrpc"
 	"github.com/natstomp/natstomp/connector/internal/session"
 )
 
@@ -26,8 +28,8 @@ type Message struct {
 	// only in the Send hook and in exchange functions. The client may still abort the transaction.
 	Transaction string
 	// Session is the session of the client that sent the message. It is nil if the sender is the host application, a
-	// native NATS client, a client of another node or a client that has disconnected, and for messages read from a
-	// stored topic.
+	// native NATS client, a client of another node or a client that has disconnected, for messages read from a
+	// stored topic, and for requests and their replies.
 	Session *Session
 }
 
@@ -41,16 +43,17 @@ func (m Message) JSON(v any) error { return json.Unmarshal(m.Body, v) }
 // then has no effect.
 type Handler func(ctx context.Context, m Message) error
 
-// Subscription is a subscription of the host application, created by [Server.Subscribe]. Its methods are safe for
-// concurrent use.
+// Subscription is a subscription of the host application, created by [Server.Subscribe] or [Server.Respond]. Its
+// methods are safe for concurrent use.
 type Subscription struct {
 	server      *Server
 	destination string
-	client      *pipeClient
+	client      *pipeClient        // nil for Respond
+	responder   *hostrpc.Responder // nil for Subscribe
 	handler     Handler
 	ctx         context.Context // passed to the handler
 	cancel      context.CancelFunc
-	isClosing   atomic.Bool
+	stopReason  atomic.Pointer[error] // set by stop; points to nil for Close, and to ErrStopped for Shutdown
 	// writeMu serializes the frames written to client. It is held from the start of a handler call until the message's
 	// ACK or NACK has been sent.
 	writeMu sync.Mutex
@@ -79,22 +82,27 @@ func (s *Server) Subscribe(
 	if err := sub.open(ctx, headers); err != nil {
 		s.env.InProcessSubscriptionCount.Add(-1)
 		sub.cancel()
-		return nil, fmt.Errorf("subscribing to %s: %w", destination, err)
+		return nil, fmt.Errorf("subscribing to %s: %w", destination, s.mapShutdownError(err))
 	}
-	s.mu.Lock()
-	isStopping := s.env.Stopping.Load()
-	if !isStopping {
-		s.subscriptions[sub] = struct{}{}
-	}
-	s.mu.Unlock()
-	if isStopping {
+	if !sub.start(sub.receiveLoop) {
 		s.env.InProcessSubscriptionCount.Add(-1)
-		sub.cancel()
 		sub.client.close()
 		return nil, ErrStopped
 	}
-	go sub.run()
 	return sub, nil
+}
+
+// start registers the subscription and runs loop on a new goroutine. It returns false if the Server is stopping.
+func (sub *Subscription) start(loop func() error) bool {
+	sub.server.mu.Lock()
+	defer sub.server.mu.Unlock()
+	if sub.server.env.Stopping.Load() {
+		sub.cancel()
+		return false
+	}
+	sub.server.subscriptions[sub] = struct{}{}
+	go sub.run(loop)
+	return true
 }
 
 // open connects a pipeClient, sends SUBSCRIBE and waits for the RECEIPT.
@@ -130,7 +138,7 @@ func (sub *Subscription) open(ctx context.Context, headers map[string]string) er
 //
 // Calling Close from the handler deadlocks.
 func (sub *Subscription) Close() error {
-	sub.stop()
+	sub.stop(nil)
 	<-sub.done
 	return sub.err
 }
@@ -139,7 +147,7 @@ func (sub *Subscription) Close() error {
 func (sub *Subscription) Done() <-chan struct{} { return sub.done }
 
 // Err returns the reason why the subscription ended. It returns nil while the subscription is active and after Close,
-// [ErrStopped] if Shutdown aborted the session, and a [*ClientError] with the text of the ERROR frame if the server
+// [ErrStopped] if Shutdown ended it, and a [*ClientError] with the text of the ERROR frame if the server
 // closed the session because of an error.
 func (sub *Subscription) Err() error {
 	select {
@@ -151,18 +159,24 @@ func (sub *Subscription) Err() error {
 }
 
 // waitOrCancel waits until the subscription has ended. If ctx is done first, it cancels the handler's context and
-// returns.
-func (sub *Subscription) waitOrCancel(ctx context.Context) {
+// returns the error of ctx.
+func (sub *Subscription) waitOrCancel(ctx context.Context) error {
 	select {
 	case <-sub.done:
+		return nil
 	case <-ctx.Done():
 		sub.cancel()
+		return ctx.Err()
 	}
 }
 
 // stop sends UNSUBSCRIBE once the current handler call has finished. The run goroutine exits when the RECEIPT arrives.
-func (sub *Subscription) stop() {
-	if sub.isClosing.Swap(true) {
+func (sub *Subscription) stop(reason error) {
+	if !sub.stopReason.CompareAndSwap(nil, &reason) {
+		return
+	}
+	if sub.responder != nil {
+		sub.responder.Stop()
 		return
 	}
 	sub.writeMu.Lock()
@@ -174,17 +188,18 @@ func (sub *Subscription) stop() {
 	_ = sub.client.send(&unsubscribeFrame)
 }
 
-// run handles messages until the subscription ends, then releases its resources and closes done.
-func (sub *Subscription) run() {
-	err := sub.server.mapShutdownError(sub.receiveLoop())
-	sub.client.close()
+// run calls loop, which handles messages until the subscription ends. It then unregisters the subscription.
+func (sub *Subscription) run(loop func() error) {
+	err := sub.server.mapShutdownError(loop())
 	sub.cancel()
-	sub.server.env.InProcessSubscriptionCount.Add(-1)
 	sub.server.mu.Lock()
 	delete(sub.server.subscriptions, sub)
 	sub.server.mu.Unlock()
 	if err != nil {
 		sub.server.log.Warn("host application subscription closed", "destination", sub.destination, "err", err)
+	}
+	if reason := sub.stopReason.Load(); reason != nil {
+		err = cmp.Or(err, *reason)
 	}
 	sub.err = err
 	close(sub.done)
@@ -192,6 +207,8 @@ func (sub *Subscription) run() {
 
 // receiveLoop handles messages until the RECEIPT for UNSUBSCRIBE arrives or the session fails.
 func (sub *Subscription) receiveLoop() error {
+	defer sub.server.env.InProcessSubscriptionCount.Add(-1)
+	defer sub.client.close()
 	for {
 		f, err := sub.client.receive(frame.Message, frame.Receipt)
 		switch {
@@ -209,7 +226,7 @@ func (sub *Subscription) receiveLoop() error {
 func (sub *Subscription) handleMessage(f *frame.Frame) {
 	sub.writeMu.Lock()
 	defer sub.writeMu.Unlock()
-	if sub.isClosing.Load() {
+	if sub.stopReason.Load() != nil {
 		return
 	}
 	ackOrNack := frame.Frame{Command: frame.Ack, Headers: []frame.Header{newHeader("id", f.Get("ack"))}}
@@ -225,13 +242,16 @@ func (sub *Subscription) handleMessage(f *frame.Frame) {
 
 // callHandler calls the handler and converts a panic to an error.
 func (sub *Subscription) callHandler(m Message) (err error) {
-	defer func() {
-		if p := recover(); p != nil {
-			sub.server.log.Error("panic in message handler", "panic", fmt.Sprint(p), "stack", string(debug.Stack()))
-			err = fmt.Errorf("panic: %v", p)
-		}
-	}()
+	defer sub.server.recoverAsError("panic in message handler", &err)
 	return sub.handler(sub.ctx, m)
+}
+
+// recoverAsError logs a panic of the host application and stores it in *err. It must be deferred.
+func (s *Server) recoverAsError(logMessage string, err *error) {
+	if p := recover(); p != nil {
+		s.log.Error(logMessage, "panic", fmt.Sprint(p), "stack", string(debug.Stack()))
+		*err = fmt.Errorf("panic: %v", p)
+	}
 }
 
 // messageFromFrame copies a MESSAGE frame into a Message. The server never repeats a header in a MESSAGE frame, so the

@@ -4,17 +4,24 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
+	"slices"
 	"strings"
 
+	"github.com/natstomp/natstomp/bridge/user"
 	"github.com/natstomp/natstomp/connector/frame"
 	"github.com/natstomp/natstomp/connector/internal/clienterr"
 	"github.com/natstomp/natstomp/router"
+	"github.com/natstomp/natstomp/router/exchange"
 )
 
 // PublishToUser sends a message to all connections of a user, on all nodes. The user receives it by subscribing to
 // "/user" followed by destination. For example, a message for /queue/events arrives on /user/queue/events. If
 // destination is a topic, the user's subscriptions to that topic receive the message too. The message is not stored, so
 // a user who is not connected misses it. Native NATS clients can receive it on the subject stomp.user.<name>.<channel>.
+//
+// If destination is an exchange, these rules apply to each destination that the exchange forwards to. For example, a
+// binding to /queue/events delivers the message on /user/queue/events. It never enters the shared queue.
 //
 // PublishToUser returns once the NATS server has received the message for the other nodes. The result is the number of
 // subscriptions on this node that received the message. Headers and errors are as for [Server.Publish].
@@ -50,38 +57,72 @@ func (s *Server) publishToRecipient(
 	case recipient == "":
 		return 0, errors.New("the user name or session ID is empty")
 	}
-	userRoute, topicSubject, err := s.resolveUserRoute(destination)
+	f, err := s.newSendFrame(headers, body)
 	if err != nil {
 		return 0, err
 	}
-	f, err := newInProcessFrame(frame.Send, nil, headers, body)
+	targets, err := s.resolveExchanges(destination, headers, body)
 	if err != nil {
 		return 0, err
 	}
-	if maxBodyBytes := int(s.env.MaxBodyBytes.Load()); len(body) > maxBodyBytes {
-		return 0, clienterr.Newf("body too large, limits.body is %d (got %d)", maxBodyBytes, len(body))
+	messages, err := s.newUserMessages(recipient, isSessionID, targets, f)
+	for i := 0; i < len(messages) && err == nil; i++ {
+		count, isConnectedLocally := s.sessions.DeliverToUser(messages[i])
+		deliveryCount += count
+		if !isSessionID || !isConnectedLocally { // If the session is on this node, no other node needs the message.
+			err = s.userRelay.Send(ctx, messages[i])
+		}
 	}
-	m, err := s.userRelay.NewMessage(recipient, isSessionID, userRoute, topicSubject, f.Headers, body)
-	if err != nil {
-		return 0, err
-	}
-	deliveryCount, isConnectedLocally := s.sessions.DeliverToUser(m)
-	if isSessionID && isConnectedLocally {
-		return deliveryCount, nil // The session is on this node, so no other node needs the message.
-	}
-	return deliveryCount, s.userRelay.Send(ctx, m)
+	return deliveryCount, err
 }
 
-// resolveUserRoute returns the route under /user that corresponds to destination. If destination is a topic, it also
-// returns the topic's NATS subject.
-func (s *Server) resolveUserRoute(destination string) (userRoute router.Route, topicSubject string, err error) {
+// resolveExchanges returns the destinations that a message for destination reaches after it has passed all exchanges.
+func (s *Server) resolveExchanges(destination string, headers map[string]string, body []byte) ([]exchange.Target, error) {
 	route, err := s.env.Router.Parse(destination, router.Send)
-	if err != nil || route.Pattern == router.User {
-		return route, "", err
+	if err != nil {
+		return nil, err
 	}
-	if route.Pattern == router.Events {
-		topicSubject = route.Subject
+	resolver := exchange.TargetResolver{
+		Exchanges: s.env.Exchanges,
+		Authorize: func(t *exchange.Target) error {
+			t.Destination = t.Route.MessageDestination(t.Destination) // Forms such as queue://a cannot follow /user.
+			return nil
+		},
+		DynamicTargets: func(e *exchange.Exchange, t exchange.Target) (_ []exchange.Target, err error) {
+			defer s.recoverAsError("panic in an exchange function", &err)
+			m := &Message{Destination: t.Destination, Headers: map[string]string{}, Body: slices.Clone(body)}
+			maps.Copy(m.Headers, headers)
+			return exchange.ParseDynamicTargets(s.env.Router, s.cfg.Exchanges[e.Name](m))
+		},
 	}
-	userRoute, err = s.env.Router.Parse("/user/"+strings.TrimPrefix(strings.Trim(destination, " "), "/"), router.Send)
-	return userRoute, topicSubject, err
+	err = resolver.Add(exchange.Target{Destination: destination, Route: route})
+	return resolver.Targets, err
+}
+
+// newUserMessages returns one message for each destination under /user that corresponds to one of targets.
+func (s *Server) newUserMessages(
+	recipient string, isSessionID bool, targets []exchange.Target, f *frame.Frame,
+) (messages []*user.Message, err error) {
+	for _, t := range targets {
+		route, topicSubject := t.Route, ""
+		if route.Pattern == router.Events {
+			topicSubject = route.Subject
+		}
+		if route.Pattern != router.User {
+			route, err = s.env.Router.Parse("/user/"+strings.TrimPrefix(strings.Trim(t.Destination, " "), "/"), router.Send)
+			if err != nil {
+				return nil, err
+			}
+		}
+		m, err := s.userRelay.NewMessage(recipient, isSessionID, route, topicSubject, f.Headers, f.Body)
+		if err != nil {
+			return nil, err
+		}
+		if i := slices.IndexFunc(messages, func(other *user.Message) bool { return other.Channel == m.Channel }); i < 0 {
+			messages = append(messages, m)
+		} else if m.Topic != "" {
+			messages[i] = m // A message for /topic/a also reaches /user/topic/a.
+		}
+	}
+	return messages, nil
 }

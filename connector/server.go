@@ -1,6 +1,7 @@
 package connector
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"log/slog"
@@ -22,6 +23,7 @@ import (
 	"github.com/natstomp/natstomp/bridge/user"
 	"github.com/natstomp/natstomp/connector/config"
 	"github.com/natstomp/natstomp/connector/internal/compatlog"
+	"github.com/natstomp/natstomp/connector/internal/hostrpc"
 	"github.com/natstomp/natstomp/connector/internal/listen"
 	"github.com/natstomp/natstomp/connector/internal/loglimit"
 	"github.com/natstomp/natstomp/connector/internal/operator"
@@ -56,6 +58,7 @@ type Server struct {
 	redoLog             *redo.Log
 	nodeGroup           *nodes.Group
 	backups             *backup.Node
+	hostRPC             *hostrpc.Client
 	userRelay           *user.Relay        // forwards messages for /user destinations to other nodes
 	peerTokens          peertoken.Set      // the generated admin tokens of the other nodes of an embedded cluster
 	stopBackgroundTasks context.CancelFunc // stops the background goroutines
@@ -65,9 +68,13 @@ type Server struct {
 	lastStoreError  atomic.Pointer[error] // why messages cannot be stored; nil if they can
 	wg              sync.WaitGroup        // tracks accept loops, HTTP servers and background goroutines
 
+	startOnce      sync.Once // runs start, unless Shutdown comes first
+	shutdownCalled atomic.Bool
+	shutdownDone   chan struct{} // closed when the first call of Shutdown returns
+	shutdownErr    error         // the result of that call; set before shutdownDone is closed
+
 	// mu guards the fields in this group.
 	mu              sync.Mutex
-	startCalled     bool
 	listeners       []namedListener
 	httpServers     []*http.Server
 	certificates    []*listen.TLS
@@ -82,7 +89,7 @@ func New(cfg Config) (*Server, error) {
 		return nil, err
 	}
 	cfg.NATS.Embedded.Listen = cfg.embeddedListenAddress()
-	s := &Server{cfg: cfg, subscriptions: make(map[*Subscription]struct{})}
+	s := &Server{cfg: cfg, subscriptions: make(map[*Subscription]struct{}), shutdownDone: make(chan struct{})}
 	s.log = s.newQueuedLogger(cfg.Logger)
 	s.auditLog = s.log
 	if cfg.Audit != nil {
@@ -155,15 +162,18 @@ func (s *Server) newSessionEnv() (*session.Env, error) {
 // Start does not wait for the other nodes of a cluster, or for an external NATS server that is down. The Server retries
 // in the background, and [Server.Ready] returns an error until it succeeds.
 //
-// Start can only be called once. If it fails, it stops all components that it had started.
+// Start can only be called once, and returns [ErrStopped] after Shutdown. If it fails, it stops all components that it
+// had started.
 func (s *Server) Start(ctx context.Context) error {
-	s.mu.Lock()
-	if s.startCalled {
-		s.mu.Unlock()
-		return errors.New("server was already started")
+	err, isFirstCall := errors.New("server was already started"), false
+	s.startOnce.Do(func() { err, isFirstCall = s.start(ctx), true })
+	if !isFirstCall && s.shutdownCalled.Load() {
+		return ErrStopped
 	}
-	s.startCalled = true
-	s.mu.Unlock()
+	return err
+}
+
+func (s *Server) start(ctx context.Context) error {
 	if err := s.env.Metrics.Register(); err != nil {
 		return err
 	}
@@ -175,6 +185,7 @@ func (s *Server) Start(ctx context.Context) error {
 		s.flushLogs()
 		return err
 	}
+	s.hostRPC = hostrpc.New(s.env, s.bridge.RPC, serverCtx.Done())
 	s.memoryLimitGuard.Start()
 	s.startAuthWatchers(serverCtx)
 	s.startStoreWatcher(serverCtx)
@@ -182,7 +193,7 @@ func (s *Server) Start(ctx context.Context) error {
 	s.adminService.StartHistory(serverCtx, &s.wg)
 	s.natsStarted.Store(true)
 	if err := s.openListeners(); err != nil {
-		return errors.Join(err, s.Shutdown(ctx))
+		return errors.Join(err, s.stop(ctx))
 	}
 	s.registerNATSService()
 	return nil
@@ -193,11 +204,34 @@ func (s *Server) Start(ctx context.Context) error {
 //
 // Each session is closed without an ERROR frame, after its pending receipts have been sent and its unacked messages
 // requeued. A client is disconnected early if it reads no data for 2 s or has not read all data within 5 s. Handlers
-// passed to Subscribe finish their current message. If ctx is done first, Shutdown aborts the remaining sessions and
-// returns an error, but still stops NATS.
+// passed to Subscribe and Respond finish their current message. If ctx is done first, Shutdown aborts the remaining
+// sessions and returns an error, but still stops NATS.
 //
-// Call Shutdown exactly once, and only after Start has succeeded.
+// Shutdown may be called at any time, except from a hook or a handler. It first waits for a running Start. Before Start
+// and after a failed Start, it returns nil. Further calls wait for the first one and return its result, or the error
+// of their own ctx if that is done earlier.
 func (s *Server) Shutdown(ctx context.Context) error {
+	if !s.shutdownCalled.Swap(true) {
+		s.startOnce.Do(func() {}) // Wait for a running Start, and prevent a later one.
+		if s.isRunning() {
+			s.shutdownErr = s.stop(ctx)
+		}
+		close(s.shutdownDone)
+	}
+	select {
+	case <-s.shutdownDone:
+	case <-ctx.Done():
+	}
+	select {
+	case <-s.shutdownDone:
+		return s.shutdownErr
+	default:
+		return ctx.Err()
+	}
+}
+
+// stop stops a running Server.
+func (s *Server) stop(ctx context.Context) error {
 	s.env.Stopping.Store(true)
 	s.stopBackgroundTasks()
 	s.memoryLimitGuard.Stop()
@@ -244,7 +278,7 @@ func (s *Server) closeSessions(ctx context.Context) error {
 	var subscriptions []*Subscription
 	err := s.sessions.CloseAll(ctx, func() { subscriptions = s.closeInProcessSessions() })
 	for _, sub := range subscriptions {
-		sub.waitOrCancel(ctx)
+		err = cmp.Or(err, sub.waitOrCancel(ctx))
 	}
 	return err
 }

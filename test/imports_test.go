@@ -38,7 +38,7 @@ var allowedImports = map[string][]string{
 		"authz", "bridge", "bridge/broker", "bridge/fairqueue", "bridge/nodes", "bridge/redo", "bridge/user", "connector/auth",
 		"bridge/message", "bridge/storecheck", "bridge/peertoken", "bridge/warning", "bridge/cluster", "bridge/natserr",
 		"connector/config", "connector/frame", "connector/internal/...", "connector/localtoken", "connector/logqueue", "connector/resolve",
-		"router",
+		"router", "router/exchange",
 	},
 	"connector/auth":              {"connector/internal/ipgroup"},
 	"connector/internal/loglimit": {"connector/internal/ipgroup"},
@@ -72,6 +72,10 @@ var allowedImports = map[string][]string{
 		"connector/config", "connector/frame", "connector/internal/admin", "connector/internal/metrics",
 		"connector/internal/hooks", "bridge/cluster", "bridge/natserr",
 		"connector/internal/registry", "connector/internal/session", "connector/resolve", "router",
+	},
+	"connector/internal/hostrpc": {
+		"bridge/message", "bridge/rpc", "connector/frame", "connector/internal/clienterr", "connector/internal/headers",
+		"connector/internal/closecause", "connector/internal/session", "router", "router/compat",
 	},
 	"connector/internal/outbox": {
 		"bridge/stream", "connector/frame", "connector/internal/traffic",
@@ -170,7 +174,8 @@ var allowedImports = map[string][]string{
 	"bridge/markers":            {"bridge/broker", "bridge/browse", "bridge/stream"},
 	"bridge/monitor":            {"bridge/broker", "bridge/browse", "bridge/markers", "bridge/queueargs", "bridge/stream", "router"},
 	"bridge/native":             {"bridge/broker", "bridge/warning", "router"},
-	"bridge/nodes":              {"bridge/broker"},
+	"bridge/nodes":              {"bridge/broker", "bridge/internal/interest"},
+	"bridge/internal/interest":  {"bridge/broker"},
 	"bridge/pacer":              {},
 	"bridge/queueargs":          {},
 	"bridge/queueedit":          {"bridge", "bridge/broker", "bridge/queueargs", "bridge/stream", "router"},
@@ -187,7 +192,7 @@ var allowedImports = map[string][]string{
 		"bridge/backlog", "bridge/broker", "bridge/browse", "bridge/dispatch", "bridge/message", "bridge/share", "bridge/stream",
 		"router", "router/selector",
 	},
-	"bridge/rpc":        {"bridge/broker", "bridge/message", "connector/frame", "router"},
+	"bridge/rpc":        {"bridge/broker", "bridge/internal/interest", "bridge/message", "connector/frame", "router"},
 	"bridge/storecheck": {"bridge", "bridge/broker", "bridge/sessionqueue", "bridge/stream", "bridge/warning", "connector/config", "router"},
 	"bridge/stream": {
 		"bridge/dispatch",
@@ -207,7 +212,7 @@ var allowedImportersByLibrary = map[string][]string{
 	"github.com/nats-io/nats.go": {
 		"bridge/backup", "bridge/internal/barrier", "bridge/markers",
 		"bridge/queueargs", "bridge/queueedit", "bridge/queuelength",
-		"bridge/internal/window", "bridge/peertoken",
+		"bridge/internal/interest", "bridge/internal/window", "bridge/peertoken",
 		"bridge/backlog", "bridge/durable",
 		"bridge/clusterlock", "bridge/dispatch", "bridge/queueusage", "bridge/sessionqueue",
 		"bridge/storecheck", "bridge/cluster", "bridge/natserr",

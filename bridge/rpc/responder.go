@@ -7,6 +7,7 @@ import (
 	"github.com/nats-io/nats.go"
 
 	"github.com/natstomp/natstomp/bridge/message"
+	"github.com/natstomp/natstomp/connector/frame"
 	"github.com/natstomp/natstomp/router"
 )
 
@@ -121,10 +122,21 @@ func (s *ResponderSubscription) dispatch(m *nats.Msg) {
 	}
 }
 
-// Reject replies to a request with the error headers of a NATS micro service, which native requesters understand too.
+// Reply sends the reply to a request. It does not wait for NATS.
+func (n *Node) Reply(replySubject string, headers []frame.Header, body []byte) error {
+	return n.conn.PublishMsg(new(NewMessage(replySubject, headers, body)))
+}
+
+// Reject replies to a request with the error code 503.
 func (n *Node) Reject(replySubject, reason string) error {
+	return n.ReplyWithError(replySubject, serviceUnavailableCode, reason)
+}
+
+// ReplyWithError replies to a request with the error headers of a NATS micro service, which native requesters
+// understand too. The text must not contain control characters.
+func (n *Node) ReplyWithError(replySubject, code, text string) error {
 	return n.conn.PublishMsg(&nats.Msg{Subject: replySubject, Header: nats.Header{
-		serviceErrorCodeHeader: {serviceUnavailableCode},
-		serviceErrorTextHeader: {reason},
+		serviceErrorCodeHeader: {code},
+		serviceErrorTextHeader: {text},
 	}})
 }

@@ -73,13 +73,13 @@ func (c *chatServer) login(ctx context.Context, l *connector.Login) (*connector.
 	if !namePattern.MatchString(l.Name) {
 		return nil, connector.Refuse("a name must be 1 to 24 letters, digits, hyphens or underscores")
 	}
-	usersByNode, err := c.Presence(ctx)
+	usersByNode, _ := c.Presence(ctx) // A node that does not respond must not prevent logins.
 	for _, people := range usersByNode {
 		if slices.Contains(people, l.Name) {
 			return nil, connector.Refuse("the name " + l.Name + " is already in use")
 		}
 	}
-	return &connector.User{Name: l.Name}, err
+	return &connector.User{Name: l.Name}, nil
 }
 
 // checkPermission permits only the destinations that the web page needs.
@@ -117,7 +117,7 @@ func (c *chatServer) handleSend(ctx context.Context, s *connector.Session, m *co
 // broadcastPresence publishes the list of users who are online on any node, once per second.
 func (c *chatServer) broadcastPresence(ctx context.Context) {
 	for ctx.Err() == nil {
-		if usersByNode, err := c.Presence(ctx); err == nil {
+		if usersByNode, _ := c.Presence(ctx); len(usersByNode) > 0 { // A partial list is better than none.
 			_ = c.PublishJSON(ctx, "/topic/people", nil, usersByNode) // On failure, the next iteration tries again.
 		}
 		select {

@@ -44,6 +44,7 @@ const (
 	compatRequestName      = "compat"      // returns a list of admin.CompatibilityWarning
 
 	queueChangedRequestName = "queue-changed" // takes queueedit.Result.Notice, returns whether it was valid
+	kickUserRequestName     = "kick-user"     // takes a kickUserRequest, returns the number of closed sessions
 )
 
 // ErrNotStarted means that the server has not been started yet.
@@ -141,6 +142,9 @@ func (o *Operator) Handler() http.Handler {
 // that the client receives first; if Text is empty, no ERROR frame is sent.
 type kickRequest struct{ ID, Text string }
 
+// kickUserRequest asks all nodes except SenderNode to close the sessions of a user. Text is as in kickRequest.
+type kickUserRequest struct{ User, Text, SenderNode string }
+
 // NodeHandlers returns the handlers with which this node responds to requests from other nodes, keyed by request name.
 func (o *Operator) NodeHandlers() map[string]nodes.Handler {
 	return map[string]nodes.Handler{
@@ -159,6 +163,16 @@ func (o *Operator) NodeHandlers() map[string]nodes.Handler {
 		disconnectRequestName: func(request []byte) []byte {
 			var kickReq kickRequest
 			return encodeJSON(json.Unmarshal(request, &kickReq) == nil && o.cfg.Sessions.Kick(kickReq.ID, kickReq.Text))
+		},
+		kickUserRequestName: func(request []byte) []byte {
+			var kickReq kickUserRequest
+			if json.Unmarshal(request, &kickReq) != nil {
+				return nil
+			}
+			if kickReq.SenderNode == o.nodeGroup.Name() {
+				return encodeJSON(0)
+			}
+			return encodeJSON(o.cfg.Sessions.KickUser(kickReq.User, kickReq.Text))
 		},
 		durablesRequestName: func([]byte) []byte { return encodeJSON(o.localAttachedDurables()) },
 		topicsRequestName:   func([]byte) []byte { return encodeJSON(o.localTopics()) },
@@ -257,6 +271,29 @@ func (o *Operator) Kick(ctx context.Context, id, errorText string) (found bool, 
 	return slices.Contains(results, true), unresponsiveNodes, err
 }
 
+// KickUser closes the sessions of a user on all nodes, and returns their number. It closes those on this node even if
+// NATS is unavailable. It observes only the deadline of ctx: the context of a hook is canceled when the hook's own
+// session is closed.
+func (o *Operator) KickUser(ctx context.Context, user, errorText string) (count int, unresponsiveNodes []string, err error) {
+	deadline, hasDeadline := ctx.Deadline()
+	ctx = context.WithoutCancel(ctx)
+	if hasDeadline {
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithDeadline(ctx, deadline)
+		defer cancel()
+	}
+	count = o.cfg.Sessions.KickUser(user, errorText)
+	request := encodeJSON(kickUserRequest{user, errorText, o.nodeName()})
+	counts, unresponsiveNodes, err := requestFromAllNodes[int](ctx, o, kickUserRequestName, request)
+	for _, n := range counts {
+		count += n
+	}
+	if err == nil {
+		err = o.checkMajority() // Otherwise a node that is cut off would take the other nodes for crashed.
+	}
+	return count, unresponsiveNodes, err
+}
+
 // Disconnect implements admin.Server.
 func (o *Operator) Disconnect(ctx context.Context, id string) error {
 	found, unresponsiveNodes, err := o.Kick(ctx, id, "disconnected by an operator")
@@ -273,17 +310,19 @@ func (o *Operator) Disconnect(ctx context.Context, id string) error {
 }
 
 // Presence returns the names of the connected users, keyed by the name of each node that responds.
-func (o *Operator) Presence(ctx context.Context) (map[string][]string, error) {
-	responses, _, err := o.nodeGroup.RequestAll(ctx, presenceRequestName, nil)
+func (o *Operator) Presence(ctx context.Context) (usersByNode map[string][]string, unresponsiveNodes []string, err error) {
+	responses, unresponsiveNodes, err := o.nodeGroup.RequestAll(ctx, presenceRequestName, nil)
 	if err != nil {
-		return nil, err
+		return nil, nil, err
 	}
-	usersByNode := make(map[string][]string, len(responses))
+	usersByNode = make(map[string][]string, len(responses))
 	for _, response := range responses {
 		var names []string
-		if json.Unmarshal(response.Data, &names) == nil { // Skip a node whose version sends an incompatible response.
-			usersByNode[response.Node] = names
+		if json.Unmarshal(response.Data, &names) != nil { // The node has an incompatible version.
+			unresponsiveNodes = append(unresponsiveNodes, response.Node)
+			continue
 		}
+		usersByNode[response.Node] = names
 	}
-	return usersByNode, nil
+	return usersByNode, unresponsiveNodes, nil
 }

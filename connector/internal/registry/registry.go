@@ -46,6 +46,7 @@ type Registry struct {
 	connCountByUser     map[string]int // connections per user; only counted if limits.connections_per_user is set
 	connCountByOwner    map[string]int // connections per owner; only counted if limits.user_share applies
 	index               sessionIndex
+	lastLogout          *logout
 	connsTowardLimit    int // logged-in connections, which count against limits.connections
 	acceptedByTransport [traffic.NumTransports]uint64
 	closedConnTraffic   traffic.CounterTotals // the traffic of connections that have ended
@@ -63,13 +64,16 @@ type connEntry struct {
 	countsTowardLimit bool   // the connection counts against limits.connections
 	user              string // the user under whom the connection counts against limits.connections_per_user, or empty
 	owner             string // the owner under whom the connection counts against limits.user_share, or empty
+
+	// lastLogout is the last logout before the client was accepted. It is nil once the client has logged in.
+	lastLogout *logout
 }
 
 // New returns an empty registry whose connections use env. At most maxPending connections may be waiting to log in,
 // and they may use only a part of memoryLimit, unless that is 0.
 func New(env *session.Env, maxPending int, memoryLimit config.Size) *Registry {
 	r := &Registry{
-		env: env, conns: make(map[*session.Conn]*connEntry), index: newSessionIndex(),
+		env: env, conns: make(map[*session.Conn]*connEntry), index: newSessionIndex(), lastLogout: &logout{},
 		connCountByUser: make(map[string]int), connCountByOwner: make(map[string]int),
 	}
 	r.pending = pending.NewPool(maxPending, int64(memoryLimit/pendingDivisor), func(client netip.Addr) {
@@ -125,6 +129,9 @@ func (r *Registry) addConn(nc net.Conn, upgradeRequest *http.Request) (*session.
 		return nil, nil
 	}
 	c, e := session.NewConn(r.env, r, nc, upgradeRequest), &connEntry{ended: make(chan struct{}), netConn: nc}
+	if c.Transport() != traffic.InProcess {
+		e.lastLogout = r.lastLogout
+	}
 	r.conns[c] = e
 	r.acceptedByTransport[c.Transport()]++
 	return c, e

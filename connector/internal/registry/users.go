@@ -1,6 +1,7 @@
 package registry
 
 import (
+	"maps"
 	"slices"
 
 	"github.com/natstomp/natstomp/bridge/user"
@@ -17,18 +18,56 @@ func newSessionIndex() sessionIndex {
 	return sessionIndex{make(map[string]*session.Conn), make(map[string]map[*session.Conn]struct{})}
 }
 
-// Register implements session.Owner.
+// logout records a call of KickUser for the clients that had not finished their login at that time. The records form a
+// list from old to new. Only such clients refer to old records, so the garbage collector removes the others.
+type logout struct {
+	user, errorText string
+	next            *logout // guarded by Registry.mu
+}
+
+// KickUser closes this node's connections of user as Kick does, and returns how many were open. A client that has been
+// accepted but has not logged in yet is closed when it logs in as user, because its credentials may already have been
+// checked.
+func (r *Registry) KickUser(user, errorText string) (count int) {
+	r.mu.Lock()
+	r.lastLogout.next = &logout{user: user, errorText: errorText}
+	r.lastLogout = r.lastLogout.next
+	conns := slices.Collect(maps.Keys(r.index.byUser[user]))
+	r.mu.Unlock()
+	for _, c := range conns {
+		if !c.IsClosing() {
+			c.Kick(errorText)
+			count++
+		}
+	}
+	return count
+}
+
+// Register implements session.Owner. It closes c if KickUser was called for user after c had been accepted.
 func (r *Registry) Register(c *session.Conn, user string) {
+	if missed := r.addToIndex(c, user); missed != nil {
+		c.Kick(missed.errorText)
+	}
+}
+
+// addToIndex adds c to the index. It returns the first logout of user since c was accepted, or nil.
+func (r *Registry) addToIndex(c *session.Conn, user string) *logout {
 	r.mu.Lock()
 	defer r.mu.Unlock()
+	missed := r.conns[c].lastLogout.next
+	r.conns[c].lastLogout = nil
 	r.index.byID[c.ID()] = c
 	if user == "" {
-		return
+		return nil
 	}
 	if r.index.byUser[user] == nil {
 		r.index.byUser[user] = make(map[*session.Conn]struct{})
 	}
 	r.index.byUser[user][c] = struct{}{}
+	for missed != nil && missed.user != user {
+		missed = missed.next
+	}
+	return missed
 }
 
 // Unregister implements session.Owner.

@@ -1,0 +1,138 @@
+// Package hostrpc sends and serves the host application's requests to /command and /query.
+//
+// It uses package rpc directly instead of an in-process session. A session is closed by an invalid reply or by a full
+// buffer, so any client that may send requests could end the host application's responder.
+package hostrpc
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"math"
+	"time"
+
+	"github.com/natstomp/natstomp/bridge/message"
+	"github.com/natstomp/natstomp/bridge/rpc"
+	"github.com/natstomp/natstomp/connector/frame"
+	"github.com/natstomp/natstomp/connector/internal/clienterr"
+	"github.com/natstomp/natstomp/connector/internal/closecause"
+	"github.com/natstomp/natstomp/connector/internal/headers"
+	"github.com/natstomp/natstomp/connector/internal/session"
+	"github.com/natstomp/natstomp/router"
+	"github.com/natstomp/natstomp/router/compat"
+)
+
+// frameStart turns the frame tails of package rpc into complete frames.
+const frameStart = "MESSAGE\n"
+
+var (
+	// ErrNoResponder means that no responder received the request.
+	ErrNoResponder = errors.New("no responder")
+	// ErrTimeout means that no reply arrived in time.
+	ErrTimeout = fmt.Errorf("no reply in time: %w", context.DeadlineExceeded)
+)
+
+// Client sends requests and creates responders. Its methods are safe for concurrent use.
+type Client struct {
+	env      *session.Env
+	node     *rpc.Node
+	stopping <-chan struct{}
+}
+
+// New returns a Client. When stopping is closed, the calls that are waiting return closecause.ErrStopped.
+func New(env *session.Env, node *rpc.Node, stopping <-chan struct{}) *Client {
+	return &Client{env: env, node: node, stopping: stopping}
+}
+
+// Request sends the headers and the body of f to destination, and returns the reply as a MESSAGE frame. If the
+// responder has failed, that frame has an x-error header.
+func (c *Client) Request(ctx context.Context, destination string, f *frame.Frame) (*frame.Frame, error) {
+	if ctx.Err() != nil {
+		return nil, contextError(ctx)
+	}
+	req, err := c.newRequest(ctx, destination, f)
+	if err != nil {
+		return nil, err
+	}
+	var encodedReply []byte
+	done := make(chan rpc.Outcome, 1)
+	req.Done = func(response rpc.Response) {
+		encodedReply = append([]byte(frameStart), response.FrameTail...)
+		done <- response.Outcome
+	}
+	pending, err := c.node.Request(req)
+	if err != nil {
+		return nil, clienterr.ForHostApp(err)
+	}
+	defer pending.Cancel()
+	select {
+	case <-ctx.Done():
+		return nil, contextError(ctx)
+	case <-c.stopping:
+		return nil, closecause.ErrStopped
+	case outcome := <-done:
+		switch outcome {
+		case rpc.NoResponder:
+			return nil, ErrNoResponder
+		case rpc.TimedOut:
+			return nil, ErrTimeout
+		}
+		return decode(encodedReply)
+	}
+}
+
+// newRequest validates a request and determines its timeout.
+func (c *Client) newRequest(ctx context.Context, destination string, f *frame.Frame) (req rpc.Request, err error) {
+	req = rpc.Request{Headers: f.Headers, Body: f.Body, Timeout: c.env.RPC.Timeout}
+	if req.Route, req.DeliveryOptions, err = c.resolve(destination, router.Send); err != nil {
+		return req, err
+	}
+	if _, ok := f.Lookup("reply-to"); ok {
+		return req, errors.New("header reply-to is reserved and cannot be set")
+	}
+	if timeout, ok, err := headers.Milliseconds(f, "timeout", time.Millisecond, math.MaxInt64); err != nil {
+		return req, err
+	} else if ok {
+		req.Timeout = min(req.Timeout, timeout)
+	}
+	if deadline, ok := ctx.Deadline(); ok {
+		req.Timeout = min(req.Timeout, max(time.Until(deadline), time.Millisecond))
+	}
+	if id, ok := f.Lookup("correlation-id"); ok {
+		req.CorrelationID = new(string(id))
+	}
+	return req, headers.Check(f, compat.SendRequest, func(*compat.Rule, []byte) {})
+}
+
+// resolve checks that the server is available and that destination is a command or a query. It returns the route and
+// the options for encoding the messages that the host application receives.
+func (c *Client) resolve(destination string, use router.Use) (route router.Route, opts message.DeliveryOptions, err error) {
+	if err := c.env.CheckAvailable(); errors.Is(err, closecause.ErrStopping) {
+		return route, opts, closecause.ErrStopped
+	} else if err != nil {
+		return route, opts, clienterr.ForHostApp(err)
+	}
+	if route, err = c.env.Router.Parse(destination, use); err != nil {
+		return route, opts, clienterr.ForHostApp(err)
+	}
+	if route.Pattern != router.Commands && route.Pattern != router.Queries {
+		return route, opts, clienterr.Newf("destination %s must start with /command/ or /query/", clienterr.Sanitize(destination))
+	}
+	opts.Version, opts.Destination, opts.Defaults = frame.V12, route.MessageDestination(destination), c.env.MessageDefaults
+	return route, opts, nil
+}
+
+// contextError returns the error of a request whose context is done.
+func contextError(ctx context.Context) error {
+	if errors.Is(ctx.Err(), context.DeadlineExceeded) {
+		return ErrTimeout
+	}
+	return ctx.Err()
+}
+
+func decode(encoded []byte) (*frame.Frame, error) {
+	dec, f := frame.NewDecoder(bytes.NewReader(encoded), frame.Limits{}), new(frame.Frame)
+	dec.SetVersion(frame.V12)
+	return f, dec.Decode(f)
+}

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"maps"
 	"slices"
 	"strings"
 	"sync/atomic"
@@ -14,7 +13,6 @@ import (
 
 	"github.com/natstomp/natstomp/bridge/backlog"
 	"github.com/natstomp/natstomp/bridge/durable"
-	"github.com/natstomp/natstomp/bridge/message"
 	"github.com/natstomp/natstomp/bridge/native"
 	"github.com/natstomp/natstomp/bridge/replay"
 	"github.com/natstomp/natstomp/bridge/share"
@@ -474,12 +472,4 @@ func (t *storedTopics) pruneSubjects() {
 	if err != nil && !errors.Is(err, ErrForeignStore) {
 		t.b.log.Warn("failed to stop storing a topic that has no durable subscriptions", "err", err)
 	}
-}
-
-// markAsRepublished returns a copy of m with message.RepublishedHeader set.
-func markAsRepublished(m *nats.Msg) *nats.Msg {
-	msgCopy := *m
-	msgCopy.Header = maps.Clone(m.Header)
-	message.SetHeader(&msgCopy, message.RepublishedHeader, "1")
-	return &msgCopy
 }

@@ -116,7 +116,7 @@ func (s *topicStream) open() (*stream.Stream, error) {
 	return s.cache.Get(s.name, func() (*stream.Stream, error) {
 		st := stream.NewStream(s.b.Streams, s.name)
 		if s.hasDynamicSubjects {
-			st.EnableResend(markAsRepublished)
+			st.EnableResend(message.MarkAsRepublished)
 		}
 		st.RetriesWhenFull = s.name == durableTopicsStreamName
 		var wasOpenedBefore atomic.Bool

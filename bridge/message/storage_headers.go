@@ -1,6 +1,7 @@
 package message
 
 import (
+	"maps"
 	"math"
 	"strconv"
 	"time"
@@ -31,4 +32,12 @@ func SetTTL(m *nats.Msg, expiresAtMillis int64, now time.Time) {
 // SetID sets a deduplication ID chosen by a client. JetStream stores only the first message with that ID.
 func SetID(m *nats.Msg, id string) {
 	SetHeader(m, jetstream.MsgIDHeader, clientMessageIDPrefix+id)
+}
+
+// MarkAsRepublished returns a copy of m with RepublishedHeader set.
+func MarkAsRepublished(m *nats.Msg) *nats.Msg {
+	msgCopy := *m
+	msgCopy.Header = maps.Clone(m.Header)
+	SetHeader(&msgCopy, RepublishedHeader, "1")
+	return &msgCopy
 }

@@ -35,6 +35,8 @@ type StoreConfig struct {
 	// MaxBytes is the maximum size of each stream in bytes. A full stream drops its oldest messages, except that
 	// DURABLE_TOPICS drops those of the largest backlog (see package backlog). 0 means no limit.
 	MaxBytes int64
+	// MaxMessages is how many messages each subject retains, except in DURABLE_TOPICS. 0 means no limit.
+	MaxMessages int64
 	// SubjectFilter is the subject filter of /topic-store, such as "stomp.store.>".
 	SubjectFilter string
 	// Topics lists the subjects of the topics that are stored for replay. They may contain wildcards.
@@ -146,6 +148,8 @@ func (s *topicStream) limits() jetstream.StreamConfig {
 	c.Retention, c.Discard = s.retention, jetstream.DiscardOld
 	if s.name == durableTopicsStreamName {
 		backlog.Configure(&c)
+	} else {
+		c.MaxMsgsPerSubject = s.b.cfg.Store.MaxMessages
 	}
 	return c
 }
@@ -175,7 +179,7 @@ func (s *topicStream) adoptExistingStream(ctx context.Context, desiredConfig jet
 	case !isCreatedByNatstomp:
 		return fmt.Errorf("%w: %v", ErrForeignStore, currentConfig.Subjects)
 	case s.b.cfg.Broker.IsShared():
-		// Other nodes may share the stream, so do not overwrite its size and age limits here.
+		// Other nodes may share the stream, so do not overwrite its limits here.
 		err := s.b.enableStreamFeatures(ctx, currentConfig, desiredConfig.Subjects...)
 		if err == nil && s.name == durableTopicsStreamName && !backlog.IsConfigured(&currentConfig) {
 			s.b.storedTopics.enableTrimming(ctx)

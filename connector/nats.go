@@ -243,6 +243,7 @@ func (s *Server) startBridge(ctx, serverCtx context.Context) error {
 		Store: bridge.StoreConfig{
 			MaxAge:        s.cfg.Store.MaxAge,
 			MaxBytes:      int64(s.cfg.Store.MaxBytes),
+			MaxMessages:   int64(s.cfg.Store.MaxMessages),
 			SubjectFilter: s.cfg.Destinations.Subjects.Store + ">",
 			Topics:        s.env.StoredTopics,
 			AllowDurable:  s.newDurableTopicFilter(),

@@ -147,6 +147,10 @@ type Store struct {
 	// deleted. For durable subscriptions on ordinary topics, only the user with the largest backlog loses messages, and
 	// the stream can briefly exceed the limit by up to 256 MiB. 0 means no limit. Default 10 GiB.
 	MaxBytes Size `yaml:"max_bytes"`
+	// MaxMessages is how many messages each stored topic retains. At the limit, a new message deletes the oldest
+	// message of the same topic, even if a subscriber has not read it. The limit does not apply to durable
+	// subscriptions on ordinary topics. 0 means no limit. Default 0.
+	MaxMessages int `yaml:"max_messages"`
 }
 
 // RPC configures /command and /query destinations.

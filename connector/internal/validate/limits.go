@@ -141,6 +141,7 @@ func (v *validator) checkExpires(path string, expires time.Duration, hintForZero
 
 func (v *validator) checkStore(c Input) {
 	v.checkMaxAge("store.max_age", c.Store.MaxAge)
+	checkMin(v, "store.max_messages", c.Store.MaxMessages, 0, "0 means no limit")
 	v.checkStreamSize("store.max_bytes", c.Store.MaxBytes, c.Limits.Body, "0 means no limit")
 }
 

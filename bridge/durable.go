@@ -10,7 +10,9 @@ import (
 
 	"github.com/nats-io/nats.go/jetstream"
 
+	"github.com/natstomp/natstomp/bridge/browse"
 	"github.com/natstomp/natstomp/bridge/durable"
+	"github.com/natstomp/natstomp/bridge/fairqueue"
 	"github.com/natstomp/natstomp/bridge/message"
 	"github.com/natstomp/natstomp/bridge/replay"
 	"github.com/natstomp/natstomp/bridge/share"
@@ -61,7 +63,7 @@ func (b *Bridge) SubscribeDurable(route router.Route, parentSubject string, id D
 		selector = ""
 		b.applyDispatchSettings(id.Name, &options)
 	}
-	durableConsumer, err := b.ensureDurable(route, parentSubject, id, startPosition, selector)
+	durableConsumer, err := b.ensureDurable(route, parentSubject, id, startPosition, selector, deliveryOpts.Account)
 	if err != nil {
 		return nil, err
 	}
@@ -77,7 +79,7 @@ func (b *Bridge) SubscribeDurable(route router.Route, parentSubject string, id D
 
 // ensureDurable returns the consumer of a durable subscription. It creates the consumer if necessary, and otherwise
 // checks that the existing consumer matches the request.
-func (b *Bridge) ensureDurable(route router.Route, parentSubject string, id DurableID, startPosition *replay.StartPosition, selector string) (*stream.Consumer, error) {
+func (b *Bridge) ensureDurable(route router.Route, parentSubject string, id DurableID, startPosition *replay.StartPosition, selector string, account *fairqueue.Account) (*stream.Consumer, error) {
 	st, err := b.streamForDurable(route, id, startPosition)
 	if err == nil && st.IsOperatorManaged {
 		err = b.Streams.Retry(st.CheckRetention)
@@ -88,6 +90,9 @@ func (b *Bridge) ensureDurable(route router.Route, parentSubject string, id Dura
 	filters := []string{subjectFilter(route)}
 	if parentSubject != "" {
 		filters = append(filters, parentSubject)
+	}
+	if err := browse.ResolveStart(startPosition, b.Streams, b.cfg.Broker, st.Name, filters, account); err != nil {
+		return nil, err
 	}
 	var c jetstream.Consumer
 	filtersChanged, isNew := false, false

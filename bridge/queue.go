@@ -19,6 +19,7 @@ import (
 	"github.com/natstomp/natstomp/bridge/queuelength"
 	"github.com/natstomp/natstomp/bridge/queuetable"
 	"github.com/natstomp/natstomp/bridge/queueusage"
+	"github.com/natstomp/natstomp/bridge/replay"
 	"github.com/natstomp/natstomp/bridge/share"
 	"github.com/natstomp/natstomp/bridge/stream"
 	"github.com/natstomp/natstomp/router"
@@ -305,12 +306,12 @@ func (b *Bridge) SubscribeQueue(route router.Route, deliveryOpts message.Deliver
 }
 
 // BrowseQueue delivers copies of the messages now in the route's queue without consuming them. It starts at
-// firstSequence and delivers at most limit messages; 0 means all. A queue that does not exist appears empty and is not
-// created. The caller must call Stop on the reader.
-func (b *Bridge) BrowseQueue(route router.Route, firstSequence uint64, limit int, deliveryOpts message.DeliveryOptions, r browse.Receiver) (*browse.Reader, error) {
+// start.Sequence or with the newest start.Count messages, and delivers at most limit messages; 0 means all. A queue
+// that does not exist appears empty and is not created. The caller must call Stop on the reader.
+func (b *Bridge) BrowseQueue(route router.Route, start replay.StartPosition, limit int, deliveryOpts message.DeliveryOptions, r browse.Receiver) (*browse.Reader, error) {
 	cfg := browse.Config{
-		Client: b.Streams, Broker: b.cfg.Broker, Stream: StreamName(route), Filters: []string{route.Subject}, FirstSequence: firstSequence, Limit: limit,
-		DeliveryOptions: deliveryOpts.ForRoute(route), Receiver: r,
+		Client: b.Streams, Broker: b.cfg.Broker, Stream: StreamName(route), Filters: []string{route.Subject}, FirstSequence: start.Sequence, Limit: limit,
+		NewestCount: start.Count, DeliveryOptions: deliveryOpts.ForRoute(route), Receiver: r,
 	}
 	if route.Binding == nil {
 		b.queues.trim(b.queues.table.Get(route.Channel))
@@ -320,7 +321,7 @@ func (b *Bridge) BrowseQueue(route router.Route, firstSequence uint64, limit int
 	if err != nil {
 		return nil, err
 	}
-	cfg.Stream, cfg.FirstSequence, cfg.Filters = consumer.Source.Name, max(firstSequence, info.AckFloor.Stream+1), durable.Filters(info.Config)
+	cfg.Stream, cfg.FirstSequence, cfg.Filters = consumer.Source.Name, max(start.Sequence, info.AckFloor.Stream+1), durable.Filters(info.Config)
 	if cfg.Filters[0] == "" {
 		cfg.Filters = []string{">"}
 	}

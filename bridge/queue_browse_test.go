@@ -10,6 +10,7 @@ import (
 	"github.com/natstomp/natstomp/bridge"
 	"github.com/natstomp/natstomp/bridge/browse"
 	"github.com/natstomp/natstomp/bridge/message"
+	"github.com/natstomp/natstomp/bridge/replay"
 	"github.com/natstomp/natstomp/connector/frame"
 	"github.com/natstomp/natstomp/router"
 	"github.com/natstomp/natstomp/test/poll"
@@ -64,7 +65,7 @@ func (b *fakeBrowser) nextFrame(t *testing.T) string {
 
 func (node *testNode) browse(destination string, browser *fakeBrowser) *browse.Reader {
 	node.t.Helper()
-	reader, err := node.BrowseQueue(node.route(destination, router.Subscribe), 0, 0, message.DeliveryOptions{Version: frame.V12, Destination: destination}, browser)
+	reader, err := node.BrowseQueue(node.route(destination, router.Subscribe), replay.StartPosition{}, 0, message.DeliveryOptions{Version: frame.V12, Destination: destination}, browser)
 	if err != nil {
 		node.t.Fatal(err)
 	}

@@ -93,7 +93,7 @@ func TestBrowseRange(t *testing.T) {
 		{0, 100, 1, 101}, {150, 0, 150, 201}, {64, 65, 64, 129}, {200, 10, 200, 201}, {201, 10, 0, 0},
 	} {
 		browser := newFakeBrowser(1 << 20)
-		reader, err := node.BrowseQueue(node.route("/queue/part", router.Subscribe), tt.firstSequence, tt.limit, message.DeliveryOptions{Version: frame.V12, Destination: "d"}, browser)
+		reader, err := node.BrowseQueue(node.route("/queue/part", router.Subscribe), replay.StartPosition{Kind: replay.StartSequence, Sequence: tt.firstSequence}, tt.limit, message.DeliveryOptions{Version: frame.V12, Destination: "d"}, browser)
 		if err != nil {
 			t.Fatal(err)
 		}

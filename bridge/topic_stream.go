@@ -10,6 +10,7 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/natstomp/natstomp/bridge/backlog"
+	"github.com/natstomp/natstomp/bridge/browse"
 	"github.com/natstomp/natstomp/bridge/internal/lazy"
 	"github.com/natstomp/natstomp/bridge/message"
 	"github.com/natstomp/natstomp/bridge/replay"
@@ -81,6 +82,9 @@ func (b *Bridge) SubscribeOrdered(route router.Route, filters []string, startPos
 	}
 	if len(filters) == 0 {
 		filters = []string{subjectFilter(route)}
+	}
+	if err := browse.ResolveStart(&startPosition, b.Streams, b.cfg.Broker, st.Name, filters, deliveryOpts.Account); err != nil {
+		return nil, err
 	}
 	return st.Read(filters, startPosition, endPosition, deliveryOpts.ForRoute(route), r)
 }

@@ -3,6 +3,7 @@ package connector
 import (
 	"context"
 	"fmt"
+	"slices"
 	"strconv"
 
 	"github.com/natstomp/natstomp/connector/frame"
@@ -20,6 +21,9 @@ type HistoryOptions struct {
 	After uint64
 	// Limit is the maximum number of messages to return. Zero or a negative value means 1,000.
 	Limit int
+	// Newest selects the newest messages instead of the oldest if there are more than Limit. They are still returned
+	// oldest first. A Limit above 10,000 is then an error.
+	Newest bool
 }
 
 // History returns the messages stored for a queue or a stored topic, oldest first, without consuming them. A topic
@@ -32,7 +36,10 @@ func (s *Server) History(ctx context.Context, destination string, opts HistoryOp
 	if err != nil {
 		return nil, fmt.Errorf("reading the history of %s: %w", destination, s.mapShutdownError(err))
 	}
-	return messages, nil
+	return slices.DeleteFunc(messages, func(m Message) bool { // With Newest, the subscription does not apply After.
+		seq, err := strconv.ParseUint(m.Headers["x-seq"], 10, 64)
+		return err == nil && seq <= opts.After
+	}), nil
 }
 
 // readHistory implements History. It borrows an in-process STOMP client from the pool and reads the messages through a
@@ -48,9 +55,13 @@ func (s *Server) readHistory(ctx context.Context, destination string, opts Histo
 	if opts.Limit <= 0 {
 		opts.Limit = defaultHistoryLimit
 	}
+	start := "seq:" + strconv.FormatUint(opts.After+1, 10)
+	if opts.Newest {
+		start = "last:" + strconv.Itoa(opts.Limit)
+	}
 	subscribeFrame := frame.Frame{Command: frame.Subscribe, Headers: []frame.Header{
 		newHeader("id", session.HistorySubscriptionID), newHeader("destination", destination), newHeader("receipt", "open"),
-		newHeader("x-start", "seq:"+strconv.FormatUint(opts.After+1, 10)), newHeader("x-end", "now"),
+		newHeader("x-start", start), newHeader("x-end", "now"),
 		newHeader("x-limit", strconv.Itoa(opts.Limit)),
 	}}
 	if route.Pattern == router.Queues {

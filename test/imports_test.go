@@ -52,7 +52,7 @@ var allowedImports = map[string][]string{
 		"connector/frame", "router",
 	},
 	"connector/internal/clienterr": {
-		"bridge/backup",
+		"bridge/backup", "bridge/browse",
 		"bridge/sessionqueue",
 		"bridge", "bridge/broker", "bridge/redo", "bridge/rpc", "bridge/stream", "connector/frame", "router",
 		"bridge/share", "router/exchange",
@@ -67,7 +67,7 @@ var allowedImports = map[string][]string{
 	"connector/internal/listen": {"connector/internal/pending", "connector/stompws"},
 	"connector/internal/operator": {
 		"bridge/backup",
-		"bridge/browse", "bridge/durable", "bridge/queueargs", "bridge/queueedit", "bridge/share", "connector/internal/clienterr",
+		"bridge/browse", "bridge/durable", "bridge/queueargs", "bridge/queueedit", "bridge/replay", "bridge/share", "connector/internal/clienterr",
 		"authz", "bridge", "bridge/broker", "bridge/message", "bridge/monitor", "bridge/nodes", "bridge/redo", "bridge/sessionqueue", "bridge/stream",
 		"connector/config", "connector/frame", "connector/internal/admin", "connector/internal/metrics",
 		"connector/internal/hooks", "bridge/cluster", "bridge/natserr",
@@ -155,7 +155,7 @@ var allowedImports = map[string][]string{
 	},
 	"bridge/broker":             {"bridge/internal/barrier", "bridge/internal/fsync", "bridge/internal/nodestore", "connector/config"},
 	"bridge/internal/nodestore": {"bridge/internal/fsync", "connector/config"},
-	"bridge/browse":             {"bridge/broker", "bridge/message", "bridge/stream", "router"},
+	"bridge/browse":             {"bridge/broker", "bridge/fairqueue", "bridge/message", "bridge/replay", "bridge/stream", "router"},
 	"bridge/cluster":            {"bridge/broker", "bridge/warning"},
 	"bridge/clusterlock":        {"bridge/broker", "bridge/stream"},
 	"bridge/dispatch":           {"bridge/broker", "bridge/fairqueue", "bridge/message", "router/selector"},

@@ -56,7 +56,7 @@ type Reader struct {
 	candidateBytes int
 }
 
-// Config configures a Reader. All fields are required except Router, FirstSequence and Limit.
+// Config configures a Reader. All fields are required except Router, FirstSequence, NewestCount and Limit.
 type Config struct {
 	// Client and Broker provide access to NATS.
 	Client *stream.Client
@@ -68,6 +68,8 @@ type Config struct {
 	Filters []string
 	// FirstSequence is the lowest stream sequence to deliver.
 	FirstSequence uint64
+	// NewestCount, if positive, skips all but that many of the newest messages. See ResolveStart.
+	NewestCount int
 	// Limit is the maximum number of messages to deliver. Zero means no limit.
 	Limit int
 	// DeliveryOptions determines which messages are delivered, and how their MESSAGE frames are encoded.
@@ -142,6 +144,15 @@ func (r *Reader) browse() error {
 	// metadata in headers, and nats.go could confuse them with headers that the publisher set.
 	st.CachedInfo().Config.AllowDirect = false
 	r.nextSeq, r.lastSeq = max(state.FirstSeq, r.FirstSequence), state.LastSeq
+	if r.NewestCount > 0 {
+		s := search{
+			client: r.Client, broker: r.Broker, stream: st, supportsDirectGet: r.supportsDirectGet, filters: r.Filters,
+			account: r.DeliveryOptions.Account, stop: r.stop,
+		}
+		if r.nextSeq, err = s.run(r.nextSeq, r.NewestCount); err != nil {
+			return err
+		}
+	}
 	for hasMore := state.Msgs > 0; hasMore && r.nextSeq <= r.lastSeq && !r.isAtMessageLimit(); {
 		if err := r.waitForReceiverSpace(); err != nil {
 			return err

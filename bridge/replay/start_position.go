@@ -22,17 +22,24 @@ const (
 	StartSequence                        // The first message at or after Sequence.
 	StartTime                            // The first message stored at or after Time.
 	StartAge                             // The first message that is no older than Age when the subscription starts.
+	StartNewest                          // The oldest of the newest Count messages.
 )
+
+// MaxCount is the upper bound of StartPosition.Count. It limits the work of finding the position.
+const MaxCount = 10_000
 
 // StartPosition is the position at which a subscription to stored topics begins. The zero value is StartNew.
 type StartPosition struct {
 	Kind StartKind
-	// Sequence is the stream sequence for StartSequence, as shown in the x-seq header.
+	// Sequence is the stream sequence for StartSequence, as shown in the x-seq header. For StartNewest,
+	// browse.ResolveStart must set it before the position is applied.
 	Sequence uint64
 	// Time is the start time for StartTime.
 	Time time.Time
 	// Age is the maximum message age for StartAge.
 	Age time.Duration
+	// Count is the number of messages for StartNewest, from 1 to MaxCount.
+	Count int
 }
 
 // String returns the position in the syntax of the x-start header. Equal positions give equal strings.
@@ -42,6 +49,8 @@ func (s StartPosition) String() string {
 		return "first"
 	case StartLast:
 		return "last"
+	case StartNewest:
+		return "last:" + strconv.Itoa(s.Count)
 	case StartLastPerChannel:
 		return "last-per-channel"
 	case StartSequence:
@@ -65,7 +74,7 @@ func (s StartPosition) Apply(cfg *jetstream.ConsumerConfig) {
 		cfg.DeliverPolicy = jetstream.DeliverLastPolicy
 	case StartLastPerChannel:
 		cfg.DeliverPolicy = jetstream.DeliverLastPerSubjectPolicy
-	case StartSequence:
+	case StartSequence, StartNewest:
 		cfg.DeliverPolicy, cfg.OptStartSeq = jetstream.DeliverByStartSequencePolicy, s.Sequence
 	case StartTime:
 		startTime := s.Time.UTC()

@@ -1,6 +1,7 @@
 package stream
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"errors"
@@ -81,6 +82,10 @@ type OrderedReader struct {
 // blocks until JetStream has created the consumer, so the reader sees every message that is stored after Read returns.
 // The caller must call Stop.
 func (st *Stream) Read(filterSubjects []string, startPosition replay.StartPosition, stopCondition StopCondition, deliveryOpts message.DeliveryOptions, r OrderedReceiver) (*OrderedReader, error) {
+	if startPosition.Kind == replay.StartNewest && stopCondition.AfterExistingMessages {
+		// More messages may have been stored since the position was resolved.
+		stopCondition.MaxMessages = min(cmp.Or(stopCondition.MaxMessages, startPosition.Count), startPosition.Count)
+	}
 	o := &OrderedReader{
 		deliveryOpts: deliveryOpts, receiver: r, startPosition: startPosition, stopCondition: stopCondition, filterSubjects: filterSubjects,
 	}

@@ -54,7 +54,7 @@ type Backend interface {
 	SubscribeOrdered(route router.Route, filterSubjects []string, start replay.StartPosition, end stream.StopCondition, deliveryOpts message.DeliveryOptions,
 		r stream.OrderedReceiver) (Pull, error)
 	// BrowseQueue delivers the messages of a queue without consuming them.
-	BrowseQueue(route router.Route, startSequence uint64, maxMessages int, deliveryOpts message.DeliveryOptions, r browse.Receiver) (Pull, error)
+	BrowseQueue(route router.Route, start replay.StartPosition, maxMessages int, deliveryOpts message.DeliveryOptions, r browse.Receiver) (Pull, error)
 
 	// CheckDurable returns nil if the durable subscription exists and its destination is route.
 	CheckDurable(route router.Route, id bridge.DurableID) error
@@ -191,10 +191,10 @@ func (b natsBackend) SubscribeOrdered(route router.Route, filters []string, star
 	return asPull(b.Bridge.SubscribeOrdered(route, filters, start, end, deliveryOpts, r))
 }
 
-func (b natsBackend) BrowseQueue(route router.Route, startSequence uint64, limit int, deliveryOpts message.DeliveryOptions,
+func (b natsBackend) BrowseQueue(route router.Route, start replay.StartPosition, limit int, deliveryOpts message.DeliveryOptions,
 	r browse.Receiver,
 ) (Pull, error) {
-	return asPull(b.Bridge.BrowseQueue(route, startSequence, limit, deliveryOpts, r))
+	return asPull(b.Bridge.BrowseQueue(route, start, limit, deliveryOpts, r))
 }
 
 func (b natsBackend) Reject(replySubject, errorText string) error {

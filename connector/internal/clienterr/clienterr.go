@@ -14,6 +14,7 @@ import (
 	"github.com/natstomp/natstomp/bridge"
 	"github.com/natstomp/natstomp/bridge/backup"
 	"github.com/natstomp/natstomp/bridge/broker"
+	"github.com/natstomp/natstomp/bridge/browse"
 	"github.com/natstomp/natstomp/bridge/redo"
 	"github.com/natstomp/natstomp/bridge/rpc"
 	"github.com/natstomp/natstomp/bridge/sessionqueue"
@@ -115,6 +116,7 @@ var clientErrorsByCause = []struct {
 	{sessionqueue.ErrForeignStream, &Error{
 		Text: "session queues are not available because another application uses the NATS stream name that natstomp needs",
 	}},
+	{browse.ErrSearchTimeout, &Error{Text: "finding the newest messages for header x-start took too long; ask for fewer messages", reason: "limit"}},
 	{stream.ErrQueueFull, errQueueFull},
 	{redo.ErrEarlierTransactionWaits, &Error{
 		Text:   "COMMIT failed and had no effect; an earlier transaction is still waiting to store its messages in this destination",

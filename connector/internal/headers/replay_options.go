@@ -20,7 +20,7 @@ const maxReplayAge = 100 * 365 * 24 * time.Hour
 
 // startValuesHelp describes the valid values of x-start in error messages.
 const startValuesHelp = "new, first, last or last-per-channel, or a keyword followed by a colon and a value " +
-	"(seq with a positive number, time with an RFC 3339 time, or age with a duration such as 90m)"
+	"(last with a number from 1 to 10000, seq with a positive number, time with an RFC 3339 time, or age with a duration such as 90m)"
 
 // ReplayStart returns the position at which a subscription to a stored topic starts, as given by x-start or RabbitMQ's
 // x-stream-offset. It returns nil if f has neither header, and an error if f has both.
@@ -56,17 +56,18 @@ func ApplyRetroactive(f *frame.Frame, route *router.Route, storedSubjects []stri
 	}
 }
 
-// BrowseStart returns the sequence number at which a queue browser starts, or 0 for the head of the queue. The only
-// start positions that a browser supports are first and seq:<n>.
-func BrowseStart(f *frame.Frame) (uint64, error) {
+// BrowseStart returns the position at which a queue browser starts. The only start positions that a browser supports
+// are first, which is the default, seq:<n> and last:<n>.
+func BrowseStart(f *frame.Frame) (replay.StartPosition, error) {
 	start, err := ReplayStart(f)
 	switch {
 	case err != nil || start == nil || start.Kind == replay.StartFirst:
-		return 0, err
-	case start.Kind == replay.StartSequence:
-		return start.Sequence, nil
+		return replay.StartPosition{Kind: replay.StartFirst}, err
+	case start.Kind == replay.StartSequence || start.Kind == replay.StartNewest:
+		return *start, nil
 	}
-	return 0, clienterr.Newf("header x-start for a queue browser must be first, or seq followed by a colon and the x-seq of a message")
+	return *start, clienterr.Newf("header x-start for a queue browser must be first, or seq followed by a colon and the x-seq of a message, " +
+		"or last followed by a colon and a number of messages")
 }
 
 // HasReplayEnd reports whether a SUBSCRIBE has an x-end or x-limit header.
@@ -130,6 +131,9 @@ func parseStart(v string) (start replay.StartPosition, ok bool) {
 	}
 	kind, value, _ := strings.Cut(v, ":")
 	switch kind {
+	case "last":
+		n, err := strconv.ParseUint(value, 10, 31)
+		return replay.StartPosition{Kind: replay.StartNewest, Count: int(n)}, err == nil && n > 0 && n <= replay.MaxCount
 	case "seq":
 		n, err := strconv.ParseUint(value, 10, 63)
 		return replay.StartPosition{Kind: replay.StartSequence, Sequence: n}, err == nil && n > 0 && value[0] != '+'

@@ -16,6 +16,7 @@ import (
 	"github.com/natstomp/natstomp/bridge/browse"
 	"github.com/natstomp/natstomp/bridge/message"
 	"github.com/natstomp/natstomp/bridge/monitor"
+	"github.com/natstomp/natstomp/bridge/replay"
 	"github.com/natstomp/natstomp/bridge/sessionqueue"
 	"github.com/natstomp/natstomp/bridge/stream"
 	"github.com/natstomp/natstomp/connector/frame"
@@ -386,7 +387,7 @@ func (o *Operator) PeekMessages(ctx context.Context, name string, limit int) (ad
 	}
 	deliveryOpts := message.DeliveryOptions{Version: frame.V12, Destination: queueDestination(route.Channel), ShowStorageTime: true}
 	list, err := collectPreview(ctx, limit, func(r browse.Receiver) (*browse.Reader, error) {
-		return o.bridge.BrowseQueue(route, 0, 0, deliveryOpts, r)
+		return o.bridge.BrowseQueue(route, replay.StartPosition{}, 0, deliveryOpts, r)
 	})
 	identifyMessages(route, list.Messages)
 	return list, err

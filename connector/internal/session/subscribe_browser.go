@@ -14,7 +14,7 @@ var _ browse.Receiver = (*subscription)(nil)
 // select a range, and x-limit counts only the messages that match the selector. ACK and NACK are accepted in the client
 // ack modes, but have no effect.
 func (c *Conn) subscribeBrowser(f *frame.Frame, s *subscription) error {
-	startSequence, err := headers.BrowseStart(f)
+	start, err := headers.BrowseStart(f)
 	if err != nil {
 		return err
 	}
@@ -27,7 +27,7 @@ func (c *Conn) subscribeBrowser(f *frame.Frame, s *subscription) error {
 	if !c.waitForEarlierFrames() {
 		return errAlreadyFailed
 	}
-	pull, err := c.env.Backend.BrowseQueue(s.route, startSequence, end.MaxMessages, s.storedDeliveryOptions(f), s)
+	pull, err := c.env.Backend.BrowseQueue(s.route, start, end.MaxMessages, s.storedDeliveryOptions(f), s)
 	if err != nil {
 		return c.failReservedFrame(receiptSlot, err)
 	}

@@ -38,11 +38,11 @@ func (r *byteLimitedReader) Credit(requestedMessageCount int) (maxMessages, maxB
 	return 1_000 - requestedMessageCount, r.computeByteCredit(r.deliveredCount, requestedMessageCount)
 }
 
-func (r *byteLimitedReader) DeliverStored(frameTail []byte) bool {
+func (r *byteLimitedReader) DeliverStored(frameTail []byte, isReplay bool) bool {
 	r.mu.Lock()
 	r.deliveredCount++
 	r.mu.Unlock()
-	return r.fakeReader.DeliverStored(frameTail)
+	return r.fakeReader.DeliverStored(frameTail, isReplay)
 }
 
 func (r *byteLimitedReader) start(s *stream.OrderedReader) {

@@ -124,6 +124,7 @@ func (b *Bridge) ensureDurable(route router.Route, parentSubject string, id Dura
 	}
 	durableConsumer := st.NewConsumer(cfg.Durable, cfg, ErrNoDurable)
 	durableConsumer.Created, durableConsumer.Filters, durableConsumer.MinSequence = c.CachedInfo().Created, filters, cfg.OptStartSeq
+	durableConsumer.ReplayEnd = durable.ReplayEnd(cfg.Metadata)
 	if cfg.OptStartTime != nil {
 		durableConsumer.MinTime = *cfg.OptStartTime
 	}
@@ -188,12 +189,12 @@ func (b *Bridge) createDurable(ctx context.Context, streamName string, route rou
 	}
 	stream.SetFilters(&cfg, filters)
 	startPosition.Apply(&cfg)
-	if startPosition.Kind == replay.StartNew && b.cfg.Broker.IsShared() {
+	if startPosition.Kind != replay.StartNew || b.cfg.Broker.IsShared() {
 		info, err := b.Streams.StreamInfo(ctx, streamName)
 		if err != nil {
 			return nil, err
 		}
-		cfg.Metadata[durable.CreatedAfterKey] = fmt.Sprint(info.State.LastSeq)
+		durable.RecordLastSequence(cfg.Metadata, startPosition.Kind, info.State.LastSeq)
 	}
 	var c jetstream.Consumer
 	err := b.shareGate.Create(ctx, b.durableQuota(streamName, id.Owner), cfg.Durable, func() (err error) {

@@ -34,7 +34,7 @@ func (b *fakeBrowser) FreeBytes() int {
 	return b.freeBytes
 }
 
-func (b *fakeBrowser) DeliverBrowsed(frameTail []byte) bool {
+func (b *fakeBrowser) DeliverBrowsed(frameTail []byte, _ bool) bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	b.freeBytes -= len(frameTail)

@@ -41,7 +41,7 @@ func (r *fakeReader) Credit(requestedMessageCount int) (maxMessages, maxBytes in
 	return r.messageCredit - requestedMessageCount, 1 << 20
 }
 
-func (r *fakeReader) DeliverStored(frameTail []byte) bool {
+func (r *fakeReader) DeliverStored(frameTail []byte, _ bool) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.isClosed {

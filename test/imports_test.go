@@ -190,7 +190,7 @@ var allowedImports = map[string][]string{
 	},
 	"bridge/durable": {
 		"bridge/backlog", "bridge/broker", "bridge/browse", "bridge/dispatch", "bridge/message", "bridge/share", "bridge/stream",
-		"router", "router/selector",
+		"bridge/replay", "router", "router/selector",
 	},
 	"bridge/rpc":        {"bridge/broker", "bridge/internal/interest", "bridge/message", "connector/frame", "router"},
 	"bridge/storecheck": {"bridge", "bridge/broker", "bridge/sessionqueue", "bridge/stream", "bridge/warning", "connector/config", "router"},

@@ -31,8 +31,8 @@ type Receiver interface {
 	FreeBytes() int
 	// DeliverBrowsed delivers a message. frameTail is the encoded MESSAGE frame from the destination header onward.
 	// DeliverBrowsed must not block, and must not retain or modify frameTail. It returns false if the receiver accepts
-	// no more messages.
-	DeliverBrowsed(frameTail []byte) bool
+	// no more messages. isEnd is true for the final frame, which has the header browser:end.
+	DeliverBrowsed(frameTail []byte, isEnd bool) bool
 	// NotifyFailure reports the error that ended browsing early.
 	NotifyFailure(err error)
 }
@@ -174,7 +174,7 @@ func (r *Reader) deliverEndFrame() error {
 	if err := r.waitForReceiverSpace(); err != nil {
 		return err
 	}
-	r.Receiver.DeliverBrowsed(message.AppendBrowseEnd(nil, &r.DeliveryOptions, r.DeliveryOptions.Destination))
+	r.Receiver.DeliverBrowsed(message.AppendBrowseEnd(nil, &r.DeliveryOptions, r.DeliveryOptions.Destination), true)
 	return nil
 }
 
@@ -275,5 +275,5 @@ func (r *Reader) deliverFrame(m *nats.Msg, meta *message.Metadata) bool {
 		}
 	}
 	r.numDelivered++
-	return r.Receiver.DeliverBrowsed(message.AppendFrameTail(nil, &r.DeliveryOptions, destination, m, meta))
+	return r.Receiver.DeliverBrowsed(message.AppendFrameTail(nil, &r.DeliveryOptions, destination, m, meta), false)
 }

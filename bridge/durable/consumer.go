@@ -11,6 +11,7 @@ import (
 
 	"github.com/nats-io/nats.go/jetstream"
 
+	"github.com/natstomp/natstomp/bridge/replay"
 	"github.com/natstomp/natstomp/bridge/share"
 	"github.com/natstomp/natstomp/router"
 )
@@ -31,6 +32,8 @@ const (
 	// CreatedAfterKey holds the last sequence of the stream just before a subscription to new messages was created. It
 	// is set only with shared NATS. See AckFloor.
 	CreatedAfterKey = "natstomp_created_after"
+	// replayEndKey is like CreatedAfterKey, for a subscription with any other start position. It is always set.
+	replayEndKey = "natstomp_replay_end"
 )
 
 // idLength is the number of characters in an ID. They hold 60 bits, so a client cannot find a name that results in the
@@ -62,6 +65,22 @@ func AckFloor(reported uint64, metadata map[string]string) uint64 {
 		return reported
 	}
 	return max(reported, createdAfter)
+}
+
+// RecordLastSequence adds the stream's last sequence to the metadata of a new subscription, for AckFloor or ReplayEnd.
+func RecordLastSequence(metadata map[string]string, start replay.StartKind, lastSeq uint64) {
+	key := replayEndKey
+	if start == replay.StartNew {
+		key = CreatedAfterKey
+	}
+	metadata[key] = strconv.FormatUint(lastSeq, 10)
+}
+
+// ReplayEnd returns the last sequence that was stored before a subscription was created, or 0 if the subscription
+// receives only later messages.
+func ReplayEnd(metadata map[string]string) uint64 {
+	seq, _ := strconv.ParseUint(metadata[replayEndKey], 10, 64) // A missing entry gives 0.
+	return seq
 }
 
 // Key names the JetStream consumer of a subscription.

@@ -43,6 +43,8 @@ type Delivery struct {
 	Count uint64
 	// Redelivered is true if the message may have been delivered before.
 	Redelivered bool
+	// IsReplay is true if the message was stored before its durable subscription was created.
+	IsReplay bool
 	// Epoch changes when a stream starts its sequences again. It is set only for session queues.
 	Epoch uint32
 	// Size is the size of the body in bytes.

@@ -36,8 +36,8 @@ type OrderedReceiver interface {
 	CreditSource
 	// DeliverStored delivers a message. frameTail is the encoded MESSAGE frame from the destination header onward.
 	// DeliverStored must not block, and must not retain or modify frameTail. It returns false if the receiver accepts
-	// no more messages.
-	DeliverStored(frameTail []byte) bool
+	// no more messages. isReplay is true for a message that was stored before the reader started.
+	DeliverStored(frameTail []byte, isReplay bool) bool
 	// NotifyFailure reports that the subscription has failed permanently. It is called at most once.
 	NotifyFailure(err error)
 }
@@ -181,7 +181,7 @@ func (o *OrderedReader) deliver(m *nats.Msg, info message.DeliveryInfo) bool {
 		return false
 	}
 	o.encodeBuf = message.AppendFrameTail(o.encodeBuf[:0], &o.deliveryOpts, destination, m, &meta)
-	ok = o.receiver.DeliverStored(o.encodeBuf)
+	ok = o.receiver.DeliverStored(o.encodeBuf, info.Sequence <= o.lastSeqAtStart)
 	o.numDelivered++
 	if cap(o.encodeBuf) > message.MinSharedBodySize {
 		o.encodeBuf = nil
@@ -306,6 +306,7 @@ func (o *OrderedReader) createConsumer(ctx context.Context) error {
 		return err
 	}
 	if !o.hasStartPosition {
+		o.lastSeqAtStart = info.State.LastSeq
 		if err := o.initPosition(ctx, consumer); err != nil {
 			return err
 		}
@@ -347,7 +348,7 @@ func (o *OrderedReader) deliverEndAndHalt() {
 		return
 	}
 	o.endFrameDelivered = true
-	o.receiver.DeliverStored(message.AppendBrowseEnd(nil, &o.deliveryOpts, o.stopCondition.Destination))
+	o.receiver.DeliverStored(message.AppendBrowseEnd(nil, &o.deliveryOpts, o.stopCondition.Destination), false)
 	o.Halt()
 }
 

@@ -56,6 +56,7 @@ type Consumer struct {
 	Filters     []string  // subjects of the subscription; if empty, all subjects of the consumer
 	MinSequence uint64    // messages with a lower sequence are skipped
 	MinTime     time.Time // messages stored earlier are skipped
+	ReplayEnd   uint64    // messages up to this sequence were stored before the subscription was created
 }
 
 // NewConsumer returns a handle for an existing consumer of the stream. If the consumer disappears, its subscriptions
@@ -382,7 +383,7 @@ func (s *Subscription) deliver(m *nats.Msg, info *message.DeliveryInfo, unseenCo
 		return s.withhold(m, d)
 	}
 	deliveryCount := info.DeliveryCount - unseenCount
-	d.unseenCount = unseenCount
+	d.unseenCount, d.IsReplay = unseenCount, info.Sequence <= s.consumer.ReplayEnd
 	d.Redelivered = deliveryCount > 1 || info.Sequence <= s.stream.Watermark.Sequence() || len(m.Header[message.PossibleDuplicateHeader]) > 0
 	meta := message.Metadata{Redelivered: d.Redelivered, DeliveryCount: deliveryCount, Sequence: info.Sequence, Timestamp: info.StoredAt.UnixMilli()}
 	destination, ok := s.DeliveryOptions.DestinationFor(s.client.cfg.Router, m.Subject)

@@ -41,6 +41,11 @@ type Limits struct {
 	// this limit is delivered only when the connection has no other unacknowledged messages. 0 means no limit. Default
 	// 16 MiB.
 	UnackedBytes Size `yaml:"unacked_bytes"`
+	// ReplayBytes is the maximum total size, including headers, of the earlier messages that one connection may read
+	// from stored topics and with queue browsers. Messages that are stored after a subscription was created do not
+	// count. natstomp closes a connection that would exceed the limit. The host application is exempt. 0 means no
+	// limit. Default 0.
+	ReplayBytes Size `yaml:"replay_bytes"`
 	// RPCPending is the maximum number of requests per connection that are waiting for a reply. The limit applies
 	// separately to the requests that a client has sent and to the requests that it has received. Default 1,024.
 	RPCPending int `yaml:"rpc_pending"`

@@ -43,6 +43,9 @@ var AllReasons = []string{
 var ErrMemoryLimit = New("memory_limit",
 	"the server is low on memory (memory_limit), and this connection uses too much for an incomplete frame or an open transaction")
 
+// ErrReplayLimit is sent to a client whose next replayed message would exceed limits.replay_bytes.
+var ErrReplayLimit = New("limit", "this connection has replayed too many stored messages (limits.replay_bytes)")
+
 var (
 	errQueueFull       = &Error{Text: "queue full", reason: "queue_full"}
 	errNATSUnavailable = &Error{Text: "NATS is not available, try again later", reason: "nats_unavailable"}

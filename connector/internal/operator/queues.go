@@ -430,7 +430,7 @@ func (c *previewCollector) FreeBytes() int { return max(maxPreviewBytes-c.totalB
 
 // DeliverBrowsed implements browse.Receiver. It decodes the headers and body of one MESSAGE frame, and adds the message
 // to the list.
-func (c *previewCollector) DeliverBrowsed(headersAndBody []byte) bool {
+func (c *previewCollector) DeliverBrowsed(headersAndBody []byte, isEnd bool) bool {
 	var f frame.Frame
 	d := frame.NewDecoder(bytes.NewReader(append([]byte("MESSAGE\n"), headersAndBody...)), frame.Limits{})
 	d.SetVersion(frame.V12)
@@ -438,8 +438,7 @@ func (c *previewCollector) DeliverBrowsed(headersAndBody []byte) bool {
 		c.done <- err
 		return false
 	}
-	// Every stored message has an x-seq header. A MESSAGE without it marks the end of the queue.
-	if _, hasSequence := f.Lookup("x-seq"); !hasSequence {
+	if isEnd {
 		c.done <- nil
 		return false
 	}

@@ -132,6 +132,7 @@ type Conn struct {
 	pullSubs         map[*subscription]struct{}    // the subscriptions that fetch messages from JetStream
 	unackedCount     int                           // the number of deliveries that still need an ack to JetStream
 	unackedBytes     int                           // the total size in bytes of the unacked deliveries
+	replayedBytes    int64                         // see chargeReplay
 	outgoingRequests map[*outgoingRequest]struct{} // requests from this client that await a reply
 
 	stalls socket.StallDetector // when the server reaches memory_limit, it closes stalled clients first

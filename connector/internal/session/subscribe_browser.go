@@ -53,6 +53,6 @@ func (s *subscription) FreeBytes() int {
 }
 
 // DeliverBrowsed implements browse.Receiver.
-func (s *subscription) DeliverBrowsed(headersAndBody []byte) bool {
-	return s.DeliverStored(headersAndBody)
+func (s *subscription) DeliverBrowsed(headersAndBody []byte, isEnd bool) bool {
+	return s.DeliverStored(headersAndBody, !isEnd)
 }

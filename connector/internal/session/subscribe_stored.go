@@ -9,7 +9,9 @@ import (
 	"github.com/natstomp/natstomp/bridge/stream"
 	"github.com/natstomp/natstomp/connector/frame"
 	"github.com/natstomp/natstomp/connector/internal/backend"
+	"github.com/natstomp/natstomp/connector/internal/clienterr"
 	"github.com/natstomp/natstomp/connector/internal/headers"
+	"github.com/natstomp/natstomp/connector/internal/traffic"
 	"github.com/natstomp/natstomp/router"
 	"github.com/natstomp/natstomp/router/compat"
 )
@@ -112,11 +114,11 @@ func (c *Conn) subscribeVirtualTopic(f *frame.Frame, s *subscription) error {
 }
 
 // DeliverStored implements stream.OrderedReceiver.
-func (s *subscription) DeliverStored(headersAndBody []byte) bool {
+func (s *subscription) DeliverStored(headersAndBody []byte, isReplay bool) bool {
 	defer s.recoverPanic()
 	c := s.conn
 	c.mu.Lock()
-	accepted := !s.closed && !c.closing.Load() && !c.outbox.Closed
+	accepted := !s.closed && !c.closing.Load() && !c.outbox.Closed && (!isReplay || c.chargeReplay(len(headersAndBody)))
 	if accepted {
 		if s.mode != ackAuto {
 			s.ackWindow.Add(s.lastMsgNum + 1)
@@ -129,4 +131,18 @@ func (s *subscription) DeliverStored(headersAndBody []byte) bool {
 		c.traceDelivery(headersAndBody)
 	}
 	return accepted
+}
+
+// chargeReplay counts a message of size bytes against limits.replay_bytes. If the message does not fit, chargeReplay
+// closes the connection and returns false. The caller holds c.mu.
+func (c *Conn) chargeReplay(size int) bool {
+	if c.env.Limits.ReplayBytes > 0 && c.transport != traffic.InProcess {
+		c.replayedBytes += int64(size)
+	}
+	if c.replayedBytes <= int64(c.env.Limits.ReplayBytes) {
+		return true
+	}
+	c.failLocked(clienterr.ErrReplayLimit, "")
+	c.wakeWriter()
+	return false
 }

@@ -1,6 +1,7 @@
 package session
 
 import (
+	"errors"
 	"fmt"
 	"maps"
 	"runtime/debug"
@@ -15,6 +16,7 @@ import (
 	"github.com/natstomp/natstomp/bridge/stream"
 	"github.com/natstomp/natstomp/connector/frame"
 	"github.com/natstomp/natstomp/connector/internal/backend"
+	"github.com/natstomp/natstomp/connector/internal/clienterr"
 	"github.com/natstomp/natstomp/connector/internal/headers"
 	"github.com/natstomp/natstomp/connector/internal/traffic"
 	"github.com/natstomp/natstomp/router"
@@ -294,12 +296,12 @@ func (s *subscription) DeliverQueue(headersAndBody []byte, d stream.Delivery) bo
 }
 
 // acceptQueueMessage appends a queue message to the outbox and records it as unacked. It returns false if the
-// subscription is closed or the message exceeds the limits on unacked messages.
+// subscription is closed or the message exceeds the limits on unacked or replayed messages.
 func (s *subscription) acceptQueueMessage(headersAndBody []byte, d stream.Delivery) bool {
 	c := s.conn
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if s.closed || c.closing.Load() || c.outbox.Closed || !s.tryAdmitMessage(d.Size) {
+	if s.closed || c.closing.Load() || c.outbox.Closed || !s.tryAdmitMessage(d.Size) || d.IsReplay && !c.chargeReplay(len(headersAndBody)) {
 		return false
 	}
 	c.outbox.Commit(frame.Message, 1, append(s.appendDeliveryHeaders(c.outbox.Buffer(s.maxDeliveryHeadersSize()+len(headersAndBody)), d.Origin), headersAndBody...))
@@ -435,7 +437,7 @@ func (s *subscription) takeUnacked() []stream.Delivery {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	toRequeue := make([]stream.Delivery, 0, len(s.pendingAcks))
-	if c.closedAbruptly {
+	if c.closedAbruptly && !errors.Is(c.closeErr, clienterr.ErrReplayLimit) { // No message is to blame for that limit.
 		s.countDisconnect()
 	}
 	for n := range s.pendingAcks {

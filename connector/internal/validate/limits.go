@@ -42,6 +42,7 @@ func (v *validator) checkLimits(l config.Limits) {
 	checkRange(v, "limits.transaction_frames", l.TransactionFrames, 1, maxTransactionFrames, "a transaction must fit in one JetStream batch")
 	checkMin(v, "limits.transaction_bytes", l.TransactionBytes, 1, requiredHint)
 	v.checkUnackedLimits(l)
+	checkMin(v, "limits.replay_bytes", l.ReplayBytes, 0, "0 means no limit")
 	checkMin(v, "limits.rpc_pending", l.RPCPending, 1, requiredHint)
 	checkMin(v, "limits.queues", l.Queues, 0, "0 means no limit")
 	checkMin(v, "limits.durables", l.Durables, 0, "0 means no limit")

@@ -221,7 +221,7 @@ func (t *storedTopics) findOverlappingStream(ctx context.Context, filter, exclud
 		if err != nil {
 			return "", false, err
 		}
-		name, coversWholeFilter = candidate, subjectsCoverFilter(info.Config.Subjects, filter)
+		name, coversWholeFilter = candidate, router.AnyCovers(info.Config.Subjects, filter)
 	}
 	if err := names.Err(); err != nil {
 		return "", false, fmt.Errorf("looking up streams for subject %s: %w", filter, err)
@@ -229,15 +229,11 @@ func (t *storedTopics) findOverlappingStream(ctx context.Context, filter, exclud
 	return name, coversWholeFilter, nil
 }
 
-func subjectsCoverFilter(subjects []string, filter string) bool {
-	return slices.ContainsFunc(subjects, func(s string) bool { return router.Covers(s, filter) })
-}
-
 // extendSubjectsToCoverFilters returns a stream's subjects, extended so that they match everything that the filters
 // match. It avoids unnecessary changes, because a stream can miss messages while its subjects are being updated.
 func extendSubjectsToCoverFilters(subjects, filters []string) []string {
 	for _, filter := range filters {
-		if !subjectsCoverFilter(subjects, filter) {
+		if !router.AnyCovers(subjects, filter) {
 			subjects = router.MergeOverlappingPatterns(append(slices.Clone(subjects), filter))
 		}
 	}
@@ -352,7 +348,7 @@ func (t *storedTopics) reloadSubjectIndex() error {
 		for _, subject := range *configuredSubjects {
 			// Treat a configured topic as stored even if the stream currently lacks its subject. Otherwise a SEND to
 			// the topic would not wait for a PubAck, and would get a RECEIPT although its message was not stored.
-			if !subjectsCoverFilter(subjectsByStream[topicsStreamName], subject) {
+			if !router.AnyCovers(subjectsByStream[topicsStreamName], subject) {
 				subjectsByStream[topicsStreamName], index.hasMissingSubjects = append(subjectsByStream[topicsStreamName], subject), true
 				index.add(subject, &t.configuredTopicsStream)
 			}

@@ -86,3 +86,8 @@ func narrowestCoveringPattern(a, b string) string {
 	}
 	return strings.Join(tokensA, ".")
 }
+
+// AnyCovers reports whether one of the patterns covers filter. See [Covers].
+func AnyCovers(patterns []string, filter string) bool {
+	return slices.ContainsFunc(patterns, func(pattern string) bool { return Covers(pattern, filter) })
+}

@@ -41,7 +41,7 @@ RACE_BINARY := $(CURDIR)/.build/race/natstomp
 GOTEST       = $(GO) test -count=1 -parallel 8 $(TESTFLAGS)
 
 PRODUCT    := ./authz/... ./bridge/... ./cmd/... ./connector/... ./examples/... ./policies/... ./router/...
-FAST       := ./test/conformance $(PRODUCT) ./test ./test/backup ./test/commit ./test/embedding ./test/model ./test/peers ./test/rights ./test/shares ./test/stompclient ./test/testserver
+FAST       := ./test/conformance $(PRODUCT) ./test ./test/backup ./test/commit ./test/embedding ./test/model ./test/peers ./test/replay ./test/rights ./test/shares ./test/stompclient ./test/testserver
 END_TO_END := ./test/identity ./test/operate ./test/field ./test/deploy
 # These load the machine or measure time, so the long tier runs them one package at a time.
 LOAD       := ./test/cluster ./test/failover ./test/isolation ./test/soak

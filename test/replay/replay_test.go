@@ -6,8 +6,12 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/nats-io/nats.go/jetstream"
+
 	"github.com/natstomp/natstomp/connector"
+	"github.com/natstomp/natstomp/test/natstest"
 	"github.com/natstomp/natstomp/test/poll"
+	"github.com/natstomp/natstomp/test/rig"
 )
 
 func TestMaxMessages(t *testing.T) {
@@ -63,6 +67,10 @@ func TestNewest(t *testing.T) {
 		}
 		p.Subscribe("gap", "/queue/q", "selector", "n = '4'")
 		p.ExpectMessage("4")
+		if url := a.cfg.NATS.URL; url != "" { // A bound stream may lack Direct Get.
+			_, js := natstest.Connect(t, url)
+			rig.UpdateStream(t, js, "STORE", func(c *jetstream.StreamConfig) { c.AllowDirect = false })
+		}
 		poll.Equal(t, "the queue", func() (_, _ any) { return b.history("/queue/q", connector.HistoryOptions{}), "0 1 2 3 5" })
 		for _, tt := range []struct {
 			destination string

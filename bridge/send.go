@@ -149,8 +149,13 @@ func (s *Send) msgID() string {
 // CheckSize returns stream.ErrTooLarge or stream.ErrHeadersTooLarge if NATS would reject the message because of its
 // size.
 func (b *Bridge) CheckSize(s Send) error {
-	_, err := msgsize.Check(b.cfg.Broker.DataConn, s.natsMessage(s.Route.Subject, time.Now()), s.spareHeaderBytes(), b.IsStored(s.Route))
+	_, err := b.StoredSize(s)
 	return err
+}
+
+// StoredSize returns an upper bound on the bytes that the message needs in a stream, or the error of CheckSize.
+func (b *Bridge) StoredSize(s Send) (int, error) {
+	return msgsize.Check(b.cfg.Broker.DataConn, s.natsMessage(s.Route.Subject, time.Now()), s.spareHeaderBytes(), b.IsStored(s.Route))
 }
 
 // SendQueue stores one message in a queue or a stored topic, and creates the stream on first use. It blocks while the

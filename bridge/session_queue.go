@@ -2,11 +2,9 @@ package bridge
 
 import (
 	"errors"
-	"time"
 
 	"github.com/nats-io/nats.go/jetstream"
 
-	"github.com/natstomp/natstomp/bridge/internal/msgsize"
 	"github.com/natstomp/natstomp/bridge/sessionqueue"
 	"github.com/natstomp/natstomp/bridge/stream"
 	"github.com/natstomp/natstomp/router"
@@ -49,7 +47,7 @@ func (b *Bridge) AdmitToSessionQueues(sends []Send, needsRoom bool) error {
 			continue
 		}
 		// A message can take several times as much room in the stream as in its frame.
-		storedBytes, err := msgsize.Check(b.cfg.Broker.DataConn, s.natsMessage(s.Route.Subject, time.Now()), s.spareHeaderBytes(), true)
+		storedBytes, err := b.StoredSize(*s)
 		if err != nil {
 			return err
 		}

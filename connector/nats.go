@@ -12,6 +12,7 @@ import (
 	"github.com/natstomp/natstomp/bridge"
 	"github.com/natstomp/natstomp/bridge/broker"
 	"github.com/natstomp/natstomp/bridge/nodes"
+	"github.com/natstomp/natstomp/bridge/queuetotal"
 	"github.com/natstomp/natstomp/bridge/redo"
 	"github.com/natstomp/natstomp/bridge/storecheck"
 	"github.com/natstomp/natstomp/bridge/user"
@@ -277,6 +278,19 @@ func (s *Server) startBridge(ctx, serverCtx context.Context) error {
 		return errors.Join(err, s.stopBridge(ctx))
 	}
 	return nil
+}
+
+// startQueueTotalLimiter enforces queues.max_total_bytes until ctx is done. Call it before the first session opens.
+func (s *Server) startQueueTotalLimiter(ctx context.Context) {
+	if s.cfg.Queues.MaxTotalBytes == 0 {
+		return
+	}
+	limiter := queuetotal.New(queuetotal.Config{
+		MaxBytes: int64(s.cfg.Queues.MaxTotalBytes), Timeout: s.cfg.NATS.PublishTimeout,
+		Broker: s.broker, Bridge: s.bridge, Logger: s.log,
+	})
+	s.env.Backend = backend.WithQueueTotal(s.env.Backend, limiter)
+	s.wg.Go(func() { limiter.Run(ctx) })
 }
 
 // stopBridge stops the components that use NATS and then stops NATS. It also saves the position of the last delivered

@@ -186,6 +186,7 @@ func (s *Server) start(ctx context.Context) error {
 		return err
 	}
 	s.hostRPC = hostrpc.New(s.env, s.bridge.RPC, serverCtx.Done())
+	s.startQueueTotalLimiter(serverCtx)
 	s.memoryLimitGuard.Start()
 	s.startAuthWatchers(serverCtx)
 	s.startStoreWatcher(serverCtx)

@@ -289,6 +289,7 @@ func invalidQueueCases() []invalidCase {
 		{"prefetch", func(c *connector.Config) { c.Queues.Prefetch = 0 }, wantErrorPaths("queues.prefetch")},
 		{"bytes", func(c *connector.Config) { c.Queues.MaxBytes = 1 << 20 }, wantErrorPaths("queues.max_bytes")},
 		{"negative bytes", func(c *connector.Config) { c.Queues.MaxBytes = -1 }, wantErrorPaths("queues.max_bytes")},
+		{"total bytes", func(c *connector.Config) { c.Queues.MaxTotalBytes = 1 << 20 }, wantErrorPaths("queues.max_total_bytes")},
 		{"expires", func(c *connector.Config) { c.Queues.Expires = time.Millisecond }, wantErrorPaths("queues.expires")},
 		{"negative expires", func(c *connector.Config) { c.Queues.Expires = -1 }, wantErrorPaths("queues.expires")},
 		{"dedup window", func(c *connector.Config) { c.Queues.DedupWindow = 14 * time.Second }, wantErrorPaths("queues.dedup_window")},

@@ -34,7 +34,7 @@ var allowedImports = map[string][]string{
 	},
 	"connector": {
 		"router/overlap",
-		"bridge/backup",
+		"bridge/backup", "bridge/queuetotal",
 		"authz", "bridge", "bridge/broker", "bridge/fairqueue", "bridge/nodes", "bridge/redo", "bridge/user", "connector/auth",
 		"bridge/message", "bridge/storecheck", "bridge/peertoken", "bridge/warning", "bridge/cluster", "bridge/natserr",
 		"connector/config", "connector/frame", "connector/internal/...", "connector/localtoken", "connector/logqueue", "connector/resolve",
@@ -46,6 +46,7 @@ var allowedImports = map[string][]string{
 	"connector/internal/metrics":  {"bridge/natserr"},
 	"connector/internal/admin":    {"bridge/natserr", "connector/internal/pending"},
 	"connector/internal/backend": {
+		"bridge/queuetotal",
 		"bridge/sessionqueue",
 		"bridge/replay",
 		"bridge", "bridge/broker", "bridge/browse", "bridge/message", "bridge/redo", "bridge/rpc", "bridge/stream",
@@ -53,6 +54,7 @@ var allowedImports = map[string][]string{
 	},
 	"connector/internal/clienterr": {
 		"bridge/backup", "bridge/browse",
+		"bridge/queuetotal",
 		"bridge/sessionqueue",
 		"bridge", "bridge/broker", "bridge/redo", "bridge/rpc", "bridge/stream", "connector/frame", "router",
 		"bridge/share", "router/exchange",
@@ -183,6 +185,9 @@ var allowedImports = map[string][]string{
 	"bridge/queuetable":         {"bridge/share"},
 	"bridge/sessionqueue":       {"bridge/broker", "bridge/browse", "bridge/message", "bridge/share", "bridge/stream", "router"},
 	"bridge/queueusage":         {"bridge/broker", "bridge/clusterlock", "bridge/stream"},
+	"bridge/queuetotal": {
+		"bridge", "bridge/broker", "bridge/sessionqueue", "bridge/stream", "bridge/warning", "router",
+	},
 	"bridge/redo": {
 		"bridge/browse", "bridge/markers", "bridge/queueargs",
 		"bridge/internal/msgsize", "bridge/internal/window", "bridge/warning",
@@ -210,6 +215,7 @@ var allowedImports = map[string][]string{
 // matching path applies. Add a library here when you introduce it.
 var allowedImportersByLibrary = map[string][]string{
 	"github.com/nats-io/nats.go": {
+		"bridge/queuetotal",
 		"bridge/backup", "bridge/internal/barrier", "bridge/markers",
 		"bridge/queueargs", "bridge/queueedit", "bridge/queuelength",
 		"bridge/internal/interest", "bridge/internal/window", "bridge/peertoken",
@@ -254,7 +260,7 @@ var allowedImportersByLibrary = map[string][]string{
 		"cmd/natstomp/internal/command/policy", "cmd/natstomp/internal/settings",
 	},
 	"golang.org/x/crypto": {"connector/auth"},
-	"golang.org/x/sync":   {"bridge", "bridge/broker", "bridge/durable", "bridge/internal/parallel", "bridge/monitor", "bridge/pacer", "bridge/redo", "bridge/sessionqueue"},
+	"golang.org/x/sync":   {"bridge", "bridge/broker", "bridge/durable", "bridge/internal/parallel", "bridge/monitor", "bridge/pacer", "bridge/queuetotal", "bridge/redo", "bridge/sessionqueue"},
 	"golang.org/x/sys": {
 		"bridge/broker", "bridge/internal/fsync", "cmd/natstomp/internal/command/message",
 		"connector/internal/listen",

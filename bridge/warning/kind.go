@@ -26,6 +26,9 @@ const (
 	// DurableStoreFull means that durable subscriptions have recently lost messages because of store.max_bytes. The key
 	// names their owner.
 	DurableStoreFull Kind = "durable_store_full"
+	// QueuesNearlyFull means that all queues together use at least 80% of queues.max_total_bytes. The key is the name
+	// of that setting.
+	QueuesNearlyFull Kind = "queues_nearly_full"
 	// SettingsRejected means that a reload failed, so that the node still uses the previous version of its policy,
 	// users or keys. The key is "policy" or "authentication".
 	SettingsRejected Kind = "settings_rejected"
@@ -46,6 +49,6 @@ var kinds = []Kind{
 	OverlappingStream,
 	WaitingTransaction,
 	WeakDurability, OfflineStream, UnreachableMessages, LostStream,
-	DurableStoreFull,
+	DurableStoreFull, QueuesNearlyFull,
 	NoQuorum, MissingNode, LaggingReplicas,
 }

@@ -36,6 +36,10 @@ type Queues struct {
 	// means 1 GiB with the embedded NATS server. With external NATS, "auto" means no limit. If you set a limit there,
 	// NATS reserves that much storage for every queue. Default auto.
 	MaxBytes Size `yaml:"max_bytes"`
+	// MaxTotalBytes is the maximum size of all queues together, including dead-letter queues and session queues. At
+	// this size, all queues reject new messages. With several nodes, each additional node can exceed the limit by
+	// about a sixteenth. 0 means no limit. Default 0.
+	MaxTotalBytes Size `yaml:"max_total_bytes"`
 	// DedupWindow is how long natstomp remembers the x-dedup-id header of a message. During this time, it discards
 	// further messages with the same ID. The value must be at least nats.publish_timeout. Default 2 m.
 	DedupWindow time.Duration `yaml:"dedup_window"`

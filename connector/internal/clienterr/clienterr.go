@@ -15,6 +15,7 @@ import (
 	"github.com/natstomp/natstomp/bridge/backup"
 	"github.com/natstomp/natstomp/bridge/broker"
 	"github.com/natstomp/natstomp/bridge/browse"
+	"github.com/natstomp/natstomp/bridge/queuetotal"
 	"github.com/natstomp/natstomp/bridge/redo"
 	"github.com/natstomp/natstomp/bridge/rpc"
 	"github.com/natstomp/natstomp/bridge/sessionqueue"
@@ -120,6 +121,7 @@ var clientErrorsByCause = []struct {
 		Text: "session queues are not available because another application uses the NATS stream name that natstomp needs",
 	}},
 	{browse.ErrSearchTimeout, &Error{Text: "finding the newest messages for header x-start took too long; ask for fewer messages", reason: "limit"}},
+	{queuetotal.ErrFull, &Error{Text: "queue full, queues.max_total_bytes has been reached", reason: "queue_full"}},
 	{stream.ErrQueueFull, errQueueFull},
 	{redo.ErrEarlierTransactionWaits, &Error{
 		Text:   "COMMIT failed and had no effect; an earlier transaction is still waiting to store its messages in this destination",

@@ -88,6 +88,7 @@ func (v *validator) checkQueues(c Input) {
 	if q.MaxBytes != config.Auto {
 		v.checkStreamSize("queues.max_bytes", q.MaxBytes, c.Limits.Body, "0 means no limit")
 	}
+	v.checkStreamSize("queues.max_total_bytes", q.MaxTotalBytes, c.Limits.Body, "0 means no limit")
 	checkNotBelow(v, "queues.dedup_window", q.DedupWindow, "nats.publish_timeout", c.NATS.PublishTimeout,
 		"otherwise a retried SEND could be stored twice")
 	checkList(v, "queues.declare", q.Declare, stringAsKey, v.checkQueueName)

@@ -140,6 +140,7 @@ var descriptions = map[string]string{
 	"queues.redelivery_delay_max":     "The maximum redelivery delay.",
 	"queues.prefetch":                 "The maximum number of unacknowledged messages per subscription. A client can override this setting with the prefetch-count header.",
 	"queues.max_bytes":                "The maximum size of one queue. A full queue rejects new messages. 0 means no limit. The value \"auto\" means 1 GiB with the embedded NATS server. With external NATS, \"auto\" means no limit. If you set a limit there, NATS reserves that much storage for every queue.",
+	"queues.max_total_bytes":          "The maximum size of all queues together, including dead-letter queues and session queues. At this size, all queues reject new messages. With several nodes, each additional node can exceed the limit by about a sixteenth. 0 means no limit.",
 	"queues.dedup_window":             "How long natstomp remembers the x-dedup-id header of a message. During this time, it discards further messages with the same ID. The value must be at least nats.publish_timeout.",
 	"queues.declare":                  "The queues to create at startup. Each entry is a destination such as /queue/orders/eu or a queue name such as orders.eu.",
 	"queues.auto_delete":              "Patterns of queue names, such as tmp.*. natstomp deletes a matching queue and its messages 30 s after the last consumer leaves, unless a new consumer subscribes. In a pattern, * matches any text that contains no dot, and a final > matches the rest of the name.",

@@ -6,6 +6,7 @@ import (
 	"net"
 	"time"
 
+	"github.com/natstomp/natstomp/bridge/stream"
 	"github.com/natstomp/natstomp/connector/internal/clienterr"
 )
 
@@ -16,6 +17,7 @@ const LingerTimeout = time.Second
 const (
 	wsGoingAway       = 1001
 	wsPolicyViolation = 1008
+	wsInternalError   = 1011
 )
 
 // Announce tells the peer that the connection is ending; the caller closes conn afterwards. It half-closes the socket
@@ -53,6 +55,20 @@ func wsCloseReason(cause error) (code int, text string) {
 		return wsGoingAway, "server shutting down"
 	case errors.Is(cause, ErrReadTimeout):
 		return wsPolicyViolation, cause.Error()
+	case isServerError(cause):
+		return wsInternalError, "see the ERROR frame"
 	}
 	return wsPolicyViolation, "see the ERROR frame"
+}
+
+// isServerError reports whether cause is a failure of natstomp, a hook, the storage or NATS. A limit that a client has
+// reached, such as a full queue, is not a failure.
+func isServerError(cause error) bool {
+	e := clienterr.From(cause)
+	switch clienterr.Reason(e) {
+	case "store", "stream_gone", "publish_timeout", "nats_unavailable":
+		return true
+	}
+	// From also treats the errors of the client's socket as internal.
+	return clienterr.IsInternal(e) && !IsPeerGone(cause) || errors.Is(cause, stream.ErrNoStorage)
 }

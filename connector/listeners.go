@@ -10,6 +10,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/natstomp/natstomp/bridge/warning"
 	"github.com/natstomp/natstomp/connector/config"
 	"github.com/natstomp/natstomp/connector/internal/admin"
 	"github.com/natstomp/natstomp/connector/internal/clienterr"
@@ -60,12 +61,14 @@ func (s *Server) openListeners() error {
 func isEnabled(address string) bool { return address != "" && address != "off" }
 
 // openListener binds the socket for spec and runs serve in a new goroutine. If an optional listener cannot be bound,
-// the error is logged and not returned.
+// the error is not returned, but logged and raised as a warning.
 func (s *Server) openListener(spec listenSpec, serve func(net.Listener)) error {
 	l, err := s.bindSocket(spec)
 	if err != nil {
 		if spec.Optional {
 			s.log.Error("failed to start optional listener", "listener", spec.name, "err", err)
+			s.bridge.Warnings.Raise(warning.FailedListener, spec.name,
+				"the optional listener "+spec.name+" failed to start, and stays closed until the node restarts: "+err.Error())
 			return nil
 		}
 		return err

@@ -1,9 +1,14 @@
 package connector
 
+import "github.com/natstomp/natstomp/bridge/warning"
+
 // Status describes a started [Server]. It contains no secrets.
 type Status struct {
 	// Listeners lists the listeners that were opened, in the order of the fields of Config.Listeners.
 	Listeners []ListenerStatus
+	// FailedListeners maps the name of each optional listener that failed to start, such as "tls", to a description of
+	// the failure. Such a listener is not retried, and does not affect readiness.
+	FailedListeners map[string]string
 	// NATS describes the NATS server in use.
 	NATS NATSStatus
 	// Durability is the durability that the CONNECTED frame announces. For an embedded NATS server it is "fsync", "os"
@@ -49,6 +54,7 @@ type NATSStatus struct {
 // succeeded.
 func (s *Server) Status() Status {
 	status := Status{
+		FailedListeners: make(map[string]string),
 		NATS: NATSStatus{
 			Mode:          s.natsMode(),
 			ServerVersion: s.broker.ServerVersion(),
@@ -64,6 +70,11 @@ func (s *Server) Status() Status {
 	}
 	if err := s.Ready(); err != nil {
 		status.NotReadyReason = err.Error()
+	}
+	for _, w := range s.bridge.Warnings.List() {
+		if w.Kind == warning.FailedListener {
+			status.FailedListeners[w.Key] = w.Text
+		}
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -240,6 +240,10 @@ func TestListenerStartFailure(t *testing.T) {
 			if err != nil {
 				continue
 			}
+			if got := s.Status(); len(got.Listeners) != 1 || len(got.FailedListeners) != 1 ||
+				!strings.Contains(got.FailedListeners[name[:3]], "listeners."+name[:3]) || got.NotReadyReason != "" {
+				t.Errorf("%s: got the status %+v", name, got)
+			}
 			if !strings.Contains(log.String(), "failed to start optional listener") {
 				t.Errorf("%s: got the log %s", name, &log)
 			}

@@ -32,6 +32,8 @@ const (
 	// SettingsRejected means that a reload failed, so that the node still uses the previous version of its policy,
 	// users or keys. The key is "policy" or "authentication".
 	SettingsRejected Kind = "settings_rejected"
+	// FailedListener means that an optional listener failed to start. The key is the name of the listener.
+	FailedListener Kind = "failed_listener"
 	// NoQuorum means that the embedded cluster has too few nodes or no leader.
 	NoQuorum Kind = "no_quorum"
 	// MissingNode means that a node of the embedded cluster is down, has not joined or was not replaced. The key is the
@@ -45,7 +47,7 @@ const (
 // kinds lists all kinds.
 var kinds = []Kind{
 	NativeRequests,
-	SettingsRejected,
+	SettingsRejected, FailedListener,
 	OverlappingStream,
 	WaitingTransaction,
 	WeakDurability, OfflineStream, UnreachableMessages, LostStream,

@@ -2,7 +2,9 @@ package main
 
 import (
 	"fmt"
+	"maps"
 	"net/url"
+	"slices"
 	"strings"
 
 	"github.com/natstomp/natstomp/cmd/natstomp/internal/cli"
@@ -32,6 +34,9 @@ func formatStartupBanner(build buildInfo, config settings.LoadedConfig, status c
 				addLine("admin token", tokenDescription)
 			}
 		}
+	}
+	for _, name := range slices.Sorted(maps.Keys(status.FailedListeners)) {
+		addLine("warning", status.FailedListeners[name])
 	}
 	natsStatus := status.NATS
 	if natsStatus.Mode != "external" {

@@ -45,8 +45,11 @@ var htmlInjectionDestinationNames = []string{
 // with injection attempts in the data.
 func TestWebUI(t *testing.T) {
 	t.Parallel()
+	invalidPEM := rig.WriteFile(t, "invalid.pem", "not a certificate")
 	srv := testserver.Start(t, "--config", rig.WriteFile(t, "natstomp.yaml", "listeners:\n  admin:\n    tokens: ["+adminTokenSetting(t, "looks", "read")+", "+adminTokenSetting(t, "acts", "operate")+"]\n"),
-		"--limits-queues", "0", "--queues-sessions", "*-user*", "--log-level", "warn")
+		"--limits-queues", "0", "--queues-sessions", "*-user*", "--log-level", "warn",
+		"--listeners-tls-address", "127.0.0.1:0", "--listeners-tls-optional",
+		"--listeners-tls-cert-file", invalidPEM, "--listeners-tls-key-file", invalidPEM)
 	createClientsAndQueues(t, srv)
 	clientToDisconnect := rig.Connect(t, srv.TCPAddr, "login", "victim")
 	clientToDisconnect.SendFrameWithReceipt(rig.Subscribe("1", "/topic/quiet"))

@@ -1,7 +1,7 @@
 // The overview: headline numbers, charts, problems, and details of the node's setup.
 import { fetchJSON } from "./api.js";
 import { Charts, inAndOut, timeSpanButtons } from "./chart.js";
-import { banner, card, definitionList, errorBanner, page, stats, withCode } from "./components.js";
+import { badge, banner, card, definitionList, errorBanner, page, stats, withCode } from "./components.js";
 import { h, slot, updateChildren } from "./dom.js";
 import { formatAge, formatByteRate, formatBytes, formatCompact, formatCount, formatLatency, formatMessageRate, pluralize, toSentence } from "./format.js";
 import { nodeHealth } from "./health.js";
@@ -97,7 +97,10 @@ function renderDetails(overview, point) {
       ["Mode", nats.mode], ["Version", nats.version || "not connected"], ["Server name", nats.server], ["Cluster", nats.cluster],
       ["Address", nats.address && nats.address.split(",").map((url) => h("div", {}, url))], ["Data directory", nats.store], ["Durability", nats.durability],
     ])),
-    card({ title: "Listeners" }, definitionList(overview.listeners.map(({ name, address }) => [name, address]))),
+    card({ title: "Listeners" }, definitionList([
+      ...overview.listeners.map(({ name, address }) => [name, address]),
+      ...overview.warnings.filter(({ kind }) => kind === "failed_listener").map(({ key }) => [key, badge("warning", "Failed to start")]),
+    ])),
   ];
 }
 

@@ -45,11 +45,8 @@ var htmlInjectionDestinationNames = []string{
 // with injection attempts in the data.
 func TestWebUI(t *testing.T) {
 	t.Parallel()
-	invalidPEM := rig.WriteFile(t, "invalid.pem", "not a certificate")
 	srv := testserver.Start(t, "--config", rig.WriteFile(t, "natstomp.yaml", "listeners:\n  admin:\n    tokens: ["+adminTokenSetting(t, "looks", "read")+", "+adminTokenSetting(t, "acts", "operate")+"]\n"),
-		"--limits-queues", "0", "--queues-sessions", "*-user*", "--log-level", "warn",
-		"--listeners-tls-address", "127.0.0.1:0", "--listeners-tls-optional",
-		"--listeners-tls-cert-file", invalidPEM, "--listeners-tls-key-file", invalidPEM)
+		"--limits-queues", "0", "--queues-sessions", "*-user*", "--log-level", "warn")
 	createClientsAndQueues(t, srv)
 	clientToDisconnect := rig.Connect(t, srv.TCPAddr, "login", "victim")
 	clientToDisconnect.SendFrameWithReceipt(rig.Subscribe("1", "/topic/quiet"))
@@ -79,6 +76,15 @@ func TestWebUI(t *testing.T) {
 	if out, err := srv.Command("queues", "ls", "--listeners-admin-address", srv.AdminAddr); err != nil || strings.Contains(out, "shown") {
 		t.Errorf("got %v, %s, want a list without the deleted queue", err, out)
 	}
+}
+
+// TestWebUIFailedListener checks that the overview shows an optional listener that failed to start.
+func TestWebUIFailedListener(t *testing.T) {
+	t.Parallel()
+	invalidPEM := rig.WriteFile(t, "invalid.pem", "not a certificate")
+	srv := testserver.Start(t, "--listeners-tls-address", "127.0.0.1:0", "--listeners-tls-optional",
+		"--listeners-tls-cert-file", invalidPEM, "--listeners-tls-key-file", invalidPEM)
+	runWebUIScript(t, "webui_listener.mjs", srv, map[string]any{})
 }
 
 // runWebUIScript runs a script in testdata/js that opens srv's web UI in Chromium. It adds the address of the UI and

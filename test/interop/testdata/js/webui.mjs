@@ -37,8 +37,6 @@ await step("overview", page, async () => {
   }));
   assert.deepEqual(labelsInPlots, []);
   await waitForText(page, "dl", /^Namenatstomp|^Name.+Versiondev/);
-  await waitForText(page, ".banner.warning", "The optional listener tls failed to start");
-  await waitForText(page, "dl", "tlsFailed to start");
   await waitForText(page, ".problems td", "No consumers");
   // An ERROR frame and the client that received it.
   for (const text of task.texts.slice(0, 2)) await waitForText(page, ".problems td", text);

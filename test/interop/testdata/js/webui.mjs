@@ -112,6 +112,8 @@ await step("injection attempts in destinations", page, async () => {
 
 await step("open a topic with the keyboard", page, async () => {
   await openView(page, "topics");
+  // The previous step ended in the same view. Wait until the new one, without a search term, has replaced it.
+  await page.waitForFunction(() => document.querySelector("input[type=search]")?.value === "");
   await typeInto(page.getByRole("searchbox"), "/hostile/");
   await waitForText(page, ".total", `${task.tokens.length} topics`);
   await tabTo(page, ".grid");

@@ -25,14 +25,15 @@ const (
 )
 
 // openAdminListener opens the admin listener. If admin tokens are configured, it also writes the token file for the
-// natstomp command, before it serves the first request.
+// natstomp command, before it serves the first request. With a Login hook, the listener always requires credentials,
+// because the admin API bypasses the hooks.
 func (s *Server) openAdminListener() error {
 	cfg := s.cfg.Listeners.Admin
 	// The error is ignored because Config.Validate has already checked the address.
 	listenHost, _, _ := net.SplitHostPort(cfg.Address)
 	accessGuard := admin.AccessGuard{ListenerHost: listenHost, ProtectMetrics: cfg.ProtectMetrics, AuthFailureDelay: s.env.LoginThrottle.RecordFailure}
 	spec := adminListenSpec(cfg)
-	if len(cfg.Tokens) == 0 && s.cfg.AdminToken == "" {
+	if len(cfg.Tokens) == 0 && s.cfg.AdminToken == "" && s.cfg.Hooks.Login == nil {
 		return s.openHTTPListener(spec, accessGuard.Handler(s.adminService.Handler()))
 	}
 	operators, err := auth.NewOperators(cfg.Tokens)
@@ -133,7 +134,7 @@ func (n adminNode) Describe() admin.Overview {
 	cfg := &n.server.cfg
 	overview := admin.Overview{
 		Version: cfg.Version, Listeners: []admin.Listener{}, Warnings: []admin.Warning{},
-		MaxConnections: cfg.Limits.Connections, MemoryLimitBytes: uint64(cfg.MemoryLimit), AuthMode: cfg.Auth.Mode,
+		MaxConnections: cfg.Limits.Connections, MemoryLimitBytes: uint64(cfg.MemoryLimit), AuthMode: cfg.authMode(),
 	}
 	if !n.IsStarted() {
 		overview.NotReadyReason = operator.ErrNotStarted.Error()

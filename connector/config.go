@@ -26,8 +26,9 @@ type Config struct {
 	AllowInsecure bool `yaml:"allow_insecure"`
 	// CloseOnError closes the connection after every ERROR frame, as the STOMP specification requires. If it is false,
 	// the connection stays open after an ERROR that concerns only one frame, such as a denied permission. Errors of
-	// framing, authentication and storage always close the connection. So does a refused SEND outside a transaction, or
-	// the refused COMMIT of an open transaction, unless that frame has a receipt header. Default true.
+	// framing, authentication and storage always close the connection. Clients should add a receipt header to SEND and
+	// COMMIT, so that the ERROR can name the frame. Without that header, a refused COMMIT or a refused SEND outside a
+	// transaction still closes the connection, because the client could miss the loss. Default true.
 	CloseOnError bool `yaml:"close_on_error"`
 	// Listeners configures the addresses on which natstomp accepts connections.
 	Listeners Listeners `yaml:"listeners"`
@@ -168,15 +169,26 @@ func (c Config) serverHeader() string {
 // if STOMP clients must log in but the NATS server has neither users nor a configuration file. An open port would then
 // let native clients bypass authentication. With a Login hook, an explicit address also opens the port.
 func (c Config) embeddedListenAddress() string {
-	e := c.NATS.Embedded
-	isAuto, isUnprotected := e.Listen == "auto", len(e.Users) == 0 && e.ConfigFile == ""
-	switch {
-	case isUnprotected && (c.Auth.Mode != "none" || c.Hooks.Login != nil && isAuto):
+	switch isAuto := c.NATS.Embedded.Listen == "auto"; {
+	case !c.hasNativeLogin() && (c.Auth.Mode != "none" || c.Hooks.Login != nil && isAuto):
 		return "off"
 	case isAuto:
 		return "127.0.0.1:4222"
 	}
-	return e.Listen
+	return c.NATS.Embedded.Listen
+}
+
+// hasNativeLogin reports whether the embedded NATS server has settings that can make native clients log in.
+func (c Config) hasNativeLogin() bool {
+	return len(c.NATS.Embedded.Users) > 0 || c.NATS.Embedded.ConfigFile != ""
+}
+
+// authMode returns the value of Status.AuthMode.
+func (c Config) authMode() string {
+	if c.Hooks.Login != nil {
+		return "hook"
+	}
+	return c.Auth.Mode
 }
 
 // These aliases name the types used in [Config], so that a host application only needs to import this package. See

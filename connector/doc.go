@@ -20,20 +20,43 @@
 //
 //	err = server.Shutdown(ctx)
 //
-// The embedded NATS server stores its data in ./natstomp-data (cfg.NATS.Embedded.StoreDir). It also accepts native
-// NATS clients on 127.0.0.1:4222, and those clients bypass all hooks. With a Login hook that port is therefore closed,
-// unless you set Listen, Users or ConfigFile in cfg.NATS.Embedded. To use an external NATS server, set cfg.NATS.URL.
-// Any number of servers (nodes) can share one.
+// The embedded NATS server stores its data in ./natstomp-data (cfg.NATS.Embedded.StoreDir).
+//
+// # Security
+//
+// A Login hook only identifies clients. They can use every destination until you add an Allow hook or a policy.
+//
+// Two ports bypass all hooks, so a Login hook changes their defaults. The port for native NATS clients
+// (127.0.0.1:4222) stays closed unless you set Listen, Users or ConfigFile in cfg.NATS.Embedded. The admin listener
+// (127.0.0.1:8161) serves only health probes and metrics until you give it credentials, such as cfg.AdminToken.
+//
+// # Several nodes
+//
+// Servers (nodes) that use the same NATS server share all destinations. For two nodes, let the second one connect to
+// the embedded server of the first:
+//
+//	first.NATS.Embedded.Listen = "10.0.0.1:4222"
+//	first.NATS.Embedded.Users = []string{"node:" + password}
+//
+//	second.NATS.URL = "nats://10.0.0.1:4222"
+//	second.NATS.User, second.NATS.Password = "node", password
+//
+// The second node then depends on the first. For high availability, set cfg.Cluster on three nodes, or connect all
+// nodes to an external NATS cluster.
 //
 // # Destinations
 //
 // The prefix of a destination determines how a message is delivered:
 //
 //	/topic/news        to all current subscribers; /topic/> subscribes to all topics
-//	/topic-store/news  like a topic, but also stored for Server.History and for SUBSCRIBE with x-start:first
+//	/topic-store/news  like a topic, but also stored for Server.History and for later subscribers
 //	/queue/orders      stored until one subscriber has consumed it
 //	/user/queue/news   to the connections of one user; see Server.PublishToUser
 //	/query/stock       to one responder, which sends a reply; /command/ works the same way
+//	/temp-queue/r      only to the connection that named it in a reply-to header; see Server.Respond
+//
+// To receive the stored messages of a /topic-store destination before the new ones, a client subscribes with the header
+// x-start. Its values include first, last:20 (the newest 20 messages), age:1h and seq:<n>.
 //
 // # Overview of the API
 //

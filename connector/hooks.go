@@ -14,9 +14,12 @@ import (
 // Hooks are callbacks of the host application that a [Server] calls for its clients. Any of them may be nil.
 //
 // Login, Frame, Allow and Send can refuse a frame by returning an error. The frame then has no effect, and the client
-// receives an ERROR frame. If the error is a [*ClientError] (see [Refuse]), the client sees its text, and
-// Config.CloseOnError decides whether the connection closes. Any other error, or a panic, is logged; the client only
-// sees "internal error" and is disconnected. The remaining hooks are notifications and cannot make a session fail.
+// receives an ERROR frame. If the error is a [*ClientError] (see [Refuse]), the client sees its text. Any other
+// error, or a panic, is logged, and the client only sees "internal error". The remaining hooks are notifications and
+// cannot make a session fail.
+//
+// By default, the ERROR closes the connection. To keep it open after Refuse, set Config.CloseOnError to false, and let
+// the clients add a receipt header to each SEND and COMMIT.
 //
 // The hooks of one session are called one at a time; the hooks of different sessions run concurrently. No lock is held
 // during a call, so a hook may call any method of the Server except Shutdown, and a slow hook only delays its own
@@ -48,6 +51,13 @@ type Hooks struct {
 	// m.Destination has the same canonical form as Access.Destination. Send is called only once for a message with
 	// several destinations: m.Destination is then a comma-separated list or an exchange. A check that a client must not
 	// be able to skip should therefore not depend on m.Destination.
+	//
+	// To give receivers a sender's name that they can trust, also remove the unknown headers. Otherwise a client could
+	// add a similar header, such as "From":
+	//
+	//	keep := []string{"content-type", "reply-to", "correlation-id"}
+	//	maps.DeleteFunc(m.Headers, func(name, _ string) bool { return !slices.Contains(keep, name) })
+	//	m.Headers["from"] = s.User().Name
 	Send func(ctx context.Context, s *Session, m *Message) error
 	// Connected is called for a new session, before the client receives CONNECTED.
 	Connected func(s *Session)

@@ -113,9 +113,9 @@ func (s *Server) Disconnect(ctx context.Context, id, text string) (bool, error) 
 
 // DisconnectUser closes all sessions of a user on all nodes, as [Server.Disconnect] does, and returns their number.
 //
-// To log a user out, first revoke the credentials and then call DisconnectUser. It also refuses the user's logins on
-// connections that are already open, so a concurrent login cannot escape. Therefore, do not call it from the user's
-// Login hook. It does not prevent new connections.
+// To log a user out, first revoke the credentials and then call DisconnectUser. Logins of the user that are in progress
+// fail too, so do not call it from the user's Login hook. It does not prevent new connections. If the user asked for
+// the logout with a SEND or a request, the ERROR frame takes the place of the RECEIPT or the reply.
 //
 // If nodes do not respond within 2 s or by the deadline of ctx, the error is a [*NoResponseError]. After any error,
 // sessions may remain, so repeat the call. Canceling ctx has no effect. A node that has lost its connection to NATS

@@ -55,6 +55,10 @@ func (s *Server) Request(ctx context.Context, destination string, headers map[st
 // of the result. It does not need rpc.stomp_responders. Each request goes to one of the destination's responders on any
 // node. Canceling ctx only aborts the Respond call; the subscription lasts until Close or Shutdown is called.
 //
+// A STOMP client makes a request by sending to the destination with a header such as reply-to:/temp-queue/r. It needs
+// no subscription. The reply arrives as a MESSAGE with the request's correlation-id, if there was one. After a failure,
+// that MESSAGE has an x-error header, and the text is in x-error-text.
+//
 // If handle returns a [*ClientError] (see [Refuse]), the requester receives its text. Any other error, a panic or an
 // invalid reply is logged, and the requester receives only "internal error". See [ResponderError] for the codes.
 //

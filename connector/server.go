@@ -131,7 +131,7 @@ func (s *Server) newSessionEnv() (*session.Env, error) {
 		Limits: cfg.Limits, Queues: cfg.Queues, RPC: cfg.RPC, Transactions: cfg.Transactions,
 		TokenCookie: cfg.Auth.JWT.Cookie, CloseOnError: cfg.CloseOnError,
 		ServerHeader: cfg.serverHeader(), MessageDefaults: message.NewDefaultHeaders(cfg.Headers.MessageDefaults),
-		VerifyUserID:   cfg.Headers.VerifyUserID && (cfg.Auth.Mode != "none" || cfg.Hooks.Login != nil),
+		VerifyUserID:   cfg.Headers.VerifyUserID && cfg.authMode() != "none",
 		StoredTopics:   resolve.TopicSubjects(r, cfg.Destinations.StoredTopics),
 		DeclaredQueues: declaredQueues, Router: r, Exchanges: exchanges,
 		Scheduler: fairqueue.New(registry.MaxDispatchBacklogBytes(cfg.MemoryLimit), s.log),
@@ -195,6 +195,9 @@ func (s *Server) start(ctx context.Context) error {
 	s.natsStarted.Store(true)
 	if err := s.openListeners(); err != nil {
 		return errors.Join(err, s.stop(ctx))
+	}
+	if address := s.broker.NativeClientAddress(); address != "" && s.cfg.Hooks.Login != nil && !s.cfg.hasNativeLogin() {
+		s.log.Warn("native NATS clients need no login and bypass all hooks; set nats.embedded.users", "address", address)
 	}
 	s.registerNATSService()
 	return nil

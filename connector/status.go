@@ -14,7 +14,7 @@ type Status struct {
 	// Durability is the durability that the CONNECTED frame announces. For an embedded NATS server it is "fsync", "os"
 	// or "memory". For an external one it is "nats;r=<replicas>" or a text that the operator configured.
 	Durability string
-	// AuthMode is the value of auth.mode: "none", "users" or "jwt".
+	// AuthMode is "hook" with a Login hook, and otherwise the value of auth.mode: "none", "users" or "jwt".
 	AuthMode string
 	// NotReadyReason is the text of the error from [Server.Ready], or empty if the Server is ready.
 	NotReadyReason string
@@ -66,7 +66,7 @@ func (s *Server) Status() Status {
 			StoreDir:      s.broker.StoreDir(),
 		},
 		Durability: s.broker.Durability(),
-		AuthMode:   s.cfg.Auth.Mode,
+		AuthMode:   s.cfg.authMode(),
 	}
 	if err := s.Ready(); err != nil {
 		status.NotReadyReason = err.Error()

@@ -12,7 +12,7 @@ type Headers struct {
 	// expires:0.
 	MessageDefaults []string `yaml:"message_defaults"`
 	// VerifyUserID rejects a SEND whose user-id header is not the name of the logged-in user, as RabbitMQ does.
-	// Consumers can then trust that header. The setting has no effect if authentication is off. Default false.
+	// Consumers can then trust that header. The setting has no effect if clients do not log in. Default false.
 	VerifyUserID bool `yaml:"verify_user_id"`
 }
 

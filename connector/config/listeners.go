@@ -57,7 +57,7 @@ type TLSListener struct {
 
 // AdminListener configures the HTTP listener for operators. Every caller can read the health probes and the metrics,
 // and needs a token or a client certificate for all other endpoints. If no tokens are configured, requests from the
-// local machine have full access without credentials.
+// local machine have full access without credentials, unless the host application has a Login hook.
 type AdminListener struct {
 	// Address is the host:port to listen on. An empty value or "off" disables the listener. Port 0 selects a free port.
 	Address string `yaml:"address"`

@@ -3,6 +3,7 @@ package embedding_test
 import (
 	"context"
 	"fmt"
+	"net/http"
 	"net/http/httptest"
 	"strings"
 	"testing"
@@ -147,4 +148,45 @@ func TestLoginHookClosesNATSPort(t *testing.T) {
 		t.Errorf("NATS listens on %s by default", address)
 	}
 	natstest.Connect(t, "nats://"+portAddress("127.0.0.1:0"))
+}
+
+func TestLoginHookProtectsAdminListener(t *testing.T) {
+	for token, want := range map[connector.Secret]int{"": http.StatusUnauthorized, "a-long-random-token": http.StatusOK} {
+		s := startServer(t, func(cfg *connector.Config) {
+			cfg.Hooks.Login, cfg.Listeners.Admin.Address, cfg.AdminToken = acceptLogin, "127.0.0.1:0", token
+		})
+		for path, want := range map[string]int{"/api/v1/connections": want, "/readyz": http.StatusOK, "/metrics": http.StatusOK} {
+			request, err := http.NewRequestWithContext(t.Context(), http.MethodGet, "http://"+s.ListenerAddr("admin")+path, nil)
+			if err != nil {
+				t.Fatal(err)
+			}
+			request.Header.Set("Authorization", "Bearer a-long-random-token")
+			response, err := http.DefaultClient.Do(request)
+			if err != nil {
+				t.Fatal(err)
+			}
+			response.Body.Close()
+			if response.StatusCode != want {
+				t.Errorf("%s with AdminToken %q: got status %d, want %d", path, token.Reveal(), response.StatusCode, want)
+			}
+		}
+	}
+}
+
+// TestTwoNodesWithLogin follows the package documentation to connect two nodes, and logs a user out on both.
+func TestTwoNodesWithLogin(t *testing.T) {
+	first := startServer(t, func(cfg *connector.Config) {
+		cfg.Hooks.Login, cfg.NATS.Embedded.Listen, cfg.NATS.Embedded.Users = acceptLogin, "127.0.0.1:0", []string{"node:secret"}
+	})
+	second := startServer(t, func(cfg *connector.Config) {
+		cfg.Hooks.Login, cfg.NATS.URL = acceptLogin, "nats://"+first.Status().NATS.ClientAddress
+		cfg.NATS.User, cfg.NATS.Password = "node", "secret"
+	})
+	clients := []*rig.Client{loginAs(t, first, "ann"), loginAs(t, second, "ann")}
+	if _, err := first.DisconnectUser(t.Context(), "ann", "logged out"); err != nil {
+		t.Fatal(err)
+	}
+	for _, c := range clients {
+		c.ExpectError("logged out")
+	}
 }

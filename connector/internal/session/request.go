@@ -38,8 +38,8 @@ func (c *Conn) parseRequestOptions(f *frame.Frame) (requestOptions, error) {
 		return opts, err
 	}
 	if !isReplyDestination(replyTo) {
-		return opts, clienterr.Newf("header reply-to must be a /reply/ destination that this connection is subscribed to, "+
-			"not %s", clienterr.Sanitize(replyTo))
+		return opts, clienterr.Newf("header reply-to must be a /temp-queue/ or /temp-topic/ destination, or a /reply/ destination "+
+			"that this connection is subscribed to, not %s", clienterr.Sanitize(replyTo))
 	}
 	route, isCached := c.routeCache[string(replyTo)]
 	if !isCached {

@@ -80,7 +80,7 @@ func (b *Bridge) SubscribeDurable(route router.Route, parentSubject string, id D
 // ensureDurable returns the consumer of a durable subscription. It creates the consumer if necessary, and otherwise
 // checks that the existing consumer matches the request.
 func (b *Bridge) ensureDurable(route router.Route, parentSubject string, id DurableID, startPosition *replay.StartPosition, selector string, account *fairqueue.Account) (*stream.Consumer, error) {
-	st, err := b.streamForDurable(route, id, startPosition)
+	st, err := b.storedTopics.streamForDurable(route, id, startPosition)
 	if err == nil && st.IsOperatorManaged {
 		err = b.Streams.Retry(st.CheckRetention)
 	}
@@ -153,19 +153,14 @@ func (b *Bridge) checkDurableResumable(st *stream.Stream, info *jetstream.Consum
 	}
 	// A subscriber on another node either waits for messages or has not acked those that it received.
 	isInUse := st.HasSubscription(info.Name) || info.NumWaiting > 0 || info.NumAckPending > 0
-	if existingRoute, routeErr := b.routeOfDurable(st.Name, cfg); routeErr == nil && !isInUse {
-		return &IdleDurableError{Route: existingRoute, err: err}
+	existingRoute, routeErr := b.routeOfDurable(st.Name, cfg)
+	if routeErr != nil || isInUse {
+		return err
 	}
-	return err
-}
-
-// streamForDurable returns the stream that holds a durable subscription. For a new subscription, it returns the stream
-// in which to create the subscription.
-func (b *Bridge) streamForDurable(route router.Route, id DurableID, startPosition *replay.StartPosition) (*stream.Stream, error) {
-	if route.Pattern == router.Events {
-		return b.storedTopics.streamForDurable(route, id, startPosition)
+	if _, err := b.storedTopics.streamForNewDurable(route, startPosition); err != nil {
+		return err // The caller must not delete a subscription that it cannot replace.
 	}
-	return b.streamForReplay(route)
+	return &IdleDurableError{Route: existingRoute, err: err}
 }
 
 // createDurable creates the consumer of a durable subscription. If another node created the consumer first,

@@ -399,20 +399,28 @@ func (t *storedTopics) streamForReplay(filter string) (*stream.Stream, error) {
 	return nil, ErrTopicNotStored
 }
 
-// streamForDurable returns the stream that holds a durable subscription on a topic. For a new subscription, it returns
-// the stream in which to create the subscription.
+// streamForDurable returns the stream that holds a durable subscription, or the stream in which to create it.
 func (t *storedTopics) streamForDurable(route router.Route, id DurableID, startPosition *replay.StartPosition) (*stream.Stream, error) {
-	name, _, err := t.b.findDurable(route, id)
+	if route.Pattern == router.Events {
+		if name, _, err := t.b.findDurable(route, id); err == nil {
+			return t.streamByName(name, route.Binding)
+		} else if !errors.Is(err, ErrNoDurable) {
+			return nil, err
+		}
+	}
+	return t.streamForNewDurable(route, startPosition)
+}
+
+// streamForNewDurable returns the stream in which to create a durable subscription, or the reason why there is none.
+func (t *storedTopics) streamForNewDurable(route router.Route, startPosition *replay.StartPosition) (*stream.Stream, error) {
 	switch {
-	case err == nil:
-		return t.streamByName(name, route.Binding)
-	case !errors.Is(err, ErrNoDurable):
-		return nil, err
+	case route.Pattern != router.Events:
+		return t.b.streamForReplay(route)
 	case route.LeadingWildcard:
 		return nil, ErrDurableLeadingWildcard
 	}
-	coversWholeFilter := false
-	err = t.b.Streams.Retry(func(ctx context.Context) (err error) {
+	name, coversWholeFilter := "", false
+	err := t.b.Streams.Retry(func(ctx context.Context) (err error) {
 		name, coversWholeFilter, err = t.findOverlappingStream(ctx, route.Subject, durableTopicsStreamName)
 		return err
 	})

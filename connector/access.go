@@ -38,7 +38,7 @@ type Access struct {
 	checker *overlap.Checker // nil if the host application created the Access
 }
 
-// Overlaps reports whether this access can read or add messages of the given destination. Use it to protect a
+// Overlaps reports whether this access reaches the given destination or its messages. Use it to protect a
 // destination:
 //
 //	if a.Overlaps("/topic/admin/>") && !isAdmin(s.User()) {
@@ -48,6 +48,10 @@ type Access struct {
 // The result is true for every spelling of the destination and every wildcard that matches it. It is also true for the
 // destination's dead-letter queues (its own and those in the configuration), for the queues of a virtual topic, and for
 // destinations that are bound to the same NATS subject. /topic/a, /topic-store/a and /queue/a do not overlap.
+//
+// Protecting a destination does not protect its sources: the virtual topic of a queue, the queues whose dead letters it
+// receives, or the subscriptions to an exchange that forwards to it. Name those too. For all keys of an exchange, write
+// /exchange/logs/#.
 //
 // Never use Overlaps to grant access: a subscription to /topic/> overlaps /topic/public, but also every other topic.
 //

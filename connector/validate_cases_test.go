@@ -233,6 +233,7 @@ func invalidLimitCases() []invalidCase {
 		{"negative unacked", func(c *connector.Config) { c.Limits.Unacked = -1 }, wantErrorPaths("limits.unacked")},
 		{"negative unacked bytes", func(c *connector.Config) { c.Limits.UnackedBytes = -1 }, wantErrorPaths("limits.unacked_bytes")},
 		{"both unacked off", func(c *connector.Config) { c.Limits.Unacked, c.Limits.UnackedBytes = 0, 0 }, wantErrorPaths("limits.unacked")},
+		{"replay bytes", func(c *connector.Config) { c.Limits.ReplayBytes = -2 }, wantErrorPaths("limits.replay_bytes")},
 		{"rpc pending", func(c *connector.Config) { c.Limits.RPCPending = 0 }, wantErrorPaths("limits.rpc_pending")},
 		{"queues", func(c *connector.Config) { c.Limits.Queues = -1 }, wantErrorPaths("limits.queues")},
 		{"user_share of 0", func(c *connector.Config) { c.Limits.UserShare = 0 }, wantErrorPaths("limits.user_share")},

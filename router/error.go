@@ -82,6 +82,7 @@ var (
 	errDestinationOptions       = refusal(compat.OtherOptions)
 	errUnknownBuiltInExchange   = refusal(compat.OtherBuiltInExchange)
 	errWildcardInDirectExchange = errors.New("wildcards are not supported on /exchange/amq.direct/, only on /exchange/amq.topic/ and /topic/")
+	errExchangeChannel          = errors.New("topic names that start with stomp.exchange. are reserved for exchanges")
 	errRoutingKeyTooLong        = errors.New("its routing key is too long")
 	errSendToVirtualQueue       = errors.New("clients cannot send to the consumer queue of a virtual topic; send to /topic/VirtualTopic.<name>")
 )

@@ -207,6 +207,9 @@ func (r *Router) fillRoute(route *Route, pattern Pattern, subject string, hasWil
 		if err := r.checkReserved(subject); err != nil {
 			return err
 		}
+		if prefix != "" && strings.HasPrefix(route.Channel, exchangeSubjectPrefix) {
+			return errExchangeChannel
+		}
 		route.LeadingWildcard = subject[0] == '*' || subject[0] == '>'
 	}
 	r.applyBinding(route)

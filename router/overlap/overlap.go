@@ -26,8 +26,8 @@ func (c *Checker) Parse(destination string) (router.Route, error) {
 	return c.Exchanges.ParseDestination(c.Router, destination, router.Match)
 }
 
-// Overlaps reports whether a client that uses the route accessed can read or add messages of any destination that
-// protected matches.
+// Overlaps reports whether a client that uses the route accessed reaches any destination that protected matches,
+// or a queue that gets the messages of such a destination.
 func (c *Checker) Overlaps(accessed, protected router.Route) bool {
 	accessedRoutes := c.appendWithSources(nil, accessed)
 	return slices.ContainsFunc(c.matchedRoutes(protected), func(p router.Route) bool {
@@ -61,6 +61,11 @@ func (c *Checker) appendWithSources(routes []router.Route, route router.Route) [
 		return routes
 	}
 	routes = append(routes, route)
+	if route.Subject == "" && route.Binding == nil { // The source of a dead letter has only a name so far.
+		if parsed, err := c.Parse(route.CanonicalDestination()); err == nil {
+			routes = append(routes, c.matchedRoutes(parsed)...)
+		}
+	}
 	if parent, ok := c.Router.ParentRoute(route); ok {
 		routes = append(routes, parent)
 	}

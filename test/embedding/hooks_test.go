@@ -160,7 +160,9 @@ func TestLoginHookProtectsAdminListener(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			request.Header.Set("Authorization", "Bearer a-long-random-token")
+			if token != "" {
+				request.Header.Set("Authorization", "Bearer "+token.Reveal())
+			}
 			response, err := http.DefaultClient.Do(request)
 			if err != nil {
 				t.Fatal(err)

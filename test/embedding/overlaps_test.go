@@ -191,7 +191,7 @@ func TestOverlaps(t *testing.T) {
 		{"/topic/a", "/topic/a/> /queue/dlq/a /queue/all-failures", "/queue/a /topic-store/a /user/a /topic/a/* /topic/a. /topic/A /queue/retry"},
 		{"/topic/a.", "/topic/a/%00 /topic/a/*", "/topic/a"},
 		{"/topic/admin/>", "/topic/admin /topic/admin/x/y /topic/*/x /topic/legacy/admin", "/topic/administrator /topic/x/admin /topic/legacy/x"},
-		{"/topic/staff/pay", "/topic/mirror/pay /topic/mirror/>", "/topic/mirror/news"},
+		{"/topic/staff/pay", "/topic/mirror/pay /topic/mirror/> /queue/dlq.mirror.pay", "/topic/mirror/news /queue/dlq.mirror.news"},
 		{"/topic/mirror/pay/*", "/topic/staff/pay/x", "/topic/staff/news/x /topic/mirror/news"},
 		{"/queue/orders", "/topic/shop/orders /topic/> /topic-store/shop /queue/dlq.orders", "/topic/orders /topic/shop/news"},
 		{"/queue/pay/>", "/queue/pay /queue/pay/x /queue/dlq/pay/x /queue/retry /queue/parked", "/queue/payroll /topic/>"},
@@ -235,4 +235,10 @@ func TestAllowDurableDeletion(t *testing.T) {
 	c.ExpectRefusal(rig.Frame("UNSUBSCRIBE", "id", "s", "durable-subscription-name", "d"), refusalText)
 	isRevoked.Store(false)
 	c.SendWithReceipt("UNSUBSCRIBE", "id", "s", "durable-subscription-name", "d")
+}
+
+// TestTopicCannotPoseAsExchange checks that no topic has the same Access.Destination as an exchange.
+func TestTopicCannotPoseAsExchange(t *testing.T) {
+	s := startServer(t, func(cfg *connector.Config) { cfg.Destinations.Subjects.Topic = "t." })
+	loginAs(t, s, "ann").ExpectRefusal(rig.Send("/topic/stomp/exchange/logs/a", ""), "reserved")
 }

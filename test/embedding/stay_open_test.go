@@ -38,6 +38,7 @@ func TestRefusedSubscriptionsUseNoLimits(t *testing.T) {
 		} {
 			c.ExpectRefusal(rig.Subscribe("s", tt.destination, tt.header, tt.value, "selector", selector), tt.want)
 		}
+		c.ExpectRefusal(rig.Send("/queue/taken", "", "reply-to", "/temp-queue/r", "x-delay", "soon"), "x-delay")
 	}
 	c.Subscribe("s", "/topic/a,/topic/b", "selector", selector+" OR a IS NULL")
 	c.Publish("/topic/a", "still here")

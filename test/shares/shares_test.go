@@ -173,7 +173,7 @@ func TestDeadLetterQueueOfUnownedQueueBelongsToConsumer(t *testing.T) {
 
 func TestRedriveRecreatesQueueForOwnerOfDeadLetterQueue(t *testing.T) {
 	t.Parallel()
-	n := startNode(t, func(cfg *connector.Config) { cfg.Listeners.Admin.Address = "127.0.0.1:0" })
+	n := startNode(t, func(cfg *connector.Config) { cfg.Listeners.Admin.Address, cfg.AdminToken = "127.0.0.1:0", "token" })
 	js := n.jetStream()
 	n.accept("eve", rig.Send("/queue/source", "x"))
 	n.reject("eve", "/queue/source").SendWithReceipt("DISCONNECT")
@@ -189,6 +189,7 @@ func TestRedriveRecreatesQueueForOwnerOfDeadLetterQueue(t *testing.T) {
 		t.Fatal(err)
 	}
 	request.Close = true
+	request.Header.Set("Authorization", "Bearer token")
 	request.Header.Set("Content-Type", "application/json")
 	response, err := http.DefaultClient.Do(request)
 	if err != nil {

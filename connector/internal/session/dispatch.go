@@ -30,8 +30,9 @@ func (c *Conn) handleFrame(f *frame.Frame) error {
 	if err := framelimits.CheckIDs(f, c.version, c.env.Limits.ID); err != nil {
 		return err
 	}
+	firstSubIndex := c.lastSubIndex + 1
 	if err := c.handleCommand(f); err != nil {
-		return c.refuseFrame(f, err)
+		return c.refuseFrame(f, err, firstSubIndex)
 	}
 	return nil
 }

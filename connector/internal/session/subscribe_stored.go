@@ -57,7 +57,10 @@ func (c *Conn) subscribeStored(f *frame.Frame, s *subscription) error {
 			return nil, err
 		}
 		c.warnAboutHeader(f)(compat.DurableReplaced, []byte(compat.DurableReplaced.Name))
-		return c.env.Backend.SubscribeDurable(route, parentSubject, *id, start, deliveryOpts, prefetch, ackTimeoutPolicy, r)
+		if pull, err = c.env.Backend.SubscribeDurable(route, parentSubject, *id, start, deliveryOpts, prefetch, ackTimeoutPolicy, r); err != nil {
+			return nil, errors.Join(err, clienterr.ErrPartialEffect)
+		}
+		return pull, nil
 	})
 }
 

@@ -52,13 +52,11 @@ func (b *Buffer[Op]) CheckOpen(name string) error {
 	return err
 }
 
-// MarkRefused records that a frame of the named transaction was refused, and reports whether the transaction is open.
-func (b *Buffer[Op]) MarkRefused(name string) (isOpen bool) {
-	t, isOpen := b.open[name]
-	if isOpen {
+// MarkRefused records that a frame of the named transaction was refused, if that transaction is open.
+func (b *Buffer[Op]) MarkRefused(name string) {
+	if t := b.open[name]; t != nil {
 		t.hasRefusedFrame = true
 	}
-	return isOpen
 }
 
 // StartCommit returns the named transaction and stops counting its size. The transaction stays open until Remove.
@@ -105,8 +103,11 @@ func (b *Buffer[Op]) DelayReceipt(name, receiptID string) error {
 	if err != nil {
 		return err
 	}
+	if err := b.addBytes(t, stringOverheadBytes+len(receiptID)); err != nil {
+		return err
+	}
 	t.ReceiptIDs = append(t.ReceiptIDs, receiptID)
-	return b.addBytes(t, stringOverheadBytes+len(receiptID))
+	return nil
 }
 
 func (b *Buffer[Op]) addBytes(t *Transaction[Op], size int) error {
@@ -132,6 +133,9 @@ func (b *Buffer[Op]) Remove(name string) (*Transaction[Op], error) {
 	b.memory.AddTransactionBytes(-t.countedBytes)
 	return t, nil
 }
+
+// Len returns the number of open transactions.
+func (b *Buffer[Op]) Len() int { return len(b.open) }
 
 // All returns the open transactions, in no particular order.
 func (b *Buffer[Op]) All() iter.Seq[*Transaction[Op]] { return maps.Values(b.open) }

@@ -269,8 +269,12 @@ type commitPlan struct {
 	oldestDeliveredAt time.Time           // when the oldest of the acked messages was delivered
 }
 
-// requeuePlannedAcks requeues the messages of ACKs and NACKs that will not be applied.
+// requeuePlannedAcks requeues the messages of ACKs and NACKs that will not be applied. The failed COMMIT is about to
+// close the connection, so the messages must not return to its subscriptions.
 func (c *Conn) requeuePlannedAcks(p commitPlan) {
+	for _, ack := range p.acks {
+		ack.sub.stopDelivery()
+	}
 	if err := c.env.Backend.Requeue(slices.Concat(p.deliveries...)); err != nil {
 		c.log.Warn("failed to requeue messages; they will be redelivered after the JetStream ack wait", "err", err)
 	}

@@ -108,7 +108,7 @@ func (s *Server) Disconnect(ctx context.Context, id, text string) (bool, error) 
 	if found {
 		return true, err
 	}
-	return false, orNoResponse(err, unresponsiveNodes)
+	return false, errorForUnresponsiveNodes(err, unresponsiveNodes)
 }
 
 // DisconnectUser closes all sessions of a user on all nodes, as [Server.Disconnect] does, and returns their number.
@@ -128,7 +128,7 @@ func (s *Server) DisconnectUser(ctx context.Context, user, text string) (int, er
 		return 0, errors.New("the user name is empty")
 	}
 	count, unresponsiveNodes, err := s.adminService.KickUser(ctx, user, text)
-	return count, orNoResponse(err, unresponsiveNodes)
+	return count, errorForUnresponsiveNodes(err, unresponsiveNodes)
 }
 
 // Presence returns the sorted names of the connected users, keyed by node name, including this node. Users without a
@@ -139,11 +139,11 @@ func (s *Server) Presence(ctx context.Context) (map[string][]string, error) {
 		return nil, ErrStopped
 	}
 	usersByNode, unresponsiveNodes, err := s.adminService.Presence(ctx)
-	return usersByNode, orNoResponse(err, unresponsiveNodes)
+	return usersByNode, errorForUnresponsiveNodes(err, unresponsiveNodes)
 }
 
-// orNoResponse returns a *NoResponseError if err is nil and there are unresponsive nodes, and otherwise err.
-func orNoResponse(err error, unresponsiveNodes []string) error {
+// errorForUnresponsiveNodes returns a *NoResponseError if err is nil and there are unresponsive nodes, and otherwise err.
+func errorForUnresponsiveNodes(err error, unresponsiveNodes []string) error {
 	if err == nil && len(unresponsiveNodes) > 0 {
 		return &NoResponseError{Nodes: unresponsiveNodes}
 	}

@@ -84,7 +84,7 @@ func newInProcessFrame(command frame.Command, fixedHeaders []frame.Header, calle
 	return f, nil
 }
 
-// newSendFrame validates a message that does not pass through a session, and returns it without a destination.
+// newSendFrame validates a message of the host application and builds its SEND frame, without a destination header.
 func (s *Server) newSendFrame(headers map[string]string, body []byte) (*frame.Frame, error) {
 	if maxBodyBytes := int(s.env.MaxBodyBytes.Load()); len(body) > maxBodyBytes {
 		return nil, clienterr.Newf("body too large, limits.body is %d (got %d)", maxBodyBytes, len(body))

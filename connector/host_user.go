@@ -85,7 +85,7 @@ func (s *Server) resolveExchanges(destination string, headers map[string]string,
 	resolver := exchange.TargetResolver{
 		Exchanges: s.env.Exchanges,
 		Authorize: func(t *exchange.Target) error {
-			t.Destination = t.Route.MessageDestination(t.Destination) // Forms such as queue://a cannot follow /user.
+			t.Destination = t.Route.MessageDestination(t.Destination) // Convert queue://a to /queue/a, so that /user can be prepended.
 			return nil
 		},
 		DynamicTargets: func(e *exchange.Exchange, t exchange.Target) (_ []exchange.Target, err error) {

@@ -67,7 +67,8 @@ func AckFloor(reported uint64, metadata map[string]string) uint64 {
 	return max(reported, createdAfter)
 }
 
-// RecordLastSequence adds the stream's last sequence to the metadata of a new subscription, for AckFloor or ReplayEnd.
+// RecordLastSequence adds the stream's last sequence to the metadata of a new subscription. AckFloor reads it if the
+// subscription starts with new messages. Otherwise ReplayEnd reads it.
 func RecordLastSequence(metadata map[string]string, start replay.StartKind, lastSeq uint64) {
 	key := replayEndKey
 	if start == replay.StartNew {

@@ -46,8 +46,8 @@ const (
 	maxMissedHeartbeats = 3
 	// defaultResponseTimeout is how long a known node may take to respond.
 	defaultResponseTimeout = 2 * time.Second
-	// traceDelay is how long a request waits before it traces the probe subjects of the nodes that have not responded.
-	// Most requests are complete by then.
+	// traceDelay is how long a request waits before it uses a NATS message trace to check whether the silent nodes are
+	// still connected. Most requests are complete by then.
 	traceDelay = 20 * time.Millisecond
 	// traceInterval is the time from one such trace to the next, and also the timeout of each.
 	traceInterval = 250 * time.Millisecond

@@ -35,7 +35,7 @@ func (c *Checker) Overlaps(accessed, protected router.Route) bool {
 	})
 }
 
-// matchedRoutes returns route and the routes that its name matches but its subject does not: the parent "a" of "a.>",
+// matchedRoutes returns route and the matching routes that its NATS subject does not cover: the parent "a" of "a.>",
 // and the destinations that are bound to other subjects.
 func (c *Checker) matchedRoutes(route router.Route) []router.Route {
 	routes := []router.Route{route}
@@ -61,7 +61,7 @@ func (c *Checker) appendWithSources(routes []router.Route, route router.Route) [
 		return routes
 	}
 	routes = append(routes, route)
-	if route.Subject == "" && route.Binding == nil { // The source of a dead letter has only a name so far.
+	if route.Subject == "" && route.Binding == nil { // A route from DeadLetterSources has no subject yet, so parse it.
 		if parsed, err := c.Parse(route.CanonicalDestination()); err == nil {
 			routes = append(routes, c.matchedRoutes(parsed)...)
 		}
@@ -104,8 +104,8 @@ func namesOverlap(a, b router.Route) bool {
 	return a.Pattern == b.Pattern && router.Overlap(a.Channel, b.Channel) && !excludesExchangeKey(a, b) && !excludesExchangeKey(b, a)
 }
 
-// excludesExchangeKey reports whether other belongs to an exchange, and a subscription to route gets none of its
-// messages even if their channels overlap.
+// excludesExchangeKey reports whether other is an exchange destination that route cannot receive, because route starts
+// with a wildcard or its key filter does not match.
 func excludesExchangeKey(route, other router.Route) bool {
 	_, key, isExchange := router.ExchangeOf(other)
 	return isExchange && (route.LeadingWildcard || route.Filter != "" && !other.Wildcard && !router.MatchesKey(route.Filter, key))

@@ -75,8 +75,8 @@ func wildcardsFor(tokens ...string) []string {
 // attempt is the destination header of a frame, followed by the names and values of further headers.
 type attempt []string
 
-// attempts returns ways to name the destination with the given prefix and name in a SEND and in a SUBSCRIBE.
-func attempts(prefix, name string) (sends, subscribes []attempt) {
+// headerVariants returns ways to name the destination with the given prefix and name in a SEND and in a SUBSCRIBE.
+func headerVariants(prefix, name string) (sends, subscribes []attempt) {
 	var both []attempt
 	for _, d := range spellings(prefix, name) {
 		both = append(both, attempt{d})
@@ -133,7 +133,7 @@ func TestDenyList(t *testing.T) {
 				addIndirectRoutes(cfg, prefix, "a.b.secret", "a.b.public")
 			})
 			guest, reader, writer := loginAs(t, s, "guest"), loginAs(t, s, "admin"), loginAs(t, s, "admin")
-			sends, subscribes := attempts(prefix, "a.b.secret")
+			sends, subscribes := headerVariants(prefix, "a.b.secret")
 			if prefix != "/queue/" && prefix != "/command/" && prefix != "/query/" {
 				for _, d := range spellings(prefix, wildcardsFor("a", "b", "secret")...) {
 					subscribes = append(subscribes, attempt{d})
@@ -155,7 +155,7 @@ func TestDenyList(t *testing.T) {
 			}
 			t.Logf("tried %d SENDs and %d SUBSCRIBEs", len(sends), len(subscribes))
 
-			sends, subscribes = attempts(prefix, "a.b.public")
+			sends, subscribes = headerVariants(prefix, "a.b.public")
 			for _, a := range subscribes {
 				guest.Subscribe("s", a[0], a[1:]...)
 				guest.SendWithReceipt("UNSUBSCRIBE", "id", "s")

@@ -12,8 +12,7 @@ import (
 	"github.com/natstomp/natstomp/test/rig"
 )
 
-// TestRefusedSubscriptionsUseNoLimits refuses subscriptions at each stage of SUBSCRIBE, more often than the limits on
-// subscribers, selectors and overlapping wildcards would allow if the subscriptions still counted.
+// TestRefusedSubscriptionsUseNoLimits checks that refused subscriptions do not count toward any limit.
 func TestRefusedSubscriptionsUseNoLimits(t *testing.T) {
 	s := startServer(t, func(cfg *connector.Config) {
 		cfg.Hooks.Login, cfg.Hooks.Allow = acceptLogin, denyList("/topic/secret")

@@ -143,14 +143,14 @@ func (r *Responder) serve(ctx context.Context, req queuedRequest, handle Handler
 	}
 	f.Headers = slices.DeleteFunc(f.Headers, func(h frame.Header) bool { return string(h.Name) == "reply-to" })
 	reply, err := handle(ctx, f)
-	if err != nil || !r.canReply(req) {
+	if err != nil || !r.checkReplyDeadline(req) {
 		return err
 	}
 	return r.client.node.Reply(req.replySubject, reply.Headers, reply.Body)
 }
 
-// canReply reports whether the requester is waiting for a reply. It counts a reply that is too late.
-func (r *Responder) canReply(req queuedRequest) bool {
+// checkReplyDeadline reports whether the requester is waiting for a reply. It counts a reply that is too late.
+func (r *Responder) checkReplyDeadline(req queuedRequest) bool {
 	if req.replySubject != "" && !time.Now().Before(req.deadline) {
 		r.client.env.Stats.LateReplies.Add(1)
 		return false
@@ -168,7 +168,7 @@ func (r *Responder) reportError(req queuedRequest, err error) {
 		logs := &r.client.env.Logs // Clients can cause these errors, so the rate is limited.
 		logs.LogLimiter.Logger(logs.Log, netip.Addr{}).Warn("request handler failed", "destination", r.destination, "err", err)
 	}
-	if r.canReply(req) {
+	if r.checkReplyDeadline(req) {
 		_ = r.client.node.ReplyWithError(req.replySubject, code, text) // On failure, the requester times out.
 	}
 }

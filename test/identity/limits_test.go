@@ -164,6 +164,14 @@ func frameLimitCases() []limitCase {
 // sessionLimitCases returns the test cases for limits on the resources of a session or of the whole server.
 func sessionLimitCases() []limitCase {
 	return []limitCase{
+		{"replay_bytes", func(l *connector.Limits) { l.ReplayBytes = 1 << 10 }, func(_ *server, c *rig.Client) {
+			body := strings.Repeat("x", 600)
+			c.PublishWithReceipt("/topic-store/a", body)
+			c.PublishWithReceipt("/topic-store/a", body)
+			c.Subscribe("s", "/topic-store/a", "x-start", "first")
+			c.ExpectMessage(body)
+			c.ExpectError("limits.replay_bytes")
+		}},
 		{"connections", nil, func(srv *server, c *rig.Client) {
 			secondClient, thirdClient := srv.login(), srv.login()
 			excessClient := srv.dial(rig.DialOptions{Listener: "ws"})

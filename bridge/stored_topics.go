@@ -411,7 +411,7 @@ func (t *storedTopics) streamForDurable(route router.Route, id DurableID, startP
 	return t.streamForNewDurable(route, startPosition)
 }
 
-// streamForNewDurable returns the stream in which to create a durable subscription, or the reason why there is none.
+// streamForNewDurable returns the stream in which to create a durable subscription. It fails if no stream is suitable.
 func (t *storedTopics) streamForNewDurable(route router.Route, startPosition *replay.StartPosition) (*stream.Stream, error) {
 	switch {
 	case route.Pattern != router.Events:

@@ -49,9 +49,9 @@ type Access struct {
 // destination's dead-letter queues (its own and those in the configuration), for the queues of a virtual topic, and for
 // destinations that are bound to the same NATS subject. /topic/a, /topic-store/a and /queue/a do not overlap.
 //
-// Protecting a destination does not protect its sources: the virtual topic of a queue, the queues whose dead letters it
-// receives, or the subscriptions to an exchange that forwards to it. Name those too. For all keys of an exchange, write
-// /exchange/logs/#.
+// Protecting a destination does not protect the sources of its messages, so check those too. The sources are the
+// virtual topic of a queue, the queues that send their dead letters to the destination, and the exchanges that forward
+// to it, which clients can subscribe to. To match all keys of an exchange, write /exchange/logs/#.
 //
 // Never use Overlaps to grant access: a subscription to /topic/> overlaps /topic/public, but also every other topic.
 //

@@ -49,11 +49,11 @@ type Hooks struct {
 	// a transaction, it is called when the frame arrives, and m.Transaction is set.
 	//
 	// m.Destination has the same canonical form as Access.Destination. Send is called only once for a message with
-	// several destinations: m.Destination is then a comma-separated list or an exchange. A check that a client must not
-	// be able to skip should therefore not depend on m.Destination.
+	// several destinations: m.Destination is then a comma-separated list or an exchange. Do not make a mandatory check
+	// depend on m.Destination, because a client could bypass the check this way.
 	//
-	// To give receivers a sender's name that they can trust, also remove the unknown headers. Otherwise a client could
-	// add a similar header, such as "From":
+	// If the hook puts the sender's name in a header that receivers trust, it should also remove unknown headers.
+	// Otherwise a client could add a similar header, such as "From":
 	//
 	//	keep := []string{"content-type", "reply-to", "correlation-id"}
 	//	maps.DeleteFunc(m.Headers, func(name, _ string) bool { return !slices.Contains(keep, name) })

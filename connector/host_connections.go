@@ -142,7 +142,8 @@ func (s *Server) Presence(ctx context.Context) (map[string][]string, error) {
 	return usersByNode, errorForUnresponsiveNodes(err, unresponsiveNodes)
 }
 
-// errorForUnresponsiveNodes returns a *NoResponseError if err is nil and there are unresponsive nodes, and otherwise err.
+// errorForUnresponsiveNodes returns err if it is not nil. Otherwise it returns a *NoResponseError if any node is
+// unresponsive.
 func errorForUnresponsiveNodes(err error, unresponsiveNodes []string) error {
 	if err == nil && len(unresponsiveNodes) > 0 {
 		return &NoResponseError{Nodes: unresponsiveNodes}

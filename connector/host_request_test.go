@@ -36,7 +36,7 @@ func startNodePair(t *testing.T, configure func(*connector.Config)) (first, seco
 		}
 	})
 	for _, srv := range []*node{first, second} {
-		// Several results are needed, because the response of an unknown node can arrive in time by chance.
+		// Check several times, because a node that is still unknown can respond in time by chance.
 		for range 3 {
 			poll.True(t, "the nodes know each other", func() bool {
 				users, _ := srv.Presence(t.Context())

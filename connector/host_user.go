@@ -85,7 +85,8 @@ func (s *Server) resolveExchanges(destination string, headers map[string]string,
 	resolver := exchange.TargetResolver{
 		Exchanges: s.env.Exchanges,
 		Authorize: func(t *exchange.Target) error {
-			t.Destination = t.Route.MessageDestination(t.Destination) // Convert queue://a to /queue/a, so that /user can be prepended.
+			// Convert queue://a to /queue/a, so that /user can be prepended.
+			t.Destination = t.Route.MessageDestination(t.Destination)
 			return nil
 		},
 		DynamicTargets: func(e *exchange.Exchange, t exchange.Target) (_ []exchange.Target, err error) {
@@ -99,7 +100,7 @@ func (s *Server) resolveExchanges(destination string, headers map[string]string,
 	return resolver.Targets, err
 }
 
-// newUserMessages returns one message for each destination under /user that corresponds to one of targets.
+// newUserMessages maps targets to destinations under /user, and returns one message for each distinct destination.
 func (s *Server) newUserMessages(
 	recipient string, isSessionID bool, targets []exchange.Target, f *frame.Frame,
 ) (messages []*user.Message, err error) {

@@ -59,8 +59,8 @@ func TestDisconnectUser(t *testing.T) {
 	}
 }
 
-// TestUnresponsiveAndCrashedNode checks that a node is reported while it is connected but silent, and that it is not
-// awaited after a crash, although a client subscribes to all topics. A native client acts as that node.
+// TestUnresponsiveAndCrashedNode checks that a connected but silent node is reported. After that node crashes, calls
+// must not wait for it, even if a client subscribes to all topics. A native client simulates the node.
 func TestUnresponsiveAndCrashedNode(t *testing.T) {
 	t.Parallel()
 	srv, nc := startWithNativeClient(t, nil)

@@ -56,7 +56,7 @@ type Use uint8
 const (
 	Send Use = iota
 	Subscribe
-	Match // like Subscribe, but for comparing destinations, so all of them may have wildcards
+	Match // for comparing destinations; like Subscribe, but allows wildcards in every kind of destination
 )
 
 // Route is a parsed destination. It does not reference the memory of the parsed string, so it is safe to retain. Routes

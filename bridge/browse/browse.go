@@ -68,7 +68,7 @@ type Config struct {
 	Filters []string
 	// FirstSequence is the lowest stream sequence to deliver.
 	FirstSequence uint64
-	// NewestCount, if positive, skips all but that many of the newest messages. See ResolveStart.
+	// NewestCount, if positive, makes the Reader start with the newest NewestCount messages. See ResolveStart.
 	NewestCount int
 	// Limit is the maximum number of messages to deliver. Zero means no limit.
 	Limit int

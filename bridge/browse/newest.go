@@ -117,7 +117,7 @@ func (s *search) listSequences(ctx context.Context, filter string, from, to uint
 		return nil
 	}
 	isDone := func() bool { return from > to || len(seqs) >= limit }
-	// A replica may respond to Direct Get and lack the newest messages, so the stream's leader is asked for the rest.
+	// Direct Get may be served by a replica that lacks the newest messages, so read the rest from the stream's leader.
 	usesDirectGet := s.supportsDirectGet
 	readPage := func(ctx context.Context) error {
 		if usesDirectGet {

@@ -60,7 +60,7 @@ type metaGroup struct {
 type Config struct {
 	// Broker must be part of an embedded cluster.
 	Broker *broker.Broker
-	// DescribeProcess returns the state of this node's STOMP server. It must not block.
+	// DescribeProcess returns the state of this natstomp process. It must not block.
 	DescribeProcess func() Process
 	// Warnings receives the lasting problems of the cluster.
 	Warnings *warning.Set

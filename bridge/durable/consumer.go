@@ -32,7 +32,8 @@ const (
 	// CreatedAfterKey holds the last sequence of the stream just before a subscription to new messages was created. It
 	// is set only with shared NATS. See AckFloor.
 	CreatedAfterKey = "natstomp_created_after"
-	// replayEndKey is like CreatedAfterKey, for a subscription with any other start position. It is always set.
+	// replayEndKey replaces CreatedAfterKey if the start position is not replay.StartNew. Unlike CreatedAfterKey, it is
+	// also set without shared NATS.
 	replayEndKey = "natstomp_replay_end"
 )
 

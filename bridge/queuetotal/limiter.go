@@ -24,7 +24,7 @@ import (
 	"github.com/natstomp/natstomp/router"
 )
 
-// unmeasuredDivisor determines the part of the limit that a node on shared NATS accepts without a new measurement.
+// A node on shared NATS waits for a new measurement after it has accepted MaxBytes/unmeasuredDivisor bytes.
 const unmeasuredDivisor = 16
 
 // ErrFull means that the messages would make all queues together exceed the limit. It wraps stream.ErrQueueFull.
@@ -68,7 +68,7 @@ type Limiter struct {
 type measurement struct {
 	number        uint64 // counts from 1
 	storedBytes   int64
-	releasedBytes int64 // Limiter.releasedBytes at the start; storedBytes accounts for those reservations
+	releasedBytes int64 // Limiter.releasedBytes when the measurement began; storedBytes accounts for these bytes
 }
 
 // New returns a Limiter. It accepts no messages until Run has measured the queues.
@@ -83,8 +83,8 @@ func New(cfg Config) *Limiter {
 	return l
 }
 
-// Reserve reserves room for those of sends that go to a queue without a binding. The caller must call release once,
-// when the messages have been stored or have failed. release does not block.
+// Reserve reserves room for the messages that go to queues without a binding. The caller must call release once, after
+// the messages have been stored or have failed. release does not block.
 //
 // Reserve may wait for measurements. It returns ErrFull if the messages do not fit, stream.ErrTimeout after
 // Config.Timeout, stream.ErrStopped if Run has returned, or an error of bridge.Bridge.CheckSize.
@@ -121,7 +121,8 @@ func (l *Limiter) reserveBytes(size int64) error {
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), l.cfg.Timeout)
 	defer cancel()
-	// A measurement that has already started may include messages that were consumed before this call.
+	// Only a measurement that starts after this point may cause ErrFull. An earlier one may still count messages that
+	// were consumed before this call.
 	lastOutdated := l.startedCount
 	for !l.tryReserve(size) {
 		if l.latest.number > lastOutdated && l.latest.storedBytes+size > l.cfg.MaxBytes {

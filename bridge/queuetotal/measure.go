@@ -9,16 +9,16 @@ import (
 )
 
 const (
-	// After a measurement, Run pauses for pausePerQueue for each queue, but for minPause to maxPause. Clients therefore
-	// cannot keep NATS busy with measurements.
+	// Run pauses after each measurement, so that clients cannot keep NATS busy with measurements. The pause is
+	// pausePerQueue times the number of queues, clamped between minPause and maxPause.
 	pausePerQueue      = 200 * time.Microsecond
 	minPause, maxPause = 2 * time.Millisecond, time.Second
-	// If no sender requests a measurement, Run then waits for idleFactor more pauses, but at least for minIdleDelay.
+	// After the pause, Run waits until a sender requests a measurement, for up to max(idleFactor*pause, minIdleDelay).
 	idleFactor   = 30
 	minIdleDelay = time.Second
 	// retryDelay is the pause after a failed measurement.
 	retryDelay = 100 * time.Millisecond
-	// warningPercent is the part of the limit above which the node has a warning.
+	// warningPercent is the percentage of the limit at which the node raises a warning.
 	warningPercent = 80
 )
 

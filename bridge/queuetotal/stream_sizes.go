@@ -26,7 +26,7 @@ const (
 	maxParallelRequests = 16
 )
 
-// fetchSizes returns the bytes in the stream of each queue. A stream that is offline keeps its size from previous.
+// fetchSizes returns the size in bytes of each queue's stream. For an offline stream, it uses the entry in previous.
 //
 // It asks each stream separately, because in a cluster, listing the streams takes 4 s if one of them is being created
 // or deleted. It uses the list only if a stream does not respond.

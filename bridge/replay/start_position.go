@@ -22,7 +22,7 @@ const (
 	StartSequence                        // The first message at or after Sequence.
 	StartTime                            // The first message stored at or after Time.
 	StartAge                             // The first message that is no older than Age when the subscription starts.
-	StartNewest                          // The oldest of the newest Count messages.
+	StartNewest                          // The last Count messages, oldest first.
 )
 
 // MaxCount is the upper bound of StartPosition.Count. It limits the work of finding the position.

@@ -14,9 +14,9 @@ import (
 // a wildcard, such as /topic/>, also matches the subjects of requests, and NATS has no way to exclude them. While any
 // node has such a subscription, a node therefore asks NATS who would receive a request before it sends the request.
 //
-// The question is a probe; see package interest. If only wildcard subscriptions of natstomp match, the request is not
-// sent, so "no responder" is certain to mean "not executed". In every other case, including a probe that fails, the
-// request is sent unchanged.
+// The node asks by sending a probe; see package interest. If only natstomp's wildcard subscriptions match, the node
+// does not send the request, so "no responder" always means "not executed". Otherwise, or if the probe fails, the node
+// sends the request unchanged.
 
 const (
 	// wildcardAnnouncementSubject is the subject on which a node announces that it has wildcard subscriptions.

@@ -19,7 +19,7 @@ func OverlapChecker(r *router.Router, exchanges exchange.Set, q *config.Queues) 
 		if setting.DeadLetterQueue == "" {
 			continue
 		}
-		// A wildcard in a channel is a whole token, so widen a token such as "jobs-*".
+		// Widen a token such as "jobs-*" to "*", because a wildcard in a channel must be a whole token.
 		tokens := strings.Split(setting.Queue, ".")
 		for i, token := range tokens {
 			if strings.Contains(token, "*") {

@@ -26,8 +26,8 @@ func (c *Checker) Parse(destination string) (router.Route, error) {
 	return c.Exchanges.ParseDestination(c.Router, destination, router.Match)
 }
 
-// Overlaps reports whether a client that uses the route accessed reaches any destination that protected matches,
-// or a queue that gets the messages of such a destination.
+// Overlaps reports whether the accessed route reaches a destination that matches the protected route. A queue that
+// receives the messages of such a destination counts too.
 func (c *Checker) Overlaps(accessed, protected router.Route) bool {
 	accessedRoutes := c.appendWithSources(nil, accessed)
 	return slices.ContainsFunc(c.matchedRoutes(protected), func(p router.Route) bool {
@@ -48,7 +48,7 @@ func (c *Checker) matchedRoutes(route router.Route) []router.Route {
 	names := routes
 	for _, bound := range c.Router.BoundRoutes() {
 		if slices.ContainsFunc(names, func(r router.Route) bool { return r.Binding != bound.Binding && namesOverlap(r, bound) }) {
-			bound.Pattern = 0 // Compare only its subject. Its name may match more than route does.
+			bound.Pattern = 0 // Compare only the subject of bound, because its name may match more than route does.
 			routes = append(routes, bound)
 		}
 	}
@@ -91,8 +91,8 @@ func (c *Checker) appendWithSources(routes []router.Route, route router.Route) [
 	return routes
 }
 
-// DeadLetterSources returns the routes with the given channel whose messages can become dead letters: those of a queue,
-// a topic and a stored topic. The routes have no subject.
+// DeadLetterSources returns the queue, topic and stored topic routes for channel. These are the kinds of destination
+// that can produce dead letters. The routes have no subject.
 func DeadLetterSources(channel string) []router.Route {
 	return []router.Route{
 		{Pattern: router.Queues, Channel: channel}, {Pattern: router.Events, Channel: channel}, {Pattern: router.Store, Channel: channel},

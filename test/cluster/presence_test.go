@@ -15,7 +15,8 @@ import (
 )
 
 // TestPresenceAfterAKill kills a node and then asks which users are online (a presence query). Even the first such
-// query must no longer list the users of the killed node, nor wait for it because a client subscribes to all topics.
+// query must omit the users of the killed node. It must not wait for that node, even if a client subscribes to all
+// topics.
 func TestPresenceAfterAKill(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()

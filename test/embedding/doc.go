@@ -1,3 +1,3 @@
-// Package embedding tests over real sockets that clients cannot get round the hooks of a host application, and what a
-// refused frame leaves behind when its connection stays open.
+// Package embedding tests over real sockets that clients cannot bypass the hooks of a host application. It also checks
+// the state of a connection that stays open after a refused frame.
 package embedding

@@ -41,7 +41,8 @@ func aliasesOf(prefix string) []string {
 	return aliases
 }
 
-// spellings combines each alias of prefix with each name, which has up to three tokens, and each choice of separators.
+// spellings returns every combination of an alias of prefix, a name and a choice of separators. A name may have up to
+// three tokens.
 func spellings(prefix string, names ...string) (destinations []string) {
 	for _, alias := range aliasesOf(prefix) {
 		for _, name := range names {
@@ -121,8 +122,9 @@ func addIndirectRoutes(cfg *connector.Config, prefix string, names ...string) {
 	}}
 }
 
-// TestDenyList generates the ways to reach a protected destination. Each must be refused for a guest, and must really
-// reach the destination for the administrator. The same ways must be open for a destination that is not protected.
+// TestDenyList generates frames that reach a protected destination in different ways. Each frame must be refused for a
+// guest, and must reach the destination for the administrator. The same frames must be allowed for an unprotected
+// destination.
 func TestDenyList(t *testing.T) {
 	for _, prefix := range []string{"/topic/", "/topic-store/", "/queue/", "/user/", "/command/", "/query/", "/exchange/logs/"} {
 		t.Run(strings.Trim(prefix, "/"), func(t *testing.T) {

@@ -25,7 +25,8 @@ type node struct {
 	cfg connector.Config
 }
 
-// runOnAllSetups runs test with two nodes on external NATS, two nodes of a cluster, and twice the same single node.
+// runOnAllSetups runs test on two nodes with external NATS, on two nodes of a cluster, and on a single node. The single
+// node is passed as both nodes.
 func runOnAllSetups(t *testing.T, configure func(*connector.Config), test func(t *testing.T, a, b *node)) {
 	t.Parallel()
 	for setup, count := range map[string]int{"single": 1, "external": 2, "cluster": 3} {

@@ -26,7 +26,7 @@ func (*asyncSyncer) awaitSyncs() ([]int, error) { return nil, nil }
 
 func (*asyncSyncer) close() {}
 
-// changeWatcher cannot rule out a change on this platform, so the Syncer checks all streams every time. See
+// changeWatcher cannot detect file changes on this platform, so the Syncer checks all streams every time. See
 // watch_linux.go.
 type changeWatcher struct{}
 

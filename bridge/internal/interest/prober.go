@@ -52,7 +52,7 @@ func (r *Prober) Start() (err error) {
 	return err
 }
 
-// Stop ends that subscription. It may be called without Start.
+// Stop unsubscribes from the reports. It may be called without Start.
 func (r *Prober) Stop() {
 	if r.sub != nil {
 		_ = r.sub.Unsubscribe() // Fails only if the connection is closed, which ends the subscription too.
@@ -89,15 +89,16 @@ func (r *Prober) MayHaveSubscriber(ctx context.Context, subject string) bool {
 type traceReport struct {
 	Hops   int `json:"hops"` // the number of servers to which this server forwarded the probe
 	Events []struct {
-		Type  string `json:"type"` // "in" for the connection that brought the probe, "eg" for one that it would leave on
+		Type  string `json:"type"` // "in" for the probe's incoming connection, "eg" for an outgoing one
 		Kind  int    `json:"kind"`
 		Name  string `json:"name"`
 		Error string `json:"error"`
 	} `json:"events"`
 }
 
-// mayHaveSubscriber reports whether the probe reached anything but wildcard connections and other servers of the
-// cluster, which send their own reports. Streams, subject mappings, other accounts, leaf nodes and gateways all count.
+// mayHaveSubscriber reports whether the probe reached a possible subscriber. Streams, subject mappings, other accounts,
+// leaf nodes and gateways all count. Wildcard connections do not count. Neither do the other servers of the cluster,
+// because they send their own reports.
 func (t *traceReport) mayHaveSubscriber() bool {
 	for _, e := range t.Events {
 		isWildcardConn := e.Kind == traceKindClient && e.Name == broker.WildcardRole.ConnName()

@@ -20,7 +20,7 @@ type fakeItem struct {
 	RetryState
 	name               string
 	numFailingAttempts int   // number of tries that fail before a try succeeds
-	err                error // temporary error of the failing tries; if nil, they get no response
+	err                error // temporary error that each failed attempt returns; nil simulates a missing response
 	eventLog           *[]string
 	completionErr      error
 }

@@ -7,7 +7,7 @@ import (
 )
 
 // WithQueueTotal returns a Backend that reserves room with limiter before it passes new messages to b. Dead letters,
-// moved messages and recovered transactions do not pass through those methods, so the limit never holds them back.
+// moved messages and recovered transactions need no reservation, so the limit never blocks them.
 func WithQueueTotal(b Backend, limiter *queuetotal.Limiter) Backend {
 	return limitedBackend{b, limiter}
 }

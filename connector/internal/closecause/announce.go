@@ -69,6 +69,6 @@ func isServerError(cause error) bool {
 	case "store", "stream_gone", "publish_timeout", "nats_unavailable":
 		return true
 	}
-	// From also treats the errors of the client's socket as internal.
+	// Exclude errors on the client's socket, which clienterr.From also treats as internal.
 	return clienterr.IsInternal(e) && !IsPeerGone(cause) || errors.Is(cause, stream.ErrNoStorage)
 }

@@ -65,7 +65,7 @@ func (c *Caller[C]) Call(hookName string, call func() error) (err error) {
 	return errors.New("hook " + hookName + ": " + err.Error())
 }
 
-// Notify runs call, which calls a hook that returns no result. It logs a panic under hookName.
+// Notify runs a hook that returns no result. It logs a panic under hookName.
 func (c *Caller[C]) Notify(hookName string, call func()) {
 	_ = c.Call(hookName, func() error { // The only possible error is a panic, which Call logs.
 		call()

@@ -15,7 +15,7 @@ import (
 	"github.com/natstomp/natstomp/router"
 )
 
-// The error codes for a request that the handler has refused, and for any other failure.
+// refusedCode is the error code if the handler refuses a request. internalErrorCode is for any other failure.
 const refusedCode, internalErrorCode = "400", "500"
 
 // Handler returns the reply to a request. The requester sees the text of an error only if it wraps a *clienterr.Error.
@@ -149,7 +149,8 @@ func (r *Responder) serve(ctx context.Context, req queuedRequest, handle Handler
 	return r.client.node.Reply(req.replySubject, reply.Headers, reply.Body)
 }
 
-// checkReplyDeadline reports whether the requester is waiting for a reply. It counts a reply that is too late.
+// checkReplyDeadline reports whether the requester is waiting for a reply. It increments LateReplies if an expected
+// reply has missed its deadline.
 func (r *Responder) checkReplyDeadline(req queuedRequest) bool {
 	if req.replySubject != "" && !time.Now().Before(req.deadline) {
 		r.client.env.Stats.LateReplies.Add(1)

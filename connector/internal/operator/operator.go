@@ -272,8 +272,8 @@ func (o *Operator) Kick(ctx context.Context, id, errorText string) (found bool, 
 }
 
 // KickUser closes the sessions of a user on all nodes, and returns their number. It closes those on this node even if
-// NATS is unavailable. It observes only the deadline of ctx: the context of a hook is canceled when the hook's own
-// session is closed.
+// NATS is unavailable. It respects the deadline of ctx but ignores cancellation, because a hook that closes its own
+// session also cancels its own context.
 func (o *Operator) KickUser(ctx context.Context, user, errorText string) (count int, unresponsiveNodes []string, err error) {
 	deadline, hasDeadline := ctx.Deadline()
 	ctx = context.WithoutCancel(ctx)
@@ -289,7 +289,7 @@ func (o *Operator) KickUser(ctx context.Context, user, errorText string) (count 
 		count += n
 	}
 	if err == nil {
-		err = o.checkMajority() // Otherwise a node that is cut off would take the other nodes for crashed.
+		err = o.checkMajority() // Without this check, an isolated node would assume that the others have crashed.
 	}
 	return count, unresponsiveNodes, err
 }

@@ -18,16 +18,16 @@ func newSessionIndex() sessionIndex {
 	return sessionIndex{make(map[string]*session.Conn), make(map[string]map[*session.Conn]struct{})}
 }
 
-// logout records a call of KickUser for the clients that had not finished their login at that time. The records form a
-// list from old to new. Only such clients refer to old records, so the garbage collector removes the others.
+// logout records a call of KickUser, so that the call also applies to clients that were still logging in. The records
+// form a linked list, oldest first. An old record is garbage collected once no such client can reach it.
 type logout struct {
 	user, errorText string
 	next            *logout // guarded by Registry.mu
 }
 
-// KickUser closes this node's connections of user as Kick does, and returns how many were open. A client that has been
-// accepted but has not logged in yet is closed when it logs in as user, because its credentials may already have been
-// checked.
+// KickUser closes the user's connections on this node as Kick does, and returns how many were open. It also affects
+// accepted connections that have not logged in yet, because their credentials may already have been checked. Such a
+// connection is closed when it logs in as user.
 func (r *Registry) KickUser(user, errorText string) (count int) {
 	r.mu.Lock()
 	r.lastLogout.next = &logout{user: user, errorText: errorText}

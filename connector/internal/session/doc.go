@@ -24,7 +24,7 @@
 //
 // A frame that completes asynchronously takes a slot with reserveReceipt, and completeReceipt later records its result.
 // RECEIPTs are sent in the order of the client's frames. The first failure becomes the ERROR frame and closes the
-// connection. refuse.go has the exceptions for close_on_error: false.
+// connection. See refuse.go for the exceptions that apply if close_on_error is false.
 //
 // # Files
 //

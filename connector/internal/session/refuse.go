@@ -6,17 +6,19 @@ import (
 	"github.com/natstomp/natstomp/connector/internal/traffic"
 )
 
-// This file implements close_on_error: false. A handler that returns an error for which canContinueAfter is true must
-// leave nothing behind, such as a subscription, a reserved receipt slot or a share of a limit.
+// This file keeps connections open after an ERROR if close_on_error is false. If a handler fails and canContinueAfter
+// is true for its error, the handler must release all that it acquired, such as a subscription, a receipt slot or
+// quota.
 
 // canContinueAfter reports whether the settings and the kind of error allow the connection to stay open.
 func (c *Conn) canContinueAfter(err error) bool {
 	return !c.env.CloseOnError && c.transport != traffic.InProcess && clienterr.ConcernsOneFrame(err)
 }
 
-// couldHideLoss reports whether refusing f on an open connection could lose a message without the client noticing.
+// couldHideLoss reports whether a message could be lost unnoticed if the server refuses f but keeps the connection.
 func (c *Conn) couldHideLoss(f *frame.Frame) bool {
-	// Unless the ERROR names the frame, the client takes a later RECEIPT as its confirmation (STOMP 1.2, RECEIPT).
+	// Without a receipt header, the ERROR cannot identify f. The client would then assume that a later RECEIPT confirms
+	// f too (STOMP 1.2, RECEIPT).
 	isUnnamed := c.receiptIDOf(f) == ""
 	switch f.Command {
 	case frame.Send:
@@ -50,7 +52,7 @@ func (c *Conn) refuseFrame(f *frame.Frame, err error, firstSubIndex uint32) erro
 		_ = c.abortTransaction(f.Get("transaction")) // This fails only if there is no such transaction.
 	}
 	c.transactions.MarkRefused(f.Get("transaction"))
-	if s := c.subsByIndex[firstSubIndex]; s != nil { // The reply-to header of a SEND has created it.
+	if s := c.subsByIndex[firstSubIndex]; s != nil { // A SEND created this subscription for its reply-to header.
 		c.closeSubscription(s)
 		s.closeBackend()
 	}
@@ -70,8 +72,8 @@ func (c *Conn) refuseFrame(f *frame.Frame, err error, firstSubIndex uint32) erro
 	return nil
 }
 
-// failReservedFrame ends a frame that has reserved a receipt slot and then failed without any effect. It returns the
-// result for the frame's handler.
+// failReservedFrame completes the receipt slot of a frame that failed without any effect. The frame's handler should
+// return the resulting error.
 func (c *Conn) failReservedFrame(slot uint64, err error) error {
 	if !c.canContinueAfter(err) {
 		c.completeReceipt(slot, err)

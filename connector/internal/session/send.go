@@ -179,8 +179,8 @@ func (c *Conn) prepareSend(f *frame.Frame) (router.Route, error) {
 }
 
 // prepareHeaders determines whether route is a session queue, checks the headers of a SEND for its kind of destination,
-// and rewrites the reply-to header. It runs once for each target of a SEND, so it also applies the backpressure of a
-// full store of durable subscriptions.
+// and rewrites the reply-to header. It runs once for each target of a SEND. If the target is a topic whose store is
+// full, it also waits for room.
 func (c *Conn) prepareHeaders(f *frame.Frame, route *router.Route) error {
 	if route.Pattern == router.Queues {
 		*route = c.env.Backend.ResolveQueue(*route)

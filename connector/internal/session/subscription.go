@@ -437,7 +437,8 @@ func (s *subscription) takeUnacked() []stream.Delivery {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	toRequeue := make([]stream.Delivery, 0, len(s.pendingAcks))
-	if c.closedAbruptly && !errors.Is(c.closeErr, clienterr.ErrReplayLimit) { // No message is to blame for that limit.
+	// Reaching the replay limit does not indicate a bad message, so that disconnect is not counted.
+	if c.closedAbruptly && !errors.Is(c.closeErr, clienterr.ErrReplayLimit) {
 		s.countDisconnect()
 	}
 	for n := range s.pendingAcks {

@@ -10,8 +10,8 @@ const (
 	exchangePrefix     = "stomp.exchange."
 )
 
-// sourceRequests returns the requests for the same action on the destinations from which the queue of r receives its
-// messages. The result is empty unless r is about a dead-letter queue or the consumer queue of a virtual topic.
+// sourceRequests returns a request with r's action for each destination that feeds the queue named in r. The result is
+// empty unless r is about a dead-letter queue or the consumer queue of a virtual topic.
 func (r accessRequest) sourceRequests() (requests []accessRequest) {
 	if r.resource != "queues" {
 		return nil
@@ -40,8 +40,9 @@ func (r accessRequest) sourceRequests() (requests []accessRequest) {
 	return requests
 }
 
-// isReservedToken reports whether the token at the given byte offset of channel is a reserved first token, either of
-// the channel or of the source of a dead-letter queue. An identity with that name must not own such channels.
+// isReservedToken reports whether the token at the given byte offset of channel is a reserved first token. In a
+// dead-letter queue, the first token of the source's name counts too. An identity with that name must not own such
+// channels.
 func isReservedToken(channel string, offset int) bool {
 	if offset != 0 && channel[:offset] != deadLetterPrefix {
 		return false

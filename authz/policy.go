@@ -74,7 +74,7 @@ func (p *compiledPolicy) sortBySubjectPriority(bindings []roleBinding) error {
 type decision struct {
 	allowed   bool
 	ruleIndex int // The index of the deciding rule, or -1 if no rule decided.
-	// source is the request that the deciding rule denies, if that is not the evaluated request itself.
+	// source is set if the deciding rule denies a source of the queue. It holds the request for that source.
 	source *accessRequest
 }
 

@@ -22,7 +22,7 @@ var (
 	// stream. The binding names no subject, and neither its consumer nor its stream has exactly one literal subject.
 	ErrNoSubject = errors.New("the binding has no subject")
 	// ErrStreamNotBound means that a durable subscription would read a topic from a stream that natstomp did not
-	// create, and that the topic's binding does not name.
+	// create. That is allowed only if the topic's binding names the stream.
 	ErrStreamNotBound = errors.New("the topic is not bound to the stream that stores it")
 	// ErrNoConsumer means that a queue's binding names no consumer to read from.
 	ErrNoConsumer = errors.New("the binding has no consumer")

@@ -49,7 +49,7 @@ type Config struct {
 	// native clients have deleted. The default is 10 s.
 	DurableCheckInterval time.Duration
 	// UserShare is the fraction of QueueConfig.MaxQueues and StoreConfig.MaxDurables that one owner may use (see
-	// package share). The default, 0, means no shares, as does 1.
+	// package share). Both 0 (the default) and 1 disable this limit.
 	UserShare float64
 	// Scheduler limits the time that each user's queue selectors take. By default there is no limit.
 	Scheduler *fairqueue.Scheduler

@@ -53,8 +53,8 @@ func (node *testNode) dispatchStatus(channel string) dispatch.Status {
 	return status
 }
 
-// TestDispatchersShareMemory fills the windows of several queues that hold more than the node's limit. Each must get a
-// share, including those that start when the others have taken theirs.
+// TestDispatchersShareMemory fills the windows of several queues that hold more than the node's limit. Each queue must
+// get a share of the memory, even if it starts after the other queues have taken their shares.
 func TestDispatchersShareMemory(t *testing.T) {
 	tier.Full(t)
 	t.Parallel()
@@ -81,7 +81,8 @@ func TestDispatchersShareMemory(t *testing.T) {
 	})
 }
 
-// TestMessageLargerThanDispatchMemory checks that such messages are delivered, and block nothing if they are unwanted.
+// TestMessageLargerThanDispatchMemory checks that a message larger than the dispatchers' memory limit is delivered. If
+// no subscription wants the message, it must not block other messages.
 func TestMessageLargerThanDispatchMemory(t *testing.T) {
 	t.Parallel()
 	node := newTestNode(t, func(cfg *bridge.Config) { cfg.Queues.DispatchBytes = 64 << 10 })

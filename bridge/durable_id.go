@@ -49,7 +49,7 @@ type DurableID struct {
 }
 
 // consumerPrefix returns the part of the consumer's name that does not depend on the route. The hashed text starts
-// differently in each case, so a client cannot choose a name that stands for another subscription.
+// differently in each case, so a client cannot choose a name that collides with another subscription.
 func (id DurableID) consumerPrefix() string {
 	switch {
 	case id.IsVirtualTopicQueue:
@@ -88,8 +88,8 @@ func (b *Bridge) fetchDurable(ctx context.Context, streamName string, route rout
 	}
 	c, err := b.cfg.Broker.JS.Consumer(ctx, streamName, name)
 	if errors.Is(err, jetstream.ErrConsumerNotFound) && (id.Naming == NamedByID || id.ClientID != "") {
-		// A consumer without durable.NamingKey was created when only the identity and the name identified a
-		// subscription. It stays in use until the client deletes it, so that its backlog is not lost.
+		// A consumer without durable.NamingKey dates from a build that identified subscriptions by identity and name
+		// alone. Keep using it until the client deletes it, so that its backlog is not lost.
 		c, err = b.cfg.Broker.JS.Consumer(ctx, streamName, DurableID{Identity: id.Identity, Name: id.Name}.consumerPrefix())
 		if err == nil {
 			if cfg := c.CachedInfo().Config; cfg.Metadata[durable.NamingKey] != "" || hasRoute && !hasDestination(cfg, route) {

@@ -68,8 +68,8 @@ func TestAttachmentIsRefreshed(t *testing.T) {
 	waitForRecords(1)
 }
 
-// TestOldestMessageFollowsAcks checks that a listing does not reuse the time of a message that has been acked, and that
-// a purge without time says that it is incomplete.
+// TestOldestMessageFollowsAcks checks that a listing does not reuse the time of a message that has been acked. It also
+// checks that a purge that runs out of time is reported as incomplete.
 func TestOldestMessageFollowsAcks(t *testing.T) {
 	t.Parallel()
 	node := newTestNode(t, nil)
@@ -102,8 +102,8 @@ func TestOldestMessageFollowsAcks(t *testing.T) {
 	}
 }
 
-// TestListReadsLimitedBytes gives many subscriptions with different filters the same large message. One listing must
-// not read it for each of them, and later listings must read the rest.
+// TestListReadsLimitedBytes gives many subscriptions with different filters the same large message. A single listing
+// must read that message for only some of the subscriptions. Later listings must cover the others.
 func TestListReadsLimitedBytes(t *testing.T) {
 	t.Parallel()
 	node := newTestNode(t, nil)

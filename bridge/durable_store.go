@@ -27,7 +27,7 @@ func (b *Bridge) newBacklogTrimmer() *backlog.Trimmer {
 			if owner := info.Config.Metadata[share.OwnerMetadataKey]; owner != "" {
 				return fmt.Sprintf("user %q", owner)
 			}
-			// An unverified login says nothing about who shares it, so each such subscription stands for itself.
+			// Unrelated clients may share an unverified login, so count each such subscription separately.
 			return fmt.Sprintf("subscription %.200q (NATS consumer %s)", info.Config.Metadata[durable.NameKey], info.Name)
 		},
 	})

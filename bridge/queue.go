@@ -29,7 +29,7 @@ const (
 	// maxWaitingPulls is the maximum number of open pull requests on a consumer. It is higher than any realistic number
 	// of subscriptions.
 	maxWaitingPulls = 65_536
-	// maxCreationAttempts limits how often a caller makes room for a queue and finds that another node has taken it.
+	// maxCreationAttempts limits the attempts to create a queue when other nodes keep taking the room freed for it.
 	maxCreationAttempts = 10
 	// DeadLetterPrefix is the prefix of the channels of dead-letter queues.
 	DeadLetterPrefix = router.DeadLetterPrefix
@@ -67,8 +67,8 @@ type queue struct {
 	// requestedExpiryMillis is how long the queue may be unused before it is deleted, in milliseconds. The value comes
 	// from a frame or from the stream's metadata. 0 means that no expiry was requested.
 	requestedExpiryMillis atomic.Int64
-	// requestedArguments are those with which the stream is created or recreated. arguments are those in effect, and
-	// come only from the settings and the stream's metadata. Neither is nil.
+	// requestedArguments are used to create or recreate the stream. The arguments field holds the values in effect,
+	// which come only from the settings and the stream's metadata. Neither field is nil.
 	requestedArguments atomic.Pointer[queueargs.Arguments]
 	arguments          atomic.Pointer[loadedArguments]
 	argumentsMu        sync.Mutex // serializes loadArguments
@@ -135,7 +135,7 @@ func (qm *queueManager) getOrCreateQueue(route router.Route, owner string, reque
 			qm.handleRepeatedArguments(q, request)
 		}
 		// After share.ErrQueues, the table knows the owner's queues on other nodes, so the next attempt can evict one.
-		// The error may also be that of another user who tried to create the same queue at the same time.
+		// The error may also come from another user who tried to create the same queue at the same time.
 		if err == nil || !errors.Is(err, share.ErrQueues) || attempt == maxCreationAttempts {
 			return q, err
 		}

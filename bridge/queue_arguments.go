@@ -16,7 +16,7 @@ import (
 const (
 	// trimTimeout limits one attempt to bring a queue within its MaxLengthBytes. The next attempt continues the work.
 	trimTimeout = 2 * time.Second
-	// trimDrainTimeout limits how long an attempt waits for the messages in flight, which a busy queue always has.
+	// trimDrainTimeout limits an attempt's wait for messages in flight, because a busy queue always has some.
 	trimDrainTimeout = 100 * time.Millisecond
 )
 
@@ -50,7 +50,7 @@ func (q *queue) requestArguments(requested queueargs.Arguments, isForConsumer bo
 	q.requestedExpiryMillis.Store(expiry.Milliseconds())
 }
 
-// autoDeleteDelay returns how long the queue remains after its last consumer has left, or 0 if that does not matter.
+// autoDeleteDelay returns how long the queue remains after its last consumer has left, or 0 without auto-delete.
 func (q *queue) autoDeleteDelay(inEffect queueargs.Arguments) time.Duration {
 	if q.settings.AutoDeleteDelay == 0 && inEffect.AutoDelete {
 		return queueargs.AutoDeleteDelay

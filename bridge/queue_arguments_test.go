@@ -95,8 +95,8 @@ func TestSlowTransactionCanAckDroppedMessage(t *testing.T) {
 	}
 }
 
-// TestSlowTransactionCannotAckConsumedMessage checks that arguments which cannot have discarded a message do not let
-// two transactions ack it.
+// TestSlowTransactionCannotAckConsumedMessage checks that two transactions cannot both ack a message. The queue has
+// arguments, but none of them could have discarded the message.
 func TestSlowTransactionCannotAckConsumedMessage(t *testing.T) {
 	t.Parallel()
 	node, consumer := newTestNode(t, nil), newFakeConsumer(1)
@@ -114,8 +114,8 @@ func TestSlowTransactionCannotAckConsumedMessage(t *testing.T) {
 	}
 }
 
-// TestByteLimitFollowsRemovedMessages checks that the limit in bytes stays exact in a long queue from whose middle
-// messages are removed, also on a node that did not create the queue.
+// TestByteLimitFollowsRemovedMessages checks that the limit in bytes stays exact when messages are removed from the
+// middle of a long queue. The limit must also be exact on a node that did not create the queue.
 func TestByteLimitFollowsRemovedMessages(t *testing.T) {
 	t.Parallel()
 	const count, body = 300, "0123456789"
@@ -189,8 +189,8 @@ func TestRemovedMessageIsFoundWithFewReads(t *testing.T) {
 	}
 }
 
-// TestAutoDeleteStartsWithFirstConsumer checks that a queue that a SEND creates with AutoDelete gets its expiry only
-// from a SUBSCRIBE, on any node.
+// TestAutoDeleteStartsWithFirstConsumer creates an AutoDelete queue with a SEND. The queue must get its expiry only
+// after a SUBSCRIBE, which may arrive on any node.
 func TestAutoDeleteStartsWithFirstConsumer(t *testing.T) {
 	t.Parallel()
 	node, consumer := newTestNode(t, nil), newFakeConsumer(1)

@@ -43,7 +43,7 @@ func (b *Bridge) QueueDeadLetterTarget(source string, created queueargs.Argument
 }
 
 // holdsDeadLetters reports whether the queue must not expire with its messages. A queue that a client has named as a
-// target is recognized by its oldest message. If that cannot be read, the result is true.
+// target is recognized by its oldest message. If that message cannot be read, the result is true.
 func (qm *queueManager) holdsDeadLetters(ctx context.Context, q *queue) bool {
 	if router.IsDeadLetterChannel(q.channel) {
 		return true

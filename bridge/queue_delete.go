@@ -104,7 +104,7 @@ func (qm *queueManager) announceUsedQueues(tickNumber int) {
 func (qm *queueManager) evictQueue(q *queue, owner string) error {
 	ctx, cancel := context.WithTimeout(qm.ctx, deletionTimeout)
 	defer cancel()
-	// The owner and the overrides in memory can be those of a deleted queue of the same name.
+	// The owner and the overrides in memory may belong to a deleted queue of the same name.
 	if info, err := qm.b.Streams.StreamInfo(ctx, q.stream.Name); err == nil {
 		q.loadOwner(info.Config.Metadata)
 		qm.loadOverrides(q, info)

@@ -190,7 +190,7 @@ func TestDedupDuringOutage(t *testing.T) {
 	if got, want := node.storedBodies(streamName), []string{"a", "b", "-", "c", "-"}; !slices.Equal(got, want) {
 		t.Errorf("stored: got %q, want %q", got, want)
 	}
-	// A batch that was sent twice succeeds, because its first attempt may have stored it. A slow response causes that.
+	// After a slow response, the batch is sent again. It then succeeds, because the first attempt may have stored it.
 	retriesBefore = node.Stats().PublishRetries
 	sendBatch("a", "b")
 	err := awaitResult(t, "SendBatch", results)

@@ -73,7 +73,7 @@ func (qm *queueManager) listOwnedQueues(ctx context.Context, kind queuetable.Kin
 }
 
 // loadOwner reads the owner from the stream's metadata. It does nothing while the queue is being created, because the
-// metadata may be that of a deleted stream.
+// metadata may belong to a deleted stream.
 func (q *queue) loadOwner(metadata map[string]string) {
 	if q.creationCount.Load() == 0 {
 		q.owner.Store(share.Owner(metadata))

@@ -260,7 +260,7 @@ type Batch struct {
 	Messages []*nats.Msg
 	// Bytes is an upper bound on the room that the messages need in the stream.
 	Bytes int
-	// Length is what the messages count towards the length limits of a queue.
+	// Length is how much the messages count towards the length limits of a queue.
 	Length window.Length
 }
 

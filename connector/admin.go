@@ -49,8 +49,8 @@ func (s *Server) openAdminListener() error {
 			return generatedOperatorName, true, nil
 		}
 		name, role, err := operators.Authenticate(ctx, token, clientIP)
-		// A caller that hangs up early is logged too. A cached token is accepted at once, so the missing response
-		// has already told the caller that its guess is wrong.
+		// A caller that hangs up early is logged too. A cached token is accepted at once, so the delay alone has
+		// already told the caller that its guess is wrong.
 		if err != nil {
 			s.env.Logs.AuditLimiter.Logger(s.auditLog, clientIP).Warn("admin.auth_failed", "remote", clientIP.String())
 		}
@@ -63,7 +63,7 @@ func (s *Server) openAdminListener() error {
 }
 
 // startSharingAdminToken makes the nodes of an embedded cluster accept each other's Config.AdminToken, until ctx is
-// done. A node without such a token accepts none.
+// done. A node without an AdminToken does not accept the AdminToken of any other node.
 func (s *Server) startSharingAdminToken(ctx context.Context) {
 	if s.cfg.AdminToken == "" || !s.broker.IsCluster() {
 		return

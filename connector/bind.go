@@ -20,8 +20,8 @@ type listenSpec struct {
 	// needsWriteStallTimeout is true for TLS and WebSocket listeners. Their underlying TCP sockets are wrapped so that
 	// a write fails if it blocks for longer than limits.write_stall.
 	needsWriteStallTimeout bool
-	// whileServing may be nil. It is called with the bound address before the listener is served, and the function that
-	// it returns is called when serving has ended.
+	// whileServing may be nil. It is called with the bound address before serving starts. It returns a cleanup
+	// function, which is called after serving ends.
 	whileServing func(address net.Addr) (cleanup func())
 }
 

@@ -89,8 +89,8 @@ type Config struct {
 	Audit *slog.Logger `yaml:"-"`
 	// AdminToken is a token with full access to the admin listener, in addition to listeners.admin.tokens. It must be
 	// long and random. If it is set, callers on the same machine need credentials too. The natstomp command passes its
-	// generated token here. In an embedded cluster, each node that has such a token also accepts those of the other
-	// nodes. Default none.
+	// generated token here. In an embedded cluster, a node that has an AdminToken also accepts the AdminToken of every
+	// other node. Default none.
 	AdminToken Secret `yaml:"-"`
 	// AdminTokenDirs lists directories for the token file, which gives the natstomp command full access to the admin
 	// listener. If listeners.admin.tokens or AdminToken is set, Start writes the file (mode 0600) to the first

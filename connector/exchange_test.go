@@ -242,8 +242,8 @@ func TestRoundRobinIsPerKey(t *testing.T) {
 	}
 }
 
-// TestFullQueueStopsSendToExchange checks that a message that a bound queue has no room for reaches no other
-// destination of the exchange.
+// TestFullQueueStopsSendToExchange checks that if a bound queue is full, the message reaches no other destination of
+// the exchange.
 func TestFullQueueStopsSendToExchange(t *testing.T) {
 	t.Parallel()
 	srv, _ := startWithNativeClient(t, func(cfg *connector.Config) {

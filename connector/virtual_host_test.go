@@ -9,7 +9,8 @@ import (
 	"github.com/natstomp/natstomp/test/rig"
 )
 
-// TestSecondHostWarns checks that only a client that logs in with another host value than the first causes a warning.
+// TestSecondHostWarns checks that a client causes a warning only if it logs in with a different host value than the
+// first client.
 func TestSecondHostWarns(t *testing.T) {
 	t.Parallel()
 	login := func(_ context.Context, l *connector.Login) (*connector.User, error) {

@@ -8,8 +8,8 @@ const DeadLetterPrefix = deadLetterToken + "."
 
 const deadLetterToken = "dlq"
 
-// IsDeadLetterChannel reports whether the channel of a queue is that of the dead-letter queue of one destination, such
-// as dlq.orders. It is false for a queue with another name that is only configured to receive dead letters.
+// IsDeadLetterChannel reports whether channel names a destination's own dead-letter queue, such as dlq.orders. It is
+// false for a queue with another name that is only configured to receive dead letters.
 func IsDeadLetterChannel(channel string) bool { return strings.HasPrefix(channel, DeadLetterPrefix) }
 
 // IsDeadLetterQueue reports whether r is a queue whose channel satisfies IsDeadLetterChannel.

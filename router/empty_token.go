@@ -10,8 +10,8 @@ import "strings"
 // messages of an exchange.
 const EmptyToken = "%00"
 
-// RestoreEmptyTokens returns name, whose tokens are separated by dots, with the empty string for each EmptyToken. It
-// does not allocate unless name contains EmptyToken.
+// RestoreEmptyTokens replaces each EmptyToken in the dot-separated name with the empty string. It does not allocate
+// unless name contains EmptyToken.
 func RestoreEmptyTokens(name string) string {
 	if !strings.Contains(name, EmptyToken) {
 		return name

@@ -7,8 +7,8 @@ import (
 	"github.com/natstomp/natstomp/router"
 )
 
-// TestEmptyTokensCountTowardsLength checks that the longest name with empty tokens can still be parsed from its
-// channel, which happens at startup, and has a dead-letter queue.
+// TestEmptyTokensCountTowardsLength checks that the longest name with empty tokens has a dead-letter queue and can
+// still be parsed from its channel. Channels are parsed at startup.
 func TestEmptyTokensCountTowardsLength(t *testing.T) {
 	r := newRouter(t, nil)
 	name := strings.Repeat("a", 512-10*len(".%00")) + strings.Repeat(".", 10)

@@ -147,8 +147,8 @@ func (r *Router) parseChannel(route *Route, pattern Pattern, path string, use Us
 	return err
 }
 
-// normalizeChannel validates the tokens of path, joins them with dots and prepends prefix. It encodes empty tokens,
-// converts wildcards to NATS syntax, and the result hasWildcard reports whether there were any.
+// normalizeChannel validates the tokens of path, joins them with dots and prepends prefix. It encodes empty tokens and
+// converts wildcards to NATS syntax. hasWildcard reports whether path has any wildcards.
 func normalizeChannel(prefix string, pattern Pattern, path string, use Use) (prefixedChannel string, hasWildcard bool, err error) {
 	var stackBuf [stackBufferSize]byte
 	// The prefix and the channel are built as one string, so that Route.Subject and Route.Channel share one allocation.

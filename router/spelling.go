@@ -34,8 +34,8 @@ func standardPath(destination string) (path string, isBare bool, err error) {
 }
 
 // PrefixPattern returns the pattern that the prefix of an unparsed destination selects. hasPrefix is false if the
-// settings destinations.bare_names or destinations.default_pattern would select it instead. For a spelling of another
-// broker that Parse rejects, it returns 0 and true.
+// settings destinations.bare_names or destinations.default_pattern would select it instead. If the prefix is another
+// broker's spelling and Parse rejects it, PrefixPattern returns 0 and true.
 func PrefixPattern(destination string) (p Pattern, hasPrefix bool) {
 	path, isBare, err := standardPath(strings.Trim(destination, " "))
 	if err != nil || isBare {

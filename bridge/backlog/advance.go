@@ -12,10 +12,11 @@ import (
 )
 
 const (
-	// advanceTimeout is how long one plan may spend on acks. Their cost grows with the number of subscriptions, which a
-	// user chooses, and must not delay the next plan. That plan selects the remaining messages again.
+	// advanceTimeout is how long one plan may spend on acks. Acks must not delay the next plan, but their cost grows
+	// with the number of subscriptions, which users control. The next plan selects the remaining messages again.
 	advanceTimeout = 2 * time.Second
-	// maxSkipMessages limits one pull of messages that are dropped. So does skipBytes, plus the size of one message.
+	// maxSkipMessages limits the messages in one pull of skipUndelivered. The pull's size is limited to skipBytes plus
+	// one message.
 	maxSkipMessages, skipBytes = 256, 1 << 20
 	// maxAcksInFlight is the number of acks that are sent before waiting for JetStream.
 	maxAcksInFlight = 1024
@@ -63,8 +64,8 @@ func (d *dropper) advance(s subscription, c *cut) (err error) {
 	return d.ackDelivered(s, c.lastSeq())
 }
 
-// skipUndelivered pulls and acks the messages of s up to lastSeq. It requeues later messages that it receives. That
-// flags them as redelivered, so it pulls no more new messages than s counts.
+// skipUndelivered pulls and acks the messages of s up to lastSeq. If it receives later messages, it requeues them.
+// Requeuing flags a message as redelivered, so it pulls at most s.undeliveredCount new messages.
 func (d *dropper) skipUndelivered(s subscription, lastSeq uint64) error {
 	maxBytes := int(d.cfg.Broker.ControlConn.MaxPayload()) + skipBytes
 	for seq := s.deliveredSeq; seq < lastSeq && s.undeliveredCount > 0 && d.hasTimeLeft(); {
@@ -118,7 +119,8 @@ func (d *dropper) ackDelivered(s subscription, lastSeq uint64) error {
 	return nil
 }
 
-// ackSeqs acks the given stream sequences and updates s. It returns by how many the unacked messages of s decreased.
+// ackSeqs acks the given stream sequences and updates s. It returns the decrease in the number of unacked messages of
+// s.
 func (d *dropper) ackSeqs(s *subscription, seqs []uint64) (uint64, error) {
 	if len(seqs) == 0 || s.unackedCount == 0 {
 		return 0, nil

@@ -41,8 +41,8 @@ func (t *Trimmer) newSubscription(info *jetstream.ConsumerInfo) subscription {
 	return s
 }
 
-// listSubscriptions returns the stream's consumers, sorted by name, except for those with which Trimmers read the
-// stream. The list is complete, because a purge could otherwise remove the messages of an unlisted consumer.
+// listSubscriptions returns the stream's consumers, sorted by name. It omits the consumers that Trimmers use to read
+// the stream. The list must be complete, because a purge could otherwise remove the messages of an unlisted consumer.
 func (t *Trimmer) listSubscriptions() (subs []subscription, err error) {
 	err = t.withStream(func(ctx context.Context, s jetstream.Stream) error {
 		isListed := make(map[string]bool)
@@ -113,7 +113,8 @@ func (t *Trimmer) pull(consumer string, maxMessages, maxBytes int, f func(m *nat
 			f(m, info.Sequence)
 			continue
 		}
-		// A status ends the pull. In a cluster it can overtake the messages, so wait for all that the server has sent.
+		// A status ends the pull. In a cluster the status can overtake messages, so wait for every message that the
+		// server has sent.
 		unsentCount, err := strconv.Atoi(m.Header.Get("Nats-Pending-Messages"))
 		switch status := m.Header.Get("Status"); {
 		case err == nil:

@@ -5,7 +5,7 @@
 // is larger than store.max_bytes by a reserve (see [Configure]). A [Trimmer] makes room while the reserve takes the new
 // messages:
 //
-//  1. It polls the size of the stream, the more often the less room is left (trimmer.go).
+//  1. It polls the size of the stream, more often as the stream fills up (trimmer.go).
 //  2. JetStream reports a backlog only in messages, not in bytes. Once the stream is half full, the Trimmer reads the
 //     headers of the stored messages and records their sizes in a ledger (ledger.go).
 //  3. When the stream is over its limit, the Trimmer repeatedly selects the oldest messages of the owner with the

@@ -19,8 +19,8 @@ const (
 	// maxPurgeMessages and maxPurgeBytes are the approximate size of one purge. The stream stores no messages while it
 	// is being purged, so a long purge would delay all publishers.
 	maxPurgeMessages, maxPurgeBytes = 10_000, 16 << 20
-	// deleteBatchSize is the number of messages that deleteUnneeded examines at a time. It purges a subject that has at
-	// least minPurgeMessages of them, and deletes the others one by one.
+	// deleteBatchSize is the number of messages that deleteUnneeded examines at a time. If at least minPurgeMessages of
+	// them share a subject, it purges that subject. It deletes the other messages one by one.
 	deleteBatchSize, minPurgeMessages = 512, 16
 )
 
@@ -35,8 +35,8 @@ type dropper struct {
 	storedSeqsByPage map[uint64][]uint64
 }
 
-// drop drops the messages that p selects. It first deletes those that no other subscription can need, which makes most
-// of the room at a cost that does not depend on the number of subscriptions.
+// drop drops the messages that p selects. It first deletes the messages that no other subscription can need. This step
+// frees most of the space, and its cost does not depend on the number of subscriptions.
 func (t *Trimmer) drop(p *plan) error {
 	d := dropper{Trimmer: t, subs: p.subs, cutsBySub: make(map[string]*cut), storedSeqsByPage: make(map[uint64][]uint64)}
 	for i := range p.cuts {
@@ -114,7 +114,7 @@ func purgeSteps(segments []segment) (lastSeqs []uint64) {
 	return lastSeqs
 }
 
-// deleteUnneeded deletes those of the messages that no subscription needs once the plan is carried out.
+// deleteUnneeded deletes each of the given messages if no subscription needs it once the plan is carried out.
 func (d *dropper) deleteUnneeded(batch []storedMessage) error {
 	seqsBySubject := make(map[string][]uint64)
 	for _, m := range batch {

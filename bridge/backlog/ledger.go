@@ -67,9 +67,9 @@ func (f *filterSizes) forget(seq uint64) {
 	}
 }
 
-// ledger records the sizes of the stored messages for each subject filter that a subscription has. Its memory depends
-// on the number of filters, not on the number of messages or subjects. It does not notice that a message is deleted, so
-// its sizes are upper bounds.
+// ledger records the sizes of the stored messages for each subscribed subject filter. Its memory use depends on the
+// number of filters, not on the number of messages or subjects. It does not notice that a message is deleted, so its
+// sizes are upper bounds.
 type ledger struct {
 	sizesByFilter   map[string]*filterSizes
 	wildcardFilters []*filterSizes
@@ -82,7 +82,8 @@ type ledger struct {
 }
 
 // track makes the ledger record the filters of subs, and forgets everything that these subscriptions do not need.
-// firstSeq is the first sequence in the stream. track raises the floors in subs to what is known to be dropped.
+// firstSeq is the first sequence in the stream. track raises the floors in subs to cover the messages that are known to
+// be dropped.
 func (l *ledger) track(subs []subscription, firstSeq uint64) {
 	floors, droppedSeqs := make(map[string]uint64), make(map[string]uint64)
 	for i := range subs {

@@ -8,14 +8,16 @@ import (
 
 const (
 	// ReserveBytes is how much larger the stream is than its limit. The reserve must hold what publishers send while
-	// room is being made. That depends on their speed and not on the limit, so the reserve has a fixed size.
+	// room is being made. That amount depends on the publish rate and not on the limit, so the reserve has a fixed
+	// size.
 	ReserveBytes = 256 << 20
 	// maxSlackBytes bounds how far below its limit a stream is trimmed.
 	maxSlackBytes = 64 << 20
 )
 
 // Configure prepares a stream's configuration for a [Trimmer]. cfg.MaxBytes must be the stream's limit. Configure adds
-// the reserve to it, and makes the stream reject new messages instead of deleting old ones if the reserve is used up.
+// the reserve to cfg.MaxBytes. When the reserve is used up, the stream rejects new messages instead of deleting old
+// ones.
 func Configure(cfg *jetstream.StreamConfig) {
 	cfg.Discard = jetstream.DiscardNew
 	if cfg.MaxBytes > 0 {

@@ -9,7 +9,7 @@ import (
 type plan struct {
 	subs []subscription // all subscriptions of the stream
 	cuts []cut
-	// backlogBytesByOwner holds the owners that lose messages, and the size of their backlogs before that.
+	// backlogBytesByOwner maps each owner that loses messages to the size of its backlog before the drop.
 	backlogBytesByOwner map[string]int64
 	// needsNewLedger is true if the ledger no longer describes the stream well enough to rely on the plan.
 	needsNewLedger bool
@@ -29,7 +29,8 @@ type holding struct {
 	sizes                          *filterSizes
 	floor, deliveredSeq            uint64 // the lowest of the subscriptions that have a backlog
 	unackedCount, undeliveredCount int64  // the sums of the subscriptions
-	// bytes holds the size of the backlog in each segment of sizes. allBytes holds its sum over all owners.
+	// bytes holds the size of the backlog in each segment of sizes. allBytes holds the same sizes, summed over all
+	// owners.
 	bytes, allBytes []int64
 	droppedCount    int // the number of segments that the plan drops
 }
@@ -45,8 +46,8 @@ func (h *holding) addSubscription(s *subscription) {
 }
 
 // measure sets h.bytes and returns the sum. JetStream does not tell which of the delivered messages are unacked, or
-// which messages have expired. measure assumes that the remaining messages are the newest and as large as the largest,
-// so no mix of sizes makes a backlog look smaller than it is.
+// which messages have expired. measure assumes that the remaining messages are the newest ones, and that each is as
+// large as the largest message. It therefore never underestimates a backlog, whatever the mix of sizes.
 func (h *holding) measure() (sum int64) {
 	segments, maxSize := h.sizes.segments, int64(0)
 	for _, s := range segments {
@@ -161,8 +162,8 @@ func measureBacklogs(l *ledger, subs []subscription) (backlogs []*ownerBacklog, 
 // messages of the owner whose remaining backlog is the largest.
 func newPlan(l *ledger, subs []subscription, m measurement) *plan {
 	backlogs, neededBytes := measureBacklogs(l, subs)
-	// If the backlogs do not account for the stream's size, it has messages that no subscription needs or that the
-	// ledger lacks.
+	// If the backlogs do not account for the stream's size, some stored messages are either unneeded or missing from
+	// the ledger.
 	p := &plan{subs: subs, backlogBytesByOwner: make(map[string]int64), needsNewLedger: neededBytes < m.bytes-m.slack()/2}
 	// neededBytes is an estimate, so reduce it by the same factor as the stream. The sum of the backlogs is an upper
 	// bound, so no message is dropped once that sum fits.

@@ -14,7 +14,7 @@ import (
 type PurgeResult struct {
 	// Count is the number of acked messages.
 	Count uint64
-	// HasMore is true if the call ran out of time. LastSeq is the argument with which the next call continues.
+	// HasMore is true if the call ran out of time. To continue, pass LastSeq to the next call.
 	HasMore bool
 	LastSeq uint64
 }
@@ -23,7 +23,8 @@ type PurgeResult struct {
 // clients hold. A lastSeq of 0 stands for the stream's last sequence. No other consumer is affected. Purge stops after
 // about timeLimit.
 //
-// Later messages stay. Purge may pull and requeue some of them if lastSeq is given or a client consumes meanwhile.
+// Later messages stay. If lastSeq is given or a client consumes during the call, Purge may pull and requeue some of
+// them.
 func Purge(b *broker.Broker, client *stream.Client, streamName, consumer string, lastSeq uint64, timeLimit time.Duration) (PurgeResult, error) {
 	d := dropper{
 		Trimmer:         New(Config{Stream: streamName, Broker: b, Client: client, Owner: func(*jetstream.ConsumerInfo) string { return "" }}),

@@ -34,8 +34,8 @@ type storedMessage struct {
 // readHeaders calls f with the messages after the sequence seq and up to lastSeq, in order and at most batchSize at a
 // time. f must not retain the slice. The bodies are not transferred.
 //
-// Reading also deletes the messages that no subscription needs, because JetStream checks that on each delivery. Such
-// messages remain when a subscription with a long backlog is deleted.
+// Reading also deletes the messages that no subscription needs, because JetStream checks on each delivery whether the
+// message is still needed. Such messages remain when a subscription with a long backlog is deleted.
 func (t *Trimmer) readHeaders(seq, lastSeq uint64, batchSize int, f func([]storedMessage) error) error {
 	if seq >= lastSeq {
 		return nil
@@ -75,7 +75,7 @@ func (t *Trimmer) readHeaders(seq, lastSeq uint64, batchSize int, f func([]store
 
 // storedSize returns the bytes that a message takes in the stream, given its delivery without the body.
 func storedSize(m *nats.Msg) int64 {
-	// JetStream appends this header. A publisher can have set an earlier one.
+	// JetStream appends this header. A publisher may have set an earlier header with the same name.
 	sizeText := message.LastHeaderValue(m.Header, nats.MsgSize)
 	bodySize, _ := strconv.ParseInt(sizeText, 10, 64) // The text is a number unless the headers are malformed.
 	return int64(m.Size()-len(m.Reply)-len(nats.MsgSize+": \r\n")-len(sizeText)) + bodySize + recordOverheadBytes

@@ -28,8 +28,8 @@ type throttle struct {
 	seed           maphash.Seed
 
 	mu sync.Mutex
-	// busyUntil holds, for each sender, when its earlier messages are paid for at the throttled rate, in Unix
-	// nanoseconds. The index is a hash of the sender, which bounds the memory. It is guarded by mu.
+	// busyUntil holds, for each sender, the time at which its earlier messages would finish sending at the throttled
+	// rate, in Unix nanoseconds. The index is a hash of the sender, which bounds the memory. It is guarded by mu.
 	busyUntil [4096]int64
 }
 

@@ -18,7 +18,7 @@ import (
 
 const (
 	// maxFillBytesPerSecond is the highest rate at which publishers are assumed to fill the stream. The next poll is
-	// due before the stream could overflow at that rate, and within the following bounds.
+	// due before the stream could overflow at that rate. The following constants bound the poll interval.
 	maxFillBytesPerSecond            = 2 << 30
 	minPollInterval, maxPollInterval = 10 * time.Millisecond, 10 * time.Second
 	// retryDelay is the pause after an error, or after trimming has found no messages to drop.
@@ -88,7 +88,7 @@ func New(cfg Config) *Trimmer {
 	}
 }
 
-// Start starts the goroutines. There are two, so that senders can be throttled while trimming takes long.
+// Start starts the goroutines. There are two, so that senders can be throttled during a long trim.
 func (t *Trimmer) Start() {
 	t.cfg.Client.StartGoroutine(t.pollLoop)
 	t.cfg.Client.StartGoroutine(t.trimLoop)

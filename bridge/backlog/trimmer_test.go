@@ -16,7 +16,7 @@ import (
 )
 
 // floods lists ways in which eve sends several times the size of the store. Meanwhile alice has a backlog of 100 small
-// messages on /topic/shared/alice, which is the oldest and often the longest in messages.
+// messages on /topic/shared/alice. Her backlog is the oldest, and often has the most messages.
 var floods = map[string]func(d *deployment){
 	"own topic": func(d *deployment) {
 		d.leaveSubscriptions("eve", "/topic/eve")

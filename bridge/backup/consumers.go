@@ -21,8 +21,8 @@ import (
 // readConsumers returns the consumers of a topic stream that belong in a backup. Each is positioned before its oldest
 // unacked message. Call it before the snapshot of the messages, so that no position is ahead of the snapshot.
 //
-// JetStream can include the consumers in a snapshot, but then fails if any of them is deleted meanwhile or is on a
-// server that is down. Clients cause both with ordinary replays.
+// JetStream can include the consumers in a snapshot, but the snapshot then fails if a consumer is deleted meanwhile or
+// is on a server that is down. Ordinary replays by clients can cause both failures.
 func (n *Node) readConsumers(ctx context.Context, streamName string) (consumers []server.SnapshotConsumerState, err error) {
 	names, err := n.listNames("CONSUMER.NAMES." + streamName)
 	if err != nil {

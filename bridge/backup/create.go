@@ -71,7 +71,8 @@ func (n *Node) Create(ctx context.Context, w io.Writer) (Summary, error) {
 }
 
 // saveTransactions saves the redo stream, and selects the records to restore: those that existed when the backup began
-// and still exist after the snapshot. A record that has gone was finished, so the later snapshots have its messages.
+// and still exist after the snapshot. If a record is gone, its transaction has finished, so the later snapshots have
+// the transaction's messages.
 func (c *creation) saveTransactions(ctx context.Context) (err error) {
 	if c.Transactions, c.LastRedoSequence, err = c.cfg.Redo.ListRecords(); err != nil {
 		return err
@@ -98,8 +99,9 @@ func (c *creation) saveTransactions(ctx context.Context) (err error) {
 	return err
 }
 
-// listNames returns the sorted names of streams or consumers that a JetStream API subject lists. It includes all that
-// exist during the whole call. The pages overlap, because a deletion shifts the later names to earlier pages.
+// listNames returns the sorted names of streams or consumers that a JetStream API subject lists. The result includes
+// every name that exists during the whole call. The pages overlap, because a deletion shifts the later names to earlier
+// pages.
 func (n *Node) listNames(subject string) (names []string, err error) {
 	const overlap = 64
 	for offset := 0; ; {
@@ -133,7 +135,8 @@ func (c *creation) saveStream(ctx context.Context, name string) error {
 	for attempt := 1; ; attempt++ {
 		s, err := c.streams.FindStream(name)
 		if err == nil {
-			// Only on a single server does a snapshot record each unacked message, which makes it worth one attempt.
+			// On a single server, try once to include the consumers in the snapshot. Only there does a snapshot record
+			// each unacked message.
 			info := s.CachedInfo()
 			isClustered := info.Cluster != nil && info.Cluster.Name != ""
 			err = c.trySaveStream(ctx, &info.Config, isClustered || attempt > 1)

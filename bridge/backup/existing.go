@@ -18,7 +18,7 @@ import (
 // maxListedConflicts limits the destinations that an error names.
 const maxListedConflicts = 5
 
-// existingStream is a stream of the server that has the name of a stream in the backup.
+// existingStream is a stream on the server with the same name as a stream in the backup.
 type existingStream struct {
 	config jetstream.StreamConfig
 	// content says what would be lost with the stream, such as "3 messages". It is empty if nothing would.

@@ -62,7 +62,8 @@ func (n *Node) receiveFile(r io.Reader) (_ *file, err error) {
 	if err != nil {
 		return nil, fmt.Errorf("creating a temporary file for the backup: %w", err)
 	}
-	// Where an open file can be removed, even a crash does not leave it behind. Elsewhere, close removes it.
+	// If the OS allows it, remove the file while it is open, so that a crash cannot leave it behind. Otherwise, close
+	// removes it.
 	_ = os.Remove(temp.Name())
 	f := &file{temp: temp}
 	size, err := io.Copy(writerFunc(func(p []byte) (int, error) {

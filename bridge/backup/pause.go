@@ -166,8 +166,8 @@ func (n *Node) checkAllNodesRunning(ctx context.Context) error {
 }
 
 // waitForNodesToCatchUp waits until each node of an embedded cluster reports that its replicas are current. The leader
-// of a restored stream cannot tell: it can miss a replica's first request for the messages, and then reports the empty
-// replica as current until that asks again 5 s later.
+// of a restored stream is not a reliable source, because it can miss a replica's first request for the messages. The
+// leader then reports the empty replica as current until the replica asks again 5 s later.
 //
 // The wait ends with a warning after timeout, because a node may be behind in a stream that was not restored.
 func (n *Node) waitForNodesToCatchUp(ctx context.Context, timeout time.Duration) error {

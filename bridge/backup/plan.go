@@ -20,7 +20,7 @@ import (
 )
 
 const (
-	// fileOverheadBytes is how much more than its subject, headers and body a message needs in a stream on disk. A
+	// fileOverheadBytes is the space that a message needs on disk in addition to its subject, headers and body. A
 	// message without headers needs fileHeaderLengthBytes less.
 	fileOverheadBytes, fileHeaderLengthBytes = 34, 4
 	// maxSequencesInMemory limits the range of sequences of a stream in memory, which records each deleted message.

@@ -32,7 +32,8 @@ type restoration struct {
 	replace bool
 	planned []*plannedStream // sorted by kind
 	// replaced holds the planned streams, and the redo stream even if the backup lacks it. An old redo record would
-	// change the restored queues, and an old deduplication ID would suppress a transaction that they lack.
+	// change the restored queues, and an old deduplication ID would suppress a transaction that is missing from those
+	// queues.
 	replaced []*plannedStream
 	summary  Summary
 }
@@ -43,8 +44,8 @@ type restoration struct {
 // the redo stream.
 //
 // A stream that has messages or durable subscriptions is overwritten only if replace is true. Otherwise the error
-// matches ErrRefused, as it does if the backup needs other settings. A damaged backup gives ErrInvalid. After any
-// error, the streams that were restored so far are deleted.
+// matches ErrRefused. Restore also returns ErrRefused if the backup needs different server settings. A damaged backup
+// gives ErrInvalid. After any error, the streams that were restored so far are deleted.
 func (n *Node) Restore(ctx context.Context, source io.Reader, replace bool) (Summary, error) {
 	ctx, end, err := n.begin(ctx)
 	if err != nil {
@@ -119,8 +120,8 @@ func (r *restoration) restorePolicy() error {
 
 func (r *restoration) restoreStreams(ctx context.Context) error {
 	queues, others := r.planned[:r.summary.Queues], r.planned[r.summary.Queues:]
-	// These streams are deleted first. A topic may be stored in another stream than it was when the backup was made,
-	// and recovery must not apply an old redo record to a restored queue.
+	// These streams are deleted first. A topic may have moved to a different stream since the backup was made. Also,
+	// recovery must not apply an old redo record to a restored queue.
 	err := parallel.Try(ctx, maxParallelRequests, r.replaced[len(queues):], func(_ context.Context, s *plannedStream) error {
 		return r.deleteExisting(s)
 	})

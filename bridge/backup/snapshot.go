@@ -26,7 +26,7 @@ const (
 	maxSequence = 1 << 60
 )
 
-// errSnapshotFormat means that a snapshot does not start as those of nats-server 2.15 do.
+// errSnapshotFormat means that a snapshot does not start in the format of nats-server 2.15.
 var errSnapshotFormat = errors.New("the snapshot has an unknown format")
 
 // snapshotReader reads a snapshot. Call consumers first, and then messages.
@@ -116,8 +116,8 @@ func skipRemovedMessages(state *server.ConsumerState, lastRemoved uint64) {
 }
 
 // rewindToOldestUnacked makes a consumer deliver everything from its oldest unacked message again. A replicated
-// consumer needs this, because it forgets which messages were requeued when its leader changes, and would deliver them
-// only after the ack wait.
+// consumer forgets which messages were requeued when its leader changes. Without the rewind, it would deliver them only
+// after the ack wait.
 func rewindToOldestUnacked(state *server.ConsumerState) {
 	if len(state.Pending) > 0 {
 		state.AckFloor.Stream = slices.Min(slices.Collect(maps.Keys(state.Pending))) - 1

@@ -31,8 +31,8 @@ const (
 // permanentSubjects maps the streams that store /topic destinations to the subject that they always have.
 var permanentSubjects = map[string]string{"TOPICS": "_natstomp.topics", "DURABLE_TOPICS": "_natstomp.durable_topics"}
 
-// hasOwnName reports whether a backup includes a stream of this name, if natstomp uses it. Locks, leases, health
-// probes and the times at which subscriptions were last attached are not included.
+// hasOwnName reports whether a stream with this name belongs in a backup, assuming that natstomp uses the stream.
+// Locks, leases, health probes and the times at which subscriptions were last attached are not included.
 func hasOwnName(name string) bool {
 	return bridge.IsQueueOrStoreName(name) || permanentSubjects[name] != "" || name == sessionqueue.StreamName || name == redo.StreamName
 }
@@ -126,9 +126,9 @@ func coversSubject(patterns []string, subject string) bool {
 	return slices.ContainsFunc(patterns, func(pattern string) bool { return router.Covers(pattern, subject) })
 }
 
-// widestDurableSubjects returns the widest subjects that allowed durable subscriptions can give a stream, among those
-// with the same first token as subject. The subjects of a stream must not overlap, so the server merges the filters of
-// overlapping subscriptions.
+// widestDurableSubjects returns the widest subjects that a stream can get from the allowed durable subscriptions. The
+// result applies to subjects with the same first token as subject. The subjects of a stream must not overlap, so the
+// server merges the filters of overlapping subscriptions.
 func (n *Node) widestDurableSubjects(subject string) []string {
 	firstToken, _, _ := strings.Cut(subject, ".")
 	var filters []string

@@ -125,7 +125,7 @@ const writeBufferSize = 256 << 10
 func (b *Broker) connectEmbedded(serverOpts *server.Options) error {
 	// Reusing a reply subject for the next request is faster, but a second PubAck for the old request would then
 	// complete the new request. A NATS config file can cause a second PubAck, by adding a leaf node or an account that
-	// has a stream of the same name. So can a change of leader in a cluster.
+	// has a stream of the same name. A leader change in a cluster can also cause a second PubAck.
 	b.DataConn.requests.canReuseReplySubjects = b.cfg.Embedded.ConfigFile == "" && !b.IsCluster()
 	for r, c := range b.conns() {
 		opts := append(b.commonOptions(Role(r)), nats.InProcessServer(readAheadProvider{b.srv}), nats.WriteBufferSize(writeBufferSize))

@@ -102,9 +102,9 @@ func (b *Broker) checkMajority() error {
 		ErrNoMajority, reachable-1, b.ClusterSize()-1, needed-1)
 }
 
-// ElectionTimeLeft returns how much longer streams may lack a leader because a node of the embedded cluster has just
-// become unreachable, or 0. JetStream ignores requests to such a stream, so callers should try again when that time is
-// over. The result is always 0 unless WatchCluster is running.
+// ElectionTimeLeft returns how much longer streams may lack a leader after a node of the embedded cluster became
+// unreachable. It returns 0 if no node was lost recently. JetStream ignores requests to such a stream, so callers
+// should try again when that time is over. The result is always 0 unless WatchCluster is running.
 func (c *Conn) ElectionTimeLeft() time.Duration {
 	lostAt := c.nodeLostAt.Load()
 	if lostAt == nil {

@@ -26,7 +26,7 @@ const (
 	// routePingInterval.
 	routePingInterval        = 2 * time.Second
 	maxRoutePingsOutstanding = 3
-	// The server dials an unreachable node once a second, and logs one of routeAttemptsPerLogRecord failures.
+	// The server dials an unreachable node once a second, and logs one in every routeAttemptsPerLogRecord failures.
 	routeAttemptsPerLogRecord = 60
 	// systemUser is the user name of Broker.SystemConn. anonymousUser is the identity of native clients that send
 	// no credentials.
@@ -72,8 +72,9 @@ func addClusterOptions(opts *server.Options, cfg config.Cluster, name string) (e
 func addClusterUsers(opts *server.Options) {
 	isLoginRequired := len(opts.Users) > 0
 	if opts.DontListen {
-		// A server that does not listen for clients never opens its routes. It listens on a free loopback port instead,
-		// where it accepts only the passwords that this process generates.
+		// A server that does not listen for clients never opens its routes. If the client port should be closed, the
+		// server therefore listens on a free loopback port, where it accepts only the passwords that this process
+		// generates.
 		opts.DontListen, opts.Host, opts.Port, opts.Cluster.NoAdvertise = false, "127.0.0.1", server.RANDOM_PORT, true
 		opts.Users, opts.Nkeys, opts.NoAuthUser, isLoginRequired = nil, nil, "", true
 	}

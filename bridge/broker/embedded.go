@@ -214,8 +214,8 @@ func (l *serverLogAdapter) Debugf(format string, v ...any)  { l.write(slog.Level
 func (l *serverLogAdapter) Tracef(string, ...any)           {}
 
 // harmlessWarning matches the warnings that need no action. The generated passwords of natstomp's own connections cause
-// the first. A cluster node logs the second for each consumer when it stops, and later recovers the consumer from its
-// Raft log.
+// the first warning. A cluster node logs the second warning for each consumer when it stops, and later recovers the
+// consumer from its Raft log.
 var harmlessWarning = regexp.MustCompile(`^Plaintext passwords|^Failed to install snapshot .*: store is closed$`)
 
 // Warnf logs a warning of the embedded server. Harmless warnings are logged at debug level.

@@ -21,7 +21,8 @@ const (
 	fastBatchCommit  = ".2.$FI"
 )
 
-// fastBatchReportPrefix is how the reports start that the server sends before the final response to a fast batch.
+// fastBatchReportPrefix is the prefix of progress reports. The server sends them before the final response to a fast
+// batch.
 var fastBatchReportPrefix = []byte(`{"type":`)
 
 var fastBatchCountKey = []byte(`,"count":`)

@@ -57,8 +57,8 @@ func (b *Broker) DeleteWatermark(stream string) error {
 	return writeWatermarks(b.storeDir, DeliveryWatermarks{MaxDeliveredSeqByStream: maxDeliveredSeqs})
 }
 
-// RecordStream adds a stream to the file of highest delivered sequences, now and when the Broker stops, so that the
-// next start notices if the stream is missing. Use it for streams that natstomp never deletes. It is a no-op unless the
+// RecordStream adds a stream to the file of highest delivered sequences, now and when the Broker stops. The next start
+// then notices if the stream is missing. Use it for streams that natstomp never deletes. It is a no-op unless the
 // embedded server of a single node stores new streams in files.
 func (b *Broker) RecordStream(stream string) error {
 	if b.storeDir == "" || b.IsShared() || b.Storage() != jetstream.FileStorage {

@@ -9,7 +9,7 @@ import (
 	"github.com/natstomp/natstomp/bridge/stream"
 )
 
-// congestionDelay is the shortest pause of a Reader whose user's selectors have too much work.
+// congestionDelay is the shortest pause of a Reader while its user's selectors are overloaded.
 const congestionDelay = 50 * time.Millisecond
 
 // candidate is a message that is delivered if it matches the selector.

@@ -24,7 +24,7 @@ const (
 	// maxMissedReports is the number of intervals without a report after which a node is down. Intervals are counted
 	// instead of timed, so that a node that was suspended does not declare all others down when it resumes.
 	maxMissedReports = 3
-	// transientProblemTimeout is how long a problem that normally ends by itself may last before it becomes a warning.
+	// transientProblemTimeout is the delay before a warning about a problem that normally resolves itself.
 	transientProblemTimeout = 30 * time.Second
 	// metaGroupName is the name of the Raft group that holds JetStream's metadata.
 	metaGroupName = "_meta_"

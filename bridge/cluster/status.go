@@ -42,7 +42,7 @@ type Problem struct {
 	isTransient bool // the problem normally ends by itself
 }
 
-// unknownNamePrefix precedes the peer ID in the name of a member whose real name no running node has heard. JetStream
+// unknownNamePrefix plus the peer ID is used as a member's name if no running node knows the real name. JetStream
 // stores only the IDs.
 const unknownNamePrefix = "unknown-"
 

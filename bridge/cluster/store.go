@@ -12,8 +12,8 @@ import (
 )
 
 const (
-	// A node of a cluster inspects its store every minInspectInterval, or less often if it has so many streams that
-	// inspectIntervalPerStream is longer. While the store is empty or not healthy, it waits only half as long.
+	// A cluster node inspects its store periodically. The interval is inspectIntervalPerStream times the number of
+	// streams, but at least minInspectInterval. While the store is empty or not healthy, the interval is halved.
 	minInspectInterval       = 2 * time.Second
 	inspectIntervalPerStream = 5 * time.Millisecond
 )
@@ -26,7 +26,8 @@ type Store struct {
 	FreeBytes  int64 `json:"free_bytes"`
 	TotalBytes int64 `json:"total_bytes"`
 	// StreamCount is the number of streams of which the node holds a replica, and LeadingCount the number that it
-	// leads. NotCurrentCount is the number of streams whose replica, or that of a consumer, is behind or missing.
+	// leads. NotCurrentCount is the number of streams for which the stream's replica or a consumer's replica is behind
+	// or missing.
 	StreamCount     int `json:"streams"`
 	LeadingCount    int `json:"leading"`
 	NotCurrentCount int `json:"not_current"`
@@ -34,8 +35,9 @@ type Store struct {
 	IsCurrent bool `json:"current"`
 	// IncompleteCount is the number of streams that the node leads and that have fewer replicas than configured.
 	IncompleteCount int `json:"incomplete"`
-	// ReplicaPeerIDs identifies the other nodes that hold replicas of the streams that the node leads. An ID that is
-	// not a member shows that those streams have yet to be moved, even if the other fields predate the removal.
+	// ReplicaPeerIDs identifies the other nodes that hold replicas of the streams that the node leads. If one of these
+	// nodes is no longer a member, its replicas have yet to be moved. This check works even if the other fields predate
+	// the node's removal.
 	ReplicaPeerIDs []string `json:"replica_peers"`
 }
 

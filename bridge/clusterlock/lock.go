@@ -1,5 +1,5 @@
-// Package clusterlock provides locks that exclude all nodes on the same NATS server. They protect operations for which
-// JetStream has no compare-and-swap, such as a change to a stream's configuration.
+// Package clusterlock implements locks that provide mutual exclusion among all nodes on the same NATS server. They
+// protect operations for which JetStream has no compare-and-swap, such as a change to a stream's configuration.
 //
 // This package is not a supported API and may change in any release.
 package clusterlock

@@ -198,15 +198,15 @@ func (c *chooser) pushMatch(f *filter, e *entry) {
 	c.wake(f)
 }
 
-// wake lets the best idle consumer of f look for a message. If it finds one, next wakes another.
+// wake lets the best idle consumer of f look for a message. If it finds a message, chooser.next wakes another consumer.
 func (c *chooser) wake(f *filter) {
 	if len(f.idle) > 0 {
 		f.idle[0].moveTo(&c.ready)
 	}
 }
 
-// takeUnchecked returns a filter and the entries for which its match function is needed, or nil. The caller evaluates
-// it, on any goroutine, and passes the matching entries to setMatches.
+// takeUnchecked returns a filter and the entries for which its match function is needed, or nil. The caller runs that
+// function, on any goroutine, and passes the matching entries to setMatches.
 func (c *chooser) takeUnchecked() (*filter, []*entry) {
 	for len(c.uncheckedFilters) > 0 {
 		f := c.uncheckedFilters[0]
@@ -238,8 +238,8 @@ func (c *chooser) setMatches(f *filter, matches []*entry) {
 	delete(c.checkingFilters, f)
 }
 
-// findCheckToAwait returns a filter that is being evaluated and may give e to a consumer that comes before k, or nil.
-// The selectors of other users never delay k.
+// findCheckToAwait returns a filter whose running evaluation k must wait for, or nil. k must wait if the filter may
+// give e to a consumer that comes before k. The selectors of other users never delay k.
 func (c *chooser) findCheckToAwait(k *consumer, e *entry) *filter {
 	for f := range c.checkingFilters {
 		if f.user == k.user && len(f.idle) > 0 && compareConsumers(f.idle[0], k) < 0 && f.mayFindBefore(e) {

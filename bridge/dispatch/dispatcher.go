@@ -32,12 +32,13 @@ const (
 	maxStartDelay, remoteStartDelay = time.Second, 250 * time.Millisecond
 	// pollInterval is how often a dispatcher checks a condition that no event announces.
 	pollInterval = 100 * time.Millisecond
-	// maxPendingRequeues is the capacity of dispatcher.requeues. Beyond it, later messages may pass requeued ones.
+	// maxPendingRequeues is the capacity of dispatcher.requeues. If that channel is full, later messages may overtake
+	// requeued ones.
 	maxPendingRequeues = 2_048
 )
 
-// The reasons why a dispatcher stops. After the last two, its messages may belong to other clients, and a nack would
-// take them away.
+// The reasons why a dispatcher stops. After errNotRenewed or errConsumerGone, other clients may hold the dispatcher's
+// messages, and a nack would take the messages away from those clients.
 var (
 	errUnused       = errors.New("the queue has no consumers")
 	errLeaseLost    = errors.New("the lease has expired")
@@ -239,7 +240,7 @@ func (d *dispatcher) serve() {
 }
 
 // checkSelectors evaluates the filters for new messages. A user whose selectors have used up their share of the time
-// gets a separate goroutine, so that they delay only that user's consumers.
+// gets a separate goroutine, so that those selectors delay only that user's consumers.
 func (d *dispatcher) checkSelectors() {
 	for f, entries := d.takeUnchecked(); f != nil; f, entries = d.takeUnchecked() {
 		account := d.openAccount(f)
@@ -360,8 +361,8 @@ func (d *dispatcher) handleJoin(k *consumer, inbox string, r *request) {
 		}
 	}
 	if k == nil {
-		// A consumer that may not read all dead letters cannot be exclusive, because it would hide those from the
-		// others.
+		// A consumer that may not read all dead letters cannot be exclusive, because it would hide the unreadable
+		// messages from the other consumers.
 		k = &consumer{user: r.Options.User, priority: r.Options.Priority, isExclusive: r.Options.IsExclusive && len(r.Options.DeniedOrigins) == 0, sentCount: r.Received}
 		d.join(r.Consumer, k, f, r.Held)
 	}

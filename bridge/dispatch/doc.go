@@ -4,8 +4,8 @@
 // The subscriptions of a plain queue pull from the queue's JetStream consumer. Once one of them needs a feature of this
 // package, they all get their messages from a dispatcher instead. The dispatcher pulls from the same JetStream
 // consumer, keeps a window of waiting messages, and passes each message on with its ack subject. Acks, nacks and
-// transactions still go straight to JetStream. A dispatcher therefore holds nothing that its loss would take away:
-// JetStream redelivers its window after the ack wait.
+// transactions still go straight to JetStream. Losing a dispatcher therefore loses no messages: JetStream redelivers
+// its window after the ack wait.
 //
 // The parts are:
 //

@@ -31,7 +31,7 @@ type groupState struct {
 	// messages if isOrdered is set.
 	root      group
 	isOrdered bool // the queue has an exclusive consumer, or had one last
-	// blockedConsumer has the highest priority among the consumers that root has blocked since it changed, or is nil.
+	// blockedConsumer is the highest-priority consumer that root has blocked since root last changed, or nil.
 	blockedConsumer *consumer
 }
 
@@ -95,8 +95,8 @@ func (g *group) blocks(e *entry, f *filter) bool {
 	return first < e.sequence
 }
 
-// mustWaitForMissing reports whether k must wait for a missing message of the whole queue before it gets e. It also
-// waits while a consumer with a higher priority does, because that consumer may want e next.
+// mustWaitForMissing reports whether k must wait for a missing message of the whole queue before it gets e. k also
+// waits while a consumer with a higher priority is waiting, because that consumer may want e next.
 func (c *chooser) mustWaitForMissing(k *consumer, e *entry) bool {
 	if blocked := c.blockedConsumer; blocked != nil && blocked.list != nil && blocked.priority > k.priority {
 		return true
@@ -166,7 +166,7 @@ func (c *chooser) releaseGroup(g *group) {
 	c.markChanged(g)
 }
 
-// yieldToActive frees g for the exclusive consumer once its owner holds none of its messages.
+// yieldToActive frees g for the exclusive consumer once the current owner holds no messages of g.
 func (c *chooser) yieldToActive(g *group) {
 	if c.active != nil && g.owner != nil && g.owner != c.active && g.heldCount == 0 {
 		c.releaseGroup(g)
@@ -264,8 +264,8 @@ func (c *chooser) forget(r *record) {
 	}
 }
 
-// setHeld records that of its first receivedCount deliveries, and of those by previous dispatchers, k still holds only
-// the given sequences.
+// setHeld records that k still holds only the given sequences. This applies to the first receivedCount deliveries to k,
+// and to deliveries by previous dispatchers.
 func (c *chooser) setHeld(k *consumer, receivedCount uint64, held []uint64) {
 	slices.Sort(held)
 	k.held = slices.DeleteFunc(k.held, func(r *record) bool {
@@ -313,7 +313,7 @@ func (c *chooser) markStored(sequence, groupID uint64) {
 	}
 }
 
-// evict removes a message from the window that the caller requeues, and that is due again at returnAt.
+// evict removes a message from the window. The caller requeues the message, which is due again at returnAt.
 func (c *chooser) evict(e *entry, returnAt time.Time, isUnwanted bool) {
 	r := &record{sequence: e.sequence, group: e.group, missingSince: returnAt}
 	if isUnwanted {
@@ -348,8 +348,8 @@ func (c *chooser) blockers(maxCount int) (sequences []uint64) {
 	return sequences
 }
 
-// prune must be called periodically. JetStream had no message to redeliver at drainedAt, so prune stops waiting for
-// messages that had been missing for missingTimeout by then. It also drops unused groups. Idle groups, and
+// prune must be called periodically. drainedAt is a time at which JetStream had no message to redeliver. prune stops
+// waiting for messages that had been missing for missingTimeout by then. It also drops unused groups. Idle groups, and
 // unwanted messages that were set aside, may each take a quarter of freeBytes.
 func (c *chooser) prune(drainedAt time.Time, missingTimeout time.Duration, freeBytes int) {
 	maxRecords := max(freeBytes/4/recordBytes, minOptionalRecords)

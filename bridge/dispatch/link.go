@@ -49,8 +49,8 @@ const (
 	kindFlush  = "flush"  // requeue the window, and fetch nothing for Duration
 )
 
-// request is a message to a dispatcher. The limits are totals since the consumer subscribed or joined, so a lost
-// request is made up for by the next. The reply subject of a consumer's request is its current inbox.
+// request is a message to a dispatcher. The limits are totals since the consumer subscribed or joined, so the next
+// request makes up for a lost one. The reply subject of a consumer's request is its current inbox.
 type request struct {
 	Kind       string        `json:"kind"`
 	Consumer   string        `json:"consumer,omitempty"`
@@ -130,8 +130,8 @@ func (l *Link) send(r request) {
 // Outstanding returns how many more messages the dispatcher may send.
 func (l *Link) Outstanding() int { return int(max(l.countLimit, l.received) - l.received) }
 
-// Grant allows the dispatcher to send the given number of messages and bytes, in place of what is outstanding. The
-// last message may exceed the bytes. Small increases are not sent, unless the consumer has a priority.
+// Grant allows the dispatcher to send the given number of messages and bytes. The grant replaces any remaining credit.
+// The last message may exceed the byte limit. Small increases are not sent, unless the consumer has a priority.
 func (l *Link) Grant(count, bytes int) {
 	outstanding, outstandingBytes := l.Outstanding(), int(l.byteLimit)-int(l.receivedBytes)
 	needsCount := count > outstanding && (count >= 2*outstanding || l.Options.Priority != 0)
@@ -214,8 +214,9 @@ func (l *Link) Leave(requeued []uint64) {
 	l.waitForDispatcher()
 }
 
-// waitForDispatcher waits up to confirmTimeout until the dispatcher has handled the requests so far. Otherwise it could
-// still choose this consumer for messages that are requeued or sent afterwards, and other messages would pass those.
+// waitForDispatcher waits up to confirmTimeout until the dispatcher has handled the requests so far. Otherwise the
+// dispatcher could still assign newly sent or requeued messages to this consumer, and other messages would overtake
+// them.
 func (l *Link) waitForDispatcher() {
 	if q := l.member.queue; l.isJoined && q.node.cfg.Broker.ControlConn.IsConnected() {
 		ctx, cancel := context.WithTimeout(q.node.ctx, confirmTimeout)

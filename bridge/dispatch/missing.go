@@ -20,7 +20,7 @@ type storedMessage struct{ sequence, groupID uint64 }
 // sequenceRange includes both first and last.
 type sequenceRange struct{ first, last uint64 }
 
-// needsScan reports whether messages that must be delivered in order may be missing without the chooser knowing.
+// needsScan reports whether the chooser may be unaware of missing messages that must be delivered in order.
 func (d *dispatcher) needsScan() bool {
 	return d.gapEndSeq > d.scannedSeq && (d.isOrdered || len(d.groups) > 0)
 }

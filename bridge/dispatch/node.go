@@ -27,7 +27,7 @@ const (
 	maxMissedHeartbeats = 4
 	// retryDelay is the delay after a failed attempt to take the lease, to start, or to pull.
 	retryDelay = 500 * time.Millisecond
-	// maxQueuesPerMessage keeps notices within the server's max_payload, and so does maxAcksPerRequest.
+	// maxQueuesPerMessage and maxAcksPerRequest keep notices and requests within the server's max_payload.
 	maxQueuesPerMessage, maxAcksPerRequest = 500, 1_000
 	// maxUnseenMessages limits the messages for which a node remembers deliveries that did not reach a client.
 	maxUnseenMessages = 100_000
@@ -111,7 +111,8 @@ type queue struct {
 // notice tells the other nodes which queues this node uses in dispatched mode.
 type notice struct {
 	Node string `json:"node"`
-	// Queues maps a queue's key to the ID of its dispatcher if that runs on the sending node, and otherwise to "".
+	// Queues maps a queue's key to the ID of its dispatcher. The ID is "" unless the dispatcher runs on the sending
+	// node.
 	Queues map[string]string `json:"queues,omitempty"`
 	// Stopped is the key of a queue whose dispatcher has stopped.
 	Stopped string `json:"stopped,omitempty"`
@@ -231,7 +232,8 @@ func (n *Node) dispatchedQueue(stream, consumer string) *queue {
 	return nil
 }
 
-// wake wakes the queue's goroutine and members. The caller holds Node.mu, as for setDispatcherID and enable.
+// wake wakes the queue's goroutine and members. The caller holds Node.mu. setDispatcherID and enable also require that
+// lock.
 func (q *queue) wake() {
 	select {
 	case q.changed <- struct{}{}:
@@ -379,7 +381,7 @@ func (n *Node) TakeUnseenCount(info *message.DeliveryInfo) uint64 {
 }
 
 // NotifyRequeue must be called before deliveries are nacked without a delay. Their dispatchers, if any, then hold back
-// later messages until these have returned.
+// later messages until the nacked messages have returned.
 func (n *Node) NotifyRequeue(ackSubjects []string) {
 	for len(ackSubjects) > 0 {
 		info, _ := message.ParseAckSubject(ackSubjects[0])

@@ -23,8 +23,8 @@ const (
 	maxPullMessages, maxPullBytes = 1_024, 1 << 20
 	// pullExpiry is how long a pull waits for a message.
 	pullExpiry = 2 * time.Second
-	// Unwanted messages are set aside for minSetAsideTime. They return one per setAsideSpacing, so that any number of
-	// them causes a limited load and leaves time for new messages.
+	// Unwanted messages are set aside for minSetAsideTime. One message returns every setAsideSpacing. This limits the
+	// load however many there are, and leaves time for new messages.
 	minSetAsideTime, setAsideSpacing = 5 * time.Second, time.Millisecond
 	// The messages that a node sets aside for one user return at setAsideBytesPerSecond, over all queues. Each counts
 	// as at least minSetAsideBytes.
@@ -59,7 +59,8 @@ type window struct {
 	setAsideBatches []setAsideBatch
 
 	// A gap in the consumer sequence means that another client got messages. The stream is then scanned from scannedSeq
-	// up to gapEndSeq, to find those that are missing. hasNoGap is true from the next first delivery on.
+	// up to gapEndSeq, to find those that are missing. After a gap, hasNoGap is false until a message arrives that is
+	// not a redelivery.
 	lastConsumerSeq, lastSeq, scannedSeq, gapEndSeq uint64
 	hasNoGap, isScanning                            bool
 	nextScanAt                                      time.Time
@@ -325,7 +326,7 @@ func (d *dispatcher) recordSequences(info *message.DeliveryInfo) {
 		d.scannedSeq = max(d.scannedSeq, info.Sequence)
 	}
 	d.lastConsumerSeq, d.lastSeq = info.ConsumerSequence, max(d.lastSeq, info.Sequence)
-	// JetStream sends the redeliveries that are due first, in the order in which they became due.
+	// JetStream sends due redeliveries before new messages, in the order in which they became due.
 	if info.DeliveryCount == 1 {
 		d.drainedAt = d.now
 	} else if info.Sequence == d.lastSwapped {
@@ -404,7 +405,8 @@ func (d *dispatcher) maintainWindow() {
 	})
 }
 
-// handleInfo drops the messages up to ackFloor, which were purged. It lets native consumers have the unwanted ones.
+// handleInfo drops the messages up to ackFloor, which were purged. It lets native consumers have the unwanted messages
+// that remain in the window.
 func (d *dispatcher) handleInfo(ackFloor uint64, hasNativeConsumer bool) {
 	for _, e := range d.waiting {
 		if e.sequence <= ackFloor {

@@ -106,15 +106,15 @@ type Subscription struct {
 	Owner string
 	// ClientID is the client-id that is part of the subscription's name. It may be empty.
 	ClientID string
-	// Topic is the route of the topic. It is the zero value if no destination maps to the subscription's subject any
-	// more, because the configuration has changed.
+	// Topic is the route of the topic. It is the zero value if a configuration change has left the subscription's
+	// subject without a destination.
 	Topic    router.Route
 	Selector string
 	// Expires is how long the subscription may have no subscriber before NATS deletes it. 0 means no limit.
 	Expires   time.Duration
 	CreatedAt time.Time
-	// LastAttachedAt is the latest time at which a client is known to have been attached. It is up to
-	// Config.RefreshInterval too early while a client is attached, and if that client's node has crashed.
+	// LastAttachedAt is the latest time at which a client is known to have been attached. While a client is attached,
+	// or after that client's node has crashed, the value can lag by up to Config.RefreshInterval.
 	LastAttachedAt time.Time
 	// Backlog counts the stored messages that the subscription has not acked. Selector and Topic.Filter are applied on
 	// delivery, so it includes the messages that they will skip.

@@ -25,8 +25,8 @@ import (
 const (
 	// An account may use 1/shareDivisor of the time of shared goroutines, in bursts of up to maxBurst.
 	shareDivisor, maxBurst = 20, 2 * time.Millisecond
-	// An account's selectors may skip skippedBytesPerProcessor of stored messages a second for each processor. It may
-	// be ahead of that rate by maxSkipBurst.
+	// For each processor, an account's selectors may skip skippedBytesPerProcessor bytes of stored messages per second.
+	// The account may be ahead of that rate by maxSkipBurst.
 	skippedBytesPerProcessor, maxSkipBurst = 32 << 20, 100 * time.Millisecond
 	// maxWaiters is the number of waiting calls of Run at which an account is congested.
 	maxWaiters = 4
@@ -107,8 +107,8 @@ type Account struct {
 	scheduler *Scheduler
 	user      string
 	openCount atomic.Int32
-	// debtEnd is the time, as returned by Scheduler.now, at which the account will have earned the time that it has
-	// used on shared goroutines.
+	// debtEnd is the time, as returned by Scheduler.now, at which the account will have earned back the time that it
+	// has used on shared goroutines.
 	debtEnd     atomic.Int64
 	skipDebtEnd atomic.Int64  // like debtEnd, but for the bytes passed to ChargeSkipped
 	queuedBytes atomic.Int64  // the total size of the waiting and running jobs
@@ -141,8 +141,8 @@ func (a *Account) Close() {
 	}
 }
 
-// HasBacklog reports whether a job is waiting or running. A caller that must keep its work in order calls Enqueue
-// instead of TryRun for as long as that is the case.
+// HasBacklog reports whether a job is waiting or running. While it returns true, a caller that must keep its work in
+// order calls Enqueue instead of TryRun.
 func (a *Account) HasBacklog() bool { return a != nil && a.queuedBytes.Load() > 0 }
 
 // IsCongested reports whether several calls of Run are waiting, or ChargeSkipped would return a delay. A caller should

@@ -209,8 +209,8 @@ func (s *Set) Remove(m Member) (isEmpty bool) {
 	return s.audiences.isEmpty()
 }
 
-// remove removes a receiver with a selector. It also removes the selector, the filter and the group that no other
-// receiver uses.
+// remove removes a receiver with a selector. It also removes the selector, the filter and the group if no other
+// receiver uses them.
 func (x *selectorIndex) remove(m Member) {
 	f := &m.filter.value
 	g := &f.group.value
@@ -267,7 +267,8 @@ func (s *Set) dispatchToGroup(d *delivery, g *group) {
 	}
 }
 
-// enqueue leaves the delivery of m to the queue of g's account, for the current filters with an id from firstID on.
+// enqueue adds a job to the queue of g's account. The job delivers m to the current filters whose id is at least
+// firstID.
 func (s *Set) enqueue(m *nats.Msg, meta message.Metadata, g *group, firstID uint64) {
 	// The job keeps only the range of ids. Keeping filters would also keep the memory of subscriptions that have ended.
 	lastID := g.lastFilterID.Load()

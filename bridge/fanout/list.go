@@ -3,8 +3,8 @@ package fanout
 import "sync/atomic"
 
 // list holds values in the order in which they were added. Adding and removing take constant time on average, and
-// reading takes no lock. The caller serializes add, remove and isEmpty; all may run at the same time as those. The zero
-// value is an empty list.
+// reading takes no lock. The caller serializes add, remove and isEmpty. The method all may run concurrently with them.
+// The zero value is an empty list.
 //
 // add appends in place, beyond the end of the slice that a reader may hold. remove leaves a gap, and copies the
 // remaining elements when more than half of the slots are gaps.

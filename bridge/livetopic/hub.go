@@ -53,7 +53,7 @@ func New(cfg Config) *Hub { return &Hub{cfg: cfg, topicsBySubject: make(map[stri
 func (h *Hub) DroppedGroupMessageCount() uint64 { return h.droppedGroupMessageCount.Load() }
 
 // ArrivalCounts returns, for each subject that has a subscriber outside a queue group, the number of messages that have
-// arrived since the first of them subscribed. The caller owns the map.
+// arrived since the first such subscriber subscribed. The caller owns the map.
 func (h *Hub) ArrivalCounts() map[string]uint64 {
 	h.mu.Lock()
 	defer h.mu.Unlock()

@@ -1,9 +1,9 @@
 // Package markers deletes the markers of transactions, and keeps them out of the counters that operators see.
 //
 // A transaction stores a marker in each stream that it writes to (see package redo). The marker has to be there,
-// because only writes to one stream are atomic. It takes a sequence number, and JetStream has no other count of the
-// messages that a stream has stored. A [Ledger] therefore records how many markers were deleted from each stream, in a
-// small stream that all nodes share.
+// because only writes to one stream are atomic. Each marker uses up a sequence number, and the sequence is JetStream's
+// only count of the messages that a stream has stored. A [Ledger] therefore records how many markers were deleted from
+// each stream, in a small stream that all nodes share.
 //
 // Nothing but statistics depends on the ledger. If it cannot be written, or a node crashes between deleting markers and
 // recording them, those markers count as messages that were stored and removed.
@@ -33,9 +33,9 @@ const (
 	subjectPrefix = "_natstomp.markers."
 	// ledgerTimeout limits each read or update of the ledger, so that its failure delays nothing else for long.
 	ledgerTimeout = 2 * time.Second
-	// retryDelay is how long Delete does not ask the ledger again after it has not responded.
+	// retryDelay is how long Delete skips the ledger after a request to the ledger got no response.
 	retryDelay = 250 * time.Millisecond
-	// deletionTimeout is how long a deletion counts as running if its node does not record its end.
+	// deletionTimeout is how long a deletion counts as running if the deleting node never records that it has finished.
 	deletionTimeout = 30 * time.Second
 	// pruneInterval is the shortest time between two searches for the entries of deleted streams.
 	pruneInterval = 10 * time.Minute
@@ -50,8 +50,8 @@ type Entry struct {
 	StreamCreatedAt int64 `json:"created"`
 	// DeletedCount is the number of deleted markers.
 	DeletedCount uint64 `json:"deleted"`
-	// DeleterCount is the number of nodes that are deleting markers that DeletedCount does not include yet. A node can
-	// crash meanwhile, so the number is valid only until DeletersExpireAt, which is in Unix seconds.
+	// DeleterCount is the number of nodes that are deleting markers. DeletedCount does not include those markers yet. A
+	// node can crash meanwhile, so the number is valid only until DeletersExpireAt, which is in Unix seconds.
 	DeleterCount     int   `json:"deleters,omitempty"`
 	DeletersExpireAt int64 `json:"deleters_expire,omitempty"`
 	// IsStale is true if DeletedCount may be too low, because the ledger did not respond or a deletion has not ended.
@@ -86,8 +86,8 @@ func NewLedger(b *broker.Broker) *Ledger {
 }
 
 // Delete deletes the markers whose IDs match one of the patterns from a stream, and records their number. A missing
-// stream is not an error. If the ledger does not respond, for example during an election, Delete returns ErrUnavailable
-// if canWait is true. In all other cases it deletes the markers even if it cannot record that.
+// stream is not an error. If canWait is true and the ledger does not respond, for example during an election, Delete
+// returns ErrUnavailable. Otherwise it deletes the markers even if it cannot record their number.
 func (l *Ledger) Delete(streamName string, idPatterns []string, canWait bool) (err error) {
 	ctx, cancel := context.WithTimeout(context.Background(), ledgerTimeout)
 	defer cancel()

@@ -30,7 +30,7 @@ func DeadLetterHeaders(h nats.Header, reason, sourceDestination string) nats.Hea
 	return headers
 }
 
-// RedriveHeaders returns the headers with which a dead letter returns to the queue that it was last moved from. If the
+// RedriveHeaders returns the headers for moving a dead letter back to the queue that it was last moved from. If the
 // message first came from another destination, it remains a dead letter of that destination.
 func RedriveHeaders(h nats.Header) nats.Header {
 	headers := UserHeaders(h)
@@ -40,8 +40,9 @@ func RedriveHeaders(h nats.Header) nats.Header {
 	return headers
 }
 
-// MoveHeaders returns the headers with which an operator moves a message to another queue. A dead letter remains one,
-// so that only the readers of its original destination receive it. A possible duplicate remains flagged.
+// MoveHeaders returns the headers with which an operator moves a message to another queue. A dead letter stays marked
+// as a dead letter, so that only the readers of its original destination receive it. A possible duplicate remains
+// flagged.
 func MoveHeaders(h nats.Header) nats.Header {
 	headers := UserHeaders(h)
 	for _, name := range [...]string{deadLetterFromHeader, deadLetterReasonHeader, deadLetterFirstHeader, PossibleDuplicateHeader} {

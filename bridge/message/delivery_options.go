@@ -26,7 +26,7 @@ type DeliveryOptions struct {
 	// ConsumerPriority orders the consumers of a queue. A consumer receives messages only while those with a higher
 	// value have no room.
 	ConsumerPriority int
-	// IsExclusive asks for all messages of a queue. One of the consumers that ask gets them, and the others get none.
+	// IsExclusive asks for all messages of a queue. If several consumers set it, only one of them receives messages.
 	IsExclusive bool
 	// MaxPriority, if positive, makes a queue deliver messages in the order of their priority header. Higher values of
 	// that header count as MaxPriority.

@@ -40,8 +40,8 @@ const (
 	stompDueHeader = "x-due"
 )
 
-// PossibleDuplicateHeader is the NATS header of a transaction's message that was stored by recovery, and of which an
-// earlier copy may have been consumed. STOMP clients receive such a message with redelivered:true.
+// PossibleDuplicateHeader is the NATS header that recovery sets on a transaction's message if an earlier copy may have
+// been consumed. STOMP clients receive such a message with redelivered:true.
 const PossibleDuplicateHeader = "Nats-Stomp-Redelivered"
 
 // BatchPositionHeader is the NATS header of a transaction's message that was stored in a fast batch. Its value is the

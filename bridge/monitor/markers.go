@@ -14,12 +14,12 @@ import (
 	"github.com/natstomp/natstomp/bridge/stream"
 )
 
-// storageOverheadBytes is how much more than its subject and body a message needs in a stream on disk. If it has
-// headers, it needs headerOverheadBytes in addition to their lines.
+// storageOverheadBytes is the disk space that a stored message needs besides its subject and body. A message with
+// headers also needs headerOverheadBytes plus the size of the header lines.
 const storageOverheadBytes, headerOverheadBytes = 30, 16
 
 // setCounts sets the figures of a queue from the state of its stream. The stream holds markerCount markers of
-// transactions, and entry says how many more were deleted from it. No figure counts them.
+// transactions, and entry says how many more were deleted from it. All figures exclude markers.
 func (q *Queue) setCounts(s *jetstream.StreamState, markerCount uint64, entry markers.Entry) {
 	q.MessageCount, q.lastSeq = s.Msgs-min(markerCount, s.Msgs), s.LastSeq
 	removedCount := s.LastSeq - s.Msgs
@@ -64,7 +64,8 @@ func (m *Monitor) keepTotalsFromFalling(list Listing, startedAt time.Time) {
 }
 
 // countMessages sets the figures of the listed queues. The listing is enough for a stream that certainly holds no
-// marker. Each marker has a subject of its own, so that is true if it is empty, or has several messages on one subject.
+// marker. Each marker has a unique subject, so a stream holds no marker if it is empty, or if it has several messages
+// and only one subject.
 func (m *Monitor) countMessages(ctx context.Context, queues []Queue) error {
 	apiCallGroup, ctx := errgroup.WithContext(ctx)
 	apiCallGroup.SetLimit(maxConcurrentAPICalls)

@@ -61,8 +61,8 @@ type Queue struct {
 	// TotalStoredCount counts the messages added since Created. TotalRemovedCount counts those that were acked, expired
 	// or purged.
 	TotalStoredCount, TotalRemovedCount uint64
-	// HasInexactTotals is true if both may be too high, because the ledger of markers did not respond or markers were
-	// being deleted. Otherwise they are at least as high as in all earlier results that were exact.
+	// HasInexactTotals is true if both totals may be too high, because the ledger of markers did not respond or markers
+	// were being deleted. Otherwise they are at least as high as in all earlier results that were exact.
 	HasInexactTotals bool
 	// StoredPerSecond and RemovedPerSecond are the messages stored and removed per second.
 	StoredPerSecond, RemovedPerSecond float64

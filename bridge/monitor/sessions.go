@@ -17,7 +17,8 @@ const sessionStreamTimeout = 4 * time.Second
 
 // SessionTotals is the state of all session queues together.
 type SessionTotals struct {
-	// Queue describes their shared stream as if it were one queue. It has no Channel, Consumer or OldestMessageAt.
+	// Queue describes the stream of the session queues as if it were one queue. It has no Channel, Consumer or
+	// OldestMessageAt.
 	Queue
 	// QueueCount is the number of session queues that hold messages.
 	QueueCount int

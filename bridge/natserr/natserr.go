@@ -19,7 +19,7 @@ import (
 
 const checkCluster = `run "natstomp cluster status" and "natstomp status" to see what is down`
 
-// explanation replaces the JetStream errors with the given codes, and the given errors.
+// explanation holds the text that replaces the errors in errs and the JetStream errors listed in codes.
 type explanation struct {
 	codes []int
 	errs  []error
@@ -60,8 +60,8 @@ var explanations = []explanation{
 	},
 }
 
-// apiErrorPattern matches the text of a *jetstream.APIError. The description ends with the text, or at a parenthesis
-// that the surrounding text has opened.
+// apiErrorPattern matches the text of a *jetstream.APIError. The description runs to the end of the text, or to a
+// closing parenthesis that belongs to the surrounding text.
 var apiErrorPattern = regexp.MustCompile(`(?:nats: )+API error: code=\d+ err_code=(\d+) description=((?:[^()\n]|\([^()\n]*\))*)`)
 
 // ExplainText returns text with each error of NATS replaced by its explanation. For a JetStream error that has no

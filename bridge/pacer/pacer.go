@@ -61,7 +61,8 @@ func (p *Pacer) Do(byteCount int, publish func()) {
 	if byteCount >= minLargeMessageBytes {
 		w = &p.large
 	}
-	// Less than flushBytes can stay in use without a round trip, so no message may need more than the rest.
+	// Just under flushBytes can stay in use without triggering a round trip. A message must therefore fit into the rest
+	// of the window.
 	flushBytes := w.size / 4
 	weight := min(int64(byteCount+messageOverheadBytes), w.size-flushBytes)
 	if !w.room.TryAcquire(weight) {

@@ -59,7 +59,7 @@ func (s *Set) Run(ctx context.Context, systemConn *nats.Conn, nodeName, token st
 }
 
 // add records an announcement, which replaces the node's previous token, and removes expired tokens. The node receives
-// its own announcements too, so that happens even while it is alone.
+// its own announcements too, so expired tokens are removed even if no other node is running.
 func (s *Set) add(body []byte, now time.Time) {
 	if len(body) <= sha256.Size {
 		return

@@ -86,8 +86,8 @@ func Decode(text string) (a Arguments) {
 // FromStream returns the arguments with which a queue was created, and its current overrides.
 func FromStream(cfg *jetstream.StreamConfig) Arguments { return Decode(cfg.Metadata[MetadataKey]) }
 
-// OverriddenBy returns a with the fields that are set in other replaced. Some fields are replaced together, because
-// they determine the same thing: the length limits with Overflow, and Expires with AutoDelete.
+// OverriddenBy returns a copy of a, overwritten with each field that is set in other. Some fields are replaced
+// together, because they determine the same thing: the length limits with Overflow, and Expires with AutoDelete.
 func (a Arguments) OverriddenBy(other Arguments) Arguments {
 	if other.HasLengthLimit() {
 		a.MaxLength, a.MaxLengthBytes, a.Overflow = other.MaxLength, other.MaxLengthBytes, ""
@@ -112,7 +112,8 @@ func (a Arguments) RejectsOverflow() bool { return a.HasLengthLimit() && a.Overf
 // DropsOverflow reports whether the queue has a length limit at which it drops its oldest messages.
 func (a Arguments) DropsOverflow() bool { return a.HasLengthLimit() && a.Overflow != RejectPublish }
 
-// BySettingName returns the arguments that are set as text, by their keys in queues.settings. The result is not nil.
+// BySettingName returns the text of each argument that is set, keyed by its name in queues.settings. The result is not
+// nil.
 func (a Arguments) BySettingName() map[string]string {
 	values := make(map[string]string)
 	add := func(name string, isSet bool, value any) {

@@ -13,7 +13,7 @@ type Settings struct {
 	MaxLength, MaxLengthBytes int64
 	Overflow                  string
 	// IsExclusive makes all consumers exclusive. IsPrioritized keeps the queue dispatched, so that consumer priorities
-	// apply without a switch. MaxPriority, if not 0, takes precedence over that of clients.
+	// apply without a switch. MaxPriority, if not 0, takes precedence over the value that clients request.
 	IsExclusive, IsPrioritized bool
 	MaxPriority                int
 	// IdleExpiry is the idle time after which the queue is deleted with its messages. 0 means never.
@@ -34,8 +34,8 @@ type Settings struct {
 }
 
 // Arguments returns the arguments in effect for a queue that has these settings and the given stored arguments. The
-// overrides take precedence over the settings, and the settings over the creator's arguments. A declared queue has no
-// arguments of a client.
+// overrides take precedence over the settings, and the settings over the creator's arguments. A declared queue ignores
+// the arguments of clients.
 func (s Settings) Arguments(stored Arguments) Arguments {
 	configured := Arguments{
 		MessageTTL: s.MaxAge, MaxLength: s.MaxLength, MaxLengthBytes: s.MaxLengthBytes, Overflow: s.Overflow,
@@ -67,7 +67,8 @@ func (s Settings) Arguments(stored Arguments) Arguments {
 func (s Settings) StreamMaxBytes(o Overrides) int64 { return override(s.MaxBytes, o.MaxBytes) }
 
 // Expiry returns the idle time after which the queue is deleted, or 0 for never. requested is the time that a client
-// asked for, or 0. If both the settings and a client have one, the shorter time applies, except with HasOwnExpiry.
+// asked for, or 0. If both the settings and a client set an expiry, the shorter one applies, unless HasOwnExpiry is
+// set.
 func (s Settings) Expiry(requested time.Duration, o Overrides) time.Duration {
 	switch {
 	case s.IsDeclared:

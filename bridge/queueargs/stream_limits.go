@@ -7,8 +7,8 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 )
 
-// minSpareBytes is the room that a queue must have under a lower size limit while it receives messages. It is more than
-// the nodes can store between the check and the update.
+// minSpareBytes is the room that must remain free if a queue's size limit is lowered while the queue receives messages.
+// It is more than the nodes can store between the check and the update.
 const minSpareBytes = 256 << 20
 
 // CanSetMaxBytes reports whether a stream keeps all its messages if its size limit becomes maxBytes. canGrow is true if
@@ -23,7 +23,7 @@ func CanSetMaxBytes(info *jetstream.StreamInfo, maxBytes int64, canGrow bool) bo
 // current state of the stream, or nil if cfg is for a new one.
 //
 // A queue that rejects overflow must not lose messages. It therefore keeps its higher limit in JetStream if lowering
-// that is not safe (see CanLowerLimit). natstomp's own check then enforces MaxLength (see package queuelength).
+// the limit is not safe (see CanLowerLimit). natstomp's own check then enforces MaxLength (see package queuelength).
 func (a Arguments) ApplyMaxLength(cfg *jetstream.StreamConfig, existing *jetstream.StreamInfo) {
 	limit := cmp.Or(a.MaxLength, -1)
 	if existing != nil && a.RejectsOverflow() && IsLower(limit, existing.Config.MaxMsgsPerSubject) &&
@@ -36,7 +36,7 @@ func (a Arguments) ApplyMaxLength(cfg *jetstream.StreamConfig, existing *jetstre
 // IsLower reports whether limit is stricter than other. A value below 1 means no limit.
 func IsLower(limit, other int64) bool { return limit > 0 && (other <= 0 || limit < other) }
 
-// CanLowerLimit reports whether a stream that uses the given amount of a limit can safely be given that limit.
+// CanLowerLimit reports whether it is safe to lower a limit of a stream, given the stream's current usage.
 //
 // When a limit is lowered, JetStream deletes the oldest messages that exceed it, whatever the discard policy. The
 // stream must therefore be far enough from the limit, and idle, so that it cannot pass the limit before the update.

@@ -166,8 +166,8 @@ func (e *Editor) Change(ctx context.Context, route router.Route, patch func(*que
 	return e.finish(route, info, result)
 }
 
-// applyPatch changes cfg, and describes the effects in result. It leaves both alone if the queue already has the
-// values, as it does when an update is repeated after its response was lost.
+// applyPatch changes cfg, and describes the effects in result. If the queue already has the values, applyPatch changes
+// neither cfg nor result. That happens when an update is repeated after a lost response.
 func (e *Editor) applyPatch(
 	ctx context.Context, route router.Route, patch func(*queueargs.Overrides), allowDrop bool,
 	current *jetstream.StreamInfo, cfg *jetstream.StreamConfig, result *Result,

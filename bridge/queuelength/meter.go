@@ -44,7 +44,7 @@ type Config struct {
 }
 
 // Meter measures one queue. It takes the limits from the stream each time, because the queue may have been recreated
-// with others. Its methods are safe for concurrent use, also by the Meters of several nodes.
+// with different limits. Its methods are safe for concurrent use, and several nodes may measure the same queue at once.
 type Meter struct {
 	cfg  Config
 	turn chan struct{} // capacity 1; held by the call that uses the following fields
@@ -63,7 +63,7 @@ type page struct {
 // New returns a Meter. It does not contact NATS.
 func New(cfg Config) *Meter { return &Meter{cfg: cfg, turn: make(chan struct{}, 1)} }
 
-// Free returns a lower bound on the room in the queue. The result is less than needed only if the room really is. A
+// Free returns a lower bound on the room in the queue. The result is at least needed if the queue has that much room. A
 // queue that drops overflow has unlimited room, unless mustNotDrop is set. If ctx ends first, the next call continues
 // the work.
 func (m *Meter) Free(ctx context.Context, needed window.Length, mustNotDrop bool) (free window.Length, err error) {
@@ -181,11 +181,12 @@ func (m *Meter) updatePages(ctx context.Context, state *jetstream.StreamState) e
 	return err
 }
 
-// findRemoved updates those of the pages from which messages have been removed since they were read. It stops when it
-// has found removedCount such messages, and returns the number that it has not found.
+// findRemoved updates each page whose messages have been partly or fully removed since the page was read. It stops when
+// it has found removedCount removed messages, and returns the number that it has not found.
 //
-// Usually the oldest messages are removed, so it tries them first; isOldest says that pages starts with those. It finds
-// the others by bisection, so that a client cannot have a long queue read again by letting one new message expire.
+// Usually the oldest messages are removed, so findRemoved checks them first. isOldest is true if pages starts with the
+// oldest messages. Other removals are found by bisection. Otherwise a client could force a reread of a long queue by
+// letting one new message expire.
 func (m *Meter) findRemoved(ctx context.Context, pages []page, removedCount int64, isOldest bool) (int64, error) {
 	if removedCount <= 0 || len(pages) == 0 {
 		return removedCount, nil

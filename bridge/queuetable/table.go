@@ -59,8 +59,8 @@ type Config[Q Queue] struct {
 	MaxQueues int
 	// UserShare is the fraction of MaxQueues that one owner may have (see share.Limit).
 	UserShare float64
-	// Evict deletes q from NATS and removes it from the Table. It fails if q is in use or not empty, or if owner is not
-	// empty and q belongs to someone else.
+	// Evict deletes q from NATS and removes it from the Table. It fails if q is in use or holds messages. If owner is
+	// set, Evict also fails if q has a different owner.
 	Evict func(q Q, owner string) error
 	// EvictionTimeout limits one search for a queue to evict.
 	EvictionTimeout time.Duration

@@ -21,10 +21,10 @@ const (
 	// minSafeIdleExpiry is the shortest idle expiry with which a queue is expected to outlast the redo records of its
 	// messages, even if their node crashes.
 	minSafeIdleExpiry = time.Minute
-	// exclusiveApplyTime is how long after the write of a record no other node can have started to recover it.
+	// exclusiveApplyTime is the period after a record is written during which no other node starts to recover it.
 	exclusiveApplyTime = minOrphanAge - time.Second
-	// maxApplyDelay is how long after the write of its record a part may be published without consulting the record
-	// again. Another node may complete the transaction meanwhile, but still keeps the markers at that time.
+	// maxApplyDelay is the period after a record is written during which its parts may be published without checking
+	// the record again. Another node may complete the transaction in this period, but does not delete the markers yet.
 	maxApplyDelay = multiNodeDedupMarkerRetention / 2
 	// maxAtomicBatchesPerTransaction limits the atomic batches that one transaction has in flight. Each of them costs a
 	// stream with one replica several milliseconds, so hundreds at once would stall the server for all clients.
@@ -119,8 +119,8 @@ func (rec *redoRecord) topicSend(p *part, i int) bridge.Send {
 }
 
 // noteProgress writes a progress note for each part whose marker does not reliably show its progress. A marker is
-// deleted with its queue. It is therefore enough only if the record will be deleted soon, and the queue will not. An
-// outdated note is always replaced, because recovery would trust it if the marker were lost.
+// deleted with its queue. The marker alone is therefore enough only if the record will be deleted soon and the queue
+// will not expire soon. An outdated note is always replaced, because recovery would trust it if the marker were lost.
 func (l *Log) noteProgress(ctx context.Context, rec *redoRecord, recordStays bool) error {
 	done, noteCount := make(chan error, len(rec.parts)), 0
 	for i, p := range rec.parts {

@@ -26,8 +26,8 @@ const (
 	maxCheckedRecordBytes = 1 << 30
 )
 
-// ListRecords returns the sorted IDs of the stored redo records, and a sequence that their stream had reached before
-// they were listed.
+// ListRecords returns the sorted IDs of the stored redo records. It also returns a sequence that the redo stream had
+// reached before the listing.
 func (l *Log) ListRecords() (ids []string, lastSequence uint64, err error) {
 	err = l.cfg.Bridge.Streams.Retry(func(ctx context.Context) error {
 		info, err := l.cfg.Bridge.Streams.StreamInfo(ctx, redoStreamName)
@@ -64,7 +64,7 @@ type RecordChecker struct {
 	data       bytes.Buffer
 }
 
-// NewRecordChecker returns a checker that accepts only records whose messages go to routes that isDestination accepts.
+// NewRecordChecker returns a checker. A record passes only if isDestination accepts the routes of all its messages.
 func NewRecordChecker(isDestination func(router.Route) bool) *RecordChecker {
 	return &RecordChecker{isDestination: isDestination, seenIDs: make(map[string]bool)}
 }

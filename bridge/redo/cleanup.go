@@ -37,7 +37,7 @@ const (
 
 // recordIDGenerator creates record IDs of the form <group>.<counter>, which sort in the order of their creation. A
 // group is the records that one process creates in one second. One request can delete all records of a group, and one
-// request per stream all their markers.
+// request per stream can delete all their markers.
 type recordIDGenerator struct {
 	startedAt    time.Time
 	processID    string
@@ -113,8 +113,8 @@ func (l *Log) runCleanup() {
 	}
 }
 
-// takeDueCleanups removes from l.pendingCleanups the groups in which no transaction was applied recently. If all
-// transactions of such a group are applied, it returns one cleanup for the whole group.
+// takeDueCleanups removes and returns the pending cleanups of each group that has no recently applied transaction. If
+// all transactions of such a group are applied, their cleanups are merged into one.
 func (l *Log) takeDueCleanups(now time.Time) (due []pendingCleanup) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -220,8 +220,8 @@ func (l *Log) deleteMarkers(idPatternsByStream map[string][]string, canWait bool
 	return firstErr
 }
 
-// purgeStaleDedupMarkers deletes the deduplication markers that an earlier process left in the streams of the embedded
-// server after it had deleted their records. It runs at startup, before any transaction.
+// purgeStaleDedupMarkers deletes leftover deduplication markers from the embedded server's streams. A marker is left
+// over if an earlier process deleted only its record. It runs at startup, before any transaction.
 func (l *Log) purgeStaleDedupMarkers(ctx context.Context) error {
 	scan, err := l.newRecoveryScan(ctx)
 	if err != nil {
@@ -234,7 +234,7 @@ func (l *Log) purgeStaleDedupMarkers(ctx context.Context) error {
 	staleMarkers := make(map[string][]string)
 	for _, info := range list.Streams {
 		name := info.Config.Name
-		// Each marker has its own subject, so a stream with several messages on a single subject has none.
+		// Each marker has its own subject, so a stream with several messages on a single subject has no markers.
 		if name == redoStreamName || info.State.NumSubjects <= 1 && info.State.Msgs != 1 {
 			continue
 		}

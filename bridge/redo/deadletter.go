@@ -19,8 +19,9 @@ import (
 const (
 	// maxDeadLetterBatchMessages and maxDeadLetterBatchBytes limit the dead letters that one transaction moves.
 	maxDeadLetterBatchMessages, maxDeadLetterBatchBytes = 100, 4 << 20
-	// maxQueuedDeadLetters limits the messages that wait to be moved to a dead-letter queue. An owner may add one only
-	// while it has fewer than there is room left, so one owner can take at most half of the room.
+	// maxQueuedDeadLetters limits the messages that wait to be moved to a dead-letter queue. An owner may add a message
+	// only while it has fewer queued messages than there are free slots. One owner can therefore fill at most half of
+	// the slots.
 	maxQueuedDeadLetters = 20_000
 	// maxConcurrentDeadLetterBatches limits how many owners have their dead letters moved at the same time.
 	maxConcurrentDeadLetterBatches = 4
@@ -52,8 +53,8 @@ type DeadLetter struct {
 	stream.Delivery
 	// SourceRoute is the destination of the subscription that received the message.
 	SourceRoute router.Route
-	// Owner is the user of the subscription, or empty (see package share). It owns a new dead-letter queue, unless the
-	// source is a queue that has an owner.
+	// Owner is the user of the subscription, or empty (see package share). This user owns a newly created dead-letter
+	// queue, unless the source is a queue that has an owner.
 	Owner string
 	// Reason is recorded in the headers of the dead letter.
 	Reason DeadLetterReason
@@ -232,7 +233,7 @@ func (l *Log) prepareDeadLetter(ctx context.Context, deadLetter DeadLetter, stre
 	if !ok {
 		return send, fmt.Errorf("the subject of message %d in stream %s does not map to a destination", info.Sequence, info.Stream)
 	}
-	// A target that a client has chosen may have become a bound queue since, which a transaction cannot write to.
+	// The target may have become a bound queue since the client chose it. Transactions cannot write to bound queues.
 	if target := l.targetOf(deadLetter); target != "" {
 		if route, err := l.cfg.Router.ParseQueueName(target); err == nil && route.Binding == nil {
 			dlq = route

@@ -100,8 +100,8 @@ func (l *Log) checkRoomForDedupIDs(tx Transaction) error {
 	return err
 }
 
-// countDedupIDs returns the number of stored IDs with the given first token. It creates a consumer for them, which
-// JetStream removes by itself, because the stream's info can count subjects only by listing them.
+// countDedupIDs returns the number of stored IDs with the given first token. The stream's info can count subjects only
+// by listing them, so countDedupIDs creates a consumer instead. JetStream removes that consumer automatically.
 func (l *Log) countDedupIDs(identityToken string) (count int, err error) {
 	err = l.cfg.Bridge.Streams.Retry(func(ctx context.Context) error {
 		consumer, err := l.cfg.Broker.JS.CreateConsumer(ctx, redoStreamName, jetstream.ConsumerConfig{

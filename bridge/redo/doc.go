@@ -1,7 +1,7 @@
-// Package redo makes operations atomic that span several JetStream streams, or that combine publishes with acks.
+// Package redo provides atomic operations that span several JetStream streams, or that combine publishes with acks.
 // JetStream's own atomic batches cover only publishes to one stream. The package is used for a COMMIT that sends to
-// several streams or combines SENDs with ACKs, and for moving a message to its dead-letter queue or another queue. On
-// a single node it also replaces atomic batches, which are slow there.
+// several streams or combines SENDs with ACKs, and for moving a message to its dead-letter queue or another queue. On a
+// single node it also replaces atomic batches, which are slow there.
 //
 // It works like a redo log. The messages of a [Transaction] for one stream are called a part. [Log.Commit] takes these
 // steps:
@@ -16,15 +16,17 @@
 //  4. A little later, delete the record, and after that the markers (cleanup.go).
 //
 // If a node fails after step 2, any node that finds the record (recover.go) stores what is missing (resume.go). A part
-// with a marker is finished. A fast batch without one may have stopped halfway, so recovery searches the stream for its
-// last message. Where a marker is not enough, a progress note beside the record says how much of a part is stored. If
-// recovery cannot rule out that a message was already stored and consumed, it flags the new copy as redelivered.
+// with a marker is finished. A fast batch without a marker may have stopped halfway, so recovery searches the stream
+// for its last message. Where a marker is not enough, a progress note beside the record says how much of a part is
+// stored. If recovery cannot rule out that a message was already stored and consumed, it flags the new copy as
+// redelivered.
 //
 // A part can still fail in step 3, for example because a native publisher has filled the queue. The transaction then
 // waits and is retried, and other transactions to that queue are rejected meanwhile (waiting.go).
 //
-// deadletter.go builds the transactions that move messages to dead-letter queues. mover.go builds those with which an
-// operator moves messages to another queue (move.go), or dead letters back to their queues (redrive.go).
+// deadletter.go builds the transactions that move messages to dead-letter queues. mover.go builds the transactions for
+// two operator actions: moving messages to another queue (move.go), and returning dead letters to their queues
+// (redrive.go).
 //
 // This package is not a supported API and may change in any release.
 package redo

@@ -97,7 +97,7 @@ func (l *Log) mayHaveDiscarded(queue *jetstream.StreamInfo, missing message.Deli
 	if max(created.MessageTTL, created.Overrides.MessageTTL) > 0 && inEffect.MessageTTL > 0 && time.Since(missing.StoredAt) >= inEffect.MessageTTL {
 		return true
 	}
-	// The size of the messages that were stored since is unknown, but their number is not.
+	// The number of messages stored after the missing message is known, but their size is not.
 	return inEffect.DropsOverflow() && (inEffect.MaxLengthBytes > 0 ||
 		queue.State.LastSeq >= missing.Sequence+uint64(inEffect.MaxLength))
 }

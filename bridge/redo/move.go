@@ -34,7 +34,7 @@ type MoveResult struct {
 	// MovedCount is the number of messages that were moved.
 	MovedCount int
 	// SkippedCount is the number of selected messages that stay where they are. Without Selection.IDs, Move counts
-	// those that are unacked or wait for redelivery, and Redrive those that cannot return to a queue.
+	// those that are unacked or wait for redelivery, and Redrive counts those that cannot return to a queue.
 	SkippedCount int
 	// MissingCount is the number of Selection.IDs whose messages were not in the queue.
 	MissingCount int
@@ -46,17 +46,17 @@ type MoveResult struct {
 }
 
 // Move moves messages from the queue channel to the end of the queue target, which it creates if necessary. The two
-// must differ, and neither may be a bound queue or a session queue. Move returns ErrNoSource if the first does not
-// exist.
+// queues must differ, and neither may be a bound queue or a session queue. Move returns ErrNoSource if the source queue
+// does not exist.
 //
 // The messages keep their order, headers, expiry and due time. Each ends up in exactly one of the queues, even if a
 // node fails or a client consumes meanwhile. Move skips messages that are unacked at a client, waiting for redelivery,
 // or set aside by a dispatcher.
 //
 // When ctx ends, Move finishes the current batch and returns. If the target refuses a message, for example with
-// stream.ErrQueueFull, Move returns that error after it has moved all earlier messages. After ErrCommitInDoubt, one
-// more batch than the result counts may be moved later. A target that would drop its oldest messages to make room
-// counts as full.
+// stream.ErrQueueFull, Move returns that error after it has moved all earlier messages. After ErrCommitInDoubt, the
+// result does not count the last batch, which may still be moved later. A target that would drop its oldest messages to
+// make room counts as full.
 func (l *Log) Move(ctx context.Context, channel string, target router.Route, selection Selection) (MoveResult, error) {
 	return l.moveFrom(ctx, selection, &moveSource{
 		channel: channel, movesAnyMessage: true,
@@ -77,7 +77,7 @@ type moveSource struct {
 	destinationOf func(nats.Header) (send bridge.Send, ok bool)
 	// movesAnyMessage is true if destinationOf accepts all messages.
 	movesAnyMessage bool
-	// isShared is true if the messages that destinationOf refuses belong to other queues, and do not count as skipped.
+	// isShared is true if the messages that destinationOf refuses belong to other queues. They do not count as skipped.
 	isShared bool
 
 	stream *jetstream.StreamInfo // the state at the start of the move
@@ -117,11 +117,11 @@ func (l *Log) moveFrom(ctx context.Context, selection Selection, sources ...*mov
 	return result, err
 }
 
-// commitMove commits a transaction whose acks and sends are the originals and the copies of the same messages, in the
-// same order. It returns the number of moved messages. After an error, it also returns the originals to requeue.
+// commitMove commits a transaction that acks the original messages and sends their copies. The acks and the sends are
+// in the same order. It returns the number of moved messages. After an error, it also returns the originals to requeue.
 //
-// If the transaction fails, commitMove tries its halves. It thus fills the target as far as possible, and skips only
-// those messages that another transaction has moved, for example one of a node that crashed.
+// If the transaction fails, commitMove tries each half separately. It thus fills the target as far as possible, and
+// skips only those messages that another transaction has moved, for example a crashed node's transaction.
 func (l *Log) commitMove(tx Transaction) (movedCount int, unmoved []stream.Delivery, err error) {
 	err = l.Commit(tx)
 	switch {
@@ -144,7 +144,8 @@ func (l *Log) commitMove(tx Transaction) (movedCount int, unmoved []stream.Deliv
 	return movedCount + secondCount, unmoved, err
 }
 
-// splitMove splits a transaction of commitMove in half. It has either no deduplication IDs, or one for each message.
+// splitMove splits a transaction of commitMove in half. The transaction has either no deduplication IDs, or one for
+// each message.
 func splitMove(tx Transaction) (first, second Transaction) {
 	first, second = tx, tx
 	n := len(tx.Acks) / 2

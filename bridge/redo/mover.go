@@ -17,8 +17,8 @@ import (
 )
 
 const (
-	// maxDispatcherSuspension is how long the consumers of a dispatched queue pause if a node fails while it moves
-	// messages out of it. It is well above the time that the admin API allows for one call of Move or Redrive.
+	// maxDispatcherSuspension is how long the consumers of a dispatched queue pause if a node fails during a move from
+	// that queue. It is well above the time that the admin API allows for one call of Move or Redrive.
 	maxDispatcherSuspension = 10 * time.Second
 	// minRemainingDelay is how far in the future a postponed message must be due for moveDelayed to take it. No client
 	// may receive the message before its move is committed.
@@ -31,7 +31,7 @@ const (
 // mover moves messages out of one queue.
 //
 // It fetches them from the queue's consumer, as a subscription does, so that no client can receive a message that is
-// being moved. It holds the messages that it passes over until the end, or it would fetch them again.
+// being moved. It keeps skipped messages unacked until the move ends, so that it does not fetch them again.
 type mover struct {
 	*moveSource
 	log      *Log
@@ -42,7 +42,7 @@ type mover struct {
 
 	// chosen holds the sequences of the chosen messages that have not been seen yet. It is nil if all are selected.
 	chosen map[uint64]bool
-	// lastSeq is the highest sequence to move, and deliveredSeq the highest that the consumer is known to have reached.
+	// lastSeq is the highest sequence to move. deliveredSeq is the highest that the consumer is known to have reached.
 	lastSeq, deliveredSeq uint64
 	// maxRedeliveries is an upper bound on the requeued messages that come before the next new one.
 	maxRedeliveries int
@@ -238,9 +238,9 @@ func remainingDelay(h nats.Header) time.Duration {
 	return max(time.Until(time.UnixMilli(message.DueTimeMillis(h))), 0)
 }
 
-// moveDelayed moves the delayed messages that a subscription has postponed, which the consumer does not deliver again
-// before they are due. No client holds them, so they can be read from the stream. It then counts the messages that
-// stay.
+// moveDelayed moves the delayed messages that a subscription has postponed. The consumer does not redeliver them before
+// they are due. No client holds them, so they can be read from the stream. Finally, moveDelayed counts the messages
+// that stay in the queue.
 func (m *mover) moveDelayed(ctx context.Context) error {
 	consumer, err := m.readConsumer()
 	if err != nil || consumer.NumAckPending <= len(m.passedOver) {

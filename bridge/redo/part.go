@@ -150,7 +150,7 @@ type reservation struct {
 
 type reservations []reservation
 
-// release gives back the room of all parts. The room of a published part is freed or used by then.
+// release ends all reservations. For a published part, the reserved room has already been used or freed.
 func (rs reservations) release() {
 	for _, r := range rs {
 		if !r.isPublished {

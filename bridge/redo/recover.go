@@ -16,8 +16,8 @@ import (
 const (
 	// recoveryDelay is the interval between scans for unfinished redo records.
 	recoveryDelay = 5 * time.Second
-	// minOrphanAge is how long this node waits before it applies a record that it has found, so that the node that
-	// wrote the record can finish first. It is a little less than recoveryDelay, so that the next scan applies it.
+	// minOrphanAge is how long this node waits before it applies a record that it has found. The wait lets the record's
+	// writer finish first. The value is a little less than recoveryDelay, so that the next scan applies the record.
 	minOrphanAge = recoveryDelay * 9 / 10
 	// retryInterval is how often recovery checks whether a waiting transaction can continue.
 	retryInterval = time.Second

@@ -67,8 +67,8 @@ type Log struct {
 	recoveryMu   sync.Mutex // serializes recovery and DropTransaction; locked before mu
 	// startedCleanups are the cleanups that have been due once and are not finished. Only runDueCleanups uses them.
 	startedCleanups []pendingCleanup
-	// dueMarkers holds the ID patterns of the markers to delete, by stream. It has not been empty since
-	// markersDueSince. Only runDueCleanups uses both.
+	// dueMarkers holds the ID patterns of the markers to delete, by stream. markersDueSince is when the map last became
+	// non-empty. Only runDueCleanups uses these two fields.
 	dueMarkers      map[string][]string
 	markersDueSince time.Time
 	deadLetters     deadLetterBacklog
@@ -96,7 +96,7 @@ type Transaction struct {
 	// Owner is the user who commits the transaction (see package share). It may be empty.
 	Owner string
 	// DedupIDs are optional deduplication IDs. For the duration of DedupIDRetention, any other transaction that has one
-	// of them is rejected. An ID counts towards the share of Owner if it is a result of ClientDedupID.
+	// of them is rejected. IDs created by ClientDedupID count towards the share of Owner.
 	DedupIDs         []string
 	DedupIDRetention time.Duration
 	// Sends are the messages to store. Messages to the same queue keep their order. Bound destinations are not

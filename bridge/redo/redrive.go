@@ -16,9 +16,10 @@ import (
 	"github.com/natstomp/natstomp/router"
 )
 
-// Redrive moves dead letters back to the queues that they came from. If channel names a dead-letter queue, it handles
-// the messages in it. Otherwise it handles that queue's dead letters, in its own dead-letter queue and in its target
-// (see bridge.Bridge.DeadLetterTarget). It returns ErrNoSource if none of these queues exists.
+// Redrive moves dead letters back to the queues that they came from. If channel names a dead-letter queue, Redrive
+// handles the messages in that queue. If channel names any other queue, Redrive looks for that queue's dead letters in
+// two places: the queue's own dead-letter queue and its dead-letter target (see bridge.Bridge.DeadLetterTarget). It
+// returns ErrNoSource if none of these queues exists.
 //
 // It skips dead letters from a topic, a virtual topic or a bound queue, whose other subscribers would receive them a
 // second time. It also skips messages that were sent directly to the dead-letter queue, and those whose queue is now a
@@ -45,8 +46,8 @@ func (l *Log) Redrive(ctx context.Context, channel string, selection Selection) 
 	return l.moveFrom(ctx, selection, sources...)
 }
 
-// deadLetterSource returns the source that moves the dead letters of the queue origin out of the queue channel. If
-// origin is empty, it moves the dead letters of all queues.
+// deadLetterSource returns a moveSource for the queue named by channel. The source selects the dead letters that came
+// from the queue named by origin, or from any queue if origin is empty.
 func (l *Log) deadLetterSource(channel, origin string) *moveSource {
 	s := &moveSource{channel: channel, isShared: origin != "" && channel != bridge.DeadLetterPrefix+origin}
 	s.destinationOf = func(h nats.Header) (send bridge.Send, ok bool) {
@@ -60,7 +61,7 @@ func (l *Log) deadLetterSource(channel, origin string) *moveSource {
 	return s
 }
 
-// originOf returns the queue that a dead letter came from. ok is false if there is none to which it can return. STOMP
+// originOf returns the queue that a dead letter came from. ok is false if the message cannot return to a queue. STOMP
 // clients cannot set the header that records the origin, so a message that a client sent to the dead-letter queue is
 // never moved.
 func (l *Log) originOf(h nats.Header) (queue router.Route, ok bool) {

@@ -78,7 +78,7 @@ func (s *recoveryScan) resume(ctx context.Context, rec *redoRecord) error {
 }
 
 // findProgress examines the stream of a part to see how much of the part is stored. mayBeConsumed is true if a consumer
-// may nevertheless have received some of the remaining messages.
+// may already have received some of the messages that do not count as stored.
 func (s *recoveryScan) findProgress(ctx context.Context, rec *redoRecord, p *part) (mayBeConsumed bool, err error) {
 	target, err := s.findTarget(ctx, p.streamName)
 	if err != nil {

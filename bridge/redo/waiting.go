@@ -50,7 +50,7 @@ type waitingRecord struct {
 	WaitingTransaction
 	attemptedAt time.Time
 	wasRetried  bool
-	// blockedDestinations is the set of destinations that failed, and to which no other transaction may send.
+	// blockedDestinations is the set of destinations that failed. No other transaction may send to them.
 	blockedDestinations map[string]bool
 	neededBytesByStream map[string]int // the room that the parts need in the streams that are full
 	hasOtherFailure     bool           // a part has failed for a reason other than a full stream

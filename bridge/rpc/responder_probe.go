@@ -21,8 +21,8 @@ import (
 const (
 	// wildcardAnnouncementSubject is the subject on which a node announces that it has wildcard subscriptions.
 	wildcardAnnouncementSubject = "_natstomp.wildcards"
-	// announcementInterval is how often a node repeats that announcement, and announcementTimeout is how long the nodes
-	// probe after one.
+	// announcementInterval is how often a node repeats that announcement. announcementTimeout is how long the nodes
+	// keep probing after an announcement.
 	announcementInterval, announcementTimeout = time.Second, 3 * time.Second
 	// maxProbeTimeout limits the wait for the result of a probe.
 	maxProbeTimeout = time.Second

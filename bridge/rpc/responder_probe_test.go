@@ -76,7 +76,8 @@ func TestWildcardSubscriptionOnAnotherServerIsNotAResponder(t *testing.T) {
 	waitForSubscriptions := func(srv *server.Server, subject string, want int) {
 		poll.Equal(t, "subscriptions that match "+subject, func() (any, any) { return srv.GlobalAccount().Interest(subject), want })
 	}
-	// Subscriptions reach another server in order, so this one shows that the requester's own have arrived.
+	// Subscriptions reach another server in order. Once "last" has arrived, so have the requester's earlier
+	// subscriptions.
 	subscribe(requester.broker.DataConn, "last")
 	waitForSubscriptions(servers[0], "stomp.query.stock", 1)
 	waitForSubscriptions(servers[1], "last", 1)

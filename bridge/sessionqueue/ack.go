@@ -15,7 +15,7 @@ import (
 )
 
 const (
-	// minPurgeCount is the number of acked messages from which one purge is cheaper than a delete for each.
+	// minPurgeCount is the smallest number of acked messages for which one purge is cheaper than separate deletes.
 	minPurgeCount = 8
 	// JetStream reports the deletion of a missing message with one of these error codes.
 	codeSequenceNotFound, codeDeleteFailed = 10043, 10057
@@ -60,8 +60,8 @@ func (n *Node) Discard(d stream.Delivery, done func(error)) {
 	n.Ack(d, done)
 }
 
-// Requeue returns deliveries to their queues, where they precede the messages that have not been delivered yet. If
-// delay is not nil, it returns how long each must wait. Requeue takes effect at once and does not block.
+// Requeue returns deliveries to their queues, where they precede the messages that have not been delivered yet. The
+// optional delay function returns how long each delivery must wait. Requeue takes effect at once and does not block.
 func (n *Node) Requeue(deliveries []stream.Delivery, delay func(stream.Delivery) time.Duration) {
 	messages := make([]requeuedMessage, len(deliveries))
 	for i, d := range deliveries {

@@ -21,7 +21,7 @@ const (
 	// minSingleReads is how many messages a subscription reads one by one before it reads pages. Most backlogs are
 	// short, and for each page JetStream scans the messages of other queues to count the remaining ones.
 	minSingleReads = 8
-	// typicalHeaderBytes is the room for headers with which the encoding of a MESSAGE frame starts.
+	// typicalHeaderBytes is the initial buffer space for the headers of a MESSAGE frame.
 	typicalHeaderBytes = 256
 )
 
@@ -103,7 +103,7 @@ func (n *Node) deliverFromStream(q *queue) {
 	if s == nil {
 		return
 	}
-	// Get the credit before choosing a message. If a NACK has freed the room, its message must come first.
+	// Get the credit before choosing a message. If a NACK has freed the room, the nacked message must come first.
 	messages, bytes := s.credit()
 	n.mu.Lock()
 	cursor, newest := q.cursor, q.newest
@@ -188,8 +188,8 @@ func (s *Subscription) redeliver(requeued requeuedMessage) error {
 	return nil
 }
 
-// deliverNew delivers m, which must be the queue's next message unless it has been delivered before. It returns false
-// if the receiver has no room or a requeued message must be delivered first.
+// deliverNew delivers m. m must be either the queue's next message or an already delivered message. deliverNew returns
+// false if the receiver has no room or a requeued message must be delivered first.
 func (s *Subscription) deliverNew(m storedMessage) bool {
 	n, q := s.node, s.queue
 	if messages, _ := s.credit(); messages <= 0 {

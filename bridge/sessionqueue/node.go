@@ -224,8 +224,8 @@ func (n *Node) recordCreationTime(createdAt time.Time) {
 	n.streamCreatedAt = createdAt
 }
 
-// recordCopy starts a new epoch if a newer message reuses a sequence, because the stream has been recreated or has lost
-// its last messages. The caller holds n.mu.
+// recordCopy starts a new epoch if a newer message reuses a sequence. That happens when the stream has been recreated
+// or has lost its last messages. The caller holds n.mu.
 func (n *Node) recordCopy(seq uint64, storedAt time.Time) {
 	if seq <= n.lastCopySeq && storedAt.After(n.lastCopyStoredAt) {
 		n.startEpoch()

@@ -21,14 +21,14 @@ type queue struct {
 	hasNewMessages bool
 	position
 	delivery, removal task
-	// awaitingRemoval holds the callbacks to call when the messages that are acked now have been removed.
+	// awaitingRemoval holds the callbacks to call once the messages acked so far have been removed.
 	awaitingRemoval []func(error)
 }
 
 // position is the part of a queue's state that consists of stream sequences. Each of the queue's messages up to cursor
 // is in unacked or is acked.
 type position struct {
-	// cursor is the highest sequence that has been delivered. The stream is read while newest is higher.
+	// cursor is the highest sequence that has been delivered. The node reads the stream while newest > cursor.
 	cursor, newest uint64
 	// maybeDeliveredUpTo is the highest sequence that another node or an earlier process may have delivered.
 	maybeDeliveredUpTo uint64

@@ -14,16 +14,17 @@ import (
 )
 
 const (
-	// queueOverheadBytes is what each queue that a sender uses counts towards its share. It bounds the number of names
-	// that a sender can make up, each of which costs memory and time in every sweep.
+	// queueOverheadBytes is charged to a sender's share for each queue that the sender uses. This bounds the number of
+	// names that a sender can make up. Each name costs memory and time in every sweep.
 	queueOverheadBytes = 4 << 10
 	// MaxNameBytes limits the name of a queue as JetStream lists it, in JSON. One response lists up to 100,000 names.
-	// If it exceeded max_pending, 64 MiB by default, NATS would close the connection, and no queue could be emptied.
+	// If the response exceeded max_pending, 64 MiB by default, NATS would close the connection, and no queue could be
+	// emptied.
 	MaxNameBytes = 256
 	// inFlightTime is how long after its admission a message may still be missing from a listing.
 	inFlightTime = 2 * sweepInterval
-	// When a sender reaches its limit, the node lists the queues again, after a pause of this many times the duration
-	// of the previous listing. Senders therefore cannot keep NATS busy with listings.
+	// When a sender reaches its limit, the node lists the queues again. It first pauses for the duration of the
+	// previous listing multiplied by this factor. Senders therefore cannot keep NATS busy with listings.
 	measurementPauseFactor = 10
 	// drainTimeout limits how long a check waits for the messages in flight, which a busy stream always has.
 	drainTimeout = 100 * time.Millisecond
@@ -53,8 +54,8 @@ type usage struct {
 }
 
 // Admit counts a message of the given stored size towards the share of owner (see package share). Call it once before
-// the message is published. It returns ErrShare if the message does not fit, or ErrFull if owner may use the whole
-// stream. Near the limit, it waits for NATS. It also checks the name of the queue against MaxNameBytes.
+// the message is published. If the message does not fit, Admit returns ErrShare, or ErrFull when the owner's share is
+// the whole stream. Near the limit, Admit waits for NATS. It also checks the name of the queue against MaxNameBytes.
 func (n *Node) Admit(owner string, route router.Route, size int) error {
 	quotedName, _ := json.Marshal(nameOf(route.Subject)) // Encoding a string cannot fail.
 	if len(quotedName)-len(`""`) > MaxNameBytes {
@@ -83,7 +84,7 @@ func (n *Node) Admit(owner string, route router.Route, size int) error {
 	return ErrShare
 }
 
-// CheckLength returns ErrFull if a queue would reject one of count more messages. It waits for NATS. Other senders can
+// CheckLength returns ErrFull if a queue would not accept count more messages. It waits for NATS. Other senders can
 // still take the room afterwards.
 func (n *Node) CheckLength(route router.Route, count int) error {
 	if n.cfg.DropsOldest {

@@ -14,8 +14,8 @@ import (
 )
 
 const (
-	// responseTimeout is how long a node waits for another node to say that it has a queue's subscriber. Normally NATS
-	// reports at once that no node listens, but it cannot while some client subscribes to all subjects.
+	// responseTimeout is how long to wait for another node to report that it has a queue's subscriber. Normally NATS
+	// reports at once that no node listens. NATS cannot do so while some client subscribes to all subjects.
 	responseTimeout = 500 * time.Millisecond
 	// hasSubscriberResponse is that node's response.
 	hasSubscriberResponse = "subscribed"
@@ -79,7 +79,7 @@ func (s *Subscription) attach(subject string) error {
 		if previous == nil {
 			return nil
 		}
-		// A connection that is closing must not wait, because the previous subscription may be its own.
+		// A connection that is closing must not wait, because the previous subscription may belong to that connection.
 		if !previous.receiver.IsClosed() || s.receiver.IsClosed() {
 			return ErrSecondSubscriber
 		}

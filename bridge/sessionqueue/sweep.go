@@ -25,8 +25,8 @@ const (
 	maxContactGap = 3 * sweepInterval
 	// maxParallelPurges limits the abandoned queues that are emptied at once.
 	maxParallelPurges = 4
-	// usageSubject carries usage notices. A notice lists the names of queues that have a subscriber or have just lost
-	// it, separated by spaces. It has little more than usageNoticeBytes.
+	// usageSubject carries usage notices. A notice is a space-separated list of the queues that have a subscriber or
+	// have just lost their subscriber. A notice can be only slightly larger than usageNoticeBytes.
 	usageSubject     = "_natstomp.session_queue.used"
 	usageNoticeBytes = 16 << 10
 )
@@ -98,8 +98,8 @@ func (n *Node) runSweeps() {
 	}
 }
 
-// sweep compares the node's queues with the stream, and empties the abandoned ones. It leaves to the next sweep what it
-// cannot start within sweepInterval.
+// sweep compares the node's queues with the stream, and empties the abandoned ones. Work that cannot start within
+// sweepInterval is left to the next sweep.
 func (n *Node) sweep() error {
 	startedAt := time.Now()
 	list, err := n.listQueues()
@@ -144,8 +144,8 @@ func (n *Node) updateQueues(list *listing, listedAt time.Time) (abandoned []*que
 	return abandoned
 }
 
-// reconcile prepares the reads that bring p up to date with a queue that had the given length when the stream ended at
-// lastSeq.
+// reconcile prepares the reads that bring p up to date with its queue. length is the queue's length at the time when
+// the stream's last sequence was lastSeq.
 func (p *position) reconcile(length int, lastSeq uint64) {
 	if length > len(p.unacked)+len(p.acked) {
 		// A copy may have been lost, and there may be no later one to reveal that.

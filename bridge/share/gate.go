@@ -97,8 +97,8 @@ func (g *Gate) Create(ctx context.Context, quota Quota, name string, create func
 	return create()
 }
 
-// join adds a call to the open batch for key. If there is none, it starts one, and also returns the unfinished batch
-// before it, if any.
+// join adds a call to the open batch for key. If no batch is open, join starts a new batch and also returns the
+// previous unfinished batch, if any.
 func (g *Gate) join(key string) (b, previous *batch, isLeader bool) {
 	g.mu.Lock()
 	defer g.mu.Unlock()

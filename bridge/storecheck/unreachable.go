@@ -69,8 +69,8 @@ func (c *Checker) checkReachability(ctx context.Context, streams []*jetstream.St
 	return firstErr
 }
 
-// newUnreachableTest returns a function that reports whether clients cannot read the messages with a given subject from
-// a stream that has this role. natstomp's internal subjects do not count as unreachable.
+// newUnreachableTest returns a predicate for the subjects in a stream with the given role. The predicate is true if
+// clients cannot read the messages on a subject. natstomp's internal subjects do not count as unreachable.
 func (c *Checker) newUnreachableTest(role bridge.StreamRole) func(subject string) bool {
 	return func(subject string) bool {
 		if router.Covers(internalSubjects, subject) {

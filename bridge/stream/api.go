@@ -94,7 +94,8 @@ func (c *Client) Retry(f func(context.Context) error) error {
 }
 
 // ListStreamsAfterElections returns all streams. A listing omits the streams that are electing a leader, so it is
-// repeated a few times while any stream is offline. If one remains so, the others are returned with an error.
+// repeated a few times while any stream is offline. If a stream stays offline, the other streams are returned with an
+// error.
 func (c *Client) ListStreamsAfterElections() ([]*jetstream.StreamInfo, error) {
 	const maxAttempts, retryDelay = 6, 2 * time.Second
 	for attempt := 1; ; attempt++ {

@@ -13,7 +13,7 @@ import (
 const (
 	// joinTimeout limits how long Subscribe waits for the dispatcher. The subscription joins later if necessary.
 	joinTimeout = time.Second
-	// maxDeniedOrigins limits the origins of dead letters that a subscription asks the dispatcher to keep from it.
+	// maxDeniedOrigins limits a subscription's list of denied dead-letter origins; see denyOrigins.
 	maxDeniedOrigins = 500
 	// deniedOriginsTTL is how long that list is kept, because the client's permissions can change.
 	deniedOriginsTTL = 30 * time.Second
@@ -142,8 +142,8 @@ func streamSequences(deliveries []Delivery) (sequences []uint64) {
 
 // grantCredit tells the dispatcher how many messages the receiver can take. It returns the channel to read next.
 //
-// A new receiver has no credit until the RECEIPT of its SUBSCRIBE is on its way. The subscription nevertheless joins
-// with its full prefetch, and leaves the messages unread until then. The result is nil in the meantime.
+// A new receiver has no credit until the RECEIPT of its SUBSCRIBE is being sent. The subscription still joins with its
+// full prefetch. Until the RECEIPT is sent, grantCredit then returns nil, so the messages stay unread.
 func (s *Subscription) grantCredit() <-chan *nats.Msg {
 	link := s.link
 	link.JoinNewDispatcher()
@@ -179,8 +179,8 @@ func (s *Subscription) acceptDispatched(m *nats.Msg) {
 	})
 }
 
-// denyOrigins asks the dispatcher to keep the dead letters of m's origins from the subscription, from the next join
-// on. It returns false if the list of denied origins is full.
+// denyOrigins asks the dispatcher not to send this subscription any dead letters from m's origins. The request takes
+// effect at the next join. denyOrigins returns false if the list of denied origins is full.
 func (s *Subscription) denyOrigins(m *nats.Msg) (isAdded bool) {
 	denied := &s.link.Options.DeniedOrigins
 	if *denied == nil {

@@ -37,8 +37,8 @@ func (e *IncompleteBatchError) Unwrap() error { return e.Err }
 //
 // Each message gets a header with the ID and its position (see message.BatchPosition), so that the rest of an
 // interrupted batch can be found. A consumed message leaves no such trace. This node's subscriptions therefore hold the
-// messages back until the whole batch is confirmed. If done receives an error, they hold them until the caller has
-// recorded the progress elsewhere and calls resumeDelivery, which may be called more than once.
+// messages back until the whole batch is confirmed. If done receives an error, the messages stay held until the caller
+// has recorded the progress elsewhere and calls resumeDelivery. resumeDelivery may be called more than once.
 //
 // If the error is an *IncompleteBatchError, the number of stored messages is known.
 func (st *Stream) PublishFastBatch(id string, reservedBytes int, done func(error), msgs ...*nats.Msg) (resumeDelivery func()) {

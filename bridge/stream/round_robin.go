@@ -38,8 +38,8 @@ func (s *Subscription) Wake() {
 
 // sendNextPull implements pullHandler. It waits for the subscription's turn, and limits the pull to its share.
 //
-// Subscriptions do not take turns if the size of a fair share is unknown because messages are being redelivered or
-// skipped.
+// While messages are being redelivered or skipped, the size of a fair share is unknown, so subscriptions do not take
+// turns.
 func (s *Subscription) sendNextPull() {
 	if s.isLeavingJetStream = s.member.IsDispatched(); s.isLeavingJetStream {
 		return

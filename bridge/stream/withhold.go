@@ -10,7 +10,7 @@ import (
 )
 
 // withhold handles a dead letter that the client may not read. See package withhold. It returns false if the dispatcher
-// should take the message back, because it will now keep all dead letters of that origin from the subscription.
+// should take the message back. The dispatcher then stops sending this subscription dead letters from that origin.
 func (s *Subscription) withhold(m *nats.Msg, d Delivery) bool {
 	s.consecutiveSkippedMessages++
 	switch {

@@ -11,8 +11,8 @@ const (
 	// minHeapGoalBytes is the size in bytes that the heap may reach before the garbage collector runs, even if GOGC=100
 	// would run it sooner.
 	minHeapGoalBytes = 32 << 20
-	// largeHeapBytes is the live size in bytes from which the heap may no longer double between two collections. It
-	// may then grow by this much, or by minGCPercent if that is more.
+	// largeHeapBytes is the live size at which the heap counts as large. Between two collections, a large heap may grow
+	// by largeHeapBytes or by minGCPercent, whichever is more, instead of doubling.
 	largeHeapBytes = 128 << 20
 	// minGCPercent and maxGCPercent bound the GOGC value that tuneGC sets. The maximum keeps the heap of an idle server
 	// small. defaultGCPercent is Go's default.

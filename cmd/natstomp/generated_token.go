@@ -9,8 +9,8 @@ import (
 	"github.com/natstomp/natstomp/connector/localtoken"
 )
 
-// needsGeneratedToken reports whether other machines can reach the admin listener, although it has no credentials with
-// which they could log in.
+// needsGeneratedToken reports whether the admin listener is reachable from other machines but has no credentials
+// configured.
 func needsGeneratedToken(listener connector.AdminListener) bool {
 	host, _, err := net.SplitHostPort(listener.Address)
 	if err != nil { // The listener is disabled.

@@ -65,11 +65,12 @@ func parseOperators(tokenEntries []string) (map[string]user, error) {
 }
 
 // Authenticate returns the name and the role of the operator with the given token. The token is either "secret" or
-// "name:secret". A token that has been accepted before is accepted at once. Any other check takes about 100 ms for each
-// operator that is tried, and waits for its turn. The error is a *RefusedError.
+// "name:secret". A token that has been accepted before is accepted at once. Any other token is queued for verification,
+// which takes about 100 ms for each operator that is tried. The error is a *RefusedError.
 //
-// An immediate response tells the caller that a guess is right, so a guesser could hang up instead of waiting. While an
-// address presents more than five unknown tokens per second, all of its tokens therefore wait for their turn.
+// Because only a correct token gets an immediate response, an attacker could guess quickly by hanging up instead of
+// waiting. To prevent that, even cached tokens are queued while their address presents more than five unknown tokens
+// per second.
 func (o *Operators) Authenticate(ctx context.Context, token string, clientAddr netip.Addr) (name, role string, err error) {
 	o.users.mu.Lock()
 	names := slices.Sorted(maps.Keys(o.users.usersByName))

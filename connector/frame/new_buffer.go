@@ -2,11 +2,12 @@ package frame
 
 import "runtime"
 
-// largeBufferBytes is the size above which buffers are prepared in turns, and the size of each step of that work.
+// largeBufferBytes is the size above which newBuffer waits for a slot in largeBufferTurns. It is also the number of
+// bytes that newBuffer writes in one step.
 const largeBufferBytes = 256 << 10
 
-// largeBufferTurns limits the large buffers that are being prepared. It is global, because it protects the processors
-// of the whole process.
+// largeBufferTurns limits how many large buffers are initialized at the same time. It is global, because it protects
+// the processors of the whole process.
 var largeBufferTurns = make(chan struct{}, max(runtime.GOMAXPROCS(0)/2, 1))
 
 // newBuffer returns a buffer of size bytes that starts with a copy of content.

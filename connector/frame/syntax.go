@@ -51,7 +51,7 @@ func wrongProtocolHint(line []byte) string {
 	switch {
 	case len(line) > 1 && line[0] == 0x16 && line[1] == 3:
 		return "; this looks like a TLS handshake on a listener without TLS"
-	// The header of PROXY version 2 starts with line ends and a NUL, which the decoder skips, and the line QUIT.
+	// A PROXY version 2 header starts with line ends and a NUL. The decoder skips those and then sees the line QUIT.
 	case bytes.HasPrefix(line, []byte("PROXY ")), string(line) == "QUIT":
 		return "; this looks like a PROXY protocol header, which the listener does not expect from this address"
 	}

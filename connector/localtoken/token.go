@@ -3,8 +3,8 @@
 //
 // The command must not send that token to any other server, and the address alone does not identify the node. The file
 // may be left over from a crash, and another program may listen on the same port of another local address. The command
-// therefore sends a random challenge first. The node responds with an HMAC, keyed with the token, of the challenge and
-// the address at which it was reached. A server that only relays the challenge has a different address.
+// therefore sends a random challenge first. The node responds with an HMAC of the challenge and of the address at which
+// the node was reached. The token is the HMAC key. A server that only relays the challenge has a different address.
 //
 // The package also keeps the token that a node generates for the first access to its web UI; see [StoredPath].
 package localtoken
@@ -62,9 +62,9 @@ func addrPortOf(addr net.Addr) netip.AddrPort {
 	return netip.AddrPortFrom(addrPort.Addr().Unmap().WithZone(""), addrPort.Port())
 }
 
-// Authorize adds a token to r if the server that r is addressed to proves that it wrote one of the token files in dirs.
-// It then also replaces the host of r's URL with the server's IP address, so that a second lookup of the host name
-// cannot lead elsewhere. In all other cases, including errors, r stays unchanged.
+// Authorize asks the target server of r to prove that it wrote one of the token files in dirs. If the proof is valid,
+// Authorize adds that token to r. It then also replaces the host of r's URL with the server's IP address, so that a
+// second lookup of the host name cannot lead elsewhere. In all other cases, including errors, r stays unchanged.
 //
 // Call Authorize for each request, because the node may have restarted. transport carries the challenge, and must not
 // use a proxy.

@@ -39,8 +39,8 @@ type input struct {
 }
 
 // Read implements net.Conn. It returns the bytes of all incoming messages as one stream, and responds to pings and
-// close frames. Frames without data neither make it return nor extend its deadline. It works with a buffer of any size,
-// and the length that a frame announces is never allocated.
+// close frames. Frames without data do not make Read return or extend the deadline. Read accepts a buffer of any size,
+// and never allocates memory based on a frame's declared length.
 //
 // Read returns io.EOF when the peer is gone, with or without a closing handshake. It also returns io.EOF if the peer
 // violates the protocol; the peer then gets a close frame with code 1002, or 1007 for invalid text.

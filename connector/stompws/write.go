@@ -19,7 +19,7 @@ const (
 	maxWriteBytes = 384 << 10
 	// maxPooledBytes is the capacity above which a buffer is not reused.
 	maxPooledBytes = 1 << 20
-	// maxQueuedPongBytes bounds the pongs that wait for a peer that sends pings faster than it reads.
+	// maxQueuedPongBytes limits the queued pongs, in case a peer sends pings faster than it reads.
 	maxQueuedPongBytes = 1 << 10
 	// queuedWriteTimeout replaces the caller's write deadline while queued frames are written.
 	queuedWriteTimeout = 5 * time.Second

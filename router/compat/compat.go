@@ -1,6 +1,6 @@
-// Package compat is the table of the headers and destination forms that programs written for ActiveMQ Classic,
-// ActiveMQ Artemis or RabbitMQ use, and of what natstomp does with each. The table also has natstomp's own headers
-// where they depend on the kind of destination. It drives the parser, the compatibility warnings and
+// Package compat holds a table of the headers and destination forms used by clients of ActiveMQ Classic, ActiveMQ
+// Artemis and RabbitMQ. The table says what natstomp does with each. The table also has natstomp's own headers where
+// they depend on the kind of destination. It drives the parser, the compatibility warnings and
 // docs/reference/compatibility.md.
 //
 // Choose the Handling of a new row in this order:
@@ -97,22 +97,22 @@ type Rule struct {
 	// Name is the name of the header, or the form of the destination.
 	Name    string
 	Brokers Brokers
-	// AliasOf makes Name another spelling of this header, whose rows then apply. The remaining fields are not set.
+	// AliasOf is the header for which Name is an alias. That header's rows apply. The remaining fields are not set.
 	AliasOf string
 
 	Scope    Scope
 	Handling Handling
-	// Values limits the row to these header values, in any case. If it is empty, the row applies to all values.
+	// Values limits the row to these header values, ignoring case. If it is empty, the row applies to all values.
 	Values []string
-	// OffValue is the value that requests nothing, in any case, such as "false". No row of the header applies to
-	// that value, or to an empty one.
+	// OffValue is the value that requests nothing, such as "false". It is case-insensitive. No row of the header
+	// applies to that value, or to an empty one.
 	OffValue string
-	// Condition describes when the row applies, if that depends on more than the frame. [Find] skips such a row. It is
-	// an exported variable instead, which the code that knows the condition uses.
+	// Condition describes when the row applies, if that depends on more than the frame. [Find] skips such a row. The
+	// row is an exported variable instead, so the code that checks the condition can use it directly.
 	Condition string
 
-	// Prefix makes a destination row apply to the destinations that start with this text. StandardPrefix replaces it if
-	// the row is Supported. See [FindPrefix].
+	// Prefix makes a destination row apply to the destinations that start with this text. If the row is Supported,
+	// StandardPrefix replaces the text. See [FindPrefix].
 	Prefix, StandardPrefix string
 	// Channels makes a destination row apply to these channels, however the client spells them. A "*" at the end, or at
 	// both ends, matches any text. See [FindChannel].

@@ -199,7 +199,7 @@ var nameRules = []*Rule{
 		Text: "after a prefix, two colons are part of an ordinary name; this destination does not receive the messages of an Artemis address",
 	},
 	{
-		// As an ordinary queue, it would hand each reply to any of the clients that use it.
+		// An ordinary queue with this name would deliver each reply to an arbitrary subscriber.
 		Name: "amq.rabbitmq.reply-to", Brokers: RabbitMQ, Scope: Send | Subscribe, Handling: Refused,
 		Channels: []string{"amq.rabbitmq.reply-to", "amq.rabbitmq.reply-to.*"}, Example: "/amq/queue/amq.rabbitmq.reply-to",
 		Text: "direct reply-to is not available; set the `reply-to` header of the request to `/temp-queue/<name>`",

@@ -5,7 +5,7 @@ import "slices"
 const (
 	usesSessionQueue = SubscribeSessionQueue | SendSessionQueue
 	// aSessionQueue starts the advice about a session queue. It names the setting, because the author of a client may
-	// not know that the queue is one.
+	// not know that the queue is a session queue.
 	aSessionQueue = "a session queue (see `queues.sessions`) "
 )
 

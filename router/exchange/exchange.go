@@ -113,7 +113,8 @@ func (e *Exchange) matchesBinding(bindingKey, routingKey string) bool {
 }
 
 // normalizeKey returns the key of a binding with dots as separators, and with a final ">" or "**" replaced by "#".
-// Empty tokens are written as in a routing key, except in the empty key, which would then look like an omitted one.
+// Empty tokens are written as in a routing key. The empty key is the exception: it stays encoded, so that it does not
+// look like an omitted key.
 func normalizeKey(key string) string {
 	tokens := strings.Split(strings.ReplaceAll(key, "/", "."), ".")
 	if last := &tokens[len(tokens)-1]; *last == ">" || *last == "**" {

@@ -2,9 +2,10 @@ package selector
 
 import "strconv"
 
-// Equality returns a header and a value such that the selector matches only messages for which [IndexValue] of that
-// header is the value. A caller can then look selectors up instead of evaluating all of them. That works for a selector
-// such as "id = 'a'" or "id = 7 AND size > 10". For any other selector, and for a nil Selector, header is empty.
+// Equality returns a header and a value that the selector requires. A message can match only if the [IndexValue] of
+// that header equals the returned value. A caller can then look selectors up instead of evaluating all of them. That
+// works for a selector such as "id = 'a'" or "id = 7 AND size > 10". For any other selector, and for a nil Selector,
+// header is empty.
 func (s *Selector) Equality() (header, value string) {
 	if s == nil {
 		return "", ""

@@ -149,7 +149,7 @@ func TestForgedFileIsRefused(t *testing.T) {
 	}
 	c.ExpectIdle()
 
-	// Settings with which NATS would read or publish other data are left out.
+	// The restore omits settings that would make NATS read or publish other data.
 	store.Subjects = append(store.Subjects, "billing.>")
 	store.Sources, store.RePublish = []*jetstream.StreamSource{{Name: "BILLING"}}, &jetstream.RePublish{Destination: "billing.copy"}
 	n.restore(pack(store, forgeSnapshot(`{"consumer_count":1}`, entry{"consumers/d", 0, `{"config":{"durable_name":"d","deliver_subject":"billing.new"},"state":{}}`})))

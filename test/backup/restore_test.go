@@ -24,7 +24,7 @@ func withAllDestinations(c *connector.Config) {
 }
 
 // TestRestoreAllDestinations moves every kind of stored data from one kind of server to another. The node that serves
-// the restored data has used the empty streams before. On external NATS, it is not the node that restores.
+// the restored data has used the empty streams before. On external NATS, a different node performs the restore.
 func TestRestoreAllDestinations(t *testing.T) {
 	t.Parallel()
 	t.Run("memory to disk", func(t *testing.T) {
@@ -240,7 +240,7 @@ func TestFailedRestoreCanBeRepeated(t *testing.T) {
 	target.expectRestored("/topic/news/eu", []string{"1"}, "durable", "true")
 }
 
-// TestForeignStreamsAreLeftAlone checks that neither direction touches the streams of other applications.
+// TestForeignStreamsAreLeftAlone checks that neither a backup nor a restore touches the streams of other applications.
 func TestForeignStreamsAreLeftAlone(t *testing.T) {
 	t.Parallel()
 	source, shared := startNode(t), startNode(t, externalNATS(t))
@@ -293,7 +293,8 @@ func TestPolicyIsRestoredOnlyIfMissing(t *testing.T) {
 	}
 }
 
-// TestNodeRefusesClientsDuringRestore pauses a node as the restore of another node does. That node then crashes.
+// TestNodeRefusesClientsDuringRestore pauses a node as if another node were restoring a backup. The restoring node then
+// crashes.
 func TestNodeRefusesClientsDuringRestore(t *testing.T) {
 	t.Parallel()
 	n := startNode(t, externalNATS(t))

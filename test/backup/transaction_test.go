@@ -24,8 +24,8 @@ func TestRecentTransactionIsRestoredOnce(t *testing.T) {
 }
 
 // TestLaterTransactionIsForgotten returns to a backup that predates the first transaction, and so lacks the redo
-// stream. The record of a later transaction would remove its input from the restored queue, and its ID would make the
-// server ignore the client's second attempt.
+// stream. If the record of a later transaction survived, it would remove that transaction's input from the restored
+// queue. The transaction's ID would also make the server ignore the client's second attempt.
 func TestLaterTransactionIsForgotten(t *testing.T) {
 	t.Parallel()
 	n := startNode(t)

@@ -13,8 +13,8 @@ import (
 	"github.com/natstomp/natstomp/test/tier"
 )
 
-// TestClusterAcceptsGeneratedTokenOfAnyNode checks that one node's token works on the others, also while that node is
-// down, until the node replaces it.
+// TestClusterAcceptsGeneratedTokenOfAnyNode checks that one node's token works on the other nodes until its owner
+// replaces it. The token must work even while its owner is down.
 func TestClusterAcceptsGeneratedTokenOfAnyNode(t *testing.T) {
 	tier.Long(t)
 	t.Setenv("HOME", t.TempDir())

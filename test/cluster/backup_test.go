@@ -234,7 +234,7 @@ func checkReplicasAndKillLeader(t *testing.T, nodes []*testserver.Server) []*tes
 	return nodes
 }
 
-// checkLeaders returns nil once the streams of a backupLoad and their consumers have other leaders than killedNode.
+// checkLeaders returns nil once each stream and consumer of a backupLoad has a leader other than killedNode.
 func checkLeaders(t *testing.T, js jetstream.JetStream, killedNode string) error {
 	for _, name := range []string{rig.QueueStream("plain"), rig.QueueStream("left"), rig.QueueStream("right"), "STORE", "DURABLE_TOPICS"} {
 		stream, err := js.Stream(t.Context(), name)

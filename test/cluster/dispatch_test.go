@@ -117,8 +117,8 @@ func TestDispatchAcrossNodes(t *testing.T) {
 }
 
 // testSelectorMovesPlainConsumer checks that a plain consumer stops pulling from JetStream when a consumer on another
-// node has a selector. Otherwise it would take some of the messages that the other consumer, with its higher priority,
-// must receive.
+// node has a selector. Otherwise the plain consumer would take messages from the other consumer, which has a higher
+// priority.
 func testSelectorMovesPlainConsumer(t *testing.T, queue string, nodeA, nodeB *testserver.Server) {
 	send := newSender(t, nodeA, queue)
 	plain := subscribeOn(t, nodeB, queue)
@@ -201,8 +201,9 @@ func testLargestMessageIsDispatched(t *testing.T, queue string, nodeA, nodeB *te
 	poll.Until(t, func() error { return checkMessageCount(t, js, queue, 0) })
 }
 
-// TestDispatcherStopsGracefully stops the dispatching node with SIGTERM. The group of its own consumer must move to the
-// other node in order. A consumer on the other node must keep the group of which it holds an unacked message.
+// TestDispatcherStopsGracefully stops the dispatching node with SIGTERM. The group owned by that node's consumer must
+// move to the other node in order. A consumer on the other node holds an unacked message, and must keep that message's
+// group.
 func TestDispatcherStopsGracefully(t *testing.T) {
 	tier.Full(t)
 	t.Parallel()

@@ -24,7 +24,7 @@ const (
 	// maxHoldTime is how long a consumer may delay an ACK. It is longer than a dispatcher's lease, so some messages are
 	// still unacked when another node takes over.
 	maxHoldTime = 8 * time.Second
-	// maxConsumerLifetime is how long a consumer stays at most, apart from the time for which it holds a message.
+	// maxConsumerLifetime limits how long a consumer stays subscribed, not counting the time that it holds a message.
 	maxConsumerLifetime = 10 * time.Second
 	// catchUpTimeout is how long a receipted message may remain unacked after the last failure. It allows for the ack
 	// wait of 30 s, a leader election, and consumers that hold messages.
@@ -229,7 +229,7 @@ func (l *groupLoad) lastIDs() map[*checkedQueue]int {
 	return ids
 }
 
-// waitForDeliveries waits until both queues with groups have delivered messages of groups that are sent after the call.
+// waitForDeliveries waits until both queues with groups have delivered grouped messages that were sent after the call.
 // It leaves out the exclusive queue, which delivers nothing while it waits for the messages of a killed node.
 func (l *groupLoad) waitForDeliveries(t *testing.T) {
 	t.Helper()

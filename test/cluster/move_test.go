@@ -36,7 +36,7 @@ func TestKillDuringMove(t *testing.T) {
 		srv := nodes[round%len(nodes)]
 		nc, js := connectNative(t, srv.NATSURL)
 		if round == 0 {
-			// The next move then gets the messages of the killed one before recovery has completed it.
+			// The next move then gets the messages of the interrupted move before recovery has completed that move.
 			rig.ShortenAckWait(t, js, rig.QueueStream("source"))
 		}
 		progress, err := nc.SubscribeSync([]string{"_natstomp.redo.>", "stomp.queue.target"}[round%2])

@@ -14,8 +14,9 @@ import (
 	"github.com/natstomp/natstomp/test/tier"
 )
 
-// TestReplicasAreAdded starts a node that announces three replicas on streams that have one, like the streams of an
-// embedded server that were restored into a cluster. The messages must survive the loss of their original server.
+// TestReplicasAreAdded starts a node that announces three replicas while the streams have only one. Streams are in this
+// state after a restore from an embedded server into a cluster. The messages must survive the loss of their original
+// server.
 func TestReplicasAreAdded(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()

@@ -24,8 +24,8 @@ const (
 )
 
 // TestSessionQueuesNodeKill runs sessions on two nodes under load. Some sessions hold their messages unacked, and the
-// other node must not purge them. The test then kills one node. Its sessions that return on the other node must get all
-// their messages, and the queues of the rest must be emptied.
+// other node must not purge them. The test then kills one node. Some of that node's sessions reconnect to the other
+// node, and must get all their messages. The queues of the sessions that do not reconnect must be emptied.
 func TestSessionQueuesNodeKill(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()

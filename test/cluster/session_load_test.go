@@ -64,7 +64,7 @@ func newSessionLoad() *sessionLoad {
 }
 
 // startClient connects to srv and passes each frame to handle, until the connection fails or handle returns an error.
-// That fails the test unless the client is closing.
+// Either error fails the test, unless the client is closing.
 func (l *sessionLoad) startClient(t *testing.T, srv *testserver.Server, handle func(*stompclient.Conn, stompclient.Frame) error) *loadClient {
 	t.Helper()
 	c := &loadClient{Conn: rig.Connect(t, srv.TCPAddr).Conn, readerDone: make(chan struct{})}

@@ -13,8 +13,8 @@ import (
 	"github.com/natstomp/natstomp/test/tier"
 )
 
-// TestSubscriptionsInEmbeddedCluster manages a subscription from other nodes than that of its client, before and after
-// the client's node crashes.
+// TestSubscriptionsInEmbeddedCluster manages a subscription from nodes that its client is not connected to, before and
+// after the client's node crashes.
 func TestSubscriptionsInEmbeddedCluster(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()

@@ -54,8 +54,8 @@ func findMaxPaddingInTransaction(n *node) int {
 	})
 }
 
-// TestCommitAtHeaderLimit checks that a transaction is stored completely or not at all if the headers of one message
-// are so large that those which natstomp adds may not fit.
+// TestCommitAtHeaderLimit commits a message whose headers may leave no room for the headers that natstomp adds. The
+// transaction must be stored completely or not at all.
 func TestCommitAtHeaderLimit(t *testing.T) {
 	t.Parallel()
 	runOnBothServers(t, func(t *testing.T, n *node) {
@@ -78,8 +78,8 @@ func TestCommitAtHeaderLimit(t *testing.T) {
 	})
 }
 
-// TestCommitAtHeaderLimitLeavesNoRecord checks that such a transaction does not leave its redo record behind. A client
-// could otherwise fill the redo stream, which all transactions and dead letters need.
+// TestCommitAtHeaderLimitLeavesNoRecord checks that a transaction at the header limit does not leave its redo record
+// behind. A client could otherwise fill the redo stream, which all transactions and dead letters need.
 func TestCommitAtHeaderLimitLeavesNoRecord(t *testing.T) {
 	tier.Full(t)
 	t.Parallel()

@@ -6,8 +6,8 @@ import (
 	"github.com/natstomp/natstomp/test/rig"
 )
 
-// TestCommitRespectsLengthLimit checks that a COMMIT can fill a queue that rejects overflow exactly, although the queue
-// also holds markers, and that a COMMIT beyond the limit has no effect.
+// TestCommitRespectsLengthLimit uses a queue that rejects overflow. A COMMIT must be able to fill the queue exactly,
+// although the queue also holds markers. A COMMIT beyond the limit must have no effect.
 func TestCommitRespectsLengthLimit(t *testing.T) {
 	t.Parallel()
 	runOnBothServers(t, func(t *testing.T, n *node) {

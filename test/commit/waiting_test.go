@@ -124,8 +124,8 @@ func testCompletion(t *testing.T, n *node, room int, withRestart bool) {
 	n.expectQueue("/queue/other", append(bodies, "next")...)
 }
 
-// TestStoredPartIsNotStoredAgain lets a queue expire in which a waiting transaction has already stored its message.
-// The retries of the transaction must not store that message again.
+// TestStoredPartIsNotStoredAgain lets a queue expire after a waiting transaction has stored a message in it. The
+// retries of the transaction must not store that message again.
 func TestStoredPartIsNotStoredAgain(t *testing.T) {
 	tier.Full(t)
 	t.Parallel()

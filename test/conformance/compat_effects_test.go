@@ -16,8 +16,8 @@ import (
 	"github.com/natstomp/natstomp/test/testserver"
 )
 
-// effectScripts names, for each command and supported header, the scripts that show the header's effect. It needs as
-// many scripts as the table has supported rows for that command and header, and one script for each of their aliases.
+// effectScripts names, for each command and supported header, the scripts that show the header's effect. Each supported
+// row of the compatibility table needs one script, and so does each alias of such a row.
 var effectScripts = map[string][]string{
 	"CONNECT request-id": {"connect/request-id"},
 

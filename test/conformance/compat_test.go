@@ -13,8 +13,8 @@ import (
 	"github.com/natstomp/natstomp/test/testserver"
 )
 
-// This file and compat_effects_test.go walk the table of package compat. They show for each row that it takes effect,
-// is reported as a warning, or is refused with advice.
+// This file and compat_effects_test.go walk the table of package compat. They show that each row takes effect, is
+// reported as a warning, or is refused with advice.
 
 // situationsConfig configures the server for the destinations in situations.
 const situationsConfig = `
@@ -127,8 +127,8 @@ func (w *tableWalker) checkOutcome(t *testing.T, rule *compat.Rule, s situation,
 // jsonText returns text as it appears in a JSON string of the server's log.
 func jsonText(text string) string { return strings.ReplaceAll(text, `"`, `\"`) }
 
-// TestHeaderRows sends each spelling of each header in each situation where the table says that natstomp does not need
-// it, forwards it, warns about it or refuses it.
+// TestHeaderRows sends each spelling of each header. It covers every situation in which the table lists the header as
+// not needed, forwarded, warned about or refused.
 func TestHeaderRows(t *testing.T) {
 	w := newTableWalker(t)
 	for _, rule := range headerRules() {
@@ -187,7 +187,7 @@ func TestOtherHeaders(t *testing.T) {
 	w.checkOutcome(t, compat.OtherHeader, s, "expiration")
 }
 
-// TestOffValues checks that a value that requests nothing is accepted without a warning, in any case.
+// TestOffValues checks that each header's OffValue is accepted without a warning, regardless of letter case.
 func TestOffValues(t *testing.T) {
 	w := newTableWalker(t)
 	for _, rule := range headerRules() {
@@ -205,8 +205,8 @@ func TestOffValues(t *testing.T) {
 	}
 }
 
-// deliveryPairs holds, for the supported destination forms that need it, the other destination of a delivery. If the
-// row's example is not used with SEND, it is used with SUBSCRIBE.
+// deliveryPairs overrides the SEND or SUBSCRIBE destination with which a supported destination form is tested. An empty
+// field defaults to the row's example.
 var deliveryPairs = map[string]struct{ send, subscribe string }{
 	"<name>":                      {subscribe: "/queue/orders"},
 	"<destination>,<destination>": {subscribe: "/topic/orders"},

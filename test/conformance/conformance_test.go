@@ -116,7 +116,8 @@ func runConcurrently(t *testing.T, servers *testserver.Pool[*testserver.Server],
 	wg.Wait()
 }
 
-// serverFor returns a server with the settings of script. If the script needs its own server, that stops with the test.
+// serverFor returns a server with the settings of script. If the script needs its own server, that server stops when
+// the test ends.
 func serverFor(t *testing.T, servers *testserver.Pool[*testserver.Server], script *conformance.Script) *testserver.Server {
 	t.Helper()
 	key := strings.Join(script.Flags, " ") + " " + script.ConfigFileText

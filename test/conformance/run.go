@@ -210,7 +210,7 @@ func (r *runner) runServerStep(action string) error {
 	}
 }
 
-// restartServer starts the stopped server and waits until it is ready, which a cluster node is only after a while.
+// restartServer starts the stopped server and waits until it is ready. A cluster node needs some time to become ready.
 func (r *runner) restartServer() error {
 	if err := r.env.Server.Restart(); err != nil {
 		return err

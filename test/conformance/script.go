@@ -42,8 +42,8 @@ type Script struct {
 	steps []scriptStep
 }
 
-// WriteConfig writes the script's configuration file, if it has one, and the policies that it can name to dir. natstomp
-// loads natstomp.yaml from its working directory, so no flag is needed to name the file.
+// WriteConfig writes the script's configuration file, if any, to dir, along with the policies that the file can name.
+// natstomp loads natstomp.yaml from its working directory, so no flag is needed to name the file.
 func (s *Script) WriteConfig(dir string) error {
 	if s.ConfigFileText == "" {
 		return nil

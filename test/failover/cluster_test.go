@@ -35,7 +35,8 @@ func startCluster(t *testing.T, extraArgs ...string) *cluster {
 func startPartitionableCluster(t *testing.T, extraArgs ...string) *cluster {
 	t.Helper()
 	c := &cluster{args: commandsFromGuide(t), proxies: make([][]*faultproxy.Proxy, 3)}
-	// Nodes also dial the addresses that they learn from each other, so they advertise one where nothing listens.
+	// Nodes also dial the addresses that they learn from each other, so each node advertises an address where nothing
+	// listens.
 	unusedAddress := testserver.FreeAddresses(t, 1)[0]
 	for from := range c.args {
 		var routes []string

@@ -23,7 +23,7 @@ const (
 	maxConcurrentClusters = 6
 )
 
-// oneNodeScripts expect something that holds only among the clients of one node, so they use only one. The
+// oneNodeScripts run on a single node, because they expect behavior that holds only among the clients of one node. The
 // high-availability guide lists these differences.
 var oneNodeScripts = []string{
 	// Each node counts the failures of a message separately.
@@ -36,7 +36,7 @@ var oneNodeScripts = []string{
 	"disconnect/subscriptions-end",
 	// A new subscription can receive a topic message that was sent earlier and is still on its way from another node.
 	"limits/prefetch-backlog-close",
-	// An ack can make room for such a message before it arrives, and the message is then not dropped.
+	// A topic message from another node is not dropped if an ack makes room for it while it is in flight.
 	"limits/prefetch-backlog-drop",
 }
 
@@ -88,7 +88,8 @@ func TestConformance(t *testing.T) {
 }
 
 // TestDispatcherRequeuesInOrder repeats the script in which a dispatcher stops and requeues its messages. The order is
-// lost if the queue's leader has not yet learned that the dispatcher's pull is closed, which a single run rarely shows.
+// lost if the queue's leader has not yet learned that the dispatcher's pull is closed. A single run rarely hits that
+// race.
 func TestDispatcherRequeuesInOrder(t *testing.T) {
 	tier.Long(t)
 	text, err := os.ReadFile(filepath.Join("..", "conformance", "testdata", "dispatch", "switch-off.txt"))

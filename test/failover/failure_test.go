@@ -59,8 +59,8 @@ func TestRollingRestart(t *testing.T) {
 	l.finish(t)
 }
 
-// TestPartition cuts each node off from the others in turn, without closing a connection. The node must send its
-// clients away, and must join again when the network returns.
+// TestPartition cuts each node off from the others in turn, without closing a connection. The node must disconnect its
+// clients, and must rejoin when the network returns.
 func TestPartition(t *testing.T) {
 	tier.Long(t)
 	c := startPartitionableCluster(t, loadArgs...)

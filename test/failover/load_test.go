@@ -20,7 +20,8 @@ import (
 )
 
 const (
-	// sendInterval is the time between two messages of a producer, and maxUnconfirmed the number that it sends ahead.
+	// sendInterval is the time between two messages of a producer. maxUnconfirmed limits the producer's messages that
+	// have no receipt yet.
 	sendInterval   = 20 * time.Millisecond
 	maxUnconfirmed = 20
 	// reconnectDelay is how long a client waits before it tries the next node.
@@ -309,8 +310,8 @@ func (l *load) finish(t *testing.T) {
 	t.Logf("%d receipts, %d redeliveries", receiptCount, l.redeliveries)
 }
 
-// checkComplete returns an error unless every output of a flow has acknowledged the flow's receipted messages, and the
-// messages that its other outputs have acknowledged.
+// checkComplete returns an error unless every output of a flow has acknowledged the flow's receipted messages. A
+// message that one output has acknowledged must also be acknowledged by all the others.
 func (l *load) checkComplete() (err error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()

@@ -110,7 +110,7 @@ func TestSockJSSessionsTakeNoConnectionSlots(t *testing.T) {
 	srv := testserver.StartWithFileLimit(t, fileLimit, "--limits-connections", "3", "--limits-connect-timeout", "5m", "--limits-write-stall", "5m")
 	attackerAddr := newLoopbackAddr()
 	for session := 0; session < 4*maxPending; {
-		// The server closes the attacker's socket too, once it is the oldest connection of its address.
+		// The server closes the attacker's socket too, once that socket is the oldest connection of its address.
 		for s := dialRaw(t, attackerAddr, listenerAddr(t, srv, "ws")); session < 4*maxPending; {
 			session++
 			body, err := s.request(fmt.Sprintf("POST /sockjs/0/s%d/xhr", session), "")
@@ -138,8 +138,8 @@ func TestSockJSSessionsTakeNoConnectionSlots(t *testing.T) {
 }
 
 // TestIdleSocketsCannotExhaustFileDescriptors opens more idle sockets on each kind of listener than the server may open
-// files: from the address of the well-behaved clients, and from a different address for each socket. Clients that have
-// logged in must keep their sockets, and new clients must be able to log in.
+// files. It tries this from the address of the well-behaved clients, and also from a different address for each socket.
+// Clients that have logged in must keep their sockets, and new clients must be able to log in.
 func TestIdleSocketsCannotExhaustFileDescriptors(t *testing.T) {
 	t.Parallel()
 	cert, key := rig.Authority().ServerCertFiles(t)

@@ -97,8 +97,8 @@ func (e *attacker) try(c *stompclient.Conn, frames ...stompclient.Frame) bool {
 	return false
 }
 
-// encodeTransaction returns a BEGIN for the transaction "t", followed by frames in that transaction. Large frames are
-// encoded only once in this way. The test process also runs ann's clients, so the attacker must not keep it busy.
+// encodeTransaction returns a BEGIN for the transaction "t", followed by frames in that transaction. Reusing the result
+// avoids encoding large frames again. The test process also runs ann's clients, so the attacker must not keep it busy.
 func encodeTransaction(frames ...stompclient.Frame) []byte {
 	encoded := rig.Frame("BEGIN", "transaction", "t").Encode("1.2")
 	for _, f := range frames {

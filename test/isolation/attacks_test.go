@@ -24,9 +24,9 @@ import (
 // attack is one thing that eve tries.
 type attack struct {
 	name string
-	// run runs the attack while ann is working. Its effects must last beyond the call, or start background tasks.
+	// run runs the attack while ann is working. It must have effects that outlast the call, or start background tasks.
 	run func(e *attacker)
-	// extraPolicy gives eve the further permissions without which the attack would be denied at once.
+	// extraPolicy gives eve the extra permissions that the attack needs. Without them, it would be denied at once.
 	extraPolicy string
 	extraArgs   []string
 }
@@ -84,8 +84,8 @@ func commitToExpiringAndFullQueue(e *attacker) {
 	e.commitConcurrently(8, rig.Send("/queue/eve/expiring", "a"), rig.Send("/queue/eve/small", largeBody))
 }
 
-// commitWithLargestHeaders returns an attack that commits a SEND with the largest headers that the server accepts in a
-// transaction, together with largeSendCount large messages for another queue.
+// commitWithLargestHeaders returns an attack that commits a transaction. One SEND has the largest headers that the
+// server accepts in a transaction. Another largeSendCount SENDs carry large messages for a different queue.
 func commitWithLargestHeaders(commitCount, largeSendCount int) func(*attacker) {
 	return func(e *attacker) {
 		sendWithHeader := func(size, id int) stompclient.Frame {
@@ -121,7 +121,7 @@ func sendCompositeToFullQueue(e *attacker) {
 	}
 }
 
-// rejectInLongestQueue rejects a message of a queue whose name has the most tokens allowed, as often as it arrives.
+// rejectInLongestQueue rejects a message each time it arrives. The queue's name has the maximum number of tokens.
 func rejectInLongestQueue(e *attacker) {
 	queue, c := "/queue/eve"+strings.Repeat("/a", 31), e.login()
 	if !e.try(c, rig.Send(queue, "poison"), rig.Subscribe("1", queue, "ack", "client-individual")) {

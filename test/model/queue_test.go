@@ -53,7 +53,7 @@ type message struct {
 	// wasPlain is set if the message was sent or requeued before the queue was dispatched. A plain queue redelivers in
 	// the order of the requeues.
 	wasPlain bool
-	// The dispatcher has certainly seen the message once it has delivered the message with this seq.
+	// The dispatcher is certain to have seen this message after delivering the message whose seq is visibleAtSeq.
 	visibleAtSeq int
 	// returning is not nil during the step that requeues the message.
 	returning *requeue
@@ -80,8 +80,8 @@ type consumer struct {
 
 	unacked  []*message // in delivery order
 	received int
-	// hasAnnouncedRoom is set if the dispatcher has certainly heard of the consumer's first prefetch. It hears of the
-	// room that an ACK makes at an unknown time, and a NACK withdraws the room for a moment.
+	// hasAnnouncedRoom is set if the dispatcher has certainly heard of the consumer's first prefetch. An ACK makes
+	// room, but the dispatcher learns of that after an unknown delay. A NACK withdraws the room for a moment.
 	hasAnnouncedRoom bool
 	hasNacked        bool
 }

@@ -63,8 +63,8 @@ func (r *run) takeStep() {
 	r.finishStep()
 }
 
-// hasRoomInQueue keeps the queue shorter than the dispatcher's read-ahead. It also keeps the messages that consumers
-// may want from filling the window, which would hold up all others.
+// hasRoomInQueue keeps the queue shorter than the dispatcher's read-ahead. It also limits the messages that consumers
+// may want. If they filled the window, they would block all other messages.
 func (r *run) hasRoomInQueue() bool {
 	selectableCount := 0
 	for _, m := range r.queue.waiting {
@@ -226,7 +226,7 @@ func (r *run) subscribeAtRandom(c *client) {
 
 // removeIdleOwners prepares for a new active exclusive consumer. That consumer takes over a group when the owner holds
 // none of the group's messages, but the dispatcher learns of ACKs only every few seconds. To keep the owners certain,
-// each owner must either hold a message of all its groups and stop acking (see isDisplacedOwner), or leave.
+// each owner must either hold a message from each of its groups and stop acking (see isDisplacedOwner), or leave.
 func (r *run) removeIdleOwners() {
 	for {
 		i := slices.IndexFunc(r.clients, func(c *client) bool {

@@ -44,8 +44,8 @@ func TestAccountsKeepInstallationsApart(t *testing.T) {
 		clients[name] = rig.Connect(t, servers[name].ListenerAddr("tcp"), "client-id", "app")
 		clients[name].Subscribe("live-"+name, "/topic/news")
 	}
-	// Each installation sends one message to every destination before any reads the stored ones. A message that crossed
-	// would arrive before the "end" that follows.
+	// Each installation sends one message to every destination before either installation reads the stored messages. A
+	// message that leaked between them would arrive before the "end" that follows.
 	destinations := []string{"/queue/orders", "/topic/prices", "/topic-store/log"}
 	for name, srv := range servers {
 		c := rig.Connect(t, srv.ListenerAddr("tcp"))

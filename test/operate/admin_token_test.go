@@ -132,8 +132,9 @@ func TestAdminCommandsUseTokenFile(t *testing.T) {
 	}
 }
 
-// TestTokenFileIsSentOnlyToItsNode checks that the admin commands keep the token from other servers with the node's
-// port: one that relays to the node from another address, and one that takes over the address after a crash.
+// TestTokenFileIsSentOnlyToItsNode checks that the admin commands do not send the token to other servers that use the
+// node's port. One such server relays to the node from another address. Another takes over the node's address after a
+// crash.
 func TestTokenFileIsSentOnlyToItsNode(t *testing.T) {
 	t.Setenv("HOME", t.TempDir())
 	srv := startWithAdminToken(t)

@@ -85,7 +85,8 @@ func TestBackupAndRestore(t *testing.T) {
 	}
 }
 
-// TestFailedBackupKeepsOldFile checks that a backup that breaks off leaves no file behind and replaces none.
+// TestFailedBackupKeepsOldFile checks that an interrupted backup neither leaves a file behind nor replaces an existing
+// file.
 func TestFailedBackupKeepsOldFile(t *testing.T) {
 	t.Parallel()
 	for want, isAborted := range map[string]bool{"the backup failed: a stream is offline": true, "the received backup is damaged": false} {

@@ -34,8 +34,8 @@ func (n *node) peekMessages(queue string) []peekedMessage {
 	return list.Messages
 }
 
-// expectBodies checks the bodies of a queue's messages, which want separates by spaces. It polls, because JetStream
-// removes a message shortly after it has confirmed the ack.
+// expectBodies checks the bodies of a queue's messages against the space-separated list in want. It polls, because
+// JetStream removes a message shortly after it has confirmed the ack.
 func (n *node) expectBodies(queue, want string) {
 	n.t.Helper()
 	poll.Equal(n.t, "the messages of "+queue, func() (any, any) {
@@ -104,7 +104,8 @@ func TestMoveMessages(t *testing.T) {
 	}
 }
 
-// checkMoveSelection moves chosen messages, the first ones and all. The others must keep their order.
+// checkMoveSelection moves chosen messages, the first few messages, and all messages. Messages that stay must keep
+// their order.
 func checkMoveSelection(n *node) {
 	c := n.sendNumbers("from", 8)
 	messages := n.peekMessages("from")
@@ -140,7 +141,7 @@ func checkStaleIDs(n *node) {
 	}
 }
 
-// checkMoveSkipsUnacked checks that a message that a consumer holds is neither moved nor taken from it.
+// checkMoveSkipsUnacked checks that an unacked message is neither moved nor taken from its consumer.
 func checkMoveSkipsUnacked(n *node) {
 	consumer, ackID := n.holdMessages("/queue/held", "a", "b", "c")
 	n.expectFailure("1 chosen message could not be moved", "queues", "move", "held", "held.to", "--id", n.peekMessages("held")[0].ID)
@@ -226,7 +227,8 @@ func checkMoveIgnoresLaterMessages(n *node) {
 	n.expectBodies("filling", "later")
 }
 
-// checkChosenDeadLetters redrives and moves chosen dead letters. Only in its own queue is a message no dead letter.
+// checkChosenDeadLetters redrives and moves chosen dead letters. A message stops being a dead letter only when it
+// returns to its original queue.
 func checkChosenDeadLetters(n *node) {
 	createDeadLetters(n.t, n.TCPAddr, "/queue/failing", 5)
 	letters := n.peekMessages("dlq.failing")
@@ -263,7 +265,7 @@ func checkDeleteMessages(n *node) {
 	}
 }
 
-// checkInvalidMoves checks that no invalid request is taken as one for all messages.
+// checkInvalidMoves checks that no invalid request is treated as a request for all messages.
 func checkInvalidMoves(n *node) {
 	n.sendNumbers("kept", 1)
 	id := n.peekMessages("kept")[0].ID

@@ -160,8 +160,8 @@ func TestRedriveSkipsTopicMessages(t *testing.T) {
 	}
 }
 
-// TestRedriveSkipsMessagesThatClientsSent checks that a message that was sent directly to a dead-letter queue never
-// enters another queue, even if its headers claim that it is a dead letter.
+// TestRedriveSkipsMessagesThatClientsSent sends a message directly to a dead-letter queue. The message must never enter
+// another queue, even if its headers claim that it is a dead letter.
 func TestRedriveSkipsMessagesThatClientsSent(t *testing.T) {
 	t.Parallel()
 	n := &node{testserver.Start(t), t}

@@ -42,7 +42,7 @@ func (run runFunc) measure(ctx context.Context, b runningBroker) ([]float64, err
 
 // measurer puts load on a broker several times.
 type measurer interface {
-	// measure returns one result for each time, or [errors.ErrUnsupported] if the broker cannot run the workload.
+	// measure returns one result per run, or [errors.ErrUnsupported] if the broker cannot run the workload.
 	measure(ctx context.Context, b runningBroker) ([]float64, error)
 }
 

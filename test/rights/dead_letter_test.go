@@ -89,8 +89,8 @@ func TestDeniedReadersDoNotHideDeadLetters(t *testing.T) {
 	}
 }
 
-// TestDeadLettersAfterReloadOnAnotherNode checks that a subscription gets no more dead letters from a queue once its
-// node's policy denies that queue, although another node has moved them.
+// TestDeadLettersAfterReloadOnAnotherNode reloads a node's policy so that it denies a queue. A subscription on that
+// node must get no more of the queue's dead letters, even though another node has moved them.
 func TestDeadLettersAfterReloadOnAnotherNode(t *testing.T) {
 	t.Parallel()
 	first := startServer(t, tenantPolicy, useSharedDLQ)
@@ -133,8 +133,8 @@ func TestDeadLetterTargetOfOneQueue(t *testing.T) {
 	s.expectBrowsed("app", "/queue/q", "x")
 }
 
-// TestMovedDeadLetterKeepsItsPermission checks that a dead letter that an operator has moved to another queue is still
-// hidden from the users who may not read its original queue.
+// TestMovedDeadLetterKeepsItsPermission has an operator move a dead letter to another queue. The dead letter must stay
+// hidden from users who may not read its original queue.
 func TestMovedDeadLetterKeepsItsPermission(t *testing.T) {
 	t.Parallel()
 	s := startServer(t, tenantPolicy+"p, *, queues, parked, *, allow\n", func(cfg *connector.Config) {
@@ -198,8 +198,8 @@ func TestRedriveOfSharedQueue(t *testing.T) {
 	s.expectBrowsed("admin", sharedDLQ, "sent directly")
 }
 
-// TestDeadLetterTargetOfClient checks that only the readers of a queue get its dead letters from a target that a client
-// has chosen, and that a node that has never used the queue can redrive them.
+// TestDeadLetterTargetOfClient uses a dead-letter target that a client has chosen. Only the readers of the source queue
+// may get the dead letters. A node that has never used the queue must be able to redrive them.
 func TestDeadLetterTargetOfClient(t *testing.T) {
 	t.Parallel()
 	const policy = "p, app, queues, q, *, allow\np, *, queues, DLQ.q, *, allow\n"
@@ -218,9 +218,9 @@ func TestDeadLetterTargetOfClient(t *testing.T) {
 	app.ExpectMessage("x")
 }
 
-// TestDeadLetterDoesNotPauseOrdinaryQueue checks that a producer cannot slow down the consumers of a queue by naming it
-// as the target of a dead letter that they may not read. A consumer that paused for it would fetch it again before each
-// later message.
+// TestDeadLetterDoesNotPauseOrdinaryQueue checks that a producer cannot slow down the consumers of a queue by using
+// that queue as a dead-letter target. The consumers may not read the dead letter. A consumer that paused for the dead
+// letter would fetch it again before each later message.
 func TestDeadLetterDoesNotPauseOrdinaryQueue(t *testing.T) {
 	t.Parallel()
 	const messageCount = 10

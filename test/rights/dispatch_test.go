@@ -7,8 +7,8 @@ import (
 	"github.com/natstomp/natstomp/test/rig"
 )
 
-// TestDispatchHeadersOnSharedDeadLetterQueue checks that no header of a consumer gets it another user's dead letters,
-// or keeps that user from receiving them.
+// TestDispatchHeadersOnSharedDeadLetterQueue checks that a consumer cannot use any header to get another user's dead
+// letters, or to keep that user from receiving them.
 func TestDispatchHeadersOnSharedDeadLetterQueue(t *testing.T) {
 	t.Parallel()
 	for _, header := range [][]string{

@@ -44,8 +44,8 @@ func startServerWithLogins(t *testing.T, configure func(*connector.Config)) (*se
 	}
 }
 
-// TestDurableNamesStayWithinIdentity checks that no way to name a subscription reaches a denied topic or the
-// subscription of another user, even with that user's name or client-id as the client-id.
+// TestDurableNamesStayWithinIdentity tries every way to name a subscription. None may reach a denied topic or another
+// user's subscription, even if the client-id is that user's name or client-id.
 func TestDurableNamesStayWithinIdentity(t *testing.T) {
 	t.Parallel()
 	_, login := startServerWithLogins(t, nil)

@@ -3,7 +3,7 @@ package rights_test
 import "testing"
 
 // TestEmptyTokensFollowThePolicy checks that a name with an empty token is a channel of its own. Wildcard rules cover
-// it, a rule for the name without the extra dot does not, and a rule can name it with %00.
+// the channel, but a rule for the name without the extra dot does not. A rule can write the empty token as %00.
 func TestEmptyTokensFollowThePolicy(t *testing.T) {
 	t.Parallel()
 	s := startServer(t, "p, *, *, open.>, *, allow\np, *, *, exact, *, allow\np, *, *, inbox.{sub}, *, allow\n"+

@@ -59,7 +59,8 @@ func (s *server) argumentsByQueue() map[string]map[string]string {
 	return arguments
 }
 
-// headersWarnedAbout returns the sorted headers of the warnings about a queue whose advice contains a text.
+// headersWarnedAbout returns the sorted headers that a queue's warnings name. It considers only warnings whose advice
+// contains the given text.
 func (s *server) headersWarnedAbout(queue, advice string) (names []string) {
 	var list struct {
 		Warnings []struct{ Header, Destination, Advice string } `json:"compatibility_warnings"`
@@ -106,8 +107,8 @@ func TestDiscardingArgumentsNeedWritePermission(t *testing.T) {
 	}
 }
 
-// TestDeadLetterTargetNeedsPermissions checks that a dead-letter target is no way to write to another queue, or to read
-// the messages of a queue that the client may only write to.
+// TestDeadLetterTargetNeedsPermissions checks that a client cannot use a dead-letter target to write to another queue,
+// or to read from a queue for which it has only write permission.
 func TestDeadLetterTargetNeedsPermissions(t *testing.T) {
 	t.Parallel()
 	s := startQueueArgumentsServer(t)
@@ -144,7 +145,7 @@ func TestDeadLetterTargetNeedsPermissions(t *testing.T) {
 }
 
 // TestClientCannotLimitDeadLetterQueues checks that a producer cannot destroy the dead letters of others by creating
-// their queue with arguments before the first one arrives.
+// the dead-letter queue with arguments before the first dead letter arrives.
 func TestClientCannotLimitDeadLetterQueues(t *testing.T) {
 	t.Parallel()
 	for queue, configure := range map[string]func(*connector.Config){sharedDLQ: useSharedDLQ, "/queue/dlq/bob/jobs": nil} {

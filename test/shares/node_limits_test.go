@@ -120,8 +120,8 @@ func (n node) nackOwnMessages(count int, nackHeaders ...string) {
 	eve.Publish("/queue/sync", "x")
 }
 
-// TestFailingDeadLettersAffectNoOtherUser has one user reject more messages than a node can hold for dead-lettering,
-// into a dead-letter queue that is full.
+// TestFailingDeadLettersAffectNoOtherUser has one user reject more messages than a node can hold for dead-lettering.
+// The dead-letter queue is full.
 func TestFailingDeadLettersAffectNoOtherUser(t *testing.T) {
 	tier.Full(t)
 	t.Parallel()

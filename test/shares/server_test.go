@@ -20,8 +20,8 @@ import (
 
 func TestMain(m *testing.M) { rig.Main(m, nil) }
 
-// The servers of these tests allow limit queues and durable subscriptions. With the default of limits.user_share, one
-// user may have perUser of them.
+// limit is the number of queues, and of durable subscriptions, that the servers of these tests allow. With the default
+// of limits.user_share, one user may have perUser of them.
 const limit, perUser = 4, 3
 
 // node is a server whose Login hook accepts every client under the name in its login header.

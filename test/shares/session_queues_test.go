@@ -9,8 +9,8 @@ import (
 	"github.com/natstomp/natstomp/test/rig"
 )
 
-// TestShareOfSessionQueues checks that one user cannot fill queues.session_max_bytes, also not with a transaction, and
-// gets the room back when the messages have been acked.
+// TestShareOfSessionQueues checks that one user cannot fill queues.session_max_bytes, even with a transaction. The user
+// must get the room back when the messages have been acked.
 func TestShareOfSessionQueues(t *testing.T) {
 	t.Parallel()
 	n := startNode(t, func(cfg *connector.Config) {

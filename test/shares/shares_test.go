@@ -59,7 +59,7 @@ func TestUserEvictsOnlyOwnQueues(t *testing.T) {
 	checkOwner(t, js, "host", "")
 	checkOwner(t, js, "alice", "alice")
 
-	// The other user's failed search for an idle queue must not delay this one.
+	// The other user's failed search for an idle queue must not delay alice's search.
 	n.accept("alice", rig.Send("/queue/next", "x"))
 	checkOwner(t, js, "alice", "missing")
 }
@@ -101,8 +101,8 @@ func TestShareOfDurableSubscriptions(t *testing.T) {
 	n.accept("eve", virtualTopicQueue(1))
 }
 
-// TestSharesSurviveRestart also changes the configuration of the streams: auto_delete does so while the server runs,
-// and a new max_bytes at each start.
+// TestSharesSurviveRestart also changes the configuration of the streams: auto_delete changes it while the server runs,
+// and a new max_bytes changes it at each start.
 func TestSharesSurviveRestart(t *testing.T) {
 	t.Parallel()
 	storeDir, maxBytes := natstest.StoreDir(t), connector.Size(8<<20)

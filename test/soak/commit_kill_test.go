@@ -132,8 +132,8 @@ func (k *commitKiller) killAtEachStep(tx stepsTransaction, filter string) {
 	}
 }
 
-// killDuringRecovery kills the node after the redo record and one message, and again one publish later in each round
-// of the recovery, until the recovery completes.
+// killDuringRecovery kills the node after the redo record and one message, and then again during recovery. Each round
+// lets the recovery make one more publish, until the recovery completes.
 func (k *commitKiller) killDuringRecovery(tx stepsTransaction) {
 	for step, hasStarted := 0, false; !hasStarted; step++ {
 		k.restartCleanly()

@@ -25,8 +25,9 @@ func StartCluster(tb testing.TB, args ...string) []*Server {
 	return nodes
 }
 
-// StartClusterNode starts one node of a cluster with an empty store, and does not wait until it is ready. Neither does
-// its Restart method. address is its cluster.listen, and routes lists that address for all nodes.
+// StartClusterNode starts one node of a cluster with an empty store, and does not wait until it is ready. The node's
+// Restart method does not wait either. address is the node's cluster.listen, and routes lists the cluster.listen
+// addresses of all nodes.
 func StartClusterNode(tb testing.TB, name, address string, routes []string, args ...string) *Server {
 	tb.Helper()
 	return StartClusterNodeInDir(tb, natstest.StoreDir(tb), name, address, routes, args...)

@@ -13,7 +13,7 @@ import (
 )
 
 // Dial connects to a ws or wss URL without sending CONNECT. config is needed only for wss. The connection sends each
-// STOMP frame as a message of its own, as a browser does. Frames must end with their NUL and contain no other.
+// STOMP frame as a message of its own, as a browser does. Each frame must contain exactly one NUL, at its end.
 func Dial(ctx context.Context, url string, config *tls.Config) (net.Conn, error) {
 	c, err := stompws.Dial(ctx, url, config)
 	if err != nil {

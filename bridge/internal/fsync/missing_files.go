@@ -72,8 +72,8 @@ func (s *Syncer) syncAwaitedStream(st *trackedStream) error {
 // hide such a deletion: an older block, or a copy that was restored from a backup. Call checkNewestBlock whenever the
 // list of blocks may have changed. The caller must hold st.mu.
 //
-// Normally the newest block is the same file as before, or has a higher number. JetStream itself replaces it only
-// rarely, so only then are the open files of the process searched.
+// Normally the newest block is the same file as before, or has a higher number. Only if neither is true does
+// checkNewestBlock search the open files of the process. JetStream itself rarely replaces the block.
 func (st *trackedStream) checkNewestBlock() error {
 	name := st.blockDir.fileNames[len(st.blockDir.fileNames)-1]
 	previous, current := st.newestBlock, st.blockDir.infoAtLastSync[name]
@@ -87,7 +87,7 @@ func (st *trackedStream) checkNewestBlock() error {
 }
 
 // forgetIfDeleted drops the tracker of a stream whose directory is gone, unless JetStream still uses the stream's
-// files. In that case the tracker is needed to recognize a directory that takes its place.
+// files. In that case the tracker is needed to detect that another directory has replaced the deleted one.
 func (s *Syncer) forgetIfDeleted(relativePath string, st *trackedStream) {
 	st.mu.Lock()
 	isStillUsed := st.isLost.Load() || st.newestBlock != nil && hasOpenDeletedBlock(st.dir)

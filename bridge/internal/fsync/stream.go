@@ -77,8 +77,9 @@ func (st *trackedStream) isFileListUnchanged() bool {
 	return st.configDir.isListingCurrent() && st.blockDir.isListingCurrent() && st.consumersDir.isListingCurrent()
 }
 
-// hasValidListings reports whether the last sync succeeded and found no directory that had only just been modified. In
-// such a directory, JetStream may still be creating a consumer, whose files the changeWatcher does not see.
+// hasValidListings reports whether the last sync succeeded and found no recently modified directory. JetStream may
+// still be creating a consumer in a recently modified directory, and the changeWatcher does not see that consumer's
+// files.
 func (st *trackedStream) hasValidListings() bool {
 	st.mu.Lock()
 	defer st.mu.Unlock()

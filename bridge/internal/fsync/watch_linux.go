@@ -26,9 +26,9 @@ type changeWatcher struct {
 	flagsByWatch map[int]*atomic.Bool // the flags to clear, by watch descriptor
 }
 
-// watch makes readChanges clear unchanged after the next change in dir or in one of its named subdirectories. The
-// subdirectories need not exist, because creating one changes dir. If a directory cannot be watched, for example
-// because the user's inotify limits are reached, watch clears unchanged immediately.
+// watch makes readChanges clear the flag *unchanged after the next change in dir or in one of its named subdirectories.
+// The subdirectories need not exist, because creating one changes dir. If a directory cannot be watched, for example
+// because the user's inotify limits are reached, watch clears the flag immediately.
 func (w *changeWatcher) watch(unchanged *atomic.Bool, dir string, subdirs ...string) {
 	if w.addWatch(unchanged, dir) != nil {
 		unchanged.Store(false)
@@ -56,8 +56,8 @@ func (w *changeWatcher) addWatch(unchanged *atomic.Bool, dir string) error {
 	return err
 }
 
-// readChanges clears the flags of the directories that have changed. It does not block. The kernel queues an event
-// before the system call that caused it returns, so readChanges sees every change that was completed before the call.
+// readChanges clears the flags of the directories that have changed. It does not block. It sees every change that was
+// completed before the call, because the kernel queues each event during the system call that makes the change.
 func (w *changeWatcher) readChanges() {
 	var buffer [4096]byte
 	for w.flagsByWatch != nil {

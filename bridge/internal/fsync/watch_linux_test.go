@@ -61,7 +61,7 @@ func (s *Syncer) tracker(name string) *trackedStream {
 	return s.streams[globalAccountStreamsDir+name]
 }
 
-// TestIdleStreamIsNotTouched holds the lock that any look at the files of the idle stream needs.
+// TestIdleStreamIsNotTouched holds the idle stream's lock, so any attempt by the Syncer to check its files would block.
 func TestIdleStreamIsNotTouched(t *testing.T) {
 	t.Parallel()
 	s, js := startWithIdleQueue(t)

@@ -20,8 +20,8 @@ const (
 	// reservedHeaderBytes is kept free in both maxStoredHeaderBytes and max_payload for the headers that package stream
 	// and the server add when a message is published.
 	reservedHeaderBytes = 512
-	// storageOverheadBytes is at least what a message needs in a stream besides its subject, headers and body. It
-	// includes the headers that package stream adds.
+	// storageOverheadBytes is an upper bound on the space that a message needs in a stream besides its subject, headers
+	// and body. It includes the headers that package stream adds.
 	storageOverheadBytes = 256
 )
 

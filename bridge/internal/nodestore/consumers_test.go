@@ -18,8 +18,8 @@ import (
 	"github.com/natstomp/natstomp/test/tier"
 )
 
-// TestDiscardConsumerStates checks that DiscardConsumerStates finds the files of the current nats-server, and that NATS
-// rebuilds the states even if no server has kept its files.
+// TestDiscardConsumerStates checks that DiscardConsumerStates finds the files of the current nats-server. It also
+// checks that NATS rebuilds the states even if no server has kept its files.
 func TestDiscardConsumerStates(t *testing.T) {
 	tier.Long(t)
 	dirs, ports := []string{t.TempDir(), t.TempDir(), t.TempDir()}, testserver.FreePorts(t, 3)

@@ -10,8 +10,8 @@
 //
 // Equal shares need more pulls than a race does, so a line under heavy traffic suspends both rules.
 //
-// A subscription that cannot pull, for example because it has reached its prefetch, steps out of the line and holds up
-// no other. Messages still go directly from JetStream to the subscription that asked for them.
+// A subscription that cannot pull, for example because it has reached its prefetch, steps out of the line and does not
+// delay the others. Messages still go directly from JetStream to the subscription that asked for them.
 package rotation
 
 import (
@@ -28,8 +28,8 @@ const (
 	// minBatch is the smallest share that is fetched with one pull. A smaller backlog is fetched message by message,
 	// which deals it out in exact order.
 	minBatch = 4
-	// A line becomes busy when its members send busyPulls pulls within a busyInterval, plus busyPullsPerMember for each
-	// of them. It stays busy until the end of the next interval.
+	// A line becomes busy when the number of pulls within one busyInterval reaches busyPulls plus busyPullsPerMember
+	// per member. It stays busy until the end of the next interval.
 	busyInterval, busyPulls, busyPullsPerMember = time.Second, 500, 4
 	// Unlimited is the share of a member if it has the line to itself, or if the line is busy.
 	Unlimited = math.MaxInt
@@ -117,8 +117,8 @@ func (m *Member) Close() {
 	}
 }
 
-// Share returns how many messages the member's next pull may ask for. backlog is from the member's latest delivery.
-// A share above 1 is known to be available.
+// Share returns how many messages the member's next pull may ask for. backlog is from the member's latest delivery. If
+// the result is above 1, that many messages are known to be available.
 //
 // Share returns 0 if it is not the member's turn yet; the member is then woken later. After any other result, the
 // caller must call Pulled or StepOut.

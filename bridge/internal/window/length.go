@@ -6,15 +6,16 @@ import (
 	"github.com/natstomp/natstomp/bridge/broker"
 )
 
-// Length is an amount of messages, as the length limits of a queue count it: without headers and markers.
+// Length measures messages for the length limits of a queue. It excludes headers and markers.
 type Length struct{ Messages, BodyBytes int64 }
 
 func (l Length) covers(other Length) bool {
 	return l.Messages >= other.Messages && l.BodyBytes >= other.BodyBytes
 }
 
-// LengthLimit asks the server how much more a queue accepts. It may return less than that, but not less than needed if
-// needed fits. A queue that drops its oldest messages to make room accepts any amount, unless mustNotDrop is set.
+// LengthLimit asks the server how much more a queue accepts. It may underestimate the room, but returns at least needed
+// if the queue has that much room. Unless mustNotDrop is set, a queue that drops its oldest messages has unlimited
+// room.
 type LengthLimit func(needed Length, mustNotDrop bool) (free Length, err error)
 
 // lengthLimit holds the arguments of SetLengthLimit.
@@ -23,8 +24,8 @@ type lengthLimit struct {
 	rejectsOverflow bool
 }
 
-// SetLengthLimit makes AdmitWithoutDrop check every publish against limit. If rejectsOverflow is set, so does Admit. A
-// nil limit ends the checks.
+// SetLengthLimit makes AdmitWithoutDrop check every publish against limit. If rejectsOverflow is set, Admit checks the
+// limit too. A nil limit ends the checks.
 func (w *Window) SetLengthLimit(limit LengthLimit, rejectsOverflow bool) {
 	if limit == nil {
 		w.lengthLimit.Store(nil)
@@ -33,8 +34,8 @@ func (w *Window) SetLengthLimit(limit LengthLimit, rejectsOverflow bool) {
 	}
 }
 
-// takeLength subtracts needed from the room in the queue, or returns ErrFull. It asks the server only when the room of
-// the last measurement is used up or may be outdated. The caller must hold w.admission.
+// takeLength subtracts needed from the room in the queue, or returns ErrFull. It asks the server only when the last
+// measured room is used up or may be outdated. The caller must hold w.admission.
 func (w *Window) takeLength(limit *lengthLimit, needed Length) error {
 	// If the queue drops overflow, other publishes have used its room without subtracting from w.freeLength.
 	if !limit.rejectsOverflow || limit != w.freeLengthOf || time.Since(w.freeLengthAt) >= maxMeasurementAge || !w.freeLength.covers(needed) {

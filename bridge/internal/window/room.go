@@ -73,7 +73,7 @@ func (w *Window) admit(messageCount, byteCount int, length Length, limit *length
 		if !w.Acquire(messageCount, byteCount) {
 			return ErrDeleted
 		}
-		// A claim that is made from now on sees this publish in flight. One that was made during Acquire may not.
+		// Any later claim sees this publish in flight, but a claim made during Acquire may have missed it.
 		if w.claimCount.Load() == 0 {
 			return nil
 		}

@@ -1,9 +1,9 @@
 // Package withhold decides how long a subscription keeps the dead letters that its client is not allowed to read.
 //
 // All subscriptions of a queue share one JetStream consumer, so a subscription cannot avoid fetching such messages. If
-// it requeued each of them at once, it would fetch the same message again and never reach the later ones. It therefore
-// keeps them while it reads on, and requeues them together as soon as it has no reason to continue. It then pauses, so
-// that other subscriptions get the messages.
+// it requeued each message at once, it would fetch that message again and never reach the later ones. The subscription
+// therefore holds the messages while it continues to read, and requeues them together when it has no reason to read
+// further. It then pauses, so that other subscriptions get the messages.
 //
 // In two cases the subscription postpones the messages instead, by nacking them with a [Delay], and does not pause:
 //
@@ -25,8 +25,8 @@ const (
 	minDelay, maxDelay = 100 * time.Millisecond, 5 * time.Minute
 )
 
-// Delay returns how long to postpone a message that has been in its queue for the given time. A new message soon
-// reaches a client that may read it, and one that no client reads causes less and less work.
+// Delay returns how long to postpone a message that has been in its queue for the given time. The delay grows with age.
+// A new message thus soon reaches an authorized client, while a message that stays unread causes less and less work.
 func Delay(age time.Duration) time.Duration { return min(max(age/2, minDelay), maxDelay) }
 
 // List holds the withheld messages of one subscription. The zero value is empty. It is not safe for concurrent use.
@@ -53,8 +53,8 @@ func (l *List[T]) IsEmpty() bool { return len(l.messages) == 0 }
 // IsOverdue reports whether the messages must be requeued, even if the subscription could read on.
 func (l *List[T]) IsOverdue() bool { return !l.IsEmpty() && time.Since(l.since) >= maxHoldTime }
 
-// Take empties the list. It returns the messages to requeue, and how long the subscription must then pause. isIdle says
-// that the subscription had room for more messages, but did not get to any.
+// Take empties the list. It returns the messages to requeue, and how long the subscription must then pause. isIdle is
+// true if the subscription had room for more messages, but found none to deliver.
 func (l *List[T]) Take(isIdle bool) (messages []T, pause time.Duration) {
 	if l.IsEmpty() {
 		return nil, 0

@@ -9,9 +9,10 @@ package ackwindow
 // MaxTrackedMessages is the number of messages that a Window tracks individually.
 const MaxTrackedMessages = 1_024
 
-// Window counts the unacked messages of a subscription, and records which of the last MaxTrackedMessages messages they
-// are. It is used to detect a repeated ack and to enforce the prefetch limit. Its users are subscriptions to live
-// messages and non-durable subscriptions to stored topics, with ack:client or ack:client-individual.
+// Window counts the unacked messages of a subscription. For each of the last MaxTrackedMessages messages, it also
+// records whether that message is unacked. It is used to detect a repeated ack and to enforce the prefetch limit. Its
+// users are subscriptions to live messages and non-durable subscriptions to stored topics, with ack:client or
+// ack:client-individual.
 type Window struct {
 	unackedBits    []uint64
 	UnackedCount   int // the number of unacked messages, including those that are too old to be tracked

@@ -17,8 +17,9 @@ type CompatibilityWarning struct {
 	// Kind is the name of the row in the compatibility table, as used for the "kind" label of the metric
 	// natstomp_compatibility_warnings_total.
 	Kind string `json:"kind"`
-	// Header and Destination are empty in an entry that sums up the further warnings of connections that have many.
-	// Header is also empty if the warning is about the destination, and Destination if the frame has none.
+	// If a connection has many different warnings, the excess is counted in a summary entry with an empty Header and
+	// Destination. Header is also empty if the warning is about the destination. Destination is also empty if the frame
+	// has no destination.
 	Header      string `json:"header"`
 	Destination string `json:"destination"`
 	Advice      string `json:"advice"`

@@ -83,7 +83,7 @@ type DurablePage struct {
 type DurablePurgeResult struct {
 	RemovedCount uint64 `json:"messages"`
 	HasMore      bool   `json:"more"` // True if the request ran out of time.
-	// LastSeq is the value to pass to the next request, so that it leaves the messages that have arrived meanwhile.
+	// LastSeq is the value to pass to the next request, so that messages that have arrived meanwhile are not purged.
 	LastSeq uint64 `json:"last_seq"`
 }
 

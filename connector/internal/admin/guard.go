@@ -123,8 +123,8 @@ func (g AccessGuard) checkHostAndOrigin(csrfProtection *http.CrossOriginProtecti
 	return ""
 }
 
-// dependsOnBearerToken reports whether authorize admits r only if its Bearer token is valid. Unlike a client
-// certificate or Basic credentials, a browser never adds such a token by itself.
+// dependsOnBearerToken reports whether authorize admits r only if its Bearer token is valid. A browser sends client
+// certificates and Basic credentials automatically, but never a Bearer token.
 func (g AccessGuard) dependsOnBearerToken(r *http.Request) bool {
 	_, _, isBasic := r.BasicAuth()
 	return g.Authenticate != nil && !hasClientCertificate(r) && !isBasic && tokenOf(r) != ""
@@ -137,7 +137,8 @@ func (g AccessGuard) isPublic(r *http.Request) bool {
 	if r.URL.Path == "/metrics" {
 		return !g.ProtectMetrics
 	}
-	// The web UI must load without a token, so that it can prompt for one. So must the redirect to it.
+	// The web UI must load without a token, so that it can prompt for one. The redirect to the UI is therefore public
+	// too.
 	return g.Authenticate != nil && (isWebUIPath(r.URL.Path) || isRedirectedToWebUI(r))
 }
 

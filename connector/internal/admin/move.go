@@ -55,7 +55,8 @@ type MoveResult struct {
 // RedriveResult is the result of moving a queue's dead letters back into the queue.
 type RedriveResult struct {
 	MoveResult
-	// IsShared is true if the request named a shared dead-letter queue, whose messages go to their different queues.
+	// IsShared is true if the request named a shared dead-letter queue, whose messages each return to their source
+	// queue.
 	IsShared bool `json:"shared"`
 }
 

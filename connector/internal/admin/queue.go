@@ -20,8 +20,8 @@ type Queue struct {
 	Unacked      int    `json:"unacked"`  // Messages delivered to STOMP clients and not yet acked.
 	// Waiting is MessageCount minus Unacked. It includes the messages that a dispatcher holds or has set aside.
 	Waiting uint64 `json:"waiting"`
-	// Bytes is the total size of the queue's messages. It is 0 for a session queue, and if the configuration maps the
-	// queue to an existing JetStream stream (see IsBoundToExistingStream).
+	// Bytes is the total size of the queue's messages. It is 0 for a session queue, and for a queue that is bound to an
+	// existing JetStream stream (see IsBoundToExistingStream).
 	Bytes           uint64 `json:"bytes"`
 	MaxBytes        uint64 `json:"max_bytes"`
 	SubscriberCount int    `json:"consumers"` // The number of STOMP subscriptions to the queue on all nodes.
@@ -33,10 +33,11 @@ type Queue struct {
 	// DeadLetterQueue is the name of the queue that receives this queue's dead letters. It is empty if this queue is
 	// itself a dead-letter queue, or a session queue.
 	DeadLetterQueue string `json:"dead_letter_queue"`
-	// DeadLetterCount is the number of messages in dlq.<name>, and in DeadLetterQueue unless that queue is shared.
+	// DeadLetterCount is the number of messages in dlq.<name>. If DeadLetterQueue is a different queue and is not
+	// shared, its messages are included.
 	DeadLetterCount uint64 `json:"dead_letters"`
-	// Arguments holds the queue's arguments in effect, from its creator, the settings or an operator. The keys are
-	// those of queues.settings, and auto_delete. It is never null.
+	// Arguments holds the queue's effective arguments. Each value comes from the client that created the queue, the
+	// configuration or an operator. A key is either a key of queues.settings or "auto_delete". The map is never null.
 	Arguments map[string]string `json:"arguments"`
 	// Replicas lists the copies of a replicated queue, the leader first. It is omitted for other queues.
 	Replicas []QueueReplica `json:"replicas,omitempty"`
@@ -135,8 +136,8 @@ func (c *Connection) QueueSubscribers(queue string) (list []QueueSubscriber) {
 
 // Message is the JSON form of a message, with the headers that a consumer would see.
 type Message struct {
-	// Position and ID are set only for the messages of a queue. Position is 1 for the oldest message. ID chooses the
-	// message in a request that moves or deletes it, and is empty in a bound queue.
+	// Position and ID are set only for the messages of a queue. Position is 1 for the oldest message. ID identifies the
+	// message in a move or delete request. It is empty if the queue is bound to an existing stream.
 	Position    int               `json:"position,omitempty"`
 	ID          string            `json:"id,omitempty"`
 	Destination string            `json:"destination"`

@@ -26,7 +26,8 @@ type Backend interface {
 	// safely a message is stored by the time its RECEIPT arrives.
 	Durability() string
 
-	// ResolveQueue returns the route of the session queue that route names, or else route itself.
+	// ResolveQueue returns a session queue's route if route names a session queue. Otherwise it returns route
+	// unchanged.
 	ResolveQueue(route router.Route) router.Route
 	// IsStored reports whether messages sent to route are stored in JetStream.
 	IsStored(route router.Route) bool

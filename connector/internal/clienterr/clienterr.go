@@ -101,7 +101,8 @@ func IsInternal(e *Error) bool { return e.reason == reasonInternal }
 // DeniedAccess returns the action and the destination of an error from Denied, or empty strings for other errors.
 func DeniedAccess(e *Error) (action, destination string) { return e.action, e.destination }
 
-// sessionQueuesHint ends the errors about too many queues, whose usual cause is a queue for each session.
+// sessionQueuesHint is appended to errors about too many queues. Their usual cause is an application that creates a
+// queue for each session.
 const sessionQueuesHint = "; if each session has its own queue, see queues.sessions"
 
 // clientErrorsByCause maps the sentinel errors of other packages to the errors that clients see. From uses the first
@@ -273,8 +274,8 @@ func From(err error) *Error {
 	return e
 }
 
-// ReasonOfText returns the Reason of the error that From converts to text, for a client that has only the ERROR frame.
-// It returns "request" for all errors that describe an invalid frame.
+// ReasonOfText is like Reason, but takes the error's text, as produced by From. Use it when only the ERROR frame is
+// available. It returns "request" for all errors that describe an invalid frame.
 func ReasonOfText(text string) string {
 	for _, entry := range clientErrorsByCause {
 		if entry.clientErr.Text == text {

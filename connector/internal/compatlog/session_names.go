@@ -9,8 +9,8 @@ import (
 const (
 	// sessionIDMarker is what Spring puts between the name of a user destination and the session ID.
 	sessionIDMarker = "-user"
-	// manySessionNames is the number of names that justifies the warning compat.ManySessionNames, whose condition
-	// repeats it.
+	// manySessionNames is the number of names that triggers the warning compat.ManySessionNames. The number also
+	// appears in that rule's condition.
 	manySessionNames = 50
 )
 
@@ -23,9 +23,9 @@ type SessionNames struct {
 	names map[string]bool // guarded by mu
 }
 
-// Add counts channel, the name of an ordinary queue, if it has that form. If it has, and there have been many different
-// such names, Add returns true and the name up to the session ID. maxQueues is the number of queues that the client may
-// create, or 0 for no limit. Half of it counts as many.
+// Add counts channel, the name of an ordinary queue, if it has the form <name>-user<session id>. For such a name,
+// prefix is the part before the session ID, and areMany reports whether the number of different names has reached 50 or
+// half of maxQueues. maxQueues is the number of queues that the client may create, or 0 for no limit.
 //
 // Add takes no lock and does not allocate for a name of another form, or once it holds 50 names.
 func (s *SessionNames) Add(channel string, maxQueues int) (prefix string, areMany bool) {

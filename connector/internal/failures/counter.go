@@ -14,9 +14,9 @@ const maxMessages = 100_000
 // Counter holds a count for each message, which a key of type K identifies. Each count is charged to the user who
 // reported the message's latest failure.
 //
-// When a Counter is full, the user with the most counts loses the one that was raised longest ago. That message then
-// gets extra delivery attempts before it is dead-lettered. A user who fails many messages therefore does not affect the
-// messages of others.
+// When a Counter is full, it finds the user with the most counts and drops that user's least recently incremented
+// count. That message then gets extra delivery attempts before it is dead-lettered. A user who fails many messages
+// therefore does not affect the messages of others.
 //
 // The zero value is ready and safe for concurrent use.
 type Counter[K comparable] struct {

@@ -10,8 +10,8 @@ import (
 // WarnFunc records a compatibility warning about the named header of the current frame. It must not keep header.
 type WarnFunc func(rule *compat.Rule, header []byte)
 
-// Check applies the table of package compat to the headers of a SEND or SUBSCRIBE in one situation. It calls warn for
-// each header that natstomp ignores, and returns an error for the first header that natstomp refuses.
+// Check checks the headers of a SEND or SUBSCRIBE against the rules of package compat for the given scope. It calls
+// warn for each header that natstomp ignores, and returns an error for the first header that natstomp refuses.
 func Check(f *frame.Frame, situation compat.Scope, warn WarnFunc) error {
 	for _, h := range f.Headers {
 		switch string(h.Name) {
@@ -38,7 +38,7 @@ func Refuse(f *frame.Frame, rule *compat.Rule, header string) error {
 	return clienterr.Newf("header %s on %s is not supported; %s", header, f.Command, rule.PlainText())
 }
 
-// Lookup returns the value of a header or, if f does not have it, of the first of its aliases that f has. spelling is
+// Lookup returns the value of a header of f. If the header is absent, Lookup tries its aliases in order. spelling is
 // the name that the client used.
 func Lookup(f *frame.Frame, name string) (value []byte, spelling string, ok bool) {
 	if value, ok = f.Lookup(name); ok {
@@ -52,7 +52,7 @@ func Lookup(f *frame.Frame, name string) (value []byte, spelling string, ok bool
 	return nil, name, false
 }
 
-// SendScope returns the situation of a SEND to route.
+// SendScope returns the compat.Scope of a SEND to route.
 func SendScope(route *router.Route) compat.Scope {
 	switch route.Pattern {
 	case router.Queues:
@@ -71,8 +71,8 @@ func SendScope(route *router.Route) compat.Scope {
 	return compat.SendTopic
 }
 
-// SubscribeScope returns the situation of a SUBSCRIBE to route. isDurable says whether f names a durable subscription.
-// It returns an error if a header that selects the situation is invalid.
+// SubscribeScope returns the compat.Scope of a SUBSCRIBE to route. isDurable says whether f names a durable
+// subscription. It returns an error if a header that selects the scope is invalid.
 func SubscribeScope(f *frame.Frame, r *router.Router, route *router.Route, isDurable bool) (compat.Scope, error) {
 	switch route.Pattern {
 	case router.Queues:

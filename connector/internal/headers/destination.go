@@ -83,9 +83,9 @@ func SplitDestinations(command frame.Command, list []byte, maxLength int) ([][]b
 	return destinations, nil
 }
 
-// CheckDestination applies the table of package compat to a destination that was parsed as route. It calls warn, with a
-// nil header, for each meaning of the destination that natstomp ignores. It returns an error if natstomp refuses the
-// name.
+// CheckDestination checks a destination against the rules of package compat; route is its parsed form. It returns an
+// error if natstomp refuses the name. If the destination uses a feature of another broker that natstomp ignores (a
+// special name, or options after "?"), it calls warn with a nil header, once per feature.
 func CheckDestination(destination []byte, route *router.Route, situation compat.Scope, warn func(rule *compat.Rule, header, destination []byte)) error {
 	switch rule := compat.FindChannel(situation, route.Channel); {
 	case rule == nil, route.Pattern > router.Queues: // Other brokers have only topics and queues with special names.

@@ -49,7 +49,8 @@ func hasQueueName(f *frame.Frame) bool { return !hasValue(f, "x-queue-name", "")
 // those of an UNSUBSCRIBE delete one.
 //
 // RabbitMQ deletes the queue of a topic subscription with its last consumer, unless the SUBSCRIBE has
-// auto-delete:false. natstomp is more careful with durable:true, which is enough unless another header contradicts it.
+// auto-delete:false. In natstomp, durable:true alone keeps the subscription, unless the SUBSCRIBE also has
+// auto-delete:true or exclusive:true.
 func asksForDurableQueue(f *frame.Frame) bool {
 	switch {
 	case f.Command == frame.Unsubscribe:
@@ -129,7 +130,7 @@ func DurableExpiry(f *frame.Frame, id *bridge.DurableID, warn WarnFunc) (time.Du
 }
 
 // WarnIfSharedWithAcks warns if a non-durable subscription to a topic shares messages through x-queue-name and acks
-// them. RabbitMQ would pass the unacked messages of a subscriber that leaves to the others.
+// them. When such a subscriber leaves, RabbitMQ would redeliver its unacked messages to the remaining subscribers.
 func WarnIfSharedWithAcks(f *frame.Frame, warn WarnFunc) {
 	if hasQueueName(f) && !hasValue(f, "exclusive", "true") && !hasValue(f, "ack", "") && !hasValue(f, "ack", "auto") {
 		warn(compat.SharedWithoutRedelivery, []byte("x-queue-name"))

@@ -64,8 +64,8 @@ func QueueArguments(f *frame.Frame, warn WarnFunc) (a queueargs.Arguments, err e
 	return a, nil
 }
 
-// DeadLetterPath returns the destinations through which f wants the dead letters of a queue to go: the exchange, if f
-// names one, and then the dead-letter queue. The result is empty if f has no dead-letter headers.
+// DeadLetterPath returns the path that f requests for a queue's dead letters: first the exchange, if f names one, and
+// then the dead-letter queue. The result is empty if f has no dead-letter headers.
 func DeadLetterPath(f *frame.Frame, queue *router.Route, r *router.Router, exchanges exchange.Set) ([]exchange.Target, error) {
 	_, hasExchange := f.Lookup("x-dead-letter-exchange")
 	name, key := string(argumentValue(f, "x-dead-letter-exchange")), string(argumentValue(f, "x-dead-letter-routing-key"))

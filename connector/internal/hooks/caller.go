@@ -24,8 +24,8 @@ import (
 // Caller calls the hooks for one connection. Fill in all exported fields before the first call. Its methods are safe
 // for concurrent use, and the hooks never run concurrently. A method must be called only if its hook is not nil.
 //
-// A method that returns the error of a hook returns a *clienterr.Error unchanged. Any other error becomes
-// closecause.ErrStopping while IsStopping reports true, and is otherwise an internal error.
+// If a hook fails with a *clienterr.Error, the method returns that error unchanged. Any other error becomes an internal
+// error, or closecause.ErrStopping if IsStopping reports true.
 type Caller[C any] struct {
 	*Set[C]
 	Conn       C

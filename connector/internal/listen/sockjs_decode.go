@@ -23,8 +23,8 @@ const payloadChunkBytes = 4 << 10
 // payloadDecoder decodes the payloads of a session's HTTP requests. It is not safe for concurrent use.
 type payloadDecoder struct {
 	out io.Writer
-	// wroteOutput is true if any of the current payload has been written to out. If the payload turns out to be
-	// invalid, it shows that a part has already been passed on.
+	// wroteOutput is true if any of the current payload has been written to out. For an invalid payload, this means
+	// that a part has already been passed on.
 	wroteOutput bool
 	parser      payloadParser
 }

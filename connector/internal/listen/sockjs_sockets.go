@@ -23,8 +23,9 @@ type sessionSockets struct {
 	mu         sync.Mutex
 	tickets    [2]*pending.Ticket // guarded by mu; held if isLoggedIn is true
 	isLoggedIn bool               // guarded by mu
-	// sessionTicket counts the session itself, and sendHeaderBytes is the memory of the header of the first sending
-	// request, which the session retains until the login. Either may be set first. Both are guarded by mu.
+	// sessionTicket counts the session itself. sendHeaderBytes is the memory used by the first sending request's
+	// header, which the session retains until the login. The two fields may be set in either order. Both are guarded by
+	// mu.
 	sessionTicket   *pending.Ticket
 	sendHeaderBytes int
 }
@@ -62,8 +63,8 @@ func (s *sessionSockets) setLoggedIn(isLoggedIn bool) {
 	}
 }
 
-// SetTicket tells the transport which Ticket counts the session of nc. A SockJS session on an HTTP transport adds the
-// request that it retains to that Ticket.
+// SetTicket tells the transport which Ticket counts the session of nc. A SockJS session on an HTTP transport retains a
+// request, and charges that request's memory to the Ticket.
 func SetTicket(nc net.Conn, ticket *pending.Ticket) {
 	if c, ok := nc.(*httpSession); ok {
 		c.sockets.mu.Lock()

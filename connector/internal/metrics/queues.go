@@ -57,7 +57,8 @@ type Queue struct {
 	OldestStoredAt time.Time
 	// StoredCount and RemovedCount count the messages that entered and left the queue since it was created.
 	StoredCount, RemovedCount uint64
-	// OmitsCounts leaves both out, because they may be too high. Their later fall would look like a reset.
+	// OmitsCounts omits StoredCount and RemovedCount from the metrics, because they may be too high. A later decrease
+	// would look like a counter reset.
 	OmitsCounts bool
 }
 

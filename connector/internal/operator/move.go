@@ -122,8 +122,9 @@ func (o *Operator) resolveQueueForMove(name string) (router.Route, error) {
 	return route, err
 }
 
-// describeMove returns the response to a move or a redrive. If the target has refused a message after accepting others,
-// the response reports those, and leaves the error to the next request. The caller thus gets an exact count.
+// describeMove returns the response to a move or a redrive. If the target accepted some messages and then refused one,
+// the response reports the accepted messages. The error is left to the next request. The caller thus gets an exact
+// count.
 func describeMove(moved redo.MoveResult, err error, target string) (admin.MoveResult, error) {
 	result := admin.MoveResult{
 		MovedCount: moved.MovedCount, SkippedCount: moved.SkippedCount, MissingCount: moved.MissingCount,

@@ -36,8 +36,9 @@ func (o *Operator) readSettings(route router.Route) ([]admin.QueueSetting, error
 	return o.describeSettings(route, q), nil
 }
 
-// describeSettings returns the settings in effect for a queue that is not a session queue. It finds the source of each
-// by computing the values again without the operator's, then without the creator's, and then without the configuration.
+// describeSettings returns the settings in effect for a queue that is not a session queue. To find the source of each
+// setting, it recomputes the values while removing one source after another: the operator's values, the creator's
+// arguments, and the configuration.
 func (o *Operator) describeSettings(route router.Route, q queueedit.Queue) []admin.QueueSetting {
 	settings, cfg, defaultCfg := o.bridge.SettingsOfQueue(route.Channel), &o.cfg.Env.Queues, config.DefaultQueues()
 	defaultSettings := resolve.BridgeQueueSettings(&defaultCfg, nil, o.broker.IsExternal())(route.Channel)

@@ -67,9 +67,9 @@ func (o *Operator) newMonitor() (*monitor.Monitor, error) {
 type queueUsage struct {
 	Consumers int `json:"consumers"`
 	Unacked   int `json:"unacked"`
-	// RecentlySelected counts the unacked messages of consumers that have a selector and received all of those messages
-	// within maxUnackedAge. The age of the queue's oldest message says nothing about such consumers, because their
-	// selectors may not match that message.
+	// RecentlySelected counts the unacked messages of consumers with a selector. A consumer is included only if it
+	// received its oldest unacked message within maxUnackedAge. The age of the queue's oldest message says nothing
+	// about such consumers, because their selectors may not match that message.
 	RecentlySelected int `json:"recently_selected"`
 }
 

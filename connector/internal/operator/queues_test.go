@@ -7,8 +7,8 @@ import (
 	"github.com/natstomp/natstomp/connector/internal/admin"
 )
 
-// TestNotAcknowledgedWarning checks that an old message raises no warning about consumers that skip it because of their
-// selectors, unless they hold their own messages for too long.
+// TestNotAcknowledgedWarning covers consumers whose selectors skip an old message. They cause a warning only if they
+// leave the messages that they did receive unacked for too long.
 func TestNotAcknowledgedWarning(t *testing.T) {
 	longAgo := time.Now().Add(-time.Hour)
 	noSelector := admin.Subscription{Unacked: 1}

@@ -14,8 +14,8 @@ import (
 
 const (
 	// An outbox stores frames in buffers called chunks. The first chunk has smallChunkSize bytes, which is enough for a
-	// connection with little traffic. So does a chunk after shared bytes, because it may hold only the start of the
-	// next shared frame. All other chunks have largeChunkSize bytes.
+	// connection with little traffic. A chunk that follows shared bytes is small too, because it may hold only the
+	// start of the next shared frame. All other chunks have largeChunkSize bytes.
 	smallChunkSize, largeChunkSize = 2 << 10, 16 << 10
 	// maxBurstBytes limits a burst, the batch of frames in one socket write. The last frame of a burst may exceed it.
 	maxBurstBytes = 256 << 10

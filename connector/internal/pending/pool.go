@@ -5,7 +5,7 @@
 // could then lock everyone out by staying idle. It closes an old connection instead. A real client logs in quickly, so
 // an old connection is the least likely to belong to one.
 //
-// The Pool also bounds memory. A connection that holds much of it counts as several connections.
+// The Pool also bounds memory. A connection that holds a lot of memory counts as several connections.
 package pending
 
 import (
@@ -21,8 +21,8 @@ import (
 const (
 	// minDefaultLimit is the smallest result of Limit if the process may open enough files.
 	minDefaultLimit = 8_192
-	// ordinaryCount is how many pending connections one address may have without being the first to lose one. A browser
-	// needs several at once.
+	// ordinaryCount is the number of pending connections that is normal for one address. A full Pool first closes
+	// connections of addresses that have more. A browser needs several at once.
 	ordinaryCount = 16
 	// baseBytes is the memory of an idle connection. Further memory is counted in steps of the same size.
 	baseBytes = 16 << 10
@@ -61,8 +61,8 @@ type Pool struct {
 	byExcess sourceHeap             // guarded by mu; the same sources
 }
 
-// NewPool returns a Pool for limit connections, which may hold maxBytes of memory unless that is 0. It calls onEvict,
-// without holding a lock, for each connection that it closes.
+// NewPool returns a Pool for limit connections. maxBytes limits their total memory; 0 means no limit. The Pool calls
+// onEvict, without holding a lock, for each connection that it closes.
 func NewPool(limit int, maxBytes int64, onEvict func(client netip.Addr)) *Pool {
 	return &Pool{limit: max(limit, 2), maxBytes: maxBytes, onEvict: onEvict, sources: make(map[netip.Addr]*source)}
 }
@@ -85,8 +85,8 @@ type Ticket struct {
 }
 
 // Add counts a new connection, and closes an older one if a limit is exceeded. Connections without an IP address share
-// the zero Addr. The Pool calls closeConn at most once, without holding a lock; it must not block. The caller must call
-// Remove on the Ticket.
+// the zero Addr. The Pool calls closeConn at most once, without holding a lock. closeConn must not block. The caller
+// must call Remove on the Ticket.
 func (p *Pool) Add(client netip.Addr, closeConn func()) *Ticket {
 	t := &Ticket{pool: p}
 	t.update(func() { t.client, t.closeConn = client, closeConn })

@@ -59,8 +59,8 @@ func TestFullPoolTakesFromTheLargestAddress(t *testing.T) {
 	p.expectClosed("flood 30")
 }
 
-// TestFloodFromManyAddresses checks that a browser with several connections is not the first to lose one when each
-// attacking address has only one.
+// TestFloodFromManyAddresses floods the Pool with one connection per attacking address. A browser with several
+// connections must not be the first to lose a connection.
 func TestFloodFromManyAddresses(t *testing.T) {
 	p := newRecordingPool(t, 100)
 	for i := range 100 {

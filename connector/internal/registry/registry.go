@@ -69,8 +69,8 @@ type connEntry struct {
 	lastLogout *logout
 }
 
-// New returns an empty registry whose connections use env. At most maxPending connections may be waiting to log in,
-// and they may use only a part of memoryLimit, unless that is 0.
+// New returns an empty registry whose connections use env. At most maxPending connections may be waiting to log in. If
+// memoryLimit is not 0, those connections may use only a part of it.
 func New(env *session.Env, maxPending int, memoryLimit config.Size) *Registry {
 	r := &Registry{
 		env: env, conns: make(map[*session.Conn]*connEntry), index: newSessionIndex(), lastLogout: &logout{},

@@ -295,8 +295,8 @@ func (c *Conn) wakePullsAfterAck(s *subscription) {
 	}
 }
 
-// pausesPull reports whether a is a NACK that requeues deliveries without a delay. JetStream processes nacks and pull
-// requests independently, so the subscription must wait for the confirmation to get these messages first.
+// pausesPull reports whether the request is a NACK that requeues deliveries without a delay. JetStream processes nacks
+// and pull requests independently, so the subscription must wait for the confirmation to get these messages first.
 func (a ackRequest) pausesPull(deliveries []stream.Delivery) bool {
 	return a.isNack && !a.noRequeue && len(deliveries) > 0 && a.delay == 0 && (a.hasDelay || a.sub.conn.env.Queues.RedeliveryDelay == 0)
 }

@@ -30,8 +30,8 @@ func (s *subscription) parseDispatchOptions(f *frame.Frame, opts *message.Delive
 	return err
 }
 
-// parseQueueSend fills in the options of a SEND to a queue. destination is that of the queue, or empty if the frame
-// names the queue itself.
+// parseQueueSend fills in the options of a SEND to a queue. destination names the queue. If it is empty, the
+// destination header of f is used.
 func (c *Conn) parseQueueSend(f *frame.Frame, s *bridge.Send, destination string) (err error) {
 	if s.Options, err = headers.SendOptions(f, c.userName, c.shareOwner); err == nil {
 		s.QueueArguments, err = c.parseQueueArguments(f, &s.Route, destination)

@@ -126,10 +126,10 @@ func (c *Conn) authorizeTarget(f *frame.Frame, t *exchange.Target) error {
 	return nil
 }
 
-// sendAll sends one message to several destinations. The message is stored atomically in all queues and /store
-// destinations among them, and is not published to the others if that fails. A composite SEND waits for the result. A
-// SEND to an exchange waits only until its queue has reserved room, so that the client can have many SENDs in flight.
-// The RECEIPT is sent when all destinations have the message.
+// sendAll sends one message to several destinations. The message is stored atomically in the queues and /store
+// destinations. If that fails, it is not published to the remaining destinations. A composite SEND waits for the
+// result. A SEND to an exchange waits only until its queue has reserved room, so that the client can have many SENDs in
+// flight. The RECEIPT is sent when all destinations have the message.
 func (c *Conn) sendAll(f *frame.Frame, sends []bridge.Send, isComposite bool) error {
 	var storedSends, liveSends []bridge.Send
 	for _, s := range sends {
@@ -148,8 +148,8 @@ func (c *Conn) sendAll(f *frame.Frame, sends []bridge.Send, isComposite bool) er
 	receiptID := c.receiptIDOf(f)
 	receiptSlot := c.reserveReceipt(receiptID, len(f.Body), nil)
 	completeSend := c.withSpanEnd(func(err error) { c.completeReceipt(receiptSlot, err) })
-	// The RECEIPT is sent after operationCount calls of done: by storeAll, at the end of this function, and for each
-	// confirmed publish.
+	// The RECEIPT is sent after operationCount calls of done: one from storeAll, one at the end of this function, and
+	// one for each confirmed publish.
 	operationCount, storeResult := 2, make(chan error, 1)
 	if receiptID != "" {
 		operationCount += len(liveSends)
@@ -198,7 +198,7 @@ func (c *Conn) storeAll(f *frame.Frame, sends []bridge.Send, done func(error)) {
 	}
 }
 
-// withCopyOfFrame makes sends refer to a copy of the headers and body of f, and returns them.
+// withCopyOfFrame makes sends refer to a copy of the headers and body of f, and returns sends.
 func withCopyOfFrame(sends []bridge.Send, f *frame.Frame) []bridge.Send {
 	clone := f.Clone()
 	for i := range sends {

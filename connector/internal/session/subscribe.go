@@ -98,7 +98,7 @@ func (c *Conn) checkSubscribeHeaders(f *frame.Frame, route *router.Route) (compa
 	return scope, headers.Check(f, scope, c.warnAboutHeader(f))
 }
 
-// startSubscription starts s with the handler for its kind of subscription, which is not compat.SubscribeTopic.
+// startSubscription starts s with the handler for its kind of subscription. The kind must not be compat.SubscribeTopic.
 func (c *Conn) startSubscription(f *frame.Frame, s *subscription, scope compat.Scope) error {
 	switch scope {
 	case compat.SubscribeQueue, compat.SubscribeBoundQueue, compat.SubscribeSessionQueue:
@@ -127,7 +127,7 @@ func (c *Conn) checkSubscriptionLimit(newCount int) error {
 }
 
 // subscriptionKey returns the key for Conn.subs, which is the id header. STOMP 1.0 allows a subscription without an id,
-// and RabbitMQ allows it in all versions. Its key is a NUL byte followed by the destination.
+// and RabbitMQ allows it in all versions. Without an id, the key is a NUL byte followed by the destination.
 func subscriptionKey(f *frame.Frame, destination []byte) string {
 	if id, _ := f.Lookup("id"); len(id) > 0 {
 		return string(id)

@@ -11,8 +11,8 @@ import (
 )
 
 // subscribeDestinations subscribes to one destination, or to the topics of a comma-separated list. Each topic gets its
-// own subscription, which is authorized and counted against the limits like any other. The later ones pass their
-// messages to the first, so the client sees one id, one prefetch window and one sequence of messages to ack.
+// own subscription, which is authorized and counted against the limits like any other. The later subscriptions pass
+// their messages to the first, so the client sees one id, one prefetch window and one sequence of messages to ack.
 func (c *Conn) subscribeDestinations(f *frame.Frame, key string, destinations [][]byte) (err error) {
 	var subs []*subscription
 	var scope compat.Scope

@@ -160,7 +160,7 @@ func (c *Conn) handleCommit(f *frame.Frame) error {
 		return err // The transaction is still open, and refuseFrame or the teardown discards it.
 	}
 	_, _ = c.transactions.Remove(string(name)) // This cannot fail, because the transaction is open.
-	// These RECEIPTs queue up behind the COMMIT's own, so the client gets them only if the COMMIT succeeds.
+	// These RECEIPTs queue up behind the COMMIT's RECEIPT, so the client gets them only if the COMMIT succeeds.
 	for _, receiptID := range t.ReceiptIDs {
 		c.sendReceipt(receiptID)
 	}
@@ -347,7 +347,7 @@ func (c *Conn) reauthorizeSend(sendOp txOperation) error {
 
 // commitWithRedo applies the stored SENDs and the ACKs atomically. It first stores them in a redo record, from which
 // the commit can be completed after a crash. NACKs are sent afterwards, because a lost NACK only delays a redelivery.
-// So are the ACKs for session queues, which recovery could not repeat.
+// ACKs for session queues are also sent afterwards, because recovery could not repeat them.
 func (c *Conn) commitWithRedo(p commitPlan, id string) error {
 	tx := redo.Transaction{Owner: c.shareOwner, DedupIDRetention: c.env.Transactions.Remember, Sends: p.storedSends, OldestDeliveryAt: p.oldestDeliveredAt}
 	if id != "" {

@@ -83,8 +83,8 @@ func (c *Conn) DeliverToUser(m *user.Message) (acceptedCount int) {
 	return acceptedCount
 }
 
-// NotifyUserOverflow applies the slow-consumer policy to the subscriptions that miss m because the queue of the
-// connection's WorkAccount is full.
+// NotifyUserOverflow is called when m is dropped because the queue of the connection's WorkAccount is full. It applies
+// the slow-consumer policy to the subscriptions that would have received m.
 func (c *Conn) NotifyUserOverflow(m *user.Message) {
 	for _, r := range c.recipientsOf(m) {
 		r.sub.NotifyOverflow()

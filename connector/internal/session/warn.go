@@ -20,8 +20,8 @@ func (c *Conn) warn(rule *compat.Rule, header, destination []byte) {
 	}
 }
 
-// enableWarnings prepares the connection of a client that has just logged in with f to record compatibility warnings.
-// It also checks the host header. Earlier warnings are discarded, so that strangers cannot fill the list.
+// enableWarnings starts recording compatibility warnings after the login, and checks the host header of the CONNECT
+// frame f. Earlier warnings are discarded, so that unauthenticated clients cannot fill the list.
 func (c *Conn) enableWarnings(f *frame.Frame) {
 	c.mu.Lock()
 	client := compatlog.Client{Username: c.authIdentity.Name, IsAuthenticated: c.authIdentity.Source != auth.SourceNone}

@@ -17,8 +17,8 @@ const minProgressBytes = 64 << 10
 // transactions. The reader goroutine updates it, and the code that enforces memory_limit reads it.
 type Memory struct {
 	Budget *pressure.Budget // nil if there is no limit
-	// AddBeforeLogin, if not nil, is told the memory that the client's input takes until the client has logged in.
-	// Set it before the first read.
+	// AddBeforeLogin may be nil. Until the client has logged in, it is called with the memory that the client's input
+	// uses. Set it before the first read.
 	AddBeforeLogin func(bytes int)
 
 	frameBytes    atomic.Int64

@@ -88,8 +88,8 @@ func (r *Reader) RunBeforeNextRead(f func()) {
 	r.postponed = f
 }
 
-// WaitForInput returns at once, and calls resume on a new goroutine when Read has more to return than heart-beats. That
-// includes errors, such as the heart-beat timeout. Call it after the decoder has returned frame.ErrIdle.
+// WaitForInput returns at once, and calls resume on a new goroutine when Read has something other than heart-beats to
+// return. That includes errors, such as the heart-beat timeout. Call it after the decoder has returned frame.ErrIdle.
 //
 // The new goroutine takes over as the connection's reader, so the caller must not use r afterwards. The purpose is to
 // let the caller's goroutine exit, because its stack has grown while it handled frames.
@@ -213,7 +213,7 @@ func (r *Reader) setDeadline(reportsIdle bool) (deadline time.Time, isIdleDeadli
 	return deadline, isIdleDeadline, r.conn.SetReadDeadline(deadline)
 }
 
-// nextDeadline returns the results of setDeadline. It also starts a wait for input if there is none.
+// nextDeadline computes the deadline that setDeadline sets. It also sets r.waitingSince, unless a wait is in progress.
 func (r *Reader) nextDeadline(reportsIdle bool) (deadline time.Time, isIdleDeadline bool) {
 	isNewWait := r.waitingSince.IsZero()
 	if isNewWait {

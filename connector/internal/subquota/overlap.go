@@ -17,7 +17,8 @@ var errTooManyCopies = clienterr.Newf("too many overlapping topic subscriptions,
 // of them over a connection that all users share. Subscriptions with the same subject and group get one copy together.
 //
 // Two different subjects with the same layout never match the same message. The number of copies is therefore at most
-// the sum, over all layouts, of the largest number of groups on one subject. No group counts as a group.
+// the sum, over all layouts, of the largest number of groups on one subject. Subscriptions without a group count as one
+// group.
 //
 // Overlaps is safe for concurrent use. The zero value is ready.
 type Overlaps struct {

@@ -31,8 +31,8 @@ const (
 // messages can wait for the selector for a long time, so they count as memory of the subscription.
 const MaxSelectorPullBytes = 64 << 10
 
-// ErrMemoryLimit is sent to a client whose user has the largest subscriptions when they exceed their part of
-// memory_limit.
+// ErrMemoryLimit means that all subscriptions together exceed their part of memory_limit. It is sent to clients of the
+// user whose subscriptions use the most memory.
 var ErrMemoryLimit = clienterr.New("memory_limit",
 	"the server is low on memory (memory_limit), and the subscriptions of this user use too much")
 
@@ -159,9 +159,10 @@ func (a *Account) Open(l *Ledger, userName string, maxSelectorBytes int, evict f
 	a.user.accounts[a] = struct{}{}
 }
 
-// Add records a new subscription. If all subscriptions together then exceed the limit, the user with the largest total
-// pays: if that is the user of a, Add returns ErrMemoryLimit, and otherwise it evicts that user's largest connections.
-// After ErrMemoryLimit, the caller must close the connection. Any other error leaves the account unchanged.
+// Add records a new subscription. If all subscriptions together then exceed the limit, Add finds the user with the
+// largest total. If this account belongs to that user, Add returns ErrMemoryLimit. Otherwise it evicts that user's
+// largest connections. After ErrMemoryLimit, the caller must close the connection. Any other error leaves the account
+// unchanged.
 func (a *Account) Add(u Usage) error {
 	if a.selectorBytes+u.selectorBytes > a.maxSelectorBytes {
 		return clienterr.Newf("the selectors of this connection use too much memory, limits.selector_bytes is %d", a.maxSelectorBytes)

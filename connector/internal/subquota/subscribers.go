@@ -46,8 +46,9 @@ func (s Subscriber) keys() []countKey {
 	return []countKey{key, ownerKey}
 }
 
-// Acquire counts a subscription. It returns an error for the client, which names destination, if the destination
-// already has limit subscriptions or the owner has the fraction userShare of them. limit must be positive.
+// Acquire counts a subscription. It fails if the destination already has limit subscriptions, or if the owner already
+// has the fraction userShare of that limit. The error is meant for the client and names destination. limit must be
+// positive.
 func (s *Subscribers) Acquire(subscriber Subscriber, destination string, limit int, userShare float64) error {
 	keys, maxPerOwner := subscriber.keys(), share.Limit(subscriber.Owner, limit, userShare)
 	s.mu.Lock()

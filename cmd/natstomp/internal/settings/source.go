@@ -84,8 +84,8 @@ func (s *Source) printWarnings(l *loader) {
 }
 
 // Config returns the configuration for a command that uses only the settings and sections with the given paths. It
-// fails with Errors if one of those or a flag is invalid, or if the file cannot be parsed. It ignores all other errors.
-// The first call loads the configuration and prints its warnings to stderr.
+// fails with Errors if one of those settings or any flag is invalid, or if the file cannot be parsed. It ignores all
+// other errors. The first call loads the configuration and prints its warnings to stderr.
 func (s *Source) Config(paths ...string) (connector.Config, error) {
 	if s.cachedConfig == nil {
 		l := newLoader(s.process.Environ, s.command.Flags())
@@ -109,12 +109,12 @@ func (s *Source) Config(paths ...string) (connector.Config, error) {
 	return *s.cachedConfig, nil
 }
 
-// Lookup returns as much of the configuration as can be read, for a command that needs the setting at path and must
-// work while the configuration is broken. It validates nothing, and opens no file except the configuration file.
+// Lookup returns as much of the configuration as can be read. Use it in a command that needs the setting at path even
+// when the configuration is broken. Lookup validates nothing, and opens no file except the configuration file.
 //
 // If an error in that file may have hidden the setting, Lookup prints a warning to stderr, and the setting has its
-// default value. Lookup fails only if that is because the file given with --config does not exist. After such a typo,
-// the default could lead a command to another broker.
+// default value. The exception is a --config file that does not exist: Lookup then fails, because the default could
+// send the command to the wrong broker after a typo in the file name. Lookup never fails otherwise.
 func (s *Source) Lookup(path string) (connector.Config, error) {
 	l := newLoader(s.process.Environ, s.command.Flags())
 	l.isLenient = true

@@ -37,9 +37,9 @@ const (
 	maxResponseSize = 256 << 20
 )
 
-// Client calls the admin API of a running node. It takes the address from --admin-url, or else from the same
-// configuration that the serve command uses, which need not be valid. If the user gives no token, it uses the token
-// file of a node on this machine.
+// Client calls the admin API of a running node. It takes the address from --admin-url, or else from the serve command's
+// configuration. That configuration need not be valid. If the user gives no token, Client uses the token file of a node
+// on this machine.
 type Client struct {
 	cli.Process
 	command      *cobra.Command
@@ -180,7 +180,7 @@ func (c *Client) doJSON(method, path string, body, v any) error {
 	return err
 }
 
-// doWithBody is like do, but sends a JSON body unless it is nil.
+// doWithBody is like do, but also sends a JSON body, which may be nil.
 func (c *Client) doWithBody(method, path string, body io.Reader, v any) ([]byte, error) {
 	ctx, cancel := context.WithTimeout(c.command.Context(), requestTimeout)
 	defer cancel()
@@ -255,7 +255,8 @@ func (c *Client) warnUnresponsiveNodes(nodes []string) {
 	c.warnIncomplete("these nodes did not respond", nodes)
 }
 
-// warnIncomplete prints a warning that the output lacks the data of the named objects, unless there are none.
+// warnIncomplete prints a warning that the output lacks the data of the named objects. It prints nothing if there are
+// no names.
 func (c *Client) warnIncomplete(reason string, names []string) {
 	if len(names) > 0 {
 		// The write error is ignored, because there is no place besides stderr to report it.

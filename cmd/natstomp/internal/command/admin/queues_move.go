@@ -21,10 +21,10 @@ type moveRequest struct {
 
 // moveResult is the response to a moveRequest.
 type moveResult struct {
-	// Messages counts the messages that were moved or deleted, Stayed those that could not be moved, and Missing the
-	// IDs whose messages were not in the queue.
+	// Messages counts the messages that were moved or deleted. Stayed counts the messages that could not be moved.
+	// Missing counts the IDs whose messages were not in the queue.
 	Messages, Stayed, Missing int
-	// More is true if another request is needed, which must pass Until.
+	// More is true if another request is needed. That request must include Until.
 	More  bool
 	Until string
 	// Shared is true if a redrive named a shared dead-letter queue.

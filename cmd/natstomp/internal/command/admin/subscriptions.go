@@ -328,7 +328,7 @@ subscribes again later, it gets a new subscription.`,
 		switch {
 		case err != nil:
 		case s.IsAttached && !*skipConfirmation:
-			// The request is not sent, because it would succeed without a confirmation if the client has just left.
+			// Do not send the request. If the client has just left, the request would succeed without a confirmation.
 			err = fmt.Errorf("cannot delete %s because it has consumers: disconnect them first, or purge it instead", s.describe())
 		case !*skipConfirmation:
 			err = api.Confirm(fmt.Sprintf("Delete %s and its %s?", s.describe(), cli.FormatCount(s.MessageCount, "message")))

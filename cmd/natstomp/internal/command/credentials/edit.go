@@ -60,7 +60,7 @@ func createLockFile(path string) (*os.File, error) {
 	}
 }
 
-// writeEditedCopy writes the edited content of the file at path to out, and gives out that file's mode and owner.
+// writeEditedCopy writes the edited content of the file at path to out. It also copies the file's mode and owner.
 func writeEditedCopy(out *os.File, path string, edit func(*auth.UsersFile) error) (isNew bool, err error) {
 	content, err := os.ReadFile(filepath.Clean(path))
 	isNew = errors.Is(err, fs.ErrNotExist)

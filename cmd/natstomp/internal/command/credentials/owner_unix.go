@@ -7,7 +7,7 @@ import (
 	"syscall"
 )
 
-// copyOwner gives out the user and the group of the file that info describes.
+// copyOwner sets the user and group of the file out to those in info.
 func copyOwner(out *os.File, info os.FileInfo) error {
 	stat := info.Sys().(*syscall.Stat_t)
 	return out.Chown(int(stat.Uid), int(stat.Gid))

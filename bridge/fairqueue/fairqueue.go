@@ -145,8 +145,9 @@ func (a *Account) Close() {
 // order calls Enqueue instead of TryRun.
 func (a *Account) HasBacklog() bool { return a != nil && a.queuedBytes.Load() > 0 }
 
-// IsCongested reports whether several calls of Run are waiting, or ChargeSkipped would return a delay. A caller should
-// then not fetch a large message, which would probably wait in memory or be skipped too.
+// IsCongested reports whether several calls of Run are waiting, or the account must pause because it has skipped too
+// many messages (see ChargeSkipped). A caller should then not fetch a large message, which would probably wait in
+// memory or be skipped too.
 func (a *Account) IsCongested() bool {
 	return a != nil && (a.waiterCount.Load() >= maxWaiters || a.ChargeSkipped(0) > 0)
 }

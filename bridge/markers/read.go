@@ -16,8 +16,8 @@ import (
 )
 
 const (
-	// maxMeasureAttempts and measureRetryDelay limit the wait for a deletion to end. The wait is in vain if the
-	// deleting node has crashed.
+	// maxMeasureAttempts and measureRetryDelay limit the wait for a node to finish deleting markers. A crashed node
+	// never finishes.
 	maxMeasureAttempts, measureRetryDelay = 5, 10 * time.Millisecond
 )
 

@@ -44,7 +44,7 @@ func (a *Activity) SetLastUse(at time.Time) {
 	a.lastUsedAt = at
 }
 
-// AssumeUseElsewhere makes the next call of RecordUseElsewhere return true.
+// AssumeUseElsewhere marks the queue as used elsewhere. The next call of RecordUseElsewhere then returns true.
 func (a *Activity) AssumeUseElsewhere() {
 	a.mu.Lock()
 	defer a.mu.Unlock()

@@ -196,8 +196,8 @@ func TestRedriveSkipsMessagesThatClientsSent(t *testing.T) {
 func TestRedriveLongestNames(t *testing.T) {
 	t.Parallel()
 	n := &node{testserver.Start(t), t}
-	// A destination without a prefix is a queue, so the name alone can have 512 bytes. A space takes 3 bytes of the
-	// 1,024 that a NATS subject may have.
+	// A destination without a prefix is a queue, so the name alone can have 512 bytes. A NATS subject can have 1,024
+	// bytes, and encodes a space as 3 bytes.
 	names := []string{"t" + strings.Repeat(".t", 31), strings.Repeat("b", 512), "s" + strings.Repeat(" ", 336) + "sss"}
 	for _, name := range names {
 		createDeadLetters(t, n.TCPAddr, name, 1)

@@ -30,7 +30,7 @@ func (c *Conn) openAccounts() {
 	c.subscriptionMemory.LimitOverlaps(&c.env.topicOverlaps, c.shareOwner)
 }
 
-// WorkAccount returns the account that is charged with the deliveries to the connection's user.
+// WorkAccount returns the user's scheduler account. Deliveries to the user count against it.
 func (c *Conn) WorkAccount() *fairqueue.Account { return c.workAccount }
 
 // parseSelector parses the selector header if the kind of destination supports selectors.

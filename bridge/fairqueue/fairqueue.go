@@ -107,8 +107,8 @@ type Account struct {
 	scheduler *Scheduler
 	user      string
 	openCount atomic.Int32
-	// debtEnd is the time, as returned by Scheduler.now, at which the account will have earned back the time that it
-	// has used on shared goroutines.
+	// debtEnd is when the account is back within its fair share of the shared goroutines, on the clock of
+	// Scheduler.now.
 	debtEnd     atomic.Int64
 	skipDebtEnd atomic.Int64  // like debtEnd, but for the bytes passed to ChargeSkipped
 	queuedBytes atomic.Int64  // the total size of the waiting and running jobs

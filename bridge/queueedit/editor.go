@@ -128,7 +128,7 @@ func (e *Editor) Change(ctx context.Context, route router.Route, patch func(*que
 	if bridge.QueueChannel(&info.Config) != route.Channel {
 		return Result{}, fmt.Errorf("%w, because natstomp did not create stream %s: use the nats CLI instead", ErrRefused, info.Config.Name)
 	}
-	e.bridge.LoadQueue(info) // A queue that this node does not know would need room within limits.queues.
+	e.bridge.LoadQueue(info) // Register the queue first, so that it is not treated as new and rejected by limits.queues.
 	// An update during a deletion could make the stream accept messages again just before it is deleted.
 	release, err := e.bridge.HoldQueue(route, queueargs.Overrides{})
 	if err != nil {

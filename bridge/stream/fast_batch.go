@@ -17,7 +17,8 @@ import (
 // maxFastBatchesInFlight limits the fast batches in flight to one stream. JetStream's own limit is 1,000.
 const maxFastBatchesInFlight = 500
 
-// IncompleteBatchError means that JetStream has stored only the first messages of a fast batch, and not its marker.
+// IncompleteBatchError means that JetStream has stored only the first messages of a fast batch. It has not stored the
+// final marker, which records that the batch is complete.
 type IncompleteBatchError struct {
 	// StoredCount is the exact number of stored messages. It may be 0.
 	StoredCount int

@@ -39,8 +39,9 @@ func (c *Conn) parseQueueSend(f *frame.Frame, s *bridge.Send, destination string
 	return err
 }
 
-// parseQueueArguments returns those queue arguments of f that the client may set, or nil if f has none. Once the queue
-// is found, each argument of f that is not in effect becomes a warning. destination is as for parseQueueSend.
+// parseQueueArguments returns those queue arguments of f that the client may set, or nil if f has none. When the queue
+// is later looked up, a warning is reported for each argument that is not in effect. destination names the queue; if it
+// is empty, the destination header of f is used.
 func (c *Conn) parseQueueArguments(f *frame.Frame, route *router.Route, destination string) (*queueargs.Request, error) {
 	if route.Binding != nil || route.IsSessionQueue || !headers.HasQueueArguments(f) {
 		return nil, nil

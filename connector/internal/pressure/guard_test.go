@@ -26,7 +26,7 @@ type fixture struct {
 	lastReleaseMayCloseAny bool  // the mayCloseAnyClient argument of the last call of FreeBudget
 	pauseChanges           []bool
 
-	mu           sync.Mutex // guards the fields below
+	mu           sync.Mutex // guards the fields below during a poll, when a garbage collection may be running
 	usedBytes    uint64
 	garbageBytes uint64
 	queuedBytes  uint64
@@ -76,7 +76,6 @@ func (f *fixture) pollWithUsage(usedBytes uint64) {
 func (f *fixture) pollAgain() {
 	f.now = f.now.Add(50 * time.Millisecond)
 	f.Poll(f.now)
-	f.WaitForGC()
 }
 
 func TestPauseBeginsAtTheHighMark(t *testing.T) {

@@ -36,13 +36,10 @@ func startNodePair(t *testing.T, configure func(*connector.Config)) (first, seco
 		}
 	})
 	for _, srv := range []*node{first, second} {
-		// Check several times, because a node that is still unknown can respond in time by chance.
-		for range 3 {
-			poll.True(t, "the nodes know each other", func() bool {
-				users, _ := srv.Presence(t.Context())
-				return len(users) == 2
-			})
-		}
+		poll.True(t, "the nodes know each other", func() bool {
+			users, _ := srv.Presence(t.Context())
+			return len(users) == 2
+		})
 	}
 	return first, second, nc
 }

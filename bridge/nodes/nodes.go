@@ -37,11 +37,12 @@ const (
 	// unless a wildcard subscription matches it; see waitForDisconnect.
 	probeSubjectPrefix = subjectPrefix + "name."
 
-	probeReplySubjectInfix = ".ended."       // precedes the node's name in the reply subject of a probe
-	nodeNameHeader         = "Natstomp-Node" // the name of the sending node
-	moreChunksHeader       = "Natstomp-More" // set on every message of a split response except the last
+	probeReplySubjectInfix = ".ended."           // precedes the node's name in the reply subject of a probe
+	nodeNameHeader         = "Natstomp-Node"     // the name of the sending node
+	moreChunksHeader       = "Natstomp-More"     // set on every message of a split response except the last
+	announceHeader         = "Natstomp-Announce" // set on a heartbeat that asks all nodes for their heartbeats
 
-	heartbeatInterval = 10 * time.Second
+	defaultHeartbeatInterval = 10 * time.Second
 	// maxMissedHeartbeats is the number of intervals without a heartbeat after which a node is forgotten.
 	maxMissedHeartbeats = 3
 	// defaultResponseTimeout is how long a known node may take to respond.
@@ -73,7 +74,8 @@ type Group struct {
 	stop     chan struct{}
 	wg       sync.WaitGroup
 
-	responseTimeout time.Duration // defaultResponseTimeout, except in tests
+	responseTimeout   time.Duration // defaultResponseTimeout, except in tests
+	heartbeatInterval time.Duration // defaultHeartbeatInterval, except in tests
 
 	mu                     sync.Mutex
 	missedHeartbeatsByNode map[string]int // guarded by mu; for each known node, the intervals since its last heartbeat
@@ -97,7 +99,8 @@ func New(conn *broker.Conn, name string, log *slog.Logger, handlers map[string]H
 	}
 	return &Group{
 		conn: conn, prober: interest.NewProber(conn), log: log, nodeName: name, handlers: handlers, stop: make(chan struct{}),
-		responseTimeout: defaultResponseTimeout, missedHeartbeatsByNode: map[string]int{name: 0},
+		responseTimeout: defaultResponseTimeout, heartbeatInterval: defaultHeartbeatInterval,
+		missedHeartbeatsByNode: map[string]int{name: 0},
 	}
 }
 
@@ -122,8 +125,10 @@ func (g *Group) Start() error {
 	return nil
 }
 
-// Announce sends a heartbeat to the other nodes. Call it after a reconnect. It does not block.
-func (g *Group) Announce() { g.publishNodeName(heartbeatSubject) }
+// Announce sends a heartbeat to the other nodes and asks for theirs. Call it after a reconnect. It does not block.
+func (g *Group) Announce() {
+	g.publish(heartbeatSubject, nats.Header{nodeNameHeader: {g.nodeName}, announceHeader: {"1"}})
+}
 
 // Stop notifies the other nodes that this node is stopping. The subscriptions remain until the connection is closed.
 // Stop may be called without Start, but only once.
@@ -142,7 +147,7 @@ func (g *Group) Stop() {
 // measuring elapsed time. If this process is suspended for a while, it therefore does not forget all other nodes when
 // it resumes.
 func (g *Group) runHeartbeats() {
-	ticker := time.NewTicker(heartbeatInterval)
+	ticker := time.NewTicker(g.heartbeatInterval)
 	defer ticker.Stop()
 	for {
 		select {
@@ -162,22 +167,30 @@ func (g *Group) runHeartbeats() {
 }
 
 func (g *Group) publishNodeName(subject string) {
-	if err := g.conn.PublishMsg(&nats.Msg{Subject: subject, Header: nats.Header{nodeNameHeader: {g.nodeName}}}); err != nil {
+	g.publish(subject, nats.Header{nodeNameHeader: {g.nodeName}})
+}
+
+func (g *Group) publish(subject string, header nats.Header) {
+	if err := g.conn.PublishMsg(&nats.Msg{Subject: subject, Header: header}); err != nil {
 		g.log.Debug("failed to notify other nodes", "subject", subject, "err", err)
 	}
 }
 
-// handleHeartbeat records that the sending node is alive. If the sender is new, this node sends its own heartbeat at
-// once, so that the sender learns of it.
+// handleHeartbeat records that the sending node is alive. A sender that is new, has restarted or has reconnected may
+// not know this node, so this node then sends its own heartbeat at once.
 func (g *Group) handleHeartbeat(m *nats.Msg) {
-	name := m.Header.Get(nodeNameHeader)
-	g.mu.Lock()
-	_, isKnown := g.missedHeartbeatsByNode[name]
-	g.missedHeartbeatsByNode[name] = 0
-	g.mu.Unlock()
-	if !isKnown {
+	if wasKnown := g.addNode(m.Header.Get(nodeNameHeader)); !wasKnown || m.Header.Get(announceHeader) != "" {
 		g.publishNodeName(heartbeatSubject)
 	}
+}
+
+// addNode records that a node is alive.
+func (g *Group) addNode(name string) (wasKnown bool) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	_, wasKnown = g.missedHeartbeatsByNode[name]
+	g.missedHeartbeatsByNode[name] = 0
+	return wasKnown
 }
 
 func (g *Group) handleLeave(m *nats.Msg) { g.removeNode(m.Header.Get(nodeNameHeader)) }
@@ -276,6 +289,9 @@ func (g *Group) RequestAll(ctx context.Context, requestName string, request []by
 		responseBytesByNode[nodeName] = append(responseBytesByNode[nodeName], m.Data...)
 		if m.Header.Get(moreChunksHeader) == "" {
 			responses = append(responses, Response{nodeName, responseBytesByNode[nodeName]})
+			if _, isAwaited := awaitedNodes[nodeName]; !isAwaited && nodeName != "" {
+				g.handleHeartbeat(m) // The response proves that the node is alive, so later requests wait for it.
+			}
 			delete(awaitedNodes, nodeName)
 		}
 	}

@@ -5,6 +5,7 @@ import (
 	"log/slog"
 	"slices"
 	"testing"
+	"time"
 
 	"github.com/nats-io/nats-server/v2/server"
 	"github.com/nats-io/nats.go"
@@ -22,13 +23,20 @@ func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 // startNode starts a node that handles "echo" requests with handler.
 func startNode(t *testing.T, srv *server.Server, handler nodes.Handler) (*nodes.Group, *broker.Conn) {
 	t.Helper()
+	return startNamedNode(t, srv, "", handler)
+}
+
+// startNamedNode is like startNode, but sets the node's name.
+func startNamedNode(t *testing.T, srv *server.Server, name string, handler nodes.Handler) (*nodes.Group, *broker.Conn) {
+	t.Helper()
 	nc, _ := natstest.Connect(t, "", nats.InProcessServer(srv))
 	c, err := broker.NewConn(nc, poll.Timeout)
 	if err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(c.Close)
-	g := nodes.New(c, "", slog.New(slog.DiscardHandler), map[string]nodes.Handler{"echo": handler})
+	g := nodes.New(c, name, slog.New(slog.DiscardHandler), map[string]nodes.Handler{"echo": handler})
+	g.SetHeartbeatInterval(time.Hour) // Nodes must find each other without waiting for a periodic heartbeat.
 	if err := g.Start(); err != nil {
 		t.Fatal(err)
 	}
@@ -110,6 +118,44 @@ func TestKilledNodeIsNotReported(t *testing.T) {
 	responded, unresponsive := requestEcho(t, first, []byte("x"))
 	if !slices.Equal(responded, []string{first.Name()}) || len(unresponsive) > 0 {
 		t.Errorf("got responses from %v and none from %v, want only the first node", responded, unresponsive)
+	}
+}
+
+// TestRestartedNodeDiscoversOthers restarts a crashed node under its old name, as in a cluster. The other node still
+// knows that name, but must respond to the announcement anyway.
+func TestRestartedNodeDiscoversOthers(t *testing.T) {
+	t.Parallel()
+	srv, _ := natstest.InProcess(t)
+	first, _ := startNamedNode(t, srv, "first", echo)
+	defer first.Stop()
+	crashed, conn := startNamedNode(t, srv, "second", echo)
+	defer crashed.Stop()
+	poll.True(t, "the nodes know each other", func() bool { return first.IsKnown("second") && crashed.IsKnown("first") })
+	conn.Close()
+	restarted, _ := startNamedNode(t, srv, "second", echo)
+	defer restarted.Stop()
+	poll.True(t, "the restarted node knows the first", func() bool { return restarted.IsKnown("first") })
+}
+
+// TestRespondingNodeBecomesKnown checks that a response replaces a heartbeat that was lost.
+func TestRespondingNodeBecomesKnown(t *testing.T) {
+	t.Parallel()
+	srv, _ := natstest.InProcess(t)
+	otherResponded := make(chan struct{})
+	g, conn := startNode(t, srv, func(request []byte) []byte { <-otherResponded; return echo(request) })
+	defer g.Stop()
+	g.SetResponseTimeout(poll.Timeout)
+	_, err := conn.Subscribe("_natstomp.nodes.ask.echo", func(m *nats.Msg) {
+		defer close(otherResponded)
+		if err := m.RespondMsg(&nats.Msg{Header: nats.Header{"Natstomp-Node": {"other"}}, Data: m.Data}); err != nil {
+			t.Error(err)
+		}
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	if requestEcho(t, g, []byte("x")); !g.IsKnown("other") {
+		t.Error("the node that responded is still unknown")
 	}
 }
 

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 	"time"
 
 	"github.com/cenkalti/backoff/v5"
@@ -186,7 +185,7 @@ func (s *Server) newDurableTopicFilter() func(subject string) bool {
 		if len(allowedSubjects) == 0 {
 			return !s.broker.IsExternal()
 		}
-		return slices.ContainsFunc(allowedSubjects, func(allowedSubject string) bool { return router.Covers(allowedSubject, subject) })
+		return router.AnyCovers(allowedSubjects, subject)
 	}
 }
 

@@ -112,18 +112,14 @@ func (n *Node) restoredConfig(saved *jetstream.StreamConfig, kind streamKind) (c
 func (n *Node) checkStoredTopics(cfg *jetstream.StreamConfig) error {
 	configured := router.MergeOverlappingPatterns(slices.Clone(n.cfg.Store.Topics))
 	for _, subject := range cfg.Subjects {
-		isConfigured := coversSubject(configured, subject)
-		isAllowed := n.isTopicSubject(subject) && (n.cfg.Store.AllowDurable(subject) || coversSubject(n.widestDurableSubjects(subject), subject))
+		isConfigured := router.AnyCovers(configured, subject)
+		isAllowed := n.isTopicSubject(subject) && (n.cfg.Store.AllowDurable(subject) || router.AnyCovers(n.widestDurableSubjects(subject), subject))
 		if subject != permanentSubjects[cfg.Name] && !isConfigured && !isAllowed {
 			return refusef("the backup stores the topics on the subject %.200q, which this server does not allow; "+
 				"add them to destinations.stored_topics or destinations.durable_topics", subject)
 		}
 	}
 	return nil
-}
-
-func coversSubject(patterns []string, subject string) bool {
-	return slices.ContainsFunc(patterns, func(pattern string) bool { return router.Covers(pattern, subject) })
 }
 
 // widestDurableSubjects returns the widest subjects that a stream can get from the allowed durable subscriptions. The

@@ -11,7 +11,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 	"sync"
 	"time"
 
@@ -98,7 +97,7 @@ func subjectFilterForRequest(filters []string) string {
 }
 
 func matchesFilters(filters []string, subject string) bool {
-	return len(filters) <= 1 || slices.ContainsFunc(filters, func(filter string) bool { return router.Covers(filter, subject) })
+	return len(filters) <= 1 || router.AnyCovers(filters, subject)
 }
 
 // Wake signals that the receiver may have room again. It does not block.

@@ -5,7 +5,6 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
-	"slices"
 	"strings"
 	"time"
 
@@ -124,7 +123,7 @@ func isStoredByStream(ctx context.Context, js jetstream.JetStream, ack *pubAck, 
 		return false, err
 	}
 	cfg := stream.CachedInfo().Config
-	matchesSubject := slices.ContainsFunc(cfg.Subjects, func(filter string) bool { return router.Covers(filter, subject) })
+	matchesSubject := router.AnyCovers(cfg.Subjects, subject)
 	if !matchesSubject || cfg.NoAck {
 		return false, nil
 	}

@@ -3,7 +3,6 @@ package storecheck
 import (
 	"context"
 	"fmt"
-	"slices"
 
 	"github.com/nats-io/nats.go/jetstream"
 
@@ -62,7 +61,7 @@ func (c *Checker) findCoveringStream(ctx context.Context, filter string) (string
 		return "", fmt.Errorf("looking up streams for subject %s: %w", filter, err)
 	}
 	for _, info := range c.cfg.Broker.LookUpStreams(ctx, candidates).Streams {
-		coversFilter := slices.ContainsFunc(info.Config.Subjects, func(subject string) bool { return router.Covers(subject, filter) })
+		coversFilter := router.AnyCovers(info.Config.Subjects, filter)
 		if coversFilter && !isSessionStream(&info.Config) {
 			return info.Config.Name, nil
 		}

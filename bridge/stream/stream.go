@@ -344,7 +344,7 @@ func (st *Stream) SetSubjects(subjects []string) {
 	conn, corePublisher := st.client.cfg.Broker.DataConn, st.client.NewCorePublisher()
 	publishesToRemovedSubjects := st.sender.Remove(func(item resend.Resendable) bool {
 		subject := item.(*publishBatch).msgs[0].Subject
-		return !slices.ContainsFunc(subjects, func(filter string) bool { return router.Covers(filter, subject) })
+		return !router.AnyCovers(subjects, subject)
 	})
 	for _, item := range publishesToRemovedSubjects {
 		b := item.(*publishBatch)

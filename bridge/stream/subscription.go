@@ -3,7 +3,6 @@ package stream
 import (
 	"cmp"
 	"errors"
-	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -111,7 +110,7 @@ func (c *Consumer) isBeforeStartPosition(sequence uint64, storedAt time.Time) bo
 // isOutsideFilters reports whether subject matches none of the durable subscription's filters. Such a message can
 // arrive if the consumer was deleted and then recreated under the same name for another destination.
 func (c *Consumer) isOutsideFilters(subject string) bool {
-	return len(c.Filters) > 0 && !slices.ContainsFunc(c.Filters, func(filter string) bool { return router.Covers(filter, subject) })
+	return len(c.Filters) > 0 && !router.AnyCovers(c.Filters, subject)
 }
 
 // isParentSubject reports whether subject is the subscription's filter without its trailing wildcard. For example, "a"

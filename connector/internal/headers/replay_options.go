@@ -3,7 +3,6 @@ package headers
 import (
 	"bytes"
 	"math"
-	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -50,7 +49,7 @@ func ApplyRetroactive(f *frame.Frame, route *router.Route, storedSubjects []stri
 		return
 	}
 	isStored := route.Pattern == router.Store && (route.Binding == nil || route.Binding.Consumer == "") ||
-		route.Pattern == router.Events && slices.ContainsFunc(storedSubjects, func(s string) bool { return router.Covers(s, route.Subject) })
+		route.Pattern == router.Events && router.AnyCovers(storedSubjects, route.Subject)
 	if start, err := ReplayStart(f); isStored && start == nil && err == nil && !bytes.ContainsRune(Destination(f.Headers), ',') {
 		f.Headers = append(f.Headers, frame.Header{Name: []byte("x-start"), Value: []byte("first")})
 	}

@@ -9,7 +9,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"math"
 	"time"
 
 	"github.com/natstomp/natstomp/bridge/message"
@@ -84,23 +83,18 @@ func (c *Client) Request(ctx context.Context, destination string, f *frame.Frame
 
 // newRequest validates a request and determines its timeout.
 func (c *Client) newRequest(ctx context.Context, destination string, f *frame.Frame) (req rpc.Request, err error) {
-	req = rpc.Request{Headers: f.Headers, Body: f.Body, Timeout: c.env.RPC.Timeout}
+	req = rpc.Request{Headers: f.Headers, Body: f.Body}
 	if req.Route, req.DeliveryOptions, err = c.resolve(destination, router.Send); err != nil {
 		return req, err
 	}
 	if _, ok := f.Lookup("reply-to"); ok {
 		return req, errors.New("header reply-to is reserved and cannot be set")
 	}
-	if timeout, ok, err := headers.Milliseconds(f, "timeout", time.Millisecond, math.MaxInt64); err != nil {
+	if req.Timeout, req.CorrelationID, err = headers.RequestOptions(f, c.env.RPC.Timeout); err != nil {
 		return req, err
-	} else if ok {
-		req.Timeout = min(req.Timeout, timeout)
 	}
 	if deadline, ok := ctx.Deadline(); ok {
 		req.Timeout = min(req.Timeout, max(time.Until(deadline), time.Millisecond))
-	}
-	if id, ok := f.Lookup("correlation-id"); ok {
-		req.CorrelationID = new(string(id))
 	}
 	return req, headers.Check(f, compat.SendRequest, func(*compat.Rule, []byte) {})
 }

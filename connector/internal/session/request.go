@@ -1,7 +1,6 @@
 package session
 
 import (
-	"math"
 	"time"
 
 	"github.com/natstomp/natstomp/bridge/rpc"
@@ -11,10 +10,6 @@ import (
 	"github.com/natstomp/natstomp/connector/internal/headers"
 	"github.com/natstomp/natstomp/router"
 )
-
-// maxRequestTimeout is the largest value accepted in a request's timeout header. It only prevents an overflow of
-// time.Duration. A huge value is harmless, because the timeout is capped at rpc.timeout anyway.
-const maxRequestTimeout = time.Duration(math.MaxInt64 / int64(time.Millisecond) * int64(time.Millisecond))
 
 // outgoingRequest is a SEND to /command or /query that is waiting for its reply.
 type outgoingRequest struct {
@@ -32,7 +27,7 @@ type requestOptions struct {
 // parseRequestOptions parses the headers of a request. The reply-to header must name a /reply, /temp-queue or
 // /temp-topic destination of this connection.
 func (c *Conn) parseRequestOptions(f *frame.Frame) (requestOptions, error) {
-	opts := requestOptions{timeout: c.env.RPC.Timeout}
+	var opts requestOptions
 	replyTo, err := headers.Required(f, "reply-to")
 	if err != nil {
 		return opts, err
@@ -51,16 +46,8 @@ func (c *Conn) parseRequestOptions(f *frame.Frame) (requestOptions, error) {
 	if opts.sub, err = c.replySubscription(replyTo, route); err != nil {
 		return opts, err
 	}
-	if timeout, ok, err := headers.Milliseconds(f, "timeout", time.Millisecond, maxRequestTimeout); err != nil {
-		return opts, err
-	} else if ok {
-		opts.timeout = min(opts.timeout, timeout)
-	}
-	if id, ok := f.Lookup("correlation-id"); ok {
-		text := string(id)
-		opts.correlationID = &text
-	}
-	return opts, nil
+	opts.timeout, opts.correlationID, err = headers.RequestOptions(f, c.env.RPC.Timeout)
+	return opts, err
 }
 
 // sendRequest sends a request. The client receives exactly one MESSAGE for it, a reply or an error, as long as the

@@ -218,6 +218,8 @@ func TestTooFewReplicasAreReported(t *testing.T) {
 	c.SendFrameWithReceipt(rig.Send("/queue/orders", "x"))
 	c.SendFrameWithReceipt(rig.Send("/topic-store/log", "x"))
 	c.SendFrameWithReceipt(rig.Send("/queue/news-user1", "x"))
+	// The node creates the stream for its health check in the background.
+	poll.Until(t, func() error { _, err := js.Stream(t.Context(), "natstomp_health"); return err })
 	s.Stop()
 
 	s = startNode(t, withNATS, withSessionQueues, func(c *connector.Config) {
@@ -228,6 +230,7 @@ func TestTooFewReplicasAreReported(t *testing.T) {
 		rig.QueueStream("orders"): "has 1 of 3 replicas, and adding replicas failed",
 		"STORE":                   "has 1 of 3 replicas, and adding replicas failed",
 		"SESSIONS":                "has 1 of 3 replicas, and adding replicas failed",
+		"natstomp_health":         "has 1 of 3 replicas, and adding replicas failed",
 		"BOUND":                   "nats stream edit BOUND --replicas 3",
 	})
 }

@@ -12,6 +12,14 @@ import (
 	"github.com/natstomp/natstomp/test/testserver"
 )
 
+// knownNATSLeaks exempts the goroutines of a file store from the leak check. If a cluster node shuts down while it
+// creates a replica, nats-server 2.15 does not close the replica's Raft log (see createRaftGroup in its source). The
+// check still finds a server that was not shut down, because that server has many other goroutines.
+var knownNATSLeaks = []goleak.Option{
+	goleak.IgnoreTopFunction("github.com/nats-io/nats-server/v2/server.(*fileStore).flushStreamStateLoop"),
+	goleak.IgnoreTopFunction("github.com/nats-io/nats-server/v2/server/ats.Register.func1"),
+}
+
 // Main runs a package's tests and exits the process. Call it from TestMain. After the tests it calls cleanup, which may
 // be nil, and removes the executables that testserver built. The run fails if cleanup returns an error or a goroutine
 // has leaked. leakOptions can exempt goroutines from the leak check.
@@ -27,7 +35,7 @@ func Main(m *testing.M, cleanup func() error, leakOptions ...goleak.Option) {
 	}
 	testserver.Clean()
 	if code == 0 {
-		err = errors.Join(err, goleak.Find(leakOptions...))
+		err = errors.Join(err, goleak.Find(append(leakOptions, knownNATSLeaks...)...))
 	}
 	if err != nil {
 		fmt.Fprintln(os.Stderr, err)

@@ -65,7 +65,8 @@ func (t *Trimmer) drop(p *plan) error {
 	return d.advanceSubscriptions()
 }
 
-// floorAfterDrop returns the sequence up to which s needs no message once the plan is carried out.
+// floorAfterDrop returns the floor that s will have after the planned messages are dropped. The subscription will then
+// need only messages with a higher sequence.
 func (d *dropper) floorAfterDrop(s *subscription) uint64 {
 	if c := d.cutsBySub[s.name]; c != nil {
 		return c.lastSeq()

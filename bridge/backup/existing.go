@@ -21,7 +21,7 @@ const maxListedConflicts = 5
 // existingStream is a stream on the server with the same name as a stream in the backup.
 type existingStream struct {
 	config jetstream.StreamConfig
-	// content says what would be lost with the stream, such as "3 messages". It is empty if nothing would.
+	// content says what would be lost with the stream, such as "messages: 3". It is empty if nothing would.
 	content string
 }
 
@@ -53,8 +53,9 @@ func (r *restoration) findExisting(s *plannedStream) (existing *existingStream, 
 	return existing, nil
 }
 
-// describeContent returns existingStream.content. state.Subjects lists the records of the redo stream, and the markers
-// of any other stream.
+// describeContent describes the data that would be lost if the stream were replaced, or returns "" if there is none.
+// For the redo stream, state.Subjects must count the redo records. For any other stream, it must count the
+// deduplication markers, which are subtracted from the number of messages.
 func describeContent(kind streamKind, state *jetstream.StreamState) string {
 	var listedCount uint64
 	for _, count := range state.Subjects {

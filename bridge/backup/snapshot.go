@@ -107,8 +107,8 @@ func (s *snapshotReader) consumers() iter.Seq[server.SnapshotConsumerState] {
 	}
 }
 
-// skipRemovedMessages moves a consumer past the sequences up to lastRemoved, which are no longer in its stream.
-// JetStream ignores a position before the start of the stream, and would deliver the later acked messages again.
+// skipRemovedMessages advances a consumer's state past lastRemoved, the sequence just before the stream's first
+// message. Otherwise JetStream would ignore the consumer's position, and redeliver messages that were already acked.
 func skipRemovedMessages(state *server.ConsumerState, lastRemoved uint64) {
 	state.AckFloor.Stream, state.Delivered.Stream = max(state.AckFloor.Stream, lastRemoved), max(state.Delivered.Stream, lastRemoved)
 	maps.DeleteFunc(state.Pending, func(sequence uint64, _ *server.Pending) bool { return sequence <= lastRemoved })

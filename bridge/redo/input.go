@@ -86,8 +86,8 @@ func (l *Log) checkNotAlreadyAcked(tx Transaction) error {
 	})
 }
 
-// mayHaveDiscarded reports whether the arguments of a queue explain why a delivered message is missing from it. Such a
-// message need not have been consumed.
+// mayHaveDiscarded reports whether the queue may have discarded a delivered message because of its message TTL or
+// length limit. If so, the message's absence does not prove that it was acked.
 func (l *Log) mayHaveDiscarded(queue *jetstream.StreamInfo, missing message.DeliveryInfo) bool {
 	channel, created := bridge.QueueChannel(&queue.Config), queueargs.FromStream(&queue.Config)
 	if channel == "" {

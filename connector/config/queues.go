@@ -108,8 +108,9 @@ type QueueSetting struct {
 	// Exclusive delivers the queue's messages to only one consumer at a time, like a single active consumer in
 	// RabbitMQ. Default false.
 	Exclusive bool `yaml:"exclusive"`
-	// Prioritized applies consumer priorities from the first subscription on. Without it, they apply as soon as a
-	// consumer sends the x-priority header. Default false.
+	// Prioritized prepares the queue for consumer priorities from its first subscription. Priorities also work without
+	// it, but the queue then changes its delivery mode when a consumer first sends the x-priority header. Default
+	// false.
 	Prioritized bool `yaml:"prioritized"`
 	// MaxPriority, from 1 to 255, delivers messages with a higher priority header first. Higher values of that header
 	// count as this one. It takes precedence over a client's x-max-priority. 0 leaves the choice to clients.

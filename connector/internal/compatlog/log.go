@@ -89,9 +89,9 @@ func (l *Log) findOrAddEntry(key entryKey, now time.Time) *entry {
 
 // evictOne removes the entry that tells an operator the least. The caller holds l.mu.
 //
-// It prefers an entry of the user who has the most entries of one kind. A user who varies destinations or header names
-// therefore displaces only duplicates. Without duplicates, it prefers a kind that other users have too, then the user
-// with the most entries, and then the oldest entry.
+// It groups the entries by user and kind of warning, and evicts from the largest group, so that many warnings of one
+// kind cannot displace unrelated ones. To break a tie, it chooses an entry whose kind occurs more than once, then an
+// entry of the user with the most entries, and finally the least recently seen entry.
 func (l *Log) evictOne() {
 	type userAndRule struct {
 		user Client

@@ -102,7 +102,7 @@ func (t *Ticket) Remove() {
 // Hold stops counting an HTTP socket while a logged-in client uses it. Calls may nest; each needs one call of Release.
 func (t *Ticket) Hold() { t.update(func() { t.holdCount++ }) }
 
-// Release undoes one call of Hold. After the last one, the socket counts as a new connection.
+// Release undoes one call of Hold. When no holds remain, the Pool treats the socket as if it had just connected.
 func (t *Ticket) Release() { t.update(func() { t.holdCount-- }) }
 
 // SetClient counts the connection as a new connection of another address.
@@ -216,7 +216,7 @@ func (p *Pool) unlink(t *Ticket) {
 // source holds the pending connections of one address.
 type source struct {
 	tickets   list.List // of *Ticket, oldest first
-	places    int       // the sum over tickets
+	places    int       // the pool capacity that this address uses: the sum of Ticket.places
 	heapIndex int
 }
 

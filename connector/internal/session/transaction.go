@@ -338,7 +338,8 @@ func (c *Conn) reauthorizeSend(sendOp txOperation) error {
 		}
 	}
 	if s := sendOp.send; s.QueueArguments != nil && s.QueueArguments.DeadLetterQueue != "" {
-		if err := c.parseQueueSend(frameOf(*s), s, ""); err != nil { // This checks the permissions for the target.
+		// Parsing the headers again also checks that the client may still use the dead-letter queue.
+		if err := c.parseQueueSend(frameOf(*s), s, ""); err != nil {
 			return err
 		}
 	}

@@ -1,6 +1,7 @@
 package bridge_test
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"strings"
@@ -199,4 +200,37 @@ func TestPriorityGroupsAreRemoved(t *testing.T) {
 		t.Fatal(err)
 	}
 	node.mustSubscribeDispatched("/queue/q", "", 0, 9).expectBodies(t, "first")
+}
+
+// TestPriorityWithLaggingPendingCount simulates a first pull that arrives after the messages are stored, but before
+// JetStream counts them as pending. JetStream then responds "no messages" to a no-wait pull without an expiry.
+func TestPriorityWithLaggingPendingCount(t *testing.T) {
+	t.Parallel()
+	srv := startNATS(t)
+	node := newNodeOnServer(t, srv, nil)
+	stored, markStored := context.WithCancel(t.Context())
+	defer markStored()
+	_, err := node.nc.Subscribe("intercepted", func(m *nats.Msg) {
+		<-stored.Done()
+		// Publishing fails only after the test has closed the connection.
+		if request := string(m.Data); strings.Contains(request, "no_wait") && !strings.Contains(request, "expires") {
+			_ = m.RespondMsg(&nats.Msg{Header: nats.Header{"Status": {"404"}}})
+		} else {
+			_ = node.nc.PublishRequest("forwarded", m.Reply, m.Data)
+		}
+	})
+	account, pullSubject := srv.GlobalAccount(), "$JS.API.CONSUMER.MSG.NEXT."+bridge.QueueStream("q")+"."+stream.DurableName
+	err = errors.Join(err, node.nc.Flush(), account.AddMapping(pullSubject, "intercepted"), account.AddMapping("forwarded", pullSubject))
+	if err != nil {
+		t.Fatal(err)
+	}
+	c := node.mustSubscribeDispatched("/queue/q", "", 4, 9)
+	poll.True(t, "the dispatcher has started", func() bool { return node.dispatchStatus("q").Consumers == 1 })
+	for _, priority := range []string{"0", "2", "4"} {
+		if err := node.send("/queue/q", priority, header("priority", priority)); err != nil {
+			t.Fatal(err)
+		}
+	}
+	markStored()
+	c.expectBodies(t, "4", "2", "0")
 }

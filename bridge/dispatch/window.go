@@ -179,15 +179,26 @@ func (d *dispatcher) fillWindow() {
 	if !d.hasBacklog || d.isNextLarge || bytes <= 0 {
 		d.pullCount, d.pullBytes = 1, 0
 	}
-	wait := `"no_wait":true`
-	if !d.hasBacklog {
-		wait = fmt.Sprintf(`"expires":%d`, capAt(pullExpiry, cfg.MaxRequestExpires))
-	} else if cfg.MaxAckPending > 0 { // At this limit, JetStream would not respond to a no-wait pull.
-		wait = fmt.Sprintf(`"expires":%d`, capAt(pollInterval, cfg.MaxRequestExpires))
-	}
-	body := fmt.Appendf(nil, `{"batch":%d,"max_bytes":%d,%s}`, d.pullCount, d.pullBytes, wait)
+	body := fmt.Appendf(nil, `{"batch":%d,"max_bytes":%d,%s}`, d.pullCount, d.pullBytes, d.pullWaitFields())
 	// If the request is lost, maintainWindow notices.
 	_ = d.conn.PublishRequest(d.node.cfg.Broker.APIPrefix()+"CONSUMER.MSG.NEXT."+d.queue.key, d.inbox.Subject, body)
+}
+
+// pullWaitFields returns the JSON fields that say how long the next pull waits for messages.
+func (d *dispatcher) pullWaitFields() string {
+	cfg := &d.info.Config
+	switch {
+	case !d.hasBacklog:
+		return fmt.Sprintf(`"expires":%d`, capAt(pullExpiry, cfg.MaxRequestExpires))
+	case cfg.MaxAckPending > 0: // At this limit, JetStream would not respond to a no-wait pull.
+		return fmt.Sprintf(`"expires":%d`, capAt(pollInterval, cfg.MaxRequestExpires))
+	case d.maxPriority > 0 && d.lastSeq == 0 && d.info.NumPending == 0 && d.info.NumAckPending == 0:
+		// The queue seems empty, but JetStream's pending count lags behind the stream. A plain no-wait pull relies on
+		// that count, so the backlog would then arrive one message at a time and would not be sorted by priority. With
+		// an expiry, JetStream reads the stream instead.
+		return fmt.Sprintf(`"no_wait":true,"expires":%d`, capAt(pollInterval, cfg.MaxRequestExpires))
+	}
+	return `"no_wait":true`
 }
 
 // capAt returns n, but at most maximum if that is positive.

@@ -97,7 +97,7 @@ type topic struct {
 //
 // The onSubscribed callback is called once, when the server has confirmed or rejected the subscription, and must not
 // block. Messages may arrive before the callback. Subscribe normally does not block, but may wait briefly if the
-// route starts with a wildcard (see stream.Client.ListenOn).
+// route starts with a wildcard (see stream.Client.ListenOn and rpc.Node.AnnounceWildcardSubscription).
 func (h *Hub) Subscribe(route router.Route, queueGroup string, deliveryOpts message.DeliveryOptions, r fanout.Receiver, onSubscribed func(error)) *Subscription {
 	s := &Subscription{isOrderedBeforeSends: !route.LeadingWildcard}
 	if queueGroup != "" {

@@ -82,15 +82,15 @@ func (p *PendingRequest) Cancel() { p.table.remove(p.replyToken) }
 // at most for a second (see responder_probe.go). The request's timeout starts afterwards.
 func (n *Node) Request(req Request) (*PendingRequest, error) {
 	var probedAt time.Time // when the probe that applies to this request ended; zero if there is none
-	if n.prober.isActive() {
-		if probedAt = n.requests.reusableProbeTime(req.Route.Subject); probedAt.IsZero() {
-			if !n.prober.mayHaveResponder(req.Route.Subject, min(req.Timeout/2, maxProbeTimeout)) {
-				f := req.responseFormat()
-				req.Done(f.errorResponse(NoResponder))
-				return &PendingRequest{table: n.requests}, nil
-			}
-			probedAt = time.Now()
+	if n.prober.trySkipProbe() {
+		defer n.prober.unprobedCount.Add(-1)
+	} else if probedAt = n.requests.reusableProbeTime(req.Route.Subject); probedAt.IsZero() {
+		if !n.prober.mayHaveResponder(req.Route.Subject, min(req.Timeout/2, maxProbeTimeout)) {
+			f := req.responseFormat()
+			req.Done(f.errorResponse(NoResponder))
+			return &PendingRequest{table: n.requests}, nil
 		}
+		probedAt = time.Now()
 	}
 	// The reply-to and timeout headers are meant for natstomp and are not forwarded.
 	m := nats.Msg{Subject: req.Route.Subject, Header: message.ToNATSHeader(req.Headers, "reply-to", "timeout"), Data: req.Body}

@@ -37,6 +37,8 @@ type responderProber struct {
 	interest    *interest.Prober
 	sub         *nats.Subscription        // receives the announcements
 	activeUntil atomic.Pointer[time.Time] // requests are probed until this time; nil if they are not probed
+	// unprobedCount is the number of running calls of Node.Request that have skipped the probe.
+	unprobedCount atomic.Int64
 }
 
 func newResponderProber(n *Node) *responderProber {
@@ -66,11 +68,27 @@ func (r *responderProber) stop() {
 }
 
 // AnnounceWildcardSubscription must be called before a subscription is created on Broker.WildcardConn. It keeps that
-// subscription from counting as a responder for the requests of any node. It does not block.
+// subscription from counting as a responder for the requests of any node.
+//
+// It waits up to a second until NATS has received the requests that this node sent without a probe. The subscription
+// uses another connection and could otherwise overtake them. It does not wait for the requests of other nodes.
 func (n *Node) AnnounceWildcardSubscription() {
-	n.prober.activate()
+	n.prober.announce()
+	ctx, cancel := context.WithTimeout(n.ctx, maxProbeTimeout)
+	defer cancel()
+	for n.prober.unprobedCount.Load() > 0 && ctx.Err() == nil {
+		time.Sleep(time.Millisecond)
+	}
+	if n.conn.IsConnected() {
+		_ = n.conn.FlushWithContext(ctx) // On failure, a request without a responder may end with a timeout.
+	}
+}
+
+// announce makes all nodes probe their requests. It does not block.
+func (r *responderProber) announce() {
+	r.activate()
 	// This fails only while the connection is down. runAnnouncements repeats the announcement.
-	_ = n.cfg.Broker.WildcardConn.Publish(wildcardAnnouncementSubject, nil)
+	_ = r.n.cfg.Broker.WildcardConn.Publish(wildcardAnnouncementSubject, nil)
 }
 
 // runAnnouncements repeats the announcement while the wildcard connection has more subscriptions than it needs for
@@ -86,7 +104,7 @@ func (r *responderProber) runAnnouncements(ownSubscriptionCount int) {
 		}
 		switch until := r.activeUntil.Load(); {
 		case r.n.cfg.Broker.WildcardConn.NumSubscriptions() > ownSubscriptionCount:
-			r.n.AnnounceWildcardSubscription()
+			r.announce()
 		case !r.n.conn.IsConnected():
 			r.activate() // This node may be missing the announcements of other nodes.
 		case until != nil && time.Now().After(*until):
@@ -101,6 +119,17 @@ func (r *responderProber) activate() {
 }
 
 func (r *responderProber) isActive() bool { return r.activeUntil.Load() != nil }
+
+// trySkipProbe reports whether a request may be sent without a probe. If so, the caller must decrement unprobedCount
+// after it has sent the request.
+func (r *responderProber) trySkipProbe() bool {
+	r.unprobedCount.Add(1) // Count the request before the check, so that a concurrent announcement cannot miss it.
+	if r.isActive() {
+		r.unprobedCount.Add(-1)
+		return false
+	}
+	return true
+}
 
 // mayHaveResponder sends a probe and waits for the result, at most for timeout. It returns false only if the servers
 // have reported that subject has no subscribers except wildcard subscriptions of natstomp.

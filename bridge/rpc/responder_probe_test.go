@@ -106,3 +106,22 @@ func TestNativeResponderWithALeadingWildcardReceivesRequests(t *testing.T) {
 	node.startResponder("*.query.>", func(m *nats.Msg) { _ = m.Respond(m.Data) })
 	node.expectOutcomes(t, "/query/stock", 3, rpc.Replied)
 }
+
+// TestWildcardSubscriptionDoesNotOvertakeRequests subscribes while requests that were not probed are still in flight.
+func TestWildcardSubscriptionDoesNotOvertakeRequests(t *testing.T) {
+	t.Parallel()
+	const count = 1_000
+	node, recorder := newTestNode(t), newResponseRecorder(t)
+	node.StopProbing()
+	for i := range count {
+		recorder.sendRequest(node, i, "/query/missing", 10*time.Second)
+	}
+	node.AnnounceWildcardSubscription()
+	if _, err := node.broker.WildcardConn.Subscribe(">", func(*nats.Msg) {}); err != nil {
+		t.Fatal(err)
+	}
+	recorder.checkResponses(node, count)
+	if got := recorder.countOutcomes(); got[rpc.NoResponder] != count {
+		t.Errorf("got the outcomes %v, want only %q", got, rpc.NoResponder)
+	}
+}

@@ -112,8 +112,9 @@ type QueueSetting struct {
 	// it, but the queue then changes its delivery mode when a consumer first sends the x-priority header. Default
 	// false.
 	Prioritized bool `yaml:"prioritized"`
-	// MaxPriority, from 1 to 255, delivers messages with a higher priority header first. Higher values of that header
-	// count as this one. It takes precedence over a client's x-max-priority. 0 leaves the choice to clients.
+	// MaxPriority is the queue's highest message priority, from 1 to 255. The queue then delivers messages with a
+	// higher priority header first, and treats larger values as this one. It takes precedence over a client's
+	// x-max-priority. 0 leaves the choice to clients.
 	MaxPriority int `yaml:"max_priority"`
 	// AckTimeout overrides queues.ack_timeout.
 	AckTimeout time.Duration `yaml:"ack_timeout"`

@@ -17,7 +17,7 @@ import (
 	"github.com/natstomp/natstomp/test/tier"
 )
 
-func TestMain(m *testing.M) { rig.Main(m, nil) }
+func TestMain(m *testing.M) { rig.Main(m, nil, rig.KnownClusterLeaks...) }
 
 const (
 	maxTotalBytes = 256 << 10

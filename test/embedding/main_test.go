@@ -7,7 +7,7 @@ import (
 	"github.com/natstomp/natstomp/test/rig"
 )
 
-func TestMain(m *testing.M) { rig.Main(m, nil) }
+func TestMain(m *testing.M) { rig.Main(m, nil, rig.KnownClusterLeaks...) }
 
 // startServer starts a server that keeps connections open after a refused frame.
 func startServer(t *testing.T, configure func(*connector.Config)) *rig.Server {

@@ -16,7 +16,7 @@ import (
 	"github.com/natstomp/natstomp/test/tier"
 )
 
-func TestMain(m *testing.M) { rig.Main(m, nil) }
+func TestMain(m *testing.M) { rig.Main(m, nil, rig.KnownClusterLeaks...) }
 
 // node is a server that can be restarted with other settings.
 type node struct {

@@ -12,10 +12,13 @@ import (
 	"github.com/natstomp/natstomp/test/testserver"
 )
 
-// knownNATSLeaks exempts the goroutines of a file store from the leak check. If a cluster node shuts down while it
-// creates a replica, nats-server 2.15 does not close the replica's Raft log (see createRaftGroup in its source). The
-// check still finds a server that was not shut down, because that server has many other goroutines.
-var knownNATSLeaks = []goleak.Option{
+// KnownClusterLeaks exempts the goroutines of a file store from the leak check. Pass it to [Main] in packages that run
+// a NATS cluster inside the test process.
+//
+// If a cluster node shuts down while it creates a replica, nats-server 2.15 does not close the replica's Raft log (see
+// createRaftGroup in its source). The check still finds a server that was not shut down, because that server has many
+// other goroutines.
+var KnownClusterLeaks = []goleak.Option{
 	goleak.IgnoreTopFunction("github.com/nats-io/nats-server/v2/server.(*fileStore).flushStreamStateLoop"),
 	goleak.IgnoreTopFunction("github.com/nats-io/nats-server/v2/server/ats.Register.func1"),
 }
@@ -35,7 +38,7 @@ func Main(m *testing.M, cleanup func() error, leakOptions ...goleak.Option) {
 	}
 	testserver.Clean()
 	if code == 0 {
-		err = errors.Join(err, goleak.Find(append(leakOptions, knownNATSLeaks...)...))
+		err = errors.Join(err, goleak.Find(leakOptions...))
 	}
 	if err != nil {
 		fmt.Fprintln(os.Stderr, err)

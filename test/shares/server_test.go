@@ -18,7 +18,7 @@ import (
 	"github.com/natstomp/natstomp/test/testserver"
 )
 
-func TestMain(m *testing.M) { rig.Main(m, nil) }
+func TestMain(m *testing.M) { rig.Main(m, nil, rig.KnownClusterLeaks...) }
 
 // limit is the number of queues, and of durable subscriptions, that the servers of these tests allow. With the default
 // of limits.user_share, one user may have perUser of them.

@@ -28,7 +28,8 @@ const (
 type dropper struct {
 	*Trimmer
 	subs []subscription
-	// cutsBySub holds the latest cut of each subscription that loses messages, by name.
+	// cutsBySub maps the name of each subscription that loses messages to the cut that applies to it. If several cuts
+	// apply, it holds the one that ends at the highest sequence.
 	cutsBySub       map[string]*cut
 	advanceDeadline time.Time
 	// storedSeqsByPage is the cache of isStored.
@@ -85,7 +86,8 @@ func (d *dropper) purgeableSeq(filter string) uint64 {
 	return seq
 }
 
-// purgeInSteps deletes the messages of c up to the sequence maxSeq.
+// purgeInSteps deletes the messages that c selects, up to and including the sequence maxSeq. It sends several small
+// purge requests, because one large request would delay the publishers.
 func (d *dropper) purgeInSteps(c *cut, maxSeq uint64) error {
 	if maxSeq < c.segments[0].firstSeq {
 		return nil

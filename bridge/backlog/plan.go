@@ -15,7 +15,8 @@ type plan struct {
 	needsNewLedger bool
 }
 
-// cut drops the oldest messages of a filter from one owner's subscriptions.
+// cut is one step of a plan. It selects the oldest messages that match a subject filter, to be dropped from the
+// subscriptions of one owner.
 type cut struct {
 	owner, filter string
 	segments      []segment // the messages to drop; not empty
@@ -27,8 +28,8 @@ func (c *cut) lastSeq() uint64 { return c.segments[len(c.segments)-1].lastSeq }
 // counted once, because it is stored once.
 type holding struct {
 	sizes                          *filterSizes
-	floor, deliveredSeq            uint64 // the lowest of the subscriptions that have a backlog
-	unackedCount, undeliveredCount int64  // the sums of the subscriptions
+	floor, deliveredSeq            uint64 // the lowest values among the subscriptions that have a backlog
+	unackedCount, undeliveredCount int64  // totals over all the subscriptions
 	// bytes holds the size of the backlog in each segment of sizes. allBytes holds the same sizes, summed over all
 	// owners.
 	bytes, allBytes []int64

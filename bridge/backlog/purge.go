@@ -12,7 +12,7 @@ import (
 
 // PurgeResult is the outcome of a call to Purge. It is valid after an error too.
 type PurgeResult struct {
-	// Count is the number of acked messages.
+	// Count is the number of messages that the call removed from the consumer's backlog.
 	Count uint64
 	// HasMore is true if the call ran out of time. To continue, pass LastSeq to the next call.
 	HasMore bool

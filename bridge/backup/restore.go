@@ -31,9 +31,9 @@ type restoration struct {
 	file    *file
 	replace bool
 	planned []*plannedStream // sorted by kind
-	// replaced holds the planned streams, and the redo stream even if the backup lacks it. An old redo record would
-	// change the restored queues, and an old deduplication ID would suppress a transaction that is missing from those
-	// queues.
+	// replaced lists the streams that the restore overwrites or deletes: those in planned, and the redo stream even if
+	// the backup has none. The old redo stream must be deleted, because its records and deduplication IDs belong to
+	// transactions that the restored queues do not contain.
 	replaced []*plannedStream
 	summary  Summary
 }

@@ -20,8 +20,8 @@ func (s *stateSet) has(i int) bool { return s[i/64]&(1<<(i%64)) != 0 }
 type likePattern struct {
 	positionCount int        // The number of literal bytes and _ wildcards in the pattern.
 	byteClass     [256]uint8 // Maps a byte to its index in positionsByByteClass.
-	// positionsByByteClass holds the pattern positions that each input byte matches, indexed through byteClass. Entry 0
-	// is shared by all bytes that do not occur in the pattern.
+	// positionsByByteClass[byteClass[b]] is the set of pattern positions that hold the literal byte b. Entry 0 is
+	// shared by all bytes that do not occur in the pattern.
 	positionsByByteClass []stateSet
 	underscorePositions  stateSet // The pattern positions of the "_" wildcards, which match any character.
 	statesBeforePercent  stateSet // The states that a "%" wildcard follows. They stay active on any input.

@@ -335,8 +335,8 @@ func TestExchangePermissions(t *testing.T) {
 	c.ExpectDenied("read", "/exchange/amq.direct/secret")
 }
 
-// TestRevokedReadDiscardsMessagesThatWaitForThePrefetch checks that a user cannot use a small prefetch to keep topic
-// messages for the time after the read permission has been revoked.
+// TestRevokedReadDiscardsMessagesThatWaitForThePrefetch checks that topic messages held back by the prefetch limit are
+// not delivered after the user has lost the read permission.
 func TestRevokedReadDiscardsMessagesThatWaitForThePrefetch(t *testing.T) {
 	t.Parallel()
 	const policyAfterRevocation = "p, root, *, >, *, allow\n"

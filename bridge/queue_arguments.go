@@ -34,7 +34,7 @@ type loadedArguments struct {
 	streamCreatedAt time.Time
 }
 
-// requestArguments sets the arguments that the queue gets if its stream is created next.
+// requestArguments records the arguments and the expiry to use the next time that the queue's stream is created.
 func (q *queue) requestArguments(requested queueargs.Arguments, isForConsumer bool) {
 	if q.settings.IsDeclared {
 		requested = queueargs.Arguments{} // Stored arguments would take effect once the queue is no longer declared.

@@ -79,13 +79,13 @@ func (node *testNode) ackAllAndStop(s *stream.Subscription, c *fakeConsumer) {
 	node.ackAll(c)
 }
 
-// TestEagerDeletion checks that a queue is never deleted while it has a subscription, and that the subscription
-// receives every confirmed message. The node tries to delete the queues continuously while it opens and closes
-// subscriptions.
+// TestDeletionSparesSubscribedQueues checks that a queue is never deleted while it has a subscription, and that the
+// subscription receives every confirmed message. The node tries to delete the queues continuously while it opens and
+// closes subscriptions.
 //
 // The test uses one node, because an embedded server never has more. A second node could delete a JetStream consumer
 // while an ack to that consumer is in flight, and lost acks are sent again only to an external server.
-func TestEagerDeletion(t *testing.T) {
+func TestDeletionSparesSubscribedQueues(t *testing.T) {
 	tier.Long(t)
 	// This test is not parallel, because its busy loops would starve other tests of CPU time.
 	checkDeletionRacesWithUse(t, newTestNode(t, nil))

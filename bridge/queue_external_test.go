@@ -19,8 +19,9 @@ import (
 	"github.com/natstomp/natstomp/test/tier"
 )
 
-// TestEagerDeletionExternal is TestEagerDeletion with two nodes on an external NATS server.
-func TestEagerDeletionExternal(t *testing.T) {
+// TestDeletionSparesSubscribedQueuesExternal repeats TestDeletionSparesSubscribedQueues with two nodes on an external
+// NATS server.
+func TestDeletionSparesSubscribedQueuesExternal(t *testing.T) {
 	tier.Long(t)
 	// This test is not parallel, because its busy loops would starve other tests of CPU time.
 	srv := startExternalNATS(t)

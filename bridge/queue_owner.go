@@ -54,9 +54,9 @@ func (qm *queueManager) quota(kind queuetable.Kind, owner string) share.Quota {
 	}
 }
 
-// listOwnedQueues asks NATS for the stream names of the owner's queues of one kind. It also registers those queues,
-// because one of them may have to be evicted next. A queue can be deleted while it is being listed, so it is not
-// recorded as known to exist. Otherwise its absence would later be reported as data loss.
+// listOwnedQueues asks NATS for the stream names of the owner's queues of one kind. It also adds those queues to
+// qm.table, because one of them may have to be evicted next. It does not mark their streams as existing: a queue may be
+// deleted during the listing, and its absence would then be reported as data loss.
 func (qm *queueManager) listOwnedQueues(ctx context.Context, kind queuetable.Kind, owner string) (names []string, err error) {
 	list, err := qm.b.cfg.Broker.ListStreams(ctx, stream.DedupMarkerWildcard)
 	for _, info := range list.Streams {

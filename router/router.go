@@ -21,6 +21,8 @@ const (
 	TempQueue                    // /temp-queue/: a private reply address, as in RabbitMQ and ActiveMQ.
 	TempTopic                    // /temp-topic/: behaves like TempQueue.
 	User                         // /user/: delivered at most once to each connection of one user.
+
+	// patternTableSize is the length of an array that is indexed by Pattern.
 	patternTableSize
 )
 

@@ -27,11 +27,11 @@ type groupState struct {
 	records       map[uint64]*record // by sequence
 	missingCount  int
 	changedGroups []*group // groups whose parked entries may be deliverable now
-	// root is the whole queue as one group. It has the missing messages that were just requeued, and all missing
+	// wholeQueue treats the queue as one group. It has the missing messages that were just requeued, and all missing
 	// messages if isOrdered is set.
-	root      group
-	isOrdered bool // the queue has an exclusive consumer, or had one last
-	// blockedConsumer is the highest-priority consumer that root has blocked since root last changed, or nil.
+	wholeQueue group
+	isOrdered  bool // the queue has an exclusive consumer, or had one last
+	// blockedConsumer is the highest-priority consumer that wholeQueue has blocked since it last changed, or nil.
 	blockedConsumer *consumer
 }
 
@@ -60,7 +60,7 @@ type record struct {
 	ackSubject  string
 	unseenCount uint64
 
-	// The following fields are set if the message is missing.
+	// The following fields are set if the message is missing (see groupState).
 	missingSince time.Time
 	isRequeued   bool   // it is expected back at once
 	lastFilterID uint64 // filters up to this ID do not match the message, and need not wait for it
@@ -101,7 +101,7 @@ func (c *chooser) mustWaitForMissing(k *consumer, e *entry) bool {
 	if blocked := c.blockedConsumer; blocked != nil && blocked.list != nil && blocked.priority > k.priority {
 		return true
 	}
-	if !c.root.blocks(e, k.filter) {
+	if !c.wholeQueue.blocks(e, k.filter) {
 		return false
 	}
 	c.blockedConsumer = k
@@ -134,7 +134,7 @@ func (c *chooser) markChanged(g *group) {
 func (c *chooser) updateGroups() {
 	for _, g := range c.changedGroups {
 		g.isChanged, g.blocker = false, 0
-		if g == &c.root {
+		if g == &c.wholeQueue {
 			c.blockedConsumer = nil
 			c.scheduleAll()
 		}
@@ -200,8 +200,8 @@ func (c *chooser) recordDelivery(k *consumer, e *entry, ackSubject string) {
 
 // groupsOf returns the groups that a missing message holds up. Both may be nil.
 func (c *chooser) groupsOf(r *record) [2]*group {
-	if r.isRequeued || c.isOrdered || c.root.missing[r.sequence] == r {
-		return [2]*group{r.group, &c.root}
+	if r.isRequeued || c.isOrdered || c.wholeQueue.missing[r.sequence] == r {
+		return [2]*group{r.group, &c.wholeQueue}
 	}
 	return [2]*group{r.group}
 }
@@ -337,8 +337,8 @@ func (c *chooser) blockers(maxCount int) (sequences []uint64) {
 	if c.missingCount == 0 {
 		return nil
 	}
-	if c.root.blocker != 0 {
-		sequences = append(sequences, c.root.blocker)
+	if c.wholeQueue.blocker != 0 {
+		sequences = append(sequences, c.wholeQueue.blocker)
 	}
 	for _, g := range c.groups {
 		if g.blocker != 0 && len(sequences) < maxCount {
@@ -358,7 +358,7 @@ func (c *chooser) prune(drainedAt time.Time, missingTimeout time.Duration, freeB
 			return drainedAt.Sub(r.missingSince) > missingTimeout || r.lastFilterID > 0 && c.missingCount > maxRecords
 		})
 	}
-	for _, r := range c.root.missing {
+	for _, r := range c.wholeQueue.missing {
 		if !c.isOrdered && (!r.isRequeued || drainedAt.Sub(r.missingSince) > requeueTimeout) {
 			c.track(&record{sequence: r.sequence, missingSince: r.missingSince, lastFilterID: r.lastFilterID})
 		}

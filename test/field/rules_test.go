@@ -229,7 +229,7 @@ var rulesByTopic = map[string][]behaviorRule{
 		{"A browser subscription shows the messages without consuming them.", "browse/all-messages browse/snapshot browse/empty browse/consumers-unaffected browse/odd-headers"},
 		{"Queues can be deleted automatically, requested by the auto-delete header or by a name pattern.", "autodelete/unsubscribe autodelete/pattern"},
 		{"The x-expires header and the setting queues.expires delete unused queues.", "autodelete/x-expires autodelete/existing autodelete/last-of-many autodelete/drop autodelete/restart autodelete/expires"},
-		{"A queue that is in use is never deleted automatically.", "autodelete/last-of-many bridge.TestEagerDeletion bridge.TestEagerDeletionExternal bridge.TestQueuesExpire"},
+		{"A queue that is in use is never deleted automatically.", "autodelete/last-of-many bridge.TestDeletionSparesSubscribedQueues bridge.TestDeletionSparesSubscribedQueuesExternal bridge.TestQueuesExpire"},
 		{"At the queue limit, an empty queue is deleted to make room, unless it is declared.", "autodelete/limit autodelete/declared bridge.TestQueueLimit"},
 		{"A stream that was deleted externally is recreated.", "bridge.TestDeletedStreamIsRecreated bridge.TestStreamMissingAtStartupIsReported"},
 		{"RabbitMQ's durable and exclusive headers are accepted.", "foreign/rabbitmq"},

@@ -13,9 +13,9 @@ import (
 const (
 	// backgroundSyncInterval is how often the Syncer syncs the streams for which no caller is waiting.
 	backgroundSyncInterval = time.Second
-	// minIdleForBackgroundSync keeps the background sync away from busy streams, where it would delay the publishers
+	// minTimeSinceRequestedSync keeps the background sync away from busy streams, where it would delay the publishers
 	// that wait for a sync. A stream is skipped if it was synced for a caller of NotifyWhenSynced within this time.
-	minIdleForBackgroundSync = backgroundSyncInterval / 10
+	minTimeSinceRequestedSync = backgroundSyncInterval / 10
 	// maxBackgroundSyncs is how many streams the background sync handles at a time.
 	maxBackgroundSyncs = 4
 )
@@ -28,7 +28,7 @@ func (s *Syncer) runBackgroundSync() {
 		select {
 		case <-ticker.C:
 			// An error is ignored, because the next tick tries again. Syncer.Err reports permanent failures.
-			_ = s.syncChangedStreams(minIdleForBackgroundSync)
+			_ = s.syncChangedStreams(minTimeSinceRequestedSync)
 		case <-s.stop:
 			return
 		}

@@ -9,7 +9,11 @@
 //	cfg := connector.DefaultConfig()
 //	cfg.Listeners = connector.Listeners{} // Disable the built-in listeners.
 //	cfg.Hooks.Login = func(ctx context.Context, l *connector.Login) (*connector.User, error) {
-//		return &connector.User{Name: userFromCookie(l.Request)}, nil
+//		name, ok := userFromCookie(l.Request)
+//		if !ok {
+//			return nil, connector.Refuse("please log in")
+//		}
+//		return &connector.User{Name: name}, nil
 //	}
 //	server, err := connector.New(cfg) // Validates cfg, but does not start the server.
 //	err = server.Start(ctx)
@@ -20,15 +24,18 @@
 //
 //	err = server.Shutdown(ctx)
 //
-// The embedded NATS server stores its data in ./natstomp-data (cfg.NATS.Embedded.StoreDir).
+// The embedded NATS server stores its data in ./natstomp-data (cfg.NATS.Embedded.StoreDir). To serve STOMP over TCP
+// as well, set cfg.Listeners.TCP.Address. Package [github.com/natstomp/natstomp/connector/config] documents the fields
+// of each configuration section.
 //
 // # Security
 //
 // A Login hook only identifies clients. They can use every destination until you add an Allow hook or a policy.
 //
-// Two ports bypass all hooks, so a Login hook changes their defaults. The port for native NATS clients
-// (127.0.0.1:4222) stays closed unless you set Listen, Users or ConfigFile in cfg.NATS.Embedded. The admin listener
-// (127.0.0.1:8161) serves only health probes and metrics until you give it credentials, such as cfg.AdminToken.
+// Two ports bypass all hooks, so a Login hook changes their defaults. The port for native NATS clients is closed. To
+// open it, set cfg.NATS.Embedded.Listen to an address. Setting only Users or ConfigFile opens it on 127.0.0.1:4222. The
+// admin listener (127.0.0.1:8161) serves only health probes and metrics until you give it credentials, such as
+// cfg.AdminToken.
 //
 // # Several nodes
 //
@@ -44,6 +51,9 @@
 // The second node then depends on the first. For high availability, set cfg.Cluster on three nodes, or connect all
 // nodes to an external NATS cluster.
 //
+// Hooks run only on the client's node, so give all nodes the same hooks. For a logout, revoke the credentials in
+// storage that all nodes read, and then call [Server.DisconnectUser].
+//
 // # Destinations
 //
 // The prefix of a destination determines how a message is delivered:
@@ -54,6 +64,9 @@
 //	/user/queue/news   to the connections of one user; see Server.PublishToUser
 //	/query/stock       to one responder, which sends a reply; /command/ works the same way
 //	/temp-queue/r      only to the connection that named it in a reply-to header; see Server.Respond
+//
+// Names are case-sensitive, and both slashes and dots separate their parts. In a subscription to a topic, * matches one
+// part, and > or # matches the rest. A destination has several spellings, so protect it with [Access.Overlaps].
 //
 // To receive the stored messages of a /topic-store destination before the new ones, a client subscribes with the header
 // x-start. Its values include first, last:20 (the newest 20 messages), age:1h and seq:<n>.

@@ -29,8 +29,9 @@ import (
 // Hooks are not called for the host application's own calls of [Server.Publish] and [Server.Subscribe].
 type Hooks struct {
 	// Login authenticates a CONNECT frame and returns the user. It replaces the authentication selected by auth.mode.
-	// Returning a nil user with a nil error rejects the client. The hook must return within limits.connect_timeout.
-	// After that time the context is canceled and the client is rejected, even if the hook returns a user.
+	// To reject a client, return an error from [Refuse]. A nil user with a nil error is treated as a bug: it is logged,
+	// and the client sees "internal error". The hook must return within limits.connect_timeout. After that time the
+	// context is canceled and the client is rejected, even if the hook returns a user.
 	Login func(ctx context.Context, l *Login) (*User, error)
 	// Frame is called for each frame after CONNECT, before the server acts on it and before Allow and Send. It is not
 	// called for heart-beats. A refused DISCONNECT still closes the connection. Use Allow to protect destinations,
@@ -43,6 +44,9 @@ type Hooks struct {
 	// Allow is called separately for each destination in a comma-separated (composite) destination, and for each
 	// destination to which an exchange routes a message. Like the policy, it is not consulted for /reply, /temp-queue
 	// and /temp-topic, which are private to a connection.
+	//
+	// Allow is not called for the destination in a reply-to header, so a client can name one that it may not write to.
+	// If receivers reply automatically, check or remove that header in the Send hook.
 	Allow func(ctx context.Context, s *Session, a Access) error
 	// Send is called for each authorized SEND before it takes effect. It may modify the headers and the body of m. If
 	// it returns [ErrHandled], the message is not published and the client receives its RECEIPT as usual. For a SEND in

@@ -131,9 +131,10 @@ func (s *Server) DisconnectUser(ctx context.Context, user, text string) (int, er
 	return count, errorForUnresponsiveNodes(err, unresponsiveNodes)
 }
 
-// Presence returns the sorted names of the connected users, keyed by node name, including this node. Users without a
-// name are left out. If nodes do not respond within 2 s or by the deadline of ctx, Presence returns the users of the
-// other nodes together with a [*NoResponseError]. It neither waits for nor reports nodes that have stopped or crashed.
+// Presence returns the sorted names of the connected users, keyed by node name, including this node. Outside a cluster,
+// a node's name is its host name with a random suffix. Users without a name are left out. If nodes do not respond
+// within 2 s or by the deadline of ctx, Presence returns the users of the other nodes together with a
+// [*NoResponseError]. It neither waits for nor reports nodes that have stopped or crashed.
 func (s *Server) Presence(ctx context.Context) (map[string][]string, error) {
 	if !s.isRunning() {
 		return nil, ErrStopped

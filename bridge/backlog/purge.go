@@ -40,10 +40,30 @@ func Purge(b *broker.Broker, client *stream.Client, streamName, consumer string,
 		return PurgeResult{}, err
 	}
 	lastSeq = cmp.Or(lastSeq, st.CachedInfo().State.LastSeq)
-	if err = d.skipUndelivered(s, lastSeq); err == nil {
+	if err = d.purgeUndelivered(s, lastSeq); err == nil {
 		err = d.purgeDelivered(consumer, lastSeq)
 	}
 	return PurgeResult{Count: d.DroppedCount(), HasMore: err == nil && !d.hasTimeLeft(), LastSeq: lastSeq}, err
+}
+
+// purgeUndelivered pulls and acks the messages of s up to lastSeq, including those that JetStream has stored but not
+// yet counted as pending.
+func (d *dropper) purgeUndelivered(s subscription, lastSeq uint64) error {
+	for {
+		if err := d.skipUndelivered(s, lastSeq); err != nil || !d.hasTimeLeft() {
+			return err
+		}
+		ctx, cancel := d.cfg.Client.WithTimeout(stream.APITimeout)
+		info, err := d.cfg.Broker.WaitForUndelivered(ctx, d.cfg.Stream, s.name, lastSeq)
+		cancel()
+		if info == nil {
+			return err
+		}
+		if s.undeliveredCount > 0 && info.Delivered.Stream == s.deliveredSeq {
+			return nil // The consumer has counted its messages, but does not deliver them. Another attempt would not help.
+		}
+		s = d.newSubscription(info)
+	}
 }
 
 // purgeDelivered acks the unacked messages up to lastSeq. As in ackDelivered, it acks every sequence above the floor.

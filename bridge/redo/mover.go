@@ -144,14 +144,13 @@ func (m *mover) nextFetchSize() int {
 
 // moveAvailable moves the selected messages that the consumer can deliver now.
 func (m *mover) moveAvailable(ctx context.Context) {
-	fetcher := consumerFetcher{log: m.log, consumer: m.consumer}
 	for size := m.nextFetchSize(); size > 0; size = m.nextFetchSize() {
 		if ctx.Err() != nil {
 			m.result.HasMoreMessages = m.wantedCount() > 0
 			return
 		}
 		fetchedAt := time.Now()
-		msgs, err := fetcher.fetch(size)
+		msgs, err := m.fetch(size)
 		if err != nil {
 			m.err = errors.Join(m.err, fmt.Errorf("reading queue %s: %w", m.channel, err))
 		}
@@ -159,6 +158,22 @@ func (m *mover) moveAvailable(ctx context.Context) {
 			return
 		}
 	}
+}
+
+// fetch returns up to maxMessages messages from the consumer. If the consumer appears to be empty, fetch checks the
+// stream, because JetStream may not have counted the newest messages yet.
+func (m *mover) fetch(maxMessages int) ([]*nats.Msg, error) {
+	fetcher := consumerFetcher{log: m.log, consumer: m.consumer}
+	msgs, err := fetcher.fetch(maxMessages)
+	if err != nil || len(msgs) > 0 || m.deliveredSeq >= m.lastSeq {
+		return msgs, err
+	}
+	ctx, cancel := m.log.cfg.Bridge.Streams.WithTimeout(stream.APITimeout)
+	defer cancel()
+	if info, err := m.log.cfg.Broker.WaitForUndelivered(ctx, m.consumer.Stream, m.consumer.Name, m.lastSeq); info == nil {
+		return nil, err
+	}
+	return fetcher.fetch(maxMessages)
 }
 
 // moveBatch moves those of the fetched messages that are selected, and passes over the others.

@@ -1,0 +1,62 @@
+package broker
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/nats-io/nats.go/jetstream"
+)
+
+// pendingPollInterval is how often WaitForUndelivered reads the consumer's pending count.
+const pendingPollInterval = 5 * time.Millisecond
+
+// WaitForUndelivered returns the state of a consumer that has not yet delivered a stored message with a sequence of at
+// most lastSeq. It returns nil if there is no such message. The NumPending of the result is positive.
+//
+// JetStream confirms a message before it adds the message to the consumer's pending count. Until then, the consumer
+// appears to be empty, and a no-wait pull returns nothing. WaitForUndelivered therefore reads the stream, and waits for
+// the count to catch up or for ctx to end.
+func (b *Broker) WaitForUndelivered(ctx context.Context, stream, consumer string, lastSeq uint64) (*jetstream.ConsumerInfo, error) {
+	for {
+		c, err := b.JS.Consumer(ctx, stream, consumer)
+		if err != nil {
+			return nil, err
+		}
+		info := c.CachedInfo()
+		if found, err := b.hasUndelivered(ctx, info, lastSeq); err != nil || !found {
+			return nil, err
+		}
+		if info.NumPending > 0 {
+			return info, nil
+		}
+		select {
+		case <-time.After(pendingPollInterval):
+		case <-ctx.Done():
+			return nil, fmt.Errorf("waiting for consumer %s to count its messages: %w", consumer, ctx.Err())
+		}
+	}
+}
+
+// hasUndelivered reports whether the stream has a message for the consumer after its last delivery and up to lastSeq.
+func (b *Broker) hasUndelivered(ctx context.Context, info *jetstream.ConsumerInfo, lastSeq uint64) (bool, error) {
+	if info.Delivered.Stream >= lastSeq {
+		return false, nil
+	}
+	filters := info.Config.FilterSubjects
+	if len(filters) == 0 {
+		filters = []string{cmp.Or(info.Config.FilterSubject, ">")}
+	}
+	for _, filter := range filters {
+		m, err := b.GetFromLeader(ctx, info.Stream, map[string]any{"seq": info.Delivered.Stream + 1, "next_by_subj": filter})
+		if err != nil && !errors.Is(err, jetstream.ErrMsgNotFound) {
+			return false, err
+		}
+		if err == nil && m.Sequence <= lastSeq {
+			return true, nil
+		}
+	}
+	return false, nil
+}

@@ -1,0 +1,88 @@
+package bridge_test
+
+import (
+	"encoding/json"
+	"errors"
+	"sync/atomic"
+	"testing"
+
+	"github.com/nats-io/nats-server/v2/server"
+	"github.com/nats-io/nats.go"
+
+	"github.com/natstomp/natstomp/bridge"
+	"github.com/natstomp/natstomp/bridge/backlog"
+	"github.com/natstomp/natstomp/bridge/redo"
+	"github.com/natstomp/natstomp/bridge/stream"
+	"github.com/natstomp/natstomp/router"
+	"github.com/natstomp/natstomp/test/poll"
+)
+
+// delayPendingCount simulates a queue whose messages JetStream has stored, but not yet counted as pending. The queue's
+// consumer reports no pending messages and responds "no messages" to pulls, until its state has been read four times.
+func (node *testNode) delayPendingCount(srv *server.Server, channel string) {
+	node.t.Helper()
+	var readCount atomic.Int32
+	const lastLaggingRead = 4
+	handlers := map[string]nats.MsgHandler{
+		"INFO": func(m *nats.Msg) {
+			response, err := node.nc.Request("forwarded.INFO", m.Data, poll.Timeout)
+			var info map[string]any
+			if err != nil || json.Unmarshal(response.Data, &info) != nil {
+				return // The test has closed the connection, or the caller's request times out.
+			}
+			if readCount.Add(1) <= lastLaggingRead {
+				info["num_pending"] = 0
+			}
+			data, _ := json.Marshal(info)
+			_ = m.Respond(data)
+		},
+		"MSG.NEXT": func(m *nats.Msg) {
+			if readCount.Load() <= lastLaggingRead {
+				_ = m.RespondMsg(&nats.Msg{Header: nats.Header{"Status": {"404"}}})
+			} else {
+				_ = node.nc.PublishRequest("forwarded.MSG.NEXT", m.Reply, m.Data)
+			}
+		},
+	}
+	for api, handler := range handlers {
+		account, subject := srv.GlobalAccount(), "$JS.API.CONSUMER."+api+"."+bridge.QueueStream(channel)+"."+stream.DurableName
+		_, err := node.nc.Subscribe("intercepted."+api, handler)
+		err = errors.Join(err, node.nc.Flush(), account.AddMapping(subject, "intercepted."+api), account.AddMapping("forwarded."+api, subject))
+		if err != nil {
+			node.t.Fatal(err)
+		}
+	}
+}
+
+// TestOperationsWithLaggingPendingCount checks that a move, a redrive and a purge include the messages that were stored
+// just before they started.
+func TestOperationsWithLaggingPendingCount(t *testing.T) {
+	t.Parallel()
+	for name, operation := range map[string]func(*testNode) (count int, err error){
+		"move": func(node *testNode) (int, error) {
+			result, err := node.newRedoLog(&logBuffer{}).Move(t.Context(), "dlq.x", node.route("/queue/y", router.Send), redo.Selection{})
+			return result.MovedCount, err
+		},
+		"redrive": func(node *testNode) (int, error) {
+			result, err := node.newRedoLog(&logBuffer{}).Redrive(t.Context(), "dlq.x", redo.Selection{})
+			return result.MovedCount, err
+		},
+		"purge": func(node *testNode) (int, error) {
+			result, err := backlog.Purge(node.broker, node.Streams, bridge.QueueStream("dlq.x"), stream.DurableName, 0, poll.Timeout)
+			return int(result.Count), err
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			srv := startNATS(t)
+			node := newNodeOnServer(t, srv, nil)
+			for range 3 {
+				node.storeDeadLetter("letter")
+			}
+			node.delayPendingCount(srv, "dlq.x")
+			if count, err := operation(node); count != 3 || err != nil {
+				t.Errorf("got %d messages and the error %v, want 3 messages", count, err)
+			}
+		})
+	}
+}

@@ -93,6 +93,17 @@ func (s *rawSocket) expectClosed() {
 	}
 }
 
+// closeAndWait closes the sockets, and waits until the server has closed its side of each.
+func closeAndWait(sockets []*rawSocket) {
+	for _, s := range sockets {
+		_ = s.Conn.(*net.TCPConn).CloseWrite() // This fails if the server has already reset the connection.
+	}
+	for _, s := range sockets {
+		s.expectClosed()
+		_ = s.Close()
+	}
+}
+
 // listenerAddr returns the address of a listener from the server's startup banner.
 func listenerAddr(t *testing.T, srv *testserver.Server, name string) string {
 	t.Helper()
@@ -161,28 +172,36 @@ func TestIdleSocketsCannotExhaustFileDescriptors(t *testing.T) {
 	operator := dialRaw(t, nil, srv.AdminAddr)
 	tail := operator.expectResponse("GET /api/v1/tail?destination=/topic/alive", "", "")
 
+	floods := []struct {
+		name     string
+		nextAddr func() net.Addr
+		maxOpen  int // how many of the sockets the server leaves open
+	}{
+		{"one-address", func() net.Addr { return nil }, maxPending / 2},
+		{"many-addresses", newLoopbackAddr, maxPending},
+	}
 	for _, listener := range []string{"ws", "admin", "tcp", "tls", "wss"} {
-		for name, nextAddr := range map[string]func() net.Addr{"one-address": func() net.Addr { return nil }, "many-addresses": newLoopbackAddr} {
+		for _, flood := range floods {
 			address, sockets := listenerAddr(t, srv, listener), make([]*rawSocket, fileLimit+maxPending)
 			for i := range sockets {
-				sockets[i] = dialRaw(t, nextAddr(), address)
+				sockets[i] = dialRaw(t, flood.nextAddr(), address)
 			}
-			for _, s := range sockets[:len(sockets)-maxPending] {
+			// The server closes the last of these sockets when it has accepted the whole flood. The new client must wait
+			// for that, because sockets from the listen backlog would count as newer and could displace it.
+			for _, s := range sockets[:len(sockets)-flood.maxOpen] {
 				s.expectClosed()
 			}
 			if n := srv.OpenFileCount(t); n > fileLimit/2 {
-				t.Fatalf("%s, %s: the server has %d open files", listener, name, n)
+				t.Fatalf("%s, %s: the server has %d open files", listener, flood.name, n)
 			}
 			newClient := rig.Connect(t, srv.TCPAddr)
-			text := listener + "-" + name
+			text := listener + "-" + flood.name
 			sender.expectResponse("POST /sockjs/0/a/xhr_send", `["SEND\ndestination:/topic/alive\n\n`+text+`\u0000"]`, "")
 			webSocketClient.ExpectMessage(text)
 			receiver.expectText(stream, text)
 			operator.expectText(tail, text)
 			_ = newClient.Close()
-			for _, s := range sockets {
-				_ = s.Close()
-			}
+			closeAndWait(sockets)
 		}
 	}
 	if got := rig.Metric(t, srv.AdminAddr, `natstomp_connections_rejected_total{reason="connection_flood"}`); got == "0" {

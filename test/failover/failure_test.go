@@ -16,7 +16,8 @@ import (
 
 var killCount = flag.Int("kills", 30, "number of kills in TestRandomKills")
 
-// The high-availability guide promises these limits on the time for which a producer gets no receipt.
+// These are the normal limits on the time for which a producer gets no receipt, from the high-availability guide.
+// maxPauseAfterKill allows for one election round. A tied vote is rare, but adds 4 to 9 s and can exceed it.
 const (
 	maxPauseAfterKill = 10 * time.Second
 	maxPauseAfterStop = 2 * time.Second

@@ -186,8 +186,8 @@ func TestIdleSocketsCannotExhaustFileDescriptors(t *testing.T) {
 			for i := range sockets {
 				sockets[i] = dialRaw(t, flood.nextAddr(), address)
 			}
-			// The server closes the last of these sockets when it has accepted the whole flood. The new client must wait
-			// for that, because sockets from the listen backlog would count as newer and could displace it.
+			// The server closes the last of these sockets when it has accepted the whole flood. The new client must
+			// wait for that, because sockets from the listen backlog would count as newer and could displace it.
 			for _, s := range sockets[:len(sockets)-flood.maxOpen] {
 				s.expectClosed()
 			}

@@ -30,6 +30,9 @@ const (
 	// MaxElectionDuration is the longest time that JetStream needs for one attempt to replace a failed leader. The
 	// followers wait for a random time of 4 to 9 s, and then vote. After a tie, they start again.
 	MaxElectionDuration = 9100 * time.Millisecond
+	// maxRefusedVoteDelay is added to an election if the first candidate lacks recent messages. The other follower then
+	// refuses its vote, and becomes a candidate within this time.
+	maxRefusedVoteDelay = 800 * time.Millisecond
 	// clusterProbeTimeout limits one attempt of probeCluster. JetStream does not respond while it elects a leader.
 	clusterProbeTimeout = time.Second
 	// handoverTimeout limits how long a stopping node waits for the other nodes to take over.
@@ -102,15 +105,22 @@ func (b *Broker) checkMajority() error {
 		ErrNoMajority, reachable-1, b.ClusterSize()-1, needed-1)
 }
 
-// ElectionTimeLeft returns how much longer streams may lack a leader after a node of the embedded cluster became
-// unreachable. It returns 0 if no node was lost recently. JetStream ignores requests to such a stream, so callers
-// should try again when that time is over. The result is always 0 unless WatchCluster is running.
+// ElectionTimeLeft returns the time until the current round of leader elections ends, after a node of the embedded
+// cluster became unreachable. JetStream ignores requests to a stream without a leader, so callers should try again when
+// that time is over. Further rounds follow for a refused vote and for a tie.
+//
+// The result is 0 if no node was lost recently, or if WatchCluster is not running.
 func (c *Conn) ElectionTimeLeft() time.Duration {
 	lostAt := c.nodeLostAt.Load()
 	if lostAt == nil {
 		return 0
 	}
-	return max(MaxElectionDuration-time.Since(*lostAt), 0)
+	for _, roundEnd := range [...]time.Duration{MaxElectionDuration, MaxElectionDuration + maxRefusedVoteDelay, 2 * MaxElectionDuration} {
+		if left := roundEnd - time.Since(*lostAt); left > 0 {
+			return left
+		}
+	}
+	return 0
 }
 
 // WatchCluster calls report whenever this node loses contact with the majority of its cluster or regains it, until ctx

@@ -51,8 +51,8 @@ const (
 const (
 	// APITimeout is the timeout for one call of the JetStream API.
 	APITimeout = 10 * time.Second
-	// attemptTimeoutDuringElection is the timeout for each attempt of Retry until broker.MaxElectionDuration has
-	// passed. JetStream never responds to a request that arrives during a leader election, so a short timeout lets
+	// attemptTimeoutDuringElection is the timeout for each attempt of Retry while an election may be in
+	// progress. JetStream never responds to a request that arrives during a leader election, so a short timeout lets
 	// Retry try again sooner. Later attempts use existenceCheckTimeout.
 	attemptTimeoutDuringElection = 2 * time.Second
 )

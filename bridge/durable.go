@@ -183,16 +183,18 @@ func (b *Bridge) createDurable(ctx context.Context, streamName string, route rou
 		}
 	}
 	stream.SetFilters(&cfg, filters)
-	startPosition.Apply(&cfg)
+	info, err := b.Streams.StreamInfo(ctx, streamName)
+	if err != nil {
+		return nil, err
+	}
+	if err := startPosition.Apply(ctx, &cfg, b.cfg.Broker, info, filters); err != nil {
+		return nil, err
+	}
 	if startPosition.Kind != replay.StartNew || b.cfg.Broker.IsShared() {
-		info, err := b.Streams.StreamInfo(ctx, streamName)
-		if err != nil {
-			return nil, err
-		}
 		durable.RecordLastSequence(cfg.Metadata, startPosition.Kind, info.State.LastSeq)
 	}
 	var c jetstream.Consumer
-	err := b.shareGate.Create(ctx, b.durableQuota(streamName, id.Owner), cfg.Durable, func() (err error) {
+	err = b.shareGate.Create(ctx, b.durableQuota(streamName, id.Owner), cfg.Durable, func() (err error) {
 		if err = b.checkDurableLimit(ctx, streamName); err == nil {
 			c, err = b.cfg.Broker.JS.CreateConsumer(ctx, streamName, cfg)
 		}

@@ -197,6 +197,7 @@ var allowedImports = map[string][]string{
 		"bridge/backlog", "bridge/broker", "bridge/browse", "bridge/dispatch", "bridge/message", "bridge/share", "bridge/stream",
 		"bridge/replay", "router", "router/selector",
 	},
+	"bridge/replay":     {"bridge/broker"},
 	"bridge/rpc":        {"bridge/broker", "bridge/internal/interest", "bridge/message", "connector/frame", "router"},
 	"bridge/storecheck": {"bridge", "bridge/broker", "bridge/sessionqueue", "bridge/stream", "bridge/warning", "connector/config", "router"},
 	"bridge/stream": {

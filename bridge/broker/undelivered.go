@@ -42,15 +42,21 @@ func (b *Broker) WaitForUndelivered(ctx context.Context, stream, consumer string
 
 // hasUndelivered reports whether the stream has a message for the consumer after its last delivery and up to lastSeq.
 func (b *Broker) hasUndelivered(ctx context.Context, info *jetstream.ConsumerInfo, lastSeq uint64) (bool, error) {
-	if info.Delivered.Stream >= lastSeq {
-		return false, nil
-	}
 	filters := info.Config.FilterSubjects
 	if len(filters) == 0 {
 		filters = []string{cmp.Or(info.Config.FilterSubject, ">")}
 	}
+	return b.HasMessageInRange(ctx, info.Stream, filters, info.Delivered.Stream+1, lastSeq)
+}
+
+// HasMessageInRange asks the leader of a stream whether a message from firstSeq to lastSeq, inclusive, matches one of
+// the subject filters. It sends no request if the range is empty.
+func (b *Broker) HasMessageInRange(ctx context.Context, stream string, filters []string, firstSeq, lastSeq uint64) (bool, error) {
+	if firstSeq > lastSeq {
+		return false, nil
+	}
 	for _, filter := range filters {
-		m, err := b.GetFromLeader(ctx, info.Stream, map[string]any{"seq": info.Delivered.Stream + 1, "next_by_subj": filter})
+		m, err := b.GetFromLeader(ctx, stream, map[string]any{"seq": firstSeq, "next_by_subj": filter})
 		if err != nil && !errors.Is(err, jetstream.ErrMsgNotFound) {
 			return false, err
 		}

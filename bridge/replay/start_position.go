@@ -4,10 +4,15 @@
 package replay
 
 import (
+	"cmp"
+	"context"
+	"errors"
 	"strconv"
 	"time"
 
 	"github.com/nats-io/nats.go/jetstream"
+
+	"github.com/natstomp/natstomp/bridge/broker"
 )
 
 // StartKind selects how the start position of a subscription to stored topics is specified.
@@ -63,8 +68,13 @@ func (s StartPosition) String() string {
 	return "new"
 }
 
-// Apply sets the deliver policy of cfg to the start position.
-func (s StartPosition) Apply(cfg *jetstream.ConsumerConfig) {
+// Apply sets the deliver policy of cfg to the start position. info is the current state of the stream, and filters are
+// the subjects of the subscription. For StartLast, Apply may send requests to the stream's leader, which can fail.
+func (s StartPosition) Apply(ctx context.Context, cfg *jetstream.ConsumerConfig, b *broker.Broker, info *jetstream.StreamInfo, filters []string) error {
+	s, err := s.resolveAtLeader(ctx, b, info, filters)
+	if err != nil {
+		return err
+	}
 	switch s.Kind {
 	case StartNew:
 		cfg.DeliverPolicy = jetstream.DeliverNewPolicy
@@ -83,4 +93,28 @@ func (s StartPosition) Apply(cfg *jetstream.ConsumerConfig) {
 		startTime := time.Now().Add(-s.Age).UTC()
 		cfg.DeliverPolicy, cfg.OptStartTime = jetstream.DeliverByStartTimePolicy, &startTime
 	}
+	return nil
+}
+
+// resolveAtLeader converts StartNew and StartLast into a StartSequence if the stream is replicated. It returns other
+// positions unchanged.
+//
+// JetStream evaluates a deliver policy on the replica that hosts the consumer. That replica may not have applied the
+// newest confirmed messages, so the subscription would start too early. StartLastPerChannel has no equivalent sequence,
+// and can still deliver older messages before a channel's newest one.
+func (s StartPosition) resolveAtLeader(ctx context.Context, b *broker.Broker, info *jetstream.StreamInfo, filters []string) (StartPosition, error) {
+	if info.Config.Replicas <= 1 || s.Kind != StartNew && s.Kind != StartLast {
+		return s, nil
+	}
+	var newestSeq uint64
+	if s.Kind == StartLast {
+		for _, filter := range filters {
+			m, err := b.GetFromLeader(ctx, info.Config.Name, map[string]any{"last_by_subj": filter})
+			if err != nil && !errors.Is(err, jetstream.ErrMsgNotFound) {
+				return s, err
+			}
+			newestSeq = max(newestSeq, m.Sequence)
+		}
+	}
+	return StartPosition{Kind: StartSequence, Sequence: cmp.Or(newestSeq, info.State.LastSeq+1)}, nil
 }

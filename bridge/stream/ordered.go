@@ -61,6 +61,7 @@ type OrderedReader struct {
 
 	// Only the goroutine that executes OrderedReader.run uses the following fields.
 	hasStartPosition     bool   // the first consumer has been created
+	isReplicated         bool   // the stream has several replicas, so the consumer may be on one that lags
 	needsNewConsumer     bool   // the consumer must be recreated
 	consumerSeq          uint64 // consumer sequence of the current consumer's latest delivery
 	nextSeq              uint64 // all earlier stream sequences were delivered or skipped
@@ -146,6 +147,7 @@ func (o *OrderedReader) receive(m *nats.Msg) {
 		o.deliverEndAndHalt()
 		return
 	case info.Sequence < o.nextSeq || o.startPosition.Kind == replay.StartTime && info.StoredAt.Before(o.startPosition.Time):
+		o.nextSeq = max(o.nextSeq, info.Sequence+1)
 		return
 	case o.isResumingLastPerChannel && info.Sequence > o.lastSeqAtStart:
 		// The reader has delivered the last stored message of each channel, and has now reached the messages that were
@@ -157,7 +159,8 @@ func (o *OrderedReader) receive(m *nats.Msg) {
 	}
 	if o.deliver(m, info) {
 		o.nextSeq = info.Sequence + 1
-		if o.stopCondition.AfterExistingMessages && info.NumPending == 0 || o.stopCondition.MaxMessages > 0 && o.numDelivered >= o.stopCondition.MaxMessages {
+		isAtLimit := o.stopCondition.MaxMessages > 0 && o.numDelivered >= o.stopCondition.MaxMessages
+		if isAtLimit || o.stopCondition.AfterExistingMessages && info.NumPending == 0 && o.leaderConfirmsEnd(o.ctx) {
 			o.deliverEndAndHalt()
 		}
 	}
@@ -234,8 +237,10 @@ func (o *OrderedReader) tick(time.Time) {
 		o.recreateConsumer()
 		return
 	}
-	if o.stopCondition.AfterExistingMessages && !o.noMessagesLeft && o.consumerSeqAtLastTick == o.consumerSeq {
-		o.noMessagesLeft = o.isConsumerDrained()
+	if o.stopCondition.AfterExistingMessages && !o.noMessagesLeft && o.consumerSeqAtLastTick == o.consumerSeq && o.isConsumerDrained() {
+		if o.noMessagesLeft = o.leaderConfirmsEnd(o.ctx); !o.noMessagesLeft {
+			o.recreateConsumer() // The replica is not catching up. JetStream may choose another one.
+		}
 	}
 	o.consumerSeqAtLastTick = o.consumerSeq
 }
@@ -296,10 +301,13 @@ func (o *OrderedReader) createConsumer(ctx context.Context) error {
 		o.streamCreatedAtNanos, o.nextSeq, o.lastSeqAtStart = createdAtNanos, 1, 0
 	}
 	o.isResumingLastPerChannel = o.hasStartPosition && o.startPosition.Kind == replay.StartLastPerChannel && o.nextSeq <= o.lastSeqAtStart
+	o.isReplicated = info.Config.Replicas > 1
+	start := o.startPosition
 	if o.hasStartPosition && !o.isResumingLastPerChannel {
-		replay.StartPosition{Kind: replay.StartSequence, Sequence: o.nextSeq}.Apply(&cfg)
-	} else {
-		o.startPosition.Apply(&cfg)
+		start = replay.StartPosition{Kind: replay.StartSequence, Sequence: o.nextSeq}
+	}
+	if err := start.Apply(ctx, &cfg, o.client.cfg.Broker, info, o.filterSubjects); err != nil {
+		return err
 	}
 	consumer, err := o.client.cfg.Broker.JS.CreateConsumer(ctx, o.stream.Name, cfg)
 	if err != nil {
@@ -318,9 +326,8 @@ func (o *OrderedReader) createConsumer(ctx context.Context) error {
 // initPosition initializes the reader's position from its first consumer.
 func (o *OrderedReader) initPosition(ctx context.Context, consumer jetstream.Consumer) error {
 	info := consumer.CachedInfo()
-	o.nextSeq = max(info.Delivered.Stream+1, o.startPosition.Sequence)
+	o.nextSeq = max(info.Delivered.Stream+1, info.Config.OptStartSeq)
 	o.subscribedAt, o.isReadingBacklog = info.Created, info.NumPending > MaxPageMessages
-	o.noMessagesLeft = o.stopCondition.AfterExistingMessages && info.NumPending == 0
 	if o.startPosition.Kind == replay.StartLastPerChannel || o.stopCondition.AfterExistingMessages {
 		stream, err := o.client.cfg.Broker.JS.Stream(ctx, o.stream.Name)
 		if err != nil {
@@ -328,6 +335,7 @@ func (o *OrderedReader) initPosition(ctx context.Context, consumer jetstream.Con
 		}
 		o.lastSeqAtStart = stream.CachedInfo().State.LastSeq
 	}
+	o.noMessagesLeft = o.stopCondition.AfterExistingMessages && info.NumPending == 0 && o.leaderConfirmsEnd(ctx)
 	o.hasStartPosition = true
 	return nil
 }
@@ -350,6 +358,19 @@ func (o *OrderedReader) deliverEndAndHalt() {
 	o.endFrameDelivered = true
 	o.receiver.DeliverStored(message.AppendBrowseEnd(nil, &o.deliveryOpts, o.stopCondition.Destination), false)
 	o.Halt()
+}
+
+// leaderConfirmsEnd reports whether a replay is complete, given that its consumer has no pending messages. The consumer
+// may be on a replica that lacks the newest confirmed messages, so the stream's leader decides. If the request fails,
+// the result is false, and tick asks again.
+func (o *OrderedReader) leaderConfirmsEnd(ctx context.Context) bool {
+	if !o.isReplicated {
+		return true
+	}
+	ctx, cancel := context.WithTimeout(ctx, APITimeout)
+	defer cancel()
+	hasMore, err := o.client.cfg.Broker.HasMessageInRange(ctx, o.stream.Name, o.filterSubjects, o.nextSeq, o.lastSeqAtStart)
+	return err == nil && !hasMore
 }
 
 // isConsumerDrained asks the server whether the reader has received every message that its consumer will deliver. A

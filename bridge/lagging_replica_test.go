@@ -1,0 +1,134 @@
+package bridge_test
+
+import (
+	"bytes"
+	"errors"
+	"testing"
+	"time"
+
+	"github.com/nats-io/nats.go"
+
+	"github.com/natstomp/natstomp/bridge"
+	"github.com/natstomp/natstomp/bridge/replay"
+	"github.com/natstomp/natstomp/bridge/stream"
+	"github.com/natstomp/natstomp/test/poll"
+	"github.com/natstomp/natstomp/test/tier"
+)
+
+const (
+	laggingTopic      = "/topic-store/lag/a"
+	otherLaggingTopic = "/topic-store/lag/b"
+)
+
+// newNodeOnLaggingReplica simulates a cluster that places all consumers on a lagging replica. A second server acts as
+// the stream's leader, and responds to the requests that only a leader may respond to.
+//
+// The leader has the messages "0" to "3" in laggingTopic, followed by "other" in otherLaggingTopic. The replica has
+// only "0" and "1" until catchUp is called.
+func newNodeOnLaggingReplica(t *testing.T) (node *testNode, catchUp func()) {
+	t.Helper()
+	srv := startNATS(t)
+	node, leader := newNodeOnServer(t, srv, nil), newTestNode(t, nil)
+	leader.mustSend(laggingTopic, "0", "1", "2", "3")
+	leader.mustSend(otherLaggingTopic, "other")
+	node.mustSend(laggingTopic, "0", "1")
+	streamName, err := node.js.StreamNameBySubject(t.Context(), "stomp.store.>")
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, api := range []string{"INFO", "MSG.GET"} {
+		subject := "$JS.API.STREAM." + api + "." + streamName
+		_, err := node.nc.Subscribe("leader."+api, func(m *nats.Msg) {
+			if response, err := leader.nc.Request(subject, m.Data, poll.Timeout); err == nil {
+				_ = m.Respond(bytes.Replace(response.Data, []byte(`"num_replicas":1`), []byte(`"num_replicas":3`), 1))
+			}
+		})
+		if err = errors.Join(err, node.nc.Flush(), srv.GlobalAccount().AddMapping(subject, "leader."+api)); err != nil {
+			t.Fatal(err)
+		}
+	}
+	return node, func() {
+		node.mustSend(laggingTopic, "2", "3")
+		node.mustSend(otherLaggingTopic, "other")
+	}
+}
+
+// TestStartOnLaggingReplica checks that "new" and "last" refer to the messages that the stream has confirmed, for both
+// ordinary and durable subscriptions.
+func TestStartOnLaggingReplica(t *testing.T) {
+	t.Parallel()
+	for name, tt := range map[string]struct {
+		destination string
+		kind        replay.StartKind
+		want        string
+	}{
+		"new":                    {laggingTopic, replay.StartNew, "later"},
+		"last":                   {laggingTopic, replay.StartLast, "3"},
+		"last with a wildcard":   {"/topic-store/lag/*", replay.StartLast, "other"},
+		"last of an empty topic": {"/topic-store/lag/empty", replay.StartLast, "first"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			node, catchUp := newNodeOnLaggingReplica(t)
+			reader, consumer := newFakeReader(10), newFakeConsumer(10)
+			node.replay(tt.destination, replay.StartPosition{Kind: tt.kind}, reader)
+			sub := node.subscribeDurable(tt.destination, bridge.DurableID{Name: "d"}, &replay.StartPosition{Kind: tt.kind}, consumer)
+			defer sub.Stop(consumer.takeUnacked)
+			defer consumer.close()
+			catchUp()
+			node.mustSend(laggingTopic, "later")
+			node.mustSend("/topic-store/lag/empty", "first")
+			_, got := reader.nextMessage(t)
+			if _, gotDurable := consumer.nextMessage(t); got != tt.want || gotDurable != tt.want {
+				t.Errorf("the subscription started with %q and the durable one with %q, want %q", got, gotDurable, tt.want)
+			}
+		})
+	}
+}
+
+// TestReplayEndOnLaggingReplica checks that a replay includes the confirmed messages that its replica still lacks.
+func TestReplayEndOnLaggingReplica(t *testing.T) {
+	t.Parallel()
+	for name, tt := range map[string]struct {
+		destination           string
+		start                 replay.StartPosition
+		wantBefore, wantAfter []string // before and after the replica catches up
+	}{
+		"some are missing": {laggingTopic, replay.StartPosition{Kind: replay.StartFirst}, []string{"0", "1"}, []string{"2", "3"}},
+		"all are missing":  {otherLaggingTopic, replay.StartPosition{Kind: replay.StartFirst}, nil, []string{"other"}},
+		"last":             {laggingTopic, replay.StartPosition{Kind: replay.StartLast}, nil, []string{"3"}},
+		"newest":           {laggingTopic, replay.StartPosition{Kind: replay.StartNewest, Count: 2}, nil, []string{"2", "3"}},
+		"last per channel": {otherLaggingTopic, replay.StartPosition{Kind: replay.StartLastPerChannel}, nil, []string{"other"}},
+		"future time":      {laggingTopic, replay.StartPosition{Kind: replay.StartTime, Time: time.Now().Add(time.Hour)}, nil, nil},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			node, catchUp := newNodeOnLaggingReplica(t)
+			reader := newFakeReader(10)
+			sub := node.replayUntil(tt.destination, tt.start, stream.StopCondition{AfterExistingMessages: true, Destination: "shown"}, reader)
+			reader.expectBodies(t, tt.wantBefore...)
+			catchUp()
+			reader.expectBodies(t, tt.wantAfter...)
+			reader.expectEndOfReplay(t, sub)
+		})
+	}
+}
+
+// TestReplayLeavesStalledReplica checks that a replay replaces its consumer if the replica does not catch up.
+func TestReplayLeavesStalledReplica(t *testing.T) {
+	tier.Full(t)
+	t.Parallel()
+	node, catchUp := newNodeOnLaggingReplica(t)
+	deletions, err := node.nc.SubscribeSync("$JS.EVENT.ADVISORY.CONSUMER.DELETED.>")
+	if err = errors.Join(err, node.nc.Flush()); err != nil {
+		t.Fatal(err)
+	}
+	reader, end := newFakeReader(10), stream.StopCondition{AfterExistingMessages: true, Destination: "shown"}
+	sub := node.replayUntil(laggingTopic, replay.StartPosition{Kind: replay.StartFirst}, end, reader)
+	if _, err := deletions.NextMsg(poll.Timeout); err != nil {
+		t.Fatal(err)
+	}
+	catchUp()
+	reader.expectBodies(t, "0", "1", "2", "3")
+	reader.expectEndOfReplay(t, sub)
+}

@@ -80,6 +80,44 @@ func TestRecoveryCompletesInterruptedFastBatch(t *testing.T) {
 	}
 }
 
+// TestRecoveryFillsGapInFastBatch removes messages as a power cut does if it keeps a new block file but not the end of
+// the previous one. The sequences 1 to 4 are "a", "b", "c" and their marker, and 5 to 7 are "d", "e" and their marker.
+func TestRecoveryFillsGapInFastBatch(t *testing.T) {
+	t.Parallel()
+	for name, tt := range map[string]struct {
+		lostSeqs    []uint64
+		seqAfterGap uint64
+		want        []string
+	}{
+		"beginning":             {[]uint64{5}, 6, []string{"a", "b", "c", "d!", "e!"}},
+		"before the marker":     {[]uint64{6}, 7, []string{"a", "b", "c", "d", "e!"}},
+		"middle":                {[]uint64{2, 5, 6, 7}, 3, []string{"a", "b!", "c!", "d!", "e!"}},
+		"without a marker":      {[]uint64{5, 7}, 6, []string{"a", "b", "c", "d!", "e!"}},
+		"two transactions":      {[]uint64{3, 4, 5}, 6, []string{"a", "b", "c!", "d!", "e!"}},
+		"earlier part consumed": {[]uint64{1, 2, 5}, 6, []string{"c", "d!", "e!"}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			node := newTestNode(t, nil)
+			log := node.newRedoLog(&logBuffer{})
+			for _, bodies := range [][]string{{"a", "b", "c"}, {"d", "e"}} {
+				if err := log.Commit(redo.Transaction{Sends: node.newSends("/queue/x", bodies...)}); err != nil {
+					t.Fatal(err)
+				}
+			}
+			for _, seq := range tt.lostSeqs {
+				if err := node.queueStream("x").DeleteMsg(t.Context(), seq); err != nil {
+					t.Fatal(err)
+				}
+			}
+			node.broker.StoreGaps = map[string][]uint64{bridge.QueueStream("x"): {tt.seqAfterGap}}
+			node.restartRedoLog()
+			node.restartRedoLog() // The second recovery sees the same gap, and must change nothing.
+			node.expectQueueContent("x", tt.want...)
+		})
+	}
+}
+
 // TestRecoveryFlagsMessagesOfDeletedQueue deletes a queue right after a COMMIT, while it still holds the transaction's
 // marker. If the node then crashes, recovery cannot know that the messages were stored.
 func TestRecoveryFlagsMessagesOfDeletedQueue(t *testing.T) {

@@ -49,6 +49,9 @@ type Broker struct {
 	JS jetstream.JetStream
 	// SystemConn is connected to the system account, which manages the cluster. It is nil unless IsCluster is true.
 	SystemConn *nats.Conn
+	// StoreGaps lists, by stream and in ascending order, the sequences just before which a power cut may have lost
+	// messages. It is set at startup, and only after an unclean stop of a single node. See fsync.FindGaps.
+	StoreGaps map[string][]uint64
 
 	cfg             Config
 	log             *slog.Logger

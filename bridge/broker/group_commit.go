@@ -34,6 +34,7 @@ func (b *Broker) inspectStore() error {
 			return fmt.Errorf("nats.embedded.store_dir: %w", err)
 		}
 		b.streamsToRepair = fsync.StreamsWithData(jetStreamDir(b.storeDir))
+		b.StoreGaps = fsync.FindGaps(jetStreamDir(b.storeDir))
 	}
 	var err error
 	b.isStoreInRAM, err = fsync.IsOnRAMFileSystem(b.storeDir)

@@ -19,7 +19,7 @@
 // with a marker is finished. A fast batch without a marker may have stopped halfway, so recovery searches the stream
 // for its last message. Where a marker is not enough, a progress note beside the record says how much of a part is
 // stored. If recovery cannot rule out that a message was already stored and consumed, it flags the new copy as
-// redelivered.
+// redelivered. After a power cut, even a part with a marker may have a gap (gap.go).
 //
 // A part can still fail in step 3, for example because a native publisher has filled the queue. The transaction then
 // waits and is retried, and other transactions to that queue are rejected meanwhile (waiting.go).

@@ -103,6 +103,7 @@ func (l *Log) recoverOrphanRecords(ctx context.Context, kind scanKind) error {
 	l.forgetDeletedWaitingRecords(scan)
 	if kind == startupScan {
 		l.adoptRecordIDs(scan.records)
+		scan.gaps = l.cfg.Broker.StoreGaps
 	}
 	for _, id := range slices.Sorted(maps.Keys(orphans)) {
 		if l.lifetimeCtx.Err() != nil || ctx.Err() != nil {

@@ -25,6 +25,7 @@ type recoveryScan struct {
 	records      map[string]listedRecord
 	inputStreams streamCache
 	targets      map[string]*targetStream // by name; nil if the stream does not exist
+	gaps         map[string][]uint64      // Broker.StoreGaps during the scan at startup, and nil otherwise
 }
 
 // targetStream is a stream in which a part is stored.
@@ -80,6 +81,9 @@ func (s *recoveryScan) resume(ctx context.Context, rec *redoRecord) error {
 // findProgress examines the stream of a part to see how much of the part is stored. mayBeConsumed is true if a consumer
 // may already have received some of the messages that do not count as stored.
 func (s *recoveryScan) findProgress(ctx context.Context, rec *redoRecord, p *part) (mayBeConsumed bool, err error) {
+	if err := s.truncateAtGap(ctx, rec, p); err != nil {
+		return false, err
+	}
 	target, err := s.findTarget(ctx, p.streamName)
 	if err != nil {
 		return false, err

@@ -6,9 +6,11 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"os"
+	"path/filepath"
 	"slices"
 	"sync"
 	"testing"
+	"time"
 
 	"github.com/natstomp/natstomp/test/natstest"
 	"github.com/natstomp/natstomp/test/poll"
@@ -21,6 +23,10 @@ const (
 	workerCount      = 4
 	jobsPerWorker    = 120
 	messagesPerQueue = 20 // number of messages that a transaction sends to each queue
+
+	// A third of the cuts come within opsAfterNewBlock disk operations after a queue has started a new block file. The
+	// new file may then be on disk while the end of the previous one is not.
+	opsAfterNewBlock = 20
 
 	// Each job runs two transactions. The first acks the job's message from inputQueue and sends to firstOutputQueue
 	// and secondOutputQueue. The second sends only to singleQueueTxOutput.
@@ -41,6 +47,7 @@ func TestCommitsOverPowerCuts(t *testing.T) {
 			}
 			c.ExpectIdle()
 			firstDiskOp, receiptedAtDiskOp := s.opCount.Load(), make([]uint64, workerCount*jobsPerWorker)
+			stopWatching := s.watchNewBlocks(firstOutputQueue)
 			var workers sync.WaitGroup
 			for range workerCount {
 				workers.Go(func() {
@@ -59,6 +66,13 @@ func TestCommitsOverPowerCuts(t *testing.T) {
 			for i := range cutPoints {
 				cutPoints[i] = firstDiskOp + rand.Uint64N(s.opCount.Load()-firstDiskOp+1)
 			}
+			newBlockOps := stopWatching()
+			if len(newBlockOps) == 0 {
+				t.Fatal("the queue never needed a second block")
+			}
+			for i := range len(cutPoints) / 3 {
+				cutPoints[i] = min(newBlockOps[i%len(newBlockOps)]+rand.Uint64N(opsAfterNewBlock), s.opCount.Load())
+			}
 			slices.Sort(cutPoints)
 			stop()
 			s.simulatePowerCuts(cutPoints, func(cutPoint uint64, _ cacheSurvivalMode, diskImage []byte) {
@@ -66,6 +80,28 @@ func TestCommitsOverPowerCuts(t *testing.T) {
 			})
 		})
 	}
+}
+
+// watchNewBlocks notes the number of disk operations whenever a queue starts another block file. The returned function
+// stops watching and returns those numbers.
+func (s *serverOnSimulatedDisk) watchNewBlocks(queue string) (stop func() []uint64) {
+	dir := filepath.Join(s.srv.StoreDir(), "jetstream", "$G", "streams", rig.QueueStream(filepath.Base(queue)), "msgs")
+	result := make(chan []uint64)
+	go func() {
+		var ops []uint64
+		for {
+			opCount := s.opCount.Load()
+			select {
+			case result <- ops:
+				return
+			case <-time.After(time.Millisecond):
+			}
+			if _, err := os.Stat(filepath.Join(dir, fmt.Sprint(len(ops)+2, ".blk"))); err == nil {
+				ops = append(ops, opCount)
+			}
+		}
+	}()
+	return func() []uint64 { return <-result }
 }
 
 // processJob runs both transactions for one job and returns the job's number.

@@ -1,0 +1,79 @@
+package fsync
+
+import (
+	"encoding/binary"
+	"os"
+	"path/filepath"
+	"slices"
+)
+
+// A block file is a series of records. Each starts with its length (4 bytes) and a sequence (8 bytes), which are
+// little-endian and have flags in their high bits.
+const (
+	recordHeaderBytes = 22
+	hasHeadersFlag    = 1 << 31 // in the length
+	erasedFlag        = 1 << 63 // in the sequence; the record is a placeholder for a message
+	tombstoneFlag     = 1 << 62 // in the sequence; the record notes the deletion of an earlier message
+)
+
+// FindGaps finds the places where a power cut may have lost messages although later ones survived. For each affected
+// stream in natstomp's account, it returns the first sequence after each gap, in ascending order. storeDir is the
+// "jetstream" directory of a server that is not running. Unreadable files are left for the server to report.
+//
+// When a block is full, JetStream continues in a new file, which can reach the disk before the end of the previous one.
+// That is likely on XFS, where the first writes to a new block are synchronous (see compactionGuard).
+//
+// Compaction leaves the same kind of gap where messages were consumed. A gap therefore never justifies deleting the
+// only copy of a message.
+func FindGaps(storeDir string) map[string][]uint64 {
+	gaps := make(map[string][]uint64)
+	streamsDir := filepath.Join(storeDir, globalAccountStreamsDir)
+	streamDirs, _ := os.ReadDir(streamsDir)
+	for _, st := range streamDirs {
+		if seqs := findGapsInBlocks(filepath.Join(streamsDir, st.Name(), blockDirName)); len(seqs) > 0 {
+			gaps[st.Name()] = seqs
+		}
+	}
+	return gaps
+}
+
+// findGapsInBlocks searches backward from the newest block. Blocks are synced oldest first, so it stops at the first
+// complete one. It also stops at a missing block, which JetStream has removed because its messages were consumed.
+func findGapsInBlocks(path string) (seqs []uint64) {
+	dir := trackedDir{path: path, shouldSync: isBlockFile}
+	if _, err := dir.refreshListing(); err != nil || len(dir.fileNames) < 2 {
+		return nil
+	}
+	var nextSeq uint64 // the first sequence in the following block, or 0 if that block has no messages
+	for i, name := range slices.Backward(dir.fileNames) {
+		block, err := os.ReadFile(dir.filePath(name))
+		firstSeq, lastSeq := sequenceRange(block)
+		if err != nil || nextSeq == lastSeq+1 {
+			break
+		}
+		if nextSeq > 0 {
+			seqs = slices.Insert(seqs, 0, nextSeq)
+		}
+		if nextSeq = firstSeq; i > 0 && blockNumber(dir.fileNames[i-1]) != blockNumber(name)-1 {
+			break
+		}
+	}
+	return seqs
+}
+
+// sequenceRange returns the sequences of the first and the last complete message in a block, or zeros if it has none.
+func sequenceRange(block []byte) (firstSeq, lastSeq uint64) {
+	for len(block) >= recordHeaderBytes {
+		length := int(binary.LittleEndian.Uint32(block) &^ hasHeadersFlag)
+		if length < recordHeaderBytes || length > len(block) {
+			break
+		}
+		if seq := binary.LittleEndian.Uint64(block[4:]) &^ erasedFlag; seq != 0 && seq&tombstoneFlag == 0 {
+			if lastSeq = seq; firstSeq == 0 {
+				firstSeq = seq
+			}
+		}
+		block = block[length:]
+	}
+	return firstSeq, lastSeq
+}

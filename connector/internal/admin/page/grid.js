@@ -88,7 +88,8 @@ export class Grid {
 
   #draw() {
     const first = Math.max(0, Math.floor(this.viewport.scrollTop / rowHeight) - overscanRows);
-    const last = Math.min(this.total, Math.ceil((this.viewport.scrollTop + this.viewport.clientHeight) / rowHeight) + overscanRows);
+    // The viewport grows with its rows, so its current height may be too small. The window's height is an upper bound.
+    const last = Math.min(this.total, Math.ceil((this.viewport.scrollTop + innerHeight) / rowHeight) + overscanRows);
     this.topSpacer.firstChild.style.height = `${first * rowHeight}px`;
     this.bottomSpacer.firstChild.style.height = `${Math.max(0, this.total - last) * rowHeight}px`;
     for (const [index, row] of this.renderedRows) {

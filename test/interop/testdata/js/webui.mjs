@@ -6,12 +6,27 @@
 import assert from "node:assert/strict";
 import { browser, confirmDialog, openPage, openView, press, pressButton, step, tabTo, task, typeInto, waitForText } from "./webui_helpers.mjs";
 
-/** searchList searches a list and returns the text of the first cell of each row. */
-async function searchList(page, viewPath, search, count) {
-  await page.goto(`${task.address}/stomp#/${viewPath}?search=${encodeURIComponent(search)}`);
-  await waitForText(page, ".total", new RegExp(`^${count} `));
-  return (await page.locator("tbody td a").allTextContents()).sort();
+/**
+ * searchList opens the list of the given items with a search term, and returns the sorted text of the first cell of each
+ * row. It reads the rows at the moment the total appears, because the list must be complete by then.
+ */
+async function searchList(page, items, search, count) {
+  const snapshot = await page.evaluateHandle(([hash, total]) => {
+    const result = {};
+    const observer = new MutationObserver(() => {
+      if (!document.querySelector(".total")?.textContent.startsWith(total)) return;
+      observer.disconnect();
+      result.texts = [...document.querySelectorAll("tbody td a")].map((link) => link.textContent).sort();
+    });
+    observer.observe(document.body, { childList: true, subtree: true });
+    location.hash = hash;
+    return result;
+  }, [`#/${items}?search=${encodeURIComponent(search)}`, `${count} ${items}`]);
+  return (await page.waitForFunction((result) => result.texts, snapshot)).jsonValue();
 }
+
+/** waitForSearchTerm waits until a list with this search term has replaced the previous one. */
+const waitForSearchTerm = (page, term) => page.waitForFunction((term) => document.querySelector("input[type=search]")?.value === term, term);
 
 const page = await openPage({}, /status of 400/); // The tail view is expected to reject a request with status 400.
 // The node requires a token. The last step tests the login form.
@@ -90,6 +105,7 @@ await step(`${task.clients} connections`, page, async () => {
 
 await step("sort the connections by user", page, async () => {
   await page.goto(`${task.address}/stomp#/connections?search=client+`);
+  await waitForSearchTerm(page, "client ");
   await pressButton(page, "User");
   await page.waitForFunction(() => [...document.querySelectorAll("tbody td a")].slice(0, 20).filter((a, i) => a.textContent === `client ${String(i).padStart(4, "0")}`).length === 20);
 });
@@ -112,8 +128,7 @@ await step("injection attempts in destinations", page, async () => {
 
 await step("open a topic with the keyboard", page, async () => {
   await openView(page, "topics");
-  // The previous step ended in the same view. Wait until the new one, without a search term, has replaced it.
-  await page.waitForFunction(() => document.querySelector("input[type=search]")?.value === "");
+  await waitForSearchTerm(page, "");
   await typeInto(page.getByRole("searchbox"), "/hostile/");
   await waitForText(page, ".total", `${task.tokens.length} topics`);
   await tabTo(page, ".grid");

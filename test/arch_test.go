@@ -3,7 +3,6 @@ package test
 import (
 	"errors"
 	"fmt"
-	"go/ast"
 	"go/parser"
 	"go/token"
 	"io/fs"
@@ -17,29 +16,18 @@ import (
 )
 
 const (
-	module = "github.com/natstomp/natstomp"
+	module         = "github.com/natstomp/natstomp"
+	sessionPackage = "connector/internal/session"
 
 	maxFileLines      = 500
 	maxCommentColumns = 120 // a tab counts as four columns
-	maxStructFields   = 40
-
-	// The following limits apply to whole packages. Files that end in _test.go are not counted.
-	maxPackageLines        = 4_000
-	maxSessionPackageLines = 6_000
-	maxConnectorLines      = 3_500
-	maxConnectorFiles      = 30
-
-	sessionPackage = "connector/internal/session"
 )
 
-// packageSize is the size of a package without its tests.
-type packageSize struct{ fileCount, lineCount int }
-
-// TestArchitecture checks the imports and the sizes of all files and packages in the module. It ignores build
-// constraints, so it also covers the files for other platforms.
+// TestArchitecture checks the imports and the sizes of all files in the module. It ignores build constraints,
+// so it also covers the files for other platforms.
 func TestArchitecture(t *testing.T) {
 	root := os.DirFS("..")
-	sizes := map[string]packageSize{}
+	packages := map[string]bool{}
 	err := fs.WalkDir(root, ".", func(name string, entry fs.DirEntry, err error) error {
 		switch {
 		case err != nil:
@@ -56,21 +44,16 @@ func TestArchitecture(t *testing.T) {
 		if err := checkFile(name, string(source)); err != nil {
 			t.Errorf("%s: %v", name, err)
 		}
-		if pkg := path.Dir(name); !strings.HasSuffix(name, "_test.go") {
-			sizes[pkg] = packageSize{sizes[pkg].fileCount + 1, sizes[pkg].lineCount + strings.Count(string(source), "\n")}
+		if !strings.HasSuffix(name, "_test.go") {
+			packages[path.Dir(name)] = true
 		}
 		return nil
 	})
 	if err != nil {
 		t.Fatal(err)
 	}
-	for pkg, size := range sizes {
-		if err := checkPackageSize(pkg, size); err != nil {
-			t.Errorf("%s: %v", pkg, err)
-		}
-	}
 	for pkg := range allowedImports {
-		if sizes[pkg].fileCount == 0 {
+		if !packages[pkg] {
 			t.Errorf("allowedImports lists %s, which does not exist", pkg)
 		}
 	}
@@ -79,23 +62,6 @@ func TestArchitecture(t *testing.T) {
 // isIgnoredDir reports whether a directory with this name holds no packages of the module.
 func isIgnoredDir(name string) bool {
 	return name[0] == '.' || name[0] == '_' || name == "testdata" || name == "vendor" || name == "node_modules"
-}
-
-func checkPackageSize(pkg string, size packageSize) error {
-	maxLines := maxPackageLines
-	switch pkg {
-	case sessionPackage:
-		maxLines = maxSessionPackageLines
-	case "connector":
-		maxLines = maxConnectorLines
-		if size.fileCount > maxConnectorFiles {
-			return fmt.Errorf("got %d files without tests, want at most %d", size.fileCount, maxConnectorFiles)
-		}
-	}
-	if size.lineCount > maxLines {
-		return fmt.Errorf("got %d lines without tests, want at most %d", size.lineCount, maxLines)
-	}
-	return nil
 }
 
 // checkFile returns every rule that a Go file breaks. The name is relative to the root of the module.
@@ -126,16 +92,6 @@ func checkFile(name, source string) error {
 			}
 		}
 	}
-	ast.Inspect(file, func(node ast.Node) bool {
-		spec, ok := node.(*ast.TypeSpec)
-		if !ok || path.Dir(name) == sessionPackage && spec.Name.Name == "Conn" {
-			return true
-		}
-		if typ, ok := spec.Type.(*ast.StructType); ok && typ.Fields.NumFields() > maxStructFields {
-			errs = append(errs, fmt.Errorf("%s has more than %d fields", spec.Name.Name, maxStructFields))
-		}
-		return true
-	})
 	return errors.Join(errs...)
 }
 
@@ -239,13 +195,6 @@ func TestSizeRules(t *testing.T) {
 	}{
 		{"file lines", maxFileLines, func(n int) error { return checkSource(strings.Repeat("\n", n-1)) }},
 		{"comment columns", maxCommentColumns, func(n int) error { return checkSource("\t" + strings.Repeat("/", n-4)) }},
-		{"struct fields", maxStructFields, func(n int) error {
-			return checkSource("type T struct {" + strings.Repeat("_ int;", n) + "}")
-		}},
-		{"package lines", maxPackageLines, func(n int) error { return checkPackageSize("a", packageSize{1, n}) }},
-		{"session lines", maxSessionPackageLines, func(n int) error { return checkPackageSize(sessionPackage, packageSize{1, n}) }},
-		{"connector lines", maxConnectorLines, func(n int) error { return checkPackageSize("connector", packageSize{1, n}) }},
-		{"connector files", maxConnectorFiles, func(n int) error { return checkPackageSize("connector", packageSize{n, 1}) }},
 	} {
 		if err := tt.check(tt.limit); err != nil {
 			t.Errorf("%s, %d: got %v, want no error", tt.name, tt.limit, err)

@@ -120,7 +120,7 @@ func TestBoundConsumerLimits(t *testing.T) {
 	}
 	consumer.expectBodies(t, numberedBodies(0, 20)...)
 	// The messages stay unacked for longer than the consumer's AckWait. JetStream does not redeliver them, because the
-	// bridge sends an in-progress ack (+WPI) for each message three times per AckWait.
+	// bridge sends an in-progress ack (+WPI) for each message several times per AckWait.
 	for progressAckCounts := map[string]int{}; ; {
 		m, err := ackSub.NextMsg(poll.Timeout)
 		if err != nil {

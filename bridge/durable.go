@@ -111,14 +111,14 @@ func (b *Bridge) ensureDurable(route router.Route, parentSubject string, id Dura
 		return nil, err
 	}
 	cfg := c.CachedInfo().Config
-	if !slices.Equal(durable.Filters(cfg), filters) { // Updating the filters preserves the consumer's position.
+	if b.updateAckWait(&cfg) || !slices.Equal(durable.Filters(cfg), filters) { // An update preserves the position.
 		stream.SetFilters(&cfg, filters)
 		err := b.Streams.Retry(func(ctx context.Context) error {
 			_, err := b.cfg.Broker.JS.UpdateConsumer(ctx, st.Name, cfg)
 			return err
 		})
 		if err != nil {
-			return nil, fmt.Errorf("updating the filter of consumer %s of stream %s: %w", cfg.Durable, st.Name, err)
+			return nil, fmt.Errorf("updating consumer %s of stream %s: %w", cfg.Durable, st.Name, err)
 		}
 		filtersChanged = true
 	}
@@ -169,7 +169,7 @@ func (b *Bridge) createDurable(ctx context.Context, streamName string, route rou
 	if startPosition == nil {
 		startPosition = &replay.StartPosition{}
 	}
-	cfg := baseConsumerConfig(id.consumerName(route))
+	cfg := b.baseConsumerConfig(id.consumerName(route))
 	cfg.Description, cfg.InactiveThreshold = "natstomp durable subscription", id.Expires
 	cfg.Metadata = map[string]string{
 		share.IdentityMetadataKey: id.Identity, durable.NameKey: id.Name, durable.NamingKey: cmp.Or(string(id.Naming), "name"),

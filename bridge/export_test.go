@@ -17,7 +17,7 @@ import (
 func (b *Bridge) SubscribeConsumer(streamName, name string, maxUnacked int, r stream.Receiver) (*stream.Subscription, error) {
 	deliveryOpts := message.DeliveryOptions{Version: frame.V12, Destination: "/queue/x"}
 	ackTimeoutPolicy := stream.AckTimeoutPolicy{CheckInterval: time.Second, RedeliveryDelay: func(stream.Delivery) time.Duration { return 0 }}
-	consumer := stream.NewStream(b.Streams, streamName).NewConsumer(name, jetstream.ConsumerConfig{AckWait: stream.AckWait}, stream.ErrNoStream)
+	consumer := stream.NewStream(b.Streams, streamName).NewConsumer(name, jetstream.ConsumerConfig{AckWait: b.cfg.Broker.AckWait()}, stream.ErrNoStream)
 	return consumer.Subscribe(stream.SubscribeOptions{DeliveryOptions: deliveryOpts, MaxOutstanding: maxUnacked, AckTimeout: ackTimeoutPolicy}, r)
 }
 

@@ -98,7 +98,7 @@ func (qm *queueManager) newQueue(channel, subject, owner string) *queue {
 		channel:  channel,
 		subject:  subject,
 		settings: qm.b.cfg.Queues.Settings(channel),
-		consumer: st.NewConsumer(stream.DurableName, jetstream.ConsumerConfig{AckWait: stream.AckWait}, stream.ErrNoStream),
+		consumer: st.NewConsumer(stream.DurableName, jetstream.ConsumerConfig{AckWait: qm.b.cfg.Broker.AckWait()}, stream.ErrNoStream),
 	}
 	st.EnsureExists = func(ctx context.Context) error { return qm.createQueue(ctx, q) }
 	st.IdleExpiry, st.HasSingleSubject = q.idleExpiry, true

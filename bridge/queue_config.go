@@ -12,6 +12,7 @@ import (
 
 	"github.com/nats-io/nats.go/jetstream"
 
+	"github.com/natstomp/natstomp/bridge/broker"
 	"github.com/natstomp/natstomp/bridge/queueargs"
 	"github.com/natstomp/natstomp/bridge/queuetable"
 	"github.com/natstomp/natstomp/bridge/share"
@@ -132,15 +133,26 @@ func maxLengthDiffers(a, b jetstream.StreamConfig) bool {
 }
 
 // baseConsumerConfig returns the settings common to the consumers of queues and durable subscriptions.
-func baseConsumerConfig(name string) jetstream.ConsumerConfig {
+func (b *Bridge) baseConsumerConfig(name string) jetstream.ConsumerConfig {
 	return jetstream.ConsumerConfig{
 		Durable:       name,
 		AckPolicy:     jetstream.AckExplicitPolicy,
-		AckWait:       stream.AckWait,
+		AckWait:       b.cfg.Broker.AckWait(),
 		MaxDeliver:    -1,
 		MaxAckPending: -1,
 		MaxWaiting:    maxWaitingPulls,
 	}
+}
+
+// updateAckWait sets the ack wait in the configuration of an existing consumer, and reports whether it has changed. It
+// differs if the consumer was created by another kind of node, for example before a restore. A value that natstomp did
+// not choose is kept.
+func (b *Bridge) updateAckWait(cfg *jetstream.ConsumerConfig) (isChanged bool) {
+	previous := cfg.AckWait
+	if len(cfg.BackOff) == 0 && (previous == broker.DefaultAckWait || previous == broker.FastAckWait) {
+		cfg.AckWait = b.cfg.Broker.AckWait()
+	}
+	return cfg.AckWait != previous
 }
 
 // consumerConfig returns the configuration of a queue's durable consumer. maxDeliveredSeq is the highest sequence that
@@ -150,7 +162,7 @@ func baseConsumerConfig(name string) jetstream.ConsumerConfig {
 // delivery counts with a delay and a crash could lose them. On shared NATS the consumer uses the stream's
 // storage.
 func (qm *queueManager) consumerConfig(q *queue, maxDeliveredSeq uint64) jetstream.ConsumerConfig {
-	c := baseConsumerConfig(stream.DurableName)
+	c := qm.b.baseConsumerConfig(stream.DurableName)
 	c.FilterSubject, c.MemoryStorage = q.subject, !qm.b.cfg.Broker.IsShared()
 	if maxDeliveredSeq > 0 {
 		c.Metadata = map[string]string{watermarkMetadataKey: strconv.FormatUint(maxDeliveredSeq, 10)}

@@ -156,13 +156,13 @@ func (qm *queueManager) ensureConsumer(ctx context.Context, q *queue, info *jets
 	if currentConfig.AckPolicy != jetstream.AckExplicitPolicy || currentConfig.FilterSubject != "" && currentConfig.FilterSubject != q.subject {
 		return fmt.Errorf("existing consumer %s is incompatible: natstomp requires explicit acks and the filter %s", stream.DurableName, q.subject)
 	}
-	if len(currentConfig.PriorityGroups) == 0 {
+	if !qm.b.updateAckWait(&currentConfig) && len(currentConfig.PriorityGroups) == 0 {
 		return nil
 	}
 	// JetStream would reject all pulls that name no priority group.
 	currentConfig.PriorityPolicy, currentConfig.PriorityGroups, currentConfig.PinnedTTL = jetstream.PriorityPolicyNone, nil, 0
 	if _, err := qm.b.cfg.Broker.JS.UpdateConsumer(ctx, q.stream.Name, currentConfig); err != nil {
-		return fmt.Errorf("removing the priority groups of consumer %s: %w", stream.DurableName, err)
+		return fmt.Errorf("updating consumer %s: %w", stream.DurableName, err)
 	}
 	return nil
 }

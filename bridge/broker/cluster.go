@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"strconv"
 	"sync"
@@ -28,7 +29,8 @@ const (
 	// clusterCheckInterval is how often WatchCluster checks the routes and the disk.
 	clusterCheckInterval = 100 * time.Millisecond
 	// MaxElectionDuration is the longest time that JetStream needs for one attempt to replace a failed leader. The
-	// followers wait for a random time of 4 to 9 s, and then vote. After a tie, they start again.
+	// followers wait for a random time of 4 to 9 s, and then vote. After a tie, they start again. The natstomp program
+	// has shorter timers (see EnableFastFailover), with which this is only an upper bound.
 	MaxElectionDuration = 9100 * time.Millisecond
 	// maxRefusedVoteDelay is added to an election if the first candidate lacks recent messages. The other follower then
 	// refuses its vote, and becomes a candidate within this time.
@@ -79,14 +81,15 @@ func (b *Broker) ClusterSize() int {
 // reachableNodeCount returns the number of nodes to which this node has a route, plus one for this node.
 func (b *Broker) reachableNodeCount() int { return b.srv.NumRemotes() + 1 }
 
-// reachableServerIDs returns the server ID at the other end of each route. A server gets a new ID at every start, so
-// the IDs also reveal a node that has restarted between two calls.
-func (b *Broker) reachableServerIDs() (ids []string) {
+// reachableNodes returns the name of the node at the other end of each route, by server ID. A server gets a new ID at
+// every start, so the IDs also reveal a node that has restarted between two calls.
+func (b *Broker) reachableNodes() map[string]string {
+	names := make(map[string]string)
 	routes, _ := b.srv.Routez(nil) // Routez never returns an error.
 	for _, route := range routes.Routes {
-		ids = append(ids, route.RemoteID)
+		names[route.RemoteID] = route.RemoteName
 	}
-	return ids
+	return names
 }
 
 // checkMajority returns an error that wraps ErrNoMajority if this node reaches too few nodes of its cluster.
@@ -129,15 +132,17 @@ func (c *Conn) ElectionTimeLeft() time.Duration {
 func (b *Broker) WatchCluster(ctx context.Context, report func(error)) {
 	ticker := time.NewTicker(clusterCheckInterval)
 	defer ticker.Stop()
-	var previousIDs []string
+	var previousNodes map[string]string
 	for hadMajority := false; b.IsCluster() && ctx.Err() == nil; {
-		ids := b.reachableServerIDs()
-		if slices.ContainsFunc(previousIDs, func(id string) bool { return !slices.Contains(ids, id) }) {
+		nodes := b.reachableNodes()
+		maps.DeleteFunc(previousNodes, func(id, _ string) bool { return nodes[id] != "" })
+		if lostNodes := slices.Collect(maps.Values(previousNodes)); len(lostNodes) > 0 {
 			for _, c := range b.conns() {
 				c.nodeLostAt.Store(new(time.Now()))
 			}
+			b.replaceLeaders(lostNodes)
 		}
-		previousIDs = ids
+		previousNodes = nodes
 		if err := b.checkMajority(); hadMajority != (err == nil) {
 			hadMajority = err == nil
 			report(err)

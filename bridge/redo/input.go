@@ -44,7 +44,7 @@ func newAckedMessageKey(info message.DeliveryInfo) ackedMessageKey {
 func (l *Log) checkNotAlreadyAcked(tx Transaction) error {
 	acksToCheck := tx.Acks
 	switch {
-	case time.Since(tx.OldestDeliveryAt) >= stream.AckWait-recoveryDelay:
+	case time.Since(tx.OldestDeliveryAt) >= l.cfg.Broker.AckWait()-recoveryDelay:
 	case !tx.isMove && l.isRecoveryCaughtUpSince(tx.OldestDeliveryAt):
 		return nil
 	default:

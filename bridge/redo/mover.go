@@ -22,7 +22,7 @@ const (
 	maxDispatcherSuspension = 10 * time.Second
 	// minRemainingDelay is how far in the future a postponed message must be due for moveDelayed to take it. No client
 	// may receive the message before its move is committed.
-	minRemainingDelay = stream.AckWait
+	minRemainingDelay = 30 * time.Second
 	// delayedDedupIDRetention is how long the move of a delayed message is remembered. JetStream has removed the
 	// original long before.
 	delayedDedupIDRetention = 2 * time.Minute

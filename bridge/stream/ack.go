@@ -178,7 +178,7 @@ func (c *Client) sendAck(ackSubject string, payload []byte) error {
 	if !isDisconnected(err) || c.bufferedAckSender.Len() >= maxBufferedAcks {
 		return err
 	}
-	c.bufferedAckSender.Send(&bufferedAck{ackSubject: ackSubject, payload: payload, queuedAt: time.Now()})
+	c.bufferedAckSender.Send(&bufferedAck{ackSubject: ackSubject, payload: payload, expiresAt: time.Now().Add(c.cfg.Broker.AckWait())})
 	return nil
 }
 
@@ -187,14 +187,14 @@ type bufferedAck struct {
 	resend.RetryState
 	ackSubject string
 	payload    []byte
-	queuedAt   time.Time
+	expiresAt  time.Time // when a nack is dropped
 }
 
 // Transmit implements resend.Resendable.
 func (a *bufferedAck) Transmit(attempt int, _ uint64) {
-	if !bytes.Equal(a.payload, ackPayload) && time.Since(a.queuedAt) > AckWait {
-		// Drop a nack that was buffered for longer than AckWait. JetStream may have redelivered the message to another
-		// client by now, and the nack would take it away from that client.
+	if !bytes.Equal(a.payload, ackPayload) && time.Now().After(a.expiresAt) {
+		// Drop a nack that was buffered for longer than the ack wait. JetStream may have redelivered the message to
+		// another client by now, and the nack would take it away from that client.
 		a.ReportResult(attempt, nil, false)
 		return
 	}

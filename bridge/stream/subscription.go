@@ -22,9 +22,6 @@ const (
 	// DurableName is the name of the consumer that all readers of a natstomp queue share, including native clients. The
 	// consumer is briefly deleted while a node checks whether the queue is still in use.
 	DurableName = nodestore.QueueConsumerName
-	// AckWait is how long JetStream waits for an ack or a progress report before it redelivers a message. It determines
-	// how soon the messages of a crashed node are redelivered.
-	AckWait = 30 * time.Second
 	// parentSubjectNackDelay applies when a subscription to "a.>" receives a message on subject "a" from a shared
 	// consumer. The wildcard does not match that subject, so the subscription nacks the message with this delay and
 	// leaves it to another subscriber.
@@ -208,7 +205,7 @@ func (c *Consumer) Subscribe(opts SubscribeOptions, r Receiver) (*Subscription, 
 	s := &Subscription{SubscribeOptions: opts, receiver: r}
 	s.pullLoop = newPullLoop(c, max(opts.MaxOutstanding, minOutstandingMessageLimit), s.pullCredit)
 	s.messageSizeTracker = &c.messageSizeTracker
-	s.AckTimeout.CheckInterval = min(s.AckTimeout.CheckInterval, c.ackWait/3, cmp.Or(c.inactiveThreshold, c.ackWait)/3)
+	s.AckTimeout.CheckInterval = min(s.AckTimeout.CheckInterval, c.ackWait/4, cmp.Or(c.inactiveThreshold, c.ackWait)/3)
 	if err := s.openInbox(); err != nil {
 		return nil, err
 	}
@@ -429,7 +426,9 @@ func (s *Subscription) tick(now time.Time) { s.checkUnacked(now) }
 func (s *Subscription) checkUnacked(now time.Time) (held []Delivery) {
 	held, timedOut := s.receiver.CheckAckTimeouts(now)
 	stillHeld := held
-	if now.Sub(s.lastProgressReportAt) < s.consumer.ackWait/3 {
+	// Ticks are at most a quarter of the ack wait apart, and a slightly early tick must not be skipped. Reports are lost
+	// while the consumer elects a leader, so several must fit into one ack wait.
+	if now.Sub(s.lastProgressReportAt) < s.consumer.ackWait/5 {
 		stillHeld = nil
 	} else {
 		s.lastProgressReportAt = now

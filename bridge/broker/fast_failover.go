@@ -1,0 +1,53 @@
+package broker
+
+import (
+	"slices"
+	"time"
+
+	"github.com/nats-io/nats-server/v2/server"
+)
+
+// The ack waits of natstomp's consumers. See [Broker.AckWait].
+const (
+	DefaultAckWait = 30 * time.Second
+	// FastAckWait must outlast an election and two intervals between progress reports. Otherwise, a new leader
+	// redelivers the messages that healthy clients hold. It is therefore too short for nats-server's own timers.
+	FastAckWait = 12 * time.Second
+)
+
+// lookupRaftNode is nil unless EnableFastFailover was called.
+var lookupRaftNode func(srv *server.Server, group string) server.RaftNode
+
+// EnableFastFailover makes the cluster nodes of this process use FastAckWait, and start an election as soon as their
+// route to a leader closes. lookup returns a server's member of a Raft group, or nil.
+//
+// Only the natstomp program calls it, before Start and after it has shortened nats-server's election timers. The timers
+// belong to the whole process, so a library must not change them.
+func EnableFastFailover(lookup func(srv *server.Server, group string) server.RaftNode) {
+	lookupRaftNode = lookup
+}
+
+// AckWait returns how long JetStream waits for an ack or a progress report before it redelivers a message. It
+// determines how soon the messages of a crashed node are redelivered.
+func (b *Broker) AckWait() time.Duration {
+	if b.IsCluster() && lookupRaftNode != nil {
+		return FastAckWait
+	}
+	return DefaultAckWait
+}
+
+// replaceLeaders starts an election in each Raft group that is led by one of the named nodes. Without
+// EnableFastFailover it does nothing, and the groups wait for their election timeout.
+func (b *Broker) replaceLeaders(nodeNames []string) {
+	if lookupRaftNode == nil || b.checkMajority() != nil {
+		return
+	}
+	for _, account := range []string{server.DEFAULT_SYSTEM_ACCOUNT, server.DEFAULT_GLOBAL_ACCOUNT} {
+		// Raftz returns nil only if it gets no account.
+		for name, group := range (*b.srv.Raftz(&server.RaftzOptions{AccountFilter: account}))[account] {
+			if node := lookupRaftNode(b.srv, name); node != nil && slices.Contains(nodeNames, group.Peers[group.Leader].Name) {
+				_ = node.Campaign() // It fails only if this node has become the leader.
+			}
+		}
+	}
+}

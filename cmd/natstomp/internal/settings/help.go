@@ -17,9 +17,10 @@ var flagGroups = []struct {
 	title    string
 	sections []string
 }{
-	{"Flags", []string{"", "profile", "allow_insecure", "log", "tracing"}},
+	{"Flags", []string{"", "profile", "allow_insecure", "close_on_error", "log", "tracing"}},
 	{"Listeners", []string{"listeners"}},
 	{"NATS", []string{"nats"}},
+	{"Cluster", []string{"cluster"}},
 	{"Authentication and permissions", []string{"auth", "authz"}},
 	{"Destinations and headers", []string{"destinations", "headers"}},
 	{"Limits", []string{"limits", "memory_limit"}},

@@ -173,3 +173,17 @@ func yamlWithKey(k settingKey, text string) string {
 	b.WriteString(indent + parts[len(parts)-1] + ": " + text + "\n")
 	return b.String()
 }
+
+// TestEveryFlagIsInHelp checks that each section of the configuration belongs to a group of flags in the help.
+func TestEveryFlagIsInHelp(t *testing.T) {
+	t.Parallel()
+	var sections []string
+	for _, g := range flagGroups {
+		sections = append(sections, g.sections...)
+	}
+	for _, k := range configKeys() {
+		if section, _, _ := strings.Cut(k.path, "."); k.hasFlag() && !slices.Contains(sections, section) {
+			t.Errorf("the help omits --%s; add %q to flagGroups", k.flagName(), section)
+		}
+	}
+}

@@ -8,9 +8,25 @@ import (
 	"github.com/nats-io/nats.go"
 
 	"github.com/natstomp/natstomp/bridge/broker"
+	"github.com/natstomp/natstomp/connector"
 	"github.com/natstomp/natstomp/connector/config"
 	"github.com/natstomp/natstomp/test/testserver"
 )
+
+// TestClusterSyncsByDefault checks that the server of a cluster node with the default settings syncs every write.
+func TestClusterSyncsByDefault(t *testing.T) {
+	options, routes := testOptions(), testserver.FreeAddresses(t, 3)
+	options.Cluster = connector.DefaultConfig().Cluster
+	options.Cluster.Listen, options.Cluster.Routes = routes[0], routes
+	b, err := broker.Start(t.Context(), testConfig(t), options)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer stopBroker(t, b, nil)
+	if !b.EmbeddedServer().JetStreamConfig().SyncAlways {
+		t.Error("the server does not sync every write")
+	}
+}
 
 // TestClusterClientPort checks who may connect to the client port of a cluster node, which is open even if
 // nats.embedded.listen is off. The other nodes of the cluster are not running.

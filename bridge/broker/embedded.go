@@ -51,6 +51,9 @@ func (b *Broker) prepareEmbedded(o Options) (*server.Options, error) {
 		return nil, err
 	}
 	if o.Cluster.Enabled() {
+		if !o.Cluster.SyncAlways {
+			b.log.Warn("cluster.sync_always is off; a power cut on one node can lose confirmed messages and damage queues")
+		}
 		b.cluster = &embeddedCluster{cfg: o.Cluster, nodeName: nodeName, handedOver: make(chan struct{})}
 		if err := nodestore.DiscardConsumerStates(dir); err != nil {
 			return nil, err

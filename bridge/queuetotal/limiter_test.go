@@ -57,7 +57,7 @@ func runOnAllDeployments(t *testing.T, test func(*deployment)) {
 			storeDir := natstest.StoreDir(t)
 			configs = append(configs, func(c *connector.Config) {
 				c.NATS.Embedded.StoreDir = storeDir
-				c.Cluster = connector.Cluster{Name: fmt.Sprint("n", i), Listen: address, Routes: routes}
+				c.Cluster.Name, c.Cluster.Listen, c.Cluster.Routes = fmt.Sprint("n", i), address, routes
 			})
 		}
 		test(deploy(t, configs...))

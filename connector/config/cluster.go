@@ -1,7 +1,8 @@
 package config
 
 // Cluster joins the embedded NATS servers of three or five natstomp nodes into a cluster that replicates all stored
-// messages. All fields are unset by default, and natstomp then runs as a single node.
+// messages. Without Listen, natstomp runs as a single node. In Go, set the fields one by one, because a new Cluster
+// value would turn SyncAlways off.
 type Cluster struct {
 	// Listen is the host:port on which this node accepts connections from the other nodes, for example 0.0.0.0:6222.
 	// Setting it makes the node part of a cluster. Default empty.
@@ -21,8 +22,8 @@ type Cluster struct {
 	// Advertise is the host:port at which the other nodes reach this node, if that differs from cluster.listen, for
 	// example behind network address translation. Default empty.
 	Advertise string `yaml:"advertise"`
-	// SyncAlways syncs every write to disk before it is confirmed, so that confirmed messages survive a power cut on
-	// all nodes at once. This lowers throughput. Otherwise each node syncs once a second. Default false.
+	// SyncAlways syncs every write to disk before it is confirmed. If it is false, each node syncs once a second. That
+	// is faster, but a power cut on even one node can then lose confirmed messages and damage queues. Default true.
 	SyncAlways bool `yaml:"sync_always"`
 	// TLS configures mutual TLS between the nodes.
 	TLS ClusterTLS `yaml:"tls"`

@@ -22,7 +22,8 @@ func TestCallsInEmbeddedCluster(t *testing.T) {
 	startNode := func(i int) *rig.Server {
 		return startServer(t, func(cfg *connector.Config) {
 			cfg.Hooks.Login, cfg.NATS.Embedded.StoreDir = acceptLogin, storeDirs[i]
-			cfg.Cluster = connector.Cluster{Name: fmt.Sprint("node-", i), Listen: routes[i], Routes: routes, Token: testserver.ClusterToken}
+			cfg.Cluster.Name, cfg.Cluster.Listen, cfg.Cluster.Routes = fmt.Sprint("node-", i), routes[i], routes
+			cfg.Cluster.Token = testserver.ClusterToken
 		})
 	}
 	nodes := []*rig.Server{startNode(0), startNode(1), startNode(2)}

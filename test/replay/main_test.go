@@ -8,7 +8,6 @@ import (
 	"github.com/nats-io/nats-server/v2/server"
 
 	"github.com/natstomp/natstomp/connector"
-	"github.com/natstomp/natstomp/connector/config"
 	"github.com/natstomp/natstomp/test/natstest"
 	"github.com/natstomp/natstomp/test/poll"
 	"github.com/natstomp/natstomp/test/rig"
@@ -47,7 +46,7 @@ func runOnAllSetups(t *testing.T, configure func(*connector.Config), test func(t
 				cfg.NATS.URL, cfg.Store.MaxBytes = url, 64<<20
 				cfg.Destinations.StoredTopics, cfg.Destinations.DurableTopics = []string{"/topic/stored/>"}, []string{"/topic/ordinary"}
 				if routes != nil {
-					cfg.Cluster = config.Cluster{Name: fmt.Sprint("node", i), Listen: routes[i], Routes: routes}
+					cfg.Cluster.Name, cfg.Cluster.Listen, cfg.Cluster.Routes = fmt.Sprint("node", i), routes[i], routes
 				}
 				configure(&cfg)
 				nodes[i] = &node{t: t, cfg: cfg}

@@ -15,7 +15,7 @@ func (v *validator) checkCluster(c Input) (endpoint, bool) {
 	cluster := c.Cluster
 	if !cluster.Enabled() {
 		if len(cluster.Routes) > 0 || cluster.Token != "" || cluster.Name != "" || cluster.Advertise != "" ||
-			cluster.SyncAlways || cluster.TLS != (config.ClusterTLS{}) {
+			cluster.TLS != (config.ClusterTLS{}) {
 			v.addError("cluster.listen", "", "is required by the other cluster settings", "use host:port, such as 0.0.0.0:6222")
 		}
 		return endpoint{}, false

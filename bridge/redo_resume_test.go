@@ -157,8 +157,8 @@ func TestCleanupKeepsWaitingRecord(t *testing.T) {
 	if err := log.Commit(redo.Transaction{Sends: node.newSends("/queue/x", "late")}); !errors.Is(err, stream.ErrStopped) {
 		t.Errorf("Commit after Stop: got %v, want %v", err, stream.ErrStopped)
 	}
-	if records, messages := node.streamMessageCount(redoStreamName), node.streamMessageCount(bridge.QueueStream("x")); records != 2 || messages != 4 {
-		t.Errorf("the redo stream has %d messages and the queue %d, want one record with its note, and 4 without markers", records, messages)
+	if records, messages := node.streamMessageCount(redoStreamName), node.streamMessageCount(bridge.QueueStream("x")); records != 3 || messages != 4 {
+		t.Errorf("the redo stream has %d messages and the queue %d, want one record with its note and the finished list, and 4 without markers", records, messages)
 	}
 	setMaxMessages(-1)
 	node.restartRedoLog()

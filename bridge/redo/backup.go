@@ -26,8 +26,8 @@ const (
 	maxCheckedRecordBytes = 1 << 30
 )
 
-// ListRecords returns the sorted IDs of the stored redo records. It also returns a sequence that the redo stream had
-// reached before the listing.
+// ListRecords returns the sorted IDs of the unfinished redo records. It also returns a sequence that the redo stream
+// had reached before the listing.
 func (l *Log) ListRecords() (ids []string, lastSequence uint64, err error) {
 	err = l.cfg.Bridge.Streams.Retry(func(ctx context.Context) error {
 		info, err := l.cfg.Bridge.Streams.StreamInfo(ctx, redoStreamName)
@@ -35,6 +35,7 @@ func (l *Log) ListRecords() (ids []string, lastSequence uint64, err error) {
 			return err
 		}
 		_, records, err := l.listRecords(ctx)
+		maps.DeleteFunc(records, func(_ string, listed listedRecord) bool { return listed.finishedPattern != "" })
 		ids, lastSequence = slices.Sorted(maps.Keys(records)), info.State.LastSeq
 		return err
 	})

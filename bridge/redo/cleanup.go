@@ -37,11 +37,12 @@ const (
 
 // recordIDGenerator creates record IDs of the form <group>.<counter>, which sort in the order of their creation. A
 // group is the records that one process creates in one second. One request can delete all records of a group, and one
-// request per stream can delete all their markers.
+// request per stream can delete all their markers. The counter runs through all groups of a process.
 type recordIDGenerator struct {
 	startedAt    time.Time
 	processID    string
 	currentGroup string
+	counter      uint64
 	// countByGroup is the number of IDs in each recent group. If a group has no entry, its size is unknown.
 	countByGroup map[string]int
 }
@@ -59,7 +60,8 @@ func (g *recordIDGenerator) next() string {
 		maps.DeleteFunc(g.countByGroup, func(group string, _ int) bool { return group < oldestToKeep })
 	}
 	g.countByGroup[g.currentGroup]++
-	return fmt.Sprintf("%s.%06d", g.currentGroup, g.countByGroup[g.currentGroup])
+	g.counter++
+	return fmt.Sprintf("%s.%012d", g.currentGroup, g.counter)
 }
 
 // groupOf returns the group of a record ID.
@@ -72,8 +74,8 @@ func groupOf(id string) string {
 func (l *Log) adoptRecordIDs(records map[string]listedRecord) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	for id := range records {
-		if !strings.HasSuffix(groupOf(id), l.recordIDs.processID) {
+	for id, listed := range records {
+		if listed.finishedPattern == "" && processOf(id) != l.recordIDs.processID {
 			l.recordIDs.countByGroup[groupOf(id)]++
 		}
 	}
@@ -153,24 +155,30 @@ func (l *Log) runDueCleanups(now time.Time) {
 	cleanups := append(l.startedCleanups, l.takeDueCleanups(now)...)
 	l.startedCleanups = nil
 	roundStart := time.Now()
-	// Flush JetStream's data to disk before deleting a record or marker. Otherwise a crash could undo a transaction's
-	// acks after its redo record is gone. A crash could also bring back a record without its deduplication markers, and
-	// recovery would then store its messages twice.
+	// Flush JetStream's data to disk before a record counts as finished. Otherwise a crash could undo a transaction's
+	// acks after its redo record is gone.
 	syncToDiskOnce := sync.OnceValue(l.cfg.Broker.Sync)
+	for _, c := range cleanups {
+		if len(c.recordIDs) > 0 && now.Sub(c.cleanupDelayStart) >= recordCleanupDelay && syncToDiskOnce() == nil {
+			l.markFinished(c.recordIDs...)
+		}
+	}
+	// The markers stay until their records are in the finished list. The records are deleted even if the list cannot be
+	// saved, because the redo stream may be full.
+	saveErr := l.saveFinished()
 	for _, c := range cleanups {
 		delay := recordCleanupDelay
 		if len(c.recordIDs) == 0 && !c.appliedOnlyByThisNode {
 			delay = multiNodeDedupMarkerRetention
 		}
 		switch {
-		case now.Sub(c.cleanupDelayStart) < delay || syncToDiskOnce() != nil:
+		case now.Sub(c.cleanupDelayStart) < delay || len(c.recordIDs) == 0 && saveErr != nil || syncToDiskOnce() != nil:
 		case len(c.recordIDs) == 0:
 			for _, name := range c.markerStreams {
 				l.dueMarkers[name] = append(l.dueMarkers[name], c.idPattern)
 			}
 			continue
-		// If the purge fails, the records still exist, so their markers are kept too. Without the markers, recovery
-		// would store the messages twice.
+		// If the purge fails, another node may still be about to apply the records, so their markers are kept too.
 		case l.purgeSubject(redoStreamName, recordSubjectPrefix+c.idPattern+".>") == nil:
 			l.unmarkRecordsInProgress(c.recordIDs...)
 			// This round may have taken a long time so far, and other nodes could see the records until now.

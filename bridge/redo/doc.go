@@ -13,7 +13,8 @@
 //     the commit point.
 //  3. Apply it: send the acks, and store each part followed by a marker with the record's ID (apply.go). A part is a
 //     fast batch on a single node, and an atomic batch otherwise.
-//  4. A little later, delete the record, and after that the markers (cleanup.go).
+//  4. A little later, add the record's ID to the finished list (finished.go). Then delete the record, and after that
+//     the markers (cleanup.go).
 //
 // If a node fails after step 2, any node that finds the record (recover.go) stores what is missing (resume.go). A part
 // with a marker is finished. A fast batch without a marker may have stopped halfway, so recovery searches the stream

@@ -86,11 +86,19 @@ func (l *Log) writeRecord(rec *redoRecord) error {
 	}
 	l.recordStream.PublishWindow.Acquire(len(msgs)+len(rec.DedupIDs), size)
 	l.recordStream.PublishOnce(rec.DedupIDs, rec.DedupIDRetention, size, func(err error) { done <- err }, msgs...)
-	err = <-done
-	if errors.Is(err, stream.ErrDuplicate) && l.isRecordStored(rec) {
+	if err = <-done; !errors.Is(err, stream.ErrDuplicate) {
+		return err
+	}
+	isStored, readErr := l.hasMessageOnSubject(recordSubjectPrefix + rec.id + ".0")
+	if readErr == nil && isStored {
 		// The duplicate is this very record: an earlier attempt stored it, but the PubAck was lost. The transaction is
 		// therefore committed.
 		return nil
+	}
+	// An unused ID would split this process's range in the finished list. With replicas, the response may have come
+	// from a former leader, and does not prove that the ID is unused.
+	if readErr == nil && l.cfg.Broker.Replicas() <= 1 {
+		l.markFinished(rec.id)
 	}
 	return err
 }
@@ -99,11 +107,6 @@ func (l *Log) writeRecord(rec *redoRecord) error {
 // the ID has expired (see Transaction.DedupIDRetention).
 func (l *Log) WasCommitted(id string) (bool, error) {
 	return l.hasMessageOnSubject(l.recordStream.DedupMarkerSubject(id))
-}
-
-func (l *Log) isRecordStored(rec *redoRecord) bool {
-	found, err := l.hasMessageOnSubject(recordSubjectPrefix + rec.id + ".0")
-	return found && err == nil
 }
 
 // hasMessageOnSubject reports whether the record stream has a message on subject.
@@ -186,6 +189,9 @@ func (l *Log) encodeRecord(rec *redoRecord) (msgs []*nats.Msg, size int, err err
 type listedRecord struct {
 	chunkCount        int
 	partsWithProgress []int // indexes of the parts that have a progress note
+	// finishedPattern is not empty if the record is in the finished list, and only has to be deleted; see
+	// finishedList.findPattern. The other fields are then zero.
+	finishedPattern string
 }
 
 // loadRecord reads and decodes the record with the given ID, and its progress notes. It returns
@@ -256,12 +262,18 @@ func (l *Log) listRecords(ctx context.Context) (recordStream jetstream.Stream, r
 	if len(info.State.Subjects) == 0 {
 		return recordStream, nil, nil
 	}
+	finished, _, err := l.readFinished(ctx)
+	if err != nil {
+		return nil, nil, err
+	}
 	records = make(map[string]listedRecord)
 	for subject := range info.State.Subjects {
 		lastDot := strings.LastIndexByte(subject, '.')
 		id := strings.TrimPrefix(subject[:lastDot], recordSubjectPrefix)
 		listed := records[id]
-		if indexText, isNote := strings.CutPrefix(subject[lastDot+1:], progressTokenPrefix); !isNote {
+		if pattern := finished.findPattern(id); pattern != "" {
+			listed.finishedPattern = pattern
+		} else if indexText, isNote := strings.CutPrefix(subject[lastDot+1:], progressTokenPrefix); !isNote {
 			listed.chunkCount++
 		} else if partIndex, err := strconv.Atoi(indexText); err == nil {
 			listed.partsWithProgress = append(listed.partsWithProgress, partIndex)

@@ -126,8 +126,15 @@ func (l *Log) recoverOrphanRecords(ctx context.Context, kind scanKind) error {
 	return nil
 }
 
-// recoverRecord loads and applies one orphan record.
+// recoverRecord loads and applies one orphan record, or deletes it if it is in the finished list.
 func (s *recoveryScan) recoverRecord(ctx context.Context, id string) error {
+	if pattern := s.records[id].finishedPattern; pattern != "" {
+		if pattern == s.lastPurgedPattern {
+			return nil
+		}
+		s.lastPurgedPattern = pattern
+		return s.log.purgeSubject(redoStreamName, recordSubjectPrefix+pattern+".>")
+	}
 	rec, err := s.log.loadRecord(ctx, s.recordStream, id, s.records[id])
 	if errors.Is(err, jetstream.ErrMsgNotFound) {
 		// Another node has completed and deleted the record. A progress note may have been written just after that.

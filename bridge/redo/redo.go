@@ -81,6 +81,7 @@ type Log struct {
 	recordsInProgress  map[string]bool             // guarded by mu; records that this node applies or has yet to delete
 	orphanRecords      map[string]*orphanRecord    // guarded by mu; stored records not in recordsInProgress, by ID
 	pendingCleanups    map[string][]pendingCleanup // guarded by mu; applied transactions, by ID group
+	unsavedFinished    finishedList                // guarded by mu; see markFinished
 	lastRecoveryScanAt time.Time                   // guarded by mu; time of the last successful scan for records
 	// recoveryCaughtUpAt is the time from which recovery is assumed to have no backlog of unfinished redo records. It
 	// may be in the future. It is guarded by mu.

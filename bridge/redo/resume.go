@@ -26,6 +26,8 @@ type recoveryScan struct {
 	inputStreams streamCache
 	targets      map[string]*targetStream // by name; nil if the stream does not exist
 	gaps         map[string][]uint64      // Broker.StoreGaps during the scan at startup, and nil otherwise
+	// lastPurgedPattern matches the finished records that this scan has deleted last.
+	lastPurgedPattern string
 }
 
 // targetStream is a stream in which a part is stored.

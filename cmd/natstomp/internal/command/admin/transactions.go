@@ -89,7 +89,7 @@ that the transaction has already stored remain, and its ACKs stay in effect.
 
 To lose no messages, make room in the queue instead. The command asks for
 confirmation unless you pass --yes.`,
-		Example: "  natstomp transactions drop 1798275379-K7QF2MXAB4DE.000012",
+		Example: "  natstomp transactions drop 1798275379-K7QF2MXAB4DE.000000000012",
 		Args:    exactlyOneArg("transaction ID", "list them with 'natstomp transactions ls'"),
 	}
 	skipConfirmation := cli.AddYesFlag(c)

@@ -13,6 +13,7 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/natstomp/natstomp/bridge/broker"
+	"github.com/natstomp/natstomp/bridge/internal/nodestore"
 	"github.com/natstomp/natstomp/bridge/queueargs"
 	"github.com/natstomp/natstomp/bridge/queuetable"
 	"github.com/natstomp/natstomp/bridge/share"
@@ -23,7 +24,7 @@ const (
 	// queueStreamPrefix is the prefix of the stream names of queues.
 	queueStreamPrefix = "Q_"
 	// channelMetadataKey is the stream metadata key that holds the queue's channel.
-	channelMetadataKey = "natstomp_channel"
+	channelMetadataKey = nodestore.QueueMetadataKey
 	// maxReadableNameLength limits the part of a stream's name that is derived from the channel.
 	maxReadableNameLength = 60
 )

@@ -63,6 +63,10 @@ func (s *Server) sampleMetrics() metrics.Sample {
 			m.Cluster = &metrics.Cluster{NodeCount: q.NodeCount, UpCount: q.UpCount, HasQuorum: q.State == string(cluster.QuorumOK)}
 		}
 		m.WarningsByKind = s.currentWarnings().CountByKind()
+		m.DamagedFilesByStream = map[metrics.Stream]int{}
+		for _, d := range s.broker.DamagedFiles {
+			m.DamagedFilesByStream[metrics.Stream{Name: d.Stream, Queue: d.Queue}]++
+		}
 		m.WaitingTransactions = len(s.redoLog.WaitingTransactions())
 		m.NATSServerVersion = s.broker.ServerVersion()
 		for role, c := range s.broker.ConnsByRole() {

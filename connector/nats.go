@@ -15,6 +15,7 @@ import (
 	"github.com/natstomp/natstomp/bridge/redo"
 	"github.com/natstomp/natstomp/bridge/storecheck"
 	"github.com/natstomp/natstomp/bridge/user"
+	"github.com/natstomp/natstomp/bridge/warning"
 	"github.com/natstomp/natstomp/connector/internal/backend"
 	"github.com/natstomp/natstomp/connector/resolve"
 	"github.com/natstomp/natstomp/router"
@@ -250,6 +251,10 @@ func (s *Server) startBridge(ctx, serverCtx context.Context) error {
 			MaxDurables:   s.cfg.Limits.Durables,
 		},
 	})
+	for _, d := range b.DamagedFiles {
+		s.bridge.Warnings.Raise(warning.DamagedFile, d.Path,
+			d.String()+", so messages may be lost; check the disk, and restore a backup or have the producers send the messages again")
+	}
 	s.redoLog = redo.New(redo.Config{
 		Broker: b, Bridge: s.bridge, Router: s.env.Router, Logger: s.log, UserShare: s.cfg.Limits.UserShare,
 		ApplyTimeout: s.cfg.NATS.PublishTimeout,

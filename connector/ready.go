@@ -49,6 +49,8 @@ func (s *Server) checkCanOpenSessions() error {
 		return closecause.ErrStopping
 	case !s.natsStarted.Load():
 		return operator.ErrNotStarted
+	case s.failure.Load() != nil:
+		return *s.failure.Load()
 	case s.env.Backend.Ready() != nil:
 		return s.env.Backend.Ready()
 	case !s.natsInitialized.Load():
@@ -97,6 +99,23 @@ func (s *Server) startStoreWatcher(ctx context.Context) {
 			}
 		})
 	})
+}
+
+// Failed returns a channel that is closed when the embedded NATS server has stopped storing messages and needs a
+// restart, for example after a disk of a cluster node has run out of space. The Server then closes its client
+// connections and refuses new ones, and [Server.Ready] returns the reason. It does not recover: call [Server.Shutdown],
+// and then exit or start a new Server.
+func (s *Server) Failed() <-chan struct{} { return s.failed }
+
+// watchForFailure closes s.failed if the embedded NATS server fails before ctx is done.
+func (s *Server) watchForFailure(ctx context.Context) {
+	if err := s.broker.AwaitFailure(ctx); err != nil {
+		s.log.Error("the node has failed and needs a restart", "err", err)
+		err = fmt.Errorf("%w: %w", broker.ErrNotReady, err)
+		s.failure.Store(&err)
+		s.sessions.FailClients(err)
+		close(s.failed)
+	}
 }
 
 // isRunning reports whether Start has connected to NATS and Shutdown has not begun.

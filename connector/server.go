@@ -66,7 +66,9 @@ type Server struct {
 	natsStarted     atomic.Bool           // true once Start has connected to NATS
 	natsInitialized atomic.Bool           // true once tryInitNATS has succeeded
 	lastStoreError  atomic.Pointer[error] // why messages cannot be stored; nil if they can
-	wg              sync.WaitGroup        // tracks accept loops, HTTP servers and background goroutines
+	failure         atomic.Pointer[error] // why the Server needs a restart; set before failed is closed
+	failed          chan struct{}
+	wg              sync.WaitGroup // tracks accept loops, HTTP servers and background goroutines
 
 	startOnce      sync.Once // runs start, unless Shutdown comes first
 	shutdownCalled atomic.Bool
@@ -89,7 +91,7 @@ func New(cfg Config) (*Server, error) {
 		return nil, err
 	}
 	cfg.NATS.Embedded.Listen = cfg.embeddedListenAddress()
-	s := &Server{cfg: cfg, subscriptions: make(map[*Subscription]struct{}), shutdownDone: make(chan struct{})}
+	s := &Server{cfg: cfg, subscriptions: make(map[*Subscription]struct{}), shutdownDone: make(chan struct{}), failed: make(chan struct{})}
 	s.log = s.newQueuedLogger(cfg.Logger)
 	s.auditLog = s.log
 	if cfg.Audit != nil {
@@ -190,6 +192,7 @@ func (s *Server) start(ctx context.Context) error {
 	s.memoryLimitGuard.Start()
 	s.startAuthWatchers(serverCtx)
 	s.startStoreWatcher(serverCtx)
+	s.wg.Go(func() { s.watchForFailure(serverCtx) })
 	s.startSharingAdminToken(serverCtx)
 	s.adminService.StartHistory(serverCtx, &s.wg)
 	s.natsStarted.Store(true)

@@ -17,6 +17,7 @@ import (
 
 	"github.com/natstomp/natstomp/bridge/internal/barrier"
 	"github.com/natstomp/natstomp/bridge/internal/fsync"
+	"github.com/natstomp/natstomp/bridge/internal/nodestore"
 	"github.com/natstomp/natstomp/connector/config"
 )
 
@@ -52,10 +53,14 @@ type Broker struct {
 	// StoreGaps lists, by stream and in ascending order, the sequences just before which a power cut may have lost
 	// messages. It is set at startup, and only after an unclean stop of a single node. See fsync.FindGaps.
 	StoreGaps map[string][]uint64
+	// DamagedFiles lists the damaged files that Start has found in the store directory, at most one for each stream or
+	// Raft group.
+	DamagedFiles []nodestore.Damage
 
 	cfg             Config
 	log             *slog.Logger
 	srv             *server.Server
+	serverLog       *serverLogAdapter
 	storeDirLock    *dirLock
 	storeDir        string
 	disk            *diskMonitor  // nil unless messages are stored in files
@@ -75,8 +80,9 @@ type Broker struct {
 }
 
 // Start starts the embedded server and connects to it, or creates the connections to an external NATS server. It fails
-// if the store directory or the client port is in use, if the embedded server is not ready within 30 seconds, or if the
-// settings for an external server are invalid. An external server that is down is not an error: see ProbeJetStream.
+// if the store directory or the client port is in use, if a cluster node has a damaged file, if the embedded server is
+// not ready within 30 seconds, or if the settings for an external server are invalid. An external server that is down
+// is not an error: see ProbeJetStream.
 func Start(ctx context.Context, cfg Config, o Options) (*Broker, error) {
 	b := &Broker{
 		cfg: cfg, log: o.Logger,
@@ -90,7 +96,7 @@ func Start(ctx context.Context, cfg Config, o Options) (*Broker, error) {
 		}
 		return b, nil
 	}
-	opts, err := b.prepareEmbedded(o)
+	opts, err := b.prepareEmbedded(ctx, o)
 	if err == nil {
 		err = b.startEmbedded(ctx, opts, o)
 	}
@@ -296,7 +302,13 @@ func (b *Broker) StoreDir() string { return b.storeDir }
 // many durable subscriptions or a busy disk. After a timeout the server and the lock on its store remain until the
 // process exits, and the stop is recorded as unclean.
 func (b *Broker) Stop(timeout time.Duration, watermarks DeliveryWatermarks) error {
+	isHealthy := !b.IsExternal() && b.checkFailure() == nil
 	serverStopped, syncErr := b.shutdown(timeout)
+	if isHealthy && serverStopped && syncErr == nil {
+		if err := nodestore.SaveFileList(b.storeDir); err != nil {
+			b.log.Warn("failed to list the files of the data directory; the next start cannot detect missing files", "err", err)
+		}
+	}
 	switch {
 	case b.IsExternal():
 		return nil

@@ -34,7 +34,7 @@ const unlimitedStorageBytes = int64(1) << 62
 const maxServerPendingBytes = 1 << 30
 
 // prepareEmbedded locks and inspects the store directory, and returns the options of the embedded server.
-func (b *Broker) prepareEmbedded(o Options) (*server.Options, error) {
+func (b *Broker) prepareEmbedded(ctx context.Context, o Options) (*server.Options, error) {
 	dir, err := absoluteStoreDir(b.cfg.Embedded.StoreDir)
 	if err != nil {
 		return nil, err
@@ -55,9 +55,6 @@ func (b *Broker) prepareEmbedded(o Options) (*server.Options, error) {
 			b.log.Warn("cluster.sync_always is off; a power cut on one node can lose confirmed messages and damage queues")
 		}
 		b.cluster = &embeddedCluster{cfg: o.Cluster, nodeName: nodeName, handedOver: make(chan struct{})}
-		if err := nodestore.DiscardConsumerStates(dir); err != nil {
-			return nil, err
-		}
 	}
 	if b.watermarks, err = readWatermarks(dir); err != nil {
 		return nil, err
@@ -66,10 +63,16 @@ func (b *Broker) prepareEmbedded(o Options) (*server.Options, error) {
 		return nil, err
 	}
 	opts, err := embeddedOptions(b.cfg.Embedded, dir, o.MaxPayload)
-	if err != nil || !b.IsCluster() {
-		return opts, err
+	if err == nil && b.IsCluster() {
+		err = addClusterOptions(opts, o.Cluster, nodeName)
 	}
-	return opts, addClusterOptions(opts, o.Cluster, nodeName)
+	if err == nil {
+		err = b.checkFiles(ctx, o.Cluster)
+	}
+	if err == nil && b.IsCluster() {
+		err = nodestore.DiscardConsumerStates(dir)
+	}
+	return opts, err
 }
 
 func (b *Broker) startEmbedded(ctx context.Context, opts *server.Options, o Options) (err error) {
@@ -79,6 +82,7 @@ func (b *Broker) startEmbedded(ctx context.Context, opts *server.Options, o Opti
 		return fmt.Errorf("embedded NATS server: %w", err)
 	}
 	logger := &serverLogAdapter{log: o.Logger}
+	b.serverLog = logger
 	b.srv.SetLoggerV2(logger, false, false, false)
 	b.srv.Start()
 	if err := b.awaitReady(ctx, logger); err != nil || b.Storage() == jetstream.MemoryStorage {
@@ -207,6 +211,7 @@ func loginOption(opts *server.Options, username string) nats.Option {
 type serverLogAdapter struct {
 	log          *slog.Logger
 	fatalMessage atomic.Pointer[string]
+	diskFailure  atomic.Pointer[string]       // the first error for which isDiskFailure is true
 	syncer       atomic.Pointer[fsync.Syncer] // the syncer to notify when one of the server's own syncs fails; may be nil
 }
 
@@ -237,8 +242,12 @@ func (l *serverLogAdapter) Errorf(format string, v ...any) {
 	syncer := l.syncer.Load()
 	for _, value := range v {
 		var pathErr *fs.PathError
-		if err, ok := value.(error); ok && syncer != nil && errors.As(err, &pathErr) && pathErr.Op == "sync" {
+		err, _ := value.(error)
+		if syncer != nil && errors.As(err, &pathErr) && pathErr.Op == "sync" {
 			syncer.RecordFailure(err)
+		}
+		if isDiskFailure(format, err) {
+			l.diskFailure.CompareAndSwap(nil, new(err.Error()))
 		}
 	}
 	l.write(slog.LevelError, format, v)

@@ -23,6 +23,9 @@ const (
 	UnreachableMessages Kind = "unreachable_messages"
 	// LostStream means that a stream, or some of its messages, has disappeared. See Set.RaiseLostStream.
 	LostStream Kind = "lost_stream"
+	// DamagedFile means that the node has started although a file in its data directory is damaged. The key is the
+	// path of the file.
+	DamagedFile Kind = "damaged_file"
 	// DurableStoreFull means that durable subscriptions have recently lost messages because of store.max_bytes. The key
 	// names their owner.
 	DurableStoreFull Kind = "durable_store_full"
@@ -50,7 +53,7 @@ var kinds = []Kind{
 	SettingsRejected, FailedListener,
 	OverlappingStream,
 	WaitingTransaction,
-	WeakDurability, OfflineStream, UnreachableMessages, LostStream,
+	WeakDurability, OfflineStream, UnreachableMessages, LostStream, DamagedFile,
 	DurableStoreFull, QueuesNearlyFull,
 	NoQuorum, MissingNode, LaggingReplicas,
 }

@@ -80,6 +80,8 @@ type server interface {
 	Start(ctx context.Context) error
 	Shutdown(ctx context.Context) error
 	Reload() error
+	Ready() error
+	Failed() <-chan struct{}
 	Status() connector.Status
 }
 
@@ -140,7 +142,7 @@ type auditedServer struct {
 func (a auditedServer) Reload() error { return errors.Join(a.auditFile.reopen(), a.Server.Reload()) }
 
 // runServer starts the server and calls onReady. Each SIGHUP on reloadSignals then reloads the server. The first SIGINT
-// or SIGTERM on signals stops the server.
+// or SIGTERM on signals stops the server. A server that has failed is stopped too, and runServer returns the reason.
 func runServer(s server, log *slog.Logger, onReady func(), signals, reloadSignals <-chan os.Signal) error {
 	switch err := startServer(s, log, signals); {
 	case errors.Is(err, errStoppedBeforeReady):
@@ -154,6 +156,9 @@ func runServer(s server, log *slog.Logger, onReady func(), signals, reloadSignal
 		case sig := <-signals:
 			log.Info("stopping", "signal", sig.String())
 			return stopServer(s, signals)
+		case <-s.Failed():
+			reason := s.Ready()
+			return errors.Join(reason, stopServer(s, signals))
 		case <-reloadSignals:
 			reloadServer(s, log)
 		}

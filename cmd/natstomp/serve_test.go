@@ -42,6 +42,10 @@ func (f *fakeServer) Reload() error {
 	return errors.New("reload error that must not stop the server")
 }
 
+func (*fakeServer) Ready() error { return nil }
+
+func (*fakeServer) Failed() <-chan struct{} { return nil }
+
 func (*fakeServer) Status() connector.Status { return connector.Status{} }
 
 // blockUntilCanceled waits until ctx is done and returns its error.

@@ -25,6 +25,9 @@ type Cluster struct {
 	// SyncAlways syncs every write to disk before it is confirmed. If it is false, each node syncs once a second. That
 	// is faster, but a power cut on even one node can then lose confirmed messages and damage queues. Default true.
 	SyncAlways bool `yaml:"sync_always"`
+	// AllowDamagedData starts the node even if its data directory has a damaged file. The messages in that file can
+	// then be lost on all nodes, so use it only if no other node has a good copy. Default false.
+	AllowDamagedData bool `yaml:"allow_damaged_data"`
 	// TLS configures mutual TLS between the nodes.
 	TLS ClusterTLS `yaml:"tls"`
 }

@@ -14,7 +14,15 @@ const (
 	QueueConsumerName = "stomp"
 	// RestoredMetadataKey is a key in the metadata of each stream that was restored from a backup.
 	RestoredMetadataKey = "natstomp_restored"
+	// raftDirName is the directory of the system account that holds the Raft groups.
+	raftDirName = "_js_"
 )
+
+// groupDescription says what a Raft group replicates. Consumer is empty for a stream, and all fields are empty for the
+// metadata of the cluster.
+type groupDescription struct {
+	Metadata struct{ Account, Stream, Consumer string } `json:"metadata"`
+}
 
 // DiscardConsumerStates deletes the state files of the replicated JetStream consumers in the data directory dir. NATS
 // then rebuilds each state from the consumer's Raft snapshot and log. Call it before the NATS server starts.
@@ -26,16 +34,14 @@ const (
 // A durable subscription in a restored stream keeps its file until it has a Raft snapshot, because the initial state of
 // a restored consumer is not in its log. The consumer of a queue is never restored.
 func DiscardConsumerStates(dir string) error {
-	for _, groupDir := range subdirs(filepath.Join(dir, "jetstream", "$SYS", "_js_")) {
-		var group struct {
-			Metadata struct{ Account, Stream, Consumer string } `json:"metadata"`
-		}
+	for _, groupDir := range subdirs(filepath.Join(dir, "jetstream", "$SYS", raftDirName)) {
+		var group groupDescription
 		if !readDescription(groupDir, &group) || group.Metadata.Consumer == "" {
 			continue // The group belongs to a stream, or NATS will recreate it.
 		}
 		m := group.Metadata
 		streamDir := filepath.Join(dir, "jetstream", m.Account, "streams", m.Stream)
-		if m.Consumer != QueueConsumerName && !hasSnapshot(groupDir) && mayBeRestored(streamDir) {
+		if m.Consumer != QueueConsumerName && len(snapshotPaths(groupDir)) == 0 && mayBeRestored(streamDir) {
 			continue
 		}
 		err := os.Remove(filepath.Join(streamDir, "obs", m.Consumer, "o.dat"))
@@ -58,8 +64,11 @@ func mayBeRestored(streamDir string) bool {
 	return !readDescription(streamDir, &stream) || stream.Metadata[RestoredMetadataKey] != ""
 }
 
-// hasSnapshot reports whether a Raft group has a complete snapshot. Its file is named snap.<term>.<index>.
-func hasSnapshot(groupDir string) bool {
-	matches, _ := fs.Glob(os.DirFS(groupDir), "snapshots/snap.*[0-9]") // The pattern is valid, so there is no error.
-	return len(matches) > 0
+// snapshotPaths returns the complete snapshots of a Raft group. Their files are named snap.<term>.<index>.
+func snapshotPaths(groupDir string) []string {
+	paths, _ := fs.Glob(os.DirFS(groupDir), "snapshots/snap.*[0-9]") // The pattern is valid, so there is no error.
+	for i, path := range paths {
+		paths[i] = filepath.Join(groupDir, path)
+	}
+	return paths
 }

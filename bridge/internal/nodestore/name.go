@@ -1,5 +1,5 @@
-// Package nodestore prepares the data directory of a cluster node before its NATS server starts. It keeps the node's
-// name, and prevents a directory from being used both by a single node and by a cluster.
+// Package nodestore prepares the data directory of a node before its NATS server starts. It finds damaged files, keeps
+// the name of a cluster node, and prevents a directory from being used both by a single node and by a cluster.
 package nodestore
 
 import (

@@ -42,6 +42,7 @@ var (
 	authReloadFailedDesc     = newDesc("settings_refused", "1 if the latest policy or authentication file failed to load, otherwise 0.")
 	storeAlarmDesc           = newDesc("store_alarm", "1 if messages cannot be stored, otherwise 0.")
 	warningsDesc             = newDesc("warnings", "Number of problems that need an operator's attention, by kind. natstomp status lists them.", "kind")
+	damagedFilesDesc         = newDesc("damaged_files", "Number of damaged files that the node found at startup, by stream and queue.", "stream", "queue")
 	compatWarningsDesc       = newDesc("compatibility_warnings_total", "Total headers and destinations that were accepted with a compatibility warning, by kind. natstomp status lists them.", "kind")
 	waitingTransactionsDesc  = newDesc("transactions_waiting", "Number of committed transactions that could not yet store all of their messages.")
 	deadLettersDesc          = newDesc("dead_letters_total", "Total messages moved to a dead-letter queue, by reason.", "reason")
@@ -75,7 +76,7 @@ var serverDescs = []*prometheus.Desc{
 	connectionsDesc, acceptedConnsDesc, rejectedConnsDesc, framesReceivedDesc, framesSentDesc, bytesReceivedDesc, bytesSentDesc, deliveriesDesc, subscriptionsDesc,
 	pendingReceiptsDesc, pendingBytesDesc, unackedMessagesDesc, slowConsumerEventsDesc, memoryAlarmDesc, frameAndTxBytesDesc, connsClosedForMemoryDesc, droppedLogRecordsDesc, appliedPoliciesDesc, policyRulesDesc, policyReloadsDesc,
 	authReloadFailedDesc, storeAlarmDesc, deadLettersDesc, lateAcksDesc, expiredMessagesDesc, deletedQueuesDesc, droppedRepliesDesc, pullRequestsDesc, outageDropsDesc, groupDropsDesc, durableDropsDesc, trimmedMessagesDesc, publishRetriesDesc, lostStreamsDesc,
-	natsConnectedDesc, natsReconnectsDesc, buildInfoDesc, warningsDesc, compatWarningsDesc, waitingTransactionsDesc,
+	natsConnectedDesc, natsReconnectsDesc, buildInfoDesc, warningsDesc, damagedFilesDesc, compatWarningsDesc, waitingTransactionsDesc,
 	dispatchersDesc, dispatchBytesDesc, dispatchedDesc, setAsideDesc, sessionSubscribersDesc, sessionAbandonedDesc, sessionDiscardedDesc,
 	clusterNodesDesc, clusterNodesUpDesc, clusterQuorumDesc,
 }
@@ -130,6 +131,9 @@ func (c *sampleCollector) Collect(ch chan<- prometheus.Metric) {
 	emitGauge(storeAlarmDesc, boolToFloat(s.StoreUnavailable))
 	for kind, n := range s.WarningsByKind {
 		emitGauge(warningsDesc, float64(n), kind)
+	}
+	for stream, n := range s.DamagedFilesByStream {
+		emitGauge(damagedFilesDesc, float64(n), stream.Name, stream.Queue)
 	}
 	emitLabeledCounters(compatWarningsDesc, s.CompatibilityWarningsByKind)
 	emitGauge(waitingTransactionsDesc, float64(s.WaitingTransactions))

@@ -44,6 +44,8 @@ type Sample struct {
 	StoreUnavailable bool
 	// WarningsByKind is the number of current node warnings, by kind.
 	WarningsByKind map[string]int
+	// DamagedFilesByStream is the number of damaged files that the node found at startup.
+	DamagedFilesByStream map[Stream]int
 	// CompatibilityWarningsByKind is the total number of compatibility warnings, by the name of the rule.
 	CompatibilityWarningsByKind map[string]uint64
 	// WaitingTransactions is the number of committed transactions that could not yet store all of their messages.
@@ -149,3 +151,6 @@ type NATSConnState struct {
 	// Reconnects counts successful reconnects.
 	Reconnects uint64
 }
+
+// Stream identifies a stream. Queue is empty unless the stream stores a queue.
+type Stream struct{ Name, Queue string }

@@ -1,0 +1,78 @@
+package broker
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"strings"
+	"syscall"
+	"time"
+
+	"github.com/natstomp/natstomp/bridge/internal/nodestore"
+	"github.com/natstomp/natstomp/connector/config"
+)
+
+// failureCheckInterval is how often AwaitFailure checks the embedded server.
+const failureCheckInterval = 250 * time.Millisecond
+
+// ReplaceDataAdvice tells an operator how to repair a cluster node whose data is damaged.
+const ReplaceDataAdvice = "move the node's data directory aside and start the node with an empty one, " +
+	"so that it copies the data from the other nodes"
+
+// checkFiles looks for damaged files in the store directory, and sets b.DamagedFiles. For a cluster node with a damaged
+// file it returns an error, because the node would lose the other nodes' good copies when it becomes a leader.
+func (b *Broker) checkFiles(ctx context.Context, cluster config.Cluster) (err error) {
+	startedAt := time.Now()
+	if b.DamagedFiles, err = nodestore.FindDamage(ctx, b.storeDir, cluster); err != nil {
+		return err
+	}
+	b.log.Debug("checked the data directory", "duration", time.Since(startedAt).String())
+	if len(b.DamagedFiles) == 0 || !cluster.Enabled() || cluster.AllowDamagedData {
+		return nodestore.RemoveFileList(b.storeDir)
+	}
+	for _, d := range b.DamagedFiles[1:] {
+		b.log.Error("found another damaged file", "text", d.String())
+	}
+	return fmt.Errorf("%s; check that the other nodes are running, then %s (the directory is %s); "+
+		"if no other node has a good copy, start with --cluster-allow-damaged-data", b.DamagedFiles[0], ReplaceDataAdvice, b.storeDir)
+}
+
+// AwaitFailure waits until the embedded server has stopped storing messages in a way that only a restart can repair,
+// and returns the reason. It returns nil when ctx is done, and at once for an external server.
+func (b *Broker) AwaitFailure(ctx context.Context) error {
+	ticker := time.NewTicker(failureCheckInterval)
+	defer ticker.Stop()
+	for !b.IsExternal() {
+		select {
+		case <-ticker.C:
+		case <-ctx.Done():
+			return nil
+		}
+		if err := b.checkFailure(); err != nil && ctx.Err() == nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// checkFailure returns an error if the embedded server has disabled JetStream. In a cluster, a replica that was stopped
+// by a disk error counts too, because the other nodes can take over. A single node keeps serving its other queues.
+func (b *Broker) checkFailure() error {
+	if text := b.serverLog.diskFailure.Load(); text != nil && b.IsCluster() {
+		return fmt.Errorf("the embedded NATS server has disabled JetStream storage after a disk error (%s); "+
+			"free up space or repair the disk, then restart the node", *text)
+	}
+	if !b.srv.JetStreamEnabled() {
+		return errors.New("the embedded NATS server has disabled JetStream, because the disk is full or not writable, " +
+			"or because the node was removed from its cluster; see the log for the cause, fix it, and restart the node")
+	}
+	return nil
+}
+
+// isDiskFailure reports whether an error in the server's log says that a system call has failed, and that the server no
+// longer writes to a stream, a consumer or a Raft log. A missing file only means that the stream is being deleted.
+func isDiskFailure(format string, err error) bool {
+	var errno syscall.Errno
+	return strings.Contains(strings.ToLower(format), "critical write error") && errors.As(err, &errno) && !errors.Is(err, fs.ErrNotExist)
+}

@@ -1,0 +1,61 @@
+package broker_test
+
+import (
+	"context"
+	"errors"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/natstomp/natstomp/bridge/broker"
+	"github.com/natstomp/natstomp/connector/config"
+	"github.com/natstomp/natstomp/test/poll"
+	"github.com/natstomp/natstomp/test/testserver"
+)
+
+// TestDamagedClusterNode checks that a cluster node starts with a damaged file only if the configuration allows it.
+func TestDamagedClusterNode(t *testing.T) {
+	t.Parallel()
+	cfg, options, routes := testConfig(t), testOptions(), testserver.FreeAddresses(t, 3)
+	options.Cluster = config.Cluster{Listen: routes[0], Routes: routes, SyncAlways: true}
+	b, err := broker.Start(t.Context(), cfg, options)
+	if err != nil {
+		t.Fatal(err)
+	}
+	stopBroker(t, b, nil)
+	snapshot := filepath.Join(cfg.Embedded.StoreDir, "jetstream", "$SYS", "_js_", "S-1", "snapshots", "snap.1.1")
+	if err := errors.Join(os.MkdirAll(filepath.Dir(snapshot), 0o700), os.WriteFile(snapshot, make([]byte, 50), 0o600),
+		os.WriteFile(filepath.Join(snapshot, "..", "..", "meta.inf"), nil, 0o600)); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := broker.Start(t.Context(), cfg, options); err == nil || !strings.Contains(err.Error(), "is damaged") {
+		t.Fatalf("got %v, want a refusal", err)
+	}
+	options.Cluster.AllowDamagedData = true
+	if b, err = broker.Start(t.Context(), cfg, options); err != nil {
+		t.Fatal(err)
+	}
+	defer stopBroker(t, b, nil)
+	if len(b.DamagedFiles) != 1 || b.DamagedFiles[0].Path != snapshot {
+		t.Errorf("got the damaged files %v", b.DamagedFiles)
+	}
+}
+
+// TestAwaitFailure checks that a single node notices when its server disables JetStream.
+func TestAwaitFailure(t *testing.T) {
+	t.Parallel()
+	b, err := broker.Start(t.Context(), testConfig(t), testOptions())
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer stopBroker(t, b, nil)
+	if err := b.EmbeddedServer().ShutdownJetStream(); err != nil {
+		t.Fatal(err)
+	}
+	ctx, cancel := context.WithTimeout(t.Context(), poll.Timeout)
+	defer cancel()
+	if err := b.AwaitFailure(ctx); err == nil || !strings.Contains(err.Error(), "has disabled JetStream") {
+		t.Errorf("got %v", err)
+	}
+}

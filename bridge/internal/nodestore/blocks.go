@@ -1,0 +1,141 @@
+package nodestore
+
+import (
+	"bytes"
+	"crypto/sha256"
+	"encoding/binary"
+	"hash"
+	"iter"
+
+	"github.com/minio/highwayhash"
+)
+
+// A block file is a series of records. Each has a length (4 bytes), a sequence (8), a timestamp (8), the length of the
+// subject (2), the subject, the length of the headers (4, only if it has headers), the message, and a checksum (8).
+// Numbers are little-endian.
+const (
+	recordHeaderBytes = 22
+	checksumBytes     = 8
+	hasHeadersFlag    = 1 << 31 // in the length
+	erasedFlag        = 1 << 63 // in the sequence; the record is a placeholder for a message
+	tombstoneFlag     = 1 << 62 // in the sequence; the record notes the deletion of an earlier message
+
+	// compressedPrefix starts a block that is compressed as a whole.
+	compressedPrefix = "cmp\x01"
+	// sectorBytes is the smallest unit that a disk writes.
+	sectorBytes = 512
+	// maxFalseRecords limits the checksums that findRecord computes, because a message can imitate many records.
+	maxFalseRecords = 100
+)
+
+// blockPart is a valid record of a block file, or the invalid bytes between two records.
+type blockPart struct {
+	isValid bool
+	// seq is the sequence of a valid record, including its flags.
+	seq uint64
+	// isTorn is true if invalid bytes look like a write that did not reach the disk completely.
+	isTorn bool
+}
+
+// newChecksum returns the hash that nats-server uses for the file or directory with the given name.
+func newChecksum(name string) hash.Hash64 {
+	key := sha256.Sum256([]byte(name))
+	h, _ := highwayhash.New64(key[:]) // The key has the required length.
+	return h
+}
+
+// hasValidChecksum reports whether data ends with the checksum of the bytes before it.
+func hasValidChecksum(data []byte, name string) bool {
+	end := len(data) - checksumBytes
+	if end < 0 {
+		return false
+	}
+	h := newChecksum(name)
+	h.Write(data[:end])
+	return h.Sum64() == binary.LittleEndian.Uint64(data[end:])
+}
+
+// blockParts splits the content of a block file into its parts.
+func blockParts(block []byte, h hash.Hash64) iter.Seq[blockPart] {
+	return func(yield func(blockPart) bool) {
+		for start, end := 0, 0; start < len(block); start = end {
+			var part blockPart
+			if length := validRecordLength(block[start:], h); length > 0 {
+				part, end = blockPart{isValid: true, seq: binary.LittleEndian.Uint64(block[start+4:])}, start+length
+			} else {
+				end = findRecord(block, start+1, h)
+				part.isTorn = isTorn(block, start, end)
+			}
+			if !yield(part) {
+				return
+			}
+		}
+	}
+}
+
+// claimedLength returns the length field of the record at the start of data, or 0 if the record does not fit in data.
+func claimedLength(data []byte) int {
+	if len(data) < recordHeaderBytes+checksumBytes {
+		return 0
+	}
+	if length := int(binary.LittleEndian.Uint32(data) &^ hasHeadersFlag); length <= len(data) {
+		return length
+	}
+	return 0
+}
+
+// validRecordLength returns the length of the record at the start of data, or 0 if the record is invalid.
+func validRecordLength(data []byte, h hash.Hash64) int {
+	end := claimedLength(data) - checksumBytes
+	if end < recordHeaderBytes {
+		return 0
+	}
+	subjectEnd := recordHeaderBytes + int(binary.LittleEndian.Uint16(data[20:]))
+	messageStart := subjectEnd
+	if binary.LittleEndian.Uint32(data)&hasHeadersFlag != 0 {
+		messageStart += 4
+	}
+	// The checksum does not cover the length of the headers.
+	if messageStart > end || messageStart > subjectEnd && binary.LittleEndian.Uint32(data[subjectEnd:]) > uint32(end-messageStart) {
+		return 0
+	}
+	h.Reset()
+	h.Write(data[4:20])
+	h.Write(data[recordHeaderBytes:subjectEnd])
+	h.Write(data[messageStart:end])
+	if h.Sum64() != binary.LittleEndian.Uint64(data[end:]) {
+		return 0
+	}
+	return end + checksumBytes
+}
+
+// findRecord returns the offset of the first valid record at or after start, or the length of the block.
+func findRecord(block []byte, start int, h hash.Hash64) int {
+	for falseCount := 0; start < len(block) && falseCount < maxFalseRecords; start++ {
+		// A real sequence is below 2^48, and a real timestamp is at least 2^60 ns.
+		if data := block[start:]; claimedLength(data) > 0 && data[10] == 0 && data[11]<<2 == 0 && data[19] >= 0x10 {
+			if validRecordLength(data, h) > 0 {
+				return start
+			}
+			falseCount++
+		}
+	}
+	return len(block)
+}
+
+// isTorn reports whether the invalid bytes block[start:end] can be the result of a power cut. The file then ends in the
+// middle of a record, or has zeros in place of the sectors that were not written.
+func isTorn(block []byte, start, end int) bool {
+	var zeros [sectorBytes]byte
+	if end == len(block) && (claimedLength(block[start:]) == 0 || bytes.HasSuffix(block, zeros[:checksumBytes])) {
+		return true
+	}
+	for start < end {
+		length := min(sectorBytes-start%sectorBytes, end-start)
+		if bytes.Equal(block[start:start+length], zeros[:length]) {
+			return true
+		}
+		start += length
+	}
+	return false
+}

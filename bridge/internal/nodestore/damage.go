@@ -1,0 +1,291 @@
+package nodestore
+
+import (
+	"bytes"
+	"context"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"io/fs"
+	"math"
+	"os"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/natstomp/natstomp/connector/config"
+)
+
+// QueueMetadataKey is the key in a stream's metadata that holds the name of its queue.
+const QueueMetadataKey = "natstomp_channel"
+
+// Damage describes the first damaged file of a stream or of a Raft group.
+type Damage struct {
+	// Path is the path of the file, and Reason says what is wrong with it.
+	Path, Reason string
+	// Stream is empty if the file belongs to the metadata of a cluster. Queue is set for the stream of a queue.
+	Stream, Queue string
+}
+
+// String returns a sentence that names the file and its queue.
+func (d Damage) String() string {
+	owner := "the cluster's metadata"
+	if d.Stream != "" {
+		owner = DescribeStream(d.Stream, d.Queue)
+	}
+	return fmt.Sprintf("the file %s of %s is damaged (%s)", d.Path, owner, d.Reason)
+}
+
+// DescribeStream returns "queue" and the name of the queue, or "stream" and the name of the stream if queue is empty.
+func DescribeStream(stream, queue string) string {
+	if queue != "" {
+		return "queue " + queue
+	}
+	return "stream " + stream
+}
+
+// FindDamage checks the files of all streams and Raft groups in the data directory dir. Call it before the NATS server
+// starts, because the server drops damaged messages without a report. It holds one file in memory at a time, and skips
+// the content of encrypted and compressed blocks.
+//
+// An incomplete write is not damage if the data was not yet known to be on disk, or if a cluster node will get it again
+// from the other nodes. For such a repair, FindDamage may delete an index file, which the server then rebuilds.
+func FindDamage(ctx context.Context, dir string, cluster config.Cluster) ([]Damage, error) {
+	c := checker{dir: dir, cluster: cluster, snapshotSeqByStreamDir: map[string]uint64{}}
+	c.checkFileList()
+	for _, storeDir := range storeDirs(dir) {
+		if err := c.checkStore(ctx, storeDir); err != nil {
+			return nil, fmt.Errorf("checking the data directory: %w", err)
+		}
+	}
+	return c.damage, nil
+}
+
+// storeDirs returns the directories of all Raft groups, followed by those of all streams. It omits the directories that
+// the server was still creating or deleting.
+func storeDirs(dir string) []string {
+	dirs := subdirs(filepath.Join(dir, "jetstream", "$SYS", raftDirName))
+	for _, accountDir := range subdirs(filepath.Join(dir, "jetstream")) {
+		dirs = append(dirs, subdirs(filepath.Join(accountDir, "streams"))...)
+	}
+	return slices.DeleteFunc(dirs, func(storeDir string) bool {
+		return strings.HasPrefix(filepath.Base(storeDir), ".") || !exists(filepath.Join(storeDir, "meta.inf"))
+	})
+}
+
+func isRaftGroup(storeDir string) bool { return filepath.Base(filepath.Dir(storeDir)) == raftDirName }
+
+func exists(path string) bool {
+	_, err := os.Stat(path)
+	return err == nil
+}
+
+// blockPaths returns the paths of the block files of a stream or Raft group, oldest first.
+func blockPaths(storeDir string) (paths []string) {
+	entries, _ := os.ReadDir(filepath.Join(storeDir, "msgs")) // NATS reports an unreadable directory.
+	var numbers []int
+	for _, entry := range entries {
+		if name, isBlock := strings.CutSuffix(entry.Name(), ".blk"); isBlock {
+			if number, err := strconv.Atoi(name); err == nil {
+				numbers = append(numbers, number)
+			}
+		}
+	}
+	slices.Sort(numbers)
+	for _, number := range numbers {
+		paths = append(paths, filepath.Join(storeDir, "msgs", strconv.Itoa(number)+".blk"))
+	}
+	return paths
+}
+
+// checker holds the state of FindDamage.
+type checker struct {
+	dir     string
+	cluster config.Cluster
+	damage  []Damage
+	// damagedDirs lists the streams and Raft groups that have an entry in damage.
+	damagedDirs []string
+	// snapshotSeqByStreamDir holds the last sequence in the Raft snapshot of each replicated stream, or 0 if the stream
+	// has no snapshot yet.
+	snapshotSeqByStreamDir map[string]uint64
+	file                   bytes.Buffer // the content of the file that is being checked
+}
+
+// report records a damaged file, unless its stream or Raft group already has one. The file must be in a subdirectory of
+// that stream or group.
+func (c *checker) report(path, reason string) {
+	storeDir := filepath.Dir(filepath.Dir(path))
+	if slices.Contains(c.damagedDirs, storeDir) {
+		return
+	}
+	d, streamDir := Damage{Path: path, Reason: reason}, storeDir
+	if isRaftGroup(storeDir) {
+		streamDir, _ = c.streamDirOfGroup(storeDir)
+	}
+	if streamDir != "" {
+		var stream struct{ Metadata map[string]string }
+		readDescription(streamDir, &stream) // Without a description, the name of the stream has to do.
+		d.Stream, d.Queue = filepath.Base(streamDir), stream.Metadata[QueueMetadataKey]
+	}
+	c.damage, c.damagedDirs = append(c.damage, d), append(c.damagedDirs, storeDir)
+}
+
+// streamDirOfGroup returns the directory of the stream to which a Raft group belongs, or "" if there is none.
+func (c *checker) streamDirOfGroup(groupDir string) (streamDir string, isConsumerGroup bool) {
+	var group groupDescription
+	if !readDescription(groupDir, &group) || group.Metadata.Stream == "" {
+		return "", false
+	}
+	return filepath.Join(c.dir, "jetstream", group.Metadata.Account, "streams", group.Metadata.Stream), group.Metadata.Consumer != ""
+}
+
+// read returns the content of a file, which is valid until the next call. A missing permission is an error. Any other
+// failure counts as damage, and the content is then empty.
+func (c *checker) read(path string) ([]byte, error) {
+	c.file.Reset()
+	f, err := os.Open(path)
+	if err == nil {
+		_, err = c.file.ReadFrom(f)
+		err = errors.Join(err, f.Close())
+	}
+	if err != nil && !errors.Is(err, fs.ErrPermission) {
+		c.report(path, err.Error())
+		return nil, nil
+	}
+	return c.file.Bytes(), err
+}
+
+// checkStore checks the directory of a stream or of a Raft group.
+func (c *checker) checkStore(ctx context.Context, storeDir string) error {
+	if exists(filepath.Join(storeDir, "meta.key")) {
+		return nil // The files are encrypted.
+	}
+	if err := c.checkSnapshots(storeDir); err != nil {
+		return err
+	}
+	indexPath := filepath.Join(storeDir, "msgs", "index.db")
+	index := readIndex(indexPath, filepath.Base(storeDir))
+
+	// A power cut can tear any write after syncedSeq, even if later writes have survived.
+	syncedSeq := uint64(math.MaxUint64)
+	if snapshotSeq, isReplicated := c.snapshotSeqByStreamDir[storeDir]; isReplicated && c.cluster.SyncAlways {
+		syncedSeq = snapshotSeq // The server discards the later messages, and stores them again from the Raft log.
+	} else if !c.cluster.Enabled() {
+		syncedSeq = index.lastSeq
+	}
+	scan, err := c.scanBlocks(ctx, storeDir, index, syncedSeq)
+	switch {
+	case err != nil || slices.Contains(c.damagedDirs, storeDir):
+	case !c.cluster.Enabled():
+		if scan.tornPath != "" {
+			c.report(scan.tornPath, reasonIncomplete)
+		}
+	case scan.hasTornWrite || scan.lastSeq < index.lastSeq || scan.indexedCount < index.messageCount:
+		// The server trusts its index. It would not fetch the missing end of the stream from the other nodes, and it
+		// would count missing messages, so that the replicas would look equal.
+		if err = os.Remove(indexPath); errors.Is(err, fs.ErrNotExist) {
+			err = nil
+		}
+	}
+	return err
+}
+
+// The values of Damage.Reason for the content of a file.
+const (
+	reasonChecksum   = "wrong checksum"
+	reasonIncomplete = "incomplete record"
+)
+
+// blockScan summarizes the blocks of a stream or of a Raft group.
+type blockScan struct {
+	lastSeq      uint64 // the highest sequence in any record
+	indexedCount uint64 // the number of messages in the index's range of sequences
+	hasTornWrite bool
+	// tornPath names a block that lacks synced data. It is empty if there is none.
+	tornPath string
+}
+
+// scanBlocks reads all blocks in storeDir. It reports wrong checksums, and synced data that is missing in the middle.
+func (c *checker) scanBlocks(ctx context.Context, storeDir string, index streamState, syncedSeq uint64) (scan blockScan, err error) {
+	for _, path := range blockPaths(storeDir) {
+		block, err := c.read(path)
+		if err = errors.Join(err, ctx.Err()); err != nil {
+			return scan, err
+		}
+		if bytes.HasPrefix(block, []byte(compressedPrefix)) {
+			continue
+		}
+		h := newChecksum(filepath.Base(storeDir) + "-" + strings.TrimSuffix(filepath.Base(path), ".blk"))
+		for part := range blockParts(block, h) {
+			switch {
+			case part.isTorn:
+				if scan.hasTornWrite = true; scan.tornPath == "" && scan.lastSeq < syncedSeq {
+					scan.tornPath = path
+				}
+			case !part.isValid:
+				c.report(path, reasonChecksum)
+				return scan, nil
+			case scan.tornPath != "":
+				c.report(scan.tornPath, reasonIncomplete)
+				return scan, nil
+			default:
+				scan.lastSeq = max(scan.lastSeq, part.seq&^(erasedFlag|tombstoneFlag))
+				if index.firstSeq <= part.seq && part.seq <= index.lastSeq {
+					scan.indexedCount++
+				}
+			}
+		}
+	}
+	return scan, nil
+}
+
+// checkSnapshots checks the snapshots of a Raft group, and notes how far they cover its stream.
+func (c *checker) checkSnapshots(groupDir string) error {
+	var lastSeq uint64
+	for _, path := range snapshotPaths(groupDir) {
+		// A snapshot has a term (8 bytes), an index (8), the length of the peer list (4), that list, and the state.
+		const peersOffset = 20
+		data, err := c.read(path)
+		if err != nil {
+			return err
+		}
+		if len(data) < peersOffset || !hasValidChecksum(data, filepath.Base(groupDir)) {
+			c.report(path, reasonChecksum)
+		} else if offset := peersOffset + int(binary.LittleEndian.Uint32(data[16:])); offset < len(data) {
+			lastSeq = max(lastSeq, decodeStreamState(data[offset:], false).lastSeq)
+		}
+	}
+	if streamDir, isConsumerGroup := c.streamDirOfGroup(groupDir); isRaftGroup(groupDir) && !isConsumerGroup {
+		c.snapshotSeqByStreamDir[streamDir] = max(c.snapshotSeqByStreamDir[streamDir], lastSeq)
+	}
+	return nil
+}
+
+// streamState is the summary of a stream at the start of its index file and of its Raft snapshot.
+type streamState struct{ messageCount, firstSeq, lastSeq uint64 }
+
+// readIndex returns the state in an index file, which may be outdated. The state is zero if the file is missing or
+// invalid. The server then rebuilds the index.
+func readIndex(path, storeName string) streamState {
+	if data, err := os.ReadFile(path); err == nil && hasValidChecksum(data, storeName) {
+		return decodeStreamState(data, true)
+	}
+	return streamState{}
+}
+
+// decodeStreamState decodes a magic number and a version, followed by varints: the number of messages, their size, the
+// first sequence, its timestamp if hasTimestamp is true, and the last sequence.
+func decodeStreamState(data []byte, hasTimestamp bool) (s streamState) {
+	r := bytes.NewReader(data[min(2, len(data)):])
+	next := func() uint64 {
+		value, _ := binary.ReadUvarint(r) // The checksum of the file is valid.
+		return value
+	}
+	s.messageCount, _, s.firstSeq = next(), next(), next()
+	if hasTimestamp {
+		next()
+	}
+	s.lastSeq = next()
+	return s
+}

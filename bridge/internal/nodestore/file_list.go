@@ -1,0 +1,84 @@
+package nodestore
+
+import (
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io/fs"
+	"maps"
+	"os"
+	"path/filepath"
+	"slices"
+	"time"
+
+	"github.com/natstomp/natstomp/bridge/internal/fsync"
+)
+
+const (
+	// fileListPath is the place of the file list in the data directory. The list maps the path of each block and Raft
+	// snapshot to its size, and exists only between a clean stop and the next start. It reveals the damage that no
+	// checksum can: a missing file, and a file that was cut between two records.
+	fileListPath = "jetstream/natstomp-files.json"
+	// maxUnsyncedAge is the age at which a change of a file has certainly been synced.
+	maxUnsyncedAge = time.Minute
+)
+
+// SaveFileList records the files in the data directory dir for FindDamage. Call it after the NATS server has stopped
+// cleanly.
+func SaveFileList(dir string) error {
+	sizeByPath := map[string]int64{}
+	for _, storeDir := range storeDirs(dir) {
+		for _, path := range append(blockPaths(storeDir), snapshotPaths(storeDir)...) {
+			info, err := os.Stat(path)
+			if err == nil && time.Since(info.ModTime()) < maxUnsyncedAge {
+				err = syncFile(path) // A power cut must not leave less than the list promises.
+			}
+			if err != nil {
+				return err
+			}
+			if relativePath, err := filepath.Rel(dir, path); err == nil && info.Size() > 0 {
+				sizeByPath[filepath.ToSlash(relativePath)] = info.Size()
+			}
+		}
+	}
+	data, err := json.Marshal(sizeByPath)
+	if err != nil {
+		return err
+	}
+	return fsync.WriteFile(filepath.Join(dir, fileListPath), data)
+}
+
+func syncFile(path string) error {
+	f, err := os.OpenFile(path, os.O_WRONLY, 0)
+	if err != nil {
+		return err
+	}
+	return errors.Join(f.Sync(), f.Close())
+}
+
+// RemoveFileList removes the result of SaveFileList, if there is one. Call it before the NATS server starts.
+func RemoveFileList(dir string) error {
+	path := filepath.Join(dir, fileListPath)
+	if err := os.Remove(path); errors.Is(err, fs.ErrNotExist) {
+		return nil
+	} else if err != nil {
+		return err
+	}
+	return fsync.SyncDir(filepath.Dir(path))
+}
+
+// checkFileList reports the files that have disappeared or become shorter since a clean stop.
+func (c *checker) checkFileList() {
+	var sizeByPath map[string]int64
+	if data, err := os.ReadFile(filepath.Join(c.dir, fileListPath)); err != nil || json.Unmarshal(data, &sizeByPath) != nil {
+		return // The node has crashed, or is new.
+	}
+	for _, relativePath := range slices.Sorted(maps.Keys(sizeByPath)) {
+		path, want := filepath.Join(c.dir, relativePath), sizeByPath[relativePath]
+		if info, err := os.Stat(path); errors.Is(err, fs.ErrNotExist) {
+			c.report(path, "it is missing")
+		} else if err == nil && info.Size() < want {
+			c.report(path, fmt.Sprintf("it has %d of %d bytes", info.Size(), want))
+		}
+	}
+}

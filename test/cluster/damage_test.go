@@ -1,0 +1,199 @@
+package cluster_test
+
+import (
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/nats-io/nats.go"
+
+	"github.com/natstomp/natstomp/test/poll"
+	"github.com/natstomp/natstomp/test/rig"
+	"github.com/natstomp/natstomp/test/testserver"
+	"github.com/natstomp/natstomp/test/tier"
+)
+
+// ordersCount messages of 10 KB fill two blocks.
+const ordersCount = 1000
+
+func fillOrders(t *testing.T, srv *testserver.Server, count int) {
+	t.Helper()
+	c := rig.Connect(t, srv.TCPAddr)
+	for range count {
+		c.SendFrame(rig.Send("/queue/orders", strings.Repeat("x", 10_000)))
+	}
+	c.SendWithReceipt("DISCONNECT")
+}
+
+// ordersPath returns the path of a file of the queue "orders".
+func ordersPath(srv *testserver.Server, name string) string {
+	return filepath.Join(srv.StoreDir(), "jetstream", "$G", "streams", rig.QueueStream("orders"), name)
+}
+
+// editFiles changes the files that match a pattern, and returns a function that restores them.
+func editFiles(t *testing.T, pattern string, edit func([]byte) []byte) (restore func()) {
+	t.Helper()
+	paths, err := filepath.Glob(pattern)
+	originals := make([][]byte, len(paths))
+	for i, path := range paths {
+		var readErr error
+		originals[i], readErr = os.ReadFile(path)
+		err = errors.Join(err, readErr, os.WriteFile(path, edit(append([]byte{}, originals[i]...)), 0o600))
+	}
+	if err != nil || len(paths) == 0 {
+		t.Fatalf("editing %d files for %s: %v", len(paths), pattern, err)
+	}
+	return func() {
+		for i, path := range paths {
+			if err := os.WriteFile(path, originals[i], 0o600); err != nil {
+				t.Fatal(err)
+			}
+		}
+	}
+}
+
+func cutInHalf(data []byte) []byte { return data[:len(data)/2+1] }
+
+func cutToNothing([]byte) []byte { return nil }
+
+func flipBit(data []byte) []byte {
+	if len(data) > 0 {
+		data[len(data)/2+1] ^= 1
+	}
+	return data
+}
+
+// expectAllOrders makes a node the leader of the queue "orders", and checks that it can read every message.
+func expectAllOrders(t *testing.T, srv *testserver.Server, name string) {
+	t.Helper()
+	waitForCommand(t, srv, "cluster status", true)
+	nc, js := connectNative(t, srv.NATSURL)
+	poll.Until(t, func() error {
+		s, err := js.Stream(t.Context(), rig.QueueStream("orders"))
+		if err != nil {
+			return err
+		}
+		if leader := s.CachedInfo().Cluster.Leader; leader != name {
+			_, err := nc.Request("$JS.API.STREAM.LEADER.STEPDOWN."+rig.QueueStream("orders"),
+				fmt.Appendf(nil, `{"placement":{"preferred":%q}}`, name), nats.DefaultTimeout)
+			return errors.Join(err, fmt.Errorf("the leader is %q", leader))
+		}
+		for seq := uint64(1); seq <= ordersCount && err == nil; seq++ {
+			_, err = s.GetMsg(t.Context(), seq)
+		}
+		return err
+	})
+}
+
+// TestSingleNodeReportsDamage checks that a single node starts with a damaged file, and names the queue.
+func TestSingleNodeReportsDamage(t *testing.T) {
+	tier.Full(t)
+	t.Parallel()
+	srv := testserver.Start(t)
+	rig.Connect(t, srv.TCPAddr).PublishWithReceipt("/queue/orders", strings.Repeat("x", 1000))
+	if err := srv.Stop(); err != nil {
+		t.Fatal(err)
+	}
+	editFiles(t, ordersPath(srv, "msgs/1.blk"), flipBit)
+	restartNodes(t, srv)
+	srv.WaitForLog(t, "1.blk of queue orders is damaged")
+	waitForCommand(t, srv, "status", false, "warning .*1.blk of queue orders is damaged")
+	series := `natstomp_damaged_files{queue="orders",stream="` + rig.QueueStream("orders") + `"}`
+	if got := rig.Metric(t, srv.AdminAddr, series); got != "1" {
+		t.Errorf("%s: got %s, want 1", series, got)
+	}
+}
+
+// TestDamagedNodeRefusesToStart damages the files of a stopped node in several ways, and then follows the advice.
+func TestDamagedNodeRefusesToStart(t *testing.T) {
+	tier.Long(t)
+	t.Parallel()
+	nodes := testserver.StartCluster(t)
+	fillOrders(t, nodes[0], ordersCount)
+	victim := nodes[2]
+	waitForCommand(t, victim, "cluster status", true)
+	if err := victim.Stop(); err != nil {
+		t.Fatal(err)
+	}
+	expectRefusal := func(pattern string, edit func([]byte) []byte, want string) {
+		t.Helper()
+		defer editFiles(t, pattern, edit)()
+		oldLogLength := len(victim.Log())
+		err := victim.Restart()
+		if log := victim.Log()[oldLogLength:]; err == nil || !strings.Contains(log, want) || !strings.Contains(log, "with an empty one") {
+			t.Fatalf("%s: got %s, want a refusal with %q", pattern, log, want)
+		}
+	}
+	raftDir := filepath.Join(victim.StoreDir(), "jetstream", "$SYS", "_js_")
+	for _, edit := range []func([]byte) []byte{flipBit, cutInHalf, cutToNothing} {
+		expectRefusal(ordersPath(victim, "msgs/1.blk"), edit, "1.blk of queue orders is damaged")
+		expectRefusal(ordersPath(victim, "msgs/2.blk"), edit, "2.blk of queue orders is damaged")
+		expectRefusal(filepath.Join(raftDir, "S-*", "snapshots", "*"), edit, "of queue orders is damaged")
+		expectRefusal(filepath.Join(raftDir, "_meta_", "snapshots", "*"), edit, "of the cluster's metadata is damaged")
+	}
+	restartNodes(t, victim)
+	waitForCommand(t, victim, "cluster status", true)
+	victim.Kill()
+	expectRefusal(ordersPath(victim, "msgs/1.blk"), flipBit, "1.blk of queue orders is damaged")
+	expectRefusal(ordersPath(victim, "msgs/1.blk"), cutInHalf, "1.blk of queue orders is damaged")
+	expectRefusal(filepath.Join(raftDir, "S-*", "msgs", "*.blk"), flipBit, "is damaged")
+
+	editFiles(t, ordersPath(victim, "msgs/1.blk"), cutInHalf)
+	if err := os.RemoveAll(filepath.Join(victim.StoreDir(), "jetstream")); err != nil {
+		t.Fatal(err)
+	}
+	restartNodes(t, victim)
+	expectAllOrders(t, victim, "node-3")
+}
+
+// TestClusterRepairsDamage checks the kinds of damage with which a node starts after a crash, because it gets the data
+// from its Raft log or from the other nodes.
+func TestClusterRepairsDamage(t *testing.T) {
+	tier.Long(t)
+	t.Parallel()
+	nodes := testserver.StartCluster(t)
+	victim := nodes[2]
+	// A clean stop saves an index and a Raft snapshot that cover all messages so far.
+	saveSnapshot := func() {
+		waitForCommand(t, victim, "cluster status", true)
+		if err := victim.Stop(); err != nil {
+			t.Fatal(err)
+		}
+		restartNodes(t, victim)
+		waitForCommand(t, victim, "cluster status", true)
+	}
+
+	// A power cut can tear a block although the next one has survived.
+	fillOrders(t, nodes[0], ordersCount/2)
+	saveSnapshot()
+	fillOrders(t, victim, ordersCount/2)
+	poll.Until(t, func() error { _, err := os.Stat(ordersPath(victim, "msgs/2.blk")); return err })
+	victim.Kill()
+	editFiles(t, ordersPath(victim, "msgs/1.blk"), func(data []byte) []byte { return data[:len(data)-25_000] })
+	restartNodes(t, victim)
+	expectAllOrders(t, victim, "node-3")
+
+	raftDir := filepath.Join(victim.StoreDir(), "jetstream", "$SYS", "_js_")
+	for _, c := range []struct {
+		pattern string
+		edit    func([]byte) []byte
+	}{
+		{ordersPath(victim, "msgs/2.blk"), cutInHalf},
+		{ordersPath(victim, "msgs/2.blk"), cutToNothing},
+		{ordersPath(victim, "msgs/index.db"), flipBit},
+		{ordersPath(victim, "meta.inf"), flipBit},
+		{ordersPath(victim, "obs/stomp/meta.inf"), flipBit},
+		{filepath.Join(raftDir, "*", "meta.inf"), cutInHalf},
+		{filepath.Join(raftDir, "*", "msgs", "*.blk"), cutInHalf},
+	} {
+		t.Log(c.pattern)
+		saveSnapshot()
+		victim.Kill()
+		editFiles(t, c.pattern, c.edit)
+		restartNodes(t, victim)
+		expectAllOrders(t, victim, "node-3")
+	}
+}

@@ -45,8 +45,8 @@ type Config struct {
 	// ExpiryCheckInterval is how often the Bridge checks for expired queues, and for queues that exceed their length
 	// limit in bytes. The default is 1 s.
 	ExpiryCheckInterval time.Duration
-	// DurableCheckInterval is how often the Bridge polls the stream of durable subscriptions for subscriptions that
-	// native clients have deleted. The default is 10 s.
+	// DurableCheckInterval is how often the Bridge deletes the acked messages of durable subscriptions, and looks for
+	// subscriptions that native clients have deleted. The default is 5 s.
 	DurableCheckInterval time.Duration
 	// UserShare is the fraction of QueueConfig.MaxQueues and StoreConfig.MaxDurables that one owner may use (see
 	// package share). Both 0 (the default) and 1 disable this limit.

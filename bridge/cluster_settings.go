@@ -53,7 +53,7 @@ func (b *Bridge) applySettings(info *jetstream.StreamInfo, cfg *jetstream.Stream
 		if s.name == cfg.Name && cfg.Metadata[createdByNatstompMetadataKey] != "" {
 			desired := s.limits()
 			cfg.MaxBytes, cfg.MaxAge, cfg.Duplicates = desired.MaxBytes, desired.MaxAge, desired.Duplicates
-			cfg.MaxMsgsPerSubject = desired.MaxMsgsPerSubject
+			cfg.MaxMsgsPerSubject, cfg.Retention = desired.MaxMsgsPerSubject, desired.Retention
 		}
 	}
 }

@@ -16,13 +16,14 @@ import (
 )
 
 // defaultDurableCheckInterval is the default of Config.DurableCheckInterval.
-const defaultDurableCheckInterval = 10 * time.Second
+const defaultDurableCheckInterval = 5 * time.Second
 
-// newBacklogTrimmer returns the Trimmer that keeps the DURABLE_TOPICS stream within StoreConfig.MaxBytes.
+// newBacklogTrimmer returns the Trimmer that deletes the messages of the DURABLE_TOPICS stream.
 func (b *Bridge) newBacklogTrimmer() *backlog.Trimmer {
 	return backlog.New(backlog.Config{
 		Stream: durableTopicsStreamName, Broker: b.cfg.Broker, Client: b.Streams, Logger: b.log, Warnings: b.Warnings, PublishTimeout: b.cfg.PublishTimeout,
-		IsOwnStream: func(cfg *jetstream.StreamConfig) bool { return cfg.Metadata[createdByNatstompMetadataKey] != "" },
+		SweepInterval: b.cfg.DurableCheckInterval,
+		IsOwnStream:   func(cfg *jetstream.StreamConfig) bool { return cfg.Metadata[createdByNatstompMetadataKey] != "" },
 		Owner: func(info *jetstream.ConsumerInfo) string {
 			if owner := info.Config.Metadata[share.OwnerMetadataKey]; owner != "" {
 				return fmt.Sprintf("user %q", owner)
@@ -40,7 +41,6 @@ func (b *Bridge) newDurableManager() *durable.Manager {
 		AfterDelete: func(streamName string) {
 			if streamName == durableTopicsStreamName {
 				b.storedTopics.schedulePruneSubjects()
-				b.storedTopics.trimmer.ScheduleSweep()
 			}
 		},
 	})
@@ -75,9 +75,14 @@ func (t *storedTopics) ensureSubjects(filters []string, filtersChanged bool, own
 	return err
 }
 
-// enableTrimming reconfigures a DURABLE_TOPICS stream on an external server that would delete its oldest messages.
-func (t *storedTopics) enableTrimming(ctx context.Context) {
-	err := t.b.locker.Do(ctx, "topics", func() error {
+// PauseTrimming stops this node from deleting the messages of durable subscriptions until resume is called. It blocks
+// until a running deletion has ended.
+func (b *Bridge) PauseTrimming() (resume func()) { return b.storedTopics.trimmer.Pause() }
+
+// enableTrimming reconfigures a shared DURABLE_TOPICS stream in which JetStream itself would delete messages.
+func (t *storedTopics) enableTrimming(ctx context.Context) error {
+	defer t.trimmer.Wake()
+	return t.b.locker.Do(ctx, topicsLockName, func() error {
 		info, err := t.b.Streams.StreamInfo(ctx, durableTopicsStreamName)
 		if err == nil && !backlog.IsConfigured(&info.Config) {
 			backlog.Configure(&info.Config)
@@ -85,10 +90,6 @@ func (t *storedTopics) enableTrimming(ctx context.Context) {
 		}
 		return err
 	})
-	if err != nil {
-		t.b.log.Warn("failed to update stream; when it is full, all durable subscriptions lose their oldest messages", "stream", durableTopicsStreamName, "err", err)
-	}
-	t.trimmer.Wake()
 }
 
 // watchDeletedDurables polls the DURABLE_TOPICS stream until the bridge stops. If a native client may have deleted a

@@ -125,7 +125,7 @@ func streamNeedsUpdate(current, desired jetstream.StreamConfig) bool {
 	return !slices.Equal(current.Subjects, desired.Subjects) || current.MaxBytes != desired.MaxBytes || current.MaxAge != desired.MaxAge ||
 		current.Duplicates != desired.Duplicates || current.Discard != desired.Discard || current.AllowMsgTTL != desired.AllowMsgTTL ||
 		current.AllowAtomicPublish != desired.AllowAtomicPublish || current.AllowDirect != desired.AllowDirect ||
-		current.AllowBatchPublish != desired.AllowBatchPublish || maxLengthDiffers(current, desired) ||
+		current.AllowBatchPublish != desired.AllowBatchPublish || current.Retention != desired.Retention || maxLengthDiffers(current, desired) ||
 		current.Metadata[channelMetadataKey] != desired.Metadata[channelMetadataKey] || current.Metadata[expiryMetadataKey] != desired.Metadata[expiryMetadataKey]
 }
 

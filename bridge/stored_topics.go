@@ -55,7 +55,7 @@ type storedTopics struct {
 	indexReloadSemaphore   chan struct{}            // capacity 1; serializes reloadSubjectIndex
 	topicsChangedSub       *nats.Subscription
 	lastDurableStreamInfo  atomic.Pointer[jetstream.StreamInfo] // durableTopicsStream's state when watchDeletedDurables last polled it
-	trimmer                *backlog.Trimmer                     // enforces the size limit of durableTopicsStream
+	trimmer                *backlog.Trimmer                     // deletes the messages of durableTopicsStream
 	nativeRequests         *native.Watcher
 	subjectTurns           share.Turns // keeps one user from filling the line for updateSubjects
 
@@ -69,11 +69,11 @@ func newStoredTopics(b *Bridge) *storedTopics {
 		b: b,
 		configuredTopicsStream: topicStream{
 			b: b, name: topicsStreamName, description: "natstomp destinations.stored_topics",
-			permanentSubject: "_natstomp.topics", retention: jetstream.LimitsPolicy, hasDynamicSubjects: true,
+			permanentSubject: "_natstomp.topics", hasDynamicSubjects: true,
 		},
 		durableTopicsStream: topicStream{
 			b: b, name: durableTopicsStreamName, description: "natstomp topics with durable subscriptions",
-			permanentSubject: "_natstomp.durable_topics", retention: jetstream.InterestPolicy, hasDynamicSubjects: true,
+			permanentSubject: "_natstomp.durable_topics", hasDynamicSubjects: true,
 		},
 		trimmer:              b.newBacklogTrimmer(),
 		indexReloadSemaphore: make(chan struct{}, 1), nativeRequests: native.NewWatcher(b.cfg.Broker, b.Warnings),

@@ -56,8 +56,7 @@ type topicStream struct {
 	name               string
 	description        string
 	permanentSubject   string // a subject that the stream has even if it stores no other subjects
-	retention          jetstream.RetentionPolicy
-	hasDynamicSubjects bool // subjects are added and removed at run time; see storedTopics
+	hasDynamicSubjects bool   // subjects are added and removed at run time; see storedTopics
 }
 
 // streamForReplay returns the stream from which the route's messages can be replayed. It creates the stream if
@@ -149,7 +148,7 @@ func (s *topicStream) open() (*stream.Stream, error) {
 func (s *topicStream) limits() jetstream.StreamConfig {
 	c := s.b.baseStreamConfig(s.name, s.b.cfg.Store.MaxBytes, s.b.cfg.Store.MaxAge)
 	c.Description, c.Metadata = s.description, map[string]string{createdByNatstompMetadataKey: "1"}
-	c.Retention, c.Discard = s.retention, jetstream.DiscardOld
+	c.Retention, c.Discard = jetstream.LimitsPolicy, jetstream.DiscardOld
 	if s.name == durableTopicsStreamName {
 		backlog.Configure(&c)
 	} else {
@@ -186,7 +185,7 @@ func (s *topicStream) adoptExistingStream(ctx context.Context, desiredConfig jet
 		// Other nodes may share the stream, so do not overwrite its limits here.
 		err := s.b.enableStreamFeatures(ctx, currentConfig, desiredConfig.Subjects...)
 		if err == nil && s.name == durableTopicsStreamName && !backlog.IsConfigured(&currentConfig) {
-			s.b.storedTopics.enableTrimming(ctx)
+			err = s.b.storedTopics.enableTrimming(ctx)
 		}
 		return err
 	case !streamNeedsUpdate(currentConfig, desiredConfig):

@@ -6,124 +6,118 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"strconv"
-	"strings"
+	"time"
 
-	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
 
-	"github.com/natstomp/natstomp/bridge/message"
+	"github.com/natstomp/natstomp/bridge/broker"
 	"github.com/natstomp/natstomp/bridge/stream"
+	"github.com/natstomp/natstomp/router"
+)
+
+// recentAckAge is how old the last ack of a busy subscription can be.
+const recentAckAge = 250 * time.Millisecond
+
+// errListChanged means that a list of consumers may be incomplete or outdated.
+var errListChanged = errors.New("the list has changed, or the servers disagree about it")
+
+// activity says how likely a subscription is to have requeued messages. A purge makes JetStream forget that messages
+// were requeued, in every consumer whose filter overlaps the purge. They then return only after the ack wait, behind
+// newer messages. JetStream does not report which unacked messages are requeued.
+type activity int
+
+const (
+	settled activity = iota // no message is unacked, so none is requeued
+	busy                    // a client is acking messages, and would soon receive any requeued ones
+	waiting                 // the clients are slow, or have disconnected and requeued their messages
 )
 
 // subscription is the state of one consumer of the stream.
 type subscription struct {
 	name, owner string
 	filters     []string
-	// The subscription needs no message up to the sequence floor, and has received all messages up to deliveredSeq.
-	floor, deliveredSeq            uint64
-	unackedCount, undeliveredCount int64
-	deliveryCount                  uint64 // JetStream's consumer sequence of the latest delivery
+	floor       uint64 // the subscription needs no message up to this sequence
+	hasBacklog  bool   // can be false for a moment after a message was stored
+	activity    activity
 }
 
 func (t *Trimmer) newSubscription(info *jetstream.ConsumerInfo) subscription {
 	s := subscription{
-		name: info.Name, owner: t.cfg.Owner(info), filters: info.Config.FilterSubjects, floor: info.AckFloor.Stream,
-		deliveredSeq: info.Delivered.Stream, unackedCount: int64(info.NumAckPending), undeliveredCount: int64(info.NumPending),
-		deliveryCount: info.Delivered.Consumer,
+		name: info.Name, owner: t.cfg.Owner(info), filters: info.Config.FilterSubjects, floor: stream.AckFloor(info),
+		hasBacklog: info.NumAckPending > 0 || info.NumPending > 0,
 	}
 	if len(s.filters) == 0 {
 		s.filters = []string{cmp.Or(info.Config.FilterSubject, ">")}
 	}
-	if s.unackedCount == 0 {
-		s.floor = s.deliveredSeq
+	switch ackedAt := info.AckFloor.Last; {
+	case info.NumAckPending == 0:
+	case ackedAt != nil && info.TimeStamp.Sub(*ackedAt) < recentAckAge:
+		s.activity = busy
+	default:
+		s.activity = waiting
 	}
 	return s
 }
 
-// listSubscriptions returns the stream's consumers, sorted by name. It omits the consumers that Trimmers use to read
-// the stream. The list must be complete, because a purge could otherwise remove the messages of an unlisted consumer.
-func (t *Trimmer) listSubscriptions() (subs []subscription, err error) {
-	err = t.withStream(func(ctx context.Context, s jetstream.Stream) error {
-		isListed := make(map[string]bool)
-		infos := s.ListConsumers(ctx)
-		for info := range infos.Info() {
-			if !isListed[info.Name] && !strings.HasPrefix(info.Name, readerPrefix) {
-				subs = append(subs, t.newSubscription(info))
-			}
-			isListed[info.Name] = true
-		}
-		// The list lacks a consumer if its server did not respond in time, or if the list changed between two pages.
-		var unlistedNames []string
-		names := s.ConsumerNames(ctx)
-		for name := range names.Name() {
-			if !isListed[name] && !strings.HasPrefix(name, readerPrefix) {
-				unlistedNames = append(unlistedNames, name)
-			}
-		}
-		for _, name := range unlistedNames {
-			if sub, err := t.fetchSubscription(name); err == nil {
-				subs = append(subs, sub)
-			} else if !errors.Is(err, jetstream.ErrConsumerNotFound) {
-				return err
-			}
-		}
-		return errors.Join(infos.Err(), names.Err())
-	})
-	if err != nil {
-		return nil, fmt.Errorf("listing consumers: %w", err)
+func (s *subscription) overlaps(filter string) bool {
+	return slices.ContainsFunc(s.filters, func(f string) bool { return router.Overlap(f, filter) })
+}
+
+// listSubscriptions returns every consumer that exists throughout the call, or an error. A purge would delete the
+// messages of an unlisted consumer.
+func (t *Trimmer) listSubscriptions(ctx context.Context, s jetstream.Stream) (subs []subscription, _ error) {
+	ctx, cancel := context.WithTimeout(ctx, stream.APITimeout)
+	defer cancel()
+	// This list lacks the name of a consumer that has no leader, and can skip one if it changes between two pages.
+	infos, lister := make(map[string]*jetstream.ConsumerInfo), s.ListConsumers(ctx)
+	for info := range lister.Info() {
+		infos[info.Name] = info
 	}
-	slices.SortFunc(subs, func(a, b subscription) int { return cmp.Compare(a.name, b.name) })
+	names, err := t.listConsumerNames(ctx)
+	if err = errors.Join(lister.Err(), err); err != nil {
+		return nil, err
+	}
+	// The names come from the leader of the cluster, which may not know yet that it has been replaced. The leader of
+	// the stream has its own count.
+	if s.CachedInfo().Config.Replicas > 1 {
+		if info, err := t.cfg.Client.StreamInfo(ctx, t.cfg.Stream); err != nil || info.State.Consumers > len(names) {
+			return nil, cmp.Or(err, errListChanged)
+		}
+	}
+	for _, name := range names {
+		if infos[name] == nil {
+			// "Not found" is an error too, because a server that is starting says that of an existing consumer.
+			c, err := t.cfg.Broker.JS.Consumer(ctx, t.cfg.Stream, name)
+			if err != nil {
+				return nil, fmt.Errorf("reading consumer %s: %w", name, err)
+			}
+			infos[name] = c.CachedInfo()
+		}
+		subs = append(subs, t.newSubscription(infos[name]))
+	}
 	return subs, nil
 }
 
-func (t *Trimmer) fetchSubscription(name string) (subscription, error) {
-	ctx, cancel := t.cfg.Client.WithTimeout(stream.APITimeout)
-	defer cancel()
-	c, err := t.cfg.Broker.JS.Consumer(ctx, t.cfg.Stream, name)
-	if err != nil {
-		return subscription{}, err
-	}
-	return t.newSubscription(c.CachedInfo()), nil
-}
-
-// pull requests messages from a consumer without waiting for new ones, and calls f with each message and its stream
-// sequence. It returns the number of messages.
-func (t *Trimmer) pull(consumer string, maxMessages, maxBytes int, f func(m *nats.Msg, seq uint64)) (int, error) {
-	ctx, cancel := t.cfg.Client.WithTimeout(stream.APITimeout)
-	defer cancel()
-	nc := t.cfg.Broker.ControlConn
-	inbox, err := nc.SubscribeSync(nc.NewInbox())
-	if err != nil {
-		return 0, err
-	}
-	defer func() { _ = inbox.Unsubscribe() }() // Unsubscribe fails only if the connection is closed.
-	request := fmt.Appendf(nil, `{"no_wait":true,"batch":%d,"max_bytes":%d}`, maxMessages, maxBytes)
-	if err := nc.PublishRequest(t.cfg.Client.APIPrefix+"CONSUMER.MSG.NEXT."+t.cfg.Stream+"."+consumer, inbox.Subject, request); err != nil {
-		return 0, err
-	}
-	count := 0
-	for count < maxMessages && maxBytes > 0 {
-		m, err := inbox.NextMsgWithContext(ctx)
-		if err != nil {
-			return count, fmt.Errorf("reading from consumer %s: %w", consumer, err)
+// listConsumerNames returns the sorted names of the stream's consumers. The pages overlap, so that the deletion of a
+// consumer between two pages cannot hide another consumer.
+func (t *Trimmer) listConsumerNames(ctx context.Context) (names []string, _ error) {
+	const overlap = 64
+	for offset := 0; ; {
+		var page struct {
+			broker.APIResponse
+			Total int      `json:"total"`
+			Names []string `json:"consumers"`
 		}
-		if info, ok := message.ParseAckSubject(m.Reply); ok {
-			count, maxBytes = count+1, maxBytes-m.Size()
-			f(m, info.Sequence)
-			continue
+		if err := t.cfg.Broker.CallAPI(ctx, "CONSUMER.NAMES."+t.cfg.Stream, map[string]any{"offset": offset}, &page); err != nil {
+			return nil, err
 		}
-		// A status ends the pull. In a cluster the status can overtake messages, so wait for every message that the
-		// server has sent.
-		unsentCount, err := strconv.Atoi(m.Header.Get("Nats-Pending-Messages"))
-		switch status := m.Header.Get("Status"); {
-		case err == nil:
-			maxMessages -= unsentCount
-		case status == "404" || status == "408": // The consumer has no more messages.
-			return count, nil
-		default:
-			return count, fmt.Errorf("reading from consumer %s: status %s %s", consumer, status, m.Header.Get("Description"))
+		if offset > 0 && (len(page.Names) == 0 || page.Names[0] > slices.Max(names)) {
+			return nil, errListChanged
 		}
+		if names = append(names, page.Names...); offset+len(page.Names) >= page.Total {
+			slices.Sort(names)
+			return slices.Compact(names), nil
+		}
+		offset += max(len(page.Names)-overlap, 1)
 	}
-	return count, nil
 }

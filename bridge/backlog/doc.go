@@ -1,24 +1,26 @@
-// Package backlog keeps the stream of durable topics within store.max_bytes, at the expense of the users who fill it.
+// Package backlog deletes the messages of durable subscriptions: those that are acked, and those that exceed
+// store.max_bytes.
 //
-// A subscription's backlog is the stored messages that it has not acked. JetStream can only make room by deleting the
-// oldest messages of a stream, whoever needs them. The stream is therefore configured never to delete a message, and
-// is larger than store.max_bytes by a reserve (see [Configure]). A [Trimmer] makes room while the reserve takes the new
-// messages:
+// The stream has limits retention. With interest retention, each replica would decide for itself whether a consumer
+// needs a message, and a replica that learns of a consumer late would lose that consumer's messages.
+//
+// A [Trimmer] therefore works in rounds. A round lists the consumers (consumer.go), and purges each subject up to the
+// lowest ack floor of the consumers that read it (sweep.go). Acked messages above an unacked one stay.
+//
+// JetStream can only make room by deleting the oldest messages of a stream, whoever needs them. The stream is therefore
+// configured to reject messages instead, and is larger than store.max_bytes by a reserve (see [Configure]). The Trimmer
+// makes room while the reserve takes the new messages:
 //
 //  1. It polls the size of the stream, more often as the stream fills up (trimmer.go).
-//  2. JetStream reports a backlog only in messages, not in bytes. Once the stream is half full, the Trimmer reads the
-//     headers of the stored messages and records their sizes in a ledger (ledger.go).
-//  3. When the stream is over its limit, the Trimmer repeatedly selects the oldest messages of the owner with the
-//     largest backlog, until they make enough room (plan.go).
-//  4. It deletes the selected messages that no other subscription needs (drop.go). It acks the rest on behalf of the
-//     owner's subscriptions, so that the messages stay for the others (advance.go).
+//  2. When the stream is over its limit, it deletes the acked messages.
+//  3. If that is not enough, it estimates the backlog of each owner. It treats the oldest messages of the largest
+//     backlog as acked by that owner, and deletes those that no other owner needs (drop.go).
 //
 // If publishers are faster than these steps, the Trimmer slows down those that send the most (throttle.go).
 //
-// [Purge] uses the acks of step 4 to discard the whole backlog of one subscription for an operator (purge.go).
+// Each node runs its own Trimmer without coordination, because deleting a message twice has no effect.
 //
-// Each node runs its own Trimmer without coordination. Nodes that see the same state select the same messages, and
-// dropping a message twice has no effect.
+// [Purge] discards the whole backlog of one subscription for an operator (purge.go).
 //
 // This package is not a supported API and may change in any release.
 package backlog

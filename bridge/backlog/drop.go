@@ -1,175 +1,281 @@
 package backlog
 
 import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
 	"fmt"
-	"math"
+	"maps"
+	"math/rand/v2"
 	"slices"
-	"strings"
-	"sync"
+	"strconv"
 	"time"
 
 	"github.com/nats-io/nats.go"
 
-	"github.com/natstomp/natstomp/bridge/broker"
 	"github.com/natstomp/natstomp/bridge/stream"
-	"github.com/natstomp/natstomp/router"
+	"github.com/natstomp/natstomp/bridge/warning"
 )
 
 const (
-	// maxPurgeMessages and maxPurgeBytes are the approximate size of one purge. The stream stores no messages while it
-	// is being purged, so a long purge would delay all publishers.
-	maxPurgeMessages, maxPurgeBytes = 10_000, 16 << 20
-	// deleteBatchSize is the number of messages that deleteUnneeded examines at a time. If at least minPurgeMessages of
-	// them share a subject, it purges that subject. It deletes the other messages one by one.
-	deleteBatchSize, minPurgeMessages = 512, 16
+	// Each backlog is sampled minSamples times, or more often while the estimates do not explain the stream's size.
+	// Sampling stops after samplingTimeout, because users choose the number of subscriptions and the message sizes.
+	minSamples, samplingTimeout = 12, time.Second
+	// responseOverheadBytes is about how much larger the response to a direct get is than the stored message.
+	responseOverheadBytes = 128
 )
 
-// dropper carries out one plan.
-type dropper struct {
-	*Trimmer
-	subs []subscription
-	// cutsBySub maps the name of each subscription that loses messages to the cut that applies to it. If several cuts
-	// apply, it holds the one that ends at the highest sequence.
-	cutsBySub       map[string]*cut
-	advanceDeadline time.Time
-	// storedSeqsByPage is the cache of isStored.
-	storedSeqsByPage map[uint64][]uint64
+// position names the stored messages that match a subject filter and come after a sequence.
+type position struct {
+	filter string
+	seq    uint64
 }
 
-// drop drops the messages that p selects. It first deletes the messages that no other subscription can need. This step
-// frees most of the space, and its cost does not depend on the number of subscriptions.
-func (t *Trimmer) drop(p *plan) error {
-	d := dropper{Trimmer: t, subs: p.subs, cutsBySub: make(map[string]*cut), storedSeqsByPage: make(map[uint64][]uint64)}
-	for i := range p.cuts {
-		c := &p.cuts[i]
-		for _, s := range p.subs {
-			if s.owner == c.owner && slices.Contains(s.filters, c.filter) && c.lastSeq() > d.floorAfterDrop(&s) {
-				d.cutsBySub[s.name] = c
-			}
-		}
+// probe is what JetStream reports about a position. It is the zero value if there are no such messages.
+type probe struct {
+	count, firstSize int64
+	firstSeq         uint64
+}
+
+// holding is the messages that the stream keeps for the subscriptions of one owner with the same filter. It includes
+// the acked messages after an unacked one, because they cannot be deleted either.
+type holding struct {
+	position
+	count int64
+	sizes *sizeSample
+}
+
+// sizeSample estimates the average size of the messages after a position.
+type sizeSample struct {
+	position
+	lastSeq    uint64 // the end of the range from which samples are taken
+	sizesBySeq map[uint64]int64
+	totalBytes int64
+}
+
+func (s *sizeSample) average() int64 { return s.totalBytes / int64(max(len(s.sizesBySeq), 1)) }
+
+// ownerBacklog is the backlog of all subscriptions of one owner.
+type ownerBacklog struct {
+	owner    string
+	holdings map[string]*holding // by filter
+}
+
+func (b *ownerBacklog) bytes() (sum int64) {
+	for _, h := range b.holdings {
+		sum += h.count * h.sizes.average()
 	}
-	// A wildcard cannot be purged if another subscription needs any of its subjects. Such cuts are in the range of
-	// sequences after mixedSeq and up to lastMixedSeq.
-	mixedSeq, lastMixedSeq := uint64(math.MaxUint64), uint64(0)
-	for _, c := range p.cuts {
-		maxSeq := d.purgeableSeq(c.filter)
-		if err := d.purgeInSteps(&c, maxSeq); err != nil {
-			return err
-		}
-		if maxSeq < c.lastSeq() && hasWildcard(c.filter) {
-			mixedSeq, lastMixedSeq = min(mixedSeq, c.segments[0].firstSeq-1), max(lastMixedSeq, c.lastSeq())
-		}
-	}
-	if err := t.readHeaders(mixedSeq, lastMixedSeq, deleteBatchSize, d.deleteUnneeded); err != nil {
+	return sum
+}
+
+// dropper makes room in a stream that is full of messages that subscriptions need.
+type dropper struct {
+	*round
+	probes map[position]probe // many owners can have the same backlog
+}
+
+// dropOldest drops the oldest messages of the largest backlog. If other owners need these messages too, it repeats that
+// until some message is deleted.
+func (r *round) dropOldest() error {
+	if _, err := r.applyCuts(); err != nil { // Other owners may have acked messages that were dropped earlier.
 		return err
 	}
-	return d.advanceSubscriptions()
-}
-
-// floorAfterDrop returns the floor that s will have after the planned messages are dropped. The subscription will then
-// need only messages with a higher sequence.
-func (d *dropper) floorAfterDrop(s *subscription) uint64 {
-	if c := d.cutsBySub[s.name]; c != nil {
-		return c.lastSeq()
+	m, err := r.measure()
+	if err != nil || !m.isFull() {
+		return err
 	}
-	return s.floor
-}
-
-// purgeableSeq returns the sequence up to which no subscription needs the messages that match filter.
-func (d *dropper) purgeableSeq(filter string) uint64 {
-	seq := uint64(math.MaxUint64)
-	for i := range d.subs {
-		if s := &d.subs[i]; slices.ContainsFunc(s.filters, func(f string) bool { return router.Overlap(f, filter) }) {
-			seq = min(seq, d.floorAfterDrop(s))
+	d := dropper{round: r, probes: make(map[position]probe)}
+	backlogs, err := d.estimateBacklogs(m)
+	for err == nil && len(backlogs) > 0 {
+		slices.SortFunc(backlogs, func(a, b *ownerBacklog) int {
+			return cmp.Or(cmp.Compare(b.bytes(), a.bytes()), cmp.Compare(a.owner, b.owner))
+		})
+		largest, bytes, nextBytes := backlogs[0], backlogs[0].bytes(), int64(0)
+		if len(backlogs) > 1 {
+			nextBytes = backlogs[1].bytes()
 		}
-	}
-	return seq
-}
-
-// purgeInSteps deletes the messages that c selects, up to and including the sequence maxSeq. It sends several small
-// purge requests, because one large request would delay the publishers.
-func (d *dropper) purgeInSteps(c *cut, maxSeq uint64) error {
-	if maxSeq < c.segments[0].firstSeq {
-		return nil
-	}
-	for _, seq := range purgeSteps(c.segments) {
-		if err := d.purge(c.filter, min(seq, maxSeq)); err != nil || seq >= maxSeq {
+		// The estimate may be too low, so leave at least half of the backlog for the next round to judge.
+		cutSeq, err := d.findCut(largest, min(m.bytes-m.target, bytes/2, max(bytes-nextBytes, bytes/10)))
+		if err != nil || cutSeq == 0 {
+			return cmp.Or(err, errNoRoomMade)
+		}
+		if latest, err := r.measure(); err != nil || !latest.isFull() || latest.bytes < m.bytes-m.slack()/2 {
+			return err // Another node has made room, so the estimates are outdated.
+		}
+		if count, err := d.cut(largest, cutSeq); err != nil || count > 0 {
 			return err
 		}
 	}
-	return nil
+	return cmp.Or(err, errNoRoomMade)
 }
 
-// purgeSteps divides segments into purges of moderate size, and returns the last sequence of each.
-func purgeSteps(segments []segment) (lastSeqs []uint64) {
-	var count, bytes int64
-	for i, s := range segments {
-		count, bytes = count+s.count, bytes+s.bytes
-		stepCount := uint64(max(count/maxPurgeMessages, bytes/maxPurgeBytes))
-		if stepCount == 0 && i < len(segments)-1 {
+// applyCuts raises the floors of the subscriptions that have lost messages, and deletes what has become unneeded. The
+// consumers are not changed, so they can still deliver the messages that stay for other owners.
+func (r *round) applyCuts() (uint64, error) {
+	cutSeqs := make(map[string]uint64)
+	for i := range r.subs {
+		if s, seq := &r.subs[i], r.history.cutSeqs[r.subs[i].name]; seq > 0 && seq >= s.floor {
+			s.floor, s.activity, cutSeqs[s.name] = seq, settled, seq
+		}
+	}
+	r.history.cutSeqs = cutSeqs
+	count, err := r.sweep(waiting)
+	r.droppedCount.Add(count)
+	return count, err
+}
+
+// cut drops the messages of b up to seq, and returns the number of deleted messages.
+func (d *dropper) cut(b *ownerBacklog, seq uint64) (uint64, error) {
+	d.lastDropAt[b.owner] = time.Now()
+	d.cfg.Warnings.Raise(warning.DurableStoreFull, b.owner, fmt.Sprintf(
+		"the messages of durable subscriptions reached store.max_bytes; the largest backlog (about %d KiB) lost its oldest messages, and belongs to %s; "+
+			"consume or delete that backlog, or raise the limit", b.bytes()>>10, b.owner))
+	for _, h := range b.holdings {
+		h.seq = max(h.seq, seq)
+		p, err := d.probe(h.position)
+		if h.count = p.count; err != nil {
+			return 0, err
+		}
+	}
+	for _, s := range d.subs {
+		if s.owner == b.owner {
+			d.history.cutSeqs[s.name] = max(d.history.cutSeqs[s.name], seq)
+		}
+	}
+	return d.applyCuts()
+}
+
+// estimateBacklogs returns the backlog of each owner. It returns none if they are too small to explain the size of the
+// stream, unless the stream is running out of its reserve.
+func (d *dropper) estimateBacklogs(m measurement) ([]*ownerBacklog, error) {
+	byOwner := make(map[string]*ownerBacklog)
+	for _, s := range d.subs {
+		if !s.hasBacklog {
 			continue
 		}
-		for step := uint64(1); step < stepCount; step++ {
-			lastSeqs = append(lastSeqs, s.firstSeq+(s.lastSeq-s.firstSeq)/stepCount*step)
+		if byOwner[s.owner] == nil {
+			byOwner[s.owner] = &ownerBacklog{s.owner, make(map[string]*holding)}
 		}
-		lastSeqs, count, bytes = append(lastSeqs, s.lastSeq), 0, 0
-	}
-	return lastSeqs
-}
-
-// deleteUnneeded deletes each of the given messages if no subscription needs it once the plan is carried out.
-func (d *dropper) deleteUnneeded(batch []storedMessage) error {
-	seqsBySubject := make(map[string][]uint64)
-	for _, m := range batch {
-		seqsBySubject[m.subject] = append(seqsBySubject[m.subject], m.seq)
-	}
-	var deletions sync.WaitGroup
-	defer deletions.Wait()
-	for subject, seqs := range seqsBySubject {
-		maxSeq := d.purgeableSeq(subject)
-		seqs = slices.DeleteFunc(seqs, func(seq uint64) bool { return seq > maxSeq })
-		if len(seqs) >= minPurgeMessages && !hasWildcard(subject) {
-			if err := d.purge(subject, seqs[len(seqs)-1]); err != nil {
-				return err
+		for _, filter := range s.filters {
+			if h := byOwner[s.owner].holdings[filter]; h == nil || s.floor < h.seq {
+				byOwner[s.owner].holdings[filter] = &holding{position: position{filter, s.floor}}
 			}
-			continue
-		}
-		for _, seq := range seqs {
-			deletions.Go(func() {
-				// A message that cannot be deleted is already gone, or is acked by advanceSubscriptions.
-				if d.deleteMessage(seq) == nil {
-					d.droppedCount.Add(1)
-				}
-			})
 		}
 	}
-	return nil
+	samples := make(map[position]*sizeSample)
+	for _, b := range byOwner {
+		for _, h := range b.holdings {
+			p, err := d.probe(h.position)
+			if err != nil {
+				return nil, err
+			}
+			if samples[h.position] == nil {
+				start := position{h.filter, cmp.Or(p.firstSeq, d.lastSeq)}
+				samples[h.position] = &sizeSample{start, d.lastSeq, map[uint64]int64{p.firstSeq: p.firstSize}, p.firstSize}
+			}
+			h.count, h.sizes = p.count, samples[h.position]
+		}
+	}
+	isExplained := false
+	for i, deadline := 0, time.Now().Add(samplingTimeout); (i < minSamples || !isExplained) && time.Now().Before(deadline); i++ {
+		var sum int64
+		for start, s := range samples {
+			if err := d.addSample(s); err != nil {
+				return nil, err
+			}
+			sum += d.probes[start].count * s.average()
+		}
+		isExplained = sum >= m.bytes/2
+	}
+	if !isExplained && m.bytes <= m.throttle {
+		return nil, nil
+	}
+	return slices.Collect(maps.Values(byOwner)), nil
 }
 
-// deleteMessage deletes one message without overwriting its data.
-func (d *dropper) deleteMessage(seq uint64) error {
-	ctx, cancel := d.cfg.Client.WithTimeout(stream.APITimeout)
-	defer cancel()
-	request := map[string]any{"seq": seq, "no_erase": true}
-	return d.cfg.Broker.CallAPI(ctx, "STREAM.MSG.DELETE."+d.cfg.Stream, request, &broker.APIResponse{})
+// addSample reads the message after a random sequence. If that gives no new sample, the sequence was probably in a long
+// gap between the filter's messages, and later samples are taken before it.
+func (d *dropper) addSample(s *sizeSample) error {
+	if s.lastSeq <= s.seq {
+		s.lastSeq = d.lastSeq
+		return nil
+	}
+	seq := s.seq + rand.N(s.lastSeq-s.seq)
+	p, err := d.probe(position{s.filter, seq})
+	if _, isKnown := s.sizesBySeq[p.firstSeq]; isKnown || p.count == 0 {
+		s.lastSeq = seq
+	} else {
+		s.sizesBySeq[p.firstSeq], s.totalBytes = p.firstSize, s.totalBytes+p.firstSize
+	}
+	return err
 }
 
-// purge deletes the messages up to seq that match filter.
-func (d *dropper) purge(filter string, seq uint64) error {
-	ctx, cancel := d.cfg.Client.WithTimeout(stream.APITimeout)
+// findCut returns a sequence up to which b has at least one message, and about wantedBytes. It returns 0 if b has no
+// message that may be deleted.
+func (d *dropper) findCut(b *ownerBacklog, wantedBytes int64) (uint64, error) {
+	low, high := d.lastSeq+1, d.lastSeq
+	for _, h := range b.holdings {
+		if p := d.probes[h.position]; p.count > 0 {
+			low = min(low, p.firstSeq)
+		}
+	}
+	if low > high {
+		return 0, nil
+	}
+	for low < high {
+		seq, bytes := low+(high-low)/2, int64(0)
+		for _, h := range b.holdings {
+			p, err := d.probe(position{h.filter, max(h.seq, seq)})
+			if err != nil {
+				return 0, err
+			}
+			bytes += (h.count - p.count) * h.sizes.average()
+		}
+		switch {
+		case bytes < wantedBytes:
+			low = seq + 1
+		case bytes < wantedBytes+wantedBytes/8:
+			return seq, nil
+		default:
+			high = seq
+		}
+	}
+	return low, nil
+}
+
+// probe counts the messages after a position, and reads the first. Only a direct get reports that count without a
+// consumer. Any replica may respond, which is good enough for an estimate.
+func (d *dropper) probe(at position) (probe, error) {
+	if p, ok := d.probes[at]; ok {
+		return p, nil
+	}
+	ctx, cancel := context.WithTimeout(d.ctx, stream.APITimeout)
 	defer cancel()
-	count, err := d.cfg.Broker.PurgeSubjectBefore(ctx, d.cfg.Stream, filter, seq+1)
+	nc := d.cfg.Broker.ControlConn
+	inbox, err := nc.SubscribeSync(nc.NewInbox())
 	if err != nil {
-		return fmt.Errorf("purging subject %s: %w", filter, err)
+		return probe{}, err
 	}
-	d.droppedCount.Add(count)
-	return nil
+	defer func() { _ = inbox.Unsubscribe() }() // Unsubscribe fails only if the connection is closed.
+	// Encoding strings and numbers cannot fail.
+	request, _ := json.Marshal(map[string]any{"seq": at.seq + 1, "next_by_subj": at.filter, "batch": 1})
+	var first, end *nats.Msg
+	if err = nc.PublishRequest(d.cfg.Client.APIPrefix+"DIRECT.GET."+d.cfg.Stream, inbox.Subject, request); err == nil {
+		first, err = inbox.NextMsgWithContext(ctx)
+	}
+	if err == nil && first.Header.Get("Status") == "404" && first.Header.Get(nats.JSStream) == "" {
+		d.probes[at] = probe{}
+		return probe{}, nil
+	}
+	if err == nil {
+		end, err = inbox.NextMsgWithContext(ctx) // Unlike the message, the end of the batch has no headers of a publisher.
+	}
+	if err != nil {
+		return probe{}, fmt.Errorf("counting the messages of subject %s: %w", at.filter, err)
+	}
+	laterCount, countErr := strconv.ParseInt(end.Header.Get("Nats-Num-Pending"), 10, 64)
+	seq, seqErr := strconv.ParseUint(end.Header.Get(nats.JSLastSequence), 10, 64)
+	d.probes[at] = probe{laterCount + 1, int64(max(first.Size()-len(first.Subject)-responseOverheadBytes, 1)), seq}
+	return d.probes[at], errors.Join(countErr, seqErr)
 }
-
-func (d *dropper) request(subject string, data []byte, timeout time.Duration) (*nats.Msg, error) {
-	ctx, cancel := d.cfg.Client.WithTimeout(timeout)
-	defer cancel()
-	return d.cfg.Broker.ControlConn.RequestWithContext(ctx, subject, data)
-}
-
-func hasWildcard(filter string) bool { return strings.ContainsAny(filter, "*>") }

@@ -15,18 +15,20 @@ const (
 	maxSlackBytes = 64 << 20
 )
 
-// Configure prepares a stream's configuration for a [Trimmer]. cfg.MaxBytes must be the stream's limit. Configure adds
-// the reserve to cfg.MaxBytes. When the reserve is used up, the stream rejects new messages instead of deleting old
-// ones.
+// Configure prepares a stream's configuration for a [Trimmer]. It selects limits retention, and makes a full stream
+// reject new messages instead of deleting old ones. If cfg would delete old ones, cfg.MaxBytes must be the stream's
+// limit, and Configure adds the reserve to it.
 func Configure(cfg *jetstream.StreamConfig) {
-	cfg.Discard = jetstream.DiscardNew
-	if cfg.MaxBytes > 0 {
+	if cfg.Discard != jetstream.DiscardNew && cfg.MaxBytes > 0 {
 		cfg.MaxBytes = min(cfg.MaxBytes, math.MaxInt64-ReserveBytes) + ReserveBytes
 	}
+	cfg.Retention, cfg.Discard = jetstream.LimitsPolicy, jetstream.DiscardNew
 }
 
 // IsConfigured reports whether [Configure] was applied to cfg.
-func IsConfigured(cfg *jetstream.StreamConfig) bool { return cfg.Discard == jetstream.DiscardNew }
+func IsConfigured(cfg *jetstream.StreamConfig) bool {
+	return cfg.Retention == jetstream.LimitsPolicy && cfg.Discard == jetstream.DiscardNew
+}
 
 // sizeLimits holds the sizes, in bytes, at which a Trimmer acts.
 type sizeLimits struct {
@@ -36,11 +38,11 @@ type sizeLimits struct {
 	capacity int64 // JetStream rejects messages beyond this size
 }
 
-// limitsOf returns the limits of a stream, or false if it has none. They come from the stream and not from this node's
+// limitsOf returns the limits of a stream, or zero if it has none. They come from the stream and not from this node's
 // settings, so that all nodes agree on them.
-func limitsOf(cfg *jetstream.StreamConfig) (sizeLimits, bool) {
-	if cfg.MaxBytes <= 0 || !IsConfigured(cfg) {
-		return sizeLimits{}, false
+func limitsOf(cfg *jetstream.StreamConfig) sizeLimits {
+	if cfg.MaxBytes <= 0 || cfg.Discard != jetstream.DiscardNew {
+		return sizeLimits{}
 	}
 	limit := cfg.MaxBytes - ReserveBytes
 	if limit <= 0 {
@@ -48,7 +50,7 @@ func limitsOf(cfg *jetstream.StreamConfig) (sizeLimits, bool) {
 	}
 	return sizeLimits{
 		target: limit - min(limit/10, maxSlackBytes), limit: limit, throttle: limit + (cfg.MaxBytes-limit)/4, capacity: cfg.MaxBytes,
-	}, true
+	}
 }
 
 // slack returns how far below its limit the stream is trimmed.

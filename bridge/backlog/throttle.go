@@ -36,7 +36,7 @@ type throttle struct {
 // adjust sets the rate according to the size of the stream.
 func (t *throttle) adjust(m measurement) {
 	rate := int64(0)
-	if m.bytes > m.throttle {
+	if m.limit > 0 && m.bytes > m.throttle {
 		rate = max(maxThrottledBytesPerSecond*(m.capacity-m.bytes)/(m.capacity-m.throttle), minThrottledBytesPerSecond)
 	}
 	t.bytesPerSecond.Store(rate)

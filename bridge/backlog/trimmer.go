@@ -1,11 +1,10 @@
 package backlog
 
 import (
-	"context"
 	"errors"
-	"fmt"
 	"hash/maphash"
 	"log/slog"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -21,12 +20,11 @@ const (
 	// due before the stream could overflow at that rate. The following constants bound the poll interval.
 	maxFillBytesPerSecond            = 2 << 30
 	minPollInterval, maxPollInterval = 10 * time.Millisecond, 10 * time.Second
-	// retryDelay is the pause after an error, or after trimming has found no messages to drop.
+	// retryDelay is the pause after an error, or after a round that has made no room in a full stream.
 	retryDelay = 250 * time.Millisecond
-	// The ledger of a stream that is not full yet is updated every ledgerUpdateInterval, or sooner if the stream has
-	// grown by ledgerUpdateBytes.
-	ledgerUpdateInterval = 10 * time.Second
-	ledgerUpdateBytes    = 64 << 20
+	// cacheTTL is how long the Trimmer relies on Trimmer.emptySeqs. A crash of a NATS server can bring purged messages
+	// back, and they are deleted again after this time.
+	cacheTTL = 10 * time.Minute
 	// warningDuration is how long the warning about an owner stays after the owner last lost messages.
 	warningDuration = 15 * time.Minute
 	// errorLogInterval limits how often failures are logged.
@@ -35,7 +33,7 @@ const (
 
 // Config configures a Trimmer. All fields are required.
 type Config struct {
-	// Stream is the name of the stream. It must have interest retention and need not exist yet.
+	// Stream is the name of the stream. It need not exist yet. See Configure.
 	Stream string
 	// IsOwnStream reports whether natstomp created the stream. Any other stream is left alone.
 	IsOwnStream func(*jetstream.StreamConfig) bool
@@ -52,10 +50,12 @@ type Config struct {
 	Warnings *warning.Set
 	// PublishTimeout is how long WaitForRoom may block.
 	PublishTimeout time.Duration
+	// SweepInterval is how often acked messages are deleted from a stream that is not full.
+	SweepInterval time.Duration
 }
 
-// Trimmer keeps a stream within its limit by dropping the oldest messages of the owners with the largest backlogs. Its
-// methods are safe for concurrent use.
+// Trimmer deletes the acked messages of a stream. It keeps the stream within its limit by dropping the oldest messages
+// of the owners with the largest backlogs. Its methods are safe for concurrent use.
 type Trimmer struct {
 	cfg          Config
 	pollRequests chan struct{} // capacity 1
@@ -63,22 +63,35 @@ type Trimmer struct {
 	measurements   chan measurement
 	bytesUntilPoll atomic.Int64 // bytes that this node may publish before the next poll is due
 	droppedCount   atomic.Uint64
-	isSweepDue     atomic.Bool
 	throttle       throttle
 
+	mu      sync.Mutex // held during a round and during a pause; guards history
+	history history
+
 	// The following fields are owned by trimLoop.
-	ledger         *ledger // nil while the stream has plenty of room
 	lastDropAt     map[string]time.Time
 	lastErrorLogAt time.Time
 }
 
-// measurement is the state of the stream at one time. It is the zero value if the stream has no limit to enforce.
-type measurement struct {
-	sizeLimits
-	bytes             int64
-	firstSeq, lastSeq uint64
-	streamCreatedAt   time.Time
+// history is what the Trimmer keeps from earlier rounds on the same stream.
+type history struct {
+	streamCreatedAt time.Time
+	// emptySeqs maps a subject filter to a sequence up to which no stored message matches it. It only saves requests.
+	emptySeqs      map[string]uint64
+	emptySeqsSince time.Time
+	// cutSeqs maps the name of a consumer to the sequence up to which a full stream does not keep messages for it.
+	cutSeqs map[string]uint64
+	// lastSeq is the stream's last sequence at the start of the previous round.
+	lastSeq uint64
 }
+
+// measurement is the state of the stream at one time. It is the zero value if natstomp has not created the stream.
+type measurement struct {
+	sizeLimits // zero if the stream has no limit to enforce
+	bytes      int64
+}
+
+func (m measurement) isFull() bool { return m.limit > 0 && m.bytes > m.limit }
 
 // New returns a Trimmer. Call Start and then Wake to run it.
 func New(cfg Config) *Trimmer {
@@ -103,15 +116,15 @@ func (t *Trimmer) Wake() {
 	}
 }
 
-// ScheduleSweep makes the Trimmer delete the messages that no subscription needs, even if the stream has room.
-// JetStream leaves them in the stream when a subscription with a long backlog is deleted. It does not block.
-func (t *Trimmer) ScheduleSweep() {
-	t.isSweepDue.Store(true)
-	t.Wake()
+// Pause waits for a running deletion, and prevents further ones until resume is called. The caller may then replace the
+// stream.
+func (t *Trimmer) Pause() (resume func()) {
+	t.mu.Lock()
+	t.history = history{}
+	return t.mu.Unlock
 }
 
-// DroppedCount returns the number of messages that this node has dropped. A message that several subscriptions lose may
-// be counted for each of them.
+// DroppedCount returns the number of messages that this node has deleted although a subscription still needed them.
 func (t *Trimmer) DroppedCount() uint64 { return t.droppedCount.Load() }
 
 func (t *Trimmer) pollLoop() {
@@ -154,123 +167,58 @@ func (t *Trimmer) apply(m measurement) time.Duration {
 	return max(time.Duration(secondsUntilOverflow*float64(time.Second)), minPollInterval)
 }
 
-func (t *Trimmer) measure() (m measurement, err error) {
-	err = t.withStream(func(_ context.Context, s jetstream.Stream) error {
-		info := s.CachedInfo()
-		if limits, ok := limitsOf(&info.Config); ok && t.cfg.IsOwnStream(&info.Config) {
-			m = measurement{limits, int64(info.State.Bytes), info.State.FirstSeq, info.State.LastSeq, info.Created}
-		}
-		return nil
-	})
-	return m, err
-}
-
-// withStream looks up the stream and calls f with it. Together they may take stream.APITimeout.
-func (t *Trimmer) withStream(f func(context.Context, jetstream.Stream) error) error {
-	ctx, cancel := t.cfg.Client.WithTimeout(stream.APITimeout)
-	defer cancel()
-	s, err := t.cfg.Broker.JS.Stream(ctx, t.cfg.Stream)
-	if err != nil {
-		return err
+func (t *Trimmer) measure() (measurement, error) {
+	s, err := t.cfg.Client.FindStream(t.cfg.Stream)
+	if err != nil || !t.cfg.IsOwnStream(&s.CachedInfo().Config) {
+		return measurement{}, err
 	}
-	return f(ctx, s)
+	return measurement{limitsOf(&s.CachedInfo().Config), int64(s.CachedInfo().State.Bytes)}, nil
 }
 
+// trimLoop runs a round after each Config.SweepInterval, and immediately if the stream is full.
 func (t *Trimmer) trimLoop() {
+	var m measurement
+	sweepTimer := time.NewTimer(t.cfg.SweepInterval)
+	defer sweepTimer.Stop()
 	for {
 		select {
-		case m := <-t.measurements:
-			if err := t.handleMeasurement(m); err != nil && t.cfg.Client.Lifetime().Err() == nil {
-				if time.Since(t.lastErrorLogAt) > errorLogInterval {
-					t.lastErrorLogAt = time.Now()
-					t.cfg.Logger.Warn("failed to make room for the messages of durable subscriptions; retrying", "stream", t.cfg.Stream, "err", err)
-				}
-				t.cfg.Client.Sleep(retryDelay)
+		case m = <-t.measurements:
+			if !m.isFull() {
+				continue
 			}
-			t.clearOldWarnings(time.Now())
+		case <-sweepTimer.C:
 		case <-t.cfg.Client.Lifetime().Done():
 			return
 		}
+		var duration time.Duration
+		if m.bytes > 0 {
+			duration = t.runRound(m)
+		}
+		// A purge delays the publishers, so a stream that has room spends at most a tenth of the time on rounds.
+		sweepTimer.Reset(max(t.cfg.SweepInterval, min(10*duration, time.Minute)))
+		t.clearOldWarnings(time.Now())
 	}
 }
 
-// handleMeasurement trims a full stream. For a stream that is filling up it keeps the ledger up to date, so that little
-// is left to read when room is needed.
-func (t *Trimmer) handleMeasurement(m measurement) error {
-	if t.ledger != nil && (m.bytes <= m.limit/4 || !m.streamCreatedAt.Equal(t.ledger.updatedFor.streamCreatedAt)) {
-		t.ledger = nil
-	}
-	switch l := t.ledger; {
-	case m.bytes > m.limit:
+// runRound deletes messages, logs a failure, and returns how long a successful round took.
+func (t *Trimmer) runRound(m measurement) time.Duration {
+	t.mu.Lock()
+	start := time.Now()
+	err := t.trim(m.isFull())
+	t.mu.Unlock()
+	if m.isFull() {
 		defer t.Wake()
-		return t.trim()
-	case t.isSweepDue.Swap(false):
-		return t.sweep()
-	case m.bytes <= m.limit/2:
-		return nil
-	case l == nil || m.lastSeq > l.updatedFor.lastSeq && (time.Since(l.updatedAt) > ledgerUpdateInterval || m.bytes > l.updatedFor.bytes+ledgerUpdateBytes):
-		_, err := t.updateLedger(m)
-		return err
 	}
-	return nil
-}
-
-// sweep reads the whole stream, which deletes the messages that no subscription needs (see readHeaders).
-func (t *Trimmer) sweep() error {
-	s, err := t.cfg.Client.FindStream(t.cfg.Stream)
-	if err == nil && t.cfg.IsOwnStream(&s.CachedInfo().Config) {
-		state := s.CachedInfo().State
-		err = t.readHeaders(max(state.FirstSeq, 1)-1, state.LastSeq, maxReadMessages, func([]storedMessage) error { return nil })
+	switch {
+	case err == nil || errors.Is(err, errUnfinished):
+		return time.Since(start)
+	case errors.Is(err, errNoRoomMade) || errors.Is(err, jetstream.ErrStreamNotFound) || t.cfg.Client.Lifetime().Err() != nil:
+	case time.Since(t.lastErrorLogAt) > errorLogInterval:
+		t.lastErrorLogAt = time.Now()
+		t.cfg.Logger.Warn("failed to delete messages of durable subscriptions; retrying", "stream", t.cfg.Stream, "err", err)
 	}
-	if err == nil || errors.Is(err, jetstream.ErrStreamNotFound) {
-		return nil
-	}
-	t.ScheduleSweep()
-	return err
-}
-
-// trim drops messages until the stream is back at its target size.
-func (t *Trimmer) trim() error {
-	wasLedgerEmpty := t.ledger == nil
-	p, err := t.makePlan()
-	if err == nil && p != nil && p.needsNewLedger && !wasLedgerEmpty {
-		t.ledger = nil
-		p, err = t.makePlan()
-	}
-	if err != nil || p == nil {
-		return err
-	}
-	if len(p.cuts) == 0 {
-		// The backlogs are within the limit, so JetStream has yet to delete messages that no subscription needs.
-		t.cfg.Client.Sleep(retryDelay)
-		return nil
-	}
-	for owner, backlogBytes := range p.backlogBytesByOwner {
-		t.lastDropAt[owner] = time.Now()
-		t.cfg.Warnings.Raise(warning.DurableStoreFull, owner, fmt.Sprintf(
-			"the messages of durable subscriptions reached store.max_bytes; the largest backlog (%d KiB) lost its oldest messages, and belongs to %s; "+
-				"consume or delete that backlog, or raise the limit", backlogBytes>>10, owner))
-	}
-	return t.drop(p)
-}
-
-// makePlan updates the ledger and selects the messages to drop. It returns nil if the stream is within its limit.
-func (t *Trimmer) makePlan() (*plan, error) {
-	m, err := t.measure()
-	if err != nil || m.bytes <= m.limit {
-		return nil, err
-	}
-	subs, err := t.updateLedger(m)
-	if err != nil {
-		return nil, err
-	}
-	// Subscribers or another node may have made room in the meantime. If the stream has grown instead, the next plan
-	// deals with the new messages.
-	latest, err := t.measure()
-	if m.bytes = min(m.bytes, latest.bytes); err != nil || m.bytes <= m.limit {
-		return nil, err
-	}
-	return newPlan(t.ledger, subs, m), nil
+	t.cfg.Client.Sleep(retryDelay)
+	return 0
 }
 
 func (t *Trimmer) clearOldWarnings(now time.Time) {

@@ -84,17 +84,21 @@ func checkFloods(t *testing.T, deployFor func(*testing.T) *deployment, names ...
 		}
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			const queue, count, size = "/queue/Consumer.alice.VirtualTopic.alice", 100, 100
-			d := deployFor(t)
-			d.leaveSubscriptions("alice", "/topic/shared/alice", queue)
-			d.send("alice", count, size, "/topic/shared/alice")
-			d.send("alice", count, size, "/topic/VirtualTopic.alice")
-			flood(d)
-			d.awaitSize(storeBytes)
-			d.expectAll("alice", "0", "/topic/shared/alice", count, size)
-			d.expectAll("alice", "1", queue, count, size)
+			checkFlood(deployFor(t), flood)
 		})
 	}
+}
+
+// checkFlood checks that alice keeps her backlogs during a flood.
+func checkFlood(d *deployment, flood func(*deployment)) {
+	const queue, count, size = "/queue/Consumer.alice.VirtualTopic.alice", 100, 100
+	d.leaveSubscriptions("alice", "/topic/shared/alice", queue)
+	d.send("alice", count, size, "/topic/shared/alice")
+	d.send("alice", count, size, "/topic/VirtualTopic.alice")
+	flood(d)
+	d.awaitSize(storeBytes)
+	d.expectAll("alice", "0", "/topic/shared/alice", count, size)
+	d.expectAll("alice", "1", queue, count, size)
 }
 
 // TestFullStoreKeepsSmallerBacklogs checks that a user who fills the store cannot evict the messages of another user's
@@ -150,7 +154,7 @@ func TestLargestBacklogLosesItsOldestMessages(t *testing.T) {
 }
 
 // TestSharedMessagesStayForOtherSubscriptions fills the store with a topic that both users subscribe to, followed by a
-// topic of eve alone. Only eve loses the shared messages, whether or not she has received them.
+// topic of eve alone. The shared messages are her oldest, but must stay for alice.
 func TestSharedMessagesStayForOtherSubscriptions(t *testing.T) {
 	t.Parallel()
 	for name, deployFor := range map[string]func(*testing.T) *deployment{
@@ -171,32 +175,59 @@ func TestSharedMessagesStayForOtherSubscriptions(t *testing.T) {
 			}
 			d.send("eve", 100, 8<<10, "/topic/eve")
 			d.awaitSize(storeBytes)
-			poll.Equal(t, "eve's backlog on the shared topic", func() (got, want any) { return d.backlogOf("eve", "shared"), 0 })
 			d.expectAll("alice", "0", "/topic/shared", count, size)
 		})
 	}
 }
 
-// TestUnackedMessageDoesNotKeepLaterOnes lets alice ack all messages of a shared topic but the first. The later ones
-// are then stored only for eve, and must be dropped.
-func TestUnackedMessageDoesNotKeepLaterOnes(t *testing.T) {
+// TestUnackedMessageCountsWithLaterOnes lets eve ack all her messages but the first. The later ones cannot be deleted,
+// so they must count towards her backlog, or alice would pay for them.
+func TestUnackedMessageCountsWithLaterOnes(t *testing.T) {
+	t.Parallel()
+	checkFlood(deploy(t, "", nil), func(d *deployment) {
+		c := d.connect("eve")
+		subscribe(c, "0", "/topic/eve", "ack", "client-individual", "receipt", "r")
+		c.ExpectReceipt("r")
+		for i := range 100 {
+			c.Publish("/topic/eve", numbered(i, 8<<10))
+			if f := c.ExpectMessage(numbered(i, 8<<10)); i > 0 {
+				c.SendWithReceipt("ACK", "id", f.Get("ack"))
+			}
+		}
+	})
+}
+
+// TestAckedMessagesGoFirst sends several times the size of the store to a subscriber that keeps up. No backlog may lose
+// a message.
+func TestAckedMessagesGoFirst(t *testing.T) {
 	t.Parallel()
 	d := deploy(t, "", nil)
-	d.leaveSubscriptions("eve", "/topic/shared", "/topic/shared")
-	c := d.connect("alice")
-	subscribe(c, "0", "/topic/shared", "ack", "client-individual", "receipt", "r")
-	c.ExpectReceipt("r")
-	for i := range 100 {
-		c.Publish("/topic/shared", numbered(i, 8<<10))
-		if f := c.ExpectMessage(numbered(i, 8<<10)); i > 0 {
-			c.SendWithReceipt("ACK", "id", f.Get("ack"))
+	checkFlood(d, func(d *deployment) {
+		c := d.connect("eve")
+		subscribe(c, "0", "/topic/shared/*/eve", "ack", "client-individual", "receipt", "r")
+		c.ExpectReceipt("r")
+		for i := range 200 {
+			c.Publish("/topic/shared/"+strconv.Itoa(i%3)+"/eve", numbered(i, 8<<10))
+			c.SendWithReceipt("ACK", "id", c.ExpectMessage(numbered(i, 8<<10)).Get("ack"))
 		}
+	})
+	if log := d.nodes[0].Log.String(); strings.Contains(log, "durable_store_full") {
+		t.Error("a backlog has lost messages")
 	}
+}
+
+// TestBacklogOfSeveralOwnersIsDropped fills the store with messages that both users need.
+func TestBacklogOfSeveralOwnersIsDropped(t *testing.T) {
+	t.Parallel()
+	const count, size = 300, 2 << 10
+	d := deploy(t, "", nil)
+	d.leaveSubscriptions("alice", "/topic/shared/a")
+	d.leaveSubscriptions("eve", "/topic/shared/*")
+	d.send("eve", count, size, "/topic/shared/a")
 	d.awaitSize(storeBytes)
-	c.SendWithReceipt("DISCONNECT")
-	c = d.connect("alice")
-	subscribe(c, "0", "/topic/shared")
-	c.ExpectMessage(numbered(0, 8<<10))
+	if state := d.streamInfo().State; state.Bytes < storeBytes/2 || state.FirstSeq+state.Msgs != count+1 {
+		t.Errorf("got %+v, want the newest messages", state)
+	}
 }
 
 // backlogOf returns the number of messages in a user's subscriptions to a subject, or to all if it is empty.

@@ -96,6 +96,9 @@ func (n *Node) HandlePauseRequest(data []byte) []byte {
 // runPause disconnects the clients, waits until ctx ends, and reloads the streams.
 func (n *Node) runPause(ctx context.Context, p *pause) {
 	n.cfg.Logger.Info("refusing clients while a backup is restored")
+	// The consumers of a restored stream appear later than its messages, which would look unneeded until then.
+	resumeTrimming := n.cfg.Bridge.PauseTrimming()
+	defer resumeTrimming()
 	_, err := n.cfg.CloseClients(ctx)
 	n.mu.Lock()
 	p.hasNoClients = err == nil

@@ -81,7 +81,7 @@ func (n *Node) restoredConfig(saved *jetstream.StreamConfig, kind streamKind) (c
 	maps.Copy(cfg.Metadata, saved.Metadata)
 	maps.DeleteFunc(cfg.Metadata, isServerMetadata)
 	if permanentSubjects[cfg.Name] != "" {
-		cfg.Subjects = saved.Subjects
+		cfg.Subjects, cfg.Retention = saved.Subjects, jetstream.LimitsPolicy
 		return cfg, n.checkStoredTopics(&cfg)
 	}
 	var subject string

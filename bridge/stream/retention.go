@@ -25,3 +25,14 @@ func (st *Stream) infoForReading(ctx context.Context) (*jetstream.StreamInfo, er
 	}
 	return info, err
 }
+
+// AckFloor returns a stream sequence up to which a consumer needs no messages.
+//
+// A replicated consumer reports the floor 0 until its first message is acked, wherever it has started. Its count of
+// unacked messages is 0 for a moment after an election, so the count alone does not prove that all are acked.
+func AckFloor(info *jetstream.ConsumerInfo) uint64 {
+	if info.NumAckPending == 0 && info.Delivered.Consumer == info.AckFloor.Consumer {
+		return max(info.Delivered.Stream, max(info.Config.OptStartSeq, 1)-1)
+	}
+	return max(info.AckFloor.Stream, max(info.Config.OptStartSeq, 1)-1)
+}

@@ -67,7 +67,7 @@ func testRestoreAllDestinations(t *testing.T, source, restorer, target *node) {
 		poll.Equal(t, "unacked messages in "+name, func() (got, want any) { return source.countUnacked(name), 2 })
 	}
 	poll.Equal(t, "stored messages", func() (got, want any) {
-		return source.streamInfo("DURABLE_TOPICS").State.Msgs + source.streamInfo(rig.QueueStream("orders")).State.Msgs, uint64(4)
+		return source.streamInfo("DURABLE_TOPICS").State.Msgs + source.streamInfo(rig.QueueStream("orders")).State.Msgs, uint64(6)
 	})
 	file := source.backup()
 
@@ -82,7 +82,7 @@ func testRestoreAllDestinations(t *testing.T, source, restorer, target *node) {
 	})
 	idleClient := target.connect()
 	poll.Until(t, restorer.Ready)
-	restorer.expectResponse("restore", file, http.StatusOK, `"queues":2,"messages":20,"subscriptions":3,"transactions":0,"policy":false`)
+	restorer.expectResponse("restore", file, http.StatusOK, `"queues":2,"messages":22,"subscriptions":3,"transactions":0,"policy":false`)
 	if err := errors.Join(idleClient.ExpectClose(poll.Timeout), target.Ready()); err != nil {
 		t.Fatal(err)
 	}

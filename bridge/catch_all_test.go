@@ -2,6 +2,7 @@ package bridge_test
 
 import (
 	"fmt"
+	"strings"
 	"testing"
 	"time"
 
@@ -10,6 +11,7 @@ import (
 	"github.com/natstomp/natstomp/bridge/stream"
 	"github.com/natstomp/natstomp/connector/frame"
 	"github.com/natstomp/natstomp/router"
+	"github.com/natstomp/natstomp/test/poll"
 	"github.com/natstomp/natstomp/test/tier"
 )
 
@@ -140,4 +142,130 @@ func TestFullPrioritizedSubscriptionWithCatchAll(t *testing.T) {
 			lowPriorityConsumer.nextMessage(t)
 		}
 	})
+}
+
+// expectFirstDeliveries checks that the next messages have the given bodies, and are not flagged as redelivered.
+func (c *fakeConsumer) expectFirstDeliveries(t *testing.T, bodies ...string) {
+	t.Helper()
+	for _, want := range bodies {
+		if headers, body := c.nextMessage(t); body != want || strings.Contains(headers, "redelivered:true") {
+			t.Fatalf("got %q with the headers %q, want the first delivery of %q", body, headers, want)
+		}
+	}
+}
+
+func (node *testNode) flushDispatcher(channel string, pause time.Duration) {
+	node.t.Helper()
+	if err := node.Dispatch.Flush(node.t.Context(), bridge.QueueStream(channel), stream.DurableName, pause); err != nil {
+		node.t.Fatal(err)
+	}
+}
+
+// TestFlushWithCatchAll checks that a purge does not leave a pull behind that swallows the next message.
+func TestFlushWithCatchAll(t *testing.T) {
+	t.Parallel()
+	node := newTestNode(t, withQueueSettings(bridge.QueueSettings{IsExclusive: true}))
+	node.subscribeToAllSubjects()
+	c := node.mustSubscribeDispatched("/queue/q", "", 0, 9)
+	for _, body := range numberedBodies(0, 3) {
+		node.waitForOpenPulls("q", 1)
+		node.flushDispatcher("q", 0)
+		node.mustSend("/queue/q", body)
+		c.expectFirstDeliveries(t, body)
+	}
+}
+
+// TestPausedDispatcherWithCatchAll checks that a move gets the whole window, in order.
+func TestPausedDispatcherWithCatchAll(t *testing.T) {
+	tier.Full(t)
+	t.Parallel()
+	node := newTestNode(t, nil)
+	node.subscribeToAllSubjects()
+	node.mustSubscribeDispatched("/queue/q", "color = 'red'", 0, 9)
+	node.mustSend("/queue/q", numberedBodies(0, 3)...)
+	poll.True(t, "the messages wait", func() bool { return node.dispatchStatus("q").Waiting == 3 })
+	node.waitForOpenPulls("q", 1)
+	node.flushDispatcher("q", time.Minute)
+	for _, want := range numberedBodies(0, 3) {
+		m, err := node.nc.Request("$JS.API.CONSUMER.MSG.NEXT."+bridge.QueueStream("q")+"."+stream.DurableName, nil, poll.Timeout)
+		if err != nil || string(m.Data) != want {
+			t.Fatalf("got %+v, %v, want %q", m, err, want)
+		}
+	}
+}
+
+// TestStoppedDispatcherWithCatchAll checks that a dispatcher leaves no pull behind, whether it is unused or its node
+// shuts down.
+func TestStoppedDispatcherWithCatchAll(t *testing.T) {
+	tier.Full(t)
+	t.Parallel()
+	for name, stop := range map[string]func(*testNode){
+		"unused": func(node *testNode) {
+			poll.True(node.t, "the dispatcher has stopped", func() bool { return node.Dispatch.Stats().Dispatchers == 0 })
+		},
+		"flushed":  func(node *testNode) { node.flushDispatcher("q", 0) },
+		"shutdown": func(node *testNode) { node.Dispatch.Stop() },
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			node := newExternalNode(t, startExternalNATS(t), withQueueSettings(bridge.QueueSettings{MaxPriority: 5}))
+			node.subscribeToAllSubjects()
+			c := newFakeConsumer(9)
+			sub := node.subscribe("/queue/q", c)
+			node.waitForOpenPulls("q", 1)
+			c.close()
+			sub.Stop(c.takeUnacked)
+			stop(node.testNode)
+			node.mustSend("/queue/q", "next")
+			m, err := node.nc.Request("$JS.API.CONSUMER.MSG.NEXT."+bridge.QueueStream("q")+"."+stream.DurableName, nil, poll.Timeout)
+			if err != nil {
+				t.Fatal(err)
+			}
+			if info, _ := message.ParseAckSubject(m.Reply); info.DeliveryCount != 1 {
+				t.Errorf("got %q, want the first delivery", m.Reply)
+			}
+		})
+	}
+}
+
+// TestAbsentDispatcherWithCatchAll checks that a purge succeeds while a dispatched queue has no dispatcher.
+func TestAbsentDispatcherWithCatchAll(t *testing.T) {
+	t.Parallel()
+	node := newTestNode(t, nil)
+	node.subscribeToAllSubjects()
+	member := node.Dispatch.AddMember(bridge.QueueStream("missing"), stream.DurableName, func() {})
+	defer member.Close()
+	member.Enable()
+	node.flushDispatcher("missing", 0)
+}
+
+// TestPlainQueueOrderWithCatchAll checks that the pull of a stopped subscription neither changes the order nor keeps
+// the queue from being deleted.
+func TestPlainQueueOrderWithCatchAll(t *testing.T) {
+	t.Parallel()
+	node := newTestNode(t, nil)
+	node.subscribeToAllSubjects()
+	receiveAndLeave := func(receive func(*fakeConsumer)) {
+		c := newFakeConsumer(100)
+		sub := node.subscribe("/queue/q", c)
+		defer func() { c.close(); sub.Stop(c.takeUnacked) }()
+		receive(c)
+		node.waitForOpenPulls("q", 1)
+	}
+	bodies := numberedBodies(0, 20)
+	receiveAndLeave(func(*fakeConsumer) {})
+	receiveAndLeave(func(c *fakeConsumer) {
+		for _, body := range bodies {
+			node.SendQueue(node.newSend("/queue/q", body, bridge.SendOptions{}), func(error) {})
+		}
+		c.expectFirstDeliveries(t, bodies...)
+	})
+	receiveAndLeave(func(c *fakeConsumer) {
+		c.expectBodies(t, bodies...)
+		node.ackAll(c)
+		poll.True(t, "the queue is empty", func() bool { return node.queueLength("q") == 0 })
+	})
+	if err := node.DeleteQueue(node.route("/queue/q", router.Subscribe)); err != nil {
+		t.Error(err)
+	}
 }

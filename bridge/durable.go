@@ -152,7 +152,7 @@ func (b *Bridge) checkDurableResumable(st *stream.Stream, info *jetstream.Consum
 		return err
 	}
 	// A subscriber on another node either waits for messages or has not acked those that it received.
-	isInUse := st.HasSubscription(info.Name) || info.NumWaiting > 0 || info.NumAckPending > 0
+	isInUse := st.HasSubscription(info.Name) || info.NumWaiting > st.AbandonedPullCount(info.Name) || info.NumAckPending > 0
 	existingRoute, routeErr := b.routeOfDurable(st.Name, cfg)
 	if routeErr != nil || isInUse {
 		return err

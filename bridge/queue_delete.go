@@ -222,7 +222,7 @@ func (qm *queueManager) checkDeletable(q *queue, onlyIfEmpty bool, expectedExpir
 		}
 	case err != nil:
 		return err
-	case c.CachedInfo().NumWaiting > 0 || qm.usageTracker.IsInUse(q.stream, onlyIfEmpty, timeout):
+	case c.CachedInfo().NumWaiting > q.stream.AbandonedPullCount(stream.DurableName) || qm.usageTracker.IsInUse(q.stream, onlyIfEmpty, timeout):
 		q.activity.RecordUseElsewhere(true)
 		return ErrInUse
 	case !onlyIfEmpty && q.activity.RecordUseElsewhere(false):

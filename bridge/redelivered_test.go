@@ -90,8 +90,12 @@ func TestMessageIsDeliveredDespiteStalePulls(t *testing.T) {
 	if err := node.nc.Flush(); err != nil {
 		t.Fatal(err)
 	}
+	var stops []func()
 	for range 4 {
-		node.subscribeClosedConsumer(queue)()
+		stops = append(stops, node.subscribeClosedConsumer(queue))
+	}
+	for _, stop := range stops {
+		stop()
 	}
 	if err := node.send(queue, "x"); err != nil {
 		t.Fatal(err)

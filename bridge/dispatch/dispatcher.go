@@ -179,6 +179,7 @@ func (d *dispatcher) run() {
 			(<-d.tasks)()
 		}
 		d.receiveBuffered()
+		d.handleFlushes()
 		if !d.lease.IsValid() {
 			d.err = cmp.Or(d.err, errLeaseLost)
 		}
@@ -192,10 +193,15 @@ func (d *dispatcher) tick() {
 			d.leave(id)
 		}
 	}
-	if d.now.Sub(d.usedAt) > lingerTime {
+	if d.isUnused() && d.pullCount == 0 {
 		d.err = errUnused
 	}
 	d.maintainWindow()
+}
+
+// isUnused reports whether the queue has had no consumers for lingerTime.
+func (d *dispatcher) isUnused() bool {
+	return len(d.consumers) == 0 && d.now.Sub(d.usedAt) > lingerTime
 }
 
 // stop requeues the window and releases the lease.
@@ -205,7 +211,7 @@ func (d *dispatcher) stop() {
 		_ = sub.Unsubscribe() // This fails only if the connection is closed.
 	}
 	d.wg.Wait()
-	d.closeWindow(!errors.Is(d.err, errNotRenewed) && !errors.Is(d.err, errConsumerGone))
+	d.closeWindow()
 	d.lease.Release()
 }
 
@@ -306,8 +312,7 @@ func (d *dispatcher) handleRequest(m *nats.Msg, r *request) {
 	case r.Kind == kindStatus:
 		d.node.publish(m.Reply, "", d.status())
 	case r.Kind == kindFlush:
-		d.flush(r.Duration)
-		d.node.publish(m.Reply, "", Status{})
+		d.flushes = append(d.flushes, flushRequest{m.Reply, r.Duration})
 	case r.Kind == kindJoin && r.Options != nil:
 		d.handleJoin(k, m.Reply, r)
 	case k == nil || k.inbox != m.Reply:

@@ -12,7 +12,8 @@
 //   - A [Node] knows which queues are dispatched, tells the other nodes, and competes with them for the lease that
 //     allows one node to dispatch a queue (node.go).
 //   - A [Link] connects one subscription to the dispatcher, which may run on another node (link.go).
-//   - The dispatcher serves the links (dispatcher.go) and fills its window from JetStream (window.go).
+//   - The dispatcher serves the links (dispatcher.go), fills its window from JetStream (window.go), and returns the
+//     window when it is asked to or stops (flush.go).
 //   - The chooser decides which consumer gets which message (chooser.go), and keeps groups in order (groups.go). It is
 //     a data structure without goroutines, clocks or NATS.
 //

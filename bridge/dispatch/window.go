@@ -3,6 +3,7 @@ package dispatch
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"hash/maphash"
 	"slices"
@@ -21,8 +22,8 @@ const (
 	readAhead = 512
 	// maxPullMessages and maxPullBytes limit one pull.
 	maxPullMessages, maxPullBytes = 1_024, 1 << 20
-	// pullExpiry is how long a pull waits for a message.
-	pullExpiry = 2 * time.Second
+	// pullExpiry is how long a pull waits for a message. A pull that is silent for lostPullTimeout counts as lost.
+	pullExpiry, lostPullTimeout = 2 * time.Second, 4 * time.Second
 	// Unwanted messages are set aside for minSetAsideTime. One message returns every setAsideSpacing. This limits the
 	// load however many there are, and leaves time for new messages.
 	minSetAsideTime, setAsideSpacing = 5 * time.Second, time.Millisecond
@@ -35,7 +36,8 @@ const (
 	entryBytes = 256
 )
 
-// window is the part of a dispatcher that exchanges messages with JetStream. It has one pull open at a time.
+// window is the part of a dispatcher that exchanges messages with JetStream. It has one pull open at a time, and never
+// cancels it: closing the inbox has no effect while a wildcard subscription, such as /topic/>, matches that inbox.
 type window struct {
 	deliveries chan *nats.Msg
 	inbox      *nats.Subscription
@@ -49,6 +51,7 @@ type window struct {
 	isFilling            bool      // the backlog has not been read yet, so the highest priority is unknown
 	drainedAt            time.Time // when JetStream last had nothing to redeliver
 	reportedBytes        int       // this dispatcher's part of Node.bytes
+	flushes              []flushRequest
 
 	renewedAt  time.Time // JetStream has confirmed that the window belonged to this dispatcher at that time
 	isRenewing bool
@@ -79,39 +82,7 @@ func (d *dispatcher) initWindow() {
 	if d.info.NumAckPending > 0 { // Consumers may hold messages of the previous dispatcher, whose groups are unknown.
 		d.gapEndSeq = d.info.Delivered.Stream
 	}
-	d.openInbox()
-}
-
-func (d *dispatcher) openInbox() {
 	d.inbox, _ = d.conn.ChanSubscribe(d.conn.NewInbox(), d.deliveries) // This fails only if the connection is closed.
-}
-
-// closeWindow cancels the pull, and requeues the window if mayRequeue is set.
-func (d *dispatcher) closeWindow(mayRequeue bool) {
-	ctx, cancel := context.WithTimeout(context.Background(), requestTimeout)
-	defer cancel()
-	// Drain receives the messages that are in flight. All errors mean that NATS is unavailable, and JetStream then
-	// redelivers the messages after the ack wait.
-	_ = d.inbox.Drain()
-	if mayRequeue && d.conn.IsConnected() && d.conn.FlushTimeout(requestTimeout) == nil {
-		_, _ = d.fetchInfo(ctx) // This makes JetStream drop the pull, so that it gets none of the requeued messages.
-		d.receiveBuffered()
-		if len(d.waiting) > 0 {
-			d.requeueWindow()
-			_ = d.confirmAcks(ctx)
-		}
-	}
-	d.node.bytes.Add(int64(-d.reportedBytes))
-}
-
-// flush requeues the window, and leaves all messages to other clients of the JetStream consumer during the pause.
-func (d *dispatcher) flush(pause time.Duration) {
-	d.closeWindow(true)
-	d.pullCount, d.pullBytes, d.reportedBytes, d.hasBacklog, d.nextPullAt = 0, 0, 0, true, d.now.Add(pause)
-	d.openInbox()
-	if len(d.consumers) == 0 {
-		d.err = errUnused
-	}
 }
 
 // confirmAcks waits until JetStream has processed all acks that were sent so far. It reports progress for a
@@ -168,7 +139,7 @@ func (d *dispatcher) fillWindow() {
 	if !isNeeded {
 		count = min(count, readAhead-len(d.waiting))
 	}
-	if d.pullCount > 0 || count <= 0 || len(d.consumers) == 0 && !isNeeded {
+	if d.pullCount > 0 || count <= 0 || len(d.consumers) == 0 && !isNeeded || d.isUnused() {
 		return
 	}
 	if d.now.Before(d.nextPullAt) {
@@ -188,8 +159,9 @@ func (d *dispatcher) fillWindow() {
 func (d *dispatcher) pullWaitFields() string {
 	cfg := &d.info.Config
 	switch {
-	case !d.hasBacklog:
-		return fmt.Sprintf(`"expires":%d`, capAt(pullExpiry, cfg.MaxRequestExpires))
+	case !d.hasBacklog: // The pull must not keep an unused dispatcher running.
+		expiry := min(pullExpiry, max(lingerTime-d.now.Sub(d.usedAt), pollInterval))
+		return fmt.Sprintf(`"expires":%d`, capAt(expiry, cfg.MaxRequestExpires))
 	case cfg.MaxAckPending > 0: // At this limit, JetStream would not respond to a no-wait pull.
 		return fmt.Sprintf(`"expires":%d`, capAt(pollInterval, cfg.MaxRequestExpires))
 	case d.maxPriority > 0 && d.lastSeq == 0 && d.info.NumPending == 0 && d.info.NumAckPending == 0:
@@ -290,7 +262,7 @@ func (d *dispatcher) receive(m *nats.Msg) {
 	}
 	d.pullBytes = max(d.pullBytes-m.Size(), 0)
 	d.hasBacklog, d.isNextLarge, d.pulledAt = info.NumPending > 0 || info.DeliveryCount > 1 || d.isFilling, false, d.now
-	if info.ConsumerSequence == 1 && d.lastConsumerSeq > 0 {
+	if info.ConsumerSequence == 1 && d.lastConsumerSeq > 0 || errors.Is(d.err, errConsumerGone) {
 		d.err = errConsumerGone
 		d.node.cfg.Nack(m.Reply, 0)
 		return
@@ -387,7 +359,7 @@ func (d *dispatcher) decodeRemoval(m *nats.Msg) {
 
 // maintainWindow is called periodically. It reports progress for the window, so that JetStream does not redeliver it.
 func (d *dispatcher) maintainWindow() {
-	if d.pullCount > 0 && d.now.Sub(d.pulledAt) > 2*pullExpiry {
+	if d.pullCount > 0 && d.now.Sub(d.pulledAt) > lostPullTimeout {
 		d.pullCount, d.pullBytes = 0, 0
 	}
 	d.setAsideBatches = slices.DeleteFunc(d.setAsideBatches, func(b setAsideBatch) bool { return b.returnAt.Before(d.now) })

@@ -58,13 +58,6 @@ func (s *Subscription) waitUntilJoined() {
 	}
 }
 
-func (s *Subscription) takeUnseenCount(info *message.DeliveryInfo) uint64 {
-	if s.member == nil {
-		return 0
-	}
-	return s.client.Dispatch.TakeUnseenCount(info)
-}
-
 // leaveToDispatcher handles a message that came straight from JetStream. If the message belongs to a group, the queue
 // becomes dispatched. On a dispatched queue, the message will be requeued and the result is true.
 func (s *Subscription) leaveToDispatcher(m *nats.Msg, info *message.DeliveryInfo) bool {
@@ -74,8 +67,7 @@ func (s *Subscription) leaveToDispatcher(m *nats.Msg, info *message.DeliveryInfo
 		}
 		s.member.Enable()
 	}
-	s.client.Dispatch.SetUnseenCount(m.Reply, s.takeUnseenCount(info)+1)
-	s.deliveriesToRequeue = append(s.deliveriesToRequeue, newDelivery(m, *info))
+	s.requeueUnseen(m, *info, s.client.Dispatch.TakeUnseenCount(info))
 	return true
 }
 

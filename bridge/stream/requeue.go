@@ -37,9 +37,14 @@ func (s *Subscription) Stop(takeUnacked func() []Delivery) {
 	s.Halt()
 	<-s.done
 	s.stream.subscribers.Delete(s)
+	s.stream.abandonedPulls.forget(s)
 	withheld, _ := s.withheld.Take(false)
 	s.deliveriesToRequeue = slices.Concat(takeUnacked(), withheld, s.deliveriesToRequeue)
 	requeued := s.deliveriesToRequeue
+	pullEnded := func() {}
+	if s.outstandingMessages > 0 {
+		pullEnded = s.stream.abandonedPulls.add(s.consumer.Name)
+	}
 	s.requeueRefusedMessages()
 	if s.link != nil {
 		s.link.Leave(streamSequences(requeued))
@@ -48,9 +53,18 @@ func (s *Subscription) Stop(takeUnacked func() []Delivery) {
 	if s.OnStopped != nil {
 		s.OnStopped()
 	}
-	if s.hasOpenPull() {
-		s.client.StartGoroutine(s.requeueDeliveriesAfterStop)
+	if !s.hasOpenPull() || !s.client.StartGoroutine(func() { s.requeueDeliveriesAfterStop(requeued, pullEnded) }) {
+		s.closeInboxes((*nats.Subscription).Unsubscribe)
+		pullEnded()
 	}
+}
+
+// requeueUnseen adds a message that has not reached the client to the messages to requeue. unseenCount is how many
+// earlier deliveries did not reach a client either.
+func (s *Subscription) requeueUnseen(m *nats.Msg, info message.DeliveryInfo, unseenCount uint64) {
+	d := newDelivery(m, info)
+	d.unseenCount = unseenCount + 1
+	s.deliveriesToRequeue = append(s.deliveriesToRequeue, d)
 }
 
 // requeueRefusedMessages requeues the messages that the receiver did not accept.
@@ -215,32 +229,6 @@ func (c *Client) hasCatchAllSubscriber() (bool, error) {
 	return c.HasSubscribers(c.cfg.Broker.ControlConn.NewInbox())
 }
 
-// requeueDeliveriesAfterStop runs if Stop could not cancel a pull. It keeps the inboxes open and requeues every message
-// that arrives. It returns when the pulls have expired or have been canceled.
-func (s *Subscription) requeueDeliveriesAfterStop() {
-	defer s.resetOutstandingPulls()
-	defer s.closeInboxes((*nats.Subscription).Unsubscribe)
-	deadline := time.NewTimer(pullExpiry + time.Second)
-	defer deadline.Stop()
-	ticker := time.NewTicker(cancelPullRetryInterval)
-	defer ticker.Stop()
-	for s.hasOpenPull() || len(s.deliveriesToRequeue) > 0 {
-		select {
-		case m := <-s.messages:
-			s.receive(m)
-		case <-ticker.C:
-			s.closePulls()
-		case <-deadline.C:
-			return
-		case <-s.client.stop:
-			return
-		}
-		if len(s.deliveriesToRequeue) > 0 && len(s.messages) == 0 {
-			s.requeueRefusedMessages()
-		}
-	}
-}
-
 // receiveBufferedMessages handles all messages that have already arrived.
 func (s *Subscription) receiveBufferedMessages() {
 	for {
@@ -289,9 +277,7 @@ func (s *Subscription) fetchForRequeue(maxMessages int) error {
 				return nil // A status means that no more messages are available.
 			}
 			s.messageSizeTracker.Record(m.Size())
-			if !s.member.IsDispatched() || !s.leaveToDispatcher(m, &info) {
-				s.deliveriesToRequeue = append(s.deliveriesToRequeue, newDelivery(m, info))
-			}
+			s.requeueUnseen(m, info, s.client.Dispatch.TakeUnseenCount(&info))
 		case <-timeout.C:
 			return ErrTimeout
 		}

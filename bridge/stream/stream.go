@@ -80,7 +80,8 @@ type Stream struct {
 	deletedAtNanos             atomic.Int64 // when a node announced that it deletes the stream, in Unix nanoseconds
 	recreatedAtNanos           atomic.Int64 // when this node noticed that the stream was recreated, in Unix nanoseconds
 
-	subscribers sync.Map // set of subscriber values that read from the stream
+	subscribers    sync.Map // set of subscriber values that read from the stream
+	abandonedPulls abandonedPulls
 	// unconfirmedBatches maps the ID of a fast batch to a channel that is closed when its messages may be delivered.
 	unconfirmedBatches sync.Map
 

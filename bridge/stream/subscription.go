@@ -238,10 +238,10 @@ func (s *Subscription) run() {
 }
 
 // pullCredit returns how many messages and bytes the subscription may request now. It returns zero while a check of the
-// consumer's existence is running. After a NATS outage, it also returns zero until the stream's Watermark has been
-// updated, because that decides which messages are flagged as redelivered.
+// consumer's existence is running, or an abandoned pull is open. After a NATS outage, it also returns zero until the
+// stream's Watermark has been updated, because that decides which messages are flagged as redelivered.
 func (s *Subscription) pullCredit() (messageCredit, byteCredit int) {
-	if s.consumerCheckRunning.Load() {
+	if s.consumerCheckRunning.Load() || s.stream.abandonedPulls.blocks(s) {
 		return 0, 0
 	}
 	if !s.stream.isWatermarkValid() {
@@ -348,8 +348,8 @@ func (s *Subscription) handleMessage(m *nats.Msg) {
 	if s.member != nil && s.leaveToDispatcher(m, &info) {
 		return
 	}
-	if !s.deliver(m, &info, s.takeUnseenCount(&info)) {
-		s.deliveriesToRequeue = append(s.deliveriesToRequeue, newDelivery(m, info))
+	if unseenCount := s.client.Dispatch.TakeUnseenCount(&info); !s.deliver(m, &info, unseenCount) {
+		s.requeueUnseen(m, info, unseenCount)
 		// The receiver cannot take this message. Set receiverFull, so that later messages do not overtake it before it
 		// is requeued.
 		s.receiverFull = true

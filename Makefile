@@ -6,8 +6,8 @@
 #                     delivery or storage.
 # make interop        real client libraries and programs against a real server (.ci/run lists the Debian packages)
 # make upgrade-check  the tests that must pass before nats-server is upgraded (needs the same as powercut)
-# make powercut       simulates CUTS power cuts under load on XFS, and two thirds as many on ext4 (needs Linux, root,
-#                     e2fsprogs and xfsprogs)
+# make powercut       simulates CUTS power cuts under load on XFS, and two thirds as many on ext4. It then runs the
+#                     fault test with power cuts and full disks (needs Linux, root, e2fsprogs and xfsprogs)
 # make judges         records again how ActiveMQ and RabbitMQ respond, and migrates messages from both (needs Debian's
 #                     activemq and rabbitmq-server)
 # make screenshots    regenerates the pictures of the web UI in docs/images (takes 5 minutes; needs Node and Chromium)
@@ -96,8 +96,9 @@ upgrade-check: binary
 judges:
 	$(GO) test -count=1 -run 'TestRecord|TestMove|TestBench' -timeout 30m ./test/interop/judges -record activemq,rabbitmq,natstomp
 
-powercut:
+powercut: binary
 	$(GO) test -count=1 -v -timeout 60m ./test/powercut -cuts $(CUTS)
+	TEST_BINARY='$(BINARY)' TEST_LONG=1 $(GO) test -count=1 -v -timeout 60m -run '^TestFaults$$' ./test/failover -disks
 
 screenshots: binary
 	TEST_BINARY='$(BINARY)' $(GO) test -count=1 -run '^TestScreenshots$$' ./test/interop \

@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"github.com/natstomp/natstomp/test/faultproxy"
+	"github.com/natstomp/natstomp/test/rig"
 	"github.com/natstomp/natstomp/test/testserver"
 )
 
@@ -18,7 +19,7 @@ type cluster struct {
 	nodes []*testserver.Server
 	args  [][]string // the arguments of each node's serve command
 	// proxies has, for each node, the proxies through which it exchanges data with other nodes. It is only set by
-	// startPartitionableCluster.
+	// newPartitionableCluster.
 	proxies [][]*faultproxy.Proxy
 }
 
@@ -31,8 +32,8 @@ func startCluster(t *testing.T, extraArgs ...string) *cluster {
 	return c
 }
 
-// startPartitionableCluster is like startCluster, but the nodes reach each other only through proxies.
-func startPartitionableCluster(t *testing.T, extraArgs ...string) *cluster {
+// newPartitionableCluster prepares the commands for nodes that reach each other only through proxies.
+func newPartitionableCluster(t *testing.T) *cluster {
 	t.Helper()
 	c := &cluster{args: commandsFromGuide(t), proxies: make([][]*faultproxy.Proxy, 3)}
 	// Nodes also dial the addresses that they learn from each other, so each node advertises an address where nothing
@@ -48,7 +49,6 @@ func startPartitionableCluster(t *testing.T, extraArgs ...string) *cluster {
 		c.args[from][slices.Index(c.args[from], "--cluster-routes")+1] = strings.Join(routes, ",")
 		c.args[from] = append(c.args[from], "--cluster-advertise", unusedAddress)
 	}
-	c.start(t, extraArgs)
 	return c
 }
 
@@ -114,10 +114,16 @@ func (c *cluster) restart(t *testing.T, nodes ...int) {
 	}
 }
 
+func (c *cluster) nodeName(node int) string { return fmt.Sprint("node-", node+1) }
+
+func (c *cluster) dataDir(node int) string {
+	return filepath.Join(c.nodes[node].StoreDir(), c.flag(node, "--nats-embedded-store-dir"))
+}
+
 // eraseDisk deletes the data directory of a stopped node.
 func (c *cluster) eraseDisk(t *testing.T, node int) {
 	t.Helper()
-	dir := filepath.Join(c.nodes[node].StoreDir(), c.flag(node, "--nats-embedded-store-dir"))
+	dir := c.dataDir(node)
 	if _, err := os.Stat(filepath.Join(dir, "jetstream")); err != nil {
 		t.Fatal(err)
 	}
@@ -133,4 +139,20 @@ func checkReadiness(node *testserver.Server, want string) error {
 		err = fmt.Errorf("/readyz returns %q, want %q", got, want)
 	}
 	return err
+}
+
+// expectNoMajority checks that a node closes an existing connection, refuses a new one, and is not ready.
+func expectNoMajority(t *testing.T, node *testserver.Server, existing *rig.Client) {
+	t.Helper()
+	const want = "this node cannot reach a majority of the cluster, try another node"
+	if f := existing.ReadAny(); f.Command != "ERROR" || f.Get("message") != want {
+		t.Errorf("a connected client got %s, want the ERROR %q", f, want)
+	}
+	if conn, err := rig.Open(node.TCPAddr); err == nil {
+		_ = conn.Close()
+		t.Error("a new client could connect")
+	}
+	if err := checkReadiness(node, "waiting for a majority of the cluster"); err != nil {
+		t.Error(err)
+	}
 }

@@ -2,339 +2,328 @@ package failover_test
 
 import (
 	"context"
-	"errors"
-	"fmt"
-	"maps"
 	"math/rand/v2"
-	"os"
+	"net"
 	"slices"
-	"strconv"
 	"strings"
 	"sync"
 	"testing"
 	"time"
 
-	"github.com/natstomp/natstomp/test/poll"
 	"github.com/natstomp/natstomp/test/rig"
 	"github.com/natstomp/natstomp/test/stompclient"
 )
 
 const (
-	// sendInterval is the time between two messages of a producer. maxUnconfirmed limits the producer's messages that
-	// have no receipt yet.
-	sendInterval   = 20 * time.Millisecond
-	maxUnconfirmed = 20
+	// maxUnconfirmed limits a producer's messages that have no receipt yet.
+	maxUnconfirmed = 10
 	// reconnectDelay is how long a client waits before it tries the next node.
-	reconnectDelay = 50 * time.Millisecond
-	// A consumer leaves one of withholdOneIn first deliveries unacknowledged, and reconnects after consumerLifetime.
-	// Every failure therefore finds messages that have been delivered and must not be lost.
-	withholdOneIn    = 50
-	consumerLifetime = 15 * time.Second
-	// maxStall is how long the consumers may make no progress at the end. The unacknowledged messages of a killed node
-	// are redelivered after JetStream's ack wait of 30 s, which can happen to a message twice in a row.
-	maxStall = 70 * time.Second
+	reconnectDelay = 100 * time.Millisecond
+	// A client gives up on a node that sends no heart-beat for heartbeatTimeout. The clients that forward messages wait
+	// for patientTimeout instead, so that a paused node finds their COMMITs when it continues.
+	heartbeatTimeout = 3 * time.Second
+	patientTimeout   = 2 * time.Minute
+	// A consumer holds one of holdOneIn messages for up to maxHoldTime, and reconnects after consumerLifetime. Every fault
+	// therefore finds messages that have been delivered and must not be lost.
+	holdOneIn        = 25
+	maxHoldTime      = 10 * time.Second
+	consumerLifetime = 20 * time.Second
 )
-
-// loadArgs are the arguments that the nodes of a load need.
-var loadArgs = []string{"--queues-sessions", "session-*", "--queues-max-returns", "1000"}
-
-// flow is a producer, and the subscriptions that must receive all its receipted messages.
-type flow struct {
-	name string
-	// frames returns the frames that send one message. The last frame gets the receipt header.
-	frames  func(body string) []stompclient.Frame
-	outputs []string
-}
-
-func sendTo(destination string, headerPairs ...string) func(string) []stompclient.Frame {
-	return func(body string) []stompclient.Frame {
-		return []stompclient.Frame{rig.Send(destination, body, headerPairs...)}
-	}
-}
-
-var flows = []flow{
-	{"queue", sendTo("/queue/plain"), []string{"/queue/plain"}},
-	{"groups", func(body string) []stompclient.Frame {
-		return []stompclient.Frame{rig.Send("/queue/groups", body, "JMSXGroupID", body[len(body)-1:])}
-	}, []string{"/queue/groups"}},
-	{"session", sendTo("/queue/session-1"), []string{"/queue/session-1"}},
-	{"durable", sendTo("/topic/prices"), []string{"/topic/prices"}},
-	{"store", sendTo("/topic-store/audit"), []string{"/topic-store/audit"}},
-	{"transaction", func(body string) []stompclient.Frame {
-		return []stompclient.Frame{
-			stompclient.New("BEGIN", "transaction", body),
-			rig.Send("/queue/left", body, "transaction", body), rig.Send("/queue/right", body, "transaction", body),
-			stompclient.New("COMMIT", "transaction", body),
-		}
-	}, []string{"/queue/left", "/queue/right"}},
-	// The consumer of /queue/inbox forwards each message to /queue/outbox in the transaction that acknowledges it.
-	{"forward", sendTo("/queue/inbox"), []string{"/queue/outbox"}},
-	// This queue gets its consumer only at the end, so its messages live through all failures.
-	{"backlog", sendTo("/queue/backlog"), []string{"/queue/backlog"}},
-}
 
 // load runs producers and consumers that fail over between the nodes, and records what they observe.
 type load struct {
-	addresses     []string
-	stopProducers context.CancelFunc
-	consumerCtx   context.Context //nolint:containedctx // The consumer of the backlog starts later.
-	producers     sync.WaitGroup
-	consumers     sync.WaitGroup
-
-	mu            sync.Mutex
-	receipted     map[string][]string        // by flow, the bodies whose RECEIPT has arrived
-	lastReceiptAt map[string]time.Time       // by flow
-	longestPauses map[string]time.Duration   // by flow, the longest time between two RECEIPTs since takeLongestPause
-	acked         map[string]map[string]bool // by destination, the bodies for which an ACK was sent
-	unflagged     map[string]int             // by stored message, the deliveries without redelivered:true
-	redeliveries  int
+	*history
+	addresses []string
+	permanent []*flow
+	// producerCtx ends the producers, and consumerCtx all other clients.
+	producerCtx, consumerCtx context.Context //nolint:containedctx // Clients start at any time.
+	stopProducers            context.CancelFunc
+	producers, consumers     sync.WaitGroup
+	// creators are the clients that try to create a subscription or a queue.
+	creators sync.WaitGroup
 }
 
-// startLoad starts all flows and waits until each has received receipts.
-func startLoad(t *testing.T, c *cluster) *load {
+// startLoad creates the outputs of the permanent flows, and starts their clients.
+func startLoad(t *testing.T, addresses []string) *load {
 	t.Helper()
-	l := &load{
-		addresses: c.addresses(), receipted: map[string][]string{}, lastReceiptAt: map[string]time.Time{},
-		longestPauses: map[string]time.Duration{}, acked: map[string]map[string]bool{}, unflagged: map[string]int{},
-	}
-	producerCtx, stopProducers := context.WithCancel(t.Context())
-	l.stopProducers, l.consumerCtx = stopProducers, t.Context()
+	l := &load{history: newHistory(), addresses: addresses, permanent: permanentFlows(), consumerCtx: t.Context()}
+	l.producerCtx, l.stopProducers = context.WithCancel(t.Context())
 	t.Cleanup(func() {
+		l.creators.Wait()
 		l.producers.Wait()
 		l.consumers.Wait()
 	})
-	destinations := []string{
-		"/queue/plain", "/queue/plain", "/queue/groups", "/queue/groups", "/queue/session-1", "/topic/prices",
-		"/topic-store/audit", "/queue/left", "/queue/right", "/queue/inbox", "/queue/outbox",
+	l.consumers.Go(func() { l.failOver(l.consumerCtx, heartbeatTimeout, 0, l.readAllTopics) })
+	for _, f := range l.permanent {
+		l.addFlow(f)
 	}
-	for i, destination := range destinations {
-		// A durable subscription must exist before the first message is sent.
-		first := rig.Connect(t, l.addresses[0])
-		first.SendFrameWithReceipt(subscribeFrame(destination))
-		first.SendWithReceipt("DISCONNECT")
-		l.startConsumer(i, destination)
-	}
-	for i, f := range flows {
-		l.producers.Go(func() {
-			next, unconfirmed := 0, []string{}
-			l.failOver(producerCtx, i, func(conn *stompclient.Conn) { l.produce(producerCtx, conn, f, &next, &unconfirmed) })
-		})
-	}
-	l.waitForReceipts(t)
-	l.takeLongestPause()
 	return l
 }
 
-// failOver calls use with a connection to one node after the other, until ctx is done.
-func (l *load) failOver(ctx context.Context, node int, use func(*stompclient.Conn)) {
-	for ; ctx.Err() == nil; node++ {
-		if conn, err := rig.Open(l.addresses[node%len(l.addresses)]); err == nil {
-			stop := context.AfterFunc(ctx, func() { _ = conn.Close() })
-			use(conn)
-			stop()
-			_ = conn.Close()
+// addFlow creates the outputs of f, however long that takes, and then starts its clients. It does not wait.
+func (l *load) addFlow(f *flow) {
+	l.creators.Go(func() {
+		if f.forwarder != nil {
+			l.createOutput(f.forwarder)
 		}
-		time.Sleep(reconnectDelay)
-	}
-}
-
-// produce sends the unconfirmed messages of the previous connection again, and then new ones, until conn fails.
-func (l *load) produce(ctx context.Context, conn *stompclient.Conn, f flow, next *int, unconfirmed *[]string) {
-	send := func(body string) error {
-		frames := f.frames(body)
-		last := &frames[len(frames)-1]
-		last.Headers = append(last.Headers, stompclient.Header{Name: "receipt", Value: body})
-		return sendAll(conn, frames...)
-	}
-	for _, body := range *unconfirmed {
-		if send(body) != nil {
-			return
+		for _, o := range f.outputs {
+			l.createOutput(o)
 		}
-	}
-	for nextSendAt := time.Now(); ctx.Err() == nil; {
-		if time.Now().After(nextSendAt) && len(*unconfirmed) < maxUnconfirmed {
-			*next++
-			nextSendAt, *unconfirmed = time.Now().Add(sendInterval), append(*unconfirmed, f.name+"-"+strconv.Itoa(*next))
-			if send((*unconfirmed)[len(*unconfirmed)-1]) != nil {
-				return
-			}
-		}
-		response, err := conn.Read(sendInterval)
-		if errors.Is(err, os.ErrDeadlineExceeded) {
-			continue
-		}
-		if err != nil || response.Command != "RECEIPT" {
-			return
-		}
-		body := response.Get("receipt-id")
-		*unconfirmed = slices.DeleteFunc(*unconfirmed, func(other string) bool { return other == body })
-		l.recordReceipt(f.name, body)
-	}
-}
-
-func (l *load) recordReceipt(flowName, body string) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	if previous, ok := l.lastReceiptAt[flowName]; ok {
-		l.longestPauses[flowName] = max(l.longestPauses[flowName], time.Since(previous))
-	}
-	l.receipted[flowName], l.lastReceiptAt[flowName] = append(l.receipted[flowName], body), time.Now()
-}
-
-func subscribeFrame(destination string) stompclient.Frame {
-	headers := []string{"ack", "client-individual", "prefetch-count", "200"}
-	if strings.HasPrefix(destination, "/topic") {
-		headers = append(headers, "durable", "true")
-	}
-	return rig.Subscribe("s", destination, headers...)
-}
-
-func (l *load) startConsumer(firstNode int, destination string) {
-	l.consumers.Go(func() {
-		l.failOver(l.consumerCtx, firstNode, func(conn *stompclient.Conn) { l.consume(conn, destination) })
+		l.recordFlow(f)
+		p := &producer{history: l.history, flow: f}
+		l.producers.Go(func() { l.failOver(l.producerCtx, heartbeatTimeout, 0, p.produce) })
 	})
 }
 
-// consume receives and acknowledges messages until conn fails or consumerLifetime has passed.
-func (l *load) consume(conn *stompclient.Conn, destination string) {
-	if conn.Send(subscribeFrame(destination)) != nil {
+// addOutput is like addFlow, but adds a subscription to a permanent flow.
+func (l *load) addOutput(flowName string, o *output) {
+	l.creators.Go(func() {
+		l.createOutput(o)
+		l.recordOutput(l.flow(flowName), o)
+	})
+}
+
+func (l *load) flow(name string) *flow {
+	return l.permanent[slices.IndexFunc(l.permanent, func(f *flow) bool { return f.name == name })]
+}
+
+// createOutput subscribes to o until that succeeds, and then starts its consumers.
+func (l *load) createOutput(o *output) {
+	ctx, cancel := context.WithCancel(l.consumerCtx)
+	defer cancel()
+	l.failOver(ctx, heartbeatTimeout, 0, func(c *client) {
+		if c.Confirm(o.subscribeFrame(), patientTimeout) == nil {
+			l.recordCreation(o)
+			cancel()
+		}
+	})
+	for _, headers := range o.consumers {
+		l.startConsumer(o, headers)
+	}
+}
+
+func (l *load) startConsumer(o *output, headerPairs []string) {
+	timeout := heartbeatTimeout
+	if o.response == forward {
+		timeout = patientTimeout
+	}
+	l.consumers.Go(func() {
+		l.failOver(l.consumerCtx, timeout, o.absence, func(c *client) {
+			if c.Send(o.subscribeFrame(headerPairs...)) == nil {
+				(&consumer{history: l.history, client: c, output: o, openCommits: map[string]*commit{}}).consume()
+			}
+		})
+	})
+}
+
+// readAllTopics subscribes to a wildcard that also matches the subjects which natstomp uses internally.
+func (l *load) readAllTopics(c *client) {
+	if c.Send(rig.Subscribe("all", "/topic/>")) != nil {
 		return
 	}
-	for deadline := time.Now().Add(consumerLifetime); time.Now().Before(deadline); {
-		f, err := conn.Read(time.Until(deadline))
-		if err != nil || f.Command != "MESSAGE" {
-			return
-		}
-		isRedelivered := f.Get("redelivered") == "true"
-		isWithheld := !isRedelivered && rand.IntN(withholdOneIn) == 0
-		l.recordDelivery(destination, f, isRedelivered, !isWithheld)
-		switch id := f.Get("ack"); {
-		case isWithheld:
-		case destination == "/queue/inbox":
-			err = sendAll(conn, stompclient.New("BEGIN", "transaction", id), rig.Send("/queue/outbox", f.Body, "transaction", id),
-				stompclient.New("ACK", "id", id, "transaction", id), stompclient.New("COMMIT", "transaction", id))
-		default:
-			err = conn.Send(stompclient.New("ACK", "id", id))
-		}
-		if err != nil {
-			return
+	for f := range c.readFrames() {
+		if f.Command == "MESSAGE" {
+			l.recordWildcardDelivery(f)
 		}
 	}
 }
 
-func (l *load) recordDelivery(destination string, f stompclient.Frame, isRedelivered, isAcked bool) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	if isRedelivered {
-		l.redeliveries++
-	} else {
-		// A producer that sends a message again stores a second message, which has another sequence.
-		l.unflagged[fmt.Sprintf("%s in %s with sequence %s", f.Body, destination, f.Get("x-seq"))]++
-	}
-	if l.acked[destination] == nil {
-		l.acked[destination] = map[string]bool{}
-	}
-	if isAcked {
-		l.acked[destination][string(f.Body)] = true
-	}
-}
-
-// waitForReceipts waits until every flow has received receipts for messages that it had not sent yet.
-func (l *load) waitForReceipts(t *testing.T) {
-	t.Helper()
-	for _, f := range flows {
-		want := l.receiptCount(f) + 2*maxUnconfirmed
-		poll.True(t, "the flow "+f.name+" gets no receipts", func() bool { return l.receiptCount(f) >= want })
-	}
-}
-
-func (l *load) receiptCount(f flow) int {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return len(l.receipted[f.name])
-}
-
-// takeLongestPause returns the longest time that a flow has waited for a receipt since the previous call.
-func (l *load) takeLongestPause() (pause time.Duration, flowName string) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	for name, flowPause := range l.longestPauses {
-		if flowPause > pause {
-			pause, flowName = flowPause, name
+// failOver calls use with a connection to one node after the other, until ctx is done. A connection fails when its node
+// has been silent for timeout. absence is the time between two connections.
+func (l *load) failOver(ctx context.Context, timeout, absence time.Duration, use func(*client)) {
+	for node := rand.IntN(len(l.addresses)); ctx.Err() == nil; node = (node + 1) % len(l.addresses) {
+		delay := reconnectDelay
+		if socket, err := net.DialTimeout("tcp", l.addresses[node], heartbeatTimeout); err == nil {
+			conn := &heartbeatConn{Conn: socket, timeout: heartbeatTimeout}
+			c := &client{Conn: stompclient.NewConn(conn), node: node, closed: make(chan struct{})}
+			stop := context.AfterFunc(ctx, func() { _ = socket.Close() })
+			if _, err := c.Connect("1.2", "heart-beat", "0,1000"); err == nil {
+				conn.timeout, delay = timeout, delay+absence
+				use(c)
+			}
+			stop()
+			_ = socket.Close()
+			close(c.closed)
+			c.reader.Wait()
+		}
+		select {
+		case <-ctx.Done():
+		case <-time.After(delay):
 		}
 	}
-	clear(l.longestPauses)
-	return pause.Round(time.Millisecond), flowName
 }
 
-// expectResumed waits for new receipts, and fails the test if a flow was interrupted for longer than limit.
-func (l *load) expectResumed(t *testing.T, event string, limit time.Duration) {
-	t.Helper()
-	l.waitForReceipts(t)
-	pause, flowName := l.takeLongestPause()
-	t.Logf("%s %s: longest pause %v (%s)", time.Now().UTC().Format("15:04:05.000"), event, pause, flowName)
-	if pause > limit {
-		t.Errorf("%s: the flow %s got no receipt for %v, want at most %v", event, flowName, pause, limit)
-	}
+// heartbeatConn replaces the read deadlines of its caller with a limit on the time without any data.
+type heartbeatConn struct {
+	net.Conn
+	timeout time.Duration
 }
 
-// finish stops the producers. It fails the test if a receipted message is lost, a transaction is incomplete, or a
-// message was delivered again without redelivered:true.
-func (l *load) finish(t *testing.T) {
-	t.Helper()
-	l.stopProducers()
-	l.producers.Wait()
-	l.startConsumer(0, "/queue/backlog")
-	err := l.checkComplete()
-	for lastProgressAt := time.Now(); err != nil && time.Since(lastProgressAt) < maxStall; {
-		time.Sleep(time.Second) // The check blocks the consumers, so it must not run as often as poll would run it.
-		previousText := err.Error()
-		if err = l.checkComplete(); err != nil && err.Error() != previousText {
-			lastProgressAt = time.Now()
-		}
-	}
-	if err != nil {
-		t.Error(err)
-	}
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	for message, count := range l.unflagged {
-		if count > 1 {
-			t.Errorf("%s was delivered %d times without redelivered:true", message, count)
-		}
-	}
-	receiptCount := 0
-	for _, bodies := range l.receipted {
-		receiptCount += len(bodies)
-	}
-	t.Logf("%d receipts, %d redeliveries", receiptCount, l.redeliveries)
+func (c *heartbeatConn) SetReadDeadline(time.Time) error { return nil }
+
+func (c *heartbeatConn) Read(p []byte) (int, error) {
+	_ = c.Conn.SetReadDeadline(time.Now().Add(c.timeout))
+	return c.Conn.Read(p)
 }
 
-// checkComplete returns an error unless every output of a flow has acknowledged the flow's receipted messages. A
-// message that one output has acknowledged must also be acknowledged by all the others.
-func (l *load) checkComplete() (err error) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	for _, f := range flows {
-		want := slices.Clone(l.receipted[f.name])
-		for _, output := range f.outputs {
-			want = slices.AppendSeq(want, maps.Keys(l.acked[output]))
-		}
-		for _, output := range f.outputs {
-			missing := slices.DeleteFunc(slices.Clone(want), func(body string) bool { return l.acked[output][body] })
-			if len(missing) > 0 {
-				err = errors.Join(err, fmt.Errorf("%s lacks %d messages, such as %q", output, len(missing), missing[:min(len(missing), 20)]))
+// client is a connection to one node.
+type client struct {
+	*stompclient.Conn
+	node   int
+	closed chan struct{}
+	reader sync.WaitGroup
+}
+
+// readFrames returns the incoming frames. The channel is closed after an ERROR, or when the connection fails.
+func (c *client) readFrames() <-chan stompclient.Frame {
+	frames := make(chan stompclient.Frame)
+	c.reader.Go(func() {
+		defer close(frames)
+		for {
+			f, err := c.Read(patientTimeout)
+			if err != nil || f.Command == "ERROR" {
+				return
+			}
+			select {
+			case frames <- f:
+			case <-c.closed:
+				return
 			}
 		}
-	}
-	return err
+	})
+	return frames
 }
 
-func sendAll(conn *stompclient.Conn, frames ...stompclient.Frame) error {
+// sendAll sends the frames in one write. It ignores errors, because they also end readFrames.
+func (c *client) sendAll(frames ...stompclient.Frame) {
+	var data []byte
 	for _, f := range frames {
-		if err := conn.Send(f); err != nil {
-			return err
+		data = append(data, f.Encode("1.2")...)
+	}
+	if c.Write(data) != nil {
+		_ = c.Close()
+	}
+}
+
+// producer sends the messages of a flow over a series of connections.
+type producer struct {
+	*history
+	flow        *flow
+	lastNumber  int
+	unconfirmed []int
+}
+
+func (p *producer) produce(c *client) {
+	send := func(number int) {
+		p.recordSend(p.flow, number)
+		c.sendAll(p.flow.frames(number)...)
+	}
+	frames := c.readFrames()
+	if !p.flow.hasDedupID {
+		p.unconfirmed = nil
+	}
+	for _, number := range p.unconfirmed {
+		send(number)
+	}
+	ticker := time.NewTicker(p.flow.interval)
+	defer ticker.Stop()
+	for {
+		select {
+		case <-ticker.C:
+			if len(p.unconfirmed) < maxUnconfirmed {
+				p.lastNumber++
+				p.unconfirmed = append(p.unconfirmed, p.lastNumber)
+				send(p.lastNumber)
+			}
+		case f, ok := <-frames:
+			if !ok {
+				return
+			}
+			id := f.Get("receipt-id")
+			p.unconfirmed = slices.DeleteFunc(p.unconfirmed, func(number int) bool { return p.flow.messageID(number) == id })
+			p.recordReceipt(id)
 		}
 	}
-	return nil
+}
+
+// consumer receives the messages of an output on one connection.
+type consumer struct {
+	*history
+	client      *client
+	output      *output
+	held        []heldMessage
+	openCommits map[string]*commit // by receipt
+}
+
+type heldMessage struct {
+	frame    stompclient.Frame
+	delivery *delivery
+	dueAt    time.Time
+}
+
+// consume responds to messages until the connection fails or consumerLifetime has passed.
+func (c *consumer) consume() {
+	defer func() {
+		for _, open := range c.openCommits {
+			c.recordCommitEnd(open)
+		}
+	}()
+	frames, ticker := c.client.readFrames(), time.NewTicker(100*time.Millisecond)
+	defer ticker.Stop()
+	endAt := time.Now().Add(consumerLifetime/2 + rand.N(consumerLifetime/2))
+	for time.Now().Before(endAt) || len(c.openCommits) > 0 {
+		select {
+		case f, ok := <-frames:
+			switch {
+			case !ok:
+				return
+			case f.Command == "RECEIPT":
+				c.recordCommitEnd(c.openCommits[f.Get("receipt-id")])
+				delete(c.openCommits, f.Get("receipt-id"))
+			default:
+				c.receive(f)
+			}
+		case <-ticker.C:
+		}
+		c.held = slices.DeleteFunc(c.held, func(m heldMessage) bool {
+			isDue := !m.dueAt.After(time.Now()) && time.Now().Before(endAt)
+			if isDue {
+				c.respond(m)
+			}
+			return isDue
+		})
+	}
+}
+
+func (c *consumer) receive(f stompclient.Frame) {
+	m := heldMessage{frame: f, delivery: c.recordDelivery(c.output, c.client.node, f)}
+	// A forwarder often holds a redelivered message, because its previous consumer may still commit it.
+	isContested := c.output.response == forward && m.delivery.isRedelivered && rand.IntN(2) == 0
+	if len(c.output.consumers) > 0 && (isContested || rand.IntN(holdOneIn) == 0) && !c.isFinishing.Load() {
+		m.dueAt = time.Now().Add(rand.N(maxHoldTime))
+	}
+	c.held = append(c.held, m)
+}
+
+func (c *consumer) respond(m heldMessage) {
+	c.recordResponse(m.delivery)
+	switch id := m.frame.Get("ack"); c.output.response {
+	case acknowledge:
+		c.client.sendAll(stompclient.New("ACK", "id", id))
+	case reject:
+		c.client.sendAll(stompclient.New("NACK", "id", id, "requeue", "false"))
+	case forward:
+		name, open := c.recordCommit()
+		c.openCommits[name] = open
+		c.client.sendAll(stompclient.New("BEGIN", "transaction", name), stompclient.New("ACK", "id", id, "transaction", name),
+			rig.Send(forwardDestination, m.frame.Body, "transaction", name, "commit", name),
+			stompclient.New("COMMIT", "transaction", name, "receipt", name))
+	}
+}
+
+// messageID returns the ID at the start of a body.
+func messageID(body []byte) (id, part string) {
+	id, rest, _ := strings.Cut(string(body[:min(len(body), 64)]), " ")
+	part, _, _ = strings.Cut(rest, " ")
+	return id, part
 }

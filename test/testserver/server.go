@@ -111,7 +111,13 @@ func StartBinary(tb testing.TB, binary, dir string, args ...string) *Server {
 // unavailable, and call [Server.WaitReady] later.
 func StartWithoutWaiting(tb testing.TB, args ...string) *Server {
 	tb.Helper()
-	s := &Server{dir: natstest.StoreDir(tb), args: args, skipReadyWait: true}
+	return StartInDirWithoutWaiting(tb, natstest.StoreDir(tb), args...)
+}
+
+// StartInDirWithoutWaiting is like [StartWithoutWaiting], but uses dir as the working and store directory.
+func StartInDirWithoutWaiting(tb testing.TB, dir string, args ...string) *Server {
+	tb.Helper()
+	s := &Server{dir: dir, args: args, skipReadyWait: true}
 	if err := s.Restart(); err != nil {
 		tb.Fatal(err)
 	}
@@ -287,6 +293,16 @@ func (s *Server) Command(args ...string) (string, error) {
 	cmd.Dir, cmd.Env = s.dir, serverEnvironment()
 	out, err := cmd.CombinedOutput()
 	return string(out), err
+}
+
+// HasExited reports whether the process has exited. If it has exited by itself, call Kill before Restart.
+func (s *Server) HasExited() bool {
+	select {
+	case <-s.exited:
+		return true
+	default:
+		return false
+	}
 }
 
 // PID returns the process id.

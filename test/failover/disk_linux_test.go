@@ -1,0 +1,88 @@
+package failover_test
+
+import (
+	"errors"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"testing"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/natstomp/natstomp/test/natstest"
+)
+
+const (
+	diskSize = 1 << 30
+	// ext4Shutdown is the ioctl EXT4_IOC_SHUTDOWN. With the flag withoutFlush, the file system drops all data and
+	// metadata that it has not written yet.
+	ext4Shutdown = 0x8004587d
+	withoutFlush = 2
+)
+
+// disk is an ext4 file system in an image file. It needs root.
+type disk struct{ image, dir string }
+
+// newDisk mounts an empty disk until the test ends.
+func newDisk(t *testing.T) *disk {
+	t.Helper()
+	d := &disk{image: filepath.Join(natstest.StoreDir(t), "image"), dir: t.TempDir()}
+	must(t, os.WriteFile(d.image, nil, 0o600))
+	must(t, os.Truncate(d.image, diskSize))
+	run(t, "mkfs.ext4", "-q", "-m", "0", d.image)
+	run(t, "mount", "-o", "loop", d.image, d.dir)
+	t.Cleanup(func() { run(t, "umount", d.dir) })
+	return d
+}
+
+// cutPower discards everything that has not been synced. The disk is unusable until restorePower.
+func (d *disk) cutPower(t *testing.T) {
+	t.Helper()
+	dir, err := os.Open(d.dir)
+	must(t, err)
+	defer dir.Close()
+	must(t, unix.IoctlSetPointerInt(int(dir.Fd()), ext4Shutdown, withoutFlush))
+}
+
+// restorePower mounts the disk again. No process may be using it.
+func (d *disk) restorePower(t *testing.T) {
+	t.Helper()
+	run(t, "umount", d.dir)
+	run(t, "mount", "-o", "loop", d.image, d.dir)
+}
+
+// fill takes all free space except freeBytes, until free is called.
+func (d *disk) fill(t *testing.T, freeBytes int64) {
+	t.Helper()
+	ballast, err := os.OpenFile(filepath.Join(d.dir, "ballast"), os.O_WRONLY|os.O_CREATE, 0o600)
+	must(t, err)
+	defer ballast.Close()
+	info, err := ballast.Stat()
+	must(t, err)
+	var stat unix.Statfs_t
+	must(t, unix.Statfs(d.dir, &stat))
+	if size := int64(stat.Bavail)*stat.Bsize - freeBytes; size > 0 {
+		if err := unix.Fallocate(int(ballast.Fd()), 0, info.Size(), size); !errors.Is(err, unix.ENOSPC) {
+			must(t, err)
+		}
+	}
+}
+
+func (d *disk) free(t *testing.T) {
+	t.Helper()
+	must(t, os.Remove(filepath.Join(d.dir, "ballast")))
+}
+
+func run(t *testing.T, name string, args ...string) {
+	t.Helper()
+	if out, err := exec.Command(name, args...).CombinedOutput(); err != nil {
+		t.Fatalf("%s %v: %v\n%s", name, args, err, out)
+	}
+}
+
+func must(t *testing.T, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
+}

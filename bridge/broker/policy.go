@@ -8,6 +8,17 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 )
 
+// LockBucket and LeaseBucket are the NATS key-value buckets of package clusterlock.
+const (
+	LockBucket  = "natstomp_locks"
+	LeaseBucket = "natstomp_leases"
+)
+
+// BucketStreams returns the names of the streams behind all of natstomp's key-value buckets.
+func BucketStreams() []string {
+	return []string{"KV_" + LockBucket, "KV_" + LeaseBucket, "KV_" + PolicyBucket}
+}
+
 // PolicyBucket is the NATS key-value bucket that the setting authz.kv uses. PolicyKey is the key that holds the policy
 // text.
 const (

@@ -10,12 +10,13 @@ import (
 
 	"github.com/nats-io/nats.go/jetstream"
 
+	"github.com/natstomp/natstomp/bridge/broker"
 	"github.com/natstomp/natstomp/bridge/stream"
 )
 
 const (
 	// leaseBucket holds one key for each lease. A key expires leaseTTL after it was last written.
-	leaseBucket = "natstomp_leases"
+	leaseBucket = broker.LeaseBucket
 	leaseTTL    = 5 * time.Second
 	// leaseValidity is how long a node relies on a write, counted from before the write. It leaves a margin for clocks
 	// that run at different speeds.

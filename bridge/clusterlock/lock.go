@@ -20,7 +20,7 @@ import (
 
 const (
 	// lockBucket is the key-value bucket that holds the cluster-wide locks, one key per lock.
-	lockBucket = "natstomp_locks"
+	lockBucket = broker.LockBucket
 	// lockTTL is how long the lock of a crashed node stays held.
 	lockTTL = 5 * time.Second
 	// lockRetryDelay is the delay between attempts to acquire a lock.

@@ -39,9 +39,6 @@ const (
 	internalSubjects = "_natstomp.>"
 )
 
-// bucketStreams names the streams of natstomp's key-value buckets.
-var bucketStreams = []string{"KV_natstomp_locks", "KV_" + broker.PolicyBucket}
-
 // Config holds the dependencies of a Checker. All fields are required.
 type Config struct {
 	// Broker provides the connection to NATS, and the replica count that CONNECTED announces.
@@ -107,7 +104,7 @@ func (c *Checker) listStreams(ctx context.Context) (broker.StreamList, error) {
 	}
 	var otherNames []string
 	if c.cfg.Broker.IsShared() {
-		otherNames = slices.Clone(bucketStreams)
+		otherNames = broker.BucketStreams()
 	}
 	for _, binding := range c.cfg.Destinations.Bindings {
 		if binding.Stream != "" && strings.HasPrefix(binding.Destination, router.Route{Pattern: router.Queues}.Prefix()) {
@@ -169,5 +166,5 @@ func isSessionStream(cfg *jetstream.StreamConfig) bool {
 
 // hasInternalName reports whether a stream's name is one of those that natstomp uses for its internal data.
 func hasInternalName(name string) bool {
-	return strings.HasPrefix(name, "natstomp_") || slices.Contains(bucketStreams, name)
+	return strings.HasPrefix(name, "natstomp_") || slices.Contains(broker.BucketStreams(), name)
 }

@@ -27,10 +27,12 @@ func TestReplicasAreAdded(t *testing.T) {
 	for _, destination := range []string{"/queue/a", "/topic-store/log", "/topic/news", "/queue/a,/queue/b", "/queue/a-user1"} {
 		c.SendFrameWithReceipt(rig.Send(destination, destination))
 	}
+	c.Subscribe("1", "/queue/dispatched", "activemq.exclusive", "true")
+	_, js := connectNative(t, joinURLs(natsServers))
+	poll.Until(t, func() error { _, err := js.KeyValue(t.Context(), "natstomp_leases"); return err })
 	if err := oldNode.Stop(); err != nil {
 		t.Fatal(err)
 	}
-	_, js := connectNative(t, joinURLs(natsServers))
 	originalServer := streamLeader(t, js, natsServers, rig.QueueStream("a"))
 
 	srv := testserver.Start(t, append(args, "3")...)

@@ -62,8 +62,8 @@ func (b *Broker) WatchStore(ctx context.Context, timeout time.Duration, reportHe
 }
 
 // newEmbeddedStoreCheck returns a function that checks the disk and, less often, all streams. The function reports a
-// stream error only if two consecutive checks find it. A single check can mistake a stream that is being created or
-// deleted for a lost stream.
+// stream error only if two consecutive checks find it. A stream that "could not be recovered" counts only if the first
+// check has found it too. Later, that error means that the stream is being created or deleted.
 func (b *Broker) newEmbeddedStoreCheck() func() error {
 	var previousErrors, persistentErrors []string
 	var checkedAt time.Time
@@ -77,7 +77,9 @@ func (b *Broker) newEmbeddedStoreCheck() func() error {
 			}
 		}
 		if time.Since(checkedAt) >= healthCheckInterval {
-			currentErrors := b.streamErrors()
+			currentErrors := slices.DeleteFunc(b.streamErrors(), func(text string) bool {
+				return strings.Contains(text, "could not be recovered") && !checkedAt.IsZero() && !slices.Contains(previousErrors, text)
+			})
 			persistentErrors = slices.DeleteFunc(slices.Clone(currentErrors), func(text string) bool { return !slices.Contains(previousErrors, text) })
 			previousErrors, checkedAt = currentErrors, time.Now()
 		}

@@ -54,6 +54,10 @@ func TestWatchStoreReportsStreamWriteError(t *testing.T) {
 	if err := os.Mkdir(filepath.Join(messageDirs[0], "..", "..", ".GONE"), 0o700); err != nil {
 		t.Fatal(err)
 	}
+	// Neither must it report a stream whose creation takes long.
+	if err := os.Mkdir(filepath.Join(messageDirs[0], "..", "..", "SLOW"), 0o700); err != nil {
+		t.Fatal(err)
+	}
 	body := make([]byte, 1<<20)
 	// Publish until the current block file is full. The server then fails to create the next block in the removed
 	// directory.
@@ -70,8 +74,8 @@ func TestWatchStoreReportsStreamWriteError(t *testing.T) {
 	}
 	for deadline := time.Now().Add(30 * time.Second); ; {
 		reportedErr := <-healthReports
-		if reportedErr != nil && strings.Contains(reportedErr.Error(), "GONE") {
-			t.Fatalf("got %v, want no error about a stream that was deleted", reportedErr)
+		if reportedErr != nil && (strings.Contains(reportedErr.Error(), "GONE") || strings.Contains(reportedErr.Error(), "SLOW")) {
+			t.Fatalf("got %v, want no error about a stream that is being created or deleted", reportedErr)
 		}
 		if errors.Is(reportedErr, broker.ErrStoreUnavailable) && strings.Contains(reportedErr.Error(), "A' write error") {
 			break

@@ -1,11 +1,14 @@
 package main
 
 import (
+	"context"
 	"fmt"
+	"io"
 	"maps"
 	"net/url"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/natstomp/natstomp/cmd/natstomp/internal/cli"
 	"github.com/natstomp/natstomp/cmd/natstomp/internal/settings"
@@ -58,6 +61,19 @@ func formatStartupBanner(build buildInfo, config settings.LoadedConfig, status c
 		fmt.Fprintf(&text, "not ready, retrying: %s\n", status.NotReadyReason)
 	}
 	return text.String()
+}
+
+// printWhenReady prints the line "ready" as soon as the server is ready, unless ctx is done first.
+func printWhenReady(ctx context.Context, w io.Writer, s server) {
+	const pollInterval = 100 * time.Millisecond
+	for s.Ready() != nil {
+		select {
+		case <-time.After(pollInterval):
+		case <-ctx.Done():
+			return
+		}
+	}
+	_ = cli.WriteWithTimeout(w, "ready\n") // The log reports readiness too.
 }
 
 // webUIURL returns the URL at which a browser on this machine reaches the web UI. A generated token is in the URL's

@@ -6,6 +6,7 @@ import (
 	"log/slog"
 	"os"
 	"os/signal"
+	"sync"
 	"syscall"
 	"time"
 
@@ -121,9 +122,16 @@ func serve(p cli.Process, config settings.LoadedConfig, signals, reloadSignals <
 	if err != nil {
 		return err
 	}
+	ctx, cancel := context.WithCancel(context.Background())
+	var wg sync.WaitGroup
+	defer wg.Wait()
+	defer cancel()
 	onReady := func() {
-		if err := cli.WriteWithTimeout(p.Stdout, formatStartupBanner(build, config, s.Status(), tokenDescription)); err != nil {
+		status := s.Status()
+		if err := cli.WriteWithTimeout(p.Stdout, formatStartupBanner(build, config, status, tokenDescription)); err != nil {
 			log.Warn("failed to print startup banner", "err", err)
+		} else if status.NotReadyReason != "" {
+			wg.Go(func() { printWhenReady(ctx, p.Stdout, s) })
 		}
 		if err := notifyReady(p); err != nil {
 			log.Error("failed to notify systemd of readiness", "err", err)

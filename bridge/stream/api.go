@@ -18,6 +18,8 @@ import (
 var (
 	// ErrTimeout means that NATS did not respond in time. The message may or may not have been stored.
 	ErrTimeout = broker.ErrTimeout
+	// ErrTooFewServers means that JetStream had too few servers for the replicas of a new stream. It wraps ErrTimeout.
+	ErrTooFewServers = fmt.Errorf("%w", ErrTimeout)
 	// ErrStopped means that natstomp stopped before NATS responded.
 	ErrStopped = broker.ErrStopped
 	// ErrDenied means that natstomp's NATS user has no permission to publish or subscribe to a subject.
@@ -68,7 +70,7 @@ func (c *Client) Retry(f func(context.Context) error) error {
 	}
 	ctx, cancel := c.WithTimeout(c.cfg.PublishTimeout)
 	defer cancel()
-	startTime := time.Now()
+	startTime, timeoutErr := time.Now(), ErrTimeout
 	for backoff := resend.MinBackoff / 2; ; backoff = min(2*backoff, resend.MaxBackoff) {
 		attemptStart, timeout, minInterval := time.Now(), attemptTimeoutDuringElection, backoff
 		if left := c.cfg.Broker.ControlConn.ElectionTimeLeft(); left > 0 {
@@ -84,11 +86,14 @@ func (c *Client) Retry(f func(context.Context) error) error {
 		if err == nil || !isRetryableAPIError(err) {
 			return err
 		}
+		if HasErrorCode(err, codeNoSuitableServers) {
+			timeoutErr = ErrTooFewServers
+		}
 		c.log.Debug("JetStream request failed; retrying", "err", err)
 		c.Sleep(minInterval - time.Since(attemptStart))
 		if ctx.Err() != nil && !c.isStopping() {
 			c.log.Warn("JetStream request timed out", "err", err)
-			return fmt.Errorf("%w: %s", ErrTimeout, err.Error())
+			return fmt.Errorf("%w: %s", timeoutErr, err.Error())
 		}
 	}
 }

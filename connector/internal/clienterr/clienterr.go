@@ -152,6 +152,10 @@ var clientErrorsByCause = []struct {
 	{stream.ErrNoStorage, &Error{Text: "NATS does not have enough storage for another queue; each queue reserves queues.max_bytes"}},
 	// A timeout error may also wrap its cause, such as ErrNoStream. ErrTimeout is listed before those causes, so that
 	// the client is told about the timeout.
+	{stream.ErrTooFewServers, &Error{
+		Text:   `cannot create the destination while a node of the cluster is missing; "natstomp status" names the node`,
+		reason: "publish_timeout",
+	}},
 	{stream.ErrTimeout, &Error{Text: "NATS did not confirm the operation within nats.publish_timeout", reason: "publish_timeout"}},
 	{stream.ErrNoStream, &Error{Text: "the NATS stream that stores this destination was deleted", reason: "stream_gone"}},
 	{bridge.ErrNoDurable, &Error{Text: "the durable subscription was deleted"}},

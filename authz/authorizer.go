@@ -1,6 +1,7 @@
 package authz
 
 import (
+	"crypto/sha256"
 	"fmt"
 	"log/slog"
 	"slices"
@@ -29,6 +30,7 @@ type Config struct {
 type Status struct {
 	PolicyEpoch      uint64    // The number of policies loaded successfully. At 0, all requests are denied.
 	PolicyOrigin     string    // PolicyOrigin names the source of the active policy.
+	PolicyDigest     string    // PolicyDigest is a short hash of the text of the active policy.
 	LoadedAt         time.Time // LoadedAt is the time at which the active policy was loaded.
 	RuleCount        int       // RuleCount is the number of rules ("p" lines) in the active policy.
 	RoleBindingCount int       // The number of role assignments ("g" lines) in the active policy.
@@ -139,6 +141,7 @@ func (a *Authorizer) replacePolicy(origin string, policy []byte) error {
 		return a.recordFailure(&PolicyError{origin, []LineError{{0, err.Error()}}})
 	}
 	a.status.PolicyEpoch++
+	a.status.PolicyDigest = fmt.Sprintf("%.8x", sha256.Sum256(policy))
 	a.status.PolicyOrigin, a.status.LoadedAt = origin, time.Now()
 	a.status.RuleCount, a.status.RoleBindingCount = len(p.rules), p.roleBindingCount
 	a.status.Err, a.status.FailedAt = nil, time.Time{}

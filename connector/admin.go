@@ -115,7 +115,7 @@ func (s *Server) newAdminService() *operator.Operator {
 	}
 	return operator.New(operator.Config{
 		Node: adminNode{s}, Env: s.env, Sessions: s.sessions, Version: s.cfg.Version,
-		Destinations: s.cfg.Destinations, Settings: settings, LogLevel: s.cfg.LogLevel,
+		Destinations: s.cfg.Destinations, Settings: settings, SettingDigests: s.newSettingDigestsFunc(), LogLevel: s.cfg.LogLevel,
 	})
 }
 

@@ -158,7 +158,7 @@ var allowedImports = map[string][]string{
 	"bridge/broker":             {"bridge/internal/barrier", "bridge/internal/fsync", "bridge/internal/nodestore", "connector/config"},
 	"bridge/internal/nodestore": {"bridge/internal/fsync", "connector/config"},
 	"bridge/browse":             {"bridge/broker", "bridge/fairqueue", "bridge/message", "bridge/replay", "bridge/stream", "router"},
-	"bridge/cluster":            {"bridge/broker", "bridge/warning"},
+	"bridge/cluster":            {"bridge/broker", "bridge/internal/nodestore", "bridge/warning"},
 	"bridge/clusterlock":        {"bridge/broker", "bridge/stream"},
 	"bridge/dispatch":           {"bridge/broker", "bridge/fairqueue", "bridge/message", "router/selector"},
 	"bridge/fanout":             {"bridge/fairqueue", "bridge/message", "router", "router/selector"},

@@ -37,6 +37,8 @@ type report struct {
 	Process   Process   `json:"process"`
 	Store     Store     `json:"store"`
 	Meta      metaGroup `json:"meta"`
+	// DigestBySetting is the result of Config.SettingDigests.
+	DigestBySetting map[string]string `json:"settings"`
 
 	receivedAt  time.Time
 	missedCount int
@@ -54,6 +56,9 @@ type metaGroup struct {
 	Size int `json:"size"`
 	// NameByPeerID lists the members. A name is empty if the reporting node has never heard it.
 	NameByPeerID map[string]string `json:"peers"`
+	// KnowsTooFewNodes is true if the node could not place a new stream as the leader. JetStream uses only the members
+	// that the node has heard from since it started.
+	KnowsTooFewNodes bool `json:"knows_too_few"`
 }
 
 // Config holds the dependencies of a Monitor. All fields are required.
@@ -62,6 +67,8 @@ type Config struct {
 	Broker *broker.Broker
 	// DescribeProcess returns the state of this natstomp process. It must not block.
 	DescribeProcess func() Process
+	// SettingDigests returns a digest of each setting that all nodes should share, by its name. It must not block.
+	SettingDigests func() map[string]string
 	// Warnings receives the lasting problems of the cluster.
 	Warnings *warning.Set
 	Logger   *slog.Logger
@@ -78,17 +85,20 @@ type Monitor struct {
 	mu           sync.Mutex
 	reportByName map[string]*report // guarded by mu; the latest report of each node, including this one
 	store        Store              // guarded by mu; the latest result of watchStore
+	samples      sampleHistory      // guarded by mu
 }
 
 // NewMonitor returns a Monitor. Call Start before using it.
 func NewMonitor(cfg Config) *Monitor {
-	return &Monitor{cfg: cfg, reportSoon: make(chan struct{}, 1), reportByName: map[string]*report{}}
+	return &Monitor{cfg: cfg, reportSoon: make(chan struct{}, 1), reportByName: map[string]*report{}, samples: sampleHistory{}}
 }
 
 // Start starts exchanging reports with the other nodes. If it succeeds, the caller must call Stop.
 func (m *Monitor) Start() error {
-	if _, err := m.cfg.Broker.SystemConn.Subscribe(reportSubject, m.handleReport); err != nil {
-		return fmt.Errorf("subscribing to the reports of other nodes: %w", err)
+	for subject, handle := range map[string]nats.MsgHandler{reportSubject: m.handleReport, sampleSubject: m.handleSample} {
+		if _, err := m.cfg.Broker.SystemConn.Subscribe(subject, handle); err != nil {
+			return fmt.Errorf("subscribing to the reports of other nodes: %w", err)
+		}
 	}
 	var ctx context.Context
 	ctx, m.stop = context.WithCancel(context.Background())
@@ -148,7 +158,9 @@ func (m *Monitor) ageReports() {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	for name, r := range m.reportByName {
-		r.missedCount++
+		if r.missedCount++; !r.isUp() {
+			delete(m.samples, name)
+		}
 		if _, isListed := status.find(name); !isListed && !r.isUp() {
 			delete(m.reportByName, name)
 		}
@@ -158,7 +170,7 @@ func (m *Monitor) ageReports() {
 func (m *Monitor) publishReport(isStopped bool) {
 	r := report{
 		Name: m.cfg.Broker.NodeName(), IsStopped: isStopped, Process: m.cfg.DescribeProcess(), Meta: m.inspectMetaGroup(),
-		receivedAt: time.Now(),
+		DigestBySetting: m.cfg.SettingDigests(), receivedAt: time.Now(),
 	}
 	m.mu.Lock()
 	r.Store = m.store
@@ -169,9 +181,14 @@ func (m *Monitor) publishReport(isStopped bool) {
 	}
 	m.reportByName[r.Name] = new(r)
 	m.mu.Unlock()
-	data, err := json.Marshal(r)
+	m.publish(reportSubject, r)
+}
+
+// publish sends a value to all nodes, as JSON.
+func (m *Monitor) publish(subject string, value any) {
+	data, err := json.Marshal(value)
 	if err == nil {
-		err = m.cfg.Broker.SystemConn.Publish(reportSubject, data)
+		err = m.cfg.Broker.SystemConn.Publish(subject, data)
 	}
 	if err != nil {
 		m.cfg.Logger.Debug("failed to report to the other nodes", "err", err)
@@ -189,6 +206,9 @@ func (m *Monitor) handleReport(msg *nats.Msg) {
 	if previous := m.reportByName[r.Name]; previous == nil || !previous.isUp() {
 		m.requestReport()
 	}
+	if previous := m.reportByName[r.Name]; previous != nil && !previous.Process.StartedAt.Equal(r.Process.StartedAt) {
+		delete(m.samples, r.Name) // The node may have new data.
+	}
 	m.reportByName[r.Name] = r
 }
 
@@ -205,9 +225,13 @@ func (m *Monitor) inspectMetaGroup() metaGroup {
 		PeerID: g.ID, IsLeader: g.Leader == g.ID, Term: g.Term, CommitIndex: g.Committed, Size: g.Size,
 		NameByPeerID: map[string]string{g.ID: m.cfg.Broker.NodeName()},
 	}
+	knownCount := 1
 	for id, peer := range g.Peers {
-		meta.NameByPeerID[id] = peer.Name
+		if meta.NameByPeerID[id] = peer.Name; peer.Name != "" {
+			knownCount++
+		}
 	}
+	meta.KnowsTooFewNodes = knownCount < m.cfg.Broker.Replicas()
 	return meta
 }
 
@@ -221,8 +245,11 @@ type problemID struct {
 // first seen, and must be passed to the next call.
 func (m *Monitor) raiseWarnings(previousSince map[problemID]time.Time) map[problemID]time.Time {
 	since := map[problemID]time.Time{}
-	textsByKind := map[warning.Kind]map[string]string{warning.NoQuorum: {}, warning.MissingNode: {}, warning.LaggingReplicas: {}}
-	for _, p := range m.Status().Problems {
+	textsByKind := map[warning.Kind]map[string]string{
+		warning.NoQuorum: {}, warning.MissingNode: {}, warning.LaggingReplicas: {}, warning.DifferentReplicas: {}, warning.DifferentSettings: {},
+	}
+	status := m.Status()
+	for _, p := range slices.Concat(status.Problems, status.Warnings) {
 		if since[p.id] = previousSince[p.id]; since[p.id].IsZero() {
 			since[p.id] = time.Now()
 		}

@@ -31,6 +31,8 @@ type Status struct {
 	Nodes []Node
 	// Problems is empty if the cluster is healthy. It does not repeat Process.Problem.
 	Problems []Problem
+	// Warnings lists the nodes whose settings differ. That is no problem while the nodes restart with a new setting.
+	Warnings []Problem
 }
 
 // Problem is something that is wrong with the cluster.
@@ -90,7 +92,9 @@ func newStatus(reports []*report, configuredSize int) Status {
 		}
 	}
 	s.findQuorumProblems(configuredSize)
-	s.findNodeProblems()
+	s.findNodeProblems(meta.KnowsTooFewNodes)
+	s.findDifferentReplicas()
+	s.findDifferentSettings(reports)
 	return s
 }
 
@@ -161,11 +165,14 @@ func (s *Status) findQuorumProblems(configuredSize int) {
 	}
 }
 
-func (s *Status) findNodeProblems() {
+func (s *Status) findNodeProblems(leaderKnowsTooFewNodes bool) {
 	for _, n := range s.Nodes {
 		switch {
 		case n.State == Down && s.Quorum == QuorumLost:
 			s.addProblem(warning.MissingNode, n.Name, false, "node %s is down or unreachable; start it again", n.Name)
+		case n.State == Down && s.Quorum == QuorumOK && leaderKnowsTooFewNodes:
+			s.addProblem(warning.MissingNode, n.Name, false, "node %s is down or unreachable, and no queues can be created without it; "+
+				"start it again, or start a new node and run \"natstomp cluster remove %[1]s\"", n.Name)
 		case n.State == Down:
 			s.addProblem(warning.MissingNode, n.Name, false, "node %s is down or unreachable; start it again, "+
 				"or run \"natstomp cluster remove %[1]s\" if it will not come back", n.Name)

@@ -39,6 +39,13 @@ func TestStatus(t *testing.T) {
 			"ok 3/3 a:up* b:up c:catching_up [{lagging_replicas c}]",
 		},
 		{"node without replicas", func(a, _, c *report) { a.Store.ReplicaPeerIDs, c.Store.StreamCount = []string{"B"}, 0 }, "ok 3/3 a:up* b:up c:up []"},
+		{
+			"different replicas", func(a, b, _ *report) {
+				a.Store.DifferentReplicas = map[string]string{"queue q": "2 on a, 2 on b, 1 on c"}
+				b.Store.DifferentReplicas = a.Store.DifferentReplicas
+			},
+			"ok 3/3 a:up* b:up c:up [{different_replicas queue q}]",
+		},
 		{"drained", func(_, b, _ *report) { b.Process.IsDraining = true }, "ok 3/3 a:up* b:draining c:up []"},
 		{
 			"removed and running", func(a, _, _ *report) { delete(a.Meta.NameByPeerID, "C"); a.Meta.Size = 2 },

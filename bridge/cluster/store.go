@@ -9,6 +9,7 @@ import (
 	"github.com/nats-io/nats-server/v2/server"
 
 	"github.com/natstomp/natstomp/bridge/broker"
+	"github.com/natstomp/natstomp/bridge/internal/nodestore"
 )
 
 const (
@@ -39,6 +40,11 @@ type Store struct {
 	// nodes is no longer a member, its replicas have yet to be moved. This check works even if the other fields predate
 	// the node's removal.
 	ReplicaPeerIDs []string `json:"replica_peers"`
+	// DifferentReplicas names the streams in which the node's replica differs from that of another node. Each value
+	// lists the nodes' message counts.
+	DifferentReplicas map[string]string `json:"different_replicas"`
+
+	replicaByGroup map[string]replica // the node's current replicas, by Raft group
 }
 
 // InspectStore returns the state of the embedded server, or nil for an external server. Its cost grows with the number
@@ -58,16 +64,13 @@ func InspectStore(b *broker.Broker) *Store {
 		}
 		return &s
 	}
-	info, err := srv.Jsz(&server.JSzOptions{Streams: true, Config: true, StreamLeaderOnly: true})
+	// The indexes are read first, so that each stream's state includes all entries up to its index.
+	groups := srv.Raftz(&server.RaftzOptions{AccountFilter: server.DEFAULT_GLOBAL_ACCOUNT})
+	info, err := srv.Jsz(&server.JSzOptions{Streams: true, Config: true, RaftGroups: true})
 	if err != nil || info.Disabled {
 		return &s
 	}
 	s.UsedBytes, s.StreamCount = int64(info.Store), info.Streams
-	for _, account := range info.AccountDetails {
-		for i := range account.Streams {
-			s.addLedStream(&account.Streams[i])
-		}
-	}
 	healthErrors, isStreamBehind := srv.Healthz(&server.HealthzOptions{Details: true}).Errors, map[string]bool{}
 	for _, e := range healthErrors {
 		if e.Stream != "" {
@@ -75,6 +78,21 @@ func InspectStore(b *broker.Broker) *Store {
 		}
 	}
 	s.NotCurrentCount, s.IsCurrent = len(isStreamBehind), len(healthErrors) == 0
+	s.replicaByGroup = map[string]replica{}
+	for _, account := range info.AccountDetails {
+		for i := range account.Streams {
+			stream := &account.Streams[i]
+			if stream.Cluster == nil || stream.Cluster.Leader == b.NodeName() {
+				s.addLedStream(stream)
+			}
+			if g, exists := (*groups)[account.Id][stream.RaftGroup]; exists && !isStreamBehind[stream.Name] {
+				s.replicaByGroup[stream.RaftGroup] = replica{
+					AppliedIndex: g.Applied, LastSeq: stream.State.LastSeq, MessageCount: stream.State.Msgs, Bytes: stream.State.Bytes,
+					name: nodestore.DescribeStream(stream.Name, stream.Config.Metadata[nodestore.QueueMetadataKey]),
+				}
+			}
+		}
+	}
 	return &s
 }
 
@@ -101,7 +119,10 @@ func (s *Store) addLedStream(stream *server.StreamDetail) {
 // the reports and make the node look down.
 func (m *Monitor) watchStore(ctx context.Context) {
 	for wasHealthy := false; ; {
+		own := sample{Node: m.cfg.Broker.NodeName(), receivedAt: time.Now()}
 		store := InspectStore(m.cfg.Broker)
+		own.ReplicaByGroup = store.replicaByGroup
+		m.publish(sampleSubject, own)
 		isHealthy := store.IsCurrent && store.IncompleteCount == 0
 		interval := max(minInspectInterval, time.Duration(store.StreamCount)*inspectIntervalPerStream)
 		if !isHealthy || store.StreamCount == 0 {
@@ -110,6 +131,7 @@ func (m *Monitor) watchStore(ctx context.Context) {
 		// A stream that is just being created or deleted looks unhealthy, so a first bad result needs confirmation.
 		if isHealthy || !wasHealthy {
 			m.mu.Lock()
+			store.DifferentReplicas = m.samples.findDifferences(own)
 			m.store = *store
 			m.mu.Unlock()
 		}

@@ -45,6 +45,12 @@ const (
 	// LaggingReplicas means that replicas in the embedded cluster are behind or missing. The key is the name of the
 	// node, or "streams".
 	LaggingReplicas Kind = "lagging_replicas"
+	// DifferentReplicas means that the replicas of a stream in the embedded cluster hold different messages, although
+	// they are current. The key names the stream or its queue.
+	DifferentReplicas Kind = "different_replicas"
+	// DifferentSettings means that a node of the embedded cluster has other settings, users or policy rules than the
+	// other nodes. The key is the name of the node.
+	DifferentSettings Kind = "different_settings"
 )
 
 // kinds lists all kinds.
@@ -55,5 +61,5 @@ var kinds = []Kind{
 	WaitingTransaction,
 	WeakDurability, OfflineStream, UnreachableMessages, LostStream, DamagedFile,
 	DurableStoreFull, QueuesNearlyFull,
-	NoQuorum, MissingNode, LaggingReplicas,
+	NoQuorum, MissingNode, LaggingReplicas, DifferentReplicas, DifferentSettings,
 }

@@ -257,6 +257,17 @@ func (s *Service) LoadError() error {
 	return err
 }
 
+// UsersDigest returns a short hash of the active users, with their roles and salted password hashes. It is empty unless
+// the mode is ModeUsers.
+func (s *Service) UsersDigest() string {
+	if s.users == nil {
+		return ""
+	}
+	s.users.mu.Lock()
+	defer s.users.mu.Unlock()
+	return s.users.usersDigest
+}
+
 // Ready returns nil if the Service can authenticate clients. It returns an error if the key set at a URL has never been
 // fetched or has become too old.
 func (s *Service) Ready() error {

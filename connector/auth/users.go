@@ -28,6 +28,7 @@ type userStore struct {
 
 	mu          sync.Mutex
 	usersByName map[string]user        // guarded by mu
+	usersDigest string                 // guarded by mu; a hash of usersByName
 	loginCache  map[string]cachedLogin // guarded by mu; recently verified logins, by user name
 	dummyHash   []byte                 // guarded by mu; used in place of an unknown user's hash
 }
@@ -78,8 +79,10 @@ func (u *userStore) replaceUsers(usersByName map[string]user) error {
 	if err != nil {
 		return fmt.Errorf("users file: %w", err)
 	}
+	usersDigest := sha256.Sum256(fmt.Appendf(nil, "%q", usersByName)) // Package fmt sorts the keys of a map.
 	u.mu.Lock()
 	defer u.mu.Unlock()
+	u.usersDigest = fmt.Sprintf("%.8x", usersDigest)
 	cache := make(map[string]cachedLogin)
 	for name, v := range u.loginCache {
 		if account, ok := usersByName[name]; ok && bytes.Equal(account.hash, u.usersByName[name].hash) {

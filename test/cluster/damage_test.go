@@ -142,10 +142,7 @@ func TestDamagedNodeRefusesToStart(t *testing.T) {
 	expectRefusal(filepath.Join(raftDir, "S-*", "msgs", "*.blk"), flipBit, "is damaged")
 
 	editFiles(t, ordersPath(victim, "msgs/1.blk"), cutInHalf)
-	if err := os.RemoveAll(filepath.Join(victim.StoreDir(), "jetstream")); err != nil {
-		t.Fatal(err)
-	}
-	restartNodes(t, victim)
+	replaceData(t, victim)
 	expectAllOrders(t, victim, "node-3")
 }
 
@@ -156,19 +153,10 @@ func TestClusterRepairsDamage(t *testing.T) {
 	t.Parallel()
 	nodes := testserver.StartCluster(t)
 	victim := nodes[2]
-	// A clean stop saves an index and a Raft snapshot that cover all messages so far.
-	saveSnapshot := func() {
-		waitForCommand(t, victim, "cluster status", true)
-		if err := victim.Stop(); err != nil {
-			t.Fatal(err)
-		}
-		restartNodes(t, victim)
-		waitForCommand(t, victim, "cluster status", true)
-	}
 
 	// A power cut can tear a block although the next one has survived.
 	fillOrders(t, nodes[0], ordersCount/2)
-	saveSnapshot()
+	saveSnapshot(t, victim)
 	fillOrders(t, victim, ordersCount/2)
 	poll.Until(t, func() error { _, err := os.Stat(ordersPath(victim, "msgs/2.blk")); return err })
 	victim.Kill()
@@ -190,10 +178,49 @@ func TestClusterRepairsDamage(t *testing.T) {
 		{filepath.Join(raftDir, "*", "msgs", "*.blk"), cutInHalf},
 	} {
 		t.Log(c.pattern)
-		saveSnapshot()
+		saveSnapshot(t, victim)
 		victim.Kill()
 		editFiles(t, c.pattern, c.edit)
 		restartNodes(t, victim)
 		expectAllOrders(t, victim, "node-3")
 	}
+}
+
+// TestDifferentReplicas removes the messages of a block from a crashed node, which the check at startup cannot notice.
+// The status must report the difference until the node's data is replaced.
+func TestDifferentReplicas(t *testing.T) {
+	tier.Long(t)
+	t.Parallel()
+	nodes := testserver.StartCluster(t)
+	fillOrders(t, nodes[0], ordersCount)
+	victim := nodes[2]
+	saveSnapshot(t, victim)
+	victim.Kill()
+	editFiles(t, ordersPath(victim, "msgs/1.blk"), cutToNothing)
+	restartNodes(t, victim)
+	const problem = `the replicas of queue orders differ \(messages: 1000 on node-1, 1000 on node-2, \d\d\d on node-3\)`
+	waitForCommand(t, nodes[0], "cluster status", false, "problem: "+problem)
+	waitForCommand(t, victim, "status", false, "warning +"+problem)
+	replaceData(t, victim)
+	expectAllOrders(t, victim, "node-3")
+}
+
+// saveSnapshot restarts a node. The clean stop saves an index and a Raft snapshot that cover all messages so far.
+func saveSnapshot(t *testing.T, srv *testserver.Server) {
+	t.Helper()
+	waitForCommand(t, srv, "cluster status", true)
+	if err := srv.Stop(); err != nil {
+		t.Fatal(err)
+	}
+	restartNodes(t, srv)
+	waitForCommand(t, srv, "cluster status", true)
+}
+
+// replaceData starts a node with an empty data directory.
+func replaceData(t *testing.T, srv *testserver.Server) {
+	t.Helper()
+	if err := errors.Join(srv.Stop(), os.RemoveAll(srv.StoreDir()), os.Mkdir(srv.StoreDir(), 0o700)); err != nil {
+		t.Fatal(err)
+	}
+	restartNodes(t, srv)
 }

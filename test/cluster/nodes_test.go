@@ -94,6 +94,38 @@ func TestClusterStatus(t *testing.T) {
 	waitForCommand(t, observer, "cluster status", false, "has a quorum: 3 of 3", "node-2 +draining")
 }
 
+// TestDifferentSettings checks that the status warns of a node with other settings, users and rules, and that it still
+// succeeds. The nodes' names, addresses and paths differ too, but cause no warning.
+func TestDifferentSettings(t *testing.T) {
+	tier.Long(t)
+	t.Parallel()
+	const hash = "$2a$04$abcdefghijklmnopqrstuuabcdefghijklmnopqrstuvwxyzabcde"
+	routes := testserver.FreeAddresses(t, 3)
+	var nodes []*testserver.Server
+	for i, user := range []string{"ann", "ann", "bob"} {
+		nodes = append(nodes, testserver.StartClusterNode(t, "node-"+strconv.Itoa(i+1), routes[i], routes,
+			"--auth-mode", "users", "--auth-users-file", rig.WriteFile(t, "users.txt", user+":"+hash+"\n"),
+			"--authz-policy", rig.WriteFile(t, "policy.csv", "p, "+user+", queues, a, read, allow\n"),
+			"--limits-queues", strconv.Itoa(100+i/2)))
+	}
+	waitForCommand(t, nodes[0], "cluster status", true, `\d\n\nwarning: node node-3 differs from node node-1 in limits.queues, the policy, the users;.*\n$`)
+	nodes[0].WaitForLog(t, "\nready\n")
+}
+
+// TestNoQueuesWithoutMissingNode restarts two nodes while the third is down. JetStream then cannot place new streams.
+func TestNoQueuesWithoutMissingNode(t *testing.T) {
+	tier.Long(t)
+	t.Parallel()
+	nodes := testserver.StartCluster(t, "--nats-publish-timeout", "5s")
+	for _, n := range nodes {
+		n.Kill()
+	}
+	restartNodes(t, nodes[:2]...)
+	testserver.WaitUntilReady(t, nodes[:2]...)
+	waitForCommand(t, nodes[0], "cluster status", false, "no queues can be created without it")
+	rig.Connect(t, nodes[0].TCPAddr).ExpectRefusal(rig.Send("/queue/new", "x"), "while a node of the cluster is missing")
+}
+
 func restartNodes(t *testing.T, nodes ...*testserver.Server) {
 	t.Helper()
 	for _, n := range nodes {

@@ -28,6 +28,8 @@ type NodeList struct {
 	Nodes  []Node  `json:"nodes"`  // Sorted by name.
 	// Problems says what is wrong and what to do. It is empty if all nodes are healthy, and never null.
 	Problems []string `json:"problems"`
+	// Warnings lists the nodes of an embedded cluster whose settings, users or policy differ. It is never null.
+	Warnings []string `json:"warnings"`
 }
 
 // Quorum says whether the embedded cluster has enough nodes to store messages.

@@ -385,6 +385,7 @@ paths:
                   quorum: {$ref: "#/components/schemas/Quorum"}
                   nodes: {type: array, items: {$ref: "#/components/schemas/Node"}}
                   problems: {type: array, description: What is wrong and what to do. Empty if all nodes are healthy., items: {type: string}}
+                  warnings: {type: array, description: "The nodes of an embedded cluster whose settings, users or policy differ", items: {type: string}}
         default: {$ref: "#/components/responses/Error"}
   /api/v1/nodes/{name}:
     parameters: [{name: name, in: path, required: true, schema: {type: string}}]

@@ -61,7 +61,7 @@ func (o *Operator) Nodes(ctx context.Context) (admin.NodeList, error) {
 	if o.cluster != nil {
 		return o.clusterNodes(), nil
 	}
-	list := admin.NodeList{Mode: admin.ModeSingle, Nodes: []admin.Node{o.localNode()}, Problems: []string{}}
+	list := admin.NodeList{Mode: admin.ModeSingle, Nodes: []admin.Node{o.localNode()}, Problems: []string{}, Warnings: []string{}}
 	if o.broker.IsExternal() {
 		list.Mode = admin.ModeExternal
 	}
@@ -88,9 +88,12 @@ func (o *Operator) Nodes(ctx context.Context) (admin.NodeList, error) {
 // clusterNodes describes the nodes of the embedded cluster.
 func (o *Operator) clusterNodes() admin.NodeList {
 	status := o.cluster.Status()
-	list := admin.NodeList{Mode: admin.ModeCluster, Quorum: newAdminQuorum(status), Problems: []string{}}
+	list := admin.NodeList{Mode: admin.ModeCluster, Quorum: newAdminQuorum(status), Problems: []string{}, Warnings: []string{}}
 	for _, p := range status.Problems {
 		list.Problems = append(list.Problems, p.Text)
+	}
+	for _, w := range status.Warnings {
+		list.Warnings = append(list.Warnings, w.Text)
 	}
 	for _, n := range status.Nodes {
 		node := newAdminNode(n, n.Name)

@@ -86,6 +86,8 @@ type Config struct {
 	Version string
 	// Settings is the effective configuration, for display only.
 	Settings []admin.Setting
+	// SettingDigests returns the digests with which the nodes of a cluster compare their settings.
+	SettingDigests func() map[string]string
 	// LogLevel is the level of the server's log. If it is nil, operators cannot change the level.
 	LogLevel *slog.LevelVar
 }
@@ -126,7 +128,9 @@ func (o *Operator) Attach(b *broker.Broker, br *bridge.Bridge, r *redo.Log, grou
 	if err != nil || !b.IsCluster() {
 		return err
 	}
-	o.cluster = cluster.NewMonitor(cluster.Config{Broker: b, DescribeProcess: o.describeProcess, Warnings: br.Warnings, Logger: o.cfg.Env.Logs.Log})
+	o.cluster = cluster.NewMonitor(cluster.Config{
+		Broker: b, DescribeProcess: o.describeProcess, SettingDigests: o.cfg.SettingDigests, Warnings: br.Warnings, Logger: o.cfg.Env.Logs.Log,
+	})
 	return o.cluster.Start()
 }
 

@@ -93,7 +93,7 @@ export function nodeListView() {
   const polling = startPolling(3000, async (signal) => {
     const list = await fetchJSON("nodes", { signal });
     updateChildren(subtitle, modeDescriptions[list.mode]);
-    const problems = list.problems.filter((text) => !text.includes("has no quorum")); // It has its own banner above the view.
+    const problems = [...list.problems, ...list.warnings].filter((text) => !text.includes("has no quorum")); // It has its own banner above the view.
     updateChildren(banners, problems.length > 0 && banner("warning", "", h("ul", {}, problems.map((text) => h("li", {}, withCode(toSentence(text)))))));
     updateChildren(content, renderStats(list), h("div", { class: "columns" }, list.nodes.map((n) => renderNode(n, list, polling.pollNow))));
   }, (err) => updateChildren(banners, errorBanner("The nodes could not be loaded.", err)));

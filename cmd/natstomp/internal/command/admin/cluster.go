@@ -37,6 +37,7 @@ type nodeList struct {
 	Quorum   *quorumInfo
 	Nodes    []nodeInfo
 	Problems []string
+	Warnings []string
 }
 
 // quorumInfo says whether an embedded cluster has enough nodes, as reported by the admin API.
@@ -76,6 +77,10 @@ command also works without a quorum. A node that fails is shown as down within
 STREAMS counts the streams of which a node holds a replica. LEADING counts those
 that it leads, and BEHIND those in which it has yet to catch up. With external
 NATS, the command lists the running nodes and their NATS servers instead.
+
+It is a problem if replicas that are current hold different messages for more
+than 10 seconds. If nodes have different settings, users or policies, the
+command prints a warning, which does not change the exit code.
 
 The exit code is 0 if all nodes are up, ready and current, 1 if the node cannot
 be reached, and 3 if something is wrong. During a rolling restart, wait for exit
@@ -129,11 +134,14 @@ func (l *nodeList) print(w io.Writer, now time.Time) error {
 			printRow(append(cells, n.storeCells()...)...)
 		}
 	}
-	if len(l.Problems) > 0 {
+	if len(l.Problems)+len(l.Warnings) > 0 {
 		printRow()
 	}
 	for _, problem := range l.Problems {
 		printRow("problem: " + sanitizeForTerminal(problem))
+	}
+	for _, warning := range l.Warnings {
+		printRow("warning: " + sanitizeForTerminal(warning))
 	}
 	return table.Flush()
 }

@@ -7,6 +7,7 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/nats-io/nats.go"
 
@@ -203,6 +204,36 @@ func TestDifferentReplicas(t *testing.T) {
 	waitForCommand(t, victim, "status", false, "warning +"+problem)
 	replaceData(t, victim)
 	expectAllOrders(t, victim, "node-3")
+}
+
+// TestPowerCutAfterQueueWasEmptied leaves all nodes with the files of a power cut just after a queue became empty: the
+// old blocks are deleted, and the new one has no content. A message that was confirmed after that must be delivered.
+func TestPowerCutAfterQueueWasEmptied(t *testing.T) {
+	tier.Long(t)
+	t.Parallel()
+	nodes := testserver.StartCluster(t)
+	fillOrders(t, nodes[0], 1)
+	for _, n := range nodes {
+		saveSnapshot(t, n)
+	}
+	time.Sleep(4 * time.Second) // A block that is deleted just after a snapshot counts as part of a catch-up.
+	c := rig.Connect(t, nodes[0].TCPAddr)
+	c.SendCommand("SUBSCRIBE", "id", "1", "destination", "/queue/orders")
+	c.ExpectFrame("MESSAGE")
+	c.SendWithReceipt("UNSUBSCRIBE", "id", "1")
+	for _, n := range nodes {
+		poll.True(t, "the first block remains", func() bool { _, err := os.Stat(ordersPath(n, "msgs/1.blk")); return err != nil })
+	}
+	c.PublishWithReceipt("/queue/orders", "confirmed")
+	for _, n := range nodes {
+		n.Kill()
+		editFiles(t, ordersPath(n, "msgs/*.blk"), cutToNothing)
+	}
+	restartNodes(t, nodes...)
+	waitForCommand(t, nodes[0], "cluster status", true)
+	c = rig.Connect(t, nodes[0].TCPAddr)
+	c.SendCommand("SUBSCRIBE", "id", "1", "destination", "/queue/orders")
+	c.ExpectMessage("confirmed")
 }
 
 // saveSnapshot restarts a node. The clean stop saves an index and a Raft snapshot that cover all messages so far.

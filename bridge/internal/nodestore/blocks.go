@@ -6,6 +6,9 @@ import (
 	"encoding/binary"
 	"hash"
 	"iter"
+	"path/filepath"
+	"strconv"
+	"time"
 
 	"github.com/minio/highwayhash"
 )
@@ -42,6 +45,19 @@ func newChecksum(name string) hash.Hash64 {
 	key := sha256.Sum256([]byte(name))
 	h, _ := highwayhash.New64(key[:]) // The key has the required length.
 	return h
+}
+
+func newBlockChecksum(storeDir string, number int) hash.Hash64 {
+	return newChecksum(filepath.Base(storeDir) + "-" + strconv.Itoa(number))
+}
+
+// encodeTombstone returns a record that notes the deletion of a message.
+func encodeTombstone(seq uint64, timestamp time.Time, h hash.Hash64) []byte {
+	record := binary.LittleEndian.AppendUint32(nil, recordHeaderBytes+checksumBytes)
+	record = binary.LittleEndian.AppendUint64(record, seq|tombstoneFlag)
+	record = binary.LittleEndian.AppendUint64(record, uint64(timestamp.UnixNano()))
+	h.Write(record[4:])
+	return h.Sum(append(record, 0, 0))
 }
 
 // hasValidChecksum reports whether data ends with the checksum of the bytes before it.

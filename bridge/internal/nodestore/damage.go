@@ -13,6 +13,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"time"
 
 	"github.com/natstomp/natstomp/connector/config"
 )
@@ -50,9 +51,9 @@ func DescribeStream(stream, queue string) string {
 // the content of encrypted and compressed blocks.
 //
 // An incomplete write is not damage if the data was not yet known to be on disk, or if a cluster node will get it again
-// from the other nodes. For such a repair, FindDamage may delete an index file, which the server then rebuilds.
+// from the other nodes. FindDamage prepares such a replica for its repair: see prepareReplica.
 func FindDamage(ctx context.Context, dir string, cluster config.Cluster) ([]Damage, error) {
-	c := checker{dir: dir, cluster: cluster, snapshotSeqByStreamDir: map[string]uint64{}}
+	c := checker{dir: dir, cluster: cluster, snapshotByStreamDir: map[string]snapshot{}}
 	c.checkFileList()
 	for _, storeDir := range storeDirs(dir) {
 		if err := c.checkStore(ctx, storeDir); err != nil {
@@ -81,10 +82,9 @@ func exists(path string) bool {
 	return err == nil
 }
 
-// blockPaths returns the paths of the block files of a stream or Raft group, oldest first.
-func blockPaths(storeDir string) (paths []string) {
+// blockNumbers returns the numbers of the block files of a stream or Raft group, oldest first.
+func blockNumbers(storeDir string) (numbers []int) {
 	entries, _ := os.ReadDir(filepath.Join(storeDir, "msgs")) // NATS reports an unreadable directory.
-	var numbers []int
 	for _, entry := range entries {
 		if name, isBlock := strings.CutSuffix(entry.Name(), ".blk"); isBlock {
 			if number, err := strconv.Atoi(name); err == nil {
@@ -93,10 +93,19 @@ func blockPaths(storeDir string) (paths []string) {
 		}
 	}
 	slices.Sort(numbers)
-	for _, number := range numbers {
-		paths = append(paths, filepath.Join(storeDir, "msgs", strconv.Itoa(number)+".blk"))
-	}
-	return paths
+	return numbers
+}
+
+func blockPath(storeDir string, number int) string {
+	return filepath.Join(storeDir, "msgs", strconv.Itoa(number)+".blk")
+}
+
+func indexPath(storeDir string) string { return filepath.Join(storeDir, "msgs", "index.db") }
+
+// snapshot describes the Raft snapshot of a stream.
+type snapshot struct {
+	lastSeq uint64
+	savedAt time.Time
 }
 
 // checker holds the state of FindDamage.
@@ -106,10 +115,9 @@ type checker struct {
 	damage  []Damage
 	// damagedDirs lists the streams and Raft groups that have an entry in damage.
 	damagedDirs []string
-	// snapshotSeqByStreamDir holds the last sequence in the Raft snapshot of each replicated stream, or 0 if the stream
-	// has no snapshot yet.
-	snapshotSeqByStreamDir map[string]uint64
-	file                   bytes.Buffer // the content of the file that is being checked
+	// snapshotByStreamDir has an entry for each replicated stream. It is zero if the stream has no snapshot yet.
+	snapshotByStreamDir map[string]snapshot
+	file                bytes.Buffer // the content of the file that is being checked
 }
 
 // report records a damaged file, unless its stream or Raft group already has one. The file must be in a subdirectory of
@@ -164,29 +172,22 @@ func (c *checker) checkStore(ctx context.Context, storeDir string) error {
 	if err := c.checkSnapshots(storeDir); err != nil {
 		return err
 	}
-	indexPath := filepath.Join(storeDir, "msgs", "index.db")
-	index := readIndex(indexPath, filepath.Base(storeDir))
+	index := readIndex(storeDir)
 
 	// A power cut can tear any write after syncedSeq, even if later writes have survived.
 	syncedSeq := uint64(math.MaxUint64)
-	if snapshotSeq, isReplicated := c.snapshotSeqByStreamDir[storeDir]; isReplicated && c.cluster.SyncAlways {
-		syncedSeq = snapshotSeq // The server discards the later messages, and stores them again from the Raft log.
+	if snap, isReplicated := c.snapshotByStreamDir[storeDir]; isReplicated && c.cluster.SyncAlways {
+		syncedSeq = snap.lastSeq // The server discards the later messages, and stores them again from the Raft log.
 	} else if !c.cluster.Enabled() {
 		syncedSeq = index.lastSeq
 	}
 	scan, err := c.scanBlocks(ctx, storeDir, index, syncedSeq)
 	switch {
 	case err != nil || slices.Contains(c.damagedDirs, storeDir):
-	case !c.cluster.Enabled():
-		if scan.tornPath != "" {
-			c.report(scan.tornPath, reasonIncomplete)
-		}
-	case scan.hasTornWrite || scan.lastSeq < index.lastSeq || scan.indexedCount < index.messageCount:
-		// The server trusts its index. It would not fetch the missing end of the stream from the other nodes, and it
-		// would count missing messages, so that the replicas would look equal.
-		if err = os.Remove(indexPath); errors.Is(err, fs.ErrNotExist) {
-			err = nil
-		}
+	case c.cluster.Enabled():
+		return c.prepareReplica(storeDir, index, scan)
+	case scan.tornPath != "":
+		c.report(scan.tornPath, reasonIncomplete)
 	}
 	return err
 }
@@ -199,25 +200,28 @@ const (
 
 // blockScan summarizes the blocks of a stream or of a Raft group.
 type blockScan struct {
-	lastSeq      uint64 // the highest sequence in any record
-	indexedCount uint64 // the number of messages in the index's range of sequences
-	hasTornWrite bool
+	lastSeq            uint64 // the highest sequence in any record
+	lastSeqBlock       int    // the number of the block that holds lastSeq, or 0
+	hasCompressedBlock bool
+	indexedCount       uint64 // the number of messages in the index's range of sequences
+	hasTornWrite       bool
 	// tornPath names a block that lacks synced data. It is empty if there is none.
 	tornPath string
 }
 
 // scanBlocks reads all blocks in storeDir. It reports wrong checksums, and synced data that is missing in the middle.
 func (c *checker) scanBlocks(ctx context.Context, storeDir string, index streamState, syncedSeq uint64) (scan blockScan, err error) {
-	for _, path := range blockPaths(storeDir) {
+	for _, number := range blockNumbers(storeDir) {
+		path := blockPath(storeDir, number)
 		block, err := c.read(path)
 		if err = errors.Join(err, ctx.Err()); err != nil {
 			return scan, err
 		}
 		if bytes.HasPrefix(block, []byte(compressedPrefix)) {
+			scan.hasCompressedBlock = true
 			continue
 		}
-		h := newChecksum(filepath.Base(storeDir) + "-" + strings.TrimSuffix(filepath.Base(path), ".blk"))
-		for part := range blockParts(block, h) {
+		for part := range blockParts(block, newBlockChecksum(storeDir, number)) {
 			switch {
 			case part.isTorn:
 				if scan.hasTornWrite = true; scan.tornPath == "" && scan.lastSeq < syncedSeq {
@@ -230,7 +234,9 @@ func (c *checker) scanBlocks(ctx context.Context, storeDir string, index streamS
 				c.report(scan.tornPath, reasonIncomplete)
 				return scan, nil
 			default:
-				scan.lastSeq = max(scan.lastSeq, part.seq&^(erasedFlag|tombstoneFlag))
+				if seq := part.seq &^ (erasedFlag | tombstoneFlag); seq >= scan.lastSeq {
+					scan.lastSeq, scan.lastSeqBlock = seq, number
+				}
 				if index.firstSeq <= part.seq && part.seq <= index.lastSeq {
 					scan.indexedCount++
 				}
@@ -242,7 +248,7 @@ func (c *checker) scanBlocks(ctx context.Context, storeDir string, index streamS
 
 // checkSnapshots checks the snapshots of a Raft group, and notes how far they cover its stream.
 func (c *checker) checkSnapshots(groupDir string) error {
-	var lastSeq uint64
+	var newest snapshot
 	for _, path := range snapshotPaths(groupDir) {
 		// A snapshot has a term (8 bytes), an index (8), the length of the peer list (4), that list, and the state.
 		const peersOffset = 20
@@ -252,12 +258,18 @@ func (c *checker) checkSnapshots(groupDir string) error {
 		}
 		if len(data) < peersOffset || !hasValidChecksum(data, filepath.Base(groupDir)) {
 			c.report(path, reasonChecksum)
-		} else if offset := peersOffset + int(binary.LittleEndian.Uint32(data[16:])); offset < len(data) {
-			lastSeq = max(lastSeq, decodeStreamState(data[offset:], false).lastSeq)
+			continue
+		}
+		state := decodeStreamState(data[min(peersOffset+int(binary.LittleEndian.Uint32(data[16:])), len(data)):], false)
+		if state.lastSeq > newest.lastSeq {
+			newest = snapshot{lastSeq: state.lastSeq, savedAt: modificationTime(path)}
 		}
 	}
 	if streamDir, isConsumerGroup := c.streamDirOfGroup(groupDir); isRaftGroup(groupDir) && !isConsumerGroup {
-		c.snapshotSeqByStreamDir[streamDir] = max(c.snapshotSeqByStreamDir[streamDir], lastSeq)
+		if _, exists := c.snapshotByStreamDir[streamDir]; exists {
+			newest = snapshot{} // One group is left over from a deleted stream of the same name.
+		}
+		c.snapshotByStreamDir[streamDir] = newest
 	}
 	return nil
 }
@@ -267,8 +279,8 @@ type streamState struct{ messageCount, firstSeq, lastSeq uint64 }
 
 // readIndex returns the state in an index file, which may be outdated. The state is zero if the file is missing or
 // invalid. The server then rebuilds the index.
-func readIndex(path, storeName string) streamState {
-	if data, err := os.ReadFile(path); err == nil && hasValidChecksum(data, storeName) {
+func readIndex(storeDir string) streamState {
+	if data, err := os.ReadFile(indexPath(storeDir)); err == nil && hasValidChecksum(data, filepath.Base(storeDir)) {
 		return decodeStreamState(data, true)
 	}
 	return streamState{}

@@ -189,8 +189,8 @@ func BenchmarkFindDamage(b *testing.B) {
 		b.Run(fmt.Sprint(size, "B"), func(b *testing.B) {
 			dir := writeStore(b, server.Options{}, jetstream.StreamConfig{}, min(100_000, 32<<20/size), size, nil)
 			var totalBytes int64
-			for _, path := range blockPaths(streamDirs(dir)[0]) {
-				info, err := os.Stat(path)
+			for _, number := range blockNumbers(streamDirs(dir)[0]) {
+				info, err := os.Stat(blockPath(streamDirs(dir)[0], number))
 				if err != nil {
 					b.Fatal(err)
 				}

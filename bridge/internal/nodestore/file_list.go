@@ -28,7 +28,11 @@ const (
 func SaveFileList(dir string) error {
 	sizeByPath := map[string]int64{}
 	for _, storeDir := range storeDirs(dir) {
-		for _, path := range append(blockPaths(storeDir), snapshotPaths(storeDir)...) {
+		paths := snapshotPaths(storeDir)
+		for _, number := range blockNumbers(storeDir) {
+			paths = append(paths, blockPath(storeDir, number))
+		}
+		for _, path := range paths {
 			info, err := os.Stat(path)
 			if err == nil && time.Since(info.ModTime()) < maxUnsyncedAge {
 				err = syncFile(path) // A power cut must not leave less than the list promises.

@@ -1,0 +1,55 @@
+package nodestore
+
+import (
+	"errors"
+	"io/fs"
+	"os"
+	"slices"
+	"time"
+
+	"github.com/natstomp/natstomp/bridge/internal/fsync"
+)
+
+// catchUpStartDuration is how long a replica may take, after it has received a snapshot from its leader, to delete the
+// messages that the snapshot no longer has.
+const catchUpStartDuration = 3 * time.Second
+
+// prepareReplica makes sure that the server notices what a crash has removed from a stream or Raft log of a cluster.
+//
+// It deletes an index that promises more than the blocks hold. The server trusts the index, so it would not fetch the
+// missing end of the stream from the leader. It would also count missing messages, so that the replicas look equal.
+//
+// It also works around a defect of nats-server 2.15. When the last message of a stream is consumed, the server deletes
+// the block, and notes the sequence in a new block that it syncs only later. After a power cut, the stream then ends
+// before its Raft snapshot, and the replica waits for a leader to send the rest. If that happens to all replicas, none
+// can become the leader. prepareReplica therefore writes the note again. With cluster.allow_damaged_data, it does so
+// whatever the reason for the missing end.
+func (c *checker) prepareReplica(storeDir string, index streamState, scan blockScan) error {
+	if scan.hasTornWrite || scan.lastSeq < index.lastSeq || scan.indexedCount < index.messageCount {
+		if err := os.Remove(indexPath(storeDir)); err != nil && !errors.Is(err, fs.ErrNotExist) {
+			return err
+		}
+	}
+	snap := c.snapshotByStreamDir[storeDir]
+	if scan.lastSeq >= snap.lastSeq || scan.hasCompressedBlock {
+		return nil
+	}
+	numbers := blockNumbers(storeDir)
+	newestNumber := slices.Max(append(numbers, 0))
+	wasEndConsumed := c.cluster.SyncAlways && newestNumber > scan.lastSeqBlock && !slices.Contains(numbers, scan.lastSeqBlock+1) &&
+		modificationTime(blockPath(storeDir, newestNumber)).Sub(snap.savedAt) > catchUpStartDuration
+	if !wasEndConsumed && !c.cluster.AllowDamagedData {
+		return nil
+	}
+	tombstone := encodeTombstone(snap.lastSeq, snap.savedAt, newBlockChecksum(storeDir, newestNumber+1))
+	return fsync.WriteFile(blockPath(storeDir, newestNumber+1), tombstone)
+}
+
+// modificationTime returns the zero time if the file cannot be examined.
+func modificationTime(path string) time.Time {
+	info, err := os.Stat(path)
+	if err != nil {
+		return time.Time{}
+	}
+	return info.ModTime()
+}

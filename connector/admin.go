@@ -51,7 +51,7 @@ func (s *Server) openAdminListener() error {
 		name, role, err := operators.Authenticate(ctx, token, clientIP)
 		// A caller that hangs up early is logged too. A cached token is accepted at once, so the delay alone has
 		// already told the caller that its guess is wrong.
-		if err != nil {
+		if err != nil && (!auth.IsUnavailable(err) || ctx.Err() != nil) {
 			s.env.Logs.AuditLimiter.Logger(s.auditLog, clientIP).Warn("admin.auth_failed", "remote", clientIP.String())
 		}
 		return name, role == auth.RoleOperate, err

@@ -265,8 +265,6 @@ func TestSlowHandler(t *testing.T) {
 	got := make(inbox, 100)
 	subscribe(t, s, "/topic/x", nil, func(ctx context.Context, m connector.Message) error {
 		if string(m.Body) == "0" {
-			// Block for ten times the write timeout. A network client that stopped reading for so long would be
-			// disconnected.
 			time.Sleep(10 * c.Limits.WriteStall)
 		}
 		return got.handle(ctx, m)

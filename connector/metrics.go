@@ -11,7 +11,7 @@ import (
 // authFailureCodes lists the label values of the metric that counts failed logins.
 var authFailureCodes = []string{
 	auth.CodeBadPasscode, auth.CodeNoToken, auth.CodeMalformedToken, auth.CodeUnknownKey, auth.CodeBadSignature,
-	auth.CodeExpired, auth.CodeNotYetValid, auth.CodeInvalidClaims, auth.CodeInvalidIdentity, auth.CodeUnavailable,
+	auth.CodeExpired, auth.CodeNotYetValid, auth.CodeInvalidClaims, auth.CodeInvalidIdentity,
 }
 
 // newMetrics creates the server's Prometheus metrics.

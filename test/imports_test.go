@@ -44,7 +44,7 @@ var allowedImports = map[string][]string{
 	"connector/internal/loglimit": {"connector/internal/ipgroup"},
 	"connector/internal/pending":  {"connector/internal/ipgroup"},
 	"connector/internal/metrics":  {"bridge/natserr"},
-	"connector/internal/admin":    {"bridge/natserr", "connector/internal/pending"},
+	"connector/internal/admin":    {"bridge/natserr", "connector/auth", "connector/internal/pending"},
 	"connector/internal/backend": {
 		"bridge/queuetotal",
 		"bridge/sessionqueue",

@@ -2,6 +2,7 @@ package auth
 
 import (
 	"context"
+	"errors"
 	"net/netip"
 	"sync/atomic"
 	"time"
@@ -47,6 +48,18 @@ func (s *Service) CountBcryptComparisons() *atomic.Int64 {
 	return &n
 }
 
+// StepPasswordChecks leaves one slot for bcrypt comparisons, and makes each comparison wait for a value from steps. It
+// also keeps the throttling of an address from ever ending.
+func (s *Service) StepPasswordChecks(steps <-chan struct{}) {
+	now := time.Now()
+	s.users.bcryptSemaphore, s.users.cacheMisses = newFairSemaphore(1), newLoginThrottle(func() time.Time { return now })
+	originalCompareHash := s.users.compareHash
+	s.users.compareHash = func(hash, passcode []byte) error {
+		<-steps
+		return originalCompareHash(hash, passcode)
+	}
+}
+
 // FairSemaphore exports fairSemaphore for tests.
 type FairSemaphore struct{ *fairSemaphore }
 
@@ -58,23 +71,26 @@ func (s FairSemaphore) WaiterCount() int {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	n := 0
-	for _, queue := range s.waitersByAddr {
-		n += len(queue)
+	for _, queue := range s.queuesByAddr {
+		n += len(queue.waiters)
 	}
 	return n
 }
 
-// QueueCounts returns the lengths of waitersByAddr and roundRobinAddrs. Each of them has one entry per client address
+// QueueCounts returns the lengths of queuesByAddr and roundRobinAddrs. Each of them has one entry per client address
 // with waiting callers.
 func (s FairSemaphore) QueueCounts() (queueCount, addrOrderLen int) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return len(s.waitersByAddr), len(s.roundRobinAddrs)
+	return len(s.queuesByAddr), len(s.roundRobinAddrs)
 }
 
 // Acquire waits for a slot.
 func (s FairSemaphore) Acquire(ctx context.Context, clientAddr netip.Addr) error {
-	return s.acquire(ctx, clientAddr)
+	if !s.acquire(ctx, clientAddr, "") {
+		return errors.New("got no slot")
+	}
+	return nil
 }
 
 // Release frees a slot.
@@ -89,5 +105,5 @@ func (o *Operators) BlockPasswordChecks() { o.users.bcryptSemaphore = newFairSem
 // FreezeThrottleClock keeps the throttling of an address from ever ending.
 func (o *Operators) FreezeThrottleClock() {
 	now := time.Now()
-	o.cacheMisses = newLoginThrottle(func() time.Time { return now })
+	o.users.cacheMisses = newLoginThrottle(func() time.Time { return now })
 }

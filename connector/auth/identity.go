@@ -2,6 +2,7 @@ package auth
 
 import (
 	"crypto/x509"
+	"errors"
 	"net/netip"
 	"time"
 )
@@ -55,8 +56,13 @@ type Identity struct {
 	passwordHashFingerprint [8]byte // fingerprint of the user's bcrypt hash; lets Recheck detect a password change
 }
 
-// AuthFailedText is the message sent to every refused client, regardless of the reason.
-const AuthFailedText = "authentication failed"
+// The messages for clients that are not accepted.
+const (
+	// AuthFailedText is the message for all invalid credentials, regardless of the reason.
+	AuthFailedText = "authentication failed"
+	// UnavailableText is the message for credentials that could not be checked.
+	UnavailableText = "cannot check the credentials now, try again later"
+)
 
 // RefusedError is the error for a failed authentication.
 type RefusedError struct {
@@ -78,10 +84,23 @@ const (
 	CodeNotYetValid     = "early"       // the token is not valid yet
 	CodeInvalidClaims   = "claims"      // wrong audience or issuer, invalid claim, or excessive lifetime
 	CodeInvalidIdentity = "identity"    // the identity is missing, invalid or not the expected one
-	CodeUnavailable     = "unavailable" // the credentials could not be checked
+	CodeUnavailable     = "unavailable" // the credentials could not be checked; this is not a failed login
 )
 
-// Error returns AuthFailedText, which is safe to send to the client.
-func (*RefusedError) Error() string { return AuthFailedText }
+// Error returns AuthFailedText or UnavailableText, which are safe to send to the client.
+func (e *RefusedError) Error() string {
+	if e.Code == CodeUnavailable {
+		return UnavailableText
+	}
+	return AuthFailedText
+}
+
+// IsUnavailable reports whether err means that the credentials could not be checked, so the client should try again.
+func IsUnavailable(err error) bool { return hasCode(err, CodeUnavailable) }
+
+func hasCode(err error, code string) bool {
+	var r *RefusedError
+	return errors.As(err, &r) && r.Code == code
+}
 
 func newRefusedError(code, reason string) error { return &RefusedError{Code: code, Reason: reason} }

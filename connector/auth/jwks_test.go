@@ -289,8 +289,8 @@ func TestStaleKeysAreUsedForADay(t *testing.T) {
 		t.Error("ready with keys that are too old")
 	}
 	i.serveError()
-	if code := requireRefused(t, s, auth.Credentials{Passcode: signToken(t, c.Now(), key, nil, nil)}); code != auth.CodeUnknownKey {
-		t.Errorf("got code %s", code)
+	if _, err := s.Authenticate(t.Context(), auth.Credentials{Passcode: signToken(t, c.Now(), key, nil, nil)}); !auth.IsUnavailable(err) {
+		t.Errorf("got %v without usable keys", err)
 	}
 }
 

@@ -99,9 +99,13 @@ func (v *tokenVerifier) verify(ctx context.Context, rawToken string) (claims, er
 		claims, err := v.verifyWithKeys(rawToken, v.keys(), header)
 		// If no known key verifies the token, fetch the key set and try again, at most twice. One fetch is not always
 		// enough, because it may have started before the issuer published the token's key.
-		if !isKeyError(err) || fetchCount == 2 || !v.keySet.refetch(ctx, loadDone) {
-			return claims, err
+		if isKeyError(err) && fetchCount < 2 && v.keySet.refetch(ctx, loadDone) {
+			continue
 		}
+		if hasCode(err, CodeUnknownKey) && (ctx.Err() != nil || len(v.keySet.usableKeys()) == 0) {
+			return nil, newRefusedError(CodeUnavailable, "token: the key set has not been fetched")
+		}
+		return claims, err
 	}
 }
 
@@ -116,8 +120,7 @@ func (v *tokenVerifier) keys() []jwtKey {
 
 // isKeyError reports whether a different key might verify the token.
 func isKeyError(err error) bool {
-	var r *RefusedError
-	return errors.As(err, &r) && (r.Code == CodeUnknownKey || r.Code == CodeBadSignature)
+	return hasCode(err, CodeUnknownKey) || hasCode(err, CodeBadSignature)
 }
 
 // verifyWithKeys verifies a token against each key that has the token's algorithm. A key is skipped if both the key and

@@ -2,16 +2,12 @@ package auth
 
 import (
 	"context"
-	"crypto/rand"
 	"errors"
 	"maps"
 	"net/netip"
-	"runtime"
 	"slices"
 	"strings"
 	"time"
-
-	"golang.org/x/crypto/bcrypt"
 )
 
 // The roles of an operator token.
@@ -21,11 +17,7 @@ const (
 )
 
 // Operators authenticates the users of the admin API. It is safe for concurrent use.
-type Operators struct {
-	users *userStore
-	// cacheMisses counts, per address, the tokens that were not in the cache of accepted tokens.
-	cacheMisses *LoginThrottle
-}
+type Operators struct{ users *userStore }
 
 // NewOperators parses entries of the form "name:bcrypt hash:role".
 func NewOperators(tokenEntries []string) (*Operators, error) {
@@ -35,10 +27,8 @@ func NewOperators(tokenEntries []string) (*Operators, error) {
 	}
 	// The clock stands still, so a verified token stays cached. The tokens cannot change while the process runs, and a
 	// cached token does not have to wait behind an attacker's guesses.
-	frozenClock := func() time.Time { return time.Time{} }
-	u := &userStore{now: frozenClock, bcryptSemaphore: newFairSemaphore(max(1, runtime.GOMAXPROCS(0)/2)), compareHash: bcrypt.CompareHashAndPassword}
-	_, _ = rand.Read(u.digestKey[:]) // Never fails.
-	return &Operators{u, NewLoginThrottle()}, u.replaceUsers(operatorsByName)
+	u := newUserStore(func() time.Time { return time.Time{} })
+	return &Operators{u}, u.replaceUsers(operatorsByName)
 }
 
 // CheckOperators returns the error that NewOperators would return for tokenEntries. The error never contains a hash.
@@ -65,12 +55,9 @@ func parseOperators(tokenEntries []string) (map[string]user, error) {
 }
 
 // Authenticate returns the name and the role of the operator with the given token. The token is either "secret" or
-// "name:secret". A token that has been accepted before is accepted at once. Any other token is queued for verification,
-// which takes about 100 ms for each operator that is tried. The error is a *RefusedError.
-//
-// Because only a correct token gets an immediate response, an attacker could guess quickly by hanging up instead of
-// waiting. To prevent that, even cached tokens are queued while their address presents more than five unknown tokens
-// per second.
+// "name:secret". A token that has been accepted before is accepted at once, unless its address is presenting more than
+// five unknown tokens per second. Any other token is queued for verification, which takes about 100 ms for each
+// operator that is tried. The error is a *RefusedError.
 func (o *Operators) Authenticate(ctx context.Context, token string, clientAddr netip.Addr) (name, role string, err error) {
 	o.users.mu.Lock()
 	names := slices.Sorted(maps.Keys(o.users.usersByName))
@@ -82,25 +69,17 @@ func (o *Operators) Authenticate(ctx context.Context, token string, clientAddr n
 	cachedIndex := slices.IndexFunc(names, func(name string) bool {
 		return o.users.isCached(name, o.users.digest(Credentials{Login: name, Passcode: token}))
 	})
-	isThrottled := o.cacheMisses.isThrottled(clientAddr)
 	if cachedIndex >= 0 {
 		names = names[cachedIndex : cachedIndex+1]
-	} else {
-		o.cacheMisses.RecordFailure(clientAddr)
 	}
-	if cachedIndex >= 0 && isThrottled {
-		if o.users.bcryptSemaphore.acquire(ctx, clientAddr) != nil {
-			return "", "", newRefusedError(CodeUnavailable, "timed out waiting to verify the token")
-		}
-		o.users.bcryptSemaphore.release()
-	}
-	err = newRefusedError(CodeBadPasscode, "unknown admin token")
 	for _, name := range names {
-		i, authErr := o.users.authenticate(ctx, Credentials{Login: name, Passcode: token, RemoteIP: clientAddr})
-		if authErr == nil {
+		i, err := o.users.authenticate(ctx, Credentials{Login: name, Passcode: token, RemoteIP: clientAddr})
+		switch {
+		case err == nil:
 			return i.Name, i.Roles[0], nil
+		case IsUnavailable(err):
+			return "", "", err
 		}
-		err = authErr
 	}
-	return "", "", err
+	return "", "", newRefusedError(CodeBadPasscode, "unknown admin token")
 }

@@ -124,7 +124,7 @@ func CheckConfig(cfg Config) error {
 // credential must be valid. A client certificate is used only if the client presents neither.
 //
 // Authenticate may block while other password checks are running or while keys are being fetched. It stops waiting when
-// ctx is done.
+// ctx is done, and then returns an error for which IsUnavailable is true.
 func (s *Service) Authenticate(ctx context.Context, c Credentials) (Identity, error) {
 	token := c.Passcode
 	if token == "" {

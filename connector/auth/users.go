@@ -22,7 +22,9 @@ type userStore struct {
 	file            watchedFile
 	now             func() time.Time
 	bcryptSemaphore *fairSemaphore
-	digestKey       [32]byte // random HMAC key for the digests in loginCache
+	// cacheMisses counts, per address, the logins that were not in loginCache.
+	cacheMisses *LoginThrottle
+	digestKey   [32]byte // random HMAC key for the digests in loginCache
 
 	compareHash func(hash, passcode []byte) error
 
@@ -39,10 +41,20 @@ type cachedLogin struct {
 	expires time.Time
 }
 
+// newUserStore returns a store without users. now is the clock of the login cache.
+func newUserStore(now func() time.Time) *userStore {
+	u := &userStore{
+		now: now, bcryptSemaphore: newFairSemaphore(max(1, runtime.GOMAXPROCS(0)/2)), cacheMisses: NewLoginThrottle(),
+		compareHash: bcrypt.CompareHashAndPassword,
+	}
+	_, _ = rand.Read(u.digestKey[:]) // crypto/rand.Read never returns an error.
+	return u
+}
+
 // openUserStore reads the users file and returns a store for it.
 func openUserStore(path string, now func() time.Time) (*userStore, error) {
-	u := &userStore{file: watchedFile{path: path}, now: now, bcryptSemaphore: newFairSemaphore(max(1, runtime.GOMAXPROCS(0)/2)), compareHash: bcrypt.CompareHashAndPassword}
-	_, _ = rand.Read(u.digestKey[:]) // crypto/rand.Read never returns an error.
+	u := newUserStore(now)
+	u.file.path = path
 	return u, u.reload()
 }
 
@@ -94,6 +106,9 @@ func (u *userStore) replaceUsers(usersByName map[string]user) error {
 }
 
 // authenticate checks a login and its passcode.
+//
+// If a cached passcode were always accepted at once, an attacker could guess quickly by not waiting for the other
+// responses. Cached logins therefore wait for their turn while their address has more than five cache misses a second.
 func (u *userStore) authenticate(ctx context.Context, c Credentials) (Identity, error) {
 	digest := u.digest(c)
 	u.mu.Lock()
@@ -103,7 +118,11 @@ func (u *userStore) authenticate(ctx context.Context, c Credentials) (Identity, 
 		hash = u.dummyHash
 	}
 	u.mu.Unlock()
-	if !u.isCached(c.Login, digest) {
+	isCached := u.isCached(c.Login, digest)
+	if !isCached {
+		u.cacheMisses.RecordFailure(c.RemoteIP)
+	}
+	if !isCached || u.cacheMisses.isThrottled(c.RemoteIP) {
 		if err := u.checkPasscode(ctx, c, hash, digest); err != nil {
 			return Identity{}, err
 		}
@@ -118,14 +137,16 @@ func (u *userStore) authenticate(ctx context.Context, c Credentials) (Identity, 
 // comparison if another call verified the same credentials during the wait. This is common after a restart, when many
 // clients with the same login reconnect at once.
 func (u *userStore) checkPasscode(ctx context.Context, c Credentials, hash []byte, digest [sha256.Size]byte) error {
-	if err := u.bcryptSemaphore.acquire(ctx, c.RemoteIP); err != nil {
-		return newRefusedError(CodeUnavailable, "timed out waiting to verify the passcode")
+	if !u.bcryptSemaphore.acquire(ctx, c.RemoteIP, c.Login) {
+		return newRefusedError(CodeUnavailable, "too many passcodes are waiting to be verified")
 	}
 	defer u.bcryptSemaphore.release()
 	if u.isCached(c.Login, digest) {
 		return nil
 	}
-	if u.compareHash(hash, []byte(c.Passcode)) != nil {
+	isCorrect := u.compareHash(hash, []byte(c.Passcode)) == nil
+	u.bcryptSemaphore.recordResult(c.RemoteIP, isCorrect)
+	if !isCorrect {
 		return newRefusedError(CodeBadPasscode, "unknown user or wrong passcode")
 	}
 	u.cacheLogin(c.Login, hash, digest)

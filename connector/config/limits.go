@@ -35,11 +35,11 @@ type Limits struct {
 	// TransactionBytes is the maximum total size of the open transactions of a connection. Default 16 MiB.
 	TransactionBytes Size `yaml:"transaction_bytes"`
 	// Unacked is the maximum number of unacknowledged messages per connection. Delivery from queues pauses at this
-	// limit. 0 means no limit, but this setting and limits.unacked_bytes cannot both be 0. Default 1,000.
+	// limit, but a subscription without unacknowledged messages can always receive one. 0 means no limit, but this
+	// setting and limits.unacked_bytes cannot both be 0. Default 1,000.
 	Unacked int `yaml:"unacked"`
-	// UnackedBytes is the maximum total body size of the unacknowledged messages of a connection. A message larger than
-	// this limit is delivered only when the connection has no other unacknowledged messages. 0 means no limit. Default
-	// 16 MiB.
+	// UnackedBytes is the maximum total body size of the unacknowledged messages of a connection. A subscription
+	// without unacknowledged messages can always receive one, whatever its size. 0 means no limit. Default 16 MiB.
 	UnackedBytes Size `yaml:"unacked_bytes"`
 	// ReplayBytes is the maximum total size, including headers, of the earlier messages that one connection may read
 	// from stored topics and with queue browsers. Messages that are stored after a subscription was created do not
@@ -89,7 +89,9 @@ type Limits struct {
 	// (limits.pending_bytes). With "close", natstomp closes the connection. With "drop", it discards the new message.
 	// Default close.
 	SlowConsumer string `yaml:"slow_consumer"`
-	// WriteStall is how long a write to a client may be blocked before natstomp closes the connection. Default 10 s.
+	// WriteStall is how long a write to a client may be blocked before the login, or while the connection is closing.
+	// It is also how long a SockJS client on an HTTP transport may stop polling or reading. Other clients may stop
+	// reading for any time. Default 10 s.
 	WriteStall time.Duration `yaml:"write_stall"`
 	// FramesPerSecond is the maximum number of frames that a client may send per second. natstomp closes a connection
 	// that exceeds the limit. 0 means no limit. Default 0.

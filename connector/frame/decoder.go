@@ -83,6 +83,10 @@ func (d *Decoder) SetVersion(v Version) { d.version = v }
 // SetLimits replaces the limits for subsequent calls to Decode.
 func (d *Decoder) SetLimits(l Limits) { d.limits = l.normalize() }
 
+// Buffered returns the number of bytes that have been read but not decoded yet. Line ends after the last frame do not
+// count.
+func (d *Decoder) Buffered() int { return d.in.end - d.in.start }
+
 // Decode reads the next frame into f. The headers and the body point into the decoder's buffer and are valid only until
 // the next call. Use [Frame.Clone] to retain them.
 //

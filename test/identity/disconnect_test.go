@@ -1,6 +1,8 @@
 package identity_test
 
 import (
+	"bytes"
+	"context"
 	"errors"
 	"net"
 	"strings"
@@ -62,9 +64,8 @@ func TestDisconnectsAreAudited(t *testing.T) {
 	stalledClient.Subscribe("1", "/topic/a")
 	// Publish 12 MiB to the subscriber that does not read. That is less than limits.pending_bytes, so the server does
 	// not disconnect the subscriber for exceeding that limit.
-	for range 12 {
-		publisher.Publish("/topic/a", strings.Repeat("x", 1<<20))
-	}
+	publishMiB(publisher, 12)
+	stalledClient.SendCommand("DISCONNECT")
 	wantReasonBySession["ws-1009"], wantReasonBySession["ws-1009-midway"] = "closed", "closed"
 	closeWithMessageTooBig(t, srv, "ws-1009", "")
 	closeWithMessageTooBig(t, srv, "ws-1009-midway", "SEND\ndestination:/topic/a\n\nhalf of what it was se")
@@ -98,30 +99,100 @@ func TestDisconnectsAreAudited(t *testing.T) {
 	}
 }
 
-// TestStalledReadersAreClosed checks on every transport that a client that does not read is disconnected and logged as
-// slow.
-func TestStalledReadersAreClosed(t *testing.T) {
+// TestClientsThatDoNotRead blocks the server's writes on every transport. A client that is only busy must stay
+// connected and lose nothing. A connection that is closing, or whose heart-beats have stopped, must still end.
+func TestClientsThatDoNotRead(t *testing.T) {
 	t.Parallel()
-	for _, transport := range []string{"tcp", "tls", "ws", "wss"} {
-		t.Run(transport, func(t *testing.T) {
-			t.Parallel()
-			srv := startServer(t, func(c *connector.Config) { c.Limits.WriteStall = 300 * time.Millisecond })
-			stalledClient, publisher := srv.dial(rig.DialOptions{Listener: transport}), srv.login()
-			stalledClient.Login("login", "deaf")
-			stalledClient.Subscribe("1", "/topic/a")
-			// Publish 15 MiB, which fills the socket buffers and blocks the server's writes. The amount is below
-			// limits.pending_bytes, so only limits.write_stall can disconnect the client.
-			for range 15 {
-				publisher.Publish("/topic/a", strings.Repeat("x", 1<<20))
-			}
-			poll.True(t, "the client is disconnected", func() bool { return len(srv.auditRecords("client.disconnected")) == 1 })
-			if records := srv.auditRecords("client.slow"); len(records) != 1 || records[0]["reason"] != "limits.write_stall" || records[0]["session"] != "deaf" {
-				t.Errorf("got the lines %v", records)
-			}
-			if records := srv.auditRecords("client.disconnected"); records[0]["reason"] != "cut" || records[0]["session"] != "deaf" {
-				t.Errorf("got the lines %v", records)
-			}
-		})
+	const messageCount = 15 // of 1 MiB, which is more than the socket buffers and less than limits.pending_bytes
+	srv := startServer(t, func(c *connector.Config) {
+		c.Limits.WriteStall, c.Listeners.WS.SockJS = 200*time.Millisecond, "/sockjs"
+	})
+	subscribe := func(transport, login string) *rig.Client {
+		c := srv.dial(rig.DialOptions{Listener: transport})
+		c.Login("login", login)
+		c.Subscribe("1", "/topic/a")
+		return c
+	}
+	var busyClients, leavingClients, failingClients []*rig.Client
+	sockJSClient := subscribeOverSockJS(t, srv, "/topic/a")
+	transports := []string{"tcp", "tls", "ws", "wss"}
+	for _, transport := range transports {
+		busyClients = append(busyClients, subscribe(transport, "busy"))
+		leavingClients = append(leavingClients, subscribe(transport, "cut"))
+		failingClients = append(failingClients, subscribe(transport, "request"))
+	}
+	for _, transport := range transports {
+		srv.dial(rig.DialOptions{Listener: transport}).SendRaw(
+			"CONNECT\naccept-version:1.2\nlogin:silent\nheart-beat:1000,0\n\n\x00SUBSCRIBE\nid:1\ndestination:/topic/a\n\n\x00")
+	}
+	publishMiB(srv.login(), messageCount)
+	for i := range transports {
+		leavingClients[i].SendCommand("DISCONNECT")
+		failingClients[i].SendCommand("SEND")
+	}
+
+	// When these connections have ended, the busy ones have been blocked for longer than limits.write_stall too.
+	poll.True(t, "the disconnects", func() bool { return len(srv.auditRecords("client.disconnected")) >= 3*len(transports) })
+	for _, record := range srv.auditRecords("client.disconnected") {
+		if record["reason"] != record["session"] { // Each client's login is the reason that it should get.
+			t.Errorf("got %v", record)
+		}
+	}
+	for _, record := range srv.auditRecords("client.slow") {
+		if record["reason"] != "limits.write_stall" || record["session"] == "busy" {
+			t.Errorf("got %v", record)
+		}
+	}
+	for range messageCount {
+		for _, c := range busyClients {
+			c.ExpectFrame("MESSAGE")
+		}
+		readSockJSUntil(t, sockJSClient, "MESSAGE")
+	}
+	for _, c := range busyClients {
+		c.ExpectIdle()
+	}
+}
+
+// publishMiB publishes count messages of 1 MiB to /topic/a, and waits until the server has delivered them.
+func publishMiB(publisher *rig.Client, count int) {
+	publisher.Subscribe("1", "/topic/a")
+	for range count {
+		publisher.Publish("/topic/a", strings.Repeat("x", 1<<20))
+		publisher.ExpectFrame("MESSAGE")
+	}
+}
+
+// subscribeOverSockJS logs in on the websocket transport of SockJS, and subscribes to destination.
+func subscribeOverSockJS(t *testing.T, srv *server, destination string) *websocket.Conn {
+	t.Helper()
+	ws, _, err := websocket.Dial(t.Context(), "ws://"+srv.ListenerAddr("ws")+"/sockjs/0/a/websocket", nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = ws.CloseNow() })
+	ws.SetReadLimit(-1)
+	frames := `["CONNECT\naccept-version:1.2\nlogin:busy\n\n\u0000","SUBSCRIBE\nid:1\nreceipt:r\ndestination:` + destination + `\n\n\u0000"]`
+	if err := ws.Write(t.Context(), websocket.MessageText, []byte(frames)); err != nil {
+		t.Fatal(err)
+	}
+	readSockJSUntil(t, ws, "RECEIPT")
+	return ws
+}
+
+// readSockJSUntil reads up to the next frame with the given command.
+func readSockJSUntil(t *testing.T, ws *websocket.Conn, command string) {
+	t.Helper()
+	ctx, cancel := context.WithTimeout(t.Context(), poll.Timeout)
+	defer cancel()
+	for {
+		_, message, err := ws.Read(ctx)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if bytes.HasPrefix(message, []byte(`a["`+command)) {
+			return
+		}
 	}
 }
 

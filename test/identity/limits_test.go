@@ -423,6 +423,7 @@ func timeLimitCases() []limitCase {
 			l.PendingBytes, l.WriteStall = 64<<20, 300*time.Millisecond
 		}, func(srv *server, c *rig.Client) {
 			floodSubscriber(srv, c).ExpectIdle()
+			c.SendCommand("DISCONNECT")
 			poll.True(srv.t, "the stalled client is disconnected", func() bool { return len(srv.Connections()) == 1 })
 			if records := srv.auditRecords("client.slow"); len(records) != 1 || records[0]["reason"] != "limits.write_stall" {
 				srv.t.Errorf("got the audit lines %v", records)

@@ -1,12 +1,16 @@
 package identity_test
 
 import (
+	"fmt"
 	"net"
 	"os"
 	"slices"
+	"strings"
 	"sync"
 	"testing"
 	"time"
+
+	"golang.org/x/crypto/bcrypt"
 
 	"github.com/natstomp/natstomp/connector"
 	"github.com/natstomp/natstomp/connector/auth"
@@ -41,9 +45,9 @@ func TestLoginThrottle(t *testing.T) {
 	var mu sync.Mutex
 	var delays []time.Duration
 	var attackersWG sync.WaitGroup
-	for range 30 {
+	for i := range 30 {
 		attackersWG.Go(func() {
-			d := srv.failLogin(attackerAddr, "login", "alice", "passcode", "wrong")
+			d := srv.failLogin(attackerAddr, "login", fmt.Sprint("user", i), "passcode", "wrong")
 			mu.Lock()
 			defer mu.Unlock()
 			delays = append(delays, d)
@@ -79,6 +83,77 @@ func TestLoginThrottle(t *testing.T) {
 	}
 	if n := len(delays); n != 30 {
 		t.Errorf("got %d responses", n)
+	}
+}
+
+// TestUncheckedLoginIsNoFailure lets logins wait for a key set that never arrives. A client that leaves must end its
+// wait. The others must be told to try again, and none of them may count as a failed login.
+func TestUncheckedLoginIsNoFailure(t *testing.T) {
+	t.Parallel()
+	issuer, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer issuer.Close()
+	srv := startServer(t, func(c *connector.Config) {
+		enableJWT(t, c)
+		c.Auth.JWT.HMACSecret, c.Auth.JWT.PublicKeyFiles, c.Auth.JWT.JWKS = "", nil, "https://"+issuer.Addr().String()
+	})
+	connect := func(transport string) *rig.Client {
+		c := srv.dial(rig.DialOptions{Listener: transport})
+		c.SendCommand("CONNECT", "accept-version", "1.2", "passcode", newToken(t, nil))
+		return c
+	}
+	patientClient := connect("tcp")
+	for _, transport := range []string{"tcp", "tls", "ws", "wss"} {
+		_ = connect(transport).Close()
+	}
+	poll.True(t, "the end of four logins", func() bool {
+		return rig.Metric(t, srv.ListenerAddr("admin"), `natstomp_errors_total{reason="auth_unavailable"}`) == "4"
+	})
+	if strings.Contains(srv.Log.String(), "failed to fetch the JWKS") {
+		t.Error("the closed connections waited for the download")
+	}
+	_ = issuer.Close()
+	patientClient.ExpectError("try again later")
+	if records := srv.auditRecords("client.auth_failed"); len(records) > 0 || srv.authFailureCount("key") != "0" {
+		t.Errorf("got the failed logins %v", records)
+	}
+}
+
+// TestFramesDuringLoginTakeEffect has clients send a message and leave without waiting for their password check.
+func TestFramesDuringLoginTakeEffect(t *testing.T) {
+	t.Parallel()
+	hash, err := bcrypt.GenerateFromPassword([]byte("secret"), 8)
+	if err != nil {
+		t.Fatal(err)
+	}
+	const clientCount = 8
+	users := usersFileLine(t, "reader", "secret", "")
+	for i := range clientCount {
+		users += fmt.Sprintf("user%d:%s\n", i, hash)
+	}
+	srv := startServer(t, func(c *connector.Config) {
+		c.Auth.Mode, c.Auth.UsersFile = "users", rig.WriteFile(t, "users.txt", users)
+		setAllowAllPolicy(t, c)
+	})
+	reader := srv.login("login", "reader", "passcode", "secret")
+	reader.Subscribe("1", "/topic/a")
+	for i := range clientCount {
+		c := srv.dial(rig.DialOptions{})
+		connect := fmt.Sprintf("CONNECT\naccept-version:1.2\nlogin:user%d\npasscode:secret\n\n\x00", i)
+		if i%2 == 0 {
+			c.SendRaw(connect)
+			connect = "\n"
+			<-time.After(2 * time.Millisecond) // Let the server read the CONNECT alone. Either order must work.
+		}
+		c.SendRaw(connect + "SEND\ndestination:/topic/a\n\nsent before CONNECTED arrived\x00")
+		if err := c.NetConn().(*net.TCPConn).CloseWrite(); err != nil {
+			t.Fatal(err)
+		}
+	}
+	for range clientCount {
+		reader.ExpectMessage("sent before CONNECTED arrived")
 	}
 }
 

@@ -9,6 +9,7 @@ import (
 	"net/http"
 	"os"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -141,7 +142,8 @@ func TestTLSKeyUpdates(t *testing.T) {
 }
 
 // TestTLSUnreadKeyUpdates runs a client that keeps requesting TLS key updates but never reads the responses. The server
-// must close that client after limits.write_stall and must serve other clients in the meantime.
+// must serve other clients in the meantime. It must also be able to close that client, although the responses block the
+// connection's reader.
 func TestTLSUnreadKeyUpdates(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()
@@ -156,6 +158,8 @@ func TestTLSUnreadKeyUpdates(t *testing.T) {
 			t.Fatal(err)
 		}
 		heartbeat := wrapForTransport(transport, "\n")
+		var lastWriteAt atomic.Int64
+		lastWriteAt.Store(time.Now().UnixNano())
 		floodDone := make(chan struct{})
 		go func() {
 			defer close(floodDone)
@@ -172,15 +176,11 @@ func TestTLSUnreadKeyUpdates(t *testing.T) {
 				if r.writeRaw(b) != nil {
 					return
 				}
+				lastWriteAt.Store(time.Now().UnixNano())
 			}
 		}()
 		maxRoundTrip := time.Duration(0)
-		for floodEnded := false; !floodEnded; {
-			select {
-			case <-floodDone:
-				floodEnded = true
-			default:
-			}
+		for time.Since(time.Unix(0, lastWriteAt.Load())) < 2*time.Second { // Until the server has stopped reading.
 			start := time.Now()
 			healthyClient.ExpectIdle()
 			maxRoundTrip = max(maxRoundTrip, time.Since(start))
@@ -188,7 +188,12 @@ func TestTLSUnreadKeyUpdates(t *testing.T) {
 		if maxRoundTrip > 10*time.Second {
 			t.Errorf("over %s: another client waited for %v", transport, maxRoundTrip)
 		}
-		poll.True(t, "end of the session", func() bool { return len(srv.Connections()) == 1 })
+		for _, c := range srv.Connections() {
+			disconnectAsOperator(t, srv, c.ID)
+		}
+		poll.True(t, "end of the sessions", func() bool { return len(srv.Connections()) == 0 })
+		_ = r.tcpConn.Close()
+		<-floodDone
 		_ = healthyClient.Close()
 		srv.waitForFreeConnectionSlots()
 	}

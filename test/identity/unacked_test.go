@@ -3,6 +3,7 @@ package identity_test
 import (
 	"fmt"
 	"math/rand/v2"
+	"slices"
 	"strconv"
 	"strings"
 	"testing"
@@ -18,12 +19,13 @@ import (
 // unackedMessage is a message that the client has received but not acked.
 type unackedMessage struct {
 	ackID string
+	queue int
 	size  int
 }
 
 // TestUnackedLimitsSpanSubscriptions checks that limits.unacked and limits.unacked_bytes apply to all subscriptions of
-// a connection together. A message larger than the byte limit is delivered only when no other message is unacked. The
-// limits only pause delivery: all messages arrive, in order for each queue.
+// a connection together. Only a subscription without unacked messages can receive one beyond them. The limits only
+// pause delivery: all messages arrive, in order for each queue.
 func TestUnackedLimitsSpanSubscriptions(t *testing.T) {
 	t.Parallel()
 	const (
@@ -66,9 +68,10 @@ func TestUnackedLimitsSpanSubscriptions(t *testing.T) {
 				t.Fatalf("queue %d: got message %s, want %d", q, number, nextNumberByQueue[q])
 			}
 			nextNumberByQueue[q]++
-			unackedMessages = append(unackedMessages, unackedMessage{f.Get("ack"), len(f.Body)})
+			isFirstOfQueue := !slices.ContainsFunc(unackedMessages, func(m unackedMessage) bool { return m.queue == q })
+			unackedMessages = append(unackedMessages, unackedMessage{f.Get("ack"), q, len(f.Body)})
 			unackedBytes += len(f.Body)
-			if len(unackedMessages) > maxUnacked || unackedBytes > maxUnackedBytes && len(unackedMessages) > 1 {
+			if !isFirstOfQueue && (len(unackedMessages) > maxUnacked || unackedBytes > maxUnackedBytes) {
 				t.Fatalf("the client holds %d messages of %d bytes, want at most %d of %d", len(unackedMessages), unackedBytes, maxUnacked, maxUnackedBytes)
 			}
 			peakUnacked = max(peakUnacked, len(unackedMessages))
@@ -107,9 +110,67 @@ func readMessagesUntil(t *testing.T, c *rig.Client, command string) func(yield f
 	}
 }
 
-// TestUnackedLimitWithIdleSubscriptions subscribes one client to more queues than limits.unacked, and then sends one
-// message to each queue. The client must receive only limits.unacked messages. Other consumers must be able to receive
-// the remaining messages.
+// TestFullSubscriptionDoesNotStarveOthers lets one subscription use up a limit of the connection. Subscriptions of
+// every kind must still receive messages, because a worker may need a reply before it can ack its first job.
+func TestFullSubscriptionDoesNotStarveOthers(t *testing.T) {
+	t.Parallel()
+	const jobCount = 4
+	body := strings.Repeat("x", 10_000)
+	for name, setLimit := range map[string]func(*connector.Limits){
+		"unacked":       func(l *connector.Limits) { l.Unacked = jobCount },
+		"unacked_bytes": func(l *connector.Limits) { l.UnackedBytes = jobCount * 10_000 },
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			srv := startServer(t, func(c *connector.Config) {
+				setLimit(&c.Limits)
+				c.Queues.Sessions = []string{"session"}
+			})
+			publisher, worker := srv.login(), srv.login()
+			worker.Subscribe("early", "/queue/early")
+			for range jobCount + 1 {
+				publisher.PublishWithReceipt("/queue/jobs", body)
+			}
+			worker.Subscribe("jobs", "/queue/jobs", "ack", "client-individual")
+			for range jobCount {
+				worker.ExpectFrame("MESSAGE")
+			}
+			expectReply := func(id string) stompclient.Frame {
+				t.Helper()
+				f := worker.ExpectFrame("MESSAGE")
+				if f.Get("subscription") != id || f.Get("redelivered") == "true" {
+					t.Fatalf("got %.200s, want a first delivery to %s", f, id)
+				}
+				return f
+			}
+			for range 2 {
+				publisher.Publish("/queue/early", body)
+				expectReply("early")
+			}
+			for id, args := range map[string][]string{
+				"plain":      {"/queue/plain"},
+				"dispatched": {"/queue/dispatched", "selector", "kind = 'reply'"},
+				"session":    {"/queue/session"},
+				"durable":    {"/topic/durable", "durable", "true", "auto-delete", "false"},
+				"replay":     {"/topic-store/replay", "x-start", "first", "prefetch-count", "1"},
+				"live":       {"/topic/live", "prefetch-count", "1"},
+			} {
+				worker.Subscribe(id, args[0], append(args[1:], "ack", "client-individual")...)
+				for range 2 {
+					publisher.PublishWithReceipt(args[0], body, "kind", "reply")
+					worker.SendCommand("ACK", "id", expectReply(id).Get("ack"))
+				}
+			}
+			publisher.PublishWithReceipt("/queue/browsed", body)
+			worker.Subscribe("browser", "/queue/browsed", "browser", "true")
+			expectReply("browser")
+		})
+	}
+}
+
+// TestUnackedLimitWithIdleSubscriptions subscribes one client to more queues than limits.unacked, and then sends two
+// messages to each queue. The client must receive only the first of each. Other consumers must be able to receive the
+// remaining messages.
 func TestUnackedLimitWithIdleSubscriptions(t *testing.T) {
 	t.Parallel()
 	const queueCount, maxUnacked = 8, 3
@@ -122,32 +183,20 @@ func TestUnackedLimitWithIdleSubscriptions(t *testing.T) {
 		c.Subscribe(fmt.Sprint(q), "/queue/"+fmt.Sprint(q), "ack", "client-individual")
 	}
 	for q := range queueCount {
-		publisher.Publish("/queue/"+fmt.Sprint(q), fmt.Sprint(q))
+		publisher.Publish("/queue/"+fmt.Sprint(q), "first")
+		c.ExpectMessage("first")
 	}
-	publisher.Publish("/topic/x", "", "receipt", "all")
-	publisher.ExpectReceipt("all")
-	got := map[string]bool{}
-	for range maxUnacked {
-		got[string(c.ExpectFrame("MESSAGE").Body)] = true
-	}
-	otherConsumers := make([]*rig.Client, queueCount)
 	for q := range queueCount {
-		if name := fmt.Sprint(q); !got[name] {
-			// Use a separate connection for each queue, so that these consumers do not reach limits.unacked themselves.
-			otherConsumers[q] = srv.login()
-			otherConsumers[q].Subscribe("1", "/queue/"+name, "ack", "client-individual")
-		}
+		publisher.PublishWithReceipt("/queue/"+fmt.Sprint(q), "second")
 	}
-	if otherConsumers[0] != nil {
-		c.SendCommand("UNSUBSCRIBE", "id", "0") // Queue 0 is exclusive: it serves no other consumer while c is subscribed.
-	}
-	for q, consumer := range otherConsumers {
-		if consumer == nil {
-			continue
+	for q := queueCount - 1; q >= 0; q-- {
+		consumer := srv.login()
+		consumer.Subscribe("1", "/queue/"+fmt.Sprint(q), "ack", "client-individual")
+		if q == 0 { // Queue 0 is exclusive: it serves no other consumer while c is subscribed.
+			c.SendCommand("UNSUBSCRIBE", "id", "0")
+			consumer.ExpectMessage("first")
 		}
-		if f := consumer.ExpectFrame("MESSAGE"); string(f.Body) != fmt.Sprint(q) {
-			t.Errorf("queue %d: got %s", q, f)
-		}
+		consumer.ExpectMessage("second")
 	}
 	c.SendCommand("BEGIN", "transaction", "t", "receipt", "r")
 	for f := range readMessagesUntil(t, c, "RECEIPT") {
@@ -160,13 +209,15 @@ func TestUnackedLimitWithIdleSubscriptions(t *testing.T) {
 func TestAckTimeoutFreesUnackedSlot(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()
-	srv := startServer(t, func(c *connector.Config) { c.Limits.Unacked = 1 })
+	srv := startServer(t, func(c *connector.Config) { c.Limits.Unacked = 2 })
 	c, otherConsumer := srv.login(), srv.login()
+	c.SendFrameWithReceipt(rig.Send("/queue/b", "first"))
 	c.SendFrameWithReceipt(rig.Send("/queue/b", "waits"))
 	c.Subscribe("1", "/queue/a", "ack", "client-individual", "x-ack-wait", "3000")
 	c.Publish("/queue/a", "held")
 	c.ExpectFrame("MESSAGE")
 	c.Subscribe("2", "/queue/b", "ack", "client-individual")
+	c.ExpectMessage("first")
 	otherConsumer.Subscribe("1", "/queue/a", "ack", "client-individual")
 	start := time.Now()
 	if f := c.ExpectFrame("MESSAGE"); string(f.Body) != "waits" {

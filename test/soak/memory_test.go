@@ -28,13 +28,20 @@ const (
 )
 
 // TestMemoryLimit has 200 publishers send at full speed to 50 subscribers that do not read. The process must stay
-// within its memory limit and recover afterwards. A queue consumer must make progress even while publishers are paused.
+// within its memory limit and recover afterwards. A queue consumer must make progress even while publishers are paused,
+// and a worker that is too busy to read must stay connected.
 // It covers report FR-153 (see test/field/reports_test.go).
 func TestMemoryLimit(t *testing.T) {
 	tier.Long(t)
 	srv := testserver.Start(t, "--memory-limit", fmt.Sprintf("%dMiB", floodMemoryLimit>>20))
 	consumer := rig.Connect(t, srv.TCPAddr)
 	storeBacklog(t, consumer)
+	const jobCount = 100
+	for range jobCount {
+		consumer.SendFrameWithReceipt(rig.Send("/queue/jobs", make([]byte, 100<<10)))
+	}
+	busyWorker := rig.Connect(t, srv.TCPAddr)
+	busyWorker.Subscribe("1", "/queue/jobs")
 	stop := make(chan struct{})
 	var group errorGroup
 	for range stalledSubscriberCount {
@@ -69,6 +76,9 @@ func TestMemoryLimit(t *testing.T) {
 		t.Errorf("after the flood: %v", err)
 	}
 	recoveryTime := time.Since(start)
+	for range jobCount {
+		busyWorker.ExpectFrame("MESSAGE")
+	}
 	<-consumerDone
 	if err := group.wait(); err != nil {
 		t.Error(err)
@@ -87,6 +97,22 @@ func TestMemoryLimit(t *testing.T) {
 	if stats.consumedDuringAlarmCount == 0 {
 		t.Error("the consumer of the queue got nothing while publishers waited")
 	}
+}
+
+// TestMemoryLimitClosesStalledReplays fills the memory with replays that are not read. The server spares such clients
+// at first, but must close some of them in the end, so that publishers can resume.
+func TestMemoryLimitClosesStalledReplays(t *testing.T) {
+	tier.Long(t)
+	srv := testserver.Start(t, "--memory-limit", "128MiB")
+	publisher := rig.Connect(t, srv.TCPAddr)
+	for range 200 {
+		publisher.SendFrameWithReceipt(rig.Send("/topic-store/a", make([]byte, 100<<10)))
+	}
+	for range 16 {
+		rig.Connect(t, srv.TCPAddr).Subscribe("1", "/topic-store/a", "x-start", "first")
+	}
+	poll.True(t, "closed connections", func() bool { return readIntMetric(t, srv, "natstomp_memory_closed_total") > 0 })
+	publisher.SendFrameWithReceipt(rig.Send("/topic/a", "after the pause"))
 }
 
 // floodStats holds the measurements of watchFlood.

@@ -27,8 +27,8 @@ const (
 	messagesPerBurst = 8
 )
 
-// TestSlowQueueReader checks that a queue consumer that stops reading does not delay 50 other consumers. The server
-// closes its connection after limits.write_stall, and the others then receive its messages.
+// TestSlowQueueReader checks that a queue consumer that stops reading does not delay 50 other consumers. When it
+// disconnects, the server closes its socket after limits.write_stall, and the others then receive its messages.
 // It covers report FR-143 (see test/field/reports_test.go).
 func TestSlowQueueReader(t *testing.T) {
 	tier.Long(t)
@@ -37,6 +37,7 @@ func TestSlowQueueReader(t *testing.T) {
 	compareArrivalGaps(t, func() time.Duration { return c.run(t, 150, nil) }, func(round int) time.Duration {
 		stalledConsumer := c.connectStalledConsumer(t)
 		gap := c.run(t, 400, func() {
+			stalledConsumer.SendCommand("DISCONNECT")
 			poll.Until(t, func() error {
 				if got := strings.Count(srv.Log(), "client.slow"); got < round {
 					return fmt.Errorf("%d slow readers in the log, want %d", got, round)

@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/natstomp/natstomp/connector/auth"
 	"github.com/natstomp/natstomp/connector/internal/pending"
 )
 
@@ -164,6 +165,8 @@ func (g AccessGuard) authorize(r *http.Request) (caller Caller, statusErr *Statu
 	clientAddr, _ := netip.ParseAddrPort(r.RemoteAddr)
 	name, canWrite, err := g.Authenticate(r.Context(), token, clientAddr.Addr())
 	switch {
+	case auth.IsUnavailable(err):
+		return caller, &StatusError{http.StatusServiceUnavailable, auth.UnavailableText}
 	case err != nil:
 		select {
 		case <-time.After(g.AuthFailureDelay(clientAddr.Addr())):

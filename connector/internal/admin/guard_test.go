@@ -12,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/natstomp/natstomp/connector/auth"
 	"github.com/natstomp/natstomp/connector/internal/admin"
 )
 
@@ -205,4 +206,23 @@ func (c requestCase) send(h http.Handler) (status int, text string) {
 	w := httptest.NewRecorder()
 	h.ServeHTTP(w, r.WithContext(context.WithValue(r.Context(), http.LocalAddrContextKey, net.Addr(localAddr))))
 	return w.Code, w.Body.String()
+}
+
+// TestUncheckedTokenIsNoFailure checks that a token that could not be verified gets 503, and is not throttled.
+func TestUncheckedTokenIsNoFailure(t *testing.T) {
+	guard := admin.AccessGuard{
+		Authenticate: func(context.Context, string, netip.Addr) (string, bool, error) {
+			return "", false, &auth.RefusedError{Code: auth.CodeUnavailable}
+		},
+		AuthFailureDelay: func(netip.Addr) time.Duration {
+			t.Error("counted as a failed login")
+			return 0
+		},
+	}
+	r, w := httptest.NewRequest(http.MethodGet, "http://localhost/api/v1/queues", nil), httptest.NewRecorder()
+	r.Header.Set("Authorization", "Bearer secret")
+	guard.Handler(http.NotFoundHandler()).ServeHTTP(w, r)
+	if w.Code != http.StatusServiceUnavailable || !strings.Contains(w.Body.String(), "try again later") {
+		t.Errorf("got %d %s", w.Code, w.Body)
+	}
 }

@@ -34,7 +34,7 @@ const internalErrorText, natsRejectionText = "internal error", "NATS rejected th
 
 // AllReasons lists the values of the "reason" label in the metric that counts ERROR frames.
 var AllReasons = []string{
-	"syntax", "limit", "destination", "request", "authentication", "denied", "expired", "kicked",
+	"syntax", "limit", "destination", "request", "authentication", "auth_unavailable", "denied", "expired", "kicked",
 	"connection_limit", "slow_consumer", "memory_limit", "queue_full", "store", "queue_limit", "stream_gone",
 	"publish_timeout", "too_large", "nats_unavailable", reasonInternal,
 }

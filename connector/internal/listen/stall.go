@@ -39,7 +39,8 @@ type stallTimeoutConn struct {
 	net.Conn
 
 	mu            sync.Mutex
-	timeout       time.Duration // guarded by mu
+	timeout       time.Duration // guarded by mu; 0 means no limit
+	isClosing     bool          // guarded by mu; ShortenStallTimeout has been called
 	writeDeadline time.Time     // guarded by mu; the caller's write deadline, or zero
 	closedByStall bool          // guarded by mu; true if the connection was closed because the peer stopped reading
 }
@@ -67,8 +68,23 @@ func (c *stallTimeoutConn) hasStalled() bool {
 	return c.closedByStall
 }
 
-// ShortenStallTimeout lowers the time after which nc closes itself if its peer stops reading. The new timeout also
-// applies to a write in progress. The call does nothing if the timeout is already lower, or if nc has no such timeout.
+// SuspendStallTimeout lets writes to nc block without a time limit, until ShortenStallTimeout is called. It does
+// nothing after that call. A SockJS session on an HTTP transport keeps its timeout, because it has no socket of its own
+// that could tell a busy client from one that has left.
+func SuspendStallTimeout(nc net.Conn) {
+	c, ok := findStallDetector(nc).(*stallTimeoutConn)
+	if !ok {
+		return
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if !c.isClosing {
+		c.timeout = 0
+	}
+}
+
+// ShortenStallTimeout lowers the time after which nc closes itself if its peer stops reading. Call it when nc begins to
+// close. The new timeout also applies to a write in progress. A timeout that is already lower stays in effect.
 func ShortenStallTimeout(nc net.Conn, timeout time.Duration) {
 	if c := findStallDetector(nc); c != nil {
 		c.shortenStallTimeout(timeout)
@@ -93,7 +109,8 @@ func findStallDetector(nc net.Conn) stallDetector {
 func (c *stallTimeoutConn) shortenStallTimeout(timeout time.Duration) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.timeout > timeout {
+	c.isClosing = true
+	if c.timeout == 0 || c.timeout > timeout {
 		c.timeout = timeout
 		_ = c.Conn.SetWriteDeadline(time.Now().Add(timeout)) // Fails only on a closed socket.
 	}
@@ -130,12 +147,12 @@ func (c *stallTimeoutConn) Write(p []byte) (written int, err error) {
 
 // setNextWriteDeadline sets the socket's deadline for the next write, and returns it. The deadline is normally
 // c.timeout from now. If extension is not zero, it is used instead of c.timeout. If the caller has set an earlier
-// deadline with SetWriteDeadline, that deadline is used.
+// deadline with SetWriteDeadline, or if there is no timeout, the caller's deadline is used.
 func (c *stallTimeoutConn) setNextWriteDeadline(extension time.Duration) (deadline time.Time, err error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	deadline = time.Now().Add(cmp.Or(extension, c.timeout))
-	if !c.writeDeadline.IsZero() && c.writeDeadline.Before(deadline) {
+	if c.timeout == 0 || !c.writeDeadline.IsZero() && c.writeDeadline.Before(deadline) {
 		deadline = c.writeDeadline
 	}
 	return deadline, c.Conn.SetWriteDeadline(deadline)

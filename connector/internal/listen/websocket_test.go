@@ -113,7 +113,7 @@ func TestBurstTakesOneWrite(t *testing.T) {
 		for _, useTLS := range []bool{false, true} {
 			p := newWebSocketPair(t, path, useTLS, 0)
 			p.writes.count.Store(0)
-			guard := socket.NewStallGuard(p.server, poll.Timeout)
+			guard := socket.NewStallGuard(p.server)
 			if err := guard.Write(p.server, net.Buffers{[]byte("A\n\n1\x00\nB\n"), []byte("x:y\n\n2\x00\n"), []byte("\nC\n\n3\x00\n")}); err != nil {
 				t.Fatal(err)
 			}

@@ -55,6 +55,7 @@ func freeChunk(buf []byte) {
 type chunk struct {
 	Data           []byte
 	Frames         traffic.SentFrameCounts // the frames that start in this chunk
+	pulledBytes    int                     // this chunk's part of Outbox.PulledBytes
 	continuesFrame bool                    // the chunk continues a frame that started in the previous chunk
 	isShared       bool                    // several connections write the same Data, so it must not be modified
 }
@@ -76,6 +77,7 @@ type Outbox[S any] struct {
 	BytesWritten        uint64    // total bytes written to the socket
 	LastWrite           time.Time // when the last burst was written
 	HeldBytes           int       // the size of the messages that wait outside the outbox for room under a prefetch limit
+	PulledBytes         int       // the part of PendingBytes that was added with CommitPulled
 	Closed              bool      // no more frames may be appended; the writer exits when the outbox is empty
 }
 
@@ -109,6 +111,15 @@ func (o *Outbox[S]) Commit(command frame.Command, frameCount uint32, buf []byte)
 	o.bytesAppended += uint64(len(buf) - len(lastChunk.Data))
 	lastChunk.Data = buf
 	lastChunk.Frames.Count(command, frameCount)
+}
+
+// CommitPulled is like Commit, for one MESSAGE from a source that pauses while the client is behind, such as a queue.
+func (o *Outbox[S]) CommitPulled(buf []byte) {
+	lastChunk := &o.chunks[len(o.chunks)-1]
+	size := len(buf) - len(lastChunk.Data)
+	lastChunk.pulledBytes += size
+	o.PulledBytes += size
+	o.Commit(frame.Message, 1, buf)
 }
 
 // AppendShared completes the frame whose start was just passed to Commit. It adds sharedBytes without copying them.
@@ -169,6 +180,7 @@ func (o *Outbox[S]) shrink() {
 func (o *Outbox[S]) MarkWritten(burst *Burst, writtenAt time.Time) []AutoAck[S] {
 	o.BytesWritten, o.LastWrite = o.bytesPassedToWriter, writtenAt
 	for _, c := range burst.chunks {
+		o.PulledBytes -= c.pulledBytes
 		if !c.isShared {
 			freeChunk(c.Data)
 		}
@@ -193,6 +205,9 @@ func (o *Outbox[S]) MarkWritten(burst *Burst, writtenAt time.Time) []AutoAck[S] 
 
 // Discard drops all frames that the writer has not taken yet, and returns the ack:auto deliveries among them.
 func (o *Outbox[S]) Discard() []AutoAck[S] {
+	for _, c := range o.chunks {
+		o.PulledBytes -= c.pulledBytes
+	}
 	o.chunks = nil
 	o.bytesAppended = o.bytesPassedToWriter
 	n := 0

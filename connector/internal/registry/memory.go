@@ -3,6 +3,7 @@ package registry
 import (
 	"cmp"
 	"log/slog"
+	"math"
 	"slices"
 	"time"
 
@@ -21,7 +22,7 @@ const (
 	// The connections that have not logged in may use 1/pendingDivisor of memory_limit.
 	pendingDivisor = 4
 	// If a long pause cannot be ended in another way, users lose connections until their subscriptions use less than
-	// 1/largeUserDivisor of memory_limit.
+	// 1/largeUserDivisor of memory_limit. The outboxes of all busy workers together may keep the same amount.
 	largeUserDivisor = 16
 	// maxDispatchBacklogBytes limits the messages that wait for selectors or for their delivery to /user, for all users
 	// together. They may also use at most 1/dispatchBacklogDivisor of memory_limit.
@@ -62,6 +63,9 @@ func (r *Registry) LimitMemory(limit config.Size) *pressure.Guard {
 		Shed: func(targetBytes uint64, reason pressure.ShedReason) uint64 {
 			freedBytes := r.closeStalledReaders(int(targetBytes), reason)
 			freedBytes += r.closeMemoryHolders(int(targetBytes)-freedBytes, reason == pressure.ReasonLongPause)
+			if freedBytes == 0 && reason == pressure.ReasonLongPause {
+				freedBytes = r.closeBusyWorkers(int(targetBytes), int(limit/largeUserDivisor))
+			}
 			if freedBytes == 0 && reason == pressure.ReasonLongPause {
 				if freedBytes = r.env.SubscriptionMemory.Shed(int(targetBytes), int(limit/largeUserDivisor)); freedBytes == 0 {
 					log.logMemoryExhausted()
@@ -138,6 +142,17 @@ func (r *Registry) closeStalledReaders(targetBytes int, reason pressure.ShedReas
 	now := time.Now()
 	stalledConns, freedBytes := r.pickLargestConns(targetBytes, func(c *session.Conn) int { return c.StalledOutboxBytes(now, reason) })
 	for _, c := range stalledConns {
+		c.CloseForMemory()
+	}
+	return freedBytes
+}
+
+// closeBusyWorkers is like closeStalledReaders, for clients that are behind only on stored messages. It closes none
+// while their outboxes together hold at most allowedBytes, because that would hardly help.
+func (r *Registry) closeBusyWorkers(targetBytes, allowedBytes int) int {
+	_, totalBytes := r.pickLargestConns(math.MaxInt, (*session.Conn).SlowPulledBytes)
+	workers, freedBytes := r.pickLargestConns(min(targetBytes, totalBytes-allowedBytes), (*session.Conn).SlowPulledBytes)
+	for _, c := range workers {
 		c.CloseForMemory()
 	}
 	return freedBytes

@@ -26,6 +26,7 @@ func (c *Conn) teardown(receiptID string, cause error) {
 	if inProcessConn, ok := c.netConn.(*socket.InProcessConn); ok {
 		inProcessConn.CloseRead()
 	}
+	c.startWriteTimeout()
 	c.mu.Lock()
 	if c.expiryTimer != nil {
 		c.expiryTimer.Stop()
@@ -71,6 +72,12 @@ func (c *Conn) teardown(receiptID string, cause error) {
 	closecause.Announce(c.netConn, reason, peerGone)
 	_ = c.netConn.Close() // The session has ended, so an error from Close does not matter.
 	c.logClose(reason)
+}
+
+// startWriteTimeout applies limits.write_stall to a connection that has begun to close. From the login until then, a
+// write may block for any time, because a client that is busy with a message does not read. The caller may hold c.mu.
+func (c *Conn) startWriteTimeout() {
+	c.writeStallGuard.ShortenTimeout(c.netConn, c.env.Limits.WriteStall)
 }
 
 // closeCause returns why the connection closed: the server's own reason if there is one, and otherwise readErr.

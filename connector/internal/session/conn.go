@@ -142,10 +142,6 @@ type Conn struct {
 	unconfirmedNacks map[*subscription]int
 
 	pullBlocked bool // a subscription could not fetch messages because of the connection's limits
-	// nextSubToPull is the subscription that is waiting for acks to free room under limits.unacked or
-	// limits.unacked_bytes. The other subscriptions do not fetch until it has had its turn. It is nil if none is
-	// waiting.
-	nextSubToPull *subscription
 }
 
 // Owner counts and indexes the connections of a server. Package registry implements it. A connection calls these
@@ -189,7 +185,7 @@ func NewConn(env *Env, owner Owner, nc net.Conn, upgradeRequest *http.Request) *
 	}
 	c.handshake, c.publicSession = login.NewHandshake(upgradeRequest, env.TokenCookie, env.Hooks.Login != nil), env.NewPublicSession(c)
 	c.receipts.SpaceFreed.L = &c.mu
-	c.writeStallGuard = socket.NewStallGuard(nc, env.Limits.WriteStall)
+	c.writeStallGuard = socket.NewStallGuard(nc)
 	c.reader = socket.NewReader(nc, &c.traffic.BytesIn, &c.heldMemory, c.acceptedAt.Add(env.Limits.ConnectTimeout))
 	c.transactions = txbuffer.New[txOperation](&env.Limits, &c.heldMemory)
 	c.initHooks()
@@ -318,6 +314,7 @@ func (c *Conn) failLocked(err error, receiptID string) {
 	c.outbox.Closed = true
 	c.receipts.SpaceFreed.Broadcast()
 	c.reader.Interrupt()
+	c.startWriteTimeout() // Do not leave this to teardown: TLS can make the reader wait for a blocked write.
 }
 
 // queueErrorFrame appends an ERROR to the outbox and counts it. The caller holds c.mu.

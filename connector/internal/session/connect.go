@@ -10,6 +10,7 @@ import (
 	"github.com/natstomp/natstomp/connector/auth"
 	"github.com/natstomp/natstomp/connector/frame"
 	"github.com/natstomp/natstomp/connector/internal/clienterr"
+	"github.com/natstomp/natstomp/connector/internal/listen"
 	"github.com/natstomp/natstomp/connector/internal/loglimit"
 	"github.com/natstomp/natstomp/connector/internal/traffic"
 )
@@ -59,6 +60,7 @@ func (c *Conn) startSession(f *frame.Frame, version frame.Version) error {
 	c.decoder.SetVersion(version)
 	c.applyFrameLimits()
 	c.reader.ConnectDeadline = time.Time{}
+	listen.SuspendStallTimeout(c.netConn)              // See startWriteTimeout.
 	var serverHeartbeat, clientHeartbeat time.Duration // the heart-beat intervals in each direction
 	if version > frame.V10 {
 		serverHeartbeat = negotiateHeartbeat(requestedHeartbeat.In, limits.Heartbeat)

@@ -30,9 +30,15 @@ func (s *subscription) Credit(requestedCount int) (maxMessages, maxBytes int) {
 	case c.unconfirmedNacks[s] > 0:
 		return 0, 0
 	case s.acksToJetStream:
-		if !s.tryStartPull(requestedCount) {
+		isFull := !c.hasUnackedRoom(max(s.refusedMsgSize, s.expectedMsgSize, 1))
+		if isFull && s.unackedCount > 0 || s.refusedMsgSize > 0 && requestedCount > 0 {
 			c.pullBlocked = true
 			return 0, 0
+		}
+		s.refusedMsgSize = 0
+		if isFull {
+			maxMessages = 1 - requestedCount // See tryAdmitMessage.
+			break
 		}
 		maxMessages = s.freePrefetch() - requestedCount
 		if limits.Unacked > 0 {
@@ -64,43 +70,28 @@ func (s *subscription) IsStarting() bool {
 	return s.awaitsReceipt
 }
 
-// hasUnackedRoom reports whether a queue message of size bytes fits within limits.unacked and limits.unacked_bytes. A
-// message larger than the byte limit fits if no other message is unacked. The caller holds c.mu.
+// hasUnackedRoom reports whether a queue message of size bytes fits within limits.unacked and limits.unacked_bytes. The
+// caller holds c.mu.
 func (c *Conn) hasUnackedRoom(size int) bool {
 	limits := &c.env.Limits
 	if limits.Unacked > 0 && c.unackedCount >= limits.Unacked {
 		return false
 	}
-	return limits.UnackedBytes == 0 || c.unackedCount == 0 || c.unackedBytes+size <= int(limits.UnackedBytes)
+	return limits.UnackedBytes == 0 || c.unackedBytes+size <= int(limits.UnackedBytes)
 }
 
-// tryStartPull reports whether the connection's limits on unacked messages allow s to fetch. The caller holds conn.mu.
+// exceedsPendingLimit reports whether a live message of size bytes would exceed limits.pending_bytes. The caller holds
+// conn.mu.
 //
-// If there is no room, s becomes nextSubToPull, and the other subscriptions wait until s has fetched. Without this rule
-// they would take the room that each ack frees, and a large message for s would never fit.
-func (s *subscription) tryStartPull(requestedCount int) bool {
-	c := s.conn
-	if c.nextSubToPull != nil && c.nextSubToPull != s {
-		return false
+// Messages from JetStream count as at most half of the limit, so that a backlog in a queue does not make the client a
+// slow consumer. That half includes the messages that wait for acks, unless the new message has to wait too.
+func (s *subscription) exceedsPendingLimit(size int) bool {
+	outbox, limit := &s.conn.outbox, int(s.conn.env.Limits.PendingBytes)
+	backlogBytes := outbox.PulledBytes
+	if !s.mustHoldMessage() {
+		backlogBytes += outbox.HeldBytes
 	}
-	if s.refusedMsgSize > 0 && requestedCount > 0 || !c.hasUnackedRoom(max(s.refusedMsgSize, s.expectedMsgSize)) {
-		c.nextSubToPull = s
-		return false
-	}
-	s.stopWaitingForRoom()
-	return true
-}
-
-// stopWaitingForRoom clears the subscription's claim to fetch next (Conn.nextSubToPull) and wakes the subscriptions
-// that were waiting behind it. The caller holds conn.mu.
-func (s *subscription) stopWaitingForRoom() {
-	c := s.conn
-	s.refusedMsgSize = 0
-	if c.nextSubToPull != s {
-		return
-	}
-	c.nextSubToPull = nil
-	c.wakeOtherPulls(s)
+	return outbox.BufferedBytes()-max(backlogBytes-limit/2, 0)+len(s.framesBeforeReceipt)+size > limit
 }
 
 // wakeOtherPulls tells all subscriptions except s to try fetching from JetStream again. The caller holds c.mu.
@@ -115,17 +106,18 @@ func (c *Conn) wakeOtherPulls(s *subscription) {
 // tryAdmitMessage reports whether a fetched message of size bytes fits within the connection's limits on unacked
 // messages. The caller holds conn.mu.
 //
+// A subscription without unacked messages may take one beyond those limits, because the client may need it before it
+// can ack the others. The size of the outbox still bounds the memory.
+//
 // A subscription can fetch too much, because it does not know message sizes in advance and other subscriptions fetch at
 // the same time. After one message is refused, the rest of its batch is refused too, to keep the messages in order.
 func (s *subscription) tryAdmitMessage(size int) bool {
 	s.expectedMsgSize = max(size, s.expectedMsgSize-s.expectedMsgSize/1024-1, 0)
-	if s.refusedMsgSize == 0 && s.conn.hasUnackedRoom(size) {
+	mayExceedLimits := s.unackedCount == 0 && s.conn.outbox.PulledBytes < int(s.conn.env.Limits.PendingBytes)
+	if s.refusedMsgSize == 0 && (mayExceedLimits || s.conn.hasUnackedRoom(size)) {
 		return true
 	}
 	s.refusedMsgSize = max(s.refusedMsgSize, size, 1)
-	if s.conn.nextSubToPull == nil {
-		s.conn.nextSubToPull = s
-	}
 	s.conn.pullBlocked = true
 	return false
 }

@@ -23,6 +23,7 @@ const expiryCheckInterval = 30 * time.Second
 
 var (
 	errAuthentication     = clienterr.New("authentication", auth.AuthFailedText)
+	errAuthUnavailable    = clienterr.New("auth_unavailable", auth.UnavailableText)
 	errCertificateExpired = clienterr.New("expired", "client certificate expired")
 )
 
@@ -39,6 +40,10 @@ func (c *Conn) authenticate(f *frame.Frame) error {
 	}
 	ctx, cancel := c.contextWithTimeout(c.env.Limits.ConnectTimeout)
 	defer cancel()
+	// Give up the wait for a password check if the client leaves. If it has sent more frames, those must take effect.
+	if c.decoder.Buffered() == 0 {
+		defer c.reader.WatchForClose(cancel)()
+	}
 	identity, err := c.env.AuthService.Authenticate(ctx, credentials)
 	if err == nil {
 		err = c.setIdentityAndRecheckUser(identity)
@@ -95,12 +100,16 @@ func (c *Conn) resetExpiryTimer() {
 	}
 }
 
-// rejectLogin counts and audits a failed login. It returns the same error for every cause, so that the client learns no
-// details. If logins from the client's address have failed too often, it sleeps before it returns.
+// rejectLogin counts and audits a failed login. It returns the same error for all invalid credentials, so that the
+// client learns no details. If logins from the client's address have failed too often, it sleeps before it returns.
+// Credentials that could not be checked are not a failed login.
 func (c *Conn) rejectLogin(cause error) error {
 	if c.env.Stopping.Load() {
 		// The shutdown may have interrupted the verification of valid credentials, so do not count a failed login.
 		return closecause.ErrStopping
+	}
+	if auth.IsUnavailable(cause) {
+		return errAuthUnavailable
 	}
 	code := auth.CodeInvalidIdentity
 	var refusedErr *auth.RefusedError

@@ -26,8 +26,19 @@ func (c *Conn) StalledOutboxBytes(now time.Time, reason pressure.ShedReason) int
 	defer c.mu.Unlock()
 	return c.stalls.StalledOutputBytes(c.netConn, now, reason, socket.Output{
 		PendingBytes: c.outbox.BufferedBytes(), BytesWritten: c.outbox.BytesWritten, LastWrite: c.outbox.LastWrite,
-		HeldBytes: c.outbox.HeldBytes, HasPulls: c.pullSubCount.Load() > 0,
+		HeldBytes: c.outbox.HeldBytes, PulledBytes: c.outbox.PulledBytes, HasPulls: c.pullSubCount.Load() > 0,
 	})
+}
+
+// SlowPulledBytes returns the size of the stored messages in the outbox if the client has read less than that since
+// publishers were paused, and otherwise 0.
+func (c *Conn) SlowPulledBytes() int {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if !c.stalls.IsSlow(c.outbox.BytesWritten, c.outbox.PulledBytes) {
+		return 0
+	}
+	return c.outbox.PulledBytes
 }
 
 // StalledInputBytes returns the bytes held by the client's incomplete frame and open transactions if the client has

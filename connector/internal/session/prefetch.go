@@ -19,10 +19,15 @@ func (s *subscription) freePrefetch() int {
 	return s.prefetch - s.uncommittedAcks.Subtract(s.unackedCount+s.ackWindow.UnackedCount, s.lastMsgNum)
 }
 
+// mustHoldMessage reports whether the next live message has to wait in the backlog. The caller holds conn.mu.
+func (s *subscription) mustHoldMessage() bool {
+	return s.prefetch > 0 && (!s.backlog.IsEmpty() || s.freePrefetch() <= 0)
+}
+
 // enqueueOrHold passes a live message to enqueueMessage. If the subscription has reached its prefetch, the message
 // waits in the backlog instead. The caller holds conn.mu and has checked limits.pending_bytes.
 func (s *subscription) enqueueOrHold(headersAndBody []byte, isBufferShared bool, senderConnID string) (isHeld bool) {
-	if s.prefetch == 0 || s.backlog.IsEmpty() && s.freePrefetch() > 0 {
+	if !s.mustHoldMessage() {
 		s.enqueueMessage(headersAndBody, isBufferShared, senderConnID)
 		return false
 	}

@@ -61,6 +61,11 @@ func (c *Conn) queueDueReceipts() {
 			c.failLocked(s.Err, s.ReceiptID)
 			break
 		}
+		// Bound the responses of a client that keeps sending but does not read. Messages alone cannot reach this size.
+		if !c.outbox.Closed && c.outbox.BufferedBytes()-c.outbox.PulledBytes > 2*int(c.env.Limits.PendingBytes) {
+			c.failSlowConsumer(errSlowConsumer, "limits.pending_bytes")
+			break
+		}
 		switch {
 		case c.outbox.Closed:
 		case s.Err != nil:

@@ -58,16 +58,9 @@ func (c *Conn) refuseFrame(f *frame.Frame, err error, firstSubIndex uint32) erro
 	}
 	slot := c.reserveReceipt(c.receiptIDOf(f), 0, nil)
 	c.mu.Lock()
-	// A client that does not read its ERRORs must not make the outbox grow without bound.
-	staysOpen := c.outbox.BufferedBytes() <= int(c.env.Limits.PendingBytes)
-	if staysOpen {
-		c.receipts.Find(slot).KeepsConnectionOpen = true
-	}
+	c.receipts.Find(slot).KeepsConnectionOpen = true
 	c.mu.Unlock()
 	c.completeReceipt(slot, err)
-	if !staysOpen {
-		return errAlreadyFailed
-	}
 	c.logClientError(err)
 	return nil
 }

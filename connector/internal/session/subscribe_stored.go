@@ -126,7 +126,7 @@ func (s *subscription) DeliverStored(headersAndBody []byte, isReplay bool) bool 
 		if s.mode != ackAuto {
 			s.ackWindow.Add(s.lastMsgNum + 1)
 		}
-		c.outbox.Commit(frame.Message, 1, append(s.appendDeliveryHeaders(c.outbox.Buffer(s.maxDeliveryHeadersSize()+len(headersAndBody)), ""), headersAndBody...))
+		c.outbox.CommitPulled(append(s.appendDeliveryHeaders(c.outbox.Buffer(s.maxDeliveryHeadersSize()+len(headersAndBody)), ""), headersAndBody...))
 	}
 	c.mu.Unlock()
 	if accepted {

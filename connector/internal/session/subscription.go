@@ -234,11 +234,6 @@ func (s *subscription) acceptTopicMessage(headersAndBody []byte, isBufferShared 
 	return true, false, wasEmpty && !isHeld && !s.awaitsReceipt
 }
 
-// exceedsPendingLimit reports whether size more bytes would exceed limits.pending_bytes. The caller holds conn.mu.
-func (s *subscription) exceedsPendingLimit(size int) bool {
-	return s.conn.outbox.BufferedBytes()+len(s.framesBeforeReceipt)+size > int(s.conn.env.Limits.PendingBytes)
-}
-
 // enqueueMessage appends a MESSAGE to the outbox. If the SUBSCRIBE still awaits its RECEIPT, the MESSAGE goes to
 // framesBeforeReceipt instead. The caller holds conn.mu.
 func (s *subscription) enqueueMessage(headersAndBody []byte, isBufferShared bool, senderConnID string) {
@@ -304,7 +299,7 @@ func (s *subscription) acceptQueueMessage(headersAndBody []byte, d stream.Delive
 	if s.closed || c.closing.Load() || c.outbox.Closed || !s.tryAdmitMessage(d.Size) || d.IsReplay && !c.chargeReplay(len(headersAndBody)) {
 		return false
 	}
-	c.outbox.Commit(frame.Message, 1, append(s.appendDeliveryHeaders(c.outbox.Buffer(s.maxDeliveryHeadersSize()+len(headersAndBody)), d.Origin), headersAndBody...))
+	c.outbox.CommitPulled(append(s.appendDeliveryHeaders(c.outbox.Buffer(s.maxDeliveryHeadersSize()+len(headersAndBody)), d.Origin), headersAndBody...))
 	s.unackedCount++
 	c.unackedCount++
 	c.unackedBytes += d.Size
@@ -405,7 +400,6 @@ func (s *subscription) stopDelivery() {
 	s.framesBeforeReceipt = nil
 	c.outbox.HeldBytes -= s.backlog.Clear()
 	delete(c.pullSubs, s)
-	s.stopWaitingForRoom()
 	c.mu.Unlock()
 }
 

@@ -69,8 +69,8 @@ func (c *Conn) write(buffers net.Buffers) bool {
 	return true
 }
 
-// handleWriteError aborts the connection if the write timed out, which means that the client has stopped reading. After
-// any other error, it only discards the outbox. The reader can then still handle the client's last frames.
+// handleWriteError aborts the connection if the write timed out (see startWriteTimeout). After any other error, it only
+// discards the outbox. The reader can then still handle the client's last frames.
 func (c *Conn) handleWriteError(err error) {
 	if errors.Is(err, os.ErrDeadlineExceeded) && !c.closing.Load() {
 		c.abortStalledConn()

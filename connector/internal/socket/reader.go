@@ -24,6 +24,8 @@ const (
 	idleDelay = 100 * time.Millisecond
 	// bufferShrinkDelay replaces idleDelay for a buffer that has grown, which is more expensive to replace.
 	bufferShrinkDelay = time.Second
+	// closeWatchDelay postpones the read of WatchForClose, so that a short wait needs none.
+	closeWatchDelay = 5 * time.Millisecond
 )
 
 // Reader reads from a client's socket and enforces the connect timeout and the heart-beat timeout. Only Interrupt,
@@ -49,7 +51,7 @@ type Reader struct {
 	isDoneChanClosed bool // guarded by mu
 }
 
-// idleState is the state of Reader.WaitForInput.
+// idleState is the state of Reader.WaitForInput and Reader.WatchForClose.
 type idleState struct {
 	resume     func()
 	buffer     [30]byte
@@ -122,6 +124,35 @@ func (r *Reader) readWhileIdle() {
 func (r *Reader) recoverWhileIdle() {
 	if p := recover(); p != nil {
 		r.idle.err = fmt.Errorf("panic: %v\n%s", p, debug.Stack())
+	}
+}
+
+// WatchForClose calls onClose, on another goroutine, if the client closes the connection without sending anything but
+// heart-beats. Other input ends the watch, and is kept for Read. The caller must call stop before it uses r again.
+func (r *Reader) WatchForClose(onClose func()) (stop func()) {
+	if r.idle.start < r.idle.end || r.idle.err != nil {
+		return func() {}
+	}
+	_ = r.conn.SetReadDeadline(time.Time{}) // This fails only on a closed socket, which the read reports.
+	done := make(chan struct{})
+	timer := time.AfterFunc(closeWatchDelay, func() {
+		defer close(done)
+		defer r.recoverWhileIdle()
+		for isWatching := true; isWatching; isWatching = r.hasOnlyHeartbeats() {
+			n, err := r.conn.Read(r.idle.buffer[:])
+			r.recordRead(n)
+			r.idle.start, r.idle.end = 0, uint8(n) // n is at most the size of the buffer.
+			if n == 0 && err != nil && !errors.Is(err, os.ErrDeadlineExceeded) {
+				r.idle.err = err
+				onClose()
+			}
+		}
+	})
+	return func() {
+		if !timer.Stop() {
+			_ = r.conn.SetReadDeadline(time.Unix(1, 0)) // A deadline in the past interrupts a blocked read.
+			<-done
+		}
 	}
 }
 

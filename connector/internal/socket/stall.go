@@ -11,8 +11,8 @@ import (
 	"github.com/natstomp/natstomp/connector/internal/listen"
 )
 
-// StallGuard sets the write deadlines that detect a client that has stopped reading. Its methods may be called
-// concurrently, but only one Write may run at a time.
+// StallGuard sets the write deadlines that keep a client that does not read from holding up the close of its
+// connection. Its methods may be called concurrently, but only one Write may run at a time.
 type StallGuard struct {
 	transportHasTimeout bool        // the connection detects stalled writes itself, so no deadlines are needed
 	unwritten           net.Buffers // used only by Write; a local variable would be allocated in each call
@@ -22,10 +22,9 @@ type StallGuard struct {
 	stopped bool          // guarded by mu
 }
 
-// NewStallGuard returns a guard for nc that fails a write after timeout without progress. A timeout of 0 means no
-// limit.
-func NewStallGuard(nc net.Conn, timeout time.Duration) StallGuard {
-	return StallGuard{transportHasTimeout: listen.HasStallTimeout(nc), timeout: timeout}
+// NewStallGuard returns a guard for nc. The guard has no timeout until ShortenTimeout is called.
+func NewStallGuard(nc net.Conn) StallGuard {
+	return StallGuard{transportHasTimeout: listen.HasStallTimeout(nc)}
 }
 
 // Write writes all of buffers to nc. It returns os.ErrDeadlineExceeded if the socket accepts no data for the guard's
@@ -80,7 +79,7 @@ func (g *StallGuard) setNextDeadline(nc net.Conn, timeoutOverride time.Duration)
 	return deadline, nc.SetWriteDeadline(deadline)
 }
 
-// ShortenTimeout lowers the write timeout. The new timeout also applies to a write that is in progress.
+// ShortenTimeout sets or lowers the write timeout. It also applies to a write that is in progress. It does not block.
 func (g *StallGuard) ShortenTimeout(nc net.Conn, timeout time.Duration) {
 	if g.transportHasTimeout {
 		listen.ShortenStallTimeout(nc, timeout)

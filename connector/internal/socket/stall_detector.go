@@ -32,6 +32,7 @@ type StallDetector struct {
 type Output struct {
 	PendingBytes int    // queued and not written yet
 	HeldBytes    int    // the part of PendingBytes that waits for the client's acks
+	PulledBytes  int    // the part of PendingBytes that comes from queues and other stored destinations
 	BytesWritten uint64 // since the connection was accepted
 	LastWrite    time.Time
 	HasPulls     bool // the connection has subscriptions that fetch from JetStream
@@ -40,12 +41,18 @@ type Output struct {
 // RecordPauseStart records how many bytes had been written to the client when memory_limit paused the publishers.
 func (d *StallDetector) RecordPauseStart(bytesWritten uint64) { d.bytesWrittenAtPause = bytesWritten }
 
-// StalledOutputBytes returns out.PendingBytes if the client of nc has stopped reading, and otherwise 0.
+// IsSlow reports whether more bytes are pending than the client has read since publishers were paused.
+func (d *StallDetector) IsSlow(bytesWritten uint64, pendingBytes int) bool {
+	return bytesWritten-d.bytesWrittenAtPause < uint64(pendingBytes)
+}
+
+// StalledOutputBytes returns out.PendingBytes if the client of nc has stopped reading, and otherwise 0. It returns 0
+// for a client that is behind only on stored messages, which is normal for a busy worker.
 //
-// With pressure.ReasonLongPause, a slow client also counts as stopped. A client is slow if more bytes are pending than
-// it has read since publishers were paused, or if many bytes are still waiting for its acks.
+// With pressure.ReasonLongPause, a client also counts as stopped if it is slow, or if many bytes are still waiting for
+// its acks.
 func (d *StallDetector) StalledOutputBytes(nc net.Conn, now time.Time, reason pressure.ShedReason, out Output) int {
-	if out.PendingBytes < minOutboxBytesToClose {
+	if out.PendingBytes-out.PulledBytes < minOutboxBytesToClose {
 		return 0
 	}
 	isStalled := d.writeTimer.observe(out.BytesWritten-uint64(listen.UnackedTCPBytes(nc)), now) >= stallTimeout
@@ -54,8 +61,7 @@ func (d *StallDetector) StalledOutputBytes(nc net.Conn, now time.Time, reason pr
 		isStalled = isStalled || out.PendingBytes >= urgentBacklogBytes && !out.HasPulls &&
 			now.Sub(out.LastWrite) >= urgentStallTimeout
 	case pressure.ReasonLongPause:
-		isStalled = isStalled || out.BytesWritten-d.bytesWrittenAtPause < uint64(out.PendingBytes) ||
-			out.HeldBytes >= minOutboxBytesToClose
+		isStalled = isStalled || d.IsSlow(out.BytesWritten, out.PendingBytes) || out.HeldBytes >= minOutboxBytesToClose
 	}
 	if !isStalled {
 		return 0

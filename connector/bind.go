@@ -70,6 +70,9 @@ func (s *Server) bindSocket(spec listenSpec) (net.Listener, error) {
 		return nil, fmt.Errorf("listeners.%s.address: %w; choose another address with --listeners-%s-address",
 			spec.name, err, spec.name)
 	}
+	if s.broker.IsCluster() && spec.name != "admin" {
+		l = s.pauseUntilClusterIsReady(l, spec)
+	}
 	l = s.sessions.LimitPending(l)
 	if len(spec.ProxyProtocol) > 0 {
 		l = listen.WithProxyProtocol(l, mustParseNetworks(spec.ProxyProtocol), loggerForConn)

@@ -223,7 +223,8 @@ func (s *Server) acceptLoop(l net.Listener) {
 //
 // The connections count toward limits.connections. The allow_insecure check does not apply, so the caller is
 // responsible for restricting access to l. As [net.Conn] requires, a connection must stay usable after a read deadline
-// has expired.
+// has expired. Unlike the configured listeners, l stays open while a cluster node has no majority, and CONNECT gets an
+// ERROR.
 func (s *Server) Serve(l net.Listener) error {
 	s.mu.Lock()
 	if !s.isRunning() {

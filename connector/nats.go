@@ -109,6 +109,7 @@ func (s *Server) handleMajorityChange(err error) {
 		return
 	}
 	s.log.Error("lost contact with the majority of the cluster; closing client connections", "err", err)
+	_ = s.updateClusterListeners() // Refuse the clients when they reconnect. runClusterListeners logs any error.
 	s.sessions.FailClients(err)
 }
 

@@ -38,7 +38,7 @@ func (s *Server) checkAcceptingClients() error {
 	if s.env.Draining.Load() {
 		return errDraining
 	}
-	return nil
+	return s.checkClusterListeners()
 }
 
 // checkCanOpenSessions returns nil if sessions can be opened, and otherwise the reason why they cannot. It also returns

@@ -76,12 +76,13 @@ type Server struct {
 	shutdownErr    error         // the result of that call; set before shutdownDone is closed
 
 	// mu guards the fields in this group.
-	mu              sync.Mutex
-	listeners       []namedListener
-	httpServers     []*http.Server
-	certificates    []*listen.TLS
-	idlePipeClients []*pipeClient              // sessions that Publish and History can reuse
-	subscriptions   map[*Subscription]struct{} // the active subscriptions of the host application
+	mu               sync.Mutex
+	listeners        []namedListener
+	clusterListeners []clusterListener
+	httpServers      []*http.Server
+	certificates     []*listen.TLS
+	idlePipeClients  []*pipeClient              // sessions that Publish and History can reuse
+	subscriptions    map[*Subscription]struct{} // the active subscriptions of the host application
 }
 
 // New validates cfg and returns a Server that has not been started. It reads the users, key and policy files, but opens
@@ -162,7 +163,8 @@ func (s *Server) newSessionEnv() (*session.Env, error) {
 // can connect. The context only limits the startup; canceling it later does not stop the Server.
 //
 // Start does not wait for the other nodes of a cluster, or for an external NATS server that is down. The Server retries
-// in the background, and [Server.Ready] returns an error until it succeeds.
+// in the background, and [Server.Ready] returns an error until it succeeds. A cluster node refuses connections on its
+// STOMP listeners until then, and whenever it cannot reach a majority of the nodes.
 //
 // Start can only be called once, and returns [ErrStopped] after Shutdown. If it fails, it stops all components that it
 // had started.
@@ -198,6 +200,10 @@ func (s *Server) start(ctx context.Context) error {
 	s.natsStarted.Store(true)
 	if err := s.openListeners(); err != nil {
 		return errors.Join(err, s.stop(ctx))
+	}
+	if s.broker.IsCluster() {
+		_ = s.updateClusterListeners() // The node may be ready already. runClusterListeners logs any error.
+		s.wg.Go(func() { s.runClusterListeners(serverCtx) })
 	}
 	if address := s.broker.NativeClientAddress(); address != "" && s.cfg.Hooks.Login != nil && !s.cfg.hasNativeLogin() {
 		s.log.Warn("native NATS clients need no login and bypass all hooks; set nats.embedded.users", "address", address)

@@ -7,7 +7,7 @@ package test
 // connector/config, which import no other package of the module and may be used from anywhere. No package below
 // connector imports connector itself, so a session cannot reach the Server.
 var allowedImports = map[string][]string{
-	"cmd/natstomp":                 {"cmd/natstomp/internal/...", "connector", "connector/localtoken", "connector/logqueue"},
+	"cmd/natstomp":                 {"bridge/broker", "cmd/natstomp/internal/...", "connector", "connector/localtoken", "connector/logqueue"},
 	"cmd/natstomp/internal/client": {"cmd/natstomp/internal/cli", "connector/frame", "connector/stompws"},
 	"cmd/natstomp/internal/command/admin": {
 		"authz", "cmd/natstomp/internal/cli", "cmd/natstomp/internal/settings", "connector/localtoken",
@@ -229,7 +229,7 @@ var allowedImportersByLibrary = map[string][]string{
 	},
 	"github.com/minio/highwayhash":               {"bridge/internal/nodestore"},
 	"github.com/klauspost/compress":              {"bridge/backup"},
-	"github.com/nats-io/nats-server/v2":          {"bridge/backup", "bridge/broker", "bridge/cluster"},
+	"github.com/nats-io/nats-server/v2":          {"bridge/backup", "bridge/broker", "bridge/cluster", "cmd/natstomp"},
 	"github.com/synadia-io/orbit.go/natscontext": {"bridge/broker"},
 	"github.com/casbin/casbin/v2":                {"authz"},
 	"github.com/golang-jwt/jwt/v5":               {"connector/auth"},

@@ -11,5 +11,6 @@ func main() {
 		tuneGC(defaultGCPercent)
 		releaseMemoryWhenQuiet(burstDetector{})
 	}
+	enableFastFailover()
 	os.Exit(run(os.Args[1:], cli.Process{Environ: os.Environ(), Stdin: os.Stdin, Stdout: os.Stdout, Stderr: os.Stderr}))
 }

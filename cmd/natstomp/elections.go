@@ -1,0 +1,39 @@
+package main
+
+import (
+	"time"
+	_ "unsafe" // for go:linkname
+
+	natsserver "github.com/nats-io/nats-server/v2/server"
+
+	"github.com/natstomp/natstomp/bridge/broker"
+)
+
+// nats-server has no options for its Raft timers, so this file links to its unexported names. The linker checks neither
+// that a variable exists nor its type, but TestLinkedNames does.
+
+//go:linkname raftHeartbeatInterval github.com/nats-io/nats-server/v2/server.hbInterval
+var raftHeartbeatInterval time.Duration
+
+//go:linkname minElectionTimeout github.com/nats-io/nats-server/v2/server.minElectionTimeout
+var minElectionTimeout time.Duration
+
+//go:linkname maxElectionTimeout github.com/nats-io/nats-server/v2/server.maxElectionTimeout
+var maxElectionTimeout time.Duration
+
+//go:linkname lookupRaftNode github.com/nats-io/nats-server/v2/server.(*Server).lookupRaftNode
+func lookupRaftNode(s *natsserver.Server, group string) natsserver.RaftNode
+
+// enableFastFailover makes a cluster replace a failed node sooner. Call it before any NATS server starts.
+//
+// A killed node closes its routes, and the other nodes then call an election at once. The timers matter after a tied
+// vote, and if a node goes silent. An idle leader can skip every other heartbeat, so these values let it stall for
+// 1.5 s without being replaced. The defaults allow 2 s.
+//
+// The other timers keep their defaults. An isolated leader cannot confirm anything, so it need not step down sooner,
+// and a narrower range of campaign delays would cause more ties.
+func enableFastFailover() {
+	raftHeartbeatInterval = 500 * time.Millisecond
+	minElectionTimeout, maxElectionTimeout = 2500*time.Millisecond, 4*time.Second
+	broker.EnableFastFailover(lookupRaftNode)
+}

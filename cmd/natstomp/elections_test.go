@@ -1,0 +1,41 @@
+package main
+
+import (
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+)
+
+// TestLinkedNames checks the names that elections.go links to. If it fails after an upgrade of nats-server, review
+// enableFastFailover. The test does not run main, so it also shows that no library changes the timers.
+func TestLinkedNames(t *testing.T) {
+	got := [...]time.Duration{raftHeartbeatInterval, minElectionTimeout, maxElectionTimeout}
+	if want := [...]time.Duration{time.Second, 4 * time.Second, 9 * time.Second}; got != want {
+		t.Errorf("the linked timers are %v, want %v", got, want)
+	}
+	dir, err := exec.Command("go", "list", "-f", "{{.Dir}}", "github.com/nats-io/nats-server/v2/server").Output()
+	if err != nil {
+		t.Fatal(err)
+	}
+	file, err := os.ReadFile(filepath.Join(strings.TrimSpace(string(dir)), "raft.go"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	source := strings.Join(strings.Fields(string(file)), " ")
+	for _, want := range []string{
+		// These declarations determine the types.
+		"hbInterval = hbIntervalDefault", "hbIntervalDefault = 1 * time.Second",
+		"minElectionTimeout = minElectionTimeoutDefault", "minElectionTimeoutDefault = 4 * time.Second",
+		"maxElectionTimeout = maxElectionTimeoutDefault", "maxElectionTimeoutDefault = 9 * time.Second",
+		"func (s *Server) lookupRaftNode(group string) RaftNode {",
+		// The campaign delays must stay well below the election timeout.
+		"minCampaignTimeoutDefault = 100 * time.Millisecond", "maxCampaignTimeoutDefault = 8 * minCampaignTimeoutDefault",
+	} {
+		if !strings.Contains(source, " "+want+" ") {
+			t.Errorf("nats-server's raft.go no longer contains %q", want)
+		}
+	}
+}

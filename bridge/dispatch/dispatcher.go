@@ -170,7 +170,7 @@ func (d *dispatcher) run() {
 		// If the process was suspended, even the messages that it has not read yet may be overdue.
 		previous := d.now
 		d.now = time.Now()
-		if d.now.Sub(previous) > d.ackWait/2 || len(d.waiting) > 0 && d.now.Sub(d.renewedAt) > d.ackWait/2 {
+		if d.now.Sub(previous) > d.ackWait/2 || len(d.waiting) > 0 && d.now.Sub(d.renewedAt) > d.ackWait*2/3 {
 			d.err = errNotRenewed
 			return
 		}

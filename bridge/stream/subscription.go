@@ -426,8 +426,8 @@ func (s *Subscription) tick(now time.Time) { s.checkUnacked(now) }
 func (s *Subscription) checkUnacked(now time.Time) (held []Delivery) {
 	held, timedOut := s.receiver.CheckAckTimeouts(now)
 	stillHeld := held
-	// Ticks are at most a quarter of the ack wait apart, and a slightly early tick must not be skipped. Reports are lost
-	// while the consumer elects a leader, so several must fit into one ack wait.
+	// Ticks are at most a quarter of the ack wait apart, and a slightly early tick must not be skipped. Reports are
+	// lost while the consumer elects a leader, so several must fit into one ack wait.
 	if now.Sub(s.lastProgressReportAt) < s.consumer.ackWait/5 {
 		stillHeld = nil
 	} else {

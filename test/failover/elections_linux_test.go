@@ -17,8 +17,10 @@ import (
 	"time"
 
 	"github.com/nats-io/nats-server/v2/server"
+	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/natstomp/natstomp/bridge/broker"
+	"github.com/natstomp/natstomp/test/natstest"
 	"github.com/natstomp/natstomp/test/poll"
 	"github.com/natstomp/natstomp/test/rig"
 	"github.com/natstomp/natstomp/test/testserver"
@@ -225,4 +227,44 @@ func measureFailover(t *testing.T, prefix string, victim, survivor *testserver.S
 	}
 	wg.Wait()
 	return slices.Max(pauses[:]).Round(time.Millisecond), slices.Max(returns[:]).Round(time.Millisecond)
+}
+
+// TestAckWaitIsUpdated checks that the program shortens the ack wait of consumers that another kind of node has
+// created, but keeps a value that an operator has chosen.
+func TestAckWaitIsUpdated(t *testing.T) {
+	tier.Long(t)
+	t.Parallel()
+	nodes := testserver.StartCluster(t)
+	_, js := natstest.Connect(t, nodes[0].NATSURL)
+	for i, c := range []struct {
+		destination, stream string
+		before, want        time.Duration
+	}{
+		{"/queue/a", rig.QueueStream("a"), broker.DefaultAckWait, broker.FastAckWait},
+		{"/queue/b", rig.QueueStream("b"), time.Minute, time.Minute},
+		{"/topic/c", "DURABLE_TOPICS", broker.DefaultAckWait, broker.FastAckWait},
+	} {
+		subscribe := func(node *testserver.Server) jetstream.ConsumerConfig {
+			client := rig.Connect(t, node.TCPAddr)
+			client.Subscribe(fmt.Sprint(i), c.destination, "durable", "true", "auto-delete", "false")
+			client.SendWithReceipt("DISCONNECT")
+			stream, err := js.Stream(t.Context(), c.stream)
+			if err != nil {
+				t.Fatal(err)
+			}
+			var cfg jetstream.ConsumerConfig
+			for info := range stream.ListConsumers(t.Context()).Info() {
+				cfg = info.Config
+			}
+			return cfg
+		}
+		cfg := subscribe(nodes[0])
+		cfg.AckWait = c.before
+		if _, err := js.UpdateConsumer(t.Context(), c.stream, cfg); err != nil {
+			t.Fatal(err)
+		}
+		if got := subscribe(nodes[1]).AckWait; got != c.want {
+			t.Errorf("%s: got the ack wait %v, want %v", c.destination, got, c.want)
+		}
+	}
 }

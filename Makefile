@@ -14,7 +14,7 @@
 # make fuzz T=20s     runs each fuzz target for T
 # make bench          runs each benchmark COUNT times, for benchstat; BENCH and PKG select benchmarks
 # make bench-peers    compares natstomp with RabbitMQ and ActiveMQ, and updates docs/benchmarks.md and the README (needs
-#                     ActiveMQ, RabbitMQ 4.2 and an idle machine; see that page)
+#                     ActiveMQ, RabbitMQ 4.2 and an idle machine; see that page); PART=single or PART=cluster runs one part
 # make dist           builds the release archives and Debian packages in dist/ (see deploy/release/build.sh)
 # make fmt            formats the code
 #
@@ -33,6 +33,7 @@ T          ?= 20s
 BENCH      ?= .
 COUNT      ?= 6
 CUTS       ?= 100
+PART       ?=
 
 # Tests that run the natstomp program get its path in TEST_BINARY, so it is built once for all packages. Go's test
 # cache does not see changes to that program, so every run uses -count=1.
@@ -119,7 +120,7 @@ bench-smoke: binary
 	TEST_BINARY='$(BINARY)' $(GO) test -run '^$$' -bench '$(BENCH)' -benchtime 20x -timeout 30m $(benchmark_packages)
 
 bench-peers: binary
-	TEST_BINARY='$(BINARY)' $(GO) run ./test/peers
+	TEST_BINARY='$(BINARY)' $(GO) run ./test/peers -part '$(PART)'
 
 dist:
 	GO='$(GO)' deploy/release/build.sh

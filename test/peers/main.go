@@ -1,5 +1,6 @@
 // Command peers runs the same workloads against natstomp, RabbitMQ and ActiveMQ, one broker at a time. It writes the
-// results into docs/benchmarks.md and README.md, and draws docs/images/benchmarks.svg.
+// results into docs/benchmarks.md and README.md, and draws docs/images/benchmarks.svg. It also compares clusters of
+// natstomp and RabbitMQ.
 //
 // Run it with "make bench-peers" on an idle Linux machine. docs/benchmarks.md lists the brokers that it needs. The
 // brokers store their data below TMPDIR, which must be on the disk that you want to measure.
@@ -26,7 +27,28 @@ var (
 	runDuration = flag.Duration("duration", 4*time.Second, "length of each run")
 	runCount    = flag.Int("runs", 3, "number of measured runs of each workload, after one warm-up run")
 	nameFilter  = flag.String("only", "", "run only the workloads whose names match this regular expression, and print the results without changing any file")
+	partName    = flag.String("part", "", `run only the comparison "single" or "cluster"`)
 )
+
+// comparison is one table of results.
+type comparison struct {
+	name      string
+	brokers   []broker
+	workloads []workload
+	// startOnCores calls start, and describes the CPU cores of the broker and the clients.
+	startOnCores func(start func() error) (coreLayout string, err error)
+	write        func(r report, root string) error
+}
+
+// The clusters come first, because StartOnServerCore leaves this process and its later children on one core.
+var comparisons = []comparison{
+	{"cluster", clusterBrokers, clusterWorkloads, startOnAllCores, report.writeCluster},
+	{"single", brokers, workloads, testserver.StartOnServerCore, report.write},
+}
+
+func startOnAllCores(start func() error) (string, error) {
+	return "all nodes and the load share all cores", start()
+}
 
 // broker describes how to start one of the compared brokers.
 type broker struct {
@@ -40,7 +62,8 @@ type runningBroker struct {
 	webSocketURL string // empty if the broker has no WebSocket listener
 	stop         func() error
 
-	hasSelectorsAndGroups bool // whether queues support selectors and message groups over STOMP
+	hasSelectorsAndGroups bool    // whether queues support selectors and message groups over STOMP
+	cluster               cluster // nil for a single node
 }
 
 var brokers = []broker{
@@ -48,7 +71,7 @@ var brokers = []broker{
 		// Package testserver turns off fsync, so restore natstomp's default. The broadcast workload needs more
 		// connections than the default limit allows.
 		s, err := testserver.Launch(dir, "--nats-embedded-durability", "fsync", "--limits-connections", "0")
-		return runningBroker{s.TCPAddr, s.WebSocketURL, s.Stop, true}, err
+		return runningBroker{s.TCPAddr, s.WebSocketURL, s.Stop, true, nil}, err
 	}},
 	{"RabbitMQ", func(dir string) (runningBroker, error) { return adaptBroker(judges.StartRabbitMQ(dir)) }},
 	{"ActiveMQ", func(dir string) (runningBroker, error) {
@@ -95,16 +118,28 @@ func run() error {
 	if err != nil {
 		return fmt.Errorf("-only: %w", err)
 	}
-	r := report{runCount: *runCount, runDuration: *runDuration, date: time.Now()}
-	r.workloads = slices.DeleteFunc(slices.Clone(workloads), func(w workload) bool { return !filter.MatchString(w.name) })
-	if len(r.workloads) == 0 {
-		return errors.New("-only matches no workload")
-	}
-	if r.machine, err = describeMachine(); err != nil {
+	machine, err := describeMachine()
+	if err != nil {
 		return err
 	}
-	for _, b := range brokers {
-		results, err := measureBroker(ctx, b, r.workloads)
+	err = errors.New("-part and -only match no workload")
+	for _, c := range comparisons {
+		r := report{runCount: *runCount, runDuration: *runDuration, date: time.Now(), machine: machine}
+		r.workloads = slices.DeleteFunc(slices.Clone(c.workloads), func(w workload) bool { return !filter.MatchString(w.name) })
+		if len(r.workloads) == 0 || *partName != "" && *partName != c.name {
+			continue
+		}
+		if err = c.run(ctx, r); err != nil {
+			break
+		}
+	}
+	return err
+}
+
+// run adds the results of all brokers to r, and writes or prints it.
+func (c comparison) run(ctx context.Context, r report) error {
+	for _, b := range c.brokers {
+		results, err := c.measureBroker(ctx, b, r.workloads)
 		if err != nil {
 			return fmt.Errorf("%s: %w", b.name, err)
 		}
@@ -114,11 +149,11 @@ func run() error {
 		_, err := os.Stdout.WriteString(r.page())
 		return err
 	}
-	return r.write(".")
+	return c.write(r, ".")
 }
 
 // measureBroker starts b with an empty data directory, runs the workloads, and stops b.
-func measureBroker(ctx context.Context, b broker, workloads []workload) (results brokerResults, err error) {
+func (c comparison) measureBroker(ctx context.Context, b broker, workloads []workload) (results brokerResults, err error) {
 	dir, err := os.MkdirTemp("", "bench-peers-")
 	if err != nil {
 		return results, err
@@ -126,7 +161,7 @@ func measureBroker(ctx context.Context, b broker, workloads []workload) (results
 	defer func() { err = errors.Join(err, os.RemoveAll(dir)) }()
 	var running runningBroker
 	results.name = b.name
-	results.coreLayout, err = testserver.StartOnServerCore(func() (err error) {
+	results.coreLayout, err = c.startOnCores(func() (err error) {
 		running, err = b.start(dir)
 		return err
 	})

@@ -14,8 +14,10 @@ import (
 	"time"
 )
 
-// The results replace the text between these two lines in a Markdown file.
-const beginMarker, endMarker = "<!-- begin results -->\n", "<!-- end results -->\n"
+// markers returns the two lines in a Markdown file between which the results with the given name belong.
+func markers(name string) (begin, end string) {
+	return "<!-- begin " + name + " -->\n", "<!-- end " + name + " -->\n"
+}
 
 // report holds the results of all brokers and the conditions of the measurement.
 type report struct {
@@ -30,10 +32,15 @@ type report struct {
 // write updates the README, the benchmarks page and the chart in the repository at root.
 func (r report) write(root string) error {
 	return errors.Join(
-		replaceResults(filepath.Join(root, "README.md"), r.table(func(w workload) bool { return w.isInReadme })),
-		replaceResults(filepath.Join(root, "docs", "benchmarks.md"), r.page()),
+		replaceResults(filepath.Join(root, "README.md"), "results", r.table(func(w workload) bool { return w.isInReadme })),
+		replaceResults(filepath.Join(root, "docs", "benchmarks.md"), "results", r.page()),
 		os.WriteFile(filepath.Join(root, "docs", "images", "benchmarks.svg"), []byte(r.chart()), 0o644),
 	)
+}
+
+// writeCluster updates the comparison of clusters on the benchmarks page.
+func (r report) writeCluster(root string) error {
+	return replaceResults(filepath.Join(root, "docs", "benchmarks.md"), "cluster results", r.page())
 }
 
 // page returns the results for the benchmarks page: the table of all workloads, and the conditions.
@@ -41,7 +48,8 @@ func (r report) page() string {
 	return r.table(func(workload) bool { return true }) + "\n" + r.conditions()
 }
 
-func replaceResults(file, results string) error {
+func replaceResults(file, name, results string) error {
+	beginMarker, endMarker := markers(name)
 	text, err := os.ReadFile(file)
 	if err != nil {
 		return err

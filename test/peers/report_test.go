@@ -57,7 +57,9 @@ func TestChart(t *testing.T) {
 
 // TestReplaceResults checks that new results replace only the old results in the real pages.
 func TestReplaceResults(t *testing.T) {
-	for _, page := range []string{"../../README.md", "../../docs/benchmarks.md"} {
+	for _, c := range [][2]string{{"README.md", "results"}, {"docs/benchmarks.md", "results"}, {"docs/benchmarks.md", "cluster results"}} {
+		page, name := "../../"+c[0], c[1]
+		beginMarker, endMarker := markers(name)
 		original, err := os.ReadFile(page)
 		if err != nil {
 			t.Fatal(err)
@@ -66,7 +68,7 @@ func TestReplaceResults(t *testing.T) {
 		if err := os.WriteFile(file, original, 0o600); err != nil {
 			t.Fatal(err)
 		}
-		if err := replaceResults(file, "new\n"); err != nil {
+		if err := replaceResults(file, name, "new\n"); err != nil {
 			t.Fatal(err)
 		}
 		text := string(original)

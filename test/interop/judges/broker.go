@@ -38,7 +38,7 @@ func StartActiveMQ(dir string) (*Broker, error) {
 	if err := os.WriteFile(configPath, activeMQConfig, 0o600); err != nil {
 		return nil, err
 	}
-	b := &Broker{address: freeAddress()}
+	b := &Broker{address: FreeAddress()}
 	b.newCommand = func() *exec.Cmd {
 		return exec.Command("java", "-Xmx512m", "-Dactivemq.home=/usr/share/activemq", "-Dactivemq.base="+dir,
 			"-Dstomp.address="+b.address, "-jar", "/usr/share/activemq/bin/activemq.jar", "start", "xbean:file:"+configPath)
@@ -49,11 +49,25 @@ func StartActiveMQ(dir string) (*Broker, error) {
 // StartRabbitMQ starts RabbitMQ with its STOMP plugins and all of its data in dir. It uses the installation in
 // RABBITMQ_HOME if that variable is set, and otherwise Debian's package. The caller must Stop it.
 func StartRabbitMQ(dir string) (*Broker, error) {
-	b := &Broker{address: freeAddress(), webSocketAddress: freeAddress()}
+	return rabbitMQNode{name: "judges@localhost", dir: dir, homeDir: dir, epmdPort: portOf(FreeAddress()), startsEPMD: true}.start()
+}
+
+// rabbitMQNode describes a RabbitMQ process.
+type rabbitMQNode struct {
+	name, dir   string
+	extraConfig string
+	// The nodes of a cluster share the Erlang cookie in homeDir, and the port mapper, which the first one starts.
+	homeDir, epmdPort string
+	startsEPMD        bool
+}
+
+func (n rabbitMQNode) start() (*Broker, error) {
+	dir := n.dir
+	b := &Broker{address: FreeAddress(), webSocketAddress: FreeAddress()}
 	config := fmt.Sprintf("listeners.tcp = none\nstomp.listeners.tcp.1 = %s\nlog.console = true\nlog.file = false\n", b.address)
 	config += "web_stomp.tcp.ip = 127.0.0.1\nweb_stomp.tcp.port = " + portOf(b.webSocketAddress) + "\n"
 	// By default, RabbitMQ closes a WebSocket whose client has sent nothing for a minute.
-	config += "web_stomp.ws_opts.idle_timeout = 3600000\n"
+	config += "web_stomp.ws_opts.idle_timeout = 3600000\n" + n.extraConfig
 	err := errors.Join(
 		os.WriteFile(filepath.Join(dir, "rabbitmq.conf"), []byte(config), 0o600),
 		os.WriteFile(filepath.Join(dir, "enabled_plugins"), []byte("[rabbitmq_stomp,rabbitmq_web_stomp]."), 0o600),
@@ -61,14 +75,13 @@ func StartRabbitMQ(dir string) (*Broker, error) {
 	if err != nil {
 		return nil, err
 	}
-	epmdPort := portOf(freeAddress())
 	// Run RabbitMQ's internal start script directly. The rabbitmq-server command in PATH is a wrapper that works only
 	// with the system user rabbitmq and the directory /var/lib/rabbitmq.
 	environment := append(os.Environ(),
-		"HOME="+dir, "RABBITMQ_BASE="+dir, "RABBITMQ_MNESIA_BASE="+dir+"/mnesia", "RABBITMQ_LOG_BASE="+dir+"/log",
+		"HOME="+n.homeDir, "RABBITMQ_BASE="+dir, "RABBITMQ_MNESIA_BASE="+dir+"/mnesia", "RABBITMQ_LOG_BASE="+dir+"/log",
 		"RABBITMQ_CONFIG_FILE="+dir+"/rabbitmq.conf", "RABBITMQ_CONF_ENV_FILE="+dir+"/none",
 		"RABBITMQ_ENABLED_PLUGINS_FILE="+dir+"/enabled_plugins", "RABBITMQ_PID_FILE="+dir+"/pid",
-		"RABBITMQ_NODENAME=judges@localhost", "RABBITMQ_DIST_PORT="+portOf(freeAddress()), "ERL_EPMD_PORT="+epmdPort,
+		"RABBITMQ_NODENAME="+n.name, "RABBITMQ_DIST_PORT="+portOf(FreeAddress()), "ERL_EPMD_PORT="+n.epmdPort,
 		"RABBITMQ_SERVER_ADDITIONAL_ERL_ARGS=-kernel inet_dist_use_interface {127,0,0,1}",
 	)
 	scriptDir := "/usr/lib/rabbitmq/bin"
@@ -80,8 +93,10 @@ func StartRabbitMQ(dir string) (*Broker, error) {
 		cmd.Env = environment
 		return cmd
 	}
-	if b.erlangPortMapper, err = startProcess(exec.Command("epmd", "-address", "127.0.0.1", "-port", epmdPort)); err != nil {
-		return nil, err
+	if n.startsEPMD {
+		if b.erlangPortMapper, err = startProcess(exec.Command("epmd", "-address", "127.0.0.1", "-port", n.epmdPort)); err != nil {
+			return nil, err
+		}
 	}
 	return b.openLogAndStart(dir)
 }
@@ -154,6 +169,9 @@ func (b *Broker) Stop() error {
 	return b.logFile.Close()
 }
 
+// Crash ends the broker's process with SIGKILL. Restart starts it again.
+func (b *Broker) Crash() { b.process.kill() }
+
 // Kill is like Stop, but does not let the broker shut down in an orderly way.
 func (b *Broker) Kill() error {
 	b.process.kill()
@@ -197,9 +215,9 @@ func (p *process) kill() {
 	<-p.exited
 }
 
-// freeAddress returns a loopback address that is not in use. The port is below the range that the kernel assigns to
+// FreeAddress returns a loopback address that is not in use. The port is below the range that the kernel assigns to
 // outgoing connections. No such connection can therefore take the port before the broker starts or while it restarts.
-func freeAddress() string {
+func FreeAddress() string {
 	for range 100 {
 		address := fmt.Sprintf("127.0.0.1:%d", 20_000+rand.IntN(10_000)) //nolint:gosec // A port is no secret.
 		if l, err := net.Listen("tcp", address); err == nil {

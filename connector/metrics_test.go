@@ -370,7 +370,7 @@ func TestEveryMetricIsDocumented(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	exportedMetrics := map[string]bool{}
+	exportedMetrics := map[string]bool{"natstomp_damaged_files": true} // A healthy node has no series of this metric.
 	for _, f := range families {
 		var labels []string
 		for _, l := range f.GetMetric()[0].GetLabel() {

@@ -263,3 +263,34 @@ func TestLogger(t *testing.T) {
 		}
 	}
 }
+
+// failedServer is a server that fails as soon as it has started.
+type failedServer struct {
+	server
+	isShutDown bool
+}
+
+var errServerFailed = errors.New("JetStream is disabled")
+
+func (*failedServer) Start(context.Context) error { return nil }
+
+func (*failedServer) Ready() error { return errServerFailed }
+
+func (*failedServer) Failed() <-chan struct{} {
+	failed := make(chan struct{})
+	close(failed)
+	return failed
+}
+
+func (f *failedServer) Shutdown(context.Context) error {
+	f.isShutDown = true
+	return nil
+}
+
+func TestRunServerStopsFailedServer(t *testing.T) {
+	t.Parallel()
+	s := &failedServer{}
+	if err := runServer(s, slog.New(slog.DiscardHandler), func() {}, nil, nil); !errors.Is(err, errServerFailed) || !s.isShutDown {
+		t.Errorf("got the error %v, and shut down is %t", err, s.isShutDown)
+	}
+}

@@ -165,6 +165,9 @@ func (l *workload) checkDiskImage(t *testing.T, cutPoint uint64, diskImage []byt
 		return r
 	}
 	defer srv.Kill()
+	if l.allowedLossPeriod == 0 && rig.Metric(t, srv.AdminAddr, `natstomp_warnings{kind="damaged_file"}`) != "0" {
+		t.Errorf("cut after %d operations: a torn write counts as damage:\n%s", cutPoint, srv.Log())
+	}
 	// mustSurviveByQueue lists, for each queue, the numbers of the messages that were confirmed but not acked before
 	// the power cut. The value for a number is true if the message must have survived. It is false if the message was
 	// confirmed so shortly before the cut that it may be lost.

@@ -1,15 +1,19 @@
 package failover_test
 
 import (
+	"errors"
 	"fmt"
+	"net"
 	"os"
 	"path/filepath"
 	"regexp"
 	"slices"
 	"strings"
+	"syscall"
 	"testing"
 
 	"github.com/natstomp/natstomp/test/faultproxy"
+	"github.com/natstomp/natstomp/test/poll"
 	"github.com/natstomp/natstomp/test/rig"
 	"github.com/natstomp/natstomp/test/testserver"
 )
@@ -60,14 +64,20 @@ func (c *cluster) start(t *testing.T, extraArgs []string) {
 	testserver.WaitUntilReady(t, c.nodes...)
 }
 
-// commandsFromGuide returns the arguments of the guide's three serve commands, with free ports.
-func commandsFromGuide(t *testing.T) (commands [][]string) {
+// readGuide returns the text of the high-availability guide.
+func readGuide(t *testing.T) string {
 	t.Helper()
 	guide, err := os.ReadFile(filepath.Join("..", "..", "docs", "guides", "high-availability.md"))
 	if err != nil {
 		t.Fatal(err)
 	}
-	_, section, _ := strings.Cut(string(guide), "## Try a cluster on one machine")
+	return string(guide)
+}
+
+// commandsFromGuide returns the arguments of the guide's three serve commands, with free ports.
+func commandsFromGuide(t *testing.T) (commands [][]string) {
+	t.Helper()
+	_, section, _ := strings.Cut(readGuide(t), "## Try a cluster on one machine")
 	_, block, _ := strings.Cut(section, "```sh\n")
 	block, _, _ = strings.Cut(block, "```")
 	freeAddresses := map[string]string{}
@@ -148,10 +158,13 @@ func expectNoMajority(t *testing.T, node *testserver.Server, existing *rig.Clien
 	if f := existing.ReadAny(); f.Command != "ERROR" || f.Get("message") != want {
 		t.Errorf("a connected client got %s, want the ERROR %q", f, want)
 	}
-	if conn, err := rig.Open(node.TCPAddr); err == nil {
-		_ = conn.Close()
-		t.Error("a new client could connect")
-	}
+	poll.True(t, "the node accepts TCP connections", func() bool {
+		conn, err := net.Dial("tcp", node.TCPAddr)
+		if err == nil {
+			_ = conn.Close()
+		}
+		return errors.Is(err, syscall.ECONNREFUSED)
+	})
 	if err := checkReadiness(node, "waiting for a majority of the cluster"); err != nil {
 		t.Error(err)
 	}

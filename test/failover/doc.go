@@ -1,5 +1,5 @@
-// Package failover tests natstomp's promises under faults, with real processes. It starts the three nodes of an embedded
-// cluster with the commands of the high-availability guide. Most of its tests run only in make test-long.
+// Package failover tests natstomp's promises under faults, with real processes. It starts the three nodes of an
+// embedded cluster with the commands of the high-availability guide. Most of its tests run only in make test-long.
 //
 // TestFaults runs one mixed load on a cluster and on a single node, while a seed chooses the order and the details of
 // the faults. A feature that stores or moves messages should join that load:
@@ -9,8 +9,8 @@
 //   - history_test.go records what the clients observe, and judges it.
 //   - replicas_test.go makes each node the leader in turn, and compares the messages.
 //
-// A failure prints the seed. The seed does not control timing, so two runs with one seed can differ. To repeat it, or to
-// try only some faults:
+// A failure prints the seed. The seed does not control timing, so two runs with one seed can differ. To repeat it, or
+// to try only some faults:
 //
 //	TEST_LONG=1 go test ./test/failover -v -timeout 1h -run TestFaults/cluster -seed 7 -logs /tmp/logs
 //	TEST_LONG=1 go test ./test/failover -v -timeout 1h -run TestFaults/cluster -faults kill,kill,pause

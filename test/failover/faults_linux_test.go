@@ -5,8 +5,10 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"syscall"
+	"testing"
 	"time"
 
 	"github.com/nats-io/nats.go/jetstream"
@@ -19,29 +21,42 @@ import (
 // fault is one kind of failure. Its function breaks something, calls createDuringFault, and repairs the damage as a
 // service manager or the high-availability guide would.
 type fault struct {
-	name         string
+	name string
+	// row is the first cell of the row that describes the fault in the guide's table, or empty.
+	row          string
 	run          func(s *scenario, node int)
 	needsCluster bool
 	needsDisks   bool
 }
 
 var faults = []fault{
-	{name: "stop", run: (*scenario).stop},
-	{name: "kill", run: (*scenario).kill},
-	{name: "kill-and-start", run: (*scenario).killAndStart},
-	{name: "pause", run: (*scenario).pause},
-	{name: "power-cut", run: (*scenario).powerCut, needsDisks: true},
-	{name: "nearly-full-disk", run: (*scenario).nearlyFullDisk, needsDisks: true},
-	{name: "full-disk", run: (*scenario).fullDisk, needsDisks: true},
-	{name: "rolling-restart", run: (*scenario).rollingRestart, needsCluster: true},
-	{name: "kill-two", run: (*scenario).killTwo, needsCluster: true},
-	{name: "kill-all", run: (*scenario).killAll, needsCluster: true},
-	{name: "partition", run: (*scenario).partition, needsCluster: true},
-	{name: "moved-leaders", run: (*scenario).movedLeaders, needsCluster: true},
-	{name: "empty-store", run: (*scenario).emptyStore, needsCluster: true},
-	{name: "damaged-store", run: (*scenario).damagedStore, needsCluster: true},
-	{name: "power-cut-all", run: (*scenario).powerCutAll, needsCluster: true, needsDisks: true},
-	{name: "power-cut-between-partitions", run: (*scenario).powerCutBetweenPartitions, needsCluster: true, needsDisks: true},
+	{name: "stop", row: "A node stops normally.", run: (*scenario).stop},
+	{name: "kill", row: "A node crashes.", run: (*scenario).kill},
+	{name: "kill-and-start", row: "A node crashes.", run: (*scenario).killAndStart},
+	{name: "pause", row: "A node hangs.", run: (*scenario).pause},
+	{name: "power-cut", row: "A node loses power.", run: (*scenario).powerCut, needsDisks: true},
+	{name: "nearly-full-disk", row: "The disk of a node is nearly full.", run: (*scenario).nearlyFullDisk, needsDisks: true},
+	{name: "full-disk", row: "Another program fills the disk completely.", run: (*scenario).fullDisk, needsDisks: true},
+	{name: "rolling-restart", row: "A node stops normally.", run: (*scenario).rollingRestart, needsCluster: true},
+	{name: "kill-two", row: "Two nodes are down.", run: (*scenario).killTwo, needsCluster: true},
+	{name: "kill-all", row: "All nodes crash or lose power.", run: (*scenario).killAll, needsCluster: true},
+	{name: "partition", row: "A node is cut off from the other two.", run: (*scenario).partition, needsCluster: true},
+	{name: "moved-leaders", row: "A queue gets another leader.", run: (*scenario).movedLeaders, needsCluster: true},
+	{name: "empty-store", row: "A node loses its disk.", run: (*scenario).emptyStore, needsCluster: true},
+	{name: "damaged-store", row: "A file of a node is damaged.", run: (*scenario).damagedStore, needsCluster: true},
+	{name: "power-cut-all", row: "All nodes crash or lose power.", run: (*scenario).powerCutAll, needsCluster: true, needsDisks: true},
+	{name: "power-cut-between-partitions", row: "A node loses power.", run: (*scenario).powerCutBetweenPartitions, needsCluster: true, needsDisks: true},
+}
+
+// TestTableOfFaults checks that TestFaults causes each failure in the table of the high-availability guide.
+func TestTableOfFaults(t *testing.T) {
+	_, table, _ := strings.Cut(readGuide(t), "| Failure | What happens | What you must do |\n|---|---|---|\n")
+	table, _, _ = strings.Cut(table, "\n\n")
+	for line := range strings.SplitSeq(table, "\n") {
+		if !slices.ContainsFunc(faults, func(f fault) bool { return strings.HasPrefix(line, "| "+f.row+" |") }) {
+			t.Errorf("no fault backs the row %q", line)
+		}
+	}
 }
 
 // continueWithoutNode lets the load run while a node is out. The other nodes of a cluster must confirm messages.
@@ -158,7 +173,8 @@ func (s *scenario) emptyStore(node int) {
 	s.waitUntilHealthy()
 }
 
-// damagedStore damages the first file of a queue with a backlog. The node must refuse to start until its data is erased.
+// damagedStore damages the first file of a queue with a backlog. The node must refuse to start until its data is
+// erased.
 func (s *scenario) damagedStore(node int) {
 	s.waitUntilHealthy()
 	if s.random.IntN(2) == 0 {

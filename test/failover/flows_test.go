@@ -26,8 +26,8 @@ type flow struct {
 	hasGroups    bool
 	// isTransaction makes the producer send partsPerTransaction messages to each destination in one transaction.
 	isTransaction bool
-	// hasDedupID makes the producer repeat an unconfirmed SEND or COMMIT. The other producers never repeat a message, so
-	// any second copy is natstomp's.
+	// hasDedupID makes the producer repeat an unconfirmed SEND or COMMIT. The other producers never repeat a message,
+	// so any second copy is natstomp's.
 	hasDedupID bool
 	// forwarder consumes from the flow's destination, and passes the messages on to the outputs. It may be nil.
 	forwarder *output

@@ -23,8 +23,8 @@ const (
 	// for patientTimeout instead, so that a paused node finds their COMMITs when it continues.
 	heartbeatTimeout = 3 * time.Second
 	patientTimeout   = 2 * time.Minute
-	// A consumer holds one of holdOneIn messages for up to maxHoldTime, and reconnects after consumerLifetime. Every fault
-	// therefore finds messages that have been delivered and must not be lost.
+	// A consumer holds one of holdOneIn messages for up to maxHoldTime, and reconnects after consumerLifetime. Every
+	// fault therefore finds messages that have been delivered and must not be lost.
 	holdOneIn        = 25
 	maxHoldTime      = 10 * time.Second
 	consumerLifetime = 20 * time.Second

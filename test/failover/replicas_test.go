@@ -65,8 +65,8 @@ func collect(names <-chan string) (list []string) {
 	return list
 }
 
-// moveLeaders asks each stream and consumer to make the node that choose returns its leader. It returns nil only if they
-// all had that leader already.
+// moveLeaders asks each stream and consumer to make the node that choose returns its leader. It returns nil only if
+// they all had that leader already.
 func moveLeaders(js jetstream.JetStream, choose func() string) error {
 	move := func(subject string, group *jetstream.ClusterInfo) error {
 		target := choose()

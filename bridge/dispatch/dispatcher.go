@@ -306,6 +306,7 @@ func (d *dispatcher) handleRequeue(m *nats.Msg) {
 
 func (d *dispatcher) handleRequest(m *nats.Msg, r *request) {
 	d.receiveRequeues()
+	d.countUnacked(r.Held...)
 	k := d.consumers[r.Consumer]
 	switch {
 	case d.err != nil && r.Kind == kindJoin: // The link joins the next dispatcher.
@@ -313,6 +314,8 @@ func (d *dispatcher) handleRequest(m *nats.Msg, r *request) {
 		d.node.publish(m.Reply, "", d.status())
 	case r.Kind == kindFlush:
 		d.flushes = append(d.flushes, flushRequest{m.Reply, r.Duration})
+	case r.Kind == kindPostponed:
+		d.forgetPostponed(r.Held)
 	case r.Kind == kindJoin && r.Options != nil:
 		d.handleJoin(k, m.Reply, r)
 	case k == nil || k.inbox != m.Reply:

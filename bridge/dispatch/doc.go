@@ -14,6 +14,7 @@
 //   - A [Link] connects one subscription to the dispatcher, which may run on another node (link.go).
 //   - The dispatcher serves the links (dispatcher.go), fills its window from JetStream (window.go), and returns the
 //     window when it is asked to or stops (flush.go).
+//   - A new dispatcher looks for the messages that other clients may still hold (missing.go, postponed.go).
 //   - The chooser decides which consumer gets which message (chooser.go), and keeps groups in order (groups.go). It is
 //     a data structure without goroutines, clocks or NATS.
 //

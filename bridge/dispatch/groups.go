@@ -302,14 +302,15 @@ func (c *chooser) markRequeued(sequence uint64, ackSubject string) {
 	}
 }
 
-// markStored records that the stream has a message of the given group, which may be 0.
-func (c *chooser) markStored(sequence, groupID uint64) {
+// markStored records that the stream has a message of the given group, which may be 0. If the message is missing, it
+// was delivered to another client no later than deliveredAt.
+func (c *chooser) markStored(sequence, groupID uint64, deliveredAt time.Time) {
 	if r := c.records[sequence]; r != nil && r.group == nil && groupID != 0 {
 		withGroup := *r
 		withGroup.group = c.findGroup(groupID)
 		c.track(&withGroup)
 	} else if r == nil && c.waiting[sequence] == nil {
-		c.track(&record{sequence: sequence, group: c.findGroup(groupID), missingSince: c.now})
+		c.track(&record{sequence: sequence, group: c.findGroup(groupID), missingSince: deliveredAt})
 	}
 }
 

@@ -40,13 +40,14 @@ type Options struct {
 
 // The kinds of request.
 const (
-	kindJoin   = "join"   // connect or reconnect a consumer; deliveries after Received are requeued
-	kindCredit = "credit" // set the consumer's limits
-	kindReport = "report" // the same, and list the messages that the consumer holds
-	kindStop   = "stop"   // deliver nothing more; deliveries after Received are requeued
-	kindLeave  = "leave"  // the consumer has requeued Held, and settled all its other messages
-	kindStatus = "status" // respond with a Status
-	kindFlush  = "flush"  // requeue the window, and fetch nothing for Duration
+	kindJoin      = "join"      // connect or reconnect a consumer; deliveries after Received are requeued
+	kindCredit    = "credit"    // set the consumer's limits
+	kindReport    = "report"    // the same, and list the messages that the consumer holds
+	kindStop      = "stop"      // deliver nothing more; deliveries after Received are requeued
+	kindLeave     = "leave"     // the consumer has requeued Held, and settled all its other messages
+	kindStatus    = "status"    // respond with a Status
+	kindFlush     = "flush"     // requeue the window, and fetch nothing for Duration
+	kindPostponed = "postponed" // clients of the sending node have nacked Held with a delay that has not ended
 )
 
 // request is a message to a dispatcher. The limits are totals since the consumer subscribed or joined, so the next

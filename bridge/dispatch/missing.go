@@ -15,7 +15,10 @@ import (
 const maxBlockerChecks = 32
 
 // storedMessage is a message that a scan has found in the stream.
-type storedMessage struct{ sequence, groupID uint64 }
+type storedMessage struct {
+	sequence, groupID uint64
+	isDue             bool
+}
 
 // sequenceRange includes both first and last.
 type sequenceRange struct{ first, last uint64 }
@@ -47,15 +50,20 @@ func (d *dispatcher) scanGap() {
 	var stored []storedMessage
 	search := func(ctx context.Context, ackFloor uint64) error {
 		return d.scan(ctx, max(firstSeq, ackFloor+1), lastSeq, maxMissing, func(m *nats.Msg, seq uint64) {
-			if message.DueTimeMillis(m.Header) < time.Now().UnixMilli() {
-				groupID, _ := d.groupOf(m)
-				stored = append(stored, storedMessage{seq, groupID})
-			}
+			groupID, _ := d.groupOf(m)
+			stored = append(stored, storedMessage{seq, groupID, message.DueTimeMillis(m.Header) < time.Now().UnixMilli()})
 		})
 	}
 	d.runSearch(search, func(err error) {
 		for _, m := range stored {
-			d.markStored(m.sequence, m.groupID)
+			if !m.isDue {
+				d.countUnacked(m.sequence)
+			} else if !d.isAcked(m.sequence) {
+				d.markStored(m.sequence, m.groupID, d.gapFoundAt)
+			}
+		}
+		if d.missingCount > 0 {
+			d.node.askForPostponed(d.queue.key, d.info.Created)
 		}
 		if err == nil {
 			d.scannedSeq = max(d.scannedSeq, lastSeq)
@@ -63,6 +71,39 @@ func (d *dispatcher) scanGap() {
 			d.nextScanAt = d.now.Add(retryDelay)
 		}
 	})
+}
+
+// isAcked reports whether a message is known to have been acked before the dispatcher started. Only the stream of an
+// ordinary queue removes a message when it is acked, and JetStream reports only the number of unacked messages. Once
+// the dispatcher has found that many, all other messages that had been delivered must be acked.
+func (d *dispatcher) isAcked(sequence uint64) bool {
+	_, isUnacked := d.unacked[sequence]
+	return len(d.unacked) >= d.info.NumAckPending && sequence <= d.info.Delivered.Stream && !isUnacked
+}
+
+// countUnacked records messages that are unacked now. If they were delivered before the dispatcher started, they were
+// unacked then too.
+func (d *dispatcher) countUnacked(sequences ...uint64) {
+	if len(d.unacked) >= d.info.NumAckPending || d.info.NumAckPending > maxMissing {
+		return
+	}
+	for _, sequence := range sequences {
+		if d.info.AckFloor.Stream < sequence && sequence <= d.info.Delivered.Stream {
+			d.unacked[sequence] = struct{}{}
+		}
+	}
+	if len(d.unacked) >= d.info.NumAckPending {
+		d.forgetMissing(func(r *record) bool { return d.isAcked(r.sequence) })
+	}
+}
+
+// forgetPostponed lets later messages overtake those that clients have nacked with a delay.
+func (d *dispatcher) forgetPostponed(sequences []uint64) {
+	for _, sequence := range sequences {
+		if r := d.records[sequence]; r != nil && r.holder == nil && !r.isRequeued {
+			d.forget(r)
+		}
+	}
 }
 
 // checkBlockers finds out whether the missing messages for which consumers wait have been acked in the meantime.

@@ -33,6 +33,8 @@ const (
 
 	subjectPrefix = "_natstomp.dispatch."
 	noticeSubject = subjectPrefix + "notice"
+	// requestSubjectPrefix is followed by a queue's key. The payload is a request.
+	requestSubjectPrefix = subjectPrefix + "queue."
 	// requeueSubjectPrefix is followed by a queue's key. The payload is a JSON array of ack subjects.
 	requeueSubjectPrefix = subjectPrefix + "requeue."
 )
@@ -81,6 +83,8 @@ type Node struct {
 	queues       map[string]*queue    // by key; those that have members or are dispatched
 	unseenCounts map[messageID]uint64 // see entry.unseenCount; for messages that this node has requeued
 	nextReturnAt map[string]time.Time // by user; see dispatcher.reserveReturn
+
+	postponed postponedMessages
 }
 
 type messageID struct {
@@ -117,6 +121,10 @@ type notice struct {
 	Stopped string `json:"stopped,omitempty"`
 	// IsNew asks the other nodes for their notices.
 	IsNew bool `json:"new,omitempty"`
+	// Postponed is the key of a queue whose dispatcher asks all nodes for the messages that they have postponed since
+	// CreatedAt, when the JetStream consumer was created.
+	Postponed string    `json:"postponed,omitempty"`
+	CreatedAt time.Time `json:"created_at,omitzero"`
 }
 
 // New returns a Node. Call Start before using it.
@@ -136,6 +144,7 @@ func (n *Node) Start() (err error) {
 	n.wg.Go(func() {
 		for sleep(n.ctx, HeartbeatInterval, nil) {
 			n.announceQueues()
+			n.postponed.prune(time.Now())
 			n.mu.Lock()
 			maps.DeleteFunc(n.nextReturnAt, func(_ string, at time.Time) bool { return time.Since(at) > 0 })
 			n.mu.Unlock()
@@ -194,6 +203,9 @@ func (n *Node) handleNotice(m *nats.Msg) {
 	if received.IsNew {
 		n.announceQueues()
 	}
+	if received.Postponed != "" {
+		n.reportPostponed(received.Postponed, received.CreatedAt)
+	}
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	for key, dispatcherID := range received.Queues {
@@ -215,7 +227,7 @@ func (n *Node) handleNotice(m *nats.Msg) {
 func (n *Node) findQueue(key string) *queue {
 	if n.queues[key] == nil {
 		n.queues[key] = &queue{
-			node: n, key: key, requestSubject: subjectPrefix + "queue." + key, members: map[*Member]struct{}{}, changed: make(chan struct{}, 1),
+			node: n, key: key, requestSubject: requestSubjectPrefix + key, members: map[*Member]struct{}{}, changed: make(chan struct{}, 1),
 		}
 	}
 	return n.queues[key]

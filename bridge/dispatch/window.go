@@ -66,7 +66,9 @@ type window struct {
 	// not a redelivery.
 	lastConsumerSeq, lastSeq, scannedSeq, gapEndSeq uint64
 	hasNoGap, isScanning                            bool
-	nextScanAt                                      time.Time
+	gapFoundAt, nextScanAt                          time.Time
+	// unacked holds the messages that are known to have been unacked when the dispatcher started. See isAcked.
+	unacked map[uint64]struct{}
 }
 
 type setAsideBatch struct {
@@ -77,10 +79,11 @@ type setAsideBatch struct {
 func (d *dispatcher) initWindow() {
 	d.window = window{
 		deliveries: make(chan *nats.Msg, 2*maxPullMessages), ackWait: slices.Min(append(d.info.Config.BackOff, d.info.Config.AckWait)),
-		groupSeed: maphash.MakeSeed(), hasBacklog: true, isFilling: true, hasNoGap: true, scannedSeq: d.info.AckFloor.Stream,
+		groupSeed: maphash.MakeSeed(), hasBacklog: true, isFilling: true, hasNoGap: true,
+		lastConsumerSeq: d.info.Delivered.Consumer, scannedSeq: d.info.Delivered.Stream, unacked: map[uint64]struct{}{},
 	}
 	if d.info.NumAckPending > 0 { // Consumers may hold messages of the previous dispatcher, whose groups are unknown.
-		d.gapEndSeq = d.info.Delivered.Stream
+		d.scannedSeq, d.gapEndSeq, d.gapFoundAt = d.info.AckFloor.Stream, d.info.Delivered.Stream, d.startedAt
 	}
 	d.inbox, _ = d.conn.ChanSubscribe(d.conn.NewInbox(), d.deliveries) // This fails only if the connection is closed.
 }
@@ -268,6 +271,7 @@ func (d *dispatcher) receive(m *nats.Msg) {
 		return
 	}
 	d.recordSequences(&info)
+	d.countUnacked(info.Sequence)
 	if previous := d.waiting[info.Sequence]; previous != nil {
 		d.remove(previous)
 	}
@@ -304,7 +308,10 @@ func (d *dispatcher) groupOf(m *nats.Msg) (id uint64, closesGroup bool) {
 
 func (d *dispatcher) recordSequences(info *message.DeliveryInfo) {
 	if !d.hasNoGap || info.ConsumerSequence != d.lastConsumerSeq+1 {
-		d.gapEndSeq, d.hasNoGap = max(d.gapEndSeq, info.Sequence), info.DeliveryCount == 1
+		if info.ConsumerSequence != d.lastConsumerSeq+1 {
+			d.gapFoundAt = d.now
+		}
+		d.gapEndSeq, d.hasNoGap = max(d.gapEndSeq, info.Sequence-1), info.DeliveryCount == 1
 	} else if d.gapEndSeq <= d.scannedSeq {
 		d.scannedSeq = max(d.scannedSeq, info.Sequence)
 	}

@@ -70,6 +70,7 @@ func (c *Client) AckWithConfirmation(deliveries []Delivery, done func(error)) {
 func (c *Client) Nack(d Delivery, delay time.Duration) error {
 	c.keepUnseenCount(d)
 	if delay > 0 {
+		c.Dispatch.NotifyDelay(d.Reply, delay)
 		c.delayedNacks.Add(d.Reply, time.Now().Add(delay))
 		return nil
 	}
@@ -93,12 +94,14 @@ func (c *Client) keepUnseenCount(d Delivery) {
 	}
 }
 
-// notifyRequeue tells the dispatchers, if any, about those deliveries that are about to be nacked without a delay.
+// notifyRequeue tells the dispatchers, if any, about deliveries that are about to be nacked.
 func (c *Client) notifyRequeue(deliveries []Delivery, delay func(Delivery) time.Duration) {
 	var ackSubjects []string
 	for _, d := range deliveries {
 		c.keepUnseenCount(d)
-		if delay(d) <= 0 {
+		if wait := delay(d); wait > 0 {
+			c.Dispatch.NotifyDelay(d.Reply, wait)
+		} else {
 			ackSubjects = append(ackSubjects, d.Reply)
 		}
 	}

@@ -18,6 +18,11 @@ type Config struct {
 	//
 	//	chanMatch(r.chan, p.chan, r.sub)
 	Model string
+	// SharedDeadLetterQueues maps the channel of each queue that the configuration shares for dead letters to the
+	// destinations whose dead letters can reach it. Reading such a queue needs an allow rule that names it, without a
+	// wildcard, for an identity or a role, or else permission to read all those destinations. The Authorizer retains the
+	// map, which must not change.
+	SharedDeadLetterQueues map[string][]Source
 	// OnLoadAttempt, if not nil, is called after each attempt to load a policy, successful or not, with the resulting
 	// status. It runs on the goroutine that made the attempt, with no lock held. Calls may be concurrent.
 	OnLoadAttempt func(Status)
@@ -45,10 +50,11 @@ type Status struct {
 // closed.
 type Authorizer struct {
 	// Immutable.
-	engine   *casbinEngine
-	model    *modelDefinition
-	onChange func(Status)
-	log      *slog.Logger
+	engine                 *casbinEngine
+	model                  *modelDefinition
+	onChange               func(Status)
+	sharedDeadLetterQueues map[string][]Source
+	log                    *slog.Logger
 
 	activeSnapshot atomic.Pointer[snapshot]
 
@@ -96,7 +102,7 @@ func New(c Config) (*Authorizer, error) {
 	if err != nil {
 		return nil, fmt.Errorf("reading the model: %w", err)
 	}
-	a := &Authorizer{engine: eng, model: def, onChange: c.OnLoadAttempt, log: c.Logger}
+	a := &Authorizer{engine: eng, model: def, onChange: c.OnLoadAttempt, log: c.Logger, sharedDeadLetterQueues: c.SharedDeadLetterQueues}
 	a.activeSnapshot.Store(&snapshot{log: c.Logger})
 	return a, nil
 }
@@ -140,6 +146,7 @@ func (a *Authorizer) replacePolicy(origin string, policy []byte) error {
 	if err != nil {
 		return a.recordFailure(&PolicyError{origin, []LineError{{0, err.Error()}}})
 	}
+	p.sharedDeadLetterQueues = a.sharedDeadLetterQueues
 	a.status.PolicyEpoch++
 	a.status.PolicyDigest = fmt.Sprintf("%.8x", sha256.Sum256(policy))
 	a.status.PolicyOrigin, a.status.LoadedAt = origin, time.Now()

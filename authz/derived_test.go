@@ -38,3 +38,36 @@ func TestExplainDerivedQueues(t *testing.T) {
 		t.Errorf("got %+v, want line 4 not to match", e)
 	}
 }
+
+// TestSharedDeadLetterQueueUnderEachModel checks which rules allow reading a shared dead-letter queue, and that Explain
+// agrees with Allowed.
+func TestSharedDeadLetterQueueUnderEachModel(t *testing.T) {
+	// This rule keeps the client from reading everything, even if the model allows by default.
+	const denySecret = "p, dead, events_store, secret, read, deny\n"
+	shared := map[string][]authz.Source{"dead": {{Resource: "queues", Channel: ">"}, {Resource: "events_store", Channel: ">"}}}
+	for name, edit := range modelVariants {
+		a, err := authz.New(authz.Config{Model: edit(authz.DefaultModel), SharedDeadLetterQueues: shared})
+		if err != nil {
+			t.Fatal(err)
+		}
+		for policy, want := range map[string]bool{
+			"p, *, *, >, read, allow":                                               true,
+			denySecret + "p, dead, queues, dead, read, allow":                       true,
+			denySecret + "p, role:r, *, dead, *, allow":                             name != "no roles",
+			denySecret + "p, *, *, >, read, allow":                                  false,
+			denySecret + "p, *, queues, dead, read, allow":                          false,
+			denySecret + "p, dead, queues, *, read, allow":                          false,
+			denySecret + "p, dead, queues, {sub}, read, allow":                      false,
+			denySecret + "p, *, *, >, read, allow\np, bob, queues, dead, *, allow":  false,
+			denySecret + "p, *, *, >, read, allow\np, dead, events, dead, *, allow": false,
+			denySecret + "p, *, *, >, read, allow\np, dead, *, dead, write, allow":  false,
+			"p, dead, queues, *, read, deny\np, dead, queues, dead, read, allow":    false,
+		} {
+			mustLoad(t, a, policy)
+			s := newSession(t, a, "dead", "r")
+			if e := s.Explain(authz.Read, "queues", "dead"); e.Allowed != want || s.Allowed(authz.Read, "queues", "dead") != want {
+				t.Errorf("%s, %q: got %+v, want %t", name, policy, e, want)
+			}
+		}
+	}
+}

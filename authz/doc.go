@@ -14,6 +14,7 @@
 //     policy's g lines add.
 //   - Derived queues. A rule that denies a destination also denies the queues that receive its messages: its
 //     dead-letter queue, and the consumer queues of a virtual topic.
+//   - Shared dead-letter queues, which need a rule that names them; see [Config.SharedDeadLetterQueues].
 //   - A rule index, so that Casbin only sees the rules that could match. Casbin's cost grows with the number of rules,
 //     and a possible deny rule forces it to evaluate all of them.
 //   - A decision cache per session. Casbin's cached enforcer is not used, because it retains the results of an old

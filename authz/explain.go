@@ -46,8 +46,13 @@ func (s *Session) Explain(a Action, resource, channel string) Explanation {
 		result.Rule = &p.rules[d.ruleIndex]
 	}
 	result.Reason = p.decisionReason(r, result, err)
-	if d.source != nil {
+	switch {
+	case d.source == nil || err != nil:
+	case result.Rule != nil:
 		result.Reason = fmt.Sprintf("line %d denies %s %s, whose messages this queue receives", result.Rule.Line, d.source.resource, d.source.channel)
+	default:
+		result.Reason = fmt.Sprintf("this shared dead-letter queue needs a rule that names it for the user or a role, "+
+			"because the client may not read all of %s %s", d.source.resource, d.source.channel)
 	}
 	for i := range p.rules {
 		if i != d.ruleIndex {

@@ -14,6 +14,7 @@ type compiledPolicy struct {
 	roleBindingCount int
 	// subjectsWithPlaceholderDeny holds the identities and roles that have a deny rule with the placeholder {sub}.
 	subjectsWithPlaceholderDeny map[string]bool
+	sharedDeadLetterQueues      map[string][]Source // See Config.SharedDeadLetterQueues.
 }
 
 // compile indexes a policy that was parsed without errors.
@@ -74,13 +75,23 @@ func (p *compiledPolicy) sortBySubjectPriority(bindings []roleBinding) error {
 type decision struct {
 	allowed   bool
 	ruleIndex int // The index of the deciding rule, or -1 if no rule decided.
-	// source is set if the deciding rule denies a source of the queue. It holds the request for that source.
+	// source is set if a queue is denied because of one of its sources. It holds the request for that source. Either
+	// the deciding rule denies the source, or no rule decided and the queue is a shared dead-letter queue.
 	source *accessRequest
 }
 
-// decide evaluates the request r. A queue that receives the messages of another destination needs its own permission,
-// and is also denied if a rule denies the same action on that source.
+// decide evaluates the request r.
 func (p *compiledPolicy) decide(r accessRequest) (decision, error) {
+	d, err := p.decideWithSources(r)
+	if sources, isShared := p.sharedDeadLetterQueues[r.channel]; d.allowed && isShared && r.resource == "queues" && r.action == Read {
+		return p.decideSharedQueue(r, d, sources)
+	}
+	return d, err
+}
+
+// decideWithSources evaluates the request r. A queue that receives the messages of another destination needs its own
+// permission, and is also denied if a rule denies the same action on that source.
+func (p *compiledPolicy) decideWithSources(r accessRequest) (decision, error) {
 	allowed, ruleIndex, err := p.evaluate(r)
 	if err != nil || !allowed {
 		return decision{ruleIndex: ruleIndex}, err

@@ -30,7 +30,9 @@ func (s *Server) initAuthorization() error {
 	if err != nil {
 		return err
 	}
-	s.env.Authorizer, err = authz.New(authz.Config{Model: model, OnLoadAttempt: s.onPolicyChange, Logger: s.log})
+	s.env.Authorizer, err = authz.New(authz.Config{
+		Model: model, SharedDeadLetterQueues: resolve.SharedDeadLetterQueues(&s.cfg.Queues), OnLoadAttempt: s.onPolicyChange, Logger: s.log,
+	})
 	if err != nil {
 		return fmt.Errorf("authz.model: %w", err)
 	}

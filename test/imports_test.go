@@ -169,7 +169,6 @@ var allowedImports = map[string][]string{
 	"bridge/internal/barrier":   {},
 	"bridge/internal/lazy":      {},
 	"bridge/internal/window":    {"bridge/broker"},
-	"bridge/internal/withhold":  {},
 	"bridge/internal/nackbatch": {},
 	"bridge/livetopic":          {"bridge/broker", "bridge/fanout", "bridge/message", "bridge/rpc", "bridge/stream", "router"},
 	"bridge/message":            {"bridge/fairqueue", "connector/frame", "router", "router/selector"},
@@ -202,7 +201,7 @@ var allowedImports = map[string][]string{
 	"bridge/storecheck": {"bridge", "bridge/broker", "bridge/sessionqueue", "bridge/stream", "bridge/warning", "connector/config", "router"},
 	"bridge/stream": {
 		"bridge/dispatch",
-		"bridge/fairqueue", "bridge/internal/msgsize", "bridge/internal/rotation", "bridge/internal/window", "bridge/internal/withhold",
+		"bridge/fairqueue", "bridge/internal/msgsize", "bridge/internal/rotation", "bridge/internal/window",
 		"bridge/broker", "bridge/internal/nackbatch", "bridge/internal/resend", "bridge/message", "router",
 		"bridge/internal/nodestore", "bridge/internal/readlimit", "bridge/replay",
 	},

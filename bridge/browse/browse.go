@@ -243,16 +243,13 @@ func (r *Reader) handleMessage(m *nats.Msg, seq uint64, storedAt time.Time) erro
 	return nil
 }
 
-// deliver passes m to the receiver unless it has expired or the client may not read it. If there is a selector, it
-// leaves m to deliverMatches. It returns false if the receiver accepts no more messages.
+// deliver passes m to the receiver unless it has expired. If there is a selector, it leaves m to deliverMatches. It
+// returns false if the receiver accepts no more messages.
 func (r *Reader) deliver(m *nats.Msg, seq uint64, storedAt time.Time) bool {
 	meta := message.Metadata{Sequence: seq, Timestamp: storedAt.UnixMilli()}
 	now := time.Now().UnixMilli()
 	if expiresAtMillis := meta.ExpiresAtMillis(m.Header); expiresAtMillis > 0 && expiresAtMillis <= now {
 		return true // Skip the expired message, which JetStream is about to remove.
-	}
-	if r.DeliveryOptions.Denies(m.Header) {
-		return true
 	}
 	if due := message.DueTimeMillis(m.Header); due > now {
 		meta.DueAtMillis = due

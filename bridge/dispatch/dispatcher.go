@@ -6,7 +6,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -369,9 +368,7 @@ func (d *dispatcher) handleJoin(k *consumer, inbox string, r *request) {
 		}
 	}
 	if k == nil {
-		// A consumer that may not read all dead letters cannot be exclusive, because it would hide the unreadable
-		// messages from the other consumers.
-		k = &consumer{user: r.Options.User, priority: r.Options.Priority, isExclusive: r.Options.IsExclusive && len(r.Options.DeniedOrigins) == 0, sentCount: r.Received}
+		k = &consumer{user: r.Options.User, priority: r.Options.Priority, isExclusive: r.Options.IsExclusive, sentCount: r.Received}
 		d.join(r.Consumer, k, f, r.Held)
 	}
 	k.inbox = inbox
@@ -384,16 +381,12 @@ func (d *dispatcher) handleJoin(k *consumer, inbox string, r *request) {
 
 func newFilter(o *Options) (*filter, error) {
 	s, err := selector.Parse(o.Selector)
-	if s == nil && len(o.DeniedOrigins) == 0 {
+	if s == nil {
 		return &filter{}, err
 	}
-	f := &filter{key: fmt.Sprintf("%q %q %q", o.User, o.Selector, o.DeniedOrigins), user: o.User}
+	f := &filter{key: fmt.Sprintf("%q %q", o.User, o.Selector), user: o.User}
 	f.header, f.value = s.Equality()
-	f.match = func(m *content) bool {
-		return (len(o.DeniedOrigins) == 0 || !slices.ContainsFunc(message.DeadLetterOrigins(m.Header), func(origin string) bool {
-			return slices.Contains(o.DeniedOrigins, origin)
-		})) && s.Match(m.headers)
-	}
+	f.match = func(m *content) bool { return s.Match(m.headers) }
 	return f, err
 }
 

@@ -34,8 +34,6 @@ type Options struct {
 	MaxPriority int    `json:"max_priority,omitempty"`
 	// User is charged with the time that the selector takes.
 	User string `json:"user,omitempty"`
-	// DeniedOrigins are destinations whose dead letters the consumer may not read.
-	DeniedOrigins []string `json:"denied_origins,omitempty"`
 }
 
 // The kinds of request.

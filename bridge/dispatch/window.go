@@ -296,14 +296,12 @@ func (d *dispatcher) receive(m *nats.Msg) {
 }
 
 // groupOf identifies a group by a hash, so that its name takes no memory. Two groups that collide share an owner.
-// Dead letters of different origins are in different groups, because the owner may not be allowed to read them all.
 func (d *dispatcher) groupOf(m *nats.Msg) (id uint64, closesGroup bool) {
 	name, closesGroup := message.Group(m)
 	if name == "" {
 		return 0, false
 	}
-	origins := message.DeadLetterOrigins(m.Header)
-	return maphash.Comparable(d.groupSeed, [...]string{name, origins[0], origins[1]}) | 1, closesGroup
+	return maphash.String(d.groupSeed, name) | 1, closesGroup
 }
 
 func (d *dispatcher) recordSequences(info *message.DeliveryInfo) {

@@ -41,8 +41,7 @@ func RedriveHeaders(h nats.Header) nats.Header {
 }
 
 // MoveHeaders returns the headers with which an operator moves a message to another queue. A dead letter stays marked
-// as a dead letter, so that only the readers of its original destination receive it. A possible duplicate remains
-// flagged.
+// as a dead letter, so that it still names its original destination. A possible duplicate remains flagged.
 func MoveHeaders(h nats.Header) nats.Header {
 	headers := UserHeaders(h)
 	for _, name := range [...]string{deadLetterFromHeader, deadLetterReasonHeader, deadLetterFirstHeader, PossibleDuplicateHeader} {
@@ -55,9 +54,6 @@ func MoveHeaders(h nats.Header) nats.Header {
 
 // DeadLetterSource returns the destination that a dead letter was last moved from, or "" for any other message.
 func DeadLetterSource(h nats.Header) string { return h.Get(deadLetterFromHeader) }
-
-// DeadLetterOrigins returns the destinations that a dead letter was first and last moved from.
-func DeadLetterOrigins(h nats.Header) []string { return []string{firstSource(h), DeadLetterSource(h)} }
 
 func firstSource(h nats.Header) string {
 	return cmp.Or(h.Get(deadLetterFirstHeader), DeadLetterSource(h))
@@ -80,21 +76,4 @@ func appendDeadLetterHeaders(dst []byte, v frame.Version, h nats.Header) []byte 
 		dst = frame.AppendHeader(dst, v, foreignDeadLetterHeaders[i], value)
 	}
 	return dst
-}
-
-// OriginChecker decides which dead letters a client may read.
-type OriginChecker interface {
-	// CanReadOrigin reports whether the client may read the dead letters of a destination, such as /queue/orders/eu. It
-	// must be safe for concurrent use and must not block.
-	CanReadOrigin(destination string) bool
-}
-
-// Denies reports whether h belongs to a dead letter that the client may not read. The client needs permission for both
-// the first and the last destination that the message was moved from.
-func (o *DeliveryOptions) Denies(h nats.Header) bool {
-	if o.Origins == nil || len(h[deadLetterFromHeader]) == 0 {
-		return false
-	}
-	first, last := firstSource(h), DeadLetterSource(h)
-	return !o.Origins.CanReadOrigin(last) || first != last && !o.Origins.CanReadOrigin(first)
 }

@@ -34,10 +34,6 @@ type DeliveryOptions struct {
 	// Account is charged with the time that Selector and a routing key pattern take, and with the turns to read a
 	// backlog. If it is nil, there is no limit.
 	Account *fairqueue.Account
-	// Origins decides which dead letters the client may read. If it is nil, the client may read all.
-	Origins OriginChecker
-	// IsDeadLetterQueue is true if the server, not a client, has made the queue a place for dead letters.
-	IsDeadLetterQueue bool
 	// UseDotSeparator separates the tokens of a derived destination with dots instead of slashes.
 	UseDotSeparator bool
 	// ShowStorageTime replaces the sender's timestamp header of a stored message with the time of storage.

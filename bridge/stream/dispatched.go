@@ -1,7 +1,6 @@
 package stream
 
 import (
-	"slices"
 	"time"
 
 	"github.com/nats-io/nats.go"
@@ -10,14 +9,8 @@ import (
 	"github.com/natstomp/natstomp/bridge/message"
 )
 
-const (
-	// joinTimeout limits how long Subscribe waits for the dispatcher. The subscription joins later if necessary.
-	joinTimeout = time.Second
-	// maxDeniedOrigins limits a subscription's list of denied dead-letter origins; see denyOrigins.
-	maxDeniedOrigins = 500
-	// deniedOriginsTTL is how long that list is kept, because the client's permissions can change.
-	deniedOriginsTTL = 30 * time.Second
-)
+// joinTimeout limits how long Subscribe waits for the dispatcher. The subscription joins later if necessary.
+const joinTimeout = time.Second
 
 // dispatchState is the state of a Subscription to a queue that is dispatched or may become so.
 type dispatchState struct {
@@ -27,9 +20,8 @@ type dispatchState struct {
 	startedDispatched bool
 
 	// The following fields are used like Subscription.deliveriesToRequeue, by one goroutine at a time.
-	link            *dispatch.Link // nil while the subscription pulls from JetStream
-	selector        string
-	deniedOriginsAt time.Time // when the first of the link's denied origins was added
+	link     *dispatch.Link // nil while the subscription pulls from JetStream
+	selector string
 }
 
 // RequiresDispatcher reports whether only a dispatched queue can serve a subscription with these options.
@@ -73,8 +65,7 @@ func (s *Subscription) leaveToDispatcher(m *nats.Msg, info *message.DeliveryInfo
 
 // runDispatched replaces the pull loop. It gets the messages from the dispatcher until the subscription is halted.
 func (s *Subscription) runDispatched() {
-	withheld, _ := s.withheld.Take(false)
-	s.deliveriesToRequeue, s.retryTimer, s.pullsExceedCredit = append(s.deliveriesToRequeue, withheld...), nil, false
+	s.retryTimer, s.pullsExceedCredit = nil, false
 	s.openLink()
 	defer s.link.Stop()
 	ticker, heartbeatTicker := time.NewTicker(s.AckTimeout.CheckInterval), time.NewTicker(dispatch.HeartbeatInterval)
@@ -98,11 +89,7 @@ func (s *Subscription) runDispatched() {
 			s.retryTimer = nil
 		case now := <-ticker.C:
 			s.tick(now)
-		case now := <-heartbeatTicker.C:
-			if s.link.Options.DeniedOrigins != nil && now.Sub(s.deniedOriginsAt) > deniedOriginsTTL {
-				s.link.Options.DeniedOrigins = nil
-				s.link.Join()
-			}
+		case <-heartbeatTicker.C:
 			s.link.Heartbeat()
 		case <-s.pullsLostSignal:
 			s.link.Join()
@@ -169,19 +156,4 @@ func (s *Subscription) acceptDispatched(m *nats.Msg) {
 		info, _ := message.ParseAckSubject(m.Reply)
 		return s.deliver(m, &info, unseenCount)
 	})
-}
-
-// denyOrigins asks the dispatcher not to send this subscription any dead letters from m's origins. The request takes
-// effect at the next join. denyOrigins returns false if the list of denied origins is full.
-func (s *Subscription) denyOrigins(m *nats.Msg) (isAdded bool) {
-	denied := &s.link.Options.DeniedOrigins
-	if *denied == nil {
-		s.deniedOriginsAt = time.Now()
-	}
-	for _, origin := range message.DeadLetterOrigins(m.Header) {
-		if len(*denied) < maxDeniedOrigins && !slices.Contains(*denied, origin) && !s.DeliveryOptions.Origins.CanReadOrigin(origin) {
-			*denied, isAdded = append(*denied, origin), true
-		}
-	}
-	return isAdded
 }

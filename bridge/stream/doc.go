@@ -23,8 +23,8 @@
 // A Subscription to a dispatched queue gets its messages from package dispatch instead of pulling (dispatched.go).
 //
 // Acks and nacks go through the Client (ack.go). When a Subscription stops, it cancels its pulls and requeues all
-// unacked messages in stream order (requeue.go). It also requeues dead letters that its client may not read
-// (withhold.go).
+// unacked messages in stream order (requeue.go). A pull that cannot be canceled is watched until it ends
+// (abandoned_pull.go).
 //
 // # Failures
 //

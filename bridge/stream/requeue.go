@@ -38,8 +38,7 @@ func (s *Subscription) Stop(takeUnacked func() []Delivery) {
 	<-s.done
 	s.stream.subscribers.Delete(s)
 	s.stream.abandonedPulls.forget(s)
-	withheld, _ := s.withheld.Take(false)
-	s.deliveriesToRequeue = slices.Concat(takeUnacked(), withheld, s.deliveriesToRequeue)
+	s.deliveriesToRequeue = slices.Concat(takeUnacked(), s.deliveriesToRequeue)
 	requeued := s.deliveriesToRequeue
 	pullEnded := func() {}
 	if s.outstandingMessages > 0 {
@@ -107,6 +106,13 @@ func (s *Subscription) requeueAfterAckTimeout(timedOutDeliveries []Delivery) {
 	}
 	if !s.DeliveryOptions.IsExclusive {
 		s.retryTimer = time.After(min(maxDelay+2*nackFlushInterval, maxPauseAfterAckTimeout))
+	}
+}
+
+// restartPulls cancels the open pulls, and prepares a new inbox for the next pull.
+func (s *Subscription) restartPulls() {
+	if s.closePulls(); !s.hasOpenPull() {
+		_ = s.openInbox() // openInbox fails only if the connection is closed.
 	}
 }
 

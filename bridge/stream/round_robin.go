@@ -44,7 +44,6 @@ func (s *Subscription) sendNextPull() {
 	if s.isLeavingJetStream = s.member.IsDispatched(); s.isLeavingJetStream {
 		return
 	}
-	s.requeueWithheld()
 	t := &s.turn
 	if t.isRedelivering || s.consecutiveSkippedMessages > 0 && s.hasBacklog {
 		t.member.StepOut()

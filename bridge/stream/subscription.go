@@ -13,7 +13,6 @@ import (
 
 	"github.com/natstomp/natstomp/bridge/internal/msgsize"
 	"github.com/natstomp/natstomp/bridge/internal/nodestore"
-	"github.com/natstomp/natstomp/bridge/internal/withhold"
 	"github.com/natstomp/natstomp/bridge/message"
 	"github.com/natstomp/natstomp/router"
 )
@@ -165,8 +164,7 @@ type Subscription struct {
 	// requeueDeliveriesAfterStop.
 	lastProgressReportAt time.Time
 	encodeBuf            []byte
-	withheld             withhold.List[Delivery] // dead letters that the client may not read
-	deliveriesToRequeue  []Delivery              // messages that the receiver did not accept
+	deliveriesToRequeue  []Delivery // messages that the receiver did not accept
 	// receiverFull is true after the receiver has refused a message. While it is true, later messages are not offered
 	// to the receiver either, because they would overtake the refused one. It is reset when all these messages are
 	// requeued.
@@ -373,10 +371,6 @@ func (s *Subscription) deliver(m *nats.Msg, info *message.DeliveryInfo, unseenCo
 		s.consecutiveSkippedMessages++
 		s.client.delayedNacks.Add(d.Reply, time.UnixMilli(dueAtMillis))
 		return true
-	}
-	// A closed receiver refuses every message, which is then requeued below.
-	if s.DeliveryOptions.Denies(m.Header) && !s.receiver.IsClosed() {
-		return s.withhold(m, d)
 	}
 	deliveryCount := info.DeliveryCount - unseenCount
 	d.unseenCount, d.IsReplay = unseenCount, info.Sequence <= s.consumer.ReplayEnd

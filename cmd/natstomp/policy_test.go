@@ -129,3 +129,26 @@ func checkPolicyExcerpt(t *testing.T, text string) {
 		t.Error(err)
 	}
 }
+
+// TestPolicyCommandsKnowSharedDeadLetterQueue checks that the commands take the shared dead-letter queue from the
+// configuration, as the server does.
+func TestPolicyCommandsKnowSharedDeadLetterQueue(t *testing.T) {
+	t.Chdir(t.TempDir())
+	for name, text := range map[string]string{
+		"p.csv":  "p, *, queues, >, read, allow\n",
+		"p.yaml": "policy: p.csv\ntests: [{identity: eve, deny: [read /queue/ActiveMQ.DLQ, read queues ActiveMQ.DLQ]}]\n",
+	} {
+		if err := os.WriteFile(name, []byte(text), 0o600); err != nil {
+			t.Fatal(err)
+		}
+	}
+	for command, want := range map[string]string{
+		"policy test --profile activemq p.yaml":                                     "p.yaml: 2 checks passed",
+		"policy explain --policy p.csv read /queue/ActiveMQ.DLQ":                    "allowed",
+		"policy explain --policy p.csv --profile activemq read /queue/ActiveMQ.DLQ": "denied: this shared dead-letter queue needs a rule",
+	} {
+		if got, _ := runCommand(t, strings.Fields(command)...); !strings.HasPrefix(got, want) {
+			t.Errorf("%s: got %q, want %q", command, got, want)
+		}
+	}
+}

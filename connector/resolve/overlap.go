@@ -11,6 +11,11 @@ import (
 
 // OverlapChecker returns a checker that knows the dead-letter queues in q.
 func OverlapChecker(r *router.Router, exchanges exchange.Set, q *config.Queues) *overlap.Checker {
+	return &overlap.Checker{Router: r, Exchanges: exchanges, DeadLetterSources: deadLetterSources(q)}
+}
+
+// deadLetterSources maps each dead-letter queue in q to the destinations that send their dead letters directly to it.
+func deadLetterSources(q *config.Queues) map[string][]router.Route {
 	sources := make(map[string][]router.Route)
 	if q.DeadLetterQueue != "" {
 		sources[q.DeadLetterQueue] = overlap.DeadLetterSources(">")
@@ -29,5 +34,5 @@ func OverlapChecker(r *router.Router, exchanges exchange.Set, q *config.Queues) 
 		source := router.Route{Pattern: router.Queues, Channel: strings.Join(tokens, ".")}
 		sources[setting.DeadLetterQueue] = append(sources[setting.DeadLetterQueue], source)
 	}
-	return &overlap.Checker{Router: r, Exchanges: exchanges, DeadLetterSources: sources}
+	return sources
 }

@@ -3,6 +3,8 @@ package resolve
 import (
 	"fmt"
 	"os"
+	"slices"
+	"strings"
 
 	"github.com/natstomp/natstomp/authz"
 	"github.com/natstomp/natstomp/connector/config"
@@ -31,6 +33,38 @@ func PolicyResourceAndChannel(d config.Destinations, action authz.Action, destin
 		return "", route.Channel, err
 	}
 	return route.Pattern.String(), route.Channel, nil
+}
+
+// SharedDeadLetterQueues returns the value of authz.Config.SharedDeadLetterQueues for the dead-letter queues in q.
+func SharedDeadLetterQueues(q *config.Queues) map[string][]authz.Source {
+	direct, shared := deadLetterSources(q), map[string][]authz.Source{}
+	passesOn := func(channel string) bool {
+		return channel != q.DeadLetterQueue && QueueSettingFor(q, channel).DeadLetterQueue != ""
+	}
+	for channel, routes := range direct {
+		routes, visited := slices.Clone(routes), map[string]bool{channel: true}
+		for i := 0; i < len(routes); i++ { // A source can be a shared queue itself, whose sources the loop appends.
+			route := routes[i]
+			shared[channel] = append(shared[channel], authz.Source{Resource: route.Pattern.String(), Channel: route.Channel})
+			if route.Pattern != router.Queues {
+				continue
+			}
+			if strings.ContainsAny(route.Channel, "*>") && router.Overlap(route.Channel, "Consumer.*.*.>") { // It covers virtual topics.
+				routes = append(routes, router.Route{Pattern: router.Events, Channel: "VirtualTopic.>"})
+			}
+			for _, other := range DeadLetterQueues(q) {
+				if !visited[other] && passesOn(other) && router.Covers(route.Channel, other) {
+					routes, visited[other] = append(routes, direct[other]...), true
+				}
+			}
+		}
+	}
+	for channel := range direct {
+		if fallback := router.DeadLetterPrefix + channel; passesOn(channel) { // It is used while the next target is full.
+			shared[fallback] = append(shared[fallback], shared[channel]...)
+		}
+	}
+	return shared
 }
 
 // CheckPolicy validates the text of a policy against the model that cfg selects. It returns an *authz.PolicyError that

@@ -1,12 +1,5 @@
 package compat
 
-// ExclusiveDeadLetterReader keeps one user from withholding the dead letters of the others.
-var ExclusiveDeadLetterReader = &Rule{
-	Name: "activemq.exclusive", Brokers: ActiveMQ, Scope: SubscribeQueue, Handling: Warned, Example: "true",
-	Condition: "the server has a permission policy, and the settings name the queue as a `dead_letter_queue`",
-	Text:      "the consumers of this queue can have access to different dead letters, so only `queues.settings` can make it exclusive",
-}
-
 var dispatchRules = []*Rule{
 	{
 		Name: "selector", Brokers: ActiveMQ | Artemis, Scope: SubscribeTopic | SubscribeDurable | SubscribeReplay | SubscribeUser,
@@ -53,7 +46,6 @@ var dispatchRules = []*Rule{
 		Text: "one of the consumers with this header receives all messages, and another takes over when it leaves",
 	},
 	{Name: "x-single-active-consumer", Brokers: RabbitMQ, AliasOf: "activemq.exclusive"},
-	ExclusiveDeadLetterReader,
 
 	{
 		Name: "x-priority", Brokers: RabbitMQ, Scope: subscribeSharedQueue, Handling: Supported, Example: "5",

@@ -110,8 +110,6 @@ var conditionScripts = map[*compat.Rule]string{
 	compat.UnknownPrefix:           "topic/default-pattern",
 	compat.ManySessionNames:        "session-queue/suggested",
 	compat.OtherHeader:             "foreign/activemq",
-
-	compat.ExclusiveDeadLetterReader: "dispatch/exclusive-dead-letters",
 }
 
 var scopesByCommand = map[string]compat.Scope{

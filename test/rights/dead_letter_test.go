@@ -13,7 +13,8 @@ import (
 
 const (
 	sharedDLQ = "/queue/ActiveMQ.DLQ"
-	// tenantPolicy lets each user read and write its own destinations and the shared dead-letter queue.
+	// tenantPolicy lets each user read and write its own destinations. Its rule for the shared dead-letter queue is for
+	// all clients, so it allows only writing.
 	tenantPolicy = "p, *, *, {sub}.>, *, allow\np, *, queues, ActiveMQ.DLQ, *, allow\np, admin, *, >, *, allow\n"
 )
 
@@ -42,121 +43,84 @@ func (s *server) expectBrowsed(login, queue string, bodies ...string) {
 	}
 }
 
-// TestSharedDeadLetterQueue checks that a client browses and consumes only the dead letters of destinations that it may
-// read, and that it leaves the others in the queue.
-func TestSharedDeadLetterQueue(t *testing.T) {
-	t.Parallel()
-	s := startServer(t, tenantPolicy+"p, anna, queues, anna.secret, read, deny\n"+
-		"p, auditor, queues, ActiveMQ.DLQ, read, allow\np, auditor, queues, dlq.bob.>, read, allow\n", useSharedDLQ)
-	s.deadLetter("/queue/bob/jobs", "bob's job", "x-dead-letter-from", "/queue/anna/jobs", "Nats-Stomp-Dead-From", "/queue/anna/jobs")
-	s.deadLetter("/queue/anna/jobs", "first")
-	s.deadLetter("/topic/bob/news", "bob's news")
-	s.deadLetter("/queue/anna/secret", "secret")
-	s.deadLetter("/queue/anna/jobs", "second")
-
-	s.expectBrowsed("anna", sharedDLQ, "first", "second")
-	s.expectBrowsed("auditor", sharedDLQ, "bob's job", "bob's news")
-	s.expectBrowsed("eve", sharedDLQ)
-	anna := s.loginAs("anna")
-	anna.Subscribe("1", sharedDLQ, "ack", "client", "prefetch-count", "1")
-	anna.SendCommand("ACK", "id", anna.ExpectMessage("first").Get("ack"))
-	anna.SendWithReceipt("ACK", "id", anna.ExpectMessage("second").Get("ack"))
-	anna.SendWithReceipt("DISCONNECT")
-	s.expectBrowsed("admin", sharedDLQ, "bob's job", "bob's news", "secret")
-}
-
-// TestDeniedReadersDoNotHideDeadLetters checks that an allowed client gets a dead letter although many denied clients
-// were waiting first, whatever the queue's dispatch policy.
-func TestDeniedReadersDoNotHideDeadLetters(t *testing.T) {
-	t.Parallel()
-	for name, setting := range map[string]connector.QueueSetting{"shared": {}, "exclusive": {Exclusive: true}, "prioritized": {Prioritized: true}} {
-		t.Run(name, func(t *testing.T) {
-			t.Parallel()
-			s := startServer(t, tenantPolicy, func(cfg *connector.Config) {
-				useSharedDLQ(cfg)
-				setting.Queue = "ActiveMQ.DLQ"
-				cfg.Queues.Settings = []connector.QueueSetting{setting}
-			})
-			eve, bob := s.loginAs("eve"), s.loginAs("bob")
-			for i := range 10 {
-				eve.Subscribe(strconv.Itoa(i), sharedDLQ, "x-priority", "9")
-			}
-			bob.Subscribe("1", sharedDLQ)
-			s.deadLetter("/queue/bob/jobs", "job")
-			bob.ExpectMessage("job")
-			eve.ExpectIdle()
-		})
+// expectSharedQueueDenied checks that a user cannot subscribe to a shared dead-letter queue, and is told why.
+func (s *server) expectSharedQueueDenied(login, queue string, headerPairs ...string) {
+	s.t.Helper()
+	c := s.loginAs(login)
+	c.SendFrame(rig.Subscribe("1", queue, headerPairs...))
+	if text := c.ExpectFrame("ERROR").Get("message"); !strings.HasPrefix(text, "access denied") || !strings.Contains(text, "needs a rule that names it") {
+		s.t.Errorf("%s, %s: got the error %q", login, queue, text)
 	}
 }
 
-// TestDeadLettersAfterReloadOnAnotherNode reloads a node's policy so that it denies a queue. A subscription on that
-// node must get no more of the queue's dead letters, even though another node has moved them.
-func TestDeadLettersAfterReloadOnAnotherNode(t *testing.T) {
+// TestSharedDeadLetterQueue checks who may read the shared dead-letter queue, in each way that a client can ask for it.
+func TestSharedDeadLetterQueue(t *testing.T) {
 	t.Parallel()
-	first := startServer(t, tenantPolicy, useSharedDLQ)
-	second := startServer(t, tenantPolicy, func(cfg *connector.Config) {
-		useSharedDLQ(cfg)
-		cfg.NATS.Embedded.Listen, cfg.NATS.URL = "", "nats://"+first.Status().NATS.ClientAddress
-	})
-	anna := second.loginAs("anna")
-	anna.Subscribe("1", sharedDLQ)
-	first.deadLetter("/queue/anna/jobs", "before")
-	anna.ExpectMessage("before")
-	second.setPolicy(tenantPolicy + "p, anna, queues, anna.jobs, read, deny\n")
-	first.deadLetter("/queue/anna/jobs", "after")
-	first.deadLetter("/queue/anna/other", "other")
-	anna.ExpectMessage("other")
-	second.expectBrowsed("anna", sharedDLQ)
+	s := startServer(t, tenantPolicy+"p, anna, *, >, read, allow\np, anna, queues, bob.jobs, read, deny\np, wendy, queues, >, read, allow\n"+
+		"g, sam, role:support\np, role:support, queues, ActiveMQ.DLQ, read, allow\n", useSharedDLQ)
+	s.deadLetter("/queue/bob/jobs", "job")
+	s.deadLetter("/topic/bob/news", "news")
+	for _, login := range []string{"eve", "anna", "wendy", "ActiveMQ"} {
+		for _, destination := range []string{sharedDLQ, "/queues/ActiveMQ/DLQ", "/amq/queue/ActiveMQ.DLQ", sharedDLQ + ",/topic/a"} {
+			s.expectSharedQueueDenied(login, destination)
+		}
+		s.expectSharedQueueDenied(login, sharedDLQ, "browser", "true")
+		s.expectSharedQueueDenied(login, "ActiveMQ.DLQ", "subscription-type", "ANYCAST")
+	}
+	s.expectBrowsed("admin", sharedDLQ, "job", "news")
+	sam := s.loginAs("sam")
+	sam.Subscribe("1", sharedDLQ)
+	sam.ExpectMessage("job")
+	sam.ExpectMessage("news")
+
+	s.setPolicy(tenantPolicy) // The rule for all clients remains.
+	sam.ExpectError("access denied")
+}
+
+// TestSharedDeadLettersCannotBeDiverted checks that neither a producer nor a reader can give the shared queue a
+// dead-letter queue of their own.
+func TestSharedDeadLettersCannotBeDiverted(t *testing.T) {
+	t.Parallel()
+	s := startServer(t, tenantPolicy, useSharedDLQ)
+	arguments := []string{"x-dead-letter-exchange", "", "x-dead-letter-routing-key", "eve.loot"}
+	s.loginAs("eve").PublishWithReceipt(sharedDLQ, "first", arguments...)
+	admin := s.loginAs("admin")
+	admin.Subscribe("1", sharedDLQ, append(arguments, "ack", "client")...)
+	admin.SendWithReceipt("NACK", "id", admin.ExpectMessage("first").Get("ack"), "requeue", "false")
+	s.expectBrowsed("eve", "/queue/eve/loot")
+	s.expectBrowsed("admin", sharedDLQ, "first")
 }
 
 // TestDeadLetterTargetOfOneQueue checks that permission for a queue and its target is enough to read the dead letters,
-// and that a second move or a redrive does not reveal a message to the readers of the later queues.
+// and that a second move does not reveal a message to the readers of the later queues.
 func TestDeadLetterTargetOfOneQueue(t *testing.T) {
 	t.Parallel()
-	const policy = "p, admin, *, >, *, allow\np, app, queues, q, *, allow\np, *, queues, DLQ.q, *, allow\np, *, queues, parked, *, allow\n"
+	const policy = "p, admin, *, >, *, allow\np, app, queues, q, *, allow\np, *, queues, DLQ.q, *, allow\np, *, queues, parked, *, allow\n" +
+		"p, *, queues, dlq.>, read, allow\n"
 	s := startServer(t, policy, func(cfg *connector.Config) {
 		cfg.Listeners.Admin.Address = "127.0.0.1:0"
 		cfg.Queues.Settings = []connector.QueueSetting{{Queue: "q", DeadLetterQueue: "DLQ.q"}, {Queue: "DLQ.q", DeadLetterQueue: "parked"}}
 	})
 	s.deadLetter("/queue/q", "x")
-	s.expectBrowsed("eve", "/queue/DLQ.q")
+	for _, queue := range []string{"/queue/DLQ.q", "/queue/parked", "/queue/dlq/DLQ.q"} {
+		s.expectSharedQueueDenied("eve", queue)
+	}
 	app := s.loginAs("app")
 	app.Subscribe("1", "/queue/DLQ.q", "ack", "client")
 	app.SendWithReceipt("NACK", "id", app.ExpectMessage("x").Get("ack"), "requeue", "false")
 	app.SendWithReceipt("DISCONNECT")
 	s.expectBrowsed("app", "/queue/parked", "x")
-	s.expectBrowsed("eve", "/queue/parked")
 	s.redrive("parked", 1)
 	s.expectBrowsed("app", "/queue/DLQ.q", "x")
-	s.expectBrowsed("eve", "/queue/DLQ.q")
 	s.redrive("q", 1)
 	s.expectBrowsed("app", "/queue/q", "x")
-}
-
-// TestMovedDeadLetterKeepsItsPermission has an operator move a dead letter to another queue. The dead letter must stay
-// hidden from users who may not read its original queue.
-func TestMovedDeadLetterKeepsItsPermission(t *testing.T) {
-	t.Parallel()
-	s := startServer(t, tenantPolicy+"p, *, queues, parked, *, allow\n", func(cfg *connector.Config) {
-		useSharedDLQ(cfg)
-		cfg.Listeners.Admin.Address = "127.0.0.1:0"
-	})
-	s.deadLetter("/queue/anna/jobs", "x")
-	s.expectMoved("ActiveMQ.DLQ/move", `{"to":"parked"}`, 1)
-	s.expectBrowsed("eve", "/queue/parked")
-	s.expectBrowsed("anna", "/queue/parked", "x")
 }
 
 // redrive redrives a queue through the admin API, and checks the number of moved messages.
 func (s *server) redrive(queue string, want int) {
 	s.t.Helper()
-	s.expectMoved(queue+"/redrive", "", want)
-}
-
-// expectMoved posts body to a path below /api/v1/queues, and checks the number of moved messages.
-func (s *server) expectMoved(path, body string, want int) {
-	s.t.Helper()
-	request, err := http.NewRequestWithContext(s.t.Context(), http.MethodPost, "http://"+s.ListenerAddr("admin")+"/api/v1/queues/"+path, strings.NewReader(body))
+	path := queue + "/redrive"
+	request, err := http.NewRequestWithContext(s.t.Context(), http.MethodPost, "http://"+s.ListenerAddr("admin")+"/api/v1/queues/"+path, http.NoBody)
 	if err != nil {
 		s.t.Fatal(err)
 	}
@@ -198,8 +162,8 @@ func TestRedriveOfSharedQueue(t *testing.T) {
 	s.expectBrowsed("admin", sharedDLQ, "sent directly")
 }
 
-// TestDeadLetterTargetOfClient uses a dead-letter target that a client has chosen. Only the readers of the source queue
-// may get the dead letters. A node that has never used the queue must be able to redrive them.
+// TestDeadLetterTargetOfClient uses a dead-letter target that a client has chosen. It is an ordinary queue. A node that
+// has never used the source must be able to redrive the dead letters.
 func TestDeadLetterTargetOfClient(t *testing.T) {
 	t.Parallel()
 	const policy = "p, app, queues, q, *, allow\np, *, queues, DLQ.q, *, allow\n"
@@ -212,32 +176,30 @@ func TestDeadLetterTargetOfClient(t *testing.T) {
 	app.Subscribe("1", "/queue/q", "ack", "client", "x-dead-letter-exchange", "", "x-dead-letter-routing-key", "DLQ.q")
 	app.SendFrame(rig.Send("/queue/q", "x"))
 	app.SendWithReceipt("NACK", "id", app.ExpectMessage("x").Get("ack"), "requeue", "false")
-	second.expectBrowsed("eve", "/queue/DLQ.q")
-	second.expectBrowsed("app", "/queue/DLQ.q", "x")
+	second.expectBrowsed("eve", "/queue/DLQ.q", "x")
 	second.redrive("q", 1)
 	app.ExpectMessage("x")
 }
 
-// TestDeadLetterDoesNotPauseOrdinaryQueue checks that a producer cannot slow down the consumers of a queue by using
-// that queue as a dead-letter target. The consumers may not read the dead letter. A consumer that paused for the dead
-// letter would fetch it again before each later message.
-func TestDeadLetterDoesNotPauseOrdinaryQueue(t *testing.T) {
+// TestDeadLetterDoesNotEndExclusivity checks that a producer cannot switch off the setting "exclusive" by using the
+// queue as a dead-letter target.
+func TestDeadLetterDoesNotEndExclusivity(t *testing.T) {
 	t.Parallel()
-	const messageCount = 10
-	s := startServer(t, tenantPolicy+"p, eve, queues, bob.jobs, write, allow\n", nil)
-	eve, bob, producer := s.loginAs("eve"), s.loginAs("bob"), s.loginAs("bob")
-	eve.Subscribe("1", "/queue/eve/x", "ack", "client", "x-dead-letter-exchange", "", "x-dead-letter-routing-key", "bob.jobs")
+	s := startServer(t, tenantPolicy+"p, eve, queues, ledger, write, allow\np, worker, queues, ledger, read, allow\n", func(cfg *connector.Config) {
+		cfg.Queues.Settings = []connector.QueueSetting{{Queue: "ledger", Exclusive: true}}
+	})
+	eve, active, standby := s.loginAs("eve"), s.loginAs("worker"), s.loginAs("worker")
+	active.Subscribe("1", "/queue/ledger")
+	eve.Publish("/queue/ledger", "first")
+	active.ExpectMessage("first")
+	standby.Subscribe("1", "/queue/ledger")
+	eve.Subscribe("1", "/queue/eve/x", "ack", "client", "x-dead-letter-exchange", "", "x-dead-letter-routing-key", "ledger")
 	eve.SendFrame(rig.Send("/queue/eve/x", "dead"))
 	eve.SendWithReceipt("NACK", "id", eve.ExpectMessage("dead").Get("ack"), "requeue", "false")
-	bob.Subscribe("1", "/queue/bob/jobs")
-	for range messageCount {
-		producer.Publish("/queue/bob/jobs", "job")
-		bob.ExpectMessage("job")
+	active.ExpectMessage("dead")
+	for i := range 10 {
+		eve.Publish("/queue/ledger", strconv.Itoa(i))
+		active.ExpectMessage(strconv.Itoa(i))
 	}
-	bob.SendWithReceipt("DISCONNECT")
-	admin := s.loginAs("admin")
-	admin.Subscribe("1", "/queue/bob/jobs")
-	if count, _ := strconv.Atoi(admin.ExpectMessage("dead").Get("x-delivery-count")); count >= messageCount {
-		t.Errorf("the dead letter was fetched %d times during %d other messages", count, messageCount)
-	}
+	standby.ExpectIdle()
 }

@@ -5,7 +5,6 @@ import (
 	"slices"
 
 	"github.com/natstomp/natstomp/authz"
-	"github.com/natstomp/natstomp/bridge/message"
 	"github.com/natstomp/natstomp/connector/internal/clienterr"
 	"github.com/natstomp/natstomp/router"
 )
@@ -25,7 +24,7 @@ func (c *Conn) authorizeRead(route *router.Route, destination []byte) error {
 func (c *Conn) authorize(action authz.Action, route *router.Route, destination []byte) error {
 	switch {
 	case !c.isAllowed(action, route):
-		return c.deny(action, destination)
+		return c.deny(action, route, destination)
 	case c.hooks.Allow != nil && !route.Pattern.IsPrivate():
 		return c.callAllowHook(action, route, destination)
 	}
@@ -41,34 +40,16 @@ func (c *Conn) isAllowed(action authz.Action, route *router.Route) bool {
 	return permissions.Allowed(action, route.Pattern.String(), route.Channel)
 }
 
-// CanReadOrigin implements message.OriginChecker. A client may read a dead letter if it may read the destination that
-// the message came from, or that destination's own dead-letter queue. A refusal is audited once for each connection.
-func (c *Conn) CanReadOrigin(destination string) bool {
-	origin, permissions := router.ParseOrigin(destination), c.permissions.Load()
-	if permissions.Allowed(authz.Read, origin.Pattern.String(), origin.Channel) {
-		return true
-	}
-	if dlq, _, ok := c.env.Router.DeadLetterQueue(origin, ""); ok && c.isAllowed(authz.Read, &dlq) {
-		return true
-	}
-	if !c.wasDeniedDeadLetter.Swap(true) {
-		c.auditDenied(authz.Read, []byte(destination))
-	}
-	return false
-}
-
-// originChecker returns the check for the dead letters that s receives, or nil if none is needed.
-func (s *subscription) originChecker() message.OriginChecker {
-	if s.route.Pattern != router.Queues || s.conn.permissions.Load() == nil {
-		return nil
-	}
-	return s.conn
-}
-
-// deny audits a denied action and returns the error for the client. The error reveals nothing about the policy.
-func (c *Conn) deny(action authz.Action, destination []byte) error {
+// deny audits an action that the policy denies, and returns the error for the client. The error reveals nothing about
+// the policy's rules.
+func (c *Conn) deny(action authz.Action, route *router.Route, destination []byte) error {
 	c.auditDenied(action, destination)
-	return clienterr.Denied(action.String(), destination)
+	err := clienterr.Denied(action.String(), destination)
+	if action == authz.Read && route.Pattern == router.Queues && c.env.Authorizer.IsSharedDeadLetterQueue(route.Channel) {
+		err.Text += "; a shared dead-letter queue needs a rule that names it for your user or role, " +
+			"or permission to read all destinations whose dead letters it receives"
+	}
+	return err
 }
 
 func (c *Conn) auditDenied(action authz.Action, destination []byte) {
@@ -85,7 +66,7 @@ func (c *Conn) reauthorize(s *subscription) error {
 	if c.isAllowed(authz.Read, &s.route) && (s.parentTopicRoute == nil || c.isAllowed(authz.Read, s.parentTopicRoute)) {
 		return nil
 	}
-	return c.deny(authz.Read, []byte(s.rawDestination))
+	return c.deny(authz.Read, &s.route, []byte(s.rawDestination))
 }
 
 // RecheckPermissions closes the connection if the client may no longer read a destination that it is subscribed to.

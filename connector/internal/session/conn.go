@@ -107,8 +107,7 @@ type Conn struct {
 	workAccount       *fairqueue.Account  // shared by the connections of the user
 	heartbeatInterval time.Duration       // how often the server sends heart-beats; 0 if it sends none
 
-	permissions         atomic.Pointer[authz.Session] // nil if the client may do everything
-	wasDeniedDeadLetter atomic.Bool                   // see CanReadOrigin
+	permissions atomic.Pointer[authz.Session] // nil if the client may do everything
 
 	// pullSubCount counts the subscriptions that fetch from JetStream. The writer reads it without taking mu.
 	pullSubCount atomic.Int32

@@ -21,11 +21,6 @@ func (s *subscription) parseDispatchOptions(f *frame.Frame, opts *message.Delive
 		return nil
 	}
 	err := headers.ParseDispatchOptions(f, opts)
-	if opts.IsExclusive && opts.Origins != nil && slices.Contains(resolve.DeadLetterQueues(&s.conn.env.Queues), s.route.Channel) {
-		_, name, _ := headers.Lookup(f, "activemq.exclusive")
-		s.conn.warnAboutHeader(f)(compat.ExclusiveDeadLetterReader, []byte(name))
-		opts.IsExclusive = false
-	}
 	s.consumerPriority, s.isExclusive = opts.ConsumerPriority, opts.IsExclusive
 	return err
 }

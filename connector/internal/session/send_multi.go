@@ -118,7 +118,7 @@ func (c *Conn) authorizeTarget(f *frame.Frame, t *exchange.Target) error {
 	}
 	if !c.isAllowed(authz.Write, &t.Route) {
 		destination, _ := f.Lookup("destination")
-		return c.deny(authz.Write, destination)
+		return c.deny(authz.Write, &t.Route, destination)
 	}
 	if c.hooks.Allow != nil {
 		return c.callAllowHook(authz.Write, &t.Route, []byte(t.Destination))

@@ -147,7 +147,6 @@ func (s *subscription) deliveryOptions() message.DeliveryOptions {
 	usesDotSeparator := s.destination == "" && s.route.UsesDotSeparators(s.rawDestination)
 	return message.DeliveryOptions{
 		Version: s.conn.version, Destination: s.destination, UseDotSeparator: usesDotSeparator, Selector: s.selector, Account: s.conn.workAccount,
-		Origins: s.originChecker(), IsDeadLetterQueue: s.route.Pattern == router.Queues && s.readsDLQ(),
 		Defaults: s.conn.env.MessageDefaults,
 	}
 }

@@ -54,9 +54,17 @@ func resolvePolicyFiles(source *settings.Source, policyFile, modelFile string) (
 }
 
 // loadPolicy returns an authorizer for the policy file. An empty modelFile selects the built-in model. Errors in the
-// policy are printed to stderr.
-func loadPolicy(p cli.Process, policyFile, modelFile string) (*authz.Authorizer, error) {
+// policy are printed to stderr. source provides the shared dead-letter queues, and may be nil if the caller needs no
+// decisions.
+func loadPolicy(p cli.Process, source *settings.Source, policyFile, modelFile string) (*authz.Authorizer, error) {
 	config := authz.Config{Model: policies.DefaultModel}
+	if source != nil {
+		serverConfig, err := source.Config("profile", "queues.dead_letter_queue", "queues.settings")
+		if err != nil {
+			return nil, err
+		}
+		config.SharedDeadLetterQueues = resolve.SharedDeadLetterQueues(&serverConfig.Queues)
+	}
 	if modelFile != "" {
 		text, err := os.ReadFile(filepath.Clean(modelFile))
 		if err != nil {
@@ -102,7 +110,7 @@ an invalid policy.`,
 		}
 		var checkErr error
 		for _, file := range args {
-			authorizer, err := loadPolicy(p, file, model)
+			authorizer, err := loadPolicy(p, nil, file, model)
 			switch {
 			case err != nil && len(args) > 1:
 				_, _ = fmt.Fprintln(p.Stderr, err)

@@ -64,7 +64,7 @@ requires a destination. The exit code is 0 for both allowed and denied actions.`
 		if err != nil {
 			return err
 		}
-		authorizer, err := loadPolicy(p, file, modelFile)
+		authorizer, err := loadPolicy(p, source, file, modelFile)
 		if err != nil {
 			return err
 		}

@@ -111,7 +111,7 @@ func (t *testRunner) run() error {
 	if f.PolicyFile == "" || len(f.Tests) == 0 {
 		return fmt.Errorf("%s: the keys policy and tests are required", t.file)
 	}
-	authorizer, err := loadPolicy(t.Process, t.resolvePath(f.PolicyFile), t.resolvePath(f.ModelFile))
+	authorizer, err := loadPolicy(t.Process, t.source, t.resolvePath(f.PolicyFile), t.resolvePath(f.ModelFile))
 	if err != nil {
 		return err
 	}

@@ -1,0 +1,36 @@
+package authz
+
+// Source describes destinations whose dead letters can reach a shared dead-letter queue.
+type Source struct {
+	Resource string // Resource is one of Resources.
+	Channel  string // Channel may contain wildcards.
+}
+
+// IsSharedDeadLetterQueue reports whether channel is a key of Config.SharedDeadLetterQueues.
+func (a *Authorizer) IsSharedDeadLetterQueue(channel string) bool {
+	_, ok := a.sharedDeadLetterQueues[channel]
+	return ok
+}
+
+// decideSharedQueue decides a request to read a shared dead-letter queue, which the ordinary rules have allowed with d.
+// A reader receives the dead letters of all sources, so a rule with a wildcard or for all clients is not enough: its
+// author may not have meant this queue.
+func (p *compiledPolicy) decideSharedQueue(r accessRequest, d decision, sources []Source) (decision, error) {
+	for _, i := range p.candidateRules(r) {
+		rule := &p.rules[i]
+		if rule.Effect != effectAllow || rule.Channel != r.channel || !r.subjects.has(rule.Subject) || !rule.matchesResourceAndAction(r) {
+			continue
+		}
+		// A custom matcher may have further conditions.
+		if isAllowed, _, err := p.engine.decide(r, [][]string{rule.casbinRow()}); isAllowed || err != nil {
+			return decision{allowed: isAllowed, ruleIndex: int(i)}, err
+		}
+	}
+	for _, source := range sources {
+		request := accessRequest{r.subjects, source.Resource, source.Channel, Read}
+		if sourceDecision, err := p.decideWithSources(request); !sourceDecision.allowed {
+			return decision{ruleIndex: -1, source: &request}, err
+		}
+	}
+	return d, nil
+}

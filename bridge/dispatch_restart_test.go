@@ -106,22 +106,24 @@ func TestNewDispatcherSkipsPostponedMessages(t *testing.T) {
 	tier.Full(t)
 	t.Parallel()
 	node := newTestNode(t, nil)
-	first := newFakeConsumer(1)
+	peer, first := node.newPeerNode(), newFakeConsumer(1)
 	sub := node.subscribe("/queue/q", first)
 	node.mustSend("/queue/q", "postponed")
 	first.expectBodies(t, "postponed")
 	first.close()
 	node.settle(first.takeUnacked()[0], time.Hour)
 	sub.Stop(first.takeUnacked)
-	for _, node := range []*testNode{node.newPeerNode(), node} {
+	for _, node := range []*testNode{peer, node} {
 		c, opts := newFakeConsumer(9), message.DeliveryOptions{Version: frame.V12, IsExclusive: true}
 		sub, err := node.SubscribeQueue(node.route("/queue/q", router.Subscribe), opts, 9, defaultAckTimeoutPolicy, bridge.QueueOptions{}, c)
 		if err != nil {
 			t.Fatal(err)
 		}
-		node.mustSend("/queue/q", "next")
-		c.expectBodies(t, "next")
-		node.ackAllAndStop(sub, c)
+		func() {
+			defer node.ackAllAndStop(sub, c)
+			node.mustSend("/queue/q", "next")
+			c.expectBodies(t, "next")
+		}()
 		node.flushDispatcher("q", 0)
 	}
 }

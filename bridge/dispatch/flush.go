@@ -41,7 +41,7 @@ func (d *dispatcher) returnWindow() {
 		_ = d.confirmAcks(ctx) // The response follows the messages in flight.
 	}
 	d.receiveBuffered()
-	if len(d.waiting) > 0 && !errors.Is(d.err, errConsumerGone) {
+	if len(d.waiting) > 0 && !errors.Is(d.err, errConsumerGone) && time.Since(d.renewedAt) < d.ackWait {
 		d.requeueWindow()
 		_ = d.confirmAcks(ctx)
 	}

@@ -277,6 +277,11 @@ func (s *Subscription) reportFailure(err error) {
 // suspended in the meantime. If the consumer exists, the server may have restarted and lost its delivery counts. The
 // stream's Watermark is then invalidated, so that repeated deliveries are still flagged as redelivered.
 func (s *Subscription) verifyConsumerAsync() {
+	select {
+	case <-s.done:
+		return // The pull was abandoned. The check would recreate a queue that is being deleted.
+	default:
+	}
 	if !s.consumerCheckRunning.CompareAndSwap(false, true) {
 		return
 	}

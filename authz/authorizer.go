@@ -20,8 +20,8 @@ type Config struct {
 	Model string
 	// SharedDeadLetterQueues maps the channel of each queue that the configuration shares for dead letters to the
 	// destinations whose dead letters can reach it. Reading such a queue needs an allow rule that names it, without a
-	// wildcard, for an identity or a role, or else permission to read all those destinations. The Authorizer retains the
-	// map, which must not change.
+	// wildcard, for an identity or a role, or else permission to read all those destinations. The Authorizer retains
+	// the map, which must not change.
 	SharedDeadLetterQueues map[string][]Source
 	// OnLoadAttempt, if not nil, is called after each attempt to load a policy, successful or not, with the resulting
 	// status. It runs on the goroutine that made the attempt, with no lock held. Calls may be concurrent.

@@ -1,9 +1,11 @@
 package bridge_test
 
 import (
+	"strconv"
 	"testing"
 	"time"
 
+	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/natstomp/natstomp/bridge"
@@ -64,11 +66,12 @@ func TestNewDispatcherSkipsAckedMessages(t *testing.T) {
 	for _, tt := range []struct {
 		name                 string
 		nackDelay, sendDelay time.Duration
-	}{{"filtered", 0, 0}, {"nacked", time.Hour, 0}, {"delayed", time.Hour, time.Hour}} {
+	}{{"filtered", 0, 0}, {"nacked", time.Hour, 0}, {"delayed", 0, time.Hour}} {
 		t.Run(tt.name, func(t *testing.T) {
 			t.Parallel()
 			node := newSharedStreamNode(t)
-			if err := node.sendWithOptions("/queue/q", "unacked", bridge.SendOptions{Delay: tt.sendDelay}); err != nil {
+			dueAt := strconv.FormatInt(time.Now().Add(tt.sendDelay).UnixMilli()-1, 10)
+			if _, err := node.js.PublishMsg(t.Context(), &nats.Msg{Subject: "s", Header: nats.Header{message.DueTimeHeader: {dueAt}}}); err != nil {
 				t.Fatal(err)
 			}
 			node.sendToGroup("g1")

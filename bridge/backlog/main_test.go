@@ -79,25 +79,37 @@ func startNATS(t *testing.T) string {
 // startCluster starts three NATS servers and returns their URLs.
 func startCluster(t *testing.T) string {
 	t.Helper()
-	var routes, urls []string
+	var urls []string
+	servers, _ := startServers(t)
+	for _, srv := range servers {
+		urls = append(urls, srv.ClientURL())
+	}
+	return strings.Join(urls, ",")
+}
+
+// startServers starts a cluster of three NATS servers. It also returns the options with which to restart them.
+func startServers(t *testing.T) (servers []*server.Server, options []*server.Options) {
+	t.Helper()
+	var routes []string
 	ports := testserver.FreePorts(t, 3)
 	for _, port := range ports {
 		routes = append(routes, fmt.Sprintf("nats-route://127.0.0.1:%d", port))
 	}
 	for i, port := range ports {
-		urls = append(urls, natstest.Start(t, &server.Options{
-			ServerName: "n" + strconv.Itoa(i), Host: "127.0.0.1", Port: -1, JetStream: true, JetStreamMaxStore: 1 << 40,
+		opts := &server.Options{
+			ServerName: "n" + strconv.Itoa(i), Host: "127.0.0.1", Port: -1, JetStream: true, JetStreamMaxStore: 1 << 40, StoreDir: natstest.StoreDir(t),
 			Cluster: server.ClusterOpts{Name: "c", Host: "127.0.0.1", Port: port}, Routes: server.RoutesFromStr(strings.Join(routes, ",")),
-		}).ClientURL())
+		}
+		options, servers = append(options, opts), append(servers, natstest.Start(t, opts.Clone()))
 	}
-	_, js := natstest.Connect(t, urls[0])
+	_, js := natstest.Connect(t, servers[0].ClientURL())
 	poll.Until(t, func() error {
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
 		_, err := js.CreateStream(ctx, jetstream.StreamConfig{Name: "formed", Replicas: 3, Storage: jetstream.MemoryStorage})
 		return err
 	})
-	return strings.Join(urls, ",")
+	return servers, options
 }
 
 // connect connects a user. It alternates between the nodes.

@@ -130,7 +130,7 @@ func consumerError(action string, key Key, err error) error {
 }
 
 // Browse delivers the backlog of s to r without consuming it, and skips the messages that the subscription would skip.
-// JetStream does not tell which messages were acked out of order. Those are delivered too, as long as they are stored.
+// JetStream does not tell which messages were acked out of order. Those are delivered too.
 // The caller must call Stop on the result.
 func (m *Manager) Browse(s *Subscription, opts message.DeliveryOptions, r browse.Receiver) (_ *browse.Reader, err error) {
 	if opts.Selector, err = selector.Parse(s.Selector); err != nil {

@@ -357,8 +357,7 @@ func TestReadOnlyCallerCannotChangeSubscriptions(t *testing.T) {
 	}
 }
 
-// TestRemoveLongBacklogs purges and deletes backlogs of more than 100,000 messages. JetStream does not free a backlog
-// of that length by itself when its consumer is deleted.
+// TestRemoveLongBacklogs purges and deletes backlogs of more than 100,000 messages.
 func TestRemoveLongBacklogs(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()

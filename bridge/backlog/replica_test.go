@@ -2,6 +2,7 @@ package backlog_test
 
 import (
 	"fmt"
+	"slices"
 	"testing"
 	"time"
 
@@ -32,13 +33,19 @@ func TestReturningReplicaKeepsMessages(t *testing.T) {
 			reader.ExpectReceipt("r")
 			subscribe(reader, "1", "/topic/read", "receipt", "r")
 			reader.ExpectReceipt("r")
-			servers[2].Shutdown()
-			servers[2].WaitForShutdown()
+			stop := func() { servers[2].Shutdown(); servers[2].WaitForShutdown() }
+			if isReplaced {
+				// The more consumers the server has to create, the later it learns of the last ones.
+				d.leaveSubscriptions("eve", slices.Repeat([]string{"/topic/idle"}, 50)...)
+			} else {
+				stop()
+			}
 			d.leaveSubscriptions("alice", "/topic/offline", "/topic/a")
 			for _, topic := range []string{"/topic/read", "/topic/offline", "/topic/a"} {
 				d.send("alice", count, size, topic)
 			}
 			if isReplaced {
+				stop()
 				options[2].StoreDir = natstest.StoreDir(t)
 			}
 			returned := natstest.Start(t, options[2])

@@ -194,8 +194,8 @@ func (t *Trimmer) trimLoop() {
 		if m.bytes > 0 {
 			duration = t.runRound(m)
 		}
-		// A purge delays the publishers, so a stream that has room spends at most a tenth of the time on rounds.
-		sweepTimer.Reset(max(t.cfg.SweepInterval, min(10*duration, time.Minute)))
+		// A purge delays the publishers, so a slow round is followed by a longer pause.
+		sweepTimer.Reset(max(t.cfg.SweepInterval, 10*min(duration, t.cfg.SweepInterval)))
 		t.clearOldWarnings(time.Now())
 	}
 }

@@ -29,9 +29,9 @@ func TestReturningReplicaKeepsMessages(t *testing.T) {
 			servers, options := startServers(t)
 			d := deploy(t, servers[0].ClientURL(), nil)
 			reader := d.connect("eve")
-			subscribe(reader, "0", "/topic/a", "receipt", "r")
+			subscribe(reader, "shared", "/topic/a", "receipt", "r")
 			reader.ExpectReceipt("r")
-			subscribe(reader, "1", "/topic/read", "receipt", "r")
+			subscribe(reader, "own", "/topic/read", "receipt", "r")
 			reader.ExpectReceipt("r")
 			stop := func() { servers[2].Shutdown(); servers[2].WaitForShutdown() }
 			if isReplaced {

@@ -89,6 +89,7 @@ type history struct {
 type measurement struct {
 	sizeLimits // zero if the stream has no limit to enforce
 	bytes      int64
+	exists     bool
 }
 
 func (m measurement) isFull() bool { return m.limit > 0 && m.bytes > m.limit }
@@ -172,7 +173,7 @@ func (t *Trimmer) measure() (measurement, error) {
 	if err != nil || !t.cfg.IsOwnStream(&s.CachedInfo().Config) {
 		return measurement{}, err
 	}
-	return measurement{limitsOf(&s.CachedInfo().Config), int64(s.CachedInfo().State.Bytes)}, nil
+	return measurement{limitsOf(&s.CachedInfo().Config), int64(s.CachedInfo().State.Bytes), true}, nil
 }
 
 // trimLoop runs a round after each Config.SweepInterval, and immediately if the stream is full.
@@ -191,7 +192,7 @@ func (t *Trimmer) trimLoop() {
 			return
 		}
 		var duration time.Duration
-		if m.bytes > 0 {
+		if m.exists {
 			duration = t.runRound(m)
 		}
 		// A purge delays the publishers, so a slow round is followed by a longer pause.

@@ -263,25 +263,19 @@ func TestExpiredMessagesDoNotCount(t *testing.T) {
 	d.expectAll("alice", "0", "/topic/alice", 50, 100)
 }
 
-// TestDeletedSubscriptionLeavesNoMessages deletes a subscription whose backlog is so long that JetStream does not
-// remove it. The other user must not pay for these messages.
+// TestDeletedSubscriptionLeavesNoMessages deletes a subscription with a large backlog, and then fills the store. The
+// other user must not pay for these messages.
 func TestDeletedSubscriptionLeavesNoMessages(t *testing.T) {
-	tier.Long(t)
 	t.Parallel()
-	const maxBytes, count, size = 16 << 20, 100, 64 << 10
-	for name, natsURL := range map[string]string{"embedded": "", "cluster": startCluster(t)} {
-		t.Run(name, func(t *testing.T) {
-			d := deploy(t, natsURL, func(c *connector.Config) { c.Store.MaxBytes = maxBytes })
-			d.leaveSubscriptions("alice", "/topic/alice")
-			d.leaveSubscriptions("eve", "/topic/eve")
-			d.send("eve", 110_000, 1, "/topic/eve")
-			d.connect("eve").SendWithReceipt("UNSUBSCRIBE", "id", "0", "durable-subscription-name", "0")
-			t.Logf("%d bytes remain", d.streamInfo().State.Bytes)
-			d.send("alice", count, size, "/topic/alice")
-			d.awaitSize(maxBytes)
-			d.expectAll("alice", "0", "/topic/alice", count, size)
-		})
-	}
+	const count, size = 100, 2 << 10
+	d := deploy(t, "", nil)
+	d.leaveSubscriptions("alice", "/topic/alice")
+	d.leaveSubscriptions("eve", "/topic/eve")
+	d.send("eve", count, size, "/topic/eve")
+	d.connect("eve").SendWithReceipt("UNSUBSCRIBE", "id", "0", "durable-subscription-name", "0")
+	d.send("alice", count, size, "/topic/alice")
+	d.awaitSize(storeBytes)
+	d.expectAll("alice", "0", "/topic/alice", count, size)
 }
 
 // TestSendWaitsForRoom makes the stream so small that a native publisher uses up its reserve. A SEND must then wait

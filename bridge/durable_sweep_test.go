@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"maps"
 	"strconv"
+	"strings"
 	"sync/atomic"
 	"testing"
 
@@ -227,6 +228,25 @@ func TestSubscriptionCreatedDuringDeletion(t *testing.T) {
 		s, err := node.js.Stream(t.Context(), "DURABLE_TOPICS")
 		return err == nil && s.CachedInfo().State.FirstSeq == 2 && s.CachedInfo().State.Msgs == 1
 	})
+}
+
+// TestMessagesOnOneReplicaAreDeleted simulates a replica on which a crash has brought back an acked message. The
+// stream's leader does not list it.
+func TestMessagesOnOneReplicaAreDeleted(t *testing.T) {
+	t.Parallel()
+	srv := startNATS(t)
+	node := newNodeOnServer(t, srv, sweepOften)
+	node.leaveDurable("a", "/topic/a")
+	node.leaveDurable("b", "/topic/b")
+	resume := node.PauseTrimming()
+	node.mustSend("/topic/b", "needed")
+	node.mustSend("/topic/a", "acked")
+	node.consumeDurable("a", "/topic/a", "acked")
+	interceptAPI(t, srv, node.nc, "STREAM.INFO.DURABLE_TOPICS", func(response []byte) []byte {
+		return []byte(strings.NewReplacer(`"num_replicas":1`, `"num_replicas":3`, `"a":1`, `"hidden":1`).Replace(string(response)))
+	})
+	resume()
+	node.awaitStored(map[string]uint64{"b": 1})
 }
 
 // TestInterestRetentionIsReplaced starts a node on a stream with interest retention.

@@ -69,12 +69,6 @@ func (b *ownerBacklog) bytes() (sum int64) {
 	return sum
 }
 
-// dropper makes room in a stream that is full of messages that subscriptions need.
-type dropper struct {
-	*round
-	probes map[position]probe // many owners can have the same backlog
-}
-
 // dropOldest drops the oldest messages of the largest backlog. If other owners need these messages too, it repeats that
 // until some message is deleted.
 func (r *round) dropOldest() error {
@@ -85,8 +79,7 @@ func (r *round) dropOldest() error {
 	if err != nil || !m.isFull() {
 		return err
 	}
-	d := dropper{round: r, probes: make(map[position]probe)}
-	backlogs, err := d.estimateBacklogs(m)
+	backlogs, err := r.estimateBacklogs(m)
 	for err == nil && len(backlogs) > 0 {
 		slices.SortFunc(backlogs, func(a, b *ownerBacklog) int {
 			return cmp.Or(cmp.Compare(b.bytes(), a.bytes()), cmp.Compare(a.owner, b.owner))
@@ -96,14 +89,14 @@ func (r *round) dropOldest() error {
 			nextBytes = backlogs[1].bytes()
 		}
 		// The estimate may be too low, so leave at least half of the backlog for the next round to judge.
-		cutSeq, err := d.findCut(largest, min(m.bytes-m.target, bytes/2, max(bytes-nextBytes, bytes/10)))
+		cutSeq, err := r.findCut(largest, min(m.bytes-m.target, bytes/2, max(bytes-nextBytes, bytes/10)))
 		if err != nil || cutSeq == 0 {
 			return cmp.Or(err, errNoRoomMade)
 		}
 		if latest, err := r.measure(); err != nil || !latest.isFull() || latest.bytes < m.bytes-m.slack()/2 {
 			return err // Another node has made room, so the estimates are outdated.
 		}
-		if count, err := d.cut(largest, cutSeq); err != nil || count > 0 {
+		if count, err := r.cut(largest, cutSeq); err != nil || count > 0 {
 			return err
 		}
 	}
@@ -126,31 +119,31 @@ func (r *round) applyCuts() (uint64, error) {
 }
 
 // cut drops the messages of b up to seq, and returns the number of deleted messages.
-func (d *dropper) cut(b *ownerBacklog, seq uint64) (uint64, error) {
-	d.lastDropAt[b.owner] = time.Now()
-	d.cfg.Warnings.Raise(warning.DurableStoreFull, b.owner, fmt.Sprintf(
+func (r *round) cut(b *ownerBacklog, seq uint64) (uint64, error) {
+	r.lastDropAt[b.owner] = time.Now()
+	r.cfg.Warnings.Raise(warning.DurableStoreFull, b.owner, fmt.Sprintf(
 		"the messages of durable subscriptions reached store.max_bytes; the largest backlog (about %d KiB) lost its oldest messages, and belongs to %s; "+
 			"consume or delete that backlog, or raise the limit", b.bytes()>>10, b.owner))
 	for _, h := range b.holdings {
 		h.seq = max(h.seq, seq)
-		p, err := d.probe(h.position)
+		p, err := r.probe(h.position)
 		if h.count = p.count; err != nil {
 			return 0, err
 		}
 	}
-	for _, s := range d.subs {
+	for _, s := range r.subs {
 		if s.owner == b.owner {
-			d.history.cutSeqs[s.name] = max(d.history.cutSeqs[s.name], seq)
+			r.history.cutSeqs[s.name] = max(r.history.cutSeqs[s.name], seq)
 		}
 	}
-	return d.applyCuts()
+	return r.applyCuts()
 }
 
 // estimateBacklogs returns the backlog of each owner. It returns none if they are too small to explain the size of the
 // stream, unless the stream is running out of its reserve.
-func (d *dropper) estimateBacklogs(m measurement) ([]*ownerBacklog, error) {
+func (r *round) estimateBacklogs(m measurement) ([]*ownerBacklog, error) {
 	byOwner := make(map[string]*ownerBacklog)
-	for _, s := range d.subs {
+	for _, s := range r.subs {
 		if !s.hasBacklog {
 			continue
 		}
@@ -166,13 +159,13 @@ func (d *dropper) estimateBacklogs(m measurement) ([]*ownerBacklog, error) {
 	samples := make(map[position]*sizeSample)
 	for _, b := range byOwner {
 		for _, h := range b.holdings {
-			p, err := d.probe(h.position)
+			p, err := r.probe(h.position)
 			if err != nil {
 				return nil, err
 			}
 			if samples[h.position] == nil {
-				start := position{h.filter, cmp.Or(p.firstSeq, d.lastSeq)}
-				samples[h.position] = &sizeSample{start, d.lastSeq, map[uint64]int64{p.firstSeq: p.firstSize}, p.firstSize}
+				start := position{h.filter, cmp.Or(p.firstSeq, r.lastSeq)}
+				samples[h.position] = &sizeSample{start, r.lastSeq, map[uint64]int64{p.firstSeq: p.firstSize}, p.firstSize}
 			}
 			h.count, h.sizes = p.count, samples[h.position]
 		}
@@ -181,10 +174,10 @@ func (d *dropper) estimateBacklogs(m measurement) ([]*ownerBacklog, error) {
 	for i, deadline := 0, time.Now().Add(samplingTimeout); (i < minSamples || !isExplained) && time.Now().Before(deadline); i++ {
 		var sum int64
 		for start, s := range samples {
-			if err := d.addSample(s); err != nil {
+			if err := r.addSample(s); err != nil {
 				return nil, err
 			}
-			sum += d.probes[start].count * s.average()
+			sum += r.probes[start].count * s.average()
 		}
 		isExplained = sum >= m.bytes/2
 	}
@@ -196,13 +189,13 @@ func (d *dropper) estimateBacklogs(m measurement) ([]*ownerBacklog, error) {
 
 // addSample reads the message after a random sequence. If that gives no new sample, the sequence was probably in a long
 // gap between the filter's messages, and later samples are taken before it.
-func (d *dropper) addSample(s *sizeSample) error {
+func (r *round) addSample(s *sizeSample) error {
 	if s.lastSeq <= s.seq {
-		s.lastSeq = d.lastSeq
+		s.lastSeq = r.lastSeq
 		return nil
 	}
 	seq := s.seq + rand.N(s.lastSeq-s.seq)
-	p, err := d.probe(position{s.filter, seq})
+	p, err := r.probe(position{s.filter, seq})
 	if _, isKnown := s.sizesBySeq[p.firstSeq]; isKnown || p.count == 0 {
 		s.lastSeq = seq
 	} else {
@@ -213,10 +206,10 @@ func (d *dropper) addSample(s *sizeSample) error {
 
 // findCut returns a sequence up to which b has at least one message, and about wantedBytes. It returns 0 if b has no
 // message that may be deleted.
-func (d *dropper) findCut(b *ownerBacklog, wantedBytes int64) (uint64, error) {
-	low, high := d.lastSeq+1, d.lastSeq
+func (r *round) findCut(b *ownerBacklog, wantedBytes int64) (uint64, error) {
+	low, high := r.lastSeq+1, r.lastSeq
 	for _, h := range b.holdings {
-		if p := d.probes[h.position]; p.count > 0 {
+		if p := r.probes[h.position]; p.count > 0 {
 			low = min(low, p.firstSeq)
 		}
 	}
@@ -226,7 +219,7 @@ func (d *dropper) findCut(b *ownerBacklog, wantedBytes int64) (uint64, error) {
 	for low < high {
 		seq, bytes := low+(high-low)/2, int64(0)
 		for _, h := range b.holdings {
-			p, err := d.probe(position{h.filter, max(h.seq, seq)})
+			p, err := r.probe(position{h.filter, max(h.seq, seq)})
 			if err != nil {
 				return 0, err
 			}
@@ -246,13 +239,13 @@ func (d *dropper) findCut(b *ownerBacklog, wantedBytes int64) (uint64, error) {
 
 // probe counts the messages after a position, and reads the first. Only a direct get reports that count without a
 // consumer. Any replica may respond, which is good enough for an estimate.
-func (d *dropper) probe(at position) (probe, error) {
-	if p, ok := d.probes[at]; ok {
+func (r *round) probe(at position) (probe, error) {
+	if p, ok := r.probes[at]; ok {
 		return p, nil
 	}
-	ctx, cancel := context.WithTimeout(d.ctx, stream.APITimeout)
+	ctx, cancel := context.WithTimeout(r.ctx, stream.APITimeout)
 	defer cancel()
-	nc := d.cfg.Broker.ControlConn
+	nc := r.cfg.Broker.ControlConn
 	inbox, err := nc.SubscribeSync(nc.NewInbox())
 	if err != nil {
 		return probe{}, err
@@ -261,11 +254,11 @@ func (d *dropper) probe(at position) (probe, error) {
 	// Encoding strings and numbers cannot fail.
 	request, _ := json.Marshal(map[string]any{"seq": at.seq + 1, "next_by_subj": at.filter, "batch": 1})
 	var first, end *nats.Msg
-	if err = nc.PublishRequest(d.cfg.Client.APIPrefix+"DIRECT.GET."+d.cfg.Stream, inbox.Subject, request); err == nil {
+	if err = nc.PublishRequest(r.cfg.Client.APIPrefix+"DIRECT.GET."+r.cfg.Stream, inbox.Subject, request); err == nil {
 		first, err = inbox.NextMsgWithContext(ctx)
 	}
 	if err == nil && first.Header.Get("Status") == "404" && first.Header.Get(nats.JSStream) == "" {
-		d.probes[at] = probe{}
+		r.probes[at] = probe{}
 		return probe{}, nil
 	}
 	if err == nil {
@@ -276,6 +269,6 @@ func (d *dropper) probe(at position) (probe, error) {
 	}
 	laterCount, countErr := strconv.ParseInt(end.Header.Get("Nats-Num-Pending"), 10, 64)
 	seq, seqErr := strconv.ParseUint(end.Header.Get(nats.JSLastSequence), 10, 64)
-	d.probes[at] = probe{laterCount + 1, int64(max(first.Size()-len(first.Subject)-responseOverheadBytes, 1)), seq}
-	return d.probes[at], errors.Join(countErr, seqErr)
+	r.probes[at] = probe{laterCount + 1, int64(max(first.Size()-len(first.Subject)-responseOverheadBytes, 1)), seq}
+	return r.probes[at], errors.Join(countErr, seqErr)
 }

@@ -23,6 +23,8 @@ const (
 	// A subject with largeSubjectBytes is purged even while its subscriptions are busy. So are all subjects if the
 	// stream has more than manySubjects.
 	largeSubjectBytes, manySubjects = 16 << 20, 10_000
+	// roundsPerReplicaCheck is how often sweepReplicas runs.
+	roundsPerReplicaCheck = 12
 )
 
 var (
@@ -41,8 +43,10 @@ type round struct {
 	// later, and needs only later messages.
 	lastSeq         uint64
 	subs            []subscription
-	filterCount     int  // the filters that purge has examined
-	hasRaisedFloors bool // raiseIdleFloors has run
+	filterCount     int                // the filters that purge has examined
+	probes          map[position]probe // a cache, because many owners can have the same backlog
+	checksReplicas  bool               // sweepReplicas is due
+	hasRaisedFloors bool               // raiseIdleFloors has run
 }
 
 // trim runs one round. If isFull is true, it deletes all acked messages, and drops others if the stream is still full.
@@ -55,7 +59,9 @@ func (t *Trimmer) trim(isFull bool) error {
 		return err
 	}
 	if !isFull {
-		_, err = r.sweep(settled)
+		if _, err = r.sweep(settled); err == nil && r.checksReplicas {
+			err = r.sweepReplicas()
+		}
 		return err
 	}
 	for _, maxActivity := range []activity{busy, waiting} {
@@ -72,8 +78,14 @@ func (t *Trimmer) trim(isFull bool) error {
 // startRound reads the stream and then its consumers. It returns nil if there is nothing to do.
 func (t *Trimmer) startRound(ctx context.Context, isFull bool) (*round, error) {
 	s, err := t.cfg.Client.FindStream(t.cfg.Stream)
-	if err != nil || !t.cfg.IsOwnStream(&s.CachedInfo().Config) || s.CachedInfo().State.Msgs == 0 {
+	if err != nil || !t.cfg.IsOwnStream(&s.CachedInfo().Config) {
 		return nil, err
+	}
+	h, isReplicated := &t.history, s.CachedInfo().Config.Replicas > 1
+	h.roundCount++
+	checksReplicas := isReplicated && h.roundCount%roundsPerReplicaCheck == 0
+	if s.CachedInfo().State.Msgs == 0 && !checksReplicas {
+		return nil, nil
 	}
 	var info struct {
 		broker.APIResponse
@@ -83,17 +95,17 @@ func (t *Trimmer) startRound(ctx context.Context, isFull bool) (*round, error) {
 	request := map[string]any{"subjects_filter": ">", "offset": rand.N(pageCount) * subjectsPerPage}
 	infoCtx, cancel := context.WithTimeout(ctx, stream.APITimeout)
 	defer cancel()
-	if err := t.cfg.Broker.CallAPI(infoCtx, "STREAM.INFO."+t.cfg.Stream, request, &info); err != nil || info.State.Msgs == 0 {
+	if err := t.cfg.Broker.CallAPI(infoCtx, "STREAM.INFO."+t.cfg.Stream, request, &info); err != nil {
 		return nil, err
 	}
-	h, r := &t.history, &round{Trimmer: t, ctx: ctx, state: info.State, lastSeq: info.State.LastSeq}
+	r := &round{Trimmer: t, ctx: ctx, state: info.State, lastSeq: info.State.LastSeq, probes: make(map[position]probe), checksReplicas: checksReplicas}
 	if !h.streamCreatedAt.Equal(info.Created) {
 		*h = history{streamCreatedAt: info.Created}
 	}
 	if time.Since(h.emptySeqsSince) > cacheTTL {
 		h.emptySeqs, h.emptySeqsSince = make(map[string]uint64), time.Now()
 	}
-	if info.Config.Replicas > 1 && !isFull {
+	if isReplicated && !isFull {
 		// Give all servers time to learn of new consumers, for example after a pause or during a restore.
 		r.lastSeq = min(r.lastSeq, h.lastSeq)
 	}
@@ -126,7 +138,7 @@ func (r *round) sweep(maxActivity activity) (deletedCount uint64, _ error) {
 	emptySeqs, scopes := r.history.emptySeqs, make(map[string]scope)
 	for subject, count := range r.state.Subjects {
 		subjectScope, allowed, filters := r.scopeOf(subject), maxActivity, []string{subject}
-		if count*(r.state.Bytes/r.state.Msgs) >= largeSubjectBytes || r.state.NumSubjects > manySubjects {
+		if count*(r.state.Bytes/max(r.state.Msgs, 1)) >= largeSubjectBytes || r.state.NumSubjects > manySubjects {
 			allowed = max(allowed, busy)
 		}
 		if allowed > settled || r.state.NumSubjects > minWildcardSubjects {
@@ -156,6 +168,33 @@ func (r *round) sweep(maxActivity activity) (deletedCount uint64, _ error) {
 		}
 	}
 	return deletedCount, nil
+}
+
+// sweepReplicas deletes the messages that a crash has brought back on one replica. The leader does not list them, so
+// sweep would leave the replicas different until the subject has new messages. Each call asks random replicas.
+func (r *round) sweepReplicas() error {
+	filters := map[string]bool{">": true}
+	for _, s := range r.subs {
+		for _, filter := range s.filters {
+			filters[filter] = true
+		}
+	}
+	for filter := range filters {
+		sc := r.scopeOf(filter)
+		if sc.activity != settled {
+			continue
+		}
+		p, err := r.probe(position{filter, 0})
+		if err == nil && p.count > 0 && p.firstSeq <= sc.floor {
+			ctx, cancel := context.WithTimeout(r.ctx, stream.APITimeout)
+			_, err = r.cfg.Broker.PurgeSubjectBefore(ctx, r.cfg.Stream, filter, sc.floor+1)
+			cancel()
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // enclosingFilters returns ">", "a.>", "a.b.>" and "a.b.c" for the subject "a.b.c".

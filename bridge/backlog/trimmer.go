@@ -82,7 +82,8 @@ type history struct {
 	// cutSeqs maps the name of a consumer to the sequence up to which a full stream does not keep messages for it.
 	cutSeqs map[string]uint64
 	// lastSeq is the stream's last sequence at the start of the previous round.
-	lastSeq uint64
+	lastSeq    uint64
+	roundCount int
 }
 
 // measurement is the state of the stream at one time. It is the zero value if natstomp has not created the stream.

@@ -90,7 +90,7 @@ func (qm *queueManager) streamConfig(q *queue, existing *jetstream.StreamInfo) j
 	c.Description, c.Metadata = "natstomp queue "+q.channel, map[string]string{channelMetadataKey: q.channel}
 	c.Subjects = []string{q.subject, q.stream.DedupMarkerSubject(">")}
 	c.Retention, c.Discard = jetstream.WorkQueuePolicy, jetstream.DiscardNew
-	q.settings.Arguments(requested).ApplyMaxLength(&c, existing)
+	q.settings.Arguments(requested).ApplyMaxLength(&c)
 	if encoded := requested.Encode(); encoded != "" {
 		c.Metadata[queueargs.MetadataKey] = encoded
 	}

@@ -93,23 +93,23 @@ func (qm *queueManager) adoptExistingStream(ctx context.Context, q *queue, info 
 	}
 	qm.loadArguments(q, info)
 	q.owner.Store(share.Owner(existingConfig.Metadata))
-	q.adaptStreamConfig(info, &existingConfig)
+	q.adaptStreamConfig(&existingConfig)
 	if !streamNeedsUpdate(info.Config, existingConfig) {
 		return nil
 	}
-	_, err := qm.b.UpdateStream(ctx, q.stream.Name, func(info *jetstream.StreamInfo, cfg *jetstream.StreamConfig) error {
-		q.adaptStreamConfig(info, cfg)
+	_, err := qm.b.UpdateStream(ctx, q.stream.Name, func(_ *jetstream.StreamInfo, cfg *jetstream.StreamConfig) error {
+		q.adaptStreamConfig(cfg)
 		return nil
 	})
 	return err
 }
 
 // adaptStreamConfig makes the changes to cfg that the queue's existing stream needs.
-func (q *queue) adaptStreamConfig(info *jetstream.StreamInfo, cfg *jetstream.StreamConfig) {
+func (q *queue) adaptStreamConfig(cfg *jetstream.StreamConfig) {
 	// The operator may have configured a length limit, or declared the queue, after it was created.
 	stored := queueargs.FromStream(cfg)
 	if q.settings.MaxLength > 0 || q.settings.MaxLengthBytes > 0 || q.settings.Overflow != "" || q.settings.IsDeclared && stored.MaxLength > 0 {
-		q.settings.Arguments(stored).ApplyMaxLength(cfg, info)
+		q.settings.Arguments(stored).ApplyMaxLength(cfg)
 	}
 	stream.AddFeatures(cfg, q.subject, q.stream.DedupMarkerSubject(">"))
 }

@@ -13,33 +13,27 @@ const minSpareBytes = 256 << 20
 
 // CanSetMaxBytes reports whether a stream keeps all its messages if its size limit becomes maxBytes. canGrow is true if
 // clients may store messages in the meantime.
+//
+// When a limit is lowered, JetStream deletes the oldest messages that exceed it, whatever the discard policy. The
+// stream must therefore be so far from the limit that it cannot pass the limit before the update.
 func CanSetMaxBytes(info *jetstream.StreamInfo, maxBytes int64, canGrow bool) bool {
 	spareBytes := maxBytes - int64(info.State.Bytes)
+	isIdle := info.TimeStamp.Sub(info.State.LastTime) >= time.Second
 	return !IsLower(maxBytes, info.Config.MaxBytes) || spareBytes >= minSpareBytes || spareBytes >= 0 && !canGrow ||
-		CanLowerLimit(info, info.State.Bytes, maxBytes)
+		isIdle && info.State.Bytes <= uint64(maxBytes)/2
 }
 
-// ApplyMaxLength makes JetStream enforce MaxLength in a stream whose discard policy is DiscardNew. existing is the
-// current state of the stream, or nil if cfg is for a new one.
+// ApplyMaxLength makes JetStream enforce MaxLength if the queue drops overflow.
 //
-// A queue that rejects overflow must not lose messages. It therefore keeps its higher limit in JetStream if lowering
-// the limit is not safe (see CanLowerLimit). natstomp's own check then enforces MaxLength (see package queuelength).
-func (a Arguments) ApplyMaxLength(cfg *jetstream.StreamConfig, existing *jetstream.StreamInfo) {
-	limit := cmp.Or(a.MaxLength, -1)
-	if existing != nil && a.RejectsOverflow() && IsLower(limit, existing.Config.MaxMsgsPerSubject) &&
-		!CanLowerLimit(existing, existing.State.Msgs, limit) {
-		limit = existing.Config.MaxMsgsPerSubject
+// If the queue rejects overflow, only natstomp enforces MaxLength (see package queuelength), because JetStream deletes
+// the oldest messages of a stream that is above its limit. That happens when the limit is lowered, and when a crash
+// brings back acked messages.
+func (a Arguments) ApplyMaxLength(cfg *jetstream.StreamConfig) {
+	cfg.MaxMsgsPerSubject, cfg.DiscardNewPerSubject = cmp.Or(a.MaxLength, -1), false
+	if a.RejectsOverflow() {
+		cfg.MaxMsgsPerSubject = -1
 	}
-	cfg.MaxMsgsPerSubject, cfg.DiscardNewPerSubject = limit, limit > 0 && a.RejectsOverflow()
 }
 
 // IsLower reports whether limit is stricter than other. A value below 1 means no limit.
 func IsLower(limit, other int64) bool { return limit > 0 && (other <= 0 || limit < other) }
-
-// CanLowerLimit reports whether it is safe to lower a limit of a stream, given the stream's current usage.
-//
-// When a limit is lowered, JetStream deletes the oldest messages that exceed it, whatever the discard policy. The
-// stream must therefore be far enough from the limit, and idle, so that it cannot pass the limit before the update.
-func CanLowerLimit(info *jetstream.StreamInfo, used uint64, limit int64) bool {
-	return used <= uint64(limit)/2 && info.TimeStamp.Sub(info.State.LastTime) >= time.Second
-}

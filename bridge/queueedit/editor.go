@@ -198,7 +198,7 @@ func (e *Editor) applyPatch(
 		return fmt.Errorf("%w: %s, and overflow is drop-head", ErrWouldDrop, describeExcess(after, messageCount, int64(current.State.Bytes)))
 	}
 	if !hasSameLengthLimits(before, after) {
-		after.ApplyMaxLength(cfg, current)
+		after.ApplyMaxLength(cfg)
 	}
 	stored.Revision++
 	cfg.Metadata[queueargs.MetadataKey] = stored.Encode()

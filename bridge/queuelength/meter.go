@@ -75,7 +75,7 @@ func (m *Meter) Free(ctx context.Context, needed window.Length, mustNotDrop bool
 		}
 		if limits.MaxLength > 0 {
 			free.Messages = limits.MaxLength - int64(state.Subjects[m.cfg.Subject])
-			if info.Config.MaxMsgsPerSubject != limits.MaxLength {
+			if m.cfg.Broker.IsShared() && info.Config.MaxMsgsPerSubject != limits.MaxLength {
 				// JetStream does not enforce this limit, so leave most of the room to the other nodes.
 				free.Messages = min(free.Messages, max(needed.Messages, free.Messages/8))
 			}

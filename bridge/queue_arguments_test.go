@@ -89,7 +89,7 @@ func TestSlowTransactionCanAckDroppedMessage(t *testing.T) {
 	defer node.ackAllAndStop(node.subscribe("/queue/in", consumer), consumer)
 	consumer.expectBodies(t, "job")
 	node.mustSend("/queue/in", "next")
-	tx := redo.Transaction{Sends: node.newSingleSend("/queue/out"), Acks: consumer.takeUnacked(), OldestDeliveryAt: time.Now().Add(-time.Hour)}
+	tx := redo.Transaction{Sends: node.newSingleSend("/queue/out"), Acks: consumer.takeUnacked(), IsAckOverdue: true}
 	if err := node.newRedoLog(&logBuffer{}).Commit(tx); err != nil {
 		t.Error(err)
 	}
@@ -103,7 +103,7 @@ func TestSlowTransactionCannotAckConsumedMessage(t *testing.T) {
 	node.sendWithArguments("/queue/in", "job", queueargs.Arguments{MaxLength: 100, MessageTTL: time.Hour})
 	defer node.ackAllAndStop(node.subscribe("/queue/in", consumer), consumer)
 	consumer.expectBodies(t, "job")
-	tx := redo.Transaction{Sends: node.newSingleSend("/queue/out"), Acks: consumer.takeUnacked(), OldestDeliveryAt: time.Now().Add(-time.Hour)}
+	tx := redo.Transaction{Sends: node.newSingleSend("/queue/out"), Acks: consumer.takeUnacked(), IsAckOverdue: true}
 	log := node.newRedoLog(&logBuffer{})
 	if err := log.Commit(tx); err != nil {
 		t.Fatal(err)

@@ -197,11 +197,12 @@ func (b *Bridge) SendBatch(sends []Send, done func(error)) {
 // PubAcks. If the stream is deleted during the wait, it starts again with the recreated stream.
 func (b *Bridge) publish(sends []Send, now time.Time, done func(error)) {
 	if sends[0].Route.IsSessionQueue {
-		done = explainFullSessionQueue(done)
-		if err := b.AdmitToSessionQueues(sends, sends[0].ReserveRoom); err != nil {
+		release, err := b.AdmitToSessionQueues(sends)
+		if err != nil {
 			done(err)
 			return
 		}
+		done = finishSessionPublish(release, done)
 	}
 	var singleMessage [1]*nats.Msg // saves an allocation for a single message
 	for {

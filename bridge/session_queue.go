@@ -2,6 +2,8 @@ package bridge
 
 import (
 	"errors"
+	"maps"
+	"slices"
 
 	"github.com/nats-io/nats.go/jetstream"
 
@@ -36,11 +38,11 @@ func (b *Bridge) ResolveQueue(route router.Route) router.Route {
 	return b.cfg.Router.SessionQueue(route)
 }
 
-// AdmitToSessionQueues checks the messages to session queues among sends against the limits of those queues. Call it
-// once before the messages are stored. It may wait for NATS. The lengths of the queues are checked only if needsRoom is
-// true, and are otherwise left to JetStream.
-func (b *Bridge) AdmitToSessionQueues(sends []Send, needsRoom bool) error {
-	counts := make(map[router.Route]int)
+// AdmitToSessionQueues checks the messages to session queues among sends against the limits of those queues, and
+// reserves their places. It may wait for NATS. Call it once before the messages are stored. Unless it fails, call
+// release afterwards, which does not block.
+func (b *Bridge) AdmitToSessionQueues(sends []Send) (release func(), err error) {
+	counts := make(map[string]int) // by subject
 	for i := range sends {
 		s := &sends[i]
 		if !s.Route.IsSessionQueue {
@@ -49,27 +51,35 @@ func (b *Bridge) AdmitToSessionQueues(sends []Send, needsRoom bool) error {
 		// A message can take several times as much room in the stream as in its frame.
 		storedBytes, err := b.StoredSize(*s)
 		if err != nil {
-			return err
+			return nil, err
 		}
 		if err := b.Sessions.Admit(s.Options.Owner, s.Route, storedBytes); err != nil {
-			return err
+			return nil, err
 		}
-		if needsRoom {
-			counts[s.Route]++
+		counts[s.Route.Subject]++
+	}
+	var releases []func()
+	release = func() {
+		for _, releaseQueue := range releases {
+			releaseQueue()
 		}
 	}
-	for route, count := range counts {
-		if err := b.Sessions.CheckLength(route, count); err != nil {
-			return err
+	for _, subject := range slices.Sorted(maps.Keys(counts)) {
+		releaseQueue, err := b.Sessions.Reserve(subject, counts[subject])
+		if err != nil {
+			release()
+			return nil, err
 		}
+		releases = append(releases, releaseQueue)
 	}
-	return nil
+	return release, nil
 }
 
-// explainFullSessionQueue wraps the callback of a publish to session queues, so that a client is told which limits
-// apply.
-func explainFullSessionQueue(done func(error)) func(error) {
+// finishSessionPublish wraps the callback of a publish to session queues. It calls release, and tells the client which
+// limits apply.
+func finishSessionPublish(release func(), done func(error)) func(error) {
 	return func(err error) {
+		release()
 		if errors.Is(err, stream.ErrQueueFull) {
 			err = sessionqueue.ErrFull
 		}

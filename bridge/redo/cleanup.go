@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strconv"
 	"strings"
 	"sync"
 	"time"
@@ -23,6 +24,8 @@ const (
 	// time to remove the acked messages. After the same delay again, the transaction's deduplication markers are
 	// deleted. recordCleanupDelay must be less than half of minOrphanAge, and more than one second.
 	recordCleanupDelay = 2 * time.Second
+	// maxRecordLifetime is how long after the start of its group a record is normally gone.
+	maxRecordLifetime = recordCleanupDelay + 2*time.Second
 	// multiNodeDedupMarkerRetention is how long a transaction's deduplication markers are kept after its redo record is
 	// deleted, if another node may still be applying that record. The markers keep that node from storing the messages
 	// twice, so the value exceeds the time that applying a record can take.
@@ -68,6 +71,13 @@ func (g *recordIDGenerator) next() string {
 func groupOf(id string) string {
 	group, _, _ := strings.Cut(id, ".")
 	return group
+}
+
+// startOfGroup returns the second in which a record ID was created.
+func startOfGroup(id string) time.Time {
+	text, _, _ := strings.Cut(id, "-")
+	second, _ := strconv.ParseInt(text, 10, 64) // An invalid ID counts as old.
+	return time.Unix(second, 0)
 }
 
 // adoptRecordIDs counts the records that exist when the embedded server starts, so that they are deleted in groups too.
@@ -280,6 +290,26 @@ func staleMarkerPatterns(streamName string, target *targetStream, records map[st
 	}
 	slices.Sort(staleIDs)
 	return slices.Compact(staleIDs)
+}
+
+// AwaitCleanup waits a few seconds at most, until the transactions that have recently stored messages in a stream are
+// listed as finished. Call it before deleting the stream, or a crash would make recovery store those messages again.
+func (l *Log) AwaitCleanup(ctx context.Context, streamName string) error {
+	scan := &recoveryScan{log: l, targets: make(map[string]*targetStream)}
+	target, err := scan.findTarget(ctx, streamName)
+	if err != nil || target == nil || len(target.info.State.Subjects) == 0 {
+		return err
+	}
+	// A waiting transaction has progress notes, and does not need its markers.
+	needsMarker := func(id string) bool {
+		return target.info.State.Subjects[stream.DedupMarkerSubject(streamName, id)] > 0 && l.findWaitingRecord(id) == nil
+	}
+	for deadline := time.Now().Add(maxRecordLifetime); time.Now().Before(deadline); time.Sleep(cleanupInterval / 2) {
+		if ids, _, err := l.ListRecords(); err != nil || !slices.ContainsFunc(ids, needsMarker) {
+			return err
+		}
+	}
+	return nil
 }
 
 // purgeSubject deletes all messages on subject from the named stream. A missing stream is not an error.

@@ -34,18 +34,16 @@ func newAckedMessageKey(info message.DeliveryInfo) ackedMessageKey {
 	return ackedMessageKey{info.Stream, info.Consumer, info.Sequence, info.StoredAt.UnixNano()}
 }
 
-// checkNotAlreadyAcked returns ErrAlreadyAcked if another transaction has already consumed a message that tx acks. The
-// check needs requests to NATS, so it runs only in three situations:
-//   - The client has held the messages for almost the ack wait. JetStream may have redelivered them to another client,
-//     so all of them are checked.
-//   - Recovery of unfinished transactions has fallen behind. A crashed node may have committed an ack without sending
-//     it, so the redelivered messages are checked.
-//   - An operator moves redelivered messages, for example after a node has crashed during an earlier move.
+// checkNotAlreadyAcked returns ErrAlreadyAcked if a message that tx acks has already been consumed elsewhere. The check
+// needs requests to NATS, so it covers only the messages that JetStream may have delivered twice:
+//   - All messages, if a progress report was late or lost. JetStream may have redelivered them to another client.
+//   - The redelivered messages, if their previous client may have acked them after all. With shared NATS, that client's
+//     node may have been paused or cut off. On a single node, recovery or a move may have failed to send an ack.
 func (l *Log) checkNotAlreadyAcked(tx Transaction) error {
 	acksToCheck := tx.Acks
 	switch {
-	case time.Since(tx.OldestDeliveryAt) >= l.cfg.Broker.AckWait()-recoveryDelay:
-	case !tx.isMove && l.isRecoveryCaughtUpSince(tx.OldestDeliveryAt):
+	case tx.IsAckOverdue:
+	case !tx.isMove && !l.cfg.Broker.IsShared() && l.isRecoveryCaughtUpSince(tx.OldestDeliveryAt):
 		return nil
 	default:
 		acksToCheck = slices.DeleteFunc(slices.Clone(acksToCheck), func(d stream.Delivery) bool { return !d.Redelivered })
@@ -53,17 +51,14 @@ func (l *Log) checkNotAlreadyAcked(tx Transaction) error {
 	if len(acksToCheck) == 0 {
 		return nil
 	}
-	return l.cfg.Bridge.Streams.Retry(func(ctx context.Context) (err error) {
+	return l.cfg.Bridge.Streams.Retry(func(ctx context.Context) error {
 		// Read the redo records first, and the messages afterwards. Another transaction's record is deleted only after
 		// its acks have removed the messages. In this order, at least one of the two reads reveals such an ack.
-		// If recovery is up to date, it sends the acks of such records before JetStream can redeliver the messages.
-		var ackedByOrphanRecords map[ackedMessageKey]bool
-		if tx.isMove || !l.isRecoveryCaughtUpSince(time.Now()) {
-			if ackedByOrphanRecords, err = l.messagesAckedByOrphanRecords(ctx); err != nil {
-				return err
-			}
+		ackedByOrphanRecords, err := l.messagesAckedByOrphanRecords(ctx, !tx.isMove && l.isRecoveryCaughtUpSince(time.Now()))
+		if err != nil {
+			return err
 		}
-		streams := make(streamCache)
+		streams, consumers := make(streamCache), make(consumerCache)
 		for _, d := range acksToCheck {
 			info, ok := message.ParseAckSubject(d.Reply)
 			if !ok {
@@ -74,29 +69,58 @@ func (l *Log) checkNotAlreadyAcked(tx Transaction) error {
 				// ack now, or JetStream keeps redelivering the message until that transaction is recovered.
 				return errors.Join(ErrAlreadyAcked, l.cfg.Bridge.Streams.Ack(d))
 			}
-			if _, err := l.readMessage(ctx, streams, info); errors.Is(err, jetstream.ErrMsgNotFound) {
-				if tx.isMove || !l.mayHaveDiscarded(streams[info.Stream].CachedInfo(), info) {
-					return ErrAlreadyAcked
-				}
-			} else if err != nil {
+			looksAcked, err := l.looksAcked(ctx, streams, consumers, info)
+			if err != nil {
 				return err
+			}
+			if looksAcked && (tx.isMove || !l.mayHaveDiscarded(streams[info.Stream].CachedInfo(), d, info)) {
+				return ErrAlreadyAcked
 			}
 		}
 		return nil
 	})
 }
 
-// mayHaveDiscarded reports whether the queue may have discarded a delivered message because of its message TTL or
-// length limit. If so, the message's absence does not prove that it was acked.
-func (l *Log) mayHaveDiscarded(queue *jetstream.StreamInfo, missing message.DeliveryInfo) bool {
+// consumerCache holds the state of consumers by the names of their stream and consumer.
+type consumerCache map[[2]string]*jetstream.ConsumerInfo
+
+// looksAcked reports whether a delivered message has been acked or discarded. An acked message leaves a queue at once,
+// but stays in the stream of a durable subscription. JetStream reveals such an ack only when the subscription has no
+// older unacked message.
+func (l *Log) looksAcked(ctx context.Context, streams streamCache, consumers consumerCache, info message.DeliveryInfo) (bool, error) {
+	_, err := l.readMessage(ctx, streams, info)
+	isMissing := errors.Is(err, jetstream.ErrMsgNotFound)
+	if err != nil && !isMissing {
+		return false, err
+	}
+	retention := streams[info.Stream].CachedInfo().Config.Retention
+	if retention == jetstream.WorkQueuePolicy || retention == jetstream.InterestPolicy && isMissing {
+		return isMissing, nil
+	}
+	key := [2]string{info.Stream, info.Consumer}
+	if consumers[key] == nil {
+		consumer, err := l.cfg.Broker.JS.Consumer(ctx, info.Stream, info.Consumer)
+		if err != nil {
+			return false, err
+		}
+		consumers[key] = consumer.CachedInfo()
+	}
+	state := consumers[key]
+	return info.Sequence <= state.AckFloor.Stream || state.NumAckPending == 0 && info.Sequence <= state.Delivered.Stream, nil
+}
+
+// mayHaveDiscarded reports whether a stream may have discarded a delivered message because of its expiry or a length
+// limit. If so, the message's absence does not prove that it was acked.
+func (l *Log) mayHaveDiscarded(queue *jetstream.StreamInfo, d stream.Delivery, missing message.DeliveryInfo) bool {
+	if d.ExpiresAtMillis > 0 && time.Now().UnixMilli() >= d.ExpiresAtMillis ||
+		queue.Config.MaxAge > 0 && time.Since(missing.StoredAt) >= queue.Config.MaxAge {
+		return true
+	}
 	channel, created := bridge.QueueChannel(&queue.Config), queueargs.FromStream(&queue.Config)
 	if channel == "" {
 		return false
 	}
 	inEffect := l.cfg.Bridge.QueueArguments(channel, created)
-	if max(created.MessageTTL, created.Overrides.MessageTTL) > 0 && inEffect.MessageTTL > 0 && time.Since(missing.StoredAt) >= inEffect.MessageTTL {
-		return true
-	}
 	// The number of messages stored after the missing message is known, but their size is not.
 	return inEffect.DropsOverflow() && (inEffect.MaxLengthBytes > 0 ||
 		queue.State.LastSeq >= missing.Sequence+uint64(inEffect.MaxLength))
@@ -104,13 +128,19 @@ func (l *Log) mayHaveDiscarded(queue *jetstream.StreamInfo, missing message.Deli
 
 // messagesAckedByOrphanRecords returns the messages that are acked by orphan records. An orphan record is a committed
 // transaction that this node is not applying, for example one left by a crashed node.
-func (l *Log) messagesAckedByOrphanRecords(ctx context.Context) (map[ackedMessageKey]bool, error) {
+//
+// If skipsRecent is true, the records that are younger than maxRecordLifetime are not read. A busy node has thousands
+// of them, and JetStream cannot have redelivered their messages because of an unsent ack yet.
+func (l *Log) messagesAckedByOrphanRecords(ctx context.Context, skipsRecent bool) (map[ackedMessageKey]bool, error) {
 	recordStream, records, err := l.listRecords(ctx)
 	if err != nil {
 		return nil, err
 	}
 	ackedByOrphanRecords := make(map[ackedMessageKey]bool)
 	for id, orphan := range l.updateOrphanRecords(records) {
+		if records[id].chunkCount == 0 || skipsRecent && time.Since(startOfGroup(id)).Abs() < maxRecordLifetime {
+			continue
+		}
 		acks := orphan.acks.Load()
 		if acks == nil {
 			rec, err := l.loadRecord(ctx, recordStream, id, records[id])

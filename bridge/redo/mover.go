@@ -179,6 +179,7 @@ func (m *mover) fetch(maxMessages int) ([]*nats.Msg, error) {
 // moveBatch moves those of the fetched messages that are selected, and passes over the others.
 func (m *mover) moveBatch(msgs []*nats.Msg, fetchedAt time.Time) {
 	tx := Transaction{OldestDeliveryAt: fetchedAt, DedupIDRetention: delayedDedupIDRetention, isMove: true}
+	tx.IsAckOverdue = time.Since(fetchedAt) > m.consumer.Config.AckWait/2
 	var dedupIDs []string
 	hasDelayed := false
 	for _, msg := range msgs {

@@ -21,10 +21,8 @@ const (
 	minOrphanAge = recoveryDelay * 9 / 10
 	// retryInterval is how often recovery checks whether a waiting transaction can continue.
 	retryInterval = time.Second
-	// maxTimeBetweenRecoveryScans is the longest normal time between two scans for unfinished redo records. After a
-	// longer gap, such records may have piled up. recoveryCatchUpDelay is the time that recovery is then assumed to
-	// need to apply all of them.
-	maxTimeBetweenRecoveryScans, recoveryCatchUpDelay = recoveryDelay * 3 / 2, 2*recoveryDelay + retryInterval
+	// recoveryCatchUpDelay is the time that recovery is assumed to need after it has failed to send a record's acks.
+	recoveryCatchUpDelay = 2*recoveryDelay + retryInterval
 )
 
 // scanKind is the occasion of a scan for unfinished redo records.
@@ -55,39 +53,23 @@ func (l *Log) runRecovery() {
 		}
 		if err := l.recoverOrphanRecords(l.cfg.Bridge.Streams.Lifetime(), kind); err != nil {
 			l.cfg.Logger.Debug("failed to check for unfinished transactions", "err", err)
-		} else if kind == regularScan {
-			l.recordRecoveryScan(recoveryCatchUpDelay)
 		}
 	}
 }
 
-// recordRecoveryScan records a successful scan for unfinished redo records. If the previous scan was more than
-// maxTimeBetweenRecoveryScans ago, records may have piled up. In that case isRecoveryCaughtUpSince returns false until
-// catchUpDelay has passed.
-func (l *Log) recordRecoveryScan(catchUpDelay time.Duration) {
-	now := time.Now()
+// setRecoveryDelay records that committed transactions may have unsent acks for the given time. Meanwhile, Commit
+// checks that redelivered messages were not already acked by such a transaction.
+func (l *Log) setRecoveryDelay(delay time.Duration) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if now.Sub(l.lastRecoveryScanAt) > maxTimeBetweenRecoveryScans && now.Add(catchUpDelay).After(l.recoveryCaughtUpAt) {
-		l.recoveryCaughtUpAt = now.Add(catchUpDelay)
-	}
-	l.lastRecoveryScanAt = now
+	l.recoveryCaughtUpAt = time.Now().Add(delay)
 }
 
-// markRecoveryBehind records that a committed transaction could not be recovered, so its acks may be unsent. For the
-// next recoveryCatchUpDelay, Commit checks that redelivered messages were not already acked by such a transaction.
-func (l *Log) markRecoveryBehind() {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	l.recoveryCaughtUpAt = time.Now().Add(recoveryCatchUpDelay)
-}
-
-// isRecoveryCaughtUpSince reports whether recovery has completed all interrupted transactions promptly since startTime.
-// If so, JetStream cannot have redelivered a message that one of those transactions acks.
+// isRecoveryCaughtUpSince reports whether recovery has been running without a failure since startTime.
 func (l *Log) isRecoveryCaughtUpSince(startTime time.Time) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return time.Since(l.lastRecoveryScanAt) <= maxTimeBetweenRecoveryScans && !startTime.Before(l.recoveryCaughtUpAt)
+	return !l.recoveryCaughtUpAt.IsZero() && !startTime.Before(l.recoveryCaughtUpAt)
 }
 
 // recoverOrphanRecords scans for redo records that this node is not already applying, and applies those that are due,
@@ -141,7 +123,7 @@ func (s *recoveryScan) recoverRecord(ctx context.Context, id string) error {
 		return s.log.purgeSubject(redoStreamName, recordSubjectPrefix+id+".>")
 	}
 	if err != nil {
-		s.log.markRecoveryBehind()
+		s.log.setRecoveryDelay(recoveryCatchUpDelay)
 		return err
 	}
 	return s.resume(ctx, rec)

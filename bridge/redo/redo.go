@@ -75,16 +75,15 @@ type Log struct {
 	// lastFallbackWarningMinute limits the warnings about full dead-letter queues to one a minute.
 	lastFallbackWarningMinute atomic.Int64
 
-	mu                 sync.Mutex
-	recordIDs          recordIDGenerator           // guarded by mu
-	waitingRecords     map[string]*waitingRecord   // guarded by mu; by ID
-	recordsInProgress  map[string]bool             // guarded by mu; records that this node applies or has yet to delete
-	orphanRecords      map[string]*orphanRecord    // guarded by mu; stored records not in recordsInProgress, by ID
-	pendingCleanups    map[string][]pendingCleanup // guarded by mu; applied transactions, by ID group
-	unsavedFinished    finishedList                // guarded by mu; see markFinished
-	lastRecoveryScanAt time.Time                   // guarded by mu; time of the last successful scan for records
-	// recoveryCaughtUpAt is the time from which recovery is assumed to have no backlog of unfinished redo records. It
-	// may be in the future. It is guarded by mu.
+	mu                sync.Mutex
+	recordIDs         recordIDGenerator           // guarded by mu
+	waitingRecords    map[string]*waitingRecord   // guarded by mu; by ID
+	recordsInProgress map[string]bool             // guarded by mu; records that this node applies or has yet to delete
+	orphanRecords     map[string]*orphanRecord    // guarded by mu; stored records not in recordsInProgress, by ID
+	pendingCleanups   map[string][]pendingCleanup // guarded by mu; applied transactions, by ID group
+	unsavedFinished   finishedList                // guarded by mu; see markFinished
+	// recoveryCaughtUpAt is the time from which recovery is assumed to have sent the acks of all records that it has
+	// found. It is zero before Start, and may be in the future. It is guarded by mu.
 	recoveryCaughtUpAt time.Time
 
 	lifetimeCtx    context.Context // canceled by Stop while it holds mu; no goroutine starts afterwards
@@ -106,6 +105,9 @@ type Transaction struct {
 	// Acks are the deliveries to acknowledge, and OldestDeliveryAt is when the client received the oldest of them.
 	Acks             []stream.Delivery
 	OldestDeliveryAt time.Time
+	// IsAckOverdue is true if JetStream may have redelivered one of the Acks since then; see
+	// stream.Subscription.IsAckOverdue.
+	IsAckOverdue bool
 
 	// isMove is true if an operator moves the acked messages; see checkNotAlreadyAcked and admitBatches.
 	isMove bool
@@ -128,11 +130,11 @@ func New(cfg Config) *Log {
 // Start starts the background recovery. On a single node it first completes the transactions that the previous
 // process left unfinished.
 func (l *Log) Start(ctx context.Context) error {
+	l.setRecoveryDelay(0)
 	if !l.cfg.Broker.IsShared() {
 		if err := l.recoverOrphanRecords(ctx, startupScan); err != nil {
 			return err
 		}
-		l.recordRecoveryScan(0)
 		if err := l.purgeStaleDedupMarkers(ctx); err != nil {
 			return err
 		}
@@ -190,9 +192,11 @@ func (l *Log) Commit(tx Transaction) error {
 	if err != nil {
 		return err
 	}
-	if err := l.cfg.Bridge.AdmitToSessionQueues(rec.Sends, true); err != nil {
+	releaseSessionQueues, err := l.cfg.Bridge.AdmitToSessionQueues(rec.Sends)
+	if err != nil {
 		return err
 	}
+	defer releaseSessionQueues()
 	reservations, err := l.reserveRoom(rec)
 	if err != nil {
 		return err

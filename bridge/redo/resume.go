@@ -54,7 +54,7 @@ func (s *recoveryScan) resume(ctx context.Context, rec *redoRecord) error {
 	l := s.log
 	ackErr := l.removeAckedMessages(ctx, s.inputStreams, rec)
 	if ackErr != nil {
-		l.markRecoveryBehind()
+		l.setRecoveryDelay(recoveryCatchUpDelay)
 	}
 	// The messages to topics are sent after all other parts are stored. They may have been sent before, unless one of
 	// those parts was certainly unfinished.

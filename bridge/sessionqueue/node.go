@@ -82,6 +82,7 @@ type Node struct {
 	copies    chan *nats.Msg
 	noticeSub *nats.Subscription
 	shares    shareLedger
+	lengths   lengthLedger
 
 	abandonedCount, discardedCount atomic.Uint64
 
@@ -110,6 +111,7 @@ func New(cfg Config) *Node {
 	n := &Node{cfg: cfg, id: rand.Text(), stream: stream.NewStream(cfg.Streams, StreamName), queues: make(map[string]*queue)}
 	n.stream.EnsureExists = n.ensureStream
 	n.shares.usages, n.shares.bytesByOwner = make(map[usageKey]*usage), make(map[string]int)
+	n.lengths.rooms = make(map[string]*room)
 	return n
 }
 
@@ -182,7 +184,9 @@ func (n *Node) streamConfig() jetstream.StreamConfig {
 	c.Subjects = []string{router.SessionSubjectPrefix + ">", n.stream.DedupMarkerSubject(">")}
 	c.RePublish = CopyRule()
 	c.MaxBytes, c.Discard = int64(n.cfg.MaxBytes), jetstream.DiscardNew
-	c.MaxMsgsPerSubject, c.DiscardNewPerSubject = int64(n.cfg.MaxLength), !n.cfg.DropsOldest
+	if c.MaxMsgsPerSubject = -1; n.cfg.DropsOldest { // Otherwise Reserve enforces the limit.
+		c.MaxMsgsPerSubject = int64(n.cfg.MaxLength)
+	}
 	// JetStream would republish the messages of a fast batch before the batch is complete.
 	c.AllowBatchPublish = false
 	return c

@@ -2,7 +2,6 @@ package sessionqueue
 
 import (
 	"cmp"
-	"context"
 	"encoding/json"
 	"sync"
 	"time"
@@ -82,26 +81,6 @@ func (n *Node) Admit(owner string, route router.Route, size int) error {
 		return ErrFull
 	}
 	return ErrShare
-}
-
-// CheckLength returns ErrFull if a queue would not accept count more messages. It waits for NATS. Other senders can
-// still take the room afterwards.
-func (n *Node) CheckLength(route router.Route, count int) error {
-	if n.cfg.DropsOldest {
-		return nil
-	}
-	return n.cfg.Streams.Retry(func(ctx context.Context) error {
-		inFlightCount := n.stream.PublishWindow.MessagesInFlight()
-		length, err := n.Length(ctx, route)
-		if err == nil && inFlightCount > 0 && length+inFlightCount+count > n.cfg.MaxLength {
-			n.stream.PublishWindow.Drain(drainTimeout) // Some of those messages may be for this queue.
-			length, err = n.Length(ctx, route)
-		}
-		if err == nil && length+count > n.cfg.MaxLength {
-			return ErrFull
-		}
-		return err
-	})
 }
 
 func (l *shareLedger) tryAdd(key usageKey, size, limit int) bool {

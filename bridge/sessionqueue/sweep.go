@@ -106,6 +106,7 @@ func (n *Node) sweep() error {
 	if err != nil {
 		return err
 	}
+	n.updateRooms(&list, startedAt)
 	var purges errgroup.Group
 	purges.SetLimit(maxParallelPurges)
 	deadline := time.Now().Add(sweepInterval)

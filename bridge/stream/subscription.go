@@ -159,6 +159,7 @@ type Subscription struct {
 	// sent in the meantime.
 	consumerCheckRunning atomic.Bool
 	reportFailureOnce    sync.Once
+	progress             progressState
 
 	// The following fields need no lock, because one goroutine uses them at a time: first run, then Stop, and finally
 	// requeueDeliveriesAfterStop.
@@ -203,6 +204,7 @@ func (c *Consumer) Subscribe(opts SubscribeOptions, r Receiver) (*Subscription, 
 	s := &Subscription{SubscribeOptions: opts, receiver: r}
 	s.pullLoop = newPullLoop(c, max(opts.MaxOutstanding, minOutstandingMessageLimit), s.pullCredit)
 	s.messageSizeTracker = &c.messageSizeTracker
+	s.progress.reportedAt, s.progress.generation = time.Now(), s.client.cfg.Broker.ControlConn.ReconnectGeneration()
 	s.AckTimeout.CheckInterval = min(s.AckTimeout.CheckInterval, c.ackWait/4, cmp.Or(c.inactiveThreshold, c.ackWait)/3)
 	if err := s.openInbox(); err != nil {
 		return nil, err
@@ -381,6 +383,7 @@ func (s *Subscription) deliver(m *nats.Msg, info *message.DeliveryInfo, unseenCo
 	d.unseenCount, d.IsReplay = unseenCount, info.Sequence <= s.consumer.ReplayEnd
 	d.Redelivered = deliveryCount > 1 || info.Sequence <= s.stream.Watermark.Sequence() || len(m.Header[message.PossibleDuplicateHeader]) > 0
 	meta := message.Metadata{Redelivered: d.Redelivered, DeliveryCount: deliveryCount, Sequence: info.Sequence, Timestamp: info.StoredAt.UnixMilli()}
+	d.ExpiresAtMillis = meta.ExpiresAtMillis(m.Header)
 	destination, ok := s.DeliveryOptions.DestinationFor(s.client.cfg.Router, m.Subject)
 	isEvaluated := true
 	if ok = ok && !s.consumer.isBeforeStartPosition(info.Sequence, info.StoredAt) && !s.detectAndCountExpiry(m, &meta); ok {
@@ -424,25 +427,23 @@ func (s *Subscription) tick(now time.Time) { s.checkUnacked(now) }
 // checkUnacked is like tick, and returns the messages that the client still holds.
 func (s *Subscription) checkUnacked(now time.Time) (held []Delivery) {
 	held, timedOut := s.receiver.CheckAckTimeouts(now)
-	stillHeld := held
+	conn := s.client.cfg.Broker.ControlConn
+	if c := s.consumer; c.inactiveThreshold > 0 && s.outstandingMessages == 0 {
+		// Without an open pull request, the consumer looks unused. Any ack counts as activity, even for sequence 0.
+		if conn.Publish("$JS.ACK."+c.Source.Name+"."+c.Name+".1.0.0.0.0", progressPayload) != nil {
+			return held
+		}
+	}
 	// Ticks are at most a quarter of the ack wait apart, and a slightly early tick must not be skipped. Reports are
 	// lost while the consumer elects a leader, so several must fit into one ack wait.
-	if now.Sub(s.lastProgressReportAt) < s.consumer.ackWait/5 {
-		stillHeld = nil
-	} else {
+	if now.Sub(s.lastProgressReportAt) >= s.consumer.ackWait/5 {
 		s.lastProgressReportAt = now
 		// When a consumer is deleted, JetStream notifies only the clients that have a pull request open. This durable
 		// subscription may have none, so it checks periodically that its consumer still exists.
 		if s.outstandingMessages == 0 && !s.consumer.Created.IsZero() {
 			s.client.StartGoroutine(func() { s.checkConsumerExists(2) })
 		}
-	}
-	if c := s.consumer; c.inactiveThreshold > 0 && s.outstandingMessages == 0 {
-		// Without an open pull request, the consumer looks unused. Any ack counts as activity, even for sequence 0.
-		stillHeld = append(stillHeld, Delivery{Reply: "$JS.ACK." + c.Source.Name + "." + c.Name + ".1.0.0.0.0"})
-	}
-	for _, d := range stillHeld {
-		if err := s.client.cfg.Broker.ControlConn.Publish(d.Reply, progressPayload); err != nil {
+		if s.reportProgress(held) != nil {
 			return held // NATS is unavailable. Without progress reports, JetStream may redeliver the messages.
 		}
 	}

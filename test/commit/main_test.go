@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"net/http"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -22,6 +23,9 @@ func TestMain(m *testing.M) { rig.Main(m, nil) }
 
 // smallQueueBytes is the size limit of the queues whose names match small.*.
 const smallQueueBytes = 64 << 10
+
+// sessionMaxLength is the length limit of the session queues, whose names match inbox.*.
+const sessionMaxLength = 3
 
 // node is a natstomp server in the test process, with a native client of its NATS server.
 type node struct {
@@ -48,7 +52,7 @@ func runOnBothServers(t *testing.T, test func(*testing.T, *node)) {
 
 // startExternalNATS starts a NATS server and returns its URL.
 func startExternalNATS(t *testing.T) string {
-	return natstest.Start(t, &server.Options{Host: "127.0.0.1", Port: server.RANDOM_PORT, JetStream: true}).ClientURL()
+	return natstest.Start(t, &server.Options{Host: "127.0.0.1", Port: server.RANDOM_PORT, JetStream: true, JetStreamMaxStore: 1 << 40}).ClientURL()
 }
 
 // startNode starts a node that uses the NATS server at natsURL, or the embedded server if natsURL is empty.
@@ -62,6 +66,8 @@ func (n *node) start() {
 	n.Server = rig.Start(n.t, func(c *connector.Config) {
 		c.Listeners.Admin.Address = "127.0.0.1:0"
 		c.NATS.URL, c.NATS.Embedded.StoreDir, c.NATS.Embedded.Listen = n.natsURL, n.storeDir, "127.0.0.1:0"
+		c.Queues.Sessions, c.Queues.SessionMaxLength = []string{"inbox.*"}, sessionMaxLength
+		c.Destinations.DurableTopics = []string{"/topic/a", "/topic/b"}
 		c.Limits.Body = smallQueueBytes
 		c.Queues.Settings = []connector.QueueSetting{{Queue: "small.*", MaxBytes: smallQueueBytes}, {Queue: "expiring", Expires: time.Second}}
 	})
@@ -122,18 +128,24 @@ func (n *node) expectQueue(queue string, bodies ...string) {
 // callAdminAPI sends a request that must succeed, and decodes the response into result.
 func (n *node) callAdminAPI(method, path string, result any) {
 	n.t.Helper()
-	request, err := http.NewRequestWithContext(n.t.Context(), method, "http://"+n.ListenerAddr("admin")+"/api/v1/"+path, nil)
+	callAdminAPI(n.t, n.ListenerAddr("admin"), method, path, "", result)
+}
+
+func callAdminAPI(t *testing.T, addr, method, path, body string, result any) {
+	t.Helper()
+	request, err := http.NewRequestWithContext(t.Context(), method, "http://"+addr+"/api/v1/"+path, strings.NewReader(body))
 	if err != nil {
-		n.t.Fatal(err)
+		t.Fatal(err)
 	}
 	request.Close = true
+	request.Header.Set("Content-Type", "application/json")
 	response, err := http.DefaultClient.Do(request)
 	if err != nil {
-		n.t.Fatal(err)
+		t.Fatal(err)
 	}
 	defer response.Body.Close()
 	if err := json.NewDecoder(response.Body).Decode(result); err != nil || response.StatusCode != http.StatusOK {
-		n.t.Fatalf("%s %s: got %s, %v", method, path, response.Status, err)
+		t.Fatalf("%s %s: got %s, %v", method, path, response.Status, err)
 	}
 }
 

@@ -81,13 +81,6 @@ func (w *Window) Release(messageCount, byteCount int) {
 	w.stateChanged.Broadcast()
 }
 
-// MessagesInFlight returns the number of messages that have been acquired and not released.
-func (w *Window) MessagesInFlight() int {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	return w.messagesInFlight
-}
-
 // AddSubscription counts a new subscription. It blocks while the window is closed, and returns false if the stream was
 // deleted.
 func (w *Window) AddSubscription() bool {

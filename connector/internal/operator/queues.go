@@ -354,6 +354,9 @@ func (o *Operator) DeleteQueue(ctx context.Context, name string) (uint64, error)
 // purgeAndDelete purges a queue, because only an empty queue can be deleted, and deletes it. If a new message arrives
 // in between, it repeats both steps. It returns the number of purged messages even if it fails.
 func (o *Operator) purgeAndDelete(ctx context.Context, name string, route router.Route) (purgedCount uint64, _ error) {
+	if err := o.redoLog.AwaitCleanup(ctx, bridge.QueueStream(route.Channel)); err != nil {
+		return 0, fmt.Errorf("waiting for the queue's transactions: %w", err)
+	}
 	for range 5 {
 		n, err := o.queueMonitor.Purge(ctx, route)
 		if err != nil {

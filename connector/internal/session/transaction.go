@@ -267,6 +267,7 @@ type commitPlan struct {
 	acks              []ackRequest
 	deliveries        [][]stream.Delivery // deliveries[i] holds the messages that acks[i] applies to
 	oldestDeliveredAt time.Time           // when the oldest of the acked messages was delivered
+	isAckOverdue      bool                // JetStream may have redelivered one of the acked messages
 }
 
 // requeuePlannedAcks requeues the messages of ACKs and NACKs that will not be applied. The failed COMMIT is about to
@@ -324,8 +325,7 @@ func (c *Conn) planCommit(t *transaction, hasID bool) (commitPlan, error) {
 	if err := c.checkUnstoredSends(p.unstoredSends); err != nil {
 		return p, err
 	}
-	var err error
-	p.deliveries, p.oldestDeliveredAt, err = c.removeAllUnacked(p.acks)
+	err := c.removeAllUnacked(&p)
 	return p, err
 }
 
@@ -351,6 +351,7 @@ func (c *Conn) reauthorizeSend(sendOp txOperation) error {
 // ACKs for session queues are also sent afterwards, because recovery could not repeat them.
 func (c *Conn) commitWithRedo(p commitPlan, id string) error {
 	tx := redo.Transaction{Owner: c.shareOwner, DedupIDRetention: c.env.Transactions.Remember, Sends: p.storedSends, OldestDeliveryAt: p.oldestDeliveredAt}
+	tx.IsAckOverdue = p.isAckOverdue
 	if id != "" {
 		tx.DedupIDs = []string{id}
 	}
@@ -415,34 +416,41 @@ func frameOf(s bridge.Send) *frame.Frame {
 	return &frame.Frame{Command: frame.Send, Headers: s.Headers, Body: s.Body}
 }
 
-// removeAllUnacked calls removeUnacked for each ack of a COMMIT, and also returns when the oldest of the messages was
-// delivered. If any ack is no longer valid, it removes no message and returns an error.
-func (c *Conn) removeAllUnacked(acks []ackRequest) (deliveriesPerAck [][]stream.Delivery, oldestDeliveredAt time.Time, err error) {
+// removeAllUnacked calls removeUnacked for each ack of a COMMIT, and describes the messages in p. If any ack is no
+// longer valid, it removes no message and returns an error.
+func (c *Conn) removeAllUnacked(p *commitPlan) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	oldestDeliveredAt = time.Now()
-	for _, ack := range acks {
+	p.oldestDeliveredAt = time.Now()
+	for _, ack := range p.acks {
 		switch {
 		case ack.sub == nil || ack.sub.closed || slices.ContainsFunc(ack.sub.timedOutMsgNums, ack.coversMessage):
 			c.env.Stats.LateAcks.Add(1)
-			return nil, oldestDeliveredAt, errCommitAfterRequeue
+			return errCommitAfterRequeue
 		case !ack.sub.canAck(ack.msgNum):
-			return nil, oldestDeliveredAt, ack.unknownMessageError()
+			return ack.unknownMessageError()
 		}
-		for n, p := range ack.sub.pendingAcks {
-			if n <= ack.msgNum && p.deliveredAt.Before(oldestDeliveredAt) {
-				oldestDeliveredAt = p.deliveredAt
+		deliveredAt := time.Now()
+		for n, pending := range ack.sub.pendingAcks {
+			if ack.coversMessage(n) && pending.deliveredAt.Before(deliveredAt) {
+				deliveredAt = pending.deliveredAt
 			}
 		}
+		if deliveredAt.Before(p.oldestDeliveredAt) {
+			p.oldestDeliveredAt = deliveredAt
+		}
+		if pull, ok := ack.sub.pull.(*stream.Subscription); ok && pull.IsAckOverdue(deliveredAt) {
+			p.isAckOverdue = true
+		}
 	}
-	deliveriesPerAck = make([][]stream.Delivery, len(acks))
-	for i, ack := range acks {
+	p.deliveries = make([][]stream.Delivery, len(p.acks))
+	for i, ack := range p.acks {
 		// The error can be ignored, because all acks have already been validated. It only means that an earlier
 		// cumulative ack in this transaction has removed the same message.
-		deliveriesPerAck[i], _ = c.removeUnacked(ack, nil)
-		ack.pausePull(deliveriesPerAck[i])
+		p.deliveries[i], _ = c.removeUnacked(ack, nil)
+		ack.pausePull(p.deliveries[i])
 	}
-	return deliveriesPerAck, oldestDeliveredAt, nil
+	return nil
 }
 
 // commitDirectly commits a simple transaction without a redo record. The plan holds either SENDs to one stream or acks,

@@ -84,7 +84,7 @@ func newLaggingOutput(name, destination string) *output {
 // newFlow returns a flow that sends to the destinations of the outputs.
 func newFlow(f flow, outputs ...*output) *flow {
 	if f.interval == 0 {
-		f.interval = 50 * time.Millisecond
+		f.interval = 100 * time.Millisecond
 	}
 	if f.outputs = outputs; f.destinations == nil {
 		for _, o := range outputs {
@@ -97,30 +97,32 @@ func newFlow(f flow, outputs ...*output) *flow {
 
 // permanentFlows returns the flows that run from the start.
 func permanentFlows() []*flow {
+	const slowInterval = 200 * time.Millisecond // for the flows that cost the most
 	inbox, rejected := newQueue("inbox", 2), newQueue("rejected", 1)
 	inbox.response, rejected.response = forward, reject
 	selectors := newOutput("selectors", "/queue/Consumer.selectors.VirtualTopic.orders", 0)
 	selectors.consumers = [][]string{{"selector", "parity = '0'"}, {"selector", "parity = '1'"}}
 	return []*flow{
-		newFlow(flow{name: "plain"}, newQueue("plain", 2)),
-		newFlow(flow{name: "backlog", hasDedupID: true, padding: 4 << 10}, newQueue("backlog", 0)),
+		newFlow(flow{name: "plain", interval: 25 * time.Millisecond}, newQueue("plain", 2)),
+		newFlow(flow{name: "backlog", hasDedupID: true, padding: 8 << 10}, newQueue("backlog", 0)),
 		newFlow(flow{name: "groups", hasGroups: true}, newQueue("groups", 2)),
 		newFlow(flow{name: "exclusive"}, newQueue("exclusive", 2, "activemq.exclusive", "true")),
 		newFlow(flow{name: "session"}, newQueue("session-1", 1)),
 		newFlow(flow{name: "prices"}, newOutput("online", "/topic/prices", 1), newOutput("offline", "/topic/prices", 0)),
 		// All subscriptions to this topic consume, so natstomp keeps deleting its messages.
-		newFlow(flow{name: "news"}, newOutput("prompt", "/topic/news", 2), newLaggingOutput("lagging", "/topic/news")),
+		newFlow(flow{name: "news", interval: slowInterval},
+			newOutput("prompt", "/topic/news", 2), newLaggingOutput("lagging", "/topic/news")),
 		newFlow(flow{name: "store"}, newOutput("audit", "/topic-store/audit", 1)),
-		newFlow(flow{name: "virtual", destinations: []string{"/topic/VirtualTopic.orders"}, hasGroups: true},
+		newFlow(flow{name: "virtual", destinations: []string{"/topic/VirtualTopic.orders"}, hasGroups: true, interval: slowInterval},
 			selectors, newLaggingOutput("billing", "/queue/Consumer.billing.VirtualTopic.orders")),
 		// The padding makes the stream of redo records span several files.
-		newFlow(flow{name: "transaction", isTransaction: true, padding: 2 << 10, interval: 100 * time.Millisecond},
+		newFlow(flow{name: "transaction", isTransaction: true, padding: 2 << 10},
 			newQueue("left", 1), newQueue("right", 0), newQueue("session-2", 1)),
-		newFlow(flow{name: "dedup", isTransaction: true, hasDedupID: true, interval: 200 * time.Millisecond},
+		newFlow(flow{name: "dedup", isTransaction: true, hasDedupID: true, interval: slowInterval},
 			newQueue("debits", 1), newQueue("credits", 0)),
-		newFlow(flow{name: "forward", destinations: []string{inbox.destination}, forwarder: inbox, interval: 100 * time.Millisecond},
+		newFlow(flow{name: "forward", destinations: []string{inbox.destination}, forwarder: inbox},
 			newQueue("outbox", 1)),
-		newFlow(flow{name: "reject", destinations: []string{rejected.destination}, forwarder: rejected, interval: 200 * time.Millisecond},
+		newFlow(flow{name: "reject", destinations: []string{rejected.destination}, forwarder: rejected, interval: slowInterval},
 			newQueue("dlq/rejected", 1)),
 	}
 }
@@ -128,7 +130,7 @@ func permanentFlows() []*flow {
 // lateFlows returns the flows that start during the fault with the given number: one to a new queue, and one to a new
 // topic with an offline subscription.
 func lateFlows(number int) (queue, topic *flow) {
-	name, interval := "late-"+strconv.Itoa(number), 250*time.Millisecond
+	name, interval := "late-"+strconv.Itoa(number), 500*time.Millisecond
 	return newFlow(flow{name: "queue-" + name, interval: interval}, newQueue(name, 0)),
 		newFlow(flow{name: "topic-" + name, interval: interval}, newOutput("offline-"+name, "/topic/"+name, 0))
 }

@@ -116,6 +116,25 @@ func TestRedeliveredInputOfUnfinishedRecordIsRejected(t *testing.T) {
 	}
 }
 
+// TestDurableInputIsConsumedOnce commits each message of a durable subscription twice. The newer message comes first,
+// so the subscription's ack floor does not reveal that it is acked.
+func TestDurableInputIsConsumedOnce(t *testing.T) {
+	t.Parallel()
+	node, c := newTestNode(t, nil), newFakeConsumer(2)
+	defer node.ackAllAndStop(node.subscribeDurable("/topic/in", bridge.DurableID{Name: "d"}, nil, c), c)
+	node.mustSend("/topic/in", "1", "2")
+	c.expectBodies(t, "1", "2")
+	log, unacked := node.newRedoLog(&logBuffer{}), c.takeUnacked()
+	for _, d := range []stream.Delivery{unacked[1], unacked[0]} {
+		for _, want := range []error{nil, redo.ErrAlreadyAcked} {
+			tx := redo.Transaction{Sends: node.newSingleSend("/queue/out"), Acks: []stream.Delivery{d}, OldestDeliveryAt: time.Now(), IsAckOverdue: true}
+			if err := log.Commit(tx); !errors.Is(err, want) {
+				t.Errorf("message %d: got %v, want %v", d.Sequence, err, want)
+			}
+		}
+	}
+}
+
 // TestRedeliveredInputWithoutRecordIsAccepted checks that a transaction can ack a redelivered message while there are
 // redo records that ack other messages.
 func TestRedeliveredInputWithoutRecordIsAccepted(t *testing.T) {

@@ -3,7 +3,9 @@ package redo
 import (
 	"cmp"
 	"context"
+	"encoding/json"
 	"errors"
+	"fmt"
 	"slices"
 	"time"
 
@@ -69,7 +71,7 @@ func (l *Log) checkNotAlreadyAcked(tx Transaction) error {
 				// ack now, or JetStream keeps redelivering the message until that transaction is recovered.
 				return errors.Join(ErrAlreadyAcked, l.cfg.Bridge.Streams.Ack(d))
 			}
-			looksAcked, err := l.looksAcked(ctx, streams, consumers, info)
+			looksAcked, err := l.looksAcked(ctx, streams, consumers, d, info)
 			if err != nil {
 				return err
 			}
@@ -85,9 +87,9 @@ func (l *Log) checkNotAlreadyAcked(tx Transaction) error {
 type consumerCache map[[2]string]*jetstream.ConsumerInfo
 
 // looksAcked reports whether a delivered message has been acked or discarded. An acked message leaves a queue at once,
-// but stays in the stream of a durable subscription. JetStream reveals such an ack only when the subscription has no
-// older unacked message.
-func (l *Log) looksAcked(ctx context.Context, streams streamCache, consumers consumerCache, info message.DeliveryInfo) (bool, error) {
+// but stays in the stream of a durable subscription. An external NATS server reveals such an ack only when the
+// subscription has no older unacked message.
+func (l *Log) looksAcked(ctx context.Context, streams streamCache, consumers consumerCache, d stream.Delivery, info message.DeliveryInfo) (bool, error) {
 	_, err := l.readMessage(ctx, streams, info)
 	isMissing := errors.Is(err, jetstream.ErrMsgNotFound)
 	if err != nil && !isMissing {
@@ -106,7 +108,43 @@ func (l *Log) looksAcked(ctx context.Context, streams streamCache, consumers con
 		consumers[key] = consumer.CachedInfo()
 	}
 	state := consumers[key]
-	return info.Sequence <= state.AckFloor.Stream || state.NumAckPending == 0 && info.Sequence <= state.Delivered.Stream, nil
+	if isBelowFloor := info.Sequence <= stream.AckFloor(state); isBelowFloor || info.Sequence > state.Delivered.Stream || l.cfg.Broker.IsExternal() {
+		return isBelowFloor, nil
+	}
+	isUnacked, err := l.isUnacked(ctx, d, info, state.Config.AckWait)
+	return !isUnacked, err
+}
+
+// isUnacked reports whether a consumer waits for the ack of a delivered message. JetStream has no request for that, but
+// it publishes an advisory for a nack only if the message is unacked, and does so before it confirms the nack. A nack
+// with the ack wait as its delay has the effect of a progress report.
+//
+// The result is wrong if the advisory is not passed on to this node, which the permissions of an external server can
+// prevent.
+func (l *Log) isUnacked(ctx context.Context, d stream.Delivery, info message.DeliveryInfo, ackWait time.Duration) (bool, error) {
+	nc := l.cfg.Broker.ControlConn
+	advisories, err := nc.SubscribeSync("$JS.EVENT.ADVISORY.CONSUMER.MSG_NAKED." + info.Stream + "." + info.Consumer)
+	if err != nil {
+		return false, err
+	}
+	defer func() { _ = advisories.Unsubscribe() }() // Unsubscribe fails only if the connection is closed.
+	if _, err := nc.RequestWithContext(ctx, d.Reply, fmt.Appendf(nil, `-NAK {"delay": %d}`, ackWait)); err != nil {
+		return false, err
+	}
+	count, _, err := advisories.Pending()
+	for range count {
+		m, err := advisories.NextMsgWithContext(ctx)
+		if err != nil {
+			return false, err
+		}
+		var advisory struct {
+			Sequence uint64 `json:"stream_seq"`
+		}
+		if json.Unmarshal(m.Data, &advisory) == nil && advisory.Sequence == info.Sequence {
+			return true, nil
+		}
+	}
+	return false, err
 }
 
 // mayHaveDiscarded reports whether a stream may have discarded a delivered message because of its expiry or a length

@@ -56,12 +56,18 @@ func (b *Broker) AwaitFailure(ctx context.Context) error {
 	return nil
 }
 
-// checkFailure returns an error if the embedded server has disabled JetStream. In a cluster, a replica that was stopped
-// by a disk error counts too, because the other nodes can take over. A single node keeps serving its other queues.
+// checkFailure returns an error if the embedded server has disabled JetStream, or has stopped a stream after a disk
+// error. A single node has no other node to take over, so it keeps serving its other queues until a restart can help.
 func (b *Broker) checkFailure() error {
-	if text := b.serverLog.diskFailure.Load(); text != nil && b.IsCluster() {
-		return fmt.Errorf("the embedded NATS server has disabled JetStream storage after a disk error (%s); "+
-			"free up space or repair the disk, then restart the node", *text)
+	if failure := b.serverLog.diskFailure.Load(); failure != nil {
+		if b.IsCluster() {
+			return fmt.Errorf("the embedded NATS server has disabled JetStream storage after a disk error (%w); "+
+				"free up space or repair the disk, then restart the node", *failure)
+		}
+		if errors.Is(*failure, syscall.ENOSPC) && b.disk != nil && b.disk.checkFreeSpace() == nil {
+			return fmt.Errorf("the embedded NATS server stopped a stream while the disk was full (%w); "+
+				"there is space again, so restart the node", *failure)
+		}
 	}
 	if !b.srv.JetStreamEnabled() {
 		return errors.New("the embedded NATS server has disabled JetStream, because the disk is full or not writable, " +

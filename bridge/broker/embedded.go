@@ -211,7 +211,7 @@ func loginOption(opts *server.Options, username string) nats.Option {
 type serverLogAdapter struct {
 	log          *slog.Logger
 	fatalMessage atomic.Pointer[string]
-	diskFailure  atomic.Pointer[string]       // the first error for which isDiskFailure is true
+	diskFailure  atomic.Pointer[error]        // the first error for which isDiskFailure is true
 	syncer       atomic.Pointer[fsync.Syncer] // the syncer to notify when one of the server's own syncs fails; may be nil
 }
 
@@ -247,7 +247,7 @@ func (l *serverLogAdapter) Errorf(format string, v ...any) {
 			syncer.RecordFailure(err)
 		}
 		if isDiskFailure(format, err) {
-			l.diskFailure.CompareAndSwap(nil, new(err.Error()))
+			l.diskFailure.CompareAndSwap(nil, &err)
 		}
 	}
 	l.write(slog.LevelError, format, v)

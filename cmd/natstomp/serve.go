@@ -166,10 +166,23 @@ func runServer(s server, log *slog.Logger, onReady func(), signals, reloadSignal
 			return stopServer(s, signals)
 		case <-s.Failed():
 			reason := s.Ready()
-			return errors.Join(reason, stopServer(s, signals))
+			return errors.Join(reason, stopFailedServer(s, signals))
 		case <-reloadSignals:
 			reloadServer(s, log)
 		}
+	}
+}
+
+// stopFailedServer is like stopServer, but also gives up if Shutdown exceeds its deadline. After a failed write,
+// nats-server can block forever. The next start then recovers as after a crash.
+func stopFailedServer(s server, signals <-chan os.Signal) error {
+	result := make(chan error, 1)
+	go func() { result <- stopServer(s, signals) }()
+	select {
+	case err := <-result:
+		return err
+	case <-time.After(stopTimeout):
+		return nil
 	}
 }
 

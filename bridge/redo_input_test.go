@@ -135,6 +135,28 @@ func TestDurableInputIsConsumedOnce(t *testing.T) {
 	}
 }
 
+// TestMessageRejectedTwiceIsDeadLetteredOnce queues two deliveries of one message while an earlier move is running.
+func TestMessageRejectedTwiceIsDeadLetteredOnce(t *testing.T) {
+	t.Parallel()
+	node, c := newTestNode(t, nil), newFakeConsumer(2)
+	node.mustSend("/queue/in", "earlier", "job")
+	defer node.ackAllAndStop(node.subscribe("/queue/in", c), c)
+	c.expectBodies(t, "earlier", "job")
+	log, unacked, route := node.newRedoLog(&logBuffer{}), c.takeUnacked(), node.route("/queue/in", router.Subscribe)
+	redelivery, done := unacked[1], make(chan error, 1)
+	redelivery.Redelivered = true
+	log.MoveToDLQ(redo.DeadLetter{Delivery: unacked[0], SourceRoute: route, Done: func(error) {
+		log.MoveToDLQ(redo.DeadLetter{Delivery: unacked[1], SourceRoute: route, Done: func(error) {}})
+		log.MoveToDLQ(redo.DeadLetter{Delivery: redelivery, SourceRoute: route, Done: func(err error) { done <- err }})
+	}})
+	if err := awaitResult(t, "MoveToDLQ", done); err != nil && !errors.Is(err, redo.ErrAlreadyAcked) {
+		t.Fatal(err)
+	}
+	if got := node.queueLength("dlq.in"); got != 2 {
+		t.Errorf("got %d dead letters of two messages", got)
+	}
+}
+
 // TestRedeliveredInputWithoutRecordIsAccepted checks that a transaction can ack a redelivered message while there are
 // redo records that ack other messages.
 func TestRedeliveredInputWithoutRecordIsAccepted(t *testing.T) {

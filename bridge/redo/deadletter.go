@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/nats-io/nats.go/jetstream"
@@ -62,10 +63,15 @@ type DeadLetter struct {
 	// still ack or nack the message.
 	Done func(error)
 
+	queuedAt time.Time
 	// hasTargetFailed is true once the move to the queue that Bridge.DeadLetterTarget names has failed.
 	hasTargetFailed bool
 	// isFlush marks an entry of FlushDeadLetters, which has no message.
 	isFlush bool
+}
+
+func (d *DeadLetter) mayBeSameMessage(other DeadLetter) bool {
+	return d.Sequence == other.Sequence && d.SourceRoute.Channel == other.SourceRoute.Channel
 }
 
 // deadLetterBacklog holds the messages that wait to be dead-lettered. Each owner has its own list and goroutine, so
@@ -85,6 +91,11 @@ func newDeadLetterBacklog() deadLetterBacklog {
 func (b *deadLetterBacklog) takeBatch(owner string) []DeadLetter {
 	queued, n, batchBytes := b.byOwner[owner], 0, 0
 	for n < len(queued) && n < maxDeadLetterBatchMessages && (n == 0 || batchBytes+queued[n].Size <= maxDeadLetterBatchBytes) {
+		// A message that has waited here for long can have been redelivered and rejected again. Commit detects that
+		// only if the two deliveries are in different transactions.
+		if slices.ContainsFunc(queued[:n], queued[n].mayBeSameMessage) {
+			break
+		}
 		batchBytes += queued[n].Size
 		n++
 	}
@@ -98,6 +109,7 @@ func (b *deadLetterBacklog) takeBatch(owner string) []DeadLetter {
 // messages of one owner are moved in order.
 func (l *Log) MoveToDLQ(deadLetter DeadLetter) {
 	var err error
+	deadLetter.queuedAt = time.Now()
 	l.mu.Lock()
 	switch queued, isMoving := l.deadLetters.byOwner[deadLetter.Owner]; {
 	case l.lifetimeCtx.Err() != nil:
@@ -123,7 +135,7 @@ func (l *Log) FlushDeadLetters(owner string) {
 	l.mu.Lock()
 	queued, isMoving := l.deadLetters.byOwner[owner]
 	if isMoving {
-		l.deadLetters.byOwner[owner] = append(queued, DeadLetter{isFlush: true, Done: func(error) { close(done) }})
+		l.deadLetters.byOwner[owner] = append(queued, DeadLetter{queuedAt: time.Now(), isFlush: true, Done: func(error) { close(done) }})
 		l.deadLetters.count++
 	}
 	l.mu.Unlock()
@@ -154,7 +166,8 @@ func (l *Log) moveDeadLetterBatch(batch []DeadLetter) {
 		}
 		return
 	}
-	tx := Transaction{Owner: batch[0].Owner, OldestDeliveryAt: time.Now()}
+	// A queued dead letter gets no progress reports, so JetStream may have redelivered it meanwhile.
+	tx := Transaction{Owner: batch[0].Owner, OldestDeliveryAt: time.Now(), IsAckOverdue: time.Since(batch[0].queuedAt) > l.cfg.Broker.AckWait()/4}
 	var preparedDeadLetters []DeadLetter
 	ctx, cancel := l.cfg.Bridge.Streams.WithTimeout(l.cfg.ApplyTimeout)
 	streams := make(streamCache)

@@ -70,6 +70,11 @@ func flipBit(data []byte) []byte {
 // expectAllOrders makes a node the leader of the queue "orders", and checks that it can read every message.
 func expectAllOrders(t *testing.T, srv *testserver.Server, name string) {
 	t.Helper()
+	expectOrders(t, srv, name, 1, ordersCount)
+}
+
+func expectOrders(t *testing.T, srv *testserver.Server, name string, firstSeq, lastSeq uint64) {
+	t.Helper()
 	waitForCommand(t, srv, "cluster status", true)
 	nc, js := connectNative(t, srv.NATSURL)
 	poll.Until(t, func() error {
@@ -82,7 +87,8 @@ func expectAllOrders(t *testing.T, srv *testserver.Server, name string) {
 				fmt.Appendf(nil, `{"placement":{"preferred":%q}}`, name), nats.DefaultTimeout)
 			return errors.Join(err, fmt.Errorf("the leader is %q", leader))
 		}
-		for seq := uint64(1); seq <= ordersCount && err == nil; seq++ {
+		s.CachedInfo().Config.AllowDirect = false // Any replica may answer a Direct Get.
+		for seq := firstSeq; seq <= lastSeq && err == nil; seq++ {
 			_, err = s.GetMsg(t.Context(), seq)
 		}
 		return err
@@ -234,6 +240,36 @@ func TestPowerCutAfterQueueWasEmptied(t *testing.T) {
 	c = rig.Connect(t, nodes[0].TCPAddr)
 	c.SendCommand("SUBSCRIBE", "id", "1", "destination", "/queue/orders")
 	c.ExpectMessage("confirmed")
+}
+
+// TestPowerCutsDuringCatchUp gives a replaced node the files of two power cuts, each just after it began to copy a
+// queue. They resemble those of a queue that became empty, but the node must not skip the messages.
+func TestPowerCutsDuringCatchUp(t *testing.T) {
+	tier.Long(t)
+	t.Parallel()
+	nodes := testserver.StartCluster(t)
+	fillOrders(t, nodes[0], 1)
+	waitForCommand(t, nodes[0], "queues purge orders --yes", true)
+	const count = 10
+	fillOrders(t, nodes[0], count)
+	saveSnapshot(t, nodes[0])
+	saveSnapshot(t, nodes[1])
+	victim := nodes[2]
+	replaceData(t, victim)
+	for range 2 {
+		cutAt := time.Now()
+		waitForCommand(t, victim, "cluster status", true)
+		victim.Kill()
+		blocks, _ := filepath.Glob(ordersPath(victim, "msgs/*.blk"))
+		for _, path := range blocks {
+			if err := errors.Join(os.Truncate(path, 0), os.Chtimes(path, cutAt, cutAt)); err != nil {
+				t.Fatal(err)
+			}
+		}
+		time.Sleep(4 * time.Second) // The machine boots.
+		restartNodes(t, victim)
+	}
+	expectOrders(t, victim, "node-3", 2, 1+count)
 }
 
 // saveSnapshot restarts a node. The clean stop saves an index and a Raft snapshot that cover all messages so far.

@@ -4,7 +4,9 @@ import (
 	"errors"
 	"io/fs"
 	"os"
+	"path/filepath"
 	"slices"
+	"strconv"
 	"time"
 
 	"github.com/natstomp/natstomp/bridge/internal/fsync"
@@ -13,6 +15,10 @@ import (
 // catchUpStartDuration is how long a replica may take, after it has received a snapshot from its leader, to delete the
 // messages that the snapshot no longer has.
 const catchUpStartDuration = 3 * time.Second
+
+// catchUpFile is a file in the directory of a stream. It holds the last sequence of a snapshot whose messages the
+// replica lacked at some start.
+const catchUpFile = "natstomp-catch-up"
 
 // prepareReplica makes sure that the server notices what a crash has removed from a stream or Raft log of a cluster.
 //
@@ -36,10 +42,14 @@ func (c *checker) prepareReplica(storeDir string, index streamState, scan blockS
 	}
 	numbers := blockNumbers(storeDir)
 	newestNumber := slices.Max(append(numbers, 0))
-	wasEndConsumed := c.cluster.SyncAlways && newestNumber > scan.lastSeqBlock && !slices.Contains(numbers, scan.lastSeqBlock+1) &&
+	// A catch-up that starts again also replaces the blocks long after the snapshot, but its messages are still needed.
+	catchUpPath, snapshotSeq := filepath.Join(storeDir, catchUpFile), strconv.FormatUint(snap.lastSeq, 10)
+	catchUpSeq, _ := os.ReadFile(catchUpPath) // The file is usually missing.
+	wasEndConsumed := c.cluster.SyncAlways && string(catchUpSeq) != snapshotSeq &&
+		newestNumber > scan.lastSeqBlock && !slices.Contains(numbers, scan.lastSeqBlock+1) &&
 		modificationTime(blockPath(storeDir, newestNumber)).Sub(snap.savedAt) > catchUpStartDuration
 	if !wasEndConsumed && !c.cluster.AllowDamagedData {
-		return nil
+		return fsync.WriteFile(catchUpPath, []byte(snapshotSeq))
 	}
 	tombstone := encodeTombstone(snap.lastSeq, snap.savedAt, newBlockChecksum(storeDir, newestNumber+1))
 	return fsync.WriteFile(blockPath(storeDir, newestNumber+1), tombstone)

@@ -99,7 +99,7 @@ judges:
 
 powercut: binary
 	$(GO) test -count=1 -v -timeout 60m ./test/powercut -cuts $(CUTS)
-	TEST_BINARY='$(BINARY)' TEST_LONG=1 $(GO) test -count=1 -v -timeout 60m -run '^TestFaults$$' ./test/failover -disks
+	TEST_BINARY='$(BINARY)' TEST_LONG=1 $(GO) test -count=1 -v -timeout 60m -run '^TestFaults$$|^TestPowerCut' ./test/failover -disks
 
 screenshots: binary
 	TEST_BINARY='$(BINARY)' $(GO) test -count=1 -run '^TestScreenshots$$' ./test/interop \

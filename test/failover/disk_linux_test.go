@@ -1,15 +1,20 @@
 package failover_test
 
 import (
+	"bytes"
 	"errors"
 	"os"
 	"os/exec"
 	"path/filepath"
+	"syscall"
 	"testing"
 
 	"golang.org/x/sys/unix"
 
 	"github.com/natstomp/natstomp/test/natstest"
+	"github.com/natstomp/natstomp/test/poll"
+	"github.com/natstomp/natstomp/test/rig"
+	"github.com/natstomp/natstomp/test/testserver"
 )
 
 const (
@@ -71,6 +76,32 @@ func (d *disk) fill(t *testing.T, freeBytes int64) {
 func (d *disk) free(t *testing.T) {
 	t.Helper()
 	must(t, os.Remove(filepath.Join(d.dir, "ballast")))
+}
+
+// TestPowerCutAfterKill checks that a starting node syncs what its killed predecessor has written. A replica that was
+// catching up continues after those messages, and would never fetch them again.
+func TestPowerCutAfterKill(t *testing.T) {
+	if !*disksFlag {
+		t.Skip("make powercut runs this")
+	}
+	d, routes := newDisk(t), testserver.FreeAddresses(t, 3)
+	srv := testserver.StartClusterNodeInDir(t, d.dir, "a", routes[0], routes)
+	testserver.WaitUntilReady(t, srv,
+		testserver.StartClusterNode(t, "b", routes[1], routes), testserver.StartClusterNode(t, "c", routes[2], routes))
+	rig.Connect(t, srv.TCPAddr).PublishWithReceipt("/queue/a", "hello")
+	path := filepath.Join(d.dir, "jetstream", "$G", "streams", rig.QueueStream("a"), "msgs", "1.blk")
+	poll.True(t, "the block is empty", func() bool { info, err := os.Stat(path); return err == nil && info.Size() > 0 })
+	// As after a catch-up, a snapshot covers the message. A new copy of its block is not synced.
+	must(t, srv.Stop())
+	want, err := os.ReadFile(path)
+	must(t, errors.Join(err, os.Remove(path), os.WriteFile(path, want, 0o600), srv.Restart()))
+	must(t, syscall.Kill(srv.PID(), syscall.SIGSTOP))
+	d.cutPower(t)
+	srv.Kill()
+	d.restorePower(t)
+	if got, err := os.ReadFile(path); !bytes.Equal(got, want) {
+		t.Errorf("got %d bytes and the error %v, want %d bytes", len(got), err, len(want))
+	}
 }
 
 func run(t *testing.T, name string, args ...string) {

@@ -34,10 +34,8 @@ func SaveFileList(dir string) error {
 		}
 		for _, path := range paths {
 			info, err := os.Stat(path)
-			if err == nil && time.Since(info.ModTime()) < maxUnsyncedAge {
-				err = syncFile(path) // A power cut must not leave less than the list promises.
-			}
-			if err != nil {
+			// A power cut must not leave less than the list promises.
+			if err = errors.Join(err, syncIfRecent(path)); err != nil {
 				return err
 			}
 			if relativePath, err := filepath.Rel(dir, path); err == nil && info.Size() > 0 {
@@ -52,7 +50,11 @@ func SaveFileList(dir string) error {
 	return fsync.WriteFile(filepath.Join(dir, fileListPath), data)
 }
 
-func syncFile(path string) error {
+// syncIfRecent syncs a file that may have unsynced changes.
+func syncIfRecent(path string) error {
+	if time.Since(modificationTime(path)) >= maxUnsyncedAge {
+		return nil
+	}
 	f, err := os.OpenFile(path, os.O_WRONLY, 0)
 	if err != nil {
 		return err

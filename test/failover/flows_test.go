@@ -1,7 +1,6 @@
 package failover_test
 
 import (
-	"fmt"
 	"slices"
 	"strconv"
 	"strings"
@@ -59,6 +58,8 @@ type output struct {
 	response  response
 	// absence is how long a consumer stays away between two connections.
 	absence time.Duration
+	// isPrompt makes the consumers respond to every message at once.
+	isPrompt bool
 
 	// These fields are guarded by the mutex of the history.
 	createdAt time.Time
@@ -100,6 +101,8 @@ func permanentFlows() []*flow {
 	const slowInterval = 200 * time.Millisecond // for the flows that cost the most
 	inbox, rejected := newQueue("inbox", 2), newQueue("rejected", 1)
 	inbox.response, rejected.response = forward, reject
+	swept := newLaggingOutput("swept", "/topic/swept")
+	swept.isPrompt = true
 	selectors := newOutput("selectors", "/queue/Consumer.selectors.VirtualTopic.orders", 0)
 	selectors.consumers = [][]string{{"selector", "parity = '0'"}, {"selector", "parity = '1'"}}
 	return []*flow{
@@ -112,6 +115,8 @@ func permanentFlows() []*flow {
 		// All subscriptions to this topic consume, so natstomp keeps deleting its messages.
 		newFlow(flow{name: "news", interval: slowInterval},
 			newOutput("prompt", "/topic/news", 2), newLaggingOutput("lagging", "/topic/news")),
+		// An unacked message postpones that deletion. Here it runs in nearly every round, also next to a backlog.
+		newFlow(flow{name: "swept", interval: slowInterval}, swept),
 		newFlow(flow{name: "store"}, newOutput("audit", "/topic-store/audit", 1)),
 		newFlow(flow{name: "virtual", destinations: []string{"/topic/VirtualTopic.orders"}, hasGroups: true, interval: slowInterval},
 			selectors, newLaggingOutput("billing", "/queue/Consumer.billing.VirtualTopic.orders")),
@@ -164,7 +169,7 @@ func (f *flow) frames(number int) (frames []stompclient.Frame) {
 	}
 	for _, destination := range f.destinations {
 		for part := range f.partCount() {
-			frames = append(frames, rig.Send(destination, fmt.Sprintf("%s %d %s", id, part, strings.Repeat("x", f.padding)), headers...))
+			frames = append(frames, rig.Send(destination, f.body(id, strconv.Itoa(part)), headers...))
 		}
 	}
 	if f.isTransaction {
@@ -176,6 +181,10 @@ func (f *flow) frames(number int) (frames []stompclient.Frame) {
 		last.Headers = append(last.Headers, stompclient.Header{Name: "x-dedup-id", Value: id})
 	}
 	return frames
+}
+
+func (f *flow) body(id, part string) string {
+	return id + " " + part + " " + strings.Repeat("x", f.padding)
 }
 
 func (f *flow) messageID(number int) string { return f.name + "#" + strconv.Itoa(number) }

@@ -57,7 +57,10 @@ func (d *delivery) String() string {
 }
 
 // commit is the transaction of a forwarder. It ends with its RECEIPT or with its connection.
-type commit struct{ endedAt time.Time }
+type commit struct {
+	endedAt    time.Time
+	hasReceipt bool
+}
 
 // purge is an attempt to purge a queue.
 type purge struct {
@@ -97,7 +100,9 @@ func (h *history) recordPurge(o *output, p purge) {
 
 func (h *history) recordResponse(d *delivery) { h.update(func() { d.respondedAt = time.Now() }) }
 
-func (h *history) recordCommitEnd(c *commit) { h.update(func() { c.endedAt = time.Now() }) }
+func (h *history) recordCommitEnd(c *commit, hasReceipt bool) {
+	h.update(func() { *c = commit{time.Now(), hasReceipt} })
+}
 
 func (h *history) recordCommit() (name string, c *commit) {
 	h.update(func() {
@@ -132,7 +137,7 @@ func (h *history) recordDelivery(o *output, node int, f stompclient.Frame) *deli
 		isRedelivered: f.Get("redelivered") == "true", receivedAt: time.Now(),
 	}
 	h.update(func() {
-		if m := h.messages[id]; m != nil {
+		if m := h.messages[id]; m != nil && string(f.Body) == m.flow.body(id, part) {
 			m.deliveries = append(m.deliveries, d)
 		} else {
 			h.unexpected = append(h.unexpected, o.name+": "+f.String())
@@ -263,6 +268,9 @@ func (h *history) judge(m *message, o *output, deliveries []*delivery) string {
 	})
 	// Recovery may store a flagged copy of a message if the transaction was interrupted and the message was consumed.
 	mayBeRecovered := len(o.consumers) > 0 && (m.flow.forwarder != nil || m.receiptedAt.IsZero() || m.sendCount > 1)
+	if len(deliveries) > 0 && deliveries[0].commit != "" {
+		mayBeRecovered = !h.commits[deliveries[0].commit].hasReceipt
+	}
 	switch {
 	case len(commits) > 1:
 		if !h.areSimultaneous(commits) {

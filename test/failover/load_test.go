@@ -265,7 +265,7 @@ type heldMessage struct {
 func (c *consumer) consume() {
 	defer func() {
 		for _, open := range c.openCommits {
-			c.recordCommitEnd(open)
+			c.recordCommitEnd(open, false)
 		}
 	}()
 	frames, ticker := c.client.readFrames(), time.NewTicker(100*time.Millisecond)
@@ -278,7 +278,7 @@ func (c *consumer) consume() {
 			case !ok:
 				return
 			case f.Command == "RECEIPT":
-				c.recordCommitEnd(c.openCommits[f.Get("receipt-id")])
+				c.recordCommitEnd(c.openCommits[f.Get("receipt-id")], true)
 				delete(c.openCommits, f.Get("receipt-id"))
 			default:
 				c.receive(f)
@@ -299,7 +299,7 @@ func (c *consumer) receive(f stompclient.Frame) {
 	m := heldMessage{frame: f, delivery: c.recordDelivery(c.output, c.client.node, f)}
 	// A forwarder often holds a redelivered message, because its previous consumer may still commit it.
 	isContested := c.output.response == forward && m.delivery.isRedelivered && rand.IntN(2) == 0
-	if len(c.output.consumers) > 0 && (isContested || rand.IntN(holdOneIn) == 0) && !c.isFinishing.Load() {
+	if len(c.output.consumers) > 0 && !c.output.isPrompt && (isContested || rand.IntN(holdOneIn) == 0) && !c.isFinishing.Load() {
 		m.dueAt = time.Now().Add(rand.N(maxHoldTime))
 	}
 	c.held = append(c.held, m)

@@ -95,8 +95,14 @@ func checkBacklogCount(js jetstream.JetStream, maxCount int) error {
 	var left []string
 	err := forEachStream(js, func(stream jetstream.Stream, consumers []*jetstream.ConsumerInfo) error {
 		if info := stream.CachedInfo(); len(consumers) == 0 && info.State.Msgs > 0 && !isInternal(info.Config.Name) {
-			messages, _ := readBacklog(js.Conn(), wholeStream(info.Config.Name))
-			left = append(left, fmt.Sprintf("%s has %d messages: %v", info.Config.Name, info.State.Msgs, messages[:min(len(messages), 30)]))
+			messages, err := readBacklog(js.Conn(), wholeStream(info.Config.Name))
+			if err != nil {
+				return err
+			}
+			// A killed node leaves the markers of its transactions, which have no body, until they expire.
+			if messages = slices.DeleteFunc(messages, func(m string) bool { return strings.HasSuffix(m, ":") }); len(messages) > 0 {
+				left = append(left, fmt.Sprintf("%s has %d messages: %v", info.Config.Name, len(messages), messages[:min(len(messages), 30)]))
+			}
 		}
 		for _, c := range consumers {
 			if c.NumPending > 0 || c.NumAckPending > 0 {

@@ -136,7 +136,8 @@ func (s *scenario) chooseFaults() (chosen []fault) {
 // runFault returns as soon as all nodes are ready and messages are confirmed, so the next fault can find a node that is
 // still catching up.
 func (s *scenario) runFault(f fault) {
-	if len(s.lateQueues) > 0 {
+	// A purge hides the loss of earlier messages, so every second queue keeps those that it got during its fault.
+	if len(s.lateQueues)%2 == 1 {
 		s.purge(s.lateQueues[len(s.lateQueues)-1])
 	}
 	if s.random.IntN(4) == 0 {

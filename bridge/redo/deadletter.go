@@ -182,6 +182,9 @@ func (l *Log) moveDeadLetterBatch(batch []DeadLetter) {
 			tx.Sends = append(tx.Sends, send)
 		case errors.Is(err, jetstream.ErrMsgNotFound):
 			l.cfg.Logger.Info("message was not dead-lettered because it expired or was deleted", "channel", deadLetter.SourceRoute.Channel, "sequence", deadLetter.Sequence)
+			// In the transaction, this ack could count as a second one and make the whole batch fail.
+			l.cfg.Bridge.Streams.AckWithConfirmation([]stream.Delivery{deadLetter.Delivery}, deadLetter.Done)
+			continue
 		default:
 			l.finishMove(deadLetter, fmt.Errorf("preparing a dead letter: %w", err))
 			continue

@@ -1,6 +1,7 @@
 package bridge
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -93,11 +94,12 @@ func (t *storedTopics) enableTrimming(ctx context.Context) error {
 }
 
 // watchDeletedDurables polls the DURABLE_TOPICS stream until the bridge stops. If a native client may have deleted a
-// durable subscription, it stops storing the topics that are no longer needed.
+// durable subscription, it stops storing the topics that are no longer needed. It also notices the topics that another
+// node has added, because the announcement can be lost.
 func (t *storedTopics) watchDeletedDurables() {
 	for range stream.Ticks(t.b.Streams.Lifetime(), t.b.cfg.DurableCheckInterval) {
 		previousInfo := t.lastDurableStreamInfo.Load()
-		if previousInfo == nil {
+		if previousInfo == nil && !t.b.cfg.Broker.IsShared() {
 			continue // The stream does not exist yet.
 		}
 		ctx, cancel := t.b.Streams.WithTimeout(stream.APITimeout)
@@ -105,11 +107,19 @@ func (t *storedTopics) watchDeletedDurables() {
 		// such errors themselves.
 		if info, err := t.b.Streams.StreamInfo(ctx, t.durableTopicsStream.name); err == nil {
 			t.lastDurableStreamInfo.Store(info)
-			wasConsumerDeleted := info.State.Consumers < previousInfo.State.Consumers || info.State.Consumers == 0 && len(info.Config.Subjects) > 1
+			if slices.ContainsFunc(info.Config.Subjects, t.isMissingFromIndex) {
+				t.refreshSubjectIndex()
+			}
+			wasConsumerDeleted := info.State.Consumers < cmp.Or(previousInfo, info).State.Consumers || info.State.Consumers == 0 && len(info.Config.Subjects) > 1
 			if wasConsumerDeleted && info.Config.Metadata[createdByNatstompMetadataKey] != "" {
 				t.schedulePruneSubjects()
 			}
 		}
 		cancel()
 	}
+}
+
+// isMissingFromIndex reports whether a SEND to a subject of the DURABLE_TOPICS stream would not wait for its PubAck.
+func (t *storedTopics) isMissingFromIndex(subject string) bool {
+	return subject != t.durableTopicsStream.permanentSubject && t.subjectIndex.Load().findStream(subject) == nil
 }

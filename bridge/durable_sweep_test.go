@@ -275,3 +275,25 @@ func TestInterestRetentionIsReplaced(t *testing.T) {
 		t.Errorf("got %v and %d bytes, want limits retention and %d bytes", got.Retention, got.MaxBytes, old.MaxBytes)
 	}
 }
+
+// TestUnannouncedTopicIsStored adds a topic to the stream as a node does that crashes before it tells the others. They
+// must not keep confirming SENDs to that topic without waiting for the stream.
+func TestUnannouncedTopicIsStored(t *testing.T) {
+	t.Parallel()
+	node := newNodeOnServer(t, startNATS(t), sweepOften)
+	node.leaveDurable("n", "/topic/a")
+	st, err := node.js.Stream(t.Context(), "DURABLE_TOPICS")
+	if err != nil {
+		t.Fatal(err)
+	}
+	cfg := st.CachedInfo().Config
+	// The node's own announcement may still be on its way, and reveal the first change.
+	for _, destination := range []string{"/topic/b", "/topic/c"} {
+		route := node.route(destination, router.Send)
+		cfg.Subjects = append(cfg.Subjects, route.Subject)
+		if _, err := node.js.UpdateStream(t.Context(), cfg); err != nil {
+			t.Fatal(err)
+		}
+		poll.True(t, "a SEND would get its RECEIPT without being stored", func() bool { return node.IsStored(route) })
+	}
+}

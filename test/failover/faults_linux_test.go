@@ -44,6 +44,9 @@ var faults = []fault{
 	{name: "moved-leaders", row: "A queue gets another leader.", run: (*scenario).movedLeaders, needsCluster: true},
 	{name: "empty-store", row: "A node loses its disk.", run: (*scenario).emptyStore, needsCluster: true},
 	{name: "damaged-store", row: "A file of a node is damaged.", run: (*scenario).damagedStore, needsCluster: true},
+	{name: "broken-link", row: "Only the link between two nodes is broken.", run: (*scenario).brokenLink, needsCluster: true},
+	{name: "flapping-links", run: (*scenario).flappingLinks, needsCluster: true},
+	{name: "kill-while-leaders-move", run: (*scenario).killWhileLeadersMove, needsCluster: true},
 	{name: "power-cut-all", row: "All nodes crash or lose power.", run: (*scenario).powerCutAll, needsCluster: true, needsDisks: true},
 	{name: "power-cut-between-partitions", row: "A node loses power.", run: (*scenario).powerCutBetweenPartitions, needsCluster: true, needsDisks: true},
 }
@@ -160,6 +163,49 @@ func (s *scenario) movedLeaders(node int) {
 		})
 		s.sleep(0, 2*time.Second)
 	}
+}
+
+// brokenLink separates two nodes that can both still reach the third. Like flappingLinks, it creates no subscription,
+// because a node that misses the news of a stored topic can lose its messages; see the high-availability guide.
+func (s *scenario) brokenLink(node int) {
+	changeLink := func(change func(*faultproxy.Proxy)) {
+		for _, proxy := range s.proxies[node] {
+			if slices.Contains(s.proxies[s.after(node, 1)], proxy) {
+				change(proxy)
+			}
+		}
+	}
+	changeLink((*faultproxy.Proxy).Disconnect)
+	s.sleep(8*time.Second, 16*time.Second)
+	changeLink((*faultproxy.Proxy).Restore)
+}
+
+// flappingLinks cuts off one node after another, for about as long as an election takes.
+func (s *scenario) flappingLinks(int) {
+	changes := []func(*faultproxy.Proxy){(*faultproxy.Proxy).Pause, (*faultproxy.Proxy).Disconnect}
+	for range 6 {
+		node := s.random.IntN(len(s.nodes))
+		s.changeLinks(node, changes[s.random.IntN(len(changes))])
+		s.sleep(0, 3*time.Second)
+		s.changeLinks(node, (*faultproxy.Proxy).Restore)
+		s.sleep(0, 2*time.Second)
+	}
+}
+
+// killWhileLeadersMove kills the node to which the leaders are moving.
+func (s *scenario) killWhileLeadersMove(node int) {
+	s.createDuringFault()
+	done := make(chan struct{})
+	go func() {
+		defer close(done)
+		_ = s.withJetStream(node, func(js jetstream.JetStream) error {
+			return moveLeaders(js, func() string { return s.nodeName(node) })
+		})
+	}()
+	s.sleep(20*time.Millisecond, 300*time.Millisecond)
+	s.nodes[node].Kill()
+	<-done
+	s.restart(s.t, node)
 }
 
 // emptyStore replaces a node. The guide asks for a healthy cluster before and after that.

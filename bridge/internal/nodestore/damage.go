@@ -166,8 +166,8 @@ func (c *checker) read(path string) ([]byte, error) {
 
 // checkStore checks the directory of a stream or of a Raft group.
 func (c *checker) checkStore(ctx context.Context, storeDir string) error {
-	// The server syncs only its own writes. A power cut could keep those and drop the ones of a killed server before it,
-	// which leaves a gap that no replica fills.
+	// The server syncs only its own writes. A power cut could keep those and drop the ones of a killed server before
+	// it, which leaves a gap that no replica fills.
 	for _, number := range blockNumbers(storeDir) {
 		if err := syncIfRecent(blockPath(storeDir, number)); err != nil {
 			return err

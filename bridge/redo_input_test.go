@@ -157,6 +157,32 @@ func TestMessageRejectedTwiceIsDeadLetteredOnce(t *testing.T) {
 	}
 }
 
+// TestLateDeadLetterIsFlagged lets a dead letter wait behind another one until it may have been redelivered.
+func TestLateDeadLetterIsFlagged(t *testing.T) {
+	tier.Long(t)
+	t.Parallel()
+	node, c := newTestNode(t, nil), newFakeConsumer(2)
+	node.mustSend("/queue/in", "prompt", "late")
+	defer node.ackAllAndStop(node.subscribe("/queue/in", c), c)
+	c.expectBodies(t, "prompt", "late")
+	log, unacked, route := node.newRedoLog(&logBuffer{}), c.takeUnacked(), node.route("/queue/in", router.Subscribe)
+	done := make(chan error, 1)
+	log.MoveToDLQ(redo.DeadLetter{Delivery: unacked[0], SourceRoute: route, Done: func(error) {
+		log.MoveToDLQ(redo.DeadLetter{Delivery: unacked[1], SourceRoute: route, Done: func(err error) { done <- err }})
+		time.Sleep(broker.DefaultAckWait/2 + time.Second)
+	}})
+	if err := <-done; err != nil {
+		t.Fatal(err)
+	}
+	reader := newFakeConsumer(2)
+	defer node.ackAllAndStop(node.subscribe("/queue/dlq/in", reader), reader)
+	for range 2 {
+		if headers, body := reader.nextMessage(t); strings.Contains(headers, "redelivered:true") != (body == "late") {
+			t.Errorf("the message %q has the headers %q", body, headers)
+		}
+	}
+}
+
 // TestRedeliveredInputWithoutRecordIsAccepted checks that a transaction can ack a redelivered message while there are
 // redo records that ack other messages.
 func TestRedeliveredInputWithoutRecordIsAccepted(t *testing.T) {

@@ -256,6 +256,10 @@ func (l *Log) prepareDeadLetter(ctx context.Context, deadLetter DeadLetter, stre
 		}
 	}
 	send.Route, send.StoredHeaders, send.Body = dlq, message.DeadLetterHeaders(m.Header, deadLetter.Reason.String(), origin), m.Data
+	if time.Since(deadLetter.queuedAt) > l.cfg.Broker.AckWait()/2 {
+		// The message may have been redelivered, and another node may be moving it at the same instant.
+		send.StoredHeaders[message.PossibleDuplicateHeader] = []string{"true"}
+	}
 	send.Options.Owner = cmp.Or(l.cfg.Bridge.QueueOwner(deadLetter.SourceRoute), deadLetter.Owner)
 	if err := l.cfg.Bridge.EnsureQueue(send.Route, send.Options.Owner); err != nil {
 		return send, err

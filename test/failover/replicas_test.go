@@ -99,8 +99,7 @@ func checkBacklogCount(js jetstream.JetStream, maxCount int) error {
 			if err != nil {
 				return err
 			}
-			// A killed node leaves the markers of its transactions, which have no body, until they expire.
-			if messages = slices.DeleteFunc(messages, func(m string) bool { return strings.HasSuffix(m, ":") }); len(messages) > 0 {
+			if len(messages) > 0 {
 				left = append(left, fmt.Sprintf("%s has %d messages: %v", info.Config.Name, len(messages), messages[:min(len(messages), 30)]))
 			}
 		}
@@ -175,8 +174,11 @@ func readBacklog(conn *nats.Conn, consumer *jetstream.ConsumerInfo) (messages []
 		case err != nil:
 			return nil, err
 		case response.Error == nil:
-			id, _ := messageID(response.Message.Data)
-			messages, next.Seq = append(messages, fmt.Sprint(response.Message.Sequence, ":", id)), response.Message.Sequence+1
+			// The marker of a transaction has no body. It is deleted at any time, or stays if its node was killed.
+			if id, _ := messageID(response.Message.Data); id != "" {
+				messages = append(messages, fmt.Sprint(response.Message.Sequence, ":", id))
+			}
+			next.Seq = response.Message.Sequence + 1
 		case server.IsNatsErr(response.Error, server.JSNoMessageFoundErr):
 			return messages, nil
 		default:

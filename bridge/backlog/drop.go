@@ -194,7 +194,7 @@ func (r *round) addSample(s *sizeSample) error {
 		s.lastSeq = r.lastSeq
 		return nil
 	}
-	seq := s.seq + rand.N(s.lastSeq-s.seq)
+	seq := s.seq + rand.N(s.lastSeq-s.seq) //nolint:gosec // A sample is not a secret.
 	p, err := r.probe(position{s.filter, seq})
 	if _, isKnown := s.sizesBySeq[p.firstSeq]; isKnown || p.count == 0 {
 		s.lastSeq = seq

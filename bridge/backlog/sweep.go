@@ -92,7 +92,7 @@ func (t *Trimmer) startRound(ctx context.Context, isFull bool) (*round, error) {
 		jetstream.StreamInfo
 	}
 	pageCount := max(s.CachedInfo().State.NumSubjects+subjectsPerPage-1, subjectsPerPage) / subjectsPerPage
-	request := map[string]any{"subjects_filter": ">", "offset": rand.N(pageCount) * subjectsPerPage}
+	request := map[string]any{"subjects_filter": ">", "offset": rand.N(pageCount) * subjectsPerPage} //nolint:gosec // The page is not a secret.
 	infoCtx, cancel := context.WithTimeout(ctx, stream.APITimeout)
 	defer cancel()
 	if err := t.cfg.Broker.CallAPI(infoCtx, "STREAM.INFO."+t.cfg.Stream, request, &info); err != nil {

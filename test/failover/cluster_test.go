@@ -18,25 +18,16 @@ import (
 	"github.com/natstomp/natstomp/test/testserver"
 )
 
-// cluster is three natstomp processes whose addresses do not change when they restart.
+// cluster is one or three natstomp processes whose addresses do not change when they restart.
 type cluster struct {
 	nodes []*testserver.Server
 	args  [][]string // the arguments of each node's serve command
-	// proxies has, for each node, the proxies through which it exchanges data with other nodes. It is only set by
-	// newPartitionableCluster.
+	// proxies has, for each node, the proxies through which it exchanges data with other nodes.
 	proxies [][]*faultproxy.Proxy
 }
 
-// startCluster runs the commands of the high-availability guide with the extra arguments, and waits until all nodes are
-// ready.
-func startCluster(t *testing.T, extraArgs ...string) *cluster {
-	t.Helper()
-	c := &cluster{args: commandsFromGuide(t)}
-	c.start(t, extraArgs)
-	return c
-}
-
-// newPartitionableCluster prepares the commands for nodes that reach each other only through proxies.
+// newPartitionableCluster prepares the commands of the high-availability guide, for nodes that reach each other only
+// through proxies.
 func newPartitionableCluster(t *testing.T) *cluster {
 	t.Helper()
 	c := &cluster{args: commandsFromGuide(t), proxies: make([][]*faultproxy.Proxy, 3)}
@@ -54,14 +45,6 @@ func newPartitionableCluster(t *testing.T) *cluster {
 		c.args[from] = append(c.args[from], "--cluster-advertise", unusedAddress)
 	}
 	return c
-}
-
-func (c *cluster) start(t *testing.T, extraArgs []string) {
-	t.Helper()
-	for _, args := range c.args {
-		c.nodes = append(c.nodes, testserver.StartWithoutWaiting(t, slices.Concat(args, extraArgs)...))
-	}
-	testserver.WaitUntilReady(t, c.nodes...)
 }
 
 // readGuide returns the text of the high-availability guide.

@@ -34,7 +34,7 @@ func (b *Bridge) StoreOnce(id string, sends []Send, done func(isDuplicate bool, 
 		msgs[i] = sends[i].natsMessage(q.subject, time.Now())
 	}
 	q.stream.PublishWindow.Acquire(len(msgs)+1, 0)
-	q.stream.PublishOnce([]string{id}, time.Minute, 0, func(err error) { done(errors.Is(err, stream.ErrDuplicate), err) }, msgs...)
+	q.stream.PublishOnce(time.Now(), []string{id}, time.Minute, 0, func(err error) { done(errors.Is(err, stream.ErrDuplicate), err) }, msgs...)
 }
 
 // PublishTopic publishes to a topic with a new Sender.

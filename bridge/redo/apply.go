@@ -61,7 +61,7 @@ func (l *Log) apply(rec *redoRecord, rs reservations, writtenAt time.Time) error
 			continue
 		}
 		if rs[i].isPublished = true; !isFast {
-			batch.Stream.PublishOnce([]string{rec.id}, dedupMarkerTTL, batch.Bytes, done, batch.Messages...)
+			batch.Stream.PublishOnce(time.Now(), []string{rec.id}, dedupMarkerTTL, batch.Bytes, done, batch.Messages...)
 			continue
 		}
 		// If the batch is incomplete, its messages may be delivered only after finishAttempt has noted their number.

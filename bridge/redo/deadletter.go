@@ -166,8 +166,7 @@ func (l *Log) moveDeadLetterBatch(batch []DeadLetter) {
 		}
 		return
 	}
-	// A queued dead letter gets no progress reports, so JetStream may have redelivered it meanwhile.
-	tx := Transaction{Owner: batch[0].Owner, OldestDeliveryAt: time.Now(), IsAckOverdue: time.Since(batch[0].queuedAt) > l.cfg.Broker.AckWait()/4}
+	tx := Transaction{Owner: batch[0].Owner, OldestDeliveryAt: time.Now()}
 	var preparedDeadLetters []DeadLetter
 	ctx, cancel := l.cfg.Bridge.Streams.WithTimeout(l.cfg.ApplyTimeout)
 	streams := make(streamCache)
@@ -194,6 +193,15 @@ func (l *Log) moveDeadLetterBatch(batch []DeadLetter) {
 	cancel()
 	if len(preparedDeadLetters) == 0 {
 		return
+	}
+	// A queued dead letter gets no progress reports, so JetStream may have redelivered it meanwhile. With shared NATS,
+	// the earlier reports may have been lost too.
+	waitTime := time.Since(batch[0].queuedAt)
+	tx.IsAckOverdue = l.cfg.Broker.IsShared() || waitTime > l.cfg.Broker.AckWait()/4
+	if waitTime > l.cfg.Broker.AckWait()/2 { // Another node may be moving the messages at the same instant.
+		for _, send := range tx.Sends {
+			send.StoredHeaders[message.PossibleDuplicateHeader] = []string{"true"}
+		}
 	}
 	err := l.Commit(tx)
 	if err != nil && len(preparedDeadLetters) > 1 && !errors.Is(err, ErrCommitInDoubt) {
@@ -256,10 +264,6 @@ func (l *Log) prepareDeadLetter(ctx context.Context, deadLetter DeadLetter, stre
 		}
 	}
 	send.Route, send.StoredHeaders, send.Body = dlq, message.DeadLetterHeaders(m.Header, deadLetter.Reason.String(), origin), m.Data
-	if time.Since(deadLetter.queuedAt) > l.cfg.Broker.AckWait()/2 {
-		// The message may have been redelivered, and another node may be moving it at the same instant.
-		send.StoredHeaders[message.PossibleDuplicateHeader] = []string{"true"}
-	}
 	send.Options.Owner = cmp.Or(l.cfg.Bridge.QueueOwner(deadLetter.SourceRoute), deadLetter.Owner)
 	if err := l.cfg.Bridge.EnsureQueue(send.Route, send.Options.Owner); err != nil {
 		return send, err

@@ -36,6 +36,20 @@ func newAckedMessageKey(info message.DeliveryInfo) ackedMessageKey {
 	return ackedMessageKey{info.Stream, info.Consumer, info.Sequence, info.StoredAt.UnixNano()}
 }
 
+// checkAcks calls checkNotAlreadyAcked, and returns until when its result can be trusted. The acked messages get no
+// progress reports during Commit, so they become overdue if it takes long.
+func (l *Log) checkAcks(rec *redoRecord) (validUntil time.Time, err error) {
+	validity := l.cfg.Broker.AckWait() / 2
+	if validUntil = rec.createdAt.Add(validity); !rec.IsAckOverdue {
+		if err := l.checkNotAlreadyAcked(rec.Transaction); err != nil || time.Now().Before(validUntil) {
+			return validUntil, err
+		}
+		rec.IsAckOverdue = true
+	}
+	err = l.checkNotAlreadyAcked(rec.Transaction)
+	return time.Now().Add(validity), err
+}
+
 // checkNotAlreadyAcked returns ErrAlreadyAcked if a message that tx acks has already been consumed elsewhere. The check
 // needs requests to NATS, so it covers only the messages that JetStream may have delivered twice:
 //   - All messages, if a progress report was late or lost. JetStream may have redelivered them to another client.

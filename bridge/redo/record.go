@@ -68,8 +68,11 @@ type storedSend struct {
 }
 
 // writeRecord stores the redo record. The transaction is committed once the PubAck has arrived.
-func (l *Log) writeRecord(rec *redoRecord) error {
-	msgs, size, err := l.encodeRecord(rec)
+//
+// With shared NATS, a record is sent again until it is confirmed. Another node can consume the acked messages while
+// this node is cut off, so checkAcks is repeated before the record is sent after acksValidUntil.
+func (l *Log) writeRecord(rec *redoRecord, acksValidUntil time.Time) error {
+	chunks, size, err := l.encodeRecord(rec)
 	if err != nil {
 		return err
 	}
@@ -78,16 +81,35 @@ func (l *Log) writeRecord(rec *redoRecord) error {
 			return err
 		}
 	}
-	done := make(chan error, 1)
-	if len(rec.DedupIDs) == 0 {
-		l.recordStream.PublishWindow.Acquire(len(msgs), size)
-		l.recordStream.Publish(time.Now(), size, func(err error) { done <- err }, msgs...)
-		return <-done
+	deadline := time.Now().Add(l.cfg.Bridge.Streams.PublishTimeout())
+	for l.cfg.Broker.IsShared() && len(rec.Acks) > 0 && acksValidUntil.Before(deadline) {
+		if err := l.publishRecord(rec, chunks, size, acksValidUntil); !errors.Is(err, stream.ErrTimeout) {
+			return err
+		}
+		if acksValidUntil, err = l.checkAcks(rec); err != nil {
+			// The outcome is unknown. If the record was stored, ErrAlreadyAcked can be the result of its own recovery.
+			return stream.ErrTimeout
+		}
 	}
-	l.recordStream.PublishWindow.Acquire(len(msgs)+len(rec.DedupIDs), size)
-	l.recordStream.PublishOnce(rec.DedupIDs, rec.DedupIDRetention, size, func(err error) { done <- err }, msgs...)
-	if err = <-done; !errors.Is(err, stream.ErrDuplicate) {
+	return l.publishRecord(rec, chunks, size, deadline)
+}
+
+// publishRecord sends the chunks of a record until JetStream confirms them or the deadline passes. It may be called
+// again with the same chunks.
+func (l *Log) publishRecord(rec *redoRecord, chunks []*nats.Msg, size int, deadline time.Time) error {
+	timeoutStart, done := deadline.Add(-l.cfg.Bridge.Streams.PublishTimeout()), make(chan error, 1)
+	l.recordStream.PublishWindow.Acquire(len(chunks)+len(rec.DedupIDs), size)
+	if len(rec.DedupIDs) == 0 {
+		l.recordStream.Publish(timeoutStart, size, func(err error) { done <- err }, chunks...)
+	} else {
+		l.recordStream.PublishOnce(timeoutStart, rec.DedupIDs, rec.DedupIDRetention, size, func(err error) { done <- err }, chunks...)
+	}
+	err := <-done
+	switch {
+	case !errors.Is(err, stream.ErrDuplicate):
 		return err
+	case len(rec.DedupIDs) == 0:
+		return nil // An earlier call has stored the record.
 	}
 	isStored, readErr := l.hasMessageOnSubject(recordSubjectPrefix + rec.id + ".0")
 	if readErr == nil && isStored {

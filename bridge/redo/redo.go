@@ -232,14 +232,15 @@ func (l *Log) Commit(tx Transaction) error {
 // decide commits a transaction by writing its record, and returns when that write began. The record is then marked as
 // in progress.
 func (l *Log) decide(rec *redoRecord) (writtenAt time.Time, err error) {
-	if err := l.checkNotAlreadyAcked(rec.Transaction); err != nil {
+	acksValidUntil, err := l.checkAcks(rec)
+	if err != nil {
 		return writtenAt, err
 	}
 	if err := l.assignRecordID(rec); err != nil {
 		return writtenAt, err
 	}
 	writtenAt = time.Now()
-	if err = l.writeRecord(rec); err != nil {
+	if err = l.writeRecord(rec, acksValidUntil); err != nil {
 		l.unmarkRecordsInProgress(rec.id)
 		if stream.IsUnavailable(err) || errors.Is(err, stream.ErrStopped) || errors.Is(err, broker.ErrStoreUnavailable) {
 			err = fmt.Errorf("%w: %w", ErrCommitInDoubt, err)

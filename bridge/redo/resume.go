@@ -134,7 +134,7 @@ func (l *Log) storeRest(rec *redoRecord, p *part, mayBeConsumed bool) error {
 		return window.ErrDeleted
 	}
 	done := make(chan error, 1)
-	batch.Stream.PublishOnce([]string{rec.id}, dedupMarkerTTL, batch.Bytes, func(err error) { done <- err }, batch.Messages...)
+	batch.Stream.PublishOnce(time.Now(), []string{rec.id}, dedupMarkerTTL, batch.Bytes, func(err error) { done <- err }, batch.Messages...)
 	return <-done
 }
 

@@ -182,6 +182,9 @@ func (c *Client) StartGoroutine(f func()) bool {
 	return true
 }
 
+// PublishTimeout returns Config.PublishTimeout.
+func (c *Client) PublishTimeout() time.Duration { return c.cfg.PublishTimeout }
+
 // Lifetime returns a context that is canceled by AbortPendingOperations or Stop.
 func (c *Client) Lifetime() context.Context { return c.lifetimeCtx }
 

@@ -113,8 +113,8 @@ func (st *Stream) Publish(timeoutStart time.Time, reservedBytes int, done func(e
 // the same ID, and done receives ErrDuplicate. Markers expire after dedupMarkerTTL, rounded down to whole seconds.
 //
 // dedupIDs must be distinct and not empty, and the caller must have acquired space in st.PublishWindow for the markers
-// too. The publish timeout starts now.
-func (st *Stream) PublishOnce(dedupIDs []string, dedupMarkerTTL time.Duration, reservedBytes int, done func(error), msgs ...*nats.Msg) {
+// too.
+func (st *Stream) PublishOnce(timeoutStart time.Time, dedupIDs []string, dedupMarkerTTL time.Duration, reservedBytes int, done func(error), msgs ...*nats.Msg) {
 	onResult := func(err error) {
 		if HasErrorCode(err, CodeWrongLastSequence) {
 			err = ErrDuplicate
@@ -128,7 +128,7 @@ func (st *Stream) PublishOnce(dedupIDs []string, dedupMarkerTTL time.Duration, r
 			Header:  nats.Header{jetstream.ExpectedLastSubjSeqHeader: {"0"}, jetstream.MsgTTLHeader: {strconv.Itoa(int(dedupMarkerTTL / time.Second))}},
 		})
 	}
-	deadline := time.Now().Add(st.client.cfg.PublishTimeout)
+	deadline := timeoutStart.Add(st.client.cfg.PublishTimeout)
 	(&publishBatch{RetryState: resend.RetryState{Deadline: deadline}, stream: st, msgs: msgs, reservedBytes: reservedBytes, hasDedupMarker: true, done: onResult}).submit()
 }
 

@@ -7,13 +7,14 @@ import (
 	"slices"
 )
 
-// A block file is a series of records. Each starts with its length (4 bytes) and a sequence (8 bytes), which are
-// little-endian and have flags in their high bits.
+// A block file is a series of records. Each has a length (4 bytes), a sequence (8), a timestamp (8), the length of the
+// subject (2), the subject, the length of the headers (4, only if it has headers), the message, and a checksum (8).
+// Numbers are little-endian.
 const (
-	recordHeaderBytes = 22
-	hasHeadersFlag    = 1 << 31 // in the length
-	erasedFlag        = 1 << 63 // in the sequence; the record is a placeholder for a message
-	tombstoneFlag     = 1 << 62 // in the sequence; the record notes the deletion of an earlier message
+	RecordHeaderBytes = 22
+	HasHeadersFlag    = 1 << 31 // in the length
+	ErasedFlag        = 1 << 63 // in the sequence; the record is a placeholder for a message
+	TombstoneFlag     = 1 << 62 // in the sequence; the record notes the deletion of an earlier message
 )
 
 // FindGaps finds the places where a power cut may have lost messages although later ones survived. For each affected
@@ -63,12 +64,12 @@ func findGapsInBlocks(path string) (seqs []uint64) {
 
 // sequenceRange returns the sequences of the first and the last complete message in a block, or zeros if it has none.
 func sequenceRange(block []byte) (firstSeq, lastSeq uint64) {
-	for len(block) >= recordHeaderBytes {
-		length := int(binary.LittleEndian.Uint32(block) &^ hasHeadersFlag)
-		if length < recordHeaderBytes || length > len(block) {
+	for len(block) >= RecordHeaderBytes {
+		length := int(binary.LittleEndian.Uint32(block) &^ HasHeadersFlag)
+		if length < RecordHeaderBytes || length > len(block) {
 			break
 		}
-		if seq := binary.LittleEndian.Uint64(block[4:]) &^ erasedFlag; seq != 0 && seq&tombstoneFlag == 0 {
+		if seq := binary.LittleEndian.Uint64(block[4:]) &^ ErasedFlag; seq != 0 && seq&TombstoneFlag == 0 {
 			if lastSeq = seq; firstSeq == 0 {
 				firstSeq = seq
 			}

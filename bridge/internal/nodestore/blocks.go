@@ -11,18 +11,13 @@ import (
 	"time"
 
 	"github.com/minio/highwayhash"
+
+	"github.com/natstomp/natstomp/bridge/internal/fsync"
 )
 
-// A block file is a series of records. Each has a length (4 bytes), a sequence (8), a timestamp (8), the length of the
-// subject (2), the subject, the length of the headers (4, only if it has headers), the message, and a checksum (8).
-// Numbers are little-endian.
 const (
-	recordHeaderBytes = 22
-	checksumBytes     = 8
-	hasHeadersFlag    = 1 << 31 // in the length
-	erasedFlag        = 1 << 63 // in the sequence; the record is a placeholder for a message
-	tombstoneFlag     = 1 << 62 // in the sequence; the record notes the deletion of an earlier message
-
+	// checksumBytes is the size of the checksum that ends each record; see fsync.RecordHeaderBytes for the layout.
+	checksumBytes = 8
 	// compressedPrefix starts a block that is compressed as a whole.
 	compressedPrefix = "cmp\x01"
 	// sectorBytes is the smallest unit that a disk writes.
@@ -53,8 +48,8 @@ func newBlockChecksum(storeDir string, number int) hash.Hash64 {
 
 // encodeTombstone returns a record that notes the deletion of a message.
 func encodeTombstone(seq uint64, timestamp time.Time, h hash.Hash64) []byte {
-	record := binary.LittleEndian.AppendUint32(nil, recordHeaderBytes+checksumBytes)
-	record = binary.LittleEndian.AppendUint64(record, seq|tombstoneFlag)
+	record := binary.LittleEndian.AppendUint32(nil, fsync.RecordHeaderBytes+checksumBytes)
+	record = binary.LittleEndian.AppendUint64(record, seq|fsync.TombstoneFlag)
 	record = binary.LittleEndian.AppendUint64(record, uint64(timestamp.UnixNano()))
 	h.Write(record[4:])
 	return h.Sum(append(record, 0, 0))
@@ -91,10 +86,10 @@ func blockParts(block []byte, h hash.Hash64) iter.Seq[blockPart] {
 
 // claimedLength returns the length field of the record at the start of data, or 0 if the record does not fit in data.
 func claimedLength(data []byte) int {
-	if len(data) < recordHeaderBytes+checksumBytes {
+	if len(data) < fsync.RecordHeaderBytes+checksumBytes {
 		return 0
 	}
-	if length := int(binary.LittleEndian.Uint32(data) &^ hasHeadersFlag); length <= len(data) {
+	if length := int(binary.LittleEndian.Uint32(data) &^ fsync.HasHeadersFlag); length <= len(data) {
 		return length
 	}
 	return 0
@@ -103,12 +98,12 @@ func claimedLength(data []byte) int {
 // validRecordLength returns the length of the record at the start of data, or 0 if the record is invalid.
 func validRecordLength(data []byte, h hash.Hash64) int {
 	end := claimedLength(data) - checksumBytes
-	if end < recordHeaderBytes {
+	if end < fsync.RecordHeaderBytes {
 		return 0
 	}
-	subjectEnd := recordHeaderBytes + int(binary.LittleEndian.Uint16(data[20:]))
+	subjectEnd := fsync.RecordHeaderBytes + int(binary.LittleEndian.Uint16(data[20:]))
 	messageStart := subjectEnd
-	if binary.LittleEndian.Uint32(data)&hasHeadersFlag != 0 {
+	if binary.LittleEndian.Uint32(data)&fsync.HasHeadersFlag != 0 {
 		messageStart += 4
 	}
 	// The checksum does not cover the length of the headers.
@@ -117,7 +112,7 @@ func validRecordLength(data []byte, h hash.Hash64) int {
 	}
 	h.Reset()
 	h.Write(data[4:20])
-	h.Write(data[recordHeaderBytes:subjectEnd])
+	h.Write(data[fsync.RecordHeaderBytes:subjectEnd])
 	h.Write(data[messageStart:end])
 	if h.Sum64() != binary.LittleEndian.Uint64(data[end:]) {
 		return 0

@@ -16,6 +16,8 @@ import (
 	"time"
 
 	"github.com/natstomp/natstomp/connector/config"
+
+	"github.com/natstomp/natstomp/bridge/internal/fsync"
 )
 
 // QueueMetadataKey is the key in a stream's metadata that holds the name of its queue.
@@ -241,7 +243,7 @@ func (c *checker) scanBlocks(ctx context.Context, storeDir string, index streamS
 				c.report(scan.tornPath, reasonIncomplete)
 				return scan, nil
 			default:
-				if seq := part.seq &^ (erasedFlag | tombstoneFlag); seq >= scan.lastSeq {
+				if seq := part.seq &^ (fsync.ErasedFlag | fsync.TombstoneFlag); seq >= scan.lastSeq {
 					scan.lastSeq, scan.lastSeqBlock = seq, number
 				}
 				if index.firstSeq <= part.seq && part.seq <= index.lastSeq {

@@ -16,6 +16,8 @@ import (
 
 	"github.com/natstomp/natstomp/connector/config"
 	"github.com/natstomp/natstomp/test/natstest"
+
+	"github.com/natstomp/natstomp/bridge/internal/fsync"
 )
 
 // smallBlocksMaxBytes is a size limit that gives a stream blocks of 32,000 bytes.
@@ -102,7 +104,7 @@ func TestHealthyStoreHasNoDamage(t *testing.T) {
 // recordOffset returns the offset of the record with the given index in a block.
 func recordOffset(block []byte, index int) (offset int) {
 	for range index {
-		offset += int(binary.LittleEndian.Uint32(block[offset:]) &^ hasHeadersFlag)
+		offset += int(binary.LittleEndian.Uint32(block[offset:]) &^ fsync.HasHeadersFlag)
 	}
 	return offset
 }

@@ -20,7 +20,7 @@ import (
 const maxPendingReceipts = 50
 
 var killCountFlag = flag.Int("kills", 0,
-	"number of kills per durability level in TestKill, and twice the number in TestRedoKill (0: 10 in the long tier, otherwise 3)")
+	"number of kills per durability level in TestKill (0: 10 in the long tier, otherwise 3)")
 
 // killCount returns the value of -kills, or the default for the current tier.
 func killCount() int { return cmp.Or(*killCountFlag, tier.Pick(0, 3, 10)) }

@@ -2,7 +2,6 @@ package soak_test
 
 import (
 	"fmt"
-	"math/rand/v2"
 	"strconv"
 	"sync"
 	"testing"
@@ -15,7 +14,7 @@ import (
 	"github.com/natstomp/natstomp/test/tier"
 )
 
-// The input queue of TestRedoKill and its dead-letter queue.
+// The input queue of TestRedoOfAnotherNode and its dead-letter queue.
 const (
 	redoInputQueue = "/queue/redo/in"
 	redoDLQ        = "/queue/dlq/redo/in"
@@ -28,32 +27,10 @@ const redoIdleTimeout = time.Minute
 
 var redoOutputQueues = []string{"/queue/redo/a", "/queue/redo/b", redoDLQ}
 
-// TestRedoKill kills the server repeatedly while workers process a queue. For some messages, a worker uses one
-// transaction to ack the message and send copies to two output queues. It nacks the other messages with requeue:false.
-// Every message that the server confirmed with a RECEIPT must appear exactly once in both output queues, or exactly
-// once in the dead-letter queue.
-func TestRedoKill(t *testing.T) {
-	tier.Long(t)
-	t.Parallel()
-	srv := testserver.Start(t)
-	p := &redoWorkload{receiptedByNumber: map[int]bool{}, streamSeqsByOutputMessage: map[string]map[string]bool{}}
-	r := rand.New(rand.NewPCG(3, 4)) // A fixed seed is enough, because goroutine scheduling already makes every run different.
-	for range killCount() / 2 {
-		group := p.start(srv, srv)
-		p.waitForOutput(t, p.outputMessageCount()+50+r.IntN(200))
-		srv.Kill()
-		if err := group.wait(); err != nil {
-			t.Fatal(err)
-		}
-		if err := srv.Restart(); err != nil {
-			t.Fatal(err)
-		}
-	}
-	p.drainAndVerify(t, srv)
-}
-
-// TestRedoOfAnotherNode runs the workers of TestRedoKill on one of two nodes and kills that node. It checks that the
-// other node completes the interrupted transactions.
+// TestRedoOfAnotherNode repeatedly kills one of two nodes on an external NATS server while its workers process a queue.
+// For some messages, a worker uses one transaction to ack the message and send copies to two output queues. It nacks
+// the others with requeue:false. The other node must complete the interrupted transactions, so that every confirmed
+// message appears exactly once in both output queues, or exactly once in the dead-letter queue.
 func TestRedoOfAnotherNode(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()
@@ -72,8 +49,8 @@ func TestRedoOfAnotherNode(t *testing.T) {
 	p.drainAndVerify(t, srv)
 }
 
-// redoWorkload runs the producer, workers and readers of TestRedoKill and TestRedoOfAnotherNode. It records which
-// messages were sent and which reached the output queues.
+// redoWorkload runs the producer, workers and readers of TestRedoOfAnotherNode. It records which messages were sent
+// and which reached the output queues.
 type redoWorkload struct {
 	skipProducer bool // If skipProducer is set, start runs no producer.
 

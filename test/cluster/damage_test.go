@@ -153,6 +153,35 @@ func TestDamagedNodeRefusesToStart(t *testing.T) {
 	expectAllOrders(t, victim, "node-3")
 }
 
+// TestNoGoodCopyIsLeft cuts off the end of a queue on every node. With cluster.allow_damaged_data, the queue must elect
+// a leader, deliver its remaining messages, and accept new ones.
+func TestNoGoodCopyIsLeft(t *testing.T) {
+	tier.Long(t)
+	t.Parallel()
+	configFile := rig.WriteFile(t, "natstomp.yaml", "")
+	nodes := testserver.StartCluster(t, "--config", configFile)
+	fillOrders(t, nodes[0], 10)
+	for _, n := range nodes {
+		saveSnapshot(t, n)
+	}
+	for _, n := range nodes {
+		if err := n.Stop(); err != nil {
+			t.Fatal(err)
+		}
+		editFiles(t, ordersPath(n, "msgs/1.blk"), cutInHalf)
+	}
+	rig.ReplaceFile(t, configFile, "cluster: {allow_damaged_data: true}\n")
+	restartNodes(t, nodes...)
+	testserver.WaitUntilReady(t, nodes...)
+	c := rig.Connect(t, nodes[0].TCPAddr)
+	c.PublishWithReceipt("/queue/orders", "new")
+	c.SendCommand("SUBSCRIBE", "id", "1", "destination", "/queue/orders")
+	for range 5 {
+		c.ExpectMessage(strings.Repeat("x", 10_000))
+	}
+	c.ExpectMessage("new")
+}
+
 // TestClusterRepairsDamage checks the kinds of damage with which a node starts after a crash, because it gets the data
 // from its Raft log or from the other nodes.
 func TestClusterRepairsDamage(t *testing.T) {

@@ -30,8 +30,8 @@ type process struct {
 	js jetstream.JetStream
 }
 
-func startProcess(t *testing.T) *process {
-	p := &process{t: t, Server: testserver.Start(t, "--queues-sessions", "inbox.*")}
+func startProcess(t *testing.T, args ...string) *process {
+	p := &process{t: t, Server: testserver.Start(t, append(args, "--queues-sessions", "inbox.*")...)}
 	_, p.js = natstest.Connect(t, p.NATSURL)
 	return p
 }
@@ -239,6 +239,26 @@ func TestRemovedMessagesAfterCrash(t *testing.T) {
 				t.Errorf("got %q, want %q", got, want)
 			}
 		})
+	}
+}
+
+// TestStoredTopicLimitAfterCrash checks that the messages that store.max_messages has dropped stay dropped.
+func TestStoredTopicLimitAfterCrash(t *testing.T) {
+	tier.Long(t)
+	t.Parallel()
+	p := startProcess(t, "--store-max-messages", "1")
+	c := p.connect()
+	c.PublishWithReceipt("/topic-store/other", "old")
+	for range 3 {
+		sendRound(c, "/topic-store/a")
+	}
+	c.PublishWithReceipt("/topic-store/a", "newest")
+	p.crash()
+	for destination, want := range map[string]string{"/topic-store/other": "old", "/topic-store/a": "newest"} {
+		c := p.connect()
+		c.Subscribe("s", destination, "x-start", "first")
+		c.ExpectMessage(want)
+		c.SendWithReceipt("DISCONNECT")
 	}
 }
 

@@ -27,6 +27,9 @@ func (b *Bridge) applySettingsToCluster() {
 		update := func(ctx context.Context) error {
 			_, err := b.UpdateStream(ctx, name, func(info *jetstream.StreamInfo, cfg *jetstream.StreamConfig) error {
 				b.applySettings(info, cfg)
+				if name == durableTopicsStreamName {
+					return b.storedTopics.durableTopicsStream.revisions.check(info)
+				}
 				return nil
 			})
 			return err

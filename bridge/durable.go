@@ -136,6 +136,10 @@ func (b *Bridge) ensureDurable(route router.Route, parentSubject string, id Dura
 		// Another stream prevents natstomp from storing the topic, so delete the subscription that was just created.
 		err = errors.Join(err, b.DeleteDurable(route, id))
 	}
+	if t := b.storedTopics; err == nil && t.indexAgreement != nil {
+		// From the RECEIPT on, every node must wait for a PubAck before it confirms a message to the topic.
+		err = t.waitForMajority(t.indexAgreement.WaitForAgreement)
+	}
 	return durableConsumer, err
 }
 
@@ -211,7 +215,7 @@ func (b *Bridge) durableQuota(streamName, owner string) share.Quota {
 	return share.Quota{
 		Set: "durable subscriptions of " + streamName, Owner: owner, Limit: share.Limit(owner, b.cfg.Store.MaxDurables, b.cfg.UserShare), Err: share.ErrDurables,
 		Count: func(ctx context.Context) (int, error) {
-			names, err := b.consumerNames(ctx, streamName)
+			names, err := b.cfg.Broker.ConsumerNames(ctx, streamName)
 			return len(names), err
 		},
 		ListOwned: func(ctx context.Context) (names []string, err error) {
@@ -231,7 +235,7 @@ func (b *Bridge) checkDurableLimit(ctx context.Context, streamName string) error
 	if limit == 0 {
 		return nil
 	}
-	names, err := b.consumerNames(ctx, streamName)
+	names, err := b.cfg.Broker.ConsumerNames(ctx, streamName)
 	if err != nil {
 		return err
 	}
@@ -245,18 +249,6 @@ func (b *Bridge) checkDurableLimit(ctx context.Context, streamName string) error
 		return fmt.Errorf("%w (the limit is %d)", ErrDurableLimit, limit)
 	}
 	return nil
-}
-
-func (b *Bridge) consumerNames(ctx context.Context, streamName string) (names []string, err error) {
-	s, err := b.cfg.Broker.JS.Stream(ctx, streamName)
-	if err != nil {
-		return nil, err
-	}
-	lister := s.ConsumerNames(ctx)
-	for name := range lister.Name() {
-		names = append(names, name)
-	}
-	return names, lister.Err()
 }
 
 // checkConsumerMatches compares an existing consumer with the client's request. It returns an error if the owner, name,

@@ -75,7 +75,7 @@ func (b *Bridge) fetchDurable(ctx context.Context, streamName string, route rout
 	if hasRoute {
 		name = id.consumerName(route)
 	} else if id.Naming == NamedByID {
-		names, err := b.consumerNames(ctx, streamName)
+		names, err := b.cfg.Broker.ConsumerNames(ctx, streamName)
 		if err != nil && !errors.Is(err, jetstream.ErrStreamNotFound) {
 			return nil, err
 		}

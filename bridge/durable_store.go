@@ -84,7 +84,7 @@ func (b *Bridge) PauseTrimming() (resume func()) { return b.storedTopics.trimmer
 func (t *storedTopics) enableTrimming(ctx context.Context) error {
 	defer t.trimmer.Wake()
 	return t.b.locker.Do(ctx, topicsLockName, func() error {
-		info, err := t.b.Streams.StreamInfo(ctx, durableTopicsStreamName)
+		info, err := t.durableTopicsStream.currentInfo(ctx)
 		if err == nil && !backlog.IsConfigured(&info.Config) {
 			backlog.Configure(&info.Config)
 			_, err = t.b.cfg.Broker.JS.UpdateStream(ctx, info.Config)
@@ -103,9 +103,9 @@ func (t *storedTopics) watchDeletedDurables() {
 			continue // The stream does not exist yet.
 		}
 		ctx, cancel := t.b.Streams.WithTimeout(stream.APITimeout)
-		// If StreamInfo fails, skip this poll without logging. The SENDs and subscriptions that use the stream report
+		// If the request fails, skip this poll without logging. The SENDs and subscriptions that use the stream report
 		// such errors themselves.
-		if info, err := t.b.Streams.StreamInfo(ctx, t.durableTopicsStream.name); err == nil {
+		if info, err := t.durableTopicsStream.currentInfo(ctx); err == nil {
 			t.lastDurableStreamInfo.Store(info)
 			if slices.ContainsFunc(info.Config.Subjects, t.isMissingFromIndex) {
 				t.refreshSubjectIndex()

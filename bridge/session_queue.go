@@ -42,6 +42,9 @@ func (b *Bridge) ResolveQueue(route router.Route) router.Route {
 // reserves their places. It may wait for NATS. Call it once before the messages are stored. Unless it fails, call
 // release afterwards, which does not block.
 func (b *Bridge) AdmitToSessionQueues(sends []Send) (release func(), err error) {
+	if !slices.ContainsFunc(sends, func(s Send) bool { return s.Route.IsSessionQueue }) {
+		return func() {}, nil
+	}
 	counts := make(map[string]int) // by subject
 	for i := range sends {
 		s := &sends[i]

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strconv"
 	"strings"
 	"sync/atomic"
 
@@ -13,6 +14,7 @@ import (
 
 	"github.com/natstomp/natstomp/bridge/backlog"
 	"github.com/natstomp/natstomp/bridge/durable"
+	"github.com/natstomp/natstomp/bridge/internal/agreement"
 	"github.com/natstomp/natstomp/bridge/native"
 	"github.com/natstomp/natstomp/bridge/replay"
 	"github.com/natstomp/natstomp/bridge/share"
@@ -29,6 +31,8 @@ const (
 	// topicsChangedSubject is the subject on which a node announces that it has changed the subjects of the TOPICS or
 	// DURABLE_TOPICS stream.
 	topicsChangedSubject = "_natstomp.stored_topics"
+	// indexAgreementSubject is the subject on which the nodes of a cluster compare their indexes of stored subjects.
+	indexAgreementSubject = "_natstomp.subject_index"
 )
 
 var (
@@ -51,6 +55,7 @@ type storedTopics struct {
 	configuredTopicsStream topicStream // stores the topics listed in the configuration
 	durableTopicsStream    topicStream // stores any other topic while it has durable subscriptions
 	subjectIndex           atomic.Pointer[subjectIndex]
+	indexAgreement         *agreement.Node          // keeps the nodes from using an outdated subjectIndex; nil unless in a cluster
 	configuredSubjects     atomic.Pointer[[]string] // the configured topics, except those that another stream stores
 	indexReloadSemaphore   chan struct{}            // capacity 1; serializes reloadSubjectIndex
 	topicsChangedSub       *nats.Subscription
@@ -65,7 +70,7 @@ type storedTopics struct {
 }
 
 func newStoredTopics(b *Bridge) *storedTopics {
-	return &storedTopics{
+	t := &storedTopics{
 		b: b,
 		configuredTopicsStream: topicStream{
 			b: b, name: topicsStreamName, description: "natstomp destinations.stored_topics",
@@ -78,55 +83,8 @@ func newStoredTopics(b *Bridge) *storedTopics {
 		trimmer:              b.newBacklogTrimmer(),
 		indexReloadSemaphore: make(chan struct{}, 1), nativeRequests: native.NewWatcher(b.cfg.Broker, b.Warnings),
 	}
-}
-
-// subjectIndex maps stored subjects to their streams. An index must not be modified once it is in
-// storedTopics.subjectIndex.
-type subjectIndex struct {
-	streamsByLiteralSubject map[string]*topicStream
-	wildcardSubjects        []wildcardSubject
-	hasMissingSubjects      bool // true if a configured topic is missing from the TOPICS stream's subjects
-}
-
-type wildcardSubject struct {
-	pattern string
-	stream  *topicStream
-}
-
-func (s *subjectIndex) add(subject string, storingStream *topicStream) {
-	if strings.ContainsAny(subject, "*>") {
-		s.wildcardSubjects = append(s.wildcardSubjects, wildcardSubject{subject, storingStream})
-	} else {
-		s.streamsByLiteralSubject[subject] = storingStream
-	}
-}
-
-// findStream returns the stream that stores a subject, or nil. If the subject has wildcards, the stream must store all
-// matching subjects. findStream is called for every SEND to a topic, so it must be fast.
-func (s *subjectIndex) findStream(subject string) *topicStream {
-	if s == nil {
-		return nil
-	}
-	if storingStream := s.streamsByLiteralSubject[subject]; storingStream != nil {
-		return storingStream
-	}
-	for i := range s.wildcardSubjects {
-		if router.Covers(s.wildcardSubjects[i].pattern, subject) {
-			return s.wildcardSubjects[i].stream
-		}
-	}
-	return nil
-}
-
-// IsStored reports whether a SEND to the route must be stored in a stream. If so, the caller must use SendQueue.
-func (b *Bridge) IsStored(route router.Route) bool {
-	switch route.Pattern {
-	case router.Queues, router.Store:
-		return true
-	case router.Events:
-		return b.storedTopics.subjectIndex.Load().findStream(route.Subject) != nil
-	}
-	return false
+	t.indexAgreement = t.newIndexAgreement()
+	return t
 }
 
 // streamForSubject returns the stream that stores a subject.
@@ -143,11 +101,10 @@ func (t *storedTopics) start(ctx context.Context) (err error) {
 	t.b.Streams.StartGoroutine(t.watchDeletedDurables)
 	t.trimmer.Start()
 	t.b.Streams.StartGoroutine(func() { t.nativeRequests.Run(t.b.Streams.Lifetime()) })
-	t.topicsChangedSub, err = t.b.cfg.Broker.ControlConn.Subscribe(topicsChangedSubject, func(*nats.Msg) {
-		if t.isIndexRefreshPending.CompareAndSwap(false, true) {
-			t.b.Streams.StartGoroutine(t.refreshSubjectIndex)
-		}
-	})
+	if t.indexAgreement != nil {
+		t.b.Streams.StartGoroutine(func() { t.indexAgreement.Run(t.b.Streams.Lifetime()) })
+	}
+	t.topicsChangedSub, err = t.b.cfg.Broker.ControlConn.Subscribe(topicsChangedSubject, func(*nats.Msg) { t.scheduleIndexRefresh() })
 	if err != nil || t.b.cfg.Broker.IsShared() {
 		return err
 	}
@@ -253,7 +210,7 @@ func (t *storedTopics) neededSubjects(ctx context.Context, s *topicStream, curre
 	if err != nil {
 		return nil, err
 	}
-	names, err := t.b.consumerNames(ctx, s.name)
+	names, err := t.b.cfg.Broker.ConsumerNames(ctx, s.name)
 	if err != nil || slices.ContainsFunc(names, func(name string) bool { return !listedConsumers[name] }) {
 		// The list of consumers may be incomplete, for example because a cluster server did not respond in time. Keep
 		// all subjects, because an unlisted consumer may need any of them.
@@ -289,8 +246,14 @@ func (b *Bridge) forEachConsumer(ctx context.Context, streamName string, f func(
 func (t *storedTopics) updateSubjects(s *topicStream, update func(ctx context.Context, currentSubjects []string) ([]string, error)) error {
 	subjectsChanged := false
 	err := t.b.Streams.Retry(func(ctx context.Context) error {
+		// With a lease, this node knows the revisions that have been confirmed to clients, and cannot undo one of them.
+		if t.indexAgreement != nil && s == &t.durableTopicsStream {
+			if err := t.indexAgreement.WaitForLease(ctx); err != nil {
+				return err
+			}
+		}
 		return t.b.locker.Do(ctx, topicsLockName, func() error {
-			info, err := t.b.Streams.StreamInfo(ctx, s.name)
+			info, err := s.currentInfo(ctx)
 			if err != nil {
 				return err
 			}
@@ -301,9 +264,13 @@ func (t *storedTopics) updateSubjects(s *topicStream, update func(ctx context.Co
 			if cfg.Subjects, err = update(ctx, cfg.Subjects); err != nil || slices.Equal(cfg.Subjects, info.Config.Subjects) {
 				return err
 			}
-			subjectsChanged = true
-			_, err = t.b.cfg.Broker.JS.UpdateStream(ctx, cfg)
-			return err
+			subjectsChanged, cfg.Metadata[subjectsRevisionMetadataKey] = true, strconv.Itoa(subjectsRevision(info)+1)
+			updated, err := t.b.cfg.Broker.JS.UpdateStream(ctx, cfg)
+			if err != nil {
+				return err
+			}
+			_ = s.revisions.check(updated.CachedInfo()) // This only records the new revision.
+			return nil
 		})
 	})
 	if err != nil {
@@ -315,55 +282,6 @@ func (t *storedTopics) updateSubjects(s *topicStream, update func(ctx context.Co
 	return t.b.cfg.Broker.ControlConn.Publish(topicsChangedSubject, nil)
 }
 
-// reloadSubjectIndex rebuilds the index of stored subjects from the TOPICS and DURABLE_TOPICS streams. A pending SEND
-// on a subject that is no longer stored would never get a PubAck, so reloadSubjectIndex makes such SENDs stop waiting
-// for it.
-func (t *storedTopics) reloadSubjectIndex() error {
-	t.indexReloadSemaphore <- struct{}{}
-	defer func() { <-t.indexReloadSemaphore }()
-	// Clear the flag before reading the subjects, so that any later change of the subjects schedules another reload.
-	t.isIndexRefreshPending.Store(false)
-	index, subjectsByStream := &subjectIndex{streamsByLiteralSubject: map[string]*topicStream{}}, map[string][]string{topicsStreamName: nil, durableTopicsStreamName: nil}
-	for _, s := range []*topicStream{&t.configuredTopicsStream, &t.durableTopicsStream} {
-		jsStream, err := t.b.Streams.FindStream(s.name)
-		if errors.Is(err, jetstream.ErrStreamNotFound) {
-			continue
-		}
-		if err != nil {
-			return err
-		}
-		info := jsStream.CachedInfo()
-		if s == &t.durableTopicsStream {
-			t.lastDurableStreamInfo.CompareAndSwap(nil, info)
-			t.trimmer.Wake()
-		}
-		subjectsByStream[s.name] = info.Config.Subjects
-		for _, subject := range info.Config.Subjects {
-			if subject != s.permanentSubject {
-				index.add(subject, s)
-			}
-		}
-	}
-	if configuredSubjects := t.configuredSubjects.Load(); configuredSubjects != nil {
-		for _, subject := range *configuredSubjects {
-			// Treat a configured topic as stored even if the stream currently lacks its subject. Otherwise a SEND to
-			// the topic would not wait for a PubAck, and would get a RECEIPT although its message was not stored.
-			if !router.AnyCovers(subjectsByStream[topicsStreamName], subject) {
-				subjectsByStream[topicsStreamName], index.hasMissingSubjects = append(subjectsByStream[topicsStreamName], subject), true
-				index.add(subject, &t.configuredTopicsStream)
-			}
-		}
-	}
-	t.subjectIndex.Store(index)
-	t.nativeRequests.SetStoredSubjects(subjectsByStream[durableTopicsStreamName])
-	for _, st := range t.b.Streams.KnownStreams() {
-		if subjects, isTopicStream := subjectsByStream[st.Name]; isTopicStream {
-			st.SetSubjects(subjects)
-		}
-	}
-	return nil
-}
-
 // restoreSubjects is called after the stream s may have been recreated. It reloads the index of stored subjects. If s
 // is the TOPICS stream and lacks some configured topics, restoreSubjects adds them again.
 func (t *storedTopics) restoreSubjects(ctx context.Context, s *topicStream) error {
@@ -371,23 +289,6 @@ func (t *storedTopics) restoreSubjects(ctx context.Context, s *topicStream) erro
 		return err
 	}
 	return t.applyConfiguredTopics(ctx, false)
-}
-
-// refreshSubjectIndex reloads the index of stored subjects. It is meant for background goroutines, so it logs errors
-// instead of returning them. After an error, the next change of subjects, reconnect or SEND reloads the index again.
-func (t *storedTopics) refreshSubjectIndex() {
-	err := t.reloadSubjectIndex()
-	// If the stream of configured topics was deleted, recreate it without waiting for a SEND. Otherwise the messages of
-	// native publishers would not be stored.
-	if err == nil && t.subjectIndex.Load().hasMissingSubjects {
-		var st *stream.Stream
-		if st, err = t.configuredTopicsStream.open(); err == nil {
-			err = t.b.Streams.Retry(st.EnsureExists)
-		}
-	}
-	if err != nil {
-		t.b.log.Debug("failed to refresh the list of stored topics", "err", err)
-	}
 }
 
 // streamForReplay returns the TOPICS stream if it stores all subjects that match the filter. Otherwise it returns

@@ -57,6 +57,7 @@ type topicStream struct {
 	description        string
 	permanentSubject   string // a subject that the stream has even if it stores no other subjects
 	hasDynamicSubjects bool   // subjects are added and removed at run time; see storedTopics
+	revisions          revisionTracker
 }
 
 // streamForReplay returns the stream from which the route's messages can be replayed. It creates the stream if

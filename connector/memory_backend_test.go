@@ -74,6 +74,8 @@ func (*MemoryBackend) DeadLetterTarget(source router.Route) (string, bool) {
 // WasCommitted always fails as if NATS were unavailable.
 func (*MemoryBackend) WasCommitted(string) (bool, error) { return false, nats.ErrDisconnected }
 
+func (*MemoryBackend) WaitForStoredTopics() error { return nil }
+
 func (*MemoryBackend) WaitForStoreRoom(router.Route, string, int) error { return nil }
 
 func (*MemoryBackend) ResolveQueue(route router.Route) router.Route { return route }

@@ -148,7 +148,7 @@ var allowedImports = map[string][]string{
 		"bridge/sessionqueue",
 		"bridge/dispatch", "bridge/fairqueue",
 		"bridge/queueargs", "bridge/queuelength",
-		"bridge/internal/lazy", "bridge/internal/nodestore", "bridge/internal/parallel", "bridge/internal/window",
+		"bridge/internal/agreement", "bridge/internal/lazy", "bridge/internal/nodestore", "bridge/internal/parallel", "bridge/internal/window",
 		"bridge/backlog", "bridge/durable",
 		"bridge/clusterlock", "bridge/queuetable", "bridge/queueusage", "bridge/share",
 		"bridge/broker", "bridge/browse", "bridge/message", "bridge/rpc", "bridge/stream", "connector/frame",
@@ -166,6 +166,7 @@ var allowedImports = map[string][]string{
 	"bridge/internal/readlimit": {"bridge/fairqueue"},
 	"bridge/internal/resend":    {"bridge/broker"},
 	"bridge/internal/rotation":  {},
+	"bridge/internal/agreement": {},
 	"bridge/internal/barrier":   {},
 	"bridge/internal/lazy":      {},
 	"bridge/internal/window":    {"bridge/broker"},
@@ -216,7 +217,7 @@ var allowedImports = map[string][]string{
 var allowedImportersByLibrary = map[string][]string{
 	"github.com/nats-io/nats.go": {
 		"bridge/queuetotal",
-		"bridge/backup", "bridge/internal/barrier", "bridge/markers",
+		"bridge/backup", "bridge/internal/agreement", "bridge/internal/barrier", "bridge/markers",
 		"bridge/queueargs", "bridge/queueedit", "bridge/queuelength",
 		"bridge/internal/interest", "bridge/internal/window", "bridge/peertoken",
 		"bridge/backlog", "bridge/durable",

@@ -10,7 +10,6 @@ import (
 
 	"github.com/nats-io/nats.go/jetstream"
 
-	"github.com/natstomp/natstomp/bridge/broker"
 	"github.com/natstomp/natstomp/bridge/stream"
 	"github.com/natstomp/natstomp/router"
 )
@@ -73,7 +72,7 @@ func (t *Trimmer) listSubscriptions(ctx context.Context, s jetstream.Stream) (su
 	for info := range lister.Info() {
 		infos[info.Name] = info
 	}
-	names, err := t.listConsumerNames(ctx)
+	names, err := t.cfg.Broker.ConsumerNames(ctx, t.cfg.Stream)
 	if err = errors.Join(lister.Err(), err); err != nil {
 		return nil, err
 	}
@@ -96,28 +95,4 @@ func (t *Trimmer) listSubscriptions(ctx context.Context, s jetstream.Stream) (su
 		subs = append(subs, t.newSubscription(infos[name]))
 	}
 	return subs, nil
-}
-
-// listConsumerNames returns the sorted names of the stream's consumers. The pages overlap, so that the deletion of a
-// consumer between two pages cannot hide another consumer.
-func (t *Trimmer) listConsumerNames(ctx context.Context) (names []string, _ error) {
-	const overlap = 64
-	for offset := 0; ; {
-		var page struct {
-			broker.APIResponse
-			Total int      `json:"total"`
-			Names []string `json:"consumers"`
-		}
-		if err := t.cfg.Broker.CallAPI(ctx, "CONSUMER.NAMES."+t.cfg.Stream, map[string]any{"offset": offset}, &page); err != nil {
-			return nil, err
-		}
-		if offset > 0 && (len(page.Names) == 0 || page.Names[0] > slices.Max(names)) {
-			return nil, errListChanged
-		}
-		if names = append(names, page.Names...); offset+len(page.Names) >= page.Total {
-			slices.Sort(names)
-			return slices.Compact(names), nil
-		}
-		offset += max(len(page.Names)-overlap, 1)
-	}
 }

@@ -4,6 +4,8 @@ import (
 	"cmp"
 	"context"
 	"encoding/json"
+	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -46,6 +48,32 @@ func (b *Broker) CallAPI(ctx context.Context, subject string, request map[string
 		return err
 	}
 	return common.Error
+}
+
+// ConsumerNames returns the sorted names of a stream's consumers. Unlike the listing in nats.go, it cannot miss a
+// consumer because another one is deleted between two pages. If the stream does not exist, the error matches
+// jetstream.ErrStreamNotFound.
+func (b *Broker) ConsumerNames(ctx context.Context, stream string) (names []string, _ error) {
+	const overlap = 64
+	for offset := 0; ; {
+		var page struct {
+			APIResponse
+			Total int      `json:"total"`
+			Names []string `json:"consumers"`
+		}
+		if err := b.CallAPI(ctx, "CONSUMER.NAMES."+stream, map[string]any{"offset": offset}, &page); err != nil {
+			return nil, fmt.Errorf("listing the consumers of stream %s: %w", stream, err)
+		}
+		if offset > 0 && (len(page.Names) == 0 || page.Names[0] > slices.Max(names)) {
+			offset, names = 0, nil // So many consumers were deleted that the pages no longer overlap.
+			continue
+		}
+		if names = append(names, page.Names...); offset+len(page.Names) >= page.Total {
+			slices.Sort(names)
+			return slices.Compact(names), nil
+		}
+		offset += max(len(page.Names)-overlap, 1)
+	}
 }
 
 // GetFromLeader reads one message from a stream's leader, even if the stream allows replicas to respond. request is the

@@ -79,21 +79,12 @@ func (m *Manager) Find(ctx context.Context, matches func(Key) bool) (Subscriptio
 }
 
 // consumerNames returns the names of a stream's consumers. A stream that does not exist has none.
-func (m *Manager) consumerNames(ctx context.Context, streamName string) (names []string, _ error) {
-	for {
-		var page struct {
-			broker.APIResponse
-			Total int      `json:"total"`
-			Names []string `json:"consumers"`
-		}
-		err := m.cfg.Broker.CallAPI(ctx, "CONSUMER.NAMES."+streamName, map[string]any{"offset": len(names)}, &page)
-		if err != nil && !isNotFound(err) {
-			return nil, fmt.Errorf("listing the consumers of stream %s: %w", streamName, err)
-		}
-		if names = append(names, page.Names...); len(page.Names) == 0 || len(names) >= page.Total {
-			return names, nil
-		}
+func (m *Manager) consumerNames(ctx context.Context, streamName string) ([]string, error) {
+	names, err := m.cfg.Broker.ConsumerNames(ctx, streamName)
+	if isNotFound(err) {
+		return nil, nil
 	}
+	return names, err
 }
 
 func isNotFound(err error) bool {

@@ -94,6 +94,22 @@ func (c *cluster) addresses() (list []string) {
 	return list
 }
 
+// changeLinks applies change to the links between a node and all others.
+func (c *cluster) changeLinks(node int, change func(*faultproxy.Proxy)) {
+	for _, proxy := range c.proxies[node] {
+		change(proxy)
+	}
+}
+
+// changeLink applies change to the link between two nodes.
+func (c *cluster) changeLink(a, b int, change func(*faultproxy.Proxy)) {
+	for _, proxy := range c.proxies[a] {
+		if slices.Contains(c.proxies[b], proxy) {
+			change(proxy)
+		}
+	}
+}
+
 // restart starts the stopped nodes again and waits until they are ready.
 func (c *cluster) restart(t *testing.T, nodes ...int) {
 	t.Helper()

@@ -148,12 +148,6 @@ func (s *scenario) partition(node int) {
 	s.changeLinks(node, (*faultproxy.Proxy).Restore)
 }
 
-func (s *scenario) changeLinks(node int, change func(*faultproxy.Proxy)) {
-	for _, proxy := range s.proxies[node] {
-		change(proxy)
-	}
-}
-
 // movedLeaders gives each stream and each consumer a random leader, several times.
 func (s *scenario) movedLeaders(node int) {
 	s.createDuringFault()
@@ -165,27 +159,23 @@ func (s *scenario) movedLeaders(node int) {
 	}
 }
 
-// brokenLink separates two nodes that can both still reach the third. Like flappingLinks, it creates no subscription,
-// because a node that misses the news of a stored topic can lose its messages; see the high-availability guide.
+// brokenLink separates two nodes that can both still reach the third.
 func (s *scenario) brokenLink(node int) {
-	changeLink := func(change func(*faultproxy.Proxy)) {
-		for _, proxy := range s.proxies[node] {
-			if slices.Contains(s.proxies[s.after(node, 1)], proxy) {
-				change(proxy)
-			}
-		}
-	}
-	changeLink((*faultproxy.Proxy).Disconnect)
+	s.changeLink(node, s.after(node, 1), (*faultproxy.Proxy).Disconnect)
+	s.createDuringFault()
 	s.sleep(8*time.Second, 16*time.Second)
-	changeLink((*faultproxy.Proxy).Restore)
+	s.changeLink(node, s.after(node, 1), (*faultproxy.Proxy).Restore)
 }
 
 // flappingLinks cuts off one node after another, for about as long as an election takes.
 func (s *scenario) flappingLinks(int) {
 	changes := []func(*faultproxy.Proxy){(*faultproxy.Proxy).Pause, (*faultproxy.Proxy).Disconnect}
-	for range 6 {
+	for round := range 6 {
 		node := s.random.IntN(len(s.nodes))
 		s.changeLinks(node, changes[s.random.IntN(len(changes))])
+		if round == 1 {
+			s.createDuringFault()
+		}
 		s.sleep(0, 3*time.Second)
 		s.changeLinks(node, (*faultproxy.Proxy).Restore)
 		s.sleep(0, 2*time.Second)

@@ -31,6 +31,8 @@ type Backend interface {
 	ResolveQueue(route router.Route) router.Route
 	// IsStored reports whether messages sent to route are stored in JetStream.
 	IsStored(route router.Route) bool
+	// WaitForStoredTopics blocks while the results of IsStored for topics may be outdated.
+	WaitForStoredTopics() error
 	// WaitForStoreRoom slows down a sender that is filling the store of durable subscriptions.
 	WaitForStoreRoom(route router.Route, sender string, size int) error
 	// CheckSize returns an error if the message is too large for NATS.

@@ -190,6 +190,11 @@ func (c *Conn) prepareHeaders(f *frame.Frame, route *router.Route) error {
 		return err
 	}
 	c.suggestSessionQueues(route, scope)
+	if route.Pattern == router.Events {
+		if err := c.env.Backend.WaitForStoredTopics(); err != nil {
+			return err
+		}
+	}
 	if scope == compat.SendTopic && c.env.Backend.IsStored(*route) {
 		if err := c.env.Backend.WaitForStoreRoom(*route, cmp.Or(c.shareOwner, c.id), bridge.Size(f.Headers, f.Body)); err != nil {
 			return err

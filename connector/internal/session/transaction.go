@@ -298,6 +298,11 @@ func (c *Conn) planCommit(t *transaction, hasID bool) (commitPlan, error) {
 		if err := c.reauthorizeSend(op); err != nil {
 			return p, err
 		}
+		if op.send.Route.Pattern == router.Events {
+			if err := c.env.Backend.WaitForStoredTopics(); err != nil {
+				return p, err
+			}
+		}
 		switch {
 		case op.send.Route.Pattern == router.Queues || op.send.Route.Pattern == router.Store:
 			p.storedSends = append(p.storedSends, *op.send)

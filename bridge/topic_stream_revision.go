@@ -1,0 +1,57 @@
+package bridge
+
+import (
+	"context"
+	"fmt"
+	"strconv"
+	"sync"
+	"time"
+
+	"github.com/nats-io/nats.go/jetstream"
+
+	"github.com/natstomp/natstomp/bridge/stream"
+)
+
+const (
+	// subjectsRevisionMetadataKey is the stream metadata key that counts the changes of the stream's subjects.
+	subjectsRevisionMetadataKey = "natstomp_subjects_revision"
+	// maxOutdatedLeaderDuration is how long a revision must have been absent before an older one is accepted. The cause
+	// is then not a leader that lags, but an operator who has applied an old configuration.
+	maxOutdatedLeaderDuration = 2 * time.Minute
+)
+
+// revisionTracker detects an outdated configuration of a stream. JetStream replicates configurations separately from
+// messages, so a server that has missed a change can still become the stream's leader, and then reports the old
+// subjects. It is safe for concurrent use.
+type revisionTracker struct {
+	mu            sync.Mutex
+	streamCreated time.Time // guarded by mu
+	newest        int       // guarded by mu
+	lastSeenAt    time.Time // guarded by mu; when the newest revision was last reported
+}
+
+// check returns an error that wraps stream.ErrTimeout, and can be retried, if info is older than an earlier one.
+func (r *revisionTracker) check(info *jetstream.StreamInfo) error {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	revision := subjectsRevision(info)
+	if revision < r.newest && info.Created.Equal(r.streamCreated) && time.Since(r.lastSeenAt) < maxOutdatedLeaderDuration {
+		return fmt.Errorf("%w: the leader of stream %s has an outdated configuration", stream.ErrTimeout, info.Config.Name)
+	}
+	r.streamCreated, r.newest, r.lastSeenAt = info.Created, revision, time.Now()
+	return nil
+}
+
+func subjectsRevision(info *jetstream.StreamInfo) int {
+	revision, _ := strconv.Atoi(info.Config.Metadata[subjectsRevisionMetadataKey]) // A new stream has none.
+	return revision
+}
+
+// currentInfo requests the stream's configuration and state. It fails if the response is outdated, and does not retry.
+func (s *topicStream) currentInfo(ctx context.Context) (*jetstream.StreamInfo, error) {
+	info, err := s.b.Streams.StreamInfo(ctx, s.name)
+	if err == nil && s.b.cfg.Broker.IsShared() {
+		err = s.revisions.check(info)
+	}
+	return info, err
+}

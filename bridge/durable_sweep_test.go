@@ -9,6 +9,7 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	"github.com/nats-io/nats-server/v2/server"
 	"github.com/nats-io/nats.go"
@@ -295,5 +296,28 @@ func TestUnannouncedTopicIsStored(t *testing.T) {
 			t.Fatal(err)
 		}
 		poll.True(t, "a SEND would get its RECEIPT without being stored", func() bool { return node.IsStored(route) })
+	}
+}
+
+// TestOutdatedSubjectsAreIgnored gives a stream its previous configuration, as a new leader does that has missed the
+// last change. The node must keep waiting for PubAcks, and must not build the next change on that configuration.
+func TestOutdatedSubjectsAreIgnored(t *testing.T) {
+	t.Parallel()
+	node := newExternalNode(t, startExternalNATS(t), func(cfg *bridge.Config) { cfg.PublishTimeout = time.Second })
+	node.leaveDurable("a", "/topic/a")
+	st, err := node.js.Stream(t.Context(), "DURABLE_TOPICS")
+	if err != nil {
+		t.Fatal(err)
+	}
+	node.leaveDurable("b", "/topic/b")
+	if _, err := node.js.UpdateStream(t.Context(), st.CachedInfo().Config); err != nil {
+		t.Fatal(err)
+	}
+	_, err = node.trySubscribeDurable("/topic/c", bridge.DurableID{Name: "c"}, nil, newFakeConsumer(1))
+	if !errors.Is(err, stream.ErrTimeout) {
+		t.Errorf("got %v, want %v", err, stream.ErrTimeout)
+	}
+	if !node.IsStored(node.route("/topic/b", router.Send)) {
+		t.Error("a SEND would get its RECEIPT without being stored")
 	}
 }

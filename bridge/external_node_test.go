@@ -21,8 +21,7 @@ import (
 // externalNode is a bridge on an external NATS server. It connects through a proxy that can simulate network failures.
 type externalNode struct {
 	*testNode
-	proxy  *faultproxy.Proxy
-	broker *broker.Broker
+	proxy *faultproxy.Proxy
 }
 
 // startExternalNATS starts a JetStream server that listens on TCP.

@@ -116,6 +116,26 @@ func TestRedeliveredInputOfUnfinishedRecordIsRejected(t *testing.T) {
 	}
 }
 
+// TestRedeliveryAfterLateCommitIsRejected commits a message that was redelivered during a pause of a single node. The
+// other copy belongs to a subscription that began after the pause, so its ack is not overdue.
+func TestRedeliveryAfterLateCommitIsRejected(t *testing.T) {
+	t.Parallel()
+	node, c := newTestNode(t, nil), newFakeConsumer(1)
+	node.mustSend("/queue/in", "job")
+	log := node.restartRedoLog()
+	defer node.ackAllAndStop(node.subscribe("/queue/in", c), c)
+	c.expectBodies(t, "job")
+	tx := redo.Transaction{Sends: node.newSingleSend("/queue/out"), Acks: c.takeUnacked(), OldestDeliveryAt: time.Now(), IsAckOverdue: true}
+	if err := log.Commit(tx); err != nil {
+		t.Fatal(err)
+	}
+	poll.Equal(t, "inputs left", func() (got, want any) { return node.queueLength("in"), uint64(0) })
+	tx.Acks[0].Redelivered, tx.IsAckOverdue = true, false
+	if err := log.Commit(tx); !errors.Is(err, redo.ErrAlreadyAcked) {
+		t.Errorf("got %v, want %v", err, redo.ErrAlreadyAcked)
+	}
+}
+
 // TestDurableInputIsConsumedOnce commits each message of a durable subscription twice. The newer message comes first,
 // so the subscription's ack floor does not reveal that it is acked.
 func TestDurableInputIsConsumedOnce(t *testing.T) {
@@ -154,6 +174,24 @@ func TestMessageRejectedTwiceIsDeadLetteredOnce(t *testing.T) {
 	}
 	if got := node.queueLength("dlq.in"); got != 2 {
 		t.Errorf("got %d dead letters of two messages", got)
+	}
+}
+
+// TestFirstDeliveryIsNotDeadLetteredAfterAck rejects a message that another node's client has acked, because it was
+// redelivered while this node was cut off.
+func TestFirstDeliveryIsNotDeadLetteredAfterAck(t *testing.T) {
+	t.Parallel()
+	node, c := newExternalNode(t, startExternalNATS(t), nil), newFakeConsumer(1)
+	defer node.ackAllAndStop(node.subscribeDurable("/topic/in", bridge.DurableID{Name: "d"}, nil, c), c)
+	node.mustSend("/topic/in", "job")
+	c.expectBodies(t, "job")
+	unacked, done := c.takeUnacked(), make(chan error, 1)
+	node.Streams.AckWithConfirmation(unacked, func(err error) { done <- err })
+	expectSuccesses(t, done, 1)
+	route := node.route("/topic/in", router.Subscribe)
+	node.newRedoLog(&logBuffer{}).MoveToDLQ(redo.DeadLetter{Delivery: unacked[0], SourceRoute: route, Done: func(err error) { done <- err }})
+	if err := awaitResult(t, "MoveToDLQ", done); !errors.Is(err, redo.ErrAlreadyAcked) {
+		t.Errorf("got %v, want %v", err, redo.ErrAlreadyAcked)
 	}
 }
 

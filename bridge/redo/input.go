@@ -50,11 +50,22 @@ func (l *Log) checkAcks(rec *redoRecord) (validUntil time.Time, err error) {
 	return time.Now().Add(validity), err
 }
 
+// distrustRedeliveriesIfLate is called at the end of Commit. If JetStream may redeliver the acked messages before their
+// acks arrive, it makes a single node check the redelivered messages of other transactions. That happens if the process
+// was paused, for example, and the record is left to recovery.
+func (l *Log) distrustRedeliveriesIfLate(rec *redoRecord) {
+	isLate := rec.IsAckOverdue || time.Since(rec.createdAt) > l.cfg.Broker.AckWait()/4
+	if isLate && len(rec.Acks) > 0 && !l.cfg.Broker.IsShared() {
+		l.setRecoveryDelay(recoveryCatchUpDelay)
+	}
+}
+
 // checkNotAlreadyAcked returns ErrAlreadyAcked if a message that tx acks has already been consumed elsewhere. The check
 // needs requests to NATS, so it covers only the messages that JetStream may have delivered twice:
 //   - All messages, if a progress report was late or lost. JetStream may have redelivered them to another client.
 //   - The redelivered messages, if their previous client may have acked them after all. With shared NATS, that client's
-//     node may have been paused or cut off. On a single node, recovery or a move may have failed to send an ack.
+//     node may have been paused or cut off. On a single node, a COMMIT may have been late, or recovery or a move may
+//     have failed to send an ack.
 func (l *Log) checkNotAlreadyAcked(tx Transaction) error {
 	acksToCheck := tx.Acks
 	switch {

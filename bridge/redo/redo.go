@@ -213,6 +213,7 @@ func (l *Log) Commit(tx Transaction) error {
 		return err
 	}
 	defer releaseDiskSpace()
+	defer l.distrustRedeliveriesIfLate(rec)
 	writtenAt, err := l.decide(rec)
 	if releaseBudget(); err != nil {
 		return err

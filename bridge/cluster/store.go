@@ -4,6 +4,7 @@ import (
 	"context"
 	"math"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/nats-io/nats-server/v2/server"
@@ -72,6 +73,11 @@ func InspectStore(b *broker.Broker) *Store {
 	}
 	s.UsedBytes, s.StreamCount = int64(info.Store), info.Streams
 	healthErrors, isStreamBehind := srv.Healthz(&server.HealthzOptions{Details: true}).Errors, map[string]bool{}
+	// If another node fails to create its replica of a consumer, the cluster's leader reports this error until it
+	// restarts, although its own replica works.
+	healthErrors = slices.DeleteFunc(healthErrors, func(e server.HealthzError) bool {
+		return e.Consumer != "" && strings.Contains(e.Error, server.NewJSClusterNotAssignedError().Description)
+	})
 	for _, e := range healthErrors {
 		if e.Stream != "" {
 			isStreamBehind[e.Stream] = true

@@ -1,15 +1,19 @@
 package cluster_test
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
+	"regexp"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
 	"github.com/nats-io/nats.go"
+	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/natstomp/natstomp/test/poll"
 	"github.com/natstomp/natstomp/test/rig"
@@ -299,6 +303,46 @@ func TestPowerCutsDuringCatchUp(t *testing.T) {
 		restartNodes(t, victim)
 	}
 	expectOrders(t, victim, "node-3", 2, 1+count)
+}
+
+// TestStatusRecoversFromFailedConsumer lets one node fail to create consumers, as on a full disk. Once that node has
+// restarted, no node may count as catching up.
+func TestStatusRecoversFromFailedConsumer(t *testing.T) {
+	tier.Long(t)
+	t.Parallel()
+	nodes := testserver.StartCluster(t)
+	waitForCommand(t, nodes[0], "cluster status", true)
+	victim := nodes[0]
+	if out, _ := runAdminCommand(victim, "cluster", "status"); regexp.MustCompile(`node-1 +up, leader`).MatchString(out) {
+		victim = nodes[1]
+	}
+	_, js := connectNative(t, nodes[2].NATSURL)
+	s, err := js.CreateStream(t.Context(), jetstream.StreamConfig{Name: "S", Replicas: 3})
+	if err != nil {
+		t.Fatal(err)
+	}
+	// Files take the place of the consumers' directories. The errors must arrive after the other nodes have created the
+	// consumers, and matter only for those that the cluster's leader does not lead.
+	names, dir := strings.Fields("a b c d e f"), filepath.Join(victim.StoreDir(), "jetstream", "$G", "streams", "S", "obs")
+	for _, name := range names {
+		poll.Until(t, func() error { return os.WriteFile(filepath.Join(dir, name), nil, 0o600) })
+	}
+	resume := suspend(t, victim)
+	ctx, cancel := context.WithTimeout(t.Context(), 500*time.Millisecond)
+	defer cancel()
+	var requests sync.WaitGroup
+	for _, name := range names {
+		requests.Go(func() { _, _ = s.CreateConsumer(ctx, jetstream.ConsumerConfig{Durable: name}) }) // This may time out.
+	}
+	requests.Wait()
+	resume()
+	victim.WaitForLog(t, "Consumer create failed")
+	if err := errors.Join(victim.Stop(), os.RemoveAll(dir)); err != nil {
+		t.Fatal(err)
+	}
+	restartNodes(t, victim)
+	time.Sleep(3 * time.Second) // The nodes inspect their stores every 2 s.
+	waitForCommand(t, victim, "cluster status", true)
 }
 
 // saveSnapshot restarts a node. The clean stop saves an index and a Raft snapshot that cover all messages so far.

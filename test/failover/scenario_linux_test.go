@@ -21,10 +21,11 @@ import (
 )
 
 var (
-	seedFlag   = flag.Uint64("seed", 0, "seed of TestFaults; 0 chooses one")
-	faultsFlag = flag.String("faults", "", "comma-separated faults for TestFaults, in place of those that the seed chooses")
-	disksFlag  = flag.Bool("disks", false, "add power cuts and full disks to TestFaults; needs root and mkfs.ext4")
-	logsFlag   = flag.String("logs", "", "directory in which TestFaults saves the logs of the nodes, and their data if it fails")
+	seedFlag      = flag.Uint64("seed", 0, "seed of TestFaults; 0 chooses one")
+	faultsFlag    = flag.String("faults", "", "comma-separated faults for TestFaults, in place of those that the seed chooses")
+	fewFaultsFlag = flag.Bool("few-faults", false, "end TestFaults after 10 faults, so that more seeds fit into the same time")
+	disksFlag     = flag.Bool("disks", false, "add power cuts and full disks to TestFaults; needs root and mkfs.ext4")
+	logsFlag      = flag.String("logs", "", "directory in which TestFaults saves the logs of the nodes, and their data if it fails")
 )
 
 const (
@@ -111,7 +112,7 @@ func (s *scenario) saveEvidence(seed uint64) {
 	}
 }
 
-// chooseFaults returns each possible fault at least once, in random order.
+// chooseFaults returns each possible fault at least once, in random order, unless a flag selects fewer.
 func (s *scenario) chooseFaults() (chosen []fault) {
 	possible := slices.DeleteFunc(slices.Clone(faults), func(f fault) bool {
 		return f.needsCluster && !s.isCluster() || f.needsDisks && s.disks == nil
@@ -130,6 +131,9 @@ func (s *scenario) chooseFaults() (chosen []fault) {
 		chosen = append(chosen, possible[s.random.IntN(len(possible))])
 	}
 	s.random.Shuffle(len(chosen), func(i, j int) { chosen[i], chosen[j] = chosen[j], chosen[i] })
+	if *fewFaultsFlag {
+		return chosen[:minFaultCount]
+	}
 	return chosen
 }
 

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"os"
 	"path/filepath"
+	"strconv"
 	"strings"
 	"testing"
 	"time"
@@ -195,29 +196,38 @@ func TestFirstDeliveryIsNotDeadLetteredAfterAck(t *testing.T) {
 	}
 }
 
-// TestLateDeadLetterIsFlagged lets a dead letter wait behind another one until it may have been redelivered.
-func TestLateDeadLetterIsFlagged(t *testing.T) {
-	tier.Long(t)
+// TestSimultaneousDeadLettersAreFlagged lets two nodes move the same messages. Only one copy may be unflagged.
+func TestSimultaneousDeadLettersAreFlagged(t *testing.T) {
 	t.Parallel()
-	node, c := newTestNode(t, nil), newFakeConsumer(2)
-	node.mustSend("/queue/in", "prompt", "late")
+	const count = 20
+	node, c := newExternalNode(t, startExternalNATS(t), nil), newFakeConsumer(count)
 	defer node.ackAllAndStop(node.subscribe("/queue/in", c), c)
-	c.expectBodies(t, "prompt", "late")
-	log, unacked, route := node.newRedoLog(&logBuffer{}), c.takeUnacked(), node.route("/queue/in", router.Subscribe)
-	done := make(chan error, 1)
-	log.MoveToDLQ(redo.DeadLetter{Delivery: unacked[0], SourceRoute: route, Done: func(error) {
-		log.MoveToDLQ(redo.DeadLetter{Delivery: unacked[1], SourceRoute: route, Done: func(err error) { done <- err }})
-		time.Sleep(broker.DefaultAckWait/2 + time.Second)
-	}})
-	if err := <-done; err != nil {
-		t.Fatal(err)
+	logs := []*redo.Log{node.newRedoLog(&logBuffer{}), node.newRedoLog(&logBuffer{})}
+	route, done := node.route("/queue/in", router.Subscribe), make(chan error, len(logs))
+	for i := range count {
+		node.mustSend("/queue/in", strconv.Itoa(i))
+		c.expectBodies(t, strconv.Itoa(i))
 	}
-	reader := newFakeConsumer(2)
-	defer node.ackAllAndStop(node.subscribe("/queue/dlq/in", reader), reader)
-	for range 2 {
-		if headers, body := reader.nextMessage(t); strings.Contains(headers, "redelivered:true") != (body == "late") {
-			t.Errorf("the message %q has the headers %q", body, headers)
+	for _, d := range c.takeUnacked() {
+		for _, log := range logs {
+			log.MoveToDLQ(redo.DeadLetter{Delivery: d, SourceRoute: route, Done: func(err error) { done <- err }})
 		}
+		for range logs {
+			if err := awaitResult(t, "MoveToDLQ", done); err != nil && !errors.Is(err, redo.ErrAlreadyAcked) {
+				t.Fatal(err)
+			}
+		}
+	}
+	storedCount, unflaggedCount := node.queueLength("dlq.in"), 0
+	reader := newFakeConsumer(2 * count)
+	defer node.ackAllAndStop(node.subscribe("/queue/dlq/in", reader), reader)
+	for range storedCount {
+		if headers, _ := reader.nextMessage(t); !strings.Contains(headers, "redelivered:true") {
+			unflaggedCount++
+		}
+	}
+	if unflaggedCount != count {
+		t.Errorf("got %d unflagged dead letters, want %d", unflaggedCount, count)
 	}
 }
 

@@ -3,6 +3,7 @@ package redo
 import (
 	"cmp"
 	"context"
+	"crypto/sha256"
 	"errors"
 	"fmt"
 	"slices"
@@ -26,6 +27,8 @@ const (
 	maxQueuedDeadLetters = 20_000
 	// maxConcurrentDeadLetterBatches limits how many owners have their dead letters moved at the same time.
 	maxConcurrentDeadLetterBatches = 4
+	// deadLetterDedupIDRetention is how long a move is remembered. The message has left its queue long before.
+	deadLetterDedupIDRetention = 30 * time.Second
 )
 
 var errTooManyDeadLetters = errors.New("too many messages are waiting to be dead-lettered")
@@ -196,14 +199,8 @@ func (l *Log) moveDeadLetterBatch(batch []DeadLetter) {
 	}
 	// A queued dead letter gets no progress reports, so JetStream may have redelivered it meanwhile. With shared NATS,
 	// the earlier reports may have been lost too.
-	waitTime := time.Since(batch[0].queuedAt)
-	tx.IsAckOverdue = l.cfg.Broker.IsShared() || waitTime > l.cfg.Broker.AckWait()/4
-	if waitTime > l.cfg.Broker.AckWait()/2 { // Another node may be moving the messages at the same instant.
-		for _, send := range tx.Sends {
-			send.StoredHeaders[message.PossibleDuplicateHeader] = []string{"true"}
-		}
-	}
-	err := l.Commit(tx)
+	tx.IsAckOverdue = l.cfg.Broker.IsShared() || time.Since(batch[0].queuedAt) > l.cfg.Broker.AckWait()/4
+	err := l.commitDeadLetters(tx)
 	if err != nil && len(preparedDeadLetters) > 1 && !errors.Is(err, ErrCommitInDoubt) {
 		// Move each dead letter in its own transaction, so that a failing message does not hold back the others.
 		for i := range preparedDeadLetters {
@@ -214,6 +211,28 @@ func (l *Log) moveDeadLetterBatch(batch []DeadLetter) {
 	for _, deadLetter := range preparedDeadLetters {
 		l.finishMove(deadLetter, err)
 	}
+}
+
+// commitDeadLetters commits a transaction that moves dead letters. Several nodes that have waited for the same election
+// can move two deliveries of a message at the same instant. With shared NATS, each move therefore has a deduplication
+// ID. The later copy is flagged instead of dropped, because a recreated subscription can reject the message again.
+func (l *Log) commitDeadLetters(tx Transaction) error {
+	if !l.cfg.Broker.IsShared() {
+		return l.Commit(tx)
+	}
+	withIDs := tx
+	withIDs.DedupIDRetention = deadLetterDedupIDRetention
+	for _, d := range tx.Acks {
+		info, _ := message.ParseAckSubject(d.Reply) // prepareDeadLetter has checked the subject.
+		withIDs.DedupIDs = append(withIDs.DedupIDs, fmt.Sprintf("dead-letter.%x", sha256.Sum256(fmt.Append(nil, newAckedMessageKey(info)))))
+	}
+	switch err := l.Commit(withIDs); {
+	case errors.Is(err, stream.ErrDuplicate) && len(tx.Sends) == 1:
+		tx.Sends[0].StoredHeaders[message.PossibleDuplicateHeader] = []string{"true"}
+	case !errors.Is(err, ErrTooManyIDs) && !errors.Is(err, ErrIDShare):
+		return err
+	}
+	return l.Commit(tx)
 }
 
 // finishMove reports the result of a move. If a configured or client-chosen target had no room, finishMove first tries

@@ -345,6 +345,35 @@ func TestStatusRecoversFromFailedConsumer(t *testing.T) {
 	waitForCommand(t, victim, "cluster status", true)
 }
 
+// TestExpiredMessagesAfterTwoCrashes lets messages expire after a Raft snapshot. The recovery from the first crash cuts
+// off the records of their deletion, so the second crash brings them back. They must expire again, or the node's
+// replica would differ from the others forever.
+func TestExpiredMessagesAfterTwoCrashes(t *testing.T) {
+	tier.Long(t)
+	t.Parallel()
+	nodes := testserver.StartCluster(t)
+	victim := nodes[2]
+	c := rig.Connect(t, nodes[0].TCPAddr)
+	c.PublishWithReceipt("/queue/orders", "first")
+	for range 20 {
+		c.PublishWithReceipt("/queue/orders", "x", "expiration", "10000")
+	}
+	c.PublishWithReceipt("/queue/orders", "last in the snapshot")
+	saveSnapshot(t, victim)
+	c.PublishWithReceipt("/queue/orders", "first in the Raft log")
+	for _, want := range []int{3, 4, 5} {
+		expectOrders(t, victim, "node-3", 1, 1)
+		_, js := connectNative(t, victim.NATSURL)
+		poll.Equal(t, "messages", func() (_, _ any) { return int(rig.QueueLength(t, js, "orders")), want })
+		if want < 5 {
+			rig.Connect(t, victim.TCPAddr).PublishWithReceipt("/queue/orders", "later")
+			victim.Kill()
+			editFiles(t, ordersPath(victim, "msgs/index.db"), cutToNothing) // The index of a busy stream is outdated.
+			restartNodes(t, victim)
+		}
+	}
+}
+
 // saveSnapshot restarts a node. The clean stop saves an index and a Raft snapshot that cover all messages so far.
 func saveSnapshot(t *testing.T, srv *testserver.Server) {
 	t.Helper()

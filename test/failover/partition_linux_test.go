@@ -25,7 +25,7 @@ func startPartitionableCluster(t *testing.T) *cluster {
 	t.Helper()
 	c := newPartitionableCluster(t)
 	for _, args := range c.args {
-		args = slices.Concat(args, []string{"--nats-publish-timeout", publishTimeout.String()})
+		args = slices.Concat(args, []string{"--nats-publish-timeout", publishTimeout.String(), "--nats-embedded-listen", "127.0.0.1:0"})
 		c.nodes = append(c.nodes, testserver.StartInDirWithoutWaiting(t, natstest.StoreDir(t), args...))
 	}
 	testserver.WaitUntilReady(t, c.nodes...)

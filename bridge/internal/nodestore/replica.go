@@ -25,14 +25,21 @@ const catchUpFile = "natstomp-catch-up"
 // It deletes an index that promises more than the blocks hold. The server trusts the index, so it would not fetch the
 // missing end of the stream from the leader. It would also count missing messages, so that the replicas look equal.
 //
+// It deletes the list of expiry times too, which the server then rebuilds. The recovery from one crash can discard the
+// record that a message has expired. The next crash brings that message back, and the saved list no longer has it.
+//
 // It also works around a defect of nats-server 2.15. When the last message of a stream is consumed, the server deletes
 // the block, and notes the sequence in a new block that it syncs only later. After a power cut, the stream then ends
 // before its Raft snapshot, and the replica waits for a leader to send the rest. If that happens to all replicas, none
 // can become the leader. prepareReplica therefore writes the note again. With cluster.allow_damaged_data, it does so
 // whatever the reason for the missing end.
 func (c *checker) prepareReplica(storeDir string, index streamState, scan blockScan) error {
+	outdatedPaths := []string{filepath.Join(storeDir, "msgs", "thw.db")}
 	if scan.hasTornWrite || scan.lastSeq < index.lastSeq || scan.indexedCount < index.messageCount {
-		if err := os.Remove(indexPath(storeDir)); err != nil && !errors.Is(err, fs.ErrNotExist) {
+		outdatedPaths = append(outdatedPaths, indexPath(storeDir))
+	}
+	for _, path := range outdatedPaths {
+		if err := os.Remove(path); err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return err
 		}
 	}

@@ -9,7 +9,6 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
-	"time"
 
 	"github.com/nats-io/nats-server/v2/server"
 	"github.com/nats-io/nats.go"
@@ -19,6 +18,7 @@ import (
 	"github.com/natstomp/natstomp/bridge/stream"
 	"github.com/natstomp/natstomp/router"
 	"github.com/natstomp/natstomp/test/poll"
+	"github.com/natstomp/natstomp/test/tier"
 )
 
 func sweepOften(cfg *bridge.Config) { cfg.DurableCheckInterval = shortPollInterval }
@@ -302,8 +302,9 @@ func TestUnannouncedTopicIsStored(t *testing.T) {
 // TestOutdatedSubjectsAreIgnored gives a stream its previous configuration, as a new leader does that has missed the
 // last change. The node must keep waiting for PubAcks, and must not build the next change on that configuration.
 func TestOutdatedSubjectsAreIgnored(t *testing.T) {
+	tier.Long(t) // The test waits for the publish timeout.
 	t.Parallel()
-	node := newExternalNode(t, startExternalNATS(t), func(cfg *bridge.Config) { cfg.PublishTimeout = time.Second })
+	node := newExternalNode(t, startExternalNATS(t), nil)
 	node.leaveDurable("a", "/topic/a")
 	st, err := node.js.Stream(t.Context(), "DURABLE_TOPICS")
 	if err != nil {

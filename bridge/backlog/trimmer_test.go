@@ -122,7 +122,12 @@ func TestFullStoreKeepsSmallerBacklogs(t *testing.T) {
 	t.Run("cluster", func(t *testing.T) {
 		tier.Full(t)
 		t.Parallel()
-		checkFloods(t, func(t *testing.T) *deployment { return deploy(t, startCluster(t), nil) }, "subscriber that never acks", "wildcards with a topic for each message")
+		checkFloods(t, func(t *testing.T) *deployment { return deploy(t, startCluster(t), nil) }, "subscriber that never acks")
+	})
+	t.Run("cluster with many topics", func(t *testing.T) {
+		tier.Long(t)
+		t.Parallel()
+		checkFloods(t, func(t *testing.T) *deployment { return deploy(t, startCluster(t), nil) }, "wildcards with a topic for each message")
 	})
 }
 

@@ -53,10 +53,10 @@ type Node struct {
 
 // peer is what a node knows about another node.
 type peer struct {
-	digest       string        // from its latest request
-	givenUntil   time.Duration // when this node's latest grant to it ends
-	grantedUntil time.Duration // when its latest grant to this node ends
-	agreedAt     time.Duration // when its latest grant with IsAgreed was requested
+	digest           string        // from its latest request
+	sentGrantEnd     time.Duration // when this node's latest grant to it ends
+	receivedGrantEnd time.Duration // when its latest grant to this node ends
+	agreedAt         time.Duration // when its latest grant with IsAgreed was requested
 }
 
 // message is a request, or the grant that responds to it.
@@ -126,13 +126,8 @@ func (n *Node) waitUntil(ctx context.Context, isDone func() bool) error {
 // Run renews this node's lease and responds to the other nodes, until ctx is done or the connection is closed.
 func (n *Node) Run(ctx context.Context) {
 	replySubject := n.cfg.Subject + "." + rand.Text()
-	for subject, handle := range map[string]func(message, string){n.cfg.Subject: n.handleRequest, replySubject: n.handleGrant} {
-		sub, err := n.cfg.Conn.Subscribe(subject, func(m *nats.Msg) {
-			var decoded message
-			if json.Unmarshal(m.Data, &decoded) == nil {
-				handle(decoded, m.Reply)
-			}
-		})
+	for _, subject := range []string{n.cfg.Subject, replySubject} {
+		sub, err := n.cfg.Conn.Subscribe(subject, n.handleMessage)
 		if err != nil {
 			return
 		}
@@ -155,6 +150,18 @@ func (n *Node) Run(ctx context.Context) {
 	}
 }
 
+func (n *Node) handleMessage(m *nats.Msg) {
+	var decoded message
+	if json.Unmarshal(m.Data, &decoded) != nil {
+		return
+	}
+	if m.Subject == n.cfg.Subject {
+		n.handleRequest(decoded, m.Reply)
+	} else {
+		n.handleGrant(decoded)
+	}
+}
+
 func (n *Node) handleRequest(request message, replySubject string) {
 	n.mu.Lock()
 	p, digest := n.peer(request.From), n.digest
@@ -162,7 +169,7 @@ func (n *Node) handleRequest(request message, replySubject string) {
 		if p.digest != digest {
 			n.renewNow() // The other node has caught up, which may complete an agreement.
 		}
-		p.givenUntil = n.now() + leaseDuration
+		p.sentGrantEnd = n.now() + leaseDuration
 	}
 	p.digest = request.Digest
 	request.IsAgreed = !n.mayHaveOutdatedGrant()
@@ -180,23 +187,23 @@ func (n *Node) mayHaveOutdatedGrant() bool {
 	for _, p := range n.peers {
 		if p.digest == n.digest {
 			currentCount++
-		} else if now < p.givenUntil {
+		} else if now < p.sentGrantEnd {
 			return true
 		}
 	}
 	return now < leaseDuration && currentCount < n.cfg.ClusterSize // The grants of the previous process are unknown.
 }
 
-func (n *Node) handleGrant(grant message, _ string) {
+func (n *Node) handleGrant(grant message) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	p := n.peer(grant.From)
-	if p.grantedUntil = grant.RequestedAt + leaseDuration; grant.IsAgreed {
+	if p.receivedGrantEnd = grant.RequestedAt + leaseDuration; grant.IsAgreed {
 		p.agreedAt = grant.RequestedAt
 	}
 	var ends []time.Duration
 	for _, p := range n.peers {
-		ends = append(ends, p.grantedUntil)
+		ends = append(ends, p.receivedGrantEnd)
 	}
 	if slices.Sort(ends); len(ends) >= n.majority() {
 		n.leaseEnd.Store(int64(ends[len(ends)-n.majority()]))

@@ -125,7 +125,7 @@ func TestFullStoreKeepsSmallerBacklogs(t *testing.T) {
 		checkFloods(t, func(t *testing.T) *deployment { return deploy(t, startCluster(t), nil) }, "subscriber that never acks")
 	})
 	t.Run("cluster with many topics", func(t *testing.T) {
-		tier.Long(t)
+		tier.Long(t) // Trimming takes a request for each topic, which is slow under the race detector.
 		t.Parallel()
 		checkFloods(t, func(t *testing.T) *deployment { return deploy(t, startCluster(t), nil) }, "wildcards with a topic for each message")
 	})

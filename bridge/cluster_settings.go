@@ -24,21 +24,12 @@ func (b *Bridge) applySettingsToCluster() {
 		if !streamNeedsUpdate(info.Config, desiredConfig) {
 			continue
 		}
-		update := func(ctx context.Context) error {
+		err := b.Streams.Retry(func(ctx context.Context) error {
 			_, err := b.UpdateStream(ctx, name, func(info *jetstream.StreamInfo, cfg *jetstream.StreamConfig) error {
 				b.applySettings(info, cfg)
-				if name == durableTopicsStreamName {
-					return b.storedTopics.durableTopicsStream.revisions.check(info)
-				}
 				return nil
 			})
 			return err
-		}
-		err := b.Streams.Retry(func(ctx context.Context) error {
-			if QueueChannel(&info.Config) != "" {
-				return update(ctx)
-			}
-			return b.locker.Do(ctx, topicsLockName, func() error { return update(ctx) })
 		})
 		if err != nil && !errors.Is(err, jetstream.ErrStreamNotFound) && b.Streams.Lifetime().Err() == nil {
 			b.log.Error("failed to apply the configuration to a stream; restart this node to try again", "stream", name, "err", err)

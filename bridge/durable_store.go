@@ -80,19 +80,6 @@ func (t *storedTopics) ensureSubjects(filters []string, filtersChanged bool, own
 // until a running deletion has ended.
 func (b *Bridge) PauseTrimming() (resume func()) { return b.storedTopics.trimmer.Pause() }
 
-// enableTrimming reconfigures a shared DURABLE_TOPICS stream in which JetStream itself would delete messages.
-func (t *storedTopics) enableTrimming(ctx context.Context) error {
-	defer t.trimmer.Wake()
-	return t.b.locker.Do(ctx, topicsLockName, func() error {
-		info, err := t.durableTopicsStream.currentInfo(ctx)
-		if err == nil && !backlog.IsConfigured(&info.Config) {
-			backlog.Configure(&info.Config)
-			_, err = t.b.cfg.Broker.JS.UpdateStream(ctx, info.Config)
-		}
-		return err
-	})
-}
-
 // watchDeletedDurables polls the DURABLE_TOPICS stream until the bridge stops. If a native client may have deleted a
 // durable subscription, it stops storing the topics that are no longer needed. It also notices the topics that another
 // node has added, because the announcement can be lost.

@@ -38,6 +38,15 @@ func (node *testNode) consumeDurable(name, destination string, bodies ...string)
 	sub.Stop(c.takeUnacked)
 }
 
+func (node *testNode) durableStream() jetstream.Stream {
+	node.t.Helper()
+	s, err := node.js.Stream(node.t.Context(), "DURABLE_TOPICS")
+	if err != nil {
+		node.t.Fatal(err)
+	}
+	return s
+}
+
 // awaitStored waits until DURABLE_TOPICS has the given number of messages on each subject, and no others.
 func (node *testNode) awaitStored(want map[string]uint64) {
 	node.t.Helper()
@@ -174,10 +183,7 @@ func TestIncompleteListDeletesNothing(t *testing.T) {
 			srv := startNATS(t)
 			node := newNodeOnServer(t, srv, sweepOften)
 			node.leaveDurable("other", "/topic/b")
-			s, err := node.js.Stream(t.Context(), "DURABLE_TOPICS")
-			if err != nil {
-				t.Fatal(err)
-			}
+			s := node.durableStream()
 			consumer, err := s.CreateConsumer(t.Context(), jetstream.ConsumerConfig{Durable: "offline", FilterSubject: "b"})
 			if err != nil {
 				t.Fatal(err)
@@ -259,13 +265,7 @@ func TestInterestRetentionIsReplaced(t *testing.T) {
 	node.leaveDurable("a", "/topic/a")
 	node.mustSend("/topic/a", "1")
 	node.stopBridge()
-	config := func() jetstream.StreamConfig {
-		s, err := node.js.Stream(t.Context(), "DURABLE_TOPICS")
-		if err != nil {
-			t.Fatal(err)
-		}
-		return s.CachedInfo().Config
-	}
+	config := func() jetstream.StreamConfig { return node.durableStream().CachedInfo().Config }
 	old := config()
 	old.Retention = jetstream.InterestPolicy
 	if _, err := node.js.UpdateStream(t.Context(), old); err != nil {
@@ -283,11 +283,7 @@ func TestUnannouncedTopicIsStored(t *testing.T) {
 	t.Parallel()
 	node := newNodeOnServer(t, startNATS(t), sweepOften)
 	node.leaveDurable("n", "/topic/a")
-	st, err := node.js.Stream(t.Context(), "DURABLE_TOPICS")
-	if err != nil {
-		t.Fatal(err)
-	}
-	cfg := st.CachedInfo().Config
+	cfg := node.durableStream().CachedInfo().Config
 	// The node's own announcement may still be on its way, and reveal the first change.
 	for _, destination := range []string{"/topic/b", "/topic/c"} {
 		route := node.route(destination, router.Send)
@@ -306,17 +302,15 @@ func TestOutdatedSubjectsAreIgnored(t *testing.T) {
 	t.Parallel()
 	node := newExternalNode(t, startExternalNATS(t), nil)
 	node.leaveDurable("a", "/topic/a")
-	st, err := node.js.Stream(t.Context(), "DURABLE_TOPICS")
-	if err != nil {
-		t.Fatal(err)
-	}
+	st := node.durableStream()
 	node.leaveDurable("b", "/topic/b")
 	if _, err := node.js.UpdateStream(t.Context(), st.CachedInfo().Config); err != nil {
 		t.Fatal(err)
 	}
-	_, err = node.trySubscribeDurable("/topic/c", bridge.DurableID{Name: "c"}, nil, newFakeConsumer(1))
-	if !errors.Is(err, stream.ErrTimeout) {
-		t.Errorf("got %v, want %v", err, stream.ErrTimeout)
+	_, subscribeErr := node.trySubscribeDurable("/topic/c", bridge.DurableID{Name: "c"}, nil, newFakeConsumer(1))
+	_, updateErr := node.UpdateStream(t.Context(), "DURABLE_TOPICS", func(*jetstream.StreamInfo, *jetstream.StreamConfig) error { return nil })
+	if !errors.Is(subscribeErr, stream.ErrTimeout) || !errors.Is(updateErr, stream.ErrTimeout) {
+		t.Errorf("got %v and %v, want %v", subscribeErr, updateErr, stream.ErrTimeout)
 	}
 	if !node.IsStored(node.route("/topic/b", router.Send)) {
 		t.Error("a SEND would get its RECEIPT without being stored")

@@ -114,20 +114,6 @@ func (q *queue) adaptStreamConfig(cfg *jetstream.StreamConfig) {
 	stream.AddFeatures(cfg, q.subject, q.stream.DedupMarkerSubject(">"))
 }
 
-// enableStreamFeatures applies stream.AddFeatures to a stream. All nodes ask for the same values, so concurrent
-// updates do not conflict.
-func (b *Bridge) enableStreamFeatures(ctx context.Context, current jetstream.StreamConfig, subjects ...string) error {
-	cfg := current
-	stream.AddFeatures(&cfg, subjects...)
-	if !streamNeedsUpdate(current, cfg) {
-		return nil
-	}
-	if _, err := b.cfg.Broker.JS.UpdateStream(ctx, cfg); err != nil {
-		return fmt.Errorf("updating stream %s: %w", cfg.Name, err)
-	}
-	return nil
-}
-
 // ensureConsumer finds or creates the queue's durable consumer. If the consumer is missing but the stream has messages,
 // a previous consumer may already have delivered them. The new consumer therefore records the stream's last sequence in
 // its metadata, and all nodes flag the messages up to that sequence as redelivered.

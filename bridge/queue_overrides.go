@@ -13,8 +13,15 @@ import (
 // SettingsOfQueue returns the configured settings of a channel's queue.
 func (b *Bridge) SettingsOfQueue(channel string) QueueSettings { return b.cfg.Queues.Settings(channel) }
 
-// UpdateStream calls clusterlock.Locker.UpdateStream. Use it for every change to a queue that other nodes may be using.
+// UpdateStream calls clusterlock.Locker.UpdateStream. Use it for every change to a stream that other nodes may be
+// using. For a stream of stored topics, it also makes sure that the update does not undo a change of the subjects.
 func (b *Bridge) UpdateStream(ctx context.Context, name string, change clusterlock.StreamChange) (*jetstream.StreamInfo, error) {
+	switch name {
+	case topicsStreamName:
+		return b.storedTopics.configuredTopicsStream.update(ctx, change)
+	case durableTopicsStreamName:
+		return b.storedTopics.durableTopicsStream.update(ctx, change)
+	}
 	return b.locker.UpdateStream(ctx, name, change)
 }
 

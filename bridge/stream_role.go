@@ -36,5 +36,5 @@ func IsQueueOrStoreName(name string) bool {
 
 // WithTopicStreamsLocked calls f while no node changes the subjects of the streams that store /topic destinations.
 func (b *Bridge) WithTopicStreamsLocked(ctx context.Context, f func() error) error {
-	return b.locker.Do(ctx, "topics", f)
+	return b.locker.Do(ctx, topicsLockName, f)
 }

@@ -184,15 +184,32 @@ func (s *topicStream) adoptExistingStream(ctx context.Context, desiredConfig jet
 		return fmt.Errorf("%w: %v", ErrForeignStore, currentConfig.Subjects)
 	case s.b.cfg.Broker.IsShared():
 		// Other nodes may share the stream, so do not overwrite its limits here.
-		err := s.b.enableStreamFeatures(ctx, currentConfig, desiredConfig.Subjects...)
-		if err == nil && s.name == durableTopicsStreamName && !backlog.IsConfigured(&currentConfig) {
-			err = s.b.storedTopics.enableTrimming(ctx)
-		}
-		return err
+		return s.enableFeatures(ctx, currentConfig, desiredConfig.Subjects)
 	case !streamNeedsUpdate(currentConfig, desiredConfig):
 		return nil
 	}
 	desiredConfig.Storage, desiredConfig.Replicas, desiredConfig.Metadata = currentConfig.Storage, currentConfig.Replicas, currentConfig.Metadata
 	_, err = s.b.cfg.Broker.JS.UpdateStream(ctx, desiredConfig)
+	return err
+}
+
+// enableFeatures applies stream.AddFeatures to a shared stream. It also reconfigures a DURABLE_TOPICS stream in which
+// JetStream itself would delete messages.
+func (s *topicStream) enableFeatures(ctx context.Context, current jetstream.StreamConfig, subjects []string) error {
+	enable := func(cfg *jetstream.StreamConfig) {
+		stream.AddFeatures(cfg, subjects...)
+		if s.name == durableTopicsStreamName {
+			backlog.Configure(cfg)
+		}
+	}
+	desired := current
+	if enable(&desired); !streamNeedsUpdate(current, desired) {
+		return nil
+	}
+	defer s.b.storedTopics.trimmer.Wake()
+	_, err := s.b.UpdateStream(ctx, s.name, func(_ *jetstream.StreamInfo, cfg *jetstream.StreamConfig) error {
+		enable(cfg)
+		return nil
+	})
 	return err
 }

@@ -9,6 +9,7 @@ import (
 
 	"github.com/nats-io/nats.go/jetstream"
 
+	"github.com/natstomp/natstomp/bridge/clusterlock"
 	"github.com/natstomp/natstomp/bridge/stream"
 )
 
@@ -54,4 +55,19 @@ func (s *topicStream) currentInfo(ctx context.Context) (*jetstream.StreamInfo, e
 		err = s.revisions.check(info)
 	}
 	return info, err
+}
+
+// update changes the stream's configuration under the lock of the stored topics. It fails if the stream's leader
+// reports an outdated configuration, and does not retry.
+func (s *topicStream) update(ctx context.Context, change clusterlock.StreamChange) (updated *jetstream.StreamInfo, err error) {
+	err = s.b.locker.Do(ctx, topicsLockName, func() (err error) {
+		updated, err = s.b.locker.UpdateStream(ctx, s.name, func(current *jetstream.StreamInfo, cfg *jetstream.StreamConfig) error {
+			if err := s.revisions.check(current); err != nil {
+				return err
+			}
+			return change(current, cfg)
+		})
+		return err
+	})
+	return updated, err
 }

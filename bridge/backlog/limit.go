@@ -25,11 +25,6 @@ func Configure(cfg *jetstream.StreamConfig) {
 	cfg.Retention, cfg.Discard = jetstream.LimitsPolicy, jetstream.DiscardNew
 }
 
-// IsConfigured reports whether [Configure] was applied to cfg.
-func IsConfigured(cfg *jetstream.StreamConfig) bool {
-	return cfg.Retention == jetstream.LimitsPolicy && cfg.Discard == jetstream.DiscardNew
-}
-
 // sizeLimits holds the sizes, in bytes, at which a Trimmer acts.
 type sizeLimits struct {
 	target   int64 // trimming reduces the stream to this size

@@ -68,24 +68,18 @@ func (c *Checker) addReplicas(ctx context.Context, listed *jetstream.StreamInfo,
 	defer cancel()
 	name := listed.Config.Name
 	role, hasRole := bridge.RoleOfStream(&listed.Config)
-	update := func() error {
-		previous := want
-		_, err := c.cfg.Bridge.UpdateStream(ctx, name, func(info *jetstream.StreamInfo, cfg *jetstream.StreamConfig) error {
-			previous, cfg.Replicas = cfg.Replicas, max(cfg.Replicas, want)
-			if previous < want && hasRole && role.Pattern == router.Queues {
-				return c.checkNotBeingDeleted(ctx, info)
-			}
-			return nil
-		})
-		if err == nil && previous < want {
-			c.cfg.Logger.Info("added replicas to a stream", "stream", name, "from", previous, "to", want)
+	previous := want
+	_, err := c.cfg.Bridge.UpdateStream(ctx, name, func(info *jetstream.StreamInfo, cfg *jetstream.StreamConfig) error {
+		previous, cfg.Replicas = cfg.Replicas, max(cfg.Replicas, want)
+		if previous < want && hasRole && role.Pattern == router.Queues {
+			return c.checkNotBeingDeleted(ctx, info)
 		}
-		return err
+		return nil
+	})
+	if err == nil && previous < want {
+		c.cfg.Logger.Info("added replicas to a stream", "stream", name, "from", previous, "to", want)
 	}
-	if hasRole && role.Pattern == router.Events {
-		return c.cfg.Bridge.WithTopicStreamsLocked(ctx, update)
-	}
-	return update()
+	return err
 }
 
 // checkNotBeingDeleted returns errQueueLocked if a node is deleting the queue. That node replaces the queue's

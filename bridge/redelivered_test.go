@@ -77,6 +77,28 @@ func TestEveryDeliveryCounts(t *testing.T) {
 	sub.Stop(consumer.takeUnacked)
 }
 
+// TestOvertakenMessageIsFlagged sends one message to a client that has just disconnected, and the next to another
+// client. The first one then arrives out of order, which is allowed only for a redelivery.
+func TestOvertakenMessageIsFlagged(t *testing.T) {
+	t.Parallel()
+	const queue = "/queue/overtaken"
+	node := newTestNode(t, nil)
+	leaving, staying := newFakeConsumer(1), newFakeConsumer(2)
+	leaving.close()
+	leavingSub := node.subscribe(queue, leaving)
+	node.mustSend(queue, "first")
+	poll.True(t, "the message is delivered", func() bool { return node.deliveryCount(bridge.QueueStream("overtaken")) == 1 })
+	leavingSub.Halt()
+	<-leavingSub.Halted()
+	stayingSub := node.subscribe(queue, staying)
+	defer func() { staying.close(); stayingSub.Stop(staying.takeUnacked) }()
+	node.mustSend(queue, "second")
+	staying.expectFirstDeliveries(t, "second")
+	leavingSub.Stop(leaving.takeUnacked)
+	headerText, _ := staying.nextMessage(t)
+	expectDeliveryCount(t, headerText, "2", true)
+}
+
 // TestMessageIsDeliveredDespiteStalePulls checks that a message reaches a live subscription although stopped
 // subscriptions still have open pull requests. A subscriber to ">" keeps those requests open. JetStream sends the
 // message to each old request in turn, and the bridge must requeue it each time.

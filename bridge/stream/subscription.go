@@ -40,6 +40,7 @@ type Consumer struct {
 	inactiveThreshold  time.Duration // JetStream deletes the consumer after this time without activity; 0 means never
 	errConsumerGone    error         // reported to subscriptions if the consumer no longer exists
 	messageSizeTracker msgsize.Tracker
+	highestSequence    atomic.Uint64 // of the messages that this node's subscriptions have pulled and not requeued
 	// IsRecreatedWithStream is true if Source.EnsureExists recreates the consumer along with the stream. Checking the
 	// stream is then enough to know that the consumer exists.
 	IsRecreatedWithStream bool
@@ -353,11 +354,25 @@ func (s *Subscription) handleMessage(m *nats.Msg) {
 	if s.member != nil && s.leaveToDispatcher(m, &info) {
 		return
 	}
-	if unseenCount := s.client.Dispatch.TakeUnseenCount(&info); !s.deliver(m, &info, unseenCount) {
+	unseenCount := s.client.Dispatch.TakeUnseenCount(&info)
+	if info.Sequence < s.consumer.highestSequence.Load() {
+		unseenCount = 0 // A later message has overtaken this one, and only a redelivery may be out of order.
+	}
+	if s.deliver(m, &info, unseenCount) {
+		s.consumer.raiseHighestSequence(info.Sequence)
+	} else {
 		s.requeueUnseen(m, info, unseenCount)
 		// The receiver cannot take this message. Set receiverFull, so that later messages do not overtake it before it
 		// is requeued.
 		s.receiverFull = true
+	}
+}
+
+func (c *Consumer) raiseHighestSequence(sequence uint64) {
+	for {
+		if highest := c.highestSequence.Load(); sequence <= highest || c.highestSequence.CompareAndSwap(highest, sequence) {
+			return
+		}
 	}
 }
 

@@ -359,20 +359,12 @@ func (s *Subscription) handleMessage(m *nats.Msg) {
 		unseenCount = 0 // A later message has overtaken this one, and only a redelivery may be out of order.
 	}
 	if s.deliver(m, &info, unseenCount) {
-		s.consumer.raiseHighestSequence(info.Sequence)
+		storeMax(&s.consumer.highestSequence, info.Sequence)
 	} else {
 		s.requeueUnseen(m, info, unseenCount)
 		// The receiver cannot take this message. Set receiverFull, so that later messages do not overtake it before it
 		// is requeued.
 		s.receiverFull = true
-	}
-}
-
-func (c *Consumer) raiseHighestSequence(sequence uint64) {
-	for {
-		if highest := c.highestSequence.Load(); sequence <= highest || c.highestSequence.CompareAndSwap(highest, sequence) {
-			return
-		}
 	}
 }
 

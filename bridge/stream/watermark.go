@@ -42,8 +42,11 @@ func (w *Watermark) raiseIfRestored(metadata map[string]string) {
 func (w *Watermark) Sequence() uint64 { return w.sequence.Load() }
 
 // Raise sets the watermark to sequence, unless it is already higher.
-func (w *Watermark) Raise(sequence uint64) {
-	for old := w.sequence.Load(); old < sequence && !w.sequence.CompareAndSwap(old, sequence); old = w.sequence.Load() {
+func (w *Watermark) Raise(sequence uint64) { storeMax(&w.sequence, sequence) }
+
+// storeMax sets highest to value, unless it is already higher.
+func storeMax(highest *atomic.Uint64, value uint64) {
+	for old := highest.Load(); old < value && !highest.CompareAndSwap(old, value); old = highest.Load() {
 	}
 }
 

@@ -157,7 +157,8 @@ func TestDelayedMessageSurvivesStoppedSubscriptions(t *testing.T) {
 		t.Fatal(err)
 	}
 	for range 3 {
-		node.subscribeClosedConsumer("/queue/left")()
+		_, stop := node.subscribeClosedConsumer("/queue/left")
+		stop()
 	}
 	consumer := newFakeConsumer(1)
 	sub := node.subscribe("/queue/left", consumer)

@@ -25,6 +25,7 @@ type fakeConsumer struct {
 
 	mu             sync.Mutex
 	isClosed       bool
+	refusedCount   int
 	unacked        []stream.Delivery
 	receivedFrames chan string
 	lossErrors     chan error
@@ -44,6 +45,7 @@ func (c *fakeConsumer) DeliverQueue(frameTail []byte, d stream.Delivery) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.isClosed {
+		c.refusedCount++
 		return false
 	}
 	c.unacked = append(c.unacked, d)
@@ -83,6 +85,13 @@ func (c *fakeConsumer) close() {
 	c.mu.Lock()
 	c.isClosed = true
 	c.mu.Unlock()
+}
+
+// hasRefused reports whether a message has arrived since close.
+func (c *fakeConsumer) hasRefused() bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.refusedCount > 0
 }
 
 // nextMessage waits for the next message and returns its headers and body.

@@ -22,14 +22,14 @@ func expectDeliveryCount(t *testing.T, headerText, want string, wantRedelivered 
 
 // subscribeClosedConsumer subscribes with a consumer that rejects all deliveries, like a client that has just
 // disconnected. It waits until the server has received the first pull.
-func (node *testNode) subscribeClosedConsumer(queue string) (stop func()) {
+func (node *testNode) subscribeClosedConsumer(queue string) (consumer *fakeConsumer, stop func()) {
 	node.t.Helper()
-	consumer := newFakeConsumer(10)
+	consumer = newFakeConsumer(10)
 	consumer.close()
 	pullCountBefore := node.Stats().PullRequests
 	sub := node.subscribe(queue, consumer)
 	node.waitForPullsSent(pullCountBefore + 1)
-	return func() { sub.Stop(consumer.takeUnacked) }
+	return consumer, func() { sub.Stop(consumer.takeUnacked) }
 }
 
 // waitForPullsSent waits until the bridge has sent n pulls in total and the server has received them.
@@ -63,11 +63,11 @@ func TestEveryDeliveryCounts(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	stop := nodeA.subscribeClosedConsumer(queue)
+	leaving, stop := nodeA.subscribeClosedConsumer(queue)
 	if err := nodeA.send(queue, "x"); err != nil {
 		t.Fatal(err)
 	}
-	poll.True(t, "the message is delivered", func() bool { return nodeA.deliveryCount(bridge.QueueStream("counted")) == 1 })
+	poll.True(t, "the message has arrived", leaving.hasRefused)
 	stop()
 	consumer := newFakeConsumer(1)
 	sub := nodeB.subscribe(queue, consumer)
@@ -87,7 +87,7 @@ func TestOvertakenMessageIsFlagged(t *testing.T) {
 	leaving.close()
 	leavingSub := node.subscribe(queue, leaving)
 	node.mustSend(queue, "first")
-	poll.True(t, "the message is delivered", func() bool { return node.deliveryCount(bridge.QueueStream("overtaken")) == 1 })
+	poll.True(t, "the message has arrived", leaving.hasRefused)
 	leavingSub.Halt()
 	<-leavingSub.Halted()
 	stayingSub := node.subscribe(queue, staying)
@@ -114,7 +114,8 @@ func TestMessageIsDeliveredDespiteStalePulls(t *testing.T) {
 	}
 	var stops []func()
 	for range 4 {
-		stops = append(stops, node.subscribeClosedConsumer(queue))
+		_, stop := node.subscribeClosedConsumer(queue)
+		stops = append(stops, stop)
 	}
 	for _, stop := range stops {
 		stop()
@@ -129,17 +130,4 @@ func TestMessageIsDeliveredDespiteStalePulls(t *testing.T) {
 	}
 	consumer.close()
 	sub.Stop(consumer.takeUnacked)
-}
-
-// deliveryCount returns the number of deliveries that a stream's only consumer has made.
-func (node *testNode) deliveryCount(stream string) uint64 {
-	node.t.Helper()
-	st, err := node.js.Stream(node.t.Context(), stream)
-	if err != nil {
-		node.t.Fatal(err)
-	}
-	for info := range st.ListConsumers(node.t.Context()).Info() {
-		return info.Delivered.Consumer
-	}
-	return 0
 }

@@ -249,7 +249,8 @@ func (s *Subscription) receiveBufferedMessages() {
 
 // fetchUndelivered fetches the messages that the server was about to send when the pull's inbox was closed. JetStream
 // would redeliver them ahead of the client's older unacked messages. Fetching them allows all messages to be requeued
-// together, in order.
+// together, in order. They may later be flagged as redelivered, because JetStream counts a first delivery even if it
+// found the inbox closed.
 //
 // Two fetches are needed. The server handles pulls in order, so the response to the first fetch proves that it has
 // noticed the closed inbox. The second fetch then gets the undelivered messages before any others.

@@ -8,6 +8,7 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/natstomp/natstomp/bridge/message"
+	"github.com/natstomp/natstomp/bridge/queuelength"
 	"github.com/natstomp/natstomp/bridge/stream"
 	"github.com/natstomp/natstomp/connector/frame"
 	"github.com/natstomp/natstomp/router"
@@ -53,3 +54,8 @@ func (b *Bridge) ExpireQueue(channel string) error {
 
 // TrimQueue drops the messages that exceed a queue's limit in bytes, without waiting for the next periodic check.
 func (b *Bridge) TrimQueue(channel string) { b.queues.trim(b.queues.table.Get(channel)) }
+
+// QueueMeter returns the Meter of a known queue.
+func (b *Bridge) QueueMeter(channel string) *queuelength.Meter {
+	return b.queues.table.Get(channel).meter
+}

@@ -172,7 +172,11 @@ func TestRemovedMessageIsFoundWithFewReads(t *testing.T) {
 		}
 	}
 	poll.Equal(t, "messages", func() (got, want any) { return node.queueLength("q"), uint64(pageCount * pageMessages) })
-	node.TrimQueue("q")
+	// TrimQueue has a time limit. On a busy machine it would leave some reads to the next call.
+	meter := node.QueueMeter("q")
+	if _, err := meter.Trim(t.Context()); err != nil {
+		t.Fatal(err)
+	}
 	st, err := node.js.Stream(t.Context(), bridge.QueueStream("q"))
 	if err != nil {
 		t.Fatal(err)
@@ -182,7 +186,9 @@ func TestRemovedMessageIsFoundWithFewReads(t *testing.T) {
 		t.Fatal(err)
 	}
 	node.mustSend("/queue/q", "x")
-	node.TrimQueue("q")
+	if _, err := meter.Trim(t.Context()); err != nil {
+		t.Fatal(err)
+	}
 	length := node.queueLength("q")
 	if count, _, _ := reads.Pending(); count == 0 || count >= pageCount || length != pageCount*pageMessages {
 		t.Errorf("got %d messages after %d reads, want %d after a few", length, count, pageCount*pageMessages)

@@ -23,5 +23,9 @@ func TestShowQueueOfPausedDispatcher(t *testing.T) {
 	if err := syscall.Kill(dispatchingNode.PID(), syscall.SIGSTOP); err != nil {
 		t.Fatal(err)
 	}
-	n.expectOutput("queues show paused", "mode unknown messages 1 (0 unacked) waiting 1 ")
+	want := "messages 1 (0 unacked) waiting 1 "
+	if tier.IsLong() { // The mode is unknown for only 5 s. Then the paused node's lease expires, and the mode is plain.
+		want = "mode unknown " + want
+	}
+	n.expectOutput("queues show paused", want)
 }

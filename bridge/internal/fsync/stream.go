@@ -17,6 +17,10 @@ const (
 	consumersDirName = "obs"
 )
 
+// maxConsumerCreationTime is how long a consumer's directory may be unchanged and lack its configuration before the
+// Syncer stops expecting it. A crash can leave such a directory behind.
+const maxConsumerCreationTime = time.Minute
+
 // trackedStream tracks which files of one JetStream stream are on disk.
 type trackedStream struct {
 	dir string
@@ -77,9 +81,8 @@ func (st *trackedStream) isFileListUnchanged() bool {
 	return st.configDir.isListingCurrent() && st.blockDir.isListingCurrent() && st.consumersDir.isListingCurrent()
 }
 
-// hasValidListings reports whether the last sync succeeded and found no recently modified directory. JetStream may
-// still be creating a consumer in a recently modified directory, and the changeWatcher does not see that consumer's
-// files.
+// hasValidListings reports whether the last sync succeeded, and found no recently modified directory and no consumer
+// that JetStream is still creating. The changeWatcher does not see the files of a consumer.
 func (st *trackedStream) hasValidListings() bool {
 	st.mu.Lock()
 	defer st.mu.Unlock()
@@ -165,7 +168,7 @@ func (st *trackedStream) syncConsumers(includeConsumerState bool) error {
 	st.consumerDirsByName = make(map[string]*trackedDir, len(st.consumersDir.fileNames))
 	for _, name := range st.consumersDir.fileNames {
 		d, err := previousConsumers[name], error(nil)
-		if d == nil || d.isRecreatedConsumer() {
+		if d == nil || !d.isCompleteConsumer() || d.isRecreatedConsumer() {
 			d, err = st.syncNewConsumer(name)
 		} else if includeConsumerState {
 			_, err = d.sync()
@@ -177,6 +180,11 @@ func (st *trackedStream) syncConsumers(includeConsumerState bool) error {
 		}
 	}
 	return SyncDir(st.consumersDir.path)
+}
+
+// isCompleteConsumer reports whether the last sync of d covered both files without which JetStream ignores a consumer.
+func (d *trackedDir) isCompleteConsumer() bool {
+	return d.infoAtLastSync["meta.inf"] != nil && d.infoAtLastSync["meta.sum"] != nil
 }
 
 // isRecreatedConsumer reports whether the consumer in d was deleted, and possibly recreated, since its last sync.
@@ -197,6 +205,10 @@ func (st *trackedStream) syncNewConsumer(name string) (*trackedDir, error) {
 	}
 	if _, err := d.sync(); err != nil {
 		return nil, err
+	}
+	if !d.isCompleteConsumer() && time.Since(d.infoAtLastListing.ModTime()) < maxConsumerCreationTime {
+		// JetStream is still writing the files. That does not change consumersDir, so the next sync must look again.
+		st.consumersDir.listingValid = false
 	}
 	return d, SyncDir(d.path)
 }

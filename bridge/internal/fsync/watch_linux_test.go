@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"path/filepath"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -137,12 +138,50 @@ func TestNewConsumerOfIdleStreamIsSynced(t *testing.T) {
 	s.waitUntilIdle(t)
 	_, err := js.CreateConsumer(t.Context(), "Q", jetstream.ConsumerConfig{Durable: "new", AckPolicy: jetstream.AckExplicitPolicy})
 	must(t, errors.Join(err, s.Sync()))
+	s.checkConsumerFilesSynced(t, "new", "meta.inf", "meta.sum")
+}
+
+func (s *Syncer) checkConsumerFilesSynced(t *testing.T, consumer string, fileNames ...string) {
+	t.Helper()
 	st := s.tracker("Q")
 	st.mu.Lock()
 	defer st.mu.Unlock()
-	if d := st.consumerDirsByName["new"]; d == nil || d.infoAtLastSync["meta.inf"] == nil {
-		t.Error("the consumer's configuration was not synced")
+	for _, name := range fileNames {
+		if d := st.consumerDirsByName[consumer]; d == nil || d.infoAtLastSync[name] == nil {
+			t.Errorf("the file %s of consumer %s was not synced", name, consumer)
+		}
 	}
+}
+
+// TestSlowlyCreatedConsumerIsSynced syncs after each step in which JetStream creates a consumer. Only the first step
+// changes the directory of all consumers.
+func TestSlowlyCreatedConsumerIsSynced(t *testing.T) {
+	t.Parallel()
+	s, _ := startWithIdleQueue(t)
+	dir := s.makeConsumerDir(t, "new", 5*time.Second)
+	must(t, s.Sync())
+	for _, name := range []string{"meta.inf", "meta.sum"} {
+		must(t, errors.Join(os.WriteFile(filepath.Join(dir, name), []byte("x"), 0o600), s.Sync()))
+		s.checkConsumerFilesSynced(t, "new", name)
+	}
+	s.waitUntilIdle(t)
+}
+
+// TestAbandonedConsumerLeavesStreamIdle covers the empty directory that a crash during the creation of a consumer
+// leaves behind.
+func TestAbandonedConsumerLeavesStreamIdle(t *testing.T) {
+	t.Parallel()
+	s, _ := startWithIdleQueue(t)
+	s.makeConsumerDir(t, "abandoned", maxConsumerCreationTime)
+	s.waitUntilIdle(t)
+}
+
+// makeConsumerDir creates an empty directory for a consumer of Q, and dates that change back by age.
+func (s *Syncer) makeConsumerDir(t *testing.T, consumer string, age time.Duration) (dir string) {
+	t.Helper()
+	dir, createdAt := filepath.Join(s.tracker("Q").dir, consumersDirName, consumer), time.Now().Add(-age)
+	must(t, errors.Join(os.Mkdir(dir, 0o700), os.Chtimes(dir, createdAt, createdAt), os.Chtimes(filepath.Dir(dir), createdAt, createdAt)))
+	return dir
 }
 
 func TestNativePublishIsSyncedInBackground(t *testing.T) {

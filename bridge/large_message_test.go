@@ -49,7 +49,9 @@ func (node *testNode) countPulls() (count func() int) {
 // message with a separate pull.
 func TestLargeMessageAfterSmallOnesNeedsFewPulls(t *testing.T) {
 	t.Parallel()
-	const maxPulls = 12 // a busy loop would send thousands of pull requests
+	// About 6 pulls are needed, and 2 more whenever the separate pull expires. Its expiry doubles from 20 ms to 1.28 s,
+	// so it can expire 21 times within poll.Timeout. A busy loop would send thousands of pulls.
+	const maxPulls = 6 + 2*21
 	node := newTestNode(t, nil)
 	largeBody := strings.Repeat("x", 3*maxPullBytes/2)
 	for _, smallCount := range []int{1, 10, 33, 64, 90} {

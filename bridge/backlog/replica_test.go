@@ -50,9 +50,13 @@ func TestReturningReplicaKeepsMessages(t *testing.T) {
 			}
 			returned := natstest.Start(t, options[2])
 			d.makeLeader(returned)
-			if tier.IsLong() { // On a busy machine, a slow round delays the next one by up to 50 s.
-				poll.Equal(t, "the new leader's messages", func() (got, want any) { return d.streamInfo().State.Msgs, uint64(2 * count) })
-			}
+			// Deleting the acked messages takes two rounds, and a slow round delays the next one by up to 50 s.
+			poll.UntilCleanedUp(t, 100*time.Second, func() error {
+				if got := d.streamInfo().State.Msgs; got != 2*count {
+					return fmt.Errorf("the new leader has %d messages, want %d", got, 2*count)
+				}
+				return nil
+			})
 			d.expectAll("alice", "0", "/topic/offline", count, size)
 			d.expectAll("alice", "1", "/topic/a", count, size)
 		})

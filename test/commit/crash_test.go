@@ -136,7 +136,14 @@ func TestRemovedMessagesAfterCrash(t *testing.T) {
 				rig.WaitForRedo(p.t, p.js)
 			}
 			c.Subscribe("s", "/queue/q")
-			p.awaitCount(queueStream, ">", 0)
+			p.awaitCount(queueStream, "stomp.queue.q", 0)
+			// If a record is deleted late, its markers stay for another minute.
+			poll.UntilCleanedUp(p.t, time.Minute, func() error {
+				if count := p.count(queueStream, ">"); count > 0 {
+					return fmt.Errorf("%d markers remain", count)
+				}
+				return nil
+			})
 		}},
 		"acks": {destination: "/queue/q", mayReturn: true, want: []string{"old"}, remove: func(p *process, c *rig.Client) {
 			holdOldMessage(p)

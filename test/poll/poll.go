@@ -19,16 +19,18 @@ const interval = 5 * time.Millisecond
 var Timeout = 20 * time.Second
 
 // Wait calls condition until it returns nil. After Timeout it gives up and returns the last error.
-func Wait(condition func() error) error {
+func Wait(condition func() error) error { return wait(Timeout, condition) }
+
+func wait(timeout time.Duration, condition func() error) error {
 	tick := time.NewTicker(interval)
 	defer tick.Stop()
-	for deadline := time.Now().Add(Timeout); ; <-tick.C {
+	for deadline := time.Now().Add(timeout); ; <-tick.C {
 		err := condition()
 		if err == nil {
 			return nil
 		}
 		if time.Now().After(deadline) {
-			return fmt.Errorf("timed out after %v: %w", Timeout, err)
+			return fmt.Errorf("timed out after %v: %w", timeout, err)
 		}
 	}
 }
@@ -37,6 +39,15 @@ func Wait(condition func() error) error {
 func Until(tb testing.TB, condition func() error) {
 	tb.Helper()
 	if err := Wait(condition); err != nil {
+		tb.Fatal(err)
+	}
+}
+
+// UntilCleanedUp is like Until, for a background cleanup that natstomp postpones by up to maxDelay on a busy machine.
+// Do not use it to wait for a delivery; see Timeout.
+func UntilCleanedUp(tb testing.TB, maxDelay time.Duration, condition func() error) {
+	tb.Helper()
+	if err := wait(maxDelay+Timeout, condition); err != nil {
 		tb.Fatal(err)
 	}
 }

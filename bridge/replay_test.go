@@ -146,7 +146,9 @@ func (node *testNode) storeConsumerNames() []string {
 	return names
 }
 
-// deleteOrderedConsumers deletes the consumers of replays through the native client.
+// deleteOrderedConsumers deletes the consumers of replays through the native client. Each replay must have no credit
+// left, or have its pull open already. A pull that arrives during the deletion gets no response, and the replay then
+// stalls until it misses three heartbeats.
 func (node *testNode) deleteOrderedConsumers() {
 	node.t.Helper()
 	for _, name := range node.storeConsumerNames() {
@@ -159,8 +161,7 @@ func (node *testNode) deleteOrderedConsumers() {
 	}
 }
 
-// waitForPullOnStoreStream waits until the only consumer of the STORE stream has an open pull. A pull that arrives
-// while its consumer is being deleted would get no response.
+// waitForPullOnStoreStream waits until the only consumer of the STORE stream has an open pull.
 func (node *testNode) waitForPullOnStoreStream() {
 	node.t.Helper()
 	poll.True(node.t, "the pull", func() bool {
@@ -250,9 +251,8 @@ func TestReplayContinuesAfterConsumerLoss(t *testing.T) {
 	node.mustSend("/topic-store/a", numberedBodies(0, 300)...)
 	reader := newFakeReader(100)
 	sub := node.replay("/topic-store/a", replay.StartPosition{Kind: replay.StartFirst}, reader)
-	reader.expectBodies(t, numberedBodies(0, 50)...)
+	reader.expectBodies(t, numberedBodies(0, 100)...)
 	node.deleteOrderedConsumers()
-	reader.expectBodies(t, numberedBodies(50, 100)...)
 	for i := 100; i < 300; i += 50 {
 		reader.addCredit(50)
 		sub.Wake()

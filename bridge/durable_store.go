@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/nats-io/nats.go/jetstream"
@@ -67,11 +68,19 @@ func (t *storedTopics) ensureSubjects(filters []string, filtersChanged bool, own
 	}
 	endTurn := t.subjectTurns.Wait(owner)
 	defer endTurn()
+	newFilters := slices.DeleteFunc(slices.Clone(filters), func(filter string) bool { return !t.isMissingFromIndex(filter) })
 	err := t.updateSubjects(&t.durableTopicsStream, func(_ context.Context, currentSubjects []string) ([]string, error) {
 		return extendSubjectsToCoverFilters(currentSubjects, filters), nil
 	})
 	if stream.HasErrorCode(err, stream.CodeSubjectOverlap) {
 		return fmt.Errorf("%w: %w", ErrStreamOverlap, err)
+	}
+	if err == nil && len(newFilters) > 0 {
+		// JetStream responds with a PubAck to every stored message that has a reply subject. natstomp cannot turn that
+		// off for requests only, because a request looks like any publish that waits for its PubAck.
+		t.b.log.Warn("topic stored for a durable subscription", "subjects", strings.Join(newFilters, " "),
+			"advice", "native NATS requests on these subjects now get a storage confirmation instead of the reply; "+
+				"if a service uses them, exclude its topics with destinations.durable_topics and delete their durable subscriptions")
 	}
 	return err
 }

@@ -15,7 +15,6 @@ import (
 	"github.com/natstomp/natstomp/bridge/backlog"
 	"github.com/natstomp/natstomp/bridge/durable"
 	"github.com/natstomp/natstomp/bridge/internal/agreement"
-	"github.com/natstomp/natstomp/bridge/native"
 	"github.com/natstomp/natstomp/bridge/replay"
 	"github.com/natstomp/natstomp/bridge/share"
 	"github.com/natstomp/natstomp/bridge/stream"
@@ -61,8 +60,7 @@ type storedTopics struct {
 	topicsChangedSub       *nats.Subscription
 	lastDurableStreamInfo  atomic.Pointer[jetstream.StreamInfo] // durableTopicsStream's state when watchDeletedDurables last polled it
 	trimmer                *backlog.Trimmer                     // deletes the messages of durableTopicsStream
-	nativeRequests         *native.Watcher
-	subjectTurns           share.Turns // keeps one user from filling the line for updateSubjects
+	subjectTurns           share.Turns                          // keeps one user from filling the line for updateSubjects
 
 	// isIndexRefreshPending is true while a call of refreshSubjectIndex is scheduled, and isSubjectPrunePending while a
 	// call of pruneSubjects is scheduled. The flags prevent duplicate calls.
@@ -81,7 +79,7 @@ func newStoredTopics(b *Bridge) *storedTopics {
 			permanentSubject: "_natstomp.durable_topics", hasDynamicSubjects: true,
 		},
 		trimmer:              b.newBacklogTrimmer(),
-		indexReloadSemaphore: make(chan struct{}, 1), nativeRequests: native.NewWatcher(b.cfg.Broker, b.Warnings),
+		indexReloadSemaphore: make(chan struct{}, 1),
 	}
 	t.indexAgreement = t.newIndexAgreement()
 	return t
@@ -100,7 +98,6 @@ func (t *storedTopics) streamForSubject(subject string) (*stream.Stream, error) 
 func (t *storedTopics) start(ctx context.Context) (err error) {
 	t.b.Streams.StartGoroutine(t.watchDeletedDurables)
 	t.trimmer.Start()
-	t.b.Streams.StartGoroutine(func() { t.nativeRequests.Run(t.b.Streams.Lifetime()) })
 	if t.indexAgreement != nil {
 		t.b.Streams.StartGoroutine(func() { t.indexAgreement.Run(t.b.Streams.Lifetime()) })
 	}

@@ -146,7 +146,6 @@ func (t *storedTopics) reloadSubjectIndex() error {
 	if t.indexAgreement != nil {
 		t.indexAgreement.SetDigest(hex.EncodeToString(digest.Sum(nil)))
 	}
-	t.nativeRequests.SetStoredSubjects(subjectsByStream[durableTopicsStreamName])
 	for _, st := range t.b.Streams.KnownStreams() {
 		if subjects, isTopicStream := subjectsByStream[st.Name]; isTopicStream {
 			st.SetSubjects(subjects)

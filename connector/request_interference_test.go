@@ -5,7 +5,6 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/nats-io/nats-server/v2/server"
 	"github.com/nats-io/nats.go"
 
 	"github.com/natstomp/natstomp/connector"
@@ -134,43 +133,17 @@ func TestWildcardSubscriberDoesNotDelayNoResponder(t *testing.T) {
 	}
 }
 
-// overviewText returns the response of the admin API's overview endpoint, which has the node's warnings.
-func overviewText(t *testing.T, s *rig.Server) string {
-	t.Helper()
-	return rig.HTTPGet(t, "http://"+s.ListenerAddr("admin")+"/api/v1/overview")
-}
-
-func TestDurableSubscriptionOnTheSubjectOfANativeServiceRaisesAWarning(t *testing.T) {
+func TestStoringATopicLogsOneWarning(t *testing.T) {
 	t.Parallel()
-	const kind = "native_requests"
-	configure := func(c *connector.Config) {
-		c.Listeners.Admin.Address, c.Destinations.DurableTopics = "127.0.0.1:0", []string{"/topic/>"}
+	s := rig.Start(t, nil)
+	c := rig.Connect(t, s.ListenerAddr("tcp"))
+	c.Subscribe("first", "/topic/shop/>", "durable", "true")
+	c.Subscribe("same", "/topic/shop/>", "durable", "true")
+	c.Subscribe("covered", "/topic/shop/stock", "durable", "true")
+	c.Subscribe("last", "/topic/news", "durable", "true")
+	poll.True(t, "the last warning is logged", func() bool { return strings.Contains(s.Log.String(), `"subjects":"news"`) })
+	log := s.Log.String()
+	if strings.Count(log, "topic stored for a durable subscription") != 2 || !strings.Contains(log, `"subjects":"shop.> shop"`) {
+		t.Errorf("got the log\n%swant one warning for shop.> and one for news", log)
 	}
-	check := func(t *testing.T, s *rig.Server, c *rig.Client) {
-		c.Subscribe("d", "/topic/shop/>", "durable", "true")
-		poll.True(t, "the warning is shown and logged", func() bool {
-			overview := overviewText(t, s)
-			return strings.Contains(overview, kind) && strings.Contains(overview, "shop.") && strings.Contains(s.Log.String(), kind)
-		})
-		c.SendWithReceipt("UNSUBSCRIBE", "id", "d", "durable", "true")
-		poll.True(t, "the warning is cleared", func() bool { return !strings.Contains(overviewText(t, s), kind) })
-	}
-	t.Run("embedded", func(t *testing.T) {
-		t.Parallel()
-		s, nc := startWithNATSPort(t, configure)
-		startEchoService(t, nc, "shop.stock", "q")
-		c := rig.Connect(t, s.ListenerAddr("tcp"))
-		c.Subscribe("live", "/topic/news")
-		c.Subscribe("harmless", "/topic/news", "durable", "true") // No native client subscribes to this topic.
-		check(t, s, c)
-		if log := s.Log.String(); strings.Contains(log, "subjects news") {
-			t.Errorf("got a warning about a topic without native subscribers:\n%s", log)
-		}
-	})
-	t.Run("external", func(t *testing.T) {
-		t.Parallel()
-		url := natstest.Start(t, &server.Options{Host: "127.0.0.1", Port: server.RANDOM_PORT, JetStream: true}).ClientURL()
-		s := startOnExternalNATS(t, url, configure)
-		check(t, s, rig.Connect(t, s.ListenerAddr("tcp")))
-	})
 }

@@ -81,7 +81,7 @@ groups:
           description: "Storing messages requires a majority of the NATS servers to be running. Run 'natstomp status' to see which servers are not responding."
 
       - alert: NatstompNodeWarning
-        expr: natstomp_warnings{kind!~"native_requests|settings_rejected|no_quorum|missing_node|lagging_replicas"} > 0
+        expr: natstomp_warnings{kind!~"settings_rejected|no_quorum|missing_node|lagging_replicas"} > 0
         for: 2m
         labels: {severity: warning}
         annotations:

@@ -5,9 +5,6 @@ type Kind string
 
 // To add a kind, declare it here, add it to kinds, and describe it in docs/guides/alerts.md.
 const (
-	// NativeRequests means that subjects are stored for durable subscriptions, so that native requests on them get a
-	// PubAck as their response. The key is the stored subject, or ">" if the warning is about all stored subjects.
-	NativeRequests Kind = "native_requests"
 	// OverlappingStream means that another application's stream captures subjects that natstomp needs. The key is the
 	// subject filter that natstomp needs.
 	OverlappingStream Kind = "overlapping_stream"
@@ -55,7 +52,6 @@ const (
 
 // kinds lists all kinds.
 var kinds = []Kind{
-	NativeRequests,
 	SettingsRejected, FailedListener,
 	OverlappingStream,
 	WaitingTransaction,

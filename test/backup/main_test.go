@@ -143,7 +143,6 @@ func (n *node) streamInfo(name string) *jetstream.StreamInfo {
 	return s.CachedInfo()
 }
 
-// expectNoWarnings ignores the warning about native requests, which any durable subscription on external NATS causes.
 func (n *node) expectNoWarnings() {
 	n.t.Helper()
 	var overview struct{ Warnings []struct{ Kind, Text string } }
@@ -151,9 +150,7 @@ func (n *node) expectNoWarnings() {
 		n.t.Fatal(err)
 	}
 	for _, w := range overview.Warnings {
-		if w.Kind != "native_requests" {
-			n.t.Errorf("got the warning %v", w)
-		}
+		n.t.Errorf("got the warning %v", w)
 	}
 }
 

@@ -37,8 +37,8 @@ something is wrong:
   - Another node, a NATS server, a queue or a subscription is unavailable.
   - A queue is nearly full.
 
-Errors of single clients, compatibility warnings, the warning native_requests
-and messages that wait for a consumer do not change the exit code.`,
+Errors of single clients, compatibility warnings and messages that wait for a
+consumer do not change the exit code.`,
 		Example: "  natstomp status",
 		Args:    cli.MaxArgs(0),
 	}

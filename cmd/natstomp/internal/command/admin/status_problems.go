@@ -2,13 +2,8 @@ package admin
 
 import "slices"
 
-const (
-	// warningNearlyFull is the admin API's warning for a queue that is about to reject messages.
-	warningNearlyFull = "nearly full"
-	// harmlessWarningKind is the only kind of node warning that a healthy node can have. The alert NatstompNodeWarning
-	// ignores it too.
-	harmlessWarningKind = "native_requests"
-)
+// warningNearlyFull is the admin API's warning for a queue that is about to reject messages.
+const warningNearlyFull = "nearly full"
 
 // problems returns a few words for each problem that makes the status command exit with code 3. The report has the
 // details.
@@ -24,7 +19,7 @@ func (s *serverStatus) problems() []string {
 		addIf(check.Reason != "" && s.NotReadyReason == "", "the "+check.Name+" check fails")
 	}
 	for _, w := range s.Warnings {
-		addIf(w.Kind != harmlessWarningKind, "warning "+w.Kind)
+		addIf(true, "warning "+w.Kind)
 	}
 	addIf(s.Quorum != nil && s.Quorum.State != "ok", "the cluster has no quorum")
 	addIf(s.Quorum != nil && s.Quorum.UpCount < s.Quorum.Nodes, "a node is down")

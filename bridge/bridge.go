@@ -19,7 +19,6 @@ import (
 	"github.com/natstomp/natstomp/bridge/pacer"
 	"github.com/natstomp/natstomp/bridge/rpc"
 	"github.com/natstomp/natstomp/bridge/sessionqueue"
-	"github.com/natstomp/natstomp/bridge/share"
 	"github.com/natstomp/natstomp/bridge/stream"
 	"github.com/natstomp/natstomp/bridge/warning"
 	"github.com/natstomp/natstomp/router"
@@ -101,7 +100,7 @@ type Bridge struct {
 	storedTopics       *storedTopics
 	locker             *clusterlock.Locker
 	pacer              *pacer.Pacer // slows down the publishers of topic messages
-	shareGate          share.Gate
+	durableCreations   durableCreations
 	hasRecoveredQueues bool // set by Start and read by Stop
 
 	// Streams publishes to JetStream streams, and acks, nacks and requeues deliveries.
@@ -147,9 +146,6 @@ func New(cfg Config) *Bridge {
 	b.liveTopics = livetopic.New(livetopic.Config{Broker: cfg.Broker, Router: cfg.Router, Streams: b.Streams, RPC: b.RPC, Logger: cfg.Logger})
 	b.storeStream = &topicStream{b: b, name: storeStreamName, description: "natstomp /topic-store", permanentSubject: cfg.Store.SubjectFilter}
 	b.storedTopics = newStoredTopics(b)
-	if cfg.Broker.IsShared() {
-		b.shareGate.Lock = b.locker.Lock
-	}
 	b.bindings = &bindingResolver{b: b}
 	return b
 }

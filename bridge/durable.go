@@ -197,58 +197,17 @@ func (b *Bridge) createDurable(ctx context.Context, streamName string, route rou
 	if startPosition.Kind != replay.StartNew || b.cfg.Broker.IsShared() {
 		durable.RecordLastSequence(cfg.Metadata, startPosition.Kind, info.State.LastSeq)
 	}
-	var c jetstream.Consumer
-	err = b.shareGate.Create(ctx, b.durableQuota(streamName, id.Owner), cfg.Durable, func() (err error) {
-		if err = b.checkDurableLimit(ctx, streamName); err == nil {
-			c, err = b.cfg.Broker.JS.CreateConsumer(ctx, streamName, cfg)
-		}
-		return err
-	})
+	creation := &durableCreation{stream: streamName, consumer: cfg.Durable, owner: id.Owner}
+	earlier := b.durableCreations.add(creation)
+	defer b.durableCreations.remove(creation)
+	if err := b.checkDurableLimits(ctx, creation, earlier); err != nil {
+		return nil, err
+	}
+	c, err := b.cfg.Broker.JS.CreateConsumer(ctx, streamName, cfg)
 	if errors.Is(err, jetstream.ErrConsumerExists) || errors.Is(err, jetstream.ErrConsumerNameAlreadyInUse) {
 		c, err = b.cfg.Broker.JS.Consumer(ctx, streamName, cfg.Durable)
 	}
 	return c, err
-}
-
-// durableQuota returns the owner's share of the durable subscriptions of a stream.
-func (b *Bridge) durableQuota(streamName, owner string) share.Quota {
-	return share.Quota{
-		Set: "durable subscriptions of " + streamName, Owner: owner, Limit: share.Limit(owner, b.cfg.Store.MaxDurables, b.cfg.UserShare), Err: share.ErrDurables,
-		Count: func(ctx context.Context) (int, error) {
-			names, err := b.cfg.Broker.ConsumerNames(ctx, streamName)
-			return len(names), err
-		},
-		ListOwned: func(ctx context.Context) (names []string, err error) {
-			err = b.forEachConsumer(ctx, streamName, func(info *jetstream.ConsumerInfo) {
-				if share.Owner(info.Config.Metadata) == owner {
-					names = append(names, info.Name)
-				}
-			})
-			return names, err
-		},
-	}
-}
-
-// checkDurableLimit returns ErrDurableLimit if the stream already has the maximum number of durable subscriptions.
-func (b *Bridge) checkDurableLimit(ctx context.Context, streamName string) error {
-	limit := b.cfg.Store.MaxDurables
-	if limit == 0 {
-		return nil
-	}
-	names, err := b.cfg.Broker.ConsumerNames(ctx, streamName)
-	if err != nil {
-		return err
-	}
-	durableCount := 0
-	for _, name := range names {
-		if strings.HasPrefix(name, durable.ConsumerPrefix) {
-			durableCount++
-		}
-	}
-	if durableCount >= limit {
-		return fmt.Errorf("%w (the limit is %d)", ErrDurableLimit, limit)
-	}
-	return nil
 }
 
 // checkConsumerMatches compares an existing consumer with the client's request. It returns an error if the owner, name,

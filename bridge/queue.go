@@ -20,7 +20,6 @@ import (
 	"github.com/natstomp/natstomp/bridge/queuetable"
 	"github.com/natstomp/natstomp/bridge/queueusage"
 	"github.com/natstomp/natstomp/bridge/replay"
-	"github.com/natstomp/natstomp/bridge/share"
 	"github.com/natstomp/natstomp/bridge/stream"
 	"github.com/natstomp/natstomp/router"
 )
@@ -29,8 +28,6 @@ const (
 	// maxWaitingPulls is the maximum number of open pull requests on a consumer. It is higher than any realistic number
 	// of subscriptions.
 	maxWaitingPulls = 65_536
-	// maxCreationAttempts limits the attempts to create a queue when other nodes keep taking the room freed for it.
-	maxCreationAttempts = 10
 	// DeadLetterPrefix is the prefix of the channels of dead-letter queues.
 	DeadLetterPrefix = router.DeadLetterPrefix
 )
@@ -123,23 +120,17 @@ func (b *Bridge) EnsureQueue(route router.Route, owner string) error {
 // If this call creates the queue, the queue gets the arguments of request, which may be nil. An existing queue keeps
 // its arguments, because it may hold the messages of other clients.
 func (qm *queueManager) getOrCreateQueue(route router.Route, owner string, request *queueargs.Request, isForConsumer bool) (*queue, error) {
-	for attempt := 1; ; attempt++ {
-		q, err := qm.lookupOrRegister(route, owner)
-		if err != nil {
-			return nil, err
-		}
-		if !q.isReady.Load() {
-			err = qm.ensureExists(q, owner, request, isForConsumer)
-		}
-		if err == nil && request != nil {
-			qm.handleRepeatedArguments(q, request)
-		}
-		// After share.ErrQueues, the table knows the owner's queues on other nodes, so the next attempt can evict one.
-		// The error may also come from another user who tried to create the same queue at the same time.
-		if err == nil || !errors.Is(err, share.ErrQueues) || attempt == maxCreationAttempts {
-			return q, err
-		}
+	q, err := qm.lookupOrRegister(route, owner)
+	if err != nil {
+		return nil, err
 	}
+	if !q.isReady.Load() {
+		err = qm.ensureExists(q, request, isForConsumer)
+	}
+	if err == nil && request != nil {
+		qm.handleRepeatedArguments(q, request)
+	}
+	return q, err
 }
 
 // lookupOrRegister returns the queue object that this node keeps in memory for the route, and registers a new object if
@@ -162,17 +153,15 @@ func (qm *queueManager) lookupOrRegister(route router.Route, owner string) (*que
 }
 
 // ensureExists creates the queue's stream and consumer if they are missing. Concurrent callers share one attempt, and a
-// new stream gets the owner and the arguments that the first of them passed.
-func (qm *queueManager) ensureExists(q *queue, owner string, request *queueargs.Request, isForConsumer bool) error {
+// new stream gets the arguments that the first of them passed.
+func (qm *queueManager) ensureExists(q *queue, request *queueargs.Request, isForConsumer bool) error {
 	q.creationCount.Add(1)
 	defer q.creationCount.Add(-1)
 	_, err, _ := qm.creationSingleflight.Do(q.stream.Name, func() (any, error) {
-		if !q.stream.IsKnownToExist() {
-			q.owner.Store(owner)
+		if q.isReady.Load() {
+			return nil, nil
 		}
-		if !q.isReady.Load() {
-			q.requestArguments(cmp.Or(request, &queueargs.Request{}).Arguments, isForConsumer)
-		}
+		q.requestArguments(cmp.Or(request, &queueargs.Request{}).Arguments, isForConsumer)
 		return nil, qm.b.Streams.Retry(q.stream.EnsureExists)
 	})
 	if err != nil && !q.stream.IsKnownToExist() && q.stream.PublishWindow.MarkDeletedIfUnused() {

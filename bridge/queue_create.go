@@ -56,15 +56,7 @@ func (qm *queueManager) createStream(ctx context.Context, q *queue) (*jetstream.
 		// nats-server is still deleting a stream of the same name, the new stream's files are lost.
 		return nil, stream.ErrStreamBeingDeleted
 	}
-	var s jetstream.Stream
-	cfg := qm.streamConfig(q, nil)
-	err = qm.b.shareGate.Create(ctx, qm.quota(q.Kind(), share.Owner(cfg.Metadata)), cfg.Name, func() (err error) {
-		s, err = qm.b.cfg.Broker.JS.CreateStream(ctx, cfg)
-		return err
-	})
-	if errors.Is(err, share.ErrQueues) {
-		q.isReady.Store(false) // If the queue existed before, let the next user recreate it within its own share.
-	}
+	s, err := qm.b.cfg.Broker.JS.CreateStream(ctx, qm.streamConfig(q, nil))
 	if errors.Is(err, jetstream.ErrStreamNameAlreadyInUse) {
 		return qm.b.Streams.StreamInfo(ctx, q.stream.Name)
 	}

@@ -121,9 +121,11 @@ func (qm *queueManager) evictQueue(q *queue, owner string) error {
 	return err
 }
 
-// LastUse implements queuetable.Queue.
+// LastUse implements queuetable.Queue. A queue that has yet to be created is not idle: after an eviction, its creator
+// would create a stream that the table does not count.
 func (q *queue) LastUse() (at time.Time, isIdle bool) {
-	return q.activity.LastUse(), q.creationCount.Load() == 0 && q.stream.PublishWindow.IsUnused()
+	isCreated := q.isReady.Load() || q.stream.IsKnownToExist()
+	return q.activity.LastUse(), isCreated && q.creationCount.Load() == 0 && q.stream.PublishWindow.IsUnused()
 }
 
 // IsBeingDeleted implements queuetable.Queue.

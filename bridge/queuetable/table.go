@@ -1,8 +1,8 @@
 // Package queuetable holds the queues that one node knows, and keeps their number within limits.queues and
 // limits.user_share. At a limit, it makes room by evicting the least recently used idle queue.
 //
-// A Table can miss the queues that other nodes have created recently. The final check of a user's share is therefore
-// made against NATS, by share.Gate.
+// A Table misses the queues that other nodes have created since this node last listed the queues. Several nodes can
+// therefore exceed both limits together.
 //
 // This package is not a supported API and may change in any release.
 package queuetable
@@ -47,7 +47,7 @@ type Queue interface {
 	Kind() Kind
 	// Owner returns the user who created the queue, or "" (see package share).
 	Owner() string
-	// LastUse returns when the queue was last used. isIdle is false while this node creates or consumes from it.
+	// LastUse returns when the queue was last used. isIdle is false before its creation and while it has consumers.
 	LastUse() (at time.Time, isIdle bool)
 	// IsBeingDeleted reports whether this node is deleting the queue.
 	IsBeingDeleted() bool

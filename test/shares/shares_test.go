@@ -6,6 +6,8 @@ import (
 	"strings"
 	"testing"
 
+	natsserver "github.com/nats-io/nats-server/v2/server"
+
 	"github.com/natstomp/natstomp/connector"
 	"github.com/natstomp/natstomp/test/natstest"
 	"github.com/natstomp/natstomp/test/rig"
@@ -68,7 +70,7 @@ func TestUserAtShareEvictsOwnIdleQueue(t *testing.T) {
 	t.Parallel()
 	nodes, js := startNodes(t)
 	for i := range perUser {
-		nodes[0].createIdleQueue("eve", fmt.Sprint("/queue/idle/", i))
+		nodes[1].createIdleQueue("eve", fmt.Sprint("/queue/idle/", i))
 	}
 	nodes[1].accept("eve", rig.Send("/queue/new", "x"))
 	checkOwner(t, js, "idle.0", "missing")
@@ -79,6 +81,20 @@ func TestUserAtShareEvictsOwnIdleQueue(t *testing.T) {
 	nodes[0].accept("alice", rig.Send("/queue/alice", "x"))
 	nodes[1].accept("eve", rig.Send("/queue/alice", "x"))
 	checkOwner(t, js, "idle.1", "eve")
+}
+
+// TestShareCountsOtherNodes checks the queues that a node has discovered, and existing durable subscriptions.
+func TestShareCountsOtherNodes(t *testing.T) {
+	t.Parallel()
+	server := natstest.Start(t, &natsserver.Options{Host: "127.0.0.1", Port: -1, JetStream: true})
+	first, _ := startNodesOn(t, "1", server)
+	first[0].fillShare("eve")
+	for i := range perUser {
+		first[0].accept("eve", durable("/topic-store/", i))
+	}
+	first[1].refuse("eve", shareError, durable("/topic-store/", perUser))
+	later, _ := startNodesOn(t, "1", server) // A node discovers the queues when it starts.
+	later[0].refuse("eve", shareError, rig.Send("/queue/new", "x"))
 }
 
 func TestShareOfDurableSubscriptions(t *testing.T) {
@@ -202,22 +218,6 @@ func TestRedriveRecreatesQueueForOwnerOfDeadLetterQueue(t *testing.T) {
 	checkOwner(t, js, "idle", "missing")
 }
 
-// TestRecreatedQueueCountsTowardsShare deletes a queue without telling the nodes. The first node still knows the queue,
-// but must not recreate it for an owner whose share has been used up since.
-func TestRecreatedQueueCountsTowardsShare(t *testing.T) {
-	tier.Full(t) // A node waits for a second before it believes that a stream is missing.
-	t.Parallel()
-	nodes, js := startNodes(t)
-	nodes[0].accept("eve", rig.Send("/queue/deleted", "x"))
-	if err := js.DeleteStream(t.Context(), rig.QueueStream("deleted")); err != nil {
-		t.Fatal(err)
-	}
-	nodes[1].fillShare("eve")
-	nodes[0].refuse("eve", shareError, rig.Send("/queue/deleted", "x"))
-	nodes[0].accept("alice", rig.Send("/queue/deleted", "x"))
-	checkOwner(t, js, "deleted", "alice")
-}
-
 func TestAnonymousClientsHaveOneShareTogether(t *testing.T) {
 	t.Parallel()
 	n := startNode(t, nil)
@@ -245,14 +245,14 @@ func TestShareTurnedOff(t *testing.T) {
 	}
 }
 
-// TestConcurrentCreationStaysWithinShare has one user create queues and durable subscriptions over many connections at
-// once. The user must get exactly the share.
+// TestConcurrentCreationStaysWithinShare has one user create queues and durable subscriptions over many connections to
+// one node at once. The user must get exactly the share.
 func TestConcurrentCreationStaysWithinShare(t *testing.T) {
 	t.Parallel()
 	for name, start := range map[string]func(*testing.T) []node{
-		"embedded":  func(t *testing.T) []node { return []node{startNode(t, nil)} },
-		"two nodes": func(t *testing.T) []node { nodes, _ := startNodes(t); return nodes },
-		"cluster":   func(t *testing.T) []node { tier.Full(t); return startCluster(t) },
+		"embedded": func(t *testing.T) []node { return []node{startNode(t, nil)} },
+		"external": func(t *testing.T) []node { nodes, _ := startNodes(t); return nodes },
+		"cluster":  func(t *testing.T) []node { tier.Full(t); return startCluster(t) },
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -264,7 +264,7 @@ func TestConcurrentCreationStaysWithinShare(t *testing.T) {
 			} {
 				clients := make([]*rig.Client, 16)
 				for i := range clients {
-					clients[i] = nodes[i%len(nodes)].login("eve")
+					clients[i] = nodes[0].login("eve")
 				}
 				for i, c := range clients {
 					c.SendFrame(withReceipt(newFrame(i)))

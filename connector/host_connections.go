@@ -119,7 +119,7 @@ func (s *Server) Disconnect(ctx context.Context, id, text string) (bool, error) 
 //
 // If nodes do not respond within 2 s or by the deadline of ctx, the error is a [*NoResponseError]. After any error,
 // sessions may remain, so repeat the call. Canceling ctx has no effect. A node that has lost its connection to NATS
-// counts as crashed and is not reported; set User.Expires to limit the life of its sessions.
+// counts as crashed (see [Server.Presence]); set User.Expires to limit the life of its sessions.
 func (s *Server) DisconnectUser(ctx context.Context, user, text string) (int, error) {
 	if !s.isRunning() {
 		return 0, ErrStopped
@@ -134,7 +134,8 @@ func (s *Server) DisconnectUser(ctx context.Context, user, text string) (int, er
 // Presence returns the sorted names of the connected users, keyed by node name, including this node. Outside a cluster,
 // a node's name is its host name with a random suffix. Users without a name are left out. If nodes do not respond
 // within 2 s or by the deadline of ctx, Presence returns the users of the other nodes together with a
-// [*NoResponseError]. It neither waits for nor reports nodes that have stopped or crashed.
+// [*NoResponseError]. It neither waits for nor reports nodes that have stopped or crashed. While a client subscribes to
+// /topic/>, however, a crashed node counts as unresponsive for up to 40 s.
 func (s *Server) Presence(ctx context.Context) (map[string][]string, error) {
 	if !s.isRunning() {
 		return nil, ErrStopped

@@ -60,12 +60,12 @@ func TestDisconnectUser(t *testing.T) {
 }
 
 // TestUnresponsiveAndCrashedNode checks that a connected but silent node is reported. After that node crashes, calls
-// must not wait for it, even if a client subscribes to all topics. A native client simulates the node.
+// must not wait for it. A native client simulates the node.
 func TestUnresponsiveAndCrashedNode(t *testing.T) {
 	t.Parallel()
 	srv, nc := startWithNativeClient(t, nil)
-	srv.dialAs("ann").Subscribe("1", "/topic/>")
-	_, err := nc.SubscribeSync("_natstomp.nodes.name.silent")
+	srv.dialAs("ann")
+	probeSub, err := nc.SubscribeSync("_natstomp.nodes.name.silent")
 	if err == nil {
 		err = nc.PublishMsg(&nats.Msg{Subject: "_natstomp.nodes.here", Header: nats.Header{"Natstomp-Node": {"silent"}}})
 	}
@@ -85,7 +85,10 @@ func TestUnresponsiveAndCrashedNode(t *testing.T) {
 	if n, err := srv.DisconnectUser(ctx, "bob", ""); n != 1 || !errors.As(err, &noResponse) || !slices.Contains(noResponse.Nodes, "silent") {
 		t.Errorf("DisconnectUser: got %d, %v", n, err)
 	}
-	nc.Close()
+	// A flush proves that NATS has removed the subscription. After a real crash, it does so when the socket closes.
+	if err := errors.Join(probeSub.Unsubscribe(), nc.Flush()); err != nil {
+		t.Fatal(err)
+	}
 	if users, err := srv.Presence(t.Context()); len(users) != 1 || err != nil {
 		t.Errorf("after the crash: got %v, %v", users, err)
 	}

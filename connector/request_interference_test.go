@@ -1,7 +1,6 @@
 package connector_test
 
 import (
-	"net/http"
 	"strings"
 	"testing"
 
@@ -26,12 +25,9 @@ func startOnExternalNATS(t *testing.T, url string, configure func(*connector.Con
 }
 
 // startWithNATSPort starts a node with an embedded NATS server, and connects a native client to that server.
-func startWithNATSPort(t *testing.T, configure func(*connector.Config)) (*rig.Server, *nats.Conn) {
+func startWithNATSPort(t *testing.T) (*rig.Server, *nats.Conn) {
 	t.Helper()
-	s := rig.Start(t, func(c *connector.Config) {
-		c.NATS.Embedded.Listen = "127.0.0.1:0"
-		configure(c)
-	})
+	s := rig.Start(t, func(c *connector.Config) { c.NATS.Embedded.Listen = "127.0.0.1:0" })
 	nc, _ := natstest.Connect(t, "nats://"+s.Status().NATS.ClientAddress)
 	return s, nc
 }
@@ -56,24 +52,24 @@ func connectRequester(t *testing.T, s *rig.Server) *rig.Client {
 	return c
 }
 
-// expectRequestOutcome sends a request and checks the x-error header of its response.
-func expectRequestOutcome(t *testing.T, c *rig.Client, destination, wantError string) {
+// expectReply sends a request and checks that its response is not an error.
+func expectReply(t *testing.T, c *rig.Client, destination string) {
 	t.Helper()
 	c.Publish(destination, "x", "reply-to", "/reply/r", "timeout", "5000")
-	if got := c.ExpectFrame("MESSAGE").Get("x-error"); got != wantError {
-		t.Fatalf("%s: got x-error %q, want %q", destination, got, wantError)
+	if got := c.ExpectFrame("MESSAGE").Get("x-error"); got != "" {
+		t.Fatalf("%s: got x-error %q, want a reply", destination, got)
 	}
 }
 
 func TestSubscriberGroupTakesNoRequestsFromResponders(t *testing.T) {
 	t.Parallel()
-	s, nc := startWithNATSPort(t, func(*connector.Config) {})
+	s, nc := startWithNATSPort(t)
 	subscriber, requester := rig.Connect(t, s.ListenerAddr("tcp")), connectRequester(t, s)
 	for _, group := range []string{"stomp", "q"} {
 		startEchoService(t, nc, "stomp.query."+group, group)
 		subscriber.Subscribe(group, "/topic/>", "x-group", group)
 		for range 30 {
-			expectRequestOutcome(t, requester, "/query/"+group, "")
+			expectReply(t, requester, "/query/"+group)
 		}
 	}
 }
@@ -87,49 +83,6 @@ func TestTopicGroupTakesNoMessagesFromAnExchangeGroup(t *testing.T) {
 	for range 30 {
 		c.Publish("/exchange/logs/a", "x")
 		c.ExpectMessage("x")
-	}
-}
-
-func TestWildcardSubscriberDoesNotDelayNoResponder(t *testing.T) {
-	t.Parallel()
-	for name, subscribe := range map[string]func(*testing.T, *rig.Server){
-		"all topics": func(t *testing.T, s *rig.Server) { rig.Connect(t, s.ListenerAddr("tcp")).Subscribe("1", "/topic/>") },
-		"group": func(t *testing.T, s *rig.Server) {
-			rig.Connect(t, s.ListenerAddr("tcp")).Subscribe("1", "/topic/*/*/stock", "x-group", "g")
-		},
-		"live tail": func(t *testing.T, s *rig.Server) {
-			resp, err := http.Get("http://" + s.ListenerAddr("admin") + "/api/v1/tail?destination=/topic/%3E") //nolint:noctx // closed below
-			if err != nil || resp.StatusCode != http.StatusOK {
-				t.Fatal(resp, err)
-			}
-			t.Cleanup(func() { _ = resp.Body.Close() })
-		},
-	} {
-		t.Run(name, func(t *testing.T) {
-			t.Parallel()
-			s, nc := startWithNATSPort(t, func(c *connector.Config) {
-				c.Listeners.Admin.Address, c.RPC.StompResponders = "127.0.0.1:0", true
-				c.Destinations.Bindings = []connector.Binding{{Destination: "/query/bound", Subject: "shop.get.stock"}}
-			})
-			subscribe(t, s)
-			requester := connectRequester(t, s)
-			for _, destination := range []string{"/query/stock", "/command/stock", "/query/bound"} {
-				expectRequestOutcome(t, requester, destination, "no responder")
-			}
-			startEchoService(t, nc, "stomp.query.stock", "")
-			expectRequestOutcome(t, requester, "/query/stock", "")
-
-			responder := rig.Connect(t, s.ListenerAddr("tcp"))
-			responder.Subscribe("1", "/command/stock")
-			requester.Publish("/command/stock", "request", "reply-to", "/reply/r")
-			responder.Publish(responder.ExpectMessage("request").Get("reply-to"), "reply")
-			requester.ExpectMessage("reply")
-			responder.SendWithReceipt("UNSUBSCRIBE", "id", "1")
-			poll.True(t, "NATS has removed the responder", func() bool {
-				requester.Publish("/command/stock", "x", "reply-to", "/reply/r", "timeout", "500")
-				return requester.ExpectFrame("MESSAGE").Get("x-error") == "no responder"
-			})
-		})
 	}
 }
 

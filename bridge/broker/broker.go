@@ -165,7 +165,7 @@ func (b *Broker) connectEmbedded(serverOpts *server.Options) error {
 // that a publish during an outage fails instead of being queued.
 func (b *Broker) commonOptions(r Role) []nats.Option {
 	return []nats.Option{
-		nats.Name(r.ConnName()),
+		nats.Name("natstomp-" + r.String()),
 		nats.MaxReconnects(-1),
 		nats.ReconnectBufSize(-1),
 		nats.ErrorHandler(func(_ *nats.Conn, sub *nats.Subscription, err error) {

@@ -26,9 +26,6 @@ const (
 // String returns the role's name, which appears in logs and in the connection name on the server.
 func (r Role) String() string { return [...]string{"data", "control", "wide"}[r] }
 
-// ConnName returns the name under which NATS servers know the connections with this role, such as "natstomp-data".
-func (r Role) ConnName() string { return "natstomp-" + r.String() }
-
 const (
 	// maxSameServerRetries is how many times a connection retries the server that the other connections are still
 	// using. After that, all connections switch to the next server.

@@ -29,7 +29,7 @@ type Config struct {
 	Router *router.Router
 	// Streams creates the NATS subscriptions, so that they do not interfere with pulls that are being canceled.
 	Streams *stream.Client
-	// RPC sets the reply-to header of messages, and is told about subscriptions that start with a wildcard.
+	// RPC sets the reply-to header of messages.
 	RPC *rpc.Node
 	// Logger receives the panics of receivers.
 	Logger *slog.Logger
@@ -97,7 +97,7 @@ type topic struct {
 //
 // The onSubscribed callback is called once, when the server has confirmed or rejected the subscription, and must not
 // block. Messages may arrive before the callback. Subscribe normally does not block, but may wait briefly if the
-// route starts with a wildcard (see stream.Client.ListenOn and rpc.Node.AnnounceWildcardSubscription).
+// route starts with a wildcard (see stream.Client.ListenOn).
 func (h *Hub) Subscribe(route router.Route, queueGroup string, deliveryOpts message.DeliveryOptions, r fanout.Receiver, onSubscribed func(error)) *Subscription {
 	s := &Subscription{isOrderedBeforeSends: !route.LeadingWildcard}
 	if queueGroup != "" {
@@ -165,7 +165,6 @@ func (t *topic) listen(queueGroup string, onSubscribed func(error)) *nats.Subscr
 	conn := h.cfg.Broker.DataConn
 	if t.hasLeadingWildcard {
 		conn = h.cfg.Broker.WildcardConn
-		h.cfg.RPC.AnnounceWildcardSubscription()
 	}
 	return h.cfg.Streams.ListenOn(conn, t.subject, queueGroup, t.dispatch, onSubscribed)
 }

@@ -22,7 +22,6 @@ import (
 	"github.com/nats-io/nats.go/micro"
 
 	"github.com/natstomp/natstomp/bridge/broker"
-	"github.com/natstomp/natstomp/bridge/internal/interest"
 )
 
 const (
@@ -34,7 +33,7 @@ const (
 	requestSubjectPrefix = subjectPrefix + "ask."
 	// probeSubjectPrefix is used to probe whether a node is still connected. Each node subscribes to probeSubjectPrefix
 	// plus its own name. Once the node has disconnected, NATS answers a request to that subject with "no responders",
-	// unless a wildcard subscription matches it; see waitForDisconnect.
+	// unless a wildcard subscription such as /topic/> matches it.
 	probeSubjectPrefix = subjectPrefix + "name."
 
 	probeReplySubjectInfix = ".ended."           // precedes the node's name in the reply subject of a probe
@@ -47,11 +46,6 @@ const (
 	maxMissedHeartbeats = 3
 	// defaultResponseTimeout is how long a known node may take to respond.
 	defaultResponseTimeout = 2 * time.Second
-	// traceDelay is how long a request waits before it uses a NATS message trace to check whether the silent nodes are
-	// still connected. Most requests are complete by then.
-	traceDelay = 20 * time.Millisecond
-	// traceInterval is the time from one such trace to the next, and also the timeout of each.
-	traceInterval = 250 * time.Millisecond
 	// maxResponseChunkBytes is the maximum size in bytes of one message of a response. A larger response is split into
 	// several messages. The server's max_payload may lower the limit.
 	maxResponseChunkBytes = 256 << 10
@@ -66,7 +60,6 @@ type Handler func(request []byte) []byte
 // Group tracks all natstomp nodes that share this node's NATS server. Its methods are safe for concurrent use.
 type Group struct {
 	conn     *broker.Conn
-	prober   *interest.Prober
 	log      *slog.Logger
 	nodeName string
 	handlers map[string]Handler
@@ -98,7 +91,7 @@ func New(conn *broker.Conn, name string, log *slog.Logger, handlers map[string]H
 		name = hostname + "-" + strings.ToLower(rand.Text()[:4]) // The suffix distinguishes nodes on the same host.
 	}
 	return &Group{
-		conn: conn, prober: interest.NewProber(conn), log: log, nodeName: name, handlers: handlers, stop: make(chan struct{}),
+		conn: conn, log: log, nodeName: name, handlers: handlers, stop: make(chan struct{}),
 		responseTimeout: defaultResponseTimeout, heartbeatInterval: defaultHeartbeatInterval,
 		missedHeartbeatsByNode: map[string]int{name: 0},
 	}
@@ -110,9 +103,6 @@ func (g *Group) Name() string { return g.nodeName }
 // Start starts handling requests and announces this node to the others. If NATS is unavailable, both take effect after
 // the reconnect.
 func (g *Group) Start() error {
-	if err := g.prober.Start(); err != nil {
-		return fmt.Errorf("subscribing to message traces: %w", err)
-	}
 	for subject, handler := range map[string]nats.MsgHandler{
 		heartbeatSubject: g.handleHeartbeat, leaveSubject: g.handleLeave, requestSubjectPrefix + "*": g.handleRequest, probeSubjectPrefix + g.nodeName: func(*nats.Msg) {},
 	} {
@@ -230,14 +220,13 @@ func (g *Group) handleRequest(m *nats.Msg) {
 	}
 }
 
-// RequestAll sends a request to all nodes, including this node. It waits until every known node has responded or has
-// disconnected. The wait ends after 2 seconds at the latest, or when ctx is done.
+// RequestAll sends a request to all nodes, including this node. It waits until every known node has responded, except
+// for those that NATS reports as disconnected. The wait ends after 2 seconds at the latest, or when ctx is done.
 //
-// unresponsiveNodes lists the nodes that did not respond, for example because they are paused or unreachable. Both
-// lists are sorted by node name. An error means that the request could not be sent or that ctx was canceled.
+// unresponsiveNodes lists the nodes that did not respond, for example because they are paused or unreachable. While a
+// wildcard subscription matches the probes, it also lists a crashed node until that node is forgotten. Both lists are
+// sorted by node name. An error means that the request could not be sent or that ctx was canceled.
 func (g *Group) RequestAll(ctx context.Context, requestName string, request []byte) (responses []Response, unresponsiveNodes []string, err error) {
-	var tracers sync.WaitGroup
-	defer tracers.Wait()
 	ctx, cancel := context.WithTimeout(ctx, g.responseTimeout)
 	defer cancel()
 	inbox := g.conn.NewInbox()
@@ -258,20 +247,10 @@ func (g *Group) RequestAll(ctx context.Context, requestName string, request []by
 		return nil, nil, fmt.Errorf("querying all nodes: %w", err)
 	}
 	responseBytesByNode := make(map[string][]byte)
-	startTracing, disconnectedNodes := time.After(traceDelay), make(chan string, len(awaitedNodes))
 	for len(awaitedNodes) > 0 {
 		var m *nats.Msg
 		select {
 		case m = <-inboxMessages:
-		case <-startTracing:
-			for name := range awaitedNodes {
-				tracers.Go(func() { g.waitForDisconnect(ctx, name, disconnectedNodes) })
-			}
-			continue
-		case name := <-disconnectedNodes:
-			delete(awaitedNodes, name)
-			g.removeNode(name)
-			continue
 		case <-ctx.Done():
 			if errors.Is(ctx.Err(), context.DeadlineExceeded) {
 				return sortByNode(responses), slices.Sorted(maps.Keys(awaitedNodes)), nil
@@ -296,22 +275,6 @@ func (g *Group) RequestAll(ctx context.Context, requestName string, request []by
 		}
 	}
 	return sortByNode(responses), nil, nil
-}
-
-// waitForDisconnect sends name to disconnectedNodes once that node no longer subscribes to its probe subject. It gives
-// up when ctx is done. Unlike "no responders", this works while a client subscribes to /topic/>, and it notices a node
-// that crashes after the request was sent.
-func (g *Group) waitForDisconnect(ctx context.Context, name string, disconnectedNodes chan<- string) {
-	for ctx.Err() == nil {
-		traceCtx, cancel := context.WithTimeout(ctx, traceInterval)
-		if !g.prober.MayHaveSubscriber(traceCtx, probeSubjectPrefix+name) {
-			cancel()
-			disconnectedNodes <- name
-			return
-		}
-		<-traceCtx.Done()
-		cancel()
-	}
 }
 
 func sortByNode(responses []Response) []Response {

@@ -2,7 +2,6 @@
 // It does not depend on STOMP connections, queues or topics.
 //
 //   - request.go sends requests, each of which gets exactly one response.
-//   - responder_probe.go keeps subscribers of /topic/> from hiding that a request has no responder.
 //   - responder.go lets STOMP clients reply to requests, alongside NATS micro services.
 //   - reply_address.go issues addresses to which clients on any node can send replies.
 //   - puback.go distinguishes replies from the PubAcks of streams that store the request's subject.

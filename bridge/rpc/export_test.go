@@ -27,9 +27,3 @@ func (n *Node) IsPubAck(subject, replyBody string) bool {
 	ack, ok := parsePubAck(&nats.Msg{Data: []byte(replyBody)})
 	return ok && n.isRealPubAck(&pubAckCandidate{ack: ack, subject: subject})
 }
-
-// IsProbing reports whether the node probes for responders before it sends a request.
-func (n *Node) IsProbing() bool { return n.prober.isActive() }
-
-// StopProbing makes the node forget the announcements that it has received.
-func (n *Node) StopProbing() { n.prober.activeUntil.Store(nil) }

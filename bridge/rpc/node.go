@@ -30,7 +30,6 @@ type Node struct {
 
 	requests       *requestTable
 	replyAddresses *replyAddressTable
-	prober         *responderProber
 	// pubAckCandidates queues the replies that look like PubAcks until a worker checks whether a stream sent them.
 	pubAckCandidates chan pubAckCandidate
 
@@ -43,7 +42,7 @@ type Node struct {
 func New(cfg Config) *Node {
 	n := &Node{cfg: cfg, conn: cfg.Broker.DataConn, pubAckCandidates: make(chan pubAckCandidate, maxQueuedPubAckChecks)}
 	n.ctx, n.cancel = context.WithCancel(context.Background())
-	n.requests, n.replyAddresses, n.prober = newRequestTable(n), newReplyAddressTable(n), newResponderProber(n)
+	n.requests, n.replyAddresses = newRequestTable(n), newReplyAddressTable(n)
 	return n
 }
 
@@ -53,9 +52,6 @@ func (n *Node) Start() error {
 		return err
 	}
 	if err := n.replyAddresses.start(); err != nil {
-		return err
-	}
-	if err := n.prober.start(); err != nil {
 		return err
 	}
 	for range pubAckCheckWorkerCount {
@@ -70,7 +66,6 @@ func (n *Node) Stop() {
 	n.wg.Wait()
 	n.requests.stop()
 	n.replyAddresses.stop()
-	n.prober.stop()
 }
 
 // LateReplyCount returns the number of replies that arrived when their request was no longer pending.

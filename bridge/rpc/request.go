@@ -66,7 +66,6 @@ type PendingRequest struct {
 	replySubject   string // the reply subject
 	replyToken     string // the last token of the reply subject
 	deadline       time.Time
-	probedAt       time.Time // when a probe found that the subject may have a responder; zero without a probe
 
 	timer            *time.Timer // guarded by requestTable.mu; calls expire
 	pubAckStreamName string      // guarded by requestTable.mu; the stream whose PubAck for the request has arrived
@@ -77,24 +76,10 @@ func (p *PendingRequest) Cancel() { p.table.remove(p.replyToken) }
 
 // Request sends a request to the responders of its subject. If it returns an error, the request was not sent and Done
 // is not called. If NATS is unavailable, Done gets the outcome NoResponder.
-//
-// While any node has a topic subscription that starts with a wildcard, Request may block for a round trip to NATS, but
-// at most for a second (see responder_probe.go). The request's timeout starts afterwards.
 func (n *Node) Request(req Request) (*PendingRequest, error) {
-	var probedAt time.Time // when the probe that applies to this request ended; zero if there is none
-	if n.prober.trySkipProbe() {
-		defer n.prober.unprobedCount.Add(-1)
-	} else if probedAt = n.requests.reusableProbeTime(req.Route.Subject); probedAt.IsZero() {
-		if !n.prober.mayHaveResponder(req.Route.Subject, min(req.Timeout/2, maxProbeTimeout)) {
-			f := req.responseFormat()
-			req.Done(f.errorResponse(NoResponder))
-			return &PendingRequest{table: n.requests}, nil
-		}
-		probedAt = time.Now()
-	}
 	// The reply-to and timeout headers are meant for natstomp and are not forwarded.
 	m := nats.Msg{Subject: req.Route.Subject, Header: message.ToNATSHeader(req.Headers, "reply-to", "timeout"), Data: req.Body}
-	p := n.requests.add(req.responseFormat(), req.Route.Subject, req.Timeout, probedAt, req.Done)
+	p := n.requests.add(req.responseFormat(), req.Route.Subject, req.Timeout, req.Done)
 	m.Reply = p.replySubject
 	err := n.conn.PublishMsg(&m)
 	if err == nil || n.requests.remove(p.replyToken) == nil {
@@ -128,12 +113,10 @@ type requestTable struct {
 
 	mu             sync.Mutex
 	pendingByToken map[string]*PendingRequest // guarded by mu; by token
-	// lastProbedBySubject holds the newest probed request to each subject, while it is pending. It is guarded by mu.
-	lastProbedBySubject map[string]*PendingRequest
 }
 
 func newRequestTable(n *Node) *requestTable {
-	return &requestTable{n: n, pendingByToken: make(map[string]*PendingRequest), lastProbedBySubject: make(map[string]*PendingRequest)}
+	return &requestTable{n: n, pendingByToken: make(map[string]*PendingRequest)}
 }
 
 func (r *requestTable) start() error {
@@ -155,29 +138,15 @@ func (r *requestTable) stop() {
 }
 
 // add registers a request to subject and starts its timer.
-func (r *requestTable) add(f responseFormat, subject string, timeout time.Duration, probedAt time.Time, done func(Response)) *PendingRequest {
+func (r *requestTable) add(f responseFormat, subject string, timeout time.Duration, done func(Response)) *PendingRequest {
 	var buf [96]byte
 	reply := string(strconv.AppendInt(append(appendRandomToken(append(buf[:0], r.inboxPrefix...)), timeoutSeparator...), timeout.Milliseconds(), 10))
-	p := &PendingRequest{table: r, responseFormat: f, subject: subject, done: done, replySubject: reply, replyToken: reply[len(r.inboxPrefix):], deadline: time.Now().Add(timeout), probedAt: probedAt}
+	p := &PendingRequest{table: r, responseFormat: f, subject: subject, done: done, replySubject: reply, replyToken: reply[len(r.inboxPrefix):], deadline: time.Now().Add(timeout)}
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.pendingByToken[p.replyToken] = p
-	if !probedAt.IsZero() {
-		r.lastProbedBySubject[subject] = p
-	}
 	p.timer = time.AfterFunc(timeout, p.expire)
 	return p
-}
-
-// reusableProbeTime returns the time of a probe whose result a new request to subject can share, or the zero time. The
-// probe must be recent, and the previous request to the subject must still be pending.
-func (r *requestTable) reusableProbeTime(subject string) time.Time {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	if p := r.lastProbedBySubject[subject]; p != nil && time.Since(p.probedAt) < probeReuseTimeout {
-		return p.probedAt
-	}
-	return time.Time{}
 }
 
 // remove unregisters a request and returns it, which gives the caller the exclusive right to complete the request.
@@ -189,9 +158,6 @@ func (r *requestTable) remove(token string) *PendingRequest {
 	if p != nil {
 		delete(r.pendingByToken, token)
 		p.timer.Stop()
-		if r.lastProbedBySubject[p.subject] == p {
-			delete(r.lastProbedBySubject, p.subject)
-		}
 	}
 	return p
 }

@@ -102,9 +102,8 @@ func (v *victim) startWorkloads() (stop func() []result) {
 		{"commit of sends", v.newCommitOfSends()},
 		{"commit of an ack and a send", v.newCommitOfAck()},
 		{"dead letter", v.newDeadLetter("ann/poison")},
-		{"request to a STOMP responder", v.newRequest("stomp", "")},
-		{"request to a native responder", v.newRequest("native", "")},
-		{"request without a responder", v.newRequest("missing", "no responder")},
+		{"request to a STOMP responder", v.newRequest("stomp")},
+		{"request to a native responder", v.newRequest("native")},
 	}
 	results, stopped := make([]result, len(workloads)), make(chan struct{})
 	var wg sync.WaitGroup
@@ -224,8 +223,8 @@ func (v *victim) startResponders() {
 	}
 }
 
-// newRequest returns a round that sends a request to a service and expects the echo, or wantError if it is not empty.
-func (v *victim) newRequest(service, wantError string) func(string) error {
+// newRequest returns a round that sends a request to a service and expects the echo.
+func (v *victim) newRequest(service string) func(string) error {
 	c := v.login()
 	c.Subscribe("1", "/reply/r")
 	return func(body string) error {
@@ -233,8 +232,8 @@ func (v *victim) newRequest(service, wantError string) func(string) error {
 			return err
 		}
 		m, err := c.Expect("MESSAGE", poll.Timeout)
-		if err == nil && (m.Get("x-error") != wantError || wantError == "" && string(m.Body) != body) {
-			return fmt.Errorf("got %s, want x-error %q or the body %q", m, wantError, body)
+		if err == nil && (m.Get("x-error") != "" || string(m.Body) != body) {
+			return fmt.Errorf("got %s, want the body %q", m, body)
 		}
 		return err
 	}

@@ -19,7 +19,6 @@ import (
 	"github.com/natstomp/natstomp/bridge/broker"
 	"github.com/natstomp/natstomp/bridge/message"
 	"github.com/natstomp/natstomp/bridge/redo"
-	"github.com/natstomp/natstomp/bridge/stream"
 	"github.com/natstomp/natstomp/connector/frame"
 	"github.com/natstomp/natstomp/router"
 	"github.com/natstomp/natstomp/test/natstest"
@@ -270,31 +269,6 @@ func TestPausedNodeDoesNotApplyCompletedRecord(t *testing.T) {
 	if got := node.queueLength("x"); got != 2 {
 		t.Errorf("got %d messages, want 2", got)
 	}
-}
-
-// TestLargeRecordsOfOneUserAreWrittenInTurn checks that one user cannot line up large records in front of the records
-// of other users.
-func TestLargeRecordsOfOneUserAreWrittenInTurn(t *testing.T) {
-	t.Parallel()
-	node, isStalled, resume := newStallingNode(t, startNATS(t), recordPubAck)
-	defer resume()
-	log := redo.New(redo.Config{
-		Broker: node.broker, Bridge: node.Bridge, Router: node.router, Logger: (&logBuffer{}).logger(), ApplyTimeout: 100 * time.Millisecond,
-	})
-	t.Cleanup(log.Stop)
-	largeTransaction := func(owner string) redo.Transaction {
-		return redo.Transaction{Owner: owner, Sends: node.newSends("/queue/"+owner, strings.Repeat("x", 1500<<10))}
-	}
-	awaitEve := commitAsync(t, log, largeTransaction("eve"))
-	<-isStalled
-	if err := log.Commit(largeTransaction("eve")); !errors.Is(err, stream.ErrTimeout) || errors.Is(err, redo.ErrCommitInDoubt) {
-		t.Errorf("the second transaction: got %v, want a timeout before its record is written", err)
-	}
-	awaitAlice := commitAsync(t, log, largeTransaction("alice"))
-	poll.Equal(t, "records", func() (got, want any) { return node.streamMessageCount(redoStreamName), uint64(2) })
-	resume()
-	awaitEve()
-	awaitAlice()
 }
 
 // TestTransactionLimitsItsAtomicBatches checks that a transaction over many queues does not start all of its atomic

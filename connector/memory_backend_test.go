@@ -83,10 +83,10 @@ func (*MemoryBackend) ResolveQueue(route router.Route) router.Route { return rou
 func (*MemoryBackend) IsStored(route router.Route) bool { return route.Pattern == router.Queues }
 
 func (b *MemoryBackend) SendQueue(s bridge.Send, done func(error)) {
-	b.CommitBatch("", []bridge.Send{s}, done)
+	b.CommitBatch([]bridge.Send{s}, done)
 }
 
-func (b *MemoryBackend) CommitBatch(_ string, sends []bridge.Send, done func(error)) {
+func (b *MemoryBackend) CommitBatch(sends []bridge.Send, done func(error)) {
 	for _, s := range sends {
 		if o := s.Options; s.Route.Pattern != router.Queues || o.Delay > 0 || o.TTL > 0 || o.Expires > 0 || o.DedupID != "" {
 			done(errUnsupportedInMemory)

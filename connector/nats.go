@@ -257,7 +257,7 @@ func (s *Server) startBridge(ctx, serverCtx context.Context) error {
 			d.String()+", so messages may be lost; check the disk, and restore a backup or have the producers send the messages again")
 	}
 	s.redoLog = redo.New(redo.Config{
-		Broker: b, Bridge: s.bridge, Router: s.env.Router, Logger: s.log, UserShare: s.cfg.Limits.UserShare,
+		Broker: b, Bridge: s.bridge, Router: s.env.Router, Logger: s.log,
 		ApplyTimeout: s.cfg.NATS.PublishTimeout,
 	})
 	s.backups = s.newBackupNode()

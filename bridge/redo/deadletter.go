@@ -169,7 +169,7 @@ func (l *Log) moveDeadLetterBatch(batch []DeadLetter) {
 		}
 		return
 	}
-	tx := Transaction{Owner: batch[0].Owner, OldestDeliveryAt: time.Now()}
+	tx := Transaction{OldestDeliveryAt: time.Now()}
 	var preparedDeadLetters []DeadLetter
 	ctx, cancel := l.cfg.Bridge.Streams.WithTimeout(l.cfg.ApplyTimeout)
 	streams := make(streamCache)
@@ -229,7 +229,7 @@ func (l *Log) commitDeadLetters(tx Transaction) error {
 	switch err := l.Commit(withIDs); {
 	case errors.Is(err, stream.ErrDuplicate) && len(tx.Sends) == 1:
 		tx.Sends[0].StoredHeaders[message.PossibleDuplicateHeader] = []string{"true"}
-	case !errors.Is(err, ErrTooManyIDs) && !errors.Is(err, ErrIDShare):
+	case !errors.Is(err, ErrTooManyIDs):
 		return err
 	}
 	return l.Commit(tx)
@@ -284,8 +284,5 @@ func (l *Log) prepareDeadLetter(ctx context.Context, deadLetter DeadLetter, stre
 	}
 	send.Route, send.StoredHeaders, send.Body = dlq, message.DeadLetterHeaders(m.Header, deadLetter.Reason.String(), origin), m.Data
 	send.Options.Owner = cmp.Or(l.cfg.Bridge.QueueOwner(deadLetter.SourceRoute), deadLetter.Owner)
-	if err := l.cfg.Bridge.EnsureQueue(send.Route, send.Options.Owner); err != nil {
-		return send, err
-	}
-	return send, l.checkTopicShare(ctx, deadLetter, dlq, streams)
+	return send, l.cfg.Bridge.EnsureQueue(send.Route, send.Options.Owner)
 }

@@ -270,7 +270,7 @@ func progressSubject(id string, partIndex int) string {
 func (l *Log) listRecords(ctx context.Context) (recordStream jetstream.Stream, records map[string]listedRecord, err error) {
 	recordStream, err = l.cfg.Broker.JS.Stream(ctx, redoStreamName)
 	if errors.Is(err, jetstream.ErrStreamNotFound) {
-		l.dedupIDs.update(&jetstream.StreamInfo{})
+		l.isFullOfIDs.Store(false)
 		return nil, nil, nil
 	}
 	if err != nil {
@@ -280,7 +280,7 @@ func (l *Log) listRecords(ctx context.Context) (recordStream jetstream.Stream, r
 	if err != nil {
 		return nil, nil, err
 	}
-	l.dedupIDs.update(info)
+	l.isFullOfIDs.Store(hasMaxDedupIDs(info))
 	if len(info.State.Subjects) == 0 {
 		return recordStream, nil, nil
 	}

@@ -38,7 +38,7 @@ var (
 	ErrTooManyQueues = errors.New("the transaction needs more queues than may be created")
 )
 
-// Config configures a Log. All fields are required except UserShare.
+// Config configures a Log. All fields are required.
 type Config struct {
 	// Broker provides the NATS connections.
 	Broker *broker.Broker
@@ -51,9 +51,6 @@ type Config struct {
 	// ApplyTimeout is how long each step of applying a committed transaction may wait for NATS. After that, the
 	// background recovery takes over.
 	ApplyTimeout time.Duration
-	// UserShare is the fraction of the deduplication IDs that one owner may have, and the fraction of a dead-letter
-	// queue that the dead letters from topics may fill. 0 means all of it.
-	UserShare float64
 }
 
 // Log commits transactions through redo records. A background goroutine recovers the records that this or another node
@@ -62,9 +59,8 @@ type Log struct {
 	cfg          Config
 	recordStream *stream.Stream
 	markers      *markers.Ledger
-	dedupIDs     dedupIDUsage
-	writeBudgets writeBudgets
-	recoveryMu   sync.Mutex // serializes recovery and DropTransaction; locked before mu
+	isFullOfIDs  atomic.Bool // the result of hasMaxDedupIDs at the last scan of the redo stream
+	recoveryMu   sync.Mutex  // serializes recovery and DropTransaction; locked before mu
 	// startedCleanups are the cleanups that have been due once and are not finished. Only runDueCleanups uses them.
 	startedCleanups []pendingCleanup
 	// dueMarkers holds the ID patterns of the markers to delete, by stream. markersDueSince is when the map last became
@@ -93,10 +89,8 @@ type Log struct {
 
 // Transaction is a set of publishes and acks that take effect together or not at all.
 type Transaction struct {
-	// Owner is the user who commits the transaction (see package share). It may be empty.
-	Owner string
 	// DedupIDs are optional deduplication IDs. For the duration of DedupIDRetention, any other transaction that has one
-	// of them is rejected. IDs created by ClientDedupID count towards the share of Owner.
+	// of them is rejected.
 	DedupIDs         []string
 	DedupIDRetention time.Duration
 	// Sends are the messages to store. Messages to the same queue keep their order. Bound destinations are not
@@ -182,8 +176,8 @@ func (l *Log) ensureStream(ctx context.Context) error {
 // has no room, and ErrEarlierTransactionWaits if a destination has a waiting transaction. After any error other than
 // ErrCommitInDoubt, the transaction has had no effect and never will.
 func (l *Log) Commit(tx Transaction) error {
-	if err := l.checkRoomForDedupIDs(tx); err != nil {
-		return err
+	if len(tx.DedupIDs) > 0 && l.isFullOfIDs.Load() {
+		return ErrTooManyIDs
 	}
 	if err := l.checkNoWaitingTransaction(tx.Sends); err != nil {
 		return err
@@ -203,19 +197,14 @@ func (l *Log) Commit(tx Transaction) error {
 	}
 	defer reservations.release()
 	recordBytes, partBytes := rec.estimateSizes()
-	releaseBudget, err := l.acquireWriteBudget(tx, recordBytes)
-	if err != nil {
-		return err
-	}
 	releaseDiskSpace, err := l.cfg.Broker.HoldDiskSpace(recordBytes + partBytes)
 	if err != nil {
-		releaseBudget()
 		return err
 	}
 	defer releaseDiskSpace()
 	defer l.distrustRedeliveriesIfLate(rec)
 	writtenAt, err := l.decide(rec)
-	if releaseBudget(); err != nil {
+	if err != nil {
 		return err
 	}
 	if err = l.apply(rec, reservations, writtenAt); err == nil {
@@ -252,14 +241,14 @@ func (l *Log) decide(rec *redoRecord) (writtenAt time.Time, err error) {
 
 // CommitBatch atomically stores messages that belong to one stream, and calls done with the result. It behaves like
 // bridge.Bridge.SendBatch, except that it may call Commit and return that method's errors.
-func (l *Log) CommitBatch(owner string, sends []bridge.Send, done func(error)) {
+func (l *Log) CommitBatch(sends []bridge.Send, done func(error)) {
 	// On a single node, a redo record and a fast batch cost much less than an atomic batch. But only an atomic
 	// batch reveals that all of its messages were duplicates, and the stream of session queues allows no fast batches.
 	needsAtomicBatch := func(s bridge.Send) bool {
 		return s.Route.Binding != nil || s.Route.IsSessionQueue || s.Options.DedupID != ""
 	}
 	if len(sends) > 1 && !l.cfg.Broker.IsShared() && !slices.ContainsFunc(sends, needsAtomicBatch) {
-		done(l.Commit(Transaction{Owner: owner, Sends: sends}))
+		done(l.Commit(Transaction{Sends: sends}))
 	} else if err := l.checkNoWaitingTransaction(sends); err != nil {
 		done(err)
 	} else {

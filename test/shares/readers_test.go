@@ -97,35 +97,3 @@ func TestReplaysOfOneUserDoNotStallOthers(t *testing.T) {
 		alice.ExpectMessage(fmt.Sprint(i))
 	}
 }
-
-func TestTopicReaderCannotFillDeadLetterQueueOfQueue(t *testing.T) {
-	t.Parallel()
-	n := startNode(t, func(cfg *connector.Config) { cfg.Queues.MaxBytes, cfg.Limits.Body = 1<<20, 64<<10 })
-	body := strings.Repeat("x", 50_000)
-	reject := func(c *rig.Client) {
-		t.Helper()
-		c.SendWithReceipt("NACK", "id", c.ExpectMessage(body).Get("ack"), "requeue", "false")
-	}
-	alice, eve := n.login("alice"), n.login("eve")
-	alice.Publish("/topic-store/news", body)
-	for range 25 {
-		eve.Subscribe("s", "/topic-store/news", "durable", "true", "x-start", "first", "ack", "client-individual")
-		reject(eve)
-		eve.SendWithReceipt("UNSUBSCRIBE", "id", "s", "durable", "true")
-	}
-	alice.Publish("/queue/news", body)
-	alice.Subscribe("s", "/queue/news", "ack", "client-individual")
-	reject(alice)
-
-	s, err := n.jetStream().Stream(t.Context(), rig.QueueStream("dlq.news"))
-	if err != nil {
-		t.Fatal(err)
-	}
-	m, err := s.GetLastMsgForSubject(t.Context(), "stomp.queue.dlq.news")
-	if err != nil {
-		t.Fatal(err)
-	}
-	if got := m.Header.Get("Nats-Stomp-Dead-From"); got != "/queue/news" {
-		t.Errorf("the newest dead letter is from %q, want /queue/news", got)
-	}
-}

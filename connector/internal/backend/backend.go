@@ -79,8 +79,8 @@ type Backend interface {
 
 	// Commit atomically applies sends and acks that span several streams.
 	Commit(tx redo.Transaction) error
-	// CommitBatch atomically stores a user's messages that belong to one stream, and calls done with the result.
-	CommitBatch(owner string, sends []bridge.Send, done func(error))
+	// CommitBatch atomically stores messages that belong to one stream, and calls done with the result.
+	CommitBatch(sends []bridge.Send, done func(error))
 	// WasCommitted reports whether a transaction with the given deduplication id has been committed.
 	WasCommitted(id string) (bool, error)
 	// DeadLetterTarget returns the queue for the dead letters of source, or false if source is a dead-letter queue.

@@ -29,13 +29,13 @@ func (b limitedBackend) SendQueue(s bridge.Send, done func(error)) {
 	})
 }
 
-func (b limitedBackend) CommitBatch(owner string, sends []bridge.Send, done func(error)) {
+func (b limitedBackend) CommitBatch(sends []bridge.Send, done func(error)) {
 	release, err := b.limiter.Reserve(sends...)
 	if err != nil {
 		done(err)
 		return
 	}
-	b.Backend.CommitBatch(owner, sends, func(err error) {
+	b.Backend.CommitBatch(sends, func(err error) {
 		release()
 		done(err)
 	})

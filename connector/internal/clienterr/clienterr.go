@@ -131,9 +131,6 @@ var clientErrorsByCause = []struct {
 	{redo.ErrTooManyIDs, &Error{
 		Text: "the operation failed and had no effect; the server cannot store more x-dedup-id values for COMMIT until older ones expire (see transactions.remember)",
 	}},
-	{redo.ErrIDShare, &Error{
-		Text: "COMMIT failed and had no effect; this user has reached limits.user_share of the x-dedup-id values for COMMIT (see transactions.remember)",
-	}},
 	{redo.ErrTooManyQueues, &Error{
 		Text: "no message was stored; creating all the queues at once would exceed limits.queues or limits.user_share", reason: "queue_limit",
 	}},

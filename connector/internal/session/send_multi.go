@@ -188,13 +188,13 @@ func (c *Conn) storeAll(f *frame.Frame, sends []bridge.Send, done func(error)) {
 	case len(sends) == 1:
 		c.env.Backend.SendQueue(sends[0], done)
 	case !slices.ContainsFunc(sends, func(s bridge.Send) bool { return !bridge.SameStream(s.Route, sends[0].Route) }):
-		c.env.Backend.CommitBatch(c.shareOwner, withCopyOfFrame(sends, f), done)
+		c.env.Backend.CommitBatch(withCopyOfFrame(sends, f), done)
 	case slices.ContainsFunc(sends, func(s bridge.Send) bool { return s.Route.Binding != nil }):
 		done(clienterr.Newf("a SEND to several queues cannot include a destination listed in destinations.bindings; " +
 			"no message was stored"))
 	default:
 		// Commit blocks the reader goroutine, so the client's later frames cannot overtake this SEND.
-		done(c.env.Backend.Commit(redo.Transaction{Owner: c.shareOwner, Sends: withCopyOfFrame(sends, f)}))
+		done(c.env.Backend.Commit(redo.Transaction{Sends: withCopyOfFrame(sends, f)}))
 	}
 }
 

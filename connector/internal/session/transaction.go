@@ -355,7 +355,7 @@ func (c *Conn) reauthorizeSend(sendOp txOperation) error {
 // the commit can be completed after a crash. NACKs are sent afterwards, because a lost NACK only delays a redelivery.
 // ACKs for session queues are also sent afterwards, because recovery could not repeat them.
 func (c *Conn) commitWithRedo(p commitPlan, id string) error {
-	tx := redo.Transaction{Owner: c.shareOwner, DedupIDRetention: c.env.Transactions.Remember, Sends: p.storedSends, OldestDeliveryAt: p.oldestDeliveredAt}
+	tx := redo.Transaction{DedupIDRetention: c.env.Transactions.Remember, Sends: p.storedSends, OldestDeliveryAt: p.oldestDeliveredAt}
 	tx.IsAckOverdue = p.isAckOverdue
 	if id != "" {
 		tx.DedupIDs = []string{id}
@@ -462,7 +462,7 @@ func (c *Conn) removeAllUnacked(p *commitPlan) error {
 // but not both. It calls done when JetStream has confirmed all of them.
 func (c *Conn) commitDirectly(p commitPlan, done func(error)) {
 	if len(p.storedSends) > 0 {
-		c.env.Backend.CommitBatch(c.shareOwner, p.storedSends, done)
+		c.env.Backend.CommitBatch(p.storedSends, done)
 		return
 	}
 	c.sendPlannedAcks(p, p, done)

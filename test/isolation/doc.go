@@ -1,4 +1,4 @@
-// Package isolation tests that one user cannot harm another.
+// Package isolation tests that permissions, user shares and limits protect one user from known attacks by another.
 //
 // TestIsolation runs the natstomp binary with logins and a policy. A well-behaved user, ann, sends, receives and
 // commits at a steady rate, while a hostile user, eve, runs one attack. ann must see no error, lose no message and keep

@@ -2,7 +2,7 @@ package connector
 
 import (
 	"github.com/natstomp/natstomp/router"
-	"github.com/natstomp/natstomp/router/overlap"
+	"github.com/natstomp/natstomp/router/exchange"
 )
 
 // Action is the kind of access that a client asks for. Its value is the name of the action in a policy.
@@ -35,7 +35,7 @@ type Access struct {
 	Headers map[string]string
 
 	route   router.Route
-	checker *overlap.Checker // nil if the host application created the Access
+	checker *exchange.OverlapChecker // nil if the host application created the Access
 }
 
 // Overlaps reports whether this access reaches the given destination or its messages. Use it to protect a
@@ -63,7 +63,7 @@ type Access struct {
 func (a Access) Overlaps(destination string) bool {
 	if a.checker == nil {
 		r, _ := router.New(router.DefaultConfig()) // The default configuration is valid.
-		a.checker = &overlap.Checker{Router: r}
+		a.checker = &exchange.OverlapChecker{Router: r}
 		a.route = a.mustParse(a.Destination)
 	}
 	return a.checker.Overlaps(a.route, a.mustParse(destination))

@@ -10,11 +10,11 @@ import (
 	"github.com/natstomp/natstomp/connector/frame"
 	"github.com/natstomp/natstomp/connector/internal/admin"
 	"github.com/natstomp/natstomp/connector/internal/clienterr"
-	"github.com/natstomp/natstomp/connector/internal/hooks"
-	"github.com/natstomp/natstomp/connector/internal/loglimit"
 	"github.com/natstomp/natstomp/connector/internal/metrics"
 	"github.com/natstomp/natstomp/connector/internal/operator"
+	"github.com/natstomp/natstomp/connector/internal/session"
 	"github.com/natstomp/natstomp/connector/localtoken"
+	"github.com/natstomp/natstomp/connector/logging"
 	"github.com/natstomp/natstomp/connector/resolve"
 )
 
@@ -93,12 +93,12 @@ func (s *Server) initAuthentication() error {
 	cfg.Logger, cfg.OnUsersReload = s.log, s.sessions.RecheckUsers
 	var err error
 	s.env.AuthService, err = auth.New(cfg)
-	s.env.LoginThrottle, s.env.Logs.AuthFailureLimiter = auth.NewLoginThrottle(), loglimit.New(1, s.logSuppressedAuthFailures)
+	s.env.LoginThrottle, s.env.Logs.AuthFailureLimiter = auth.NewLoginThrottle(), logging.NewLimiter(1, s.logSuppressedAuthFailures)
 	return err
 }
 
 // logSuppressedAuthFailures writes one audit record for a series of failed logins that the log limiter suppressed.
-func (s *Server) logSuppressedAuthFailures(summary loglimit.Summary) {
+func (s *Server) logSuppressedAuthFailures(summary logging.Summary) {
 	s.auditLog.Warn("client.auth_failed", "remote", summary.RemoteLogValue(), "code", summary.Event, "repeated", summary.SuppressedCount)
 }
 
@@ -167,10 +167,10 @@ func (n adminNode) Publish(ctx context.Context, destination string, headers map[
 // Subscribe calls Server.Subscribe for the admin API endpoint /api/v1/tail, which streams a topic's messages to an
 // operator.
 func (n adminNode) Subscribe(
-	ctx context.Context, destination string, headers map[string]string, onMessage func(hooks.Message),
+	ctx context.Context, destination string, headers map[string]string, onMessage func(session.HookMessage),
 ) (admin.TailSubscription, error) {
 	sub, err := n.server.Subscribe(ctx, destination, headers, func(_ context.Context, m Message) error {
-		onMessage(hooks.Message{Destination: m.Destination, Headers: m.Headers, Body: m.Body})
+		onMessage(session.HookMessage{Destination: m.Destination, Headers: m.Headers, Body: m.Body})
 		return nil
 	})
 	if err != nil {

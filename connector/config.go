@@ -7,7 +7,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/natstomp/natstomp/connector/config"
-	"github.com/natstomp/natstomp/connector/internal/validate"
+	"github.com/natstomp/natstomp/connector/resolve"
 )
 
 // Auto is the [Size] that is written as "auto" in the configuration file.
@@ -140,7 +140,7 @@ func (c Config) Validate() error {
 	if c.NATS.Embedded.Listen == "auto" {
 		c.NATS.Embedded.Listen = c.embeddedListenAddress()
 	}
-	return validate.Check(validate.Input{
+	return resolve.Validate(resolve.ValidationInput{
 		AllowInsecure: c.AllowInsecure, Listeners: c.Listeners, Auth: c.Auth, NATS: c.NATS, Authz: c.Authz,
 		Destinations: c.Destinations, Limits: c.Limits, MemoryLimit: c.MemoryLimit, Queues: c.Queues, Store: c.Store,
 		Headers: c.Headers, RPC: c.RPC, Transactions: c.Transactions, Log: c.Log, Tracing: c.Tracing, Cluster: c.Cluster,

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/natstomp/natstomp/connector/internal/clienterr"
-	"github.com/natstomp/natstomp/connector/internal/hooks"
+	"github.com/natstomp/natstomp/connector/internal/session"
 )
 
 // Hooks are callbacks of the host application that a [Server] calls for its clients. Any of them may be nil.
@@ -135,7 +135,7 @@ type User struct {
 
 // ErrHandled is returned by the Send hook to signal that the host application has processed the message itself. The
 // server does not publish the message and treats the SEND as successful.
-var ErrHandled = hooks.ErrHandled
+var ErrHandled = session.ErrHandled
 
 // Refuse returns a [*ClientError] with which a hook rejects a request and shows text to the client. Colons and
 // backslashes in text are replaced by question marks, because many clients display them incorrectly.

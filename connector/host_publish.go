@@ -11,7 +11,6 @@ import (
 
 	"github.com/natstomp/natstomp/connector/frame"
 	"github.com/natstomp/natstomp/connector/internal/clienterr"
-	"github.com/natstomp/natstomp/connector/internal/closecause"
 	"github.com/natstomp/natstomp/connector/internal/session"
 	"github.com/natstomp/natstomp/connector/internal/socket"
 )
@@ -23,12 +22,12 @@ const maxRetainedBufferSize = 64 << 10
 const maxIdlePipeClients = 16
 
 // ErrStopped is returned when the [Server] is not running: before Start, and once Shutdown has begun.
-var ErrStopped = closecause.ErrStopped
+var ErrStopped = clienterr.ErrStopped
 
 // mapShutdownError returns ErrStopped if err reports a session that was aborted during Shutdown. It returns any other
 // error unchanged.
 func (s *Server) mapShutdownError(err error) error {
-	if s.env.Stopping.Load() && errors.Is(err, closecause.ErrAborted) {
+	if s.env.Stopping.Load() && errors.Is(err, clienterr.ErrAborted) {
 		return ErrStopped
 	}
 	return err
@@ -131,10 +130,10 @@ func (pc *pipeClient) roundTrip(f *frame.Frame, wantCommand frame.Command) error
 	return err
 }
 
-// mapPipeError converts the errors of a closed pipe to closecause.ErrAborted and returns other errors unchanged.
+// mapPipeError converts the errors of a closed pipe to clienterr.ErrAborted and returns other errors unchanged.
 func mapPipeError(err error) error {
 	if errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) || errors.Is(err, io.ErrClosedPipe) {
-		return closecause.ErrAborted
+		return clienterr.ErrAborted
 	}
 	return err
 }

@@ -6,15 +6,14 @@ import (
 	"fmt"
 
 	"github.com/natstomp/natstomp/connector/frame"
-	"github.com/natstomp/natstomp/connector/internal/hostrpc"
 )
 
 // ErrNoResponder is returned by [Server.Request] if the destination has no responder. The request was not executed.
-var ErrNoResponder = hostrpc.ErrNoResponder
+var ErrNoResponder = errors.New("no responder")
 
 // ErrRequestTimeout is returned by [Server.Request] if no reply arrived in time. The request may have been executed.
 // The error wraps [context.DeadlineExceeded].
-var ErrRequestTimeout = hostrpc.ErrTimeout
+var ErrRequestTimeout = fmt.Errorf("no reply in time: %w", context.DeadlineExceeded)
 
 // ResponderError is returned by [Server.Request] if the responder reported a failure.
 type ResponderError struct {

@@ -10,7 +10,6 @@ import (
 	"sync/atomic"
 
 	"github.com/natstomp/natstomp/connector/frame"
-	"github.com/natstomp/natstomp/connector/internal/hostrpc"
 	"github.com/natstomp/natstomp/connector/internal/session"
 )
 
@@ -48,8 +47,8 @@ type Handler func(ctx context.Context, m Message) error
 type Subscription struct {
 	server      *Server
 	destination string
-	client      *pipeClient        // nil for Respond
-	responder   *hostrpc.Responder // nil for Subscribe
+	client      *pipeClient   // nil for Respond
+	responder   *rpcResponder // nil for Subscribe
 	handler     Handler
 	ctx         context.Context // passed to the handler
 	cancel      context.CancelFunc

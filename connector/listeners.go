@@ -15,7 +15,6 @@ import (
 	"github.com/natstomp/natstomp/connector/internal/admin"
 	"github.com/natstomp/natstomp/connector/internal/clienterr"
 	"github.com/natstomp/natstomp/connector/internal/listen"
-	"github.com/natstomp/natstomp/connector/internal/pending"
 )
 
 // hostAppListenerName is the name of the listeners that the host application passes to Serve.
@@ -93,7 +92,7 @@ func (s *Server) openHTTPListener(spec listenSpec, handler http.Handler) error {
 		Handler:           handler,
 		ReadHeaderTimeout: s.cfg.Limits.ConnectTimeout,
 		ConnContext:       httpConnContext,
-		ConnState:         pending.ConnState,
+		ConnState:         listen.ConnState,
 		IdleTimeout:       time.Minute,
 		MaxHeaderBytes:    maxHTTPHeaderBytes,
 		ErrorLog:          slog.NewLogLogger(s.log.With("listener", spec.name).Handler(), slog.LevelWarn),
@@ -113,7 +112,7 @@ func httpConnContext(ctx context.Context, nc net.Conn) context.Context {
 	if listen.IsProxied(nc) {
 		ctx = admin.WithProxiedConn(ctx)
 	}
-	return pending.ConnContext(ctx, nc)
+	return listen.ConnContext(ctx, nc)
 }
 
 // newWebSocketMux returns the handler for the WebSocket and SockJS paths of a listener.

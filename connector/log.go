@@ -4,7 +4,7 @@ import (
 	"log/slog"
 	"time"
 
-	"github.com/natstomp/natstomp/connector/logqueue"
+	"github.com/natstomp/natstomp/connector/logging"
 )
 
 // logFlushTimeout is how long flushLogs waits for each log handler to process its queued records.
@@ -16,7 +16,7 @@ func (s *Server) newQueuedLogger(l *slog.Logger) *slog.Logger {
 	if l == nil {
 		return slog.New(slog.DiscardHandler)
 	}
-	h := logqueue.New(l.Handler())
+	h := logging.NewQueue(l.Handler())
 	s.logQueues = append(s.logQueues, h)
 	return slog.New(h)
 }

@@ -10,7 +10,7 @@ import (
 	"github.com/natstomp/natstomp/bridge/broker"
 	"github.com/natstomp/natstomp/bridge/natserr"
 	"github.com/natstomp/natstomp/connector/internal/admin"
-	"github.com/natstomp/natstomp/connector/internal/closecause"
+	"github.com/natstomp/natstomp/connector/internal/clienterr"
 	"github.com/natstomp/natstomp/connector/internal/operator"
 )
 
@@ -46,7 +46,7 @@ func (s *Server) checkAcceptingClients() error {
 func (s *Server) checkCanOpenSessions() error {
 	switch {
 	case s.env.Stopping.Load():
-		return closecause.ErrStopping
+		return clienterr.ErrStopping
 	case !s.natsStarted.Load():
 		return operator.ErrNotStarted
 	case s.failure.Load() != nil:

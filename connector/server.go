@@ -22,16 +22,13 @@ import (
 	"github.com/natstomp/natstomp/bridge/redo"
 	"github.com/natstomp/natstomp/bridge/user"
 	"github.com/natstomp/natstomp/connector/config"
-	"github.com/natstomp/natstomp/connector/internal/compatlog"
-	"github.com/natstomp/natstomp/connector/internal/hostrpc"
+	"github.com/natstomp/natstomp/connector/internal/headers"
 	"github.com/natstomp/natstomp/connector/internal/listen"
-	"github.com/natstomp/natstomp/connector/internal/loglimit"
 	"github.com/natstomp/natstomp/connector/internal/operator"
-	"github.com/natstomp/natstomp/connector/internal/pending"
-	"github.com/natstomp/natstomp/connector/internal/pressure"
+	"github.com/natstomp/natstomp/connector/internal/quota"
 	"github.com/natstomp/natstomp/connector/internal/registry"
 	"github.com/natstomp/natstomp/connector/internal/session"
-	"github.com/natstomp/natstomp/connector/logqueue"
+	"github.com/natstomp/natstomp/connector/logging"
 	"github.com/natstomp/natstomp/connector/resolve"
 	"github.com/natstomp/natstomp/router"
 )
@@ -44,12 +41,12 @@ type Server struct {
 	cfg              Config
 	log              *slog.Logger
 	auditLog         *slog.Logger
-	logQueues        []*logqueue.Handler // the queues that buffer records for log and auditLog
-	env              *session.Env        // settings and services that all sessions share
+	logQueues        []*logging.Queue // the queues that buffer records for log and auditLog
+	env              *session.Env     // settings and services that all sessions share
 	sessions         *registry.Registry
 	adminService     *operator.Operator
 	policyFile       *authz.PolicyFile // nil if authz.policy is not configured
-	memoryLimitGuard *pressure.Guard   // nil if memory_limit is not configured
+	memoryLimitGuard *quota.Guard      // nil if memory_limit is not configured
 	sockJS           *listen.SockJS    // the SockJS sessions served by the Server.SockJS handler
 
 	// The fields in this group are initialized by Start.
@@ -58,7 +55,7 @@ type Server struct {
 	redoLog             *redo.Log
 	nodeGroup           *nodes.Group
 	backups             *backup.Node
-	hostRPC             *hostrpc.Client
+	hostRPC             *hostRPC
 	userRelay           *user.Relay        // forwards messages for /user destinations to other nodes
 	peerTokens          peertoken.Set      // the generated admin tokens of the other nodes of an embedded cluster
 	stopBackgroundTasks context.CancelFunc // stops the background goroutines
@@ -103,7 +100,7 @@ func New(cfg Config) (*Server, error) {
 	if s.env, err = s.newSessionEnv(); err != nil {
 		return nil, err
 	}
-	s.sessions = registry.New(s.env, pending.Limit(cfg.Limits.Connections), cfg.MemoryLimit)
+	s.sessions = registry.New(s.env, listen.PendingLimit(cfg.Limits.Connections), cfg.MemoryLimit)
 	if err := errors.Join(s.initAuthentication(), s.initAuthorization()); err != nil {
 		return nil, err
 	}
@@ -145,9 +142,9 @@ func (s *Server) newSessionEnv() (*session.Env, error) {
 		CheckAvailable:   s.checkCanOpenSessions,
 
 		Logs: session.Logs{
-			Log: s.log, LogLimiter: loglimit.NewClientLimiter(s.log),
-			Audit: s.auditLog, AuditLimiter: loglimit.NewClientLimiter(s.auditLog),
-			Compatibility: compatlog.New(s.log),
+			Log: s.log, LogLimiter: logging.NewClientLimiter(s.log),
+			Audit: s.auditLog, AuditLimiter: logging.NewClientLimiter(s.auditLog),
+			Compatibility: headers.NewWarningLog(s.log),
 		},
 		Metrics: s.newMetrics(),
 		Tracer:  newTracer(cfg.Tracing, cfg.Version),
@@ -189,7 +186,7 @@ func (s *Server) start(ctx context.Context) error {
 		s.flushLogs()
 		return err
 	}
-	s.hostRPC = hostrpc.New(s.env, s.bridge.RPC, serverCtx.Done())
+	s.hostRPC = newHostRPC(s.env, s.bridge.RPC, serverCtx.Done())
 	s.startQueueTotalLimiter(serverCtx)
 	s.memoryLimitGuard.Start()
 	s.startAuthWatchers(serverCtx)

@@ -9,12 +9,10 @@ import (
 	"github.com/natstomp/natstomp/authz"
 	"github.com/natstomp/natstomp/connector/frame"
 	"github.com/natstomp/natstomp/connector/internal/admin"
-	"github.com/natstomp/natstomp/connector/internal/hooks"
 	"github.com/natstomp/natstomp/connector/internal/listen"
 	"github.com/natstomp/natstomp/connector/internal/session"
-	"github.com/natstomp/natstomp/connector/internal/traffic"
 	"github.com/natstomp/natstomp/router"
-	"github.com/natstomp/natstomp/router/overlap"
+	"github.com/natstomp/natstomp/router/exchange"
 )
 
 // Session is the connection of an authenticated client. A connection is always represented by the same pointer, so a
@@ -44,7 +42,7 @@ func (s *Session) Transport() string { return s.conn.Transport().String() }
 
 // sessionOf returns the Session of a client connection. It returns nil if c is nil or belongs to the host application.
 func sessionOf(c *session.Conn) *Session {
-	if c == nil || c.Transport() == traffic.InProcess {
+	if c == nil || c.Transport() == session.InProcess {
 		return nil
 	}
 	return c.PublicSession().(*Session)
@@ -52,13 +50,13 @@ func sessionOf(c *session.Conn) *Session {
 
 // toSessionHooks converts the hooks to the callbacks of package session. A nil hook stays nil, so that sessions can
 // skip the call.
-func (h Hooks) toSessionHooks(checker *overlap.Checker) (sessionHooks hooks.Set[*session.Conn]) {
+func (h Hooks) toSessionHooks(checker *exchange.OverlapChecker) (sessionHooks session.Hooks[*session.Conn]) {
 	if h.Login != nil {
 		sessionHooks.Login = h.callLogin
 	}
 	if h.Frame != nil {
 		sessionHooks.Frame = func(ctx context.Context, c *session.Conn, f *frame.Frame) error {
-			return h.Frame(ctx, sessionOf(c), Frame{Command: f.Command.String(), Headers: hooks.HeadersOf(f), Body: bytes.Clone(f.Body)})
+			return h.Frame(ctx, sessionOf(c), Frame{Command: f.Command.String(), Headers: session.HookHeaders(f), Body: bytes.Clone(f.Body)})
 		}
 	}
 	if h.Allow != nil {
@@ -102,19 +100,19 @@ func (h Hooks) toSessionHooks(checker *overlap.Checker) (sessionHooks hooks.Set[
 }
 
 // callLogin calls the Login hook for a CONNECT frame.
-func (h Hooks) callLogin(ctx context.Context, f *frame.Frame, nc net.Conn, httpRequest *http.Request) (*hooks.User, error) {
+func (h Hooks) callLogin(ctx context.Context, f *frame.Frame, nc net.Conn, httpRequest *http.Request) (*session.User, error) {
 	login := &Login{
 		Name: f.Get("login"), Passcode: Secret(f.Get("passcode")), Host: f.Get("host"),
-		Headers: hooks.HeadersOf(f),
+		Headers: session.HookHeaders(f),
 		Remote:  nc.RemoteAddr(), TLS: listen.TLSState(nc), Request: httpRequest,
 	}
 	delete(login.Headers, "passcode")
 	user, err := h.Login(ctx, login)
-	return (*hooks.User)(user), err
+	return (*session.User)(user), err
 }
 
 // callSend calls the Send hook and copies its changes back to m.
-func (h Hooks) callSend(ctx context.Context, c *session.Conn, m *hooks.Message) error {
+func (h Hooks) callSend(ctx context.Context, c *session.Conn, m *session.HookMessage) error {
 	hostAppMessage := newHostAppMessage(c, m)
 	err := h.Send(ctx, hostAppMessage.Session, hostAppMessage)
 	m.Destination, m.Headers, m.Body = hostAppMessage.Destination, hostAppMessage.Headers, hostAppMessage.Body
@@ -123,10 +121,10 @@ func (h Hooks) callSend(ctx context.Context, c *session.Conn, m *hooks.Message) 
 
 // callExchangeRouteFunc calls the host application's function for an exchange and returns the destinations that it
 // names.
-func (s *Server) callExchangeRouteFunc(c *session.Conn, name string, m *hooks.Message) []string {
+func (s *Server) callExchangeRouteFunc(c *session.Conn, name string, m *session.HookMessage) []string {
 	return s.cfg.Exchanges[name](newHostAppMessage(c, m))
 }
 
-func newHostAppMessage(c *session.Conn, m *hooks.Message) *Message {
+func newHostAppMessage(c *session.Conn, m *session.HookMessage) *Message {
 	return &Message{Destination: m.Destination, Headers: m.Headers, Body: m.Body, Transaction: m.Transaction, Session: sessionOf(c)}
 }

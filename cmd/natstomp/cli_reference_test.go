@@ -14,7 +14,6 @@ import (
 	"github.com/natstomp/natstomp/cmd/natstomp/internal/cli"
 	"github.com/natstomp/natstomp/cmd/natstomp/internal/client"
 	"github.com/natstomp/natstomp/cmd/natstomp/internal/command/admin"
-	"github.com/natstomp/natstomp/cmd/natstomp/internal/markdown"
 	"github.com/natstomp/natstomp/cmd/natstomp/internal/settings"
 )
 
@@ -59,7 +58,7 @@ func generateCLIReference() string {
 	commands := newRootCommand(cli.Process{}).Commands()
 	r.WriteString("\n## Commands\n\n| Command | Description |\n|---|---|\n")
 	for _, c := range commands {
-		fmt.Fprintf(&r.Builder, "| [`%s`](#natstomp-%[1]s) | %s. |\n", c.Name(), markdown.Cell(c.Short))
+		fmt.Fprintf(&r.Builder, "| [`%s`](#natstomp-%[1]s) | %s. |\n", c.Name(), cli.MarkdownCell(c.Short))
 	}
 	for _, c := range commands {
 		r.writeCommand(c, "###")
@@ -96,7 +95,7 @@ func (r *cliReference) writeCommand(c *cobra.Command, headingMarker string) {
 		if strings.HasPrefix(paragraph, "  ") {
 			fmt.Fprintf(&r.Builder, "\n```text\n%s\n```\n", removeIndent(paragraph))
 		} else {
-			fmt.Fprintf(&r.Builder, "\n%s\n", markdown.Text(paragraph))
+			fmt.Fprintf(&r.Builder, "\n%s\n", cli.MarkdownText(paragraph))
 		}
 	}
 	r.writeFlags(c.Flags())
@@ -149,7 +148,7 @@ func (r *cliReference) writeFlagTable(flags *pflag.FlagSet) {
 		if f.DefValue == "" || f.DefValue == "false" || f.DefValue == "[]" {
 			defaultCell = ""
 		}
-		usage = markdown.Cell(envVarNotePattern.ReplaceAllString(usage, ""))
+		usage = cli.MarkdownCell(envVarNotePattern.ReplaceAllString(usage, ""))
 		fmt.Fprintf(&r.Builder, "| `%s` | %s | %s. |\n", syntax, defaultCell, strings.ToUpper(usage[:1])+usage[1:])
 	})
 }

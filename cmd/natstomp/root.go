@@ -13,7 +13,6 @@ import (
 	"github.com/natstomp/natstomp/cmd/natstomp/internal/command/credentials"
 	"github.com/natstomp/natstomp/cmd/natstomp/internal/command/message"
 	"github.com/natstomp/natstomp/cmd/natstomp/internal/command/policy"
-	"github.com/natstomp/natstomp/cmd/natstomp/internal/command/token"
 	"github.com/natstomp/natstomp/cmd/natstomp/internal/settings"
 )
 
@@ -103,7 +102,7 @@ queues, topics, and request and reply messaging over TCP, TLS and WebSocket.`,
 		credentials.NewUserCommand(p),
 		credentials.NewAdminTokenCommand(p),
 		policy.NewCommand(p),
-		token.NewCommand(p),
+		credentials.NewTokenCommand(p),
 	)
 	root.AddCommand(newVersionCommand(p))
 	return root

@@ -16,7 +16,7 @@ import (
 	"github.com/natstomp/natstomp/cmd/natstomp/internal/settings"
 	"github.com/natstomp/natstomp/connector"
 	"github.com/natstomp/natstomp/connector/localtoken"
-	"github.com/natstomp/natstomp/connector/logqueue"
+	"github.com/natstomp/natstomp/connector/logging"
 )
 
 // stopTimeout is the longest time that a graceful shutdown may take.
@@ -96,7 +96,7 @@ func serve(p cli.Process, config settings.LoadedConfig, signals, reloadSignals <
 		_ = cli.WriteWithTimeout(p.Stdout, "WARNING: natstomp accepts clients without authentication (allow_insecure is true and auth.mode is none)\n")
 	}
 	logger, level := newLogger(config.Config.Log, p.Stderr)
-	logQueue := logqueue.New(logger.Handler())
+	logQueue := logging.NewQueue(logger.Handler())
 	defer logQueue.Flush(cli.WriteTimeout)
 	log := slog.New(logQueue)
 	// Third-party libraries write to the default logger. Route their records through the log queue as well, so that a

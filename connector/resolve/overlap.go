@@ -6,19 +6,18 @@ import (
 	"github.com/natstomp/natstomp/connector/config"
 	"github.com/natstomp/natstomp/router"
 	"github.com/natstomp/natstomp/router/exchange"
-	"github.com/natstomp/natstomp/router/overlap"
 )
 
 // OverlapChecker returns a checker that knows the dead-letter queues in q.
-func OverlapChecker(r *router.Router, exchanges exchange.Set, q *config.Queues) *overlap.Checker {
-	return &overlap.Checker{Router: r, Exchanges: exchanges, DeadLetterSources: deadLetterSources(q)}
+func OverlapChecker(r *router.Router, exchanges exchange.Set, q *config.Queues) *exchange.OverlapChecker {
+	return &exchange.OverlapChecker{Router: r, Exchanges: exchanges, DeadLetterSources: deadLetterSources(q)}
 }
 
 // deadLetterSources maps each dead-letter queue in q to the destinations that send their dead letters directly to it.
 func deadLetterSources(q *config.Queues) map[string][]router.Route {
 	sources := make(map[string][]router.Route)
 	if q.DeadLetterQueue != "" {
-		sources[q.DeadLetterQueue] = overlap.DeadLetterSources(">")
+		sources[q.DeadLetterQueue] = exchange.DeadLetterSources(">")
 	}
 	for _, setting := range q.Settings {
 		if setting.DeadLetterQueue == "" {

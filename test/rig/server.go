@@ -12,7 +12,7 @@ import (
 	"testing"
 
 	"github.com/natstomp/natstomp/connector"
-	"github.com/natstomp/natstomp/connector/logqueue"
+	"github.com/natstomp/natstomp/connector/logging"
 	"github.com/natstomp/natstomp/test/natstest"
 	"github.com/natstomp/natstomp/test/poll"
 	"github.com/natstomp/natstomp/test/stompclient"
@@ -140,7 +140,7 @@ func (s *Server) Dial(opts DialOptions) *Client {
 
 // Log is a log buffer that is safe for concurrent use. The zero value is an empty log.
 type Log struct {
-	queue *logqueue.Handler // The handler that Logger created. It is nil if Logger was not called.
+	queue *logging.Queue // The handler that Logger created. It is nil if Logger was not called.
 
 	mu   sync.Mutex
 	text bytes.Buffer
@@ -149,7 +149,7 @@ type Log struct {
 // Logger returns a logger that writes records of all levels to l as JSON. Call it at most once, before any other
 // method.
 func (l *Log) Logger() *slog.Logger {
-	l.queue = logqueue.New(slog.NewJSONHandler(l, &slog.HandlerOptions{Level: slog.LevelDebug}))
+	l.queue = logging.NewQueue(slog.NewJSONHandler(l, &slog.HandlerOptions{Level: slog.LevelDebug}))
 	return slog.New(l.queue)
 }
 

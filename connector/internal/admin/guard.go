@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/natstomp/natstomp/connector/auth"
-	"github.com/natstomp/natstomp/connector/internal/pending"
+	"github.com/natstomp/natstomp/connector/internal/listen"
 )
 
 // AccessGuard controls access to the admin listener. Every client can read the health probes and the metrics, and needs
@@ -92,7 +92,7 @@ func (g AccessGuard) Handler(next http.Handler) http.Handler {
 		}
 		if caller != anonymous {
 			// The caller has logged in, so a flood of other connections must not end a long request such as a tail.
-			socket := pending.FromContext(r.Context())
+			socket := listen.TicketFromContext(r.Context())
 			socket.Hold()
 			defer socket.Release()
 		}

@@ -30,7 +30,7 @@ type handshakeListener struct {
 type handshakeFunc func(ctx context.Context, nc net.Conn) (net.Conn, error)
 
 // newHandshakeListener returns a listener that runs handshake on each connection of inner, and takes ownership of
-// inner. Handshakes are limited in duration. To limit their number, inner must come from pending.Pool.Listen.
+// inner. Handshakes are limited in duration. To limit their number, inner must come from PendingPool.Listen.
 func newHandshakeListener(inner net.Listener, handshake handshakeFunc) *handshakeListener {
 	l := &handshakeListener{Listener: inner, handshake: handshake, readyConns: make(chan net.Conn), acceptErrs: make(chan error)}
 	l.closing, l.cancel = context.WithCancel(context.Background())

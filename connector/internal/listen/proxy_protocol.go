@@ -13,8 +13,6 @@ import (
 	"time"
 
 	"github.com/pires/go-proxyproto"
-
-	"github.com/natstomp/natstomp/connector/internal/pending"
 )
 
 // WithProxyProtocol returns a listener that supports the PROXY protocol, versions 1 and 2, and takes ownership of l.
@@ -22,7 +20,7 @@ import (
 // A connection from one of the trusted networks must start with a PROXY header, and its RemoteAddr is then the client's
 // address from that header. If the header is missing or invalid, the connection is closed and the reason is logged to
 // connLogger(nc). Connections from other addresses are passed through unread. Headers are read concurrently, so a slow
-// proxy does not delay other connections. Once the header is read, a pending.Ticket counts toward the client's address.
+// proxy does not delay other connections. Once the header is read, a Ticket counts toward the client's address.
 func WithProxyProtocol(l net.Listener, trustedNetworks []netip.Prefix, connLogger func(net.Conn) *slog.Logger) net.Listener {
 	return newHandshakeListener(l, func(ctx context.Context, nc net.Conn) (net.Conn, error) {
 		tcp, ok := TCPSocket(nc)
@@ -70,7 +68,7 @@ func readProxyHeader(ctx context.Context, nc net.Conn, tcp *net.TCPConn) (net.Co
 			return nil, errors.New("the PROXY header has no TCP address")
 		}
 		c.clientAddr = clientAddr
-		pending.TicketOf(nc).SetClient(clientAddr.AddrPort().Addr())
+		TicketOf(nc).SetClient(clientAddr.AddrPort().Addr())
 	}
 	return c, tcp.SetReadDeadline(time.Time{})
 }

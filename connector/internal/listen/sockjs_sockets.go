@@ -4,8 +4,6 @@ import (
 	"net"
 	"net/http"
 	"sync"
-
-	"github.com/natstomp/natstomp/connector/internal/pending"
 )
 
 // The two kinds of request of a SockJS session, as indexes into sessionSockets.tickets.
@@ -21,18 +19,18 @@ const (
 // Releasing a socket can make the pool abort another session, so do not call the methods with httpSession.mu held.
 type sessionSockets struct {
 	mu         sync.Mutex
-	tickets    [2]*pending.Ticket // guarded by mu; held if isLoggedIn is true
-	isLoggedIn bool               // guarded by mu
+	tickets    [2]*Ticket // guarded by mu; held if isLoggedIn is true
+	isLoggedIn bool       // guarded by mu
 	// sessionTicket counts the session itself. sendHeaderBytes is the memory used by the first sending request's
 	// header, which the session retains until the login. The two fields may be set in either order. Both are guarded by
 	// mu.
-	sessionTicket   *pending.Ticket
+	sessionTicket   *Ticket
 	sendHeaderBytes int
 }
 
 // use records that r is the session's latest request of the given kind.
 func (s *sessionSockets) use(kind int, r *http.Request) {
-	ticket := pending.FromContext(r.Context())
+	ticket := TicketFromContext(r.Context())
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.isLoggedIn && ticket != s.tickets[kind] {
@@ -41,7 +39,7 @@ func (s *sessionSockets) use(kind int, r *http.Request) {
 	}
 	s.tickets[kind] = ticket
 	if kind == sendingSocket && s.sendHeaderBytes == 0 {
-		s.sendHeaderBytes = pending.RequestMemory(r)
+		s.sendHeaderBytes = RequestMemory(r)
 		s.sessionTicket.AddMemory(s.sendHeaderBytes)
 	}
 }
@@ -65,7 +63,7 @@ func (s *sessionSockets) setLoggedIn(isLoggedIn bool) {
 
 // SetTicket tells the transport which Ticket counts the session of nc. A SockJS session on an HTTP transport retains a
 // request, and charges that request's memory to the Ticket.
-func SetTicket(nc net.Conn, ticket *pending.Ticket) {
+func SetTicket(nc net.Conn, ticket *Ticket) {
 	if c, ok := nc.(*httpSession); ok {
 		c.sockets.mu.Lock()
 		c.sockets.sessionTicket = ticket

@@ -16,7 +16,6 @@ import (
 	"time"
 
 	"github.com/natstomp/natstomp/connector/internal/listen"
-	"github.com/natstomp/natstomp/connector/internal/pending"
 	"github.com/natstomp/natstomp/test/poll"
 	"github.com/natstomp/natstomp/test/rig"
 )
@@ -74,7 +73,7 @@ func serveTLS(t *testing.T, f listen.TLSFiles) *tlsEchoServer {
 		t.Fatal(err)
 	}
 	s.address = inner.Addr().String()
-	l := s.Listen(pending.NewPool(1_024, 0, func(netip.Addr) {}).Listen(inner))
+	l := s.Listen(listen.NewPendingPool(1_024, 0, func(netip.Addr) {}).Listen(inner))
 	var acceptGoroutine, echoGoroutines sync.WaitGroup
 	var acceptedConns []net.Conn
 	acceptGoroutine.Go(func() {

@@ -25,7 +25,6 @@ import (
 	"github.com/natstomp/natstomp/bridge/redo"
 	"github.com/natstomp/natstomp/connector/config"
 	"github.com/natstomp/natstomp/connector/internal/admin"
-	"github.com/natstomp/natstomp/connector/internal/hooks"
 	"github.com/natstomp/natstomp/connector/internal/metrics"
 	"github.com/natstomp/natstomp/connector/internal/registry"
 	"github.com/natstomp/natstomp/connector/internal/session"
@@ -73,7 +72,7 @@ type Node interface {
 	Backups() *backup.Node
 	// Subscribe subscribes to a topic without checking permissions and calls handleMessage for each message.
 	Subscribe(ctx context.Context, destination string, headers map[string]string,
-		handleMessage func(hooks.Message)) (admin.TailSubscription, error)
+		handleMessage func(session.HookMessage)) (admin.TailSubscription, error)
 }
 
 // Config holds the dependencies and settings of an Operator.

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/natstomp/natstomp/connector/internal/admin"
-	"github.com/natstomp/natstomp/connector/internal/hooks"
+	"github.com/natstomp/natstomp/connector/internal/session"
 	"github.com/natstomp/natstomp/router"
 )
 
@@ -60,7 +60,7 @@ func (o *Operator) TailTopic(ctx context.Context, q admin.TailQuery, handleMessa
 	if q.Selector != "" {
 		headers["selector"] = q.Selector
 	}
-	sub, err := o.cfg.Node.Subscribe(ctx, q.Destination, headers, func(m hooks.Message) {
+	sub, err := o.cfg.Node.Subscribe(ctx, q.Destination, headers, func(m session.HookMessage) {
 		handleMessage(newAdminMessage(m.Destination, m.Headers, m.Body))
 	})
 	if err != nil {

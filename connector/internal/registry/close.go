@@ -8,7 +8,6 @@ import (
 
 	"github.com/natstomp/natstomp/connector/internal/backend"
 	"github.com/natstomp/natstomp/connector/internal/session"
-	"github.com/natstomp/natstomp/connector/internal/traffic"
 )
 
 // shutdownGracePeriod is how long clients have to read their remaining frames when the server stops or is drained.
@@ -17,7 +16,7 @@ const shutdownGracePeriod = 5 * time.Second
 // Drain closes the connections of all clients gracefully and waits until they have ended or ctx is done. It returns how
 // many have ended. Connections of the host application stay open. The caller sets Env.Draining first.
 func (r *Registry) Drain(ctx context.Context) (int, error) {
-	clients := slices.DeleteFunc(r.Conns(), func(c *session.Conn) bool { return c.Transport() == traffic.InProcess })
+	clients := slices.DeleteFunc(r.Conns(), func(c *session.Conn) bool { return c.Transport() == session.InProcess })
 	// Stop fetching on all clients first. Otherwise the messages that one client requeues could be delivered to another
 	// client that is about to close.
 	haltPullsOf(clients)
@@ -38,7 +37,7 @@ func (r *Registry) Drain(ctx context.Context) (int, error) {
 // Connections of the host application stay open.
 func (r *Registry) FailClients(err error) {
 	for _, c := range r.Conns() {
-		if c.Transport() != traffic.InProcess {
+		if c.Transport() != session.InProcess {
 			c.Fail(err)
 		}
 	}
@@ -61,7 +60,7 @@ func haltPullsOf(conns []*session.Conn) {
 // abortClients aborts all remaining connections except those of the host application.
 func (r *Registry) abortClients() {
 	for _, c := range r.Conns() {
-		if c.Transport() != traffic.InProcess {
+		if c.Transport() != session.InProcess {
 			c.Abort()
 		}
 	}
@@ -76,7 +75,7 @@ func (r *Registry) HaltPulls() { haltPullsOf(r.Conns()) }
 // returns an error. The caller sets Env.Stopping first.
 func (r *Registry) CloseAll(ctx context.Context, closeInProcessConns func()) error {
 	for _, c := range r.Conns() {
-		if c.Transport() != traffic.InProcess {
+		if c.Transport() != session.InProcess {
 			c.Shutdown()
 		}
 	}

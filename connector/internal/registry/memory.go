@@ -9,9 +9,8 @@ import (
 
 	"github.com/natstomp/natstomp/connector/config"
 	"github.com/natstomp/natstomp/connector/internal/clienterr"
-	"github.com/natstomp/natstomp/connector/internal/pressure"
+	"github.com/natstomp/natstomp/connector/internal/quota"
 	"github.com/natstomp/natstomp/connector/internal/session"
-	"github.com/natstomp/natstomp/connector/internal/subquota"
 )
 
 const (
@@ -42,14 +41,14 @@ func MaxDispatchBacklogBytes(memoryLimit config.Size) int {
 //
 // The guard never pauses the host application, because the messages that it publishes are already in this process's
 // memory.
-func (r *Registry) LimitMemory(limit config.Size) *pressure.Guard {
+func (r *Registry) LimitMemory(limit config.Size) *quota.Guard {
 	if limit == 0 {
 		return nil
 	}
-	budget := pressure.NewBudget(int(max(limit/2, 2*r.env.Limits.Body)))
-	r.env.SubscriptionMemory = subquota.NewLedger(int(limit / subscriptionsDivisor))
+	budget := quota.NewBudget(int(max(limit/2, 2*r.env.Limits.Body)))
+	r.env.SubscriptionMemory = quota.NewLedger(int(limit / subscriptionsDivisor))
 	log := memoryPauseLogger{log: r.env.Logs.Log.With("memory_limit", int64(limit))}
-	r.env.MemoryGuard, r.env.MemoryBudget = pressure.New(pressure.Config{
+	r.env.MemoryGuard, r.env.MemoryBudget = quota.NewGuard(quota.GuardConfig{
 		Limit:            uint64(limit),
 		FrameAndTxBudget: budget,
 		OnPauseChange: func(paused bool, usedBytes uint64) {
@@ -60,13 +59,13 @@ func (r *Registry) LimitMemory(limit config.Size) *pressure.Guard {
 			}
 			log.logPauseChange(paused, usedBytes, budget.ReservedBytes())
 		},
-		Shed: func(targetBytes uint64, reason pressure.ShedReason) uint64 {
+		Shed: func(targetBytes uint64, reason quota.ShedReason) uint64 {
 			freedBytes := r.closeStalledReaders(int(targetBytes), reason)
-			freedBytes += r.closeMemoryHolders(int(targetBytes)-freedBytes, reason == pressure.ReasonLongPause)
-			if freedBytes == 0 && reason == pressure.ReasonLongPause {
+			freedBytes += r.closeMemoryHolders(int(targetBytes)-freedBytes, reason == quota.ReasonLongPause)
+			if freedBytes == 0 && reason == quota.ReasonLongPause {
 				freedBytes = r.closeBusyWorkers(int(targetBytes), int(limit/largeUserDivisor))
 			}
-			if freedBytes == 0 && reason == pressure.ReasonLongPause {
+			if freedBytes == 0 && reason == quota.ReasonLongPause {
 				if freedBytes = r.env.SubscriptionMemory.Shed(int(targetBytes), int(limit/largeUserDivisor)); freedBytes == 0 {
 					log.logMemoryExhausted()
 				}
@@ -138,7 +137,7 @@ func (r *Registry) pickLargestConns(targetBytes int, sizeOf func(*session.Conn) 
 
 // closeStalledReaders closes the connections of clients that do not read, largest outbox first, until about targetBytes
 // are freed. It returns the number of bytes freed.
-func (r *Registry) closeStalledReaders(targetBytes int, reason pressure.ShedReason) int {
+func (r *Registry) closeStalledReaders(targetBytes int, reason quota.ShedReason) int {
 	now := time.Now()
 	stalledConns, freedBytes := r.pickLargestConns(targetBytes, func(c *session.Conn) int { return c.StalledOutboxBytes(now, reason) })
 	for _, c := range stalledConns {

@@ -5,7 +5,6 @@ import (
 	"github.com/natstomp/natstomp/connector/frame"
 	"github.com/natstomp/natstomp/connector/internal/metrics"
 	"github.com/natstomp/natstomp/connector/internal/session"
-	"github.com/natstomp/natstomp/connector/internal/traffic"
 	"github.com/natstomp/natstomp/router"
 )
 
@@ -43,12 +42,12 @@ func (r *Registry) Sample() metrics.Sample {
 		m.DeadLettersByReason[reason.String()] = r.env.Stats.DeadLetters[reason].Load()
 	}
 	m.SlowConsumerEventsByAction[r.env.Limits.SlowConsumer] = r.env.Stats.SlowConsumerEvents.Load()
-	for transport := range traffic.NumTransports {
+	for transport := range session.NumTransports {
 		for _, version := range []string{session.NoVersionLabel, frame.V10.String(), frame.V11.String(), frame.V12.String()} {
 			m.Connections[metrics.ConnLabels{Transport: transport.String(), Version: version}] = 0
 		}
 	}
-	for p := 1; p < traffic.NumPatterns; p++ {
+	for p := 1; p < session.NumPatterns; p++ {
 		m.SubscriptionsByPattern[router.Pattern(p).String()] = 0
 	}
 	r.mu.Lock()
@@ -60,7 +59,7 @@ func (r *Registry) Sample() metrics.Sample {
 		c.AddToSample(&m)
 	}
 	for transport, n := range r.acceptedByTransport {
-		m.AcceptedConns[traffic.Transport(transport).String()] = n
+		m.AcceptedConns[session.Transport(transport).String()] = n
 	}
 	r.mu.Unlock()
 	for reason := range r.rejectedByReason {

@@ -19,10 +19,8 @@ import (
 	"github.com/natstomp/natstomp/connector/internal/admin"
 	"github.com/natstomp/natstomp/connector/internal/clienterr"
 	"github.com/natstomp/natstomp/connector/internal/listen"
-	"github.com/natstomp/natstomp/connector/internal/pending"
 	"github.com/natstomp/natstomp/connector/internal/session"
 	"github.com/natstomp/natstomp/connector/internal/socket"
-	"github.com/natstomp/natstomp/connector/internal/traffic"
 )
 
 // keepAliveInterval is both the idle time before the first TCP keep-alive probe and the time between probes. Three
@@ -36,7 +34,7 @@ var errConnectionLimit = clienterr.New("connection_limit", "connection limit rea
 // and acts on all of them at once. Its methods are safe for concurrent use.
 type Registry struct {
 	env              *session.Env
-	pending          *pending.Pool                   // the connections that have not logged in
+	pending          *listen.PendingPool             // the connections that have not logged in
 	wg               sync.WaitGroup                  // waits for the last goroutine of each connection
 	rejectedByReason [numRejectReasons]atomic.Uint64 // refused connections, by reason
 
@@ -48,8 +46,8 @@ type Registry struct {
 	index               sessionIndex
 	lastLogout          *logout
 	connsTowardLimit    int // logged-in connections, which count against limits.connections
-	acceptedByTransport [traffic.NumTransports]uint64
-	closedConnTraffic   traffic.CounterTotals // the traffic of connections that have ended
+	acceptedByTransport [session.NumTransports]uint64
+	closedConnTraffic   session.TrafficTotals // the traffic of connections that have ended
 }
 
 var _ session.Owner = (*Registry)(nil)
@@ -58,7 +56,7 @@ var _ session.Owner = (*Registry)(nil)
 type connEntry struct {
 	ended   chan struct{} // closed when the connection has ended and left the registry
 	netConn net.Conn
-	ticket  *pending.Ticket // set before the session starts; nil for the host application
+	ticket  *listen.Ticket // set before the session starts; nil for the host application
 
 	// Guarded by Registry.mu.
 	countsTowardLimit bool   // the connection counts against limits.connections
@@ -76,7 +74,7 @@ func New(env *session.Env, maxPending int, memoryLimit config.Size) *Registry {
 		env: env, conns: make(map[*session.Conn]*connEntry), index: newSessionIndex(), lastLogout: &logout{},
 		connCountByUser: make(map[string]int), connCountByOwner: make(map[string]int),
 	}
-	r.pending = pending.NewPool(maxPending, int64(memoryLimit/pendingDivisor), func(client netip.Addr) {
+	r.pending = listen.NewPendingPool(maxPending, int64(memoryLimit/pendingDivisor), func(client netip.Addr) {
 		r.rejectedByReason[rejectReasonConnFlood].Add(1)
 		env.Logs.LogLimiter.Logger(env.Logs.Log, client).Warn("too many connections have not logged in, closed an old one",
 			"remote", client.String(), "limit", maxPending, "limit_per_address", maxPending/2)
@@ -99,16 +97,16 @@ func (r *Registry) Admit(nc net.Conn, upgradeRequest *http.Request) *session.Con
 		})
 	}
 	// Count the session instead of its socket. A session can outlive its socket, and a SockJS session has none.
-	nc = pending.Detach(nc)
+	nc = listen.DetachTicket(nc)
 	c, e := r.addConn(nc, upgradeRequest)
 	if c == nil {
 		r.rejectedByReason[rejectReasonStopping].Add(1)
 		_ = nc.Close() // The connection is refused, so an error from Close does not matter.
 		return nil
 	}
-	if c.Transport() != traffic.InProcess {
+	if c.Transport() != session.InProcess {
 		e.ticket = r.pending.Add(socket.RemoteIP(nc), c.Abort)
-		e.ticket.AddMemory(pending.RequestMemory(upgradeRequest))
+		e.ticket.AddMemory(listen.RequestMemory(upgradeRequest))
 		c.Memory().AddBeforeLogin = e.ticket.AddMemory
 		listen.SetTicket(nc, e.ticket)
 	}
@@ -125,11 +123,11 @@ func (r *Registry) Admit(nc net.Conn, upgradeRequest *http.Request) *session.Con
 func (r *Registry) addConn(nc net.Conn, upgradeRequest *http.Request) (*session.Conn, *connEntry) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if r.env.Stopping.Load() || r.env.Draining.Load() && traffic.TransportOf(nc) != traffic.InProcess {
+	if r.env.Stopping.Load() || r.env.Draining.Load() && session.TransportOf(nc) != session.InProcess {
 		return nil, nil
 	}
 	c, e := session.NewConn(r.env, r, nc, upgradeRequest), &connEntry{ended: make(chan struct{}), netConn: nc}
-	if c.Transport() != traffic.InProcess {
+	if c.Transport() != session.InProcess {
 		e.lastLogout = r.lastLogout
 	}
 	r.conns[c] = e
@@ -198,7 +196,7 @@ func (r *Registry) Connections() []admin.Connection {
 
 // CheckConnectionLimit implements session.Owner.
 func (r *Registry) CheckConnectionLimit(c *session.Conn) error {
-	if c.Transport() == traffic.InProcess {
+	if c.Transport() == session.InProcess {
 		return nil
 	}
 	r.mu.Lock()
@@ -218,7 +216,7 @@ func (r *Registry) checkConnectionLimitLocked() error {
 
 // AcquireSlots implements session.Owner. Connections of the host application count against no limit.
 func (r *Registry) AcquireSlots(c *session.Conn, user, owner string) error {
-	if c.Transport() == traffic.InProcess {
+	if c.Transport() == session.InProcess {
 		return nil
 	}
 	e, err := r.countLogin(c, user, owner)

@@ -9,7 +9,6 @@ import (
 	"github.com/natstomp/natstomp/bridge"
 	"github.com/natstomp/natstomp/bridge/stream"
 	"github.com/natstomp/natstomp/connector/internal/clienterr"
-	"github.com/natstomp/natstomp/connector/internal/closecause"
 	"github.com/natstomp/natstomp/connector/internal/listen"
 	"github.com/natstomp/natstomp/connector/internal/socket"
 )
@@ -36,8 +35,8 @@ func (c *Conn) teardown(receiptID string, cause error) {
 		s.stopDelivery()
 		s.releaseSubscriberSlot()
 	}
-	isGraceful := errors.Is(cause, closecause.ErrDisconnect) || closecause.IsShutdown(cause) || errors.Is(cause, io.EOF) && !c.hasUnwrittenAutoAcks()
-	peerGone := !isGraceful && closecause.IsPeerGone(cause)
+	isGraceful := errors.Is(cause, clienterr.ErrDisconnect) || clienterr.IsShutdown(cause) || errors.Is(cause, io.EOF) && !c.hasUnwrittenAutoAcks()
+	peerGone := !isGraceful && clienterr.IsPeerGone(cause)
 	c.mu.Lock()
 	c.closedAbruptly = !isGraceful || errors.Is(cause, io.EOF)
 	c.mu.Unlock()
@@ -69,7 +68,7 @@ func (c *Conn) teardown(receiptID string, cause error) {
 	c.owner.ReleaseUserSlot(c)
 	c.notifyDisconnected(reason)
 	c.owner.ReleaseConnectionSlot(c)
-	closecause.Announce(c.netConn, reason, peerGone)
+	clienterr.AnnounceClose(c.netConn, reason, peerGone)
 	_ = c.netConn.Close() // The session has ended, so an error from Close does not matter.
 	c.logClose(reason)
 }
@@ -99,7 +98,7 @@ func (c *Conn) startAbortTimer() (stop func()) {
 	if !c.evicted {
 		return func() {}
 	}
-	timer := time.AfterFunc(closecause.LingerTimeout, c.Abort)
+	timer := time.AfterFunc(clienterr.LingerTimeout, c.Abort)
 	return func() { timer.Stop() }
 }
 
@@ -138,7 +137,7 @@ func (c *Conn) queueFinalFrame(receiptID string, cause error, isGraceful bool) {
 	switch {
 	case errors.Is(cause, errAlreadyFailed):
 		return // The ERROR has already been queued.
-	case closecause.IsShutdown(cause):
+	case clienterr.IsShutdown(cause):
 		receiptID = "" // The shutdown interrupted the client's last frame, so that frame gets no RECEIPT.
 		fallthrough
 	case isGraceful:
@@ -163,7 +162,7 @@ func (c *Conn) flushSends(done func(error)) {
 func (c *Conn) Abort() {
 	c.mu.Lock()
 	if c.closeErr == nil {
-		c.closeErr = closecause.ErrAborted
+		c.closeErr = clienterr.ErrAborted
 	}
 	c.mu.Unlock()
 	c.closeNow()
@@ -194,9 +193,9 @@ func (c *Conn) interruptWriter(cause error) (stop func()) {
 	switch {
 	// The client has timed out, or its input has ended inside a frame. Keep the connection open for up to
 	// LingerTimeout, so that the client can still receive a close frame.
-	case needsAbort && (errors.Is(cause, closecause.ErrReadTimeout) || errors.Is(cause, io.ErrUnexpectedEOF) && !c.hasUnwrittenAutoAcks()):
+	case needsAbort && (errors.Is(cause, clienterr.ErrReadTimeout) || errors.Is(cause, io.ErrUnexpectedEOF) && !c.hasUnwrittenAutoAcks()):
 		c.stopWriter()
-		timer := time.AfterFunc(closecause.LingerTimeout, c.closeSocket)
+		timer := time.AfterFunc(clienterr.LingerTimeout, c.closeSocket)
 		return func() { timer.Stop() }
 	case needsAbort:
 		c.closeNow()

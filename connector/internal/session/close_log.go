@@ -6,32 +6,30 @@ import (
 
 	"github.com/natstomp/natstomp/connector/internal/admin"
 	"github.com/natstomp/natstomp/connector/internal/clienterr"
-	"github.com/natstomp/natstomp/connector/internal/closecause"
-	"github.com/natstomp/natstomp/connector/internal/loglimit"
-	"github.com/natstomp/natstomp/connector/internal/traffic"
+	"github.com/natstomp/natstomp/connector/logging"
 )
 
 // logClose logs why the connection closed. It runs last and without locks, because logging may block.
 func (c *Conn) logClose(cause error) {
 	c.logCloseError(cause)
 	if !c.connected {
-		c.log.Debug(loglimit.ClientDisconnected, "cause", cause.Error())
+		c.log.Debug(logging.ClientDisconnected, "cause", cause.Error())
 		return
 	}
-	reason := closecause.AuditReason(cause)
-	framesReceived, framesSent := traffic.Total(c.traffic.FramesReceived[:]), traffic.Total(c.traffic.FramesSent[:])
+	reason := clienterr.AuditReason(cause)
+	framesReceived, framesSent := TrafficTotal(c.traffic.FramesReceived[:]), TrafficTotal(c.traffic.FramesSent[:])
 	attrs := []any{
 		"session", c.sessionID, "reason", reason, "duration", time.Since(c.loginInfo.connectedAt).Round(time.Millisecond).String(),
 		"frames_in", framesReceived, "frames_out", framesSent,
 	}
 	if ws, ok := c.netConn.(interface {
 		PeerCloseReason() (code int, text string)
-	}); ok && reason == closecause.ReasonClosed {
+	}); ok && reason == clienterr.ReasonClosed {
 		if code, text := ws.PeerCloseReason(); code != 0 {
 			attrs = append(attrs, "close_code", code, "close_text", clienterr.Printable(text))
 		}
 	}
-	c.auditLog.Info(loglimit.ClientDisconnected, attrs...)
+	c.auditLog.Info(logging.ClientDisconnected, attrs...)
 }
 
 // logCloseError logs the error with which the server closed the connection, if there is one.
@@ -39,7 +37,7 @@ func (c *Conn) logCloseError(cause error) {
 	c.mu.Lock()
 	closeErr := c.closeErr
 	c.mu.Unlock()
-	if closeErr == nil || closecause.IsShutdown(closeErr) || errors.Is(closeErr, closecause.ErrAborted) {
+	if closeErr == nil || clienterr.IsShutdown(closeErr) || errors.Is(closeErr, clienterr.ErrAborted) {
 		return
 	}
 	c.logClientError(closeErr)
@@ -62,7 +60,7 @@ func (c *Conn) logClientError(err error) {
 
 // recordRefusal records the ERROR that the client received, for the admin API.
 func (c *Conn) recordRefusal(e *clienterr.Error) {
-	if e.Text == "" || c.transport == traffic.InProcess {
+	if e.Text == "" || c.transport == InProcess {
 		return
 	}
 	refusal := admin.Refusal{Reason: clienterr.Reason(e), Text: clienterr.Printable(e.Text)}

@@ -21,22 +21,11 @@ import (
 	"github.com/natstomp/natstomp/connector/frame"
 	"github.com/natstomp/natstomp/connector/internal/backend"
 	"github.com/natstomp/natstomp/connector/internal/clienterr"
-	"github.com/natstomp/natstomp/connector/internal/closecause"
-	"github.com/natstomp/natstomp/connector/internal/compatlog"
-	"github.com/natstomp/natstomp/connector/internal/framelimits"
 	"github.com/natstomp/natstomp/connector/internal/headers"
-	"github.com/natstomp/natstomp/connector/internal/hooks"
-	"github.com/natstomp/natstomp/connector/internal/incoming"
 	"github.com/natstomp/natstomp/connector/internal/listen"
-	"github.com/natstomp/natstomp/connector/internal/login"
-	"github.com/natstomp/natstomp/connector/internal/loglimit"
-	"github.com/natstomp/natstomp/connector/internal/ondemand"
-	"github.com/natstomp/natstomp/connector/internal/outbox"
-	"github.com/natstomp/natstomp/connector/internal/receipts"
+	"github.com/natstomp/natstomp/connector/internal/quota"
 	"github.com/natstomp/natstomp/connector/internal/socket"
-	"github.com/natstomp/natstomp/connector/internal/subquota"
-	"github.com/natstomp/natstomp/connector/internal/traffic"
-	"github.com/natstomp/natstomp/connector/internal/txbuffer"
+	"github.com/natstomp/natstomp/connector/logging"
 	"github.com/natstomp/natstomp/router"
 )
 
@@ -46,19 +35,19 @@ type Conn struct {
 	env             *Env
 	owner           Owner
 	netConn         net.Conn
-	transport       traffic.Transport
+	transport       Transport
 	id              string // shown in the admin API; also the first part of every message id
 	log             *slog.Logger
 	auditLog        *slog.Logger
-	hooks           hooks.Caller[*Conn]
-	publicSession   any             // the *connector.Session of this connection, created by Env.NewPublicSession
-	writer          ondemand.Worker // runs writeOutbox
-	backgroundWG    sync.WaitGroup  // the goroutines started by runInBackground
-	onClosed        func()          // see Start
+	hooks           hookCaller[*Conn]
+	publicSession   any            // the *connector.Session of this connection, created by Env.NewPublicSession
+	writer          onDemandWorker // runs writeOutbox
+	backgroundWG    sync.WaitGroup // the goroutines started by runInBackground
+	onClosed        func()         // see Start
 	reader          socket.Reader
 	heldMemory      socket.Memory
 	writeStallGuard socket.StallGuard
-	traffic         traffic.Counters
+	traffic         TrafficCounters
 	acceptedAt      time.Time
 
 	// The writer owns the fields in this group.
@@ -74,7 +63,7 @@ type Conn struct {
 	// x-dedup-id values. shareOwner owns the queues and durable subscriptions that the client creates (package share).
 	// clientID is the client-id header of CONNECT.
 	userName, shareOwner, clientID string
-	handshake                      login.Handshake          // login data from the WebSocket's HTTP request; cleared after CONNECT
+	handshake                      Handshake                // login data from the WebSocket's HTTP request; cleared after CONNECT
 	subs                           map[string]*subscription // keyed by subscription id; see subscriptionKey
 	subsByIndex                    map[uint32]*subscription
 	lastMsgNumByClosedSub          map[uint32]uint64 // maps the index of a closed subscription to its last message number
@@ -83,7 +72,7 @@ type Conn struct {
 	maxForgottenSubIndex uint32
 	lastSubIndex         uint32
 	noLocalSubCount      int // the number of subscriptions with no-local
-	transactions         txbuffer.Buffer[txOperation]
+	transactions         transactionBuffer[txOperation]
 	replySubs            map[replyDestKey]*subscription // subscriptions to /reply, /temp-queue and /temp-topic
 	routeCache           map[string]router.Route        // the parsed destinations of earlier SENDs
 	ackBuf               [1]stream.Delivery             // saves an allocation for an ACK of one message
@@ -93,19 +82,19 @@ type Conn struct {
 	sendSpan       trace.Span // the span of the SEND being handled, or nil
 	// clientHeaders are the headers of the frame being handled, before any change. It is nil without an Allow hook.
 	clientHeaders map[string]string
-	frameRate     framelimits.Rate
+	frameRate     frameRate
 	maxBodyBytes  int // the body limit that the decoder currently applies
 
 	sender             backend.Sender
-	subscriptionMemory subquota.Account
-	incomingRequests   incoming.Requests // requests that this client must reply to
+	subscriptionMemory quota.Account
+	incomingRequests   incomingRequests // requests that this client must reply to
 
 	// The reader goroutine sets the fields in this group before it sends CONNECTED. Other goroutines read them only
 	// after that.
 	version           frame.Version
-	warnings          *compatlog.Recorder // nil before the login
-	workAccount       *fairqueue.Account  // shared by the connections of the user
-	heartbeatInterval time.Duration       // how often the server sends heart-beats; 0 if it sends none
+	warnings          *headers.WarningRecorder // nil before the login
+	workAccount       *fairqueue.Account       // shared by the connections of the user
+	heartbeatInterval time.Duration            // how often the server sends heart-beats; 0 if it sends none
 
 	permissions atomic.Pointer[authz.Session] // nil if the client may do everything
 
@@ -122,8 +111,8 @@ type Conn struct {
 	userData         any               // the private data that the Login hook returned for the user
 	authIdentity     auth.Identity
 	expiryTimer      *time.Timer // nil if the credentials do not expire
-	outbox           outbox.Outbox[*subscription]
-	receipts         receipts.Queue
+	outbox           Outbox[*subscription]
+	receipts         receiptQueue
 	closeErr         error                         // why the server closed the connection, or nil
 	unsentAutoAcks   []autoAck                     // ack:auto deliveries that were discarded and must be requeued
 	closedAbruptly   bool                          // true unless DISCONNECT or a server shutdown ended the connection
@@ -170,10 +159,10 @@ func NewConn(env *Env, owner Owner, nc net.Conn, upgradeRequest *http.Request) *
 		env:                   env,
 		owner:                 owner,
 		netConn:               nc,
-		transport:             traffic.TransportOf(nc),
+		transport:             TransportOf(nc),
 		id:                    headers.NewConnectionID(),
-		log:                   env.Logs.LogLimiter.Logger(loglimit.WithRemote(env.Logs.Log, remote), remoteIP),
-		auditLog:              env.Logs.AuditLimiter.Logger(loglimit.WithRemote(env.Logs.Audit, remote), remoteIP),
+		log:                   env.Logs.LogLimiter.Logger(logging.WithRemote(env.Logs.Log, remote), remoteIP),
+		auditLog:              env.Logs.AuditLimiter.Logger(logging.WithRemote(env.Logs.Audit, remote), remoteIP),
 		subs:                  make(map[string]*subscription),
 		subsByIndex:           make(map[uint32]*subscription),
 		lastMsgNumByClosedSub: make(map[uint32]uint64),
@@ -182,16 +171,16 @@ func NewConn(env *Env, owner Owner, nc net.Conn, upgradeRequest *http.Request) *
 		sender:                env.Backend.NewSender(),
 		acceptedAt:            time.Now(),
 	}
-	c.handshake, c.publicSession = login.NewHandshake(upgradeRequest, env.TokenCookie, env.Hooks.Login != nil), env.NewPublicSession(c)
+	c.handshake, c.publicSession = NewHandshake(upgradeRequest, env.TokenCookie, env.Hooks.Login != nil), env.NewPublicSession(c)
 	c.receipts.SpaceFreed.L = &c.mu
 	c.writeStallGuard = socket.NewStallGuard(nc)
 	c.reader = socket.NewReader(nc, &c.traffic.BytesIn, &c.heldMemory, c.acceptedAt.Add(env.Limits.ConnectTimeout))
-	c.transactions = txbuffer.New[txOperation](&env.Limits, &c.heldMemory)
+	c.transactions = newTransactionBuffer[txOperation](&env.Limits, &c.heldMemory)
 	c.initHooks()
-	if c.transport != traffic.InProcess {
+	if c.transport != InProcess {
 		c.heldMemory.Budget = env.MemoryBudget
 	}
-	c.decoder = frame.NewDecoder(&c.reader, framelimits.BeforeConnect(&env.Limits, int(env.MaxBodyBytes.Load())))
+	c.decoder = frame.NewDecoder(&c.reader, frameLimitsBeforeConnect(&env.Limits, int(env.MaxBodyBytes.Load())))
 	return c
 }
 
@@ -266,24 +255,24 @@ func (c *Conn) readLoop() (receiptID string, err error) {
 func (c *Conn) classifyReadError(err error) error {
 	if listen.WasClosedByStall(c.netConn) {
 		c.abortStalledConn()
-		return closecause.ErrAborted
+		return clienterr.ErrAborted
 	}
 	if !errors.Is(err, os.ErrDeadlineExceeded) {
-		return framelimits.RewordError(err, &c.env.Limits, c.connected)
+		return rewordLimitError(err, &c.env.Limits, c.connected)
 	}
 	switch {
 	case c.closing.Load():
 		return errAlreadyFailed
 	case c.reader.IsInterrupted():
-		return closecause.ErrStopping
+		return clienterr.ErrStopping
 	case c.connected:
-		err := fmt.Errorf("%w for %v, which is twice the heart-beat interval", closecause.ErrReadTimeout, c.reader.IdleTimeout)
+		err := fmt.Errorf("%w for %v, which is twice the heart-beat interval", clienterr.ErrReadTimeout, c.reader.IdleTimeout)
 		c.auditLog.Info("client.timeout", "session", c.sessionID, "interval", (c.reader.IdleTimeout / 2).String(),
 			"reason", err.Error())
 		return err
 	// The peer never sent a byte. It is probably a health check or a port scan, so it gets no ERROR frame.
 	case c.traffic.BytesIn.Load() == 0:
-		return fmt.Errorf("%w within limits.connect_timeout (%v)", closecause.ErrReadTimeout, c.env.Limits.ConnectTimeout)
+		return fmt.Errorf("%w within limits.connect_timeout (%v)", clienterr.ErrReadTimeout, c.env.Limits.ConnectTimeout)
 	}
 	return clienterr.Newf("no complete CONNECT frame received within limits.connect_timeout (%s); a frame must end with a NUL byte",
 		c.env.Limits.ConnectTimeout)
@@ -307,7 +296,7 @@ func (c *Conn) failLocked(err error, receiptID string) {
 	}
 	c.closing.Store(true)
 	c.closeErr = err
-	if e := clienterr.From(err); !closecause.IsShutdown(err) && e.Text != "" {
+	if e := clienterr.From(err); !clienterr.IsShutdown(err) && e.Text != "" {
 		c.queueErrorFrame(e, receiptID)
 	}
 	c.outbox.Closed = true
@@ -348,5 +337,5 @@ func (c *Conn) runInBackground(f func()) { c.backgroundWG.Go(f) }
 // applyFrameLimits gives the decoder the limits that apply after CONNECT.
 func (c *Conn) applyFrameLimits() {
 	c.maxBodyBytes = int(c.env.MaxBodyBytes.Load())
-	c.decoder.SetLimits(framelimits.AfterConnect(&c.env.Limits, c.maxBodyBytes))
+	c.decoder.SetLimits(frameLimitsAfterConnect(&c.env.Limits, c.maxBodyBytes))
 }

@@ -15,7 +15,6 @@ import (
 	"github.com/natstomp/natstomp/connector/internal/admin"
 	"github.com/natstomp/natstomp/connector/internal/backend"
 	"github.com/natstomp/natstomp/connector/internal/clienterr"
-	"github.com/natstomp/natstomp/connector/internal/closecause"
 	"github.com/natstomp/natstomp/connector/internal/metrics"
 	"github.com/natstomp/natstomp/router"
 )
@@ -229,7 +228,7 @@ func TestReceiptQueueReusesCompletedSlots(t *testing.T) {
 func TestErrorReasons(t *testing.T) {
 	t.Parallel()
 	for err, want := range map[error]string{
-		errSlowConsumer: "slow_consumer", closecause.ErrReadTimeout: "internal",
+		errSlowConsumer: "slow_consumer", clienterr.ErrReadTimeout: "internal",
 	} {
 		if got := clienterr.Reason(clienterr.From(err)); got != want {
 			t.Errorf("%v: got %s, want %s", err, got, want)

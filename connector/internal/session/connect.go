@@ -11,8 +11,7 @@ import (
 	"github.com/natstomp/natstomp/connector/frame"
 	"github.com/natstomp/natstomp/connector/internal/clienterr"
 	"github.com/natstomp/natstomp/connector/internal/listen"
-	"github.com/natstomp/natstomp/connector/internal/loglimit"
-	"github.com/natstomp/natstomp/connector/internal/traffic"
+	"github.com/natstomp/natstomp/connector/logging"
 )
 
 // reservedConnectedHeaders lists the CONNECTED headers that the Login hook cannot set through the user's metadata. The
@@ -81,7 +80,7 @@ func (c *Conn) startSession(f *frame.Frame, version frame.Version) error {
 	c.loginInfo = loginDetails{sessionID: c.sessionID, login: clienterr.Printable(login), connectedAt: time.Now()}
 	c.mu.Unlock()
 	c.openAccounts()
-	if c.transport != traffic.InProcess {
+	if c.transport != InProcess {
 		c.owner.Register(c, c.userName)
 	}
 	c.notifyConnected()
@@ -107,7 +106,7 @@ func (c *Conn) startSession(f *frame.Frame, version frame.Version) error {
 	c.outbox.Commit(frame.Connected, 1, append(appendMetadata(b, c.metadata), "\n\x00\n"...))
 	c.mu.Unlock()
 	c.wakeWriter()
-	c.auditLog.Info(loglimit.ClientConnected, "session", c.sessionID, "identity", clienterr.Printable(c.userName),
+	c.auditLog.Info(logging.ClientConnected, "session", c.sessionID, "identity", clienterr.Printable(c.userName),
 		"version", version.String(), "transport", c.transport.String())
 	return nil
 }

@@ -4,7 +4,7 @@ import (
 	"math"
 
 	"github.com/natstomp/natstomp/connector/internal/backend"
-	"github.com/natstomp/natstomp/connector/internal/subquota"
+	"github.com/natstomp/natstomp/connector/internal/quota"
 	"github.com/natstomp/natstomp/router"
 )
 
@@ -58,7 +58,7 @@ func (s *subscription) Credit(requestedCount int) (maxMessages, maxBytes int) {
 		return 0, 0
 	}
 	if s.selector != nil && s.route.Pattern != router.Queues { // A queue's dispatcher sends only messages that match.
-		maxBytes = min(maxBytes, numSubs*subquota.MaxSelectorPullBytes)
+		maxBytes = min(maxBytes, numSubs*quota.MaxSelectorPullBytes)
 	}
 	return maxMessages, max(maxBytes/numSubs, minBytes)
 }

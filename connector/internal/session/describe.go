@@ -10,8 +10,6 @@ import (
 	"github.com/natstomp/natstomp/bridge/stream"
 	"github.com/natstomp/natstomp/connector/frame"
 	"github.com/natstomp/natstomp/connector/internal/admin"
-	"github.com/natstomp/natstomp/connector/internal/hooks"
-	"github.com/natstomp/natstomp/connector/internal/traffic"
 	"github.com/natstomp/natstomp/router"
 )
 
@@ -50,7 +48,7 @@ func (c *Conn) Describe() (admin.Connection, bool) {
 		Version: c.version.String(), Transport: c.transport.String(), ConnectedAt: c.loginInfo.connectedAt,
 		Subscriptions: subs,
 		PendingBytes:  c.outbox.BufferedBytes(), PendingReceipts: c.receipts.Len(), Unacked: c.unackedCount,
-		FramesIn: traffic.Total(c.traffic.FramesReceived[:]), FramesOut: traffic.Total(c.traffic.FramesSent[:]),
+		FramesIn: TrafficTotal(c.traffic.FramesReceived[:]), FramesOut: TrafficTotal(c.traffic.FramesSent[:]),
 		BytesIn: c.traffic.BytesIn.Load(), BytesOut: c.traffic.BytesOut.Load(),
 	}, true
 }
@@ -105,23 +103,23 @@ func (c *Conn) RemoteAddr() net.Addr { return c.netConn.RemoteAddr() }
 func (c *Conn) Version() frame.Version { return c.version }
 
 // Transport returns the transport of the connection.
-func (c *Conn) Transport() traffic.Transport { return c.transport }
+func (c *Conn) Transport() Transport { return c.transport }
 
 // IsClosing reports whether the connection has failed or is being closed.
 func (c *Conn) IsClosing() bool { return c.closing.Load() }
 
 // User returns the identity of the client. The Roles slice is a copy, but the Metadata map is shared.
-func (c *Conn) User() hooks.User {
+func (c *Conn) User() User {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return hooks.User{
+	return User{
 		Name: c.authIdentity.Name, Roles: slices.Clone(c.authIdentity.Roles),
 		Expires: c.authIdentity.Expires, Metadata: c.metadata, Data: c.userData,
 	}
 }
 
 // Traffic returns the connection's counters of frames and bytes.
-func (c *Conn) Traffic() *traffic.Counters { return &c.traffic }
+func (c *Conn) Traffic() *TrafficCounters { return &c.traffic }
 
 // Age returns the time since the socket was accepted.
 func (c *Conn) Age() time.Duration { return time.Since(c.acceptedAt) }

@@ -3,10 +3,6 @@ package session
 import (
 	"github.com/natstomp/natstomp/connector/frame"
 	"github.com/natstomp/natstomp/connector/internal/clienterr"
-	"github.com/natstomp/natstomp/connector/internal/closecause"
-	"github.com/natstomp/natstomp/connector/internal/framelimits"
-	"github.com/natstomp/natstomp/connector/internal/hooks"
-	"github.com/natstomp/natstomp/connector/internal/traffic"
 )
 
 // handleFrame checks and handles one frame. An error closes the connection.
@@ -22,12 +18,12 @@ func (c *Conn) handleFrame(f *frame.Frame) error {
 	case f.Command == frame.Connected, f.Command == frame.Message, f.Command == frame.Receipt, f.Command == frame.Error:
 		return clienterr.Newf("%s frames can be sent only by the server", f.Command)
 	}
-	if c.transport != traffic.InProcess {
+	if c.transport != InProcess {
 		if err := c.frameRate.Count(c.env.Limits.FramesPerSecond); err != nil {
 			return err
 		}
 	}
-	if err := framelimits.CheckIDs(f, c.version, c.env.Limits.ID); err != nil {
+	if err := checkIDLengths(f, c.version, c.env.Limits.ID); err != nil {
 		return err
 	}
 	firstSubIndex := c.lastSubIndex + 1
@@ -45,7 +41,7 @@ func (c *Conn) handleCommand(f *frame.Frame) error {
 		}
 	}
 	if c.hooks.Allow != nil && (f.Command == frame.Send || f.Command == frame.Subscribe || f.Command == frame.Unsubscribe) {
-		c.clientHeaders = hooks.HeadersOf(f)
+		c.clientHeaders = HookHeaders(f)
 	}
 	switch f.Command {
 	case frame.Send:
@@ -66,5 +62,5 @@ func (c *Conn) handleCommand(f *frame.Frame) error {
 	case frame.Abort:
 		return c.handleAbort(f)
 	}
-	return closecause.ErrDisconnect // DISCONNECT is the only remaining command.
+	return clienterr.ErrDisconnect // DISCONNECT is the only remaining command.
 }

@@ -13,14 +13,10 @@ import (
 	"github.com/natstomp/natstomp/connector/config"
 	"github.com/natstomp/natstomp/connector/internal/admin"
 	"github.com/natstomp/natstomp/connector/internal/backend"
-	"github.com/natstomp/natstomp/connector/internal/compatlog"
-	"github.com/natstomp/natstomp/connector/internal/failures"
-	"github.com/natstomp/natstomp/connector/internal/hooks"
-	"github.com/natstomp/natstomp/connector/internal/loglimit"
+	"github.com/natstomp/natstomp/connector/internal/headers"
 	"github.com/natstomp/natstomp/connector/internal/metrics"
-	"github.com/natstomp/natstomp/connector/internal/pressure"
-	"github.com/natstomp/natstomp/connector/internal/subquota"
-	"github.com/natstomp/natstomp/connector/internal/traffic"
+	"github.com/natstomp/natstomp/connector/internal/quota"
+	"github.com/natstomp/natstomp/connector/logging"
 	"github.com/natstomp/natstomp/router"
 	"github.com/natstomp/natstomp/router/exchange"
 )
@@ -54,9 +50,9 @@ type Env struct {
 	Authorizer    *authz.Authorizer // nil if every client may do everything
 
 	// Callbacks into the server and the host application.
-	Hooks hooks.Set[*Conn]
+	Hooks Hooks[*Conn]
 	// RouteExchange returns the destinations for a message that was sent to an exchange of the host application.
-	RouteExchange func(c *Conn, name string, m *hooks.Message) []string
+	RouteExchange func(c *Conn, name string, m *HookMessage) []string
 	// NewPublicSession creates the value that represents a connection to the host application.
 	NewPublicSession func(c *Conn) any
 	// CheckAvailable returns nil if the server can accept a CONNECT, and otherwise the reason why it cannot.
@@ -69,7 +65,7 @@ type Env struct {
 	Metrics *metrics.Metrics
 	Tracer  trace.Tracer // nil if tracing is off
 	// StoreTimers measure how long it takes to store a SEND. There is one for each kind of destination.
-	StoreTimers [traffic.NumPatterns]*metrics.Timer
+	StoreTimers [NumPatterns]*metrics.Timer
 
 	// State that the server changes while it runs.
 	Stopping                   atomic.Bool  // the server has begun to shut down
@@ -79,23 +75,23 @@ type Env struct {
 
 	// State that only this package and package registry use.
 	Stats              Stats
-	MemoryGuard        *pressure.Guard              // nil unless memory_limit is set
-	MemoryBudget       *pressure.Budget             // for incomplete frames and open transactions; nil without memory_limit
-	SubscriptionMemory *subquota.Ledger             // nil without memory_limit
-	failuresPerMessage failures.Counter[messageKey] // counts the NACKs and ack timeouts of each message
+	MemoryGuard        *quota.Guard               // nil unless memory_limit is set
+	MemoryBudget       *quota.Budget              // for incomplete frames and open transactions; nil without memory_limit
+	SubscriptionMemory *quota.Ledger              // nil without memory_limit
+	failuresPerMessage failureCounter[messageKey] // counts the NACKs and ack timeouts of each message
 	// disconnectsPerMessage counts, for each message, how often a client disconnected abruptly while this message was
 	// its oldest unacked message. A high count suggests that the message crashes its consumers.
-	disconnectsPerMessage failures.Counter[messageKey]
-	subscriberCounts      subquota.Subscribers
-	topicOverlaps         subquota.Overlaps
+	disconnectsPerMessage failureCounter[messageKey]
+	subscriberCounts      quota.Subscribers
+	topicOverlaps         quota.Overlaps
 }
 
 // Logs are the two logs of a server, with the limiters that keep clients from flooding them.
 type Logs struct {
 	Log, Audit               *slog.Logger
-	LogLimiter, AuditLimiter *loglimit.ClientLimiter
+	LogLimiter, AuditLimiter *logging.ClientLimiter
 	// AuthFailureLimiter limits the audit records of failed logins.
-	AuthFailureLimiter *loglimit.Limiter
+	AuthFailureLimiter *logging.Limiter
 	// Compatibility records the compatibility warnings, and writes the first of each kind to Log.
-	Compatibility *compatlog.Log
+	Compatibility *headers.WarningLog
 }

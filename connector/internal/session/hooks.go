@@ -12,24 +12,21 @@ import (
 	"github.com/natstomp/natstomp/connector/auth"
 	"github.com/natstomp/natstomp/connector/frame"
 	"github.com/natstomp/natstomp/connector/internal/clienterr"
-	"github.com/natstomp/natstomp/connector/internal/closecause"
-	"github.com/natstomp/natstomp/connector/internal/hooks"
-	"github.com/natstomp/natstomp/connector/internal/traffic"
 	"github.com/natstomp/natstomp/router"
 	"github.com/natstomp/natstomp/router/exchange"
 )
 
 // noHooks is used for the host application's own connections, which trigger no hooks.
-var noHooks hooks.Set[*Conn]
+var noHooks Hooks[*Conn]
 
 // initHooks prepares c.hooks.
 func (c *Conn) initHooks() {
-	c.hooks = hooks.Caller[*Conn]{
-		Set: &c.env.Hooks, Conn: c, Log: c.log, Done: c.reader.Done,
+	c.hooks = hookCaller[*Conn]{
+		Hooks: &c.env.Hooks, Conn: c, Log: c.log, Done: c.reader.Done,
 		IsStopping: func() bool { return c.env.Stopping.Load() || c.env.Draining.Load() },
 	}
-	if c.transport == traffic.InProcess {
-		c.hooks.Set = &noHooks
+	if c.transport == InProcess {
+		c.hooks.Hooks = &noHooks
 	}
 }
 
@@ -44,8 +41,8 @@ func (c *Conn) callLoginHook(f *frame.Frame) error {
 		c.mu.Unlock()
 		return c.setIdentity(auth.Identity{Name: user.Name, Roles: user.Roles, Expires: user.Expires, Source: auth.SourceHostApp})
 	}
-	if closecause.IsShutdown(err) || closecause.IsShutdown(c.rejectLogin(err)) {
-		return closecause.ErrStopping
+	if clienterr.IsShutdown(err) || clienterr.IsShutdown(c.rejectLogin(err)) {
+		return clienterr.ErrStopping
 	}
 	return err
 }
@@ -94,7 +91,7 @@ func (c *Conn) notifyDisconnected(cause error) {
 		}
 	}
 	if c.hooks.Disconnected != nil {
-		c.hooks.Notify("Disconnected", func() { c.hooks.Disconnected(c, closecause.ForHook(cause)) })
+		c.hooks.Notify("Disconnected", func() { c.hooks.Disconnected(c, clienterr.CauseForHook(cause)) })
 	}
 }
 

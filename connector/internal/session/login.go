@@ -10,9 +10,7 @@ import (
 	"github.com/natstomp/natstomp/connector/auth"
 	"github.com/natstomp/natstomp/connector/frame"
 	"github.com/natstomp/natstomp/connector/internal/clienterr"
-	"github.com/natstomp/natstomp/connector/internal/closecause"
 	"github.com/natstomp/natstomp/connector/internal/socket"
-	"github.com/natstomp/natstomp/connector/internal/traffic"
 )
 
 // tokenRefreshDestination is the special destination to which a client sends a new token. It is not routed.
@@ -32,7 +30,7 @@ var (
 func (c *Conn) authenticate(f *frame.Frame) error {
 	credentials := c.handshake.Credentials(f, c.netConn)
 	defer c.handshake.Clear()
-	if c.transport == traffic.InProcess {
+	if c.transport == InProcess {
 		return c.setIdentity(auth.Identity{Name: credentials.ClientID, Source: auth.SourceNone})
 	}
 	if c.hooks.Login != nil {
@@ -74,7 +72,7 @@ func (c *Conn) setIdentityAndRecheckUser(identity auth.Identity) error {
 
 // setIdentity stores the identity and its permissions, and restarts the expiry timer.
 func (c *Conn) setIdentity(identity auth.Identity) error {
-	if c.env.Authorizer != nil && c.transport != traffic.InProcess {
+	if c.env.Authorizer != nil && c.transport != InProcess {
 		permissions, err := c.env.Authorizer.NewSession(identity.Name, identity.Roles)
 		if err != nil {
 			return err
@@ -106,7 +104,7 @@ func (c *Conn) resetExpiryTimer() {
 func (c *Conn) rejectLogin(cause error) error {
 	if c.env.Stopping.Load() {
 		// The shutdown may have interrupted the verification of valid credentials, so do not count a failed login.
-		return closecause.ErrStopping
+		return clienterr.ErrStopping
 	}
 	if auth.IsUnavailable(cause) {
 		return errAuthUnavailable

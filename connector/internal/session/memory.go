@@ -4,9 +4,8 @@ import (
 	"time"
 
 	"github.com/natstomp/natstomp/connector/frame"
-	"github.com/natstomp/natstomp/connector/internal/pressure"
+	"github.com/natstomp/natstomp/connector/internal/quota"
 	"github.com/natstomp/natstomp/connector/internal/socket"
-	"github.com/natstomp/natstomp/connector/internal/traffic"
 )
 
 // RecordPauseStart is called when memory_limit pauses the publishers. It records how much the client has read and sent
@@ -16,12 +15,12 @@ func (c *Conn) RecordPauseStart() {
 	c.mu.Lock()
 	c.stalls.RecordPauseStart(c.outbox.BytesWritten)
 	c.mu.Unlock()
-	c.StalledOutboxBytes(now, pressure.ReasonIneffectivePause)
+	c.StalledOutboxBytes(now, quota.ReasonIneffectivePause)
 	c.StalledInputBytes(now)
 }
 
 // StalledOutboxBytes returns the size of the outbox in bytes if the client has stopped reading, and otherwise 0.
-func (c *Conn) StalledOutboxBytes(now time.Time, reason pressure.ShedReason) int {
+func (c *Conn) StalledOutboxBytes(now time.Time, reason quota.ShedReason) int {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.stalls.StalledOutputBytes(c.netConn, now, reason, socket.Output{
@@ -56,13 +55,13 @@ func (c *Conn) StalledInputBytes(now time.Time) int {
 // COMMIT is only slowed down, and a SEND in an open transaction is not delayed at all.
 func (c *Conn) waitForMemory(f *frame.Frame) bool {
 	switch {
-	case c.transport == traffic.InProcess:
+	case c.transport == InProcess:
 		return true
-	case f.Command == frame.Commit && c.heldMemory.TransactionBytes() >= pressure.LargeReservationBytes:
+	case f.Command == frame.Commit && c.heldMemory.TransactionBytes() >= quota.LargeReservationBytes:
 		return c.env.MemoryGuard.Throttle(c.heldMemory.TransactionBytes(), c.reader.Done)
 	case f.Command != frame.Send:
 		return true
-	case c.reader.BufferSize > pressure.LargeReservationBytes:
+	case c.reader.BufferSize > quota.LargeReservationBytes:
 		c.heldMemory.ReleaseFrame()
 		return c.env.MemoryGuard.Throttle(len(f.Body), c.reader.Done)
 	case !c.env.MemoryGuard.Paused():

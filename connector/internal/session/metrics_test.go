@@ -5,15 +5,13 @@ import (
 	"time"
 
 	"github.com/natstomp/natstomp/connector/frame"
-	"github.com/natstomp/natstomp/connector/internal/outbox"
-	"github.com/natstomp/natstomp/connector/internal/traffic"
 	"github.com/natstomp/natstomp/router"
 )
 
 // newBurst returns a burst of chunkCount chunks with 25 frames each.
-func newBurst(chunkCount int) *outbox.Burst {
+func newBurst(chunkCount int) *Burst {
 	const chunkSize = 16 << 10
-	var o outbox.Outbox[int]
+	var o Outbox[int]
 	for range chunkCount {
 		o.Commit(frame.Message, 25, o.Buffer(chunkSize)[:chunkSize])
 	}
@@ -26,24 +24,24 @@ func BenchmarkCounting(b *testing.B) {
 	m := newTestEnv().Metrics
 	timer := m.Timer(router.Queues.String())
 	b.Run("frame in", func(b *testing.B) {
-		var t traffic.Counters
+		var t TrafficCounters
 		for b.Loop() {
 			t.CountReceived(frame.Send)
 		}
 	})
 	b.Run("delivery", func(b *testing.B) {
-		var t traffic.Counters
-		var frames traffic.SentFrameCounts
+		var t TrafficCounters
+		var frames SentFrameCounts
 		for b.Loop() {
 			t.MessagesDelivered[router.Events].Add(1)
 			frames.Count(frame.Message, 1)
 		}
 	})
 	b.Run("burst out", func(b *testing.B) {
-		var t traffic.Counters
+		var t TrafficCounters
 		burst := newBurst(4)
 		for b.Loop() {
-			outbox.CountBurst(&t, burst)
+			CountBurst(&t, burst)
 		}
 	})
 	b.Run("stored send", func(b *testing.B) {
@@ -56,11 +54,11 @@ func BenchmarkCounting(b *testing.B) {
 func TestCountingDoesNotAllocate(t *testing.T) {
 	m := newTestEnv().Metrics
 	timer := m.Timer(router.Queues.String())
-	var counters traffic.Counters
+	var counters TrafficCounters
 	burst := newBurst(2)
 	if n := testing.AllocsPerRun(100, func() {
 		counters.CountReceived(frame.Send)
-		outbox.CountBurst(&counters, burst)
+		CountBurst(&counters, burst)
 		timer.ObservePublish(time.Now(), nil)
 		m.CountError("syntax")
 	}); n != 0 {

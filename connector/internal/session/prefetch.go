@@ -1,17 +1,13 @@
 package session
 
-import (
-	"bytes"
-
-	"github.com/natstomp/natstomp/connector/internal/ackwindow"
-)
+import "bytes"
 
 // prefetchState is the part of a subscription that enforces the prefetch. conn.mu guards it.
 type prefetchState struct {
-	ackWindow ackwindow.Window  // tracks unacked messages if acksToJetStream is false
-	backlog   ackwindow.Backlog // live messages that wait because the prefetch has been reached
+	ackWindow ackWindow   // tracks unacked messages if acksToJetStream is false
+	backlog   liveBacklog // live messages that wait because the prefetch has been reached
 	// uncommittedAcks is nil unless an ACK makes room under the prefetch before its transaction is committed.
-	uncommittedAcks *ackwindow.UncommittedAcks
+	uncommittedAcks *UncommittedAcks
 }
 
 // freePrefetch returns how many more messages the prefetch allows. The caller holds conn.mu.
@@ -34,8 +30,8 @@ func (s *subscription) enqueueOrHold(headersAndBody []byte, isBufferShared bool,
 	if !isBufferShared {
 		headersAndBody = bytes.Clone(headersAndBody)
 	}
-	size := len(headersAndBody) + max(s.maxDeliveryHeadersSize(), ackwindow.MessageOverheadBytes)
-	s.backlog.Push(&ackwindow.Message{HeadersAndBody: headersAndBody, IsShared: isBufferShared, SenderConnID: senderConnID, Size: size})
+	size := len(headersAndBody) + max(s.maxDeliveryHeadersSize(), waitingMessageOverheadBytes)
+	s.backlog.Push(&waitingMessage{HeadersAndBody: headersAndBody, IsShared: isBufferShared, SenderConnID: senderConnID, Size: size})
 	s.conn.outbox.HeldBytes += size
 	return true
 }

@@ -3,7 +3,6 @@ package session
 import (
 	"github.com/natstomp/natstomp/connector/frame"
 	"github.com/natstomp/natstomp/connector/internal/clienterr"
-	"github.com/natstomp/natstomp/connector/internal/receipts"
 )
 
 // reserveReceipt adds a slot for the current frame to the receipt queue and returns the slot's number for
@@ -20,7 +19,7 @@ func (c *Conn) reserveReceipt(receiptID string, size int, afterReceipt func()) u
 		(c.receipts.Len() >= limits.PublishWindow || c.receipts.PendingBytes+size > int(limits.PendingBytes)) {
 		c.receipts.SpaceFreed.Wait()
 	}
-	return c.receipts.Push(receipts.Slot{ReceiptID: receiptID, FrameBytes: size, AfterReceipt: afterReceipt})
+	return c.receipts.Push(receiptSlot{ReceiptID: receiptID, FrameBytes: size, AfterReceipt: afterReceipt})
 }
 
 // waitForEarlierFrames blocks until all earlier frames of the client have taken effect. A SUBSCRIBE uses it to see the
@@ -72,7 +71,7 @@ func (c *Conn) queueDueReceipts() {
 			c.queueErrorFrame(clienterr.From(s.Err), s.ReceiptID)
 		case s.ReceiptID != "":
 			c.outbox.Commit(frame.Receipt, 1,
-				receipts.AppendFrame(c.outbox.Buffer(receipts.FrameOverheadBytes+len(s.ReceiptID)), c.version, s))
+				appendReceiptFrame(c.outbox.Buffer(receiptOverheadBytes+len(s.ReceiptID)), c.version, s))
 		}
 		if s.AfterReceipt != nil {
 			s.AfterReceipt()

@@ -3,7 +3,6 @@ package session
 import (
 	"github.com/natstomp/natstomp/connector/frame"
 	"github.com/natstomp/natstomp/connector/internal/clienterr"
-	"github.com/natstomp/natstomp/connector/internal/traffic"
 )
 
 // This file keeps connections open after an ERROR if close_on_error is false. If a handler fails and canContinueAfter
@@ -12,7 +11,7 @@ import (
 
 // canContinueAfter reports whether the settings and the kind of error allow the connection to stay open.
 func (c *Conn) canContinueAfter(err error) bool {
-	return !c.env.CloseOnError && c.transport != traffic.InProcess && clienterr.ConcernsOneFrame(err)
+	return !c.env.CloseOnError && c.transport != InProcess && clienterr.ConcernsOneFrame(err)
 }
 
 // couldHideLoss reports whether a message could be lost unnoticed if the server refuses f but keeps the connection.

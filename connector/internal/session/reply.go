@@ -9,8 +9,6 @@ import (
 	"github.com/natstomp/natstomp/connector/internal/backend"
 	"github.com/natstomp/natstomp/connector/internal/clienterr"
 	"github.com/natstomp/natstomp/connector/internal/headers"
-	"github.com/natstomp/natstomp/connector/internal/incoming"
-	"github.com/natstomp/natstomp/connector/internal/traffic"
 	"github.com/natstomp/natstomp/router"
 )
 
@@ -86,7 +84,7 @@ func (c *Conn) replySubscription(destination []byte, route router.Route) (*subsc
 	}
 	// The host application sends all its messages over one shared connection. A reply to that connection could not be
 	// matched with the Publish call that asked for it, so a temporary reply-to destination is rejected.
-	if c.transport == traffic.InProcess {
+	if c.transport == InProcess {
 		return nil, clienterr.Newf("header reply-to is %s, but Publish cannot receive replies there; "+
 			"use a topic or a queue, and call Subscribe on it", clienterr.Sanitize(destination))
 	}
@@ -176,7 +174,7 @@ func (c *Conn) replyChannelOf(route router.Route) (string, error) {
 	switch {
 	case route.Pattern == router.Reply && rpc.IsAddress(route.Channel):
 		return route.Channel, nil
-	case route.Pattern == router.Reply && strings.HasPrefix(route.Channel, incoming.ChannelMarker):
+	case route.Pattern == router.Reply && strings.HasPrefix(route.Channel, requestChannelMarker):
 		return "", nil
 	}
 	if s := c.replySubs[replyDestKeyOf(route)]; s != nil && route.Pattern != router.Reply {

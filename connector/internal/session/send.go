@@ -10,8 +10,6 @@ import (
 	"github.com/natstomp/natstomp/connector/frame"
 	"github.com/natstomp/natstomp/connector/internal/clienterr"
 	"github.com/natstomp/natstomp/connector/internal/headers"
-	"github.com/natstomp/natstomp/connector/internal/hooks"
-	"github.com/natstomp/natstomp/connector/internal/traffic"
 	"github.com/natstomp/natstomp/router"
 	"github.com/natstomp/natstomp/router/compat"
 	"github.com/natstomp/natstomp/router/exchange"
@@ -27,7 +25,7 @@ func (c *Conn) handleSend(f *frame.Frame) error {
 	if string(destination) == tokenRefreshDestination {
 		return c.refreshToken(f)
 	}
-	if c.env.VerifyUserID && c.transport != traffic.InProcess {
+	if c.env.VerifyUserID && c.transport != InProcess {
 		if err := headers.CheckUserID(f, c.userName); err != nil {
 			return err
 		}
@@ -41,7 +39,7 @@ func (c *Conn) handleSend(f *frame.Frame) error {
 	} else {
 		err = c.sendToOneDestination(f)
 	}
-	if errors.Is(err, hooks.ErrHandled) {
+	if errors.Is(err, ErrHandled) {
 		c.sendReceipt(c.receiptIDOf(f))
 		return nil
 	}
@@ -130,7 +128,7 @@ func (c *Conn) storedTopicSend(route router.Route, f *frame.Frame) bridge.Send {
 // no-local subscription uses the tag to skip its own connection's messages. The host application uses it to identify
 // the sender.
 func (c *Conn) senderConnID() string {
-	if c.noLocalSubCount > 0 || c.transport != traffic.InProcess && c.env.InProcessSubscriptionCount.Load() > 0 {
+	if c.noLocalSubCount > 0 || c.transport != InProcess && c.env.InProcessSubscriptionCount.Load() > 0 {
 		return c.id
 	}
 	return ""

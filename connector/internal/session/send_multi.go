@@ -11,7 +11,6 @@ import (
 	"github.com/natstomp/natstomp/connector/frame"
 	"github.com/natstomp/natstomp/connector/internal/clienterr"
 	"github.com/natstomp/natstomp/connector/internal/headers"
-	"github.com/natstomp/natstomp/connector/internal/hooks"
 	"github.com/natstomp/natstomp/router"
 	"github.com/natstomp/natstomp/router/exchange"
 )
@@ -211,7 +210,7 @@ func withCopyOfFrame(sends []bridge.Send, f *frame.Frame) []bridge.Send {
 func (c *Conn) callExchangeHook(e *exchange.Exchange, source exchange.Target,
 	f *frame.Frame,
 ) (targets []exchange.Target, err error) {
-	m, _ := hooks.MessageOf(f)
+	m, _ := hookMessageOf(f)
 	m.Destination = source.Destination
 	var destinations []string
 	if err := c.hooks.Call("Exchanges", func() error {

@@ -8,7 +8,6 @@ import (
 	"github.com/natstomp/natstomp/bridge/message"
 	"github.com/natstomp/natstomp/bridge/stream"
 	"github.com/natstomp/natstomp/connector/frame"
-	"github.com/natstomp/natstomp/connector/internal/ackwindow"
 	"github.com/natstomp/natstomp/connector/internal/backend"
 	"github.com/natstomp/natstomp/connector/internal/clienterr"
 	"github.com/natstomp/natstomp/connector/internal/headers"
@@ -160,7 +159,7 @@ func (c *Conn) newSubscription(f *frame.Frame, key string, route router.Route, d
 			return nil, err
 		}
 		if headers.UncommittedAcksFreePrefetch(f) {
-			s.uncommittedAcks = &ackwindow.UncommittedAcks{}
+			s.uncommittedAcks = &UncommittedAcks{}
 		}
 	}
 	s.initFramePrefix()

@@ -4,7 +4,7 @@ import (
 	"github.com/natstomp/natstomp/bridge/browse"
 	"github.com/natstomp/natstomp/connector/frame"
 	"github.com/natstomp/natstomp/connector/internal/headers"
-	"github.com/natstomp/natstomp/connector/internal/subquota"
+	"github.com/natstomp/natstomp/connector/internal/quota"
 )
 
 var _ browse.Receiver = (*subscription)(nil)
@@ -47,7 +47,7 @@ func (s *subscription) FreeBytes() int {
 	}
 	freeBytes := max(int(c.env.Limits.PendingBytes)/2-c.outbox.PendingBytes(), 0)
 	if s.selector != nil {
-		return min(freeBytes, subquota.MaxSelectorPullBytes)
+		return min(freeBytes, quota.MaxSelectorPullBytes)
 	}
 	return freeBytes
 }

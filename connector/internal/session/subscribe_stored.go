@@ -11,7 +11,6 @@ import (
 	"github.com/natstomp/natstomp/connector/internal/backend"
 	"github.com/natstomp/natstomp/connector/internal/clienterr"
 	"github.com/natstomp/natstomp/connector/internal/headers"
-	"github.com/natstomp/natstomp/connector/internal/traffic"
 	"github.com/natstomp/natstomp/router"
 	"github.com/natstomp/natstomp/router/compat"
 )
@@ -139,7 +138,7 @@ func (s *subscription) DeliverStored(headersAndBody []byte, isReplay bool) bool 
 // chargeReplay counts a message of size bytes against limits.replay_bytes. If the message does not fit, chargeReplay
 // closes the connection and returns false. The caller holds c.mu.
 func (c *Conn) chargeReplay(size int) bool {
-	if c.env.Limits.ReplayBytes > 0 && c.transport != traffic.InProcess {
+	if c.env.Limits.ReplayBytes > 0 && c.transport != InProcess {
 		c.replayedBytes += int64(size)
 	}
 	if c.replayedBytes <= int64(c.env.Limits.ReplayBytes) {

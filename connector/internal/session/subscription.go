@@ -18,7 +18,6 @@ import (
 	"github.com/natstomp/natstomp/connector/internal/backend"
 	"github.com/natstomp/natstomp/connector/internal/clienterr"
 	"github.com/natstomp/natstomp/connector/internal/headers"
-	"github.com/natstomp/natstomp/connector/internal/traffic"
 	"github.com/natstomp/natstomp/router"
 	"github.com/natstomp/natstomp/router/selector"
 )
@@ -155,7 +154,7 @@ func (s *subscription) deliveryOptions() message.DeliveryOptions {
 func (s *subscription) storedDeliveryOptions(f *frame.Frame) message.DeliveryOptions {
 	opts := s.deliveryOptions()
 	_, opts.ShowStreamOffset = f.Lookup("x-stream-offset")
-	opts.ShowStorageTime = s.conn.transport == traffic.InProcess && s.key == HistorySubscriptionID
+	opts.ShowStorageTime = s.conn.transport == InProcess && s.key == HistorySubscriptionID
 	return opts
 }
 
@@ -179,7 +178,7 @@ func (s *subscription) appendDeliveryHeaders(dst []byte, senderConnID string) []
 		dst = append(dst, s.ackHeaderPrefix...)
 		dst = strconv.AppendUint(dst, s.lastMsgNum, 10)
 	}
-	if senderConnID != "" && s.conn.transport == traffic.InProcess {
+	if senderConnID != "" && s.conn.transport == InProcess {
 		dst = frame.AppendHeader(append(dst, '\n'), s.conn.version, OriginHeader, senderConnID)
 		return dst
 	}

@@ -4,8 +4,7 @@ import (
 	"github.com/natstomp/natstomp/bridge/fairqueue"
 	"github.com/natstomp/natstomp/connector/frame"
 	"github.com/natstomp/natstomp/connector/internal/clienterr"
-	"github.com/natstomp/natstomp/connector/internal/subquota"
-	"github.com/natstomp/natstomp/connector/internal/traffic"
+	"github.com/natstomp/natstomp/connector/internal/quota"
 	"github.com/natstomp/natstomp/router"
 	"github.com/natstomp/natstomp/router/selector"
 )
@@ -16,13 +15,13 @@ var errDispatchBacklog = clienterr.New("slow_consumer",
 // limitUsage records how a subscription counts against the limits, so that UNSUBSCRIBE can undo it.
 type limitUsage struct {
 	isCountedAsSubscriber bool // the subscription counts against limits.subscribers
-	memoryUsage           subquota.Usage
+	memoryUsage           quota.Usage
 }
 
 // openAccounts prepares the accounts that are charged with the time and the memory of the connection's subscriptions.
 func (c *Conn) openAccounts() {
 	userName, ledger := c.userName, c.env.SubscriptionMemory
-	if c.transport == traffic.InProcess {
+	if c.transport == InProcess {
 		userName, ledger = "", nil
 	}
 	c.workAccount = c.env.Scheduler.Open(userName)
@@ -47,7 +46,7 @@ func (s *subscription) parseSelector(f *frame.Frame) (err error) {
 
 // reserveMemory counts s against limits.selector_bytes, memory_limit and the limit on overlapping subscriptions.
 func (s *subscription) reserveMemory(isStored bool, group string) error {
-	s.memoryUsage = subquota.Estimate(subquota.Subscription{
+	s.memoryUsage = quota.Estimate(quota.Subscription{
 		Route: &s.route, TextBytes: len(s.key) + len(s.rawDestination), SelectorBytes: s.selector.Size(),
 		IsStored: isStored, Group: group,
 	})
@@ -57,10 +56,10 @@ func (s *subscription) reserveMemory(isStored bool, group string) error {
 // acquireSubscriberSlot counts s against limits.subscribers, or returns an error at the limit.
 func (s *subscription) acquireSubscriberSlot() error {
 	c, limit := s.conn, s.conn.env.Limits.Subscribers
-	if limit == 0 || c.transport == traffic.InProcess || s.route.Pattern.IsPrivate() {
+	if limit == 0 || c.transport == InProcess || s.route.Pattern.IsPrivate() {
 		return nil
 	}
-	subscriber := subquota.Subscriber{Route: &s.route, UserName: c.userName, Owner: c.shareOwner}
+	subscriber := quota.Subscriber{Route: &s.route, UserName: c.userName, Owner: c.shareOwner}
 	err := c.env.subscriberCounts.Acquire(subscriber, s.rawDestination, limit, c.env.Limits.UserShare)
 	s.isCountedAsSubscriber = err == nil
 	return err
@@ -70,7 +69,7 @@ func (s *subscription) acquireSubscriberSlot() error {
 func (s *subscription) releaseSubscriberSlot() {
 	if s.isCountedAsSubscriber {
 		s.isCountedAsSubscriber = false
-		s.conn.env.subscriberCounts.Release(subquota.Subscriber{Route: &s.route, UserName: s.conn.userName, Owner: s.conn.shareOwner})
+		s.conn.env.subscriberCounts.Release(quota.Subscriber{Route: &s.route, UserName: s.conn.userName, Owner: s.conn.shareOwner})
 	}
 }
 
@@ -78,7 +77,7 @@ func (s *subscription) releaseSubscriberSlot() {
 func (s *subscription) releaseLimits() {
 	s.releaseSubscriberSlot()
 	s.conn.subscriptionMemory.Remove(s.memoryUsage)
-	s.memoryUsage = subquota.Usage{}
+	s.memoryUsage = quota.Usage{}
 }
 
 // NotifyOverflow implements fanout.OverflowReceiver. It treats the subscriber as a slow consumer.

@@ -1,17 +1,14 @@
 package session
 
-import (
-	"github.com/natstomp/natstomp/connector/frame"
-	"github.com/natstomp/natstomp/connector/internal/tracing"
-)
+import "github.com/natstomp/natstomp/connector/frame"
 
 // handleTracedSend runs handleSend in a tracing span. If the SEND completes asynchronously, the callback from
 // withSpanEnd ends the span. Otherwise the span ends when handleSend returns.
 func (c *Conn) handleTracedSend(f *frame.Frame) error {
-	c.sendSpan = tracing.StartSend(c.env.Tracer, c.id, f)
+	c.sendSpan = startSendSpan(c.env.Tracer, c.id, f)
 	err := c.handleSend(f)
 	if c.sendSpan != nil {
-		tracing.EndSpan(c.sendSpan, err)
+		EndSpan(c.sendSpan, err)
 		c.sendSpan = nil
 	}
 	return err
@@ -26,7 +23,7 @@ func (c *Conn) withSpanEnd(done func(error)) func(error) {
 	}
 	c.sendSpan = nil
 	return func(err error) {
-		tracing.EndSpan(span, err)
+		EndSpan(span, err)
 		done(err)
 	}
 }
@@ -34,6 +31,6 @@ func (c *Conn) withSpanEnd(done func(error)) func(error) {
 // traceDelivery records a span for a MESSAGE that has been queued. The caller must not hold c.mu.
 func (c *Conn) traceDelivery(headersAndBody []byte) {
 	if c.env.Tracer != nil {
-		tracing.RecordDelivery(c.env.Tracer, c.id, c.version, headersAndBody)
+		recordDeliverySpan(c.env.Tracer, c.id, c.version, headersAndBody)
 	}
 }

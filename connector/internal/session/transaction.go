@@ -12,7 +12,6 @@ import (
 	"github.com/natstomp/natstomp/connector/frame"
 	"github.com/natstomp/natstomp/connector/internal/clienterr"
 	"github.com/natstomp/natstomp/connector/internal/headers"
-	"github.com/natstomp/natstomp/connector/internal/txbuffer"
 	"github.com/natstomp/natstomp/router"
 	"github.com/natstomp/natstomp/router/exchange"
 )
@@ -24,7 +23,7 @@ const txOperationOverheadBytes = 128
 const maxCommitIDSize = 128
 
 // transaction holds the frames of one transaction.
-type transaction = txbuffer.Transaction[txOperation]
+type transaction = openTransaction[txOperation]
 
 // txOperation is one frame of a transaction: a SEND, or else an ACK or NACK.
 type txOperation struct {

@@ -6,7 +6,6 @@ import (
 	"github.com/natstomp/natstomp/bridge/share"
 	"github.com/natstomp/natstomp/connector/auth"
 	"github.com/natstomp/natstomp/connector/frame"
-	"github.com/natstomp/natstomp/connector/internal/compatlog"
 	"github.com/natstomp/natstomp/connector/internal/headers"
 	"github.com/natstomp/natstomp/router"
 	"github.com/natstomp/natstomp/router/compat"
@@ -24,7 +23,7 @@ func (c *Conn) warn(rule *compat.Rule, header, destination []byte) {
 // frame f. Earlier warnings are discarded, so that unauthenticated clients cannot fill the list.
 func (c *Conn) enableWarnings(f *frame.Frame) {
 	c.mu.Lock()
-	client := compatlog.Client{Username: c.authIdentity.Name, IsAuthenticated: c.authIdentity.Source != auth.SourceNone}
+	client := headers.WarnedClient{Username: c.authIdentity.Name, IsAuthenticated: c.authIdentity.Source != auth.SourceNone}
 	c.mu.Unlock()
 	if addr := c.remoteIP(); addr.IsValid() {
 		client.RemoteHost = addr.String()

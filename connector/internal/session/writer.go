@@ -8,12 +8,11 @@ import (
 	"runtime/debug"
 	"time"
 
-	"github.com/natstomp/natstomp/connector/internal/closecause"
-	"github.com/natstomp/natstomp/connector/internal/outbox"
+	"github.com/natstomp/natstomp/connector/internal/clienterr"
 )
 
 // autoAck is an ack:auto delivery in the outbox, with the subscription that it belongs to.
-type autoAck = outbox.AutoAck[*subscription]
+type autoAck = AutoAck[*subscription]
 
 // heartbeat is what the server sends as a heart-beat. It must not be modified.
 var heartbeat = []byte{'\n'}
@@ -87,7 +86,7 @@ func (c *Conn) abortStalledConn() {
 	c.mu.Lock()
 	isFirstCause, sessionID := c.closeErr == nil, c.loginInfo.sessionID
 	if isFirstCause {
-		c.closeErr = closecause.ErrAborted
+		c.closeErr = clienterr.ErrAborted
 	}
 	c.mu.Unlock()
 	c.closeNow()
@@ -100,8 +99,8 @@ func (c *Conn) abortStalledConn() {
 
 // afterWrite runs after a batch of frames has been written. It updates the traffic counters, acks the ack:auto
 // deliveries in the batch and wakes the pull subscriptions.
-func (c *Conn) afterWrite(burst *outbox.Burst, writtenAt time.Time) {
-	outbox.CountBurst(&c.traffic, burst)
+func (c *Conn) afterWrite(burst *Burst, writtenAt time.Time) {
+	CountBurst(&c.traffic, burst)
 	c.mu.Lock()
 	autoAcks := c.outbox.MarkWritten(burst, writtenAt)
 	for _, a := range autoAcks {

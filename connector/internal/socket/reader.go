@@ -13,7 +13,7 @@ import (
 
 	"github.com/natstomp/natstomp/connector/frame"
 	"github.com/natstomp/natstomp/connector/internal/listen"
-	"github.com/natstomp/natstomp/connector/internal/pressure"
+	"github.com/natstomp/natstomp/connector/internal/quota"
 )
 
 const (
@@ -75,7 +75,7 @@ func (r *Reader) Reserve(size, frameSize int) error {
 	switch {
 	case frameSize == 0:
 		frameSize = min(size, baseBufferSize+r.memory.incompleteFrameBytes())
-	case size <= pressure.LargeReservationBytes:
+	case size <= quota.LargeReservationBytes:
 		frameSize = size
 	}
 	return r.memory.reserveFrame(frameSize-baseBufferSize, r.Done)

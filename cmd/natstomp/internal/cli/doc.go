@@ -1,3 +1,3 @@
 // Package cli holds the helpers that all natstomp subcommands share: access to the environment and the standard
-// streams, usage errors, terminal detection, and reading secrets and TLS files.
+// streams, usage errors, terminal detection, reading secrets and TLS files, and converting help texts to Markdown.
 package cli

@@ -16,7 +16,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/natstomp/natstomp/cmd/natstomp/internal/markdown"
+	"github.com/natstomp/natstomp/cmd/natstomp/internal/cli"
 )
 
 const repoRoot = "../../../.."
@@ -274,7 +274,7 @@ func writeHeading(t *testing.T, b *bytes.Buffer, section string) {
 }
 
 func writeRow(b *bytes.Buffer, k documentedKey, defaults *commandConfig) {
-	defaultCell, description := "", markdown.Cell(k.description)
+	defaultCell, description := "", cli.MarkdownCell(k.description)
 	if !k.isInListEntry && !k.isStructList {
 		defaultCell = formatCodeCell(formatValue(k.fieldInConfig(defaults)))
 	}
@@ -301,7 +301,7 @@ func writeAliases(b *bytes.Buffer) {
 	}
 	slices.Sort(names)
 	for _, name := range names {
-		aliasDescription := "Ignored: " + markdown.Cell(aliasesByName[name].ignoreReason) + "."
+		aliasDescription := "Ignored: " + cli.MarkdownCell(aliasesByName[name].ignoreReason) + "."
 		if path := aliasesByName[name].path; path != "" {
 			aliasDescription = formatCodeCell(path)
 		}

@@ -1,2 +1,3 @@
-// Package credentials implements the user command, which edits the users file, and the admin-token command.
+// Package credentials implements the commands that manage credentials: user (user.go) edits the users file, admin-token
+// (admin_token.go) creates an admin token, and token (token.go) creates, inspects and verifies JSON Web Tokens.
 package credentials

@@ -1,0 +1,298 @@
+package quota_test
+
+import (
+	"math"
+	"runtime/debug"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"go.uber.org/goleak"
+
+	"github.com/natstomp/natstomp/connector/internal/quota"
+)
+
+func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
+
+// fixture is a Guard with a limit of 1,000 bytes and fake memory. It records the Guard's callbacks.
+type fixture struct {
+	*quota.Guard
+	now                    time.Time
+	budget                 *quota.Budget
+	shedSizes              []uint64
+	shedReasons            []quota.ShedReason
+	releaseSizes           []int // sizes passed to FreeBudget
+	lastReleaseMayCloseAny bool  // the mayCloseAnyClient argument of the last call of FreeBudget
+	pauseChanges           []bool
+
+	mu           sync.Mutex // guards the fields below during a poll, when a garbage collection may be running
+	usedBytes    uint64
+	garbageBytes uint64
+	queuedBytes  uint64
+	gcCount      int
+}
+
+func newFixture() *fixture {
+	f := &fixture{now: time.Now(), budget: quota.NewBudget(400 << 10)}
+	f.Guard = quota.NewGuard(quota.GuardConfig{
+		Limit:            1000,
+		FrameAndTxBudget: f.budget,
+		FreeBudget: func(size int, mayCloseAnyClient bool) {
+			f.releaseSizes, f.lastReleaseMayCloseAny = append(f.releaseSizes, size), mayCloseAnyClient
+		},
+		Shed: func(size uint64, reason quota.ShedReason) uint64 {
+			f.mu.Lock()
+			defer f.mu.Unlock()
+			f.shedSizes, f.shedReasons = append(f.shedSizes, size), append(f.shedReasons, reason)
+			n := min(size, f.queuedBytes)
+			f.queuedBytes -= n
+			f.garbageBytes += n
+			return n
+		},
+		OnPauseChange: func(paused bool, _ uint64) { f.pauseChanges = append(f.pauseChanges, paused) },
+	})
+	f.FakeMemory(func() uint64 {
+		f.mu.Lock()
+		defer f.mu.Unlock()
+		return f.usedBytes
+	}, func() {
+		f.mu.Lock()
+		defer f.mu.Unlock()
+		f.gcCount++
+		f.usedBytes -= f.garbageBytes
+		f.garbageBytes = 0
+	})
+	return f
+}
+
+// pollWithUsage sets the memory in use and polls once.
+func (f *fixture) pollWithUsage(usedBytes uint64) {
+	f.usedBytes = usedBytes
+	f.pollAgain()
+}
+
+// pollAgain advances the time by 50 ms and polls once.
+func (f *fixture) pollAgain() {
+	f.now = f.now.Add(50 * time.Millisecond)
+	f.Poll(f.now)
+}
+
+func TestPauseBeginsAtTheHighMark(t *testing.T) {
+	f := newFixture()
+	f.pollWithUsage(749)
+	if got := f.Paused(); got {
+		t.Error("paused below the pause threshold")
+	}
+	f.pollWithUsage(750)
+	if got := f.Paused(); !got {
+		t.Error("not paused at the pause threshold")
+	}
+	f.pollWithUsage(700) // Usage is still above the resume threshold, so publishers stay paused.
+	if got := f.Paused(); !got {
+		t.Error("resumed above the resume threshold")
+	}
+	f.pollWithUsage(649)
+	if got := f.Paused(); got {
+		t.Error("still paused below the resume threshold")
+	}
+	if len(f.pauseChanges) != 2 || !f.pauseChanges[0] || f.pauseChanges[1] {
+		t.Errorf("got changes %v, want a pause and its end", f.pauseChanges)
+	}
+	if len(f.shedSizes) != 0 {
+		t.Errorf("load was shed: %v", f.shedSizes)
+	}
+}
+
+func TestGarbageIsCollectedFirst(t *testing.T) {
+	f := newFixture()
+	f.garbageBytes = 300
+	f.pollWithUsage(770)
+	f.pollAgain()
+	if got := f.Paused(); got || f.gcCount != 1 || len(f.shedSizes) != 0 {
+		t.Errorf("got paused %v, %d collections, shed %v; want the end of the pause after one collection", got, f.gcCount, f.shedSizes)
+	}
+}
+
+func TestCollectionsAreRateLimited(t *testing.T) {
+	f := newFixture()
+	for range 11 { // Eleven polls, 50 ms apart, take 0.55 s.
+		f.pollWithUsage(770)
+	}
+	if got, want := f.gcCount, 3; got != want {
+		t.Errorf("got %d collections, want %d", got, want)
+	}
+}
+
+func TestShedsImmediatelyNearLimit(t *testing.T) {
+	f := newFixture()
+	f.queuedBytes = 500
+	f.pollWithUsage(800)
+	if got, want := len(f.shedSizes), 1; got != want {
+		t.Fatalf("Shed was called %d times, want %d", got, want)
+	}
+	if got, want := f.shedSizes[0], uint64(150); got != want {
+		t.Errorf("asked for %d bytes, want %d", got, want)
+	}
+	// This poll runs a garbage collection, which frees the memory of the closed clients. Shed is not called again.
+	f.pollAgain()
+	if got, want := len(f.shedSizes), 1; got != want {
+		t.Errorf("Shed was called %d times, want %d", got, want)
+	}
+	if got, want := f.usedBytes, uint64(650); got != want {
+		t.Errorf("got %d in use, want %d", got, want)
+	}
+}
+
+func TestShedsAgainWhenMemoryGrows(t *testing.T) {
+	f := newFixture()
+	f.queuedBytes = 500
+	f.pollWithUsage(800)
+	f.pollWithUsage(850) // This poll is too soon after the previous one (minShedInterval) to call Shed.
+	f.pollWithUsage(850)
+	if got, want := len(f.shedSizes), 2; got != want {
+		t.Errorf("Shed was called %d times, want %d", got, want)
+	}
+}
+
+func TestShedsAfterIneffectivePause(t *testing.T) {
+	f := newFixture()
+	for range 20 { // The last of these polls happens 0.95 s after the pause began.
+		f.pollWithUsage(760)
+	}
+	if len(f.shedSizes) != 0 {
+		t.Fatalf("load was shed after less than a second: %v", f.shedSizes)
+	}
+	f.pollWithUsage(760)
+	if got, want := len(f.shedSizes), 1; got != want {
+		t.Errorf("Shed was called %d times, want %d", got, want)
+	}
+}
+
+func TestWait(t *testing.T) {
+	f := newFixture()
+	cancel := make(chan struct{})
+	if got := f.Wait(cancel); !got {
+		t.Error("waited without a pause")
+	}
+	f.pollWithUsage(760)
+	waitAsync := func() <-chan bool {
+		result := make(chan bool)
+		go func() { result <- f.Wait(cancel) }()
+		return result
+	}
+	firstWaitResult := waitAsync()
+	f.pollWithUsage(100)
+	if got := <-firstWaitResult; !got {
+		t.Error("Wait returned false when the pause ended")
+	}
+	f.pollWithUsage(760)
+	secondWaitResult := waitAsync()
+	close(cancel)
+	if got := <-secondWaitResult; got {
+		t.Error("Wait returned true when it was canceled")
+	}
+	f.pollWithUsage(100)
+}
+
+func TestNilGuard(t *testing.T) {
+	var g *quota.Guard
+	if got := g.Paused(); got {
+		t.Error("a nil guard paused")
+	}
+	if got := g.Wait(nil); !got {
+		t.Error("Wait returned false on a nil guard")
+	}
+	g.Stop()
+}
+
+func TestStartSetsRuntimeMemoryLimit(t *testing.T) {
+	const initialLimit = int64(math.MaxInt64)
+	// Start without a runtime memory limit, even if GOMEMLIMIT is set, and restore the old limit afterwards.
+	defer debug.SetMemoryLimit(debug.SetMemoryLimit(initialLimit))
+	g := quota.NewGuard(quota.GuardConfig{
+		Limit: 1 << 30, FrameAndTxBudget: quota.NewBudget(1), Shed: func(uint64, quota.ShedReason) uint64 { return 0 }, FreeBudget: func(int, bool) {}, OnPauseChange: func(bool, uint64) {},
+	})
+	g.Start()
+	if got, limit := debug.SetMemoryLimit(-1), int64(1<<30); got >= limit || got < limit/2 {
+		t.Errorf("got a limit of %d, want one below %d", got, limit)
+	}
+	g.Stop()
+	if got := debug.SetMemoryLimit(-1); got != initialLimit {
+		t.Errorf("got a limit of %d after Stop, want %d", got, initialLimit)
+	}
+}
+
+func TestShedReasonEscalates(t *testing.T) {
+	f := newFixture()
+	for range 240 { // 240 polls, 50 ms apart, take 12 s.
+		f.pollWithUsage(770)
+	}
+	if len(f.shedReasons) == 0 || f.shedReasons[0] != quota.ReasonIneffectivePause || f.shedReasons[len(f.shedReasons)-1] != quota.ReasonLongPause {
+		t.Errorf("got %v, want ReasonIneffectivePause first and ReasonLongPause last", f.shedReasons)
+	}
+	f = newFixture()
+	f.pollWithUsage(800)
+	if len(f.shedReasons) != 1 || f.shedReasons[0] != quota.ReasonNearLimit {
+		t.Errorf("near the limit: got %v, want ReasonNearLimit", f.shedReasons)
+	}
+}
+
+// TestThrottle checks that each poll unblocks one call of Throttle while publishers are paused. Close to the memory
+// limit, only one call may continue every 250 ms.
+func TestThrottle(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFixture()
+		cancel := make(chan struct{})
+		throttleResults := make(chan bool, 5)
+		throttleAsync := func(size int) {
+			go func() { throttleResults <- f.Throttle(size, cancel) }()
+			synctest.Wait()
+		}
+		pollAndCountUnblocked := func(usedBytes uint64) int {
+			f.pollWithUsage(usedBytes)
+			synctest.Wait()
+			return len(throttleResults)
+		}
+		f.pollWithUsage(100)
+		throttleAsync(100)
+		if got := len(throttleResults); got != 1 {
+			t.Fatal("a call was throttled although memory use was low")
+		}
+		// Throttle assumes that a message needs three times its size in memory. This message of 200 bytes and the
+		// previous one of 100 bytes therefore exceed the pause threshold of 750 bytes.
+		throttleAsync(200)
+		if got := len(throttleResults); got != 1 {
+			t.Fatal("too many passed at once")
+		}
+		if got := pollAndCountUnblocked(100); got != 2 {
+			t.Errorf("got %d after a poll, want 2", got)
+		}
+		f.pollWithUsage(760)
+		for range 3 {
+			throttleAsync(1)
+		}
+		if got := pollAndCountUnblocked(760); got != 3 {
+			t.Errorf("in a pause: got %d after a poll, want 3", got)
+		}
+		if got := pollAndCountUnblocked(900); got != 3 {
+			t.Errorf("near the limit: got %d after a poll, want still 3", got)
+		}
+		for range 4 { // Four more polls advance the time by 0.2 s.
+			pollAndCountUnblocked(900)
+		}
+		if got := pollAndCountUnblocked(900); got != 4 {
+			t.Errorf("near the limit: got %d after a quarter of a second, want 4", got)
+		}
+		close(cancel)
+		synctest.Wait()
+		for range 4 {
+			if !<-throttleResults {
+				t.Error("a call that got a permit returned false")
+			}
+		}
+		if <-throttleResults {
+			t.Error("a canceled call returned true")
+		}
+	})
+}

@@ -1,0 +1,146 @@
+package session
+
+import (
+	"iter"
+	"maps"
+
+	"github.com/natstomp/natstomp/connector/config"
+	"github.com/natstomp/natstomp/connector/internal/clienterr"
+	"github.com/natstomp/natstomp/connector/internal/socket"
+)
+
+// openTransaction holds the buffered frames of one transaction, each as an Op.
+type openTransaction[Op any] struct {
+	Operations []Op     // in the order of the client's frames; call transactionBuffer.Reserve before each append
+	ReceiptIDs []string // the RECEIPTs that wait for COMMIT
+	SizeBytes  int      // the total size that has been reserved
+
+	countedBytes    int // the part of SizeBytes that still counts as memory of the connection
+	hasRefusedFrame bool
+}
+
+// transactionBuffer holds the open transactions of a connection by name, within limits.transactions,
+// limits.transaction_frames, limits.transaction_bytes and memory_limit. It is not safe for concurrent use. All its
+// errors are meant for the client.
+type transactionBuffer[Op any] struct {
+	limits *config.Limits
+	memory *socket.Memory
+	open   map[string]*openTransaction[Op]
+}
+
+// newTransactionBuffer returns an empty buffer that counts the size of its transactions in memory.
+func newTransactionBuffer[Op any](limits *config.Limits, memory *socket.Memory) transactionBuffer[Op] {
+	return transactionBuffer[Op]{limits: limits, memory: memory, open: make(map[string]*openTransaction[Op])}
+}
+
+// Begin opens a transaction. It fails if the name is in use or too many transactions are open.
+func (b *transactionBuffer[Op]) Begin(name string) error {
+	if _, isOpen := b.open[name]; isOpen {
+		return clienterr.Newf("transaction %s is already open", clienterr.Sanitize(name))
+	}
+	if limit := b.limits.Transactions; limit > 0 && len(b.open) >= limit {
+		return clienterr.Newf("too many open transactions, limits.transactions is %d", limit)
+	}
+	b.open[name] = &openTransaction[Op]{}
+	return nil
+}
+
+// CheckOpen returns an error unless the named transaction is open.
+func (b *transactionBuffer[Op]) CheckOpen(name string) error {
+	_, err := b.find(name)
+	return err
+}
+
+// MarkRefused records that a frame of the named transaction was refused, if that transaction is open.
+func (b *transactionBuffer[Op]) MarkRefused(name string) {
+	if t := b.open[name]; t != nil {
+		t.hasRefusedFrame = true
+	}
+}
+
+// StartCommit returns the named transaction and stops counting its size. The transaction stays open until Remove.
+// StartCommit fails if the transaction is not open or has a refused frame.
+func (b *transactionBuffer[Op]) StartCommit(name string) (*openTransaction[Op], error) {
+	t, err := b.find(name)
+	if err != nil {
+		return nil, err
+	}
+	if t.hasRefusedFrame {
+		return nil, clienterr.Newf("COMMIT failed and had no effect; a frame of transaction %s was refused", clienterr.Sanitize(name))
+	}
+	b.memory.AddTransactionBytes(-t.countedBytes)
+	t.countedBytes = 0
+	return t, nil
+}
+
+func (b *transactionBuffer[Op]) find(name string) (*openTransaction[Op], error) {
+	t, ok := b.open[name]
+	if !ok {
+		return nil, clienterr.Newf("transaction %s is not open on this connection", clienterr.Sanitize(name))
+	}
+	return t, nil
+}
+
+// Reserve counts one more frame of size bytes against the limits, and returns the transaction to which the caller
+// appends the frame. It fails if the transaction is not open or a limit is exceeded.
+func (b *transactionBuffer[Op]) Reserve(name string, size int) (*openTransaction[Op], error) {
+	t, err := b.find(name)
+	if err != nil {
+		return nil, err
+	}
+	if limit := b.limits.TransactionFrames; limit > 0 && len(t.Operations) >= limit {
+		return nil, clienterr.Newf("transaction %s has too many frames, limits.transaction_frames is %d", clienterr.Sanitize(name), limit)
+	}
+	return t, b.addBytes(t, size)
+}
+
+// DelayReceipt adds a receipt id to the named transaction. It fails if the transaction is not open or becomes too
+// large.
+func (b *transactionBuffer[Op]) DelayReceipt(name, receiptID string) error {
+	const stringOverheadBytes = 16
+	t, err := b.find(name)
+	if err != nil {
+		return err
+	}
+	if err := b.addBytes(t, stringOverheadBytes+len(receiptID)); err != nil {
+		return err
+	}
+	t.ReceiptIDs = append(t.ReceiptIDs, receiptID)
+	return nil
+}
+
+func (b *transactionBuffer[Op]) addBytes(t *openTransaction[Op], size int) error {
+	if limit := int(b.limits.TransactionBytes); limit > 0 && b.memory.TransactionBytes()+size > limit {
+		return clienterr.Newf("open transactions are too large, limits.transaction_bytes is %d", limit)
+	}
+	t.SizeBytes += size
+	t.countedBytes += size
+	if !b.memory.AddTransactionBytes(size) {
+		return clienterr.ErrMemoryLimit
+	}
+	return nil
+}
+
+// Remove closes and returns the named transaction, and stops counting its size. It fails if the transaction is not
+// open.
+func (b *transactionBuffer[Op]) Remove(name string) (*openTransaction[Op], error) {
+	t, err := b.find(name)
+	if err != nil {
+		return nil, err
+	}
+	delete(b.open, name)
+	b.memory.AddTransactionBytes(-t.countedBytes)
+	return t, nil
+}
+
+// Len returns the number of open transactions.
+func (b *transactionBuffer[Op]) Len() int { return len(b.open) }
+
+// All returns the open transactions, in no particular order.
+func (b *transactionBuffer[Op]) All() iter.Seq[*openTransaction[Op]] { return maps.Values(b.open) }
+
+// Clear discards all open transactions and stops counting their size.
+func (b *transactionBuffer[Op]) Clear() {
+	clear(b.open)
+	b.memory.AddTransactionBytes(-b.memory.TransactionBytes())
+}

@@ -1,0 +1,18 @@
+package session
+
+import (
+	"testing"
+
+	"github.com/natstomp/natstomp/connector/config"
+	"github.com/natstomp/natstomp/connector/internal/socket"
+)
+
+func TestRefusedReceiptIsNotKept(t *testing.T) {
+	b := newTransactionBuffer[int](&config.Limits{TransactionBytes: 10}, &socket.Memory{})
+	if err := b.Begin("t"); err != nil {
+		t.Fatal(err)
+	}
+	if err := b.DelayReceipt("t", "longer than the limit"); err == nil || len(b.open["t"].ReceiptIDs) > 0 {
+		t.Errorf("got the error %v and the receipts %q, want only an error", err, b.open["t"].ReceiptIDs)
+	}
+}

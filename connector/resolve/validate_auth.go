@@ -1,0 +1,103 @@
+package resolve
+
+import (
+	"fmt"
+	"net/url"
+	"slices"
+	"strings"
+
+	"github.com/natstomp/natstomp/connector/config"
+)
+
+// minHMACSecretBytes is the minimum key length for HS256 (RFC 7518, section 3.2).
+const minHMACSecretBytes = 32
+
+func (v *validator) checkAuth(a config.Auth) {
+	if v.checkOneOf("auth.mode", a.Mode, "none", "users", "jwt") {
+		v.checkAuthModeSettings(a)
+	}
+	jwt := a.JWT
+	if secret := jwt.HMACSecret.Reveal(); secret != "" && len(secret) < minHMACSecretBytes {
+		v.addError("auth.jwt.hmac_secret", "", fmt.Sprintf("is %d bytes long, but must be at least %d", len(secret), minHMACSecretBytes), "generate a secret with 'openssl rand -hex 32'")
+	}
+	checkList(v, "auth.jwt.public_key_files", jwt.PublicKeyFiles, stringAsKey, func(path, file string) {
+		v.checkRequired(path, file, "use the path of a PEM file")
+	})
+	v.checkJWKS(jwt.JWKS)
+	checkMin(v, "auth.jwt.leeway", jwt.Leeway, 0, "")
+	checkMin(v, "auth.jwt.max_token_lifetime", jwt.MaxTokenLifetime, 0, "0 means no limit")
+	if len(jwt.ClientIDClaims) == 0 {
+		v.addError("auth.jwt.client_id_claims", "", "must not be empty", "list the claims that can hold the user's name, such as sub")
+	}
+	checkList(v, "auth.jwt.client_id_claims", jwt.ClientIDClaims, stringAsKey, func(path, claim string) {
+		v.checkRequired(path, claim, "use the name of a claim")
+	})
+}
+
+// checkCookie checks auth.jwt.cookie. A browser sends the cookie with WebSocket handshakes from any web page, so
+// allowing every origin would let any page act as the user.
+func (v *validator) checkCookie(c ValidationInput) {
+	const path = "auth.jwt.cookie"
+	name := c.Auth.JWT.Cookie
+	switch {
+	case name == "":
+	case c.Auth.Mode != "jwt":
+		v.addQuotedError(path, name, "is not used with auth.mode "+c.Auth.Mode, "set auth.mode to jwt, or remove this setting")
+	case strings.ContainsFunc(name, func(r rune) bool { return r <= ' ' || r >= 0x7f || strings.ContainsRune(`()<>@,;:\"/[]?={}`, r) }):
+		v.addQuotedError(path, name, "is not a valid cookie name", "")
+	case slices.Contains(c.Listeners.WS.Origins, "*") || slices.Contains(c.Listeners.WSS.Origins, "*"):
+		v.addQuotedError(path, name, "cannot be used while a listener allows the origin *, because any website could act as the user", "list the origins of your own sites")
+	}
+}
+
+// checkAuthModeSettings checks that the settings of the selected auth mode are present. It also rejects the settings of
+// other modes. For example, a users file with auth.mode none would wrongly suggest that passwords are checked.
+func (v *validator) checkAuthModeSettings(a config.Auth) {
+	jwtKeys := []struct {
+		path  string
+		isSet bool
+	}{
+		{"auth.jwt.hmac_secret", a.JWT.HMACSecret != ""},
+		{"auth.jwt.public_key_files", len(a.JWT.PublicKeyFiles) > 0},
+		{"auth.jwt.jwks", a.JWT.JWKS != ""},
+	}
+	if a.Mode == "users" {
+		v.checkRequired("auth.users_file", a.UsersFile, "auth.mode is users; create the file with natstomp user add")
+	} else if a.UsersFile != "" {
+		v.addQuotedError("auth.users_file", a.UsersFile, "is not used with auth.mode "+a.Mode, "set auth.mode to users, or remove this setting")
+	}
+	hasJWTKey := false
+	for _, k := range jwtKeys {
+		hasJWTKey = hasJWTKey || k.isSet
+		if k.isSet && a.Mode != "jwt" {
+			v.addError(k.path, "", "is not used with auth.mode "+a.Mode, "set auth.mode to jwt, or remove this setting")
+		}
+	}
+	if a.Mode == "jwt" && !hasJWTKey {
+		v.addError("auth.jwt", "", "needs a key to verify tokens", "set hmac_secret, public_key_files or jwks")
+	}
+}
+
+// checkJWKS checks that source is a file path or an https URL.
+func (v *validator) checkJWKS(source string) {
+	scheme, _, isURL := strings.Cut(source, "://")
+	if !isURL {
+		return
+	}
+	u, err := url.Parse(source)
+	switch {
+	case !strings.EqualFold(scheme, "https"):
+		v.addError("auth.jwt.jwks", "", fmt.Sprintf("has the unsupported scheme %q", scheme), "use a file path or an https URL")
+	case err != nil || u.Host == "":
+		v.addError("auth.jwt.jwks", "", "is not a valid URL", "use a file path or an https URL")
+	}
+}
+
+func (v *validator) checkAuthz(a config.Authz) {
+	if a.KV && a.Policy != "" {
+		v.addQuotedError("authz.policy", a.Policy, "cannot be combined with authz.kv", "remove one of the settings; with authz.kv, upload the file with 'natstomp policy push'")
+	}
+	if a.Model != "" && a.Policy == "" && !a.KV {
+		v.addQuotedError("authz.model", a.Model, "has no effect without a policy", "set authz.policy or authz.kv")
+	}
+}

@@ -160,7 +160,6 @@ func (b *Bridge) Start(ctx context.Context) error {
 		return err
 	}
 	b.Streams.Start()
-	b.Durables.Start()
 	if err := b.Sessions.Start(); err != nil {
 		return err
 	}
@@ -189,7 +188,6 @@ func (b *Bridge) Stop(ctx context.Context) map[string]uint64 {
 	b.queues.stop()
 	b.Dispatch.Stop()
 	b.Sessions.Stop(ctx)
-	b.Durables.Stop()
 	var watermarks map[string]uint64
 	if !b.cfg.Broker.IsShared() {
 		watermarks = b.collectWatermarks(ctx)

@@ -2,10 +2,8 @@ package bridge_test
 
 import (
 	"fmt"
-	"log/slog"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/nats-io/nats.go/jetstream"
 
@@ -13,15 +11,15 @@ import (
 	"github.com/natstomp/natstomp/test/poll"
 )
 
-// startDurableManager returns a Manager with a short refresh interval, and the keys of two subscriptions to the subject
-// "a" of a new stream.
-func startDurableManager(t *testing.T, node *testNode) (_ *durable.Manager, first, second durable.Key) {
+// newDurableManager creates two subscriptions to the subject "a" of a new stream. It returns a Manager and the key of
+// the first subscription.
+func newDurableManager(t *testing.T, node *testNode) (*durable.Manager, durable.Key) {
 	t.Helper()
 	s, err := node.js.CreateStream(t.Context(), jetstream.StreamConfig{Name: "S", Subjects: []string{"a"}})
 	if err != nil {
 		t.Fatal(err)
 	}
-	first, second = durable.Key{Stream: "S", Consumer: "d_1"}, durable.Key{Stream: "S", Consumer: "d_2"}
+	first, second := durable.Key{Stream: "S", Consumer: "d_1"}, durable.Key{Stream: "S", Consumer: "d_2"}
 	for _, key := range []durable.Key{first, second} {
 		cfg := jetstream.ConsumerConfig{Durable: key.Consumer, FilterSubject: "a", Metadata: map[string]string{durable.NameKey: key.Consumer}}
 		if _, err := s.CreateConsumer(t.Context(), cfg); err != nil {
@@ -29,11 +27,10 @@ func startDurableManager(t *testing.T, node *testNode) (_ *durable.Manager, firs
 		}
 	}
 	m := durable.New(durable.Config{
-		Broker: node.broker, Router: node.router, Streams: node.Streams, Logger: slog.New(slog.DiscardHandler),
-		TopicStreams: []string{"S"}, StoreStream: "STORE", RefreshInterval: 10 * time.Millisecond,
+		Broker: node.broker, Router: node.router, Streams: node.Streams,
+		TopicStreams: []string{"S"}, StoreStream: "STORE",
 	})
-	m.Start()
-	return m, first, second
+	return m, first
 }
 
 func findDurable(t *testing.T, m *durable.Manager, key durable.Key) *durable.Subscription {
@@ -45,27 +42,33 @@ func findDurable(t *testing.T, m *durable.Manager, key durable.Key) *durable.Sub
 	return &s
 }
 
-// TestAttachmentIsRefreshed checks that the recorded time advances while a client stays attached, so that it is recent
-// after a crash. The record of a deleted subscription must be removed.
-func TestAttachmentIsRefreshed(t *testing.T) {
+// TestLastActive checks that the time starts at the creation, and follows deliveries and acks.
+func TestLastActive(t *testing.T) {
 	t.Parallel()
 	node := newTestNode(t, nil)
-	m, attached, deleted := startDurableManager(t, node)
-	m.Attach(attached)
-	m.Attach(deleted)()
-	waitForRecords := func(want uint64) {
-		poll.True(t, "the number of records is right", func() bool {
-			s, err := node.js.Stream(t.Context(), durable.RecordStream)
-			return err == nil && s.CachedInfo().State.Msgs == want
-		})
-	}
-	waitForRecords(2)
-	firstRecordedBy := time.Now()
-	poll.True(t, "the time advances", func() bool { return findDurable(t, m, attached).LastAttachedAt.After(firstRecordedBy) })
-	if err := node.js.DeleteConsumer(t.Context(), deleted.Stream, deleted.Consumer); err != nil {
+	m, key := newDurableManager(t, node)
+	if _, err := node.js.Publish(t.Context(), "a", nil); err != nil {
 		t.Fatal(err)
 	}
-	waitForRecords(1)
+	created := findDurable(t, m, key)
+	if !created.LastActiveAt.Equal(created.CreatedAt) {
+		t.Errorf("got %v, want the time of the creation, %v", created.LastActiveAt, created.CreatedAt)
+	}
+	c, err := node.js.Consumer(t.Context(), key.Stream, key.Consumer)
+	if err != nil {
+		t.Fatal(err)
+	}
+	msg, err := c.Next(jetstream.FetchMaxWait(poll.Timeout))
+	if err != nil {
+		t.Fatal(err)
+	}
+	delivered := findDurable(t, m, key).LastActiveAt
+	if err := msg.DoubleAck(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	if acked := findDurable(t, m, key).LastActiveAt; !delivered.After(created.CreatedAt) || !acked.After(delivered) {
+		t.Errorf("got %v, %v and %v, want ascending times", created.CreatedAt, delivered, acked)
+	}
 }
 
 // TestOldestMessageFollowsAcks checks that a listing does not reuse the time of a message that has been acked. It also
@@ -73,7 +76,7 @@ func TestAttachmentIsRefreshed(t *testing.T) {
 func TestOldestMessageFollowsAcks(t *testing.T) {
 	t.Parallel()
 	node := newTestNode(t, nil)
-	m, key, _ := startDurableManager(t, node)
+	m, key := newDurableManager(t, node)
 	for range 2 {
 		if _, err := node.js.Publish(t.Context(), "a", nil); err != nil {
 			t.Fatal(err)
@@ -126,7 +129,7 @@ func TestListReadsLimitedBytes(t *testing.T) {
 		}
 		return count == subscriptionCount
 	})
-	m, _, _ := startDurableManager(t, node)
+	m, _ := newDurableManager(t, node)
 	countKnownAges := func() (count int) {
 		listing, err := m.List(t.Context())
 		if err != nil {

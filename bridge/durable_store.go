@@ -38,7 +38,7 @@ func (b *Bridge) newBacklogTrimmer() *backlog.Trimmer {
 
 func (b *Bridge) newDurableManager() *durable.Manager {
 	return durable.New(durable.Config{
-		Broker: b.cfg.Broker, Router: b.cfg.Router, Streams: b.Streams, Dispatch: b.Dispatch, Logger: b.log,
+		Broker: b.cfg.Broker, Router: b.cfg.Router, Streams: b.Streams, Dispatch: b.Dispatch,
 		TopicStreams: []string{durableTopicsStreamName, topicsStreamName}, StoreStream: storeStreamName,
 		AfterDelete: func(streamName string) {
 			if streamName == durableTopicsStreamName {

@@ -124,7 +124,7 @@ groups:
         for: 15m
         labels: {severity: warning}
         annotations:
-          summary: "A durable subscription has a backlog and has had no client for {{ $value | humanizeDuration }}"
+          summary: "A durable subscription has a backlog and no client, and has been inactive for {{ $value | humanizeDuration }}"
           description: "It keeps collecting messages. Run 'natstomp subscriptions ls --state detached --sort last_attached' to find it."
 
       - alert: NatstompDeadLetters

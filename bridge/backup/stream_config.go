@@ -32,7 +32,7 @@ const (
 var permanentSubjects = map[string]string{"TOPICS": "_natstomp.topics", "DURABLE_TOPICS": "_natstomp.durable_topics"}
 
 // hasOwnName reports whether a stream with this name belongs in a backup, assuming that natstomp uses the stream.
-// Locks, leases, health probes and the times at which subscriptions were last attached are not included.
+// Locks, leases and health probes are not included.
 func hasOwnName(name string) bool {
 	return bridge.IsQueueOrStoreName(name) || permanentSubjects[name] != "" || name == sessionqueue.StreamName || name == redo.StreamName
 }

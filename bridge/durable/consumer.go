@@ -113,9 +113,9 @@ type Subscription struct {
 	// Expires is how long the subscription may have no subscriber before NATS deletes it. 0 means no limit.
 	Expires   time.Duration
 	CreatedAt time.Time
-	// LastAttachedAt is the latest time at which a client is known to have been attached. While a client is attached,
-	// or after that client's node has crashed, the value can lag by up to Config.RefreshInterval.
-	LastAttachedAt time.Time
+	// LastActiveAt is the time of the last delivery or ack, including those of a purge. JetStream forgets that time when
+	// it restarts. If there is none, LastActiveAt equals CreatedAt.
+	LastActiveAt time.Time
 	// Backlog counts the stored messages that the subscription has not acked. Selector and Topic.Filter are applied on
 	// delivery, so it includes the messages that they will skip.
 	Backlog uint64
@@ -132,12 +132,17 @@ func (m *Manager) newSubscription(info *jetstream.ConsumerInfo) (Subscription, b
 	metadata := info.Config.Metadata
 	s := Subscription{
 		Key: Key{info.Stream, info.Name}, Name: metadata[NameKey], Owner: share.Owner(metadata), ClientID: metadata[ClientIDKey],
-		Selector: metadata[SelectorKey], Expires: info.Config.InactiveThreshold, CreatedAt: info.Created, LastAttachedAt: info.Created,
+		Selector: metadata[SelectorKey], Expires: info.Config.InactiveThreshold, CreatedAt: info.Created, LastActiveAt: info.Created,
 		Backlog: info.NumPending + uint64(info.NumAckPending), filters: Filters(info.Config),
 		firstSeq: AckFloor(info.AckFloor.Stream, metadata) + 1,
 	}
 	if s.Name == "" || !strings.HasPrefix(info.Name, ConsumerPrefix) {
 		return s, false
+	}
+	for _, at := range []*time.Time{info.Delivered.Last, info.AckFloor.Last} {
+		if at != nil && at.After(s.LastActiveAt) {
+			s.LastActiveAt = *at
+		}
 	}
 	if info.NumAckPending == 0 {
 		s.firstSeq = info.Delivered.Stream + 1

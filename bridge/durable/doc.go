@@ -2,10 +2,8 @@
 // are durable subscriptions too. Package bridge creates the subscriptions and attaches clients to them.
 //
 // Each subscription is a JetStream consumer whose metadata holds its name and owner (consumer.go). JetStream reports
-// the size of the backlog, but neither its age nor when a client was last attached:
-//
-//   - The age comes from the first stored message after the consumer's ack floor (list.go).
-//   - Each node records its attached clients in a small stream (attachments.go).
+// the size of the backlog, but not its age. The age comes from the first stored message after the consumer's ack floor
+// (list.go).
 //
 // This package is not a supported API and may change in any release.
 package durable

@@ -81,8 +81,13 @@ func (m *Manager) List(ctx context.Context) (Listing, error) {
 			return Listing{}, fmt.Errorf("listing the consumers of stream %s: %w", name, err)
 		}
 	}
-	if err := m.addTimes(ctx, listing.Subscriptions); err != nil {
+	if err := m.updateOldestMessages(ctx, listing.Subscriptions); err != nil {
 		return Listing{}, err
+	}
+	for i := range listing.Subscriptions {
+		if s := &listing.Subscriptions[i]; s.Backlog > 0 {
+			s.OldestMessageAt = l.oldest[s.backlogStart()].storedAt
+		}
 	}
 	l.listing, l.startedAt = listing, startedAt
 	return listing, nil
@@ -122,23 +127,9 @@ func (m *Manager) listStream(ctx context.Context, name string, listing *Listing)
 	}
 }
 
-// addTimes sets OldestMessageAt and LastAttachedAt. The caller holds lister.semaphore.
-func (m *Manager) addTimes(ctx context.Context, subs []Subscription) error {
-	if err := m.updateOldestMessages(ctx, subs); err != nil || len(subs) == 0 {
-		return err
-	}
-	records, err := m.readRecords(ctx, allRecordsSubject)
-	for i := range subs {
-		s := &subs[i]
-		if s.applyRecord(records[s.Key]); s.Backlog > 0 {
-			s.OldestMessageAt = m.lister.oldest[s.backlogStart()].storedAt
-		}
-	}
-	return err
-}
-
 // updateOldestMessages updates the entries of lister.oldest for the backlogs in subs, until it has read
 // maxReadBytesPerScan. If it fails, the entries that it has fetched remain, so that the next call has less to do.
+// The caller holds lister.semaphore.
 func (m *Manager) updateOldestMessages(ctx context.Context, subs []Subscription) error {
 	previous, current, outdated := m.lister.oldest, map[backlogStart]oldestMessage{}, map[backlogStart]*Subscription{}
 	for i := range subs {

@@ -1,12 +1,12 @@
 package durable
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
-	"log/slog"
+	"maps"
 	"slices"
+	"sync"
 	"time"
 
 	"github.com/nats-io/nats.go/jetstream"
@@ -24,49 +24,69 @@ import (
 // ErrNotFound means that the subscription does not exist.
 var ErrNotFound = errors.New("subscription not found")
 
-// Config configures a Manager. All fields are required unless they name a default.
+// Config configures a Manager. All fields are required.
 type Config struct {
-	Broker *broker.Broker
-	Router *router.Router
-	// Streams runs the goroutines. The Manager's background work ends when Streams stops.
+	Broker   *broker.Broker
+	Router   *router.Router
 	Streams  *stream.Client
 	Dispatch *dispatch.Node
-	Logger   *slog.Logger
 	// TopicStreams names the streams in which natstomp stores /topic destinations, and StoreStream the stream behind
 	// /topic-store. They need not exist. Router names the streams that topics are bound to.
 	TopicStreams []string
 	StoreStream  string
 	// AfterDelete is called with the stream from which Delete has deleted a subscription. It must not block.
 	AfterDelete func(streamName string)
-	// RefreshInterval is how often the node records that its clients are still attached. The default is 1 minute.
-	RefreshInterval time.Duration
 }
 
 // Manager provides access to the durable subscriptions of all nodes. Its methods are safe for concurrent use.
 type Manager struct {
 	cfg         Config
 	streamNames []string // all streams that can have subscriptions
-	attachments attachments
 	lister      lister
+
+	mu           sync.Mutex
+	clientCounts map[Key]int // guarded by mu; the attached clients of this node
 }
 
 // New returns a Manager. It does not contact NATS.
 func New(cfg Config) *Manager {
-	cfg.RefreshInterval = cmp.Or(cfg.RefreshInterval, time.Minute)
 	names := slices.Concat(cfg.TopicStreams, []string{cfg.StoreStream}, cfg.Router.BoundTopicStreams())
 	slices.Sort(names)
 	return &Manager{
-		cfg: cfg, streamNames: slices.Compact(names),
-		attachments: attachments{counts: map[Key]int{}, unrecorded: map[Key]uint64{}, changed: make(chan struct{}, 1)},
-		lister:      lister{semaphore: make(chan struct{}, 1), oldest: map[backlogStart]oldestMessage{}},
+		cfg: cfg, streamNames: slices.Compact(names), clientCounts: map[Key]int{},
+		lister: lister{semaphore: make(chan struct{}, 1), oldest: map[backlogStart]oldestMessage{}},
 	}
+}
+
+// Attach notes that a client of this node is attached to a subscription, until the caller calls detach. Neither call
+// blocks, and further calls of detach do nothing.
+func (m *Manager) Attach(key Key) (detach func()) {
+	m.addClients(key, 1)
+	return sync.OnceFunc(func() { m.addClients(key, -1) })
+}
+
+func (m *Manager) addClients(key Key, delta int) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if m.clientCounts[key] += delta; m.clientCounts[key] == 0 {
+		delete(m.clientCounts, key)
+	}
+}
+
+// AttachedKeys returns the subscriptions that clients of this node are attached to.
+func (m *Manager) AttachedKeys() []Key {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return slices.Collect(maps.Keys(m.clientCounts))
 }
 
 // Find returns the first subscription whose key matches, or ErrNotFound.
 func (m *Manager) Find(ctx context.Context, matches func(Key) bool) (Subscription, error) {
 	for _, streamName := range m.streamNames {
-		names, err := m.consumerNames(ctx, streamName)
-		if err != nil {
+		names, err := m.cfg.Broker.ConsumerNames(ctx, streamName)
+		if isNotFound(err) {
+			continue
+		} else if err != nil {
 			return Subscription{}, err
 		}
 		for _, name := range names {
@@ -76,15 +96,6 @@ func (m *Manager) Find(ctx context.Context, matches func(Key) bool) (Subscriptio
 		}
 	}
 	return Subscription{}, ErrNotFound
-}
-
-// consumerNames returns the names of a stream's consumers. A stream that does not exist has none.
-func (m *Manager) consumerNames(ctx context.Context, streamName string) ([]string, error) {
-	names, err := m.cfg.Broker.ConsumerNames(ctx, streamName)
-	if isNotFound(err) {
-		return nil, nil
-	}
-	return names, err
 }
 
 func isNotFound(err error) bool {
@@ -101,11 +112,7 @@ func (m *Manager) fetch(ctx context.Context, key Key) (Subscription, error) {
 	if !ok {
 		return Subscription{}, ErrNotFound
 	}
-	if s.OldestMessageAt, _, err = m.fetchOldestMessageTime(ctx, &s); err != nil {
-		return Subscription{}, err
-	}
-	records, err := m.readRecords(ctx, key.recordSubject())
-	s.applyRecord(records[key])
+	s.OldestMessageAt, _, err = m.fetchOldestMessageTime(ctx, &s)
 	return s, err
 }
 

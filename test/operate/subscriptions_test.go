@@ -25,10 +25,9 @@ import (
 type subscriptionInfo struct {
 	ID, Kind, Name, Owner, Destination, Stream string
 
-	Messages       int
-	Attached       bool
-	OldestAt       *time.Time `json:"oldest_at"`
-	LastAttachedAt time.Time  `json:"last_attached_at"`
+	Messages int
+	Attached bool
+	OldestAt *time.Time `json:"oldest_at"`
 }
 
 // listSubscriptions returns the subscriptions that the admin API lists for a query string.
@@ -267,7 +266,7 @@ func TestPurgeAttachedSubscription(t *testing.T) {
 		consumer.ExpectMessage("0")
 		held := consumer.ExpectMessage("1")
 		id := n.waitForSubscription(c.name, 5, true).ID
-		n.expectOutput("subscriptions show "+id, "messages 5 (2 unacked)", "attached now, on ", "consumers 1", "2 client-individual")
+		n.expectOutput("subscriptions show "+id, "messages 5 (2 unacked)", "active now, on ", "consumers 1", "2 client-individual")
 		if status := n.fetchHTTPStatus(http.MethodDelete, "/api/v1/subscriptions/"+id); status != http.StatusConflict {
 			t.Errorf("deleting %s: got status %d", c.name, status)
 		}
@@ -305,37 +304,6 @@ func TestPurgeKeepsLaterMessages(t *testing.T) {
 	c.Subscribe("s", "/queue/"+name)
 	c.ExpectMessage("4")
 	c.ExpectMessage("5")
-}
-
-// TestLastAttachedSurvivesRestart attaches a client to an old subscription, and then stops or kills the node.
-func TestLastAttachedSurvivesRestart(t *testing.T) {
-	t.Parallel()
-	n := &node{testserver.Start(t), t}
-	n.abandon("s", "/topic/a", "durable", "true")
-	for _, isCrash := range []bool{true, false} {
-		earliest := time.Now()
-		rig.Connect(t, n.TCPAddr, "client-id", "app").Subscribe("s", "/topic/a", "durable", "true")
-		if isCrash {
-			_, js := natstest.Connect(t, n.NATSURL)
-			poll.True(t, "the attachment is recorded", func() bool {
-				s, err := js.Stream(t.Context(), "natstomp_attached")
-				return err == nil && s.CachedInfo().State.LastTime.After(earliest)
-			})
-			n.Kill()
-		} else {
-			earliest = time.Now()
-			if err := n.Stop(); err != nil {
-				t.Fatal(err)
-			}
-		}
-		latest := time.Now()
-		if err := n.Restart(); err != nil {
-			t.Fatal(err)
-		}
-		if got := n.waitForSubscription("s", 0, false).LastAttachedAt; got.Before(earliest) || got.After(latest) {
-			t.Errorf("crash: %v: last attached at %v, want %v to %v", isCrash, got, earliest, latest)
-		}
-	}
 }
 
 // TestReadOnlyCallerCannotChangeSubscriptions checks the read-only admin token and the handler for host applications.

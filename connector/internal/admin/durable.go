@@ -50,9 +50,9 @@ type DurableSubscription struct {
 	OldestMessageAt *time.Time `json:"oldest_at"` // null if the backlog is empty or has not been read yet.
 	IsAttached      bool       `json:"attached"`
 	Nodes           []string   `json:"nodes"` // The nodes on which clients are attached.
-	// LastAttachedAt is the current time if IsAttached is true.
-	LastAttachedAt time.Time `json:"last_attached_at"`
-	CreatedAt      time.Time `json:"created_at"`
+	// LastActiveAt is the time of the last delivery or ack, or the current time if IsAttached is true.
+	LastActiveAt time.Time `json:"last_attached_at"`
+	CreatedAt    time.Time `json:"created_at"`
 	// ExpiresSeconds is how long the subscription may have no client before it is deleted. 0 means no limit.
 	ExpiresSeconds float64 `json:"expires_seconds"`
 	// Warning is a short warning if the subscription needs attention, and otherwise empty.
@@ -102,7 +102,7 @@ var durableComparators = map[string]func(a, b *DurableSubscription) int{
 	"owner":         func(a, b *DurableSubscription) int { return cmp.Compare(a.Owner, b.Owner) },
 	"destination":   func(a, b *DurableSubscription) int { return cmp.Compare(a.Destination, b.Destination) },
 	"messages":      func(a, b *DurableSubscription) int { return cmp.Compare(b.MessageCount, a.MessageCount) },
-	"last_attached": func(a, b *DurableSubscription) int { return a.LastAttachedAt.Compare(b.LastAttachedAt) },
+	"last_attached": func(a, b *DurableSubscription) int { return a.LastActiveAt.Compare(b.LastActiveAt) },
 	"oldest": func(a, b *DurableSubscription) int {
 		switch {
 		case a.OldestMessageAt != nil && b.OldestMessageAt != nil:

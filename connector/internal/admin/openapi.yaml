@@ -845,7 +845,7 @@ components:
         oldest_at: {type: [string, "null"], format: date-time, description: "When the oldest message of the backlog was stored. One list request reads about 16 MiB of such messages, and leaves the others null or outdated until later requests."}
         attached: {type: boolean, description: True if a client is attached on any node}
         nodes: {type: array, description: The nodes on which clients are attached, items: {type: string}}
-        last_attached_at: {type: string, format: date-time, description: "When a client was last attached. The current time if attached is true. After a crash of the client's node, it is up to a minute too early."}
+        last_attached_at: {type: string, format: date-time, description: "When the subscription was last active, which is the time of its last delivery or acknowledgement. The current time if attached is true. It equals created_at if there has been neither since NATS started."}
         created_at: {type: string, format: date-time}
         expires_seconds: {type: number, description: How long the subscription may have no client before it is deleted. 0 means no limit.}
         remark: {type: string, description: "'no consumers' if the subscription has a backlog and no attached client, and otherwise empty"}

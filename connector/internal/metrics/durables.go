@@ -26,7 +26,7 @@ type Durable struct {
 	Messages uint64
 	// OldestStoredAt is the time at which the oldest message was stored, or zero if the backlog is empty.
 	OldestStoredAt time.Time
-	// DetachedSince is when a client was last attached, or zero if one is attached now.
+	// DetachedSince is when the subscription was last active, or zero if a client is attached now.
 	DetachedSince time.Time
 }
 
@@ -52,13 +52,13 @@ var (
 	durableCountDesc     = newDesc("durable_subscriptions", "Number of durable subscriptions and virtual-topic queues. All nodes report the same value.")
 	durablesMessagesDesc = newDesc("durable_subscriptions_messages", "Sum of the backlogs of all durable subscriptions, including unacknowledged messages.")
 	durablesOldestDesc   = newDesc("durable_subscriptions_oldest_message_age_seconds", "Age of the oldest message in the backlog of any durable subscription, or 0 if there is none.")
-	durablesDetachedDesc = newDesc("durable_subscriptions_detached_seconds", "Longest time that a durable subscription with a backlog has had no client, or 0 if there is none.")
+	durablesDetachedDesc = newDesc("durable_subscriptions_detached_seconds", "Longest time that a durable subscription with a backlog and no client has been inactive, or 0 if there is none.")
 	durableTotalDescs    = []*prometheus.Desc{durableCountDesc, durablesMessagesDesc, durablesOldestDesc, durablesDetachedDesc}
 
 	durableLabels       = []string{"id", "name", "owner", "destination"}
 	durableMessagesDesc = newDesc("durable_subscription_messages", "Number of messages in the subscription's backlog, including unacknowledged messages.", durableLabels...)
 	durableOldestDesc   = newDesc("durable_subscription_oldest_message_age_seconds", "Age of the oldest message in the subscription's backlog, or 0 if it is empty.", durableLabels...)
-	durableDetachedDesc = newDesc("durable_subscription_detached_seconds", "Time since a client was last attached to the subscription, or 0 if one is attached.", durableLabels...)
+	durableDetachedDesc = newDesc("durable_subscription_detached_seconds", "Time since the last delivery or acknowledgement of the subscription, or 0 if a client is attached.", durableLabels...)
 )
 
 // collect emits the totals. It emits no metrics if t is nil, which means that the totals are unknown.

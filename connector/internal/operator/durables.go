@@ -53,7 +53,7 @@ func newAdminDurable(s *durable.Subscription, nodesByID map[string][]string, now
 	d := admin.DurableSubscription{
 		ID: s.ID(), Kind: admin.KindDurable, Name: s.Name, Owner: s.Owner, ClientID: s.ClientID, Destination: s.Destination(),
 		Selector: admin.ShortenSelector(s.Selector), Stream: s.Stream, Consumer: s.Consumer, MessageCount: s.Backlog,
-		LastAttachedAt: s.LastAttachedAt, CreatedAt: s.CreatedAt, ExpiresSeconds: s.Expires.Seconds(),
+		LastActiveAt: s.LastActiveAt, CreatedAt: s.CreatedAt, ExpiresSeconds: s.Expires.Seconds(),
 	}
 	d.Nodes = append([]string{}, nodesByID[d.ID]...)
 	if s.IsVirtualQueue {
@@ -63,7 +63,7 @@ func newAdminDurable(s *durable.Subscription, nodesByID map[string][]string, now
 		d.OldestMessageAt = &s.OldestMessageAt
 	}
 	if d.IsAttached = len(d.Nodes) > 0; d.IsAttached {
-		d.LastAttachedAt = now.UTC()
+		d.LastActiveAt = now.UTC()
 	} else if s.Backlog > 0 {
 		d.Warning = "no consumers"
 	}
@@ -213,7 +213,7 @@ func (o *Operator) durableMetrics(ctx context.Context) ([]metrics.Durable, error
 			series[i].OldestStoredAt = *s.OldestMessageAt
 		}
 		if !s.IsAttached {
-			series[i].DetachedSince = s.LastAttachedAt
+			series[i].DetachedSince = s.LastActiveAt
 		}
 	}
 	return series, err

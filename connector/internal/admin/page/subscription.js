@@ -8,7 +8,7 @@ import { breakable, h, slot, updateChildren } from "./dom.js";
 import { formatAge, formatCount, formatDuration, formatTime, pluralize } from "./format.js";
 import { MessageBrowser } from "./message_browser.js";
 import { startPolling } from "./poll.js";
-import { lastAttached, ownerName, subscriptionBadge } from "./subscriptions.js";
+import { lastActive, ownerName, subscriptionBadge } from "./subscriptions.js";
 
 const subscriptionPath = (id) => `subscriptions/${encodeName(id)}`;
 
@@ -43,7 +43,7 @@ const renderSummary = (s) => [
     { label: "Backlog", value: formatCount(s.messages), tone: s.remark && "warning", detail: s.selector ? "before the selector is applied" : "messages" },
     { label: "Unacked", value: formatCount(s.unacked), detail: pluralize(s.readers.length, "consumer") },
     { label: "Oldest message", value: s.oldest_at ? formatAge(s.oldest_at) : "–", detail: s.oldest_at && "in the backlog" },
-    { label: "Last attached", value: lastAttached(s), detail: s.attached ? `on ${s.nodes.join(", ")}` : formatTime(s.last_attached_at, "date") },
+    { label: "Last active", value: lastActive(s), detail: s.attached ? `on ${s.nodes.join(", ")}` : formatTime(s.last_attached_at, "date") },
   ]),
 ];
 

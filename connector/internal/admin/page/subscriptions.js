@@ -18,8 +18,8 @@ export const subscriptionBadge = (s) => s.attached ? badge("ok", "Attached") : b
 // ownerName returns the user who created a subscription.
 export const ownerName = (s) => s.owner === "" || s.owner === "*" ? "(anonymous)" : s.owner;
 
-// lastAttached says how long ago a client was attached.
-export const lastAttached = (s) => s.attached ? "now" : `${formatAge(s.last_attached_at)} ago`;
+// lastActive says how long ago the last delivery or ack was. A subscription with an attached client is active now.
+export const lastActive = (s) => s.attached ? "now" : `${formatAge(s.last_attached_at)} ago`;
 
 const columns = [
   { title: "Name", key: "name", ascending: true, isName: true, cell: (s) => s.name },
@@ -29,7 +29,7 @@ const columns = [
   { title: "Owner", key: "owner", ascending: true, width: "7.5rem", wideScreenOnly: true, isName: true, cell: ownerName },
   { title: "Backlog", key: "messages", width: "5rem", number: true, tone: (s) => s.remark && "warning", cell: (s) => formatCount(s.messages) },
   { title: "Oldest", key: "oldest", width: "5.5rem", number: true, wideScreenOnly: true, tooltip: "Age of the oldest message", cell: (s) => s.oldest_at ? formatAge(s.oldest_at) : "" },
-  { title: "Last attached", key: "last_attached", width: "7.25rem", number: true, wideScreenOnly: true, cell: lastAttached },
+  { title: "Last active", key: "last_attached", width: "7.25rem", number: true, wideScreenOnly: true, cell: lastActive },
 ];
 
 // subscriptionListView lists the subscriptions. Its URL query has search, sort, reverse and state.

@@ -57,7 +57,7 @@ type subscriptionInfo struct {
 	OldestMessageAt *time.Time `json:"oldest_at"`
 	IsAttached      bool       `json:"attached"`
 	Nodes           []string   `json:"nodes"`
-	LastAttachedAt  time.Time  `json:"last_attached_at"`
+	LastActiveAt    time.Time  `json:"last_attached_at"`
 	CreatedAt       time.Time  `json:"created_at"`
 	ExpiresSeconds  float64    `json:"expires_seconds"`
 	Warning         string     `json:"remark"`
@@ -88,12 +88,12 @@ func (s *subscriptionInfo) describe() string {
 	return text + ")"
 }
 
-// describeAttachment says when a client was last attached, or on which nodes clients are attached now.
-func (s *subscriptionInfo) describeAttachment(now time.Time) string {
+// describeActivity says when the subscription was last active, or on which nodes clients are attached now.
+func (s *subscriptionInfo) describeActivity(now time.Time) string {
 	if s.IsAttached {
 		return "now, on " + strings.Join(s.Nodes, ", ")
 	}
-	return formatAge(s.LastAttachedAt, now) + " ago"
+	return formatAge(s.LastActiveAt, now) + " ago"
 }
 
 // formatCell returns a client's text in a form that is safe to print and at most maxCellLength characters long.
@@ -119,7 +119,7 @@ without an attached client. The table has these columns:
   DESTINATION  the destination that clients subscribe to
   MESSAGES     the backlog, including unacknowledged messages
   OLDEST       age of the oldest message
-  ATTACHED     when a client was last attached, or where it is attached now
+  ACTIVE       the last delivery or ack, or where a client is attached now
 
 A selector is applied when messages are delivered, so the backlog also includes
 the messages that the selector will skip.`,
@@ -155,14 +155,14 @@ the messages that the selector will skip.`,
 func printSubscriptionTable(w io.Writer, subscriptions []subscriptionInfo, now time.Time) error {
 	table := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
 	// Write errors are ignored here; the final table.Flush reports them.
-	_, _ = fmt.Fprintln(table, "ID\tNAME\tOWNER\tDESTINATION\tMESSAGES\tOLDEST\tATTACHED")
+	_, _ = fmt.Fprintln(table, "ID\tNAME\tOWNER\tDESTINATION\tMESSAGES\tOLDEST\tACTIVE")
 	for i := range subscriptions {
 		s, oldestMessageAge := &subscriptions[i], "-"
 		if s.OldestMessageAt != nil {
 			oldestMessageAge = formatAge(*s.OldestMessageAt, now)
 		}
 		_, _ = fmt.Fprintf(table, "%s\t%s\t%s\t%s\t%d\t%s\t%s\n",
-			s.ID, formatCell(s.Name), formatCell(s.Owner), formatCell(s.Destination), s.MessageCount, oldestMessageAge, s.describeAttachment(now))
+			s.ID, formatCell(s.Name), formatCell(s.Owner), formatCell(s.Destination), s.MessageCount, oldestMessageAge, s.describeActivity(now))
 	}
 	return table.Flush()
 }
@@ -226,7 +226,7 @@ func (s *subscriptionInfo) printDetails(w io.Writer, now time.Time) error {
 	if s.OldestMessageAt != nil {
 		printRow("oldest", formatAge(*s.OldestMessageAt, now)+" ago")
 	}
-	printRow("attached", s.describeAttachment(now))
+	printRow("active", s.describeActivity(now))
 	printRow("created", formatAge(s.CreatedAt, now)+" ago")
 	if s.ExpiresSeconds > 0 {
 		printRow("expires", fmt.Sprintf("after %v without a client", time.Duration(s.ExpiresSeconds*float64(time.Second))))

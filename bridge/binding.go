@@ -9,7 +9,6 @@ import (
 
 	"github.com/nats-io/nats.go/jetstream"
 
-	"github.com/natstomp/natstomp/bridge/internal/lazy"
 	"github.com/natstomp/natstomp/bridge/stream"
 	"github.com/natstomp/natstomp/router"
 )
@@ -31,8 +30,8 @@ var (
 // bindingResolver resolves the destinations that the configuration binds to existing JetStream streams and consumers.
 type bindingResolver struct {
 	b                     *Bridge
-	streamsByName         lazy.Cache[*stream.Stream]
-	subjectsByDestination lazy.Cache[string] // caches, by destination, the subject that findSingleSubject chose for SENDs
+	streamsByName         stream.Cache[*stream.Stream]
+	subjectsByDestination stream.Cache[string] // caches, by destination, the subject that findSingleSubject chose for SENDs
 }
 
 // resolveStream returns the stream that a binding refers to, and caches it. If the binding names only a subject, the

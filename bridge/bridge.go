@@ -10,16 +10,15 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/natstomp/natstomp/bridge/broker"
-	"github.com/natstomp/natstomp/bridge/clusterlock"
+	"github.com/natstomp/natstomp/bridge/cluster"
 	"github.com/natstomp/natstomp/bridge/dispatch"
 	"github.com/natstomp/natstomp/bridge/durable"
-	"github.com/natstomp/natstomp/bridge/fairqueue"
-	"github.com/natstomp/natstomp/bridge/livetopic"
 	"github.com/natstomp/natstomp/bridge/message"
-	"github.com/natstomp/natstomp/bridge/pacer"
 	"github.com/natstomp/natstomp/bridge/rpc"
 	"github.com/natstomp/natstomp/bridge/sessionqueue"
+	"github.com/natstomp/natstomp/bridge/share"
 	"github.com/natstomp/natstomp/bridge/stream"
+	"github.com/natstomp/natstomp/bridge/topic"
 	"github.com/natstomp/natstomp/bridge/warning"
 	"github.com/natstomp/natstomp/router"
 )
@@ -51,7 +50,7 @@ type Config struct {
 	// package share). Both 0 (the default) and 1 disable this limit.
 	UserShare float64
 	// Scheduler limits the time that each user's queue selectors take. By default there is no limit.
-	Scheduler *fairqueue.Scheduler
+	Scheduler *share.Scheduler
 	// MessageDefaults are the headers that queue selectors see if a message lacks them. By default there are none.
 	MessageDefaults *message.DefaultHeaders
 	// Queues configures /queue.
@@ -92,14 +91,14 @@ type Bridge struct {
 	log *slog.Logger
 
 	// The following fields hold the state of each kind of destination, such as topics and queues.
-	liveTopics  *livetopic.Hub
+	liveTopics  *topic.Hub
 	queues      *queueManager
 	storeStream *topicStream // the stream behind /topic-store
 	bindings    *bindingResolver
 
 	storedTopics       *storedTopics
-	locker             *clusterlock.Locker
-	pacer              *pacer.Pacer // slows down the publishers of topic messages
+	locker             *cluster.Locker
+	pacer              *topic.Pacer // slows down the publishers of topic messages
 	durableCreations   durableCreations
 	hasRecoveredQueues bool // set by Start and read by Stop
 
@@ -138,12 +137,12 @@ func New(cfg Config) *Bridge {
 		Broker: cfg.Broker, Router: cfg.Router, Logger: cfg.Logger, AuditLogger: cfg.AuditLogger, PublishTimeout: cfg.PublishTimeout,
 		AfterOutage: func() { b.storedTopics.refreshSubjectIndex() }, OnDataLoss: b.Warnings.RaiseLostStream,
 	})
-	b.pacer = pacer.New(cfg.Broker.DataConn, cfg.Broker.WildcardConn)
-	b.Dispatch, b.locker = b.newDispatchNode(), clusterlock.New(cfg.Broker, b.Streams, cfg.Logger)
+	b.pacer = topic.NewPacer(cfg.Broker.DataConn, cfg.Broker.WildcardConn)
+	b.Dispatch, b.locker = b.newDispatchNode(), cluster.NewLocker(cfg.Broker, b.Streams, cfg.Logger)
 	b.Streams.Dispatch, b.queues = b.Dispatch, newQueueManager(b)
 	b.Sessions, b.Durables = b.newSessionQueueNode(), b.newDurableManager()
 	b.RPC = rpc.New(rpc.Config{Broker: cfg.Broker, Router: cfg.Router, Logger: cfg.Logger, MaxReplyTimeout: cfg.RequestTimeout})
-	b.liveTopics = livetopic.New(livetopic.Config{Broker: cfg.Broker, Router: cfg.Router, Streams: b.Streams, RPC: b.RPC, Logger: cfg.Logger})
+	b.liveTopics = topic.NewHub(topic.Config{Broker: cfg.Broker, Router: cfg.Router, Streams: b.Streams, RPC: b.RPC, Logger: cfg.Logger})
 	b.storeStream = &topicStream{b: b, name: storeStreamName, description: "natstomp /topic-store", permanentSubject: cfg.Store.SubjectFilter}
 	b.storedTopics = newStoredTopics(b)
 	b.bindings = &bindingResolver{b: b}

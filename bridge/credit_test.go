@@ -10,7 +10,6 @@ import (
 
 	"github.com/natstomp/natstomp/bridge"
 	"github.com/natstomp/natstomp/bridge/message"
-	"github.com/natstomp/natstomp/bridge/replay"
 	"github.com/natstomp/natstomp/bridge/stream"
 	"github.com/natstomp/natstomp/connector/frame"
 	"github.com/natstomp/natstomp/router"
@@ -91,7 +90,7 @@ func TestReplayContinuesAfterOversizedMessage(t *testing.T) {
 		return 2 * size
 	}}
 	start := time.Now()
-	reader.start(node.replay("/topic-store/ration", replay.StartPosition{Kind: replay.StartFirst}, reader))
+	reader.start(node.replay("/topic-store/ration", stream.StartPosition{Kind: stream.StartFirst}, reader))
 	reader.expectBodies(t, bodies...)
 	if elapsed := time.Since(start); tier.IsLong() && elapsed > 10*time.Second {
 		t.Errorf("%d messages took %v", len(bodies), elapsed)

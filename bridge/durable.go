@@ -10,11 +10,8 @@ import (
 
 	"github.com/nats-io/nats.go/jetstream"
 
-	"github.com/natstomp/natstomp/bridge/browse"
 	"github.com/natstomp/natstomp/bridge/durable"
-	"github.com/natstomp/natstomp/bridge/fairqueue"
 	"github.com/natstomp/natstomp/bridge/message"
-	"github.com/natstomp/natstomp/bridge/replay"
 	"github.com/natstomp/natstomp/bridge/share"
 	"github.com/natstomp/natstomp/bridge/stream"
 	"github.com/natstomp/natstomp/router"
@@ -56,7 +53,7 @@ func (e *IdleDurableError) Unwrap() error { return e.err }
 //
 // If startPosition is nil, an existing subscription may have any start position, and a new subscription gets the
 // default position. See SubscribeQueue for the other parameters.
-func (b *Bridge) SubscribeDurable(route router.Route, parentSubject string, id DurableID, startPosition *replay.StartPosition, deliveryOpts message.DeliveryOptions, maxUnacked int, ackTimeoutPolicy stream.AckTimeoutPolicy, r stream.Receiver) (*stream.Subscription, error) {
+func (b *Bridge) SubscribeDurable(route router.Route, parentSubject string, id DurableID, startPosition *stream.StartPosition, deliveryOpts message.DeliveryOptions, maxUnacked int, ackTimeoutPolicy stream.AckTimeoutPolicy, r stream.Receiver) (*stream.Subscription, error) {
 	options := stream.SubscribeOptions{DeliveryOptions: deliveryOpts.ForRoute(route), MaxOutstanding: maxUnacked, AckTimeout: ackTimeoutPolicy}
 	selector := deliveryOpts.Selector.String()
 	if id.IsVirtualTopicQueue { // As on any queue, the selector belongs to this subscriber only.
@@ -79,7 +76,7 @@ func (b *Bridge) SubscribeDurable(route router.Route, parentSubject string, id D
 
 // ensureDurable returns the consumer of a durable subscription. It creates the consumer if necessary, and otherwise
 // checks that the existing consumer matches the request.
-func (b *Bridge) ensureDurable(route router.Route, parentSubject string, id DurableID, startPosition *replay.StartPosition, selector string, account *fairqueue.Account) (*stream.Consumer, error) {
+func (b *Bridge) ensureDurable(route router.Route, parentSubject string, id DurableID, startPosition *stream.StartPosition, selector string, account *share.Account) (*stream.Consumer, error) {
 	st, err := b.storedTopics.streamForDurable(route, id, startPosition)
 	if err == nil && st.IsOperatorManaged {
 		err = b.Streams.Retry(st.CheckRetention)
@@ -91,7 +88,7 @@ func (b *Bridge) ensureDurable(route router.Route, parentSubject string, id Dura
 	if parentSubject != "" {
 		filters = append(filters, parentSubject)
 	}
-	if err := browse.ResolveStart(startPosition, b.Streams, b.cfg.Broker, st.Name, filters, account); err != nil {
+	if err := stream.ResolveStart(startPosition, b.Streams, b.cfg.Broker, st.Name, filters, account); err != nil {
 		return nil, err
 	}
 	var c jetstream.Consumer
@@ -144,7 +141,7 @@ func (b *Bridge) ensureDurable(route router.Route, parentSubject string, id Dura
 }
 
 // checkDurableResumable returns an error unless an existing consumer matches the arguments of SubscribeDurable.
-func (b *Bridge) checkDurableResumable(st *stream.Stream, info *jetstream.ConsumerInfo, route router.Route, id DurableID, startPosition *replay.StartPosition, selector string) error {
+func (b *Bridge) checkDurableResumable(st *stream.Stream, info *jetstream.ConsumerInfo, route router.Route, id DurableID, startPosition *stream.StartPosition, selector string) error {
 	cfg := info.Config
 	err := id.checkConsumerMatches(cfg, route, startPosition)
 	switch {
@@ -169,9 +166,9 @@ func (b *Bridge) checkDurableResumable(st *stream.Stream, info *jetstream.Consum
 
 // createDurable creates the consumer of a durable subscription. If another node created the consumer first,
 // createDurable returns that consumer.
-func (b *Bridge) createDurable(ctx context.Context, streamName string, route router.Route, filters []string, id DurableID, startPosition *replay.StartPosition, selector string) (jetstream.Consumer, error) {
+func (b *Bridge) createDurable(ctx context.Context, streamName string, route router.Route, filters []string, id DurableID, startPosition *stream.StartPosition, selector string) (jetstream.Consumer, error) {
 	if startPosition == nil {
-		startPosition = &replay.StartPosition{}
+		startPosition = &stream.StartPosition{}
 	}
 	cfg := b.baseConsumerConfig(id.consumerName(route))
 	cfg.Description, cfg.InactiveThreshold = "natstomp durable subscription", id.Expires
@@ -194,7 +191,7 @@ func (b *Bridge) createDurable(ctx context.Context, streamName string, route rou
 	if err := startPosition.Apply(ctx, &cfg, b.cfg.Broker, info, filters); err != nil {
 		return nil, err
 	}
-	if startPosition.Kind != replay.StartNew || b.cfg.Broker.IsShared() {
+	if startPosition.Kind != stream.StartNew || b.cfg.Broker.IsShared() {
 		durable.RecordLastSequence(cfg.Metadata, startPosition.Kind, info.State.LastSeq)
 	}
 	creation := &durableCreation{stream: streamName, consumer: cfg.Durable, owner: id.Owner}
@@ -212,7 +209,7 @@ func (b *Bridge) createDurable(ctx context.Context, streamName string, route rou
 
 // checkConsumerMatches compares an existing consumer with the client's request. It returns an error if the owner, name,
 // destination or start position differs.
-func (id DurableID) checkConsumerMatches(existingConfig jetstream.ConsumerConfig, route router.Route, startPosition *replay.StartPosition) error {
+func (id DurableID) checkConsumerMatches(existingConfig jetstream.ConsumerConfig, route router.Route, startPosition *stream.StartPosition) error {
 	switch {
 	case existingConfig.Metadata[share.IdentityMetadataKey] != id.Identity || existingConfig.Metadata[durable.NameKey] != id.Name:
 		return fmt.Errorf("consumer %s belongs to a different durable subscription", existingConfig.Durable)

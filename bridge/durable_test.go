@@ -13,19 +13,18 @@ import (
 
 	"github.com/natstomp/natstomp/bridge"
 	"github.com/natstomp/natstomp/bridge/message"
-	"github.com/natstomp/natstomp/bridge/replay"
 	"github.com/natstomp/natstomp/bridge/stream"
 	"github.com/natstomp/natstomp/connector/frame"
 	"github.com/natstomp/natstomp/router"
 	"github.com/natstomp/natstomp/test/tier"
 )
 
-func (node *testNode) trySubscribeDurable(destination string, id bridge.DurableID, startPosition *replay.StartPosition, c *fakeConsumer) (*stream.Subscription, error) {
+func (node *testNode) trySubscribeDurable(destination string, id bridge.DurableID, startPosition *stream.StartPosition, c *fakeConsumer) (*stream.Subscription, error) {
 	deliveryOpts := message.DeliveryOptions{Version: frame.V12, Destination: destination}
 	return node.SubscribeDurable(node.route(destination, router.Subscribe), "", id, startPosition, deliveryOpts, c.prefetch, defaultAckTimeoutPolicy, c)
 }
 
-func (node *testNode) subscribeDurable(destination string, id bridge.DurableID, startPosition *replay.StartPosition, c *fakeConsumer) *stream.Subscription {
+func (node *testNode) subscribeDurable(destination string, id bridge.DurableID, startPosition *stream.StartPosition, c *fakeConsumer) *stream.Subscription {
 	node.t.Helper()
 	sub, err := node.trySubscribeDurable(destination, id, startPosition, c)
 	if err != nil {
@@ -58,7 +57,7 @@ func TestDurableResumesOnAnotherNode(t *testing.T) {
 	srv := startNATS(t)
 	nodeA, nodeB := newNodeOnServer(t, srv, nil), newNodeOnServer(t, srv, nil)
 	id := bridge.DurableID{Identity: "me", Name: "n"}
-	startAtFirstMessage := &replay.StartPosition{Kind: replay.StartFirst}
+	startAtFirstMessage := &stream.StartPosition{Kind: stream.StartFirst}
 	nodeA.mustSend("/topic-store/a", numberedBodies(0, 20)...)
 
 	consumer := newFakeConsumer(10)
@@ -170,16 +169,16 @@ func TestDurableChangesAreRefused(t *testing.T) {
 	node := newTestNode(t, nil)
 	id := bridge.DurableID{Identity: "me", Name: "n"}
 	consumer := newFakeConsumer(1)
-	node.subscribeDurable("/topic-store/a", id, &replay.StartPosition{Kind: replay.StartAge, Age: time.Hour}, consumer).Stop(consumer.takeUnacked)
+	node.subscribeDurable("/topic-store/a", id, &stream.StartPosition{Kind: stream.StartAge, Age: time.Hour}, consumer).Stop(consumer.takeUnacked)
 	for _, tt := range []struct {
 		destination string
-		start       *replay.StartPosition
+		start       *stream.StartPosition
 		want        error
 	}{
 		{"/topic-store/a", nil, nil},
-		{"/topic-store/a", &replay.StartPosition{Kind: replay.StartAge, Age: 60 * time.Minute}, nil},
-		{"/topic-store/a", &replay.StartPosition{Kind: replay.StartAge, Age: time.Minute}, bridge.ErrDurableStartMismatch},
-		{"/topic-store/a", &replay.StartPosition{}, bridge.ErrDurableStartMismatch},
+		{"/topic-store/a", &stream.StartPosition{Kind: stream.StartAge, Age: 60 * time.Minute}, nil},
+		{"/topic-store/a", &stream.StartPosition{Kind: stream.StartAge, Age: time.Minute}, bridge.ErrDurableStartMismatch},
+		{"/topic-store/a", &stream.StartPosition{}, bridge.ErrDurableStartMismatch},
 		{"/topic-store/b", nil, bridge.ErrDurableDestinationMismatch},
 		{"/topic-store/>", nil, bridge.ErrDurableDestinationMismatch},
 	} {

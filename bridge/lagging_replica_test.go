@@ -9,7 +9,6 @@ import (
 	"github.com/nats-io/nats.go"
 
 	"github.com/natstomp/natstomp/bridge"
-	"github.com/natstomp/natstomp/bridge/replay"
 	"github.com/natstomp/natstomp/bridge/stream"
 	"github.com/natstomp/natstomp/test/poll"
 	"github.com/natstomp/natstomp/test/tier"
@@ -59,20 +58,20 @@ func TestStartOnLaggingReplica(t *testing.T) {
 	t.Parallel()
 	for name, tt := range map[string]struct {
 		destination string
-		kind        replay.StartKind
+		kind        stream.StartKind
 		want        string
 	}{
-		"new":                    {laggingTopic, replay.StartNew, "later"},
-		"last":                   {laggingTopic, replay.StartLast, "3"},
-		"last with a wildcard":   {"/topic-store/lag/*", replay.StartLast, "other"},
-		"last of an empty topic": {"/topic-store/lag/empty", replay.StartLast, "first"},
+		"new":                    {laggingTopic, stream.StartNew, "later"},
+		"last":                   {laggingTopic, stream.StartLast, "3"},
+		"last with a wildcard":   {"/topic-store/lag/*", stream.StartLast, "other"},
+		"last of an empty topic": {"/topic-store/lag/empty", stream.StartLast, "first"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			node, catchUp := newNodeOnLaggingReplica(t)
 			reader, consumer := newFakeReader(10), newFakeConsumer(10)
-			node.replay(tt.destination, replay.StartPosition{Kind: tt.kind}, reader)
-			sub := node.subscribeDurable(tt.destination, bridge.DurableID{Name: "d"}, &replay.StartPosition{Kind: tt.kind}, consumer)
+			node.replay(tt.destination, stream.StartPosition{Kind: tt.kind}, reader)
+			sub := node.subscribeDurable(tt.destination, bridge.DurableID{Name: "d"}, &stream.StartPosition{Kind: tt.kind}, consumer)
 			defer sub.Stop(consumer.takeUnacked)
 			defer consumer.close()
 			catchUp()
@@ -91,15 +90,15 @@ func TestReplayEndOnLaggingReplica(t *testing.T) {
 	t.Parallel()
 	for name, tt := range map[string]struct {
 		destination           string
-		start                 replay.StartPosition
+		start                 stream.StartPosition
 		wantBefore, wantAfter []string // before and after the replica catches up
 	}{
-		"some are missing": {laggingTopic, replay.StartPosition{Kind: replay.StartFirst}, []string{"0", "1"}, []string{"2", "3"}},
-		"all are missing":  {otherLaggingTopic, replay.StartPosition{Kind: replay.StartFirst}, nil, []string{"other"}},
-		"last":             {laggingTopic, replay.StartPosition{Kind: replay.StartLast}, nil, []string{"3"}},
-		"newest":           {laggingTopic, replay.StartPosition{Kind: replay.StartNewest, Count: 2}, nil, []string{"2", "3"}},
-		"last per channel": {otherLaggingTopic, replay.StartPosition{Kind: replay.StartLastPerChannel}, nil, []string{"other"}},
-		"future time":      {laggingTopic, replay.StartPosition{Kind: replay.StartTime, Time: time.Now().Add(time.Hour)}, nil, nil},
+		"some are missing": {laggingTopic, stream.StartPosition{Kind: stream.StartFirst}, []string{"0", "1"}, []string{"2", "3"}},
+		"all are missing":  {otherLaggingTopic, stream.StartPosition{Kind: stream.StartFirst}, nil, []string{"other"}},
+		"last":             {laggingTopic, stream.StartPosition{Kind: stream.StartLast}, nil, []string{"3"}},
+		"newest":           {laggingTopic, stream.StartPosition{Kind: stream.StartNewest, Count: 2}, nil, []string{"2", "3"}},
+		"last per channel": {otherLaggingTopic, stream.StartPosition{Kind: stream.StartLastPerChannel}, nil, []string{"other"}},
+		"future time":      {laggingTopic, stream.StartPosition{Kind: stream.StartTime, Time: time.Now().Add(time.Hour)}, nil, nil},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -124,7 +123,7 @@ func TestReplayLeavesStalledReplica(t *testing.T) {
 		t.Fatal(err)
 	}
 	reader, end := newFakeReader(10), stream.StopCondition{AfterExistingMessages: true, Destination: "shown"}
-	sub := node.replayUntil(laggingTopic, replay.StartPosition{Kind: replay.StartFirst}, end, reader)
+	sub := node.replayUntil(laggingTopic, stream.StartPosition{Kind: stream.StartFirst}, end, reader)
 	if _, err := deletions.NextMsg(poll.Timeout); err != nil {
 		t.Fatal(err)
 	}

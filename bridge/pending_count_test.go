@@ -11,8 +11,8 @@ import (
 
 	"github.com/natstomp/natstomp/bridge"
 	"github.com/natstomp/natstomp/bridge/backlog"
-	"github.com/natstomp/natstomp/bridge/redo"
 	"github.com/natstomp/natstomp/bridge/stream"
+	"github.com/natstomp/natstomp/bridge/transaction"
 	"github.com/natstomp/natstomp/router"
 	"github.com/natstomp/natstomp/test/poll"
 )
@@ -60,11 +60,11 @@ func TestOperationsWithLaggingPendingCount(t *testing.T) {
 	t.Parallel()
 	for name, operation := range map[string]func(*testNode) (count int, err error){
 		"move": func(node *testNode) (int, error) {
-			result, err := node.newRedoLog(&logBuffer{}).Move(t.Context(), "dlq.x", node.route("/queue/y", router.Send), redo.Selection{})
+			result, err := node.newRedoLog(&logBuffer{}).Move(t.Context(), "dlq.x", node.route("/queue/y", router.Send), transaction.Selection{})
 			return result.MovedCount, err
 		},
 		"redrive": func(node *testNode) (int, error) {
-			result, err := node.newRedoLog(&logBuffer{}).Redrive(t.Context(), "dlq.x", redo.Selection{})
+			result, err := node.newRedoLog(&logBuffer{}).Redrive(t.Context(), "dlq.x", transaction.Selection{})
 			return result.MovedCount, err
 		},
 		"purge": func(node *testNode) (int, error) {

@@ -12,14 +12,12 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 	"golang.org/x/sync/singleflight"
 
-	"github.com/natstomp/natstomp/bridge/browse"
 	"github.com/natstomp/natstomp/bridge/durable"
 	"github.com/natstomp/natstomp/bridge/message"
 	"github.com/natstomp/natstomp/bridge/queueargs"
 	"github.com/natstomp/natstomp/bridge/queuelength"
 	"github.com/natstomp/natstomp/bridge/queuetable"
 	"github.com/natstomp/natstomp/bridge/queueusage"
-	"github.com/natstomp/natstomp/bridge/replay"
 	"github.com/natstomp/natstomp/bridge/stream"
 	"github.com/natstomp/natstomp/router"
 )
@@ -297,14 +295,14 @@ func (b *Bridge) SubscribeQueue(route router.Route, deliveryOpts message.Deliver
 // BrowseQueue delivers copies of the messages now in the route's queue without consuming them. It starts at
 // start.Sequence or with the newest start.Count messages, and delivers at most limit messages; 0 means all. A queue
 // that does not exist appears empty and is not created. The caller must call Stop on the reader.
-func (b *Bridge) BrowseQueue(route router.Route, start replay.StartPosition, limit int, deliveryOpts message.DeliveryOptions, r browse.Receiver) (*browse.Reader, error) {
-	cfg := browse.Config{
+func (b *Bridge) BrowseQueue(route router.Route, start stream.StartPosition, limit int, deliveryOpts message.DeliveryOptions, r stream.BrowseReceiver) (*stream.Browser, error) {
+	cfg := stream.BrowseConfig{
 		Client: b.Streams, Broker: b.cfg.Broker, Stream: StreamName(route), Filters: []string{route.Subject}, FirstSequence: start.Sequence, Limit: limit,
 		NewestCount: start.Count, DeliveryOptions: deliveryOpts.ForRoute(route), Receiver: r,
 	}
 	if route.Binding == nil {
 		b.queues.trim(b.queues.table.Get(route.Channel))
-		return browse.Start(cfg)
+		return stream.Browse(cfg)
 	}
 	consumer, info, err := b.bindings.findConsumer(route.Binding)
 	if err != nil {
@@ -314,5 +312,5 @@ func (b *Bridge) BrowseQueue(route router.Route, start replay.StartPosition, lim
 	if cfg.Filters[0] == "" {
 		cfg.Filters = []string{">"}
 	}
-	return browse.Start(cfg)
+	return stream.Browse(cfg)
 }

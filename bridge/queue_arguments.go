@@ -7,8 +7,6 @@ import (
 
 	"github.com/nats-io/nats.go/jetstream"
 
-	"github.com/natstomp/natstomp/bridge/internal/parallel"
-	"github.com/natstomp/natstomp/bridge/internal/window"
 	"github.com/natstomp/natstomp/bridge/queueargs"
 	"github.com/natstomp/natstomp/bridge/stream"
 )
@@ -68,9 +66,9 @@ func (qm *queueManager) loadArguments(q *queue, info *jetstream.StreamInfo) {
 		created.Overrides, created.Revision = known.Overrides, known.Revision // info was read before the latest change.
 	}
 	inEffect := q.settings.Arguments(created)
-	var limit window.LengthLimit
+	var limit stream.LengthLimit
 	if inEffect.HasLengthLimit() {
-		limit = func(needed window.Length, mustNotDrop bool) (free window.Length, err error) {
+		limit = func(needed stream.Length, mustNotDrop bool) (free stream.Length, err error) {
 			err = qm.b.Streams.Retry(func(ctx context.Context) (err error) {
 				free, err = q.meter.Free(ctx, needed, mustNotDrop)
 				return err
@@ -100,7 +98,7 @@ func (qm *queueManager) handleRepeatedArguments(q *queue, request *queueargs.Req
 // runTrimLoop periodically trims the queues to which this node has sent messages, until the manager stops.
 func (qm *queueManager) runTrimLoop() {
 	for range stream.Ticks(qm.ctx, qm.b.cfg.ExpiryCheckInterval) {
-		parallel.ForEach(slices.DeleteFunc(qm.table.All(), func(q *queue) bool {
+		stream.InParallel(slices.DeleteFunc(qm.table.All(), func(q *queue) bool {
 			return !q.needsTrimming() || q.trimmedAtBytes.Load() == q.stream.PublishWindow.PublishedBytes()
 		}), qm.trim)
 	}

@@ -10,8 +10,8 @@ import (
 
 	"github.com/natstomp/natstomp/bridge"
 	"github.com/natstomp/natstomp/bridge/queueargs"
-	"github.com/natstomp/natstomp/bridge/redo"
 	"github.com/natstomp/natstomp/bridge/stream"
+	"github.com/natstomp/natstomp/bridge/transaction"
 	"github.com/natstomp/natstomp/router"
 	"github.com/natstomp/natstomp/test/poll"
 	"github.com/natstomp/natstomp/test/tier"
@@ -51,7 +51,7 @@ func TestArgumentsKeepMarkers(t *testing.T) {
 				tier.Full(t)
 			}
 			node := newTestNode(t, func(cfg *bridge.Config) { cfg.ExpiryCheckInterval = shortPollInterval })
-			node.commitAndKeepRedoRecord(redo.Transaction{Sends: []bridge.Send{node.newSendWithArguments("/queue/q", "t", tt.arguments)}})
+			node.commitAndKeepRedoRecord(transaction.Transaction{Sends: []bridge.Send{node.newSendWithArguments("/queue/q", "t", tt.arguments)}})
 			node.mustSend("/queue/q", "1", "2", "3")
 			poll.Equal(t, "messages", func() (got, want any) { return node.queueLength("q"), tt.wantLength })
 			node.restartRedoLog()
@@ -70,7 +70,7 @@ func TestArgumentsKeepMarkers(t *testing.T) {
 func TestRecoveryRecreatesQueueWithArguments(t *testing.T) {
 	t.Parallel()
 	node, arguments := newTestNode(t, nil), queueargs.Arguments{MaxLength: 7}
-	node.commitAndKeepRedoRecord(redo.Transaction{Sends: []bridge.Send{node.newSendWithArguments("/queue/q", "t", arguments)}})
+	node.commitAndKeepRedoRecord(transaction.Transaction{Sends: []bridge.Send{node.newSendWithArguments("/queue/q", "t", arguments)}})
 	if err := node.ExpireQueue("q"); err != nil {
 		t.Fatal(err)
 	}
@@ -89,7 +89,7 @@ func TestSlowTransactionCanAckDroppedMessage(t *testing.T) {
 	defer node.ackAllAndStop(node.subscribe("/queue/in", consumer), consumer)
 	consumer.expectBodies(t, "job")
 	node.mustSend("/queue/in", "next")
-	tx := redo.Transaction{Sends: node.newSingleSend("/queue/out"), Acks: consumer.takeUnacked(), IsAckOverdue: true}
+	tx := transaction.Transaction{Sends: node.newSingleSend("/queue/out"), Acks: consumer.takeUnacked(), IsAckOverdue: true}
 	if err := node.newRedoLog(&logBuffer{}).Commit(tx); err != nil {
 		t.Error(err)
 	}
@@ -103,14 +103,14 @@ func TestSlowTransactionCannotAckConsumedMessage(t *testing.T) {
 	node.sendWithArguments("/queue/in", "job", queueargs.Arguments{MaxLength: 100, MessageTTL: time.Hour})
 	defer node.ackAllAndStop(node.subscribe("/queue/in", consumer), consumer)
 	consumer.expectBodies(t, "job")
-	tx := redo.Transaction{Sends: node.newSingleSend("/queue/out"), Acks: consumer.takeUnacked(), IsAckOverdue: true}
+	tx := transaction.Transaction{Sends: node.newSingleSend("/queue/out"), Acks: consumer.takeUnacked(), IsAckOverdue: true}
 	log := node.newRedoLog(&logBuffer{})
 	if err := log.Commit(tx); err != nil {
 		t.Fatal(err)
 	}
 	poll.Equal(t, "messages", func() (got, want any) { return node.queueLength("in"), uint64(0) })
-	if err := log.Commit(tx); !errors.Is(err, redo.ErrAlreadyAcked) {
-		t.Errorf("got %v, want %v", err, redo.ErrAlreadyAcked)
+	if err := log.Commit(tx); !errors.Is(err, transaction.ErrAlreadyAcked) {
+		t.Errorf("got %v, want %v", err, transaction.ErrAlreadyAcked)
 	}
 }
 

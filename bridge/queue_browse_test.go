@@ -8,15 +8,14 @@ import (
 	"time"
 
 	"github.com/natstomp/natstomp/bridge"
-	"github.com/natstomp/natstomp/bridge/browse"
 	"github.com/natstomp/natstomp/bridge/message"
-	"github.com/natstomp/natstomp/bridge/replay"
+	"github.com/natstomp/natstomp/bridge/stream"
 	"github.com/natstomp/natstomp/connector/frame"
 	"github.com/natstomp/natstomp/router"
 	"github.com/natstomp/natstomp/test/poll"
 )
 
-// fakeBrowser is a browse.Receiver with a limited amount of buffer space.
+// fakeBrowser is a stream.BrowseReceiver with a limited amount of buffer space.
 type fakeBrowser struct {
 	mu             sync.Mutex
 	freeBytes      int // guarded by mu
@@ -63,9 +62,9 @@ func (b *fakeBrowser) nextFrame(t *testing.T) string {
 	return ""
 }
 
-func (node *testNode) browse(destination string, browser *fakeBrowser) *browse.Reader {
+func (node *testNode) browse(destination string, browser *fakeBrowser) *stream.Browser {
 	node.t.Helper()
-	reader, err := node.BrowseQueue(node.route(destination, router.Subscribe), replay.StartPosition{}, 0, message.DeliveryOptions{Version: frame.V12, Destination: destination}, browser)
+	reader, err := node.BrowseQueue(node.route(destination, router.Subscribe), stream.StartPosition{}, 0, message.DeliveryOptions{Version: frame.V12, Destination: destination}, browser)
 	if err != nil {
 		node.t.Fatal(err)
 	}

@@ -10,7 +10,6 @@ import (
 
 	"github.com/nats-io/nats.go/jetstream"
 
-	"github.com/natstomp/natstomp/bridge/internal/parallel"
 	"github.com/natstomp/natstomp/bridge/queueusage"
 	"github.com/natstomp/natstomp/bridge/share"
 	"github.com/natstomp/natstomp/bridge/stream"
@@ -63,7 +62,7 @@ func (qm *queueManager) runExpiryLoop() {
 			}
 		}
 		expiredQueues := slices.DeleteFunc(qm.table.All(), func(q *queue) bool { return !q.hasExpired() })
-		parallel.ForEach(expiredQueues, func(q *queue) {
+		stream.InParallel(expiredQueues, func(q *queue) {
 			idleExpiry := q.idleExpiry()
 			if idleExpiry == 0 {
 				return // The queue no longer has an expiry, so it must not be deleted.

@@ -7,7 +7,6 @@ import (
 
 	"github.com/nats-io/nats.go"
 
-	"github.com/natstomp/natstomp/bridge/browse"
 	"github.com/natstomp/natstomp/bridge/dispatch"
 	"github.com/natstomp/natstomp/bridge/stream"
 )
@@ -25,7 +24,7 @@ func (b *Bridge) newDispatchNode() *dispatch.Node {
 		Window: cmp.Or(b.cfg.Queues.DispatchWindow, defaultDispatchWindow), MaxBytes: cmp.Or(b.cfg.Queues.DispatchBytes, defaultDispatchBytes),
 		AcquireLease: func(ctx context.Context, name string) (dispatch.Lease, error) { return b.locker.TryLease(ctx, name) },
 		Scan: func(ctx context.Context, streamName string, filters []string, firstSeq, lastSeq uint64, limit int, handle func(*nats.Msg, uint64)) error {
-			return browse.Scan(ctx, b.cfg.Broker, streamName, filters, firstSeq, lastSeq, limit, handle)
+			return stream.Scan(ctx, b.cfg.Broker, streamName, filters, firstSeq, lastSeq, limit, handle)
 		},
 	})
 }

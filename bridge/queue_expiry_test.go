@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/natstomp/natstomp/bridge"
-	"github.com/natstomp/natstomp/bridge/redo"
+	"github.com/natstomp/natstomp/bridge/transaction"
 	"github.com/natstomp/natstomp/router"
 	"github.com/natstomp/natstomp/test/poll"
 	"github.com/natstomp/natstomp/test/tier"
@@ -75,7 +75,7 @@ func TestDeadLetterQueuesHaveSeparateLimit(t *testing.T) {
 	}
 	r, done := node.newRedoLog(&logBuffer{}), make(chan error, 1)
 	for i, d := range consumer.takeUnacked() {
-		r.MoveToDLQ(redo.DeadLetter{Delivery: d, SourceRoute: node.route("/topic-store/a/>", router.Subscribe), Done: func(err error) { done <- err }})
+		r.MoveToDLQ(transaction.DeadLetter{Delivery: d, SourceRoute: node.route("/topic-store/a/>", router.Subscribe), Done: func(err error) { done <- err }})
 		if err, want := awaitResult(t, "MoveToDLQ", done), []error{nil, nil, bridge.ErrQueueLimit}[i]; !errors.Is(err, want) {
 			t.Errorf("dead letter %d: got %v, want %v", i, err, want)
 		}

@@ -5,7 +5,7 @@ import (
 
 	"github.com/nats-io/nats.go/jetstream"
 
-	"github.com/natstomp/natstomp/bridge/clusterlock"
+	"github.com/natstomp/natstomp/bridge/cluster"
 	"github.com/natstomp/natstomp/bridge/queueargs"
 	"github.com/natstomp/natstomp/router"
 )
@@ -13,9 +13,9 @@ import (
 // SettingsOfQueue returns the configured settings of a channel's queue.
 func (b *Bridge) SettingsOfQueue(channel string) QueueSettings { return b.cfg.Queues.Settings(channel) }
 
-// UpdateStream calls clusterlock.Locker.UpdateStream. Use it for every change to a stream that other nodes may be
+// UpdateStream calls cluster.Locker.UpdateStream. Use it for every change to a stream that other nodes may be
 // using. For a stream of stored topics, it also makes sure that the update does not undo a change of the subjects.
-func (b *Bridge) UpdateStream(ctx context.Context, name string, change clusterlock.StreamChange) (*jetstream.StreamInfo, error) {
+func (b *Bridge) UpdateStream(ctx context.Context, name string, change cluster.StreamChange) (*jetstream.StreamInfo, error) {
 	switch name {
 	case topicsStreamName:
 		return b.storedTopics.configuredTopicsStream.update(ctx, change)

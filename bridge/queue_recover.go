@@ -13,7 +13,6 @@ import (
 
 	"github.com/nats-io/nats.go/jetstream"
 
-	"github.com/natstomp/natstomp/bridge/internal/parallel"
 	"github.com/natstomp/natstomp/bridge/share"
 	"github.com/natstomp/natstomp/bridge/stream"
 )
@@ -46,7 +45,7 @@ func (qm *queueManager) stop() {
 func (qm *queueManager) recoverQueues(ctx context.Context, streams []*jetstream.StreamInfo) error {
 	missingStreams := maps.Clone(qm.b.cfg.Queues.Watermarks)
 	var firstErr atomic.Pointer[error]
-	parallel.ForEach(streams, func(info *jetstream.StreamInfo) {
+	stream.InParallel(streams, func(info *jetstream.StreamInfo) {
 		q, ok := qm.queueFromStream(info)
 		if !ok || firstErr.Load() != nil {
 			return
@@ -212,10 +211,10 @@ func (b *Bridge) collectWatermarks(ctx context.Context) map[string]uint64 {
 	}
 	nonQueueStreams := slices.DeleteFunc(slices.Collect(maps.Keys(watermarks)), func(name string) bool { return strings.HasPrefix(name, queueStreamPrefix) })
 	previousWatermarks := maps.Clone(watermarks)
-	parallel.ForEach(nonQueueStreams, func(name string) {
+	stream.InParallel(nonQueueStreams, func(name string) {
 		updateWatermark(name, previousWatermarks[name], b.hasConsumerBelowWatermark(ctx, name, previousWatermarks[name]))
 	})
-	parallel.ForEach(b.queues.table.All(), func(q *queue) {
+	stream.InParallel(b.queues.table.All(), func(q *queue) {
 		maxDeliveredSeq, isKnown := b.queues.finalWatermark(ctx, q)
 		updateWatermark(q.stream.Name, maxDeliveredSeq, isKnown)
 	})

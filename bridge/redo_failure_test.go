@@ -18,7 +18,7 @@ import (
 	"github.com/natstomp/natstomp/bridge"
 	"github.com/natstomp/natstomp/bridge/broker"
 	"github.com/natstomp/natstomp/bridge/message"
-	"github.com/natstomp/natstomp/bridge/redo"
+	"github.com/natstomp/natstomp/bridge/transaction"
 	"github.com/natstomp/natstomp/connector/frame"
 	"github.com/natstomp/natstomp/router"
 	"github.com/natstomp/natstomp/test/natstest"
@@ -44,7 +44,7 @@ func (node *testNode) commitToFullQueue(sends []bridge.Send) {
 	node.t.Helper()
 	node.updateQueueStream("x", func(cfg *jetstream.StreamConfig) { cfg.MaxMsgs = 1 })
 	node.mustSend("/queue/x", "first")
-	node.commitAndKeepRedoRecord(redo.Transaction{Sends: sends})
+	node.commitAndKeepRedoRecord(transaction.Transaction{Sends: sends})
 	node.updateQueueStream("x", func(cfg *jetstream.StreamConfig) { cfg.MaxMsgs = -1 })
 }
 
@@ -54,7 +54,7 @@ func TestRecoveryFlagsMessagesAfterMarkerLoss(t *testing.T) {
 	t.Parallel()
 	node := newTestNode(t, nil)
 	node.updateQueueStream("x", func(cfg *jetstream.StreamConfig) { cfg.AllowBatchPublish = false })
-	node.commitAndKeepRedoRecord(redo.Transaction{Sends: node.newSends("/queue/x", "a")})
+	node.commitAndKeepRedoRecord(transaction.Transaction{Sends: node.newSends("/queue/x", "a")})
 	node.expectQueueContent("x", "a")
 	if err := node.queueStream("x").Purge(t.Context()); err != nil {
 		t.Fatal(err)
@@ -88,7 +88,7 @@ func TestCompletedPartReplacesItsProgressNote(t *testing.T) {
 func TestRefusedDeletionKeepsMarkers(t *testing.T) {
 	t.Parallel()
 	node := newTestNode(t, nil)
-	node.commitAndKeepRedoRecord(redo.Transaction{Sends: node.newSends("/queue/x", "a")})
+	node.commitAndKeepRedoRecord(transaction.Transaction{Sends: node.newSends("/queue/x", "a")})
 	node.expectQueueContent("x", "a")
 	node.mustSend("/queue/x", "later")
 	poll.Equal(t, "messages", func() (got, want any) { return node.queueLength("x"), uint64(1) })
@@ -110,7 +110,7 @@ func TestFastBatchThatReachesNoStreamIsNotLost(t *testing.T) {
 	}
 	var subjects []string
 	node.updateQueueStream("x", func(cfg *jetstream.StreamConfig) { subjects, cfg.Subjects = cfg.Subjects, cfg.Subjects[1:] })
-	node.commitAndKeepRedoRecord(redo.Transaction{Sends: node.newSends("/queue/x", "a", "b")})
+	node.commitAndKeepRedoRecord(transaction.Transaction{Sends: node.newSends("/queue/x", "a", "b")})
 	node.updateQueueStream("x", func(cfg *jetstream.StreamConfig) { cfg.Subjects = subjects })
 	node.restartRedoLog()
 	node.expectQueueContent("x", "a!", "b!")
@@ -139,7 +139,7 @@ func TestRecoveryFlagsRepeatedTopicMessages(t *testing.T) {
 	if err = errors.Join(err, node.nc.Flush()); err != nil {
 		t.Fatal(err)
 	}
-	node.commitAndKeepRedoRecord(redo.Transaction{Sends: node.newSends("/topic/kept", "a")})
+	node.commitAndKeepRedoRecord(transaction.Transaction{Sends: node.newSends("/topic/kept", "a")})
 	if _, err := node.broker.PurgeSubject(t.Context(), redoStreamName, "_natstomp.redo.*.*.part0"); err != nil {
 		t.Fatal(err)
 	}
@@ -220,7 +220,7 @@ func newStallingNode(t *testing.T, srv *server.Server, text string) (node *testN
 }
 
 // commitAsync commits a transaction in the background. The returned function waits for it, and expects success.
-func commitAsync(t *testing.T, log *redo.Log, tx redo.Transaction) (await func()) {
+func commitAsync(t *testing.T, log *transaction.Log, tx transaction.Transaction) (await func()) {
 	result := make(chan error, 1)
 	go func() { result <- log.Commit(tx) }()
 	return func() {
@@ -240,7 +240,7 @@ func TestRecordThatAnotherNodeRecoveredIsNotAppliedAgain(t *testing.T) {
 	other := newNodeOnServer(t, srv, nil)
 	node, isStalled, resume := newStallingNode(t, srv, recordPubAck)
 	defer resume()
-	await := commitAsync(t, node.newRedoLog(&logBuffer{}), redo.Transaction{Sends: node.newSends("/queue/x", "a", "b")})
+	await := commitAsync(t, node.newRedoLog(&logBuffer{}), transaction.Transaction{Sends: node.newSends("/queue/x", "a", "b")})
 	<-isStalled
 	time.Sleep(4500 * time.Millisecond) // No node recovers a younger record of another node.
 	other.restartRedoLog()
@@ -260,7 +260,7 @@ func TestPausedNodeDoesNotApplyCompletedRecord(t *testing.T) {
 	other := newNodeOnServer(t, srv, nil)
 	node, isStalled, resume := newStallingNode(t, srv, recordPubAck)
 	defer resume()
-	await := commitAsync(t, node.newRedoLog(&logBuffer{}), redo.Transaction{Sends: node.newSends("/queue/x", "a", "b")})
+	await := commitAsync(t, node.newRedoLog(&logBuffer{}), transaction.Transaction{Sends: node.newSends("/queue/x", "a", "b")})
 	<-isStalled
 	time.Sleep(31 * time.Second) // A running node keeps the markers for a minute.
 	other.restartRedoLog().Stop()
@@ -278,7 +278,7 @@ func TestTransactionLimitsItsAtomicBatches(t *testing.T) {
 	node, isStalled, resume := newStallingNode(t, startNATS(t), `"batch":"`)
 	defer resume()
 	const queueCount, maxBatches = 12, 8
-	var tx redo.Transaction
+	var tx transaction.Transaction
 	for i := range queueCount {
 		node.updateQueueStream(fmt.Sprint("q", i), func(cfg *jetstream.StreamConfig) { cfg.AllowBatchPublish = false })
 		tx.Sends = append(tx.Sends, node.newSends(fmt.Sprint("/queue/q", i), "a")...)
@@ -306,7 +306,7 @@ func TestRecoveryBehindLargeBacklog(t *testing.T) {
 	t.Parallel()
 	srv := startNATS(t)
 	node := newNodeOnServer(t, srv, nil)
-	node.commitAndKeepRedoRecord(redo.Transaction{Sends: node.newSends("/queue/x", "a", "b")})
+	node.commitAndKeepRedoRecord(transaction.Transaction{Sends: node.newSends("/queue/x", "a", "b")})
 	const lastMessageSequence, markerSequence, backlogCount = 2, 3, 100
 	for _, sequence := range []uint64{lastMessageSequence, markerSequence} {
 		if err := node.queueStream("x").DeleteMsg(t.Context(), sequence); err != nil {

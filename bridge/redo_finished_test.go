@@ -7,7 +7,7 @@ import (
 	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
 
-	"github.com/natstomp/natstomp/bridge/redo"
+	"github.com/natstomp/natstomp/bridge/transaction"
 )
 
 // copyRedoRecords returns a function that stores the current redo records again, as a crash of nats-server can do after
@@ -44,9 +44,9 @@ func TestFinishedRecordsAreNotAppliedAgain(t *testing.T) {
 	node := newTestNode(t, nil)
 	node.updateQueueStream("full", func(cfg *jetstream.StreamConfig) { cfg.MaxMsgs = 1 })
 	node.mustSend("/queue/full", "first")
-	logs := []*redo.Log{node.newRedoLog(&logBuffer{}), node.newRedoLog(&logBuffer{})}
+	logs := []*transaction.Log{node.newRedoLog(&logBuffer{}), node.newRedoLog(&logBuffer{})}
 	for i, channel := range []string{"x", "x", "full", "x", "x"} {
-		if err := logs[i%2].Commit(redo.Transaction{Sends: node.newSends("/queue/"+channel, "a")}); err != nil {
+		if err := logs[i%2].Commit(transaction.Transaction{Sends: node.newSends("/queue/"+channel, "a")}); err != nil {
 			t.Fatal(err)
 		}
 	}

@@ -14,9 +14,8 @@ import (
 
 	"github.com/natstomp/natstomp/bridge"
 	"github.com/natstomp/natstomp/bridge/broker"
-	"github.com/natstomp/natstomp/bridge/redo"
-	"github.com/natstomp/natstomp/bridge/replay"
 	"github.com/natstomp/natstomp/bridge/stream"
+	"github.com/natstomp/natstomp/bridge/transaction"
 	"github.com/natstomp/natstomp/connector/config"
 	"github.com/natstomp/natstomp/router"
 	"github.com/natstomp/natstomp/test/poll"
@@ -27,7 +26,7 @@ const redoStreamName = "natstomp_redo"
 
 // commitAndKeepRedoRecord commits the transaction but leaves its redo record in place, as if the node had crashed
 // afterwards.
-func (node *testNode) commitAndKeepRedoRecord(tx redo.Transaction) {
+func (node *testNode) commitAndKeepRedoRecord(tx transaction.Transaction) {
 	node.t.Helper()
 	tx.OldestDeliveryAt = time.Now()
 	if err := node.newRedoLog(&logBuffer{}).Commit(tx); err != nil {
@@ -35,8 +34,8 @@ func (node *testNode) commitAndKeepRedoRecord(tx redo.Transaction) {
 	}
 }
 
-// restartRedoLog starts a new redo.Log, which applies the remaining redo records as it does at startup.
-func (node *testNode) restartRedoLog() *redo.Log {
+// restartRedoLog starts a new transaction.Log, which applies the remaining redo records as it does at startup.
+func (node *testNode) restartRedoLog() *transaction.Log {
 	node.t.Helper()
 	r := node.newRedoLog(&logBuffer{})
 	if err := r.Start(node.t.Context()); err != nil {
@@ -73,9 +72,9 @@ func (node *testNode) queueLength(channel string) uint64 {
 func (node *testNode) commitWithoutAck(sends []bridge.Send, d stream.Delivery) {
 	node.t.Helper()
 	d.Reply = strings.Replace(d.Reply, "$JS.ACK.", "$JS.ACK.elsewhere.none.", 1)
-	r := redo.New(redo.Config{Broker: node.broker, Bridge: node.Bridge, Router: node.router, Logger: (&logBuffer{}).logger(), ApplyTimeout: time.Millisecond})
+	r := transaction.New(transaction.Config{Broker: node.broker, Bridge: node.Bridge, Router: node.router, Logger: (&logBuffer{}).logger(), ApplyTimeout: time.Millisecond})
 	node.t.Cleanup(r.Stop)
-	if err := r.Commit(redo.Transaction{Sends: sends, Acks: []stream.Delivery{d}, OldestDeliveryAt: time.Now()}); err != nil {
+	if err := r.Commit(transaction.Transaction{Sends: sends, Acks: []stream.Delivery{d}, OldestDeliveryAt: time.Now()}); err != nil {
 		node.t.Fatal(err)
 	}
 }
@@ -87,11 +86,11 @@ func TestRedeliveredInputOfUnfinishedRecordIsRejected(t *testing.T) {
 	t.Parallel()
 	for name, processAgain := range map[string]func(*testNode, stream.Delivery) error{
 		"COMMIT": func(node *testNode, d stream.Delivery) error {
-			return node.newRedoLog(&logBuffer{}).Commit(redo.Transaction{Sends: node.newSingleSend("/queue/out"), Acks: []stream.Delivery{d}, OldestDeliveryAt: time.Now()})
+			return node.newRedoLog(&logBuffer{}).Commit(transaction.Transaction{Sends: node.newSingleSend("/queue/out"), Acks: []stream.Delivery{d}, OldestDeliveryAt: time.Now()})
 		},
 		"dead letter": func(node *testNode, d stream.Delivery) error {
 			done := make(chan error, 1)
-			node.newRedoLog(&logBuffer{}).MoveToDLQ(redo.DeadLetter{Delivery: d, SourceRoute: node.route("/queue/in", router.Subscribe), Done: func(err error) { done <- err }})
+			node.newRedoLog(&logBuffer{}).MoveToDLQ(transaction.DeadLetter{Delivery: d, SourceRoute: node.route("/queue/in", router.Subscribe), Done: func(err error) { done <- err }})
 			return awaitResult(node.t, "MoveToDLQ", done)
 		},
 	} {
@@ -105,8 +104,8 @@ func TestRedeliveredInputOfUnfinishedRecordIsRejected(t *testing.T) {
 			node.commitWithoutAck(node.newSingleSend("/queue/out"), firstDelivery)
 			redelivery := firstDelivery
 			redelivery.Redelivered = true
-			if err := processAgain(node, redelivery); !errors.Is(err, redo.ErrAlreadyAcked) {
-				t.Errorf("got %v, want %v", err, redo.ErrAlreadyAcked)
+			if err := processAgain(node, redelivery); !errors.Is(err, transaction.ErrAlreadyAcked) {
+				t.Errorf("got %v, want %v", err, transaction.ErrAlreadyAcked)
 			}
 			poll.Equal(t, "inputs left", func() (got, want any) { return node.queueLength("in"), uint64(1) })
 			node.restartRedoLog()
@@ -126,14 +125,14 @@ func TestRedeliveryAfterLateCommitIsRejected(t *testing.T) {
 	log := node.restartRedoLog()
 	defer node.ackAllAndStop(node.subscribe("/queue/in", c), c)
 	c.expectBodies(t, "job")
-	tx := redo.Transaction{Sends: node.newSingleSend("/queue/out"), Acks: c.takeUnacked(), OldestDeliveryAt: time.Now(), IsAckOverdue: true}
+	tx := transaction.Transaction{Sends: node.newSingleSend("/queue/out"), Acks: c.takeUnacked(), OldestDeliveryAt: time.Now(), IsAckOverdue: true}
 	if err := log.Commit(tx); err != nil {
 		t.Fatal(err)
 	}
 	poll.Equal(t, "inputs left", func() (got, want any) { return node.queueLength("in"), uint64(0) })
 	tx.Acks[0].Redelivered, tx.IsAckOverdue = true, false
-	if err := log.Commit(tx); !errors.Is(err, redo.ErrAlreadyAcked) {
-		t.Errorf("got %v, want %v", err, redo.ErrAlreadyAcked)
+	if err := log.Commit(tx); !errors.Is(err, transaction.ErrAlreadyAcked) {
+		t.Errorf("got %v, want %v", err, transaction.ErrAlreadyAcked)
 	}
 }
 
@@ -147,8 +146,8 @@ func TestDurableInputIsConsumedOnce(t *testing.T) {
 	c.expectBodies(t, "1", "2")
 	log, unacked := node.newRedoLog(&logBuffer{}), c.takeUnacked()
 	for _, d := range []stream.Delivery{unacked[1], unacked[0]} {
-		for _, want := range []error{nil, redo.ErrAlreadyAcked} {
-			tx := redo.Transaction{Sends: node.newSingleSend("/queue/out"), Acks: []stream.Delivery{d}, OldestDeliveryAt: time.Now(), IsAckOverdue: true}
+		for _, want := range []error{nil, transaction.ErrAlreadyAcked} {
+			tx := transaction.Transaction{Sends: node.newSingleSend("/queue/out"), Acks: []stream.Delivery{d}, OldestDeliveryAt: time.Now(), IsAckOverdue: true}
 			if err := log.Commit(tx); !errors.Is(err, want) {
 				t.Errorf("message %d: got %v, want %v", d.Sequence, err, want)
 			}
@@ -166,11 +165,11 @@ func TestMessageRejectedTwiceIsDeadLetteredOnce(t *testing.T) {
 	log, unacked, route := node.newRedoLog(&logBuffer{}), c.takeUnacked(), node.route("/queue/in", router.Subscribe)
 	redelivery, done := unacked[1], make(chan error, 1)
 	redelivery.Redelivered = true
-	log.MoveToDLQ(redo.DeadLetter{Delivery: unacked[0], SourceRoute: route, Done: func(error) {
-		log.MoveToDLQ(redo.DeadLetter{Delivery: unacked[1], SourceRoute: route, Done: func(error) {}})
-		log.MoveToDLQ(redo.DeadLetter{Delivery: redelivery, SourceRoute: route, Done: func(err error) { done <- err }})
+	log.MoveToDLQ(transaction.DeadLetter{Delivery: unacked[0], SourceRoute: route, Done: func(error) {
+		log.MoveToDLQ(transaction.DeadLetter{Delivery: unacked[1], SourceRoute: route, Done: func(error) {}})
+		log.MoveToDLQ(transaction.DeadLetter{Delivery: redelivery, SourceRoute: route, Done: func(err error) { done <- err }})
 	}})
-	if err := awaitResult(t, "MoveToDLQ", done); err != nil && !errors.Is(err, redo.ErrAlreadyAcked) {
+	if err := awaitResult(t, "MoveToDLQ", done); err != nil && !errors.Is(err, transaction.ErrAlreadyAcked) {
 		t.Fatal(err)
 	}
 	if got := node.queueLength("dlq.in"); got != 2 {
@@ -190,9 +189,9 @@ func TestFirstDeliveryIsNotDeadLetteredAfterAck(t *testing.T) {
 	node.Streams.AckWithConfirmation(unacked, func(err error) { done <- err })
 	expectSuccesses(t, done, 1)
 	route := node.route("/topic/in", router.Subscribe)
-	node.newRedoLog(&logBuffer{}).MoveToDLQ(redo.DeadLetter{Delivery: unacked[0], SourceRoute: route, Done: func(err error) { done <- err }})
-	if err := awaitResult(t, "MoveToDLQ", done); !errors.Is(err, redo.ErrAlreadyAcked) {
-		t.Errorf("got %v, want %v", err, redo.ErrAlreadyAcked)
+	node.newRedoLog(&logBuffer{}).MoveToDLQ(transaction.DeadLetter{Delivery: unacked[0], SourceRoute: route, Done: func(err error) { done <- err }})
+	if err := awaitResult(t, "MoveToDLQ", done); !errors.Is(err, transaction.ErrAlreadyAcked) {
+		t.Errorf("got %v, want %v", err, transaction.ErrAlreadyAcked)
 	}
 }
 
@@ -202,7 +201,7 @@ func TestSimultaneousDeadLettersAreFlagged(t *testing.T) {
 	const count = 20
 	node, c := newExternalNode(t, startExternalNATS(t), nil), newFakeConsumer(count)
 	defer node.ackAllAndStop(node.subscribe("/queue/in", c), c)
-	logs := []*redo.Log{node.newRedoLog(&logBuffer{}), node.newRedoLog(&logBuffer{})}
+	logs := []*transaction.Log{node.newRedoLog(&logBuffer{}), node.newRedoLog(&logBuffer{})}
 	route, done := node.route("/queue/in", router.Subscribe), make(chan error, len(logs))
 	for i := range count {
 		node.mustSend("/queue/in", strconv.Itoa(i))
@@ -210,10 +209,10 @@ func TestSimultaneousDeadLettersAreFlagged(t *testing.T) {
 	}
 	for _, d := range c.takeUnacked() {
 		for _, log := range logs {
-			log.MoveToDLQ(redo.DeadLetter{Delivery: d, SourceRoute: route, Done: func(err error) { done <- err }})
+			log.MoveToDLQ(transaction.DeadLetter{Delivery: d, SourceRoute: route, Done: func(err error) { done <- err }})
 		}
 		for range logs {
-			if err := awaitResult(t, "MoveToDLQ", done); err != nil && !errors.Is(err, redo.ErrAlreadyAcked) {
+			if err := awaitResult(t, "MoveToDLQ", done); err != nil && !errors.Is(err, transaction.ErrAlreadyAcked) {
 				t.Fatal(err)
 			}
 		}
@@ -252,7 +251,7 @@ func TestRedeliveredInputWithoutRecordIsAccepted(t *testing.T) {
 	if !consumer.unacked[0].Redelivered {
 		t.Fatalf("got %+v, want it redelivered", consumer.unacked[0])
 	}
-	node.commitAndKeepRedoRecord(redo.Transaction{Sends: node.newSingleSend("/queue/out"), Acks: consumer.takeUnacked()})
+	node.commitAndKeepRedoRecord(transaction.Transaction{Sends: node.newSingleSend("/queue/out"), Acks: consumer.takeUnacked()})
 }
 
 // TestExpiredInputIsAccepted checks that a transaction can ack a redelivered message that was removed from the queue
@@ -269,7 +268,7 @@ func TestExpiredInputIsAccepted(t *testing.T) {
 	}
 	unacked := c.takeUnacked()
 	unacked[0].Redelivered = true
-	if err := r.Commit(redo.Transaction{Sends: node.newSingleSend("/queue/out"), Acks: unacked, OldestDeliveryAt: time.Now()}); err != nil || node.queueLength("out") != 1 {
+	if err := r.Commit(transaction.Transaction{Sends: node.newSingleSend("/queue/out"), Acks: unacked, OldestDeliveryAt: time.Now()}); err != nil || node.queueLength("out") != 1 {
 		t.Errorf("got %v and %d outputs, want one", err, node.queueLength("out"))
 	}
 }
@@ -281,7 +280,7 @@ func TestRedoAcksInputsThatTheConsumerForgot(t *testing.T) {
 	t.Parallel()
 	node := newTestNode(t, nil)
 	id, c := bridge.DurableID{Name: "d"}, newFakeConsumer(100)
-	sub := node.subscribeDurable("/topic-store/in", id, &replay.StartPosition{Kind: replay.StartFirst}, c)
+	sub := node.subscribeDurable("/topic-store/in", id, &stream.StartPosition{Kind: stream.StartFirst}, c)
 	var bodies []string
 	for i := range 90 {
 		bodies = append(bodies, strings.Repeat("x", i+1))
@@ -289,7 +288,7 @@ func TestRedoAcksInputsThatTheConsumerForgot(t *testing.T) {
 	node.mustSend("/topic-store/in", bodies...)
 	c.expectBodies(t, bodies...)
 	unacked := c.takeUnacked()
-	node.commitAndKeepRedoRecord(redo.Transaction{Sends: node.newSingleSend("/queue/out"), Acks: unacked[70:80]})
+	node.commitAndKeepRedoRecord(transaction.Transaction{Sends: node.newSingleSend("/queue/out"), Acks: unacked[70:80]})
 	node.ackAllAndStop(sub, c)
 	ctx, cancel := context.WithTimeout(t.Context(), poll.Timeout)
 	defer cancel()
@@ -311,11 +310,11 @@ func TestUnreachableInputKeepsItsRecord(t *testing.T) {
 	t.Parallel()
 	node := newTestNode(t, nil)
 	id, c := bridge.DurableID{Name: "d"}, newFakeConsumer(2)
-	sub := node.subscribeDurable("/topic-store/in", id, &replay.StartPosition{Kind: replay.StartFirst}, c)
+	sub := node.subscribeDurable("/topic-store/in", id, &stream.StartPosition{Kind: stream.StartFirst}, c)
 	node.mustSend("/topic-store/in", "1", "2")
 	c.expectBodies(t, "1", "2")
 	acksOfSecondMessage := c.takeUnacked()[1:]
-	node.commitAndKeepRedoRecord(redo.Transaction{Sends: node.newSingleSend("/queue/out"), Acks: acksOfSecondMessage})
+	node.commitAndKeepRedoRecord(transaction.Transaction{Sends: node.newSingleSend("/queue/out"), Acks: acksOfSecondMessage})
 	node.ackAllAndStop(sub, c)
 	durable, err := node.js.Consumer(t.Context(), "STORE", node.storeConsumerNames()[0])
 	if err != nil {
@@ -329,8 +328,8 @@ func TestUnreachableInputKeepsItsRecord(t *testing.T) {
 	}
 	acksOfSecondMessage[0].Redelivered = true
 	r := node.restartRedoLog()
-	if err := r.Commit(redo.Transaction{Sends: node.newSingleSend("/queue/out"), Acks: acksOfSecondMessage, OldestDeliveryAt: time.Now()}); !errors.Is(err, redo.ErrAlreadyAcked) {
-		t.Errorf("got %v, want %v", err, redo.ErrAlreadyAcked)
+	if err := r.Commit(transaction.Transaction{Sends: node.newSingleSend("/queue/out"), Acks: acksOfSecondMessage, OldestDeliveryAt: time.Now()}); !errors.Is(err, transaction.ErrAlreadyAcked) {
+		t.Errorf("got %v, want %v", err, transaction.ErrAlreadyAcked)
 	}
 }
 
@@ -355,7 +354,7 @@ func TestUnsyncedRecordDoesNotAckInput(t *testing.T) {
 	defer node.ackAllAndStop(node.subscribe("/queue/in", consumer), consumer)
 	consumer.expectBodies(t, "job")
 	r := node.newRedoLog(&logBuffer{})
-	if err := r.Commit(redo.Transaction{Sends: node.newSingleSend("/queue/out")}); err != nil {
+	if err := r.Commit(transaction.Transaction{Sends: node.newSingleSend("/queue/out")}); err != nil {
 		t.Fatal(err)
 	}
 	// Simulate a disk error by adding a block file that is a symlink to the null device. Calling fsync on that file
@@ -363,11 +362,11 @@ func TestUnsyncedRecordDoesNotAckInput(t *testing.T) {
 	if err := os.Symlink(os.DevNull, filepath.Join(cfg.Embedded.StoreDir, "jetstream", "$G", "streams", redoStreamName, "msgs", "0.blk")); err != nil {
 		t.Fatal(err)
 	}
-	err = r.Commit(redo.Transaction{Sends: node.newSingleSend("/queue/out"), Acks: consumer.takeUnacked(), OldestDeliveryAt: time.Now()})
+	err = r.Commit(transaction.Transaction{Sends: node.newSingleSend("/queue/out"), Acks: consumer.takeUnacked(), OldestDeliveryAt: time.Now()})
 	// Commit must fail with ErrStoreUnavailable. If it has written a redo record, the error must also wrap
 	// ErrCommitInDoubt. Commit writes no record if the background disk sync has already failed.
-	if wasRedoRecordWritten := node.streamMessageCount(redoStreamName) > 1; !errors.Is(err, broker.ErrStoreUnavailable) || wasRedoRecordWritten && !errors.Is(err, redo.ErrCommitInDoubt) {
-		t.Errorf("got %v, want %v for %v", err, redo.ErrCommitInDoubt, broker.ErrStoreUnavailable)
+	if wasRedoRecordWritten := node.streamMessageCount(redoStreamName) > 1; !errors.Is(err, broker.ErrStoreUnavailable) || wasRedoRecordWritten && !errors.Is(err, transaction.ErrCommitInDoubt) {
+		t.Errorf("got %v, want %v for %v", err, transaction.ErrCommitInDoubt, broker.ErrStoreUnavailable)
 	}
 	if err := r.Start(t.Context()); !errors.Is(err, broker.ErrStoreUnavailable) || node.queueLength("in") != 1 {
 		t.Errorf("recovering the records: got %v and %d inputs left, want %v and 1", err, node.queueLength("in"), broker.ErrStoreUnavailable)
@@ -383,7 +382,7 @@ func TestAgedOutOutputIsNotStoredAgain(t *testing.T) {
 	node := newTestNode(t, func(cfg *bridge.Config) {
 		cfg.Queues.Settings = func(string) bridge.QueueSettings { return bridge.QueueSettings{MaxAge: time.Second} }
 	})
-	node.commitAndKeepRedoRecord(redo.Transaction{Sends: node.newSingleSend("/queue/brief")})
+	node.commitAndKeepRedoRecord(transaction.Transaction{Sends: node.newSingleSend("/queue/brief")})
 	streamName := bridge.QueueStream("brief")
 	poll.Equal(t, "message and marker", func() (got, want any) { return node.streamMessageCount(streamName), uint64(0) })
 	node.restartRedoLog()
@@ -398,8 +397,8 @@ func TestAgedOutOutputIsNotStoredAgain(t *testing.T) {
 func TestTransactionIDsLeaveSpaceForRecords(t *testing.T) {
 	t.Parallel()
 	node := newTestNode(t, nil)
-	transactionWithID := func(id string) redo.Transaction {
-		return redo.Transaction{DedupIDs: []string{id}, DedupIDRetention: time.Hour, Sends: node.newSingleSend("/queue/out")}
+	transactionWithID := func(id string) transaction.Transaction {
+		return transaction.Transaction{DedupIDs: []string{id}, DedupIDRetention: time.Hour, Sends: node.newSingleSend("/queue/out")}
 	}
 	for _, id := range strings.Split("abcdefghijklmnop", "") {
 		node.commitAndKeepRedoRecord(transactionWithID(id))
@@ -413,10 +412,10 @@ func TestTransactionIDsLeaveSpaceForRecords(t *testing.T) {
 		t.Fatal(err)
 	}
 	r := node.restartRedoLog()
-	if err := r.Commit(transactionWithID("more")); !errors.Is(err, redo.ErrTooManyIDs) {
-		t.Errorf("a transaction with an id: got %v, want %v", err, redo.ErrTooManyIDs)
+	if err := r.Commit(transactionWithID("more")); !errors.Is(err, transaction.ErrTooManyIDs) {
+		t.Errorf("a transaction with an id: got %v, want %v", err, transaction.ErrTooManyIDs)
 	}
-	if err := r.Commit(redo.Transaction{Sends: node.newSingleSend("/queue/out")}); err != nil {
+	if err := r.Commit(transaction.Transaction{Sends: node.newSingleSend("/queue/out")}); err != nil {
 		t.Errorf("a transaction without an id: %v", err)
 	}
 	if got := node.queueLength("out"); got != 17 {

@@ -9,8 +9,8 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/natstomp/natstomp/bridge"
-	"github.com/natstomp/natstomp/bridge/redo"
 	"github.com/natstomp/natstomp/bridge/stream"
+	"github.com/natstomp/natstomp/bridge/transaction"
 	"github.com/natstomp/natstomp/router"
 	"github.com/natstomp/natstomp/test/poll"
 )
@@ -61,7 +61,7 @@ func TestRecoveryCompletesInterruptedFastBatch(t *testing.T) {
 			t.Parallel()
 			node := newTestNode(t, nil)
 			node.mustSend("/queue/x", "before")
-			node.commitAndKeepRedoRecord(redo.Transaction{Sends: node.newSends("/queue/x", "a", "b", "c")})
+			node.commitAndKeepRedoRecord(transaction.Transaction{Sends: node.newSends("/queue/x", "a", "b", "c")})
 			const firstSequence, markerSequence = 2, 5
 			for sequence := firstSequence + storedCount; sequence <= markerSequence; sequence++ {
 				if err := node.queueStream("x").DeleteMsg(t.Context(), uint64(sequence)); err != nil {
@@ -101,7 +101,7 @@ func TestRecoveryFillsGapInFastBatch(t *testing.T) {
 			node := newTestNode(t, nil)
 			log := node.newRedoLog(&logBuffer{})
 			for _, bodies := range [][]string{{"a", "b", "c"}, {"d", "e"}} {
-				if err := log.Commit(redo.Transaction{Sends: node.newSends("/queue/x", bodies...)}); err != nil {
+				if err := log.Commit(transaction.Transaction{Sends: node.newSends("/queue/x", bodies...)}); err != nil {
 					t.Fatal(err)
 				}
 			}
@@ -123,7 +123,7 @@ func TestRecoveryFillsGapInFastBatch(t *testing.T) {
 func TestRecoveryFlagsMessagesOfDeletedQueue(t *testing.T) {
 	t.Parallel()
 	node := newTestNode(t, nil)
-	node.commitAndKeepRedoRecord(redo.Transaction{Sends: node.newSends("/queue/x", "a", "b")})
+	node.commitAndKeepRedoRecord(transaction.Transaction{Sends: node.newSends("/queue/x", "a", "b")})
 	node.expectQueueContent("x", "a", "b")
 	poll.Equal(t, "messages", func() (got, want any) { return node.queueLength("x"), uint64(0) })
 	if err := node.DeleteQueue(node.route("/queue/x", router.Send)); err != nil {
@@ -149,12 +149,12 @@ func TestCleanupKeepsWaitingRecord(t *testing.T) {
 	setMaxMessages(2)
 	log := node.newRedoLog(&logBuffer{})
 	for _, destination := range []string{"/queue/x", "/queue/full", "/queue/x"} {
-		if err := log.Commit(redo.Transaction{Sends: node.newSends(destination, "a", "b")}); err != nil {
+		if err := log.Commit(transaction.Transaction{Sends: node.newSends(destination, "a", "b")}); err != nil {
 			t.Fatal(err)
 		}
 	}
 	log.Stop()
-	if err := log.Commit(redo.Transaction{Sends: node.newSends("/queue/x", "late")}); !errors.Is(err, stream.ErrStopped) {
+	if err := log.Commit(transaction.Transaction{Sends: node.newSends("/queue/x", "late")}); !errors.Is(err, stream.ErrStopped) {
 		t.Errorf("Commit after Stop: got %v, want %v", err, stream.ErrStopped)
 	}
 	if records, messages := node.streamMessageCount(redoStreamName), node.streamMessageCount(bridge.QueueStream("x")); records != 3 || messages != 4 {

@@ -15,16 +15,16 @@ import (
 
 	"github.com/natstomp/natstomp/bridge"
 	"github.com/natstomp/natstomp/bridge/message"
-	"github.com/natstomp/natstomp/bridge/redo"
 	"github.com/natstomp/natstomp/bridge/stream"
+	"github.com/natstomp/natstomp/bridge/transaction"
 	"github.com/natstomp/natstomp/router"
 	"github.com/natstomp/natstomp/test/poll"
 	"github.com/natstomp/natstomp/test/tier"
 )
 
-// newRedoLog returns a redo.Log that is not started, so it never removes records by itself.
-func (node *testNode) newRedoLog(log *logBuffer) *redo.Log {
-	r := redo.New(redo.Config{Broker: node.broker, Bridge: node.Bridge, Router: node.router, Logger: log.logger(), ApplyTimeout: poll.Timeout})
+// newRedoLog returns a transaction.Log that is not started, so it never removes records by itself.
+func (node *testNode) newRedoLog(log *logBuffer) *transaction.Log {
+	r := transaction.New(transaction.Config{Broker: node.broker, Bridge: node.Bridge, Router: node.router, Logger: log.logger(), ApplyTimeout: poll.Timeout})
 	node.t.Cleanup(r.Stop)
 	return r
 }
@@ -49,7 +49,7 @@ func TestRedriveReportsUnexaminedMessages(t *testing.T) {
 	node.storeDeadLetter("letter")
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
-	if result, err := node.newRedoLog(&logBuffer{}).Redrive(ctx, "dlq.x", redo.Selection{}); err != nil || !result.HasMoreMessages || result.MovedCount != 0 {
+	if result, err := node.newRedoLog(&logBuffer{}).Redrive(ctx, "dlq.x", transaction.Selection{}); err != nil || !result.HasMoreMessages || result.MovedCount != 0 {
 		t.Errorf("got %+v, %v, want more messages and none moved", result, err)
 	}
 }
@@ -82,7 +82,7 @@ func TestRedriveWaitsForNATS(t *testing.T) {
 	node := newNodeOnServer(t, srv, nil)
 	node.storeDeadLetter("1")
 	node.broker = inProcessBroker(t, slowPullConn{provider: srv})
-	if result, err := node.newRedoLog(&logBuffer{}).Redrive(t.Context(), "dlq.x", redo.Selection{}); err != nil || result.MovedCount != 1 {
+	if result, err := node.newRedoLog(&logBuffer{}).Redrive(t.Context(), "dlq.x", transaction.Selection{}); err != nil || result.MovedCount != 1 {
 		t.Errorf("got %+v, %v, want 1 moved", result, err)
 	}
 }
@@ -104,7 +104,7 @@ func TestRedriveUnderEachPolicy(t *testing.T) {
 			if _, err := node.nc.Request("_natstomp.once."+bridge.QueueStream("dlq.x")+".id", nil, poll.Timeout); err != nil {
 				t.Fatal(err)
 			}
-			if result, err := node.newRedoLog(&logBuffer{}).Redrive(t.Context(), "dlq.x", redo.Selection{}); err != nil || result.MovedCount != deadLetterCount {
+			if result, err := node.newRedoLog(&logBuffer{}).Redrive(t.Context(), "dlq.x", transaction.Selection{}); err != nil || result.MovedCount != deadLetterCount {
 				t.Errorf("got %+v, %v, want %d moved", result, err, deadLetterCount)
 			}
 		})
@@ -129,7 +129,7 @@ func TestRedriveWithMaxAckPending(t *testing.T) {
 	if _, err := node.js.UpdateConsumer(t.Context(), bridge.QueueStream("dlq.x"), cfg); err != nil {
 		t.Fatal(err)
 	}
-	if result, err := node.newRedoLog(&logBuffer{}).Redrive(t.Context(), "dlq.x", redo.Selection{}); err != nil || result.MovedCount != 3 {
+	if result, err := node.newRedoLog(&logBuffer{}).Redrive(t.Context(), "dlq.x", transaction.Selection{}); err != nil || result.MovedCount != 3 {
 		t.Errorf("got %+v, %v, want 3 moved", result, err)
 	}
 }
@@ -141,7 +141,7 @@ func TestOrphanedMarkersAreRemovedAfterCrash(t *testing.T) {
 	t.Parallel()
 	node := newTestNode(t, func(cfg *bridge.Config) { cfg.Store.Topics = []string{"kept"} })
 	sends := []bridge.Send{node.newSend("/topic/kept", "1", bridge.SendOptions{})}
-	if err := node.newRedoLog(&logBuffer{}).Commit(redo.Transaction{DedupIDs: []string{"mine"}, DedupIDRetention: time.Hour, Sends: sends}); err != nil {
+	if err := node.newRedoLog(&logBuffer{}).Commit(transaction.Transaction{DedupIDs: []string{"mine"}, DedupIDRetention: time.Hour, Sends: sends}); err != nil {
 		t.Fatal(err)
 	}
 	redoLogStream, err := node.js.Stream(t.Context(), "natstomp_redo")
@@ -177,7 +177,7 @@ func TestDeadLetteringRemovedMessageIsLogged(t *testing.T) {
 		t.Fatal(err)
 	}
 	log, done := &logBuffer{}, make(chan error, 1)
-	node.newRedoLog(log).MoveToDLQ(redo.DeadLetter{Delivery: consumer.takeUnacked()[0], SourceRoute: node.route("/queue/x", router.Subscribe), Done: func(err error) { done <- err }})
+	node.newRedoLog(log).MoveToDLQ(transaction.DeadLetter{Delivery: consumer.takeUnacked()[0], SourceRoute: node.route("/queue/x", router.Subscribe), Done: func(err error) { done <- err }})
 	if err := awaitResult(t, "MoveToDLQ", done); err != nil || !strings.Contains(log.String(), "channel=x sequence=1") {
 		t.Errorf("got %v and the log %q, want the message named", err, log)
 	}

@@ -7,7 +7,6 @@ import (
 	"testing"
 
 	"github.com/natstomp/natstomp/bridge/message"
-	"github.com/natstomp/natstomp/bridge/replay"
 	"github.com/natstomp/natstomp/bridge/stream"
 	"github.com/natstomp/natstomp/connector/frame"
 	"github.com/natstomp/natstomp/router"
@@ -30,10 +29,10 @@ func TestReplayEnds(t *testing.T) {
 	t.Parallel()
 	node := newTestNode(t, nil)
 	endAtSnapshot := stream.StopCondition{AfterExistingMessages: true, Destination: "shown"}
-	startAtFirstMessage := replay.StartPosition{Kind: replay.StartFirst}
+	startAtFirstMessage := stream.StartPosition{Kind: stream.StartFirst}
 	for i, tt := range []struct {
 		channel string
-		start   replay.StartPosition
+		start   stream.StartPosition
 		end     stream.StopCondition
 		want    []string
 	}{
@@ -41,9 +40,9 @@ func TestReplayEnds(t *testing.T) {
 		{"a", startAtFirstMessage, stream.StopCondition{MaxMessages: 7, Destination: "shown"}, numberedBodies(0, 7)},
 		{"b", startAtFirstMessage, stream.StopCondition{AfterExistingMessages: true, MaxMessages: 7, Destination: "shown"}, []string{"b"}},
 		{"c", startAtFirstMessage, endAtSnapshot, nil},
-		{"a", replay.StartPosition{}, endAtSnapshot, nil},
-		{"*", replay.StartPosition{Kind: replay.StartLastPerChannel}, endAtSnapshot, []string{"99", "b"}},
-		{"*", replay.StartPosition{}, stream.StopCondition{MaxMessages: 1, Destination: "shown"}, []string{"later"}},
+		{"a", stream.StartPosition{}, endAtSnapshot, nil},
+		{"*", stream.StartPosition{Kind: stream.StartLastPerChannel}, endAtSnapshot, []string{"99", "b"}},
+		{"*", stream.StartPosition{}, stream.StopCondition{MaxMessages: 1, Destination: "shown"}, []string{"later"}},
 	} {
 		topic := fmt.Sprintf("/topic-store/end%d/", i)
 		node.mustSend(topic+"a", numberedBodies(0, 100)...)
@@ -66,7 +65,7 @@ func TestReplayEndsIfLastMessageWasRemoved(t *testing.T) {
 	node := newTestNode(t, nil)
 	node.mustSend("/topic-store/gone", numberedBodies(0, 5)...)
 	reader := newFakeReader(2)
-	sub := node.replayUntil("/topic-store/gone", replay.StartPosition{Kind: replay.StartFirst}, stream.StopCondition{AfterExistingMessages: true, Destination: "shown"}, reader)
+	sub := node.replayUntil("/topic-store/gone", stream.StartPosition{Kind: stream.StartFirst}, stream.StopCondition{AfterExistingMessages: true, Destination: "shown"}, reader)
 	reader.expectBodies(t, "0", "1")
 	st, err := node.js.Stream(t.Context(), "STORE")
 	if err != nil {
@@ -93,7 +92,7 @@ func TestBrowseRange(t *testing.T) {
 		{0, 100, 1, 101}, {150, 0, 150, 201}, {64, 65, 64, 129}, {200, 10, 200, 201}, {201, 10, 0, 0},
 	} {
 		browser := newFakeBrowser(1 << 20)
-		reader, err := node.BrowseQueue(node.route("/queue/part", router.Subscribe), replay.StartPosition{Kind: replay.StartSequence, Sequence: tt.firstSequence}, tt.limit, message.DeliveryOptions{Version: frame.V12, Destination: "d"}, browser)
+		reader, err := node.BrowseQueue(node.route("/queue/part", router.Subscribe), stream.StartPosition{Kind: stream.StartSequence, Sequence: tt.firstSequence}, tt.limit, message.DeliveryOptions{Version: frame.V12, Destination: "d"}, browser)
 		if err != nil {
 			t.Fatal(err)
 		}

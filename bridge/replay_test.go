@@ -13,7 +13,6 @@ import (
 
 	"github.com/natstomp/natstomp/bridge"
 	"github.com/natstomp/natstomp/bridge/message"
-	"github.com/natstomp/natstomp/bridge/replay"
 	"github.com/natstomp/natstomp/bridge/stream"
 	"github.com/natstomp/natstomp/connector/frame"
 	"github.com/natstomp/natstomp/router"
@@ -89,12 +88,12 @@ func (r *fakeReader) expectNoMore(t *testing.T) {
 	}
 }
 
-func (node *testNode) replay(destination string, startPosition replay.StartPosition, r stream.OrderedReceiver) *stream.OrderedReader {
+func (node *testNode) replay(destination string, startPosition stream.StartPosition, r stream.OrderedReceiver) *stream.OrderedReader {
 	node.t.Helper()
 	return node.replayUntil(destination, startPosition, stream.StopCondition{}, r)
 }
 
-func (node *testNode) replayUntil(destination string, startPosition replay.StartPosition, endPosition stream.StopCondition, r stream.OrderedReceiver) *stream.OrderedReader {
+func (node *testNode) replayUntil(destination string, startPosition stream.StartPosition, endPosition stream.StopCondition, r stream.OrderedReceiver) *stream.OrderedReader {
 	node.t.Helper()
 	route := node.route(destination, router.Subscribe)
 	deliveryOpts := message.DeliveryOptions{Version: frame.V12}
@@ -198,7 +197,7 @@ func TestStoreDropsOldest(t *testing.T) {
 		node.mustSend("/topic-store/a", fmt.Sprint(i, strings.Repeat(" x", 200)))
 	}
 	reader := newFakeReader(100)
-	node.replay("/topic-store/a", replay.StartPosition{Kind: replay.StartFirst}, reader)
+	node.replay("/topic-store/a", stream.StartPosition{Kind: stream.StartFirst}, reader)
 	_, firstBody := reader.nextMessage(t)
 	if strings.HasPrefix(firstBody, "0 ") {
 		t.Error("the oldest message was not dropped")
@@ -250,7 +249,7 @@ func TestReplayContinuesAfterConsumerLoss(t *testing.T) {
 	node := newTestNode(t, nil)
 	node.mustSend("/topic-store/a", numberedBodies(0, 300)...)
 	reader := newFakeReader(100)
-	sub := node.replay("/topic-store/a", replay.StartPosition{Kind: replay.StartFirst}, reader)
+	sub := node.replay("/topic-store/a", stream.StartPosition{Kind: stream.StartFirst}, reader)
 	reader.expectBodies(t, numberedBodies(0, 100)...)
 	node.deleteOrderedConsumers()
 	for i := 100; i < 300; i += 50 {
@@ -271,7 +270,7 @@ func TestStoppingReplayDeletesConsumer(t *testing.T) {
 	node := newTestNode(t, nil)
 	node.mustSend("/topic-store/a", numberedBodies(0, 10)...)
 	reader := newFakeReader(10)
-	sub := node.replay("/topic-store/a", replay.StartPosition{Kind: replay.StartFirst}, reader)
+	sub := node.replay("/topic-store/a", stream.StartPosition{Kind: stream.StartFirst}, reader)
 	reader.expectBodies(t, numberedBodies(0, 10)...)
 	if got := len(node.storeConsumerNames()); got != 1 {
 		t.Fatalf("consumers: got %d, want 1", got)
@@ -289,7 +288,7 @@ func TestReplayFromNewMissesNoMessage(t *testing.T) {
 	node.mustSend("/topic-store/a", "old")
 	for i := range 50 {
 		reader := newFakeReader(10)
-		sub := node.replay("/topic-store/a", replay.StartPosition{}, reader)
+		sub := node.replay("/topic-store/a", stream.StartPosition{}, reader)
 		if i%2 == 1 {
 			node.waitForPullOnStoreStream()
 			node.deleteOrderedConsumers()
@@ -314,7 +313,7 @@ func TestLastPerChannelAfterConsumerLoss(t *testing.T) {
 	}
 	for tensBeforeLoss := range 4 {
 		reader := newFakeReader(10 * tensBeforeLoss)
-		sub := node.replay("/topic-store/c/*", replay.StartPosition{Kind: replay.StartLastPerChannel}, reader)
+		sub := node.replay("/topic-store/c/*", stream.StartPosition{Kind: stream.StartLastPerChannel}, reader)
 		bodySuffixesByChannel := map[string]string{}
 		receiveMessages := func(n int) {
 			for range n {
@@ -364,7 +363,7 @@ func TestDeletedStoreIsRecreated(t *testing.T) {
 	node := newTestNode(t, nil)
 	node.mustSend("/topic-store/a", "w", "x")
 	reader := newFakeReader(10)
-	sub := node.replay("/topic-store/a", replay.StartPosition{Kind: replay.StartFirst}, reader)
+	sub := node.replay("/topic-store/a", stream.StartPosition{Kind: stream.StartFirst}, reader)
 	reader.expectBodies(t, "w", "x")
 	node.waitForPullOnStoreStream()
 	if err := node.js.DeleteStream(t.Context(), "STORE"); err != nil {
@@ -384,7 +383,7 @@ func TestStoreRecreatedDuringOutage(t *testing.T) {
 	node := newExternalNode(t, srv, withTopicStore)
 	node.mustSend("/topic-store/a", "v", "w")
 	reader := newFakeReader(10)
-	node.replay("/topic-store/a", replay.StartPosition{Kind: replay.StartFirst}, reader)
+	node.replay("/topic-store/a", stream.StartPosition{Kind: stream.StartFirst}, reader)
 	reader.expectBodies(t, "v", "w")
 	node.proxy.Disconnect()
 	if err := node.js.DeleteStream(t.Context(), "STORE"); err != nil {
@@ -401,7 +400,7 @@ func TestReplayWaitsForCredit(t *testing.T) {
 	node := newTestNode(t, nil)
 	node.mustSend("/topic-store/a", numberedBodies(0, 20)...)
 	reader := newFakeReader(5)
-	sub := node.replay("/topic-store/a", replay.StartPosition{Kind: replay.StartFirst}, reader)
+	sub := node.replay("/topic-store/a", stream.StartPosition{Kind: stream.StartFirst}, reader)
 	reader.expectBodies(t, numberedBodies(0, 5)...)
 	poll.True(t, "the consumer has no open pull", func() bool {
 		names := node.storeConsumerNames()

@@ -10,7 +10,6 @@ import (
 
 	"github.com/natstomp/natstomp/bridge"
 	"github.com/natstomp/natstomp/bridge/message"
-	"github.com/natstomp/natstomp/bridge/replay"
 	"github.com/natstomp/natstomp/bridge/stream"
 	"github.com/natstomp/natstomp/connector/frame"
 	"github.com/natstomp/natstomp/router"
@@ -33,7 +32,7 @@ func (node *testNode) subscribeWithSelector(selector string, c *fakeConsumer) (*
 	node.t.Helper()
 	deliveryOpts := message.DeliveryOptions{Version: frame.V12, Destination: "/topic-store/a", Selector: parseSelector(node.t, selector)}
 	id := bridge.DurableID{Identity: "me", Name: "n"}
-	return node.SubscribeDurable(node.route("/topic-store/a", router.Subscribe), "", id, &replay.StartPosition{Kind: replay.StartFirst}, deliveryOpts, c.prefetch, defaultAckTimeoutPolicy, c)
+	return node.SubscribeDurable(node.route("/topic-store/a", router.Subscribe), "", id, &stream.StartPosition{Kind: stream.StartFirst}, deliveryOpts, c.prefetch, defaultAckTimeoutPolicy, c)
 }
 
 // waitUntilAllAcked waits until the only durable subscription has no pending or unacked messages.

@@ -13,8 +13,6 @@ import (
 
 	"github.com/nats-io/nats.go"
 
-	"github.com/natstomp/natstomp/bridge/internal/msgsize"
-	"github.com/natstomp/natstomp/bridge/internal/window"
 	"github.com/natstomp/natstomp/bridge/message"
 	"github.com/natstomp/natstomp/bridge/queueargs"
 	"github.com/natstomp/natstomp/bridge/sessionqueue"
@@ -155,7 +153,7 @@ func (b *Bridge) CheckSize(s Send) error {
 
 // StoredSize returns an upper bound on the bytes that the message needs in a stream, or the error of CheckSize.
 func (b *Bridge) StoredSize(s Send) (int, error) {
-	return msgsize.Check(b.cfg.Broker.DataConn, s.natsMessage(s.Route.Subject, time.Now()), s.spareHeaderBytes(), b.IsStored(s.Route))
+	return stream.CheckSize(b.cfg.Broker.DataConn, s.natsMessage(s.Route.Subject, time.Now()), s.spareHeaderBytes(), b.IsStored(s.Route))
 }
 
 // SendQueue stores one message in a queue or a stored topic, and creates the stream on first use. It blocks while the
@@ -221,7 +219,7 @@ func (b *Bridge) publish(sends []Send, now time.Time, done func(error)) {
 		case err == nil:
 			batch.Stream.Publish(now, batch.Bytes, done, batch.Messages...)
 			return
-		case !errors.Is(err, window.ErrDeleted):
+		case !errors.Is(err, stream.ErrStreamDeleted):
 			done(err)
 			return
 		}
@@ -262,7 +260,7 @@ type Batch struct {
 	// Bytes is an upper bound on the room that the messages need in the stream.
 	Bytes int
 	// Length is how much the messages count towards the length limits of a queue.
-	Length window.Length
+	Length stream.Length
 }
 
 // NewBatch builds the NATS messages for one or more SENDs to the same stream, and creates the stream if necessary.
@@ -287,7 +285,7 @@ func (b *Bridge) newBatch(buf []*nats.Msg, sends []Send, sentAt time.Time) (Batc
 		}
 		m := s.natsMessage(subject, sentAt)
 		st.ExpectStream(m)
-		storedBytes, err := msgsize.Check(b.cfg.Broker.DataConn, m, s.spareHeaderBytes(), true)
+		storedBytes, err := stream.CheckSize(b.cfg.Broker.DataConn, m, s.spareHeaderBytes(), true)
 		if err != nil {
 			return Batch{}, err
 		}

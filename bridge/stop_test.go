@@ -4,7 +4,6 @@ import (
 	"testing"
 
 	"github.com/natstomp/natstomp/bridge/message"
-	"github.com/natstomp/natstomp/bridge/replay"
 	"github.com/natstomp/natstomp/bridge/stream"
 	"github.com/natstomp/natstomp/router"
 	"github.com/natstomp/natstomp/test/poll"
@@ -28,7 +27,7 @@ func TestAbandonInterruptsPendingSubscribe(t *testing.T) {
 	result := make(chan error, 1)
 	route := node.route("/topic-store/a", router.Subscribe)
 	go func() {
-		_, err := node.SubscribeOrdered(route, nil, replay.StartPosition{}, stream.StopCondition{}, message.DeliveryOptions{}, newFakeReader(1))
+		_, err := node.SubscribeOrdered(route, nil, stream.StartPosition{}, stream.StopCondition{}, message.DeliveryOptions{}, newFakeReader(1))
 		result <- err
 	}()
 	if _, err := streamInfoRequests.NextMsg(poll.Timeout); err != nil {

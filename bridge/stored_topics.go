@@ -15,7 +15,6 @@ import (
 	"github.com/natstomp/natstomp/bridge/backlog"
 	"github.com/natstomp/natstomp/bridge/durable"
 	"github.com/natstomp/natstomp/bridge/internal/agreement"
-	"github.com/natstomp/natstomp/bridge/replay"
 	"github.com/natstomp/natstomp/bridge/share"
 	"github.com/natstomp/natstomp/bridge/stream"
 	"github.com/natstomp/natstomp/router"
@@ -298,7 +297,7 @@ func (t *storedTopics) streamForReplay(filter string) (*stream.Stream, error) {
 }
 
 // streamForDurable returns the stream that holds a durable subscription, or the stream in which to create it.
-func (t *storedTopics) streamForDurable(route router.Route, id DurableID, startPosition *replay.StartPosition) (*stream.Stream, error) {
+func (t *storedTopics) streamForDurable(route router.Route, id DurableID, startPosition *stream.StartPosition) (*stream.Stream, error) {
 	if route.Pattern == router.Events {
 		if name, _, err := t.b.findDurable(route, id); err == nil {
 			return t.streamByName(name, route.Binding)
@@ -310,7 +309,7 @@ func (t *storedTopics) streamForDurable(route router.Route, id DurableID, startP
 }
 
 // streamForNewDurable returns the stream in which to create a durable subscription. It fails if no stream is suitable.
-func (t *storedTopics) streamForNewDurable(route router.Route, startPosition *replay.StartPosition) (*stream.Stream, error) {
+func (t *storedTopics) streamForNewDurable(route router.Route, startPosition *stream.StartPosition) (*stream.Stream, error) {
 	switch {
 	case route.Pattern != router.Events:
 		return t.b.streamForReplay(route)
@@ -334,7 +333,7 @@ func (t *storedTopics) streamForNewDurable(route router.Route, startPosition *re
 		return nil, bindingError(route.Binding, jetstream.ErrStreamNotFound)
 	case allowDurable != nil && !allowDurable(route.Subject):
 		return nil, ErrDurableNotAllowed
-	case startPosition != nil && startPosition.Kind != replay.StartNew:
+	case startPosition != nil && startPosition.Kind != stream.StartNew:
 		return nil, ErrTopicNotStored
 	}
 	return t.durableTopicsStream.open()

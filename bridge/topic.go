@@ -3,24 +3,23 @@ package bridge
 import (
 	"github.com/nats-io/nats.go"
 
-	"github.com/natstomp/natstomp/bridge/fanout"
 	"github.com/natstomp/natstomp/bridge/internal/resend"
-	"github.com/natstomp/natstomp/bridge/livetopic"
 	"github.com/natstomp/natstomp/bridge/message"
 	"github.com/natstomp/natstomp/bridge/rpc"
+	"github.com/natstomp/natstomp/bridge/topic"
 	"github.com/natstomp/natstomp/connector/frame"
 	"github.com/natstomp/natstomp/router"
 )
 
 // TopicReceiver receives the messages of one topic subscription.
-type TopicReceiver = fanout.Receiver
+type TopicReceiver = topic.Receiver
 
-// SubscribeTopic subscribes r to the live messages of the route; see livetopic.Hub.Subscribe.
-func (b *Bridge) SubscribeTopic(route router.Route, queueGroup string, deliveryOpts message.DeliveryOptions, r TopicReceiver, onSubscribed func(error)) *livetopic.Subscription {
+// SubscribeTopic subscribes r to the live messages of the route; see topic.Hub.Subscribe.
+func (b *Bridge) SubscribeTopic(route router.Route, queueGroup string, deliveryOpts message.DeliveryOptions, r TopicReceiver, onSubscribed func(error)) *topic.Subscription {
 	return b.liveTopics.Subscribe(route, queueGroup, deliveryOpts, r, onSubscribed)
 }
 
-// TopicArrivalCounts returns the number of live messages by subscribed subject; see livetopic.Hub.ArrivalCounts.
+// TopicArrivalCounts returns the number of live messages by subscribed subject; see topic.Hub.ArrivalCounts.
 func (b *Bridge) TopicArrivalCounts() map[string]uint64 { return b.liveTopics.ArrivalCounts() }
 
 // Sender publishes one STOMP connection's messages over core NATS, without storing them in a stream. It copies headers

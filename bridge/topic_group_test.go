@@ -10,8 +10,8 @@ import (
 
 	"github.com/nats-io/nats.go"
 
-	"github.com/natstomp/natstomp/bridge/livetopic"
 	"github.com/natstomp/natstomp/bridge/message"
+	"github.com/natstomp/natstomp/bridge/topic"
 	"github.com/natstomp/natstomp/connector/frame"
 	"github.com/natstomp/natstomp/router"
 	"github.com/natstomp/natstomp/test/poll"
@@ -71,7 +71,7 @@ func (w *fakeGroupMember) stop() {
 }
 
 // joinGroup adds a member to the group and waits for the server's confirmation.
-func (node *testNode) joinGroup(w *fakeGroupMember) *livetopic.Subscription {
+func (node *testNode) joinGroup(w *fakeGroupMember) *topic.Subscription {
 	node.t.Helper()
 	subscribeResult := make(chan error, 1)
 	deliveryOpts := message.DeliveryOptions{Version: frame.V12, Destination: "/topic/work"}

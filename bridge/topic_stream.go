@@ -10,10 +10,7 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/natstomp/natstomp/bridge/backlog"
-	"github.com/natstomp/natstomp/bridge/browse"
-	"github.com/natstomp/natstomp/bridge/internal/lazy"
 	"github.com/natstomp/natstomp/bridge/message"
-	"github.com/natstomp/natstomp/bridge/replay"
 	"github.com/natstomp/natstomp/bridge/stream"
 	"github.com/natstomp/natstomp/router"
 )
@@ -52,7 +49,7 @@ type StoreConfig struct {
 // topicStream manages one of the streams that store topic messages: STORE, TOPICS or DURABLE_TOPICS.
 type topicStream struct {
 	b                  *Bridge
-	cache              lazy.Cache[*stream.Stream] // holds the stream once it has been opened
+	cache              stream.Cache[*stream.Stream] // holds the stream once it has been opened
 	name               string
 	description        string
 	permanentSubject   string // a subject that the stream has even if it stores no other subjects
@@ -75,7 +72,7 @@ func (b *Bridge) streamForReplay(route router.Route) (*stream.Stream, error) {
 // SubscribeOrdered replays the route's channels in order, from startPosition to endPosition. If filters is not empty,
 // those subjects of the route's stream are replayed instead. The call blocks until JetStream has created the consumer,
 // so r receives every message stored after the call returns. The caller must call Stop on the result.
-func (b *Bridge) SubscribeOrdered(route router.Route, filters []string, startPosition replay.StartPosition, endPosition stream.StopCondition, deliveryOpts message.DeliveryOptions, r stream.OrderedReceiver) (*stream.OrderedReader, error) {
+func (b *Bridge) SubscribeOrdered(route router.Route, filters []string, startPosition stream.StartPosition, endPosition stream.StopCondition, deliveryOpts message.DeliveryOptions, r stream.OrderedReceiver) (*stream.OrderedReader, error) {
 	st, err := b.streamForReplay(route)
 	if err != nil {
 		return nil, err
@@ -83,7 +80,7 @@ func (b *Bridge) SubscribeOrdered(route router.Route, filters []string, startPos
 	if len(filters) == 0 {
 		filters = []string{subjectFilter(route)}
 	}
-	if err := browse.ResolveStart(&startPosition, b.Streams, b.cfg.Broker, st.Name, filters, deliveryOpts.Account); err != nil {
+	if err := stream.ResolveStart(&startPosition, b.Streams, b.cfg.Broker, st.Name, filters, deliveryOpts.Account); err != nil {
 		return nil, err
 	}
 	return st.Read(filters, startPosition, endPosition, deliveryOpts.ForRoute(route), r)

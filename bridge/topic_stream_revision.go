@@ -9,7 +9,7 @@ import (
 
 	"github.com/nats-io/nats.go/jetstream"
 
-	"github.com/natstomp/natstomp/bridge/clusterlock"
+	"github.com/natstomp/natstomp/bridge/cluster"
 	"github.com/natstomp/natstomp/bridge/stream"
 )
 
@@ -59,7 +59,7 @@ func (s *topicStream) currentInfo(ctx context.Context) (*jetstream.StreamInfo, e
 
 // update changes the stream's configuration under the lock of the stored topics. It fails if the stream's leader
 // reports an outdated configuration, and does not retry.
-func (s *topicStream) update(ctx context.Context, change clusterlock.StreamChange) (updated *jetstream.StreamInfo, err error) {
+func (s *topicStream) update(ctx context.Context, change cluster.StreamChange) (updated *jetstream.StreamInfo, err error) {
 	err = s.b.locker.Do(ctx, topicsLockName, func() (err error) {
 		updated, err = s.b.locker.UpdateStream(ctx, s.name, func(current *jetstream.StreamInfo, cfg *jetstream.StreamConfig) error {
 			if err := s.revisions.check(current); err != nil {

@@ -8,8 +8,8 @@ import (
 	"github.com/nats-io/nats.go"
 
 	"github.com/natstomp/natstomp/bridge"
-	"github.com/natstomp/natstomp/bridge/livetopic"
 	"github.com/natstomp/natstomp/bridge/message"
+	"github.com/natstomp/natstomp/bridge/topic"
 	"github.com/natstomp/natstomp/connector/frame"
 	"github.com/natstomp/natstomp/router"
 )
@@ -88,7 +88,7 @@ func TestSecondSubscriberWaitsForPendingSubscription(t *testing.T) {
 	})
 	<-gate.blockedWrites
 	type subscriber struct {
-		*livetopic.Subscription
+		*topic.Subscription
 		receiver        *recordingReceiver
 		subscribeResult chan error
 	}

@@ -9,9 +9,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/natstomp/natstomp/bridge/livetopic"
 	"github.com/natstomp/natstomp/bridge/message"
 	"github.com/natstomp/natstomp/bridge/stream"
+	"github.com/natstomp/natstomp/bridge/topic"
 	"github.com/natstomp/natstomp/connector/frame"
 	"github.com/natstomp/natstomp/router"
 	"github.com/natstomp/natstomp/test/poll"
@@ -48,7 +48,7 @@ func (l *recordingReceiver) nextFrame(t *testing.T, v frame.Version) frame.Frame
 }
 
 // subscribeAndWait subscribes l to a topic and waits for the server's confirmation.
-func (node *testNode) subscribeAndWait(destination, queueGroup string, v frame.Version, l *recordingReceiver) *livetopic.Subscription {
+func (node *testNode) subscribeAndWait(destination, queueGroup string, v frame.Version, l *recordingReceiver) *topic.Subscription {
 	node.t.Helper()
 	subscribeResult := make(chan error, 1)
 	deliveryOpts := message.DeliveryOptions{Version: v, Destination: destination}

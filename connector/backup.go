@@ -3,12 +3,12 @@ package connector
 import (
 	"github.com/natstomp/natstomp/bridge"
 	"github.com/natstomp/natstomp/bridge/backup"
-	"github.com/natstomp/natstomp/bridge/nodes"
+	"github.com/natstomp/natstomp/bridge/cluster"
 	"github.com/natstomp/natstomp/connector/resolve"
 )
 
-// nodeHandlers returns the handlers for the requests of other nodes. They are not called before nodes.Group.Start.
-func (s *Server) nodeHandlers() map[string]nodes.Handler {
+// nodeHandlers returns the handlers for the requests of other nodes. They are not called before cluster.Group.Start.
+func (s *Server) nodeHandlers() map[string]cluster.Handler {
 	handlers := s.adminService.NodeHandlers()
 	handlers[backup.PauseRequestName] = func(request []byte) []byte { return s.backups.HandlePauseRequest(request) }
 	return handlers

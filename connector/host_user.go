@@ -8,7 +8,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/natstomp/natstomp/bridge/user"
+	"github.com/natstomp/natstomp/bridge/topic"
 	"github.com/natstomp/natstomp/connector/frame"
 	"github.com/natstomp/natstomp/connector/internal/clienterr"
 	"github.com/natstomp/natstomp/router"
@@ -103,7 +103,7 @@ func (s *Server) resolveExchanges(destination string, headers map[string]string,
 // newUserMessages maps targets to destinations under /user, and returns one message for each distinct destination.
 func (s *Server) newUserMessages(
 	recipient string, isSessionID bool, targets []exchange.Target, f *frame.Frame,
-) (messages []*user.Message, err error) {
+) (messages []*topic.UserMessage, err error) {
 	for _, t := range targets {
 		route, topicSubject := t.Route, ""
 		if route.Pattern == router.Events {
@@ -119,7 +119,7 @@ func (s *Server) newUserMessages(
 		if err != nil {
 			return nil, err
 		}
-		if i := slices.IndexFunc(messages, func(other *user.Message) bool { return other.Channel == m.Channel }); i < 0 {
+		if i := slices.IndexFunc(messages, func(other *topic.UserMessage) bool { return other.Channel == m.Channel }); i < 0 {
 			messages = append(messages, m)
 		} else if m.Topic != "" {
 			messages[i] = m // A message for /topic/a also reaches /user/topic/a.

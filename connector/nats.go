@@ -10,11 +10,11 @@ import (
 
 	"github.com/natstomp/natstomp/bridge"
 	"github.com/natstomp/natstomp/bridge/broker"
-	"github.com/natstomp/natstomp/bridge/nodes"
+	"github.com/natstomp/natstomp/bridge/cluster"
 	"github.com/natstomp/natstomp/bridge/queuetotal"
-	"github.com/natstomp/natstomp/bridge/redo"
 	"github.com/natstomp/natstomp/bridge/storecheck"
-	"github.com/natstomp/natstomp/bridge/user"
+	"github.com/natstomp/natstomp/bridge/topic"
+	"github.com/natstomp/natstomp/bridge/transaction"
 	"github.com/natstomp/natstomp/bridge/warning"
 	"github.com/natstomp/natstomp/connector/internal/backend"
 	"github.com/natstomp/natstomp/connector/resolve"
@@ -219,7 +219,7 @@ func (s *Server) startBridge(ctx, serverCtx context.Context) error {
 	if err != nil {
 		return errors.Join(err, b.Stop(minNATSStopTimeout, watermarks))
 	}
-	s.nodeGroup = nodes.New(b.ControlConn, b.NodeName(), s.log, s.nodeHandlers())
+	s.nodeGroup = cluster.NewGroup(b.ControlConn, b.NodeName(), s.log, s.nodeHandlers())
 	s.bridge = bridge.New(bridge.Config{
 		NodeName:        s.nodeGroup.Name(),
 		Broker:          b,
@@ -256,7 +256,7 @@ func (s *Server) startBridge(ctx, serverCtx context.Context) error {
 		s.bridge.Warnings.Raise(warning.DamagedFile, d.Path,
 			d.String()+", so messages may be lost; check the disk, and restore a backup or have the producers send the messages again")
 	}
-	s.redoLog = redo.New(redo.Config{
+	s.redoLog = transaction.New(transaction.Config{
 		Broker: b, Bridge: s.bridge, Router: s.env.Router, Logger: s.log,
 		ApplyTimeout: s.cfg.NATS.PublishTimeout,
 	})
@@ -266,7 +266,7 @@ func (s *Server) startBridge(ctx, serverCtx context.Context) error {
 	if err == nil {
 		err = s.bridge.Start(ctx)
 	}
-	s.userRelay = user.New(user.Config{
+	s.userRelay = topic.NewUserRelay(topic.UserRelayConfig{
 		Conn: b.DataConn, Router: s.env.Router, Logger: s.log, AddReplyToHeader: s.bridge.RPC.SetReplyToHeader,
 		Deliver: s.sessions.EnqueueForUser,
 	})

@@ -8,7 +8,7 @@ import (
 
 	"github.com/natstomp/natstomp/bridge/backup"
 	"github.com/natstomp/natstomp/bridge/broker"
-	"github.com/natstomp/natstomp/bridge/natserr"
+	"github.com/natstomp/natstomp/bridge/warning"
 	"github.com/natstomp/natstomp/connector/internal/admin"
 	"github.com/natstomp/natstomp/connector/internal/clienterr"
 	"github.com/natstomp/natstomp/connector/internal/operator"
@@ -33,7 +33,7 @@ func (s *Server) Ready() error {
 // checkAcceptingClients returns nil if new clients are accepted, and otherwise the reason why they are not.
 func (s *Server) checkAcceptingClients() error {
 	if err := s.checkCanOpenSessions(); err != nil {
-		return natserr.Explain(err)
+		return warning.Explain(err)
 	}
 	if s.env.Draining.Load() {
 		return errDraining
@@ -75,7 +75,7 @@ func (s *Server) readinessChecks() []admin.ReadinessCheck {
 // storeError returns the reason why some or all queues cannot store messages, or nil if all can.
 func (s *Server) storeError() error {
 	if err := s.lastStoreError.Load(); err != nil {
-		return natserr.Explain(*err)
+		return warning.Explain(*err)
 	}
 	return nil
 }

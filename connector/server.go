@@ -15,12 +15,12 @@ import (
 	"github.com/natstomp/natstomp/bridge"
 	"github.com/natstomp/natstomp/bridge/backup"
 	"github.com/natstomp/natstomp/bridge/broker"
-	"github.com/natstomp/natstomp/bridge/fairqueue"
+	"github.com/natstomp/natstomp/bridge/cluster"
 	"github.com/natstomp/natstomp/bridge/message"
-	"github.com/natstomp/natstomp/bridge/nodes"
 	"github.com/natstomp/natstomp/bridge/peertoken"
-	"github.com/natstomp/natstomp/bridge/redo"
-	"github.com/natstomp/natstomp/bridge/user"
+	"github.com/natstomp/natstomp/bridge/share"
+	"github.com/natstomp/natstomp/bridge/topic"
+	"github.com/natstomp/natstomp/bridge/transaction"
 	"github.com/natstomp/natstomp/connector/config"
 	"github.com/natstomp/natstomp/connector/internal/headers"
 	"github.com/natstomp/natstomp/connector/internal/listen"
@@ -52,11 +52,11 @@ type Server struct {
 	// The fields in this group are initialized by Start.
 	broker              *broker.Broker
 	bridge              *bridge.Bridge
-	redoLog             *redo.Log
-	nodeGroup           *nodes.Group
+	redoLog             *transaction.Log
+	nodeGroup           *cluster.Group
 	backups             *backup.Node
 	hostRPC             *hostRPC
-	userRelay           *user.Relay        // forwards messages for /user destinations to other nodes
+	userRelay           *topic.UserRelay   // forwards messages for /user destinations to other nodes
 	peerTokens          peertoken.Set      // the generated admin tokens of the other nodes of an embedded cluster
 	stopBackgroundTasks context.CancelFunc // stops the background goroutines
 
@@ -134,7 +134,7 @@ func (s *Server) newSessionEnv() (*session.Env, error) {
 		VerifyUserID:   cfg.Headers.VerifyUserID && cfg.authMode() != "none",
 		StoredTopics:   resolve.TopicSubjects(r, cfg.Destinations.StoredTopics),
 		DeclaredQueues: declaredQueues, Router: r, Exchanges: exchanges,
-		Scheduler: fairqueue.New(registry.MaxDispatchBacklogBytes(cfg.MemoryLimit), s.log),
+		Scheduler: share.NewScheduler(registry.MaxDispatchBacklogBytes(cfg.MemoryLimit), s.log),
 
 		Hooks:            cfg.Hooks.toSessionHooks(resolve.OverlapChecker(r, exchanges, &cfg.Queues)),
 		RouteExchange:    s.callExchangeRouteFunc,

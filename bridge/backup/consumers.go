@@ -14,7 +14,6 @@ import (
 
 	"github.com/natstomp/natstomp/bridge/broker"
 	"github.com/natstomp/natstomp/bridge/durable"
-	"github.com/natstomp/natstomp/bridge/internal/parallel"
 	"github.com/natstomp/natstomp/bridge/stream"
 )
 
@@ -35,7 +34,7 @@ func (n *Node) readConsumers(ctx context.Context, streamName string) (consumers 
 			mu           sync.Mutex // guards consumers and missingNames
 			missingNames []string
 		)
-		err := parallel.Try(ctx, maxParallelRequests, names, func(_ context.Context, name string) error {
+		err := stream.TryInParallel(ctx, maxParallelRequests, names, func(_ context.Context, name string) error {
 			c, err := n.readConsumer(streamName, name)
 			if err != nil && !errors.Is(err, jetstream.ErrConsumerNotFound) {
 				if strings.HasPrefix(name, durable.ConsumerPrefix) {

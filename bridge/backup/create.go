@@ -15,7 +15,7 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/natstomp/natstomp/bridge/broker"
-	"github.com/natstomp/natstomp/bridge/redo"
+	"github.com/natstomp/natstomp/bridge/transaction"
 )
 
 // maxTransactionWait is how long a backup waits for the records of recent transactions to be deleted, which normally
@@ -49,7 +49,7 @@ func (n *Node) Create(ctx context.Context, w io.Writer) (Summary, error) {
 	if err != nil {
 		return Summary{}, fmt.Errorf("listing the streams: %w", err)
 	}
-	for _, name := range slices.DeleteFunc(names, func(name string) bool { return !hasOwnName(name) || name == redo.StreamName }) {
+	for _, name := range slices.DeleteFunc(names, func(name string) bool { return !hasOwnName(name) || name == transaction.StreamName }) {
 		if err := c.saveStream(ctx, name); err != nil {
 			return Summary{}, err
 		}
@@ -91,7 +91,7 @@ func (c *creation) saveTransactions(ctx context.Context) (err error) {
 			return err
 		}
 	}
-	if err := c.saveStream(ctx, redo.StreamName); err != nil {
+	if err := c.saveStream(ctx, transaction.StreamName); err != nil {
 		return err
 	}
 	err = forgetFinished()

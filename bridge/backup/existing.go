@@ -10,9 +10,8 @@ import (
 
 	"github.com/nats-io/nats.go/jetstream"
 
-	"github.com/natstomp/natstomp/bridge/internal/parallel"
-	"github.com/natstomp/natstomp/bridge/redo"
 	"github.com/natstomp/natstomp/bridge/stream"
+	"github.com/natstomp/natstomp/bridge/transaction"
 )
 
 // maxListedConflicts limits the destinations that an error names.
@@ -34,7 +33,7 @@ func (r *restoration) findExisting(s *plannedStream) (existing *existingStream, 
 		}
 		filter := stream.DedupMarkerWildcard
 		if s.kind == redoStream {
-			filter = redo.RecordSubjects
+			filter = transaction.RecordSubjects
 		}
 		info, err := handle.Info(ctx, jetstream.WithSubjectFilter(filter))
 		if err == nil {
@@ -78,7 +77,7 @@ func (r *restoration) checkConflicts(ctx context.Context) error {
 		mu        sync.Mutex
 		conflicts []string // guarded by mu
 	)
-	err := parallel.Try(ctx, maxParallelRequests, r.replaced, func(_ context.Context, s *plannedStream) error {
+	err := stream.TryInParallel(ctx, maxParallelRequests, r.replaced, func(_ context.Context, s *plannedStream) error {
 		existing, err := r.findExisting(s)
 		if existing != nil && existing.content != "" && !r.replace {
 			mu.Lock()

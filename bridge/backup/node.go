@@ -10,9 +10,9 @@ import (
 
 	"github.com/natstomp/natstomp/bridge"
 	"github.com/natstomp/natstomp/bridge/broker"
-	"github.com/natstomp/natstomp/bridge/nodes"
-	"github.com/natstomp/natstomp/bridge/redo"
+	"github.com/natstomp/natstomp/bridge/cluster"
 	"github.com/natstomp/natstomp/bridge/stream"
+	"github.com/natstomp/natstomp/bridge/transaction"
 	"github.com/natstomp/natstomp/router"
 )
 
@@ -50,11 +50,11 @@ func refusef(format string, args ...any) error { return refusal(fmt.Sprintf(form
 type Config struct {
 	Broker *broker.Broker
 	Bridge *bridge.Bridge
-	Redo   *redo.Log
+	Redo   *transaction.Log
 	Router *router.Router
 	Logger *slog.Logger
 	// Nodes must pass the requests named PauseRequestName to Node.HandlePauseRequest.
-	Nodes *nodes.Group
+	Nodes *cluster.Group
 	// Store holds the settings that say which subjects the streams of stored topics may have.
 	Store bridge.StoreConfig
 	// DurableTopics lists the subjects of destinations.durable_topics. It may be empty.

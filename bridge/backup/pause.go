@@ -13,7 +13,6 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/natstomp/natstomp/bridge/cluster"
-	"github.com/natstomp/natstomp/bridge/internal/parallel"
 	"github.com/natstomp/natstomp/bridge/stream"
 )
 
@@ -61,7 +60,7 @@ func (n *Node) CheckNotRestoring() error {
 	return nil
 }
 
-// HandlePauseRequest is the nodes.Handler for PauseRequestName.
+// HandlePauseRequest is the cluster.Handler for PauseRequestName.
 func (n *Node) HandlePauseRequest(data []byte) []byte {
 	var request pauseRequest
 	if json.Unmarshal(data, &request) != nil || request.RestoreID == "" && !request.Resume {
@@ -117,7 +116,7 @@ func (n *Node) runPause(ctx context.Context, p *pause) {
 // reloadStreams replaces what this node remembers about the streams that a restore has replaced or deleted, and syncs
 // the store.
 func (n *Node) reloadStreams(ctx context.Context) error {
-	err := parallel.Try(ctx, maxParallelRequests, n.streams.KnownStreams(), func(_ context.Context, st *stream.Stream) error {
+	err := stream.TryInParallel(ctx, maxParallelRequests, n.streams.KnownStreams(), func(_ context.Context, st *stream.Stream) error {
 		if st.EnsureExists == nil {
 			return nil
 		}

@@ -15,8 +15,8 @@ import (
 	"github.com/nats-io/nats-server/v2/server/archive"
 	"github.com/nats-io/nats.go/jetstream"
 
-	"github.com/natstomp/natstomp/bridge/redo"
 	"github.com/natstomp/natstomp/bridge/stream"
+	"github.com/natstomp/natstomp/bridge/transaction"
 )
 
 const (
@@ -69,8 +69,8 @@ func (r *restoration) plan(ctx context.Context) error {
 	}
 	slices.SortStableFunc(r.planned, func(a, b *plannedStream) int { return cmp.Compare(a.kind, b.kind) })
 	r.replaced = slices.Clone(r.planned)
-	if !isPlanned[redo.StreamName] {
-		r.replaced = append(r.replaced, &plannedStream{kind: redoStream, config: jetstream.StreamConfig{Name: redo.StreamName}})
+	if !isPlanned[transaction.StreamName] {
+		r.replaced = append(r.replaced, &plannedStream{kind: redoStream, config: jetstream.StreamConfig{Name: transaction.StreamName}})
 	}
 	return nil
 }
@@ -93,7 +93,7 @@ func (r *restoration) checkSnapshot(ctx context.Context, s *plannedStream, entry
 	if s.kind != topicStream && s.state.Consumers > 0 {
 		return errors.New("the stream must not have consumers")
 	}
-	records := redo.NewRecordChecker(r.isDestination)
+	records := transaction.NewRecordChecker(r.isDestination)
 	maxPayload := int(r.cfg.Broker.ControlConn.MaxPayload())
 	for m, data := range r.restoredMessages(s, snapshot) {
 		switch {
@@ -157,7 +157,7 @@ func (r *restoration) isRestored(s *plannedStream, m *archive.Header) bool {
 	case s.kind == redoStream && isMarker:
 		return m.Sequence <= r.file.LastRedoSequence
 	case s.kind == redoStream:
-		id = redo.RecordID(m.Name)
+		id = transaction.RecordID(m.Name)
 	}
 	_, isListed := slices.BinarySearch(r.file.Transactions, id)
 	return isListed

@@ -11,7 +11,6 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/natstomp/natstomp/bridge/broker"
-	"github.com/natstomp/natstomp/bridge/internal/parallel"
 	"github.com/natstomp/natstomp/bridge/stream"
 )
 
@@ -89,7 +88,7 @@ func (r *restoration) restoreOrUndo(ctx context.Context) error {
 	if err == nil {
 		return nil
 	}
-	undoErr := parallel.Try(r.streams.Lifetime(), maxParallelRequests, r.planned, func(_ context.Context, s *plannedStream) error {
+	undoErr := stream.TryInParallel(r.streams.Lifetime(), maxParallelRequests, r.planned, func(_ context.Context, s *plannedStream) error {
 		if !s.isStarted {
 			return nil
 		}
@@ -122,7 +121,7 @@ func (r *restoration) restoreStreams(ctx context.Context) error {
 	queues, others := r.planned[:r.summary.Queues], r.planned[r.summary.Queues:]
 	// These streams are deleted first. A topic may have moved to a different stream since the backup was made. Also,
 	// recovery must not apply an old redo record to a restored queue.
-	err := parallel.Try(ctx, maxParallelRequests, r.replaced[len(queues):], func(_ context.Context, s *plannedStream) error {
+	err := stream.TryInParallel(ctx, maxParallelRequests, r.replaced[len(queues):], func(_ context.Context, s *plannedStream) error {
 		return r.deleteExisting(s)
 	})
 	// The streams are restored one at a time. At the start of a restore, nats-server 2.15 reads its list of streams
@@ -169,7 +168,7 @@ func (r *restoration) activateStreams(ctx context.Context) error {
 			return err
 		}
 	}
-	err := parallel.Try(ctx, maxParallelRequests, r.planned, func(ctx context.Context, s *plannedStream) error {
+	err := stream.TryInParallel(ctx, maxParallelRequests, r.planned, func(ctx context.Context, s *plannedStream) error {
 		deadline := time.Now().Add(replicationTimeout(s.state.Bytes))
 		for err := r.checkReplicated(ctx, s); err != nil; err = r.checkReplicated(ctx, s) {
 			if time.Now().After(deadline) || sleep(ctx, 5*pollInterval) != nil {
@@ -209,7 +208,7 @@ func (r *restoration) createQueueConsumers(ctx context.Context) error {
 	if err := r.cfg.Bridge.DiscoverStreams(ctx); err != nil {
 		return err
 	}
-	return parallel.Try(ctx, maxParallelRequests, r.planned[:r.summary.Queues], func(_ context.Context, s *plannedStream) error {
+	return stream.TryInParallel(ctx, maxParallelRequests, r.planned[:r.summary.Queues], func(_ context.Context, s *plannedStream) error {
 		route, err := r.cfg.Router.ParseQueueName(r.queueChannel(&s.config))
 		if err != nil {
 			return err

@@ -8,9 +8,9 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/natstomp/natstomp/bridge"
-	"github.com/natstomp/natstomp/bridge/redo"
 	"github.com/natstomp/natstomp/bridge/sessionqueue"
 	"github.com/natstomp/natstomp/bridge/stream"
+	"github.com/natstomp/natstomp/bridge/transaction"
 	"github.com/natstomp/natstomp/router"
 )
 
@@ -34,7 +34,7 @@ var permanentSubjects = map[string]string{"TOPICS": "_natstomp.topics", "DURABLE
 // hasOwnName reports whether a stream with this name belongs in a backup, assuming that natstomp uses the stream.
 // Locks, leases and health probes are not included.
 func hasOwnName(name string) bool {
-	return bridge.IsQueueOrStoreName(name) || permanentSubjects[name] != "" || name == sessionqueue.StreamName || name == redo.StreamName
+	return bridge.IsQueueOrStoreName(name) || permanentSubjects[name] != "" || name == sessionqueue.StreamName || name == transaction.StreamName
 }
 
 func (n *Node) kindOf(cfg *jetstream.StreamConfig) streamKind {
@@ -44,7 +44,7 @@ func (n *Node) kindOf(cfg *jetstream.StreamConfig) streamKind {
 		return queueStream
 	case cfg.Name == sessionqueue.StreamName && cfg.Metadata[sessionqueue.MetadataKey] != "":
 		return sessionStream
-	case cfg.Name == redo.StreamName:
+	case cfg.Name == transaction.StreamName:
 		return redoStream
 	case hasRole && (cfg.Name == "STORE" || permanentSubjects[cfg.Name] != ""):
 		return topicStream
@@ -95,7 +95,7 @@ func (n *Node) restoredConfig(saved *jetstream.StreamConfig, kind streamKind) (c
 	case sessionStream:
 		subject, cfg.RePublish = router.SessionSubjectPrefix+">", sessionqueue.CopyRule()
 	case redoStream:
-		subject = redo.RecordSubjects
+		subject = transaction.RecordSubjects
 	default:
 		subject = n.cfg.Store.SubjectFilter
 	}
@@ -166,6 +166,6 @@ func (n *Node) describe(cfg *jetstream.StreamConfig) string {
 	}
 	return map[string]string{
 		"STORE": "/topic-store", "TOPICS": "the stored topics", "DURABLE_TOPICS": "the topics with durable subscriptions",
-		sessionqueue.StreamName: "the session queues", redo.StreamName: "the unfinished transactions",
+		sessionqueue.StreamName: "the session queues", transaction.StreamName: "the unfinished transactions",
 	}[cfg.Name]
 }

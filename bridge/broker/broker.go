@@ -15,7 +15,6 @@ import (
 	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
 
-	"github.com/natstomp/natstomp/bridge/internal/barrier"
 	"github.com/natstomp/natstomp/bridge/internal/fsync"
 	"github.com/natstomp/natstomp/bridge/internal/nodestore"
 	"github.com/natstomp/natstomp/connector/config"
@@ -140,7 +139,7 @@ func (b *Broker) connectEmbedded(serverOpts *server.Options) error {
 		opts := append(b.commonOptions(Role(r)), nats.InProcessServer(readAheadProvider{b.srv}), nats.WriteBufferSize(writeBufferSize))
 		nc, err := nats.Connect("", append(opts, loginOption(serverOpts, internalUser))...)
 		if err == nil && b.IsCluster() {
-			c.barrier, err = barrier.New(nc, b.reachableNodeCount)
+			c.barrier, err = newBarrier(nc, b.reachableNodeCount)
 		}
 		if err == nil {
 			err = c.start(nc)

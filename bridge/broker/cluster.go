@@ -15,7 +15,6 @@ import (
 	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
 
-	"github.com/natstomp/natstomp/bridge/internal/barrier"
 	"github.com/natstomp/natstomp/connector/config"
 )
 
@@ -193,7 +192,7 @@ func (b *Broker) connectCluster(opts *server.Options) (err error) {
 		return fmt.Errorf("connecting to the embedded NATS server (barrier connection): %w", err)
 	}
 	_, err = b.SystemConn.Subscribe(diskAlarmSubject, b.cluster.handleDiskAlarm)
-	return errors.Join(err, barrier.Respond(b.cluster.barrierConn))
+	return errors.Join(err, respondToBarriers(b.cluster.barrierConn))
 }
 
 // HandOverLeadership makes other nodes the leaders of this node's streams and consumers, so that they need not wait for

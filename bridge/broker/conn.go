@@ -9,8 +9,6 @@ import (
 	"time"
 
 	"github.com/nats-io/nats.go"
-
-	"github.com/natstomp/natstomp/bridge/internal/barrier"
 )
 
 var (
@@ -43,9 +41,9 @@ const inboxIDLength = 10
 // Its publish methods return ErrUnavailable if the network connection fails.
 type Conn struct {
 	*nats.Conn
-	reconnectGuard *reconnectGuard  // detects reconnects; nil for an in-process connection, which cannot break
-	denials        *denialTracker   // records permission errors; nil for an in-process connection
-	barrier        *barrier.Barrier // extends each flush to the other nodes; nil outside of the embedded cluster
+	reconnectGuard *reconnectGuard // detects reconnects; nil for an in-process connection, which cannot break
+	denials        *denialTracker  // records permission errors; nil for an in-process connection
+	barrier        *barrier        // extends each flush to the other nodes; nil outside of the embedded cluster
 	// nodeLostAt is when a node of the embedded cluster last became unreachable, or nil.
 	nodeLostAt atomic.Pointer[time.Time]
 

@@ -1,8 +1,12 @@
-// Package cluster reports on the nodes of the embedded cluster, and removes nodes that are gone for good.
+// Package cluster lets a node work with the other natstomp nodes on the same NATS server or cluster.
 //
-// Every node publishes a short report each second, and keeps the latest report of each other node. The state of the
-// cluster is computed from those reports. It is therefore available at once, even without a quorum. The nodes also
-// exchange the state of their replicas, in order to find replicas that differ.
+// Start with group.go, in which the nodes discover each other and send requests to all nodes. lock.go and lease.go
+// exclude other nodes, and stream_update.go changes a stream's configuration under a lock.
+//
+// The other files report on the nodes of the embedded cluster. Every node publishes a short report each second, and
+// keeps the latest report of each other node (monitor.go). The state of the cluster is computed from those reports
+// (status.go). It is therefore available at once, even without a quorum. The nodes also exchange the state of their
+// replicas, in order to find replicas that differ (compare.go). remove.go removes a node that is gone for good.
 //
 // This package is not a supported API and may change in any release.
 package cluster

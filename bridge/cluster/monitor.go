@@ -37,7 +37,7 @@ type report struct {
 	Process   Process   `json:"process"`
 	Store     Store     `json:"store"`
 	Meta      metaGroup `json:"meta"`
-	// DigestBySetting is the result of Config.SettingDigests.
+	// DigestBySetting is the result of MonitorConfig.SettingDigests.
 	DigestBySetting map[string]string `json:"settings"`
 
 	receivedAt  time.Time
@@ -61,8 +61,8 @@ type metaGroup struct {
 	KnowsTooFewNodes bool `json:"knows_too_few"`
 }
 
-// Config holds the dependencies of a Monitor. All fields are required.
-type Config struct {
+// MonitorConfig holds the dependencies of a Monitor. All fields are required.
+type MonitorConfig struct {
 	// Broker must be part of an embedded cluster.
 	Broker *broker.Broker
 	// DescribeProcess returns the state of this natstomp process. It must not block.
@@ -76,7 +76,7 @@ type Config struct {
 
 // Monitor tracks the nodes of the embedded cluster. Its methods are safe for concurrent use.
 type Monitor struct {
-	cfg  Config
+	cfg  MonitorConfig
 	stop context.CancelFunc
 	wg   sync.WaitGroup
 	// reportSoon asks for a report ahead of time.
@@ -89,7 +89,7 @@ type Monitor struct {
 }
 
 // NewMonitor returns a Monitor. Call Start before using it.
-func NewMonitor(cfg Config) *Monitor {
+func NewMonitor(cfg MonitorConfig) *Monitor {
 	return &Monitor{cfg: cfg, reportSoon: make(chan struct{}, 1), reportByName: map[string]*report{}, samples: sampleHistory{}}
 }
 

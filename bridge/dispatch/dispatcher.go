@@ -14,8 +14,8 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/natstomp/natstomp/bridge/broker"
-	"github.com/natstomp/natstomp/bridge/fairqueue"
 	"github.com/natstomp/natstomp/bridge/message"
+	"github.com/natstomp/natstomp/bridge/share"
 	"github.com/natstomp/natstomp/router/selector"
 )
 
@@ -275,7 +275,7 @@ func (d *dispatcher) checkSelectors() {
 }
 
 // openAccount returns the account that is charged for f. All clients without a login share one.
-func (d *dispatcher) openAccount(f *filter) *fairqueue.Account {
+func (d *dispatcher) openAccount(f *filter) *share.Account {
 	return d.node.cfg.Scheduler.Open(cmp.Or(f.user, "\x00"))
 }
 

@@ -15,8 +15,8 @@ import (
 	"github.com/nats-io/nats.go"
 
 	"github.com/natstomp/natstomp/bridge/broker"
-	"github.com/natstomp/natstomp/bridge/fairqueue"
 	"github.com/natstomp/natstomp/bridge/message"
+	"github.com/natstomp/natstomp/bridge/share"
 )
 
 const (
@@ -56,7 +56,7 @@ type Config struct {
 	// Window limits the waiting messages of one queue, and MaxBytes the memory of all dispatchers of the node.
 	Window, MaxBytes int
 	// Scheduler limits the time that each user's selectors take.
-	Scheduler *fairqueue.Scheduler
+	Scheduler *share.Scheduler
 	// Defaults are the headers that selectors and priorities see if a message lacks them.
 	Defaults *message.DefaultHeaders
 	// AcquireLease returns an error if another node holds the lease with that name.

@@ -11,8 +11,8 @@ import (
 
 	"github.com/nats-io/nats.go/jetstream"
 
-	"github.com/natstomp/natstomp/bridge/replay"
 	"github.com/natstomp/natstomp/bridge/share"
+	"github.com/natstomp/natstomp/bridge/stream"
 	"github.com/natstomp/natstomp/router"
 )
 
@@ -32,7 +32,7 @@ const (
 	// CreatedAfterKey holds the last sequence of the stream just before a subscription to new messages was created. It
 	// is set only with shared NATS. See AckFloor.
 	CreatedAfterKey = "natstomp_created_after"
-	// replayEndKey replaces CreatedAfterKey if the start position is not replay.StartNew. Unlike CreatedAfterKey, it is
+	// replayEndKey replaces CreatedAfterKey if the start position is not stream.StartNew. Unlike CreatedAfterKey, it is
 	// also set without shared NATS.
 	replayEndKey = "natstomp_replay_end"
 )
@@ -70,9 +70,9 @@ func AckFloor(reported uint64, metadata map[string]string) uint64 {
 
 // RecordLastSequence adds the stream's last sequence to the metadata of a new subscription. AckFloor reads it if the
 // subscription starts with new messages. Otherwise ReplayEnd reads it.
-func RecordLastSequence(metadata map[string]string, start replay.StartKind, lastSeq uint64) {
+func RecordLastSequence(metadata map[string]string, start stream.StartKind, lastSeq uint64) {
 	key := replayEndKey
-	if start == replay.StartNew {
+	if start == stream.StartNew {
 		key = CreatedAfterKey
 	}
 	metadata[key] = strconv.FormatUint(lastSeq, 10)
@@ -113,8 +113,8 @@ type Subscription struct {
 	// Expires is how long the subscription may have no subscriber before NATS deletes it. 0 means no limit.
 	Expires   time.Duration
 	CreatedAt time.Time
-	// LastActiveAt is the time of the last delivery or ack, including those of a purge. JetStream forgets that time when
-	// it restarts. If there is none, LastActiveAt equals CreatedAt.
+	// LastActiveAt is the time of the last delivery or ack, including those of a purge. JetStream forgets that time
+	// when it restarts. If there is none, LastActiveAt equals CreatedAt.
 	LastActiveAt time.Time
 	// Backlog counts the stored messages that the subscription has not acked. Selector and Topic.Filter are applied on
 	// delivery, so it includes the messages that they will skip.

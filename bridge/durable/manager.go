@@ -13,7 +13,6 @@ import (
 
 	"github.com/natstomp/natstomp/bridge/backlog"
 	"github.com/natstomp/natstomp/bridge/broker"
-	"github.com/natstomp/natstomp/bridge/browse"
 	"github.com/natstomp/natstomp/bridge/dispatch"
 	"github.com/natstomp/natstomp/bridge/message"
 	"github.com/natstomp/natstomp/bridge/stream"
@@ -130,14 +129,14 @@ func consumerError(action string, key Key, err error) error {
 // Browse delivers the backlog of s to r without consuming it, and skips the messages that the subscription would skip.
 // JetStream does not tell which messages were acked out of order. Those are delivered too.
 // The caller must call Stop on the result.
-func (m *Manager) Browse(s *Subscription, opts message.DeliveryOptions, r browse.Receiver) (_ *browse.Reader, err error) {
+func (m *Manager) Browse(s *Subscription, opts message.DeliveryOptions, r stream.BrowseReceiver) (_ *stream.Browser, err error) {
 	if opts.Selector, err = selector.Parse(s.Selector); err != nil {
 		return nil, fmt.Errorf("parsing the selector of consumer %s: %w", s.Consumer, err)
 	}
 	if opts.UseDotSeparator = true; !s.Topic.Wildcard {
 		opts.Destination = s.Destination()
 	}
-	return browse.Start(browse.Config{
+	return stream.Browse(stream.BrowseConfig{
 		Client: m.cfg.Streams, Broker: m.cfg.Broker, Router: m.cfg.Router, Stream: s.Stream, Filters: s.filters, FirstSequence: s.firstSeq,
 		DeliveryOptions: opts.ForRoute(s.Topic), Receiver: r,
 	})

@@ -12,7 +12,7 @@ import (
 	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
 
-	"github.com/natstomp/natstomp/bridge/browse"
+	"github.com/natstomp/natstomp/bridge/stream"
 )
 
 const (
@@ -66,7 +66,7 @@ func (l *Ledger) readChanges(ctx context.Context, old ledgerCopy, info *jetstrea
 		c.entries = make(map[string]Entry)
 	}
 	// Read beyond LastSeq, because an entry that is replaced meanwhile moves there.
-	err := browse.Scan(ctx, l.broker, StreamName, nil, c.lastSeq+1, math.MaxInt64, math.MaxInt, func(m *nats.Msg, seq uint64) {
+	err := stream.Scan(ctx, l.broker, StreamName, nil, c.lastSeq+1, math.MaxInt64, math.MaxInt, func(m *nats.Msg, seq uint64) {
 		c.entries[strings.TrimPrefix(m.Subject, subjectPrefix)], c.lastSeq = decodeEntry(m.Data), seq
 	})
 	if err != nil {

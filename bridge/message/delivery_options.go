@@ -8,7 +8,7 @@ import (
 
 	"github.com/nats-io/nats.go"
 
-	"github.com/natstomp/natstomp/bridge/fairqueue"
+	"github.com/natstomp/natstomp/bridge/share"
 	"github.com/natstomp/natstomp/connector/frame"
 	"github.com/natstomp/natstomp/router"
 	"github.com/natstomp/natstomp/router/selector"
@@ -33,7 +33,7 @@ type DeliveryOptions struct {
 	MaxPriority int
 	// Account is charged with the time that Selector and a routing key pattern take, and with the turns to read a
 	// backlog. If it is nil, there is no limit.
-	Account *fairqueue.Account
+	Account *share.Account
 	// UseDotSeparator separates the tokens of a derived destination with dots instead of slashes.
 	UseDotSeparator bool
 	// ShowStorageTime replaces the sender's timestamp header of a stored message with the time of storage.
@@ -59,7 +59,7 @@ func (o DeliveryOptions) ForRoute(route router.Route) DeliveryOptions {
 }
 
 // SelectorAccount returns Account, or nil if there is no Selector.
-func (o *DeliveryOptions) SelectorAccount() *fairqueue.Account {
+func (o *DeliveryOptions) SelectorAccount() *share.Account {
 	if o.Selector == nil {
 		return nil
 	}

@@ -8,16 +8,16 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/natstomp/natstomp/bridge/broker"
-	"github.com/natstomp/natstomp/bridge/browse"
+	"github.com/natstomp/natstomp/bridge/stream"
 	"github.com/natstomp/natstomp/router"
 )
 
 // DeleteMessages removes the given messages from a queue, including unacked messages. It skips those that are not in
 // the queue. It returns the number of removed messages, even after an error. The queue must not be a bound queue.
-func (m *Monitor) DeleteMessages(ctx context.Context, route router.Route, ids []browse.MessageID) (deletedCount int, err error) {
+func (m *Monitor) DeleteMessages(ctx context.Context, route router.Route, ids []stream.MessageID) (deletedCount int, err error) {
 	streamName := m.streamOf(route)
 	for _, id := range ids {
-		exists, err := browse.Contains(ctx, m.cfg.Broker, streamName, route.Subject, route.Channel, id)
+		exists, err := stream.ContainsMessage(ctx, m.cfg.Broker, streamName, route.Subject, route.Channel, id)
 		if exists {
 			err = m.cfg.Broker.CallAPI(ctx, "STREAM.MSG.DELETE."+streamName, map[string]any{"seq": id.Sequence, "no_erase": true}, &broker.APIResponse{})
 		}
@@ -27,7 +27,7 @@ func (m *Monitor) DeleteMessages(ctx context.Context, route router.Route, ids []
 			deletedCount++
 		case exists && errors.As(err, &apiErr):
 			// JetStream has no error code for a message that was acked in the meantime.
-			if exists, readErr := browse.Contains(ctx, m.cfg.Broker, streamName, route.Subject, route.Channel, id); !exists {
+			if exists, readErr := stream.ContainsMessage(ctx, m.cfg.Broker, streamName, route.Subject, route.Channel, id); !exists {
 				err = readErr
 			}
 		}

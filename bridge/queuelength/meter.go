@@ -20,8 +20,6 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/natstomp/natstomp/bridge/broker"
-	"github.com/natstomp/natstomp/bridge/browse"
-	"github.com/natstomp/natstomp/bridge/internal/window"
 	"github.com/natstomp/natstomp/bridge/message"
 	"github.com/natstomp/natstomp/bridge/queueargs"
 	"github.com/natstomp/natstomp/bridge/stream"
@@ -57,7 +55,7 @@ type Meter struct {
 // page sums up the messages in a range of sequences, as of the time at which they were read.
 type page struct {
 	firstSeq, lastSeq uint64
-	window.Length
+	stream.Length
 }
 
 // New returns a Meter. It does not contact NATS.
@@ -66,8 +64,8 @@ func New(cfg Config) *Meter { return &Meter{cfg: cfg, turn: make(chan struct{}, 
 // Free returns a lower bound on the room in the queue. The result is at least needed if the queue has that much room. A
 // queue that drops overflow has unlimited room, unless mustNotDrop is set. If ctx ends first, the next call continues
 // the work.
-func (m *Meter) Free(ctx context.Context, needed window.Length, mustNotDrop bool) (free window.Length, err error) {
-	free = window.Length{Messages: math.MaxInt64, BodyBytes: math.MaxInt64}
+func (m *Meter) Free(ctx context.Context, needed stream.Length, mustNotDrop bool) (free stream.Length, err error) {
+	free = stream.Length{Messages: math.MaxInt64, BodyBytes: math.MaxInt64}
 	err = m.withState(ctx, func(limits queueargs.Arguments, info *jetstream.StreamInfo) (err error) {
 		state := &info.State
 		if !limits.RejectsOverflow() && !mustNotDrop {
@@ -192,7 +190,7 @@ func (m *Meter) findRemoved(ctx context.Context, pages []page, removedCount int6
 		return removedCount, nil
 	}
 	if len(pages) == 1 {
-		p, current := &pages[0], window.Length{}
+		p, current := &pages[0], stream.Length{}
 		if err := m.read(ctx, p.firstSeq, p.lastSeq, func(_ uint64, bodyBytes int64) {
 			current.Messages++
 			current.BodyBytes += bodyBytes
@@ -220,8 +218,8 @@ func (m *Meter) findRemoved(ctx context.Context, pages []page, removedCount int6
 
 // countFrom returns the number of messages in the queue whose sequence is at least firstSeq.
 func (m *Meter) countFrom(ctx context.Context, firstSeq uint64) (count int64, err error) {
-	request := browse.BatchRequest{Sequence: firstSeq, Subject: m.cfg.Subject, MaxMessages: 1, MaxBytes: stream.MaxPageBytes}
-	_, err = browse.GetBatch(ctx, m.cfg.Broker, m.cfg.Stream, request, math.MaxUint64, func(msg *nats.Msg, _ uint64, _ time.Time) error {
+	request := stream.BatchRequest{Sequence: firstSeq, Subject: m.cfg.Subject, MaxMessages: 1, MaxBytes: stream.MaxPageBytes}
+	_, err = stream.GetBatch(ctx, m.cfg.Broker, m.cfg.Stream, request, math.MaxUint64, func(msg *nats.Msg, _ uint64, _ time.Time) error {
 		laterCount, err := strconv.ParseInt(message.LastHeaderValue(msg.Header, "Nats-Num-Pending"), 10, 64)
 		count = laterCount + 1
 		return err
@@ -255,7 +253,7 @@ func (m *Meter) findLastToDrop(ctx context.Context, maxBodyBytes int64) (uint64,
 	return 0, nil
 }
 
-func sum(pages []page) (total window.Length) {
+func sum(pages []page) (total stream.Length) {
 	for _, p := range pages {
 		total.Messages += p.Messages
 		total.BodyBytes += p.BodyBytes
@@ -266,6 +264,6 @@ func sum(pages []page) (total window.Length) {
 // read calls f for each message of the queue from firstSeq to lastSeq. A replica that lags behind may still report a
 // message that has just been removed.
 func (m *Meter) read(ctx context.Context, firstSeq, lastSeq uint64, f func(seq uint64, bodyBytes int64)) error {
-	return browse.Scan(ctx, m.cfg.Broker, m.cfg.Stream, []string{m.cfg.Subject}, firstSeq, lastSeq, math.MaxInt,
+	return stream.Scan(ctx, m.cfg.Broker, m.cfg.Stream, []string{m.cfg.Subject}, firstSeq, lastSeq, math.MaxInt,
 		func(msg *nats.Msg, seq uint64) { f(seq, int64(len(msg.Data))) })
 }

@@ -15,7 +15,7 @@ import (
 	"github.com/nats-io/nats.go"
 
 	"github.com/natstomp/natstomp/bridge/broker"
-	"github.com/natstomp/natstomp/bridge/clusterlock"
+	"github.com/natstomp/natstomp/bridge/cluster"
 	"github.com/natstomp/natstomp/bridge/stream"
 )
 
@@ -41,7 +41,7 @@ const (
 type Config struct {
 	Broker  *broker.Broker
 	Streams *stream.Client
-	Locker  *clusterlock.Locker
+	Locker  *cluster.Locker
 	// OnUsed is called when another node has used the channel's queue until now, and OnDeleted when another node has
 	// finished or abandoned deleting it. They are called from one goroutine and must not block.
 	OnUsed, OnDeleted func(channel string)

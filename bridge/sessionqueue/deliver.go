@@ -10,7 +10,6 @@ import (
 	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
 
-	"github.com/natstomp/natstomp/bridge/browse"
 	"github.com/natstomp/natstomp/bridge/message"
 	"github.com/natstomp/natstomp/bridge/stream"
 )
@@ -48,7 +47,7 @@ func (n *Node) receiveCopies() {
 }
 
 func (n *Node) handleCopy(m *nats.Msg) {
-	seq, storedAt, isCopy := browse.ParseSequenceAndTime(m)
+	seq, storedAt, isCopy := stream.ParseSequenceAndTime(m)
 	previousSeq, _ := strconv.ParseUint(message.LastHeaderValue(m.Header, nats.JSLastSequence), 10, 64)
 	n.mu.Lock()
 	q := n.queues[strings.TrimPrefix(m.Subject, copySubjectPrefix)]
@@ -136,11 +135,11 @@ func (n *Node) deliverFromStream(q *queue) {
 func (s *Subscription) deliverPage(cursor, newest uint64, maxMessages, maxBytes int) (isFound bool) {
 	ctx, cancel := s.node.cfg.Streams.WithTimeout(pageTimeout)
 	defer cancel()
-	request := browse.BatchRequest{
+	request := stream.BatchRequest{
 		Sequence: cursor + 1, Subject: s.queue.subject,
 		MaxMessages: min(maxMessages, stream.MaxPageMessages), MaxBytes: min(maxBytes, stream.MaxPageBytes),
 	}
-	_, _ = browse.GetBatch(ctx, s.node.cfg.Broker, StreamName, request, newest, func(m *nats.Msg, seq uint64, storedAt time.Time) error {
+	_, _ = stream.GetBatch(ctx, s.node.cfg.Broker, StreamName, request, newest, func(m *nats.Msg, seq uint64, storedAt time.Time) error {
 		isFound = true
 		if !s.deliverNew(storedMessage{m, seq, storedAt}) {
 			return errPageEnded

@@ -1,12 +1,3 @@
-// Package share divides limits.queues and limits.durables among the users, so that one user cannot use up a limit that
-// all of them depend on (limits.user_share).
-//
-// The user who causes a queue or a durable subscription to be created is its owner. The owner is recorded in the
-// metadata of the JetStream stream or consumer, so all nodes see it, also after a restart. An empty string stands for
-// no owner, to which no share applies. That is the case for the host application, for operators, and for clients whose
-// names are not verified.
-//
-// This package is not a supported API and may change in any release.
 package share
 
 import "cmp"

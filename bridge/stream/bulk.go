@@ -1,6 +1,6 @@
 package stream
 
-import "github.com/natstomp/natstomp/bridge/fairqueue"
+import "github.com/natstomp/natstomp/bridge/share"
 
 const (
 	// MaxPageMessages is the number of messages in a page. A subscription that works through a large backlog reads one
@@ -13,9 +13,9 @@ const (
 	maxPageMessagesWhileSkipping = 512
 )
 
-// AwaitBacklogTurn blocks until it is the caller's turn to read from a large backlog; see readlimit.Limiter.AwaitTurn.
+// AwaitBacklogTurn blocks until it is the caller's turn to read from a large backlog; see readLimiter.AwaitTurn.
 // A turn allows at most MaxPageMessages messages and MaxPageBytes bytes.
-func (c *Client) AwaitBacklogTurn(account *fairqueue.Account, stop <-chan struct{}) (endTurn func()) {
+func (c *Client) AwaitBacklogTurn(account *share.Account, stop <-chan struct{}) (endTurn func()) {
 	return c.backlogReadLimiter.AwaitTurn(account, stop)
 }
 
@@ -25,7 +25,7 @@ func (c *Client) AwaitBacklogTurn(account *fairqueue.Account, stop <-chan struct
 // If it is this pull loop's turn, limitPullToBacklogPage returns messageCredit and byteCredit, capped at maxMessages
 // and MaxPageBytes. Otherwise it asks for a turn in the background and returns zero. A turn ends when the requested
 // messages have arrived.
-func (p *pullLoop) limitPullToBacklogPage(account *fairqueue.Account, maxMessages, messageCredit, byteCredit int) (int, int) {
+func (p *pullLoop) limitPullToBacklogPage(account *share.Account, maxMessages, messageCredit, byteCredit int) (int, int) {
 	switch {
 	case messageCredit <= 0 || byteCredit <= 0:
 		p.releaseBacklogTurn()

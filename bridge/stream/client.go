@@ -14,10 +14,7 @@ import (
 
 	"github.com/natstomp/natstomp/bridge/broker"
 	"github.com/natstomp/natstomp/bridge/dispatch"
-	"github.com/natstomp/natstomp/bridge/internal/nackbatch"
-	"github.com/natstomp/natstomp/bridge/internal/readlimit"
 	"github.com/natstomp/natstomp/bridge/internal/resend"
-	"github.com/natstomp/natstomp/bridge/internal/rotation"
 	"github.com/natstomp/natstomp/router"
 )
 
@@ -64,11 +61,11 @@ type Client struct {
 	messageIDGenerator idGenerator
 
 	bufferedAckSender  resend.Sender // acks and nacks that wait for NATS to reconnect
-	delayedNacks       nackbatch.Batcher
+	delayedNacks       nackBatcher
 	serverClosing      atomic.Bool // see SetServerClosing
-	backlogReadLimiter readlimit.Limiter
-	largePullSemaphore chan struct{}  // semaphore for pulls without a byte limit
-	rotations          rotation.Table // the order in which the subscriptions of each consumer pull
+	backlogReadLimiter readLimiter
+	largePullSemaphore chan struct{} // semaphore for pulls without a byte limit
+	rotations          rotationTable // the order in which the subscriptions of each consumer pull
 
 	// wildcardSubscribeMu keeps this node from subscribing to all subjects while it cancels a pull request. A pull is
 	// canceled by unsubscribing from its inbox. A subscription to all subjects matches that inbox too, so the server
@@ -101,7 +98,7 @@ func New(cfg Config) *Client {
 		cfg:                cfg,
 		log:                cfg.Logger,
 		stop:               make(chan struct{}),
-		backlogReadLimiter: readlimit.New(cfg.Broker.IsShared()),
+		backlogReadLimiter: newReadLimiter(cfg.Broker.IsShared()),
 		largePullSemaphore: make(chan struct{}, maxConcurrentLargePulls),
 	}
 	c.lifetimeCtx, c.cancelLifetime = context.WithCancel(context.Background())

@@ -14,7 +14,6 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/natstomp/natstomp/bridge/message"
-	"github.com/natstomp/natstomp/bridge/replay"
 )
 
 // OrderedConsumerPrefix starts the names of the temporary consumers of OrderedReaders.
@@ -52,7 +51,7 @@ type OrderedReader struct {
 	pullLoop
 	deliveryOpts      message.DeliveryOptions
 	receiver          OrderedReceiver
-	startPosition     replay.StartPosition
+	startPosition     StartPosition
 	stopCondition     StopCondition
 	filterSubjects    []string
 	ctx               context.Context // canceled by Halt, which aborts a pending API call
@@ -67,7 +66,7 @@ type OrderedReader struct {
 	nextSeq              uint64 // all earlier stream sequences were delivered or skipped
 	streamCreatedAtNanos int64  // creation time of the stream to which nextSeq refers, in Unix nanoseconds
 	lastSeqAtStart       uint64 // the stream's last sequence when the reader started
-	// A reader with replay.StartLastPerChannel first delivers a snapshot: the last stored message of each channel.
+	// A reader with StartLastPerChannel first delivers a snapshot: the last stored message of each channel.
 	// isResumingLastPerChannel is true if the consumer had to be recreated before that snapshot was complete.
 	isResumingLastPerChannel bool
 	subscribedAt             time.Time // when the reader started, by the server's clock
@@ -82,8 +81,8 @@ type OrderedReader struct {
 // Read starts an OrderedReader for the subjects in filterSubjects, from startPosition until stopCondition is met. It
 // blocks until JetStream has created the consumer, so the reader sees every message that is stored after Read returns.
 // The caller must call Stop.
-func (st *Stream) Read(filterSubjects []string, startPosition replay.StartPosition, stopCondition StopCondition, deliveryOpts message.DeliveryOptions, r OrderedReceiver) (*OrderedReader, error) {
-	if startPosition.Kind == replay.StartNewest && stopCondition.AfterExistingMessages {
+func (st *Stream) Read(filterSubjects []string, startPosition StartPosition, stopCondition StopCondition, deliveryOpts message.DeliveryOptions, r OrderedReceiver) (*OrderedReader, error) {
+	if startPosition.Kind == StartNewest && stopCondition.AfterExistingMessages {
 		// More messages may have been stored since the position was resolved.
 		stopCondition.MaxMessages = min(cmp.Or(stopCondition.MaxMessages, startPosition.Count), startPosition.Count)
 	}
@@ -146,7 +145,7 @@ func (o *OrderedReader) receive(m *nats.Msg) {
 	case o.stopCondition.AfterExistingMessages && info.Sequence > o.lastSeqAtStart:
 		o.deliverEndAndHalt()
 		return
-	case info.Sequence < o.nextSeq || o.startPosition.Kind == replay.StartTime && info.StoredAt.Before(o.startPosition.Time):
+	case info.Sequence < o.nextSeq || o.startPosition.Kind == StartTime && info.StoredAt.Before(o.startPosition.Time):
 		o.nextSeq = max(o.nextSeq, info.Sequence+1)
 		return
 	case o.isResumingLastPerChannel && info.Sequence > o.lastSeqAtStart:
@@ -300,11 +299,11 @@ func (o *OrderedReader) createConsumer(ctx context.Context) error {
 		// A recreated stream restarts at sequence 1.
 		o.streamCreatedAtNanos, o.nextSeq, o.lastSeqAtStart = createdAtNanos, 1, 0
 	}
-	o.isResumingLastPerChannel = o.hasStartPosition && o.startPosition.Kind == replay.StartLastPerChannel && o.nextSeq <= o.lastSeqAtStart
+	o.isResumingLastPerChannel = o.hasStartPosition && o.startPosition.Kind == StartLastPerChannel && o.nextSeq <= o.lastSeqAtStart
 	o.isReplicated = info.Config.Replicas > 1
 	start := o.startPosition
 	if o.hasStartPosition && !o.isResumingLastPerChannel {
-		start = replay.StartPosition{Kind: replay.StartSequence, Sequence: o.nextSeq}
+		start = StartPosition{Kind: StartSequence, Sequence: o.nextSeq}
 	}
 	if err := start.Apply(ctx, &cfg, o.client.cfg.Broker, info, o.filterSubjects); err != nil {
 		return err
@@ -328,7 +327,7 @@ func (o *OrderedReader) initPosition(ctx context.Context, consumer jetstream.Con
 	info := consumer.CachedInfo()
 	o.nextSeq = max(info.Delivered.Stream+1, info.Config.OptStartSeq)
 	o.subscribedAt, o.isReadingBacklog = info.Created, info.NumPending > MaxPageMessages
-	if o.startPosition.Kind == replay.StartLastPerChannel || o.stopCondition.AfterExistingMessages {
+	if o.startPosition.Kind == StartLastPerChannel || o.stopCondition.AfterExistingMessages {
 		stream, err := o.client.cfg.Broker.JS.Stream(ctx, o.stream.Name)
 		if err != nil {
 			return err

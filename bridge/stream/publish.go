@@ -12,19 +12,17 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/natstomp/natstomp/bridge/broker"
-	"github.com/natstomp/natstomp/bridge/internal/msgsize"
 	"github.com/natstomp/natstomp/bridge/internal/resend"
-	"github.com/natstomp/natstomp/bridge/internal/window"
 	"github.com/natstomp/natstomp/bridge/message"
 )
 
 var (
 	// ErrQueueFull means that the stream rejected a message because it has reached its byte or message limit.
-	ErrQueueFull = window.ErrFull
+	ErrQueueFull = errors.New("queue full")
 	// ErrTooLarge means that a message, including its headers, exceeds the server's max_payload.
 	ErrTooLarge = broker.ErrTooLarge
 	// ErrHeadersTooLarge means that the headers of a message exceed the size that JetStream can store.
-	ErrHeadersTooLarge = msgsize.ErrHeadersTooLarge
+	ErrHeadersTooLarge = errors.New("headers too large")
 	// ErrDuplicate means that the message was not stored because the stream has already seen its ID.
 	ErrDuplicate = errors.New("duplicate message")
 	// ErrBatchUnsupported means that a bound stream does not allow atomic batches, which transactions need.
@@ -98,7 +96,7 @@ type publishBatch struct {
 }
 
 // Publish stores msgs atomically. The caller must have acquired len(msgs) messages and reservedBytes bytes from
-// st.PublishWindow; Publish releases them. The messages must have passed msgsize.Check.
+// st.PublishWindow; Publish releases them. The messages must have passed CheckSize.
 //
 // done is called exactly once and must not block. It receives nil after the PubAck, ErrDuplicate if the messages were
 // stored before, or another error. The publish timeout is measured from timeoutStart.

@@ -6,10 +6,8 @@ import (
 
 	"github.com/nats-io/nats.go"
 
-	"github.com/natstomp/natstomp/bridge/fairqueue"
-
 	"github.com/natstomp/natstomp/bridge/broker"
-	"github.com/natstomp/natstomp/bridge/internal/msgsize"
+	"github.com/natstomp/natstomp/bridge/share"
 )
 
 const (
@@ -75,10 +73,10 @@ type pullLoop struct {
 	stream          *Stream
 	consumer        *Consumer
 	availableCredit func() (messageCredit, byteCredit int) // how much may be requested now
-	selectorAccount *fairqueue.Account                     // nil if the subscription has no selector
+	selectorAccount *share.Account                         // nil if the subscription has no selector
 	// messageSizeTracker estimates the size of the largest recent message, so that each pull leaves room for its
 	// redelivery. It is nil for an OrderedReader, which never requeues messages.
-	messageSizeTracker     *msgsize.Tracker
+	messageSizeTracker     *sizeTracker
 	maxOutstandingMessages int           // limit on the messages requested and not yet received
 	heartbeatPeriod        time.Duration // idle heartbeat interval of the pulls
 	wake                   chan struct{}

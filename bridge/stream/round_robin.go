@@ -3,29 +3,28 @@ package stream
 import (
 	"sync"
 
-	"github.com/natstomp/natstomp/bridge/internal/rotation"
 	"github.com/natstomp/natstomp/bridge/message"
 )
 
 // turnState is a Subscription's state in the round-robin among the subscriptions of its consumer on this node.
 type turnState struct {
-	member    *rotation.Member
+	member    *rotationMember
 	enterOnce sync.Once
 
 	// Only the pull loop uses the following fields.
-	share          int              // the limit on the number of messages in the next pull
-	backlog        rotation.Backlog // reported by the latest delivery
-	isRedelivering bool             // the latest delivery was a redelivery; JetStream does not report how many more are due
+	share          int             // the limit on the number of messages in the next pull
+	backlog        rotationBacklog // reported by the latest delivery
+	isRedelivering bool            // the latest delivery was a redelivery; JetStream does not report how many more are due
 }
 
 func (t *turnState) recordDelivery(info message.DeliveryInfo) {
-	t.backlog = rotation.Backlog{Count: int(info.NumPending), StoredAt: info.StoredAt}
+	t.backlog = rotationBacklog{Count: int(info.NumPending), StoredAt: info.StoredAt}
 	t.isRedelivering = info.DeliveryCount > 1
 }
 
 // recordEmptyPull is called when a pull has ended because there were no more messages.
 func (t *turnState) recordEmptyPull() {
-	t.backlog, t.isRedelivering = rotation.Backlog{}, false
+	t.backlog, t.isRedelivering = rotationBacklog{}, false
 	t.member.ReportEmpty()
 }
 
@@ -47,7 +46,7 @@ func (s *Subscription) sendNextPull() {
 	t := &s.turn
 	if t.isRedelivering || s.consecutiveSkippedMessages > 0 && s.hasBacklog {
 		t.member.StepOut()
-		t.share = rotation.Unlimited
+		t.share = unlimitedTurn
 		s.pullLoop.sendNextPull()
 		return
 	}
@@ -57,7 +56,7 @@ func (s *Subscription) sendNextPull() {
 	if t.share = t.member.Share(t.backlog); t.share == 0 {
 		return
 	}
-	if t.share != rotation.Unlimited {
+	if t.share != unlimitedTurn {
 		s.hasBacklog = t.share > 1
 	}
 	s.pullLoop.sendNextPull()

@@ -12,7 +12,6 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/natstomp/natstomp/bridge/internal/resend"
-	"github.com/natstomp/natstomp/bridge/internal/window"
 	"github.com/natstomp/natstomp/router"
 )
 
@@ -48,7 +47,7 @@ type Stream struct {
 	// configuration. Messages published through this handle must not be stored in any other stream.
 	IsOperatorManaged  bool
 	Watermark          Watermark
-	PublishWindow      *window.Window
+	PublishWindow      *PublishWindow
 	batchSemaphore     chan struct{} // semaphore for atomic batches in flight
 	fastBatchSemaphore chan struct{} // semaphore for fast batches in flight
 	sender             resend.Sender
@@ -108,7 +107,7 @@ func NewStream(c *Client, name string) *Stream {
 		batchSemaphore:     make(chan struct{}, maxBatchesInFlight),
 		fastBatchSemaphore: make(chan struct{}, maxFastBatchesInFlight),
 	}
-	st.PublishWindow = window.New(st.fetchInfo, c.cfg.PublishTimeout)
+	st.PublishWindow = newPublishWindow(st.fetchInfo, c.cfg.PublishTimeout)
 	if watermark, ok := c.savedMaxDeliveredSeqs.LoadAndDelete(name); ok {
 		st.Watermark.Raise(watermark.(uint64))
 	}

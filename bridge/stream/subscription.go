@@ -11,7 +11,6 @@ import (
 	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
 
-	"github.com/natstomp/natstomp/bridge/internal/msgsize"
 	"github.com/natstomp/natstomp/bridge/internal/nodestore"
 	"github.com/natstomp/natstomp/bridge/message"
 	"github.com/natstomp/natstomp/router"
@@ -39,7 +38,7 @@ type Consumer struct {
 	ackWait            time.Duration // JetStream redelivers a message after this time without an ack or progress report
 	inactiveThreshold  time.Duration // JetStream deletes the consumer after this time without activity; 0 means never
 	errConsumerGone    error         // reported to subscriptions if the consumer no longer exists
-	messageSizeTracker msgsize.Tracker
+	messageSizeTracker sizeTracker
 	highestSequence    atomic.Uint64 // of the messages that this node's subscriptions have pulled and not requeued
 	// IsRecreatedWithStream is true if Source.EnsureExists recreates the consumer along with the stream. Checking the
 	// stream is then enough to know that the consumer exists.

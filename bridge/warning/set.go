@@ -1,6 +1,3 @@
-// Package warning keeps the list of a node's current warnings. A warning is a lasting problem that needs an operator's
-// attention but does not stop the node from serving clients. Warnings are shown by "natstomp status", the admin API,
-// the web UI and the metric natstomp_warnings.
 package warning
 
 import (
@@ -11,8 +8,6 @@ import (
 	"strings"
 	"sync"
 	"time"
-
-	"github.com/natstomp/natstomp/bridge/natserr"
 )
 
 const (
@@ -52,7 +47,7 @@ func NewSet(log *slog.Logger) *Set {
 // again whenever they notice that the problem persists. NATS errors in the text are replaced by their explanations,
 // and a text of more than 1 KiB is cut.
 func (s *Set) Raise(kind Kind, key, text string) {
-	text = natserr.ExplainText(text)
+	text = ExplainText(text)
 	if len(text) > maxTextBytes {
 		text = strings.ToValidUTF8(text[:maxTextBytes], "") + "..."
 	}

@@ -12,7 +12,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/natstomp/natstomp/bridge/natserr"
+	"github.com/natstomp/natstomp/bridge/warning"
 )
 
 // Server is the node that the admin API inspects and controls. Its methods must be safe for concurrent use.
@@ -276,7 +276,7 @@ func writeError(w http.ResponseWriter, r *http.Request, err error) {
 	if errors.As(err, &statusErr) {
 		status = statusErr.Status
 	} else {
-		err = natserr.Explain(err)
+		err = warning.Explain(err)
 	}
 	if !strings.HasPrefix(r.URL.Path, "/api/v1/") {
 		setResponseHeaders(w, "text/plain;charset=utf-8")

@@ -42,7 +42,7 @@ type MoveRequest struct {
 type MoveResult struct {
 	// MovedCount is the number of messages that this request has moved.
 	MovedCount int `json:"messages"`
-	// SkippedCount is the number of selected messages that could not be moved; see redo.MoveResult.
+	// SkippedCount is the number of selected messages that could not be moved; see transaction.MoveResult.
 	SkippedCount int `json:"stayed"`
 	// MissingCount is the number of IDs whose messages were not in the queue.
 	MissingCount int `json:"missing"`

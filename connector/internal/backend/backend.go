@@ -7,12 +7,10 @@ import (
 
 	"github.com/natstomp/natstomp/bridge"
 	"github.com/natstomp/natstomp/bridge/broker"
-	"github.com/natstomp/natstomp/bridge/browse"
 	"github.com/natstomp/natstomp/bridge/message"
-	"github.com/natstomp/natstomp/bridge/redo"
-	"github.com/natstomp/natstomp/bridge/replay"
 	"github.com/natstomp/natstomp/bridge/rpc"
 	"github.com/natstomp/natstomp/bridge/stream"
+	"github.com/natstomp/natstomp/bridge/transaction"
 	"github.com/natstomp/natstomp/connector/frame"
 	"github.com/natstomp/natstomp/router"
 )
@@ -51,13 +49,13 @@ type Backend interface {
 		options bridge.QueueOptions, r stream.Receiver) (Pull, error)
 	// SubscribeDurable starts consuming from a durable subscription. If parentSubject is not empty, the subscription
 	// reads that subject too. This lets a subscription to the wildcard "a.>" include the parent topic "a".
-	SubscribeDurable(route router.Route, parentSubject string, id bridge.DurableID, start *replay.StartPosition, deliveryOpts message.DeliveryOptions,
+	SubscribeDurable(route router.Route, parentSubject string, id bridge.DurableID, start *stream.StartPosition, deliveryOpts message.DeliveryOptions,
 		prefetch int, policy stream.AckTimeoutPolicy, r stream.Receiver) (Pull, error)
 	// SubscribeOrdered starts an ephemeral replay of a stored topic.
-	SubscribeOrdered(route router.Route, filterSubjects []string, start replay.StartPosition, end stream.StopCondition, deliveryOpts message.DeliveryOptions,
+	SubscribeOrdered(route router.Route, filterSubjects []string, start stream.StartPosition, end stream.StopCondition, deliveryOpts message.DeliveryOptions,
 		r stream.OrderedReceiver) (Pull, error)
 	// BrowseQueue delivers the messages of a queue without consuming them.
-	BrowseQueue(route router.Route, start replay.StartPosition, maxMessages int, deliveryOpts message.DeliveryOptions, r browse.Receiver) (Pull, error)
+	BrowseQueue(route router.Route, start stream.StartPosition, maxMessages int, deliveryOpts message.DeliveryOptions, r stream.BrowseReceiver) (Pull, error)
 
 	// CheckDurable returns nil if the durable subscription exists and its destination is route.
 	CheckDurable(route router.Route, id bridge.DurableID) error
@@ -78,7 +76,7 @@ type Backend interface {
 	Requeue(deliveries []stream.Delivery) error
 
 	// Commit atomically applies sends and acks that span several streams.
-	Commit(tx redo.Transaction) error
+	Commit(tx transaction.Transaction) error
 	// CommitBatch atomically stores messages that belong to one stream, and calls done with the result.
 	CommitBatch(sends []bridge.Send, done func(error))
 	// WasCommitted reports whether a transaction with the given deduplication id has been committed.
@@ -86,7 +84,7 @@ type Backend interface {
 	// DeadLetterTarget returns the queue for the dead letters of source, or false if source is a dead-letter queue.
 	DeadLetterTarget(source router.Route) (channel string, ok bool)
 	// MoveToDLQ moves a message to its dead-letter queue in the background.
-	MoveToDLQ(deadLetter redo.DeadLetter)
+	MoveToDLQ(deadLetter transaction.DeadLetter)
 	// Discard removes a message from a session queue, which has no dead-letter queue. done may be nil.
 	Discard(d stream.Delivery, done func(error))
 	// FlushDeadLetters waits until the moves that a user has requested so far have finished.
@@ -152,12 +150,12 @@ type ReplyAddress interface {
 // natsBackend implements Backend. Its methods only forward calls and convert results to this package's interfaces.
 type natsBackend struct {
 	*bridge.Bridge
-	*redo.Log
+	*transaction.Log
 	broker *broker.Broker
 }
 
 // New returns the backend of a server that has been started.
-func New(b *bridge.Bridge, r *redo.Log, natsBroker *broker.Broker) Backend {
+func New(b *bridge.Bridge, r *transaction.Log, natsBroker *broker.Broker) Backend {
 	return natsBackend{b, r, natsBroker}
 }
 
@@ -182,20 +180,20 @@ func (b natsBackend) SubscribeQueue(route router.Route, deliveryOpts message.Del
 	return asPull(b.Bridge.SubscribeQueue(route, deliveryOpts, prefetch, policy, options, r))
 }
 
-func (b natsBackend) SubscribeDurable(route router.Route, parentSubject string, id bridge.DurableID, start *replay.StartPosition,
+func (b natsBackend) SubscribeDurable(route router.Route, parentSubject string, id bridge.DurableID, start *stream.StartPosition,
 	deliveryOpts message.DeliveryOptions, prefetch int, policy stream.AckTimeoutPolicy, r stream.Receiver,
 ) (Pull, error) {
 	return asPull(b.Bridge.SubscribeDurable(route, parentSubject, id, start, deliveryOpts, prefetch, policy, r))
 }
 
-func (b natsBackend) SubscribeOrdered(route router.Route, filters []string, start replay.StartPosition, end stream.StopCondition,
+func (b natsBackend) SubscribeOrdered(route router.Route, filters []string, start stream.StartPosition, end stream.StopCondition,
 	deliveryOpts message.DeliveryOptions, r stream.OrderedReceiver,
 ) (Pull, error) {
 	return asPull(b.Bridge.SubscribeOrdered(route, filters, start, end, deliveryOpts, r))
 }
 
-func (b natsBackend) BrowseQueue(route router.Route, start replay.StartPosition, limit int, deliveryOpts message.DeliveryOptions,
-	r browse.Receiver,
+func (b natsBackend) BrowseQueue(route router.Route, start stream.StartPosition, limit int, deliveryOpts message.DeliveryOptions,
+	r stream.BrowseReceiver,
 ) (Pull, error) {
 	return asPull(b.Bridge.BrowseQueue(route, start, limit, deliveryOpts, r))
 }

@@ -3,7 +3,7 @@ package backend
 import (
 	"github.com/natstomp/natstomp/bridge"
 	"github.com/natstomp/natstomp/bridge/queuetotal"
-	"github.com/natstomp/natstomp/bridge/redo"
+	"github.com/natstomp/natstomp/bridge/transaction"
 )
 
 // WithQueueTotal returns a Backend that reserves room with limiter before it passes new messages to b. Dead letters,
@@ -41,7 +41,7 @@ func (b limitedBackend) CommitBatch(sends []bridge.Send, done func(error)) {
 	})
 }
 
-func (b limitedBackend) Commit(tx redo.Transaction) error {
+func (b limitedBackend) Commit(tx transaction.Transaction) error {
 	release, err := b.limiter.Reserve(tx.Sends...)
 	if err != nil {
 		return err

@@ -14,13 +14,12 @@ import (
 	"github.com/natstomp/natstomp/bridge"
 	"github.com/natstomp/natstomp/bridge/backup"
 	"github.com/natstomp/natstomp/bridge/broker"
-	"github.com/natstomp/natstomp/bridge/browse"
 	"github.com/natstomp/natstomp/bridge/queuetotal"
-	"github.com/natstomp/natstomp/bridge/redo"
 	"github.com/natstomp/natstomp/bridge/rpc"
 	"github.com/natstomp/natstomp/bridge/sessionqueue"
 	"github.com/natstomp/natstomp/bridge/share"
 	"github.com/natstomp/natstomp/bridge/stream"
+	"github.com/natstomp/natstomp/bridge/transaction"
 	"github.com/natstomp/natstomp/connector/frame"
 	"github.com/natstomp/natstomp/router"
 	"github.com/natstomp/natstomp/router/exchange"
@@ -121,17 +120,17 @@ var clientErrorsByCause = []struct {
 	{sessionqueue.ErrForeignStream, &Error{
 		Text: "session queues are not available because another application uses the NATS stream name that natstomp needs",
 	}},
-	{browse.ErrSearchTimeout, &Error{Text: "finding the newest messages for header x-start took too long; ask for fewer messages", reason: "limit"}},
+	{stream.ErrSearchTimeout, &Error{Text: "finding the newest messages for header x-start took too long; ask for fewer messages", reason: "limit"}},
 	{queuetotal.ErrFull, &Error{Text: "queue full, queues.max_total_bytes has been reached", reason: "queue_full"}},
 	{stream.ErrQueueFull, errQueueFull},
-	{redo.ErrEarlierTransactionWaits, &Error{
+	{transaction.ErrEarlierTransactionWaits, &Error{
 		Text:   "COMMIT failed and had no effect; an earlier transaction is still waiting to store its messages in this destination",
 		reason: "queue_full",
 	}},
-	{redo.ErrTooManyIDs, &Error{
+	{transaction.ErrTooManyIDs, &Error{
 		Text: "the operation failed and had no effect; the server cannot store more x-dedup-id values for COMMIT until older ones expire (see transactions.remember)",
 	}},
-	{redo.ErrTooManyQueues, &Error{
+	{transaction.ErrTooManyQueues, &Error{
 		Text: "no message was stored; creating all the queues at once would exceed limits.queues or limits.user_share", reason: "queue_limit",
 	}},
 	{broker.ErrStoreUnavailable, &Error{

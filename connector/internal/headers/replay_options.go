@@ -7,7 +7,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/natstomp/natstomp/bridge/replay"
 	"github.com/natstomp/natstomp/bridge/stream"
 	"github.com/natstomp/natstomp/connector/frame"
 	"github.com/natstomp/natstomp/connector/internal/clienterr"
@@ -23,7 +22,7 @@ const startValuesHelp = "new, first, last or last-per-channel, or a keyword foll
 
 // ReplayStart returns the position at which a subscription to a stored topic starts, as given by x-start or RabbitMQ's
 // x-stream-offset. It returns nil if f has neither header, and an error if f has both.
-func ReplayStart(f *frame.Frame) (*replay.StartPosition, error) {
+func ReplayStart(f *frame.Frame) (*stream.StartPosition, error) {
 	v, hasStart := f.Lookup("x-start")
 	offset, hasOffset := f.Lookup("x-stream-offset")
 	switch {
@@ -57,12 +56,12 @@ func ApplyRetroactive(f *frame.Frame, route *router.Route, storedSubjects []stri
 
 // BrowseStart returns the position at which a queue browser starts. The only start positions that a browser supports
 // are first, which is the default, seq:<n> and last:<n>.
-func BrowseStart(f *frame.Frame) (replay.StartPosition, error) {
+func BrowseStart(f *frame.Frame) (stream.StartPosition, error) {
 	start, err := ReplayStart(f)
 	switch {
-	case err != nil || start == nil || start.Kind == replay.StartFirst:
-		return replay.StartPosition{Kind: replay.StartFirst}, err
-	case start.Kind == replay.StartSequence || start.Kind == replay.StartNewest:
+	case err != nil || start == nil || start.Kind == stream.StartFirst:
+		return stream.StartPosition{Kind: stream.StartFirst}, err
+	case start.Kind == stream.StartSequence || start.Kind == stream.StartNewest:
 		return *start, nil
 	}
 	return *start, clienterr.Newf("header x-start for a queue browser must be first, or seq followed by a colon and the x-seq of a message, " +
@@ -95,21 +94,21 @@ func ReplayEnd(f *frame.Frame) (end stream.StopCondition, err error) {
 
 // parseStreamOffset parses the value of x-stream-offset. An offset is the x-seq of a message, and a timestamp is a Unix
 // time in seconds.
-func parseStreamOffset(v string) (*replay.StartPosition, error) {
+func parseStreamOffset(v string) (*stream.StartPosition, error) {
 	kind, numberText, _ := strings.Cut(v, "=")
 	n, err := strconv.ParseUint(numberText, 10, 63)
 	switch {
 	case v == "next":
-		return &replay.StartPosition{Kind: replay.StartNew}, nil
+		return &stream.StartPosition{Kind: stream.StartNew}, nil
 	case v == "first":
-		return &replay.StartPosition{Kind: replay.StartFirst}, nil
+		return &stream.StartPosition{Kind: stream.StartFirst}, nil
 	case v == "last":
-		return &replay.StartPosition{Kind: replay.StartLast}, nil
+		return &stream.StartPosition{Kind: stream.StartLast}, nil
 	case kind == "offset" && err == nil:
 		// RabbitMQ's offsets start at 0, but sequence numbers start at 1.
-		return &replay.StartPosition{Kind: replay.StartSequence, Sequence: max(n, 1)}, nil
+		return &stream.StartPosition{Kind: stream.StartSequence, Sequence: max(n, 1)}, nil
 	case kind == "timestamp" && err == nil && n <= math.MaxInt64/uint64(time.Second):
-		return &replay.StartPosition{Kind: replay.StartTime, Time: time.Unix(int64(n), 0)}, nil
+		return &stream.StartPosition{Kind: stream.StartTime, Time: time.Unix(int64(n), 0)}, nil
 	}
 	return nil, clienterr.Newf(
 		"header x-stream-offset has the value %q; it must be first, last, next, offset=<number> or timestamp=<Unix time in seconds>",
@@ -117,32 +116,32 @@ func parseStreamOffset(v string) (*replay.StartPosition, error) {
 }
 
 // parseStart parses the value of x-start. ok is false if the value is invalid.
-func parseStart(v string) (start replay.StartPosition, ok bool) {
+func parseStart(v string) (start stream.StartPosition, ok bool) {
 	switch v {
 	case "new":
 		return start, true
 	case "first":
-		return replay.StartPosition{Kind: replay.StartFirst}, true
+		return stream.StartPosition{Kind: stream.StartFirst}, true
 	case "last":
-		return replay.StartPosition{Kind: replay.StartLast}, true
+		return stream.StartPosition{Kind: stream.StartLast}, true
 	case "last-per-channel":
-		return replay.StartPosition{Kind: replay.StartLastPerChannel}, true
+		return stream.StartPosition{Kind: stream.StartLastPerChannel}, true
 	}
 	kind, value, _ := strings.Cut(v, ":")
 	switch kind {
 	case "last":
 		n, err := strconv.ParseUint(value, 10, 31)
-		return replay.StartPosition{Kind: replay.StartNewest, Count: int(n)}, err == nil && n > 0 && n <= replay.MaxCount
+		return stream.StartPosition{Kind: stream.StartNewest, Count: int(n)}, err == nil && n > 0 && n <= stream.MaxStartCount
 	case "seq":
 		n, err := strconv.ParseUint(value, 10, 63)
-		return replay.StartPosition{Kind: replay.StartSequence, Sequence: n}, err == nil && n > 0 && value[0] != '+'
+		return stream.StartPosition{Kind: stream.StartSequence, Sequence: n}, err == nil && n > 0 && value[0] != '+'
 	case "time":
 		t, err := time.Parse(time.RFC3339Nano, value)
 		// Accept only the years in which a time can be represented as an int64 of Unix nanoseconds.
-		return replay.StartPosition{Kind: replay.StartTime, Time: t}, err == nil && t.Year() >= 1678 && t.Year() < 2262
+		return stream.StartPosition{Kind: stream.StartTime, Time: t}, err == nil && t.Year() >= 1678 && t.Year() < 2262
 	case "age":
 		age, ok := parseAge(value)
-		return replay.StartPosition{Kind: replay.StartAge, Age: age}, ok
+		return stream.StartPosition{Kind: stream.StartAge, Age: age}, ok
 	}
 	return start, false
 }

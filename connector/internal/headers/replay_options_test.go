@@ -4,67 +4,67 @@ import (
 	"testing"
 	"time"
 
-	"github.com/natstomp/natstomp/bridge/replay"
+	"github.com/natstomp/natstomp/bridge/stream"
 )
 
 // TestParseStart checks which values of x-start are accepted and how they are parsed. It also checks that formatting a
 // parsed value with Start.String and parsing it again gives the same position.
 func TestParseStart(t *testing.T) {
 	t.Parallel()
-	startTime := func(text string) replay.StartPosition {
+	startTime := func(text string) stream.StartPosition {
 		parsed, err := time.Parse(time.RFC3339Nano, text)
 		if err != nil {
 			t.Fatal(err)
 		}
-		return replay.StartPosition{Kind: replay.StartTime, Time: parsed}
+		return stream.StartPosition{Kind: stream.StartTime, Time: parsed}
 	}
-	startAge := func(d time.Duration) replay.StartPosition { return replay.StartPosition{Kind: replay.StartAge, Age: d} }
-	startSeq := func(n uint64) replay.StartPosition {
-		return replay.StartPosition{Kind: replay.StartSequence, Sequence: n}
+	startAge := func(d time.Duration) stream.StartPosition { return stream.StartPosition{Kind: stream.StartAge, Age: d} }
+	startSeq := func(n uint64) stream.StartPosition {
+		return stream.StartPosition{Kind: stream.StartSequence, Sequence: n}
 	}
 	for _, tt := range []struct {
 		value, canonical string // canonical is the expected result of Start.String, or empty if value is invalid.
-		want             replay.StartPosition
+		want             stream.StartPosition
 	}{
-		{"new", "new", replay.StartPosition{}},
-		{"first", "first", replay.StartPosition{Kind: replay.StartFirst}},
-		{"last", "last", replay.StartPosition{Kind: replay.StartLast}},
-		{"last-per-channel", "last-per-channel", replay.StartPosition{Kind: replay.StartLastPerChannel}},
+		{"new", "new", stream.StartPosition{}},
+		{"first", "first", stream.StartPosition{Kind: stream.StartFirst}},
+		{"last", "last", stream.StartPosition{Kind: stream.StartLast}},
+		{"last-per-channel", "last-per-channel", stream.StartPosition{Kind: stream.StartLastPerChannel}},
 		{"seq:1", "seq:1", startSeq(1)},
 		{"seq:007", "seq:7", startSeq(7)},
 		{"seq:9223372036854775807", "seq:9223372036854775807", startSeq(9223372036854775807)},
-		{"seq:9223372036854775808", "", replay.StartPosition{}},
-		{"seq:0", "", replay.StartPosition{}},
-		{"seq:-1", "", replay.StartPosition{}},
-		{"seq:+1", "", replay.StartPosition{}},
-		{"seq:", "", replay.StartPosition{}},
-		{"seq", "", replay.StartPosition{}},
-		{"seq:1:2", "", replay.StartPosition{}},
+		{"seq:9223372036854775808", "", stream.StartPosition{}},
+		{"seq:0", "", stream.StartPosition{}},
+		{"seq:-1", "", stream.StartPosition{}},
+		{"seq:+1", "", stream.StartPosition{}},
+		{"seq:", "", stream.StartPosition{}},
+		{"seq", "", stream.StartPosition{}},
+		{"seq:1:2", "", stream.StartPosition{}},
 		{"time:2026-01-02T03:04:05Z", "time:2026-01-02T03:04:05Z", startTime("2026-01-02T03:04:05Z")},
 		{"time:2026-01-02T03:04:05.25+01:00", "time:2026-01-02T02:04:05.25Z", startTime("2026-01-02T02:04:05.25Z")},
-		{"time:2026-01-02", "", replay.StartPosition{}},
-		{"time:1000-01-01T00:00:00Z", "", replay.StartPosition{}},
-		{"time:9999-01-01T00:00:00Z", "", replay.StartPosition{}},
-		{"time:", "", replay.StartPosition{}},
+		{"time:2026-01-02", "", stream.StartPosition{}},
+		{"time:1000-01-01T00:00:00Z", "", stream.StartPosition{}},
+		{"time:9999-01-01T00:00:00Z", "", stream.StartPosition{}},
+		{"time:", "", stream.StartPosition{}},
 		{"age:90m", "age:1h30m0s", startAge(90 * time.Minute)},
 		{"age:1500", "age:1.5s", startAge(1500 * time.Millisecond)},
 		{"age:0", "age:0s", startAge(0)},
 		{"age:1d", "age:24h0m0s", startAge(24 * time.Hour)},
 		{"age:2d6h", "age:54h0m0s", startAge(54 * time.Hour)},
-		{"age:d", "", replay.StartPosition{}},
-		{"age:1d2", "", replay.StartPosition{}},
-		{"age:-1d", "", replay.StartPosition{}},
-		{"age:99999999d", "", replay.StartPosition{}},
-		{"age:107000d", "", replay.StartPosition{}},
-		{"age:-1s", "", replay.StartPosition{}},
-		{"age:-1", "", replay.StartPosition{}},
-		{"age:9223372036854775807", "", replay.StartPosition{}},
-		{"age:2540400h10m", "", replay.StartPosition{}},
-		{"age:", "", replay.StartPosition{}},
-		{"", "", replay.StartPosition{}},
-		{"New", "", replay.StartPosition{}},
-		{" new", "", replay.StartPosition{}},
-		{"newest", "", replay.StartPosition{}},
+		{"age:d", "", stream.StartPosition{}},
+		{"age:1d2", "", stream.StartPosition{}},
+		{"age:-1d", "", stream.StartPosition{}},
+		{"age:99999999d", "", stream.StartPosition{}},
+		{"age:107000d", "", stream.StartPosition{}},
+		{"age:-1s", "", stream.StartPosition{}},
+		{"age:-1", "", stream.StartPosition{}},
+		{"age:9223372036854775807", "", stream.StartPosition{}},
+		{"age:2540400h10m", "", stream.StartPosition{}},
+		{"age:", "", stream.StartPosition{}},
+		{"", "", stream.StartPosition{}},
+		{"New", "", stream.StartPosition{}},
+		{" new", "", stream.StartPosition{}},
+		{"newest", "", stream.StartPosition{}},
 	} {
 		got, ok := parseStart(tt.value)
 		if ok != (tt.canonical != "") {

@@ -8,7 +8,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/promhttp"
 
-	"github.com/natstomp/natstomp/bridge/natserr"
+	"github.com/natstomp/natstomp/bridge/warning"
 )
 
 // QueueTotals holds totals over all queues on NATS. Dead-letter queues count towards the fields QueueCount, Bytes,
@@ -168,7 +168,7 @@ func NewPerObjectHandler(listQueues func(context.Context) ([]Queue, error), list
 			durables, err = listDurables(r.Context())
 		}
 		if err != nil {
-			http.Error(w, natserr.ExplainText(err.Error()), http.StatusServiceUnavailable)
+			http.Error(w, warning.ExplainText(err.Error()), http.StatusServiceUnavailable)
 			return
 		}
 		registry := prometheus.NewPedanticRegistry()

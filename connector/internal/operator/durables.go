@@ -10,7 +10,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/natstomp/natstomp/bridge/browse"
 	"github.com/natstomp/natstomp/bridge/durable"
 	"github.com/natstomp/natstomp/bridge/message"
 	"github.com/natstomp/natstomp/bridge/stream"
@@ -158,7 +157,7 @@ func (o *Operator) PeekDurable(ctx context.Context, id string, limit int) (admin
 		return admin.MessageList{}, err
 	}
 	opts := message.DeliveryOptions{Version: frame.V12, ShowStorageTime: true, Defaults: o.cfg.Env.MessageDefaults}
-	return collectPreview(ctx, limit, func(r browse.Receiver) (*browse.Reader, error) { return o.bridge.Durables.Browse(s, opts, r) })
+	return collectPreview(ctx, limit, func(r stream.BrowseReceiver) (*stream.Browser, error) { return o.bridge.Durables.Browse(s, opts, r) })
 }
 
 // PurgeDurable implements admin.Server.

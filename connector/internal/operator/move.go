@@ -10,11 +10,10 @@ import (
 	"time"
 
 	"github.com/natstomp/natstomp/bridge"
-	"github.com/natstomp/natstomp/bridge/browse"
 	"github.com/natstomp/natstomp/bridge/monitor"
-	"github.com/natstomp/natstomp/bridge/redo"
 	"github.com/natstomp/natstomp/bridge/share"
 	"github.com/natstomp/natstomp/bridge/stream"
+	"github.com/natstomp/natstomp/bridge/transaction"
 	"github.com/natstomp/natstomp/connector/internal/admin"
 	"github.com/natstomp/natstomp/router"
 )
@@ -24,7 +23,7 @@ const moveTimeout = 3 * time.Second
 
 // targetRefusals are the errors with which a queue refuses a message that is moved to it.
 var targetRefusals = []error{
-	stream.ErrQueueFull, stream.ErrTooLarge, stream.ErrHeadersTooLarge, redo.ErrEarlierTransactionWaits, redo.ErrTooManyQueues,
+	stream.ErrQueueFull, stream.ErrTooLarge, stream.ErrHeadersTooLarge, transaction.ErrEarlierTransactionWaits, transaction.ErrTooManyQueues,
 	bridge.ErrQueueLimit, bridge.ErrDelayExceedsMaxAge, share.ErrQueues,
 }
 
@@ -36,18 +35,18 @@ func identifyMessages(route router.Route, messages []admin.Message) {
 			// The browser sets both headers itself, so they are numbers.
 			sequence, _ := strconv.ParseUint(m.Headers["x-seq"], 10, 64)
 			storedAtMillis, _ := strconv.ParseInt(m.Headers["timestamp"], 10, 64)
-			m.ID = browse.NewMessageID(route.Channel, sequence, storedAtMillis).String()
+			m.ID = stream.NewMessageID(route.Channel, sequence, storedAtMillis).String()
 		}
 	}
 }
 
 // parseMessageIDs parses the field "ids" of a request, and removes repetitions. It returns nil if the field is absent.
-func parseMessageIDs(texts []string) (ids []browse.MessageID, err error) {
+func parseMessageIDs(texts []string) (ids []stream.MessageID, err error) {
 	if texts != nil && len(texts) == 0 || len(texts) > admin.MaxMessageIDs {
 		return nil, badRequestError("ids must list 1 to %d messages, not %d", admin.MaxMessageIDs, len(texts))
 	}
 	for _, text := range texts {
-		id, err := browse.ParseMessageID(text)
+		id, err := stream.ParseMessageID(text)
 		if err != nil {
 			return nil, badRequestError("%.40q is not a message ID: use the id that a peek shows", text)
 		}
@@ -60,7 +59,7 @@ func parseMessageIDs(texts []string) (ids []browse.MessageID, err error) {
 
 // MoveMessages implements admin.Server.
 func (o *Operator) MoveMessages(ctx context.Context, name string, r admin.MoveRequest) (result admin.MoveResult, err error) {
-	selection := redo.Selection{Until: r.Until}
+	selection := transaction.Selection{Until: r.Until}
 	switch selection.IDs, err = parseMessageIDs(r.IDs); {
 	case err != nil:
 		return result, err
@@ -87,7 +86,7 @@ func (o *Operator) MoveMessages(ctx context.Context, name string, r admin.MoveRe
 	moveCtx, cancel := context.WithTimeout(ctx, moveTimeout)
 	defer cancel()
 	moved, err := o.redoLog.Move(moveCtx, source.Channel, target, selection)
-	if errors.Is(err, redo.ErrNoSource) {
+	if errors.Is(err, transaction.ErrNoSource) {
 		return result, mapQueueError(name, monitor.ErrNoQueue)
 	}
 	o.auditMove(ctx, "messages.moved", selection.IDs, moved, err, "queue", source.Channel, "to", target.Channel)
@@ -95,8 +94,8 @@ func (o *Operator) MoveMessages(ctx context.Context, name string, r admin.MoveRe
 }
 
 // auditMove records a move or a redrive, unless it has certainly moved nothing.
-func (o *Operator) auditMove(ctx context.Context, event string, ids []browse.MessageID, moved redo.MoveResult, err error, attrs ...any) {
-	if !errors.Is(err, redo.ErrCommitInDoubt) {
+func (o *Operator) auditMove(ctx context.Context, event string, ids []stream.MessageID, moved transaction.MoveResult, err error, attrs ...any) {
+	if !errors.Is(err, transaction.ErrCommitInDoubt) {
 		err = nil // The count is exact after any other error.
 	}
 	if moved.MovedCount > 0 || err != nil {
@@ -105,7 +104,7 @@ func (o *Operator) auditMove(ctx context.Context, event string, ids []browse.Mes
 }
 
 // formatMessageIDs returns the IDs separated by spaces.
-func formatMessageIDs(ids []browse.MessageID) string {
+func formatMessageIDs(ids []stream.MessageID) string {
 	texts := make([]string, len(ids))
 	for i, id := range ids {
 		texts[i] = id.String()
@@ -125,7 +124,7 @@ func (o *Operator) resolveQueueForMove(name string) (router.Route, error) {
 // describeMove returns the response to a move or a redrive. If the target accepted some messages and then refused one,
 // the response reports the accepted messages. The error is left to the next request. The caller thus gets an exact
 // count.
-func describeMove(moved redo.MoveResult, err error, target string) (admin.MoveResult, error) {
+func describeMove(moved transaction.MoveResult, err error, target string) (admin.MoveResult, error) {
 	result := admin.MoveResult{
 		MovedCount: moved.MovedCount, SkippedCount: moved.SkippedCount, MissingCount: moved.MissingCount,
 		HasMore: moved.HasMoreMessages || err != nil, Until: moved.Until.UTC(),
@@ -133,7 +132,7 @@ func describeMove(moved redo.MoveResult, err error, target string) (admin.MoveRe
 	switch {
 	case err == nil:
 		return result, nil
-	case errors.Is(err, redo.ErrCommitInDoubt) || !slices.ContainsFunc(targetRefusals, func(refusal error) bool { return errors.Is(err, refusal) }):
+	case errors.Is(err, transaction.ErrCommitInDoubt) || !slices.ContainsFunc(targetRefusals, func(refusal error) bool { return errors.Is(err, refusal) }):
 		return result, fmt.Errorf("the request failed after moving %d messages; none is lost, so repeat it later: %w", moved.MovedCount, err)
 	case moved.MovedCount > 0:
 		return result, nil
@@ -156,8 +155,8 @@ func (o *Operator) Redrive(ctx context.Context, name string, r admin.RedriveRequ
 	}
 	redriveCtx, cancel := context.WithTimeout(ctx, moveTimeout)
 	defer cancel()
-	moved, err := o.redoLog.Redrive(redriveCtx, route.Channel, redo.Selection{IDs: ids, Until: r.Until})
-	if errors.Is(err, redo.ErrNoSource) {
+	moved, err := o.redoLog.Redrive(redriveCtx, route.Channel, transaction.Selection{IDs: ids, Until: r.Until})
+	if errors.Is(err, transaction.ErrNoSource) {
 		// The queue has no dead-letter queue, so there are no messages to move. That is an error only if the queue
 		// itself does not exist.
 		result.MissingCount = len(ids)

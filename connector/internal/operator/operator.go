@@ -20,9 +20,8 @@ import (
 	"github.com/natstomp/natstomp/bridge/broker"
 	"github.com/natstomp/natstomp/bridge/cluster"
 	"github.com/natstomp/natstomp/bridge/monitor"
-	"github.com/natstomp/natstomp/bridge/nodes"
 	"github.com/natstomp/natstomp/bridge/queueedit"
-	"github.com/natstomp/natstomp/bridge/redo"
+	"github.com/natstomp/natstomp/bridge/transaction"
 	"github.com/natstomp/natstomp/connector/config"
 	"github.com/natstomp/natstomp/connector/internal/admin"
 	"github.com/natstomp/natstomp/connector/internal/metrics"
@@ -100,8 +99,8 @@ type Operator struct {
 	// Attach sets the fields in this group when the server starts.
 	broker       *broker.Broker
 	bridge       *bridge.Bridge
-	redoLog      *redo.Log
-	nodeGroup    *nodes.Group
+	redoLog      *transaction.Log
+	nodeGroup    *cluster.Group
 	queueMonitor *monitor.Monitor
 	cluster      *cluster.Monitor // nil unless the node is part of an embedded cluster
 	queueEditor  *queueedit.Editor
@@ -120,14 +119,14 @@ var _ admin.Server = (*Operator)(nil)
 func New(cfg Config) *Operator { return &Operator{cfg: cfg, createdAt: time.Now().UTC()} }
 
 // Attach connects the operator to NATS. The server calls it once, while it starts.
-func (o *Operator) Attach(b *broker.Broker, br *bridge.Bridge, r *redo.Log, group *nodes.Group) (err error) {
+func (o *Operator) Attach(b *broker.Broker, br *bridge.Bridge, r *transaction.Log, group *cluster.Group) (err error) {
 	o.broker, o.bridge, o.redoLog, o.nodeGroup = b, br, r, group
 	o.queueEditor = queueedit.New(br, b)
 	o.queueMonitor, err = o.newMonitor()
 	if err != nil || !b.IsCluster() {
 		return err
 	}
-	o.cluster = cluster.NewMonitor(cluster.Config{
+	o.cluster = cluster.NewMonitor(cluster.MonitorConfig{
 		Broker: b, DescribeProcess: o.describeProcess, SettingDigests: o.cfg.SettingDigests, Warnings: br.Warnings, Logger: o.cfg.Env.Logs.Log,
 	})
 	return o.cluster.Start()
@@ -149,8 +148,8 @@ type kickRequest struct{ ID, Text string }
 type kickUserRequest struct{ User, Text, SenderNode string }
 
 // NodeHandlers returns the handlers with which this node responds to requests from other nodes, keyed by request name.
-func (o *Operator) NodeHandlers() map[string]nodes.Handler {
-	return map[string]nodes.Handler{
+func (o *Operator) NodeHandlers() map[string]cluster.Handler {
+	return map[string]cluster.Handler{
 		connectionsRequestName: func(request []byte) []byte {
 			values, err := url.ParseQuery(string(request))
 			if err != nil {

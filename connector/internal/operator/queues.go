@@ -13,10 +13,8 @@ import (
 	"unicode/utf8"
 
 	"github.com/natstomp/natstomp/bridge"
-	"github.com/natstomp/natstomp/bridge/browse"
 	"github.com/natstomp/natstomp/bridge/message"
 	"github.com/natstomp/natstomp/bridge/monitor"
-	"github.com/natstomp/natstomp/bridge/replay"
 	"github.com/natstomp/natstomp/bridge/sessionqueue"
 	"github.com/natstomp/natstomp/bridge/stream"
 	"github.com/natstomp/natstomp/connector/frame"
@@ -389,15 +387,15 @@ func (o *Operator) PeekMessages(ctx context.Context, name string, limit int) (ad
 		}
 	}
 	deliveryOpts := message.DeliveryOptions{Version: frame.V12, Destination: queueDestination(route.Channel), ShowStorageTime: true}
-	list, err := collectPreview(ctx, limit, func(r browse.Receiver) (*browse.Reader, error) {
-		return o.bridge.BrowseQueue(route, replay.StartPosition{}, 0, deliveryOpts, r)
+	list, err := collectPreview(ctx, limit, func(r stream.BrowseReceiver) (*stream.Browser, error) {
+		return o.bridge.BrowseQueue(route, stream.StartPosition{}, 0, deliveryOpts, r)
 	})
 	identifyMessages(route, list.Messages)
 	return list, err
 }
 
 // collectPreview returns the first messages of the reader that startReader starts.
-func collectPreview(ctx context.Context, limit int, startReader func(browse.Receiver) (*browse.Reader, error)) (admin.MessageList, error) {
+func collectPreview(ctx context.Context, limit int, startReader func(stream.BrowseReceiver) (*stream.Browser, error)) (admin.MessageList, error) {
 	collector := &previewCollector{
 		maxMessages: limit,
 		done:        make(chan error, 1),
@@ -428,11 +426,11 @@ type previewCollector struct {
 	done        chan error
 }
 
-// FreeBytes implements browse.Receiver.
+// FreeBytes implements stream.BrowseReceiver.
 func (c *previewCollector) FreeBytes() int { return max(maxPreviewBytes-c.totalBytes, 1) }
 
-// DeliverBrowsed implements browse.Receiver. It decodes the headers and body of one MESSAGE frame, and adds the message
-// to the list.
+// DeliverBrowsed implements stream.BrowseReceiver. It decodes the headers and body of one MESSAGE frame, and adds the
+// message to the list.
 func (c *previewCollector) DeliverBrowsed(headersAndBody []byte, isEnd bool) bool {
 	var f frame.Frame
 	d := frame.NewDecoder(bytes.NewReader(append([]byte("MESSAGE\n"), headersAndBody...)), frame.Limits{})
@@ -461,7 +459,7 @@ func (c *previewCollector) DeliverBrowsed(headersAndBody []byte, isEnd bool) boo
 	return true
 }
 
-// NotifyFailure implements browse.Receiver.
+// NotifyFailure implements stream.BrowseReceiver.
 func (c *previewCollector) NotifyFailure(err error) { c.done <- err }
 
 // newAdminMessage returns a message for the admin API, with the body as text if it is valid UTF-8. The result retains

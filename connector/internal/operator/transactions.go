@@ -6,8 +6,8 @@ import (
 	"fmt"
 	"net/http"
 
-	"github.com/natstomp/natstomp/bridge/natserr"
-	"github.com/natstomp/natstomp/bridge/redo"
+	"github.com/natstomp/natstomp/bridge/transaction"
+	"github.com/natstomp/natstomp/bridge/warning"
 	"github.com/natstomp/natstomp/connector/internal/admin"
 )
 
@@ -20,7 +20,7 @@ func (o *Operator) WaitingTransactions() ([]admin.WaitingTransaction, error) {
 	for _, tx := range o.redoLog.WaitingTransactions() {
 		parts := make([]admin.WaitingPart, len(tx.Parts))
 		for i, p := range tx.Parts {
-			parts[i] = admin.WaitingPart{Destination: p.Destination, MessageCount: p.Messages, Bytes: p.Bytes, Reason: natserr.ExplainText(p.Reason)}
+			parts[i] = admin.WaitingPart{Destination: p.Destination, MessageCount: p.Messages, Bytes: p.Bytes, Reason: warning.ExplainText(p.Reason)}
 		}
 		transactions = append(transactions, admin.WaitingTransaction{ID: tx.ID, CommittedAt: tx.CommittedAt, Parts: parts})
 	}
@@ -33,7 +33,7 @@ func (o *Operator) DropTransaction(ctx context.Context, id string) (int, error) 
 		return 0, ErrNotStarted
 	}
 	droppedCount, err := o.redoLog.DropTransaction(id)
-	if errors.Is(err, redo.ErrNotWaiting) {
+	if errors.Is(err, transaction.ErrNotWaiting) {
 		return 0, &admin.StatusError{Status: http.StatusNotFound, Text: fmt.Sprintf("no waiting transaction has the ID %q", id)}
 	}
 	o.auditChange(ctx, "transaction.dropped", err, "transaction", id, "messages", droppedCount)

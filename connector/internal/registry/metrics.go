@@ -1,7 +1,7 @@
 package registry
 
 import (
-	"github.com/natstomp/natstomp/bridge/redo"
+	"github.com/natstomp/natstomp/bridge/transaction"
 	"github.com/natstomp/natstomp/connector/frame"
 	"github.com/natstomp/natstomp/connector/internal/metrics"
 	"github.com/natstomp/natstomp/connector/internal/session"
@@ -38,7 +38,7 @@ func (r *Registry) Sample() metrics.Sample {
 			"after_deadline": r.env.Stats.LateReplies.Load(),
 		},
 	}
-	for reason := range redo.NumReasons {
+	for reason := range transaction.NumReasons {
 		m.DeadLettersByReason[reason.String()] = r.env.Stats.DeadLetters[reason].Load()
 	}
 	m.SlowConsumerEventsByAction[r.env.Limits.SlowConsumer] = r.env.Stats.SlowConsumerEvents.Load()

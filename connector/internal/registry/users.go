@@ -4,7 +4,7 @@ import (
 	"maps"
 	"slices"
 
-	"github.com/natstomp/natstomp/bridge/user"
+	"github.com/natstomp/natstomp/bridge/topic"
 	"github.com/natstomp/natstomp/connector/internal/session"
 )
 
@@ -82,7 +82,7 @@ func (r *Registry) Unregister(c *session.Conn, user string) {
 }
 
 // recipientsOf returns this node's connections of the user or session that m is addressed to.
-func (r *Registry) recipientsOf(m *user.Message) []*session.Conn {
+func (r *Registry) recipientsOf(m *topic.UserMessage) []*session.Conn {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if m.ToSession {
@@ -107,7 +107,7 @@ func (r *Registry) Lookup(id string) *session.Conn {
 
 // DeliverToUser passes m to the matching subscriptions of its user or session on this node. It returns the number of
 // subscriptions that accepted m, and whether the user or session is connected to this node.
-func (r *Registry) DeliverToUser(m *user.Message) (acceptedCount int, connected bool) {
+func (r *Registry) DeliverToUser(m *topic.UserMessage) (acceptedCount int, connected bool) {
 	conns := r.recipientsOf(m)
 	for _, c := range conns {
 		acceptedCount += c.DeliverToUser(m)
@@ -117,7 +117,7 @@ func (r *Registry) DeliverToUser(m *user.Message) (acceptedCount int, connected 
 
 // EnqueueForUser is like DeliverToUser, but leaves the delivery to the recipient's own queue. One goroutine receives
 // the messages for all users, and no user may delay it. If the queue is full, m is dropped.
-func (r *Registry) EnqueueForUser(m *user.Message) {
+func (r *Registry) EnqueueForUser(m *topic.UserMessage) {
 	c := r.anyRecipientOf(m)
 	if c == nil || c.WorkAccount().Enqueue(m.MemorySize(), func() { r.DeliverToUser(m) }) {
 		return
@@ -133,7 +133,7 @@ func (r *Registry) EnqueueForUser(m *user.Message) {
 }
 
 // anyRecipientOf returns one of the connections that recipientsOf would return, or nil if there is none.
-func (r *Registry) anyRecipientOf(m *user.Message) *session.Conn {
+func (r *Registry) anyRecipientOf(m *topic.UserMessage) *session.Conn {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if m.ToSession {

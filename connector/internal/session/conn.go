@@ -15,7 +15,7 @@ import (
 	"go.opentelemetry.io/otel/trace"
 
 	"github.com/natstomp/natstomp/authz"
-	"github.com/natstomp/natstomp/bridge/fairqueue"
+	"github.com/natstomp/natstomp/bridge/share"
 	"github.com/natstomp/natstomp/bridge/stream"
 	"github.com/natstomp/natstomp/connector/auth"
 	"github.com/natstomp/natstomp/connector/frame"
@@ -93,7 +93,7 @@ type Conn struct {
 	// after that.
 	version           frame.Version
 	warnings          *headers.WarningRecorder // nil before the login
-	workAccount       *fairqueue.Account       // shared by the connections of the user
+	workAccount       *share.Account           // shared by the connections of the user
 	heartbeatInterval time.Duration            // how often the server sends heart-beats; 0 if it sends none
 
 	permissions atomic.Pointer[authz.Session] // nil if the client may do everything

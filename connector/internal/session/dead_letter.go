@@ -7,8 +7,8 @@ import (
 
 	"github.com/natstomp/natstomp/bridge"
 	"github.com/natstomp/natstomp/bridge/message"
-	"github.com/natstomp/natstomp/bridge/redo"
 	"github.com/natstomp/natstomp/bridge/stream"
+	"github.com/natstomp/natstomp/bridge/transaction"
 	"github.com/natstomp/natstomp/connector/resolve"
 	"github.com/natstomp/natstomp/router"
 	"github.com/natstomp/natstomp/router/compat"
@@ -62,7 +62,7 @@ func (s *subscription) countFailure(d stream.Delivery) bool {
 // the maximum delay. The move is then tried again the next time a client fails to process the message.
 //
 // If done is not nil, it is called when JetStream has confirmed the move or the nack. The done function must not block.
-func (s *subscription) moveToDLQ(d stream.Delivery, reason redo.DeadLetterReason, done func(error)) {
+func (s *subscription) moveToDLQ(d stream.Delivery, reason transaction.DeadLetterReason, done func(error)) {
 	env := s.conn.env
 	if s.route.IsSessionQueue { // It has no dead-letter queue.
 		s.forgetFailures(d)
@@ -72,18 +72,18 @@ func (s *subscription) moveToDLQ(d stream.Delivery, reason redo.DeadLetterReason
 	if done == nil {
 		done = func(error) {}
 	}
-	env.Backend.MoveToDLQ(redo.DeadLetter{Delivery: d, SourceRoute: s.route, Owner: s.conn.shareOwner, Reason: reason, Done: func(err error) {
+	env.Backend.MoveToDLQ(transaction.DeadLetter{Delivery: d, SourceRoute: s.route, Owner: s.conn.shareOwner, Reason: reason, Done: func(err error) {
 		switch {
 		case err == nil:
 			env.Stats.DeadLetters[reason].Add(1)
 			s.forgetFailures(d)
 		// The message has already left its queue, most likely because an earlier attempt dead-lettered it. That counts
 		// as success.
-		case errors.Is(err, redo.ErrAlreadyAcked):
+		case errors.Is(err, transaction.ErrAlreadyAcked):
 			err = nil
 		// The move failed, so nack the message to have it redelivered. ErrStopped and ErrCommitInDoubt are exceptions,
 		// because the move may still be completed later. If it is not, JetStream redelivers the message without a nack.
-		case !errors.Is(err, stream.ErrStopped) && !errors.Is(err, redo.ErrCommitInDoubt):
+		case !errors.Is(err, stream.ErrStopped) && !errors.Is(err, transaction.ErrCommitInDoubt):
 			s.conn.log.Warn("failed to move message to the dead-letter queue, it will be redelivered",
 				"destination", s.route.Prefix()+s.route.Channel, "err", err)
 			env.Backend.ConfirmNack([]stream.Delivery{d},
@@ -96,14 +96,14 @@ func (s *subscription) moveToDLQ(d stream.Delivery, reason redo.DeadLetterReason
 
 // splitNacked counts a failure for each nacked delivery, and splits them into those to dead-letter and those to retry.
 // With requeue:false all are dead-lettered.
-func (a ackRequest) splitNacked(deliveries []stream.Delivery) (toDeadLetter, toRedeliver []stream.Delivery, reason redo.DeadLetterReason) {
+func (a ackRequest) splitNacked(deliveries []stream.Delivery) (toDeadLetter, toRedeliver []stream.Delivery, reason transaction.DeadLetterReason) {
 	switch {
 	case !a.noRequeue:
-		reason = redo.ReasonNacked
+		reason = transaction.ReasonNacked
 	case a.sub.readsDLQ():
 		return nil, deliveries, 0 // Messages in a dead-letter queue are never dead-lettered again.
 	default:
-		return deliveries, nil, redo.ReasonRejected
+		return deliveries, nil, transaction.ReasonRejected
 	}
 	for _, d := range deliveries {
 		if a.sub.countFailure(d) {

@@ -7,8 +7,8 @@ import (
 	"go.opentelemetry.io/otel/trace"
 
 	"github.com/natstomp/natstomp/authz"
-	"github.com/natstomp/natstomp/bridge/fairqueue"
 	"github.com/natstomp/natstomp/bridge/message"
+	"github.com/natstomp/natstomp/bridge/share"
 	"github.com/natstomp/natstomp/connector/auth"
 	"github.com/natstomp/natstomp/connector/config"
 	"github.com/natstomp/natstomp/connector/internal/admin"
@@ -42,7 +42,7 @@ type Env struct {
 	Router    *router.Router
 	Exchanges exchange.Set
 	Backend   backend.Backend
-	Scheduler *fairqueue.Scheduler // runs selectors and /user deliveries separately for each user
+	Scheduler *share.Scheduler // runs selectors and /user deliveries separately for each user
 
 	// Authentication and authorization.
 	AuthService   *auth.Service

@@ -3,7 +3,7 @@ package session
 import (
 	"sync/atomic"
 
-	"github.com/natstomp/natstomp/bridge/redo"
+	"github.com/natstomp/natstomp/bridge/transaction"
 	"github.com/natstomp/natstomp/connector/internal/metrics"
 )
 
@@ -12,12 +12,12 @@ const NoVersionLabel = "none"
 
 // Stats are the counters that all connections of a server share.
 type Stats struct {
-	LateAcks             atomic.Uint64                  // ACKs for messages that had already been requeued
-	ConnsClosedForMemory atomic.Uint64                  // connections closed because of memory_limit
-	SlowConsumerEvents   atomic.Uint64                  // how often a message did not fit within limits.pending_bytes
-	DeadLetters          [redo.NumReasons]atomic.Uint64 // messages moved to a dead-letter queue, by reason
-	LostReplies          atomic.Uint64                  // replies that arrived after their subscription had ended
-	LateReplies          atomic.Uint64                  // replies that STOMP responders sent after the deadline
+	LateAcks             atomic.Uint64                         // ACKs for messages that had already been requeued
+	ConnsClosedForMemory atomic.Uint64                         // connections closed because of memory_limit
+	SlowConsumerEvents   atomic.Uint64                         // how often a message did not fit within limits.pending_bytes
+	DeadLetters          [transaction.NumReasons]atomic.Uint64 // messages moved to a dead-letter queue, by reason
+	LostReplies          atomic.Uint64                         // replies that arrived after their subscription had ended
+	LateReplies          atomic.Uint64                         // replies that STOMP responders sent after the deadline
 }
 
 // AddToSample adds the connection's gauges to sample.

@@ -63,7 +63,7 @@ func (a ackRequest) recordUncommittedAck() (hasMadeRoom bool) {
 
 // undoUncommittedAcks makes the messages that an aborted transaction acked count toward the prefetch again, unless
 // another open transaction has acked them too.
-func (c *Conn) undoUncommittedAcks(aborted *transaction) {
+func (c *Conn) undoUncommittedAcks(aborted *bufferedTransaction) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	hasAcks := false

@@ -6,8 +6,8 @@ import (
 
 	"github.com/natstomp/natstomp/authz"
 	"github.com/natstomp/natstomp/bridge"
-	"github.com/natstomp/natstomp/bridge/redo"
 	"github.com/natstomp/natstomp/bridge/stream"
+	"github.com/natstomp/natstomp/bridge/transaction"
 	"github.com/natstomp/natstomp/connector/frame"
 	"github.com/natstomp/natstomp/connector/internal/clienterr"
 	"github.com/natstomp/natstomp/connector/internal/headers"
@@ -193,7 +193,7 @@ func (c *Conn) storeAll(f *frame.Frame, sends []bridge.Send, done func(error)) {
 			"no message was stored"))
 	default:
 		// Commit blocks the reader goroutine, so the client's later frames cannot overtake this SEND.
-		done(c.env.Backend.Commit(redo.Transaction{Sends: withCopyOfFrame(sends, f)}))
+		done(c.env.Backend.Commit(transaction.Transaction{Sends: withCopyOfFrame(sends, f)}))
 	}
 }
 

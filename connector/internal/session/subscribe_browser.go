@@ -1,13 +1,13 @@
 package session
 
 import (
-	"github.com/natstomp/natstomp/bridge/browse"
+	"github.com/natstomp/natstomp/bridge/stream"
 	"github.com/natstomp/natstomp/connector/frame"
 	"github.com/natstomp/natstomp/connector/internal/headers"
 	"github.com/natstomp/natstomp/connector/internal/quota"
 )
 
-var _ browse.Receiver = (*subscription)(nil)
+var _ stream.BrowseReceiver = (*subscription)(nil)
 
 // subscribeBrowser handles a SUBSCRIBE with browser:true. It delivers the queue's messages without consuming them,
 // including those sent earlier on this connection, and ends with a MESSAGE that has browser:end. x-start and x-limit
@@ -37,7 +37,7 @@ func (c *Conn) subscribeBrowser(f *frame.Frame, s *subscription) error {
 	return nil
 }
 
-// FreeBytes implements browse.Receiver. It returns how many more bytes the browser may deliver now.
+// FreeBytes implements stream.BrowseReceiver. It returns how many more bytes the browser may deliver now.
 func (s *subscription) FreeBytes() int {
 	c := s.conn
 	c.mu.Lock()
@@ -52,7 +52,7 @@ func (s *subscription) FreeBytes() int {
 	return freeBytes
 }
 
-// DeliverBrowsed implements browse.Receiver.
+// DeliverBrowsed implements stream.BrowseReceiver.
 func (s *subscription) DeliverBrowsed(headersAndBody []byte, isEnd bool) bool {
 	return s.DeliverStored(headersAndBody, !isEnd)
 }

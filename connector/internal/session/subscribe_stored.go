@@ -5,7 +5,6 @@ import (
 
 	"github.com/natstomp/natstomp/bridge"
 	"github.com/natstomp/natstomp/bridge/message"
-	"github.com/natstomp/natstomp/bridge/replay"
 	"github.com/natstomp/natstomp/bridge/stream"
 	"github.com/natstomp/natstomp/connector/frame"
 	"github.com/natstomp/natstomp/connector/internal/backend"
@@ -65,7 +64,7 @@ func (c *Conn) subscribeStored(f *frame.Frame, s *subscription) error {
 
 // subscribeOrdered starts an ephemeral subscription to a stored topic. ACK and NACK never reach JetStream. Their only
 // effect is to let more messages through if the client has set prefetch-count.
-func (c *Conn) subscribeOrdered(f *frame.Frame, s *subscription, start *replay.StartPosition) error {
+func (c *Conn) subscribeOrdered(f *frame.Frame, s *subscription, start *stream.StartPosition) error {
 	end, err := headers.ReplayEnd(f)
 	if err != nil {
 		return err
@@ -74,11 +73,11 @@ func (c *Conn) subscribeOrdered(f *frame.Frame, s *subscription, start *replay.S
 		end.Destination = s.rawDestination
 	}
 	if start == nil {
-		start = &replay.StartPosition{}
+		start = &stream.StartPosition{}
 		if end.AfterExistingMessages {
 			// The client gave no start position, and asked to stop at the newest stored message. The usual default is
 			// to start after that message, which would deliver no messages. Start at the first message instead.
-			start.Kind = replay.StartFirst
+			start.Kind = stream.StartFirst
 		}
 	}
 	s.awaitsReceipt = true

@@ -12,8 +12,8 @@ import (
 
 	"github.com/natstomp/natstomp/bridge"
 	"github.com/natstomp/natstomp/bridge/message"
-	"github.com/natstomp/natstomp/bridge/redo"
 	"github.com/natstomp/natstomp/bridge/stream"
+	"github.com/natstomp/natstomp/bridge/transaction"
 	"github.com/natstomp/natstomp/connector/frame"
 	"github.com/natstomp/natstomp/connector/internal/backend"
 	"github.com/natstomp/natstomp/connector/internal/clienterr"
@@ -339,7 +339,7 @@ func (s *subscription) CheckAckTimeouts(now time.Time) (stillUnacked, expired []
 		d := s.removePendingAck(n)
 		s.timedOutMsgNums = append(s.timedOutMsgNums, n)
 		if s.countFailure(d) {
-			s.moveToDLQ(d, redo.ReasonAckTimeout, nil)
+			s.moveToDLQ(d, transaction.ReasonAckTimeout, nil)
 		} else {
 			expired = append(expired, d)
 		}
@@ -456,7 +456,7 @@ func (s *subscription) countDisconnect() {
 	}
 	oldestMsgNum := slices.Min(slices.Collect(maps.Keys(s.pendingAcks)))
 	if s.conn.env.disconnectsPerMessage.Increment(s.messageKeyOf(s.pendingAcks[oldestMsgNum].delivery), s.conn.shareOwner) >= s.conn.env.Queues.MaxReturns {
-		s.moveToDLQ(s.removePendingAck(oldestMsgNum), redo.ReasonTooManyDisconnects, nil)
+		s.moveToDLQ(s.removePendingAck(oldestMsgNum), transaction.ReasonTooManyDisconnects, nil)
 	}
 }
 

@@ -1,7 +1,7 @@
 package session
 
 import (
-	"github.com/natstomp/natstomp/bridge/fairqueue"
+	"github.com/natstomp/natstomp/bridge/share"
 	"github.com/natstomp/natstomp/connector/frame"
 	"github.com/natstomp/natstomp/connector/internal/clienterr"
 	"github.com/natstomp/natstomp/connector/internal/quota"
@@ -30,7 +30,7 @@ func (c *Conn) openAccounts() {
 }
 
 // WorkAccount returns the user's scheduler account. Deliveries to the user count against it.
-func (c *Conn) WorkAccount() *fairqueue.Account { return c.workAccount }
+func (c *Conn) WorkAccount() *share.Account { return c.workAccount }
 
 // parseSelector parses the selector header if the kind of destination supports selectors.
 func (s *subscription) parseSelector(f *frame.Frame) (err error) {
@@ -80,7 +80,7 @@ func (s *subscription) releaseLimits() {
 	s.memoryUsage = quota.Usage{}
 }
 
-// NotifyOverflow implements fanout.OverflowReceiver. It treats the subscriber as a slow consumer.
+// NotifyOverflow implements topic.OverflowReceiver. It treats the subscriber as a slow consumer.
 func (s *subscription) NotifyOverflow() {
 	c := s.conn
 	c.mu.Lock()

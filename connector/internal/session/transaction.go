@@ -6,9 +6,9 @@ import (
 	"time"
 
 	"github.com/natstomp/natstomp/bridge"
-	"github.com/natstomp/natstomp/bridge/redo"
 	"github.com/natstomp/natstomp/bridge/rpc"
 	"github.com/natstomp/natstomp/bridge/stream"
+	"github.com/natstomp/natstomp/bridge/transaction"
 	"github.com/natstomp/natstomp/connector/frame"
 	"github.com/natstomp/natstomp/connector/internal/clienterr"
 	"github.com/natstomp/natstomp/connector/internal/headers"
@@ -22,8 +22,8 @@ const txOperationOverheadBytes = 128
 // maxCommitIDSize is the maximum length in bytes of x-dedup-id on COMMIT.
 const maxCommitIDSize = 128
 
-// transaction holds the frames of one transaction.
-type transaction = openTransaction[txOperation]
+// bufferedTransaction holds the frames of one transaction.
+type bufferedTransaction = openTransaction[txOperation]
 
 // txOperation is one frame of a transaction: a SEND, or else an ACK or NACK.
 type txOperation struct {
@@ -171,7 +171,7 @@ func (c *Conn) handleCommit(f *frame.Frame) error {
 //
 // A transaction that spans streams, mixes stored SENDs with acks, or has an x-dedup-id needs a redo record. That record
 // lists all operations and is stored first, so the commit can be completed after a crash.
-func (c *Conn) commit(f *frame.Frame, t *transaction, id string) error {
+func (c *Conn) commit(f *frame.Frame, t *bufferedTransaction, id string) error {
 	// A client may retry a COMMIT with the same x-dedup-id. Detect the retry before planCommit validates the acks. The
 	// first COMMIT has already applied those acks, so planCommit could reject them as invalid.
 	if id != "" {
@@ -231,7 +231,7 @@ func (c *Conn) commit(f *frame.Frame, t *transaction, id string) error {
 
 // ackRedeliveredMessages applies the ACKs of a repeated COMMIT. The transaction has already been committed once, but
 // the messages that it acks may have been redelivered since then.
-func (c *Conn) ackRedeliveredMessages(t *transaction) {
+func (c *Conn) ackRedeliveredMessages(t *bufferedTransaction) {
 	for _, op := range t.Operations {
 		if op.send != nil || op.ack.isNack || op.ack.sub == nil {
 			continue
@@ -255,7 +255,7 @@ func (c *Conn) commitID(f *frame.Frame) (string, error) {
 	if len(v) > maxCommitIDSize {
 		return "", clienterr.Newf("header x-dedup-id on COMMIT is %d bytes long, but the limit is %d", len(v), maxCommitIDSize)
 	}
-	return redo.ClientDedupID(c.userName, v), nil
+	return transaction.ClientDedupID(c.userName, v), nil
 }
 
 // commitPlan holds the validated operations of a transaction, grouped by how they are applied.
@@ -285,7 +285,7 @@ func (c *Conn) requeuePlannedAcks(p commitPlan) {
 
 // planCommit groups and validates the operations of a transaction. It also removes the messages that the transaction
 // acks from their subscriptions' unacked messages.
-func (c *Conn) planCommit(t *transaction, hasID bool) (commitPlan, error) {
+func (c *Conn) planCommit(t *bufferedTransaction, hasID bool) (commitPlan, error) {
 	var p commitPlan
 	var storedTopicSends []bridge.Send
 	p.storedSends = make([]bridge.Send, 0, len(t.Operations))
@@ -354,7 +354,7 @@ func (c *Conn) reauthorizeSend(sendOp txOperation) error {
 // the commit can be completed after a crash. NACKs are sent afterwards, because a lost NACK only delays a redelivery.
 // ACKs for session queues are also sent afterwards, because recovery could not repeat them.
 func (c *Conn) commitWithRedo(p commitPlan, id string) error {
-	tx := redo.Transaction{DedupIDRetention: c.env.Transactions.Remember, Sends: p.storedSends, OldestDeliveryAt: p.oldestDeliveredAt}
+	tx := transaction.Transaction{DedupIDRetention: c.env.Transactions.Remember, Sends: p.storedSends, OldestDeliveryAt: p.oldestDeliveredAt}
 	tx.IsAckOverdue = p.isAckOverdue
 	if id != "" {
 		tx.DedupIDs = []string{id}
@@ -370,7 +370,7 @@ func (c *Conn) commitWithRedo(p commitPlan, id string) error {
 	}
 	err := c.env.Backend.Commit(tx)
 	switch {
-	case errors.Is(err, redo.ErrCommitInDoubt):
+	case errors.Is(err, transaction.ErrCommitInDoubt):
 		// It is unknown whether the commit will take effect, so do not requeue the messages in its record. If the
 		// commit turns out to have failed, JetStream redelivers them after the ack timeout.
 		c.requeuePlannedAcks(laterPlan)
@@ -383,7 +383,7 @@ func (c *Conn) commitWithRedo(p commitPlan, id string) error {
 		return err
 	case err != nil:
 		c.requeuePlannedAcks(p)
-		if errors.Is(err, redo.ErrAlreadyAcked) {
+		if errors.Is(err, transaction.ErrAlreadyAcked) {
 			c.env.Stats.LateAcks.Add(1)
 			err = errCommitAfterRequeue
 		}

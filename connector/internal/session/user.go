@@ -5,7 +5,7 @@ import (
 
 	"github.com/natstomp/natstomp/authz"
 	"github.com/natstomp/natstomp/bridge/message"
-	"github.com/natstomp/natstomp/bridge/user"
+	"github.com/natstomp/natstomp/bridge/topic"
 	"github.com/natstomp/natstomp/connector/frame"
 	"github.com/natstomp/natstomp/connector/internal/clienterr"
 	"github.com/natstomp/natstomp/connector/internal/headers"
@@ -42,7 +42,7 @@ type userRecipient struct {
 }
 
 // recipientsOf returns the connection's subscriptions that match m.
-func (c *Conn) recipientsOf(m *user.Message) (recipients []userRecipient) {
+func (c *Conn) recipientsOf(m *topic.UserMessage) (recipients []userRecipient) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for _, s := range c.subs {
@@ -71,7 +71,7 @@ func (c *Conn) matchesUserChannel(route *router.Route, channel string) bool {
 }
 
 // DeliverToUser passes m to the matching subscriptions of the connection and returns how many accepted it.
-func (c *Conn) DeliverToUser(m *user.Message) (acceptedCount int) {
+func (c *Conn) DeliverToUser(m *topic.UserMessage) (acceptedCount int) {
 	for _, r := range c.recipientsOf(m) {
 		if r.deliveryOpts.Selector != nil && r.sub.IsClosed() {
 			continue // Do not spend time on the selectors of a connection that is closing.
@@ -85,7 +85,7 @@ func (c *Conn) DeliverToUser(m *user.Message) (acceptedCount int) {
 
 // NotifyUserOverflow is called when m is dropped because the queue of the connection's WorkAccount is full. It applies
 // the slow-consumer policy to the subscriptions that would have received m.
-func (c *Conn) NotifyUserOverflow(m *user.Message) {
+func (c *Conn) NotifyUserOverflow(m *topic.UserMessage) {
 	for _, r := range c.recipientsOf(m) {
 		r.sub.NotifyOverflow()
 	}

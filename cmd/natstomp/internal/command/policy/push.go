@@ -10,12 +10,11 @@ import (
 	"time"
 
 	"github.com/cenkalti/backoff/v5"
-
 	"github.com/spf13/cobra"
 
 	"github.com/natstomp/natstomp/authz"
 	"github.com/natstomp/natstomp/bridge/broker"
-	"github.com/natstomp/natstomp/bridge/natserr"
+	"github.com/natstomp/natstomp/bridge/warning"
 	"github.com/natstomp/natstomp/cmd/natstomp/internal/cli"
 	"github.com/natstomp/natstomp/cmd/natstomp/internal/settings"
 	"github.com/natstomp/natstomp/connector"
@@ -103,5 +102,5 @@ func pushPolicy(ctx context.Context, c connector.Config, fileName string, text [
 	}
 	revision, _ = backoff.Retry(ctx, put,
 		backoff.WithBackOff(backoff.NewConstantBackOff(pushRetryInterval)), backoff.WithMaxElapsedTime(0))
-	return revision, natserr.Explain(lastErr)
+	return revision, warning.Explain(lastErr)
 }

@@ -1,0 +1,42 @@
+package cluster
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"reflect"
+	"slices"
+
+	"github.com/nats-io/nats.go/jetstream"
+)
+
+// StreamChange modifies cfg, which is a copy of current.Config. If it returns an error, the stream is not updated.
+type StreamChange func(current *jetstream.StreamInfo, cfg *jetstream.StreamConfig) error
+
+// UpdateStream changes the configuration of a stream and returns the stream's new state. An update replaces the whole
+// configuration, so UpdateStream reads and writes it under a lock. Concurrent calls on any nodes therefore cannot undo
+// each other's changes. It does not retry.
+func (l *Locker) UpdateStream(ctx context.Context, name string, change StreamChange) (*jetstream.StreamInfo, error) {
+	unlock, err := l.Lock(ctx, "stream."+name)
+	if err != nil {
+		return nil, err
+	}
+	defer unlock()
+	info, err := l.streams.StreamInfo(ctx, name)
+	if err != nil {
+		return nil, err
+	}
+	cfg := info.Config
+	cfg.Metadata, cfg.Subjects = maps.Clone(cfg.Metadata), slices.Clone(cfg.Subjects)
+	if err := change(info, &cfg); err != nil {
+		return nil, err
+	}
+	if reflect.DeepEqual(cfg, info.Config) {
+		return info, nil
+	}
+	s, err := l.broker.JS.UpdateStream(ctx, cfg)
+	if err != nil {
+		return nil, fmt.Errorf("updating stream %s: %w", name, err)
+	}
+	return s.CachedInfo(), nil
+}

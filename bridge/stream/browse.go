@@ -1,0 +1,274 @@
+package stream
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"sync"
+	"time"
+
+	"github.com/nats-io/nats.go"
+	"github.com/nats-io/nats.go/jetstream"
+
+	"github.com/natstomp/natstomp/bridge/broker"
+	"github.com/natstomp/natstomp/bridge/message"
+	"github.com/natstomp/natstomp/router"
+)
+
+// This file reads the messages of a queue without consuming them. It implements SUBSCRIBE with browser:true.
+//
+// A work-queue stream allows no second consumer on the same subjects, so a [Browser] gets the messages by stream
+// sequence instead. It reads one page at a time, when its receiver has room, and stops at the message that was last in
+// the stream when it started.
+
+// BrowseReceiver receives the messages of a browsed queue.
+type BrowseReceiver interface {
+	// FreeBytes returns how many bytes the receiver can accept now. If it returns 0, the Browser waits for a call to
+	// Wake.
+	FreeBytes() int
+	// DeliverBrowsed delivers a message. frameTail is the encoded MESSAGE frame from the destination header onward.
+	// DeliverBrowsed must not block, and must not retain or modify frameTail. It returns false if the receiver accepts
+	// no more messages. isEnd is true for the final frame, which has the header browser:end.
+	DeliverBrowsed(frameTail []byte, isEnd bool) bool
+	// NotifyFailure reports the error that ended browsing early.
+	NotifyFailure(err error)
+}
+
+// Browser delivers the messages of a queue, or of other subjects in a stream, to one Receiver without consuming them.
+// It runs one goroutine. Its methods are safe for concurrent use.
+type Browser struct {
+	BrowseConfig
+	wake     chan struct{}
+	stop     chan struct{}
+	stopOnce sync.Once
+	done     chan struct{}
+
+	// Only the goroutine that executes Browser.run uses the following fields.
+	nextSeq           uint64 // the next stream sequence to read
+	lastSeq           uint64 // the stream's last sequence when browsing started
+	numDelivered      int    // number of messages delivered
+	supportsDirectGet bool   // the stream supports Direct Get, which can read in batches
+	// candidates are the messages of the current page that wait for the selector, and candidateBytes is their size.
+	candidates     []browseCandidate
+	candidateBytes int
+}
+
+// BrowseConfig configures a Browser. All fields are required except Router, FirstSequence, NewestCount and Limit.
+type BrowseConfig struct {
+	// Client and Broker provide access to NATS.
+	Client *Client
+	Broker *broker.Broker
+	// Router is needed if the destination of a message is derived from its subject (see DeliveryOptions.ForRoute).
+	Router *router.Router
+	// Stream is the name of the stream, and Filters are the subjects to read from it.
+	Stream  string
+	Filters []string
+	// FirstSequence is the lowest stream sequence to deliver.
+	FirstSequence uint64
+	// NewestCount, if positive, makes the Browser start with the newest NewestCount messages. See ResolveStart.
+	NewestCount int
+	// Limit is the maximum number of messages to deliver. Zero means no limit.
+	Limit int
+	// DeliveryOptions determines which messages are delivered, and how their MESSAGE frames are encoded.
+	DeliveryOptions message.DeliveryOptions
+	Receiver        BrowseReceiver
+}
+
+// Browse starts a Browser that delivers the messages that are in the stream now, including those that other clients
+// have received but not acked. A final MESSAGE frame has the header browser:end. A stream that does not exist is
+// treated as empty. The caller must call Stop.
+func Browse(cfg BrowseConfig) (*Browser, error) {
+	r := &Browser{BrowseConfig: cfg, wake: make(chan struct{}, 1), stop: make(chan struct{}), done: make(chan struct{})}
+	if !cfg.Client.StartGoroutine(r.run) {
+		return nil, ErrStopped
+	}
+	return r, nil
+}
+
+// subjectFilterForRequest returns the subject filter to send to JetStream. A request can have only one filter. With
+// several filters, the caller requests all subjects and selects the messages itself with matchesFilters.
+func subjectFilterForRequest(filters []string) string {
+	if len(filters) == 1 {
+		return filters[0]
+	}
+	return ">"
+}
+
+func matchesFilters(filters []string, subject string) bool {
+	return len(filters) <= 1 || router.AnyCovers(filters, subject)
+}
+
+// Wake signals that the receiver may have room again. It does not block.
+func (r *Browser) Wake() {
+	select {
+	case r.wake <- struct{}{}:
+	default:
+	}
+}
+
+// Halt asks the Browser to stop and returns immediately.
+func (r *Browser) Halt() { r.stopOnce.Do(func() { close(r.stop) }) }
+
+// Halted returns a channel that is closed after the last delivery.
+func (r *Browser) Halted() <-chan struct{} { return r.done }
+
+// Stop stops the Browser and waits for the last delivery. It ignores its argument, because browsing leaves no unacked
+// messages to requeue.
+func (r *Browser) Stop(func() []Delivery) {
+	r.Halt()
+	<-r.done
+}
+
+func (r *Browser) run() {
+	defer close(r.done)
+	if err := r.browse(); err != nil && !errors.Is(err, ErrStopped) {
+		r.Receiver.NotifyFailure(fmt.Errorf("browsing %s: %w", r.Stream, err))
+	}
+}
+
+// browse delivers the stream's messages page by page, followed by a frame with the header browser:end.
+func (r *Browser) browse() error {
+	st, err := r.Client.FindStream(r.Stream)
+	if errors.Is(err, jetstream.ErrStreamNotFound) {
+		return r.deliverEndFrame()
+	}
+	if err != nil {
+		return err
+	}
+	state := st.CachedInfo().State
+	r.supportsDirectGet = st.CachedInfo().Config.AllowDirect
+	// Make GetMsg use the regular JetStream API instead of Direct Get. A Direct Get response carries the server's
+	// metadata in headers, and nats.go could confuse them with headers that the publisher set.
+	st.CachedInfo().Config.AllowDirect = false
+	r.nextSeq, r.lastSeq = max(state.FirstSeq, r.FirstSequence), state.LastSeq
+	if r.NewestCount > 0 {
+		s := newestSearch{
+			client: r.Client, broker: r.Broker, stream: st, supportsDirectGet: r.supportsDirectGet, filters: r.Filters,
+			account: r.DeliveryOptions.Account, stop: r.stop,
+		}
+		if r.nextSeq, err = s.run(r.nextSeq, r.NewestCount); err != nil {
+			return err
+		}
+	}
+	for hasMore := state.Msgs > 0; hasMore && r.nextSeq <= r.lastSeq && !r.isAtMessageLimit(); {
+		if err := r.waitForReceiverSpace(); err != nil {
+			return err
+		}
+		if hasMore, err = r.readPage(st); err != nil {
+			return err
+		}
+		if err := r.deliverMatches(); err != nil {
+			return err
+		}
+	}
+	return r.deliverEndFrame()
+}
+
+func (r *Browser) isAtMessageLimit() bool { return r.Limit > 0 && r.numDelivered >= r.Limit }
+
+// deliverEndFrame delivers the final MESSAGE frame, which has the header browser:end.
+func (r *Browser) deliverEndFrame() error {
+	if err := r.waitForReceiverSpace(); err != nil {
+		return err
+	}
+	r.Receiver.DeliverBrowsed(message.AppendBrowseEnd(nil, &r.DeliveryOptions, r.DeliveryOptions.Destination), true)
+	return nil
+}
+
+// waitForReceiverSpace blocks until the receiver has room. It returns stream.ErrStopped if the Browser is stopped
+// first.
+func (r *Browser) waitForReceiverSpace() error {
+	for r.Receiver.FreeBytes() <= 0 {
+		select {
+		case <-r.wake:
+		case <-r.stop:
+			return ErrStopped
+		}
+	}
+	return nil
+}
+
+// readPage delivers the next batch of messages, and reports whether more messages may follow. Only a limited number of
+// readers on a node may fetch stored messages at the same time, so readPage first waits for its turn.
+func (r *Browser) readPage(st jetstream.Stream) (hasMore bool, err error) {
+	releaseReadPermit := r.Client.AwaitBacklogTurn(r.DeliveryOptions.Account, r.stop)
+	if releaseReadPermit == nil {
+		return true, ErrStopped
+	}
+	defer releaseReadPermit()
+	if r.DeliveryOptions.SelectorAccount().IsCongested() {
+		return true, nil // The messages would only wait in memory. deliverMatches pauses before the next attempt.
+	}
+	// If an outage makes Retry call this function again, reading resumes after the last delivered message.
+	err = r.Client.Retry(func(ctx context.Context) error {
+		if r.supportsDirectGet {
+			if hasMore, err = r.readBatch(ctx); err != nil || hasMore {
+				return err
+			}
+		}
+		// Fetch messages one by one from the stream's leader. This is necessary even after Direct Get has found no more
+		// messages, because a replica that lacks the newest messages may have responded.
+		hasMore = true
+		for numRequests := 0; hasMore && err == nil && numRequests < MaxPageMessages && r.Receiver.FreeBytes() > r.candidateBytes && !r.isAtMessageLimit(); numRequests++ {
+			hasMore, err = r.readNextMessage(ctx, st)
+		}
+		return err
+	})
+	return hasMore, err
+}
+
+// readNextMessage fetches the next message from the stream's leader and delivers it. It reports whether more messages
+// may follow.
+func (r *Browser) readNextMessage(ctx context.Context, st jetstream.Stream) (hasMore bool, err error) {
+	m, err := st.GetMsg(ctx, r.nextSeq, jetstream.WithGetMsgSubject(subjectFilterForRequest(r.Filters)))
+	switch {
+	case errors.Is(err, jetstream.ErrMsgNotFound), errors.Is(err, jetstream.ErrStreamNotFound):
+		// A missing stream is not an error, because natstomp may delete the stream of an empty queue at any time.
+		return false, nil
+	case err != nil:
+		return true, err
+	case m.Sequence > r.lastSeq:
+		return false, nil
+	}
+	return true, r.handleMessage(&nats.Msg{Subject: m.Subject, Header: m.Header, Data: m.Data}, m.Sequence, m.Time)
+}
+
+// handleMessage delivers m if it matches the filters, and advances the read position past it.
+func (r *Browser) handleMessage(m *nats.Msg, seq uint64, storedAt time.Time) error {
+	if matchesFilters(r.Filters, m.Subject) && !r.deliver(m, seq, storedAt) {
+		return ErrStopped
+	}
+	r.nextSeq = seq + 1
+	return nil
+}
+
+// deliver passes m to the receiver unless it has expired. If there is a selector, it leaves m to deliverMatches. It
+// returns false if the receiver accepts no more messages.
+func (r *Browser) deliver(m *nats.Msg, seq uint64, storedAt time.Time) bool {
+	meta := message.Metadata{Sequence: seq, Timestamp: storedAt.UnixMilli()}
+	now := time.Now().UnixMilli()
+	if expiresAtMillis := meta.ExpiresAtMillis(m.Header); expiresAtMillis > 0 && expiresAtMillis <= now {
+		return true // Skip the expired message, which JetStream is about to remove.
+	}
+	if due := message.DueTimeMillis(m.Header); due > now {
+		meta.DueAtMillis = due
+	}
+	if r.DeliveryOptions.Selector != nil {
+		r.candidates, r.candidateBytes = append(r.candidates, browseCandidate{m, meta}), r.candidateBytes+m.Size()
+		return true
+	}
+	return r.deliverFrame(m, &meta)
+}
+
+// deliverFrame encodes m and passes it to the receiver. It returns false if the receiver accepts no more messages.
+func (r *Browser) deliverFrame(m *nats.Msg, meta *message.Metadata) bool {
+	destination := r.DeliveryOptions.Destination
+	if r.Router != nil {
+		isWanted := false
+		if destination, isWanted = r.DeliveryOptions.DestinationFor(r.Router, m.Subject); !isWanted {
+			return true
+		}
+	}
+	r.numDelivered++
+	return r.Receiver.DeliverBrowsed(message.AppendFrameTail(nil, &r.DeliveryOptions, destination, m, meta), false)
+}

@@ -1,0 +1,208 @@
+package topic
+
+import (
+	"fmt"
+	"log/slog"
+	"runtime/debug"
+	"sync"
+	"sync/atomic"
+
+	"github.com/nats-io/nats.go"
+
+	"github.com/natstomp/natstomp/bridge/broker"
+	"github.com/natstomp/natstomp/bridge/message"
+	"github.com/natstomp/natstomp/bridge/rpc"
+	"github.com/natstomp/natstomp/bridge/stream"
+	"github.com/natstomp/natstomp/router"
+)
+
+// Config configures a Hub. All fields are required.
+type Config struct {
+	// Broker provides the NATS connections.
+	Broker *broker.Broker
+	// Router converts subjects to destinations, and knows which subjects are reserved.
+	Router *router.Router
+	// Streams creates the NATS subscriptions, so that they do not interfere with pulls that are being canceled.
+	Streams *stream.Client
+	// RPC sets the reply-to header of messages.
+	RPC *rpc.Node
+	// Logger receives the panics of receivers.
+	Logger *slog.Logger
+}
+
+// Hub holds one NATS subscription per distinct subject and distributes its messages to the receivers on this node. Its
+// methods are safe for concurrent use.
+type Hub struct {
+	cfg                      Config
+	droppedGroupMessageCount atomic.Uint64
+
+	mu              sync.Mutex
+	topicsBySubject map[string]*liveTopic // guarded by mu
+}
+
+// NewHub returns a Hub. It does not need to be closed.
+func NewHub(cfg Config) *Hub { return &Hub{cfg: cfg, topicsBySubject: make(map[string]*liveTopic)} }
+
+// DroppedGroupMessageCount returns the number of messages that were lost because a member of a queue group left while
+// NATS was delivering them to that member.
+func (h *Hub) DroppedGroupMessageCount() uint64 { return h.droppedGroupMessageCount.Load() }
+
+// ArrivalCounts returns, for each subject that has a subscriber outside a queue group, the number of messages that have
+// arrived since the first such subscriber subscribed. The caller owns the map.
+func (h *Hub) ArrivalCounts() map[string]uint64 {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	counts := make(map[string]uint64, len(h.topicsBySubject))
+	for subject, t := range h.topicsBySubject {
+		counts[subject] = t.arrivalCount.Load()
+	}
+	return counts
+}
+
+// Subscription is one receiver's subscription to a topic.
+type Subscription struct {
+	topic                *liveTopic // nil for a subscription with an x-group, which has its own NATS subscription
+	member               fanoutMember
+	groupMembership      *queueGroupMember // nil unless the subscription has an x-group
+	isOrderedBeforeSends bool
+}
+
+// IsOrderedBeforeSends reports whether the subscription is certain to reach the NATS server before any later SEND. That
+// is the case once the SUB command has been written to the NATS connection that carries SENDs. The caller then need not
+// wait for the server to confirm the subscription.
+func (s *Subscription) IsOrderedBeforeSends() bool { return s.isOrderedBeforeSends }
+
+// liveTopic is one NATS subscription and its receivers.
+type liveTopic struct {
+	hub                *Hub
+	subject            string
+	hasLeadingWildcard bool
+	receivers          *fanout // Add and Remove are called with Hub.mu held
+	arrivalCount       atomic.Uint64
+
+	// The following fields are guarded by Hub.mu.
+	sub              *nats.Subscription
+	isConfirmed      bool          // the server has confirmed the subscription
+	confirmCallbacks []func(error) // called when the server confirms or rejects the subscription
+	isClosed         bool
+}
+
+// Subscribe subscribes r to the route. If queueGroup is not empty, r joins a NATS queue group, in which each
+// message goes to one member on one node.
+//
+// The onSubscribed callback is called once, when the server has confirmed or rejected the subscription, and must not
+// block. Messages may arrive before the callback. Subscribe normally does not block, but may wait briefly if the
+// route starts with a wildcard (see stream.Client.ListenOn).
+func (h *Hub) Subscribe(route router.Route, queueGroup string, deliveryOpts message.DeliveryOptions, r Receiver, onSubscribed func(error)) *Subscription {
+	s := &Subscription{isOrderedBeforeSends: !route.LeadingWildcard}
+	if queueGroup != "" {
+		s.groupMembership = h.joinQueueGroup(route, queueGroup, deliveryOpts.ForRoute(route), r, onSubscribed)
+		return s
+	}
+	h.mu.Lock()
+	t, exists := h.topicsBySubject[route.Subject]
+	if !exists {
+		t = &liveTopic{hub: h, subject: route.Subject, hasLeadingWildcard: route.LeadingWildcard, receivers: newFanout(h.cfg.Router)}
+		h.topicsBySubject[route.Subject] = t
+	}
+	s.topic, s.member = t, t.receivers.Add(deliveryOpts.ForRoute(route), r)
+	if t.isConfirmed {
+		h.mu.Unlock()
+		onSubscribed(nil)
+		return s
+	}
+	t.confirmCallbacks = append(t.confirmCallbacks, onSubscribed)
+	if exists {
+		// Another goroutine is creating the topic's NATS subscription and may not have sent the SUB command yet. A SEND
+		// could overtake that command, so the caller must wait for the server's confirmation.
+		s.isOrderedBeforeSends = false
+	}
+	h.mu.Unlock()
+	if !exists {
+		t.subscribe()
+	}
+	return s
+}
+
+// Close ends the subscription. A delivery that is already in progress may still reach the receiver. For a subscription
+// with an x-group, all messages that NATS has already sent may still arrive.
+func (s *Subscription) Close() {
+	if s.groupMembership != nil {
+		s.groupMembership.leave()
+		return
+	}
+	s.topic.unsubscribe(s)
+}
+
+// unsubscribe removes s from the topic, and closes the topic if s was its last subscription. If s is nil, it closes the
+// topic unconditionally.
+func (t *liveTopic) unsubscribe(s *Subscription) {
+	t.hub.mu.Lock()
+	if s != nil && !t.receivers.Remove(s.member) {
+		t.hub.mu.Unlock()
+		return
+	}
+	t.isClosed = true
+	if t.hub.topicsBySubject[t.subject] == t {
+		delete(t.hub.topicsBySubject, t.subject)
+	}
+	sub := t.sub
+	t.hub.mu.Unlock()
+	if sub != nil {
+		_ = sub.Unsubscribe() // This fails only if the connection is closed, which has ended the subscription too.
+	}
+}
+
+// listen creates a NATS subscription that calls t.dispatch. Subjects that start with a wildcard use a separate
+// connection.
+func (t *liveTopic) listen(queueGroup string, onSubscribed func(error)) *nats.Subscription {
+	h := t.hub
+	conn := h.cfg.Broker.DataConn
+	if t.hasLeadingWildcard {
+		conn = h.cfg.Broker.WildcardConn
+	}
+	return h.cfg.Streams.ListenOn(conn, t.subject, queueGroup, t.dispatch, onSubscribed)
+}
+
+// subscribe creates the NATS subscription of a new topic. It holds no lock while it calls NATS, so all receivers may
+// unsubscribe in the meantime. In that case it closes the new NATS subscription again.
+func (t *liveTopic) subscribe() {
+	sub := t.listen("", t.handleSubscribeResult)
+	t.hub.mu.Lock()
+	t.sub = sub
+	isClosed := t.isClosed
+	t.hub.mu.Unlock()
+	if isClosed {
+		t.unsubscribe(nil)
+	}
+}
+
+func (t *liveTopic) handleSubscribeResult(err error) {
+	if err != nil {
+		t.unsubscribe(nil)
+	}
+	t.hub.mu.Lock()
+	callbacks := t.confirmCallbacks
+	t.confirmCallbacks = nil
+	t.isConfirmed = err == nil
+	t.hub.mu.Unlock()
+	for _, callback := range callbacks {
+		callback(err)
+	}
+}
+
+// dispatch delivers a message to the topic's receivers. It runs on the NATS subscription's goroutine, one message at a
+// time. It recovers from a panic, so that later messages are still delivered.
+func (t *liveTopic) dispatch(m *nats.Msg) {
+	defer func() {
+		if p := recover(); p != nil {
+			t.hub.cfg.Logger.Error("panic while dispatching message", "panic", fmt.Sprint(p), "stack", string(debug.Stack()))
+		}
+	}()
+	if t.hasLeadingWildcard && t.hub.cfg.Router.IsReserved(m.Subject) || len(m.Header[message.RepublishedHeader]) > 0 {
+		return
+	}
+	t.arrivalCount.Add(1)
+	t.hub.cfg.RPC.SetReplyToHeader(m)
+	t.receivers.Dispatch(m)
+}

@@ -1,0 +1,288 @@
+package transaction
+
+import (
+	"cmp"
+	"context"
+	"crypto/sha256"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/nats-io/nats.go/jetstream"
+
+	"github.com/natstomp/natstomp/bridge"
+	"github.com/natstomp/natstomp/bridge/message"
+	"github.com/natstomp/natstomp/bridge/share"
+	"github.com/natstomp/natstomp/bridge/stream"
+	"github.com/natstomp/natstomp/router"
+)
+
+const (
+	// maxDeadLetterBatchMessages and maxDeadLetterBatchBytes limit the dead letters that one transaction moves.
+	maxDeadLetterBatchMessages, maxDeadLetterBatchBytes = 100, 4 << 20
+	// maxQueuedDeadLetters limits the messages that wait to be moved to a dead-letter queue. An owner may add a message
+	// only while it has fewer queued messages than there are free slots. One owner can therefore fill at most half of
+	// the slots.
+	maxQueuedDeadLetters = 20_000
+	// maxConcurrentDeadLetterBatches limits how many owners have their dead letters moved at the same time.
+	maxConcurrentDeadLetterBatches = 4
+	// deadLetterDedupIDRetention is how long a move is remembered. The message has left its queue long before.
+	deadLetterDedupIDRetention = 30 * time.Second
+)
+
+var errTooManyDeadLetters = errors.New("too many messages are waiting to be dead-lettered")
+
+// DeadLetterReason is the reason why a message is moved to a dead-letter queue.
+type DeadLetterReason uint8
+
+// The reasons for dead-lettering.
+const (
+	ReasonNacked     DeadLetterReason = iota // Clients nacked the message until it reached queues.max_deliveries.
+	ReasonRejected                           // A client nacked the message with requeue:false.
+	ReasonAckTimeout                         // The ack timeout expired, and the message reached queues.max_deliveries.
+	// ReasonTooManyDisconnects means that clients lost their connection too often while they held the message. A lost
+	// connection counts only against its oldest unacked message. The limit is queues.max_returns.
+	ReasonTooManyDisconnects
+	NumReasons // The number of reasons.
+)
+
+// String returns the value of the x-dead-letter-reason header.
+func (r DeadLetterReason) String() string {
+	return [NumReasons]string{"nack", "requeue", "timeout", "returned"}[r]
+}
+
+// DeadLetter is a request to move a delivered message to the dead-letter queue of its destination.
+type DeadLetter struct {
+	stream.Delivery
+	// SourceRoute is the destination of the subscription that received the message.
+	SourceRoute router.Route
+	// Owner is the user of the subscription, or empty (see package share). This user owns a newly created dead-letter
+	// queue, unless the source is a queue that has an owner.
+	Owner string
+	// Reason is recorded in the headers of the dead letter.
+	Reason DeadLetterReason
+	// Done is called with the result and must not block. After an error other than ErrAlreadyAcked, the caller must
+	// still ack or nack the message.
+	Done func(error)
+
+	queuedAt time.Time
+	// hasTargetFailed is true once the move to the queue that Bridge.DeadLetterTarget names has failed.
+	hasTargetFailed bool
+	// isFlush marks an entry of FlushDeadLetters, which has no message.
+	isFlush bool
+}
+
+func (d *DeadLetter) mayBeSameMessage(other DeadLetter) bool {
+	return d.Sequence == other.Sequence && d.SourceRoute.Channel == other.SourceRoute.Channel
+}
+
+// deadLetterBacklog holds the messages that wait to be dead-lettered. Each owner has its own list and goroutine, so
+// that one owner's slow or failing moves do not hold back the others.
+type deadLetterBacklog struct {
+	batchSemaphore chan struct{}           // limits the batches that are being moved
+	byOwner        map[string][]DeadLetter // guarded by Log.mu; has an entry while the owner's goroutine runs
+	count          int                     // guarded by Log.mu; the sum over byOwner
+}
+
+func newDeadLetterBacklog() deadLetterBacklog {
+	return deadLetterBacklog{batchSemaphore: make(chan struct{}, maxConcurrentDeadLetterBatches), byOwner: make(map[string][]DeadLetter)}
+}
+
+// takeBatch removes and returns the owner's oldest dead letters. If there are none, it removes the owner. The caller
+// holds Log.mu.
+func (b *deadLetterBacklog) takeBatch(owner string) []DeadLetter {
+	queued, n, batchBytes := b.byOwner[owner], 0, 0
+	for n < len(queued) && n < maxDeadLetterBatchMessages && (n == 0 || batchBytes+queued[n].Size <= maxDeadLetterBatchBytes) {
+		// A message that has waited here for long can have been redelivered and rejected again. Commit detects that
+		// only if the two deliveries are in different transactions.
+		if slices.ContainsFunc(queued[:n], queued[n].mayBeSameMessage) {
+			break
+		}
+		batchBytes += queued[n].Size
+		n++
+	}
+	if b.byOwner[owner], b.count = queued[n:], b.count-n; n == 0 {
+		delete(b.byOwner, owner)
+	}
+	return queued[:n:n]
+}
+
+// MoveToDLQ moves a message to its dead-letter queue in the background, and reports the result to deadLetter.Done. The
+// messages of one owner are moved in order.
+func (l *Log) MoveToDLQ(deadLetter DeadLetter) {
+	var err error
+	deadLetter.queuedAt = time.Now()
+	l.mu.Lock()
+	switch queued, isMoving := l.deadLetters.byOwner[deadLetter.Owner]; {
+	case l.lifetimeCtx.Err() != nil:
+		err = stream.ErrStopped
+	case len(queued) >= maxQueuedDeadLetters-l.deadLetters.count:
+		err = errTooManyDeadLetters
+	default:
+		l.deadLetters.byOwner[deadLetter.Owner] = append(queued, deadLetter)
+		l.deadLetters.count++
+		if !isMoving {
+			l.wg.Go(func() { l.moveDeadLetters(deadLetter.Owner) })
+		}
+	}
+	l.mu.Unlock()
+	if err != nil {
+		deadLetter.Done(err)
+	}
+}
+
+// FlushDeadLetters waits until the moves that MoveToDLQ has accepted for owner so far have succeeded or failed.
+func (l *Log) FlushDeadLetters(owner string) {
+	done := make(chan struct{})
+	l.mu.Lock()
+	queued, isMoving := l.deadLetters.byOwner[owner]
+	if isMoving {
+		l.deadLetters.byOwner[owner] = append(queued, DeadLetter{queuedAt: time.Now(), isFlush: true, Done: func(error) { close(done) }})
+		l.deadLetters.count++
+	}
+	l.mu.Unlock()
+	if isMoving {
+		<-done
+	}
+}
+
+// moveDeadLetters moves an owner's queued dead letters in batches until none are left.
+func (l *Log) moveDeadLetters(owner string) {
+	for hasMore := true; hasMore; {
+		l.deadLetters.batchSemaphore <- struct{}{}
+		l.mu.Lock()
+		batch := l.deadLetters.takeBatch(owner)
+		l.mu.Unlock()
+		if hasMore = len(batch) > 0; hasMore {
+			l.moveDeadLetterBatch(batch)
+		}
+		<-l.deadLetters.batchSemaphore
+	}
+}
+
+// moveDeadLetterBatch moves dead letters in one transaction. If that fails, it tries each of them separately.
+func (l *Log) moveDeadLetterBatch(batch []DeadLetter) {
+	if l.lifetimeCtx.Err() != nil {
+		for _, deadLetter := range batch {
+			deadLetter.Done(stream.ErrStopped)
+		}
+		return
+	}
+	tx := Transaction{OldestDeliveryAt: time.Now()}
+	var preparedDeadLetters []DeadLetter
+	ctx, cancel := l.cfg.Bridge.Streams.WithTimeout(l.cfg.ApplyTimeout)
+	streams := make(streamCache)
+	for _, deadLetter := range batch {
+		if deadLetter.isFlush {
+			defer deadLetter.Done(nil)
+			continue
+		}
+		send, err := l.prepareDeadLetter(ctx, deadLetter, streams)
+		switch {
+		case err == nil:
+			tx.Sends = append(tx.Sends, send)
+		case errors.Is(err, jetstream.ErrMsgNotFound):
+			l.cfg.Logger.Info("message was not dead-lettered because it expired or was deleted", "channel", deadLetter.SourceRoute.Channel, "sequence", deadLetter.Sequence)
+			// In the transaction, this ack could count as a second one and make the whole batch fail.
+			l.cfg.Bridge.Streams.AckWithConfirmation([]stream.Delivery{deadLetter.Delivery}, deadLetter.Done)
+			continue
+		default:
+			l.finishMove(deadLetter, fmt.Errorf("preparing a dead letter: %w", err))
+			continue
+		}
+		tx.Acks, preparedDeadLetters = append(tx.Acks, deadLetter.Delivery), append(preparedDeadLetters, deadLetter)
+	}
+	cancel()
+	if len(preparedDeadLetters) == 0 {
+		return
+	}
+	// A queued dead letter gets no progress reports, so JetStream may have redelivered it meanwhile. With shared NATS,
+	// the earlier reports may have been lost too.
+	tx.IsAckOverdue = l.cfg.Broker.IsShared() || time.Since(batch[0].queuedAt) > l.cfg.Broker.AckWait()/4
+	err := l.commitDeadLetters(tx)
+	if err != nil && len(preparedDeadLetters) > 1 && !errors.Is(err, ErrCommitInDoubt) {
+		// Move each dead letter in its own transaction, so that a failing message does not hold back the others.
+		for i := range preparedDeadLetters {
+			l.moveDeadLetterBatch(preparedDeadLetters[i : i+1])
+		}
+		return
+	}
+	for _, deadLetter := range preparedDeadLetters {
+		l.finishMove(deadLetter, err)
+	}
+}
+
+// commitDeadLetters commits a transaction that moves dead letters. Several nodes that have waited for the same election
+// can move two deliveries of a message at the same instant. With shared NATS, each move therefore has a deduplication
+// ID. The later copy is flagged instead of dropped, because a recreated subscription can reject the message again.
+func (l *Log) commitDeadLetters(tx Transaction) error {
+	if !l.cfg.Broker.IsShared() {
+		return l.Commit(tx)
+	}
+	withIDs := tx
+	withIDs.DedupIDRetention = deadLetterDedupIDRetention
+	for _, d := range tx.Acks {
+		info, _ := message.ParseAckSubject(d.Reply) // prepareDeadLetter has checked the subject.
+		withIDs.DedupIDs = append(withIDs.DedupIDs, fmt.Sprintf("dead-letter.%x", sha256.Sum256(fmt.Append(nil, newAckedMessageKey(info)))))
+	}
+	switch err := l.Commit(withIDs); {
+	case errors.Is(err, stream.ErrDuplicate) && len(tx.Sends) == 1:
+		tx.Sends[0].StoredHeaders[message.PossibleDuplicateHeader] = []string{"true"}
+	case !errors.Is(err, ErrTooManyIDs):
+		return err
+	}
+	return l.Commit(tx)
+}
+
+// finishMove reports the result of a move. If a configured or client-chosen target had no room, finishMove first tries
+// the destination's own dead-letter queue. A user who fills a shared target thus cannot block other users' queues.
+func (l *Log) finishMove(deadLetter DeadLetter, err error) {
+	hasNoRoom := errors.Is(err, stream.ErrQueueFull) || errors.Is(err, ErrEarlierTransactionWaits) ||
+		errors.Is(err, bridge.ErrQueueLimit) || errors.Is(err, share.ErrQueues)
+	if target := l.targetOf(deadLetter); hasNoRoom && target != "" && !errors.Is(err, ErrCommitInDoubt) {
+		now := time.Now().Unix() / 60
+		if l.lastFallbackWarningMinute.Swap(now) != now {
+			l.cfg.Logger.Warn("dead-letter queue has no room; using the dead-letter queue of the destination instead",
+				"queue", target, "channel", deadLetter.SourceRoute.Channel, "err", err)
+		}
+		deadLetter.hasTargetFailed = true
+		l.moveDeadLetterBatch([]DeadLetter{deadLetter})
+		return
+	}
+	deadLetter.Done(err)
+}
+
+// targetOf returns the channel of the queue to move a message to, or "" for its destination's own dead-letter queue.
+func (l *Log) targetOf(deadLetter DeadLetter) (channel string) {
+	if !deadLetter.hasTargetFailed {
+		channel, _ = l.cfg.Bridge.DeadLetterTarget(deadLetter.SourceRoute)
+	}
+	return channel
+}
+
+// prepareDeadLetter reads the original message and returns the copy to store in the dead-letter queue. It creates that
+// queue if necessary.
+func (l *Log) prepareDeadLetter(ctx context.Context, deadLetter DeadLetter, streams streamCache) (send bridge.Send, err error) {
+	info, ok := message.ParseAckSubject(deadLetter.Reply)
+	if !ok {
+		return send, jetstream.ErrMsgNotFound
+	}
+	m, err := l.readMessage(ctx, streams, info)
+	if err != nil {
+		return send, err
+	}
+	dlq, origin, ok := l.cfg.Router.DeadLetterQueue(deadLetter.SourceRoute, m.Subject)
+	if !ok {
+		return send, fmt.Errorf("the subject of message %d in stream %s does not map to a destination", info.Sequence, info.Stream)
+	}
+	// The target may have become a bound queue since the client chose it. Transactions cannot write to bound queues.
+	if target := l.targetOf(deadLetter); target != "" {
+		if route, err := l.cfg.Router.ParseQueueName(target); err == nil && route.Binding == nil {
+			dlq = route
+		}
+	}
+	send.Route, send.StoredHeaders, send.Body = dlq, message.DeadLetterHeaders(m.Header, deadLetter.Reason.String(), origin), m.Data
+	send.Options.Owner = cmp.Or(l.cfg.Bridge.QueueOwner(deadLetter.SourceRoute), deadLetter.Owner)
+	return send, l.cfg.Bridge.EnsureQueue(send.Route, send.Options.Owner)
+}

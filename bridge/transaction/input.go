@@ -1,0 +1,317 @@
+package transaction
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/nats-io/nats.go/jetstream"
+
+	"github.com/natstomp/natstomp/bridge"
+	"github.com/natstomp/natstomp/bridge/message"
+	"github.com/natstomp/natstomp/bridge/queueargs"
+	"github.com/natstomp/natstomp/bridge/stream"
+)
+
+// consumerFetchBatchSize is how many messages fetchUpToDelivery fetches at a time.
+const consumerFetchBatchSize = 64
+
+// errConsumerStalled means that a consumer stopped delivering before it reached a message that recovery must ack, for
+// example because of the consumer's limit on pending acks.
+var errConsumerStalled = errors.New("JetStream has not yet redelivered a message that the transaction acknowledges")
+
+// ackedMessageKey identifies a message that a transaction acks. The key is the same for all deliveries of that message
+// by one consumer.
+type ackedMessageKey struct {
+	stream, consumer string
+	sequence         uint64
+	storedAt         int64 // Unix nanoseconds; needed because a recreated stream reuses sequences
+}
+
+func newAckedMessageKey(info message.DeliveryInfo) ackedMessageKey {
+	return ackedMessageKey{info.Stream, info.Consumer, info.Sequence, info.StoredAt.UnixNano()}
+}
+
+// checkAcks calls checkNotAlreadyAcked, and returns until when its result can be trusted. The acked messages get no
+// progress reports during Commit, so they become overdue if it takes long.
+func (l *Log) checkAcks(rec *redoRecord) (validUntil time.Time, err error) {
+	validity := l.cfg.Broker.AckWait() / 2
+	if validUntil = rec.createdAt.Add(validity); !rec.IsAckOverdue {
+		if err := l.checkNotAlreadyAcked(rec.Transaction); err != nil || time.Now().Before(validUntil) {
+			return validUntil, err
+		}
+		rec.IsAckOverdue = true
+	}
+	err = l.checkNotAlreadyAcked(rec.Transaction)
+	return time.Now().Add(validity), err
+}
+
+// distrustRedeliveriesIfLate is called at the end of Commit. If JetStream may redeliver the acked messages before their
+// acks arrive, it makes a single node check the redelivered messages of other transactions. That happens if the process
+// was paused, for example, and the record is left to recovery.
+func (l *Log) distrustRedeliveriesIfLate(rec *redoRecord) {
+	isLate := rec.IsAckOverdue || time.Since(rec.createdAt) > l.cfg.Broker.AckWait()/4
+	if isLate && len(rec.Acks) > 0 && !l.cfg.Broker.IsShared() {
+		l.setRecoveryDelay(recoveryCatchUpDelay)
+	}
+}
+
+// checkNotAlreadyAcked returns ErrAlreadyAcked if a message that tx acks has already been consumed elsewhere. The check
+// needs requests to NATS, so it covers only the messages that JetStream may have delivered twice:
+//   - All messages, if a progress report was late or lost. JetStream may have redelivered them to another client.
+//   - The redelivered messages, if their previous client may have acked them after all. With shared NATS, that client's
+//     node may have been paused or cut off. On a single node, a COMMIT may have been late, or recovery or a move may
+//     have failed to send an ack.
+func (l *Log) checkNotAlreadyAcked(tx Transaction) error {
+	acksToCheck := tx.Acks
+	switch {
+	case tx.IsAckOverdue:
+	case !tx.isMove && !l.cfg.Broker.IsShared() && l.isRecoveryCaughtUpSince(tx.OldestDeliveryAt):
+		return nil
+	default:
+		acksToCheck = slices.DeleteFunc(slices.Clone(acksToCheck), func(d stream.Delivery) bool { return !d.Redelivered })
+	}
+	if len(acksToCheck) == 0 {
+		return nil
+	}
+	return l.cfg.Bridge.Streams.Retry(func(ctx context.Context) error {
+		// Read the redo records first, and the messages afterwards. Another transaction's record is deleted only after
+		// its acks have removed the messages. In this order, at least one of the two reads reveals such an ack.
+		ackedByOrphanRecords, err := l.messagesAckedByOrphanRecords(ctx, !tx.isMove && l.isRecoveryCaughtUpSince(time.Now()))
+		if err != nil {
+			return err
+		}
+		streams, consumers := make(streamCache), make(consumerCache)
+		for _, d := range acksToCheck {
+			info, ok := message.ParseAckSubject(d.Reply)
+			if !ok {
+				continue
+			}
+			if ackedByOrphanRecords[newAckedMessageKey(info)] {
+				// Another committed transaction has consumed this message, but its ack has not been sent yet. Send the
+				// ack now, or JetStream keeps redelivering the message until that transaction is recovered.
+				return errors.Join(ErrAlreadyAcked, l.cfg.Bridge.Streams.Ack(d))
+			}
+			looksAcked, err := l.looksAcked(ctx, streams, consumers, d, info)
+			if err != nil {
+				return err
+			}
+			if looksAcked && (tx.isMove || !l.mayHaveDiscarded(streams[info.Stream].CachedInfo(), d, info)) {
+				return ErrAlreadyAcked
+			}
+		}
+		return nil
+	})
+}
+
+// consumerCache holds the state of consumers by the names of their stream and consumer.
+type consumerCache map[[2]string]*jetstream.ConsumerInfo
+
+// looksAcked reports whether a delivered message has been acked or discarded. An acked message leaves a queue at once,
+// but stays in the stream of a durable subscription. An external NATS server reveals such an ack only when the
+// subscription has no older unacked message.
+func (l *Log) looksAcked(ctx context.Context, streams streamCache, consumers consumerCache, d stream.Delivery, info message.DeliveryInfo) (bool, error) {
+	_, err := l.readMessage(ctx, streams, info)
+	isMissing := errors.Is(err, jetstream.ErrMsgNotFound)
+	if err != nil && !isMissing {
+		return false, err
+	}
+	retention := streams[info.Stream].CachedInfo().Config.Retention
+	if retention == jetstream.WorkQueuePolicy || retention == jetstream.InterestPolicy && isMissing {
+		return isMissing, nil
+	}
+	key := [2]string{info.Stream, info.Consumer}
+	if consumers[key] == nil {
+		consumer, err := l.cfg.Broker.JS.Consumer(ctx, info.Stream, info.Consumer)
+		if err != nil {
+			return false, err
+		}
+		consumers[key] = consumer.CachedInfo()
+	}
+	state := consumers[key]
+	if isBelowFloor := info.Sequence <= stream.AckFloor(state); isBelowFloor || info.Sequence > state.Delivered.Stream || l.cfg.Broker.IsExternal() {
+		return isBelowFloor, nil
+	}
+	isUnacked, err := l.isUnacked(ctx, d, info, state.Config.AckWait)
+	return !isUnacked, err
+}
+
+// isUnacked reports whether a consumer waits for the ack of a delivered message. JetStream has no request for that, but
+// it publishes an advisory for a nack only if the message is unacked, and does so before it confirms the nack. A nack
+// with the ack wait as its delay has the effect of a progress report.
+//
+// The result is wrong if the advisory is not passed on to this node, which the permissions of an external server can
+// prevent.
+func (l *Log) isUnacked(ctx context.Context, d stream.Delivery, info message.DeliveryInfo, ackWait time.Duration) (bool, error) {
+	nc := l.cfg.Broker.ControlConn
+	advisories, err := nc.SubscribeSync("$JS.EVENT.ADVISORY.CONSUMER.MSG_NAKED." + info.Stream + "." + info.Consumer)
+	if err != nil {
+		return false, err
+	}
+	defer func() { _ = advisories.Unsubscribe() }() // Unsubscribe fails only if the connection is closed.
+	if _, err := nc.RequestWithContext(ctx, d.Reply, fmt.Appendf(nil, `-NAK {"delay": %d}`, ackWait)); err != nil {
+		return false, err
+	}
+	count, _, err := advisories.Pending()
+	for range count {
+		m, err := advisories.NextMsgWithContext(ctx)
+		if err != nil {
+			return false, err
+		}
+		var advisory struct {
+			Sequence uint64 `json:"stream_seq"`
+		}
+		if json.Unmarshal(m.Data, &advisory) == nil && advisory.Sequence == info.Sequence {
+			return true, nil
+		}
+	}
+	return false, err
+}
+
+// mayHaveDiscarded reports whether a stream may have discarded a delivered message because of its expiry or a length
+// limit. If so, the message's absence does not prove that it was acked.
+func (l *Log) mayHaveDiscarded(queue *jetstream.StreamInfo, d stream.Delivery, missing message.DeliveryInfo) bool {
+	if d.ExpiresAtMillis > 0 && time.Now().UnixMilli() >= d.ExpiresAtMillis ||
+		queue.Config.MaxAge > 0 && time.Since(missing.StoredAt) >= queue.Config.MaxAge {
+		return true
+	}
+	channel, created := bridge.QueueChannel(&queue.Config), queueargs.FromStream(&queue.Config)
+	if channel == "" {
+		return false
+	}
+	inEffect := l.cfg.Bridge.QueueArguments(channel, created)
+	// The number of messages stored after the missing message is known, but their size is not.
+	return inEffect.DropsOverflow() && (inEffect.MaxLengthBytes > 0 ||
+		queue.State.LastSeq >= missing.Sequence+uint64(inEffect.MaxLength))
+}
+
+// messagesAckedByOrphanRecords returns the messages that are acked by orphan records. An orphan record is a committed
+// transaction that this node is not applying, for example one left by a crashed node.
+//
+// If skipsRecent is true, the records that are younger than maxRecordLifetime are not read. A busy node has thousands
+// of them, and JetStream cannot have redelivered their messages because of an unsent ack yet.
+func (l *Log) messagesAckedByOrphanRecords(ctx context.Context, skipsRecent bool) (map[ackedMessageKey]bool, error) {
+	recordStream, records, err := l.listRecords(ctx)
+	if err != nil {
+		return nil, err
+	}
+	ackedByOrphanRecords := make(map[ackedMessageKey]bool)
+	for id, orphan := range l.updateOrphanRecords(records) {
+		if records[id].chunkCount == 0 || skipsRecent && time.Since(startOfGroup(id)).Abs() < maxRecordLifetime {
+			continue
+		}
+		acks := orphan.acks.Load()
+		if acks == nil {
+			rec, err := l.loadRecord(ctx, recordStream, id, records[id])
+			if errors.Is(err, jetstream.ErrMsgNotFound) {
+				continue // Another node has completed the record.
+			}
+			if err != nil {
+				return nil, err
+			}
+			acks = new(rec.Acks)
+			orphan.acks.Store(acks)
+		}
+		for _, d := range *acks {
+			info, _ := message.ParseAckSubject(d.Reply)
+			ackedByOrphanRecords[newAckedMessageKey(info)] = true
+		}
+	}
+	return ackedByOrphanRecords, nil
+}
+
+// streamCache holds stream handles by name, to avoid repeated lookups.
+type streamCache map[string]jetstream.Stream
+
+// readMessage reads a delivered message from the leader of its stream, because replicas may lag. It returns
+// jetstream.ErrMsgNotFound if the message was removed or the sequence now belongs to a different message.
+func (l *Log) readMessage(ctx context.Context, streams streamCache, info message.DeliveryInfo) (*jetstream.RawStreamMsg, error) {
+	sourceStream := streams[info.Stream]
+	if sourceStream == nil {
+		var err error
+		if sourceStream, err = l.cfg.Broker.JS.Stream(ctx, info.Stream); err != nil {
+			return nil, err
+		}
+		sourceStream.CachedInfo().Config.AllowDirect = false // Make GetMsg ask the stream's leader, not a replica.
+		streams[info.Stream] = sourceStream
+	}
+	m, err := sourceStream.GetMsg(ctx, info.Sequence)
+	if err == nil && !m.Time.Equal(info.StoredAt) {
+		err = jetstream.ErrMsgNotFound
+	}
+	return m, err
+}
+
+// removeAckedMessages repeats the acks of a transaction during recovery. A plain ack is not enough, because after a
+// crash the consumer may have forgotten that it delivered the message. In a work-queue stream, the message is therefore
+// deleted instead. In any other stream, it is first fetched from the consumer again and then acked.
+func (l *Log) removeAckedMessages(ctx context.Context, streams streamCache, rec *redoRecord) error {
+	// Handle the newest message first. Fetching from a consumer up to that message also fetches the older ones, so each
+	// consumer needs to be read only once.
+	for _, d := range slices.Backward(rec.Acks) {
+		info, ok := message.ParseAckSubject(d.Reply)
+		if !ok {
+			continue
+		}
+		_, err := l.readMessage(ctx, streams, info)
+		if errors.Is(err, jetstream.ErrStreamNotFound) || errors.Is(err, jetstream.ErrMsgNotFound) {
+			continue
+		}
+		if err != nil {
+			return err
+		}
+		if streams[info.Stream].CachedInfo().Config.Retention != jetstream.WorkQueuePolicy {
+			fetchedDeliveries, fetchErr := l.fetchUpToDelivery(ctx, info, rec.createdAt)
+			err = errors.Join(fetchErr, l.cfg.Bridge.Streams.Ack(d), l.cfg.Bridge.Streams.Requeue(fetchedDeliveries))
+		} else if err = streams[info.Stream].DeleteMsg(ctx, info.Sequence); errors.Is(err, jetstream.ErrMsgDeleteUnsuccessful) {
+			// JetStream refused to delete the message, and this error does not say why. The stream may forbid deletes,
+			// or another node may have deleted the message first. Try an ack instead, and ignore the error if the
+			// message is gone afterwards.
+			err = errors.Join(err, l.cfg.Bridge.Streams.Ack(d))
+			if _, readErr := l.readMessage(ctx, streams, info); errors.Is(readErr, jetstream.ErrMsgNotFound) {
+				err = nil
+			}
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// fetchUpToDelivery fetches messages from a consumer until the consumer has delivered targetDelivery. It returns the
+// fetched deliveries, which the caller must requeue.
+//
+// JetStream saves a consumer's position with a delay, so a crash of a single node can move the position back.
+// JetStream ignores acks for messages beyond that position until they have been delivered again. fetchUpToDelivery does
+// nothing if the consumer was created after recordCreatedAt.
+func (l *Log) fetchUpToDelivery(ctx context.Context, targetDelivery message.DeliveryInfo, recordCreatedAt time.Time) (fetchedDeliveries []stream.Delivery, err error) {
+	if l.cfg.Broker.IsShared() {
+		// A cluster or an external server keeps running when this process crashes, so its consumers have not lost their
+		// position.
+		return nil, nil
+	}
+	consumer, err := l.cfg.Broker.JS.Consumer(ctx, targetDelivery.Stream, targetDelivery.Consumer)
+	if errors.Is(err, jetstream.ErrConsumerNotFound) || err == nil && (consumer.CachedInfo().Created.After(recordCreatedAt) || consumer.CachedInfo().NumPending == 0) {
+		return nil, nil // The consumer was deleted or replaced, or has no undelivered messages.
+	}
+	if err != nil {
+		return nil, err
+	}
+	f := consumerFetcher{log: l, consumer: consumer.CachedInfo()}
+	for lastSeq := f.consumer.Delivered.Stream; lastSeq < targetDelivery.Sequence; {
+		fetchedMsgs, err := f.fetch(consumerFetchBatchSize)
+		for _, m := range fetchedMsgs {
+			info, _ := message.ParseAckSubject(m.Reply)
+			lastSeq, fetchedDeliveries = max(lastSeq, info.Sequence), append(fetchedDeliveries, stream.Delivery{Reply: m.Reply, Sequence: info.Sequence})
+		}
+		if err != nil || len(fetchedMsgs) == 0 {
+			return fetchedDeliveries, cmp.Or(err, errConsumerStalled)
+		}
+	}
+	return fetchedDeliveries, nil
+}

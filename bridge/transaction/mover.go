@@ -1,0 +1,327 @@
+package transaction
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math"
+	"time"
+
+	"github.com/nats-io/nats.go"
+	"github.com/nats-io/nats.go/jetstream"
+
+	"github.com/natstomp/natstomp/bridge"
+	"github.com/natstomp/natstomp/bridge/message"
+	"github.com/natstomp/natstomp/bridge/stream"
+)
+
+const (
+	// maxDispatcherSuspension is how long the consumers of a dispatched queue pause if a node fails during a move from
+	// that queue. It is well above the time that the admin API allows for one call of Move or Redrive.
+	maxDispatcherSuspension = 10 * time.Second
+	// minRemainingDelay is how far in the future a postponed message must be due for moveDelayed to take it. No client
+	// may receive the message before its move is committed.
+	minRemainingDelay = 30 * time.Second
+	// delayedDedupIDRetention is how long the move of a delayed message is remembered. JetStream has removed the
+	// original long before.
+	delayedDedupIDRetention = 2 * time.Minute
+)
+
+// mover moves messages out of one queue.
+//
+// It fetches them from the queue's consumer, as a subscription does, so that no client can receive a message that is
+// being moved. It keeps skipped messages unacked until the move ends, so that it does not fetch them again.
+type mover struct {
+	*moveSource
+	log      *Log
+	consumer *jetstream.ConsumerInfo // the state at the start of the move
+	limit    int                     // Selection.Limit
+	until    time.Time               // Selection.Until
+	result   *MoveResult
+
+	// chosen holds the sequences of the chosen messages that have not been seen yet. It is nil if all are selected.
+	chosen map[uint64]bool
+	// lastSeq is the highest sequence to move. deliveredSeq is the highest that the consumer is known to have reached.
+	lastSeq, deliveredSeq uint64
+	// maxRedeliveries is an upper bound on the requeued messages that come before the next new one.
+	maxRedeliveries int
+	passedOver      []stream.Delivery
+	err             error // the error that has ended the move
+}
+
+// open reads the state of the queue, and looks up the chosen messages in it.
+func (m *mover) open(ids []stream.MessageID) error {
+	b, name := m.log.cfg.Broker, bridge.QueueStream(m.channel)
+	err := m.log.cfg.Bridge.Streams.Retry(func(ctx context.Context) error {
+		s, err := b.JS.Stream(ctx, name)
+		if err != nil {
+			return err
+		}
+		consumer, err := s.Consumer(ctx, stream.DurableName)
+		if err == nil {
+			m.stream, m.consumer = s.CachedInfo(), consumer.CachedInfo()
+		}
+		return err
+	})
+	if err != nil {
+		return err
+	}
+	if m.lastSeq = m.stream.State.LastSeq; len(ids) > 0 {
+		m.chosen, m.lastSeq = make(map[uint64]bool), 0
+	}
+	m.deliveredSeq, m.maxRedeliveries = m.consumer.Delivered.Stream, m.consumer.NumAckPending
+	for _, id := range ids {
+		err := m.log.cfg.Bridge.Streams.Retry(func(ctx context.Context) error {
+			exists, err := stream.ContainsMessage(ctx, b, name, m.consumer.Config.FilterSubject, m.channel, id)
+			if exists {
+				m.chosen[id.Sequence], m.lastSeq = true, max(m.lastSeq, id.Sequence)
+			}
+			return err
+		})
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// run moves the selected messages, and adds to m.result.
+func (m *mover) run(ctx context.Context) error {
+	if m.wantedCount() == 0 {
+		return nil
+	}
+	suspendDispatcher := func(duration time.Duration) error {
+		return m.log.cfg.Bridge.Dispatch.Flush(m.log.cfg.Bridge.Streams.Lifetime(), m.consumer.Stream, m.consumer.Name, duration)
+	}
+	defer func() { _ = suspendDispatcher(0) }() // If resuming fails, the suspension ends by itself.
+	if err := suspendDispatcher(maxDispatcherSuspension); err != nil {
+		return err
+	}
+	if m.moveAvailable(ctx); m.movesAnyMessage && m.wantedCount() > 0 && !m.result.HasMoreMessages {
+		err := m.moveDelayed(ctx)
+		m.err = errors.Join(m.err, err)
+	}
+	// No client has seen these deliveries, so this node's subscriptions need not flag the next ones as redelivered.
+	for _, d := range m.passedOver {
+		info, _ := message.ParseAckSubject(d.Reply)
+		m.log.cfg.Bridge.Dispatch.SetUnseenCount(d.Reply, m.log.cfg.Bridge.Dispatch.TakeUnseenCount(&info)+1)
+	}
+	return errors.Join(m.err, m.log.cfg.Bridge.Streams.Requeue(m.passedOver))
+}
+
+// wantedCount returns how many more messages may be moved.
+func (m *mover) wantedCount() int {
+	switch {
+	case m.err != nil || m.chosen != nil && len(m.chosen) == 0:
+		return 0
+	case m.limit > 0:
+		return m.limit - m.result.MovedCount
+	}
+	return math.MaxInt
+}
+
+// maxBatchSize returns how many messages one transaction may move.
+func (m *mover) maxBatchSize() int {
+	averageBytes := int(m.stream.State.Bytes/max(m.stream.State.Msgs, 1)) + 1
+	return min(maxDeadLetterBatchMessages, max(maxDeadLetterBatchBytes/averageBytes, 1))
+}
+
+// nextFetchSize returns how many messages to fetch next, or 0 at the end.
+func (m *mover) nextFetchSize() int {
+	maxSize := m.maxBatchSize()
+	if wantedCount := m.wantedCount(); wantedCount > 0 {
+		newCount := min(m.lastSeq-min(m.deliveredSeq, m.lastSeq), uint64(maxSize))
+		return min(m.maxRedeliveries+int(newCount), wantedCount, maxSize)
+	}
+	if len(m.passedOver) == 0 || stream.IsUnavailable(m.err) {
+		return 0
+	}
+	// JetStream redelivers in the order of the nacks. The messages that were requeued earlier must be requeued again,
+	// or they would overtake those that were passed over.
+	return min(m.maxRedeliveries, maxSize)
+}
+
+// moveAvailable moves the selected messages that the consumer can deliver now.
+func (m *mover) moveAvailable(ctx context.Context) {
+	for size := m.nextFetchSize(); size > 0; size = m.nextFetchSize() {
+		if ctx.Err() != nil {
+			m.result.HasMoreMessages = m.wantedCount() > 0
+			return
+		}
+		fetchedAt := time.Now()
+		msgs, err := m.fetch(size)
+		if err != nil {
+			m.err = errors.Join(m.err, fmt.Errorf("reading queue %s: %w", m.channel, err))
+		}
+		if m.moveBatch(msgs, fetchedAt); err != nil || len(msgs) == 0 {
+			return
+		}
+	}
+}
+
+// fetch returns up to maxMessages messages from the consumer. If the consumer appears to be empty, fetch checks the
+// stream, because JetStream may not have counted the newest messages yet.
+func (m *mover) fetch(maxMessages int) ([]*nats.Msg, error) {
+	fetcher := consumerFetcher{log: m.log, consumer: m.consumer}
+	msgs, err := fetcher.fetch(maxMessages)
+	if err != nil || len(msgs) > 0 || m.deliveredSeq >= m.lastSeq {
+		return msgs, err
+	}
+	ctx, cancel := m.log.cfg.Bridge.Streams.WithTimeout(stream.APITimeout)
+	defer cancel()
+	if info, err := m.log.cfg.Broker.WaitForUndelivered(ctx, m.consumer.Stream, m.consumer.Name, m.lastSeq); info == nil {
+		return nil, err
+	}
+	return fetcher.fetch(maxMessages)
+}
+
+// moveBatch moves those of the fetched messages that are selected, and passes over the others.
+func (m *mover) moveBatch(msgs []*nats.Msg, fetchedAt time.Time) {
+	tx := Transaction{OldestDeliveryAt: fetchedAt, DedupIDRetention: delayedDedupIDRetention, isMove: true}
+	tx.IsAckOverdue = time.Since(fetchedAt) > m.consumer.Config.AckWait/2
+	var dedupIDs []string
+	hasDelayed := false
+	for _, msg := range msgs {
+		info, _ := message.ParseAckSubject(msg.Reply)
+		m.recordDelivery(&info)
+		// A server without replicas can lose its delivery counts.
+		mayBeRedelivered := info.DeliveryCount > 1 || m.log.cfg.Broker.IsExternal() && m.stream.Config.Replicas < 2
+		d := stream.Delivery{Reply: msg.Reply, Sequence: info.Sequence, Count: info.DeliveryCount, Redelivered: mayBeRedelivered, Size: len(msg.Data)}
+		send, ok := m.selectMessage(msg, &info)
+		switch {
+		case !ok:
+			m.passedOver = append(m.passedOver, d)
+		case send.Options.Expires > 0 && send.Options.Expires <= time.Now().UnixMilli():
+			_ = m.log.cfg.Bridge.Streams.Ack(d) // If the ack is lost, JetStream removes the expired message itself.
+		default:
+			tx.Acks, tx.Sends = append(tx.Acks, d), append(tx.Sends, send)
+			dedupIDs = append(dedupIDs, fmt.Sprintf("move-%s-%d-%x", info.Stream, info.Sequence, info.StoredAt.UnixNano()))
+			hasDelayed = hasDelayed || send.Options.Delay > 0
+		}
+	}
+	if hasDelayed {
+		// Fetching a delayed message does not keep moveDelayed from taking it too, on this node or another.
+		tx.DedupIDs = dedupIDs
+	}
+	if len(tx.Acks) > 0 {
+		movedCount, unmoved, err := m.log.commitMove(tx)
+		m.result.MovedCount += movedCount
+		m.passedOver, m.err = append(m.passedOver, unmoved...), err
+	}
+}
+
+// recordDelivery updates what is known about the position of the consumer.
+func (m *mover) recordDelivery(info *message.DeliveryInfo) {
+	if info.DeliveryCount > 1 {
+		m.maxRedeliveries = max(m.maxRedeliveries-1, 0)
+		return
+	}
+	m.deliveredSeq, m.maxRedeliveries = max(m.deliveredSeq, info.Sequence), 0
+	if m.isTooNew(info) {
+		m.lastSeq = min(m.lastSeq, info.Sequence-1)
+	}
+}
+
+// selectMessage returns the copy to store if a message is to be moved.
+func (m *mover) selectMessage(msg *nats.Msg, info *message.DeliveryInfo) (send bridge.Send, ok bool) {
+	if m.wantedCount() == 0 || !m.isSelected(info.Sequence) || m.isTooNew(info) {
+		return send, false
+	}
+	delete(m.chosen, info.Sequence)
+	if send, ok = m.destinationOf(msg.Header); !ok {
+		if !m.isShared {
+			m.result.SkippedCount++
+		}
+		return send, false
+	}
+	meta := message.Metadata{Timestamp: info.StoredAt.UnixMilli()}
+	send.Body, send.Options.Expires = msg.Data, meta.ExpiresAtMillis(msg.Header)
+	send.Options.Delay = remainingDelay(msg.Header)
+	return send, true
+}
+
+func (m *mover) isSelected(sequence uint64) bool {
+	return sequence <= m.lastSeq && (m.chosen == nil || m.chosen[sequence])
+}
+
+func (m *mover) isTooNew(info *message.DeliveryInfo) bool {
+	return !m.until.IsZero() && info.StoredAt.After(m.until)
+}
+
+// remainingDelay returns the time until a message is due, or 0.
+func remainingDelay(h nats.Header) time.Duration {
+	return max(time.Until(time.UnixMilli(message.DueTimeMillis(h))), 0)
+}
+
+// moveDelayed moves the delayed messages that a subscription has postponed. The consumer does not redeliver them before
+// they are due. No client holds them, so they can be read from the stream. Finally, moveDelayed counts the messages
+// that stay in the queue.
+func (m *mover) moveDelayed(ctx context.Context) error {
+	consumer, err := m.readConsumer()
+	if err != nil || consumer.NumAckPending <= len(m.passedOver) {
+		return err
+	}
+	for nextSeq, lastSeq := consumer.AckFloor.Stream+1, min(consumer.Delivered.Stream, m.lastSeq); nextSeq <= lastSeq && m.wantedCount() > 0; {
+		if ctx.Err() != nil {
+			m.result.HasMoreMessages = true
+			return nil
+		}
+		var msgs []*nats.Msg
+		readAt := time.Now()
+		if msgs, nextSeq, err = m.readDelayed(nextSeq, lastSeq); err != nil {
+			return fmt.Errorf("reading the delayed messages of queue %s: %w", m.channel, err)
+		}
+		fetchedCount := len(m.passedOver)
+		m.moveBatch(msgs, readAt)
+		m.passedOver = m.passedOver[:fetchedCount] // Those that were not moved remain postponed.
+	}
+	if m.wantedCount() > 0 {
+		if consumer, err = m.readConsumer(); err == nil {
+			m.result.SkippedCount = max(consumer.NumAckPending-len(m.passedOver), 0)
+		}
+	}
+	return err
+}
+
+// readDelayed examines one batch of messages from firstSeq on. It returns the selected ones that are delayed, in the
+// form of redeliveries, and the sequence at which to continue.
+func (m *mover) readDelayed(firstSeq, lastSeq uint64) (msgs []*nats.Msg, nextSeq uint64, err error) {
+	b, name := m.log.cfg.Broker, m.consumer.Stream
+	err = m.log.cfg.Bridge.Streams.Retry(func(ctx context.Context) error {
+		var sequences []uint64
+		msgs, nextSeq = nil, lastSeq+1
+		filters, limit := []string{m.consumer.Config.FilterSubject}, min(m.maxBatchSize(), m.wantedCount())
+		err := stream.Scan(ctx, b, name, filters, firstSeq, lastSeq, limit, func(msg *nats.Msg, seq uint64) {
+			if nextSeq = seq + 1; m.isSelected(seq) && remainingDelay(msg.Header) > minRemainingDelay {
+				sequences = append(sequences, seq)
+			}
+		})
+		if err != nil {
+			return err
+		}
+		// A replica may have responded to the scan, and may still have messages that were removed.
+		for _, seq := range sequences {
+			stored, err := b.GetFromLeader(ctx, name, map[string]any{"seq": seq})
+			if err == nil {
+				reply := fmt.Sprintf("$JS.ACK.%s.%s.2.%d.0.%d.0", name, m.consumer.Name, seq, stored.Time.UnixNano())
+				msgs = append(msgs, &nats.Msg{Reply: reply, Header: stored.Header, Data: stored.Data})
+			} else if !errors.Is(err, jetstream.ErrMsgNotFound) {
+				return err
+			}
+		}
+		return nil
+	})
+	return msgs, nextSeq, err
+}
+
+// readConsumer returns the current state of the queue's consumer.
+func (m *mover) readConsumer() (info *jetstream.ConsumerInfo, err error) {
+	err = m.log.cfg.Bridge.Streams.Retry(func(ctx context.Context) error {
+		consumer, err := m.log.cfg.Broker.JS.Consumer(ctx, m.consumer.Stream, m.consumer.Name)
+		if err == nil {
+			info = consumer.CachedInfo()
+		}
+		return err
+	})
+	return info, err
+}

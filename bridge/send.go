@@ -147,12 +147,12 @@ func (s *Send) msgID() string {
 // CheckSize returns stream.ErrTooLarge or stream.ErrHeadersTooLarge if NATS would reject the message because of its
 // size.
 func (b *Bridge) CheckSize(s Send) error {
-	_, err := b.StoredSize(s)
+	_, err := b.storedSize(s)
 	return err
 }
 
-// StoredSize returns an upper bound on the bytes that the message needs in a stream, or the error of CheckSize.
-func (b *Bridge) StoredSize(s Send) (int, error) {
+// storedSize returns an upper bound on the bytes that the message needs in a stream, or the error of CheckSize.
+func (b *Bridge) storedSize(s Send) (int, error) {
 	return stream.CheckSize(b.cfg.Broker.DataConn, s.natsMessage(s.Route.Subject, time.Now()), s.spareHeaderBytes(), b.IsStored(s.Route))
 }
 

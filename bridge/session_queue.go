@@ -52,7 +52,7 @@ func (b *Bridge) AdmitToSessionQueues(sends []Send) (release func(), err error) 
 			continue
 		}
 		// A message can take several times as much room in the stream as in its frame.
-		storedBytes, err := b.StoredSize(*s)
+		storedBytes, err := b.storedSize(*s)
 		if err != nil {
 			return nil, err
 		}

@@ -291,8 +291,7 @@ func (s *Server) startQueueTotalLimiter(ctx context.Context) {
 		return
 	}
 	limiter := queuetotal.New(queuetotal.Config{
-		MaxBytes: int64(s.cfg.Queues.MaxTotalBytes), Timeout: s.cfg.NATS.PublishTimeout,
-		Broker: s.broker, Bridge: s.bridge, Logger: s.log,
+		MaxBytes: int64(s.cfg.Queues.MaxTotalBytes), Broker: s.broker, Warnings: s.bridge.Warnings, Logger: s.log,
 	})
 	s.env.Backend = backend.WithQueueTotal(s.env.Backend, limiter)
 	s.wg.Go(func() { limiter.Run(ctx) })

@@ -2,11 +2,12 @@ package queuetotal_test
 
 import (
 	"fmt"
+	"slices"
 	"strings"
-	"sync"
 	"testing"
 
 	"github.com/nats-io/nats-server/v2/server"
+	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/natstomp/natstomp/connector"
@@ -24,7 +25,7 @@ const (
 	fullText      = "queue full, queues.max_total_bytes has been reached"
 )
 
-// Four messages with largeBody fit into maxTotalBytes, and five do not.
+// Four messages with largeBody are below maxTotalBytes, and five are above. Three are below the warning level.
 var largeBody = strings.Repeat("x", 60<<10)
 
 // deployment is a set of nodes that share their queues.
@@ -96,15 +97,23 @@ func (d *deployment) jetStream() jetstream.JetStream {
 	return js
 }
 
-// fill stores four large messages, and waits until all nodes have noticed.
+// fill stores five large messages, and waits until all nodes reject messages.
 func (d *deployment) fill() {
 	d.Helper()
 	c := d.connect(0)
-	for _, queue := range []string{"a", "b", "c", "d-user1"} {
+	for _, queue := range []string{"a", "b", "b", "c", "d-user1"} {
 		c.PublishWithReceipt("/queue/"+queue, largeBody)
 	}
 	c.SendWithReceipt("DISCONNECT")
 	_ = c.Close()
+	for i := range d.nodes {
+		poll.True(d.T, "the node rejects messages", func() bool {
+			probe := d.connect(i)
+			defer func() { _ = probe.Close() }()
+			probe.Publish("/queue/a", "", "expires", "1", "receipt", "r") // An expired message is never stored.
+			return probe.ReadAny().Get("message") == fullText
+		})
+	}
 	d.awaitWarningCount("1")
 }
 
@@ -135,7 +144,7 @@ func TestRejectsUntilDrained(t *testing.T) {
 		for _, secondQueue := range []string{"/queue/a", "/queue/b"} {
 			c := d.connect(1)
 			c.SendCommand("BEGIN", "transaction", "t")
-			c.Publish("/queue/a", "fits", "transaction", "t")
+			c.Publish("/queue/a", "small", "transaction", "t")
 			c.Publish(secondQueue, largeBody, "transaction", "t")
 			c.SendCommand("COMMIT", "transaction", "t", "receipt", "r")
 			c.ExpectError(fullText)
@@ -148,8 +157,11 @@ func TestRejectsUntilDrained(t *testing.T) {
 		c.Subscribe("dead", "/queue/dlq.a", "ack", "client-individual")
 		deadLetter := c.ExpectMessage(largeBody)
 		d.expectRejectedSend(0, "/queue/a") // Dead letters and unacked messages count.
+		c.Subscribe("c", "/queue/c", "ack", "client-individual")
+		other := c.ExpectMessage(largeBody)
 		c.SendCommand("BEGIN", "transaction", "t")
 		c.SendCommand("ACK", "id", deadLetter.Get("ack"), "transaction", "t")
+		c.SendCommand("ACK", "id", other.Get("ack"), "transaction", "t")
 		c.SendWithReceipt("COMMIT", "transaction", "t", "x-dedup-id", "1")
 
 		d.awaitWarningCount("0")
@@ -164,6 +176,7 @@ func TestHoldsAfterRestart(t *testing.T) {
 		d.nodes[0].Stop()
 		d.start(0)
 		poll.Until(d.T, d.nodes[0].Ready)
+		d.awaitWarningCount("1") // The node has measured the queues.
 		d.expectRejectedSend(0, "/queue/new")
 	})
 }
@@ -177,45 +190,6 @@ func TestConsumedMessagesDoNotCount(t *testing.T) {
 			publisher.PublishWithReceipt("/queue/a", largeBody)
 			consumer.ExpectMessage(largeBody)
 			poll.True(d.T, "the queue is empty", func() bool { return rig.QueueLength(d.T, js, "a") == 0 })
-		}
-	})
-}
-
-// TestFastPublishers checks the documented bound on the excess, with publishers that do not wait for receipts.
-func TestFastPublishers(t *testing.T) {
-	runOnAllDeployments(t, func(d *deployment) {
-		const bodyBytes, maxMessageBytes = 1000, 1500
-		var wg sync.WaitGroup
-		defer wg.Wait()
-		clients := make([]*rig.Client, 6)
-		for i := range clients {
-			clients[i] = d.connect(i)
-			clients[i].PublishWithReceipt(fmt.Sprint("/queue/", i), "creates the queue")
-		}
-		for i, c := range clients {
-			f := rig.Send(fmt.Sprint("/queue/", i), largeBody[:bodyBytes], "receipt", "r")
-			// The write can fail, because the server closes the connection.
-			wg.Go(func() { _ = c.Write([]byte(strings.Repeat(string(f.Encode("1.2")), 2*maxTotalBytes/bodyBytes))) })
-		}
-		js, total := d.jetStream(), 0
-		for i, c := range clients {
-			f, receiptCount := c.ReadAny(), uint64(1)
-			for ; f.Command == "RECEIPT"; f = c.ReadAny() {
-				receiptCount++
-			}
-			s, err := js.Stream(d.Context(), rig.QueueStream(fmt.Sprint(i)))
-			if err != nil {
-				d.Fatal(err)
-			}
-			state := s.CachedInfo().State
-			if f.Get("message") != fullText || state.Msgs != receiptCount {
-				d.Errorf("got %v after %d receipts, and %d stored messages", f, receiptCount, state.Msgs)
-			}
-			total += int(state.Bytes)
-		}
-		low, high := maxTotalBytes-maxMessageBytes, maxTotalBytes+(len(d.nodes)-1)*(maxTotalBytes/16+maxMessageBytes)
-		if total < low || total > high {
-			d.Errorf("the queues hold %d bytes, want %d to %d", total, low, high)
 		}
 	})
 }
@@ -257,8 +231,20 @@ func TestOfflineQueueCounts(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	c := d.connect(0)
-	servers[s.CachedInfo().Cluster.Leader].Shutdown()
-	c.Publish("/queue/new", largeBody, "receipt", "r")
-	c.ExpectError(fullText)
+	offline := servers[s.CachedInfo().Cluster.Leader]
+	urls = slices.DeleteFunc(urls, func(url string) bool { return url == offline.ClientURL() })
+	offline.Shutdown()
+	conn, _ := natstest.Connect(t, urls[0])
+	requests, err := conn.SubscribeSync("$JS.API.STREAM.LIST")
+	// When the third measurement begins, two have ended. The first can fail during an election.
+	for count := 0; count < 3 && err == nil; {
+		var request *nats.Msg
+		if request, err = requests.NextMsg(poll.Timeout); err == nil && strings.Contains(string(request.Data), `"_natstomp.\u003e"`) {
+			count++
+		}
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	d.expectRejectedSend(0, "/queue/new")
 }

@@ -37,8 +37,8 @@ type Queues struct {
 	// NATS reserves that much storage for every queue. Default auto.
 	MaxBytes Size `yaml:"max_bytes"`
 	// MaxTotalBytes is the maximum size of all queues together, including dead-letter queues and session queues. At
-	// this size, all queues reject new messages. With several nodes, the total can exceed the limit by about 6% for
-	// each node after the first. 0 means no limit. Default 0.
+	// this size, all queues reject new messages. natstomp measures the total once a second, so the total can exceed
+	// the limit by one second of traffic. 0 means no limit. Default 0.
 	MaxTotalBytes Size `yaml:"max_total_bytes"`
 	// DedupWindow is how long natstomp remembers the x-dedup-id header of a message. During this time, it discards
 	// further messages with the same ID. The value must be at least nats.publish_timeout. Default 2 m.

@@ -6,8 +6,8 @@ import (
 	"github.com/natstomp/natstomp/bridge/transaction"
 )
 
-// WithQueueTotal returns a Backend that reserves room with limiter before it passes new messages to b. Dead letters,
-// moved messages and recovered transactions need no reservation, so the limit never blocks them.
+// WithQueueTotal returns a Backend that asks limiter before it passes new messages to b. Dead letters, moved messages
+// and recovered transactions do not pass through the Backend's send methods, so the limit never blocks them.
 func WithQueueTotal(b Backend, limiter *queuetotal.Limiter) Backend {
 	return limitedBackend{b, limiter}
 }
@@ -18,34 +18,24 @@ type limitedBackend struct {
 }
 
 func (b limitedBackend) SendQueue(s bridge.Send, done func(error)) {
-	release, err := b.limiter.Reserve(s)
-	if err != nil {
+	if err := b.limiter.Check(s); err != nil {
 		done(err)
 		return
 	}
-	b.Backend.SendQueue(s, func(err error) {
-		release()
-		done(err)
-	})
+	b.Backend.SendQueue(s, done)
 }
 
 func (b limitedBackend) CommitBatch(sends []bridge.Send, done func(error)) {
-	release, err := b.limiter.Reserve(sends...)
-	if err != nil {
+	if err := b.limiter.Check(sends...); err != nil {
 		done(err)
 		return
 	}
-	b.Backend.CommitBatch(sends, func(err error) {
-		release()
-		done(err)
-	})
+	b.Backend.CommitBatch(sends, done)
 }
 
 func (b limitedBackend) Commit(tx transaction.Transaction) error {
-	release, err := b.limiter.Reserve(tx.Sends...)
-	if err != nil {
+	if err := b.limiter.Check(tx.Sends...); err != nil {
 		return err
 	}
-	defer release()
 	return b.Backend.Commit(tx)
 }

@@ -15,7 +15,6 @@ import (
 	"github.com/natstomp/natstomp/connector/internal/session"
 	"github.com/natstomp/natstomp/connector/localtoken"
 	"github.com/natstomp/natstomp/connector/logging"
-	"github.com/natstomp/natstomp/connector/resolve"
 )
 
 // The operator's name in the audit log for requests with a token that has no name.
@@ -89,10 +88,8 @@ func (s *Server) writeTokenFile(token localtoken.Token, address net.Addr) (remov
 
 // initAuthentication creates the client authenticator, the login throttle and the log limiter for failed logins.
 func (s *Server) initAuthentication() error {
-	cfg := resolve.AuthConfig(s.cfg.Auth)
-	cfg.Logger, cfg.OnUsersReload = s.log, s.sessions.RecheckUsers
 	var err error
-	s.env.AuthService, err = auth.New(cfg)
+	s.env.AuthService, err = auth.New(auth.Config{Auth: s.cfg.Auth, Logger: s.log, OnUsersReload: s.sessions.RecheckUsers})
 	s.env.LoginThrottle, s.env.Logs.AuthFailureLimiter = auth.NewLoginThrottle(), logging.NewLimiter(1, s.logSuppressedAuthFailures)
 	return err
 }

@@ -21,11 +21,9 @@ const (
 	maxRedirects = 3
 )
 
-// jwksFetcher downloads JSON Web Key Sets. It uses HTTPS only.
-type jwksFetcher struct{ client *http.Client }
-
-// newJWKSFetcher returns a jwksFetcher that trusts the CAs in roots, or the system's CAs if roots is nil.
-func newJWKSFetcher(roots *x509.CertPool) *jwksFetcher {
+// newJWKSClient returns the client that downloads JSON Web Key Sets. It follows redirects only to HTTPS, and trusts the
+// CAs in roots, or the system's CAs if roots is nil.
+func newJWKSClient(roots *x509.CertPool) *http.Client {
 	transport := &http.Transport{
 		Proxy:                  http.ProxyFromEnvironment,
 		TLSClientConfig:        &tls.Config{MinVersion: tls.VersionTLS12, RootCAs: roots},
@@ -43,20 +41,19 @@ func newJWKSFetcher(roots *x509.CertPool) *jwksFetcher {
 		}
 		return nil
 	}
-	return &jwksFetcher{&http.Client{Transport: transport, CheckRedirect: checkRedirect, Timeout: fetchTimeout}}
+	return &http.Client{Transport: transport, CheckRedirect: checkRedirect, Timeout: fetchTimeout}
 }
 
-// get returns the response body. Errors name only the host, because the rest of the URL may contain a secret.
-func (f *jwksFetcher) get(ctx context.Context, u *url.URL) ([]byte, error) {
+// fetchJWKS returns the body at u. Errors name only the host, because the rest of the URL may contain a secret.
+func fetchJWKS(ctx context.Context, client *http.Client, u *url.URL) ([]byte, error) {
 	r, err := http.NewRequestWithContext(ctx, http.MethodGet, u.String(), nil)
 	if err != nil {
 		return nil, fmt.Errorf("%s: failed to create the HTTP request", u.Host)
 	}
 	r.Header.Set("Accept", "application/jwk-set+json, application/json")
-	resp, err := f.client.Do(r)
+	resp, err := client.Do(r)
 	if err != nil {
-		var urlErr *url.Error
-		if errors.As(err, &urlErr) {
+		if urlErr, ok := errors.AsType[*url.Error](err); ok {
 			err = urlErr.Err
 		}
 		return nil, fmt.Errorf("%s: %w", u.Host, err)

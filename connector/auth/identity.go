@@ -48,7 +48,7 @@ type Identity struct {
 	// Roles are the roles from the token or the users file, without the "role:" prefix.
 	Roles []string
 	// Expires is the time at which the session must be closed. For a token it includes the allowed clock skew
-	// (JWT.Leeway). Zero means never.
+	// (auth.jwt.leeway). Zero means never.
 	Expires time.Time
 	// Source says how Name was established.
 	Source Source
@@ -99,8 +99,8 @@ func (e *RefusedError) Error() string {
 func IsUnavailable(err error) bool { return hasCode(err, CodeUnavailable) }
 
 func hasCode(err error, code string) bool {
-	var r *RefusedError
-	return errors.As(err, &r) && r.Code == code
+	refusal, ok := errors.AsType[*RefusedError](err)
+	return ok && refusal.Code == code
 }
 
 func newRefusedError(code, reason string) error { return &RefusedError{Code: code, Reason: reason} }

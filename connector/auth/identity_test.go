@@ -24,6 +24,8 @@ import (
 	"unicode"
 	"unicode/utf8"
 
+	"github.com/natstomp/natstomp/connector/config"
+
 	"github.com/natstomp/natstomp/connector/auth"
 	"github.com/natstomp/natstomp/test/tier"
 )
@@ -110,7 +112,7 @@ func TestPresentedCredentialsOverrideCertificate(t *testing.T) {
 	cert := newCertificate(t, x509.Certificate{DNSNames: []string{"host"}}, newECKey(elliptic.P256()))
 	usersService := mustNewService(t, usersConfig(t, "alice:"+bcryptHash(t, "wonderland")), c)
 	jwtService := mustNewService(t, jwtConfig(t), c)
-	noAuthService := mustNewService(t, auth.Config{Mode: auth.ModeNone}, c)
+	noAuthService := mustNewService(t, auth.Config{Auth: config.Auth{Mode: auth.ModeNone}}, c)
 	validToken := signToken(t, c.Now(), signersByAlgorithm()["HS256"], nil, nil)
 	for _, tt := range []struct {
 		name string
@@ -316,7 +318,7 @@ func TestLoginThrottleIsBounded(t *testing.T) {
 // FuzzToken checks that arbitrary input is never accepted as a token and never causes a panic.
 func FuzzToken(f *testing.F) {
 	c := newFakeClock()
-	s, err := auth.NewWithClock(auth.Config{Mode: auth.ModeJWT, JWT: auth.JWT{HMACSecret: func() string { return hmacSecret }, ClientIDClaims: []string{"sub"}}}, c.Now)
+	s, err := auth.NewWithClock(auth.Config{Auth: config.Auth{Mode: auth.ModeJWT, JWT: config.JWT{HMACSecret: hmacSecret, ClientIDClaims: []string{"sub"}}}}, c.Now)
 	if err != nil {
 		f.Fatal(err)
 	}
@@ -334,7 +336,7 @@ func FuzzUsersFile(f *testing.F) {
 	f.Add([]byte("a:$2a$04$abcdefghijklmnopqrstuuJH3l3m4o5p6q7r8s9t0u1v2w3x4y5z6:r,s\n"))
 	f.Fuzz(func(t *testing.T, fileContent []byte) {
 		path := writeTempFile(t, "users", fileContent)
-		_, err := auth.New(auth.Config{Mode: auth.ModeUsers, UsersFile: path})
+		_, err := auth.New(auth.Config{Auth: config.Auth{Mode: auth.ModeUsers, UsersFile: path}})
 		if err != nil && bytes.Contains([]byte(err.Error()), []byte("$2a$")) {
 			t.Errorf("got %v", err)
 		}

@@ -14,6 +14,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/natstomp/natstomp/connector/config"
+
 	"github.com/natstomp/natstomp/connector/auth"
 	"github.com/natstomp/natstomp/test/poll"
 	"github.com/natstomp/natstomp/test/tier"
@@ -62,9 +64,9 @@ func (i *fakeIssuer) serveError() {
 func (i *fakeIssuer) config(t *testing.T) auth.Config {
 	t.Helper()
 	cfg := jwtConfig(t)
-	cfg.JWT.HMACSecret, cfg.JWT.PublicKeyFiles, cfg.JWT.JWKS = nil, nil, i.URL+"/keys?canary"
-	cfg.JWT.RootCAs = x509.NewCertPool()
-	cfg.JWT.RootCAs.AddCert(i.Certificate())
+	cfg.JWT.HMACSecret, cfg.JWT.PublicKeyFiles, cfg.JWT.JWKS = "", nil, i.URL+"/keys?canary"
+	cfg.RootCAs = x509.NewCertPool()
+	cfg.RootCAs.AddCert(i.Certificate())
 	return cfg
 }
 
@@ -310,7 +312,7 @@ func TestKeyFetchRequiresTrustedHTTPS(t *testing.T) {
 	}
 	i := newFakeIssuer(t, encodeJWKS(t, newJWK("a", "", signersByAlgorithm()["EdDSA"].Key)))
 	cfg = i.config(t)
-	cfg.JWT.RootCAs = x509.NewCertPool()
+	cfg.RootCAs = x509.NewCertPool()
 	s := mustNewService(t, cfg, c)
 	i.Config.ErrorLog = discardLogger()
 	runService(t, s)
@@ -327,7 +329,7 @@ func TestKeySetFile(t *testing.T) {
 	path := writeTempFile(t, "set.json", encodeJWKS(t, newJWK("old", "", oldSigner.Key),
 		map[string]any{"kty": "future"}, map[string]any{"kty": "RSA"}, newJWK("e", "RSA-OAEP", signersByAlgorithm()["RS384"].Key)))
 	cfg := jwtConfig(t)
-	cfg.JWT.HMACSecret, cfg.JWT.PublicKeyFiles, cfg.JWT.JWKS = nil, nil, path
+	cfg.JWT.HMACSecret, cfg.JWT.PublicKeyFiles, cfg.JWT.JWKS = "", nil, path
 	s := mustNewService(t, cfg, c)
 	runService(t, s)
 	requireAccepted(t, s, signToken(t, c.Now(), oldSigner, nil, nil))
@@ -351,34 +353,34 @@ func TestKeyConfigErrors(t *testing.T) {
 	rsaSigner, ecSigner := signersByAlgorithm()["RS256"], signersByAlgorithm()["ES256"]
 	for _, tt := range []struct {
 		name         string
-		modifyConfig func(*auth.JWT)
+		modifyConfig func(*config.JWT)
 		want         string
 	}{
-		{"no key", func(*auth.JWT) {}, "no key"},
-		{"short secret", func(j *auth.JWT) { j.HMACSecret = func() string { return "canary" } }, "hmac_secret is too short (6 bytes, at least 32 are required for HS256)"},
-		{"short for HS512", func(j *auth.JWT) { j.HMACSecret = func() string { return "HS512:" + hmacSecret[:63] } }, "at least 64"},
-		{"no file", func(j *auth.JWT) { j.PublicKeyFiles = []string{"missing.pem"} }, "missing.pem"},
-		{"no PEM", func(j *auth.JWT) { j.PublicKeyFiles = []string{writeTempFile(t, "a", []byte("canary"))} }, "contains no PEM block"},
-		{"private", func(j *auth.JWT) {
+		{"no key", func(*config.JWT) {}, "no key"},
+		{"short secret", func(j *config.JWT) { j.HMACSecret = "canary" }, "hmac_secret is too short (6 bytes, at least 32 are required for HS256)"},
+		{"short for HS512", func(j *config.JWT) { j.HMACSecret = config.Secret("HS512:" + hmacSecret[:63]) }, "at least 64"},
+		{"no file", func(j *config.JWT) { j.PublicKeyFiles = []string{"missing.pem"} }, "missing.pem"},
+		{"no PEM", func(j *config.JWT) { j.PublicKeyFiles = []string{writeTempFile(t, "a", []byte("canary"))} }, "contains no PEM block"},
+		{"private", func(j *config.JWT) {
 			j.PublicKeyFiles = []string{writeTempFile(t, "a", encodePrivateKeyPEM(t, ecSigner.Key))}
 		}, "block 1 is a private key"},
-		{"other algorithm", func(j *auth.JWT) {
+		{"other algorithm", func(j *config.JWT) {
 			j.PublicKeyFiles = []string{"RS256:" + writeTempFile(t, "a", encodePublicKeyPEM(t, ecSigner.Public()))}
 		}, "cannot be used with RS256"},
-		{"wrong curve", func(j *auth.JWT) {
+		{"wrong curve", func(j *config.JWT) {
 			j.PublicKeyFiles = []string{"ES384:" + writeTempFile(t, "a", encodePublicKeyPEM(t, ecSigner.Public()))}
 		}, "cannot be used with ES384"},
-		{"small", func(j *auth.JWT) {
+		{"small", func(j *config.JWT) {
 			j.PublicKeyFiles = []string{writeTempFile(t, "a", encodePublicKeyPEM(t, undersizedRSAKey(t)))}
 		}, "1024-bit"},
-		{"no set", func(j *auth.JWT) { j.JWKS = "missing.json" }, "missing.json"},
-		{"broken set", func(j *auth.JWT) { j.JWKS = writeTempFile(t, "a", []byte("{")) }, "is not a JSON Web Key Set"},
-		{"empty set", func(j *auth.JWT) { j.JWKS = writeTempFile(t, "a", []byte("{}")) }, "no usable key"},
-		{"several errors", func(j *auth.JWT) {
+		{"no set", func(j *config.JWT) { j.JWKS = "missing.json" }, "missing.json"},
+		{"broken set", func(j *config.JWT) { j.JWKS = writeTempFile(t, "a", []byte("{")) }, "is not a JSON Web Key Set"},
+		{"empty set", func(j *config.JWT) { j.JWKS = writeTempFile(t, "a", []byte("{}")) }, "no usable key"},
+		{"several errors", func(j *config.JWT) {
 			j.JWKS, j.PublicKeyFiles = writeTempFile(t, "a", []byte("{")), []string{"missing.pem", writeTempFile(t, "b", encodePublicKeyPEM(t, rsaSigner.Public()))}
 		}, "missing.pem"},
 	} {
-		cfg := auth.Config{Mode: auth.ModeJWT}
+		cfg := auth.Config{Auth: config.Auth{Mode: auth.ModeJWT}}
 		tt.modifyConfig(&cfg.JWT)
 		_, err := auth.NewWithClock(cfg, c.Now)
 		if err == nil || !strings.Contains(err.Error(), tt.want) || strings.Contains(err.Error(), "canary") {
@@ -396,7 +398,7 @@ func TestCertificateAsKey(t *testing.T) {
 	c := newFakeClock()
 	key := signersByAlgorithm()["ES256"]
 	pemData := append(encodePublicKeyPEM(t, signersByAlgorithm()["RS256"].Public()), selfSignedPEM(t, key.Key)...)
-	s := mustNewService(t, auth.Config{Mode: auth.ModeJWT, JWT: auth.JWT{PublicKeyFiles: []string{writeTempFile(t, "a", pemData)}, ClientIDClaims: []string{"sub"}}}, c)
+	s := mustNewService(t, auth.Config{Auth: config.Auth{Mode: auth.ModeJWT, JWT: config.JWT{PublicKeyFiles: []string{writeTempFile(t, "a", pemData)}, ClientIDClaims: []string{"sub"}}}}, c)
 	for _, alg := range []string{"ES256", "RS256"} {
 		requireAccepted(t, s, signToken(t, c.Now(), signersByAlgorithm()[alg], jsonFields{"kid": "any"}, nil))
 	}

@@ -3,6 +3,7 @@ package auth
 import (
 	"bytes"
 	"context"
+	"crypto/x509"
 	"encoding/base64"
 	"encoding/json"
 	"errors"
@@ -11,8 +12,11 @@ import (
 	"maps"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"time"
 	"unicode/utf8"
+
+	"github.com/natstomp/natstomp/connector/config"
 
 	"github.com/golang-jwt/jwt/v5"
 )
@@ -23,16 +27,17 @@ const maxTokenSize = 16 << 10
 // tokenVerifier verifies JSON Web Tokens.
 type tokenVerifier struct {
 	// These fields do not change after construction.
-	cfg            JWT
+	cfg            config.JWT
 	publicKeyFiles []*watchedFile // the PEM files with public keys
 	keySet         *keyring       // nil if no key set is configured
 	parser         *jwt.Parser
 	now            func() time.Time
 
-	staticKeys staticKeys
+	// staticKeys are the keys that do not come from a key set: the HMAC secret and the keys in PEM files.
+	staticKeys atomic.Pointer[[]jwtKey]
 }
 
-func newTokenVerifier(cfg JWT, now func() time.Time, log *slog.Logger) (*tokenVerifier, error) {
+func newTokenVerifier(cfg config.JWT, rootCAs *x509.CertPool, now func() time.Time, log *slog.Logger) (*tokenVerifier, error) {
 	options := []jwt.ParserOption{
 		jwt.WithValidMethods(slices.Sorted(maps.Keys(minSecretLenByAlgorithm))),
 		jwt.WithTimeFunc(now),
@@ -53,10 +58,10 @@ func newTokenVerifier(cfg JWT, now func() time.Time, log *slog.Logger) (*tokenVe
 	err := v.reloadFiles()
 	if cfg.JWKS != "" {
 		var keySetErr error
-		v.keySet, keySetErr = openKeyring(cfg.JWKS, newJWKSFetcher(cfg.RootCAs), now, log)
+		v.keySet, keySetErr = openKeyring(cfg.JWKS, rootCAs, now, log)
 		err = errors.Join(err, keySetErr)
 	}
-	if err == nil && v.keySet == nil && len(v.staticKeys.all()) == 0 {
+	if err == nil && v.keySet == nil && len(v.keys()) == 0 {
 		err = errors.New("no key is configured to verify JWTs")
 	}
 	return v, err
@@ -111,7 +116,7 @@ func (v *tokenVerifier) verify(ctx context.Context, rawToken string) (claims, er
 
 // keys returns the static keys and the usable keys of the key set.
 func (v *tokenVerifier) keys() []jwtKey {
-	keys := v.staticKeys.all()
+	keys := *v.staticKeys.Load()
 	if v.keySet != nil {
 		keys = slices.Concat(keys, v.keySet.usableKeys())
 	}

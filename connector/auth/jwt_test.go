@@ -7,6 +7,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/natstomp/natstomp/connector/config"
+
 	"github.com/natstomp/natstomp/connector/auth"
 	"github.com/natstomp/natstomp/test/tokens"
 )
@@ -210,7 +212,7 @@ func TestRefresh(t *testing.T) {
 			t.Errorf("%s: got %v", name, err)
 		}
 	}
-	noAuthService, err := auth.New(auth.Config{Mode: auth.ModeNone})
+	noAuthService, err := auth.New(auth.Config{Auth: config.Auth{Mode: auth.ModeNone}})
 	if err != nil {
 		t.Fatal(err)
 	}

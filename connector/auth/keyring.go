@@ -2,9 +2,11 @@ package auth
 
 import (
 	"context"
+	"crypto/x509"
 	"errors"
 	"fmt"
 	"log/slog"
+	"net/http"
 	"net/url"
 	"strings"
 	"sync"
@@ -27,8 +29,8 @@ const (
 type keyring struct {
 	// These fields do not change after construction.
 	file          watchedFile
-	url           *url.URL // nil if the set comes from a file
-	fetch         func(context.Context) ([]byte, error)
+	url           *url.URL     // nil if the set comes from a file
+	client        *http.Client // nil if the set comes from a file
 	now           func() time.Time
 	log           *slog.Logger
 	fetchRequests chan struct{} // asks the run goroutine for a fetch; buffers one request
@@ -44,7 +46,7 @@ type keyring struct {
 }
 
 // openKeyring returns a keyring for a file path or a URL. It reads a file immediately. A URL is fetched later, by run.
-func openKeyring(pathOrURL string, fetcher *jwksFetcher, now func() time.Time, log *slog.Logger) (*keyring, error) {
+func openKeyring(pathOrURL string, rootCAs *x509.CertPool, now func() time.Time, log *slog.Logger) (*keyring, error) {
 	k := &keyring{now: now, log: log, fetchRequests: make(chan struct{}, 1), loadDone: make(chan struct{})}
 	if !strings.Contains(pathOrURL, "://") {
 		k.file.path = pathOrURL
@@ -54,8 +56,7 @@ func openKeyring(pathOrURL string, fetcher *jwksFetcher, now func() time.Time, l
 	if err != nil || u.Scheme != "https" || u.Host == "" {
 		return nil, errors.New("jwks: must be a file path or an https URL")
 	}
-	k.url = u
-	k.fetch = func(ctx context.Context) ([]byte, error) { return fetcher.get(ctx, u) }
+	k.url, k.client = u, newJWKSClient(rootCAs)
 	return k, nil
 }
 
@@ -90,7 +91,7 @@ func (k *keyring) readKeys(ctx context.Context) ([]jwtKey, error) {
 	var text []byte
 	var err error
 	if k.url != nil {
-		text, err = k.fetch(ctx)
+		text, err = fetchJWKS(ctx, k.client, k.url)
 	} else {
 		text, err = k.file.read()
 	}

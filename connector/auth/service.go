@@ -1,6 +1,7 @@
 package auth
 
 import (
+	"cmp"
 	"context"
 	"crypto/x509"
 	"errors"
@@ -8,30 +9,27 @@ import (
 	"log/slog"
 	"sync"
 	"time"
+
+	"github.com/natstomp/natstomp/connector/config"
 )
 
-// Mode is the authentication method.
-type Mode string
-
-// The authentication modes. In every mode, a client that presents a TLS certificate but no passcode or token is
+// The values of auth.mode. In every mode, a client that presents a TLS certificate but no passcode or token is
 // identified by its certificate.
 const (
 	// ModeNone accepts every client under the name that it claims.
-	ModeNone Mode = "none"
+	ModeNone = "none"
 	// ModeUsers requires a login and a passcode from the users file.
-	ModeUsers Mode = "users"
+	ModeUsers = "users"
 	// ModeJWT requires a JSON Web Token.
-	ModeJWT Mode = "jwt"
+	ModeJWT = "jwt"
 )
 
 // Config configures a Service.
 type Config struct {
-	// Mode is the authentication method. It is required.
-	Mode Mode
-	// UsersFile is the path of the users file, for ModeUsers.
-	UsersFile string
-	// JWT configures ModeJWT.
-	JWT JWT
+	// Auth holds the settings. The caller must not modify its slices afterwards.
+	config.Auth
+	// RootCAs are the CAs trusted for the JWKS URL. The default is the system's pool.
+	RootCAs *x509.CertPool
 	// Logger receives records about reloading files and fetching keys. By default they are discarded.
 	Logger *slog.Logger
 	// OnUsersReload, if not nil, is called after the users file was reloaded, so that the caller can Recheck its
@@ -39,37 +37,9 @@ type Config struct {
 	OnUsersReload func()
 }
 
-// JWT configures ModeJWT. The Service makes only a shallow copy, so the caller must not modify its slices afterwards.
-type JWT struct {
-	// HMACSecret returns the secret for HS256 tokens. The prefix "HS384:" or "HS512:" selects another algorithm. It is
-	// a function so that printing the config does not reveal the secret. A nil function or "" means no secret.
-	HMACSecret func() string
-	// PublicKeyFiles are the paths of PEM files with public keys or certificates. Each key is valid for one algorithm,
-	// which a prefix of the path selects, as in "PS256:/etc/key.pem". Without a prefix, the key type selects RS256,
-	// ES256, ES384, ES512 or EdDSA.
-	PublicKeyFiles []string
-	// JWKS is the path or the https URL of a JSON Web Key Set, or empty. A key without "alg" gets the default algorithm
-	// of its type.
-	JWKS string
-	// Issuer is the required value of the iss claim. If empty, any issuer is accepted.
-	Issuer string
-	// Audience is the value that the aud claim must contain. If empty, any audience is accepted.
-	Audience string
-	// Leeway is the allowed clock skew between the issuer and this server.
-	Leeway time.Duration
-	// MaxTokenLifetime is the longest remaining lifetime that a token may have. Zero means no limit.
-	MaxTokenLifetime time.Duration
-	// ClientIDClaims are the claims that can hold the client's name. The first one present in the token is used.
-	ClientIDClaims []string
-	// RolesClaim is the name or the dotted path of the claim that holds the roles. If empty, clients have no roles.
-	RolesClaim string
-	// RootCAs are the CAs trusted for the JWKS URL. The default is the system's pool.
-	RootCAs *x509.CertPool
-}
-
 // Service authenticates clients and keeps its users and keys up to date. It is safe for concurrent use.
 type Service struct {
-	mode          Mode
+	mode          string
 	users         *userStore     // nil except in ModeUsers
 	tokenVerifier *tokenVerifier // nil except in ModeJWT
 	log           *slog.Logger
@@ -95,7 +65,7 @@ func newService(cfg Config, now func() time.Time) (*Service, error) {
 	case ModeUsers:
 		s.users, err = openUserStore(cfg.UsersFile, now)
 	case ModeJWT:
-		s.tokenVerifier, err = newTokenVerifier(cfg.JWT, now, s.log)
+		s.tokenVerifier, err = newTokenVerifier(cfg.JWT, cfg.RootCAs, now, s.log)
 	default:
 		err = fmt.Errorf("unknown mode %q", cfg.Mode)
 	}
@@ -105,19 +75,14 @@ func newService(cfg Config, now func() time.Time) (*Service, error) {
 	return s, nil
 }
 
-// CheckConfig validates cfg and its files. It returns the errors that New would return.
-func CheckConfig(cfg Config) error {
-	switch cfg.Mode {
-	case ModeUsers:
-		_, err := readUsers(&watchedFile{path: cfg.UsersFile})
-		return err
-	case ModeJWT:
-		_, err := newTokenVerifier(cfg.JWT, time.Now, slog.New(slog.DiscardHandler))
-		return err
-	case ModeNone:
-		return nil
+// CheckConfig validates the settings and their files. It returns the errors that New would return.
+func CheckConfig(settings config.Auth) (err error) {
+	if settings.Mode == ModeUsers { // New would also compute a bcrypt hash, which is slow.
+		_, err = readUsers(&watchedFile{path: settings.UsersFile})
+	} else {
+		_, err = New(Config{Auth: settings})
 	}
-	return fmt.Errorf("unknown mode %q", cfg.Mode)
+	return err
 }
 
 // Authenticate returns the client's identity or a *RefusedError. If the client presents a passcode or a token, that
@@ -126,10 +91,7 @@ func CheckConfig(cfg Config) error {
 // Authenticate may block while other password checks are running or while keys are being fetched. It stops waiting when
 // ctx is done, and then returns an error for which IsUnavailable is true.
 func (s *Service) Authenticate(ctx context.Context, c Credentials) (Identity, error) {
-	token := c.Passcode
-	if token == "" {
-		token = c.Token
-	}
+	token := cmp.Or(c.Passcode, c.Token)
 	switch {
 	case c.Certificate != nil && (s.mode == ModeNone || s.mode == ModeUsers && c.Passcode == "" || s.mode == ModeJWT && token == ""):
 		return identityFromCertificate(c.Certificate)
@@ -138,11 +100,7 @@ func (s *Service) Authenticate(ctx context.Context, c Credentials) (Identity, er
 	case s.mode == ModeJWT:
 		return s.tokenVerifier.authenticate(ctx, token)
 	}
-	name := c.ClientID
-	if name == "" {
-		name = c.Login
-	}
-	return Identity{Name: name, Source: SourceNone}, nil
+	return Identity{Name: cmp.Or(c.ClientID, c.Login), Source: SourceNone}, nil
 }
 
 // Refresh verifies a new token with which a logged-in client extends its session, and returns the token's identity. The
@@ -197,17 +155,7 @@ func (s *Service) Run(ctx context.Context) {
 
 // pollFilesChanged reports whether any configured file has changed.
 func (s *Service) pollFilesChanged() bool {
-	switch {
-	case s.users != nil:
-		return s.users.file.pollChanged()
-	case s.tokenVerifier == nil:
-		return false
-	}
-	changed := s.tokenVerifier.pollFilesChanged()
-	if keySet := s.tokenVerifier.keySet; keySet != nil && keySet.url == nil {
-		changed = keySet.file.pollChanged() || changed
-	}
-	return changed
+	return s.users != nil && s.users.file.pollChanged() || s.tokenVerifier != nil && s.tokenVerifier.pollFilesChanged()
 }
 
 // Reload reads all files again, as Run does when a file changes. An invalid file is rejected as a whole: the previous

@@ -2,9 +2,6 @@ package auth
 
 import (
 	"crypto"
-	"crypto/ecdsa"
-	"crypto/ed25519"
-	"crypto/rsa"
 	"crypto/x509"
 	"encoding/base64"
 	"encoding/json"
@@ -82,13 +79,8 @@ func parsePrivateKey(block *pem.Block) (crypto.Signer, error) {
 		// The x509 parser's error is left out, because its ASN.1 details would not help the user.
 		return nil, errors.New("the private key cannot be parsed")
 	}
-	switch k := value.(type) {
-	case *rsa.PrivateKey:
-		return k, nil
-	case *ecdsa.PrivateKey:
-		return k, nil
-	case ed25519.PrivateKey:
-		return k, nil
+	if signer, ok := value.(crypto.Signer); ok { // An X25519 key cannot sign.
+		return signer, nil
 	}
 	return nil, errors.New("the private key has an unsupported key type")
 }

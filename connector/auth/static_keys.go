@@ -3,33 +3,18 @@ package auth
 import (
 	"errors"
 	"fmt"
-	"sync"
 )
-
-// staticKeys holds the keys that do not come from a key set: the HMAC secret and the keys in PEM files.
-type staticKeys struct {
-	mu   sync.Mutex
-	keys []jwtKey // guarded by mu
-}
-
-func (s *staticKeys) all() []jwtKey {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return s.keys
-}
 
 // reloadFiles reads the HMAC secret and the PEM files. On error the previous keys stay in use.
 func (v *tokenVerifier) reloadFiles() error {
 	var keys []jwtKey
 	var errs []error
-	if v.cfg.HMACSecret != nil {
-		if algorithm, secret := CutAlgorithm(v.cfg.HMACSecret()); secret != "" {
-			k, err := newKey(algorithm, []byte(secret))
-			if err != nil {
-				errs = append(errs, fmt.Errorf("hmac_secret %w", err))
-			}
-			keys = append(keys, k)
+	if algorithm, secret := CutAlgorithm(v.cfg.HMACSecret.Reveal()); secret != "" {
+		k, err := newKey(algorithm, []byte(secret))
+		if err != nil {
+			errs = append(errs, fmt.Errorf("hmac_secret %w", err))
 		}
+		keys = append(keys, k)
 	}
 	for i, file := range v.publicKeyFiles {
 		text, err := file.read()
@@ -48,16 +33,14 @@ func (v *tokenVerifier) reloadFiles() error {
 	if err := errors.Join(errs...); err != nil {
 		return err
 	}
-	v.staticKeys.mu.Lock()
-	v.staticKeys.keys = keys
-	v.staticKeys.mu.Unlock()
+	v.staticKeys.Store(&keys)
 	return nil
 }
 
-// pollFilesChanged reports whether any PEM file has changed since it was read. It does not stop at the first change,
-// because each poll updates the recorded state of a file.
+// pollFilesChanged reports whether a PEM file or the key set's file has changed since it was read. It does not stop at
+// the first change, because each poll updates the recorded state of a file.
 func (v *tokenVerifier) pollFilesChanged() bool {
-	changed := false
+	changed := v.keySet != nil && v.keySet.url == nil && v.keySet.file.pollChanged()
 	for _, file := range v.publicKeyFiles {
 		changed = file.pollChanged() || changed
 	}

@@ -1,6 +1,7 @@
 package auth
 
 import (
+	"maps"
 	"net/netip"
 	"sync"
 	"time"
@@ -25,7 +26,7 @@ type LoginThrottle struct {
 
 	mu           sync.Mutex
 	bucketFullAt map[netip.Addr]time.Time // guarded by mu; when each address's token bucket is full again
-	lastCleanup  time.Time                // guarded by mu; when removeIdleAddresses last ran
+	lastCleanup  time.Time                // guarded by mu; when the addresses with full buckets were last removed
 }
 
 // NewLoginThrottle returns an empty LoginThrottle.
@@ -46,7 +47,8 @@ func (t *LoginThrottle) RecordFailure(clientAddr netip.Addr) time.Duration {
 	bucketFullAt, isTracked := t.bucketFullAt[key]
 	if !isTracked && len(t.bucketFullAt) >= maxTrackedAddresses {
 		if now.Sub(t.lastCleanup) >= time.Second {
-			t.removeIdleAddresses(now)
+			t.lastCleanup = now
+			maps.DeleteFunc(t.bucketFullAt, func(_ netip.Addr, fullAt time.Time) bool { return !fullAt.After(now) })
 		}
 		if len(t.bucketFullAt) >= maxTrackedAddresses {
 			key = netip.Addr{} // While the table is full, new addresses share one entry.
@@ -75,14 +77,4 @@ func (t *LoginThrottle) isThrottled(clientAddr netip.Addr) bool {
 		bucketFullAt = t.bucketFullAt[netip.Addr{}]
 	}
 	return bucketFullAt.Sub(t.now()) > time.Second
-}
-
-// removeIdleAddresses removes the addresses whose token bucket is full again. The caller holds t.mu.
-func (t *LoginThrottle) removeIdleAddresses(now time.Time) {
-	t.lastCleanup = now
-	for key, bucketFullAt := range t.bucketFullAt {
-		if !bucketFullAt.After(now) {
-			delete(t.bucketFullAt, key)
-		}
-	}
 }

@@ -11,6 +11,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/natstomp/natstomp/connector/config"
+
 	"golang.org/x/crypto/bcrypt"
 
 	"github.com/natstomp/natstomp/connector/auth"
@@ -29,7 +31,7 @@ func bcryptHash(t *testing.T, passcode string) string {
 
 func usersConfig(t *testing.T, lines ...string) auth.Config {
 	t.Helper()
-	return auth.Config{Mode: auth.ModeUsers, UsersFile: writeTempFile(t, "users", []byte(strings.Join(lines, "\n")+"\n"))}
+	return auth.Config{Auth: config.Auth{Mode: auth.ModeUsers, UsersFile: writeTempFile(t, "users", []byte(strings.Join(lines, "\n")+"\n"))}}
 }
 
 func TestUsers(t *testing.T) {
@@ -204,17 +206,17 @@ func TestUsersFileErrors(t *testing.T) {
 		{"no UTF-8", "a\xff:" + validHash, []string{"not valid UTF-8"}},
 		{"long", strings.Repeat("a", 257) + ":" + validHash, []string{"256 bytes"}},
 	} {
-		_, err := auth.NewWithClock(auth.Config{Mode: auth.ModeUsers, UsersFile: writeTempFile(t, "users", []byte(tt.text))}, c.Now)
+		_, err := auth.NewWithClock(auth.Config{Auth: config.Auth{Mode: auth.ModeUsers, UsersFile: writeTempFile(t, "users", []byte(tt.text))}}, c.Now)
 		for _, want := range tt.want {
 			if err == nil || !strings.Contains(err.Error(), want) || strings.Contains(err.Error(), "canary") {
 				t.Errorf("%s: got %v, want %q", tt.name, err, want)
 			}
 		}
 	}
-	if _, err := auth.NewWithClock(auth.Config{Mode: auth.ModeUsers, UsersFile: "missing"}, c.Now); err == nil {
+	if _, err := auth.NewWithClock(auth.Config{Auth: config.Auth{Mode: auth.ModeUsers, UsersFile: "missing"}}, c.Now); err == nil {
 		t.Error("missing file: got no error")
 	}
-	if _, err := auth.New(auth.Config{Mode: "open"}); err == nil {
+	if _, err := auth.New(auth.Config{Auth: config.Auth{Mode: "open"}}); err == nil {
 		t.Error("unknown mode: got no error")
 	}
 }

@@ -1,5 +1,5 @@
 // Package resolve validates the settings of package config, and converts them to the values that the other packages
-// work with: router and authentication configurations, compiled exchanges, policy targets and the effective settings of
+// work with: the configuration of the router, compiled exchanges, policy targets and the effective settings of
 // each queue.
 //
 // Start with validate.go. [Validate] reports all invalid settings at once, each with its path and, where possible, a

@@ -60,11 +60,8 @@ func setAllowAllPolicy(t *testing.T, c *connector.Config) {
 // enableJWT configures the server to accept the tokens of package tokens, and to allow everything.
 func enableJWT(t *testing.T, c *connector.Config) {
 	t.Helper()
-	jwt := tokens.Config(t).JWT
-	c.Auth = connector.Auth{Mode: "jwt", JWT: connector.JWT{
-		HMACSecret: connector.Secret(jwt.HMACSecret()), PublicKeyFiles: jwt.PublicKeyFiles, JWKS: jwt.JWKS, Issuer: jwt.Issuer, Audience: jwt.Audience,
-		Leeway: jwt.Leeway, MaxTokenLifetime: jwt.MaxTokenLifetime, ClientIDClaims: jwt.ClientIDClaims, RolesClaim: jwt.RolesClaim, Cookie: cookieName,
-	}}
+	c.Auth = tokens.Config(t).Auth
+	c.Auth.JWT.Cookie = cookieName
 	setAllowAllPolicy(t, c)
 }
 

@@ -6,6 +6,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/natstomp/natstomp/connector/config"
+
 	"github.com/natstomp/natstomp/connector/auth"
 )
 
@@ -31,8 +33,8 @@ func Config(t testing.TB) auth.Config {
 	for _, alg := range []string{"HS384", "HS512", "RS384", "RS512", "PS384", "PS512"} {
 		keys = append(keys, JWK(alg, alg, Signers()[alg].Key))
 	}
-	return auth.Config{Mode: auth.ModeJWT, JWT: auth.JWT{
-		HMACSecret:       func() string { return Secret },
+	return auth.Config{Auth: config.Auth{Mode: auth.ModeJWT, JWT: config.JWT{
+		HMACSecret:       Secret,
 		PublicKeyFiles:   files,
 		JWKS:             writeFile("jwks.json", KeySet(t, keys...)),
 		Issuer:           Issuer,
@@ -41,7 +43,7 @@ func Config(t testing.TB) auth.Config {
 		MaxTokenLifetime: 24 * time.Hour,
 		ClientIDClaims:   []string{"ClientID", "client_id", "sub"},
 		RolesClaim:       "roles",
-	}}
+	}}}
 }
 
 // Issuer and Audience are the iss and aud claims that [Config] requires and [Sign] sets.

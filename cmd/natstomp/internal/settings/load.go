@@ -221,7 +221,7 @@ func (l *loader) checkAuth(config commandConfig) {
 		}
 	}
 	path := map[string]string{"users": "auth.users_file", "jwt": "auth.jwt"}[config.Auth.Mode]
-	if err := auth.CheckConfig(resolve.AuthConfig(config.Auth)); err != nil {
+	if err := auth.CheckConfig(config.Auth); err != nil {
 		for reason := range strings.SplitSeq(err.Error(), "\n") {
 			l.addError(l.sourceOf(path), path, "", reason, "")
 		}

@@ -13,7 +13,6 @@ import (
 	"github.com/natstomp/natstomp/cmd/natstomp/internal/cli"
 	"github.com/natstomp/natstomp/cmd/natstomp/internal/settings"
 	"github.com/natstomp/natstomp/connector/auth"
-	"github.com/natstomp/natstomp/connector/resolve"
 )
 
 func newTokenInspectCommand(p cli.Process) *cobra.Command {
@@ -89,7 +88,7 @@ reason to clients.` + tokenInputHelp,
 		if mode := config.Auth.Mode; mode != "jwt" {
 			return fmt.Errorf("auth.mode is %s, but must be jwt to verify a token", mode)
 		}
-		service, err := auth.New(resolve.AuthConfig(config.Auth))
+		service, err := auth.New(auth.Config{Auth: config.Auth})
 		if err != nil {
 			return fmt.Errorf("auth.jwt: %w", err)
 		}

@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/natstomp/natstomp/authz"
+	"github.com/natstomp/natstomp/connector/config"
 	"github.com/natstomp/natstomp/router"
 )
 
@@ -28,7 +29,7 @@ func authorize(r *router.Router, s *authz.Session, a authz.Action, destination s
 
 func newRouter(t testing.TB) *router.Router {
 	t.Helper()
-	r, err := router.New(router.DefaultConfig())
+	r, err := router.New(config.DefaultDestinations())
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -12,6 +12,7 @@ import (
 	"github.com/natstomp/natstomp/bridge"
 	"github.com/natstomp/natstomp/bridge/message"
 	"github.com/natstomp/natstomp/bridge/stream"
+	"github.com/natstomp/natstomp/connector/config"
 	"github.com/natstomp/natstomp/connector/frame"
 	"github.com/natstomp/natstomp/router"
 	"github.com/natstomp/natstomp/test/poll"
@@ -21,7 +22,7 @@ import (
 // newNodeWithBindings starts a bridge whose router has the given bindings.
 func newNodeWithBindings(t *testing.T, bindings ...router.Binding) *testNode {
 	return newTestNode(t, func(cfg *bridge.Config) {
-		c := router.DefaultConfig()
+		c := config.DefaultDestinations()
 		c.Bindings = bindings
 		var err error
 		if cfg.Router, err = router.New(c); err != nil {

@@ -35,7 +35,7 @@ func newExternalNode(t *testing.T, srv *server.Server, configure func(*bridge.Co
 	t.Helper()
 	node := &externalNode{testNode: &testNode{t: t}, proxy: faultproxy.Start(t, srv.Addr().String())}
 	var err error
-	if node.router, err = router.New(router.DefaultConfig()); err != nil {
+	if node.router, err = router.New(config.DefaultDestinations()); err != nil {
 		t.Fatal(err)
 	}
 	node.nc, node.js = natstest.Connect(t, srv.ClientURL())

@@ -15,6 +15,7 @@ import (
 	"github.com/natstomp/natstomp/bridge"
 	"github.com/natstomp/natstomp/bridge/broker"
 	"github.com/natstomp/natstomp/bridge/stream"
+	"github.com/natstomp/natstomp/connector/config"
 	"github.com/natstomp/natstomp/connector/frame"
 	"github.com/natstomp/natstomp/router"
 	"github.com/natstomp/natstomp/test/natstest"
@@ -73,7 +74,7 @@ func startBridge(t testing.TB, nc *nats.Conn, b *broker.Broker, configure func(*
 		configure(&cfg)
 	}
 	if cfg.Router == nil {
-		if cfg.Router, err = router.New(router.DefaultConfig()); err != nil {
+		if cfg.Router, err = router.New(config.DefaultDestinations()); err != nil {
 			t.Fatal(err)
 		}
 	}

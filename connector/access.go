@@ -1,6 +1,7 @@
 package connector
 
 import (
+	"github.com/natstomp/natstomp/connector/config"
 	"github.com/natstomp/natstomp/router"
 	"github.com/natstomp/natstomp/router/exchange"
 )
@@ -62,7 +63,7 @@ type Access struct {
 // To test a hook, create an Access with a Destination. Overlaps then assumes the default configuration.
 func (a Access) Overlaps(destination string) bool {
 	if a.checker == nil {
-		r, _ := router.New(router.DefaultConfig()) // The default configuration is valid.
+		r, _ := router.New(config.DefaultDestinations()) // The default configuration is valid.
 		a.checker = &exchange.OverlapChecker{Router: r}
 		a.route = a.mustParse(a.Destination)
 	}

@@ -31,6 +31,7 @@ import (
 	"github.com/natstomp/natstomp/connector/logging"
 	"github.com/natstomp/natstomp/connector/resolve"
 	"github.com/natstomp/natstomp/router"
+	"github.com/natstomp/natstomp/router/exchange"
 )
 
 // Server is a STOMP server backed by an embedded or external NATS server. Create one with [New], run it with
@@ -115,7 +116,7 @@ func New(cfg Config) (*Server, error) {
 // authorization, and Start adds the backend.
 func (s *Server) newSessionEnv() (*session.Env, error) {
 	cfg := &s.cfg
-	r, err := router.New(resolve.RouterConfig(cfg.Destinations))
+	r, err := router.New(cfg.Destinations)
 	if err != nil {
 		return nil, err
 	}
@@ -123,7 +124,7 @@ func (s *Server) newSessionEnv() (*session.Env, error) {
 	if err != nil {
 		return nil, err
 	}
-	exchanges, err := resolve.CompileExchanges(r, cfg.Destinations, cfg.hasRouteFuncByExchange())
+	exchanges, err := exchange.Compile(r, cfg.Destinations.Exchanges, cfg.hasRouteFuncByExchange())
 	if err != nil {
 		return nil, err
 	}

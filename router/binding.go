@@ -4,23 +4,12 @@ import (
 	"errors"
 	"fmt"
 	"strings"
+
+	"github.com/natstomp/natstomp/connector/config"
 )
 
-// Binding maps a destination to an existing NATS subject, stream or consumer.
-type Binding struct {
-	// Destination is the destination that clients use, such as /queue/orders. If it ends with a slash, the binding
-	// applies to all destinations with that prefix. The tokens that follow the prefix are then appended to Subject.
-	Destination string
-	// Subject is the NATS subject, without wildcards. It may be empty only if Stream is set and Destination does not
-	// end with a slash.
-	Subject string
-	// Stream is the JetStream stream that holds the messages. It is required for /topic-store/ destinations, optional
-	// for /queue/ destinations, and optional for /topic/ destinations, whose durable subscriptions then read from it.
-	Stream string
-	// Consumer is a durable consumer of Stream that all subscribers share. It is not allowed for a /topic/
-	// destination, or if Destination ends with a slash.
-	Consumer string
-}
+// Binding maps a destination to an existing NATS subject, stream or consumer. It is an entry of destinations.bindings.
+type Binding = config.Binding
 
 // parsedBinding is a Binding whose destination has been parsed.
 type parsedBinding struct {

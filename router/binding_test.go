@@ -4,12 +4,13 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/natstomp/natstomp/connector/config"
 	"github.com/natstomp/natstomp/router"
 )
 
 func newRouterWithBindings(t *testing.T) *router.Router {
 	t.Helper()
-	c := router.DefaultConfig()
+	c := config.DefaultDestinations()
 	c.Bindings = []router.Binding{
 		{Destination: "/queue/orders", Stream: "ORDERS", Consumer: "workers"},
 		{Destination: "/queues/orders.eu", Subject: "shop.orders.eu", Stream: "ORDERS"},
@@ -137,14 +138,14 @@ func TestBindingErrors(t *testing.T) {
 		{"long prefix", router.Binding{Destination: "/topic/a/", Subject: strings.Repeat("x", 513)}, "512"},
 		{"long subject", router.Binding{Destination: "/topic/a", Subject: strings.Repeat("x", 1025)}, "1024"},
 	} {
-		c := router.DefaultConfig()
+		c := config.DefaultDestinations()
 		c.Bindings = []router.Binding{{Destination: "/topic/fine", Subject: "fine"}, tt.b}
 		_, err := router.New(c)
 		if err == nil || !strings.HasPrefix(err.Error(), "destinations.bindings[1]: ") || !strings.Contains(err.Error(), tt.want) {
 			t.Errorf("%s: got %v, want destinations.bindings[1] and %q", tt.name, err, tt.want)
 		}
 	}
-	c := router.DefaultConfig()
+	c := config.DefaultDestinations()
 	c.Bindings = []router.Binding{{Destination: "/topic/a", Subject: "a"}, {Destination: "/events/a", Subject: "b"}}
 	if _, err := router.New(c); err == nil || !strings.Contains(err.Error(), "bindings[1]: \"/events/a\" already has a binding") {
 		t.Errorf("got %v, want an error for the second binding", err)

@@ -4,54 +4,13 @@ import (
 	"errors"
 	"fmt"
 	"strings"
+
+	"github.com/natstomp/natstomp/connector/config"
 )
 
 // maxPrefixLength is the maximum length of a subject prefix in bytes. A channel adds at most maxDestinationLength bytes
 // to the prefix. The sum is 1,024 bytes, which safely fits in a line of the NATS protocol.
 const maxPrefixLength = 512
-
-// Config configures a [Router]. Start from [DefaultConfig], because [New] rejects the zero value.
-type Config struct {
-	// BareNames selects how to treat a destination without a slash, such as "orders". The values are "queues" (the
-	// default), "events" for a topic, "store" for a stored topic, and "none" to reject the destination.
-	BareNames string
-	// DefaultPattern selects how to treat a destination with an unknown prefix, such as "/foo/bar". The values are
-	// "events" for a topic (the default), "queues", "store" for a stored topic, and "none" to reject the destination.
-	DefaultPattern string
-	// Subjects holds the NATS subject prefix for each kind of destination.
-	Subjects Subjects
-
-	Bindings []Binding // Bindings map destinations to existing NATS subjects and streams.
-}
-
-// Subjects holds the NATS subject prefix for each kind of destination. A prefix ends with a dot, and the channel is
-// appended to it to form the subject. A prefix must not start with another prefix, "stomp.user.", "stomp.session.", "$"
-// or "_".
-//
-// Only Topic may be empty. Topics could then collide with other subjects, so some topic channels are rejected. These
-// are the channels that start with "$" or "_", and those whose first token is "stomp" or the first token of another
-// prefix.
-type Subjects struct {
-	Topic   string // Topic is the NATS subject prefix for /topic/ destinations; default empty.
-	Store   string // Store is the NATS subject prefix for /topic-store/ destinations; default "stomp.store.".
-	Queue   string // Queue is the NATS subject prefix for /queue/ destinations; default "stomp.queue.".
-	Command string // Command is the NATS subject prefix for /command/ destinations; default "stomp.command.".
-	Query   string // Query is the NATS subject prefix for /query/ destinations; default "stomp.query.".
-}
-
-// DefaultConfig returns a Config with the default value of each field.
-func DefaultConfig() Config {
-	return Config{
-		BareNames:      "queues",
-		DefaultPattern: "events",
-		Subjects: Subjects{
-			Store:   "stomp.store.",
-			Queue:   "stomp.queue.",
-			Command: "stomp.command.",
-			Query:   "stomp.query.",
-		},
-	}
-}
 
 // subjectPrefixSetting is the NATS subject prefix for one kind of destination, together with its configuration key.
 type subjectPrefixSetting struct {
@@ -60,7 +19,7 @@ type subjectPrefixSetting struct {
 	prefix  string
 }
 
-func (s Subjects) prefixSettings() [5]subjectPrefixSetting {
+func prefixSettings(s config.Subjects) [5]subjectPrefixSetting {
 	return [5]subjectPrefixSetting{
 		{Events, "destinations.subjects.topic", s.Topic},
 		{Store, "destinations.subjects.store", s.Store},
@@ -70,8 +29,11 @@ func (s Subjects) prefixSettings() [5]subjectPrefixSetting {
 	}
 }
 
-// validate returns all errors in c, joined.
-func (c Config) validate() error {
+// validate returns all errors in c, joined, except those in its bindings.
+//
+// A subject prefix ends with a dot, and must not start with another prefix, "stomp.user.", "stomp.session.", "$" or
+// "_". Only the topic prefix may be empty; see [Router.IsReserved].
+func validate(c config.Destinations) error {
 	var errs []error
 	for _, s := range [...]struct{ key, value string }{
 		{"destinations.bare_names", c.BareNames},
@@ -81,7 +43,7 @@ func (c Config) validate() error {
 			errs = append(errs, fmt.Errorf("%s: must be events, queues, store or none, not %q", s.key, s.value))
 		}
 	}
-	settings := c.Subjects.prefixSettings()
+	settings := prefixSettings(c.Subjects)
 	for i, s := range settings {
 		if err := checkPrefix(s); err != nil {
 			errs = append(errs, err)

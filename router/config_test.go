@@ -7,6 +7,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/natstomp/natstomp/connector/config"
 	"github.com/natstomp/natstomp/router"
 )
 
@@ -20,10 +21,10 @@ func quoteAsInErrorMessage(s string) string {
 var goEscapePattern = regexp.MustCompile(`\\(x..|u....|U........|.)`)
 
 func TestDefaultConfig(t *testing.T) {
-	want := router.Config{BareNames: "queues", DefaultPattern: "events", Subjects: router.Subjects{
+	want := config.Destinations{BareNames: "queues", DefaultPattern: "events", Subjects: config.Subjects{
 		Store: "stomp.store.", Queue: "stomp.queue.", Command: "stomp.command.", Query: "stomp.query.",
 	}}
-	if got := router.DefaultConfig(); !reflect.DeepEqual(got, want) {
+	if got := config.DefaultDestinations(); !reflect.DeepEqual(got, want) {
 		t.Errorf("got %+v, want %+v", got, want)
 	}
 }
@@ -35,16 +36,16 @@ func TestConfigErrors(t *testing.T) {
 		topicErrorPrefix        = "destinations.subjects.topic: "
 		reservedPrefixErrorText = ` must not start with "$" or "_", which are reserved for NATS and natstomp`
 	)
-	withQueuePrefix := func(prefix string) func(*router.Config) {
-		return func(c *router.Config) { c.Subjects.Queue = prefix }
+	withQueuePrefix := func(prefix string) func(*config.Destinations) {
+		return func(c *config.Destinations) { c.Subjects.Queue = prefix }
 	}
-	withTopicPrefix := func(prefix string) func(*router.Config) {
-		return func(c *router.Config) { c.Subjects.Topic = prefix }
+	withTopicPrefix := func(prefix string) func(*config.Destinations) {
+		return func(c *config.Destinations) { c.Subjects.Topic = prefix }
 	}
 	longToken := strings.Repeat("a", 512)
 	for _, tt := range []struct {
 		name       string
-		editConfig func(*router.Config)
+		editConfig func(*config.Destinations)
 		want       string
 	}{
 		{"default pattern unknown", withDefaultPattern("topic"), `destinations.default_pattern: must be events, queues, store or none, not "topic"`},
@@ -67,15 +68,15 @@ func TestConfigErrors(t *testing.T) {
 		{"too long", withQueuePrefix(longToken + "."), queueErrorPrefix + "is 513 bytes long, but the limit is 512"},
 		{"same", withQueuePrefix("stomp.store."), queueErrorPrefix + `"stomp.store." overlaps "stomp.store." of destinations.subjects.store`},
 		{"inside another", withQueuePrefix("stomp.store.q."), queueErrorPrefix + `"stomp.store.q." overlaps "stomp.store." of destinations.subjects.store`},
-		{"around another", func(c *router.Config) {
-			c.Subjects = router.Subjects{Store: "s.", Queue: "q.c.", Command: "c.", Query: "q."}
+		{"around another", func(c *config.Destinations) {
+			c.Subjects = config.Subjects{Store: "s.", Queue: "q.c.", Command: "c.", Query: "q."}
 		}, `destinations.subjects.query: "q." overlaps "q.c." of destinations.subjects.queue`},
-		{"topic around a queue", func(c *router.Config) {
-			c.Subjects = router.Subjects{Topic: "t.", Store: "s.", Queue: "t.q.", Command: "c.", Query: "y."}
+		{"topic around a queue", func(c *config.Destinations) {
+			c.Subjects = config.Subjects{Topic: "t.", Store: "s.", Queue: "t.q.", Command: "c.", Query: "y."}
 		}, queueErrorPrefix + `"t.q." overlaps "t." of destinations.subjects.topic`},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
-			c := router.DefaultConfig()
+			c := config.DefaultDestinations()
 			tt.editConfig(&c)
 			r, err := router.New(c)
 			if r != nil || err == nil || err.Error() != tt.want {
@@ -86,7 +87,7 @@ func TestConfigErrors(t *testing.T) {
 }
 
 func TestConfigReportsAllErrors(t *testing.T) {
-	_, err := router.New(router.Config{DefaultPattern: "x", Subjects: router.Subjects{Topic: "t", Store: "s.", Queue: "s."}})
+	_, err := router.New(config.Destinations{DefaultPattern: "x", Subjects: config.Subjects{Topic: "t", Store: "s.", Queue: "s."}})
 	if err == nil {
 		t.Fatal("got no error, want six errors")
 	}
@@ -105,8 +106,8 @@ func TestConfigReportsAllErrors(t *testing.T) {
 // token of any of them. The token "stomp" must stay reserved too, because the subjects of users and exchanges always
 // start with it.
 func TestReservedFollowsSubjects(t *testing.T) {
-	customRouter := newRouter(t, func(c *router.Config) {
-		c.Subjects = router.Subjects{Store: "keep.", Queue: "jobs.q.", Command: "jobs.c.", Query: "ask."}
+	customRouter := newRouter(t, func(c *config.Destinations) {
+		c.Subjects = config.Subjects{Store: "keep.", Queue: "jobs.q.", Command: "jobs.c.", Query: "ask."}
 	})
 	for destination, wantReason := range map[string]string{
 		"/topic/a":       "",
@@ -129,7 +130,7 @@ func TestReservedFollowsSubjects(t *testing.T) {
 	// If topics have their own subject prefix, they cannot collide with other subjects, so no topic name is reserved.
 	// That holds even if the prefix starts with "stomp".
 	for _, prefix := range []string{"app.", "stomp.topic."} {
-		r := newRouter(t, func(c *router.Config) { c.Subjects.Topic = prefix })
+		r := newRouter(t, func(c *config.Destinations) { c.Subjects.Topic = prefix })
 		for channel, hasWildcard := range map[string]bool{"stomp.queue.a": false, "$JS.API": false, "_INBOX.a": false, ">": true, "*.a": true} {
 			got, err := r.Parse("/topic/"+channel, subscribe)
 			want := router.Route{Pattern: router.Events, Channel: channel, Subject: prefix + channel, Wildcard: hasWildcard}
@@ -150,7 +151,7 @@ func TestReservedFollowsSubjects(t *testing.T) {
 
 // TestLongestSubject checks that the longest prefix and the longest channel together fit in a subject.
 func TestLongestSubject(t *testing.T) {
-	r := newRouter(t, func(c *router.Config) {
+	r := newRouter(t, func(c *config.Destinations) {
 		c.Subjects.Queue = strings.Repeat("p", 511) + "."
 	})
 	got, err := r.Parse(strings.Repeat("c", 512), send)

@@ -4,13 +4,14 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/natstomp/natstomp/connector/config"
 	"github.com/natstomp/natstomp/router"
 )
 
 // TestDeadLetterQueue checks that the dead-letter queue is named after the destination that clients use, and that
 // clients can subscribe to it.
 func TestDeadLetterQueue(t *testing.T) {
-	c := router.DefaultConfig()
+	c := config.DefaultDestinations()
 	c.Subjects.Topic = "topic."
 	c.Bindings = []router.Binding{{Destination: "/topic-store/bound/", Subject: "elsewhere", Stream: "S"}}
 	r, err := router.New(c)

@@ -22,8 +22,9 @@
 //     true.
 //
 // Package connector parses the destination of each SEND and SUBSCRIBE. Package bridge uses the resulting Route, and
-// calls [Router.Destination] and [Router.IsReserved] for the messages of wildcard subscriptions. This package imports
-// only the standard library.
+// calls [Router.DeliveryDestination] and [Router.IsReserved] for the messages of wildcard subscriptions.
+//
+// Start with router.go for the types, and parse.go for the grammar. subject.go converts subjects back to destinations.
 //
 // This package is not a supported API and may change in any release.
 package router

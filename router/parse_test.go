@@ -5,6 +5,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/natstomp/natstomp/connector/config"
 	"github.com/natstomp/natstomp/router"
 )
 
@@ -14,9 +15,9 @@ const (
 )
 
 // newRouter returns a router for the default configuration, modified by editConfig if that is not nil.
-func newRouter(t testing.TB, editConfig func(*router.Config)) *router.Router {
+func newRouter(t testing.TB, editConfig func(*config.Destinations)) *router.Router {
 	t.Helper()
-	c := router.DefaultConfig()
+	c := config.DefaultDestinations()
 	if editConfig != nil {
 		editConfig(&c)
 	}
@@ -27,12 +28,12 @@ func newRouter(t testing.TB, editConfig func(*router.Config)) *router.Router {
 	return r
 }
 
-func withBareNames(name string) func(*router.Config) {
-	return func(c *router.Config) { c.BareNames = name }
+func withBareNames(name string) func(*config.Destinations) {
+	return func(c *config.Destinations) { c.BareNames = name }
 }
 
-func withDefaultPattern(name string) func(*router.Config) {
-	return func(c *router.Config) { c.DefaultPattern = name }
+func withDefaultPattern(name string) func(*config.Destinations) {
+	return func(c *config.Destinations) { c.DefaultPattern = name }
 }
 
 // checkParseError checks that err is a *router.Error with the given quoted destination and reason.

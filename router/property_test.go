@@ -9,12 +9,13 @@ import (
 	"unicode"
 	"unicode/utf8"
 
+	"github.com/natstomp/natstomp/connector/config"
 	"github.com/natstomp/natstomp/router"
 	"github.com/natstomp/natstomp/test/tier"
 )
 
 // subjectPrefixes returns the NATS subject prefix for each kind of destination in c.
-func subjectPrefixes(c router.Config) map[router.Pattern]string {
+func subjectPrefixes(c config.Destinations) map[router.Pattern]string {
 	return map[router.Pattern]string{
 		router.Events: c.Subjects.Topic, router.Store: c.Subjects.Store, router.Queues: c.Subjects.Queue,
 		router.Commands: c.Subjects.Command, router.Queries: c.Subjects.Query,
@@ -30,7 +31,7 @@ func referenceEscape(channel string) string {
 
 // checkParse parses destination and checks the invariants that hold for any input. It returns the route and whether
 // parsing succeeded.
-func checkParse(t *testing.T, r *router.Router, c router.Config, destination string, use router.Use) (router.Route, bool) {
+func checkParse(t *testing.T, r *router.Router, c config.Destinations, destination string, use router.Use) (router.Route, bool) {
 	t.Helper()
 	route, err := r.Parse(destination, use)
 	if err != nil {
@@ -143,8 +144,8 @@ func checkRoundTrip(t *testing.T, r *router.Router, route router.Route) {
 
 // shortPrefixConfig returns a configuration with very short NATS subject prefixes. Short generated destinations can
 // then spell those prefixes, which tests for collisions.
-func shortPrefixConfig(defaultPattern, topicPrefix string) router.Config {
-	return router.Config{BareNames: defaultPattern, DefaultPattern: defaultPattern, Subjects: router.Subjects{
+func shortPrefixConfig(defaultPattern, topicPrefix string) config.Destinations {
+	return config.Destinations{BareNames: defaultPattern, DefaultPattern: defaultPattern, Subjects: config.Subjects{
 		Topic: topicPrefix, Store: "s.", Queue: "q.a.", Command: "q.c.", Query: "y.",
 	}}
 }
@@ -154,7 +155,7 @@ func shortPrefixConfig(defaultPattern, topicPrefix string) router.Config {
 func TestExhaustive(t *testing.T) {
 	const alphabet = "aqs./*>#$"
 	prefixes := []string{"", "/", "/topic/", "/events/", "/topic-store/", "/store/", "/queue/", "/queues/", "/command/", "/query/", "/reply/", "/temp-queue/", "/temp-topic/", "/exchange/amq.direct/", "/exchange/x/", "/user/"}
-	for _, c := range []router.Config{shortPrefixConfig("events", ""), shortPrefixConfig("queues", "t."), shortPrefixConfig("store", "")} {
+	for _, c := range []config.Destinations{shortPrefixConfig("events", ""), shortPrefixConfig("queues", "t."), shortPrefixConfig("store", "")} {
 		r, err := router.New(c)
 		if err != nil {
 			t.Fatal(err)
@@ -203,7 +204,7 @@ func TestExhaustive(t *testing.T) {
 // checks that two channels never have the same NATS subject. It also checks that each subject survives a conversion to
 // a destination and back.
 func TestSpaceEscaping(t *testing.T) {
-	c := router.DefaultConfig()
+	c := config.DefaultDestinations()
 	r := newRouter(t, nil)
 	pieces := []string{" ", "%", "2", "0", "5", "a", "."}
 	validChannelCount, validSubjectCount := 0, 0
@@ -236,7 +237,7 @@ func TestSpaceEscaping(t *testing.T) {
 // TestSeparators checks that equivalent spellings of a random destination give the same route. The spellings differ in
 // whether they use dots or slashes, and in the alias that they use for the prefix.
 func TestSeparators(t *testing.T) {
-	c := router.DefaultConfig()
+	c := config.DefaultDestinations()
 	r := newRouter(t, nil)
 	rnd := rand.New(rand.NewPCG(1, 2))
 	words := []string{"a", "b", "stomp", "$JS", "_x", "*", "**", ">", "#", "c#", "a*", "", ".", "..", "%2e", "\u00e9", "\u2215", "\u200b", "A", "queue", " ", "\n", "\xff", "\u0085", ","}
@@ -300,7 +301,7 @@ func FuzzParse(f *testing.F) {
 		f.Add(destination, true)
 		f.Add(destination, false)
 	}
-	configs := []router.Config{router.DefaultConfig(), shortPrefixConfig("queues", "t."), shortPrefixConfig("events", "")}
+	configs := []config.Destinations{config.DefaultDestinations(), shortPrefixConfig("queues", "t."), shortPrefixConfig("events", "")}
 	routers := make([]*router.Router, len(configs))
 	for i, c := range configs {
 		r, err := router.New(c)

@@ -3,6 +3,8 @@ package router
 import (
 	"slices"
 	"strings"
+
+	"github.com/natstomp/natstomp/connector/config"
 )
 
 // Pattern is a messaging pattern, which determines how messages sent to a destination are delivered. The zero value is
@@ -136,12 +138,12 @@ type Router struct {
 
 // New returns a Router for c. If c is invalid, it returns all errors joined. Each error starts with the path of the
 // invalid setting, such as "destinations.subjects.queue".
-func New(c Config) (*Router, error) {
-	if err := c.validate(); err != nil {
+func New(c config.Destinations) (*Router, error) {
+	if err := validate(c); err != nil {
 		return nil, err
 	}
 	r := &Router{bareNamePattern: patternBySettingValue[c.BareNames], defaultPattern: patternBySettingValue[c.DefaultPattern], reservedFirstTokens: []string{firstToken(UserSubjectPrefix)}}
-	for _, s := range c.Subjects.prefixSettings() {
+	for _, s := range prefixSettings(c.Subjects) {
 		r.subjectPrefixes[s.pattern] = s.prefix
 		if token := firstToken(s.prefix); s.pattern != Events && !slices.Contains(r.reservedFirstTokens, token) {
 			r.reservedFirstTokens = append(r.reservedFirstTokens, token)

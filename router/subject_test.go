@@ -4,6 +4,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/natstomp/natstomp/connector/config"
 	"github.com/natstomp/natstomp/router"
 )
 
@@ -77,7 +78,7 @@ func TestDestination(t *testing.T) {
 }
 
 func TestDestinationWithTopicPrefix(t *testing.T) {
-	r := newRouter(t, func(c *router.Config) { c.Subjects.Topic = "app.t." })
+	r := newRouter(t, func(c *config.Destinations) { c.Subjects.Topic = "app.t." })
 	if got, ok := r.Destination(router.Events, "app.t.a.b", false); got != "/topic/a/b" || !ok {
 		t.Errorf(`got %q, %v, want "/topic/a/b"`, got, ok)
 	}

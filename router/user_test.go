@@ -5,6 +5,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/natstomp/natstomp/connector/config"
 	"github.com/natstomp/natstomp/router"
 )
 
@@ -41,10 +42,10 @@ func TestUserSubjects(t *testing.T) {
 		}
 	}
 	// Topics cannot reach the subjects of users, regardless of the configured prefixes.
-	for _, change := range []func(*router.Config){
-		func(*router.Config) {},
-		func(c *router.Config) {
-			c.Subjects = router.Subjects{Store: "a.", Queue: "b.", Command: "c.", Query: "d."}
+	for _, change := range []func(*config.Destinations){
+		func(*config.Destinations) {},
+		func(c *config.Destinations) {
+			c.Subjects = config.Subjects{Store: "a.", Queue: "b.", Command: "c.", Query: "d."}
 		},
 	} {
 		if route, err := newRouter(t, change).Parse("/topic/stomp/user/ann/queue/a", router.Subscribe); err == nil {
@@ -52,7 +53,7 @@ func TestUserSubjects(t *testing.T) {
 		}
 	}
 	for _, prefix := range []string{"stomp.", "stomp.user.", "stomp.user.ann."} {
-		c := router.DefaultConfig()
+		c := config.DefaultDestinations()
 		c.Subjects.Topic = prefix
 		if _, err := router.New(c); err == nil {
 			t.Errorf("New accepted the topic prefix %q", prefix)

@@ -11,6 +11,7 @@ import (
 
 	"github.com/natstomp/natstomp/bridge/broker"
 	"github.com/natstomp/natstomp/bridge/monitor"
+	"github.com/natstomp/natstomp/connector/config"
 	"github.com/natstomp/natstomp/router"
 	"github.com/natstomp/natstomp/test/natstest"
 	"github.com/natstomp/natstomp/test/poll"
@@ -45,7 +46,7 @@ func startBroker(t *testing.T) *broker.Broker {
 
 func newMonitor(t *testing.T, b *broker.Broker) (*monitor.Monitor, *router.Router) {
 	t.Helper()
-	cfg := router.DefaultConfig()
+	cfg := config.DefaultDestinations()
 	cfg.Bindings = []router.Binding{{Destination: "/queue/orders", Subject: "orders.new", Stream: "ORDERS", Consumer: "workers"}}
 	r, err := router.New(cfg)
 	if err != nil {

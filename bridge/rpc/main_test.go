@@ -45,7 +45,7 @@ func newTestNode(t testing.TB) *testNode {
 			t.Error(err)
 		}
 	})
-	r, err := router.New(router.DefaultConfig())
+	r, err := router.New(config.DefaultDestinations())
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -12,6 +12,7 @@ import (
 
 	"github.com/natstomp/natstomp/bridge/message"
 	"github.com/natstomp/natstomp/bridge/rpc"
+	"github.com/natstomp/natstomp/connector/config"
 	"github.com/natstomp/natstomp/connector/frame"
 	"github.com/natstomp/natstomp/router"
 	"github.com/natstomp/natstomp/test/poll"
@@ -173,7 +174,7 @@ func TestIsAddress(t *testing.T) {
 
 func FuzzIsAddress(f *testing.F) {
 	f.Add(strings.Repeat("n", 22) + ".t" + strings.Repeat("s", 22))
-	r, err := router.New(router.DefaultConfig())
+	r, err := router.New(config.DefaultDestinations())
 	if err != nil {
 		f.Fatal(err)
 	}

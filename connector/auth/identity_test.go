@@ -24,9 +24,8 @@ import (
 	"unicode"
 	"unicode/utf8"
 
-	"github.com/natstomp/natstomp/connector/config"
-
 	"github.com/natstomp/natstomp/connector/auth"
+	"github.com/natstomp/natstomp/connector/config"
 	"github.com/natstomp/natstomp/test/tier"
 )
 

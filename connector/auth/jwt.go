@@ -16,9 +16,9 @@ import (
 	"time"
 	"unicode/utf8"
 
-	"github.com/natstomp/natstomp/connector/config"
-
 	"github.com/golang-jwt/jwt/v5"
+
+	"github.com/natstomp/natstomp/connector/config"
 )
 
 // maxTokenSize is the maximum size of a token, in bytes.

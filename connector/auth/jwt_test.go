@@ -7,9 +7,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/natstomp/natstomp/connector/config"
-
 	"github.com/natstomp/natstomp/connector/auth"
+	"github.com/natstomp/natstomp/connector/config"
 	"github.com/natstomp/natstomp/test/tokens"
 )
 

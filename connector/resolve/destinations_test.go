@@ -7,6 +7,7 @@ import (
 	"github.com/natstomp/natstomp/connector/config"
 	"github.com/natstomp/natstomp/connector/resolve"
 	"github.com/natstomp/natstomp/router"
+	"github.com/natstomp/natstomp/router/exchange"
 )
 
 func TestBindingKeysWithEmptyTokens(t *testing.T) {
@@ -15,11 +16,11 @@ func TestBindingKeysWithEmptyTokens(t *testing.T) {
 		d.Exchanges = []config.Exchange{{Name: "x", Type: exchangeType, Bindings: []config.ExchangeBinding{
 			{Key: "%00", To: []string{"/queue/empty"}}, {Key: "a.%00", To: []string{"/queue/a"}}, {Key: "b.", To: []string{"/queue/b"}},
 		}}}
-		r, err := router.New(resolve.RouterConfig(d))
+		r, err := router.New(d)
 		if err != nil {
 			t.Fatal(err)
 		}
-		exchanges, err := resolve.CompileExchanges(r, d, nil)
+		exchanges, err := exchange.Compile(r, d.Exchanges, nil)
 		if err != nil {
 			t.Fatal(err)
 		}

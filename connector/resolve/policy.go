@@ -9,6 +9,7 @@ import (
 	"github.com/natstomp/natstomp/authz"
 	"github.com/natstomp/natstomp/connector/config"
 	"github.com/natstomp/natstomp/router"
+	"github.com/natstomp/natstomp/router/exchange"
 )
 
 // PolicyResourceAndChannel returns the resource and the channel that a policy rule must match to allow an action on a
@@ -16,11 +17,11 @@ import (
 // destination needs no permission. For an invalid destination, the error is the one that a SEND or SUBSCRIBE frame
 // would cause.
 func PolicyResourceAndChannel(d config.Destinations, action authz.Action, destination string) (resource, channel string, err error) {
-	r, err := router.New(RouterConfig(d))
+	r, err := router.New(d)
 	if err != nil {
 		return "", "", err
 	}
-	exchanges, err := CompileExchanges(r, d, nil)
+	exchanges, err := exchange.Compile(r, d.Exchanges, nil)
 	if err != nil {
 		return "", "", err
 	}

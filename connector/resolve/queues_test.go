@@ -20,7 +20,7 @@ func TestQueueSettings(t *testing.T) {
 		{Queue: "*-user*", Expires: time.Minute},
 		{Queue: "a.*", Prioritized: true, AckTimeout: time.Minute, MaxBytes: 5 << 20},
 	}
-	r, err := router.New(RouterConfig(config.DefaultDestinations()))
+	r, err := router.New(config.DefaultDestinations())
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -84,12 +84,5 @@ func TestMatchesQueuePattern(t *testing.T) {
 				t.Errorf("%s matches %s: got %t, want %t", tt.pattern, channel, got, want)
 			}
 		}
-	}
-}
-
-// TestDefaultSubjects checks that the default settings and the router agree on the subject prefixes.
-func TestDefaultSubjects(t *testing.T) {
-	if got, want := RouterConfig(config.DefaultDestinations()).Subjects, router.DefaultConfig().Subjects; got != want {
-		t.Errorf("got %+v, want %+v", got, want)
 	}
 }

@@ -11,19 +11,19 @@ import (
 // checkDestinations checks the destinations section and sets v.router.
 func (v *validator) checkDestinations(c ValidationInput) {
 	d := c.Destinations
-	r, err := router.New(router.Config{BareNames: d.BareNames, DefaultPattern: d.DefaultPattern, Subjects: router.Subjects(d.Subjects)})
+	withoutBindings := d
+	withoutBindings.Bindings = nil
+	r, err := router.New(withoutBindings)
 	if err != nil {
 		v.addRouterErrors(err)
 		// The router settings are invalid, but the remaining checks need a router to parse destinations. Use one with
 		// the default settings, so that those checks can still report their errors.
-		if r, err = router.New(router.DefaultConfig()); err != nil {
+		if r, err = router.New(config.DefaultDestinations()); err != nil {
 			panic("invalid default router configuration: " + err.Error())
 		}
 	}
 	v.router = r
-	checkList(v, "destinations.bindings", d.Bindings, func(b config.Binding) string { return b.Destination }, func(path string, b config.Binding) {
-		v.checkBinding(path, b)
-	})
+	checkList(v, "destinations.bindings", d.Bindings, func(b config.Binding) string { return b.Destination }, v.checkBinding)
 	checkList(v, "destinations.stored_topics", d.StoredTopics, stringAsKey, func(path, pattern string) {
 		if route, ok := v.checkTopic(path, pattern); ok && route.LeadingWildcard {
 			v.addQuotedError(path, pattern, "must not start with a wildcard, because NATS would store every message", "example: /topic/news/>")
@@ -33,7 +33,7 @@ func (v *validator) checkDestinations(c ValidationInput) {
 	if len(v.errs) > 0 {
 		return
 	}
-	if routerWithBindings, err := router.New(RouterConfig(d)); err != nil {
+	if routerWithBindings, err := router.New(d); err != nil {
 		v.addRouterErrors(err)
 	} else {
 		v.router = routerWithBindings

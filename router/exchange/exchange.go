@@ -9,6 +9,7 @@ import (
 	"strings"
 	"sync/atomic"
 
+	"github.com/natstomp/natstomp/connector/config"
 	"github.com/natstomp/natstomp/router"
 )
 
@@ -31,27 +32,13 @@ type Target struct {
 	Route       router.Route
 }
 
-// Spec describes an exchange. See docs/reference/destinations.md.
-type Spec struct {
-	Name string
-	Type string // direct (the default), topic, fanout or distribution
-	// DistributionStrategy is how a distribution exchange picks one destination: random (the default) or round-robin.
-	DistributionStrategy string
-	Bindings             []Binding
-	// IsDynamic means that TargetResolver.DynamicTargets chooses the destinations of each message. All other fields
-	// except Name are then ignored.
-	IsDynamic bool
-}
-
-// Binding lists the destinations for one routing key or key pattern.
-type Binding struct {
-	Key string
-	To  []string
-}
-
-// Exchange is a compiled Spec.
+// Exchange is a compiled entry of destinations.exchanges, or an exchange of the host application.
 type Exchange struct {
-	Spec
+	config.Exchange
+	// IsDynamic means that TargetResolver.DynamicTargets chooses the destinations of each message. Of the settings,
+	// only Name is then set.
+	IsDynamic bool
+
 	bindingKeys      []string   // the key of each binding, as returned by normalizeKey
 	targetsByBinding [][]Target // destinations of each binding
 	// roundRobinCounters holds one counter for each binding. A message is distributed with the counter of the first
@@ -63,12 +50,15 @@ type Exchange struct {
 // topic.
 type Set map[string]*Exchange
 
-// Compile builds a Set from validated specs. It returns an error if a destination cannot be parsed or the bindings form
-// a cycle.
-func Compile(r *router.Router, specs []Spec) (Set, error) {
+// Compile builds a Set from validated settings, and adds a dynamic exchange for each key of dynamicNames. It returns an
+// error if a destination cannot be parsed or the bindings form a cycle.
+func Compile(r *router.Router, specs []config.Exchange, dynamicNames map[string]bool) (Set, error) {
 	set := make(Set)
+	for name := range dynamicNames {
+		set[name] = &Exchange{Exchange: config.Exchange{Name: name}, IsDynamic: true}
+	}
 	for _, spec := range specs {
-		compiled := &Exchange{Spec: spec, targetsByBinding: make([][]Target, len(spec.Bindings)), roundRobinCounters: make([]atomic.Uint32, len(spec.Bindings))}
+		compiled := &Exchange{Exchange: spec, targetsByBinding: make([][]Target, len(spec.Bindings)), roundRobinCounters: make([]atomic.Uint32, len(spec.Bindings))}
 		for i, b := range spec.Bindings {
 			compiled.bindingKeys = append(compiled.bindingKeys, normalizeKey(b.Key))
 			for _, to := range b.To {
@@ -160,7 +150,7 @@ type TargetResolver struct {
 	// Authorize is called for each destination that an exchange forwards to. It returns an error if the client may not
 	// write to the destination. It may modify the Target.
 	Authorize func(*Target) error
-	// DynamicTargets returns the message's next destinations for an exchange that has Spec.IsDynamic set.
+	// DynamicTargets returns the message's next destinations for an exchange that has IsDynamic set.
 	DynamicTargets func(*Exchange, Target) ([]Target, error)
 	// Targets are the final destinations found so far, without duplicates.
 	Targets []Target
@@ -223,7 +213,7 @@ func (x *TargetResolver) forwardTargets(e *Exchange, t Target, key string) ([]Ta
 		return nil, ErrNoMatchingBinding
 	}
 	chosenIndex := rand.IntN(len(targets)) //nolint:gosec // Load balancing needs no secure randomness.
-	if e.DistributionStrategy == "round-robin" {
+	if e.Choose == "round-robin" {
 		firstMatchIndex := slices.IndexFunc(e.bindingKeys, func(bindingKey string) bool { return e.matchesBinding(bindingKey, key) })
 		chosenIndex = int((e.roundRobinCounters[firstMatchIndex].Add(1) - 1) % uint32(len(targets)))
 	}

@@ -6,9 +6,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/natstomp/natstomp/connector/config"
-
 	"github.com/natstomp/natstomp/connector/auth"
+	"github.com/natstomp/natstomp/connector/config"
 )
 
 // Config returns a configuration that accepts the tokens of all [Signers]. The keys for RS256, PS256, ES256, ES384,

@@ -1,12 +1,23 @@
 package connector
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
+	"time"
 
+	"github.com/natstomp/natstomp/bridge/message"
+	"github.com/natstomp/natstomp/bridge/rpc"
 	"github.com/natstomp/natstomp/connector/frame"
+	"github.com/natstomp/natstomp/connector/internal/clienterr"
+	"github.com/natstomp/natstomp/connector/internal/headers"
+	"github.com/natstomp/natstomp/router"
+	"github.com/natstomp/natstomp/router/compat"
 )
+
+// Request and Respond use package rpc directly instead of an in-process session. A session is closed by an invalid
+// reply or by a full buffer, so any client that may send requests could end the host application's responder.
 
 // ErrNoResponder is returned by [Server.Request] if the destination has no responder. The request was not executed.
 var ErrNoResponder = errors.New("no responder")
@@ -39,7 +50,7 @@ func (s *Server) Request(ctx context.Context, destination string, headers map[st
 	}
 	f, err := s.newSendFrame(headers, body)
 	if err == nil {
-		f, err = s.hostRPC.Request(ctx, destination, f)
+		f, err = s.sendRequest(ctx, destination, f)
 	}
 	if err == nil && f.Get("x-error") != "" {
 		err = &ResponderError{Code: f.Get("x-error-code"), Text: f.Get("x-error-text")}
@@ -50,46 +61,92 @@ func (s *Server) Request(ctx context.Context, destination string, headers map[st
 	return messageFromFrame(f), nil
 }
 
-// Respond calls handle for the requests to a /command or /query destination, and replies with the Headers and the Body
-// of the result. It does not need rpc.stomp_responders. Each request goes to one of the destination's responders on any
-// node. Canceling ctx only aborts the Respond call; the subscription lasts until Close or Shutdown is called.
-//
-// A STOMP client makes a request by sending to the destination with a header such as reply-to:/temp-queue/r. It needs
-// no subscription. The reply arrives as a MESSAGE with the request's correlation-id, if there was one. After a failure,
-// that MESSAGE has an x-error header, and the text is in x-error-text.
-//
-// If handle returns a [*ClientError] (see [Refuse]), the requester receives its text. Any other error, a panic or an
-// invalid reply is logged, and the requester receives only "internal error". See [ResponderError] for the codes.
-//
-// The handler runs on a single goroutine, and its context ends when the request times out. To handle requests in
-// parallel, call Respond several times. Requests beyond limits.rpc_pending or limits.pending_bytes are rejected.
-// Message.Session is nil; to identify the requester, set a header in the Send hook.
-func (s *Server) Respond(
-	ctx context.Context, destination string, handle func(ctx context.Context, request Message) (Message, error),
-) (*Subscription, error) {
-	if !s.isRunning() {
-		return nil, ErrStopped
+// messageFrameStart turns the frame tails of package rpc into complete frames.
+const messageFrameStart = "MESSAGE\n"
+
+// sendRequest sends the headers and the body of f to destination, and returns the reply as a MESSAGE frame. If the
+// responder has failed, that frame has an x-error header.
+func (s *Server) sendRequest(ctx context.Context, destination string, f *frame.Frame) (*frame.Frame, error) {
+	if ctx.Err() != nil {
+		return nil, requestContextError(ctx)
 	}
-	responder, err := s.hostRPC.Subscribe(ctx, destination)
+	req, err := s.newRequest(ctx, destination, f)
 	if err != nil {
-		return nil, fmt.Errorf("responding to %s: %w", destination, err)
+		return nil, err
 	}
-	handleFrame := func(ctx context.Context, f *frame.Frame) (_ *frame.Frame, err error) {
-		defer s.recoverAsError("panic in request handler", &err)
-		reply, err := handle(ctx, messageFromFrame(f))
-		if err != nil {
-			return nil, err
-		}
-		if f, err = s.newSendFrame(reply.Headers, reply.Body); err != nil {
-			return nil, errors.New("invalid reply: " + err.Error()) // Not wrapped, because it is an internal error.
-		}
-		return f, nil
+	var encodedReply []byte
+	done := make(chan rpc.Outcome, 1)
+	req.Done = func(response rpc.Response) {
+		encodedReply = append([]byte(messageFrameStart), response.FrameTail...)
+		done <- response.Outcome
 	}
-	sub := &Subscription{server: s, destination: destination, responder: responder, done: make(chan struct{})}
-	sub.ctx, sub.cancel = context.WithCancel(context.WithoutCancel(ctx))
-	if !sub.start(func() error { responder.Run(sub.ctx, handleFrame); return nil }) {
-		responder.Stop()
+	pending, err := s.bridge.RPC.Request(req)
+	if err != nil {
+		return nil, clienterr.ForHostApp(err)
+	}
+	defer pending.Cancel()
+	select {
+	case <-ctx.Done():
+		return nil, requestContextError(ctx)
+	case <-s.stopping:
 		return nil, ErrStopped
+	case outcome := <-done:
+		switch outcome {
+		case rpc.NoResponder:
+			return nil, ErrNoResponder
+		case rpc.TimedOut:
+			return nil, ErrRequestTimeout
+		}
+		return decodeMessageFrame(encodedReply)
 	}
-	return sub, nil
+}
+
+// newRequest validates a request and determines its timeout.
+func (s *Server) newRequest(ctx context.Context, destination string, f *frame.Frame) (req rpc.Request, err error) {
+	req = rpc.Request{Headers: f.Headers, Body: f.Body}
+	if req.Route, req.DeliveryOptions, err = s.resolveRPCDestination(destination, router.Send); err != nil {
+		return req, err
+	}
+	if _, ok := f.Lookup("reply-to"); ok {
+		return req, errors.New("header reply-to is reserved and cannot be set")
+	}
+	if req.Timeout, req.CorrelationID, err = headers.RequestOptions(f, s.env.RPC.Timeout); err != nil {
+		return req, err
+	}
+	if deadline, ok := ctx.Deadline(); ok {
+		req.Timeout = min(req.Timeout, max(time.Until(deadline), time.Millisecond))
+	}
+	return req, headers.Check(f, compat.SendRequest, func(*compat.Rule, []byte) {})
+}
+
+// resolveRPCDestination checks that the server is available and that destination is a command or a query. It returns
+// the route and the options for encoding the messages that the host application receives.
+func (s *Server) resolveRPCDestination(destination string, use router.Use) (route router.Route, opts message.DeliveryOptions, err error) {
+	if err := s.env.CheckAvailable(); errors.Is(err, clienterr.ErrStopping) {
+		return route, opts, ErrStopped
+	} else if err != nil {
+		return route, opts, clienterr.ForHostApp(err)
+	}
+	if route, err = s.env.Router.Parse(destination, use); err != nil {
+		return route, opts, clienterr.ForHostApp(err)
+	}
+	if route.Pattern != router.Commands && route.Pattern != router.Queries {
+		return route, opts, clienterr.Newf("destination %s must start with /command/ or /query/", clienterr.Sanitize(destination))
+	}
+	opts.Version, opts.Destination, opts.Defaults = frame.V12, route.MessageDestination(destination), s.env.MessageDefaults
+	return route, opts, nil
+}
+
+// requestContextError returns the error of a request whose context is done.
+func requestContextError(ctx context.Context) error {
+	if errors.Is(ctx.Err(), context.DeadlineExceeded) {
+		return ErrRequestTimeout
+	}
+	return ctx.Err()
+}
+
+func decodeMessageFrame(encoded []byte) (*frame.Frame, error) {
+	dec, f := frame.NewDecoder(bytes.NewReader(encoded), frame.Limits{}), new(frame.Frame)
+	dec.SetVersion(frame.V12)
+	return f, dec.Decode(f)
 }

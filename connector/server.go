@@ -56,10 +56,10 @@ type Server struct {
 	redoLog             *transaction.Log
 	nodeGroup           *cluster.Group
 	backups             *backup.Node
-	hostRPC             *hostRPC
 	userRelay           *topic.UserRelay   // forwards messages for /user destinations to other nodes
 	peerTokens          peertoken.Set      // the generated admin tokens of the other nodes of an embedded cluster
 	stopBackgroundTasks context.CancelFunc // stops the background goroutines
+	stopping            <-chan struct{}    // closed by stopBackgroundTasks
 
 	natsStarted     atomic.Bool           // true once Start has connected to NATS
 	natsInitialized atomic.Bool           // true once tryInitNATS has succeeded
@@ -187,7 +187,7 @@ func (s *Server) start(ctx context.Context) error {
 		s.flushLogs()
 		return err
 	}
-	s.hostRPC = newHostRPC(s.env, s.bridge.RPC, serverCtx.Done())
+	s.stopping = serverCtx.Done()
 	s.startQueueTotalLimiter(serverCtx)
 	s.memoryLimitGuard.Start()
 	s.startAuthWatchers(serverCtx)

@@ -50,7 +50,7 @@ func sessionOf(c *session.Conn) *Session {
 
 // toSessionHooks converts the hooks to the callbacks of package session. A nil hook stays nil, so that sessions can
 // skip the call.
-func (h Hooks) toSessionHooks(checker *exchange.OverlapChecker) (sessionHooks session.Hooks[*session.Conn]) {
+func (h Hooks) toSessionHooks(checker *exchange.OverlapChecker) (sessionHooks session.Hooks) {
 	if h.Login != nil {
 		sessionHooks.Login = h.callLogin
 	}

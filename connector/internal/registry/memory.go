@@ -28,7 +28,7 @@ const (
 	maxDispatchBacklogBytes, dispatchBacklogDivisor = 128 << 20, 8
 )
 
-// MaxDispatchBacklogBytes returns the size of the queues of package fairqueue for a memory_limit, which may be 0.
+// MaxDispatchBacklogBytes returns the size of the queues of a share.Scheduler for a memory_limit, which may be 0.
 func MaxDispatchBacklogBytes(memoryLimit config.Size) int {
 	if memoryLimit == 0 {
 		return maxDispatchBacklogBytes

@@ -1,5 +1,3 @@
-// Package registry holds all connections of a server. It admits new sockets, enforces the connection limits and
-// memory_limit, finds connections by id and by user, and closes them when the server stops.
 package registry
 
 import (

@@ -39,7 +39,8 @@ type Conn struct {
 	id              string // shown in the admin API; also the first part of every message id
 	log             *slog.Logger
 	auditLog        *slog.Logger
-	hooks           hookCaller[*Conn]
+	hooks           *Hooks // never nil
+	hookLock        hookLock
 	publicSession   any            // the *connector.Session of this connection, created by Env.NewPublicSession
 	writer          onDemandWorker // runs writeOutbox
 	backgroundWG    sync.WaitGroup // the goroutines started by runInBackground
@@ -72,7 +73,7 @@ type Conn struct {
 	maxForgottenSubIndex uint32
 	lastSubIndex         uint32
 	noLocalSubCount      int // the number of subscriptions with no-local
-	transactions         transactionBuffer[txOperation]
+	transactions         transactionBuffer
 	replySubs            map[replyDestKey]*subscription // subscriptions to /reply, /temp-queue and /temp-topic
 	routeCache           map[string]router.Route        // the parsed destinations of earlier SENDs
 	ackBuf               [1]stream.Delivery             // saves an allocation for an ACK of one message
@@ -111,7 +112,7 @@ type Conn struct {
 	userData         any               // the private data that the Login hook returned for the user
 	authIdentity     auth.Identity
 	expiryTimer      *time.Timer // nil if the credentials do not expire
-	outbox           Outbox[*subscription]
+	outbox           Outbox
 	receipts         receiptQueue
 	closeErr         error                         // why the server closed the connection, or nil
 	unsentAutoAcks   []autoAck                     // ack:auto deliveries that were discarded and must be requeued
@@ -163,6 +164,7 @@ func NewConn(env *Env, owner Owner, nc net.Conn, upgradeRequest *http.Request) *
 		id:                    headers.NewConnectionID(),
 		log:                   env.Logs.LogLimiter.Logger(logging.WithRemote(env.Logs.Log, remote), remoteIP),
 		auditLog:              env.Logs.AuditLimiter.Logger(logging.WithRemote(env.Logs.Audit, remote), remoteIP),
+		hooks:                 &noHooks,
 		subs:                  make(map[string]*subscription),
 		subsByIndex:           make(map[uint32]*subscription),
 		lastMsgNumByClosedSub: make(map[uint32]uint64),
@@ -171,14 +173,14 @@ func NewConn(env *Env, owner Owner, nc net.Conn, upgradeRequest *http.Request) *
 		sender:                env.Backend.NewSender(),
 		acceptedAt:            time.Now(),
 	}
-	c.handshake, c.publicSession = NewHandshake(upgradeRequest, env.TokenCookie, env.Hooks.Login != nil), env.NewPublicSession(c)
+	c.handshake.read(upgradeRequest, env)
+	c.publicSession = env.NewPublicSession(c)
 	c.receipts.SpaceFreed.L = &c.mu
 	c.writeStallGuard = socket.NewStallGuard(nc)
 	c.reader = socket.NewReader(nc, &c.traffic.BytesIn, &c.heldMemory, c.acceptedAt.Add(env.Limits.ConnectTimeout))
-	c.transactions = newTransactionBuffer[txOperation](&env.Limits, &c.heldMemory)
-	c.initHooks()
+	c.transactions = newTransactionBuffer(&env.Limits, &c.heldMemory)
 	if c.transport != InProcess {
-		c.heldMemory.Budget = env.MemoryBudget
+		c.hooks, c.heldMemory.Budget = &env.Hooks, env.MemoryBudget
 	}
 	c.decoder = frame.NewDecoder(&c.reader, frameLimitsBeforeConnect(&env.Limits, int(env.MaxBodyBytes.Load())))
 	return c

@@ -219,7 +219,7 @@ func TestReceiptQueueReusesCompletedSlots(t *testing.T) {
 		c.completeReceipt(pendingSlots[0], nil)
 		pendingSlots = pendingSlots[1:]
 	}
-	if n := c.receipts.Capacity(); n > 8_192 {
+	if n := cap(c.receipts.slots); n > 8_192 {
 		t.Errorf("the FIFO has grown to %d slots", n)
 	}
 }

@@ -36,7 +36,7 @@ func (c *Conn) handleFrame(f *frame.Frame) error {
 // handleCommand passes a frame to the Frame hook and then to the handler of its command.
 func (c *Conn) handleCommand(f *frame.Frame) error {
 	if c.hooks.Frame != nil {
-		if err := c.hooks.CallFrame(f); err != nil {
+		if err := c.callFrameHook(f); err != nil {
 			return err
 		}
 	}

@@ -50,7 +50,7 @@ type Env struct {
 	Authorizer    *authz.Authorizer // nil if every client may do everything
 
 	// Callbacks into the server and the host application.
-	Hooks Hooks[*Conn]
+	Hooks Hooks
 	// RouteExchange returns the destinations for a message that was sent to an exchange of the host application.
 	RouteExchange func(c *Conn, name string, m *HookMessage) []string
 	// NewPublicSession creates the value that represents a connection to the host application.
@@ -75,13 +75,13 @@ type Env struct {
 
 	// State that only this package and package registry use.
 	Stats              Stats
-	MemoryGuard        *quota.Guard               // nil unless memory_limit is set
-	MemoryBudget       *quota.Budget              // for incomplete frames and open transactions; nil without memory_limit
-	SubscriptionMemory *quota.Ledger              // nil without memory_limit
-	failuresPerMessage failureCounter[messageKey] // counts the NACKs and ack timeouts of each message
+	MemoryGuard        *quota.Guard   // nil unless memory_limit is set
+	MemoryBudget       *quota.Budget  // for incomplete frames and open transactions; nil without memory_limit
+	SubscriptionMemory *quota.Ledger  // nil without memory_limit
+	failuresPerMessage failureCounter // counts the NACKs and ack timeouts of each message
 	// disconnectsPerMessage counts, for each message, how often a client disconnected abruptly while this message was
 	// its oldest unacked message. A high count suggests that the message crashes its consumers.
-	disconnectsPerMessage failureCounter[messageKey]
+	disconnectsPerMessage failureCounter
 	subscriberCounts      quota.Subscribers
 	topicOverlaps         quota.Overlaps
 }

@@ -9,7 +9,7 @@ import (
 // maxFailureCounts limits the number of messages that a failureCounter tracks.
 const maxFailureCounts = 100_000
 
-// failureCounter counts in memory how often clients failed to process each message, which a key of type K identifies.
+// failureCounter counts in memory how often clients failed to process each message.
 // JetStream's delivery count cannot be used, because it also rises when a prefetched message is requeued. Each count is
 // charged to the user who reported the message's latest failure.
 //
@@ -18,11 +18,11 @@ const maxFailureCounts = 100_000
 // messages therefore does not affect the messages of others.
 //
 // The zero value is ready and safe for concurrent use.
-type failureCounter[K comparable] struct {
+type failureCounter struct {
 	mu          sync.Mutex
-	entries     map[K]*failureCount     // guarded by mu
-	usersByName map[string]*failingUser // guarded by mu; the users that have counts
-	bySize      failingUserHeap         // guarded by mu; the same users
+	entries     map[messageKey]*failureCount // guarded by mu
+	usersByName map[string]*failingUser      // guarded by mu; the users that have counts
+	bySize      failingUserHeap              // guarded by mu; the same users
 }
 
 // failureCount is the count of one message.
@@ -34,20 +34,20 @@ type failureCount struct {
 
 type failingUser struct {
 	name      string
-	keys      list.List // of K, least recently raised first
+	keys      list.List // of messageKey, least recently raised first
 	heapIndex int
 }
 
 // Increment counts a failure that a client of the named user has reported, and returns the message's new count.
-func (c *failureCounter[K]) Increment(key K, userName string) int {
+func (c *failureCounter) Increment(key messageKey, userName string) int {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.entries == nil {
-		c.entries, c.usersByName = make(map[K]*failureCount), make(map[string]*failingUser)
+		c.entries, c.usersByName = make(map[messageKey]*failureCount), make(map[string]*failingUser)
 	}
 	count := c.remove(key) + 1
 	if len(c.entries) >= maxFailureCounts {
-		c.remove(c.bySize[0].keys.Front().Value.(K))
+		c.remove(c.bySize[0].keys.Front().Value.(messageKey))
 	}
 	u := c.usersByName[userName]
 	if u == nil {
@@ -61,7 +61,7 @@ func (c *failureCounter[K]) Increment(key K, userName string) int {
 }
 
 // Get returns the count of a message, or 0.
-func (c *failureCounter[K]) Get(key K) int {
+func (c *failureCounter) Get(key messageKey) int {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if e := c.entries[key]; e != nil {
@@ -71,21 +71,21 @@ func (c *failureCounter[K]) Get(key K) int {
 }
 
 // IsEmpty reports whether no message has a count.
-func (c *failureCounter[K]) IsEmpty() bool {
+func (c *failureCounter) IsEmpty() bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return len(c.entries) == 0
 }
 
 // Forget drops the count of a message.
-func (c *failureCounter[K]) Forget(key K) {
+func (c *failureCounter) Forget(key messageKey) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.remove(key)
 }
 
 // remove drops the count of a message and returns it. The caller holds c.mu.
-func (c *failureCounter[K]) remove(key K) int {
+func (c *failureCounter) remove(key messageKey) int {
 	e := c.entries[key]
 	if e == nil {
 		return 0

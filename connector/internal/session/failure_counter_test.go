@@ -2,6 +2,8 @@ package session
 
 import "testing"
 
+func keyOf(n int) messageKey { return messageKey{storedAt: int64(n)} }
+
 func checkCount(t *testing.T, got, want int) {
 	t.Helper()
 	if got != want {
@@ -11,13 +13,13 @@ func checkCount(t *testing.T, got, want int) {
 
 func TestFailuresOfAllUsersAddUp(t *testing.T) {
 	t.Parallel()
-	var c failureCounter[int]
-	checkCount(t, c.Get(1), 0)
-	checkCount(t, c.Increment(1, "alice"), 1)
-	checkCount(t, c.Increment(1, "bob"), 2)
-	checkCount(t, c.Get(1), 2)
-	c.Forget(1)
-	checkCount(t, c.Get(1), 0)
+	var c failureCounter
+	checkCount(t, c.Get(keyOf(1)), 0)
+	checkCount(t, c.Increment(keyOf(1), "alice"), 1)
+	checkCount(t, c.Increment(keyOf(1), "bob"), 2)
+	checkCount(t, c.Get(keyOf(1)), 2)
+	c.Forget(keyOf(1))
+	checkCount(t, c.Get(keyOf(1)), 0)
 	if !c.IsEmpty() || len(c.usersByName) != 0 || len(c.bySize) != 0 {
 		t.Errorf("an empty counter has %d entries and %d and %d users", len(c.entries), len(c.usersByName), len(c.bySize))
 	}
@@ -25,17 +27,17 @@ func TestFailuresOfAllUsersAddUp(t *testing.T) {
 
 func TestFullCounterDropsOldestCountOfLargestUser(t *testing.T) {
 	t.Parallel()
-	var c failureCounter[int]
-	c.Increment(-1, "alice")
-	for key := range maxFailureCounts + 100 {
-		c.Increment(key, "eve")
-		if key == maxFailureCounts/2 {
-			c.Increment(0, "eve")
+	var c failureCounter
+	c.Increment(keyOf(-1), "alice")
+	for n := range maxFailureCounts + 100 {
+		c.Increment(keyOf(n), "eve")
+		if n == maxFailureCounts/2 {
+			c.Increment(keyOf(0), "eve")
 		}
 	}
-	c.Increment(-2, "alice")
-	for key, want := range map[int]int{-2: 1, -1: 1, 0: 2, 1: 0, maxFailureCounts: 1} {
-		checkCount(t, c.Get(key), want)
+	c.Increment(keyOf(-2), "alice")
+	for n, want := range map[int]int{-2: 1, -1: 1, 0: 2, 1: 0, maxFailureCounts: 1} {
+		checkCount(t, c.Get(keyOf(n)), want)
 	}
 	checkCount(t, len(c.entries), maxFailureCounts)
 }

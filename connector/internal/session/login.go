@@ -3,6 +3,7 @@ package session
 import (
 	"context"
 	"errors"
+	"net/http"
 	"net/netip"
 	"slices"
 	"time"
@@ -10,6 +11,7 @@ import (
 	"github.com/natstomp/natstomp/connector/auth"
 	"github.com/natstomp/natstomp/connector/frame"
 	"github.com/natstomp/natstomp/connector/internal/clienterr"
+	"github.com/natstomp/natstomp/connector/internal/listen"
 	"github.com/natstomp/natstomp/connector/internal/socket"
 )
 
@@ -25,11 +27,34 @@ var (
 	errCertificateExpired = clienterr.New("expired", "client certificate expired")
 )
 
+// Handshake holds the parts of the HTTP request of a WebSocket or SockJS connection that the login needs.
+type Handshake struct {
+	Request *http.Request // nil unless the connection has a request and there is a Login hook
+	token   string        // the bearer token, or empty
+}
+
+// read replaces the login data with that of r, unless r is nil.
+func (h *Handshake) read(r *http.Request, env *Env) {
+	if r == nil {
+		return
+	}
+	h.token = auth.BearerToken(r, env.TokenCookie)
+	if env.Hooks.Login != nil {
+		// Detach the request from its cancellation, but keep the values that HTTP middleware has put into its context.
+		h.Request = r.WithContext(context.WithoutCancel(r.Context()))
+	}
+}
+
 // authenticate verifies the credentials of a CONNECT frame, and sets the connection's identity and permissions.
 // Connections of the host application are trusted.
 func (c *Conn) authenticate(f *frame.Frame) error {
-	credentials := c.handshake.Credentials(f, c.netConn)
-	defer c.handshake.Clear()
+	// If a SockJS client sent f in a separate HTTP request, that request replaces the one that opened the connection.
+	c.handshake.read(listen.TakeFirstSendRequest(c.netConn), c.env)
+	defer func() { c.handshake = Handshake{} }()
+	credentials := auth.Credentials{
+		ClientID: f.Get("client-id"), Login: f.Get("login"), Passcode: f.Get("passcode"),
+		Token: c.handshake.token, Certificate: listen.PeerCertificate(c.netConn), RemoteIP: c.remoteIP(),
+	}
 	if c.transport == InProcess {
 		return c.setIdentity(auth.Identity{Name: credentials.ClientID, Source: auth.SourceNone})
 	}

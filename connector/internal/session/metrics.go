@@ -1,10 +1,16 @@
 package session
 
 import (
+	"crypto/tls"
+	"net"
 	"sync/atomic"
 
 	"github.com/natstomp/natstomp/bridge/transaction"
+	"github.com/natstomp/natstomp/connector/frame"
+	"github.com/natstomp/natstomp/connector/internal/listen"
 	"github.com/natstomp/natstomp/connector/internal/metrics"
+	"github.com/natstomp/natstomp/connector/internal/socket"
+	"github.com/natstomp/natstomp/router"
 )
 
 // NoVersionLabel is the version label of a connection that has not logged in yet.
@@ -38,4 +44,150 @@ func (c *Conn) AddToSample(sample *metrics.Sample) {
 	sample.PendingReceipts += c.receipts.Len()
 	sample.PendingBytes += c.outbox.BufferedBytes()
 	sample.UnackedMessages += c.unackedCount
+}
+
+const (
+	numCommands = int(frame.Error) + 1
+	// NumPatterns is the length of an array that is indexed by router.Pattern.
+	NumPatterns = int(router.User) + 1
+	// numServerCommands is the number of commands that a server sends, from CONNECTED to ERROR.
+	numServerCommands = numCommands - int(frame.Connected)
+)
+
+// SentFrameCounts counts server frames by command. Index 0 is CONNECTED.
+type SentFrameCounts [numServerCommands]uint32
+
+// Count adds n frames with command c.
+func (s *SentFrameCounts) Count(c frame.Command, n uint32) { s[c-frame.Connected] += n }
+
+// Add adds the counts of other to s.
+func (s *SentFrameCounts) Add(other *SentFrameCounts) {
+	for i, n := range other {
+		s[i] += n
+	}
+}
+
+// TrafficCounters counts the traffic of one connection. Any goroutine may read it. Each counter has one writer at a
+// time and is not shared between connections, so counting causes no contention.
+type TrafficCounters struct {
+	FramesReceived    [frame.Connected]atomic.Uint64   // indexed by frame.Command
+	FramesSent        [numServerCommands]atomic.Uint64 // indexed by command, starting at CONNECTED
+	MessagesDelivered [NumPatterns]atomic.Uint64       // indexed by router.Pattern, the kind of destination
+	BytesIn           atomic.Uint64
+	BytesOut          atomic.Uint64
+}
+
+// CountReceived counts a frame from the client. A command that only servers may send is counted as frame.Unknown.
+func (t *TrafficCounters) CountReceived(c frame.Command) {
+	if int(c) >= len(t.FramesReceived) {
+		c = frame.Unknown
+	}
+	t.FramesReceived[c].Add(1)
+}
+
+// CountWritten counts the bytes and frames of a burst that has been written to the socket.
+func (t *TrafficCounters) CountWritten(b *Burst) {
+	var frames SentFrameCounts
+	size := 0
+	for i := range b.chunks {
+		size += len(b.chunks[i].Data)
+		frames.Add(&b.chunks[i].Frames)
+	}
+	t.BytesOut.Add(uint64(size))
+	for i, n := range frames {
+		if n > 0 {
+			t.FramesSent[i].Add(uint64(n))
+		}
+	}
+}
+
+// TrafficTotals is the total traffic of several connections. It is not safe for concurrent use.
+type TrafficTotals struct {
+	framesReceived    [numCommands]uint64
+	framesSent        [numCommands]uint64
+	messagesDelivered [NumPatterns]uint64
+	bytesIn           [NumTransports]uint64
+	bytesOut          [NumTransports]uint64
+}
+
+// Add adds the counters of one connection.
+func (s *TrafficTotals) Add(counters *TrafficCounters, transport Transport) {
+	for i := range counters.FramesReceived {
+		s.framesReceived[i] += counters.FramesReceived[i].Load()
+	}
+	for i := range counters.FramesSent {
+		s.framesSent[int(frame.Connected)+i] += counters.FramesSent[i].Load()
+	}
+	for i := range counters.MessagesDelivered {
+		s.messagesDelivered[i] += counters.MessagesDelivered[i].Load()
+	}
+	s.bytesIn[transport] += counters.BytesIn.Load()
+	s.bytesOut[transport] += counters.BytesOut.Load()
+}
+
+// TrafficTotal returns the sum of counters.
+func TrafficTotal(counters []atomic.Uint64) (n uint64) {
+	for i := range counters {
+		n += counters[i].Load()
+	}
+	return n
+}
+
+// Transport identifies how a client is connected.
+type Transport uint8
+
+// The transports. NumTransports is the number of transports.
+const (
+	TCP Transport = iota
+	TLS
+	WS
+	WSS
+	SockJS
+	InProcess // an in-process connection of the host application
+	NumTransports
+)
+
+var transportNames = [NumTransports]string{"tcp", "tls", "ws", "wss", "sockjs", "local"}
+
+// String returns the name used in logs and metrics.
+func (t Transport) String() string { return transportNames[t] }
+
+// TransportOf returns the transport of nc. It recognizes a WebSocket by its Secure method, because package listen does
+// not export the type.
+func TransportOf(nc net.Conn) Transport {
+	if listen.IsSockJS(nc) {
+		return SockJS
+	}
+	switch nc := nc.(type) {
+	case *tls.Conn:
+		return TLS
+	case *socket.InProcessConn:
+		return InProcess
+	case interface{ Secure() bool }:
+		if nc.Secure() {
+			return WSS
+		}
+		return WS
+	}
+	return TCP
+}
+
+// CopyTo stores the sums in m, keyed by the names of the commands, patterns and transports.
+func (s *TrafficTotals) CopyTo(m *metrics.Sample) {
+	m.FramesReceived, m.FramesSent = make(map[string]uint64), make(map[string]uint64)
+	for c := range frame.Command(numCommands) {
+		if c < frame.Connected {
+			m.FramesReceived[c.String()] = s.framesReceived[c]
+		} else {
+			m.FramesSent[c.String()] = s.framesSent[c]
+		}
+	}
+	m.DeliveriesByPattern = make(map[string]uint64)
+	for p := 1; p < NumPatterns; p++ {
+		m.DeliveriesByPattern[router.Pattern(p).String()] = s.messagesDelivered[p]
+	}
+	m.BytesReceived, m.BytesSent = make(map[string]uint64), make(map[string]uint64)
+	for transport := range NumTransports {
+		m.BytesReceived[transport.String()], m.BytesSent[transport.String()] = s.bytesIn[transport], s.bytesOut[transport]
+	}
 }

@@ -11,7 +11,7 @@ import (
 // newBurst returns a burst of chunkCount chunks with 25 frames each.
 func newBurst(chunkCount int) *Burst {
 	const chunkSize = 16 << 10
-	var o Outbox[int]
+	var o Outbox
 	for range chunkCount {
 		o.Commit(frame.Message, 25, o.Buffer(chunkSize)[:chunkSize])
 	}
@@ -41,7 +41,7 @@ func BenchmarkCounting(b *testing.B) {
 		var t TrafficCounters
 		burst := newBurst(4)
 		for b.Loop() {
-			CountBurst(&t, burst)
+			t.CountWritten(burst)
 		}
 	})
 	b.Run("stored send", func(b *testing.B) {
@@ -58,7 +58,7 @@ func TestCountingDoesNotAllocate(t *testing.T) {
 	burst := newBurst(2)
 	if n := testing.AllocsPerRun(100, func() {
 		counters.CountReceived(frame.Send)
-		CountBurst(&counters, burst)
+		counters.CountWritten(burst)
 		timer.ObservePublish(time.Now(), nil)
 		m.CountError("syntax")
 	}); n != 0 {

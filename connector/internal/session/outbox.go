@@ -60,18 +60,18 @@ type chunk struct {
 	isShared       bool            // several connections write the same Data, so it must not be modified
 }
 
-// AutoAck is a delivery to an ack:auto subscription. The connection acks it once its frame has been written.
-type AutoAck[S any] struct {
+// autoAck is a delivery to an ack:auto subscription. The connection acks it once its frame has been written.
+type autoAck struct {
 	endOffset uint64 // the outbox's total of appended bytes at the end of this message's frame
-	Sub       S
+	Sub       *subscription
 	Delivery  stream.Delivery
 }
 
-// Outbox holds the frames that wait to be written to one connection. S is the connection's subscription type. The zero
-// value is an empty outbox. The connection's mutex guards it.
-type Outbox[S any] struct {
+// Outbox holds the frames that wait to be written to one connection. The zero value is
+// an empty outbox. The connection's mutex guards it.
+type Outbox struct {
 	chunks              []chunk
-	AutoAcks            []AutoAck[S]
+	AutoAcks            []autoAck
 	bytesAppended       uint64    // total bytes added to the outbox
 	bytesPassedToWriter uint64    // total bytes passed to the writer
 	BytesWritten        uint64    // total bytes written to the socket
@@ -82,17 +82,17 @@ type Outbox[S any] struct {
 }
 
 // PendingBytes returns the number of bytes that have not been written yet.
-func (o *Outbox[S]) PendingBytes() int { return int(o.bytesAppended - o.BytesWritten) }
+func (o *Outbox) PendingBytes() int { return int(o.bytesAppended - o.BytesWritten) }
 
 // BufferedBytes returns PendingBytes plus HeldBytes, which is the memory that waits for the client.
-func (o *Outbox[S]) BufferedBytes() int { return o.PendingBytes() + o.HeldBytes }
+func (o *Outbox) BufferedBytes() int { return o.PendingBytes() + o.HeldBytes }
 
 // IsEmpty reports whether the writer has taken all chunks.
-func (o *Outbox[S]) IsEmpty() bool { return len(o.chunks) == 0 }
+func (o *Outbox) IsEmpty() bool { return len(o.chunks) == 0 }
 
 // Buffer returns a buffer with at least size bytes of spare capacity. The caller appends frames to it and passes the
 // result to Commit.
-func (o *Outbox[S]) Buffer(size int) []byte {
+func (o *Outbox) Buffer(size int) []byte {
 	n := len(o.chunks)
 	if n > 0 {
 		if lastChunk := &o.chunks[n-1]; !lastChunk.isShared && cap(lastChunk.Data)-len(lastChunk.Data) >= size {
@@ -106,7 +106,7 @@ func (o *Outbox[S]) Buffer(size int) []byte {
 
 // Commit adds frames to the outbox. The caller gets buf from Buffer and appends the frames to it. The parameters
 // command and frameCount give the type and the number of those frames, for the metrics.
-func (o *Outbox[S]) Commit(command frame.Command, frameCount uint32, buf []byte) {
+func (o *Outbox) Commit(command frame.Command, frameCount uint32, buf []byte) {
 	lastChunk := &o.chunks[len(o.chunks)-1]
 	o.bytesAppended += uint64(len(buf) - len(lastChunk.Data))
 	lastChunk.Data = buf
@@ -114,7 +114,7 @@ func (o *Outbox[S]) Commit(command frame.Command, frameCount uint32, buf []byte)
 }
 
 // CommitPulled is like Commit, for one MESSAGE from a source that pauses while the client is behind, such as a queue.
-func (o *Outbox[S]) CommitPulled(buf []byte) {
+func (o *Outbox) CommitPulled(buf []byte) {
 	lastChunk := &o.chunks[len(o.chunks)-1]
 	size := len(buf) - len(lastChunk.Data)
 	lastChunk.pulledBytes += size
@@ -124,15 +124,15 @@ func (o *Outbox[S]) CommitPulled(buf []byte) {
 
 // AppendShared completes the frame whose start was just passed to Commit. It adds sharedBytes without copying them.
 // Other connections write the same bytes, so they must not be modified.
-func (o *Outbox[S]) AppendShared(sharedBytes []byte) {
+func (o *Outbox) AppendShared(sharedBytes []byte) {
 	o.chunks = append(o.chunks, chunk{Data: sharedBytes, continuesFrame: true, isShared: true})
 	o.bytesAppended += uint64(len(sharedBytes))
 }
 
 // AckWhenWritten marks the most recently added frame as an ack:auto message. MarkWritten returns d once that frame has
 // been written, so that the caller can ack it.
-func (o *Outbox[S]) AckWhenWritten(sub S, d stream.Delivery) {
-	o.AutoAcks = append(o.AutoAcks, AutoAck[S]{endOffset: o.bytesAppended, Sub: sub, Delivery: d})
+func (o *Outbox) AckWhenWritten(sub *subscription, d stream.Delivery) {
+	o.AutoAcks = append(o.AutoAcks, autoAck{endOffset: o.bytesAppended, Sub: sub, Delivery: d})
 }
 
 // Burst is a batch of whole frames for one socket write.
@@ -145,7 +145,7 @@ var burstPool = sync.Pool{New: func() any { return new(Burst) }}
 
 // TakeBurst removes and returns the next burst, or returns nil if the outbox is empty. The caller writes the burst and
 // then calls MarkWritten.
-func (o *Outbox[S]) TakeBurst() *Burst {
+func (o *Outbox) TakeBurst() *Burst {
 	if o.IsEmpty() {
 		o.shrink()
 		return nil
@@ -166,7 +166,7 @@ func (o *Outbox[S]) TakeBurst() *Burst {
 }
 
 // shrink releases the slices of an empty outbox if a backlog has made them large.
-func (o *Outbox[S]) shrink() {
+func (o *Outbox) shrink() {
 	if cap(o.chunks) > maxIdleCapacity {
 		o.chunks = nil
 	}
@@ -177,7 +177,7 @@ func (o *Outbox[S]) shrink() {
 
 // MarkWritten records that burst has been written, and frees it. It returns the ack:auto deliveries in the burst,
 // which the caller must ack.
-func (o *Outbox[S]) MarkWritten(burst *Burst, writtenAt time.Time) []AutoAck[S] {
+func (o *Outbox) MarkWritten(burst *Burst, writtenAt time.Time) []autoAck {
 	o.BytesWritten, o.LastWrite = o.bytesPassedToWriter, writtenAt
 	for _, c := range burst.chunks {
 		o.PulledBytes -= c.pulledBytes
@@ -196,7 +196,7 @@ func (o *Outbox[S]) MarkWritten(burst *Burst, writtenAt time.Time) []AutoAck[S] 
 	if n == 0 {
 		return nil
 	}
-	writtenAutoAcks := append([]AutoAck[S](nil), o.AutoAcks[:n]...)
+	writtenAutoAcks := append([]autoAck(nil), o.AutoAcks[:n]...)
 	remainingCount := copy(o.AutoAcks, o.AutoAcks[n:])
 	clear(o.AutoAcks[remainingCount:])
 	o.AutoAcks = o.AutoAcks[:remainingCount]
@@ -204,7 +204,7 @@ func (o *Outbox[S]) MarkWritten(burst *Burst, writtenAt time.Time) []AutoAck[S] 
 }
 
 // Discard drops all frames that the writer has not taken yet, and returns the ack:auto deliveries among them.
-func (o *Outbox[S]) Discard() []AutoAck[S] {
+func (o *Outbox) Discard() []autoAck {
 	for _, c := range o.chunks {
 		o.PulledBytes -= c.pulledBytes
 	}
@@ -214,27 +214,16 @@ func (o *Outbox[S]) Discard() []AutoAck[S] {
 	for n < len(o.AutoAcks) && o.AutoAcks[n].endOffset <= o.bytesPassedToWriter {
 		n++
 	}
-	unsentAutoAcks := append([]AutoAck[S](nil), o.AutoAcks[n:]...)
+	unsentAutoAcks := append([]autoAck(nil), o.AutoAcks[n:]...)
 	o.AutoAcks = o.AutoAcks[:n]
 	return unsentAutoAcks
 }
 
 // Abandon closes the outbox after the writer has exited. It returns the ack:auto deliveries that are not known to have
 // been written.
-func (o *Outbox[S]) Abandon() []AutoAck[S] {
+func (o *Outbox) Abandon() []autoAck {
 	unsentAutoAcks := o.AutoAcks
 	o.AutoAcks, o.chunks = nil, nil
 	o.Closed = true
 	return unsentAutoAcks
-}
-
-// CountBurst adds the bytes and frames of a written burst to counters.
-func CountBurst(counters *TrafficCounters, burst *Burst) {
-	var frames SentFrameCounts
-	size := 0
-	for i := range burst.chunks {
-		size += len(burst.chunks[i].Data)
-		frames.Add(&burst.chunks[i].Frames)
-	}
-	counters.CountWritten(size, &frames)
 }

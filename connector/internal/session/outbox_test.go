@@ -12,13 +12,13 @@ import (
 )
 
 // add appends one frame and returns the offset of its end.
-func (o *Outbox[S]) add(text string) uint64 {
+func (o *Outbox) add(text string) uint64 {
 	o.Commit(frame.Message, 1, append(o.Buffer(len(text)), text...))
 	return o.bytesAppended
 }
 
 // flush takes and writes one burst.
-func (o *Outbox[S]) flush() (text string, acked []AutoAck[S]) {
+func (o *Outbox) flush() (text string, acked []autoAck) {
 	burst := o.TakeBurst()
 	text = string(bytes.Join(burst.Buffers, nil))
 	return text, o.MarkWritten(burst, time.Time{})
@@ -26,7 +26,7 @@ func (o *Outbox[S]) flush() (text string, acked []AutoAck[S]) {
 
 func TestOutboxKeepsOrderAndCounts(t *testing.T) {
 	t.Parallel()
-	var o Outbox[int]
+	var o Outbox
 	var addedText strings.Builder
 	for i := range 10_000 {
 		text := fmt.Sprintf("frame %d;", i)
@@ -49,7 +49,7 @@ func TestOutboxKeepsOrderAndCounts(t *testing.T) {
 
 func TestOutboxBurstEndsWithWholeFrame(t *testing.T) {
 	t.Parallel()
-	var o Outbox[int]
+	var o Outbox
 	body := bytes.Repeat([]byte{'b'}, maxBurstBytes)
 	for range 3 {
 		o.Commit(frame.Message, 1, append(o.Buffer(5), "head "...))
@@ -68,7 +68,7 @@ func TestOutboxBurstEndsWithWholeFrame(t *testing.T) {
 
 func TestOutboxKeepsHeadsOfSharedFramesInSmallChunks(t *testing.T) {
 	t.Parallel()
-	var o Outbox[int]
+	var o Outbox
 	for range 3 {
 		o.add("head ")
 		o.AppendShared([]byte("body"))
@@ -82,7 +82,7 @@ func TestOutboxKeepsHeadsOfSharedFramesInSmallChunks(t *testing.T) {
 
 func TestOutboxNeverModifiesSharedBytes(t *testing.T) {
 	t.Parallel()
-	var o Outbox[int]
+	var o Outbox
 	sharedBytes := append(make([]byte, 0, 100), "shared"...)
 	o.Commit(frame.Message, 1, append(o.Buffer(2), "a "...))
 	o.AppendShared(sharedBytes)
@@ -98,13 +98,13 @@ func TestOutboxNeverModifiesSharedBytes(t *testing.T) {
 
 func TestOutboxReturnsWrittenAndUnsentAutoAcks(t *testing.T) {
 	t.Parallel()
-	var o Outbox[int]
+	var o Outbox
 	for i := range 3 {
 		end := o.add("frame")
-		o.AutoAcks = append(o.AutoAcks, AutoAck[int]{endOffset: end, Delivery: stream.Delivery{Sequence: uint64(i)}})
+		o.AutoAcks = append(o.AutoAcks, autoAck{endOffset: end, Delivery: stream.Delivery{Sequence: uint64(i)}})
 	}
 	burst := o.TakeBurst()
-	o.AutoAcks = append(o.AutoAcks, AutoAck[int]{endOffset: o.add("late"), Delivery: stream.Delivery{Sequence: 3}})
+	o.AutoAcks = append(o.AutoAcks, autoAck{endOffset: o.add("late"), Delivery: stream.Delivery{Sequence: 3}})
 	if writtenAutoAcks := o.MarkWritten(burst, time.Time{}); len(writtenAutoAcks) != 3 || writtenAutoAcks[2].Delivery.Sequence != 2 {
 		t.Errorf("written: got %v, want the first three", writtenAutoAcks)
 	}
@@ -114,11 +114,11 @@ func TestOutboxReturnsWrittenAndUnsentAutoAcks(t *testing.T) {
 }
 
 func TestOutboxKeepsNothingOfAWrittenBacklog(t *testing.T) { // Not parallel, because it inspects a pooled burst.
-	var o Outbox[int]
+	var o Outbox
 	for range 100 {
 		o.add("head ")
 		o.AppendShared([]byte("body"))
-		o.AckWhenWritten(0, stream.Delivery{})
+		o.AckWhenWritten(nil, stream.Delivery{})
 	}
 	burst := o.TakeBurst()
 	buffers, chunks := burst.Buffers, burst.chunks

@@ -90,5 +90,5 @@ func (c *Conn) parseQueueArguments(f *frame.Frame, route *router.Route, destinat
 
 // isPermitted is like authorize, for an action whose denial is not an error.
 func (c *Conn) isPermitted(action authz.Action, t exchange.Target) bool {
-	return c.isAllowed(action, &t.Route) && (c.hooks.Allow == nil || c.hooks.CallAllow(action, t.Route, c.clientHeaders) == nil)
+	return c.isAllowed(action, &t.Route) && (c.hooks.Allow == nil || c.askAllowHook(action, &t.Route) == nil)
 }

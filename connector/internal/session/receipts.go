@@ -1,9 +1,105 @@
 package session
 
 import (
+	"errors"
+	"sync"
+
+	"github.com/natstomp/natstomp/bridge/stream"
 	"github.com/natstomp/natstomp/connector/frame"
 	"github.com/natstomp/natstomp/connector/internal/clienterr"
 )
+
+// receiptOverheadBytes is the size in bytes of a RECEIPT frame without its receipt id.
+const receiptOverheadBytes = len("RECEIPT\nreceipt-id:\n\n\x00\n")
+
+// receiptQueue holds, in order, the client frames of one connection that are waiting to take effect. A RECEIPT is sent
+// only after all earlier frames have taken effect (STOMP 1.2, RECEIPT). If a frame fails, its ERROR is sent when that
+// frame reaches the front of the queue. The connection's mutex guards the receiptQueue.
+type receiptQueue struct {
+	slots          []receiptSlot
+	headIndex      int       // the index in slots of the oldest pending slot
+	headSlotNumber uint64    // the number that Push returned for the oldest pending slot
+	PendingBytes   int       // the total size of the frames in the pending slots
+	SpaceFreed     sync.Cond // signaled when slots leave the queue, and when the connection closes
+}
+
+// receiptSlot represents one client frame in a receiptQueue, from when it is read until its RECEIPT or ERROR is due.
+type receiptSlot struct {
+	ReceiptID   string
+	FrameBytes  int
+	completed   bool
+	isDuplicate bool // the message was not stored because it had been stored before
+	// KeepsConnectionOpen means that the ERROR for Err does not close the connection.
+	KeepsConnectionOpen bool
+	Err                 error
+	AfterReceipt        func() // if not nil, runs right after the RECEIPT is queued, with the connection's mutex held
+}
+
+// Len returns the number of pending slots.
+func (q *receiptQueue) Len() int { return len(q.slots) - q.headIndex }
+
+// Shrink frees the memory that several pending slots have needed, if the queue is empty.
+func (q *receiptQueue) Shrink() {
+	if q.Len() == 0 && cap(q.slots) > 1 {
+		q.slots, q.headIndex = nil, 0
+	}
+}
+
+// Push adds a slot and returns its number.
+func (q *receiptQueue) Push(s receiptSlot) uint64 {
+	if q.headIndex > 0 && q.headIndex == len(q.slots) {
+		q.slots, q.headIndex = q.slots[:0], 0
+	}
+	if q.headIndex > 1024 && q.headIndex > len(q.slots)/2 {
+		n := copy(q.slots, q.slots[q.headIndex:])
+		clear(q.slots[n:])
+		q.slots, q.headIndex = q.slots[:n], 0
+	}
+	q.slots = append(q.slots, s)
+	q.PendingBytes += s.FrameBytes
+	return q.headSlotNumber + uint64(q.Len()) - 1
+}
+
+// Find returns a pending slot, or nil if it has left the queue. The pointer is valid until the queue changes.
+func (q *receiptQueue) Find(slotNumber uint64) *receiptSlot {
+	if i := slotNumber - q.headSlotNumber; i < uint64(q.Len()) {
+		return &q.slots[q.headIndex+int(i)]
+	}
+	return nil
+}
+
+// Complete records the result of a slot. stream.ErrDuplicate counts as success. Only the first result of a slot counts.
+func (q *receiptQueue) Complete(slotNumber uint64, err error) {
+	if s := q.Find(slotNumber); s != nil && !s.completed {
+		s.completed, s.Err = true, err
+		if errors.Is(err, stream.ErrDuplicate) {
+			s.isDuplicate, s.Err = true, nil
+		}
+	}
+}
+
+// Pop removes and returns the oldest slot. It returns false if the queue is empty or that slot has not completed.
+func (q *receiptQueue) Pop() (receiptSlot, bool) {
+	if q.Len() == 0 || !q.slots[q.headIndex].completed {
+		return receiptSlot{}, false
+	}
+	s := q.slots[q.headIndex]
+	q.slots[q.headIndex] = receiptSlot{}
+	q.headIndex++
+	q.headSlotNumber++
+	q.PendingBytes -= s.FrameBytes
+	return s, true
+}
+
+// appendReceiptFrame appends the RECEIPT frame for s to dst.
+func appendReceiptFrame(dst []byte, v frame.Version, s receiptSlot) []byte {
+	dst = append(dst, "RECEIPT\n"...)
+	dst = frame.AppendHeader(dst, v, "receipt-id", s.ReceiptID)
+	if s.isDuplicate {
+		dst = append(dst, "x-duplicate:true\n"...)
+	}
+	return append(dst, '\n', 0, '\n')
+}
 
 // reserveReceipt adds a slot for the current frame to the receipt queue and returns the slot's number for
 // completeReceipt. If afterReceipt is not nil, it runs when the RECEIPT is queued. Only the reader calls

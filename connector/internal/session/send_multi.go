@@ -213,7 +213,7 @@ func (c *Conn) callExchangeHook(e *exchange.Exchange, source exchange.Target,
 	m, _ := hookMessageOf(f)
 	m.Destination = source.Destination
 	var destinations []string
-	if err := c.hooks.Call("Exchanges", func() error {
+	if err := c.callHook("Exchanges", func() error {
 		destinations = c.env.RouteExchange(c, e.Name, m)
 		return nil
 	}); err != nil {

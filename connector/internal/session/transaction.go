@@ -22,9 +22,6 @@ const txOperationOverheadBytes = 128
 // maxCommitIDSize is the maximum length in bytes of x-dedup-id on COMMIT.
 const maxCommitIDSize = 128
 
-// bufferedTransaction holds the frames of one transaction.
-type bufferedTransaction = openTransaction[txOperation]
-
 // txOperation is one frame of a transaction: a SEND, or else an ACK or NACK.
 type txOperation struct {
 	send          *bridge.Send
@@ -171,7 +168,7 @@ func (c *Conn) handleCommit(f *frame.Frame) error {
 //
 // A transaction that spans streams, mixes stored SENDs with acks, or has an x-dedup-id needs a redo record. That record
 // lists all operations and is stored first, so the commit can be completed after a crash.
-func (c *Conn) commit(f *frame.Frame, t *bufferedTransaction, id string) error {
+func (c *Conn) commit(f *frame.Frame, t *openTransaction, id string) error {
 	// A client may retry a COMMIT with the same x-dedup-id. Detect the retry before planCommit validates the acks. The
 	// first COMMIT has already applied those acks, so planCommit could reject them as invalid.
 	if id != "" {
@@ -231,7 +228,7 @@ func (c *Conn) commit(f *frame.Frame, t *bufferedTransaction, id string) error {
 
 // ackRedeliveredMessages applies the ACKs of a repeated COMMIT. The transaction has already been committed once, but
 // the messages that it acks may have been redelivered since then.
-func (c *Conn) ackRedeliveredMessages(t *bufferedTransaction) {
+func (c *Conn) ackRedeliveredMessages(t *openTransaction) {
 	for _, op := range t.Operations {
 		if op.send != nil || op.ack.isNack || op.ack.sub == nil {
 			continue
@@ -285,7 +282,7 @@ func (c *Conn) requeuePlannedAcks(p commitPlan) {
 
 // planCommit groups and validates the operations of a transaction. It also removes the messages that the transaction
 // acks from their subscriptions' unacked messages.
-func (c *Conn) planCommit(t *bufferedTransaction, hasID bool) (commitPlan, error) {
+func (c *Conn) planCommit(t *openTransaction, hasID bool) (commitPlan, error) {
 	var p commitPlan
 	var storedTopicSends []bridge.Send
 	p.storedSends = make([]bridge.Send, 0, len(t.Operations))

@@ -9,11 +9,11 @@ import (
 	"github.com/natstomp/natstomp/connector/internal/socket"
 )
 
-// openTransaction holds the buffered frames of one transaction, each as an Op.
-type openTransaction[Op any] struct {
-	Operations []Op     // in the order of the client's frames; call transactionBuffer.Reserve before each append
-	ReceiptIDs []string // the RECEIPTs that wait for COMMIT
-	SizeBytes  int      // the total size that has been reserved
+// openTransaction holds the buffered frames of one transaction.
+type openTransaction struct {
+	Operations []txOperation // in the order of the client's frames; call transactionBuffer.Reserve before each append
+	ReceiptIDs []string      // the RECEIPTs that wait for COMMIT
+	SizeBytes  int           // the total size that has been reserved
 
 	countedBytes    int // the part of SizeBytes that still counts as memory of the connection
 	hasRefusedFrame bool
@@ -22,37 +22,37 @@ type openTransaction[Op any] struct {
 // transactionBuffer holds the open transactions of a connection by name, within limits.transactions,
 // limits.transaction_frames, limits.transaction_bytes and memory_limit. It is not safe for concurrent use. All its
 // errors are meant for the client.
-type transactionBuffer[Op any] struct {
+type transactionBuffer struct {
 	limits *config.Limits
 	memory *socket.Memory
-	open   map[string]*openTransaction[Op]
+	open   map[string]*openTransaction
 }
 
 // newTransactionBuffer returns an empty buffer that counts the size of its transactions in memory.
-func newTransactionBuffer[Op any](limits *config.Limits, memory *socket.Memory) transactionBuffer[Op] {
-	return transactionBuffer[Op]{limits: limits, memory: memory, open: make(map[string]*openTransaction[Op])}
+func newTransactionBuffer(limits *config.Limits, memory *socket.Memory) transactionBuffer {
+	return transactionBuffer{limits: limits, memory: memory, open: make(map[string]*openTransaction)}
 }
 
 // Begin opens a transaction. It fails if the name is in use or too many transactions are open.
-func (b *transactionBuffer[Op]) Begin(name string) error {
+func (b *transactionBuffer) Begin(name string) error {
 	if _, isOpen := b.open[name]; isOpen {
 		return clienterr.Newf("transaction %s is already open", clienterr.Sanitize(name))
 	}
 	if limit := b.limits.Transactions; limit > 0 && len(b.open) >= limit {
 		return clienterr.Newf("too many open transactions, limits.transactions is %d", limit)
 	}
-	b.open[name] = &openTransaction[Op]{}
+	b.open[name] = &openTransaction{}
 	return nil
 }
 
 // CheckOpen returns an error unless the named transaction is open.
-func (b *transactionBuffer[Op]) CheckOpen(name string) error {
+func (b *transactionBuffer) CheckOpen(name string) error {
 	_, err := b.find(name)
 	return err
 }
 
 // MarkRefused records that a frame of the named transaction was refused, if that transaction is open.
-func (b *transactionBuffer[Op]) MarkRefused(name string) {
+func (b *transactionBuffer) MarkRefused(name string) {
 	if t := b.open[name]; t != nil {
 		t.hasRefusedFrame = true
 	}
@@ -60,7 +60,7 @@ func (b *transactionBuffer[Op]) MarkRefused(name string) {
 
 // StartCommit returns the named transaction and stops counting its size. The transaction stays open until Remove.
 // StartCommit fails if the transaction is not open or has a refused frame.
-func (b *transactionBuffer[Op]) StartCommit(name string) (*openTransaction[Op], error) {
+func (b *transactionBuffer) StartCommit(name string) (*openTransaction, error) {
 	t, err := b.find(name)
 	if err != nil {
 		return nil, err
@@ -73,7 +73,7 @@ func (b *transactionBuffer[Op]) StartCommit(name string) (*openTransaction[Op], 
 	return t, nil
 }
 
-func (b *transactionBuffer[Op]) find(name string) (*openTransaction[Op], error) {
+func (b *transactionBuffer) find(name string) (*openTransaction, error) {
 	t, ok := b.open[name]
 	if !ok {
 		return nil, clienterr.Newf("transaction %s is not open on this connection", clienterr.Sanitize(name))
@@ -83,7 +83,7 @@ func (b *transactionBuffer[Op]) find(name string) (*openTransaction[Op], error) 
 
 // Reserve counts one more frame of size bytes against the limits, and returns the transaction to which the caller
 // appends the frame. It fails if the transaction is not open or a limit is exceeded.
-func (b *transactionBuffer[Op]) Reserve(name string, size int) (*openTransaction[Op], error) {
+func (b *transactionBuffer) Reserve(name string, size int) (*openTransaction, error) {
 	t, err := b.find(name)
 	if err != nil {
 		return nil, err
@@ -96,7 +96,7 @@ func (b *transactionBuffer[Op]) Reserve(name string, size int) (*openTransaction
 
 // DelayReceipt adds a receipt id to the named transaction. It fails if the transaction is not open or becomes too
 // large.
-func (b *transactionBuffer[Op]) DelayReceipt(name, receiptID string) error {
+func (b *transactionBuffer) DelayReceipt(name, receiptID string) error {
 	const stringOverheadBytes = 16
 	t, err := b.find(name)
 	if err != nil {
@@ -109,7 +109,7 @@ func (b *transactionBuffer[Op]) DelayReceipt(name, receiptID string) error {
 	return nil
 }
 
-func (b *transactionBuffer[Op]) addBytes(t *openTransaction[Op], size int) error {
+func (b *transactionBuffer) addBytes(t *openTransaction, size int) error {
 	if limit := int(b.limits.TransactionBytes); limit > 0 && b.memory.TransactionBytes()+size > limit {
 		return clienterr.Newf("open transactions are too large, limits.transaction_bytes is %d", limit)
 	}
@@ -123,7 +123,7 @@ func (b *transactionBuffer[Op]) addBytes(t *openTransaction[Op], size int) error
 
 // Remove closes and returns the named transaction, and stops counting its size. It fails if the transaction is not
 // open.
-func (b *transactionBuffer[Op]) Remove(name string) (*openTransaction[Op], error) {
+func (b *transactionBuffer) Remove(name string) (*openTransaction, error) {
 	t, err := b.find(name)
 	if err != nil {
 		return nil, err
@@ -134,13 +134,13 @@ func (b *transactionBuffer[Op]) Remove(name string) (*openTransaction[Op], error
 }
 
 // Len returns the number of open transactions.
-func (b *transactionBuffer[Op]) Len() int { return len(b.open) }
+func (b *transactionBuffer) Len() int { return len(b.open) }
 
 // All returns the open transactions, in no particular order.
-func (b *transactionBuffer[Op]) All() iter.Seq[*openTransaction[Op]] { return maps.Values(b.open) }
+func (b *transactionBuffer) All() iter.Seq[*openTransaction] { return maps.Values(b.open) }
 
 // Clear discards all open transactions and stops counting their size.
-func (b *transactionBuffer[Op]) Clear() {
+func (b *transactionBuffer) Clear() {
 	clear(b.open)
 	b.memory.AddTransactionBytes(-b.memory.TransactionBytes())
 }

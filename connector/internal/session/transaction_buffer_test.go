@@ -8,7 +8,7 @@ import (
 )
 
 func TestRefusedReceiptIsNotKept(t *testing.T) {
-	b := newTransactionBuffer[int](&config.Limits{TransactionBytes: 10}, &socket.Memory{})
+	b := newTransactionBuffer(&config.Limits{TransactionBytes: 10}, &socket.Memory{})
 	if err := b.Begin("t"); err != nil {
 		t.Fatal(err)
 	}

@@ -11,9 +11,6 @@ import (
 	"github.com/natstomp/natstomp/connector/internal/clienterr"
 )
 
-// autoAck is an ack:auto delivery in the outbox, with the subscription that it belongs to.
-type autoAck = AutoAck[*subscription]
-
 // heartbeat is what the server sends as a heart-beat. It must not be modified.
 var heartbeat = []byte{'\n'}
 
@@ -100,7 +97,7 @@ func (c *Conn) abortStalledConn() {
 // afterWrite runs after a batch of frames has been written. It updates the traffic counters, acks the ack:auto
 // deliveries in the batch and wakes the pull subscriptions.
 func (c *Conn) afterWrite(burst *Burst, writtenAt time.Time) {
-	CountBurst(&c.traffic, burst)
+	c.traffic.CountWritten(burst)
 	c.mu.Lock()
 	autoAcks := c.outbox.MarkWritten(burst, writtenAt)
 	for _, a := range autoAcks {

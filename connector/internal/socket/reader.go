@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"net/netip"
 	"os"
 	"runtime/debug"
 	"sync"
@@ -293,4 +294,14 @@ func (r *Reader) IsInterrupted() bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return r.interrupted
+}
+
+// RemoteIP returns the IP address of the peer. The result is the zero Addr for a connection without one, such as a
+// pipe.
+func RemoteIP(nc net.Conn) netip.Addr {
+	remote, err := netip.ParseAddrPort(nc.RemoteAddr().String())
+	if err != nil {
+		return netip.Addr{}
+	}
+	return remote.Addr()
 }

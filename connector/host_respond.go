@@ -44,8 +44,8 @@ func (s *Server) Respond(
 	}
 	sub := &Subscription{server: s, destination: destination, responder: responder, done: make(chan struct{})}
 	sub.ctx, sub.cancel = context.WithCancel(context.WithoutCancel(ctx))
-	if !sub.start(func() error { responder.Run(sub.ctx); return nil }) {
-		responder.Stop()
+	if !sub.start(func() error { responder.run(sub.ctx); return nil }) {
+		responder.stop()
 		return nil, ErrStopped
 	}
 	return sub, nil
@@ -76,7 +76,7 @@ type queuedRequest struct {
 	deadline     time.Time
 }
 
-// newRPCResponder returns a responder for destination once NATS has registered it. The caller must call Stop.
+// newRPCResponder returns a responder for destination once NATS has registered it. The caller must call stop.
 func (s *Server) newRPCResponder(ctx context.Context, destination string, handle rpcHandler) (*rpcResponder, error) {
 	if err := ctx.Err(); err != nil {
 		return nil, err
@@ -96,7 +96,7 @@ func (s *Server) newRPCResponder(ctx context.Context, destination string, handle
 		err = ErrStopped
 	}
 	if err != nil {
-		r.Stop()
+		r.stop()
 		return nil, err
 	}
 	return r, nil
@@ -121,8 +121,8 @@ func (r *rpcResponder) DeliverRequest(req *rpc.IncomingRequest) (rejectReason st
 	return ""
 }
 
-// Stop unsubscribes and rejects the queued requests. It does not wait for a running handler.
-func (r *rpcResponder) Stop() {
+// stop unsubscribes and rejects the queued requests. It does not wait for a running handler.
+func (r *rpcResponder) stop() {
 	r.sub.Close()
 	r.mu.Lock()
 	queue := r.queue
@@ -136,8 +136,8 @@ func (r *rpcResponder) Stop() {
 	r.changed.Signal()
 }
 
-// Run calls the handler for one request at a time, until Stop is called. The handler's context is derived from ctx.
-func (r *rpcResponder) Run(ctx context.Context) {
+// run calls the handler for one request at a time, until stop is called. The handler's context is derived from ctx.
+func (r *rpcResponder) run(ctx context.Context) {
 	for req, ok := r.next(); ok; req, ok = r.next() {
 		if err := r.serve(ctx, req); err != nil {
 			r.reportError(req, err)
@@ -145,7 +145,7 @@ func (r *rpcResponder) Run(ctx context.Context) {
 	}
 }
 
-// next waits for a request. It returns false after Stop.
+// next waits for a request. It returns false after stop.
 func (r *rpcResponder) next() (req queuedRequest, ok bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()

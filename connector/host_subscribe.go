@@ -175,7 +175,7 @@ func (sub *Subscription) stop(reason error) {
 		return
 	}
 	if sub.responder != nil {
-		sub.responder.Stop()
+		sub.responder.stop()
 		return
 	}
 	sub.writeMu.Lock()

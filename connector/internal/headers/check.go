@@ -27,20 +27,20 @@ func Check(f *frame.Frame, situation compat.Scope, warn WarnFunc) error {
 		case rule.Handling == compat.Warned:
 			warn(rule, h.Name)
 		case rule.Handling == compat.Refused:
-			return Refuse(f, rule, string(h.Name))
+			return refuse(f, rule, string(h.Name))
 		}
 	}
 	return nil
 }
 
-// Refuse returns the error for a header of f that rule refuses.
-func Refuse(f *frame.Frame, rule *compat.Rule, header string) error {
+// refuse returns the error for a header of f that rule refuses.
+func refuse(f *frame.Frame, rule *compat.Rule, header string) error {
 	return clienterr.Newf("header %s on %s is not supported; %s", header, f.Command, rule.PlainText())
 }
 
-// Lookup returns the value of a header of f. If the header is absent, Lookup tries its aliases in order. spelling is
+// lookup returns the value of a header of f. If the header is absent, lookup tries its aliases in order. spelling is
 // the name that the client used.
-func Lookup(f *frame.Frame, name string) (value []byte, spelling string, ok bool) {
+func lookup(f *frame.Frame, name string) (value []byte, spelling string, ok bool) {
 	if value, ok = f.Lookup(name); ok {
 		return value, name, true
 	}
@@ -88,7 +88,7 @@ func SubscribeScope(f *frame.Frame, r *router.Router, route *router.Route, isDur
 	}
 	start, err := ReplayStart(f)
 	switch {
-	case route.Pattern == router.Events && !isDurable && start == nil && !HasReplayEnd(f):
+	case route.Pattern == router.Events && !isDurable && start == nil && !hasReplayEnd(f):
 		return compat.SubscribeTopic, err
 	case route.Binding != nil && route.Binding.Consumer != "":
 		return compat.SubscribeBoundConsumer, err
@@ -117,7 +117,7 @@ func queueScope(f *frame.Frame, r *router.Router, route *router.Route) (compat.S
 func CheckUserID(f *frame.Frame, userName string) error {
 	for _, h := range f.Headers {
 		if string(h.Name) == "user-id" && string(h.Value) != userName {
-			return Refuse(f, compat.ForeignUserID, "user-id")
+			return refuse(f, compat.ForeignUserID, "user-id")
 		}
 	}
 	return nil

@@ -69,7 +69,7 @@ func DurableID(f *frame.Frame, client Client) (*bridge.DurableID, error) {
 		return nil, err
 	}
 	id := bridge.DurableID{Identity: client.UserName}
-	_, header, isNamed := Lookup(f, "durable-subscription-name")
+	_, header, isNamed := lookup(f, "durable-subscription-name")
 	switch {
 	case isNamed:
 		// Without authentication, the client-id is the identity. It then adds nothing to the name.
@@ -112,7 +112,7 @@ func DurableID(f *frame.Frame, client Client) (*bridge.DurableID, error) {
 // destination or selector. That is ActiveMQ's rule. It requires a client-id, because without one, the subscription
 // could belong to another application of the same user.
 func MayReplaceDurable(f *frame.Frame, client Client) bool {
-	_, header, _ := Lookup(f, "durable-subscription-name")
+	_, header, _ := lookup(f, "durable-subscription-name")
 	return client.ClientID != "" && strings.HasPrefix(header, "activemq.")
 }
 

@@ -59,7 +59,7 @@ func QueueArguments(f *frame.Frame, warn WarnFunc) (a queueargs.Arguments, err e
 		warn(compat.TransientQueue, []byte("durable"))
 	}
 	if _, hasTarget := f.Lookup("x-dead-letter-exchange"); hasTarget && (a.MessageTTL > 0 || a.DropsOverflow() || hasMessageExpiry(f)) {
-		return a, Refuse(f, compat.DiscardedDeadLetters, "x-dead-letter-exchange")
+		return a, refuse(f, compat.DiscardedDeadLetters, "x-dead-letter-exchange")
 	}
 	return a, nil
 }
@@ -91,7 +91,7 @@ func DeadLetterPath(f *frame.Frame, queue *router.Route, r *router.Router, excha
 	last := path[len(path)-1].Route
 	if _, isVirtualTopic := r.VirtualTopic(last); err != nil || isVirtualTopic ||
 		last.Pattern != router.Queues || last.Binding != nil || last.Channel == queue.Channel {
-		return nil, Refuse(f, compat.InvalidDeadLetterTarget, "x-dead-letter-exchange")
+		return nil, refuse(f, compat.InvalidDeadLetterTarget, "x-dead-letter-exchange")
 	}
 	return path, nil
 }

@@ -68,8 +68,8 @@ func BrowseStart(f *frame.Frame) (stream.StartPosition, error) {
 		"or last followed by a colon and a number of messages")
 }
 
-// HasReplayEnd reports whether a SUBSCRIBE has an x-end or x-limit header.
-func HasReplayEnd(f *frame.Frame) bool {
+// hasReplayEnd reports whether a SUBSCRIBE has an x-end or x-limit header.
+func hasReplayEnd(f *frame.Frame) bool {
 	_, hasEnd := f.Lookup("x-end")
 	_, hasLimit := f.Lookup("x-limit")
 	return hasEnd || hasLimit

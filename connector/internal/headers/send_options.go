@@ -55,7 +55,7 @@ func SendOptions(f *frame.Frame, userName, owner string) (opts bridge.SendOption
 	if opts.Delay, err = parseDelay(f); err != nil {
 		return opts, err
 	}
-	if id, _, _ := Lookup(f, "x-dedup-id"); len(id) > 0 {
+	if id, _, _ := lookup(f, "x-dedup-id"); len(id) > 0 {
 		opts.DedupID, opts.Identity = string(id), userName
 	}
 	return opts, nil
@@ -64,7 +64,7 @@ func SendOptions(f *frame.Frame, userName, owner string) (opts bridge.SendOption
 // parseMillis returns the value of a header that holds a non-negative number of milliseconds, or 0 if the header is
 // absent.
 func parseMillis(f *frame.Frame, name string) (int64, error) {
-	v, name, ok := Lookup(f, name)
+	v, name, ok := lookup(f, name)
 	if !ok {
 		return 0, nil
 	}
@@ -84,7 +84,7 @@ func parseDelay(f *frame.Frame) (time.Duration, error) {
 	dueAtMillis, err := parseMillis(f, "AMQ_SCHEDULED_TIME")
 	delay := max(time.Until(time.UnixMilli(dueAtMillis)), 0)
 	if delay > maxDelay {
-		_, name, _ := Lookup(f, "AMQ_SCHEDULED_TIME")
+		_, name, _ := lookup(f, "AMQ_SCHEDULED_TIME")
 		return 0, clienterr.Newf("header %s must be a time in milliseconds that is at most 10 years ahead", name)
 	}
 	return delay, err

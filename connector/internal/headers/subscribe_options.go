@@ -42,7 +42,7 @@ func QueuePrefetch(f *frame.Frame) (n int, present bool, err error) {
 // Prefetch returns the prefetch limit given by prefetch-count or one of its aliases. present is false if f has none of
 // these headers.
 func Prefetch(f *frame.Frame) (n int, present bool, err error) {
-	v, name, ok := Lookup(f, "prefetch-count")
+	v, name, ok := lookup(f, "prefetch-count")
 	if !ok {
 		return 0, false, nil
 	}
@@ -75,7 +75,7 @@ func ParseDispatchOptions(f *frame.Frame, opts *message.DeliveryOptions) (err er
 
 // consumerPriority returns the value of x-priority or its alias, or 0 if the header is absent or empty.
 func consumerPriority(f *frame.Frame) (int, error) {
-	v, name, _ := Lookup(f, "x-priority")
+	v, name, _ := lookup(f, "x-priority")
 	if len(bytes.Trim(v, " ")) == 0 {
 		return 0, nil
 	}

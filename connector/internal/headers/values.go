@@ -21,7 +21,7 @@ func Required(f *frame.Frame, name string) ([]byte, error) {
 // Milliseconds parses a header that holds a duration in milliseconds, which must lie between minValue and maxValue
 // inclusive. ok is false if the header is absent or invalid.
 func Milliseconds(f *frame.Frame, name string, minValue, maxValue time.Duration) (d time.Duration, ok bool, err error) {
-	v, name, present := Lookup(f, name)
+	v, name, present := lookup(f, name)
 	if !present {
 		return 0, false, nil
 	}
@@ -38,7 +38,7 @@ func numberText(v []byte) string { return string(bytes.TrimPrefix(bytes.Trim(v, 
 
 // Bool parses a header whose value must be "true" or "false", in any case. An absent header counts as false.
 func Bool(f *frame.Frame, name string) (bool, error) {
-	v, name, ok := Lookup(f, name)
+	v, name, ok := lookup(f, name)
 	if !ok || bytes.EqualFold(v, []byte("false")) {
 		return false, nil
 	}

@@ -144,10 +144,10 @@ func (c *Conn) removeUnacked(ack ackRequest, dst []stream.Delivery) ([]stream.De
 	}
 	sub.lastAckAt = time.Now()
 	if !sub.acksToJetStream {
-		if !sub.ackWindow.Ack(ack.msgNum, sub.lastMsgNum, sub.mode == ackClient) {
+		if !sub.ackWindow.ack(ack.msgNum, sub.lastMsgNum, sub.mode == ackClient) {
 			return nil, ack.unknownMessageError()
 		}
-		sub.uncommittedAcks.Remove(ack.msgNum)
+		sub.uncommittedAcks.remove(ack.msgNum)
 		sub.releaseBacklog()
 		return nil, nil
 	}
@@ -224,7 +224,7 @@ func (s *subscription) redeliveryDelay(d stream.Delivery) time.Duration {
 		return q.RedeliveryDelayMax
 	}
 	delay := q.RedeliveryDelay
-	for n := s.conn.env.failuresPerMessage.Get(s.messageKeyOf(d)); n > 1 && delay < q.RedeliveryDelayMax; n-- {
+	for n := s.conn.env.failuresPerMessage.get(s.messageKeyOf(d)); n > 1 && delay < q.RedeliveryDelayMax; n-- {
 		delay *= 2
 	}
 	return min(delay, q.RedeliveryDelayMax)

@@ -109,17 +109,17 @@ func (c *Conn) startAbortTimer() (stop func()) {
 func (c *Conn) hasUnwrittenAutoAcks() bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return len(c.outbox.AutoAcks) > 0
+	return len(c.outbox.autoAcks) > 0
 }
 
 // waitForWriter waits until the writer has finished, and moves unwritten ack:auto deliveries to unsentAutoAcks.
 func (c *Conn) waitForWriter() {
-	c.writer.Wait()
+	c.writer.wait()
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.unsentAutoAcks = append(c.unsentAutoAcks, c.outbox.Abandon()...)
+	c.unsentAutoAcks = append(c.unsentAutoAcks, c.outbox.abandon()...)
 	c.closing.Store(true)
-	c.receipts.SpaceFreed.Broadcast()
+	c.receipts.spaceFreed.Broadcast()
 }
 
 // closeSubscriptions closes all subscriptions and cancels outgoing requests. It returns after it has asked NATS to
@@ -143,7 +143,7 @@ func (c *Conn) queueFinalFrame(receiptID string, cause error, isGraceful bool) {
 		receiptID = "" // The shutdown interrupted the client's last frame, so that frame gets no RECEIPT.
 		fallthrough
 	case isGraceful:
-		receiptSlot := c.reserveReceipt(receiptID, 0, func() { c.outbox.Closed = true })
+		receiptSlot := c.reserveReceipt(receiptID, 0, func() { c.outbox.closed = true })
 		c.flushSends(func(err error) { c.completeReceipt(receiptSlot, err) })
 	default:
 		c.completeReceipt(c.reserveReceipt(receiptID, 0, nil), cause)
@@ -242,7 +242,7 @@ func (c *Conn) closeWithError(err error, discardUnsent bool) {
 	c.mu.Lock()
 	if !c.closing.Load() {
 		if discardUnsent {
-			c.unsentAutoAcks = append(c.unsentAutoAcks, c.outbox.Discard()...)
+			c.unsentAutoAcks = append(c.unsentAutoAcks, c.outbox.discard()...)
 		}
 		c.evicted = true
 		c.failLocked(err, "")
@@ -263,8 +263,8 @@ func (c *Conn) requeueUnsentMessages() {
 	}
 	deliveriesBySource := make(map[queueOrDurableKey][]stream.Delivery)
 	for _, a := range unsentAutoAcks {
-		source := queueOrDurableKey{a.Sub.route.Pattern.String() + " " + a.Sub.route.Channel, a.Sub.durable}
-		deliveriesBySource[source] = append(deliveriesBySource[source], a.Delivery)
+		source := queueOrDurableKey{a.sub.route.Pattern.String() + " " + a.sub.route.Channel, a.sub.durable}
+		deliveriesBySource[source] = append(deliveriesBySource[source], a.delivery)
 	}
 	for source, deliveries := range deliveriesBySource {
 		if err := c.env.Backend.Requeue(deliveries); err != nil {
@@ -281,7 +281,7 @@ func (c *Conn) logClose(cause error) {
 		return
 	}
 	reason := clienterr.AuditReason(cause)
-	framesReceived, framesSent := TrafficTotal(c.traffic.FramesReceived[:]), TrafficTotal(c.traffic.FramesSent[:])
+	framesReceived, framesSent := trafficTotal(c.traffic.framesReceived[:]), trafficTotal(c.traffic.framesSent[:])
 	attrs := []any{
 		"session", c.sessionID, "reason", reason, "duration", time.Since(c.loginInfo.connectedAt).Round(time.Millisecond).String(),
 		"frames_in", framesReceived, "frames_out", framesSent,

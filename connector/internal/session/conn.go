@@ -64,7 +64,7 @@ type Conn struct {
 	// x-dedup-id values. shareOwner owns the queues and durable subscriptions that the client creates (package share).
 	// clientID is the client-id header of CONNECT.
 	userName, shareOwner, clientID string
-	handshake                      Handshake                // login data from the WebSocket's HTTP request; cleared after CONNECT
+	handshake                      handshake                // login data from the WebSocket's HTTP request; cleared after CONNECT
 	subs                           map[string]*subscription // keyed by subscription id; see subscriptionKey
 	subsByIndex                    map[uint32]*subscription
 	lastMsgNumByClosedSub          map[uint32]uint64 // maps the index of a closed subscription to its last message number
@@ -112,7 +112,7 @@ type Conn struct {
 	userData         any               // the private data that the Login hook returned for the user
 	authIdentity     auth.Identity
 	expiryTimer      *time.Timer // nil if the credentials do not expire
-	outbox           Outbox
+	outbox           outbox
 	receipts         receiptQueue
 	closeErr         error                         // why the server closed the connection, or nil
 	unsentAutoAcks   []autoAck                     // ack:auto deliveries that were discarded and must be requeued
@@ -175,9 +175,9 @@ func NewConn(env *Env, owner Owner, nc net.Conn, upgradeRequest *http.Request) *
 	}
 	c.handshake.read(upgradeRequest, env)
 	c.publicSession = env.NewPublicSession(c)
-	c.receipts.SpaceFreed.L = &c.mu
+	c.receipts.spaceFreed.L = &c.mu
 	c.writeStallGuard = socket.NewStallGuard(nc)
-	c.reader = socket.NewReader(nc, &c.traffic.BytesIn, &c.heldMemory, c.acceptedAt.Add(env.Limits.ConnectTimeout))
+	c.reader = socket.NewReader(nc, &c.traffic.bytesIn, &c.heldMemory, c.acceptedAt.Add(env.Limits.ConnectTimeout))
 	c.transactions = newTransactionBuffer(&env.Limits, &c.heldMemory)
 	if c.transport != InProcess {
 		c.hooks, c.heldMemory.Budget = &env.Hooks, env.MemoryBudget
@@ -189,7 +189,7 @@ func NewConn(env *Env, owner Owner, nc net.Conn, upgradeRequest *http.Request) *
 // Start runs the connection in the background. When the connection has closed, its last goroutine calls onClosed.
 func (c *Conn) Start(onClosed func()) {
 	c.onClosed = onClosed
-	c.writer.Start(c.writeOutbox)
+	c.writer.start(c.writeOutbox)
 	go c.serve()
 }
 
@@ -199,7 +199,7 @@ func (c *Conn) serve() {
 	receiptID, err := c.readLoop()
 	if errors.Is(err, frame.ErrIdle) {
 		c.mu.Lock()
-		c.receipts.Shrink()
+		c.receipts.shrink()
 		c.mu.Unlock()
 		c.clientHeaders = nil
 		c.reader.WaitForInput(c.serve)
@@ -210,7 +210,7 @@ func (c *Conn) serve() {
 	// Drop the decoder's buffer and the open transactions before the teardown, because other connections may be waiting
 	// for memory.
 	c.decoder = nil
-	c.transactions.Clear()
+	c.transactions.clear()
 	c.heldMemory.ReleaseAll()
 	c.teardown(receiptID, err)
 	c.subscriptionMemory.Close()
@@ -233,7 +233,7 @@ func (c *Conn) readLoop() (receiptID string, err error) {
 		}
 		err := c.decoder.Decode(&f)
 		if err == nil {
-			c.traffic.CountReceived(f.Command)
+			c.traffic.countReceived(f.Command)
 			c.reader.FrameComplete = true
 			if !c.waitForMemory(&f) {
 				err = os.ErrDeadlineExceeded
@@ -273,7 +273,7 @@ func (c *Conn) classifyReadError(err error) error {
 			"reason", err.Error())
 		return err
 	// The peer never sent a byte. It is probably a health check or a port scan, so it gets no ERROR frame.
-	case c.traffic.BytesIn.Load() == 0:
+	case c.traffic.bytesIn.Load() == 0:
 		return fmt.Errorf("%w within limits.connect_timeout (%v)", clienterr.ErrReadTimeout, c.env.Limits.ConnectTimeout)
 	}
 	return clienterr.Newf("no complete CONNECT frame received within limits.connect_timeout (%s); a frame must end with a NUL byte",
@@ -301,8 +301,8 @@ func (c *Conn) failLocked(err error, receiptID string) {
 	if e := clienterr.From(err); !clienterr.IsShutdown(err) && e.Text != "" {
 		c.queueErrorFrame(e, receiptID)
 	}
-	c.outbox.Closed = true
-	c.receipts.SpaceFreed.Broadcast()
+	c.outbox.closed = true
+	c.receipts.spaceFreed.Broadcast()
 	c.reader.Interrupt()
 	c.startWriteTimeout() // Do not leave this to teardown: TLS can make the reader wait for a blocked write.
 }
@@ -311,7 +311,7 @@ func (c *Conn) failLocked(err error, receiptID string) {
 func (c *Conn) queueErrorFrame(e *clienterr.Error, receiptID string) {
 	c.env.Metrics.CountError(clienterr.Reason(e))
 	errorFrame := clienterr.Encode(c.version, e, receiptID)
-	c.outbox.Commit(frame.Error, 1, append(c.outbox.Buffer(len(errorFrame)), errorFrame...))
+	c.outbox.commit(frame.Error, 1, append(c.outbox.buffer(len(errorFrame)), errorFrame...))
 }
 
 // Fail closes the connection with an ERROR for err, after the frames already queued. Use it for errors that no
@@ -325,13 +325,13 @@ func (c *Conn) Fail(err error) {
 
 // discardOutbox drops the unsent frames and closes the outbox. The caller holds c.mu.
 func (c *Conn) discardOutbox() {
-	c.outbox.Closed = true
-	c.unsentAutoAcks = append(c.unsentAutoAcks, c.outbox.Discard()...)
-	c.receipts.SpaceFreed.Broadcast()
+	c.outbox.closed = true
+	c.unsentAutoAcks = append(c.unsentAutoAcks, c.outbox.discard()...)
+	c.receipts.spaceFreed.Broadcast()
 }
 
 // wakeWriter makes the writer check the outbox. It does not block, and the caller may hold c.mu.
-func (c *Conn) wakeWriter() { c.writer.Wake() }
+func (c *Conn) wakeWriter() { c.writer.wake() }
 
 // runInBackground runs f on a new goroutine, which teardown waits for.
 func (c *Conn) runInBackground(f func()) { c.backgroundWG.Go(f) }

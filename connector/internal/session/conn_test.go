@@ -160,8 +160,8 @@ func TestReceiptsAreSentInOrder(t *testing.T) {
 			t.Errorf("after slot %d: got %q, want %q", step.slotToComplete, got, step.want)
 		}
 	}
-	if c.receipts.Len() != 0 || c.receipts.PendingBytes != 0 {
-		t.Errorf("%d slots, %d bytes left", c.receipts.Len(), c.receipts.PendingBytes)
+	if c.receipts.len() != 0 || c.receipts.pendingBytes != 0 {
+		t.Errorf("%d slots, %d bytes left", c.receipts.len(), c.receipts.pendingBytes)
 	}
 }
 
@@ -179,11 +179,11 @@ func TestFailedFrameSuppressesLaterReceipts(t *testing.T) {
 	if text != want {
 		t.Errorf("got  %q\nwant %q", text, want)
 	}
-	if !c.outbox.Closed {
+	if !c.outbox.closed {
 		t.Error("the outbox is open after an ERROR")
 	}
 	c.completeReceipt(d, nil) // Completing a frame after the connection has failed has no effect.
-	if c.outbox.PendingBytes() != 0 {
+	if c.outbox.pendingBytes() != 0 {
 		t.Error("bytes were queued after the ERROR")
 	}
 }
@@ -238,14 +238,14 @@ func TestErrorReasons(t *testing.T) {
 
 // flushOutbox takes the next batch of frames from the outbox, marks it as written and returns its text.
 func flushOutbox(c *Conn) string {
-	burst := c.outbox.TakeBurst()
+	burst := c.outbox.takeBurst()
 	if burst == nil {
 		return ""
 	}
 	var text strings.Builder
-	for _, data := range burst.Buffers {
+	for _, data := range burst.buffers {
 		text.Write(data)
 	}
-	c.outbox.MarkWritten(burst, time.Time{})
+	c.outbox.markWritten(burst, time.Time{})
 	return text.String()
 }

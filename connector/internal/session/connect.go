@@ -91,7 +91,7 @@ func (c *Conn) startSession(f *frame.Frame, version frame.Version) error {
 		return errAlreadyFailed
 	}
 	c.heartbeatInterval = serverHeartbeat
-	b := append(c.outbox.Buffer(512), "CONNECTED\nversion:"...)
+	b := append(c.outbox.buffer(512), "CONNECTED\nversion:"...)
 	b = append(b, version.String()...)
 	if version > frame.V10 {
 		b = strconv.AppendInt(append(b, "\nheart-beat:"...), serverHeartbeat.Milliseconds(), 10)
@@ -103,7 +103,7 @@ func (c *Conn) startSession(f *frame.Frame, version frame.Version) error {
 	if requestID, ok := f.Lookup("request-id"); ok && frame.Representable(frame.V10, "response-id", string(requestID)) {
 		b = frame.AppendHeader(b, frame.V10, "response-id", string(requestID))
 	}
-	c.outbox.Commit(frame.Connected, 1, append(appendMetadata(b, c.metadata), "\n\x00\n"...))
+	c.outbox.commit(frame.Connected, 1, append(appendMetadata(b, c.metadata), "\n\x00\n"...))
 	c.mu.Unlock()
 	c.wakeWriter()
 	c.auditLog.Info(logging.ClientConnected, "session", c.sessionID, "identity", clienterr.Printable(c.userName),

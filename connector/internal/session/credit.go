@@ -20,11 +20,11 @@ func (s *subscription) Credit(requestedCount int) (maxMessages, maxBytes int) {
 	limits := &c.env.Limits
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if s.closed || s.awaitsReceipt || c.closing.Load() || c.outbox.Closed {
+	if s.closed || s.awaitsReceipt || c.closing.Load() || c.outbox.closed {
 		return 0, 0
 	}
 	numSubs := max(len(c.pullSubs), 1)
-	maxBytes = int(limits.PendingBytes)/2 - c.outbox.PendingBytes()
+	maxBytes = int(limits.PendingBytes)/2 - c.outbox.pendingBytes()
 	minBytes := minPullBytes
 	switch {
 	case c.unconfirmedNacks[s] > 0:
@@ -87,11 +87,11 @@ func (c *Conn) hasUnackedRoom(size int) bool {
 // slow consumer. That half includes the messages that wait for acks, unless the new message has to wait too.
 func (s *subscription) exceedsPendingLimit(size int) bool {
 	outbox, limit := &s.conn.outbox, int(s.conn.env.Limits.PendingBytes)
-	backlogBytes := outbox.PulledBytes
+	backlogBytes := outbox.pulledBytes
 	if !s.mustHoldMessage() {
-		backlogBytes += outbox.HeldBytes
+		backlogBytes += outbox.heldBytes
 	}
-	return outbox.BufferedBytes()-max(backlogBytes-limit/2, 0)+len(s.framesBeforeReceipt)+size > limit
+	return outbox.bufferedBytes()-max(backlogBytes-limit/2, 0)+len(s.framesBeforeReceipt)+size > limit
 }
 
 // wakeOtherPulls tells all subscriptions except s to try fetching from JetStream again. The caller holds c.mu.
@@ -113,7 +113,7 @@ func (c *Conn) wakeOtherPulls(s *subscription) {
 // the same time. After one message is refused, the rest of its batch is refused too, to keep the messages in order.
 func (s *subscription) tryAdmitMessage(size int) bool {
 	s.expectedMsgSize = max(size, s.expectedMsgSize-s.expectedMsgSize/1024-1, 0)
-	mayExceedLimits := s.unackedCount == 0 && s.conn.outbox.PulledBytes < int(s.conn.env.Limits.PendingBytes)
+	mayExceedLimits := s.unackedCount == 0 && s.conn.outbox.pulledBytes < int(s.conn.env.Limits.PendingBytes)
 	if s.refusedMsgSize == 0 && (mayExceedLimits || s.conn.hasUnackedRoom(size)) {
 		return true
 	}

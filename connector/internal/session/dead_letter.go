@@ -26,9 +26,9 @@ type messageKey struct {
 
 // forgetFailures drops the failure counts of messages that have been acked or dead-lettered.
 func (s *subscription) forgetFailures(deliveries ...stream.Delivery) {
-	if counter := &s.conn.env.failuresPerMessage; !counter.IsEmpty() {
+	if counter := &s.conn.env.failuresPerMessage; !counter.isEmpty() {
 		for _, d := range deliveries {
-			counter.Forget(s.messageKeyOf(d))
+			counter.forget(s.messageKeyOf(d))
 		}
 	}
 }
@@ -54,7 +54,7 @@ func (c *Conn) warnIfNoDeadLettersArrive(route *router.Route, destination []byte
 
 // countFailure counts a NACK or an ack timeout for d, and reports whether the message must now be dead-lettered.
 func (s *subscription) countFailure(d stream.Delivery) bool {
-	n := s.conn.env.failuresPerMessage.Increment(s.messageKeyOf(d), s.conn.shareOwner)
+	n := s.conn.env.failuresPerMessage.increment(s.messageKeyOf(d), s.conn.shareOwner)
 	return s.maxDeliveries > 0 && n >= s.maxDeliveries && !s.readsDLQ()
 }
 

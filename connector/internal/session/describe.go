@@ -47,9 +47,9 @@ func (c *Conn) Describe() (admin.Connection, bool) {
 		ID: c.id, ClientID: c.loginInfo.sessionID, Username: c.loginInfo.login, RemoteAddr: c.netConn.RemoteAddr().String(),
 		Version: c.version.String(), Transport: c.transport.String(), ConnectedAt: c.loginInfo.connectedAt,
 		Subscriptions: subs,
-		PendingBytes:  c.outbox.BufferedBytes(), PendingReceipts: c.receipts.Len(), Unacked: c.unackedCount,
-		FramesIn: TrafficTotal(c.traffic.FramesReceived[:]), FramesOut: TrafficTotal(c.traffic.FramesSent[:]),
-		BytesIn: c.traffic.BytesIn.Load(), BytesOut: c.traffic.BytesOut.Load(),
+		PendingBytes:  c.outbox.bufferedBytes(), PendingReceipts: c.receipts.len(), Unacked: c.unackedCount,
+		FramesIn: trafficTotal(c.traffic.framesReceived[:]), FramesOut: trafficTotal(c.traffic.framesSent[:]),
+		BytesIn: c.traffic.bytesIn.Load(), BytesOut: c.traffic.bytesOut.Load(),
 	}, true
 }
 

@@ -19,7 +19,7 @@ func (c *Conn) handleFrame(f *frame.Frame) error {
 		return clienterr.Newf("%s frames can be sent only by the server", f.Command)
 	}
 	if c.transport != InProcess {
-		if err := c.frameRate.Count(c.env.Limits.FramesPerSecond); err != nil {
+		if err := c.frameRate.count(c.env.Limits.FramesPerSecond); err != nil {
 			return err
 		}
 	}

@@ -38,8 +38,8 @@ type failingUser struct {
 	heapIndex int
 }
 
-// Increment counts a failure that a client of the named user has reported, and returns the message's new count.
-func (c *failureCounter) Increment(key messageKey, userName string) int {
+// increment counts a failure that a client of the named user has reported, and returns the message's new count.
+func (c *failureCounter) increment(key messageKey, userName string) int {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.entries == nil {
@@ -60,8 +60,8 @@ func (c *failureCounter) Increment(key messageKey, userName string) int {
 	return count
 }
 
-// Get returns the count of a message, or 0.
-func (c *failureCounter) Get(key messageKey) int {
+// get returns the count of a message, or 0.
+func (c *failureCounter) get(key messageKey) int {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if e := c.entries[key]; e != nil {
@@ -70,15 +70,15 @@ func (c *failureCounter) Get(key messageKey) int {
 	return 0
 }
 
-// IsEmpty reports whether no message has a count.
-func (c *failureCounter) IsEmpty() bool {
+// isEmpty reports whether no message has a count.
+func (c *failureCounter) isEmpty() bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return len(c.entries) == 0
 }
 
-// Forget drops the count of a message.
-func (c *failureCounter) Forget(key messageKey) {
+// forget drops the count of a message.
+func (c *failureCounter) forget(key messageKey) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.remove(key)

@@ -14,13 +14,13 @@ func checkCount(t *testing.T, got, want int) {
 func TestFailuresOfAllUsersAddUp(t *testing.T) {
 	t.Parallel()
 	var c failureCounter
-	checkCount(t, c.Get(keyOf(1)), 0)
-	checkCount(t, c.Increment(keyOf(1), "alice"), 1)
-	checkCount(t, c.Increment(keyOf(1), "bob"), 2)
-	checkCount(t, c.Get(keyOf(1)), 2)
-	c.Forget(keyOf(1))
-	checkCount(t, c.Get(keyOf(1)), 0)
-	if !c.IsEmpty() || len(c.usersByName) != 0 || len(c.bySize) != 0 {
+	checkCount(t, c.get(keyOf(1)), 0)
+	checkCount(t, c.increment(keyOf(1), "alice"), 1)
+	checkCount(t, c.increment(keyOf(1), "bob"), 2)
+	checkCount(t, c.get(keyOf(1)), 2)
+	c.forget(keyOf(1))
+	checkCount(t, c.get(keyOf(1)), 0)
+	if !c.isEmpty() || len(c.usersByName) != 0 || len(c.bySize) != 0 {
 		t.Errorf("an empty counter has %d entries and %d and %d users", len(c.entries), len(c.usersByName), len(c.bySize))
 	}
 }
@@ -28,16 +28,16 @@ func TestFailuresOfAllUsersAddUp(t *testing.T) {
 func TestFullCounterDropsOldestCountOfLargestUser(t *testing.T) {
 	t.Parallel()
 	var c failureCounter
-	c.Increment(keyOf(-1), "alice")
+	c.increment(keyOf(-1), "alice")
 	for n := range maxFailureCounts + 100 {
-		c.Increment(keyOf(n), "eve")
+		c.increment(keyOf(n), "eve")
 		if n == maxFailureCounts/2 {
-			c.Increment(keyOf(0), "eve")
+			c.increment(keyOf(0), "eve")
 		}
 	}
-	c.Increment(keyOf(-2), "alice")
+	c.increment(keyOf(-2), "alice")
 	for n, want := range map[int]int{-2: 1, -1: 1, 0: 2, 1: 0, maxFailureCounts: 1} {
-		checkCount(t, c.Get(keyOf(n)), want)
+		checkCount(t, c.get(keyOf(n)), want)
 	}
 	checkCount(t, len(c.entries), maxFailureCounts)
 }

@@ -72,9 +72,9 @@ type frameRate struct {
 	frameCount int
 }
 
-// Count counts one frame and returns an error if the current second has more than limit frames. A limit of 0 means
+// count counts one frame and returns an error if the current second has more than limit frames. A limit of 0 means
 // no limit.
-func (r *frameRate) Count(limit int) error {
+func (r *frameRate) count(limit int) error {
 	if limit == 0 {
 		return nil
 	}

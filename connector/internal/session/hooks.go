@@ -154,7 +154,7 @@ func (c *Conn) callLoginHook(f *frame.Frame) error {
 	defer cancel()
 	var user *User
 	err := c.callHook("Login", func() (err error) {
-		user, err = c.hooks.Login(ctx, f, c.netConn, c.handshake.Request)
+		user, err = c.hooks.Login(ctx, f, c.netConn, c.handshake.request)
 		if err == nil && errors.Is(ctx.Err(), context.DeadlineExceeded) {
 			return errors.New("took longer than limits.connect_timeout")
 		}
@@ -220,7 +220,7 @@ func (c *Conn) askAllowHook(action authz.Action, route *router.Route) error {
 // that is not open.
 func (c *Conn) callSendHook(f *frame.Frame, targets ...exchange.Target) error {
 	if tx, ok := f.Lookup("transaction"); ok {
-		if err := c.transactions.CheckOpen(string(tx)); err != nil {
+		if err := c.transactions.checkOpen(string(tx)); err != nil {
 			return err
 		}
 	}

@@ -41,9 +41,9 @@ func (r incomingRequest) isExpired(now time.Time) bool {
 	return r.replySubject == "" || now.After(r.deadline)
 }
 
-// Add records a request that the subscription subIndex has received, and returns its reply-to header. It returns false
+// add records a request that the subscription subIndex has received, and returns its reply-to header. It returns false
 // if limit requests still await their replies.
-func (rs *incomingRequests) Add(subIndex uint32, replySubject string, deadline time.Time, limit int) (replyTo string, ok bool) {
+func (rs *incomingRequests) add(subIndex uint32, replySubject string, deadline time.Time, limit int) (replyTo string, ok bool) {
 	rs.mu.Lock()
 	defer rs.mu.Unlock()
 	if len(rs.byNumber) >= limit {
@@ -67,18 +67,18 @@ func (rs *incomingRequests) Add(subIndex uint32, replySubject string, deadline t
 	return string(strconv.AppendInt(b, deadline.UnixMilli(), 10)), true
 }
 
-// Check returns the error that Take would return, without removing the request.
-func (rs *incomingRequests) Check(route router.Route) error {
+// check returns the error that take would return, without removing the request.
+func (rs *incomingRequests) check(route router.Route) error {
 	rs.mu.Lock()
 	defer rs.mu.Unlock()
 	_, _, err := rs.find(route)
 	return err
 }
 
-// Take removes the request that a SEND to route replies to, and returns the NATS subject for the reply. The subject is
-// empty if the request is past its deadline or was abandoned. Take returns an error for the client if the connection
+// take removes the request that a SEND to route replies to, and returns the NATS subject for the reply. The subject is
+// empty if the request is past its deadline or was abandoned. take returns an error for the client if the connection
 // never received the request, or if the request already has a reply and is not past its deadline.
-func (rs *incomingRequests) Take(route router.Route) (replySubject string, err error) {
+func (rs *incomingRequests) take(route router.Route) (replySubject string, err error) {
 	rs.mu.Lock()
 	defer rs.mu.Unlock()
 	number, replySubject, err := rs.find(route)
@@ -88,7 +88,7 @@ func (rs *incomingRequests) Take(route router.Route) (replySubject string, err e
 	return replySubject, err
 }
 
-// find implements Check and Take. The caller holds rs.mu.
+// find implements check and take. The caller holds rs.mu.
 func (rs *incomingRequests) find(route router.Route) (number uint64, replySubject string, err error) {
 	suffix, hasPrefix := strings.CutPrefix(route.Channel, rs.channelPrefix)
 	numberText, deadlineText, _ := strings.Cut(suffix, "-")
@@ -112,9 +112,9 @@ func (rs *incomingRequests) find(route router.Route) (number uint64, replySubjec
 		clienterr.Sanitize(route.Prefix()+route.Channel))
 }
 
-// Abandon gives up the requests of the closed subscription subIndex. It returns the reply subjects of the requesters
+// abandon gives up the requests of the closed subscription subIndex. It returns the reply subjects of the requesters
 // that are still waiting.
-func (rs *incomingRequests) Abandon(subIndex uint32) (replySubjects []string) {
+func (rs *incomingRequests) abandon(subIndex uint32) (replySubjects []string) {
 	rs.mu.Lock()
 	defer rs.mu.Unlock()
 	now := time.Now()

@@ -2,10 +2,10 @@ package session
 
 // waitingMessage is a live message that waits for room in a subscription's window.
 type waitingMessage struct {
-	HeadersAndBody []byte // the encoded MESSAGE frame from the destination header onward; must not be modified
-	IsShared       bool   // other subscriptions use the same HeadersAndBody
-	SenderConnID   string
-	Size           int // the bytes that the message counts toward the connection's limit
+	headersAndBody []byte // the encoded MESSAGE frame from the destination header onward; must not be modified
+	isShared       bool   // other subscriptions use the same headersAndBody
+	senderConnID   string
+	size           int // the bytes that the message counts toward the connection's limit
 	next           *waitingMessage
 }
 
@@ -18,32 +18,32 @@ type liveBacklog struct {
 	size        int
 }
 
-// IsEmpty reports whether no message is waiting.
-func (b *liveBacklog) IsEmpty() bool { return b.first == nil }
+// isEmpty reports whether no message is waiting.
+func (b *liveBacklog) isEmpty() bool { return b.first == nil }
 
-// Push appends m.
-func (b *liveBacklog) Push(m *waitingMessage) {
+// push appends m.
+func (b *liveBacklog) push(m *waitingMessage) {
 	if b.first == nil {
 		b.first = m
 	} else {
 		b.last.next = m
 	}
 	b.last = m
-	b.size += m.Size
+	b.size += m.size
 }
 
-// Pop removes and returns the oldest message. The backlog must not be empty.
-func (b *liveBacklog) Pop() *waitingMessage {
+// pop removes and returns the oldest message. The backlog must not be empty.
+func (b *liveBacklog) pop() *waitingMessage {
 	m := b.first
 	if b.first = m.next; b.first == nil {
 		b.last = nil
 	}
-	b.size -= m.Size
+	b.size -= m.size
 	return m
 }
 
-// Clear removes all messages and returns the sum of their sizes.
-func (b *liveBacklog) Clear() (size int) {
+// clear removes all messages and returns the sum of their sizes.
+func (b *liveBacklog) clear() (size int) {
 	size = b.size
 	*b = liveBacklog{}
 	return size

@@ -27,21 +27,21 @@ var (
 	errCertificateExpired = clienterr.New("expired", "client certificate expired")
 )
 
-// Handshake holds the parts of the HTTP request of a WebSocket or SockJS connection that the login needs.
-type Handshake struct {
-	Request *http.Request // nil unless the connection has a request and there is a Login hook
+// handshake holds the parts of the HTTP request of a WebSocket or SockJS connection that the login needs.
+type handshake struct {
+	request *http.Request // nil unless the connection has a request and there is a Login hook
 	token   string        // the bearer token, or empty
 }
 
 // read replaces the login data with that of r, unless r is nil.
-func (h *Handshake) read(r *http.Request, env *Env) {
+func (h *handshake) read(r *http.Request, env *Env) {
 	if r == nil {
 		return
 	}
 	h.token = auth.BearerToken(r, env.TokenCookie)
 	if env.Hooks.Login != nil {
 		// Detach the request from its cancellation, but keep the values that HTTP middleware has put into its context.
-		h.Request = r.WithContext(context.WithoutCancel(r.Context()))
+		h.request = r.WithContext(context.WithoutCancel(r.Context()))
 	}
 }
 
@@ -50,7 +50,7 @@ func (h *Handshake) read(r *http.Request, env *Env) {
 func (c *Conn) authenticate(f *frame.Frame) error {
 	// If a SockJS client sent f in a separate HTTP request, that request replaces the one that opened the connection.
 	c.handshake.read(listen.TakeFirstSendRequest(c.netConn), c.env)
-	defer func() { c.handshake = Handshake{} }()
+	defer func() { c.handshake = handshake{} }()
 	credentials := auth.Credentials{
 		ClientID: f.Get("client-id"), Login: f.Get("login"), Passcode: f.Get("passcode"),
 		Token: c.handshake.token, Certificate: listen.PeerCertificate(c.netConn), RemoteIP: c.remoteIP(),

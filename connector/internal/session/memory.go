@@ -13,7 +13,7 @@ import (
 func (c *Conn) RecordPauseStart() {
 	now := time.Now()
 	c.mu.Lock()
-	c.stalls.RecordPauseStart(c.outbox.BytesWritten)
+	c.stalls.RecordPauseStart(c.outbox.bytesWritten)
 	c.mu.Unlock()
 	c.StalledOutboxBytes(now, quota.ReasonIneffectivePause)
 	c.StalledInputBytes(now)
@@ -24,8 +24,8 @@ func (c *Conn) StalledOutboxBytes(now time.Time, reason quota.ShedReason) int {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.stalls.StalledOutputBytes(c.netConn, now, reason, socket.Output{
-		PendingBytes: c.outbox.BufferedBytes(), BytesWritten: c.outbox.BytesWritten, LastWrite: c.outbox.LastWrite,
-		HeldBytes: c.outbox.HeldBytes, PulledBytes: c.outbox.PulledBytes, HasPulls: c.pullSubCount.Load() > 0,
+		PendingBytes: c.outbox.bufferedBytes(), BytesWritten: c.outbox.bytesWritten, LastWrite: c.outbox.lastWrite,
+		HeldBytes: c.outbox.heldBytes, PulledBytes: c.outbox.pulledBytes, HasPulls: c.pullSubCount.Load() > 0,
 	})
 }
 
@@ -34,10 +34,10 @@ func (c *Conn) StalledOutboxBytes(now time.Time, reason quota.ShedReason) int {
 func (c *Conn) SlowPulledBytes() int {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if !c.stalls.IsSlow(c.outbox.BytesWritten, c.outbox.PulledBytes) {
+	if !c.stalls.IsSlow(c.outbox.bytesWritten, c.outbox.pulledBytes) {
 		return 0
 	}
-	return c.outbox.PulledBytes
+	return c.outbox.pulledBytes
 }
 
 // StalledInputBytes returns the bytes held by the client's incomplete frame and open transactions if the client has
@@ -81,7 +81,7 @@ func (c *Conn) waitForMemory(f *frame.Frame) bool {
 func (c *Conn) CloseForMemory() {
 	c.env.Stats.ConnsClosedForMemory.Add(1)
 	c.mu.Lock()
-	sessionID, pendingBytes := c.loginInfo.sessionID, c.outbox.BufferedBytes()
+	sessionID, pendingBytes := c.loginInfo.sessionID, c.outbox.bufferedBytes()
 	c.mu.Unlock()
 	c.auditLog.Warn("client.slow", "session", sessionID, "reason", "memory_limit", "pending", pendingBytes)
 	c.Abort()

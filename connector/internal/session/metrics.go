@@ -41,8 +41,8 @@ func (c *Conn) AddToSample(sample *metrics.Sample) {
 	for _, s := range c.subs {
 		sample.SubscriptionsByPattern[s.route.Pattern.String()]++
 	}
-	sample.PendingReceipts += c.receipts.Len()
-	sample.PendingBytes += c.outbox.BufferedBytes()
+	sample.PendingReceipts += c.receipts.len()
+	sample.PendingBytes += c.outbox.bufferedBytes()
 	sample.UnackedMessages += c.unackedCount
 }
 
@@ -54,14 +54,14 @@ const (
 	numServerCommands = numCommands - int(frame.Connected)
 )
 
-// SentFrameCounts counts server frames by command. Index 0 is CONNECTED.
-type SentFrameCounts [numServerCommands]uint32
+// sentFrameCounts counts server frames by command. Index 0 is CONNECTED.
+type sentFrameCounts [numServerCommands]uint32
 
-// Count adds n frames with command c.
-func (s *SentFrameCounts) Count(c frame.Command, n uint32) { s[c-frame.Connected] += n }
+// count adds n frames with command c.
+func (s *sentFrameCounts) count(c frame.Command, n uint32) { s[c-frame.Connected] += n }
 
-// Add adds the counts of other to s.
-func (s *SentFrameCounts) Add(other *SentFrameCounts) {
+// add adds the counts of other to s.
+func (s *sentFrameCounts) add(other *sentFrameCounts) {
 	for i, n := range other {
 		s[i] += n
 	}
@@ -70,33 +70,33 @@ func (s *SentFrameCounts) Add(other *SentFrameCounts) {
 // TrafficCounters counts the traffic of one connection. Any goroutine may read it. Each counter has one writer at a
 // time and is not shared between connections, so counting causes no contention.
 type TrafficCounters struct {
-	FramesReceived    [frame.Connected]atomic.Uint64   // indexed by frame.Command
-	FramesSent        [numServerCommands]atomic.Uint64 // indexed by command, starting at CONNECTED
-	MessagesDelivered [NumPatterns]atomic.Uint64       // indexed by router.Pattern, the kind of destination
-	BytesIn           atomic.Uint64
-	BytesOut          atomic.Uint64
+	framesReceived    [frame.Connected]atomic.Uint64   // indexed by frame.Command
+	framesSent        [numServerCommands]atomic.Uint64 // indexed by command, starting at CONNECTED
+	messagesDelivered [NumPatterns]atomic.Uint64       // indexed by router.Pattern, the kind of destination
+	bytesIn           atomic.Uint64
+	bytesOut          atomic.Uint64
 }
 
-// CountReceived counts a frame from the client. A command that only servers may send is counted as frame.Unknown.
-func (t *TrafficCounters) CountReceived(c frame.Command) {
-	if int(c) >= len(t.FramesReceived) {
+// countReceived counts a frame from the client. A command that only servers may send is counted as frame.Unknown.
+func (t *TrafficCounters) countReceived(c frame.Command) {
+	if int(c) >= len(t.framesReceived) {
 		c = frame.Unknown
 	}
-	t.FramesReceived[c].Add(1)
+	t.framesReceived[c].Add(1)
 }
 
-// CountWritten counts the bytes and frames of a burst that has been written to the socket.
-func (t *TrafficCounters) CountWritten(b *Burst) {
-	var frames SentFrameCounts
+// countWritten counts the bytes and frames of a burst that has been written to the socket.
+func (t *TrafficCounters) countWritten(b *burst) {
+	var frames sentFrameCounts
 	size := 0
 	for i := range b.chunks {
-		size += len(b.chunks[i].Data)
-		frames.Add(&b.chunks[i].Frames)
+		size += len(b.chunks[i].data)
+		frames.add(&b.chunks[i].frames)
 	}
-	t.BytesOut.Add(uint64(size))
+	t.bytesOut.Add(uint64(size))
 	for i, n := range frames {
 		if n > 0 {
-			t.FramesSent[i].Add(uint64(n))
+			t.framesSent[i].Add(uint64(n))
 		}
 	}
 }
@@ -112,21 +112,21 @@ type TrafficTotals struct {
 
 // Add adds the counters of one connection.
 func (s *TrafficTotals) Add(counters *TrafficCounters, transport Transport) {
-	for i := range counters.FramesReceived {
-		s.framesReceived[i] += counters.FramesReceived[i].Load()
+	for i := range counters.framesReceived {
+		s.framesReceived[i] += counters.framesReceived[i].Load()
 	}
-	for i := range counters.FramesSent {
-		s.framesSent[int(frame.Connected)+i] += counters.FramesSent[i].Load()
+	for i := range counters.framesSent {
+		s.framesSent[int(frame.Connected)+i] += counters.framesSent[i].Load()
 	}
-	for i := range counters.MessagesDelivered {
-		s.messagesDelivered[i] += counters.MessagesDelivered[i].Load()
+	for i := range counters.messagesDelivered {
+		s.messagesDelivered[i] += counters.messagesDelivered[i].Load()
 	}
-	s.bytesIn[transport] += counters.BytesIn.Load()
-	s.bytesOut[transport] += counters.BytesOut.Load()
+	s.bytesIn[transport] += counters.bytesIn.Load()
+	s.bytesOut[transport] += counters.bytesOut.Load()
 }
 
-// TrafficTotal returns the sum of counters.
-func TrafficTotal(counters []atomic.Uint64) (n uint64) {
+// trafficTotal returns the sum of counters.
+func trafficTotal(counters []atomic.Uint64) (n uint64) {
 	for i := range counters {
 		n += counters[i].Load()
 	}

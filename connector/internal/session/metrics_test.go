@@ -9,13 +9,13 @@ import (
 )
 
 // newBurst returns a burst of chunkCount chunks with 25 frames each.
-func newBurst(chunkCount int) *Burst {
+func newBurst(chunkCount int) *burst {
 	const chunkSize = 16 << 10
-	var o Outbox
+	var o outbox
 	for range chunkCount {
-		o.Commit(frame.Message, 25, o.Buffer(chunkSize)[:chunkSize])
+		o.commit(frame.Message, 25, o.buffer(chunkSize)[:chunkSize])
 	}
-	return o.TakeBurst()
+	return o.takeBurst()
 }
 
 // BenchmarkCounting measures the cost of updating the metrics. It covers a received frame, a delivery, a write of 100
@@ -26,22 +26,22 @@ func BenchmarkCounting(b *testing.B) {
 	b.Run("frame in", func(b *testing.B) {
 		var t TrafficCounters
 		for b.Loop() {
-			t.CountReceived(frame.Send)
+			t.countReceived(frame.Send)
 		}
 	})
 	b.Run("delivery", func(b *testing.B) {
 		var t TrafficCounters
-		var frames SentFrameCounts
+		var frames sentFrameCounts
 		for b.Loop() {
-			t.MessagesDelivered[router.Events].Add(1)
-			frames.Count(frame.Message, 1)
+			t.messagesDelivered[router.Events].Add(1)
+			frames.count(frame.Message, 1)
 		}
 	})
 	b.Run("burst out", func(b *testing.B) {
 		var t TrafficCounters
 		burst := newBurst(4)
 		for b.Loop() {
-			t.CountWritten(burst)
+			t.countWritten(burst)
 		}
 	})
 	b.Run("stored send", func(b *testing.B) {
@@ -57,8 +57,8 @@ func TestCountingDoesNotAllocate(t *testing.T) {
 	var counters TrafficCounters
 	burst := newBurst(2)
 	if n := testing.AllocsPerRun(100, func() {
-		counters.CountReceived(frame.Send)
-		counters.CountWritten(burst)
+		counters.countReceived(frame.Send)
+		counters.countWritten(burst)
 		timer.ObservePublish(time.Now(), nil)
 		m.CountError("syntax")
 	}); n != 0 {

@@ -53,9 +53,9 @@ func freeChunk(buf []byte) {
 
 // chunk is a contiguous run of bytes to write.
 type chunk struct {
-	Data           []byte
-	Frames         SentFrameCounts // the frames that start in this chunk
-	pulledBytes    int             // this chunk's part of Outbox.PulledBytes
+	data           []byte
+	frames         sentFrameCounts // the frames that start in this chunk
+	pulledBytes    int             // this chunk's part of outbox.pulledBytes
 	continuesFrame bool            // the chunk continues a frame that started in the previous chunk
 	isShared       bool            // several connections write the same Data, so it must not be modified
 }
@@ -63,98 +63,98 @@ type chunk struct {
 // autoAck is a delivery to an ack:auto subscription. The connection acks it once its frame has been written.
 type autoAck struct {
 	endOffset uint64 // the outbox's total of appended bytes at the end of this message's frame
-	Sub       *subscription
-	Delivery  stream.Delivery
+	sub       *subscription
+	delivery  stream.Delivery
 }
 
-// Outbox holds the frames that wait to be written to one connection. The zero value is
-// an empty outbox. The connection's mutex guards it.
-type Outbox struct {
+// outbox holds the frames that wait to be written to one connection. The zero value is an empty outbox.
+// The connection's mutex guards it.
+type outbox struct {
 	chunks              []chunk
-	AutoAcks            []autoAck
+	autoAcks            []autoAck
 	bytesAppended       uint64    // total bytes added to the outbox
 	bytesPassedToWriter uint64    // total bytes passed to the writer
-	BytesWritten        uint64    // total bytes written to the socket
-	LastWrite           time.Time // when the last burst was written
-	HeldBytes           int       // the size of the messages that wait outside the outbox for room under a prefetch limit
-	PulledBytes         int       // the part of PendingBytes that was added with CommitPulled
-	Closed              bool      // no more frames may be appended; the writer exits when the outbox is empty
+	bytesWritten        uint64    // total bytes written to the socket
+	lastWrite           time.Time // when the last burst was written
+	heldBytes           int       // the size of the messages that wait outside the outbox for room under a prefetch limit
+	pulledBytes         int       // the part of pendingBytes that was added with commitPulled
+	closed              bool      // no more frames may be appended; the writer exits when the outbox is empty
 }
 
-// PendingBytes returns the number of bytes that have not been written yet.
-func (o *Outbox) PendingBytes() int { return int(o.bytesAppended - o.BytesWritten) }
+// pendingBytes returns the number of bytes that have not been written yet.
+func (o *outbox) pendingBytes() int { return int(o.bytesAppended - o.bytesWritten) }
 
-// BufferedBytes returns PendingBytes plus HeldBytes, which is the memory that waits for the client.
-func (o *Outbox) BufferedBytes() int { return o.PendingBytes() + o.HeldBytes }
+// bufferedBytes returns pendingBytes plus heldBytes, which is the memory that waits for the client.
+func (o *outbox) bufferedBytes() int { return o.pendingBytes() + o.heldBytes }
 
-// IsEmpty reports whether the writer has taken all chunks.
-func (o *Outbox) IsEmpty() bool { return len(o.chunks) == 0 }
+// isEmpty reports whether the writer has taken all chunks.
+func (o *outbox) isEmpty() bool { return len(o.chunks) == 0 }
 
-// Buffer returns a buffer with at least size bytes of spare capacity. The caller appends frames to it and passes the
-// result to Commit.
-func (o *Outbox) Buffer(size int) []byte {
+// buffer returns a buffer with at least size bytes of spare capacity. The caller appends frames to it and passes the
+// result to commit.
+func (o *outbox) buffer(size int) []byte {
 	n := len(o.chunks)
 	if n > 0 {
-		if lastChunk := &o.chunks[n-1]; !lastChunk.isShared && cap(lastChunk.Data)-len(lastChunk.Data) >= size {
-			return lastChunk.Data
+		if lastChunk := &o.chunks[n-1]; !lastChunk.isShared && cap(lastChunk.data)-len(lastChunk.data) >= size {
+			return lastChunk.data
 		}
 	}
 	buf := newChunk(n == 0 || o.chunks[n-1].isShared, size)
-	o.chunks = append(o.chunks, chunk{Data: buf})
+	o.chunks = append(o.chunks, chunk{data: buf})
 	return buf
 }
 
-// Commit adds frames to the outbox. The caller gets buf from Buffer and appends the frames to it. The parameters
+// commit adds frames to the outbox. The caller gets buf from buffer and appends the frames to it. The parameters
 // command and frameCount give the type and the number of those frames, for the metrics.
-func (o *Outbox) Commit(command frame.Command, frameCount uint32, buf []byte) {
+func (o *outbox) commit(command frame.Command, frameCount uint32, buf []byte) {
 	lastChunk := &o.chunks[len(o.chunks)-1]
-	o.bytesAppended += uint64(len(buf) - len(lastChunk.Data))
-	lastChunk.Data = buf
-	lastChunk.Frames.Count(command, frameCount)
+	o.bytesAppended += uint64(len(buf) - len(lastChunk.data))
+	lastChunk.data = buf
+	lastChunk.frames.count(command, frameCount)
 }
 
-// CommitPulled is like Commit, for one MESSAGE from a source that pauses while the client is behind, such as a queue.
-func (o *Outbox) CommitPulled(buf []byte) {
+// commitPulled is like commit, for one MESSAGE from a source that pauses while the client is behind, such as a queue.
+func (o *outbox) commitPulled(buf []byte) {
 	lastChunk := &o.chunks[len(o.chunks)-1]
-	size := len(buf) - len(lastChunk.Data)
+	size := len(buf) - len(lastChunk.data)
 	lastChunk.pulledBytes += size
-	o.PulledBytes += size
-	o.Commit(frame.Message, 1, buf)
+	o.pulledBytes += size
+	o.commit(frame.Message, 1, buf)
 }
 
-// AppendShared completes the frame whose start was just passed to Commit. It adds sharedBytes without copying them.
+// appendShared completes the frame whose start was just passed to commit. It adds sharedBytes without copying them.
 // Other connections write the same bytes, so they must not be modified.
-func (o *Outbox) AppendShared(sharedBytes []byte) {
-	o.chunks = append(o.chunks, chunk{Data: sharedBytes, continuesFrame: true, isShared: true})
+func (o *outbox) appendShared(sharedBytes []byte) {
+	o.chunks = append(o.chunks, chunk{data: sharedBytes, continuesFrame: true, isShared: true})
 	o.bytesAppended += uint64(len(sharedBytes))
 }
 
-// AckWhenWritten marks the most recently added frame as an ack:auto message. MarkWritten returns d once that frame has
+// ackWhenWritten marks the most recently added frame as an ack:auto message. markWritten returns d once that frame has
 // been written, so that the caller can ack it.
-func (o *Outbox) AckWhenWritten(sub *subscription, d stream.Delivery) {
-	o.AutoAcks = append(o.AutoAcks, autoAck{endOffset: o.bytesAppended, Sub: sub, Delivery: d})
+func (o *outbox) ackWhenWritten(sub *subscription, d stream.Delivery) {
+	o.autoAcks = append(o.autoAcks, autoAck{endOffset: o.bytesAppended, sub: sub, delivery: d})
 }
 
-// Burst is a batch of whole frames for one socket write.
-type Burst struct {
-	Buffers net.Buffers // the bytes to write; the caller may modify the slice
+// burst is a batch of whole frames for one socket write.
+type burst struct {
+	buffers net.Buffers // the bytes to write; the caller may modify the slice
 	chunks  []chunk
 }
 
-var burstPool = sync.Pool{New: func() any { return new(Burst) }}
+var burstPool = sync.Pool{New: func() any { return new(burst) }}
 
-// TakeBurst removes and returns the next burst, or returns nil if the outbox is empty. The caller writes the burst and
-// then calls MarkWritten.
-func (o *Outbox) TakeBurst() *Burst {
-	if o.IsEmpty() {
+// takeBurst removes and returns the next burst, or returns nil if the outbox is empty. The caller writes the burst and
+// then calls markWritten.
+func (o *outbox) takeBurst() *burst {
+	if o.isEmpty() {
 		o.shrink()
 		return nil
 	}
-	b := burstPool.Get().(*Burst)
+	b := burstPool.Get().(*burst)
 	size, n := 0, 0
 	for n < len(o.chunks) && (size < maxBurstBytes || o.chunks[n].continuesFrame) {
-		size += len(o.chunks[n].Data)
-		b.Buffers = append(b.Buffers, o.chunks[n].Data)
+		size += len(o.chunks[n].data)
+		b.buffers = append(b.buffers, o.chunks[n].data)
 		n++
 	}
 	b.chunks = append(b.chunks, o.chunks[:n]...)
@@ -166,64 +166,64 @@ func (o *Outbox) TakeBurst() *Burst {
 }
 
 // shrink releases the slices of an empty outbox if a backlog has made them large.
-func (o *Outbox) shrink() {
+func (o *outbox) shrink() {
 	if cap(o.chunks) > maxIdleCapacity {
 		o.chunks = nil
 	}
-	if len(o.AutoAcks) == 0 && cap(o.AutoAcks) > maxIdleCapacity {
-		o.AutoAcks = nil
+	if len(o.autoAcks) == 0 && cap(o.autoAcks) > maxIdleCapacity {
+		o.autoAcks = nil
 	}
 }
 
-// MarkWritten records that burst has been written, and frees it. It returns the ack:auto deliveries in the burst,
+// markWritten records that burst has been written, and frees it. It returns the ack:auto deliveries in the burst,
 // which the caller must ack.
-func (o *Outbox) MarkWritten(burst *Burst, writtenAt time.Time) []autoAck {
-	o.BytesWritten, o.LastWrite = o.bytesPassedToWriter, writtenAt
+func (o *outbox) markWritten(burst *burst, writtenAt time.Time) []autoAck {
+	o.bytesWritten, o.lastWrite = o.bytesPassedToWriter, writtenAt
 	for _, c := range burst.chunks {
-		o.PulledBytes -= c.pulledBytes
+		o.pulledBytes -= c.pulledBytes
 		if !c.isShared {
-			freeChunk(c.Data)
+			freeChunk(c.data)
 		}
 	}
 	clear(burst.chunks)
-	clear(burst.Buffers)
-	burst.chunks, burst.Buffers = burst.chunks[:0], burst.Buffers[:0]
+	clear(burst.buffers)
+	burst.chunks, burst.buffers = burst.chunks[:0], burst.buffers[:0]
 	burstPool.Put(burst)
 	n := 0
-	for n < len(o.AutoAcks) && o.AutoAcks[n].endOffset <= o.BytesWritten {
+	for n < len(o.autoAcks) && o.autoAcks[n].endOffset <= o.bytesWritten {
 		n++
 	}
 	if n == 0 {
 		return nil
 	}
-	writtenAutoAcks := append([]autoAck(nil), o.AutoAcks[:n]...)
-	remainingCount := copy(o.AutoAcks, o.AutoAcks[n:])
-	clear(o.AutoAcks[remainingCount:])
-	o.AutoAcks = o.AutoAcks[:remainingCount]
+	writtenAutoAcks := append([]autoAck(nil), o.autoAcks[:n]...)
+	remainingCount := copy(o.autoAcks, o.autoAcks[n:])
+	clear(o.autoAcks[remainingCount:])
+	o.autoAcks = o.autoAcks[:remainingCount]
 	return writtenAutoAcks
 }
 
-// Discard drops all frames that the writer has not taken yet, and returns the ack:auto deliveries among them.
-func (o *Outbox) Discard() []autoAck {
+// discard drops all frames that the writer has not taken yet, and returns the ack:auto deliveries among them.
+func (o *outbox) discard() []autoAck {
 	for _, c := range o.chunks {
-		o.PulledBytes -= c.pulledBytes
+		o.pulledBytes -= c.pulledBytes
 	}
 	o.chunks = nil
 	o.bytesAppended = o.bytesPassedToWriter
 	n := 0
-	for n < len(o.AutoAcks) && o.AutoAcks[n].endOffset <= o.bytesPassedToWriter {
+	for n < len(o.autoAcks) && o.autoAcks[n].endOffset <= o.bytesPassedToWriter {
 		n++
 	}
-	unsentAutoAcks := append([]autoAck(nil), o.AutoAcks[n:]...)
-	o.AutoAcks = o.AutoAcks[:n]
+	unsentAutoAcks := append([]autoAck(nil), o.autoAcks[n:]...)
+	o.autoAcks = o.autoAcks[:n]
 	return unsentAutoAcks
 }
 
-// Abandon closes the outbox after the writer has exited. It returns the ack:auto deliveries that are not known to have
+// abandon closes the outbox after the writer has exited. It returns the ack:auto deliveries that are not known to have
 // been written.
-func (o *Outbox) Abandon() []autoAck {
-	unsentAutoAcks := o.AutoAcks
-	o.AutoAcks, o.chunks = nil, nil
-	o.Closed = true
+func (o *outbox) abandon() []autoAck {
+	unsentAutoAcks := o.autoAcks
+	o.autoAcks, o.chunks = nil, nil
+	o.closed = true
 	return unsentAutoAcks
 }

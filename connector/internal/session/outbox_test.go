@@ -12,21 +12,21 @@ import (
 )
 
 // add appends one frame and returns the offset of its end.
-func (o *Outbox) add(text string) uint64 {
-	o.Commit(frame.Message, 1, append(o.Buffer(len(text)), text...))
+func (o *outbox) add(text string) uint64 {
+	o.commit(frame.Message, 1, append(o.buffer(len(text)), text...))
 	return o.bytesAppended
 }
 
 // flush takes and writes one burst.
-func (o *Outbox) flush() (text string, acked []autoAck) {
-	burst := o.TakeBurst()
-	text = string(bytes.Join(burst.Buffers, nil))
-	return text, o.MarkWritten(burst, time.Time{})
+func (o *outbox) flush() (text string, acked []autoAck) {
+	burst := o.takeBurst()
+	text = string(bytes.Join(burst.buffers, nil))
+	return text, o.markWritten(burst, time.Time{})
 }
 
 func TestOutboxKeepsOrderAndCounts(t *testing.T) {
 	t.Parallel()
-	var o Outbox
+	var o outbox
 	var addedText strings.Builder
 	for i := range 10_000 {
 		text := fmt.Sprintf("frame %d;", i)
@@ -34,11 +34,11 @@ func TestOutboxKeepsOrderAndCounts(t *testing.T) {
 		addedText.WriteString(text)
 	}
 	want := addedText.String()
-	if got := o.PendingBytes(); got != len(want) {
+	if got := o.pendingBytes(); got != len(want) {
 		t.Errorf("pending is %d, want %d", got, len(want))
 	}
 	got := ""
-	for o.PendingBytes() > 0 {
+	for o.pendingBytes() > 0 {
 		text, _ := o.flush()
 		got += text
 	}
@@ -49,11 +49,11 @@ func TestOutboxKeepsOrderAndCounts(t *testing.T) {
 
 func TestOutboxBurstEndsWithWholeFrame(t *testing.T) {
 	t.Parallel()
-	var o Outbox
+	var o outbox
 	body := bytes.Repeat([]byte{'b'}, maxBurstBytes)
 	for range 3 {
-		o.Commit(frame.Message, 1, append(o.Buffer(5), "head "...))
-		o.AppendShared(body)
+		o.commit(frame.Message, 1, append(o.buffer(5), "head "...))
+		o.appendShared(body)
 	}
 	for i := range 3 {
 		text, _ := o.flush()
@@ -61,31 +61,31 @@ func TestOutboxBurstEndsWithWholeFrame(t *testing.T) {
 			t.Fatalf("burst %d has %d bytes, want %d", i, len(text), len(want))
 		}
 	}
-	if o.PendingBytes() != 0 {
-		t.Errorf("%d bytes left", o.PendingBytes())
+	if o.pendingBytes() != 0 {
+		t.Errorf("%d bytes left", o.pendingBytes())
 	}
 }
 
 func TestOutboxKeepsHeadsOfSharedFramesInSmallChunks(t *testing.T) {
 	t.Parallel()
-	var o Outbox
+	var o outbox
 	for range 3 {
 		o.add("head ")
-		o.AppendShared([]byte("body"))
+		o.appendShared([]byte("body"))
 	}
-	for i, c := range o.TakeBurst().chunks {
-		if cap(c.Data) > smallChunkSize {
-			t.Errorf("chunk %d holds %q in %d bytes, want at most %d", i, c.Data, cap(c.Data), smallChunkSize)
+	for i, c := range o.takeBurst().chunks {
+		if cap(c.data) > smallChunkSize {
+			t.Errorf("chunk %d holds %q in %d bytes, want at most %d", i, c.data, cap(c.data), smallChunkSize)
 		}
 	}
 }
 
 func TestOutboxNeverModifiesSharedBytes(t *testing.T) {
 	t.Parallel()
-	var o Outbox
+	var o outbox
 	sharedBytes := append(make([]byte, 0, 100), "shared"...)
-	o.Commit(frame.Message, 1, append(o.Buffer(2), "a "...))
-	o.AppendShared(sharedBytes)
+	o.commit(frame.Message, 1, append(o.buffer(2), "a "...))
+	o.appendShared(sharedBytes)
 	o.add("b")
 	if text, _ := o.flush(); text != "a sharedb" {
 		t.Errorf("got %q", text)
@@ -98,40 +98,40 @@ func TestOutboxNeverModifiesSharedBytes(t *testing.T) {
 
 func TestOutboxReturnsWrittenAndUnsentAutoAcks(t *testing.T) {
 	t.Parallel()
-	var o Outbox
+	var o outbox
 	for i := range 3 {
 		end := o.add("frame")
-		o.AutoAcks = append(o.AutoAcks, autoAck{endOffset: end, Delivery: stream.Delivery{Sequence: uint64(i)}})
+		o.autoAcks = append(o.autoAcks, autoAck{endOffset: end, delivery: stream.Delivery{Sequence: uint64(i)}})
 	}
-	burst := o.TakeBurst()
-	o.AutoAcks = append(o.AutoAcks, autoAck{endOffset: o.add("late"), Delivery: stream.Delivery{Sequence: 3}})
-	if writtenAutoAcks := o.MarkWritten(burst, time.Time{}); len(writtenAutoAcks) != 3 || writtenAutoAcks[2].Delivery.Sequence != 2 {
+	burst := o.takeBurst()
+	o.autoAcks = append(o.autoAcks, autoAck{endOffset: o.add("late"), delivery: stream.Delivery{Sequence: 3}})
+	if writtenAutoAcks := o.markWritten(burst, time.Time{}); len(writtenAutoAcks) != 3 || writtenAutoAcks[2].delivery.Sequence != 2 {
 		t.Errorf("written: got %v, want the first three", writtenAutoAcks)
 	}
-	if unsentAutoAcks := o.Discard(); len(unsentAutoAcks) != 1 || unsentAutoAcks[0].Delivery.Sequence != 3 || o.PendingBytes() != 0 {
-		t.Errorf("unsent: got %v, want the fourth; %d bytes pending", unsentAutoAcks, o.PendingBytes())
+	if unsentAutoAcks := o.discard(); len(unsentAutoAcks) != 1 || unsentAutoAcks[0].delivery.Sequence != 3 || o.pendingBytes() != 0 {
+		t.Errorf("unsent: got %v, want the fourth; %d bytes pending", unsentAutoAcks, o.pendingBytes())
 	}
 }
 
 func TestOutboxKeepsNothingOfAWrittenBacklog(t *testing.T) { // Not parallel, because it inspects a pooled burst.
-	var o Outbox
+	var o outbox
 	for range 100 {
 		o.add("head ")
-		o.AppendShared([]byte("body"))
-		o.AckWhenWritten(nil, stream.Delivery{})
+		o.appendShared([]byte("body"))
+		o.ackWhenWritten(nil, stream.Delivery{})
 	}
-	burst := o.TakeBurst()
-	buffers, chunks := burst.Buffers, burst.chunks
-	o.MarkWritten(burst, time.Time{})
+	burst := o.takeBurst()
+	buffers, chunks := burst.buffers, burst.chunks
+	o.markWritten(burst, time.Time{})
 	for i := range buffers {
-		if buffers[i] != nil || chunks[i].Data != nil {
+		if buffers[i] != nil || chunks[i].data != nil {
 			t.Fatalf("the burst still refers to chunk %d", i)
 		}
 	}
-	if o.TakeBurst() != nil {
+	if o.takeBurst() != nil {
 		t.Error("got a burst from an empty outbox")
 	}
-	if cap(o.chunks) > maxIdleCapacity || cap(o.AutoAcks) > maxIdleCapacity {
-		t.Errorf("the empty outbox has room for %d chunks and %d acks", cap(o.chunks), cap(o.AutoAcks))
+	if cap(o.chunks) > maxIdleCapacity || cap(o.autoAcks) > maxIdleCapacity {
+		t.Errorf("the empty outbox has room for %d chunks and %d acks", cap(o.chunks), cap(o.autoAcks))
 	}
 }

@@ -9,17 +9,17 @@ type prefetchState struct {
 	ackWindow ackWindow   // tracks unacked messages if acksToJetStream is false
 	backlog   liveBacklog // live messages that wait because the prefetch has been reached
 	// uncommittedAcks is nil unless an ACK makes room under the prefetch before its transaction is committed.
-	uncommittedAcks *UncommittedAcks
+	uncommittedAcks *uncommittedAcks
 }
 
 // freePrefetch returns how many more messages the prefetch allows. The caller holds conn.mu.
 func (s *subscription) freePrefetch() int {
-	return s.prefetch - s.uncommittedAcks.Subtract(s.unackedCount+s.ackWindow.UnackedCount, s.lastMsgNum)
+	return s.prefetch - s.uncommittedAcks.subtract(s.unackedCount+s.ackWindow.unackedCount, s.lastMsgNum)
 }
 
 // mustHoldMessage reports whether the next live message has to wait in the backlog. The caller holds conn.mu.
 func (s *subscription) mustHoldMessage() bool {
-	return s.prefetch > 0 && (!s.backlog.IsEmpty() || s.freePrefetch() <= 0)
+	return s.prefetch > 0 && (!s.backlog.isEmpty() || s.freePrefetch() <= 0)
 }
 
 // enqueueOrHold passes a live message to enqueueMessage. If the subscription has reached its prefetch, the message
@@ -33,18 +33,18 @@ func (s *subscription) enqueueOrHold(headersAndBody []byte, isBufferShared bool,
 		headersAndBody = bytes.Clone(headersAndBody)
 	}
 	size := len(headersAndBody) + max(s.maxDeliveryHeadersSize(), waitingMessageOverheadBytes)
-	s.backlog.Push(&waitingMessage{HeadersAndBody: headersAndBody, IsShared: isBufferShared, SenderConnID: senderConnID, Size: size})
-	s.conn.outbox.HeldBytes += size
+	s.backlog.push(&waitingMessage{headersAndBody: headersAndBody, isShared: isBufferShared, senderConnID: senderConnID, size: size})
+	s.conn.outbox.heldBytes += size
 	return true
 }
 
 // releaseBacklog moves as many waiting messages to the outbox as the prefetch allows. The caller holds conn.mu.
 func (s *subscription) releaseBacklog() {
 	c := s.conn
-	for !s.backlog.IsEmpty() && s.freePrefetch() > 0 && !c.closing.Load() && !c.outbox.Closed {
-		m := s.backlog.Pop()
-		c.outbox.HeldBytes -= m.Size
-		s.enqueueMessage(m.HeadersAndBody, m.IsShared, m.SenderConnID)
+	for !s.backlog.isEmpty() && s.freePrefetch() > 0 && !c.closing.Load() && !c.outbox.closed {
+		m := s.backlog.pop()
+		c.outbox.heldBytes -= m.size
+		s.enqueueMessage(m.headersAndBody, m.isShared, m.senderConnID)
 		c.wakeWriter()
 	}
 }
@@ -56,10 +56,10 @@ func (a ackRequest) recordUncommittedAck() (hasMadeRoom bool) {
 	if s == nil || s.uncommittedAcks == nil || a.isNack {
 		return false
 	}
-	if _, isPending := s.pendingAcks[a.msgNum]; !isPending && !s.ackWindow.IsUnacked(a.msgNum, s.lastMsgNum) {
+	if _, isPending := s.pendingAcks[a.msgNum]; !isPending && !s.ackWindow.isUnacked(a.msgNum, s.lastMsgNum) {
 		return false
 	}
-	s.uncommittedAcks.Add(a.msgNum, s.mode == ackClient)
+	s.uncommittedAcks.add(a.msgNum, s.mode == ackClient)
 	return true
 }
 
@@ -69,31 +69,31 @@ func (c *Conn) undoUncommittedAcks(aborted *openTransaction) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	hasAcks := false
-	for _, op := range aborted.Operations {
+	for _, op := range aborted.operations {
 		if s := op.ack.sub; s != nil && s.uncommittedAcks != nil {
-			s.uncommittedAcks.Clear()
+			s.uncommittedAcks.clear()
 			hasAcks = true
 		}
 	}
 	if !hasAcks {
 		return
 	}
-	for t := range c.transactions.All() {
-		for _, op := range t.Operations {
+	for t := range c.transactions.all() {
+		for _, op := range t.operations {
 			op.ack.recordUncommittedAck()
 		}
 	}
 }
 
-// UncommittedAcks records which unacked messages of a subscription have been acked in open transactions. The methods
-// Remove and Subtract treat a nil pointer as empty.
-type UncommittedAcks struct {
+// uncommittedAcks records which unacked messages of a subscription have been acked in open transactions. The methods
+// remove and subtract treat a nil pointer as empty.
+type uncommittedAcks struct {
 	upTo    uint64              // with cumulative acks, the highest message number
 	msgNums map[uint64]struct{} // with individual acks, the message numbers
 }
 
-// Add records an ack of the unacked message n, and of all earlier messages too if cumulative is set.
-func (u *UncommittedAcks) Add(n uint64, cumulative bool) {
+// add records an ack of the unacked message n, and of all earlier messages too if cumulative is set.
+func (u *uncommittedAcks) add(n uint64, cumulative bool) {
 	if cumulative {
 		u.upTo = max(u.upTo, n)
 		return
@@ -104,19 +104,19 @@ func (u *UncommittedAcks) Add(n uint64, cumulative bool) {
 	u.msgNums[n] = struct{}{}
 }
 
-// Remove records that message n is no longer unacked.
-func (u *UncommittedAcks) Remove(n uint64) {
+// remove records that message n is no longer unacked.
+func (u *uncommittedAcks) remove(n uint64) {
 	if u != nil {
 		delete(u.msgNums, n)
 	}
 }
 
-// Clear forgets all acks.
-func (u *UncommittedAcks) Clear() { *u = UncommittedAcks{} }
+// clear forgets all acks.
+func (u *uncommittedAcks) clear() { *u = uncommittedAcks{} }
 
-// Subtract returns how many of the subscription's unackedCount messages have no ack in an open transaction.
+// subtract returns how many of the subscription's unackedCount messages have no ack in an open transaction.
 // newestMsgNum is the number of the most recent message.
-func (u *UncommittedAcks) Subtract(unackedCount int, newestMsgNum uint64) int {
+func (u *uncommittedAcks) subtract(unackedCount int, newestMsgNum uint64) int {
 	if u == nil {
 		return unackedCount
 	}

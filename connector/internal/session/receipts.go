@@ -18,35 +18,35 @@ const receiptOverheadBytes = len("RECEIPT\nreceipt-id:\n\n\x00\n")
 type receiptQueue struct {
 	slots          []receiptSlot
 	headIndex      int       // the index in slots of the oldest pending slot
-	headSlotNumber uint64    // the number that Push returned for the oldest pending slot
-	PendingBytes   int       // the total size of the frames in the pending slots
-	SpaceFreed     sync.Cond // signaled when slots leave the queue, and when the connection closes
+	headSlotNumber uint64    // the number that push returned for the oldest pending slot
+	pendingBytes   int       // the total size of the frames in the pending slots
+	spaceFreed     sync.Cond // signaled when slots leave the queue, and when the connection closes
 }
 
 // receiptSlot represents one client frame in a receiptQueue, from when it is read until its RECEIPT or ERROR is due.
 type receiptSlot struct {
-	ReceiptID   string
-	FrameBytes  int
+	receiptID   string
+	frameBytes  int
 	completed   bool
 	isDuplicate bool // the message was not stored because it had been stored before
-	// KeepsConnectionOpen means that the ERROR for Err does not close the connection.
-	KeepsConnectionOpen bool
-	Err                 error
-	AfterReceipt        func() // if not nil, runs right after the RECEIPT is queued, with the connection's mutex held
+	// keepsConnectionOpen means that the ERROR for err does not close the connection.
+	keepsConnectionOpen bool
+	err                 error
+	afterReceipt        func() // if not nil, runs right after the RECEIPT is queued, with the connection's mutex held
 }
 
-// Len returns the number of pending slots.
-func (q *receiptQueue) Len() int { return len(q.slots) - q.headIndex }
+// len returns the number of pending slots.
+func (q *receiptQueue) len() int { return len(q.slots) - q.headIndex }
 
-// Shrink frees the memory that several pending slots have needed, if the queue is empty.
-func (q *receiptQueue) Shrink() {
-	if q.Len() == 0 && cap(q.slots) > 1 {
+// shrink frees the memory that several pending slots have needed, if the queue is empty.
+func (q *receiptQueue) shrink() {
+	if q.len() == 0 && cap(q.slots) > 1 {
 		q.slots, q.headIndex = nil, 0
 	}
 }
 
-// Push adds a slot and returns its number.
-func (q *receiptQueue) Push(s receiptSlot) uint64 {
+// push adds a slot and returns its number.
+func (q *receiptQueue) push(s receiptSlot) uint64 {
 	if q.headIndex > 0 && q.headIndex == len(q.slots) {
 		q.slots, q.headIndex = q.slots[:0], 0
 	}
@@ -56,45 +56,45 @@ func (q *receiptQueue) Push(s receiptSlot) uint64 {
 		q.slots, q.headIndex = q.slots[:n], 0
 	}
 	q.slots = append(q.slots, s)
-	q.PendingBytes += s.FrameBytes
-	return q.headSlotNumber + uint64(q.Len()) - 1
+	q.pendingBytes += s.frameBytes
+	return q.headSlotNumber + uint64(q.len()) - 1
 }
 
-// Find returns a pending slot, or nil if it has left the queue. The pointer is valid until the queue changes.
-func (q *receiptQueue) Find(slotNumber uint64) *receiptSlot {
-	if i := slotNumber - q.headSlotNumber; i < uint64(q.Len()) {
+// find returns a pending slot, or nil if it has left the queue. The pointer is valid until the queue changes.
+func (q *receiptQueue) find(slotNumber uint64) *receiptSlot {
+	if i := slotNumber - q.headSlotNumber; i < uint64(q.len()) {
 		return &q.slots[q.headIndex+int(i)]
 	}
 	return nil
 }
 
-// Complete records the result of a slot. stream.ErrDuplicate counts as success. Only the first result of a slot counts.
-func (q *receiptQueue) Complete(slotNumber uint64, err error) {
-	if s := q.Find(slotNumber); s != nil && !s.completed {
-		s.completed, s.Err = true, err
+// complete records the result of a slot. stream.ErrDuplicate counts as success. Only the first result of a slot counts.
+func (q *receiptQueue) complete(slotNumber uint64, err error) {
+	if s := q.find(slotNumber); s != nil && !s.completed {
+		s.completed, s.err = true, err
 		if errors.Is(err, stream.ErrDuplicate) {
-			s.isDuplicate, s.Err = true, nil
+			s.isDuplicate, s.err = true, nil
 		}
 	}
 }
 
-// Pop removes and returns the oldest slot. It returns false if the queue is empty or that slot has not completed.
-func (q *receiptQueue) Pop() (receiptSlot, bool) {
-	if q.Len() == 0 || !q.slots[q.headIndex].completed {
+// pop removes and returns the oldest slot. It returns false if the queue is empty or that slot has not completed.
+func (q *receiptQueue) pop() (receiptSlot, bool) {
+	if q.len() == 0 || !q.slots[q.headIndex].completed {
 		return receiptSlot{}, false
 	}
 	s := q.slots[q.headIndex]
 	q.slots[q.headIndex] = receiptSlot{}
 	q.headIndex++
 	q.headSlotNumber++
-	q.PendingBytes -= s.FrameBytes
+	q.pendingBytes -= s.frameBytes
 	return s, true
 }
 
 // appendReceiptFrame appends the RECEIPT frame for s to dst.
 func appendReceiptFrame(dst []byte, v frame.Version, s receiptSlot) []byte {
 	dst = append(dst, "RECEIPT\n"...)
-	dst = frame.AppendHeader(dst, v, "receipt-id", s.ReceiptID)
+	dst = frame.AppendHeader(dst, v, "receipt-id", s.receiptID)
 	if s.isDuplicate {
 		dst = append(dst, "x-duplicate:true\n"...)
 	}
@@ -111,11 +111,11 @@ func (c *Conn) reserveReceipt(receiptID string, size int, afterReceipt func()) u
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	limits := &c.env.Limits
-	for c.receipts.Len() > 0 && !c.outbox.Closed &&
-		(c.receipts.Len() >= limits.PublishWindow || c.receipts.PendingBytes+size > int(limits.PendingBytes)) {
-		c.receipts.SpaceFreed.Wait()
+	for c.receipts.len() > 0 && !c.outbox.closed &&
+		(c.receipts.len() >= limits.PublishWindow || c.receipts.pendingBytes+size > int(limits.PendingBytes)) {
+		c.receipts.spaceFreed.Wait()
 	}
-	return c.receipts.Push(receiptSlot{ReceiptID: receiptID, FrameBytes: size, AfterReceipt: afterReceipt})
+	return c.receipts.push(receiptSlot{receiptID: receiptID, frameBytes: size, afterReceipt: afterReceipt})
 }
 
 // waitForEarlierFrames blocks until all earlier frames of the client have taken effect. A SUBSCRIBE uses it to see the
@@ -123,19 +123,19 @@ func (c *Conn) reserveReceipt(receiptID string, size int, afterReceipt func()) u
 func (c *Conn) waitForEarlierFrames() bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	for c.receipts.Len() > 1 && !c.outbox.Closed {
-		c.receipts.SpaceFreed.Wait()
+	for c.receipts.len() > 1 && !c.outbox.closed {
+		c.receipts.spaceFreed.Wait()
 	}
-	return !c.outbox.Closed
+	return !c.outbox.closed
 }
 
 // completeReceipt records the result of a frame and queues the RECEIPTs, or the ERROR, that are now due. It does not
 // block. Any goroutine that does not hold c.mu may call it.
 func (c *Conn) completeReceipt(slotNumber uint64, err error) {
 	c.mu.Lock()
-	c.receipts.Complete(slotNumber, err)
+	c.receipts.complete(slotNumber, err)
 	c.queueDueReceipts()
-	writerHasWork := !c.outbox.IsEmpty() || c.outbox.Closed
+	writerHasWork := !c.outbox.isEmpty() || c.outbox.closed
 	c.mu.Unlock()
 	if writerHasWork {
 		c.wakeWriter()
@@ -147,34 +147,34 @@ func (c *Conn) completeReceipt(slotNumber uint64, err error) {
 func (c *Conn) queueDueReceipts() {
 	anySlotFreed := false
 	for !c.closing.Load() {
-		s, ok := c.receipts.Pop()
+		s, ok := c.receipts.pop()
 		if !ok {
 			break
 		}
 		anySlotFreed = true
-		if s.Err != nil && !s.KeepsConnectionOpen {
-			c.failLocked(s.Err, s.ReceiptID)
+		if s.err != nil && !s.keepsConnectionOpen {
+			c.failLocked(s.err, s.receiptID)
 			break
 		}
 		// Bound the responses of a client that keeps sending but does not read. Messages alone cannot reach this size.
-		if !c.outbox.Closed && c.outbox.BufferedBytes()-c.outbox.PulledBytes > 2*int(c.env.Limits.PendingBytes) {
+		if !c.outbox.closed && c.outbox.bufferedBytes()-c.outbox.pulledBytes > 2*int(c.env.Limits.PendingBytes) {
 			c.failSlowConsumer(errSlowConsumer, "limits.pending_bytes")
 			break
 		}
 		switch {
-		case c.outbox.Closed:
-		case s.Err != nil:
-			c.queueErrorFrame(clienterr.From(s.Err), s.ReceiptID)
-		case s.ReceiptID != "":
-			c.outbox.Commit(frame.Receipt, 1,
-				appendReceiptFrame(c.outbox.Buffer(receiptOverheadBytes+len(s.ReceiptID)), c.version, s))
+		case c.outbox.closed:
+		case s.err != nil:
+			c.queueErrorFrame(clienterr.From(s.err), s.receiptID)
+		case s.receiptID != "":
+			c.outbox.commit(frame.Receipt, 1,
+				appendReceiptFrame(c.outbox.buffer(receiptOverheadBytes+len(s.receiptID)), c.version, s))
 		}
-		if s.AfterReceipt != nil {
-			s.AfterReceipt()
+		if s.afterReceipt != nil {
+			s.afterReceipt()
 		}
 	}
 	if anySlotFreed {
-		c.receipts.SpaceFreed.Broadcast()
+		c.receipts.spaceFreed.Broadcast()
 	}
 }
 

@@ -21,9 +21,9 @@ func (c *Conn) couldHideLoss(f *frame.Frame) bool {
 	isUnnamed := c.receiptIDOf(f) == ""
 	switch f.Command {
 	case frame.Send:
-		return isUnnamed && c.transactions.CheckOpen(f.Get("transaction")) != nil
+		return isUnnamed && c.transactions.checkOpen(f.Get("transaction")) != nil
 	case frame.Commit:
-		return c.transactions.Len() > 0 && (isUnnamed || c.awaitsCumulativeAck())
+		return c.transactions.len() > 0 && (isUnnamed || c.awaitsCumulativeAck())
 	}
 	return f.Command == frame.Nack && c.awaitsCumulativeAck()
 }
@@ -50,14 +50,14 @@ func (c *Conn) refuseFrame(f *frame.Frame, err error, firstSubIndex uint32) erro
 	if f.Command == frame.Commit {
 		_ = c.abortTransaction(f.Get("transaction")) // This fails only if there is no such transaction.
 	}
-	c.transactions.MarkRefused(f.Get("transaction"))
+	c.transactions.markRefused(f.Get("transaction"))
 	if s := c.subsByIndex[firstSubIndex]; s != nil { // A SEND created this subscription for its reply-to header.
 		c.closeSubscription(s)
 		s.closeBackend()
 	}
 	slot := c.reserveReceipt(c.receiptIDOf(f), 0, nil)
 	c.mu.Lock()
-	c.receipts.Find(slot).KeepsConnectionOpen = true
+	c.receipts.find(slot).keepsConnectionOpen = true
 	c.mu.Unlock()
 	c.completeReceipt(slot, err)
 	c.logClientError(err)
@@ -72,8 +72,8 @@ func (c *Conn) failReservedFrame(slot uint64, err error) error {
 		return errAlreadyFailed
 	}
 	c.mu.Lock()
-	s := c.receipts.Find(slot)
-	s.ReceiptID, s.AfterReceipt = "", nil
+	s := c.receipts.find(slot)
+	s.receiptID, s.afterReceipt = "", nil
 	c.mu.Unlock()
 	c.completeReceipt(slot, nil)
 	return err

@@ -135,7 +135,7 @@ func (s *subscription) acceptReply(headersAndBody []byte, isBufferShared bool) b
 	if s.replacedBy != nil {
 		s = s.replacedBy
 	}
-	if s.closed || c.closing.Load() || c.outbox.Closed {
+	if s.closed || c.closing.Load() || c.outbox.closed {
 		return false
 	}
 	if s.exceedsPendingLimit(len(headersAndBody)) {
@@ -163,7 +163,7 @@ func (c *Conn) sendToReplyDest(route router.Route, f *frame.Frame, done func(err
 func (c *Conn) checkSendToReplyDest(route router.Route) error {
 	channel, err := c.replyChannelOf(route)
 	if err == nil && channel == "" {
-		err = c.incomingRequests.Check(route)
+		err = c.incomingRequests.check(route)
 	}
 	return err
 }

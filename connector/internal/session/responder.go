@@ -35,7 +35,7 @@ func (s *subscription) acceptRequest(req *rpc.IncomingRequest) (rejectReason str
 	c := s.conn
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if s.closed || c.closing.Load() || c.outbox.Closed {
+	if s.closed || c.closing.Load() || c.outbox.closed {
 		return rpc.ResponderLeft
 	}
 	if s.exceedsPendingLimit(req.Size()) {
@@ -45,24 +45,24 @@ func (s *subscription) acceptRequest(req *rpc.IncomingRequest) (rejectReason str
 	replyTo := ""
 	if req.ReplySubject != "" {
 		var hasRoom bool
-		if replyTo, hasRoom = c.incomingRequests.Add(s.index, req.ReplySubject, req.Deadline, c.env.Limits.RPCPending); !hasRoom {
+		if replyTo, hasRoom = c.incomingRequests.add(s.index, req.ReplySubject, req.Deadline, c.env.Limits.RPCPending); !hasRoom {
 			return rpc.ResponderBusy
 		}
 	}
 	if s.mode != ackAuto {
-		s.ackWindow.Add(s.lastMsgNum + 1)
+		s.ackWindow.add(s.lastMsgNum + 1)
 	}
 	if s.awaitsReceipt {
 		s.framesBeforeReceipt = req.AppendFrameTail(s.appendDeliveryHeaders(s.framesBeforeReceipt, ""), replyTo)
 		return ""
 	}
-	c.outbox.Commit(frame.Message, 1, req.AppendFrameTail(s.appendDeliveryHeaders(c.outbox.Buffer(s.maxDeliveryHeadersSize()+req.Size()), ""), replyTo))
+	c.outbox.commit(frame.Message, 1, req.AppendFrameTail(s.appendDeliveryHeaders(c.outbox.buffer(s.maxDeliveryHeadersSize()+req.Size()), ""), replyTo))
 	return ""
 }
 
 // sendReply sends the client's reply to an incoming request. It drops and counts a reply that comes too late.
 func (c *Conn) sendReply(route router.Route, f *frame.Frame, done func(error)) error {
-	replySubject, err := c.incomingRequests.Take(route)
+	replySubject, err := c.incomingRequests.take(route)
 	if err != nil {
 		return err
 	}
@@ -79,7 +79,7 @@ func (c *Conn) sendReply(route router.Route, f *frame.Frame, done func(error)) e
 // rejectPendingRequests sends an error response for each request that a closed subscription has not replied to.
 func (s *subscription) rejectPendingRequests() {
 	c := s.conn
-	for _, replySubject := range c.incomingRequests.Abandon(s.index) {
+	for _, replySubject := range c.incomingRequests.abandon(s.index) {
 		if err := c.env.Backend.Reject(replySubject, rpc.ResponderLeft); err != nil {
 			c.log.Debug("failed to notify the requester that the responder left", "err", err)
 		}

@@ -159,7 +159,7 @@ func (c *Conn) newSubscription(f *frame.Frame, key string, route router.Route, d
 			return nil, err
 		}
 		if headers.UncommittedAcksFreePrefetch(f) {
-			s.uncommittedAcks = &UncommittedAcks{}
+			s.uncommittedAcks = &uncommittedAcks{}
 		}
 	}
 	s.initFramePrefix()

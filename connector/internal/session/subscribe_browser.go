@@ -42,10 +42,10 @@ func (s *subscription) FreeBytes() int {
 	c := s.conn
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if s.closed || s.awaitsReceipt || c.closing.Load() || c.outbox.Closed {
+	if s.closed || s.awaitsReceipt || c.closing.Load() || c.outbox.closed {
 		return 0
 	}
-	freeBytes := max(int(c.env.Limits.PendingBytes)/2-c.outbox.PendingBytes(), 0)
+	freeBytes := max(int(c.env.Limits.PendingBytes)/2-c.outbox.pendingBytes(), 0)
 	if s.selector != nil {
 		return min(freeBytes, quota.MaxSelectorPullBytes)
 	}

@@ -119,12 +119,12 @@ func (s *subscription) DeliverStored(headersAndBody []byte, isReplay bool) bool 
 	defer s.recoverPanic()
 	c := s.conn
 	c.mu.Lock()
-	accepted := !s.closed && !c.closing.Load() && !c.outbox.Closed && (!isReplay || c.chargeReplay(len(headersAndBody)))
+	accepted := !s.closed && !c.closing.Load() && !c.outbox.closed && (!isReplay || c.chargeReplay(len(headersAndBody)))
 	if accepted {
 		if s.mode != ackAuto {
-			s.ackWindow.Add(s.lastMsgNum + 1)
+			s.ackWindow.add(s.lastMsgNum + 1)
 		}
-		c.outbox.CommitPulled(append(s.appendDeliveryHeaders(c.outbox.Buffer(s.maxDeliveryHeadersSize()+len(headersAndBody)), ""), headersAndBody...))
+		c.outbox.commitPulled(append(s.appendDeliveryHeaders(c.outbox.buffer(s.maxDeliveryHeadersSize()+len(headersAndBody)), ""), headersAndBody...))
 	}
 	c.mu.Unlock()
 	if accepted {

@@ -168,7 +168,7 @@ func (s *subscription) maxDeliveryHeadersSize() int {
 // holds conn.mu.
 func (s *subscription) appendDeliveryHeaders(dst []byte, senderConnID string) []byte {
 	s.lastMsgNum++
-	s.conn.traffic.MessagesDelivered[s.route.Pattern].Add(1)
+	s.conn.traffic.messagesDelivered[s.route.Pattern].Add(1)
 	if s.awaitsReceipt {
 		s.frameCountBeforeReceipt++
 	}
@@ -219,7 +219,7 @@ func (s *subscription) acceptTopicMessage(headersAndBody []byte, isBufferShared 
 	if s.replacedBy != nil {
 		s = s.replacedBy
 	}
-	if s.closed || c.closing.Load() || c.outbox.Closed {
+	if s.closed || c.closing.Load() || c.outbox.closed {
 		return false, false, false
 	}
 	if s.exceedsPendingLimit(len(headersAndBody)) {
@@ -227,7 +227,7 @@ func (s *subscription) acceptTopicMessage(headersAndBody []byte, isBufferShared 
 		return false, !closed, closed
 	}
 	// Wake the writer only if the outbox was empty. If it holds frames, the writer has already been woken for them.
-	wasEmpty := c.outbox.IsEmpty()
+	wasEmpty := c.outbox.isEmpty()
 	isHeld := s.enqueueOrHold(headersAndBody, isBufferShared, senderConnID)
 	return true, false, wasEmpty && !isHeld && !s.awaitsReceipt
 }
@@ -237,7 +237,7 @@ func (s *subscription) acceptTopicMessage(headersAndBody []byte, isBufferShared 
 func (s *subscription) enqueueMessage(headersAndBody []byte, isBufferShared bool, senderConnID string) {
 	c := s.conn
 	if s.mode != ackAuto {
-		s.ackWindow.Add(s.lastMsgNum + 1)
+		s.ackWindow.add(s.lastMsgNum + 1)
 	}
 	if s.awaitsReceipt {
 		s.framesBeforeReceipt = append(s.appendDeliveryHeaders(s.framesBeforeReceipt, senderConnID), headersAndBody...)
@@ -247,13 +247,13 @@ func (s *subscription) enqueueMessage(headersAndBody []byte, isBufferShared bool
 	if !isBufferShared {
 		size += len(headersAndBody)
 	}
-	b := s.appendDeliveryHeaders(c.outbox.Buffer(size), senderConnID)
+	b := s.appendDeliveryHeaders(c.outbox.buffer(size), senderConnID)
 	if isBufferShared {
-		c.outbox.Commit(frame.Message, 1, b)
-		c.outbox.AppendShared(headersAndBody)
+		c.outbox.commit(frame.Message, 1, b)
+		c.outbox.appendShared(headersAndBody)
 		return
 	}
-	c.outbox.Commit(frame.Message, 1, append(b, headersAndBody...))
+	c.outbox.commit(frame.Message, 1, append(b, headersAndBody...))
 }
 
 // applySlowConsumerPolicy drops the current message or calls failSlowConsumer, as limits.slow_consumer says. It reports
@@ -273,7 +273,7 @@ func (s *subscription) applySlowConsumerPolicy(err error, auditReason string) (c
 // failSlowConsumer discards the outbox and closes the connection with an ERROR for err. The caller holds c.mu.
 func (c *Conn) failSlowConsumer(err error, auditReason string) {
 	c.auditLog.Warn("client.slow", "session", c.sessionID, "reason", auditReason)
-	c.unsentAutoAcks = append(c.unsentAutoAcks, c.outbox.Discard()...)
+	c.unsentAutoAcks = append(c.unsentAutoAcks, c.outbox.discard()...)
 	c.failLocked(err, "")
 }
 
@@ -294,15 +294,15 @@ func (s *subscription) acceptQueueMessage(headersAndBody []byte, d stream.Delive
 	c := s.conn
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if s.closed || c.closing.Load() || c.outbox.Closed || !s.tryAdmitMessage(d.Size) || d.IsReplay && !c.chargeReplay(len(headersAndBody)) {
+	if s.closed || c.closing.Load() || c.outbox.closed || !s.tryAdmitMessage(d.Size) || d.IsReplay && !c.chargeReplay(len(headersAndBody)) {
 		return false
 	}
-	c.outbox.CommitPulled(append(s.appendDeliveryHeaders(c.outbox.Buffer(s.maxDeliveryHeadersSize()+len(headersAndBody)), d.Origin), headersAndBody...))
+	c.outbox.commitPulled(append(s.appendDeliveryHeaders(c.outbox.buffer(s.maxDeliveryHeadersSize()+len(headersAndBody)), d.Origin), headersAndBody...))
 	s.unackedCount++
 	c.unackedCount++
 	c.unackedBytes += d.Size
 	if s.mode == ackAuto {
-		c.outbox.AckWhenWritten(s, d)
+		c.outbox.ackWhenWritten(s, d)
 	} else {
 		s.pendingAcks[s.lastMsgNum] = pendingAck{delivery: d, deliveredAt: time.Now()}
 	}
@@ -314,7 +314,7 @@ func (s *subscription) IsClosed() bool {
 	c := s.conn
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return s.closed || c.closing.Load() || c.outbox.Closed
+	return s.closed || c.closing.Load() || c.outbox.closed
 }
 
 // CheckAckTimeouts implements stream.Receiver. It removes the messages whose ack timeout has expired. Those that have
@@ -324,9 +324,9 @@ func (s *subscription) CheckAckTimeouts(now time.Time) (stillUnacked, expired []
 	c := s.conn
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	for _, a := range c.outbox.AutoAcks {
-		if a.Sub == s {
-			stillUnacked = append(stillUnacked, a.Delivery)
+	for _, a := range c.outbox.autoAcks {
+		if a.sub == s {
+			stillUnacked = append(stillUnacked, a.delivery)
 		}
 	}
 	for n, p := range s.pendingAcks {
@@ -359,7 +359,7 @@ func (s *subscription) CheckAckTimeouts(now time.Time) (stillUnacked, expired []
 func (s *subscription) removePendingAck(n uint64) stream.Delivery {
 	d := s.pendingAcks[n].delivery
 	delete(s.pendingAcks, n)
-	s.uncommittedAcks.Remove(n)
+	s.uncommittedAcks.remove(n)
 	s.unackedCount--
 	s.conn.unackedCount--
 	s.conn.unackedBytes -= d.Size
@@ -382,7 +382,7 @@ func (s *subscription) NotifyFailure(err error) {
 func (s *subscription) startDelivery() {
 	s.awaitsReceipt = false
 	if len(s.framesBeforeReceipt) > 0 {
-		s.conn.outbox.Commit(frame.Message, s.frameCountBeforeReceipt, append(s.conn.outbox.Buffer(len(s.framesBeforeReceipt)), s.framesBeforeReceipt...))
+		s.conn.outbox.commit(frame.Message, s.frameCountBeforeReceipt, append(s.conn.outbox.buffer(len(s.framesBeforeReceipt)), s.framesBeforeReceipt...))
 		s.framesBeforeReceipt = nil
 	}
 	if s.pull != nil {
@@ -396,7 +396,7 @@ func (s *subscription) stopDelivery() {
 	c.mu.Lock()
 	s.closed = true
 	s.framesBeforeReceipt = nil
-	c.outbox.HeldBytes -= s.backlog.Clear()
+	c.outbox.heldBytes -= s.backlog.clear()
 	delete(c.pullSubs, s)
 	c.mu.Unlock()
 }
@@ -439,10 +439,10 @@ func (s *subscription) takeUnacked() []stream.Delivery {
 	// Add the ack:auto messages of s that were discarded before they were written. Requeuing them together with the
 	// unacked messages keeps all of them in queue order.
 	c.unsentAutoAcks = slices.DeleteFunc(c.unsentAutoAcks, func(a autoAck) bool {
-		if a.Sub == s {
-			toRequeue = append(toRequeue, a.Delivery)
+		if a.sub == s {
+			toRequeue = append(toRequeue, a.delivery)
 		}
-		return a.Sub == s
+		return a.sub == s
 	})
 	c.wakeOtherPulls(s)
 	return toRequeue
@@ -455,7 +455,7 @@ func (s *subscription) countDisconnect() {
 		return
 	}
 	oldestMsgNum := slices.Min(slices.Collect(maps.Keys(s.pendingAcks)))
-	if s.conn.env.disconnectsPerMessage.Increment(s.messageKeyOf(s.pendingAcks[oldestMsgNum].delivery), s.conn.shareOwner) >= s.conn.env.Queues.MaxReturns {
+	if s.conn.env.disconnectsPerMessage.increment(s.messageKeyOf(s.pendingAcks[oldestMsgNum].delivery), s.conn.shareOwner) >= s.conn.env.Queues.MaxReturns {
 		s.moveToDLQ(s.removePendingAck(oldestMsgNum), transaction.ReasonTooManyDisconnects, nil)
 	}
 }

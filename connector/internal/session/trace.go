@@ -56,9 +56,9 @@ func startSpan(tracer trace.Tracer, connectionID, operation string, kind trace.S
 	return span
 }
 
-// EndSpan ends span. If err is a failure, the span records the text of the client's ERROR frame, without internal
+// endSpan ends span. If err is a failure, the span records the text of the client's ERROR frame, without internal
 // details.
-func EndSpan(span trace.Span, err error) {
+func endSpan(span trace.Span, err error) {
 	if err != nil && !errors.Is(err, stream.ErrDuplicate) {
 		clientErr := clienterr.From(err)
 		span.SetAttributes(attribute.String("error.type", clienterr.Reason(clientErr)))
@@ -103,7 +103,7 @@ func (c *Conn) handleTracedSend(f *frame.Frame) error {
 	c.sendSpan = startSendSpan(c.env.Tracer, c.id, f)
 	err := c.handleSend(f)
 	if c.sendSpan != nil {
-		EndSpan(c.sendSpan, err)
+		endSpan(c.sendSpan, err)
 		c.sendSpan = nil
 	}
 	return err
@@ -118,7 +118,7 @@ func (c *Conn) withSpanEnd(done func(error)) func(error) {
 	}
 	c.sendSpan = nil
 	return func(err error) {
-		EndSpan(span, err)
+		endSpan(span, err)
 		done(err)
 	}
 }

@@ -36,7 +36,7 @@ func (c *Conn) handleBegin(f *frame.Frame) error {
 	if err != nil {
 		return err
 	}
-	if err := c.transactions.Begin(string(name)); err != nil {
+	if err := c.transactions.begin(string(name)); err != nil {
 		return err
 	}
 	c.sendReceipt(c.receiptIDOf(f))
@@ -58,7 +58,7 @@ func (c *Conn) handleAbort(f *frame.Frame) error {
 
 // abortTransaction discards a transaction. Its ACKs have no effect.
 func (c *Conn) abortTransaction(name string) error {
-	t, err := c.transactions.Remove(name)
+	t, err := c.transactions.remove(name)
 	if err == nil {
 		c.undoUncommittedAcks(t)
 	}
@@ -78,7 +78,7 @@ func (c *Conn) sendInTransaction(f *frame.Frame, s bridge.Send, name string) err
 func (c *Conn) confirmBufferedSend(f *frame.Frame, name string) error {
 	receiptID := c.receiptIDOf(f)
 	if receiptID != "" && c.env.Transactions.DelayReceipts {
-		return c.transactions.DelayReceipt(name, receiptID)
+		return c.transactions.delayReceipt(name, receiptID)
 	}
 	c.sendReceipt(receiptID)
 	return nil
@@ -96,7 +96,7 @@ func (c *Conn) bufferSend(f *frame.Frame, s bridge.Send, name string, viaExchang
 	for name, value := range c.clientHeaders {
 		size += len(name) + len(value)
 	}
-	t, err := c.transactions.Reserve(name, size)
+	t, err := c.transactions.reserve(name, size)
 	if err != nil {
 		return err
 	}
@@ -105,7 +105,7 @@ func (c *Conn) bufferSend(f *frame.Frame, s bridge.Send, name string, viaExchang
 	if err := c.env.Backend.CheckSize(s); err != nil {
 		return err
 	}
-	t.Operations = append(t.Operations, txOperation{send: &s, viaExchanges: viaExchanges, clientHeaders: c.clientHeaders})
+	t.operations = append(t.operations, txOperation{send: &s, viaExchanges: viaExchanges, clientHeaders: c.clientHeaders})
 	return nil
 }
 
@@ -120,11 +120,11 @@ func (c *Conn) ackInTransaction(ack ackRequest, f *frame.Frame, name string) err
 			return ack.unknownMessageError()
 		}
 	}
-	t, err := c.transactions.Reserve(name, txOperationOverheadBytes)
+	t, err := c.transactions.reserve(name, txOperationOverheadBytes)
 	if err != nil {
 		return err
 	}
-	t.Operations = append(t.Operations, txOperation{ack: ack})
+	t.operations = append(t.operations, txOperation{ack: ack})
 	c.sendReceipt(c.receiptIDOf(f))
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -148,16 +148,16 @@ func (c *Conn) handleCommit(f *frame.Frame) error {
 	if err != nil {
 		return err
 	}
-	t, err := c.transactions.StartCommit(string(name))
+	t, err := c.transactions.startCommit(string(name))
 	if err != nil {
 		return err
 	}
 	if err := c.commit(f, t, id); err != nil {
 		return err // The transaction is still open, and refuseFrame or the teardown discards it.
 	}
-	_, _ = c.transactions.Remove(string(name)) // This cannot fail, because the transaction is open.
+	_, _ = c.transactions.remove(string(name)) // This cannot fail, because the transaction is open.
 	// These RECEIPTs queue up behind the COMMIT's RECEIPT, so the client gets them only if the COMMIT succeeds.
-	for _, receiptID := range t.ReceiptIDs {
+	for _, receiptID := range t.receiptIDs {
 		c.sendReceipt(receiptID)
 	}
 	return nil
@@ -178,17 +178,17 @@ func (c *Conn) commit(f *frame.Frame, t *openTransaction, id string) error {
 		}
 		if committed {
 			c.ackRedeliveredMessages(t)
-			c.completeReceipt(c.reserveReceipt(c.receiptIDOf(f), t.SizeBytes, nil), stream.ErrDuplicate)
+			c.completeReceipt(c.reserveReceipt(c.receiptIDOf(f), t.sizeBytes, nil), stream.ErrDuplicate)
 			return nil
 		}
 	}
 	// Do not store the x-dedup-id of an empty transaction. Committing an empty transaction needs no permission, so any
 	// client could use it to fill the store with ids.
-	p, err := c.planCommit(t, id != "" && len(t.Operations) > 0)
+	p, err := c.planCommit(t, id != "" && len(t.operations) > 0)
 	if err != nil {
 		return err
 	}
-	receiptSlot := c.reserveReceipt(c.receiptIDOf(f), t.SizeBytes, nil)
+	receiptSlot := c.reserveReceipt(c.receiptIDOf(f), t.sizeBytes, nil)
 	complete := func(err error) { c.completeReceipt(receiptSlot, err) }
 	if len(p.unstoredSends) == 0 && !p.needsRedoRecord {
 		c.commitDirectly(p, complete)
@@ -229,7 +229,7 @@ func (c *Conn) commit(f *frame.Frame, t *openTransaction, id string) error {
 // ackRedeliveredMessages applies the ACKs of a repeated COMMIT. The transaction has already been committed once, but
 // the messages that it acks may have been redelivered since then.
 func (c *Conn) ackRedeliveredMessages(t *openTransaction) {
-	for _, op := range t.Operations {
+	for _, op := range t.operations {
 		if op.send != nil || op.ack.isNack || op.ack.sub == nil {
 			continue
 		}
@@ -285,8 +285,8 @@ func (c *Conn) requeuePlannedAcks(p commitPlan) {
 func (c *Conn) planCommit(t *openTransaction, hasID bool) (commitPlan, error) {
 	var p commitPlan
 	var storedTopicSends []bridge.Send
-	p.storedSends = make([]bridge.Send, 0, len(t.Operations))
-	for _, op := range t.Operations {
+	p.storedSends = make([]bridge.Send, 0, len(t.operations))
+	for _, op := range t.operations {
 		if op.send == nil {
 			p.acks = append(p.acks, op.ack)
 			continue

@@ -11,11 +11,11 @@ import (
 
 // openTransaction holds the buffered frames of one transaction.
 type openTransaction struct {
-	Operations []txOperation // in the order of the client's frames; call transactionBuffer.Reserve before each append
-	ReceiptIDs []string      // the RECEIPTs that wait for COMMIT
-	SizeBytes  int           // the total size that has been reserved
+	operations []txOperation // in the order of the client's frames; call transactionBuffer.Reserve before each append
+	receiptIDs []string      // the RECEIPTs that wait for COMMIT
+	sizeBytes  int           // the total size that has been reserved
 
-	countedBytes    int // the part of SizeBytes that still counts as memory of the connection
+	countedBytes    int // the part of sizeBytes that still counts as memory of the connection
 	hasRefusedFrame bool
 }
 
@@ -33,8 +33,8 @@ func newTransactionBuffer(limits *config.Limits, memory *socket.Memory) transact
 	return transactionBuffer{limits: limits, memory: memory, open: make(map[string]*openTransaction)}
 }
 
-// Begin opens a transaction. It fails if the name is in use or too many transactions are open.
-func (b *transactionBuffer) Begin(name string) error {
+// begin opens a transaction. It fails if the name is in use or too many transactions are open.
+func (b *transactionBuffer) begin(name string) error {
 	if _, isOpen := b.open[name]; isOpen {
 		return clienterr.Newf("transaction %s is already open", clienterr.Sanitize(name))
 	}
@@ -45,22 +45,22 @@ func (b *transactionBuffer) Begin(name string) error {
 	return nil
 }
 
-// CheckOpen returns an error unless the named transaction is open.
-func (b *transactionBuffer) CheckOpen(name string) error {
+// checkOpen returns an error unless the named transaction is open.
+func (b *transactionBuffer) checkOpen(name string) error {
 	_, err := b.find(name)
 	return err
 }
 
-// MarkRefused records that a frame of the named transaction was refused, if that transaction is open.
-func (b *transactionBuffer) MarkRefused(name string) {
+// markRefused records that a frame of the named transaction was refused, if that transaction is open.
+func (b *transactionBuffer) markRefused(name string) {
 	if t := b.open[name]; t != nil {
 		t.hasRefusedFrame = true
 	}
 }
 
-// StartCommit returns the named transaction and stops counting its size. The transaction stays open until Remove.
-// StartCommit fails if the transaction is not open or has a refused frame.
-func (b *transactionBuffer) StartCommit(name string) (*openTransaction, error) {
+// startCommit returns the named transaction and stops counting its size. The transaction stays open until remove.
+// startCommit fails if the transaction is not open or has a refused frame.
+func (b *transactionBuffer) startCommit(name string) (*openTransaction, error) {
 	t, err := b.find(name)
 	if err != nil {
 		return nil, err
@@ -81,22 +81,22 @@ func (b *transactionBuffer) find(name string) (*openTransaction, error) {
 	return t, nil
 }
 
-// Reserve counts one more frame of size bytes against the limits, and returns the transaction to which the caller
+// reserve counts one more frame of size bytes against the limits, and returns the transaction to which the caller
 // appends the frame. It fails if the transaction is not open or a limit is exceeded.
-func (b *transactionBuffer) Reserve(name string, size int) (*openTransaction, error) {
+func (b *transactionBuffer) reserve(name string, size int) (*openTransaction, error) {
 	t, err := b.find(name)
 	if err != nil {
 		return nil, err
 	}
-	if limit := b.limits.TransactionFrames; limit > 0 && len(t.Operations) >= limit {
+	if limit := b.limits.TransactionFrames; limit > 0 && len(t.operations) >= limit {
 		return nil, clienterr.Newf("transaction %s has too many frames, limits.transaction_frames is %d", clienterr.Sanitize(name), limit)
 	}
 	return t, b.addBytes(t, size)
 }
 
-// DelayReceipt adds a receipt id to the named transaction. It fails if the transaction is not open or becomes too
+// delayReceipt adds a receipt id to the named transaction. It fails if the transaction is not open or becomes too
 // large.
-func (b *transactionBuffer) DelayReceipt(name, receiptID string) error {
+func (b *transactionBuffer) delayReceipt(name, receiptID string) error {
 	const stringOverheadBytes = 16
 	t, err := b.find(name)
 	if err != nil {
@@ -105,7 +105,7 @@ func (b *transactionBuffer) DelayReceipt(name, receiptID string) error {
 	if err := b.addBytes(t, stringOverheadBytes+len(receiptID)); err != nil {
 		return err
 	}
-	t.ReceiptIDs = append(t.ReceiptIDs, receiptID)
+	t.receiptIDs = append(t.receiptIDs, receiptID)
 	return nil
 }
 
@@ -113,7 +113,7 @@ func (b *transactionBuffer) addBytes(t *openTransaction, size int) error {
 	if limit := int(b.limits.TransactionBytes); limit > 0 && b.memory.TransactionBytes()+size > limit {
 		return clienterr.Newf("open transactions are too large, limits.transaction_bytes is %d", limit)
 	}
-	t.SizeBytes += size
+	t.sizeBytes += size
 	t.countedBytes += size
 	if !b.memory.AddTransactionBytes(size) {
 		return clienterr.ErrMemoryLimit
@@ -121,9 +121,9 @@ func (b *transactionBuffer) addBytes(t *openTransaction, size int) error {
 	return nil
 }
 
-// Remove closes and returns the named transaction, and stops counting its size. It fails if the transaction is not
+// remove closes and returns the named transaction, and stops counting its size. It fails if the transaction is not
 // open.
-func (b *transactionBuffer) Remove(name string) (*openTransaction, error) {
+func (b *transactionBuffer) remove(name string) (*openTransaction, error) {
 	t, err := b.find(name)
 	if err != nil {
 		return nil, err
@@ -133,14 +133,14 @@ func (b *transactionBuffer) Remove(name string) (*openTransaction, error) {
 	return t, nil
 }
 
-// Len returns the number of open transactions.
-func (b *transactionBuffer) Len() int { return len(b.open) }
+// len returns the number of open transactions.
+func (b *transactionBuffer) len() int { return len(b.open) }
 
-// All returns the open transactions, in no particular order.
-func (b *transactionBuffer) All() iter.Seq[*openTransaction] { return maps.Values(b.open) }
+// all returns the open transactions, in no particular order.
+func (b *transactionBuffer) all() iter.Seq[*openTransaction] { return maps.Values(b.open) }
 
-// Clear discards all open transactions and stops counting their size.
-func (b *transactionBuffer) Clear() {
+// clear discards all open transactions and stops counting their size.
+func (b *transactionBuffer) clear() {
 	clear(b.open)
 	b.memory.AddTransactionBytes(-b.memory.TransactionBytes())
 }

@@ -20,7 +20,7 @@ func goroutineCount() int {
 func TestWorkerHasAGoroutineOnlyWhileItRuns(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var w onDemandWorker
-		w.Wake() // This has no effect before Start.
+		w.wake() // This has no effect before start.
 		results := make(chan bool)
 		expectGoroutines := func(when string, want int) {
 			t.Helper()
@@ -29,22 +29,22 @@ func TestWorkerHasAGoroutineOnlyWhileItRuns(t *testing.T) {
 				t.Fatalf("%s: got %d goroutines, want %d", when, got, want)
 			}
 		}
-		w.Start(func() bool { return <-results })
+		w.start(func() bool { return <-results })
 		expectGoroutines("after Start", 1)
 		results <- false
 		expectGoroutines("at rest", 0)
-		w.Wake()
+		w.wake()
 		expectGoroutines("after Wake", 1)
-		w.Wake()
-		w.Wake()
+		w.wake()
+		w.wake()
 		expectGoroutines("after Wake during a run", 1)
 		results <- false
 		results <- false // The two calls during the first run share a second run.
 		expectGoroutines("at rest again", 0)
-		w.Wake()
+		w.wake()
 		results <- true
-		w.Wait()
-		w.Wake()
+		w.wait()
+		w.wake()
 		expectGoroutines("after the task has finished", 0)
 	})
 }
@@ -53,14 +53,14 @@ func TestWakeAfterReplacesTheEarlierSchedule(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var w onDemandWorker
 		start, runCount := time.Now(), 0
-		w.Start(func() bool {
-			w.WakeAfter(time.Minute)
+		w.start(func() bool {
+			w.wakeAfter(time.Minute)
 			runCount++
 			return runCount == 3
 		})
 		time.Sleep(time.Second)
-		w.Wake()
-		w.Wait()
+		w.wake()
+		w.wait()
 		if got, want := time.Since(start), time.Minute+time.Second; got != want {
 			t.Errorf("the third run came after %v, want %v", got, want)
 		}
@@ -75,7 +75,7 @@ func TestNoWakeUpIsLost(t *testing.T) {
 		var w onDemandWorker
 		var isRunning atomic.Bool
 		items, handledCount := make(chan chan struct{}, producerCount), 0
-		w.Start(func() bool {
+		w.start(func() bool {
 			if isRunning.Swap(true) {
 				t.Error("the task runs twice at once")
 			}
@@ -91,12 +91,12 @@ func TestNoWakeUpIsLost(t *testing.T) {
 				for range itemsEach {
 					handled := make(chan struct{})
 					items <- handled
-					w.Wake()
+					w.wake()
 					<-handled
 				}
 			})
 		}
 		producers.Wait()
-		w.Wait()
+		w.wait()
 	})
 }

@@ -26,12 +26,12 @@ func (c *Conn) writeOutbox() (isFinished bool) {
 	}()
 	for {
 		c.mu.Lock()
-		burst, closed, heartbeatInterval := c.outbox.TakeBurst(), c.outbox.Closed, c.heartbeatInterval
+		burst, closed, heartbeatInterval := c.outbox.takeBurst(), c.outbox.closed, c.heartbeatInterval
 		c.mu.Unlock()
 		if burst == nil {
 			return closed || !c.keepAlive(heartbeatInterval)
 		}
-		if !c.write(burst.Buffers) {
+		if !c.write(burst.buffers) {
 			return true
 		}
 		c.afterWrite(burst, c.lastWriteAt)
@@ -49,9 +49,9 @@ func (c *Conn) keepAlive(heartbeatInterval time.Duration) bool {
 		if !c.write(c.heartbeatBuffers[:]) {
 			return false
 		}
-		c.traffic.BytesOut.Add(1)
+		c.traffic.bytesOut.Add(1)
 	}
-	c.writer.WakeAfter(heartbeatInterval/2 - time.Since(c.lastWriteAt))
+	c.writer.wakeAfter(heartbeatInterval/2 - time.Since(c.lastWriteAt))
 	return true
 }
 
@@ -96,18 +96,18 @@ func (c *Conn) abortStalledConn() {
 
 // afterWrite runs after a batch of frames has been written. It updates the traffic counters, acks the ack:auto
 // deliveries in the batch and wakes the pull subscriptions.
-func (c *Conn) afterWrite(burst *Burst, writtenAt time.Time) {
-	c.traffic.CountWritten(burst)
+func (c *Conn) afterWrite(burst *burst, writtenAt time.Time) {
+	c.traffic.countWritten(burst)
 	c.mu.Lock()
-	autoAcks := c.outbox.MarkWritten(burst, writtenAt)
+	autoAcks := c.outbox.markWritten(burst, writtenAt)
 	for _, a := range autoAcks {
-		a.Sub.unackedCount--
+		a.sub.unackedCount--
 		c.unackedCount--
-		c.unackedBytes -= a.Delivery.Size
+		c.unackedBytes -= a.delivery.Size
 	}
 	c.mu.Unlock()
 	for _, a := range autoAcks {
-		if err := c.env.Backend.Ack(a.Delivery); err != nil {
+		if err := c.env.Backend.Ack(a.delivery); err != nil {
 			c.log.Debug("failed to send ack, the message may be redelivered", "err", err)
 		}
 	}

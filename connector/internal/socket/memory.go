@@ -23,11 +23,11 @@ type Memory struct {
 
 	frameBytes    atomic.Int64
 	txBytes       atomic.Int64
-	ProgressCount atomic.Uint64 // increases with each completed frame and with each minProgressBytes received
+	progressCount atomic.Uint64 // increases with each completed frame and with each minProgressBytes received
 	// WaitingForClient is true while the connection may be closed as stalled. That is the case while it waits for input
 	// from the client, and while it waits for memory with a transaction open.
 	WaitingForClient   atomic.Bool
-	bytesSinceProgress int // bytes received since ProgressCount last increased; only the reader goroutine uses it
+	bytesSinceProgress int // bytes received since progressCount last increased; only the reader goroutine uses it
 }
 
 func (m *Memory) incompleteFrameBytes() int { return int(m.frameBytes.Load()) }
@@ -42,7 +42,7 @@ func (m *Memory) TotalBytes() int { return m.incompleteFrameBytes() + m.Transact
 func (m *Memory) recordRead(n int, frameComplete bool) {
 	if m.bytesSinceProgress += n; frameComplete || m.bytesSinceProgress >= minProgressBytes {
 		m.bytesSinceProgress = 0
-		m.ProgressCount.Add(1)
+		m.progressCount.Add(1)
 	}
 }
 
@@ -55,7 +55,7 @@ func (m *Memory) reserveFrame(size int, cancel <-chan struct{}) error {
 		m.frameBytes.Store(int64(size))
 		return nil
 	}
-	m.ProgressCount.Add(1)
+	m.progressCount.Add(1)
 	// This connection is about to wait for memory while its open transactions hold memory that others may need. Setting
 	// WaitingForClient lets the server close it if the wait lasts too long, which prevents a deadlock.
 	m.WaitingForClient.Store(m.TransactionBytes() > 0)

@@ -166,7 +166,7 @@ func (d *StallDetector) StalledOutputBytes(nc net.Conn, now time.Time, reason qu
 // StalledInputBytes returns the bytes that m holds for an incomplete frame and open transactions. It returns 0 unless
 // the client has made no progress for 3 s.
 func (d *StallDetector) StalledInputBytes(m *Memory, now time.Time) int {
-	if d.readTimer.observe(m.ProgressCount.Load(), now) < stallTimeout || !m.WaitingForClient.Load() {
+	if d.readTimer.observe(m.progressCount.Load(), now) < stallTimeout || !m.WaitingForClient.Load() {
 		return 0
 	}
 	return m.TotalBytes()

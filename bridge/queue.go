@@ -113,6 +113,24 @@ func (b *Bridge) EnsureQueue(route router.Route, owner string) error {
 	return err
 }
 
+// QueueTotals returns this node's totals by channel. It omits bound queues, session queues and totals of zero.
+func (b *Bridge) QueueTotals() map[string]stream.Totals {
+	totals := make(map[string]stream.Totals)
+	for _, q := range b.queues.table.All() {
+		if t := q.stream.Totals(); t != (stream.Totals{}) {
+			totals[q.channel] = t
+		}
+	}
+	return totals
+}
+
+// CountRemoved adds the messages that an operator has removed from a queue to its totals.
+func (b *Bridge) CountRemoved(channel string, count uint64) {
+	if q := b.queues.table.Get(channel); q != nil {
+		q.stream.CountRemoved(count)
+	}
+}
+
 // getOrCreateQueue returns the route's queue. It blocks while the queue is created on NATS.
 //
 // If this call creates the queue, the queue gets the arguments of request, which may be nil. An existing queue keeps

@@ -4,7 +4,6 @@ import (
 	"fmt"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/nats-io/nats.go/jetstream"
 	"go.uber.org/goleak"
@@ -15,7 +14,6 @@ import (
 	"github.com/natstomp/natstomp/router"
 	"github.com/natstomp/natstomp/test/natstest"
 	"github.com/natstomp/natstomp/test/poll"
-	"github.com/natstomp/natstomp/test/tier"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
@@ -105,7 +103,7 @@ func TestQueues(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	if list, err := m.Queues(t.Context()); err != nil || len(list.Queues) != 4 {
+	if list, err := m.List(t.Context()); err != nil || len(list.Queues) != 4 {
 		t.Errorf("got %+v, %v, want no bound queue whose consumer is missing", list, err)
 	}
 	// Publish the messages before creating the consumer. A new consumer counts the stored messages immediately, whereas
@@ -116,7 +114,7 @@ func TestQueues(t *testing.T) {
 	if _, err := js.CreateConsumer(t.Context(), "ORDERS", workersConsumerConfig); err != nil {
 		t.Fatal(err)
 	}
-	list, err := m.Queues(t.Context())
+	list, err := m.List(t.Context())
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -157,18 +155,11 @@ func TestSessionTotals(t *testing.T) {
 	check("2 queues, 4 messages, 2 MiB")
 }
 
-// TestRates checks the per-second rates of stored and removed messages between two calls of Queues.
-func TestRates(t *testing.T) {
-	tier.Full(t)
+func TestPurge(t *testing.T) {
 	t.Parallel()
 	m, r, js := startMonitor(t)
 	createQueue(t, js, "busy")
-	publish(t, js, "stomp.queue.busy", 10)
-	if list, err := m.Queues(t.Context()); err != nil || list.Queues[0].StoredPerSecond != 0 || list.Queues[0].RemovedPerSecond != 0 {
-		t.Errorf("got %+v, %v, want rates of zero", list, err)
-	}
-	start := time.Now()
-	publish(t, js, "stomp.queue.busy", 20)
+	publish(t, js, "stomp.queue.busy", 30)
 	route, err := r.Parse("/queue/busy", router.Send)
 	if err != nil {
 		t.Fatal(err)
@@ -176,25 +167,10 @@ func TestRates(t *testing.T) {
 	if n, err := m.Purge(t.Context(), route); err != nil || n != 30 {
 		t.Errorf("got %d, %v, want 30 messages purged", n, err)
 	}
-	list, err := m.Queues(t.Context())
-	if err != nil {
-		t.Fatal(err)
-	}
-	// The exact measurement interval is unknown, so the test accepts a range of rates. The interval is at least 250 ms
-	// and at most the time since the first call of Queues.
-	minRate, outToInRatio := 20/(time.Since(start)+poll.Timeout).Seconds(), list.Queues[0].RemovedPerSecond/list.Queues[0].StoredPerSecond
-	if list.Queues[0].StoredPerSecond < minRate || list.Queues[0].StoredPerSecond > 20/0.25 || outToInRatio < 1.49 || outToInRatio > 1.51 {
-		t.Errorf("got %+v, want 20 in and 30 out within the measurement window", list.Queues[0])
-	}
 	if err := js.DeleteStream(t.Context(), "Q_busy"); err != nil {
 		t.Fatal(err)
 	}
 	if _, err := m.Purge(t.Context(), route); err == nil {
 		t.Error("a queue that does not exist was purged")
-	}
-	createQueue(t, js, "busy")
-	publish(t, js, "stomp.queue.busy", 1)
-	if list, err = m.Queues(t.Context()); err != nil || list.Queues[0].StoredPerSecond <= 0 || list.Queues[0].RemovedPerSecond != 0 {
-		t.Errorf("after recreating the queue: got %+v, %v", list, err)
 	}
 }

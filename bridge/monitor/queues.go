@@ -12,8 +12,8 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/natstomp/natstomp/bridge/broker"
-	"github.com/natstomp/natstomp/bridge/markers"
 	"github.com/natstomp/natstomp/bridge/queueargs"
+	"github.com/natstomp/natstomp/bridge/stream"
 	"github.com/natstomp/natstomp/router"
 )
 
@@ -52,46 +52,17 @@ type Queue struct {
 	MessageCount, Bytes uint64
 	// OldestMessageAt is when the oldest message was stored. It is zero for an empty or bound queue.
 	OldestMessageAt time.Time
-	// Created is when the queue's stream was created. For a bound queue, it is when the consumer was created.
-	Created time.Time
 	// MaxBytes is the size at which the queue is full, or 0 if it is unlimited.
 	MaxBytes uint64
 	// Arguments are those with which a client created the queue. The operator's settings may override them.
 	Arguments queueargs.Arguments
-	// TotalStoredCount counts the messages added since Created. TotalRemovedCount counts those that were acked, expired
-	// or purged.
-	TotalStoredCount, TotalRemovedCount uint64
-	// HasInexactTotals is true if both totals may be too high, because the ledger of markers did not respond or markers
-	// were being deleted. Otherwise they are at least as high as in all earlier results that were exact.
-	HasInexactTotals bool
-	// StoredPerSecond and RemovedPerSecond are the messages stored and removed per second.
-	StoredPerSecond, RemovedPerSecond float64
+	// BoundTotals is set only for a bound queue. It comes from the state of the consumer, so it includes native clients.
+	// The nodes count the messages of other queues themselves.
+	BoundTotals stream.Totals
 
 	subject     string
-	lastSeq     uint64
 	listedState *jetstream.StreamState
 	cluster     *jetstream.ClusterInfo
-}
-
-// Counters holds the totals of a queue at one time. The zero value stands for a queue that did not exist.
-type Counters struct {
-	createdAt                 time.Time
-	storedCount, removedCount uint64
-}
-
-// Counters returns the values from which the queue's rates are computed.
-func (q *Queue) Counters() Counters {
-	return Counters{q.Created, q.TotalStoredCount, q.TotalRemovedCount}
-}
-
-// RatesSince returns the messages stored and removed per second since previous was read. elapsed must be positive.
-func (c Counters) RatesSince(previous Counters, elapsed time.Duration) (stored, removed float64) {
-	if !previous.createdAt.Equal(c.createdAt) {
-		previous = Counters{} // The queue is new, so its counters started at zero.
-	}
-	// A counter can fall a little if previous has inexact totals.
-	rate := func(from, to uint64) float64 { return float64(to-min(from, to)) / elapsed.Seconds() }
-	return rate(previous.storedCount, c.storedCount), rate(previous.removedCount, c.removedCount)
 }
 
 // Listing is the state of all queues.
@@ -118,92 +89,17 @@ func (l Listing) entries() []*Queue {
 
 // Monitor reports on the queues in one NATS server or cluster. Its methods are safe for concurrent use.
 type Monitor struct {
-	cfg     Config
-	markers *markers.Ledger
-
-	mu                           sync.Mutex
-	newerSnapshot, olderSnapshot *queuesSnapshot           // guarded by mu; baselines for computing rates
-	totals                       map[string]reportedTotals // guarded by mu; by stream name
+	cfg Config
 }
 
-// queuesSnapshot holds the counters of all queues at one time, keyed by stream and consumer name.
-type queuesSnapshot struct {
-	takenAt time.Time
-	queues  map[string]Counters
-}
-
-const (
-	// Rates are measured over at least minRateMeasurementPeriod. If Queues is called frequently, they are measured over
-	// one to two times snapshotInterval. A snapshot older than maxSnapshotAge is not used.
-	minRateMeasurementPeriod, snapshotInterval, maxSnapshotAge = 250 * time.Millisecond, 5 * time.Second, time.Minute
-	// maxConcurrentAPICalls limits the concurrent JetStream API requests that are made to list the queues. The server
-	// keeps the API requests of all clients in one backlog, and discards them all if the backlog grows too long.
-	maxConcurrentAPICalls = 32
-)
+// maxConcurrentAPICalls limits the concurrent JetStream API requests that are made to list the queues. The server keeps
+// the API requests of all clients in one backlog, and discards them all if the backlog grows too long.
+const maxConcurrentAPICalls = 32
 
 // New returns a Monitor.
-func New(cfg Config) *Monitor { return &Monitor{cfg: cfg, markers: markers.NewLedger(cfg.Broker)} }
+func New(cfg Config) *Monitor { return &Monitor{cfg: cfg} }
 
-// Queues is like List, but also measures the rates. If it has not been called within the last minute, it takes an extra
-// 250 ms for that. The rates are 0 if there is no earlier result to compare with and some streams are offline.
-func (m *Monitor) Queues(ctx context.Context) (Listing, error) {
-	baseline := m.baselineSnapshot(time.Now())
-	if baseline == nil {
-		list, err := m.List(ctx)
-		if err != nil {
-			return Listing{}, err
-		}
-		if baseline = m.takeSnapshot(list); len(list.OfflineStreams) > 0 {
-			return list, nil // A second listing would wait for the offline streams again.
-		}
-	}
-	if delay := minRateMeasurementPeriod - time.Since(baseline.takenAt); delay > 0 {
-		select {
-		case <-time.After(delay):
-		case <-ctx.Done():
-			return Listing{}, ctx.Err()
-		}
-	}
-	list, err := m.List(ctx)
-	if err != nil {
-		return Listing{}, err
-	}
-	currentSnapshot := m.takeSnapshot(list)
-	elapsed := currentSnapshot.takenAt.Sub(baseline.takenAt)
-	for _, q := range list.entries() {
-		q.StoredPerSecond, q.RemovedPerSecond = q.Counters().RatesSince(baseline.queues[q.Stream+" "+q.Consumer], elapsed)
-	}
-	return list, nil
-}
-
-// baselineSnapshot returns the oldest snapshot that is recent enough for computing rates, or nil.
-func (m *Monitor) baselineSnapshot(now time.Time) *queuesSnapshot {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	for _, s := range []*queuesSnapshot{m.olderSnapshot, m.newerSnapshot} {
-		if s != nil && now.Sub(s.takenAt) < maxSnapshotAge {
-			return s
-		}
-	}
-	return nil
-}
-
-// takeSnapshot returns a timestamped snapshot of the given queues. It also saves the snapshot as a baseline for rates
-// if the newest saved snapshot is older than snapshotInterval.
-func (m *Monitor) takeSnapshot(list Listing) *queuesSnapshot {
-	s := &queuesSnapshot{time.Now(), make(map[string]Counters, len(list.Queues))}
-	for _, q := range list.entries() {
-		s.queues[q.Stream+" "+q.Consumer] = q.Counters()
-	}
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	if m.newerSnapshot == nil || s.takenAt.Sub(m.newerSnapshot.takenAt) > snapshotInterval {
-		m.olderSnapshot, m.newerSnapshot = m.newerSnapshot, s
-	}
-	return s
-}
-
-// List returns all queues, without their rates.
+// List returns all queues.
 func (m *Monitor) List(ctx context.Context) (Listing, error) {
 	var (
 		queues, boundQueues []Queue
@@ -212,7 +108,6 @@ func (m *Monitor) List(ctx context.Context) (Listing, error) {
 		boundErr            error
 		wg                  sync.WaitGroup
 	)
-	startedAt := time.Now()
 	// All requests may have to wait for offline streams, so they run at the same time.
 	wg.Go(func() { boundQueues, offlineBound, boundErr = m.listBoundQueues(ctx) })
 	if m.cfg.SessionStream != "" {
@@ -228,7 +123,6 @@ func (m *Monitor) List(ctx context.Context) (Listing, error) {
 			queues = append(queues, q)
 		}
 	}
-	m.markers.Refresh(ctx, list.Offline)
 	if err := m.countMessages(ctx, queues); err != nil {
 		return Listing{}, err
 	}
@@ -239,9 +133,7 @@ func (m *Monitor) List(ctx context.Context) (Listing, error) {
 		offlineStreams = append(offlineStreams, m.cfg.SessionStream)
 	}
 	slices.Sort(offlineStreams)
-	listing := Listing{Queues: queues, Sessions: sessions, OfflineStreams: slices.Compact(offlineStreams)}
-	m.keepTotalsFromFalling(listing, startedAt)
-	return listing, nil
+	return Listing{Queues: queues, Sessions: sessions, OfflineStreams: slices.Compact(offlineStreams)}, nil
 }
 
 // listBoundQueues returns the queues that are bound to existing consumers, and the streams of those that are offline.
@@ -275,7 +167,7 @@ func (m *Monitor) queueFromStream(info *jetstream.StreamInfo) (Queue, bool) {
 			continue
 		}
 		return Queue{
-			Channel: channel, Stream: info.Config.Name, Consumer: "stomp", Created: info.Created, Arguments: queueargs.FromStream(&info.Config),
+			Channel: channel, Stream: info.Config.Name, Consumer: "stomp", Arguments: queueargs.FromStream(&info.Config),
 			MaxBytes: uint64(max(info.Config.MaxBytes, 0)), subject: subject, listedState: &info.State, cluster: info.Cluster,
 		}, true
 	}
@@ -290,10 +182,9 @@ func (m *Monitor) fetchBoundQueue(ctx context.Context, route router.Route) (Queu
 		return Queue{}, err
 	}
 	info := c.CachedInfo()
-	q := Queue{Channel: route.Channel, Stream: binding.Stream, Consumer: binding.Consumer, IsOperatorManaged: true, Created: info.Created}
+	q := Queue{Channel: route.Channel, Stream: binding.Stream, Consumer: binding.Consumer, IsOperatorManaged: true}
 	q.MessageCount = info.NumPending + uint64(max(info.NumAckPending, 0))
-	q.TotalRemovedCount = info.AckFloor.Consumer
-	q.TotalStoredCount = q.TotalRemovedCount + q.MessageCount
+	q.BoundTotals = stream.Totals{Stored: info.AckFloor.Consumer + q.MessageCount, Removed: info.AckFloor.Consumer}
 	return q, nil
 }
 

@@ -36,9 +36,7 @@ func (m *Monitor) fetchSessionTotals(ctx context.Context) *SessionTotals {
 	}
 	// Each deduplication marker has a subject of its own. With this offset, JetStream returns only their number.
 	request := map[string]any{"subjects_filter": stream.DedupMarkerWildcard, "offset": 1 << 30}
-	entry, err := m.markers.Measure(ctx, m.cfg.SessionStream, func() error {
-		return m.cfg.Broker.CallAPI(ctx, "STREAM.INFO."+m.cfg.SessionStream, request, &response)
-	})
+	err := m.cfg.Broker.CallAPI(ctx, "STREAM.INFO."+m.cfg.SessionStream, request, &response)
 	if errors.Is(err, jetstream.ErrStreamNotFound) { // The stream is created on first use.
 		return &SessionTotals{Queue: Queue{Stream: m.cfg.SessionStream, MaxBytes: m.cfg.SessionMaxBytes}}
 	}
@@ -46,8 +44,8 @@ func (m *Monitor) fetchSessionTotals(ctx context.Context) *SessionTotals {
 		return nil
 	}
 	s := &response.State
-	q := Queue{Stream: m.cfg.SessionStream, Created: response.Created, cluster: response.Cluster, MaxBytes: uint64(max(response.Config.MaxBytes, 0))}
-	q.setCounts(s, response.MarkerCount, entry)
+	q := Queue{Stream: m.cfg.SessionStream, cluster: response.Cluster, MaxBytes: uint64(max(response.Config.MaxBytes, 0))}
+	q.setLength(s, response.MarkerCount)
 	m.subtractMarkerBytes(ctx, &q, response.MarkerCount)
 	q.OldestMessageAt = time.Time{}
 	return &SessionTotals{Queue: q, QueueCount: int(s.NumSubjects - min(response.MarkerCount, s.NumSubjects))}

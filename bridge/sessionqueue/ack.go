@@ -46,6 +46,7 @@ func (n *Node) Ack(d stream.Delivery, done func(error)) {
 	if isUnacked {
 		delete(q.unacked, d.Sequence)
 		q.acked = append(q.acked, d.Sequence)
+		n.stream.CountRemoved(1)
 		n.scheduleRemoval(q, done)
 	}
 	n.mu.Unlock()
@@ -53,6 +54,12 @@ func (n *Node) Ack(d stream.Delivery, done func(error)) {
 		done(nil) // The message has already left the stream.
 	}
 }
+
+// Totals returns this node's totals over all session queues.
+func (n *Node) Totals() stream.Totals { return n.stream.Totals() }
+
+// CountRemoved adds the messages that an operator has removed to the Totals.
+func (n *Node) CountRemoved(count uint64) { n.stream.CountRemoved(count) }
 
 // Discard is like Ack, for a message that an ordinary queue would move to a dead-letter queue.
 func (n *Node) Discard(d stream.Delivery, done func(error)) {

@@ -54,16 +54,23 @@ type Delivery struct {
 	// Origin identifies the connection that sent the message. It is empty if that is unknown.
 	Origin string
 
-	unseenCount uint64 // how many of the earlier deliveries did not reach a client
+	unseenCount uint64  // how many of the earlier deliveries did not reach a client
+	stream      *Stream // counts the ack; may be nil
 }
 
 // Ack acknowledges a delivery without waiting for the server. While NATS is unavailable the ack is buffered. If Ack
 // returns an error, the message will be redelivered.
-func (c *Client) Ack(d Delivery) error { return c.sendAck(d.Reply, ackPayload) }
+func (c *Client) Ack(d Delivery) error {
+	d.countAck()
+	return c.sendAck(d.Reply, ackPayload)
+}
 
 // AckWithConfirmation acknowledges deliveries and calls done when each ack has been confirmed by JetStream or has
 // failed. done receives the joined errors and must not block.
 func (c *Client) AckWithConfirmation(deliveries []Delivery, done func(error)) {
+	for i := range deliveries {
+		deliveries[i].countAck()
+	}
 	c.sendConfirmedAcks(deliveries, func(Delivery) []byte { return ackPayload }, done)
 }
 

@@ -45,7 +45,7 @@ func (b *publishBatch) dropDuplicates() {
 	b.stream.PublishWindow.Release(len(b.msgs)-len(unstoredMsgs), 0)
 	retryBatch := publishBatch{
 		RetryState: resend.RetryState{Deadline: b.Deadline}, stream: b.stream, msgs: unstoredMsgs, reservedBytes: b.reservedBytes,
-		hasDedupMarker: b.hasDedupMarker, wasRetransmitted: wasSentBefore, streamSeqBeforeSend: b.streamSeqBeforeSend, done: b.done,
+		markerCount: b.markerCount, wasRetransmitted: wasSentBefore, streamSeqBeforeSend: b.streamSeqBeforeSend, done: b.done,
 	}
 	retryBatch.submit()
 }

@@ -55,7 +55,7 @@ func (st *Stream) PublishFastBatch(id string, reservedBytes int, done func(error
 	b := &publishBatch{
 		RetryState: resend.RetryState{Deadline: time.Now().Add(st.client.cfg.PublishTimeout)},
 		stream:     st, msgs: append(msgs[:len(msgs):len(msgs)], &nats.Msg{Subject: st.DedupMarkerSubject(id)}), reservedBytes: reservedBytes,
-		hasDedupMarker: true, isFastBatch: true,
+		markerCount: 1, isFastBatch: true,
 	}
 	b.done = func(err error) {
 		if err == nil {

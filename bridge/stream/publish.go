@@ -79,7 +79,7 @@ type publishBatch struct {
 	msgs                  []*nats.Msg
 	singleMsgBackingArray [1]*nats.Msg // backing array for msgs, which saves an allocation for a single message
 	reservedBytes         int          // bytes reserved with PublishWindow.Acquire
-	hasDedupMarker        bool         // PublishOnce deduplicates the batch, so it needs no message IDs
+	markerCount           int32        // the markers at the end of msgs; a batch with markers needs no message IDs
 	isFastBatch           bool
 	// wasRetransmitted is true if these messages were already sent more than once as part of an earlier batch, which
 	// dropDuplicates has replaced with this one.
@@ -127,14 +127,14 @@ func (st *Stream) PublishOnce(timeoutStart time.Time, dedupIDs []string, dedupMa
 		})
 	}
 	deadline := timeoutStart.Add(st.client.cfg.PublishTimeout)
-	(&publishBatch{RetryState: resend.RetryState{Deadline: deadline}, stream: st, msgs: msgs, reservedBytes: reservedBytes, hasDedupMarker: true, done: onResult}).submit()
+	(&publishBatch{RetryState: resend.RetryState{Deadline: deadline}, stream: st, msgs: msgs, reservedBytes: reservedBytes, markerCount: int32(len(dedupIDs)), done: onResult}).submit()
 }
 
 // submit assigns message IDs if needed and passes the batch to the stream's sender. It blocks while too many batches
 // are in flight.
 func (b *publishBatch) submit() {
 	for _, m := range b.msgs {
-		if b.stream.sender.Idempotent && !b.hasDedupMarker && len(m.Header[jetstream.MsgIDHeader]) == 0 {
+		if b.stream.sender.Idempotent && b.markerCount == 0 && len(m.Header[jetstream.MsgIDHeader]) == 0 {
 			// Give the message a unique ID, so that JetStream stores it only once even if it is sent again.
 			message.SetHeader(m, jetstream.MsgIDHeader, b.stream.client.messageIDGenerator.next())
 		}
@@ -209,7 +209,12 @@ func (b *publishBatch) Complete(err error) {
 // finish releases the batch's share of the limit on publishes in flight, and reports the result to the publisher.
 func (b *publishBatch) finish(err error) {
 	b.stream.PublishWindow.Release(len(b.msgs), b.reservedBytes)
-	if err != nil && !errors.Is(err, ErrDuplicate) {
+	if err == nil {
+		b.stream.storedCount.Add(uint64(len(b.msgs) - int(b.markerCount)))
+	} else if !errors.Is(err, ErrDuplicate) {
+		if incomplete, ok := errors.AsType[*IncompleteBatchError](err); ok {
+			b.stream.storedCount.Add(uint64(incomplete.StoredCount))
+		}
 		err = fmt.Errorf("storing in stream %s: %w", b.stream.Name, err)
 	}
 	b.done(err)

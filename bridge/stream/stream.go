@@ -68,6 +68,8 @@ type Stream struct {
 	// because subscribers may have missed it. copyForResend may be nil.
 	copyForResend func(*nats.Msg) *nats.Msg
 
+	storedCount, removedCount atomic.Uint64 // see Totals
+
 	lastAckedSeq            atomic.Uint64 // sequence in the latest PubAck
 	existenceCheckRunning   atomic.Bool   // verifyExistsAsync is running
 	watermarkRefreshRunning atomic.Bool   // refreshWatermarkAsync is running

@@ -372,6 +372,7 @@ func (s *Subscription) handleMessage(m *nats.Msg) {
 func (s *Subscription) deliver(m *nats.Msg, info *message.DeliveryInfo, unseenCount uint64) bool {
 	s.stream.awaitBatchConfirmation(m)
 	d := newDelivery(m, *info)
+	d.stream = s.stream
 	if s.consumer.isOutsideFilters(m.Subject) {
 		if s.consumer.isParentSubject(m.Subject) && s.client.Nack(d, parentSubjectNackDelay) == nil {
 			return true

@@ -15,7 +15,6 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 	"golang.org/x/sync/errgroup"
 
-	"github.com/natstomp/natstomp/bridge/markers"
 	"github.com/natstomp/natstomp/bridge/stream"
 )
 
@@ -34,8 +33,6 @@ const (
 	cleanupInterval = 500 * time.Millisecond
 	// maxConcurrentMarkerDeletions limits the streams from which markers are deleted at the same time.
 	maxConcurrentMarkerDeletions = 8
-	// maxLedgerWait is how long markers are kept while their deletion cannot be recorded. It outlasts an election.
-	maxLedgerWait = 20 * time.Second
 )
 
 // recordIDGenerator creates record IDs of the form <group>.<counter>, which sort in the order of their creation. A
@@ -176,6 +173,7 @@ func (l *Log) runDueCleanups(now time.Time) {
 	// The markers stay until their records are in the finished list. The records are deleted even if the list cannot be
 	// saved, because the redo stream may be full.
 	saveErr := l.saveFinished()
+	dueMarkers := make(map[string][]string)
 	for _, c := range cleanups {
 		delay := recordCleanupDelay
 		if len(c.recordIDs) == 0 && !c.appliedOnlyByThisNode {
@@ -185,7 +183,7 @@ func (l *Log) runDueCleanups(now time.Time) {
 		case now.Sub(c.cleanupDelayStart) < delay || len(c.recordIDs) == 0 && saveErr != nil || syncToDiskOnce() != nil:
 		case len(c.recordIDs) == 0:
 			for _, name := range c.markerStreams {
-				l.dueMarkers[name] = append(l.dueMarkers[name], c.idPattern)
+				dueMarkers[name] = append(dueMarkers[name], c.idPattern)
 			}
 			continue
 		// If the purge fails, another node may still be about to apply the records, so their markers are kept too.
@@ -197,45 +195,26 @@ func (l *Log) runDueCleanups(now time.Time) {
 		}
 		l.startedCleanups = append(l.startedCleanups, c)
 	}
-	if len(l.dueMarkers) == 0 {
-		return
-	}
-	if l.markersDueSince.IsZero() {
-		l.markersDueSince = roundStart
-	}
-	err := l.deleteMarkers(l.dueMarkers, l.lifetimeCtx.Err() == nil && time.Since(l.markersDueSince) < maxLedgerWait)
-	if len(l.dueMarkers) == 0 {
-		l.markersDueSince = time.Time{}
-	}
-	if err != nil {
+	if err := l.deleteMarkers(dueMarkers); err != nil {
 		l.cfg.Logger.Debug("failed to delete transaction marker; it expires, or is deleted at the next start", "err", err)
 	}
 }
 
-// deleteMarkers deletes the markers that match the ID patterns from their streams, and returns the first error. Only
-// the streams that wait for the ledger remain in the map; see markers.Ledger.Delete.
-func (l *Log) deleteMarkers(idPatternsByStream map[string][]string, canWait bool) (firstErr error) {
-	names := slices.Collect(maps.Keys(idPatternsByStream))
-	errs := make([]error, len(names))
+// deleteMarkers deletes the markers that match the ID patterns from their streams, and returns the first error.
+func (l *Log) deleteMarkers(idPatternsByStream map[string][]string) error {
 	var deletions errgroup.Group
 	deletions.SetLimit(maxConcurrentMarkerDeletions)
-	for i, name := range names {
+	for name, idPatterns := range idPatternsByStream {
 		deletions.Go(func() error {
-			errs[i] = l.markers.Delete(name, idPatternsByStream[name], canWait)
+			for _, idPattern := range idPatterns {
+				if err := l.purgeSubject(name, stream.DedupMarkerSubject(name, idPattern)); err != nil {
+					return fmt.Errorf("deleting markers from stream %s: %w", name, err)
+				}
+			}
 			return nil
 		})
 	}
-	_ = deletions.Wait() // The errors are in errs.
-	for i, name := range names {
-		if errors.Is(errs[i], markers.ErrUnavailable) {
-			continue
-		}
-		delete(idPatternsByStream, name)
-		if errs[i] != nil && firstErr == nil {
-			firstErr = fmt.Errorf("deleting markers from stream %s: %w", name, errs[i])
-		}
-	}
-	return firstErr
+	return deletions.Wait()
 }
 
 // purgeStaleDedupMarkers deletes leftover deduplication markers from the embedded server's streams. A marker is left
@@ -264,7 +243,7 @@ func (l *Log) purgeStaleDedupMarkers(ctx context.Context) error {
 			staleMarkers[name] = idPatterns
 		}
 	}
-	return l.deleteMarkers(staleMarkers, false)
+	return l.deleteMarkers(staleMarkers)
 }
 
 // staleMarkerPatterns returns ID patterns that match exactly those markers in a stream whose records are gone. target

@@ -48,7 +48,7 @@ func (s *recoveryScan) truncateAtGap(ctx context.Context, rec *redoRecord, p *pa
 	delete(s.targets, p.streamName)
 	// The gap is still there after another crash. Force a progress note, so that the part is not stored a third time.
 	p.notedProgress = &progress{}
-	if err := s.log.markers.Delete(p.streamName, []string{rec.id}, false); err != nil {
+	if err := s.log.purgeSubject(p.streamName, stream.DedupMarkerSubject(p.streamName, rec.id)); err != nil {
 		return err
 	}
 	for _, seq := range slices.Backward(seqs) {

@@ -14,7 +14,6 @@ import (
 
 	"github.com/natstomp/natstomp/bridge"
 	"github.com/natstomp/natstomp/bridge/broker"
-	"github.com/natstomp/natstomp/bridge/markers"
 	"github.com/natstomp/natstomp/bridge/stream"
 	"github.com/natstomp/natstomp/router"
 )
@@ -58,15 +57,10 @@ type Config struct {
 type Log struct {
 	cfg          Config
 	recordStream *stream.Stream
-	markers      *markers.Ledger
 	isFullOfIDs  atomic.Bool // the result of hasMaxDedupIDs at the last scan of the redo stream
 	recoveryMu   sync.Mutex  // serializes recovery and DropTransaction; locked before mu
 	// startedCleanups are the cleanups that have been due once and are not finished. Only runDueCleanups uses them.
 	startedCleanups []pendingCleanup
-	// dueMarkers holds the ID patterns of the markers to delete, by stream. markersDueSince is when the map last became
-	// non-empty. Only runDueCleanups uses these two fields.
-	dueMarkers      map[string][]string
-	markersDueSince time.Time
 	deadLetters     deadLetterBacklog
 	// lastFallbackWarningMinute limits the warnings about full dead-letter queues to one a minute.
 	lastFallbackWarningMinute atomic.Int64
@@ -113,7 +107,6 @@ func New(cfg Config) *Log {
 		cfg: cfg, recordIDs: newRecordIDGenerator(), recordsInProgress: make(map[string]bool),
 		orphanRecords: make(map[string]*orphanRecord), waitingRecords: make(map[string]*waitingRecord),
 		pendingCleanups: make(map[string][]pendingCleanup), deadLetters: newDeadLetterBacklog(),
-		markers: markers.NewLedger(cfg.Broker), dueMarkers: make(map[string][]string),
 	}
 	l.recordStream = stream.NewStream(cfg.Bridge.Streams, redoStreamName)
 	l.recordStream.EnsureExists = l.ensureStream

@@ -206,6 +206,7 @@ func (m *mover) moveBatch(msgs []*nats.Msg, fetchedAt time.Time) {
 	if len(tx.Acks) > 0 {
 		movedCount, unmoved, err := m.log.commitMove(tx)
 		m.result.MovedCount += movedCount
+		m.log.cfg.Bridge.CountRemoved(m.channel, uint64(movedCount))
 		m.passedOver, m.err = append(m.passedOver, unmoved...), err
 	}
 }

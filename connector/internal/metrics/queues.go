@@ -55,11 +55,15 @@ type Queue struct {
 	Bytes uint64
 	// OldestStoredAt is the time at which the first message was stored, or zero if the queue is empty.
 	OldestStoredAt time.Time
-	// StoredCount and RemovedCount count the messages that entered and left the queue since it was created.
-	StoredCount, RemovedCount uint64
-	// OmitsCounts omits StoredCount and RemovedCount from the metrics, because they may be too high. A later decrease
-	// would look like a counter reset.
-	OmitsCounts bool
+	// Counts holds the messages that entered and left the queue, as counted by each node.
+	Counts []QueueCounts
+}
+
+// QueueCounts holds one node's counters of a queue. They restart with the node, so each node needs its own series.
+type QueueCounts struct {
+	// Node is empty for a bound queue, whose counters come from JetStream.
+	Node            string
+	Stored, Removed uint64
 }
 
 var (
@@ -84,8 +88,8 @@ var (
 	queueConsumersDesc        = newDesc("queue_consumers", "Number of STOMP subscriptions to the queue, across all nodes.", "queue")
 	queueBytesDesc            = newDesc("queue_bytes", "Size of the queue on disk, in bytes.", "queue")
 	queueOldestMessageAgeDesc = newDesc("queue_oldest_message_age_seconds", "Age of the oldest message in the queue, or 0 if the queue is empty.", "queue")
-	queueStoredMessagesDesc   = newDesc("queue_stored_total", "Total messages added to the queue.", "queue")
-	queueRemovedMessagesDesc  = newDesc("queue_removed_total", "Total messages removed from the queue because they were acknowledged, expired, moved, deleted or purged.", "queue")
+	queueStoredMessagesDesc   = newDesc("queue_stored_total", "Total messages that a node has added to the queue.", "queue", "counted_by")
+	queueRemovedMessagesDesc  = newDesc("queue_removed_total", "Total messages that a node has acknowledged, moved, deleted or purged from the queue.", "queue", "counted_by")
 )
 
 // collect emits the totals. It emits no metrics if q is nil, which means that the totals are unknown.
@@ -141,11 +145,10 @@ func (qs perQueueCollector) Collect(ch chan<- prometheus.Metric) {
 		emit(queueConsumersDesc, prometheus.GaugeValue, float64(q.ConsumerCount))
 		emit(queueBytesDesc, prometheus.GaugeValue, float64(q.Bytes))
 		emit(queueOldestMessageAgeDesc, prometheus.GaugeValue, ageSeconds(q.OldestStoredAt))
-		if q.OmitsCounts {
-			continue
+		for _, c := range q.Counts {
+			ch <- prometheus.MustNewConstMetric(queueStoredMessagesDesc, prometheus.CounterValue, float64(c.Stored), q.Name, c.Node)
+			ch <- prometheus.MustNewConstMetric(queueRemovedMessagesDesc, prometheus.CounterValue, float64(c.Removed), q.Name, c.Node)
 		}
-		emit(queueStoredMessagesDesc, prometheus.CounterValue, float64(q.StoredCount))
-		emit(queueRemovedMessagesDesc, prometheus.CounterValue, float64(q.RemovedCount))
 	}
 }
 

@@ -7,7 +7,6 @@ import (
 	"sync"
 	"time"
 
-	"github.com/natstomp/natstomp/bridge/monitor"
 	"github.com/natstomp/natstomp/connector/internal/admin"
 	"github.com/natstomp/natstomp/connector/internal/metrics"
 )
@@ -29,10 +28,9 @@ var queueNameSeed = maphash.MakeSeed()
 // methods are safe for concurrent use.
 type backlogHistory struct {
 	mu           sync.Mutex
-	samples      []backlogSample // guarded by mu; oldest first
-	nextSampleAt time.Time       // guarded by mu
-	// lastCounters holds the counters of each queue at the time of the last sample, by name hash. It is guarded by mu.
-	lastCounters map[uint64]monitor.Counters
+	samples      []backlogSample        // guarded by mu; oldest first
+	nextSampleAt time.Time              // guarded by mu
+	lastUsage    *snapshot[usageByNode] // guarded by mu; as of the last sample
 }
 
 type backlogSample struct {
@@ -60,7 +58,7 @@ func (h *backlogHistory) isUnused() bool { return h.isDue(time.Time{}) }
 
 // add records a listing that was requested at start and arrived at now, if a sample is due. A listing with offline
 // streams leaves a gap in the history, because the missing queues would look empty.
-func (h *backlogHistory) add(start, now time.Time, listing monitor.Listing, totals *metrics.QueueTotals) {
+func (h *backlogHistory) add(start, now time.Time, listing queueReport, totals *metrics.QueueTotals) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if now.Before(h.nextSampleAt) {
@@ -76,17 +74,11 @@ func (h *backlogHistory) add(start, now time.Time, listing monitor.Listing, tota
 		BacklogSample:   admin.BacklogSample{At: now.UTC(), MessageCount: totals.Messages},
 		DeadLetterCount: totals.DeadLetterCount,
 	}}
-	var elapsed time.Duration
-	if len(h.samples) > 0 {
-		elapsed = sample.total.At.Sub(h.samples[len(h.samples)-1].total.At)
-	}
-	counters := make(map[uint64]monitor.Counters, len(listing.Queues))
 	for i := range listing.Queues {
 		q := &listing.Queues[i]
 		s := queueSample{nameHash: maphash.String(queueNameSeed, q.Channel), messageCount: q.MessageCount}
-		counters[s.nameHash] = q.Counters()
-		if elapsed > 0 {
-			in, out := q.Counters().RatesSince(h.lastCounters[s.nameHash], elapsed)
+		if len(h.samples) > 0 {
+			in, out := queueRates(q.Channel, h.lastUsage, listing.usage)
 			s.inPerSecond, s.outPerSecond = float32(in), float32(out)
 		}
 		if s != (queueSample{nameHash: s.nameHash}) {
@@ -94,7 +86,7 @@ func (h *backlogHistory) add(start, now time.Time, listing monitor.Listing, tota
 		}
 	}
 	slices.SortFunc(sample.queues, compareNameHashes)
-	h.samples, h.lastCounters = append(h.samples, sample), counters
+	h.samples, h.lastUsage = append(h.samples, sample), listing.usage
 }
 
 // totalsAfter returns the totals that were sampled after t, oldest first. The result is not nil.

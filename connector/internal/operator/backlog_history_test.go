@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/natstomp/natstomp/bridge/monitor"
+	"github.com/natstomp/natstomp/bridge/stream"
 	"github.com/natstomp/natstomp/connector/internal/metrics"
 )
 
@@ -14,7 +15,7 @@ func TestBacklogHistory(t *testing.T) {
 	start := time.Now()
 	add := func(seconds int, listing monitor.Listing) {
 		at := start.Add(time.Duration(seconds) * time.Second)
-		h.add(at, at, listing, &metrics.QueueTotals{Messages: uint64(seconds)})
+		h.add(at, at, queueReport{Listing: listing, usage: &snapshot[usageByNode]{at: at}}, &metrics.QueueTotals{Messages: uint64(seconds)})
 	}
 	add(0, monitor.Listing{Queues: []monitor.Queue{{Channel: "a", MessageCount: 1}, {Channel: "b", MessageCount: 2}}})
 	add(1, monitor.Listing{Queues: []monitor.Queue{{Channel: "a", MessageCount: 9}}}) // Too early.
@@ -37,21 +38,25 @@ func TestBacklogHistory(t *testing.T) {
 func TestBacklogHistoryRates(t *testing.T) {
 	var h backlogHistory
 	start := time.Now()
-	for i, q := range []monitor.Queue{
-		{Created: start, TotalStoredCount: 500, TotalRemovedCount: 500},
-		{Created: start, TotalStoredCount: 550, TotalRemovedCount: 520, MessageCount: 30},
-		{Created: start, TotalStoredCount: 560, TotalRemovedCount: 560},           // Empty, but not idle.
-		{Created: start, TotalStoredCount: 559, TotalRemovedCount: 559},           // The counters fell.
-		{Created: start.Add(time.Second), TotalStoredCount: 70, MessageCount: 70}, // Deleted and created again.
+	counted := func(stored, removed uint64) map[string]queueUsage {
+		return map[string]queueUsage{"q": {Totals: stream.Totals{Stored: stored, Removed: removed}}}
+	}
+	listing := monitor.Listing{Queues: []monitor.Queue{{Channel: "q"}}}
+	for i, usage := range []usageByNode{
+		{"a": counted(500, 500), "b": nil},
+		{"a": counted(540, 500), "b": counted(10, 20)},
+		{"a": counted(550, 540)},                         // b does not respond.
+		{"a": counted(560, 540), "b": counted(900, 900)}, // b is back.
+		{"a": counted(5, 5), "b": counted(970, 900)},     // a has restarted.
 	} {
 		at := start.Add(time.Duration(i) * 10 * time.Second)
-		h.add(at, at, monitor.Listing{Queues: []monitor.Queue{q}}, &metrics.QueueTotals{})
+		h.add(at, at, queueReport{Listing: listing, usage: &snapshot[usageByNode]{at, usage}}, &metrics.QueueTotals{})
 	}
 	got := ""
-	for _, s := range h.ofQueue("") {
+	for _, s := range h.ofQueue("q") {
 		got += fmt.Sprintf("%v/%v ", s.InPerSecond, s.OutPerSecond)
 	}
-	if want := "0/0 5/2 1/4 0/0 7/0 "; got != want {
+	if want := "0/0 5/2 1/4 1/0 7/0 "; got != want {
 		t.Errorf("got the rates %q, want %q", got, want)
 	}
 }
@@ -65,7 +70,7 @@ func TestBacklogHistoryIsBounded(t *testing.T) {
 	}
 	start := time.Now()
 	for at := start; at.Sub(start) < 2*time.Hour; at = at.Add(historyInterval) {
-		h.add(at, at, listing, &metrics.QueueTotals{})
+		h.add(at, at, queueReport{Listing: listing, usage: &snapshot[usageByNode]{at: at}}, &metrics.QueueTotals{})
 	}
 	if got := len(h.ofQueue("0")); got != 91 {
 		t.Errorf("got %d samples, want one every 40 s for an hour", got)

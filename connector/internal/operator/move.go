@@ -186,6 +186,7 @@ func (o *Operator) DeleteMessages(ctx context.Context, name string, texts []stri
 		return result, err
 	}
 	n, err := o.queueMonitor.DeleteMessages(ctx, route, ids)
+	o.countRemoved(route, uint64(n))
 	mayHaveDeleted := n > 0 || err != nil
 	if mayHaveDeleted {
 		o.auditChange(ctx, "messages.deleted", err, "queue", route.Channel, "messages", n, "ids", formatMessageIDs(ids))

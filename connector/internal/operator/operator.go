@@ -9,6 +9,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"maps"
 	"net/http"
 	"net/url"
 	"slices"
@@ -32,7 +33,7 @@ import (
 // Names of the requests that nodes send to each other. Responses are encoded as JSON.
 const (
 	connectionsRequestName = "connections" // takes an admin.ConnectionQuery, returns an admin.ConnectionPage
-	queuesRequestName      = "queues"      // returns the result of localQueueUsage
+	queuesRequestName      = "queues"      // takes totalsOnly or nothing, returns the result of localQueueUsage
 	durablesRequestName    = "durables"    // returns an attachedDurables
 	disconnectRequestName  = "disconnect"  // takes a kickRequest, returns whether the node had the session
 	topicsRequestName      = "topics"      // returns a list of admin.Topic
@@ -107,7 +108,8 @@ type Operator struct {
 
 	history        statsHistory
 	backlog        backlogHistory
-	topicBaselines rateBaselines
+	topicBaselines rateBaselines[topicCounts]
+	queueBaselines rateBaselines[usageByNode]
 	recentRefusals admin.RefusalLog
 	queueTotals    totalsCache[metrics.QueueTotals]
 	durableTotals  totalsCache[metrics.DurableTotals]
@@ -161,7 +163,7 @@ func (o *Operator) NodeHandlers() map[string]cluster.Handler {
 			}
 			return encodeJSON(q.FilterAndSort(o.LocalConnections()))
 		},
-		queuesRequestName: func([]byte) []byte { return encodeJSON(o.localQueueUsage()) },
+		queuesRequestName: func(request []byte) []byte { return encodeJSON(o.localQueueUsage(string(request))) },
 		disconnectRequestName: func(request []byte) []byte {
 			var kickReq kickRequest
 			return encodeJSON(json.Unmarshal(request, &kickReq) == nil && o.cfg.Sessions.Kick(kickReq.ID, kickReq.Text))
@@ -201,6 +203,17 @@ func encodeJSON(v any) []byte {
 func requestFromAllNodes[T any](
 	ctx context.Context, o *Operator, requestName string, request []byte,
 ) (results []T, unresponsiveNodes []string, err error) {
+	byNode, unresponsiveNodes, err := requestByNode[T](ctx, o, requestName, request)
+	for _, node := range slices.Sorted(maps.Keys(byNode)) {
+		results = append(results, byNode[node])
+	}
+	return results, unresponsiveNodes, err
+}
+
+// requestByNode is like requestFromAllNodes, but returns the results by node name.
+func requestByNode[T any](
+	ctx context.Context, o *Operator, requestName string, request []byte,
+) (results map[string]T, unresponsiveNodes []string, err error) {
 	if !o.cfg.Node.IsStarted() {
 		return nil, nil, ErrNotStarted
 	}
@@ -208,6 +221,7 @@ func requestFromAllNodes[T any](
 	if err != nil {
 		return nil, nil, err
 	}
+	results = make(map[string]T, len(responses))
 	for _, response := range responses {
 		var result T
 		if json.Unmarshal(response.Data, &result) != nil {
@@ -215,7 +229,7 @@ func requestFromAllNodes[T any](
 			unresponsiveNodes = append(unresponsiveNodes, response.Node)
 			continue
 		}
-		results = append(results, result)
+		results[response.Node] = result
 	}
 	return results, append([]string{}, unresponsiveNodes...), nil
 }

@@ -16,15 +16,22 @@ const maxObjectSeries = 1_000
 // startQueueScan refreshes the totals over all queues if they are stale. See totalsCache.startScan for the result.
 func (o *Operator) startQueueScan() <-chan struct{} { return o.queueTotals.startScan(o, o.scanQueues) }
 
-// scanQueues returns the totals over all queues, and adds them to the backlog history.
+// scanQueues returns the totals over all queues, and adds them to the backlog history if a sample is due.
 func (o *Operator) scanQueues(ctx context.Context) (*metrics.QueueTotals, error) {
 	start := time.Now()
-	listing, err := o.queueMonitor.List(ctx)
+	if !o.backlog.isDue(start) {
+		listing, err := o.queueMonitor.List(ctx)
+		if err != nil {
+			return nil, err
+		}
+		return o.sumQueues(listing), nil
+	}
+	report, err := o.readQueues(ctx, totalsOnly)
 	if err != nil {
 		return nil, err
 	}
-	totals := o.sumQueues(listing)
-	o.backlog.add(start, time.Now(), listing, totals)
+	totals := o.sumQueues(report.Listing)
+	o.backlog.add(start, time.Now(), report, totals)
 	return totals, nil
 }
 
@@ -58,26 +65,22 @@ func (o *Operator) sumQueues(listing monitor.Listing) *metrics.QueueTotals {
 func (o *Operator) perQueueMetrics(ctx context.Context) ([]metrics.Queue, error) {
 	ctx, cancel := context.WithTimeout(ctx, scanTimeout)
 	defer cancel()
-	usagePerNode, _, err := requestFromAllNodes[map[string]queueUsage](ctx, o, queuesRequestName, nil)
+	report, err := o.readQueues(ctx, "")
 	if err != nil {
 		return nil, err
 	}
-	listing, err := o.queueMonitor.List(ctx)
-	if err != nil {
-		return nil, err
-	}
-	queues := listing.Queues
+	queues := report.Queues
 	if len(queues) > maxObjectSeries {
 		slices.SortStableFunc(queues, func(a, b monitor.Queue) int { return cmp.Compare(b.MessageCount, a.MessageCount) })
 		queues = queues[:maxObjectSeries]
 	}
 	series := make([]metrics.Queue, len(queues))
 	for i, q := range queues {
-		series[i] = metrics.Queue{
-			Name: q.Channel, Messages: q.MessageCount, Bytes: q.Bytes, OldestStoredAt: q.OldestMessageAt, StoredCount: q.TotalStoredCount, RemovedCount: q.TotalRemovedCount,
-			OmitsCounts: q.HasInexactTotals,
-		}
-		for _, usage := range usagePerNode {
+		series[i] = metrics.Queue{Name: q.Channel, Messages: q.MessageCount, Bytes: q.Bytes, OldestStoredAt: q.OldestMessageAt}
+		for node, usage := range report.usage.counts {
+			if t := usage[q.Channel].Totals; q.IsOperatorManaged == (node == jetStreamNode) {
+				series[i].Counts = append(series[i].Counts, metrics.QueueCounts{Node: node, Stored: t.Stored, Removed: t.Removed})
+			}
 			series[i].ConsumerCount += usage[q.Channel].Consumers
 			series[i].Unacked += uint64(usage[q.Channel].Unacked)
 		}

@@ -61,8 +61,9 @@ func (o *Operator) newMonitor() (*monitor.Monitor, error) {
 	return monitor.New(cfg), nil
 }
 
-// queueUsage counts the consumers of a queue on one node, and their unacked messages.
+// queueUsage counts the traffic and the consumers of a queue on one node, and their unacked messages.
 type queueUsage struct {
+	stream.Totals
 	Consumers int `json:"consumers"`
 	Unacked   int `json:"unacked"`
 	// RecentlySelected counts the unacked messages of consumers with a selector. A consumer is included only if it
@@ -82,8 +83,14 @@ func (u *queueUsage) addConsumer(s *admin.Subscription) {
 
 // localQueueUsage returns the usage of each queue by the clients of this node, keyed by channel. All session queues
 // share the entry sessionQueuesUsageKey. Browsers do not count as consumers.
-func (o *Operator) localQueueUsage() map[string]queueUsage {
-	usage := make(map[string]queueUsage)
+func (o *Operator) localQueueUsage(request string) map[string]queueUsage {
+	usage := map[string]queueUsage{sessionQueuesUsageKey: {Totals: o.bridge.Sessions.Totals()}}
+	for channel, totals := range o.bridge.QueueTotals() {
+		usage[channel] = queueUsage{Totals: totals}
+	}
+	if request == totalsOnly {
+		return usage
+	}
 	for _, c := range o.cfg.Sessions.Connections() {
 		for _, s := range c.Subscriptions {
 			if s.Pattern == router.Queues.String() && !s.IsQueueBrowser {
@@ -102,30 +109,25 @@ func (o *Operator) localQueueUsage() map[string]queueUsage {
 
 // Queues implements admin.Server.
 func (o *Operator) Queues(ctx context.Context) (admin.QueueList, error) {
-	usagePerNode, unresponsiveNodes, err := requestFromAllNodes[map[string]queueUsage](ctx, o, queuesRequestName, nil)
+	report, baseline, err := o.readQueuesWithBaseline(ctx)
 	if err != nil {
 		return admin.QueueList{}, err
 	}
-	if err := o.checkMajority(); err != nil {
-		return admin.QueueList{}, err
-	}
-	listing, err := o.queueMonitor.Queues(ctx)
-	if err != nil {
-		return admin.QueueList{}, err
-	}
+	listing := report.Listing
 	deadLetters := o.locateDeadLetters(listing.Queues)
 	list := admin.QueueList{
 		Queues:                  make([]admin.Queue, 0, len(listing.Queues)),
-		SessionQueues:           summarizeSessionQueues(listing.Sessions, usagePerNode),
-		UnresponsiveNodes:       unresponsiveNodes,
+		SessionQueues:           summarizeSessionQueues(listing.Sessions, baseline, report.usage),
+		UnresponsiveNodes:       report.unresponsiveNodes,
 		UnresponsiveNATSServers: append([]string{}, listing.AbsentServers()...),
 		OfflineStreams:          append([]string{}, listing.OfflineStreams...),
 	}
 	for _, q := range listing.Queues {
 		adminQueue := admin.Queue{
 			Name: q.Channel, Destination: queueDestination(q.Channel), Stream: q.Stream, Consumer: q.Consumer, IsBoundToExistingStream: q.IsOperatorManaged,
-			MessageCount: q.MessageCount, Bytes: q.Bytes, MaxBytes: q.MaxBytes, InPerSecond: q.StoredPerSecond, OutPerSecond: q.RemovedPerSecond,
+			MessageCount: q.MessageCount, Bytes: q.Bytes, MaxBytes: q.MaxBytes,
 		}
+		adminQueue.InPerSecond, adminQueue.OutPerSecond = queueRates(q.Channel, baseline, report.usage)
 		adminQueue.DeadLetterQueue, adminQueue.DeadLetterCount = deadLetters[q.Channel].queue, deadLetters[q.Channel].count
 		if adminQueue.Arguments = map[string]string{}; !q.IsOperatorManaged {
 			adminQueue.Arguments = o.bridge.QueueArguments(q.Channel, q.Arguments).BySettingName()
@@ -139,7 +141,7 @@ func (o *Operator) Queues(ctx context.Context) (admin.QueueList, error) {
 			}
 		}
 		recentlySelected := 0
-		for _, usage := range usagePerNode {
+		for _, usage := range report.usage.counts {
 			recentlySelected += usage[q.Channel].RecentlySelected
 			adminQueue.SubscriberCount += usage[q.Channel].Consumers
 			adminQueue.Unacked += usage[q.Channel].Unacked
@@ -308,6 +310,7 @@ func (o *Operator) PurgeQueue(ctx context.Context, name string) (uint64, error) 
 		return 0, err
 	}
 	n, err := o.queueMonitor.Purge(ctx, route)
+	o.countRemoved(route, n)
 	if !errors.Is(err, monitor.ErrNoQueue) {
 		o.auditChange(ctx, "queue.purged", err, "queue", route.Channel, "messages", n)
 	}
@@ -321,6 +324,15 @@ func (o *Operator) PurgeQueue(ctx context.Context, name string) (uint64, error) 
 		return n, fmt.Errorf("the queue was purged, but its dispatcher may still deliver purged messages, so purge it again: %w", err)
 	}
 	return n, nil
+}
+
+// countRemoved adds the messages that an operator has purged or deleted to the totals of their queue.
+func (o *Operator) countRemoved(route router.Route, count uint64) {
+	if route.IsSessionQueue {
+		o.bridge.Sessions.CountRemoved(count)
+	} else {
+		o.bridge.CountRemoved(route.Channel, count)
+	}
 }
 
 // DeleteQueue implements admin.Server. It refuses to delete a queue that is declared in the configuration or has

@@ -14,15 +14,15 @@ import (
 const sessionQueuesUsageKey = ""
 
 // summarizeSessionQueues combines the stored totals with the usage on each node. It returns nil if totals is nil.
-func summarizeSessionQueues(totals *monitor.SessionTotals, usagePerNode []map[string]queueUsage) *admin.SessionQueueSummary {
+func summarizeSessionQueues(totals *monitor.SessionTotals, baseline, current *snapshot[usageByNode]) *admin.SessionQueueSummary {
 	if totals == nil {
 		return nil
 	}
 	summary := &admin.SessionQueueSummary{
 		QueueCount: totals.QueueCount, MessageCount: totals.MessageCount, Bytes: totals.Bytes, MaxBytes: totals.MaxBytes,
-		InPerSecond: totals.StoredPerSecond, OutPerSecond: totals.RemovedPerSecond,
 	}
-	for _, usage := range usagePerNode {
+	summary.InPerSecond, summary.OutPerSecond = queueRates(sessionQueuesUsageKey, baseline, current)
+	for _, usage := range current.counts {
 		summary.SubscriberCount += usage[sessionQueuesUsageKey].Consumers
 		summary.Unacked += usage[sessionQueuesUsageKey].Unacked
 	}

@@ -94,7 +94,9 @@ func (o *Operator) StartHistory(ctx context.Context, wg *sync.WaitGroup) {
 				if o.cluster != nil {
 					o.history.addClusterSample(newClusterSample(o.clusterNodes().Nodes))
 				}
-				o.topicBaselines.oldest(now) // Frees the baselines once the topics are no longer being listed.
+				// Free the baselines once the topics and queues are no longer being listed.
+				o.topicBaselines.oldest(now)
+				o.queueBaselines.oldest(now)
 				if o.backlog.isDue(now) && o.broker.CheckReady() == nil {
 					o.startQueueScan()
 				}

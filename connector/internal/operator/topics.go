@@ -1,59 +1,22 @@
 package operator
 
 import (
+	"cmp"
 	"context"
-	"sync"
 	"time"
 
 	"github.com/natstomp/natstomp/connector/internal/admin"
 	"github.com/natstomp/natstomp/router"
 )
 
-const (
-	// Topic rates are measured over at least minRatePeriod. If the topics are listed often, they are measured over one
-	// to two times rateBaselineInterval. A baseline older than maxRatePeriod is not used.
-	minRatePeriod, rateBaselineInterval, maxRatePeriod = 250 * time.Millisecond, 5 * time.Second, 30 * time.Second
-)
-
-// topicCounts holds the message counters of this node's topics at one time.
+// topicCounts holds the message counters of this node's topics.
 type topicCounts struct {
-	at        time.Time
 	arrived   map[string]uint64 // by subject
 	delivered map[subscriptionKey]uint64
 }
 
 // subscriptionKey identifies a subscription. In STOMP 1.0, the id may be empty.
 type subscriptionKey struct{ connectionID, id, destination string }
-
-// rateBaselines holds the earlier counts from which topic rates are computed. It is empty unless an operator has listed
-// the topics recently. The zero value is ready to use, and its methods are safe for concurrent use.
-type rateBaselines struct {
-	mu           sync.Mutex
-	older, newer *topicCounts // guarded by mu; either may be nil
-}
-
-// oldest discards the baselines that are too old, and returns the oldest remaining one, or nil.
-func (b *rateBaselines) oldest(now time.Time) *topicCounts {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	if b.older != nil && now.Sub(b.older.at) <= maxRatePeriod {
-		return b.older
-	}
-	b.older = nil
-	if b.newer != nil && now.Sub(b.newer.at) > maxRatePeriod {
-		b.newer = nil
-	}
-	return b.newer
-}
-
-// add saves counts as a baseline, unless there is a recent one.
-func (b *rateBaselines) add(counts *topicCounts) {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	if b.newer == nil || counts.at.Sub(b.newer.at) > rateBaselineInterval {
-		b.older, b.newer = b.newer, counts
-	}
-}
 
 // perSecond returns the rate at which a counter has grown from earlier to current. A counter that has shrunk belongs to
 // a new subscription, which started at zero.
@@ -69,12 +32,10 @@ func perSecond(earlier, current uint64, period time.Duration) float64 {
 
 // localTopics returns the topics that clients of this node are subscribed to. The rates are 0 if there is no baseline.
 func (o *Operator) localTopics() []admin.Topic {
-	counts := &topicCounts{at: time.Now(), arrived: o.bridge.TopicArrivalCounts(), delivered: map[subscriptionKey]uint64{}}
-	baseline := o.topicBaselines.oldest(counts.at)
-	if baseline == nil {
-		baseline = counts
-	}
-	period := counts.at.Sub(baseline.at)
+	counts := topicCounts{arrived: o.bridge.TopicArrivalCounts(), delivered: map[subscriptionKey]uint64{}}
+	current := &snapshot[topicCounts]{time.Now(), counts}
+	baseline := cmp.Or(o.topicBaselines.oldest(current.at), current)
+	period := current.at.Sub(baseline.at)
 	topicsByChannel := make(map[string]*admin.Topic)
 	for _, c := range o.cfg.Sessions.Connections() {
 		for _, s := range c.Subscriptions {
@@ -85,7 +46,7 @@ func (o *Operator) localTopics() []admin.Topic {
 			if t == nil {
 				t = &admin.Topic{Destination: s.Destination, Channel: s.Channel, IsStoredTopic: s.Pattern == router.Store.String()}
 				if arrived, isCounted := counts.arrived[s.Subject]; isCounted {
-					t.InPerSecond = new(perSecond(baseline.arrived[s.Subject], arrived, period))
+					t.InPerSecond = new(perSecond(baseline.counts.arrived[s.Subject], arrived, period))
 				}
 				topicsByChannel[s.Pattern+" "+s.Channel] = t
 			}
@@ -94,10 +55,10 @@ func (o *Operator) localTopics() []admin.Topic {
 			t.Destination = min(t.Destination, s.Destination)
 			t.SubscriberCount++
 			t.DroppedMessages += s.DroppedMessages
-			t.OutPerSecond += perSecond(baseline.delivered[key], s.DeliveredCount, period)
+			t.OutPerSecond += perSecond(baseline.counts.delivered[key], s.DeliveredCount, period)
 		}
 	}
-	o.topicBaselines.add(counts)
+	o.topicBaselines.add(current)
 	topics := make([]admin.Topic, 0, len(topicsByChannel))
 	for _, t := range topicsByChannel {
 		topics = append(topics, *t)

@@ -1,10 +1,9 @@
 package operate_test
 
 import (
-	"errors"
 	"fmt"
+	"regexp"
 	"strconv"
-	"strings"
 	"testing"
 
 	"github.com/natstomp/natstomp/test/poll"
@@ -18,7 +17,8 @@ func (n *node) expectQueueCounters(queue string, storedCount, removedCount int) 
 	poll.Until(n.t, func() error {
 		text := rig.HTTPGet(n.t, "http://"+n.AdminAddr+"/metrics/per-object")
 		for name, want := range map[string]int{"stored": storedCount, "removed": removedCount} {
-			if line := fmt.Sprintf("natstomp_queue_%s_total{queue=%q} %d\n", name, queue, want); !strings.Contains(text, line) {
+			line := fmt.Sprintf(`natstomp_queue_%s_total{counted_by="[^"]+",queue=%q} %d\n`, name, queue, want)
+			if !regexp.MustCompile(line).MatchString(text) {
 				return fmt.Errorf("%q is missing from\n%s", line, text)
 			}
 		}
@@ -27,7 +27,7 @@ func (n *node) expectQueueCounters(queue string, storedCount, removedCount int) 
 }
 
 // TestCountersExcludeMarkers checks the counters and message numbers of queues that receive their messages through
-// transactions, each of which also stores a marker. A clean stop deletes the markers.
+// transactions, each of which also stores a marker.
 func TestCountersExcludeMarkers(t *testing.T) {
 	t.Parallel()
 	n := &node{testserver.Start(t), t}
@@ -47,22 +47,27 @@ func TestCountersExcludeMarkers(t *testing.T) {
 	}
 	n.run("queues", "move", "dlq.work", "parked", "--count", "2")
 	n.run("queues", "redrive", "work")
-	expectCounters := func() {
-		t.Helper()
-		n.expectQueueCounters("work", 22, 12)
-		n.expectQueueCounters("copies", 12, 0)
-		n.expectQueueCounters("dlq.work", 12, 12)
-		n.expectQueueCounters("parked", 2, 0)
-	}
-	expectCounters()
-	if err := errors.Join(n.Stop(), n.Restart()); err != nil {
-		t.Fatal(err)
-	}
-	expectCounters()
+	n.expectQueueCounters("work", 22, 12)
+	n.expectQueueCounters("copies", 12, 0)
+	n.expectQueueCounters("dlq.work", 12, 12)
+	n.expectQueueCounters("parked", 2, 0)
 
-	// A recreated queue starts at zero, whatever was deleted from its predecessor.
+	// A recreated queue starts at zero.
 	n.run("queues", "delete", "copies", "--yes")
 	n.sendNumbers("copies", 3)
 	n.run("queues", "purge", "copies", "--yes")
 	n.expectQueueCounters("copies", 3, 3)
+}
+
+func TestQueueRates(t *testing.T) {
+	t.Parallel()
+	n := &node{testserver.Start(t), t}
+	hasRates := regexp.MustCompile(`"in_per_second":[\d.]*[1-9][\d.]*,"out_per_second":[\d.]*[1-9]`)
+	c := rig.Connect(t, n.TCPAddr)
+	c.Subscribe("s", "/queue/busy", "ack", "client-individual")
+	poll.True(t, "both rates are positive", func() bool {
+		c.Publish("/queue/busy", "x")
+		c.SendWithReceipt("ACK", "id", c.ExpectMessage("x").Get("ack"))
+		return hasRates.MatchString(rig.HTTPGet(t, "http://"+n.AdminAddr+"/api/v1/queues"))
+	})
 }

@@ -10,7 +10,6 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/natstomp/natstomp/bridge/broker"
-	"github.com/natstomp/natstomp/bridge/markers"
 	"github.com/natstomp/natstomp/bridge/stream"
 )
 
@@ -18,49 +17,12 @@ import (
 // headers also needs headerOverheadBytes plus the size of the header lines.
 const storageOverheadBytes, headerOverheadBytes = 30, 16
 
-// setCounts sets the figures of a queue from the state of its stream. The stream holds markerCount markers of
-// transactions, and entry says how many more were deleted from it. All figures exclude markers.
-func (q *Queue) setCounts(s *jetstream.StreamState, markerCount uint64, entry markers.Entry) {
-	q.MessageCount, q.lastSeq = s.Msgs-min(markerCount, s.Msgs), s.LastSeq
-	removedCount := s.LastSeq - s.Msgs
-	q.TotalRemovedCount = removedCount - min(entry.DeletedFrom(q.Created), removedCount)
-	q.TotalStoredCount, q.HasInexactTotals = q.TotalRemovedCount+q.MessageCount, entry.IsStale
+// setLength sets the figures of a queue from the state of its stream, which holds markerCount markers of transactions.
+func (q *Queue) setLength(s *jetstream.StreamState, markerCount uint64) {
+	q.MessageCount = s.Msgs - min(markerCount, s.Msgs)
 	if q.Bytes, q.OldestMessageAt = s.Bytes, s.FirstTime; q.MessageCount == 0 {
 		q.Bytes, q.OldestMessageAt = 0, time.Time{}
 	}
-}
-
-// reportedTotals are the highest totals that List has returned for a queue.
-type reportedTotals struct {
-	created, reportedAt                time.Time
-	lastSeq, storedCount, removedCount uint64
-}
-
-// keepTotalsFromFalling raises the totals in list to the highest ones reported so far, because Prometheus takes any
-// decrease for a reset. The totals are too low if messages or markers were removed between the reads from which they
-// are computed. startedAt is when those reads began.
-func (m *Monitor) keepTotalsFromFalling(list Listing, startedAt time.Time) {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	totals, now := make(map[string]reportedTotals, len(list.Queues)), time.Now()
-	for _, name := range list.OfflineStreams {
-		totals[name] = m.totals[name]
-	}
-	for _, q := range list.entries() {
-		if q.IsOperatorManaged {
-			continue
-		}
-		t := m.totals[q.Stream]
-		if isRestored := q.lastSeq < t.lastSeq && t.reportedAt.Before(startedAt); isRestored || !t.created.Equal(q.Created) {
-			t = reportedTotals{}
-		}
-		q.TotalStoredCount, q.TotalRemovedCount = max(q.TotalStoredCount, t.storedCount), max(q.TotalRemovedCount, t.removedCount)
-		if !q.HasInexactTotals {
-			t = reportedTotals{q.Created, now, max(q.lastSeq, t.lastSeq), q.TotalStoredCount, q.TotalRemovedCount}
-		}
-		totals[q.Stream] = t
-	}
-	m.totals = totals
 }
 
 // countMessages sets the figures of the listed queues. The listing is enough for a stream that certainly holds no
@@ -70,11 +32,11 @@ func (m *Monitor) countMessages(ctx context.Context, queues []Queue) error {
 	apiCallGroup, ctx := errgroup.WithContext(ctx)
 	apiCallGroup.SetLimit(maxConcurrentAPICalls)
 	for i := range queues {
-		q, entry := &queues[i], m.markers.Entry(queues[i].Stream)
-		if q.listedState.Msgs == 1 || q.listedState.NumSubjects > 1 || entry.IsDeleting() {
+		q := &queues[i]
+		if q.listedState.Msgs == 1 || q.listedState.NumSubjects > 1 {
 			apiCallGroup.Go(func() error { return m.countWithoutMarkers(ctx, q) })
 		} else {
-			q.setCounts(q.listedState, 0, entry)
+			q.setLength(q.listedState, 0)
 		}
 	}
 	return apiCallGroup.Wait()
@@ -82,16 +44,12 @@ func (m *Monitor) countMessages(ctx context.Context, queues []Queue) error {
 
 // countWithoutMarkers sets the figures of a queue whose stream may hold markers.
 func (m *Monitor) countWithoutMarkers(ctx context.Context, q *Queue) error {
-	var state jetstream.StreamState
-	entry, err := m.markers.Measure(ctx, q.Stream, func() (err error) {
-		state, err = m.fetchState(ctx, q)
-		return err
-	})
+	state, err := m.fetchState(ctx, q)
 	if err != nil {
 		return err
 	}
 	markerCount := state.NumSubjects - min(uint64(len(state.Subjects)), state.NumSubjects)
-	q.setCounts(&state, markerCount, entry)
+	q.setLength(&state, markerCount)
 	// The stream can also hold unreachable messages, whose subject has an old prefix.
 	if q.MessageCount = state.Subjects[q.subject]; q.MessageCount == 0 {
 		q.Bytes, q.OldestMessageAt = 0, time.Time{}

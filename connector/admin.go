@@ -6,6 +6,7 @@ import (
 	"net/http"
 	"net/netip"
 
+	"github.com/natstomp/natstomp/connector/adminapi"
 	"github.com/natstomp/natstomp/connector/auth"
 	"github.com/natstomp/natstomp/connector/frame"
 	"github.com/natstomp/natstomp/connector/internal/admin"
@@ -106,9 +107,9 @@ func (s *Server) Admin() http.Handler { return admin.ReadOnlyHandler(s.adminServ
 
 // newAdminService returns the implementation of the admin API for this server.
 func (s *Server) newAdminService() *operator.Operator {
-	settings := make([]admin.Setting, len(s.cfg.Settings))
+	settings := make([]adminapi.Setting, len(s.cfg.Settings))
 	for i, setting := range s.cfg.Settings {
-		settings[i] = admin.Setting(setting)
+		settings[i] = adminapi.Setting(setting)
 	}
 	return operator.New(operator.Config{
 		Node: adminNode{s}, Env: s.env, Sessions: s.sessions, Version: s.cfg.Version,
@@ -127,10 +128,10 @@ func (n adminNode) Sample() metrics.Sample                 { return n.server.sam
 func (n adminNode) Drain(ctx context.Context) (int, error) { return n.server.drain(ctx) }
 
 // Describe returns the node's version, limits, readiness, warnings, listeners and NATS server for the admin API.
-func (n adminNode) Describe() admin.Overview {
+func (n adminNode) Describe() adminapi.Overview {
 	cfg := &n.server.cfg
-	overview := admin.Overview{
-		Version: cfg.Version, Listeners: []admin.Listener{}, Warnings: []admin.Warning{},
+	overview := adminapi.Overview{
+		Version: cfg.Version, Listeners: []adminapi.Listener{}, Warnings: []adminapi.Warning{},
 		MaxConnections: cfg.Limits.Connections, MemoryLimitBytes: uint64(cfg.MemoryLimit), AuthMode: cfg.authMode(),
 	}
 	if !n.IsStarted() {
@@ -139,16 +140,16 @@ func (n adminNode) Describe() admin.Overview {
 	}
 	status := n.server.Status()
 	overview.NotReadyReason = status.NotReadyReason
-	overview.NATS = admin.NATSInfo{
+	overview.NATS = adminapi.NATSInfo{
 		Mode: status.NATS.Mode, Version: status.NATS.ServerVersion, ServerName: status.NATS.ServerName,
 		ClusterName: status.NATS.Cluster, Address: status.NATS.Address, StoreDir: status.NATS.StoreDir,
 		Replicas: status.NATS.Replicas, Durability: status.Durability,
 	}
 	for _, l := range status.Listeners {
-		overview.Listeners = append(overview.Listeners, admin.Listener(l))
+		overview.Listeners = append(overview.Listeners, adminapi.Listener(l))
 	}
 	for _, w := range n.server.currentWarnings().List() {
-		overview.Warnings = append(overview.Warnings, admin.Warning{Kind: string(w.Kind), Key: w.Key, Text: w.Text, Since: w.Since})
+		overview.Warnings = append(overview.Warnings, adminapi.Warning{Kind: string(w.Kind), Key: w.Key, Text: w.Text, Since: w.Since})
 	}
 	return overview
 }

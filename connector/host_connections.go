@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/natstomp/natstomp/connector/internal/admin"
+	"github.com/natstomp/natstomp/connector/adminapi"
 )
 
 // Connection is a snapshot of an open session, as returned by [Server.Connections]. It contains no secrets.
@@ -79,7 +79,7 @@ func (s *Server) Connections() []Connection {
 	return list
 }
 
-func newConnectionSubscription(s admin.Subscription) ConnectionSubscription {
+func newConnectionSubscription(s adminapi.Subscription) ConnectionSubscription {
 	return ConnectionSubscription{
 		ID: s.ID, Destination: s.Destination, Pattern: s.Pattern, Channel: s.Channel,
 		Ack: s.Ack, Browser: s.IsQueueBrowser, Unacked: s.Unacked, Dropped: s.DroppedMessages,

@@ -7,8 +7,8 @@ import (
 	"net/http"
 
 	"github.com/natstomp/natstomp/authz"
+	"github.com/natstomp/natstomp/connector/adminapi"
 	"github.com/natstomp/natstomp/connector/frame"
-	"github.com/natstomp/natstomp/connector/internal/admin"
 	"github.com/natstomp/natstomp/connector/internal/listen"
 	"github.com/natstomp/natstomp/connector/internal/session"
 	"github.com/natstomp/natstomp/router"
@@ -77,22 +77,22 @@ func (h Hooks) toSessionHooks(checker *exchange.OverlapChecker) (sessionHooks se
 		sessionHooks.Disconnected = func(c *session.Conn, cause error) { h.Disconnected(sessionOf(c), cause) }
 	}
 	if h.Subscribed != nil {
-		sessionHooks.Subscribed = func(c *session.Conn, sub admin.Subscription) {
+		sessionHooks.Subscribed = func(c *session.Conn, sub adminapi.Subscription) {
 			h.Subscribed(sessionOf(c), newConnectionSubscription(sub))
 		}
 	}
 	if h.Unsubscribed != nil {
-		sessionHooks.Unsubscribed = func(c *session.Conn, sub admin.Subscription) {
+		sessionHooks.Unsubscribed = func(c *session.Conn, sub adminapi.Subscription) {
 			h.Unsubscribed(sessionOf(c), newConnectionSubscription(sub))
 		}
 	}
 	if h.Settled != nil {
-		sessionHooks.AckedOrNacked = func(c *session.Conn, sub admin.Subscription, messageID string, ack bool) {
+		sessionHooks.AckedOrNacked = func(c *session.Conn, sub adminapi.Subscription, messageID string, ack bool) {
 			h.Settled(sessionOf(c), newConnectionSubscription(sub), messageID, ack)
 		}
 	}
 	if h.Dropped != nil {
-		sessionHooks.Dropped = func(c *session.Conn, sub admin.Subscription, droppedCount int) {
+		sessionHooks.Dropped = func(c *session.Conn, sub adminapi.Subscription, droppedCount int) {
 			h.Dropped(sessionOf(c), newConnectionSubscription(sub), droppedCount)
 		}
 	}

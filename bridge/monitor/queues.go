@@ -56,8 +56,8 @@ type Queue struct {
 	MaxBytes uint64
 	// Arguments are those with which a client created the queue. The operator's settings may override them.
 	Arguments queueargs.Arguments
-	// BoundTotals is set only for a bound queue. It comes from the state of the consumer, so it includes native clients.
-	// The nodes count the messages of other queues themselves.
+	// BoundTotals is set only for a bound queue. It comes from the state of the consumer, so it includes native
+	// clients. The nodes count the messages of other queues themselves.
 	BoundTotals stream.Totals
 
 	subject     string

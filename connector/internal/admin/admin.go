@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/natstomp/natstomp/bridge/warning"
+	"github.com/natstomp/natstomp/connector/adminapi"
 )
 
 // Server is the node that the admin API inspects and controls. Its methods must be safe for concurrent use.
@@ -31,34 +32,34 @@ type Server interface {
 	ReadinessChecks() []ReadinessCheck
 
 	// Overview describes this node. The result includes the metric samples that were taken after samplesSince.
-	Overview(samplesSince time.Time) Overview
+	Overview(samplesSince time.Time) adminapi.Overview
 	// Settings returns the effective configuration without secrets. It returns nil if a Go program that embeds natstomp
 	// supplied the configuration.
-	Settings() []Setting
+	Settings() []adminapi.Setting
 
 	// LocalConnections returns the open sessions of this node.
-	LocalConnections() []Connection
+	LocalConnections() []adminapi.Connection
 	// Connections returns a page of sessions.
-	Connections(ctx context.Context, q ConnectionQuery) (ConnectionPage, error)
+	Connections(ctx context.Context, q ConnectionQuery) (adminapi.ConnectionPage, error)
 	// Disconnect closes the session with the given ID.
 	Disconnect(ctx context.Context, id string) error
 
 	// Refusals returns the most recent ERROR frames sent to clients, on all nodes.
-	Refusals(ctx context.Context) (RefusalList, error)
+	Refusals(ctx context.Context) (adminapi.RefusalList, error)
 	// CompatibilityWarnings returns the compatibility warnings of all nodes.
-	CompatibilityWarnings(ctx context.Context) (CompatibilityWarningList, error)
+	CompatibilityWarnings(ctx context.Context) (adminapi.CompatibilityWarningList, error)
 
 	// Topics returns a page of the topics that have subscribers on any node.
-	Topics(ctx context.Context, q TopicQuery) (TopicPage, error)
+	Topics(ctx context.Context, q TopicQuery) (adminapi.TopicPage, error)
 	// TailTopic subscribes to a topic. It calls onMessage for one message at a time, and onMessage must not block.
-	TailTopic(ctx context.Context, q TailQuery, onMessage func(Message)) (TailSubscription, error)
+	TailTopic(ctx context.Context, q TailQuery, onMessage func(adminapi.Message)) (TailSubscription, error)
 
 	// Queues returns all queues, sorted by name.
-	Queues(ctx context.Context) (QueueList, error)
+	Queues(ctx context.Context) (adminapi.QueueList, error)
 	// Queue returns a queue and its consumers. The name is the queue's channel or its destination.
-	Queue(ctx context.Context, name string) (QueueDetail, error)
+	Queue(ctx context.Context, name string) (adminapi.QueueDetail, error)
 	// PeekMessages returns the first messages of a queue without consuming them.
-	PeekMessages(ctx context.Context, name string, limit int) (MessageList, error)
+	PeekMessages(ctx context.Context, name string, limit int) (adminapi.MessageList, error)
 	// PurgeQueue empties a queue, and DeleteQueue also deletes it. Both return the number of messages removed.
 	PurgeQueue(ctx context.Context, name string) (uint64, error)
 	DeleteQueue(ctx context.Context, name string) (uint64, error)
@@ -69,14 +70,14 @@ type Server interface {
 	DurableServer
 
 	// WaitingTransactions returns the committed transactions that could not yet store all messages, oldest first.
-	WaitingTransactions() ([]WaitingTransaction, error)
+	WaitingTransactions() ([]adminapi.WaitingTransaction, error)
 	// DropTransaction discards the messages that a waiting transaction has yet to store, and returns their number.
 	DropTransaction(ctx context.Context, id string) (int, error)
 
 	Backups
 
 	// Policy returns the state of the authorization policy.
-	Policy() PolicyStatus
+	Policy() adminapi.PolicyStatus
 	// Explain reports whether the current policy allows the action in q, and why. The result is an authz.Explanation.
 	Explain(q PolicyQuery) (any, error)
 	// LogLevel and SetLogLevel get and set the level of the process log.
@@ -227,7 +228,7 @@ func ReadOnlyHandler(next http.Handler) http.Handler {
 			writeError(w, r, &StatusError{http.StatusMethodNotAllowed, "this admin API is read-only"})
 			return
 		}
-		next.ServeHTTP(w, r.WithContext(context.WithValue(r.Context(), callerKey{}, Caller{ReadOnly: true})))
+		next.ServeHTTP(w, r.WithContext(context.WithValue(r.Context(), callerKey{}, adminapi.Caller{ReadOnly: true})))
 	})
 }
 

@@ -6,6 +6,8 @@ import (
 	"io"
 	"net/http"
 	"time"
+
+	"github.com/natstomp/natstomp/connector/adminapi"
 )
 
 // Backups is the part of Server that makes and restores backups.
@@ -13,25 +15,11 @@ type Backups interface {
 	// Backup writes a backup of the stored messages to w.
 	Backup(ctx context.Context, w io.Writer) error
 	// Restore restores the backup that it reads from r. It overwrites existing messages only if replace is true.
-	Restore(ctx context.Context, r io.Reader, replace bool) (BackupSummary, error)
+	Restore(ctx context.Context, r io.Reader, replace bool) (adminapi.BackupSummary, error)
 }
 
-// BackupSummary describes the content of a backup.
-type BackupSummary struct {
-	StartedAt     time.Time `json:"started_at"`
-	Queues        int       `json:"queues"`
-	Messages      uint64    `json:"messages"`
-	Subscriptions int       `json:"subscriptions"`
-	Transactions  int       `json:"transactions"`
-	Policy        bool      `json:"policy"` // The restore has stored the policy.
-}
-
-const (
-	// transferStallTimeout is how long the sender or receiver of a backup may make no progress.
-	transferStallTimeout = time.Minute
-	// backupFailurePrefix starts the last line of a backup that has failed after the response began.
-	backupFailurePrefix = "\nnatstomp backup failed: "
-)
+// transferStallTimeout is how long the sender or receiver of a backup may make no progress.
+const transferStallTimeout = time.Minute
 
 // handleBackup streams a backup. Its method is POST, so that it needs the permission to make changes.
 func handleBackup(s Backups) http.Handler {
@@ -50,7 +38,7 @@ func handleBackup(s Backups) http.Handler {
 		}
 		// The status has been sent. Abort the response, so that no HTTP client takes it for complete. Errors mean that
 		// the client has already disconnected.
-		_, _ = io.WriteString(out, backupFailurePrefix+err.Error()+"\n")
+		_, _ = io.WriteString(out, adminapi.BackupFailurePrefix+err.Error()+"\n")
 		_ = http.NewResponseController(w).Flush()
 		panic(http.ErrAbortHandler)
 	})

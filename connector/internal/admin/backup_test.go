@@ -9,13 +9,14 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/natstomp/natstomp/connector/adminapi"
 	"github.com/natstomp/natstomp/connector/internal/admin"
 )
 
 func (populatedServer) Backup(context.Context, io.Writer) error { return nil }
 
-func (populatedServer) Restore(context.Context, io.Reader, bool) (admin.BackupSummary, error) {
-	return newPopulated[admin.BackupSummary](), nil
+func (populatedServer) Restore(context.Context, io.Reader, bool) (adminapi.BackupSummary, error) {
+	return newPopulated[adminapi.BackupSummary](), nil
 }
 
 // failingBackupServer is an admin.Server whose backup fails after its first bytes.

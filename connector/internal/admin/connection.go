@@ -10,80 +10,9 @@ import (
 	"slices"
 	"strconv"
 	"strings"
-	"time"
+
+	"github.com/natstomp/natstomp/connector/adminapi"
 )
-
-// Connection describes a client session in the admin API. For compatibility with KubeMQ's tools, these fields have the
-// same JSON names as in KubeMQ: ClientID, Version, RemoteAddr, ConnectedAt, Username and Subscriptions.
-type Connection struct {
-	ID              string         `json:"id"`
-	Node            string         `json:"node"`      // The node that the client is connected to.
-	ClientID        string         `json:"client_id"` // The value of the "session" header in the CONNECTED frame.
-	Username        string         `json:"username"`  // The value of the "login" header in the CONNECT frame.
-	RemoteAddr      string         `json:"remote_addr"`
-	Version         string         `json:"version"`
-	Transport       string         `json:"transport"`
-	ConnectedAt     time.Time      `json:"connected_at"`
-	Subscriptions   []Subscription `json:"subscriptions"`
-	PendingBytes    int            `json:"pending_bytes"`
-	PendingReceipts int            `json:"pending_receipts"`
-	Unacked         int            `json:"unacked"`
-	FramesIn        uint64         `json:"frames_in"`
-	FramesOut       uint64         `json:"frames_out"`
-	BytesIn         uint64         `json:"bytes_in"`
-	BytesOut        uint64         `json:"bytes_out"`
-}
-
-// Subscription is the JSON form of a subscription of a Connection.
-type Subscription struct {
-	ID              string `json:"id"`
-	Destination     string `json:"filter"` // The destination header of the SUBSCRIBE frame.
-	Pattern         string `json:"pattern"`
-	Channel         string `json:"channel"`
-	Ack             string `json:"ack"`
-	IsQueueBrowser  bool   `json:"browser"` // True if the subscription browses a queue without consuming messages.
-	Unacked         int    `json:"unacked"`
-	DroppedMessages uint64 `json:"dropped"` // Messages dropped because the client was too slow.
-	ConsumerOptions
-	// DurableID is the DurableSubscription.ID of the durable subscription or virtual-topic queue, or empty.
-	DurableID string `json:"durable_id"`
-	// IsSessionQueue is true if the destination is a session queue. It is not sent to other nodes.
-	IsSessionQueue bool `json:"-"`
-	// Subject is the NATS subject of the destination, and DeliveredCount is the number of MESSAGE frames so far. They
-	// are not sent to other nodes.
-	Subject        string `json:"-"`
-	DeliveredCount uint64 `json:"-"`
-	// OldestUnackedAt is when the oldest unacked message was delivered. It is set only for a subscription with a
-	// selector, and is not sent to other nodes.
-	OldestUnackedAt time.Time `json:"-"`
-}
-
-// ConsumerOptions are the options of a SUBSCRIBE that decide which messages the subscription receives.
-type ConsumerOptions struct {
-	Selector    string `json:"selector"`  // The result of ShortenSelector. Empty if there is no selector.
-	Priority    int    `json:"priority"`  // The consumer priority on a queue.
-	IsExclusive bool   `json:"exclusive"` // True if the client asked to be the exclusive consumer of a queue.
-}
-
-// maxSelectorBytes is how much of a selector the admin API reports.
-const maxSelectorBytes = 256
-
-// ShortenSelector returns the text of a selector, which must be valid UTF-8, for display. It cuts a text of more than
-// 256 bytes between two characters and appends "...".
-func ShortenSelector(text string) string {
-	if len(text) <= maxSelectorBytes {
-		return text
-	}
-	return strings.ToValidUTF8(text[:maxSelectorBytes], "") + "..."
-}
-
-// ConnectionPage is one page of the session list.
-type ConnectionPage struct {
-	Connections []Connection `json:"connections"`
-	Total       int          `json:"total"` // Number of matching sessions on all pages.
-	// UnresponsiveNodes lists the nodes that did not respond. Their sessions are missing from the list.
-	UnresponsiveNodes []string `json:"silent_nodes"`
-}
 
 // ConnectionQuery filters, sorts and pages the session list. Empty filters match all sessions.
 type ConnectionQuery struct {
@@ -105,14 +34,14 @@ type ConnectionQuery struct {
 const maxOffsetPlusLimit = 10_000
 
 // connectionComparators maps each sort key to its comparison function.
-var connectionComparators = map[string]func(a, b *Connection) int{
-	"connected_at":  func(a, b *Connection) int { return a.ConnectedAt.Compare(b.ConnectedAt) },
-	"username":      func(a, b *Connection) int { return cmp.Compare(a.Username, b.Username) },
-	"node":          func(a, b *Connection) int { return cmp.Compare(a.Node, b.Node) },
-	"unacked":       func(a, b *Connection) int { return cmp.Compare(b.Unacked, a.Unacked) },
-	"pending_bytes": func(a, b *Connection) int { return cmp.Compare(b.PendingBytes, a.PendingBytes) },
-	"bytes_in":      func(a, b *Connection) int { return cmp.Compare(b.BytesIn, a.BytesIn) },
-	"bytes_out":     func(a, b *Connection) int { return cmp.Compare(b.BytesOut, a.BytesOut) },
+var connectionComparators = map[string]func(a, b *adminapi.Connection) int{
+	"connected_at":  func(a, b *adminapi.Connection) int { return a.ConnectedAt.Compare(b.ConnectedAt) },
+	"username":      func(a, b *adminapi.Connection) int { return cmp.Compare(a.Username, b.Username) },
+	"node":          func(a, b *adminapi.Connection) int { return cmp.Compare(a.Node, b.Node) },
+	"unacked":       func(a, b *adminapi.Connection) int { return cmp.Compare(b.Unacked, a.Unacked) },
+	"pending_bytes": func(a, b *adminapi.Connection) int { return cmp.Compare(b.PendingBytes, a.PendingBytes) },
+	"bytes_in":      func(a, b *adminapi.Connection) int { return cmp.Compare(b.BytesIn, a.BytesIn) },
+	"bytes_out":     func(a, b *adminapi.Connection) int { return cmp.Compare(b.BytesOut, a.BytesOut) },
 }
 
 // ParseConnectionQuery parses URL query parameters. It returns a *StatusError if one is invalid.
@@ -156,44 +85,44 @@ func (q ConnectionQuery) PerNodeParams() url.Values {
 
 // FilterAndSort filters and sorts one node's sessions in place, and returns the first q.Offset+q.Limit matches. It does
 // not skip the first q.Offset matches; Merge does that once it has the results of all nodes.
-func (q ConnectionQuery) FilterAndSort(list []Connection) ConnectionPage {
+func (q ConnectionQuery) FilterAndSort(list []adminapi.Connection) adminapi.ConnectionPage {
 	search := strings.ToLower(q.Search)
-	list = slices.DeleteFunc(list, func(c Connection) bool { return !q.matches(&c, search) })
+	list = slices.DeleteFunc(list, func(c adminapi.Connection) bool { return !q.matches(&c, search) })
 	total := len(list)
 	q.sort(list)
-	return ConnectionPage{Connections: list[:min(q.Offset+q.Limit, total)], Total: total, UnresponsiveNodes: []string{}}
+	return adminapi.ConnectionPage{Connections: list[:min(q.Offset+q.Limit, total)], Total: total, UnresponsiveNodes: []string{}}
 }
 
 // Merge combines the results of FilterAndSort from all nodes into the requested page.
-func (q ConnectionQuery) Merge(nodePages []ConnectionPage, unresponsiveNodes []string) ConnectionPage {
-	page := ConnectionPage{UnresponsiveNodes: append([]string{}, unresponsiveNodes...)}
+func (q ConnectionQuery) Merge(nodePages []adminapi.ConnectionPage, unresponsiveNodes []string) adminapi.ConnectionPage {
+	page := adminapi.ConnectionPage{UnresponsiveNodes: append([]string{}, unresponsiveNodes...)}
 	for _, nodePage := range nodePages {
 		page.Connections = append(page.Connections, nodePage.Connections...)
 		page.Total += nodePage.Total
 	}
 	q.sort(page.Connections)
 	n := len(page.Connections)
-	page.Connections = append([]Connection{}, page.Connections[min(q.Offset, n):min(q.Offset+q.Limit, n)]...)
+	page.Connections = append([]adminapi.Connection{}, page.Connections[min(q.Offset, n):min(q.Offset+q.Limit, n)]...)
 	return page
 }
 
-func (q ConnectionQuery) sort(list []Connection) {
-	slices.SortFunc(list, func(a, b Connection) int {
+func (q ConnectionQuery) sort(list []adminapi.Connection) {
+	slices.SortFunc(list, func(a, b adminapi.Connection) int {
 		return cmp.Or(connectionComparators[q.SortKey](&a, &b), cmp.Compare(a.ID, b.ID))
 	})
 }
 
-func (q ConnectionQuery) matches(c *Connection, search string) bool {
+func (q ConnectionQuery) matches(c *adminapi.Connection, search string) bool {
 	if q.ID != "" && q.ID != c.ID {
 		return false
 	}
-	if q.Queue != "" && !slices.ContainsFunc(c.Subscriptions, func(s Subscription) bool { return s.consumesQueue(q.Queue) }) {
+	if q.Queue != "" && !slices.ContainsFunc(c.Subscriptions, func(s adminapi.Subscription) bool { return consumesQueue(s, q.Queue) }) {
 		return false
 	}
-	if q.Topic != "" && !slices.ContainsFunc(c.Subscriptions, func(s Subscription) bool { return s.subscribesToTopic(q.Topic) }) {
+	if q.Topic != "" && !slices.ContainsFunc(c.Subscriptions, func(s adminapi.Subscription) bool { return subscribesToTopic(s, q.Topic) }) {
 		return false
 	}
-	if q.DurableID != "" && !slices.ContainsFunc(c.Subscriptions, func(s Subscription) bool { return s.DurableID == q.DurableID }) {
+	if q.DurableID != "" && !slices.ContainsFunc(c.Subscriptions, func(s adminapi.Subscription) bool { return s.DurableID == q.DurableID }) {
 		return false
 	}
 	for _, text := range []string{c.ID, c.ClientID, c.Username, c.RemoteAddr} {
@@ -201,24 +130,42 @@ func (q ConnectionQuery) matches(c *Connection, search string) bool {
 			return true
 		}
 	}
-	return slices.ContainsFunc(c.Subscriptions, func(s Subscription) bool { return strings.Contains(strings.ToLower(s.Destination), search) })
+	return slices.ContainsFunc(c.Subscriptions, func(s adminapi.Subscription) bool { return strings.Contains(strings.ToLower(s.Destination), search) })
+}
+
+// Subscribers returns the subscriptions of the connections that consume from q.Queue or are attached to q.DurableID.
+// Those with the most unacked messages come first.
+func (q ConnectionQuery) Subscribers(connections []adminapi.Connection) []adminapi.QueueSubscriber {
+	list := []adminapi.QueueSubscriber{}
+	for _, c := range connections {
+		for _, s := range c.Subscriptions {
+			if q.Queue != "" && consumesQueue(s, q.Queue) || q.DurableID != "" && s.DurableID == q.DurableID {
+				list = append(list, adminapi.QueueSubscriber{
+					ConnectionID: c.ID, Node: c.Node, ClientID: c.ClientID, Username: c.Username, RemoteAddr: c.RemoteAddr,
+					SubscriptionID: s.ID, Ack: s.Ack, Unacked: s.Unacked, ConsumerOptions: s.ConsumerOptions,
+				})
+			}
+		}
+	}
+	slices.SortStableFunc(list, func(a, b adminapi.QueueSubscriber) int { return cmp.Compare(b.Unacked, a.Unacked) })
+	return list
 }
 
 // consumesQueue reports whether the subscription consumes from the queue with the given channel.
-func (s *Subscription) consumesQueue(queue string) bool {
+func consumesQueue(s adminapi.Subscription, queue string) bool {
 	return s.Pattern == "queues" && !s.IsQueueBrowser && s.Channel == queue
 }
 
 // subscribesToTopic reports whether the subscription is on the topic or stored topic with the given channel.
-func (s *Subscription) subscribesToTopic(topic string) bool {
+func subscribesToTopic(s adminapi.Subscription, topic string) bool {
 	return (s.Pattern == "events" || s.Pattern == "events_store") && s.Channel == topic
 }
 
 func handleConnections(s Server) http.Handler {
-	return jsonHandler(func(ctx context.Context, r *http.Request) (ConnectionPage, error) {
+	return jsonHandler(func(ctx context.Context, r *http.Request) (adminapi.ConnectionPage, error) {
 		q, err := ParseConnectionQuery(r.URL.Query())
 		if err != nil {
-			return ConnectionPage{}, err
+			return adminapi.ConnectionPage{}, err
 		}
 		return s.Connections(ctx, q)
 	})
@@ -236,18 +183,18 @@ func handleDisconnect(s Server) http.Handler {
 
 // writeKubeMQConnections writes the connections as JSON in the response format of the KubeMQ broker. KubeMQ's tools
 // read the fields error, data.connections and data.total.
-func writeKubeMQConnections(w http.ResponseWriter, connections []Connection) {
+func writeKubeMQConnections(w http.ResponseWriter, connections []adminapi.Connection) {
 	setResponseHeaders(w, "application/json")
 	// A write error means that the client has disconnected, so the error is ignored.
 	_ = json.NewEncoder(w).Encode(struct {
 		Error       bool   `json:"error"`
 		ErrorString string `json:"error_string"`
 		Data        struct {
-			Connections []Connection `json:"connections"`
-			Total       int          `json:"total"`
+			Connections []adminapi.Connection `json:"connections"`
+			Total       int                   `json:"total"`
 		} `json:"data"`
 	}{Data: struct {
-		Connections []Connection `json:"connections"`
-		Total       int          `json:"total"`
+		Connections []adminapi.Connection `json:"connections"`
+		Total       int                   `json:"total"`
 	}{connections, len(connections)}})
 }

@@ -3,21 +3,12 @@ package admin
 import (
 	"context"
 	"net/http"
-	"time"
+
+	"github.com/natstomp/natstomp/connector/adminapi"
 )
 
-// PolicyStatus is the JSON form of the state of a node's authorization policy.
-type PolicyStatus struct {
-	Enforced     bool       `json:"enforced"` // If false, all actions are allowed.
-	PolicyEpoch  uint64     `json:"epoch"`    // Number of policies applied since startup.
-	PolicyOrigin string     `json:"origin"`
-	LoadedAt     *time.Time `json:"loaded_at"` // null until a policy has been loaded.
-	RuleCount    int        `json:"rules"`
-	LoadError    string     `json:"fault"` // Why the most recent policy failed to load; empty if it loaded.
-}
-
 func handlePolicy(s Server) http.Handler {
-	return jsonHandler(func(context.Context, *http.Request) (PolicyStatus, error) { return s.Policy(), nil })
+	return jsonHandler(func(context.Context, *http.Request) (adminapi.PolicyStatus, error) { return s.Policy(), nil })
 }
 
 // PolicyQuery describes the authorization decision to explain.

@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/natstomp/natstomp/connector/adminapi"
 	"github.com/natstomp/natstomp/connector/auth"
 	"github.com/natstomp/natstomp/connector/internal/listen"
 )
@@ -43,15 +44,8 @@ const (
 	msgReadOnlyToken = "this admin token is read-only"
 )
 
-// Caller identifies the sender of a request.
-type Caller struct {
-	// Name is the name in the caller's token or certificate. For a caller with neither, it is the remote address.
-	Name     string `json:"name"`
-	ReadOnly bool   `json:"reads_only"` // The caller may not make changes.
-}
-
 // anonymous is the Caller of a public request without credentials.
-var anonymous = Caller{ReadOnly: true}
+var anonymous = adminapi.Caller{ReadOnly: true}
 
 // callerKey is the context key for a request's Caller.
 type callerKey struct{}
@@ -59,8 +53,8 @@ type callerKey struct{}
 // CallerName returns the name of the Caller stored in a request's context.
 func CallerName(ctx context.Context) string { return callerOf(ctx).Name }
 
-func callerOf(ctx context.Context) Caller {
-	caller, _ := ctx.Value(callerKey{}).(Caller)
+func callerOf(ctx context.Context) adminapi.Caller {
+	caller, _ := ctx.Value(callerKey{}).(adminapi.Caller)
 	return caller
 }
 
@@ -145,15 +139,15 @@ func (g AccessGuard) isPublic(r *http.Request) bool {
 
 // authorize identifies the caller and checks that it may send this request. It returns anonymous if the request is
 // admitted only because it is public.
-func (g AccessGuard) authorize(r *http.Request) (caller Caller, statusErr *StatusError) {
+func (g AccessGuard) authorize(r *http.Request) (caller adminapi.Caller, statusErr *StatusError) {
 	if hasClientCertificate(r) {
-		return Caller{Name: r.TLS.VerifiedChains[0][0].Subject.CommonName}, nil
+		return adminapi.Caller{Name: r.TLS.VerifiedChains[0][0].Subject.CommonName}, nil
 	}
 	token := tokenOf(r)
 	if token == "" || g.Authenticate == nil {
 		switch {
 		case g.Authenticate == nil && isLocal(r):
-			return Caller{Name: r.RemoteAddr}, nil
+			return adminapi.Caller{Name: r.RemoteAddr}, nil
 		case g.isPublic(r):
 			return anonymous, nil
 		case g.Authenticate != nil:
@@ -176,7 +170,7 @@ func (g AccessGuard) authorize(r *http.Request) (caller Caller, statusErr *Statu
 	case isMutating(r) && !canWrite:
 		return caller, &StatusError{http.StatusForbidden, msgReadOnlyToken}
 	}
-	return Caller{name, !canWrite}, nil
+	return adminapi.Caller{Name: name, ReadOnly: !canWrite}, nil
 }
 
 // tokenOf returns the token in a request's Bearer or Basic credentials. With Basic credentials, the token is

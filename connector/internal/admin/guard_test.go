@@ -12,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/natstomp/natstomp/connector/adminapi"
 	"github.com/natstomp/natstomp/connector/auth"
 	"github.com/natstomp/natstomp/connector/internal/admin"
 )
@@ -31,7 +32,7 @@ type stubServer struct{ admin.Server }
 
 func (stubServer) CheckReady() error                        { return nil }
 func (stubServer) ReadinessChecks() []admin.ReadinessCheck  { return nil }
-func (stubServer) LocalConnections() []admin.Connection     { return nil }
+func (stubServer) LocalConnections() []adminapi.Connection  { return nil }
 func (stubServer) Disconnect(context.Context, string) error { return nil }
 
 // TestGuard checks which requests the AccessGuard admits when no tokens are configured. It covers local clients, remote

@@ -17,6 +17,7 @@ import (
 	"go.yaml.in/yaml/v3"
 
 	"github.com/natstomp/natstomp/authz"
+	"github.com/natstomp/natstomp/connector/adminapi"
 	"github.com/natstomp/natstomp/connector/internal/admin"
 )
 
@@ -52,97 +53,99 @@ func populate(v reflect.Value) {
 	}
 }
 
-func (populatedServer) LocalConnections() []admin.Connection {
-	return newPopulated[[]admin.Connection]()
+func (populatedServer) LocalConnections() []adminapi.Connection {
+	return newPopulated[[]adminapi.Connection]()
 }
 
-func (populatedServer) Connections(context.Context, admin.ConnectionQuery) (admin.ConnectionPage, error) {
-	return newPopulated[admin.ConnectionPage](), nil
+func (populatedServer) Connections(context.Context, admin.ConnectionQuery) (adminapi.ConnectionPage, error) {
+	return newPopulated[adminapi.ConnectionPage](), nil
 }
 
-func (populatedServer) Queues(context.Context) (admin.QueueList, error) {
-	return newPopulated[admin.QueueList](), nil
+func (populatedServer) Queues(context.Context) (adminapi.QueueList, error) {
+	return newPopulated[adminapi.QueueList](), nil
 }
 
-func (populatedServer) Queue(context.Context, string) (admin.QueueDetail, error) {
-	return newPopulated[admin.QueueDetail](), nil
+func (populatedServer) Queue(context.Context, string) (adminapi.QueueDetail, error) {
+	return newPopulated[adminapi.QueueDetail](), nil
 }
 
-func (populatedServer) PeekMessages(context.Context, string, int) (admin.MessageList, error) {
-	return newPopulated[admin.MessageList](), nil
+func (populatedServer) PeekMessages(context.Context, string, int) (adminapi.MessageList, error) {
+	return newPopulated[adminapi.MessageList](), nil
 }
-func (populatedServer) Overview(time.Time) admin.Overview { return newPopulated[admin.Overview]() }
-func (populatedServer) Settings() []admin.Setting         { return newPopulated[[]admin.Setting]() }
-func (populatedServer) Topics(context.Context, admin.TopicQuery) (admin.TopicPage, error) {
-	return newPopulated[admin.TopicPage](), nil
+func (populatedServer) Overview(time.Time) adminapi.Overview {
+	return newPopulated[adminapi.Overview]()
+}
+func (populatedServer) Settings() []adminapi.Setting { return newPopulated[[]adminapi.Setting]() }
+func (populatedServer) Topics(context.Context, admin.TopicQuery) (adminapi.TopicPage, error) {
+	return newPopulated[adminapi.TopicPage](), nil
 }
 
-func (populatedServer) TailTopic(context.Context, admin.TailQuery, func(admin.Message)) (admin.TailSubscription, error) {
+func (populatedServer) TailTopic(context.Context, admin.TailQuery, func(adminapi.Message)) (admin.TailSubscription, error) {
 	return closedTailSubscription{}, nil
 }
 func (populatedServer) PurgeQueue(context.Context, string) (uint64, error)  { return 1, nil }
 func (populatedServer) DeleteQueue(context.Context, string) (uint64, error) { return 1, nil }
-func (populatedServer) Redrive(context.Context, string, admin.RedriveRequest) (admin.RedriveResult, error) {
-	return newPopulated[admin.RedriveResult](), nil
+func (populatedServer) Redrive(context.Context, string, adminapi.RedriveRequest) (adminapi.RedriveResult, error) {
+	return newPopulated[adminapi.RedriveResult](), nil
 }
 
 func (populatedServer) Publish(context.Context, string, map[string]string, []byte) error { return nil }
 
 func (populatedServer) MaxBodyBytes() int64 { return 1 << 20 }
 
-func (populatedServer) CreateQueue(context.Context, string, admin.QueueSettingValues) (admin.QueueChange, error) {
-	return newPopulated[admin.QueueChange](), nil
+func (populatedServer) CreateQueue(context.Context, string, adminapi.QueueSettingValues) (adminapi.QueueChange, error) {
+	return newPopulated[adminapi.QueueChange](), nil
 }
 
-func (populatedServer) ChangeQueue(context.Context, string, admin.QueueSettingValues, bool) (admin.QueueChange, error) {
-	return newPopulated[admin.QueueChange](), nil
+func (populatedServer) ChangeQueue(context.Context, string, adminapi.QueueSettingValues, bool) (adminapi.QueueChange, error) {
+	return newPopulated[adminapi.QueueChange](), nil
 }
 
-func (populatedServer) MoveMessages(context.Context, string, admin.MoveRequest) (admin.MoveResult, error) {
-	return newPopulated[admin.MoveResult](), nil
+func (populatedServer) MoveMessages(context.Context, string, adminapi.MoveRequest) (adminapi.MoveResult, error) {
+	return newPopulated[adminapi.MoveResult](), nil
 }
 
-func (populatedServer) DeleteMessages(context.Context, string, []string) (admin.DeleteMessagesResult, error) {
-	return newPopulated[admin.DeleteMessagesResult](), nil
+func (populatedServer) DeleteMessages(context.Context, string, []string) (adminapi.DeleteMessagesResult, error) {
+	return newPopulated[adminapi.DeleteMessagesResult](), nil
 }
 
-func (populatedServer) DurableSubscriptions(context.Context, admin.DurableQuery) (admin.DurablePage, error) {
-	return newPopulated[admin.DurablePage](), nil
+func (populatedServer) DurableSubscriptions(context.Context, admin.DurableQuery) (adminapi.DurablePage, error) {
+	return newPopulated[adminapi.DurablePage](), nil
 }
 
-func (populatedServer) DurableSubscription(context.Context, string) (admin.DurableDetail, error) {
-	return newPopulated[admin.DurableDetail](), nil
+func (populatedServer) DurableSubscription(context.Context, string) (adminapi.DurableDetail, error) {
+	return newPopulated[adminapi.DurableDetail](), nil
 }
 
-func (populatedServer) PeekDurable(context.Context, string, int) (admin.MessageList, error) {
-	return newPopulated[admin.MessageList](), nil
+func (populatedServer) PeekDurable(context.Context, string, int) (adminapi.MessageList, error) {
+	return newPopulated[adminapi.MessageList](), nil
 }
 
-func (populatedServer) PurgeDurable(context.Context, string, uint64) (admin.DurablePurgeResult, error) {
-	return admin.DurablePurgeResult{}, nil
+func (populatedServer) PurgeDurable(context.Context, string, uint64) (adminapi.DurablePurgeResult, error) {
+	return adminapi.DurablePurgeResult{}, nil
 }
 func (populatedServer) DeleteDurable(context.Context, string) (uint64, error) { return 1, nil }
 
-func (populatedServer) WaitingTransactions() ([]admin.WaitingTransaction, error) {
-	return newPopulated[[]admin.WaitingTransaction](), nil
+func (populatedServer) WaitingTransactions() ([]adminapi.WaitingTransaction, error) {
+	return newPopulated[[]adminapi.WaitingTransaction](), nil
 }
 func (populatedServer) DropTransaction(context.Context, string) (int, error) { return 1, nil }
 
-func (populatedServer) CompatibilityWarnings(context.Context) (admin.CompatibilityWarningList, error) {
-	return newPopulated[admin.CompatibilityWarningList](), nil
+func (populatedServer) CompatibilityWarnings(context.Context) (adminapi.CompatibilityWarningList, error) {
+	return newPopulated[adminapi.CompatibilityWarningList](), nil
 }
 
-func (populatedServer) Refusals(context.Context) (admin.RefusalList, error) {
-	return newPopulated[admin.RefusalList](), nil
+func (populatedServer) Refusals(context.Context) (adminapi.RefusalList, error) {
+	return newPopulated[adminapi.RefusalList](), nil
 }
 
-func (populatedServer) Nodes(context.Context) (admin.NodeList, error) {
-	return newPopulated[admin.NodeList](), nil
+func (populatedServer) Nodes(context.Context) (adminapi.NodeList, error) {
+	return newPopulated[adminapi.NodeList](), nil
 }
 func (populatedServer) RemoveNode(context.Context, string) error { return nil }
 
-func (populatedServer) Policy() admin.PolicyStatus { return newPopulated[admin.PolicyStatus]() }
-func (populatedServer) CheckStarted() error        { return nil }
+func (populatedServer) Policy() adminapi.PolicyStatus { return newPopulated[adminapi.PolicyStatus]() }
+func (populatedServer) CheckStarted() error           { return nil }
 func (populatedServer) Explain(admin.PolicyQuery) (any, error) {
 	return newPopulated[authz.Explanation](), nil
 }

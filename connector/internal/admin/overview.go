@@ -4,124 +4,17 @@ import (
 	"context"
 	"net/http"
 	"time"
+
+	"github.com/natstomp/natstomp/connector/adminapi"
 )
 
-// Overview is the JSON description of a node.
-type Overview struct {
-	Node           string        `json:"node"`
-	Version        string        `json:"version"`
-	StartedAt      time.Time     `json:"started_at"`
-	NotReadyReason string        `json:"not_ready"` // Why the node cannot serve clients; empty if it can.
-	Checks         []CheckResult `json:"checks"`
-	Warnings       []Warning     `json:"warnings"`
-	Listeners      []Listener    `json:"listeners"`
-	NATS           NATSInfo      `json:"nats"`
-	AuthMode       string        `json:"auth_mode"`
-	// ConnectionsByTransport is the number of open connections per transport.
-	ConnectionsByTransport map[string]int `json:"transports"`
-	// MaxConnections and MemoryLimitBytes are the configured limits. Zero means no limit.
-	MaxConnections   int    `json:"max_connections"`
-	MemoryLimitBytes uint64 `json:"memory_limit"`
-	// Samples are ordered oldest first. The last one is the current state.
-	Samples []MetricsSample `json:"samples"`
-	// Backlog holds the totals over all queues of all nodes, oldest first. It is never null.
-	Backlog []TotalBacklogSample `json:"backlog"`
-	// ClusterSamples are ordered like Samples. The list is empty unless the node is part of an embedded cluster.
-	ClusterSamples []ClusterSample `json:"cluster_samples"`
-	// Quorum is null unless the node is part of an embedded cluster.
-	Quorum *Quorum `json:"quorum"`
-	// Caller is the sender of the request.
-	Caller Caller `json:"caller"`
-}
-
-// Warning is a problem of a node that needs an operator's attention. It does not affect the node's readiness.
-type Warning struct {
-	Kind  string    `json:"kind"`
-	Key   string    `json:"key"`  // The affected object, such as a stream or a queue.
-	Text  string    `json:"text"` // What is wrong and what to do.
-	Since time.Time `json:"since"`
-}
-
-// Listener is the name and the address of a listening socket.
-type Listener struct {
-	Name    string `json:"name"`
-	Address string `json:"address"`
-}
-
-// NATSInfo describes the NATS server that a node uses.
-type NATSInfo struct {
-	Mode        string `json:"mode"`    // embedded or external
-	Version     string `json:"version"` // Empty while disconnected.
-	ServerName  string `json:"server"`
-	ClusterName string `json:"cluster"`
-	Address     string `json:"address"`
-	StoreDir    string `json:"store"` // The store directory of an embedded server.
-	Replicas    int    `json:"replicas"`
-	Durability  string `json:"durability"` // The durability level announced in CONNECTED frames.
-}
-
-// MetricsSample holds a node's gauges and counters at one point in time.
-type MetricsSample struct {
-	At                time.Time `json:"at"`
-	ConnectionCount   int       `json:"connections"`
-	SubscriptionCount int       `json:"subscriptions"`
-	Unacked           int       `json:"unacked"`
-	PendingBytes      int       `json:"pending_bytes"`
-	MemoryBytes       uint64    `json:"memory_bytes"` // Memory obtained from the operating system.
-
-	// The following counters are totals since startup.
-	MessagesIn      uint64 `json:"messages_in"`  // SEND frames received.
-	MessagesOut     uint64 `json:"messages_out"` // MESSAGE frames sent.
-	BytesIn         uint64 `json:"bytes_in"`
-	BytesOut        uint64 `json:"bytes_out"`
-	ErrorFramesSent uint64 `json:"errors"` // ERROR frames sent.
-
-	// NATSRoundTripSeconds is the round-trip time to NATS, or null if NATS did not respond.
-	NATSRoundTripSeconds *float64 `json:"nats_seconds"`
-}
-
-// BacklogSample is the number of queued messages at one point in time, including unacked messages.
-type BacklogSample struct {
-	At           time.Time `json:"at"`
-	MessageCount uint64    `json:"messages"`
-}
-
-// QueueSample is the length of one queue, and its rates since the previous sample.
-type QueueSample struct {
-	BacklogSample
-	InPerSecond  float32 `json:"in_per_second"`
-	OutPerSecond float32 `json:"out_per_second"`
-}
-
-// ClusterSample sums up the nodes of an embedded cluster that were up at one point in time. See Node for the fields.
-type ClusterSample struct {
-	At              time.Time `json:"at"`
-	ConnectionCount int       `json:"connections"`
-	InPerSecond     float64   `json:"in_per_second"`
-	OutPerSecond    float64   `json:"out_per_second"`
-}
-
-// TotalBacklogSample sums up all queues except session queues. MessageCount excludes the dead-letter queues.
-type TotalBacklogSample struct {
-	BacklogSample
-	DeadLetterCount uint64 `json:"dead_letters"`
-}
-
-// Setting is a configuration key and its effective value.
-type Setting struct {
-	Key   string `json:"key"`
-	Value string `json:"value"` // The value in YAML syntax, with secrets replaced by asterisks.
-	// Source says where the value was set: a file and line, an environment variable, a command-line flag, or "default".
-	Source string `json:"source"`
-}
-
 func handleOverview(s Server) http.Handler {
-	return jsonHandler(func(ctx context.Context, r *http.Request) (Overview, error) {
+	return jsonHandler(func(ctx context.Context, r *http.Request) (adminapi.Overview, error) {
 		var samplesSince time.Time
 		if text := r.URL.Query().Get("since"); text != "" {
 			var err error
 			if samplesSince, err = time.Parse(time.RFC3339Nano, text); err != nil {
-				return Overview{}, &StatusError{http.StatusBadRequest, "the since parameter must be a time such as 2026-01-02T15:04:05Z"}
+				return adminapi.Overview{}, &StatusError{http.StatusBadRequest, "the since parameter must be a time such as 2026-01-02T15:04:05Z"}
 			}
 		}
 		o := s.Overview(samplesSince)
@@ -132,9 +25,9 @@ func handleOverview(s Server) http.Handler {
 
 func handleSettings(s Server) http.Handler {
 	type result struct {
-		Settings []Setting `json:"settings"`
+		Settings []adminapi.Setting `json:"settings"`
 	}
 	return jsonHandler(func(context.Context, *http.Request) (result, error) {
-		return result{append([]Setting{}, s.Settings()...)}, nil
+		return result{append([]adminapi.Setting{}, s.Settings()...)}, nil
 	})
 }

@@ -3,6 +3,8 @@ package admin
 import (
 	"context"
 	"net/http"
+
+	"github.com/natstomp/natstomp/connector/adminapi"
 )
 
 // Publisher sends messages on behalf of an operator. Errors are as for Server.
@@ -23,7 +25,7 @@ func handlePublish(s Publisher) http.Handler {
 	return jsonHandler(func(ctx context.Context, r *http.Request) (publishResult, error) {
 		// The JSON form is larger than the message, because it has the headers, and escapes or encodes the body.
 		const maxOtherBytes = 1 << 20
-		var m Message
+		var m adminapi.Message
 		if err := decodeRequest(r, 2*s.MaxBodyBytes()+maxOtherBytes, &m); err != nil {
 			return publishResult{}, err
 		}

@@ -3,6 +3,8 @@ package admin
 import (
 	"encoding/json"
 	"net/http"
+
+	"github.com/natstomp/natstomp/connector/adminapi"
 )
 
 // ReadinessCheck is the result of one readiness check.
@@ -13,18 +15,11 @@ type ReadinessCheck struct {
 	Err error
 }
 
-// CheckResult is the JSON form of a ReadinessCheck.
-type CheckResult struct {
-	Name   string `json:"name"`
-	OK     bool   `json:"ok"`
-	Reason string `json:"reason,omitempty"`
-}
-
 // ToCheckResults converts checks to their JSON form.
-func ToCheckResults(checks []ReadinessCheck) []CheckResult {
-	list := make([]CheckResult, len(checks))
+func ToCheckResults(checks []ReadinessCheck) []adminapi.CheckResult {
+	list := make([]adminapi.CheckResult, len(checks))
 	for i, check := range checks {
-		list[i] = CheckResult{Name: check.Name, OK: check.Err == nil}
+		list[i] = adminapi.CheckResult{Name: check.Name, OK: check.Err == nil}
 		if check.Err != nil {
 			list[i].Reason = check.Err.Error()
 		}
@@ -53,7 +48,7 @@ func serveReadyz(w http.ResponseWriter, r *http.Request, s Server) {
 	}
 	// A write error means that the client has disconnected, so the error is ignored.
 	_ = json.NewEncoder(w).Encode(struct {
-		Ready  bool          `json:"ready"`
-		Checks []CheckResult `json:"checks"`
+		Ready  bool                   `json:"ready"`
+		Checks []adminapi.CheckResult `json:"checks"`
 	}{err == nil, ToCheckResults(checks)})
 }

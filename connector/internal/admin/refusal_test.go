@@ -4,6 +4,7 @@ import (
 	"strconv"
 	"testing"
 
+	"github.com/natstomp/natstomp/connector/adminapi"
 	"github.com/natstomp/natstomp/connector/internal/admin"
 )
 
@@ -12,8 +13,8 @@ import (
 func TestRefusalsAreBounded(t *testing.T) {
 	var l admin.RefusalLog
 	for i := range 1_000 {
-		l.Add(admin.Refusal{Text: strconv.Itoa(i)})
-		l.Add(admin.Refusal{Text: "again"})
+		l.Add(adminapi.Refusal{Text: strconv.Itoa(i)})
+		l.Add(adminapi.Refusal{Text: "again"})
 	}
 	if got := l.List(); len(got) != 100 || got[0].Count != 1_000 || got[1].Text != "999" || got[99].Text != "901" {
 		t.Errorf("got %+v, want the repeated one, then the last 99", got)

@@ -7,6 +7,8 @@ import (
 	"strings"
 	"sync/atomic"
 	"time"
+
+	"github.com/natstomp/natstomp/connector/adminapi"
 )
 
 // TailQuery selects the messages for a live tail, which streams a topic's messages to an operator over HTTP.
@@ -38,10 +40,10 @@ const (
 
 // tailResponseLine is one JSON line in the response of /api/v1/tail. It describes one message.
 type tailResponseLine struct {
-	At              time.Time `json:"at"`
-	Message                   // The body may be truncated.
-	Size            int       `json:"size"`    // Size of the whole body, in bytes.
-	SkippedMessages uint64    `json:"skipped"` // Messages skipped since the previous line because the client was slow.
+	At               time.Time `json:"at"`
+	adminapi.Message           // The body may be truncated.
+	Size             int       `json:"size"`    // Size of the whole body, in bytes.
+	SkippedMessages  uint64    `json:"skipped"` // Messages skipped since the previous line because the client was slow.
 }
 
 // handleTail streams a topic's messages as JSON lines until the client disconnects.
@@ -57,7 +59,7 @@ func handleTail(s Server) http.Handler {
 		}
 		lines := make(chan tailResponseLine, maxBufferedTailMessages)
 		var skippedCount atomic.Uint64
-		t, err := s.TailTopic(r.Context(), TailQuery{r.URL.Query().Get("destination"), r.URL.Query().Get("selector")}, func(m Message) {
+		t, err := s.TailTopic(r.Context(), TailQuery{r.URL.Query().Get("destination"), r.URL.Query().Get("selector")}, func(m adminapi.Message) {
 			line := newTailResponseLine(m)
 			line.SkippedMessages = skippedCount.Swap(0)
 			select {
@@ -115,7 +117,7 @@ func writeTailResponse(w http.ResponseWriter, r *http.Request, t TailSubscriptio
 
 // newTailResponseLine converts a message to a tailResponseLine, truncating its body. A truncated body is
 // a copy, because a slice would keep the whole body in memory while the line is buffered.
-func newTailResponseLine(m Message) tailResponseLine {
+func newTailResponseLine(m adminapi.Message) tailResponseLine {
 	l := tailResponseLine{At: time.Now().UTC(), Message: m, Size: len(m.BinaryBody)}
 	if m.Body != nil {
 		l.Size = len(*m.Body)

@@ -4,6 +4,8 @@ import (
 	"runtime"
 	"strings"
 	"testing"
+
+	"github.com/natstomp/natstomp/connector/adminapi"
 )
 
 // TestTailLineDoesNotRetainTheWholeBody checks that a buffered line of a live tail keeps only the part of the body that
@@ -16,9 +18,9 @@ func TestTailLineDoesNotRetainTheWholeBody(t *testing.T) {
 		runtime.ReadMemStats(&stats)
 		return int64(stats.HeapAlloc)
 	}
-	for name, newMessage := range map[string]func() Message{
-		"text":   func() Message { body := strings.Repeat("x", bodyBytes); return Message{Body: &body} },
-		"binary": func() Message { return Message{BinaryBody: make([]byte, bodyBytes)} },
+	for name, newMessage := range map[string]func() adminapi.Message{
+		"text":   func() adminapi.Message { body := strings.Repeat("x", bodyBytes); return adminapi.Message{Body: &body} },
+		"binary": func() adminapi.Message { return adminapi.Message{BinaryBody: make([]byte, bodyBytes)} },
 	} {
 		before := heapBytes()
 		var lines []tailResponseLine

@@ -8,7 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/natstomp/natstomp/connector/internal/admin"
+	"github.com/natstomp/natstomp/connector/adminapi"
 	"github.com/natstomp/natstomp/connector/internal/clienterr"
 	"github.com/natstomp/natstomp/router/compat"
 )
@@ -120,12 +120,12 @@ func (l *WarningLog) evictOne() {
 }
 
 // List returns the warnings in no particular order. Their Node field is empty.
-func (l *WarningLog) List() []admin.CompatibilityWarning {
+func (l *WarningLog) List() []adminapi.CompatibilityWarning {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	list := make([]admin.CompatibilityWarning, 0, len(l.entries))
+	list := make([]adminapi.CompatibilityWarning, 0, len(l.entries))
 	for key, e := range l.entries {
-		list = append(list, admin.CompatibilityWarning{
+		list = append(list, adminapi.CompatibilityWarning{
 			At: time.Unix(0, e.lastSeen.Load()).UTC(), Count: e.count.Load(),
 			Username: key.client.Username, RemoteHost: key.client.RemoteHost,
 			Kind: key.rule.Name, Header: key.header, Destination: key.destination, Advice: key.rule.Text,

@@ -9,7 +9,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/natstomp/natstomp/connector/internal/admin"
+	"github.com/natstomp/natstomp/connector/adminapi"
 	"github.com/natstomp/natstomp/router/compat"
 )
 
@@ -22,7 +22,7 @@ func newRules(n int) []*compat.Rule {
 }
 
 func countEntries(l *WarningLog, username string) int {
-	return len(slices.DeleteFunc(l.List(), func(w admin.CompatibilityWarning) bool { return w.Username != username }))
+	return len(slices.DeleteFunc(l.List(), func(w adminapi.CompatibilityWarning) bool { return w.Username != username }))
 }
 
 func TestEachKindIsLoggedOnce(t *testing.T) {

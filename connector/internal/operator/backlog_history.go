@@ -7,7 +7,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/natstomp/natstomp/connector/internal/admin"
+	"github.com/natstomp/natstomp/connector/adminapi"
 	"github.com/natstomp/natstomp/connector/internal/metrics"
 )
 
@@ -34,7 +34,7 @@ type backlogHistory struct {
 }
 
 type backlogSample struct {
-	total  admin.TotalBacklogSample
+	total  adminapi.TotalBacklogSample
 	queues []queueSample // sorted by nameHash; queues that are empty and idle are omitted
 }
 
@@ -70,8 +70,8 @@ func (h *backlogHistory) add(start, now time.Time, listing queueReport, totals *
 	if len(listing.OfflineStreams) > 0 {
 		return
 	}
-	sample := backlogSample{total: admin.TotalBacklogSample{
-		BacklogSample:   admin.BacklogSample{At: now.UTC(), MessageCount: totals.Messages},
+	sample := backlogSample{total: adminapi.TotalBacklogSample{
+		BacklogSample:   adminapi.BacklogSample{At: now.UTC(), MessageCount: totals.Messages},
 		DeadLetterCount: totals.DeadLetterCount,
 	}}
 	for i := range listing.Queues {
@@ -90,10 +90,10 @@ func (h *backlogHistory) add(start, now time.Time, listing queueReport, totals *
 }
 
 // totalsAfter returns the totals that were sampled after t, oldest first. The result is not nil.
-func (h *backlogHistory) totalsAfter(t time.Time) []admin.TotalBacklogSample {
+func (h *backlogHistory) totalsAfter(t time.Time) []adminapi.TotalBacklogSample {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	totals := []admin.TotalBacklogSample{}
+	totals := []adminapi.TotalBacklogSample{}
 	for _, s := range h.samples {
 		if s.total.At.After(t) {
 			totals = append(totals, s.total)
@@ -103,11 +103,11 @@ func (h *backlogHistory) totalsAfter(t time.Time) []admin.TotalBacklogSample {
 }
 
 // ofQueue returns the samples of one queue, oldest first. A queue that did not exist counts as empty.
-func (h *backlogHistory) ofQueue(channel string) []admin.QueueSample {
+func (h *backlogHistory) ofQueue(channel string) []adminapi.QueueSample {
 	key := queueSample{nameHash: maphash.String(queueNameSeed, channel)}
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	samples := make([]admin.QueueSample, len(h.samples))
+	samples := make([]adminapi.QueueSample, len(h.samples))
 	for i, s := range h.samples {
 		samples[i].At = s.total.At
 		if index, found := slices.BinarySearchFunc(s.queues, key, compareNameHashes); found {
@@ -119,9 +119,9 @@ func (h *backlogHistory) ofQueue(channel string) []admin.QueueSample {
 }
 
 // currentSample returns the state of a queue as the last sample of its history.
-func currentSample(q *admin.Queue) admin.QueueSample {
-	return admin.QueueSample{
-		BacklogSample: admin.BacklogSample{At: time.Now().UTC(), MessageCount: q.MessageCount},
+func currentSample(q *adminapi.Queue) adminapi.QueueSample {
+	return adminapi.QueueSample{
+		BacklogSample: adminapi.BacklogSample{At: time.Now().UTC(), MessageCount: q.MessageCount},
 		InPerSecond:   float32(q.InPerSecond), OutPerSecond: float32(q.OutPerSecond),
 	}
 }

@@ -7,6 +7,7 @@ import (
 	"net/http"
 
 	"github.com/natstomp/natstomp/bridge/backup"
+	"github.com/natstomp/natstomp/connector/adminapi"
 	"github.com/natstomp/natstomp/connector/internal/admin"
 )
 
@@ -28,19 +29,19 @@ func (o *Operator) Backup(ctx context.Context, w io.Writer) error {
 }
 
 // Restore implements admin.Backups.
-func (o *Operator) Restore(ctx context.Context, r io.Reader, replace bool) (admin.BackupSummary, error) {
+func (o *Operator) Restore(ctx context.Context, r io.Reader, replace bool) (adminapi.BackupSummary, error) {
 	if !o.cfg.Node.IsStarted() {
-		return admin.BackupSummary{}, ErrNotStarted
+		return adminapi.BackupSummary{}, ErrNotStarted
 	}
 	audit := o.cfg.Env.Logs.Audit.With("by", admin.CallerName(ctx))
 	audit.Info("restore.started", "replace", replace)
 	summary, err := o.cfg.Node.Backups().Restore(ctx, r, replace)
 	if err != nil {
 		audit.Warn("restore.failed", "err", err)
-		return admin.BackupSummary{}, withBackupStatus(err)
+		return adminapi.BackupSummary{}, withBackupStatus(err)
 	}
 	audit.Info("restore.finished", "queues", summary.Queues, "messages", summary.Messages, "policy", summary.Policy)
-	return admin.BackupSummary(summary), nil
+	return adminapi.BackupSummary(summary), nil
 }
 
 // withBackupStatus gives an error of package backup its HTTP status.

@@ -13,6 +13,7 @@ import (
 	"github.com/natstomp/natstomp/bridge/durable"
 	"github.com/natstomp/natstomp/bridge/message"
 	"github.com/natstomp/natstomp/bridge/stream"
+	"github.com/natstomp/natstomp/connector/adminapi"
 	"github.com/natstomp/natstomp/connector/frame"
 	"github.com/natstomp/natstomp/connector/internal/admin"
 	"github.com/natstomp/natstomp/connector/internal/metrics"
@@ -48,15 +49,15 @@ func (o *Operator) locateDurableClients(ctx context.Context) (nodesByID map[stri
 }
 
 // newAdminDurable returns the JSON form of s, given the result of locateDurableClients.
-func newAdminDurable(s *durable.Subscription, nodesByID map[string][]string, now time.Time) admin.DurableSubscription {
-	d := admin.DurableSubscription{
-		ID: s.ID(), Kind: admin.KindDurable, Name: s.Name, Owner: s.Owner, ClientID: s.ClientID, Destination: s.Destination(),
-		Selector: admin.ShortenSelector(s.Selector), Stream: s.Stream, Consumer: s.Consumer, MessageCount: s.Backlog,
+func newAdminDurable(s *durable.Subscription, nodesByID map[string][]string, now time.Time) adminapi.DurableSubscription {
+	d := adminapi.DurableSubscription{
+		ID: s.ID(), Kind: adminapi.KindDurable, Name: s.Name, Owner: s.Owner, ClientID: s.ClientID, Destination: s.Destination(),
+		Selector: adminapi.ShortenSelector(s.Selector), Stream: s.Stream, Consumer: s.Consumer, MessageCount: s.Backlog,
 		LastActiveAt: s.LastActiveAt, CreatedAt: s.CreatedAt, ExpiresSeconds: s.Expires.Seconds(),
 	}
 	d.Nodes = append([]string{}, nodesByID[d.ID]...)
 	if s.IsVirtualQueue {
-		d.Kind = admin.KindVirtualQueue
+		d.Kind = adminapi.KindVirtualQueue
 	}
 	if !s.OldestMessageAt.IsZero() {
 		d.OldestMessageAt = &s.OldestMessageAt
@@ -71,27 +72,27 @@ func newAdminDurable(s *durable.Subscription, nodesByID map[string][]string, now
 
 // listDurables returns all subscriptions in no particular order. Only Subscriptions, OfflineCount and
 // UnresponsiveNodes are set.
-func (o *Operator) listDurables(ctx context.Context) (admin.DurablePage, error) {
+func (o *Operator) listDurables(ctx context.Context) (adminapi.DurablePage, error) {
 	nodesByID, unresponsiveNodes, err := o.locateDurableClients(ctx)
 	if err != nil {
-		return admin.DurablePage{}, err
+		return adminapi.DurablePage{}, err
 	}
 	listing, err := o.bridge.Durables.List(ctx)
 	if err != nil {
-		return admin.DurablePage{}, err
+		return adminapi.DurablePage{}, err
 	}
-	all, now := make([]admin.DurableSubscription, len(listing.Subscriptions)), time.Now()
+	all, now := make([]adminapi.DurableSubscription, len(listing.Subscriptions)), time.Now()
 	for i := range all {
 		all[i] = newAdminDurable(&listing.Subscriptions[i], nodesByID, now)
 	}
-	return admin.DurablePage{Subscriptions: all, OfflineCount: listing.OfflineCount, UnresponsiveNodes: unresponsiveNodes}, nil
+	return adminapi.DurablePage{Subscriptions: all, OfflineCount: listing.OfflineCount, UnresponsiveNodes: unresponsiveNodes}, nil
 }
 
 // DurableSubscriptions implements admin.Server.
-func (o *Operator) DurableSubscriptions(ctx context.Context, q admin.DurableQuery) (admin.DurablePage, error) {
+func (o *Operator) DurableSubscriptions(ctx context.Context, q admin.DurableQuery) (adminapi.DurablePage, error) {
 	all, err := o.listDurables(ctx)
 	if err != nil {
-		return admin.DurablePage{}, err
+		return adminapi.DurablePage{}, err
 	}
 	page := q.Page(all.Subscriptions)
 	page.OfflineCount, page.UnresponsiveNodes = all.OfflineCount, all.UnresponsiveNodes
@@ -123,27 +124,25 @@ func mapDurableError(id string, err error) error {
 }
 
 // DurableSubscription implements admin.Server.
-func (o *Operator) DurableSubscription(ctx context.Context, id string) (admin.DurableDetail, error) {
+func (o *Operator) DurableSubscription(ctx context.Context, id string) (adminapi.DurableDetail, error) {
 	const maxConnections = 1_000
 	s, err := o.findDurable(ctx, id)
 	if err != nil {
-		return admin.DurableDetail{}, err
+		return adminapi.DurableDetail{}, err
 	}
 	nodesByID, unresponsiveNodes, err := o.locateDurableClients(ctx)
 	if err != nil {
-		return admin.DurableDetail{}, err
+		return adminapi.DurableDetail{}, err
 	}
-	detail := admin.DurableDetail{
-		DurableSubscription: newAdminDurable(s, nodesByID, time.Now()), Subscribers: []admin.QueueSubscriber{}, UnresponsiveNodes: unresponsiveNodes,
+	detail := adminapi.DurableDetail{
+		DurableSubscription: newAdminDurable(s, nodesByID, time.Now()), Subscribers: []adminapi.QueueSubscriber{}, UnresponsiveNodes: unresponsiveNodes,
 	}
 	if !detail.IsAttached {
 		return detail, nil
 	}
-	page, err := o.Connections(ctx, admin.ConnectionQuery{AllNodes: true, DurableID: detail.ID, SortKey: "unacked", Limit: maxConnections})
-	for i := range page.Connections {
-		detail.Subscribers = append(detail.Subscribers, page.Connections[i].DurableSubscribers(detail.ID)...)
-	}
-	slices.SortStableFunc(detail.Subscribers, func(a, b admin.QueueSubscriber) int { return cmp.Compare(b.Unacked, a.Unacked) })
+	q := admin.ConnectionQuery{AllNodes: true, DurableID: detail.ID, SortKey: "unacked", Limit: maxConnections}
+	page, err := o.Connections(ctx, q)
+	detail.Subscribers = q.Subscribers(page.Connections)
 	for _, subscriber := range detail.Subscribers {
 		detail.Unacked += subscriber.Unacked
 	}
@@ -151,24 +150,24 @@ func (o *Operator) DurableSubscription(ctx context.Context, id string) (admin.Du
 }
 
 // PeekDurable implements admin.Server.
-func (o *Operator) PeekDurable(ctx context.Context, id string, limit int) (admin.MessageList, error) {
+func (o *Operator) PeekDurable(ctx context.Context, id string, limit int) (adminapi.MessageList, error) {
 	s, err := o.findDurable(ctx, id)
 	if err != nil {
-		return admin.MessageList{}, err
+		return adminapi.MessageList{}, err
 	}
 	opts := message.DeliveryOptions{Version: frame.V12, ShowStorageTime: true, Defaults: o.cfg.Env.MessageDefaults}
 	return collectPreview(ctx, limit, func(r stream.BrowseReceiver) (*stream.Browser, error) { return o.bridge.Durables.Browse(s, opts, r) })
 }
 
 // PurgeDurable implements admin.Server.
-func (o *Operator) PurgeDurable(ctx context.Context, id string, lastSeq uint64) (admin.DurablePurgeResult, error) {
+func (o *Operator) PurgeDurable(ctx context.Context, id string, lastSeq uint64) (adminapi.DurablePurgeResult, error) {
 	s, err := o.findDurable(ctx, id)
 	if err != nil {
-		return admin.DurablePurgeResult{}, err
+		return adminapi.DurablePurgeResult{}, err
 	}
 	purged, err := o.bridge.Durables.Purge(ctx, s, lastSeq, durablePurgeTimeout)
 	o.auditDurable(ctx, "subscription.purged", err, s, purged.Count)
-	return admin.DurablePurgeResult{RemovedCount: purged.Count, HasMore: purged.HasMore, LastSeq: purged.LastSeq}, mapDurableError(id, err)
+	return adminapi.DurablePurgeResult{RemovedCount: purged.Count, HasMore: purged.HasMore, LastSeq: purged.LastSeq}, mapDurableError(id, err)
 }
 
 // DeleteDurable implements admin.Server. It refuses to delete a subscription that has an attached client, because that

@@ -14,6 +14,7 @@ import (
 	"github.com/natstomp/natstomp/bridge/share"
 	"github.com/natstomp/natstomp/bridge/stream"
 	"github.com/natstomp/natstomp/bridge/transaction"
+	"github.com/natstomp/natstomp/connector/adminapi"
 	"github.com/natstomp/natstomp/connector/internal/admin"
 	"github.com/natstomp/natstomp/router"
 )
@@ -28,7 +29,7 @@ var targetRefusals = []error{
 }
 
 // identifyMessages gives the first messages of a queue their positions and IDs.
-func identifyMessages(route router.Route, messages []admin.Message) {
+func identifyMessages(route router.Route, messages []adminapi.Message) {
 	for i := range messages {
 		m := &messages[i]
 		if m.Position = i + 1; route.Binding == nil {
@@ -58,7 +59,7 @@ func parseMessageIDs(texts []string) (ids []stream.MessageID, err error) {
 }
 
 // MoveMessages implements admin.Server.
-func (o *Operator) MoveMessages(ctx context.Context, name string, r admin.MoveRequest) (result admin.MoveResult, err error) {
+func (o *Operator) MoveMessages(ctx context.Context, name string, r adminapi.MoveRequest) (result adminapi.MoveResult, err error) {
 	selection := transaction.Selection{Until: r.Until}
 	switch selection.IDs, err = parseMessageIDs(r.IDs); {
 	case err != nil:
@@ -124,8 +125,8 @@ func (o *Operator) resolveQueueForMove(name string) (router.Route, error) {
 // describeMove returns the response to a move or a redrive. If the target accepted some messages and then refused one,
 // the response reports the accepted messages. The error is left to the next request. The caller thus gets an exact
 // count.
-func describeMove(moved transaction.MoveResult, err error, target string) (admin.MoveResult, error) {
-	result := admin.MoveResult{
+func describeMove(moved transaction.MoveResult, err error, target string) (adminapi.MoveResult, error) {
+	result := adminapi.MoveResult{
 		MovedCount: moved.MovedCount, SkippedCount: moved.SkippedCount, MissingCount: moved.MissingCount,
 		HasMore: moved.HasMoreMessages || err != nil, Until: moved.Until.UTC(),
 	}
@@ -141,7 +142,7 @@ func describeMove(moved transaction.MoveResult, err error, target string) (admin
 }
 
 // Redrive implements admin.Server.
-func (o *Operator) Redrive(ctx context.Context, name string, r admin.RedriveRequest) (result admin.RedriveResult, err error) {
+func (o *Operator) Redrive(ctx context.Context, name string, r adminapi.RedriveRequest) (result adminapi.RedriveResult, err error) {
 	ids, err := parseMessageIDs(r.IDs)
 	if err != nil {
 		return result, err
@@ -170,7 +171,7 @@ func (o *Operator) Redrive(ctx context.Context, name string, r admin.RedriveRequ
 }
 
 // DeleteMessages implements admin.Server.
-func (o *Operator) DeleteMessages(ctx context.Context, name string, texts []string) (result admin.DeleteMessagesResult, err error) {
+func (o *Operator) DeleteMessages(ctx context.Context, name string, texts []string) (result adminapi.DeleteMessagesResult, err error) {
 	if texts == nil {
 		return result, badRequestError("ids must list the messages to delete; to delete all messages, purge the queue")
 	}
@@ -198,5 +199,5 @@ func (o *Operator) DeleteMessages(ctx context.Context, name string, texts []stri
 	if err != nil {
 		return result, fmt.Errorf("the request failed after deleting %d messages: %w", n, err)
 	}
-	return admin.DeleteMessagesResult{DeletedCount: n, MissingCount: len(ids) - n}, nil
+	return adminapi.DeleteMessagesResult{DeletedCount: n, MissingCount: len(ids) - n}, nil
 }

@@ -10,6 +10,7 @@ import (
 
 	"github.com/natstomp/natstomp/bridge/broker"
 	"github.com/natstomp/natstomp/bridge/cluster"
+	"github.com/natstomp/natstomp/connector/adminapi"
 	"github.com/natstomp/natstomp/connector/internal/admin"
 )
 
@@ -27,7 +28,7 @@ func (o *Operator) describeProcess() cluster.Process {
 }
 
 // localNode describes this node, if it is not part of an embedded cluster.
-func (o *Operator) localNode() admin.Node {
+func (o *Operator) localNode() adminapi.Node {
 	n := cluster.Node{Name: o.nodeGroup.Name(), State: cluster.Up, Process: o.describeProcess(), Store: cluster.InspectStore(o.broker)}
 	if n.Process.IsDraining {
 		n.State = cluster.Draining
@@ -35,8 +36,8 @@ func (o *Operator) localNode() admin.Node {
 	return newAdminNode(n, o.broker.ServerName())
 }
 
-func newAdminNode(n cluster.Node, natsServer string) admin.Node {
-	node := admin.Node{Name: n.Name, State: string(n.State), IsLeader: n.IsLeader}
+func newAdminNode(n cluster.Node, natsServer string) adminapi.Node {
+	node := adminapi.Node{Name: n.Name, State: string(n.State), IsLeader: n.IsLeader}
 	if n.State == cluster.Down {
 		if !n.DownSince.IsZero() {
 			node.DownSince = new(n.DownSince.UTC())
@@ -47,32 +48,32 @@ func newAdminNode(n cluster.Node, natsServer string) admin.Node {
 	node.ConnectionCount, node.MemoryBytes, node.Problem = n.Process.ConnectionCount, n.Process.MemoryBytes, n.Process.Problem
 	node.InPerSecond, node.OutPerSecond = n.Process.InPerSecond, n.Process.OutPerSecond
 	if s := n.Store; s != nil {
-		node.Disk = &admin.Disk{UsedBytes: s.UsedBytes, FreeBytes: s.FreeBytes, TotalBytes: s.TotalBytes}
-		node.Replicas = &admin.Replicas{StreamCount: s.StreamCount, LeadingCount: s.LeadingCount, NotCurrentCount: s.NotCurrentCount}
+		node.Disk = &adminapi.Disk{UsedBytes: s.UsedBytes, FreeBytes: s.FreeBytes, TotalBytes: s.TotalBytes}
+		node.Replicas = &adminapi.Replicas{StreamCount: s.StreamCount, LeadingCount: s.LeadingCount, NotCurrentCount: s.NotCurrentCount}
 	}
 	return node
 }
 
 // Nodes implements admin.Server.
-func (o *Operator) Nodes(ctx context.Context) (admin.NodeList, error) {
+func (o *Operator) Nodes(ctx context.Context) (adminapi.NodeList, error) {
 	if !o.cfg.Node.IsStarted() {
-		return admin.NodeList{}, ErrNotStarted
+		return adminapi.NodeList{}, ErrNotStarted
 	}
 	if o.cluster != nil {
 		return o.clusterNodes(), nil
 	}
-	list := admin.NodeList{Mode: admin.ModeSingle, Nodes: []admin.Node{o.localNode()}, Problems: []string{}, Warnings: []string{}}
+	list := adminapi.NodeList{Mode: adminapi.ModeSingle, Nodes: []adminapi.Node{o.localNode()}, Problems: []string{}, Warnings: []string{}}
 	if o.broker.IsExternal() {
-		list.Mode = admin.ModeExternal
+		list.Mode = adminapi.ModeExternal
 	}
 	// Other nodes may also use the embedded server of a single node as their external NATS.
 	// If NATS is unavailable, only this node is listed, and its problem says why.
-	others, unresponsiveNodes, _ := requestFromAllNodes[admin.Node](ctx, o, nodeRequestName, nil)
+	others, unresponsiveNodes, _ := requestFromAllNodes[adminapi.Node](ctx, o, nodeRequestName, nil)
 	for _, name := range unresponsiveNodes {
-		others = append(others, admin.Node{Name: name, State: string(cluster.Down)})
+		others = append(others, adminapi.Node{Name: name, State: string(cluster.Down)})
 	}
-	list.Nodes = append(list.Nodes, slices.DeleteFunc(others, func(n admin.Node) bool { return n.Name == o.nodeName() })...)
-	slices.SortFunc(list.Nodes, func(a, b admin.Node) int { return cmp.Compare(a.Name, b.Name) })
+	list.Nodes = append(list.Nodes, slices.DeleteFunc(others, func(n adminapi.Node) bool { return n.Name == o.nodeName() })...)
+	slices.SortFunc(list.Nodes, func(a, b adminapi.Node) int { return cmp.Compare(a.Name, b.Name) })
 	for i := range list.Nodes {
 		n := &list.Nodes[i]
 		n.IsSelf = n.Name == o.nodeName()
@@ -86,9 +87,9 @@ func (o *Operator) Nodes(ctx context.Context) (admin.NodeList, error) {
 }
 
 // clusterNodes describes the nodes of the embedded cluster.
-func (o *Operator) clusterNodes() admin.NodeList {
+func (o *Operator) clusterNodes() adminapi.NodeList {
 	status := o.cluster.Status()
-	list := admin.NodeList{Mode: admin.ModeCluster, Quorum: newAdminQuorum(status), Problems: []string{}, Warnings: []string{}}
+	list := adminapi.NodeList{Mode: adminapi.ModeCluster, Quorum: newAdminQuorum(status), Problems: []string{}, Warnings: []string{}}
 	for _, p := range status.Problems {
 		list.Problems = append(list.Problems, p.Text)
 	}
@@ -106,12 +107,12 @@ func (o *Operator) clusterNodes() admin.NodeList {
 	return list
 }
 
-func newAdminQuorum(s cluster.Status) *admin.Quorum {
-	return &admin.Quorum{State: string(s.Quorum), NodeCount: s.Size, UpCount: s.UpCount, NeededCount: s.NeededCount}
+func newAdminQuorum(s cluster.Status) *adminapi.Quorum {
+	return &adminapi.Quorum{State: string(s.Quorum), NodeCount: s.Size, UpCount: s.UpCount, NeededCount: s.NeededCount}
 }
 
 // Quorum returns the state of the quorum, or nil unless the node has started and is part of an embedded cluster.
-func (o *Operator) Quorum() *admin.Quorum {
+func (o *Operator) Quorum() *adminapi.Quorum {
 	if !o.cfg.Node.IsStarted() || o.cluster == nil {
 		return nil
 	}

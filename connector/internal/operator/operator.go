@@ -23,6 +23,7 @@ import (
 	"github.com/natstomp/natstomp/bridge/monitor"
 	"github.com/natstomp/natstomp/bridge/queueedit"
 	"github.com/natstomp/natstomp/bridge/transaction"
+	"github.com/natstomp/natstomp/connector/adminapi"
 	"github.com/natstomp/natstomp/connector/config"
 	"github.com/natstomp/natstomp/connector/internal/admin"
 	"github.com/natstomp/natstomp/connector/internal/metrics"
@@ -32,15 +33,15 @@ import (
 
 // Names of the requests that nodes send to each other. Responses are encoded as JSON.
 const (
-	connectionsRequestName = "connections" // takes an admin.ConnectionQuery, returns an admin.ConnectionPage
+	connectionsRequestName = "connections" // takes an admin.ConnectionQuery, returns an adminapi.ConnectionPage
 	queuesRequestName      = "queues"      // takes totalsOnly or nothing, returns the result of localQueueUsage
 	durablesRequestName    = "durables"    // returns an attachedDurables
 	disconnectRequestName  = "disconnect"  // takes a kickRequest, returns whether the node had the session
-	topicsRequestName      = "topics"      // returns a list of admin.Topic
-	nodeRequestName        = "node"        // returns an admin.Node
+	topicsRequestName      = "topics"      // returns a list of adminapi.Topic
+	nodeRequestName        = "node"        // returns an adminapi.Node
 	presenceRequestName    = "presence"    // returns the names of the connected users
-	refusalsRequestName    = "refusals"    // returns a list of admin.Refusal
-	compatRequestName      = "compat"      // returns a list of admin.CompatibilityWarning
+	refusalsRequestName    = "refusals"    // returns a list of adminapi.Refusal
+	compatRequestName      = "compat"      // returns a list of adminapi.CompatibilityWarning
 
 	queueChangedRequestName = "queue-changed" // takes queueedit.Result.Notice, returns whether it was valid
 	kickUserRequestName     = "kick-user"     // takes a kickUserRequest, returns the number of closed sessions
@@ -62,7 +63,7 @@ type Node interface {
 	// Sample returns the current metrics, except for Sample.Totals.
 	Sample() metrics.Sample
 	// Describe returns the parts of the overview that come from the configuration, the listeners and NATS.
-	Describe() admin.Overview
+	Describe() adminapi.Overview
 	// Drain closes all client connections and rejects new ones. It returns the number of connections closed.
 	Drain(ctx context.Context) (int, error)
 	// Publish sends a message without checking permissions, and waits for its confirmation. If the message is
@@ -84,7 +85,7 @@ type Config struct {
 	// Version is natstomp's version.
 	Version string
 	// Settings is the effective configuration, for display only.
-	Settings []admin.Setting
+	Settings []adminapi.Setting
 	// SettingDigests returns the digests with which the nodes of a cluster compare their settings.
 	SettingDigests func() map[string]string
 	// LogLevel is the level of the server's log. If it is nil, operators cannot change the level.
@@ -257,19 +258,19 @@ func (o *Operator) nodeName() string {
 }
 
 // Connections implements admin.Server.
-func (o *Operator) Connections(ctx context.Context, q admin.ConnectionQuery) (admin.ConnectionPage, error) {
+func (o *Operator) Connections(ctx context.Context, q admin.ConnectionQuery) (adminapi.ConnectionPage, error) {
 	if !q.AllNodes {
-		return q.Merge([]admin.ConnectionPage{q.FilterAndSort(o.LocalConnections())}, nil), nil
+		return q.Merge([]adminapi.ConnectionPage{q.FilterAndSort(o.LocalConnections())}, nil), nil
 	}
-	pages, unresponsiveNodes, err := requestFromAllNodes[admin.ConnectionPage](ctx, o, connectionsRequestName, []byte(q.PerNodeParams().Encode()))
+	pages, unresponsiveNodes, err := requestFromAllNodes[adminapi.ConnectionPage](ctx, o, connectionsRequestName, []byte(q.PerNodeParams().Encode()))
 	if err != nil {
-		return admin.ConnectionPage{}, err
+		return adminapi.ConnectionPage{}, err
 	}
 	return q.Merge(pages, unresponsiveNodes), nil
 }
 
 // LocalConnections implements admin.Server.
-func (o *Operator) LocalConnections() []admin.Connection {
+func (o *Operator) LocalConnections() []adminapi.Connection {
 	connections := o.cfg.Sessions.Connections()
 	for i := range connections {
 		connections[i].Node = o.nodeName()

@@ -7,13 +7,14 @@ import (
 	"slices"
 	"time"
 
+	"github.com/natstomp/natstomp/connector/adminapi"
 	"github.com/natstomp/natstomp/connector/internal/admin"
 	"github.com/natstomp/natstomp/connector/internal/session"
 	"github.com/natstomp/natstomp/router"
 )
 
 // Overview implements admin.Server.
-func (o *Operator) Overview(historySince time.Time) admin.Overview {
+func (o *Operator) Overview(historySince time.Time) adminapi.Overview {
 	overview := o.cfg.Node.Describe()
 	overview.Checks, overview.ConnectionsByTransport = admin.ToCheckResults(o.cfg.Node.Checks()), map[string]int{}
 	currentMetrics := o.cfg.Node.Sample()
@@ -39,10 +40,10 @@ func (o *Operator) Overview(historySince time.Time) admin.Overview {
 }
 
 // Settings implements admin.Server.
-func (o *Operator) Settings() []admin.Setting { return slices.Clone(o.cfg.Settings) }
+func (o *Operator) Settings() []adminapi.Setting { return slices.Clone(o.cfg.Settings) }
 
 // TailTopic implements admin.Server.
-func (o *Operator) TailTopic(ctx context.Context, q admin.TailQuery, handleMessage func(admin.Message)) (admin.TailSubscription, error) {
+func (o *Operator) TailTopic(ctx context.Context, q admin.TailQuery, handleMessage func(adminapi.Message)) (admin.TailSubscription, error) {
 	if !o.cfg.Node.IsStarted() {
 		return nil, ErrNotStarted
 	}

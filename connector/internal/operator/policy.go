@@ -8,17 +8,18 @@ import (
 	"strings"
 
 	"github.com/natstomp/natstomp/authz"
+	"github.com/natstomp/natstomp/connector/adminapi"
 	"github.com/natstomp/natstomp/connector/internal/admin"
 	"github.com/natstomp/natstomp/connector/resolve"
 )
 
 // Policy implements admin.Server.
-func (o *Operator) Policy() admin.PolicyStatus {
+func (o *Operator) Policy() adminapi.PolicyStatus {
 	if o.cfg.Env.Authorizer == nil {
-		return admin.PolicyStatus{}
+		return adminapi.PolicyStatus{}
 	}
 	status := o.cfg.Env.Authorizer.Status()
-	p := admin.PolicyStatus{Enforced: true, PolicyEpoch: status.PolicyEpoch, PolicyOrigin: status.PolicyOrigin, RuleCount: status.RuleCount}
+	p := adminapi.PolicyStatus{Enforced: true, PolicyEpoch: status.PolicyEpoch, PolicyOrigin: status.PolicyOrigin, RuleCount: status.RuleCount}
 	if status.PolicyEpoch > 0 {
 		p.LoadedAt = &status.LoadedAt
 	}

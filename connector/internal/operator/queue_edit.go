@@ -12,55 +12,56 @@ import (
 	"github.com/natstomp/natstomp/bridge/queueargs"
 	"github.com/natstomp/natstomp/bridge/queueedit"
 	"github.com/natstomp/natstomp/bridge/stream"
+	"github.com/natstomp/natstomp/connector/adminapi"
 	"github.com/natstomp/natstomp/connector/internal/admin"
 	"github.com/natstomp/natstomp/connector/internal/clienterr"
 	"github.com/natstomp/natstomp/router"
 )
 
 // CreateQueue implements admin.QueueEditor.
-func (o *Operator) CreateQueue(ctx context.Context, name string, values admin.QueueSettingValues) (admin.QueueChange, error) {
+func (o *Operator) CreateQueue(ctx context.Context, name string, values adminapi.QueueSettingValues) (adminapi.QueueChange, error) {
 	route, err := o.resolveEditableQueue(name)
 	if err != nil {
-		return admin.QueueChange{}, err
+		return adminapi.QueueChange{}, err
 	}
 	patch, err := parseQueueSettings(values, o.cfg.Env.Limits.Body)
 	if err != nil {
-		return admin.QueueChange{}, err
+		return adminapi.QueueChange{}, err
 	}
 	var overrides queueargs.Overrides
 	patch(&overrides)
 	overrides.Expires = cmp.Or(overrides.Expires, queueargs.None) // An operator's queue stays until it is deleted.
 	result, err := o.queueEditor.Create(route, overrides)
 	if refusal := mapEditError(name, err); refusal != nil {
-		return admin.QueueChange{}, refusal
+		return adminapi.QueueChange{}, refusal
 	}
 	o.auditChange(ctx, "queue.created", err, "queue", route.Channel, "settings", formatValues(values))
 	if err != nil {
-		return admin.QueueChange{}, fmt.Errorf("the request was not confirmed, but the queue may have been created: %w", err)
+		return adminapi.QueueChange{}, fmt.Errorf("the request was not confirmed, but the queue may have been created: %w", err)
 	}
 	return o.announceQueue(ctx, route, result), nil
 }
 
 // ChangeQueue implements admin.QueueEditor.
-func (o *Operator) ChangeQueue(ctx context.Context, name string, values admin.QueueSettingValues, allowDrop bool) (admin.QueueChange, error) {
+func (o *Operator) ChangeQueue(ctx context.Context, name string, values adminapi.QueueSettingValues, allowDrop bool) (adminapi.QueueChange, error) {
 	route, err := o.resolveEditableQueue(name)
 	if err != nil {
-		return admin.QueueChange{}, err
+		return adminapi.QueueChange{}, err
 	}
 	if len(values) == 0 {
-		return admin.QueueChange{}, badRequestError("the request names no setting to change")
+		return adminapi.QueueChange{}, badRequestError("the request names no setting to change")
 	}
 	patch, err := parseQueueSettings(values, o.cfg.Env.Limits.Body)
 	if err != nil {
-		return admin.QueueChange{}, err
+		return adminapi.QueueChange{}, err
 	}
 	result, err := o.queueEditor.Change(ctx, route, patch, allowDrop)
 	if refusal := mapEditError(name, err); refusal != nil {
-		return admin.QueueChange{}, refusal
+		return adminapi.QueueChange{}, refusal
 	}
 	o.auditChange(ctx, "queue.changed", err, "queue", route.Channel, "settings", formatValues(values), "drops_messages", result.DropsMessages)
 	if err != nil {
-		return admin.QueueChange{}, fmt.Errorf("the change was not confirmed, but may have been made, so repeat it: %w", err)
+		return adminapi.QueueChange{}, fmt.Errorf("the change was not confirmed, but may have been made, so repeat it: %w", err)
 	}
 	return o.announceQueue(ctx, route, result), nil
 }
@@ -99,8 +100,8 @@ func mapEditError(name string, err error) error {
 }
 
 // announceQueue makes all nodes apply the values of a queue that was created or changed, and returns the response.
-func (o *Operator) announceQueue(ctx context.Context, route router.Route, result queueedit.Result) admin.QueueChange {
-	change := admin.QueueChange{Name: route.Channel, Settings: o.describeSettings(route, result.Queue), Notes: append([]string{}, result.Notes...)}
+func (o *Operator) announceQueue(ctx context.Context, route router.Route, result queueedit.Result) adminapi.QueueChange {
+	change := adminapi.QueueChange{Name: route.Channel, Settings: o.describeSettings(route, result.Queue), Notes: append([]string{}, result.Notes...)}
 	_, unresponsiveNodes, err := requestFromAllNodes[bool](context.WithoutCancel(ctx), o, queueChangedRequestName, result.Notice)
 	if err != nil {
 		change.Notes = append(change.Notes, "The other nodes could not be notified. They apply the settings within a minute.")

@@ -25,7 +25,8 @@ type queueReport struct {
 	unresponsiveNodes []string
 }
 
-// readQueues asks the nodes for their usage of the queues, and JetStream for their state. request is totalsOnly or empty.
+// readQueues asks the nodes for their usage of the queues, and JetStream for their state. request is totalsOnly or
+// empty.
 func (o *Operator) readQueues(ctx context.Context, request string) (r queueReport, err error) {
 	r.usage = &snapshot[usageByNode]{at: time.Now()}
 	r.usage.counts, r.unresponsiveNodes, err = requestByNode[map[string]queueUsage](ctx, o, queuesRequestName, []byte(request))

@@ -9,13 +9,13 @@ import (
 
 	"github.com/natstomp/natstomp/bridge/queueargs"
 	"github.com/natstomp/natstomp/bridge/queueedit"
+	"github.com/natstomp/natstomp/connector/adminapi"
 	"github.com/natstomp/natstomp/connector/config"
-	"github.com/natstomp/natstomp/connector/internal/admin"
 	"github.com/natstomp/natstomp/connector/resolve"
 	"github.com/natstomp/natstomp/router"
 )
 
-// The values of admin.QueueSetting.Source.
+// The values of adminapi.QueueSetting.Source.
 const sourceDefault, sourceConfiguration, sourceCreator, sourceOperator = "default", "configuration", "creator", "operator"
 
 // boundQueueSettings lists the settings that also apply to a queue that is bound to an existing stream.
@@ -25,7 +25,7 @@ var boundQueueSettings = []string{"max_priority", "exclusive", "prioritized", "a
 type namedValue struct{ name, text string }
 
 // readSettings returns the settings in effect for a queue that is not a session queue.
-func (o *Operator) readSettings(route router.Route) ([]admin.QueueSetting, error) {
+func (o *Operator) readSettings(route router.Route) ([]adminapi.QueueSetting, error) {
 	if route.Binding != nil {
 		return o.describeSettings(route, queueedit.Queue{IsForeign: true}), nil
 	}
@@ -39,7 +39,7 @@ func (o *Operator) readSettings(route router.Route) ([]admin.QueueSetting, error
 // describeSettings returns the settings in effect for a queue that is not a session queue. To find the source of each
 // setting, it recomputes the values while removing one source after another: the operator's values, the creator's
 // arguments, and the configuration.
-func (o *Operator) describeSettings(route router.Route, q queueedit.Queue) []admin.QueueSetting {
+func (o *Operator) describeSettings(route router.Route, q queueedit.Queue) []adminapi.QueueSetting {
 	settings, cfg, defaultCfg := o.bridge.SettingsOfQueue(route.Channel), &o.cfg.Env.Queues, config.DefaultQueues()
 	defaultSettings := resolve.BridgeQueueSettings(&defaultCfg, nil, o.broker.IsExternal())(route.Channel)
 	overrides, created := q.Stored.Overrides, q.Stored
@@ -67,9 +67,9 @@ func (o *Operator) describeSettings(route router.Route, q queueedit.Queue) []adm
 		"max_length": overrides.MaxLength != 0, "max_length_bytes": overrides.MaxLengthBytes != 0, "overflow": overrides.Overflow != "",
 		"max_age": overrides.MessageTTL != 0, "max_bytes": overrides.MaxBytes != 0, "expires": overrides.Expires != 0,
 	}
-	var result []admin.QueueSetting
+	var result []adminapi.QueueSetting
 	for i, v := range list(cfg, settings, withOverrides) {
-		s := admin.QueueSetting{Name: v.name, Value: v.text, Source: sourceDefault, InheritedValue: inherited[i].text}
+		s := adminapi.QueueSetting{Name: v.name, Value: v.text, Source: sourceDefault, InheritedValue: inherited[i].text}
 		s.IsChangeable = !q.IsForeign && slices.Contains(changeableSettings, v.name)
 		switch {
 		case isOverridden[v.name] || v != inherited[i]:
@@ -111,16 +111,16 @@ func listValues(channel string, cfg *config.Queues, settings queueargs.Settings,
 }
 
 // describeSessionQueueSettings returns the settings that each session queue has.
-func describeSessionQueueSettings(cfg *config.Queues) []admin.QueueSetting {
+func describeSessionQueueSettings(cfg *config.Queues) []adminapi.QueueSetting {
 	defaults := config.DefaultQueues()
-	describe := func(name, value, defaultValue string) admin.QueueSetting {
-		s := admin.QueueSetting{Name: name, Value: value, Source: sourceDefault, InheritedValue: value}
+	describe := func(name, value, defaultValue string) adminapi.QueueSetting {
+		s := adminapi.QueueSetting{Name: name, Value: value, Source: sourceDefault, InheritedValue: value}
 		if value != defaultValue {
 			s.Source = sourceConfiguration
 		}
 		return s
 	}
-	return []admin.QueueSetting{
+	return []adminapi.QueueSetting{
 		describe("max_length", strconv.Itoa(cfg.SessionMaxLength), strconv.Itoa(defaults.SessionMaxLength)),
 		describe("overflow", cfg.SessionOverflow, defaults.SessionOverflow),
 	}

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/natstomp/natstomp/bridge/queueargs"
+	"github.com/natstomp/natstomp/connector/adminapi"
 	"github.com/natstomp/natstomp/connector/config"
 	"github.com/natstomp/natstomp/connector/internal/admin"
 )
@@ -23,7 +24,7 @@ const noLimit = "none"
 var changeableSettings = []string{"max_length", "max_length_bytes", "overflow", "max_age", "max_bytes", "expires"}
 
 // parseQueueSettings checks the values of a request, and returns a function that applies them to a queue's overrides.
-func parseQueueSettings(values admin.QueueSettingValues, maxBody config.Size) (patch func(*queueargs.Overrides), err error) {
+func parseQueueSettings(values adminapi.QueueSettingValues, maxBody config.Size) (patch func(*queueargs.Overrides), err error) {
 	var checked queueargs.Overrides
 	for _, name := range slices.Sorted(maps.Keys(values)) {
 		if !slices.Contains(changeableSettings, name) {
@@ -115,7 +116,7 @@ func parseOverflow(text *string) (string, error) {
 }
 
 // formatValues returns the valid values of a request for the audit log, as in "max_age=1h max_length=inherited".
-func formatValues(values admin.QueueSettingValues) string {
+func formatValues(values adminapi.QueueSettingValues) string {
 	var parts []string
 	for _, name := range slices.Sorted(maps.Keys(values)) {
 		parts = append(parts, fmt.Sprintf("%s=%s", name, *cmp.Or(values[name], new("inherited"))))

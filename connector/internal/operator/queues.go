@@ -17,6 +17,7 @@ import (
 	"github.com/natstomp/natstomp/bridge/monitor"
 	"github.com/natstomp/natstomp/bridge/sessionqueue"
 	"github.com/natstomp/natstomp/bridge/stream"
+	"github.com/natstomp/natstomp/connector/adminapi"
 	"github.com/natstomp/natstomp/connector/frame"
 	"github.com/natstomp/natstomp/connector/internal/admin"
 	"github.com/natstomp/natstomp/connector/resolve"
@@ -73,7 +74,7 @@ type queueUsage struct {
 }
 
 // addConsumer counts a subscription to the queue.
-func (u *queueUsage) addConsumer(s *admin.Subscription) {
+func (u *queueUsage) addConsumer(s *adminapi.Subscription) {
 	u.Consumers++
 	u.Unacked += s.Unacked
 	if time.Since(s.OldestUnackedAt) <= maxUnackedAge {
@@ -108,22 +109,22 @@ func (o *Operator) localQueueUsage(request string) map[string]queueUsage {
 }
 
 // Queues implements admin.Server.
-func (o *Operator) Queues(ctx context.Context) (admin.QueueList, error) {
+func (o *Operator) Queues(ctx context.Context) (adminapi.QueueList, error) {
 	report, baseline, err := o.readQueuesWithBaseline(ctx)
 	if err != nil {
-		return admin.QueueList{}, err
+		return adminapi.QueueList{}, err
 	}
 	listing := report.Listing
 	deadLetters := o.locateDeadLetters(listing.Queues)
-	list := admin.QueueList{
-		Queues:                  make([]admin.Queue, 0, len(listing.Queues)),
+	list := adminapi.QueueList{
+		Queues:                  make([]adminapi.Queue, 0, len(listing.Queues)),
 		SessionQueues:           summarizeSessionQueues(listing.Sessions, baseline, report.usage),
 		UnresponsiveNodes:       report.unresponsiveNodes,
 		UnresponsiveNATSServers: append([]string{}, listing.AbsentServers()...),
 		OfflineStreams:          append([]string{}, listing.OfflineStreams...),
 	}
 	for _, q := range listing.Queues {
-		adminQueue := admin.Queue{
+		adminQueue := adminapi.Queue{
 			Name: q.Channel, Destination: queueDestination(q.Channel), Stream: q.Stream, Consumer: q.Consumer, IsBoundToExistingStream: q.IsOperatorManaged,
 			MessageCount: q.MessageCount, Bytes: q.Bytes, MaxBytes: q.MaxBytes,
 		}
@@ -137,7 +138,7 @@ func (o *Operator) Queues(ctx context.Context) (admin.QueueList, error) {
 		}
 		if replicas := q.Replicas(); len(replicas) > 1 {
 			for _, r := range replicas {
-				adminQueue.Replicas = append(adminQueue.Replicas, admin.QueueReplica(r))
+				adminQueue.Replicas = append(adminQueue.Replicas, adminapi.QueueReplica(r))
 			}
 		}
 		recentlySelected := 0
@@ -154,7 +155,7 @@ func (o *Operator) Queues(ctx context.Context) (admin.QueueList, error) {
 }
 
 // countWaiting returns the number of a queue's messages that no STOMP client holds.
-func countWaiting(q *admin.Queue) uint64 {
+func countWaiting(q *adminapi.Queue) uint64 {
 	// Clients may still hold messages that were purged or have expired.
 	return q.MessageCount - min(uint64(q.Unacked), q.MessageCount)
 }
@@ -166,7 +167,7 @@ func isNearlyFull(size, limit uint64) bool {
 
 // queueWarning returns a short warning if the queue needs an operator's attention, and "" otherwise.
 // recentlySelected is the sum of queueUsage.RecentlySelected over all nodes.
-func queueWarning(q *admin.Queue, recentlySelected int) string {
+func queueWarning(q *adminapi.Queue, recentlySelected int) string {
 	switch {
 	case q.MessageCount == 0:
 	case isNearlyFull(q.Bytes, q.MaxBytes):
@@ -228,14 +229,14 @@ func conflictError(format string, args ...any) error {
 }
 
 // Queue implements admin.Server.
-func (o *Operator) Queue(ctx context.Context, name string) (admin.QueueDetail, error) {
+func (o *Operator) Queue(ctx context.Context, name string) (adminapi.QueueDetail, error) {
 	route, err := o.resolveQueue(name)
 	if err != nil {
-		return admin.QueueDetail{}, err
+		return adminapi.QueueDetail{}, err
 	}
 	if route.IsSessionQueue {
 		detail, err := o.describeSessionQueue(ctx, route)
-		detail.Backlog = []admin.QueueSample{currentSample(&detail.Queue)}
+		detail.Backlog = []adminapi.QueueSample{currentSample(&detail.Queue)}
 		return detail, err
 	}
 	streamName, consumerName := bridge.QueueStream(route.Channel), stream.DurableName
@@ -245,23 +246,23 @@ func (o *Operator) Queue(ctx context.Context, name string) (admin.QueueDetail, e
 	dispatch := o.describeDispatch(ctx, streamName, consumerName)
 	list, err := o.Queues(ctx)
 	if err != nil {
-		return admin.QueueDetail{}, err
+		return adminapi.QueueDetail{}, err
 	}
-	index, found := slices.BinarySearchFunc(list.Queues, route.Channel, func(q admin.Queue, channel string) int {
+	index, found := slices.BinarySearchFunc(list.Queues, route.Channel, func(q adminapi.Queue, channel string) int {
 		return cmp.Compare(q.Name, channel)
 	})
 	if slices.Contains(list.OfflineStreams, streamName) {
-		return admin.QueueDetail{}, &admin.StatusError{
+		return adminapi.QueueDetail{}, &admin.StatusError{
 			Status: http.StatusServiceUnavailable, Text: fmt.Sprintf("queue %q is offline, because no NATS server responds for stream %s", name, streamName),
 		}
 	}
 	if !found {
-		return admin.QueueDetail{}, mapQueueError(name, monitor.ErrNoQueue)
+		return adminapi.QueueDetail{}, mapQueueError(name, monitor.ErrNoQueue)
 	}
-	detail := admin.QueueDetail{Queue: list.Queues[index], Dispatch: dispatch}
+	detail := adminapi.QueueDetail{Queue: list.Queues[index], Dispatch: dispatch}
 	detail.Backlog = append(o.backlog.ofQueue(route.Channel), currentSample(&detail.Queue))
 	if detail.Settings, err = o.readSettings(route); err != nil {
-		return admin.QueueDetail{}, err
+		return adminapi.QueueDetail{}, err
 	}
 	// A dispatcher does not learn that messages were purged or have expired while they are set aside.
 	detail.Dispatch.SetAside = min(detail.Dispatch.SetAside, max(int(detail.Waiting)-detail.Dispatch.InWindow, 0))
@@ -270,35 +271,28 @@ func (o *Operator) Queue(ctx context.Context, name string) (admin.QueueDetail, e
 }
 
 // listSubscribers returns the consumers of a queue on all nodes, those with the most unacked messages first.
-func (o *Operator) listSubscribers(ctx context.Context, channel string) (_ []admin.QueueSubscriber, unresponsiveNodes []string, _ error) {
+func (o *Operator) listSubscribers(ctx context.Context, channel string) (_ []adminapi.QueueSubscriber, unresponsiveNodes []string, _ error) {
 	const maxConnections = 1_000
-	page, err := o.Connections(ctx, admin.ConnectionQuery{AllNodes: true, Queue: channel, SortKey: "unacked", Limit: maxConnections})
-	if err != nil {
-		return nil, nil, err
-	}
-	subscribers := []admin.QueueSubscriber{}
-	for i := range page.Connections {
-		subscribers = append(subscribers, page.Connections[i].QueueSubscribers(channel)...)
-	}
-	slices.SortStableFunc(subscribers, func(a, b admin.QueueSubscriber) int { return cmp.Compare(b.Unacked, a.Unacked) })
-	return subscribers, page.UnresponsiveNodes, nil
+	q := admin.ConnectionQuery{AllNodes: true, Queue: channel, SortKey: "unacked", Limit: maxConnections}
+	page, err := o.Connections(ctx, q)
+	return q.Subscribers(page.Connections), page.UnresponsiveNodes, err
 }
 
 // describeDispatch returns the state of a queue's dispatcher. If that state cannot be read, for example because the
-// dispatching node has just died, the mode is admin.ModeUnknown.
-func (o *Operator) describeDispatch(ctx context.Context, streamName, consumer string) admin.QueueDispatch {
+// dispatching node has just died, the mode is adminapi.ModeUnknown.
+func (o *Operator) describeDispatch(ctx context.Context, streamName, consumer string) adminapi.QueueDispatch {
 	ctx, cancel := context.WithTimeout(ctx, dispatchStatusTimeout)
 	defer cancel()
 	status, err := o.bridge.Dispatch.Status(ctx, streamName, consumer)
 	switch {
 	case err != nil:
 		o.cfg.Env.Logs.Log.Debug("failed to read the state of a dispatcher", "stream", streamName, "err", err)
-		return admin.QueueDispatch{Mode: admin.ModeUnknown}
+		return adminapi.QueueDispatch{Mode: adminapi.ModeUnknown}
 	case !status.IsDispatched:
-		return admin.QueueDispatch{Mode: admin.ModePlain}
+		return adminapi.QueueDispatch{Mode: adminapi.ModePlain}
 	}
-	return admin.QueueDispatch{
-		Mode: admin.ModeDispatched, Node: status.Node, IsExclusive: status.IsExclusive, MaxPriority: status.MaxPriority,
+	return adminapi.QueueDispatch{
+		Mode: adminapi.ModeDispatched, Node: status.Node, IsExclusive: status.IsExclusive, MaxPriority: status.MaxPriority,
 		GroupCount: status.Groups, InWindow: status.Waiting, SetAside: status.SetAside,
 	}
 }
@@ -388,14 +382,14 @@ func (o *Operator) purgeAndDelete(ctx context.Context, name string, route router
 }
 
 // PeekMessages implements admin.Server.
-func (o *Operator) PeekMessages(ctx context.Context, name string, limit int) (admin.MessageList, error) {
+func (o *Operator) PeekMessages(ctx context.Context, name string, limit int) (adminapi.MessageList, error) {
 	route, err := o.resolveQueue(name)
 	if err != nil {
-		return admin.MessageList{}, err
+		return adminapi.MessageList{}, err
 	}
 	if route.Binding == nil && !route.IsSessionQueue {
 		if err := o.queueMonitor.CheckExists(ctx, route); err != nil {
-			return admin.MessageList{}, mapQueueError(name, err)
+			return adminapi.MessageList{}, mapQueueError(name, err)
 		}
 	}
 	deliveryOpts := message.DeliveryOptions{Version: frame.V12, Destination: queueDestination(route.Channel), ShowStorageTime: true}
@@ -407,15 +401,15 @@ func (o *Operator) PeekMessages(ctx context.Context, name string, limit int) (ad
 }
 
 // collectPreview returns the first messages of the reader that startReader starts.
-func collectPreview(ctx context.Context, limit int, startReader func(stream.BrowseReceiver) (*stream.Browser, error)) (admin.MessageList, error) {
+func collectPreview(ctx context.Context, limit int, startReader func(stream.BrowseReceiver) (*stream.Browser, error)) (adminapi.MessageList, error) {
 	collector := &previewCollector{
 		maxMessages: limit,
 		done:        make(chan error, 1),
-		list:        admin.MessageList{Messages: []admin.Message{}},
+		list:        adminapi.MessageList{Messages: []adminapi.Message{}},
 	}
 	browser, err := startReader(collector)
 	if err != nil {
-		return admin.MessageList{}, err
+		return adminapi.MessageList{}, err
 	}
 	defer browser.Stop(nil)
 	select {
@@ -424,7 +418,7 @@ func collectPreview(ctx context.Context, limit int, startReader func(stream.Brow
 		err = ctx.Err()
 	}
 	if err != nil {
-		return admin.MessageList{}, err
+		return adminapi.MessageList{}, err
 	}
 	return collector.list, nil
 }
@@ -434,7 +428,7 @@ func collectPreview(ctx context.Context, limit int, startReader func(stream.Brow
 type previewCollector struct {
 	maxMessages int
 	totalBytes  int
-	list        admin.MessageList
+	list        adminapi.MessageList
 	done        chan error
 }
 
@@ -476,8 +470,8 @@ func (c *previewCollector) NotifyFailure(err error) { c.done <- err }
 
 // newAdminMessage returns a message for the admin API, with the body as text if it is valid UTF-8. The result retains
 // headers and body, so the caller must not modify them.
-func newAdminMessage(destination string, headers map[string]string, body []byte) admin.Message {
-	m := admin.Message{Destination: destination, Headers: headers}
+func newAdminMessage(destination string, headers map[string]string, body []byte) adminapi.Message {
+	m := adminapi.Message{Destination: destination, Headers: headers}
 	if utf8.Valid(body) {
 		text := string(body)
 		m.Body = &text

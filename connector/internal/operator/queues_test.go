@@ -4,30 +4,30 @@ import (
 	"testing"
 	"time"
 
-	"github.com/natstomp/natstomp/connector/internal/admin"
+	"github.com/natstomp/natstomp/connector/adminapi"
 )
 
 // TestNotAcknowledgedWarning covers consumers whose selectors skip an old message. They cause a warning only if they
 // leave the messages that they did receive unacked for too long.
 func TestNotAcknowledgedWarning(t *testing.T) {
 	longAgo := time.Now().Add(-time.Hour)
-	noSelector := admin.Subscription{Unacked: 1}
-	busy, stuck := admin.Subscription{Unacked: 2, OldestUnackedAt: time.Now()}, admin.Subscription{Unacked: 1, OldestUnackedAt: longAgo}
+	noSelector := adminapi.Subscription{Unacked: 1}
+	busy, stuck := adminapi.Subscription{Unacked: 2, OldestUnackedAt: time.Now()}, adminapi.Subscription{Unacked: 1, OldestUnackedAt: longAgo}
 	for _, tt := range []struct {
 		name      string
-		consumers []admin.Subscription
+		consumers []adminapi.Subscription
 		want      string
 	}{
-		{"idle", []admin.Subscription{{}}, ""},
-		{"selector, recent message", []admin.Subscription{busy}, ""},
-		{"selector, old message", []admin.Subscription{busy, stuck}, "not acknowledged"},
-		{"no selector", []admin.Subscription{busy, noSelector}, "not acknowledged"},
+		{"idle", []adminapi.Subscription{{}}, ""},
+		{"selector, recent message", []adminapi.Subscription{busy}, ""},
+		{"selector, old message", []adminapi.Subscription{busy, stuck}, "not acknowledged"},
+		{"no selector", []adminapi.Subscription{busy, noSelector}, "not acknowledged"},
 	} {
 		var usage queueUsage
 		for i := range tt.consumers {
 			usage.addConsumer(&tt.consumers[i])
 		}
-		q := admin.Queue{MessageCount: 10, OldestMessageAt: &longAgo, SubscriberCount: usage.Consumers, Unacked: usage.Unacked}
+		q := adminapi.Queue{MessageCount: 10, OldestMessageAt: &longAgo, SubscriberCount: usage.Consumers, Unacked: usage.Unacked}
 		if got := queueWarning(&q, usage.RecentlySelected); got != tt.want {
 			t.Errorf("%s: got %q, want %q", tt.name, got, tt.want)
 		}

@@ -17,8 +17,8 @@ type snapshot[T any] struct {
 	counts T
 }
 
-// rateBaselines holds the earlier counts from which rates are computed. It is empty unless an operator has asked for the
-// rates recently. The zero value is ready to use, and its methods are safe for concurrent use.
+// rateBaselines holds the earlier counts from which rates are computed. It is empty unless an operator has asked for
+// the rates recently. The zero value is ready to use, and its methods are safe for concurrent use.
 type rateBaselines[T any] struct {
 	mu           sync.Mutex
 	older, newer *snapshot[T] // guarded by mu; either may be nil

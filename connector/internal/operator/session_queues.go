@@ -5,7 +5,7 @@ import (
 	"strconv"
 
 	"github.com/natstomp/natstomp/bridge/monitor"
-	"github.com/natstomp/natstomp/connector/internal/admin"
+	"github.com/natstomp/natstomp/connector/adminapi"
 	"github.com/natstomp/natstomp/router"
 )
 
@@ -14,11 +14,11 @@ import (
 const sessionQueuesUsageKey = ""
 
 // summarizeSessionQueues combines the stored totals with the usage on each node. It returns nil if totals is nil.
-func summarizeSessionQueues(totals *monitor.SessionTotals, baseline, current *snapshot[usageByNode]) *admin.SessionQueueSummary {
+func summarizeSessionQueues(totals *monitor.SessionTotals, baseline, current *snapshot[usageByNode]) *adminapi.SessionQueueSummary {
 	if totals == nil {
 		return nil
 	}
-	summary := &admin.SessionQueueSummary{
+	summary := &adminapi.SessionQueueSummary{
 		QueueCount: totals.QueueCount, MessageCount: totals.MessageCount, Bytes: totals.Bytes, MaxBytes: totals.MaxBytes,
 	}
 	summary.InPerSecond, summary.OutPerSecond = queueRates(sessionQueuesUsageKey, baseline, current)
@@ -34,26 +34,26 @@ func summarizeSessionQueues(totals *monitor.SessionTotals, baseline, current *sn
 
 // describeSessionQueue returns the state of one session queue. Such a queue is never created, so an unused name
 // describes an empty queue.
-func (o *Operator) describeSessionQueue(ctx context.Context, route router.Route) (admin.QueueDetail, error) {
+func (o *Operator) describeSessionQueue(ctx context.Context, route router.Route) (adminapi.QueueDetail, error) {
 	q, err := o.queueMonitor.SessionQueue(ctx, route)
 	if err != nil {
-		return admin.QueueDetail{}, err
+		return adminapi.QueueDetail{}, err
 	}
 	settings := &o.cfg.Env.Queues
-	detail := admin.QueueDetail{
-		Queue: admin.Queue{
+	detail := adminapi.QueueDetail{
+		Queue: adminapi.Queue{
 			Name: q.Channel, Destination: queueDestination(q.Channel), Stream: q.Stream, MessageCount: q.MessageCount,
 			Arguments: map[string]string{"max_length": strconv.Itoa(settings.SessionMaxLength), "overflow": settings.SessionOverflow},
 		},
 		IsSessionQueue: true,
 		Settings:       describeSessionQueueSettings(settings),
-		Dispatch:       admin.QueueDispatch{Mode: admin.ModePlain},
+		Dispatch:       adminapi.QueueDispatch{Mode: adminapi.ModePlain},
 	}
 	if !q.OldestMessageAt.IsZero() {
 		detail.OldestMessageAt = &q.OldestMessageAt
 	}
 	if detail.Subscribers, detail.UnresponsiveNodes, err = o.listSubscribers(ctx, q.Channel); err != nil {
-		return admin.QueueDetail{}, err
+		return adminapi.QueueDetail{}, err
 	}
 	detail.SubscriberCount = len(detail.Subscribers)
 	for _, s := range detail.Subscribers {

@@ -7,7 +7,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/natstomp/natstomp/connector/internal/admin"
+	"github.com/natstomp/natstomp/connector/adminapi"
 	"github.com/natstomp/natstomp/connector/internal/metrics"
 )
 
@@ -21,19 +21,19 @@ const (
 // statsHistory holds the samples of the last hour, so that the web UI can show activity from before it was opened.
 type statsHistory struct {
 	mu             sync.Mutex
-	samples        []admin.MetricsSample // guarded by mu; oldest first
-	clusterSamples []admin.ClusterSample // guarded by mu; oldest first
+	samples        []adminapi.MetricsSample // guarded by mu; oldest first
+	clusterSamples []adminapi.ClusterSample // guarded by mu; oldest first
 }
 
 // add appends a sample and drops the oldest one if the history is full.
-func (h *statsHistory) add(sample admin.MetricsSample) {
+func (h *statsHistory) add(sample adminapi.MetricsSample) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	h.samples = appendSample(h.samples, sample)
 }
 
 // addClusterSample is like add, for the totals of an embedded cluster.
-func (h *statsHistory) addClusterSample(sample admin.ClusterSample) {
+func (h *statsHistory) addClusterSample(sample adminapi.ClusterSample) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	h.clusterSamples = appendSample(h.clusterSamples, sample)
@@ -47,20 +47,20 @@ func appendSample[T any](samples []T, sample T) []T {
 }
 
 // clusterSamplesAfter returns a copy of the cluster's samples taken after t. The result is not nil.
-func (h *statsHistory) clusterSamplesAfter(t time.Time) []admin.ClusterSample {
+func (h *statsHistory) clusterSamplesAfter(t time.Time) []adminapi.ClusterSample {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	samples := append([]admin.ClusterSample{}, h.clusterSamples...)
-	return slices.DeleteFunc(samples, func(s admin.ClusterSample) bool { return !s.At.After(t) })
+	samples := append([]adminapi.ClusterSample{}, h.clusterSamples...)
+	return slices.DeleteFunc(samples, func(s adminapi.ClusterSample) bool { return !s.At.After(t) })
 }
 
 // samplesAfter returns a copy of the samples taken after t.
-func (h *statsHistory) samplesAfter(t time.Time) []admin.MetricsSample {
+func (h *statsHistory) samplesAfter(t time.Time) []adminapi.MetricsSample {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	for i := range h.samples {
 		if h.samples[i].At.After(t) {
-			return append([]admin.MetricsSample{}, h.samples[i:]...)
+			return append([]adminapi.MetricsSample{}, h.samples[i:]...)
 		}
 	}
 	return nil
@@ -74,7 +74,7 @@ func (h *statsHistory) messageRates(startedAt time.Time) (in, out float64) {
 	if count == 0 {
 		return 0, 0
 	}
-	previous, last := admin.MetricsSample{At: startedAt}, h.samples[count-1]
+	previous, last := adminapi.MetricsSample{At: startedAt}, h.samples[count-1]
 	if count > 1 {
 		previous = h.samples[count-2]
 	}
@@ -109,8 +109,8 @@ func (o *Operator) StartHistory(ctx context.Context, wg *sync.WaitGroup) {
 
 // newSample builds a history sample from the current metrics. It also measures the round-trip time to NATS, so it may
 // block for up to natsPingTimeout.
-func (o *Operator) newSample(m metrics.Sample) admin.MetricsSample {
-	sample := admin.MetricsSample{
+func (o *Operator) newSample(m metrics.Sample) adminapi.MetricsSample {
+	sample := adminapi.MetricsSample{
 		At: time.Now().UTC(), Unacked: m.UnackedMessages, PendingBytes: m.PendingBytes, MemoryBytes: usedMemoryBytes(),
 		MessagesIn: m.FramesReceived["SEND"], MessagesOut: m.FramesSent["MESSAGE"], ErrorFramesSent: m.FramesSent["ERROR"],
 	}
@@ -135,8 +135,8 @@ func (o *Operator) newSample(m metrics.Sample) admin.MetricsSample {
 }
 
 // newClusterSample sums up the given nodes.
-func newClusterSample(nodes []admin.Node) admin.ClusterSample {
-	sample := admin.ClusterSample{At: time.Now().UTC()}
+func newClusterSample(nodes []adminapi.Node) adminapi.ClusterSample {
+	sample := adminapi.ClusterSample{At: time.Now().UTC()}
 	for i := range nodes {
 		sample.ConnectionCount += nodes[i].ConnectionCount
 		sample.InPerSecond += nodes[i].InPerSecond

@@ -4,7 +4,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/natstomp/natstomp/connector/internal/admin"
+	"github.com/natstomp/natstomp/connector/adminapi"
 )
 
 func TestMessageRatesCoverTheLastInterval(t *testing.T) {
@@ -17,8 +17,8 @@ func TestMessageRatesCoverTheLastInterval(t *testing.T) {
 		}
 	}
 	check(0, 0)
-	h.add(admin.MetricsSample{At: startedAt.Add(10 * time.Second), MessagesIn: 50, MessagesOut: 20})
+	h.add(adminapi.MetricsSample{At: startedAt.Add(10 * time.Second), MessagesIn: 50, MessagesOut: 20})
 	check(5, 2)
-	h.add(admin.MetricsSample{At: startedAt.Add(20 * time.Second), MessagesIn: 60, MessagesOut: 320})
+	h.add(adminapi.MetricsSample{At: startedAt.Add(20 * time.Second), MessagesIn: 60, MessagesOut: 320})
 	check(1, 30)
 }

@@ -5,6 +5,7 @@ import (
 	"context"
 	"time"
 
+	"github.com/natstomp/natstomp/connector/adminapi"
 	"github.com/natstomp/natstomp/connector/internal/admin"
 	"github.com/natstomp/natstomp/router"
 )
@@ -31,12 +32,12 @@ func perSecond(earlier, current uint64, period time.Duration) float64 {
 }
 
 // localTopics returns the topics that clients of this node are subscribed to. The rates are 0 if there is no baseline.
-func (o *Operator) localTopics() []admin.Topic {
+func (o *Operator) localTopics() []adminapi.Topic {
 	counts := topicCounts{arrived: o.bridge.TopicArrivalCounts(), delivered: map[subscriptionKey]uint64{}}
 	current := &snapshot[topicCounts]{time.Now(), counts}
 	baseline := cmp.Or(o.topicBaselines.oldest(current.at), current)
 	period := current.at.Sub(baseline.at)
-	topicsByChannel := make(map[string]*admin.Topic)
+	topicsByChannel := make(map[string]*adminapi.Topic)
 	for _, c := range o.cfg.Sessions.Connections() {
 		for _, s := range c.Subscriptions {
 			if s.Pattern != router.Events.String() && s.Pattern != router.Store.String() {
@@ -44,7 +45,7 @@ func (o *Operator) localTopics() []admin.Topic {
 			}
 			t := topicsByChannel[s.Pattern+" "+s.Channel]
 			if t == nil {
-				t = &admin.Topic{Destination: s.Destination, Channel: s.Channel, IsStoredTopic: s.Pattern == router.Store.String()}
+				t = &adminapi.Topic{Destination: s.Destination, Channel: s.Channel, IsStoredTopic: s.Pattern == router.Store.String()}
 				if arrived, isCounted := counts.arrived[s.Subject]; isCounted {
 					t.InPerSecond = new(perSecond(baseline.counts.arrived[s.Subject], arrived, period))
 				}
@@ -59,7 +60,7 @@ func (o *Operator) localTopics() []admin.Topic {
 		}
 	}
 	o.topicBaselines.add(current)
-	topics := make([]admin.Topic, 0, len(topicsByChannel))
+	topics := make([]adminapi.Topic, 0, len(topicsByChannel))
 	for _, t := range topicsByChannel {
 		topics = append(topics, *t)
 	}
@@ -68,12 +69,12 @@ func (o *Operator) localTopics() []admin.Topic {
 
 // Topics implements admin.Server. If the topics have not been listed recently, it asks the nodes twice, because the
 // first request gives them the baseline for their rates.
-func (o *Operator) Topics(ctx context.Context, q admin.TopicQuery) (admin.TopicPage, error) {
+func (o *Operator) Topics(ctx context.Context, q admin.TopicQuery) (adminapi.TopicPage, error) {
 	for isRepeated := false; ; isRepeated = true {
 		baseline := o.topicBaselines.oldest(time.Now())
-		topicsPerNode, unresponsiveNodes, err := requestFromAllNodes[[]admin.Topic](ctx, o, topicsRequestName, nil)
+		topicsPerNode, unresponsiveNodes, err := requestFromAllNodes[[]adminapi.Topic](ctx, o, topicsRequestName, nil)
 		if err != nil {
-			return admin.TopicPage{}, err
+			return adminapi.TopicPage{}, err
 		}
 		if isRepeated || baseline != nil && time.Since(baseline.at) >= minRatePeriod {
 			return q.Merge(topicsPerNode, unresponsiveNodes), nil
@@ -81,7 +82,7 @@ func (o *Operator) Topics(ctx context.Context, q admin.TopicQuery) (admin.TopicP
 		select {
 		case <-time.After(minRatePeriod):
 		case <-ctx.Done():
-			return admin.TopicPage{}, ctx.Err()
+			return adminapi.TopicPage{}, ctx.Err()
 		}
 	}
 }

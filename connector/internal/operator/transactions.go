@@ -8,21 +8,22 @@ import (
 
 	"github.com/natstomp/natstomp/bridge/transaction"
 	"github.com/natstomp/natstomp/bridge/warning"
+	"github.com/natstomp/natstomp/connector/adminapi"
 	"github.com/natstomp/natstomp/connector/internal/admin"
 )
 
 // WaitingTransactions implements admin.Server.
-func (o *Operator) WaitingTransactions() ([]admin.WaitingTransaction, error) {
+func (o *Operator) WaitingTransactions() ([]adminapi.WaitingTransaction, error) {
 	if !o.cfg.Node.IsStarted() {
 		return nil, ErrNotStarted
 	}
-	transactions := []admin.WaitingTransaction{}
+	transactions := []adminapi.WaitingTransaction{}
 	for _, tx := range o.redoLog.WaitingTransactions() {
-		parts := make([]admin.WaitingPart, len(tx.Parts))
+		parts := make([]adminapi.WaitingPart, len(tx.Parts))
 		for i, p := range tx.Parts {
-			parts[i] = admin.WaitingPart{Destination: p.Destination, MessageCount: p.Messages, Bytes: p.Bytes, Reason: warning.ExplainText(p.Reason)}
+			parts[i] = adminapi.WaitingPart{Destination: p.Destination, MessageCount: p.Messages, Bytes: p.Bytes, Reason: warning.ExplainText(p.Reason)}
 		}
-		transactions = append(transactions, admin.WaitingTransaction{ID: tx.ID, CommittedAt: tx.CommittedAt, Parts: parts})
+		transactions = append(transactions, adminapi.WaitingTransaction{ID: tx.ID, CommittedAt: tx.CommittedAt, Parts: parts})
 	}
 	return transactions, nil
 }

@@ -13,8 +13,8 @@ import (
 	"time"
 
 	"github.com/natstomp/natstomp/bridge/share"
+	"github.com/natstomp/natstomp/connector/adminapi"
 	"github.com/natstomp/natstomp/connector/config"
-	"github.com/natstomp/natstomp/connector/internal/admin"
 	"github.com/natstomp/natstomp/connector/internal/clienterr"
 	"github.com/natstomp/natstomp/connector/internal/listen"
 	"github.com/natstomp/natstomp/connector/internal/session"
@@ -178,15 +178,15 @@ func (r *Registry) RecheckUsers() {
 }
 
 // Connections describes this node's open connections that have logged in, oldest first.
-func (r *Registry) Connections() []admin.Connection {
+func (r *Registry) Connections() []adminapi.Connection {
 	conns := r.Conns()
-	descriptions := make([]admin.Connection, 0, len(conns))
+	descriptions := make([]adminapi.Connection, 0, len(conns))
 	for _, c := range conns {
 		if description, ok := c.Describe(); ok {
 			descriptions = append(descriptions, description)
 		}
 	}
-	slices.SortFunc(descriptions, func(a, b admin.Connection) int {
+	slices.SortFunc(descriptions, func(a, b adminapi.Connection) int {
 		return cmp.Or(a.ConnectedAt.Compare(b.ConnectedAt), strings.Compare(a.ID, b.ID))
 	})
 	return descriptions

@@ -8,7 +8,7 @@ import (
 
 	"github.com/natstomp/natstomp/bridge"
 	"github.com/natstomp/natstomp/bridge/stream"
-	"github.com/natstomp/natstomp/connector/internal/admin"
+	"github.com/natstomp/natstomp/connector/adminapi"
 	"github.com/natstomp/natstomp/connector/internal/clienterr"
 	"github.com/natstomp/natstomp/connector/internal/listen"
 	"github.com/natstomp/natstomp/connector/internal/socket"
@@ -327,7 +327,7 @@ func (c *Conn) recordRefusal(e *clienterr.Error) {
 	if e.Text == "" || c.transport == InProcess {
 		return
 	}
-	refusal := admin.Refusal{Reason: clienterr.Reason(e), Text: clienterr.Printable(e.Text)}
+	refusal := adminapi.Refusal{Reason: clienterr.Reason(e), Text: clienterr.Printable(e.Text)}
 	refusal.Action, refusal.Destination = clienterr.DeniedAccess(e)
 	if addr := c.remoteIP(); addr.IsValid() {
 		refusal.RemoteHost = addr.String()

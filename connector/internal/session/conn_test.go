@@ -10,9 +10,9 @@ import (
 	"time"
 
 	"github.com/natstomp/natstomp/bridge/stream"
+	"github.com/natstomp/natstomp/connector/adminapi"
 	"github.com/natstomp/natstomp/connector/config"
 	"github.com/natstomp/natstomp/connector/frame"
-	"github.com/natstomp/natstomp/connector/internal/admin"
 	"github.com/natstomp/natstomp/connector/internal/backend"
 	"github.com/natstomp/natstomp/connector/internal/clienterr"
 	"github.com/natstomp/natstomp/connector/internal/metrics"
@@ -35,7 +35,7 @@ func newTestEnv() *Env {
 	log := slog.New(slog.DiscardHandler)
 	env := &Env{
 		Limits: config.DefaultLimits(), Backend: stubBackend{}, Logs: Logs{Log: log, Audit: log},
-		NewPublicSession: func(*Conn) any { return nil }, RecordRefusal: func(admin.Refusal) {},
+		NewPublicSession: func(*Conn) any { return nil }, RecordRefusal: func(adminapi.Refusal) {},
 	}
 	env.Metrics = metrics.New(metrics.Config{
 		Sample:       func() metrics.Sample { return metrics.Sample{} },

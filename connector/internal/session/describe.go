@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"github.com/natstomp/natstomp/bridge/stream"
+	"github.com/natstomp/natstomp/connector/adminapi"
 	"github.com/natstomp/natstomp/connector/frame"
-	"github.com/natstomp/natstomp/connector/internal/admin"
 	"github.com/natstomp/natstomp/router"
 )
 
@@ -22,18 +22,18 @@ type loginDetails struct {
 
 // Describe returns a snapshot of the connection for the admin API. It returns false before the login and after the
 // connection has closed.
-func (c *Conn) Describe() (admin.Connection, bool) {
+func (c *Conn) Describe() (adminapi.Connection, bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.loginInfo.connectedAt.IsZero() || c.unregistered {
-		return admin.Connection{}, false
+		return adminapi.Connection{}, false
 	}
 	sortedSubs := make([]*subscription, 0, len(c.subs))
 	for _, s := range c.subs {
 		sortedSubs = append(sortedSubs, s)
 	}
 	slices.SortFunc(sortedSubs, func(a, b *subscription) int { return cmp.Compare(a.index, b.index) })
-	subs := make([]admin.Subscription, len(sortedSubs))
+	subs := make([]adminapi.Subscription, len(sortedSubs))
 	for i, s := range sortedSubs {
 		subs[i] = s.describeLocked()
 		if pull, ok := s.pull.(*stream.Subscription); ok {
@@ -43,7 +43,7 @@ func (c *Conn) Describe() (admin.Connection, bool) {
 			subs[i].OldestUnackedAt = s.oldestUnackedAt()
 		}
 	}
-	return admin.Connection{
+	return adminapi.Connection{
 		ID: c.id, ClientID: c.loginInfo.sessionID, Username: c.loginInfo.login, RemoteAddr: c.netConn.RemoteAddr().String(),
 		Version: c.version.String(), Transport: c.transport.String(), ConnectedAt: c.loginInfo.connectedAt,
 		Subscriptions: subs,
@@ -54,13 +54,13 @@ func (c *Conn) Describe() (admin.Connection, bool) {
 }
 
 // describeLocked returns a snapshot of the subscription for hooks and the admin API. The caller holds conn.mu.
-func (s *subscription) describeLocked() admin.Subscription {
-	return admin.Subscription{
+func (s *subscription) describeLocked() adminapi.Subscription {
+	return adminapi.Subscription{
 		ID: s.clientAssignedID(), Destination: s.rawDestination, Pattern: s.route.Pattern.String(), Channel: s.route.Channel,
 		Ack: s.mode.String(), IsQueueBrowser: s.route.Pattern == router.Queues && !s.acksToJetStream, Unacked: s.unackedCount,
 		DroppedMessages: s.droppedCount, IsSessionQueue: s.route.IsSessionQueue, Subject: s.route.Subject, DeliveredCount: s.lastMsgNum,
-		ConsumerOptions: admin.ConsumerOptions{
-			Selector: admin.ShortenSelector(s.selector.String()), Priority: s.consumerPriority, IsExclusive: s.isExclusive,
+		ConsumerOptions: adminapi.ConsumerOptions{
+			Selector: adminapi.ShortenSelector(s.selector.String()), Priority: s.consumerPriority, IsExclusive: s.isExclusive,
 		},
 	}
 }
@@ -77,7 +77,7 @@ func (s *subscription) oldestUnackedAt() (oldest time.Time) {
 }
 
 // snapshot is like describeLocked, but locks conn.mu itself.
-func (s *subscription) snapshot() admin.Subscription {
+func (s *subscription) snapshot() adminapi.Subscription {
 	s.conn.mu.Lock()
 	defer s.conn.mu.Unlock()
 	return s.describeLocked()

@@ -9,9 +9,9 @@ import (
 	"github.com/natstomp/natstomp/authz"
 	"github.com/natstomp/natstomp/bridge/message"
 	"github.com/natstomp/natstomp/bridge/share"
+	"github.com/natstomp/natstomp/connector/adminapi"
 	"github.com/natstomp/natstomp/connector/auth"
 	"github.com/natstomp/natstomp/connector/config"
-	"github.com/natstomp/natstomp/connector/internal/admin"
 	"github.com/natstomp/natstomp/connector/internal/backend"
 	"github.com/natstomp/natstomp/connector/internal/headers"
 	"github.com/natstomp/natstomp/connector/internal/metrics"
@@ -58,7 +58,7 @@ type Env struct {
 	// CheckAvailable returns nil if the server can accept a CONNECT, and otherwise the reason why it cannot.
 	CheckAvailable func() error
 	// RecordRefusal records an ERROR that a client received, for the admin API.
-	RecordRefusal func(admin.Refusal)
+	RecordRefusal func(adminapi.Refusal)
 
 	// Logs, metrics and traces.
 	Logs    Logs

@@ -17,9 +17,9 @@ import (
 
 	"github.com/natstomp/natstomp/authz"
 	"github.com/natstomp/natstomp/bridge/stream"
+	"github.com/natstomp/natstomp/connector/adminapi"
 	"github.com/natstomp/natstomp/connector/auth"
 	"github.com/natstomp/natstomp/connector/frame"
-	"github.com/natstomp/natstomp/connector/internal/admin"
 	"github.com/natstomp/natstomp/connector/internal/clienterr"
 	"github.com/natstomp/natstomp/router"
 	"github.com/natstomp/natstomp/router/exchange"
@@ -34,10 +34,10 @@ type Hooks struct {
 	Send          func(ctx context.Context, c *Conn, m *HookMessage) error
 	Connected     func(c *Conn)
 	Disconnected  func(c *Conn, cause error)
-	Subscribed    func(c *Conn, sub admin.Subscription)
-	Unsubscribed  func(c *Conn, sub admin.Subscription)
-	AckedOrNacked func(c *Conn, sub admin.Subscription, messageID string, isAck bool)
-	Dropped       func(c *Conn, sub admin.Subscription, droppedCount int)
+	Subscribed    func(c *Conn, sub adminapi.Subscription)
+	Unsubscribed  func(c *Conn, sub adminapi.Subscription)
+	AckedOrNacked func(c *Conn, sub adminapi.Subscription, messageID string, isAck bool)
+	Dropped       func(c *Conn, sub adminapi.Subscription, droppedCount int)
 }
 
 // noHooks is used for the host application's own connections, which trigger no hooks.

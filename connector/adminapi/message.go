@@ -28,12 +28,13 @@ type RedriveRequest struct {
 	Until time.Time `json:"until"`
 }
 
-// MoveRequest selects the messages to move, and their new queue. IDs and Until are as in RedriveRequest.
+// MoveRequest selects the messages to move, and their new queue. IDs and Until are as in RedriveRequest. Unset fields
+// are omitted, so that a client can also use it to redrive or delete messages.
 type MoveRequest struct {
-	To    string    `json:"to"`    // The name or the destination of the target queue.
-	Limit *int      `json:"limit"` // If not nil, only this many messages are moved. It excludes IDs.
-	IDs   []string  `json:"ids"`
-	Until time.Time `json:"until"`
+	To    string    `json:"to,omitempty"`    // The name or the destination of the target queue.
+	Limit *int      `json:"limit,omitempty"` // If not nil, only this many messages are moved. It excludes IDs.
+	IDs   []string  `json:"ids,omitzero"`
+	Until time.Time `json:"until,omitzero"`
 }
 
 // MoveResult is the result of one request that moves messages.

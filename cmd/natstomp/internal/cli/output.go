@@ -41,7 +41,7 @@ func IsTerminal(stream any) bool {
 }
 
 // FormatCount formats a count with its noun, such as "1 rule" or "2 rules".
-func FormatCount(n int, noun string) string {
+func FormatCount[T int | uint64](n T, noun string) string {
 	if n == 1 {
 		return "1 " + noun
 	}

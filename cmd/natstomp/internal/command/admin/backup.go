@@ -19,19 +19,11 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/natstomp/natstomp/cmd/natstomp/internal/cli"
+	"github.com/natstomp/natstomp/connector/adminapi"
 )
 
-// backupFailurePrefix starts the last line of a backup that the node could not finish.
-const backupFailurePrefix = "\nnatstomp backup failed: "
-
-// backupSummary describes the content of a backup.
-type backupSummary struct {
-	StartedAt                                     time.Time `json:"started_at"`
-	Queues, Messages, Subscriptions, Transactions int
-	Policy                                        bool
-}
-
-func (s backupSummary) String() string {
+// describeBackup returns the content of a backup in a few words.
+func describeBackup(s adminapi.BackupSummary) string {
 	text := cli.FormatCount(s.Messages, "message") + ", " + cli.FormatCount(s.Queues, "queue") + ", " +
 		cli.FormatCount(s.Subscriptions, "durable subscription")
 	if s.Transactions > 0 {
@@ -65,13 +57,13 @@ complete and verified. The configuration and users files are not included.`,
 		if err != nil {
 			return err
 		}
-		_, err = fmt.Fprintf(api.Stdout, "Saved to %s: %s.\n", args[0], summary)
+		_, err = fmt.Fprintf(api.Stdout, "Saved to %s: %s.\n", args[0], describeBackup(summary))
 		return err
 	})
 }
 
 // saveBackup downloads a backup into a temporary file, verifies it, and renames it to path.
-func (c *Client) saveBackup(ctx context.Context, path string) (summary backupSummary, err error) {
+func (c *Client) saveBackup(ctx context.Context, path string) (summary adminapi.BackupSummary, err error) {
 	if info, err := os.Stat(path); err == nil && !info.Mode().IsRegular() {
 		return summary, fmt.Errorf("%s is not a regular file", path)
 	}
@@ -114,15 +106,15 @@ func (c *Client) downloadBackup(ctx context.Context, file *os.File) (size int64,
 	}
 	tail := make([]byte, min(size, 4<<10))
 	_, _ = file.ReadAt(tail, size-int64(len(tail))) // After an error, the tail has no reason.
-	if i := bytes.LastIndex(tail, []byte(backupFailurePrefix)); i >= 0 {
-		err = errors.New(sanitizeForTerminal(string(bytes.TrimSpace(tail[i+len(backupFailurePrefix):]))))
+	if i := bytes.LastIndex(tail, []byte(adminapi.BackupFailurePrefix)); i >= 0 {
+		err = errors.New(sanitizeForTerminal(string(bytes.TrimSpace(tail[i+len(adminapi.BackupFailurePrefix):]))))
 	}
 	return size, fmt.Errorf("the backup failed: %w", err)
 }
 
 // verifyBackup verifies the checksums of a backup, and returns the summary in its manifest.
-func verifyBackup(file io.ReaderAt, size int64) (backupSummary, error) {
-	var manifest struct{ Summary *backupSummary }
+func verifyBackup(file io.ReaderAt, size int64) (adminapi.BackupSummary, error) {
+	var manifest struct{ Summary *adminapi.BackupSummary }
 	archive, err := zip.NewReader(file, size)
 	for i := 0; err == nil && i < len(archive.File); i++ {
 		var entry io.ReadCloser
@@ -139,7 +131,7 @@ func verifyBackup(file io.ReaderAt, size int64) (backupSummary, error) {
 		err = errors.New("it has no manifest")
 	}
 	if err != nil {
-		return backupSummary{}, fmt.Errorf("the received backup is damaged: %w", err)
+		return adminapi.BackupSummary{}, fmt.Errorf("the received backup is damaged: %w", err)
 	}
 	return *manifest.Summary, nil
 }
@@ -171,11 +163,11 @@ in the backup stay as they are. Restored messages are flagged as redelivered.`,
 		if err != nil {
 			return err
 		}
-		var summary backupSummary
+		var summary adminapi.BackupSummary
 		if _, err := api.readResponse(response, &summary); err != nil {
 			return err
 		}
-		_, err = fmt.Fprintf(api.Stdout, "Restored the backup of %s: %s.\n", summary.StartedAt.Format(time.RFC3339), summary)
+		_, err = fmt.Fprintf(api.Stdout, "Restored the backup of %s: %s.\n", summary.StartedAt.Format(time.RFC3339), describeBackup(summary))
 		return err
 	})
 }

@@ -292,7 +292,7 @@ func formatAge(start, now time.Time) string {
 }
 
 // formatSize formats a number of bytes with a binary unit, such as "1.5 MiB".
-func formatSize(byteCount uint64) string {
+func formatSize[T int | int64 | uint64](byteCount T) string {
 	if byteCount < 1024 {
 		return fmt.Sprintf("%d B", byteCount)
 	}

@@ -13,6 +13,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/natstomp/natstomp/cmd/natstomp/internal/cli"
+	"github.com/natstomp/natstomp/connector/adminapi"
 )
 
 const nodesAPIPath = "/api/v1/nodes"
@@ -29,41 +30,6 @@ run these commands against any node that is up.`,
 	}
 	c.AddCommand(newClusterStatusCommand(p), newClusterRemoveCommand(p))
 	return c
-}
-
-// nodeList is the admin API's list of nodes.
-type nodeList struct {
-	Mode     string
-	Quorum   *quorumInfo
-	Nodes    []nodeInfo
-	Problems []string
-	Warnings []string
-}
-
-// quorumInfo says whether an embedded cluster has enough nodes, as reported by the admin API.
-type quorumInfo struct {
-	State         string
-	Nodes, Needed int
-	UpCount       int `json:"nodes_up"`
-}
-
-// nodeInfo describes a node, as reported by the admin API.
-type nodeInfo struct {
-	Name, State, Version string
-	IsLeader             bool      `json:"leader"`
-	DownSince            time.Time `json:"down_since"`
-	StartedAt            time.Time `json:"started_at"`
-	Connections          int
-	NATSServer           string `json:"nats_server"`
-	Disk                 *struct {
-		UsedBytes  uint64 `json:"used_bytes"`
-		FreeBytes  uint64 `json:"free_bytes"`
-		TotalBytes uint64 `json:"total_bytes"`
-	}
-	Replicas *struct {
-		Streams, Leading int
-		NotCurrent       int `json:"not_current"`
-	}
 }
 
 func newClusterStatusCommand(p cli.Process) *cobra.Command {
@@ -89,10 +55,10 @@ code 0 before you stop the next node.`,
 		Args:    cli.MaxArgs(0),
 	}
 	return withTableOutput(c, p, func(api *Client, _ []string) error {
-		var list nodeList
+		var list adminapi.NodeList
 		printed, err := api.getAndMaybePrintJSON(nodesAPIPath, &list)
 		if err == nil && !printed {
-			err = list.print(api.Stdout, time.Now())
+			err = printNodes(api.Stdout, &list, time.Now())
 		}
 		if err == nil && len(list.Problems) > 0 {
 			err = fmt.Errorf("%w: %s", cli.ErrUnhealthy, cli.FormatCount(len(list.Problems), "problem"))
@@ -101,20 +67,20 @@ code 0 before you stop the next node.`,
 	})
 }
 
-// describe returns the state of the quorum in one line.
-func (q *quorumInfo) describe() string {
+// describeQuorum returns the state of the quorum in one line.
+func describeQuorum(q *adminapi.Quorum) string {
 	state := cmp.Or(map[string]string{"ok": "has a quorum", "electing": "is electing a leader", "lost": "has NO QUORUM"}[q.State], q.State)
-	return fmt.Sprintf("%s: %d of %d nodes up, %d needed", state, q.UpCount, q.Nodes, q.Needed)
+	return fmt.Sprintf("%s: %d of %d nodes up, %d needed", state, q.UpCount, q.NodeCount, q.NeededCount)
 }
 
-func (l *nodeList) print(w io.Writer, now time.Time) error {
+func printNodes(w io.Writer, l *adminapi.NodeList, now time.Time) error {
 	table := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
 	// printRow ignores write errors; the final table.Flush reports them.
 	printRow := func(cells ...string) { _, _ = fmt.Fprintln(table, strings.Join(cells, "\t")) }
-	isExternal, storeColumns := l.Mode == "external", "DISK USED\tDISK FREE\tSTREAMS\tLEADING\tBEHIND"
+	isExternal, storeColumns := l.Mode == adminapi.ModeExternal, "DISK USED\tDISK FREE\tSTREAMS\tLEADING\tBEHIND"
 	switch {
 	case l.Quorum != nil:
-		printRow("The cluster " + l.Quorum.describe() + ".\n")
+		printRow("The cluster " + describeQuorum(l.Quorum) + ".\n")
 	case isExternal:
 		storeColumns = "NATS SERVER"
 		printRow("The nodes use external NATS. Run \"natstomp status\" to check its servers.\n")
@@ -124,14 +90,14 @@ func (l *nodeList) print(w io.Writer, now time.Time) error {
 	printRow("NODE\tSTATE\tVERSION\tUPTIME\tCONNECTIONS", storeColumns)
 	for i := range l.Nodes {
 		n := &l.Nodes[i]
-		cells := []string{sanitizeForTerminal(n.Name), n.describeState(now), "-", "-", "-"}
-		if !n.StartedAt.IsZero() {
-			cells = append(cells[:2], cmp.Or(sanitizeForTerminal(n.Version), "-"), formatAge(n.StartedAt, now), fmt.Sprint(n.Connections))
+		cells := []string{sanitizeForTerminal(n.Name), describeNodeState(n, now), "-", "-", "-"}
+		if n.StartedAt != nil {
+			cells = append(cells[:2], cmp.Or(sanitizeForTerminal(n.Version), "-"), formatAge(*n.StartedAt, now), fmt.Sprint(n.ConnectionCount))
 		}
 		if isExternal {
 			printRow(append(cells, cmp.Or(sanitizeForTerminal(n.NATSServer), "-"))...)
 		} else {
-			printRow(append(cells, n.storeCells()...)...)
+			printRow(append(cells, storeCells(n)...)...)
 		}
 	}
 	if len(l.Problems)+len(l.Warnings) > 0 {
@@ -146,10 +112,10 @@ func (l *nodeList) print(w io.Writer, now time.Time) error {
 	return table.Flush()
 }
 
-func (n *nodeInfo) describeState(now time.Time) string {
+func describeNodeState(n *adminapi.Node, now time.Time) string {
 	state := sanitizeForTerminal(strings.ReplaceAll(n.State, "_", " "))
-	if !n.DownSince.IsZero() {
-		state += " for " + formatAge(n.DownSince, now)
+	if n.DownSince != nil {
+		state += " for " + formatAge(*n.DownSince, now)
 	}
 	if n.IsLeader {
 		state += ", leader"
@@ -158,7 +124,7 @@ func (n *nodeInfo) describeState(now time.Time) string {
 }
 
 // storeCells returns the columns from DISK USED to BEHIND.
-func (n *nodeInfo) storeCells() []string {
+func storeCells(n *adminapi.Node) []string {
 	if n.Disk == nil || n.Replicas == nil {
 		return []string{"-", "-", "-", "-", "-"}
 	}
@@ -166,7 +132,7 @@ func (n *nodeInfo) storeCells() []string {
 	if n.Disk.TotalBytes > 0 {
 		free = formatSize(n.Disk.FreeBytes)
 	}
-	return []string{formatSize(n.Disk.UsedBytes), free, fmt.Sprint(n.Replicas.Streams), fmt.Sprint(n.Replicas.Leading), fmt.Sprint(n.Replicas.NotCurrent)}
+	return []string{formatSize(n.Disk.UsedBytes), free, fmt.Sprint(n.Replicas.StreamCount), fmt.Sprint(n.Replicas.LeadingCount), fmt.Sprint(n.Replicas.NotCurrentCount)}
 }
 
 func newClusterRemoveCommand(p cli.Process) *cobra.Command {
@@ -203,7 +169,7 @@ It asks for confirmation unless you pass --yes.`,
 
 // confirmNodeRemoval asks for confirmation. If the node is not down, it fails with the reason instead.
 func (c *Client) confirmNodeRemoval(name string) error {
-	var list nodeList
+	var list adminapi.NodeList
 	if _, err := c.do(http.MethodGet, nodesAPIPath, &list); err != nil {
 		return err
 	}
@@ -211,7 +177,7 @@ func (c *Client) confirmNodeRemoval(name string) error {
 		switch n := &list.Nodes[i]; {
 		case n.Name != name:
 		case n.State == "down":
-			return c.Confirm(fmt.Sprintf("Node %s is %s. Remove it from the cluster for good?", name, n.describeState(time.Now())))
+			return c.Confirm(fmt.Sprintf("Node %s is %s. Remove it from the cluster for good?", name, describeNodeState(n, time.Now())))
 		default:
 			return fmt.Errorf("cannot remove the node: %s is running; stop it first", name)
 		}

@@ -13,6 +13,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/natstomp/natstomp/cmd/natstomp/internal/cli"
+	"github.com/natstomp/natstomp/connector/adminapi"
 )
 
 // NewConnectionsCommand returns the connections command and its subcommands.
@@ -28,26 +29,6 @@ call the admin API. They read the API's address from the same configuration as
 	}
 	c.AddCommand(newConnectionsListCommand(p), newConnectionsShowCommand(p), newConnectionsKickCommand(p))
 	return c
-}
-
-// connectionInfo describes a client connection, as reported by the admin API. It has only the fields that the tables
-// show.
-type connectionInfo struct {
-	ID            string            `json:"id"`
-	Node          string            `json:"node"`
-	ClientID      string            `json:"client_id"`
-	RemoteAddr    string            `json:"remote_addr"`
-	Version       string            `json:"version"`
-	Transport     string            `json:"transport"`
-	ConnectedAt   time.Time         `json:"connected_at"`
-	Subscriptions []json.RawMessage `json:"subscriptions"`
-	PendingBytes  int               `json:"pending_bytes"`
-	UnackedCount  int               `json:"unacked"`
-	Login         string            `json:"username"`
-	FramesIn      uint64            `json:"frames_in"`
-	FramesOut     uint64            `json:"frames_out"`
-
-	framesInPerSecond, framesOutPerSecond float64 // frames per second; computed by the top command
 }
 
 func newConnectionsListCommand(p cli.Process) *cobra.Command {
@@ -80,11 +61,7 @@ number of bytes that are waiting to be written to the client.`,
 		if allNodes {
 			query.Set("scope", "cluster")
 		}
-		var page struct {
-			Connections       []connectionInfo
-			Total             int
-			UnresponsiveNodes []string `json:"silent_nodes"`
-		}
+		var page adminapi.ConnectionPage
 		if printed, err := api.getAndMaybePrintJSON("/api/v1/connections?"+query.Encode(), &page); err != nil || printed {
 			return err
 		}
@@ -97,7 +74,7 @@ number of bytes that are waiting to be written to the client.`,
 }
 
 // printConnectionTable prints one row per connection. If showNode is set, it adds a column with the node.
-func printConnectionTable(w io.Writer, connections []connectionInfo, showNode bool, now time.Time) error {
+func printConnectionTable(w io.Writer, connections []adminapi.Connection, showNode bool, now time.Time) error {
 	table := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
 	formatNodeCell := func(title string) string {
 		if showNode {
@@ -109,7 +86,7 @@ func printConnectionTable(w io.Writer, connections []connectionInfo, showNode bo
 	_, _ = fmt.Fprintln(table, "ID\tSESSION\tADDRESS\tTRANSPORT\tSTOMP\tAGE\tSUBSCRIPTIONS\tPENDING\tUNACKED"+formatNodeCell("NODE"))
 	for _, conn := range connections {
 		_, _ = fmt.Fprintf(table, "%s\t%s\t%s\t%s\t%s\t%s\t%d\t%d\t%d%s\n", conn.ID, conn.ClientID, conn.RemoteAddr, conn.Transport, conn.Version,
-			formatAge(conn.ConnectedAt, now), len(conn.Subscriptions), conn.PendingBytes, conn.UnackedCount, formatNodeCell(conn.Node))
+			formatAge(conn.ConnectedAt, now), len(conn.Subscriptions), conn.PendingBytes, conn.Unacked, formatNodeCell(conn.Node))
 	}
 	return table.Flush()
 }
@@ -127,8 +104,8 @@ func newConnectionsShowCommand(p cli.Process) *cobra.Command {
 	}
 	return withClient(c, p, func(api *Client, args []string) error {
 		var page struct {
-			Connections       []json.RawMessage
-			UnresponsiveNodes []string `json:"silent_nodes"`
+			adminapi.ConnectionPage
+			Connections []json.RawMessage `json:"connections"` // Printed as the server sent them.
 		}
 		query := url.Values{"scope": {"cluster"}, "id": {args[0]}}
 		if _, err := api.do(http.MethodGet, "/api/v1/connections?"+query.Encode(), &page); err != nil {

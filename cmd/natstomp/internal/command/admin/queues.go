@@ -14,6 +14,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/natstomp/natstomp/cmd/natstomp/internal/cli"
+	"github.com/natstomp/natstomp/connector/adminapi"
 )
 
 // NewQueuesCommand returns the queues command and its subcommands.
@@ -36,56 +37,23 @@ You can identify a queue by its name (orders.eu) or by its destination
 	return c
 }
 
-// queueInfo describes a queue, as reported by the admin API. It has only the fields that the commands show.
-type queueInfo struct {
-	Name                 string     `json:"name"`
-	Destination          string     `json:"destination"`
-	Stream               string     `json:"stream"`
-	Consumer             string     `json:"consumer"`
-	IsBoundToStream      bool       `json:"bound"`
-	MessageCount         uint64     `json:"messages"`
-	UnackedCount         int        `json:"unacked"`
-	WaitingCount         uint64     `json:"waiting"`
-	Bytes                uint64     `json:"bytes"`
-	MaxBytes             uint64     `json:"max_bytes"`
-	ConsumerCount        int        `json:"consumers"`
-	OldestMessageAt      *time.Time `json:"oldest_at"`
-	MessagesInPerSecond  float64    `json:"in_per_second"`
-	MessagesOutPerSecond float64    `json:"out_per_second"`
-	DeadLetterQueue      string     `json:"dead_letter_queue"`
-	DeadLetterCount      uint64     `json:"dead_letters"`
-	Warning              string     `json:"remark"`
-
-	// Settings and IsSessionQueue are set only in the response for a single queue.
-	Settings       []queueSetting `json:"settings"`
-	IsSessionQueue bool           `json:"session_queue"`
-}
-
-// sessionQueueSummary holds the totals over all session queues, as reported by the admin API.
-type sessionQueueSummary struct {
-	queueInfo
-	QueueCount int `json:"queues"` // The number of session queues that hold messages.
-}
-
-// queueList is the admin API's list of queues.
-type queueList struct {
-	Queues         []queueInfo
-	SessionQueues  *sessionQueueSummary `json:"session_queues"` // nil if session queues are turned off or offline
-	OfflineStreams []string             `json:"offline_streams"`
-}
-
-// rows returns the rows of the queue table: the summary of the session queues, if there is one, and then the queues.
-func (l *queueList) rows() []queueInfo {
-	if l.SessionQueues == nil {
-		return slices.Clone(l.Queues)
+// queueRows returns the rows of the queue table: the summary of the session queues, if there is one, and then the
+// queues.
+func queueRows(l *adminapi.QueueList) []adminapi.Queue {
+	s := l.SessionQueues
+	if s == nil {
+		return l.Queues
 	}
-	summary := l.SessionQueues.queueInfo
-	summary.Name = fmt.Sprintf("(session queues: %d with messages)", l.SessionQueues.QueueCount)
-	return append([]queueInfo{summary}, l.Queues...)
+	summary := adminapi.Queue{
+		Name:         fmt.Sprintf("(session queues: %d with messages)", s.QueueCount),
+		MessageCount: s.MessageCount, Unacked: s.Unacked, Bytes: s.Bytes, MaxBytes: s.MaxBytes,
+		SubscriberCount: s.SubscriberCount, InPerSecond: s.InPerSecond, OutPerSecond: s.OutPerSecond, Warning: s.Warning,
+	}
+	return append([]adminapi.Queue{summary}, l.Queues...)
 }
 
 // fillRatio returns the queue's size as a fraction of its limit, or 0 if it has no limit.
-func (q queueInfo) fillRatio() float64 {
+func fillRatio(q adminapi.Queue) float64 {
 	if q.MaxBytes == 0 {
 		return 0
 	}
@@ -93,22 +61,22 @@ func (q queueInfo) fillRatio() float64 {
 }
 
 // describeContents returns the number and size of the messages, such as "2 messages (183 B)".
-func (q queueInfo) describeContents() string {
-	return fmt.Sprintf("%s (%s)", cli.FormatCount(int(q.MessageCount), "message"), formatSize(q.Bytes))
+func describeContents(q adminapi.Queue) string {
+	return fmt.Sprintf("%s (%s)", cli.FormatCount(q.MessageCount, "message"), formatSize(q.Bytes))
 }
 
 // queueComparators maps each value of --sort to its comparison function.
-var queueComparators = map[string]func(a, b queueInfo) int{
-	"name":      func(a, b queueInfo) int { return cmp.Compare(a.Name, b.Name) },
-	"messages":  func(a, b queueInfo) int { return cmp.Compare(b.MessageCount, a.MessageCount) },
-	"unacked":   func(a, b queueInfo) int { return cmp.Compare(b.UnackedCount, a.UnackedCount) },
-	"consumers": func(a, b queueInfo) int { return cmp.Compare(b.ConsumerCount, a.ConsumerCount) },
-	"size":      func(a, b queueInfo) int { return cmp.Compare(b.Bytes, a.Bytes) },
-	"full":      func(a, b queueInfo) int { return cmp.Compare(b.fillRatio(), a.fillRatio()) },
-	"in":        func(a, b queueInfo) int { return cmp.Compare(b.MessagesInPerSecond, a.MessagesInPerSecond) },
-	"out":       func(a, b queueInfo) int { return cmp.Compare(b.MessagesOutPerSecond, a.MessagesOutPerSecond) },
-	"dead":      func(a, b queueInfo) int { return cmp.Compare(b.DeadLetterCount, a.DeadLetterCount) },
-	"oldest": func(a, b queueInfo) int {
+var queueComparators = map[string]func(a, b adminapi.Queue) int{
+	"name":      func(a, b adminapi.Queue) int { return cmp.Compare(a.Name, b.Name) },
+	"messages":  func(a, b adminapi.Queue) int { return cmp.Compare(b.MessageCount, a.MessageCount) },
+	"unacked":   func(a, b adminapi.Queue) int { return cmp.Compare(b.Unacked, a.Unacked) },
+	"consumers": func(a, b adminapi.Queue) int { return cmp.Compare(b.SubscriberCount, a.SubscriberCount) },
+	"size":      func(a, b adminapi.Queue) int { return cmp.Compare(b.Bytes, a.Bytes) },
+	"full":      func(a, b adminapi.Queue) int { return cmp.Compare(fillRatio(b), fillRatio(a)) },
+	"in":        func(a, b adminapi.Queue) int { return cmp.Compare(b.InPerSecond, a.InPerSecond) },
+	"out":       func(a, b adminapi.Queue) int { return cmp.Compare(b.OutPerSecond, a.OutPerSecond) },
+	"dead":      func(a, b adminapi.Queue) int { return cmp.Compare(b.DeadLetterCount, a.DeadLetterCount) },
+	"oldest": func(a, b adminapi.Queue) int {
 		switch {
 		case a.OldestMessageAt == nil || b.OldestMessageAt == nil:
 			return cmp.Compare(b.MessageCount, a.MessageCount)
@@ -119,12 +87,12 @@ var queueComparators = map[string]func(a, b queueInfo) int{
 }
 
 // sortQueues sorts queues by sortKey, which must be a key of queueComparators. Ties are sorted by queue name.
-func sortQueues(c *cobra.Command, queues []queueInfo, sortKey string) error {
+func sortQueues(c *cobra.Command, queues []adminapi.Queue, sortKey string) error {
 	compare := queueComparators[sortKey]
 	if compare == nil {
 		return cli.NewUsageError(c, fmt.Errorf("invalid --sort %q: must be one of name, messages, unacked, consumers, oldest, size, full, in, out, dead", sortKey))
 	}
-	slices.SortFunc(queues, func(a, b queueInfo) int { return cmp.Or(compare(a, b), cmp.Compare(a.Name, b.Name)) })
+	slices.SortFunc(queues, func(a, b adminapi.Queue) int { return cmp.Or(compare(a, b), cmp.Compare(a.Name, b.Name)) })
 	return nil
 }
 
@@ -157,10 +125,7 @@ topics are listed by "natstomp subscriptions ls".`,
 	}
 	c.Flags().StringVar(&sortKey, "sort", "name", queueSortUsage)
 	return withTableOutput(c, p, func(api *Client, _ []string) error {
-		var list struct {
-			queueList
-			UnresponsiveNodes []string `json:"silent_nodes"`
-		}
+		var list adminapi.QueueList
 		if printed, err := api.getAndMaybePrintJSON("/api/v1/queues", &list); err != nil || printed {
 			return err
 		}
@@ -169,7 +134,7 @@ topics are listed by "natstomp subscriptions ls".`,
 		}
 		api.warnUnresponsiveNodes(list.UnresponsiveNodes)
 		api.warnIncomplete("these streams are offline", list.OfflineStreams)
-		if err := printQueueTable(api.Stdout, list.rows(), time.Now()); err != nil {
+		if err := printQueueTable(api.Stdout, queueRows(&list), time.Now()); err != nil {
 			return err
 		}
 		api.mentionVirtualQueues()
@@ -178,23 +143,23 @@ topics are listed by "natstomp subscriptions ls".`,
 }
 
 // printQueueTable prints one row per queue.
-func printQueueTable(w io.Writer, queues []queueInfo, now time.Time) error {
+func printQueueTable(w io.Writer, queues []adminapi.Queue, now time.Time) error {
 	table := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
 	// Write errors are ignored here; the final table.Flush reports them.
 	_, _ = fmt.Fprintln(table, "QUEUE\tMESSAGES\tUNACKED\tCONSUMERS\tOLDEST\tSIZE\tFULL\tIN/S\tOUT/S\tDEAD\tWARNING")
 	for _, q := range queues {
 		oldestMessageAge, size, percentFull := "-", formatSize(q.Bytes), "-"
 		if q.MaxBytes > 0 {
-			percentFull = fmt.Sprintf("%.0f%%", 100*q.fillRatio())
+			percentFull = fmt.Sprintf("%.0f%%", 100*fillRatio(q))
 		}
 		if q.OldestMessageAt != nil {
 			oldestMessageAge = formatAge(*q.OldestMessageAt, now)
 		}
-		if q.IsBoundToStream {
+		if q.IsBoundToExistingStream {
 			size = "-"
 		}
 		_, _ = fmt.Fprintf(table, "%s\t%d\t%d\t%d\t%s\t%s\t%s\t%.1f\t%.1f\t%d\t%s\n",
-			q.Name, q.MessageCount, q.UnackedCount, q.ConsumerCount, oldestMessageAge, size, percentFull, q.MessagesInPerSecond, q.MessagesOutPerSecond, q.DeadLetterCount, cmp.Or(q.Warning, "-"))
+			q.Name, q.MessageCount, q.Unacked, q.SubscriberCount, oldestMessageAge, size, percentFull, q.InPerSecond, q.OutPerSecond, q.DeadLetterCount, cmp.Or(q.Warning, "-"))
 	}
 	return table.Flush()
 }
@@ -225,9 +190,8 @@ func withPeek(c *cobra.Command, p cli.Process, noun string, apiPath func(name st
 	c.Flags().IntVar(&maxMessages, "count", 10, "maximum `number` of messages to show, up to 1000")
 	return withClient(c, p, func(api *Client, args []string) error {
 		var list struct {
-			Messages []json.RawMessage
-			// More is true if the queue has more messages than were requested.
-			More bool
+			adminapi.MessageList
+			Messages []json.RawMessage `json:"messages"` // Printed as the server sent them.
 		}
 		if _, err := api.do(http.MethodGet, fmt.Sprintf("%s/messages?limit=%d", apiPath(args[0]), maxMessages), &list); err != nil {
 			return err
@@ -237,7 +201,7 @@ func withPeek(c *cobra.Command, p cli.Process, noun string, apiPath func(name st
 				return err
 			}
 		}
-		if list.More {
+		if list.HasMore {
 			return cli.WriteWithTimeout(api.Stderr, "The "+noun+" has more messages. Use --count to see more.\n")
 		}
 		return nil
@@ -258,11 +222,11 @@ pass --yes.`,
 	skipConfirmation := cli.AddYesFlag(c)
 	return withClient(c, p, func(api *Client, args []string) error {
 		if !*skipConfirmation {
-			var q queueInfo
+			var q adminapi.QueueDetail
 			if _, err := api.do(http.MethodGet, queueAPIPath(args[0]), &q); err != nil {
 				return err
 			}
-			if err := api.Confirm(fmt.Sprintf("Purge %s from queue %s?", q.describeContents(), q.Name)); err != nil {
+			if err := api.Confirm(fmt.Sprintf("Purge %s from queue %s?", describeContents(q.Queue), q.Name)); err != nil {
 				return err
 			}
 		}
@@ -297,13 +261,13 @@ again, unless its name matches queues.sessions.`,
 	skipConfirmation := cli.AddYesFlag(c)
 	return withClient(c, p, func(api *Client, args []string) error {
 		if !*skipConfirmation {
-			var q queueInfo
+			var q adminapi.QueueDetail
 			if _, err := api.do(http.MethodGet, queueAPIPath(args[0]), &q); err != nil {
 				return err
 			}
 			// There is nothing to confirm if the server will refuse to delete the queue.
-			if q.ConsumerCount == 0 && !q.IsSessionQueue {
-				if err := api.Confirm(fmt.Sprintf("Delete queue %s and its %s?", q.Name, q.describeContents())); err != nil {
+			if q.SubscriberCount == 0 && !q.IsSessionQueue {
+				if err := api.Confirm(fmt.Sprintf("Delete queue %s and its %s?", q.Name, describeContents(q.Queue))); err != nil {
 					return err
 				}
 			}

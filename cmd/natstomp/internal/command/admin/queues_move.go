@@ -9,27 +9,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/natstomp/natstomp/cmd/natstomp/internal/cli"
+	"github.com/natstomp/natstomp/connector/adminapi"
 )
-
-// moveRequest is the body of a request that moves, redrives or deletes messages.
-type moveRequest struct {
-	To    string   `json:"to,omitempty"`
-	Limit int      `json:"limit,omitempty"`
-	IDs   []string `json:"ids,omitempty"`
-	Until string   `json:"until,omitempty"`
-}
-
-// moveResult is the response to a moveRequest.
-type moveResult struct {
-	// Messages counts the messages that were moved or deleted. Stayed counts the messages that could not be moved.
-	// Missing counts the IDs whose messages were not in the queue.
-	Messages, Stayed, Missing int
-	// More is true if another request is needed. That request must include Until.
-	More  bool
-	Until string
-	// Shared is true if a redrive named a shared dead-letter queue.
-	Shared bool
-}
 
 // addIDFlag adds --id to c. It also makes c refuse an empty --id, which would otherwise select all messages.
 func addIDFlag(c *cobra.Command, ids *[]string, verb string) {
@@ -46,18 +27,21 @@ func addIDFlag(c *cobra.Command, ids *[]string, verb string) {
 
 // moveMessages repeats a request until the server has examined all selected messages, or no longer makes progress. The
 // total is valid after an error too.
-func (c *Client) moveMessages(path string, request moveRequest) (total moveResult, err error) {
+func (c *Client) moveMessages(path string, request adminapi.MoveRequest) (total adminapi.RedriveResult, err error) {
 	for {
-		var result moveResult
+		var result adminapi.RedriveResult
 		if err := c.doJSON(http.MethodPost, path, request, &result); err != nil {
 			return total, err
 		}
 		// The messages that earlier requests have moved are missing now.
-		result.Missing = max(result.Missing-total.Messages, 0)
-		hasMoved, isLimitReached := result.Messages > 0, request.Limit > 0 && result.Messages >= request.Limit
-		request.Until, request.Limit = result.Until, max(request.Limit-result.Messages, 0)
-		result.Messages += total.Messages
-		if total = result; !result.More || isLimitReached {
+		result.MissingCount = max(result.MissingCount-total.MovedCount, 0)
+		hasMoved := result.MovedCount > 0
+		request.Until = result.Until
+		if request.Limit != nil {
+			request.Limit = new(*request.Limit - result.MovedCount)
+		}
+		result.MovedCount += total.MovedCount
+		if total = result; !result.HasMore || request.Limit != nil && *request.Limit <= 0 {
 			return total, nil
 		}
 		if !hasMoved {
@@ -68,24 +52,24 @@ func (c *Client) moveMessages(path string, request moveRequest) (total moveResul
 }
 
 // reportMove prints the summary of a move. It returns moveErr, or an error if a chosen message was not moved.
-func (c *Client) reportMove(summary string, request moveRequest, total moveResult, moveErr error) error {
-	if moveErr != nil && total.Messages == 0 {
+func (c *Client) reportMove(summary string, request adminapi.MoveRequest, total adminapi.MoveResult, moveErr error) error {
+	if moveErr != nil && total.MovedCount == 0 {
 		return moveErr
 	}
 	if _, err := fmt.Fprintln(c.Stdout, summary); err != nil || moveErr != nil {
 		return errors.Join(moveErr, err)
 	}
-	if total.Missing > 0 {
-		return fmt.Errorf("%s not found; run \"natstomp queues peek\" again for the current IDs", cli.FormatCount(total.Missing, "chosen message"))
+	if total.MissingCount > 0 {
+		return fmt.Errorf("%s not found; run \"natstomp queues peek\" again for the current IDs", cli.FormatCount(total.MissingCount, "chosen message"))
 	}
-	if len(request.IDs) > 0 && total.Stayed > 0 {
-		return fmt.Errorf("%s could not be moved", cli.FormatCount(total.Stayed, "chosen message"))
+	if len(request.IDs) > 0 && total.SkippedCount > 0 {
+		return fmt.Errorf("%s could not be moved", cli.FormatCount(total.SkippedCount, "chosen message"))
 	}
 	return nil
 }
 
 func newQueuesMoveCommand(p cli.Process) *cobra.Command {
-	var request moveRequest
+	var request adminapi.MoveRequest
 	c := &cobra.Command{
 		Use:   "move QUEUE TARGET",
 		Short: "Move messages to another queue",
@@ -110,24 +94,27 @@ listed in destinations.bindings.`,
 			return nil
 		},
 	}
-	c.Flags().IntVar(&request.Limit, "count", 0, "move only this `number` of messages, oldest first")
+	count := c.Flags().Int("count", 0, "move only this `number` of messages, oldest first")
 	addIDFlag(c, &request.IDs, "move only")
 	return withClient(c, p, func(api *Client, args []string) error {
-		if c.Flags().Changed("count") && (request.Limit < 1 || len(request.IDs) > 0) {
-			return cli.NewUsageError(c, errors.New("--count must be at least 1, and cannot be combined with --id"))
+		if c.Flags().Changed("count") {
+			if *count < 1 || len(request.IDs) > 0 {
+				return cli.NewUsageError(c, errors.New("--count must be at least 1, and cannot be combined with --id"))
+			}
+			request.Limit = count
 		}
 		request.To = args[1]
 		total, err := api.moveMessages(queueAPIPath(args[0])+"/move", request)
-		summary := fmt.Sprintf("Moved %s from queue %s to queue %s.", cli.FormatCount(total.Messages, "message"), args[0], args[1])
-		if total.Stayed > 0 && err == nil {
-			summary += fmt.Sprintf(" Skipped %s that a consumer has not acknowledged or has postponed.", cli.FormatCount(total.Stayed, "message"))
+		summary := fmt.Sprintf("Moved %s from queue %s to queue %s.", cli.FormatCount(total.MovedCount, "message"), args[0], args[1])
+		if total.SkippedCount > 0 && err == nil {
+			summary += fmt.Sprintf(" Skipped %s that a consumer has not acknowledged or has postponed.", cli.FormatCount(total.SkippedCount, "message"))
 		}
-		return api.reportMove(summary, request, total, err)
+		return api.reportMove(summary, request, total.MoveResult, err)
 	})
 }
 
 func newQueuesRedriveCommand(p cli.Process) *cobra.Command {
-	var request moveRequest
+	var request adminapi.MoveRequest
 	c := &cobra.Command{
 		Use:   "redrive QUEUE",
 		Short: "Move dead letters back to their queue",
@@ -153,23 +140,23 @@ Repeat the command later to move those.`,
 	addIDFlag(c, &request.IDs, "move only")
 	return withClient(c, p, func(api *Client, args []string) error {
 		total, err := api.moveMessages(queueAPIPath(args[0])+"/redrive", request)
-		summary := fmt.Sprintf("Moved %s back to queue %s.", cli.FormatCount(total.Messages, "dead letter"), args[0])
-		if total.Shared {
-			summary = fmt.Sprintf("Moved %s from %s back to the original queues.", cli.FormatCount(total.Messages, "dead letter"), args[0])
+		summary := fmt.Sprintf("Moved %s back to queue %s.", cli.FormatCount(total.MovedCount, "dead letter"), args[0])
+		if total.IsShared {
+			summary = fmt.Sprintf("Moved %s from %s back to the original queues.", cli.FormatCount(total.MovedCount, "dead letter"), args[0])
 		}
-		switch skipped := cli.FormatCount(total.Stayed, "dead letter"); {
-		case total.Stayed == 0 || len(request.IDs) > 0 && err != nil:
+		switch skipped := cli.FormatCount(total.SkippedCount, "dead letter"); {
+		case total.SkippedCount == 0 || len(request.IDs) > 0 && err != nil:
 		case len(request.IDs) > 0:
 			summary += fmt.Sprintf(" Skipped %s that a consumer holds or that cannot return to this queue.", skipped)
 		default:
 			summary += fmt.Sprintf(" Skipped %s that came from a topic, a bound queue or a session queue, or directly from a client.", skipped)
 		}
-		return api.reportMove(summary, request, total, err)
+		return api.reportMove(summary, request, total.MoveResult, err)
 	})
 }
 
 func newQueuesDeleteMessagesCommand(p cli.Process) *cobra.Command {
-	var request moveRequest
+	var request adminapi.MoveRequest
 	c := &cobra.Command{
 		Use:   "delete-messages QUEUE --id ID",
 		Short: "Delete chosen messages from a queue",
@@ -191,8 +178,11 @@ confirmation unless you pass --yes.`,
 				return err
 			}
 		}
-		var result moveResult
-		err := api.doJSON(http.MethodPost, queueAPIPath(args[0])+"/messages/delete", request, &result)
-		return api.reportMove(fmt.Sprintf("Deleted %s from queue %s.", cli.FormatCount(result.Messages, "message"), args[0]), request, result, err)
+		var result adminapi.DeleteMessagesResult
+		if err := api.doJSON(http.MethodPost, queueAPIPath(args[0])+"/messages/delete", request, &result); err != nil {
+			return err
+		}
+		summary := fmt.Sprintf("Deleted %s from queue %s.", cli.FormatCount(result.DeletedCount, "message"), args[0])
+		return api.reportMove(summary, request, adminapi.MoveResult{MissingCount: result.MissingCount}, nil)
 	})
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/natstomp/natstomp/cmd/natstomp/internal/cli"
+	"github.com/natstomp/natstomp/connector/adminapi"
 )
 
 // queueSettingFlags lists the flags of the create and set commands. The admin API has the same names with underscores,
@@ -22,17 +23,6 @@ var queueSettingFlags = []struct{ name, usage string }{
 	{"max-age", "TTL of new messages, as a `duration` such as 90s or 24h"},
 	{"max-bytes", "`size` in storage at which the queue rejects messages"},
 	{"expires", "delete the queue after this `duration` without a consumer"},
-}
-
-// queueSetting is a setting of a queue, as reported by the admin API.
-type queueSetting struct{ Name, Value, Source, Inherited string }
-
-// queueChange is the admin API's response to creating or changing a queue.
-type queueChange struct {
-	Name              string
-	Settings          []queueSetting
-	Notes             []string
-	UnresponsiveNodes []string `json:"silent_nodes"`
 }
 
 func newQueuesCreateCommand(p cli.Process) *cobra.Command {
@@ -49,7 +39,7 @@ unless you set --expires. The limits take precedence over the configuration, and
 	}
 	addQueueSettingFlags(c)
 	return withClient(c, p, func(api *Client, args []string) error {
-		var change queueChange
+		var change adminapi.QueueChange
 		values := queueSettingValues(c)
 		if err := api.doJSON(http.MethodPut, queueAPIPath(args[0]), values, &change); err != nil {
 			return err
@@ -89,7 +79,7 @@ You cannot change a session queue, a bound queue or a virtual topic's queue.`,
 		if len(values) == 0 {
 			return cli.NewUsageError(c, errors.New("nothing to change: pass a limit, such as --max-length, or --reset"))
 		}
-		var change queueChange
+		var change adminapi.QueueChange
 		send := func(allowDrop bool) error {
 			return api.doJSON(http.MethodPatch, fmt.Sprintf("%s?allow_drop=%t", queueAPIPath(args[0]), allowDrop), values, &change)
 		}
@@ -117,8 +107,8 @@ func addQueueSettingFlags(c *cobra.Command) {
 func queueSettingName(flag string) string { return strings.ReplaceAll(flag, "-", "_") }
 
 // queueSettingValues returns the request body for the flags that the user has set.
-func queueSettingValues(c *cobra.Command) map[string]*string {
-	values := make(map[string]*string)
+func queueSettingValues(c *cobra.Command) adminapi.QueueSettingValues {
+	values := make(adminapi.QueueSettingValues)
 	for _, f := range queueSettingFlags {
 		if flag := c.Flags().Lookup(f.name); flag.Changed {
 			values[queueSettingName(f.name)] = new(flag.Value.String())
@@ -128,7 +118,7 @@ func queueSettingValues(c *cobra.Command) map[string]*string {
 }
 
 // addResets adds a nil value for each setting in names. "all" stands for the settings that have no new value.
-func addResets(values map[string]*string, names []string) error {
+func addResets(values adminapi.QueueSettingValues, names []string) error {
 	for _, name := range names {
 		if values[queueSettingName(name)] != nil {
 			return fmt.Errorf("cannot both set and reset %s", name)
@@ -146,11 +136,11 @@ func addResets(values map[string]*string, names []string) error {
 }
 
 // printQueueChange prints the settings that the request named or that an operator has set, and the server's notes.
-func (c *Client) printQueueChange(verb string, change queueChange, values map[string]*string) error {
+func (c *Client) printQueueChange(verb string, change adminapi.QueueChange, values adminapi.QueueSettingValues) error {
 	table := tabwriter.NewWriter(c.Stdout, 0, 0, 2, ' ', 0)
 	// Write errors are ignored here; the final table.Flush reports them.
 	_, _ = fmt.Fprintf(table, "%s queue %s.\n", verb, change.Name)
-	printSettingsTable(table, slices.DeleteFunc(change.Settings, func(s queueSetting) bool {
+	printSettingsTable(table, slices.DeleteFunc(change.Settings, func(s adminapi.QueueSetting) bool {
 		_, isNamed := values[s.Name]
 		return !isNamed && s.Source != "operator"
 	}))
@@ -164,11 +154,11 @@ func (c *Client) printQueueChange(verb string, change queueChange, values map[st
 }
 
 // printSettingsTable adds one row per setting to table, whose Flush reports any write error.
-func printSettingsTable(table *tabwriter.Writer, settings []queueSetting) {
+func printSettingsTable(table *tabwriter.Writer, settings []adminapi.QueueSetting) {
 	_, _ = fmt.Fprintln(table, "\nSETTING\tVALUE\tSOURCE")
 	for _, s := range settings {
-		if s.Inherited != s.Value {
-			s.Source += " (instead of " + s.Inherited + ")"
+		if s.InheritedValue != s.Value {
+			s.Source += " (instead of " + s.InheritedValue + ")"
 		}
 		_, _ = fmt.Fprintf(table, "%s\t%s\t%s\n", s.Name, sanitizeForTerminal(s.Value), sanitizeForTerminal(s.Source))
 	}

@@ -10,6 +10,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/natstomp/natstomp/cmd/natstomp/internal/cli"
+	"github.com/natstomp/natstomp/connector/adminapi"
 )
 
 func newQueuesShowCommand(p cli.Process) *cobra.Command {
@@ -35,45 +36,17 @@ list it by name. The size and the rates of a session queue are not measured.`,
 		Args:    requireQueueNameArg,
 	}
 	return withTableOutput(c, p, func(api *Client, args []string) error {
-		var q struct {
-			queueInfo
-			Dispatch          queueDispatch
-			Readers           []queueConsumer
-			UnresponsiveNodes []string `json:"silent_nodes"`
-		}
+		var q adminapi.QueueDetail
 		if printed, err := api.getAndMaybePrintJSON(queueAPIPath(args[0]), &q); err != nil || printed {
 			return err
 		}
 		api.warnUnresponsiveNodes(q.UnresponsiveNodes)
-		return printQueueDetails(api.Stdout, q.queueInfo, q.Dispatch, q.Readers, time.Now())
+		return printQueueDetails(api.Stdout, &q, time.Now())
 	})
 }
 
-// queueConsumer is a subscription to a queue, as reported by the admin API.
-type queueConsumer struct {
-	Connection, Node, Username, Subscription, Ack string
-
-	RemoteAddr string `json:"remote_addr"`
-	Unacked    int
-
-	Selector    string
-	Priority    int
-	IsExclusive bool `json:"exclusive"`
-}
-
-// queueDispatch is the state of a queue's dispatcher, as reported by the admin API.
-type queueDispatch struct {
-	Mode, Node string
-
-	IsExclusive bool `json:"exclusive"`
-	MaxPriority int  `json:"max_priority"`
-	GroupCount  int  `json:"groups"`
-	InWindow    int  `json:"in_window"`
-	SetAside    int  `json:"set_aside"`
-}
-
 // describeMode returns the mode with its details, as in "dispatched by node-a, exclusive, priorities 0 to 9".
-func (d queueDispatch) describeMode() string {
+func describeMode(d adminapi.QueueDispatch) string {
 	text := d.Mode
 	if d.Node != "" {
 		text += " by " + d.Node
@@ -88,7 +61,7 @@ func (d queueDispatch) describeMode() string {
 }
 
 // printQueueDetails prints a queue's statistics, and tables of its settings and its consumers.
-func printQueueDetails(w io.Writer, q queueInfo, dispatch queueDispatch, consumers []queueConsumer, now time.Time) error {
+func printQueueDetails(w io.Writer, q *adminapi.QueueDetail, now time.Time) error {
 	table := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
 	// printRow ignores write errors; the final table.Flush reports them.
 	printRow := func(name, format string, values ...any) { _, _ = fmt.Fprintf(table, name+"\t"+format+"\n", values...) }
@@ -100,19 +73,19 @@ func printQueueDetails(w io.Writer, q queueInfo, dispatch queueDispatch, consume
 	if q.IsSessionQueue {
 		printRow("type", "session queue")
 	} else {
-		printRow("mode", "%s", dispatch.describeMode())
+		printRow("mode", "%s", describeMode(q.Dispatch))
 	}
-	printRow("messages", "%d (%d unacked)", q.MessageCount, q.UnackedCount)
-	if dispatch.Mode == "dispatched" {
-		printRow("waiting", "%d (%d in the window, %d set aside)", q.WaitingCount, dispatch.InWindow, dispatch.SetAside)
-		printRow("groups", "%d", dispatch.GroupCount)
+	printRow("messages", "%d (%d unacked)", q.MessageCount, q.Unacked)
+	if q.Dispatch.Mode == adminapi.ModeDispatched {
+		printRow("waiting", "%d (%d in the window, %d set aside)", q.Waiting, q.Dispatch.InWindow, q.Dispatch.SetAside)
+		printRow("groups", "%d", q.Dispatch.GroupCount)
 	} else {
-		printRow("waiting", "%d", q.WaitingCount)
+		printRow("waiting", "%d", q.Waiting)
 	}
 	if q.OldestMessageAt != nil {
 		printRow("oldest", "%s ago", formatAge(*q.OldestMessageAt, now))
 	}
-	if !q.IsBoundToStream && !q.IsSessionQueue {
+	if !q.IsBoundToExistingStream && !q.IsSessionQueue {
 		limitText := "no limit"
 		if q.MaxBytes > 0 {
 			limitText = "limit " + formatSize(q.MaxBytes)
@@ -122,31 +95,31 @@ func printQueueDetails(w io.Writer, q queueInfo, dispatch queueDispatch, consume
 	if q.IsSessionQueue {
 		printRow("JetStream", "stream %s", q.Stream)
 	} else {
-		printRow("rates", "%.1f/s in, %.1f/s out", q.MessagesInPerSecond, q.MessagesOutPerSecond)
+		printRow("rates", "%.1f/s in, %.1f/s out", q.InPerSecond, q.OutPerSecond)
 		printRow("dead letters", "%d", q.DeadLetterCount)
 		if q.DeadLetterQueue != "" && q.DeadLetterQueue != "dlq."+q.Name {
 			printRow("dead-letter queue", "%s", q.DeadLetterQueue)
 		}
 		printRow("JetStream", "stream %s, consumer %s", q.Stream, q.Consumer)
 	}
-	printRow("consumers", "%d", q.ConsumerCount)
+	printRow("consumers", "%d", q.SubscriberCount)
 	printSettingsTable(table, q.Settings)
-	if len(consumers) > 0 {
-		printConsumerTable(table, consumers, dispatch.Mode != "plain")
+	if len(q.Subscribers) > 0 {
+		printConsumerTable(table, q.Subscribers, q.Dispatch.Mode != adminapi.ModePlain)
 	}
 	return table.Flush()
 }
 
 // printConsumerTable adds one row per consumer to table, whose Flush reports any write error. If showOptions is set, it
 // adds the columns that matter only on a dispatched queue.
-func printConsumerTable(table *tabwriter.Writer, consumers []queueConsumer, showOptions bool) {
+func printConsumerTable(table *tabwriter.Writer, consumers []adminapi.QueueSubscriber, showOptions bool) {
 	header := "\nUNACKED\tACK\tCONNECTION\tUSER\tADDRESS\tNODE\tSUBSCRIPTION"
 	if showOptions {
 		header += "\tPRIORITY\tEXCLUSIVE\tSELECTOR"
 	}
 	_, _ = fmt.Fprintln(table, header)
 	for _, c := range consumers {
-		row := fmt.Sprintf("%d\t%s\t%s\t%s\t%s\t%s\t%s", c.Unacked, c.Ack, c.Connection, sanitizeForTerminal(c.Username), c.RemoteAddr, c.Node, sanitizeForTerminal(c.Subscription))
+		row := fmt.Sprintf("%d\t%s\t%s\t%s\t%s\t%s\t%s", c.Unacked, c.Ack, c.ConnectionID, sanitizeForTerminal(c.Username), c.RemoteAddr, c.Node, sanitizeForTerminal(c.SubscriptionID))
 		if showOptions {
 			exclusive := "-"
 			if c.IsExclusive {

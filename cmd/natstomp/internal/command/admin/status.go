@@ -13,6 +13,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/natstomp/natstomp/cmd/natstomp/internal/cli"
+	"github.com/natstomp/natstomp/connector/adminapi"
 )
 
 // maxStatusRows limits the number of queues, errors and warnings of one kind that the status command prints.
@@ -44,16 +45,16 @@ consumer do not change the exit code.`,
 	}
 	return withClient(c, p, func(api *Client, _ []string) error {
 		var s serverStatus
-		if _, err := api.do(http.MethodGet, "/api/v1/overview", &s); err != nil {
+		if _, err := api.do(http.MethodGet, "/api/v1/overview", &s.Overview); err != nil {
 			return err
 		}
-		_, s.queuesErr = api.do(http.MethodGet, "/api/v1/queues", &s)
+		_, s.queuesErr = api.do(http.MethodGet, "/api/v1/queues", &s.queues)
 		if s.queuesErr == nil { // Otherwise this request would most likely time out too.
 			s.subscriptions = api.fetchSubscriptionStatus()
 		}
-		_, s.refusalsErr = api.do(http.MethodGet, "/api/v1/refusals", &s)
-		_, s.compatibilityErr = api.do(http.MethodGet, "/api/v1/compatibility-warnings", &s)
-		api.warnUnresponsiveNodes(s.UnresponsiveNodes)
+		_, s.refusalsErr = api.do(http.MethodGet, "/api/v1/refusals", &s.refusals)
+		_, s.compatibilityErr = api.do(http.MethodGet, "/api/v1/compatibility-warnings", &s.compatibility)
+		api.warnUnresponsiveNodes(s.unresponsiveNodes())
 		if err := s.printReport(api.Stdout, time.Now()); err != nil {
 			return err
 		}
@@ -67,43 +68,24 @@ consumer do not change the exit code.`,
 // serverStatus combines responses of the admin API: the node's overview, its queues and subscriptions, the ERROR
 // frames recently sent to clients ("refusals"), and the compatibility warnings.
 type serverStatus struct {
-	Node, Version  string
-	StartedAt      time.Time `json:"started_at"`
-	NotReadyReason string    `json:"not_ready"`
-	Checks         []struct{ Name, Reason string }
-	Warnings       []struct{ Kind, Text string }
-	NATS           struct{ Mode, Version, Server, Address, Durability string }
-	Quorum         *quorumInfo
-
-	queueList
-	OfflineNATSServers []string `json:"absent_servers"`
-	queuesErr          error
-
+	adminapi.Overview
+	queues        adminapi.QueueList
 	subscriptions subscriptionStatus
+	refusals      adminapi.RefusalList
+	compatibility adminapi.CompatibilityWarningList
 
-	Refusals          []refusalInfo
-	UnresponsiveNodes []string `json:"silent_nodes"`
-	refusalsErr       error
-
-	CompatibilityWarnings []compatibilityWarning `json:"compatibility_warnings"`
-	compatibilityErr      error
+	queuesErr, refusalsErr, compatibilityErr error
 }
 
-// refusalInfo describes an ERROR frame that was recently sent to a client.
-type refusalInfo struct {
-	At                   time.Time
-	Count                int
-	Node, Username, Text string
-	Roles                []string
-	RemoteHost           string `json:"remote_host"`
-}
-
-// compatibilityWarning describes a header that natstomp accepted from a client but ignored.
-type compatibilityWarning struct {
-	At                                          time.Time
-	Count                                       uint64
-	Username, Kind, Header, Destination, Advice string
-	RemoteHost                                  string `json:"remote_host"`
+// unresponsiveNodes returns the nodes that did not respond to the last request that succeeded.
+func (s *serverStatus) unresponsiveNodes() []string {
+	switch {
+	case s.compatibilityErr == nil:
+		return s.compatibility.UnresponsiveNodes
+	case s.refusalsErr == nil:
+		return s.refusals.UnresponsiveNodes
+	}
+	return s.queues.UnresponsiveNodes
 }
 
 func (s *serverStatus) printReport(w io.Writer, now time.Time) error {
@@ -124,30 +106,30 @@ func (s *serverStatus) printReport(w io.Writer, now time.Time) error {
 	if n := s.NATS; n.Version == "" {
 		printRow("nats\tnot connected to %s", n.Address)
 	} else {
-		printRow("nats\t%s %s, server %s, durability %s", n.Mode, n.Version, n.Server, n.Durability)
+		printRow("nats\t%s %s, server %s, durability %s", n.Mode, n.Version, n.ServerName, n.Durability)
 	}
 	if s.Quorum != nil {
-		printRow("cluster\t%s; see \"natstomp cluster status\"", s.Quorum.describe())
+		printRow("cluster\t%s; see \"natstomp cluster status\"", describeQuorum(s.Quorum))
 	}
-	if len(s.OfflineNATSServers) > 0 && s.Quorum == nil { // In a cluster, a warning names the node.
-		printRow("offline\tNATS server %s (queues have fewer replicas than configured)", strings.Join(s.OfflineNATSServers, ", "))
+	if len(s.queues.UnresponsiveNATSServers) > 0 && s.Quorum == nil { // In a cluster, a warning names the node.
+		printRow("offline\tNATS server %s (queues have fewer replicas than configured)", strings.Join(s.queues.UnresponsiveNATSServers, ", "))
 	}
 	for _, text := range s.warningTexts() {
 		printRow("warning\t%s", text)
 	}
-	queuesWithWarnings := slices.DeleteFunc(slices.Clone(s.Queues), func(q queueInfo) bool { return q.Warning == "" })
-	slices.SortStableFunc(queuesWithWarnings, func(a, b queueInfo) int {
+	queuesWithWarnings := slices.DeleteFunc(slices.Clone(s.queues.Queues), func(q adminapi.Queue) bool { return q.Warning == "" })
+	slices.SortStableFunc(queuesWithWarnings, func(a, b adminapi.Queue) int {
 		return cmp.Or(cmp.Compare(warningPriority[b.Warning], warningPriority[a.Warning]), cmp.Compare(b.MessageCount, a.MessageCount))
 	})
 	if s.queuesErr != nil {
 		printRow("queues\tunavailable: %v", s.queuesErr)
-	} else if len(s.OfflineStreams) > 0 {
-		printRow("queues\t%d online, %d with warnings; %d offline and not listed", len(s.Queues), len(queuesWithWarnings), len(s.OfflineStreams))
+	} else if len(s.queues.OfflineStreams) > 0 {
+		printRow("queues\t%d online, %d with warnings; %d offline and not listed", len(s.queues.Queues), len(queuesWithWarnings), len(s.queues.OfflineStreams))
 	} else {
-		printRow("queues\t%d total, %d with warnings", len(s.Queues), len(queuesWithWarnings))
+		printRow("queues\t%d total, %d with warnings", len(s.queues.Queues), len(queuesWithWarnings))
 	}
-	if s.SessionQueues != nil {
-		printRow("session queues\t%s", s.SessionQueues.describe())
+	if s.queues.SessionQueues != nil {
+		printRow("session queues\t%s", describeSessionQueues(s.queues.SessionQueues))
 	}
 	if text := s.subscriptions.describe(); text != "" {
 		printRow("subscriptions\t%s", text)
@@ -167,14 +149,14 @@ func (s *serverStatus) printReport(w io.Writer, now time.Time) error {
 	if err := s.subscriptions.printBacklogs(table, now); err != nil {
 		return err
 	}
-	printRefusals(printRow, s.Refusals, now)
-	printCompatibilityWarnings(printRow, s.CompatibilityWarnings, now)
+	printRefusals(printRow, s.refusals.Refusals, now)
+	printCompatibilityWarnings(printRow, s.compatibility.Warnings, now)
 	return table.Flush()
 }
 
-// describe returns the totals in one line, followed by the warning if there is one.
-func (s *sessionQueueSummary) describe() string {
-	text := fmt.Sprintf("%d with a subscriber, %d with messages, %s of %s", s.ConsumerCount, s.QueueCount, formatSize(s.Bytes), formatSize(s.MaxBytes))
+// describeSessionQueues returns the totals in one line, followed by the warning if there is one.
+func describeSessionQueues(s *adminapi.SessionQueueSummary) string {
+	text := fmt.Sprintf("%d with a subscriber, %d with messages, %s of %s", s.SubscriberCount, s.QueueCount, formatSize(s.Bytes), formatSize(s.MaxBytes))
 	if s.Warning != "" {
 		text += ", " + s.Warning
 	}
@@ -182,7 +164,7 @@ func (s *sessionQueueSummary) describe() string {
 }
 
 // printRefusals prints a table of the latest ERROR frames, unless there are none.
-func printRefusals(printRow func(format string, values ...any), refusals []refusalInfo, now time.Time) {
+func printRefusals(printRow func(format string, values ...any), refusals []adminapi.Refusal, now time.Time) {
 	if len(refusals) > 0 {
 		printRow("\nAGE\tCOUNT\tUSER\tROLES\tADDRESS\tNODE\tERROR")
 	}
@@ -194,7 +176,7 @@ func printRefusals(printRow func(format string, values ...any), refusals []refus
 
 // printCompatibilityWarnings prints the latest warning of each kind, so that a frequent kind cannot hide the others.
 // warnings must be sorted newest first.
-func printCompatibilityWarnings(printRow func(format string, values ...any), warnings []compatibilityWarning, now time.Time) {
+func printCompatibilityWarnings(printRow func(format string, values ...any), warnings []adminapi.CompatibilityWarning, now time.Time) {
 	if len(warnings) == 0 {
 		return
 	}
@@ -228,6 +210,6 @@ func (s *serverStatus) warningTexts() []string {
 	return texts
 }
 
-// warningPriority ranks the warnings that the admin API can report for a queue (queueInfo.Warning). The status
+// warningPriority ranks the warnings that the admin API can report for a queue (adminapi.Queue.Warning). The status
 // command lists the queues with higher-ranked warnings first.
 var warningPriority = map[string]int{warningNearlyFull: 2, "not acknowledged": 1}

@@ -22,13 +22,13 @@ func (s *serverStatus) problems() []string {
 		addIf(true, "warning "+w.Kind)
 	}
 	addIf(s.Quorum != nil && s.Quorum.State != "ok", "the cluster has no quorum")
-	addIf(s.Quorum != nil && s.Quorum.UpCount < s.Quorum.Nodes, "a node is down")
-	addIf(s.Quorum == nil && len(s.OfflineNATSServers) > 0, "a NATS server is offline")
-	addIf(len(s.UnresponsiveNodes) > 0, "a node does not respond")
-	addIf(s.queuesErr != nil || len(s.OfflineStreams) > 0, "queues are unavailable")
-	addIf(s.subscriptions.err != nil || s.subscriptions.all.Offline > 0, "durable subscriptions are unavailable")
+	addIf(s.Quorum != nil && s.Quorum.UpCount < s.Quorum.NodeCount, "a node is down")
+	addIf(s.Quorum == nil && len(s.queues.UnresponsiveNATSServers) > 0, "a NATS server is offline")
+	addIf(len(s.unresponsiveNodes()) > 0, "a node does not respond")
+	addIf(s.queuesErr != nil || len(s.queues.OfflineStreams) > 0, "queues are unavailable")
+	addIf(s.subscriptions.err != nil || s.subscriptions.all.OfflineCount > 0, "durable subscriptions are unavailable")
 	addIf(s.refusalsErr != nil || s.compatibilityErr != nil, "the report is incomplete")
-	for _, q := range s.rows() {
+	for _, q := range queueRows(&s.queues) {
 		addIf(q.Warning == warningNearlyFull, "a queue is nearly full")
 	}
 	return problems

@@ -16,12 +16,11 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/natstomp/natstomp/cmd/natstomp/internal/cli"
+	"github.com/natstomp/natstomp/connector/adminapi"
 )
 
 const (
 	subscriptionsPath = "/api/v1/subscriptions"
-	// kindVirtualQueue is the admin API's kind for the queue of a virtual topic.
-	kindVirtualQueue = "virtual-topic-queue"
 	// maxCellLength is the number of characters of a client's text that the table of subscriptions shows.
 	maxCellLength = 60
 )
@@ -47,38 +46,9 @@ virtual-topic queue, you can also use its name or destination
 	return c
 }
 
-// subscriptionInfo describes a durable subscription or a virtual-topic queue, as reported by the admin API. Clients
-// choose Name, Owner, ClientID, Destination and Selector.
-type subscriptionInfo struct {
-	ID, Kind, Name, Owner, Destination, Selector, Stream, Consumer string
-
-	ClientID        string     `json:"client_id"`
-	MessageCount    int        `json:"messages"`
-	OldestMessageAt *time.Time `json:"oldest_at"`
-	IsAttached      bool       `json:"attached"`
-	Nodes           []string   `json:"nodes"`
-	LastActiveAt    time.Time  `json:"last_attached_at"`
-	CreatedAt       time.Time  `json:"created_at"`
-	ExpiresSeconds  float64    `json:"expires_seconds"`
-	Warning         string     `json:"remark"`
-
-	// The following fields are set only in the response for a single subscription.
-	UnackedCount      int             `json:"unacked"`
-	Readers           []queueConsumer `json:"readers"`
-	UnresponsiveNodes []string        `json:"silent_nodes"`
-}
-
-// subscriptionPage is one page of the admin API's list of subscriptions. The counts cover all pages.
-type subscriptionPage struct {
-	Subscriptions                      []subscriptionInfo
-	Total, Attached, Messages, Offline int
-
-	UnresponsiveNodes []string `json:"silent_nodes"`
-}
-
-// describe identifies the subscription in a question or a result.
-func (s *subscriptionInfo) describe() string {
-	if s.Kind == kindVirtualQueue {
+// describeSubscription identifies a subscription in a question or a result.
+func describeSubscription(s *adminapi.DurableSubscription) string {
+	if s.Kind == adminapi.KindVirtualQueue {
 		return "virtual-topic queue " + formatCell(s.Name)
 	}
 	text := fmt.Sprintf("subscription %s (%s on %s", s.ID, formatCell(s.Name), formatCell(s.Destination))
@@ -89,7 +59,7 @@ func (s *subscriptionInfo) describe() string {
 }
 
 // describeActivity says when the subscription was last active, or on which nodes clients are attached now.
-func (s *subscriptionInfo) describeActivity(now time.Time) string {
+func describeActivity(s *adminapi.DurableSubscription, now time.Time) string {
 	if s.IsAttached {
 		return "now, on " + strings.Join(s.Nodes, ", ")
 	}
@@ -136,13 +106,13 @@ the messages that the selector will skip.`,
 	c.Flags().IntVar(&offset, "offset", 0, "`number` of subscriptions to skip")
 	return withTableOutput(c, p, func(api *Client, _ []string) error {
 		query := url.Values{"search": {searchText}, "state": {state}, "sort": {sortKey}, "limit": {strconv.Itoa(limit)}, "offset": {strconv.Itoa(offset)}}
-		var page subscriptionPage
+		var page adminapi.DurablePage
 		if printed, err := api.getAndMaybePrintJSON(subscriptionsPath+"?"+query.Encode(), &page); err != nil || printed {
 			return err
 		}
 		api.warnUnresponsiveNodes(page.UnresponsiveNodes)
-		if page.Offline > 0 {
-			api.warnIncomplete("no NATS server responds for some of the data", []string{cli.FormatCount(page.Offline, "subscription")})
+		if page.OfflineCount > 0 {
+			api.warnIncomplete("no NATS server responds for some of the data", []string{cli.FormatCount(page.OfflineCount, "subscription")})
 		}
 		if err := printSubscriptionTable(api.Stdout, page.Subscriptions, time.Now()); err != nil || offset+len(page.Subscriptions) >= page.Total {
 			return err
@@ -152,7 +122,7 @@ the messages that the selector will skip.`,
 }
 
 // printSubscriptionTable prints one row per subscription.
-func printSubscriptionTable(w io.Writer, subscriptions []subscriptionInfo, now time.Time) error {
+func printSubscriptionTable(w io.Writer, subscriptions []adminapi.DurableSubscription, now time.Time) error {
 	table := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
 	// Write errors are ignored here; the final table.Flush reports them.
 	_, _ = fmt.Fprintln(table, "ID\tNAME\tOWNER\tDESTINATION\tMESSAGES\tOLDEST\tACTIVE")
@@ -162,7 +132,7 @@ func printSubscriptionTable(w io.Writer, subscriptions []subscriptionInfo, now t
 			oldestMessageAge = formatAge(*s.OldestMessageAt, now)
 		}
 		_, _ = fmt.Fprintf(table, "%s\t%s\t%s\t%s\t%d\t%s\t%s\n",
-			s.ID, formatCell(s.Name), formatCell(s.Owner), formatCell(s.Destination), s.MessageCount, oldestMessageAge, s.describeActivity(now))
+			s.ID, formatCell(s.Name), formatCell(s.Owner), formatCell(s.Destination), s.MessageCount, oldestMessageAge, describeActivity(s, now))
 	}
 	return table.Flush()
 }
@@ -170,10 +140,10 @@ func printSubscriptionTable(w io.Writer, subscriptions []subscriptionInfo, now t
 // mentionVirtualQueues tells the reader of a list of queues where to find the queues of virtual topics, if there are
 // any. It is only a hint, so it ignores errors.
 func (c *Client) mentionVirtualQueues() {
-	var page subscriptionPage
-	if _, err := c.do(http.MethodGet, subscriptionsPath+"?limit=0&kind="+kindVirtualQueue, &page); err == nil && page.Total > 0 {
+	var page adminapi.DurablePage
+	if _, err := c.do(http.MethodGet, subscriptionsPath+"?limit=0&kind="+adminapi.KindVirtualQueue, &page); err == nil && page.Total > 0 {
 		_ = cli.WriteWithTimeout(c.Stderr, fmt.Sprintf("Not listed: %s with %s. Run 'natstomp subscriptions ls'.\n",
-			cli.FormatCount(page.Total, "virtual-topic queue"), cli.FormatCount(page.Messages, "message")))
+			cli.FormatCount(page.Total, "virtual-topic queue"), cli.FormatCount(page.MessageCount, "message")))
 	}
 }
 
@@ -192,17 +162,17 @@ func newSubscriptionsShowCommand(p cli.Process) *cobra.Command {
 		Args:    requireSubscriptionArg,
 	}
 	return withTableOutput(c, p, func(api *Client, args []string) error {
-		var s subscriptionInfo
+		var s adminapi.DurableDetail
 		if printed, err := api.getAndMaybePrintJSON(subscriptionAPIPath(args[0]), &s); err != nil || printed {
 			return err
 		}
 		api.warnUnresponsiveNodes(s.UnresponsiveNodes)
-		return s.printDetails(api.Stdout, time.Now())
+		return printSubscriptionDetails(api.Stdout, &s, time.Now())
 	})
 }
 
-// printDetails prints the subscription's properties and a table of its clients.
-func (s *subscriptionInfo) printDetails(w io.Writer, now time.Time) error {
+// printSubscriptionDetails prints the subscription's properties and a table of its clients.
+func printSubscriptionDetails(w io.Writer, s *adminapi.DurableDetail, now time.Time) error {
 	table := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
 	// printRow omits an empty value. It ignores write errors; the final table.Flush reports them.
 	printRow := func(name, value string) {
@@ -218,7 +188,7 @@ func (s *subscriptionInfo) printDetails(w io.Writer, now time.Time) error {
 	printRow("destination", s.Destination)
 	printRow("selector", s.Selector)
 	printRow("warning", s.Warning)
-	messages := fmt.Sprintf("%d (%d unacked)", s.MessageCount, s.UnackedCount)
+	messages := fmt.Sprintf("%d (%d unacked)", s.MessageCount, s.Unacked)
 	if s.Selector != "" {
 		messages += ", including those that the selector will skip"
 	}
@@ -226,15 +196,15 @@ func (s *subscriptionInfo) printDetails(w io.Writer, now time.Time) error {
 	if s.OldestMessageAt != nil {
 		printRow("oldest", formatAge(*s.OldestMessageAt, now)+" ago")
 	}
-	printRow("active", s.describeActivity(now))
+	printRow("active", describeActivity(&s.DurableSubscription, now))
 	printRow("created", formatAge(s.CreatedAt, now)+" ago")
 	if s.ExpiresSeconds > 0 {
 		printRow("expires", fmt.Sprintf("after %v without a client", time.Duration(s.ExpiresSeconds*float64(time.Second))))
 	}
 	printRow("JetStream", fmt.Sprintf("stream %s, consumer %s", s.Stream, s.Consumer))
-	printRow("consumers", strconv.Itoa(len(s.Readers)))
-	if len(s.Readers) > 0 {
-		printConsumerTable(table, s.Readers, s.Kind == kindVirtualQueue)
+	printRow("consumers", strconv.Itoa(len(s.Subscribers)))
+	if len(s.Subscribers) > 0 {
+		printConsumerTable(table, s.Subscribers, s.Kind == adminapi.KindVirtualQueue)
 	}
 	return table.Flush()
 }
@@ -270,17 +240,17 @@ confirmation unless you pass --yes.`,
 	}
 	skipConfirmation := cli.AddYesFlag(c)
 	return withClient(c, p, func(api *Client, args []string) error {
-		var s subscriptionInfo
+		var s adminapi.DurableDetail
 		_, err := api.do(http.MethodGet, subscriptionAPIPath(args[0]), &s)
 		if err == nil && !*skipConfirmation {
-			err = api.Confirm(fmt.Sprintf("Purge %s from %s?", cli.FormatCount(s.MessageCount, "message"), s.describe()))
+			err = api.Confirm(fmt.Sprintf("Purge %s from %s?", cli.FormatCount(s.MessageCount, "message"), describeSubscription(&s.DurableSubscription)))
 		}
 		if err != nil {
 			return err
 		}
 		count, err := api.purgeSubscription(s.ID)
 		if err == nil || count > 0 {
-			_, printErr := fmt.Fprintf(api.Stdout, "Purged %s from %s.\n", cli.FormatCount(count, "message"), s.describe())
+			_, printErr := fmt.Fprintf(api.Stdout, "Purged %s from %s.\n", cli.FormatCount(count, "message"), describeSubscription(&s.DurableSubscription))
 			err = cmp.Or(err, printErr)
 		}
 		return err
@@ -289,20 +259,16 @@ confirmation unless you pass --yes.`,
 
 // purgeSubscription repeats the purge request until the backlog is gone. It returns the number of discarded messages,
 // even if it fails.
-func (c *Client) purgeSubscription(id string) (count int, _ error) {
-	var result struct {
-		Messages int
-		More     bool
-		LastSeq  uint64 `json:"last_seq"`
-	}
+func (c *Client) purgeSubscription(id string) (count uint64, _ error) {
+	var result adminapi.DurablePurgeResult
 	for {
 		if _, err := c.do(http.MethodPost, fmt.Sprintf("%s/purge?last_seq=%d", subscriptionAPIPath(id), result.LastSeq), &result); err != nil {
 			return count, err
 		}
-		switch count += result.Messages; {
-		case !result.More:
+		switch count += result.RemovedCount; {
+		case !result.HasMore:
 			return count, nil
-		case result.Messages == 0:
+		case result.RemovedCount == 0:
 			return count, errors.New("the purge ran out of time before it had discarded all messages; try again")
 		}
 	}
@@ -323,27 +289,27 @@ subscribes again later, it gets a new subscription.`,
 	}
 	skipConfirmation := cli.AddYesFlag(c)
 	return withClient(c, p, func(api *Client, args []string) error {
-		var s subscriptionInfo
+		var s adminapi.DurableDetail
 		_, err := api.do(http.MethodGet, subscriptionAPIPath(args[0]), &s)
 		switch {
 		case err != nil:
 		case s.IsAttached && !*skipConfirmation:
 			// Do not send the request. If the client has just left, the request would succeed without a confirmation.
-			err = fmt.Errorf("cannot delete %s because it has consumers: disconnect them first, or purge it instead", s.describe())
+			err = fmt.Errorf("cannot delete %s because it has consumers: disconnect them first, or purge it instead", describeSubscription(&s.DurableSubscription))
 		case !*skipConfirmation:
-			err = api.Confirm(fmt.Sprintf("Delete %s and its %s?", s.describe(), cli.FormatCount(s.MessageCount, "message")))
+			err = api.Confirm(fmt.Sprintf("Delete %s and its %s?", describeSubscription(&s.DurableSubscription), cli.FormatCount(s.MessageCount, "message")))
 		}
 		if err != nil {
 			return err
 		}
-		return api.removeMessages(http.MethodDelete, subscriptionAPIPath(s.ID), s.describe(), "Deleted %[2]s and %[1]s.\n")
+		return api.removeMessages(http.MethodDelete, subscriptionAPIPath(s.ID), describeSubscription(&s.DurableSubscription), "Deleted %[2]s and %[1]s.\n")
 	})
 }
 
 // subscriptionStatus is the part of the status report that concerns subscriptions.
 type subscriptionStatus struct {
-	all      subscriptionPage // only the counts
-	detached subscriptionPage // the detached subscriptions with the largest backlogs
+	all      adminapi.DurablePage // only the counts
+	detached adminapi.DurablePage // the detached subscriptions with the largest backlogs
 	err      error
 }
 
@@ -359,20 +325,20 @@ func (s *subscriptionStatus) describe() string {
 	switch {
 	case s.err != nil:
 		return fmt.Sprintf("unavailable (%v)", s.err)
-	case s.all.Total+s.all.Offline == 0:
+	case s.all.Total+s.all.OfflineCount == 0:
 		return ""
 	}
-	text := fmt.Sprintf("%d durable, with %s; %d detached, with %s", s.all.Total, cli.FormatCount(s.all.Messages, "message"),
-		s.detached.Total, cli.FormatCount(s.detached.Messages, "message"))
-	if s.all.Offline > 0 {
-		text += fmt.Sprintf("; %d offline and not counted", s.all.Offline)
+	text := fmt.Sprintf("%d durable, with %s; %d detached, with %s", s.all.Total, cli.FormatCount(s.all.MessageCount, "message"),
+		s.detached.Total, cli.FormatCount(s.detached.MessageCount, "message"))
+	if s.all.OfflineCount > 0 {
+		text += fmt.Sprintf("; %d offline and not counted", s.all.OfflineCount)
 	}
 	return text
 }
 
 // printBacklogs prints a table of the detached subscriptions that have a backlog, unless there are none.
 func (s *subscriptionStatus) printBacklogs(w io.Writer, now time.Time) error {
-	rows := slices.DeleteFunc(slices.Clone(s.detached.Subscriptions), func(row subscriptionInfo) bool { return row.MessageCount == 0 })
+	rows := slices.DeleteFunc(slices.Clone(s.detached.Subscriptions), func(row adminapi.DurableSubscription) bool { return row.MessageCount == 0 })
 	if len(rows) == 0 {
 		return nil
 	}

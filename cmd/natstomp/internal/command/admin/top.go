@@ -18,6 +18,7 @@ import (
 	"golang.org/x/term"
 
 	"github.com/natstomp/natstomp/cmd/natstomp/internal/cli"
+	"github.com/natstomp/natstomp/connector/adminapi"
 )
 
 // ANSI escape sequences for drawing on a terminal. enterAltScreen also hides the cursor, and leaveAltScreen shows it
@@ -88,8 +89,8 @@ type topCommandState struct {
 	*Client
 	showAllNodes          bool
 	tableName, sortColumn string
-	lastPollTime          time.Time                 // when lastConnections was fetched
-	lastConnections       map[string]connectionInfo // by connection ID
+	lastPollTime          time.Time                      // when lastConnections was fetched
+	lastConnections       map[string]adminapi.Connection // by connection ID
 }
 
 // printSnapshot prints the table once. For connections it takes two samples in order to compute rates.
@@ -205,51 +206,55 @@ func drawScreen(screen *os.File, title string, text []byte) error {
 func (t *topCommandState) fetchTable(now time.Time) ([]byte, error) {
 	var b bytes.Buffer
 	if t.tableName == "queues" {
-		var list queueList
+		var list adminapi.QueueList
 		if _, err := t.getAndMaybePrintJSON("/api/v1/queues", &list); err != nil {
 			return nil, err
 		}
-		err := errors.Join(sortQueues(t.command, list.Queues, t.sortColumn), printQueueTable(&b, list.rows(), now))
+		err := errors.Join(sortQueues(t.command, list.Queues, t.sortColumn), printQueueTable(&b, queueRows(&list), now))
 		return b.Bytes(), err
 	}
 	path := "/api/v1/connections?limit=10000"
 	if t.showAllNodes {
 		path += "&scope=cluster"
 	}
-	var page struct {
-		Connections []connectionInfo
-		Total       int
-	}
+	var page adminapi.ConnectionPage
 	if _, err := t.getAndMaybePrintJSON(path, &page); err != nil {
 		return nil, err
 	}
 	previousConnections, elapsedSeconds := t.lastConnections, now.Sub(t.lastPollTime).Seconds()
-	t.lastPollTime, t.lastConnections = now, make(map[string]connectionInfo, len(page.Connections))
-	for i := range page.Connections {
-		conn := &page.Connections[i]
-		t.lastConnections[conn.ID] = *conn
+	t.lastPollTime, t.lastConnections = now, make(map[string]adminapi.Connection, len(page.Connections))
+	rows := make([]trafficRow, len(page.Connections))
+	for i, conn := range page.Connections {
+		t.lastConnections[conn.ID], rows[i].Connection = conn, conn
 		if previousSample, known := previousConnections[conn.ID]; known {
-			conn.framesInPerSecond, conn.framesOutPerSecond = float64(conn.FramesIn-previousSample.FramesIn)/elapsedSeconds, float64(conn.FramesOut-previousSample.FramesOut)/elapsedSeconds
+			rows[i].framesInPerSecond = float64(conn.FramesIn-previousSample.FramesIn) / elapsedSeconds
+			rows[i].framesOutPerSecond = float64(conn.FramesOut-previousSample.FramesOut) / elapsedSeconds
 		}
 	}
 	compare := connectionComparators[t.sortColumn]
-	slices.SortStableFunc(page.Connections, func(a, b connectionInfo) int { return compare(&a, &b) })
-	err := printTrafficTable(&b, page.Connections, page.Total, now)
+	slices.SortStableFunc(rows, func(a, b trafficRow) int { return compare(&a, &b) })
+	err := printTrafficTable(&b, rows, page.Total, now)
 	return b.Bytes(), err
 }
 
+// trafficRow is a connection with its rates since the previous sample.
+type trafficRow struct {
+	adminapi.Connection
+	framesInPerSecond, framesOutPerSecond float64
+}
+
 // connectionComparators maps each sort column of the connections table to its comparison function.
-var connectionComparators = map[string]func(a, b *connectionInfo) int{
-	"unacked":       func(a, b *connectionInfo) int { return cmp.Compare(b.UnackedCount, a.UnackedCount) },
-	"in":            func(a, b *connectionInfo) int { return cmp.Compare(b.framesInPerSecond, a.framesInPerSecond) },
-	"out":           func(a, b *connectionInfo) int { return cmp.Compare(b.framesOutPerSecond, a.framesOutPerSecond) },
-	"pending":       func(a, b *connectionInfo) int { return cmp.Compare(b.PendingBytes, a.PendingBytes) },
-	"subscriptions": func(a, b *connectionInfo) int { return cmp.Compare(len(b.Subscriptions), len(a.Subscriptions)) },
-	"age":           func(a, b *connectionInfo) int { return a.ConnectedAt.Compare(b.ConnectedAt) },
+var connectionComparators = map[string]func(a, b *trafficRow) int{
+	"unacked":       func(a, b *trafficRow) int { return cmp.Compare(b.Unacked, a.Unacked) },
+	"in":            func(a, b *trafficRow) int { return cmp.Compare(b.framesInPerSecond, a.framesInPerSecond) },
+	"out":           func(a, b *trafficRow) int { return cmp.Compare(b.framesOutPerSecond, a.framesOutPerSecond) },
+	"pending":       func(a, b *trafficRow) int { return cmp.Compare(b.PendingBytes, a.PendingBytes) },
+	"subscriptions": func(a, b *trafficRow) int { return cmp.Compare(len(b.Subscriptions), len(a.Subscriptions)) },
+	"age":           func(a, b *trafficRow) int { return a.ConnectedAt.Compare(b.ConnectedAt) },
 }
 
 // printTrafficTable prints the total frame rates, followed by one row per connection.
-func printTrafficTable(w io.Writer, connections []connectionInfo, connectionCount int, now time.Time) error {
+func printTrafficTable(w io.Writer, connections []trafficRow, connectionCount int, now time.Time) error {
 	in, out := 0.0, 0.0
 	for _, conn := range connections {
 		in, out = in+conn.framesInPerSecond, out+conn.framesOutPerSecond
@@ -259,8 +264,8 @@ func printTrafficTable(w io.Writer, connections []connectionInfo, connectionCoun
 	_, _ = fmt.Fprintf(w, "%s, %.1f frames/s in, %.1f frames/s out\n", cli.FormatCount(connectionCount, "connection"), in, out)
 	_, _ = fmt.Fprintln(t, "ID\tUSER\tADDRESS\tNODE\tAGE\tSUBSCRIPTIONS\tPENDING\tUNACKED\tIN/S\tOUT/S")
 	for _, conn := range connections {
-		_, _ = fmt.Fprintf(t, "%s\t%s\t%s\t%s\t%s\t%d\t%s\t%d\t%.1f\t%.1f\n", conn.ID, sanitizeForTerminal(conn.Login), conn.RemoteAddr, conn.Node, formatAge(conn.ConnectedAt, now),
-			len(conn.Subscriptions), formatSize(uint64(conn.PendingBytes)), conn.UnackedCount, conn.framesInPerSecond, conn.framesOutPerSecond)
+		_, _ = fmt.Fprintf(t, "%s\t%s\t%s\t%s\t%s\t%d\t%s\t%d\t%.1f\t%.1f\n", conn.ID, sanitizeForTerminal(conn.Username), conn.RemoteAddr, conn.Node, formatAge(conn.ConnectedAt, now),
+			len(conn.Subscriptions), formatSize(conn.PendingBytes), conn.Unacked, conn.framesInPerSecond, conn.framesOutPerSecond)
 	}
 	return t.Flush()
 }

@@ -13,6 +13,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/natstomp/natstomp/cmd/natstomp/internal/cli"
+	"github.com/natstomp/natstomp/connector/adminapi"
 )
 
 const transactionsAPIPath = "/api/v1/transactions"
@@ -33,20 +34,6 @@ to the same destination.`,
 	return c
 }
 
-// transactionInfo describes a waiting transaction, as reported by the admin API.
-type transactionInfo struct {
-	ID          string
-	CommittedAt time.Time `json:"committed_at"`
-	Parts       []struct {
-		Destination, Reason string
-		Messages            int
-		Bytes               uint64
-	}
-}
-
-// transactionList is the admin API's list of waiting transactions.
-type transactionList struct{ Transactions []transactionInfo }
-
 func newTransactionsListCommand(p cli.Process) *cobra.Command {
 	c := &cobra.Command{
 		Use:   "ls",
@@ -58,7 +45,7 @@ committed on another node appears after about 10 seconds.`,
 		Args:    cli.MaxArgs(0),
 	}
 	return withTableOutput(c, p, func(api *Client, _ []string) error {
-		var list transactionList
+		var list adminapi.TransactionList
 		if printed, err := api.getAndMaybePrintJSON(transactionsAPIPath, &list); err != nil || printed {
 			return err
 		}
@@ -66,14 +53,14 @@ committed on another node appears after about 10 seconds.`,
 	})
 }
 
-func printTransactionTable(w io.Writer, transactions []transactionInfo, now time.Time) error {
+func printTransactionTable(w io.Writer, transactions []adminapi.WaitingTransaction, now time.Time) error {
 	table := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
 	// Write errors are ignored here; the final table.Flush reports them.
 	_, _ = fmt.Fprintln(table, "ID\tAGE\tDESTINATION\tMESSAGES\tSIZE\tREASON")
 	for _, tx := range transactions {
 		for _, part := range tx.Parts {
 			_, _ = fmt.Fprintf(table, "%s\t%s\t%s\t%d\t%s\t%s\n", tx.ID, formatAge(tx.CommittedAt, now),
-				sanitizeForTerminal(part.Destination), part.Messages, formatSize(part.Bytes), sanitizeForTerminal(part.Reason))
+				sanitizeForTerminal(part.Destination), part.MessageCount, formatSize(part.Bytes), sanitizeForTerminal(part.Reason))
 		}
 	}
 	return table.Flush()
@@ -106,17 +93,17 @@ confirmation unless you pass --yes.`,
 
 // confirmDrop shows which messages of a transaction would be lost, and returns an error unless the user confirms.
 func (c *Client) confirmDrop(id string) error {
-	var list transactionList
+	var list adminapi.TransactionList
 	if _, err := c.do(http.MethodGet, transactionsAPIPath, &list); err != nil {
 		return err
 	}
-	i := slices.IndexFunc(list.Transactions, func(tx transactionInfo) bool { return tx.ID == id })
+	i := slices.IndexFunc(list.Transactions, func(tx adminapi.WaitingTransaction) bool { return tx.ID == id })
 	if i < 0 {
 		return fmt.Errorf("no waiting transaction has the ID %q", id)
 	}
 	var losses []string
 	for _, part := range list.Transactions[i].Parts {
-		losses = append(losses, cli.FormatCount(part.Messages, "message")+" for "+sanitizeForTerminal(part.Destination))
+		losses = append(losses, cli.FormatCount(part.MessageCount, "message")+" for "+sanitizeForTerminal(part.Destination))
 	}
 	return c.Confirm("Discard " + strings.Join(losses, " and ") + "?")
 }

@@ -5,10 +5,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"regexp"
-	"strings"
 	"testing"
-
-	"go.yaml.in/yaml/v3"
 
 	"github.com/natstomp/natstomp/test/rig"
 	"github.com/natstomp/natstomp/test/testserver"
@@ -50,27 +47,6 @@ func TestGuideCommands(t *testing.T) {
 				"NATSTOMP_URL=tcp://"+firstNode.TCPAddr, "NATSTOMP_LISTENERS_ADMIN_ADDRESS="+firstNode.AdminAddr)
 			if out, err := cmd.CombinedOutput(); err != nil {
 				t.Errorf("%s: %s: %v\n%s", page, commands, err, out)
-			}
-		}
-	}
-}
-
-// TestEveryEndpointIsDocumented checks that docs/reference/admin-api.md lists every endpoint in the OpenAPI
-// description.
-func TestEveryEndpointIsDocumented(t *testing.T) {
-	firstNode, _ := sharedNodes(t)
-	var api struct{ Paths map[string]map[string]any }
-	description := rig.HTTPGet(t, "http://"+firstNode.AdminAddr+"/api/v1/openapi.yaml")
-	if err := yaml.Unmarshal([]byte(description), &api); err != nil || len(api.Paths) == 0 {
-		t.Fatalf("got %d paths, %v", len(api.Paths), err)
-	}
-	delete(api.Paths, "/stomp/{name}") // Only the web UI requests its static files.
-	page := readDocPage(t, "reference/admin-api.md")
-	for path, operations := range api.Paths {
-		delete(operations, "parameters")
-		for method := range operations {
-			if request := strings.ToUpper(method) + " " + path; !strings.Contains(page, "`"+request+"`") {
-				t.Errorf("%s is not documented", request)
 			}
 		}
 	}

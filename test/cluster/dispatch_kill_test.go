@@ -78,7 +78,7 @@ func TestDispatchKills(t *testing.T) {
 // discardConsumerStates runs the documented workaround for a defect of nats-server on a stopped server.
 func discardConsumerStates(t *testing.T, n *natsServer) {
 	t.Helper()
-	guide, err := os.ReadFile(filepath.Join("..", "..", "docs", "guides", "external-nats-cluster.md"))
+	guide, err := os.ReadFile(filepath.Join("..", "..", "docs", "guides", "external-nats.md"))
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -135,7 +135,7 @@ func TestHighAvailabilityGuides(t *testing.T) {
 	dir := writeGuideFiles(t, "high-availability.md")
 	run(dir, nil, "haproxy", "-c", "-f", "haproxy.cfg")
 	run(dir, []string{"NATSTOMP_CLUSTER_TOKEN_FILE=cluster-token"}, binary, "check-config", "natstomp.yaml")
-	run(writeGuideFiles(t, "external-nats-cluster.md"), nil, binary, "check-config", "natstomp.yaml")
+	run(writeGuideFiles(t, "external-nats.md"), nil, binary, "check-config", "natstomp.yaml")
 }
 
 // writeGuideFiles writes the named code blocks of a guide, and the files that they refer to, into a new directory. That

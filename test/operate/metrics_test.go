@@ -1,7 +1,6 @@
 package operate_test
 
 import (
-	"bytes"
 	"encoding/json"
 	"fmt"
 	"maps"
@@ -211,7 +210,7 @@ func TestAlertsAndDashboard(t *testing.T) {
 					t.Errorf("%s%s: there is no metric %s", r.Alert, r.Record, name)
 				}
 			}
-			if r.Alert != "" && !bytes.Contains(alertsDoc, []byte("\n### "+r.Alert+"\n")) {
+			if r.Alert != "" && !regexp.MustCompile("\n\\| \\**`"+r.Alert+"`").Match(alertsDoc) {
 				t.Errorf("docs/guides/alerts.md does not say what to do about %s", r.Alert)
 			}
 		}

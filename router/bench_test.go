@@ -27,7 +27,7 @@ func TestAllocations(t *testing.T) {
 	if got := testing.AllocsPerRun(100, func() { r.IsReserved("orders.eu.created") }); got != 0 {
 		t.Errorf("IsReserved: got %v allocations, want 0", got)
 	}
-	if got := testing.AllocsPerRun(100, func() { r.Destination(router.Events, "orders.eu.created", false) }); got > 1 {
+	if got := testing.AllocsPerRun(100, func() { r.DeliveryDestination(router.Route{Pattern: router.Events}, "orders.eu.created", false) }); got > 1 {
 		t.Errorf("Destination: got %v allocations, want at most 1", got)
 	}
 }
@@ -58,6 +58,6 @@ func BenchmarkDestination(b *testing.B) {
 	r := newRouter(b, nil)
 	b.ReportAllocs()
 	for b.Loop() {
-		r.Destination(router.Events, "orders.eu.created", false)
+		r.DeliveryDestination(router.Route{Pattern: router.Events}, "orders.eu.created", false)
 	}
 }

@@ -3,6 +3,7 @@ package router
 import (
 	"fmt"
 	"strings"
+	"unicode"
 	"unicode/utf8"
 )
 
@@ -28,7 +29,7 @@ func checkRunes(s string) error {
 	}
 	for _, c := range s {
 		switch {
-		case c < ' ' || c >= 0x7f && c < 0xa0: // These are the Unicode control characters: C0, DEL and C1.
+		case unicode.IsControl(c):
 			return controlCharError(c)
 		case c == utf8.RuneError:
 			// The replacement character U+FFFD must not be stored in a subject. JetStream would find it after a restart

@@ -10,22 +10,14 @@ import (
 	"github.com/natstomp/natstomp/router/compat"
 )
 
-// ErrBadDestination is wrapped by every error of [Router.Parse]. It indicates a client error, not a server error.
-var ErrBadDestination = errors.New("invalid destination")
-
-// Error is the error type returned by [Router.Parse].
+// Error is the error type returned by [Router.Parse]. It indicates a client error, not a server error.
 type Error struct {
 	// Text is one printable line that quotes the destination and explains the error. It is safe to send to a client.
 	Text string
 }
 
-var _ error = (*Error)(nil)
-
 // Error returns Text.
 func (e *Error) Error() string { return e.Text }
-
-// Unwrap returns ErrBadDestination.
-func (e *Error) Unwrap() error { return ErrBadDestination }
 
 // maxQuotedLength is the length in bytes to which an overlong destination is truncated in an error message.
 const maxQuotedLength = 64

@@ -17,7 +17,7 @@ const (
 	maxSubjectLength = 1_024
 )
 
-// Parse parses the unescaped value of a destination header. Any error is an *[Error] that wraps [ErrBadDestination].
+// Parse parses the unescaped value of a destination header. Any error is an *[Error].
 func (r *Router) Parse(destination string, use Use) (route Route, err error) {
 	if err := r.parse(&route, destination, use, maxDestinationLength); err != nil {
 		return Route{}, newError(destination, err)

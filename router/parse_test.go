@@ -40,8 +40,8 @@ func withDefaultPattern(name string) func(*config.Destinations) {
 func checkParseError(t *testing.T, err error, quotedDestination, reason string) {
 	t.Helper()
 	var e *router.Error
-	if !errors.As(err, &e) || !errors.Is(err, router.ErrBadDestination) {
-		t.Fatalf("got error %#v, want a *router.Error that wraps ErrBadDestination", err)
+	if !errors.As(err, &e) {
+		t.Fatalf("got error %#v, want a *router.Error", err)
 	}
 	if want := "destination " + quotedDestination + " is invalid because " + reason; e.Text != want {
 		t.Errorf("got text %s\n        want %s", e.Text, want)

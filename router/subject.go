@@ -32,29 +32,6 @@ func (r *Router) checkReserved(subject string) error {
 	return fmt.Errorf("topic names whose first token is %s are reserved (see destinations.subjects)", quote(first))
 }
 
-// Destination converts the NATS subject of a received message to the destination header of a MESSAGE frame. The result
-// is the destination prefix for p, such as "/topic/", followed by the tokens of the channel. The tokens are joined with
-// dots if useDots is true or a token is empty, and with slashes otherwise.
-//
-// Destination returns false in these cases:
-//   - p is Reply, TempQueue, TempTopic or User, or subject does not start with the subject prefix of p.
-//   - The channel has forbidden characters or more than 512 bytes. Only a NATS client can publish to such a subject.
-//   - A token contains a slash, so that the destination would name a different channel.
-//
-// Destination succeeds for every route that Parse accepts for a SEND. The result can exceed the 512-byte limit of Parse
-// by up to 13 bytes, if the sender used a shorter prefix. Destination also succeeds for some subjects that only a NATS
-// client can publish to, such as those with a comma.
-func (r *Router) Destination(p Pattern, subject string, useDots bool) (string, bool) {
-	if p < Events || p > Queries {
-		return "", false
-	}
-	channel, ok := r.Channel(p, subject)
-	if !ok {
-		return "", false
-	}
-	return formatDestination(p, channel, useDots)
-}
-
 // Channel converts a NATS subject, which may contain wildcards, to a channel by removing the subject prefix of p and
 // unescaping spaces. It returns false if subject does not start with that prefix or contains a literal space.
 func (r *Router) Channel(p Pattern, subject string) (string, bool) {
@@ -63,8 +40,16 @@ func (r *Router) Channel(p Pattern, subject string) (string, bool) {
 }
 
 // DeliveryDestination returns the destination header for a message that a wildcard subscription to route received on
-// subject. Unlike [Router.Destination], it also handles /user/ destinations, exchanges, and routes whose subject comes
-// from a [Binding].
+// subject. The result is the route's destination prefix, such as "/topic/", followed by the tokens of the channel. The
+// tokens are joined with dots if useDots is true or a token is empty, and with slashes otherwise.
+//
+// DeliveryDestination returns false in these cases:
+//   - The route is private, or subject does not start with the subject prefix of its pattern or binding.
+//   - The channel has forbidden characters or more than 512 bytes. Only a NATS client can publish to such a subject.
+//   - A token contains a slash, so that the destination would name a different channel.
+//
+// The result can exceed the 512-byte limit of Parse by up to 13 bytes, if the sender used a shorter prefix. There is
+// also a result for some subjects that only a NATS client can publish to, such as those with a comma.
 func (r *Router) DeliveryDestination(route Route, subject string, useDots bool) (string, bool) {
 	if route.Pattern == User {
 		_, channel, ok := ParseUserSubject(subject)
@@ -76,8 +61,11 @@ func (r *Router) DeliveryDestination(route Route, subject string, useDots bool) 
 	if strings.HasPrefix(route.Channel, exchangeSubjectPrefix) {
 		return exchangeDestination(route, subject)
 	}
+	if route.Pattern < Events || route.Pattern > Queries {
+		return "", false
+	}
 	channel, ok := r.deliveryChannel(route, subject)
-	if !ok || route.Pattern < Events || route.Pattern > Queries {
+	if !ok {
 		return "", false
 	}
 	return formatDestination(route.Pattern, channel, useDots)

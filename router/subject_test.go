@@ -69,7 +69,7 @@ func TestDestination(t *testing.T) {
 		{"no such pattern", 200, "a", ""},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
-			got, ok := r.Destination(tt.pattern, tt.subject, false)
+			got, ok := r.DeliveryDestination(router.Route{Pattern: tt.pattern}, tt.subject, false)
 			if got != tt.want || ok != (tt.want != "") {
 				t.Errorf("Destination(%v, %q): got %q, %v, want %q", tt.pattern, tt.subject, got, ok, tt.want)
 			}
@@ -79,10 +79,10 @@ func TestDestination(t *testing.T) {
 
 func TestDestinationWithTopicPrefix(t *testing.T) {
 	r := newRouter(t, func(c *config.Destinations) { c.Subjects.Topic = "app.t." })
-	if got, ok := r.Destination(router.Events, "app.t.a.b", false); got != "/topic/a/b" || !ok {
+	if got, ok := r.DeliveryDestination(router.Route{Pattern: router.Events}, "app.t.a.b", false); got != "/topic/a/b" || !ok {
 		t.Errorf(`got %q, %v, want "/topic/a/b"`, got, ok)
 	}
-	if got, ok := r.Destination(router.Events, "a.b", false); ok {
+	if got, ok := r.DeliveryDestination(router.Route{Pattern: router.Events}, "a.b", false); ok {
 		t.Errorf("subject outside the prefix: got %q, want none", got)
 	}
 }

@@ -2,6 +2,7 @@ package router
 
 import (
 	"encoding/hex"
+	"net/url"
 	"strings"
 )
 
@@ -53,27 +54,8 @@ func EscapeToken(name string) string {
 
 // unescapeToken is the inverse of EscapeToken. It returns false if token is empty or malformed.
 func unescapeToken(token string) (string, bool) {
-	if !strings.Contains(token, "%") {
-		return token, token != ""
-	}
-	var b strings.Builder
-	for len(token) > 0 {
-		if token[0] != '%' {
-			b.WriteByte(token[0])
-			token = token[1:]
-			continue
-		}
-		if len(token) < 3 {
-			return "", false
-		}
-		decoded, err := hex.DecodeString(token[1:3])
-		if err != nil {
-			return "", false
-		}
-		b.Write(decoded)
-		token = token[3:]
-	}
-	return b.String(), true
+	name, err := url.PathUnescape(token)
+	return name, err == nil && name != ""
 }
 
 func isSafeTokenByte(c byte) bool {

@@ -33,7 +33,7 @@ func TestUserSubjects(t *testing.T) {
 			t.Errorf("%q: got the destination %q, %t", name, destination, ok)
 		}
 	}
-	if _, err := route.ForUser(strings.Repeat("@", 400)); !errors.Is(err, router.ErrBadDestination) {
+	if _, err := route.ForUser(strings.Repeat("@", 400)); !errors.As(err, new(*router.Error)) {
 		t.Errorf("a subject above the limit: got %v", err)
 	}
 	for _, subject := range []string{"stomp.user.ann", "stomp.user..a", "stomp.user.a%2.b", "stomp.user.%zz.b", "stomp.queue.ann.a", ""} {

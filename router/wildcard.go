@@ -12,41 +12,35 @@ import (
 // subject, or another pattern. Covers does not allocate.
 func Covers(pattern, narrower string) bool {
 	for {
-		token, rest, isLast := cutPattern(pattern)
+		token, rest, hasMore := strings.Cut(pattern, ".")
 		if token == ">" {
 			// ">" matches one or more tokens, so it covers the rest of narrower. That rest is not empty, because the
 			// previous iteration would have returned if narrower had no more tokens.
 			return true
 		}
-		narrowToken, narrowRest, narrowIsLast := cutPattern(narrower)
+		narrowToken, narrowRest, narrowHasMore := strings.Cut(narrower, ".")
 		switch {
-		case narrowToken == ">", token != "*" && token != narrowToken, isLast != narrowIsLast:
+		case narrowToken == ">", token != "*" && token != narrowToken, hasMore != narrowHasMore:
 			return false
-		case isLast:
+		case !hasMore:
 			return true
 		}
 		pattern, narrower = rest, narrowRest
 	}
 }
 
-// cutPattern splits off the first token of pattern and reports whether it is the last token.
-func cutPattern(pattern string) (token, rest string, isLast bool) {
-	token, rest, hasMoreTokens := strings.Cut(pattern, ".")
-	return token, rest, !hasMoreTokens
-}
-
 // Overlap reports whether at least one subject matches both patterns.
 func Overlap(a, b string) bool {
 	for {
-		tokenA, restA, isLastA := cutPattern(a)
-		tokenB, restB, isLastB := cutPattern(b)
+		tokenA, restA, hasMoreA := strings.Cut(a, ".")
+		tokenB, restB, hasMoreB := strings.Cut(b, ".")
 		switch {
 		case tokenA == ">" || tokenB == ">":
 			return true
 		case tokenA != tokenB && tokenA != "*" && tokenB != "*":
 			return false
-		case isLastA || isLastB:
-			return isLastA && isLastB
+		case !hasMoreA || !hasMoreB:
+			return hasMoreA == hasMoreB
 		}
 		a, b = restA, restB
 	}

@@ -50,11 +50,9 @@ type Status struct {
 // closed.
 type Authorizer struct {
 	// Immutable.
-	engine                 *casbinEngine
-	model                  *modelDefinition
-	onChange               func(Status)
-	sharedDeadLetterQueues map[string][]Source
-	log                    *slog.Logger
+	engine *casbinEngine
+	model  *modelDefinition
+	cfg    Config
 
 	activeSnapshot atomic.Pointer[snapshot]
 
@@ -102,7 +100,7 @@ func New(c Config) (*Authorizer, error) {
 	if err != nil {
 		return nil, fmt.Errorf("reading the model: %w", err)
 	}
-	a := &Authorizer{engine: eng, model: def, onChange: c.OnLoadAttempt, log: c.Logger, sharedDeadLetterQueues: c.SharedDeadLetterQueues}
+	a := &Authorizer{engine: eng, model: def, cfg: c}
 	a.activeSnapshot.Store(&snapshot{log: c.Logger})
 	return a, nil
 }
@@ -122,8 +120,7 @@ func (a *Authorizer) Load(policyOrigin string, policyText []byte) error {
 // ReportLoadError records that the policy could not be read from origin. The previous policy stays active.
 func (a *Authorizer) ReportLoadError(origin string, err error) {
 	a.mu.Lock()
-	_ = a.recordFailure(fmt.Errorf("%s: %w", origin, err))
-	status := a.status
+	status, _ := a.recordFailure(fmt.Errorf("%s: %w", origin, err))
 	a.mu.Unlock()
 	a.notifyChanged(status)
 }
@@ -132,12 +129,6 @@ func (a *Authorizer) ReportLoadError(origin string, err error) {
 func (a *Authorizer) loadWithoutNotify(origin string, policy []byte) (Status, error) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	err := a.replacePolicy(origin, policy)
-	return a.status, err
-}
-
-// replacePolicy parses and compiles policy, and activates it if it is valid. The caller must hold a.mu.
-func (a *Authorizer) replacePolicy(origin string, policy []byte) error {
 	parsed := parsePolicy(policy, len(a.model.roleDefinitions) > 0)
 	if len(parsed.errors) > 0 {
 		return a.recordFailure(&PolicyError{origin, parsed.errors})
@@ -146,26 +137,26 @@ func (a *Authorizer) replacePolicy(origin string, policy []byte) error {
 	if err != nil {
 		return a.recordFailure(&PolicyError{origin, []LineError{{0, err.Error()}}})
 	}
-	p.sharedDeadLetterQueues = a.sharedDeadLetterQueues
+	p.sharedDeadLetterQueues = a.cfg.SharedDeadLetterQueues
 	a.status.PolicyEpoch++
 	a.status.PolicyDigest = fmt.Sprintf("%.8x", sha256.Sum256(policy))
 	a.status.PolicyOrigin, a.status.LoadedAt = origin, time.Now()
-	a.status.RuleCount, a.status.RoleBindingCount = len(p.rules), p.roleBindingCount
+	a.status.RuleCount, a.status.RoleBindingCount = len(p.rules), len(parsed.bindings)
 	a.status.Err, a.status.FailedAt = nil, time.Time{}
-	a.activeSnapshot.Store(&snapshot{epoch: a.status.PolicyEpoch, policy: p, log: a.log})
-	return nil
+	a.activeSnapshot.Store(&snapshot{epoch: a.status.PolicyEpoch, policy: p, log: a.cfg.Logger})
+	return a.status, nil
 }
 
-// recordFailure records a failed load attempt in the status and returns err. The caller must hold a.mu.
-func (a *Authorizer) recordFailure(err error) error {
+// recordFailure records a failed load attempt and returns the new status and err. The caller must hold a.mu.
+func (a *Authorizer) recordFailure(err error) (Status, error) {
 	a.status.Err, a.status.FailedAt = err, time.Now()
 	a.status.FailedLoadCount++
-	return err
+	return a.status, err
 }
 
 func (a *Authorizer) notifyChanged(status Status) {
-	if a.onChange != nil {
-		a.onChange(status)
+	if a.cfg.OnLoadAttempt != nil {
+		a.cfg.OnLoadAttempt(status)
 	}
 }
 

@@ -23,5 +23,7 @@
 // The package does not parse destinations and imports no other natstomp package. Callers pass the resource and channel
 // of the same router.Route that determines the NATS subject.
 //
+// Start with session.go, which leads to policy.go for a decision and to channel.go for the comparison of channels.
+//
 // This package is not a supported API and may change in any release.
 package authz

@@ -109,8 +109,7 @@ func readFile(path string) ([]byte, error) {
 			return text, nil
 		}
 	}
-	var pathErr *fs.PathError
-	if errors.As(err, &pathErr) {
+	if pathErr, ok := errors.AsType[*fs.PathError](err); ok {
 		err = pathErr.Err
 	}
 	return nil, fmt.Errorf("cannot be read: %w", err)

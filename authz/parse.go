@@ -108,8 +108,7 @@ func splitFields(line string) (f lineFields, err error) {
 	r := csv.NewReader(strings.NewReader(line))
 	r.TrimLeadingSpace = true
 	record, err := r.Read()
-	var parseErr *csv.ParseError
-	if errors.As(err, &parseErr) {
+	if parseErr, ok := errors.AsType[*csv.ParseError](err); ok {
 		return f, fmt.Errorf("invalid CSV: %w in column %d", parseErr.Err, parseErr.Column)
 	}
 	for _, field := range record {

@@ -9,9 +9,8 @@ type compiledPolicy struct {
 	rules             []Rule
 	// rulesBySubject maps a rule's subject (an identity, a role or "*") to the positions of its rules in the rules
 	// slice. If the model has a custom matcher, all rules are listed under "*".
-	rulesBySubject   map[string][]int32
-	rolesByMember    map[string][]string
-	roleBindingCount int
+	rulesBySubject map[string][]int32
+	rolesByMember  map[string][]string
 	// subjectsWithPlaceholderDeny holds the identities and roles that have a deny rule with the placeholder {sub}.
 	subjectsWithPlaceholderDeny map[string]bool
 	sharedDeadLetterQueues      map[string][]Source // See Config.SharedDeadLetterQueues.
@@ -20,7 +19,7 @@ type compiledPolicy struct {
 // compile indexes a policy that was parsed without errors.
 func compile(e *casbinEngine, def *modelDefinition, parsed *parsedPolicy) (*compiledPolicy, error) {
 	p := &compiledPolicy{
-		engine: e, hasDefaultMatcher: def.hasDefaultMatcher(), rules: parsed.rules, roleBindingCount: len(parsed.bindings),
+		engine: e, hasDefaultMatcher: def.hasDefaultMatcher(), rules: parsed.rules,
 		rolesByMember: make(map[string][]string), rulesBySubject: make(map[string][]int32), subjectsWithPlaceholderDeny: make(map[string]bool),
 	}
 	for _, binding := range parsed.bindings {

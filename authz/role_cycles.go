@@ -1,6 +1,9 @@
 package authz
 
-import "strings"
+import (
+	"slices"
+	"strings"
+)
 
 // checkRoleCycles records an error for each role that inherits from itself, directly or indirectly.
 func (p *parsedPolicy) checkRoleCycles() {
@@ -45,13 +48,9 @@ func (f *cycleFinder) visit(policy *parsedPolicy, name string) {
 // formatCycle formats the cycle that starts and ends at name, which must be on the current path.
 func (f *cycleFinder) formatCycle(name string) string {
 	const maxNamesShown = 5
-	cycleStart := len(f.path) - 1
-	for f.path[cycleStart] != name {
-		cycleStart--
-	}
-	cycle := f.path[cycleStart:]
+	cycle := f.path[slices.Index(f.path, name):]
 	if len(cycle) > maxNamesShown {
-		cycle = append(append([]string{}, cycle[:maxNamesShown]...), "...")
+		cycle = append(slices.Clone(cycle[:maxNamesShown]), "...")
 	}
-	return strings.Join(append(append([]string{}, cycle...), name), " > ")
+	return strings.Join(cycle, " > ") + " > " + name
 }

@@ -118,8 +118,6 @@ type PolicyError struct {
 	Errors []LineError
 }
 
-var _ error = (*PolicyError)(nil)
-
 // Error returns one line per error, prefixed with the origin and the line number.
 func (e *PolicyError) Error() string {
 	lines := make([]string, len(e.Errors))

@@ -8,7 +8,7 @@ type Source struct {
 
 // IsSharedDeadLetterQueue reports whether channel is a key of Config.SharedDeadLetterQueues.
 func (a *Authorizer) IsSharedDeadLetterQueue(channel string) bool {
-	_, ok := a.sharedDeadLetterQueues[channel]
+	_, ok := a.cfg.SharedDeadLetterQueues[channel]
 	return ok
 }
 

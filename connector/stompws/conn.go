@@ -135,10 +135,13 @@ func (c *Conn) discardInput() {
 }
 
 // Abort closes the socket immediately, without the closing handshake. The caller must still call Close.
-func (c *Conn) Abort() error {
-	socket := c.socket
+func (c *Conn) Abort() error { return AbortSocket(c.socket) }
+
+// AbortSocket closes a plain or TLS socket immediately. It bypasses tls.Conn.Close, which would first send a TLS alert
+// and block for up to 5 s if the peer is not reading. A socket that is already closed is not an error.
+func AbortSocket(socket net.Conn) error {
 	if tlsConn, ok := socket.(*tls.Conn); ok {
-		socket = tlsConn.NetConn() // tls.Conn.Close sends an alert, which blocks if the peer is not reading.
+		socket = tlsConn.NetConn()
 	}
 	if err := socket.Close(); !errors.Is(err, net.ErrClosed) {
 		return err

@@ -8,5 +8,7 @@
 // Read never writes to the socket, because a peer that does not read could then block it past its deadline. It queues
 // pongs and close frames instead, and a goroutine runs until they are written.
 //
+// Start with conn.go. handshake.go opens a connection, and read.go and write.go carry its data.
+//
 // This package is not a supported API and may change in any release.
 package stompws

@@ -62,16 +62,10 @@ func DetachTicket(nc net.Conn) net.Conn {
 
 // TicketOf returns the Ticket of the socket under nc, or nil if the socket did not come from PendingPool.Listen.
 func TicketOf(nc net.Conn) *Ticket {
-	for {
-		switch c := nc.(type) {
-		case *pendingSocket:
-			return c.ticket
-		case interface{ NetConn() net.Conn }:
-			nc = c.NetConn()
-		default:
-			return nil
-		}
+	if s, ok := findLayer[*pendingSocket](nc); ok {
+		return s.ticket
 	}
+	return nil
 }
 
 // ticketKey is the context key for the Ticket of a request's socket.

@@ -125,7 +125,7 @@ func IsProxied(nc net.Conn) bool {
 func TCPSocket(nc net.Conn) (*net.TCPConn, bool) { return findLayer[*net.TCPConn](nc) }
 
 // findLayer returns the first connection of type T among nc and the connections that it wraps.
-func findLayer[T net.Conn](nc net.Conn) (T, bool) {
+func findLayer[T any](nc net.Conn) (T, bool) {
 	for {
 		layer, isFound := nc.(T)
 		wrapper, isWrapper := nc.(interface{ NetConn() net.Conn })

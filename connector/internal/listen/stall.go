@@ -2,7 +2,6 @@ package listen
 
 import (
 	"cmp"
-	"crypto/tls"
 	"errors"
 	"net"
 	"os"
@@ -52,14 +51,17 @@ type stallDetector interface {
 }
 
 // HasStallTimeout reports whether nc, or the connection it wraps, closes itself when its peer stops reading.
-func HasStallTimeout(nc net.Conn) bool { return findStallDetector(nc) != nil }
+func HasStallTimeout(nc net.Conn) bool {
+	_, ok := findLayer[stallDetector](nc)
+	return ok
+}
 
 // WasClosedByStall reports whether nc was closed because its peer stopped reading. Write detects that condition, but
 // closing the connection also makes a concurrent Read fail. The reading goroutine can call WasClosedByStall to learn
 // the reason without waiting for Write to return.
 func WasClosedByStall(nc net.Conn) bool {
-	c := findStallDetector(nc)
-	return c != nil && c.hasStalled()
+	c, ok := findLayer[stallDetector](nc)
+	return ok && c.hasStalled()
 }
 
 func (c *stallTimeoutConn) hasStalled() bool {
@@ -72,7 +74,7 @@ func (c *stallTimeoutConn) hasStalled() bool {
 // nothing after that call. A SockJS session on an HTTP transport keeps its timeout, because it has no socket of its own
 // that could tell a busy client from one that has left.
 func SuspendStallTimeout(nc net.Conn) {
-	c, ok := findStallDetector(nc).(*stallTimeoutConn)
+	c, ok := findLayer[*stallTimeoutConn](nc)
 	if !ok {
 		return
 	}
@@ -86,23 +88,8 @@ func SuspendStallTimeout(nc net.Conn) {
 // ShortenStallTimeout lowers the time after which nc closes itself if its peer stops reading. Call it when nc begins to
 // close. The new timeout also applies to a write in progress. A timeout that is already lower stays in effect.
 func ShortenStallTimeout(nc net.Conn, timeout time.Duration) {
-	if c := findStallDetector(nc); c != nil {
+	if c, ok := findLayer[stallDetector](nc); ok {
 		c.shortenStallTimeout(timeout)
-	}
-}
-
-func findStallDetector(nc net.Conn) stallDetector {
-	for {
-		switch c := nc.(type) {
-		case stallDetector:
-			return c
-		case webSocket:
-			nc = c.NetConn()
-		case *tls.Conn:
-			nc = c.NetConn()
-		default:
-			return nil
-		}
 	}
 }
 

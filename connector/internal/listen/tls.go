@@ -3,14 +3,16 @@ package listen
 import (
 	"crypto/tls"
 	"crypto/x509"
-	"errors"
 	"fmt"
 	"log/slog"
 	"net"
 	"os"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"github.com/natstomp/natstomp/connector/stompws"
 )
 
 // certPollInterval is how often the certificate files are checked for changes. Polling with stat is cheap and works on
@@ -184,18 +186,12 @@ func (t *TLS) statFiles() (fileInfos [3]os.FileInfo) {
 }
 
 func areSameFileVersions(a, b [3]os.FileInfo) bool {
-	for i := range a {
-		if a[i] == nil || b[i] == nil {
-			if a[i] != nil || b[i] != nil {
-				return false
-			}
-			continue
+	return slices.EqualFunc(a[:], b[:], func(x, y os.FileInfo) bool {
+		if x == nil || y == nil {
+			return x == nil && y == nil
 		}
-		if !os.SameFile(a[i], b[i]) || a[i].Size() != b[i].Size() || !a[i].ModTime().Equal(b[i].ModTime()) {
-			return false
-		}
-	}
-	return true
+		return os.SameFile(x, y) && x.Size() == y.Size() && x.ModTime().Equal(y.ModTime())
+	})
 }
 
 // PeerCertificate returns the client certificate that TLS verified for nc, or nil. It accepts any connection, including
@@ -210,13 +206,15 @@ func PeerCertificate(nc net.Conn) *x509.Certificate {
 
 // TLSState returns the TLS state of nc, or nil if nc does not use TLS.
 func TLSState(nc net.Conn) *tls.ConnectionState {
-	if c, ok := nc.(*httpSession); ok {
+	switch c := nc.(type) {
+	case *httpSession:
 		c.mu.Lock()
 		defer c.mu.Unlock()
 		return c.tlsState
-	}
-	if ws, ok := nc.(webSocket); ok {
-		nc = ws.NetConn()
+	case *stompws.Conn:
+		nc = c.NetConn()
+	case *sockJSWebSocket:
+		nc = c.NetConn()
 	}
 	tlsConn, ok := nc.(*tls.Conn)
 	if !ok {
@@ -224,16 +222,4 @@ func TLSState(nc net.Conn) *tls.ConnectionState {
 	}
 	state := tlsConn.ConnectionState()
 	return &state
-}
-
-// Abort closes a connection immediately. For a tls.Conn it closes the underlying socket directly. tls.Conn.Close would
-// first send a TLS alert, which blocks for up to 5 s if the peer is not reading.
-func Abort(nc net.Conn) error {
-	if tlsConn, ok := nc.(*tls.Conn); ok {
-		nc = tlsConn.NetConn()
-	}
-	if err := nc.Close(); !errors.Is(err, net.ErrClosed) {
-		return err
-	}
-	return nil
 }

@@ -9,6 +9,7 @@ import (
 	"strings"
 	"syscall"
 	"time"
+	"unicode"
 )
 
 // plaintextReplyTimeout is how long a client that connected without TLS has to read the error response.
@@ -47,12 +48,11 @@ func (t *TLS) logHandshakeError(nc net.Conn, err error) {
 
 // sanitizeError returns the text of err on one line, with terminal control characters replaced.
 func sanitizeError(err error) string {
-	var recordErr tls.RecordHeaderError
-	if errors.As(err, &recordErr) && recordErr.Conn != nil {
+	if recordErr, ok := errors.AsType[tls.RecordHeaderError](err); ok && recordErr.Conn != nil {
 		return "the client connected without TLS"
 	}
 	return strings.Map(func(r rune) rune {
-		if r < ' ' || r >= 0x7f && r < 0xa0 {
+		if unicode.IsControl(r) {
 			return '?'
 		}
 		return r

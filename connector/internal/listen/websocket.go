@@ -8,12 +8,6 @@ import (
 	"github.com/natstomp/natstomp/connector/stompws"
 )
 
-// webSocket is a connection that runs over WebSocket, with or without SockJS.
-type webSocket interface {
-	Secure() bool
-	NetConn() net.Conn
-}
-
 // Upgrade checks the origin, completes a WebSocket handshake and returns a *stompws.Conn, which the caller must close.
 // On error, Upgrade has already written the HTTP response. Outgoing messages larger than maxFrameSize bytes are
 // fragmented; 0 means no limit.

@@ -10,9 +10,9 @@ import (
 	"github.com/natstomp/natstomp/bridge/stream"
 	"github.com/natstomp/natstomp/connector/adminapi"
 	"github.com/natstomp/natstomp/connector/internal/clienterr"
-	"github.com/natstomp/natstomp/connector/internal/listen"
 	"github.com/natstomp/natstomp/connector/internal/socket"
 	"github.com/natstomp/natstomp/connector/logging"
+	"github.com/natstomp/natstomp/connector/stompws"
 )
 
 // shutdownWriteTimeout replaces limits.write_stall while the server is stopping. It is how long a write may block. A
@@ -214,7 +214,7 @@ func (c *Conn) closeSocket() {
 		_ = a.Abort() // The connection is being dropped, so an error does not matter.
 		return
 	}
-	_ = listen.Abort(c.netConn) // The connection is being dropped, so an error does not matter.
+	_ = stompws.AbortSocket(c.netConn) // The connection is being dropped, so an error does not matter.
 }
 
 // Shutdown starts to close the connection because the server is stopping. Frames that were already received still take

@@ -74,7 +74,7 @@ type filter struct {
 	consumerCount int
 	isClosed      atomic.Bool // the filter has no consumers; safe for concurrent use
 	idle          []*consumer // consumers that have credit and found no message, best first
-	waiters       []*consumer // consumers of other filters that wait for setMatches (see findCheckToAwait)
+	waiters       []*consumer // consumers of other filters that wait for setMatches (see findBlockingFilter)
 	matches       entryHeap
 	// unchecked entries wait for match, and checking entries are being evaluated. No match is delivered ahead of them.
 	unchecked, checking               []*entry
@@ -131,7 +131,7 @@ type chooser struct {
 	filters          map[string]*filter
 	index            map[string]map[string][]*filter // by filter.header and filter.value, which may both be empty
 	uncheckedFilters []*filter
-	checkingFilters  map[*filter]struct{} // the filters that are being evaluated
+	slowFilters      map[*filter]struct{} // the filters that another goroutine is evaluating; see markSlow
 
 	bytes, staleBytes int // memory of the waiting entries, and of the entries removed since the last compaction
 	referenceCount    int
@@ -141,7 +141,7 @@ type chooser struct {
 func newChooser() *chooser {
 	return &chooser{
 		waiting: map[uint64]*entry{}, consumers: map[string]*consumer{}, filters: map[string]*filter{},
-		index: map[string]map[string][]*filter{}, checkingFilters: map[*filter]struct{}{},
+		index: map[string]map[string][]*filter{}, slowFilters: map[*filter]struct{}{},
 		groupState: groupState{groups: map[uint64]*group{}, records: map[uint64]*record{}},
 	}
 }
@@ -213,12 +213,14 @@ func (c *chooser) takeUnchecked() (*filter, []*entry) {
 		c.uncheckedFilters = c.uncheckedFilters[1:]
 		if f.consumerCount > 0 {
 			f.checking, f.minCheckingRank, f.unchecked, f.minUncheckedRank = f.unchecked, f.minUncheckedRank, nil, noRank
-			c.checkingFilters[f] = struct{}{}
 			return f, f.checking
 		}
 	}
 	return nil, nil
 }
+
+// markSlow records that the caller will call next before it has the matches of f, which takeUnchecked returned.
+func (c *chooser) markSlow(f *filter) { c.slowFilters[f] = struct{}{} }
 
 func (c *chooser) setMatches(f *filter, matches []*entry) {
 	if f.consumerCount > 0 {
@@ -235,13 +237,13 @@ func (c *chooser) setMatches(f *filter, matches []*entry) {
 	for len(f.waiters) > 0 {
 		f.waiters[0].moveTo(&c.ready)
 	}
-	delete(c.checkingFilters, f)
+	delete(c.slowFilters, f)
 }
 
-// findCheckToAwait returns a filter whose running evaluation k must wait for, or nil. k must wait if the filter may
+// findBlockingFilter returns a filter whose running evaluation k must wait for, or nil. k must wait if the filter may
 // give e to a consumer that comes before k. The selectors of other users never delay k.
-func (c *chooser) findCheckToAwait(k *consumer, e *entry) *filter {
-	for f := range c.checkingFilters {
+func (c *chooser) findBlockingFilter(k *consumer, e *entry) *filter {
+	for f := range c.slowFilters {
 		if f.user == k.user && len(f.idle) > 0 && compareConsumers(f.idle[0], k) < 0 && f.mayFindBefore(e) {
 			return f
 		}
@@ -447,7 +449,7 @@ func (c *chooser) next() (*consumer, *entry, *nats.Msg) {
 			k.moveTo(&k.filter.idle)
 			continue
 		}
-		if f := c.findCheckToAwait(k, e); f != nil {
+		if f := c.findBlockingFilter(k, e); f != nil {
 			k.moveTo(&f.waiters)
 			c.wake(k.filter) // The next consumer of this filter may belong to another user, and need not wait.
 			continue

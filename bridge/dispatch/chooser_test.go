@@ -128,11 +128,18 @@ func TestEqualitySelectorsAreLookedUp(t *testing.T) {
 	}
 }
 
+// takeSlow starts the evaluation of a selector that does not finish at once.
+func (c *testChooser) takeSlow() (*filter, []*entry) {
+	f, entries := c.takeUnchecked()
+	c.markSlow(f)
+	return f, entries
+}
+
 func TestSlowSelectorDelaysOnlyItsConsumers(t *testing.T) {
 	c := newTestChooser(t)
 	c.subscribe("a", 9, Options{Selector: "n > 0"})
 	c.send(2, "n=1", "n=1")
-	f, entries := c.takeUnchecked()
+	f, entries := c.takeSlow()
 	c.send(1, "n=1")
 	c.subscribe("b", 1, Options{Selector: ""})
 	c.setMatches(f, entries)
@@ -148,7 +155,7 @@ func TestSlowSelectorKeepsItsConsumerPriority(t *testing.T) {
 		c.subscribe("high", 9, Options{Selector: "n > 0", Priority: 1, User: "same"})
 		c.subscribe("low", 9, Options{User: user})
 		c.send(1, "n=1", "n=0")
-		f, entries := c.takeUnchecked()
+		f, entries := c.takeSlow()
 		c.expect(want[0])
 		c.setMatches(f, entries[:1])
 		c.expect(want[1])
@@ -164,8 +171,8 @@ func TestSlowSelectorKeepsItsTurn(t *testing.T) {
 		c.subscribe("c", 9, Options{})
 		c.expect("")
 		c.send(1, "n=1", "n=1", "n=1")
-		a, entries := c.takeUnchecked()
-		b, _ := c.takeUnchecked()
+		a, entries := c.takeSlow()
+		b, _ := c.takeSlow()
 		c.expect("")
 		filters := [2]*filter{a, b}
 		c.setMatches(filters[firstToEnd], entries)
@@ -182,7 +189,7 @@ func TestWaitingConsumerDoesNotDelayOtherUsers(t *testing.T) {
 	c.subscribe("ann", 9, Options{User: "ann"})
 	c.expect("")
 	c.send(1, "n=0")
-	c.takeUnchecked()
+	c.takeSlow()
 	c.expect("ann1")
 }
 
@@ -191,7 +198,7 @@ func TestWaitingConsumerResumesAfterSlowConsumerLeaves(t *testing.T) {
 	c.subscribe("slow", 9, Options{Selector: "n > 0"})
 	c.subscribe("a", 9, Options{})
 	c.send(1, "n=1")
-	f, _ := c.takeUnchecked()
+	f, _ := c.takeSlow()
 	c.expect("")
 	c.leave("slow")
 	c.setMatches(f, nil)

@@ -264,6 +264,7 @@ func (d *dispatcher) checkSelectors() {
 			d.setMatches(f, matches)
 			continue
 		}
+		d.markSlow(f)
 		filter := f
 		d.wg.Go(func() {
 			defer account.Close()

@@ -7,7 +7,7 @@
 // transactions still go straight to JetStream. Losing a dispatcher therefore loses no messages: JetStream redelivers
 // its window after the ack wait.
 //
-// The parts are:
+// Start with node.go. The parts are:
 //
 //   - A [Node] knows which queues are dispatched, tells the other nodes, and competes with them for the lease that
 //     allows one node to dispatch a queue (node.go).

@@ -1,6 +1,7 @@
 package resolve
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strings"
@@ -23,20 +24,16 @@ const (
 // fills in its zero fields from the queues section. DeadLetterQueue is not filled in, because a client's choice takes
 // precedence over the general setting.
 func QueueSettingFor(q *config.Queues, channel string) config.QueueSetting {
-	setting := findQueueSetting(q, channel)
-	if setting.AckTimeout == 0 {
-		setting.AckTimeout = q.AckTimeout
-	}
-	if setting.MaxDeliveries == 0 {
-		setting.MaxDeliveries = q.MaxDeliveries
-	}
-	if setting.MaxBytes == 0 {
-		setting.MaxBytes = q.MaxBytes
-	}
-	if setting.Expires == 0 {
-		setting.Expires = q.Expires
-	}
-	return setting
+	return withQueueDefaults(q, findQueueSetting(q, channel))
+}
+
+// withQueueDefaults fills in the zero fields of an entry of queues.settings, as QueueSettingFor describes.
+func withQueueDefaults(q *config.Queues, entry config.QueueSetting) config.QueueSetting {
+	entry.AckTimeout = cmp.Or(entry.AckTimeout, q.AckTimeout)
+	entry.MaxDeliveries = cmp.Or(entry.MaxDeliveries, q.MaxDeliveries)
+	entry.MaxBytes = cmp.Or(entry.MaxBytes, q.MaxBytes)
+	entry.Expires = cmp.Or(entry.Expires, q.Expires)
+	return entry
 }
 
 // findQueueSetting returns the first entry of queues.settings that matches a channel, or the zero value.
@@ -116,11 +113,12 @@ func SessionQueues(q *config.Queues, declaredQueues map[string]bool) bridge.Sess
 func BridgeQueueSettings(q *config.Queues, declaredQueues map[string]bool, isExternalNATS bool) func(channel string) bridge.QueueSettings {
 	deadLetterQueues := DeadLetterQueues(q)
 	return func(channel string) bridge.QueueSettings {
-		setting := QueueSettingFor(q, channel)
+		entry := findQueueSetting(q, channel)
+		setting := withQueueDefaults(q, entry)
 		result := bridge.QueueSettings{MaxBytes: int64(setting.MaxBytes), MaxAge: setting.MaxAge, IdleExpiry: setting.Expires, IsDeclared: declaredQueues[channel]}
 		result.DeadLetterQueue, result.IsDeadLetterQueue = setting.DeadLetterQueue, slices.Contains(deadLetterQueues, channel)
 		result.MaxLength, result.MaxLengthBytes, result.Overflow = int64(setting.MaxLength), int64(setting.MaxLengthBytes), setting.Overflow
-		result.HasOwnExpiry = findQueueSetting(q, channel).Expires > 0
+		result.HasOwnExpiry = entry.Expires > 0
 		if !result.IsDeclared && IsAutoDelete(q, channel) {
 			result.AutoDeleteDelay = AutoDeleteDelay
 		}

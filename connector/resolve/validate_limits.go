@@ -93,7 +93,7 @@ func (v *validator) checkQueues(c ValidationInput) {
 		"otherwise a retried SEND could be stored twice")
 	checkList(v, "queues.declare", q.Declare, stringAsKey, v.checkQueueName)
 	checkList(v, "queues.auto_delete", q.AutoDelete, stringAsKey, v.checkQueuePattern)
-	v.checkExpires("queues.expires", q.Expires, "0 means that queues never expire")
+	v.checkLifetime("queues.expires", q.Expires, "0 means that queues never expire")
 	checkRange(v, "queues.dispatch_window", q.DispatchWindow, 1, maxDispatchWindow, "")
 	checkMin(v, "queues.dispatch_memory", q.DispatchMemory, minDispatchMemory, "this limit cannot be disabled")
 	checkList(v, "queues.sessions", q.Sessions, stringAsKey, v.checkQueuePattern)
@@ -110,13 +110,13 @@ func (v *validator) checkQueues(c ValidationInput) {
 		checkMin(v, path+".max_deliveries", s.MaxDeliveries, 0, inheritDefaultHint)
 		v.checkDeadLetterQueue(path+".dead_letter_queue", s.DeadLetterQueue)
 		v.checkStreamSize(path+".max_bytes", s.MaxBytes, c.Limits.Body, inheritDefaultHint)
-		v.checkMaxAge(path+".max_age", s.MaxAge)
+		v.checkLifetime(path+".max_age", s.MaxAge, "0 means no age limit")
 		checkMin(v, path+".max_length", s.MaxLength, 0, "0 means no limit")
 		checkMin(v, path+".max_length_bytes", s.MaxLengthBytes, 0, "0 means no limit")
 		if s.Overflow != "" {
 			v.checkOneOf(path+".overflow", s.Overflow, "drop-head", "reject-publish")
 		}
-		v.checkExpires(path+".expires", s.Expires, inheritDefaultHint)
+		v.checkLifetime(path+".expires", s.Expires, inheritDefaultHint)
 	})
 }
 
@@ -133,16 +133,16 @@ func (v *validator) checkDeadLetterQueue(path, name string) {
 	}
 }
 
-// checkExpires checks that a queue's expiry time is 0 or at least one second. The hintForZeroValue explains what 0
-// means.
-func (v *validator) checkExpires(path string, expires time.Duration, hintForZeroValue string) {
-	if expires != 0 {
-		checkMin(v, path, expires, time.Second, hintForZeroValue)
+// checkLifetime checks that the expiry time of a queue or the retention time of a stream is 0 or at least one second.
+// The hintForZeroValue explains what 0 means.
+func (v *validator) checkLifetime(path string, lifetime time.Duration, hintForZeroValue string) {
+	if lifetime != 0 {
+		checkMin(v, path, lifetime, time.Second, hintForZeroValue)
 	}
 }
 
 func (v *validator) checkStore(c ValidationInput) {
-	v.checkMaxAge("store.max_age", c.Store.MaxAge)
+	v.checkLifetime("store.max_age", c.Store.MaxAge, "0 means no age limit")
 	checkMin(v, "store.max_messages", c.Store.MaxMessages, 0, "0 means no limit")
 	v.checkStreamSize("store.max_bytes", c.Store.MaxBytes, c.Limits.Body, "0 means no limit")
 }
@@ -155,12 +155,5 @@ func (v *validator) checkStreamSize(path string, size, maxBody config.Size, hint
 	}
 	if checkMin(v, path, size, 0, hintForZeroValue) {
 		checkNotBelow(v, path, size, "limits.body", maxBody, "the largest message must fit; "+hintForZeroValue)
-	}
-}
-
-// checkMaxAge checks that the retention time of a stream is 0 or at least one second.
-func (v *validator) checkMaxAge(path string, age time.Duration) {
-	if age != 0 {
-		checkMin(v, path, age, time.Second, "0 means no age limit")
 	}
 }

@@ -123,7 +123,7 @@ type adminNode struct{ server *Server }
 func (n adminNode) IsStarted() bool                        { return n.server.natsStarted.Load() }
 func (n adminNode) Ready() error                           { return n.server.Ready() }
 func (n adminNode) StoreError() error                      { return n.server.storeError() }
-func (n adminNode) Checks() []admin.ReadinessCheck         { return n.server.readinessChecks() }
+func (n adminNode) Checks() []adminapi.CheckResult         { return n.server.readinessChecks() }
 func (n adminNode) Sample() metrics.Sample                 { return n.server.sampleMetrics() }
 func (n adminNode) Drain(ctx context.Context) (int, error) { return n.server.drain(ctx) }
 

@@ -9,6 +9,7 @@ import (
 	"github.com/natstomp/natstomp/bridge/backup"
 	"github.com/natstomp/natstomp/bridge/broker"
 	"github.com/natstomp/natstomp/bridge/warning"
+	"github.com/natstomp/natstomp/connector/adminapi"
 	"github.com/natstomp/natstomp/connector/internal/admin"
 	"github.com/natstomp/natstomp/connector/internal/clienterr"
 	"github.com/natstomp/natstomp/connector/internal/operator"
@@ -64,11 +65,11 @@ func (s *Server) checkCanOpenSessions() error {
 }
 
 // readinessChecks returns the individual checks that /readyz lists.
-func (s *Server) readinessChecks() []admin.ReadinessCheck {
-	return []admin.ReadinessCheck{
-		{Name: "clients", Err: s.checkAcceptingClients()},
-		{Name: "settings", Err: s.missingAuthSettingsError()},
-		{Name: "store", Err: s.storeError()},
+func (s *Server) readinessChecks() []adminapi.CheckResult {
+	return []adminapi.CheckResult{
+		admin.NewCheckResult("clients", s.checkAcceptingClients()),
+		admin.NewCheckResult("settings", s.missingAuthSettingsError()),
+		admin.NewCheckResult("store", s.storeError()),
 	}
 }
 

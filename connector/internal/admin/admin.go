@@ -1,103 +1,14 @@
-// Package admin implements natstomp's admin HTTP endpoints: health probes, metrics, the admin API and the web UI.
-// Responses never contain secrets. AccessGuard implements access control.
 package admin
 
 import (
 	"context"
-	"encoding/json"
-	"errors"
-	"fmt"
+	_ "embed"
 	"io"
 	"net/http"
 	"strings"
-	"time"
 
-	"github.com/natstomp/natstomp/bridge/warning"
 	"github.com/natstomp/natstomp/connector/adminapi"
 )
-
-// Server is the node that the admin API inspects and controls. Its methods must be safe for concurrent use.
-//
-// If a method returns a *StatusError, the HTTP response has that error's status. Any other error is assumed to be a
-// NATS failure and results in status 503 and an explanation from package natserr.
-type Server interface {
-	NodeServer
-
-	// CheckStarted returns nil once the node has finished starting. A later NATS failure does not change the
-	// result.
-	CheckStarted() error
-	// CheckReady returns nil if the node can serve clients, and otherwise the reason why it cannot.
-	CheckReady() error
-	// ReadinessChecks returns the individual checks that /readyz reports.
-	ReadinessChecks() []ReadinessCheck
-
-	// Overview describes this node. The result includes the metric samples that were taken after samplesSince.
-	Overview(samplesSince time.Time) adminapi.Overview
-	// Settings returns the effective configuration without secrets. It returns nil if a Go program that embeds natstomp
-	// supplied the configuration.
-	Settings() []adminapi.Setting
-
-	// LocalConnections returns the open sessions of this node.
-	LocalConnections() []adminapi.Connection
-	// Connections returns a page of sessions.
-	Connections(ctx context.Context, q ConnectionQuery) (adminapi.ConnectionPage, error)
-	// Disconnect closes the session with the given ID.
-	Disconnect(ctx context.Context, id string) error
-
-	// Refusals returns the most recent ERROR frames sent to clients, on all nodes.
-	Refusals(ctx context.Context) (adminapi.RefusalList, error)
-	// CompatibilityWarnings returns the compatibility warnings of all nodes.
-	CompatibilityWarnings(ctx context.Context) (adminapi.CompatibilityWarningList, error)
-
-	// Topics returns a page of the topics that have subscribers on any node.
-	Topics(ctx context.Context, q TopicQuery) (adminapi.TopicPage, error)
-	// TailTopic subscribes to a topic. It calls onMessage for one message at a time, and onMessage must not block.
-	TailTopic(ctx context.Context, q TailQuery, onMessage func(adminapi.Message)) (TailSubscription, error)
-
-	// Queues returns all queues, sorted by name.
-	Queues(ctx context.Context) (adminapi.QueueList, error)
-	// Queue returns a queue and its consumers. The name is the queue's channel or its destination.
-	Queue(ctx context.Context, name string) (adminapi.QueueDetail, error)
-	// PeekMessages returns the first messages of a queue without consuming them.
-	PeekMessages(ctx context.Context, name string, limit int) (adminapi.MessageList, error)
-	// PurgeQueue empties a queue, and DeleteQueue also deletes it. Both return the number of messages removed.
-	PurgeQueue(ctx context.Context, name string) (uint64, error)
-	DeleteQueue(ctx context.Context, name string) (uint64, error)
-	MessageMover
-
-	Publisher
-	QueueEditor
-	DurableServer
-
-	// WaitingTransactions returns the committed transactions that could not yet store all messages, oldest first.
-	WaitingTransactions() ([]adminapi.WaitingTransaction, error)
-	// DropTransaction discards the messages that a waiting transaction has yet to store, and returns their number.
-	DropTransaction(ctx context.Context, id string) (int, error)
-
-	Backups
-
-	// Policy returns the state of the authorization policy.
-	Policy() adminapi.PolicyStatus
-	// Explain reports whether the current policy allows the action in q, and why. The result is an authz.Explanation.
-	Explain(q PolicyQuery) (any, error)
-	// LogLevel and SetLogLevel get and set the level of the process log.
-	LogLevel() (string, error)
-	SetLogLevel(ctx context.Context, name string) error
-	// Drain closes all client sessions, stops accepting new ones, and returns the number of sessions it closed.
-	Drain(ctx context.Context) (int, error)
-}
-
-// StatusError is an error with its own HTTP status, typically because the request was wrong.
-type StatusError struct {
-	Status int // HTTP status code
-	Text   string
-}
-
-// Error returns Text.
-func (e *StatusError) Error() string { return e.Text }
-
-// requestTimeout bounds the handling of one API request.
-const requestTimeout = 8 * time.Second
 
 // Handler returns the handler for all admin endpoints: the probes /livez, /startupz and /readyz, the metrics at
 // /metrics, per-queue metrics at /metrics/per-object, the admin API and the web UI. The path / redirects browsers to
@@ -139,13 +50,13 @@ func routes(s Server, metrics, perQueueMetrics http.Handler) map[string]http.Han
 		"GET /metrics/per-object": perQueueMetrics,
 
 		"GET /api/stomp/connections":         http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { writeKubeMQConnections(w, s.LocalConnections()) }),
-		"GET /api/v1/connections":            handleConnections(s),
+		"GET /api/v1/connections":            handleList(ParseConnectionQuery, s.Connections),
 		"DELETE /api/v1/connections/{id}":    handleDisconnect(s),
-		"GET /api/v1/queues":                 handleQueues(s),
-		"GET /api/v1/queues/{name}":          handleQueue(s),
-		"GET /api/v1/queues/{name}/messages": handleMessages(s),
-		"POST /api/v1/queues/{name}/purge":   handleRemoveMessages(s.PurgeQueue),
-		"DELETE /api/v1/queues/{name}":       handleRemoveMessages(s.DeleteQueue),
+		"GET /api/v1/queues":                 handleGet(s.Queues),
+		"GET /api/v1/queues/{name}":          handleObject("name", s.Queue),
+		"GET /api/v1/queues/{name}/messages": handlePeek("name", s.PeekMessages),
+		"POST /api/v1/queues/{name}/purge":   handleRemove("name", s.PurgeQueue),
+		"DELETE /api/v1/queues/{name}":       handleRemove("name", s.DeleteQueue),
 
 		"PUT /api/v1/queues/{name}":   handleCreateQueue(s),
 		"PATCH /api/v1/queues/{name}": handleChangeQueue(s),
@@ -155,28 +66,28 @@ func routes(s Server, metrics, perQueueMetrics http.Handler) map[string]http.Han
 		"POST /api/v1/queues/{name}/redrive":         handleRedrive(s),
 		"POST /api/v1/queues/{name}/messages/delete": handleDeleteMessages(s),
 
-		"GET /api/v1/subscriptions":               handleDurables(s),
-		"GET /api/v1/subscriptions/{id}":          handleDurable(s.DurableSubscription),
-		"GET /api/v1/subscriptions/{id}/messages": handleDurableMessages(s),
+		"GET /api/v1/subscriptions":               handleList(parseDurableQuery, s.DurableSubscriptions),
+		"GET /api/v1/subscriptions/{id}":          handleObject("id", s.DurableSubscription),
+		"GET /api/v1/subscriptions/{id}/messages": handlePeek("id", s.PeekDurable),
 		"POST /api/v1/subscriptions/{id}/purge":   handlePurgeDurable(s),
-		"DELETE /api/v1/subscriptions/{id}":       handleDeleteDurable(s),
+		"DELETE /api/v1/subscriptions/{id}":       handleRemove("id", s.DeleteDurable),
 
 		"GET /api/v1/transactions":         handleTransactions(s),
-		"DELETE /api/v1/transactions/{id}": handleDropTransaction(s),
+		"DELETE /api/v1/transactions/{id}": handleRemove("id", s.DropTransaction),
 
-		"GET /api/v1/nodes":           handleNodes(s),
+		"GET /api/v1/nodes":           handleGet(s.Nodes),
 		"DELETE /api/v1/nodes/{name}": handleRemoveNode(s),
 
 		"GET /api/v1/overview": handleOverview(s),
 		"GET /api/v1/config":   handleSettings(s),
-		"GET /api/v1/topics":   handleTopics(s),
+		"GET /api/v1/topics":   handleList(parseTopicQuery, s.Topics),
 		"GET /api/v1/tail":     handleTail(s),
 
 		"POST /api/v1/backup":  handleBackup(s),
 		"POST /api/v1/restore": handleRestore(s),
 
-		"GET /api/v1/refusals":               handleRefusals(s),
-		"GET /api/v1/compatibility-warnings": handleCompatibilityWarnings(s),
+		"GET /api/v1/refusals":               handleGet(s.Refusals),
+		"GET /api/v1/compatibility-warnings": handleGet(s.CompatibilityWarnings),
 
 		"GET /api/v1/policy":         handlePolicy(s),
 		"GET /api/v1/policy/explain": handleExplain(s),
@@ -237,56 +148,12 @@ func isMutating(r *http.Request) bool {
 	return r.Method != http.MethodGet && r.Method != http.MethodHead && r.Method != http.MethodOptions
 }
 
-func setResponseHeaders(w http.ResponseWriter, contentType string) {
-	w.Header().Set("Content-Type", contentType)
-	w.Header().Set("Cache-Control", "no-store")
-	w.Header().Set("X-Content-Type-Options", "nosniff")
-}
+//go:embed openapi.yaml
+var openAPISpec []byte
 
-func writeProbeResult(w http.ResponseWriter, err error) {
-	setResponseHeaders(w, "text/plain;charset=utf-8")
-	if err != nil {
-		w.WriteHeader(http.StatusServiceUnavailable)
-		// A write error means that the client has disconnected, so the error is ignored.
-		_, _ = fmt.Fprintf(w, "not ready: %s\n", err)
-		return
-	}
-	_, _ = fmt.Fprintln(w, "ok")
-}
-
-// jsonHandler returns a handler that calls f with a timeout and responds with the result as JSON.
-func jsonHandler[T any](f func(ctx context.Context, r *http.Request) (T, error)) http.Handler {
-	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		ctx, cancel := context.WithTimeout(r.Context(), requestTimeout)
-		defer cancel()
-		v, err := f(ctx, r)
-		if err != nil {
-			writeError(w, r, err)
-			return
-		}
-		setResponseHeaders(w, "application/json")
-		// A write error means that the client has disconnected, so the error is ignored.
-		_ = json.NewEncoder(w).Encode(v)
-	})
-}
-
-// writeError writes an error response: {"error":"..."} for paths under /api/v1/, and plain text for others.
-func writeError(w http.ResponseWriter, r *http.Request, err error) {
-	status := http.StatusServiceUnavailable
-	var statusErr *StatusError
-	if errors.As(err, &statusErr) {
-		status = statusErr.Status
-	} else {
-		err = warning.Explain(err)
-	}
-	if !strings.HasPrefix(r.URL.Path, "/api/v1/") {
-		setResponseHeaders(w, "text/plain;charset=utf-8")
-		w.WriteHeader(status)
-		// A write error means that the client has disconnected, so the error is ignored.
-		_, _ = fmt.Fprintln(w, err)
-		return
-	}
-	setResponseHeaders(w, "application/json")
-	w.WriteHeader(status)
-	_ = json.NewEncoder(w).Encode(map[string]string{"error": err.Error()})
+// serveOpenAPI serves openapi.yaml.
+func serveOpenAPI(w http.ResponseWriter, _ *http.Request) {
+	setResponseHeaders(w, "application/yaml")
+	// A write error means that the client has disconnected, so the error is ignored.
+	_, _ = w.Write(openAPISpec)
 }

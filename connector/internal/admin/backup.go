@@ -1,8 +1,6 @@
 package admin
 
 import (
-	"context"
-	"encoding/json"
 	"io"
 	"net/http"
 	"time"
@@ -10,19 +8,11 @@ import (
 	"github.com/natstomp/natstomp/connector/adminapi"
 )
 
-// Backups is the part of Server that makes and restores backups.
-type Backups interface {
-	// Backup writes a backup of the stored messages to w.
-	Backup(ctx context.Context, w io.Writer) error
-	// Restore restores the backup that it reads from r. It overwrites existing messages only if replace is true.
-	Restore(ctx context.Context, r io.Reader, replace bool) (adminapi.BackupSummary, error)
-}
-
 // transferStallTimeout is how long the sender or receiver of a backup may make no progress.
 const transferStallTimeout = time.Minute
 
 // handleBackup streams a backup. Its method is POST, so that it needs the permission to make changes.
-func handleBackup(s Backups) http.Handler {
+func handleBackup(s Server) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		setResponseHeaders(w, "application/zip")
 		out := &backupWriter{w: w}
@@ -73,7 +63,7 @@ func (b backupReader) Read(p []byte) (int, error) {
 	return n, err
 }
 
-func handleRestore(s Backups) http.Handler {
+func handleRestore(s Server) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		replace := r.URL.Query().Get("replace")
 		if replace != "" && replace != "true" && replace != "false" {
@@ -85,8 +75,6 @@ func handleRestore(s Backups) http.Handler {
 			writeError(w, r, err)
 			return
 		}
-		setResponseHeaders(w, "application/json")
-		// A write error means that the client has disconnected, so the error is ignored.
-		_ = json.NewEncoder(w).Encode(summary)
+		writeJSON(w, http.StatusOK, summary)
 	})
 }

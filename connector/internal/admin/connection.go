@@ -3,7 +3,6 @@ package admin
 import (
 	"cmp"
 	"context"
-	"encoding/json"
 	"fmt"
 	"net/http"
 	"net/url"
@@ -58,19 +57,6 @@ func ParseConnectionQuery(values url.Values) (ConnectionQuery, error) {
 		q.Offset, err = intParam(values, "offset", 0, maxOffsetPlusLimit-q.Limit)
 	}
 	return q, err
-}
-
-// intParam parses a query parameter in the range 0 to maxValue. It returns defaultValue if the parameter is absent.
-func intParam(values url.Values, name string, defaultValue, maxValue int) (int, error) {
-	text := values.Get(name)
-	if text == "" {
-		return defaultValue, nil
-	}
-	n, err := strconv.Atoi(text)
-	if err != nil || n < 0 || n > maxValue {
-		return 0, &StatusError{http.StatusBadRequest, fmt.Sprintf("invalid %s %q: must be a number from 0 to %d", name, text, maxValue)}
-	}
-	return n, nil
 }
 
 // PerNodeParams returns the URL query parameters with which to ask each node for its sessions. The offset can only be
@@ -161,16 +147,6 @@ func subscribesToTopic(s adminapi.Subscription, topic string) bool {
 	return (s.Pattern == "events" || s.Pattern == "events_store") && s.Channel == topic
 }
 
-func handleConnections(s Server) http.Handler {
-	return jsonHandler(func(ctx context.Context, r *http.Request) (adminapi.ConnectionPage, error) {
-		q, err := ParseConnectionQuery(r.URL.Query())
-		if err != nil {
-			return adminapi.ConnectionPage{}, err
-		}
-		return s.Connections(ctx, q)
-	})
-}
-
 func handleDisconnect(s Server) http.Handler {
 	type result struct {
 		DisconnectedID string `json:"disconnected"`
@@ -184,17 +160,14 @@ func handleDisconnect(s Server) http.Handler {
 // writeKubeMQConnections writes the connections as JSON in the response format of the KubeMQ broker. KubeMQ's tools
 // read the fields error, data.connections and data.total.
 func writeKubeMQConnections(w http.ResponseWriter, connections []adminapi.Connection) {
-	setResponseHeaders(w, "application/json")
-	// A write error means that the client has disconnected, so the error is ignored.
-	_ = json.NewEncoder(w).Encode(struct {
+	var response struct {
 		Error       bool   `json:"error"`
 		ErrorString string `json:"error_string"`
 		Data        struct {
 			Connections []adminapi.Connection `json:"connections"`
 			Total       int                   `json:"total"`
 		} `json:"data"`
-	}{Data: struct {
-		Connections []adminapi.Connection `json:"connections"`
-		Total       int                   `json:"total"`
-	}{connections, len(connections)}})
+	}
+	response.Data.Connections, response.Data.Total = connections, len(connections)
+	writeJSON(w, http.StatusOK, response)
 }

@@ -13,21 +13,6 @@ import (
 	"github.com/natstomp/natstomp/connector/adminapi"
 )
 
-// DurableServer is the part of Server that manages durable subscriptions and the queues of virtual topics. An id is
-// DurableSubscription.ID, or the name or destination of a virtual-topic queue.
-type DurableServer interface {
-	// DurableSubscriptions returns a page of subscriptions.
-	DurableSubscriptions(ctx context.Context, q DurableQuery) (adminapi.DurablePage, error)
-	// DurableSubscription returns a subscription and its attached clients.
-	DurableSubscription(ctx context.Context, id string) (adminapi.DurableDetail, error)
-	// PeekDurable returns the first messages of a subscription's backlog without consuming them.
-	PeekDurable(ctx context.Context, id string, limit int) (adminapi.MessageList, error)
-	// PurgeDurable discards the backlog of a subscription. lastSeq is 0, or the LastSeq of an earlier result.
-	PurgeDurable(ctx context.Context, id string, lastSeq uint64) (adminapi.DurablePurgeResult, error)
-	// DeleteDurable deletes a subscription that has no attached client, and returns the size of its backlog.
-	DeleteDurable(ctx context.Context, id string) (uint64, error)
-}
-
 // DurableQuery filters, sorts and pages the subscription list. Empty filters match all subscriptions.
 type DurableQuery struct {
 	Search        string // Case-insensitive substring of the ID, name, owner, client ID or destination.
@@ -102,47 +87,12 @@ func (q DurableQuery) Page(all []adminapi.DurableSubscription) adminapi.DurableP
 	return page
 }
 
-func handleDurables(s DurableServer) http.Handler {
-	return jsonHandler(func(ctx context.Context, r *http.Request) (adminapi.DurablePage, error) {
-		q, err := parseDurableQuery(r.URL.Query())
-		if err != nil {
-			return adminapi.DurablePage{}, err
-		}
-		return s.DurableSubscriptions(ctx, q)
-	})
-}
-
-// handleDurable returns a handler that calls f with the id in the path.
-func handleDurable[T any](f func(ctx context.Context, id string) (T, error)) http.Handler {
-	return jsonHandler(func(ctx context.Context, r *http.Request) (T, error) { return f(ctx, r.PathValue("id")) })
-}
-
-func handleDurableMessages(s DurableServer) http.Handler {
-	return jsonHandler(func(ctx context.Context, r *http.Request) (adminapi.MessageList, error) {
-		limit, err := intParam(r.URL.Query(), "limit", defaultMessageLimit, maxMessageLimit)
-		if err != nil {
-			return adminapi.MessageList{}, err
-		}
-		return s.PeekDurable(ctx, r.PathValue("id"), limit)
-	})
-}
-
-func handlePurgeDurable(s DurableServer) http.Handler {
+func handlePurgeDurable(s Server) http.Handler {
 	return jsonHandler(func(ctx context.Context, r *http.Request) (adminapi.DurablePurgeResult, error) {
 		lastSeq, err := intParam(r.URL.Query(), "last_seq", 0, math.MaxInt)
 		if err != nil {
 			return adminapi.DurablePurgeResult{}, err
 		}
 		return s.PurgeDurable(ctx, r.PathValue("id"), uint64(lastSeq))
-	})
-}
-
-func handleDeleteDurable(s DurableServer) http.Handler {
-	type result struct {
-		RemovedCount uint64 `json:"messages"`
-	}
-	return handleDurable(func(ctx context.Context, id string) (result, error) {
-		n, err := s.DeleteDurable(ctx, id)
-		return result{n}, err
 	})
 }

@@ -31,7 +31,7 @@ type requestCase struct {
 type stubServer struct{ admin.Server }
 
 func (stubServer) CheckReady() error                        { return nil }
-func (stubServer) ReadinessChecks() []admin.ReadinessCheck  { return nil }
+func (stubServer) ReadinessChecks() []adminapi.CheckResult  { return nil }
 func (stubServer) LocalConnections() []adminapi.Connection  { return nil }
 func (stubServer) Disconnect(context.Context, string) error { return nil }
 

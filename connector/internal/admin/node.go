@@ -3,27 +3,98 @@ package admin
 import (
 	"context"
 	"net/http"
+	"time"
 
 	"github.com/natstomp/natstomp/connector/adminapi"
 )
 
-// NodeServer is the part of Server that concerns the nodes of a cluster.
-type NodeServer interface {
-	// Nodes describes all nodes. It does not need a quorum.
-	Nodes(ctx context.Context) (adminapi.NodeList, error)
-	// RemoveNode removes a node that is down from the embedded cluster.
-	RemoveNode(ctx context.Context, name string) error
+func handleOverview(s Server) http.Handler {
+	return jsonHandler(func(ctx context.Context, r *http.Request) (adminapi.Overview, error) {
+		var samplesSince time.Time
+		if text := r.URL.Query().Get("since"); text != "" {
+			var err error
+			if samplesSince, err = time.Parse(time.RFC3339Nano, text); err != nil {
+				return adminapi.Overview{}, &StatusError{http.StatusBadRequest, "the since parameter must be a time such as 2026-01-02T15:04:05Z"}
+			}
+		}
+		o := s.Overview(samplesSince)
+		o.Caller = callerOf(ctx)
+		return o, nil
+	})
 }
 
-func handleNodes(s NodeServer) http.Handler {
-	return jsonHandler(func(ctx context.Context, _ *http.Request) (adminapi.NodeList, error) { return s.Nodes(ctx) })
+func handleSettings(s Server) http.Handler {
+	type result struct {
+		Settings []adminapi.Setting `json:"settings"`
+	}
+	return jsonHandler(func(context.Context, *http.Request) (result, error) {
+		return result{append([]adminapi.Setting{}, s.Settings()...)}, nil
+	})
 }
 
-func handleRemoveNode(s NodeServer) http.Handler {
+func handleRemoveNode(s Server) http.Handler {
 	type result struct {
 		Name string `json:"removed"`
 	}
 	return jsonHandler(func(ctx context.Context, r *http.Request) (result, error) {
 		return result{r.PathValue("name")}, s.RemoveNode(ctx, r.PathValue("name"))
+	})
+}
+
+func handleTransactions(s Server) http.Handler {
+	return jsonHandler(func(context.Context, *http.Request) (adminapi.TransactionList, error) {
+		transactions, err := s.WaitingTransactions()
+		return adminapi.TransactionList{Transactions: transactions}, err
+	})
+}
+
+func handlePolicy(s Server) http.Handler {
+	return jsonHandler(func(context.Context, *http.Request) (adminapi.PolicyStatus, error) { return s.Policy(), nil })
+}
+
+// PolicyQuery describes the authorization decision to explain.
+type PolicyQuery struct {
+	Identity    string   // Empty for a client without a login.
+	Roles       []string // The client's roles, without the "role:" prefix.
+	Action      string   // The action to check: "read" or "write".
+	Destination string   // The destination to check, written as in a STOMP destination header.
+}
+
+func handleExplain(s Server) http.Handler {
+	return jsonHandler(func(_ context.Context, r *http.Request) (any, error) {
+		q := r.URL.Query()
+		return s.Explain(PolicyQuery{q.Get("identity"), q["role"], q.Get("action"), q.Get("destination")})
+	})
+}
+
+// logLevelResponse holds the minimum level of the process log.
+type logLevelResponse struct {
+	Level string `json:"level"`
+}
+
+func handleLogLevel(s Server) http.Handler {
+	return jsonHandler(func(context.Context, *http.Request) (logLevelResponse, error) {
+		name, err := s.LogLevel()
+		return logLevelResponse{name}, err
+	})
+}
+
+func handleSetLogLevel(s Server) http.Handler {
+	return jsonHandler(func(ctx context.Context, r *http.Request) (logLevelResponse, error) {
+		if err := s.SetLogLevel(ctx, r.URL.Query().Get("level")); err != nil {
+			return logLevelResponse{}, err
+		}
+		name, err := s.LogLevel()
+		return logLevelResponse{name}, err
+	})
+}
+
+func handleDrain(s Server) http.Handler {
+	type result struct {
+		ClosedConnectionCount int `json:"connections"` // Number of sessions closed.
+	}
+	return jsonHandler(func(ctx context.Context, _ *http.Request) (result, error) {
+		n, err := s.Drain(ctx)
+		return result{n}, err
 	})
 }

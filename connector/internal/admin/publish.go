@@ -7,21 +7,13 @@ import (
 	"github.com/natstomp/natstomp/connector/adminapi"
 )
 
-// Publisher sends messages on behalf of an operator. Errors are as for Server.
-type Publisher interface {
-	// Publish sends a message like a SEND frame, and returns when a client would receive the RECEIPT.
-	Publish(ctx context.Context, destination string, headers map[string]string, body []byte) error
-	// MaxBodyBytes returns the size limit of a message's body.
-	MaxBodyBytes() int64
-}
-
 // publishResult describes a message that was published.
 type publishResult struct {
 	Destination string `json:"destination"`
 	BodyBytes   int    `json:"bytes"`
 }
 
-func handlePublish(s Publisher) http.Handler {
+func handlePublish(s Server) http.Handler {
 	return jsonHandler(func(ctx context.Context, r *http.Request) (publishResult, error) {
 		// The JSON form is larger than the message, because it has the headers, and escapes or encodes the body.
 		const maxOtherBytes = 1 << 20

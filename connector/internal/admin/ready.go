@@ -1,30 +1,20 @@
 package admin
 
 import (
-	"encoding/json"
+	"errors"
+	"fmt"
 	"net/http"
 
 	"github.com/natstomp/natstomp/connector/adminapi"
 )
 
-// ReadinessCheck is the result of one readiness check.
-type ReadinessCheck struct {
-	// Name identifies the check in the /readyz response and query.
-	Name string
-	// Err is nil if the check passes.
-	Err error
-}
-
-// ToCheckResults converts checks to their JSON form.
-func ToCheckResults(checks []ReadinessCheck) []adminapi.CheckResult {
-	list := make([]adminapi.CheckResult, len(checks))
-	for i, check := range checks {
-		list[i] = adminapi.CheckResult{Name: check.Name, OK: check.Err == nil}
-		if check.Err != nil {
-			list[i].Reason = check.Err.Error()
-		}
+// NewCheckResult returns the result of a readiness check that has failed with err, or passed if err is nil. name
+// identifies the check in the response and the query of /readyz.
+func NewCheckResult(name string, err error) adminapi.CheckResult {
+	if err != nil {
+		return adminapi.CheckResult{Name: name, Reason: err.Error()}
 	}
-	return list
+	return adminapi.CheckResult{Name: name, OK: true}
 }
 
 // serveReadyz responds with 200 if the node can serve clients, and otherwise with 503 and the reason. Checks named in
@@ -34,21 +24,28 @@ func serveReadyz(w http.ResponseWriter, r *http.Request, s Server) {
 	query := r.URL.Query()
 	err := s.CheckReady()
 	for _, check := range checks {
-		if err == nil && query.Has(check.Name) {
-			err = check.Err
+		if err == nil && !check.OK && query.Has(check.Name) {
+			err = errors.New(check.Reason)
 		}
 	}
 	if !query.Has("verbose") {
 		writeProbeResult(w, err)
 		return
 	}
-	setResponseHeaders(w, "application/json")
+	status := http.StatusOK
 	if err != nil {
-		w.WriteHeader(http.StatusServiceUnavailable)
+		status = http.StatusServiceUnavailable
 	}
-	// A write error means that the client has disconnected, so the error is ignored.
-	_ = json.NewEncoder(w).Encode(struct {
+	writeJSON(w, status, struct {
 		Ready  bool                   `json:"ready"`
 		Checks []adminapi.CheckResult `json:"checks"`
-	}{err == nil, ToCheckResults(checks)})
+	}{err == nil, checks})
+}
+
+func writeProbeResult(w http.ResponseWriter, err error) {
+	if err != nil {
+		writeText(w, http.StatusServiceUnavailable, fmt.Sprintf("not ready: %s\n", err))
+		return
+	}
+	writeText(w, http.StatusOK, "ok\n")
 }

@@ -2,7 +2,6 @@ package admin
 
 import (
 	"cmp"
-	"context"
 	"fmt"
 	"net/http"
 	"net/url"
@@ -85,14 +84,4 @@ func (q TopicQuery) Merge(topicsByNode [][]adminapi.Topic, unresponsiveNodes []s
 	})
 	n := len(all)
 	return adminapi.TopicPage{Topics: all[min(q.Offset, n):min(q.Offset+q.Limit, n)], Total: n, UnresponsiveNodes: append([]string{}, unresponsiveNodes...)}
-}
-
-func handleTopics(s Server) http.Handler {
-	return jsonHandler(func(ctx context.Context, r *http.Request) (adminapi.TopicPage, error) {
-		q, err := parseTopicQuery(r.URL.Query())
-		if err != nil {
-			return adminapi.TopicPage{}, err
-		}
-		return s.Topics(ctx, q)
-	})
 }

@@ -11,7 +11,7 @@ import (
 	"github.com/natstomp/natstomp/connector/internal/admin"
 )
 
-// Backup implements admin.Backups.
+// Backup implements admin.Server.
 func (o *Operator) Backup(ctx context.Context, w io.Writer) error {
 	if !o.cfg.Node.IsStarted() {
 		return ErrNotStarted
@@ -28,7 +28,7 @@ func (o *Operator) Backup(ctx context.Context, w io.Writer) error {
 	return nil
 }
 
-// Restore implements admin.Backups.
+// Restore implements admin.Server.
 func (o *Operator) Restore(ctx context.Context, r io.Reader, replace bool) (adminapi.BackupSummary, error) {
 	if !o.cfg.Node.IsStarted() {
 		return adminapi.BackupSummary{}, ErrNotStarted

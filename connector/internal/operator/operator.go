@@ -59,7 +59,7 @@ type Node interface {
 	// StoreError returns the reason why messages cannot be stored, or nil.
 	StoreError() error
 	// Checks returns the results of the readiness checks.
-	Checks() []admin.ReadinessCheck
+	Checks() []adminapi.CheckResult
 	// Sample returns the current metrics, except for Sample.Totals.
 	Sample() metrics.Sample
 	// Describe returns the parts of the overview that come from the configuration, the listeners and NATS.
@@ -111,7 +111,7 @@ type Operator struct {
 	backlog        backlogHistory
 	topicBaselines rateBaselines[topicCounts]
 	queueBaselines rateBaselines[usageByNode]
-	recentRefusals admin.RefusalLog
+	recentRefusals refusalLog
 	queueTotals    totalsCache[metrics.QueueTotals]
 	durableTotals  totalsCache[metrics.DurableTotals]
 }
@@ -182,7 +182,7 @@ func (o *Operator) NodeHandlers() map[string]cluster.Handler {
 		durablesRequestName: func([]byte) []byte { return encodeJSON(o.localAttachedDurables()) },
 		topicsRequestName:   func([]byte) []byte { return encodeJSON(o.localTopics()) },
 		nodeRequestName:     func([]byte) []byte { return encodeJSON(o.localNode()) },
-		refusalsRequestName: func([]byte) []byte { return encodeJSON(o.recentRefusals.List()) },
+		refusalsRequestName: func([]byte) []byte { return encodeJSON(o.recentRefusals.list()) },
 		compatRequestName:   func([]byte) []byte { return encodeJSON(o.localCompatibilityWarnings()) },
 		presenceRequestName: func([]byte) []byte { return encodeJSON(o.cfg.Sessions.Users()) },
 
@@ -247,7 +247,7 @@ func (o *Operator) CheckStarted() error {
 func (o *Operator) CheckReady() error { return o.cfg.Node.Ready() }
 
 // ReadinessChecks implements admin.Server.
-func (o *Operator) ReadinessChecks() []admin.ReadinessCheck { return o.cfg.Node.Checks() }
+func (o *Operator) ReadinessChecks() []adminapi.CheckResult { return o.cfg.Node.Checks() }
 
 // nodeName returns the name of this node, or "" if the server has not been started.
 func (o *Operator) nodeName() string {

@@ -16,7 +16,7 @@ import (
 // Overview implements admin.Server.
 func (o *Operator) Overview(historySince time.Time) adminapi.Overview {
 	overview := o.cfg.Node.Describe()
-	overview.Checks, overview.ConnectionsByTransport = admin.ToCheckResults(o.cfg.Node.Checks()), map[string]int{}
+	overview.Checks, overview.ConnectionsByTransport = o.cfg.Node.Checks(), map[string]int{}
 	currentMetrics := o.cfg.Node.Sample()
 	for labels, n := range currentMetrics.Connections {
 		if n > 0 {

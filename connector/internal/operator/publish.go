@@ -12,10 +12,10 @@ import (
 	"github.com/natstomp/natstomp/router"
 )
 
-// MaxBodyBytes implements admin.Publisher.
+// MaxBodyBytes implements admin.Server.
 func (o *Operator) MaxBodyBytes() int64 { return int64(o.cfg.Env.Limits.Body) }
 
-// Publish implements admin.Publisher. The message takes the path of the host application's messages, so neither the
+// Publish implements admin.Server. The message takes the path of the host application's messages, so neither the
 // policy nor the hooks apply.
 func (o *Operator) Publish(ctx context.Context, destination string, headers map[string]string, body []byte) error {
 	if !o.cfg.Node.IsStarted() {

@@ -18,7 +18,7 @@ import (
 	"github.com/natstomp/natstomp/router"
 )
 
-// CreateQueue implements admin.QueueEditor.
+// CreateQueue implements admin.Server.
 func (o *Operator) CreateQueue(ctx context.Context, name string, values adminapi.QueueSettingValues) (adminapi.QueueChange, error) {
 	route, err := o.resolveEditableQueue(name)
 	if err != nil {
@@ -42,7 +42,7 @@ func (o *Operator) CreateQueue(ctx context.Context, name string, values adminapi
 	return o.announceQueue(ctx, route, result), nil
 }
 
-// ChangeQueue implements admin.QueueEditor.
+// ChangeQueue implements admin.Server.
 func (o *Operator) ChangeQueue(ctx context.Context, name string, values adminapi.QueueSettingValues, allowDrop bool) (adminapi.QueueChange, error) {
 	route, err := o.resolveEditableQueue(name)
 	if err != nil {

@@ -1,8 +1,6 @@
 package metrics
 
 import (
-	"slices"
-
 	"github.com/prometheus/client_golang/prometheus"
 )
 
@@ -14,79 +12,81 @@ type sampleCollector struct {
 
 var _ prometheus.Collector = (*sampleCollector)(nil)
 
-func newDesc(name, help string, labels ...string) *prometheus.Desc {
-	return prometheus.NewDesc(prometheus.BuildFQName(namespace, "", name), help, labels, nil)
+// descList holds the descriptions of the metrics of one collector.
+type descList []*prometheus.Desc
+
+// The lists are filled while the package is initialized.
+var serverDescs, perQueueDescs, perDurableDescs descList
+
+// add returns the description of a metric, and appends it to l.
+func (l *descList) add(name, help string, labels ...string) *prometheus.Desc {
+	d := prometheus.NewDesc(prometheus.BuildFQName(namespace, "", name), help, labels, nil)
+	*l = append(*l, d)
+	return d
 }
 
-var (
-	connectionsDesc          = newDesc("connections", "Number of open client connections, by transport and STOMP version.", "transport", "version")
-	acceptedConnsDesc        = newDesc("connections_total", "Total connections accepted, by transport.", "transport")
-	rejectedConnsDesc        = newDesc("connections_rejected_total", "Total connections rejected, by reason.", "reason")
-	framesReceivedDesc       = newDesc("frames_received_total", "Total frames received from clients, by command.", "command")
-	framesSentDesc           = newDesc("frames_sent_total", "Total frames sent to clients, by command.", "command")
-	bytesReceivedDesc        = newDesc("received_bytes_total", "Total STOMP bytes received from clients, by transport.", "transport")
-	bytesSentDesc            = newDesc("sent_bytes_total", "Total STOMP bytes sent to clients, by transport.", "transport")
-	deliveriesDesc           = newDesc("deliveries_total", "Total messages delivered to clients, by destination type.", "pattern")
-	subscriptionsDesc        = newDesc("subscriptions", "Number of active subscriptions, by destination type.", "pattern")
-	pendingReceiptsDesc      = newDesc("pending_receipts", "Number of client frames waiting for confirmation from NATS.")
-	pendingBytesDesc         = newDesc("pending_bytes", "Bytes waiting to be sent to clients.")
-	unackedMessagesDesc      = newDesc("unacked_messages", "Number of messages delivered to clients but not yet acknowledged.")
-	slowConsumerEventsDesc   = newDesc("slow_consumers_total", "Total topic messages that did not fit in a subscriber's send buffer, by action taken.", "action")
-	memoryAlarmDesc          = newDesc("memory_alarm", "1 if publishers are paused because memory usage is near memory_limit, otherwise 0.")
-	frameAndTxBytesDesc      = newDesc("unfinished_bytes", "Bytes used by partially received frames and open transactions. Measured only if memory_limit is set.")
-	connsClosedForMemoryDesc = newDesc("memory_closed_total", "Total connections closed to free memory because usage was near memory_limit.")
-	droppedLogRecordsDesc    = newDesc("log_dropped_total", "Total log and audit log records dropped because the output was too slow or failed.")
-	appliedPoliciesDesc      = newDesc("policy_epoch", "Number of policies applied since the node started.")
-	policyRulesDesc          = newDesc("policy_rules", "Number of rules in the active policy.")
-	policyReloadsDesc        = newDesc("policy_reloads_total", "Total attempts to load a policy, by result.", "result")
-	authReloadFailedDesc     = newDesc("settings_refused", "1 if the latest policy or authentication file failed to load, otherwise 0.")
-	storeAlarmDesc           = newDesc("store_alarm", "1 if messages cannot be stored, otherwise 0.")
-	warningsDesc             = newDesc("warnings", "Number of problems that need an operator's attention, by kind. natstomp status lists them.", "kind")
-	damagedFilesDesc         = newDesc("damaged_files", "Number of damaged files that the node found at startup, by stream and queue.", "stream", "queue")
-	compatWarningsDesc       = newDesc("compatibility_warnings_total", "Total headers and destinations that were accepted with a compatibility warning, by kind. natstomp status lists them.", "kind")
-	waitingTransactionsDesc  = newDesc("transactions_waiting", "Number of committed transactions that could not yet store all of their messages.")
-	deadLettersDesc          = newDesc("dead_letters_total", "Total messages moved to a dead-letter queue, by reason.", "reason")
-	lateAcksDesc             = newDesc("late_acks_total", "Total ACKs and NACKs that arrived after the message had been redelivered to another consumer.")
-	expiredMessagesDesc      = newDesc("expired_messages_total", "Total expired queue messages that natstomp discarded on send or on delivery. Excludes messages that JetStream expired.")
-	deletedQueuesDesc        = newDesc("deleted_queues_total", "Total unused queues that this node deleted automatically.")
-	droppedRepliesDesc       = newDesc("dropped_replies_total", "Total replies that could not be delivered, by reason.", "reason")
-	pullRequestsDesc         = newDesc("pulls_total", "Total pull requests sent to JetStream to fetch messages.")
-	outageDropsDesc          = newDesc("outage_drops_total", "Total topic messages sent without a receipt and dropped because NATS was unavailable.")
-	durableDropsDesc         = newDesc("durable_drops_total", "Total topic messages deleted to stay within store.max_bytes before all durable subscriptions received them.")
-	trimmedMessagesDesc      = newDesc("trimmed_messages_total", "Total messages that this node dropped from queues to stay within x-max-length-bytes or max_length_bytes.")
-	groupDropsDesc           = newDesc("group_drops_total", "Total topic messages lost because their x-group subscriber had left and no other member could receive them.")
-	publishRetriesDesc       = newDesc("publish_retries_total", "Total retries of publishes to JetStream.")
-	lostStreamsDesc          = newDesc("lost_streams_total", "Total streams that were deleted outside natstomp or lost stored messages.")
-	dispatchersDesc          = newDesc("dispatchers", "Number of queues that this node dispatches.")
-	dispatchBytesDesc        = newDesc("dispatch_window_bytes", "Bytes used by the waiting messages that this node's dispatchers hold. Limited by queues.dispatch_memory.")
-	dispatchedDesc           = newDesc("dispatched_messages_total", "Total messages that this node's dispatchers passed to consumers on any node.")
-	setAsideDesc             = newDesc("set_aside_messages_total", "Total times that this node's dispatchers set a message aside because no selector matched it.")
-	sessionSubscribersDesc   = newDesc("session_queue_subscribers", "Number of session queues that have a subscriber on this node.")
-	sessionAbandonedDesc     = newDesc("session_queue_abandoned_total", "Total messages that this node removed from session queues that had no subscriber.")
-	sessionDiscardedDesc     = newDesc("session_queue_discarded_total", "Total messages of session queues that this node discarded where another queue would dead-letter them.")
-	clusterNodesDesc         = newDesc("cluster_nodes", "Number of nodes in the embedded cluster.")
-	clusterNodesUpDesc       = newDesc("cluster_nodes_up", "Number of nodes of the embedded cluster that this node can reach, including itself.")
-	clusterQuorumDesc        = newDesc("cluster_quorum", "1 if this node reaches a majority of the embedded cluster and that majority has a leader, otherwise 0.")
-	natsConnectedDesc        = newDesc("nats_connected", "1 if the NATS connection is up, otherwise 0, by connection role.", "role")
-	natsReconnectsDesc       = newDesc("nats_reconnects_total", "Total reconnects to NATS, by connection role.", "role")
-	buildInfoDesc            = newDesc("build_info", "Always 1. The labels contain the versions of natstomp, Go and the NATS server.", "version", "go", "nats_server")
-)
-
-var serverDescs = []*prometheus.Desc{
-	connectionsDesc, acceptedConnsDesc, rejectedConnsDesc, framesReceivedDesc, framesSentDesc, bytesReceivedDesc, bytesSentDesc, deliveriesDesc, subscriptionsDesc,
-	pendingReceiptsDesc, pendingBytesDesc, unackedMessagesDesc, slowConsumerEventsDesc, memoryAlarmDesc, frameAndTxBytesDesc, connsClosedForMemoryDesc, droppedLogRecordsDesc, appliedPoliciesDesc, policyRulesDesc, policyReloadsDesc,
-	authReloadFailedDesc, storeAlarmDesc, deadLettersDesc, lateAcksDesc, expiredMessagesDesc, deletedQueuesDesc, droppedRepliesDesc, pullRequestsDesc, outageDropsDesc, groupDropsDesc, durableDropsDesc, trimmedMessagesDesc, publishRetriesDesc, lostStreamsDesc,
-	natsConnectedDesc, natsReconnectsDesc, buildInfoDesc, warningsDesc, damagedFilesDesc, compatWarningsDesc, waitingTransactionsDesc,
-	dispatchersDesc, dispatchBytesDesc, dispatchedDesc, setAsideDesc, sessionSubscribersDesc, sessionAbandonedDesc, sessionDiscardedDesc,
-	clusterNodesDesc, clusterNodesUpDesc, clusterQuorumDesc,
-}
-
-// Describe implements prometheus.Collector.
-func (c *sampleCollector) Describe(ch chan<- *prometheus.Desc) {
-	for _, d := range slices.Concat(serverDescs, queueTotalDescs, durableTotalDescs) {
+func (l descList) describe(ch chan<- *prometheus.Desc) {
+	for _, d := range l {
 		ch <- d
 	}
 }
+
+var (
+	connectionsDesc          = serverDescs.add("connections", "Number of open client connections, by transport and STOMP version.", "transport", "version")
+	acceptedConnsDesc        = serverDescs.add("connections_total", "Total connections accepted, by transport.", "transport")
+	rejectedConnsDesc        = serverDescs.add("connections_rejected_total", "Total connections rejected, by reason.", "reason")
+	framesReceivedDesc       = serverDescs.add("frames_received_total", "Total frames received from clients, by command.", "command")
+	framesSentDesc           = serverDescs.add("frames_sent_total", "Total frames sent to clients, by command.", "command")
+	bytesReceivedDesc        = serverDescs.add("received_bytes_total", "Total STOMP bytes received from clients, by transport.", "transport")
+	bytesSentDesc            = serverDescs.add("sent_bytes_total", "Total STOMP bytes sent to clients, by transport.", "transport")
+	deliveriesDesc           = serverDescs.add("deliveries_total", "Total messages delivered to clients, by destination type.", "pattern")
+	subscriptionsDesc        = serverDescs.add("subscriptions", "Number of active subscriptions, by destination type.", "pattern")
+	pendingReceiptsDesc      = serverDescs.add("pending_receipts", "Number of client frames waiting for confirmation from NATS.")
+	pendingBytesDesc         = serverDescs.add("pending_bytes", "Bytes waiting to be sent to clients.")
+	unackedMessagesDesc      = serverDescs.add("unacked_messages", "Number of messages delivered to clients but not yet acknowledged.")
+	slowConsumerEventsDesc   = serverDescs.add("slow_consumers_total", "Total topic messages that did not fit in a subscriber's send buffer, by action taken.", "action")
+	memoryAlarmDesc          = serverDescs.add("memory_alarm", "1 if publishers are paused because memory usage is near memory_limit, otherwise 0.")
+	frameAndTxBytesDesc      = serverDescs.add("unfinished_bytes", "Bytes used by partially received frames and open transactions. Measured only if memory_limit is set.")
+	connsClosedForMemoryDesc = serverDescs.add("memory_closed_total", "Total connections closed to free memory because usage was near memory_limit.")
+	droppedLogRecordsDesc    = serverDescs.add("log_dropped_total", "Total log and audit log records dropped because the output was too slow or failed.")
+	appliedPoliciesDesc      = serverDescs.add("policy_epoch", "Number of policies applied since the node started.")
+	policyRulesDesc          = serverDescs.add("policy_rules", "Number of rules in the active policy.")
+	policyReloadsDesc        = serverDescs.add("policy_reloads_total", "Total attempts to load a policy, by result.", "result")
+	authReloadFailedDesc     = serverDescs.add("settings_refused", "1 if the latest policy or authentication file failed to load, otherwise 0.")
+	storeAlarmDesc           = serverDescs.add("store_alarm", "1 if messages cannot be stored, otherwise 0.")
+	warningsDesc             = serverDescs.add("warnings", "Number of problems that need an operator's attention, by kind. natstomp status lists them.", "kind")
+	damagedFilesDesc         = serverDescs.add("damaged_files", "Number of damaged files that the node found at startup, by stream and queue.", "stream", "queue")
+	compatWarningsDesc       = serverDescs.add("compatibility_warnings_total", "Total headers and destinations that were accepted with a compatibility warning, by kind. natstomp status lists them.", "kind")
+	waitingTransactionsDesc  = serverDescs.add("transactions_waiting", "Number of committed transactions that could not yet store all of their messages.")
+	deadLettersDesc          = serverDescs.add("dead_letters_total", "Total messages moved to a dead-letter queue, by reason.", "reason")
+	lateAcksDesc             = serverDescs.add("late_acks_total", "Total ACKs and NACKs that arrived after the message had been redelivered to another consumer.")
+	expiredMessagesDesc      = serverDescs.add("expired_messages_total", "Total expired queue messages that natstomp discarded on send or on delivery. Excludes messages that JetStream expired.")
+	deletedQueuesDesc        = serverDescs.add("deleted_queues_total", "Total unused queues that this node deleted automatically.")
+	droppedRepliesDesc       = serverDescs.add("dropped_replies_total", "Total replies that could not be delivered, by reason.", "reason")
+	pullRequestsDesc         = serverDescs.add("pulls_total", "Total pull requests sent to JetStream to fetch messages.")
+	outageDropsDesc          = serverDescs.add("outage_drops_total", "Total topic messages sent without a receipt and dropped because NATS was unavailable.")
+	durableDropsDesc         = serverDescs.add("durable_drops_total", "Total topic messages deleted to stay within store.max_bytes before all durable subscriptions received them.")
+	trimmedMessagesDesc      = serverDescs.add("trimmed_messages_total", "Total messages that this node dropped from queues to stay within x-max-length-bytes or max_length_bytes.")
+	groupDropsDesc           = serverDescs.add("group_drops_total", "Total topic messages lost because their x-group subscriber had left and no other member could receive them.")
+	publishRetriesDesc       = serverDescs.add("publish_retries_total", "Total retries of publishes to JetStream.")
+	lostStreamsDesc          = serverDescs.add("lost_streams_total", "Total streams that were deleted outside natstomp or lost stored messages.")
+	dispatchersDesc          = serverDescs.add("dispatchers", "Number of queues that this node dispatches.")
+	dispatchBytesDesc        = serverDescs.add("dispatch_window_bytes", "Bytes used by the waiting messages that this node's dispatchers hold. Limited by queues.dispatch_memory.")
+	dispatchedDesc           = serverDescs.add("dispatched_messages_total", "Total messages that this node's dispatchers passed to consumers on any node.")
+	setAsideDesc             = serverDescs.add("set_aside_messages_total", "Total times that this node's dispatchers set a message aside because no selector matched it.")
+	sessionSubscribersDesc   = serverDescs.add("session_queue_subscribers", "Number of session queues that have a subscriber on this node.")
+	sessionAbandonedDesc     = serverDescs.add("session_queue_abandoned_total", "Total messages that this node removed from session queues that had no subscriber.")
+	sessionDiscardedDesc     = serverDescs.add("session_queue_discarded_total", "Total messages of session queues that this node discarded where another queue would dead-letter them.")
+	clusterNodesDesc         = serverDescs.add("cluster_nodes", "Number of nodes in the embedded cluster.")
+	clusterNodesUpDesc       = serverDescs.add("cluster_nodes_up", "Number of nodes of the embedded cluster that this node can reach, including itself.")
+	clusterQuorumDesc        = serverDescs.add("cluster_quorum", "1 if this node reaches a majority of the embedded cluster and that majority has a leader, otherwise 0.")
+	natsConnectedDesc        = serverDescs.add("nats_connected", "1 if the NATS connection is up, otherwise 0, by connection role.", "role")
+	natsReconnectsDesc       = serverDescs.add("nats_reconnects_total", "Total reconnects to NATS, by connection role.", "role")
+	buildInfoDesc            = serverDescs.add("build_info", "Always 1. The labels contain the versions of natstomp, Go and the NATS server.", "version", "go", "nats_server")
+)
+
+// Describe implements prometheus.Collector.
+func (c *sampleCollector) Describe(ch chan<- *prometheus.Desc) { serverDescs.describe(ch) }
 
 // Collect implements prometheus.Collector.
 func (c *sampleCollector) Collect(ch chan<- prometheus.Metric) {

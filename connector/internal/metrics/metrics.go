@@ -4,6 +4,7 @@ import (
 	"errors"
 	"net/http"
 	"runtime"
+	"slices"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -33,8 +34,6 @@ type Config struct {
 type Metrics struct {
 	cfg                  Config
 	registry             *prometheus.Registry
-	errorsByReason       map[string]prometheus.Counter
-	authFailuresByCode   map[string]prometheus.Counter
 	authFailureCounters  *prometheus.CounterVec
 	storeTimersByPattern map[string]*Timer
 	errorFrameCounters   *prometheus.CounterVec
@@ -48,8 +47,6 @@ func New(cfg Config) *Metrics {
 	m := &Metrics{
 		cfg:                  cfg,
 		registry:             prometheus.NewRegistry(),
-		errorsByReason:       make(map[string]prometheus.Counter, len(cfg.ErrorReasons)),
-		authFailuresByCode:   make(map[string]prometheus.Counter, len(cfg.AuthFailureCodes)),
 		storeTimersByPattern: make(map[string]*Timer, len(cfg.Patterns)),
 		errorFrameCounters: prometheus.NewCounterVec(prometheus.CounterOpts{
 			Namespace: namespace, Name: "errors_total",
@@ -74,10 +71,10 @@ func New(cfg Config) *Metrics {
 		}),
 	}
 	for _, reason := range cfg.ErrorReasons {
-		m.errorsByReason[reason] = m.errorFrameCounters.WithLabelValues(reason)
+		m.errorFrameCounters.WithLabelValues(reason)
 	}
 	for _, code := range cfg.AuthFailureCodes {
-		m.authFailuresByCode[code] = m.authFailureCounters.WithLabelValues(code)
+		m.authFailureCounters.WithLabelValues(code)
 	}
 	for _, pattern := range cfg.Patterns {
 		m.storeTimersByPattern[pattern] = &Timer{
@@ -128,15 +125,15 @@ func (m *Metrics) Handler() http.Handler {
 
 // CountAuthFailure counts a refused login. It ignores a code that is not in Config.AuthFailureCodes.
 func (m *Metrics) CountAuthFailure(code string) {
-	if c, ok := m.authFailuresByCode[code]; ok {
-		c.Inc()
+	if slices.Contains(m.cfg.AuthFailureCodes, code) {
+		m.authFailureCounters.WithLabelValues(code).Inc()
 	}
 }
 
 // CountError counts an ERROR frame. It ignores a reason that is not in Config.ErrorReasons.
 func (m *Metrics) CountError(reason string) {
-	if c, ok := m.errorsByReason[reason]; ok {
-		c.Inc()
+	if slices.Contains(m.cfg.ErrorReasons, reason) {
+		m.errorFrameCounters.WithLabelValues(reason).Inc()
 	}
 }
 

@@ -9,6 +9,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus/promhttp"
 
 	"github.com/natstomp/natstomp/bridge/warning"
+	"github.com/natstomp/natstomp/connector/adminapi"
 )
 
 // QueueTotals holds totals over all queues on NATS. Dead-letter queues count towards the fields QueueCount, Bytes,
@@ -67,29 +68,25 @@ type QueueCounts struct {
 }
 
 var (
-	queueCountDesc          = newDesc("queues", "Number of queues, including dead-letter queues. All nodes report the same value.")
-	totalMessagesDesc       = newDesc("queues_messages", "Number of messages in all queues, including unacknowledged messages. Excludes dead-letter queues.")
-	totalDeadLettersDesc    = newDesc("queues_dead_letters", "Number of messages in dead-letter queues.")
-	totalQueueBytesDesc     = newDesc("queues_bytes", "Size of all queues on disk, in bytes.")
-	oldestMessageAgeDesc    = newDesc("queues_oldest_message_age_seconds", "Age of the oldest message in any queue, or 0 if all queues are empty. Excludes dead-letter queues.")
-	fullestQueueRatioDesc   = newDesc("queues_fullest_ratio", "Fill ratio of the fullest queue, from 0 to 1.")
-	unresponsiveServersDesc = newDesc("nats_absent_servers", "Number of NATS servers that hold queue replicas and are not responding.")
-	sessionQueueCountDesc   = newDesc("session_queues", "Number of session queues that hold messages. All nodes report the same value.")
-	sessionMessagesDesc     = newDesc("session_queues_messages", "Number of messages in all session queues, including unacknowledged messages.")
-	sessionBytesDesc        = newDesc("session_queues_bytes", "Size of all session queues on disk, in bytes.")
-	sessionMaxBytesDesc     = newDesc("session_queues_max_bytes", "Size limit of all session queues together, in bytes.")
-	queueTotalDescs         = []*prometheus.Desc{
-		queueCountDesc, totalMessagesDesc, totalDeadLettersDesc, totalQueueBytesDesc, oldestMessageAgeDesc, fullestQueueRatioDesc, unresponsiveServersDesc,
-		sessionQueueCountDesc, sessionMessagesDesc, sessionBytesDesc, sessionMaxBytesDesc,
-	}
+	queueCountDesc          = serverDescs.add("queues", "Number of queues, including dead-letter queues. All nodes report the same value.")
+	totalMessagesDesc       = serverDescs.add("queues_messages", "Number of messages in all queues, including unacknowledged messages. Excludes dead-letter queues.")
+	totalDeadLettersDesc    = serverDescs.add("queues_dead_letters", "Number of messages in dead-letter queues.")
+	totalQueueBytesDesc     = serverDescs.add("queues_bytes", "Size of all queues on disk, in bytes.")
+	oldestMessageAgeDesc    = serverDescs.add("queues_oldest_message_age_seconds", "Age of the oldest message in any queue, or 0 if all queues are empty. Excludes dead-letter queues.")
+	fullestQueueRatioDesc   = serverDescs.add("queues_fullest_ratio", "Fill ratio of the fullest queue, from 0 to 1.")
+	unresponsiveServersDesc = serverDescs.add("nats_absent_servers", "Number of NATS servers that hold queue replicas and are not responding.")
+	sessionQueueCountDesc   = serverDescs.add("session_queues", "Number of session queues that hold messages. All nodes report the same value.")
+	sessionMessagesDesc     = serverDescs.add("session_queues_messages", "Number of messages in all session queues, including unacknowledged messages.")
+	sessionBytesDesc        = serverDescs.add("session_queues_bytes", "Size of all session queues on disk, in bytes.")
+	sessionMaxBytesDesc     = serverDescs.add("session_queues_max_bytes", "Size limit of all session queues together, in bytes.")
 
-	queueMessagesDesc         = newDesc("queue_messages", "Number of messages in the queue, including unacknowledged messages.", "queue")
-	queueUnackedDesc          = newDesc("queue_unacked_messages", "Number of the queue's messages delivered to STOMP clients but not yet acknowledged, across all nodes.", "queue")
-	queueConsumersDesc        = newDesc("queue_consumers", "Number of STOMP subscriptions to the queue, across all nodes.", "queue")
-	queueBytesDesc            = newDesc("queue_bytes", "Size of the queue on disk, in bytes.", "queue")
-	queueOldestMessageAgeDesc = newDesc("queue_oldest_message_age_seconds", "Age of the oldest message in the queue, or 0 if the queue is empty.", "queue")
-	queueStoredMessagesDesc   = newDesc("queue_stored_total", "Total messages that a node has added to the queue.", "queue", "counted_by")
-	queueRemovedMessagesDesc  = newDesc("queue_removed_total", "Total messages that a node has acknowledged, moved, deleted or purged from the queue.", "queue", "counted_by")
+	queueMessagesDesc         = perQueueDescs.add("queue_messages", "Number of messages in the queue, including unacknowledged messages.", "queue")
+	queueUnackedDesc          = perQueueDescs.add("queue_unacked_messages", "Number of the queue's messages delivered to STOMP clients but not yet acknowledged, across all nodes.", "queue")
+	queueConsumersDesc        = perQueueDescs.add("queue_consumers", "Number of STOMP subscriptions to the queue, across all nodes.", "queue")
+	queueBytesDesc            = perQueueDescs.add("queue_bytes", "Size of the queue on disk, in bytes.", "queue")
+	queueOldestMessageAgeDesc = perQueueDescs.add("queue_oldest_message_age_seconds", "Age of the oldest message in the queue, or 0 if the queue is empty.", "queue")
+	queueStoredMessagesDesc   = perQueueDescs.add("queue_stored_total", "Total messages that a node has added to the queue.", "queue", "counted_by")
+	queueRemovedMessagesDesc  = perQueueDescs.add("queue_removed_total", "Total messages that a node has acknowledged, moved, deleted or purged from the queue.", "queue", "counted_by")
 )
 
 // collect emits the totals. It emits no metrics if q is nil, which means that the totals are unknown.
@@ -127,11 +124,7 @@ type perQueueCollector []Queue
 var _ prometheus.Collector = perQueueCollector(nil)
 
 // Describe implements prometheus.Collector.
-func (perQueueCollector) Describe(ch chan<- *prometheus.Desc) {
-	for _, d := range []*prometheus.Desc{queueMessagesDesc, queueUnackedDesc, queueConsumersDesc, queueBytesDesc, queueOldestMessageAgeDesc, queueStoredMessagesDesc, queueRemovedMessagesDesc} {
-		ch <- d
-	}
-}
+func (perQueueCollector) Describe(ch chan<- *prometheus.Desc) { perQueueDescs.describe(ch) }
 
 // Collect implements prometheus.Collector.
 func (qs perQueueCollector) Collect(ch chan<- prometheus.Metric) {
@@ -154,7 +147,7 @@ func (qs perQueueCollector) Collect(ch chan<- prometheus.Metric) {
 
 // NewPerObjectHandler returns a handler that serves separate metrics for each queue and each durable subscription that
 // the two functions return. The optional query parameter "family" selects only "queues" or only "subscriptions".
-func NewPerObjectHandler(listQueues func(context.Context) ([]Queue, error), listDurables func(context.Context) ([]Durable, error)) http.Handler {
+func NewPerObjectHandler(listQueues func(context.Context) ([]Queue, error), listDurables func(context.Context) ([]adminapi.DurableSubscription, error)) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		family := r.URL.Query().Get("family")
 		if family != "" && family != "queues" && family != "subscriptions" {
@@ -162,7 +155,7 @@ func NewPerObjectHandler(listQueues func(context.Context) ([]Queue, error), list
 			return
 		}
 		var queues []Queue
-		var durables []Durable
+		var durables []adminapi.DurableSubscription
 		var err error
 		if family != "subscriptions" {
 			queues, err = listQueues(r.Context())

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"io"
-	"net/http"
 
 	"github.com/natstomp/natstomp/bridge/backup"
 	"github.com/natstomp/natstomp/connector/adminapi"
@@ -48,9 +47,9 @@ func (o *Operator) Restore(ctx context.Context, r io.Reader, replace bool) (admi
 func withBackupStatus(err error) error {
 	switch {
 	case errors.Is(err, backup.ErrInvalid):
-		return &admin.StatusError{Status: http.StatusBadRequest, Text: err.Error()}
+		return badRequestError("%v", err)
 	case errors.Is(err, backup.ErrRefused):
-		return &admin.StatusError{Status: http.StatusConflict, Text: err.Error()}
+		return conflictError("%v", err)
 	}
 	return err
 }

@@ -4,8 +4,6 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"fmt"
-	"net/http"
 	"slices"
 	"strings"
 	"time"
@@ -116,9 +114,7 @@ func (o *Operator) findDurable(ctx context.Context, id string) (*durable.Subscri
 // mapDurableError converts durable.ErrNotFound to a 404 error and returns other errors unchanged.
 func mapDurableError(id string, err error) error {
 	if errors.Is(err, durable.ErrNotFound) {
-		return &admin.StatusError{
-			Status: http.StatusNotFound, Text: fmt.Sprintf("subscription %q not found: use an ID from 'natstomp subscriptions ls'", id),
-		}
+		return notFoundError("subscription %q not found: use an ID from 'natstomp subscriptions ls'", id)
 	}
 	return err
 }
@@ -200,36 +196,20 @@ func (o *Operator) auditDurable(ctx context.Context, event string, err error, s 
 	o.auditChange(ctx, event, err, "subscription", s.ID(), "name", s.Name, "owner", s.Owner, "destination", s.Destination(), "messages", messageCount)
 }
 
-// durableMetrics returns the metrics of all subscriptions.
-func (o *Operator) durableMetrics(ctx context.Context) ([]metrics.Durable, error) {
-	all, err := o.listDurables(ctx)
-	series := make([]metrics.Durable, len(all.Subscriptions))
-	for i := range series {
-		s := &all.Subscriptions[i]
-		series[i] = metrics.Durable{ID: s.ID, Name: s.Name, Owner: s.Owner, Destination: s.Destination, Messages: s.MessageCount}
-		if s.OldestMessageAt != nil {
-			series[i].OldestStoredAt = *s.OldestMessageAt
-		}
-		if !s.IsAttached {
-			series[i].DetachedSince = s.LastActiveAt
-		}
-	}
-	return series, err
-}
-
 // scanDurables returns the totals over all subscriptions.
 func (o *Operator) scanDurables(ctx context.Context) (*metrics.DurableTotals, error) {
-	series, err := o.durableMetrics(ctx)
-	return metrics.SumDurables(series), err
+	all, err := o.listDurables(ctx)
+	return metrics.SumDurables(all.Subscriptions), err
 }
 
-// perDurableMetrics returns the metrics of the maxObjectSeries subscriptions with the largest backlogs.
-func (o *Operator) perDurableMetrics(ctx context.Context) ([]metrics.Durable, error) {
+// perDurableMetrics returns the maxObjectSeries subscriptions with the largest backlogs.
+func (o *Operator) perDurableMetrics(ctx context.Context) ([]adminapi.DurableSubscription, error) {
 	ctx, cancel := context.WithTimeout(ctx, scanTimeout)
 	defer cancel()
-	series, err := o.durableMetrics(ctx)
-	slices.SortFunc(series, func(a, b metrics.Durable) int {
-		return cmp.Or(cmp.Compare(b.Messages, a.Messages), cmp.Compare(a.ID, b.ID))
+	all, err := o.listDurables(ctx)
+	series := all.Subscriptions
+	slices.SortFunc(series, func(a, b adminapi.DurableSubscription) int {
+		return cmp.Or(cmp.Compare(b.MessageCount, a.MessageCount), cmp.Compare(a.ID, b.ID))
 	})
 	return series[:min(len(series), maxObjectSeries)], err
 }

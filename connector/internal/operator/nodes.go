@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"net/http"
 	"slices"
 
 	"github.com/natstomp/natstomp/bridge/broker"
@@ -139,7 +138,7 @@ func (o *Operator) RemoveNode(ctx context.Context, name string) error {
 	err := o.cluster.Remove(ctx, name)
 	switch {
 	case errors.Is(err, cluster.ErrNoNode):
-		return &admin.StatusError{Status: http.StatusNotFound, Text: err.Error()}
+		return notFoundError("%v", err)
 	case errors.Is(err, cluster.ErrUnsafe):
 		return conflictError("%v", err)
 	case err == nil:

@@ -1,13 +1,8 @@
-// Package operator implements the operations behind the admin API and the web UI: listing and closing connections,
-// inspecting and managing queues, explaining the policy, and keeping a history of statistics. It combines the state of
-// this node with that of the other nodes, which it queries over NATS. Package admin provides the HTTP layer.
 package operator
 
 import (
 	"context"
 	"encoding/json"
-	"errors"
-	"fmt"
 	"log/slog"
 	"maps"
 	"net/http"
@@ -46,9 +41,6 @@ const (
 	queueChangedRequestName = "queue-changed" // takes queueedit.Result.Notice, returns whether it was valid
 	kickUserRequestName     = "kick-user"     // takes a kickUserRequest, returns the number of closed sessions
 )
-
-// ErrNotStarted means that the server has not been started yet.
-var ErrNotStarted = errors.New("not started")
 
 // Node is the server that an Operator reports on and controls.
 type Node interface {
@@ -318,28 +310,18 @@ func (o *Operator) Disconnect(ctx context.Context, id string) error {
 	case err != nil || found:
 		return err
 	case len(unresponsiveNodes) > 0:
-		return &admin.StatusError{
-			Status: http.StatusNotFound,
-			Text:   fmt.Sprintf("connection not found, but these nodes did not respond: %s", strings.Join(unresponsiveNodes, ", ")),
-		}
+		return notFoundError("connection not found, but these nodes did not respond: %s", strings.Join(unresponsiveNodes, ", "))
 	}
-	return &admin.StatusError{Status: http.StatusNotFound, Text: "connection not found"}
+	return notFoundError("connection not found")
 }
 
 // Presence returns the names of the connected users, keyed by the name of each node that responds.
 func (o *Operator) Presence(ctx context.Context) (usersByNode map[string][]string, unresponsiveNodes []string, err error) {
-	responses, unresponsiveNodes, err := o.nodeGroup.RequestAll(ctx, presenceRequestName, nil)
-	if err != nil {
-		return nil, nil, err
-	}
-	usersByNode = make(map[string][]string, len(responses))
-	for _, response := range responses {
-		var names []string
-		if json.Unmarshal(response.Data, &names) != nil { // The node has an incompatible version.
-			unresponsiveNodes = append(unresponsiveNodes, response.Node)
-			continue
-		}
-		usersByNode[response.Node] = names
-	}
-	return usersByNode, unresponsiveNodes, nil
+	return requestByNode[[]string](ctx, o, presenceRequestName, nil)
+}
+
+// auditChange records a request that has changed something, or may have. err is the request's error. A request can fail
+// after NATS has carried it out, for example because the caller hangs up, so a failure is recorded too.
+func (o *Operator) auditChange(ctx context.Context, event string, err error, attrs ...any) {
+	o.cfg.Env.Logs.Audit.Info(event, slices.Concat([]any{"by", admin.CallerName(ctx)}, attrs, []any{"confirmed", err == nil})...)
 }

@@ -2,8 +2,6 @@ package operator
 
 import (
 	"context"
-	"fmt"
-	"net/http"
 	"slices"
 	"time"
 
@@ -49,13 +47,10 @@ func (o *Operator) TailTopic(ctx context.Context, q admin.TailQuery, handleMessa
 	}
 	route, err := o.cfg.Env.Router.Parse(q.Destination, router.Subscribe)
 	if err != nil {
-		return nil, &admin.StatusError{Status: http.StatusBadRequest, Text: err.Error()}
+		return nil, badRequestError("%v", err)
 	}
 	if route.Pattern != router.Events && route.Pattern != router.Store {
-		return nil, &admin.StatusError{
-			Status: http.StatusBadRequest,
-			Text:   fmt.Sprintf("%q is not a topic: live tail works only with topics and stored topics", q.Destination),
-		}
+		return nil, badRequestError("%q is not a topic: live tail works only with topics and stored topics", q.Destination)
 	}
 	headers := map[string]string{}
 	if q.Selector != "" {
@@ -65,7 +60,7 @@ func (o *Operator) TailTopic(ctx context.Context, q admin.TailQuery, handleMessa
 		handleMessage(newAdminMessage(m.Destination, m.Headers, m.Body))
 	})
 	if err != nil {
-		return nil, &admin.StatusError{Status: http.StatusBadRequest, Text: err.Error()}
+		return nil, badRequestError("%v", err)
 	}
 	return sub, nil
 }

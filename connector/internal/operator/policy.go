@@ -2,7 +2,6 @@ package operator
 
 import (
 	"context"
-	"fmt"
 	"log/slog"
 	"net/http"
 	"strings"
@@ -33,14 +32,11 @@ func (o *Operator) Policy() adminapi.PolicyStatus {
 func (o *Operator) Explain(q admin.PolicyQuery) (any, error) {
 	action, ok := authz.ParseAction(q.Action)
 	if !ok {
-		return nil, &admin.StatusError{
-			Status: http.StatusBadRequest,
-			Text:   fmt.Sprintf("invalid action %q: must be read or write", q.Action),
-		}
+		return nil, badRequestError("invalid action %q: must be read or write", q.Action)
 	}
 	resource, channel, err := resolve.PolicyResourceAndChannel(o.cfg.Destinations, action, q.Destination)
 	if err != nil {
-		return nil, &admin.StatusError{Status: http.StatusBadRequest, Text: err.Error()}
+		return nil, badRequestError("%v", err)
 	}
 	switch {
 	case resource == "":
@@ -58,7 +54,7 @@ func (o *Operator) Explain(q admin.PolicyQuery) (any, error) {
 // LogLevel implements admin.Server.
 func (o *Operator) LogLevel() (string, error) {
 	if o.cfg.LogLevel == nil {
-		return "", &admin.StatusError{Status: http.StatusConflict, Text: "the log level is controlled by the host application"}
+		return "", conflictError("the log level is controlled by the host application")
 	}
 	text, err := o.cfg.LogLevel.MarshalText()
 	return strings.ToLower(string(text)), err
@@ -71,10 +67,7 @@ func (o *Operator) SetLogLevel(ctx context.Context, name string) error {
 	}
 	var level slog.Level
 	if err := level.UnmarshalText([]byte(name)); err != nil {
-		return &admin.StatusError{
-			Status: http.StatusBadRequest,
-			Text:   fmt.Sprintf("invalid log level %q: must be debug, info, warn or error", name),
-		}
+		return badRequestError("invalid log level %q: must be debug, info, warn or error", name)
 	}
 	o.cfg.LogLevel.Set(level)
 	o.cfg.Env.Logs.Audit.Info("log.level", "by", admin.CallerName(ctx), "level", level.String())
@@ -89,7 +82,7 @@ func (o *Operator) Drain(ctx context.Context) (int, error) {
 	o.cfg.Env.Logs.Audit.Info("server.drained", "by", admin.CallerName(ctx))
 	closedCount, err := o.cfg.Node.Drain(ctx)
 	if err != nil { // A plain error would be explained as a failure of NATS.
-		return closedCount, &admin.StatusError{Status: http.StatusServiceUnavailable, Text: err.Error()}
+		return closedCount, statusError(http.StatusServiceUnavailable, "%v", err)
 	}
 	return closedCount, nil
 }

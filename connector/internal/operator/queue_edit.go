@@ -13,7 +13,6 @@ import (
 	"github.com/natstomp/natstomp/bridge/queueedit"
 	"github.com/natstomp/natstomp/bridge/stream"
 	"github.com/natstomp/natstomp/connector/adminapi"
-	"github.com/natstomp/natstomp/connector/internal/admin"
 	"github.com/natstomp/natstomp/connector/internal/clienterr"
 	"github.com/natstomp/natstomp/router"
 )
@@ -88,7 +87,7 @@ func mapEditError(name string, err error) error {
 	case errors.Is(err, queueedit.ErrExists):
 		return conflictError("queue %q already exists", name)
 	case errors.Is(err, queueedit.ErrWouldDrop):
-		return &admin.StatusError{Status: http.StatusPreconditionRequired, Text: err.Error()}
+		return statusError(http.StatusPreconditionRequired, "%v", err)
 	case errors.Is(err, queueedit.ErrRefused):
 		return conflictError("%v", err)
 	case errors.Is(err, stream.ErrNoStorage):

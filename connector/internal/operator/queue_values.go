@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"maps"
-	"net/http"
 	"slices"
 	"strconv"
 	"strings"
@@ -14,7 +13,6 @@ import (
 	"github.com/natstomp/natstomp/bridge/queueargs"
 	"github.com/natstomp/natstomp/connector/adminapi"
 	"github.com/natstomp/natstomp/connector/config"
-	"github.com/natstomp/natstomp/connector/internal/admin"
 )
 
 // noLimit is the text of a limit that is not set.
@@ -122,9 +120,4 @@ func formatValues(values adminapi.QueueSettingValues) string {
 		parts = append(parts, fmt.Sprintf("%s=%s", name, *cmp.Or(values[name], new("inherited"))))
 	}
 	return strings.Join(parts, " ")
-}
-
-// badRequestError returns an error with the HTTP status 400 and a formatted text.
-func badRequestError(format string, args ...any) error {
-	return &admin.StatusError{Status: http.StatusBadRequest, Text: fmt.Sprintf(format, args...)}
 }

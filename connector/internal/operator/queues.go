@@ -198,7 +198,7 @@ func (o *Operator) resolveQueue(name string) (router.Route, error) {
 		err = fmt.Errorf("%q is the queue of a virtual topic, which natstomp manages as a subscription: run 'natstomp subscriptions show %s'", name, channel)
 	}
 	if err != nil {
-		return route, &admin.StatusError{Status: http.StatusBadRequest, Text: err.Error()}
+		return route, badRequestError("%v", err)
 	}
 	route = o.bridge.ResolveQueue(route)
 	return route, o.checkMajority()
@@ -218,14 +218,9 @@ func (o *Operator) resolveManagedQueue(name string) (router.Route, error) {
 // mapQueueError converts monitor.ErrNoQueue to a 404 error and returns other errors unchanged.
 func mapQueueError(name string, err error) error {
 	if errors.Is(err, monitor.ErrNoQueue) {
-		return &admin.StatusError{Status: http.StatusNotFound, Text: fmt.Sprintf("queue %q not found", name)}
+		return notFoundError("queue %q not found", name)
 	}
 	return err
-}
-
-// conflictError returns an error with the HTTP status 409 and a formatted text.
-func conflictError(format string, args ...any) error {
-	return &admin.StatusError{Status: http.StatusConflict, Text: fmt.Sprintf(format, args...)}
 }
 
 // Queue implements admin.Server.
@@ -252,9 +247,7 @@ func (o *Operator) Queue(ctx context.Context, name string) (adminapi.QueueDetail
 		return cmp.Compare(q.Name, channel)
 	})
 	if slices.Contains(list.OfflineStreams, streamName) {
-		return adminapi.QueueDetail{}, &admin.StatusError{
-			Status: http.StatusServiceUnavailable, Text: fmt.Sprintf("queue %q is offline, because no NATS server responds for stream %s", name, streamName),
-		}
+		return adminapi.QueueDetail{}, statusError(http.StatusServiceUnavailable, "queue %q is offline, because no NATS server responds for stream %s", name, streamName)
 	}
 	if !found {
 		return adminapi.QueueDetail{}, mapQueueError(name, monitor.ErrNoQueue)

@@ -3,13 +3,10 @@ package operator
 import (
 	"context"
 	"errors"
-	"fmt"
-	"net/http"
 
 	"github.com/natstomp/natstomp/bridge/transaction"
 	"github.com/natstomp/natstomp/bridge/warning"
 	"github.com/natstomp/natstomp/connector/adminapi"
-	"github.com/natstomp/natstomp/connector/internal/admin"
 )
 
 // WaitingTransactions implements admin.Server.
@@ -35,7 +32,7 @@ func (o *Operator) DropTransaction(ctx context.Context, id string) (int, error) 
 	}
 	droppedCount, err := o.redoLog.DropTransaction(id)
 	if errors.Is(err, transaction.ErrNotWaiting) {
-		return 0, &admin.StatusError{Status: http.StatusNotFound, Text: fmt.Sprintf("no waiting transaction has the ID %q", id)}
+		return 0, notFoundError("no waiting transaction has the ID %q", id)
 	}
 	o.auditChange(ctx, "transaction.dropped", err, "transaction", id, "messages", droppedCount)
 	return droppedCount, err

@@ -2,11 +2,15 @@
 // external server, and provides one connection for each [Role]. It also saves the delivery watermarks, which identify
 // the messages that may have been delivered before a restart.
 //
-// The files are grouped as follows:
+// Start with broker.go. The other files are grouped as follows:
 //
-//   - Connections: conn.go, request.go, flush.go, reconnect_guard.go and permission_errors.go.
-//   - The embedded server: embedded.go, server_version.go, jetstream_lock.go and readahead.go.
-//   - Its store: group_commit.go, disk.go, incomplete_batch.go, watermarks.go and lock_unix.go.
+//   - Connections: conn.go, request.go, fast_batch.go, flush.go, barrier.go, reconnect_guard.go, permission_errors.go
+//     and pause.go.
+//   - The JetStream API: api.go, stream_list.go, undelivered.go and policy.go.
+//   - The embedded server: embedded.go, server_version.go, jetstream_lock.go, readahead.go and inspect.go.
+//   - Its store: group_commit.go, disk.go, disk_alarm.go, damage.go, health.go, incomplete_batch.go, watermarks.go and
+//     lock_unix.go.
+//   - A cluster of embedded servers: cluster.go, cluster_options.go and fast_failover.go.
 //   - An external server: external.go, conn_group.go and jetstream_probe.go.
 //
 // This package is not a supported API and may change in any release.

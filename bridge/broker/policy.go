@@ -8,7 +8,7 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 )
 
-// LockBucket and LeaseBucket are the NATS key-value buckets of package clusterlock.
+// LockBucket and LeaseBucket are the NATS key-value buckets of package cluster.
 const (
 	LockBucket  = "natstomp_locks"
 	LeaseBucket = "natstomp_leases"

@@ -8,5 +8,7 @@
 // writes the command and the message-id, subscription and ack headers in front of it. A [DeliveryOptions] holds a
 // subscription's selector and encoding options, and [ParseAckSubject] extracts the metadata of a JetStream delivery.
 //
+// Start with headers.go for a SEND, and encode.go for a delivery.
+//
 // This package is not a supported API and may change in any release.
 package message

@@ -1,5 +1,5 @@
 // Package rpc implements request and reply between clients over NATS, for the destinations /command, /query and /reply.
-// It does not depend on STOMP connections, queues or topics.
+// It does not depend on STOMP connections, queues or topics. Start with node.go, which sets up these parts:
 //
 //   - request.go sends requests, each of which gets exactly one response.
 //   - responder.go lets STOMP clients reply to requests, alongside NATS micro services.

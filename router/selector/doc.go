@@ -20,5 +20,7 @@
 // The length, the nesting depth and the number of operators of a selector are limited. Only LIKE and comparisons of
 // strings take longer for a longer header, and their time is linear. The package imports only the standard library.
 //
+// Start with selector.go. lexer.go and parser.go build the syntax tree, and expr.go evaluates it.
+//
 // This package is not a supported API and may change in any release.
 package selector

@@ -8,9 +8,10 @@
 // and consumers, so a power cut could remove them entirely. On Linux, inotify tells the Syncer which streams have
 // changed, so that it does not have to look at the idle ones.
 //
-// syncer.go manages the waiters. background.go and watch_linux.go find the changed streams, and stream.go and dir.go
-// find the changed files. missing_files.go handles streams whose files are not found or were deleted. aio_linux.go
-// syncs many files at once, and rewrite_linux.go protects compacted blocks. gaps.go examines blocks after a crash.
+// Start with syncer.go, which manages the waiters. background.go and watch_linux.go find the changed streams, and
+// stream.go and dir.go find the changed files. missing_files.go handles streams whose files are not found or were
+// deleted. aio_linux.go syncs many files at once, and rewrite_linux.go protects compacted blocks. gaps.go examines
+// blocks after a crash.
 //
 // The package depends on the file layout in nats-server's server/filestore.go, so package broker uses a Syncer only
 // with a verified server version. The tests in test/powercut check how real file systems behave in a power cut.

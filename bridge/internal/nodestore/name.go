@@ -1,5 +1,3 @@
-// Package nodestore prepares the data directory of a node before its NATS server starts. It finds damaged files, keeps
-// the name of a cluster node, and prevents a directory from being used both by a single node and by a cluster.
 package nodestore
 
 import (

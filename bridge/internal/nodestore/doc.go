@@ -1,0 +1,6 @@
+// Package nodestore prepares the data directory of a node before its NATS server starts. It finds damaged files, keeps
+// the name of a cluster node, and prevents a directory from being used both by a single node and by a cluster.
+//
+// Start with name.go, which names the node, and damage.go, which finds the damaged files. blocks.go checks message
+// blocks, and file_list.go notices missing files. replica.go and consumers.go prepare the data of a cluster node.
+package nodestore

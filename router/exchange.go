@@ -48,7 +48,7 @@ func (r *Router) parseRoutingKey(name, key string, use Use) (Route, error) {
 	if use != Send {
 		key, keyFilter = splitKeyPattern(key)
 	}
-	channel, hasWildcard, err := normalizeChannel(exchangeSubjectPrefix+EscapeToken(name)+".", Events, key, use)
+	channel, hasWildcard, err := normalizeChannel(exchangeSubjectPrefix+escapeToken(name)+".", Events, key, use)
 	switch {
 	case err != nil:
 		return Route{}, err

@@ -13,7 +13,7 @@ const UserSubjectPrefix = "stomp.user."
 // ForUser returns a copy of a /user/ route with Subject set for the named user. If the subject is too long, it returns
 // an *[Error], as Parse does.
 func (route Route) ForUser(name string) (Route, error) {
-	route.Subject = UserSubjectPrefix + EscapeToken(name) + "." + escapeSpaces(route.Channel)
+	route.Subject = UserSubjectPrefix + escapeToken(name) + "." + escapeSpaces(route.Channel)
 	if len(route.Subject) > maxSubjectLength {
 		return route, newError(route.Prefix()+route.Channel, errSubjectTooLong)
 	}
@@ -22,7 +22,7 @@ func (route Route) ForUser(name string) (Route, error) {
 
 // ParseUserSubject returns the user name and channel in the NATS subject of a /user/ destination. It returns false for
 // any other subject. The user name may be percent-encoded in any valid way, because a NATS client may not encode
-// exactly the same bytes as [EscapeToken].
+// exactly the same bytes as [escapeToken].
 func ParseUserSubject(subject string) (name, channel string, ok bool) {
 	rest, ok := strings.CutPrefix(subject, UserSubjectPrefix)
 	token, channel, hasChannel := strings.Cut(rest, ".")
@@ -30,10 +30,10 @@ func ParseUserSubject(subject string) (name, channel string, ok bool) {
 	return name, unescapeSpaces(channel), ok && hasChannel && isValidUser
 }
 
-// EscapeToken encodes name as a single subject token. It percent-encodes every byte except ASCII letters, digits, "-"
+// escapeToken encodes name as a single subject token. It percent-encodes every byte except ASCII letters, digits, "-"
 // and "_". An unescaped dot would split the name into two tokens, and the user "ann" could then receive the messages
 // for "ann.lee".
-func EscapeToken(name string) string {
+func escapeToken(name string) string {
 	areAllBytesSafe := true
 	for i := range len(name) {
 		areAllBytesSafe = areAllBytesSafe && isSafeTokenByte(name[i])
@@ -52,7 +52,7 @@ func EscapeToken(name string) string {
 	return b.String()
 }
 
-// unescapeToken is the inverse of EscapeToken. It returns false if token is empty or malformed.
+// unescapeToken is the inverse of escapeToken. It returns false if token is empty or malformed.
 func unescapeToken(token string) (string, bool) {
 	name, err := url.PathUnescape(token)
 	return name, err == nil && name != ""

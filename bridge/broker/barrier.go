@@ -49,9 +49,9 @@ func newBarrier(conn *nats.Conn, nodeCount func() int) (*barrier, error) {
 	return b, err
 }
 
-// Wait returns when all reachable nodes have processed the data that was sent on the connection before the call. It
+// wait returns when all reachable nodes have processed the data that was sent on the connection before the call. It
 // gives up after 250 ms, or if the connection is closed.
-func (b *barrier) Wait() {
+func (b *barrier) wait() {
 	b.round++
 	replySubject, missingCount := b.replyPrefix+strconv.FormatUint(b.round, 10), b.nodeCount()
 	if b.conn.PublishRequest(barrierSubject, replySubject, nil) != nil {

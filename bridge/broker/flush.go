@@ -110,7 +110,7 @@ func (c *Conn) flushOnce() {
 	}
 	pauseDetector, err := PauseDetector{time.Now()}, ErrTimeout
 	if c.barrier != nil {
-		c.barrier.Wait()
+		c.barrier.wait()
 	}
 	if !c.IsReconnecting() {
 		err = c.Conn.FlushTimeout(flushAttemptTimeout)

@@ -21,7 +21,7 @@ const (
 // DeadLetterHeaders returns the headers for the dead-letter copy of a message: the publisher's headers, the reason and
 // the original destination. The copy does not expire.
 func DeadLetterHeaders(h nats.Header, reason, sourceDestination string) nats.Header {
-	headers := UserHeaders(h)
+	headers := userHeaders(h)
 	delete(headers, ExpiresHeader)
 	headers[deadLetterFromHeader], headers[deadLetterReasonHeader] = []string{sourceDestination}, []string{reason}
 	if first := firstSource(h); first != "" {
@@ -33,7 +33,7 @@ func DeadLetterHeaders(h nats.Header, reason, sourceDestination string) nats.Hea
 // RedriveHeaders returns the headers for moving a dead letter back to the queue that it was last moved from. If the
 // message first came from another destination, it remains a dead letter of that destination.
 func RedriveHeaders(h nats.Header) nats.Header {
-	headers := UserHeaders(h)
+	headers := userHeaders(h)
 	if first := firstSource(h); first != DeadLetterSource(h) {
 		headers[deadLetterFromHeader], headers[deadLetterReasonHeader] = []string{first}, []string{h.Get(deadLetterReasonHeader)}
 	}
@@ -43,7 +43,7 @@ func RedriveHeaders(h nats.Header) nats.Header {
 // MoveHeaders returns the headers with which an operator moves a message to another queue. A dead letter stays marked
 // as a dead letter, so that it still names its original destination. A possible duplicate remains flagged.
 func MoveHeaders(h nats.Header) nats.Header {
-	headers := UserHeaders(h)
+	headers := userHeaders(h)
 	for _, name := range [...]string{deadLetterFromHeader, deadLetterReasonHeader, deadLetterFirstHeader, PossibleDuplicateHeader} {
 		if values := h[name]; len(values) > 0 {
 			headers[name] = values

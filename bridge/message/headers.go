@@ -189,9 +189,9 @@ func SetHeader(m *nats.Msg, name, value string) {
 // subscriber.
 func IsNoResponders(m *nats.Msg) bool { return len(m.Data) == 0 && m.Header.Get("Status") == "503" }
 
-// UserHeaders returns a shallow copy of h without the headers that control NATS or natstomp. The copy keeps
+// userHeaders returns a shallow copy of h without the headers that control NATS or natstomp. The copy keeps
 // formEncodedHeadersKey, which holds the publisher's form-encoded STOMP headers.
-func UserHeaders(h nats.Header) nats.Header {
+func userHeaders(h nats.Header) nats.Header {
 	headers := make(nats.Header, len(h)+2)
 	for name, values := range h {
 		if !isReservedHeader(name) || strings.EqualFold(name, formEncodedHeadersKey) {

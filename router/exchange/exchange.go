@@ -35,9 +35,9 @@ type Target struct {
 // Exchange is a compiled entry of destinations.exchanges, or an exchange of the host application.
 type Exchange struct {
 	config.Exchange
-	// IsDynamic means that TargetResolver.DynamicTargets chooses the destinations of each message. Of the settings,
+	// isDynamic means that TargetResolver.DynamicTargets chooses the destinations of each message. Of the settings,
 	// only Name is then set.
-	IsDynamic bool
+	isDynamic bool
 
 	bindingKeys      []string   // the key of each binding, as returned by normalizeKey
 	targetsByBinding [][]Target // destinations of each binding
@@ -55,7 +55,7 @@ type Set map[string]*Exchange
 func Compile(r *router.Router, specs []config.Exchange, dynamicNames map[string]bool) (Set, error) {
 	set := make(Set)
 	for name := range dynamicNames {
-		set[name] = &Exchange{Exchange: config.Exchange{Name: name}, IsDynamic: true}
+		set[name] = &Exchange{Exchange: config.Exchange{Name: name}, isDynamic: true}
 	}
 	for _, spec := range specs {
 		compiled := &Exchange{Exchange: spec, targetsByBinding: make([][]Target, len(spec.Bindings)), roundRobinCounters: make([]atomic.Uint32, len(spec.Bindings))}
@@ -116,7 +116,7 @@ func normalizeKey(key string) string {
 
 // AcceptsSubscribers reports whether clients can receive messages by subscribing to the exchange itself. Dynamic
 // exchanges and exchanges of type "distribution" only forward messages to other destinations.
-func (e *Exchange) AcceptsSubscribers() bool { return !e.IsDynamic && e.Type != "distribution" }
+func (e *Exchange) AcceptsSubscribers() bool { return !e.isDynamic && e.Type != "distribution" }
 
 // matchingTargets returns the destinations of all bindings that match a routing key. For a distribution exchange these
 // are the candidates, from which the caller picks one.
@@ -133,7 +133,7 @@ func (e *Exchange) matchingTargets(key string) (targets []Target) {
 // unless route belongs to an exchange whose bindings lead to exactly one destination.
 func (s Set) OnlyTarget(route router.Route) (target Target, ok bool) {
 	name, key, _ := router.ExchangeOf(route)
-	if s[name] == nil || s[name].IsDynamic {
+	if s[name] == nil || s[name].isDynamic {
 		return Target{}, false
 	}
 	targets := s[name].matchingTargets(key)
@@ -150,7 +150,7 @@ type TargetResolver struct {
 	// Authorize is called for each destination that an exchange forwards to. It returns an error if the client may not
 	// write to the destination. It may modify the Target.
 	Authorize func(*Target) error
-	// DynamicTargets returns the message's next destinations for an exchange that has IsDynamic set.
+	// DynamicTargets returns the message's next destinations for an exchange that has isDynamic set.
 	DynamicTargets func(*Exchange, Target) ([]Target, error)
 	// Targets are the final destinations found so far, without duplicates.
 	Targets []Target
@@ -202,7 +202,7 @@ func (x *TargetResolver) Add(t Target) error {
 
 // forwardTargets returns the destinations to which exchange e forwards a message with the given routing key.
 func (x *TargetResolver) forwardTargets(e *Exchange, t Target, key string) ([]Target, error) {
-	if e.IsDynamic {
+	if e.isDynamic {
 		return x.DynamicTargets(e, t)
 	}
 	targets := e.matchingTargets(key)

@@ -19,9 +19,9 @@ const (
 	memoryStreamRecheckInterval = time.Second
 )
 
-// ErrFilesNotFound is returned for a file stream whose directory or message blocks are not where this package expects
+// errFilesNotFound is returned for a file stream whose directory or message blocks are not where this package expects
 // them. No data was synced. Either the server uses another file layout, or the files were moved or removed.
-var ErrFilesNotFound = errors.New("cannot sync the stream because its files were not found")
+var errFilesNotFound = errors.New("cannot sync the stream because its files were not found")
 
 // StreamKind is the result of a [StreamLookupFunc].
 type StreamKind int
@@ -45,7 +45,7 @@ type StreamLookupFunc func(streamName string) (StreamKind, error)
 // the sync is tried again, because purging or recreating a stream removes its files only briefly.
 func (s *Syncer) syncAwaitedStream(st *trackedStream) error {
 	for range maxSyncAttempts {
-		if err := s.sync(st, false); !errors.Is(err, ErrFilesNotFound) {
+		if err := s.sync(st, false); !errors.Is(err, errFilesNotFound) {
 			st.assumeInMemoryUntil = time.Time{}
 			return err
 		}
@@ -54,7 +54,7 @@ func (s *Syncer) syncAwaitedStream(st *trackedStream) error {
 		}
 		switch kind, err := s.lookupStream(st.name()); {
 		case err != nil:
-			return fmt.Errorf("%s: %w; looking up the stream: %s", st.dir, ErrFilesNotFound, err.Error())
+			return fmt.Errorf("%s: %w; looking up the stream: %s", st.dir, errFilesNotFound, err.Error())
 		case kind == MemoryStream:
 			st.assumeInMemoryUntil = time.Now().Add(memoryStreamRecheckInterval)
 			return nil
@@ -65,7 +65,7 @@ func (s *Syncer) syncAwaitedStream(st *trackedStream) error {
 	if !st.isLost.Load() && hasOpenDeletedBlock(st.dir) {
 		st.isLost.Store(true)
 	}
-	return fmt.Errorf("%s: %w", st.dir, ErrFilesNotFound)
+	return fmt.Errorf("%s: %w", st.dir, errFilesNotFound)
 }
 
 // checkNewestBlock returns fs.ErrNotExist if JetStream is writing to a block that has been deleted. Other files can
@@ -109,7 +109,7 @@ func (s *Syncer) ForgetStream(name string) {
 }
 
 // LostStreams returns the sorted names of the streams whose files were deleted while JetStream was writing to them.
-// Every sync of such a stream fails with ErrFilesNotFound, until ForgetStream is called for it.
+// Every sync of such a stream fails with errFilesNotFound, until ForgetStream is called for it.
 func (s *Syncer) LostStreams() (names []string) {
 	for _, st := range s.selectStreams(func(st *trackedStream) bool { return st.isLost.Load() }) {
 		names = append(names, st.name())
@@ -121,7 +121,7 @@ func (s *Syncer) LostStreams() (names []string) {
 // syncIfPresent syncs a stream and ignores missing files, because the server may be creating, purging or deleting the
 // stream. That is safe because no publisher is waiting for this sync.
 func (s *Syncer) syncIfPresent(st *trackedStream, includeConsumerState bool) error {
-	if err := s.sync(st, includeConsumerState); !errors.Is(err, ErrFilesNotFound) {
+	if err := s.sync(st, includeConsumerState); !errors.Is(err, errFilesNotFound) {
 		return err
 	}
 	s.isStreamListCurrent.Store(false) // The next listing drops the tracker if the stream has no directory.

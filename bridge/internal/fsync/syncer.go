@@ -127,7 +127,7 @@ func (s *Syncer) RecordFailure(err error) {
 // not be on disk. A call during a round of syncs is served by the next round. done must not block.
 //
 // For a memory stream or a deleted stream, done gets nil. For any other stream whose files are missing, done gets
-// ErrFilesNotFound.
+// errFilesNotFound.
 func (s *Syncer) NotifyWhenSynced(name string, done func(error)) {
 	s.mu.Lock()
 	if s.stopped {
@@ -282,7 +282,7 @@ func syncAll(streams []*trackedStream, maxParallel int, syncStream func(*tracked
 }
 
 // sync flushes the stream's changed files to disk. If includeConsumerState is set, it also flushes consumer state. It
-// returns ErrFilesNotFound if the stream has no directory or no block.
+// returns errFilesNotFound if the stream has no directory or no block.
 func (s *Syncer) sync(st *trackedStream, includeConsumerState bool) error {
 	st.mu.Lock()
 	defer st.mu.Unlock()
@@ -292,7 +292,7 @@ func (s *Syncer) sync(st *trackedStream, includeConsumerState bool) error {
 	err := st.sync(includeConsumerState)
 	if errors.Is(err, fs.ErrNotExist) {
 		if _, err = os.Stat(s.dir); err == nil {
-			return ErrFilesNotFound
+			return errFilesNotFound
 		}
 		err = &syncError{err} // The store directory itself is missing, which counts as a failed sync.
 	}

@@ -281,8 +281,8 @@ func TestMissingFiles(t *testing.T) {
 		isPurging bool // if true, the missing block file is created during the stream lookup, as after a purge
 		want      error
 	}{
-		{name: "file stream", kind: FileStream, want: ErrFilesNotFound},
-		{name: "failed lookup", kind: NoStream, lookupErr: nats.ErrTimeout, want: ErrFilesNotFound},
+		{name: "file stream", kind: FileStream, want: errFilesNotFound},
+		{name: "failed lookup", kind: NoStream, lookupErr: nats.ErrTimeout, want: errFilesNotFound},
 		{name: "purge in progress", kind: FileStream, isPurging: true},
 		{name: "memory stream", kind: MemoryStream},
 		{name: "deleted stream", kind: NoStream},

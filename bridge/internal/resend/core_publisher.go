@@ -46,7 +46,7 @@ func (p *CorePublisher) Send(m nats.Msg, done func(error)) error {
 		p.SendConfirmed(&msgCopy, time.Now().Add(p.timeout), done)
 		return nil
 	}
-	err := p.sender.TryPublish(&m)
+	err := p.sender.tryPublish(&m)
 	if IsDisconnected(err) {
 		p.droppedCount.Add(1)
 		return nil

@@ -173,9 +173,9 @@ func (s *Sender) Send(item Resendable) {
 	}
 }
 
-// TryPublish publishes m once, without confirmation. It returns broker.ErrUnavailable if m would overtake queued items
+// tryPublish publishes m once, without confirmation. It returns broker.ErrUnavailable if m would overtake queued items
 // that still have to be transmitted.
-func (s *Sender) TryPublish(m *nats.Msg) error {
+func (s *Sender) tryPublish(m *nats.Msg) error {
 	if !s.isScheduled.Load() {
 		return s.Conn.PublishMsg(m)
 	}

@@ -53,15 +53,15 @@ func (s *pendingSocket) NetConn() net.Conn { return s.TCPConn }
 // DetachTicket removes the Ticket of the socket under nc, if it has one, and returns the connection to use from now on.
 // For a plain TCP socket, that is the *net.TCPConn itself.
 func DetachTicket(nc net.Conn) net.Conn {
-	TicketOf(nc).Remove()
+	ticketOf(nc).Remove()
 	if s, ok := nc.(*pendingSocket); ok {
 		return s.TCPConn
 	}
 	return nc
 }
 
-// TicketOf returns the Ticket of the socket under nc, or nil if the socket did not come from PendingPool.Listen.
-func TicketOf(nc net.Conn) *Ticket {
+// ticketOf returns the Ticket of the socket under nc, or nil if the socket did not come from PendingPool.Listen.
+func ticketOf(nc net.Conn) *Ticket {
 	if s, ok := findLayer[*pendingSocket](nc); ok {
 		return s.ticket
 	}
@@ -75,7 +75,7 @@ type ticketKey struct{}
 // The context is canceled if the PendingPool closes the socket, because net/http does not notice that while a request
 // has an unread body.
 func ConnContext(ctx context.Context, nc net.Conn) context.Context {
-	t := TicketOf(nc)
+	t := ticketOf(nc)
 	if t == nil {
 		return ctx
 	}
@@ -93,7 +93,7 @@ func ConnContext(ctx context.Context, nc net.Conn) context.Context {
 // ConnState is a function for http.Server.ConnState. It stops counting the bytes of a request that has ended.
 func ConnState(nc net.Conn, state http.ConnState) {
 	if state == http.StateIdle {
-		TicketOf(nc).resetMemory()
+		ticketOf(nc).resetMemory()
 	}
 }
 

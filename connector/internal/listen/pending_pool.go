@@ -106,8 +106,8 @@ func (t *Ticket) Hold() { t.update(func() { t.holdCount++ }) }
 // Release undoes one call of Hold. When no holds remain, the PendingPool treats the socket as if it had just connected.
 func (t *Ticket) Release() { t.update(func() { t.holdCount-- }) }
 
-// SetClient counts the connection as a new connection of another address.
-func (t *Ticket) SetClient(client netip.Addr) { t.update(func() { t.client = client }) }
+// setClient counts the connection as a new connection of another address.
+func (t *Ticket) setClient(client netip.Addr) { t.update(func() { t.client = client }) }
 
 // AddMemory records that the connection holds n more bytes of memory. That may close connections, including this one.
 // It takes a lock only once for every pendingBaseBytes.

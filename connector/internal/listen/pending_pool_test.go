@@ -115,7 +115,7 @@ func TestTicketLifecycle(t *testing.T) {
 	shared.Release()
 	p.add("logged in", "10.0.0.1").Remove()
 	proxied := p.add("proxied", "10.0.0.1")
-	proxied.SetClient(netip.MustParseAddr("192.0.2.1"))
+	proxied.setClient(netip.MustParseAddr("192.0.2.1"))
 	idle := p.add("idle", "10.0.0.1")
 	p.expectClosed()
 	shared.Release()

@@ -68,7 +68,7 @@ func readProxyHeader(ctx context.Context, nc net.Conn, tcp *net.TCPConn) (net.Co
 			return nil, errors.New("the PROXY header has no TCP address")
 		}
 		c.clientAddr = clientAddr
-		TicketOf(nc).SetClient(clientAddr.AddrPort().Addr())
+		ticketOf(nc).setClient(clientAddr.AddrPort().Addr())
 	}
 	return c, tcp.SetReadDeadline(time.Time{})
 }

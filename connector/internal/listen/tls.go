@@ -115,9 +115,9 @@ func checkValidity(leaf *x509.Certificate, now time.Time) error {
 	return nil
 }
 
-// Config returns a configuration that uses the most recently loaded files for each handshake. The minimum version is
+// config returns a configuration that uses the most recently loaded files for each handshake. The minimum version is
 // TLS 1.2.
-func (t *TLS) Config() *tls.Config {
+func (t *TLS) config() *tls.Config {
 	return &tls.Config{
 		MinVersion:         tls.VersionTLS12,
 		GetConfigForClient: func(*tls.ClientHelloInfo) (*tls.Config, error) { return t.currentConfig.Load(), nil },

@@ -21,7 +21,7 @@ const plaintextReplyTimeout = 500 * time.Millisecond
 // are logged with their reason. A client that sends plaintext STOMP or HTTP gets an error saying that the port requires
 // TLS. Close aborts the handshakes in progress.
 func (t *TLS) Listen(l net.Listener) net.Listener {
-	config := t.Config()
+	config := t.config()
 	hl := newHandshakeListener(l, func(ctx context.Context, nc net.Conn) (net.Conn, error) {
 		tlsConn := tls.Server(nc, config)
 		if err := tlsConn.HandshakeContext(ctx); err != nil {

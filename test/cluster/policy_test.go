@@ -49,7 +49,7 @@ func newSharedPolicyNodes(t *testing.T, authorization string) *sharedPolicyNodes
 	return p
 }
 
-// pushPolicy runs "natstomp policy push", as shown in docs/guides/permissions.md, and returns its output.
+// pushPolicy runs "natstomp policy push", as shown in docs/reference/policies.md, and returns its output.
 func (p *sharedPolicyNodes) pushPolicy(policy string) (string, error) {
 	p.t.Helper()
 	binary, err := testserver.Binary()
@@ -60,13 +60,13 @@ func (p *sharedPolicyNodes) pushPolicy(policy string) (string, error) {
 	if err := os.WriteFile(file, []byte(policy), 0o600); err != nil {
 		p.t.Fatal(err)
 	}
-	page, err := os.ReadFile(filepath.Join("..", "..", "docs", "guides", "permissions.md"))
+	page, err := os.ReadFile(filepath.Join("..", "..", "docs", "reference", "policies.md"))
 	if err != nil {
 		p.t.Fatal(err)
 	}
-	documentedCommand := regexp.MustCompile(`(?m)^ *\$ natstomp (policy push .*) nats://n1\.example:4222$`).FindSubmatch(page)
+	documentedCommand := regexp.MustCompile(`natstomp (policy push .*) nats://n1\.example:4222`).FindSubmatch(page)
 	if documentedCommand == nil {
-		p.t.Fatal("docs/guides/permissions.md does not show the command")
+		p.t.Fatal("docs/reference/policies.md does not show the command")
 	}
 	cmd := exec.Command(binary, append(strings.Fields(string(documentedCommand[1])), p.url)...)
 	cmd.Dir = filepath.Dir(file)

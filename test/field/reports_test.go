@@ -248,7 +248,7 @@ var bugReports = []bugReport{
 	// Users wanted the client certificate to provide the identity (apache/artemis#622).
 	{id: "FR-123", testNames: "connector/auth.TestCertificateIdentity test/identity.TestClientCertificate"},
 	// Users asked for mutual TLS (stomp/stomp-spec#40).
-	{id: "FR-124", testNames: "connector/internal/listen.TestClientCertificates test/interop.TestReportCertificatesOfClients cmd/natstomp.TestSecurityGuides"},
+	{id: "FR-124", testNames: "connector/internal/listen.TestClientCertificates test/interop.TestReportCertificatesOfClients cmd/natstomp.TestSecurityGuide"},
 
 	// The following reports are about WebSocket.
 

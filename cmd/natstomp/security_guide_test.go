@@ -4,6 +4,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"regexp"
+	"strings"
 	"testing"
 
 	"github.com/rogpeppe/go-internal/testscript"
@@ -39,26 +40,34 @@ var (
 	failingLinePattern = regexp.MustCompile(`(?m)^(.*?) +# Error: (.*)$`)
 )
 
-// TestSecurityGuides runs the sh code blocks of the guides about security, in order. A code block that has a file name
-// is first written to that file. A command that ends with the comment "# Error: text" must fail with that text.
+// testListeners stands in for the default listeners in the guide's configurations that have no listeners section.
+// Unlike the defaults, its port can be replaced with a free one.
+const testListeners = "listeners:\n  tcp: {address: \"127.0.0.1:61613\"}\n  ws: {address: \"off\"}\n"
+
+// TestSecurityGuide runs the sh code blocks of the security guide, in order. A code block that has a file name is first
+// written to that file. A command that ends with the comment "# Error: text" must fail with that text.
 //
-// The TLS guide sets up a server that requires client certificates and connects to it.
+// The guide sets up a server that requires client certificates and connects to it.
 // It covers report FR-124 (see test/field/reports_test.go).
-func TestSecurityGuides(t *testing.T) {
+func TestSecurityGuide(t *testing.T) {
 	tier.Full(t)
 	t.Parallel()
 	if _, err := exec.LookPath("openssl"); err != nil {
 		t.Skip("the commands need openssl")
 	}
-	dir := t.TempDir()
-	for _, guide := range []string{"tls", "authentication", "permissions", "security"} {
-		commands, files := readCodeBlocks(t, "guides/"+guide)
-		if !serveLinePattern.MatchString(commands) || !failingLinePattern.MatchString(commands) {
-			t.Fatalf("%s: want a server and a failing command, got:\n%s", guide, commands)
-		}
-		commands = serveLinePattern.ReplaceAllString(commands, "start_server $0")
-		commands = failingLinePattern.ReplaceAllString(commands, `expect_error "$2" "$1"`)
-		writeGuideScript(t, filepath.Join(dir, guide+".txtar"), guideShellFunctions+commands, files)
+	commands, files := readCodeBlocks(t, "guides/security")
+	if !serveLinePattern.MatchString(commands) || !failingLinePattern.MatchString(commands) {
+		t.Fatalf("want a server and a failing command, got:\n%s", commands)
 	}
+	for name, text := range files {
+		if filepath.Ext(name) == ".yaml" && !strings.Contains(text, "listeners:") {
+			files[name] += testListeners
+		}
+	}
+	commands = serveLinePattern.ReplaceAllString(commands, "start_server $0")
+	commands = failingLinePattern.ReplaceAllString(commands, `expect_error "$2" "$1"`)
+	commands = "export NATSTOMP_URL=tcp://127.0.0.1:61613\n" + guideShellFunctions + commands
+	dir := t.TempDir()
+	writeGuideScript(t, filepath.Join(dir, "security.txtar"), commands, files)
 	testscript.Run(t, testscript.Params{Dir: dir})
 }

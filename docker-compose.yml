@@ -10,9 +10,12 @@
 #   web UI                 http://127.0.0.1:8161/
 #   Prometheus             http://127.0.0.1:9090/
 #
-# Each node prints a link to the web UI that contains an admin token. Open any of these links to log in:
+# Each node prints a link to the web UI that contains an admin token. HAProxy serves the web UI of the first node that
+# is running, so open the link of that node:
 #
-#   docker compose logs | grep 'web UI'
+#   docker compose logs natstomp-1 | grep 'web UI'
+#
+# If you set NATSTOMP_CLUSTER_TOKEN to at least 32 random characters, all nodes have the same admin token.
 name: natstomp
 
 x-environment: &environment

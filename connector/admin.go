@@ -45,7 +45,7 @@ func (s *Server) openAdminListener() error {
 		if localToken.Matches(token) {
 			return localOperatorName, true, nil
 		}
-		if s.cfg.AdminToken != "" && localtoken.Token(s.cfg.AdminToken.Reveal()).Matches(token) || s.peerTokens.Contains(token) {
+		if s.cfg.AdminToken != "" && localtoken.Token(s.cfg.AdminToken.Reveal()).Matches(token) {
 			return generatedOperatorName, true, nil
 		}
 		name, role, err := operators.Authenticate(ctx, token, clientIP)
@@ -60,19 +60,6 @@ func (s *Server) openAdminListener() error {
 		spec.whileServing = func(address net.Addr) func() { return s.writeTokenFile(localToken, address) }
 	}
 	return s.openHTTPListener(spec, localToken.AnswerChallenges(accessGuard.Handler(s.adminService.Handler())))
-}
-
-// startSharingAdminToken makes the nodes of an embedded cluster accept each other's Config.AdminToken, until ctx is
-// done. A node without an AdminToken does not accept the AdminToken of any other node.
-func (s *Server) startSharingAdminToken(ctx context.Context) {
-	if s.cfg.AdminToken == "" || !s.broker.IsCluster() {
-		return
-	}
-	s.wg.Go(func() {
-		if err := s.peerTokens.Run(ctx, s.broker.SystemConn, s.broker.NodeName(), s.cfg.AdminToken.Reveal()); err != nil {
-			s.log.Error("failed to share the generated admin token with the cluster", "err", err)
-		}
-	})
 }
 
 // writeTokenFile writes the token file of the admin listener at address, and returns a function that removes the file.

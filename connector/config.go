@@ -89,8 +89,7 @@ type Config struct {
 	Audit *slog.Logger `yaml:"-"`
 	// AdminToken is a token with full access to the admin listener, in addition to listeners.admin.tokens. It must be
 	// long and random. If it is set, callers on the same machine need credentials too. The natstomp command passes its
-	// generated token here. In an embedded cluster, a node that has an AdminToken also accepts the AdminToken of every
-	// other node. Default none.
+	// generated token here. Behind a load balancer, give all nodes the same token. Default none.
 	AdminToken Secret `yaml:"-"`
 	// AdminTokenDirs lists directories for the token file, which gives the natstomp command full access to the admin
 	// listener. If listeners.admin.tokens or AdminToken is set, Start writes the file (mode 0600) to the first

@@ -17,7 +17,6 @@ import (
 	"github.com/natstomp/natstomp/bridge/broker"
 	"github.com/natstomp/natstomp/bridge/cluster"
 	"github.com/natstomp/natstomp/bridge/message"
-	"github.com/natstomp/natstomp/bridge/peertoken"
 	"github.com/natstomp/natstomp/bridge/share"
 	"github.com/natstomp/natstomp/bridge/topic"
 	"github.com/natstomp/natstomp/bridge/transaction"
@@ -57,7 +56,6 @@ type Server struct {
 	nodeGroup           *cluster.Group
 	backups             *backup.Node
 	userRelay           *topic.UserRelay   // forwards messages for /user destinations to other nodes
-	peerTokens          peertoken.Set      // the generated admin tokens of the other nodes of an embedded cluster
 	stopBackgroundTasks context.CancelFunc // stops the background goroutines
 	stopping            <-chan struct{}    // closed by stopBackgroundTasks
 
@@ -193,7 +191,6 @@ func (s *Server) start(ctx context.Context) error {
 	s.startAuthWatchers(serverCtx)
 	s.startStoreWatcher(serverCtx)
 	s.wg.Go(func() { s.watchForFailure(serverCtx) })
-	s.startSharingAdminToken(serverCtx)
 	s.adminService.StartHistory(serverCtx, &s.wg)
 	s.natsStarted.Store(true)
 	if err := s.openListeners(); err != nil {

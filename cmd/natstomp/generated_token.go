@@ -21,12 +21,19 @@ func needsGeneratedToken(listener connector.AdminListener) bool {
 }
 
 // setGeneratedToken sets config.AdminToken to the node's generated token, if the node needs one. It returns a text for
-// the startup banner that says where the token is kept, or "" if there is no token.
+// the startup banner that describes the token, or "" if there is no token.
 func setGeneratedToken(config *connector.Config, log *slog.Logger) (description string) {
 	if !needsGeneratedToken(config.Listeners.Admin) {
 		return ""
 	}
 	storeDir := config.NATS.Embedded.StoreDir
+	if token := localtoken.Derive(config.Cluster.Token); token != "" {
+		config.AdminToken = connector.Secret(token)
+		if err := token.Store(storeDir); err != nil {
+			log.Warn("failed to store the generated admin token for natstomp admin-token --show-generated", "err", err)
+		}
+		return "derived from cluster.token, valid on all nodes (to replace it, run natstomp admin-token)"
+	}
 	token, err := localtoken.LoadOrCreateStored(storeDir)
 	config.AdminToken = connector.Secret(token)
 	if err != nil {

@@ -11,7 +11,8 @@ type Cluster struct {
 	// on every node. Default none.
 	Routes []string `yaml:"routes"`
 	// Token is the password with which the nodes log in to each other. It must be the same on every node. A token or
-	// cluster.tls is required if cluster.listen is not a loopback address, and if clients have to log in. Default
+	// cluster.tls is required if cluster.listen is not a loopback address, and if clients have to log in. If it has at
+	// least 32 characters, the generated admin token is derived from it, and is then the same on every node. Default
 	// empty.
 	Token string `yaml:"token" secret:"true"`
 	// Name is the name of this node, which must be unique in the cluster. It may contain letters, digits, "-" and "_".

@@ -1,9 +1,21 @@
 package localtoken
 
 import (
+	"crypto/hmac"
+	"crypto/sha256"
+	"encoding/hex"
 	"os"
 	"path/filepath"
 	"regexp"
+	"strings"
+)
+
+const (
+	// minClusterTokenLength is the length from which a cluster token counts as secret and random. A shorter one may be
+	// guessable, or public like the example in docker-compose.yml, and so would be a token derived from it.
+	minClusterTokenLength = 32
+	// derivedPrefix marks a token that was derived from a cluster token.
+	derivedPrefix = "cluster-"
 )
 
 // storedTokenPattern matches a token that is long enough, and that needs no escaping in a URL.
@@ -25,15 +37,32 @@ func ReadStored(storeDir string) Token {
 // mode 0600, creating the directory if necessary. The token is usable even if the error is not nil. The error means
 // that the next call will return another token.
 func LoadOrCreateStored(storeDir string) (Token, error) {
-	if t := ReadStored(storeDir); t != "" {
+	// A derived token must not outlive the cluster token that it was derived from.
+	if t := ReadStored(storeDir); t != "" && !strings.HasPrefix(string(t), derivedPrefix) {
 		// Kubernetes makes all files of a volume readable by the pod's group when it mounts the volume. The error is
 		// ignored, because the file system may be read-only.
 		_ = os.Chmod(StoredPath(storeDir), 0o600)
 		return t, nil
 	}
 	t := New()
-	if err := os.MkdirAll(storeDir, 0o750); err != nil {
-		return t, err
+	return t, t.Store(storeDir)
+}
+
+// Derive returns the generated token that the nodes with the given cluster.token share. The result does not reveal
+// clusterToken. It is "" if clusterToken has fewer than 32 characters.
+func Derive(clusterToken string) Token {
+	if len(clusterToken) < minClusterTokenLength {
+		return ""
 	}
-	return t, t.writeAtomically(StoredPath(storeDir))
+	mac := hmac.New(sha256.New, []byte(clusterToken))
+	mac.Write([]byte("natstomp admin token"))
+	return Token(derivedPrefix + hex.EncodeToString(mac.Sum(nil)[:16]))
+}
+
+// Store writes the token to [StoredPath] with mode 0600, creating storeDir if necessary.
+func (t Token) Store(storeDir string) error {
+	if err := os.MkdirAll(storeDir, 0o750); err != nil {
+		return err
+	}
+	return t.writeAtomically(StoredPath(storeDir))
 }

@@ -42,7 +42,7 @@ spec:
               value: $(NATSTOMP_CLUSTER_NAME).natstomp-nodes:6222
             - name: NATSTOMP_CLUSTER_TOKEN
               valueFrom: {secretKeyRef: {name: natstomp-cluster, key: token}}
-            # Your own admin tokens are optional. Without them, each pod generates a token and prints it.
+            # Your own admin tokens are optional. Without them, the pods derive one from the cluster token and print it.
             - name: NATSTOMP_LISTENERS_ADMIN_TOKENS
               valueFrom: {secretKeyRef: {name: natstomp-admin, key: tokens, optional: true}}
           ports:

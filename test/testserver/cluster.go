@@ -10,7 +10,7 @@ import (
 )
 
 // ClusterToken is the cluster.token of the clusters that this package starts.
-const ClusterToken = "test-cluster-token"
+const ClusterToken = "the-cluster-token-of-all-test-clusters"
 
 // StartCluster starts three natstomp processes as an embedded cluster, and waits until all are ready. The nodes are
 // named node-1 to node-3, and each gets the extra arguments. They are stopped when the test ends, as in [Start].

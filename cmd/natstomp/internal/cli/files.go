@@ -3,6 +3,7 @@ package cli
 import (
 	"errors"
 	"fmt"
+	"io"
 	"os"
 	"path/filepath"
 	"strings"
@@ -25,4 +26,26 @@ func FileErrorReason(err error) string {
 		return pathError.Err.Error()
 	}
 	return err.Error()
+}
+
+// ReadFile is like os.ReadFile, but its error has the form "name: cannot be read: reason".
+func ReadFile(name string) ([]byte, error) {
+	content, err := os.ReadFile(filepath.Clean(name))
+	if err != nil {
+		return nil, fmt.Errorf("%s: cannot be read: %s", name, FileErrorReason(err))
+	}
+	return content, nil
+}
+
+// ReadBody returns the message body given by the second argument. It is empty if there is no such argument, and read
+// from stdin if the argument is "-".
+func (p Process) ReadBody(args []string) ([]byte, error) {
+	if text := strings.Join(args[1:], ""); text != "-" {
+		return []byte(text), nil
+	}
+	body, err := io.ReadAll(p.Stdin)
+	if err != nil {
+		return nil, fmt.Errorf("reading the body: %w", err)
+	}
+	return body, nil
 }

@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"strings"
+	"text/tabwriter"
 	"time"
 
 	"golang.org/x/term"
@@ -24,12 +26,10 @@ func WriteWithTimeout(w io.Writer, text string) error {
 		_, err := io.WriteString(w, text)
 		writeResult <- err
 	}()
-	timer := time.NewTimer(WriteTimeout)
-	defer timer.Stop()
 	select {
 	case err := <-writeResult:
 		return err
-	case <-timer.C:
+	case <-time.After(WriteTimeout):
 		return errors.New("write timed out")
 	}
 }
@@ -46,4 +46,18 @@ func FormatCount[T int | uint64](n T, noun string) string {
 		return "1 " + noun
 	}
 	return fmt.Sprintf("%d %ss", n, noun)
+}
+
+// Table aligns tab-separated columns. It buffers its output, so call Flush at the end and check the error.
+type Table struct{ *tabwriter.Writer }
+
+// NewTable returns a Table that writes to w.
+func NewTable(w io.Writer) Table { return Table{tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)} }
+
+// Rowf adds a formatted line.
+func (t Table) Rowf(format string, args ...any) { t.Row(fmt.Sprintf(format, args...)) }
+
+// Row adds a line with the given cells.
+func (t Table) Row(cells ...string) {
+	_, _ = io.WriteString(t, strings.Join(cells, "\t")+"\n") // The final Flush reports a write error.
 }

@@ -52,3 +52,14 @@ func RequireSubcommand(c *cobra.Command, args []string) error {
 	}
 	return NewUsageError(c, err)
 }
+
+// RequireDestination returns an argument validator for a command that takes a destination, and at most maxArgs
+// arguments in total.
+func RequireDestination(maxArgs int) cobra.PositionalArgs {
+	return func(c *cobra.Command, args []string) error {
+		if len(args) == 0 {
+			return NewUsageError(c, errors.New("missing destination (example: /queue/orders)"))
+		}
+		return MaxArgs(maxArgs)(c, args)
+	}
+}

@@ -52,17 +52,9 @@ type readResult struct {
 // Dial connects to t and logs in, offering the given heart-beat interval in both directions (0 for none). The caller
 // must close the connection.
 func Dial(ctx context.Context, t Target, offeredHeartbeat time.Duration) (*Conn, error) {
-	c, err := dialAndStartLoops(ctx, t, offeredHeartbeat)
-	if err != nil {
-		return nil, fmt.Errorf("connecting to %s: %w", t.URL, t.explainDialError(ctx, err))
-	}
-	return c, nil
-}
-
-func dialAndStartLoops(ctx context.Context, t Target, offeredHeartbeat time.Duration) (*Conn, error) {
 	c, heartbeatInterval, err := connect(ctx, t, offeredHeartbeat)
 	if err != nil {
-		return nil, err
+		return nil, fmt.Errorf("connecting to %s: %w", t.URL, t.explainDialError(ctx, err))
 	}
 	c.wg.Go(c.readLoop)
 	if heartbeatInterval > 0 {
@@ -309,6 +301,16 @@ func UnexpectedFrameError(f *frame.Frame) error {
 // Header returns a frame header with the given name and value.
 func Header(name, value string) frame.Header {
 	return frame.Header{Name: []byte(name), Value: []byte(value)}
+}
+
+// AckFrame returns the ACK for a MESSAGE of the given subscription. It has the headers that STOMP 1.0, 1.1 and 1.2 each
+// require, so it is valid in all three versions. It may share memory with message.
+func AckFrame(message *frame.Frame, subscriptionID string) frame.Frame {
+	headers := []frame.Header{Header("message-id", message.Get("message-id")), Header("subscription", subscriptionID)}
+	if id, ok := message.Lookup("ack"); ok {
+		headers = append(headers, frame.Header{Name: []byte("id"), Value: id})
+	}
+	return frame.Frame{Command: frame.Ack, Headers: headers}
 }
 
 // DialWithoutGoroutines is like Dial, but starts no goroutines and negotiates no heart-beats. The caller reads frames

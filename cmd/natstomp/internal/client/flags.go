@@ -1,6 +1,7 @@
 package client
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -71,26 +72,12 @@ func (f *Flags) ResolveTarget(p cli.Process, err error) (Target, error) {
 // buildTarget determines the server and the credentials. A login or passcode given by a flag overrides the one in the
 // URL, which in turn overrides the environment variables.
 func (f *Flags) buildTarget(p cli.Process) (Target, error) {
-	rawURL := f.url
-	for _, name := range []string{cli.URLEnvVar, KubeMQURLEnvVar} {
-		if rawURL == "" {
-			rawURL = p.Getenv(name)
-		}
-	}
-	if rawURL == "" {
-		rawURL = defaultURL
-	}
-	t, err := parseTarget(rawURL)
+	t, err := parseTarget(cmp.Or(f.url, p.Getenv(cli.URLEnvVar), p.Getenv(KubeMQURLEnvVar), defaultURL))
 	if err != nil {
 		return t, err
 	}
 	t.virtualHost = f.virtualHost
-	if f.login != "" || t.login == "" {
-		t.login = f.login
-	}
-	if t.login == "" {
-		t.login = p.Getenv("NATSTOMP_LOGIN")
-	}
+	t.login = cmp.Or(f.login, t.login, p.Getenv("NATSTOMP_LOGIN"))
 	if secret, err := f.readPasscode(p, t.passcode == ""); err != nil {
 		return t, err
 	} else if secret != "" {
@@ -112,10 +99,8 @@ func (f *Flags) readPasscode(p cli.Process, useEnv bool) (string, error) {
 	if f.passcodeFile != "" && f.tokenFile != "" {
 		return "", errors.New("--passcode-file and --token-file cannot be used together")
 	}
-	for _, file := range []string{f.passcodeFile, f.tokenFile} {
-		if file != "" {
-			return cli.ReadSecret(file)
-		}
+	if file := cmp.Or(f.passcodeFile, f.tokenFile); file != "" {
+		return cli.ReadSecret(file)
 	}
 	if !useEnv {
 		return "", nil

@@ -7,6 +7,7 @@ import (
 	"net/url"
 	"os"
 	"reflect"
+	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -120,11 +121,7 @@ func maskSecret(v reflect.Value) any {
 	if v.Kind() != reflect.Slice {
 		return secretMask
 	}
-	list := make([]string, v.Len())
-	for i := range list {
-		list[i] = secretMask
-	}
-	return list
+	return slices.Repeat([]string{secretMask}, v.Len())
 }
 
 // redactURLs hides the passwords in a comma-separated list of URLs.
@@ -141,9 +138,7 @@ func redactURLs(urls string) string {
 // scalarNode returns a YAML node for a formatted value of type t. Only strings are quoted.
 func scalarNode(text string, t reflect.Type) any {
 	n := &yaml.Node{Kind: yaml.ScalarNode, Value: text}
-	switch {
-	case t.Kind() == reflect.Bool || typeName(t) == "duration" || typeName(t) == "size" || typeName(t) == "integer" || typeName(t) == "number":
-	default:
+	if typeName(t) == "string" {
 		n.Style = yaml.DoubleQuotedStyle
 	}
 	return n

@@ -15,10 +15,9 @@ func flagAliases() map[string]string {
 // settingFlag is the pflag.Value of a setting. It stores the flag's text and leaves the parsing to the loader. The
 // loader can then report an invalid flag together with all errors in the file and the environment.
 type settingFlag struct {
-	key         settingKey
-	defaultText string
-	text        string
-	isSet       bool
+	key   settingKey
+	text  string
+	isSet bool
 	// isApplied is set once loadFlags has applied the value. Some flags have a second name, and both names share one
 	// settingFlag. isApplied keeps loadFlags from applying the value once for each name.
 	isApplied bool
@@ -53,8 +52,8 @@ func addSettingFlags(flags *pflag.FlagSet) {
 		if !k.hasFlag() {
 			continue
 		}
-		v := &settingFlag{key: k, defaultText: formatValue(k.fieldInConfig(&defaults))}
-		f := flags.VarPF(v, k.flagName(), "", flagUsage(k, v.defaultText))
+		v := &settingFlag{key: k}
+		f := flags.VarPF(v, k.flagName(), "", flagUsage(k, formatValue(k.fieldInConfig(&defaults))))
 		if k.typ.Kind() == reflect.Bool {
 			f.NoOptDefVal = "true"
 		}

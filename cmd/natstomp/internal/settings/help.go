@@ -1,8 +1,8 @@
 package settings
 
 import (
-	"fmt"
 	"io"
+	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -39,36 +39,22 @@ func flagSection(f *pflag.Flag) string {
 
 // printGroupedUsage prints the usage of a command with its flags arranged by flagGroups.
 func printGroupedUsage(c *cobra.Command) error {
-	w := c.OutOrStderr()
-	if _, err := fmt.Fprintf(w, "Usage:\n  %s\n", c.UseLine()); err != nil {
-		return err
-	}
+	text := "Usage:\n  " + c.UseLine() + "\n"
 	if c.HasExample() {
-		if _, err := fmt.Fprintf(w, "\nExamples:\n%s\n", c.Example); err != nil {
-			return err
-		}
+		text += "\nExamples:\n" + c.Example + "\n"
 	}
 	for _, g := range flagGroups {
-		if err := printGroup(w, c.Flags(), g.title, g.sections); err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
-func printGroup(w io.Writer, flags *pflag.FlagSet, title string, sections []string) error {
-	group := pflag.NewFlagSet(title, pflag.ContinueOnError)
-	group.SortFlags = false
-	flags.VisitAll(func(f *pflag.Flag) {
-		for _, s := range sections {
-			if flagSection(f) == s {
+		group := pflag.NewFlagSet(g.title, pflag.ContinueOnError)
+		group.SortFlags = false
+		c.Flags().VisitAll(func(f *pflag.Flag) {
+			if slices.Contains(g.sections, flagSection(f)) {
 				group.AddFlag(f)
 			}
+		})
+		if group.HasAvailableFlags() {
+			text += "\n" + g.title + ":\n" + group.FlagUsagesWrapped(helpWidth)
 		}
-	})
-	if !group.HasAvailableFlags() {
-		return nil
 	}
-	_, err := fmt.Fprintf(w, "\n%s:\n%s", title, group.FlagUsagesWrapped(helpWidth))
+	_, err := io.WriteString(c.OutOrStderr(), text)
 	return err
 }

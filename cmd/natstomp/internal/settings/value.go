@@ -19,29 +19,16 @@ func parseText(t reflect.Type, text string) (any, error) {
 		return parseList(t, text)
 	}
 	v := reflect.New(t)
+	var err error
 	switch p := v.Interface().(type) {
 	case encoding.TextUnmarshaler:
-		if err := p.UnmarshalText([]byte(text)); err != nil {
-			return nil, err
-		}
+		err = p.UnmarshalText([]byte(text))
 	case *time.Duration:
-		d, err := parseDuration(text)
-		if err != nil {
-			return nil, err
-		}
-		*p = d
+		*p, err = parseDuration(text)
 	case *bool:
-		b, err := parseBool(text)
-		if err != nil {
-			return nil, err
-		}
-		*p = b
+		*p, err = parseBool(text)
 	case *int:
-		n, err := parseInt(text)
-		if err != nil {
-			return nil, err
-		}
-		*p = n
+		*p, err = parseInt(text)
 	case *float64:
 		if !decimalNumberPattern.MatchString(text) {
 			return nil, errors.New("is not a decimal number (example: 0.5)")
@@ -52,7 +39,7 @@ func parseText(t reflect.Type, text string) (any, error) {
 	default:
 		return nil, fmt.Errorf("has an unsupported type: %v", t)
 	}
-	return v.Elem().Interface(), nil
+	return v.Elem().Interface(), err
 }
 
 // parseList parses a comma-separated list and trims spaces around the items. An empty text is an empty list.
@@ -118,7 +105,7 @@ func parseInt(text string) (int, error) {
 func formatValue(v reflect.Value) string {
 	switch x := v.Interface().(type) {
 	case time.Duration:
-		return formatDuration(x)
+		return strings.NewReplacer("h0m0s", "h", "m0s", "m").Replace(x.String())
 	case []string:
 		return strings.Join(x, ",")
 	}
@@ -126,15 +113,4 @@ func formatValue(v reflect.Value) string {
 		return ""
 	}
 	return fmt.Sprint(v.Interface())
-}
-
-func formatDuration(d time.Duration) string {
-	text := d.String()
-	if strings.HasSuffix(text, "m0s") {
-		text = strings.TrimSuffix(text, "0s")
-	}
-	if strings.HasSuffix(text, "h0m") {
-		text = strings.TrimSuffix(text, "0m")
-	}
-	return text
 }

@@ -7,7 +7,6 @@ import (
 	"net/http"
 	"net/url"
 	"strings"
-	"text/tabwriter"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -74,20 +73,18 @@ func describeQuorum(q *adminapi.Quorum) string {
 }
 
 func printNodes(w io.Writer, l *adminapi.NodeList, now time.Time) error {
-	table := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
-	// printRow ignores write errors; the final table.Flush reports them.
-	printRow := func(cells ...string) { _, _ = fmt.Fprintln(table, strings.Join(cells, "\t")) }
+	table := cli.NewTable(w)
 	isExternal, storeColumns := l.Mode == adminapi.ModeExternal, "DISK USED\tDISK FREE\tSTREAMS\tLEADING\tBEHIND"
 	switch {
 	case l.Quorum != nil:
-		printRow("The cluster " + describeQuorum(l.Quorum) + ".\n")
+		table.Row("The cluster " + describeQuorum(l.Quorum) + ".\n")
 	case isExternal:
 		storeColumns = "NATS SERVER"
-		printRow("The nodes use external NATS. Run \"natstomp status\" to check its servers.\n")
+		table.Row("The nodes use external NATS. Run \"natstomp status\" to check its servers.\n")
 	default:
-		printRow("The messages are stored on a single node, not in a cluster.\n")
+		table.Row("The messages are stored on a single node, not in a cluster.\n")
 	}
-	printRow("NODE\tSTATE\tVERSION\tUPTIME\tCONNECTIONS", storeColumns)
+	table.Row("NODE\tSTATE\tVERSION\tUPTIME\tCONNECTIONS", storeColumns)
 	for i := range l.Nodes {
 		n := &l.Nodes[i]
 		cells := []string{sanitizeForTerminal(n.Name), describeNodeState(n, now), "-", "-", "-"}
@@ -95,19 +92,19 @@ func printNodes(w io.Writer, l *adminapi.NodeList, now time.Time) error {
 			cells = append(cells[:2], cmp.Or(sanitizeForTerminal(n.Version), "-"), formatAge(*n.StartedAt, now), fmt.Sprint(n.ConnectionCount))
 		}
 		if isExternal {
-			printRow(append(cells, cmp.Or(sanitizeForTerminal(n.NATSServer), "-"))...)
+			table.Row(append(cells, cmp.Or(sanitizeForTerminal(n.NATSServer), "-"))...)
 		} else {
-			printRow(append(cells, storeCells(n)...)...)
+			table.Row(append(cells, storeCells(n)...)...)
 		}
 	}
 	if len(l.Problems)+len(l.Warnings) > 0 {
-		printRow()
+		table.Row()
 	}
 	for _, problem := range l.Problems {
-		printRow("problem: " + sanitizeForTerminal(problem))
+		table.Row("problem: " + sanitizeForTerminal(problem))
 	}
 	for _, warning := range l.Warnings {
-		printRow("warning: " + sanitizeForTerminal(warning))
+		table.Row("warning: " + sanitizeForTerminal(warning))
 	}
 	return table.Flush()
 }

@@ -7,7 +7,6 @@ import (
 	"net/http"
 	"net/url"
 	"strconv"
-	"text/tabwriter"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -75,17 +74,16 @@ number of bytes that are waiting to be written to the client.`,
 
 // printConnectionTable prints one row per connection. If showNode is set, it adds a column with the node.
 func printConnectionTable(w io.Writer, connections []adminapi.Connection, showNode bool, now time.Time) error {
-	table := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
+	table := cli.NewTable(w)
 	formatNodeCell := func(title string) string {
 		if showNode {
 			return "\t" + title
 		}
 		return ""
 	}
-	// Write errors are ignored here; the final table.Flush reports them.
-	_, _ = fmt.Fprintln(table, "ID\tSESSION\tADDRESS\tTRANSPORT\tSTOMP\tAGE\tSUBSCRIPTIONS\tPENDING\tUNACKED"+formatNodeCell("NODE"))
+	table.Row("ID\tSESSION\tADDRESS\tTRANSPORT\tSTOMP\tAGE\tSUBSCRIPTIONS\tPENDING\tUNACKED" + formatNodeCell("NODE"))
 	for _, conn := range connections {
-		_, _ = fmt.Fprintf(table, "%s\t%s\t%s\t%s\t%s\t%s\t%d\t%d\t%d%s\n", conn.ID, conn.ClientID, conn.RemoteAddr, conn.Transport, conn.Version,
+		table.Rowf("%s\t%s\t%s\t%s\t%s\t%s\t%d\t%d\t%d%s", conn.ID, conn.ClientID, conn.RemoteAddr, conn.Transport, conn.Version,
 			formatAge(conn.ConnectedAt, now), len(conn.Subscriptions), conn.PendingBytes, conn.Unacked, formatNodeCell(conn.Node))
 	}
 	return table.Flush()

@@ -1,9 +1,7 @@
 package admin
 
 import (
-	"errors"
 	"fmt"
-	"io"
 	"net/http"
 	"strings"
 
@@ -27,15 +25,10 @@ If BODY is omitted, the message is empty. If BODY is "-", the body is read from
 standard input.`,
 		Example: `  natstomp publish /queue/orders -H content-type:text/plain 'two teas'
   natstomp publish /topic/images - < logo.png`,
-		Args: func(c *cobra.Command, args []string) error {
-			if len(args) == 0 {
-				return cli.NewUsageError(c, errors.New("missing destination (example: /queue/orders)"))
-			}
-			return cli.MaxArgs(2)(c, args)
-		},
+		Args: cli.RequireDestination(2),
 	}
 	c.Flags().StringArrayVarP(&headerFlags, "header", "H", nil, "add a header, as `name:value` (repeatable)")
-	return withClient(c, p, func(api *Client, args []string) (err error) {
+	return withClient(c, p, func(api *Client, args []string) error {
 		headers := make(map[string]string, len(headerFlags))
 		for _, text := range headerFlags {
 			name, value, ok := strings.Cut(text, ":")
@@ -44,11 +37,9 @@ standard input.`,
 			}
 			headers[name] = value
 		}
-		body := []byte(strings.Join(args[1:], ""))
-		if string(body) == "-" {
-			if body, err = io.ReadAll(p.Stdin); err != nil {
-				return fmt.Errorf("reading the body: %w", err)
-			}
+		body, err := p.ReadBody(args)
+		if err != nil {
+			return err
 		}
 		request := map[string]any{"destination": args[0], "headers": headers, "body_base64": body}
 		if err := api.doJSON(http.MethodPost, "/api/v1/messages", request, nil); err != nil {

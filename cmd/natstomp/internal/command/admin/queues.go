@@ -8,7 +8,6 @@ import (
 	"net/http"
 	"net/url"
 	"slices"
-	"text/tabwriter"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -144,9 +143,8 @@ topics are listed by "natstomp subscriptions ls".`,
 
 // printQueueTable prints one row per queue.
 func printQueueTable(w io.Writer, queues []adminapi.Queue, now time.Time) error {
-	table := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
-	// Write errors are ignored here; the final table.Flush reports them.
-	_, _ = fmt.Fprintln(table, "QUEUE\tMESSAGES\tUNACKED\tCONSUMERS\tOLDEST\tSIZE\tFULL\tIN/S\tOUT/S\tDEAD\tWARNING")
+	table := cli.NewTable(w)
+	table.Row("QUEUE\tMESSAGES\tUNACKED\tCONSUMERS\tOLDEST\tSIZE\tFULL\tIN/S\tOUT/S\tDEAD\tWARNING")
 	for _, q := range queues {
 		oldestMessageAge, size, percentFull := "-", formatSize(q.Bytes), "-"
 		if q.MaxBytes > 0 {
@@ -158,7 +156,7 @@ func printQueueTable(w io.Writer, queues []adminapi.Queue, now time.Time) error 
 		if q.IsBoundToExistingStream {
 			size = "-"
 		}
-		_, _ = fmt.Fprintf(table, "%s\t%d\t%d\t%d\t%s\t%s\t%s\t%.1f\t%.1f\t%d\t%s\n",
+		table.Rowf("%s\t%d\t%d\t%d\t%s\t%s\t%s\t%.1f\t%.1f\t%d\t%s",
 			q.Name, q.MessageCount, q.Unacked, q.SubscriberCount, oldestMessageAge, size, percentFull, q.InPerSecond, q.OutPerSecond, q.DeadLetterCount, cmp.Or(q.Warning, "-"))
 	}
 	return table.Flush()

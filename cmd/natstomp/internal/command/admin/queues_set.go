@@ -6,7 +6,6 @@ import (
 	"net/http"
 	"slices"
 	"strings"
-	"text/tabwriter"
 
 	"github.com/spf13/cobra"
 
@@ -137,9 +136,8 @@ func addResets(values adminapi.QueueSettingValues, names []string) error {
 
 // printQueueChange prints the settings that the request named or that an operator has set, and the server's notes.
 func (c *Client) printQueueChange(verb string, change adminapi.QueueChange, values adminapi.QueueSettingValues) error {
-	table := tabwriter.NewWriter(c.Stdout, 0, 0, 2, ' ', 0)
-	// Write errors are ignored here; the final table.Flush reports them.
-	_, _ = fmt.Fprintf(table, "%s queue %s.\n", verb, change.Name)
+	table := cli.NewTable(c.Stdout)
+	table.Rowf("%s queue %s.", verb, change.Name)
 	printSettingsTable(table, slices.DeleteFunc(change.Settings, func(s adminapi.QueueSetting) bool {
 		_, isNamed := values[s.Name]
 		return !isNamed && s.Source != "operator"
@@ -148,18 +146,18 @@ func (c *Client) printQueueChange(verb string, change adminapi.QueueChange, valu
 		change.Notes = append(change.Notes, "These nodes did not respond, and apply the settings within a minute: "+strings.Join(change.UnresponsiveNodes, ", "))
 	}
 	if len(change.Notes) > 0 {
-		_, _ = fmt.Fprintf(table, "\n%s\n", strings.Join(change.Notes, "\n"))
+		table.Rowf("\n%s", strings.Join(change.Notes, "\n"))
 	}
 	return table.Flush()
 }
 
-// printSettingsTable adds one row per setting to table, whose Flush reports any write error.
-func printSettingsTable(table *tabwriter.Writer, settings []adminapi.QueueSetting) {
-	_, _ = fmt.Fprintln(table, "\nSETTING\tVALUE\tSOURCE")
+// printSettingsTable adds one row per setting to table.
+func printSettingsTable(table cli.Table, settings []adminapi.QueueSetting) {
+	table.Row("\nSETTING\tVALUE\tSOURCE")
 	for _, s := range settings {
 		if s.InheritedValue != s.Value {
 			s.Source += " (instead of " + s.InheritedValue + ")"
 		}
-		_, _ = fmt.Fprintf(table, "%s\t%s\t%s\n", s.Name, sanitizeForTerminal(s.Value), sanitizeForTerminal(s.Source))
+		table.Rowf("%s\t%s\t%s", s.Name, sanitizeForTerminal(s.Value), sanitizeForTerminal(s.Source))
 	}
 }

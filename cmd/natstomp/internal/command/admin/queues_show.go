@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"fmt"
 	"io"
-	"text/tabwriter"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -62,47 +61,45 @@ func describeMode(d adminapi.QueueDispatch) string {
 
 // printQueueDetails prints a queue's statistics, and tables of its settings and its consumers.
 func printQueueDetails(w io.Writer, q *adminapi.QueueDetail, now time.Time) error {
-	table := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
-	// printRow ignores write errors; the final table.Flush reports them.
-	printRow := func(name, format string, values ...any) { _, _ = fmt.Fprintf(table, name+"\t"+format+"\n", values...) }
-	printRow("queue", "%s", q.Name)
-	printRow("destination", "%s", q.Destination)
+	table := cli.NewTable(w)
+	table.Rowf("queue\t%s", q.Name)
+	table.Rowf("destination\t%s", q.Destination)
 	if q.Warning != "" {
-		printRow("warning", "%s", q.Warning)
+		table.Rowf("warning\t%s", q.Warning)
 	}
 	if q.IsSessionQueue {
-		printRow("type", "session queue")
+		table.Rowf("type\tsession queue")
 	} else {
-		printRow("mode", "%s", describeMode(q.Dispatch))
+		table.Rowf("mode\t%s", describeMode(q.Dispatch))
 	}
-	printRow("messages", "%d (%d unacked)", q.MessageCount, q.Unacked)
+	table.Rowf("messages\t%d (%d unacked)", q.MessageCount, q.Unacked)
 	if q.Dispatch.Mode == adminapi.ModeDispatched {
-		printRow("waiting", "%d (%d in the window, %d set aside)", q.Waiting, q.Dispatch.InWindow, q.Dispatch.SetAside)
-		printRow("groups", "%d", q.Dispatch.GroupCount)
+		table.Rowf("waiting\t%d (%d in the window, %d set aside)", q.Waiting, q.Dispatch.InWindow, q.Dispatch.SetAside)
+		table.Rowf("groups\t%d", q.Dispatch.GroupCount)
 	} else {
-		printRow("waiting", "%d", q.Waiting)
+		table.Rowf("waiting\t%d", q.Waiting)
 	}
 	if q.OldestMessageAt != nil {
-		printRow("oldest", "%s ago", formatAge(*q.OldestMessageAt, now))
+		table.Rowf("oldest\t%s ago", formatAge(*q.OldestMessageAt, now))
 	}
 	if !q.IsBoundToExistingStream && !q.IsSessionQueue {
 		limitText := "no limit"
 		if q.MaxBytes > 0 {
 			limitText = "limit " + formatSize(q.MaxBytes)
 		}
-		printRow("size", "%s, %s", formatSize(q.Bytes), limitText)
+		table.Rowf("size\t%s, %s", formatSize(q.Bytes), limitText)
 	}
 	if q.IsSessionQueue {
-		printRow("JetStream", "stream %s", q.Stream)
+		table.Rowf("JetStream\tstream %s", q.Stream)
 	} else {
-		printRow("rates", "%.1f/s in, %.1f/s out", q.InPerSecond, q.OutPerSecond)
-		printRow("dead letters", "%d", q.DeadLetterCount)
+		table.Rowf("rates\t%.1f/s in, %.1f/s out", q.InPerSecond, q.OutPerSecond)
+		table.Rowf("dead letters\t%d", q.DeadLetterCount)
 		if q.DeadLetterQueue != "" && q.DeadLetterQueue != "dlq."+q.Name {
-			printRow("dead-letter queue", "%s", q.DeadLetterQueue)
+			table.Rowf("dead-letter queue\t%s", q.DeadLetterQueue)
 		}
-		printRow("JetStream", "stream %s, consumer %s", q.Stream, q.Consumer)
+		table.Rowf("JetStream\tstream %s, consumer %s", q.Stream, q.Consumer)
 	}
-	printRow("consumers", "%d", q.SubscriberCount)
+	table.Rowf("consumers\t%d", q.SubscriberCount)
 	printSettingsTable(table, q.Settings)
 	if len(q.Subscribers) > 0 {
 		printConsumerTable(table, q.Subscribers, q.Dispatch.Mode != adminapi.ModePlain)
@@ -110,14 +107,14 @@ func printQueueDetails(w io.Writer, q *adminapi.QueueDetail, now time.Time) erro
 	return table.Flush()
 }
 
-// printConsumerTable adds one row per consumer to table, whose Flush reports any write error. If showOptions is set, it
+// printConsumerTable adds one row per consumer to table. If showOptions is set, it
 // adds the columns that matter only on a dispatched queue.
-func printConsumerTable(table *tabwriter.Writer, consumers []adminapi.QueueSubscriber, showOptions bool) {
+func printConsumerTable(table cli.Table, consumers []adminapi.QueueSubscriber, showOptions bool) {
 	header := "\nUNACKED\tACK\tCONNECTION\tUSER\tADDRESS\tNODE\tSUBSCRIPTION"
 	if showOptions {
 		header += "\tPRIORITY\tEXCLUSIVE\tSELECTOR"
 	}
-	_, _ = fmt.Fprintln(table, header)
+	table.Row(header)
 	for _, c := range consumers {
 		row := fmt.Sprintf("%d\t%s\t%s\t%s\t%s\t%s\t%s", c.Unacked, c.Ack, c.ConnectionID, sanitizeForTerminal(c.Username), c.RemoteAddr, c.Node, sanitizeForTerminal(c.SubscriptionID))
 		if showOptions {
@@ -127,6 +124,6 @@ func printConsumerTable(table *tabwriter.Writer, consumers []adminapi.QueueSubsc
 			}
 			row += fmt.Sprintf("\t%d\t%s\t%s", c.Priority, exclusive, cmp.Or(sanitizeForTerminal(c.Selector), "-"))
 		}
-		_, _ = fmt.Fprintln(table, row)
+		table.Row(row)
 	}
 }

@@ -7,7 +7,6 @@ import (
 	"net/http"
 	"slices"
 	"strings"
-	"text/tabwriter"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -89,59 +88,57 @@ func (s *serverStatus) unresponsiveNodes() []string {
 }
 
 func (s *serverStatus) printReport(w io.Writer, now time.Time) error {
-	table := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
-	// printRow ignores write errors; the final table.Flush reports them.
-	printRow := func(format string, values ...any) { _, _ = fmt.Fprintf(table, format+"\n", values...) }
-	printRow("node\t%s, natstomp %s, up for %s", s.Node, s.Version, formatAge(s.StartedAt, now))
+	table := cli.NewTable(w)
+	table.Rowf("node\t%s, natstomp %s, up for %s", s.Node, s.Version, formatAge(s.StartedAt, now))
 	if s.NotReadyReason == "" {
-		printRow("ready\tyes")
+		table.Rowf("ready\tyes")
 	} else {
-		printRow("ready\tno: %s", s.NotReadyReason)
+		table.Rowf("ready\tno: %s", s.NotReadyReason)
 	}
 	for _, check := range s.Checks {
 		if check.Reason != "" && check.Reason != s.NotReadyReason {
-			printRow("%s\t%s", check.Name, check.Reason)
+			table.Rowf("%s\t%s", check.Name, check.Reason)
 		}
 	}
 	if n := s.NATS; n.Version == "" {
-		printRow("nats\tnot connected to %s", n.Address)
+		table.Rowf("nats\tnot connected to %s", n.Address)
 	} else {
-		printRow("nats\t%s %s, server %s, durability %s", n.Mode, n.Version, n.ServerName, n.Durability)
+		table.Rowf("nats\t%s %s, server %s, durability %s", n.Mode, n.Version, n.ServerName, n.Durability)
 	}
 	if s.Quorum != nil {
-		printRow("cluster\t%s; see \"natstomp cluster status\"", describeQuorum(s.Quorum))
+		table.Rowf("cluster\t%s; see \"natstomp cluster status\"", describeQuorum(s.Quorum))
 	}
 	if len(s.queues.UnresponsiveNATSServers) > 0 && s.Quorum == nil { // In a cluster, a warning names the node.
-		printRow("offline\tNATS server %s (queues have fewer replicas than configured)", strings.Join(s.queues.UnresponsiveNATSServers, ", "))
+		table.Rowf("offline\tNATS server %s (queues have fewer replicas than configured)", strings.Join(s.queues.UnresponsiveNATSServers, ", "))
 	}
 	for _, text := range s.warningTexts() {
-		printRow("warning\t%s", text)
+		table.Rowf("warning\t%s", text)
 	}
 	queuesWithWarnings := slices.DeleteFunc(slices.Clone(s.queues.Queues), func(q adminapi.Queue) bool { return q.Warning == "" })
 	slices.SortStableFunc(queuesWithWarnings, func(a, b adminapi.Queue) int {
 		return cmp.Or(cmp.Compare(warningPriority[b.Warning], warningPriority[a.Warning]), cmp.Compare(b.MessageCount, a.MessageCount))
 	})
 	if s.queuesErr != nil {
-		printRow("queues\tunavailable: %v", s.queuesErr)
+		table.Rowf("queues\tunavailable: %v", s.queuesErr)
 	} else if len(s.queues.OfflineStreams) > 0 {
-		printRow("queues\t%d online, %d with warnings; %d offline and not listed", len(s.queues.Queues), len(queuesWithWarnings), len(s.queues.OfflineStreams))
+		table.Rowf("queues\t%d online, %d with warnings; %d offline and not listed", len(s.queues.Queues), len(queuesWithWarnings), len(s.queues.OfflineStreams))
 	} else {
-		printRow("queues\t%d total, %d with warnings", len(s.queues.Queues), len(queuesWithWarnings))
+		table.Rowf("queues\t%d total, %d with warnings", len(s.queues.Queues), len(queuesWithWarnings))
 	}
 	if s.queues.SessionQueues != nil {
-		printRow("session queues\t%s", describeSessionQueues(s.queues.SessionQueues))
+		table.Rowf("session queues\t%s", describeSessionQueues(s.queues.SessionQueues))
 	}
 	if text := s.subscriptions.describe(); text != "" {
-		printRow("subscriptions\t%s", text)
+		table.Rowf("subscriptions\t%s", text)
 	}
 	if s.refusalsErr != nil {
-		printRow("errors\tunavailable, see the log (%v)", s.refusalsErr)
+		table.Rowf("errors\tunavailable, see the log (%v)", s.refusalsErr)
 	}
 	if s.compatibilityErr != nil {
-		printRow("compatibility\tunavailable, see the log (%v)", s.compatibilityErr)
+		table.Rowf("compatibility\tunavailable, see the log (%v)", s.compatibilityErr)
 	}
 	if len(queuesWithWarnings) > 0 {
-		printRow("")
+		table.Row()
 		if err := printQueueTable(table, queuesWithWarnings[:min(len(queuesWithWarnings), maxStatusRows)], now); err != nil {
 			return err
 		}
@@ -149,8 +146,8 @@ func (s *serverStatus) printReport(w io.Writer, now time.Time) error {
 	if err := s.subscriptions.printBacklogs(table, now); err != nil {
 		return err
 	}
-	printRefusals(printRow, s.refusals.Refusals, now)
-	printCompatibilityWarnings(printRow, s.compatibility.Warnings, now)
+	printRefusals(table, s.refusals.Refusals, now)
+	printCompatibilityWarnings(table, s.compatibility.Warnings, now)
 	return table.Flush()
 }
 
@@ -164,33 +161,33 @@ func describeSessionQueues(s *adminapi.SessionQueueSummary) string {
 }
 
 // printRefusals prints a table of the latest ERROR frames, unless there are none.
-func printRefusals(printRow func(format string, values ...any), refusals []adminapi.Refusal, now time.Time) {
+func printRefusals(table cli.Table, refusals []adminapi.Refusal, now time.Time) {
 	if len(refusals) > 0 {
-		printRow("\nAGE\tCOUNT\tUSER\tROLES\tADDRESS\tNODE\tERROR")
+		table.Rowf("\nAGE\tCOUNT\tUSER\tROLES\tADDRESS\tNODE\tERROR")
 	}
 	for _, refusal := range refusals[:min(len(refusals), maxStatusRows)] {
-		printRow("%s\t%d\t%s\t%s\t%s\t%s\t%s", formatAge(refusal.At, now), refusal.Count, cmp.Or(sanitizeForTerminal(refusal.Username), "-"), cmp.Or(sanitizeForTerminal(strings.Join(refusal.Roles, ",")), "-"),
+		table.Rowf("%s\t%d\t%s\t%s\t%s\t%s\t%s", formatAge(refusal.At, now), refusal.Count, cmp.Or(sanitizeForTerminal(refusal.Username), "-"), cmp.Or(sanitizeForTerminal(strings.Join(refusal.Roles, ",")), "-"),
 			refusal.RemoteHost, refusal.Node, sanitizeForTerminal(refusal.Text))
 	}
 }
 
 // printCompatibilityWarnings prints the latest warning of each kind, so that a frequent kind cannot hide the others.
 // warnings must be sorted newest first.
-func printCompatibilityWarnings(printRow func(format string, values ...any), warnings []adminapi.CompatibilityWarning, now time.Time) {
+func printCompatibilityWarnings(table cli.Table, warnings []adminapi.CompatibilityWarning, now time.Time) {
 	if len(warnings) == 0 {
 		return
 	}
-	printRow("\nAGE\tCOUNT\tUSER\tADDRESS\tHEADER\tDESTINATION\tCOMPATIBILITY WARNING")
+	table.Rowf("\nAGE\tCOUNT\tUSER\tADDRESS\tHEADER\tDESTINATION\tCOMPATIBILITY WARNING")
 	printed := map[[2]string]bool{}
 	for _, w := range warnings {
 		if kind := [2]string{w.Kind, w.Advice}; !printed[kind] { // Rules for different frames can have the same name.
 			printed[kind] = true
-			printRow("%s\t%d\t%s\t%s\t%s\t%s\t%s", formatAge(w.At, now), w.Count, cmp.Or(sanitizeForTerminal(w.Username), "-"),
+			table.Rowf("%s\t%d\t%s\t%s\t%s\t%s\t%s", formatAge(w.At, now), w.Count, cmp.Or(sanitizeForTerminal(w.Username), "-"),
 				cmp.Or(w.RemoteHost, "-"), sanitizeForTerminal(cmp.Or(w.Header, w.Kind)), cmp.Or(sanitizeForTerminal(w.Destination), "-"), w.Advice)
 		}
 	}
 	if omitted := len(warnings) - len(printed); omitted > 0 {
-		printRow("and %d more of these kinds, see the web UI", omitted)
+		table.Rowf("and %d more of these kinds, see the web UI", omitted)
 	}
 }
 

@@ -10,7 +10,6 @@ import (
 	"slices"
 	"strconv"
 	"strings"
-	"text/tabwriter"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -123,15 +122,14 @@ the messages that the selector will skip.`,
 
 // printSubscriptionTable prints one row per subscription.
 func printSubscriptionTable(w io.Writer, subscriptions []adminapi.DurableSubscription, now time.Time) error {
-	table := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
-	// Write errors are ignored here; the final table.Flush reports them.
-	_, _ = fmt.Fprintln(table, "ID\tNAME\tOWNER\tDESTINATION\tMESSAGES\tOLDEST\tACTIVE")
+	table := cli.NewTable(w)
+	table.Row("ID\tNAME\tOWNER\tDESTINATION\tMESSAGES\tOLDEST\tACTIVE")
 	for i := range subscriptions {
 		s, oldestMessageAge := &subscriptions[i], "-"
 		if s.OldestMessageAt != nil {
 			oldestMessageAge = formatAge(*s.OldestMessageAt, now)
 		}
-		_, _ = fmt.Fprintf(table, "%s\t%s\t%s\t%s\t%d\t%s\t%s\n",
+		table.Rowf("%s\t%s\t%s\t%s\t%d\t%s\t%s",
 			s.ID, formatCell(s.Name), formatCell(s.Owner), formatCell(s.Destination), s.MessageCount, oldestMessageAge, describeActivity(s, now))
 	}
 	return table.Flush()
@@ -173,11 +171,11 @@ func newSubscriptionsShowCommand(p cli.Process) *cobra.Command {
 
 // printSubscriptionDetails prints the subscription's properties and a table of its clients.
 func printSubscriptionDetails(w io.Writer, s *adminapi.DurableDetail, now time.Time) error {
-	table := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
-	// printRow omits an empty value. It ignores write errors; the final table.Flush reports them.
+	table := cli.NewTable(w)
+	// printRow omits an empty value.
 	printRow := func(name, value string) {
 		if value != "" {
-			_, _ = fmt.Fprintf(table, "%s\t%s\n", name, sanitizeForTerminal(value))
+			table.Row(name, sanitizeForTerminal(value))
 		}
 	}
 	printRow("id", s.ID)

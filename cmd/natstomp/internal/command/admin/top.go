@@ -11,7 +11,6 @@ import (
 	"slices"
 	"strings"
 	"syscall"
-	"text/tabwriter"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -259,13 +258,12 @@ func printTrafficTable(w io.Writer, connections []trafficRow, connectionCount in
 	for _, conn := range connections {
 		in, out = in+conn.framesInPerSecond, out+conn.framesOutPerSecond
 	}
-	t := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
-	// Write errors are ignored here; the final t.Flush reports them.
-	_, _ = fmt.Fprintf(w, "%s, %.1f frames/s in, %.1f frames/s out\n", cli.FormatCount(connectionCount, "connection"), in, out)
-	_, _ = fmt.Fprintln(t, "ID\tUSER\tADDRESS\tNODE\tAGE\tSUBSCRIPTIONS\tPENDING\tUNACKED\tIN/S\tOUT/S")
+	table := cli.NewTable(w)
+	table.Rowf("%s, %.1f frames/s in, %.1f frames/s out", cli.FormatCount(connectionCount, "connection"), in, out)
+	table.Row("ID\tUSER\tADDRESS\tNODE\tAGE\tSUBSCRIPTIONS\tPENDING\tUNACKED\tIN/S\tOUT/S")
 	for _, conn := range connections {
-		_, _ = fmt.Fprintf(t, "%s\t%s\t%s\t%s\t%s\t%d\t%s\t%d\t%.1f\t%.1f\n", conn.ID, sanitizeForTerminal(conn.Username), conn.RemoteAddr, conn.Node, formatAge(conn.ConnectedAt, now),
+		table.Rowf("%s\t%s\t%s\t%s\t%s\t%d\t%s\t%d\t%.1f\t%.1f", conn.ID, sanitizeForTerminal(conn.Username), conn.RemoteAddr, conn.Node, formatAge(conn.ConnectedAt, now),
 			len(conn.Subscriptions), formatSize(conn.PendingBytes), conn.Unacked, conn.framesInPerSecond, conn.framesOutPerSecond)
 	}
-	return t.Flush()
+	return table.Flush()
 }

@@ -7,7 +7,6 @@ import (
 	"net/url"
 	"slices"
 	"strings"
-	"text/tabwriter"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -54,12 +53,11 @@ committed on another node appears after about 10 seconds.`,
 }
 
 func printTransactionTable(w io.Writer, transactions []adminapi.WaitingTransaction, now time.Time) error {
-	table := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
-	// Write errors are ignored here; the final table.Flush reports them.
-	_, _ = fmt.Fprintln(table, "ID\tAGE\tDESTINATION\tMESSAGES\tSIZE\tREASON")
+	table := cli.NewTable(w)
+	table.Row("ID\tAGE\tDESTINATION\tMESSAGES\tSIZE\tREASON")
 	for _, tx := range transactions {
 		for _, part := range tx.Parts {
-			_, _ = fmt.Fprintf(table, "%s\t%s\t%s\t%d\t%s\t%s\n", tx.ID, formatAge(tx.CommittedAt, now),
+			table.Rowf("%s\t%s\t%s\t%d\t%s\t%s", tx.ID, formatAge(tx.CommittedAt, now),
 				sanitizeForTerminal(part.Destination), part.MessageCount, formatSize(part.Bytes), sanitizeForTerminal(part.Reason))
 		}
 	}

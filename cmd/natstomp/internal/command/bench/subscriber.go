@@ -50,20 +50,10 @@ func (b *benchmark) runSubscriber(ctx context.Context, subscribeResult chan<- er
 			buf = buf[:0]
 		}
 		if b.ackMode != "auto" {
-			buf = frame.Append(buf, c.Version, ackFrame(&f))
+			buf = frame.Append(buf, c.Version, new(client.AckFrame(&f, "1")))
 		}
 		if _, err := w.Write(buf); err != nil {
 			return err
 		}
 	}
-}
-
-// ackFrame returns the ACK for a MESSAGE. The ACK has the headers that STOMP 1.0, 1.1 and 1.2 each require, so it is
-// valid in all three versions.
-func ackFrame(f *frame.Frame) *frame.Frame {
-	ack := &frame.Frame{Command: frame.Ack, Headers: []frame.Header{client.Header("message-id", f.Get("message-id")), client.Header("subscription", "1")}}
-	if id, ok := f.Lookup("ack"); ok {
-		ack.Headers = append(ack.Headers, frame.Header{Name: []byte("id"), Value: id})
-	}
-	return ack
 }

@@ -1,6 +1,7 @@
 package credentials
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"slices"
@@ -72,10 +73,7 @@ server with the same settings therefore accepts the JWT.`,
 
 // signingKey returns the key from --key-file or --secret-file, or else the HMAC secret of the configuration.
 func (f *tokenCreateFlags) signingKey(authConfig connector.Auth) (auth.SigningKey, error) {
-	file := f.keyFile
-	if file == "" {
-		file = f.secretFile
-	}
+	file := cmp.Or(f.keyFile, f.secretFile)
 	keyText := authConfig.JWT.HMACSecret.Reveal()
 	switch {
 	case file != "":

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -111,15 +112,10 @@ reason to clients.` + tokenInputHelp,
 // runs in the background during the call, so that it can fetch the verification keys.
 func verifyToken(ctx context.Context, service *auth.Service, token string) (auth.Identity, error) {
 	ctx, cancel := context.WithTimeout(ctx, verifyTimeout)
-	done := make(chan struct{})
-	go func() {
-		defer close(done)
-		service.Run(ctx)
-	}()
-	defer func() {
-		cancel()
-		<-done
-	}()
+	var wg sync.WaitGroup
+	defer wg.Wait()
+	defer cancel()
+	wg.Go(func() { service.Run(ctx) })
 	identity, err := service.Authenticate(ctx, auth.Credentials{Passcode: token})
 	var refusedErr *auth.RefusedError
 	if errors.As(err, &refusedErr) {

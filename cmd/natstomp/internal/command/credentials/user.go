@@ -4,11 +4,8 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
-	"os"
-	"path/filepath"
 	"slices"
 	"strings"
-	"text/tabwriter"
 
 	"github.com/spf13/cobra"
 
@@ -162,16 +159,15 @@ the command also reports those and exits with code 1.`,
 		Args:    cli.MaxArgs(0),
 	}
 	return withUsersFile(c, p, func(path string, _ []string) error {
-		content, err := os.ReadFile(filepath.Clean(path))
+		content, err := cli.ReadFile(path)
 		if err != nil {
-			return fmt.Errorf("%s: cannot be read: %s", path, cli.FileErrorReason(err))
+			return err
 		}
 		entries, parseErr := auth.NewUsersFile(content).Entries(path)
-		table := tabwriter.NewWriter(p.Stdout, 0, 0, 2, ' ', 0)
-		// Write errors are ignored here; the final table.Flush reports them.
-		_, _ = fmt.Fprintln(table, "USER\tROLES")
+		table := cli.NewTable(p.Stdout)
+		table.Row("USER\tROLES")
 		for _, e := range entries {
-			_, _ = fmt.Fprintf(table, "%s\t%s\n", e.Name, cmp.Or(strings.Join(e.Roles, ","), "-"))
+			table.Rowf("%s\t%s", e.Name, cmp.Or(strings.Join(e.Roles, ","), "-"))
 		}
 		return errors.Join(table.Flush(), parseErr)
 	})

@@ -3,6 +3,7 @@ package message
 import (
 	"encoding/json"
 	"io"
+	"slices"
 	"unicode/utf8"
 
 	"github.com/natstomp/natstomp/connector/frame"
@@ -12,7 +13,7 @@ import (
 // on one line.
 func printMessage(w io.Writer, format string, f *frame.Frame) error {
 	if format == "raw" {
-		_, err := w.Write(append(append([]byte(nil), f.Body...), '\n'))
+		_, err := w.Write(append(slices.Clip(f.Body), '\n'))
 		return err
 	}
 	return json.NewEncoder(w).Encode(newJSONMessage(f))

@@ -2,9 +2,7 @@ package message
 
 import (
 	"context"
-	"errors"
 	"fmt"
-	"io"
 	"strconv"
 	"time"
 
@@ -43,7 +41,7 @@ To send a message with an admin token instead of a STOMP login, use
 
   # Read the body from standard input and connect over WebSocket
   echo hello | natstomp pub --url ws://127.0.0.1:15674/stomp /topic/greetings -`,
-		Args: requireDestinationArgs(1, 2),
+		Args: cli.RequireDestination(2),
 	}
 	c.Flags().IntVar(&messageCount, "count", 1, "`number` of times to send the message")
 	c.Flags().BoolVar(&noReceipt, "no-receipt", false, "wait for one receipt at the end instead of one per message")
@@ -57,7 +55,7 @@ To send a message with an admin token instead of a STOMP login, use
 		if err != nil {
 			return cli.NewUsageError(c, err)
 		}
-		body, err := readBody(p, args)
+		body, err := p.ReadBody(args)
 		if err != nil {
 			return err
 		}
@@ -106,31 +104,4 @@ func publish(ctx context.Context, c *client.Conn, f frame.Frame, messageCount in
 		}
 	}
 	return c.Disconnect(ctx)
-}
-
-// readBody returns the message body given by the second argument. It is empty if there is no such argument, and read
-// from stdin if the argument is "-".
-func readBody(p cli.Process, args []string) ([]byte, error) {
-	switch {
-	case len(args) < 2:
-		return nil, nil
-	case args[1] != "-":
-		return []byte(args[1]), nil
-	}
-	body, err := io.ReadAll(p.Stdin)
-	if err != nil {
-		return nil, fmt.Errorf("reading the body: %w", err)
-	}
-	return body, nil
-}
-
-// requireDestinationArgs returns a validator for commands that take minArgs to maxArgs arguments, starting with a
-// destination.
-func requireDestinationArgs(minArgs, maxArgs int) cobra.PositionalArgs {
-	return func(c *cobra.Command, args []string) error {
-		if len(args) < minArgs {
-			return cli.NewUsageError(c, errors.New("missing destination (example: /queue/orders)"))
-		}
-		return cli.MaxArgs(maxArgs)(c, args)
-	}
 }

@@ -35,7 +35,7 @@ If BODY is omitted, the request is empty. If BODY is "-", the body is read from
 standard input. If no reply arrives, the command prints the reason and exits
 with code 1.`,
 		Example: "  natstomp request /query/stock tea\n  natstomp request /command/reindex --timeout 5s --output json",
-		Args:    requireDestinationArgs(1, 2),
+		Args:    cli.RequireDestination(2),
 	}
 	f.Register(c, 30*time.Second, "how long to wait for the reply")
 	f.RegisterOutputFlag(c)
@@ -48,7 +48,7 @@ with code 1.`,
 		if err != nil {
 			return cli.NewUsageError(c, err)
 		}
-		body, err := readBody(p, args)
+		body, err := p.ReadBody(args)
 		if err != nil {
 			return err
 		}

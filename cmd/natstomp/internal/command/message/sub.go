@@ -56,7 +56,7 @@ The exit code is 1 if --timeout expires before --count messages have arrived.`,
 
   # Share the messages of a topic with the other subscribers in a group
   natstomp sub /topic/prices -H x-group:workers`,
-		Args: requireDestinationArgs(1, 1),
+		Args: cli.RequireDestination(1),
 	}
 	c.Flags().IntVar(&s.maxMessages, "count", 0, "exit after this `number` of messages; 0 means no limit")
 	c.Flags().StringVar(&s.ackMode, "ack", "client-individual", "acknowledgment `mode`: auto, client or client-individual")
@@ -149,7 +149,7 @@ func (s *subscriber) printMessages(ctx context.Context, c *client.Conn) (printed
 		if s.ackMode == "auto" {
 			continue
 		}
-		if err := c.Send(frame.Frame{Command: frame.Ack, Headers: ackHeaders(f)}); err != nil {
+		if err := c.Send(client.AckFrame(f, f.Get("subscription"))); err != nil {
 			return printedCount, err
 		}
 	}
@@ -195,13 +195,4 @@ func (s *subscriber) nextFrame(ctx context.Context, c *client.Conn) (*frame.Fram
 		defer cancel()
 	}
 	return c.Receive(ctx)
-}
-
-// ackHeaders returns the headers that acknowledge the message f in any STOMP version.
-func ackHeaders(f *frame.Frame) []frame.Header {
-	headers := []frame.Header{client.Header("message-id", f.Get("message-id")), client.Header("subscription", f.Get("subscription"))}
-	if id, ok := f.Lookup("ack"); ok {
-		headers = append(headers, client.Header("id", string(id)))
-	}
-	return headers
 }

@@ -3,8 +3,6 @@ package policy
 import (
 	"errors"
 	"fmt"
-	"os"
-	"path/filepath"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -66,9 +64,9 @@ func loadPolicy(p cli.Process, source *settings.Source, policyFile, modelFile st
 		config.SharedDeadLetterQueues = resolve.SharedDeadLetterQueues(&serverConfig.Queues)
 	}
 	if modelFile != "" {
-		text, err := os.ReadFile(filepath.Clean(modelFile))
+		text, err := cli.ReadFile(modelFile)
 		if err != nil {
-			return nil, fmt.Errorf("%s: cannot be read: %s", modelFile, cli.FileErrorReason(err))
+			return nil, err
 		}
 		config.Model = string(text)
 	}

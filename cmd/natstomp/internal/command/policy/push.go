@@ -5,8 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"os"
-	"path/filepath"
 	"time"
 
 	"github.com/cenkalti/backoff/v5"
@@ -50,9 +48,9 @@ The command requires external NATS, and connects with the same configuration as
 		if err != nil {
 			return err
 		}
-		text, err := os.ReadFile(filepath.Clean(args[0]))
+		text, err := cli.ReadFile(args[0])
 		if err != nil {
-			return fmt.Errorf("%s: cannot be read: %s", args[0], cli.FileErrorReason(err))
+			return err
 		}
 		ctx, cancel := context.WithTimeout(c.Context(), pushTimeout)
 		defer cancel()

@@ -2,10 +2,10 @@ package policy
 
 import (
 	"bytes"
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
-	"os"
 	"path/filepath"
 
 	"github.com/spf13/cobra"
@@ -98,9 +98,9 @@ func (t *stringWithLine) UnmarshalYAML(node *yaml.Node) error {
 }
 
 func (t *testRunner) run() error {
-	text, err := os.ReadFile(filepath.Clean(t.file))
+	text, err := cli.ReadFile(t.file)
 	if err != nil {
-		return fmt.Errorf("%s: cannot be read: %s", t.file, cli.FileErrorReason(err))
+		return err
 	}
 	var f testFile
 	decoder := yaml.NewDecoder(bytes.NewReader(text))
@@ -165,11 +165,7 @@ func (t *testRunner) runCase(authorizer *authz.Authorizer, test *testCase) error
 
 func (t *testRunner) reportFailure(line int, test *testCase, message string) {
 	t.failureCount++
-	name := test.Name
-	if name == "" {
-		name = test.Identity.text
-	}
-	_, _ = fmt.Fprintf(t.Stderr, "%s:%d: %s: %s\n", t.file, line, name, message)
+	_, _ = fmt.Fprintf(t.Stderr, "%s:%d: %s: %s\n", t.file, line, cmp.Or(test.Name, test.Identity.text), message)
 }
 
 func formatDecision(allowed bool) string {

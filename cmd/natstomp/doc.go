@@ -4,7 +4,10 @@
 // down on a signal. The protocol itself is implemented by package connector, and the other subcommands are in the
 // packages under internal.
 //
-// The exit code is 0 on success, 1 on failure and 2 for an invalid command line.
+// Start with root.go, which lists all commands, and then read serve.go.
+//
+// The exit code is 0 on success, 1 on failure, 2 for an invalid command line and 3 if a command has found a problem in
+// a node.
 package main
 
 //go:generate go test -count=1 -run TestGenerated ./internal/settings -update

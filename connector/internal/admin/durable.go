@@ -15,11 +15,11 @@ import (
 
 // DurableQuery filters, sorts and pages the subscription list. Empty filters match all subscriptions.
 type DurableQuery struct {
-	Search        string // Case-insensitive substring of the ID, name, owner, client ID or destination.
-	Kind          string
-	State         string // "attached" or "detached".
-	SortKey       string // One of the keys of durableComparators.
-	Offset, Limit int
+	search        string // Case-insensitive substring of the ID, name, owner, client ID or destination.
+	kind          string
+	state         string // "attached" or "detached".
+	sortKey       string // One of the keys of durableComparators.
+	offset, limit int
 }
 
 // durableComparators maps each sort key to its comparison function. Ties are sorted by name.
@@ -46,18 +46,18 @@ var durableComparators = map[string]func(a, b *adminapi.DurableSubscription) int
 const maxDurablesPerPage = 10_000
 
 func parseDurableQuery(values url.Values) (DurableQuery, error) {
-	q := DurableQuery{Search: values.Get("search"), Kind: values.Get("kind"), State: values.Get("state"), SortKey: cmp.Or(values.Get("sort"), "name")}
+	q := DurableQuery{search: values.Get("search"), kind: values.Get("kind"), state: values.Get("state"), sortKey: cmp.Or(values.Get("sort"), "name")}
 	switch {
-	case durableComparators[q.SortKey] == nil:
-		return q, &StatusError{http.StatusBadRequest, fmt.Sprintf("invalid sort %q: must be name, owner, destination, messages, oldest or last_attached", q.SortKey)}
-	case q.Kind != "" && q.Kind != adminapi.KindDurable && q.Kind != adminapi.KindVirtualQueue:
-		return q, &StatusError{http.StatusBadRequest, fmt.Sprintf("invalid kind %q: must be %s or %s", q.Kind, adminapi.KindDurable, adminapi.KindVirtualQueue)}
-	case q.State != "" && q.State != "attached" && q.State != "detached":
-		return q, &StatusError{http.StatusBadRequest, fmt.Sprintf("invalid state %q: must be attached or detached", q.State)}
+	case durableComparators[q.sortKey] == nil:
+		return q, &StatusError{http.StatusBadRequest, fmt.Sprintf("invalid sort %q: must be name, owner, destination, messages, oldest or last_attached", q.sortKey)}
+	case q.kind != "" && q.kind != adminapi.KindDurable && q.kind != adminapi.KindVirtualQueue:
+		return q, &StatusError{http.StatusBadRequest, fmt.Sprintf("invalid kind %q: must be %s or %s", q.kind, adminapi.KindDurable, adminapi.KindVirtualQueue)}
+	case q.state != "" && q.state != "attached" && q.state != "detached":
+		return q, &StatusError{http.StatusBadRequest, fmt.Sprintf("invalid state %q: must be attached or detached", q.state)}
 	}
 	var err error
-	if q.Limit, err = intParam(values, "limit", 100, maxDurablesPerPage); err == nil {
-		q.Offset, err = intParam(values, "offset", 0, 1_000_000)
+	if q.limit, err = intParam(values, "limit", 100, maxDurablesPerPage); err == nil {
+		q.offset, err = intParam(values, "offset", 0, 1_000_000)
 	}
 	return q, err
 }
@@ -67,18 +67,18 @@ func parseDurableQuery(values url.Values) (DurableQuery, error) {
 func (q DurableQuery) Page(all []adminapi.DurableSubscription) adminapi.DurablePage {
 	// Dots and slashes are equivalent in a destination.
 	normalize := func(text string) string { return strings.ReplaceAll(strings.ToLower(text), "/", ".") }
-	search := normalize(q.Search)
+	search := normalize(q.search)
 	all = slices.DeleteFunc(all, func(s adminapi.DurableSubscription) bool {
-		return q.Kind != "" && q.Kind != s.Kind || q.State != "" && s.IsAttached != (q.State == "attached") ||
+		return q.kind != "" && q.kind != s.Kind || q.state != "" && s.IsAttached != (q.state == "attached") ||
 			!slices.ContainsFunc([]string{s.ID, s.Name, s.Owner, s.ClientID, s.Destination}, func(text string) bool {
 				return strings.Contains(normalize(text), search)
 			})
 	})
 	slices.SortFunc(all, func(a, b adminapi.DurableSubscription) int {
-		return cmp.Or(durableComparators[q.SortKey](&a, &b), cmp.Compare(a.Name, b.Name), cmp.Compare(a.ID, b.ID))
+		return cmp.Or(durableComparators[q.sortKey](&a, &b), cmp.Compare(a.Name, b.Name), cmp.Compare(a.ID, b.ID))
 	})
 	n := len(all)
-	page := adminapi.DurablePage{Subscriptions: append([]adminapi.DurableSubscription{}, all[min(q.Offset, n):min(q.Offset+q.Limit, n)]...), Total: n}
+	page := adminapi.DurablePage{Subscriptions: append([]adminapi.DurableSubscription{}, all[min(q.offset, n):min(q.offset+q.limit, n)]...), Total: n}
 	for i := range all {
 		if page.MessageCount += all[i].MessageCount; all[i].IsAttached {
 			page.Attached++

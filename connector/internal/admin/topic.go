@@ -21,11 +21,11 @@ func inRate(t *adminapi.Topic) float64 {
 
 // TopicQuery filters, sorts and pages the topic list.
 type TopicQuery struct {
-	Search string // Case-insensitive substring of the destination.
-	// SortKey is the sort key, one of the keys of topicComparators. Topics are sorted in ascending order for
+	search string // Case-insensitive substring of the destination.
+	// sortKey is the sort key, one of the keys of topicComparators. Topics are sorted in ascending order for
 	// "destination" and in descending order for all other keys.
-	SortKey       string
-	Offset, Limit int
+	sortKey       string
+	offset, limit int
 }
 
 // topicComparators maps each sort key to its comparison function.
@@ -41,20 +41,20 @@ var topicComparators = map[string]func(a, b *adminapi.Topic) int{
 const maxTopicsPerPage = 10_000
 
 func parseTopicQuery(values url.Values) (TopicQuery, error) {
-	q := TopicQuery{Search: values.Get("search"), SortKey: cmp.Or(values.Get("sort"), "destination")}
-	if topicComparators[q.SortKey] == nil {
-		return q, &StatusError{http.StatusBadRequest, fmt.Sprintf("invalid sort %q: must be destination, subscribers, dropped, in or out", q.SortKey)}
+	q := TopicQuery{search: values.Get("search"), sortKey: cmp.Or(values.Get("sort"), "destination")}
+	if topicComparators[q.sortKey] == nil {
+		return q, &StatusError{http.StatusBadRequest, fmt.Sprintf("invalid sort %q: must be destination, subscribers, dropped, in or out", q.sortKey)}
 	}
 	var err error
-	if q.Limit, err = intParam(values, "limit", 100, maxTopicsPerPage); err == nil {
-		q.Offset, err = intParam(values, "offset", 0, 1_000_000)
+	if q.limit, err = intParam(values, "limit", 100, maxTopicsPerPage); err == nil {
+		q.offset, err = intParam(values, "offset", 0, 1_000_000)
 	}
 	return q, err
 }
 
 // Merge combines the topics of all nodes and returns the requested page.
 func (q TopicQuery) Merge(topicsByNode [][]adminapi.Topic, unresponsiveNodes []string) adminapi.TopicPage {
-	search := strings.ToLower(q.Search)
+	search := strings.ToLower(q.search)
 	topicsByChannel := make(map[adminapi.Topic]*adminapi.Topic)
 	for _, nodeTopics := range topicsByNode {
 		for _, t := range nodeTopics {
@@ -80,8 +80,8 @@ func (q TopicQuery) Merge(topicsByNode [][]adminapi.Topic, unresponsiveNodes []s
 		}
 	}
 	slices.SortFunc(all, func(a, b adminapi.Topic) int {
-		return cmp.Or(topicComparators[q.SortKey](&a, &b), cmp.Compare(a.Destination, b.Destination), cmp.Compare(a.Channel, b.Channel))
+		return cmp.Or(topicComparators[q.sortKey](&a, &b), cmp.Compare(a.Destination, b.Destination), cmp.Compare(a.Channel, b.Channel))
 	})
 	n := len(all)
-	return adminapi.TopicPage{Topics: all[min(q.Offset, n):min(q.Offset+q.Limit, n)], Total: n, UnresponsiveNodes: append([]string{}, unresponsiveNodes...)}
+	return adminapi.TopicPage{Topics: all[min(q.offset, n):min(q.offset+q.limit, n)], Total: n, UnresponsiveNodes: append([]string{}, unresponsiveNodes...)}
 }

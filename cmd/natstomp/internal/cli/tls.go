@@ -13,15 +13,15 @@ import (
 
 // TLSFlags holds the values of --tls-ca, --tls-cert and --tls-key.
 type TLSFlags struct {
-	CAFile, CertFile, KeyFile string
+	CAFile, certFile, keyFile string
 }
 
 // Register adds the flags to c.
 func (f *TLSFlags) Register(c *cobra.Command) {
 	flags := c.Flags()
 	flags.StringVar(&f.CAFile, "tls-ca", "", "PEM `file` with the CA certificates to trust (default: the system's CAs)")
-	flags.StringVar(&f.CertFile, "tls-cert", "", "PEM `file` with the client certificate")
-	flags.StringVar(&f.KeyFile, "tls-key", "", "PEM `file` with the private key of the client certificate")
+	flags.StringVar(&f.certFile, "tls-cert", "", "PEM `file` with the client certificate")
+	flags.StringVar(&f.keyFile, "tls-key", "", "PEM `file` with the private key of the client certificate")
 }
 
 // ClientConfig reads the files and returns a TLS configuration for connecting to serverName. Without CAFile the
@@ -29,13 +29,13 @@ func (f *TLSFlags) Register(c *cobra.Command) {
 func (f *TLSFlags) ClientConfig(serverName string) (*tls.Config, error) {
 	config := &tls.Config{MinVersion: tls.VersionTLS12, ServerName: serverName}
 	switch {
-	case f.CertFile != "" && f.KeyFile != "":
-		keyPair, err := tls.LoadX509KeyPair(f.CertFile, f.KeyFile)
+	case f.certFile != "" && f.keyFile != "":
+		keyPair, err := tls.LoadX509KeyPair(f.certFile, f.keyFile)
 		if err != nil {
 			return nil, fmt.Errorf("--tls-cert, --tls-key: %w", err)
 		}
 		config.Certificates = []tls.Certificate{keyPair}
-	case f.CertFile != "" || f.KeyFile != "":
+	case f.certFile != "" || f.keyFile != "":
 		return nil, errors.New("--tls-cert and --tls-key must be used together")
 	}
 	if f.CAFile == "" {

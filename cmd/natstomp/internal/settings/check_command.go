@@ -26,9 +26,9 @@ errors at once. The exit code is 1 if the configuration is invalid.`,
 			if c.Flags().Changed("config") {
 				return cli.NewUsageError(c, errors.New("give the file either as an argument or with --config, not both"))
 			}
-			source.File = args[0]
+			source.file = args[0]
 		}
-		loadedConfig, err := source.LoadAndWarn()
+		loadedConfig, err := source.loadAndWarn()
 		if err != nil {
 			return err
 		}

@@ -42,7 +42,7 @@ is 1 if the configuration is invalid.`,
 	}
 	source := AddFlags(c, p)
 	c.RunE = func(*cobra.Command, []string) error {
-		loadedConfig, err := source.LoadAndWarn()
+		loadedConfig, err := source.loadAndWarn()
 		if err != nil {
 			return err
 		}

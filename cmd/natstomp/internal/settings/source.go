@@ -18,7 +18,7 @@ import (
 type Source struct {
 	process cli.Process
 	command *cobra.Command
-	File    string // the configuration file given on the command line, if any
+	file    string // the configuration file given on the command line, if any
 
 	// cachedConfig and cachedErrs are the result of the first call to Config.
 	cachedConfig *connector.Config
@@ -30,7 +30,7 @@ const configFlagUsage = "configuration `file` [$" + configFileEnvVar + "] " +
 
 func newSource(c *cobra.Command, p cli.Process) *Source {
 	s := &Source{process: p, command: c}
-	c.Flags().StringVar(&s.File, "config", "", configFlagUsage)
+	c.Flags().StringVar(&s.file, "config", "", configFlagUsage)
 	c.SetUsageFunc(printGroupedUsage)
 	return s
 }
@@ -66,13 +66,13 @@ func (s *Source) HideFlagsExcept(paths ...string) {
 
 // Load reads and validates the configuration. If it is invalid, the error is of type Errors.
 func (s *Source) Load() (LoadedConfig, error) {
-	return newLoader(s.process.Environ, s.command.Flags()).load(s.File)
+	return newLoader(s.process.Environ, s.command.Flags()).load(s.file)
 }
 
-// LoadAndWarn is like Load, but also prints warnings to stderr, even if the configuration is invalid.
-func (s *Source) LoadAndWarn() (LoadedConfig, error) {
+// loadAndWarn is like Load, but also prints warnings to stderr, even if the configuration is invalid.
+func (s *Source) loadAndWarn() (LoadedConfig, error) {
 	l := newLoader(s.process.Environ, s.command.Flags())
-	loadedConfig, err := l.load(s.File)
+	loadedConfig, err := l.load(s.file)
 	s.printWarnings(l)
 	return loadedConfig, err
 }
@@ -89,7 +89,7 @@ func (s *Source) printWarnings(l *loader) {
 func (s *Source) Config(paths ...string) (connector.Config, error) {
 	if s.cachedConfig == nil {
 		l := newLoader(s.process.Environ, s.command.Flags())
-		config, _, err := l.merge(s.File)
+		config, _, err := l.merge(s.file)
 		if err != nil {
 			return connector.Config{}, err
 		}
@@ -118,13 +118,13 @@ func (s *Source) Config(paths ...string) (connector.Config, error) {
 func (s *Source) Lookup(path string) (connector.Config, error) {
 	l := newLoader(s.process.Environ, s.command.Flags())
 	l.isLenient = true
-	config, _, _ := l.merge(s.File) // A lenient loader records all errors in l.errs.
+	config, _, _ := l.merge(s.file) // A lenient loader records all errors in l.errs.
 	_, isSet := l.valuesByPath[path]
 	i := slices.IndexFunc(l.errs, func(e settingError) bool { return e.source.kind == sourceKindFile })
 	if isSet || i < 0 {
 		return config.Config, nil
 	}
-	if _, err := os.Stat(s.File); s.File != "" && errors.Is(err, fs.ErrNotExist) {
+	if _, err := os.Stat(s.file); s.file != "" && errors.Is(err, fs.ErrNotExist) {
 		return connector.Config{}, l.errs[i : i+1]
 	}
 	_, _ = fmt.Fprintf(s.process.Stderr, "warning: %v; using the default of %s\n", l.errs[i], path)

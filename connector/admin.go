@@ -14,7 +14,6 @@ import (
 	"github.com/natstomp/natstomp/connector/internal/metrics"
 	"github.com/natstomp/natstomp/connector/internal/operator"
 	"github.com/natstomp/natstomp/connector/internal/session"
-	"github.com/natstomp/natstomp/connector/localtoken"
 	"github.com/natstomp/natstomp/connector/logging"
 )
 
@@ -40,12 +39,12 @@ func (s *Server) openAdminListener() error {
 	if err != nil {
 		return err
 	}
-	localToken := localtoken.New()
+	localToken := auth.NewAdminToken()
 	accessGuard.Authenticate = func(ctx context.Context, token string, clientIP netip.Addr) (string, bool, error) {
 		if localToken.Matches(token) {
 			return localOperatorName, true, nil
 		}
-		if s.cfg.AdminToken != "" && localtoken.Token(s.cfg.AdminToken.Reveal()).Matches(token) {
+		if s.cfg.AdminToken != "" && auth.AdminToken(s.cfg.AdminToken.Reveal()).Matches(token) {
 			return generatedOperatorName, true, nil
 		}
 		name, role, err := operators.Authenticate(ctx, token, clientIP)
@@ -64,7 +63,7 @@ func (s *Server) openAdminListener() error {
 
 // writeTokenFile writes the token file of the admin listener at address, and returns a function that removes the file.
 // A failure is only logged, because the configured tokens still work.
-func (s *Server) writeTokenFile(token localtoken.Token, address net.Addr) (remove func()) {
+func (s *Server) writeTokenFile(token auth.AdminToken, address net.Addr) (remove func()) {
 	path, err := token.WriteFile(s.cfg.AdminTokenDirs, address.String())
 	if err != nil {
 		s.log.Warn("failed to write the admin token file; admin commands need --admin-token-file", "err", err)

@@ -6,7 +6,7 @@ import (
 	"path/filepath"
 
 	"github.com/natstomp/natstomp/connector"
-	"github.com/natstomp/natstomp/connector/localtoken"
+	"github.com/natstomp/natstomp/connector/auth"
 )
 
 // needsGeneratedToken reports whether the admin listener is reachable from other machines but has no credentials
@@ -27,20 +27,20 @@ func setGeneratedToken(config *connector.Config, log *slog.Logger) (description 
 		return ""
 	}
 	storeDir := config.NATS.Embedded.StoreDir
-	if token := localtoken.Derive(config.Cluster.Token); token != "" {
+	if token := auth.DeriveAdminToken(config.Cluster.Token); token != "" {
 		config.AdminToken = connector.Secret(token)
 		if err := token.Store(storeDir); err != nil {
 			log.Warn("failed to store the generated admin token for natstomp admin-token --show-generated", "err", err)
 		}
 		return "derived from cluster.token, valid on all nodes (to replace it, run natstomp admin-token)"
 	}
-	token, err := localtoken.LoadOrCreateStored(storeDir)
+	token, err := auth.LoadOrCreateAdminToken(storeDir)
 	config.AdminToken = connector.Secret(token)
 	if err != nil {
 		log.Warn("failed to store the generated admin token; it changes at each start", "err", err)
 		return "generated, valid until natstomp stops (for a permanent token, run natstomp admin-token)"
 	}
-	path := localtoken.StoredPath(storeDir)
+	path := auth.StoredAdminTokenPath(storeDir)
 	if absolutePath, err := filepath.Abs(path); err == nil {
 		path = absolutePath
 	}

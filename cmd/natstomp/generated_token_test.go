@@ -8,7 +8,7 @@ import (
 	"testing"
 
 	"github.com/natstomp/natstomp/connector"
-	"github.com/natstomp/natstomp/connector/localtoken"
+	"github.com/natstomp/natstomp/connector/auth"
 )
 
 func TestNeedsGeneratedToken(t *testing.T) {
@@ -32,7 +32,7 @@ func generateToken(t *testing.T, clusterToken, storeDir string) string {
 	config.Listeners.Admin.Address, config.Cluster.Token, config.NATS.Embedded.StoreDir = ":8161", clusterToken, storeDir
 	setGeneratedToken(&config, slog.New(slog.DiscardHandler))
 	token := config.AdminToken.Reveal()
-	if stored := string(localtoken.ReadStored(storeDir)); token == "" || stored != token {
+	if stored := string(auth.ReadStoredAdminToken(storeDir)); token == "" || stored != token {
 		t.Fatalf("got the token %q, and %q in the file", token, stored)
 	}
 	return token

@@ -15,7 +15,7 @@ import (
 	"github.com/natstomp/natstomp/cmd/natstomp/internal/cli"
 	"github.com/natstomp/natstomp/cmd/natstomp/internal/settings"
 	"github.com/natstomp/natstomp/connector"
-	"github.com/natstomp/natstomp/connector/localtoken"
+	"github.com/natstomp/natstomp/connector/auth"
 	"github.com/natstomp/natstomp/connector/logging"
 )
 
@@ -111,7 +111,7 @@ func serve(p cli.Process, config settings.LoadedConfig, signals, reloadSignals <
 	}
 	defer func() { err = errors.Join(err, auditLog.close()) }()
 	config.Config.Logger, config.Config.LogLevel, config.Config.Audit = log, level, auditLog.logger()
-	config.Config.Version, config.Config.AdminTokenDirs = build.version, localtoken.Dirs(p.Getenv)
+	config.Config.Version, config.Config.AdminTokenDirs = build.version, auth.AdminTokenDirs(p.Getenv)
 	tokenDescription := setGeneratedToken(&config.Config, log)
 	stopTracing, err := startTracing(&config.Config.Tracing, build.version, log)
 	if err != nil {

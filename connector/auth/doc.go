@@ -3,5 +3,14 @@
 // WebSocket handshake and TLS, and gets an Identity or a RefusedError. The package also signs and decodes tokens for
 // the command line.
 //
+// Start with service.go. The other files are grouped as follows:
+//
+//   - Passwords: users.go, usersfile.go, usersfile_edit.go, fair_semaphore.go and throttle.go.
+//   - JSON Web Tokens: jwt.go, claims.go and sign.go. Their keys: keys.go, static_keys.go, keyring.go, jwks.go and
+//     fetch.go.
+//   - Client certificates: certificate.go.
+//   - The admin API: operators.go checks the configured tokens. admin_token.go and admin_token_file.go let the natstomp
+//     command in, and admin_token_stored.go keeps the token that a node generates for its web UI.
+//
 // This package is not a supported API and may change in any release.
 package auth

@@ -24,7 +24,7 @@ import (
 
 	"github.com/natstomp/natstomp/cmd/natstomp/internal/cli"
 	"github.com/natstomp/natstomp/cmd/natstomp/internal/settings"
-	"github.com/natstomp/natstomp/connector/localtoken"
+	"github.com/natstomp/natstomp/connector/auth"
 )
 
 const (
@@ -207,7 +207,7 @@ func (c *Client) send(ctx context.Context, method, path, contentType string, bod
 	if c.token != "" {
 		request.Header.Set("Authorization", "Bearer "+c.token)
 	} else if path != readinessPath {
-		localtoken.Authorize(request, c.httpClient.Transport, localtoken.Dirs(c.Getenv))
+		auth.AddAdminToken(request, c.httpClient.Transport, auth.AdminTokenDirs(c.Getenv))
 	}
 	response, err := c.httpClient.Do(request)
 	if errors.Is(err, syscall.ECONNREFUSED) {

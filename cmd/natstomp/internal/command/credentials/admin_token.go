@@ -15,7 +15,6 @@ import (
 	"github.com/natstomp/natstomp/cmd/natstomp/internal/cli"
 	"github.com/natstomp/natstomp/cmd/natstomp/internal/settings"
 	"github.com/natstomp/natstomp/connector/auth"
-	"github.com/natstomp/natstomp/connector/localtoken"
 )
 
 // serviceWorkingDir is the working directory of the systemd service (deploy/natstomp.service).
@@ -129,7 +128,7 @@ func printGeneratedToken(p cli.Process, source *settings.Source) error {
 
 // findGeneratedToken returns the generated token in storeDir. A relative storeDir is looked up in the current directory
 // first, and then in serviceDir.
-func findGeneratedToken(storeDir, serviceDir string) (localtoken.Token, error) {
+func findGeneratedToken(storeDir, serviceDir string) (auth.AdminToken, error) {
 	dirs, hint := []string{storeDir}, ""
 	if _, err := os.Lstat(serviceDir); err == nil { // Only root can follow the link that systemd creates.
 		hint = "use sudo if systemd runs the node; "
@@ -139,10 +138,10 @@ func findGeneratedToken(storeDir, serviceDir string) (localtoken.Token, error) {
 	}
 	var paths []string
 	for _, dir := range dirs {
-		if token := localtoken.ReadStored(dir); token != "" {
+		if token := auth.ReadStoredAdminToken(dir); token != "" {
 			return token, nil
 		}
-		paths = append(paths, localtoken.StoredPath(dir))
+		paths = append(paths, auth.StoredAdminTokenPath(dir))
 	}
 	return "", fmt.Errorf("no readable token in %s; %sa node generates one only if other machines can reach its admin listener",
 		strings.Join(paths, " or "), hint)

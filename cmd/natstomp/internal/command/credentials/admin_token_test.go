@@ -5,7 +5,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/natstomp/natstomp/connector/localtoken"
+	"github.com/natstomp/natstomp/connector/auth"
 )
 
 func TestGeneratedTokenOfService(t *testing.T) {
@@ -17,7 +17,7 @@ func TestGeneratedTokenOfService(t *testing.T) {
 	}
 	// The token in the current directory takes precedence once it exists.
 	for _, dir := range []string{filepath.Join(serviceDir, storeDir), storeDir} {
-		want, err := localtoken.LoadOrCreateStored(dir)
+		want, err := auth.LoadOrCreateAdminToken(dir)
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -1,4 +1,4 @@
-package localtoken
+package auth
 
 import (
 	"os"
@@ -7,27 +7,28 @@ import (
 	"testing"
 )
 
-// TestWriteFile checks the fallback to the next directory, as in a container without a writable home directory. It also
-// checks that a restarted node replaces the old file, and that the old node does not remove the new one.
-func TestWriteFile(t *testing.T) {
+// TestWriteAdminTokenFile checks the fallback to the next directory, as in a container without a writable home
+// directory. It also checks that a restarted node replaces the old file, and that the old node does not remove the new
+// one.
+func TestWriteAdminTokenFile(t *testing.T) {
 	root := t.TempDir()
 	dirs := []string{filepath.Join(root, "missing", "home"), filepath.Join(root, "shm")}
-	oldToken, newToken := New(), New()
+	oldToken, newToken := NewAdminToken(), NewAdminToken()
 	if _, err := oldToken.WriteFile(dirs[:1], "[::]:8161"); err == nil {
 		t.Error("got no error without a usable directory")
 	}
 	var path string
-	for _, token := range []Token{oldToken, newToken} {
+	for _, token := range []AdminToken{oldToken, newToken} {
 		var err error
 		if path, err = token.WriteFile(dirs, "[::]:8161"); err != nil {
 			t.Fatal(err)
 		}
 	}
 	oldToken.RemoveFile(path)
-	if got := readFiles(dirs, "8161"); !slices.Equal(got, []Token{newToken}) {
+	if got := readTokenFiles(dirs, "8161"); !slices.Equal(got, []AdminToken{newToken}) {
 		t.Errorf("got %q, want only the new token", got)
 	}
-	if got := readFiles(dirs, "161"); got != nil {
+	if got := readTokenFiles(dirs, "161"); got != nil {
 		t.Errorf("another port: got %q", got)
 	}
 	newToken.RemoveFile(path)

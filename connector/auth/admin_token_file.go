@@ -1,4 +1,4 @@
-package localtoken
+package auth
 
 import (
 	"cmp"
@@ -12,16 +12,16 @@ import (
 
 const (
 	// systemdDir is the runtime directory that the systemd unit creates.
-	systemdDir = "/run/natstomp"
-	fileSuffix = ".token"
-	// maxFileSize is the size in bytes above which a file is not a token file.
-	maxFileSize = 256
+	systemdDir      = "/run/natstomp"
+	tokenFileSuffix = ".token"
+	// maxTokenFileSize is the size in bytes above which a file is not a token file.
+	maxTokenFileSize = 256
 )
 
-// Dirs returns the directories that can hold token files, in order of preference: /run/natstomp if it exists, .natstomp
-// in the user's home directory, and /dev/shm/natstomp-<uid>. The last one is for containers, which often have no other
-// writable directory. getenv returns the value of an environment variable.
-func Dirs(getenv func(name string) string) []string {
+// AdminTokenDirs returns the directories that can hold token files, in order of preference: /run/natstomp if it exists,
+// .natstomp in the user's home directory, and /dev/shm/natstomp-<uid>. The last one is for containers, which often have
+// no other writable directory. getenv returns the value of an environment variable.
+func AdminTokenDirs(getenv func(name string) string) []string {
 	var dirs []string
 	if _, err := os.Stat(systemdDir); err == nil {
 		dirs = append(dirs, systemdDir)
@@ -40,9 +40,9 @@ func Dirs(getenv func(name string) string) []string {
 //
 // The file is named after the machine and listenAddress, the host:port of the admin listener. Nodes that share a
 // directory thus have separate files, and a restarted node replaces the file that a crash left behind.
-func (t Token) WriteFile(dirs []string, listenAddress string) (path string, err error) {
+func (t AdminToken) WriteFile(dirs []string, listenAddress string) (path string, err error) {
 	hostname, _ := os.Hostname() // Without the name, the file only clashes in a directory that machines share.
-	name := strings.NewReplacer(":", "-", "[", "", "]", "", "/", "").Replace(hostname+"-"+listenAddress) + fileSuffix
+	name := strings.NewReplacer(":", "-", "[", "", "]", "", "/", "").Replace(hostname+"-"+listenAddress) + tokenFileSuffix
 	var errs []error
 	for _, dir := range dirs {
 		path = filepath.Join(dir, name)
@@ -56,7 +56,7 @@ func (t Token) WriteFile(dirs []string, listenAddress string) (path string, err 
 
 // writeAtomically writes a new file and renames it to path. It never opens an existing file, which another user could
 // have prepared.
-func (t Token) writeAtomically(path string) error {
+func (t AdminToken) writeAtomically(path string) error {
 	if err := os.Mkdir(filepath.Dir(path), 0o700); err != nil && !errors.Is(err, fs.ErrExist) {
 		return err
 	}
@@ -75,22 +75,22 @@ func (t Token) writeAtomically(path string) error {
 }
 
 // RemoveFile removes the file that WriteFile wrote, unless another node has replaced it.
-func (t Token) RemoveFile(path string) {
-	if readFile(path) == t {
+func (t AdminToken) RemoveFile(path string) {
+	if readTokenFile(path) == t {
 		_ = os.Remove(path) // A remaining file is harmless, because its token is no longer valid.
 	}
 }
 
-// readFiles returns the tokens in all readable files of admin listeners with the given port.
-func readFiles(dirs []string, port string) []Token {
-	var tokens []Token
+// readTokenFiles returns the tokens in all readable files of admin listeners with the given port.
+func readTokenFiles(dirs []string, port string) []AdminToken {
+	var tokens []AdminToken
 	for _, dir := range dirs {
 		entries, _ := os.ReadDir(dir) // The directory may be missing or belong to another user.
 		for _, entry := range entries {
-			if !strings.HasSuffix(entry.Name(), "-"+port+fileSuffix) {
+			if !strings.HasSuffix(entry.Name(), "-"+port+tokenFileSuffix) {
 				continue
 			}
-			if t := readFile(filepath.Join(dir, entry.Name())); t != "" {
+			if t := readTokenFile(filepath.Join(dir, entry.Name())); t != "" {
 				tokens = append(tokens, t)
 			}
 		}
@@ -98,14 +98,14 @@ func readFiles(dirs []string, port string) []Token {
 	return tokens
 }
 
-// readFile returns the token in a file, or "" if the file cannot be read or is not a small regular file.
-func readFile(path string) Token {
-	if info, err := os.Lstat(path); err != nil || !info.Mode().IsRegular() || info.Size() > maxFileSize {
+// readTokenFile returns the token in a file, or "" if the file cannot be read or is not a small regular file.
+func readTokenFile(path string) AdminToken {
+	if info, err := os.Lstat(path); err != nil || !info.Mode().IsRegular() || info.Size() > maxTokenFileSize {
 		return ""
 	}
 	text, err := os.ReadFile(filepath.Clean(path))
 	if err != nil {
 		return ""
 	}
-	return Token(strings.TrimSpace(string(text)))
+	return AdminToken(strings.TrimSpace(string(text)))
 }

@@ -1,13 +1,4 @@
-// Package localtoken lets the natstomp command use the admin API of a node on the same machine when admin tokens are
-// required. The node creates a random token at each start and writes it to a file that only its own user can read.
-//
-// The command must not send that token to any other server, and the address alone does not identify the node. The file
-// may be left over from a crash, and another program may listen on the same port of another local address. The command
-// therefore sends a random challenge first. The node responds with an HMAC of the challenge and of the address at which
-// the node was reached. The token is the HMAC key. A server that only relays the challenge has a different address.
-//
-// The package also keeps the token that a node generates for the first access to its web UI; see [StoredPath].
-package localtoken
+package auth
 
 import (
 	"crypto/hmac"
@@ -20,6 +11,14 @@ import (
 	"net/netip"
 )
 
+// An AdminToken lets the natstomp command use the admin API of a node on the same machine when admin tokens are
+// required. The node creates a random token at each start and writes it to a file that only its own user can read.
+//
+// The command must not send that token to any other server, and the address alone does not identify the node. The file
+// may be left over from a crash, and another program may listen on the same port of another local address. The command
+// therefore sends a random challenge first. The node responds with an HMAC of the challenge and of the address at which
+// the node was reached. The token is the HMAC key. A server that only relays the challenge has a different address.
+
 const (
 	challengeHeader = "Natstomp-Challenge"
 	proofHeader     = "Natstomp-Proof"
@@ -27,18 +26,18 @@ const (
 	challengePath = "/livez"
 )
 
-// Token is the secret in a token file. It is valid until the node stops. Its methods are safe for concurrent use.
-type Token string
+// AdminToken is the secret in a token file. It is valid until the node stops. Its methods are safe for concurrent use.
+type AdminToken string
 
-// New returns a random Token.
-func New() Token { return Token(rand.Text()) }
+// NewAdminToken returns a random AdminToken.
+func NewAdminToken() AdminToken { return AdminToken(rand.Text()) }
 
 // Matches reports, in constant time, whether text is the token.
-func (t Token) Matches(text string) bool { return hmac.Equal([]byte(t), []byte(text)) }
+func (t AdminToken) Matches(text string) bool { return hmac.Equal([]byte(t), []byte(text)) }
 
 // AnswerChallenges returns a handler that adds the proof to the response to a challenge, and passes every request on
 // to next.
-func (t Token) AnswerChallenges(next http.Handler) http.Handler {
+func (t AdminToken) AnswerChallenges(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if challenge := r.Header.Get(challengeHeader); challenge != "" && r.URL.Path == challengePath {
 			localAddr, _ := r.Context().Value(http.LocalAddrContextKey).(net.Addr)
@@ -49,7 +48,7 @@ func (t Token) AnswerChallenges(next http.Handler) http.Handler {
 }
 
 // proof returns the response to a challenge that reached the node at serverAddr.
-func (t Token) proof(challenge string, serverAddr netip.AddrPort) string {
+func (t AdminToken) proof(challenge string, serverAddr netip.AddrPort) string {
 	mac := hmac.New(sha256.New, []byte(t))
 	_, _ = fmt.Fprintf(mac, "%s %s", serverAddr, challenge) // Writing to a hash never fails.
 	return fmt.Sprintf("%x", mac.Sum(nil))
@@ -62,14 +61,14 @@ func addrPortOf(addr net.Addr) netip.AddrPort {
 	return netip.AddrPortFrom(addrPort.Addr().Unmap().WithZone(""), addrPort.Port())
 }
 
-// Authorize asks the target server of r to prove that it wrote one of the token files in dirs. If the proof is valid,
-// Authorize adds that token to r. It then also replaces the host of r's URL with the server's IP address, so that a
-// second lookup of the host name cannot lead elsewhere. In all other cases, including errors, r stays unchanged.
+// AddAdminToken asks the target server of r to prove that it wrote one of the token files in dirs. If the proof is
+// valid, AddAdminToken adds that token to r. It then also replaces the host of r's URL with the server's IP address, so
+// that a second lookup of the host name cannot lead elsewhere. In all other cases, including errors, r stays unchanged.
 //
-// Call Authorize for each request, because the node may have restarted. transport carries the challenge, and must not
-// use a proxy.
-func Authorize(r *http.Request, transport http.RoundTripper, dirs []string) {
-	tokens := readFiles(dirs, portOf(r))
+// Call AddAdminToken for each request, because the node may have restarted. transport carries the challenge, and must
+// not use a proxy.
+func AddAdminToken(r *http.Request, transport http.RoundTripper, dirs []string) {
+	tokens := readTokenFiles(dirs, portOf(r))
 	if len(tokens) == 0 {
 		return
 	}

@@ -14,8 +14,8 @@ import (
 )
 
 const (
-	// AutoDeleteDelay is how long an auto-delete queue remains after its last consumer has left.
-	AutoDeleteDelay = queueargs.AutoDeleteDelay
+	// autoDeleteDelay is how long an auto-delete queue remains after its last consumer has left.
+	autoDeleteDelay = queueargs.AutoDeleteDelay
 	// embeddedQueueMaxBytes is the size limit of a queue on the embedded NATS server when queues.max_bytes is auto.
 	embeddedQueueMaxBytes = 1 << 30
 )
@@ -89,8 +89,8 @@ func matchesAnyQueuePattern(patterns []string, channel string) bool {
 	return slices.ContainsFunc(patterns, func(pattern string) bool { return matchesQueuePattern(pattern, channel) })
 }
 
-// IsAutoDelete reports whether a queue's channel matches an entry of queues.auto_delete.
-func IsAutoDelete(q *config.Queues, channel string) bool {
+// isAutoDelete reports whether a queue's channel matches an entry of queues.auto_delete.
+func isAutoDelete(q *config.Queues, channel string) bool {
 	return matchesAnyQueuePattern(q.AutoDelete, channel)
 }
 
@@ -119,8 +119,8 @@ func BridgeQueueSettings(q *config.Queues, declaredQueues map[string]bool, isExt
 		result.DeadLetterQueue, result.IsDeadLetterQueue = setting.DeadLetterQueue, slices.Contains(deadLetterQueues, channel)
 		result.MaxLength, result.MaxLengthBytes, result.Overflow = int64(setting.MaxLength), int64(setting.MaxLengthBytes), setting.Overflow
 		result.HasOwnExpiry = entry.Expires > 0
-		if !result.IsDeclared && IsAutoDelete(q, channel) {
-			result.AutoDeleteDelay = AutoDeleteDelay
+		if !result.IsDeclared && isAutoDelete(q, channel) {
+			result.AutoDeleteDelay = autoDeleteDelay
 		}
 		if setting.MaxBytes == config.Auto {
 			if result.MaxBytes = embeddedQueueMaxBytes; isExternalNATS {

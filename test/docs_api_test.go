@@ -7,43 +7,40 @@ import (
 	"testing"
 )
 
-// TestMigrationPagesUseRealNames checks that the settings and Go names in the migration guides for embedded
-// brokers exist. It reads the tables, except for the first column, which has the other broker's names.
-func TestMigrationPagesUseRealNames(t *testing.T) {
-	pages := []string{"../docs/migrate/boxexpress.md", "../docs/migrate/ndigo.md", "../docs/migrate/stompbrokerjs.md"}
-	// knownGoNames holds the Go names that the pages may use.
+// TestMigrationPageUsesRealNames checks that the settings and Go names in the migration guide for embedded brokers
+// exist. It reads the last column of each table, because the other columns have the other brokers' names.
+func TestMigrationPageUsesRealNames(t *testing.T) {
+	// knownGoNames holds the Go names that the page may use.
 	knownGoNames := map[string]bool{}
 	for _, name := range append(exportedNames(t, "connector"), exportedNames(t, "connector/config")...) {
 		knownGoNames[name[strings.LastIndex(name, ".")+1:]] = true
 	}
 	configurationPage := readFile(t, "../docs/reference/configuration.md")
 	inlineCodePattern := regexp.MustCompile("`([^`]+)`")
-	for _, page := range pages {
-		checkedNameCount := 0
-		for line := range strings.Lines(readFile(t, page)) {
-			cells := strings.Split(line, " | ")
-			if !strings.HasPrefix(line, "| ") || len(cells) < 2 {
+	checkedNameCount := 0
+	for line := range strings.Lines(readFile(t, "../docs/migrate/embedded-brokers.md")) {
+		if !strings.HasPrefix(line, "| ") {
+			continue
+		}
+		cells := strings.Split(line, "| ")
+		for _, m := range inlineCodePattern.FindAllStringSubmatch(cells[len(cells)-1], -1) {
+			if settingPattern := regexp.MustCompile(`^[a-z_]+\.[a-z_.]+$`); settingPattern.MatchString(m[1]) {
+				checkedNameCount++
+				if !strings.Contains(configurationPage, "`"+m[1]+"`") && !strings.Contains(configurationPage, "`"+m[1]+".") {
+					t.Errorf("there is no setting %s", m[1])
+				}
 				continue
 			}
-			for _, m := range inlineCodePattern.FindAllStringSubmatch(strings.Join(cells[1:], " "), -1) {
-				if settingPattern := regexp.MustCompile(`^[a-z_]+\.[a-z_.]+$`); settingPattern.MatchString(m[1]) {
-					checkedNameCount++
-					if !strings.Contains(configurationPage, "`"+m[1]+"`") && !strings.Contains(configurationPage, "`"+m[1]+".") {
-						t.Errorf("%s: there is no setting %s", page, m[1])
-					}
-					continue
-				}
-				for _, name := range regexp.MustCompile(`\b[A-Z][A-Za-z]+\b`).FindAllString(regexp.MustCompile(`"[^"]*"`).ReplaceAllString(m[1], ""), -1) {
-					checkedNameCount++
-					if !knownGoNames[name] {
-						t.Errorf("%s: there is no %s in package connector", page, name)
-					}
+			for _, name := range regexp.MustCompile(`\b[A-Z][A-Za-z]+\b`).FindAllString(regexp.MustCompile(`"[^"]*"`).ReplaceAllString(m[1], ""), -1) {
+				checkedNameCount++
+				if !knownGoNames[name] {
+					t.Errorf("there is no %s in package connector", name)
 				}
 			}
 		}
-		if checkedNameCount < 20 {
-			t.Errorf("%s: only %d names were found", page, checkedNameCount)
-		}
+	}
+	if checkedNameCount < 60 {
+		t.Errorf("only %d names were found", checkedNameCount)
 	}
 }
 

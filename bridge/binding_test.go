@@ -11,6 +11,7 @@ import (
 
 	"github.com/natstomp/natstomp/bridge"
 	"github.com/natstomp/natstomp/bridge/message"
+	"github.com/natstomp/natstomp/bridge/queue"
 	"github.com/natstomp/natstomp/bridge/stream"
 	"github.com/natstomp/natstomp/connector/config"
 	"github.com/natstomp/natstomp/connector/frame"
@@ -65,7 +66,7 @@ func TestBoundSubjects(t *testing.T) {
 		{"/queue/consumer", nil},
 		{"/queue/stream", nil},
 		{"/queue/subject", nil},
-		{"/queue/many", bridge.ErrNoSubject},
+		{"/queue/many", stream.ErrNoSubject},
 		{"/queue/nowhere", stream.ErrBindingNotFound},
 	} {
 		if err := node.send(tt.destination, tt.destination); !errors.Is(err, tt.want) {
@@ -102,7 +103,11 @@ func TestBoundConsumerLimits(t *testing.T) {
 	})
 	consumer := &ackWaitExtendingConsumer{newFakeConsumer(100)}
 	ackTimeoutPolicy := stream.AckTimeoutPolicy{CheckInterval: 5 * time.Second, RedeliveryDelay: func(stream.Delivery) time.Duration { return 0 }}
-	sub, err := node.SubscribeQueue(node.route("/queue/q", router.Subscribe), message.DeliveryOptions{Version: frame.V12, Destination: "d"}, 100, ackTimeoutPolicy, bridge.QueueOptions{}, consumer)
+	sub, err := node.Queues.Subscribe(queue.SubscribeRequest{
+		Route:           node.route("/queue/q", router.Subscribe),
+		DeliveryOptions: message.DeliveryOptions{Version: frame.V12, Destination: "d"}, MaxUnacked: 100,
+		AckTimeout: ackTimeoutPolicy, Receiver: consumer,
+	})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -168,13 +173,15 @@ func TestUnsuitableBoundConsumersAreRejected(t *testing.T) {
 		t.Fatal(err)
 	}
 	for destination, want := range map[string]error{
-		"/queue/none": bridge.ErrUnsupportedConsumer,
-		"/queue/push": bridge.ErrUnsupportedConsumer,
-		"/queue/send": bridge.ErrNoConsumer,
+		"/queue/none": stream.ErrUnsupportedConsumer,
+		"/queue/push": stream.ErrUnsupportedConsumer,
+		"/queue/send": stream.ErrNoConsumer,
 		"/queue/gone": stream.ErrBindingNotFound,
 		"/queue/away": stream.ErrBindingNotFound,
 	} {
-		_, err := node.SubscribeQueue(node.route(destination, router.Subscribe), message.DeliveryOptions{}, 1, stream.AckTimeoutPolicy{}, bridge.QueueOptions{}, newFakeConsumer(1))
+		_, err := node.Queues.Subscribe(queue.SubscribeRequest{
+			Route: node.route(destination, router.Subscribe), MaxUnacked: 1, Receiver: newFakeConsumer(1),
+		})
 		if !errors.Is(err, want) {
 			t.Errorf("%s: got %v, want %v", destination, err, want)
 		}
@@ -194,7 +201,11 @@ func TestBoundStreamDeleted(t *testing.T) {
 	node.createStream("S", "s")
 	node.createConsumer("S", jetstream.ConsumerConfig{Durable: "c", AckPolicy: jetstream.AckExplicitPolicy})
 	consumer := &lossReportingConsumer{fakeConsumer: newFakeConsumer(1), lossErrors: make(chan error, 1)}
-	sub, err := node.SubscribeQueue(node.route("/queue/q", router.Subscribe), message.DeliveryOptions{Version: frame.V12, Destination: "d"}, 1, defaultAckTimeoutPolicy, bridge.QueueOptions{}, consumer)
+	sub, err := node.Queues.Subscribe(queue.SubscribeRequest{
+		Route:           node.route("/queue/q", router.Subscribe),
+		DeliveryOptions: message.DeliveryOptions{Version: frame.V12, Destination: "d"}, MaxUnacked: 1,
+		AckTimeout: defaultAckTimeoutPolicy, Receiver: consumer,
+	})
 	if err != nil {
 		t.Fatal(err)
 	}

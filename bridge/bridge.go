@@ -3,25 +3,32 @@ package bridge
 import (
 	"cmp"
 	"context"
+	"errors"
 	"log/slog"
 	"sync/atomic"
 	"time"
 
+	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/natstomp/natstomp/bridge/broker"
 	"github.com/natstomp/natstomp/bridge/cluster"
 	"github.com/natstomp/natstomp/bridge/dispatch"
-	"github.com/natstomp/natstomp/bridge/durable"
 	"github.com/natstomp/natstomp/bridge/message"
+	"github.com/natstomp/natstomp/bridge/queue"
 	"github.com/natstomp/natstomp/bridge/rpc"
 	"github.com/natstomp/natstomp/bridge/sessionqueue"
 	"github.com/natstomp/natstomp/bridge/share"
+	"github.com/natstomp/natstomp/bridge/storedtopic"
 	"github.com/natstomp/natstomp/bridge/stream"
 	"github.com/natstomp/natstomp/bridge/topic"
 	"github.com/natstomp/natstomp/bridge/warning"
+	"github.com/natstomp/natstomp/connector/config"
 	"github.com/natstomp/natstomp/router"
 )
+
+// The values that apply if queues.dispatch_window and queues.dispatch_memory are 0.
+const defaultDispatchWindow, defaultDispatchBytes = 10_000, 128 << 20
 
 // Config configures a Bridge. All fields are required unless they name a default.
 type Config struct {
@@ -36,90 +43,56 @@ type Config struct {
 	AuditLogger *slog.Logger
 	// NodeName identifies this node in the status of the queues that it dispatches.
 	NodeName string
-	// PublishTimeout is how long a SEND may wait for NATS to confirm the message.
-	PublishTimeout time.Duration
-	// RequestTimeout is how long a STOMP responder may take to reply to a request.
-	RequestTimeout time.Duration
-	// ExpiryCheckInterval is how often the Bridge checks for expired queues, and for queues that exceed their length
-	// limit in bytes. The default is 1 s.
-	ExpiryCheckInterval time.Duration
-	// DurableCheckInterval is how often the Bridge deletes the acked messages of durable subscriptions, and looks for
-	// subscriptions that native clients have deleted. The default is 5 s.
-	DurableCheckInterval time.Duration
-	// UserShare is the fraction of QueueConfig.MaxQueues and StoreConfig.MaxDurables that one owner may use (see
-	// package share). Both 0 (the default) and 1 disable this limit.
-	UserShare float64
 	// Scheduler limits the time that each user's queue selectors take. By default there is no limit.
 	Scheduler *share.Scheduler
 	// MessageDefaults are the headers that queue selectors see if a message lacks them. By default there are none.
 	MessageDefaults *message.DefaultHeaders
-	// Queues configures /queue.
-	Queues QueueConfig
-	// SessionQueues configures the queues that share one stream. By default there are none.
-	SessionQueues SessionQueueConfig
-	// Store configures /topic-store.
-	Store StoreConfig
+	// Watermarks is the result of Stop at the previous shutdown. By default all messages stored before this start are
+	// flagged as redelivered.
+	Watermarks broker.DeliveryWatermarks
+
+	// Limits, Queues and Store are sections of the configuration. A limit of 0 means no limit.
+	Limits config.Limits
+	Queues config.Queues
+	Store  config.Store
+	// PublishTimeout is how long a SEND may wait for NATS to confirm the message.
+	PublishTimeout time.Duration
+	// RequestTimeout is how long a STOMP responder may take to reply to a request.
+	RequestTimeout time.Duration
+	// QueueSettings returns the settings of a channel's queue. By default all queues have the zero settings.
+	QueueSettings func(channel string) queue.Settings
+	// IsSessionQueue reports whether the configuration makes a channel a session queue. By default there are none.
+	IsSessionQueue func(channel string) bool
+	// StoredTopics, AllowDurable and DurableCheckInterval are passed to storedtopic.Config, and ExpiryCheckInterval to
+	// queue.Config. They have the defaults that are described there.
+	StoredTopics                              []string
+	AllowDurable                              func(subject string) bool
+	DurableCheckInterval, ExpiryCheckInterval time.Duration
 }
 
-// QueueConfig configures /queue destinations.
-type QueueConfig struct {
-	// MaxQueues is the maximum number of queues that clients may create by using them. 0 means no limit.
-	MaxQueues int
-	// Settings returns the settings of a channel's queue. By default all queues have the zero settings.
-	Settings func(channel string) QueueSettings
-	// DeadLetterQueue is the channel of the queue that receives the dead letters of all destinations that have no
-	// target of their own. If it is empty, each destination uses DeadLetterPrefix and its channel.
-	DeadLetterQueue string
-	// DispatchWindow limits the waiting messages of one dispatched queue, and DispatchBytes the memory of all
-	// dispatchers. The defaults are 10,000 and 128 MiB.
-	DispatchWindow, DispatchBytes int
-	// DedupWindow is how long JetStream remembers a message id.
-	DedupWindow time.Duration
-	// Watermarks maps each stream's name to the highest sequence that may have been delivered before this start.
-	// Messages up to that sequence are flagged as redelivered. If a queue has no entry, all messages that it holds at
-	// startup are flagged.
-	Watermarks map[string]uint64
-	// CleanShutdown reports whether a clean shutdown saved the Watermarks. If CleanShutdown is false, all messages
-	// stored before this start are flagged as redelivered.
-	CleanShutdown bool
-}
-
-// Bridge connects one node to NATS: it publishes SENDs and delivers messages to subscriptions. Its methods are safe for
-// concurrent use.
+// Bridge connects one node to NATS. It starts and stops the parts below, and passes each stored SEND to the part that
+// owns its destination. Its methods are safe for concurrent use.
 type Bridge struct {
-	cfg Config
-	log *slog.Logger
-
-	// The following fields hold the state of each kind of destination, such as topics and queues.
-	liveTopics  *topic.Hub
-	queues      *queueManager
-	storeStream *topicStream // the stream behind /topic-store
-	bindings    *bindingResolver
-
-	storedTopics       *storedTopics
-	locker             *cluster.Locker
-	pacer              *topic.Pacer // slows down the publishers of topic messages
-	durableCreations   durableCreations
-	hasRecoveredQueues bool // set by Start and read by Stop
+	// Each of these parts serves one kind of destination.
+	Queues        *queue.Manager
+	SessionQueues *sessionqueue.Node
+	Topics        *topic.Hub
+	StoredTopics  *storedtopic.Manager
+	RPC           *rpc.Node
 
 	// Streams publishes to JetStream streams, and acks, nacks and requeues deliveries.
 	Streams *stream.Client
 	// Dispatch runs the dispatchers of queues that use selectors, groups or priorities.
 	Dispatch *dispatch.Node
-	// Durables lets operators manage the durable subscriptions.
-	Durables *durable.Manager
-	// Sessions serves the session queues.
-	Sessions *sessionqueue.Node
-	// RPC handles requests, replies and reply addresses.
-	RPC *rpc.Node
+	// Locker excludes other nodes.
+	Locker *cluster.Locker
 	// Warnings holds the problems of this node that need an operator's attention.
 	Warnings *warning.Set
 
-	// Counters reported by Stats.
-	expiredOnSendCount  atomic.Uint64 // messages that had already expired when they were sent
-	missingStreamCount  atomic.Uint64 // streams that were missing from the store at startup
-	deletedQueueCount   atomic.Uint64
-	trimmedMessageCount atomic.Uint64
+	cfg                Config
+	hasRecoveredQueues bool          // set by Start and read by Stop
+	expiredOnSendCount atomic.Uint64 // messages that had already expired when they were sent
+	missingStreamCount atomic.Uint64 // streams that were missing from the store at startup
 }
 
 // New returns a Bridge. Call Start before using it.
@@ -127,26 +100,45 @@ func New(cfg Config) *Bridge {
 	if cfg.AuditLogger == nil {
 		cfg.AuditLogger = slog.New(slog.DiscardHandler)
 	}
-	if cfg.Queues.Settings == nil {
-		cfg.Queues.Settings = func(string) QueueSettings { return QueueSettings{} }
+	if cfg.QueueSettings == nil {
+		cfg.QueueSettings = func(string) queue.Settings { return queue.Settings{} }
 	}
-	cfg.ExpiryCheckInterval = cmp.Or(cfg.ExpiryCheckInterval, defaultExpiryInterval)
-	cfg.DurableCheckInterval = cmp.Or(cfg.DurableCheckInterval, defaultDurableCheckInterval)
-	b := &Bridge{cfg: cfg, log: cfg.Logger, Warnings: warning.NewSet(cfg.Logger)}
+	b := &Bridge{cfg: cfg, Warnings: warning.NewSet(cfg.Logger)}
 	b.Streams = stream.New(stream.Config{
 		Broker: cfg.Broker, Router: cfg.Router, Logger: cfg.Logger, AuditLogger: cfg.AuditLogger, PublishTimeout: cfg.PublishTimeout,
-		AfterOutage: func() { b.storedTopics.refreshSubjectIndex() }, OnDataLoss: b.Warnings.RaiseLostStream,
+		DedupWindow: cfg.Queues.DedupWindow, AfterOutage: func() { b.StoredTopics.RefreshIndex() }, OnDataLoss: b.Warnings.RaiseLostStream,
 	})
-	b.pacer = topic.NewPacer(cfg.Broker.DataConn, cfg.Broker.WildcardConn)
-	b.Dispatch, b.locker = b.newDispatchNode(), cluster.NewLocker(cfg.Broker, b.Streams, cfg.Logger)
-	b.Streams.Dispatch, b.queues = b.Dispatch, newQueueManager(b)
-	b.Sessions, b.Durables = b.newSessionQueueNode(), b.newDurableManager()
+	b.Locker = cluster.NewLocker(cfg.Broker, b.Streams, cfg.Logger)
+	b.Dispatch = newDispatchNode(cfg, b.Streams, b.Locker)
+	b.Streams.Dispatch = b.Dispatch
+	b.Queues = queue.New(queue.Config{
+		Broker: cfg.Broker, Router: cfg.Router, Streams: b.Streams, Dispatch: b.Dispatch, Locker: b.Locker, Warnings: b.Warnings, Logger: cfg.Logger,
+		Settings: cfg.QueueSettings, DeadLetterQueue: cfg.Queues.DeadLetterQueue, MaxQueues: cfg.Limits.Queues, UserShare: cfg.Limits.UserShare,
+		MaxTotalBytes: int64(cfg.Queues.MaxTotalBytes), ExpiryCheckInterval: cfg.ExpiryCheckInterval,
+	})
+	b.SessionQueues = sessionqueue.New(sessionqueue.Config{
+		Broker: cfg.Broker, Streams: b.Streams, Locker: b.Locker, Logger: cfg.Logger, IsEnabled: cfg.IsSessionQueue != nil, UserShare: cfg.Limits.UserShare,
+		MaxLength: cfg.Queues.SessionMaxLength, DropsOldest: cfg.Queues.SessionOverflow == queue.DropHead, MaxBytes: int(cfg.Queues.SessionMaxBytes),
+	})
 	b.RPC = rpc.New(rpc.Config{Broker: cfg.Broker, Router: cfg.Router, Logger: cfg.Logger, MaxReplyTimeout: cfg.RequestTimeout})
-	b.liveTopics = topic.NewHub(topic.Config{Broker: cfg.Broker, Router: cfg.Router, Streams: b.Streams, RPC: b.RPC, Logger: cfg.Logger})
-	b.storeStream = &topicStream{b: b, name: storeStreamName, description: "natstomp /topic-store", permanentSubject: cfg.Store.SubjectFilter}
-	b.storedTopics = newStoredTopics(b)
-	b.bindings = &bindingResolver{b: b}
+	b.Topics = topic.NewHub(topic.Config{Broker: cfg.Broker, Router: cfg.Router, Streams: b.Streams, RPC: b.RPC, Logger: cfg.Logger})
+	b.StoredTopics = storedtopic.New(storedtopic.Config{
+		Broker: cfg.Broker, Router: cfg.Router, Streams: b.Streams, Dispatch: b.Dispatch, Locker: b.Locker, Warnings: b.Warnings, Logger: cfg.Logger,
+		Store: cfg.Store, Topics: cfg.StoredTopics, AllowDurable: cfg.AllowDurable, MaxDurables: cfg.Limits.Durables, UserShare: cfg.Limits.UserShare,
+		QueueSettings: cfg.QueueSettings, CheckInterval: cfg.DurableCheckInterval,
+	})
 	return b
+}
+
+func newDispatchNode(cfg Config, streams *stream.Client, locker *cluster.Locker) *dispatch.Node {
+	return dispatch.New(dispatch.Config{
+		Name: cfg.NodeName, Broker: cfg.Broker, Logger: cfg.Logger, Scheduler: cfg.Scheduler, Defaults: cfg.MessageDefaults, Nack: streams.NackForDispatcher,
+		Window: cmp.Or(cfg.Queues.DispatchWindow, defaultDispatchWindow), MaxBytes: cmp.Or(int(cfg.Queues.DispatchMemory), defaultDispatchBytes),
+		AcquireLease: func(ctx context.Context, name string) (dispatch.Lease, error) { return locker.TryLease(ctx, name) },
+		Scan: func(ctx context.Context, streamName string, filters []string, firstSeq, lastSeq uint64, limit int, handle func(*nats.Msg, uint64)) error {
+			return stream.Scan(ctx, cfg.Broker, streamName, filters, firstSeq, lastSeq, limit, handle)
+		},
+	})
 }
 
 // Start subscribes to replies and starts the background tasks. On a single node it also recovers the stored
@@ -159,7 +151,7 @@ func (b *Bridge) Start(ctx context.Context) error {
 		return err
 	}
 	b.Streams.Start()
-	if err := b.Sessions.Start(); err != nil {
+	if err := b.SessionQueues.Start(); err != nil {
 		return err
 	}
 	var streams []*jetstream.StreamInfo
@@ -170,31 +162,68 @@ func (b *Bridge) Start(ctx context.Context) error {
 		}
 		streams = list.Streams
 		b.restoreWatermarks(streams)
-		if err := b.storeStream.recoverStream(ctx); err != nil {
-			return err
-		}
 	}
-	if err := b.storedTopics.start(ctx); err != nil {
+	if err := b.StoredTopics.Start(ctx); err != nil {
 		return err
 	}
-	return b.queues.startUsageTrackingAndExpiry(ctx, streams)
+	if err := b.Queues.Start(ctx, streams); err != nil || b.cfg.Broker.IsShared() {
+		return err
+	}
+	b.hasRecoveredQueues = true
+	b.reportMissingStreams(streams)
+	return nil
 }
 
-// Stop shuts the Bridge down. All subscriptions must be closed first. On a single node, Stop returns the
-// highest sequence that may have been delivered from each stream. Pass that map as QueueConfig.Watermarks at the next
-// start.
-func (b *Bridge) Stop(ctx context.Context) map[string]uint64 {
-	b.queues.stop()
-	b.Dispatch.Stop()
-	b.Sessions.Stop(ctx)
-	var watermarks map[string]uint64
+// InitShared discovers the queues of a cluster or an external NATS server, and creates the stream for stored topics. It
+// may be called again after an error. On a single node it has no effect.
+func (b *Bridge) InitShared(ctx context.Context) error {
 	if !b.cfg.Broker.IsShared() {
-		watermarks = b.collectWatermarks(ctx)
+		return nil
+	}
+	if err := b.Queues.Discover(ctx); err != nil {
+		return err
+	}
+	b.Streams.TrustDeliveryCountsUntilReconnect()
+	if err := b.StoredTopics.ApplyConfiguredTopics(ctx, b.cfg.Broker.IsCluster()); err != nil || !b.cfg.Broker.IsCluster() {
+		return err
+	}
+	b.Streams.StartGoroutine(b.applySettingsToCluster)
+	return nil
+}
+
+// applySettingsToCluster updates the existing streams to this node's settings, as a single node does at startup. After
+// a rolling restart, a changed configuration is therefore in effect everywhere.
+func (b *Bridge) applySettingsToCluster() {
+	streams, err := b.Streams.ListStreamsAfterElections()
+	if err != nil && b.Streams.Lifetime().Err() == nil {
+		b.cfg.Logger.Error("failed to apply the configuration to the streams; restart this node to try again", "err", err)
+	}
+	for _, info := range streams {
+		err := errors.Join(b.Queues.ApplySettings(info), b.StoredTopics.ApplySettings(info))
+		if err != nil && !errors.Is(err, jetstream.ErrStreamNotFound) && b.Streams.Lifetime().Err() == nil {
+			b.cfg.Logger.Error("failed to apply the configuration to a stream; restart this node to try again", "stream", info.Config.Name, "err", err)
+		}
+	}
+}
+
+// DiscoverStreams registers the queues and stored topics that a restore has created.
+func (b *Bridge) DiscoverStreams(ctx context.Context) error {
+	return errors.Join(b.Queues.Discover(ctx), b.StoredTopics.ApplyConfiguredTopics(ctx, false))
+}
+
+// Stop shuts the Bridge down. All subscriptions must be closed first. On a single node, Stop returns the highest
+// sequence that may have been delivered from each stream. Pass the result as Config.Watermarks at the next start.
+func (b *Bridge) Stop(ctx context.Context) broker.DeliveryWatermarks {
+	b.Queues.Stop()
+	b.Dispatch.Stop()
+	b.SessionQueues.Stop(ctx)
+	watermarks := broker.DeliveryWatermarks{WasCleanShutdown: true}
+	if !b.cfg.Broker.IsShared() {
+		watermarks.MaxDeliveredSeqByStream = b.collectWatermarks(ctx)
 	}
 	b.Streams.Stop()
-	b.queues.usageTracker.Stop()
 	b.RPC.Stop()
-	b.storedTopics.stop()
+	b.StoredTopics.Stop()
 	return watermarks
 }
 
@@ -220,9 +249,9 @@ type Stats struct {
 // Stats returns the counters.
 func (b *Bridge) Stats() Stats {
 	s := Stats{
-		Stats: b.Streams.Stats(), DeletedQueues: b.deletedQueueCount.Load(), LateReplies: b.RPC.LateReplyCount(), UndeliverableReplies: b.RPC.UndeliverableCount(),
-		DroppedGroupMessages: b.liveTopics.DroppedGroupMessageCount(), DroppedDurableMessages: b.storedTopics.trimmer.DroppedCount(),
-		TrimmedMessages: b.trimmedMessageCount.Load(),
+		Stats: b.Streams.Stats(), DeletedQueues: b.Queues.DeletedCount(), LateReplies: b.RPC.LateReplyCount(), UndeliverableReplies: b.RPC.UndeliverableCount(),
+		DroppedGroupMessages: b.Topics.DroppedGroupMessageCount(), DroppedDurableMessages: b.StoredTopics.DroppedCount(),
+		TrimmedMessages: b.Queues.TrimmedCount(),
 	}
 	s.ExpiredMessages += b.expiredOnSendCount.Load()
 	s.LostStreams += b.missingStreamCount.Load()

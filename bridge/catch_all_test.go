@@ -8,6 +8,7 @@ import (
 
 	"github.com/natstomp/natstomp/bridge"
 	"github.com/natstomp/natstomp/bridge/message"
+	"github.com/natstomp/natstomp/bridge/queue"
 	"github.com/natstomp/natstomp/bridge/stream"
 	"github.com/natstomp/natstomp/connector/frame"
 	"github.com/natstomp/natstomp/router"
@@ -74,7 +75,7 @@ func TestExclusiveQueueFailoverWithCatchAll(t *testing.T) {
 	t.Parallel()
 	for _, sentBeforeFailover := range []int{0, 1, 5} {
 		t.Run(fmt.Sprint(sentBeforeFailover, " messages before"), func(t *testing.T) {
-			node := newTestNode(t, withQueueSettings(bridge.QueueSettings{IsExclusive: true}))
+			node := newTestNode(t, withQueueSettings(queue.Settings{IsExclusive: true}))
 			node.subscribeToAllSubjects()
 			firstConsumer, secondConsumer := newFakeConsumer(20), newFakeConsumer(20)
 			sub := node.subscribeWithPriority("/queue/one", 0, firstConsumer)
@@ -123,11 +124,15 @@ func (c *limitedConsumer) DeliverQueue(frameTail []byte, d stream.Delivery) bool
 func TestFullPrioritizedSubscriptionWithCatchAll(t *testing.T) {
 	t.Parallel()
 	const highPriorityMaxUnacked, messageCount = 10, 150
-	node := newTestNode(t, withQueueSettings(bridge.QueueSettings{IsPrioritized: true}))
+	node := newTestNode(t, withQueueSettings(queue.Settings{IsPrioritized: true}))
 	node.subscribeToAllSubjects()
 	lowPriorityConsumer, highPriorityConsumer := newFakeConsumer(messageCount), &limitedConsumer{newFakeConsumer(64), highPriorityMaxUnacked}
 	sub := node.subscribeWithPriority("/queue/full", 0, lowPriorityConsumer)
-	secondSub, err := node.SubscribeQueue(node.route("/queue/full", router.Subscribe), message.DeliveryOptions{Version: frame.V12, ConsumerPriority: 5}, 64, defaultAckTimeoutPolicy, bridge.QueueOptions{}, highPriorityConsumer)
+	secondSub, err := node.Queues.Subscribe(queue.SubscribeRequest{
+		Route:           node.route("/queue/full", router.Subscribe),
+		DeliveryOptions: message.DeliveryOptions{Version: frame.V12, ConsumerPriority: 5}, MaxUnacked: 64,
+		AckTimeout: defaultAckTimeoutPolicy, Receiver: highPriorityConsumer,
+	})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -156,7 +161,7 @@ func (c *fakeConsumer) expectFirstDeliveries(t *testing.T, bodies ...string) {
 
 func (node *testNode) flushDispatcher(channel string, pause time.Duration) {
 	node.t.Helper()
-	if err := node.Dispatch.Flush(node.t.Context(), bridge.QueueStream(channel), stream.DurableName, pause); err != nil {
+	if err := node.Dispatch.Flush(node.t.Context(), queue.StreamName(channel), stream.DurableName, pause); err != nil {
 		node.t.Fatal(err)
 	}
 }
@@ -164,7 +169,7 @@ func (node *testNode) flushDispatcher(channel string, pause time.Duration) {
 // TestFlushWithCatchAll checks that a purge does not leave a pull behind that swallows the next message.
 func TestFlushWithCatchAll(t *testing.T) {
 	t.Parallel()
-	node := newTestNode(t, withQueueSettings(bridge.QueueSettings{IsExclusive: true}))
+	node := newTestNode(t, withQueueSettings(queue.Settings{IsExclusive: true}))
 	node.subscribeToAllSubjects()
 	c := node.mustSubscribeDispatched("/queue/q", "", 0, 9)
 	for _, body := range numberedBodies(0, 3) {
@@ -187,7 +192,7 @@ func TestPausedDispatcherWithCatchAll(t *testing.T) {
 	node.waitForOpenPulls("q", 1)
 	node.flushDispatcher("q", time.Minute)
 	for _, want := range numberedBodies(0, 3) {
-		m, err := node.nc.Request("$JS.API.CONSUMER.MSG.NEXT."+bridge.QueueStream("q")+"."+stream.DurableName, nil, poll.Timeout)
+		m, err := node.nc.Request("$JS.API.CONSUMER.MSG.NEXT."+queue.StreamName("q")+"."+stream.DurableName, nil, poll.Timeout)
 		if err != nil || string(m.Data) != want {
 			t.Fatalf("got %+v, %v, want %q", m, err, want)
 		}
@@ -208,7 +213,7 @@ func TestStoppedDispatcherWithCatchAll(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			node := newExternalNode(t, startExternalNATS(t), withQueueSettings(bridge.QueueSettings{MaxPriority: 5}))
+			node := newExternalNode(t, startExternalNATS(t), withQueueSettings(queue.Settings{MaxPriority: 5}))
 			node.subscribeToAllSubjects()
 			c := newFakeConsumer(9)
 			sub := node.subscribe("/queue/q", c)
@@ -217,7 +222,7 @@ func TestStoppedDispatcherWithCatchAll(t *testing.T) {
 			sub.Stop(c.takeUnacked)
 			stop(node.testNode)
 			node.mustSend("/queue/q", "next")
-			m, err := node.nc.Request("$JS.API.CONSUMER.MSG.NEXT."+bridge.QueueStream("q")+"."+stream.DurableName, nil, poll.Timeout)
+			m, err := node.nc.Request("$JS.API.CONSUMER.MSG.NEXT."+queue.StreamName("q")+"."+stream.DurableName, nil, poll.Timeout)
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -233,7 +238,7 @@ func TestAbsentDispatcherWithCatchAll(t *testing.T) {
 	t.Parallel()
 	node := newTestNode(t, nil)
 	node.subscribeToAllSubjects()
-	member := node.Dispatch.AddMember(bridge.QueueStream("missing"), stream.DurableName, func() {})
+	member := node.Dispatch.AddMember(queue.StreamName("missing"), stream.DurableName, func() {})
 	defer member.Close()
 	member.Enable()
 	node.flushDispatcher("missing", 0)
@@ -265,7 +270,7 @@ func TestPlainQueueOrderWithCatchAll(t *testing.T) {
 		node.ackAll(c)
 		poll.True(t, "the queue is empty", func() bool { return node.queueLength("q") == 0 })
 	})
-	if err := node.DeleteQueue(node.route("/queue/q", router.Subscribe)); err != nil {
+	if err := node.Queues.Delete(node.route("/queue/q", router.Subscribe)); err != nil {
 		t.Error(err)
 	}
 }

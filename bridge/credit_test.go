@@ -8,8 +8,8 @@ import (
 
 	"github.com/nats-io/nats.go/jetstream"
 
-	"github.com/natstomp/natstomp/bridge"
 	"github.com/natstomp/natstomp/bridge/message"
+	"github.com/natstomp/natstomp/bridge/queue"
 	"github.com/natstomp/natstomp/bridge/stream"
 	"github.com/natstomp/natstomp/connector/frame"
 	"github.com/natstomp/natstomp/router"
@@ -113,7 +113,11 @@ func TestMessageAboveBoundConsumerByteLimit(t *testing.T) {
 		}
 	}
 	consumer := newFakeConsumer(100)
-	sub, err := node.SubscribeQueue(node.route("/queue/q", router.Subscribe), message.DeliveryOptions{Version: frame.V12, Destination: "d"}, 100, defaultAckTimeoutPolicy, bridge.QueueOptions{}, consumer)
+	sub, err := node.Queues.Subscribe(queue.SubscribeRequest{
+		Route:           node.route("/queue/q", router.Subscribe),
+		DeliveryOptions: message.DeliveryOptions{Version: frame.V12, Destination: "d"}, MaxUnacked: 100,
+		AckTimeout: defaultAckTimeoutPolicy, Receiver: consumer,
+	})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -8,8 +8,8 @@ import (
 	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
 
-	"github.com/natstomp/natstomp/bridge"
 	"github.com/natstomp/natstomp/bridge/message"
+	"github.com/natstomp/natstomp/bridge/queue"
 	"github.com/natstomp/natstomp/bridge/stream"
 	"github.com/natstomp/natstomp/connector/frame"
 	"github.com/natstomp/natstomp/router"
@@ -118,7 +118,10 @@ func TestNewDispatcherSkipsPostponedMessages(t *testing.T) {
 	sub.Stop(first.takeUnacked)
 	for _, node := range []*testNode{peer, node} {
 		c, opts := newFakeConsumer(9), message.DeliveryOptions{Version: frame.V12, IsExclusive: true}
-		sub, err := node.SubscribeQueue(node.route("/queue/q", router.Subscribe), opts, 9, defaultAckTimeoutPolicy, bridge.QueueOptions{}, c)
+		sub, err := node.Queues.Subscribe(queue.SubscribeRequest{
+			Route: node.route("/queue/q", router.Subscribe), DeliveryOptions: opts, MaxUnacked: 9,
+			AckTimeout: defaultAckTimeoutPolicy, Receiver: c,
+		})
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -14,6 +14,7 @@ import (
 	"github.com/natstomp/natstomp/bridge"
 	"github.com/natstomp/natstomp/bridge/dispatch"
 	"github.com/natstomp/natstomp/bridge/message"
+	"github.com/natstomp/natstomp/bridge/queue"
 	"github.com/natstomp/natstomp/bridge/stream"
 	"github.com/natstomp/natstomp/connector/frame"
 	"github.com/natstomp/natstomp/router"
@@ -29,7 +30,10 @@ func (node *testNode) subscribeDispatched(destination, text string, maxPriority,
 		return nil, err
 	}
 	c, opts := newFakeConsumer(prefetch), message.DeliveryOptions{Version: frame.V12, Destination: destination, Selector: s, MaxPriority: maxPriority}
-	sub, err := node.SubscribeQueue(node.route(destination, router.Subscribe), opts, prefetch, defaultAckTimeoutPolicy, bridge.QueueOptions{}, c)
+	sub, err := node.Queues.Subscribe(queue.SubscribeRequest{
+		Route: node.route(destination, router.Subscribe), DeliveryOptions: opts, MaxUnacked: prefetch,
+		AckTimeout: defaultAckTimeoutPolicy, Receiver: c,
+	})
 	if err == nil {
 		node.t.Cleanup(func() { c.close(); sub.Stop(c.takeUnacked) })
 	}
@@ -47,7 +51,7 @@ func (node *testNode) mustSubscribeDispatched(destination, text string, maxPrior
 
 func (node *testNode) dispatchStatus(channel string) dispatch.Status {
 	node.t.Helper()
-	status, err := node.Dispatch.Status(node.t.Context(), bridge.QueueStream(channel), stream.DurableName)
+	status, err := node.Dispatch.Status(node.t.Context(), queue.StreamName(channel), stream.DurableName)
 	if err != nil {
 		node.t.Fatal(err)
 	}
@@ -60,7 +64,7 @@ func TestDispatchersShareMemory(t *testing.T) {
 	tier.Full(t)
 	t.Parallel()
 	const queueCount, messageCount, messageBytes, maxBytes = 6, 150, 16 << 10, 2 << 20
-	node := newTestNode(t, func(cfg *bridge.Config) { cfg.Queues.DispatchBytes = maxBytes })
+	node := newTestNode(t, func(cfg *bridge.Config) { cfg.Queues.DispatchMemory = maxBytes })
 	for i := range queueCount {
 		channel := fmt.Sprint("q", i)
 		for range messageCount {
@@ -86,7 +90,7 @@ func TestDispatchersShareMemory(t *testing.T) {
 // no subscription wants the message, it must not block other messages.
 func TestMessageLargerThanDispatchMemory(t *testing.T) {
 	t.Parallel()
-	node := newTestNode(t, func(cfg *bridge.Config) { cfg.Queues.DispatchBytes = 64 << 10 })
+	node := newTestNode(t, func(cfg *bridge.Config) { cfg.Queues.DispatchMemory = 64 << 10 })
 	large := strings.Repeat("x", 200<<10)
 	for i, color := range []string{"blue", "red", "blue", "red"} {
 		if err := node.send("/queue/q", fmt.Sprint(i, large), header("color", color)); err != nil {
@@ -133,7 +137,7 @@ func TestConsumerWithMaxDeliverIsNotDispatched(t *testing.T) {
 	node := newNodeWithBindings(t, router.Binding{Destination: "/queue/q", Stream: "S", Consumer: "c"})
 	node.createStream("S", "s")
 	node.createConsumer("S", jetstream.ConsumerConfig{Durable: "c", AckPolicy: jetstream.AckExplicitPolicy, MaxDeliver: 1})
-	if _, err := node.subscribeDispatched("/queue/q", "a = 1", 0, 9); !errors.Is(err, bridge.ErrNotDispatchable) {
+	if _, err := node.subscribeDispatched("/queue/q", "a = 1", 0, 9); !errors.Is(err, queue.ErrNotDispatchable) {
 		t.Errorf("got %v, want ErrNotDispatchable", err)
 	}
 	if err := node.send("/queue/q", "grouped", header("JMSXGroupID", "g")); err != nil {
@@ -150,7 +154,7 @@ func TestDispatchedQueueIsRecreated(t *testing.T) {
 	red := node.mustSubscribeDispatched("/queue/q", "color = 'red'", 0, 9)
 	node.mustSend("/queue/q", "deleted")
 	poll.True(t, "the message waits", func() bool { return node.dispatchStatus("q").Waiting == 1 })
-	if err := node.js.DeleteStream(t.Context(), bridge.QueueStream("q")); err != nil {
+	if err := node.js.DeleteStream(t.Context(), queue.StreamName("q")); err != nil {
 		t.Fatal(err)
 	}
 	if err := node.send("/queue/q", "new", header("color", "red")); err != nil {
@@ -178,7 +182,7 @@ func TestWindowOfDeletedQueueIsDropped(t *testing.T) {
 	poll.True(t, "the window is full", func() bool { return node.dispatchStatus("q").Waiting == 1 })
 	first.close()
 	sub.Stop(func() []stream.Delivery { return nil })
-	if err := node.js.DeleteStream(t.Context(), bridge.QueueStream("q")); err != nil {
+	if err := node.js.DeleteStream(t.Context(), queue.StreamName("q")); err != nil {
 		t.Fatal(err)
 	}
 	node.mustSend("/queue/q", "new")
@@ -188,15 +192,15 @@ func TestWindowOfDeletedQueueIsDropped(t *testing.T) {
 // TestPriorityGroupsAreRemoved checks a queue whose consumer has a priority group. JetStream would reject all pulls.
 func TestPriorityGroupsAreRemoved(t *testing.T) {
 	t.Parallel()
-	node := newTestNode(t, withQueueSettings(bridge.QueueSettings{IsExclusive: true}))
+	node := newTestNode(t, withQueueSettings(queue.Settings{IsExclusive: true}))
 	node.mustSend("/queue/q", "first")
-	c, err := node.js.Consumer(t.Context(), bridge.QueueStream("q"), stream.DurableName)
+	c, err := node.js.Consumer(t.Context(), queue.StreamName("q"), stream.DurableName)
 	if err != nil {
 		t.Fatal(err)
 	}
 	cfg := c.CachedInfo().Config
 	cfg.PriorityPolicy, cfg.PriorityGroups, cfg.PinnedTTL = jetstream.PriorityPolicyPinned, []string{"stomp"}, time.Minute
-	if _, err := node.js.UpdateConsumer(t.Context(), bridge.QueueStream("q"), cfg); err != nil {
+	if _, err := node.js.UpdateConsumer(t.Context(), queue.StreamName("q"), cfg); err != nil {
 		t.Fatal(err)
 	}
 	node.mustSubscribeDispatched("/queue/q", "", 0, 9).expectBodies(t, "first")
@@ -219,7 +223,7 @@ func TestPriorityWithLaggingPendingCount(t *testing.T) {
 			_ = node.nc.PublishRequest("forwarded", m.Reply, m.Data)
 		}
 	})
-	account, pullSubject := srv.GlobalAccount(), "$JS.API.CONSUMER.MSG.NEXT."+bridge.QueueStream("q")+"."+stream.DurableName
+	account, pullSubject := srv.GlobalAccount(), "$JS.API.CONSUMER.MSG.NEXT."+queue.StreamName("q")+"."+stream.DurableName
 	err = errors.Join(err, node.nc.Flush(), account.AddMapping(pullSubject, "intercepted"), account.AddMapping("forwarded", pullSubject))
 	if err != nil {
 		t.Fatal(err)

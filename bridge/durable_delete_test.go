@@ -4,8 +4,7 @@ import (
 	"errors"
 	"testing"
 
-	"github.com/natstomp/natstomp/bridge"
-	"github.com/natstomp/natstomp/bridge/message"
+	"github.com/natstomp/natstomp/bridge/storedtopic"
 	"github.com/natstomp/natstomp/bridge/stream"
 	"github.com/natstomp/natstomp/router"
 	"github.com/natstomp/natstomp/test/poll"
@@ -14,10 +13,13 @@ import (
 
 // subscribeDurableWithoutCredit attaches a consumer to a durable subscription and uses up the consumer's prefetch. The
 // subscription then has no open pull request through which JetStream could report its deletion.
-func (node *testNode) subscribeDurableWithoutCredit(destination string, id bridge.DurableID) (*stream.Subscription, *lossReportingConsumer) {
+func (node *testNode) subscribeDurableWithoutCredit(destination string, id storedtopic.DurableID) (*stream.Subscription, *lossReportingConsumer) {
 	node.t.Helper()
 	consumer := &lossReportingConsumer{newFakeConsumer(1), make(chan error, 1)}
-	sub, err := node.SubscribeDurable(node.route(destination, router.Subscribe), "", id, nil, message.DeliveryOptions{}, 1, stream.AckTimeoutPolicy{CheckInterval: poll.Timeout}, consumer)
+	sub, err := node.StoredTopics.SubscribeDurable(storedtopic.DurableRequest{
+		Route: node.route(destination, router.Subscribe), ID: id, MaxUnacked: 1,
+		AckTimeout: stream.AckTimeoutPolicy{CheckInterval: poll.Timeout}, Receiver: consumer,
+	})
 	if err != nil {
 		node.t.Fatal(err)
 	}
@@ -30,21 +32,21 @@ func (node *testNode) subscribeDurableWithoutCredit(destination string, id bridg
 	return sub, consumer
 }
 
-func (node *testNode) deleteDurable(destination string, id bridge.DurableID) {
+func (node *testNode) deleteDurable(destination string, id storedtopic.DurableID) {
 	node.t.Helper()
-	if err := node.DeleteDurable(node.route(destination, router.Subscribe), id); err != nil {
+	if err := node.StoredTopics.DeleteDurable(node.route(destination, router.Subscribe), id); err != nil {
 		node.t.Fatal(err)
 	}
 }
 
 // expectDurableDeletedError gives the consumer credit again and checks that NotifyFailure is called with
-// bridge.ErrNoDurable.
+// storedtopic.ErrNoDurable.
 func (c *lossReportingConsumer) expectDurableDeletedError(t *testing.T, s *stream.Subscription) {
 	t.Helper()
 	c.takeUnacked()
 	s.Wake()
-	if err := awaitResult(t, "NotifyFailure", c.lossErrors); !errors.Is(err, bridge.ErrNoDurable) {
-		t.Errorf("the attachment got %v, want %v", err, bridge.ErrNoDurable)
+	if err := awaitResult(t, "NotifyFailure", c.lossErrors); !errors.Is(err, storedtopic.ErrNoDurable) {
+		t.Errorf("the attachment got %v, want %v", err, storedtopic.ErrNoDurable)
 	}
 }
 
@@ -55,10 +57,10 @@ func TestDurableDeletionReachesAllNodes(t *testing.T) {
 	t.Parallel()
 	srv := startNATS(t)
 	nodeA, nodeB := newNodeOnServer(t, srv, nil), newNodeOnServer(t, srv, nil)
-	id := bridge.DurableID{Identity: "me", Name: "n"}
+	id := storedtopic.DurableID{Identity: "me", Name: "n"}
 	localSub, localConsumer := nodeA.subscribeDurableWithoutCredit("/topic-store/a", id)
 	remoteSub, remoteConsumer := nodeB.subscribeDurableWithoutCredit("/topic-store/a", id)
-	otherID := bridge.DurableID{Identity: "me", Name: "stays"}
+	otherID := storedtopic.DurableID{Identity: "me", Name: "stays"}
 	otherSub, otherConsumer := nodeA.subscribeDurableWithoutCredit("/topic-store/a", otherID)
 	nodeA.deleteDurable("/topic-store/a", id)
 	localConsumer.expectDurableDeletedError(t, localSub)
@@ -77,9 +79,8 @@ func TestDurableDeletedDuringOutage(t *testing.T) {
 	t.Parallel()
 	for _, recreate := range []bool{false, true} {
 		srv := startExternalNATS(t)
-		withStoreSubjects := func(cfg *bridge.Config) { cfg.Store.SubjectFilter = "stomp.store.>" }
-		offlineNode, onlineNode := newExternalNode(t, srv, withStoreSubjects), newExternalNode(t, srv, withStoreSubjects)
-		id := bridge.DurableID{Identity: "me", Name: "n"}
+		offlineNode, onlineNode := newExternalNode(t, srv, nil), newExternalNode(t, srv, nil)
+		id := storedtopic.DurableID{Identity: "me", Name: "n"}
 		sub, c := offlineNode.subscribeDurableWithoutCredit("/topic-store/a", id)
 		offlineNode.proxy.Disconnect()
 		offlineNode.waitDisconnected()
@@ -104,7 +105,7 @@ func TestDurableReplacedOnNATS(t *testing.T) {
 	t.Parallel()
 	srv := startNATS(t)
 	nodeA, nodeB := newNodeOnServer(t, srv, nil), newNodeOnServer(t, srv, nil)
-	id := bridge.DurableID{Identity: "me", Name: "n"}
+	id := storedtopic.DurableID{Identity: "me", Name: "n"}
 	sub, c := nodeA.subscribeDurableWithoutCredit("/topic-store/a", id)
 	for _, name := range nodeA.storeConsumerNames() {
 		if err := nodeA.js.DeleteConsumer(t.Context(), "STORE", name); err != nil {

@@ -7,35 +7,31 @@ import (
 
 	"github.com/nats-io/nats.go/jetstream"
 
-	"github.com/natstomp/natstomp/bridge/durable"
+	"github.com/natstomp/natstomp/bridge/storedtopic"
 	"github.com/natstomp/natstomp/test/poll"
 )
 
 // newDurableManager creates two subscriptions to the subject "a" of a new stream. It returns a Manager and the key of
 // the first subscription.
-func newDurableManager(t *testing.T, node *testNode) (*durable.Manager, durable.Key) {
+func newDurableManager(t *testing.T, node *testNode) (*storedtopic.Manager, storedtopic.DurableKey) {
 	t.Helper()
-	s, err := node.js.CreateStream(t.Context(), jetstream.StreamConfig{Name: "S", Subjects: []string{"a"}})
+	s, err := node.js.CreateStream(t.Context(), jetstream.StreamConfig{Name: "TOPICS", Subjects: []string{"a"}})
 	if err != nil {
 		t.Fatal(err)
 	}
-	first, second := durable.Key{Stream: "S", Consumer: "d_1"}, durable.Key{Stream: "S", Consumer: "d_2"}
-	for _, key := range []durable.Key{first, second} {
-		cfg := jetstream.ConsumerConfig{Durable: key.Consumer, FilterSubject: "a", Metadata: map[string]string{durable.NameKey: key.Consumer}}
+	first, second := storedtopic.DurableKey{Stream: "TOPICS", Consumer: "d_1"}, storedtopic.DurableKey{Stream: "TOPICS", Consumer: "d_2"}
+	for _, key := range []storedtopic.DurableKey{first, second} {
+		cfg := jetstream.ConsumerConfig{Durable: key.Consumer, FilterSubject: "a", Metadata: map[string]string{storedtopic.NameKey: key.Consumer}}
 		if _, err := s.CreateConsumer(t.Context(), cfg); err != nil {
 			t.Fatal(err)
 		}
 	}
-	m := durable.New(durable.Config{
-		Broker: node.broker, Router: node.router, Streams: node.Streams,
-		TopicStreams: []string{"S"}, StoreStream: "STORE",
-	})
-	return m, first
+	return node.StoredTopics, first
 }
 
-func findDurable(t *testing.T, m *durable.Manager, key durable.Key) *durable.Subscription {
+func findDurable(t *testing.T, m *storedtopic.Manager, key storedtopic.DurableKey) *storedtopic.Durable {
 	t.Helper()
-	s, err := m.Find(t.Context(), func(k durable.Key) bool { return k == key })
+	s, err := m.LookUpDurable(t.Context(), func(k storedtopic.DurableKey) bool { return k == key })
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -82,7 +78,7 @@ func TestOldestMessageFollowsAcks(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	if result, err := m.Purge(t.Context(), findDurable(t, m, key), 0, 0); result.Count != 0 || !result.HasMore || err != nil {
+	if result, err := m.PurgeDurable(t.Context(), findDurable(t, m, key), 0, 0); result.Count != 0 || !result.HasMore || err != nil {
 		t.Errorf("Purge: got %+v, %v", result, err)
 	}
 	c, err := node.js.Consumer(t.Context(), key.Stream, key.Consumer)
@@ -95,7 +91,7 @@ func TestOldestMessageFollowsAcks(t *testing.T) {
 			t.Fatal(err)
 		}
 		metadata, _ := msg.Metadata() // Every message of a consumer has metadata.
-		listing, err := m.List(t.Context())
+		listing, err := m.ListDurables(t.Context())
 		if err != nil || len(listing.Subscriptions) != 2 || !listing.Subscriptions[0].OldestMessageAt.Equal(metadata.Timestamp) {
 			t.Fatalf("got %+v, %v, want a message from %v", listing, err, metadata.Timestamp)
 		}
@@ -114,7 +110,7 @@ func TestListReadsLimitedBytes(t *testing.T) {
 	const subscriptionCount = 24
 	for i := 0; i < subscriptionCount && err == nil; i++ {
 		filter := "x." + strings.NewReplacer("0", "a.", "1", "*.").Replace(fmt.Sprintf("%05b", i)) + "z"
-		_, err = s.CreateConsumer(t.Context(), jetstream.ConsumerConfig{Durable: fmt.Sprint("d_", i), FilterSubject: filter, Metadata: map[string]string{durable.NameKey: "s"}})
+		_, err = s.CreateConsumer(t.Context(), jetstream.ConsumerConfig{Durable: fmt.Sprint("d_", i), FilterSubject: filter, Metadata: map[string]string{storedtopic.NameKey: "s"}})
 	}
 	if err == nil {
 		_, err = node.js.Publish(t.Context(), "x.a.a.a.a.a.z", make([]byte, 1<<20))
@@ -131,7 +127,7 @@ func TestListReadsLimitedBytes(t *testing.T) {
 	})
 	m, _ := newDurableManager(t, node)
 	countKnownAges := func() (count int) {
-		listing, err := m.List(t.Context())
+		listing, err := m.ListDurables(t.Context())
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -15,6 +15,7 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/natstomp/natstomp/bridge"
+	"github.com/natstomp/natstomp/bridge/storedtopic"
 	"github.com/natstomp/natstomp/bridge/stream"
 	"github.com/natstomp/natstomp/router"
 	"github.com/natstomp/natstomp/test/poll"
@@ -30,7 +31,7 @@ func (node *testNode) leaveDurable(name, destination string) { node.consumeDurab
 func (node *testNode) consumeDurable(name, destination string, bodies ...string) {
 	node.t.Helper()
 	c := newFakeConsumer(max(len(bodies), 1))
-	sub := node.subscribeDurable(destination, bridge.DurableID{Name: name}, nil, c)
+	sub := node.subscribeDurable(destination, storedtopic.DurableID{Name: name}, nil, c)
 	c.expectBodies(node.t.(*testing.T), bodies...)
 	if c.close(); len(bodies) > 0 {
 		node.ackAll(c)
@@ -85,7 +86,7 @@ func TestAckedDurableMessagesAreDeleted(t *testing.T) {
 	node.consumeDurable("x", "/topic/a/x", "x1", "x2", "x3", "x4")
 	node.awaitStored(map[string]uint64{"b": 1, "a.x": 1})
 	node.consumeDurable("late", "/topic/a/x", "x4")
-	if err := node.DeleteDurable(router.Route{}, bridge.DurableID{Name: "wildcard"}); err != nil {
+	if err := node.StoredTopics.DeleteDurable(router.Route{}, storedtopic.DurableID{Name: "wildcard"}); err != nil {
 		t.Fatal(err)
 	}
 	node.awaitStored(map[string]uint64{"b": 1})
@@ -101,9 +102,9 @@ func TestDeletionKeepsRequeuedMessagesInOrder(t *testing.T) {
 	node.leaveDurable("a", "/topic/a")
 	node.leaveDurable("clock", "/topic/clock")
 	node.mustSend("/topic/a", "1", "2", "3")
-	resume := node.PauseTrimming()
+	resume := node.StoredTopics.PauseTrimming()
 	c := newFakeConsumer(3)
-	sub := node.subscribeDurable("/topic/a", bridge.DurableID{Name: "a"}, nil, c)
+	sub := node.subscribeDurable("/topic/a", storedtopic.DurableID{Name: "a"}, nil, c)
 	c.expectBodies(t, "1", "2", "3")
 	c.close()
 	held := c.takeUnacked()
@@ -193,7 +194,7 @@ func TestIncompleteListDeletesNothing(t *testing.T) {
 			if _, err := consumer.Next(); err != nil {
 				t.Fatal(err)
 			}
-			resume := node.PauseTrimming()
+			resume := node.StoredTopics.PauseTrimming()
 			var roundCount atomic.Int32
 			for api, edit := range edits {
 				interceptAPI(t, srv, node.nc, api, func(response []byte) []byte {
@@ -216,7 +217,7 @@ func TestSubscriptionCreatedDuringDeletion(t *testing.T) {
 	srv := startNATS(t)
 	node := newNodeOnServer(t, srv, sweepOften)
 	node.leaveDurable("old", "/topic/a")
-	resume := node.PauseTrimming()
+	resume := node.StoredTopics.PauseTrimming()
 	node.mustSend("/topic/a", "acked")
 	node.consumeDurable("old", "/topic/a", "acked")
 	var isCreated atomic.Bool
@@ -245,7 +246,7 @@ func TestMessagesOnOneReplicaAreDeleted(t *testing.T) {
 	node := newNodeOnServer(t, srv, sweepOften)
 	node.leaveDurable("a", "/topic/a")
 	node.leaveDurable("b", "/topic/b")
-	resume := node.PauseTrimming()
+	resume := node.StoredTopics.PauseTrimming()
 	node.mustSend("/topic/b", "needed")
 	node.mustSend("/topic/a", "acked")
 	node.consumeDurable("a", "/topic/a", "acked")
@@ -307,8 +308,8 @@ func TestOutdatedSubjectsAreIgnored(t *testing.T) {
 	if _, err := node.js.UpdateStream(t.Context(), st.CachedInfo().Config); err != nil {
 		t.Fatal(err)
 	}
-	_, subscribeErr := node.trySubscribeDurable("/topic/c", bridge.DurableID{Name: "c"}, nil, newFakeConsumer(1))
-	_, updateErr := node.UpdateStream(t.Context(), "DURABLE_TOPICS", func(*jetstream.StreamInfo, *jetstream.StreamConfig) error { return nil })
+	_, subscribeErr := node.trySubscribeDurable("/topic/c", storedtopic.DurableID{Name: "c"}, nil, newFakeConsumer(1))
+	_, updateErr := node.StoredTopics.UpdateStream(t.Context(), "DURABLE_TOPICS", func(*jetstream.StreamInfo, *jetstream.StreamConfig) error { return nil })
 	if !errors.Is(subscribeErr, stream.ErrTimeout) || !errors.Is(updateErr, stream.ErrTimeout) {
 		t.Errorf("got %v and %v, want %v", subscribeErr, updateErr, stream.ErrTimeout)
 	}

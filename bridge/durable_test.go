@@ -1,30 +1,30 @@
 package bridge_test
 
 import (
-	"crypto/sha256"
-	"encoding/hex"
 	"errors"
 	"fmt"
 	"strings"
 	"testing"
 	"time"
 
-	"github.com/nats-io/nats.go/jetstream"
-
 	"github.com/natstomp/natstomp/bridge"
 	"github.com/natstomp/natstomp/bridge/message"
+	"github.com/natstomp/natstomp/bridge/storedtopic"
 	"github.com/natstomp/natstomp/bridge/stream"
 	"github.com/natstomp/natstomp/connector/frame"
 	"github.com/natstomp/natstomp/router"
 	"github.com/natstomp/natstomp/test/tier"
 )
 
-func (node *testNode) trySubscribeDurable(destination string, id bridge.DurableID, startPosition *stream.StartPosition, c *fakeConsumer) (*stream.Subscription, error) {
+func (node *testNode) trySubscribeDurable(destination string, id storedtopic.DurableID, startPosition *stream.StartPosition, c *fakeConsumer) (*stream.Subscription, error) {
 	deliveryOpts := message.DeliveryOptions{Version: frame.V12, Destination: destination}
-	return node.SubscribeDurable(node.route(destination, router.Subscribe), "", id, startPosition, deliveryOpts, c.prefetch, defaultAckTimeoutPolicy, c)
+	return node.StoredTopics.SubscribeDurable(storedtopic.DurableRequest{
+		Route: node.route(destination, router.Subscribe), ID: id, Start: startPosition, DeliveryOptions: deliveryOpts,
+		MaxUnacked: c.prefetch, AckTimeout: defaultAckTimeoutPolicy, Receiver: c,
+	})
 }
 
-func (node *testNode) subscribeDurable(destination string, id bridge.DurableID, startPosition *stream.StartPosition, c *fakeConsumer) *stream.Subscription {
+func (node *testNode) subscribeDurable(destination string, id storedtopic.DurableID, startPosition *stream.StartPosition, c *fakeConsumer) *stream.Subscription {
 	node.t.Helper()
 	sub, err := node.trySubscribeDurable(destination, id, startPosition, c)
 	if err != nil {
@@ -56,7 +56,7 @@ func TestDurableResumesOnAnotherNode(t *testing.T) {
 	t.Parallel()
 	srv := startNATS(t)
 	nodeA, nodeB := newNodeOnServer(t, srv, nil), newNodeOnServer(t, srv, nil)
-	id := bridge.DurableID{Identity: "me", Name: "n"}
+	id := storedtopic.DurableID{Identity: "me", Name: "n"}
 	startAtFirstMessage := &stream.StartPosition{Kind: stream.StartFirst}
 	nodeA.mustSend("/topic-store/a", numberedBodies(0, 20)...)
 
@@ -89,7 +89,7 @@ func TestDurableNamesAreScopedByOwner(t *testing.T) {
 	t.Parallel()
 	node := newTestNode(t, nil)
 	// These ids would collide if identity and name were simply concatenated.
-	ids := []bridge.DurableID{{Identity: "a", Name: "bc"}, {Identity: "ab", Name: "c"}, {Name: "abc"}, {Identity: "abc", Name: ""}, {Identity: "1:a", Name: "bc"}}
+	ids := []storedtopic.DurableID{{Identity: "a", Name: "bc"}, {Identity: "ab", Name: "c"}, {Name: "abc"}, {Identity: "abc", Name: ""}, {Identity: "1:a", Name: "bc"}}
 	for _, id := range ids {
 		consumer := newFakeConsumer(1)
 		sub := node.subscribeDurable("/topic-store/a", id, nil, consumer)
@@ -108,15 +108,15 @@ func TestDurableNamesAreScopedByOwner(t *testing.T) {
 func TestDurableNamingsDoNotCollide(t *testing.T) {
 	t.Parallel()
 	node := newTestNode(t, nil)
-	ids := []bridge.DurableID{
+	ids := []storedtopic.DurableID{
 		{Identity: "a", Name: "bc"},
 		{Identity: "a", ClientID: "b", Name: "c"},
 		{Identity: "a", ClientID: "b", Name: `""c`},
 		{Identity: "a", ClientID: `b""`, Name: "c"},
 		{Identity: `a""b`, Name: "c"},
-		{Identity: "a", Name: "bc", Naming: bridge.NamedByID},
-		{Identity: "a", Name: "bc", Naming: bridge.NamedByQueueName},
-		{Identity: "ab", Name: "c", Naming: bridge.NamedByQueueName},
+		{Identity: "a", Name: "bc", Naming: storedtopic.NamedByID},
+		{Identity: "a", Name: "bc", Naming: storedtopic.NamedByQueueName},
+		{Identity: "ab", Name: "c", Naming: storedtopic.NamedByQueueName},
 		{Name: "bc", IsVirtualTopicQueue: true},
 	}
 	for _, id := range ids {
@@ -128,35 +128,13 @@ func TestDurableNamingsDoNotCollide(t *testing.T) {
 	}
 }
 
-// TestDurableOfEarlierBuildKeepsBacklog resumes a subscription that was named by identity and name alone.
-func TestDurableOfEarlierBuildKeepsBacklog(t *testing.T) {
-	t.Parallel()
-	for _, id := range []bridge.DurableID{{Identity: "me", Name: "n", Naming: bridge.NamedByID}, {Identity: "me", Name: "n", ClientID: "app"}} {
-		node, c := newTestNode(t, nil), newFakeConsumer(10)
-		node.mustSend("/topic-store/a", "backlog")
-		sum := sha256.Sum256([]byte("2:men"))
-		node.createConsumer("STORE", jetstream.ConsumerConfig{
-			Durable: "d_" + hex.EncodeToString(sum[:8]), AckPolicy: jetstream.AckExplicitPolicy,
-			FilterSubject: node.route("/topic-store/a", router.Subscribe).Subject,
-			Metadata:      map[string]string{"natstomp_identity": "me", "natstomp_name": "n"},
-		})
-		sub := node.subscribeDurable("/topic-store/a", id, nil, c)
-		c.expectBodies(t, "backlog")
-		node.ackAllAndStop(sub, c)
-		node.deleteDurable("/topic-store/a", id)
-		if names := node.storeConsumerNames(); len(names) != 0 {
-			t.Errorf("%+v: consumers after the deletion: %v", id, names)
-		}
-	}
-}
-
 // TestAttachedDurableDoesNotExpire checks a subscriber that has no credit, and so sends neither pulls nor acks.
 func TestAttachedDurableDoesNotExpire(t *testing.T) {
 	tier.Full(t)
 	t.Parallel()
 	node := newTestNode(t, nil)
 	c := newFakeConsumer(0)
-	sub := node.subscribeDurable("/topic-store/a", bridge.DurableID{Name: "n", Expires: time.Second}, nil, c)
+	sub := node.subscribeDurable("/topic-store/a", storedtopic.DurableID{Name: "n", Expires: time.Second}, nil, c)
 	time.Sleep(2500 * time.Millisecond) // NATS adds up to a second to the expiry.
 	if len(node.storeConsumerNames()) != 1 {
 		t.Error("the subscription expired while a subscriber was attached")
@@ -167,7 +145,7 @@ func TestAttachedDurableDoesNotExpire(t *testing.T) {
 func TestDurableChangesAreRefused(t *testing.T) {
 	t.Parallel()
 	node := newTestNode(t, nil)
-	id := bridge.DurableID{Identity: "me", Name: "n"}
+	id := storedtopic.DurableID{Identity: "me", Name: "n"}
 	consumer := newFakeConsumer(1)
 	node.subscribeDurable("/topic-store/a", id, &stream.StartPosition{Kind: stream.StartAge, Age: time.Hour}, consumer).Stop(consumer.takeUnacked)
 	for _, tt := range []struct {
@@ -177,10 +155,10 @@ func TestDurableChangesAreRefused(t *testing.T) {
 	}{
 		{"/topic-store/a", nil, nil},
 		{"/topic-store/a", &stream.StartPosition{Kind: stream.StartAge, Age: 60 * time.Minute}, nil},
-		{"/topic-store/a", &stream.StartPosition{Kind: stream.StartAge, Age: time.Minute}, bridge.ErrDurableStartMismatch},
-		{"/topic-store/a", &stream.StartPosition{}, bridge.ErrDurableStartMismatch},
-		{"/topic-store/b", nil, bridge.ErrDurableDestinationMismatch},
-		{"/topic-store/>", nil, bridge.ErrDurableDestinationMismatch},
+		{"/topic-store/a", &stream.StartPosition{Kind: stream.StartAge, Age: time.Minute}, storedtopic.ErrDurableStartMismatch},
+		{"/topic-store/a", &stream.StartPosition{}, storedtopic.ErrDurableStartMismatch},
+		{"/topic-store/b", nil, storedtopic.ErrDurableDestinationMismatch},
+		{"/topic-store/>", nil, storedtopic.ErrDurableDestinationMismatch},
 	} {
 		sub, err := node.trySubscribeDurable(tt.destination, id, tt.start, consumer)
 		if !errors.Is(err, tt.want) {
@@ -194,13 +172,13 @@ func TestDurableChangesAreRefused(t *testing.T) {
 
 func TestDurableLimit(t *testing.T) {
 	t.Parallel()
-	node := newTestNode(t, func(cfg *bridge.Config) { cfg.Store.MaxDurables = 2 })
+	node := newTestNode(t, func(cfg *bridge.Config) { cfg.Limits.Durables = 2 })
 	consumer := newFakeConsumer(1)
 	for _, name := range []string{"one", "two", "one"} {
-		node.subscribeDurable("/topic-store/a", bridge.DurableID{Name: name}, nil, consumer).Stop(consumer.takeUnacked)
+		node.subscribeDurable("/topic-store/a", storedtopic.DurableID{Name: name}, nil, consumer).Stop(consumer.takeUnacked)
 	}
-	if _, err := node.trySubscribeDurable("/topic-store/a", bridge.DurableID{Name: "three"}, nil, consumer); !errors.Is(err, bridge.ErrDurableLimit) {
-		t.Errorf("got %v, want %v", err, bridge.ErrDurableLimit)
+	if _, err := node.trySubscribeDurable("/topic-store/a", storedtopic.DurableID{Name: "three"}, nil, consumer); !errors.Is(err, storedtopic.ErrDurableLimit) {
+		t.Errorf("got %v, want %v", err, storedtopic.ErrDurableLimit)
 	}
 }
 
@@ -208,23 +186,26 @@ func TestDurableDelete(t *testing.T) {
 	tier.Full(t)
 	t.Parallel()
 	node := newTestNode(t, nil)
-	id := bridge.DurableID{Identity: "me", Name: "n"}
+	id := storedtopic.DurableID{Identity: "me", Name: "n"}
 	route := node.route("/topic-store/a", router.Subscribe)
-	if err := node.DeleteDurable(route, id); !errors.Is(err, bridge.ErrNoDurable) {
-		t.Errorf("deleting an unknown subscription: got %v, want %v", err, bridge.ErrNoDurable)
+	if err := node.StoredTopics.DeleteDurable(route, id); !errors.Is(err, storedtopic.ErrNoDurable) {
+		t.Errorf("deleting an unknown subscription: got %v, want %v", err, storedtopic.ErrNoDurable)
 	}
 	consumer := &lossReportingConsumer{fakeConsumer: newFakeConsumer(1), lossErrors: make(chan error, 1)}
-	sub, err := node.SubscribeDurable(route, "", id, nil, message.DeliveryOptions{Version: frame.V12, Destination: "d"}, 1, defaultAckTimeoutPolicy, consumer)
+	sub, err := node.StoredTopics.SubscribeDurable(storedtopic.DurableRequest{
+		Route: route, ID: id, DeliveryOptions: message.DeliveryOptions{Version: frame.V12, Destination: "d"}, MaxUnacked: 1,
+		AckTimeout: defaultAckTimeoutPolicy, Receiver: consumer,
+	})
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer func() { sub.Stop(consumer.takeUnacked) }()
 	node.waitForPullOnStoreStream()
-	if err := node.DeleteDurable(route, id); err != nil {
+	if err := node.StoredTopics.DeleteDurable(route, id); err != nil {
 		t.Fatal(err)
 	}
-	if err := awaitResult(t, "NotifyFailure", consumer.lossErrors); !errors.Is(err, bridge.ErrNoDurable) {
-		t.Errorf("the attachment got %v, want %v", err, bridge.ErrNoDurable)
+	if err := awaitResult(t, "NotifyFailure", consumer.lossErrors); !errors.Is(err, storedtopic.ErrNoDurable) {
+		t.Errorf("the attachment got %v, want %v", err, storedtopic.ErrNoDurable)
 	}
 }
 
@@ -243,11 +224,11 @@ func TestRedeliveredAfterUncleanShutdown(t *testing.T) {
 	for _, wasCleanShutdown := range []bool{true, false} {
 		srv := startNATS(t)
 		node := newNodeOnServer(t, srv, nil)
-		id := bridge.DurableID{Name: "n"}
+		id := storedtopic.DurableID{Name: "n"}
 		consumer := newFakeConsumer(1)
 		node.subscribeDurable("/topic-store/a", id, nil, consumer).Stop(consumer.takeUnacked)
 		node.mustSend("/topic-store/a", "before")
-		node = newNodeOnServer(t, srv, func(cfg *bridge.Config) { cfg.Queues.CleanShutdown = wasCleanShutdown })
+		node = newNodeOnServer(t, srv, func(cfg *bridge.Config) { cfg.Watermarks.WasCleanShutdown = wasCleanShutdown })
 		node.mustSend("/topic-store/a", "after")
 		consumer = newFakeConsumer(2)
 		sub := node.subscribeDurable("/topic-store/a", id, nil, consumer)
@@ -272,7 +253,7 @@ func TestWatermarksSurviveCleanShutdown(t *testing.T) {
 	runNode := func(wasCleanShutdown bool, watermarks map[string]uint64, action func(node *testNode, destination string, c *fakeConsumer)) map[string]uint64 {
 		t.Helper()
 		node := newNodeOnServer(t, srv, func(cfg *bridge.Config) {
-			cfg.Queues.CleanShutdown, cfg.Queues.Watermarks, cfg.Store.Topics = wasCleanShutdown, watermarks, []string{"kept"}
+			cfg.Watermarks.WasCleanShutdown, cfg.Watermarks.MaxDeliveredSeqByStream, cfg.StoredTopics = wasCleanShutdown, watermarks, []string{"kept"}
 		})
 		for destination := range streamsByDestination {
 			action(node, destination, newFakeConsumer(1))
@@ -280,7 +261,7 @@ func TestWatermarksSurviveCleanShutdown(t *testing.T) {
 		return node.stopBridge()
 	}
 	runNode(true, nil, func(node *testNode, destination string, c *fakeConsumer) {
-		node.subscribeDurable(destination, bridge.DurableID{Name: destination}, nil, c).Stop(c.takeUnacked)
+		node.subscribeDurable(destination, storedtopic.DurableID{Name: destination}, nil, c).Stop(c.takeUnacked)
 		node.mustSend(destination, "x")
 	})
 	watermarksAfterCrash := runNode(false, nil, func(*testNode, string, *fakeConsumer) {})
@@ -291,7 +272,7 @@ func TestWatermarksSurviveCleanShutdown(t *testing.T) {
 		}
 	}
 	watermarksAfterReading := runNode(true, watermarksAfterRestart, func(node *testNode, destination string, c *fakeConsumer) {
-		sub := node.subscribeDurable(destination, bridge.DurableID{Name: destination}, nil, c)
+		sub := node.subscribeDurable(destination, storedtopic.DurableID{Name: destination}, nil, c)
 		if headerText, _ := c.nextMessage(t); !strings.Contains(headerText, "redelivered:true") {
 			t.Errorf("%s: %q lacks redelivered:true", destination, headerText)
 		}
@@ -309,7 +290,7 @@ func TestUnackedAreRedeliveredFirstAfterCrash(t *testing.T) {
 	t.Parallel()
 	srv := startNATS(t)
 	node := newNodeOnServer(t, srv, nil)
-	id := bridge.DurableID{Name: "n"}
+	id := storedtopic.DurableID{Name: "n"}
 	consumer := newFakeConsumer(6)
 	sub := node.subscribeDurable("/topic-store/a", id, nil, consumer)
 	defer func() { sub.Stop(consumer.takeUnacked) }()

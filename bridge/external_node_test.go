@@ -59,7 +59,8 @@ func (node *externalNode) startBridge(configure func(*bridge.Config)) {
 		Logger:         slog.New(slog.DiscardHandler),
 		PublishTimeout: poll.Timeout,
 		RequestTimeout: 5 * time.Second,
-		Queues:         bridge.QueueConfig{DedupWindow: time.Minute, Settings: queueSettingsWithMaxBytes(1 << 20)},
+		Queues:         config.Queues{DedupWindow: time.Minute},
+		QueueSettings:  queueSettingsWithMaxBytes(1 << 20),
 	}
 	if configure != nil {
 		configure(&cfg)

@@ -8,7 +8,7 @@ import (
 
 	"github.com/nats-io/nats.go"
 
-	"github.com/natstomp/natstomp/bridge"
+	"github.com/natstomp/natstomp/bridge/storedtopic"
 	"github.com/natstomp/natstomp/bridge/stream"
 	"github.com/natstomp/natstomp/test/poll"
 	"github.com/natstomp/natstomp/test/tier"
@@ -71,7 +71,7 @@ func TestStartOnLaggingReplica(t *testing.T) {
 			node, catchUp := newNodeOnLaggingReplica(t)
 			reader, consumer := newFakeReader(10), newFakeConsumer(10)
 			node.replay(tt.destination, stream.StartPosition{Kind: tt.kind}, reader)
-			sub := node.subscribeDurable(tt.destination, bridge.DurableID{Name: "d"}, &stream.StartPosition{Kind: tt.kind}, consumer)
+			sub := node.subscribeDurable(tt.destination, storedtopic.DurableID{Name: "d"}, &stream.StartPosition{Kind: tt.kind}, consumer)
 			defer sub.Stop(consumer.takeUnacked)
 			defer consumer.close()
 			catchUp()

@@ -9,7 +9,7 @@ import (
 
 	"github.com/nats-io/nats.go"
 
-	"github.com/natstomp/natstomp/bridge"
+	"github.com/natstomp/natstomp/bridge/queue"
 	"github.com/natstomp/natstomp/bridge/stream"
 	"github.com/natstomp/natstomp/router"
 	"github.com/natstomp/natstomp/test/poll"
@@ -55,23 +55,23 @@ func TestLargeMessageAfterSmallOnesNeedsFewPulls(t *testing.T) {
 	node := newTestNode(t, nil)
 	largeBody := strings.Repeat("x", 3*maxPullBytes/2)
 	for _, smallCount := range []int{1, 10, 33, 64, 90} {
-		queue := fmt.Sprintf("/queue/behind/%d", smallCount)
+		destination := fmt.Sprintf("/queue/behind/%d", smallCount)
 		for i := range smallCount {
-			if err := node.send(queue, fmt.Sprint(i)); err != nil {
+			if err := node.send(destination, fmt.Sprint(i)); err != nil {
 				t.Fatal(err)
 			}
 		}
 		for _, body := range []string{largeBody, "after"} {
-			if err := node.send(queue, body); err != nil {
+			if err := node.send(destination, body); err != nil {
 				t.Fatal(err)
 			}
 		}
 		// Subscribe only after JetStream counts all messages as pending. Otherwise it would deliver them one by one
 		// instead of in a batch.
-		node.waitForPendingCount(queue, uint64(smallCount)+2)
+		node.waitForPendingCount(destination, uint64(smallCount)+2)
 		pullCount := node.countPulls()
 		consumer := newFakeConsumer(200)
-		sub := node.subscribe(queue, consumer)
+		sub := node.subscribe(destination, consumer)
 		for i := range smallCount {
 			if _, got := consumer.nextMessage(t); got != fmt.Sprint(i) {
 				t.Fatalf("%d small messages: message %d is %.20q", smallCount, i, got)
@@ -92,9 +92,9 @@ func TestLargeMessageAfterSmallOnesNeedsFewPulls(t *testing.T) {
 
 // waitForPendingCount waits until the queue's consumer reports the given number of pending messages. JetStream updates
 // that count some time after the PubAck.
-func (node *testNode) waitForPendingCount(queue string, wantCount uint64) {
+func (node *testNode) waitForPendingCount(destination string, wantCount uint64) {
 	node.t.Helper()
-	stream := bridge.QueueStream(node.route(queue, router.Send).Channel)
+	stream := queue.StreamName(node.route(destination, router.Send).Channel)
 	poll.Equal(node.t, "pending messages", func() (got, want any) {
 		c, err := node.js.Consumer(node.t.Context(), stream, "stomp")
 		if err != nil {
@@ -148,7 +148,7 @@ func TestLargeMessageWithLaggingPendingCount(t *testing.T) {
 			response.Header.Set("Nats-Pending-Bytes", fmt.Sprint(maxPullBytes))
 		default:
 			// The pull request has no byte limit, so let the real JetStream consumer deliver the large message.
-			response = &nats.Msg{Subject: "$JS.API.CONSUMER.MSG.NEXT." + bridge.QueueStream("lag") + ".stomp", Reply: m.Reply, Data: m.Data}
+			response = &nats.Msg{Subject: "$JS.API.CONSUMER.MSG.NEXT." + queue.StreamName("lag") + ".stomp", Reply: m.Reply, Data: m.Data}
 		}
 		if err := node.nc.PublishMsg(response); err != nil {
 			t.Error(err)
@@ -160,7 +160,7 @@ func TestLargeMessageWithLaggingPendingCount(t *testing.T) {
 	if err := node.nc.Flush(); err != nil {
 		t.Fatal(err)
 	}
-	sub, err := node.SubscribeConsumer(stream, "c", 10, c)
+	sub, err := node.subscribeConsumer(stream, "c", 10, c)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -186,7 +186,7 @@ func TestLargeMessagesWithManyConsumersNeedFewPulls(t *testing.T) {
 	pullCount := node.countPulls()
 	consumer := newFakeConsumer(200)
 	var subs []*stream.Subscription
-	if err := node.EnsureQueue(node.route("/queue/crowd", router.Send), ""); err != nil {
+	if err := node.Queues.Ensure(node.route("/queue/crowd", router.Send), ""); err != nil {
 		t.Fatal(err)
 	}
 	for range consumerCount {
@@ -234,24 +234,24 @@ func TestPullByteLimitReachedExactly(t *testing.T) {
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			node := newTestNode(t, nil)
-			const queue = "/queue/exact"
-			route := node.route(queue, router.Send)
+			const destination = "/queue/exact"
+			route := node.route(destination, router.Send)
 			// JetStream counts a message's subject and reply subject towards the byte limit, so subtract them from the
 			// body size.
-			ackSubjectLength := len("$JS.ACK.") + len(bridge.QueueStream(route.Channel)) + len(".stomp.1.1.1.1234567890123456789.1")
+			ackSubjectLength := len("$JS.ACK.") + len(queue.StreamName(route.Channel)) + len(".stomp.1.1.1.1234567890123456789.1")
 			bodySize := (maxPullBytes+tt.excessBytes)/tt.messageCount - len(route.Subject) - ackSubjectLength
 			for range tt.messageCount {
-				if err := node.send(queue, strings.Repeat("x", bodySize)); err != nil {
+				if err := node.send(destination, strings.Repeat("x", bodySize)); err != nil {
 					t.Fatal(err)
 				}
 			}
 			for _, body := range []string{"second", "third"} {
-				if err := node.send(queue, body); err != nil {
+				if err := node.send(destination, body); err != nil {
 					t.Fatal(err)
 				}
 			}
 			consumer := newFakeConsumer(8)
-			sub := node.subscribe(queue, consumer)
+			sub := node.subscribe(destination, consumer)
 			defer func() { consumer.close(); sub.Stop(consumer.takeUnacked) }()
 			totalSize := 0
 			for i := range tt.messageCount {

@@ -2,6 +2,7 @@ package bridge_test
 
 import (
 	"context"
+	"errors"
 	"log/slog"
 	"sync"
 	"testing"
@@ -14,6 +15,7 @@ import (
 
 	"github.com/natstomp/natstomp/bridge"
 	"github.com/natstomp/natstomp/bridge/broker"
+	"github.com/natstomp/natstomp/bridge/message"
 	"github.com/natstomp/natstomp/bridge/stream"
 	"github.com/natstomp/natstomp/connector/config"
 	"github.com/natstomp/natstomp/connector/frame"
@@ -67,8 +69,7 @@ func startBridge(t testing.TB, nc *nats.Conn, b *broker.Broker, configure func(*
 		Broker:         node.broker,
 		Logger:         slog.New(slog.DiscardHandler),
 		PublishTimeout: poll.Timeout,
-		Queues:         bridge.QueueConfig{DedupWindow: time.Minute},
-		Store:          bridge.StoreConfig{SubjectFilter: "stomp.store.>"},
+		Queues:         config.Queues{DedupWindow: time.Minute},
 	}
 	if configure != nil {
 		configure(&cfg)
@@ -86,7 +87,7 @@ func startBridge(t testing.TB, nc *nats.Conn, b *broker.Broker, configure func(*
 	node.stopBridge = sync.OnceValue(func() map[string]uint64 {
 		ctx, cancel := context.WithTimeout(context.Background(), poll.Timeout)
 		defer cancel()
-		return node.Stop(ctx)
+		return node.Stop(ctx).MaxDeliveredSeqByStream
 	})
 	t.Cleanup(func() { node.stopBridge() })
 	return node
@@ -176,11 +177,36 @@ func (node *testNode) newPeerNode() *testNode {
 	peerNode.Bridge = bridge.New(bridge.Config{
 		Broker: peerNode.broker, Router: node.router,
 		Logger: slog.New(slog.DiscardHandler), PublishTimeout: poll.Timeout, RequestTimeout: 30 * time.Second,
-		Queues: bridge.QueueConfig{DedupWindow: time.Minute},
+		Queues: config.Queues{DedupWindow: time.Minute},
 	})
 	if err := peerNode.Start(node.t.Context()); err != nil {
 		node.t.Fatal(err)
 	}
 	node.t.Cleanup(func() { peerNode.Stop(node.t.Context()) })
 	return peerNode
+}
+
+// subscribeConsumer subscribes to an arbitrary JetStream consumer as if it belonged to a queue.
+func (node *testNode) subscribeConsumer(streamName, name string, maxUnacked int, r stream.Receiver) (*stream.Subscription, error) {
+	deliveryOpts := message.DeliveryOptions{Version: frame.V12, Destination: "/queue/x"}
+	ackTimeoutPolicy := stream.AckTimeoutPolicy{CheckInterval: time.Second, RedeliveryDelay: func(stream.Delivery) time.Duration { return 0 }}
+	consumer := stream.NewStream(node.Streams, streamName).NewConsumer(name, jetstream.ConsumerConfig{AckWait: node.broker.AckWait()}, stream.ErrNoStream)
+	return consumer.Subscribe(stream.SubscribeOptions{DeliveryOptions: deliveryOpts, MaxOutstanding: maxUnacked, AckTimeout: ackTimeoutPolicy}, r)
+}
+
+// storeOnce stores messages in a queue unless an earlier call used the same id. The done callback reports whether the
+// id had been used before.
+func (node *testNode) storeOnce(id string, sends []bridge.Send, done func(isDuplicate bool, err error)) {
+	batch, err := node.NewBatch(sends, time.Now())
+	if err != nil {
+		done(false, err)
+		return
+	}
+	batch.Stream.PublishWindow.Acquire(len(batch.Messages)+1, 0)
+	batch.Stream.PublishOnce(time.Now(), []string{id}, time.Minute, 0, func(err error) { done(errors.Is(err, stream.ErrDuplicate), err) }, batch.Messages...)
+}
+
+// publishTopic publishes to a topic with a new Sender.
+func (node *testNode) publishTopic(route router.Route, headers []frame.Header, body []byte, senderConnID string) error {
+	return node.Topics.NewSender().SendTopic(route, headers, body, senderConnID, nil)
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/nats-io/nats.go"
 
 	"github.com/natstomp/natstomp/bridge"
+	"github.com/natstomp/natstomp/bridge/queue"
 	"github.com/natstomp/natstomp/bridge/stream"
 	"github.com/natstomp/natstomp/router"
 	"github.com/natstomp/natstomp/test/poll"
@@ -24,7 +25,7 @@ func TestPubAcksLost(t *testing.T) {
 	tier.Full(t)
 	t.Parallel()
 	node := newExternalNode(t, startExternalNATS(t), nil)
-	stream := bridge.QueueStream("acks")
+	stream := queue.StreamName("acks")
 	results := make(chan error, 1_000)
 	node.sendNumberedMessages("/queue/acks", 0, 1, results)
 	expectSuccesses(t, results, 1)
@@ -46,7 +47,7 @@ func TestPubAcksLost(t *testing.T) {
 func TestBatchAckLost(t *testing.T) {
 	t.Parallel()
 	node := newExternalNode(t, startExternalNATS(t), nil)
-	stream := bridge.QueueStream("batch")
+	stream := queue.StreamName("batch")
 	results := make(chan error, 1)
 	node.sendNumberedMessages("/queue/batch", 0, 1, results)
 	expectSuccesses(t, results, 1)
@@ -69,7 +70,7 @@ func TestSendDuringOutage(t *testing.T) {
 	tier.Full(t)
 	t.Parallel()
 	node := newExternalNode(t, startExternalNATS(t), nil)
-	stream := bridge.QueueStream("down")
+	stream := queue.StreamName("down")
 	results := make(chan error, 1_000)
 	node.sendNumberedMessages("/queue/down", 0, 1, results)
 	expectSuccesses(t, results, 1)
@@ -105,7 +106,7 @@ func TestRepeatedDisconnects(t *testing.T) {
 	wg.Wait()
 	expectSuccesses(t, results, producerCount*messagesPerProducer-8*50)
 	for p := range producerCount {
-		node.expectStoredInOrder(bridge.QueueStream(fmt.Sprintf("flap.%d", p)), messagesPerProducer)
+		node.expectStoredInOrder(queue.StreamName(fmt.Sprintf("flap.%d", p)), messagesPerProducer)
 	}
 }
 
@@ -122,7 +123,7 @@ func TestTopicSendsDuringOutage(t *testing.T) {
 	if err := node.nc.Flush(); err != nil {
 		t.Fatal(err)
 	}
-	sender := node.NewSender()
+	sender := node.Topics.NewSender()
 	route := node.route("/topic/t", router.Send)
 	results := make(chan error, 100)
 	publish := func(body string, wantsReceipt bool) {
@@ -175,7 +176,7 @@ func TestConfirmationLost(t *testing.T) {
 	}
 	node.proxy.DropResponses()
 	results := make(chan error, 1)
-	sender := node.NewSender()
+	sender := node.Topics.NewSender()
 	if err := sender.SendTopic(node.route("/topic/t", router.Send), nil, []byte("x"), "", func(err error) { results <- err }); err != nil {
 		t.Fatal(err)
 	}
@@ -209,7 +210,7 @@ func TestPublishTimeoutDuringOutage(t *testing.T) {
 	if err := awaitResult(t, "the queue", results); !errors.Is(err, stream.ErrTimeout) {
 		t.Errorf("queue: got %v, want %v", err, stream.ErrTimeout)
 	}
-	sender := node.NewSender()
+	sender := node.Topics.NewSender()
 	if err := sender.SendTopic(node.route("/topic/t", router.Send), nil, nil, "", func(err error) { results <- err }); err != nil {
 		t.Fatal(err)
 	}
@@ -232,7 +233,7 @@ func TestAbandonFailsPendingSends(t *testing.T) {
 	expectSuccesses(t, results, 1)
 	node.proxy.Disconnect()
 	node.sendNumberedMessages("/queue/stop", 1, 4, results)
-	if err := node.NewSender().SendTopic(node.route("/topic/t", router.Send), nil, nil, "", func(err error) { results <- err }); err != nil {
+	if err := node.Topics.NewSender().SendTopic(node.route("/topic/t", router.Send), nil, nil, "", func(err error) { results <- err }); err != nil {
 		t.Fatal(err)
 	}
 	node.Streams.AbortPendingOperations()

@@ -9,8 +9,8 @@ import (
 	"github.com/nats-io/nats-server/v2/server"
 	"github.com/nats-io/nats.go"
 
-	"github.com/natstomp/natstomp/bridge"
-	"github.com/natstomp/natstomp/bridge/backlog"
+	"github.com/natstomp/natstomp/bridge/queue"
+	"github.com/natstomp/natstomp/bridge/storedtopic"
 	"github.com/natstomp/natstomp/bridge/stream"
 	"github.com/natstomp/natstomp/bridge/transaction"
 	"github.com/natstomp/natstomp/router"
@@ -45,7 +45,7 @@ func (node *testNode) delayPendingCount(srv *server.Server, channel string) {
 		},
 	}
 	for api, handler := range handlers {
-		account, subject := srv.GlobalAccount(), "$JS.API.CONSUMER."+api+"."+bridge.QueueStream(channel)+"."+stream.DurableName
+		account, subject := srv.GlobalAccount(), "$JS.API.CONSUMER."+api+"."+queue.StreamName(channel)+"."+stream.DurableName
 		_, err := node.nc.Subscribe("intercepted."+api, handler)
 		err = errors.Join(err, node.nc.Flush(), account.AddMapping(subject, "intercepted."+api), account.AddMapping("forwarded."+api, subject))
 		if err != nil {
@@ -68,7 +68,7 @@ func TestOperationsWithLaggingPendingCount(t *testing.T) {
 			return result.MovedCount, err
 		},
 		"purge": func(node *testNode) (int, error) {
-			result, err := backlog.Purge(node.broker, node.Streams, bridge.QueueStream("dlq.x"), stream.DurableName, 0, poll.Timeout)
+			result, err := storedtopic.PurgeConsumer(node.broker, node.Streams, queue.StreamName("dlq.x"), stream.DurableName, 0, poll.Timeout)
 			return int(result.Count), err
 		},
 	} {

@@ -9,6 +9,7 @@ import (
 	"github.com/natstomp/natstomp/bridge/broker"
 	"github.com/natstomp/natstomp/bridge/message"
 	"github.com/natstomp/natstomp/bridge/rpc"
+	"github.com/natstomp/natstomp/bridge/topic"
 	"github.com/natstomp/natstomp/connector/frame"
 	"github.com/natstomp/natstomp/router"
 )
@@ -30,7 +31,10 @@ func TestDeniedSubscriptionsAreNotConfirmed(t *testing.T) {
 	topicSubscriber := func(destination, group string) func(onConfirmed func(error)) (unsubscribe func()) {
 		return func(onConfirmed func(error)) func() {
 			c := &bodyCounter{countByBody: map[string]int{}}
-			return node.SubscribeTopic(node.route(destination, router.Subscribe), group, deliveryOpts, c, onConfirmed).Close
+			return node.Topics.Subscribe(topic.SubscribeRequest{
+				Route: node.route(destination, router.Subscribe), Group: group, DeliveryOptions: deliveryOpts, Receiver: c,
+				OnSubscribed: onConfirmed,
+			}).Close
 		}
 	}
 	commandSubscriber := func(destination string) func(onConfirmed func(error)) (unsubscribe func()) {

@@ -7,6 +7,7 @@ import (
 
 	"github.com/natstomp/natstomp/bridge"
 	"github.com/natstomp/natstomp/bridge/message"
+	"github.com/natstomp/natstomp/bridge/queue"
 	"github.com/natstomp/natstomp/bridge/stream"
 	"github.com/natstomp/natstomp/connector/frame"
 	"github.com/natstomp/natstomp/router"
@@ -14,9 +15,9 @@ import (
 )
 
 // withQueueSettings gives all queues the same settings.
-func withQueueSettings(settings bridge.QueueSettings) func(*bridge.Config) {
+func withQueueSettings(settings queue.Settings) func(*bridge.Config) {
 	return func(cfg *bridge.Config) {
-		cfg.Queues.Settings = func(string) bridge.QueueSettings { return settings }
+		cfg.QueueSettings = func(string) queue.Settings { return settings }
 	}
 }
 
@@ -24,7 +25,10 @@ func withQueueSettings(settings bridge.QueueSettings) func(*bridge.Config) {
 func (node *testNode) subscribeWithPriority(destination string, priority int, c *fakeConsumer) *stream.Subscription {
 	node.t.Helper()
 	deliveryOpts := message.DeliveryOptions{Version: frame.V12, Destination: destination, ConsumerPriority: priority}
-	sub, err := node.SubscribeQueue(node.route(destination, router.Subscribe), deliveryOpts, c.prefetch, defaultAckTimeoutPolicy, bridge.QueueOptions{}, c)
+	sub, err := node.Queues.Subscribe(queue.SubscribeRequest{
+		Route: node.route(destination, router.Subscribe), DeliveryOptions: deliveryOpts, MaxUnacked: c.prefetch,
+		AckTimeout: defaultAckTimeoutPolicy, Receiver: c,
+	})
 	if err != nil {
 		node.t.Fatal(err)
 	}
@@ -45,19 +49,19 @@ func (c *fakeConsumer) expectNumberedBodies(t *testing.T, first, last int) {
 // predecessor's unacked messages before newer ones.
 func TestExclusiveQueueFailoverKeepsOrder(t *testing.T) {
 	t.Parallel()
-	const queue, unackedCount, messageCount = "/queue/exclusive", 20, 100
-	node := newTestNode(t, withQueueSettings(bridge.QueueSettings{IsExclusive: true}))
+	const destination, unackedCount, messageCount = "/queue/exclusive", 20, 100
+	node := newTestNode(t, withQueueSettings(queue.Settings{IsExclusive: true}))
 	firstConsumer, secondConsumer := newFakeConsumer(unackedCount), newFakeConsumer(messageCount)
-	sub := node.subscribeWithPriority(queue, 0, firstConsumer)
+	sub := node.subscribeWithPriority(destination, 0, firstConsumer)
 	for i := range unackedCount {
-		if err := node.send(queue, fmt.Sprint(i)); err != nil {
+		if err := node.send(destination, fmt.Sprint(i)); err != nil {
 			t.Fatal(err)
 		}
 	}
 	firstConsumer.expectNumberedBodies(t, 0, unackedCount-1)
-	secondSub := node.subscribeWithPriority(queue, 0, secondConsumer)
+	secondSub := node.subscribeWithPriority(destination, 0, secondConsumer)
 	for i := unackedCount; i < messageCount; i++ {
-		if err := node.send(queue, fmt.Sprint(i)); err != nil {
+		if err := node.send(destination, fmt.Sprint(i)); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -72,14 +76,14 @@ func TestExclusiveQueueFailoverKeepsOrder(t *testing.T) {
 // up to its prefetch, and the other subscription receives the remainder.
 func TestPrioritizedQueueBurst(t *testing.T) {
 	t.Parallel()
-	const queue, highPrefetch, messageCount = "/queue/prioritized", 600, 1_000
-	node := newTestNode(t, withQueueSettings(bridge.QueueSettings{IsPrioritized: true}))
+	const destination, highPrefetch, messageCount = "/queue/prioritized", 600, 1_000
+	node := newTestNode(t, withQueueSettings(queue.Settings{IsPrioritized: true}))
 	lowPriorityConsumer, highPriorityConsumer := newFakeConsumer(messageCount), newFakeConsumer(highPrefetch)
-	sub := node.subscribeWithPriority(queue, 0, lowPriorityConsumer)
-	secondSub := node.subscribeWithPriority(queue, 5, highPriorityConsumer)
+	sub := node.subscribeWithPriority(destination, 0, lowPriorityConsumer)
+	secondSub := node.subscribeWithPriority(destination, 5, highPriorityConsumer)
 	results := make(chan error, messageCount)
 	for i := range messageCount {
-		node.SendQueue(node.newSend(queue, fmt.Sprint(i), bridge.SendOptions{}), func(err error) { results <- err })
+		node.SendQueue(node.newSend(destination, fmt.Sprint(i), bridge.SendOptions{}), func(err error) { results <- err })
 	}
 	for range messageCount {
 		if err := awaitResult(t, "SendQueue", results); err != nil {
@@ -98,8 +102,8 @@ func TestPrioritizedQueueBurst(t *testing.T) {
 // subscription has stopped. A subscriber to ">" makes that subscription's inbox look as if it were still open.
 func TestStoppedPrioritizedSubscriptionWithCatchAll(t *testing.T) {
 	t.Parallel()
-	const queue, messages = "/queue/wide", 50
-	node := newTestNode(t, withQueueSettings(bridge.QueueSettings{IsPrioritized: true}))
+	const destination, messages = "/queue/wide", 50
+	node := newTestNode(t, withQueueSettings(queue.Settings{IsPrioritized: true}))
 	if _, err := node.nc.SubscribeSync(">"); err != nil {
 		t.Fatal(err)
 	}
@@ -107,12 +111,12 @@ func TestStoppedPrioritizedSubscriptionWithCatchAll(t *testing.T) {
 		t.Fatal(err)
 	}
 	highPriorityConsumer, lowPriorityConsumer := newFakeConsumer(64), newFakeConsumer(messages)
-	sub := node.subscribeWithPriority(queue, 9, highPriorityConsumer)
+	sub := node.subscribeWithPriority(destination, 9, highPriorityConsumer)
 	highPriorityConsumer.close()
 	sub.Stop(highPriorityConsumer.takeUnacked)
-	secondSub := node.subscribeWithPriority(queue, 0, lowPriorityConsumer)
+	secondSub := node.subscribeWithPriority(destination, 0, lowPriorityConsumer)
 	for i := range messages {
-		if err := node.send(queue, fmt.Sprint(i)); err != nil {
+		if err := node.send(destination, fmt.Sprint(i)); err != nil {
 			t.Fatal(err)
 		}
 	}

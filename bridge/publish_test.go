@@ -7,7 +7,7 @@ import (
 
 	"github.com/nats-io/nats.go"
 
-	"github.com/natstomp/natstomp/bridge"
+	"github.com/natstomp/natstomp/bridge/queue"
 	"github.com/natstomp/natstomp/bridge/stream"
 	"github.com/natstomp/natstomp/connector/frame"
 )
@@ -66,7 +66,7 @@ func TestClientsCannotSetNATSControlHeaders(t *testing.T) {
 			t.Errorf("%s: %v", h.Name, err)
 		}
 	}
-	st, err := node.js.Stream(t.Context(), bridge.QueueStream("rollup"))
+	st, err := node.js.Stream(t.Context(), queue.StreamName("rollup"))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -81,7 +81,7 @@ func TestPubAckOfAnotherStreamIsIgnored(t *testing.T) {
 	t.Parallel()
 	node := newTestNode(t, nil)
 	node.mustSend("/queue/a", "1")
-	info, err := node.Streams.StreamInfo(t.Context(), bridge.QueueStream("a"))
+	info, err := node.Streams.StreamInfo(t.Context(), queue.StreamName("a"))
 	if err != nil {
 		t.Fatal(err)
 	}

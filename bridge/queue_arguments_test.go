@@ -9,7 +9,7 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/natstomp/natstomp/bridge"
-	"github.com/natstomp/natstomp/bridge/queueargs"
+	"github.com/natstomp/natstomp/bridge/queue"
 	"github.com/natstomp/natstomp/bridge/stream"
 	"github.com/natstomp/natstomp/bridge/transaction"
 	"github.com/natstomp/natstomp/router"
@@ -17,14 +17,14 @@ import (
 	"github.com/natstomp/natstomp/test/tier"
 )
 
-func (node *testNode) newSendWithArguments(destination, body string, arguments queueargs.Arguments) bridge.Send {
+func (node *testNode) newSendWithArguments(destination, body string, arguments queue.Arguments) bridge.Send {
 	s := node.newSend(destination, body, bridge.SendOptions{})
-	s.QueueArguments = &queueargs.Request{Arguments: arguments}
+	s.QueueArguments = &queue.ArgumentsRequest{Arguments: arguments}
 	return s
 }
 
 // sendWithArguments stores one message and waits for the PubAck.
-func (node *testNode) sendWithArguments(destination, body string, arguments queueargs.Arguments) {
+func (node *testNode) sendWithArguments(destination, body string, arguments queue.Arguments) {
 	node.t.Helper()
 	result := make(chan error, 1)
 	node.SendQueue(node.newSendWithArguments(destination, body, arguments), func(err error) { result <- err })
@@ -38,12 +38,12 @@ func (node *testNode) sendWithArguments(destination, body string, arguments queu
 func TestArgumentsKeepMarkers(t *testing.T) {
 	t.Parallel()
 	for name, tt := range map[string]struct {
-		arguments  queueargs.Arguments
+		arguments  queue.Arguments
 		wantLength uint64
 	}{
-		"max length":       {queueargs.Arguments{MaxLength: 2}, 2},
-		"max length bytes": {queueargs.Arguments{MaxLengthBytes: 2}, 2},
-		"message TTL":      {queueargs.Arguments{MessageTTL: time.Millisecond}, 0},
+		"max length":       {queue.Arguments{MaxLength: 2}, 2},
+		"max length bytes": {queue.Arguments{MaxLengthBytes: 2}, 2},
+		"message TTL":      {queue.Arguments{MessageTTL: time.Millisecond}, 0},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -55,7 +55,7 @@ func TestArgumentsKeepMarkers(t *testing.T) {
 			node.mustSend("/queue/q", "1", "2", "3")
 			poll.Equal(t, "messages", func() (got, want any) { return node.queueLength("q"), tt.wantLength })
 			node.restartRedoLog()
-			st, err := node.js.Stream(t.Context(), bridge.QueueStream("q"))
+			st, err := node.js.Stream(t.Context(), queue.StreamName("q"))
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -69,14 +69,14 @@ func TestArgumentsKeepMarkers(t *testing.T) {
 // TestRecoveryRecreatesQueueWithArguments checks that a redo record holds the arguments of its messages.
 func TestRecoveryRecreatesQueueWithArguments(t *testing.T) {
 	t.Parallel()
-	node, arguments := newTestNode(t, nil), queueargs.Arguments{MaxLength: 7}
+	node, arguments := newTestNode(t, nil), queue.Arguments{MaxLength: 7}
 	node.commitAndKeepRedoRecord(transaction.Transaction{Sends: []bridge.Send{node.newSendWithArguments("/queue/q", "t", arguments)}})
-	if err := node.ExpireQueue("q"); err != nil {
+	if err := node.Queues.ExpireQueue("q"); err != nil {
 		t.Fatal(err)
 	}
 	node.restartRedoLog()
-	st, err := node.js.Stream(t.Context(), bridge.QueueStream("q"))
-	if err != nil || queueargs.FromStream(&st.CachedInfo().Config) != arguments {
+	st, err := node.js.Stream(t.Context(), queue.StreamName("q"))
+	if err != nil || queue.ArgumentsOfStream(&st.CachedInfo().Config) != arguments {
 		t.Errorf("the queue was not recreated with its arguments (error: %v)", err)
 	}
 }
@@ -85,12 +85,12 @@ func TestRecoveryRecreatesQueueWithArguments(t *testing.T) {
 func TestSlowTransactionCanAckDroppedMessage(t *testing.T) {
 	t.Parallel()
 	node, consumer := newTestNode(t, nil), newFakeConsumer(1)
-	node.sendWithArguments("/queue/in", "job", queueargs.Arguments{MaxLength: 1})
+	node.sendWithArguments("/queue/in", "job", queue.Arguments{MaxLength: 1})
 	defer node.ackAllAndStop(node.subscribe("/queue/in", consumer), consumer)
 	consumer.expectBodies(t, "job")
 	node.mustSend("/queue/in", "next")
 	tx := transaction.Transaction{Sends: node.newSingleSend("/queue/out"), Acks: consumer.takeUnacked(), IsAckOverdue: true}
-	if err := node.newRedoLog(&logBuffer{}).Commit(tx); err != nil {
+	if err := node.newRedoLog(&logBuffer{}).CommitWithRecord(tx); err != nil {
 		t.Error(err)
 	}
 }
@@ -100,16 +100,16 @@ func TestSlowTransactionCanAckDroppedMessage(t *testing.T) {
 func TestSlowTransactionCannotAckConsumedMessage(t *testing.T) {
 	t.Parallel()
 	node, consumer := newTestNode(t, nil), newFakeConsumer(1)
-	node.sendWithArguments("/queue/in", "job", queueargs.Arguments{MaxLength: 100, MessageTTL: time.Hour})
+	node.sendWithArguments("/queue/in", "job", queue.Arguments{MaxLength: 100, MessageTTL: time.Hour})
 	defer node.ackAllAndStop(node.subscribe("/queue/in", consumer), consumer)
 	consumer.expectBodies(t, "job")
 	tx := transaction.Transaction{Sends: node.newSingleSend("/queue/out"), Acks: consumer.takeUnacked(), IsAckOverdue: true}
 	log := node.newRedoLog(&logBuffer{})
-	if err := log.Commit(tx); err != nil {
+	if err := log.CommitWithRecord(tx); err != nil {
 		t.Fatal(err)
 	}
 	poll.Equal(t, "messages", func() (got, want any) { return node.queueLength("in"), uint64(0) })
-	if err := log.Commit(tx); !errors.Is(err, transaction.ErrAlreadyAcked) {
+	if err := log.CommitWithRecord(tx); !errors.Is(err, transaction.ErrAlreadyAcked) {
 		t.Errorf("got %v, want %v", err, transaction.ErrAlreadyAcked)
 	}
 }
@@ -119,30 +119,30 @@ func TestSlowTransactionCannotAckConsumedMessage(t *testing.T) {
 func TestByteLimitFollowsRemovedMessages(t *testing.T) {
 	t.Parallel()
 	const count, body = 300, "0123456789"
-	for _, overflow := range []string{queueargs.DropHead, queueargs.RejectPublish} {
+	for _, overflow := range []string{queue.DropHead, queue.RejectPublish} {
 		t.Run(overflow, func(t *testing.T) {
 			t.Parallel()
 			creator := newTestNode(t, nil)
 			node := creator.newPeerNode()
-			creator.sendWithArguments("/queue/q", body, queueargs.Arguments{MaxLengthBytes: count * int64(len(body)), Overflow: overflow})
+			creator.sendWithArguments("/queue/q", body, queue.Arguments{MaxLengthBytes: count * int64(len(body)), Overflow: overflow})
 			for range count - 1 {
 				node.mustSend("/queue/q", body)
 			}
-			st, err := node.js.Stream(t.Context(), bridge.QueueStream("q"))
+			st, err := node.js.Stream(t.Context(), queue.StreamName("q"))
 			if err != nil {
 				t.Fatal(err)
 			}
-			node.TrimQueue("q")
+			node.Queues.TrimQueue("q")
 			if err := errors.Join(st.DeleteMsg(t.Context(), 2), st.DeleteMsg(t.Context(), 200)); err != nil {
 				t.Fatal(err)
 			}
 			node.mustSend("/queue/q", strings.Repeat(body, 2))
-			if node.TrimQueue("q"); node.queueLength("q") != count-1 {
+			if node.Queues.TrimQueue("q"); node.queueLength("q") != count-1 {
 				t.Fatalf("got %d messages in a queue that is exactly full, want %d", node.queueLength("q"), count-1)
 			}
 			sendErr := node.send("/queue/q", body+"x")
-			node.TrimQueue("q")
-			if overflow == queueargs.RejectPublish {
+			node.Queues.TrimQueue("q")
+			if overflow == queue.RejectPublish {
 				if !errors.Is(sendErr, stream.ErrQueueFull) {
 					t.Errorf("got %v, want %v", sendErr, stream.ErrQueueFull)
 				}
@@ -165,7 +165,7 @@ func TestRemovedMessageIsFoundWithFewReads(t *testing.T) {
 	t.Parallel()
 	const pageCount, pageMessages = 64, 128
 	node := newTestNode(t, func(cfg *bridge.Config) { cfg.ExpiryCheckInterval = time.Hour })
-	node.sendWithArguments("/queue/q", "x", queueargs.Arguments{MaxLengthBytes: pageCount * pageMessages})
+	node.sendWithArguments("/queue/q", "x", queue.Arguments{MaxLengthBytes: pageCount * pageMessages})
 	for range pageCount*pageMessages - 1 {
 		if err := node.nc.Publish(node.route("/queue/q", router.Send).Subject, []byte("x")); err != nil {
 			t.Fatal(err)
@@ -173,11 +173,11 @@ func TestRemovedMessageIsFoundWithFewReads(t *testing.T) {
 	}
 	poll.Equal(t, "messages", func() (got, want any) { return node.queueLength("q"), uint64(pageCount * pageMessages) })
 	// TrimQueue has a time limit. On a busy machine it would leave some reads to the next call.
-	meter := node.QueueMeter("q")
+	meter := node.Queues.QueueMeter("q")
 	if _, err := meter.Trim(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	st, err := node.js.Stream(t.Context(), bridge.QueueStream("q"))
+	st, err := node.js.Stream(t.Context(), queue.StreamName("q"))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -202,7 +202,7 @@ func TestAutoDeleteStartsWithFirstConsumer(t *testing.T) {
 	node, consumer := newTestNode(t, nil), newFakeConsumer(1)
 	expectExpiry := func(want string) {
 		t.Helper()
-		st, err := node.js.Stream(t.Context(), bridge.QueueStream("q"))
+		st, err := node.js.Stream(t.Context(), queue.StreamName("q"))
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -210,7 +210,7 @@ func TestAutoDeleteStartsWithFirstConsumer(t *testing.T) {
 			t.Errorf("got the expiry %q, want %q", got, want)
 		}
 	}
-	node.sendWithArguments("/queue/q", "x", queueargs.Arguments{AutoDelete: true})
+	node.sendWithArguments("/queue/q", "x", queue.Arguments{AutoDelete: true})
 	expectExpiry("")
 	peer := node.newPeerNode()
 	defer peer.ackAllAndStop(peer.subscribe("/queue/q", consumer), consumer)
@@ -223,11 +223,11 @@ func TestLaterSettingsReplaceLengthLimit(t *testing.T) {
 	t.Parallel()
 	srv := startNATS(t)
 	node := newNodeOnServer(t, srv, func(cfg *bridge.Config) {
-		cfg.Queues.Settings = func(string) bridge.QueueSettings { return bridge.QueueSettings{MaxLength: 3} }
+		cfg.QueueSettings = func(string) queue.Settings { return queue.Settings{MaxLength: 3} }
 	})
-	node.newPeerNode().sendWithArguments("/queue/q", "1", queueargs.Arguments{MaxLength: 1, DeadLetterQueue: "dead"})
+	node.newPeerNode().sendWithArguments("/queue/q", "1", queue.Arguments{MaxLength: 1, DeadLetterQueue: "dead"})
 	node.mustSend("/queue/q", "2", "3", "4")
-	if target, _ := node.DeadLetterTarget(node.route("/queue/q", router.Send)); node.queueLength("q") != 3 || target != "dead" {
+	if target, _ := node.Queues.DeadLetterTarget(node.route("/queue/q", router.Send)); node.queueLength("q") != 3 || target != "dead" {
 		t.Errorf("got %d messages and the target %q, want 3 and the creator's target", node.queueLength("q"), target)
 	}
 }
@@ -236,9 +236,9 @@ func TestLaterSettingsReplaceLengthLimit(t *testing.T) {
 func TestDeclaringRemovesArguments(t *testing.T) {
 	t.Parallel()
 	node := newNodeOnServer(t, startNATS(t), func(cfg *bridge.Config) {
-		cfg.Queues.Settings = func(string) bridge.QueueSettings { return bridge.QueueSettings{IsDeclared: true} }
+		cfg.QueueSettings = func(string) queue.Settings { return queue.Settings{IsDeclared: true} }
 	})
-	node.newPeerNode().sendWithArguments("/queue/q", "1", queueargs.Arguments{MaxLength: 1})
+	node.newPeerNode().sendWithArguments("/queue/q", "1", queue.Arguments{MaxLength: 1})
 	if node.mustSend("/queue/q", "2", "3"); node.queueLength("q") != 3 {
 		t.Errorf("got %d messages, want 3", node.queueLength("q"))
 	}
@@ -246,18 +246,18 @@ func TestDeclaringRemovesArguments(t *testing.T) {
 
 func TestSettingsOverrideArguments(t *testing.T) {
 	t.Parallel()
-	type arguments = queueargs.Arguments
+	type arguments = queue.Arguments
 	for name, tt := range map[string]struct {
-		settings     bridge.QueueSettings
+		settings     queue.Settings
 		client, want arguments
 	}{
-		"max age":                {bridge.QueueSettings{MaxAge: time.Hour}, arguments{MessageTTL: time.Second}, arguments{MessageTTL: time.Hour}},
-		"length limits":          {bridge.QueueSettings{MaxLength: 5}, arguments{MaxLengthBytes: 1, Overflow: queueargs.RejectPublish}, arguments{MaxLength: 5}},
-		"max bytes":              {bridge.QueueSettings{MaxBytes: 5}, arguments{MaxLengthBytes: 9}, arguments{MaxLengthBytes: 5}},
-		"shorter expiry":         {bridge.QueueSettings{IdleExpiry: time.Hour}, arguments{Expires: time.Second}, arguments{Expires: time.Second}},
-		"longer expiry":          {bridge.QueueSettings{IdleExpiry: time.Second}, arguments{Expires: time.Hour}, arguments{Expires: time.Second}},
-		"the queue's own expiry": {bridge.QueueSettings{IdleExpiry: time.Hour, HasOwnExpiry: true}, arguments{Expires: 1, AutoDelete: true}, arguments{Expires: time.Hour}},
-		"declared queue":         {bridge.QueueSettings{IsDeclared: true}, arguments{Expires: 1, AutoDelete: true, MessageTTL: 1}, arguments{}},
+		"max age":                {queue.Settings{MaxAge: time.Hour}, arguments{MessageTTL: time.Second}, arguments{MessageTTL: time.Hour}},
+		"length limits":          {queue.Settings{MaxLength: 5}, arguments{MaxLengthBytes: 1, Overflow: queue.RejectPublish}, arguments{MaxLength: 5}},
+		"max bytes":              {queue.Settings{MaxBytes: 5}, arguments{MaxLengthBytes: 9}, arguments{MaxLengthBytes: 5}},
+		"shorter expiry":         {queue.Settings{IdleExpiry: time.Hour}, arguments{Expires: time.Second}, arguments{Expires: time.Second}},
+		"longer expiry":          {queue.Settings{IdleExpiry: time.Second}, arguments{Expires: time.Hour}, arguments{Expires: time.Second}},
+		"the queue's own expiry": {queue.Settings{IdleExpiry: time.Hour, HasOwnExpiry: true}, arguments{Expires: 1, AutoDelete: true}, arguments{Expires: time.Hour}},
+		"declared queue":         {queue.Settings{IsDeclared: true}, arguments{Expires: 1, AutoDelete: true, MessageTTL: 1}, arguments{}},
 	} {
 		if got := tt.settings.Arguments(tt.client); got != tt.want {
 			t.Errorf("%s: got %+v, want %+v", name, got, tt.want)

@@ -7,8 +7,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/natstomp/natstomp/bridge"
 	"github.com/natstomp/natstomp/bridge/message"
+	"github.com/natstomp/natstomp/bridge/queue"
 	"github.com/natstomp/natstomp/bridge/stream"
 	"github.com/natstomp/natstomp/connector/frame"
 	"github.com/natstomp/natstomp/router"
@@ -64,7 +64,10 @@ func (b *fakeBrowser) nextFrame(t *testing.T) string {
 
 func (node *testNode) browse(destination string, browser *fakeBrowser) *stream.Browser {
 	node.t.Helper()
-	reader, err := node.BrowseQueue(node.route(destination, router.Subscribe), stream.StartPosition{}, 0, message.DeliveryOptions{Version: frame.V12, Destination: destination}, browser)
+	reader, err := node.Queues.Browse(queue.BrowseRequest{
+		Route:           node.route(destination, router.Subscribe),
+		DeliveryOptions: message.DeliveryOptions{Version: frame.V12, Destination: destination}, Receiver: browser,
+	})
 	if err != nil {
 		node.t.Fatal(err)
 	}
@@ -85,7 +88,7 @@ func TestBrowse(t *testing.T) {
 				}
 			}
 			if !direct {
-				st, err := node.js.Stream(t.Context(), bridge.QueueStream("seen"))
+				st, err := node.js.Stream(t.Context(), queue.StreamName("seen"))
 				if err != nil {
 					t.Fatal(err)
 				}
@@ -125,7 +128,7 @@ func TestBrowse(t *testing.T) {
 			if frameTail := browser.nextFrame(t); !strings.Contains(frameTail, "browser:end\n") {
 				t.Errorf("the end: got %q", frameTail)
 			}
-			if got := node.streamMessageCount(bridge.QueueStream("seen")); got != messageCount-10 {
+			if got := node.streamMessageCount(queue.StreamName("seen")); got != messageCount-10 {
 				t.Errorf("%d messages left, want %d", got, messageCount-10)
 			}
 			done := make(chan error, 1)

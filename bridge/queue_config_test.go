@@ -7,7 +7,7 @@ import (
 
 	"github.com/nats-io/nats.go/jetstream"
 
-	"github.com/natstomp/natstomp/bridge"
+	"github.com/natstomp/natstomp/bridge/queue"
 	"github.com/natstomp/natstomp/router"
 )
 
@@ -16,7 +16,7 @@ var collidingChannels = [2]string{strings.Repeat("v", 60) + "21701", strings.Rep
 
 func TestQueueWithCollidingStreamNameIsRejected(t *testing.T) {
 	t.Parallel()
-	if a, b := bridge.QueueStream(collidingChannels[0]), bridge.QueueStream(collidingChannels[1]); a != b {
+	if a, b := queue.StreamName(collidingChannels[0]), queue.StreamName(collidingChannels[1]); a != b {
 		t.Fatalf("test setup: the stream names %s and %s do not collide", a, b)
 	}
 	node := newTestNode(t, nil)
@@ -31,11 +31,11 @@ func TestQueueWithCollidingStreamNameIsRejected(t *testing.T) {
 		t.Fatalf("got %q, want one", got)
 	}
 	for range 2 { // Try twice, to check that the first failure did not register the queue as usable.
-		if err := node.EnsureQueue(node.route(collidingQueue, router.Subscribe), ""); !errors.Is(err, bridge.ErrStreamNameTaken) {
-			t.Errorf("EnsureQueue: got %v, want %v", err, bridge.ErrStreamNameTaken)
+		if err := node.Queues.Ensure(node.route(collidingQueue, router.Subscribe), ""); !errors.Is(err, queue.ErrStreamNameTaken) {
+			t.Errorf("EnsureQueue: got %v, want %v", err, queue.ErrStreamNameTaken)
 		}
-		if err := node.send(collidingQueue, "stray"); !errors.Is(err, bridge.ErrStreamNameTaken) {
-			t.Errorf("SendQueue: got %v, want %v", err, bridge.ErrStreamNameTaken)
+		if err := node.send(collidingQueue, "stray"); !errors.Is(err, queue.ErrStreamNameTaken) {
+			t.Errorf("SendQueue: got %v, want %v", err, queue.ErrStreamNameTaken)
 		}
 	}
 	if err := node.send(existingQueue, "two"); err != nil {
@@ -50,15 +50,15 @@ func TestQueueDoesNotTakeOverAForeignStream(t *testing.T) {
 	t.Parallel()
 	node := newTestNode(t, nil)
 	_, err := node.js.CreateStream(t.Context(), jetstream.StreamConfig{
-		Name: bridge.QueueStream("mine"), Subjects: []string{"theirs"}, Retention: jetstream.WorkQueuePolicy,
+		Name: queue.StreamName("mine"), Subjects: []string{"theirs"}, Retention: jetstream.WorkQueuePolicy,
 	})
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := node.send("/queue/mine", "x"); !errors.Is(err, bridge.ErrStreamNameTaken) {
-		t.Errorf("got %v, want %v", err, bridge.ErrStreamNameTaken)
+	if err := node.send("/queue/mine", "x"); !errors.Is(err, queue.ErrStreamNameTaken) {
+		t.Errorf("got %v, want %v", err, queue.ErrStreamNameTaken)
 	}
-	stream, err := node.js.Stream(t.Context(), bridge.QueueStream("mine"))
+	stream, err := node.js.Stream(t.Context(), queue.StreamName("mine"))
 	if err != nil {
 		t.Fatal(err)
 	}

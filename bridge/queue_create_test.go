@@ -12,6 +12,7 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/natstomp/natstomp/bridge"
+	"github.com/natstomp/natstomp/bridge/queue"
 	"github.com/natstomp/natstomp/bridge/stream"
 	"github.com/natstomp/natstomp/router"
 	"github.com/natstomp/natstomp/test/tier"
@@ -24,13 +25,13 @@ func TestNodesCreateQueueConcurrently(t *testing.T) {
 	srv := startExternalNATS(t)
 	var nodes []*externalNode
 	for i := range 4 {
-		nodes = append(nodes, newExternalNode(t, srv, func(cfg *bridge.Config) { cfg.Queues.Settings = queueSettingsWithMaxBytes(int64(i+1) << 20) }))
+		nodes = append(nodes, newExternalNode(t, srv, func(cfg *bridge.Config) { cfg.QueueSettings = queueSettingsWithMaxBytes(int64(i+1) << 20) }))
 	}
 	for _, name := range []string{"a", "b", "c", "d", "e"} {
 		var wg sync.WaitGroup
 		for _, node := range nodes {
 			wg.Go(func() {
-				if err := node.EnsureQueue(node.route("/queue/"+name, router.Send), ""); err != nil {
+				if err := node.Queues.Ensure(node.route("/queue/"+name, router.Send), ""); err != nil {
 					t.Errorf("%s: %v", name, err)
 				}
 			})
@@ -55,14 +56,14 @@ func TestNodesCreateQueueConcurrently(t *testing.T) {
 		t.Errorf("the size of the queue: got %d, want the first one's %d", got, maxBytes)
 	}
 	// A node that starts later must discover the existing queues and leave their settings unchanged.
-	newlyStartedNode := newExternalNode(t, srv, func(cfg *bridge.Config) { cfg.Queues.MaxQueues = 5 })
+	newlyStartedNode := newExternalNode(t, srv, func(cfg *bridge.Config) { cfg.Limits.Queues = 5 })
 	for _, name := range []string{"a", "b", "c", "d", "e"} {
 		if err := newlyStartedNode.send("/queue/"+name, "y"); err != nil {
 			t.Errorf("SEND to a discovered queue: %v", err)
 		}
 	}
-	if err := newlyStartedNode.send("/queue/sixth", "y"); !errors.Is(err, bridge.ErrQueueLimit) {
-		t.Errorf("one more queue: got %v, want %v", err, bridge.ErrQueueLimit)
+	if err := newlyStartedNode.send("/queue/sixth", "y"); !errors.Is(err, queue.ErrLimit) {
+		t.Errorf("one more queue: got %v, want %v", err, queue.ErrLimit)
 	}
 	if got := consumerCreatedAt(t, newlyStartedNode, "a"); !got.Equal(createdAt) {
 		t.Error("the durable was recreated when a node started")
@@ -72,7 +73,7 @@ func TestNodesCreateQueueConcurrently(t *testing.T) {
 // consumerCreatedAt returns when a queue's consumer was created, and checks that its state is not in memory.
 func consumerCreatedAt(t *testing.T, node *externalNode, channel string) time.Time {
 	t.Helper()
-	c, err := node.js.Consumer(t.Context(), bridge.QueueStream(channel), "stomp")
+	c, err := node.js.Consumer(t.Context(), queue.StreamName(channel), "stomp")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -84,7 +85,7 @@ func consumerCreatedAt(t *testing.T, node *externalNode, channel string) time.Ti
 
 func queueMaxBytes(t *testing.T, node *externalNode, channel string) int64 {
 	t.Helper()
-	st, err := node.js.Stream(t.Context(), bridge.QueueStream(channel))
+	st, err := node.js.Stream(t.Context(), queue.StreamName(channel))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -96,9 +97,9 @@ func queueMaxBytes(t *testing.T, node *externalNode, channel string) int64 {
 func TestExistingStreamOrConsumerForQueue(t *testing.T) {
 	t.Parallel()
 	node := newExternalNode(t, startExternalNATS(t), nil)
-	limitsRetentionStream := jetstream.StreamConfig{Name: bridge.QueueStream("limits"), Subjects: []string{"stomp.queue.limits"}}
-	pushConsumerStream := jetstream.StreamConfig{Name: bridge.QueueStream("push"), Subjects: []string{"stomp.queue.push"}, Retention: jetstream.WorkQueuePolicy}
-	workQueueStream := jetstream.StreamConfig{Name: bridge.QueueStream("plain"), Subjects: []string{"stomp.queue.plain"}, Retention: jetstream.WorkQueuePolicy, MaxMsgs: 7}
+	limitsRetentionStream := jetstream.StreamConfig{Name: queue.StreamName("limits"), Subjects: []string{"stomp.queue.limits"}}
+	pushConsumerStream := jetstream.StreamConfig{Name: queue.StreamName("push"), Subjects: []string{"stomp.queue.push"}, Retention: jetstream.WorkQueuePolicy}
+	workQueueStream := jetstream.StreamConfig{Name: queue.StreamName("plain"), Subjects: []string{"stomp.queue.plain"}, Retention: jetstream.WorkQueuePolicy, MaxMsgs: 7}
 	for _, cfg := range []jetstream.StreamConfig{limitsRetentionStream, pushConsumerStream, workQueueStream} {
 		if _, err := node.js.CreateStream(t.Context(), cfg); err != nil {
 			t.Fatal(err)
@@ -132,7 +133,7 @@ func TestExistingStreamOrConsumerForQueue(t *testing.T) {
 // TestQueueTooLargeForServer checks the error when the server cannot reserve a queue's storage.
 func TestQueueTooLargeForServer(t *testing.T) {
 	t.Parallel()
-	node := newExternalNode(t, startExternalNATS(t), func(cfg *bridge.Config) { cfg.Queues.Settings = queueSettingsWithMaxBytes(1 << 60) })
+	node := newExternalNode(t, startExternalNATS(t), func(cfg *bridge.Config) { cfg.QueueSettings = queueSettingsWithMaxBytes(1 << 60) })
 	if err := node.send("/queue/huge", "x"); !errors.Is(err, stream.ErrNoStorage) {
 		t.Errorf("got %v, want %v", err, stream.ErrNoStorage)
 	}
@@ -181,7 +182,7 @@ func TestPullsResumeAfterOutage(t *testing.T) {
 		}
 		sub.Wake()
 	}
-	node.waitForStoredCount(bridge.QueueStream("resume"), 0)
+	node.waitForStoredCount(queue.StreamName("resume"), 0)
 	// A message sent after the outage is not flagged as redelivered.
 	if err := node.send("/queue/resume", "4"); err != nil {
 		t.Fatal(err)
@@ -210,13 +211,13 @@ func TestConfirmedAckDuringOutage(t *testing.T) {
 	results := make(chan error, 2)
 	node.proxy.DropResponses()
 	node.Streams.AckWithConfirmation(unacked[:1], func(err error) { results <- err })
-	node.waitForStoredCount(bridge.QueueStream("confirm"), 1)
+	node.waitForStoredCount(queue.StreamName("confirm"), 1)
 	node.proxy.Disconnect()
 	node.waitDisconnected()
 	node.Streams.AckWithConfirmation(unacked[1:], func(err error) { results <- err })
 	node.proxy.Restore()
 	expectSuccesses(t, results, 2)
-	node.waitForStoredCount(bridge.QueueStream("confirm"), 0)
+	node.waitForStoredCount(queue.StreamName("confirm"), 0)
 }
 
 // TestDeletedQueueConsumerIsRecreated checks that a subscription continues after a native client deletes the queue's
@@ -225,7 +226,7 @@ func TestDeletedQueueConsumerIsRecreated(t *testing.T) {
 	tier.Full(t)
 	t.Parallel()
 	node := newExternalNode(t, startExternalNATS(t), nil)
-	stream := bridge.QueueStream("again")
+	stream := queue.StreamName("again")
 	consumer := newFakeConsumer(1)
 	sub := node.subscribe("/queue/again", consumer)
 	defer func() { sub.Stop(consumer.takeUnacked) }()
@@ -262,10 +263,10 @@ func TestDeletedQueueConsumerIsRecreated(t *testing.T) {
 // is missing from the embedded store.
 func TestStreamMissingAtStartupIsReported(t *testing.T) {
 	t.Parallel()
-	stream := bridge.QueueStream("was")
+	stream := queue.StreamName("was")
 	log := &logBuffer{}
 	node := newTestNode(t, func(cfg *bridge.Config) {
-		cfg.Queues.Watermarks = map[string]uint64{stream: 7}
+		cfg.Watermarks.MaxDeliveredSeqByStream = map[string]uint64{stream: 7}
 		cfg.Logger = log.logger()
 	})
 	if got := log.String(); !strings.Contains(got, "level=ERROR") || !strings.Contains(got, stream) || node.Stats().LostStreams != 1 {

@@ -9,6 +9,7 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/natstomp/natstomp/bridge"
+	"github.com/natstomp/natstomp/bridge/queue"
 	"github.com/natstomp/natstomp/bridge/stream"
 	"github.com/natstomp/natstomp/test/poll"
 	"github.com/natstomp/natstomp/test/tier"
@@ -173,7 +174,7 @@ func TestDelayedMessageSurvivesStoppedSubscriptions(t *testing.T) {
 func TestDelayMustBeShorterThanMaxAge(t *testing.T) {
 	t.Parallel()
 	node := newTestNode(t, func(cfg *bridge.Config) {
-		cfg.Queues.Settings = func(string) bridge.QueueSettings { return bridge.QueueSettings{MaxAge: time.Minute} }
+		cfg.QueueSettings = func(string) queue.Settings { return queue.Settings{MaxAge: time.Minute} }
 	})
 	for delay, want := range map[time.Duration]error{59 * time.Second: nil, time.Minute: bridge.ErrDelayExceedsMaxAge} {
 		opts := bridge.SendOptions{Delay: delay}
@@ -186,7 +187,7 @@ func TestDelayMustBeShorterThanMaxAge(t *testing.T) {
 			t.Errorf("%s in a batch: got %v, want %v", delay, err, want)
 		}
 	}
-	if got := node.streamMessageCount(bridge.QueueStream("aging")); got != 3 {
+	if got := node.streamMessageCount(queue.StreamName("aging")); got != 3 {
 		t.Errorf("%d messages stored, want 3", got)
 	}
 }
@@ -216,7 +217,7 @@ func TestMessageExpiry(t *testing.T) {
 	if err := node.sendWithOptions("/queue/dead", "x", bridge.SendOptions{TTL: 1100 * time.Millisecond}); err != nil {
 		t.Fatal(err)
 	}
-	poll.True(t, "the message expires", func() bool { return node.streamMessageCount(bridge.QueueStream("dead")) == 0 })
+	poll.True(t, "the message expires", func() bool { return node.streamMessageCount(queue.StreamName("dead")) == 0 })
 	if lifetime := time.Since(sentAt); lifetime < 1100*time.Millisecond {
 		t.Errorf("the message expired after %s, want at least 1.1 s", lifetime)
 	}
@@ -234,7 +235,7 @@ func TestBatchSkipsDuplicates(t *testing.T) {
 		node.SendBatch(sends, func(err error) { result <- err })
 		return awaitResult(t, "SendBatch", result)
 	}
-	streamName := bridge.QueueStream("ids")
+	streamName := queue.StreamName("ids")
 	for _, tt := range []struct {
 		ids             []string
 		want            error

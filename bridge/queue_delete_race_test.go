@@ -10,6 +10,7 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/natstomp/natstomp/bridge"
+	"github.com/natstomp/natstomp/bridge/queue"
 	"github.com/natstomp/natstomp/router"
 )
 
@@ -45,8 +46,8 @@ func TestSendWhileStreamCloses(t *testing.T) {
 	}
 }
 
-// TestDeleteWhileStreamCloses checks that a node gives up deleting a queue with ErrInUse if another node is already
-// deleting the stream.
+// TestDeleteWhileStreamCloses checks that a node gives up deleting a queue with errInUseAlias if another node is
+// already deleting the stream.
 func TestDeleteWhileStreamCloses(t *testing.T) {
 	t.Parallel()
 	var js closedStreamInjector
@@ -54,8 +55,8 @@ func TestDeleteWhileStreamCloses(t *testing.T) {
 	consumer := newFakeConsumer(1)
 	node.ackAllAndStop(node.subscribe("/queue/x", consumer), consumer)
 	js.failNextCall.Store(true)
-	if err := node.DeleteQueue(node.route("/queue/x", router.Subscribe)); !errors.Is(err, bridge.ErrInUse) {
-		t.Errorf("got %v, want %v", err, bridge.ErrInUse)
+	if err := node.Queues.Delete(node.route("/queue/x", router.Subscribe)); !errors.Is(err, queue.ErrInUse) {
+		t.Errorf("got %v, want %v", err, queue.ErrInUse)
 	}
 	if js.failNextCall.Load() {
 		t.Error("the node did not try to lock the queue")

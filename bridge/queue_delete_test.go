@@ -18,7 +18,7 @@ import (
 
 	"github.com/natstomp/natstomp/bridge"
 	"github.com/natstomp/natstomp/bridge/message"
-	"github.com/natstomp/natstomp/bridge/queueargs"
+	"github.com/natstomp/natstomp/bridge/queue"
 	"github.com/natstomp/natstomp/bridge/stream"
 	"github.com/natstomp/natstomp/connector/frame"
 	"github.com/natstomp/natstomp/router"
@@ -29,7 +29,7 @@ import (
 // withExpiry configures all queues to be deleted after the given idle time.
 func withExpiry(idleTime time.Duration) func(*bridge.Config) {
 	return func(cfg *bridge.Config) {
-		cfg.Queues.Settings = func(string) bridge.QueueSettings { return bridge.QueueSettings{IdleExpiry: idleTime} }
+		cfg.QueueSettings = func(string) queue.Settings { return queue.Settings{IdleExpiry: idleTime} }
 	}
 }
 
@@ -56,7 +56,7 @@ func (l *logBuffer) String() string {
 // queueExists reports whether the stream of a channel's queue exists.
 func (node *testNode) queueExists(channel string) bool {
 	node.t.Helper()
-	_, err := node.js.Stream(node.t.Context(), bridge.QueueStream(channel))
+	_, err := node.js.Stream(node.t.Context(), queue.StreamName(channel))
 	if err != nil && !errors.Is(err, jetstream.ErrStreamNotFound) {
 		node.t.Fatal(err)
 	}
@@ -110,7 +110,7 @@ func checkDeletionRacesWithUse(t *testing.T, nodes ...*testNode) {
 		for _, node := range nodes {
 			deleters.Go(func() {
 				for !subscribersFinished.Load() {
-					if err := node.ExpireQueue(channel); err != nil && !errors.Is(err, bridge.ErrInUse) {
+					if err := node.Queues.ExpireQueue(channel); err != nil && !errors.Is(err, queue.ErrInUse) {
 						t.Errorf("deleting %s: %v", channel, err)
 					}
 				}
@@ -181,7 +181,7 @@ func subscribeSendAndVerify(receiverNode, senderNode *testNode, channel string, 
 
 // queueCreatedAt returns when a queue's stream was created, or the zero time. A recreated queue has a different time.
 func (node *testNode) queueCreatedAt(channel string) time.Time {
-	st, err := node.js.Stream(node.t.Context(), bridge.QueueStream(channel))
+	st, err := node.js.Stream(node.t.Context(), queue.StreamName(channel))
 	if err != nil {
 		return time.Time{}
 	}
@@ -246,7 +246,7 @@ func TestExistingQueueIgnoresRequestedExpiry(t *testing.T) {
 		sub := node.subscribeWithExpiry("/queue/old", time.Second, consumer)
 		consumer.nextMessage(t)
 		sub.Stop(consumer.takeUnacked)
-		st, err := node.js.Stream(t.Context(), bridge.QueueStream("old"))
+		st, err := node.js.Stream(t.Context(), queue.StreamName("old"))
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -260,7 +260,11 @@ func TestExistingQueueIgnoresRequestedExpiry(t *testing.T) {
 func (node *testNode) subscribeWithExpiry(destination string, idleExpiry time.Duration, c *fakeConsumer) *stream.Subscription {
 	node.t.Helper()
 	deliveryOpts := message.DeliveryOptions{Version: frame.V12, Destination: destination}
-	sub, err := node.SubscribeQueue(node.route(destination, router.Subscribe), deliveryOpts, c.prefetch, defaultAckTimeoutPolicy, bridge.QueueOptions{Arguments: &queueargs.Request{Arguments: queueargs.Arguments{Expires: idleExpiry}}}, c)
+	sub, err := node.Queues.Subscribe(queue.SubscribeRequest{
+		Route: node.route(destination, router.Subscribe), DeliveryOptions: deliveryOpts, MaxUnacked: c.prefetch,
+		AckTimeout: defaultAckTimeoutPolicy, Receiver: c,
+		Arguments: &queue.ArgumentsRequest{Arguments: queue.Arguments{Expires: idleExpiry}},
+	})
 	if err != nil {
 		node.t.Fatal(err)
 	}
@@ -274,8 +278,8 @@ func TestQueuesExpire(t *testing.T) {
 	t.Parallel()
 	srv := startNATS(t)
 	nodeA := newNodeOnServer(t, srv, func(cfg *bridge.Config) {
-		cfg.Queues.Settings = func(channel string) bridge.QueueSettings {
-			return bridge.QueueSettings{IdleExpiry: 2 * time.Second, IsDeclared: channel == "kept"}
+		cfg.QueueSettings = func(channel string) queue.Settings {
+			return queue.Settings{IdleExpiry: 2 * time.Second, IsDeclared: channel == "kept"}
 		}
 	})
 	nodeB := newNodeOnServer(t, srv, nil)
@@ -287,7 +291,7 @@ func TestQueuesExpire(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	nativeConsumer, err := nodeA.js.Consumer(t.Context(), bridge.QueueStream("native"), "stomp")
+	nativeConsumer, err := nodeA.js.Consumer(t.Context(), queue.StreamName("native"), "stomp")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -331,7 +335,7 @@ func TestRemovedSubjectIsRestored(t *testing.T) {
 // removeSubject removes the subject from a queue's stream, as the deletion of an empty queue does.
 func (node *testNode) removeSubject(channel string) {
 	node.t.Helper()
-	st, err := node.js.Stream(node.t.Context(), bridge.QueueStream(channel))
+	st, err := node.js.Stream(node.t.Context(), queue.StreamName(channel))
 	if err != nil {
 		node.t.Fatal(err)
 	}
@@ -376,18 +380,18 @@ func sendAfterSubjectRemoval(t *testing.T, node *testNode) (receivedNumbers []in
 func TestQueueSettingsAreUpdatedAtStartup(t *testing.T) {
 	t.Parallel()
 	srv := startNATS(t)
-	firstNode := newNodeOnServer(t, srv, func(cfg *bridge.Config) { cfg.Queues.Settings = queueSettingsWithMaxBytes(1 << 20) })
+	firstNode := newNodeOnServer(t, srv, func(cfg *bridge.Config) { cfg.QueueSettings = queueSettingsWithMaxBytes(1 << 20) })
 	if err := firstNode.send("/queue/set", "x"); err != nil {
 		t.Fatal(err)
 	}
 	newNodeOnServer(t, srv, func(cfg *bridge.Config) {
-		cfg.Queues.Settings = func(string) bridge.QueueSettings {
-			return bridge.QueueSettings{MaxBytes: 2 << 20, MaxAge: time.Hour}
+		cfg.QueueSettings = func(string) queue.Settings {
+			return queue.Settings{MaxBytes: 2 << 20, MaxAge: time.Hour}
 		}
 	})
 	ctx, cancel := context.WithTimeout(t.Context(), poll.Timeout)
 	defer cancel()
-	st, err := firstNode.js.Stream(ctx, bridge.QueueStream("set"))
+	st, err := firstNode.js.Stream(ctx, queue.StreamName("set"))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -406,7 +410,7 @@ func TestUnresponsiveUserProtectsQueue(t *testing.T) {
 	tier.Full(t)
 	t.Parallel()
 	for subject, want := range map[string]error{
-		"_natstomp.users." + bridge.QueueStream("x"): bridge.ErrInUse,
+		"_natstomp.users." + queue.StreamName("x"): queue.ErrInUse,
 		"_natstomp.>": nil,
 		">":           nil,
 	} {
@@ -420,7 +424,7 @@ func TestUnresponsiveUserProtectsQueue(t *testing.T) {
 			}
 			if want != nil {
 				for range 3 {
-					if err := node.ExpireQueue("x"); !errors.Is(err, want) || !node.queueExists("x") {
+					if err := node.Queues.ExpireQueue("x"); !errors.Is(err, want) || !node.queueExists("x") {
 						t.Fatalf("got %v, want %v and the queue", err, want)
 					}
 				}
@@ -428,7 +432,7 @@ func TestUnresponsiveUserProtectsQueue(t *testing.T) {
 					t.Fatal(err)
 				}
 			}
-			poll.True(t, "the queue is deleted", func() bool { return node.ExpireQueue("x") == nil && !node.queueExists("x") })
+			poll.True(t, "the queue is deleted", func() bool { return node.Queues.ExpireQueue("x") == nil && !node.queueExists("x") })
 		})
 	}
 }

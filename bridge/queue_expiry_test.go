@@ -6,6 +6,8 @@ import (
 	"time"
 
 	"github.com/natstomp/natstomp/bridge"
+	"github.com/natstomp/natstomp/bridge/queue"
+	"github.com/natstomp/natstomp/bridge/storedtopic"
 	"github.com/natstomp/natstomp/bridge/transaction"
 	"github.com/natstomp/natstomp/router"
 	"github.com/natstomp/natstomp/test/poll"
@@ -20,7 +22,7 @@ func TestRecreatedQueueDoesNotInheritExpiry(t *testing.T) {
 	t.Parallel()
 	node, c := newTestNode(t, nil), newFakeConsumer(1)
 	sub := node.subscribeWithExpiry("/queue/x", time.Second, c)
-	info, err := node.Streams.StreamInfo(t.Context(), bridge.QueueStream("x"))
+	info, err := node.Streams.StreamInfo(t.Context(), queue.StreamName("x"))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -45,7 +47,7 @@ func TestExpiryCountsFromNodeCrash(t *testing.T) {
 	srv := startExternalNATS(t)
 	survivingNode, crashingNode := newExternalNode(t, srv, withExpiry(expiry)), newExternalNode(t, srv, withExpiry(expiry))
 	consumer := newFakeConsumer(0) // This consumer sends no pull requests, so JetStream does not see it as a user of the queue.
-	if err := survivingNode.EnsureQueue(survivingNode.route("/queue/x", router.Send), ""); err != nil {
+	if err := survivingNode.Queues.Ensure(survivingNode.route("/queue/x", router.Send), ""); err != nil {
 		t.Fatal(err)
 	}
 	sub := crashingNode.subscribe("/queue/x", consumer)
@@ -66,9 +68,9 @@ func TestExpiryCountsFromNodeCrash(t *testing.T) {
 // still be created afterwards.
 func TestDeadLetterQueuesHaveSeparateLimit(t *testing.T) {
 	t.Parallel()
-	node := newTestNode(t, func(cfg *bridge.Config) { cfg.Queues.MaxQueues = 2 })
+	node := newTestNode(t, func(cfg *bridge.Config) { cfg.Limits.Queues = 2 })
 	consumer := newFakeConsumer(3)
-	defer node.ackAllAndStop(node.subscribeDurable("/topic-store/a/>", bridge.DurableID{Name: "n"}, nil, consumer), consumer)
+	defer node.ackAllAndStop(node.subscribeDurable("/topic-store/a/>", storedtopic.DurableID{Name: "n"}, nil, consumer), consumer)
 	for _, topic := range []string{"1", "2", "3"} {
 		node.mustSend("/topic-store/a/"+topic, topic)
 		consumer.expectBodies(t, topic)
@@ -76,19 +78,19 @@ func TestDeadLetterQueuesHaveSeparateLimit(t *testing.T) {
 	r, done := node.newRedoLog(&logBuffer{}), make(chan error, 1)
 	for i, d := range consumer.takeUnacked() {
 		r.MoveToDLQ(transaction.DeadLetter{Delivery: d, SourceRoute: node.route("/topic-store/a/>", router.Subscribe), Done: func(err error) { done <- err }})
-		if err, want := awaitResult(t, "MoveToDLQ", done), []error{nil, nil, bridge.ErrQueueLimit}[i]; !errors.Is(err, want) {
+		if err, want := awaitResult(t, "MoveToDLQ", done), []error{nil, nil, queue.ErrLimit}[i]; !errors.Is(err, want) {
 			t.Errorf("dead letter %d: got %v, want %v", i, err, want)
 		}
 	}
 	node.mustSend("/queue/orders", "1")
-	if err := node.EnsureQueue(node.route("/queue/empty", router.Send), ""); err != nil {
+	if err := node.Queues.Ensure(node.route("/queue/empty", router.Send), ""); err != nil {
 		t.Fatal(err)
 	}
 	// The limit is reached, so creating this queue must delete /queue/empty. That must work although the bridge has
 	// just failed to make room for a dead-letter queue.
 	node.mustSend("/queue/invoices", "1")
-	if err := node.send("/queue/third", "1"); !errors.Is(err, bridge.ErrQueueLimit) {
-		t.Errorf("got %v, want %v", err, bridge.ErrQueueLimit)
+	if err := node.send("/queue/third", "1"); !errors.Is(err, queue.ErrLimit) {
+		t.Errorf("got %v, want %v", err, queue.ErrLimit)
 	}
 }
 

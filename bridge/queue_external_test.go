@@ -13,6 +13,7 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/natstomp/natstomp/bridge"
+	"github.com/natstomp/natstomp/bridge/queue"
 	"github.com/natstomp/natstomp/bridge/stream"
 	"github.com/natstomp/natstomp/router"
 	"github.com/natstomp/natstomp/test/poll"
@@ -48,7 +49,7 @@ func TestQueuesExpireDuringOutage(t *testing.T) {
 	poll.True(t, "the queues are deleted", func() bool { return !node.queueExists("read") && !node.queueExists("sent") })
 	node.proxy.Restore()
 	expectSuccesses(t, results, 3)
-	if got, want := node.storedBodies(bridge.QueueStream("sent")), []string{"1", "2", "3"}; !slices.Equal(got, want) {
+	if got, want := node.storedBodies(queue.StreamName("sent")), []string{"1", "2", "3"}; !slices.Equal(got, want) {
 		t.Errorf("stored: got %q, want %q", got, want)
 	}
 	if err := node.send("/queue/read", "x"); err != nil {
@@ -81,11 +82,11 @@ func TestHalfDeletedQueueIsEvicted(t *testing.T) {
 	t.Parallel()
 	srv := startExternalNATS(t)
 	crashedNode := newExternalNode(t, srv, nil)
-	if err := crashedNode.EnsureQueue(crashedNode.route("/queue/left", router.Send), ""); err != nil {
+	if err := crashedNode.Queues.Ensure(crashedNode.route("/queue/left", router.Send), ""); err != nil {
 		t.Fatal(err)
 	}
 	crashedNode.removeSubject("left")
-	node := newExternalNode(t, srv, func(cfg *bridge.Config) { cfg.Queues.MaxQueues = 1 })
+	node := newExternalNode(t, srv, func(cfg *bridge.Config) { cfg.Limits.Queues = 1 })
 	if err := node.send("/queue/next", "x"); err != nil {
 		t.Error(err)
 	}
@@ -103,7 +104,7 @@ func TestForeignQueueDoesNotExpire(t *testing.T) {
 		cfg.ExpiryCheckInterval = shortPollInterval
 	})
 	_, err := node.js.CreateStream(t.Context(), jetstream.StreamConfig{
-		Name: bridge.QueueStream("foreign"), Subjects: []string{"stomp.queue.foreign"}, Retention: jetstream.WorkQueuePolicy,
+		Name: queue.StreamName("foreign"), Subjects: []string{"stomp.queue.foreign"}, Retention: jetstream.WorkQueuePolicy,
 	})
 	if err != nil {
 		t.Fatal(err)
@@ -145,7 +146,7 @@ func TestDedupDuringOutage(t *testing.T) {
 	tier.Full(t)
 	t.Parallel()
 	node := newExternalNode(t, startExternalNATS(t), nil)
-	streamName := bridge.QueueStream("ids")
+	streamName := queue.StreamName("ids")
 	dedupOptions := func(id string) bridge.SendOptions { return bridge.SendOptions{DedupID: id} }
 	results := make(chan error, 1)
 	send := func(id string) error {
@@ -226,10 +227,10 @@ func TestDelayDuringOutage(t *testing.T) {
 	sendDelayed(1, 10)
 	node.proxy.Restore()
 	expectSuccesses(t, results, 9)
-	node.waitForStoredCount(bridge.QueueStream("late"), 10)
+	node.waitForStoredCount(queue.StreamName("late"), 10)
 	node.proxy.DropResponses()
 	due := sendDelayed(10, 20)
-	node.waitForStoredCount(bridge.QueueStream("late"), 20)
+	node.waitForStoredCount(queue.StreamName("late"), 20)
 	node.proxy.Disconnect()
 	node.proxy.Restore()
 	expectSuccesses(t, results, 10)

@@ -11,17 +11,16 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/natstomp/natstomp/bridge"
-	"github.com/natstomp/natstomp/bridge/queueargs"
-	"github.com/natstomp/natstomp/bridge/queueedit"
+	"github.com/natstomp/natstomp/bridge/queue"
 	"github.com/natstomp/natstomp/bridge/stream"
 	"github.com/natstomp/natstomp/router"
 )
 
 // setOverrides replaces the overrides of a queue. It does not tell the other nodes.
-func (node *testNode) setOverrides(destination string, overrides queueargs.Overrides) queueedit.Result {
+func (node *testNode) setOverrides(destination string, overrides queue.Overrides) queue.EditResult {
 	node.t.Helper()
-	patch := func(o *queueargs.Overrides) { *o = overrides }
-	result, err := queueedit.New(node.Bridge, node.broker).Change(node.t.Context(), node.route(destination, router.Send), patch, false)
+	patch := func(o *queue.Overrides) { *o = overrides }
+	result, err := node.Queues.Change(node.t.Context(), node.route(destination, router.Send), patch, false)
 	if err != nil {
 		node.t.Fatal(err)
 	}
@@ -32,9 +31,9 @@ func TestLateNoticeDoesNotRestoreOldOverrides(t *testing.T) {
 	t.Parallel()
 	node := newTestNode(t, nil)
 	node.mustSend("/queue/q", "1", "2")
-	earlier := node.setOverrides("/queue/q", queueargs.Overrides{MessageTTL: time.Hour})
-	node.setOverrides("/queue/q", queueargs.Overrides{MaxLength: 1, Overflow: queueargs.RejectPublish})
-	if err := queueedit.New(node.Bridge, node.broker).Load(earlier.Notice); err != nil {
+	earlier := node.setOverrides("/queue/q", queue.Overrides{MessageTTL: time.Hour})
+	node.setOverrides("/queue/q", queue.Overrides{MaxLength: 1, Overflow: queue.RejectPublish})
+	if err := node.Queues.LoadChange(earlier.Notice); err != nil {
 		t.Fatal(err)
 	}
 	if err := node.send("/queue/q", "3"); !errors.Is(err, stream.ErrQueueFull) || node.queueLength("q") != 2 {
@@ -45,20 +44,20 @@ func TestLateNoticeDoesNotRestoreOldOverrides(t *testing.T) {
 func TestNodeThatMissedOverridesKeepsQueue(t *testing.T) {
 	t.Parallel()
 	node := newNodeOnServer(t, startNATS(t), func(cfg *bridge.Config) {
-		cfg.Queues.MaxQueues, cfg.ExpiryCheckInterval = 2, time.Hour
-		cfg.Queues.Settings = func(string) bridge.QueueSettings { return bridge.QueueSettings{IdleExpiry: time.Nanosecond} }
+		cfg.Limits.Queues, cfg.ExpiryCheckInterval = 2, time.Hour
+		cfg.QueueSettings = func(string) queue.Settings { return queue.Settings{IdleExpiry: time.Nanosecond} }
 	})
 	peer := node.newPeerNode()
 	for _, destination := range []string{"/queue/expiring", "/queue/evictable"} {
-		if err := node.EnsureQueue(node.route(destination, router.Send), ""); err != nil {
+		if err := node.Queues.Ensure(node.route(destination, router.Send), ""); err != nil {
 			t.Fatal(err)
 		}
-		peer.setOverrides(destination, queueargs.Overrides{Expires: queueargs.None})
+		peer.setOverrides(destination, queue.Overrides{Expires: queue.None})
 	}
-	if err := node.ExpireQueue("expiring"); !errors.Is(err, bridge.ErrInUse) {
+	if err := node.Queues.ExpireQueue("expiring"); !errors.Is(err, queue.ErrInUse) {
 		t.Errorf("expiry: got %v, want ErrInUse", err)
 	}
-	if err := node.send("/queue/third", "1"); !errors.Is(err, bridge.ErrQueueLimit) {
+	if err := node.send("/queue/third", "1"); !errors.Is(err, queue.ErrLimit) {
 		t.Errorf("eviction: got %v, want ErrQueueLimit", err)
 	}
 }
@@ -66,13 +65,13 @@ func TestNodeThatMissedOverridesKeepsQueue(t *testing.T) {
 func TestLowerMaxBytesAtStartupDeletesNoMessages(t *testing.T) {
 	t.Parallel()
 	srv := startNATS(t)
-	node := newNodeOnServer(t, srv, func(cfg *bridge.Config) { cfg.Queues.Settings = queueSettingsWithMaxBytes(1 << 20) })
+	node := newNodeOnServer(t, srv, func(cfg *bridge.Config) { cfg.QueueSettings = queueSettingsWithMaxBytes(1 << 20) })
 	body := strings.Repeat("x", 1_000)
 	node.mustSend("/queue/large", body, body, body, body)
 	node.mustSend("/queue/small", body)
-	newNodeOnServer(t, srv, func(cfg *bridge.Config) { cfg.Queues.Settings = queueSettingsWithMaxBytes(2_000) })
+	newNodeOnServer(t, srv, func(cfg *bridge.Config) { cfg.QueueSettings = queueSettingsWithMaxBytes(2_000) })
 	for channel, want := range map[string][2]int64{"large": {4, 1 << 20}, "small": {1, 2_000}} {
-		s, err := node.js.Stream(t.Context(), bridge.QueueStream(channel))
+		s, err := node.js.Stream(t.Context(), queue.StreamName(channel))
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -89,7 +88,7 @@ type unconfirmedUpdates struct {
 }
 
 func (js *unconfirmedUpdates) UpdateStream(ctx context.Context, cfg jetstream.StreamConfig) (jetstream.Stream, error) {
-	if !queueargs.FromStream(&cfg).HasOverrides() {
+	if !queue.ArgumentsOfStream(&cfg).HasOverrides() {
 		return js.JetStream.UpdateStream(ctx, cfg)
 	}
 	return nil, cmp.Or(js.update(func() error {
@@ -113,8 +112,8 @@ func TestUnconfirmedChangeIsNotRefused(t *testing.T) {
 			}
 			return nil
 		}
-		patch := func(o *queueargs.Overrides) { o.MaxLength = 5 }
-		if _, err := queueedit.New(node.Bridge, node.broker).Change(ctx, node.route(destination, router.Send), patch, false); !errors.Is(err, want) {
+		patch := func(o *queue.Overrides) { o.MaxLength = 5 }
+		if _, err := node.Queues.Change(ctx, node.route(destination, router.Send), patch, false); !errors.Is(err, want) {
 			t.Errorf("%s: got %v, want %v", destination, err, want)
 		}
 		cancel()

@@ -12,6 +12,7 @@ import (
 
 	"github.com/natstomp/natstomp/bridge"
 	"github.com/natstomp/natstomp/bridge/message"
+	"github.com/natstomp/natstomp/bridge/queue"
 	"github.com/natstomp/natstomp/bridge/stream"
 	"github.com/natstomp/natstomp/connector/frame"
 	"github.com/natstomp/natstomp/router"
@@ -110,7 +111,10 @@ func (c *fakeConsumer) nextMessage(t testing.TB) (headerText, body string) {
 func (node *testNode) subscribe(destination string, c *fakeConsumer) *stream.Subscription {
 	node.t.Helper()
 	deliveryOpts := message.DeliveryOptions{Version: frame.V12, Destination: destination}
-	sub, err := node.SubscribeQueue(node.route(destination, router.Subscribe), deliveryOpts, c.prefetch, defaultAckTimeoutPolicy, bridge.QueueOptions{}, c)
+	sub, err := node.Queues.Subscribe(queue.SubscribeRequest{
+		Route: node.route(destination, router.Subscribe), DeliveryOptions: deliveryOpts, MaxUnacked: c.prefetch,
+		AckTimeout: defaultAckTimeoutPolicy, Receiver: c,
+	})
 	if err != nil {
 		node.t.Fatal(err)
 	}
@@ -162,13 +166,13 @@ func TestMessageAbovePullByteLimitIsDelivered(t *testing.T) {
 }
 
 // queueSettingsWithMaxBytes returns a settings function that limits all queues to maxBytes.
-func queueSettingsWithMaxBytes(maxBytes int64) func(string) bridge.QueueSettings {
-	return func(string) bridge.QueueSettings { return bridge.QueueSettings{MaxBytes: maxBytes} }
+func queueSettingsWithMaxBytes(maxBytes int64) func(string) queue.Settings {
+	return func(string) queue.Settings { return queue.Settings{MaxBytes: maxBytes} }
 }
 
 func TestBatchIsAllOrNothing(t *testing.T) {
 	t.Parallel()
-	node := newTestNode(t, func(cfg *bridge.Config) { cfg.Queues.Settings = queueSettingsWithMaxBytes(4_000) })
+	node := newTestNode(t, func(cfg *bridge.Config) { cfg.QueueSettings = queueSettingsWithMaxBytes(4_000) })
 	sendBatch := func(n, size int) error {
 		var sends []bridge.Send
 		for range n {
@@ -183,7 +187,7 @@ func TestBatchIsAllOrNothing(t *testing.T) {
 	}
 	storedCount := func() uint64 {
 		t.Helper()
-		st, err := node.js.Stream(t.Context(), bridge.QueueStream("batch"))
+		st, err := node.js.Stream(t.Context(), queue.StreamName("batch"))
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -211,7 +215,7 @@ func TestBatchIsAllOrNothing(t *testing.T) {
 func TestBatchWithAMarkerIsStoredOnce(t *testing.T) {
 	t.Parallel()
 	node := newTestNode(t, nil)
-	stream := bridge.QueueStream("once")
+	stream := queue.StreamName("once")
 	for _, tt := range []struct {
 		id              string
 		wantDuplicate   bool
@@ -219,8 +223,8 @@ func TestBatchWithAMarkerIsStoredOnce(t *testing.T) {
 	}{{"a", false, 3}, {"a", true, 3}, {"b", false, 6}, {"a", true, 6}} {
 		sends := []bridge.Send{node.newSend("/queue/once", "1", bridge.SendOptions{}), node.newSend("/queue/once", "2", bridge.SendOptions{})}
 		isDuplicate, c := false, make(chan error, 1)
-		node.StoreOnce(tt.id, sends, func(duplicate bool, err error) { isDuplicate = duplicate; c <- err })
-		if err := awaitResult(t, "StoreOnce", c); isDuplicate != tt.wantDuplicate || (err != nil) != tt.wantDuplicate {
+		node.storeOnce(tt.id, sends, func(duplicate bool, err error) { isDuplicate = duplicate; c <- err })
+		if err := awaitResult(t, "storeOnce", c); isDuplicate != tt.wantDuplicate || (err != nil) != tt.wantDuplicate {
 			t.Errorf("%s: duplicate is %t, want %t; %v", tt.id, isDuplicate, tt.wantDuplicate, err)
 		}
 		if got := node.streamMessageCount(stream); got != tt.wantStoredCount {
@@ -231,7 +235,7 @@ func TestBatchWithAMarkerIsStoredOnce(t *testing.T) {
 
 func TestQueueFull(t *testing.T) {
 	t.Parallel()
-	node := newTestNode(t, func(cfg *bridge.Config) { cfg.Queues.Settings = queueSettingsWithMaxBytes(2_000) })
+	node := newTestNode(t, func(cfg *bridge.Config) { cfg.QueueSettings = queueSettingsWithMaxBytes(2_000) })
 	err := error(nil)
 	for i := 0; err == nil && i < 10; i++ {
 		err = node.send("/queue/full", strings.Repeat("x", 500))
@@ -246,14 +250,14 @@ func TestQueueFull(t *testing.T) {
 func TestQueueLimit(t *testing.T) {
 	t.Parallel()
 	node := newTestNode(t, func(cfg *bridge.Config) {
-		cfg.Queues.MaxQueues = 4
-		cfg.Queues.Settings = func(channel string) bridge.QueueSettings { return bridge.QueueSettings{IsDeclared: channel == "kept"} }
+		cfg.Limits.Queues = 4
+		cfg.QueueSettings = func(channel string) queue.Settings { return queue.Settings{IsDeclared: channel == "kept"} }
 	})
 	consumer := newFakeConsumer(1)
 	sub := node.subscribe("/queue/used", consumer)
 	defer func() { sub.Stop(consumer.takeUnacked) }()
 	for _, q := range []string{"kept", "old", "new"} {
-		if err := node.EnsureQueue(node.route("/queue/"+q, router.Send), ""); err != nil {
+		if err := node.Queues.Ensure(node.route("/queue/"+q, router.Send), ""); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -268,8 +272,8 @@ func TestQueueLimit(t *testing.T) {
 	if err := node.send("/queue/fullest", "x"); err != nil {
 		t.Error(err)
 	}
-	if err := node.send("/queue/late", "x"); !errors.Is(err, bridge.ErrQueueLimit) {
-		t.Errorf("one more: got %v, want %v", err, bridge.ErrQueueLimit)
+	if err := node.send("/queue/late", "x"); !errors.Is(err, queue.ErrLimit) {
+		t.Errorf("one more: got %v, want %v", err, queue.ErrLimit)
 	}
 	for _, q := range []string{"kept", "used", "full", "fuller", "fullest"} {
 		if !node.queueExists(q) {
@@ -295,7 +299,7 @@ func TestDeletedStreamIsRecreated(t *testing.T) {
 		if i == 1 {
 			consumer.nextMessage(t)
 		}
-		if err := node.js.DeleteStream(t.Context(), bridge.QueueStream(q[len("/queue/"):])); err != nil {
+		if err := node.js.DeleteStream(t.Context(), queue.StreamName(q[len("/queue/"):])); err != nil {
 			t.Fatal(err)
 		}
 		var results []<-chan error
@@ -352,7 +356,7 @@ func checkStreamDeletedWhileSending(t *testing.T, hasSubscriber bool) {
 		switch i {
 		case deletionStart:
 			go func() {
-				deleted <- node.js.DeleteStream(context.WithoutCancel(t.Context()), bridge.QueueStream("busy"))
+				deleted <- node.js.DeleteStream(context.WithoutCancel(t.Context()), queue.StreamName("busy"))
 			}()
 		case deletionEnd:
 			if err := awaitResult(t, "DeleteStream", deleted); err != nil {
@@ -425,7 +429,7 @@ func TestConfirmedAckRemovesMessages(t *testing.T) {
 	if err := awaitResult(t, "AckWithConfirmation", done); err != nil {
 		t.Fatal(err)
 	}
-	stream, err := node.js.Stream(t.Context(), bridge.QueueStream("acks"))
+	stream, err := node.js.Stream(t.Context(), queue.StreamName("acks"))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -443,12 +447,12 @@ func TestQueueStreamNames(t *testing.T) {
 		{"grün.c#", "Q_gr-n_c-_"},
 		{strings.Repeat("x", 200), "Q_" + strings.Repeat("x", 60) + "_"},
 	} {
-		got := bridge.QueueStream(tt.channel)
+		got := queue.StreamName(tt.channel)
 		if !strings.HasPrefix(got, tt.want) && got != tt.want || len(got) > 2+60+1+8 {
 			t.Errorf("%q: got %q, want %q", tt.channel, got, tt.want)
 		}
 	}
-	if bridge.QueueStream("a.b") == bridge.QueueStream("a_b") {
+	if queue.StreamName("a.b") == queue.StreamName("a_b") {
 		t.Error("two channels share a stream")
 	}
 }
@@ -461,7 +465,7 @@ func TestEmbeddedServerStoresWithoutMsgID(t *testing.T) {
 	if err := node.send("/queue/plain", "x"); err != nil {
 		t.Fatal(err)
 	}
-	st, err := node.js.Stream(t.Context(), bridge.QueueStream("plain"))
+	st, err := node.js.Stream(t.Context(), queue.StreamName("plain"))
 	if err != nil {
 		t.Fatal(err)
 	}

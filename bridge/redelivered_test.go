@@ -4,7 +4,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/natstomp/natstomp/bridge"
+	"github.com/natstomp/natstomp/bridge/queue"
 	"github.com/natstomp/natstomp/router"
 	"github.com/natstomp/natstomp/test/poll"
 )
@@ -45,7 +45,7 @@ func (node *testNode) waitForPullsSent(n uint64) {
 func (node *testNode) waitForOpenPulls(channel string, minPulls int) {
 	node.t.Helper()
 	poll.True(node.t, "the pulls are open", func() bool {
-		c, err := node.js.Consumer(node.t.Context(), bridge.QueueStream(channel), "stomp")
+		c, err := node.js.Consumer(node.t.Context(), queue.StreamName(channel), "stomp")
 		return err == nil && c.CachedInfo().NumWaiting >= minPulls
 	})
 }
@@ -59,7 +59,7 @@ func TestEveryDeliveryCounts(t *testing.T) {
 	nodeA, nodeB := newNodeOnServer(t, srv, nil), newNodeOnServer(t, srv, nil)
 	// Register the queue on one node after the other, so that nodeA creates it and nodeB finds it.
 	for _, node := range []*testNode{nodeA, nodeB} {
-		if err := node.EnsureQueue(node.route(queue, router.Send), ""); err != nil {
+		if err := node.Queues.Ensure(node.route(queue, router.Send), ""); err != nil {
 			t.Fatal(err)
 		}
 	}

@@ -18,6 +18,7 @@ import (
 	"github.com/natstomp/natstomp/bridge"
 	"github.com/natstomp/natstomp/bridge/broker"
 	"github.com/natstomp/natstomp/bridge/message"
+	"github.com/natstomp/natstomp/bridge/queue"
 	"github.com/natstomp/natstomp/bridge/transaction"
 	"github.com/natstomp/natstomp/connector/frame"
 	"github.com/natstomp/natstomp/router"
@@ -29,7 +30,7 @@ import (
 // updateQueueStream creates a queue if necessary, and changes the configuration of its stream.
 func (node *testNode) updateQueueStream(channel string, update func(*jetstream.StreamConfig)) {
 	node.t.Helper()
-	if err := node.EnsureQueue(node.route("/queue/"+channel, router.Send), ""); err != nil {
+	if err := node.Queues.Ensure(node.route("/queue/"+channel, router.Send), ""); err != nil {
 		node.t.Fatal(err)
 	}
 	cfg := node.queueStream(channel).CachedInfo().Config
@@ -92,8 +93,8 @@ func TestRefusedDeletionKeepsMarkers(t *testing.T) {
 	node.expectQueueContent("x", "a")
 	node.mustSend("/queue/x", "later")
 	poll.Equal(t, "messages", func() (got, want any) { return node.queueLength("x"), uint64(1) })
-	if err := node.DeleteQueue(node.route("/queue/x", router.Send)); !errors.Is(err, bridge.ErrInUse) {
-		t.Fatalf("got %v, want %v", err, bridge.ErrInUse)
+	if err := node.Queues.Delete(node.route("/queue/x", router.Send)); !errors.Is(err, queue.ErrInUse) {
+		t.Fatalf("got %v, want %v", err, queue.ErrInUse)
 	}
 	node.restartRedoLog()
 	node.expectQueueContent("x", "later")
@@ -134,7 +135,7 @@ func TestMessageExpiresWhileItWaits(t *testing.T) {
 // Recovery publishes the message again, and STOMP subscribers must see that it may be a duplicate.
 func TestRecoveryFlagsRepeatedTopicMessages(t *testing.T) {
 	t.Parallel()
-	node := newTestNode(t, func(cfg *bridge.Config) { cfg.Store.Topics = []string{"kept"} })
+	node := newTestNode(t, func(cfg *bridge.Config) { cfg.StoredTopics = []string{"kept"} })
 	sub, err := node.nc.SubscribeSync("kept")
 	if err = errors.Join(err, node.nc.Flush()); err != nil {
 		t.Fatal(err)
@@ -222,7 +223,7 @@ func newStallingNode(t *testing.T, srv *server.Server, text string) (node *testN
 // commitAsync commits a transaction in the background. The returned function waits for it, and expects success.
 func commitAsync(t *testing.T, log *transaction.Log, tx transaction.Transaction) (await func()) {
 	result := make(chan error, 1)
-	go func() { result <- log.Commit(tx) }()
+	go func() { result <- log.CommitWithRecord(tx) }()
 	return func() {
 		t.Helper()
 		if err := awaitResult(t, "Commit", result); err != nil {

@@ -46,7 +46,7 @@ func TestFinishedRecordsAreNotAppliedAgain(t *testing.T) {
 	node.mustSend("/queue/full", "first")
 	logs := []*transaction.Log{node.newRedoLog(&logBuffer{}), node.newRedoLog(&logBuffer{})}
 	for i, channel := range []string{"x", "x", "full", "x", "x"} {
-		if err := logs[i%2].Commit(transaction.Transaction{Sends: node.newSends("/queue/"+channel, "a")}); err != nil {
+		if err := logs[i%2].CommitWithRecord(transaction.Transaction{Sends: node.newSends("/queue/"+channel, "a")}); err != nil {
 			t.Fatal(err)
 		}
 	}

@@ -14,6 +14,8 @@ import (
 
 	"github.com/natstomp/natstomp/bridge"
 	"github.com/natstomp/natstomp/bridge/broker"
+	"github.com/natstomp/natstomp/bridge/queue"
+	"github.com/natstomp/natstomp/bridge/storedtopic"
 	"github.com/natstomp/natstomp/bridge/stream"
 	"github.com/natstomp/natstomp/bridge/transaction"
 	"github.com/natstomp/natstomp/connector/config"
@@ -29,7 +31,7 @@ const redoStreamName = "natstomp_redo"
 func (node *testNode) commitAndKeepRedoRecord(tx transaction.Transaction) {
 	node.t.Helper()
 	tx.OldestDeliveryAt = time.Now()
-	if err := node.newRedoLog(&logBuffer{}).Commit(tx); err != nil {
+	if err := node.newRedoLog(&logBuffer{}).CommitWithRecord(tx); err != nil {
 		node.t.Fatal(err)
 	}
 }
@@ -52,7 +54,7 @@ func (node *testNode) newSingleSend(destination string) []bridge.Send {
 // for deduplication.
 func (node *testNode) queueLength(channel string) uint64 {
 	node.t.Helper()
-	st, err := node.js.Stream(node.t.Context(), bridge.QueueStream(channel))
+	st, err := node.js.Stream(node.t.Context(), queue.StreamName(channel))
 	if errors.Is(err, jetstream.ErrStreamNotFound) {
 		return 0
 	}
@@ -74,7 +76,7 @@ func (node *testNode) commitWithoutAck(sends []bridge.Send, d stream.Delivery) {
 	d.Reply = strings.Replace(d.Reply, "$JS.ACK.", "$JS.ACK.elsewhere.none.", 1)
 	r := transaction.New(transaction.Config{Broker: node.broker, Bridge: node.Bridge, Router: node.router, Logger: (&logBuffer{}).logger(), ApplyTimeout: time.Millisecond})
 	node.t.Cleanup(r.Stop)
-	if err := r.Commit(transaction.Transaction{Sends: sends, Acks: []stream.Delivery{d}, OldestDeliveryAt: time.Now()}); err != nil {
+	if err := r.CommitWithRecord(transaction.Transaction{Sends: sends, Acks: []stream.Delivery{d}, OldestDeliveryAt: time.Now()}); err != nil {
 		node.t.Fatal(err)
 	}
 }
@@ -86,7 +88,7 @@ func TestRedeliveredInputOfUnfinishedRecordIsRejected(t *testing.T) {
 	t.Parallel()
 	for name, processAgain := range map[string]func(*testNode, stream.Delivery) error{
 		"COMMIT": func(node *testNode, d stream.Delivery) error {
-			return node.newRedoLog(&logBuffer{}).Commit(transaction.Transaction{Sends: node.newSingleSend("/queue/out"), Acks: []stream.Delivery{d}, OldestDeliveryAt: time.Now()})
+			return node.newRedoLog(&logBuffer{}).CommitWithRecord(transaction.Transaction{Sends: node.newSingleSend("/queue/out"), Acks: []stream.Delivery{d}, OldestDeliveryAt: time.Now()})
 		},
 		"dead letter": func(node *testNode, d stream.Delivery) error {
 			done := make(chan error, 1)
@@ -126,12 +128,12 @@ func TestRedeliveryAfterLateCommitIsRejected(t *testing.T) {
 	defer node.ackAllAndStop(node.subscribe("/queue/in", c), c)
 	c.expectBodies(t, "job")
 	tx := transaction.Transaction{Sends: node.newSingleSend("/queue/out"), Acks: c.takeUnacked(), OldestDeliveryAt: time.Now(), IsAckOverdue: true}
-	if err := log.Commit(tx); err != nil {
+	if err := log.CommitWithRecord(tx); err != nil {
 		t.Fatal(err)
 	}
 	poll.Equal(t, "inputs left", func() (got, want any) { return node.queueLength("in"), uint64(0) })
 	tx.Acks[0].Redelivered, tx.IsAckOverdue = true, false
-	if err := log.Commit(tx); !errors.Is(err, transaction.ErrAlreadyAcked) {
+	if err := log.CommitWithRecord(tx); !errors.Is(err, transaction.ErrAlreadyAcked) {
 		t.Errorf("got %v, want %v", err, transaction.ErrAlreadyAcked)
 	}
 }
@@ -141,14 +143,14 @@ func TestRedeliveryAfterLateCommitIsRejected(t *testing.T) {
 func TestDurableInputIsConsumedOnce(t *testing.T) {
 	t.Parallel()
 	node, c := newTestNode(t, nil), newFakeConsumer(2)
-	defer node.ackAllAndStop(node.subscribeDurable("/topic/in", bridge.DurableID{Name: "d"}, nil, c), c)
+	defer node.ackAllAndStop(node.subscribeDurable("/topic/in", storedtopic.DurableID{Name: "d"}, nil, c), c)
 	node.mustSend("/topic/in", "1", "2")
 	c.expectBodies(t, "1", "2")
 	log, unacked := node.newRedoLog(&logBuffer{}), c.takeUnacked()
 	for _, d := range []stream.Delivery{unacked[1], unacked[0]} {
 		for _, want := range []error{nil, transaction.ErrAlreadyAcked} {
 			tx := transaction.Transaction{Sends: node.newSingleSend("/queue/out"), Acks: []stream.Delivery{d}, OldestDeliveryAt: time.Now(), IsAckOverdue: true}
-			if err := log.Commit(tx); !errors.Is(err, want) {
+			if err := log.CommitWithRecord(tx); !errors.Is(err, want) {
 				t.Errorf("message %d: got %v, want %v", d.Sequence, err, want)
 			}
 		}
@@ -182,7 +184,7 @@ func TestMessageRejectedTwiceIsDeadLetteredOnce(t *testing.T) {
 func TestFirstDeliveryIsNotDeadLetteredAfterAck(t *testing.T) {
 	t.Parallel()
 	node, c := newExternalNode(t, startExternalNATS(t), nil), newFakeConsumer(1)
-	defer node.ackAllAndStop(node.subscribeDurable("/topic/in", bridge.DurableID{Name: "d"}, nil, c), c)
+	defer node.ackAllAndStop(node.subscribeDurable("/topic/in", storedtopic.DurableID{Name: "d"}, nil, c), c)
 	node.mustSend("/topic/in", "job")
 	c.expectBodies(t, "job")
 	unacked, done := c.takeUnacked(), make(chan error, 1)
@@ -263,12 +265,12 @@ func TestExpiredInputIsAccepted(t *testing.T) {
 	r, c := node.restartRedoLog(), newFakeConsumer(1)
 	defer node.ackAllAndStop(node.subscribe("/queue/in", c), c)
 	c.expectBodies(t, "job")
-	if _, err := node.broker.PurgeSubject(t.Context(), bridge.QueueStream("in"), ">"); err != nil {
+	if _, err := node.broker.PurgeSubject(t.Context(), queue.StreamName("in"), ">"); err != nil {
 		t.Fatal(err)
 	}
 	unacked := c.takeUnacked()
 	unacked[0].Redelivered = true
-	if err := r.Commit(transaction.Transaction{Sends: node.newSingleSend("/queue/out"), Acks: unacked, OldestDeliveryAt: time.Now()}); err != nil || node.queueLength("out") != 1 {
+	if err := r.CommitWithRecord(transaction.Transaction{Sends: node.newSingleSend("/queue/out"), Acks: unacked, OldestDeliveryAt: time.Now()}); err != nil || node.queueLength("out") != 1 {
 		t.Errorf("got %v and %d outputs, want one", err, node.queueLength("out"))
 	}
 }
@@ -279,7 +281,7 @@ func TestExpiredInputIsAccepted(t *testing.T) {
 func TestRedoAcksInputsThatTheConsumerForgot(t *testing.T) {
 	t.Parallel()
 	node := newTestNode(t, nil)
-	id, c := bridge.DurableID{Name: "d"}, newFakeConsumer(100)
+	id, c := storedtopic.DurableID{Name: "d"}, newFakeConsumer(100)
 	sub := node.subscribeDurable("/topic-store/in", id, &stream.StartPosition{Kind: stream.StartFirst}, c)
 	var bodies []string
 	for i := range 90 {
@@ -309,7 +311,7 @@ func TestUnreachableInputKeepsItsRecord(t *testing.T) {
 	tier.Full(t)
 	t.Parallel()
 	node := newTestNode(t, nil)
-	id, c := bridge.DurableID{Name: "d"}, newFakeConsumer(2)
+	id, c := storedtopic.DurableID{Name: "d"}, newFakeConsumer(2)
 	sub := node.subscribeDurable("/topic-store/in", id, &stream.StartPosition{Kind: stream.StartFirst}, c)
 	node.mustSend("/topic-store/in", "1", "2")
 	c.expectBodies(t, "1", "2")
@@ -328,7 +330,7 @@ func TestUnreachableInputKeepsItsRecord(t *testing.T) {
 	}
 	acksOfSecondMessage[0].Redelivered = true
 	r := node.restartRedoLog()
-	if err := r.Commit(transaction.Transaction{Sends: node.newSingleSend("/queue/out"), Acks: acksOfSecondMessage, OldestDeliveryAt: time.Now()}); !errors.Is(err, transaction.ErrAlreadyAcked) {
+	if err := r.CommitWithRecord(transaction.Transaction{Sends: node.newSingleSend("/queue/out"), Acks: acksOfSecondMessage, OldestDeliveryAt: time.Now()}); !errors.Is(err, transaction.ErrAlreadyAcked) {
 		t.Errorf("got %v, want %v", err, transaction.ErrAlreadyAcked)
 	}
 }
@@ -354,7 +356,7 @@ func TestUnsyncedRecordDoesNotAckInput(t *testing.T) {
 	defer node.ackAllAndStop(node.subscribe("/queue/in", consumer), consumer)
 	consumer.expectBodies(t, "job")
 	r := node.newRedoLog(&logBuffer{})
-	if err := r.Commit(transaction.Transaction{Sends: node.newSingleSend("/queue/out")}); err != nil {
+	if err := r.CommitWithRecord(transaction.Transaction{Sends: node.newSingleSend("/queue/out")}); err != nil {
 		t.Fatal(err)
 	}
 	// Simulate a disk error by adding a block file that is a symlink to the null device. Calling fsync on that file
@@ -362,7 +364,7 @@ func TestUnsyncedRecordDoesNotAckInput(t *testing.T) {
 	if err := os.Symlink(os.DevNull, filepath.Join(cfg.Embedded.StoreDir, "jetstream", "$G", "streams", redoStreamName, "msgs", "0.blk")); err != nil {
 		t.Fatal(err)
 	}
-	err = r.Commit(transaction.Transaction{Sends: node.newSingleSend("/queue/out"), Acks: consumer.takeUnacked(), OldestDeliveryAt: time.Now()})
+	err = r.CommitWithRecord(transaction.Transaction{Sends: node.newSingleSend("/queue/out"), Acks: consumer.takeUnacked(), OldestDeliveryAt: time.Now()})
 	// Commit must fail with ErrStoreUnavailable. If it has written a redo record, the error must also wrap
 	// ErrCommitInDoubt. Commit writes no record if the background disk sync has already failed.
 	if wasRedoRecordWritten := node.streamMessageCount(redoStreamName) > 1; !errors.Is(err, broker.ErrStoreUnavailable) || wasRedoRecordWritten && !errors.Is(err, transaction.ErrCommitInDoubt) {
@@ -380,10 +382,10 @@ func TestAgedOutOutputIsNotStoredAgain(t *testing.T) {
 	tier.Full(t)
 	t.Parallel()
 	node := newTestNode(t, func(cfg *bridge.Config) {
-		cfg.Queues.Settings = func(string) bridge.QueueSettings { return bridge.QueueSettings{MaxAge: time.Second} }
+		cfg.QueueSettings = func(string) queue.Settings { return queue.Settings{MaxAge: time.Second} }
 	})
 	node.commitAndKeepRedoRecord(transaction.Transaction{Sends: node.newSingleSend("/queue/brief")})
-	streamName := bridge.QueueStream("brief")
+	streamName := queue.StreamName("brief")
 	poll.Equal(t, "message and marker", func() (got, want any) { return node.streamMessageCount(streamName), uint64(0) })
 	node.restartRedoLog()
 	if info, err := node.Streams.StreamInfo(t.Context(), streamName); err != nil || info.State.LastSeq != 2 {
@@ -412,10 +414,10 @@ func TestTransactionIDsLeaveSpaceForRecords(t *testing.T) {
 		t.Fatal(err)
 	}
 	r := node.restartRedoLog()
-	if err := r.Commit(transactionWithID("more")); !errors.Is(err, transaction.ErrTooManyIDs) {
+	if err := r.CommitWithRecord(transactionWithID("more")); !errors.Is(err, transaction.ErrTooManyIDs) {
 		t.Errorf("a transaction with an id: got %v, want %v", err, transaction.ErrTooManyIDs)
 	}
-	if err := r.Commit(transaction.Transaction{Sends: node.newSingleSend("/queue/out")}); err != nil {
+	if err := r.CommitWithRecord(transaction.Transaction{Sends: node.newSingleSend("/queue/out")}); err != nil {
 		t.Errorf("a transaction without an id: %v", err)
 	}
 	if got := node.queueLength("out"); got != 17 {

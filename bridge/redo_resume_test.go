@@ -9,6 +9,7 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/natstomp/natstomp/bridge"
+	"github.com/natstomp/natstomp/bridge/queue"
 	"github.com/natstomp/natstomp/bridge/stream"
 	"github.com/natstomp/natstomp/bridge/transaction"
 	"github.com/natstomp/natstomp/router"
@@ -45,7 +46,7 @@ func (node *testNode) expectQueueContent(channel string, want ...string) {
 
 func (node *testNode) queueStream(channel string) jetstream.Stream {
 	node.t.Helper()
-	st, err := node.js.Stream(node.t.Context(), bridge.QueueStream(channel))
+	st, err := node.js.Stream(node.t.Context(), queue.StreamName(channel))
 	if err != nil {
 		node.t.Fatal(err)
 	}
@@ -101,7 +102,7 @@ func TestRecoveryFillsGapInFastBatch(t *testing.T) {
 			node := newTestNode(t, nil)
 			log := node.newRedoLog(&logBuffer{})
 			for _, bodies := range [][]string{{"a", "b", "c"}, {"d", "e"}} {
-				if err := log.Commit(transaction.Transaction{Sends: node.newSends("/queue/x", bodies...)}); err != nil {
+				if err := log.CommitWithRecord(transaction.Transaction{Sends: node.newSends("/queue/x", bodies...)}); err != nil {
 					t.Fatal(err)
 				}
 			}
@@ -110,7 +111,7 @@ func TestRecoveryFillsGapInFastBatch(t *testing.T) {
 					t.Fatal(err)
 				}
 			}
-			node.broker.StoreGaps = map[string][]uint64{bridge.QueueStream("x"): {tt.seqAfterGap}}
+			node.broker.StoreGaps = map[string][]uint64{queue.StreamName("x"): {tt.seqAfterGap}}
 			node.restartRedoLog()
 			node.restartRedoLog() // The second recovery sees the same gap, and must change nothing.
 			node.expectQueueContent("x", tt.want...)
@@ -126,7 +127,7 @@ func TestRecoveryFlagsMessagesOfDeletedQueue(t *testing.T) {
 	node.commitAndKeepRedoRecord(transaction.Transaction{Sends: node.newSends("/queue/x", "a", "b")})
 	node.expectQueueContent("x", "a", "b")
 	poll.Equal(t, "messages", func() (got, want any) { return node.queueLength("x"), uint64(0) })
-	if err := node.DeleteQueue(node.route("/queue/x", router.Send)); err != nil {
+	if err := node.Queues.Delete(node.route("/queue/x", router.Send)); err != nil {
 		t.Fatal(err)
 	}
 	node.restartRedoLog()
@@ -149,15 +150,15 @@ func TestCleanupKeepsWaitingRecord(t *testing.T) {
 	setMaxMessages(2)
 	log := node.newRedoLog(&logBuffer{})
 	for _, destination := range []string{"/queue/x", "/queue/full", "/queue/x"} {
-		if err := log.Commit(transaction.Transaction{Sends: node.newSends(destination, "a", "b")}); err != nil {
+		if err := log.CommitWithRecord(transaction.Transaction{Sends: node.newSends(destination, "a", "b")}); err != nil {
 			t.Fatal(err)
 		}
 	}
 	log.Stop()
-	if err := log.Commit(transaction.Transaction{Sends: node.newSends("/queue/x", "late")}); !errors.Is(err, stream.ErrStopped) {
+	if err := log.CommitWithRecord(transaction.Transaction{Sends: node.newSends("/queue/x", "late")}); !errors.Is(err, stream.ErrStopped) {
 		t.Errorf("Commit after Stop: got %v, want %v", err, stream.ErrStopped)
 	}
-	if records, messages := node.streamMessageCount(redoStreamName), node.streamMessageCount(bridge.QueueStream("x")); records != 3 || messages != 4 {
+	if records, messages := node.streamMessageCount(redoStreamName), node.streamMessageCount(queue.StreamName("x")); records != 3 || messages != 4 {
 		t.Errorf("the redo stream has %d messages and the queue %d, want one record with its note and the finished list, and 4 without markers", records, messages)
 	}
 	setMaxMessages(-1)

@@ -15,6 +15,7 @@ import (
 
 	"github.com/natstomp/natstomp/bridge"
 	"github.com/natstomp/natstomp/bridge/message"
+	"github.com/natstomp/natstomp/bridge/queue"
 	"github.com/natstomp/natstomp/bridge/stream"
 	"github.com/natstomp/natstomp/bridge/transaction"
 	"github.com/natstomp/natstomp/router"
@@ -33,7 +34,7 @@ func (node *testNode) newRedoLog(log *logBuffer) *transaction.Log {
 func (node *testNode) storeDeadLetter(body string) {
 	node.t.Helper()
 	route := node.route("/queue/dlq/x", router.Send)
-	if err := node.EnsureQueue(route, ""); err != nil {
+	if err := node.Queues.Ensure(route, ""); err != nil {
 		node.t.Fatal(err)
 	}
 	m := &nats.Msg{Subject: route.Subject, Header: message.DeadLetterHeaders(nil, "nack", "/queue/x"), Data: []byte(body)}
@@ -93,7 +94,7 @@ func TestRedriveWaitsForNATS(t *testing.T) {
 func TestRedriveUnderEachPolicy(t *testing.T) {
 	tier.Full(t)
 	t.Parallel()
-	for name, settings := range map[string]bridge.QueueSettings{"shared": {}, "exclusive": {IsExclusive: true}, "prioritized": {IsPrioritized: true}} {
+	for name, settings := range map[string]queue.Settings{"shared": {}, "exclusive": {IsExclusive: true}, "prioritized": {IsPrioritized: true}} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			node := newTestNode(t, withQueueSettings(settings))
@@ -101,7 +102,7 @@ func TestRedriveUnderEachPolicy(t *testing.T) {
 			for range deadLetterCount {
 				node.storeDeadLetter("letter")
 			}
-			if _, err := node.nc.Request("_natstomp.once."+bridge.QueueStream("dlq.x")+".id", nil, poll.Timeout); err != nil {
+			if _, err := node.nc.Request("_natstomp.once."+queue.StreamName("dlq.x")+".id", nil, poll.Timeout); err != nil {
 				t.Fatal(err)
 			}
 			if result, err := node.newRedoLog(&logBuffer{}).Redrive(t.Context(), "dlq.x", transaction.Selection{}); err != nil || result.MovedCount != deadLetterCount {
@@ -120,13 +121,13 @@ func TestRedriveWithMaxAckPending(t *testing.T) {
 	for range 3 {
 		node.storeDeadLetter("letter")
 	}
-	c, err := node.js.Consumer(t.Context(), bridge.QueueStream("dlq.x"), stream.DurableName)
+	c, err := node.js.Consumer(t.Context(), queue.StreamName("dlq.x"), stream.DurableName)
 	if err != nil {
 		t.Fatal(err)
 	}
 	cfg := c.CachedInfo().Config
 	cfg.MaxAckPending = 2
-	if _, err := node.js.UpdateConsumer(t.Context(), bridge.QueueStream("dlq.x"), cfg); err != nil {
+	if _, err := node.js.UpdateConsumer(t.Context(), queue.StreamName("dlq.x"), cfg); err != nil {
 		t.Fatal(err)
 	}
 	if result, err := node.newRedoLog(&logBuffer{}).Redrive(t.Context(), "dlq.x", transaction.Selection{}); err != nil || result.MovedCount != 3 {
@@ -139,9 +140,9 @@ func TestRedriveWithMaxAckPending(t *testing.T) {
 // marker that stores the client's transaction id must remain.
 func TestOrphanedMarkersAreRemovedAfterCrash(t *testing.T) {
 	t.Parallel()
-	node := newTestNode(t, func(cfg *bridge.Config) { cfg.Store.Topics = []string{"kept"} })
+	node := newTestNode(t, func(cfg *bridge.Config) { cfg.StoredTopics = []string{"kept"} })
 	sends := []bridge.Send{node.newSend("/topic/kept", "1", bridge.SendOptions{})}
-	if err := node.newRedoLog(&logBuffer{}).Commit(transaction.Transaction{DedupIDs: []string{"mine"}, DedupIDRetention: time.Hour, Sends: sends}); err != nil {
+	if err := node.newRedoLog(&logBuffer{}).CommitWithRecord(transaction.Transaction{DedupIDs: []string{"mine"}, DedupIDRetention: time.Hour, Sends: sends}); err != nil {
 		t.Fatal(err)
 	}
 	redoLogStream, err := node.js.Stream(t.Context(), "natstomp_redo")
@@ -173,7 +174,7 @@ func TestDeadLetteringRemovedMessageIsLogged(t *testing.T) {
 	sub := node.subscribe("/queue/x", consumer)
 	defer sub.Stop(consumer.takeUnacked)
 	consumer.nextMessage(t)
-	if _, err := node.broker.PurgeSubject(t.Context(), bridge.QueueStream("x"), ">"); err != nil {
+	if _, err := node.broker.PurgeSubject(t.Context(), queue.StreamName("x"), ">"); err != nil {
 		t.Fatal(err)
 	}
 	log, done := &logBuffer{}, make(chan error, 1)

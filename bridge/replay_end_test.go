@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/natstomp/natstomp/bridge/message"
+	"github.com/natstomp/natstomp/bridge/queue"
 	"github.com/natstomp/natstomp/bridge/stream"
 	"github.com/natstomp/natstomp/connector/frame"
 	"github.com/natstomp/natstomp/router"
@@ -92,7 +93,11 @@ func TestBrowseRange(t *testing.T) {
 		{0, 100, 1, 101}, {150, 0, 150, 201}, {64, 65, 64, 129}, {200, 10, 200, 201}, {201, 10, 0, 0},
 	} {
 		browser := newFakeBrowser(1 << 20)
-		reader, err := node.BrowseQueue(node.route("/queue/part", router.Subscribe), stream.StartPosition{Kind: stream.StartSequence, Sequence: tt.firstSequence}, tt.limit, message.DeliveryOptions{Version: frame.V12, Destination: "d"}, browser)
+		reader, err := node.Queues.Browse(queue.BrowseRequest{
+			Route: node.route("/queue/part", router.Subscribe),
+			Start: stream.StartPosition{Kind: stream.StartSequence, Sequence: tt.firstSequence}, Limit: tt.limit,
+			DeliveryOptions: message.DeliveryOptions{Version: frame.V12, Destination: "d"}, Receiver: browser,
+		})
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -13,6 +13,7 @@ import (
 
 	"github.com/natstomp/natstomp/bridge"
 	"github.com/natstomp/natstomp/bridge/message"
+	"github.com/natstomp/natstomp/bridge/storedtopic"
 	"github.com/natstomp/natstomp/bridge/stream"
 	"github.com/natstomp/natstomp/connector/frame"
 	"github.com/natstomp/natstomp/router"
@@ -100,7 +101,9 @@ func (node *testNode) replayUntil(destination string, startPosition stream.Start
 	if !route.Wildcard {
 		deliveryOpts.Destination = destination
 	}
-	sub, err := node.SubscribeOrdered(route, nil, startPosition, endPosition, deliveryOpts, r)
+	sub, err := node.StoredTopics.Replay(storedtopic.ReplayRequest{
+		Route: route, Start: startPosition, End: endPosition, DeliveryOptions: deliveryOpts, Receiver: r,
+	})
 	if err != nil {
 		node.t.Fatal(err)
 	}
@@ -234,8 +237,8 @@ func TestForeignStoreIsNotModified(t *testing.T) {
 	if _, err := node.js.CreateStream(t.Context(), jetstream.StreamConfig{Name: "STORE", Subjects: []string{"goods.>"}}); err != nil {
 		t.Fatal(err)
 	}
-	if err := node.send("/topic-store/a", "x"); !errors.Is(err, bridge.ErrForeignStore) {
-		t.Errorf("got %v, want %v", err, bridge.ErrForeignStore)
+	if err := node.send("/topic-store/a", "x"); !errors.Is(err, storedtopic.ErrForeignStore) {
+		t.Errorf("got %v, want %v", err, storedtopic.ErrForeignStore)
 	}
 	newNodeOnServer(t, srv, nil).mustSend("/queue/fine", "x") // The foreign stream does not prevent a start.
 	st, err := node.js.Stream(t.Context(), "STORE")
@@ -380,7 +383,7 @@ func TestDeletedStoreIsRecreated(t *testing.T) {
 func TestStoreRecreatedDuringOutage(t *testing.T) {
 	t.Parallel()
 	srv := startExternalNATS(t)
-	node := newExternalNode(t, srv, withTopicStore)
+	node := newExternalNode(t, srv, nil)
 	node.mustSend("/topic-store/a", "v", "w")
 	reader := newFakeReader(10)
 	node.replay("/topic-store/a", stream.StartPosition{Kind: stream.StartFirst}, reader)
@@ -389,7 +392,7 @@ func TestStoreRecreatedDuringOutage(t *testing.T) {
 	if err := node.js.DeleteStream(t.Context(), "STORE"); err != nil {
 		t.Fatal(err)
 	}
-	newExternalNode(t, srv, withTopicStore).mustSend("/topic-store/a", "x", "y", "z")
+	newExternalNode(t, srv, nil).mustSend("/topic-store/a", "x", "y", "z")
 	node.proxy.Restore()
 	reader.expectBodies(t, "x", "y", "z")
 }

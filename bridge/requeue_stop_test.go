@@ -6,6 +6,7 @@ import (
 
 	"github.com/natstomp/natstomp/bridge"
 	"github.com/natstomp/natstomp/bridge/message"
+	"github.com/natstomp/natstomp/bridge/queue"
 	"github.com/natstomp/natstomp/bridge/stream"
 	"github.com/natstomp/natstomp/connector/frame"
 	"github.com/natstomp/natstomp/router"
@@ -26,7 +27,10 @@ func TestStopDoesNotScanQueueForRequeuedMessages(t *testing.T) {
 	acceptingConsumer := newFakeConsumer(prefetch)
 	acceptingSub := node.subscribe("/queue/shared", acceptingConsumer)
 	rejectingReceiver := rejectingConsumer{newFakeConsumer(prefetch)}
-	sub, err := node.SubscribeQueue(node.route("/queue/shared", router.Subscribe), message.DeliveryOptions{Version: frame.V12}, prefetch, defaultAckTimeoutPolicy, bridge.QueueOptions{}, rejectingReceiver)
+	sub, err := node.Queues.Subscribe(queue.SubscribeRequest{
+		Route: node.route("/queue/shared", router.Subscribe), DeliveryOptions: message.DeliveryOptions{Version: frame.V12},
+		MaxUnacked: prefetch, AckTimeout: defaultAckTimeoutPolicy, Receiver: rejectingReceiver,
+	})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -56,7 +60,7 @@ func TestStopDoesNotScanQueueForRequeuedMessages(t *testing.T) {
 	rejectingReceiver.mu.Unlock()
 	send()
 	deliveryCount := func() uint64 {
-		c, err := node.js.Consumer(t.Context(), bridge.QueueStream("shared"), "stomp")
+		c, err := node.js.Consumer(t.Context(), queue.StreamName("shared"), "stomp")
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -10,6 +10,7 @@ import (
 
 	"github.com/natstomp/natstomp/bridge"
 	"github.com/natstomp/natstomp/bridge/message"
+	"github.com/natstomp/natstomp/bridge/storedtopic"
 	"github.com/natstomp/natstomp/bridge/stream"
 	"github.com/natstomp/natstomp/connector/frame"
 	"github.com/natstomp/natstomp/router"
@@ -31,8 +32,12 @@ func parseSelector(t testing.TB, text string) *selector.Selector {
 func (node *testNode) subscribeWithSelector(selector string, c *fakeConsumer) (*stream.Subscription, error) {
 	node.t.Helper()
 	deliveryOpts := message.DeliveryOptions{Version: frame.V12, Destination: "/topic-store/a", Selector: parseSelector(node.t, selector)}
-	id := bridge.DurableID{Identity: "me", Name: "n"}
-	return node.SubscribeDurable(node.route("/topic-store/a", router.Subscribe), "", id, &stream.StartPosition{Kind: stream.StartFirst}, deliveryOpts, c.prefetch, defaultAckTimeoutPolicy, c)
+	id := storedtopic.DurableID{Identity: "me", Name: "n"}
+	return node.StoredTopics.SubscribeDurable(storedtopic.DurableRequest{
+		Route: node.route("/topic-store/a", router.Subscribe), ID: id,
+		Start: &stream.StartPosition{Kind: stream.StartFirst}, DeliveryOptions: deliveryOpts, MaxUnacked: c.prefetch,
+		AckTimeout: defaultAckTimeoutPolicy, Receiver: c,
+	})
 }
 
 // waitUntilAllAcked waits until the only durable subscription has no pending or unacked messages.
@@ -65,8 +70,8 @@ func TestDurableSelectorOnTwoNodes(t *testing.T) {
 		consumers = append(consumers, consumer)
 	}
 	for _, otherSelector := range []string{"n = 2", ""} {
-		if _, err := nodes[1].subscribeWithSelector(otherSelector, newFakeConsumer(1)); !errors.Is(err, bridge.ErrDurableSelectorMismatch) {
-			t.Errorf("with the selector %q: got %v, want %v", otherSelector, err, bridge.ErrDurableSelectorMismatch)
+		if _, err := nodes[1].subscribeWithSelector(otherSelector, newFakeConsumer(1)); !errors.Is(err, storedtopic.ErrDurableSelectorMismatch) {
+			t.Errorf("with the selector %q: got %v, want %v", otherSelector, err, storedtopic.ErrDurableSelectorMismatch)
 		}
 	}
 	for i := range 4 * matchingCount {

@@ -14,8 +14,9 @@ import (
 	"github.com/nats-io/nats.go"
 
 	"github.com/natstomp/natstomp/bridge/message"
-	"github.com/natstomp/natstomp/bridge/queueargs"
+	"github.com/natstomp/natstomp/bridge/queue"
 	"github.com/natstomp/natstomp/bridge/sessionqueue"
+	"github.com/natstomp/natstomp/bridge/storedtopic"
 	"github.com/natstomp/natstomp/bridge/stream"
 	"github.com/natstomp/natstomp/connector/frame"
 	"github.com/natstomp/natstomp/router"
@@ -27,15 +28,6 @@ var (
 	// ErrDelayExceedsMaxAge means that the queue's maximum age would remove the message before it is due.
 	ErrDelayExceedsMaxAge = errors.New("the delay exceeds the queue's max_age")
 )
-
-// Size returns the size in bytes of a message's headers and body, as counted against limits.
-func Size(headers []frame.Header, body []byte) int {
-	size := len(body)
-	for _, h := range headers {
-		size += len(h.Name) + len(h.Value)
-	}
-	return size
-}
 
 // SendOptions holds the expiry, delay and deduplication options of a SEND that is stored.
 type SendOptions struct {
@@ -68,7 +60,7 @@ type Send struct {
 	// The route must not have a binding.
 	ReserveRoom bool
 	// QueueArguments, if not nil, configure the queue if this SEND creates it.
-	QueueArguments *queueargs.Request
+	QueueArguments *queue.ArgumentsRequest
 }
 
 // NATSHeaders returns the client's headers in their NATS form. The caller may modify the result.
@@ -214,7 +206,7 @@ func (b *Bridge) publish(sends []Send, now time.Time, done func(error)) {
 		}
 		switch {
 		case err == nil && sends[0].Route.Pattern == router.Events:
-			b.pacer.Do(batch.Bytes, func() { batch.Stream.Publish(now, batch.Bytes, done, batch.Messages...) })
+			b.Topics.Pacer.Do(batch.Bytes, func() { batch.Stream.Publish(now, batch.Bytes, done, batch.Messages...) })
 			return
 		case err == nil:
 			batch.Stream.Publish(now, batch.Bytes, done, batch.Messages...)
@@ -318,7 +310,7 @@ func (b *Bridge) CheckDelay(s *Send) error {
 	case s.Route.Binding != nil:
 		return ErrDelayUnsupported
 	default:
-		if maxAge := b.cfg.Queues.Settings(s.Route.Channel).MaxAge; maxAge > 0 && s.Options.Delay >= maxAge {
+		if maxAge := b.cfg.QueueSettings(s.Route.Channel).MaxAge; maxAge > 0 && s.Options.Delay >= maxAge {
 			return ErrDelayExceedsMaxAge
 		}
 	}
@@ -328,41 +320,35 @@ func (b *Bridge) CheckDelay(s *Send) error {
 // StreamName returns the name of the stream that stores a queue or /topic-store. The route must not have a binding.
 func StreamName(route router.Route) string {
 	if route.Pattern == router.Store {
-		return storeStreamName
+		return storedtopic.StoreStreamName
 	}
 	if route.IsSessionQueue {
 		return sessionqueue.StreamName
 	}
-	return QueueStream(route.Channel)
+	return queue.StreamName(route.Channel)
+}
+
+// IsStored reports whether a SEND to the route must be stored in a stream. If so, the caller must use SendQueue. For a
+// topic, call StoredTopics.WaitForIndex first.
+func (b *Bridge) IsStored(route router.Route) bool {
+	return route.Pattern == router.Queues || route.Pattern == router.Store || route.Pattern == router.Events && b.StoredTopics.IsStored(route.Subject)
 }
 
 // resolveStreamAndSubject returns the stream and subject in which a SEND is stored. It creates the stream if necessary.
 // ttl is the lifetime that the queue's arguments give each message, or 0.
 func (b *Bridge) resolveStreamAndSubject(s *Send) (st *stream.Stream, subject string, ttl time.Duration, err error) {
-	route := s.Route
-	switch {
-	case route.Pattern == router.Events:
-		st, err = b.storedTopics.streamForSubject(route.Subject)
-		return st, route.Subject, 0, err
-	case route.Binding != nil:
-		st, subject, err = b.bindings.resolveStreamAndSubject(route)
+	switch route := s.Route; {
+	case route.Binding != nil && route.Pattern != router.Events:
+		st, subject, err = b.Streams.BoundStreamAndSubject(route)
 		return st, subject, 0, err
+	case route.Pattern != router.Queues:
+		st, err = b.StoredTopics.StreamForSend(route)
 	case route.IsSessionQueue:
-		st, err = b.Sessions.Stream()
-		return st, route.Subject, 0, err
-	case route.Pattern == router.Store:
-		st, err = b.storeStream.open()
-		return st, route.Subject, 0, err
+		st, err = b.SessionQueues.Stream()
+	default:
+		st, ttl, err = b.Queues.StreamForSend(route, s.Options.Owner, s.QueueArguments)
 	}
-	q, err := b.queues.getOrCreateQueue(route, s.Options.Owner, s.QueueArguments, false)
-	if err != nil {
-		return nil, "", 0, err
-	}
-	// JetStream applies the configured max_age itself.
-	if inEffect := q.arguments.Load(); q.settings.MaxAge == 0 || inEffect.Overrides.MessageTTL > 0 {
-		ttl = inEffect.MessageTTL
-	}
-	return q.stream, q.subject, ttl, nil
+	return st, s.Route.Subject, ttl, err
 }
 
 // SameStream reports whether SENDs to the two routes are stored in the same stream.
@@ -374,4 +360,11 @@ func SameStream(a, b router.Route) bool {
 		return false
 	}
 	return a.Pattern == router.Store || a.IsSessionQueue || a.Channel == b.Channel
+}
+
+// limitLifetime makes a message that is stored at now expire at most ttl after it is due.
+func (o *SendOptions) limitLifetime(ttl time.Duration, now time.Time) {
+	if limit, own := now.Add(o.Delay).Add(ttl).UnixMilli(), o.expiresAt(now); own == 0 || limit < own {
+		o.Expires = limit
+	}
 }

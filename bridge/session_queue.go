@@ -5,34 +5,17 @@ import (
 	"maps"
 	"slices"
 
-	"github.com/nats-io/nats.go/jetstream"
-
 	"github.com/natstomp/natstomp/bridge/sessionqueue"
 	"github.com/natstomp/natstomp/bridge/stream"
 	"github.com/natstomp/natstomp/router"
 )
 
-// SessionQueueConfig configures session queues (see package sessionqueue).
-type SessionQueueConfig struct {
-	sessionqueue.Limits
-	// Matches reports whether the configuration makes a channel a session queue. If it is nil, there are none.
-	Matches func(channel string) bool
-}
-
-func (b *Bridge) newSessionQueueNode() *sessionqueue.Node {
-	return sessionqueue.New(sessionqueue.Config{
-		Limits: b.cfg.SessionQueues.Limits, IsEnabled: b.cfg.SessionQueues.Matches != nil, UserShare: b.cfg.UserShare,
-		Broker: b.cfg.Broker, Streams: b.Streams, Logger: b.log, Timeout: b.cfg.PublishTimeout,
-		BaseStreamConfig: func() jetstream.StreamConfig { return b.baseStreamConfig(sessionqueue.StreamName, 0, 0) },
-	})
-}
-
 // ResolveQueue returns the route of a session queue if route has the name of one and no ordinary queue has that name.
 // Otherwise it returns route. The result can change when an ordinary queue is deleted, so it must not be cached.
 // ResolveQueue does not block.
 func (b *Bridge) ResolveQueue(route router.Route) router.Route {
-	matches := b.cfg.SessionQueues.Matches
-	if matches == nil || route.Pattern != router.Queues || !matches(route.Channel) || b.queues.table.Get(route.Channel) != nil {
+	matches := b.cfg.IsSessionQueue
+	if matches == nil || route.Pattern != router.Queues || !matches(route.Channel) || b.Queues.Has(route.Channel) {
 		return route
 	}
 	return b.cfg.Router.SessionQueue(route)
@@ -56,7 +39,7 @@ func (b *Bridge) AdmitToSessionQueues(sends []Send) (release func(), err error) 
 		if err != nil {
 			return nil, err
 		}
-		if err := b.Sessions.Admit(s.Options.Owner, s.Route, storedBytes); err != nil {
+		if err := b.SessionQueues.Admit(s.Options.Owner, s.Route, storedBytes); err != nil {
 			return nil, err
 		}
 		counts[s.Route.Subject]++
@@ -68,7 +51,7 @@ func (b *Bridge) AdmitToSessionQueues(sends []Send) (release func(), err error) 
 		}
 	}
 	for _, subject := range slices.Sorted(maps.Keys(counts)) {
-		releaseQueue, err := b.Sessions.Reserve(subject, counts[subject])
+		releaseQueue, err := b.SessionQueues.Reserve(subject, counts[subject])
 		if err != nil {
 			release()
 			return nil, err

@@ -56,7 +56,7 @@ func TestCheckSizeMatchesNATSLimit(t *testing.T) {
 			if err := awaitResult(t, "SendBatch", done); err != nil {
 				t.Errorf("a batch with bodies of %d bytes: %v", size, err)
 			}
-			err := node.PublishTopic(node.route("/topic/fits", router.Send), send.Headers, send.Body, strings.Repeat("f", 32))
+			err := node.publishTopic(node.route("/topic/fits", router.Send), send.Headers, send.Body, strings.Repeat("f", 32))
 			if err != nil {
 				t.Errorf("a topic message with a body of %d bytes: %v", size, err)
 			}

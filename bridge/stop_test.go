@@ -3,8 +3,7 @@ package bridge_test
 import (
 	"testing"
 
-	"github.com/natstomp/natstomp/bridge/message"
-	"github.com/natstomp/natstomp/bridge/stream"
+	"github.com/natstomp/natstomp/bridge/storedtopic"
 	"github.com/natstomp/natstomp/router"
 	"github.com/natstomp/natstomp/test/poll"
 )
@@ -13,7 +12,7 @@ import (
 // responds.
 func TestAbandonInterruptsPendingSubscribe(t *testing.T) {
 	t.Parallel()
-	node := newExternalNode(t, startExternalNATS(t), withTopicStore)
+	node := newExternalNode(t, startExternalNATS(t), nil)
 	node.mustSend("/topic-store/a", "x")
 	// Watch for the stream info request, which is the first request that a SUBSCRIBE sends to NATS.
 	streamInfoRequests, err := node.nc.SubscribeSync("$JS.API.STREAM.INFO.STORE")
@@ -27,7 +26,7 @@ func TestAbandonInterruptsPendingSubscribe(t *testing.T) {
 	result := make(chan error, 1)
 	route := node.route("/topic-store/a", router.Subscribe)
 	go func() {
-		_, err := node.SubscribeOrdered(route, nil, stream.StartPosition{}, stream.StopCondition{}, message.DeliveryOptions{}, newFakeReader(1))
+		_, err := node.StoredTopics.Replay(storedtopic.ReplayRequest{Route: route, Receiver: newFakeReader(1)})
 		result <- err
 	}()
 	if _, err := streamInfoRequests.NextMsg(poll.Timeout); err != nil {

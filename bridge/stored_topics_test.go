@@ -14,7 +14,9 @@ import (
 
 	"github.com/natstomp/natstomp/bridge"
 	"github.com/natstomp/natstomp/bridge/message"
+	"github.com/natstomp/natstomp/bridge/storedtopic"
 	"github.com/natstomp/natstomp/bridge/stream"
+	"github.com/natstomp/natstomp/bridge/topic"
 	"github.com/natstomp/natstomp/connector/frame"
 	"github.com/natstomp/natstomp/router"
 	"github.com/natstomp/natstomp/test/poll"
@@ -39,7 +41,10 @@ func (c *bodyCounter) DeliverTopic(frameTail []byte, _ bool, _ string) bool {
 func (node *testNode) subscribeBodyCounter(destination string) *bodyCounter {
 	node.t.Helper()
 	c, subscribeResult := &bodyCounter{countByBody: map[string]int{}}, make(chan error, 1)
-	sub := node.SubscribeTopic(node.route(destination, router.Subscribe), "", message.DeliveryOptions{Version: frame.V12}, c, func(err error) { subscribeResult <- err })
+	sub := node.Topics.Subscribe(topic.SubscribeRequest{
+		Route: node.route(destination, router.Subscribe), DeliveryOptions: message.DeliveryOptions{Version: frame.V12},
+		Receiver: c, OnSubscribed: func(err error) { subscribeResult <- err },
+	})
 	node.t.Cleanup(sub.Close)
 	if err := awaitResult(node.t, "SubscribeTopic", subscribeResult); err != nil {
 		node.t.Fatal(err)
@@ -73,7 +78,7 @@ func TestSubjectsChangeUnderLoad(t *testing.T) {
 	for round := range iterationCount {
 		topic := fmt.Sprintf("/topic/load%d", round)
 		exactTopicConsumer := newFakeConsumer(10 * publisherCount * messagesPerPublisher)
-		id := bridge.DurableID{Name: fmt.Sprint(round)}
+		id := storedtopic.DurableID{Name: fmt.Sprint(round)}
 		sub := node.subscribeDurable(topic+"/a", id, nil, exactTopicConsumer)
 		liveSubscriber := node.subscribeBodyCounter(topic + "/a")
 		results := make(chan error, publisherCount*messagesPerPublisher)
@@ -86,7 +91,7 @@ func TestSubjectsChangeUnderLoad(t *testing.T) {
 			})
 		}
 		wildcardConsumer := newFakeConsumer(1)
-		wildcardSub := node.subscribeDurable(topic+"/>", bridge.DurableID{Name: fmt.Sprint("wide", round)}, nil, wildcardConsumer)
+		wildcardSub := node.subscribeDurable(topic+"/>", storedtopic.DurableID{Name: fmt.Sprint("wide", round)}, nil, wildcardConsumer)
 		wg.Wait()
 		for range publisherCount * messagesPerPublisher {
 			if err := awaitResult(t, "SendQueue", results); err != nil {
@@ -132,9 +137,9 @@ func TestSubjectIsRemovedWithLastDurable(t *testing.T) {
 	t.Parallel()
 	node := newTestNode(t, nil)
 	consumer := newFakeConsumer(1)
-	ids := map[string]bridge.DurableID{}
+	ids := map[string]storedtopic.DurableID{}
 	for _, destination := range []string{"/topic/a/b", "/topic/a/>", "/topic/c"} {
-		ids[destination] = bridge.DurableID{Name: destination}
+		ids[destination] = storedtopic.DurableID{Name: destination}
 		node.subscribeDurable(destination, ids[destination], nil, consumer).Stop(consumer.takeUnacked)
 	}
 	if got, want := node.storedSubjects("DURABLE_TOPICS"), []string{"a.>", "c"}; !slices.Equal(got, want) {
@@ -192,16 +197,15 @@ func TestNodesAddSubjectsConcurrently(t *testing.T) {
 	const nodes = 3
 	durablesPerNode := tier.Pick(5, 5, 15)
 	srv := startExternalNATS(t)
-	withStoreSubjects := func(cfg *bridge.Config) { cfg.Store.SubjectFilter = "stomp.store.>" }
 	var wg sync.WaitGroup
 	var want []string
 	for nodeIndex := range nodes {
-		node := newExternalNode(t, srv, withStoreSubjects)
+		node := newExternalNode(t, srv, nil)
 		for i := range durablesPerNode {
 			want = append(want, fmt.Sprintf("n%d.t%d", nodeIndex, i))
 			wg.Go(func() {
 				consumer := newFakeConsumer(1)
-				sub, err := node.trySubscribeDurable(fmt.Sprintf("/topic/n%d/t%d", nodeIndex, i), bridge.DurableID{Name: fmt.Sprint(nodeIndex, i)}, nil, consumer)
+				sub, err := node.trySubscribeDurable(fmt.Sprintf("/topic/n%d/t%d", nodeIndex, i), storedtopic.DurableID{Name: fmt.Sprint(nodeIndex, i)}, nil, consumer)
 				if err != nil {
 					t.Error(err)
 					return
@@ -211,7 +215,7 @@ func TestNodesAddSubjectsConcurrently(t *testing.T) {
 		}
 	}
 	wg.Wait()
-	node := newExternalNode(t, srv, withStoreSubjects)
+	node := newExternalNode(t, srv, nil)
 	slices.Sort(want)
 	if got := node.storedSubjects("DURABLE_TOPICS"); !slices.Equal(got, want) {
 		t.Errorf("got %d subjects %q, want %d", len(got), got, len(want))
@@ -230,7 +234,7 @@ func TestDropsAreCounted(t *testing.T) {
 		cfg.Store.MaxBytes = maxBytes
 	})
 	consumer := newFakeConsumer(sentCount)
-	id := bridge.DurableID{Name: "away"}
+	id := storedtopic.DurableID{Name: "away"}
 	node.subscribeDurable("/topic/a", id, nil, consumer).Stop(consumer.takeUnacked)
 	bodies := numberedBodies(0, sentCount)
 	for i := range bodies {
@@ -264,13 +268,13 @@ func TestDropsAreCounted(t *testing.T) {
 func TestConfiguredTopicsChange(t *testing.T) {
 	t.Parallel()
 	srv := startNATS(t)
-	id, c := bridge.DurableID{Name: "n"}, newFakeConsumer(10)
+	id, c := storedtopic.DurableID{Name: "n"}, newFakeConsumer(10)
 	for _, tt := range []struct{ configuredTopics, wantStored []string }{
 		{[]string{"news.>", "news", "prices"}, []string{"news", "news.>", "prices"}},
 		{[]string{"prices"}, []string{"news.>", "prices"}},
 		{[]string{"prices", "a.>"}, []string{"news.>", "prices"}},
 	} {
-		node := newNodeOnServer(t, srv, func(cfg *bridge.Config) { cfg.Store.Topics = tt.configuredTopics })
+		node := newNodeOnServer(t, srv, func(cfg *bridge.Config) { cfg.StoredTopics = tt.configuredTopics })
 		if got := node.storedSubjects("TOPICS"); !slices.Equal(got, tt.wantStored) {
 			t.Errorf("configured %q: got %q, want %q", tt.configuredTopics, got, tt.wantStored)
 		}
@@ -281,13 +285,13 @@ func TestConfiguredTopicsChange(t *testing.T) {
 		c.expectBodies(t, "native")
 		node.ackAll(c)
 		sub.Stop(c.takeUnacked)
-		node.subscribeDurable("/topic/a/b", bridge.DurableID{Name: "other"}, nil, newFakeConsumer(1)).Stop(c.takeUnacked)
+		node.subscribeDurable("/topic/a/b", storedtopic.DurableID{Name: "other"}, nil, newFakeConsumer(1)).Stop(c.takeUnacked)
 		node.stopBridge() // Stop the node, so that it cannot add its configured topics back in the next round.
 	}
-	if _, err := newNodeOnServer(t, srv, nil).trySubscribeDurable("/topic/*/b", bridge.DurableID{Name: "wide"}, nil, c); !errors.Is(err, bridge.ErrDurableLeadingWildcard) {
-		t.Errorf("got %v, want %v", err, bridge.ErrDurableLeadingWildcard)
+	if _, err := newNodeOnServer(t, srv, nil).trySubscribeDurable("/topic/*/b", storedtopic.DurableID{Name: "wide"}, nil, c); !errors.Is(err, storedtopic.ErrDurableLeadingWildcard) {
+		t.Errorf("got %v, want %v", err, storedtopic.ErrDurableLeadingWildcard)
 	}
-	newNodeOnServer(t, srv, nil).subscribeDurable("/topic/news/>", bridge.DurableID{Name: "more"}, nil, c).Stop(c.takeUnacked)
+	newNodeOnServer(t, srv, nil).subscribeDurable("/topic/news/>", storedtopic.DurableID{Name: "more"}, nil, c).Stop(c.takeUnacked)
 }
 
 // TestTopicStopsBeingStoredDuringOutage checks that pending SENDs to a topic that is no longer stored reach the live
@@ -297,7 +301,7 @@ func TestTopicStopsBeingStoredDuringOutage(t *testing.T) {
 	t.Parallel()
 	node := newExternalNode(t, startExternalNATS(t), nil)
 	consumer := newFakeConsumer(1)
-	node.subscribeDurable("/topic/a", bridge.DurableID{Name: "n"}, nil, consumer).Stop(consumer.takeUnacked)
+	node.subscribeDurable("/topic/a", storedtopic.DurableID{Name: "n"}, nil, consumer).Stop(consumer.takeUnacked)
 	nativeSub, err := node.nc.SubscribeSync("a")
 	if err == nil {
 		err = node.nc.Flush()
@@ -330,7 +334,7 @@ func TestConfiguredTopicsSurviveStreamDeletion(t *testing.T) {
 	for name, triggerReload := range map[string]func(*testing.T, *testNode){
 		"for a durable subscription": func(_ *testing.T, node *testNode) {
 			consumer := newFakeConsumer(1)
-			node.subscribeDurable("/topic/other", bridge.DurableID{Name: "n"}, nil, consumer).Stop(consumer.takeUnacked)
+			node.subscribeDurable("/topic/other", storedtopic.DurableID{Name: "n"}, nil, consumer).Stop(consumer.takeUnacked)
 		},
 		"after an outage": func(t *testing.T, node *testNode) {
 			t.Helper()
@@ -339,7 +343,7 @@ func TestConfiguredTopicsSurviveStreamDeletion(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			node := newTestNode(t, func(cfg *bridge.Config) { cfg.Store.Topics = []string{"news"} })
+			node := newTestNode(t, func(cfg *bridge.Config) { cfg.StoredTopics = []string{"news"} })
 			// With a subscriber, a SEND to the deleted stream gets no response at all, instead of a "no responders"
 			// error.
 			node.subscribeBodyCounter("/topic/news")
@@ -365,7 +369,7 @@ func TestSubjectIsRemovedAfterNativeDeletion(t *testing.T) {
 	for name, runAfterDeletion := range map[string]func(*testing.T, *server.Server){
 		"at startup": func(t *testing.T, srv *server.Server) {
 			t.Helper()
-			if got := newNodeOnServer(t, srv, func(cfg *bridge.Config) { cfg.Store.Topics = []string{"a"} }).storedSubjects("TOPICS"); len(got) != 1 {
+			if got := newNodeOnServer(t, srv, func(cfg *bridge.Config) { cfg.StoredTopics = []string{"a"} }).storedSubjects("TOPICS"); len(got) != 1 {
 				t.Errorf("got %q, want the topic stored", got)
 			}
 		},
@@ -378,7 +382,7 @@ func TestSubjectIsRemovedAfterNativeDeletion(t *testing.T) {
 					cfg.DurableCheckInterval = shortPollInterval
 				}
 			})
-			node.subscribeDurable("/topic/a", bridge.DurableID{Name: "n"}, nil, c).Stop(c.takeUnacked)
+			node.subscribeDurable("/topic/a", storedtopic.DurableID{Name: "n"}, nil, c).Stop(c.takeUnacked)
 			st, err := node.js.Stream(t.Context(), "DURABLE_TOPICS")
 			if err == nil {
 				err = st.DeleteConsumer(t.Context(), <-st.ConsumerNames(t.Context()).Name())

@@ -1,11 +1,12 @@
 package bridge
 
 import (
-	"context"
 	"strings"
 
 	"github.com/nats-io/nats.go/jetstream"
 
+	"github.com/natstomp/natstomp/bridge/queue"
+	"github.com/natstomp/natstomp/bridge/storedtopic"
 	"github.com/natstomp/natstomp/router"
 )
 
@@ -20,21 +21,16 @@ type StreamRole struct {
 // RoleOfStream returns the role of a stream that natstomp created for a queue or for stored topics. It returns false
 // for any other stream.
 func RoleOfStream(cfg *jetstream.StreamConfig) (StreamRole, bool) {
-	if channel := cfg.Metadata[channelMetadataKey]; channel != "" && QueueStream(channel) == cfg.Name {
+	if channel := queue.ChannelOfStream(cfg); channel != "" && queue.StreamName(channel) == cfg.Name {
 		return StreamRole{router.Queues, channel}, true
 	}
-	if cfg.Name == storeStreamName {
-		return StreamRole{Pattern: router.Store}, cfg.Metadata[createdByNatstompMetadataKey] != ""
+	if cfg.Name == storedtopic.StoreStreamName {
+		return StreamRole{Pattern: router.Store}, storedtopic.IsOwnStream(cfg)
 	}
-	return StreamRole{Pattern: router.Events}, cfg.Metadata[createdByNatstompMetadataKey] != ""
+	return StreamRole{Pattern: router.Events}, storedtopic.IsOwnStream(cfg)
 }
 
 // IsQueueOrStoreName reports whether a stream's name is that of a queue or of the stream behind /topic-store.
 func IsQueueOrStoreName(name string) bool {
-	return strings.HasPrefix(name, queueStreamPrefix) || name == storeStreamName
-}
-
-// WithTopicStreamsLocked calls f while no node changes the subjects of the streams that store /topic destinations.
-func (b *Bridge) WithTopicStreamsLocked(ctx context.Context, f func() error) error {
-	return b.locker.Do(ctx, topicsLockName, f)
+	return strings.HasPrefix(name, queue.StreamPrefix) || name == storedtopic.StoreStreamName
 }

@@ -75,7 +75,10 @@ func (node *testNode) joinGroup(w *fakeGroupMember) *topic.Subscription {
 	node.t.Helper()
 	subscribeResult := make(chan error, 1)
 	deliveryOpts := message.DeliveryOptions{Version: frame.V12, Destination: "/topic/work"}
-	sub := node.SubscribeTopic(node.route("/topic/work", router.Subscribe), "workers", deliveryOpts, w, func(err error) { subscribeResult <- err })
+	sub := node.Topics.Subscribe(topic.SubscribeRequest{
+		Route: node.route("/topic/work", router.Subscribe), Group: "workers", DeliveryOptions: deliveryOpts, Receiver: w,
+		OnSubscribed: func(err error) { subscribeResult <- err },
+	})
 	if err := awaitResult(node.t, "SubscribeTopic", subscribeResult); err != nil {
 		node.t.Fatal(err)
 	}

@@ -6,8 +6,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/natstomp/natstomp/bridge"
 	"github.com/natstomp/natstomp/bridge/broker"
+	"github.com/natstomp/natstomp/bridge/storedtopic"
 	"github.com/natstomp/natstomp/test/poll"
 	"github.com/natstomp/natstomp/test/tier"
 )
@@ -16,10 +16,8 @@ import (
 func (node *externalNode) makeTopicStored(topic string) {
 	node.t.Helper()
 	consumer := newFakeConsumer(1)
-	node.subscribeDurable(topic, bridge.DurableID{Name: topic}, nil, consumer).Stop(consumer.takeUnacked)
+	node.subscribeDurable(topic, storedtopic.DurableID{Name: topic}, nil, consumer).Stop(consumer.takeUnacked)
 }
-
-func withTopicStore(cfg *bridge.Config) { cfg.Store.SubjectFilter = "stomp.store.>" }
 
 // TestStoredTopicSendDuringOutage checks that non-durable subscribers receive the messages sent to a stored topic
 // during an outage. Non-durable subscribers skip messages that the bridge marks as resent. These messages have never
@@ -28,7 +26,7 @@ func TestStoredTopicSendDuringOutage(t *testing.T) {
 	tier.Full(t)
 	t.Parallel()
 	srv := startExternalNATS(t)
-	sender, subscriberNode := newExternalNode(t, srv, withTopicStore), newExternalNode(t, srv, withTopicStore)
+	sender, subscriberNode := newExternalNode(t, srv, nil), newExternalNode(t, srv, nil)
 	sender.makeTopicStored("/topic/kept")
 	liveSubscriber := subscriberNode.subscribeBodyCounter("/topic/kept")
 	results := make(chan error, 10)
@@ -53,7 +51,7 @@ func TestStoredTopicSendDuringOutage(t *testing.T) {
 func TestStoredTopicRetryIsDelayed(t *testing.T) {
 	tier.Full(t)
 	t.Parallel()
-	node := newExternalNode(t, startExternalNATS(t), withTopicStore)
+	node := newExternalNode(t, startExternalNATS(t), nil)
 	node.makeTopicStored("/topic/kept")
 	nativeSub, err := node.nc.SubscribeSync("kept")
 	if err == nil {

@@ -82,7 +82,7 @@ func TestSecondSubscriberWaitsForPendingSubscription(t *testing.T) {
 	gate.block()
 	var wg sync.WaitGroup
 	wg.Go(func() {
-		if err := node.PublishTopic(node.route("/topic/elsewhere", router.Send), nil, make([]byte, 128<<10), ""); err != nil {
+		if err := node.publishTopic(node.route("/topic/elsewhere", router.Send), nil, make([]byte, 128<<10), ""); err != nil {
 			t.Errorf("publishing the blocking message: %v", err)
 		}
 	})
@@ -97,7 +97,10 @@ func TestSecondSubscriberWaitsForPendingSubscription(t *testing.T) {
 		wg.Go(func() {
 			s := subscriber{receiver: newRecordingReceiver(), subscribeResult: make(chan error, 1)}
 			deliveryOpts := message.DeliveryOptions{Version: frame.V12, Destination: "/topic/making"}
-			s.Subscription = node.SubscribeTopic(route, "", deliveryOpts, s.receiver, func(err error) { s.subscribeResult <- err })
+			s.Subscription = node.Topics.Subscribe(topic.SubscribeRequest{
+				Route: route, DeliveryOptions: deliveryOpts, Receiver: s.receiver,
+				OnSubscribed: func(err error) { s.subscribeResult <- err },
+			})
 			joinedSubscribers <- s
 		})
 	}

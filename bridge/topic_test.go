@@ -56,7 +56,10 @@ func (node *testNode) subscribeAndWait(destination, queueGroup string, v frame.V
 	if route.Wildcard {
 		deliveryOpts.Destination = ""
 	}
-	sub := node.SubscribeTopic(route, queueGroup, deliveryOpts, l, func(err error) { subscribeResult <- err })
+	sub := node.Topics.Subscribe(topic.SubscribeRequest{
+		Route: route, Group: queueGroup, DeliveryOptions: deliveryOpts, Receiver: l,
+		OnSubscribed: func(err error) { subscribeResult <- err },
+	})
 	if err := awaitResult(node.t, "SubscribeTopic", subscribeResult); err != nil {
 		node.t.Fatal(err)
 	}
@@ -65,7 +68,7 @@ func (node *testNode) subscribeAndWait(destination, queueGroup string, v frame.V
 
 func (node *testNode) publish(destination, body string, headers ...frame.Header) {
 	node.t.Helper()
-	if err := node.PublishTopic(node.route(destination, router.Send), headers, []byte(body), ""); err != nil {
+	if err := node.publishTopic(node.route(destination, router.Send), headers, []byte(body), ""); err != nil {
 		node.t.Fatal(err)
 	}
 }
@@ -218,12 +221,15 @@ func (node *testNode) subscribeAndRoundTrip(body string) error {
 	}
 	l := newRecordingReceiver()
 	subscribeResult := make(chan error, 1)
-	sub := node.SubscribeTopic(route, "", message.DeliveryOptions{Version: frame.V12, Destination: "/topic/busy"}, l, func(err error) { subscribeResult <- err })
+	sub := node.Topics.Subscribe(topic.SubscribeRequest{
+		Route: route, DeliveryOptions: message.DeliveryOptions{Version: frame.V12, Destination: "/topic/busy"}, Receiver: l,
+		OnSubscribed: func(err error) { subscribeResult <- err },
+	})
 	defer sub.Close()
 	if err := <-subscribeResult; err != nil {
 		return err
 	}
-	if err := node.PublishTopic(route, nil, []byte(body), ""); err != nil {
+	if err := node.publishTopic(route, nil, []byte(body), ""); err != nil {
 		return err
 	}
 	deadline := time.After(poll.Timeout)
@@ -245,7 +251,7 @@ func TestMessageAboveMaxPayloadIsRejected(t *testing.T) {
 	t.Parallel()
 	node := newTestNode(t, nil)
 	body := make([]byte, 3<<20)
-	err := node.PublishTopic(node.route("/topic/x", router.Send), nil, body, "")
+	err := node.publishTopic(node.route("/topic/x", router.Send), nil, body, "")
 	if !errors.Is(err, stream.ErrTooLarge) {
 		t.Errorf("topic: got %v, want %v", err, stream.ErrTooLarge)
 	}

@@ -1,7 +1,6 @@
 package connector
 
 import (
-	"github.com/natstomp/natstomp/bridge"
 	"github.com/natstomp/natstomp/bridge/backup"
 	"github.com/natstomp/natstomp/bridge/cluster"
 	"github.com/natstomp/natstomp/connector/resolve"
@@ -17,9 +16,7 @@ func (s *Server) nodeHandlers() map[string]cluster.Handler {
 func (s *Server) newBackupNode() *backup.Node {
 	return backup.New(backup.Config{
 		Broker: s.broker, Bridge: s.bridge, Redo: s.redoLog, Router: s.env.Router, Logger: s.log, Nodes: s.nodeGroup,
-		Store: bridge.StoreConfig{
-			SubjectFilter: s.cfg.Destinations.Subjects.Store + ">", Topics: s.env.StoredTopics, AllowDurable: s.newDurableTopicFilter(),
-		},
+		StoredTopics: s.env.StoredTopics, AllowDurable: s.newDurableTopicFilter(),
 		DurableTopics:   resolve.TopicSubjects(s.env.Router, s.cfg.Destinations.DurableTopics),
 		HasStoredPolicy: s.cfg.Authz.KV, CloseClients: s.sessions.Drain,
 	})

@@ -13,7 +13,10 @@ import (
 	"github.com/natstomp/natstomp/bridge"
 	"github.com/natstomp/natstomp/bridge/backup"
 	"github.com/natstomp/natstomp/bridge/message"
+	"github.com/natstomp/natstomp/bridge/queue"
 	"github.com/natstomp/natstomp/bridge/stream"
+	"github.com/natstomp/natstomp/bridge/topic"
+	"github.com/natstomp/natstomp/bridge/transaction"
 	"github.com/natstomp/natstomp/connector/frame"
 	"github.com/natstomp/natstomp/connector/internal/backend"
 	"github.com/natstomp/natstomp/router"
@@ -83,12 +86,13 @@ func (*MemoryBackend) ResolveQueue(route router.Route) router.Route { return rou
 func (*MemoryBackend) IsStored(route router.Route) bool { return route.Pattern == router.Queues }
 
 func (b *MemoryBackend) SendQueue(s bridge.Send, done func(error)) {
-	b.CommitBatch([]bridge.Send{s}, done)
+	b.Commit(transaction.Transaction{Sends: []bridge.Send{s}}, done)
 }
 
-func (b *MemoryBackend) CommitBatch(sends []bridge.Send, done func(error)) {
+func (b *MemoryBackend) Commit(tx transaction.Transaction, done func(error)) {
+	sends := tx.Sends
 	for _, s := range sends {
-		if o := s.Options; s.Route.Pattern != router.Queues || o.Delay > 0 || o.TTL > 0 || o.Expires > 0 || o.DedupID != "" {
+		if o := s.Options; tx.HasAcks || s.Route.Pattern != router.Queues || o.Delay > 0 || o.TTL > 0 || o.Expires > 0 || o.DedupID != "" {
 			done(errUnsupportedInMemory)
 			return
 		}
@@ -113,19 +117,19 @@ type memoryTopicSubscription struct {
 	backend      *MemoryBackend
 	subject      string
 	deliveryOpts message.DeliveryOptions
-	receiver     bridge.TopicReceiver
+	receiver     topic.Receiver
 }
 
-func (b *MemoryBackend) SubscribeTopic(route router.Route, group string, deliveryOpts message.DeliveryOptions, r bridge.TopicReceiver, onSubscribed func(error)) backend.TopicSubscription {
-	t := &memoryTopicSubscription{b, route.Subject, deliveryOpts.ForRoute(route), r}
-	if group != "" {
-		onSubscribed(errUnsupportedInMemory)
+func (b *MemoryBackend) SubscribeTopic(req topic.SubscribeRequest) backend.TopicSubscription {
+	t := &memoryTopicSubscription{b, req.Route.Subject, req.DeliveryOptions.ForRoute(req.Route), req.Receiver}
+	if req.Group != "" {
+		req.OnSubscribed(errUnsupportedInMemory)
 		return t
 	}
 	b.mu.Lock()
 	b.topicSubscriptions = append(b.topicSubscriptions, t)
 	b.mu.Unlock()
-	onSubscribed(nil)
+	req.OnSubscribed(nil)
 	return t
 }
 
@@ -310,14 +314,14 @@ type memoryQueueSubscription struct {
 	done             chan struct{}
 }
 
-func (b *MemoryBackend) SubscribeQueue(route router.Route, deliveryOpts message.DeliveryOptions, _ int, ackTimeoutPolicy stream.AckTimeoutPolicy, opts bridge.QueueOptions, r stream.Receiver) (backend.Pull, error) {
-	if opts != (bridge.QueueOptions{Owner: opts.Owner}) {
+func (b *MemoryBackend) SubscribeQueue(req queue.SubscribeRequest) (backend.Pull, error) {
+	if req.Arguments != nil {
 		return nil, errUnsupportedInMemory
 	}
 	ctx, cancel := context.WithCancel(context.Background())
 	p := &memoryQueueSubscription{
-		queue: b.queue(route.Channel), channel: route.Channel, deliveryOpts: deliveryOpts.ForRoute(route), ackTimeoutPolicy: ackTimeoutPolicy, receiver: r,
-		wakeup: make(chan struct{}, 1), cancel: cancel, done: make(chan struct{}),
+		queue: b.queue(req.Route.Channel), channel: req.Route.Channel, deliveryOpts: req.DeliveryOptions.ForRoute(req.Route),
+		ackTimeoutPolicy: req.AckTimeout, receiver: req.Receiver, wakeup: make(chan struct{}, 1), cancel: cancel, done: make(chan struct{}),
 	}
 	p.queue.mu.Lock()
 	p.queue.subscriptions = append(p.queue.subscriptions, p)

@@ -56,8 +56,8 @@ func (s *Server) sampleMetrics() metrics.Sample {
 		m.SendsDroppedInOutage, m.PublishRetries, m.LostStreams = stats.DroppedMessages, stats.PublishRetries, stats.LostStreams
 		m.DroppedReplies["late"], m.DroppedReplies["no_address"] = stats.LateReplies, stats.UndeliverableReplies
 		m.Dispatch = metrics.Dispatch(s.bridge.Dispatch.Stats())
-		if s.bridge.Sessions.IsEnabled() {
-			m.SessionQueues = new(metrics.SessionQueues(s.bridge.Sessions.Stats()))
+		if s.bridge.SessionQueues.IsEnabled() {
+			m.SessionQueues = new(metrics.SessionQueues(s.bridge.SessionQueues.Stats()))
 		}
 		if q := s.adminService.Quorum(); q != nil {
 			m.Cluster = &metrics.Cluster{NodeCount: q.NodeCount, UpCount: q.UpCount, HasQuorum: q.State == string(cluster.QuorumOK)}

@@ -11,7 +11,6 @@ import (
 	"github.com/natstomp/natstomp/bridge"
 	"github.com/natstomp/natstomp/bridge/broker"
 	"github.com/natstomp/natstomp/bridge/cluster"
-	"github.com/natstomp/natstomp/bridge/queuetotal"
 	"github.com/natstomp/natstomp/bridge/storecheck"
 	"github.com/natstomp/natstomp/bridge/topic"
 	"github.com/natstomp/natstomp/bridge/transaction"
@@ -128,7 +127,7 @@ func (s *Server) tryInitNATS(ctx context.Context, declaredQueues []router.Route,
 		return err
 	}
 	for _, route := range declaredQueues {
-		if err := s.bridge.EnsureQueue(route, ""); err != nil {
+		if err := s.bridge.Queues.Ensure(route, ""); err != nil {
 			return fmt.Errorf("queues.declare: %w", err)
 		}
 	}
@@ -228,29 +227,16 @@ func (s *Server) startBridge(ctx, serverCtx context.Context) error {
 		AuditLogger:     s.auditLog,
 		PublishTimeout:  s.cfg.NATS.PublishTimeout,
 		RequestTimeout:  s.cfg.RPC.Timeout,
-		UserShare:       s.cfg.Limits.UserShare,
 		Scheduler:       s.env.Scheduler,
 		MessageDefaults: s.env.MessageDefaults,
-		Queues: bridge.QueueConfig{
-			DispatchWindow:  s.cfg.Queues.DispatchWindow,
-			DispatchBytes:   int(s.cfg.Queues.DispatchMemory),
-			MaxQueues:       s.cfg.Limits.Queues,
-			Settings:        resolve.BridgeQueueSettings(&s.cfg.Queues, s.env.DeclaredQueues, s.cfg.NATS.External()),
-			DedupWindow:     s.cfg.Queues.DedupWindow,
-			DeadLetterQueue: s.cfg.Queues.DeadLetterQueue,
-			Watermarks:      watermarks.MaxDeliveredSeqByStream,
-			CleanShutdown:   watermarks.WasCleanShutdown,
-		},
-		SessionQueues: resolve.SessionQueues(&s.cfg.Queues, s.env.DeclaredQueues),
-		Store: bridge.StoreConfig{
-			MaxAge:        s.cfg.Store.MaxAge,
-			MaxBytes:      int64(s.cfg.Store.MaxBytes),
-			MaxMessages:   int64(s.cfg.Store.MaxMessages),
-			SubjectFilter: s.cfg.Destinations.Subjects.Store + ">",
-			Topics:        s.env.StoredTopics,
-			AllowDurable:  s.newDurableTopicFilter(),
-			MaxDurables:   s.cfg.Limits.Durables,
-		},
+		Watermarks:      watermarks,
+		Limits:          s.cfg.Limits,
+		Queues:          s.cfg.Queues,
+		Store:           s.cfg.Store,
+		QueueSettings:   resolve.BridgeQueueSettings(&s.cfg.Queues, s.env.DeclaredQueues, s.cfg.NATS.External()),
+		IsSessionQueue:  resolve.SessionQueueMatcher(&s.cfg.Queues, s.env.DeclaredQueues),
+		StoredTopics:    s.env.StoredTopics,
+		AllowDurable:    s.newDurableTopicFilter(),
 	})
 	for _, d := range b.DamagedFiles {
 		s.bridge.Warnings.Raise(warning.DamagedFile, d.Path,
@@ -285,18 +271,6 @@ func (s *Server) startBridge(ctx, serverCtx context.Context) error {
 	return nil
 }
 
-// startQueueTotalLimiter enforces queues.max_total_bytes until ctx is done. Call it before the first session opens.
-func (s *Server) startQueueTotalLimiter(ctx context.Context) {
-	if s.cfg.Queues.MaxTotalBytes == 0 {
-		return
-	}
-	limiter := queuetotal.New(queuetotal.Config{
-		MaxBytes: int64(s.cfg.Queues.MaxTotalBytes), Broker: s.broker, Warnings: s.bridge.Warnings, Logger: s.log,
-	})
-	s.env.Backend = backend.WithQueueTotal(s.env.Backend, limiter)
-	s.wg.Go(func() { limiter.Run(ctx) })
-}
-
 // stopBridge stops the components that use NATS and then stops NATS. It also saves the position of the last delivered
 // message of each queue, even if ctx is already done. The next start uses these positions to decide which messages to
 // mark as redelivered.
@@ -315,5 +289,5 @@ func (s *Server) stopBridge(ctx context.Context) error {
 	if deadline, ok := ctx.Deadline(); ok {
 		timeout = max(timeout, time.Until(deadline)-timeReservedForExit)
 	}
-	return s.broker.Stop(timeout, broker.DeliveryWatermarks{WasCleanShutdown: true, MaxDeliveredSeqByStream: watermarks})
+	return s.broker.Stop(timeout, watermarks)
 }

@@ -186,7 +186,6 @@ func (s *Server) start(ctx context.Context) error {
 		return err
 	}
 	s.stopping = serverCtx.Done()
-	s.startQueueTotalLimiter(serverCtx)
 	s.memoryLimitGuard.Start()
 	s.startAuthWatchers(serverCtx)
 	s.startStoreWatcher(serverCtx)

@@ -128,3 +128,7 @@ func firstToken(subject string) string {
 	first, _, _ := strings.Cut(subject, ".")
 	return first
 }
+
+// SubjectWildcard returns the wildcard subject that matches all unbound destinations of a pattern, such as
+// "stomp.store.>".
+func (r *Router) SubjectWildcard(p Pattern) string { return r.subjectPrefixes[p] + ">" }

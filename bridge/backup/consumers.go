@@ -13,7 +13,7 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/natstomp/natstomp/bridge/broker"
-	"github.com/natstomp/natstomp/bridge/durable"
+	"github.com/natstomp/natstomp/bridge/storedtopic"
 	"github.com/natstomp/natstomp/bridge/stream"
 )
 
@@ -37,7 +37,7 @@ func (n *Node) readConsumers(ctx context.Context, streamName string) (consumers 
 		err := stream.TryInParallel(ctx, maxParallelRequests, names, func(_ context.Context, name string) error {
 			c, err := n.readConsumer(streamName, name)
 			if err != nil && !errors.Is(err, jetstream.ErrConsumerNotFound) {
-				if strings.HasPrefix(name, durable.ConsumerPrefix) {
+				if strings.HasPrefix(name, storedtopic.ConsumerPrefix) {
 					return fmt.Errorf("reading consumer %s: %w", name, err)
 				}
 				n.cfg.Logger.Warn("the backup leaves out an unavailable NATS consumer that is not a durable subscription",
@@ -74,7 +74,7 @@ func (n *Node) readConsumer(streamName, name string) (server.SnapshotConsumerSta
 		return server.SnapshotConsumerState{}, err
 	}
 	// JetStream does not say which of the messages after the ack floor are acked.
-	position := server.SequencePair{Consumer: info.AckFloor.Consumer, Stream: durable.AckFloor(info.AckFloor.Stream, info.Config.Metadata)}
+	position := server.SequencePair{Consumer: info.AckFloor.Consumer, Stream: storedtopic.DurableAckFloor(info.AckFloor.Stream, info.Config.Metadata)}
 	if info.NumAckPending == 0 && info.Delivered.Consumer == info.AckFloor.Consumer {
 		position.Stream = max(position.Stream, info.Delivered.Stream)
 	}

@@ -158,7 +158,10 @@ func (r *restoration) deleteExisting(s *plannedStream) error {
 
 func (n *Node) updateStream(cfg jetstream.StreamConfig) error {
 	return n.streams.Retry(func(ctx context.Context) error {
-		_, err := n.cfg.Broker.JS.UpdateStream(ctx, cfg)
+		_, err := n.cfg.Bridge.Locker.UpdateStream(ctx, cfg.Name, func(_ *jetstream.StreamInfo, current *jetstream.StreamConfig) error {
+			*current = cfg
+			return nil
+		})
 		return err
 	})
 }

@@ -55,8 +55,9 @@ type Config struct {
 	Logger *slog.Logger
 	// Nodes must pass the requests named PauseRequestName to Node.HandlePauseRequest.
 	Nodes *cluster.Group
-	// Store holds the settings that say which subjects the streams of stored topics may have.
-	Store bridge.StoreConfig
+	// StoredTopics and AllowDurable say which subjects the streams of stored topics may have; see storedtopic.Config.
+	StoredTopics []string
+	AllowDurable func(subject string) bool
 	// DurableTopics lists the subjects of destinations.durable_topics. It may be empty.
 	DurableTopics []string
 	// HasStoredPolicy is true if the nodes read their policy from NATS.

@@ -96,7 +96,7 @@ func (n *Node) HandlePauseRequest(data []byte) []byte {
 func (n *Node) runPause(ctx context.Context, p *pause) {
 	n.cfg.Logger.Info("refusing clients while a backup is restored")
 	// The consumers of a restored stream appear later than its messages, which would look unneeded until then.
-	resumeTrimming := n.cfg.Bridge.PauseTrimming()
+	resumeTrimming := n.cfg.Bridge.StoredTopics.PauseTrimming()
 	defer resumeTrimming()
 	_, err := n.cfg.CloseClients(ctx)
 	n.mu.Lock()

@@ -179,11 +179,10 @@ func (r *restoration) activateStreams(ctx context.Context) error {
 			return nil
 		}
 		// A node may have removed subjects as unused, because the stream's consumers appear later than the stream.
-		err := r.cfg.Bridge.WithTopicStreamsLocked(ctx, func() error { return r.updateStream(s.config) })
-		if err != nil {
+		if err := r.updateStream(s.config); err != nil {
 			return fmt.Errorf("updating stream %s: %w", s.config.Name, err)
 		}
-		return r.cfg.Bridge.RequeueUnacked(ctx, s.config.Name)
+		return r.cfg.Bridge.StoredTopics.RequeueUnacked(ctx, s.config.Name)
 	})
 	if err != nil {
 		return err
@@ -213,7 +212,7 @@ func (r *restoration) createQueueConsumers(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		return r.cfg.Bridge.EnsureQueue(route, "")
+		return r.cfg.Bridge.Queues.Ensure(route, "")
 	})
 }
 

@@ -8,7 +8,9 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/natstomp/natstomp/bridge"
+	"github.com/natstomp/natstomp/bridge/queue"
 	"github.com/natstomp/natstomp/bridge/sessionqueue"
+	"github.com/natstomp/natstomp/bridge/storedtopic"
 	"github.com/natstomp/natstomp/bridge/stream"
 	"github.com/natstomp/natstomp/bridge/transaction"
 	"github.com/natstomp/natstomp/router"
@@ -28,13 +30,10 @@ const (
 	redoStream
 )
 
-// permanentSubjects maps the streams that store /topic destinations to the subject that they always have.
-var permanentSubjects = map[string]string{"TOPICS": "_natstomp.topics", "DURABLE_TOPICS": "_natstomp.durable_topics"}
-
 // hasOwnName reports whether a stream with this name belongs in a backup, assuming that natstomp uses the stream.
 // Locks, leases and health probes are not included.
 func hasOwnName(name string) bool {
-	return bridge.IsQueueOrStoreName(name) || permanentSubjects[name] != "" || name == sessionqueue.StreamName || name == transaction.StreamName
+	return bridge.IsQueueOrStoreName(name) || storedtopic.PermanentSubject(name) != "" || name == sessionqueue.StreamName || name == transaction.StreamName
 }
 
 func (n *Node) kindOf(cfg *jetstream.StreamConfig) streamKind {
@@ -46,7 +45,7 @@ func (n *Node) kindOf(cfg *jetstream.StreamConfig) streamKind {
 		return sessionStream
 	case cfg.Name == transaction.StreamName:
 		return redoStream
-	case hasRole && (cfg.Name == "STORE" || permanentSubjects[cfg.Name] != ""):
+	case hasRole && (cfg.Name == storedtopic.StoreStreamName || storedtopic.PermanentSubject(cfg.Name) != ""):
 		return topicStream
 	}
 	return foreignStream
@@ -60,7 +59,7 @@ func (n *Node) queueChannel(cfg *jetstream.StreamConfig) string {
 	}
 	for _, subject := range cfg.Subjects {
 		channel, ok := n.cfg.Router.Channel(router.Queues, subject)
-		if ok && bridge.QueueStream(channel) == cfg.Name && cfg.Retention == jetstream.WorkQueuePolicy {
+		if ok && queue.StreamName(channel) == cfg.Name && cfg.Retention == jetstream.WorkQueuePolicy {
 			return channel
 		}
 	}
@@ -80,7 +79,7 @@ func (n *Node) restoredConfig(saved *jetstream.StreamConfig, kind streamKind) (c
 	}
 	maps.Copy(cfg.Metadata, saved.Metadata)
 	maps.DeleteFunc(cfg.Metadata, isServerMetadata)
-	if permanentSubjects[cfg.Name] != "" {
+	if storedtopic.PermanentSubject(cfg.Name) != "" {
 		cfg.Subjects, cfg.Retention = saved.Subjects, jetstream.LimitsPolicy
 		return cfg, n.checkStoredTopics(&cfg)
 	}
@@ -97,7 +96,7 @@ func (n *Node) restoredConfig(saved *jetstream.StreamConfig, kind streamKind) (c
 	case redoStream:
 		subject = transaction.RecordSubjects
 	default:
-		subject = n.cfg.Store.SubjectFilter
+		subject = n.cfg.Router.SubjectWildcard(router.Store)
 	}
 	if kind != queueStream && !slices.Contains(saved.Subjects, subject) {
 		return cfg, refusef("the backup does not store %s on the subject %s; destinations.subjects must be as on the server that made it",
@@ -110,11 +109,11 @@ func (n *Node) restoredConfig(saved *jetstream.StreamConfig, kind streamKind) (c
 // checkStoredTopics returns an error unless the settings allow a stream to store all of its subjects. On a shared NATS
 // server, a stream could otherwise capture the messages of other applications.
 func (n *Node) checkStoredTopics(cfg *jetstream.StreamConfig) error {
-	configured := router.MergeOverlappingPatterns(slices.Clone(n.cfg.Store.Topics))
+	configured := router.MergeOverlappingPatterns(slices.Clone(n.cfg.StoredTopics))
 	for _, subject := range cfg.Subjects {
 		isConfigured := router.AnyCovers(configured, subject)
-		isAllowed := n.isTopicSubject(subject) && (n.cfg.Store.AllowDurable(subject) || router.AnyCovers(n.widestDurableSubjects(subject), subject))
-		if subject != permanentSubjects[cfg.Name] && !isConfigured && !isAllowed {
+		isAllowed := n.isTopicSubject(subject) && (n.cfg.AllowDurable(subject) || router.AnyCovers(n.widestDurableSubjects(subject), subject))
+		if subject != storedtopic.PermanentSubject(cfg.Name) && !isConfigured && !isAllowed {
 			return refusef("the backup stores the topics on the subject %.200q, which this server does not allow; "+
 				"add them to destinations.stored_topics or destinations.durable_topics", subject)
 		}
@@ -152,7 +151,7 @@ func (n *Node) isDestination(route router.Route) bool {
 		queue, err := n.cfg.Router.ParseQueueName(route.Channel)
 		return err == nil && route.Binding == nil && (route.Subject == queue.Subject || route.Subject == n.cfg.Router.SessionQueue(queue).Subject)
 	case router.Store:
-		return route.Binding == nil && isValidSubject(route.Subject) && router.Covers(n.cfg.Store.SubjectFilter, route.Subject)
+		return route.Binding == nil && isValidSubject(route.Subject) && router.Covers(n.cfg.Router.SubjectWildcard(router.Store), route.Subject)
 	case router.Events:
 		return n.isTopicSubject(route.Subject)
 	}

@@ -115,3 +115,19 @@ func (b *Broker) PurgeSubjectBefore(ctx context.Context, stream, subject string,
 	err := b.CallAPI(ctx, "STREAM.PURGE."+stream, map[string]any{"filter": subject, "seq": seq}, &response)
 	return response.PurgedCount, err
 }
+
+// ForEachConsumer calls f for each consumer of a stream, including those of native clients.
+func (b *Broker) ForEachConsumer(ctx context.Context, streamName string, f func(*jetstream.ConsumerInfo)) error {
+	s, err := b.JS.Stream(ctx, streamName)
+	if err != nil {
+		return err
+	}
+	lister := s.ListConsumers(ctx)
+	for info := range lister.Info() {
+		f(info)
+	}
+	if err := lister.Err(); err != nil {
+		return fmt.Errorf("listing the consumers of stream %s: %w", streamName, err)
+	}
+	return nil
+}

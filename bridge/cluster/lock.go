@@ -28,32 +28,14 @@ const (
 
 // Locker acquires locks for one node. It is safe for concurrent use.
 type Locker struct {
-	broker    *broker.Broker
-	streams   *stream.Client
-	log       *slog.Logger
-	semaphore chan struct{} // capacity 1; serializes the calls of Do
+	broker  *broker.Broker
+	streams *stream.Client
+	log     *slog.Logger
 }
 
 // NewLocker returns a Locker. It does not contact NATS.
 func NewLocker(b *broker.Broker, streams *stream.Client, log *slog.Logger) *Locker {
-	return &Locker{broker: b, streams: streams, log: log, semaphore: make(chan struct{}, 1)}
-}
-
-// Do calls f while holding the lock named key. A node runs only one call of Do at a time, whatever the key.
-func (l *Locker) Do(ctx context.Context, key string, f func() error) error {
-	select {
-	// Only one goroutine of this node at a time polls the bucket for the lock. The others wait here.
-	case l.semaphore <- struct{}{}:
-		defer func() { <-l.semaphore }()
-	case <-ctx.Done():
-		return ctx.Err()
-	}
-	unlock, err := l.Lock(ctx, key)
-	if err != nil {
-		return err
-	}
-	defer unlock()
-	return f()
+	return &Locker{broker: b, streams: streams, log: log}
 }
 
 // Lock acquires the lock named key, and polls NATS until it is free or ctx ends. The lock is held until the caller

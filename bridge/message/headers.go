@@ -200,3 +200,12 @@ func userHeaders(h nats.Header) nats.Header {
 	}
 	return headers
 }
+
+// Size returns the size in bytes of a message's headers and body, as counted against limits.
+func Size(headers []frame.Header, body []byte) int {
+	size := len(body)
+	for _, h := range headers {
+		size += len(h.Name) + len(h.Value)
+	}
+	return size
+}

@@ -112,7 +112,7 @@ func (n *Node) scheduleRemoval(q *queue, done func(error)) {
 	}
 	// During an outage, the task may wait for a worker for much longer than the timeout.
 	var once sync.Once
-	timer := time.AfterFunc(n.cfg.Timeout, func() { once.Do(func() { done(stream.ErrTimeout) }) })
+	timer := time.AfterFunc(n.cfg.Streams.PublishTimeout(), func() { once.Do(func() { done(stream.ErrTimeout) }) })
 	q.awaitingRemoval = append(q.awaitingRemoval, func(err error) {
 		timer.Stop()
 		once.Do(func() { done(err) })

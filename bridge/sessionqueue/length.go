@@ -15,7 +15,7 @@ import (
 // the queue too. The node then asks NATS again.
 const sharedRoomDivisor = 8
 
-// lengthLedger enforces Limits.MaxLength for the queues that reject overflow. JetStream's own limit could reject the
+// lengthLedger enforces Config.MaxLength for the queues that reject overflow. JetStream's own limit could reject the
 // messages of a transaction that is already committed.
 type lengthLedger struct {
 	mu     sync.Mutex
@@ -73,7 +73,7 @@ func (n *Node) ownRoom(length int) int {
 // takeRoom counts messages as in flight if the queue has room for them.
 func (n *Node) takeRoom(r *room, subject string, count int) error {
 	if !r.turn.TryAcquire(1) {
-		ctx, cancel := n.cfg.Streams.WithTimeout(n.cfg.Timeout)
+		ctx, cancel := n.cfg.Streams.WithTimeout(n.cfg.Streams.PublishTimeout())
 		defer cancel()
 		if r.turn.Acquire(ctx, 1) != nil {
 			return stream.ErrTimeout
@@ -114,7 +114,7 @@ func (n *Node) measure(subject string, count, inFlight int, drained <-chan struc
 	select {
 	case <-drained:
 		return n.measure(subject, count, 0, nil)
-	case <-time.After(n.cfg.Timeout):
+	case <-time.After(n.cfg.Streams.PublishTimeout()):
 		return 0, stream.ErrTimeout
 	}
 }

@@ -14,6 +14,7 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/natstomp/natstomp/bridge/broker"
+	"github.com/natstomp/natstomp/bridge/cluster"
 	"github.com/natstomp/natstomp/bridge/stream"
 	"github.com/natstomp/natstomp/router"
 )
@@ -33,10 +34,10 @@ const (
 var (
 	// ErrSecondSubscriber means that the queue has another subscriber.
 	ErrSecondSubscriber = errors.New("the session queue has another subscriber")
-	// ErrFull means that a queue has reached Limits.MaxLength, or that all together have reached Limits.MaxBytes. It
+	// ErrFull means that a queue has reached Config.MaxLength, or that all together have reached Config.MaxBytes. It
 	// wraps stream.ErrQueueFull.
 	ErrFull = fmt.Errorf("session %w", stream.ErrQueueFull)
-	// ErrShare means that a sender has used up its share of Limits.MaxBytes.
+	// ErrShare means that a sender has used up its share of Config.MaxBytes.
 	ErrShare = errors.New("the user has reached its share of the session queues")
 	// ErrNameTooLong means that the name of a queue exceeds MaxNameBytes.
 	ErrNameTooLong = errors.New("the name is too long for a session queue")
@@ -44,19 +45,13 @@ var (
 	ErrForeignStream = errors.New("another application's stream has the name that natstomp needs for session queues")
 )
 
-// Limits bound the session queues. MaxLength and MaxBytes must be positive.
-type Limits struct {
-	// MaxLength is the maximum number of messages in one queue.
-	MaxLength int
-	// DropsOldest makes a queue at MaxLength drop its oldest message instead of rejecting the new one.
-	DropsOldest bool
-	// MaxBytes is the maximum size of all queues together.
-	MaxBytes int
-}
-
 // Config configures a Node. All fields are required unless they name a default.
 type Config struct {
-	Limits
+	// MaxLength is the maximum number of messages in one queue, and MaxBytes the maximum size of all queues together.
+	// Both must be positive.
+	MaxLength, MaxBytes int
+	// DropsOldest makes a queue at MaxLength drop its oldest message instead of rejecting the new one.
+	DropsOldest bool
 	// IsEnabled is false if no queue name is configured as a session queue. The Node then has no background tasks and
 	// must not get subscriptions, but can still store the messages of a transaction from an earlier run.
 	IsEnabled bool
@@ -65,10 +60,7 @@ type Config struct {
 	Broker    *broker.Broker
 	Streams   *stream.Client
 	Logger    *slog.Logger
-	// BaseStreamConfig returns the settings that the stream has in common with the streams of ordinary queues.
-	BaseStreamConfig func() jetstream.StreamConfig
-	// Timeout limits how long a caller waits for NATS.
-	Timeout time.Duration
+	Locker    *cluster.Locker
 }
 
 // Node serves the session queues whose subscribers are connected to this process. Its methods are safe for concurrent
@@ -179,8 +171,8 @@ func (n *Node) ensureStream(ctx context.Context) error {
 }
 
 func (n *Node) streamConfig() jetstream.StreamConfig {
-	c := n.cfg.BaseStreamConfig()
-	c.Name, c.Description, c.Metadata = StreamName, "natstomp session queues", map[string]string{MetadataKey: "1"}
+	c := n.cfg.Streams.BaseStreamConfig(StreamName, 0, 0)
+	c.Description, c.Metadata = "natstomp session queues", map[string]string{MetadataKey: "1"}
 	c.Subjects = []string{router.SessionSubjectPrefix + ">", n.stream.DedupMarkerSubject(">")}
 	c.RePublish = CopyRule()
 	c.MaxBytes, c.Discard = int64(n.cfg.MaxBytes), jetstream.DiscardNew
@@ -211,9 +203,11 @@ func (n *Node) updateStream(ctx context.Context, desired jetstream.StreamConfig)
 		c.DiscardNewPerSubject == desired.DiscardNewPerSubject && c.Duplicates == desired.Duplicates {
 		return nil
 	}
-	c.MaxBytes, c.MaxMsgsPerSubject = desired.MaxBytes, desired.MaxMsgsPerSubject
-	c.DiscardNewPerSubject, c.Duplicates = desired.DiscardNewPerSubject, desired.Duplicates
-	_, err = n.cfg.Broker.JS.UpdateStream(ctx, c)
+	_, err = n.cfg.Locker.UpdateStream(ctx, StreamName, func(_ *jetstream.StreamInfo, c *jetstream.StreamConfig) error {
+		c.MaxBytes, c.MaxMsgsPerSubject = desired.MaxBytes, desired.MaxMsgsPerSubject
+		c.DiscardNewPerSubject, c.Duplicates = desired.DiscardNewPerSubject, desired.Duplicates
+		return nil
+	})
 	return err
 }
 

@@ -11,9 +11,9 @@ import (
 	"time"
 
 	"github.com/nats-io/nats.go"
-	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/natstomp/natstomp/bridge/broker"
+	"github.com/natstomp/natstomp/bridge/cluster"
 	"github.com/natstomp/natstomp/bridge/message"
 	"github.com/natstomp/natstomp/bridge/stream"
 	"github.com/natstomp/natstomp/connector/config"
@@ -30,7 +30,7 @@ type testNode struct {
 	t *testing.T
 }
 
-func newTestNode(t *testing.T, limits Limits) testNode {
+func newTestNode(t *testing.T, nodeConfig Config) testNode {
 	t.Helper()
 	t.Parallel()
 	cfg, log := config.DefaultNATS(), slog.New(slog.DiscardHandler)
@@ -46,12 +46,9 @@ func newTestNode(t *testing.T, limits Limits) testNode {
 			t.Error(err)
 		}
 	})
-	n := testNode{New(Config{
-		Limits: limits, IsEnabled: true, UserShare: 0.5, Broker: b, Streams: streams, Logger: log, Timeout: poll.Timeout,
-		BaseStreamConfig: func() jetstream.StreamConfig {
-			return jetstream.StreamConfig{Storage: jetstream.MemoryStorage, AllowDirect: true}
-		},
-	}), t}
+	nodeConfig.IsEnabled, nodeConfig.UserShare = true, 0.5
+	nodeConfig.Broker, nodeConfig.Streams, nodeConfig.Locker, nodeConfig.Logger = b, streams, cluster.NewLocker(b, streams, log), log
+	n := testNode{New(nodeConfig), t}
 	n.copies = make(chan *nats.Msg, maxWaitingCopies)
 	if _, err := n.Stream(); err != nil {
 		t.Fatal(err)
@@ -59,7 +56,7 @@ func newTestNode(t *testing.T, limits Limits) testNode {
 	return n
 }
 
-var testLimits = Limits{MaxLength: 100, MaxBytes: 1 << 20}
+var testLimits = Config{MaxLength: 100, MaxBytes: 1 << 20}
 
 func routeOf(name string) router.Route {
 	return router.Route{Pattern: router.Queues, Channel: name, Subject: router.SessionSubjectPrefix + name, IsSessionQueue: true}
@@ -276,7 +273,7 @@ func TestClockDifferencesDoNotResetQueues(t *testing.T) {
 }
 
 func TestDroppedMessagesDoNotStayRequeued(t *testing.T) {
-	n := newTestNode(t, Limits{MaxLength: 2, DropsOldest: true, MaxBytes: 1 << 20})
+	n := newTestNode(t, Config{MaxLength: 2, DropsOldest: true, MaxBytes: 1 << 20})
 	r, s := n.subscribe("a")
 	bodies := numbers(10)
 	for i, body := range bodies {

@@ -65,7 +65,7 @@ func (n *Node) Subscribe(route router.Route, options message.DeliveryOptions, ac
 // its unacked messages have been requeued.
 func (s *Subscription) attach(subject string) error {
 	n := s.node
-	ctx, cancel := n.cfg.Streams.WithTimeout(n.cfg.Timeout)
+	ctx, cancel := n.cfg.Streams.WithTimeout(n.cfg.Streams.PublishTimeout())
 	defer cancel()
 	for {
 		n.mu.Lock()
@@ -136,7 +136,7 @@ func (s *Subscription) listenForCopies() error {
 		_ = conn.Publish(subject, []byte(n.id)) // If NATS is unavailable, the flush reports that.
 		n.sendUsageNotice([]byte(nameOf(s.queue.subject)))
 	}
-	if err := conn.FlushTimeout(n.cfg.Timeout); err != nil {
+	if err := conn.FlushTimeout(n.cfg.Streams.PublishTimeout()); err != nil {
 		return err
 	}
 	return conn.CheckDenied(false, subject, subscribedAt)

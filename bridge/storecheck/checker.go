@@ -140,7 +140,7 @@ func (c *Checker) reportLost(list broker.StreamList) {
 	current := make(map[string]bool)
 	for _, info := range list.Streams {
 		role, hasRole := bridge.RoleOfStream(&info.Config)
-		if hasRole && role.Pattern != router.Queues || isSessionStream(&info.Config) && c.cfg.Bridge.Sessions.IsEnabled() {
+		if hasRole && role.Pattern != router.Queues || isSessionStream(&info.Config) && c.cfg.Bridge.SessionQueues.IsEnabled() {
 			current[info.Config.Name] = true
 		}
 	}

@@ -69,7 +69,7 @@ func (c *Checker) addReplicas(ctx context.Context, listed *jetstream.StreamInfo,
 	name := listed.Config.Name
 	role, hasRole := bridge.RoleOfStream(&listed.Config)
 	previous := want
-	_, err := c.cfg.Bridge.UpdateStream(ctx, name, func(info *jetstream.StreamInfo, cfg *jetstream.StreamConfig) error {
+	_, err := c.cfg.Bridge.StoredTopics.UpdateStream(ctx, name, func(info *jetstream.StreamInfo, cfg *jetstream.StreamConfig) error {
 		previous, cfg.Replicas = cfg.Replicas, max(cfg.Replicas, want)
 		if previous < want && hasRole && role.Pattern == router.Queues {
 			return c.checkNotBeingDeleted(ctx, info)

@@ -23,7 +23,7 @@ func (c *Checker) CheckOverlaps(ctx context.Context) error {
 		{c.cfg.Destinations.Subjects.Store + ">", "topics cannot be stored"},
 		{internalSubjects, "queues cannot be created"},
 	}
-	if c.cfg.Bridge.Sessions.IsEnabled() {
+	if c.cfg.Bridge.SessionQueues.IsEnabled() {
 		requirements = append(requirements, requirement{router.SessionSubjectPrefix + ">", "session queues cannot be used"})
 	}
 	for _, required := range requirements {

@@ -34,7 +34,7 @@ func (c *Checker) checkReachability(ctx context.Context, streams []*jetstream.St
 	reachable, unreachable := make(map[string]time.Time, len(streams)), map[string]string{}
 	for _, info := range streams {
 		name := info.Config.Name
-		if isSessionStream(&info.Config) && info.State.Msgs > 0 && !c.cfg.Bridge.Sessions.IsEnabled() {
+		if isSessionStream(&info.Config) && info.State.Msgs > 0 && !c.cfg.Bridge.SessionQueues.IsEnabled() {
 			unreachable[name] = fmt.Sprintf("stream %s has %d messages of session queues, but queues.sessions is empty; "+
 				"restore that setting to read or discard them, or remove them with: nats stream purge %[1]s", name, info.State.Msgs)
 		}

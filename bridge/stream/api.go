@@ -215,14 +215,6 @@ func (st *Stream) CreateIfMissing(ctx context.Context, cfg jetstream.StreamConfi
 	return nil
 }
 
-// SetFilters sets the filter subjects of a consumer configuration.
-func SetFilters(cfg *jetstream.ConsumerConfig, filters []string) {
-	cfg.FilterSubject, cfg.FilterSubjects = "", filters
-	if len(filters) == 1 {
-		cfg.FilterSubject, cfg.FilterSubjects = filters[0], nil
-	}
-}
-
 // ErrorCode returns the JetStream error code in err, or 0 if err is not a JetStream API error.
 func ErrorCode(err error) int {
 	if err == nil {

@@ -30,6 +30,8 @@ type Config struct {
 	AuditLogger *slog.Logger
 	// PublishTimeout is how long a message may wait for NATS to confirm it, including retries.
 	PublishTimeout time.Duration
+	// DedupWindow is how long JetStream remembers the ID of a message.
+	DedupWindow time.Duration
 	// AfterOutage is called after the control connection has reconnected. Calls do not overlap, and may block.
 	AfterOutage func()
 	// OnDataLoss is called with the name of a stream that has lost stored messages. It must not block.
@@ -56,6 +58,9 @@ type Client struct {
 	// savedMaxDeliveredSeqs maps a stream name to the highest sequence that may have been delivered before this process
 	// started. RestoreWatermark adds an entry, and NewStream removes it.
 	savedMaxDeliveredSeqs sync.Map
+
+	boundStreams  Cache[*Stream] // the streams of destinations.bindings, by name
+	boundSubjects Cache[string]  // by destination, the subject that findSingleSubject chose for SENDs
 
 	batchIDGenerator   idGenerator
 	messageIDGenerator idGenerator

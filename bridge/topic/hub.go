@@ -33,6 +33,9 @@ type Config struct {
 // Hub holds one NATS subscription per distinct subject and distributes its messages to the receivers on this node. Its
 // methods are safe for concurrent use.
 type Hub struct {
+	// Pacer slows down the publishers of topic messages, including those of stored topics.
+	Pacer *Pacer
+
 	cfg                      Config
 	droppedGroupMessageCount atomic.Uint64
 
@@ -41,7 +44,9 @@ type Hub struct {
 }
 
 // NewHub returns a Hub. It does not need to be closed.
-func NewHub(cfg Config) *Hub { return &Hub{cfg: cfg, topicsBySubject: make(map[string]*liveTopic)} }
+func NewHub(cfg Config) *Hub {
+	return &Hub{cfg: cfg, Pacer: NewPacer(cfg.Broker.DataConn, cfg.Broker.WildcardConn), topicsBySubject: make(map[string]*liveTopic)}
+}
 
 // DroppedGroupMessageCount returns the number of messages that were lost because a member of a queue group left while
 // NATS was delivering them to that member.
@@ -87,16 +92,25 @@ type liveTopic struct {
 	isClosed         bool
 }
 
-// Subscribe subscribes r to the route. If queueGroup is not empty, r joins a NATS queue group, in which each
-// message goes to one member on one node.
-//
-// The onSubscribed callback is called once, when the server has confirmed or rejected the subscription, and must not
-// block. Messages may arrive before the callback. Subscribe normally does not block, but may wait briefly if the
-// route starts with a wildcard (see stream.Client.ListenOn).
-func (h *Hub) Subscribe(route router.Route, queueGroup string, deliveryOpts message.DeliveryOptions, r Receiver, onSubscribed func(error)) *Subscription {
+// SubscribeRequest describes a subscription to the live messages of a topic.
+type SubscribeRequest struct {
+	Route router.Route
+	// Group, if not empty, names a NATS queue group, in which each message goes to one member on one node.
+	Group           string
+	DeliveryOptions message.DeliveryOptions
+	Receiver        Receiver
+	// OnSubscribed is called once, when the server has confirmed or rejected the subscription, and must not block.
+	// Messages may arrive before the call.
+	OnSubscribed func(error)
+}
+
+// Subscribe starts a subscription. It normally does not block, but may wait briefly if the route starts with a wildcard
+// (see stream.Client.ListenOn).
+func (h *Hub) Subscribe(req SubscribeRequest) *Subscription {
+	route, deliveryOpts := req.Route, req.DeliveryOptions.ForRoute(req.Route)
 	s := &Subscription{isOrderedBeforeSends: !route.LeadingWildcard}
-	if queueGroup != "" {
-		s.groupMembership = h.joinQueueGroup(route, queueGroup, deliveryOpts.ForRoute(route), r, onSubscribed)
+	if req.Group != "" {
+		s.groupMembership = h.joinQueueGroup(route, req.Group, deliveryOpts, req.Receiver, req.OnSubscribed)
 		return s
 	}
 	h.mu.Lock()
@@ -105,13 +119,13 @@ func (h *Hub) Subscribe(route router.Route, queueGroup string, deliveryOpts mess
 		t = &liveTopic{hub: h, subject: route.Subject, hasLeadingWildcard: route.LeadingWildcard, receivers: newFanout(h.cfg.Router)}
 		h.topicsBySubject[route.Subject] = t
 	}
-	s.topic, s.member = t, t.receivers.Add(deliveryOpts.ForRoute(route), r)
+	s.topic, s.member = t, t.receivers.Add(deliveryOpts, req.Receiver)
 	if t.isConfirmed {
 		h.mu.Unlock()
-		onSubscribed(nil)
+		req.OnSubscribed(nil)
 		return s
 	}
-	t.confirmCallbacks = append(t.confirmCallbacks, onSubscribed)
+	t.confirmCallbacks = append(t.confirmCallbacks, req.OnSubscribed)
 	if exists {
 		// Another goroutine is creating the topic's NATS subscription and may not have sent the SUB command yet. A SEND
 		// could overtake that command, so the caller must wait for the server's confirmation.

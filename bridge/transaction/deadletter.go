@@ -13,6 +13,7 @@ import (
 
 	"github.com/natstomp/natstomp/bridge"
 	"github.com/natstomp/natstomp/bridge/message"
+	"github.com/natstomp/natstomp/bridge/queue"
 	"github.com/natstomp/natstomp/bridge/share"
 	"github.com/natstomp/natstomp/bridge/stream"
 	"github.com/natstomp/natstomp/router"
@@ -67,7 +68,7 @@ type DeadLetter struct {
 	Done func(error)
 
 	queuedAt time.Time
-	// hasTargetFailed is true once the move to the queue that Bridge.DeadLetterTarget names has failed.
+	// hasTargetFailed is true once the move to the queue that queue.Manager.DeadLetterTarget names has failed.
 	hasTargetFailed bool
 	// isFlush marks an entry of FlushDeadLetters, which has no message.
 	isFlush bool
@@ -218,7 +219,7 @@ func (l *Log) moveDeadLetterBatch(batch []DeadLetter) {
 // ID. The later copy is flagged instead of dropped, because a recreated subscription can reject the message again.
 func (l *Log) commitDeadLetters(tx Transaction) error {
 	if !l.cfg.Broker.IsShared() {
-		return l.Commit(tx)
+		return l.commitWithRecord(tx)
 	}
 	withIDs := tx
 	withIDs.DedupIDRetention = deadLetterDedupIDRetention
@@ -226,20 +227,20 @@ func (l *Log) commitDeadLetters(tx Transaction) error {
 		info, _ := message.ParseAckSubject(d.Reply) // prepareDeadLetter has checked the subject.
 		withIDs.DedupIDs = append(withIDs.DedupIDs, fmt.Sprintf("dead-letter.%x", sha256.Sum256(fmt.Append(nil, newAckedMessageKey(info)))))
 	}
-	switch err := l.Commit(withIDs); {
+	switch err := l.commitWithRecord(withIDs); {
 	case errors.Is(err, stream.ErrDuplicate) && len(tx.Sends) == 1:
 		tx.Sends[0].StoredHeaders[message.PossibleDuplicateHeader] = []string{"true"}
 	case !errors.Is(err, ErrTooManyIDs):
 		return err
 	}
-	return l.Commit(tx)
+	return l.commitWithRecord(tx)
 }
 
 // finishMove reports the result of a move. If a configured or client-chosen target had no room, finishMove first tries
 // the destination's own dead-letter queue. A user who fills a shared target thus cannot block other users' queues.
 func (l *Log) finishMove(deadLetter DeadLetter, err error) {
 	hasNoRoom := errors.Is(err, stream.ErrQueueFull) || errors.Is(err, ErrEarlierTransactionWaits) ||
-		errors.Is(err, bridge.ErrQueueLimit) || errors.Is(err, share.ErrQueues)
+		errors.Is(err, queue.ErrLimit) || errors.Is(err, share.ErrQueues)
 	if target := l.targetOf(deadLetter); hasNoRoom && target != "" && !errors.Is(err, ErrCommitInDoubt) {
 		now := time.Now().Unix() / 60
 		if l.lastFallbackWarningMinute.Swap(now) != now {
@@ -256,7 +257,7 @@ func (l *Log) finishMove(deadLetter DeadLetter, err error) {
 // targetOf returns the channel of the queue to move a message to, or "" for its destination's own dead-letter queue.
 func (l *Log) targetOf(deadLetter DeadLetter) (channel string) {
 	if !deadLetter.hasTargetFailed {
-		channel, _ = l.cfg.Bridge.DeadLetterTarget(deadLetter.SourceRoute)
+		channel, _ = l.cfg.Bridge.Queues.DeadLetterTarget(deadLetter.SourceRoute)
 	}
 	return channel
 }
@@ -283,6 +284,6 @@ func (l *Log) prepareDeadLetter(ctx context.Context, deadLetter DeadLetter, stre
 		}
 	}
 	send.Route, send.StoredHeaders, send.Body = dlq, message.DeadLetterHeaders(m.Header, deadLetter.Reason.String(), origin), m.Data
-	send.Options.Owner = cmp.Or(l.cfg.Bridge.QueueOwner(deadLetter.SourceRoute), deadLetter.Owner)
-	return send, l.cfg.Bridge.EnsureQueue(send.Route, send.Options.Owner)
+	send.Options.Owner = cmp.Or(l.cfg.Bridge.Queues.Owner(deadLetter.SourceRoute), deadLetter.Owner)
+	return send, l.cfg.Bridge.Queues.Ensure(send.Route, send.Options.Owner)
 }

@@ -11,9 +11,8 @@ import (
 
 	"github.com/nats-io/nats.go/jetstream"
 
-	"github.com/natstomp/natstomp/bridge"
 	"github.com/natstomp/natstomp/bridge/message"
-	"github.com/natstomp/natstomp/bridge/queueargs"
+	"github.com/natstomp/natstomp/bridge/queue"
 	"github.com/natstomp/natstomp/bridge/stream"
 )
 
@@ -174,19 +173,19 @@ func (l *Log) isUnacked(ctx context.Context, d stream.Delivery, info message.Del
 
 // mayHaveDiscarded reports whether a stream may have discarded a delivered message because of its expiry or a length
 // limit. If so, the message's absence does not prove that it was acked.
-func (l *Log) mayHaveDiscarded(queue *jetstream.StreamInfo, d stream.Delivery, missing message.DeliveryInfo) bool {
+func (l *Log) mayHaveDiscarded(info *jetstream.StreamInfo, d stream.Delivery, missing message.DeliveryInfo) bool {
 	if d.ExpiresAtMillis > 0 && time.Now().UnixMilli() >= d.ExpiresAtMillis ||
-		queue.Config.MaxAge > 0 && time.Since(missing.StoredAt) >= queue.Config.MaxAge {
+		info.Config.MaxAge > 0 && time.Since(missing.StoredAt) >= info.Config.MaxAge {
 		return true
 	}
-	channel, created := bridge.QueueChannel(&queue.Config), queueargs.FromStream(&queue.Config)
+	channel, created := queue.ChannelOfStream(&info.Config), queue.ArgumentsOfStream(&info.Config)
 	if channel == "" {
 		return false
 	}
-	inEffect := l.cfg.Bridge.QueueArguments(channel, created)
+	inEffect := l.cfg.Bridge.Queues.Settings(channel).Arguments(created)
 	// The number of messages stored after the missing message is known, but their size is not.
 	return inEffect.DropsOverflow() && (inEffect.MaxLengthBytes > 0 ||
-		queue.State.LastSeq >= missing.Sequence+uint64(inEffect.MaxLength))
+		info.State.LastSeq >= missing.Sequence+uint64(inEffect.MaxLength))
 }
 
 // messagesAckedByOrphanRecords returns the messages that are acked by orphan records. An orphan record is a committed

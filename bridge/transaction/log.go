@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -81,26 +80,6 @@ type Log struct {
 	wg             sync.WaitGroup
 }
 
-// Transaction is a set of publishes and acks that take effect together or not at all.
-type Transaction struct {
-	// DedupIDs are optional deduplication IDs. For the duration of DedupIDRetention, any other transaction that has one
-	// of them is rejected.
-	DedupIDs         []string
-	DedupIDRetention time.Duration
-	// Sends are the messages to store. Messages to the same queue keep their order. Bound destinations are not
-	// supported.
-	Sends []bridge.Send
-	// Acks are the deliveries to acknowledge, and OldestDeliveryAt is when the client received the oldest of them.
-	Acks             []stream.Delivery
-	OldestDeliveryAt time.Time
-	// IsAckOverdue is true if JetStream may have redelivered one of the Acks since then; see
-	// stream.Subscription.IsAckOverdue.
-	IsAckOverdue bool
-
-	// isMove is true if an operator moves the acked messages; see checkNotAlreadyAcked and admitBatches.
-	isMove bool
-}
-
 // New returns a Log. Call Start before using it.
 func New(cfg Config) *Log {
 	l := &Log{
@@ -161,57 +140,6 @@ func (l *Log) ensureStream(ctx context.Context) error {
 	return l.recordStream.CreateIfMissing(ctx, cfg, nil)
 }
 
-// Commit commits tx and waits until it has been applied, so that the caller's next messages are stored after it. If tx
-// is committed but cannot be applied now, Commit returns nil and recovery applies it later; see WaitingTransactions.
-//
-// Commit returns stream.ErrDuplicate if a transaction with one of the same IDs was committed before, and
-// ErrAlreadyAcked if one of the acked messages has been consumed elsewhere. It returns stream.ErrQueueFull if a queue
-// has no room, and ErrEarlierTransactionWaits if a destination has a waiting transaction. After any error other than
-// ErrCommitInDoubt, the transaction has had no effect and never will.
-func (l *Log) Commit(tx Transaction) error {
-	if len(tx.DedupIDs) > 0 && l.isFullOfIDs.Load() {
-		return ErrTooManyIDs
-	}
-	if err := l.checkNoWaitingTransaction(tx.Sends); err != nil {
-		return err
-	}
-	rec, err := l.newRecord(tx)
-	if err != nil {
-		return err
-	}
-	releaseSessionQueues, err := l.cfg.Bridge.AdmitToSessionQueues(rec.Sends)
-	if err != nil {
-		return err
-	}
-	defer releaseSessionQueues()
-	reservations, err := l.reserveRoom(rec)
-	if err != nil {
-		return err
-	}
-	defer reservations.release()
-	recordBytes, partBytes := rec.estimateSizes()
-	releaseDiskSpace, err := l.cfg.Broker.HoldDiskSpace(recordBytes + partBytes)
-	if err != nil {
-		return err
-	}
-	defer releaseDiskSpace()
-	defer l.distrustRedeliveriesIfLate(rec)
-	writtenAt, err := l.decide(rec)
-	if err != nil {
-		return err
-	}
-	if err = l.apply(rec, reservations, writtenAt); err == nil {
-		l.scheduleCleanup(rec, true)
-		return nil
-	}
-	l.unmarkRecordsInProgress(rec.id)
-	l.cfg.Logger.Warn("transaction is committed but not fully applied; will retry", "id", rec.id, "err", err)
-	if l.cfg.Bridge.Streams.Lifetime().Err() != nil {
-		return fmt.Errorf("%w: %w", ErrCommitInDoubt, stream.ErrStopped)
-	}
-	return nil
-}
-
 // decide commits a transaction by writing its record, and returns when that write began. The record is then marked as
 // in progress.
 func (l *Log) decide(rec *redoRecord) (writtenAt time.Time, err error) {
@@ -230,23 +158,6 @@ func (l *Log) decide(rec *redoRecord) (writtenAt time.Time, err error) {
 		}
 	}
 	return writtenAt, err
-}
-
-// CommitBatch atomically stores messages that belong to one stream, and calls done with the result. It behaves like
-// bridge.Bridge.SendBatch, except that it may call Commit and return that method's errors.
-func (l *Log) CommitBatch(sends []bridge.Send, done func(error)) {
-	// On a single node, a redo record and a fast batch cost much less than an atomic batch. But only an atomic
-	// batch reveals that all of its messages were duplicates, and the stream of session queues allows no fast batches.
-	needsAtomicBatch := func(s bridge.Send) bool {
-		return s.Route.Binding != nil || s.Route.IsSessionQueue || s.Options.DedupID != ""
-	}
-	if len(sends) > 1 && !l.cfg.Broker.IsShared() && !slices.ContainsFunc(sends, needsAtomicBatch) {
-		done(l.Commit(Transaction{Sends: sends}))
-	} else if err := l.checkNoWaitingTransaction(sends); err != nil {
-		done(err)
-	} else {
-		l.cfg.Bridge.SendBatch(sends, done)
-	}
 }
 
 // assignRecordID gives a new record its ID, and marks the record as in progress. It fails once Stop has been called,

@@ -122,7 +122,7 @@ func (l *Log) moveFrom(ctx context.Context, selection Selection, sources ...*mov
 // If the transaction fails, commitMove tries each half separately. It thus fills the target as far as possible, and
 // skips only those messages that another transaction has moved, for example a crashed node's transaction.
 func (l *Log) commitMove(tx Transaction) (movedCount int, unmoved []stream.Delivery, err error) {
-	err = l.Commit(tx)
+	err = l.commitWithRecord(tx)
 	switch {
 	case err == nil:
 		return len(tx.Acks), nil, nil

@@ -12,6 +12,7 @@ import (
 
 	"github.com/natstomp/natstomp/bridge"
 	"github.com/natstomp/natstomp/bridge/message"
+	"github.com/natstomp/natstomp/bridge/queue"
 	"github.com/natstomp/natstomp/bridge/stream"
 )
 
@@ -51,7 +52,7 @@ type mover struct {
 
 // open reads the state of the queue, and looks up the chosen messages in it.
 func (m *mover) open(ids []stream.MessageID) error {
-	b, name := m.log.cfg.Broker, bridge.QueueStream(m.channel)
+	b, name := m.log.cfg.Broker, queue.StreamName(m.channel)
 	err := m.log.cfg.Bridge.Streams.Retry(func(ctx context.Context) error {
 		s, err := b.JS.Stream(ctx, name)
 		if err != nil {
@@ -206,7 +207,7 @@ func (m *mover) moveBatch(msgs []*nats.Msg, fetchedAt time.Time) {
 	if len(tx.Acks) > 0 {
 		movedCount, unmoved, err := m.log.commitMove(tx)
 		m.result.MovedCount += movedCount
-		m.log.cfg.Bridge.CountRemoved(m.channel, uint64(movedCount))
+		m.log.cfg.Bridge.Queues.CountRemoved(m.channel, uint64(movedCount))
 		m.passedOver, m.err = append(m.passedOver, unmoved...), err
 	}
 }

@@ -16,7 +16,8 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/natstomp/natstomp/bridge"
-	"github.com/natstomp/natstomp/bridge/queueargs"
+	"github.com/natstomp/natstomp/bridge/message"
+	"github.com/natstomp/natstomp/bridge/queue"
 	"github.com/natstomp/natstomp/bridge/stream"
 	"github.com/natstomp/natstomp/router"
 )
@@ -163,7 +164,7 @@ func (rec *redoRecord) estimateSizes() (recordBytes, partBytes int) {
 	recordBytes = overheadBytes * len(rec.Acks)
 	for i := range rec.Sends {
 		s := &rec.Sends[i]
-		size := overheadBytes + bridge.Size(s.Headers, s.Body)
+		size := overheadBytes + message.Size(s.Headers, s.Body)
 		for name, values := range s.StoredHeaders {
 			for _, value := range values {
 				size += len(name) + len(value)
@@ -240,7 +241,7 @@ func (l *Log) loadRecord(ctx context.Context, recordStream jetstream.Stream, id 
 		}
 		rec.Sends = append(rec.Sends, bridge.Send{Route: s.To, StoredHeaders: s.Header, Body: s.Body, Options: s.Options})
 		if s.QueueArguments != "" {
-			rec.Sends[i].QueueArguments = &queueargs.Request{Arguments: queueargs.Decode(s.QueueArguments)}
+			rec.Sends[i].QueueArguments = &queue.ArgumentsRequest{Arguments: queue.DecodeArguments(s.QueueArguments)}
 		}
 	}
 	rec.parts = splitIntoParts(rec.Sends)

@@ -11,34 +11,34 @@ import (
 
 	"github.com/natstomp/natstomp/bridge"
 	"github.com/natstomp/natstomp/bridge/message"
-	"github.com/natstomp/natstomp/bridge/queueargs"
+	"github.com/natstomp/natstomp/bridge/queue"
 	"github.com/natstomp/natstomp/bridge/share"
 	"github.com/natstomp/natstomp/router"
 )
 
 // Redrive moves dead letters back to the queues that they came from. If channel names a dead-letter queue, Redrive
 // handles the messages in that queue. If channel names any other queue, Redrive looks for that queue's dead letters in
-// two places: the queue's own dead-letter queue and its dead-letter target (see bridge.Bridge.DeadLetterTarget). It
+// two places: the queue's own dead-letter queue and its dead-letter target (see queue.Manager.DeadLetterTarget). It
 // returns ErrNoSource if none of these queues exists.
 //
 // It skips dead letters from a topic, a virtual topic or a bound queue, whose other subscribers would receive them a
 // second time. It also skips messages that were sent directly to the dead-letter queue, and those whose queue is now a
 // session queue. In all other respects it behaves like Move.
 func (l *Log) Redrive(ctx context.Context, channel string, selection Selection) (MoveResult, error) {
-	var arguments queueargs.Arguments
-	if s, err := l.cfg.Bridge.Streams.FindStream(bridge.QueueStream(channel)); err == nil {
-		arguments = queueargs.FromStream(&s.CachedInfo().Config)
+	var arguments queue.Arguments
+	if s, err := l.cfg.Bridge.Streams.FindStream(queue.StreamName(channel)); err == nil {
+		arguments = queue.ArgumentsOfStream(&s.CachedInfo().Config)
 	} else if !errors.Is(err, jetstream.ErrStreamNotFound) {
 		return MoveResult{}, fmt.Errorf("opening the queue: %w", err)
 	}
-	target, hasTarget := l.cfg.Bridge.QueueDeadLetterTarget(channel, arguments)
+	target, hasTarget := l.cfg.Bridge.Queues.DeadLetterTargetOf(channel, arguments)
 	switch {
 	case router.IsDeadLetterChannel(channel):
-		return l.moveFrom(ctx, selection, l.deadLetterSource(channel, strings.TrimPrefix(channel, bridge.DeadLetterPrefix)))
+		return l.moveFrom(ctx, selection, l.deadLetterSource(channel, strings.TrimPrefix(channel, router.DeadLetterPrefix)))
 	case !hasTarget:
 		return l.moveFrom(ctx, selection, l.deadLetterSource(channel, ""))
 	}
-	ownDLQ := bridge.DeadLetterPrefix + channel
+	ownDLQ := router.DeadLetterPrefix + channel
 	sources := []*moveSource{l.deadLetterSource(ownDLQ, channel)}
 	if target != "" && target != ownDLQ {
 		sources = append(sources, l.deadLetterSource(target, channel))
@@ -49,7 +49,7 @@ func (l *Log) Redrive(ctx context.Context, channel string, selection Selection) 
 // deadLetterSource returns a moveSource for the queue named by channel. The source selects the dead letters that came
 // from the queue named by origin, or from any queue if origin is empty.
 func (l *Log) deadLetterSource(channel, origin string) *moveSource {
-	s := &moveSource{channel: channel, isShared: origin != "" && channel != bridge.DeadLetterPrefix+origin}
+	s := &moveSource{channel: channel, isShared: origin != "" && channel != router.DeadLetterPrefix+origin}
 	s.destinationOf = func(h nats.Header) (send bridge.Send, ok bool) {
 		if send.Route, ok = l.originOf(h); !ok || origin != "" && send.Route.Channel != origin {
 			return send, false

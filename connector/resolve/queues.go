@@ -6,16 +6,14 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/natstomp/natstomp/bridge"
-	"github.com/natstomp/natstomp/bridge/queueargs"
-	"github.com/natstomp/natstomp/bridge/sessionqueue"
+	"github.com/natstomp/natstomp/bridge/queue"
 	"github.com/natstomp/natstomp/connector/config"
 	"github.com/natstomp/natstomp/router"
 )
 
 const (
 	// autoDeleteDelay is how long an auto-delete queue remains after its last consumer has left.
-	autoDeleteDelay = queueargs.AutoDeleteDelay
+	autoDeleteDelay = queue.AutoDeleteDelay
 	// embeddedQueueMaxBytes is the size limit of a queue on the embedded NATS server when queues.max_bytes is auto.
 	embeddedQueueMaxBytes = 1 << 30
 )
@@ -94,28 +92,26 @@ func isAutoDelete(q *config.Queues, channel string) bool {
 	return matchesAnyQueuePattern(q.AutoDelete, channel)
 }
 
-// SessionQueues returns the bridge's configuration of session queues. declaredQueues is the result of DeclaredQueues.
-func SessionQueues(q *config.Queues, declaredQueues map[string]bool) bridge.SessionQueueConfig {
-	c := bridge.SessionQueueConfig{Limits: sessionqueue.Limits{
-		MaxLength: q.SessionMaxLength, DropsOldest: q.SessionOverflow == queueargs.DropHead, MaxBytes: int(q.SessionMaxBytes),
-	}}
-	if len(q.Sessions) > 0 {
-		deadLetterQueues := DeadLetterQueues(q)
-		c.Matches = func(channel string) bool {
-			return matchesAnyQueuePattern(q.Sessions, channel) && !declaredQueues[channel] && !slices.Contains(deadLetterQueues, channel)
-		}
+// SessionQueueMatcher returns a function that reports whether queues.sessions makes a channel a session queue. It
+// returns nil if that setting is empty. declaredQueues is the result of DeclaredQueues.
+func SessionQueueMatcher(q *config.Queues, declaredQueues map[string]bool) func(channel string) bool {
+	if len(q.Sessions) == 0 {
+		return nil
 	}
-	return c
+	deadLetterQueues := DeadLetterQueues(q)
+	return func(channel string) bool {
+		return matchesAnyQueuePattern(q.Sessions, channel) && !declaredQueues[channel] && !slices.Contains(deadLetterQueues, channel)
+	}
 }
 
 // BridgeQueueSettings returns the function with which the bridge looks up the settings of a queue. declaredQueues is
 // the result of DeclaredQueues, and isExternalNATS is true if an external NATS server is used.
-func BridgeQueueSettings(q *config.Queues, declaredQueues map[string]bool, isExternalNATS bool) func(channel string) bridge.QueueSettings {
+func BridgeQueueSettings(q *config.Queues, declaredQueues map[string]bool, isExternalNATS bool) func(channel string) queue.Settings {
 	deadLetterQueues := DeadLetterQueues(q)
-	return func(channel string) bridge.QueueSettings {
+	return func(channel string) queue.Settings {
 		entry := findQueueSetting(q, channel)
 		setting := withQueueDefaults(q, entry)
-		result := bridge.QueueSettings{MaxBytes: int64(setting.MaxBytes), MaxAge: setting.MaxAge, IdleExpiry: setting.Expires, IsDeclared: declaredQueues[channel]}
+		result := queue.Settings{MaxBytes: int64(setting.MaxBytes), MaxAge: setting.MaxAge, IdleExpiry: setting.Expires, IsDeclared: declaredQueues[channel]}
 		result.DeadLetterQueue, result.IsDeadLetterQueue = setting.DeadLetterQueue, slices.Contains(deadLetterQueues, channel)
 		result.MaxLength, result.MaxLengthBytes, result.Overflow = int64(setting.MaxLength), int64(setting.MaxLengthBytes), setting.Overflow
 		result.HasOwnExpiry = entry.Expires > 0

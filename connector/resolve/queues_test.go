@@ -5,7 +5,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/natstomp/natstomp/bridge"
+	"github.com/natstomp/natstomp/bridge/queue"
 	"github.com/natstomp/natstomp/connector/config"
 	"github.com/natstomp/natstomp/router"
 )
@@ -29,7 +29,7 @@ func TestQueueSettings(t *testing.T) {
 		t.Fatal(err)
 	}
 	const gib = 1 << 30
-	for channel, want := range map[string]bridge.QueueSettings{
+	for channel, want := range map[string]queue.Settings{
 		"a":        {MaxBytes: gib},
 		"a.b":      {MaxBytes: gib, MaxAge: time.Hour, IsExclusive: true},
 		"a.c":      {MaxBytes: 5 << 20, IsPrioritized: true},

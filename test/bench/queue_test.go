@@ -12,7 +12,7 @@ import (
 	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
 
-	"github.com/natstomp/natstomp/bridge"
+	"github.com/natstomp/natstomp/bridge/queue"
 	"github.com/natstomp/natstomp/test/stompclient"
 	"github.com/natstomp/natstomp/test/testserver"
 )
@@ -244,7 +244,7 @@ func (q *queuePipeline) openStream(srv *testserver.Server, channel string, opts 
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), waitTimeout)
 	defer cancel()
-	q.stream, err = js.Stream(ctx, bridge.QueueStream(channel))
+	q.stream, err = js.Stream(ctx, queue.StreamName(channel))
 	return js, err
 }
 

@@ -3,7 +3,7 @@ package operate_test
 import (
 	"testing"
 
-	"github.com/natstomp/natstomp/bridge"
+	"github.com/natstomp/natstomp/bridge/queue"
 	"github.com/natstomp/natstomp/test/natstest"
 	"github.com/natstomp/natstomp/test/poll"
 	"github.com/natstomp/natstomp/test/testserver"
@@ -19,13 +19,13 @@ func TestFailedRequestsAreAudited(t *testing.T) {
 	n.sendNumbers("used", 2)
 	inbox, err := nc.SubscribeSync(nc.NewInbox())
 	if err == nil {
-		err = nc.PublishRequest("$JS.API.CONSUMER.MSG.NEXT."+bridge.QueueStream("used")+".stomp", inbox.Subject, []byte(`{"batch":10}`))
+		err = nc.PublishRequest("$JS.API.CONSUMER.MSG.NEXT."+queue.StreamName("used")+".stomp", inbox.Subject, []byte(`{"batch":10}`))
 	}
 	if err != nil {
 		t.Fatal(err)
 	}
 	poll.True(t, "the pull waits", func() bool {
-		c, err := js.Consumer(t.Context(), bridge.QueueStream("used"), "stomp")
+		c, err := js.Consumer(t.Context(), queue.StreamName("used"), "stomp")
 		return err == nil && c.CachedInfo().NumWaiting > 0
 	})
 	n.expectFailure("was purged but not deleted", "queues", "delete", "used", "--yes")
@@ -33,7 +33,7 @@ func TestFailedRequestsAreAudited(t *testing.T) {
 
 	n.sendNumbers("locked", 2)
 	messages := n.peekMessages("locked")
-	s, err := js.Stream(t.Context(), bridge.QueueStream("locked"))
+	s, err := js.Stream(t.Context(), queue.StreamName("locked"))
 	if err == nil {
 		cfg := s.CachedInfo().Config
 		cfg.DenyDelete, cfg.DenyPurge = true, true

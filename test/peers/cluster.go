@@ -16,7 +16,7 @@ import (
 	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
 
-	"github.com/natstomp/natstomp/bridge"
+	"github.com/natstomp/natstomp/bridge/queue"
 	"github.com/natstomp/natstomp/test/interop/judges"
 	"github.com/natstomp/natstomp/test/poll"
 	"github.com/natstomp/natstomp/test/stompclient"
@@ -88,7 +88,7 @@ func (c natstompCluster) stop() error {
 	return nil
 }
 
-func (c natstompCluster) leader(ctx context.Context, queue string) (int, error) {
+func (c natstompCluster) leader(ctx context.Context, name string) (int, error) {
 	nc, err := nats.Connect(c[0].NATSURL)
 	if err != nil {
 		return 0, err
@@ -98,13 +98,13 @@ func (c natstompCluster) leader(ctx context.Context, queue string) (int, error) 
 	if err != nil {
 		return 0, err
 	}
-	stream, err := js.Stream(ctx, bridge.QueueStream(queue))
+	stream, err := js.Stream(ctx, queue.StreamName(name))
 	if err != nil {
 		return 0, err
 	}
 	info := stream.CachedInfo().Cluster
 	if len(info.Replicas) != clusterSize-1 || slices.ContainsFunc(info.Replicas, func(p *jetstream.PeerInfo) bool { return !p.Current }) {
-		return 0, fmt.Errorf("the queue %s is not replicated on all nodes", queue)
+		return 0, fmt.Errorf("the queue %s is not replicated on all nodes", name)
 	}
 	return strconv.Atoi(info.Leader)
 }

@@ -12,7 +12,7 @@ import (
 
 func (b natsBackend) Ack(d stream.Delivery) error {
 	if sessionqueue.Owns(d) {
-		b.Sessions.Ack(d, nil)
+		b.SessionQueues.Ack(d, nil)
 		return nil
 	}
 	return b.Streams.Ack(d)
@@ -20,7 +20,7 @@ func (b natsBackend) Ack(d stream.Delivery) error {
 
 func (b natsBackend) Nack(d stream.Delivery, delay time.Duration) error {
 	if sessionqueue.Owns(d) {
-		b.Sessions.Requeue([]stream.Delivery{d}, func(stream.Delivery) time.Duration { return delay })
+		b.SessionQueues.Requeue([]stream.Delivery{d}, func(stream.Delivery) time.Duration { return delay })
 		return nil
 	}
 	return b.Streams.Nack(d, delay)
@@ -32,24 +32,24 @@ func (b natsBackend) ConfirmAck(deliveries []stream.Delivery, done func(error)) 
 		done = stream.CallAfterNResults(len(ofSessionQueues)+1, done)
 	}
 	for _, d := range ofSessionQueues {
-		b.Sessions.Ack(d, done)
+		b.SessionQueues.Ack(d, done)
 	}
 	b.Streams.AckWithConfirmation(others, done)
 }
 
 func (b natsBackend) ConfirmNack(deliveries []stream.Delivery, delay func(stream.Delivery) time.Duration, done func(error)) {
 	ofSessionQueues, others := splitBySource(deliveries)
-	b.Sessions.Requeue(ofSessionQueues, delay)
+	b.SessionQueues.Requeue(ofSessionQueues, delay)
 	b.Streams.NackWithConfirmation(others, delay, done)
 }
 
 func (b natsBackend) Requeue(deliveries []stream.Delivery) error {
 	ofSessionQueues, others := splitBySource(deliveries)
-	b.Sessions.Requeue(ofSessionQueues, nil)
+	b.SessionQueues.Requeue(ofSessionQueues, nil)
 	return b.Streams.Requeue(others)
 }
 
-func (b natsBackend) Discard(d stream.Delivery, done func(error)) { b.Sessions.Discard(d, done) }
+func (b natsBackend) Discard(d stream.Delivery, done func(error)) { b.SessionQueues.Discard(d, done) }
 
 func splitBySource(deliveries []stream.Delivery) (ofSessionQueues, others []stream.Delivery) {
 	if !slices.ContainsFunc(deliveries, sessionqueue.Owns) {

@@ -1,32 +1,44 @@
 // Package backend declares the operations that a session needs from NATS, and implements them with package bridge.
 // Tests replace the implementation with one that works in memory.
+//
+// Start with backend.go, which lists the operations.
 package backend
 
 import (
 	"time"
 
 	"github.com/natstomp/natstomp/bridge"
-	"github.com/natstomp/natstomp/bridge/broker"
 	"github.com/natstomp/natstomp/bridge/message"
+	"github.com/natstomp/natstomp/bridge/queue"
 	"github.com/natstomp/natstomp/bridge/rpc"
+	"github.com/natstomp/natstomp/bridge/storedtopic"
 	"github.com/natstomp/natstomp/bridge/stream"
+	"github.com/natstomp/natstomp/bridge/topic"
 	"github.com/natstomp/natstomp/bridge/transaction"
 	"github.com/natstomp/natstomp/connector/frame"
 	"github.com/natstomp/natstomp/router"
 )
 
 // Backend is a session's access to messaging and storage. Starting and stopping NATS is not part of it. Most methods
-// forward to the method of the same name in package bridge or its subpackages, which documents the details.
+// forward to a part of the bridge, which documents the details; see nats.go.
 type Backend interface {
 	// Ready returns nil if NATS is available, and otherwise the reason why it is not.
 	Ready() error
 	// Durability returns the value of the durability header in the CONNECTED frame. The value tells the client how
 	// safely a message is stored by the time its RECEIPT arrives.
 	Durability() string
-
 	// ResolveQueue returns a session queue's route if route names a session queue. Otherwise it returns route
 	// unchanged.
 	ResolveQueue(route router.Route) router.Route
+
+	Sending
+	Subscribing
+	Acknowledging
+	Requesting
+}
+
+// Sending holds the operations of SEND and COMMIT.
+type Sending interface {
 	// IsStored reports whether messages sent to route are stored in JetStream.
 	IsStored(route router.Route) bool
 	// WaitForStoredTopics blocks while the results of IsStored for topics may be outdated.
@@ -39,31 +51,34 @@ type Backend interface {
 	SendQueue(s bridge.Send, done func(error))
 	// NewSender returns a Sender for one connection's messages that bypass JetStream.
 	NewSender() Sender
+	// Commit stores the messages of a transaction and applies its acks, and calls done with the result.
+	Commit(tx transaction.Transaction, done func(error))
+	// WasCommitted reports whether a transaction with the given deduplication id has been committed.
+	WasCommitted(id string) (bool, error)
+}
 
-	// SubscribeTopic subscribes to live messages, and calls onReady when NATS has confirmed or refused the
-	// subscription.
-	SubscribeTopic(route router.Route, group string, deliveryOpts message.DeliveryOptions, r bridge.TopicReceiver,
-		onReady func(error)) TopicSubscription
-	// SubscribeQueue starts consuming from a queue.
-	SubscribeQueue(route router.Route, deliveryOpts message.DeliveryOptions, prefetch int, ackTimeoutPolicy stream.AckTimeoutPolicy,
-		options bridge.QueueOptions, r stream.Receiver) (Pull, error)
-	// SubscribeDurable starts consuming from a durable subscription. If parentSubject is not empty, the subscription
-	// reads that subject too. This lets a subscription to the wildcard "a.>" include the parent topic "a".
-	SubscribeDurable(route router.Route, parentSubject string, id bridge.DurableID, start *stream.StartPosition, deliveryOpts message.DeliveryOptions,
-		prefetch int, policy stream.AckTimeoutPolicy, r stream.Receiver) (Pull, error)
-	// SubscribeOrdered starts an ephemeral replay of a stored topic.
-	SubscribeOrdered(route router.Route, filterSubjects []string, start stream.StartPosition, end stream.StopCondition, deliveryOpts message.DeliveryOptions,
-		r stream.OrderedReceiver) (Pull, error)
+// Subscribing holds the operations of SUBSCRIBE and UNSUBSCRIBE.
+type Subscribing interface {
+	// SubscribeTopic subscribes to live messages.
+	SubscribeTopic(req topic.SubscribeRequest) TopicSubscription
+	// SubscribeQueue starts consuming from a queue or a session queue.
+	SubscribeQueue(req queue.SubscribeRequest) (Pull, error)
 	// BrowseQueue delivers the messages of a queue without consuming them.
-	BrowseQueue(route router.Route, start stream.StartPosition, maxMessages int, deliveryOpts message.DeliveryOptions, r stream.BrowseReceiver) (Pull, error)
-
+	BrowseQueue(req queue.BrowseRequest) (Pull, error)
+	// Replay starts an ephemeral replay of a stored topic.
+	Replay(req storedtopic.ReplayRequest) (Pull, error)
+	// SubscribeDurable starts consuming from a durable subscription.
+	SubscribeDurable(req storedtopic.DurableRequest) (Pull, error)
 	// CheckDurable returns nil if the durable subscription exists and its destination is route.
-	CheckDurable(route router.Route, id bridge.DurableID) error
+	CheckDurable(route router.Route, id storedtopic.DurableID) error
 	// DeleteDurable deletes a durable subscription.
-	DeleteDurable(route router.Route, id bridge.DurableID) error
+	DeleteDurable(route router.Route, id storedtopic.DurableID) error
 	// DurableRoute returns the destination of a durable subscription.
-	DurableRoute(id bridge.DurableID) (router.Route, error)
+	DurableRoute(id storedtopic.DurableID) (router.Route, error)
+}
 
+// Acknowledging holds the operations on delivered messages.
+type Acknowledging interface {
 	// Ack acknowledges a delivery without waiting for JetStream.
 	Ack(d stream.Delivery) error
 	// Nack asks for a redelivery after delay, without waiting for JetStream.
@@ -72,15 +87,8 @@ type Backend interface {
 	ConfirmAck(deliveries []stream.Delivery, done func(error))
 	// ConfirmNack is like ConfirmAck, but asks for redeliveries.
 	ConfirmNack(deliveries []stream.Delivery, delay func(stream.Delivery) time.Duration, done func(error))
-	// Requeue returns unprocessed deliveries to their queue.
+	// Requeue returns unprocessed deliveries to their queues.
 	Requeue(deliveries []stream.Delivery) error
-
-	// Commit atomically applies sends and acks that span several streams.
-	Commit(tx transaction.Transaction) error
-	// CommitBatch atomically stores messages that belong to one stream, and calls done with the result.
-	CommitBatch(sends []bridge.Send, done func(error))
-	// WasCommitted reports whether a transaction with the given deduplication id has been committed.
-	WasCommitted(id string) (bool, error)
 	// DeadLetterTarget returns the queue for the dead letters of source, or false if source is a dead-letter queue.
 	DeadLetterTarget(source router.Route) (channel string, ok bool)
 	// MoveToDLQ moves a message to its dead-letter queue in the background.
@@ -89,8 +97,11 @@ type Backend interface {
 	Discard(d stream.Delivery, done func(error))
 	// FlushDeadLetters waits until the moves that a user has requested so far have finished.
 	FlushDeadLetters(owner string)
+}
 
-	// Request sends a request to /command or /query. It may block briefly; see rpc.Node.Request.
+// Requesting holds the operations of request/reply.
+type Requesting interface {
+	// Request sends a request to /command or /query.
 	Request(req rpc.Request) (PendingRequest, error)
 	// Serve registers a responder, and calls onReady when NATS has confirmed or refused its subscription.
 	Serve(route router.Route, deliveryOpts message.DeliveryOptions, r rpc.Responder, onReady func(error)) Service
@@ -145,83 +156,4 @@ type ReplyAddress interface {
 	// Redirect sends further messages to another receiver.
 	Redirect(deliveryOpts message.DeliveryOptions, r rpc.Receiver)
 	Close()
-}
-
-// natsBackend implements Backend. Its methods only forward calls and convert results to this package's interfaces.
-type natsBackend struct {
-	*bridge.Bridge
-	*transaction.Log
-	broker *broker.Broker
-}
-
-// New returns the backend of a server that has been started.
-func New(b *bridge.Bridge, r *transaction.Log, natsBroker *broker.Broker) Backend {
-	return natsBackend{b, r, natsBroker}
-}
-
-func (b natsBackend) Ready() error { return b.broker.CheckReady() }
-
-func (b natsBackend) Durability() string { return b.broker.Durability() }
-
-func (b natsBackend) NewSender() Sender { return b.Bridge.NewSender() }
-
-func (b natsBackend) SubscribeTopic(route router.Route, group string, deliveryOpts message.DeliveryOptions, r bridge.TopicReceiver,
-	onReady func(error),
-) TopicSubscription {
-	return b.Bridge.SubscribeTopic(route, group, deliveryOpts, r, onReady)
-}
-
-func (b natsBackend) SubscribeQueue(route router.Route, deliveryOpts message.DeliveryOptions, prefetch int, policy stream.AckTimeoutPolicy,
-	options bridge.QueueOptions, r stream.Receiver,
-) (Pull, error) {
-	if route.IsSessionQueue {
-		return asPull(b.Sessions.Subscribe(route, deliveryOpts, policy, r))
-	}
-	return asPull(b.Bridge.SubscribeQueue(route, deliveryOpts, prefetch, policy, options, r))
-}
-
-func (b natsBackend) SubscribeDurable(route router.Route, parentSubject string, id bridge.DurableID, start *stream.StartPosition,
-	deliveryOpts message.DeliveryOptions, prefetch int, policy stream.AckTimeoutPolicy, r stream.Receiver,
-) (Pull, error) {
-	return asPull(b.Bridge.SubscribeDurable(route, parentSubject, id, start, deliveryOpts, prefetch, policy, r))
-}
-
-func (b natsBackend) SubscribeOrdered(route router.Route, filters []string, start stream.StartPosition, end stream.StopCondition,
-	deliveryOpts message.DeliveryOptions, r stream.OrderedReceiver,
-) (Pull, error) {
-	return asPull(b.Bridge.SubscribeOrdered(route, filters, start, end, deliveryOpts, r))
-}
-
-func (b natsBackend) BrowseQueue(route router.Route, start stream.StartPosition, limit int, deliveryOpts message.DeliveryOptions,
-	r stream.BrowseReceiver,
-) (Pull, error) {
-	return asPull(b.Bridge.BrowseQueue(route, start, limit, deliveryOpts, r))
-}
-
-func (b natsBackend) Reject(replySubject, errorText string) error {
-	return b.RPC.Reject(replySubject, errorText)
-}
-
-func (b natsBackend) Request(req rpc.Request) (PendingRequest, error) {
-	p, err := b.RPC.Request(req)
-	if err != nil {
-		return nil, err
-	}
-	return p, nil
-}
-
-func (b natsBackend) Serve(route router.Route, deliveryOpts message.DeliveryOptions, r rpc.Responder, onReady func(error)) Service {
-	return b.RPC.Serve(route, deliveryOpts, r, onReady)
-}
-
-func (b natsBackend) OpenAddress(deliveryOpts message.DeliveryOptions, r rpc.Receiver) ReplyAddress {
-	return b.RPC.OpenAddress(deliveryOpts, r)
-}
-
-// asPull converts p to a Pull. On error it returns a nil interface rather than one that holds a nil pointer.
-func asPull[P Pull](p P, err error) (Pull, error) {
-	if err != nil {
-		return nil, err
-	}
-	return p, nil
 }

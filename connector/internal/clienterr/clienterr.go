@@ -11,10 +11,11 @@ import (
 	"github.com/natstomp/natstomp/bridge"
 	"github.com/natstomp/natstomp/bridge/backup"
 	"github.com/natstomp/natstomp/bridge/broker"
-	"github.com/natstomp/natstomp/bridge/queuetotal"
+	"github.com/natstomp/natstomp/bridge/queue"
 	"github.com/natstomp/natstomp/bridge/rpc"
 	"github.com/natstomp/natstomp/bridge/sessionqueue"
 	"github.com/natstomp/natstomp/bridge/share"
+	"github.com/natstomp/natstomp/bridge/storedtopic"
 	"github.com/natstomp/natstomp/bridge/stream"
 	"github.com/natstomp/natstomp/bridge/transaction"
 	"github.com/natstomp/natstomp/connector/frame"
@@ -118,7 +119,7 @@ var clientErrorsByCause = []struct {
 		Text: "session queues are not available because another application uses the NATS stream name that natstomp needs",
 	}},
 	{stream.ErrSearchTimeout, &Error{Text: "finding the newest messages for header x-start took too long; ask for fewer messages", reason: "limit"}},
-	{queuetotal.ErrFull, &Error{Text: "queue full, queues.max_total_bytes has been reached", reason: "queue_full"}},
+	{queue.ErrTotalFull, &Error{Text: "queue full, queues.max_total_bytes has been reached", reason: "queue_full"}},
 	{stream.ErrQueueFull, errQueueFull},
 	{transaction.ErrEarlierTransactionWaits, &Error{
 		Text:   "COMMIT failed and had no effect; an earlier transaction is still waiting to store its messages in this destination",
@@ -134,13 +135,13 @@ var clientErrorsByCause = []struct {
 		Text:   "messages cannot be stored right now because the server's disk is full or unavailable",
 		reason: "store",
 	}},
-	{bridge.ErrQueueLimit, &Error{
+	{queue.ErrLimit, &Error{
 		Text: "cannot create the queue because limits.queues has been reached" + sessionQueuesHint, reason: "queue_limit",
 	}},
 	{share.ErrQueues, &Error{
 		Text: "cannot create the queue because this user has reached limits.user_share of the queues" + sessionQueuesHint, reason: "queue_limit",
 	}},
-	{bridge.ErrStreamNameTaken, &Error{Text: "cannot create the queue because its NATS stream name is already in use; choose another queue name"}},
+	{queue.ErrStreamNameTaken, &Error{Text: "cannot create the queue because its NATS stream name is already in use; choose another queue name"}},
 	{stream.ErrDenied, &Error{Text: "natstomp has no permission on the NATS server to use this destination"}},
 	{stream.ErrNoStorage, &Error{Text: "NATS does not have enough storage for another queue; each queue reserves queues.max_bytes"}},
 	// A timeout error may also wrap its cause, such as ErrNoStream. ErrTimeout is listed before those causes, so that
@@ -151,58 +152,58 @@ var clientErrorsByCause = []struct {
 	}},
 	{stream.ErrTimeout, &Error{Text: "NATS did not confirm the operation within nats.publish_timeout", reason: "publish_timeout"}},
 	{stream.ErrNoStream, &Error{Text: "the NATS stream that stores this destination was deleted", reason: "stream_gone"}},
-	{bridge.ErrNoDurable, &Error{Text: "the durable subscription was deleted"}},
-	{bridge.ErrDurableDestinationMismatch, &Error{
+	{storedtopic.ErrNoDurable, &Error{Text: "the durable subscription was deleted"}},
+	{storedtopic.ErrDurableDestinationMismatch, &Error{
 		Text: "the durable subscription already exists with a different destination; to change it, first delete it with an UNSUBSCRIBE that names it",
 	}},
-	{bridge.ErrDurableStartMismatch, &Error{
+	{storedtopic.ErrDurableStartMismatch, &Error{
 		Text: "the durable subscription already exists with a different start position; to change it, first delete it with an UNSUBSCRIBE that names it",
 	}},
-	{bridge.ErrDurableSelectorMismatch, &Error{
+	{storedtopic.ErrDurableSelectorMismatch, &Error{
 		Text: "the durable subscription already exists with a different selector; to change it, first delete it with an UNSUBSCRIBE that names it",
 	}},
-	{bridge.ErrDurableExpiryMismatch, &Error{
+	{storedtopic.ErrDurableExpiryMismatch, &Error{
 		Text: "the durable subscription already exists with a different x-expires; to change it, first delete it with an UNSUBSCRIBE that names it",
 	}},
-	{bridge.ErrDurableAmbiguous, &Error{Text: "several durable subscriptions have this id, so UNSUBSCRIBE requires the destination header"}},
-	{bridge.ErrDurableLimit, &Error{Text: "cannot create the durable subscription because limits.durables has been reached"}},
+	{storedtopic.ErrDurableAmbiguous, &Error{Text: "several durable subscriptions have this id, so UNSUBSCRIBE requires the destination header"}},
+	{storedtopic.ErrDurableLimit, &Error{Text: "cannot create the durable subscription because limits.durables has been reached"}},
 	{share.ErrDurables, &Error{
 		Text: "cannot create the durable subscription because this user has reached limits.user_share of the durable subscriptions",
 	}},
-	{bridge.ErrTopicNotStored, &Error{
+	{storedtopic.ErrTopicNotStored, &Error{
 		Text: "headers x-start, x-stream-offset, x-end and x-limit require a stored topic; use /topic-store or a topic listed in destinations.stored_topics",
 	}},
-	{bridge.ErrDurableNotAllowed, &Error{
+	{storedtopic.ErrDurableNotAllowed, &Error{
 		Text: "durable subscriptions are not allowed on this topic (see destinations.durable_topics)",
 	}},
-	{bridge.ErrDurableLeadingWildcard, &Error{
+	{storedtopic.ErrDurableLeadingWildcard, &Error{
 		Text: "the topic name of a durable subscription cannot start with a wildcard",
 	}},
-	{bridge.ErrStreamOverlap, &Error{
+	{storedtopic.ErrStreamOverlap, &Error{
 		Text: "some of the matching topics are stored in another NATS stream; use separate durable subscriptions for those topics and for the rest",
 	}},
-	{bridge.ErrStreamNotBound, &Error{
+	{stream.ErrStreamNotBound, &Error{
 		Text: "another application's NATS stream stores this topic; a durable subscription needs an entry in destinations.bindings that names that stream",
 	}},
 	{stream.ErrRetention, &Error{
 		Text: "the destination is bound to a NATS stream with work-queue or interest retention, which can be read only through an existing consumer (see destinations.bindings)",
 	}},
-	{bridge.ErrForeignStore, &Error{
+	{storedtopic.ErrForeignStore, &Error{
 		Text: "stored topics are not available because another application uses the NATS stream name that natstomp needs",
 	}},
 	{stream.ErrBindingNotFound, &Error{
 		Text: "the destination is bound to a NATS stream or consumer that does not exist (see destinations.bindings)",
 	}},
-	{bridge.ErrUnsupportedConsumer, &Error{
+	{stream.ErrUnsupportedConsumer, &Error{
 		Text: "the destination must be bound to a pull consumer with explicit acks (see destinations.bindings)",
 	}},
-	{bridge.ErrNotDispatchable, &Error{
+	{queue.ErrNotDispatchable, &Error{
 		Text: "selectors, priorities and exclusive consumers are not available; the queue is bound to a NATS consumer with max_deliver (see destinations.bindings)",
 	}},
-	{bridge.ErrNoSubject, &Error{
+	{stream.ErrNoSubject, &Error{
 		Text: "cannot send to the destination because its binding has no subject (see destinations.bindings)",
 	}},
-	{bridge.ErrNoConsumer, &Error{
+	{stream.ErrNoConsumer, &Error{
 		Text: "cannot subscribe to the destination because its binding has no consumer (see destinations.bindings)",
 	}},
 	{stream.ErrBatchUnsupported, &Error{

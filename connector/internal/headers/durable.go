@@ -8,7 +8,7 @@ import (
 	"time"
 	"unicode/utf8"
 
-	"github.com/natstomp/natstomp/bridge"
+	"github.com/natstomp/natstomp/bridge/storedtopic"
 	"github.com/natstomp/natstomp/connector/frame"
 	"github.com/natstomp/natstomp/connector/internal/clienterr"
 	"github.com/natstomp/natstomp/router"
@@ -64,11 +64,11 @@ func asksForDurableQueue(f *frame.Frame) bool {
 // DurableID returns the id of the durable subscription that a SUBSCRIBE or UNSUBSCRIBE names, or nil if it names none.
 // It returns an error if the name or the client's id is empty, too long or not UTF-8. See docs/reference/topics.md for
 // the rules.
-func DurableID(f *frame.Frame, client Client) (*bridge.DurableID, error) {
+func DurableID(f *frame.Frame, client Client) (*storedtopic.DurableID, error) {
 	if _, err := Bool(f, "durable"); err != nil {
 		return nil, err
 	}
-	id := bridge.DurableID{Identity: client.UserName}
+	id := storedtopic.DurableID{Identity: client.UserName}
 	_, header, isNamed := lookup(f, "durable-subscription-name")
 	switch {
 	case isNamed:
@@ -83,11 +83,11 @@ func DurableID(f *frame.Frame, client Client) (*bridge.DurableID, error) {
 		}
 		return nil, nil
 	case hasQueueName(f):
-		id.Naming, header = bridge.NamedByQueueName, "x-queue-name"
+		id.Naming, header = storedtopic.NamedByQueueName, "x-queue-name"
 	case hasValue(f, "id", ""):
 		return nil, clienterr.Newf("header durable on %s requires an id header with the name of the durable subscription", f.Command)
 	default:
-		id.Naming, header = bridge.NamedByID, "id"
+		id.Naming, header = storedtopic.NamedByID, "id"
 	}
 	name, _ := f.Lookup(header)
 	id.Name = string(name)
@@ -118,8 +118,8 @@ func MayReplaceDurable(f *frame.Frame, client Client) bool {
 
 // DurableExpiry returns how long the durable subscription id may be unused according to x-expires, or 0 if f does not
 // have that header. It also warns if x-queue-name has no effect.
-func DurableExpiry(f *frame.Frame, id *bridge.DurableID, warn WarnFunc) (time.Duration, error) {
-	if id.Naming != bridge.NamedByQueueName && hasQueueName(f) {
+func DurableExpiry(f *frame.Frame, id *storedtopic.DurableID, warn WarnFunc) (time.Duration, error) {
+	if id.Naming != storedtopic.NamedByQueueName && hasQueueName(f) {
 		warn(compat.QueueNameOverridden, []byte("x-queue-name"))
 	}
 	d, ok, err := Milliseconds(f, "x-expires", time.Millisecond, maxDurableExpiry)

@@ -7,7 +7,7 @@ import (
 	"strconv"
 	"time"
 
-	"github.com/natstomp/natstomp/bridge/queueargs"
+	"github.com/natstomp/natstomp/bridge/queue"
 	"github.com/natstomp/natstomp/connector/frame"
 	"github.com/natstomp/natstomp/connector/internal/clienterr"
 	"github.com/natstomp/natstomp/router"
@@ -29,7 +29,7 @@ func HasQueueArguments(f *frame.Frame) bool {
 
 // QueueArguments parses the arguments of a SEND or SUBSCRIBE to an ordinary queue, except for the dead-letter queue. It
 // returns an error if a value is invalid, or if f asks to dead-letter expired or overflowing messages.
-func QueueArguments(f *frame.Frame, warn WarnFunc) (a queueargs.Arguments, err error) {
+func QueueArguments(f *frame.Frame, warn WarnFunc) (a queue.Arguments, err error) {
 	var errs [6]error
 	var ttlMillis, expiresMillis int64
 	const maxMillis = math.MaxInt64 / int64(time.Millisecond)
@@ -48,10 +48,10 @@ func QueueArguments(f *frame.Frame, warn WarnFunc) (a queueargs.Arguments, err e
 	a.Expires, a.MaxLength, a.MaxLengthBytes = time.Duration(max(expiresMillis, 0))*time.Millisecond, max(a.MaxLength, 0), max(a.MaxLengthBytes, 0)
 	switch overflow := argumentValue(f, "x-overflow"); string(overflow) {
 	case "":
-	case queueargs.DropHead:
-		a.Overflow = queueargs.DropHead
-	case queueargs.RejectPublish:
-		a.Overflow = queueargs.RejectPublish
+	case queue.DropHead:
+		a.Overflow = queue.DropHead
+	case queue.RejectPublish:
+		a.Overflow = queue.RejectPublish
 	default:
 		return a, clienterr.Newf("header x-overflow must be drop-head or reject-publish, not %q", clienterr.Sanitize(overflow))
 	}

@@ -5,7 +5,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/natstomp/natstomp/bridge/monitor"
+	"github.com/natstomp/natstomp/bridge/queue"
 	"github.com/natstomp/natstomp/bridge/stream"
 	"github.com/natstomp/natstomp/connector/internal/metrics"
 )
@@ -13,14 +13,14 @@ import (
 func TestBacklogHistory(t *testing.T) {
 	var h backlogHistory
 	start := time.Now()
-	add := func(seconds int, listing monitor.Listing) {
+	add := func(seconds int, listing queue.Listing) {
 		at := start.Add(time.Duration(seconds) * time.Second)
 		h.add(at, at, queueReport{Listing: listing, usage: &snapshot[usageByNode]{at: at}}, &metrics.QueueTotals{Messages: uint64(seconds)})
 	}
-	add(0, monitor.Listing{Queues: []monitor.Queue{{Channel: "a", MessageCount: 1}, {Channel: "b", MessageCount: 2}}})
-	add(1, monitor.Listing{Queues: []monitor.Queue{{Channel: "a", MessageCount: 9}}}) // Too early.
-	add(10, monitor.Listing{OfflineStreams: []string{"a"}})
-	add(20, monitor.Listing{Queues: []monitor.Queue{{Channel: "a"}, {Channel: "b", MessageCount: 3}}})
+	add(0, queue.Listing{Queues: []queue.State{{Channel: "a", MessageCount: 1}, {Channel: "b", MessageCount: 2}}})
+	add(1, queue.Listing{Queues: []queue.State{{Channel: "a", MessageCount: 9}}}) // Too early.
+	add(10, queue.Listing{OfflineStreams: []string{"a"}})
+	add(20, queue.Listing{Queues: []queue.State{{Channel: "a"}, {Channel: "b", MessageCount: 3}}})
 	for channel, want := range map[string]string{"a": "0s:1 20s:0 ", "b": "0s:2 20s:3 ", "c": "0s:0 20s:0 "} {
 		got := ""
 		for _, s := range h.ofQueue(channel) {
@@ -41,7 +41,7 @@ func TestBacklogHistoryRates(t *testing.T) {
 	counted := func(stored, removed uint64) map[string]queueUsage {
 		return map[string]queueUsage{"q": {Totals: stream.Totals{Stored: stored, Removed: removed}}}
 	}
-	listing := monitor.Listing{Queues: []monitor.Queue{{Channel: "q"}}}
+	listing := queue.Listing{Queues: []queue.State{{Channel: "q"}}}
 	for i, usage := range []usageByNode{
 		{"a": counted(500, 500), "b": nil},
 		{"a": counted(540, 500), "b": counted(10, 20)},
@@ -64,9 +64,9 @@ func TestBacklogHistoryRates(t *testing.T) {
 // TestBacklogHistoryIsBounded offers a listing of many queues every 10 s for two hours.
 func TestBacklogHistoryIsBounded(t *testing.T) {
 	var h backlogHistory
-	var listing monitor.Listing
+	var listing queue.Listing
 	for i := range 2_000 {
-		listing.Queues = append(listing.Queues, monitor.Queue{Channel: fmt.Sprint(i), MessageCount: 1})
+		listing.Queues = append(listing.Queues, queue.State{Channel: fmt.Sprint(i), MessageCount: 1})
 	}
 	start := time.Now()
 	for at := start; at.Sub(start) < 2*time.Hour; at = at.Add(historyInterval) {

@@ -3,7 +3,7 @@ package operator
 import (
 	"cmp"
 
-	"github.com/natstomp/natstomp/bridge/monitor"
+	"github.com/natstomp/natstomp/bridge/queue"
 	"github.com/natstomp/natstomp/router"
 )
 
@@ -14,8 +14,8 @@ type deadLetterSummary struct {
 }
 
 // deadLetterQueueOf returns the channel that receives a queue's dead letters, or "" for a dead-letter queue.
-func (o *Operator) deadLetterQueueOf(q *monitor.Queue) string {
-	target, ok := o.bridge.QueueDeadLetterTarget(q.Channel, q.Arguments)
+func (o *Operator) deadLetterQueueOf(q *queue.State) string {
+	target, ok := o.bridge.Queues.DeadLetterTargetOf(q.Channel, q.Arguments)
 	if !ok {
 		return ""
 	}
@@ -24,7 +24,7 @@ func (o *Operator) deadLetterQueueOf(q *monitor.Queue) string {
 
 // locateDeadLetters returns a summary for each of the queues that is not a dead-letter queue, keyed by channel. The
 // messages in a shared target count for none of its sources, because their origins are unknown without reading them.
-func (o *Operator) locateDeadLetters(queues []monitor.Queue) map[string]deadLetterSummary {
+func (o *Operator) locateDeadLetters(queues []queue.State) map[string]deadLetterSummary {
 	messageCounts, sourceCounts := make(map[string]uint64, len(queues)), make(map[string]int, len(queues))
 	summaries := make(map[string]deadLetterSummary, len(queues))
 	for i := range queues {

@@ -8,8 +8,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/natstomp/natstomp/bridge/durable"
 	"github.com/natstomp/natstomp/bridge/message"
+	"github.com/natstomp/natstomp/bridge/storedtopic"
 	"github.com/natstomp/natstomp/bridge/stream"
 	"github.com/natstomp/natstomp/connector/adminapi"
 	"github.com/natstomp/natstomp/connector/frame"
@@ -28,7 +28,7 @@ type attachedDurables struct {
 
 func (o *Operator) localAttachedDurables() attachedDurables {
 	attached := attachedDurables{Node: o.nodeGroup.Name()}
-	for _, key := range o.bridge.Durables.AttachedKeys() {
+	for _, key := range o.bridge.StoredTopics.AttachedDurables() {
 		attached.IDs = append(attached.IDs, key.ID())
 	}
 	return attached
@@ -47,7 +47,7 @@ func (o *Operator) locateDurableClients(ctx context.Context) (nodesByID map[stri
 }
 
 // newAdminDurable returns the JSON form of s, given the result of locateDurableClients.
-func newAdminDurable(s *durable.Subscription, nodesByID map[string][]string, now time.Time) adminapi.DurableSubscription {
+func newAdminDurable(s *storedtopic.Durable, nodesByID map[string][]string, now time.Time) adminapi.DurableSubscription {
 	d := adminapi.DurableSubscription{
 		ID: s.ID(), Kind: adminapi.KindDurable, Name: s.Name, Owner: s.Owner, ClientID: s.ClientID, Destination: s.Destination(),
 		Selector: adminapi.ShortenSelector(s.Selector), Stream: s.Stream, Consumer: s.Consumer, MessageCount: s.Backlog,
@@ -75,7 +75,7 @@ func (o *Operator) listDurables(ctx context.Context) (adminapi.DurablePage, erro
 	if err != nil {
 		return adminapi.DurablePage{}, err
 	}
-	listing, err := o.bridge.Durables.List(ctx)
+	listing, err := o.bridge.StoredTopics.ListDurables(ctx)
 	if err != nil {
 		return adminapi.DurablePage{}, err
 	}
@@ -98,22 +98,22 @@ func (o *Operator) DurableSubscriptions(ctx context.Context, q admin.DurableQuer
 }
 
 // findDurable returns the subscription with the given ID, or the virtual-topic queue with that name or destination.
-func (o *Operator) findDurable(ctx context.Context, id string) (*durable.Subscription, error) {
+func (o *Operator) findDurable(ctx context.Context, id string) (*storedtopic.Durable, error) {
 	if !o.cfg.Node.IsStarted() {
 		return nil, ErrNotStarted
 	}
-	matches := func(key durable.Key) bool { return strings.EqualFold(key.ID(), id) }
+	matches := func(key storedtopic.DurableKey) bool { return strings.EqualFold(key.ID(), id) }
 	if channel, isVirtual := o.cfg.Env.Router.VirtualQueueChannel(id); isVirtual {
-		consumer := durable.VirtualQueueConsumer(channel)
-		matches = func(key durable.Key) bool { return key.Consumer == consumer }
+		consumer := storedtopic.VirtualQueueConsumer(channel)
+		matches = func(key storedtopic.DurableKey) bool { return key.Consumer == consumer }
 	}
-	s, err := o.bridge.Durables.Find(ctx, matches)
+	s, err := o.bridge.StoredTopics.LookUpDurable(ctx, matches)
 	return &s, mapDurableError(id, err)
 }
 
-// mapDurableError converts durable.ErrNotFound to a 404 error and returns other errors unchanged.
+// mapDurableError converts storedtopic.ErrNoDurable to a 404 error and returns other errors unchanged.
 func mapDurableError(id string, err error) error {
-	if errors.Is(err, durable.ErrNotFound) {
+	if errors.Is(err, storedtopic.ErrNoDurable) {
 		return notFoundError("subscription %q not found: use an ID from 'natstomp subscriptions ls'", id)
 	}
 	return err
@@ -152,7 +152,9 @@ func (o *Operator) PeekDurable(ctx context.Context, id string, limit int) (admin
 		return adminapi.MessageList{}, err
 	}
 	opts := message.DeliveryOptions{Version: frame.V12, ShowStorageTime: true, Defaults: o.cfg.Env.MessageDefaults}
-	return collectPreview(ctx, limit, func(r stream.BrowseReceiver) (*stream.Browser, error) { return o.bridge.Durables.Browse(s, opts, r) })
+	return collectPreview(ctx, limit, func(r stream.BrowseReceiver) (*stream.Browser, error) {
+		return o.bridge.StoredTopics.BrowseDurable(s, opts, r)
+	})
 }
 
 // PurgeDurable implements admin.Server.
@@ -161,7 +163,7 @@ func (o *Operator) PurgeDurable(ctx context.Context, id string, lastSeq uint64) 
 	if err != nil {
 		return adminapi.DurablePurgeResult{}, err
 	}
-	purged, err := o.bridge.Durables.Purge(ctx, s, lastSeq, durablePurgeTimeout)
+	purged, err := o.bridge.StoredTopics.PurgeDurable(ctx, s, lastSeq, durablePurgeTimeout)
 	o.auditDurable(ctx, "subscription.purged", err, s, purged.Count)
 	return adminapi.DurablePurgeResult{RemovedCount: purged.Count, HasMore: purged.HasMore, LastSeq: purged.LastSeq}, mapDurableError(id, err)
 }
@@ -187,12 +189,12 @@ func (o *Operator) DeleteDurable(ctx context.Context, id string) (uint64, error)
 	// The deletion must finish even if the caller hangs up, or the backlog could stay in the stream.
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), stream.APITimeout)
 	defer cancel()
-	err = o.bridge.Durables.Delete(ctx, s)
+	err = o.bridge.StoredTopics.RemoveDurable(ctx, s)
 	o.auditDurable(ctx, "subscription.deleted", err, s, s.Backlog)
 	return s.Backlog, mapDurableError(id, err)
 }
 
-func (o *Operator) auditDurable(ctx context.Context, event string, err error, s *durable.Subscription, messageCount uint64) {
+func (o *Operator) auditDurable(ctx context.Context, event string, err error, s *storedtopic.Durable, messageCount uint64) {
 	o.auditChange(ctx, event, err, "subscription", s.ID(), "name", s.Name, "owner", s.Owner, "destination", s.Destination(), "messages", messageCount)
 }
 

@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/natstomp/natstomp/bridge"
-	"github.com/natstomp/natstomp/bridge/monitor"
+	"github.com/natstomp/natstomp/bridge/queue"
 	"github.com/natstomp/natstomp/bridge/share"
 	"github.com/natstomp/natstomp/bridge/stream"
 	"github.com/natstomp/natstomp/bridge/transaction"
@@ -25,7 +25,7 @@ const moveTimeout = 3 * time.Second
 // targetRefusals are the errors with which a queue refuses a message that is moved to it.
 var targetRefusals = []error{
 	stream.ErrQueueFull, stream.ErrTooLarge, stream.ErrHeadersTooLarge, transaction.ErrEarlierTransactionWaits, transaction.ErrTooManyQueues,
-	bridge.ErrQueueLimit, bridge.ErrDelayExceedsMaxAge, share.ErrQueues,
+	queue.ErrLimit, bridge.ErrDelayExceedsMaxAge, share.ErrQueues,
 }
 
 // identifyMessages gives the first messages of a queue their positions and IDs.
@@ -88,7 +88,7 @@ func (o *Operator) MoveMessages(ctx context.Context, name string, r adminapi.Mov
 	defer cancel()
 	moved, err := o.redoLog.Move(moveCtx, source.Channel, target, selection)
 	if errors.Is(err, transaction.ErrNoSource) {
-		return result, mapQueueError(name, monitor.ErrNoQueue)
+		return result, mapQueueError(name, queue.ErrNotFound)
 	}
 	o.auditMove(ctx, "messages.moved", selection.IDs, moved, err, "queue", source.Channel, "to", target.Channel)
 	return describeMove(moved, err, fmt.Sprintf("queue %q", r.To))
@@ -164,7 +164,7 @@ func (o *Operator) Redrive(ctx context.Context, name string, r adminapi.RedriveR
 		return result, mapQueueError(name, o.queueMonitor.CheckExists(ctx, route))
 	}
 	o.auditMove(ctx, "queue.redriven", ids, moved, err, "queue", route.Channel)
-	_, hasTarget := o.bridge.DeadLetterTarget(route)
+	_, hasTarget := o.bridge.Queues.DeadLetterTarget(route)
 	result.IsShared = !hasTarget && !route.IsDeadLetterQueue()
 	result.MoveResult, err = describeMove(moved, err, "the original queue")
 	return result, err
@@ -194,7 +194,7 @@ func (o *Operator) DeleteMessages(ctx context.Context, name string, texts []stri
 	}
 	if mayHaveDeleted && !route.IsSessionQueue {
 		// The dispatcher must drop the deleted messages even if the request has ended.
-		err = errors.Join(err, o.bridge.Dispatch.Flush(context.WithoutCancel(ctx), bridge.QueueStream(route.Channel), stream.DurableName, 0))
+		err = errors.Join(err, o.bridge.Dispatch.Flush(context.WithoutCancel(ctx), queue.StreamName(route.Channel), stream.DurableName, 0))
 	}
 	if err != nil {
 		return result, fmt.Errorf("the request failed after deleting %d messages: %w", n, err)

@@ -15,8 +15,7 @@ import (
 	"github.com/natstomp/natstomp/bridge/backup"
 	"github.com/natstomp/natstomp/bridge/broker"
 	"github.com/natstomp/natstomp/bridge/cluster"
-	"github.com/natstomp/natstomp/bridge/monitor"
-	"github.com/natstomp/natstomp/bridge/queueedit"
+	"github.com/natstomp/natstomp/bridge/queue"
 	"github.com/natstomp/natstomp/bridge/transaction"
 	"github.com/natstomp/natstomp/connector/adminapi"
 	"github.com/natstomp/natstomp/connector/config"
@@ -38,7 +37,7 @@ const (
 	refusalsRequestName    = "refusals"    // returns a list of adminapi.Refusal
 	compatRequestName      = "compat"      // returns a list of adminapi.CompatibilityWarning
 
-	queueChangedRequestName = "queue-changed" // takes queueedit.Result.Notice, returns whether it was valid
+	queueChangedRequestName = "queue-changed" // takes queue.EditResult.Notice, returns whether it was valid
 	kickUserRequestName     = "kick-user"     // takes a kickUserRequest, returns the number of closed sessions
 )
 
@@ -95,9 +94,8 @@ type Operator struct {
 	bridge       *bridge.Bridge
 	redoLog      *transaction.Log
 	nodeGroup    *cluster.Group
-	queueMonitor *monitor.Monitor
+	queueMonitor *queue.Monitor
 	cluster      *cluster.Monitor // nil unless the node is part of an embedded cluster
-	queueEditor  *queueedit.Editor
 
 	history        statsHistory
 	backlog        backlogHistory
@@ -116,7 +114,6 @@ func New(cfg Config) *Operator { return &Operator{cfg: cfg, createdAt: time.Now(
 // Attach connects the operator to NATS. The server calls it once, while it starts.
 func (o *Operator) Attach(b *broker.Broker, br *bridge.Bridge, r *transaction.Log, group *cluster.Group) (err error) {
 	o.broker, o.bridge, o.redoLog, o.nodeGroup = b, br, r, group
-	o.queueEditor = queueedit.New(br, b)
 	o.queueMonitor, err = o.newMonitor()
 	if err != nil || !b.IsCluster() {
 		return err
@@ -178,7 +175,7 @@ func (o *Operator) NodeHandlers() map[string]cluster.Handler {
 		compatRequestName:   func([]byte) []byte { return encodeJSON(o.localCompatibilityWarnings()) },
 		presenceRequestName: func([]byte) []byte { return encodeJSON(o.cfg.Sessions.Users()) },
 
-		queueChangedRequestName: func(notice []byte) []byte { return encodeJSON(o.queueEditor.Load(notice) == nil) },
+		queueChangedRequestName: func(notice []byte) []byte { return encodeJSON(o.bridge.Queues.LoadChange(notice) == nil) },
 	}
 }
 

@@ -7,10 +7,7 @@ import (
 	"fmt"
 	"net/http"
 
-	"github.com/natstomp/natstomp/bridge"
-	"github.com/natstomp/natstomp/bridge/monitor"
-	"github.com/natstomp/natstomp/bridge/queueargs"
-	"github.com/natstomp/natstomp/bridge/queueedit"
+	"github.com/natstomp/natstomp/bridge/queue"
 	"github.com/natstomp/natstomp/bridge/stream"
 	"github.com/natstomp/natstomp/connector/adminapi"
 	"github.com/natstomp/natstomp/connector/internal/clienterr"
@@ -27,10 +24,10 @@ func (o *Operator) CreateQueue(ctx context.Context, name string, values adminapi
 	if err != nil {
 		return adminapi.QueueChange{}, err
 	}
-	var overrides queueargs.Overrides
+	var overrides queue.Overrides
 	patch(&overrides)
-	overrides.Expires = cmp.Or(overrides.Expires, queueargs.None) // An operator's queue stays until it is deleted.
-	result, err := o.queueEditor.Create(route, overrides)
+	overrides.Expires = cmp.Or(overrides.Expires, queue.None) // An operator's queue stays until it is deleted.
+	result, err := o.bridge.Queues.Create(route, overrides)
 	if refusal := mapEditError(name, err); refusal != nil {
 		return adminapi.QueueChange{}, refusal
 	}
@@ -54,7 +51,7 @@ func (o *Operator) ChangeQueue(ctx context.Context, name string, values adminapi
 	if err != nil {
 		return adminapi.QueueChange{}, err
 	}
-	result, err := o.queueEditor.Change(ctx, route, patch, allowDrop)
+	result, err := o.bridge.Queues.Change(ctx, route, patch, allowDrop)
 	if refusal := mapEditError(name, err); refusal != nil {
 		return adminapi.QueueChange{}, refusal
 	}
@@ -78,29 +75,29 @@ func (o *Operator) resolveEditableQueue(name string) (router.Route, error) {
 	return route, nil
 }
 
-// mapEditError returns the response for an error of a queueedit.Editor that has left the queue unchanged. It returns
+// mapEditError returns the response for an error of an edit that has left the queue unchanged. It returns
 // nil for any other error.
 func mapEditError(name string, err error) error {
 	switch {
-	case errors.Is(err, queueedit.ErrNotFound):
-		return mapQueueError(name, monitor.ErrNoQueue)
-	case errors.Is(err, queueedit.ErrExists):
+	case errors.Is(err, queue.ErrNotFound):
+		return mapQueueError(name, err)
+	case errors.Is(err, queue.ErrExists):
 		return conflictError("queue %q already exists", name)
-	case errors.Is(err, queueedit.ErrWouldDrop):
+	case errors.Is(err, queue.ErrWouldDrop):
 		return statusError(http.StatusPreconditionRequired, "%v", err)
-	case errors.Is(err, queueedit.ErrRefused):
+	case errors.Is(err, queue.ErrRefused):
 		return conflictError("%v", err)
 	case errors.Is(err, stream.ErrNoStorage):
 		return conflictError("NATS does not have enough storage to reserve max_bytes for queue %q", name)
-	case errors.Is(err, bridge.ErrQueueLimit), errors.Is(err, bridge.ErrStreamNameTaken):
+	case errors.Is(err, queue.ErrLimit), errors.Is(err, queue.ErrStreamNameTaken):
 		return conflictError("%v", clienterr.From(err))
 	}
 	return nil
 }
 
 // announceQueue makes all nodes apply the values of a queue that was created or changed, and returns the response.
-func (o *Operator) announceQueue(ctx context.Context, route router.Route, result queueedit.Result) adminapi.QueueChange {
-	change := adminapi.QueueChange{Name: route.Channel, Settings: o.describeSettings(route, result.Queue), Notes: append([]string{}, result.Notes...)}
+func (o *Operator) announceQueue(ctx context.Context, route router.Route, result queue.EditResult) adminapi.QueueChange {
+	change := adminapi.QueueChange{Name: route.Channel, Settings: o.describeSettings(route, result.Values), Notes: append([]string{}, result.Notes...)}
 	_, unresponsiveNodes, err := requestFromAllNodes[bool](context.WithoutCancel(ctx), o, queueChangedRequestName, result.Notice)
 	if err != nil {
 		change.Notes = append(change.Notes, "The other nodes could not be notified. They apply the settings within a minute.")

@@ -6,7 +6,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/natstomp/natstomp/bridge/monitor"
+	"github.com/natstomp/natstomp/bridge/queue"
 	"github.com/natstomp/natstomp/connector/internal/metrics"
 )
 
@@ -37,7 +37,7 @@ func (o *Operator) scanQueues(ctx context.Context) (*metrics.QueueTotals, error)
 
 // sumQueues computes the totals over all queues. Messages in dead-letter queues and session queues are counted
 // separately and do not affect the time of the oldest message.
-func (o *Operator) sumQueues(listing monitor.Listing) *metrics.QueueTotals {
+func (o *Operator) sumQueues(listing queue.Listing) *metrics.QueueTotals {
 	totals := &metrics.QueueTotals{QueueCount: len(listing.Queues), UnresponsiveServerCount: len(listing.AbsentServers())}
 	if s := listing.Sessions; s != nil {
 		totals.Sessions = metrics.SessionQueueTotals{QueueCount: s.QueueCount, Messages: s.MessageCount, Bytes: s.Bytes, MaxBytes: s.MaxBytes}
@@ -71,7 +71,7 @@ func (o *Operator) perQueueMetrics(ctx context.Context) ([]metrics.Queue, error)
 	}
 	queues := report.Queues
 	if len(queues) > maxObjectSeries {
-		slices.SortStableFunc(queues, func(a, b monitor.Queue) int { return cmp.Compare(b.MessageCount, a.MessageCount) })
+		slices.SortStableFunc(queues, func(a, b queue.State) int { return cmp.Compare(b.MessageCount, a.MessageCount) })
 		queues = queues[:maxObjectSeries]
 	}
 	series := make([]metrics.Queue, len(queues))

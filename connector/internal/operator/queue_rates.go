@@ -5,7 +5,7 @@ import (
 	"context"
 	"time"
 
-	"github.com/natstomp/natstomp/bridge/monitor"
+	"github.com/natstomp/natstomp/bridge/queue"
 )
 
 const (
@@ -20,7 +20,7 @@ type usageByNode map[string]map[string]queueUsage
 
 // queueReport is the state of all queues.
 type queueReport struct {
-	monitor.Listing
+	queue.Listing
 	usage             *snapshot[usageByNode]
 	unresponsiveNodes []string
 }

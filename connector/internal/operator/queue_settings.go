@@ -7,8 +7,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/natstomp/natstomp/bridge/queueargs"
-	"github.com/natstomp/natstomp/bridge/queueedit"
+	"github.com/natstomp/natstomp/bridge/queue"
 	"github.com/natstomp/natstomp/connector/adminapi"
 	"github.com/natstomp/natstomp/connector/config"
 	"github.com/natstomp/natstomp/connector/resolve"
@@ -27,9 +26,9 @@ type namedValue struct{ name, text string }
 // readSettings returns the settings in effect for a queue that is not a session queue.
 func (o *Operator) readSettings(route router.Route) ([]adminapi.QueueSetting, error) {
 	if route.Binding != nil {
-		return o.describeSettings(route, queueedit.Queue{IsForeign: true}), nil
+		return o.describeSettings(route, queue.Values{IsForeign: true}), nil
 	}
-	q, err := o.queueEditor.Get(route)
+	q, err := o.bridge.Queues.Values(route)
 	if err != nil {
 		return nil, cmp.Or(mapEditError(route.Channel, err), err)
 	}
@@ -39,11 +38,11 @@ func (o *Operator) readSettings(route router.Route) ([]adminapi.QueueSetting, er
 // describeSettings returns the settings in effect for a queue that is not a session queue. To find the source of each
 // setting, it recomputes the values while removing one source after another: the operator's values, the creator's
 // arguments, and the configuration.
-func (o *Operator) describeSettings(route router.Route, q queueedit.Queue) []adminapi.QueueSetting {
-	settings, cfg, defaultCfg := o.bridge.SettingsOfQueue(route.Channel), &o.cfg.Env.Queues, config.DefaultQueues()
+func (o *Operator) describeSettings(route router.Route, q queue.Values) []adminapi.QueueSetting {
+	settings, cfg, defaultCfg := o.bridge.Queues.Settings(route.Channel), &o.cfg.Env.Queues, config.DefaultQueues()
 	defaultSettings := resolve.BridgeQueueSettings(&defaultCfg, nil, o.broker.IsExternal())(route.Channel)
 	overrides, created := q.Stored.Overrides, q.Stored
-	created.Overrides = queueargs.Overrides{}
+	created.Overrides = queue.Overrides{}
 	// The stream can have the limits of an earlier configuration.
 	if overrides.MaxBytes == 0 {
 		settings.MaxBytes = q.MaxBytes
@@ -57,12 +56,12 @@ func (o *Operator) describeSettings(route router.Route, q queueedit.Queue) []adm
 	}
 	withOverrides := created
 	withOverrides.Overrides = overrides
-	_, hasDeadLetters := o.bridge.QueueDeadLetterTarget(route.Channel, q.Stored)
-	list := func(cfg *config.Queues, settings queueargs.Settings, stored queueargs.Arguments) []namedValue {
+	_, hasDeadLetters := o.bridge.Queues.DeadLetterTargetOf(route.Channel, q.Stored)
+	list := func(cfg *config.Queues, settings queue.Settings, stored queue.Arguments) []namedValue {
 		return listValues(route.Channel, cfg, settings, stored, hasDeadLetters)
 	}
-	inherited, configured := list(cfg, settings, created), list(cfg, settings, queueargs.Arguments{})
-	defaults := list(&defaultCfg, defaultSettings, queueargs.Arguments{})
+	inherited, configured := list(cfg, settings, created), list(cfg, settings, queue.Arguments{})
+	defaults := list(&defaultCfg, defaultSettings, queue.Arguments{})
 	isOverridden := map[string]bool{
 		"max_length": overrides.MaxLength != 0, "max_length_bytes": overrides.MaxLengthBytes != 0, "overflow": overrides.Overflow != "",
 		"max_age": overrides.MessageTTL != 0, "max_bytes": overrides.MaxBytes != 0, "expires": overrides.Expires != 0,
@@ -87,7 +86,7 @@ func (o *Operator) describeSettings(route router.Route, q queueedit.Queue) []adm
 }
 
 // listValues returns the values that a queue has with the given configuration and stored arguments.
-func listValues(channel string, cfg *config.Queues, settings queueargs.Settings, stored queueargs.Arguments, hasDeadLetters bool) []namedValue {
+func listValues(channel string, cfg *config.Queues, settings queue.Settings, stored queue.Arguments, hasDeadLetters bool) []namedValue {
 	a, entry := settings.Arguments(stored), resolve.QueueSettingFor(cfg, channel)
 	deadLetterQueue := noLimit
 	if hasDeadLetters {
@@ -96,7 +95,7 @@ func listValues(channel string, cfg *config.Queues, settings queueargs.Settings,
 	return []namedValue{
 		{"max_length", formatCount(a.MaxLength)},
 		{"max_length_bytes", formatBytes(a.MaxLengthBytes)},
-		{"overflow", cmp.Or(a.Overflow, queueargs.DropHead)},
+		{"overflow", cmp.Or(a.Overflow, queue.DropHead)},
 		{"max_age", formatDuration(a.MessageTTL)},
 		{"max_bytes", formatBytes(settings.StreamMaxBytes(stored.Overrides))},
 		{"expires", formatDuration(a.Expires)},

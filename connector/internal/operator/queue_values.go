@@ -10,7 +10,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/natstomp/natstomp/bridge/queueargs"
+	"github.com/natstomp/natstomp/bridge/queue"
 	"github.com/natstomp/natstomp/connector/adminapi"
 	"github.com/natstomp/natstomp/connector/config"
 )
@@ -22,8 +22,8 @@ const noLimit = "none"
 var changeableSettings = []string{"max_length", "max_length_bytes", "overflow", "max_age", "max_bytes", "expires"}
 
 // parseQueueSettings checks the values of a request, and returns a function that applies them to a queue's overrides.
-func parseQueueSettings(values adminapi.QueueSettingValues, maxBody config.Size) (patch func(*queueargs.Overrides), err error) {
-	var checked queueargs.Overrides
+func parseQueueSettings(values adminapi.QueueSettingValues, maxBody config.Size) (patch func(*queue.Overrides), err error) {
+	var checked queue.Overrides
 	for _, name := range slices.Sorted(maps.Keys(values)) {
 		if !slices.Contains(changeableSettings, name) {
 			return nil, badRequestError("%q is not a setting that can be changed: use %s", name, strings.Join(changeableSettings, ", "))
@@ -35,7 +35,7 @@ func parseQueueSettings(values adminapi.QueueSettingValues, maxBody config.Size)
 	if checked.MaxBytes > 0 && checked.MaxBytes < int64(maxBody) {
 		return nil, badRequestError("invalid max_bytes: it must be at least limits.body (%v), because the largest message must fit", maxBody)
 	}
-	return func(o *queueargs.Overrides) {
+	return func(o *queue.Overrides) {
 		for name, text := range values {
 			_ = setOverride(o, name, text) // The values were checked above.
 		}
@@ -43,7 +43,7 @@ func parseQueueSettings(values adminapi.QueueSettingValues, maxBody config.Size)
 }
 
 // setOverride sets the field of o for one of changeableSettings. A nil text removes the override.
-func setOverride(o *queueargs.Overrides, name string, text *string) (err error) {
+func setOverride(o *queue.Overrides, name string, text *string) (err error) {
 	switch name {
 	case "max_length":
 		o.MaxLength, err = parseLimit(text, parseCount)
@@ -61,16 +61,16 @@ func setOverride(o *queueargs.Overrides, name string, text *string) (err error) 
 	return err
 }
 
-// parseLimit returns the value of a numeric field of queueargs.Overrides.
+// parseLimit returns the value of a numeric field of queue.Overrides.
 func parseLimit[T ~int64](text *string, parse func(string) (T, error)) (T, error) {
 	switch {
 	case text == nil:
 		return 0, nil
 	case *text == noLimit:
-		return queueargs.None, nil
+		return queue.None, nil
 	}
 	value, err := parse(*text)
-	return cmp.Or(value, queueargs.None), err
+	return cmp.Or(value, queue.None), err
 }
 
 func parseCount(text string) (int64, error) {
@@ -107,7 +107,7 @@ func parseOverflow(text *string) (string, error) {
 	switch {
 	case text == nil:
 		return "", nil
-	case *text != queueargs.DropHead && *text != queueargs.RejectPublish:
+	case *text != queue.DropHead && *text != queue.RejectPublish:
 		return "", errors.New("must be drop-head or reject-publish")
 	}
 	return *text, nil

@@ -12,10 +12,8 @@ import (
 	"time"
 	"unicode/utf8"
 
-	"github.com/natstomp/natstomp/bridge"
 	"github.com/natstomp/natstomp/bridge/message"
-	"github.com/natstomp/natstomp/bridge/monitor"
-	"github.com/natstomp/natstomp/bridge/sessionqueue"
+	"github.com/natstomp/natstomp/bridge/queue"
 	"github.com/natstomp/natstomp/bridge/stream"
 	"github.com/natstomp/natstomp/connector/adminapi"
 	"github.com/natstomp/natstomp/connector/frame"
@@ -40,12 +38,10 @@ const (
 
 // newMonitor creates the monitor that reads the state of the queues from NATS, including the queues that are bound to
 // existing streams.
-func (o *Operator) newMonitor() (*monitor.Monitor, error) {
-	cfg := monitor.Config{
-		Broker: o.broker, Router: o.cfg.Env.Router, QueueSubjectWildcard: o.cfg.Destinations.Subjects.Queue + ">", StreamNameFor: bridge.QueueStream,
-	}
-	if o.bridge.Sessions.IsEnabled() {
-		cfg.SessionStream, cfg.SessionMaxBytes = sessionqueue.StreamName, uint64(o.cfg.Env.Queues.SessionMaxBytes)
+func (o *Operator) newMonitor() (*queue.Monitor, error) {
+	cfg := queue.MonitorConfig{
+		Broker: o.broker, Router: o.cfg.Env.Router,
+		HasSessionQueues: o.bridge.SessionQueues.IsEnabled(), SessionMaxBytes: uint64(o.cfg.Env.Queues.SessionMaxBytes),
 	}
 	for _, binding := range o.cfg.Destinations.Bindings {
 		if binding.Consumer == "" {
@@ -59,7 +55,7 @@ func (o *Operator) newMonitor() (*monitor.Monitor, error) {
 			cfg.BoundQueueRoutes = append(cfg.BoundQueueRoutes, route)
 		}
 	}
-	return monitor.New(cfg), nil
+	return queue.NewMonitor(cfg), nil
 }
 
 // queueUsage counts the traffic and the consumers of a queue on one node, and their unacked messages.
@@ -85,8 +81,8 @@ func (u *queueUsage) addConsumer(s *adminapi.Subscription) {
 // localQueueUsage returns the usage of each queue by the clients of this node, keyed by channel. All session queues
 // share the entry sessionQueuesUsageKey. Browsers do not count as consumers.
 func (o *Operator) localQueueUsage(request string) map[string]queueUsage {
-	usage := map[string]queueUsage{sessionQueuesUsageKey: {Totals: o.bridge.Sessions.Totals()}}
-	for channel, totals := range o.bridge.QueueTotals() {
+	usage := map[string]queueUsage{sessionQueuesUsageKey: {Totals: o.bridge.SessionQueues.Totals()}}
+	for channel, totals := range o.bridge.Queues.Totals() {
 		usage[channel] = queueUsage{Totals: totals}
 	}
 	if request == totalsOnly {
@@ -131,7 +127,7 @@ func (o *Operator) Queues(ctx context.Context) (adminapi.QueueList, error) {
 		adminQueue.InPerSecond, adminQueue.OutPerSecond = queueRates(q.Channel, baseline, report.usage)
 		adminQueue.DeadLetterQueue, adminQueue.DeadLetterCount = deadLetters[q.Channel].queue, deadLetters[q.Channel].count
 		if adminQueue.Arguments = map[string]string{}; !q.IsOperatorManaged {
-			adminQueue.Arguments = o.bridge.QueueArguments(q.Channel, q.Arguments).BySettingName()
+			adminQueue.Arguments = o.bridge.Queues.Settings(q.Channel).Arguments(q.Arguments).BySettingName()
 		}
 		if !q.OldestMessageAt.IsZero() {
 			adminQueue.OldestMessageAt = &q.OldestMessageAt
@@ -215,9 +211,9 @@ func (o *Operator) resolveManagedQueue(name string) (router.Route, error) {
 	return route, err
 }
 
-// mapQueueError converts monitor.ErrNoQueue to a 404 error and returns other errors unchanged.
+// mapQueueError converts queue.ErrNotFound to a 404 error and returns other errors unchanged.
 func mapQueueError(name string, err error) error {
-	if errors.Is(err, monitor.ErrNoQueue) {
+	if errors.Is(err, queue.ErrNotFound) {
 		return notFoundError("queue %q not found", name)
 	}
 	return err
@@ -234,7 +230,7 @@ func (o *Operator) Queue(ctx context.Context, name string) (adminapi.QueueDetail
 		detail.Backlog = []adminapi.QueueSample{currentSample(&detail.Queue)}
 		return detail, err
 	}
-	streamName, consumerName := bridge.QueueStream(route.Channel), stream.DurableName
+	streamName, consumerName := queue.StreamName(route.Channel), stream.DurableName
 	if route.Binding != nil {
 		streamName, consumerName = route.Binding.Stream, route.Binding.Consumer
 	}
@@ -250,7 +246,7 @@ func (o *Operator) Queue(ctx context.Context, name string) (adminapi.QueueDetail
 		return adminapi.QueueDetail{}, statusError(http.StatusServiceUnavailable, "queue %q is offline, because no NATS server responds for stream %s", name, streamName)
 	}
 	if !found {
-		return adminapi.QueueDetail{}, mapQueueError(name, monitor.ErrNoQueue)
+		return adminapi.QueueDetail{}, mapQueueError(name, queue.ErrNotFound)
 	}
 	detail := adminapi.QueueDetail{Queue: list.Queues[index], Dispatch: dispatch}
 	detail.Backlog = append(o.backlog.ofQueue(route.Channel), currentSample(&detail.Queue))
@@ -298,7 +294,7 @@ func (o *Operator) PurgeQueue(ctx context.Context, name string) (uint64, error) 
 	}
 	n, err := o.queueMonitor.Purge(ctx, route)
 	o.countRemoved(route, n)
-	if !errors.Is(err, monitor.ErrNoQueue) {
+	if !errors.Is(err, queue.ErrNotFound) {
 		o.auditChange(ctx, "queue.purged", err, "queue", route.Channel, "messages", n)
 	}
 	if err != nil {
@@ -307,7 +303,7 @@ func (o *Operator) PurgeQueue(ctx context.Context, name string) (uint64, error) 
 	if route.IsSessionQueue {
 		return n, nil // A session queue has no dispatcher.
 	}
-	if err := o.bridge.Dispatch.Flush(ctx, bridge.QueueStream(route.Channel), stream.DurableName, 0); err != nil {
+	if err := o.bridge.Dispatch.Flush(ctx, queue.StreamName(route.Channel), stream.DurableName, 0); err != nil {
 		return n, fmt.Errorf("the queue was purged, but its dispatcher may still deliver purged messages, so purge it again: %w", err)
 	}
 	return n, nil
@@ -316,9 +312,9 @@ func (o *Operator) PurgeQueue(ctx context.Context, name string) (uint64, error) 
 // countRemoved adds the messages that an operator has purged or deleted to the totals of their queue.
 func (o *Operator) countRemoved(route router.Route, count uint64) {
 	if route.IsSessionQueue {
-		o.bridge.Sessions.CountRemoved(count)
+		o.bridge.SessionQueues.CountRemoved(count)
 	} else {
-		o.bridge.CountRemoved(route.Channel, count)
+		o.bridge.Queues.CountRemoved(route.Channel, count)
 	}
 }
 
@@ -351,7 +347,7 @@ func (o *Operator) DeleteQueue(ctx context.Context, name string) (uint64, error)
 // purgeAndDelete purges a queue, because only an empty queue can be deleted, and deletes it. If a new message arrives
 // in between, it repeats both steps. It returns the number of purged messages even if it fails.
 func (o *Operator) purgeAndDelete(ctx context.Context, name string, route router.Route) (purgedCount uint64, _ error) {
-	if err := o.redoLog.AwaitCleanup(ctx, bridge.QueueStream(route.Channel)); err != nil {
+	if err := o.redoLog.AwaitCleanup(ctx, queue.StreamName(route.Channel)); err != nil {
 		return 0, fmt.Errorf("waiting for the queue's transactions: %w", err)
 	}
 	for range 5 {
@@ -361,13 +357,13 @@ func (o *Operator) purgeAndDelete(ctx context.Context, name string, route router
 		}
 		purgedCount += n
 		// A dispatcher outlives its last consumer. Its pull would make the queue look as if a NATS client used it.
-		if err = o.bridge.Dispatch.Flush(ctx, bridge.QueueStream(route.Channel), stream.DurableName, 0); err == nil {
-			err = o.bridge.DeleteQueue(route)
+		if err = o.bridge.Dispatch.Flush(ctx, queue.StreamName(route.Channel), stream.DurableName, 0); err == nil {
+			err = o.bridge.Queues.Delete(route)
 		}
 		if err == nil {
 			return purgedCount, nil
 		}
-		if !errors.Is(err, bridge.ErrInUse) {
+		if !errors.Is(err, queue.ErrInUse) {
 			return purgedCount, fmt.Errorf("the queue was purged but could not be deleted: %w", err)
 		}
 	}
@@ -387,7 +383,7 @@ func (o *Operator) PeekMessages(ctx context.Context, name string, limit int) (ad
 	}
 	deliveryOpts := message.DeliveryOptions{Version: frame.V12, Destination: queueDestination(route.Channel), ShowStorageTime: true}
 	list, err := collectPreview(ctx, limit, func(r stream.BrowseReceiver) (*stream.Browser, error) {
-		return o.bridge.BrowseQueue(route, stream.StartPosition{}, 0, deliveryOpts, r)
+		return o.bridge.Queues.Browse(queue.BrowseRequest{Route: route, DeliveryOptions: deliveryOpts, Receiver: r})
 	})
 	identifyMessages(route, list.Messages)
 	return list, err

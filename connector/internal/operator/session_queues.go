@@ -4,7 +4,7 @@ import (
 	"context"
 	"strconv"
 
-	"github.com/natstomp/natstomp/bridge/monitor"
+	"github.com/natstomp/natstomp/bridge/queue"
 	"github.com/natstomp/natstomp/connector/adminapi"
 	"github.com/natstomp/natstomp/router"
 )
@@ -14,7 +14,7 @@ import (
 const sessionQueuesUsageKey = ""
 
 // summarizeSessionQueues combines the stored totals with the usage on each node. It returns nil if totals is nil.
-func summarizeSessionQueues(totals *monitor.SessionTotals, baseline, current *snapshot[usageByNode]) *adminapi.SessionQueueSummary {
+func summarizeSessionQueues(totals *queue.SessionTotals, baseline, current *snapshot[usageByNode]) *adminapi.SessionQueueSummary {
 	if totals == nil {
 		return nil
 	}

@@ -33,7 +33,7 @@ func perSecond(earlier, current uint64, period time.Duration) float64 {
 
 // localTopics returns the topics that clients of this node are subscribed to. The rates are 0 if there is no baseline.
 func (o *Operator) localTopics() []adminapi.Topic {
-	counts := topicCounts{arrived: o.bridge.TopicArrivalCounts(), delivered: map[subscriptionKey]uint64{}}
+	counts := topicCounts{arrived: o.bridge.Topics.ArrivalCounts(), delivered: map[subscriptionKey]uint64{}}
 	current := &snapshot[topicCounts]{time.Now(), counts}
 	baseline := cmp.Or(o.topicBaselines.oldest(current.at), current)
 	period := current.at.Sub(baseline.at)

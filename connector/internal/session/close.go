@@ -6,7 +6,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/natstomp/natstomp/bridge"
+	"github.com/natstomp/natstomp/bridge/storedtopic"
 	"github.com/natstomp/natstomp/bridge/stream"
 	"github.com/natstomp/natstomp/connector/adminapi"
 	"github.com/natstomp/natstomp/connector/internal/clienterr"
@@ -259,7 +259,7 @@ func (c *Conn) requeueUnsentMessages() {
 	c.mu.Unlock()
 	type queueOrDurableKey struct {
 		channel string
-		durable bridge.DurableID
+		durable storedtopic.DurableID
 	}
 	deliveriesBySource := make(map[queueOrDurableKey][]stream.Delivery)
 	for _, a := range unsentAutoAcks {

@@ -5,8 +5,8 @@ import (
 	"slices"
 	"time"
 
-	"github.com/natstomp/natstomp/bridge"
 	"github.com/natstomp/natstomp/bridge/message"
+	"github.com/natstomp/natstomp/bridge/storedtopic"
 	"github.com/natstomp/natstomp/bridge/stream"
 	"github.com/natstomp/natstomp/bridge/transaction"
 	"github.com/natstomp/natstomp/connector/resolve"
@@ -19,7 +19,7 @@ import (
 type messageKey struct {
 	pattern  router.Pattern
 	channel  string
-	durable  bridge.DurableID
+	durable  storedtopic.DurableID
 	sequence uint64
 	storedAt int64 // Unix time in nanoseconds
 }

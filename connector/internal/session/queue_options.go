@@ -6,7 +6,7 @@ import (
 	"github.com/natstomp/natstomp/authz"
 	"github.com/natstomp/natstomp/bridge"
 	"github.com/natstomp/natstomp/bridge/message"
-	"github.com/natstomp/natstomp/bridge/queueargs"
+	"github.com/natstomp/natstomp/bridge/queue"
 	"github.com/natstomp/natstomp/connector/frame"
 	"github.com/natstomp/natstomp/connector/internal/headers"
 	"github.com/natstomp/natstomp/connector/resolve"
@@ -37,14 +37,14 @@ func (c *Conn) parseQueueSend(f *frame.Frame, s *bridge.Send, destination string
 // parseQueueArguments returns those queue arguments of f that the client may set, or nil if f has none. When the queue
 // is later looked up, a warning is reported for each argument that is not in effect. destination names the queue; if it
 // is empty, the destination header of f is used.
-func (c *Conn) parseQueueArguments(f *frame.Frame, route *router.Route, destination string) (*queueargs.Request, error) {
+func (c *Conn) parseQueueArguments(f *frame.Frame, route *router.Route, destination string) (*queue.ArgumentsRequest, error) {
 	if route.Binding != nil || route.IsSessionQueue || !headers.HasQueueArguments(f) {
 		return nil, nil
 	}
 	if destination == "" {
 		destination = f.Get("destination")
 	}
-	queue := exchange.Target{Destination: destination, Route: *route}
+	queueTarget := exchange.Target{Destination: destination, Route: *route}
 	wanted, err := headers.QueueArguments(f, c.warnAboutHeader(f))
 	if err != nil {
 		return nil, err
@@ -53,13 +53,13 @@ func (c *Conn) parseQueueArguments(f *frame.Frame, route *router.Route, destinat
 	if err != nil {
 		return nil, err
 	}
-	request := &queueargs.Request{}
+	request := &queue.ArgumentsRequest{}
 	may := func(action authz.Action) bool { // The frame has already passed the check for its own action.
-		return (action == authz.Write) == (f.Command == frame.Send) || c.isPermitted(action, queue)
+		return (action == authz.Write) == (f.Command == frame.Send) || c.isPermitted(action, queueTarget)
 	}
 	// These arguments discard, reject or reorder the messages of other clients. A dead-letter queue is usually created
 	// long after its source, so a producer could otherwise destroy the dead letters of a queue that is in use.
-	if wanted != (queueargs.Arguments{}) && may(authz.Write) && (!route.IsDeadLetterQueue() || may(authz.Read)) {
+	if wanted != (queue.Arguments{}) && may(authz.Write) && (!route.IsDeadLetterQueue() || may(authz.Read)) {
 		request.Arguments = wanted
 	}
 	if len(path) > 0 {
@@ -73,7 +73,7 @@ func (c *Conn) parseQueueArguments(f *frame.Frame, route *router.Route, destinat
 	}
 	// A consumer's x-max-priority also applies to an existing queue, unless a setting overrides it.
 	canRaiseMaxPriority := f.Command == frame.Subscribe && resolve.QueueSettingFor(&c.env.Queues, route.Channel).MaxPriority == 0
-	request.OnQueueFound = func(inEffect queueargs.Arguments) {
+	request.OnQueueFound = func(inEffect queue.Arguments) {
 		if canRaiseMaxPriority {
 			inEffect.MaxPriority = max(inEffect.MaxPriority, wanted.MaxPriority)
 		}

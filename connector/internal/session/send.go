@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/natstomp/natstomp/bridge"
+	"github.com/natstomp/natstomp/bridge/message"
 	"github.com/natstomp/natstomp/connector/frame"
 	"github.com/natstomp/natstomp/connector/internal/clienterr"
 	"github.com/natstomp/natstomp/connector/internal/headers"
@@ -73,7 +74,7 @@ func (c *Conn) sendToOneDestination(f *frame.Frame) error {
 		if route.Pattern == router.Events {
 			s = c.storedTopicSend(route, f)
 		}
-		receiptSlot := c.reserveReceipt(receiptID, bridge.Size(f.Headers, f.Body), nil)
+		receiptSlot := c.reserveReceipt(receiptID, message.Size(f.Headers, f.Body), nil)
 		start, timer := time.Now(), c.env.StoreTimers[route.Pattern]
 		c.env.Backend.SendQueue(s, c.withSpanEnd(func(err error) {
 			timer.ObservePublish(start, err)
@@ -194,7 +195,7 @@ func (c *Conn) prepareHeaders(f *frame.Frame, route *router.Route) error {
 		}
 	}
 	if scope == compat.SendTopic && c.env.Backend.IsStored(*route) {
-		if err := c.env.Backend.WaitForStoreRoom(*route, cmp.Or(c.shareOwner, c.id), bridge.Size(f.Headers, f.Body)); err != nil {
+		if err := c.env.Backend.WaitForStoreRoom(*route, cmp.Or(c.shareOwner, c.id), message.Size(f.Headers, f.Body)); err != nil {
 			return err
 		}
 	}

@@ -181,29 +181,21 @@ func (c *Conn) sendAll(f *frame.Frame, sends []bridge.Send, isComposite bool) er
 
 // storeAll stores a message atomically in any number of queues and /store destinations, and calls done with the result.
 func (c *Conn) storeAll(f *frame.Frame, sends []bridge.Send, done func(error)) {
-	switch {
+	switch tx := (transaction.Transaction{Sends: sends}); {
 	case len(sends) == 0:
 		done(nil)
 	case len(sends) == 1:
 		c.env.Backend.SendQueue(sends[0], done)
-	case !slices.ContainsFunc(sends, func(s bridge.Send) bool { return !bridge.SameStream(s.Route, sends[0].Route) }):
-		c.env.Backend.CommitBatch(withCopyOfFrame(sends, f), done)
-	case slices.ContainsFunc(sends, func(s bridge.Send) bool { return s.Route.Binding != nil }):
+	case tx.Check() != nil:
 		done(clienterr.Newf("a SEND to several queues cannot include a destination listed in destinations.bindings; " +
 			"no message was stored"))
 	default:
-		// Commit blocks the reader goroutine, so the client's later frames cannot overtake this SEND.
-		done(c.env.Backend.Commit(transaction.Transaction{Sends: withCopyOfFrame(sends, f)}))
+		clone := f.Clone()
+		for i := range sends {
+			sends[i].Headers, sends[i].Body = clone.Headers, clone.Body
+		}
+		c.env.Backend.Commit(tx, done)
 	}
-}
-
-// withCopyOfFrame makes sends refer to a copy of the headers and body of f, and returns sends.
-func withCopyOfFrame(sends []bridge.Send, f *frame.Frame) []bridge.Send {
-	clone := f.Clone()
-	for i := range sends {
-		sends[i].Headers, sends[i].Body = clone.Headers, clone.Body
-	}
-	return sends
 }
 
 // callExchangeHook asks an exchange of the host application for the targets of a message.

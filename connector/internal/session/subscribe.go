@@ -4,9 +4,9 @@ import (
 	"strings"
 	"time"
 
-	"github.com/natstomp/natstomp/bridge"
-	"github.com/natstomp/natstomp/bridge/message"
+	"github.com/natstomp/natstomp/bridge/queue"
 	"github.com/natstomp/natstomp/bridge/stream"
+	"github.com/natstomp/natstomp/bridge/topic"
 	"github.com/natstomp/natstomp/connector/frame"
 	"github.com/natstomp/natstomp/connector/internal/backend"
 	"github.com/natstomp/natstomp/connector/internal/clienterr"
@@ -107,7 +107,7 @@ func (c *Conn) startSubscription(f *frame.Frame, s *subscription, scope compat.S
 	case compat.SubscribeBrowser:
 		return c.subscribeBrowser(f, s)
 	case compat.SubscribeBoundConsumer:
-		return c.subscribePull(f, s, c.queueOpener(bridge.QueueOptions{}))
+		return c.subscribePull(f, s, c.queueOpener(nil))
 	case compat.SubscribeDurable, compat.SubscribeReplay:
 		return c.subscribeStored(f, s)
 	case compat.SubscribeResponder:
@@ -218,7 +218,10 @@ func (c *Conn) subscribeTopics(f *frame.Frame, subs []*subscription) (err error)
 	})
 	mustWait := false
 	for i, entry := range subs {
-		entry.topicSub = c.env.Backend.SubscribeTopic(entry.route, groups[i], entry.deliveryOptions(), entry, operationDone)
+		entry.topicSub = c.env.Backend.SubscribeTopic(topic.SubscribeRequest{
+			Route: entry.route, Group: groups[i], DeliveryOptions: entry.deliveryOptions(), Receiver: entry,
+			OnSubscribed: operationDone,
+		})
 		c.subscribeParentTopic(entry, groups[i], func() { operationDone(nil) })
 		c.registerSubscription(entry)
 		mustWait = mustWait || !entry.reachesNATSBeforeLaterSends()
@@ -238,20 +241,19 @@ func (c *Conn) subscribeQueue(f *frame.Frame, s *subscription) error {
 		return err
 	}
 	s.ackWait, s.maxDeliveries = setting.AckTimeout, setting.MaxDeliveries
-	return c.subscribePull(f, s, c.queueOpener(bridge.QueueOptions{Arguments: arguments}))
+	return c.subscribePull(f, s, c.queueOpener(arguments))
 }
 
-// pullOpener starts fetching messages from a queue, a durable subscription or an existing JetStream consumer. The int
-// parameter is the prefetch count.
-type pullOpener func(router.Route, message.DeliveryOptions, int, stream.AckTimeoutPolicy, stream.Receiver) (backend.Pull, error)
+// pullOpener starts fetching messages from a queue, a durable subscription or an existing JetStream consumer. req lacks
+// the arguments and the owner.
+type pullOpener func(req queue.SubscribeRequest) (backend.Pull, error)
 
-// queueOpener returns the pullOpener for a queue or for a binding to an existing JetStream consumer.
-func (c *Conn) queueOpener(options bridge.QueueOptions) pullOpener {
-	options.Owner = c.shareOwner
-	return func(route router.Route, deliveryOpts message.DeliveryOptions, prefetch int, ackTimeoutPolicy stream.AckTimeoutPolicy,
-		r stream.Receiver,
-	) (backend.Pull, error) {
-		return c.env.Backend.SubscribeQueue(route, deliveryOpts, prefetch, ackTimeoutPolicy, options, r)
+// queueOpener returns the pullOpener for a queue or for a binding to an existing JetStream consumer. arguments may be
+// nil.
+func (c *Conn) queueOpener(arguments *queue.ArgumentsRequest) pullOpener {
+	return func(req queue.SubscribeRequest) (backend.Pull, error) {
+		req.Arguments, req.Owner = arguments, c.shareOwner
+		return c.env.Backend.SubscribeQueue(req)
 	}
 }
 
@@ -280,7 +282,9 @@ func (c *Conn) subscribePull(f *frame.Frame, s *subscription, openPull pullOpene
 	s.awaitsReceipt = true
 	receiptSlot := c.reserveReceipt(receiptID, 0, s.startDelivery)
 	policy := stream.AckTimeoutPolicy{CheckInterval: ackCheckInterval(s.ackWait), RedeliveryDelay: s.redeliveryDelay}
-	pull, err := openPull(s.route, deliveryOpts, s.prefetch, policy, s)
+	pull, err := openPull(queue.SubscribeRequest{
+		Route: s.route, DeliveryOptions: deliveryOpts, MaxUnacked: s.prefetch, AckTimeout: policy, Receiver: s,
+	})
 	if err != nil {
 		return c.failReservedFrame(receiptSlot, err)
 	}

@@ -1,6 +1,7 @@
 package session
 
 import (
+	"github.com/natstomp/natstomp/bridge/queue"
 	"github.com/natstomp/natstomp/bridge/stream"
 	"github.com/natstomp/natstomp/connector/frame"
 	"github.com/natstomp/natstomp/connector/internal/headers"
@@ -27,7 +28,9 @@ func (c *Conn) subscribeBrowser(f *frame.Frame, s *subscription) error {
 	if !c.waitForEarlierFrames() {
 		return errAlreadyFailed
 	}
-	pull, err := c.env.Backend.BrowseQueue(s.route, start, end.MaxMessages, s.storedDeliveryOptions(f), s)
+	pull, err := c.env.Backend.BrowseQueue(queue.BrowseRequest{
+		Route: s.route, Start: start, Limit: end.MaxMessages, DeliveryOptions: s.storedDeliveryOptions(f), Receiver: s,
+	})
 	if err != nil {
 		return c.failReservedFrame(receiptSlot, err)
 	}

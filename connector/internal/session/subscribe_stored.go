@@ -3,14 +3,13 @@ package session
 import (
 	"errors"
 
-	"github.com/natstomp/natstomp/bridge"
-	"github.com/natstomp/natstomp/bridge/message"
+	"github.com/natstomp/natstomp/bridge/queue"
+	"github.com/natstomp/natstomp/bridge/storedtopic"
 	"github.com/natstomp/natstomp/bridge/stream"
 	"github.com/natstomp/natstomp/connector/frame"
 	"github.com/natstomp/natstomp/connector/internal/backend"
 	"github.com/natstomp/natstomp/connector/internal/clienterr"
 	"github.com/natstomp/natstomp/connector/internal/headers"
-	"github.com/natstomp/natstomp/router"
 	"github.com/natstomp/natstomp/router/compat"
 )
 
@@ -36,30 +35,36 @@ func (c *Conn) subscribeStored(f *frame.Frame, s *subscription) error {
 	if id.Expires, err = headers.DurableExpiry(f, id, c.warnAboutHeader(f)); err != nil {
 		return err
 	}
-	return c.subscribePull(f, s, func(route router.Route, deliveryOpts message.DeliveryOptions, prefetch int, ackTimeoutPolicy stream.AckTimeoutPolicy,
-		r stream.Receiver,
-	) (backend.Pull, error) {
+	return c.subscribePull(f, s, func(pullReq queue.SubscribeRequest) (backend.Pull, error) {
 		if !c.waitForEarlierFrames() {
 			return nil, errAlreadyFailed
 		}
-		parentSubject := c.includeStoredParentTopic(s)
-		pull, err := c.env.Backend.SubscribeDurable(route, parentSubject, *id, start, deliveryOpts, prefetch, ackTimeoutPolicy, r)
-		var existing *bridge.IdleDurableError
+		req := durableRequest(pullReq, *id)
+		req.Start, req.ParentSubject = start, c.includeStoredParentTopic(s)
+		pull, err := c.env.Backend.SubscribeDurable(req)
+		var existing *storedtopic.IdleDurableError
 		if !errors.As(err, &existing) || !headers.MayReplaceDurable(f, c.namingClient()) {
 			return pull, err
 		}
 		if err := c.authorizeDurableRoute(existing.Route); err != nil {
 			return nil, err
 		}
-		if err := c.env.Backend.DeleteDurable(route, *id); err != nil {
+		if err := c.env.Backend.DeleteDurable(req.Route, *id); err != nil {
 			return nil, err
 		}
 		c.warnAboutHeader(f)(compat.DurableReplaced, []byte(compat.DurableReplaced.Name))
-		if pull, err = c.env.Backend.SubscribeDurable(route, parentSubject, *id, start, deliveryOpts, prefetch, ackTimeoutPolicy, r); err != nil {
+		if pull, err = c.env.Backend.SubscribeDurable(req); err != nil {
 			return nil, errors.Join(err, clienterr.ErrPartialEffect)
 		}
 		return pull, nil
 	})
+}
+
+// durableRequest converts the argument of a pullOpener to the request for a durable subscription.
+func durableRequest(req queue.SubscribeRequest, id storedtopic.DurableID) storedtopic.DurableRequest {
+	return storedtopic.DurableRequest{
+		Route: req.Route, ID: id, DeliveryOptions: req.DeliveryOptions, MaxUnacked: req.MaxUnacked, AckTimeout: req.AckTimeout, Receiver: req.Receiver,
+	}
 }
 
 // subscribeOrdered starts an ephemeral subscription to a stored topic. ACK and NACK never reach JetStream. Their only
@@ -89,7 +94,10 @@ func (c *Conn) subscribeOrdered(f *frame.Frame, s *subscription, start *stream.S
 	if !c.waitForEarlierFrames() {
 		return errAlreadyFailed
 	}
-	pull, err := c.env.Backend.SubscribeOrdered(s.route, filterSubjects, *start, end, s.storedDeliveryOptions(f), s)
+	pull, err := c.env.Backend.Replay(storedtopic.ReplayRequest{
+		Route: s.route, Filters: filterSubjects, Start: *start, End: end, DeliveryOptions: s.storedDeliveryOptions(f),
+		Receiver: s,
+	})
 	if err != nil {
 		return c.failReservedFrame(receiptSlot, err)
 	}
@@ -103,14 +111,13 @@ func (c *Conn) subscribeOrdered(f *frame.Frame, s *subscription, start *stream.S
 // subscription to the topic, shared by all of the queue's subscribers.
 func (c *Conn) subscribeVirtualTopic(f *frame.Frame, s *subscription) error {
 	topic, _ := c.env.Router.VirtualTopic(s.route)
-	id := bridge.DurableID{Name: s.route.Channel, IsVirtualTopicQueue: true, Owner: c.shareOwner}
-	return c.subscribePull(f, s, func(_ router.Route, deliveryOpts message.DeliveryOptions, prefetch int, policy stream.AckTimeoutPolicy,
-		r stream.Receiver,
-	) (backend.Pull, error) {
+	id := storedtopic.DurableID{Name: s.route.Channel, IsVirtualTopicQueue: true, Owner: c.shareOwner}
+	return c.subscribePull(f, s, func(pullReq queue.SubscribeRequest) (backend.Pull, error) {
 		if !c.waitForEarlierFrames() {
 			return nil, errAlreadyFailed
 		}
-		return c.env.Backend.SubscribeDurable(topic, "", id, nil, deliveryOpts, prefetch, policy, r)
+		pullReq.Route = topic
+		return c.env.Backend.SubscribeDurable(durableRequest(pullReq, id))
 	})
 }
 

@@ -10,9 +10,10 @@ import (
 	"strings"
 	"time"
 
-	"github.com/natstomp/natstomp/bridge"
 	"github.com/natstomp/natstomp/bridge/message"
+	"github.com/natstomp/natstomp/bridge/storedtopic"
 	"github.com/natstomp/natstomp/bridge/stream"
+	"github.com/natstomp/natstomp/bridge/topic"
 	"github.com/natstomp/natstomp/bridge/transaction"
 	"github.com/natstomp/natstomp/connector/frame"
 	"github.com/natstomp/natstomp/connector/internal/backend"
@@ -55,8 +56,8 @@ type subscription struct {
 	// acksToJetStream is true if acks are forwarded to JetStream. That is the case for queues, durable subscriptions
 	// and bindings to an existing JetStream consumer.
 	acksToJetStream bool
-	durable         bridge.DurableID // zero unless the subscription is durable
-	prefetch        int              // the maximum number of unacked messages; 0 means no limit
+	durable         storedtopic.DurableID // zero unless the subscription is durable
+	prefetch        int                   // the maximum number of unacked messages; 0 means no limit
 	ackWait         time.Duration
 	maxDeliveries   int    // the number of failures after which a message is dead-lettered
 	framePrefix     string // the encoded start of each MESSAGE frame, up to the number in its message id
@@ -119,7 +120,7 @@ type pendingAck struct {
 }
 
 var (
-	_ bridge.TopicReceiver   = (*subscription)(nil)
+	_ topic.Receiver         = (*subscription)(nil)
 	_ stream.Receiver        = (*subscription)(nil)
 	_ stream.OrderedReceiver = (*subscription)(nil)
 )
@@ -193,7 +194,7 @@ func (s *subscription) recoverPanic() {
 	}
 }
 
-// DeliverTopic implements bridge.TopicReceiver.
+// DeliverTopic implements topic.Receiver.
 func (s *subscription) DeliverTopic(headersAndBody []byte, isBufferShared bool, senderConnID string) (accepted bool) {
 	defer s.recoverPanic()
 	c := s.conn

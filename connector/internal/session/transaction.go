@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/natstomp/natstomp/bridge"
+	"github.com/natstomp/natstomp/bridge/message"
 	"github.com/natstomp/natstomp/bridge/rpc"
 	"github.com/natstomp/natstomp/bridge/stream"
 	"github.com/natstomp/natstomp/bridge/transaction"
@@ -89,7 +90,7 @@ func (c *Conn) bufferSend(f *frame.Frame, s bridge.Send, name string, viaExchang
 	if err := c.checkUnstoredSend(s.Route, f); err != nil {
 		return err
 	}
-	size := txOperationOverheadBytes + bridge.Size(f.Headers, f.Body)
+	size := txOperationOverheadBytes + message.Size(f.Headers, f.Body)
 	for _, target := range viaExchanges {
 		size += txOperationOverheadBytes + len(target.Destination)
 	}
@@ -163,11 +164,8 @@ func (c *Conn) handleCommit(f *frame.Frame) error {
 	return nil
 }
 
-// commit applies a transaction. SENDs to a single stream are stored as one batch. A transaction with only acks applies
-// them in order.
-//
-// A transaction that spans streams, mixes stored SENDs with acks, or has an x-dedup-id needs a redo record. That record
-// lists all operations and is stored first, so the commit can be completed after a crash.
+// commit applies a transaction. The backend stores its messages atomically, together with its ACKs. The messages that
+// are not stored are published afterwards.
 func (c *Conn) commit(f *frame.Frame, t *openTransaction, id string) error {
 	// A client may retry a COMMIT with the same x-dedup-id. Detect the retry before planCommit validates the acks. The
 	// first COMMIT has already applied those acks, so planCommit could reject them as invalid.
@@ -184,27 +182,26 @@ func (c *Conn) commit(f *frame.Frame, t *openTransaction, id string) error {
 	}
 	// Do not store the x-dedup-id of an empty transaction. Committing an empty transaction needs no permission, so any
 	// client could use it to fill the store with ids.
-	p, err := c.planCommit(t, id != "" && len(t.operations) > 0)
+	if len(t.operations) == 0 {
+		id = ""
+	}
+	p, err := c.planCommit(t, id)
 	if err != nil {
 		return err
 	}
 	receiptSlot := c.reserveReceipt(c.receiptIDOf(f), t.sizeBytes, nil)
 	complete := func(err error) { c.completeReceipt(receiptSlot, err) }
-	if len(p.unstoredSends) == 0 && !p.needsRedoRecord {
-		c.commitDirectly(p, complete)
+	if len(p.unstoredSends) == 0 {
+		c.storeCommit(&p, complete)
 		return nil
 	}
 	// Block until JetStream has stored the transaction's messages. Only then may its messages to live topics be
 	// published. Blocking also keeps the client's later frames from overtaking the COMMIT.
-	var commitErr error
-	if p.needsRedoRecord {
-		commitErr = c.commitWithRedo(p, id)
-	} else {
-		storeResult := make(chan error, 1)
-		c.commitDirectly(p, func(err error) { storeResult <- err })
-		commitErr = <-storeResult
-	}
-	if commitErr != nil && (p.needsRedoRecord || !errors.Is(commitErr, stream.ErrDuplicate)) || len(p.unstoredSends) == 0 {
+	storeResult := make(chan error, 1)
+	c.storeCommit(&p, func(err error) { storeResult <- err })
+	commitErr := <-storeResult
+	// Without an id, stream.ErrDuplicate only means that the stored messages were duplicates.
+	if commitErr != nil && (id != "" || !errors.Is(commitErr, stream.ErrDuplicate)) {
 		complete(commitErr)
 		return nil
 	}
@@ -257,13 +254,10 @@ func (c *Conn) commitID(f *frame.Frame) (string, error) {
 
 // commitPlan holds the validated operations of a transaction, grouped by how they are applied.
 type commitPlan struct {
-	needsRedoRecord   bool          // the operations are first stored in a redo record, to make them atomic
-	storedSends       []bridge.Send // SENDs to queues and /store; with a redo record, also those to stored topics
-	unstoredSends     []bridge.Send // SENDs to live topics and the like; published after storedSends succeed
-	acks              []ackRequest
-	deliveries        [][]stream.Delivery // deliveries[i] holds the messages that acks[i] applies to
-	oldestDeliveredAt time.Time           // when the oldest of the acked messages was delivered
-	isAckOverdue      bool                // JetStream may have redelivered one of the acked messages
+	stored        transaction.Transaction // what the backend stores; commitWithAcks adds the acks
+	unstoredSends []bridge.Send           // SENDs to live topics and the like; published after the others are stored
+	acks          []ackRequest
+	deliveries    [][]stream.Delivery // deliveries[i] holds the messages that acks[i] applies to
 }
 
 // requeuePlannedAcks requeues the messages of ACKs and NACKs that will not be applied. The failed COMMIT is about to
@@ -282,10 +276,9 @@ func (c *Conn) requeuePlannedAcks(p commitPlan) {
 
 // planCommit groups and validates the operations of a transaction. It also removes the messages that the transaction
 // acks from their subscriptions' unacked messages.
-func (c *Conn) planCommit(t *openTransaction, hasID bool) (commitPlan, error) {
+func (c *Conn) planCommit(t *openTransaction, id string) (commitPlan, error) {
 	var p commitPlan
-	var storedTopicSends []bridge.Send
-	p.storedSends = make([]bridge.Send, 0, len(t.operations))
+	p.stored.Sends = make([]bridge.Send, 0, len(t.operations))
 	for _, op := range t.operations {
 		if op.send == nil {
 			p.acks = append(p.acks, op.ack)
@@ -301,25 +294,18 @@ func (c *Conn) planCommit(t *openTransaction, hasID bool) (commitPlan, error) {
 		}
 		switch {
 		case op.send.Route.Pattern == router.Queues || op.send.Route.Pattern == router.Store:
-			p.storedSends = append(p.storedSends, *op.send)
+			p.stored.Sends = append(p.stored.Sends, *op.send)
 		case c.env.Backend.IsStored(op.send.Route):
 			op.send.Options = c.storedTopicSend(op.send.Route, frameOf(*op.send)).Options
-			storedTopicSends = append(storedTopicSends, *op.send)
+			p.stored.Sends = append(p.stored.Sends, *op.send)
 		default:
 			p.unstoredSends = append(p.unstoredSends, *op.send)
 		}
 	}
-	spansMultipleStreams := slices.ContainsFunc(p.storedSends, func(s bridge.Send) bool {
-		return !bridge.SameStream(s.Route, p.storedSends[0].Route)
-	})
-	p.needsRedoRecord = hasID || spansMultipleStreams || (len(p.storedSends) > 0 || len(storedTopicSends) > 0) && len(p.acks) > 0 ||
-		len(p.storedSends) > 0 && len(storedTopicSends) > 0
-	if p.needsRedoRecord {
-		p.storedSends = append(p.storedSends, storedTopicSends...)
-	} else {
-		p.unstoredSends = append(p.unstoredSends, storedTopicSends...)
+	if p.stored.HasAcks = len(p.acks) > 0; id != "" {
+		p.stored.DedupIDs, p.stored.DedupIDRetention = []string{id}, c.env.Transactions.Remember
 	}
-	if p.needsRedoRecord && slices.ContainsFunc(p.storedSends, func(s bridge.Send) bool { return s.Route.Binding != nil }) {
+	if p.stored.Check() != nil {
 		return p, clienterr.Newf("COMMIT failed and no message was stored; a transaction that sends to a destination in destinations.bindings " +
 			"cannot also use other queues, stored topics, ACK or x-dedup-id")
 	}
@@ -347,15 +333,24 @@ func (c *Conn) reauthorizeSend(sendOp txOperation) error {
 	return c.authorizeWrite(&sendOp.send.Route, headers.Destination(sendOp.send.Headers))
 }
 
-// commitWithRedo applies the stored SENDs and the ACKs atomically. It first stores them in a redo record, from which
-// the commit can be completed after a crash. NACKs are sent afterwards, because a lost NACK only delays a redelivery.
-// ACKs for session queues are also sent afterwards, because recovery could not repeat them.
-func (c *Conn) commitWithRedo(p commitPlan, id string) error {
-	tx := transaction.Transaction{DedupIDRetention: c.env.Transactions.Remember, Sends: p.storedSends, OldestDeliveryAt: p.oldestDeliveredAt}
-	tx.IsAckOverdue = p.isAckOverdue
-	if id != "" {
-		tx.DedupIDs = []string{id}
+// storeCommit stores the messages of a transaction and applies its acks. It calls done when JetStream has confirmed all
+// of them.
+func (c *Conn) storeCommit(p *commitPlan, done func(error)) {
+	switch {
+	case len(p.stored.Sends) == 0 && len(p.stored.DedupIDs) == 0:
+		c.sendPlannedAcks(*p, *p, done) // There is nothing to store, so the acks are applied in order.
+	case len(p.acks) == 0:
+		c.env.Backend.Commit(p.stored, done)
+	default:
+		done(c.commitWithAcks(*p))
 	}
+}
+
+// commitWithAcks applies the stored SENDs and the ACKs atomically, and waits for the result. NACKs are sent afterwards,
+// because a lost NACK only delays a redelivery. ACKs for session queues are also sent afterwards, because recovery
+// could not repeat them.
+func (c *Conn) commitWithAcks(p commitPlan) error {
+	tx := p.stored
 	var laterPlan commitPlan
 	for i, ack := range p.acks {
 		if ack.isNack || ack.sub.route.IsSessionQueue {
@@ -365,8 +360,9 @@ func (c *Conn) commitWithRedo(p commitPlan, id string) error {
 		tx.Acks = append(tx.Acks, p.deliveries[i]...)
 		ack.sub.forgetFailures(p.deliveries[i]...)
 	}
-	err := c.env.Backend.Commit(tx)
-	switch {
+	done := make(chan error, 1)
+	c.env.Backend.Commit(tx, func(err error) { done <- err })
+	switch err := <-done; {
 	case errors.Is(err, transaction.ErrCommitInDoubt):
 		// It is unknown whether the commit will take effect, so do not requeue the messages in its record. If the
 		// commit turns out to have failed, JetStream redelivers them after the ack timeout.
@@ -389,7 +385,6 @@ func (c *Conn) commitWithRedo(p commitPlan, id string) error {
 	for _, ack := range p.acks {
 		c.wakePullsAfterAck(ack.sub)
 	}
-	done := make(chan error, 1)
 	c.sendPlannedAcks(laterPlan, p, func(err error) { done <- err })
 	return <-done
 }
@@ -422,7 +417,7 @@ func frameOf(s bridge.Send) *frame.Frame {
 func (c *Conn) removeAllUnacked(p *commitPlan) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	p.oldestDeliveredAt = time.Now()
+	p.stored.OldestDeliveryAt = time.Now()
 	for _, ack := range p.acks {
 		switch {
 		case ack.sub == nil || ack.sub.closed || slices.ContainsFunc(ack.sub.timedOutMsgNums, ack.coversMessage):
@@ -437,11 +432,11 @@ func (c *Conn) removeAllUnacked(p *commitPlan) error {
 				deliveredAt = pending.deliveredAt
 			}
 		}
-		if deliveredAt.Before(p.oldestDeliveredAt) {
-			p.oldestDeliveredAt = deliveredAt
+		if deliveredAt.Before(p.stored.OldestDeliveryAt) {
+			p.stored.OldestDeliveryAt = deliveredAt
 		}
 		if pull, ok := ack.sub.pull.(*stream.Subscription); ok && pull.IsAckOverdue(deliveredAt) {
-			p.isAckOverdue = true
+			p.stored.IsAckOverdue = true
 		}
 	}
 	p.deliveries = make([][]stream.Delivery, len(p.acks))
@@ -452,16 +447,6 @@ func (c *Conn) removeAllUnacked(p *commitPlan) error {
 		ack.pausePull(p.deliveries[i])
 	}
 	return nil
-}
-
-// commitDirectly commits a simple transaction without a redo record. The plan holds either SENDs to one stream or acks,
-// but not both. It calls done when JetStream has confirmed all of them.
-func (c *Conn) commitDirectly(p commitPlan, done func(error)) {
-	if len(p.storedSends) > 0 {
-		c.env.Backend.CommitBatch(p.storedSends, done)
-		return
-	}
-	c.sendPlannedAcks(p, p, done)
 }
 
 // sendPlannedAcks sends the acks in remainingAcks to JetStream, and then calls the AckedOrNacked hook for every ack in

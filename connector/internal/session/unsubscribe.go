@@ -3,7 +3,7 @@ package session
 import (
 	"errors"
 
-	"github.com/natstomp/natstomp/bridge"
+	"github.com/natstomp/natstomp/bridge/storedtopic"
 	"github.com/natstomp/natstomp/bridge/stream"
 	"github.com/natstomp/natstomp/connector/frame"
 	"github.com/natstomp/natstomp/connector/internal/clienterr"
@@ -22,7 +22,7 @@ func (c *Conn) handleUnsubscribe(f *frame.Frame) error {
 	if s == nil || supportsDurables(s.route.Pattern) {
 		if durable, durableErr := c.durableID(f); durableErr != nil {
 			return durableErr
-		} else if durable != nil && s != nil && s.durable != *durable && durable.Naming != bridge.NamedBySubscriptionName {
+		} else if durable != nil && s != nil && s.durable != *durable && durable.Naming != storedtopic.NamedBySubscriptionName {
 			// RabbitMQ ends the subscription even if it finds no queue to delete.
 			c.warn(compat.NoDurableDeleted, []byte(compat.NoDurableDeleted.Name), []byte(s.rawDestination))
 		} else if durable != nil {
@@ -146,7 +146,7 @@ func supportsDurables(p router.Pattern) bool { return p == router.Events || p ==
 
 // findDurableSubscriber returns this connection's subscription that is attached to the durable subscription id, or nil.
 // If f has a destination header, the subscription must match it.
-func (c *Conn) findDurableSubscriber(f *frame.Frame, id bridge.DurableID) *subscription {
+func (c *Conn) findDurableSubscriber(f *frame.Frame, id storedtopic.DurableID) *subscription {
 	destination, hasDestination := f.Lookup("destination")
 	route, _ := c.parseDestination(destination, router.Subscribe) // deleteDurable reports an invalid destination.
 	for _, s := range c.subs {
@@ -160,7 +160,7 @@ func (c *Conn) findDurableSubscriber(f *frame.Frame, id bridge.DurableID) *subsc
 // deleteDurable handles an UNSUBSCRIBE that names a durable subscription, and deletes its stored position. If the
 // connection is attached to the durable subscription, s is the attached subscription and is closed first. Otherwise s
 // is nil.
-func (c *Conn) deleteDurable(f *frame.Frame, s *subscription, id bridge.DurableID) error {
+func (c *Conn) deleteDurable(f *frame.Frame, s *subscription, id storedtopic.DurableID) error {
 	var route router.Route
 	destination, hasDestination := f.Lookup("destination")
 	switch {
@@ -199,7 +199,7 @@ func (c *Conn) deleteDurable(f *frame.Frame, s *subscription, id bridge.DurableI
 	if err == nil {
 		err = deleteFromNATS()
 	}
-	if errors.Is(err, bridge.ErrNoDurable) {
+	if errors.Is(err, storedtopic.ErrNoDurable) {
 		err = clienterr.Newf("durable subscription %s does not exist", clienterr.Sanitize(id.Name))
 	}
 	if err != nil {
@@ -212,10 +212,10 @@ func (c *Conn) deleteDurable(f *frame.Frame, s *subscription, id bridge.DurableI
 // checkDurableDeletion checks that the client may delete a durable subscription that it is not attached to. If the
 // UNSUBSCRIBE has a destination, it must match the destination of the durable subscription. Otherwise the client needs
 // permission to read the durable subscription's destination.
-func (c *Conn) checkDurableDeletion(route router.Route, hasDestination bool, id bridge.DurableID) error {
+func (c *Conn) checkDurableDeletion(route router.Route, hasDestination bool, id storedtopic.DurableID) error {
 	if hasDestination {
 		err := c.env.Backend.CheckDurable(route, id)
-		if errors.Is(err, bridge.ErrDurableDestinationMismatch) {
+		if errors.Is(err, storedtopic.ErrDurableDestinationMismatch) {
 			err = clienterr.Newf("durable subscription %s has a different destination", clienterr.Sanitize(id.Name))
 		}
 		return err
@@ -236,7 +236,7 @@ func (c *Conn) authorizeDurableRoute(route router.Route) error {
 }
 
 // durableID returns the durable subscription that f names for this client, or nil if it names none.
-func (c *Conn) durableID(f *frame.Frame) (*bridge.DurableID, error) {
+func (c *Conn) durableID(f *frame.Frame) (*storedtopic.DurableID, error) {
 	return headers.DurableID(f, c.namingClient())
 }
 

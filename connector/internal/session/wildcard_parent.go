@@ -6,6 +6,7 @@ import (
 	"github.com/natstomp/natstomp/authz"
 	"github.com/natstomp/natstomp/bridge"
 	"github.com/natstomp/natstomp/bridge/message"
+	"github.com/natstomp/natstomp/bridge/topic"
 	"github.com/natstomp/natstomp/connector/internal/backend"
 	"github.com/natstomp/natstomp/router"
 )
@@ -37,11 +38,14 @@ func (c *Conn) subscribeParentTopic(s *subscription, group string, done func()) 
 		}
 	}
 	s.parentTopicSub, s.parentTopicRoute = p, &p.route
-	p.topicSub = c.env.Backend.SubscribeTopic(route, group, p.deliveryOpts, s, func(err error) {
-		if err != nil {
-			c.log.Debug("failed to subscribe to the parent topic of a trailing wildcard", "channel", route.Channel, "err", err)
-		}
-		done()
+	p.topicSub = c.env.Backend.SubscribeTopic(topic.SubscribeRequest{
+		Route: route, Group: group, DeliveryOptions: p.deliveryOpts, Receiver: s,
+		OnSubscribed: func(err error) {
+			if err != nil {
+				c.log.Debug("failed to subscribe to the parent topic of a trailing wildcard", "channel", route.Channel, "err", err)
+			}
+			done()
+		},
 	})
 }
 

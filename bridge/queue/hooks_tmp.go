@@ -1,0 +1,18 @@
+package queue
+
+// ExpireQueue deletes a known queue as if it had expired, unless it is in use.
+func (m *Manager) ExpireQueue(channel string) error {
+	q := m.table.Get(channel)
+	if q == nil {
+		return nil
+	}
+	return m.deleteUnusedQueue(q, false, q.idleExpiry())
+}
+
+// TrimQueue drops the messages that exceed a queue's limit in bytes, without waiting for the next periodic check.
+func (m *Manager) TrimQueue(channel string) { m.trim(m.table.Get(channel)) }
+
+// QueueMeter returns the Meter of a known queue.
+func (m *Manager) QueueMeter(channel string) *lengthMeter {
+	return m.table.Get(channel).meter
+}

@@ -1,0 +1,87 @@
+package queue
+
+import (
+	"context"
+	"time"
+
+	"github.com/nats-io/nats.go/jetstream"
+
+	"github.com/natstomp/natstomp/bridge/stream"
+)
+
+// loadedArguments are the arguments in effect for the stream that was created at streamCreatedAt.
+type loadedArguments struct {
+	Arguments
+	streamCreatedAt time.Time
+}
+
+// requestArguments records the arguments and the expiry to use the next time that the queue's stream is created.
+func (q *queue) requestArguments(requested Arguments, isForConsumer bool) {
+	if q.settings.IsDeclared {
+		requested = Arguments{} // Stored arguments would take effect once the queue is no longer declared.
+	}
+	q.requestedArguments.Store(&requested)
+	expiry := requested.Expires
+	if q.settings.HasOwnExpiry {
+		expiry = 0
+	}
+	if delay := q.autoDeleteDelay(q.settings.Arguments(requested)); isForConsumer && delay > 0 && (expiry == 0 || delay < expiry) {
+		expiry = delay
+	}
+	q.requestedExpiryMillis.Store(expiry.Milliseconds())
+}
+
+// autoDeleteDelay returns how long the queue remains after its last consumer has left, or 0 without auto-delete.
+func (q *queue) autoDeleteDelay(inEffect Arguments) time.Duration {
+	if q.settings.AutoDeleteDelay == 0 && inEffect.AutoDelete {
+		return AutoDeleteDelay
+	}
+	return q.settings.AutoDeleteDelay
+}
+
+// loadArguments reads the queue's arguments and idle expiry from the metadata of its stream.
+func (m *Manager) loadArguments(q *queue, info *jetstream.StreamInfo) {
+	q.loadExpiry(info.Config.Metadata)
+	q.argumentsMu.Lock()
+	defer q.argumentsMu.Unlock()
+	created := ArgumentsOfStream(&info.Config)
+	if known := q.arguments.Load(); known != nil && known.streamCreatedAt.Equal(info.Created) && known.Revision > created.Revision {
+		created.Overrides, created.Revision = known.Overrides, known.Revision // info was read before the latest change.
+	}
+	inEffect := q.settings.Arguments(created)
+	var limit stream.LengthLimit
+	if inEffect.HasLengthLimit() {
+		limit = func(needed stream.Length, mustNotDrop bool) (free stream.Length, err error) {
+			err = m.cfg.Streams.Retry(func(ctx context.Context) (err error) {
+				free, err = q.meter.Free(ctx, needed, mustNotDrop)
+				return err
+			})
+			return free, err
+		}
+	}
+	q.stream.PublishWindow.SetLengthLimit(limit, inEffect.RejectsOverflow())
+	q.requestedArguments.Store(&created)
+	if known := q.arguments.Swap(&loadedArguments{inEffect, info.Created}); known == nil || known.Arguments != inEffect {
+		q.trimmedAtBytes.Store(-1)
+	}
+}
+
+// handleRepeatedArguments is called when a frame with arguments has found its queue. As in RabbitMQ, a frame with an
+// expiry counts as a use of the queue, so the queue does not expire while its producers keep declaring it.
+func (m *Manager) handleRepeatedArguments(q *queue, request *ArgumentsRequest) {
+	if expiry := q.idleExpiry(); request.Expires > 0 && expiry > 0 && q.activity.IdleTime() > expiry/usageNoticesPerExpiryPeriod {
+		q.activity.MarkUsed()
+		_ = m.usageTracker.AnnounceUse(q.channel) // This fails only without NATS, and then the frame fails too.
+	}
+	if request.OnQueueFound != nil {
+		request.OnQueueFound(q.arguments.Load().Arguments)
+	}
+}
+
+// loadOverrides reloads the queue's arguments if an operator has changed them.
+func (m *Manager) loadOverrides(q *queue, info *jetstream.StreamInfo) {
+	known, stored := q.arguments.Load(), ArgumentsOfStream(&info.Config)
+	if (stored.Overrides != known.Overrides || stored.Revision != known.Revision) && !info.Created.Before(known.streamCreatedAt) {
+		m.loadArguments(q, info)
+	}
+}

@@ -1,0 +1,80 @@
+package queue
+
+import "time"
+
+// Settings are the values that the configuration has for one queue.
+type Settings struct {
+	// MaxBytes is the maximum size of the queue in bytes. 0 means no limit.
+	MaxBytes int64
+	// MaxAge is how long the queue retains a message. 0 means forever.
+	MaxAge time.Duration
+	// MaxLength, MaxLengthBytes and Overflow take precedence over the Arguments of the same names, unless
+	// they are zero.
+	MaxLength, MaxLengthBytes int64
+	Overflow                  string
+	// IsExclusive makes all consumers exclusive. IsPrioritized keeps the queue dispatched, so that consumer priorities
+	// apply without a switch. MaxPriority, if not 0, takes precedence over the value that clients request.
+	IsExclusive, IsPrioritized bool
+	MaxPriority                int
+	// IdleExpiry is the idle time after which the queue is deleted with its messages. 0 means never.
+	IdleExpiry time.Duration
+	// HasOwnExpiry is true if IdleExpiry was set for this queue in particular. It then replaces a client's expiry.
+	// Otherwise the shorter of the two applies.
+	HasOwnExpiry bool
+	// AutoDeleteDelay is like IdleExpiry, but applies only once the queue has had a subscription.
+	AutoDeleteDelay time.Duration
+	// DeadLetterQueue is the channel of the queue that receives this queue's dead letters. If it is empty,
+	// queues.dead_letter_queue applies.
+	DeadLetterQueue string
+	// IsDeadLetterQueue is true if the configuration names this queue as the target of dead letters.
+	IsDeadLetterQueue bool
+	// IsDeclared is true for a queue that is declared in the configuration. Such a queue is never deleted and does not
+	// count towards limits.queues.
+	IsDeclared bool
+}
+
+// Arguments returns the arguments in effect for a queue that has these settings and the given stored arguments. The
+// overrides take precedence over the settings, and the settings over the creator's arguments. A declared queue ignores
+// the arguments of clients.
+func (s Settings) Arguments(stored Arguments) Arguments {
+	configured := Arguments{
+		MessageTTL: s.MaxAge, MaxLength: s.MaxLength, MaxLengthBytes: s.MaxLengthBytes, Overflow: s.Overflow,
+		AutoDelete: s.AutoDeleteDelay > 0, DeadLetterQueue: s.DeadLetterQueue, MaxPriority: s.MaxPriority,
+	}
+	if s.IdleExpiry > 0 && (s.HasOwnExpiry || stored.Expires == 0 || stored.Expires > s.IdleExpiry) {
+		stored.Expires = s.IdleExpiry
+	}
+	if s.HasOwnExpiry {
+		configured.Expires = s.IdleExpiry
+	}
+	if maxBytes := s.StreamMaxBytes(stored.Overrides); maxBytes > 0 {
+		stored.MaxLengthBytes = min(stored.MaxLengthBytes, maxBytes)
+	}
+	if s.IsDeclared {
+		stored = Arguments{Overrides: stored.Overrides, Revision: stored.Revision}
+	}
+	inEffect := stored.OverriddenBy(configured).withOverrides()
+	if s.IsDeclared {
+		inEffect.Expires, inEffect.AutoDelete = 0, false
+	}
+	if s.MaxAge > 0 && (inEffect.MessageTTL == 0 || inEffect.MessageTTL > s.MaxAge) {
+		inEffect.MessageTTL = s.MaxAge // JetStream applies MaxAge to all messages, so an override can only be shorter.
+	}
+	return inEffect
+}
+
+// StreamMaxBytes returns the size limit of the queue's stream, or 0 for no limit.
+func (s Settings) StreamMaxBytes(o Overrides) int64 { return override(s.MaxBytes, o.MaxBytes) }
+
+// Expiry returns the idle time after which the queue is deleted, or 0 for never. requested is the time that a client
+// asked for, or 0. If both the settings and a client set an expiry, the shorter one applies, unless HasOwnExpiry is
+// set.
+func (s Settings) Expiry(requested time.Duration, o Overrides) time.Duration {
+	switch {
+	case s.IsDeclared:
+		return 0
+	case s.HasOwnExpiry && s.AutoDeleteDelay == 0, requested == 0 || s.IdleExpiry > 0 && s.IdleExpiry < requested:
+		requested = s.IdleExpiry
+	}
+	return override(requested, o.Expires)
+}

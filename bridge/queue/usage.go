@@ -1,0 +1,244 @@
+package queue
+
+import (
+	"errors"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/nats-io/nats.go"
+
+	"github.com/natstomp/natstomp/bridge/broker"
+	"github.com/natstomp/natstomp/bridge/cluster"
+	"github.com/natstomp/natstomp/bridge/stream"
+)
+
+// This file finds out whether a queue is unused, so that it can be deleted. The nodes that share a NATS server
+// tell each other which queues they use and which they are deleting. They do so over core NATS, and store no state in
+// JetStream.
+
+const (
+	// usageSubjectPrefix, followed by a queue's stream name, forms the queue's usage subject. A node subscribes to that
+	// subject while it has subscriptions on the queue. Other nodes then know that they must not delete the queue.
+	usageSubjectPrefix = "_natstomp.users."
+	// noticeSubjectPrefix is the prefix of the subjects on which nodes notify each other about queues.
+	noticeSubjectPrefix = "_natstomp.queue."
+	noticeQueueUsed     = "used"     // the sending node had a subscription on the queue until now
+	noticeQueueDeleting = "deleting" // the sending node is about to delete the queue's stream
+	noticeQueueDeleted  = "deleted"  // the sending node has finished or abandoned deleting the queue
+	// senderNodeHeader identifies the node that sent a notice.
+	senderNodeHeader = "Natstomp-Node"
+	// usageResponseTimeout is how long a node waits for a response when it asks whether other nodes use a queue.
+	usageResponseTimeout = 3 * time.Second
+	// shortUsageResponseTimeout applies instead if the queue is empty, and when the node asks a second time just before
+	// the deletion.
+	shortUsageResponseTimeout = 500 * time.Millisecond
+)
+
+// usageConfig configures a usageTracker. All fields are required.
+type usageConfig struct {
+	Broker  *broker.Broker
+	Streams *stream.Client
+	Locker  *cluster.Locker
+	// OnUsed is called when another node has used the channel's queue until now, and OnDeleted when another node has
+	// finished or abandoned deleting it. They are called from one goroutine and must not block.
+	OnUsed, OnDeleted func(channel string)
+}
+
+// usageTracker exchanges one node's notices and usage requests with the other nodes. After Start, its methods are safe
+// for concurrent use.
+type usageTracker struct {
+	cfg    usageConfig
+	nodeID string
+
+	usageRequests      chan *nats.Msg
+	noticeSub          *nats.Subscription // receives the notices of all nodes
+	handledNoticeCount atomic.Int64
+
+	mu                 sync.Mutex
+	usageSubs          map[*stream.Stream]*nats.Subscription // guarded by mu
+	deletionStartTimes map[string]time.Time                  // guarded by mu; when another node began to delete a queue, by channel
+}
+
+// newUsageTracker returns a usageTracker. Call Start before using it.
+func newUsageTracker(cfg usageConfig) *usageTracker {
+	return &usageTracker{
+		cfg:                cfg,
+		nodeID:             nats.NewInbox()[len(nats.InboxPrefix):],
+		usageRequests:      make(chan *nats.Msg, 256),
+		usageSubs:          make(map[*stream.Stream]*nats.Subscription),
+		deletionStartTimes: make(map[string]time.Time),
+	}
+}
+
+// Start subscribes to the notices of other nodes, and responds to their usage requests until usageConfig.Streams stops.
+func (u *usageTracker) Start() (err error) {
+	u.noticeSub, err = u.cfg.Broker.ControlConn.Subscribe(noticeSubjectPrefix+"*", func(m *nats.Msg) {
+		if m.Header.Get(senderNodeHeader) != u.nodeID {
+			u.handleNotice(strings.TrimPrefix(m.Subject, noticeSubjectPrefix), m.Data)
+		}
+		u.handledNoticeCount.Add(1)
+	})
+	if err == nil {
+		u.cfg.Streams.StartGoroutine(u.respondToUsageRequests)
+	}
+	return err
+}
+
+func (u *usageTracker) handleNotice(noticeKind string, payload []byte) {
+	channel := string(payload)
+	switch noticeKind {
+	case noticeQueueUsed:
+		u.cfg.OnUsed(channel)
+	case noticeQueueDeleting:
+		u.mu.Lock()
+		u.deletionStartTimes[channel] = time.Now()
+		u.mu.Unlock()
+	case noticeQueueDeleted:
+		// Mark this node's queue object as deleted before removing the entry from deletionStartTimes. Removing the
+		// entry releases the goroutines that wait to recreate the queue, and they must not assume that the old stream
+		// still exists.
+		u.cfg.OnDeleted(channel)
+		u.mu.Lock()
+		delete(u.deletionStartTimes, channel)
+		u.mu.Unlock()
+	}
+}
+
+// IsOtherNodeDeleting reports whether another node is deleting the channel's queue.
+func (u *usageTracker) IsOtherNodeDeleting(channel string) bool {
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	startedAt, ok := u.deletionStartTimes[channel]
+	// A deletion that began more than deletionTimeout ago counts as finished, because the deleting node has crashed or
+	// its final notice was lost.
+	return ok && time.Since(startedAt) < deletionTimeout
+}
+
+// WaitForNotices waits until this node has processed all pending notices from other nodes about used and deleted
+// queues. A notice is pending if the NATS server received it before the call.
+func (u *usageTracker) WaitForNotices() error {
+	err := u.cfg.Broker.ControlConn.FlushTimeout(stream.APITimeout)
+	for err == nil {
+		// The error of Pending is ignored, because Delivered returns an error in the same cases.
+		pendingCount, _, _ := u.noticeSub.Pending()
+		deliveredCount, subErr := u.noticeSub.Delivered()
+		if pendingCount == 0 && u.handledNoticeCount.Load() >= deliveredCount || subErr != nil {
+			return subErr
+		}
+		u.cfg.Streams.Sleep(100 * time.Microsecond)
+	}
+	return err
+}
+
+// respondToUsageRequests replies to other nodes that ask whether a queue is in use, until the bridge stops.
+func (u *usageTracker) respondToUsageRequests() {
+	for {
+		select {
+		case m := <-u.usageRequests:
+			_ = m.Respond([]byte("here")) // This fails only if NATS is unavailable.
+		case <-u.cfg.Streams.Lifetime().Done():
+			u.unsubscribe()
+			return
+		}
+	}
+}
+
+// unsubscribe ends the NATS subscriptions. That fails only if the connection is closed, which has ended them too.
+func (u *usageTracker) unsubscribe() {
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	for _, sub := range u.usageSubs {
+		_ = sub.Unsubscribe()
+	}
+	_ = u.noticeSub.Unsubscribe()
+}
+
+// Update maintains the NATS subscription that shows other nodes that this node uses the queue whose stream is st. It
+// subscribes if the queue has local subscribers, and unsubscribes if it has none. It reports whether this call created
+// the NATS subscription.
+func (u *usageTracker) Update(st *stream.Stream) (didSubscribe bool, err error) {
+	for {
+		u.mu.Lock()
+		isQueueUnused := st.PublishWindow.IsUnused()
+		sub := u.usageSubs[st]
+		if isQueueUnused {
+			delete(u.usageSubs, st)
+		}
+		u.mu.Unlock()
+		switch {
+		case isQueueUnused == (sub == nil):
+			return didSubscribe, nil
+		case isQueueUnused:
+			if err := sub.Unsubscribe(); err != nil {
+				return didSubscribe, err
+			}
+			continue
+		}
+		sub, err := u.cfg.Broker.ControlConn.ChanSubscribe(usageSubjectPrefix+st.Name, u.usageRequests)
+		if err != nil {
+			return didSubscribe, err
+		}
+		didSubscribe = true
+		u.mu.Lock()
+		if u.usageSubs[st] == nil {
+			u.usageSubs[st], sub = sub, nil
+		}
+		u.mu.Unlock()
+		if sub != nil {
+			_ = sub.Unsubscribe() // Drop the duplicate subscription: a concurrent call subscribed first.
+		}
+	}
+}
+
+// IsInUse reports whether any node has subscriptions on the queue.
+//
+// A node that uses a queue subscribes to a NATS subject for that queue (see usageSubjectPrefix). Normally IsInUse only
+// checks whether that subject has a subscriber. A paused node therefore protects the queue's messages until NATS closes
+// its connection. In two cases, IsInUse instead sends a request and requires a response within the timeout:
+//   - onlyIfEmpty is set, so the deletion cannot lose messages.
+//   - A wildcard subscriber matches the subjects of all queues, so the presence of a subscriber proves nothing.
+func (u *usageTracker) IsInUse(st *stream.Stream, onlyIfEmpty bool, timeout time.Duration) bool {
+	if !onlyIfEmpty {
+		// No node subscribes to the subject that ends in "nobody", so any subscriber to it must be using a wildcard.
+		hasWildcardSubscriber, err := u.cfg.Streams.HasSubscribers(usageSubjectPrefix + "nobody")
+		if err != nil {
+			return true
+		}
+		if !hasWildcardSubscriber {
+			hasSubscribers, err := u.cfg.Streams.HasSubscribers(usageSubjectPrefix + st.Name)
+			return hasSubscribers || err != nil
+		}
+	}
+	_, err := u.cfg.Broker.ControlConn.Request(usageSubjectPrefix+st.Name, nil, timeout)
+	return !errors.Is(err, nats.ErrNoResponders) && !errors.Is(err, nats.ErrTimeout)
+}
+
+// AnnounceUse tells the other nodes that this node has used the channel's queue until now. It does not block.
+func (u *usageTracker) AnnounceUse(channel string) error {
+	return u.publishNotice(noticeQueueUsed, channel)
+}
+
+// AnnounceDeleting tells the other nodes that this node is about to delete the channel's queue. It waits for NATS.
+func (u *usageTracker) AnnounceDeleting(channel string) error {
+	return u.publishNoticeAndFlush(noticeQueueDeleting, channel)
+}
+
+// AnnounceDeleted tells the other nodes that the deletion has finished or was abandoned. It waits for NATS.
+func (u *usageTracker) AnnounceDeleted(channel string) error {
+	return u.publishNoticeAndFlush(noticeQueueDeleted, channel)
+}
+
+// publishNotice sends a notice about a channel's queue to the other nodes.
+func (u *usageTracker) publishNotice(noticeKind, channel string) error {
+	return u.cfg.Broker.ControlConn.PublishMsg(&nats.Msg{Subject: noticeSubjectPrefix + noticeKind, Header: nats.Header{senderNodeHeader: {u.nodeID}}, Data: []byte(channel)})
+}
+
+// publishNoticeAndFlush sends a notice and waits until the server has received it.
+func (u *usageTracker) publishNoticeAndFlush(noticeKind, channel string) error {
+	if err := u.publishNotice(noticeKind, channel); err != nil {
+		return err
+	}
+	return u.cfg.Streams.FlushControlConn()
+}

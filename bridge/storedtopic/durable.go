@@ -1,0 +1,293 @@
+package storedtopic
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/nats-io/nats.go/jetstream"
+
+	"github.com/natstomp/natstomp/bridge/message"
+	"github.com/natstomp/natstomp/bridge/share"
+	"github.com/natstomp/natstomp/bridge/stream"
+	"github.com/natstomp/natstomp/router"
+)
+
+var (
+	// ErrNoDurable means that a durable subscription does not exist or was deleted.
+	ErrNoDurable = errors.New("durable subscription not found")
+	// ErrDurableDestinationMismatch means that the durable subscription exists, but for another destination.
+	ErrDurableDestinationMismatch = errors.New("the durable subscription exists with a different destination")
+	// ErrDurableStartMismatch means that the durable subscription was created with another start position.
+	ErrDurableStartMismatch = errors.New("the durable subscription exists with a different start position")
+	// ErrDurableSelectorMismatch means that the durable subscription was created with another selector.
+	ErrDurableSelectorMismatch = errors.New("the durable subscription exists with a different selector")
+	// ErrDurableExpiryMismatch means that the durable subscription was created with another DurableID.Expires.
+	ErrDurableExpiryMismatch = errors.New("the durable subscription exists with a different expiry")
+	// ErrDurableAmbiguous means that several durable subscriptions have the id, and the caller gave no route.
+	ErrDurableAmbiguous = errors.New("several durable subscriptions have this id")
+	// ErrDurableLimit means that creating another durable subscription would exceed Config.MaxDurables.
+	ErrDurableLimit = errors.New("too many durable subscriptions")
+)
+
+// IdleDurableError wraps ErrDurableDestinationMismatch or ErrDurableSelectorMismatch if the existing subscription has
+// no subscriber and no delivery that awaits an ack. The caller may then delete the subscription and try again.
+type IdleDurableError struct {
+	// Route is the destination of the existing subscription.
+	Route router.Route
+	err   error
+}
+
+func (e *IdleDurableError) Error() string { return e.err.Error() }
+func (e *IdleDurableError) Unwrap() error { return e.err }
+
+// DurableRequest describes a subscriber of a durable subscription.
+type DurableRequest struct {
+	Route router.Route
+	// ParentSubject, if not empty, is a subject that the subscription receives too, such as "a" in addition to "a.>".
+	// A later request without it removes the extra subject.
+	ParentSubject string
+	ID            DurableID
+	// Start may be nil. An existing subscription may then have any start position, and a new one gets the default.
+	Start *stream.StartPosition
+	// DeliveryOptions may have a selector. The messages that it rejects are acked without being delivered.
+	DeliveryOptions message.DeliveryOptions
+	// MaxUnacked is the maximum number of messages that are outstanding at any time.
+	MaxUnacked int
+	AckTimeout stream.AckTimeoutPolicy
+	Receiver   stream.Receiver
+}
+
+// SubscribeDurable attaches a receiver to a durable subscription, and creates the subscription if it does not exist.
+// The caller must call Stop on the result.
+func (m *Manager) SubscribeDurable(req DurableRequest) (*stream.Subscription, error) {
+	options := stream.SubscribeOptions{DeliveryOptions: req.DeliveryOptions.ForRoute(req.Route), MaxOutstanding: req.MaxUnacked, AckTimeout: req.AckTimeout}
+	id, selector := req.ID, req.DeliveryOptions.Selector.String()
+	if id.IsVirtualTopicQueue { // As on any queue, the selector belongs to this subscriber only.
+		selector = ""
+		m.cfg.QueueSettings(id.Name).ApplyToSubscription(&options)
+	}
+	durableConsumer, err := m.ensureDurable(req, selector)
+	if err != nil {
+		return nil, err
+	}
+	durableConsumer.IsDispatchable = id.IsVirtualTopicQueue
+	key := DurableKey{Stream: durableConsumer.Source.Name, Consumer: durableConsumer.Name}
+	options.DurableID, options.OnStopped = key.ID(), m.attach(key)
+	s, err := durableConsumer.Subscribe(options, req.Receiver)
+	if err != nil {
+		options.OnStopped()
+	}
+	return s, err
+}
+
+// ensureDurable returns the consumer of a durable subscription. It creates the consumer if necessary, and otherwise
+// checks that the existing consumer matches the request.
+func (m *Manager) ensureDurable(req DurableRequest, selector string) (*stream.Consumer, error) {
+	route, id, startPosition := req.Route, req.ID, req.Start
+	st, err := m.streamForDurable(route, id, startPosition)
+	if err == nil && st.IsOperatorManaged {
+		err = m.cfg.Streams.Retry(st.CheckRetention)
+	}
+	if err != nil {
+		return nil, err
+	}
+	filters := []string{subjectFilter(route)}
+	if req.ParentSubject != "" {
+		filters = append(filters, req.ParentSubject)
+	}
+	if err := stream.ResolveStart(startPosition, m.cfg.Streams, m.cfg.Broker, st.Name, filters, req.DeliveryOptions.Account); err != nil {
+		return nil, err
+	}
+	var c jetstream.Consumer
+	filtersChanged, isNew := false, false
+	err = m.cfg.Streams.Retry(func(ctx context.Context) (err error) {
+		c, err = m.fetchDurable(ctx, st.Name, route, id)
+		if errors.Is(err, ErrNoDurable) {
+			filtersChanged, isNew = true, true
+			c, err = m.createDurable(ctx, st.Name, route, filters, id, startPosition, selector)
+		}
+		return err
+	})
+	if err != nil {
+		return nil, fmt.Errorf("attaching to consumer %s of stream %s: %w", id.consumerName(route), st.Name, err)
+	}
+	if err := m.checkDurableResumable(st, c.CachedInfo(), route, id, startPosition, selector); err != nil {
+		return nil, err
+	}
+	cfg := c.CachedInfo().Config
+	if m.cfg.Streams.UpdateAckWait(&cfg) || !slices.Equal(stream.Filters(cfg), filters) { // An update preserves the position.
+		stream.SetFilters(&cfg, filters)
+		err := m.cfg.Streams.Retry(func(ctx context.Context) error {
+			_, err := m.cfg.Broker.JS.UpdateConsumer(ctx, st.Name, cfg)
+			return err
+		})
+		if err != nil {
+			return nil, fmt.Errorf("updating consumer %s of stream %s: %w", cfg.Durable, st.Name, err)
+		}
+		filtersChanged = true
+	}
+	durableConsumer := st.NewConsumer(cfg.Durable, cfg, ErrNoDurable)
+	durableConsumer.Created, durableConsumer.Filters, durableConsumer.MinSequence = c.CachedInfo().Created, filters, cfg.OptStartSeq
+	durableConsumer.ReplayEnd = ReplayEnd(cfg.Metadata)
+	if cfg.OptStartTime != nil {
+		durableConsumer.MinTime = *cfg.OptStartTime
+	}
+	if st.Name != durableTopicsStreamName {
+		return durableConsumer, nil
+	}
+	err = m.ensureSubjects(filters, filtersChanged, id.Owner)
+	if errors.Is(err, ErrStreamOverlap) && isNew {
+		// Another stream prevents natstomp from storing the topic, so delete the subscription that was just created.
+		err = errors.Join(err, m.DeleteDurable(route, id))
+	}
+	if err == nil && m.indexAgreement != nil {
+		// From the RECEIPT on, every node must wait for a PubAck before it confirms a message to the topic.
+		err = m.waitForMajority(m.indexAgreement.WaitForAgreement)
+	}
+	return durableConsumer, err
+}
+
+// checkDurableResumable returns an error unless an existing consumer matches the arguments of SubscribeDurable.
+func (m *Manager) checkDurableResumable(st *stream.Stream, info *jetstream.ConsumerInfo, route router.Route, id DurableID, startPosition *stream.StartPosition, selector string) error {
+	cfg := info.Config
+	err := id.checkConsumerMatches(cfg, route, startPosition)
+	switch {
+	case err == nil && cfg.Metadata[SelectorKey] != selector:
+		err = ErrDurableSelectorMismatch
+	case err == nil && id.Expires != 0 && id.Expires != cfg.InactiveThreshold && cfg.Metadata[NamingKey] != "":
+		return ErrDurableExpiryMismatch
+	case !errors.Is(err, ErrDurableDestinationMismatch):
+		return err
+	}
+	// A subscriber on another node either waits for messages or has not acked those that it received.
+	isInUse := st.HasSubscription(info.Name) || info.NumWaiting > st.AbandonedPullCount(info.Name) || info.NumAckPending > 0
+	existingRoute, routeErr := m.routeOfDurable(st.Name, cfg)
+	if routeErr != nil || isInUse {
+		return err
+	}
+	if _, err := m.streamForNewDurable(route, startPosition); err != nil {
+		return err // The caller must not delete a subscription that it cannot replace.
+	}
+	return &IdleDurableError{Route: existingRoute, err: err}
+}
+
+// createDurable creates the consumer of a durable subscription. If another node created the consumer first,
+// createDurable returns that consumer.
+func (m *Manager) createDurable(ctx context.Context, streamName string, route router.Route, filters []string, id DurableID, startPosition *stream.StartPosition, selector string) (jetstream.Consumer, error) {
+	if startPosition == nil {
+		startPosition = &stream.StartPosition{}
+	}
+	cfg := m.cfg.Streams.BaseConsumerConfig(id.consumerName(route))
+	cfg.Description, cfg.InactiveThreshold = "natstomp durable subscription", id.Expires
+	cfg.Metadata = map[string]string{
+		share.IdentityMetadataKey: id.Identity, NameKey: id.Name, NamingKey: cmp.Or(string(id.Naming), "name"),
+		StartPositionKey: startPosition.String(),
+	}
+	for key, value := range map[string]string{
+		ClientIDKey: id.ClientID, share.OwnerMetadataKey: id.Owner, SelectorKey: selector, RoutingPatternKey: route.Filter,
+	} {
+		if value != "" {
+			cfg.Metadata[key] = value
+		}
+	}
+	stream.SetFilters(&cfg, filters)
+	info, err := m.cfg.Streams.StreamInfo(ctx, streamName)
+	if err != nil {
+		return nil, err
+	}
+	if err := startPosition.Apply(ctx, &cfg, m.cfg.Broker, info, filters); err != nil {
+		return nil, err
+	}
+	if startPosition.Kind != stream.StartNew || m.cfg.Broker.IsShared() {
+		RecordLastSequence(cfg.Metadata, startPosition.Kind, info.State.LastSeq)
+	}
+	creation := &durableCreation{stream: streamName, consumer: cfg.Durable, owner: id.Owner}
+	earlier := m.durableCreations.add(creation)
+	defer m.durableCreations.remove(creation)
+	if err := m.checkDurableLimits(ctx, creation, earlier); err != nil {
+		return nil, err
+	}
+	c, err := m.cfg.Broker.JS.CreateConsumer(ctx, streamName, cfg)
+	if errors.Is(err, jetstream.ErrConsumerExists) || errors.Is(err, jetstream.ErrConsumerNameAlreadyInUse) {
+		c, err = m.cfg.Broker.JS.Consumer(ctx, streamName, cfg.Durable)
+	}
+	return c, err
+}
+
+// checkConsumerMatches compares an existing consumer with the client's request. It returns an error if the owner, name,
+// destination or start position differs.
+func (id DurableID) checkConsumerMatches(existingConfig jetstream.ConsumerConfig, route router.Route, startPosition *stream.StartPosition) error {
+	switch {
+	case existingConfig.Metadata[share.IdentityMetadataKey] != id.Identity || existingConfig.Metadata[NameKey] != id.Name:
+		return fmt.Errorf("consumer %s belongs to a different durable subscription", existingConfig.Durable)
+	case !hasDestination(existingConfig, route):
+		return ErrDurableDestinationMismatch
+	case startPosition != nil && existingConfig.Metadata[StartPositionKey] != startPosition.String():
+		return ErrDurableStartMismatch
+	}
+	return nil
+}
+
+// DurableRoute returns the destination of a durable subscription. A session needs it to check the read permission when
+// a client deletes the subscription without naming the destination.
+func (m *Manager) DurableRoute(id DurableID) (router.Route, error) {
+	streamName, cfg, err := m.findDurable(router.Route{}, id)
+	if err != nil {
+		return router.Route{}, err
+	}
+	return m.routeOfDurable(streamName, cfg)
+}
+
+// routeOfDurable returns the destination of the durable subscription whose consumer has the configuration cfg.
+func (m *Manager) routeOfDurable(streamName string, cfg jetstream.ConsumerConfig) (router.Route, error) {
+	route := router.Route{Pattern: router.Events, Subject: stream.Filters(cfg)[0], Filter: cfg.Metadata[RoutingPatternKey]}
+	if streamName == StoreStreamName {
+		route.Pattern = router.Store
+	}
+	ok := false
+	if route.Channel, ok = m.cfg.Router.Channel(route.Pattern, route.Subject); !ok {
+		return router.Route{}, ErrDurableDestinationMismatch
+	}
+	return route, nil
+}
+
+// CheckDurable returns nil if the durable subscription exists and its destination is route.
+func (m *Manager) CheckDurable(route router.Route, id DurableID) error {
+	_, cfg, err := m.findDurable(route, id)
+	if err != nil {
+		return err
+	}
+	return id.checkConsumerMatches(cfg, route, nil)
+}
+
+// DeleteDurable deletes a durable subscription and its position. The route selects the streams to search. JetStream
+// immediately notifies the attached clients that have an open pull request. A client whose prefetch is used up has no
+// such request, and notices the deletion within a few seconds.
+func (m *Manager) DeleteDurable(route router.Route, id DurableID) error {
+	streamName, cfg, err := m.findDurable(route, id)
+	if err != nil {
+		return err
+	}
+	attempts := 0
+	err = m.cfg.Streams.Retry(func(ctx context.Context) error {
+		attempts++
+		return m.cfg.Broker.JS.DeleteConsumer(ctx, streamName, cfg.Durable)
+	})
+	if errors.Is(err, jetstream.ErrConsumerNotFound) {
+		if attempts > 1 {
+			err = nil // An earlier attempt deleted the consumer, but its response was lost.
+		} else {
+			err = ErrNoDurable
+		}
+	}
+	if err != nil {
+		return err
+	}
+	if streamName == durableTopicsStreamName {
+		m.schedulePruneSubjects()
+	}
+	return nil
+}

@@ -1,0 +1,152 @@
+package storedtopic
+
+import (
+	"cmp"
+	"crypto/sha256"
+	"encoding/base32"
+	"encoding/hex"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/nats-io/nats.go/jetstream"
+
+	"github.com/natstomp/natstomp/bridge/share"
+	"github.com/natstomp/natstomp/bridge/stream"
+	"github.com/natstomp/natstomp/router"
+)
+
+// ConsumerPrefix starts the consumer names of durable subscriptions.
+const ConsumerPrefix = "d_"
+
+// The keys of the consumer metadata. See package share for the keys of the owner and the identity.
+const (
+	NameKey          = "natstomp_name"
+	ClientIDKey      = "natstomp_client_id"
+	NamingKey        = "natstomp_naming"
+	StartPositionKey = "natstomp_start"
+	SelectorKey      = "natstomp_selector"
+	// RoutingPatternKey holds the routing key pattern of a subscription to an exchange (router.Route.Filter). It is set
+	// only if the consumer's subject filter matches more than the pattern does.
+	RoutingPatternKey = "natstomp_pattern"
+	// CreatedAfterKey holds the last sequence of the stream just before a subscription to new messages was created. It
+	// is set only with shared NATS. See DurableAckFloor.
+	CreatedAfterKey = "natstomp_created_after"
+	// replayEndKey replaces CreatedAfterKey if the start position is not stream.StartNew. Unlike CreatedAfterKey, it is
+	// also set without shared NATS.
+	replayEndKey = "natstomp_replay_end"
+)
+
+// idLength is the number of characters in an ID. They hold 60 bits, so a client cannot find a name that results in the
+// ID of another subscription.
+const idLength = 12
+
+// consumerNameHash returns 16 hexadecimal digits that stand for text in the name of a consumer.
+func consumerNameHash(text string) string {
+	sum := sha256.Sum256([]byte(text))
+	return hex.EncodeToString(sum[:8])
+}
+
+// VirtualQueueConsumer returns the consumer name of the virtual-topic queue with the given channel.
+func VirtualQueueConsumer(channel string) string {
+	return ConsumerPrefix + consumerNameHash("queue:"+channel)
+}
+
+// DurableAckFloor returns a stream sequence up to which a consumer needs no messages, given the ack floor that
+// JetStream reports. A replicated consumer reports 0 until its first message is acked, wherever it has started.
+func DurableAckFloor(reported uint64, metadata map[string]string) uint64 {
+	createdAfter, err := strconv.ParseUint(metadata[CreatedAfterKey], 10, 64)
+	if err != nil {
+		return reported
+	}
+	return max(reported, createdAfter)
+}
+
+// RecordLastSequence adds the stream's last sequence to the metadata of a new subscription. DurableAckFloor reads it if
+// the subscription starts with new messages. Otherwise ReplayEnd reads it.
+func RecordLastSequence(metadata map[string]string, start stream.StartKind, lastSeq uint64) {
+	key := replayEndKey
+	if start == stream.StartNew {
+		key = CreatedAfterKey
+	}
+	metadata[key] = strconv.FormatUint(lastSeq, 10)
+}
+
+// ReplayEnd returns the last sequence that was stored before a subscription was created, or 0 if the subscription
+// receives only later messages.
+func ReplayEnd(metadata map[string]string) uint64 {
+	seq, _ := strconv.ParseUint(metadata[replayEndKey], 10, 64) // A missing entry gives 0.
+	return seq
+}
+
+// DurableKey names the JetStream consumer of a subscription.
+type DurableKey struct{ Stream, Consumer string }
+
+// ID returns the name by which operators refer to the subscription: 12 lowercase letters and digits. It is the same on
+// all nodes, and after the subscription has been deleted and created again.
+func (k DurableKey) ID() string {
+	sum := sha256.Sum256([]byte(k.Stream + "." + k.Consumer))
+	return strings.ToLower(base32.StdEncoding.EncodeToString(sum[:10])[:idLength])
+}
+
+// Durable is the state of a durable subscription at one time.
+type Durable struct {
+	DurableKey
+	// Name is the name that the client chose. For a virtual-topic queue, it is the queue's channel.
+	Name           string
+	IsVirtualQueue bool
+	// Owner is the user who created the subscription. If logins are off, it is the name that the client claimed, and
+	// is empty for a virtual-topic queue.
+	Owner string
+	// ClientID is the client-id that is part of the subscription's name. It may be empty.
+	ClientID string
+	// Topic is the route of the topic. It is the zero value if a configuration change has left the subscription's
+	// subject without a destination.
+	Topic    router.Route
+	Selector string
+	// Expires is how long the subscription may have no subscriber before NATS deletes it. 0 means no limit.
+	Expires   time.Duration
+	CreatedAt time.Time
+	// LastActiveAt is the time of the last delivery or ack, including those of a purge. JetStream forgets that time
+	// when it restarts. If there is none, LastActiveAt equals CreatedAt.
+	LastActiveAt time.Time
+	// Backlog counts the stored messages that the subscription has not acked. Selector and Topic.Filter are applied on
+	// delivery, so it includes the messages that they will skip.
+	Backlog uint64
+	// OldestMessageAt is when the oldest message of the backlog was stored, or zero if there is none. See also
+	// Manager.List.
+	OldestMessageAt time.Time
+
+	filters  []string
+	firstSeq uint64 // the backlog has no message before this stream sequence
+}
+
+// durableOf returns the subscription that a consumer implements, or false for the consumer of a native client.
+func (m *Manager) durableOf(info *jetstream.ConsumerInfo) (Durable, bool) {
+	metadata := info.Config.Metadata
+	s := Durable{
+		DurableKey: DurableKey{info.Stream, info.Name}, Name: metadata[NameKey], Owner: share.Owner(metadata), ClientID: metadata[ClientIDKey],
+		Selector: metadata[SelectorKey], Expires: info.Config.InactiveThreshold, CreatedAt: info.Created, LastActiveAt: info.Created,
+		Backlog: info.NumPending + uint64(info.NumAckPending), filters: stream.Filters(info.Config),
+		firstSeq: DurableAckFloor(info.AckFloor.Stream, metadata) + 1,
+	}
+	if s.Name == "" || !strings.HasPrefix(info.Name, ConsumerPrefix) {
+		return s, false
+	}
+	for _, at := range []*time.Time{info.Delivered.Last, info.AckFloor.Last} {
+		if at != nil && at.After(s.LastActiveAt) {
+			s.LastActiveAt = *at
+		}
+	}
+	if info.NumAckPending == 0 {
+		s.firstSeq = info.Delivered.Stream + 1
+	}
+	s.IsVirtualQueue = info.Name == VirtualQueueConsumer(s.Name)
+	s.filters[0] = cmp.Or(s.filters[0], ">")
+	pattern := router.Events
+	if info.Stream == StoreStreamName {
+		pattern = router.Store
+	}
+	s.Topic = m.cfg.Router.StoredTopicRoute(pattern, info.Stream, s.filters[0], metadata[RoutingPatternKey])
+	return s, true
+}

@@ -1,0 +1,215 @@
+package storedtopic
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"strconv"
+	"time"
+
+	"github.com/nats-io/nats.go"
+	"github.com/nats-io/nats.go/jetstream"
+
+	"github.com/natstomp/natstomp/bridge/broker"
+	"github.com/natstomp/natstomp/bridge/message"
+	"github.com/natstomp/natstomp/bridge/stream"
+)
+
+const (
+	// maxSkipMessages limits the messages in one pull of skipUndelivered. The pull's size is limited to skipBytes plus
+	// one message.
+	maxSkipMessages, skipBytes = 256, 1 << 20
+	// maxAcksInFlight is the number of acks that are sent before waiting for JetStream.
+	maxAcksInFlight = 1024
+	// purgeAckTimeout limits that wait. If two nodes ack the same message, a NATS cluster confirms only one of the
+	// acks.
+	purgeAckTimeout = time.Second
+)
+
+// PurgeResult is the outcome of a call to purgeConsumer. It is valid after an error too.
+type PurgeResult struct {
+	// Count is the number of messages that the call removed from the consumer's backlog.
+	Count uint64
+	// HasMore is true if the call ran out of time. To continue, pass LastSeq to the next call.
+	HasMore bool
+	LastSeq uint64
+}
+
+// purger carries out one call of purgeConsumer. It acks messages one by one, because JetStream cannot reset a consumer
+// that started with new messages. A reset could also move the consumer backwards if its client had advanced it
+// meanwhile.
+type purger struct {
+	broker           *broker.Broker
+	client           *stream.Client
+	stream, consumer string
+	deadline         time.Time
+	ackedCount       uint64
+}
+
+// purgeConsumer acks the backlog of a consumer of any stream up to the sequence lastSeq, including the messages that
+// its clients hold. A lastSeq of 0 stands for the stream's last sequence. No other consumer is affected. Purge stops
+// after about timeLimit.
+//
+// Later messages stay. If lastSeq is given or a client consumes during the call, purgeConsumer may pull and requeue
+// some of them.
+func purgeConsumer(b *broker.Broker, client *stream.Client, streamName, consumer string, lastSeq uint64, timeLimit time.Duration) (PurgeResult, error) {
+	p := purger{broker: b, client: client, stream: streamName, consumer: consumer, deadline: time.Now().Add(timeLimit)}
+	// The consumer is read first, so that it counts no message after the stream's last sequence.
+	info, err := p.fetchInfo()
+	if err != nil {
+		return PurgeResult{}, err
+	}
+	st, err := client.FindStream(streamName)
+	if err != nil {
+		return PurgeResult{}, err
+	}
+	lastSeq = cmp.Or(lastSeq, st.CachedInfo().State.LastSeq)
+	if err = p.purgeUndelivered(info, lastSeq); err == nil {
+		err = p.purgeDelivered(lastSeq)
+	}
+	return PurgeResult{Count: p.ackedCount, HasMore: err == nil && !p.hasTimeLeft(), LastSeq: lastSeq}, err
+}
+
+func (p *purger) hasTimeLeft() bool { return time.Now().Before(p.deadline) }
+
+func (p *purger) fetchInfo() (*jetstream.ConsumerInfo, error) {
+	ctx, cancel := p.client.WithTimeout(stream.APITimeout)
+	defer cancel()
+	c, err := p.broker.JS.Consumer(ctx, p.stream, p.consumer)
+	if err != nil {
+		return nil, err
+	}
+	return c.CachedInfo(), nil
+}
+
+// purgeUndelivered pulls and acks the messages up to lastSeq, including those that JetStream has stored but not yet
+// counted as pending.
+func (p *purger) purgeUndelivered(info *jetstream.ConsumerInfo, lastSeq uint64) error {
+	for {
+		if err := p.skipUndelivered(info, lastSeq); err != nil || !p.hasTimeLeft() {
+			return err
+		}
+		ctx, cancel := p.client.WithTimeout(stream.APITimeout)
+		latest, err := p.broker.WaitForUndelivered(ctx, p.stream, p.consumer, lastSeq)
+		cancel()
+		if latest == nil {
+			return err
+		}
+		if info.NumPending > 0 && latest.Delivered.Stream == info.Delivered.Stream {
+			return nil // The consumer has counted its messages, but does not deliver them. Another attempt would not help.
+		}
+		info = latest
+	}
+}
+
+// skipUndelivered pulls and acks the messages up to lastSeq. If it receives later messages, it requeues them.
+// Requeuing flags a message as redelivered, so it pulls at most info.NumPending new messages.
+func (p *purger) skipUndelivered(info *jetstream.ConsumerInfo, lastSeq uint64) error {
+	maxBytes, undeliveredCount := int(p.broker.ControlConn.MaxPayload())+skipBytes, info.NumPending
+	for seq := info.Delivered.Stream; seq < lastSeq && undeliveredCount > 0 && p.hasTimeLeft(); {
+		var ackSubjects, nackSubjects []string
+		count, err := p.pull(int(min(maxSkipMessages, lastSeq-seq, undeliveredCount)), maxBytes, func(m *nats.Msg, messageSeq uint64) {
+			if messageSeq > seq {
+				seq = messageSeq
+				undeliveredCount--
+			}
+			if messageSeq > lastSeq {
+				nackSubjects = append(nackSubjects, m.Reply)
+			} else {
+				ackSubjects = append(ackSubjects, m.Reply)
+			}
+		})
+		if err := errors.Join(err, p.respond(ackSubjects, "+ACK"), p.respond(nackSubjects, "-NAK")); err != nil || count == 0 {
+			return err
+		}
+		p.ackedCount += uint64(len(ackSubjects))
+	}
+	return nil
+}
+
+// purgeDelivered acks the unacked messages up to lastSeq. JetStream does not list them, so purgeDelivered acks every
+// sequence above the ack floor. The server identifies a message only by the stream sequence in the ack subject.
+func (p *purger) purgeDelivered(lastSeq uint64) error {
+	info, err := p.fetchInfo()
+	if err != nil {
+		return err
+	}
+	lastSeq = min(lastSeq, info.Delivered.Stream)
+	for seq := stream.AckFloor(info); seq < lastSeq && info.NumAckPending > 0 && p.hasTimeLeft(); seq = max(seq, stream.AckFloor(info)) {
+		var ackSubjects []string
+		for ; seq < lastSeq && len(ackSubjects) < maxAcksInFlight; seq++ {
+			ackSubjects = append(ackSubjects, fmt.Sprintf("$JS.ACK.%s.%s.1.%d.%d.1.0", p.stream, p.consumer, seq+1, info.Delivered.Consumer))
+		}
+		if err := p.respond(ackSubjects, "+ACK"); err != nil {
+			return err
+		}
+		unackedCount := info.NumAckPending
+		if info, err = p.fetchInfo(); err != nil {
+			return err
+		}
+		p.ackedCount += uint64(max(unackedCount-info.NumAckPending, 0))
+	}
+	return nil
+}
+
+// respond sends an ack or a nack to each subject, and waits until JetStream has processed them or purgeAckTimeout
+// has passed.
+func (p *purger) respond(ackSubjects []string, payload string) error {
+	if len(ackSubjects) == 0 {
+		return nil
+	}
+	last := len(ackSubjects) - 1
+	for _, subject := range ackSubjects[:last] {
+		if err := p.broker.ControlConn.Publish(subject, []byte(payload)); err != nil {
+			return err
+		}
+	}
+	ctx, cancel := p.client.WithTimeout(purgeAckTimeout)
+	defer cancel()
+	if _, err := p.broker.ControlConn.RequestWithContext(ctx, ackSubjects[last], []byte(payload)); !errors.Is(err, context.DeadlineExceeded) {
+		return err
+	}
+	return nil
+}
+
+// pull requests messages from the consumer without waiting for new ones, and calls f with each message and its stream
+// sequence. It returns the number of messages.
+func (p *purger) pull(maxMessages, maxBytes int, f func(m *nats.Msg, seq uint64)) (int, error) {
+	ctx, cancel := p.client.WithTimeout(stream.APITimeout)
+	defer cancel()
+	nc := p.broker.ControlConn
+	inbox, err := nc.SubscribeSync(nc.NewInbox())
+	if err != nil {
+		return 0, err
+	}
+	defer func() { _ = inbox.Unsubscribe() }() // Unsubscribe fails only if the connection is closed.
+	request := fmt.Appendf(nil, `{"no_wait":true,"batch":%d,"max_bytes":%d}`, maxMessages, maxBytes)
+	if err := nc.PublishRequest(p.client.APIPrefix+"CONSUMER.MSG.NEXT."+p.stream+"."+p.consumer, inbox.Subject, request); err != nil {
+		return 0, err
+	}
+	count := 0
+	for count < maxMessages && maxBytes > 0 {
+		m, err := inbox.NextMsgWithContext(ctx)
+		if err != nil {
+			return count, fmt.Errorf("reading from consumer %s: %w", p.consumer, err)
+		}
+		if info, ok := message.ParseAckSubject(m.Reply); ok {
+			count, maxBytes = count+1, maxBytes-m.Size()
+			f(m, info.Sequence)
+			continue
+		}
+		// A status ends the pull. In a cluster the status can overtake messages, so wait for every message that the
+		// server has sent.
+		unsentCount, err := strconv.Atoi(m.Header.Get("Nats-Pending-Messages"))
+		switch status := m.Header.Get("Status"); {
+		case err == nil:
+			maxMessages -= unsentCount
+		case status == "404" || status == "408": // The consumer has no more messages.
+			return count, nil
+		default:
+			return count, fmt.Errorf("reading from consumer %s: status %s %s", p.consumer, status, m.Header.Get("Description"))
+		}
+	}
+	return count, nil
+}

@@ -1,0 +1,4 @@
+package storedtopic
+
+// PurgeConsumer purges any consumer.
+var PurgeConsumer = purgeConsumer

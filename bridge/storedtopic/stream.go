@@ -1,0 +1,203 @@
+package storedtopic
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"sync/atomic"
+
+	"github.com/nats-io/nats.go/jetstream"
+
+	"github.com/natstomp/natstomp/bridge/message"
+	"github.com/natstomp/natstomp/bridge/stream"
+)
+
+const (
+	// StoreStreamName is the name of the stream behind /topic-store.
+	StoreStreamName = "STORE"
+	// createdByNatstompMetadataKey is the stream metadata key that marks a topic stream as created by natstomp.
+	createdByNatstompMetadataKey = "natstomp_store"
+)
+
+// ErrForeignStore means that natstomp cannot store topic messages because another application has created a stream with
+// the name that natstomp needs, such as STORE.
+var ErrForeignStore = errors.New("another application's stream has the name that natstomp needs for stored topics")
+
+// IsOwnStream reports whether natstomp has created a stream in order to store topics.
+func IsOwnStream(cfg *jetstream.StreamConfig) bool {
+	return cfg.Metadata[createdByNatstompMetadataKey] != ""
+}
+
+// PermanentSubject returns the subject that the stream TOPICS or DURABLE_TOPICS has even if it stores no topic. It
+// returns "" for any other stream.
+func PermanentSubject(streamName string) string {
+	switch streamName {
+	case topicsStreamName:
+		return "_natstomp.topics"
+	case durableTopicsStreamName:
+		return "_natstomp.durable_topics"
+	}
+	return ""
+}
+
+// topicStream manages one of the streams that store topic messages: STORE, TOPICS or DURABLE_TOPICS.
+type topicStream struct {
+	cfg              *Config
+	cache            stream.Cache[*stream.Stream] // holds the stream once it has been opened
+	name             string
+	description      string
+	permanentSubject string // a subject that the stream has even if it stores no other subjects
+	revisions        revisionTracker
+	updateSemaphore  chan struct{} // capacity 1; lets only one goroutine of this node poll for the stream's lock
+	// restoreSubjects is called after the stream may have been recreated. It is nil for STORE, whose subjects are not
+	// added and removed at run time.
+	restoreSubjects func(context.Context) error
+	// afterReconfiguration, if not nil, is called after enableFeatures has tried to change the stream.
+	afterReconfiguration func()
+}
+
+func newTopicStream(cfg *Config, name, description, permanentSubject string, restoreSubjects func(context.Context) error) *topicStream {
+	return &topicStream{
+		cfg: cfg, name: name, description: description, permanentSubject: permanentSubject, restoreSubjects: restoreSubjects,
+		updateSemaphore: make(chan struct{}, 1),
+	}
+}
+
+func (s *topicStream) hasDynamicSubjects() bool { return s.restoreSubjects != nil }
+
+// ownStream returns the stream with the given name, or nil if it is none of the three.
+func (m *Manager) ownStream(name string) *topicStream {
+	for _, s := range []*topicStream{m.storeStream, m.configuredTopicsStream, m.durableTopicsStream} {
+		if s.name == name {
+			return s
+		}
+	}
+	return nil
+}
+
+// ApplySettings updates a stream of stored topics to this node's settings. It ignores any other stream.
+func (m *Manager) ApplySettings(listed *jetstream.StreamInfo) error {
+	s := m.ownStream(listed.Config.Name)
+	if s == nil {
+		return nil
+	}
+	apply := func(_ *jetstream.StreamInfo, cfg *jetstream.StreamConfig) error {
+		if limits := s.limits(); IsOwnStream(cfg) {
+			cfg.MaxBytes, cfg.MaxAge, cfg.Duplicates = limits.MaxBytes, limits.MaxAge, limits.Duplicates
+			cfg.MaxMsgsPerSubject, cfg.Retention = limits.MaxMsgsPerSubject, limits.Retention
+		}
+		return nil
+	}
+	desired := listed.Config
+	if err := apply(listed, &desired); err != nil || !stream.NeedsUpdate(listed.Config, desired) {
+		return err
+	}
+	return m.cfg.Streams.Retry(func(ctx context.Context) error {
+		_, err := s.update(ctx, apply)
+		return err
+	})
+}
+
+// open returns the stream. The first call creates the stream or updates its settings.
+func (s *topicStream) open() (*stream.Stream, error) {
+	return s.cache.Get(s.name, func() (*stream.Stream, error) {
+		st := stream.NewStream(s.cfg.Streams, s.name)
+		if s.hasDynamicSubjects() {
+			st.EnableResend(message.MarkAsRepublished)
+		}
+		st.RetriesWhenFull = s.name == durableTopicsStreamName
+		var wasOpenedBefore atomic.Bool
+		st.EnsureExists = func(ctx context.Context) error {
+			err := st.CreateIfMissing(ctx, s.config(st), s.adoptExistingStream)
+			if err != nil || !s.hasDynamicSubjects() || !wasOpenedBefore.Swap(true) {
+				return err
+			}
+			// CreateIfMissing may just have recreated a deleted stream, which then lacks the subjects of the stored
+			// topics. Add those subjects again, so that pending SENDs can be stored.
+			return s.restoreSubjects(ctx)
+		}
+		if err := s.cfg.Streams.Retry(st.EnsureExists); err != nil {
+			return st, err
+		}
+		if err := s.cfg.Broker.RecordStream(s.name); err != nil {
+			s.cfg.Logger.Warn("failed to record a stream; its loss in a crash would not be noticed", "stream", s.name, "err", err)
+		}
+		return st, nil
+	})
+}
+
+// limits returns the stream's configuration without its subjects.
+func (s *topicStream) limits() jetstream.StreamConfig {
+	c := s.cfg.Streams.BaseStreamConfig(s.name, int64(s.cfg.Store.MaxBytes), s.cfg.Store.MaxAge)
+	c.Description, c.Metadata = s.description, map[string]string{createdByNatstompMetadataKey: "1"}
+	c.Retention, c.Discard = jetstream.LimitsPolicy, jetstream.DiscardOld
+	if s.name == durableTopicsStreamName {
+		configureForTrimming(&c)
+	} else {
+		c.MaxMsgsPerSubject = int64(s.cfg.Store.MaxMessages)
+	}
+	return c
+}
+
+func (s *topicStream) config(st *stream.Stream) jetstream.StreamConfig {
+	c := s.limits()
+	c.Subjects = []string{s.permanentSubject}
+	if !s.hasDynamicSubjects() {
+		c.Subjects = append(c.Subjects, st.DedupMarkerSubject(">"))
+	}
+	return c
+}
+
+// adoptExistingStream prepares an existing stream for use. If natstomp created the stream, adoptExistingStream updates
+// its settings. Any other stream is rejected with ErrForeignStore.
+func (s *topicStream) adoptExistingStream(ctx context.Context, desiredConfig jetstream.StreamConfig) error {
+	info, err := s.cfg.Streams.StreamInfo(ctx, s.name)
+	if err != nil {
+		return err
+	}
+	currentConfig := info.Config
+	if s.hasDynamicSubjects() {
+		desiredConfig.Subjects = currentConfig.Subjects
+	}
+	switch {
+	case !IsOwnStream(&currentConfig):
+		return fmt.Errorf("%w: %v", ErrForeignStore, currentConfig.Subjects)
+	case s.cfg.Broker.IsShared():
+		// Other nodes may share the stream, so do not overwrite its limits here.
+		return s.enableFeatures(ctx, currentConfig, desiredConfig.Subjects)
+	case !stream.NeedsUpdate(currentConfig, desiredConfig):
+		return nil
+	}
+	_, err = s.update(ctx, func(_ *jetstream.StreamInfo, cfg *jetstream.StreamConfig) error {
+		if s.hasDynamicSubjects() {
+			desiredConfig.Subjects = cfg.Subjects
+		}
+		desiredConfig.Storage, desiredConfig.Replicas, desiredConfig.Metadata = cfg.Storage, cfg.Replicas, cfg.Metadata
+		*cfg = desiredConfig
+		return nil
+	})
+	return err
+}
+
+// enableFeatures applies stream.AddFeatures to a shared stream. It also reconfigures a DURABLE_TOPICS stream in which
+// JetStream itself would delete messages.
+func (s *topicStream) enableFeatures(ctx context.Context, current jetstream.StreamConfig, subjects []string) error {
+	enable := func(cfg *jetstream.StreamConfig) {
+		stream.AddFeatures(cfg, subjects...)
+		if s.name == durableTopicsStreamName {
+			configureForTrimming(cfg)
+		}
+	}
+	desired := current
+	if enable(&desired); !stream.NeedsUpdate(current, desired) {
+		return nil
+	}
+	if s.afterReconfiguration != nil {
+		defer s.afterReconfiguration()
+	}
+	_, err := s.update(ctx, func(_ *jetstream.StreamInfo, cfg *jetstream.StreamConfig) error {
+		enable(cfg)
+		return nil
+	})
+	return err
+}

@@ -1,0 +1,109 @@
+package storedtopic
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/nats-io/nats.go/jetstream"
+
+	"github.com/natstomp/natstomp/bridge/share"
+	"github.com/natstomp/natstomp/bridge/stream"
+	"github.com/natstomp/natstomp/router"
+)
+
+// recentAckAge is how old the last ack of a busy subscription can be.
+const recentAckAge = 250 * time.Millisecond
+
+// errListChanged means that a list of consumers may be incomplete or outdated.
+var errListChanged = errors.New("the list has changed, or the servers disagree about it")
+
+// consumerActivity says how likely a subscription is to have requeued messages. A purge makes JetStream forget that
+// messages were requeued, in every consumer whose filter overlaps the purge. They then return only after the ack wait,
+// behind newer messages. JetStream does not report which unacked messages are requeued.
+type consumerActivity int
+
+const (
+	settled consumerActivity = iota // no message is unacked, so none is requeued
+	busy                            // a client is acking messages, and would soon receive any requeued ones
+	waiting                         // the clients are slow, or have disconnected and requeued their messages
+)
+
+// trimmedSubscription is the state of one consumer of the stream.
+type trimmedSubscription struct {
+	name, owner string
+	filters     []string
+	floor       uint64 // the subscription needs no message up to this sequence
+	hasBacklog  bool   // can be false for a moment after a message was stored
+	activity    consumerActivity
+}
+
+func (t *trimmer) newSubscription(info *jetstream.ConsumerInfo) trimmedSubscription {
+	s := trimmedSubscription{
+		name: info.Name, owner: describeOwner(info), filters: info.Config.FilterSubjects, floor: stream.AckFloor(info),
+		hasBacklog: info.NumAckPending > 0 || info.NumPending > 0,
+	}
+	if len(s.filters) == 0 {
+		s.filters = []string{cmp.Or(info.Config.FilterSubject, ">")}
+	}
+	switch ackedAt := info.AckFloor.Last; {
+	case info.NumAckPending == 0:
+	case ackedAt != nil && info.TimeStamp.Sub(*ackedAt) < recentAckAge:
+		s.activity = busy
+	default:
+		s.activity = waiting
+	}
+	return s
+}
+
+func (s *trimmedSubscription) overlaps(filter string) bool {
+	return slices.ContainsFunc(s.filters, func(f string) bool { return router.Overlap(f, filter) })
+}
+
+// listSubscriptions returns every consumer that exists throughout the call, or an error. A purge would delete the
+// messages of an unlisted consumer.
+func (t *trimmer) listSubscriptions(ctx context.Context, s jetstream.Stream) (subs []trimmedSubscription, _ error) {
+	ctx, cancel := context.WithTimeout(ctx, stream.APITimeout)
+	defer cancel()
+	// This list lacks the name of a consumer that has no leader, and can skip one if it changes between two pages.
+	infos, lister := make(map[string]*jetstream.ConsumerInfo), s.ListConsumers(ctx)
+	for info := range lister.Info() {
+		infos[info.Name] = info
+	}
+	names, err := t.cfg.Broker.ConsumerNames(ctx, durableTopicsStreamName)
+	if err = errors.Join(lister.Err(), err); err != nil {
+		return nil, err
+	}
+	// The names come from the leader of the cluster, which may not know yet that it has been replaced. The leader of
+	// the stream has its own count.
+	if s.CachedInfo().Config.Replicas > 1 {
+		if info, err := t.cfg.Streams.StreamInfo(ctx, durableTopicsStreamName); err != nil || info.State.Consumers > len(names) {
+			return nil, cmp.Or(err, errListChanged)
+		}
+	}
+	for _, name := range names {
+		if infos[name] == nil {
+			// "Not found" is an error too, because a server that is starting says that of an existing consumer.
+			c, err := t.cfg.Broker.JS.Consumer(ctx, durableTopicsStreamName, name)
+			if err != nil {
+				return nil, fmt.Errorf("reading consumer %s: %w", name, err)
+			}
+			infos[name] = c.CachedInfo()
+		}
+		subs = append(subs, t.newSubscription(infos[name]))
+	}
+	return subs, nil
+}
+
+// describeOwner returns the owner of a consumer, as a phrase for the log. The backlogs of consumers with the same owner
+// are added up.
+func describeOwner(info *jetstream.ConsumerInfo) string {
+	if owner := info.Config.Metadata[share.OwnerMetadataKey]; owner != "" {
+		return fmt.Sprintf("user %q", owner)
+	}
+	// Unrelated clients may share an unverified login, so count each such subscription separately.
+	return fmt.Sprintf("subscription %.200q (NATS consumer %s)", info.Config.Metadata[NameKey], info.Name)
+}

@@ -1,0 +1,80 @@
+package storedtopic_test
+
+import (
+	"fmt"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/nats-io/nats-server/v2/server"
+	"github.com/nats-io/nats.go/jetstream"
+
+	"github.com/natstomp/natstomp/test/natstest"
+	"github.com/natstomp/natstomp/test/poll"
+	"github.com/natstomp/natstomp/test/tier"
+)
+
+// TestReturningReplicaKeepsMessages lets a server catch up with a stream and its consumers at the same time, and then
+// makes it the stream's leader. It must have the messages of an offline subscription, and lose the acked ones.
+func TestReturningReplicaKeepsMessages(t *testing.T) {
+	tier.Full(t)
+	t.Parallel()
+	for name, isReplaced := range map[string]bool{"subscription created while it is stopped": false, "empty store": true} {
+		t.Run(name, func(t *testing.T) {
+			if isReplaced {
+				tier.Long(t)
+			}
+			t.Parallel()
+			const count, size = 100, 10
+			servers, options := startServers(t)
+			d := deploy(t, servers[0].ClientURL(), nil)
+			reader := d.connect("eve")
+			subscribe(reader, "shared", "/topic/a", "receipt", "r")
+			reader.ExpectReceipt("r")
+			subscribe(reader, "own", "/topic/read", "receipt", "r")
+			reader.ExpectReceipt("r")
+			stop := func() { servers[2].Shutdown(); servers[2].WaitForShutdown() }
+			if isReplaced {
+				// The more consumers the server has to create, the later it learns of the last ones.
+				d.leaveSubscriptions("eve", slices.Repeat([]string{"/topic/idle"}, 50)...)
+			} else {
+				stop()
+			}
+			d.leaveSubscriptions("alice", "/topic/offline", "/topic/a")
+			for _, topic := range []string{"/topic/read", "/topic/offline", "/topic/a"} {
+				d.send("alice", count, size, topic)
+			}
+			if isReplaced {
+				stop()
+				options[2].StoreDir = natstest.StoreDir(t)
+			}
+			returned := natstest.Start(t, options[2])
+			d.makeLeader(returned)
+			// Deleting the acked messages takes two rounds, and a slow round delays the next one by up to 50 s.
+			poll.UntilCleanedUp(t, 100*time.Second, func() error {
+				if got := d.streamInfo().State.Msgs; got != 2*count {
+					return fmt.Errorf("the new leader has %d messages, want %d", got, 2*count)
+				}
+				return nil
+			})
+			d.expectAll("alice", "0", "/topic/offline", count, size)
+			d.expectAll("alice", "1", "/topic/a", count, size)
+		})
+	}
+}
+
+// makeLeader makes srv the leader of the stream, once it has caught up.
+func (d *deployment) makeLeader(srv *server.Server) {
+	d.Helper()
+	poll.True(d.T, srv.Name()+" is the leader", func() bool {
+		if srv.JetStreamIsStreamLeader(server.DEFAULT_GLOBAL_ACCOUNT, streamName) {
+			return true
+		}
+		if srv.JetStreamIsStreamCurrent(server.DEFAULT_GLOBAL_ACCOUNT, streamName) && srv.Healthz(nil).Error == "" {
+			request := fmt.Appendf(nil, `{"placement":{"preferred":%q}}`, srv.Name())
+			// If the request fails, the next poll repeats it.
+			_, _ = d.nc.Request(jetstream.DefaultAPIPrefix+"STREAM.LEADER.STEPDOWN."+streamName, request, time.Second)
+		}
+		return false
+	})
+}

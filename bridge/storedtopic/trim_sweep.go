@@ -1,0 +1,255 @@
+package storedtopic
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"time"
+
+	"github.com/nats-io/nats.go/jetstream"
+
+	"github.com/natstomp/natstomp/bridge/broker"
+	"github.com/natstomp/natstomp/bridge/stream"
+)
+
+const (
+	// maxFiltersPerRound limits the subject filters that one round examines and purges.
+	maxFiltersPerRound = 500
+	// subjectsPerPage is the number of subjects that JetStream lists in one response. A round reads one page.
+	subjectsPerPage = 100_000
+	// A stream with more than minWildcardSubjects subjects is purged by wildcard where that is possible.
+	minWildcardSubjects = 100
+	// A subject with largeSubjectBytes is purged even while its subscriptions are busy. So are all subjects if the
+	// stream has more than manySubjects.
+	largeSubjectBytes, manySubjects = 16 << 20, 10_000
+	// roundsPerReplicaCheck is how often sweepReplicas runs.
+	roundsPerReplicaCheck = 12
+)
+
+var (
+	// errUnfinished means that a round has left messages for the next round.
+	errUnfinished = errors.New("more subjects remain")
+	// errNoRoomMade means that a round has found nothing to delete in a full stream.
+	errNoRoomMade = errors.New("no message can be deleted")
+)
+
+// trimRound deletes messages according to one list of the subscriptions.
+type trimRound struct {
+	*trimmer
+	ctx   context.Context       // limits the age of the list
+	state jetstream.StreamState // read before the list
+	// lastSeq is the highest sequence that may be deleted. A subscription that is missing from the list was created
+	// later, and needs only later messages.
+	lastSeq         uint64
+	subs            []trimmedSubscription
+	filterCount     int                              // the filters that purge has examined
+	probes          map[backlogPosition]backlogProbe // a cache, because many owners can have the same backlog
+	checksReplicas  bool                             // sweepReplicas is due
+	hasRaisedFloors bool                             // raiseIdleFloors has run
+}
+
+// trim runs one round. If isFull is true, it deletes all acked messages, and drops others if the stream is still full.
+// The caller holds t.mu.
+func (t *trimmer) trim(isFull bool) error {
+	ctx, cancel := t.cfg.Streams.WithTimeout(broker.ListTimeout)
+	defer cancel()
+	r, err := t.startRound(ctx, isFull)
+	if r == nil {
+		return err
+	}
+	if !isFull {
+		if _, err = r.sweep(settled); err == nil && r.checksReplicas {
+			err = r.sweepReplicas()
+		}
+		return err
+	}
+	for _, maxActivity := range []consumerActivity{busy, waiting} {
+		if _, err := r.sweep(maxActivity); err != nil {
+			return err
+		}
+		if m, err := t.measure(); err != nil || !m.isFull() {
+			return err
+		}
+	}
+	return r.dropOldest()
+}
+
+// startRound reads the stream and then its consumers. It returns nil if there is nothing to do.
+func (t *trimmer) startRound(ctx context.Context, isFull bool) (*trimRound, error) {
+	s, err := t.cfg.Streams.FindStream(durableTopicsStreamName)
+	if err != nil || !IsOwnStream(&s.CachedInfo().Config) {
+		return nil, err
+	}
+	h, isReplicated := &t.history, s.CachedInfo().Config.Replicas > 1
+	h.roundCount++
+	checksReplicas := isReplicated && h.roundCount%roundsPerReplicaCheck == 0
+	if s.CachedInfo().State.Msgs == 0 && !checksReplicas {
+		return nil, nil
+	}
+	var info struct {
+		broker.APIResponse
+		jetstream.StreamInfo
+	}
+	pageCount := max(s.CachedInfo().State.NumSubjects+subjectsPerPage-1, subjectsPerPage) / subjectsPerPage
+	request := map[string]any{"subjects_filter": ">", "offset": rand.N(pageCount) * subjectsPerPage} //nolint:gosec // The page is not a secret.
+	infoCtx, cancel := context.WithTimeout(ctx, stream.APITimeout)
+	defer cancel()
+	if err := t.cfg.Broker.CallAPI(infoCtx, "STREAM.INFO."+durableTopicsStreamName, request, &info); err != nil {
+		return nil, err
+	}
+	r := &trimRound{trimmer: t, ctx: ctx, state: info.State, lastSeq: info.State.LastSeq, probes: make(map[backlogPosition]backlogProbe), checksReplicas: checksReplicas}
+	if !h.streamCreatedAt.Equal(info.Created) {
+		*h = trimHistory{streamCreatedAt: info.Created}
+	}
+	if time.Since(h.emptySeqsSince) > emptySeqsTTL {
+		h.emptySeqs, h.emptySeqsSince = make(map[string]uint64), time.Now()
+	}
+	if isReplicated && !isFull {
+		// Give all servers time to learn of new consumers, for example after a pause or during a restore.
+		r.lastSeq = min(r.lastSeq, h.lastSeq)
+	}
+	h.lastSeq = info.State.LastSeq
+	if r.subs, err = t.listSubscriptions(ctx, s); err != nil {
+		return nil, fmt.Errorf("listing consumers: %w", err)
+	}
+	return r, nil
+}
+
+// trimScope summarizes the subscriptions that overlap a subject filter.
+type trimScope struct {
+	floor    uint64           // none of them needs a message up to this sequence
+	activity consumerActivity // the highest among them
+}
+
+func (r *trimRound) scopeOf(filter string) trimScope {
+	sc := trimScope{floor: r.lastSeq}
+	for i := range r.subs {
+		if s := &r.subs[i]; s.overlaps(filter) {
+			sc.floor, sc.activity = min(sc.floor, s.floor), max(sc.activity, s.activity)
+		}
+	}
+	return sc
+}
+
+// sweep deletes the messages that no subscription needs, and returns their number. It leaves out the subjects of
+// subscriptions above maxActivity. The subjects are visited in random order, so that none is always left unfinished.
+func (r *trimRound) sweep(maxActivity consumerActivity) (deletedCount uint64, _ error) {
+	emptySeqs, scopes := r.history.emptySeqs, make(map[string]trimScope)
+	for subject, count := range r.state.Subjects {
+		subjectScope, allowed, filters := r.scopeOf(subject), maxActivity, []string{subject}
+		if count*(r.state.Bytes/max(r.state.Msgs, 1)) >= largeSubjectBytes || r.state.NumSubjects > manySubjects {
+			allowed = max(allowed, busy)
+		}
+		if allowed > settled || r.state.NumSubjects > minWildcardSubjects {
+			if err := r.raiseIdleFloors(); err != nil {
+				return deletedCount, err
+			}
+			filters = enclosingFilters(subject)
+		}
+		for _, filter := range filters {
+			sc, ok := scopes[filter]
+			if filter == subject {
+				sc = subjectScope
+			} else if !ok {
+				sc = r.scopeOf(filter)
+				scopes[filter] = sc
+			}
+			// A wildcard only saves requests, which is no reason to disturb a waiting subscription.
+			if sc.activity <= allowed && (sc.activity < waiting || filter == subject) {
+				count, err := r.purge(filter, sc.floor)
+				if deletedCount += count; err != nil {
+					return deletedCount, err
+				}
+			}
+			if emptySeqs[filter] >= subjectScope.floor {
+				break
+			}
+		}
+	}
+	return deletedCount, nil
+}
+
+// sweepReplicas deletes the messages that a crash has brought back on one replica. The leader does not list them, so
+// sweep would leave the replicas different until the subject has new messages. Each call asks random replicas.
+func (r *trimRound) sweepReplicas() error {
+	filters := map[string]bool{">": true}
+	for _, s := range r.subs {
+		for _, filter := range s.filters {
+			filters[filter] = true
+		}
+	}
+	for filter := range filters {
+		sc := r.scopeOf(filter)
+		if sc.activity != settled {
+			continue
+		}
+		p, err := r.probe(backlogPosition{filter, 0})
+		if err == nil && p.count > 0 && p.firstSeq <= sc.floor {
+			ctx, cancel := context.WithTimeout(r.ctx, stream.APITimeout)
+			_, err = r.cfg.Broker.PurgeSubjectBefore(ctx, durableTopicsStreamName, filter, sc.floor+1)
+			cancel()
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// enclosingFilters returns ">", "a.>", "a.b.>" and "a.b.c" for the subject "a.b.c".
+func enclosingFilters(subject string) []string {
+	filters := []string{">"}
+	for i := range len(subject) {
+		if subject[i] == '.' {
+			filters = append(filters, subject[:i+1]+">")
+		}
+	}
+	return append(filters, subject)
+}
+
+// raiseIdleFloors moves the floor of each subscription without a backlog to lastSeq. An ack floor does not move while
+// no message matches, and would hold back every wildcard that overlaps the subscription.
+func (r *trimRound) raiseIdleFloors() error {
+	for i := 0; i < len(r.subs) && !r.hasRaisedFloors; i++ {
+		if s := &r.subs[i]; !s.hasBacklog {
+			ctx, cancel := context.WithTimeout(r.ctx, stream.APITimeout)
+			hasMessage, err := r.cfg.Broker.HasMessageInRange(ctx, durableTopicsStreamName, s.filters, s.floor+1, r.lastSeq)
+			if cancel(); err != nil {
+				return err
+			}
+			if s.hasBacklog = hasMessage; !hasMessage {
+				s.floor = r.lastSeq
+			}
+		}
+	}
+	r.hasRaisedFloors = true
+	return nil
+}
+
+// purge deletes the messages up to seq that match filter, and returns their number. It first checks that there are any,
+// because a purge reads all stored messages of the filter and delays the publishers meanwhile.
+func (r *trimRound) purge(filter string, seq uint64) (count uint64, _ error) {
+	if r.history.emptySeqs[filter] >= seq {
+		return 0, nil
+	}
+	if r.filterCount++; r.filterCount > maxFiltersPerRound {
+		return 0, errUnfinished
+	}
+	ctx, cancel := context.WithTimeout(r.ctx, stream.APITimeout)
+	defer cancel()
+	first, err := r.cfg.Broker.GetFromLeader(ctx, durableTopicsStreamName, map[string]any{"seq": 1, "next_by_subj": filter})
+	switch {
+	case errors.Is(err, jetstream.ErrMsgNotFound):
+		seq, err = r.lastSeq, nil
+	case err == nil && first.Sequence > seq:
+		seq = first.Sequence - 1
+	case err == nil:
+		count, err = r.cfg.Broker.PurgeSubjectBefore(ctx, durableTopicsStreamName, filter, seq+1)
+	}
+	if err != nil {
+		return 0, fmt.Errorf("purging subject %s: %w", filter, err)
+	}
+	r.history.emptySeqs[filter] = seq
+	return count, nil
+}

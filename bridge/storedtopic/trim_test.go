@@ -1,0 +1,360 @@
+package storedtopic_test
+
+import (
+	"slices"
+	"strconv"
+	"strings"
+	"testing"
+
+	"github.com/nats-io/nats.go/jetstream"
+
+	"github.com/natstomp/natstomp/connector"
+	"github.com/natstomp/natstomp/test/natstest"
+	"github.com/natstomp/natstomp/test/poll"
+	"github.com/natstomp/natstomp/test/rig"
+	"github.com/natstomp/natstomp/test/tier"
+)
+
+// floods lists ways in which eve sends several times the size of the store. Meanwhile alice has a backlog of 100 small
+// messages on /topic/shared/alice. Her backlog is the oldest, and often has the most messages.
+var floods = map[string]func(d *deployment){
+	"own topic": func(d *deployment) {
+		d.leaveSubscriptions("eve", "/topic/eve")
+		d.send("eve", 200, 8<<10, "/topic/eve")
+	},
+	"virtual topic": func(d *deployment) {
+		d.leaveSubscriptions("eve", "/queue/Consumer.eve.VirtualTopic.eve")
+		d.send("eve", 200, 8<<10, "/topic/VirtualTopic.eve")
+	},
+	"few large messages": func(d *deployment) {
+		d.leaveSubscriptions("eve", "/topic/eve")
+		d.send("eve", 10, 100<<10, "/topic/eve")
+	},
+	"tiny messages": func(d *deployment) {
+		d.leaveSubscriptions("eve", "/topic/eve")
+		d.send("eve", 6000, 1, "/topic/eve")
+	},
+	"many small subscriptions": func(d *deployment) {
+		var topics []string
+		for i := range 20 {
+			topics = append(topics, "/topic/eve/"+strconv.Itoa(i))
+		}
+		d.leaveSubscriptions("eve", topics...)
+		d.send("eve", 200, 4<<10, topics...)
+	},
+	"wildcards that include the other topic": func(d *deployment) {
+		d.leaveSubscriptions("eve", "/topic/shared/>", "/topic/shared/*", "/topic/shared/alice")
+		d.send("eve", 400, 4<<10, "/topic/shared/a", "/topic/shared/b")
+	},
+	"wildcards with a topic for each message": func(d *deployment) {
+		var topics []string
+		for i := range tier.Pick(200, 110, 200) { // Each topic costs several requests, which the race detector slows down.
+			topics = append(topics, "/topic/shared/"+strconv.Itoa(i))
+		}
+		d.leaveSubscriptions("eve", "/topic/shared/>", "/topic/shared/*")
+		d.send("eve", len(topics), 4<<10, topics...)
+	},
+	"subscriber that never acks": func(d *deployment) {
+		c := d.connect("eve")
+		subscribe(c, "0", "/topic/shared/>", "ack", "client-individual", "prefetch-count", "1000", "receipt", "r")
+		c.ExpectReceipt("r")
+		for i := range 100 {
+			c.Publish("/topic/shared/eve", numbered(i, 8<<10))
+			c.ExpectMessage(numbered(i, 8<<10))
+		}
+	},
+	"native publisher": func(d *deployment) {
+		d.leaveSubscriptions("eve", "/topic/eve")
+		for range 200 {
+			if err := d.nc.Publish("eve", make([]byte, 8<<10)); err != nil {
+				d.Fatal(err)
+			}
+		}
+		if _, err := d.js.Publish(d.Context(), "eve", nil); err != nil {
+			d.Fatal(err)
+		}
+	},
+}
+
+func checkFloods(t *testing.T, deployFor func(*testing.T) *deployment, names ...string) {
+	t.Helper()
+	for name, flood := range floods {
+		if len(names) > 0 && !slices.Contains(names, name) {
+			continue
+		}
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			checkFlood(deployFor(t), flood)
+		})
+	}
+}
+
+// checkFlood checks that alice keeps her backlogs during a flood.
+func checkFlood(d *deployment, flood func(*deployment)) {
+	const queue, count, size = "/queue/Consumer.alice.VirtualTopic.alice", 100, 100
+	d.leaveSubscriptions("alice", "/topic/shared/alice", queue)
+	d.send("alice", count, size, "/topic/shared/alice")
+	d.send("alice", count, size, "/topic/VirtualTopic.alice")
+	flood(d)
+	d.awaitSize(storeBytes)
+	d.expectAll("alice", "0", "/topic/shared/alice", count, size)
+	d.expectAll("alice", "1", queue, count, size)
+}
+
+// TestFullStoreKeepsSmallerBacklogs checks that a user who fills the store cannot evict the messages of another user's
+// durable subscription or virtual-topic queue.
+func TestFullStoreKeepsSmallerBacklogs(t *testing.T) {
+	t.Parallel()
+	t.Run("embedded", func(t *testing.T) {
+		t.Parallel()
+		checkFloods(t, func(t *testing.T) *deployment { return deploy(t, "", nil) })
+	})
+	t.Run("without logins", func(t *testing.T) {
+		t.Parallel()
+		checkFloods(t, func(t *testing.T) *deployment {
+			return deploy(t, "", func(c *connector.Config) { c.Auth = connector.DefaultConfig().Auth })
+		}, "own topic", "virtual topic")
+	})
+	t.Run("two nodes", func(t *testing.T) {
+		t.Parallel()
+		checkFloods(t, func(t *testing.T) *deployment { return deploy(t, startNATS(t), nil) }, "native publisher", "wildcards that include the other topic")
+	})
+	t.Run("cluster", func(t *testing.T) {
+		tier.Full(t)
+		t.Parallel()
+		checkFloods(t, func(t *testing.T) *deployment { return deploy(t, startCluster(t), nil) }, "subscriber that never acks")
+	})
+	t.Run("cluster with many topics", func(t *testing.T) {
+		tier.Long(t) // Trimming takes a request for each topic, which is slow under the race detector.
+		t.Parallel()
+		checkFloods(t, func(t *testing.T) *deployment { return deploy(t, startCluster(t), nil) }, "wildcards with a topic for each message")
+	})
+}
+
+// TestLargestBacklogLosesItsOldestMessages checks what the owner of the largest backlog keeps, and that the loss is
+// logged and counted.
+func TestLargestBacklogLosesItsOldestMessages(t *testing.T) {
+	t.Parallel()
+	const count, size = 500, 2 << 10
+	d := deploy(t, "", nil)
+	d.leaveSubscriptions("eve", "/topic/eve")
+	d.send("eve", count, size, "/topic/eve")
+	d.awaitSize(storeBytes)
+	keptCount, adminAddr := int(d.streamInfo().State.Msgs), d.nodes[0].ListenerAddr("admin")
+	if keptCount*size < storeBytes*3/4 {
+		t.Errorf("the store has only %d messages left", keptCount)
+	}
+	poll.Equal(t, "drops", func() (got, want any) {
+		return rig.Metric(t, adminAddr, "natstomp_durable_drops_total"), strconv.Itoa(count - keptCount)
+	})
+	if got := rig.Metric(t, adminAddr, `natstomp_warnings{kind="durable_store_full"}`); got != "1" {
+		t.Errorf("got %s warnings, want 1", got)
+	}
+	poll.True(t, "the log names the user", func() bool { return strings.Contains(d.nodes[0].Log.String(), `belongs to user \"eve\"`) })
+	c := d.connect("eve")
+	subscribe(c, "0", "/topic/eve")
+	for i := count - keptCount; i < count; i++ {
+		c.ExpectMessage(numbered(i, size))
+	}
+}
+
+// TestSharedMessagesStayForOtherSubscriptions fills the store with a topic that both users subscribe to, followed by a
+// topic of eve alone. The shared messages are her oldest, but must stay for alice.
+func TestSharedMessagesStayForOtherSubscriptions(t *testing.T) {
+	t.Parallel()
+	for name, deployFor := range map[string]func(*testing.T) *deployment{
+		"embedded": func(t *testing.T) *deployment { return deploy(t, "", nil) },
+		"cluster":  func(t *testing.T) *deployment { tier.Full(t); return deploy(t, startCluster(t), nil) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			const count, size = 50, 1 << 10
+			d := deployFor(t)
+			d.leaveSubscriptions("alice", "/topic/shared")
+			d.leaveSubscriptions("eve", "/topic/shared", "/topic/eve")
+			d.send("alice", count, size, "/topic/shared")
+			c := d.connect("eve")
+			subscribe(c, "0", "/topic/shared", "ack", "client-individual", "prefetch-count", "10")
+			for i := range 10 {
+				c.ExpectMessage(numbered(i, size))
+			}
+			d.send("eve", 100, 8<<10, "/topic/eve")
+			d.awaitSize(storeBytes)
+			d.expectAll("alice", "0", "/topic/shared", count, size)
+		})
+	}
+}
+
+// TestUnackedMessageCountsWithLaterOnes lets eve ack all her messages but the first. The later ones cannot be deleted,
+// so they must count towards her backlog, or alice would pay for them.
+func TestUnackedMessageCountsWithLaterOnes(t *testing.T) {
+	t.Parallel()
+	checkFlood(deploy(t, "", nil), func(d *deployment) {
+		c := d.connect("eve")
+		subscribe(c, "0", "/topic/eve", "ack", "client-individual", "receipt", "r")
+		c.ExpectReceipt("r")
+		for i := range 100 {
+			c.Publish("/topic/eve", numbered(i, 8<<10))
+			if f := c.ExpectMessage(numbered(i, 8<<10)); i > 0 {
+				c.SendWithReceipt("ACK", "id", f.Get("ack"))
+			}
+		}
+	})
+}
+
+// TestAckedMessagesGoFirst sends several times the size of the store to a subscriber that keeps up. No backlog may lose
+// a message.
+func TestAckedMessagesGoFirst(t *testing.T) {
+	t.Parallel()
+	d := deploy(t, "", nil)
+	checkFlood(d, func(d *deployment) {
+		c := d.connect("eve")
+		subscribe(c, "0", "/topic/shared/*/eve", "ack", "client-individual", "receipt", "r")
+		c.ExpectReceipt("r")
+		for i := range 200 {
+			c.Publish("/topic/shared/"+strconv.Itoa(i%3)+"/eve", numbered(i, 8<<10))
+			c.SendWithReceipt("ACK", "id", c.ExpectMessage(numbered(i, 8<<10)).Get("ack"))
+		}
+	})
+	if log := d.nodes[0].Log.String(); strings.Contains(log, "durable_store_full") {
+		t.Error("a backlog has lost messages")
+	}
+}
+
+// TestBacklogOfSeveralOwnersIsDropped fills the store with messages that both users need.
+func TestBacklogOfSeveralOwnersIsDropped(t *testing.T) {
+	t.Parallel()
+	const count, size = 300, 2 << 10
+	d := deploy(t, "", nil)
+	d.leaveSubscriptions("alice", "/topic/shared/a")
+	d.leaveSubscriptions("eve", "/topic/shared/*")
+	d.send("eve", count, size, "/topic/shared/a")
+	d.awaitSize(storeBytes)
+	if state := d.streamInfo().State; state.Bytes < storeBytes/2 || state.FirstSeq+state.Msgs != count+1 {
+		t.Errorf("got %+v, want the newest messages", state)
+	}
+}
+
+// backlogOf returns the number of messages in a user's subscriptions to a subject, or to all if it is empty.
+func (d *deployment) backlogOf(user, subject string) (count int) {
+	s, err := d.js.Stream(d.Context(), streamName)
+	if err != nil {
+		d.Fatal(err)
+	}
+	for info := range s.ListConsumers(d.Context()).Info() {
+		if info.Config.Metadata["natstomp_identity"] == user && (subject == "" || info.Config.FilterSubject == subject) {
+			count += info.NumAckPending + int(info.NumPending)
+		}
+	}
+	return count
+}
+
+// TestExpiredMessagesDoNotCount lets most of the largest backlog expire after its size was measured.
+func TestExpiredMessagesDoNotCount(t *testing.T) {
+	tier.Full(t)
+	t.Parallel()
+	d := deploy(t, "", nil)
+	d.leaveSubscriptions("alice", "/topic/alice")
+	d.leaveSubscriptions("eve", "/topic/eve")
+	d.send("eve", 9, 8<<10, "/topic/eve")
+	d.send("alice", 50, 100, "/topic/alice")
+	c := d.connect("alice")
+	for range 20 {
+		c.SendFrameWithReceipt(rig.Send("/topic/alice", numbered(0, 8<<10), "expiration", "1000"))
+	}
+	poll.Equal(t, "alice's backlog", func() (got, want any) { return d.backlogOf("alice", "alice"), 50 })
+	d.send("eve", 24, 8<<10, "/topic/eve")
+	d.awaitSize(storeBytes)
+	d.expectAll("alice", "0", "/topic/alice", 50, 100)
+}
+
+// TestDeletedSubscriptionLeavesNoMessages deletes a subscription with a large backlog, and then fills the store. The
+// other user must not pay for these messages.
+func TestDeletedSubscriptionLeavesNoMessages(t *testing.T) {
+	t.Parallel()
+	const count, size = 100, 2 << 10
+	d := deploy(t, "", nil)
+	d.leaveSubscriptions("alice", "/topic/alice")
+	d.leaveSubscriptions("eve", "/topic/eve")
+	d.send("eve", count, size, "/topic/eve")
+	d.connect("eve").SendWithReceipt("UNSUBSCRIBE", "id", "0", "durable-subscription-name", "0")
+	d.send("alice", count, size, "/topic/alice")
+	d.awaitSize(storeBytes)
+	d.expectAll("alice", "0", "/topic/alice", count, size)
+}
+
+// TestSendWaitsForRoom makes the stream so small that a native publisher uses up its reserve. A SEND must then wait
+// until room has been made.
+func TestSendWaitsForRoom(t *testing.T) {
+	tier.Full(t)
+	t.Parallel()
+	d := deploy(t, "", nil)
+	d.leaveSubscriptions("alice", "/topic/alice")
+	d.leaveSubscriptions("eve", "/topic/eve")
+	cfg := d.streamInfo().Config
+	cfg.MaxBytes = 2 * storeBytes
+	if _, err := d.js.UpdateStream(t.Context(), cfg); err != nil {
+		t.Fatal(err)
+	}
+	c := d.connect("alice")
+	for i := range 3 {
+		for err := error(nil); err == nil; {
+			_, err = d.js.Publish(t.Context(), "eve", make([]byte, 16<<10))
+		}
+		c.SendFrameWithReceipt(rig.Send("/topic/alice", numbered(i, 20<<10)))
+	}
+	d.expectAll("alice", "0", "/topic/alice", 3, 20<<10)
+}
+
+// TestStreamThatDiscardsOldMessagesIsUpdated starts on an external server whose stream would delete its oldest
+// messages.
+func TestStreamThatDiscardsOldMessagesIsUpdated(t *testing.T) {
+	t.Parallel()
+	checkFloods(t, func(t *testing.T) *deployment {
+		natsURL := startNATS(t)
+		_, js := natstest.Connect(t, natsURL)
+		_, err := js.CreateStream(t.Context(), jetstream.StreamConfig{
+			Name: streamName, Subjects: []string{"_natstomp.durable_topics"}, Metadata: map[string]string{"natstomp_store": "1"},
+			Retention: jetstream.InterestPolicy, Discard: jetstream.DiscardOld, MaxBytes: storeBytes,
+		})
+		if err != nil {
+			t.Fatal(err)
+		}
+		return deploy(t, natsURL, nil)
+	}, "own topic")
+}
+
+// TestSustainedFlood sends several times the reserve as fast as possible, while another user sends with receipts.
+func TestSustainedFlood(t *testing.T) {
+	tier.Long(t)
+	const maxBytes, count, size = 32 << 20, 16_000, 64 << 10
+	for _, publisher := range []string{"STOMP", "native"} {
+		t.Run(publisher, func(t *testing.T) {
+			d := deploy(t, "", func(c *connector.Config) { c.Store.MaxBytes = maxBytes })
+			d.leaveSubscriptions("alice", "/topic/shared/alice")
+			d.leaveSubscriptions("eve", "/topic/shared/>")
+			alice, eve, body := d.connect("alice"), d.connect("eve"), make([]byte, size)
+			floodResult := make(chan error, 1)
+			go func() {
+				var err error
+				for i := 0; i < count && err == nil; i++ {
+					if publisher == "STOMP" {
+						err = eve.Send(rig.Send("/topic/shared/eve", body))
+					} else if err = d.nc.Publish("shared.eve", body); err == nil && i%500 == 0 {
+						_, err = d.nc.Request("shared.eve", nil, poll.Timeout) // NATS rejects more than 128 MiB in flight.
+					}
+				}
+				floodResult <- err
+			}()
+			sentCount := 0
+			for ; len(floodResult) == 0; sentCount++ {
+				alice.SendFrameWithReceipt(rig.Send("/topic/shared/alice", numbered(sentCount, 10)))
+			}
+			if err := <-floodResult; err != nil {
+				t.Fatal(err)
+			}
+			d.awaitSize(maxBytes)
+			d.expectAll("alice", "0", "/topic/shared/alice", sentCount, 10)
+		})
+	}
+}

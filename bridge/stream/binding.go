@@ -1,0 +1,129 @@
+package stream
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/nats-io/nats.go/jetstream"
+
+	"github.com/natstomp/natstomp/router"
+)
+
+var (
+	// ErrUnsupportedConsumer means that a destination is bound to a consumer that is not a pull consumer with explicit
+	// acks.
+	ErrUnsupportedConsumer = errors.New("the consumer is not a pull consumer with explicit acks")
+	// ErrNoSubject means that natstomp cannot choose a subject for a SEND to a destination that is bound to an existing
+	// stream. The binding names no subject, and neither its consumer nor its stream has exactly one literal subject.
+	ErrNoSubject = errors.New("the binding has no subject")
+	// ErrStreamNotBound means that a durable subscription would read a topic from a stream that natstomp did not
+	// create. That is allowed only if the topic's binding names the stream.
+	ErrStreamNotBound = errors.New("the topic is not bound to the stream that stores it")
+	// ErrNoConsumer means that a queue's binding names no consumer to read from.
+	ErrNoConsumer = errors.New("the binding has no consumer")
+)
+
+// BoundStream returns the stream that a binding refers to, and caches it. If the binding names only a subject, the
+// returned Stream has no name.
+func (c *Client) BoundStream(binding *router.Binding) (*Stream, error) {
+	streamName := binding.Stream
+	if streamName == "" {
+		streamName = " " + binding.Subject // The leading space keeps this cache key distinct from all stream names.
+	}
+	return c.boundStreams.Get(streamName, func() (*Stream, error) { return c.findBoundStream(binding) })
+}
+
+func (c *Client) findBoundStream(binding *router.Binding) (*Stream, error) {
+	st := NewStream(c, binding.Stream)
+	st.IsOperatorManaged = true
+	if binding.Stream == "" {
+		return st, nil
+	}
+	s, err := c.FindStream(binding.Stream)
+	if err != nil {
+		return nil, BindingError(binding, err)
+	}
+	st.MarkExists(s.CachedInfo())
+	return st, nil
+}
+
+// BindingError wraps a JetStream error with the binding's destination. It translates "not found" and "not a pull
+// consumer" into the errors that callers test for.
+func BindingError(binding *router.Binding, err error) error {
+	if errors.Is(err, jetstream.ErrNotPullConsumer) {
+		err = ErrUnsupportedConsumer
+	}
+	if errors.Is(err, jetstream.ErrStreamNotFound) || errors.Is(err, jetstream.ErrConsumerNotFound) {
+		err = ErrBindingNotFound
+	}
+	return fmt.Errorf("binding for %s: %w", binding.Destination, err)
+}
+
+// BoundStreamAndSubject returns the stream and subject in which a SEND to a bound destination is stored.
+func (c *Client) BoundStreamAndSubject(route router.Route) (*Stream, string, error) {
+	st, err := c.BoundStream(route.Binding)
+	if err != nil || route.Subject != "" {
+		return st, route.Subject, err
+	}
+	subject, err := c.boundSubjects.Get(route.Binding.Destination, func() (string, error) { return c.findSingleSubject(route.Binding) })
+	return st, subject, err
+}
+
+// findSingleSubject chooses the subject for SENDs to a binding that names no subject. It looks first at the bound
+// consumer's filters and then at the stream's subjects. The first of these lists that consists of exactly one subject
+// without wildcards provides the result. If neither list does, the error is ErrNoSubject.
+func (c *Client) findSingleSubject(binding *router.Binding) (string, error) {
+	var subjectLists [][]string
+	err := c.Retry(func(ctx context.Context) error {
+		s, err := c.cfg.Broker.JS.Stream(ctx, binding.Stream)
+		if err != nil {
+			return err
+		}
+		subjectLists = [][]string{s.CachedInfo().Config.Subjects}
+		if binding.Consumer != "" {
+			consumer, err := s.Consumer(ctx, binding.Consumer)
+			if err != nil {
+				return err
+			}
+			cfg := consumer.CachedInfo().Config
+			subjectLists = slices.Insert(subjectLists, 0, []string{cfg.FilterSubject}, cfg.FilterSubjects)
+		}
+		return nil
+	})
+	if err != nil {
+		return "", BindingError(binding, err)
+	}
+	for _, subjects := range subjectLists {
+		if len(subjects) == 1 && subjects[0] != "" && !strings.ContainsAny(subjects[0], "*>") {
+			return subjects[0], nil
+		}
+	}
+	return "", fmt.Errorf("binding for %s: %w", binding.Destination, ErrNoSubject)
+}
+
+// BoundConsumer returns the consumer that a destination is bound to, and its current state.
+func (c *Client) BoundConsumer(binding *router.Binding) (*Consumer, *jetstream.ConsumerInfo, error) {
+	if binding.Consumer == "" {
+		return nil, nil, fmt.Errorf("binding for %s: %w", binding.Destination, ErrNoConsumer)
+	}
+	st, err := c.BoundStream(binding)
+	if err != nil {
+		return nil, nil, err
+	}
+	var consumer jetstream.Consumer
+	err = c.Retry(func(ctx context.Context) (err error) {
+		consumer, err = c.cfg.Broker.JS.Consumer(ctx, binding.Stream, binding.Consumer)
+		return err
+	})
+	if err != nil {
+		return nil, nil, BindingError(binding, err)
+	}
+	cfg := consumer.CachedInfo().Config
+	if cfg.AckPolicy != jetstream.AckExplicitPolicy {
+		return nil, nil, fmt.Errorf("binding for %s: %w", binding.Destination, ErrUnsupportedConsumer)
+	}
+	return st.NewConsumer(binding.Consumer, cfg, ErrBindingNotFound), consumer.CachedInfo(), nil
+}

@@ -1,0 +1,143 @@
+package transaction
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/natstomp/natstomp/bridge"
+	"github.com/natstomp/natstomp/bridge/stream"
+	"github.com/natstomp/natstomp/router"
+)
+
+// ErrBoundDestination means that a transaction needs a redo record, but sends to a destination that is bound to an
+// existing stream.
+var ErrBoundDestination = errors.New("a transaction with a bound destination can only send to that stream")
+
+// Transaction is a set of publishes and acks that take effect together or not at all.
+type Transaction struct {
+	// DedupIDs are optional deduplication IDs. For the duration of DedupIDRetention, any other transaction that has one
+	// of them is rejected.
+	DedupIDs         []string
+	DedupIDRetention time.Duration
+	// Sends are the messages to store. Messages to the same queue keep their order. See Check for bound
+	// destinations.
+	Sends []bridge.Send
+	// Acks are the deliveries to acknowledge, and OldestDeliveryAt is when the client received the oldest of them.
+	Acks             []stream.Delivery
+	OldestDeliveryAt time.Time
+	// IsAckOverdue is true if JetStream may have redelivered one of the Acks since then; see
+	// stream.Subscription.IsAckOverdue.
+	IsAckOverdue bool
+	// HasAcks is true if the client's transaction has ACKs or NACKs, including those that the caller applies after the
+	// commit. It need not be set if Acks is not empty.
+	HasAcks bool
+
+	// isMove is true if an operator moves the acked messages; see checkNotAlreadyAcked and admitBatches.
+	isMove bool
+}
+
+// needsRecord reports whether only a redo record can make tx atomic. All stored topics count as one stream.
+func (tx *Transaction) needsRecord() bool {
+	return len(tx.DedupIDs) > 0 || len(tx.Sends) > 0 && (tx.HasAcks || len(tx.Acks) > 0) ||
+		slices.ContainsFunc(tx.Sends, func(s bridge.Send) bool {
+			first := tx.Sends[0].Route
+			if s.Route.Pattern == router.Events || first.Pattern == router.Events {
+				return s.Route.Pattern != first.Pattern
+			}
+			return !bridge.SameStream(s.Route, first)
+		})
+}
+
+// Check returns ErrBoundDestination if Commit cannot store tx. It does not look at Acks if HasAcks is set.
+func (tx *Transaction) Check() error {
+	if slices.ContainsFunc(tx.Sends, func(s bridge.Send) bool { return s.Route.Binding != nil }) && tx.needsRecord() {
+		return ErrBoundDestination
+	}
+	return nil
+}
+
+// Commit chooses how to store tx, stores it, and calls done once with the result. done must not block. tx must have
+// passed Check, and must have a SEND or a deduplication ID. The caller must not modify the bodies afterwards.
+//
+// The caller's next messages are stored after tx. With a redo record, Commit therefore blocks until done has been
+// called. Otherwise it blocks like bridge.Bridge.SendQueue.
+//
+// The result is stream.ErrDuplicate if a transaction with one of the same IDs was committed before, or if tx has no ID
+// and all its messages were stored before. It is ErrAlreadyAcked if one of the acked messages has been consumed
+// elsewhere, stream.ErrQueueFull if a queue has no room, and ErrEarlierTransactionWaits if a destination has a waiting
+// transaction. With a redo record, the transaction has had no effect after any error other than ErrCommitInDoubt.
+func (l *Log) Commit(tx Transaction, done func(error)) {
+	// Only an atomic batch reveals that all of its messages were duplicates. The stream of session queues allows no
+	// fast batches, and a bound stream may not.
+	needsAtomicBatch := func(s bridge.Send) bool {
+		return s.Route.Binding != nil || s.Route.IsSessionQueue || s.Options.DedupID != ""
+	}
+	switch {
+	case tx.needsRecord():
+		done(l.commitWithRecord(tx))
+	case tx.Sends[0].Route.Pattern == router.Events:
+		// Live subscribers receive each message of a topic as it arrives, so a batch would not be atomic either.
+		done = stream.CallAfterNResults(len(tx.Sends), done)
+		for _, s := range tx.Sends {
+			l.cfg.Bridge.SendQueue(s, done)
+		}
+	case len(tx.Sends) > 1 && !l.cfg.Broker.IsShared() && !slices.ContainsFunc(tx.Sends, needsAtomicBatch):
+		// On a single node, a redo record and a fast batch cost much less than an atomic batch.
+		done(l.commitWithRecord(tx))
+	default:
+		if err := l.checkNoWaitingTransaction(tx.Sends); err != nil {
+			done(err)
+			return
+		}
+		l.cfg.Bridge.SendBatch(tx.Sends, done)
+	}
+}
+
+// commitWithRecord commits tx with a redo record. It waits until it has been applied, so that the caller's next
+// messages are stored after it. If tx is committed but cannot be applied now, the result is nil, and recovery applies
+// it later; see WaitingTransactions.
+func (l *Log) commitWithRecord(tx Transaction) error {
+	if len(tx.DedupIDs) > 0 && l.isFullOfIDs.Load() {
+		return ErrTooManyIDs
+	}
+	if err := l.checkNoWaitingTransaction(tx.Sends); err != nil {
+		return err
+	}
+	rec, err := l.newRecord(tx)
+	if err != nil {
+		return err
+	}
+	releaseSessionQueues, err := l.cfg.Bridge.AdmitToSessionQueues(rec.Sends)
+	if err != nil {
+		return err
+	}
+	defer releaseSessionQueues()
+	reservations, err := l.reserveRoom(rec)
+	if err != nil {
+		return err
+	}
+	defer reservations.release()
+	recordBytes, partBytes := rec.estimateSizes()
+	releaseDiskSpace, err := l.cfg.Broker.HoldDiskSpace(recordBytes + partBytes)
+	if err != nil {
+		return err
+	}
+	defer releaseDiskSpace()
+	defer l.distrustRedeliveriesIfLate(rec)
+	writtenAt, err := l.decide(rec)
+	if err != nil {
+		return err
+	}
+	if err = l.apply(rec, reservations, writtenAt); err == nil {
+		l.scheduleCleanup(rec, true)
+		return nil
+	}
+	l.unmarkRecordsInProgress(rec.id)
+	l.cfg.Logger.Warn("transaction is committed but not fully applied; will retry", "id", rec.id, "err", err)
+	if l.cfg.Bridge.Streams.Lifetime().Err() != nil {
+		return fmt.Errorf("%w: %w", ErrCommitInDoubt, stream.ErrStopped)
+	}
+	return nil
+}

@@ -1,0 +1,123 @@
+package backend
+
+import (
+	"github.com/natstomp/natstomp/bridge"
+	"github.com/natstomp/natstomp/bridge/broker"
+	"github.com/natstomp/natstomp/bridge/message"
+	"github.com/natstomp/natstomp/bridge/queue"
+	"github.com/natstomp/natstomp/bridge/rpc"
+	"github.com/natstomp/natstomp/bridge/storedtopic"
+	"github.com/natstomp/natstomp/bridge/topic"
+	"github.com/natstomp/natstomp/bridge/transaction"
+	"github.com/natstomp/natstomp/router"
+)
+
+// natsBackend implements Backend. Its methods apply queues.max_total_bytes. Otherwise they only forward calls and
+// convert results to this package's interfaces.
+type natsBackend struct {
+	*bridge.Bridge
+	*transaction.Log
+	broker *broker.Broker
+}
+
+// New returns the backend of a server that has been started.
+func New(b *bridge.Bridge, r *transaction.Log, natsBroker *broker.Broker) Backend {
+	return natsBackend{b, r, natsBroker}
+}
+
+func (b natsBackend) Ready() error { return b.broker.CheckReady() }
+
+func (b natsBackend) Durability() string { return b.broker.Durability() }
+
+func (b natsBackend) WaitForStoredTopics() error { return b.StoredTopics.WaitForIndex() }
+
+func (b natsBackend) WaitForStoreRoom(route router.Route, sender string, size int) error {
+	return b.StoredTopics.WaitForRoom(route, sender, size)
+}
+
+func (b natsBackend) SendQueue(s bridge.Send, done func(error)) {
+	if err := b.Queues.CheckTotalSize(&s.Route); err != nil {
+		done(err)
+		return
+	}
+	b.Bridge.SendQueue(s, done)
+}
+
+func (b natsBackend) Commit(tx transaction.Transaction, done func(error)) {
+	for i := range tx.Sends {
+		if err := b.Queues.CheckTotalSize(&tx.Sends[i].Route); err != nil {
+			done(err)
+			return
+		}
+	}
+	b.Log.Commit(tx, done)
+}
+
+func (b natsBackend) NewSender() Sender { return b.Topics.NewSender() }
+
+func (b natsBackend) SubscribeTopic(req topic.SubscribeRequest) TopicSubscription {
+	return b.Topics.Subscribe(req)
+}
+
+func (b natsBackend) SubscribeQueue(req queue.SubscribeRequest) (Pull, error) {
+	if req.Route.IsSessionQueue {
+		return asPull(b.SessionQueues.Subscribe(req.Route, req.DeliveryOptions, req.AckTimeout, req.Receiver))
+	}
+	return asPull(b.Queues.Subscribe(req))
+}
+
+func (b natsBackend) BrowseQueue(req queue.BrowseRequest) (Pull, error) {
+	return asPull(b.Queues.Browse(req))
+}
+
+func (b natsBackend) Replay(req storedtopic.ReplayRequest) (Pull, error) {
+	return asPull(b.StoredTopics.Replay(req))
+}
+
+func (b natsBackend) SubscribeDurable(req storedtopic.DurableRequest) (Pull, error) {
+	return asPull(b.StoredTopics.SubscribeDurable(req))
+}
+
+func (b natsBackend) CheckDurable(route router.Route, id storedtopic.DurableID) error {
+	return b.StoredTopics.CheckDurable(route, id)
+}
+
+func (b natsBackend) DeleteDurable(route router.Route, id storedtopic.DurableID) error {
+	return b.StoredTopics.DeleteDurable(route, id)
+}
+
+func (b natsBackend) DurableRoute(id storedtopic.DurableID) (router.Route, error) {
+	return b.StoredTopics.DurableRoute(id)
+}
+
+func (b natsBackend) DeadLetterTarget(source router.Route) (channel string, ok bool) {
+	return b.Queues.DeadLetterTarget(source)
+}
+
+func (b natsBackend) Reject(replySubject, errorText string) error {
+	return b.RPC.Reject(replySubject, errorText)
+}
+
+func (b natsBackend) Request(req rpc.Request) (PendingRequest, error) {
+	p, err := b.RPC.Request(req)
+	if err != nil {
+		return nil, err
+	}
+	return p, nil
+}
+
+func (b natsBackend) Serve(route router.Route, deliveryOpts message.DeliveryOptions, r rpc.Responder, onReady func(error)) Service {
+	return b.RPC.Serve(route, deliveryOpts, r, onReady)
+}
+
+func (b natsBackend) OpenAddress(deliveryOpts message.DeliveryOptions, r rpc.Receiver) ReplyAddress {
+	return b.RPC.OpenAddress(deliveryOpts, r)
+}
+
+// asPull converts p to a Pull. On error it returns a nil interface rather than one that holds a nil pointer.
+func asPull[P Pull](p P, err error) (Pull, error) {
+	if err != nil {
+		return nil, err
+	}
+	return p, nil
+}

@@ -16,13 +16,14 @@ import (
 	"github.com/natstomp/natstomp/connector/config"
 	"github.com/natstomp/natstomp/connector/frame"
 	"github.com/natstomp/natstomp/router"
+	"github.com/natstomp/natstomp/test/bridgetest"
 	"github.com/natstomp/natstomp/test/poll"
 	"github.com/natstomp/natstomp/test/tier"
 )
 
 // newNodeWithBindings starts a bridge whose router has the given bindings.
-func newNodeWithBindings(t *testing.T, bindings ...router.Binding) *testNode {
-	return newTestNode(t, func(cfg *bridge.Config) {
+func newNodeWithBindings(t *testing.T, bindings ...router.Binding) *bridgetest.Node {
+	return bridgetest.NewNode(t, func(cfg *bridge.Config) {
 		c := config.DefaultDestinations()
 		c.Bindings = bindings
 		var err error
@@ -32,17 +33,10 @@ func newNodeWithBindings(t *testing.T, bindings ...router.Binding) *testNode {
 	})
 }
 
-func (node *testNode) createStream(name string, subjects ...string) {
-	node.t.Helper()
-	if _, err := node.js.CreateStream(node.t.Context(), jetstream.StreamConfig{Name: name, Subjects: subjects}); err != nil {
-		node.t.Fatal(err)
-	}
-}
-
-func (node *testNode) createConsumer(stream string, cfg jetstream.ConsumerConfig) {
-	node.t.Helper()
-	if _, err := node.js.CreateConsumer(node.t.Context(), stream, cfg); err != nil {
-		node.t.Fatal(err)
+func createConsumer(node *bridgetest.Node, stream string, cfg jetstream.ConsumerConfig) {
+	node.T.Helper()
+	if _, err := node.JS.CreateConsumer(node.T.Context(), stream, cfg); err != nil {
+		node.T.Fatal(err)
 	}
 }
 
@@ -56,9 +50,9 @@ func TestBoundSubjects(t *testing.T) {
 		router.Binding{Destination: "/queue/subject", Subject: "t.in"},
 		router.Binding{Destination: "/queue/nowhere", Subject: "nothing.stores.this"},
 	)
-	node.createStream("S", "s.a", "s.b")
-	node.createStream("T", "t.in")
-	node.createConsumer("S", jetstream.ConsumerConfig{Durable: "one", FilterSubject: "s.b", AckPolicy: jetstream.AckExplicitPolicy})
+	node.CreateStream("S", "s.a", "s.b")
+	node.CreateStream("T", "t.in")
+	createConsumer(node, "S", jetstream.ConsumerConfig{Durable: "one", FilterSubject: "s.b", AckPolicy: jetstream.AckExplicitPolicy})
 	for _, tt := range []struct {
 		destination string
 		want        error
@@ -69,7 +63,7 @@ func TestBoundSubjects(t *testing.T) {
 		{"/queue/many", stream.ErrNoSubject},
 		{"/queue/nowhere", stream.ErrBindingNotFound},
 	} {
-		if err := node.send(tt.destination, tt.destination); !errors.Is(err, tt.want) {
+		if err := node.Send(tt.destination, tt.destination); !errors.Is(err, tt.want) {
 			t.Errorf("%s: got %v, want %v", tt.destination, err, tt.want)
 		}
 	}
@@ -77,7 +71,7 @@ func TestBoundSubjects(t *testing.T) {
 		stream, subject string
 		want            uint64
 	}{{"S", "s.a", 0}, {"S", "s.b", 1}, {"T", "t.in", 2}} {
-		st, err := node.js.Stream(t.Context(), tt.stream)
+		st, err := node.JS.Stream(t.Context(), tt.stream)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -96,35 +90,35 @@ func TestBoundConsumerLimits(t *testing.T) {
 	tier.Full(t)
 	t.Parallel()
 	node := newNodeWithBindings(t, router.Binding{Destination: "/queue/q", Stream: "S", Consumer: "tight"})
-	node.createStream("S", "s")
-	node.createConsumer("S", jetstream.ConsumerConfig{
+	node.CreateStream("S", "s")
+	createConsumer(node, "S", jetstream.ConsumerConfig{
 		Durable: "tight", AckPolicy: jetstream.AckExplicitPolicy, AckWait: 4 * time.Second,
 		MaxRequestBatch: 3, MaxRequestMaxBytes: 4 << 10, MaxRequestExpires: time.Second,
 	})
-	consumer := &ackWaitExtendingConsumer{newFakeConsumer(100)}
+	consumer := &ackWaitExtendingConsumer{bridgetest.NewConsumer(100)}
 	ackTimeoutPolicy := stream.AckTimeoutPolicy{CheckInterval: 5 * time.Second, RedeliveryDelay: func(stream.Delivery) time.Duration { return 0 }}
 	sub, err := node.Queues.Subscribe(queue.SubscribeRequest{
-		Route:           node.route("/queue/q", router.Subscribe),
+		Route:           node.Route("/queue/q", router.Subscribe),
 		DeliveryOptions: message.DeliveryOptions{Version: frame.V12, Destination: "d"}, MaxUnacked: 100,
 		AckTimeout: ackTimeoutPolicy, Receiver: consumer,
 	})
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer func() { sub.Stop(consumer.takeUnacked) }()
-	ackSub, err := node.nc.SubscribeSync("$JS.ACK.>")
+	defer func() { sub.Stop(consumer.TakeUnacked) }()
+	ackSub, err := node.Conn.SubscribeSync("$JS.ACK.>")
 	if err == nil {
-		err = node.nc.Flush()
+		err = node.Conn.Flush()
 	}
 	if err != nil {
 		t.Fatal(err)
 	}
 	for i := range 20 {
-		if err := node.send("/queue/q", fmt.Sprint(i)); err != nil {
+		if err := node.Send("/queue/q", fmt.Sprint(i)); err != nil {
 			t.Fatal(err)
 		}
 	}
-	consumer.expectBodies(t, numberedBodies(0, 20)...)
+	consumer.ExpectBodies(t, bridgetest.NumberedBodies(0, 20)...)
 	// The messages stay unacked for longer than the consumer's AckWait. JetStream does not redeliver them, because the
 	// bridge sends an in-progress ack (+WPI) for each message several times per AckWait.
 	for progressAckCounts := map[string]int{}; ; {
@@ -139,21 +133,21 @@ func TestBoundConsumerLimits(t *testing.T) {
 			break
 		}
 	}
-	if err := node.send("/queue/q", "last"); err != nil {
+	if err := node.Send("/queue/q", "last"); err != nil {
 		t.Fatal(err)
 	}
-	if headerText, body := consumer.nextMessage(t); body != "last" || strings.Contains(headerText, "redelivered") {
+	if headerText, body := consumer.NextMessage(t); body != "last" || strings.Contains(headerText, "redelivered") {
 		t.Errorf("got %q with %q, want the last message, not a redelivery", body, headerText)
 	}
 }
 
-// ackWaitExtendingConsumer is a fakeConsumer that asks to extend the ack wait of all its unacked messages.
-type ackWaitExtendingConsumer struct{ *fakeConsumer }
+// ackWaitExtendingConsumer is a Consumer that asks to extend the ack wait of all its unacked messages.
+type ackWaitExtendingConsumer struct{ *bridgetest.Consumer }
 
 func (h *ackWaitExtendingConsumer) CheckAckTimeouts(time.Time) (stillHeld, expiredDeliveries []stream.Delivery) {
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	return append(stillHeld, h.unacked...), nil
+	h.Mu.Lock()
+	defer h.Mu.Unlock()
+	return append(stillHeld, h.Unacked...), nil
 }
 
 func TestUnsuitableBoundConsumersAreRejected(t *testing.T) {
@@ -165,9 +159,9 @@ func TestUnsuitableBoundConsumersAreRejected(t *testing.T) {
 		router.Binding{Destination: "/queue/gone", Stream: "S", Consumer: "gone"},
 		router.Binding{Destination: "/queue/away", Stream: "AWAY", Consumer: "gone"},
 	)
-	node.createStream("S", "s")
-	node.createConsumer("S", jetstream.ConsumerConfig{Durable: "none", AckPolicy: jetstream.AckNonePolicy})
-	if _, err := node.js.CreatePushConsumer(t.Context(), "S", jetstream.ConsumerConfig{
+	node.CreateStream("S", "s")
+	createConsumer(node, "S", jetstream.ConsumerConfig{Durable: "none", AckPolicy: jetstream.AckNonePolicy})
+	if _, err := node.JS.CreatePushConsumer(t.Context(), "S", jetstream.ConsumerConfig{
 		Durable: "push", DeliverSubject: "to.somebody", AckPolicy: jetstream.AckExplicitPolicy,
 	}); err != nil {
 		t.Fatal(err)
@@ -180,13 +174,13 @@ func TestUnsuitableBoundConsumersAreRejected(t *testing.T) {
 		"/queue/away": stream.ErrBindingNotFound,
 	} {
 		_, err := node.Queues.Subscribe(queue.SubscribeRequest{
-			Route: node.route(destination, router.Subscribe), MaxUnacked: 1, Receiver: newFakeConsumer(1),
+			Route: node.Route(destination, router.Subscribe), MaxUnacked: 1, Receiver: bridgetest.NewConsumer(1),
 		})
 		if !errors.Is(err, want) {
 			t.Errorf("%s: got %v, want %v", destination, err, want)
 		}
 	}
-	for name := range node.js.StreamNames(t.Context()).Name() {
+	for name := range node.JS.StreamNames(t.Context()).Name() {
 		if name != "S" {
 			t.Errorf("stream %s was created", name)
 		}
@@ -198,39 +192,39 @@ func TestBoundStreamDeleted(t *testing.T) {
 	tier.Full(t)
 	t.Parallel()
 	node := newNodeWithBindings(t, router.Binding{Destination: "/queue/q", Stream: "S", Consumer: "c"})
-	node.createStream("S", "s")
-	node.createConsumer("S", jetstream.ConsumerConfig{Durable: "c", AckPolicy: jetstream.AckExplicitPolicy})
-	consumer := &lossReportingConsumer{fakeConsumer: newFakeConsumer(1), lossErrors: make(chan error, 1)}
+	node.CreateStream("S", "s")
+	createConsumer(node, "S", jetstream.ConsumerConfig{Durable: "c", AckPolicy: jetstream.AckExplicitPolicy})
+	consumer := &bridgetest.LossReportingConsumer{Consumer: bridgetest.NewConsumer(1), LossErrors: make(chan error, 1)}
 	sub, err := node.Queues.Subscribe(queue.SubscribeRequest{
-		Route:           node.route("/queue/q", router.Subscribe),
+		Route:           node.Route("/queue/q", router.Subscribe),
 		DeliveryOptions: message.DeliveryOptions{Version: frame.V12, Destination: "d"}, MaxUnacked: 1,
-		AckTimeout: defaultAckTimeoutPolicy, Receiver: consumer,
+		AckTimeout: bridgetest.DefaultAckTimeoutPolicy, Receiver: consumer,
 	})
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer func() { sub.Stop(consumer.takeUnacked) }()
+	defer func() { sub.Stop(consumer.TakeUnacked) }()
 	poll.True(t, "the pull", func() bool {
-		consumer, err := node.js.Consumer(t.Context(), "S", "c")
+		consumer, err := node.JS.Consumer(t.Context(), "S", "c")
 		return err == nil && consumer.CachedInfo().NumWaiting == 1
 	})
-	if err := node.send("/queue/q", "x"); err != nil {
+	if err := node.Send("/queue/q", "x"); err != nil {
 		t.Fatal(err)
 	}
-	consumer.expectBodies(t, "x")
-	node.ackAll(consumer.fakeConsumer)
+	consumer.ExpectBodies(t, "x")
+	node.AckAll(consumer.Consumer)
 	sub.Wake()
 	poll.True(t, "the pull", func() bool {
-		consumer, err := node.js.Consumer(t.Context(), "S", "c")
+		consumer, err := node.JS.Consumer(t.Context(), "S", "c")
 		return err == nil && consumer.CachedInfo().NumWaiting == 1
 	})
-	if err := node.js.DeleteStream(t.Context(), "S"); err != nil {
+	if err := node.JS.DeleteStream(t.Context(), "S"); err != nil {
 		t.Fatal(err)
 	}
-	if err := awaitResult(t, "NotifyFailure", consumer.lossErrors); !errors.Is(err, stream.ErrBindingNotFound) {
+	if err := bridgetest.AwaitResult(t, "NotifyFailure", consumer.LossErrors); !errors.Is(err, stream.ErrBindingNotFound) {
 		t.Errorf("the reader got %v, want %v", err, stream.ErrBindingNotFound)
 	}
-	if err := node.send("/queue/q", "y"); !errors.Is(err, stream.ErrBindingNotFound) {
+	if err := node.Send("/queue/q", "y"); !errors.Is(err, stream.ErrBindingNotFound) {
 		t.Errorf("the sender got %v, want %v", err, stream.ErrBindingNotFound)
 	}
 }

@@ -2,7 +2,6 @@ package bridge_test
 
 import (
 	"fmt"
-	"strings"
 	"testing"
 	"time"
 
@@ -12,6 +11,7 @@ import (
 	"github.com/natstomp/natstomp/bridge/stream"
 	"github.com/natstomp/natstomp/connector/frame"
 	"github.com/natstomp/natstomp/router"
+	"github.com/natstomp/natstomp/test/bridgetest"
 	"github.com/natstomp/natstomp/test/poll"
 	"github.com/natstomp/natstomp/test/tier"
 )
@@ -22,17 +22,17 @@ const maxQuickOperationDuration = 5 * time.Second
 // subscribeToAllSubjects subscribes a native client to ">", which matches every subject. This keeps the pull requests
 // of stopped subscriptions open, because JetStream discards a pull request only when its reply subject has no
 // subscriber.
-func (node *testNode) subscribeToAllSubjects() {
-	node.t.Helper()
-	sub, err := node.nc.SubscribeSync(">")
+func subscribeToAllSubjects(node *bridgetest.Node) {
+	node.T.Helper()
+	sub, err := node.Conn.SubscribeSync(">")
 	if err == nil {
 		err = sub.SetPendingLimits(-1, -1)
 	}
 	if err == nil {
-		err = node.nc.Flush()
+		err = node.Conn.Flush()
 	}
 	if err != nil {
-		node.t.Fatal(err)
+		node.T.Fatal(err)
 	}
 }
 
@@ -50,22 +50,22 @@ func expectFinishesQuickly(t *testing.T, description string, f func()) {
 // keeps a pull request from before the outage open, and JetStream sends the message to that old request first.
 func TestReconnectWithCatchAll(t *testing.T) {
 	t.Parallel()
-	node := newExternalNode(t, startExternalNATS(t), nil)
-	node.subscribeToAllSubjects()
-	consumer := newFakeConsumer(10)
-	sub := node.subscribe("/queue/idle", consumer)
-	defer func() { consumer.close(); sub.Stop(consumer.takeUnacked) }()
-	node.waitForPullsSent(1)
+	node := bridgetest.NewExternalNode(t, bridgetest.StartExternalNATS(t), nil)
+	subscribeToAllSubjects(node.Node)
+	consumer := bridgetest.NewConsumer(10)
+	sub := node.Subscribe("/queue/idle", consumer)
+	defer func() { consumer.Close(); sub.Stop(consumer.TakeUnacked) }()
+	node.WaitForPullsSent(1)
 	for i := range 3 {
 		pullCountBefore := node.Stats().PullRequests
-		node.proxy.Disconnect()
-		node.waitDisconnected()
-		node.proxy.Restore()
-		node.waitForPullsSent(pullCountBefore + 1)
-		if err := node.send("/queue/idle", fmt.Sprint(i)); err != nil {
+		node.Proxy.Disconnect()
+		node.WaitDisconnected()
+		node.Proxy.Restore()
+		node.WaitForPullsSent(pullCountBefore + 1)
+		if err := node.Send("/queue/idle", fmt.Sprint(i)); err != nil {
 			t.Fatal(err)
 		}
-		expectFinishesQuickly(t, "a message after the outage", func() { consumer.expectBodies(t, fmt.Sprint(i)) })
+		expectFinishesQuickly(t, "a message after the outage", func() { consumer.ExpectBodies(t, fmt.Sprint(i)) })
 	}
 }
 
@@ -75,48 +75,48 @@ func TestExclusiveQueueFailoverWithCatchAll(t *testing.T) {
 	t.Parallel()
 	for _, sentBeforeFailover := range []int{0, 1, 5} {
 		t.Run(fmt.Sprint(sentBeforeFailover, " messages before"), func(t *testing.T) {
-			node := newTestNode(t, withQueueSettings(queue.Settings{IsExclusive: true}))
-			node.subscribeToAllSubjects()
-			firstConsumer, secondConsumer := newFakeConsumer(20), newFakeConsumer(20)
-			sub := node.subscribeWithPriority("/queue/one", 0, firstConsumer)
-			node.mustSend("/queue/one", numberedBodies(0, sentBeforeFailover)...)
-			firstConsumer.expectNumberedBodies(t, 0, sentBeforeFailover-1)
-			secondSub := node.subscribeWithPriority("/queue/one", 0, secondConsumer)
-			defer func() { secondConsumer.close(); secondSub.Stop(secondConsumer.takeUnacked) }()
-			firstConsumer.close()
-			sub.Stop(firstConsumer.takeUnacked)
-			node.mustSend("/queue/one", numberedBodies(sentBeforeFailover, sentBeforeFailover+5)...)
+			node := bridgetest.NewNode(t, bridgetest.WithQueueSettings(queue.Settings{IsExclusive: true}))
+			subscribeToAllSubjects(node)
+			firstConsumer, secondConsumer := bridgetest.NewConsumer(20), bridgetest.NewConsumer(20)
+			sub := subscribeWithPriority(node, "/queue/one", 0, firstConsumer)
+			node.MustSend("/queue/one", bridgetest.NumberedBodies(0, sentBeforeFailover)...)
+			firstConsumer.ExpectNumberedBodies(t, 0, sentBeforeFailover-1)
+			secondSub := subscribeWithPriority(node, "/queue/one", 0, secondConsumer)
+			defer func() { secondConsumer.Close(); secondSub.Stop(secondConsumer.TakeUnacked) }()
+			firstConsumer.Close()
+			sub.Stop(firstConsumer.TakeUnacked)
+			node.MustSend("/queue/one", bridgetest.NumberedBodies(sentBeforeFailover, sentBeforeFailover+5)...)
 			expectFinishesQuickly(t, "the failover", func() {
 				for range sentBeforeFailover + 5 {
-					secondConsumer.nextMessage(t)
+					secondConsumer.NextMessage(t)
 				}
 			})
 		})
 	}
 }
 
-// limitedConsumer is a fakeConsumer that accepts at most maxUnacked messages, although its prefetch is higher. It
+// limitedConsumer is a Consumer that accepts at most maxUnacked messages, although its prefetch is higher. It
 // simulates a subscription whose connection buffer was filled by other subscriptions.
 type limitedConsumer struct {
-	*fakeConsumer
+	*bridgetest.Consumer
 	maxUnacked int
 }
 
 func (c *limitedConsumer) isFull() bool {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	return len(c.unacked) >= c.maxUnacked
+	c.Mu.Lock()
+	defer c.Mu.Unlock()
+	return len(c.Unacked) >= c.maxUnacked
 }
 
 func (c *limitedConsumer) Credit(requestedMessageCount int) (maxMessages, maxBytes int) {
 	if c.isFull() {
 		return 0, 0
 	}
-	return c.fakeConsumer.Credit(requestedMessageCount)
+	return c.Consumer.Credit(requestedMessageCount)
 }
 
 func (c *limitedConsumer) DeliverQueue(frameTail []byte, d stream.Delivery) bool {
-	return !c.isFull() && c.fakeConsumer.DeliverQueue(frameTail, d)
+	return !c.isFull() && c.Consumer.DeliverQueue(frameTail, d)
 }
 
 // TestFullPrioritizedSubscriptionWithCatchAll checks a high-priority subscription that pulls more messages than it
@@ -124,59 +124,49 @@ func (c *limitedConsumer) DeliverQueue(frameTail []byte, d stream.Delivery) bool
 func TestFullPrioritizedSubscriptionWithCatchAll(t *testing.T) {
 	t.Parallel()
 	const highPriorityMaxUnacked, messageCount = 10, 150
-	node := newTestNode(t, withQueueSettings(queue.Settings{IsPrioritized: true}))
-	node.subscribeToAllSubjects()
-	lowPriorityConsumer, highPriorityConsumer := newFakeConsumer(messageCount), &limitedConsumer{newFakeConsumer(64), highPriorityMaxUnacked}
-	sub := node.subscribeWithPriority("/queue/full", 0, lowPriorityConsumer)
+	node := bridgetest.NewNode(t, bridgetest.WithQueueSettings(queue.Settings{IsPrioritized: true}))
+	subscribeToAllSubjects(node)
+	lowPriorityConsumer, highPriorityConsumer := bridgetest.NewConsumer(messageCount), &limitedConsumer{bridgetest.NewConsumer(64), highPriorityMaxUnacked}
+	sub := subscribeWithPriority(node, "/queue/full", 0, lowPriorityConsumer)
 	secondSub, err := node.Queues.Subscribe(queue.SubscribeRequest{
-		Route:           node.route("/queue/full", router.Subscribe),
+		Route:           node.Route("/queue/full", router.Subscribe),
 		DeliveryOptions: message.DeliveryOptions{Version: frame.V12, ConsumerPriority: 5}, MaxUnacked: 64,
-		AckTimeout: defaultAckTimeoutPolicy, Receiver: highPriorityConsumer,
+		AckTimeout: bridgetest.DefaultAckTimeoutPolicy, Receiver: highPriorityConsumer,
 	})
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer func() {
-		for _, cleanup := range []func(){highPriorityConsumer.close, func() { secondSub.Stop(highPriorityConsumer.takeUnacked) }, lowPriorityConsumer.close, func() { sub.Stop(lowPriorityConsumer.takeUnacked) }} {
+		for _, cleanup := range []func(){highPriorityConsumer.Close, func() { secondSub.Stop(highPriorityConsumer.TakeUnacked) }, lowPriorityConsumer.Close, func() { sub.Stop(lowPriorityConsumer.TakeUnacked) }} {
 			cleanup()
 		}
 	}()
-	node.mustSend("/queue/full", numberedBodies(0, messageCount)...)
+	node.MustSend("/queue/full", bridgetest.NumberedBodies(0, messageCount)...)
 	expectFinishesQuickly(t, "the remaining messages", func() {
 		for range messageCount - highPriorityMaxUnacked {
-			lowPriorityConsumer.nextMessage(t)
+			lowPriorityConsumer.NextMessage(t)
 		}
 	})
 }
 
-// expectFirstDeliveries checks that the next messages have the given bodies, and are not flagged as redelivered.
-func (c *fakeConsumer) expectFirstDeliveries(t *testing.T, bodies ...string) {
-	t.Helper()
-	for _, want := range bodies {
-		if headers, body := c.nextMessage(t); body != want || strings.Contains(headers, "redelivered:true") {
-			t.Fatalf("got %q with the headers %q, want the first delivery of %q", body, headers, want)
-		}
-	}
-}
-
-func (node *testNode) flushDispatcher(channel string, pause time.Duration) {
-	node.t.Helper()
-	if err := node.Dispatch.Flush(node.t.Context(), queue.StreamName(channel), stream.DurableName, pause); err != nil {
-		node.t.Fatal(err)
+func flushDispatcher(node *bridgetest.Node, channel string, pause time.Duration) {
+	node.T.Helper()
+	if err := node.Dispatch.Flush(node.T.Context(), queue.StreamName(channel), stream.DurableName, pause); err != nil {
+		node.T.Fatal(err)
 	}
 }
 
 // TestFlushWithCatchAll checks that a purge does not leave a pull behind that swallows the next message.
 func TestFlushWithCatchAll(t *testing.T) {
 	t.Parallel()
-	node := newTestNode(t, withQueueSettings(queue.Settings{IsExclusive: true}))
-	node.subscribeToAllSubjects()
-	c := node.mustSubscribeDispatched("/queue/q", "", 0, 9)
-	for _, body := range numberedBodies(0, 3) {
-		node.waitForOpenPulls("q", 1)
-		node.flushDispatcher("q", 0)
-		node.mustSend("/queue/q", body)
-		c.expectFirstDeliveries(t, body)
+	node := bridgetest.NewNode(t, bridgetest.WithQueueSettings(queue.Settings{IsExclusive: true}))
+	subscribeToAllSubjects(node)
+	c := mustSubscribeDispatched(node, "/queue/q", "", 0, 9)
+	for _, body := range bridgetest.NumberedBodies(0, 3) {
+		node.WaitForOpenPulls("q", 1)
+		flushDispatcher(node, "q", 0)
+		node.MustSend("/queue/q", body)
+		c.ExpectFirstDeliveries(t, body)
 	}
 }
 
@@ -184,15 +174,15 @@ func TestFlushWithCatchAll(t *testing.T) {
 func TestPausedDispatcherWithCatchAll(t *testing.T) {
 	tier.Full(t)
 	t.Parallel()
-	node := newTestNode(t, nil)
-	node.subscribeToAllSubjects()
-	node.mustSubscribeDispatched("/queue/q", "color = 'red'", 0, 9)
-	node.mustSend("/queue/q", numberedBodies(0, 3)...)
-	poll.True(t, "the messages wait", func() bool { return node.dispatchStatus("q").Waiting == 3 })
-	node.waitForOpenPulls("q", 1)
-	node.flushDispatcher("q", time.Minute)
-	for _, want := range numberedBodies(0, 3) {
-		m, err := node.nc.Request("$JS.API.CONSUMER.MSG.NEXT."+queue.StreamName("q")+"."+stream.DurableName, nil, poll.Timeout)
+	node := bridgetest.NewNode(t, nil)
+	subscribeToAllSubjects(node)
+	mustSubscribeDispatched(node, "/queue/q", "color = 'red'", 0, 9)
+	node.MustSend("/queue/q", bridgetest.NumberedBodies(0, 3)...)
+	poll.True(t, "the messages wait", func() bool { return dispatchStatus(node, "q").Waiting == 3 })
+	node.WaitForOpenPulls("q", 1)
+	flushDispatcher(node, "q", time.Minute)
+	for _, want := range bridgetest.NumberedBodies(0, 3) {
+		m, err := node.Conn.Request("$JS.API.CONSUMER.MSG.NEXT."+queue.StreamName("q")+"."+stream.DurableName, nil, poll.Timeout)
 		if err != nil || string(m.Data) != want {
 			t.Fatalf("got %+v, %v, want %q", m, err, want)
 		}
@@ -204,25 +194,25 @@ func TestPausedDispatcherWithCatchAll(t *testing.T) {
 func TestStoppedDispatcherWithCatchAll(t *testing.T) {
 	tier.Full(t)
 	t.Parallel()
-	for name, stop := range map[string]func(*testNode){
-		"unused": func(node *testNode) {
-			poll.True(node.t, "the dispatcher has stopped", func() bool { return node.Dispatch.Stats().Dispatchers == 0 })
+	for name, stop := range map[string]func(*bridgetest.Node){
+		"unused": func(node *bridgetest.Node) {
+			poll.True(node.T, "the dispatcher has stopped", func() bool { return node.Dispatch.Stats().Dispatchers == 0 })
 		},
-		"flushed":  func(node *testNode) { node.flushDispatcher("q", 0) },
-		"shutdown": func(node *testNode) { node.Dispatch.Stop() },
+		"flushed":  func(node *bridgetest.Node) { flushDispatcher(node, "q", 0) },
+		"shutdown": func(node *bridgetest.Node) { node.Dispatch.Stop() },
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			node := newExternalNode(t, startExternalNATS(t), withQueueSettings(queue.Settings{MaxPriority: 5}))
-			node.subscribeToAllSubjects()
-			c := newFakeConsumer(9)
-			sub := node.subscribe("/queue/q", c)
-			node.waitForOpenPulls("q", 1)
-			c.close()
-			sub.Stop(c.takeUnacked)
-			stop(node.testNode)
-			node.mustSend("/queue/q", "next")
-			m, err := node.nc.Request("$JS.API.CONSUMER.MSG.NEXT."+queue.StreamName("q")+"."+stream.DurableName, nil, poll.Timeout)
+			node := bridgetest.NewExternalNode(t, bridgetest.StartExternalNATS(t), bridgetest.WithQueueSettings(queue.Settings{MaxPriority: 5}))
+			subscribeToAllSubjects(node.Node)
+			c := bridgetest.NewConsumer(9)
+			sub := node.Subscribe("/queue/q", c)
+			node.WaitForOpenPulls("q", 1)
+			c.Close()
+			sub.Stop(c.TakeUnacked)
+			stop(node.Node)
+			node.MustSend("/queue/q", "next")
+			m, err := node.Conn.Request("$JS.API.CONSUMER.MSG.NEXT."+queue.StreamName("q")+"."+stream.DurableName, nil, poll.Timeout)
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -236,41 +226,41 @@ func TestStoppedDispatcherWithCatchAll(t *testing.T) {
 // TestAbsentDispatcherWithCatchAll checks that a purge succeeds while a dispatched queue has no dispatcher.
 func TestAbsentDispatcherWithCatchAll(t *testing.T) {
 	t.Parallel()
-	node := newTestNode(t, nil)
-	node.subscribeToAllSubjects()
+	node := bridgetest.NewNode(t, nil)
+	subscribeToAllSubjects(node)
 	member := node.Dispatch.AddMember(queue.StreamName("missing"), stream.DurableName, func() {})
 	defer member.Close()
 	member.Enable()
-	node.flushDispatcher("missing", 0)
+	flushDispatcher(node, "missing", 0)
 }
 
 // TestPlainQueueOrderWithCatchAll checks that the pull of a stopped subscription neither changes the order nor keeps
 // the queue from being deleted.
 func TestPlainQueueOrderWithCatchAll(t *testing.T) {
 	t.Parallel()
-	node := newTestNode(t, nil)
-	node.subscribeToAllSubjects()
-	receiveAndLeave := func(receive func(*fakeConsumer)) {
-		c := newFakeConsumer(100)
-		sub := node.subscribe("/queue/q", c)
-		defer func() { c.close(); sub.Stop(c.takeUnacked) }()
+	node := bridgetest.NewNode(t, nil)
+	subscribeToAllSubjects(node)
+	receiveAndLeave := func(receive func(*bridgetest.Consumer)) {
+		c := bridgetest.NewConsumer(100)
+		sub := node.Subscribe("/queue/q", c)
+		defer func() { c.Close(); sub.Stop(c.TakeUnacked) }()
 		receive(c)
-		node.waitForOpenPulls("q", 1)
+		node.WaitForOpenPulls("q", 1)
 	}
-	bodies := numberedBodies(0, 20)
-	receiveAndLeave(func(*fakeConsumer) {})
-	receiveAndLeave(func(c *fakeConsumer) {
+	bodies := bridgetest.NumberedBodies(0, 20)
+	receiveAndLeave(func(*bridgetest.Consumer) {})
+	receiveAndLeave(func(c *bridgetest.Consumer) {
 		for _, body := range bodies {
-			node.SendQueue(node.newSend("/queue/q", body, bridge.SendOptions{}), func(error) {})
+			node.SendQueue(node.NewSend("/queue/q", body, bridge.SendOptions{}), func(error) {})
 		}
-		c.expectFirstDeliveries(t, bodies...)
+		c.ExpectFirstDeliveries(t, bodies...)
 	})
-	receiveAndLeave(func(c *fakeConsumer) {
-		c.expectBodies(t, bodies...)
-		node.ackAll(c)
-		poll.True(t, "the queue is empty", func() bool { return node.queueLength("q") == 0 })
+	receiveAndLeave(func(c *bridgetest.Consumer) {
+		c.ExpectBodies(t, bodies...)
+		node.AckAll(c)
+		poll.True(t, "the queue is empty", func() bool { return node.QueueLength("q") == 0 })
 	})
-	if err := node.Queues.Delete(node.route("/queue/q", router.Subscribe)); err != nil {
+	if err := node.Queues.Delete(node.Route("/queue/q", router.Subscribe)); err != nil {
 		t.Error(err)
 	}
 }

@@ -13,13 +13,14 @@ import (
 	"github.com/natstomp/natstomp/bridge/stream"
 	"github.com/natstomp/natstomp/connector/frame"
 	"github.com/natstomp/natstomp/router"
+	"github.com/natstomp/natstomp/test/bridgetest"
 	"github.com/natstomp/natstomp/test/tier"
 )
 
-// byteLimitedReader is a fakeReader that calls computeByteCredit to decide how many bytes it accepts. It accepts no
+// byteLimitedReader is a Reader that calls computeByteCredit to decide how many bytes it accepts. It accepts no
 // messages until start is called. After that, each call of Credit also wakes the subscription.
 type byteLimitedReader struct {
-	*fakeReader
+	*bridgetest.Reader
 	computeByteCredit func(deliveredCount, requestedMessageCount int) (maxBytes int)
 
 	mu             sync.Mutex
@@ -41,7 +42,7 @@ func (r *byteLimitedReader) DeliverStored(frameTail []byte, isReplay bool) bool 
 	r.mu.Lock()
 	r.deliveredCount++
 	r.mu.Unlock()
-	return r.fakeReader.DeliverStored(frameTail, isReplay)
+	return r.Reader.DeliverStored(frameTail, isReplay)
 }
 
 func (r *byteLimitedReader) start(s *stream.OrderedReader) {
@@ -54,19 +55,19 @@ func (r *byteLimitedReader) start(s *stream.OrderedReader) {
 // storedSize returns the size of the first message on a subject, as JetStream counts it against the byte limit of a
 // pull request. The size includes the ack subject, which contains sequence numbers. The result therefore also holds for
 // equally long messages with sequences up to 9.
-func (node *testNode) storedSize(subject string) int {
-	node.t.Helper()
-	c, err := node.js.CreateConsumer(node.t.Context(), "STORE", jetstream.ConsumerConfig{
+func storedSize(node *bridgetest.Node, subject string) int {
+	node.T.Helper()
+	c, err := node.JS.CreateConsumer(node.T.Context(), "STORE", jetstream.ConsumerConfig{
 		// The consumer's name is part of the ack subject and so of the message size. Use a name of the same length as
 		// the names that replays use.
 		Name: strings.Repeat("x", 26), FilterSubject: subject, AckPolicy: jetstream.AckNonePolicy,
 	})
 	if err != nil {
-		node.t.Fatal(err)
+		node.T.Fatal(err)
 	}
 	m, err := c.Next()
 	if err != nil {
-		node.t.Fatal(err)
+		node.T.Fatal(err)
 	}
 	return len(m.Subject()) + len(m.Reply()) + len(m.Data())
 }
@@ -79,19 +80,19 @@ func (node *testNode) storedSize(subject string) int {
 // The replay must then send a new request instead of waiting for the old request to time out.
 func TestReplayContinuesAfterOversizedMessage(t *testing.T) {
 	t.Parallel()
-	node := newTestNode(t, nil)
-	bodies := numberedBodies(1, 10)
-	node.mustSend("/topic-store/ration", bodies...)
-	size := node.storedSize("stomp.store.ration")
-	reader := &byteLimitedReader{fakeReader: newFakeReader(1_000), computeByteCredit: func(delivered, requestedMessageCount int) int {
+	node := bridgetest.NewNode(t, nil)
+	bodies := bridgetest.NumberedBodies(1, 10)
+	node.MustSend("/topic-store/ration", bodies...)
+	size := storedSize(node, "stomp.store.ration")
+	reader := &byteLimitedReader{Reader: bridgetest.NewReader(1_000), computeByteCredit: func(delivered, requestedMessageCount int) int {
 		if delivered+requestedMessageCount == 0 {
 			return size - 1
 		}
 		return 2 * size
 	}}
 	start := time.Now()
-	reader.start(node.replay("/topic-store/ration", stream.StartPosition{Kind: stream.StartFirst}, reader))
-	reader.expectBodies(t, bodies...)
+	reader.start(node.Replay("/topic-store/ration", stream.StartPosition{Kind: stream.StartFirst}, reader))
+	reader.ExpectBodies(t, bodies...)
 	if elapsed := time.Since(start); tier.IsLong() && elapsed > 10*time.Second {
 		t.Errorf("%d messages took %v", len(bodies), elapsed)
 	}
@@ -103,26 +104,26 @@ func TestMessageAboveBoundConsumerByteLimit(t *testing.T) {
 	t.Parallel()
 	const maxPullBytes, maxPulls = 1 << 10, 12 // a busy loop would send thousands of pulls
 	node := newNodeWithBindings(t, router.Binding{Destination: "/queue/q", Stream: "S", Consumer: "tight"})
-	node.createStream("S", "s")
-	node.createConsumer("S", jetstream.ConsumerConfig{Durable: "tight", AckPolicy: jetstream.AckExplicitPolicy, MaxRequestMaxBytes: maxPullBytes})
-	pullCount := node.countPulls()
+	node.CreateStream("S", "s")
+	createConsumer(node, "S", jetstream.ConsumerConfig{Durable: "tight", AckPolicy: jetstream.AckExplicitPolicy, MaxRequestMaxBytes: maxPullBytes})
+	pullCount := countPulls(node)
 	largeBody := strings.Repeat("x", 2*maxPullBytes)
 	for _, body := range []string{"before", largeBody, "after"} {
-		if err := node.send("/queue/q", body); err != nil {
+		if err := node.Send("/queue/q", body); err != nil {
 			t.Fatal(err)
 		}
 	}
-	consumer := newFakeConsumer(100)
+	consumer := bridgetest.NewConsumer(100)
 	sub, err := node.Queues.Subscribe(queue.SubscribeRequest{
-		Route:           node.route("/queue/q", router.Subscribe),
+		Route:           node.Route("/queue/q", router.Subscribe),
 		DeliveryOptions: message.DeliveryOptions{Version: frame.V12, Destination: "d"}, MaxUnacked: 100,
-		AckTimeout: defaultAckTimeoutPolicy, Receiver: consumer,
+		AckTimeout: bridgetest.DefaultAckTimeoutPolicy, Receiver: consumer,
 	})
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer func() { sub.Stop(consumer.takeUnacked) }()
-	consumer.expectBodies(t, "before", largeBody, "after")
+	defer func() { sub.Stop(consumer.TakeUnacked) }()
+	consumer.ExpectBodies(t, "before", largeBody, "after")
 	if got := pullCount(); got > maxPulls {
 		t.Errorf("%d pull requests, want at most %d", got, maxPulls)
 	}

@@ -10,6 +10,7 @@ import (
 
 	"github.com/natstomp/natstomp/bridge/storedtopic"
 	"github.com/natstomp/natstomp/bridge/stream"
+	"github.com/natstomp/natstomp/test/bridgetest"
 	"github.com/natstomp/natstomp/test/poll"
 	"github.com/natstomp/natstomp/test/tier"
 )
@@ -24,31 +25,31 @@ const (
 //
 // The leader has the messages "0" to "3" in laggingTopic, followed by "other" in otherLaggingTopic. The replica has
 // only "0" and "1" until catchUp is called.
-func newNodeOnLaggingReplica(t *testing.T) (node *testNode, catchUp func()) {
+func newNodeOnLaggingReplica(t *testing.T) (node *bridgetest.Node, catchUp func()) {
 	t.Helper()
-	srv := startNATS(t)
-	node, leader := newNodeOnServer(t, srv, nil), newTestNode(t, nil)
-	leader.mustSend(laggingTopic, "0", "1", "2", "3")
-	leader.mustSend(otherLaggingTopic, "other")
-	node.mustSend(laggingTopic, "0", "1")
-	streamName, err := node.js.StreamNameBySubject(t.Context(), "stomp.store.>")
+	srv := bridgetest.StartNATS(t)
+	node, leader := bridgetest.NewNodeOnServer(t, srv, nil), bridgetest.NewNode(t, nil)
+	leader.MustSend(laggingTopic, "0", "1", "2", "3")
+	leader.MustSend(otherLaggingTopic, "other")
+	node.MustSend(laggingTopic, "0", "1")
+	streamName, err := node.JS.StreamNameBySubject(t.Context(), "stomp.store.>")
 	if err != nil {
 		t.Fatal(err)
 	}
 	for _, api := range []string{"INFO", "MSG.GET"} {
 		subject := "$JS.API.STREAM." + api + "." + streamName
-		_, err := node.nc.Subscribe("leader."+api, func(m *nats.Msg) {
-			if response, err := leader.nc.Request(subject, m.Data, poll.Timeout); err == nil {
+		_, err := node.Conn.Subscribe("leader."+api, func(m *nats.Msg) {
+			if response, err := leader.Conn.Request(subject, m.Data, poll.Timeout); err == nil {
 				_ = m.Respond(bytes.Replace(response.Data, []byte(`"num_replicas":1`), []byte(`"num_replicas":3`), 1))
 			}
 		})
-		if err = errors.Join(err, node.nc.Flush(), srv.GlobalAccount().AddMapping(subject, "leader."+api)); err != nil {
+		if err = errors.Join(err, node.Conn.Flush(), srv.GlobalAccount().AddMapping(subject, "leader."+api)); err != nil {
 			t.Fatal(err)
 		}
 	}
 	return node, func() {
-		node.mustSend(laggingTopic, "2", "3")
-		node.mustSend(otherLaggingTopic, "other")
+		node.MustSend(laggingTopic, "2", "3")
+		node.MustSend(otherLaggingTopic, "other")
 	}
 }
 
@@ -69,16 +70,16 @@ func TestStartOnLaggingReplica(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			node, catchUp := newNodeOnLaggingReplica(t)
-			reader, consumer := newFakeReader(10), newFakeConsumer(10)
-			node.replay(tt.destination, stream.StartPosition{Kind: tt.kind}, reader)
-			sub := node.subscribeDurable(tt.destination, storedtopic.DurableID{Name: "d"}, &stream.StartPosition{Kind: tt.kind}, consumer)
-			defer sub.Stop(consumer.takeUnacked)
-			defer consumer.close()
+			reader, consumer := bridgetest.NewReader(10), bridgetest.NewConsumer(10)
+			node.Replay(tt.destination, stream.StartPosition{Kind: tt.kind}, reader)
+			sub := node.SubscribeDurable(tt.destination, storedtopic.DurableID{Name: "d"}, &stream.StartPosition{Kind: tt.kind}, consumer)
+			defer sub.Stop(consumer.TakeUnacked)
+			defer consumer.Close()
 			catchUp()
-			node.mustSend(laggingTopic, "later")
-			node.mustSend("/topic-store/lag/empty", "first")
-			_, got := reader.nextMessage(t)
-			if _, gotDurable := consumer.nextMessage(t); got != tt.want || gotDurable != tt.want {
+			node.MustSend(laggingTopic, "later")
+			node.MustSend("/topic-store/lag/empty", "first")
+			_, got := reader.NextMessage(t)
+			if _, gotDurable := consumer.NextMessage(t); got != tt.want || gotDurable != tt.want {
 				t.Errorf("the subscription started with %q and the durable one with %q, want %q", got, gotDurable, tt.want)
 			}
 		})
@@ -103,12 +104,12 @@ func TestReplayEndOnLaggingReplica(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			node, catchUp := newNodeOnLaggingReplica(t)
-			reader := newFakeReader(10)
-			sub := node.replayUntil(tt.destination, tt.start, stream.StopCondition{AfterExistingMessages: true, Destination: "shown"}, reader)
-			reader.expectBodies(t, tt.wantBefore...)
+			reader := bridgetest.NewReader(10)
+			sub := node.ReplayUntil(tt.destination, tt.start, stream.StopCondition{AfterExistingMessages: true, Destination: "shown"}, reader)
+			reader.ExpectBodies(t, tt.wantBefore...)
 			catchUp()
-			reader.expectBodies(t, tt.wantAfter...)
-			reader.expectEndOfReplay(t, sub)
+			reader.ExpectBodies(t, tt.wantAfter...)
+			reader.ExpectEndOfReplay(t, sub)
 		})
 	}
 }
@@ -118,16 +119,16 @@ func TestReplayLeavesStalledReplica(t *testing.T) {
 	tier.Full(t)
 	t.Parallel()
 	node, catchUp := newNodeOnLaggingReplica(t)
-	deletions, err := node.nc.SubscribeSync("$JS.EVENT.ADVISORY.CONSUMER.DELETED.>")
-	if err = errors.Join(err, node.nc.Flush()); err != nil {
+	deletions, err := node.Conn.SubscribeSync("$JS.EVENT.ADVISORY.CONSUMER.DELETED.>")
+	if err = errors.Join(err, node.Conn.Flush()); err != nil {
 		t.Fatal(err)
 	}
-	reader, end := newFakeReader(10), stream.StopCondition{AfterExistingMessages: true, Destination: "shown"}
-	sub := node.replayUntil(laggingTopic, stream.StartPosition{Kind: stream.StartFirst}, end, reader)
+	reader, end := bridgetest.NewReader(10), stream.StopCondition{AfterExistingMessages: true, Destination: "shown"}
+	sub := node.ReplayUntil(laggingTopic, stream.StartPosition{Kind: stream.StartFirst}, end, reader)
 	if _, err := deletions.NextMsg(poll.Timeout); err != nil {
 		t.Fatal(err)
 	}
 	catchUp()
-	reader.expectBodies(t, "0", "1", "2", "3")
-	reader.expectEndOfReplay(t, sub)
+	reader.ExpectBodies(t, "0", "1", "2", "3")
+	reader.ExpectEndOfReplay(t, sub)
 }

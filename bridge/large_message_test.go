@@ -12,6 +12,7 @@ import (
 	"github.com/natstomp/natstomp/bridge/queue"
 	"github.com/natstomp/natstomp/bridge/stream"
 	"github.com/natstomp/natstomp/router"
+	"github.com/natstomp/natstomp/test/bridgetest"
 	"github.com/natstomp/natstomp/test/poll"
 )
 
@@ -19,26 +20,26 @@ import (
 const maxPullBytes = 1 << 20
 
 // countPulls counts the pull requests of all queues from now on.
-func (node *testNode) countPulls() (count func() int) {
-	node.t.Helper()
-	pullSub, err := node.nc.SubscribeSync("$JS.API.CONSUMER.MSG.NEXT.>")
+func countPulls(node *bridgetest.Node) (count func() int) {
+	node.T.Helper()
+	pullSub, err := node.Conn.SubscribeSync("$JS.API.CONSUMER.MSG.NEXT.>")
 	if err != nil {
-		node.t.Fatal(err)
+		node.T.Fatal(err)
 	}
 	if err := pullSub.SetPendingLimits(-1, -1); err != nil {
-		node.t.Fatal(err)
+		node.T.Fatal(err)
 	}
-	if err := node.nc.Flush(); err != nil {
-		node.t.Fatal(err)
+	if err := node.Conn.Flush(); err != nil {
+		node.T.Fatal(err)
 	}
 	return func() int {
-		node.t.Helper()
-		if err := node.nc.Flush(); err != nil {
-			node.t.Fatal(err)
+		node.T.Helper()
+		if err := node.Conn.Flush(); err != nil {
+			node.T.Fatal(err)
 		}
 		n, _, err := pullSub.Pending()
 		if err != nil {
-			node.t.Fatal(err)
+			node.T.Fatal(err)
 		}
 		return n
 	}
@@ -52,67 +53,67 @@ func TestLargeMessageAfterSmallOnesNeedsFewPulls(t *testing.T) {
 	// About 6 pulls are needed, and 2 more whenever the separate pull expires. Its expiry doubles from 20 ms to 1.28 s,
 	// so it can expire 21 times within poll.Timeout. A busy loop would send thousands of pulls.
 	const maxPulls = 6 + 2*21
-	node := newTestNode(t, nil)
+	node := bridgetest.NewNode(t, nil)
 	largeBody := strings.Repeat("x", 3*maxPullBytes/2)
 	for _, smallCount := range []int{1, 10, 33, 64, 90} {
 		destination := fmt.Sprintf("/queue/behind/%d", smallCount)
 		for i := range smallCount {
-			if err := node.send(destination, fmt.Sprint(i)); err != nil {
+			if err := node.Send(destination, fmt.Sprint(i)); err != nil {
 				t.Fatal(err)
 			}
 		}
 		for _, body := range []string{largeBody, "after"} {
-			if err := node.send(destination, body); err != nil {
+			if err := node.Send(destination, body); err != nil {
 				t.Fatal(err)
 			}
 		}
 		// Subscribe only after JetStream counts all messages as pending. Otherwise it would deliver them one by one
 		// instead of in a batch.
-		node.waitForPendingCount(destination, uint64(smallCount)+2)
-		pullCount := node.countPulls()
-		consumer := newFakeConsumer(200)
-		sub := node.subscribe(destination, consumer)
+		waitForPendingCount(node, destination, uint64(smallCount)+2)
+		pullCount := countPulls(node)
+		consumer := bridgetest.NewConsumer(200)
+		sub := node.Subscribe(destination, consumer)
 		for i := range smallCount {
-			if _, got := consumer.nextMessage(t); got != fmt.Sprint(i) {
+			if _, got := consumer.NextMessage(t); got != fmt.Sprint(i) {
 				t.Fatalf("%d small messages: message %d is %.20q", smallCount, i, got)
 			}
 		}
 		for _, want := range []string{largeBody, "after"} {
-			if _, got := consumer.nextMessage(t); got != want {
+			if _, got := consumer.NextMessage(t); got != want {
 				t.Fatalf("%d small messages: got %.20q of %d bytes, want %d bytes", smallCount, got, len(got), len(want))
 			}
 		}
 		if got := pullCount(); got > maxPulls {
 			t.Errorf("%d small messages: %d pull requests, want at most %d", smallCount, got, maxPulls)
 		}
-		consumer.close()
-		sub.Stop(consumer.takeUnacked)
+		consumer.Close()
+		sub.Stop(consumer.TakeUnacked)
 	}
 }
 
 // waitForPendingCount waits until the queue's consumer reports the given number of pending messages. JetStream updates
 // that count some time after the PubAck.
-func (node *testNode) waitForPendingCount(destination string, wantCount uint64) {
-	node.t.Helper()
-	stream := queue.StreamName(node.route(destination, router.Send).Channel)
-	poll.Equal(node.t, "pending messages", func() (got, want any) {
-		c, err := node.js.Consumer(node.t.Context(), stream, "stomp")
+func waitForPendingCount(node *bridgetest.Node, destination string, wantCount uint64) {
+	node.T.Helper()
+	stream := queue.StreamName(node.Route(destination, router.Send).Channel)
+	poll.Equal(node.T, "pending messages", func() (got, want any) {
+		c, err := node.JS.Consumer(node.T.Context(), stream, "stomp")
 		if err != nil {
-			node.t.Fatal(err)
+			node.T.Fatal(err)
 		}
 		return c.CachedInfo().NumPending, wantCount
 	})
 }
 
-// trackingConsumer is a fakeConsumer that records whether it has received a message.
+// trackingConsumer is a Consumer that records whether it has received a message.
 type trackingConsumer struct {
-	*fakeConsumer
+	*bridgetest.Consumer
 	hasReceivedMessage atomic.Bool
 }
 
 func (c *trackingConsumer) DeliverQueue(frameTail []byte, d stream.Delivery) bool {
 	c.hasReceivedMessage.Store(true)
-	return c.fakeConsumer.DeliverQueue(frameTail, d)
+	return c.Consumer.DeliverQueue(frameTail, d)
 }
 
 // TestLargeMessageWithLaggingPendingCount checks that a subscription does not send pull requests in a busy loop when
@@ -121,13 +122,13 @@ func (c *trackingConsumer) DeliverQueue(frameTail []byte, d stream.Delivery) boo
 func TestLargeMessageWithLaggingPendingCount(t *testing.T) {
 	t.Parallel()
 	const stream, maxPulls = "LAG", 100 // a busy loop would send thousands of pulls
-	node := newTestNode(t, nil)
+	node := bridgetest.NewNode(t, nil)
 	largeBody := strings.Repeat("x", 3*maxPullBytes/2)
-	if err := node.send("/queue/lag", largeBody); err != nil {
+	if err := node.Send("/queue/lag", largeBody); err != nil {
 		t.Fatal(err)
 	}
-	pullRequests, c := make(chan string, 1000), &trackingConsumer{fakeConsumer: newFakeConsumer(10)}
-	_, err := node.nc.Subscribe("$JS.API.CONSUMER.MSG.NEXT."+stream+".c", func(m *nats.Msg) {
+	pullRequests, c := make(chan string, 1000), &trackingConsumer{Consumer: bridgetest.NewConsumer(10)}
+	_, err := node.Conn.Subscribe("$JS.API.CONSUMER.MSG.NEXT."+stream+".c", func(m *nats.Msg) {
 		request := string(m.Data)
 		select {
 		case pullRequests <- request:
@@ -150,25 +151,25 @@ func TestLargeMessageWithLaggingPendingCount(t *testing.T) {
 			// The pull request has no byte limit, so let the real JetStream consumer deliver the large message.
 			response = &nats.Msg{Subject: "$JS.API.CONSUMER.MSG.NEXT." + queue.StreamName("lag") + ".stomp", Reply: m.Reply, Data: m.Data}
 		}
-		if err := node.nc.PublishMsg(response); err != nil {
+		if err := node.Conn.PublishMsg(response); err != nil {
 			t.Error(err)
 		}
 	})
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := node.nc.Flush(); err != nil {
+	if err := node.Conn.Flush(); err != nil {
 		t.Fatal(err)
 	}
-	sub, err := node.subscribeConsumer(stream, "c", 10, c)
+	sub, err := subscribeConsumer(node, stream, "c", 10, c)
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer func() {
-		c.close()
-		sub.Stop(c.takeUnacked)
+		c.Close()
+		sub.Stop(c.TakeUnacked)
 	}()
-	if _, got := c.nextMessage(t); got != largeBody {
+	if _, got := c.NextMessage(t); got != largeBody {
 		t.Errorf("got %.20q of %d bytes, want %d bytes", got, len(got), len(largeBody))
 	}
 	if got := len(pullRequests); got > maxPulls {
@@ -181,29 +182,29 @@ func TestLargeMessageWithLaggingPendingCount(t *testing.T) {
 func TestLargeMessagesWithManyConsumersNeedFewPulls(t *testing.T) {
 	t.Parallel()
 	const consumerCount, messageCount, maxPulls = 8, 40, 400
-	node := newTestNode(t, nil)
+	node := bridgetest.NewNode(t, nil)
 	largeBody := strings.Repeat("x", 3*maxPullBytes/2)
-	pullCount := node.countPulls()
-	consumer := newFakeConsumer(200)
+	pullCount := countPulls(node)
+	consumer := bridgetest.NewConsumer(200)
 	var subs []*stream.Subscription
-	if err := node.Queues.Ensure(node.route("/queue/crowd", router.Send), ""); err != nil {
+	if err := node.Queues.Ensure(node.Route("/queue/crowd", router.Send), ""); err != nil {
 		t.Fatal(err)
 	}
 	for range consumerCount {
-		subs = append(subs, node.subscribe("/queue/crowd", consumer))
+		subs = append(subs, node.Subscribe("/queue/crowd", consumer))
 	}
 	for i := range messageCount {
 		body := fmt.Sprint(i)
 		if i%4 == 3 {
 			body += largeBody
 		}
-		if err := node.send("/queue/crowd", body); err != nil {
+		if err := node.Send("/queue/crowd", body); err != nil {
 			t.Fatal(err)
 		}
 	}
 	seenBodies := map[string]bool{}
 	for range messageCount {
-		_, body := consumer.nextMessage(t)
+		_, body := consumer.NextMessage(t)
 		seenBodies[strings.TrimRight(body, "x")] = true
 	}
 	if len(seenBodies) != messageCount {
@@ -212,9 +213,9 @@ func TestLargeMessagesWithManyConsumersNeedFewPulls(t *testing.T) {
 	if got := pullCount(); got > maxPulls {
 		t.Errorf("%d pull requests for %d messages, want at most %d", got, messageCount, maxPulls)
 	}
-	consumer.close()
+	consumer.Close()
 	for _, s := range subs {
-		s.Stop(consumer.takeUnacked)
+		s.Stop(consumer.TakeUnacked)
 	}
 }
 
@@ -233,49 +234,41 @@ func TestPullByteLimitReachedExactly(t *testing.T) {
 		{"exact with two", 0, 2},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
-			node := newTestNode(t, nil)
+			node := bridgetest.NewNode(t, nil)
 			const destination = "/queue/exact"
-			route := node.route(destination, router.Send)
+			route := node.Route(destination, router.Send)
 			// JetStream counts a message's subject and reply subject towards the byte limit, so subtract them from the
 			// body size.
 			ackSubjectLength := len("$JS.ACK.") + len(queue.StreamName(route.Channel)) + len(".stomp.1.1.1.1234567890123456789.1")
 			bodySize := (maxPullBytes+tt.excessBytes)/tt.messageCount - len(route.Subject) - ackSubjectLength
 			for range tt.messageCount {
-				if err := node.send(destination, strings.Repeat("x", bodySize)); err != nil {
+				if err := node.Send(destination, strings.Repeat("x", bodySize)); err != nil {
 					t.Fatal(err)
 				}
 			}
 			for _, body := range []string{"second", "third"} {
-				if err := node.send(destination, body); err != nil {
+				if err := node.Send(destination, body); err != nil {
 					t.Fatal(err)
 				}
 			}
-			consumer := newFakeConsumer(8)
-			sub := node.subscribe(destination, consumer)
-			defer func() { consumer.close(); sub.Stop(consumer.takeUnacked) }()
+			consumer := bridgetest.NewConsumer(8)
+			sub := node.Subscribe(destination, consumer)
+			defer func() { consumer.Close(); sub.Stop(consumer.TakeUnacked) }()
 			totalSize := 0
 			for i := range tt.messageCount {
-				consumer.nextMessage(t)
-				totalSize += consumer.deliverySize(route.Subject, i)
+				consumer.NextMessage(t)
+				totalSize += consumer.DeliverySize(route.Subject, i)
 			}
 			if want := maxPullBytes + tt.excessBytes; totalSize != want {
 				t.Fatalf("test setup: JetStream counts %d bytes for the first messages, want %d", totalSize, want)
 			}
 			for _, want := range []string{"second", "third"} {
-				if _, got := consumer.nextMessage(t); got != want {
+				if _, got := consumer.NextMessage(t); got != want {
 					t.Errorf("got %.20q, want %q", got, want)
 				}
 			}
 		})
 	}
-}
-
-// deliverySize returns the size that JetStream counts for the i-th unacked message, which has the given subject and no
-// headers.
-func (c *fakeConsumer) deliverySize(subject string, i int) int {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	return (&nats.Msg{Subject: subject, Reply: c.unacked[i].Reply, Data: make([]byte, c.unacked[i].Size)}).Size()
 }
 
 // TestPrefetchIsNeverExceeded checks that a subscription never has more unacked messages than its prefetch. JetStream
@@ -284,50 +277,36 @@ func (c *fakeConsumer) deliverySize(subject string, i int) int {
 func TestPrefetchIsNeverExceeded(t *testing.T) {
 	t.Parallel()
 	const prefetch, ackedCount, remainingCount = 10, 20, 100
-	node := newTestNode(t, nil)
+	node := bridgetest.NewNode(t, nil)
 	// Send a large message first, so that the subscription asks for only a few messages per pull request.
-	if err := node.send("/queue/fair", strings.Repeat("x", 900<<10)); err != nil {
+	if err := node.Send("/queue/fair", strings.Repeat("x", 900<<10)); err != nil {
 		t.Fatal(err)
 	}
 	for i := range ackedCount + prefetch + remainingCount {
-		if err := node.send("/queue/fair", fmt.Sprint(i)); err != nil {
+		if err := node.Send("/queue/fair", fmt.Sprint(i)); err != nil {
 			t.Fatal(err)
 		}
 	}
-	firstConsumer, secondConsumer := newFakeConsumer(prefetch), newFakeConsumer(remainingCount)
-	sub := node.subscribe("/queue/fair", firstConsumer)
-	defer func() { firstConsumer.close(); sub.Stop(firstConsumer.takeUnacked) }()
+	firstConsumer, secondConsumer := bridgetest.NewConsumer(prefetch), bridgetest.NewConsumer(remainingCount)
+	sub := node.Subscribe("/queue/fair", firstConsumer)
+	defer func() { firstConsumer.Close(); sub.Stop(firstConsumer.TakeUnacked) }()
 	for range 1 + ackedCount { // Each ack frees credit for exactly one more message.
-		firstConsumer.nextMessage(t)
-		node.ackOldest(firstConsumer)
+		firstConsumer.NextMessage(t)
+		node.AckOldest(firstConsumer)
 		sub.Wake()
 	}
 	for range prefetch {
-		firstConsumer.nextMessage(t)
+		firstConsumer.NextMessage(t)
 	}
-	secondSub := node.subscribe("/queue/fair", secondConsumer)
-	defer func() { secondConsumer.close(); secondSub.Stop(secondConsumer.takeUnacked) }()
+	secondSub := node.Subscribe("/queue/fair", secondConsumer)
+	defer func() { secondConsumer.Close(); secondSub.Stop(secondConsumer.TakeUnacked) }()
 	// The first consumer has used up its prefetch, so the second consumer must get all remaining messages.
 	for i := range remainingCount {
 		select {
-		case <-secondConsumer.receivedFrames:
+		case <-secondConsumer.ReceivedFrames:
 		case <-time.After(poll.Timeout):
 			t.Fatalf("the consumer holds %d messages, want %d: another has only %d of the other %d",
-				len(firstConsumer.takeUnacked()), prefetch, i, remainingCount)
+				len(firstConsumer.TakeUnacked()), prefetch, i, remainingCount)
 		}
-	}
-}
-
-// ackOldest acks the consumer's oldest unacked message.
-func (node *testNode) ackOldest(c *fakeConsumer) {
-	node.t.Helper()
-	c.mu.Lock()
-	oldestDelivery := c.unacked[:1:1]
-	c.unacked = c.unacked[1:]
-	c.mu.Unlock()
-	done := make(chan error, 1)
-	node.Streams.AckWithConfirmation(oldestDelivery, func(err error) { done <- err })
-	if err := awaitResult(node.t, "AckWithConfirmation", done); err != nil {
-		node.t.Fatal(err)
 	}
 }

@@ -15,6 +15,7 @@ import (
 	"github.com/natstomp/natstomp/bridge/queue"
 	"github.com/natstomp/natstomp/bridge/stream"
 	"github.com/natstomp/natstomp/router"
+	"github.com/natstomp/natstomp/test/bridgetest"
 	"github.com/natstomp/natstomp/test/poll"
 	"github.com/natstomp/natstomp/test/tier"
 )
@@ -24,20 +25,20 @@ import (
 func TestPubAcksLost(t *testing.T) {
 	tier.Full(t)
 	t.Parallel()
-	node := newExternalNode(t, startExternalNATS(t), nil)
+	node := bridgetest.NewExternalNode(t, bridgetest.StartExternalNATS(t), nil)
 	stream := queue.StreamName("acks")
 	results := make(chan error, 1_000)
-	node.sendNumberedMessages("/queue/acks", 0, 1, results)
-	expectSuccesses(t, results, 1)
-	node.proxy.DropResponses()
-	node.sendNumberedMessages("/queue/acks", 1, 500, results)
-	node.waitForStoredCount(stream, 500)
-	node.proxy.Disconnect()
-	node.sendNumberedMessages("/queue/acks", 500, 600, results)
-	node.proxy.Restore()
-	node.sendNumberedMessages("/queue/acks", 600, 700, results)
-	expectSuccesses(t, results, 699)
-	node.expectStoredInOrder(stream, 700)
+	node.SendNumberedMessages("/queue/acks", 0, 1, results)
+	bridgetest.ExpectSuccesses(t, results, 1)
+	node.Proxy.DropResponses()
+	node.SendNumberedMessages("/queue/acks", 1, 500, results)
+	node.WaitForStoredCount(stream, 500)
+	node.Proxy.Disconnect()
+	node.SendNumberedMessages("/queue/acks", 500, 600, results)
+	node.Proxy.Restore()
+	node.SendNumberedMessages("/queue/acks", 600, 700, results)
+	bridgetest.ExpectSuccesses(t, results, 699)
+	expectStoredInOrder(node, stream, 700)
 	if got := node.Stats().PublishRetries; got < 499 {
 		t.Errorf("%d retries, want at least 499", got)
 	}
@@ -46,44 +47,44 @@ func TestPubAcksLost(t *testing.T) {
 // TestBatchAckLost checks that a batch is stored once although its PubAck is lost.
 func TestBatchAckLost(t *testing.T) {
 	t.Parallel()
-	node := newExternalNode(t, startExternalNATS(t), nil)
+	node := bridgetest.NewExternalNode(t, bridgetest.StartExternalNATS(t), nil)
 	stream := queue.StreamName("batch")
 	results := make(chan error, 1)
-	node.sendNumberedMessages("/queue/batch", 0, 1, results)
-	expectSuccesses(t, results, 1)
-	route := node.route("/queue/batch", router.Send)
+	node.SendNumberedMessages("/queue/batch", 0, 1, results)
+	bridgetest.ExpectSuccesses(t, results, 1)
+	route := node.Route("/queue/batch", router.Send)
 	var sends []bridge.Send
 	for i := range 5 {
 		sends = append(sends, bridge.Send{Route: route, Body: []byte(strconv.Itoa(i + 1))})
 	}
-	node.proxy.DropResponses()
+	node.Proxy.DropResponses()
 	node.SendBatch(sends, func(err error) { results <- err })
-	node.waitForStoredCount(stream, 6)
-	node.proxy.Disconnect()
-	node.proxy.Restore()
-	expectSuccesses(t, results, 1)
-	node.expectStoredInOrder(stream, 6)
+	node.WaitForStoredCount(stream, 6)
+	node.Proxy.Disconnect()
+	node.Proxy.Restore()
+	bridgetest.ExpectSuccesses(t, results, 1)
+	expectStoredInOrder(node, stream, 6)
 }
 
 // TestSendDuringOutage checks that SENDs during an outage complete only after the reconnect, and are stored in order.
 func TestSendDuringOutage(t *testing.T) {
 	tier.Full(t)
 	t.Parallel()
-	node := newExternalNode(t, startExternalNATS(t), nil)
+	node := bridgetest.NewExternalNode(t, bridgetest.StartExternalNATS(t), nil)
 	stream := queue.StreamName("down")
 	results := make(chan error, 1_000)
-	node.sendNumberedMessages("/queue/down", 0, 1, results)
-	expectSuccesses(t, results, 1)
-	node.proxy.Disconnect()
-	node.sendNumberedMessages("/queue/down", 1, 200, results)
+	node.SendNumberedMessages("/queue/down", 0, 1, results)
+	bridgetest.ExpectSuccesses(t, results, 1)
+	node.Proxy.Disconnect()
+	node.SendNumberedMessages("/queue/down", 1, 200, results)
 	select {
 	case err := <-results:
 		t.Fatalf("a result during the outage: %v", err)
 	case <-time.After(100 * time.Millisecond):
 	}
-	node.proxy.Restore()
-	expectSuccesses(t, results, 199)
-	node.expectStoredInOrder(stream, 200)
+	node.Proxy.Restore()
+	bridgetest.ExpectSuccesses(t, results, 199)
+	expectStoredInOrder(node, stream, 200)
 }
 
 // TestRepeatedDisconnects checks that the messages of several producers are stored once and in order across repeated
@@ -91,22 +92,22 @@ func TestSendDuringOutage(t *testing.T) {
 func TestRepeatedDisconnects(t *testing.T) {
 	tier.Full(t)
 	t.Parallel()
-	node := newExternalNode(t, startExternalNATS(t), nil)
+	node := bridgetest.NewExternalNode(t, bridgetest.StartExternalNATS(t), nil)
 	const producerCount, messagesPerProducer = 3, 800
 	results := make(chan error, producerCount*messagesPerProducer)
 	var wg sync.WaitGroup
 	for p := range producerCount {
-		wg.Go(func() { node.sendNumberedMessages(fmt.Sprintf("/queue/flap/%d", p), 0, messagesPerProducer, results) })
+		wg.Go(func() { node.SendNumberedMessages(fmt.Sprintf("/queue/flap/%d", p), 0, messagesPerProducer, results) })
 	}
 	for range 8 {
-		expectSuccesses(t, results, 50)
-		node.proxy.Disconnect()
-		node.proxy.Restore()
+		bridgetest.ExpectSuccesses(t, results, 50)
+		node.Proxy.Disconnect()
+		node.Proxy.Restore()
 	}
 	wg.Wait()
-	expectSuccesses(t, results, producerCount*messagesPerProducer-8*50)
+	bridgetest.ExpectSuccesses(t, results, producerCount*messagesPerProducer-8*50)
 	for p := range producerCount {
-		node.expectStoredInOrder(queue.StreamName(fmt.Sprintf("flap.%d", p)), messagesPerProducer)
+		expectStoredInOrder(node, queue.StreamName(fmt.Sprintf("flap.%d", p)), messagesPerProducer)
 	}
 }
 
@@ -115,16 +116,16 @@ func TestRepeatedDisconnects(t *testing.T) {
 func TestTopicSendsDuringOutage(t *testing.T) {
 	tier.Full(t)
 	t.Parallel()
-	node := newExternalNode(t, startExternalNATS(t), nil)
-	sub, err := node.nc.SubscribeSync("t")
+	node := bridgetest.NewExternalNode(t, bridgetest.StartExternalNATS(t), nil)
+	sub, err := node.Conn.SubscribeSync("t")
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := node.nc.Flush(); err != nil {
+	if err := node.Conn.Flush(); err != nil {
 		t.Fatal(err)
 	}
 	sender := node.Topics.NewSender()
-	route := node.route("/topic/t", router.Send)
+	route := node.Route("/topic/t", router.Send)
 	results := make(chan error, 100)
 	publish := func(body string, wantsReceipt bool) {
 		t.Helper()
@@ -137,15 +138,15 @@ func TestTopicSendsDuringOutage(t *testing.T) {
 		}
 	}
 	publish("1", true)
-	expectSuccesses(t, results, 1)
-	node.proxy.Disconnect()
-	node.waitDisconnected()
+	bridgetest.ExpectSuccesses(t, results, 1)
+	node.Proxy.Disconnect()
+	node.WaitDisconnected()
 	publish("2", true)
 	publish("dropped", false)
 	publish("3", true)
 	sender.Flush(func(err error) { results <- err })
-	node.proxy.Restore()
-	expectSuccesses(t, results, 3)
+	node.Proxy.Restore()
+	bridgetest.ExpectSuccesses(t, results, 3)
 	publish("4", false)
 	for _, want := range []string{"1", "2", "3", "4"} {
 		m, err := sub.NextMsg(poll.Timeout)
@@ -166,31 +167,31 @@ func TestTopicSendsDuringOutage(t *testing.T) {
 func TestConfirmationLost(t *testing.T) {
 	tier.Full(t)
 	t.Parallel()
-	node := newExternalNode(t, startExternalNATS(t), nil)
-	sub, err := node.nc.SubscribeSync("t")
+	node := bridgetest.NewExternalNode(t, bridgetest.StartExternalNATS(t), nil)
+	sub, err := node.Conn.SubscribeSync("t")
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := node.nc.Flush(); err != nil {
+	if err := node.Conn.Flush(); err != nil {
 		t.Fatal(err)
 	}
-	node.proxy.DropResponses()
+	node.Proxy.DropResponses()
 	results := make(chan error, 1)
 	sender := node.Topics.NewSender()
-	if err := sender.SendTopic(node.route("/topic/t", router.Send), nil, []byte("x"), "", func(err error) { results <- err }); err != nil {
+	if err := sender.SendTopic(node.Route("/topic/t", router.Send), nil, []byte("x"), "", func(err error) { results <- err }); err != nil {
 		t.Fatal(err)
 	}
 	if _, err := sub.NextMsg(poll.Timeout); err != nil {
 		t.Fatal(err)
 	}
-	node.proxy.Disconnect()
+	node.Proxy.Disconnect()
 	select {
 	case err := <-results:
 		t.Fatalf("a result without a confirmation from the server: %v", err)
 	case <-time.After(100 * time.Millisecond):
 	}
-	node.proxy.Restore()
-	expectSuccesses(t, results, 1)
+	node.Proxy.Restore()
+	bridgetest.ExpectSuccesses(t, results, 1)
 	if _, err := sub.NextMsg(poll.Timeout); err != nil {
 		t.Errorf("the message was not sent again: %v", err)
 	}
@@ -201,44 +202,44 @@ func TestConfirmationLost(t *testing.T) {
 func TestPublishTimeoutDuringOutage(t *testing.T) {
 	tier.Full(t)
 	t.Parallel()
-	node := newExternalNode(t, startExternalNATS(t), func(cfg *bridge.Config) { cfg.PublishTimeout = 3 * time.Second })
+	node := bridgetest.NewExternalNode(t, bridgetest.StartExternalNATS(t), func(cfg *bridge.Config) { cfg.PublishTimeout = 3 * time.Second })
 	results := make(chan error, 2)
-	node.sendNumberedMessages("/queue/late", 0, 1, results)
-	expectSuccesses(t, results, 1)
-	node.proxy.Disconnect()
-	node.sendNumberedMessages("/queue/late", 1, 2, results)
-	if err := awaitResult(t, "the queue", results); !errors.Is(err, stream.ErrTimeout) {
+	node.SendNumberedMessages("/queue/late", 0, 1, results)
+	bridgetest.ExpectSuccesses(t, results, 1)
+	node.Proxy.Disconnect()
+	node.SendNumberedMessages("/queue/late", 1, 2, results)
+	if err := bridgetest.AwaitResult(t, "the queue", results); !errors.Is(err, stream.ErrTimeout) {
 		t.Errorf("queue: got %v, want %v", err, stream.ErrTimeout)
 	}
 	sender := node.Topics.NewSender()
-	if err := sender.SendTopic(node.route("/topic/t", router.Send), nil, nil, "", func(err error) { results <- err }); err != nil {
+	if err := sender.SendTopic(node.Route("/topic/t", router.Send), nil, nil, "", func(err error) { results <- err }); err != nil {
 		t.Fatal(err)
 	}
-	if err := awaitResult(t, "the topic", results); !errors.Is(err, stream.ErrTimeout) {
+	if err := bridgetest.AwaitResult(t, "the topic", results); !errors.Is(err, stream.ErrTimeout) {
 		t.Errorf("topic: got %v, want %v", err, stream.ErrTimeout)
 	}
-	node.proxy.Restore()
+	node.Proxy.Restore()
 	poll.Equal(t, "a message after the outage", func() (got, want any) {
-		node.sendNumberedMessages("/queue/late", 2, 3, results)
-		return awaitResult(t, "the queue", results), nil
+		node.SendNumberedMessages("/queue/late", 2, 3, results)
+		return bridgetest.AwaitResult(t, "the queue", results), nil
 	})
 }
 
 // TestAbandonFailsPendingSends checks that AbortPendingOperations fails all SENDs that wait for NATS.
 func TestAbandonFailsPendingSends(t *testing.T) {
 	t.Parallel()
-	node := newExternalNode(t, startExternalNATS(t), nil)
+	node := bridgetest.NewExternalNode(t, bridgetest.StartExternalNATS(t), nil)
 	results := make(chan error, 10)
-	node.sendNumberedMessages("/queue/stop", 0, 1, results)
-	expectSuccesses(t, results, 1)
-	node.proxy.Disconnect()
-	node.sendNumberedMessages("/queue/stop", 1, 4, results)
-	if err := node.Topics.NewSender().SendTopic(node.route("/topic/t", router.Send), nil, nil, "", func(err error) { results <- err }); err != nil {
+	node.SendNumberedMessages("/queue/stop", 0, 1, results)
+	bridgetest.ExpectSuccesses(t, results, 1)
+	node.Proxy.Disconnect()
+	node.SendNumberedMessages("/queue/stop", 1, 4, results)
+	if err := node.Topics.NewSender().SendTopic(node.Route("/topic/t", router.Send), nil, nil, "", func(err error) { results <- err }); err != nil {
 		t.Fatal(err)
 	}
 	node.Streams.AbortPendingOperations()
 	for range 4 {
-		if err := awaitResult(t, "a pending SEND", results); !errors.Is(err, stream.ErrStopped) {
+		if err := bridgetest.AwaitResult(t, "a pending SEND", results); !errors.Is(err, stream.ErrStopped) {
 			t.Errorf("got %v, want %v", err, stream.ErrStopped)
 		}
 	}
@@ -249,39 +250,39 @@ func TestAbandonFailsPendingSends(t *testing.T) {
 func TestBrowseResumesAfterOutage(t *testing.T) {
 	tier.Full(t)
 	t.Parallel()
-	node := newExternalNode(t, startExternalNATS(t), nil)
+	node := bridgetest.NewExternalNode(t, bridgetest.StartExternalNATS(t), nil)
 	const count, bodySize = 40, 10_000
 	for i := range count {
-		if err := node.send("/queue/look", strconv.Itoa(i)+" "+strings.Repeat("x", bodySize)); err != nil {
+		if err := node.Send("/queue/look", strconv.Itoa(i)+" "+strings.Repeat("x", bodySize)); err != nil {
 			t.Fatal(err)
 		}
 	}
-	browser := newFakeBrowser(2 * bodySize)
-	browseReader := node.browse("/queue/look", browser)
+	browser := bridgetest.NewBrowser(2 * bodySize)
+	browseReader := node.Browse("/queue/look", browser)
 	defer browseReader.Stop(nil)
 	for i := range count {
 		switch i {
 		case 10:
-			node.proxy.Disconnect()
-			node.waitDisconnected()
+			node.Proxy.Disconnect()
+			node.WaitDisconnected()
 		case 20:
-			node.proxy.DropResponses()
+			node.Proxy.DropResponses()
 		}
-		browser.addFreeBytes(2 * bodySize)
+		browser.AddFreeBytes(2 * bodySize)
 		browseReader.Wake()
 		switch i {
 		case 10:
-			node.proxy.Restore()
+			node.Proxy.Restore()
 		case 20:
-			node.proxy.Disconnect()
-			node.proxy.Restore()
+			node.Proxy.Disconnect()
+			node.Proxy.Restore()
 		}
-		frameTail := browser.nextFrame(t)
+		frameTail := browser.NextFrame(t)
 		if _, body, _ := strings.Cut(frameTail, "\n\n"); !strings.HasPrefix(body, strconv.Itoa(i)+" ") {
 			t.Fatalf("message %d: got %.300q", i, frameTail)
 		}
 	}
-	if frameTail := browser.nextFrame(t); !strings.Contains(frameTail, "browser:end\n") {
+	if frameTail := browser.NextFrame(t); !strings.Contains(frameTail, "browser:end\n") {
 		t.Errorf("the end: got %q", frameTail)
 	}
 }
@@ -291,10 +292,10 @@ func TestBrowseResumesAfterOutage(t *testing.T) {
 func TestAcksDuringOutage(t *testing.T) {
 	tier.Full(t)
 	t.Parallel()
-	node := newExternalNode(t, startExternalNATS(t), nil)
-	sub, err := node.nc.SubscribeSync("held.*")
+	node := bridgetest.NewExternalNode(t, bridgetest.StartExternalNATS(t), nil)
+	sub, err := node.Conn.SubscribeSync("held.*")
 	if err == nil {
-		err = node.nc.Flush()
+		err = node.Conn.Flush()
 	}
 	if err != nil {
 		t.Fatal(err)
@@ -317,15 +318,15 @@ func TestAcksDuringOutage(t *testing.T) {
 			}
 		}
 	}
-	node.proxy.DropResponses()
+	node.Proxy.DropResponses()
 	requireNoError(node.Streams.Ack(stream.Delivery{Reply: "held.acked"}))
 	requireNoError(node.Streams.Nack(stream.Delivery{Reply: "held.given-back"}, 0))
 	expectSubjects("held.acked", "held.given-back")
-	node.proxy.Disconnect()
-	node.waitDisconnected()
+	node.Proxy.Disconnect()
+	node.WaitDisconnected()
 	requireNoError(node.Streams.Nack(stream.Delivery{Reply: "held.nack-while-down"}, 0))
 	requireNoError(node.Streams.Ack(stream.Delivery{Reply: "held.ack-while-down"}))
-	node.proxy.Restore()
+	node.Proxy.Restore()
 	expectSubjects("held.nack-while-down", "held.ack-while-down")
 	requireNoError(node.Streams.Ack(stream.Delivery{Reply: "held.later"}))
 	expectSubjects("held.later")
@@ -336,14 +337,14 @@ func TestAcksDuringOutage(t *testing.T) {
 func TestUnconfirmedAckIsRetriedButNackIsNot(t *testing.T) {
 	tier.Full(t)
 	t.Parallel()
-	node := newExternalNode(t, startExternalNATS(t), nil)
-	ackSub, err := node.nc.SubscribeSync("ack")
+	node := bridgetest.NewExternalNode(t, bridgetest.StartExternalNATS(t), nil)
+	ackSub, err := node.Conn.SubscribeSync("ack")
 	if err != nil {
 		t.Fatal(err)
 	}
-	nackSub, err := node.nc.SubscribeSync("nack")
+	nackSub, err := node.Conn.SubscribeSync("nack")
 	if err == nil {
-		err = node.nc.Flush()
+		err = node.Conn.Flush()
 	}
 	if err != nil {
 		t.Fatal(err)
@@ -367,9 +368,9 @@ func TestUnconfirmedAckIsRetriedButNackIsNot(t *testing.T) {
 		}
 	}
 	respond(ackSub.NextMsg(poll.Timeout))
-	expectSuccesses(t, results, 1)
+	bridgetest.ExpectSuccesses(t, results, 1)
 	respond(nackSub.NextMsg(poll.Timeout))
-	expectSuccesses(t, results, 1)
+	bridgetest.ExpectSuccesses(t, results, 1)
 	if repeatedNackCount, _, _ := nackSub.Pending(); repeatedNackCount > 0 {
 		t.Errorf("the nack was repeated %d times", repeatedNackCount)
 	}

@@ -12,6 +12,7 @@ import (
 	"github.com/natstomp/natstomp/bridge/topic"
 	"github.com/natstomp/natstomp/connector/frame"
 	"github.com/natstomp/natstomp/router"
+	"github.com/natstomp/natstomp/test/bridgetest"
 )
 
 // busyResponder rejects every request.
@@ -24,22 +25,22 @@ func (busyResponder) DeliverRequest(*rpc.IncomingRequest) string { return rpc.Re
 func TestDeniedSubscriptionsAreNotConfirmed(t *testing.T) {
 	t.Parallel()
 	permissions := &server.Permissions{Subscribe: &server.SubjectPermission{Deny: []string{"secret.>", "*.secret", "stomp.command.secret"}}}
-	node := newExternalNode(t, startNATSWith(t, server.Options{
+	node := bridgetest.NewExternalNode(t, bridgetest.StartNATSWith(t, server.Options{
 		Host: "127.0.0.1", Port: -1, NoAuthUser: "u", Users: []*server.User{{Username: "u", Password: "p", Permissions: permissions}},
 	}), nil)
 	deliveryOpts := message.DeliveryOptions{Version: frame.V12}
 	topicSubscriber := func(destination, group string) func(onConfirmed func(error)) (unsubscribe func()) {
 		return func(onConfirmed func(error)) func() {
-			c := &bodyCounter{countByBody: map[string]int{}}
+			c := &bridgetest.BodyCounter{CountByBody: map[string]int{}}
 			return node.Topics.Subscribe(topic.SubscribeRequest{
-				Route: node.route(destination, router.Subscribe), Group: group, DeliveryOptions: deliveryOpts, Receiver: c,
+				Route: node.Route(destination, router.Subscribe), Group: group, DeliveryOptions: deliveryOpts, Receiver: c,
 				OnSubscribed: onConfirmed,
 			}).Close
 		}
 	}
 	commandSubscriber := func(destination string) func(onConfirmed func(error)) (unsubscribe func()) {
 		return func(onConfirmed func(error)) func() {
-			return node.RPC.Serve(node.route(destination, router.Subscribe), deliveryOpts, busyResponder{}, onConfirmed).Close
+			return node.RPC.Serve(node.Route(destination, router.Subscribe), deliveryOpts, busyResponder{}, onConfirmed).Close
 		}
 	}
 	for name, tt := range map[string]struct {
@@ -60,7 +61,7 @@ func TestDeniedSubscriptionsAreNotConfirmed(t *testing.T) {
 			subscribeResult := make(chan error, 1)
 			unsubscribe := tt.subscribe(func(err error) { subscribeResult <- err })
 			defer unsubscribe()
-			if err := awaitResult(t, "SUBSCRIBE", subscribeResult); !errors.Is(err, tt.want) {
+			if err := bridgetest.AwaitResult(t, "SUBSCRIBE", subscribeResult); !errors.Is(err, tt.want) {
 				t.Errorf("got %v, want %v", err, tt.want)
 			}
 		})

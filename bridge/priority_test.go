@@ -11,38 +11,22 @@ import (
 	"github.com/natstomp/natstomp/bridge/stream"
 	"github.com/natstomp/natstomp/connector/frame"
 	"github.com/natstomp/natstomp/router"
+	"github.com/natstomp/natstomp/test/bridgetest"
 	"github.com/natstomp/natstomp/test/tier"
 )
 
-// withQueueSettings gives all queues the same settings.
-func withQueueSettings(settings queue.Settings) func(*bridge.Config) {
-	return func(cfg *bridge.Config) {
-		cfg.QueueSettings = func(string) queue.Settings { return settings }
-	}
-}
-
 // subscribeWithPriority subscribes to a dispatched queue. The dispatcher then knows the subscription and its credit.
-func (node *testNode) subscribeWithPriority(destination string, priority int, c *fakeConsumer) *stream.Subscription {
-	node.t.Helper()
+func subscribeWithPriority(node *bridgetest.Node, destination string, priority int, c *bridgetest.Consumer) *stream.Subscription {
+	node.T.Helper()
 	deliveryOpts := message.DeliveryOptions{Version: frame.V12, Destination: destination, ConsumerPriority: priority}
 	sub, err := node.Queues.Subscribe(queue.SubscribeRequest{
-		Route: node.route(destination, router.Subscribe), DeliveryOptions: deliveryOpts, MaxUnacked: c.prefetch,
-		AckTimeout: defaultAckTimeoutPolicy, Receiver: c,
+		Route: node.Route(destination, router.Subscribe), DeliveryOptions: deliveryOpts, MaxUnacked: c.Prefetch,
+		AckTimeout: bridgetest.DefaultAckTimeoutPolicy, Receiver: c,
 	})
 	if err != nil {
-		node.t.Fatal(err)
+		node.T.Fatal(err)
 	}
 	return sub
-}
-
-// expectNumberedBodies checks that the next bodies are the numbers from first to last, inclusive.
-func (c *fakeConsumer) expectNumberedBodies(t *testing.T, first, last int) {
-	t.Helper()
-	for i := first; i <= last; i++ {
-		if _, got := c.nextMessage(t); got != fmt.Sprint(i) {
-			t.Fatalf("got message %s, want %d", got, i)
-		}
-	}
 }
 
 // TestExclusiveQueueFailoverKeepsOrder checks that the next subscription on an exclusive queue receives its
@@ -50,26 +34,26 @@ func (c *fakeConsumer) expectNumberedBodies(t *testing.T, first, last int) {
 func TestExclusiveQueueFailoverKeepsOrder(t *testing.T) {
 	t.Parallel()
 	const destination, unackedCount, messageCount = "/queue/exclusive", 20, 100
-	node := newTestNode(t, withQueueSettings(queue.Settings{IsExclusive: true}))
-	firstConsumer, secondConsumer := newFakeConsumer(unackedCount), newFakeConsumer(messageCount)
-	sub := node.subscribeWithPriority(destination, 0, firstConsumer)
+	node := bridgetest.NewNode(t, bridgetest.WithQueueSettings(queue.Settings{IsExclusive: true}))
+	firstConsumer, secondConsumer := bridgetest.NewConsumer(unackedCount), bridgetest.NewConsumer(messageCount)
+	sub := subscribeWithPriority(node, destination, 0, firstConsumer)
 	for i := range unackedCount {
-		if err := node.send(destination, fmt.Sprint(i)); err != nil {
+		if err := node.Send(destination, fmt.Sprint(i)); err != nil {
 			t.Fatal(err)
 		}
 	}
-	firstConsumer.expectNumberedBodies(t, 0, unackedCount-1)
-	secondSub := node.subscribeWithPriority(destination, 0, secondConsumer)
+	firstConsumer.ExpectNumberedBodies(t, 0, unackedCount-1)
+	secondSub := subscribeWithPriority(node, destination, 0, secondConsumer)
 	for i := unackedCount; i < messageCount; i++ {
-		if err := node.send(destination, fmt.Sprint(i)); err != nil {
+		if err := node.Send(destination, fmt.Sprint(i)); err != nil {
 			t.Fatal(err)
 		}
 	}
-	firstConsumer.close()
-	sub.Stop(firstConsumer.takeUnacked)
-	secondConsumer.expectNumberedBodies(t, 0, messageCount-1)
-	secondConsumer.close()
-	secondSub.Stop(secondConsumer.takeUnacked)
+	firstConsumer.Close()
+	sub.Stop(firstConsumer.TakeUnacked)
+	secondConsumer.ExpectNumberedBodies(t, 0, messageCount-1)
+	secondConsumer.Close()
+	secondSub.Stop(secondConsumer.TakeUnacked)
 }
 
 // TestPrioritizedQueueBurst checks that during a burst the subscription with the highest priority receives all messages
@@ -77,25 +61,25 @@ func TestExclusiveQueueFailoverKeepsOrder(t *testing.T) {
 func TestPrioritizedQueueBurst(t *testing.T) {
 	t.Parallel()
 	const destination, highPrefetch, messageCount = "/queue/prioritized", 600, 1_000
-	node := newTestNode(t, withQueueSettings(queue.Settings{IsPrioritized: true}))
-	lowPriorityConsumer, highPriorityConsumer := newFakeConsumer(messageCount), newFakeConsumer(highPrefetch)
-	sub := node.subscribeWithPriority(destination, 0, lowPriorityConsumer)
-	secondSub := node.subscribeWithPriority(destination, 5, highPriorityConsumer)
+	node := bridgetest.NewNode(t, bridgetest.WithQueueSettings(queue.Settings{IsPrioritized: true}))
+	lowPriorityConsumer, highPriorityConsumer := bridgetest.NewConsumer(messageCount), bridgetest.NewConsumer(highPrefetch)
+	sub := subscribeWithPriority(node, destination, 0, lowPriorityConsumer)
+	secondSub := subscribeWithPriority(node, destination, 5, highPriorityConsumer)
 	results := make(chan error, messageCount)
 	for i := range messageCount {
-		node.SendQueue(node.newSend(destination, fmt.Sprint(i), bridge.SendOptions{}), func(err error) { results <- err })
+		node.SendQueue(node.NewSend(destination, fmt.Sprint(i), bridge.SendOptions{}), func(err error) { results <- err })
 	}
 	for range messageCount {
-		if err := awaitResult(t, "SendQueue", results); err != nil {
+		if err := bridgetest.AwaitResult(t, "SendQueue", results); err != nil {
 			t.Fatal(err)
 		}
 	}
-	highPriorityConsumer.expectNumberedBodies(t, 0, highPrefetch-1)
-	lowPriorityConsumer.expectNumberedBodies(t, highPrefetch, messageCount-1)
-	highPriorityConsumer.close()
-	secondSub.Stop(highPriorityConsumer.takeUnacked)
-	lowPriorityConsumer.close()
-	sub.Stop(lowPriorityConsumer.takeUnacked)
+	highPriorityConsumer.ExpectNumberedBodies(t, 0, highPrefetch-1)
+	lowPriorityConsumer.ExpectNumberedBodies(t, highPrefetch, messageCount-1)
+	highPriorityConsumer.Close()
+	secondSub.Stop(highPriorityConsumer.TakeUnacked)
+	lowPriorityConsumer.Close()
+	sub.Stop(lowPriorityConsumer.TakeUnacked)
 }
 
 // TestStoppedPrioritizedSubscriptionWithCatchAll checks that messages are still delivered after a high-priority
@@ -103,30 +87,30 @@ func TestPrioritizedQueueBurst(t *testing.T) {
 func TestStoppedPrioritizedSubscriptionWithCatchAll(t *testing.T) {
 	t.Parallel()
 	const destination, messages = "/queue/wide", 50
-	node := newTestNode(t, withQueueSettings(queue.Settings{IsPrioritized: true}))
-	if _, err := node.nc.SubscribeSync(">"); err != nil {
+	node := bridgetest.NewNode(t, bridgetest.WithQueueSettings(queue.Settings{IsPrioritized: true}))
+	if _, err := node.Conn.SubscribeSync(">"); err != nil {
 		t.Fatal(err)
 	}
-	if err := node.nc.Flush(); err != nil {
+	if err := node.Conn.Flush(); err != nil {
 		t.Fatal(err)
 	}
-	highPriorityConsumer, lowPriorityConsumer := newFakeConsumer(64), newFakeConsumer(messages)
-	sub := node.subscribeWithPriority(destination, 9, highPriorityConsumer)
-	highPriorityConsumer.close()
-	sub.Stop(highPriorityConsumer.takeUnacked)
-	secondSub := node.subscribeWithPriority(destination, 0, lowPriorityConsumer)
+	highPriorityConsumer, lowPriorityConsumer := bridgetest.NewConsumer(64), bridgetest.NewConsumer(messages)
+	sub := subscribeWithPriority(node, destination, 9, highPriorityConsumer)
+	highPriorityConsumer.Close()
+	sub.Stop(highPriorityConsumer.TakeUnacked)
+	secondSub := subscribeWithPriority(node, destination, 0, lowPriorityConsumer)
 	for i := range messages {
-		if err := node.send(destination, fmt.Sprint(i)); err != nil {
+		if err := node.Send(destination, fmt.Sprint(i)); err != nil {
 			t.Fatal(err)
 		}
 	}
 	start := time.Now()
 	for range messages {
-		lowPriorityConsumer.nextMessage(t)
+		lowPriorityConsumer.NextMessage(t)
 	}
 	if elapsed := time.Since(start); tier.IsLong() && elapsed > 5*time.Second {
 		t.Errorf("the last message came after %s", elapsed)
 	}
-	lowPriorityConsumer.close()
-	secondSub.Stop(lowPriorityConsumer.takeUnacked)
+	lowPriorityConsumer.Close()
+	secondSub.Stop(lowPriorityConsumer.TakeUnacked)
 }

@@ -4,8 +4,8 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/natstomp/natstomp/bridge/queue"
 	"github.com/natstomp/natstomp/router"
+	"github.com/natstomp/natstomp/test/bridgetest"
 	"github.com/natstomp/natstomp/test/poll"
 )
 
@@ -20,61 +20,31 @@ func expectDeliveryCount(t *testing.T, headerText, want string, wantRedelivered 
 	}
 }
 
-// subscribeClosedConsumer subscribes with a consumer that rejects all deliveries, like a client that has just
-// disconnected. It waits until the server has received the first pull.
-func (node *testNode) subscribeClosedConsumer(queue string) (consumer *fakeConsumer, stop func()) {
-	node.t.Helper()
-	consumer = newFakeConsumer(10)
-	consumer.close()
-	pullCountBefore := node.Stats().PullRequests
-	sub := node.subscribe(queue, consumer)
-	node.waitForPullsSent(pullCountBefore + 1)
-	return consumer, func() { sub.Stop(consumer.takeUnacked) }
-}
-
-// waitForPullsSent waits until the bridge has sent n pulls in total and the server has received them.
-func (node *testNode) waitForPullsSent(n uint64) {
-	node.t.Helper()
-	poll.True(node.t, "a pull is open", func() bool { return node.Stats().PullRequests >= n })
-	if err := node.Streams.FlushControlConn(); err != nil {
-		node.t.Fatal(err)
-	}
-}
-
-// waitForOpenPulls waits until the consumer of a channel's queue has at least the given number of open pulls.
-func (node *testNode) waitForOpenPulls(channel string, minPulls int) {
-	node.t.Helper()
-	poll.True(node.t, "the pulls are open", func() bool {
-		c, err := node.js.Consumer(node.t.Context(), queue.StreamName(channel), "stomp")
-		return err == nil && c.CachedInfo().NumWaiting >= minPulls
-	})
-}
-
 // TestEveryDeliveryCounts checks that a delivery to a disconnecting client increases the delivery count, as in
 // RabbitMQ, and that another node sees that count.
 func TestEveryDeliveryCounts(t *testing.T) {
 	t.Parallel()
 	const queue = "/queue/counted"
-	srv := startNATS(t)
-	nodeA, nodeB := newNodeOnServer(t, srv, nil), newNodeOnServer(t, srv, nil)
+	srv := bridgetest.StartNATS(t)
+	nodeA, nodeB := bridgetest.NewNodeOnServer(t, srv, nil), bridgetest.NewNodeOnServer(t, srv, nil)
 	// Register the queue on one node after the other, so that nodeA creates it and nodeB finds it.
-	for _, node := range []*testNode{nodeA, nodeB} {
-		if err := node.Queues.Ensure(node.route(queue, router.Send), ""); err != nil {
+	for _, node := range []*bridgetest.Node{nodeA, nodeB} {
+		if err := node.Queues.Ensure(node.Route(queue, router.Send), ""); err != nil {
 			t.Fatal(err)
 		}
 	}
-	leaving, stop := nodeA.subscribeClosedConsumer(queue)
-	if err := nodeA.send(queue, "x"); err != nil {
+	leaving, stop := nodeA.SubscribeClosedConsumer(queue)
+	if err := nodeA.Send(queue, "x"); err != nil {
 		t.Fatal(err)
 	}
-	poll.True(t, "the message has arrived", leaving.hasRefused)
+	poll.True(t, "the message has arrived", leaving.HasRefused)
 	stop()
-	consumer := newFakeConsumer(1)
-	sub := nodeB.subscribe(queue, consumer)
-	headerText, _ := consumer.nextMessage(t)
+	consumer := bridgetest.NewConsumer(1)
+	sub := nodeB.Subscribe(queue, consumer)
+	headerText, _ := consumer.NextMessage(t)
 	expectDeliveryCount(t, headerText, "2", true)
-	consumer.close()
-	sub.Stop(consumer.takeUnacked)
+	consumer.Close()
+	sub.Stop(consumer.TakeUnacked)
 }
 
 // TestOvertakenMessageIsFlagged sends one message to a client that has just disconnected, and the next to another
@@ -82,20 +52,20 @@ func TestEveryDeliveryCounts(t *testing.T) {
 func TestOvertakenMessageIsFlagged(t *testing.T) {
 	t.Parallel()
 	const queue = "/queue/overtaken"
-	node := newTestNode(t, nil)
-	leaving, staying := newFakeConsumer(1), newFakeConsumer(2)
-	leaving.close()
-	leavingSub := node.subscribe(queue, leaving)
-	node.mustSend(queue, "first")
-	poll.True(t, "the message has arrived", leaving.hasRefused)
+	node := bridgetest.NewNode(t, nil)
+	leaving, staying := bridgetest.NewConsumer(1), bridgetest.NewConsumer(2)
+	leaving.Close()
+	leavingSub := node.Subscribe(queue, leaving)
+	node.MustSend(queue, "first")
+	poll.True(t, "the message has arrived", leaving.HasRefused)
 	leavingSub.Halt()
 	<-leavingSub.Halted()
-	stayingSub := node.subscribe(queue, staying)
-	defer func() { staying.close(); stayingSub.Stop(staying.takeUnacked) }()
-	node.mustSend(queue, "second")
-	staying.expectFirstDeliveries(t, "second")
-	leavingSub.Stop(leaving.takeUnacked)
-	headerText, _ := staying.nextMessage(t)
+	stayingSub := node.Subscribe(queue, staying)
+	defer func() { staying.Close(); stayingSub.Stop(staying.TakeUnacked) }()
+	node.MustSend(queue, "second")
+	staying.ExpectFirstDeliveries(t, "second")
+	leavingSub.Stop(leaving.TakeUnacked)
+	headerText, _ := staying.NextMessage(t)
 	expectDeliveryCount(t, headerText, "2", true)
 }
 
@@ -105,29 +75,29 @@ func TestOvertakenMessageIsFlagged(t *testing.T) {
 func TestMessageIsDeliveredDespiteStalePulls(t *testing.T) {
 	t.Parallel()
 	const queue = "/queue/linger"
-	node := newTestNode(t, nil)
-	if _, err := node.nc.SubscribeSync(">"); err != nil {
+	node := bridgetest.NewNode(t, nil)
+	if _, err := node.Conn.SubscribeSync(">"); err != nil {
 		t.Fatal(err)
 	}
-	if err := node.nc.Flush(); err != nil {
+	if err := node.Conn.Flush(); err != nil {
 		t.Fatal(err)
 	}
 	var stops []func()
 	for range 4 {
-		_, stop := node.subscribeClosedConsumer(queue)
+		_, stop := node.SubscribeClosedConsumer(queue)
 		stops = append(stops, stop)
 	}
 	for _, stop := range stops {
 		stop()
 	}
-	if err := node.send(queue, "x"); err != nil {
+	if err := node.Send(queue, "x"); err != nil {
 		t.Fatal(err)
 	}
-	consumer := newFakeConsumer(1)
-	sub := node.subscribe(queue, consumer)
-	if _, body := consumer.nextMessage(t); body != "x" {
+	consumer := bridgetest.NewConsumer(1)
+	sub := node.Subscribe(queue, consumer)
+	if _, body := consumer.NextMessage(t); body != "x" {
 		t.Errorf("got %q, want x", body)
 	}
-	consumer.close()
-	sub.Stop(consumer.takeUnacked)
+	consumer.Close()
+	sub.Stop(consumer.TakeUnacked)
 }

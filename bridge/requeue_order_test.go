@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/natstomp/natstomp/bridge/stream"
+	"github.com/natstomp/natstomp/test/bridgetest"
 )
 
 // TestRequeuedLargeMessagesKeepOrder checks that large requeued messages are redelivered in order. The order is at risk
@@ -24,19 +25,19 @@ func TestRequeuedLargeMessagesKeepOrder(t *testing.T) {
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			const messageCount = 60
-			node := newTestNode(t, nil)
+			node := bridgetest.NewNode(t, nil)
 			for i := range messageCount {
-				if err := node.send("/queue/full", fmt.Sprint(i, " ", strings.Repeat("x", tt.bodySize(i)))); err != nil {
+				if err := node.Send("/queue/full", fmt.Sprint(i, " ", strings.Repeat("x", tt.bodySize(i)))); err != nil {
 					t.Fatal(err)
 				}
 			}
 			var s *stream.Subscription
 			for round := range 3 { // Round 0 receives the messages for the first time; later rounds get redeliveries.
-				consumer := newFakeConsumer(messageCount)
-				s = node.subscribe("/queue/full", consumer)
+				consumer := bridgetest.NewConsumer(messageCount)
+				s = node.Subscribe("/queue/full", consumer)
 				var got []string
 				for range messageCount {
-					_, body := consumer.nextMessage(t)
+					_, body := consumer.NextMessage(t)
 					number, _, _ := strings.Cut(body, " ")
 					got = append(got, number)
 				}
@@ -46,8 +47,8 @@ func TestRequeuedLargeMessagesKeepOrder(t *testing.T) {
 						break
 					}
 				}
-				consumer.close()
-				s.Stop(consumer.takeUnacked)
+				consumer.Close()
+				s.Stop(consumer.TakeUnacked)
 			}
 		})
 	}

@@ -10,11 +10,12 @@ import (
 	"github.com/natstomp/natstomp/bridge/stream"
 	"github.com/natstomp/natstomp/connector/frame"
 	"github.com/natstomp/natstomp/router"
+	"github.com/natstomp/natstomp/test/bridgetest"
 )
 
 // rejectingConsumer grants credit but rejects every delivery, like a subscription whose connection buffer was filled by
 // other subscriptions.
-type rejectingConsumer struct{ *fakeConsumer }
+type rejectingConsumer struct{ *bridgetest.Consumer }
 
 func (rejectingConsumer) DeliverQueue([]byte, stream.Delivery) bool { return false }
 
@@ -23,13 +24,13 @@ func (rejectingConsumer) DeliverQueue([]byte, stream.Delivery) bool { return fal
 func TestStopDoesNotScanQueueForRequeuedMessages(t *testing.T) {
 	t.Parallel()
 	const messageCount, prefetch = 1_000, 20
-	node := newTestNode(t, nil)
-	acceptingConsumer := newFakeConsumer(prefetch)
-	acceptingSub := node.subscribe("/queue/shared", acceptingConsumer)
-	rejectingReceiver := rejectingConsumer{newFakeConsumer(prefetch)}
+	node := bridgetest.NewNode(t, nil)
+	acceptingConsumer := bridgetest.NewConsumer(prefetch)
+	acceptingSub := node.Subscribe("/queue/shared", acceptingConsumer)
+	rejectingReceiver := rejectingConsumer{bridgetest.NewConsumer(prefetch)}
 	sub, err := node.Queues.Subscribe(queue.SubscribeRequest{
-		Route: node.route("/queue/shared", router.Subscribe), DeliveryOptions: message.DeliveryOptions{Version: frame.V12},
-		MaxUnacked: prefetch, AckTimeout: defaultAckTimeoutPolicy, Receiver: rejectingReceiver,
+		Route: node.Route("/queue/shared", router.Subscribe), DeliveryOptions: message.DeliveryOptions{Version: frame.V12},
+		MaxUnacked: prefetch, AckTimeout: bridgetest.DefaultAckTimeoutPolicy, Receiver: rejectingReceiver,
 	})
 	if err != nil {
 		t.Fatal(err)
@@ -38,36 +39,36 @@ func TestStopDoesNotScanQueueForRequeuedMessages(t *testing.T) {
 	send := func() {
 		t.Helper()
 		for i := range messageCount {
-			node.SendQueue(node.newSend("/queue/shared", fmt.Sprint(i), bridge.SendOptions{}), func(err error) { sendResults <- err })
+			node.SendQueue(node.NewSend("/queue/shared", fmt.Sprint(i), bridge.SendOptions{}), func(err error) { sendResults <- err })
 		}
 		for range messageCount {
-			if err := awaitResult(t, "SendQueue", sendResults); err != nil {
+			if err := bridgetest.AwaitResult(t, "SendQueue", sendResults); err != nil {
 				t.Fatal(err)
 			}
 		}
 	}
 	send()
 	for i := range messageCount {
-		acceptingConsumer.nextMessage(t)
+		acceptingConsumer.NextMessage(t)
 		if i%(prefetch/2) == 0 || i == messageCount-1 {
-			node.ackAll(acceptingConsumer)
+			node.AckAll(acceptingConsumer)
 			acceptingSub.Wake()
 		}
 	}
-	node.ackAllAndStop(acceptingSub, acceptingConsumer)
-	rejectingReceiver.mu.Lock()
-	rejectingReceiver.prefetch = 0
-	rejectingReceiver.mu.Unlock()
+	node.AckAllAndStop(acceptingSub, acceptingConsumer)
+	rejectingReceiver.Mu.Lock()
+	rejectingReceiver.Prefetch = 0
+	rejectingReceiver.Mu.Unlock()
 	send()
 	deliveryCount := func() uint64 {
-		c, err := node.js.Consumer(t.Context(), queue.StreamName("shared"), "stomp")
+		c, err := node.JS.Consumer(t.Context(), queue.StreamName("shared"), "stomp")
 		if err != nil {
 			t.Fatal(err)
 		}
 		return c.CachedInfo().Delivered.Consumer
 	}
 	deliveriesBefore := deliveryCount()
-	node.ackAllAndStop(sub, rejectingReceiver.fakeConsumer)
+	node.AckAllAndStop(sub, rejectingReceiver.Consumer)
 	if fetchedCount := deliveryCount() - deliveriesBefore; fetchedCount > prefetch {
 		t.Errorf("stopping fetched and requeued %d messages, want at most %d", fetchedCount, prefetch)
 	}

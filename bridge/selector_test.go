@@ -15,6 +15,7 @@ import (
 	"github.com/natstomp/natstomp/connector/frame"
 	"github.com/natstomp/natstomp/router"
 	"github.com/natstomp/natstomp/router/selector"
+	"github.com/natstomp/natstomp/test/bridgetest"
 	"github.com/natstomp/natstomp/test/poll"
 	"github.com/natstomp/natstomp/test/tier"
 )
@@ -29,24 +30,24 @@ func parseSelector(t testing.TB, text string) *selector.Selector {
 }
 
 // subscribeWithSelector attaches to a durable subscription that has a selector and starts at the first message.
-func (node *testNode) subscribeWithSelector(selector string, c *fakeConsumer) (*stream.Subscription, error) {
-	node.t.Helper()
-	deliveryOpts := message.DeliveryOptions{Version: frame.V12, Destination: "/topic-store/a", Selector: parseSelector(node.t, selector)}
+func subscribeWithSelector(node *bridgetest.Node, selector string, c *bridgetest.Consumer) (*stream.Subscription, error) {
+	node.T.Helper()
+	deliveryOpts := message.DeliveryOptions{Version: frame.V12, Destination: "/topic-store/a", Selector: parseSelector(node.T, selector)}
 	id := storedtopic.DurableID{Identity: "me", Name: "n"}
 	return node.StoredTopics.SubscribeDurable(storedtopic.DurableRequest{
-		Route: node.route("/topic-store/a", router.Subscribe), ID: id,
-		Start: &stream.StartPosition{Kind: stream.StartFirst}, DeliveryOptions: deliveryOpts, MaxUnacked: c.prefetch,
-		AckTimeout: defaultAckTimeoutPolicy, Receiver: c,
+		Route: node.Route("/topic-store/a", router.Subscribe), ID: id,
+		Start: &stream.StartPosition{Kind: stream.StartFirst}, DeliveryOptions: deliveryOpts, MaxUnacked: c.Prefetch,
+		AckTimeout: bridgetest.DefaultAckTimeoutPolicy, Receiver: c,
 	})
 }
 
 // waitUntilAllAcked waits until the only durable subscription has no pending or unacked messages.
-func (node *testNode) waitUntilAllAcked() {
-	node.t.Helper()
-	poll.Equal(node.t, "pending and unacked messages", func() (got, want any) {
-		c, err := node.js.Consumer(node.t.Context(), "STORE", node.storeConsumerNames()[0])
+func waitUntilAllAcked(node *bridgetest.Node) {
+	node.T.Helper()
+	poll.Equal(node.T, "pending and unacked messages", func() (got, want any) {
+		c, err := node.JS.Consumer(node.T.Context(), "STORE", node.StoreConsumerNames()[0])
 		if err != nil {
-			node.t.Fatal(err)
+			node.T.Fatal(err)
 		}
 		return [2]int{int(c.CachedInfo().NumPending), c.CachedInfo().NumAckPending}, [2]int{}
 	})
@@ -57,34 +58,34 @@ func (node *testNode) waitUntilAllAcked() {
 func TestDurableSelectorOnTwoNodes(t *testing.T) {
 	t.Parallel()
 	const matchingCount = 50
-	srv := startNATS(t)
-	nodes := []*testNode{newNodeOnServer(t, srv, nil), newNodeOnServer(t, srv, nil)}
-	var consumers []*fakeConsumer
+	srv := bridgetest.StartNATS(t)
+	nodes := []*bridgetest.Node{bridgetest.NewNodeOnServer(t, srv, nil), bridgetest.NewNodeOnServer(t, srv, nil)}
+	var consumers []*bridgetest.Consumer
 	for _, node := range nodes {
-		consumer := newFakeConsumer(matchingCount)
-		sub, err := node.subscribeWithSelector("n = 1", consumer)
+		consumer := bridgetest.NewConsumer(matchingCount)
+		sub, err := subscribeWithSelector(node, "n = 1", consumer)
 		if err != nil {
 			t.Fatal(err)
 		}
-		defer func() { sub.Stop(consumer.takeUnacked) }()
+		defer func() { sub.Stop(consumer.TakeUnacked) }()
 		consumers = append(consumers, consumer)
 	}
 	for _, otherSelector := range []string{"n = 2", ""} {
-		if _, err := nodes[1].subscribeWithSelector(otherSelector, newFakeConsumer(1)); !errors.Is(err, storedtopic.ErrDurableSelectorMismatch) {
+		if _, err := subscribeWithSelector(nodes[1], otherSelector, bridgetest.NewConsumer(1)); !errors.Is(err, storedtopic.ErrDurableSelectorMismatch) {
 			t.Errorf("with the selector %q: got %v, want %v", otherSelector, err, storedtopic.ErrDurableSelectorMismatch)
 		}
 	}
 	for i := range 4 * matchingCount {
-		if err := nodes[0].send("/topic-store/a", fmt.Sprint(i), header("n", fmt.Sprint(i%4))); err != nil {
+		if err := nodes[0].Send("/topic-store/a", fmt.Sprint(i), bridgetest.Header("n", fmt.Sprint(i%4))); err != nil {
 			t.Fatal(err)
 		}
 	}
 	var got []string
 	for len(got) < matchingCount {
 		select {
-		case frameTail := <-consumers[0].receivedFrames:
+		case frameTail := <-consumers[0].ReceivedFrames:
 			got = append(got, frameTail)
-		case frameTail := <-consumers[1].receivedFrames:
+		case frameTail := <-consumers[1].ReceivedFrames:
 			got = append(got, frameTail)
 		case <-time.After(poll.Timeout):
 			t.Fatalf("got %d messages, want %d", len(got), matchingCount)
@@ -95,10 +96,10 @@ func TestDurableSelectorOnTwoNodes(t *testing.T) {
 		t.Errorf("got %q, want each message with n:1 once", got)
 	}
 	for i, c := range consumers {
-		nodes[i].ackAll(c)
+		nodes[i].AckAll(c)
 	}
-	nodes[0].waitUntilAllAcked()
-	if unexpectedCount := len(consumers[0].receivedFrames) + len(consumers[1].receivedFrames); unexpectedCount > 0 {
+	waitUntilAllAcked(nodes[0])
+	if unexpectedCount := len(consumers[0].ReceivedFrames) + len(consumers[1].ReceivedFrames); unexpectedCount > 0 {
 		t.Errorf("%d unexpected messages", unexpectedCount)
 	}
 }
@@ -110,25 +111,25 @@ func TestDurableSelectorOnTwoNodes(t *testing.T) {
 // the test would time out.
 func TestDurableSelectorSkipsWithoutUsingPrefetch(t *testing.T) {
 	messageCount := tier.Pick(2_000, 5_000, 20_000)
-	node := newTestNode(t, nil)
+	node := bridgetest.NewNode(t, nil)
 	sendResults := make(chan error, messageCount)
 	for i := range messageCount {
-		node.SendQueue(node.newSend("/topic-store/a", fmt.Sprint(i), bridge.SendOptions{}, header("n", fmt.Sprint(i))), func(err error) { sendResults <- err })
+		node.SendQueue(node.NewSend("/topic-store/a", fmt.Sprint(i), bridge.SendOptions{}, bridgetest.Header("n", fmt.Sprint(i))), func(err error) { sendResults <- err })
 	}
 	for range messageCount {
-		if err := awaitResult(t, "SendQueue", sendResults); err != nil {
+		if err := bridgetest.AwaitResult(t, "SendQueue", sendResults); err != nil {
 			t.Fatal(err)
 		}
 	}
-	consumer := newFakeConsumer(3)
+	consumer := bridgetest.NewConsumer(3)
 	start := time.Now()
-	sub, err := node.subscribeWithSelector(fmt.Sprintf("n IN ('0', '%d', '%d')", messageCount/2, messageCount-1), consumer)
+	sub, err := subscribeWithSelector(node, fmt.Sprintf("n IN ('0', '%d', '%d')", messageCount/2, messageCount-1), consumer)
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer func() { sub.Stop(consumer.takeUnacked) }()
-	consumer.expectBodies(t, "0", fmt.Sprint(messageCount/2), fmt.Sprint(messageCount-1))
+	defer func() { sub.Stop(consumer.TakeUnacked) }()
+	consumer.ExpectBodies(t, "0", fmt.Sprint(messageCount/2), fmt.Sprint(messageCount-1))
 	t.Logf("%d messages, of which 3 matched, took %v", messageCount, time.Since(start))
-	node.ackAll(consumer)
-	node.waitUntilAllAcked()
+	node.AckAll(consumer)
+	waitUntilAllAcked(node)
 }

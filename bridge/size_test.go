@@ -12,6 +12,7 @@ import (
 	"github.com/natstomp/natstomp/bridge/stream"
 	"github.com/natstomp/natstomp/connector/frame"
 	"github.com/natstomp/natstomp/router"
+	"github.com/natstomp/natstomp/test/bridgetest"
 )
 
 // TestCheckSizeMatchesNATSLimit checks that NATS accepts the largest message that passes CheckSize. The test sends that
@@ -19,25 +20,25 @@ import (
 // messages before it stores any message.
 func TestCheckSizeMatchesNATSLimit(t *testing.T) {
 	t.Parallel()
-	const maxPayload = 2 << 20 // as set by startNATS
-	node := newTestNode(t, nil)
+	const maxPayload = 2 << 20 // as set by StartNATS
+	node := bridgetest.NewNode(t, nil)
 	var manyHeaders []frame.Header
 	for i := range 60 {
 		name := strings.Repeat("n", i+1)
-		manyHeaders = append(manyHeaders, header(name, strings.Repeat("v", 100)))
+		manyHeaders = append(manyHeaders, bridgetest.Header(name, strings.Repeat("v", 100)))
 	}
 	for _, tt := range []struct {
 		name    string
 		headers []frame.Header
 	}{
 		{"no headers", nil},
-		{"one header", []frame.Header{header("a", "b")}},
+		{"one header", []frame.Header{bridgetest.Header("a", "b")}},
 		{"many headers", manyHeaders},
-		{"packed headers", []frame.Header{header("a b", strings.Repeat("%", 8_000)), header("c d", "\r\n")}},
-		{"repeated and owned headers", []frame.Header{header("a", "b"), header("a", "c"), header("receipt", "r")}},
+		{"packed headers", []frame.Header{bridgetest.Header("a b", strings.Repeat("%", 8_000)), bridgetest.Header("c d", "\r\n")}},
+		{"repeated and owned headers", []frame.Header{bridgetest.Header("a", "b"), bridgetest.Header("a", "c"), bridgetest.Header("receipt", "r")}},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
-			send := bridge.Send{Route: node.route("/queue/fits", router.Send), Headers: tt.headers}
+			send := bridge.Send{Route: node.Route("/queue/fits", router.Send), Headers: tt.headers}
 			body := make([]byte, maxPayload)
 			size := sort.Search(maxPayload, func(n int) bool {
 				send.Body = body[:n+1]
@@ -53,10 +54,10 @@ func TestCheckSizeMatchesNATSLimit(t *testing.T) {
 			}
 			done := make(chan error, 1)
 			node.SendBatch([]bridge.Send{send, send}, func(err error) { done <- err })
-			if err := awaitResult(t, "SendBatch", done); err != nil {
+			if err := bridgetest.AwaitResult(t, "SendBatch", done); err != nil {
 				t.Errorf("a batch with bodies of %d bytes: %v", size, err)
 			}
-			err := node.publishTopic(node.route("/topic/fits", router.Send), send.Headers, send.Body, strings.Repeat("f", 32))
+			err := node.PublishTopic(node.Route("/topic/fits", router.Send), send.Headers, send.Body, strings.Repeat("f", 32))
 			if err != nil {
 				t.Errorf("a topic message with a body of %d bytes: %v", size, err)
 			}
@@ -70,18 +71,18 @@ func TestCheckSizeMatchesNATSLimit(t *testing.T) {
 func TestHeadersWithinLimitAreStored(t *testing.T) {
 	t.Parallel()
 	const limit = 64 << 10 // JetStream's limit on headers
-	node := newTestNode(t, nil)
+	node := bridgetest.NewNode(t, nil)
 	queue := "/queue/" + strings.Repeat("long.", 30) + "name"
 	trySend := func(size int, opts bridge.SendOptions, batchSize int) error {
 		t.Helper()
-		headers := []frame.Header{header("h", strings.Repeat("v", size))}
+		headers := []frame.Header{bridgetest.Header("h", strings.Repeat("v", size))}
 		sends := make([]bridge.Send, batchSize)
 		for i := range sends {
-			sends[i] = node.newSend(queue, "x", opts, headers...)
+			sends[i] = node.NewSend(queue, "x", opts, headers...)
 		}
 		done := make(chan error, 1)
 		node.SendBatch(sends, func(err error) { done <- err })
-		return awaitResult(t, "SendBatch", done)
+		return bridgetest.AwaitResult(t, "SendBatch", done)
 	}
 	for _, tt := range []struct {
 		name      string
@@ -94,11 +95,11 @@ func TestHeadersWithinLimitAreStored(t *testing.T) {
 		{"delayed", bridge.SendOptions{Delay: time.Millisecond, TTL: time.Minute, Identity: "me"}, 1},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
-			consumer := newFakeConsumer(100)
-			sub := node.subscribe(queue, consumer)
+			consumer := bridgetest.NewConsumer(100)
+			sub := node.Subscribe(queue, consumer)
 			defer func() {
-				consumer.close()
-				sub.Stop(consumer.takeUnacked)
+				consumer.Close()
+				sub.Stop(consumer.TakeUnacked)
 			}()
 			storedCount := 0
 			// Search for the largest header that is accepted, measured in bytes below JetStream's limit.
@@ -120,9 +121,9 @@ func TestHeadersWithinLimitAreStored(t *testing.T) {
 				t.Errorf("%d bytes below the limit are refused, want at most %d", bytesBelowLimit-1, maxBytesBelowLimit)
 			}
 			for range storedCount {
-				consumer.nextMessage(t)
+				consumer.NextMessage(t)
 			}
-			node.ackAll(consumer)
+			node.AckAll(consumer)
 		})
 	}
 }

@@ -5,6 +5,7 @@ import (
 
 	"github.com/natstomp/natstomp/bridge/storedtopic"
 	"github.com/natstomp/natstomp/router"
+	"github.com/natstomp/natstomp/test/bridgetest"
 	"github.com/natstomp/natstomp/test/poll"
 )
 
@@ -12,21 +13,21 @@ import (
 // responds.
 func TestAbandonInterruptsPendingSubscribe(t *testing.T) {
 	t.Parallel()
-	node := newExternalNode(t, startExternalNATS(t), nil)
-	node.mustSend("/topic-store/a", "x")
+	node := bridgetest.NewExternalNode(t, bridgetest.StartExternalNATS(t), nil)
+	node.MustSend("/topic-store/a", "x")
 	// Watch for the stream info request, which is the first request that a SUBSCRIBE sends to NATS.
-	streamInfoRequests, err := node.nc.SubscribeSync("$JS.API.STREAM.INFO.STORE")
+	streamInfoRequests, err := node.Conn.SubscribeSync("$JS.API.STREAM.INFO.STORE")
 	if err == nil {
-		err = node.nc.Flush()
+		err = node.Conn.Flush()
 	}
 	if err != nil {
 		t.Fatal(err)
 	}
-	node.proxy.DropResponses()
+	node.Proxy.DropResponses()
 	result := make(chan error, 1)
-	route := node.route("/topic-store/a", router.Subscribe)
+	route := node.Route("/topic-store/a", router.Subscribe)
 	go func() {
-		_, err := node.StoredTopics.Replay(storedtopic.ReplayRequest{Route: route, Receiver: newFakeReader(1)})
+		_, err := node.StoredTopics.Replay(storedtopic.ReplayRequest{Route: route, Receiver: bridgetest.NewReader(1)})
 		result <- err
 	}()
 	if _, err := streamInfoRequests.NextMsg(poll.Timeout); err != nil {
@@ -34,7 +35,7 @@ func TestAbandonInterruptsPendingSubscribe(t *testing.T) {
 	}
 	node.Streams.AbortPendingOperations()
 	expectFinishesQuickly(t, "interrupting the SUBSCRIBE", func() {
-		if awaitResult(t, "SUBSCRIBE", result) == nil {
+		if bridgetest.AwaitResult(t, "SUBSCRIBE", result) == nil {
 			t.Error("the SUBSCRIBE succeeded")
 		}
 	})

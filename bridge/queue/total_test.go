@@ -18,8 +18,6 @@ import (
 	"github.com/natstomp/natstomp/test/tier"
 )
 
-func TestMain(m *testing.M) { rig.Main(m, nil, rig.KnownClusterLeaks...) }
-
 const (
 	maxTotalBytes = 256 << 10
 	fullText      = "queue full, queues.max_total_bytes has been reached"

@@ -40,7 +40,7 @@ type Transaction struct {
 
 // needsRecord reports whether only a redo record can make tx atomic. All stored topics count as one stream.
 func (tx *Transaction) needsRecord() bool {
-	return len(tx.DedupIDs) > 0 || len(tx.Sends) > 0 && (tx.HasAcks || len(tx.Acks) > 0) ||
+	return len(tx.DedupIDs) > 0 || tx.HasAcks || len(tx.Acks) > 0 ||
 		slices.ContainsFunc(tx.Sends, func(s bridge.Send) bool {
 			first := tx.Sends[0].Route
 			if s.Route.Pattern == router.Events || first.Pattern == router.Events {
@@ -59,7 +59,7 @@ func (tx *Transaction) Check() error {
 }
 
 // Commit chooses how to store tx, stores it, and calls done once with the result. done must not block. tx must have
-// passed Check, and must have a SEND or a deduplication ID. The caller must not modify the bodies afterwards.
+// passed Check, and must not be empty. The caller must not modify the bodies afterwards.
 //
 // The caller's next messages are stored after tx. With a redo record, Commit therefore blocks until done has been
 // called. Otherwise it blocks like bridge.Bridge.SendQueue.

@@ -1,0 +1,9 @@
+package queue_test
+
+import (
+	"testing"
+
+	"github.com/natstomp/natstomp/test/rig"
+)
+
+func TestMain(m *testing.M) { rig.Main(m, nil, rig.KnownClusterLeaks...) }

@@ -33,7 +33,7 @@ func (c *Conn) handleAck(f *frame.Frame) error {
 	if err != nil {
 		return err
 	}
-	if ack.isNack && !ack.noRequeue && ack.sub != nil && !ack.sub.acksToJetStream && ack.sub.route.Pattern != router.Queues {
+	if ack.isNack && !ack.noRequeue && ack.sub != nil && ack.sub.consumer == nil && ack.sub.route.Pattern != router.Queues {
 		c.warn(compat.NackWithoutRedelivery, nil, []byte(ack.sub.rawDestination))
 	}
 	if tx, ok := f.Lookup("transaction"); ok {
@@ -135,46 +135,25 @@ func (c *Conn) resolveMessageID(f *frame.Frame, id []byte) (*subscription, uint6
 	return s, n, nil
 }
 
-// removeUnacked removes the messages that ack applies to from the subscription's unacked messages. It appends their
-// deliveries to dst, oldest first. The caller holds c.mu.
+// removeUnacked removes the messages that ack applies to from the subscription's unacked messages. For a consumer, it
+// appends their deliveries to dst, oldest first. The caller holds c.mu.
 func (c *Conn) removeUnacked(ack ackRequest, dst []stream.Delivery) ([]stream.Delivery, error) {
-	sub := ack.sub
-	if !sub.canAck(ack.msgNum) {
+	s := ack.sub
+	if !s.canAck(ack.msgNum) {
 		return nil, ack.unknownMessageError()
 	}
-	sub.lastAckAt = time.Now()
-	if !sub.acksToJetStream {
-		if !sub.ackWindow.ack(ack.msgNum, sub.lastMsgNum, sub.mode == ackClient) {
-			return nil, ack.unknownMessageError()
-		}
-		sub.uncommittedAcks.remove(ack.msgNum)
-		sub.releaseBacklog()
-		return nil, nil
+	if s.consumer != nil {
+		s.consumer.lastAckAt = time.Now()
+		return s.consumer.removeAcked(ack, dst), nil
 	}
-	if sub.mode == ackClient {
-		// With ack:client, an ack also covers all earlier messages of the same subscription (STOMP 1.2, ACK).
-		for sub.ackFloor < ack.msgNum {
-			sub.ackFloor++
-			if _, ok := sub.pendingAcks[sub.ackFloor]; ok {
-				dst = append(dst, sub.removePendingAck(sub.ackFloor))
-			}
-		}
-		c.acceptLateAcks(ack)
-		return dst, nil
+	if !s.ackWindow.ack(ack.msgNum, s.lastMsgNum, s.mode == ackClient) {
+		return nil, ack.unknownMessageError()
 	}
-	if _, ok := sub.pendingAcks[ack.msgNum]; ok {
-		return append(dst, sub.removePendingAck(ack.msgNum)), nil
+	s.uncommittedAcks.remove(ack.msgNum)
+	if s.live != nil {
+		s.live.releaseBacklog()
 	}
-	c.acceptLateAcks(ack)
 	return nil, nil
-}
-
-// acceptLateAcks handles an ack that arrives after its messages have timed out and been requeued. It removes those
-// messages from timedOutMsgNums and counts them in Stats.LateAcks. The caller holds c.mu.
-func (c *Conn) acceptLateAcks(ack ackRequest) {
-	timedOutCountBefore := len(ack.sub.timedOutMsgNums)
-	ack.sub.timedOutMsgNums = slices.DeleteFunc(ack.sub.timedOutMsgNums, ack.coversMessage)
-	c.env.Stats.LateAcks.Add(uint64(timedOutCountBefore - len(ack.sub.timedOutMsgNums)))
 }
 
 // coversMessage reports whether the ack applies to message n. An ack applies to the message that it names and, with
@@ -188,11 +167,17 @@ func (s *subscription) canAck(n uint64) bool {
 	if n > s.lastMsgNum {
 		return false
 	}
-	if !s.acksToJetStream {
+	if s.consumer == nil {
 		return true
 	}
-	_, ok := s.pendingAcks[n]
-	return ok || slices.Contains(s.timedOutMsgNums, n)
+	_, ok := s.consumer.pendingAcks[n]
+	return ok || slices.Contains(s.consumer.timedOutMsgNums, n)
+}
+
+// isTooLate reports whether a message that the ack applies to has been requeued. The caller holds conn.mu.
+func (a ackRequest) isTooLate() bool {
+	s := a.sub
+	return s == nil || s.closed || s.consumer != nil && slices.ContainsFunc(s.consumer.timedOutMsgNums, a.coversMessage)
 }
 
 func (a ackRequest) unknownMessageError() error {
@@ -209,16 +194,16 @@ func newUnknownMessageError(command frame.Command, id string) error {
 
 // nackDelayFunc returns a function that computes the redelivery delay of a nacked message. The delay is the NACK's
 // x-delay header. Without that header, it is the subscription's backoff delay.
-func (c *Conn) nackDelayFunc(ack ackRequest) func(stream.Delivery) time.Duration {
+func (s *consumerSubscription) nackDelayFunc(ack ackRequest) func(stream.Delivery) time.Duration {
 	if ack.hasDelay {
 		return func(stream.Delivery) time.Duration { return ack.delay }
 	}
-	return ack.sub.redeliveryDelay
+	return s.redeliveryDelay
 }
 
 // redeliveryDelay returns the delay before d is redelivered. It doubles with each failure, up to the configured
 // maximum. Messages from a dead-letter queue always get the maximum.
-func (s *subscription) redeliveryDelay(d stream.Delivery) time.Duration {
+func (s *consumerSubscription) redeliveryDelay(d stream.Delivery) time.Duration {
 	q := &s.conn.env.Queues
 	if s.readsDLQ() {
 		return q.RedeliveryDelayMax
@@ -232,21 +217,22 @@ func (s *subscription) redeliveryDelay(d stream.Delivery) time.Duration {
 
 // sendAcks sends acks or nacks for deliveries to JetStream, and does not report the result.
 func (c *Conn) sendAcks(ack ackRequest, deliveries []stream.Delivery) {
-	if ack.pausesPull(deliveries) {
+	switch s := ack.sub.consumer; {
+	case s == nil: // The acks of other subscriptions do not reach JetStream.
+	case ack.pausesPull(deliveries):
 		c.sendConfirmedAcks(ack, deliveries, c.logAckError)
 		return
-	}
-	if ack.isNack {
-		toDeadLetter, toRedeliver, reason := ack.splitNacked(deliveries)
+	case ack.isNack:
+		toDeadLetter, toRedeliver, reason := s.splitNacked(ack, deliveries)
 		for _, d := range toDeadLetter {
-			ack.sub.moveToDLQ(d, reason, nil)
+			s.moveToDLQ(d, reason, nil)
 		}
-		delay := c.nackDelayFunc(ack)
+		delay := s.nackDelayFunc(ack)
 		for _, d := range toRedeliver {
 			c.logAckError(c.env.Backend.Nack(d, delay(d)))
 		}
-	} else {
-		ack.sub.forgetFailures(deliveries...)
+	default:
+		s.forgetFailures(deliveries...)
 		for _, d := range deliveries {
 			c.logAckError(c.env.Backend.Ack(d))
 		}
@@ -263,18 +249,21 @@ func (c *Conn) logAckError(err error) {
 
 // sendConfirmedAcks is like sendAcks, but calls done when JetStream has confirmed every ack or nack.
 func (c *Conn) sendConfirmedAcks(ack ackRequest, deliveries []stream.Delivery, done func(error)) {
-	if ack.isNack {
-		toDeadLetter, toRedeliver, reason := ack.splitNacked(deliveries)
+	switch s := ack.sub.consumer; {
+	case s == nil:
+		done(nil)
+	case ack.isNack:
+		toDeadLetter, toRedeliver, reason := s.splitNacked(ack, deliveries)
 		operationDone := stream.CallAfterNResults(len(toDeadLetter)+1, done)
 		for _, d := range toDeadLetter {
-			ack.sub.moveToDLQ(d, reason, operationDone)
+			s.moveToDLQ(d, reason, operationDone)
 		}
-		c.env.Backend.ConfirmNack(toRedeliver, c.nackDelayFunc(ack), func(err error) {
+		c.env.Backend.ConfirmNack(toRedeliver, s.nackDelayFunc(ack), func(err error) {
 			ack.resumePull(deliveries)
 			operationDone(err)
 		})
-	} else {
-		ack.sub.forgetFailures(deliveries...)
+	default:
+		s.forgetFailures(deliveries...)
 		c.env.Backend.ConfirmAck(deliveries, done)
 	}
 	c.wakePullsAfterAck(ack.sub)
@@ -286,8 +275,8 @@ func (c *Conn) wakePullsAfterAck(s *subscription) {
 	c.mu.Lock()
 	wasPullBlocked := c.pullBlocked
 	c.pullBlocked = false
-	if !wasPullBlocked && s.pull != nil {
-		s.pull.Wake()
+	if !wasPullBlocked && s.stored != nil {
+		s.stored.pull.Wake()
 	}
 	c.mu.Unlock()
 	if wasPullBlocked {
@@ -297,6 +286,7 @@ func (c *Conn) wakePullsAfterAck(s *subscription) {
 
 // pausesPull reports whether the request is a NACK that requeues deliveries without a delay. JetStream processes nacks
 // and pull requests independently, so the subscription must wait for the confirmation to get these messages first.
+// Only a consumer has deliveries.
 func (a ackRequest) pausesPull(deliveries []stream.Delivery) bool {
 	return a.isNack && !a.noRequeue && len(deliveries) > 0 && a.delay == 0 && (a.hasDelay || a.sub.conn.env.Queues.RedeliveryDelay == 0)
 }
@@ -304,25 +294,19 @@ func (a ackRequest) pausesPull(deliveries []stream.Delivery) bool {
 // pausePull keeps the subscription from fetching until resumePull is called with the same deliveries. The caller has
 // held conn.mu since it got the deliveries from removeUnacked.
 func (a ackRequest) pausePull(deliveries []stream.Delivery) {
-	if !a.pausesPull(deliveries) {
-		return
+	if a.pausesPull(deliveries) {
+		a.sub.consumer.unconfirmedNacks++
 	}
-	c := a.sub.conn
-	if c.unconfirmedNacks == nil {
-		c.unconfirmedNacks = make(map[*subscription]int)
-	}
-	c.unconfirmedNacks[a.sub]++
 }
 
 func (a ackRequest) resumePull(deliveries []stream.Delivery) {
 	if !a.pausesPull(deliveries) {
 		return
 	}
-	c := a.sub.conn
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if c.unconfirmedNacks[a.sub]--; c.unconfirmedNacks[a.sub] == 0 {
-		delete(c.unconfirmedNacks, a.sub)
-		a.sub.pull.Wake()
+	s := a.sub.consumer
+	s.conn.mu.Lock()
+	defer s.conn.mu.Unlock()
+	if s.unconfirmedNacks--; s.unconfirmedNacks == 0 {
+		s.pull.Wake()
 	}
 }

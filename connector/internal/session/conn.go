@@ -74,9 +74,9 @@ type Conn struct {
 	lastSubIndex         uint32
 	noLocalSubCount      int // the number of subscriptions with no-local
 	transactions         transactionBuffer
-	replySubs            map[replyDestKey]*subscription // subscriptions to /reply, /temp-queue and /temp-topic
-	routeCache           map[string]router.Route        // the parsed destinations of earlier SENDs
-	ackBuf               [1]stream.Delivery             // saves an allocation for an ACK of one message
+	replySubs            map[replyDestKey]*replySubscription // subscriptions to /reply, /temp-queue and /temp-topic
+	routeCache           map[string]router.Route             // the parsed destinations of earlier SENDs
+	ackBuf               [1]stream.Delivery                  // saves an allocation for an ACK of one message
 	// needsNATSFlush is true once the client has sent a message that bypasses JetStream. A graceful close must then
 	// flush the NATS connection.
 	needsNATSFlush bool
@@ -114,21 +114,17 @@ type Conn struct {
 	expiryTimer      *time.Timer // nil if the credentials do not expire
 	outbox           outbox
 	receipts         receiptQueue
-	closeErr         error                         // why the server closed the connection, or nil
-	unsentAutoAcks   []autoAck                     // ack:auto deliveries that were discarded and must be requeued
-	closedAbruptly   bool                          // true unless DISCONNECT or a server shutdown ended the connection
-	evicted          bool                          // credentials expired, a permission was revoked, or the client was kicked
-	pullSubs         map[*subscription]struct{}    // the subscriptions that fetch messages from JetStream
-	unackedCount     int                           // the number of deliveries that still need an ack to JetStream
-	unackedBytes     int                           // the total size in bytes of the unacked deliveries
-	replayedBytes    int64                         // see chargeReplay
-	outgoingRequests map[*outgoingRequest]struct{} // requests from this client that await a reply
+	closeErr         error                            // why the server closed the connection, or nil
+	unsentAutoAcks   []autoAck                        // ack:auto deliveries that were discarded and must be requeued
+	closedAbruptly   bool                             // true unless DISCONNECT or a server shutdown ended the connection
+	evicted          bool                             // credentials expired, a permission was revoked, or the client was kicked
+	pullSubs         map[*storedSubscription]struct{} // the subscriptions that fetch messages from JetStream
+	unackedCount     int                              // the number of deliveries that still need an ack to JetStream
+	unackedBytes     int                              // the total size in bytes of the unacked deliveries
+	replayedBytes    int64                            // see chargeReplay
+	outgoingRequests map[*outgoingRequest]struct{}    // requests from this client that await a reply
 
 	stalls socket.StallDetector // when the server reaches memory_limit, it closes stalled clients first
-
-	// unconfirmedNacks counts, for each subscription, the NACKs without a delay that JetStream has not confirmed. The
-	// subscription does not fetch meanwhile, because later messages could overtake the nacked ones.
-	unconfirmedNacks map[*subscription]int
 
 	pullBlocked bool // a subscription could not fetch messages because of the connection's limits
 }
@@ -169,7 +165,7 @@ func NewConn(env *Env, owner Owner, nc net.Conn, upgradeRequest *http.Request) *
 		subsByIndex:           make(map[uint32]*subscription),
 		lastMsgNumByClosedSub: make(map[uint32]uint64),
 		routeCache:            make(map[string]router.Route),
-		pullSubs:              make(map[*subscription]struct{}),
+		pullSubs:              make(map[*storedSubscription]struct{}),
 		sender:                env.Backend.NewSender(),
 		acceptedAt:            time.Now(),
 	}

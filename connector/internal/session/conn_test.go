@@ -85,7 +85,7 @@ func TestPanicEndsOneSessionWithAnError(t *testing.T) {
 func TestPanicInDeliveryAbortsConnection(t *testing.T) {
 	t.Parallel()
 	c, _ := newTestConn(t)
-	s := &subscription{conn: c, mode: ackIndividual}
+	s := &liveSubscription{subscription: subscription{conn: c, mode: ackIndividual}}
 	c.env = nil
 	s.DeliverTopic([]byte("x"), false, "")
 	if !c.closing.Load() {

@@ -25,7 +25,7 @@ type messageKey struct {
 }
 
 // forgetFailures drops the failure counts of messages that have been acked or dead-lettered.
-func (s *subscription) forgetFailures(deliveries ...stream.Delivery) {
+func (s *consumerSubscription) forgetFailures(deliveries ...stream.Delivery) {
 	if counter := &s.conn.env.failuresPerMessage; !counter.isEmpty() {
 		for _, d := range deliveries {
 			counter.forget(s.messageKeyOf(d))
@@ -33,13 +33,13 @@ func (s *subscription) forgetFailures(deliveries ...stream.Delivery) {
 	}
 }
 
-func (s *subscription) messageKeyOf(d stream.Delivery) messageKey {
+func (s *consumerSubscription) messageKeyOf(d stream.Delivery) messageKey {
 	ackMetadata, _ := message.ParseAckSubject(d.Reply)
 	return messageKey{s.route.Pattern, s.route.Channel, s.durable, d.Sequence, ackMetadata.StoredAt.UnixNano()}
 }
 
 // readsDLQ reports whether s reads a dead-letter queue whose messages are never dead-lettered again.
-func (s *subscription) readsDLQ() bool {
+func (s *consumerSubscription) readsDLQ() bool {
 	_, hasTarget := s.conn.env.Backend.DeadLetterTarget(s.route)
 	return !hasTarget
 }
@@ -53,7 +53,7 @@ func (c *Conn) warnIfNoDeadLettersArrive(route *router.Route, destination []byte
 }
 
 // countFailure counts a NACK or an ack timeout for d, and reports whether the message must now be dead-lettered.
-func (s *subscription) countFailure(d stream.Delivery) bool {
+func (s *consumerSubscription) countFailure(d stream.Delivery) bool {
 	n := s.conn.env.failuresPerMessage.increment(s.messageKeyOf(d), s.conn.shareOwner)
 	return s.maxDeliveries > 0 && n >= s.maxDeliveries && !s.readsDLQ()
 }
@@ -62,7 +62,7 @@ func (s *subscription) countFailure(d stream.Delivery) bool {
 // the maximum delay. The move is then tried again the next time a client fails to process the message.
 //
 // If done is not nil, it is called when JetStream has confirmed the move or the nack. The done function must not block.
-func (s *subscription) moveToDLQ(d stream.Delivery, reason transaction.DeadLetterReason, done func(error)) {
+func (s *consumerSubscription) moveToDLQ(d stream.Delivery, reason transaction.DeadLetterReason, done func(error)) {
 	env := s.conn.env
 	if s.route.IsSessionQueue { // It has no dead-letter queue.
 		s.forgetFailures(d)
@@ -96,17 +96,17 @@ func (s *subscription) moveToDLQ(d stream.Delivery, reason transaction.DeadLette
 
 // splitNacked counts a failure for each nacked delivery, and splits them into those to dead-letter and those to retry.
 // With requeue:false all are dead-lettered.
-func (a ackRequest) splitNacked(deliveries []stream.Delivery) (toDeadLetter, toRedeliver []stream.Delivery, reason transaction.DeadLetterReason) {
+func (s *consumerSubscription) splitNacked(ack ackRequest, deliveries []stream.Delivery) (toDeadLetter, toRedeliver []stream.Delivery, reason transaction.DeadLetterReason) {
 	switch {
-	case !a.noRequeue:
+	case !ack.noRequeue:
 		reason = transaction.ReasonNacked
-	case a.sub.readsDLQ():
+	case s.readsDLQ():
 		return nil, deliveries, 0 // Messages in a dead-letter queue are never dead-lettered again.
 	default:
 		return deliveries, nil, transaction.ReasonRejected
 	}
 	for _, d := range deliveries {
-		if a.sub.countFailure(d) {
+		if s.countFailure(d) {
 			toDeadLetter = append(toDeadLetter, d)
 		} else {
 			toRedeliver = append(toRedeliver, d)

@@ -36,11 +36,14 @@ func (c *Conn) Describe() (adminapi.Connection, bool) {
 	subs := make([]adminapi.Subscription, len(sortedSubs))
 	for i, s := range sortedSubs {
 		subs[i] = s.describeLocked()
-		if pull, ok := s.pull.(*stream.Subscription); ok {
+		if s.consumer == nil {
+			continue
+		}
+		if pull, ok := s.consumer.pull.(*stream.Subscription); ok {
 			subs[i].DurableID = pull.DurableID
 		}
 		if s.selector != nil {
-			subs[i].OldestUnackedAt = s.oldestUnackedAt()
+			subs[i].OldestUnackedAt = s.consumer.oldestUnackedAt()
 		}
 	}
 	return adminapi.Connection{
@@ -55,25 +58,20 @@ func (c *Conn) Describe() (adminapi.Connection, bool) {
 
 // describeLocked returns a snapshot of the subscription for hooks and the admin API. The caller holds conn.mu.
 func (s *subscription) describeLocked() adminapi.Subscription {
-	return adminapi.Subscription{
+	d := adminapi.Subscription{
 		ID: s.clientAssignedID(), Destination: s.rawDestination, Pattern: s.route.Pattern.String(), Channel: s.route.Channel,
-		Ack: s.mode.String(), IsQueueBrowser: s.route.Pattern == router.Queues && !s.acksToJetStream, Unacked: s.unackedCount,
-		DroppedMessages: s.droppedCount, IsSessionQueue: s.route.IsSessionQueue, Subject: s.route.Subject, DeliveredCount: s.lastMsgNum,
-		ConsumerOptions: adminapi.ConsumerOptions{
-			Selector: adminapi.ShortenSelector(s.selector.String()), Priority: s.consumerPriority, IsExclusive: s.isExclusive,
-		},
+		Ack: s.mode.String(), IsSessionQueue: s.route.IsSessionQueue, Subject: s.route.Subject, DeliveredCount: s.lastMsgNum,
+		ConsumerOptions: adminapi.ConsumerOptions{Selector: adminapi.ShortenSelector(s.selector.String())},
 	}
-}
-
-// oldestUnackedAt returns when the oldest message that awaits an ACK was delivered, or the zero time if there is none.
-// The caller holds conn.mu.
-func (s *subscription) oldestUnackedAt() (oldest time.Time) {
-	for _, p := range s.pendingAcks {
-		if oldest.IsZero() || p.deliveredAt.Before(oldest) {
-			oldest = p.deliveredAt
-		}
+	switch {
+	case s.live != nil:
+		d.DroppedMessages = s.live.droppedCount
+	case s.consumer != nil:
+		d.Unacked, d.Priority, d.IsExclusive = s.consumer.unackedCount, s.consumer.priority, s.consumer.isExclusive
+	default:
+		d.IsQueueBrowser = s.route.Pattern == router.Queues
 	}
-	return oldest
+	return d
 }
 
 // snapshot is like describeLocked, but locks conn.mu itself.

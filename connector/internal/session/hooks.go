@@ -313,7 +313,7 @@ func (c *Conn) notifyDisconnected(cause error) {
 // notifySubscribed calls the Subscribed hook. It skips an implicit subscription, which a reply-to header created
 // without a SUBSCRIBE.
 func (s *subscription) notifySubscribed() {
-	if h := s.conn.hooks; h.Subscribed != nil && !s.isImplicit {
+	if h := s.conn.hooks; h.Subscribed != nil && !s.isImplicit() {
 		s.conn.notifyHook("Subscribed", func() { h.Subscribed(s.conn, s.snapshot()) })
 	}
 }
@@ -321,8 +321,10 @@ func (s *subscription) notifySubscribed() {
 // notifyUnsubscribed calls the Unsubscribed hook for a closed subscription. Before that, it calls the Dropped hook for
 // any dropped messages that have not been reported yet.
 func (s *subscription) notifyUnsubscribed() {
-	s.notifyDropped()
-	if h := s.conn.hooks; h.Unsubscribed != nil && !s.isImplicit {
+	if s.live != nil {
+		s.live.notifyDropped()
+	}
+	if h := s.conn.hooks; h.Unsubscribed != nil && !s.isImplicit() {
 		s.conn.notifyHook("Unsubscribed", func() { h.Unsubscribed(s.conn, s.snapshot()) })
 	}
 }
@@ -330,7 +332,7 @@ func (s *subscription) notifyUnsubscribed() {
 // notifyAckedOrNacked calls the AckedOrNacked hook for an ACK or NACK. It skips an ack whose messages had already been
 // requeued.
 func (a ackRequest) notifyAckedOrNacked(deliveries []stream.Delivery) {
-	if h := a.sub.conn.hooks; h.AckedOrNacked != nil && (len(deliveries) > 0 || !a.sub.acksToJetStream) {
+	if h := a.sub.conn.hooks; h.AckedOrNacked != nil && (len(deliveries) > 0 || a.sub.consumer == nil) {
 		id := a.sub.messageIDPrefix() + strconv.FormatUint(a.msgNum, 10)
 		a.sub.conn.notifyHook("Settled", func() { h.AckedOrNacked(a.sub.conn, a.sub.snapshot(), id, !a.isNack) })
 	}
@@ -341,7 +343,7 @@ func (a ackRequest) notifyAckedOrNacked(deliveries []stream.Delivery) {
 //
 // The caller holds conn.mu and has checked that the subscription is open. Otherwise the goroutine could start after
 // teardown has finished waiting for the connection's goroutines.
-func (s *subscription) scheduleNotifyDropped() {
+func (s *liveSubscription) scheduleNotifyDropped() {
 	if s.conn.hooks.Dropped == nil {
 		return
 	}
@@ -351,7 +353,7 @@ func (s *subscription) scheduleNotifyDropped() {
 }
 
 // notifyDropped calls the Dropped hook with the number of messages dropped since its previous call.
-func (s *subscription) notifyDropped() {
+func (s *liveSubscription) notifyDropped() {
 	c := s.conn
 	if c.hooks.Dropped == nil {
 		return

@@ -63,7 +63,7 @@ type chunk struct {
 // autoAck is a delivery to an ack:auto subscription. The connection acks it once its frame has been written.
 type autoAck struct {
 	endOffset uint64 // the outbox's total of appended bytes at the end of this message's frame
-	sub       *subscription
+	sub       *consumerSubscription
 	delivery  stream.Delivery
 }
 
@@ -131,7 +131,7 @@ func (o *outbox) appendShared(sharedBytes []byte) {
 
 // ackWhenWritten marks the most recently added frame as an ack:auto message. markWritten returns d once that frame has
 // been written, so that the caller can ack it.
-func (o *outbox) ackWhenWritten(sub *subscription, d stream.Delivery) {
+func (o *outbox) ackWhenWritten(sub *consumerSubscription, d stream.Delivery) {
 	o.autoAcks = append(o.autoAcks, autoAck{endOffset: o.bytesAppended, sub: sub, delivery: d})
 }
 

@@ -1,62 +1,28 @@
 package session
 
-import (
-	"bytes"
-)
-
-// prefetchState is the part of a subscription that enforces the prefetch. conn.mu guards it.
-type prefetchState struct {
-	ackWindow ackWindow   // tracks unacked messages if acksToJetStream is false
-	backlog   liveBacklog // live messages that wait because the prefetch has been reached
-	// uncommittedAcks is nil unless an ACK makes room under the prefetch before its transaction is committed.
-	uncommittedAcks *uncommittedAcks
-}
-
 // freePrefetch returns how many more messages the prefetch allows. The caller holds conn.mu.
 func (s *subscription) freePrefetch() int {
-	return s.prefetch - s.uncommittedAcks.subtract(s.unackedCount+s.ackWindow.unackedCount, s.lastMsgNum)
+	unackedCount := s.ackWindow.unackedCount
+	if s.consumer != nil {
+		unackedCount = s.consumer.unackedCount
+	}
+	return s.prefetch - s.uncommittedAcks.subtract(unackedCount, s.lastMsgNum)
 }
 
-// mustHoldMessage reports whether the next live message has to wait in the backlog. The caller holds conn.mu.
-func (s *subscription) mustHoldMessage() bool {
-	return s.prefetch > 0 && (!s.backlog.isEmpty() || s.freePrefetch() <= 0)
-}
-
-// enqueueOrHold passes a live message to enqueueMessage. If the subscription has reached its prefetch, the message
-// waits in the backlog instead. The caller holds conn.mu and has checked limits.pending_bytes.
-func (s *subscription) enqueueOrHold(headersAndBody []byte, isBufferShared bool, senderConnID string) (isHeld bool) {
-	if !s.mustHoldMessage() {
-		s.enqueueMessage(headersAndBody, isBufferShared, senderConnID)
-		return false
+// isUnacked reports whether message n counts toward the prefetch. The caller holds conn.mu.
+func (s *subscription) isUnacked(n uint64) bool {
+	if s.consumer == nil {
+		return s.ackWindow.isUnacked(n, s.lastMsgNum)
 	}
-	if !isBufferShared {
-		headersAndBody = bytes.Clone(headersAndBody)
-	}
-	size := len(headersAndBody) + max(s.maxDeliveryHeadersSize(), waitingMessageOverheadBytes)
-	s.backlog.push(&waitingMessage{headersAndBody: headersAndBody, isShared: isBufferShared, senderConnID: senderConnID, size: size})
-	s.conn.outbox.heldBytes += size
-	return true
-}
-
-// releaseBacklog moves as many waiting messages to the outbox as the prefetch allows. The caller holds conn.mu.
-func (s *subscription) releaseBacklog() {
-	c := s.conn
-	for !s.backlog.isEmpty() && s.freePrefetch() > 0 && !c.closing.Load() && !c.outbox.closed {
-		m := s.backlog.pop()
-		c.outbox.heldBytes -= m.size
-		s.enqueueMessage(m.headersAndBody, m.isShared, m.senderConnID)
-		c.wakeWriter()
-	}
+	_, isPending := s.consumer.pendingAcks[n]
+	return isPending
 }
 
 // recordUncommittedAck lets an ACK in an open transaction make room under the prefetch, if the subscription asked for
 // that. The message stays unacked for all other purposes, such as limits.unacked. The caller holds conn.mu.
 func (a ackRequest) recordUncommittedAck() (hasMadeRoom bool) {
 	s := a.sub
-	if s == nil || s.uncommittedAcks == nil || a.isNack {
-		return false
-	}
-	if _, isPending := s.pendingAcks[a.msgNum]; !isPending && !s.ackWindow.isUnacked(a.msgNum, s.lastMsgNum) {
+	if s == nil || s.uncommittedAcks == nil || a.isNack || !s.isUnacked(a.msgNum) {
 		return false
 	}
 	s.uncommittedAcks.add(a.msgNum, s.mode == ackClient)

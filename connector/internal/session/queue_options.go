@@ -16,12 +16,12 @@ import (
 )
 
 // parseDispatchOptions adds the priorities and the request to be exclusive to opts, if s is a consumer of a queue.
-func (s *subscription) parseDispatchOptions(f *frame.Frame, opts *message.DeliveryOptions) error {
+func (s *consumerSubscription) parseDispatchOptions(f *frame.Frame, opts *message.DeliveryOptions) error {
 	if s.route.Pattern != router.Queues {
 		return nil
 	}
 	err := headers.ParseDispatchOptions(f, opts)
-	s.consumerPriority, s.isExclusive = opts.ConsumerPriority, opts.IsExclusive
+	s.priority, s.isExclusive = opts.ConsumerPriority, opts.IsExclusive
 	return err
 }
 

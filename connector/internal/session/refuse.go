@@ -34,7 +34,7 @@ func (c *Conn) awaitsCumulativeAck() bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for s := range c.pullSubs {
-		if s.mode == ackClient && len(s.pendingAcks) > 0 {
+		if s.mode == ackClient && s.consumer != nil && len(s.consumer.pendingAcks) > 0 {
 			return true
 		}
 	}

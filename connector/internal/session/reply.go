@@ -4,6 +4,8 @@ import (
 	"bytes"
 	"strings"
 
+	"github.com/natstomp/natstomp/router/compat"
+
 	"github.com/natstomp/natstomp/bridge/rpc"
 	"github.com/natstomp/natstomp/connector/frame"
 	"github.com/natstomp/natstomp/connector/internal/backend"
@@ -11,6 +13,14 @@ import (
 	"github.com/natstomp/natstomp/connector/internal/headers"
 	"github.com/natstomp/natstomp/router"
 )
+
+// replySubscription is a subscription to /reply, /temp-queue or /temp-topic. Only the reader goroutine uses its own
+// fields.
+type replySubscription struct {
+	liveSubscription
+	isFromReplyTo bool                 // created by a reply-to header, not by SUBSCRIBE
+	address       backend.ReplyAddress // where other connections send replies; nil until replyAddress is called
+}
 
 // replyDestKey identifies a destination that exists only on its connection: /reply, /temp-queue or /temp-topic.
 type replyDestKey struct {
@@ -25,21 +35,21 @@ func replyDestKeyOf(route router.Route) replyDestKey {
 // subscribeReplyDest subscribes to /reply, /temp-queue or /temp-topic. These destinations need no NATS subscription, so
 // the SUBSCRIBE takes effect at once. If an earlier reply-to header created a subscription to the same destination, s
 // replaces it.
-func (c *Conn) subscribeReplyDest(f *frame.Frame, s *subscription) error {
+func (c *Conn) subscribeReplyDest(f *frame.Frame, s *replySubscription) error {
 	if existingSub := c.replySubs[replyDestKeyOf(s.route)]; existingSub != nil {
-		if !existingSub.isImplicit {
+		if !existingSub.isFromReplyTo {
 			return clienterr.Newf("this connection is already subscribed to destination %s", clienterr.Sanitize(s.destination))
 		}
-		c.removeSubscription(existingSub)
+		c.removeSubscription(&existingSub.subscription)
 		c.mu.Lock()
-		existingSub.replacedBy = s
+		existingSub.replacedBy = s.live
 		c.mu.Unlock()
-		if s.openedReplyAddress = existingSub.openedReplyAddress; s.openedReplyAddress != nil {
-			s.openedReplyAddress.Redirect(s.deliveryOptions(), s)
+		if s.address = existingSub.address; s.address != nil {
+			s.address.Redirect(s.deliveryOptions(), s)
 		}
 	}
 	c.addReplySub(s)
-	c.registerSubscription(s)
+	c.registerSubscription(&s.subscription)
 	c.sendReceipt(c.receiptIDOf(f))
 	return nil
 }
@@ -64,7 +74,7 @@ func (c *Conn) rewriteReplyTo(f *frame.Frame) error {
 	if route.Pattern == router.Reply && rpc.IsAddress(route.Channel) {
 		return nil // The client is forwarding a reply-to header that has already been rewritten.
 	}
-	s, err := c.replySubscription(h.Value, route)
+	s, err := c.subscriptionForReplyTo(h.Value, route)
 	if err != nil {
 		return err
 	}
@@ -72,9 +82,9 @@ func (c *Conn) rewriteReplyTo(f *frame.Frame) error {
 	return nil
 }
 
-// replySubscription returns the subscription that a reply-to header names. If a /temp-queue or /temp-topic has no
+// subscriptionForReplyTo returns the subscription that a reply-to header names. If a /temp-queue or /temp-topic has no
 // subscription yet, it creates an implicit subscription whose id is the destination, as RabbitMQ does.
-func (c *Conn) replySubscription(destination []byte, route router.Route) (*subscription, error) {
+func (c *Conn) subscriptionForReplyTo(destination []byte, route router.Route) (*replySubscription, error) {
 	if s := c.replySubs[replyDestKeyOf(route)]; s != nil {
 		return s, nil
 	}
@@ -96,46 +106,49 @@ func (c *Conn) replySubscription(destination []byte, route router.Route) (*subsc
 	if err := c.checkSubscriptionLimit(1); err != nil {
 		return nil, err
 	}
-	c.lastSubIndex++
-	s := &subscription{
-		conn: c, index: c.lastSubIndex, route: route,
-		destination: c.destinationHeader(route, key, key), key: key, rawDestination: key, isImplicit: true,
-	}
+	s := c.newSubscription(compat.SubscribeTemporary, key, route, key).reply
+	s.isFromReplyTo = true
 	if err := s.reserveMemory(false, ""); err != nil {
 		return nil, err
 	}
 	s.initFramePrefix()
-	c.registerSubscription(s)
+	c.registerSubscription(&s.subscription)
 	c.addReplySub(s)
 	return s, nil
 }
 
-func (c *Conn) addReplySub(s *subscription) {
+func (c *Conn) addReplySub(s *replySubscription) {
 	if c.replySubs == nil {
-		c.replySubs = make(map[replyDestKey]*subscription)
+		c.replySubs = make(map[replyDestKey]*replySubscription)
 	}
 	c.replySubs[replyDestKeyOf(s.route)] = s
 }
 
 // replyAddress returns the address at which other connections can reach this subscription to /reply, /temp-queue or
 // /temp-topic. It creates the address on first use.
-func (s *subscription) replyAddress() backend.ReplyAddress {
-	if s.openedReplyAddress == nil {
-		s.openedReplyAddress = s.conn.env.Backend.OpenAddress(s.deliveryOptions(), s)
+func (s *replySubscription) replyAddress() backend.ReplyAddress {
+	if s.address == nil {
+		s.address = s.conn.env.Backend.OpenAddress(s.deliveryOptions(), s)
 	}
-	return s.openedReplyAddress
+	return s.address
+}
+
+func (s *replySubscription) closeAddress() {
+	if s.address != nil {
+		s.address.Close()
+	}
 }
 
 // acceptReply queues the reply to a request, and returns false if it could not. The slow-consumer policy "drop" does
 // not apply to replies: if a reply exceeds limits.pending_bytes, the connection is closed.
-func (s *subscription) acceptReply(headersAndBody []byte, isBufferShared bool) bool {
+func (s *liveSubscription) acceptReply(headersAndBody []byte, isBufferShared bool) bool {
 	c := s.conn
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if s.replacedBy != nil {
 		s = s.replacedBy
 	}
-	if s.closed || c.closing.Load() || c.outbox.closed {
+	if s.isClosedLocked() {
 		return false
 	}
 	if s.exceedsPendingLimit(len(headersAndBody)) {

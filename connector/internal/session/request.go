@@ -13,13 +13,13 @@ import (
 
 // outgoingRequest is a SEND to /command or /query that is waiting for its reply.
 type outgoingRequest struct {
-	sub            *subscription          // the subscription that receives the reply
+	sub            *replySubscription     // the subscription that receives the reply
 	backendRequest backend.PendingRequest // used only by the reader goroutine
 }
 
 // requestOptions holds the parsed headers of a request.
 type requestOptions struct {
-	sub           *subscription
+	sub           *replySubscription
 	timeout       time.Duration
 	correlationID *string
 }
@@ -43,7 +43,7 @@ func (c *Conn) parseRequestOptions(f *frame.Frame) (requestOptions, error) {
 		}
 		c.cacheRoute(replyTo, route)
 	}
-	if opts.sub, err = c.replySubscription(replyTo, route); err != nil {
+	if opts.sub, err = c.subscriptionForReplyTo(replyTo, route); err != nil {
 		return opts, err
 	}
 	opts.timeout, opts.correlationID, err = headers.RequestOptions(f, c.env.RPC.Timeout)

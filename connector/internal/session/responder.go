@@ -6,21 +6,21 @@ import (
 	"github.com/natstomp/natstomp/router"
 )
 
-var _ rpc.Responder = (*subscription)(nil)
+var _ rpc.Responder = (*liveSubscription)(nil)
 
 // subscribeResponder subscribes to /command or /query. The requests are distributed among all responders of the
 // destination, on all nodes.
-func (c *Conn) subscribeResponder(f *frame.Frame, s *subscription) error {
+func (c *Conn) subscribeResponder(f *frame.Frame, s *liveSubscription) error {
 	receiptID := c.receiptIDOf(f)
 	s.awaitsReceipt = receiptID != ""
 	receiptSlot := c.reserveReceipt(receiptID, 0, s.startDelivery)
-	c.registerSubscription(s)
+	c.registerSubscription(&s.subscription)
 	s.responderService = c.env.Backend.Serve(s.route, s.deliveryOptions(), s, func(err error) { c.completeReceipt(receiptSlot, err) })
 	return nil
 }
 
 // DeliverRequest implements rpc.Responder.
-func (s *subscription) DeliverRequest(req *rpc.IncomingRequest) (rejectReason string) {
+func (s *liveSubscription) DeliverRequest(req *rpc.IncomingRequest) (rejectReason string) {
 	defer s.recoverPanic()
 	rejectReason = s.acceptRequest(req)
 	s.conn.wakeWriter()
@@ -31,11 +31,11 @@ func (s *subscription) DeliverRequest(req *rpc.IncomingRequest) (rejectReason st
 }
 
 // acceptRequest queues a request as a MESSAGE frame, or returns the reason for rejecting it.
-func (s *subscription) acceptRequest(req *rpc.IncomingRequest) (rejectReason string) {
+func (s *liveSubscription) acceptRequest(req *rpc.IncomingRequest) (rejectReason string) {
 	c := s.conn
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if s.closed || c.closing.Load() || c.outbox.closed {
+	if s.isClosedLocked() {
 		return rpc.ResponderLeft
 	}
 	if s.exceedsPendingLimit(req.Size()) {
@@ -53,6 +53,7 @@ func (s *subscription) acceptRequest(req *rpc.IncomingRequest) (rejectReason str
 		s.ackWindow.add(s.lastMsgNum + 1)
 	}
 	if s.awaitsReceipt {
+		s.frameCountBeforeReceipt++
 		s.framesBeforeReceipt = req.AppendFrameTail(s.appendDeliveryHeaders(s.framesBeforeReceipt, ""), replyTo)
 		return ""
 	}
@@ -77,7 +78,7 @@ func (c *Conn) sendReply(route router.Route, f *frame.Frame, done func(error)) e
 }
 
 // rejectPendingRequests sends an error response for each request that a closed subscription has not replied to.
-func (s *subscription) rejectPendingRequests() {
+func (s *liveSubscription) rejectPendingRequests() {
 	c := s.conn
 	for _, replySubject := range c.incomingRequests.abandon(s.index) {
 		if err := c.env.Backend.Reject(replySubject, rpc.ResponderLeft); err != nil {

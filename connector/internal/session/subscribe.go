@@ -29,7 +29,7 @@ func (c *Conn) handleSubscribe(f *frame.Frame) error {
 		return clienterr.Newf("cannot subscribe to destination %s; it only accepts a SEND with a new token", tokenRefreshDestination)
 	}
 	key := subscriptionKey(f, destination)
-	if existingSub := c.subs[key]; existingSub != nil && (!existingSub.isImplicit || existingSub.destination != string(destination)) {
+	if existingSub := c.subs[key]; existingSub != nil && (!existingSub.isImplicit() || existingSub.destination != string(destination)) {
 		return clienterr.Newf("subscription %s is already in use on this connection", clienterr.Sanitize(strings.TrimPrefix(key, "\x00")))
 	}
 	if destination, err = headers.ApplyDestinationType(f, destination); err != nil {
@@ -62,10 +62,11 @@ func (c *Conn) prepareSubscription(f *frame.Frame, key string, route router.Rout
 	}
 	c.warnIfNoDeadLettersArrive(&route, destination)
 	c.suggestSessionQueues(&route, scope)
-	s, err := c.newSubscription(f, key, route, string(destination))
-	if err != nil {
+	s := c.newSubscription(scope, key, route, string(destination))
+	if err := s.parseAckOptions(f); err != nil {
 		return nil, 0, err
 	}
+	s.initFramePrefix()
 	if err := s.parseSelector(f); err != nil {
 		return nil, 0, err
 	}
@@ -97,25 +98,80 @@ func (c *Conn) checkSubscribeHeaders(f *frame.Frame, route *router.Route) (compa
 	return scope, headers.Check(f, scope, c.warnAboutHeader(f))
 }
 
-// startSubscription starts s with the handler for its kind of subscription. The kind must not be compat.SubscribeTopic.
-func (c *Conn) startSubscription(f *frame.Frame, s *subscription, scope compat.Scope) error {
+// newSubscription returns a subscription of the kind that startSubscription needs for scope.
+func (c *Conn) newSubscription(scope compat.Scope, key string, route router.Route, destination string) *subscription {
+	var s *subscription
 	switch scope {
-	case compat.SubscribeQueue, compat.SubscribeBoundQueue, compat.SubscribeSessionQueue:
-		return c.subscribeQueue(f, s)
-	case compat.SubscribeVirtualTopic:
-		return c.subscribeVirtualTopic(f, s)
-	case compat.SubscribeBrowser:
-		return c.subscribeBrowser(f, s)
-	case compat.SubscribeBoundConsumer:
-		return c.subscribePull(f, s, c.queueOpener(nil))
-	case compat.SubscribeDurable, compat.SubscribeReplay:
-		return c.subscribeStored(f, s)
-	case compat.SubscribeResponder:
-		return c.subscribeResponder(f, s)
+	case compat.SubscribeTopic, compat.SubscribeUser, compat.SubscribeResponder:
+		live := new(liveSubscription)
+		s, live.live = &live.subscription, live
 	case compat.SubscribeReply, compat.SubscribeTemporary:
-		return c.subscribeReplyDest(f, s)
+		reply := new(replySubscription)
+		s, reply.live, reply.reply = &reply.subscription, &reply.liveSubscription, reply
+	case compat.SubscribeReplay, compat.SubscribeBrowser:
+		stored := new(storedSubscription)
+		s, stored.stored = &stored.subscription, stored
+	default:
+		consumer := &consumerSubscription{pendingAcks: make(map[uint64]pendingAck)}
+		s, consumer.stored, consumer.consumer = &consumer.subscription, &consumer.storedSubscription, consumer
 	}
-	return c.subscribeUser(f, s)
+	c.lastSubIndex++
+	s.conn, s.key, s.index, s.route = c, key, c.lastSubIndex, route
+	s.rawDestination, s.destination = destination, c.destinationHeader(route, destination, key)
+	return s
+}
+
+// startSubscription starts the subscriptions of a SUBSCRIBE. There are several only for a list of topics.
+func (c *Conn) startSubscription(f *frame.Frame, subs []*subscription, scope compat.Scope) error {
+	switch s := subs[0]; scope {
+	case compat.SubscribeTopic:
+		return c.subscribeTopics(f, subs)
+	case compat.SubscribeUser:
+		return c.subscribeUser(f, s.live)
+	case compat.SubscribeResponder:
+		return c.subscribeResponder(f, s.live)
+	case compat.SubscribeReply, compat.SubscribeTemporary:
+		return c.subscribeReplyDest(f, s.reply)
+	case compat.SubscribeReplay:
+		return c.subscribeOrdered(f, s.stored)
+	case compat.SubscribeBrowser:
+		return c.subscribeBrowser(f, s.stored)
+	case compat.SubscribeDurable:
+		return c.subscribeDurable(f, s.consumer)
+	case compat.SubscribeVirtualTopic:
+		return c.subscribeVirtualTopic(f, s.consumer)
+	case compat.SubscribeBoundConsumer:
+		return c.subscribePull(f, s.consumer, c.queueOpener(nil))
+	default:
+		return c.subscribeQueue(f, s.consumer)
+	}
+}
+
+// parseAckOptions sets the ack mode and the prefetch from the SUBSCRIBE f.
+func (s *subscription) parseAckOptions(f *frame.Frame) error {
+	ack, hasAckHeader := f.Lookup("ack")
+	switch {
+	case !hasAckHeader || string(ack) == "auto":
+		s.mode = ackAuto
+	case string(ack) == "client":
+		s.mode = ackClient
+	case string(ack) == "client-individual":
+		s.mode = ackIndividual
+	default:
+		return clienterr.Newf("header ack must be auto, client or client-individual, not %q", clienterr.Sanitize(ack))
+	}
+	if s.mode != ackAuto {
+		// Without a header there is no limit, so a client that never acks still gets all messages. subscribePull sets
+		// its own default.
+		var err error
+		if s.prefetch, _, err = headers.Prefetch(f); err != nil {
+			return err
+		}
+		if headers.UncommittedAcksFreePrefetch(f) {
+			s.uncommittedAcks = &uncommittedAcks{}
+		}
+	}
+	return nil
 }
 
 func (c *Conn) checkSubscriptionLimit(newCount int) error {
@@ -134,38 +190,6 @@ func subscriptionKey(f *frame.Frame, destination []byte) string {
 	return "\x00" + string(destination)
 }
 
-func (c *Conn) newSubscription(f *frame.Frame, key string, route router.Route, destination string) (*subscription, error) {
-	c.lastSubIndex++
-	s := &subscription{
-		conn: c, index: c.lastSubIndex, route: route,
-		destination: c.destinationHeader(route, destination, key), key: key, rawDestination: destination,
-	}
-	ack, hasAckHeader := f.Lookup("ack")
-	switch {
-	case !hasAckHeader || string(ack) == "auto":
-		s.mode = ackAuto
-	case string(ack) == "client":
-		s.mode = ackClient
-	case string(ack) == "client-individual":
-		s.mode = ackIndividual
-	default:
-		return nil, clienterr.Newf("header ack must be auto, client or client-individual, not %q", clienterr.Sanitize(ack))
-	}
-	if s.mode != ackAuto {
-		// Without a header there is no limit, so a client that never acks still gets all messages. subscribePull sets
-		// its own default.
-		var err error
-		if s.prefetch, _, err = headers.Prefetch(f); err != nil {
-			return nil, err
-		}
-		if headers.UncommittedAcksFreePrefetch(f) {
-			s.uncommittedAcks = &uncommittedAcks{}
-		}
-	}
-	s.initFramePrefix()
-	return s, nil
-}
-
 // registerSubscription adds s to the connection and calls the Subscribed hook. Call it before the RECEIPT can be sent,
 // so that the admin API already lists s when the client receives the RECEIPT. Only the reader goroutine changes c.subs,
 // so that goroutine may read the map without the lock.
@@ -174,7 +198,7 @@ func (c *Conn) registerSubscription(s *subscription) {
 	c.subs[s.key] = s
 	c.mu.Unlock()
 	c.subsByIndex[s.index] = s
-	if s.noLocal {
+	if s.isNoLocal() {
 		c.noLocalSubCount++
 	}
 	s.notifySubscribed()
@@ -198,12 +222,12 @@ func (c *Conn) destinationHeader(route router.Route, destination, key string) st
 
 // subscribeTopics subscribes to the live messages of one or more topics. The first of subs delivers all of them.
 func (c *Conn) subscribeTopics(f *frame.Frame, subs []*subscription) (err error) {
-	s, groups := subs[0], make([]string, len(subs))
+	s, groups := subs[0].live, make([]string, len(subs))
 	for i, entry := range subs {
 		if groups[i], err = headers.GroupName(f, c.userName, &entry.route); err != nil {
 			return err
 		}
-		if entry.noLocal, err = headers.Bool(f, "no-local"); err != nil {
+		if entry.live.noLocal, err = headers.Bool(f, "no-local"); err != nil {
 			return err
 		}
 	}
@@ -217,13 +241,14 @@ func (c *Conn) subscribeTopics(f *frame.Frame, subs []*subscription) (err error)
 		close(subscribeConfirmed)
 	})
 	mustWait := false
-	for i, entry := range subs {
+	for i, sub := range subs {
+		entry := sub.live
 		entry.topicSub = c.env.Backend.SubscribeTopic(topic.SubscribeRequest{
 			Route: entry.route, Group: groups[i], DeliveryOptions: entry.deliveryOptions(), Receiver: entry,
 			OnSubscribed: operationDone,
 		})
 		c.subscribeParentTopic(entry, groups[i], func() { operationDone(nil) })
-		c.registerSubscription(entry)
+		c.registerSubscription(sub)
 		mustWait = mustWait || !entry.reachesNATSBeforeLaterSends()
 	}
 	operationDone(nil)
@@ -234,7 +259,7 @@ func (c *Conn) subscribeTopics(f *frame.Frame, subs []*subscription) (err error)
 }
 
 // subscribeQueue subscribes to a queue as a consumer.
-func (c *Conn) subscribeQueue(f *frame.Frame, s *subscription) error {
+func (c *Conn) subscribeQueue(f *frame.Frame, s *consumerSubscription) error {
 	setting := resolve.QueueSettingFor(&c.env.Queues, s.route.Channel)
 	arguments, err := c.parseQueueArguments(f, &s.route, "")
 	if err != nil {
@@ -257,9 +282,8 @@ func (c *Conn) queueOpener(arguments *queue.ArgumentsRequest) pullOpener {
 	}
 }
 
-// subscribePull starts a subscription whose acks go to JetStream. Its source is a queue, a durable subscription or an
-// existing JetStream consumer, and may be shared by several clients.
-func (c *Conn) subscribePull(f *frame.Frame, s *subscription, openPull pullOpener) error {
+// subscribePull starts a consumer, which gets its messages from openPull.
+func (c *Conn) subscribePull(f *frame.Frame, s *consumerSubscription, openPull pullOpener) error {
 	var err error
 	if s.prefetch, err = c.parsePrefetch(f, s.mode); err != nil {
 		return err
@@ -276,8 +300,6 @@ func (c *Conn) subscribePull(f *frame.Frame, s *subscription, openPull pullOpene
 	if err := s.parseDispatchOptions(f, &deliveryOpts); err != nil {
 		return err
 	}
-	s.acksToJetStream = true
-	s.pendingAcks = make(map[uint64]pendingAck)
 	receiptID := c.receiptIDOf(f)
 	s.awaitsReceipt = true
 	receiptSlot := c.reserveReceipt(receiptID, 0, s.startDelivery)
@@ -288,8 +310,8 @@ func (c *Conn) subscribePull(f *frame.Frame, s *subscription, openPull pullOpene
 	if err != nil {
 		return c.failReservedFrame(receiptSlot, err)
 	}
-	c.attachPull(s, pull)
-	c.registerSubscription(s)
+	c.attachPull(s.stored, pull)
+	c.registerSubscription(&s.subscription)
 	c.completeReceipt(receiptSlot, nil)
 	return nil
 }

@@ -36,18 +36,14 @@ func (c *Conn) subscribeDestinations(f *frame.Frame, key string, destinations []
 		if s, scope, err = c.prepareSubscription(f, key, route, destination); err != nil {
 			return err
 		}
-		if len(subs) > 0 {
-			s.key, s.replacedBy = listEntryKey(key, len(subs)), subs[0]
-		}
 		if subs = append(subs, s); len(destinations) > 1 && scope != compat.SubscribeTopic {
 			return headers.RefuseDestination(compat.QueueList, headers.Destination(f.Headers))
 		}
+		if len(subs) > 1 {
+			s.key, s.live.replacedBy = listEntryKey(key, len(subs)-1), subs[0].live
+		}
 	}
-	if scope == compat.SubscribeTopic {
-		err = c.subscribeTopics(f, subs)
-	} else {
-		err = c.startSubscription(f, subs[0], scope)
-	}
+	err = c.startSubscription(f, subs, scope)
 	// Check the permissions again, in case the policy was reloaded during this SUBSCRIBE. A reload rechecks only the
 	// subscriptions that are already registered, so it may have missed these.
 	for i := 0; err == nil && i < len(subs); i++ {

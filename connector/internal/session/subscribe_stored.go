@@ -16,9 +16,8 @@ import (
 // storedScopes are the kinds of subscription that read the stored messages of a topic.
 const storedScopes = compat.SubscribeDurable | compat.SubscribeReplay | compat.SubscribeBoundConsumer
 
-// subscribeStored subscribes to a stored topic. The subscription is durable if the frame gives a durable name.
-// Otherwise it is ephemeral and ends with the connection.
-func (c *Conn) subscribeStored(f *frame.Frame, s *subscription) error {
+// subscribeDurable attaches s to the durable subscription that f names, and creates that if necessary.
+func (c *Conn) subscribeDurable(f *frame.Frame, s *consumerSubscription) error {
 	start, err := headers.ReplayStart(f)
 	if err != nil {
 		return err
@@ -26,9 +25,6 @@ func (c *Conn) subscribeStored(f *frame.Frame, s *subscription) error {
 	id, err := c.durableID(f)
 	if err != nil {
 		return err
-	}
-	if id == nil {
-		return c.subscribeOrdered(f, s, start)
 	}
 	s.durable = *id
 	id.Owner = c.shareOwner // Not part of s.durable, which is compared with ids that have no Owner.
@@ -40,7 +36,7 @@ func (c *Conn) subscribeStored(f *frame.Frame, s *subscription) error {
 			return nil, errAlreadyFailed
 		}
 		req := durableRequest(pullReq, *id)
-		req.Start, req.ParentSubject = start, c.includeStoredParentTopic(s)
+		req.Start, req.ParentSubject = start, c.includeStoredParentTopic(s.stored)
 		pull, err := c.env.Backend.SubscribeDurable(req)
 		var existing *storedtopic.IdleDurableError
 		if !errors.As(err, &existing) || !headers.MayReplaceDurable(f, c.namingClient()) {
@@ -67,9 +63,43 @@ func durableRequest(req queue.SubscribeRequest, id storedtopic.DurableID) stored
 	}
 }
 
+// subscribeBrowser handles a SUBSCRIBE with browser:true. It delivers the queue's messages without consuming them,
+// including those sent earlier on this connection, and ends with a MESSAGE that has browser:end. x-start and x-limit
+// select a range, and x-limit counts only the messages that match the selector. ACK and NACK are accepted in the client
+// ack modes, but have no effect.
+func (c *Conn) subscribeBrowser(f *frame.Frame, s *storedSubscription) error {
+	start, err := headers.BrowseStart(f)
+	if err != nil {
+		return err
+	}
+	end, err := headers.ReplayEnd(f)
+	if err != nil {
+		return err
+	}
+	s.awaitsReceipt = true
+	receiptSlot := c.reserveReceipt(c.receiptIDOf(f), 0, s.startDelivery)
+	if !c.waitForEarlierFrames() {
+		return errAlreadyFailed
+	}
+	pull, err := c.env.Backend.BrowseQueue(queue.BrowseRequest{
+		Route: s.route, Start: start, Limit: end.MaxMessages, DeliveryOptions: s.storedDeliveryOptions(f), Receiver: s,
+	})
+	if err != nil {
+		return c.failReservedFrame(receiptSlot, err)
+	}
+	c.attachPull(s, pull)
+	c.registerSubscription(&s.subscription)
+	c.completeReceipt(receiptSlot, nil)
+	return nil
+}
+
 // subscribeOrdered starts an ephemeral subscription to a stored topic. ACK and NACK never reach JetStream. Their only
 // effect is to let more messages through if the client has set prefetch-count.
-func (c *Conn) subscribeOrdered(f *frame.Frame, s *subscription, start *stream.StartPosition) error {
+func (c *Conn) subscribeOrdered(f *frame.Frame, s *storedSubscription) error {
+	start, err := headers.ReplayStart(f)
+	if err != nil {
+		return err
+	}
 	end, err := headers.ReplayEnd(f)
 	if err != nil {
 		return err
@@ -102,14 +132,14 @@ func (c *Conn) subscribeOrdered(f *frame.Frame, s *subscription, start *stream.S
 		return c.failReservedFrame(receiptSlot, err)
 	}
 	c.attachPull(s, pull)
-	c.registerSubscription(s)
+	c.registerSubscription(&s.subscription)
 	c.completeReceipt(receiptSlot, nil)
 	return nil
 }
 
 // subscribeVirtualTopic subscribes to the consumer queue of an ActiveMQ virtual topic. That queue is a durable
 // subscription to the topic, shared by all of the queue's subscribers.
-func (c *Conn) subscribeVirtualTopic(f *frame.Frame, s *subscription) error {
+func (c *Conn) subscribeVirtualTopic(f *frame.Frame, s *consumerSubscription) error {
 	topic, _ := c.env.Router.VirtualTopic(s.route)
 	id := storedtopic.DurableID{Name: s.route.Channel, IsVirtualTopicQueue: true, Owner: c.shareOwner}
 	return c.subscribePull(f, s, func(pullReq queue.SubscribeRequest) (backend.Pull, error) {
@@ -119,38 +149,4 @@ func (c *Conn) subscribeVirtualTopic(f *frame.Frame, s *subscription) error {
 		pullReq.Route = topic
 		return c.env.Backend.SubscribeDurable(durableRequest(pullReq, id))
 	})
-}
-
-// DeliverStored implements stream.OrderedReceiver.
-func (s *subscription) DeliverStored(headersAndBody []byte, isReplay bool) bool {
-	defer s.recoverPanic()
-	c := s.conn
-	c.mu.Lock()
-	accepted := !s.closed && !c.closing.Load() && !c.outbox.closed && (!isReplay || c.chargeReplay(len(headersAndBody)))
-	if accepted {
-		if s.mode != ackAuto {
-			s.ackWindow.add(s.lastMsgNum + 1)
-		}
-		c.outbox.commitPulled(append(s.appendDeliveryHeaders(c.outbox.buffer(s.maxDeliveryHeadersSize()+len(headersAndBody)), ""), headersAndBody...))
-	}
-	c.mu.Unlock()
-	if accepted {
-		c.wakeWriter()
-		c.traceDelivery(headersAndBody)
-	}
-	return accepted
-}
-
-// chargeReplay counts a message of size bytes against limits.replay_bytes. If the message does not fit, chargeReplay
-// closes the connection and returns false. The caller holds c.mu.
-func (c *Conn) chargeReplay(size int) bool {
-	if c.env.Limits.ReplayBytes > 0 && c.transport != InProcess {
-		c.replayedBytes += int64(size)
-	}
-	if c.replayedBytes <= int64(c.env.Limits.ReplayBytes) {
-		return true
-	}
-	c.failLocked(clienterr.ErrReplayLimit, "")
-	c.wakeWriter()
-	return false
 }

@@ -12,12 +12,6 @@ import (
 var errDispatchBacklog = clienterr.New("slow_consumer",
 	"slow consumer, the limit on messages that wait for the selectors and /user subscriptions of this user was reached")
 
-// limitUsage records how a subscription counts against the limits, so that UNSUBSCRIBE can undo it.
-type limitUsage struct {
-	isCountedAsSubscriber bool // the subscription counts against limits.subscribers
-	memoryUsage           quota.Usage
-}
-
 // openAccounts prepares the accounts that are charged with the time and the memory of the connection's subscriptions.
 func (c *Conn) openAccounts() {
 	userName, ledger := c.userName, c.env.SubscriptionMemory
@@ -78,14 +72,4 @@ func (s *subscription) releaseLimits() {
 	s.releaseSubscriberSlot()
 	s.conn.subscriptionMemory.Remove(s.memoryUsage)
 	s.memoryUsage = quota.Usage{}
-}
-
-// NotifyOverflow implements topic.OverflowReceiver. It treats the subscriber as a slow consumer.
-func (s *subscription) NotifyOverflow() {
-	c := s.conn
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if !s.closed && !c.closing.Load() && s.applySlowConsumerPolicy(errDispatchBacklog, "selectors") {
-		c.wakeWriter()
-	}
 }

@@ -115,7 +115,9 @@ func (c *Conn) ackInTransaction(ack ackRequest, f *frame.Frame, name string) err
 	if ack.sub != nil {
 		c.mu.Lock()
 		canAck := ack.sub.canAck(ack.msgNum)
-		ack.sub.lastAckAt = time.Now()
+		if s := ack.sub.consumer; s != nil {
+			s.lastAckAt = time.Now()
+		}
 		c.mu.Unlock()
 		if !canAck {
 			return ack.unknownMessageError()
@@ -130,10 +132,11 @@ func (c *Conn) ackInTransaction(ack ackRequest, f *frame.Frame, name string) err
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if ack.recordUncommittedAck() {
-		ack.sub.releaseBacklog()
-		if ack.sub.pull != nil {
+		if ack.sub.live != nil {
+			ack.sub.live.releaseBacklog()
+		} else {
 			// The COMMIT often arrives together with the ACK. Fetching the next message in between would delay it.
-			c.reader.RunBeforeNextRead(ack.sub.pull.Wake)
+			c.reader.RunBeforeNextRead(ack.sub.stored.pull.Wake)
 		}
 	}
 	return nil
@@ -358,7 +361,9 @@ func (c *Conn) commitWithAcks(p commitPlan) error {
 			continue
 		}
 		tx.Acks = append(tx.Acks, p.deliveries[i]...)
-		ack.sub.forgetFailures(p.deliveries[i]...)
+		if s := ack.sub.consumer; s != nil {
+			s.forgetFailures(p.deliveries[i]...)
+		}
 	}
 	done := make(chan error, 1)
 	c.env.Backend.Commit(tx, func(err error) { done <- err })
@@ -420,14 +425,16 @@ func (c *Conn) removeAllUnacked(p *commitPlan) error {
 	p.stored.OldestDeliveryAt = time.Now()
 	for _, ack := range p.acks {
 		switch {
-		case ack.sub == nil || ack.sub.closed || slices.ContainsFunc(ack.sub.timedOutMsgNums, ack.coversMessage):
+		case ack.isTooLate():
 			c.env.Stats.LateAcks.Add(1)
 			return errCommitAfterRequeue
 		case !ack.sub.canAck(ack.msgNum):
 			return ack.unknownMessageError()
+		case ack.sub.consumer == nil:
+			continue
 		}
 		deliveredAt := time.Now()
-		for n, pending := range ack.sub.pendingAcks {
+		for n, pending := range ack.sub.consumer.pendingAcks {
 			if ack.coversMessage(n) && pending.deliveredAt.Before(deliveredAt) {
 				deliveredAt = pending.deliveredAt
 			}
@@ -435,7 +442,7 @@ func (c *Conn) removeAllUnacked(p *commitPlan) error {
 		if deliveredAt.Before(p.stored.OldestDeliveryAt) {
 			p.stored.OldestDeliveryAt = deliveredAt
 		}
-		if pull, ok := ack.sub.pull.(*stream.Subscription); ok && pull.IsAckOverdue(deliveredAt) {
+		if pull, ok := ack.sub.consumer.pull.(*stream.Subscription); ok && pull.IsAckOverdue(deliveredAt) {
 			p.stored.IsAckOverdue = true
 		}
 	}

@@ -22,7 +22,7 @@ func (c *Conn) handleUnsubscribe(f *frame.Frame) error {
 	if s == nil || supportsDurables(s.route.Pattern) {
 		if durable, durableErr := c.durableID(f); durableErr != nil {
 			return durableErr
-		} else if durable != nil && s != nil && s.durable != *durable && durable.Naming != storedtopic.NamedBySubscriptionName {
+		} else if durable != nil && s != nil && s.durableID() != *durable && durable.Naming != storedtopic.NamedBySubscriptionName {
 			// RabbitMQ ends the subscription even if it finds no queue to delete.
 			c.warn(compat.NoDurableDeleted, []byte(compat.NoDurableDeleted.Name), []byte(s.rawDestination))
 		} else if durable != nil {
@@ -42,7 +42,7 @@ func (c *Conn) handleUnsubscribe(f *frame.Frame) error {
 		entry.notifyUnsubscribed()
 	}
 	receiptSlot := c.reserveReceipt(c.receiptIDOf(f), 0, nil)
-	if s.topicSub != nil {
+	if s.isLiveTopic() {
 		// The subscription no longer counts against any limit, so it must leave NATS before the next SUBSCRIBE.
 		s.closeBackend()
 		s.notifyUnsubscribed()
@@ -82,7 +82,7 @@ func (c *Conn) findSubscription(f *frame.Frame) (*subscription, error) {
 	}
 	var matchingSub *subscription
 	for _, s := range c.subs {
-		if s.route != route || s.replacedBy != nil || len(c.laterListEntries(s)) > 0 {
+		if s.route != route || s.live != nil && s.live.replacedBy != nil || len(c.laterListEntries(s)) > 0 {
 			continue
 		}
 		if matchingSub != nil {
@@ -124,10 +124,10 @@ func (c *Conn) rememberClosedSub(s *subscription) {
 // removeSubscription removes s from all of the connection's indexes and counts. It does not stop deliveries.
 func (c *Conn) removeSubscription(s *subscription) {
 	c.unregisterSubscription(s)
-	if s.route.Pattern.IsPrivate() {
+	if s.reply != nil {
 		delete(c.replySubs, replyDestKeyOf(s.route))
 	}
-	if s.noLocal {
+	if s.isNoLocal() {
 		c.noLocalSubCount--
 	}
 }
@@ -150,7 +150,7 @@ func (c *Conn) findDurableSubscriber(f *frame.Frame, id storedtopic.DurableID) *
 	destination, hasDestination := f.Lookup("destination")
 	route, _ := c.parseDestination(destination, router.Subscribe) // deleteDurable reports an invalid destination.
 	for _, s := range c.subs {
-		if s.durable == id && (!hasDestination || s.route == route) {
+		if s.durableID() == id && (!hasDestination || s.route == route) {
 			return s
 		}
 	}
@@ -164,7 +164,7 @@ func (c *Conn) deleteDurable(f *frame.Frame, s *subscription, id storedtopic.Dur
 	var route router.Route
 	destination, hasDestination := f.Lookup("destination")
 	switch {
-	case s != nil && s.durable != id:
+	case s != nil && s.durableID() != id:
 		return clienterr.Newf("the subscription is not attached to the durable subscription %s", clienterr.Sanitize(id.Name))
 	case s != nil:
 		route = s.route

@@ -14,14 +14,14 @@ import (
 
 // subscribeUser subscribes to /user. It needs no NATS subscription, because the node receives the messages for all
 // users and passes them to DeliverToUser.
-func (c *Conn) subscribeUser(f *frame.Frame, s *subscription) (err error) {
+func (c *Conn) subscribeUser(f *frame.Frame, s *liveSubscription) (err error) {
 	if s.noLocal, err = headers.Bool(f, "no-local"); err != nil {
 		return err
 	}
 	receiptID := c.receiptIDOf(f)
 	s.awaitsReceipt = receiptID != ""
 	receiptSlot := c.reserveReceipt(receiptID, 0, s.startDelivery)
-	c.registerSubscription(s)
+	c.registerSubscription(&s.subscription)
 	c.completeReceipt(receiptSlot, nil)
 	return nil
 }
@@ -36,7 +36,7 @@ func (c *Conn) resolveUserRoute(route router.Route) (router.Route, error) {
 
 // userRecipient is a subscription that matches a message for a user.
 type userRecipient struct {
-	sub          *subscription
+	sub          *liveSubscription
 	deliveryOpts message.DeliveryOptions
 	viaTopic     bool // the subscription matches the topic that the message was sent to, rather than /user
 }
@@ -45,8 +45,9 @@ type userRecipient struct {
 func (c *Conn) recipientsOf(m *topic.UserMessage) (recipients []userRecipient) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	for _, s := range c.subs {
-		switch {
+	for _, sub := range c.subs {
+		switch s := sub.live; {
+		case s == nil:
 		case s.route.Pattern == router.User && c.matchesUserChannel(&s.route, m.Channel):
 			recipients = append(recipients, userRecipient{s, s.deliveryOptions().ForRoute(s.route), false})
 		case m.Topic == "" || s.topicSub == nil || s.route.LeadingWildcard && c.env.Router.IsReserved(m.Topic):

@@ -24,7 +24,7 @@ type parentTopicSubscription struct {
 // subscribeParentTopic adds the parent channel "a" to a topic subscription to the wildcard "a.>", if the client may
 // read "a". It calls done when NATS has confirmed or refused the extra subscription, or at once if none is needed. If
 // NATS refuses it, the subscription to "a.>" still works.
-func (c *Conn) subscribeParentTopic(s *subscription, group string, done func()) {
+func (c *Conn) subscribeParentTopic(s *liveSubscription, group string, done func()) {
 	route, ok := c.env.Router.ParentRoute(s.route)
 	if !ok || route.Pattern != router.Events || !c.isAllowed(authz.Read, &route) {
 		done()
@@ -52,7 +52,7 @@ func (c *Conn) subscribeParentTopic(s *subscription, group string, done func()) 
 // includeStoredParentTopic adds the parent channel "a" to a subscription to the stored topics "a.>". It returns the
 // parent's NATS subject. The result is empty if the parent is in another stream or the client may not read it. If the
 // client later loses its permission for the parent, the connection is closed.
-func (c *Conn) includeStoredParentTopic(s *subscription) string {
+func (c *Conn) includeStoredParentTopic(s *storedSubscription) string {
 	route, ok := c.env.Router.ParentRoute(s.route)
 	isSameStream := route.Pattern == router.Events || bridge.SameStream(s.route, route)
 	if !ok || !isSameStream || route.Subject == "" || !c.isAllowed(authz.Read, &route) {
@@ -64,6 +64,6 @@ func (c *Conn) includeStoredParentTopic(s *subscription) string {
 
 // reachesNATSBeforeLaterSends reports whether the subscription is certain to reach the NATS server before the client's
 // later SENDs. If so, the reader need not wait for NATS to confirm the subscription.
-func (s *subscription) reachesNATSBeforeLaterSends() bool {
+func (s *liveSubscription) reachesNATSBeforeLaterSends() bool {
 	return s.topicSub.IsOrderedBeforeSends() && (s.parentTopicSub == nil || s.parentTopicSub.topicSub.IsOrderedBeforeSends())
 }

@@ -1,0 +1,253 @@
+package session
+
+import (
+	"bytes"
+
+	"github.com/natstomp/natstomp/bridge/topic"
+	"github.com/natstomp/natstomp/connector/frame"
+	"github.com/natstomp/natstomp/connector/internal/backend"
+)
+
+// liveSubscription receives messages that NATS pushes as they are sent. It cannot slow their source down, so a client
+// that falls behind is a slow consumer. Its acks only make room under the prefetch.
+type liveSubscription struct {
+	subscription
+
+	// The reader goroutine sets the fields in this group during SUBSCRIBE. They do not change afterwards.
+	topicSub         backend.TopicSubscription // set for a topic
+	parentTopicSub   *parentTopicSubscription  // set for the wildcard "a.>" if it also receives the parent topic "a"
+	responderService backend.Service           // set for /command and /query
+	noLocal          bool
+
+	// Guarded by conn.mu.
+	frameCountBeforeReceipt uint32
+	framesBeforeReceipt     []byte      // MESSAGE frames held back until the SUBSCRIBE's RECEIPT is queued
+	backlog                 liveBacklog // messages that wait because the prefetch has been reached
+	droppedCount            uint64      // messages dropped by the slow-consumer policy
+	unreportedDropCount     int         // dropped messages not yet reported to the Dropped hook
+	// replacedBy is set when the client subscribes to a destination that a reply-to header had subscribed implicitly.
+	// It is also set for the later entries of a list of topics. Messages for this subscription then go to replacedBy.
+	replacedBy *liveSubscription
+}
+
+var _ topic.OverflowReceiver = (*liveSubscription)(nil)
+
+// startDelivery lets messages flow once the RECEIPT of the SUBSCRIBE is in the outbox. The caller holds conn.mu.
+func (s *liveSubscription) startDelivery() {
+	s.awaitsReceipt = false
+	if len(s.framesBeforeReceipt) > 0 {
+		o := &s.conn.outbox
+		o.commit(frame.Message, s.frameCountBeforeReceipt, append(o.buffer(len(s.framesBeforeReceipt)), s.framesBeforeReceipt...))
+		s.framesBeforeReceipt = nil
+	}
+}
+
+// DeliverTopic implements topic.Receiver.
+func (s *liveSubscription) DeliverTopic(headersAndBody []byte, isBufferShared bool, senderConnID string) (accepted bool) {
+	defer s.recoverPanic()
+	c := s.conn
+	if s.noLocal && senderConnID == c.id {
+		return true
+	}
+	queued, dropped, shouldWakeWriter := s.acceptTopicMessage(headersAndBody, isBufferShared, senderConnID)
+	if shouldWakeWriter {
+		c.wakeWriter()
+	}
+	if queued {
+		c.traceDelivery(headersAndBody)
+	}
+	return queued || dropped
+}
+
+// acceptTopicMessage queues a topic message or applies the slow-consumer policy. If shouldWakeWriter is true, the
+// caller must wake the writer.
+func (s *liveSubscription) acceptTopicMessage(headersAndBody []byte, isBufferShared bool, senderConnID string) (queued, dropped, shouldWakeWriter bool) {
+	c := s.conn
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if s.replacedBy != nil {
+		s = s.replacedBy
+	}
+	if s.isClosedLocked() {
+		return false, false, false
+	}
+	if s.exceedsPendingLimit(len(headersAndBody)) {
+		closed := s.applySlowConsumerPolicy(errSlowConsumer, "limits.pending_bytes")
+		return false, !closed, closed
+	}
+	// Wake the writer only if the outbox was empty. If it holds frames, the writer has already been woken for them.
+	wasEmpty := c.outbox.isEmpty()
+	isHeld := s.enqueueOrHold(headersAndBody, isBufferShared, senderConnID)
+	return true, false, wasEmpty && !isHeld && !s.awaitsReceipt
+}
+
+// enqueueMessage appends a MESSAGE to the outbox. If the SUBSCRIBE still awaits its RECEIPT, the MESSAGE goes to
+// framesBeforeReceipt instead. The caller holds conn.mu.
+func (s *liveSubscription) enqueueMessage(headersAndBody []byte, isBufferShared bool, senderConnID string) {
+	c := s.conn
+	if s.mode != ackAuto {
+		s.ackWindow.add(s.lastMsgNum + 1)
+	}
+	if s.awaitsReceipt {
+		s.frameCountBeforeReceipt++
+		s.framesBeforeReceipt = append(s.appendDeliveryHeaders(s.framesBeforeReceipt, senderConnID), headersAndBody...)
+		return
+	}
+	size := s.maxDeliveryHeadersSize()
+	if !isBufferShared {
+		size += len(headersAndBody)
+	}
+	b := s.appendDeliveryHeaders(c.outbox.buffer(size), senderConnID)
+	if isBufferShared {
+		c.outbox.commit(frame.Message, 1, b)
+		c.outbox.appendShared(headersAndBody)
+		return
+	}
+	c.outbox.commit(frame.Message, 1, append(b, headersAndBody...))
+}
+
+// mustHoldMessage reports whether the next live message has to wait in the backlog. The caller holds conn.mu.
+func (s *liveSubscription) mustHoldMessage() bool {
+	return s.prefetch > 0 && (!s.backlog.isEmpty() || s.freePrefetch() <= 0)
+}
+
+// enqueueOrHold passes a live message to enqueueMessage. If the subscription has reached its prefetch, the message
+// waits in the backlog instead. The caller holds conn.mu and has checked limits.pending_bytes.
+func (s *liveSubscription) enqueueOrHold(headersAndBody []byte, isBufferShared bool, senderConnID string) (isHeld bool) {
+	if !s.mustHoldMessage() {
+		s.enqueueMessage(headersAndBody, isBufferShared, senderConnID)
+		return false
+	}
+	if !isBufferShared {
+		headersAndBody = bytes.Clone(headersAndBody)
+	}
+	size := len(headersAndBody) + max(s.maxDeliveryHeadersSize(), waitingMessageOverheadBytes)
+	s.backlog.push(&waitingMessage{headersAndBody: headersAndBody, isShared: isBufferShared, senderConnID: senderConnID, size: size})
+	s.conn.outbox.heldBytes += size
+	return true
+}
+
+// releaseBacklog moves as many waiting messages to the outbox as the prefetch allows. The caller holds conn.mu.
+func (s *liveSubscription) releaseBacklog() {
+	c := s.conn
+	for !s.backlog.isEmpty() && s.freePrefetch() > 0 && !c.closing.Load() && !c.outbox.closed {
+		m := s.backlog.pop()
+		c.outbox.heldBytes -= m.size
+		s.enqueueMessage(m.headersAndBody, m.isShared, m.senderConnID)
+		c.wakeWriter()
+	}
+}
+
+// exceedsPendingLimit reports whether a live message of size bytes would exceed limits.pending_bytes. The caller holds
+// conn.mu.
+//
+// Messages from JetStream count as at most half of the limit, so that a backlog in a queue does not make the client a
+// slow consumer. That half includes the messages that wait for acks, unless the new message has to wait too.
+func (s *liveSubscription) exceedsPendingLimit(size int) bool {
+	outbox, limit := &s.conn.outbox, int(s.conn.env.Limits.PendingBytes)
+	backlogBytes := outbox.pulledBytes
+	if !s.mustHoldMessage() {
+		backlogBytes += outbox.heldBytes
+	}
+	return outbox.bufferedBytes()-max(backlogBytes-limit/2, 0)+len(s.framesBeforeReceipt)+size > limit
+}
+
+// applySlowConsumerPolicy drops the current message or calls failSlowConsumer, as limits.slow_consumer says. It reports
+// whether it closed the connection. The caller holds conn.mu.
+func (s *liveSubscription) applySlowConsumerPolicy(err error, auditReason string) (closed bool) {
+	c := s.conn
+	c.env.Stats.SlowConsumerEvents.Add(1)
+	if c.env.Limits.SlowConsumer == "drop" {
+		s.droppedCount++
+		s.scheduleNotifyDropped()
+		return false
+	}
+	c.failSlowConsumer(err, auditReason)
+	return true
+}
+
+// NotifyOverflow implements topic.OverflowReceiver. It treats the subscriber as a slow consumer.
+func (s *liveSubscription) NotifyOverflow() {
+	c := s.conn
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if !s.closed && !c.closing.Load() && s.applySlowConsumerPolicy(errDispatchBacklog, "selectors") {
+		c.wakeWriter()
+	}
+}
+
+// failSlowConsumer discards the outbox and closes the connection with an ERROR for err. The caller holds c.mu.
+func (c *Conn) failSlowConsumer(err error, auditReason string) {
+	c.auditLog.Warn("client.slow", "session", c.sessionID, "reason", auditReason)
+	c.unsentAutoAcks = append(c.unsentAutoAcks, c.outbox.discard()...)
+	c.failLocked(err, "")
+}
+
+// discardWaitingMessages drops the messages that have not reached the outbox. The caller holds conn.mu.
+func (s *liveSubscription) discardWaitingMessages() {
+	s.framesBeforeReceipt = nil
+	s.conn.outbox.heldBytes -= s.backlog.clear()
+}
+
+// unsubscribe ends the subscription in NATS.
+func (s *liveSubscription) unsubscribe() {
+	if s.topicSub != nil {
+		s.topicSub.Close()
+	}
+	if s.parentTopicSub != nil {
+		s.parentTopicSub.topicSub.Close()
+	}
+	if s.responderService != nil {
+		s.responderService.Close()
+		s.rejectPendingRequests()
+	}
+}
+
+// waitingMessage is a live message that waits for room in a subscription's window.
+type waitingMessage struct {
+	headersAndBody []byte // the encoded MESSAGE frame from the destination header onward; must not be modified
+	isShared       bool   // other subscriptions use the same headersAndBody
+	senderConnID   string
+	size           int // the bytes that the message counts toward the connection's limit
+	next           *waitingMessage
+}
+
+// waitingMessageOverheadBytes is the memory that a waiting waitingMessage needs in addition to its frame.
+const waitingMessageOverheadBytes = 96
+
+// liveBacklog is a first-in, first-out queue of waiting messages. It has no limit of its own.
+type liveBacklog struct {
+	first, last *waitingMessage
+	size        int
+}
+
+// isEmpty reports whether no message is waiting.
+func (b *liveBacklog) isEmpty() bool { return b.first == nil }
+
+// push appends m.
+func (b *liveBacklog) push(m *waitingMessage) {
+	if b.first == nil {
+		b.first = m
+	} else {
+		b.last.next = m
+	}
+	b.last = m
+	b.size += m.size
+}
+
+// pop removes and returns the oldest message. The backlog must not be empty.
+func (b *liveBacklog) pop() *waitingMessage {
+	m := b.first
+	if b.first = m.next; b.first == nil {
+		b.last = nil
+	}
+	b.size -= m.size
+	return m
+}
+
+// clear removes all messages and returns the sum of their sizes.
+func (b *liveBacklog) clear() (size int) {
+	size = b.size
+	*b = liveBacklog{}
+	return size
+}

@@ -122,9 +122,9 @@ func (c *Conn) resolveMessageID(f *frame.Frame, id []byte) (*subscription, uint6
 	if ok && string(connID) != c.id {
 		return nil, n, nil
 	}
-	s := c.subsByIndex[subIndex]
+	s := c.subs.findByIndex(subIndex)
 	if !ok || s == nil {
-		if lastMsgNum, wasClosed := c.lastMsgNumByClosedSub[subIndex]; ok && (wasClosed && n <= lastMsgNum || subIndex <= c.maxForgottenSubIndex) {
+		if ok && c.subs.wasDeliveredToClosed(subIndex, n) {
 			return nil, n, nil
 		}
 		return nil, 0, newUnknownMessageError(f.Command, clienterr.Sanitize(id))
@@ -273,14 +273,11 @@ func (c *Conn) sendConfirmedAcks(ack ackRequest, deliveries []stream.Delivery, d
 // whole connection. If they have blocked any subscription, all subscriptions are therefore woken, not just s.
 func (c *Conn) wakePullsAfterAck(s *subscription) {
 	c.mu.Lock()
-	wasPullBlocked := c.pullBlocked
-	c.pullBlocked = false
-	if !wasPullBlocked && s.stored != nil {
+	defer c.mu.Unlock()
+	if c.credit.takeBlocked() {
+		c.credit.wakePulls(nil)
+	} else if s.stored != nil {
 		s.stored.pull.Wake()
-	}
-	c.mu.Unlock()
-	if wasPullBlocked {
-		c.wakePulls()
 	}
 }
 

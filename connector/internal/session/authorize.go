@@ -1,7 +1,6 @@
 package session
 
 import (
-	"maps"
 	"slices"
 
 	"github.com/natstomp/natstomp/authz"
@@ -20,24 +19,15 @@ func (c *Conn) authorizeRead(route *router.Route, destination []byte) error {
 }
 
 // authorize checks an action against the policy and then against the Allow hook. Use it when the client requests the
-// action. To recheck an existing subscription, use isAllowed, which does not call the hook.
+// action. To recheck an existing subscription, use identity.isAllowed, which does not call the hook.
 func (c *Conn) authorize(action authz.Action, route *router.Route, destination []byte) error {
 	switch {
-	case !c.isAllowed(action, route):
+	case !c.identity.isAllowed(action, route):
 		return c.deny(action, route, destination)
 	case c.hooks.Allow != nil && !route.Pattern.IsPrivate():
 		return c.callAllowHook(action, route, destination)
 	}
 	return nil
-}
-
-// isAllowed reports whether the policy allows the action. /reply, /temp-queue and /temp-topic need no permission.
-func (c *Conn) isAllowed(action authz.Action, route *router.Route) bool {
-	permissions := c.permissions.Load()
-	if permissions == nil || route.Pattern.IsPrivate() {
-		return true
-	}
-	return permissions.Allowed(action, route.Pattern.String(), route.Channel)
 }
 
 // deny audits an action that the policy denies, and returns the error for the client. The error reveals nothing about
@@ -53,17 +43,21 @@ func (c *Conn) deny(action authz.Action, route *router.Route, destination []byte
 }
 
 func (c *Conn) auditDenied(action authz.Action, destination []byte) {
-	c.mu.Lock()
-	sessionID := c.loginInfo.sessionID
-	c.mu.Unlock()
-	c.auditLog.Warn("client.denied", "session", sessionID, "action", action.String(),
+	c.auditLog.Warn("client.denied", "session", c.auditSessionID(), "action", action.String(),
 		"destination", clienterr.Printable(string(destination)))
+}
+
+// auditSessionID returns the name of the session in the audit log. The caller does not hold c.mu.
+func (c *Conn) auditSessionID() string {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.identity.sessionID
 }
 
 // reauthorize checks that the current policy still allows subscription s. If s ends in a wildcard (a.>) and also reads
 // the parent channel (a), the policy must allow the parent too.
 func (c *Conn) reauthorize(s *subscription) error {
-	if c.isAllowed(authz.Read, &s.route) && (s.parentTopicRoute == nil || c.isAllowed(authz.Read, s.parentTopicRoute)) {
+	if c.identity.isAllowed(authz.Read, &s.route) && (s.parentTopicRoute == nil || c.identity.isAllowed(authz.Read, s.parentTopicRoute)) {
 		return nil
 	}
 	return c.deny(authz.Read, &s.route, []byte(s.rawDestination))
@@ -71,11 +65,11 @@ func (c *Conn) reauthorize(s *subscription) error {
 
 // RecheckPermissions closes the connection if the client may no longer read a destination that it is subscribed to.
 func (c *Conn) RecheckPermissions() {
-	if c.permissions.Load() == nil {
-		return // There is no policy, or the client has not logged in yet.
+	if !c.identity.hasPolicy() {
+		return
 	}
 	c.mu.Lock()
-	subs := slices.Collect(maps.Values(c.subs))
+	subs := slices.Collect(c.subs.all())
 	c.mu.Unlock()
 	for _, s := range subs {
 		if err := c.reauthorize(s); err != nil {

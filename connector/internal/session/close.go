@@ -29,11 +29,9 @@ func (c *Conn) teardown(receiptID string, cause error) {
 	}
 	c.startWriteTimeout()
 	c.mu.Lock()
-	if c.expiryTimer != nil {
-		c.expiryTimer.Stop()
-	}
+	c.identity.stopExpiryTimer()
 	c.mu.Unlock()
-	for _, s := range c.subs {
+	for s := range c.subs.all() {
 		s.stopDelivery()
 		s.releaseSubscriberSlot()
 	}
@@ -112,12 +110,12 @@ func (c *Conn) hasUnwrittenAutoAcks() bool {
 	return len(c.outbox.autoAcks) > 0
 }
 
-// waitForWriter waits until the writer has finished, and moves unwritten ack:auto deliveries to unsentAutoAcks.
+// waitForWriter waits until the writer has finished, and marks the remaining ack:auto deliveries as unsent.
 func (c *Conn) waitForWriter() {
 	c.writer.wait()
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.unsentAutoAcks = append(c.unsentAutoAcks, c.outbox.abandon()...)
+	c.outbox.abandon()
 	c.closing.Store(true)
 	c.receipts.spaceFreed.Broadcast()
 }
@@ -126,7 +124,7 @@ func (c *Conn) waitForWriter() {
 // requeue all unacked messages.
 func (c *Conn) closeSubscriptions() {
 	var wg sync.WaitGroup
-	for _, s := range c.subs {
+	for s := range c.subs.all() {
 		s.stopDelivery()
 		wg.Go(s.closeBackend)
 	}
@@ -229,10 +227,7 @@ func (c *Conn) Shutdown() {
 // Kick closes the connection on behalf of an operator or the host application. The client receives its pending frames
 // and then an ERROR with errorText, unless errorText is empty. Kick does not wait.
 func (c *Conn) Kick(errorText string) {
-	c.mu.Lock()
-	sessionID := c.loginInfo.sessionID
-	c.mu.Unlock()
-	c.auditLog.Info("client.kicked", "session", sessionID)
+	c.auditLog.Info("client.kicked", "session", c.auditSessionID())
 	c.closeWithError(clienterr.New("kicked", errorText), false)
 }
 
@@ -242,7 +237,7 @@ func (c *Conn) closeWithError(err error, discardUnsent bool) {
 	c.mu.Lock()
 	if !c.closing.Load() {
 		if discardUnsent {
-			c.unsentAutoAcks = append(c.unsentAutoAcks, c.outbox.discard()...)
+			c.outbox.discard()
 		}
 		c.evicted = true
 		c.failLocked(err, "")
@@ -254,8 +249,7 @@ func (c *Conn) closeWithError(err error, discardUnsent bool) {
 // requeueUnsentMessages requeues the ack:auto deliveries that never reached the socket.
 func (c *Conn) requeueUnsentMessages() {
 	c.mu.Lock()
-	unsentAutoAcks := c.unsentAutoAcks
-	c.unsentAutoAcks = nil
+	unsentAutoAcks := c.outbox.takeUnsent()
 	c.mu.Unlock()
 	type queueOrDurableKey struct {
 		channel string
@@ -276,14 +270,14 @@ func (c *Conn) requeueUnsentMessages() {
 // logClose logs why the connection closed. It runs last and without locks, because logging may block.
 func (c *Conn) logClose(cause error) {
 	c.logCloseError(cause)
-	if !c.connected {
+	if !c.identity.isLoggedIn() {
 		c.log.Debug(logging.ClientDisconnected, "cause", cause.Error())
 		return
 	}
 	reason := clienterr.AuditReason(cause)
 	framesReceived, framesSent := trafficTotal(c.traffic.framesReceived[:]), trafficTotal(c.traffic.framesSent[:])
 	attrs := []any{
-		"session", c.sessionID, "reason", reason, "duration", time.Since(c.loginInfo.connectedAt).Round(time.Millisecond).String(),
+		"session", c.identity.sessionID, "reason", reason, "duration", time.Since(c.identity.connectedAt).Round(time.Millisecond).String(),
 		"frames_in", framesReceived, "frames_out", framesSent,
 	}
 	if ws, ok := c.netConn.(interface {
@@ -314,11 +308,11 @@ func (c *Conn) logClientError(err error) {
 	switch {
 	case errors.Is(err, errAuthentication):
 		// The audit log already records why the login failed, so the debug level is enough here.
-		c.log.Debug("client.error", "session", c.sessionID, "text", errAuthentication.Text)
+		c.log.Debug("client.error", "session", c.identity.sessionID, "text", errAuthentication.Text)
 	case !clienterr.IsInternal(clientErr):
-		c.log.Info("client.error", "session", c.sessionID, "text", clienterr.Printable(clientErr.Text))
+		c.log.Info("client.error", "session", c.identity.sessionID, "text", clienterr.Printable(clientErr.Text))
 	default:
-		c.log.Error("connection closed after an internal error", "session", c.sessionID, "err", err)
+		c.log.Error("connection closed after an internal error", "session", c.identity.sessionID, "err", err)
 	}
 }
 
@@ -333,7 +327,7 @@ func (c *Conn) recordRefusal(e *clienterr.Error) {
 		refusal.RemoteHost = addr.String()
 	}
 	c.mu.Lock()
-	refusal.Username, refusal.Roles = c.loginInfo.login, c.authIdentity.Roles
+	refusal.Username, refusal.Roles = c.identity.shownLogin, c.identity.credentials.Roles
 	c.mu.Unlock()
 	c.env.RecordRefusal(refusal)
 }

@@ -14,10 +14,8 @@ import (
 
 	"go.opentelemetry.io/otel/trace"
 
-	"github.com/natstomp/natstomp/authz"
 	"github.com/natstomp/natstomp/bridge/share"
 	"github.com/natstomp/natstomp/bridge/stream"
-	"github.com/natstomp/natstomp/connector/auth"
 	"github.com/natstomp/natstomp/connector/frame"
 	"github.com/natstomp/natstomp/connector/internal/backend"
 	"github.com/natstomp/natstomp/connector/internal/clienterr"
@@ -26,7 +24,6 @@ import (
 	"github.com/natstomp/natstomp/connector/internal/quota"
 	"github.com/natstomp/natstomp/connector/internal/socket"
 	"github.com/natstomp/natstomp/connector/logging"
-	"github.com/natstomp/natstomp/router"
 )
 
 // Conn is the server side of one STOMP connection. The package comment describes its goroutines and its lock.
@@ -55,40 +52,22 @@ type Conn struct {
 	lastWriteAt      time.Time
 	heartbeatBuffers [1][]byte // saves an allocation for each heart-beat
 
-	// The reader goroutine owns the fields in this group. The one exception is subs, which other goroutines may read
-	// while they hold mu. The reader therefore holds mu when it changes subs.
-	decoder   *frame.Decoder
-	connected bool
-	sessionID string
-	// userName is the client's identity. Each user has a separate namespace for durable subscription names and
-	// x-dedup-id values. shareOwner owns the queues and durable subscriptions that the client creates (package share).
-	// clientID is the client-id header of CONNECT.
-	userName, shareOwner, clientID string
-	handshake                      handshake                // login data from the WebSocket's HTTP request; cleared after CONNECT
-	subs                           map[string]*subscription // keyed by subscription id; see subscriptionKey
-	subsByIndex                    map[uint32]*subscription
-	lastMsgNumByClosedSub          map[uint32]uint64 // maps the index of a closed subscription to its last message number
-	// maxForgottenSubIndex is set to lastSubIndex whenever lastMsgNumByClosedSub is full and gets cleared. A late ACK
-	// for a closed subscription up to this index can no longer be validated, so it is accepted.
-	maxForgottenSubIndex uint32
-	lastSubIndex         uint32
-	noLocalSubCount      int // the number of subscriptions with no-local
-	transactions         transactionBuffer
-	replySubs            map[replyDestKey]*replySubscription // subscriptions to /reply, /temp-queue and /temp-topic
-	routeCache           map[string]router.Route             // the parsed destinations of earlier SENDs
-	ackBuf               [1]stream.Delivery                  // saves an allocation for an ACK of one message
+	// The reader goroutine owns the fields in this group.
+	decoder      *frame.Decoder
+	handshake    handshake // login data from the WebSocket's HTTP request; cleared after CONNECT
+	transactions transactionBuffer
+	routeCache   routeCache
+	ackBuf       [1]stream.Delivery // saves an allocation for an ACK of one message
 	// needsNATSFlush is true once the client has sent a message that bypasses JetStream. A graceful close must then
 	// flush the NATS connection.
 	needsNATSFlush bool
 	sendSpan       trace.Span // the span of the SEND being handled, or nil
 	// clientHeaders are the headers of the frame being handled, before any change. It is nil without an Allow hook.
-	clientHeaders map[string]string
-	frameRate     frameRate
-	maxBodyBytes  int // the body limit that the decoder currently applies
-
+	clientHeaders      map[string]string
+	frameRate          frameRate
+	maxBodyBytes       int // the body limit that the decoder currently applies
 	sender             backend.Sender
 	subscriptionMemory quota.Account
-	incomingRequests   incomingRequests // requests that this client must reply to
 
 	// The reader goroutine sets the fields in this group before it sends CONNECTED. Other goroutines read them only
 	// after that.
@@ -97,36 +76,24 @@ type Conn struct {
 	workAccount       *share.Account           // shared by the connections of the user
 	heartbeatInterval time.Duration            // how often the server sends heart-beats; 0 if it sends none
 
-	permissions atomic.Pointer[authz.Session] // nil if the client may do everything
-
-	// pullSubCount counts the subscriptions that fetch from JetStream. The writer reads it without taking mu.
-	pullSubCount atomic.Int32
+	incomingRequests incomingRequests // requests that this client must reply to; has its own lock
 	// closing is true once the final frame has been queued or the socket has been closed. It is set with mu held.
 	closing atomic.Bool
 
-	// mu guards all fields below, and the mutable state of the connection's subscriptions.
+	// mu guards all fields below, and the mutable state of the connection's subscriptions. The types of identity, subs
+	// and credit say which of their parts can be read without it.
 	mu               sync.Mutex
-	loginInfo        loginDetails
-	unregistered     bool              // the connection no longer appears in the admin API and the metrics
-	metadata         map[string]string // the metadata that the Login hook returned for the user
-	userData         any               // the private data that the Login hook returned for the user
-	authIdentity     auth.Identity
-	expiryTimer      *time.Timer // nil if the credentials do not expire
+	identity         identity
+	subs             subscriptionTable
+	credit           creditAccount
 	outbox           outbox
 	receipts         receiptQueue
-	closeErr         error                            // why the server closed the connection, or nil
-	unsentAutoAcks   []autoAck                        // ack:auto deliveries that were discarded and must be requeued
-	closedAbruptly   bool                             // true unless DISCONNECT or a server shutdown ended the connection
-	evicted          bool                             // credentials expired, a permission was revoked, or the client was kicked
-	pullSubs         map[*storedSubscription]struct{} // the subscriptions that fetch messages from JetStream
-	unackedCount     int                              // the number of deliveries that still need an ack to JetStream
-	unackedBytes     int                              // the total size in bytes of the unacked deliveries
-	replayedBytes    int64                            // see chargeReplay
-	outgoingRequests map[*outgoingRequest]struct{}    // requests from this client that await a reply
-
-	stalls socket.StallDetector // when the server reaches memory_limit, it closes stalled clients first
-
-	pullBlocked bool // a subscription could not fetch messages because of the connection's limits
+	outgoingRequests outgoingRequests
+	stalls           socket.StallDetector // when the server reaches memory_limit, it closes stalled clients first
+	closeErr         error                // why the server closed the connection, or nil
+	closedAbruptly   bool                 // true unless DISCONNECT or a server shutdown ended the connection
+	evicted          bool                 // credentials expired, a permission was revoked, or the client was kicked
+	unregistered     bool                 // the connection no longer appears in the admin API and the metrics
 }
 
 // Owner counts and indexes the connections of a server. Package registry implements it. A connection calls these
@@ -153,21 +120,19 @@ type Owner interface {
 func NewConn(env *Env, owner Owner, nc net.Conn, upgradeRequest *http.Request) *Conn {
 	remote, remoteIP := nc.RemoteAddr().String(), socket.RemoteIP(nc)
 	c := &Conn{
-		env:                   env,
-		owner:                 owner,
-		netConn:               nc,
-		transport:             TransportOf(nc),
-		id:                    headers.NewConnectionID(),
-		log:                   env.Logs.LogLimiter.Logger(logging.WithRemote(env.Logs.Log, remote), remoteIP),
-		auditLog:              env.Logs.AuditLimiter.Logger(logging.WithRemote(env.Logs.Audit, remote), remoteIP),
-		hooks:                 &noHooks,
-		subs:                  make(map[string]*subscription),
-		subsByIndex:           make(map[uint32]*subscription),
-		lastMsgNumByClosedSub: make(map[uint32]uint64),
-		routeCache:            make(map[string]router.Route),
-		pullSubs:              make(map[*storedSubscription]struct{}),
-		sender:                env.Backend.NewSender(),
-		acceptedAt:            time.Now(),
+		env:        env,
+		owner:      owner,
+		netConn:    nc,
+		transport:  TransportOf(nc),
+		id:         headers.NewConnectionID(),
+		log:        env.Logs.LogLimiter.Logger(logging.WithRemote(env.Logs.Log, remote), remoteIP),
+		auditLog:   env.Logs.AuditLimiter.Logger(logging.WithRemote(env.Logs.Audit, remote), remoteIP),
+		hooks:      &noHooks,
+		subs:       newSubscriptionTable(),
+		routeCache: make(routeCache),
+		credit:     newCreditAccount(&env.Limits),
+		sender:     env.Backend.NewSender(),
+		acceptedAt: time.Now(),
 	}
 	c.handshake.read(upgradeRequest, env)
 	c.publicSession = env.NewPublicSession(c)
@@ -224,7 +189,7 @@ func (c *Conn) readLoop() (receiptID string, err error) {
 	}()
 	var f frame.Frame
 	for {
-		if c.connected && int64(c.maxBodyBytes) != c.env.MaxBodyBytes.Load() {
+		if c.identity.isLoggedIn() && int64(c.maxBodyBytes) != c.env.MaxBodyBytes.Load() {
 			c.applyFrameLimits()
 		}
 		err := c.decoder.Decode(&f)
@@ -256,16 +221,16 @@ func (c *Conn) classifyReadError(err error) error {
 		return clienterr.ErrAborted
 	}
 	if !errors.Is(err, os.ErrDeadlineExceeded) {
-		return rewordLimitError(err, &c.env.Limits, c.connected)
+		return rewordLimitError(err, &c.env.Limits, c.identity.isLoggedIn())
 	}
 	switch {
 	case c.closing.Load():
 		return errAlreadyFailed
 	case c.reader.IsInterrupted():
 		return clienterr.ErrStopping
-	case c.connected:
+	case c.identity.isLoggedIn():
 		err := fmt.Errorf("%w for %v, which is twice the heart-beat interval", clienterr.ErrReadTimeout, c.reader.IdleTimeout)
-		c.auditLog.Info("client.timeout", "session", c.sessionID, "interval", (c.reader.IdleTimeout / 2).String(),
+		c.auditLog.Info("client.timeout", "session", c.identity.sessionID, "interval", (c.reader.IdleTimeout / 2).String(),
 			"reason", err.Error())
 		return err
 	// The peer never sent a byte. It is probably a health check or a port scan, so it gets no ERROR frame.
@@ -322,7 +287,7 @@ func (c *Conn) Fail(err error) {
 // discardOutbox drops the unsent frames and closes the outbox. The caller holds c.mu.
 func (c *Conn) discardOutbox() {
 	c.outbox.closed = true
-	c.unsentAutoAcks = append(c.unsentAutoAcks, c.outbox.discard()...)
+	c.outbox.discard()
 	c.receipts.spaceFreed.Broadcast()
 }
 

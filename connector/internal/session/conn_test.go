@@ -168,7 +168,7 @@ func TestReceiptsAreSentInOrder(t *testing.T) {
 func TestFailedFrameSuppressesLaterReceipts(t *testing.T) {
 	t.Parallel()
 	c, _ := newTestConn(t)
-	c.version, c.connected = frame.V12, true
+	c.version = frame.V12
 	a, b, d := c.reserveReceipt("a", 0, nil), c.reserveReceipt("b", 0, nil), c.reserveReceipt("d", 0, nil)
 	c.completeReceipt(d, nil)
 	c.completeReceipt(b, stream.ErrQueueFull)

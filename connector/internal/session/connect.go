@@ -6,8 +6,6 @@ import (
 	"strconv"
 	"time"
 
-	"github.com/natstomp/natstomp/bridge/share"
-	"github.com/natstomp/natstomp/connector/auth"
 	"github.com/natstomp/natstomp/connector/frame"
 	"github.com/natstomp/natstomp/connector/internal/clienterr"
 	"github.com/natstomp/natstomp/connector/internal/listen"
@@ -40,21 +38,18 @@ func (c *Conn) handleConnect(f *frame.Frame) error {
 		return err
 	}
 	c.mu.Lock()
-	userName := c.authIdentity.Name
-	c.shareOwner = share.OwnerForLogin(userName, c.authIdentity.Source != auth.SourceNone)
+	c.identity.setNames(f.Get("client-id"))
 	c.mu.Unlock()
-	if err := c.owner.AcquireSlots(c, userName, c.shareOwner); err != nil {
+	if err := c.owner.AcquireSlots(c, c.identity.userName, c.identity.shareOwner); err != nil {
 		return err
 	}
 	c.enableWarnings(f)
-	clientID, _ := f.Lookup("client-id")
-	c.clientID = string(clientID)
 	return c.startSession(f, version)
 }
 
 // startSession negotiates heart-beats, registers the connection, calls the Connected hook and queues CONNECTED.
 func (c *Conn) startSession(f *frame.Frame, version frame.Version) error {
-	requestedHeartbeat, login := frame.ParseHeartbeat(f.Get("heart-beat")), f.Get("login")
+	requestedHeartbeat := frame.ParseHeartbeat(f.Get("heart-beat"))
 	limits := &c.env.Limits
 	c.decoder.SetVersion(version)
 	c.applyFrameLimits()
@@ -71,17 +66,12 @@ func (c *Conn) startSession(f *frame.Frame, version frame.Version) error {
 		c.mu.Unlock()
 		return errAlreadyFailed
 	}
-	c.connected = true
-	c.sessionID, c.userName = c.authIdentity.SessionName(), c.authIdentity.Name
 	c.version = version
-	if c.authIdentity.Source != auth.SourceNone {
-		login = c.authIdentity.Name // Show the authenticated name, because the login header is not verified.
-	}
-	c.loginInfo = loginDetails{sessionID: c.sessionID, login: clienterr.Printable(login), connectedAt: time.Now()}
+	c.identity.logIn(f.Get("login"))
 	c.mu.Unlock()
 	c.openAccounts()
 	if c.transport != InProcess {
-		c.owner.Register(c, c.userName)
+		c.owner.Register(c, c.identity.userName)
 	}
 	c.notifyConnected()
 	c.mu.Lock()
@@ -97,16 +87,16 @@ func (c *Conn) startSession(f *frame.Frame, version frame.Version) error {
 		b = strconv.AppendInt(append(b, "\nheart-beat:"...), serverHeartbeat.Milliseconds(), 10)
 		b = strconv.AppendInt(append(b, ','), clientHeartbeat.Milliseconds(), 10)
 	}
-	b = append(b, "\nsession:"+c.sessionID+"\nserver:"+c.env.ServerHeader...)
+	b = append(b, "\nsession:"+c.identity.sessionID+"\nserver:"+c.env.ServerHeader...)
 	b = append(b, "\ndurability:"+c.env.Backend.Durability()...)
 	b = append(b, "\nx-max-body:"+strconv.Itoa(c.maxBodyBytes)+"\n"...)
 	if requestID, ok := f.Lookup("request-id"); ok && frame.Representable(frame.V10, "response-id", string(requestID)) {
 		b = frame.AppendHeader(b, frame.V10, "response-id", string(requestID))
 	}
-	c.outbox.commit(frame.Connected, 1, append(appendMetadata(b, c.metadata), "\n\x00\n"...))
+	c.outbox.commit(frame.Connected, 1, append(appendMetadata(b, c.identity.metadata), "\n\x00\n"...))
 	c.mu.Unlock()
 	c.wakeWriter()
-	c.auditLog.Info(logging.ClientConnected, "session", c.sessionID, "identity", clienterr.Printable(c.userName),
+	c.auditLog.Info(logging.ClientConnected, "session", c.identity.sessionID, "identity", clienterr.Printable(c.identity.userName),
 		"version", version.String(), "transport", c.transport.String())
 	return nil
 }

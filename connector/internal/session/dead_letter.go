@@ -54,7 +54,7 @@ func (c *Conn) warnIfNoDeadLettersArrive(route *router.Route, destination []byte
 
 // countFailure counts a NACK or an ack timeout for d, and reports whether the message must now be dead-lettered.
 func (s *consumerSubscription) countFailure(d stream.Delivery) bool {
-	n := s.conn.env.failuresPerMessage.increment(s.messageKeyOf(d), s.conn.shareOwner)
+	n := s.conn.env.failuresPerMessage.increment(s.messageKeyOf(d), s.conn.identity.shareOwner)
 	return s.maxDeliveries > 0 && n >= s.maxDeliveries && !s.readsDLQ()
 }
 
@@ -72,7 +72,7 @@ func (s *consumerSubscription) moveToDLQ(d stream.Delivery, reason transaction.D
 	if done == nil {
 		done = func(error) {}
 	}
-	env.Backend.MoveToDLQ(transaction.DeadLetter{Delivery: d, SourceRoute: s.route, Owner: s.conn.shareOwner, Reason: reason, Done: func(err error) {
+	env.Backend.MoveToDLQ(transaction.DeadLetter{Delivery: d, SourceRoute: s.route, Owner: s.conn.identity.shareOwner, Reason: reason, Done: func(err error) {
 		switch {
 		case err == nil:
 			env.Stats.DeadLetters[reason].Add(1)

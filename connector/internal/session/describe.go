@@ -1,9 +1,7 @@
 package session
 
 import (
-	"cmp"
 	"net"
-	"slices"
 	"strings"
 	"time"
 
@@ -13,26 +11,15 @@ import (
 	"github.com/natstomp/natstomp/router"
 )
 
-// loginDetails holds the login details that the admin API and the logs show. It is zero until CONNECT has been
-// accepted.
-type loginDetails struct {
-	sessionID, login string
-	connectedAt      time.Time
-}
-
 // Describe returns a snapshot of the connection for the admin API. It returns false before the login and after the
 // connection has closed.
 func (c *Conn) Describe() (adminapi.Connection, bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.loginInfo.connectedAt.IsZero() || c.unregistered {
+	if !c.identity.isLoggedIn() || c.unregistered {
 		return adminapi.Connection{}, false
 	}
-	sortedSubs := make([]*subscription, 0, len(c.subs))
-	for _, s := range c.subs {
-		sortedSubs = append(sortedSubs, s)
-	}
-	slices.SortFunc(sortedSubs, func(a, b *subscription) int { return cmp.Compare(a.index, b.index) })
+	sortedSubs := c.subs.sorted()
 	subs := make([]adminapi.Subscription, len(sortedSubs))
 	for i, s := range sortedSubs {
 		subs[i] = s.describeLocked()
@@ -47,10 +34,10 @@ func (c *Conn) Describe() (adminapi.Connection, bool) {
 		}
 	}
 	return adminapi.Connection{
-		ID: c.id, ClientID: c.loginInfo.sessionID, Username: c.loginInfo.login, RemoteAddr: c.netConn.RemoteAddr().String(),
-		Version: c.version.String(), Transport: c.transport.String(), ConnectedAt: c.loginInfo.connectedAt,
+		ID: c.id, ClientID: c.identity.sessionID, Username: c.identity.shownLogin, RemoteAddr: c.netConn.RemoteAddr().String(),
+		Version: c.version.String(), Transport: c.transport.String(), ConnectedAt: c.identity.connectedAt,
 		Subscriptions: subs,
-		PendingBytes:  c.outbox.bufferedBytes(), PendingReceipts: c.receipts.len(), Unacked: c.unackedCount,
+		PendingBytes:  c.outbox.bufferedBytes(), PendingReceipts: c.receipts.len(), Unacked: c.credit.unackedCount,
 		FramesIn: trafficTotal(c.traffic.framesReceived[:]), FramesOut: trafficTotal(c.traffic.framesSent[:]),
 		BytesIn: c.traffic.bytesIn.Load(), BytesOut: c.traffic.bytesOut.Load(),
 	}, true
@@ -110,10 +97,7 @@ func (c *Conn) IsClosing() bool { return c.closing.Load() }
 func (c *Conn) User() User {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return User{
-		Name: c.authIdentity.Name, Roles: slices.Clone(c.authIdentity.Roles),
-		Expires: c.authIdentity.Expires, Metadata: c.metadata, Data: c.userData,
-	}
+	return c.identity.user()
 }
 
 // Traffic returns the connection's counters of frames and bytes.

@@ -9,9 +9,9 @@ import (
 func (c *Conn) handleFrame(f *frame.Frame) error {
 	isConnect := f.Command == frame.Connect || f.Command == frame.Stomp
 	switch {
-	case !c.connected && isConnect:
+	case !c.identity.isLoggedIn() && isConnect:
 		return c.handleConnect(f)
-	case !c.connected:
+	case !c.identity.isLoggedIn():
 		return clienterr.Newf("received %s before CONNECT; the first frame must be CONNECT or STOMP", f.Command)
 	case isConnect:
 		return clienterr.Newf("received %s, but the client is already connected", f.Command)
@@ -26,7 +26,7 @@ func (c *Conn) handleFrame(f *frame.Frame) error {
 	if err := checkIDLengths(f, c.version, c.env.Limits.ID); err != nil {
 		return err
 	}
-	firstSubIndex := c.lastSubIndex + 1
+	firstSubIndex := c.subs.nextIndex()
 	if err := c.handleCommand(f); err != nil {
 		return c.refuseFrame(f, err, firstSubIndex)
 	}

@@ -16,9 +16,9 @@
 //
 // # The lock
 //
-// Conn.mu guards the outbox, the receipt queue and the mutable state of all subscriptions of the connection. It is
-// never held while waiting for NATS, a hook or the socket. The registry's mutex is locked before it, so a connection
-// calls its Owner without holding Conn.mu. The field comments of Conn say which fields belong to the reader instead.
+// Conn.mu guards the parts of a Conn and the mutable state of all its subscriptions. It is never held while waiting for
+// NATS, a hook or the socket. The registry's mutex is locked before it, so a connection calls its Owner without holding
+// Conn.mu. The field comments of Conn say which fields belong to the reader instead.
 //
 // # Receipts
 //
@@ -32,13 +32,22 @@
 //
 //	CONNECT, STOMP        connect.go; login.go for authentication and expiry
 //	SEND                  send.go; send_multi.go for exchanges and lists; request.go for /command and /query
-//	SUBSCRIBE             subscribe.go for topics and queues; subscribe_stored.go, subscribe_browser.go;
+//	SUBSCRIBE             subscribe.go for topics and queues; subscribe_stored.go for durables, replays and browsers;
 //	                      responder.go for /command and /query; reply.go for /reply and /temp-*; user.go for /user
 //	UNSUBSCRIBE           unsubscribe.go
 //	ACK, NACK             ack.go, dead_letter.go
 //	BEGIN, COMMIT, ABORT  transaction.go
 //	DISCONNECT            close.go, which also handles every other way to close
 //
-// Deliveries are in subscription.go, their flow control is in credit.go, and the writer is in writer.go. Permissions
-// are checked in authorize.go, hooks are called in hooks.go, and memory.go applies memory_limit.
+// A Conn is made of these parts:
+//
+//	identity.go            who the client is and what the policy allows it
+//	subscription_table.go  its subscriptions
+//	credit.go              its unacked messages, and how many more its subscriptions may fetch
+//	transaction_buffer.go  its open transactions
+//	receipts.go            its frames that have not taken effect yet
+//	outbox.go              the frames that wait for the writer, which is in writer.go
+//
+// subscription.go lists the kinds of subscription, each of which delivers messages in its own file. Permissions are
+// checked in authorize.go, hooks are called in hooks.go, and memory.go applies memory_limit.
 package session

@@ -1,11 +1,9 @@
 package session
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
-	"maps"
 	"net"
 	"net/http"
 	"runtime/debug"
@@ -165,7 +163,7 @@ func (c *Conn) callLoginHook(f *frame.Frame) error {
 	}
 	if err == nil {
 		c.mu.Lock()
-		c.metadata, c.userData = maps.Clone(user.Metadata), user.Data
+		c.identity.setHookData(user)
 		c.mu.Unlock()
 		return c.setIdentity(auth.Identity{Name: user.Name, Roles: user.Roles, Expires: user.Expires, Source: auth.SourceHostApp})
 	}
@@ -292,16 +290,15 @@ func (c *Conn) notifyConnected() {
 
 // notifyDisconnected unregisters the connection, and calls the Unsubscribed and Disconnected hooks.
 func (c *Conn) notifyDisconnected(cause error) {
-	if !c.connected {
+	if !c.identity.isLoggedIn() {
 		return
 	}
 	c.mu.Lock()
 	c.unregistered = true
 	c.mu.Unlock()
-	c.owner.Unregister(c, c.userName)
+	c.owner.Unregister(c, c.identity.userName)
 	if c.hooks.Unsubscribed != nil || c.hooks.Dropped != nil {
-		compareByIndex := func(a, b *subscription) int { return cmp.Compare(a.index, b.index) }
-		for _, s := range slices.SortedFunc(maps.Values(c.subs), compareByIndex) {
+		for _, s := range c.subs.sorted() {
 			s.notifyUnsubscribed()
 		}
 	}

@@ -18,9 +18,6 @@ import (
 // tokenRefreshDestination is the special destination to which a client sends a new token. It is not routed.
 const tokenRefreshDestination = "/$auth/refresh" //nolint:gosec // This is a destination name, not a credential.
 
-// expiryCheckInterval is the longest time between two comparisons of the credentials' expiry with the wall clock.
-const expiryCheckInterval = 30 * time.Second
-
 var (
 	errAuthentication     = clienterr.New("authentication", auth.AuthFailedText)
 	errAuthUnavailable    = clienterr.New("auth_unavailable", auth.UnavailableText)
@@ -102,24 +99,20 @@ func (c *Conn) setIdentity(identity auth.Identity) error {
 		if err != nil {
 			return err
 		}
-		c.permissions.Store(permissions)
+		c.identity.permissions.Store(permissions)
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.authIdentity = identity
+	c.identity.credentials = identity
 	c.resetExpiryTimer()
 	return nil
 }
 
-// resetExpiryTimer schedules checkExpiry. The timer runs for at most expiryCheckInterval. One long timer could miss the
-// expiry, because the wall clock can be changed and timers stop while the machine sleeps. The caller holds c.mu.
+// resetExpiryTimer schedules checkExpiry. The caller holds c.mu.
 func (c *Conn) resetExpiryTimer() {
-	if c.expiryTimer != nil {
-		c.expiryTimer.Stop()
-		c.expiryTimer = nil
-	}
-	if !c.authIdentity.Expires.IsZero() && !c.closing.Load() {
-		c.expiryTimer = time.AfterFunc(min(time.Until(c.authIdentity.Expires), expiryCheckInterval), c.checkExpiry)
+	c.identity.stopExpiryTimer()
+	if !c.closing.Load() {
+		c.identity.startExpiryTimer(c.checkExpiry)
 	}
 }
 
@@ -142,7 +135,7 @@ func (c *Conn) rejectLogin(cause error) error {
 	}
 	c.env.Metrics.CountAuthFailure(code)
 	if c.env.Logs.AuthFailureLimiter.Allow(c.remoteIP(), code) {
-		c.auditLog.Warn("client.auth_failed", "session", c.sessionID, "code", code, "reason", clienterr.Printable(reason))
+		c.auditLog.Warn("client.auth_failed", "session", c.identity.sessionID, "code", code, "reason", clienterr.Printable(reason))
 	}
 	if delay := c.env.LoginThrottle.RecordFailure(c.remoteIP()); delay > 0 {
 		timer := time.NewTimer(delay)
@@ -160,9 +153,7 @@ func (c *Conn) refreshToken(f *frame.Frame) error {
 	if _, ok := f.Lookup("transaction"); ok {
 		return clienterr.Newf("a SEND to %s cannot be part of a transaction", tokenRefreshDestination)
 	}
-	c.mu.Lock()
-	identity := c.authIdentity
-	c.mu.Unlock()
+	identity := c.currentCredentials()
 	if identity.Source != auth.SourceToken {
 		return clienterr.Newf("destination %s is available only to connections that authenticated with a JWT", tokenRefreshDestination)
 	}
@@ -176,7 +167,7 @@ func (c *Conn) refreshToken(f *frame.Frame) error {
 		return c.rejectLogin(err)
 	}
 	c.RecheckPermissions() // The new token may lack a role that an existing subscription needs.
-	c.auditLog.Info("session.renewed", "session", c.sessionID, "until", newIdentity.Expires)
+	c.auditLog.Info("session.renewed", "session", c.identity.sessionID, "until", newIdentity.Expires)
 	c.sendReceipt(c.receiptIDOf(f))
 	return nil
 }
@@ -184,7 +175,7 @@ func (c *Conn) refreshToken(f *frame.Frame) error {
 // checkExpiry closes the connection if its credentials have expired, and otherwise restarts the expiry timer.
 func (c *Conn) checkExpiry() {
 	c.mu.Lock()
-	identity, sessionID := c.authIdentity, c.loginInfo.sessionID
+	identity, sessionID := c.identity.credentials, c.identity.sessionID
 	expired := !time.Now().Before(identity.Expires)
 	if !expired {
 		c.resetExpiryTimer()
@@ -221,9 +212,7 @@ func (c *Conn) remoteIP() netip.Addr { return socket.RemoteIP(c.netConn) }
 // RecheckUser updates the roles of a client that logged in with a password, after the users file has been reloaded. It
 // closes the connection if the user has been removed or has lost a permission that a subscription needs.
 func (c *Conn) RecheckUser() {
-	c.mu.Lock()
-	identity := c.authIdentity
-	c.mu.Unlock()
+	identity := c.currentCredentials()
 	if identity.Source != auth.SourcePassword || c.closing.Load() {
 		return
 	}
@@ -233,4 +222,11 @@ func (c *Conn) RecheckUser() {
 		return
 	}
 	c.RecheckPermissions()
+}
+
+// currentCredentials returns the identity that was verified last. The caller does not hold c.mu.
+func (c *Conn) currentCredentials() auth.Identity {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.identity.credentials
 }

@@ -25,7 +25,7 @@ func (c *Conn) StalledOutboxBytes(now time.Time, reason quota.ShedReason) int {
 	defer c.mu.Unlock()
 	return c.stalls.StalledOutputBytes(c.netConn, now, reason, socket.Output{
 		PendingBytes: c.outbox.bufferedBytes(), BytesWritten: c.outbox.bytesWritten, LastWrite: c.outbox.lastWrite,
-		HeldBytes: c.outbox.heldBytes, PulledBytes: c.outbox.pulledBytes, HasPulls: c.pullSubCount.Load() > 0,
+		HeldBytes: c.outbox.heldBytes, PulledBytes: c.outbox.pulledBytes, HasPulls: c.credit.hasPulls(),
 	})
 }
 
@@ -81,7 +81,7 @@ func (c *Conn) waitForMemory(f *frame.Frame) bool {
 func (c *Conn) CloseForMemory() {
 	c.env.Stats.ConnsClosedForMemory.Add(1)
 	c.mu.Lock()
-	sessionID, pendingBytes := c.loginInfo.sessionID, c.outbox.bufferedBytes()
+	sessionID, pendingBytes := c.identity.sessionID, c.outbox.bufferedBytes()
 	c.mu.Unlock()
 	c.auditLog.Warn("client.slow", "session", sessionID, "reason", "memory_limit", "pending", pendingBytes)
 	c.Abort()

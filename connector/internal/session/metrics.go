@@ -34,16 +34,16 @@ func (c *Conn) AddToSample(sample *metrics.Sample) {
 		return
 	}
 	labels := metrics.ConnLabels{Transport: c.transport.String(), Version: NoVersionLabel}
-	if !c.loginInfo.connectedAt.IsZero() {
+	if c.identity.isLoggedIn() {
 		labels.Version = c.version.String()
 	}
 	sample.Connections[labels]++
-	for _, s := range c.subs {
+	for s := range c.subs.all() {
 		sample.SubscriptionsByPattern[s.route.Pattern.String()]++
 	}
 	sample.PendingReceipts += c.receipts.len()
 	sample.PendingBytes += c.outbox.bufferedBytes()
-	sample.UnackedMessages += c.unackedCount
+	sample.UnackedMessages += c.credit.unackedCount
 }
 
 const (

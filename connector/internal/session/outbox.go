@@ -2,6 +2,7 @@ package session
 
 import (
 	"net"
+	"slices"
 	"sync"
 	"time"
 
@@ -71,7 +72,8 @@ type autoAck struct {
 // The connection's mutex guards it.
 type outbox struct {
 	chunks              []chunk
-	autoAcks            []autoAck
+	autoAcks            []autoAck // the ack:auto deliveries whose frames have not been written yet
+	unsent              []autoAck // the ack:auto deliveries whose frames were dropped; they must be requeued
 	bytesAppended       uint64    // total bytes added to the outbox
 	bytesPassedToWriter uint64    // total bytes passed to the writer
 	bytesWritten        uint64    // total bytes written to the socket
@@ -203,8 +205,8 @@ func (o *outbox) markWritten(burst *burst, writtenAt time.Time) []autoAck {
 	return writtenAutoAcks
 }
 
-// discard drops all frames that the writer has not taken yet, and returns the ack:auto deliveries among them.
-func (o *outbox) discard() []autoAck {
+// discard drops all frames that the writer has not taken yet. The ack:auto deliveries among them become unsent.
+func (o *outbox) discard() {
 	for _, c := range o.chunks {
 		o.pulledBytes -= c.pulledBytes
 	}
@@ -214,16 +216,31 @@ func (o *outbox) discard() []autoAck {
 	for n < len(o.autoAcks) && o.autoAcks[n].endOffset <= o.bytesPassedToWriter {
 		n++
 	}
-	unsentAutoAcks := append([]autoAck(nil), o.autoAcks[n:]...)
+	o.unsent = append(o.unsent, o.autoAcks[n:]...)
 	o.autoAcks = o.autoAcks[:n]
-	return unsentAutoAcks
 }
 
-// abandon closes the outbox after the writer has exited. It returns the ack:auto deliveries that are not known to have
-// been written.
-func (o *outbox) abandon() []autoAck {
-	unsentAutoAcks := o.autoAcks
+// abandon closes the outbox after the writer has exited. The ack:auto deliveries that are not known to have been
+// written become unsent.
+func (o *outbox) abandon() {
+	o.unsent = append(o.unsent, o.autoAcks...)
 	o.autoAcks, o.chunks = nil, nil
 	o.closed = true
-	return unsentAutoAcks
+}
+
+// takeUnsent removes and returns the unsent ack:auto deliveries.
+func (o *outbox) takeUnsent() (unsent []autoAck) {
+	unsent, o.unsent = o.unsent, nil
+	return unsent
+}
+
+// takeUnsentOf removes the unsent ack:auto deliveries of s, and appends them to dst.
+func (o *outbox) takeUnsentOf(s *consumerSubscription, dst []stream.Delivery) []stream.Delivery {
+	o.unsent = slices.DeleteFunc(o.unsent, func(a autoAck) bool {
+		if a.sub == s {
+			dst = append(dst, a.delivery)
+		}
+		return a.sub == s
+	})
+	return dst
 }

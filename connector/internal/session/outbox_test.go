@@ -108,7 +108,8 @@ func TestOutboxReturnsWrittenAndUnsentAutoAcks(t *testing.T) {
 	if writtenAutoAcks := o.markWritten(burst, time.Time{}); len(writtenAutoAcks) != 3 || writtenAutoAcks[2].delivery.Sequence != 2 {
 		t.Errorf("written: got %v, want the first three", writtenAutoAcks)
 	}
-	if unsentAutoAcks := o.discard(); len(unsentAutoAcks) != 1 || unsentAutoAcks[0].delivery.Sequence != 3 || o.pendingBytes() != 0 {
+	o.discard()
+	if unsentAutoAcks := o.takeUnsent(); len(unsentAutoAcks) != 1 || unsentAutoAcks[0].delivery.Sequence != 3 || o.pendingBytes() != 0 {
 		t.Errorf("unsent: got %v, want the fourth; %d bytes pending", unsentAutoAcks, o.pendingBytes())
 	}
 }

@@ -28,7 +28,7 @@ func (s *consumerSubscription) parseDispatchOptions(f *frame.Frame, opts *messag
 // parseQueueSend fills in the options of a SEND to a queue. destination names the queue. If it is empty, the
 // destination header of f is used.
 func (c *Conn) parseQueueSend(f *frame.Frame, s *bridge.Send, destination string) (err error) {
-	if s.Options, err = headers.SendOptions(f, c.userName, c.shareOwner); err == nil {
+	if s.Options, err = c.identity.sendOptions(f); err == nil {
 		s.QueueArguments, err = c.parseQueueArguments(f, &s.Route, destination)
 	}
 	return err
@@ -90,5 +90,5 @@ func (c *Conn) parseQueueArguments(f *frame.Frame, route *router.Route, destinat
 
 // isPermitted is like authorize, for an action whose denial is not an error.
 func (c *Conn) isPermitted(action authz.Action, t exchange.Target) bool {
-	return c.isAllowed(action, &t.Route) && (c.hooks.Allow == nil || c.askAllowHook(action, &t.Route) == nil)
+	return c.identity.isAllowed(action, &t.Route) && (c.hooks.Allow == nil || c.askAllowHook(action, &t.Route) == nil)
 }

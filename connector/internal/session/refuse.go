@@ -33,7 +33,7 @@ func (c *Conn) couldHideLoss(f *frame.Frame) bool {
 func (c *Conn) awaitsCumulativeAck() bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	for s := range c.pullSubs {
+	for s := range c.credit.subs {
 		if s.mode == ackClient && s.consumer != nil && len(s.consumer.pendingAcks) > 0 {
 			return true
 		}
@@ -51,7 +51,7 @@ func (c *Conn) refuseFrame(f *frame.Frame, err error, firstSubIndex uint32) erro
 		_ = c.abortTransaction(f.Get("transaction")) // This fails only if there is no such transaction.
 	}
 	c.transactions.markRefused(f.Get("transaction"))
-	if s := c.subsByIndex[firstSubIndex]; s != nil { // A SEND created this subscription for its reply-to header.
+	if s := c.subs.findByIndex(firstSubIndex); s != nil { // A SEND created this subscription for its reply-to header.
 		c.closeSubscription(s)
 		s.closeBackend()
 	}

@@ -22,21 +22,11 @@ type replySubscription struct {
 	address       backend.ReplyAddress // where other connections send replies; nil until replyAddress is called
 }
 
-// replyDestKey identifies a destination that exists only on its connection: /reply, /temp-queue or /temp-topic.
-type replyDestKey struct {
-	pattern router.Pattern
-	channel string
-}
-
-func replyDestKeyOf(route router.Route) replyDestKey {
-	return replyDestKey{route.Pattern, route.Channel}
-}
-
 // subscribeReplyDest subscribes to /reply, /temp-queue or /temp-topic. These destinations need no NATS subscription, so
 // the SUBSCRIBE takes effect at once. If an earlier reply-to header created a subscription to the same destination, s
 // replaces it.
 func (c *Conn) subscribeReplyDest(f *frame.Frame, s *replySubscription) error {
-	if existingSub := c.replySubs[replyDestKeyOf(s.route)]; existingSub != nil {
+	if existingSub := c.subs.findReply(s.route); existingSub != nil {
 		if !existingSub.isFromReplyTo {
 			return clienterr.Newf("this connection is already subscribed to destination %s", clienterr.Sanitize(s.destination))
 		}
@@ -48,7 +38,6 @@ func (c *Conn) subscribeReplyDest(f *frame.Frame, s *replySubscription) error {
 			s.address.Redirect(s.deliveryOptions(), s)
 		}
 	}
-	c.addReplySub(s)
 	c.registerSubscription(&s.subscription)
 	c.sendReceipt(c.receiptIDOf(f))
 	return nil
@@ -85,7 +74,7 @@ func (c *Conn) rewriteReplyTo(f *frame.Frame) error {
 // subscriptionForReplyTo returns the subscription that a reply-to header names. If a /temp-queue or /temp-topic has no
 // subscription yet, it creates an implicit subscription whose id is the destination, as RabbitMQ does.
 func (c *Conn) subscriptionForReplyTo(destination []byte, route router.Route) (*replySubscription, error) {
-	if s := c.replySubs[replyDestKeyOf(route)]; s != nil {
+	if s := c.subs.findReply(route); s != nil {
 		return s, nil
 	}
 	if route.Pattern == router.Reply {
@@ -99,7 +88,7 @@ func (c *Conn) subscriptionForReplyTo(destination []byte, route router.Route) (*
 			"use a topic or a queue, and call Subscribe on it", clienterr.Sanitize(destination))
 	}
 	key := string(destination)
-	if _, inUse := c.subs[key]; inUse {
+	if c.subs.find(key) != nil {
 		return nil, clienterr.Newf("header reply-to is %s, which is already the id of another subscription on this connection",
 			clienterr.Sanitize(key))
 	}
@@ -113,15 +102,7 @@ func (c *Conn) subscriptionForReplyTo(destination []byte, route router.Route) (*
 	}
 	s.initFramePrefix()
 	c.registerSubscription(&s.subscription)
-	c.addReplySub(s)
 	return s, nil
-}
-
-func (c *Conn) addReplySub(s *replySubscription) {
-	if c.replySubs == nil {
-		c.replySubs = make(map[replyDestKey]*replySubscription)
-	}
-	c.replySubs[replyDestKeyOf(s.route)] = s
 }
 
 // replyAddress returns the address at which other connections can reach this subscription to /reply, /temp-queue or
@@ -190,7 +171,7 @@ func (c *Conn) replyChannelOf(route router.Route) (string, error) {
 	case route.Pattern == router.Reply && strings.HasPrefix(route.Channel, requestChannelMarker):
 		return "", nil
 	}
-	if s := c.replySubs[replyDestKeyOf(route)]; s != nil && route.Pattern != router.Reply {
+	if s := c.subs.findReply(route); s != nil && route.Pattern != router.Reply {
 		return s.replyAddress().Channel(), nil
 	}
 	if route.Pattern == router.Reply {

@@ -17,6 +17,21 @@ type outgoingRequest struct {
 	backendRequest backend.PendingRequest // used only by the reader goroutine
 }
 
+// outgoingRequests holds the requests of a client that await a reply. It is nil until the first request.
+type outgoingRequests map[*outgoingRequest]struct{}
+
+// add adds r, or returns false if there are already limit requests.
+func (rs *outgoingRequests) add(r *outgoingRequest, limit int) bool {
+	if len(*rs) >= limit {
+		return false
+	}
+	if *rs == nil {
+		*rs = make(outgoingRequests)
+	}
+	(*rs)[r] = struct{}{}
+	return true
+}
+
 // requestOptions holds the parsed headers of a request.
 type requestOptions struct {
 	sub           *replySubscription
@@ -41,7 +56,7 @@ func (c *Conn) parseRequestOptions(f *frame.Frame) (requestOptions, error) {
 		if route, err = c.parseDestination(replyTo, router.Send); err != nil {
 			return opts, err
 		}
-		c.cacheRoute(replyTo, route)
+		c.routeCache.add(replyTo, route)
 	}
 	if opts.sub, err = c.subscriptionForReplyTo(replyTo, route); err != nil {
 		return opts, err
@@ -64,13 +79,7 @@ func (c *Conn) sendRequest(route router.Route, f *frame.Frame) error {
 		Done: r.deliverResponse,
 	}
 	c.mu.Lock()
-	hasRoom := len(c.outgoingRequests) < c.env.Limits.RPCPending
-	if hasRoom {
-		if c.outgoingRequests == nil {
-			c.outgoingRequests = make(map[*outgoingRequest]struct{})
-		}
-		c.outgoingRequests[r] = struct{}{}
-	}
+	hasRoom := c.outgoingRequests.add(r, c.env.Limits.RPCPending)
 	c.mu.Unlock()
 	if !hasRoom {
 		req.RejectOverloaded()

@@ -19,6 +19,16 @@ import (
 // maxCachedRoutes limits the size of a connection's route cache.
 const maxCachedRoutes = 256
 
+// routeCache holds the parsed destinations of a connection's earlier SENDs.
+type routeCache map[string]router.Route
+
+func (rc routeCache) add(destination []byte, route router.Route) {
+	if len(rc) >= maxCachedRoutes {
+		clear(rc)
+	}
+	rc[string(destination)] = route
+}
+
 // handleSend handles SEND. For a stored message, the RECEIPT means that JetStream has stored it. For any other message
 // it means that NATS has received it.
 func (c *Conn) handleSend(f *frame.Frame) error {
@@ -27,7 +37,7 @@ func (c *Conn) handleSend(f *frame.Frame) error {
 		return c.refreshToken(f)
 	}
 	if c.env.VerifyUserID && c.transport != InProcess {
-		if err := headers.CheckUserID(f, c.userName); err != nil {
+		if err := headers.CheckUserID(f, c.identity.userName); err != nil {
 			return err
 		}
 	}
@@ -119,7 +129,7 @@ func (c *Conn) publish(route router.Route, f *frame.Frame, done func(error)) err
 // valid. Invalid values are ignored, so that the SEND behaves the same whether or not the topic is stored.
 func (c *Conn) storedTopicSend(route router.Route, f *frame.Frame) bridge.Send {
 	s := bridge.Send{Route: route, Headers: f.Headers, Body: f.Body, Origin: c.senderConnID()}
-	if options, err := headers.SendOptions(f, c.userName, c.shareOwner); err == nil {
+	if options, err := c.identity.sendOptions(f); err == nil {
 		s.Options = bridge.SendOptions{Owner: options.Owner, Expires: options.Expires, TTL: options.TTL}
 	}
 	return s
@@ -129,7 +139,7 @@ func (c *Conn) storedTopicSend(route router.Route, f *frame.Frame) bridge.Send {
 // no-local subscription uses the tag to skip its own connection's messages. The host application uses it to identify
 // the sender.
 func (c *Conn) senderConnID() string {
-	if c.noLocalSubCount > 0 || c.transport != InProcess && c.env.InProcessSubscriptionCount.Load() > 0 {
+	if c.subs.hasNoLocal() || c.transport != InProcess && c.env.InProcessSubscriptionCount.Load() > 0 {
 		return c.id
 	}
 	return ""
@@ -166,7 +176,7 @@ func (c *Conn) prepareSend(f *frame.Frame) (router.Route, error) {
 		if err := headers.CheckDestination(destination, &route, headers.SendScope(&route), c.warn); err != nil {
 			return route, err
 		}
-		c.cacheRoute(destination, route)
+		c.routeCache.add(destination, route)
 		c.warnIfUnprefixed(destination)
 	}
 	if c.hooks.Send != nil {
@@ -195,18 +205,11 @@ func (c *Conn) prepareHeaders(f *frame.Frame, route *router.Route) error {
 		}
 	}
 	if scope == compat.SendTopic && c.env.Backend.IsStored(*route) {
-		if err := c.env.Backend.WaitForStoreRoom(*route, cmp.Or(c.shareOwner, c.id), message.Size(f.Headers, f.Body)); err != nil {
+		if err := c.env.Backend.WaitForStoreRoom(*route, cmp.Or(c.identity.shareOwner, c.id), message.Size(f.Headers, f.Body)); err != nil {
 			return err
 		}
 	}
 	return c.rewriteReplyTo(f)
-}
-
-func (c *Conn) cacheRoute(destination []byte, route router.Route) {
-	if len(c.routeCache) >= maxCachedRoutes {
-		clear(c.routeCache)
-	}
-	c.routeCache[string(destination)] = route
 }
 
 // parseDestination parses a destination and checks it against limits.destination. It rejects a SUBSCRIBE to /command or
@@ -227,7 +230,7 @@ func (c *Conn) parseDestination(destination []byte, use router.Use) (router.Rout
 		route = c.env.Backend.ResolveQueue(route) // For a SEND, prepareHeaders does this, because the route may be cached.
 	}
 	if route.Pattern == router.User {
-		userRoute, err := c.resolveUserRoute(route)
+		userRoute, err := c.identity.resolveUserRoute(route)
 		if use == router.Send || err != nil {
 			return userRoute, err
 		}

@@ -109,13 +109,13 @@ func withDestination(f *frame.Frame, destination string) *frame.Frame {
 // access, the error names the destination of the SEND frame and does not reveal the target.
 func (c *Conn) authorizeTarget(f *frame.Frame, t *exchange.Target) error {
 	if t.Route.Pattern == router.User {
-		userRoute, err := c.resolveUserRoute(t.Route)
+		userRoute, err := c.identity.resolveUserRoute(t.Route)
 		if err != nil {
 			return err
 		}
 		t.Route = userRoute
 	}
-	if !c.isAllowed(authz.Write, &t.Route) {
+	if !c.identity.isAllowed(authz.Write, &t.Route) {
 		destination, _ := f.Lookup("destination")
 		return c.deny(authz.Write, &t.Route, destination)
 	}

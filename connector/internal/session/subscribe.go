@@ -1,6 +1,7 @@
 package session
 
 import (
+	"slices"
 	"strings"
 	"time"
 
@@ -29,7 +30,7 @@ func (c *Conn) handleSubscribe(f *frame.Frame) error {
 		return clienterr.Newf("cannot subscribe to destination %s; it only accepts a SEND with a new token", tokenRefreshDestination)
 	}
 	key := subscriptionKey(f, destination)
-	if existingSub := c.subs[key]; existingSub != nil && (!existingSub.isImplicit() || existingSub.destination != string(destination)) {
+	if existingSub := c.subs.find(key); existingSub != nil && (!existingSub.isImplicit() || existingSub.destination != string(destination)) {
 		return clienterr.Newf("subscription %s is already in use on this connection", clienterr.Sanitize(strings.TrimPrefix(key, "\x00")))
 	}
 	if destination, err = headers.ApplyDestinationType(f, destination); err != nil {
@@ -40,6 +41,51 @@ func (c *Conn) handleSubscribe(f *frame.Frame) error {
 		return err
 	}
 	return c.subscribeDestinations(f, key, destinations)
+}
+
+// subscribeDestinations subscribes to one destination, or to the topics of a comma-separated list. Each topic gets its
+// own subscription, which is authorized and counted against the limits like any other. The later subscriptions pass
+// their messages to the first, so the client sees one id, one prefetch window and one sequence of messages to ack.
+func (c *Conn) subscribeDestinations(f *frame.Frame, key string, destinations [][]byte) (err error) {
+	var subs []*subscription
+	var scope compat.Scope
+	defer func() {
+		for i := 0; err != nil && i < len(subs); i++ {
+			subs[i].releaseLimits()
+		}
+	}()
+	for _, destination := range destinations {
+		route, err := c.parseDestination(destination, router.Subscribe)
+		if err != nil {
+			return err
+		}
+		if slices.ContainsFunc(subs, func(s *subscription) bool { return s.route == route }) {
+			continue
+		}
+		if err := c.checkSubscriptionLimit(len(subs) + 1); err != nil {
+			return err
+		}
+		var s *subscription
+		if s, scope, err = c.prepareSubscription(f, key, route, destination); err != nil {
+			return err
+		}
+		if subs = append(subs, s); len(destinations) > 1 && scope != compat.SubscribeTopic {
+			return headers.RefuseDestination(compat.QueueList, headers.Destination(f.Headers))
+		}
+		if len(subs) > 1 {
+			s.key, s.live.replacedBy = listEntryKey(key, len(subs)-1), subs[0].live
+		}
+	}
+	err = c.startSubscription(f, subs, scope)
+	// Check the permissions again, in case the policy was reloaded during this SUBSCRIBE. A reload rechecks only the
+	// subscriptions that are already registered, so it may have missed these.
+	for i := 0; err == nil && i < len(subs); i++ {
+		if err := c.reauthorize(subs[i]); err != nil {
+			c.revokeAccess(err)
+			return errAlreadyFailed
+		}
+	}
+	return err
 }
 
 // prepareSubscription checks the permission and the headers for one destination of a SUBSCRIBE, and returns a
@@ -70,7 +116,7 @@ func (c *Conn) prepareSubscription(f *frame.Frame, key string, route router.Rout
 	if err := s.parseSelector(f); err != nil {
 		return nil, 0, err
 	}
-	group, _ := headers.GroupName(f, c.userName, &route) // subscribeTopics reports an invalid name.
+	group, _ := headers.GroupName(f, c.identity.userName, &route) // subscribeTopics reports an invalid name.
 	if err := s.reserveMemory(scope&(storedScopes|compat.SubscribeBrowser) != 0, group); err != nil {
 		return nil, 0, err
 	}
@@ -115,8 +161,7 @@ func (c *Conn) newSubscription(scope compat.Scope, key string, route router.Rout
 		consumer := &consumerSubscription{pendingAcks: make(map[uint64]pendingAck)}
 		s, consumer.stored, consumer.consumer = &consumer.subscription, &consumer.storedSubscription, consumer
 	}
-	c.lastSubIndex++
-	s.conn, s.key, s.index, s.route = c, key, c.lastSubIndex, route
+	s.conn, s.key, s.index, s.route = c, key, c.subs.takeIndex(), route
 	s.rawDestination, s.destination = destination, c.destinationHeader(route, destination, key)
 	return s
 }
@@ -175,32 +220,18 @@ func (s *subscription) parseAckOptions(f *frame.Frame) error {
 }
 
 func (c *Conn) checkSubscriptionLimit(newCount int) error {
-	if limit := c.env.Limits.Subscriptions; limit > 0 && len(c.subs)+newCount > limit {
+	if limit := c.env.Limits.Subscriptions; limit > 0 && c.subs.len()+newCount > limit {
 		return clienterr.Newf("too many subscriptions, limits.subscriptions is %d", limit)
 	}
 	return nil
 }
 
-// subscriptionKey returns the key for Conn.subs, which is the id header. STOMP 1.0 allows a subscription without an id,
-// and RabbitMQ allows it in all versions. Without an id, the key is a NUL byte followed by the destination.
-func subscriptionKey(f *frame.Frame, destination []byte) string {
-	if id, _ := f.Lookup("id"); len(id) > 0 {
-		return string(id)
-	}
-	return "\x00" + string(destination)
-}
-
 // registerSubscription adds s to the connection and calls the Subscribed hook. Call it before the RECEIPT can be sent,
-// so that the admin API already lists s when the client receives the RECEIPT. Only the reader goroutine changes c.subs,
-// so that goroutine may read the map without the lock.
+// so that the admin API already lists s when the client receives the RECEIPT.
 func (c *Conn) registerSubscription(s *subscription) {
 	c.mu.Lock()
-	c.subs[s.key] = s
+	c.subs.add(s)
 	c.mu.Unlock()
-	c.subsByIndex[s.index] = s
-	if s.isNoLocal() {
-		c.noLocalSubCount++
-	}
 	s.notifySubscribed()
 }
 
@@ -224,7 +255,7 @@ func (c *Conn) destinationHeader(route router.Route, destination, key string) st
 func (c *Conn) subscribeTopics(f *frame.Frame, subs []*subscription) (err error) {
 	s, groups := subs[0].live, make([]string, len(subs))
 	for i, entry := range subs {
-		if groups[i], err = headers.GroupName(f, c.userName, &entry.route); err != nil {
+		if groups[i], err = headers.GroupName(f, c.identity.userName, &entry.route); err != nil {
 			return err
 		}
 		if entry.live.noLocal, err = headers.Bool(f, "no-local"); err != nil {
@@ -277,7 +308,7 @@ type pullOpener func(req queue.SubscribeRequest) (backend.Pull, error)
 // nil.
 func (c *Conn) queueOpener(arguments *queue.ArgumentsRequest) pullOpener {
 	return func(req queue.SubscribeRequest) (backend.Pull, error) {
-		req.Arguments, req.Owner = arguments, c.shareOwner
+		req.Arguments, req.Owner = arguments, c.identity.shareOwner
 		return c.env.Backend.SubscribeQueue(req)
 	}
 }

@@ -27,7 +27,7 @@ func (c *Conn) subscribeDurable(f *frame.Frame, s *consumerSubscription) error {
 		return err
 	}
 	s.durable = *id
-	id.Owner = c.shareOwner // Not part of s.durable, which is compared with ids that have no Owner.
+	id.Owner = c.identity.shareOwner // Not part of s.durable, which is compared with ids that have no Owner.
 	if id.Expires, err = headers.DurableExpiry(f, id, c.warnAboutHeader(f)); err != nil {
 		return err
 	}
@@ -141,7 +141,7 @@ func (c *Conn) subscribeOrdered(f *frame.Frame, s *storedSubscription) error {
 // subscription to the topic, shared by all of the queue's subscribers.
 func (c *Conn) subscribeVirtualTopic(f *frame.Frame, s *consumerSubscription) error {
 	topic, _ := c.env.Router.VirtualTopic(s.route)
-	id := storedtopic.DurableID{Name: s.route.Channel, IsVirtualTopicQueue: true, Owner: c.shareOwner}
+	id := storedtopic.DurableID{Name: s.route.Channel, IsVirtualTopicQueue: true, Owner: c.identity.shareOwner}
 	return c.subscribePull(f, s, func(pullReq queue.SubscribeRequest) (backend.Pull, error) {
 		if !c.waitForEarlierFrames() {
 			return nil, errAlreadyFailed

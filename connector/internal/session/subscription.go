@@ -49,7 +49,7 @@ type subscription struct {
 
 	// The reader goroutine sets the fields in this group during SUBSCRIBE. They do not change afterwards.
 	conn            *Conn
-	key             string // this subscription's key in Conn.subs
+	key             string // see subscriptionKey
 	index           uint32 // unique within the connection; the second part of message ids
 	mode            ackMode
 	route           router.Route
@@ -164,7 +164,7 @@ func (s *subscription) stopDelivery() {
 	if s.live != nil {
 		s.live.discardWaitingMessages()
 	} else {
-		delete(c.pullSubs, s.stored)
+		c.credit.detach(s.stored)
 	}
 }
 

@@ -58,31 +58,23 @@ type pendingAck struct {
 // unacked messages.
 func (s *consumerSubscription) Credit(requestedCount int) (maxMessages, maxBytes int) {
 	c := s.conn
-	limits := &c.env.Limits
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if !s.canFetch() || s.unconfirmedNacks > 0 {
 		return 0, 0
 	}
-	isFull := !c.hasUnackedRoom(max(s.refusedMsgSize, s.expectedMsgSize, 1))
+	isFull := !c.credit.hasUnackedRoom(max(s.refusedMsgSize, s.expectedMsgSize, 1))
 	if isFull && s.unackedCount > 0 || s.refusedMsgSize > 0 && requestedCount > 0 {
-		c.pullBlocked = true
+		c.credit.markBlocked()
 		return 0, 0
 	}
 	s.refusedMsgSize = 0
-	freeBytes, minBytes := s.freeOutboxBytes(), minPullBytes
 	if isFull {
-		return s.shareCredit(1-requestedCount, freeBytes, minBytes) // See tryAdmitMessage.
+		return s.shareCredit(1-requestedCount, s.freeOutboxBytes(), minPullBytes) // See tryAdmitMessage.
 	}
-	maxMessages = s.freePrefetch()
-	if limits.Unacked > 0 {
-		maxMessages = min(maxMessages, max((limits.Unacked-c.unackedCount)/max(len(c.pullSubs), 1), 1))
-	}
-	if limits.UnackedBytes > 0 {
-		freeUnackedBytes := int(limits.UnackedBytes) - c.unackedBytes
-		freeBytes, minBytes = min(freeBytes, freeUnackedBytes), min(minBytes, freeUnackedBytes)
-	}
-	return s.shareCredit(maxMessages-requestedCount, freeBytes, minBytes)
+	unackedRoom, unackedRoomBytes := c.credit.unackedRoom()
+	maxMessages = min(s.freePrefetch(), unackedRoom) - requestedCount
+	return s.shareCredit(maxMessages, min(s.freeOutboxBytes(), unackedRoomBytes), min(minPullBytes, unackedRoomBytes))
 }
 
 // IsStarting implements stream.Receiver.
@@ -114,8 +106,7 @@ func (s *consumerSubscription) acceptQueueMessage(headersAndBody []byte, d strea
 	}
 	c.outbox.commitPulled(append(s.appendDeliveryHeaders(c.outbox.buffer(s.maxDeliveryHeadersSize()+len(headersAndBody)), d.Origin), headersAndBody...))
 	s.unackedCount++
-	c.unackedCount++
-	c.unackedBytes += d.Size
+	c.credit.addUnacked(d.Size)
 	if s.mode == ackAuto {
 		c.outbox.ackWhenWritten(s, d)
 	} else {
@@ -135,11 +126,11 @@ func (s *consumerSubscription) acceptQueueMessage(headersAndBody []byte, d strea
 func (s *consumerSubscription) tryAdmitMessage(size int) bool {
 	s.expectedMsgSize = max(size, s.expectedMsgSize-s.expectedMsgSize/1024-1, 0)
 	mayExceedLimits := s.unackedCount == 0 && s.conn.outbox.pulledBytes < int(s.conn.env.Limits.PendingBytes)
-	if s.refusedMsgSize == 0 && (mayExceedLimits || s.conn.hasUnackedRoom(size)) {
+	if s.refusedMsgSize == 0 && (mayExceedLimits || s.conn.credit.hasUnackedRoom(size)) {
 		return true
 	}
 	s.refusedMsgSize = max(s.refusedMsgSize, size, 1)
-	s.conn.pullBlocked = true
+	s.conn.credit.markBlocked()
 	return false
 }
 
@@ -170,9 +161,8 @@ func (s *consumerSubscription) CheckAckTimeouts(now time.Time) (stillUnacked, ex
 			expired = append(expired, d)
 		}
 	}
-	if len(s.timedOutMsgNums) > 0 && c.pullBlocked {
-		c.pullBlocked = false
-		c.wakeOtherPulls(s.stored)
+	if len(s.timedOutMsgNums) > 0 && c.credit.takeBlocked() {
+		c.credit.wakePulls(s.stored)
 	}
 	if excessCount := len(s.timedOutMsgNums) - maxTimedOutMessages; excessCount > 0 {
 		slices.Sort(s.timedOutMsgNums)
@@ -206,10 +196,14 @@ func (s *consumerSubscription) removePendingAck(n uint64) stream.Delivery {
 	d := s.pendingAcks[n].delivery
 	delete(s.pendingAcks, n)
 	s.uncommittedAcks.remove(n)
-	s.unackedCount--
-	s.conn.unackedCount--
-	s.conn.unackedBytes -= d.Size
+	s.releaseCredit(d)
 	return d
+}
+
+// releaseCredit stops counting d as unacked. The caller holds conn.mu.
+func (s *consumerSubscription) releaseCredit(d stream.Delivery) {
+	s.unackedCount--
+	s.conn.credit.removeUnacked(d.Size)
 }
 
 // oldestUnackedAt returns when the oldest message that awaits an ACK was delivered, or the zero time if there is none.
@@ -238,13 +232,7 @@ func (s *consumerSubscription) takeUnacked() []stream.Delivery {
 	}
 	// Add the ack:auto messages of s that were discarded before they were written. Requeuing them together with the
 	// unacked messages keeps all of them in queue order.
-	c.unsentAutoAcks = slices.DeleteFunc(c.unsentAutoAcks, func(a autoAck) bool {
-		if a.sub == s {
-			toRequeue = append(toRequeue, a.delivery)
-		}
-		return a.sub == s
-	})
-	return toRequeue
+	return c.outbox.takeUnsentOf(s, toRequeue)
 }
 
 // countDisconnect is called after an abrupt disconnect. It blames the oldest unacked message, which may have crashed
@@ -254,7 +242,7 @@ func (s *consumerSubscription) countDisconnect() {
 		return
 	}
 	oldestMsgNum := slices.Min(slices.Collect(maps.Keys(s.pendingAcks)))
-	if s.conn.env.disconnectsPerMessage.increment(s.messageKeyOf(s.pendingAcks[oldestMsgNum].delivery), s.conn.shareOwner) >= s.conn.env.Queues.MaxReturns {
+	if s.conn.env.disconnectsPerMessage.increment(s.messageKeyOf(s.pendingAcks[oldestMsgNum].delivery), s.conn.identity.shareOwner) >= s.conn.env.Queues.MaxReturns {
 		s.moveToDLQ(s.removePendingAck(oldestMsgNum), transaction.ReasonTooManyDisconnects, nil)
 	}
 }

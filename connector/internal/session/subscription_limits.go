@@ -14,13 +14,13 @@ var errDispatchBacklog = clienterr.New("slow_consumer",
 
 // openAccounts prepares the accounts that are charged with the time and the memory of the connection's subscriptions.
 func (c *Conn) openAccounts() {
-	userName, ledger := c.userName, c.env.SubscriptionMemory
+	userName, ledger := c.identity.userName, c.env.SubscriptionMemory
 	if c.transport == InProcess {
 		userName, ledger = "", nil
 	}
 	c.workAccount = c.env.Scheduler.Open(userName)
 	c.subscriptionMemory.Open(ledger, userName, int(c.env.Limits.SelectorBytes), func(err error) { c.closeWithError(err, true) })
-	c.subscriptionMemory.LimitOverlaps(&c.env.topicOverlaps, c.shareOwner)
+	c.subscriptionMemory.LimitOverlaps(&c.env.topicOverlaps, c.identity.shareOwner)
 }
 
 // WorkAccount returns the user's scheduler account. Deliveries to the user count against it.
@@ -53,7 +53,7 @@ func (s *subscription) acquireSubscriberSlot() error {
 	if limit == 0 || c.transport == InProcess || s.route.Pattern.IsPrivate() {
 		return nil
 	}
-	subscriber := quota.Subscriber{Route: &s.route, UserName: c.userName, Owner: c.shareOwner}
+	subscriber := c.identity.subscriberOf(&s.route)
 	err := c.env.subscriberCounts.Acquire(subscriber, s.rawDestination, limit, c.env.Limits.UserShare)
 	s.isCountedAsSubscriber = err == nil
 	return err
@@ -63,7 +63,7 @@ func (s *subscription) acquireSubscriberSlot() error {
 func (s *subscription) releaseSubscriberSlot() {
 	if s.isCountedAsSubscriber {
 		s.isCountedAsSubscriber = false
-		s.conn.env.subscriberCounts.Release(quota.Subscriber{Route: &s.route, UserName: s.conn.userName, Owner: s.conn.shareOwner})
+		s.conn.env.subscriberCounts.Release(s.conn.identity.subscriberOf(&s.route))
 	}
 }
 

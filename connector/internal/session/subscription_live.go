@@ -178,8 +178,8 @@ func (s *liveSubscription) NotifyOverflow() {
 
 // failSlowConsumer discards the outbox and closes the connection with an ERROR for err. The caller holds c.mu.
 func (c *Conn) failSlowConsumer(err error, auditReason string) {
-	c.auditLog.Warn("client.slow", "session", c.sessionID, "reason", auditReason)
-	c.unsentAutoAcks = append(c.unsentAutoAcks, c.outbox.discard()...)
+	c.auditLog.Warn("client.slow", "session", c.identity.sessionID, "reason", auditReason)
+	c.outbox.discard()
 	c.failLocked(err, "")
 }
 

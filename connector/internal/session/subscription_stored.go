@@ -62,10 +62,10 @@ func (s *storedSubscription) Credit(requestedCount int) (maxMessages, maxBytes i
 func (s *storedSubscription) shareCredit(wantedMessages, freeBytes, minBytes int) (maxMessages, maxBytes int) {
 	c := s.conn
 	if freeBytes <= 0 {
-		c.pullBlocked = true
+		c.credit.markBlocked()
 		return 0, 0
 	}
-	numSubs := max(len(c.pullSubs), 1)
+	numSubs := c.credit.shareCount()
 	if s.selector != nil && s.route.Pattern != router.Queues { // A queue's dispatcher sends only messages that match.
 		freeBytes = min(freeBytes, numSubs*quota.MaxSelectorPullBytes)
 	}
@@ -95,10 +95,7 @@ func (s *storedSubscription) DeliverStored(headersAndBody []byte, isReplay bool)
 // chargeReplay counts a message of size bytes against limits.replay_bytes. If the message does not fit, chargeReplay
 // closes the connection and returns false. The caller holds c.mu.
 func (c *Conn) chargeReplay(size int) bool {
-	if c.env.Limits.ReplayBytes > 0 && c.transport != InProcess {
-		c.replayedBytes += int64(size)
-	}
-	if c.replayedBytes <= int64(c.env.Limits.ReplayBytes) {
+	if c.transport == InProcess || c.credit.addReplayed(size) {
 		return true
 	}
 	c.failLocked(clienterr.ErrReplayLimit, "")
@@ -147,8 +144,8 @@ func (s *storedSubscription) stopPull() {
 		if s.consumer != nil {
 			toRequeue = s.consumer.takeUnacked()
 		}
-		c.wakeOtherPulls(s)
+		c.credit.wakePulls(s)
 		return toRequeue
 	})
-	c.pullSubCount.Add(-1)
+	c.credit.pullCount.Add(-1)
 }

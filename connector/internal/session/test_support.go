@@ -12,16 +12,14 @@ import (
 func (c *Conn) ResetPullBlocked() bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	wasPullBlocked := c.pullBlocked
-	c.pullBlocked = false
-	return wasPullBlocked
+	return c.credit.takeBlocked()
 }
 
 // Unacked returns the number and the total size of the messages that the client has not acked.
 func (c *Conn) Unacked() (messages, bytes int) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return c.unackedCount, c.unackedBytes
+	return c.credit.unackedCount, c.credit.unackedBytes
 }
 
 // FireExpiryTimer runs the check for expired credentials now, as if its timer had fired early. If expiresIn is not 0,
@@ -29,7 +27,7 @@ func (c *Conn) Unacked() (messages, bytes int) {
 func (c *Conn) FireExpiryTimer(expiresIn time.Duration) {
 	if expiresIn != 0 {
 		c.mu.Lock()
-		c.authIdentity.Expires = time.Now().Add(expiresIn)
+		c.identity.credentials.Expires = time.Now().Add(expiresIn)
 		c.mu.Unlock()
 	}
 	c.checkExpiry()

@@ -12,9 +12,6 @@ import (
 	"github.com/natstomp/natstomp/router/compat"
 )
 
-// maxClosedSubs limits the size of Conn.lastMsgNumByClosedSub.
-const maxClosedSubs = 256
-
 // handleUnsubscribe handles UNSUBSCRIBE. It sends the RECEIPT after the last MESSAGE, and after it has requeued the
 // unacked messages.
 func (c *Conn) handleUnsubscribe(f *frame.Frame) error {
@@ -36,7 +33,7 @@ func (c *Conn) handleUnsubscribe(f *frame.Frame) error {
 		return err
 	}
 	c.closeSubscription(s)
-	for _, entry := range c.laterListEntries(s) {
+	for _, entry := range c.subs.laterListEntries(s) {
 		c.closeSubscription(entry)
 		entry.closeBackend()
 		entry.notifyUnsubscribed()
@@ -64,7 +61,7 @@ func (c *Conn) handleUnsubscribe(f *frame.Frame) error {
 // findSubscription returns the subscription that an UNSUBSCRIBE names: by id, or by destination if that is unambiguous.
 func (c *Conn) findSubscription(f *frame.Frame) (*subscription, error) {
 	if id, _ := f.Lookup("id"); len(id) > 0 {
-		if s := c.subs[string(id)]; s != nil {
+		if s := c.subs.find(string(id)); s != nil {
 			return s, nil
 		}
 		return nil, clienterr.Newf("subscription %s does not exist on this connection", clienterr.Sanitize(id))
@@ -73,23 +70,17 @@ func (c *Conn) findSubscription(f *frame.Frame) (*subscription, error) {
 	if len(destination) == 0 {
 		return nil, clienterr.Newf("%s requires the id or destination header", f.Command)
 	}
-	if s := c.subs["\x00"+string(destination)]; s != nil {
+	if s := c.subs.find("\x00" + string(destination)); s != nil {
 		return s, nil
 	}
 	route, err := c.parseDestination(destination, router.Subscribe)
 	if err != nil {
 		return nil, err
 	}
-	var matchingSub *subscription
-	for _, s := range c.subs {
-		if s.route != route || s.live != nil && s.live.replacedBy != nil || len(c.laterListEntries(s)) > 0 {
-			continue
-		}
-		if matchingSub != nil {
-			return nil, clienterr.Newf("this connection has several subscriptions to %s, so UNSUBSCRIBE requires the id header",
-				clienterr.Sanitize(destination))
-		}
-		matchingSub = s
+	matchingSub, isAmbiguous := c.subs.findByRoute(route)
+	if isAmbiguous {
+		return nil, clienterr.Newf("this connection has several subscriptions to %s, so UNSUBSCRIBE requires the id header",
+			clienterr.Sanitize(destination))
 	}
 	if matchingSub == nil {
 		return nil, clienterr.Newf("this connection has no subscription to %s", clienterr.Sanitize(destination))
@@ -100,44 +91,16 @@ func (c *Conn) findSubscription(f *frame.Frame) (*subscription, error) {
 // closeSubscription removes s from the connection and stops its deliveries. The caller then calls closeBackend and
 // notifyUnsubscribed.
 func (c *Conn) closeSubscription(s *subscription) {
-	c.rememberClosedSub(s)
 	c.removeSubscription(s)
 	s.stopDelivery()
 }
 
-// rememberClosedSub records the last message number of a closing subscription. An ACK for one of its messages is then
-// not an error, even if it arrives after the UNSUBSCRIBE.
-func (c *Conn) rememberClosedSub(s *subscription) {
-	c.mu.Lock()
-	lastMsgNum := s.lastMsgNum
-	c.mu.Unlock()
-	if s.mode == ackAuto || lastMsgNum == 0 {
-		return
-	}
-	if len(c.lastMsgNumByClosedSub) >= maxClosedSubs {
-		clear(c.lastMsgNumByClosedSub)
-		c.maxForgottenSubIndex = c.lastSubIndex
-	}
-	c.lastMsgNumByClosedSub[s.index] = lastMsgNum
-}
-
-// removeSubscription removes s from all of the connection's indexes and counts. It does not stop deliveries.
+// removeSubscription removes s from the connection, and stops counting it against the limits. It does not stop
+// deliveries.
 func (c *Conn) removeSubscription(s *subscription) {
-	c.unregisterSubscription(s)
-	if s.reply != nil {
-		delete(c.replySubs, replyDestKeyOf(s.route))
-	}
-	if s.isNoLocal() {
-		c.noLocalSubCount--
-	}
-}
-
-// unregisterSubscription removes s from the connection's maps, and stops counting it against the limits.
-func (c *Conn) unregisterSubscription(s *subscription) {
 	c.mu.Lock()
-	delete(c.subs, s.key)
+	c.subs.remove(s)
 	c.mu.Unlock()
-	delete(c.subsByIndex, s.index)
 	s.releaseLimits()
 }
 
@@ -149,7 +112,7 @@ func supportsDurables(p router.Pattern) bool { return p == router.Events || p ==
 func (c *Conn) findDurableSubscriber(f *frame.Frame, id storedtopic.DurableID) *subscription {
 	destination, hasDestination := f.Lookup("destination")
 	route, _ := c.parseDestination(destination, router.Subscribe) // deleteDurable reports an invalid destination.
-	for _, s := range c.subs {
+	for s := range c.subs.all() {
 		if s.durableID() == id && (!hasDestination || s.route == route) {
 			return s
 		}
@@ -185,7 +148,7 @@ func (c *Conn) deleteDurable(f *frame.Frame, s *subscription, id storedtopic.Dur
 	receiptSlot := c.reserveReceipt(c.receiptIDOf(f), 0, nil)
 	deleteFromNATS := func() error {
 		// Deleting the durable subscription deletes its messages, including nacked ones that have not been moved yet.
-		c.env.Backend.FlushDeadLetters(c.shareOwner)
+		c.env.Backend.FlushDeadLetters(c.identity.shareOwner)
 		return c.env.Backend.DeleteDurable(route, id)
 	}
 	if s != nil {
@@ -220,7 +183,7 @@ func (c *Conn) checkDurableDeletion(route router.Route, hasDestination bool, id 
 		}
 		return err
 	}
-	if c.permissions.Load() == nil && c.hooks.Allow == nil {
+	if !c.identity.hasPolicy() && c.hooks.Allow == nil {
 		return nil
 	}
 	route, err := c.env.Backend.DurableRoute(id)
@@ -242,5 +205,5 @@ func (c *Conn) durableID(f *frame.Frame) (*storedtopic.DurableID, error) {
 
 // namingClient returns the properties of the connection that the names of its subscriptions depend on.
 func (c *Conn) namingClient() headers.Client {
-	return headers.Client{UserName: c.userName, ClientID: c.clientID, Version: c.version, MaxNameBytes: c.env.Limits.ID}
+	return headers.Client{UserName: c.identity.userName, ClientID: c.identity.clientID, Version: c.version, MaxNameBytes: c.env.Limits.ID}
 }

@@ -1,13 +1,9 @@
 package session
 
 import (
-	"strings"
-
-	"github.com/natstomp/natstomp/authz"
 	"github.com/natstomp/natstomp/bridge/message"
 	"github.com/natstomp/natstomp/bridge/topic"
 	"github.com/natstomp/natstomp/connector/frame"
-	"github.com/natstomp/natstomp/connector/internal/clienterr"
 	"github.com/natstomp/natstomp/connector/internal/headers"
 	"github.com/natstomp/natstomp/router"
 )
@@ -26,14 +22,6 @@ func (c *Conn) subscribeUser(f *frame.Frame, s *liveSubscription) (err error) {
 	return nil
 }
 
-// resolveUserRoute binds a /user route to the user of this connection.
-func (c *Conn) resolveUserRoute(route router.Route) (router.Route, error) {
-	if c.userName == "" {
-		return route, clienterr.Newf("/user/ destinations require a user name, but this connection has no login")
-	}
-	return route.ForUser(c.userName)
-}
-
 // userRecipient is a subscription that matches a message for a user.
 type userRecipient struct {
 	sub          *liveSubscription
@@ -45,10 +33,10 @@ type userRecipient struct {
 func (c *Conn) recipientsOf(m *topic.UserMessage) (recipients []userRecipient) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	for _, sub := range c.subs {
+	for sub := range c.subs.all() {
 		switch s := sub.live; {
 		case s == nil:
-		case s.route.Pattern == router.User && c.matchesUserChannel(&s.route, m.Channel):
+		case s.route.Pattern == router.User && c.identity.matchesUserChannel(&s.route, m.Channel):
 			recipients = append(recipients, userRecipient{s, s.deliveryOptions().ForRoute(s.route), false})
 		case m.Topic == "" || s.topicSub == nil || s.route.LeadingWildcard && c.env.Router.IsReserved(m.Topic):
 		case router.Covers(s.route.Subject, m.Topic):
@@ -58,17 +46,6 @@ func (c *Conn) recipientsOf(m *topic.UserMessage) (recipients []userRecipient) {
 		}
 	}
 	return recipients
-}
-
-// matchesUserChannel reports whether a subscription below /user matches channel. A subscription to the wildcard "a.>"
-// also matches the parent channel "a", if the client is allowed to read "a".
-func (c *Conn) matchesUserChannel(route *router.Route, channel string) bool {
-	if router.Covers(route.Channel, channel) {
-		return true
-	}
-	parentChannel, endsInWildcard := strings.CutSuffix(route.Channel, ".>")
-	return endsInWildcard && router.Covers(parentChannel, channel) &&
-		c.isAllowed(authz.Read, &router.Route{Pattern: router.User, Channel: channel})
 }
 
 // DeliverToUser passes m to the matching subscriptions of the connection and returns how many accepted it.

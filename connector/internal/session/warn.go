@@ -4,7 +4,6 @@ import (
 	"cmp"
 
 	"github.com/natstomp/natstomp/bridge/share"
-	"github.com/natstomp/natstomp/connector/auth"
 	"github.com/natstomp/natstomp/connector/frame"
 	"github.com/natstomp/natstomp/connector/internal/headers"
 	"github.com/natstomp/natstomp/router"
@@ -23,7 +22,7 @@ func (c *Conn) warn(rule *compat.Rule, header, destination []byte) {
 // frame f. Earlier warnings are discarded, so that unauthenticated clients cannot fill the list.
 func (c *Conn) enableWarnings(f *frame.Frame) {
 	c.mu.Lock()
-	client := headers.WarnedClient{Username: c.authIdentity.Name, IsAuthenticated: c.authIdentity.Source != auth.SourceNone}
+	client := headers.WarnedClient{Username: c.identity.userName, IsAuthenticated: c.identity.isAuthenticated()}
 	c.mu.Unlock()
 	if addr := c.remoteIP(); addr.IsValid() {
 		client.RemoteHost = addr.String()
@@ -48,7 +47,7 @@ func (c *Conn) suggestSessionQueues(route *router.Route, scope compat.Scope) {
 		return
 	}
 	limits := &c.env.Limits
-	maxQueues := cmp.Or(share.Limit(c.shareOwner, limits.Queues, limits.UserShare), limits.Queues)
+	maxQueues := cmp.Or(share.Limit(c.identity.shareOwner, limits.Queues, limits.UserShare), limits.Queues)
 	prefix, areMany := c.env.Logs.Compatibility.SessionNames.Add(route.Channel, maxQueues)
 	if areMany {
 		c.warn(compat.ManySessionNames, nil, []byte("/queue/"+prefix+"*"))

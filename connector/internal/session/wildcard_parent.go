@@ -26,7 +26,7 @@ type parentTopicSubscription struct {
 // NATS refuses it, the subscription to "a.>" still works.
 func (c *Conn) subscribeParentTopic(s *liveSubscription, group string, done func()) {
 	route, ok := c.env.Router.ParentRoute(s.route)
-	if !ok || route.Pattern != router.Events || !c.isAllowed(authz.Read, &route) {
+	if !ok || route.Pattern != router.Events || !c.identity.isAllowed(authz.Read, &route) {
 		done()
 		return
 	}
@@ -55,7 +55,7 @@ func (c *Conn) subscribeParentTopic(s *liveSubscription, group string, done func
 func (c *Conn) includeStoredParentTopic(s *storedSubscription) string {
 	route, ok := c.env.Router.ParentRoute(s.route)
 	isSameStream := route.Pattern == router.Events || bridge.SameStream(s.route, route)
-	if !ok || !isSameStream || route.Subject == "" || !c.isAllowed(authz.Read, &route) {
+	if !ok || !isSameStream || route.Subject == "" || !c.identity.isAllowed(authz.Read, &route) {
 		return ""
 	}
 	s.parentTopicRoute = &route

@@ -81,7 +81,7 @@ func (c *Conn) handleWriteError(err error) {
 // it.
 func (c *Conn) abortStalledConn() {
 	c.mu.Lock()
-	isFirstCause, sessionID := c.closeErr == nil, c.loginInfo.sessionID
+	isFirstCause, sessionID := c.closeErr == nil, c.identity.sessionID
 	if isFirstCause {
 		c.closeErr = clienterr.ErrAborted
 	}
@@ -101,9 +101,7 @@ func (c *Conn) afterWrite(burst *burst, writtenAt time.Time) {
 	c.mu.Lock()
 	autoAcks := c.outbox.markWritten(burst, writtenAt)
 	for _, a := range autoAcks {
-		a.sub.unackedCount--
-		c.unackedCount--
-		c.unackedBytes -= a.delivery.Size
+		a.sub.releaseCredit(a.delivery)
 	}
 	c.mu.Unlock()
 	for _, a := range autoAcks {
@@ -111,7 +109,9 @@ func (c *Conn) afterWrite(burst *burst, writtenAt time.Time) {
 			c.log.Debug("failed to send ack, the message may be redelivered", "err", err)
 		}
 	}
-	if c.pullSubCount.Load() > 0 {
-		c.wakePulls()
+	if c.credit.hasPulls() {
+		c.mu.Lock()
+		c.credit.wakePulls(nil)
+		c.mu.Unlock()
 	}
 }

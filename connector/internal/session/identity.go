@@ -1,0 +1,132 @@
+package session
+
+import (
+	"maps"
+	"slices"
+	"strings"
+	"sync/atomic"
+	"time"
+
+	"github.com/natstomp/natstomp/authz"
+	"github.com/natstomp/natstomp/bridge"
+	"github.com/natstomp/natstomp/bridge/share"
+	"github.com/natstomp/natstomp/connector/auth"
+	"github.com/natstomp/natstomp/connector/frame"
+	"github.com/natstomp/natstomp/connector/internal/clienterr"
+	"github.com/natstomp/natstomp/connector/internal/headers"
+	"github.com/natstomp/natstomp/connector/internal/quota"
+	"github.com/natstomp/natstomp/router"
+)
+
+// expiryCheckInterval is the longest time between two comparisons of the credentials' expiry with the wall clock.
+const expiryCheckInterval = 30 * time.Second
+
+// identity says who the client of a connection is and what it may do. The zero value is a client before its CONNECT.
+type identity struct {
+	permissions atomic.Pointer[authz.Session] // nil if the client may do everything
+
+	// The reader goroutine sets the fields in this group during CONNECT, with Conn.mu held, and they do not change
+	// afterwards. Only code that can run during CONNECT on another goroutine needs the lock to read them.
+	userName    string    // each user has a separate namespace for durable subscription names and x-dedup-id values
+	shareOwner  string    // owns the queues and durable subscriptions that the client creates (package share)
+	clientID    string    // the client-id header of CONNECT
+	sessionID   string    // the session header of CONNECTED
+	shownLogin  string    // the user name for the admin API
+	connectedAt time.Time // zero until CONNECT has been accepted
+
+	// Guarded by Conn.mu.
+	credentials auth.Identity     // replaced when the client refreshes its token or the users file is reloaded
+	expiryTimer *time.Timer       // nil if the credentials do not expire
+	metadata    map[string]string // the metadata that the Login hook returned for the user
+	userData    any               // the private data that the Login hook returned for the user
+}
+
+// setHookData keeps the metadata and the private data of the user that the Login hook returned. The caller holds
+// Conn.mu.
+func (i *identity) setHookData(u *User) { i.metadata, i.userData = maps.Clone(u.Metadata), u.Data }
+
+// setNames derives the client's names from its verified credentials. The caller holds Conn.mu.
+func (i *identity) setNames(clientID string) {
+	i.userName, i.clientID = i.credentials.Name, clientID
+	i.shareOwner = share.OwnerForLogin(i.userName, i.isAuthenticated())
+}
+
+// logIn records that a CONNECT with the given login header has been accepted. The caller holds Conn.mu.
+func (i *identity) logIn(login string) {
+	if i.isAuthenticated() {
+		login = i.userName // Show the authenticated name, because the login header is not verified.
+	}
+	i.sessionID, i.shownLogin, i.connectedAt = i.credentials.SessionName(), clienterr.Printable(login), time.Now()
+}
+
+// isLoggedIn reports whether CONNECT has been accepted.
+func (i *identity) isLoggedIn() bool { return !i.connectedAt.IsZero() }
+
+// isAuthenticated reports false if the client could have chosen any user name. The caller holds Conn.mu.
+func (i *identity) isAuthenticated() bool { return i.credentials.Source != auth.SourceNone }
+
+// user implements Conn.User. The caller holds Conn.mu.
+func (i *identity) user() User {
+	return User{
+		Name: i.credentials.Name, Roles: slices.Clone(i.credentials.Roles),
+		Expires: i.credentials.Expires, Metadata: i.metadata, Data: i.userData,
+	}
+}
+
+// startExpiryTimer schedules check, if the credentials expire. The timer runs for at most expiryCheckInterval. One long
+// timer could miss the expiry, because the wall clock can be changed and timers stop while the machine sleeps. The
+// caller holds Conn.mu.
+func (i *identity) startExpiryTimer(check func()) {
+	if !i.credentials.Expires.IsZero() {
+		i.expiryTimer = time.AfterFunc(min(time.Until(i.credentials.Expires), expiryCheckInterval), check)
+	}
+}
+
+// stopExpiryTimer undoes startExpiryTimer. The caller holds Conn.mu.
+func (i *identity) stopExpiryTimer() {
+	if i.expiryTimer != nil {
+		i.expiryTimer.Stop()
+		i.expiryTimer = nil
+	}
+}
+
+// hasPolicy reports whether a policy applies to the client. It is false before the login.
+func (i *identity) hasPolicy() bool { return i.permissions.Load() != nil }
+
+// isAllowed reports whether the policy allows the action. /reply, /temp-queue and /temp-topic need no permission.
+func (i *identity) isAllowed(action authz.Action, route *router.Route) bool {
+	permissions := i.permissions.Load()
+	if permissions == nil || route.Pattern.IsPrivate() {
+		return true
+	}
+	return permissions.Allowed(action, route.Pattern.String(), route.Channel)
+}
+
+// resolveUserRoute binds a /user route to the user of this connection.
+func (i *identity) resolveUserRoute(route router.Route) (router.Route, error) {
+	if i.userName == "" {
+		return route, clienterr.Newf("/user/ destinations require a user name, but this connection has no login")
+	}
+	return route.ForUser(i.userName)
+}
+
+// matchesUserChannel reports whether a subscription below /user matches channel. A subscription to the wildcard "a.>"
+// also matches the parent channel "a", if the client is allowed to read "a".
+func (i *identity) matchesUserChannel(route *router.Route, channel string) bool {
+	if router.Covers(route.Channel, channel) {
+		return true
+	}
+	parentChannel, endsInWildcard := strings.CutSuffix(route.Channel, ".>")
+	return endsInWildcard && router.Covers(parentChannel, channel) &&
+		i.isAllowed(authz.Read, &router.Route{Pattern: router.User, Channel: channel})
+}
+
+// sendOptions parses the options of the client's SEND f.
+func (i *identity) sendOptions(f *frame.Frame) (bridge.SendOptions, error) {
+	return headers.SendOptions(f, i.userName, i.shareOwner)
+}
+
+// subscriberOf describes the client's subscription to route, for limits.subscribers.
+func (i *identity) subscriberOf(route *router.Route) quota.Subscriber {
+	return quota.Subscriber{Route: route, UserName: i.userName, Owner: i.shareOwner}
+}

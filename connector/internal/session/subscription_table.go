@@ -1,0 +1,160 @@
+package session
+
+import (
+	"cmp"
+	"iter"
+	"maps"
+	"slices"
+	"strconv"
+
+	"github.com/natstomp/natstomp/connector/frame"
+	"github.com/natstomp/natstomp/router"
+)
+
+// maxClosedSubs limits the size of subscriptionTable.lastMsgNumByClosedIndex.
+const maxClosedSubs = 256
+
+// subscriptionTable holds the open subscriptions of a connection, and remembers enough about the closed ones to accept
+// their late acks.
+//
+// Only the reader goroutine changes the table, and it holds Conn.mu to add or remove a subscription. Other goroutines
+// may call all and sorted while they hold Conn.mu.
+type subscriptionTable struct {
+	byKey                   map[string]*subscription
+	byIndex                 map[uint32]*subscription
+	replies                 map[replyDestKey]*replySubscription // nil until it is needed
+	lastMsgNumByClosedIndex map[uint32]uint64                   // nil until it is needed
+	// maxForgottenIndex is set to lastIndex whenever lastMsgNumByClosedIndex is full and gets cleared. A late ACK for a
+	// closed subscription up to this index can no longer be validated, so it is accepted.
+	maxForgottenIndex uint32
+	lastIndex         uint32
+	noLocalCount      int // the number of subscriptions with no-local
+}
+
+func newSubscriptionTable() subscriptionTable {
+	return subscriptionTable{byKey: make(map[string]*subscription), byIndex: make(map[uint32]*subscription)}
+}
+
+// subscriptionKey returns the key of a subscription in its table, which is the id header. STOMP 1.0 allows a
+// subscription without an id, and RabbitMQ allows it in all versions. Without an id, the key is a NUL byte followed by
+// the destination.
+func subscriptionKey(f *frame.Frame, destination []byte) string {
+	if id, _ := f.Lookup("id"); len(id) > 0 {
+		return string(id)
+	}
+	return "\x00" + string(destination)
+}
+
+// listEntryKey returns the key for entry n of a list, counted from 0. Entry 0 has the plain key. A client
+// cannot name the result, because a header cannot contain a NUL byte.
+func listEntryKey(key string, n int) string { return key + "\x00" + strconv.Itoa(n) }
+
+// replyDestKey identifies a destination that exists only on its connection: /reply, /temp-queue or /temp-topic.
+type replyDestKey struct {
+	pattern router.Pattern
+	channel string
+}
+
+func replyDestKeyOf(route router.Route) replyDestKey {
+	return replyDestKey{route.Pattern, route.Channel}
+}
+
+// nextIndex returns the index that the next subscription will get.
+func (t *subscriptionTable) nextIndex() uint32 { return t.lastIndex + 1 }
+
+// takeIndex returns the index for a new subscription. Indexes are not reused.
+func (t *subscriptionTable) takeIndex() uint32 {
+	t.lastIndex++
+	return t.lastIndex
+}
+
+func (t *subscriptionTable) add(s *subscription) {
+	t.byKey[s.key], t.byIndex[s.index] = s, s
+	if s.reply != nil {
+		if t.replies == nil {
+			t.replies = make(map[replyDestKey]*replySubscription)
+		}
+		t.replies[replyDestKeyOf(s.route)] = s.reply
+	}
+	if s.isNoLocal() {
+		t.noLocalCount++
+	}
+}
+
+// remove undoes add. It records the last message number of s, so that an ACK for one of its messages is not an error,
+// even if it arrives after the UNSUBSCRIBE.
+func (t *subscriptionTable) remove(s *subscription) {
+	delete(t.byKey, s.key)
+	delete(t.byIndex, s.index)
+	if s.reply != nil {
+		delete(t.replies, replyDestKeyOf(s.route))
+	}
+	if s.isNoLocal() {
+		t.noLocalCount--
+	}
+	switch {
+	case s.mode == ackAuto || s.lastMsgNum == 0:
+		return
+	case t.lastMsgNumByClosedIndex == nil:
+		t.lastMsgNumByClosedIndex = make(map[uint32]uint64)
+	case len(t.lastMsgNumByClosedIndex) >= maxClosedSubs:
+		clear(t.lastMsgNumByClosedIndex)
+		t.maxForgottenIndex = t.lastIndex
+	}
+	t.lastMsgNumByClosedIndex[s.index] = s.lastMsgNum
+}
+
+// wasDeliveredToClosed reports whether the closed subscription with the given index may have received message n.
+func (t *subscriptionTable) wasDeliveredToClosed(index uint32, n uint64) bool {
+	lastMsgNum, isKnown := t.lastMsgNumByClosedIndex[index]
+	return isKnown && n <= lastMsgNum || index <= t.maxForgottenIndex
+}
+
+func (t *subscriptionTable) len() int { return len(t.byKey) }
+
+// hasNoLocal reports whether any subscription skips the messages of its own connection.
+func (t *subscriptionTable) hasNoLocal() bool { return t.noLocalCount > 0 }
+
+// all returns the subscriptions in no particular order.
+func (t *subscriptionTable) all() iter.Seq[*subscription] { return maps.Values(t.byKey) }
+
+// sorted returns the subscriptions, oldest first.
+func (t *subscriptionTable) sorted() []*subscription {
+	return slices.SortedFunc(t.all(), func(a, b *subscription) int { return cmp.Compare(a.index, b.index) })
+}
+
+// find returns the subscription with the given key, or nil.
+func (t *subscriptionTable) find(key string) *subscription { return t.byKey[key] }
+
+// findByIndex returns the subscription with the given index, or nil.
+func (t *subscriptionTable) findByIndex(index uint32) *subscription { return t.byIndex[index] }
+
+// findReply returns the subscription to a /reply, /temp-queue or /temp-topic route, or nil.
+func (t *subscriptionTable) findReply(route router.Route) *replySubscription {
+	return t.replies[replyDestKeyOf(route)]
+}
+
+// findByRoute returns the only subscription to route, or nil. It ignores the entries of a list.
+func (t *subscriptionTable) findByRoute(route router.Route) (found *subscription, isAmbiguous bool) {
+	for _, s := range t.byKey {
+		if s.route != route || s.live != nil && s.live.replacedBy != nil || len(t.laterListEntries(s)) > 0 {
+			continue
+		}
+		if found != nil {
+			return nil, true
+		}
+		found = s
+	}
+	return found, false
+}
+
+// laterListEntries returns the subscriptions that pass their messages to s. It is empty unless s was made from a list.
+func (t *subscriptionTable) laterListEntries(s *subscription) (entries []*subscription) {
+	for {
+		entry := t.byKey[listEntryKey(s.key, len(entries)+1)]
+		if entry == nil {
+			return entries
+		}
+		entries = append(entries, entry)
+	}
+}

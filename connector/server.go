@@ -126,13 +126,15 @@ func (s *Server) newSessionEnv() (*session.Env, error) {
 	if err != nil {
 		return nil, err
 	}
-	env := &session.Env{
+	settings := session.Settings{
 		Limits: cfg.Limits, Queues: cfg.Queues, RPC: cfg.RPC, Transactions: cfg.Transactions,
 		TokenCookie: cfg.Auth.JWT.Cookie, CloseOnError: cfg.CloseOnError,
 		ServerHeader: cfg.serverHeader(), MessageDefaults: message.NewDefaultHeaders(cfg.Headers.MessageDefaults),
 		VerifyUserID:   cfg.Headers.VerifyUserID && cfg.authMode() != "none",
 		StoredTopics:   resolve.TopicSubjects(r, cfg.Destinations.StoredTopics),
 		DeclaredQueues: declaredQueues, Router: r, Exchanges: exchanges,
+	}
+	return session.NewEnv(settings, session.Services{
 		Scheduler: share.NewScheduler(registry.MaxDispatchBacklogBytes(cfg.MemoryLimit), s.log),
 
 		Hooks:            cfg.Hooks.toSessionHooks(resolve.OverlapChecker(r, exchanges, &cfg.Queues)),
@@ -147,12 +149,7 @@ func (s *Server) newSessionEnv() (*session.Env, error) {
 		},
 		Metrics: s.newMetrics(),
 		Tracer:  newTracer(cfg.Tracing, cfg.Version),
-	}
-	env.MaxBodyBytes.Store(int64(cfg.Limits.Body))
-	for p := range env.StoreTimers {
-		env.StoreTimers[p] = env.Metrics.Timer(router.Pattern(p).String())
-	}
-	return env, nil
+	}), nil
 }
 
 // Start starts the embedded NATS server or connects to the external one, opens the listeners, and returns when clients

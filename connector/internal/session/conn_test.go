@@ -33,8 +33,9 @@ func (stubOwner) ReleaseConnectionSlot(*Conn) {}
 // newTestEnv returns an environment with the default limits. It has no NATS and no authentication, so CONNECT panics.
 func newTestEnv() *Env {
 	log := slog.New(slog.DiscardHandler)
-	env := &Env{
-		Limits: config.DefaultLimits(), Backend: stubBackend{}, Logs: Logs{Log: log, Audit: log},
+	env := &Env{Settings: Settings{Limits: config.DefaultLimits()}}
+	env.Services = Services{
+		Backend: stubBackend{}, Logs: Logs{Log: log, Audit: log},
 		NewPublicSession: func(*Conn) any { return nil }, RecordRefusal: func(adminapi.Refusal) {},
 	}
 	env.Metrics = metrics.New(metrics.Config{

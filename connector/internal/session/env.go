@@ -21,10 +21,25 @@ import (
 	"github.com/natstomp/natstomp/router/exchange"
 )
 
-// Env is everything that the connections of one server share. The server fills in the exported fields before it admits
-// the first connection. After that only the atomic fields change. An Env must not be copied.
+// Env is everything that the connections of one server share. It must not be copied.
 type Env struct {
-	// Settings.
+	Settings
+	Services
+	SharedState
+}
+
+// NewEnv returns the environment of a server. The caller may complete its Services until it admits a connection.
+func NewEnv(settings Settings, services Services) *Env {
+	env := &Env{Settings: settings, Services: services}
+	env.MaxBodyBytes.Store(int64(settings.Limits.Body))
+	for p := range env.storeTimers {
+		env.storeTimers[p] = services.Metrics.Timer(router.Pattern(p).String())
+	}
+	return env
+}
+
+// Settings are the parts of the configuration that connections read. They never change.
+type Settings struct {
 	Limits         config.Limits
 	Queues         config.Queues
 	RPC            config.RPC
@@ -37,10 +52,14 @@ type Env struct {
 	CloseOnError   bool            // the setting close_on_error
 	// MessageDefaults is the setting headers.message_defaults.
 	MessageDefaults *message.DefaultHeaders
-
-	// Routing and storage.
+	// Router and Exchanges are compiled from the destinations section.
 	Router    *router.Router
 	Exchanges exchange.Set
+}
+
+// Services are the parts of the server that connections call. The fields do not change once a connection has been
+// admitted.
+type Services struct {
 	Backend   backend.Backend
 	Scheduler *share.Scheduler // runs selectors and /user deliveries separately for each user
 
@@ -64,20 +83,25 @@ type Env struct {
 	Logs    Logs
 	Metrics *metrics.Metrics
 	Tracer  trace.Tracer // nil if tracing is off
-	// StoreTimers measure how long it takes to store a SEND. There is one for each kind of destination.
-	StoreTimers [NumPatterns]*metrics.Timer
+	// storeTimers measure how long it takes to store a SEND. There is one for each kind of destination.
+	storeTimers [NumPatterns]*metrics.Timer
 
-	// State that the server changes while it runs.
+	// The enforcement of memory_limit. These fields are nil without that setting.
+	MemoryGuard        *quota.Guard
+	MemoryBudget       *quota.Budget // for incomplete frames and open transactions
+	SubscriptionMemory *quota.Ledger
+}
+
+// SharedState holds the flags and counters that change while the server runs. All of them are safe for concurrent use.
+type SharedState struct {
+	// The server changes the fields in this group.
 	Stopping                   atomic.Bool  // the server has begun to shut down
 	Draining                   atomic.Bool  // an operator has drained the node, so it accepts no clients
 	MaxBodyBytes               atomic.Int64 // the maximum body size in bytes: limits.body, or less if NATS requires it
 	InProcessSubscriptionCount atomic.Int32 // the number of subscriptions of the host application
 
-	// State that only this package and package registry use.
+	// The connections change the fields in this group.
 	Stats              Stats
-	MemoryGuard        *quota.Guard   // nil unless memory_limit is set
-	MemoryBudget       *quota.Budget  // for incomplete frames and open transactions; nil without memory_limit
-	SubscriptionMemory *quota.Ledger  // nil without memory_limit
 	failuresPerMessage failureCounter // counts the NACKs and ack timeouts of each message
 	// disconnectsPerMessage counts, for each message, how often a client disconnected abruptly while this message was
 	// its oldest unacked message. A high count suggests that the message crashes its consumers.

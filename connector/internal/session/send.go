@@ -85,7 +85,7 @@ func (c *Conn) sendToOneDestination(f *frame.Frame) error {
 			s = c.storedTopicSend(route, f)
 		}
 		receiptSlot := c.reserveReceipt(receiptID, message.Size(f.Headers, f.Body), nil)
-		start, timer := time.Now(), c.env.StoreTimers[route.Pattern]
+		start, timer := time.Now(), c.env.storeTimers[route.Pattern]
 		c.env.Backend.SendQueue(s, c.withSpanEnd(func(err error) {
 			timer.ObservePublish(start, err)
 			c.completeReceipt(receiptSlot, err)

@@ -17,7 +17,7 @@ func TestTraceAllocs(t *testing.T) {
 		"off":      {nil, "destination:/topic/a\ntraceparent:00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01\n\nx\x00"},
 		"no trace": {noop.NewTracerProvider().Tracer("test"), "destination:/topic/a\ncontent-length:1\n\nx\x00"},
 	} {
-		c, headersAndBody := &Conn{env: &Env{Tracer: tt.tracer}}, []byte(tt.headersAndBody)
+		c, headersAndBody := &Conn{env: &Env{Services: Services{Tracer: tt.tracer}}}, []byte(tt.headersAndBody)
 		if got := testing.AllocsPerRun(1_000, func() {
 			c.withSpanEnd(func(error) {})(nil)
 			c.traceDelivery(headersAndBody)

@@ -57,10 +57,7 @@ var dispatchRules = []*Rule{
 		Text: "only the consumers of a queue have priorities",
 	},
 
-	{
-		Name: "x-max-priority", Brokers: RabbitMQ, Scope: SendQueue, Handling: Supported, Example: "10",
-		Text: "makes a new queue deliver messages with a higher `priority` first; the value is the highest priority, up to 255",
-	},
+	maxPriorityOfNewQueue,
 	{
 		Name: "x-max-priority", Brokers: RabbitMQ, Scope: subscribeSharedQueue, Handling: Supported, Example: "10",
 		Text: "works as on SEND, and also applies to an existing queue while it has consumers",

@@ -43,6 +43,12 @@ var (
 	}
 )
 
+// maxPriorityOfNewQueue is a queue argument that the table lists with the other priorities.
+var maxPriorityOfNewQueue = &Rule{
+	Name: "x-max-priority", Brokers: RabbitMQ, Scope: SendQueue, Handling: Supported, Example: "10",
+	Text: "makes a new queue deliver messages with a higher `priority` first; the value is the highest priority, up to 255",
+}
+
 var queueArgumentRules = slices.Concat(
 	forEach(Rule{
 		Brokers: RabbitMQ, Scope: createsQueue, Handling: Warned, Values: []string{"0"}, Example: "0",
@@ -118,3 +124,17 @@ var queueArgumentRules = slices.Concat(
 	}, "x-message-ttl", "x-max-length", "x-max-length-bytes", "x-overflow", "x-expires", "auto-delete", "x-dead-letter-exchange",
 		"x-dead-letter-routing-key"),
 )
+
+// queueArguments holds the headers for IsQueueArgument.
+var queueArguments = func() map[string]bool {
+	names := map[string]bool{maxPriorityOfNewQueue.Name: true, TransientQueue.Name: true}
+	for _, r := range queueArgumentRules {
+		if r.Handling == Supported {
+			names[r.Name] = true
+		}
+	}
+	return names
+}()
+
+// IsQueueArgument reports whether header describes the queue that a SEND or SUBSCRIBE creates. It does not allocate.
+func IsQueueArgument(header []byte) bool { return queueArguments[string(header)] }

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"cmp"
 	"math"
+	"slices"
 	"strconv"
 	"time"
 
@@ -17,14 +18,7 @@ import (
 
 // HasQueueArguments reports whether f has a header that QueueArguments or DeadLetterPath reads. It does not allocate.
 func HasQueueArguments(f *frame.Frame) bool {
-	for _, h := range f.Headers {
-		switch string(h.Name) {
-		case "x-message-ttl", "x-max-length", "x-max-length-bytes", "x-overflow", "x-expires", "auto-delete", "durable",
-			"x-dead-letter-exchange", "x-dead-letter-routing-key", "x-max-priority":
-			return true
-		}
-	}
-	return false
+	return slices.ContainsFunc(f.Headers, func(h frame.Header) bool { return compat.IsQueueArgument(h.Name) })
 }
 
 // QueueArguments parses the arguments of a SEND or SUBSCRIBE to an ordinary queue, except for the dead-letter queue. It

@@ -30,7 +30,7 @@ func expectOnlyAWaitingGoroutine(t *testing.T) {
 	synctest.Wait()
 	stacks := make([]byte, 4<<20)
 	stacks = stacks[:runtime.Stack(stacks, true)]
-	for function, want := range map[string]int{"(*Reader).waitForInput(": 1, "(*Conn).serve(": 0, "(*Worker).loop(": 0} {
+	for function, want := range map[string]int{"(*Reader).waitForInput(": 1, "(*Conn).serve(": 0, "(*onDemandWorker).loop(": 0} {
 		if got := bytes.Count(stacks, []byte(function)); got != want {
 			t.Fatalf("%d goroutines are in %s), want %d:\n%s", got, function, want, stacks)
 		}

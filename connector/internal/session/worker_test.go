@@ -14,7 +14,7 @@ import (
 // parallel.
 func goroutineCount() int {
 	stacks := make([]byte, 1<<20)
-	return bytes.Count(stacks[:runtime.Stack(stacks, true)], []byte("(*Worker).loop("))
+	return bytes.Count(stacks[:runtime.Stack(stacks, true)], []byte("(*onDemandWorker).loop("))
 }
 
 func TestWorkerHasAGoroutineOnlyWhileItRuns(t *testing.T) {

@@ -42,10 +42,10 @@ RACE_BINARY := $(CURDIR)/.build/race/natstomp
 GOTEST       = $(GO) test -count=1 -parallel 8 $(TESTFLAGS)
 
 PRODUCT    := ./authz/... ./bridge/... ./cmd/... ./connector/... ./examples/... ./policies/... ./router/...
-FAST       := ./test/conformance $(PRODUCT) ./test ./test/backup ./test/commit ./test/embedding ./test/model ./test/peers ./test/replay ./test/rights ./test/shares ./test/stompclient ./test/testserver
-END_TO_END := ./test/identity ./test/operate ./test/field ./test/deploy
+FAST       := ./test/conformance ./test/security $(PRODUCT) ./test ./test/fixture/... ./test/messaging ./test/peers
+END_TO_END := ./test/operate ./test/field ./test/deploy
 # These load the machine or measure time, so the long tier runs them one package at a time.
-LOAD       := ./test/cluster ./test/failover ./test/isolation ./test/soak
+LOAD       := ./test/cluster ./test/external ./test/soak
 
 # Interop tests need other people's clients and have their own target.
 benchmark_packages = $$($(GO) list $(PKG) | grep -Ev '/test/interop(/|$$)')
@@ -99,7 +99,7 @@ judges:
 
 powercut: binary
 	$(GO) test -count=1 -v -timeout 60m ./test/powercut -cuts $(CUTS)
-	TEST_BINARY='$(BINARY)' TEST_LONG=1 $(GO) test -count=1 -v -timeout 60m -run '^TestFaults$$|^TestPowerCut' ./test/failover -disks
+	TEST_BINARY='$(BINARY)' TEST_LONG=1 $(GO) test -count=1 -v -timeout 60m -run '^TestFaults$$|^TestPowerCut' ./test/cluster -disks
 
 screenshots: binary
 	TEST_BINARY='$(BINARY)' $(GO) test -count=1 -run '^TestScreenshots$$' ./test/interop \

@@ -11,7 +11,7 @@ import (
 	"github.com/casbin/casbin/v2/model"
 
 	"github.com/natstomp/natstomp/authz"
-	"github.com/natstomp/natstomp/test/tier"
+	"github.com/natstomp/natstomp/test/fixture/tier"
 )
 
 // scenario is a generated policy together with the identity and roles of one client. The rules use only a few distinct

@@ -11,8 +11,8 @@ import (
 	"time"
 
 	"github.com/natstomp/natstomp/authz"
-	"github.com/natstomp/natstomp/test/poll"
-	"github.com/natstomp/natstomp/test/tier"
+	"github.com/natstomp/natstomp/test/fixture/poll"
+	"github.com/natstomp/natstomp/test/fixture/tier"
 )
 
 // TestCachedDecisionDoesNotAllocate checks that Allowed does not allocate for a cached decision.

@@ -16,9 +16,9 @@ import (
 	"github.com/natstomp/natstomp/connector/config"
 	"github.com/natstomp/natstomp/connector/frame"
 	"github.com/natstomp/natstomp/router"
-	"github.com/natstomp/natstomp/test/bridgetest"
-	"github.com/natstomp/natstomp/test/poll"
-	"github.com/natstomp/natstomp/test/tier"
+	"github.com/natstomp/natstomp/test/fixture/bridgetest"
+	"github.com/natstomp/natstomp/test/fixture/poll"
+	"github.com/natstomp/natstomp/test/fixture/tier"
 )
 
 // newNodeWithBindings starts a bridge whose router has the given bindings.

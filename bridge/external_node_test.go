@@ -5,7 +5,7 @@ import (
 	"strconv"
 	"testing"
 
-	"github.com/natstomp/natstomp/test/bridgetest"
+	"github.com/natstomp/natstomp/test/fixture/bridgetest"
 )
 
 // expectStoredInOrder checks that the stream holds exactly the numbers 0 to count-1, in order.

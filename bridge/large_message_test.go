@@ -12,8 +12,8 @@ import (
 	"github.com/natstomp/natstomp/bridge/queue"
 	"github.com/natstomp/natstomp/bridge/stream"
 	"github.com/natstomp/natstomp/router"
-	"github.com/natstomp/natstomp/test/bridgetest"
-	"github.com/natstomp/natstomp/test/poll"
+	"github.com/natstomp/natstomp/test/fixture/bridgetest"
+	"github.com/natstomp/natstomp/test/fixture/poll"
 )
 
 // maxPullBytes is the byte limit of one pull request.

@@ -10,7 +10,7 @@ import (
 	"github.com/natstomp/natstomp/bridge/message"
 	"github.com/natstomp/natstomp/bridge/stream"
 	"github.com/natstomp/natstomp/connector/frame"
-	"github.com/natstomp/natstomp/test/bridgetest"
+	"github.com/natstomp/natstomp/test/fixture/bridgetest"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }

@@ -5,8 +5,8 @@ import (
 	"testing"
 
 	"github.com/natstomp/natstomp/router"
-	"github.com/natstomp/natstomp/test/bridgetest"
-	"github.com/natstomp/natstomp/test/poll"
+	"github.com/natstomp/natstomp/test/fixture/bridgetest"
+	"github.com/natstomp/natstomp/test/fixture/poll"
 )
 
 // expectDeliveryCount checks the x-delivery-count and redelivered headers of a MESSAGE.

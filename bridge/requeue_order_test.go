@@ -6,7 +6,7 @@ import (
 	"testing"
 
 	"github.com/natstomp/natstomp/bridge/stream"
-	"github.com/natstomp/natstomp/test/bridgetest"
+	"github.com/natstomp/natstomp/test/fixture/bridgetest"
 )
 
 // TestRequeuedLargeMessagesKeepOrder checks that large requeued messages are redelivered in order. The order is at risk

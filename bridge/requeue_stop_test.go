@@ -10,7 +10,7 @@ import (
 	"github.com/natstomp/natstomp/bridge/stream"
 	"github.com/natstomp/natstomp/connector/frame"
 	"github.com/natstomp/natstomp/router"
-	"github.com/natstomp/natstomp/test/bridgetest"
+	"github.com/natstomp/natstomp/test/fixture/bridgetest"
 )
 
 // rejectingConsumer grants credit but rejects every delivery, like a subscription whose connection buffer was filled by

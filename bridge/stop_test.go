@@ -5,8 +5,8 @@ import (
 
 	"github.com/natstomp/natstomp/bridge/storedtopic"
 	"github.com/natstomp/natstomp/router"
-	"github.com/natstomp/natstomp/test/bridgetest"
-	"github.com/natstomp/natstomp/test/poll"
+	"github.com/natstomp/natstomp/test/fixture/bridgetest"
+	"github.com/natstomp/natstomp/test/fixture/poll"
 )
 
 // TestAbandonInterruptsPendingSubscribe checks that shutdown does not wait for a SUBSCRIBE to which NATS never

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/natstomp/natstomp/connector"
-	"github.com/natstomp/natstomp/test/poll"
+	"github.com/natstomp/natstomp/test/fixture/poll"
 )
 
 // TestBusyWorkerStaysConnected has a worker read one message a minute, with and without acks.

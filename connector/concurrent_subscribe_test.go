@@ -5,8 +5,8 @@ import (
 	"sync"
 	"testing"
 
-	"github.com/natstomp/natstomp/test/poll"
-	"github.com/natstomp/natstomp/test/stompclient"
+	"github.com/natstomp/natstomp/test/fixture/poll"
+	"github.com/natstomp/natstomp/test/fixture/stompclient"
 )
 
 // TestConcurrentSubscribersSeeOwnMessages has several clients subscribe to a new topic at the same time and immediately

@@ -5,9 +5,9 @@ import (
 	"sync"
 	"testing"
 
-	"github.com/natstomp/natstomp/test/poll"
-	"github.com/natstomp/natstomp/test/stompclient"
-	"github.com/natstomp/natstomp/test/tier"
+	"github.com/natstomp/natstomp/test/fixture/poll"
+	"github.com/natstomp/natstomp/test/fixture/stompclient"
+	"github.com/natstomp/natstomp/test/fixture/tier"
 )
 
 // TestDeletingOwnDurableKeepsConnection checks that a client is not disconnected when it deletes its own durable

@@ -5,7 +5,7 @@ import (
 	"testing"
 
 	"github.com/natstomp/natstomp/connector"
-	"github.com/natstomp/natstomp/test/rig"
+	"github.com/natstomp/natstomp/test/fixture/rig"
 )
 
 // TestBindingKeyWildcards checks that binding keys accept the same separators and wildcards as SUBSCRIBE destinations.

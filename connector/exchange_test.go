@@ -7,7 +7,7 @@ import (
 	"testing"
 
 	"github.com/natstomp/natstomp/connector"
-	"github.com/natstomp/natstomp/test/rig"
+	"github.com/natstomp/natstomp/test/fixture/rig"
 )
 
 // withExchanges adds an exchange of each type to cfg.

@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"github.com/natstomp/natstomp/connector"
-	"github.com/natstomp/natstomp/test/poll"
-	"github.com/natstomp/natstomp/test/rig"
+	"github.com/natstomp/natstomp/test/fixture/poll"
+	"github.com/natstomp/natstomp/test/fixture/rig"
 )
 
 // TestBlockedHookDoesNotDelayRequeue checks that a blocked Unsubscribed or Settled hook does not hold back messages. A

@@ -7,14 +7,13 @@ import (
 	"testing"
 	"time"
 
-	"github.com/natstomp/natstomp/connector/config"
-
 	"github.com/natstomp/natstomp/connector"
-	"github.com/natstomp/natstomp/test/natstest"
-	"github.com/natstomp/natstomp/test/poll"
-	"github.com/natstomp/natstomp/test/rig"
-	"github.com/natstomp/natstomp/test/stompclient"
-	"github.com/natstomp/natstomp/test/tier"
+	"github.com/natstomp/natstomp/connector/config"
+	"github.com/natstomp/natstomp/test/fixture/natstest"
+	"github.com/natstomp/natstomp/test/fixture/poll"
+	"github.com/natstomp/natstomp/test/fixture/rig"
+	"github.com/natstomp/natstomp/test/fixture/stompclient"
+	"github.com/natstomp/natstomp/test/fixture/tier"
 )
 
 // embeddedConfig returns the configuration of a server that has no listeners and stores messages in memory.

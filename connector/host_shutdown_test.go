@@ -10,12 +10,11 @@ import (
 	"testing"
 	"time"
 
-	"github.com/natstomp/natstomp/connector/config"
-
 	"github.com/natstomp/natstomp/connector"
-	"github.com/natstomp/natstomp/test/poll"
-	"github.com/natstomp/natstomp/test/rig"
-	"github.com/natstomp/natstomp/test/tier"
+	"github.com/natstomp/natstomp/connector/config"
+	"github.com/natstomp/natstomp/test/fixture/poll"
+	"github.com/natstomp/natstomp/test/fixture/rig"
+	"github.com/natstomp/natstomp/test/fixture/tier"
 )
 
 // TestCloseWaitsForRunningHandler checks that closing a subscription waits for the running handler and acks its

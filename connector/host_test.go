@@ -12,9 +12,9 @@ import (
 	"time"
 
 	"github.com/natstomp/natstomp/connector"
-	"github.com/natstomp/natstomp/test/poll"
-	"github.com/natstomp/natstomp/test/stompclient"
-	"github.com/natstomp/natstomp/test/tier"
+	"github.com/natstomp/natstomp/test/fixture/poll"
+	"github.com/natstomp/natstomp/test/fixture/stompclient"
+	"github.com/natstomp/natstomp/test/fixture/tier"
 )
 
 func TestHostAndClientShareTopic(t *testing.T) {

@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"github.com/natstomp/natstomp/connector"
-	"github.com/natstomp/natstomp/test/tier"
+	"github.com/natstomp/natstomp/test/fixture/tier"
 )
 
 // startWithShortAckTimeout starts a server that requeues unacked messages after 3 s. That is long enough for a test to

@@ -6,8 +6,8 @@ import (
 	"time"
 
 	"github.com/natstomp/natstomp/connector"
-	"github.com/natstomp/natstomp/test/poll"
-	"github.com/natstomp/natstomp/test/tier"
+	"github.com/natstomp/natstomp/test/fixture/poll"
+	"github.com/natstomp/natstomp/test/fixture/tier"
 )
 
 // TestSlowConsumerMessagesAreRequeuedImmediately has the server disconnect an ack:auto client as a slow consumer. It

@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"github.com/natstomp/natstomp/connector"
-	"github.com/natstomp/natstomp/test/tokens"
+	"github.com/natstomp/natstomp/test/fixture/tokens"
 )
 
 // TestEarlyExpiryTimerIsRearmed checks that a session survives if its expiry timer fires early because the clock was

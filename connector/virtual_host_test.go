@@ -6,7 +6,7 @@ import (
 	"testing"
 
 	"github.com/natstomp/natstomp/connector"
-	"github.com/natstomp/natstomp/test/rig"
+	"github.com/natstomp/natstomp/test/fixture/rig"
 )
 
 // TestSecondHostWarns checks that a client causes a warning only if it logs in with a different host value than the

@@ -7,7 +7,7 @@ import (
 	"testing"
 
 	"github.com/natstomp/natstomp/router"
-	"github.com/natstomp/natstomp/test/tier"
+	"github.com/natstomp/natstomp/test/fixture/tier"
 )
 
 // TestMatchesKey compares MatchesKey with an equivalent regular expression for random patterns and keys.

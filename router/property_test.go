@@ -11,7 +11,7 @@ import (
 
 	"github.com/natstomp/natstomp/connector/config"
 	"github.com/natstomp/natstomp/router"
-	"github.com/natstomp/natstomp/test/tier"
+	"github.com/natstomp/natstomp/test/fixture/tier"
 )
 
 // subjectPrefixes returns the NATS subject prefix for each kind of destination in c.

@@ -10,8 +10,8 @@ import (
 
 	"github.com/natstomp/natstomp/bridge/broker"
 	"github.com/natstomp/natstomp/connector/config"
-	"github.com/natstomp/natstomp/test/poll"
-	"github.com/natstomp/natstomp/test/testserver"
+	"github.com/natstomp/natstomp/test/fixture/poll"
+	"github.com/natstomp/natstomp/test/fixture/testserver"
 )
 
 // TestDamagedClusterNode checks that a cluster node starts with a damaged file only if the configuration allows it.

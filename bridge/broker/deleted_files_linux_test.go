@@ -11,7 +11,7 @@ import (
 	"github.com/natstomp/natstomp/bridge/broker"
 	"github.com/natstomp/natstomp/connector"
 	"github.com/natstomp/natstomp/connector/config"
-	"github.com/natstomp/natstomp/test/rig"
+	"github.com/natstomp/natstomp/test/fixture/rig"
 )
 
 // TestDeletedFilesGetNoReceipt deletes the files of a queue under a running server, which goes on writing to the file

@@ -14,7 +14,7 @@ import (
 	"github.com/natstomp/natstomp/bridge/broker"
 	"github.com/natstomp/natstomp/bridge/internal/fsync"
 	"github.com/natstomp/natstomp/connector/config"
-	"github.com/natstomp/natstomp/test/tier"
+	"github.com/natstomp/natstomp/test/fixture/tier"
 )
 
 // publish stores a message in the same way as package stream, and returns the error.

@@ -13,7 +13,7 @@ import (
 
 	"github.com/natstomp/natstomp/bridge/broker"
 	"github.com/natstomp/natstomp/connector/config"
-	"github.com/natstomp/natstomp/test/tier"
+	"github.com/natstomp/natstomp/test/fixture/tier"
 )
 
 // TestWatchStoreReportsStreamWriteError checks that WatchStore reports a stream that cannot be written, and that other

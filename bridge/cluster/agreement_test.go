@@ -5,9 +5,9 @@ import (
 	"sync"
 	"testing"
 
-	"github.com/natstomp/natstomp/test/natstest"
-	"github.com/natstomp/natstomp/test/poll"
-	"github.com/natstomp/natstomp/test/tier"
+	"github.com/natstomp/natstomp/test/fixture/natstest"
+	"github.com/natstomp/natstomp/test/fixture/poll"
+	"github.com/natstomp/natstomp/test/fixture/tier"
 )
 
 // startNodes starts three nodes with the digest "old", and waits for their leases. stop[i] cuts off node i.

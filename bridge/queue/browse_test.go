@@ -6,7 +6,7 @@ import (
 	"testing"
 
 	"github.com/natstomp/natstomp/bridge/queue"
-	"github.com/natstomp/natstomp/test/bridgetest"
+	"github.com/natstomp/natstomp/test/fixture/bridgetest"
 )
 
 // TestBrowse checks that browsing a queue in use shows all remaining messages and consumes none, with and without

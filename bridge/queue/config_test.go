@@ -9,7 +9,7 @@ import (
 
 	"github.com/natstomp/natstomp/bridge/queue"
 	"github.com/natstomp/natstomp/router"
-	"github.com/natstomp/natstomp/test/bridgetest"
+	"github.com/natstomp/natstomp/test/fixture/bridgetest"
 )
 
 // collidingChannels are two channels whose stream names are equal, because their 32-bit hashes collide.

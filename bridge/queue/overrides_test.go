@@ -14,7 +14,7 @@ import (
 	"github.com/natstomp/natstomp/bridge/queue"
 	"github.com/natstomp/natstomp/bridge/stream"
 	"github.com/natstomp/natstomp/router"
-	"github.com/natstomp/natstomp/test/bridgetest"
+	"github.com/natstomp/natstomp/test/fixture/bridgetest"
 )
 
 // setOverrides replaces the overrides of a queue. It does not tell the other nodes.

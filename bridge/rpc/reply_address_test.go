@@ -15,7 +15,7 @@ import (
 	"github.com/natstomp/natstomp/connector/config"
 	"github.com/natstomp/natstomp/connector/frame"
 	"github.com/natstomp/natstomp/router"
-	"github.com/natstomp/natstomp/test/poll"
+	"github.com/natstomp/natstomp/test/fixture/poll"
 )
 
 // TestAddressReachesItsNode checks that a reply address receives messages from three sources: another node, its own

@@ -8,8 +8,8 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/natstomp/natstomp/bridge/storedtopic"
-	"github.com/natstomp/natstomp/test/bridgetest"
-	"github.com/natstomp/natstomp/test/poll"
+	"github.com/natstomp/natstomp/test/fixture/bridgetest"
+	"github.com/natstomp/natstomp/test/fixture/poll"
 )
 
 // newDurableManager creates two subscriptions to the subject "a" of a new stream. It returns a Manager and the key of

@@ -4,8 +4,8 @@ import (
 	"strconv"
 	"testing"
 
-	"github.com/natstomp/natstomp/test/poll"
-	"github.com/natstomp/natstomp/test/rig"
+	"github.com/natstomp/natstomp/test/fixture/poll"
+	"github.com/natstomp/natstomp/test/fixture/rig"
 )
 
 // TestUnackedMessagesAreCountedOnce drops messages that a client has received but not acked. JetStream can keep

@@ -5,7 +5,7 @@ import (
 	"testing"
 
 	"github.com/natstomp/natstomp/cmd/natstomp/internal/command/bench"
-	"github.com/natstomp/natstomp/test/tier"
+	"github.com/natstomp/natstomp/test/fixture/tier"
 )
 
 // TestBench runs the bench command with each messaging pattern, such as topic and queue. It checks that the command

@@ -11,9 +11,9 @@ import (
 	"github.com/natstomp/natstomp/cmd/natstomp/internal/command/message"
 	"github.com/natstomp/natstomp/connector"
 	"github.com/natstomp/natstomp/connector/frame"
-	"github.com/natstomp/natstomp/test/poll"
-	"github.com/natstomp/natstomp/test/stompclient"
-	"github.com/natstomp/natstomp/test/tier"
+	"github.com/natstomp/natstomp/test/fixture/poll"
+	"github.com/natstomp/natstomp/test/fixture/stompclient"
+	"github.com/natstomp/natstomp/test/fixture/tier"
 )
 
 func TestRequest(t *testing.T) {

@@ -9,7 +9,7 @@ import (
 
 	"github.com/rogpeppe/go-internal/testscript"
 
-	"github.com/natstomp/natstomp/test/tier"
+	"github.com/natstomp/natstomp/test/fixture/tier"
 )
 
 // guideShellFunctions defines the shell functions that stand in for the reader of a guide. start_server stops the

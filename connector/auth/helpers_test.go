@@ -11,7 +11,7 @@ import (
 	"go.uber.org/goleak"
 
 	"github.com/natstomp/natstomp/connector/auth"
-	"github.com/natstomp/natstomp/test/tokens"
+	"github.com/natstomp/natstomp/test/fixture/tokens"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }

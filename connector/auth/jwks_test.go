@@ -16,9 +16,9 @@ import (
 
 	"github.com/natstomp/natstomp/connector/auth"
 	"github.com/natstomp/natstomp/connector/config"
-	"github.com/natstomp/natstomp/test/poll"
-	"github.com/natstomp/natstomp/test/tier"
-	"github.com/natstomp/natstomp/test/tokens"
+	"github.com/natstomp/natstomp/test/fixture/poll"
+	"github.com/natstomp/natstomp/test/fixture/tier"
+	"github.com/natstomp/natstomp/test/fixture/tokens"
 )
 
 // fakeIssuer serves a JSON Web Key Set over HTTPS and counts the requests.

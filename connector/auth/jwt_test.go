@@ -9,7 +9,7 @@ import (
 
 	"github.com/natstomp/natstomp/connector/auth"
 	"github.com/natstomp/natstomp/connector/config"
-	"github.com/natstomp/natstomp/test/tokens"
+	"github.com/natstomp/natstomp/test/fixture/tokens"
 )
 
 // TestTokenAttacksAreRefused checks that every forged or invalid token from tokens.Attacks is refused.

@@ -6,7 +6,7 @@ import (
 	"testing"
 
 	"github.com/natstomp/natstomp/connector/frame"
-	"github.com/natstomp/natstomp/test/tier"
+	"github.com/natstomp/natstomp/test/fixture/tier"
 )
 
 func TestDecodeDoesNotAllocate(t *testing.T) {

@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/natstomp/natstomp/connector/frame"
-	"github.com/natstomp/natstomp/test/tier"
+	"github.com/natstomp/natstomp/test/fixture/tier"
 )
 
 func TestLimits(t *testing.T) {

@@ -19,8 +19,8 @@ import (
 	"go.uber.org/goleak"
 
 	"github.com/natstomp/natstomp/connector/stompws"
-	"github.com/natstomp/natstomp/test/poll"
-	"github.com/natstomp/natstomp/test/tier"
+	"github.com/natstomp/natstomp/test/fixture/poll"
+	"github.com/natstomp/natstomp/test/fixture/tier"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }

@@ -17,7 +17,7 @@ import (
 
 	"github.com/natstomp/natstomp/connector/frame"
 	"github.com/natstomp/natstomp/connector/stompws"
-	"github.com/natstomp/natstomp/test/tier"
+	"github.com/natstomp/natstomp/test/fixture/tier"
 )
 
 func header(name, value string) frame.Header {

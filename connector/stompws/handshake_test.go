@@ -13,7 +13,7 @@ import (
 	"weak"
 
 	"github.com/natstomp/natstomp/connector/stompws"
-	"github.com/natstomp/natstomp/test/poll"
+	"github.com/natstomp/natstomp/test/fixture/poll"
 )
 
 // handshakeRequest has the key of the example in RFC 6455, 1.3.

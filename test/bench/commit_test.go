@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/natstomp/natstomp/test/commitload"
+	"github.com/natstomp/natstomp/test/fixture/load"
 )
 
 // BenchmarkCommit measures how many transactions per second eight clients commit with durability "fsync". It compares
@@ -17,17 +17,17 @@ func BenchmarkCommit(b *testing.B) {
 	defer limitGOMAXPROCS()()
 	kinds := []struct {
 		name        string
-		transaction commitload.Transaction
-		load        *commitload.Load
+		transaction load.Transaction
+		load        *load.Committers
 		rates       []float64
 	}{
-		{name: "one_send", transaction: commitload.OneSend},
-		{name: "two_queues", transaction: commitload.TwoQueues},
-		{name: "ack_and_send", transaction: commitload.AckAndSend},
-		{name: "five_sends", transaction: commitload.FiveSends},
+		{name: "one_send", transaction: load.OneSend},
+		{name: "two_queues", transaction: load.TwoQueues},
+		{name: "ack_and_send", transaction: load.AckAndSend},
+		{name: "five_sends", transaction: load.FiveSends},
 	}
 	for i := range kinds {
-		load, err := commitload.Connect(b.Context(), srv.TCPAddr, kinds[i].transaction)
+		load, err := load.ConnectCommitters(b.Context(), srv.TCPAddr, kinds[i].transaction)
 		if err != nil {
 			b.Fatal(err)
 		}

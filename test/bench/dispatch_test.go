@@ -8,8 +8,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/natstomp/natstomp/test/rig"
-	"github.com/natstomp/natstomp/test/testserver"
+	"github.com/natstomp/natstomp/test/fixture/rig"
+	"github.com/natstomp/natstomp/test/fixture/testserver"
 )
 
 // BenchmarkDispatch measures the throughput of queues that need a dispatcher. It compares each with a plain queue under

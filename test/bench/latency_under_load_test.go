@@ -6,8 +6,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/natstomp/natstomp/test/rig"
-	"github.com/natstomp/natstomp/test/testserver"
+	"github.com/natstomp/natstomp/test/fixture/rig"
+	"github.com/natstomp/natstomp/test/fixture/testserver"
 )
 
 const (

@@ -6,8 +6,8 @@ import (
 	"sync"
 	"testing"
 
-	"github.com/natstomp/natstomp/test/rig"
-	"github.com/natstomp/natstomp/test/testserver"
+	"github.com/natstomp/natstomp/test/fixture/rig"
+	"github.com/natstomp/natstomp/test/fixture/testserver"
 )
 
 func TestMain(m *testing.M) { rig.Main(m, stopSharedServer) }

@@ -9,7 +9,7 @@ import (
 	"strconv"
 	"time"
 
-	"github.com/natstomp/natstomp/test/stompclient"
+	"github.com/natstomp/natstomp/test/fixture/stompclient"
 )
 
 // readBufferSize is the size of each scanner's buffer. maxBatchBytes is the maximum size of one batch of messages. Both

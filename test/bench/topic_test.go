@@ -5,7 +5,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/natstomp/natstomp/test/testserver"
+	"github.com/natstomp/natstomp/test/fixture/testserver"
 )
 
 // topicLoad describes the workload of a topic benchmark.

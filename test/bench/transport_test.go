@@ -8,9 +8,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/natstomp/natstomp/test/rig"
-	"github.com/natstomp/natstomp/test/testserver"
-	"github.com/natstomp/natstomp/test/wsload"
+	"github.com/natstomp/natstomp/test/fixture/load"
+	"github.com/natstomp/natstomp/test/fixture/rig"
+	"github.com/natstomp/natstomp/test/fixture/testserver"
 )
 
 // transportSamplePeriod replaces samplePeriod in BenchmarkTransport. It is longer, because the kernel reports CPU time
@@ -34,7 +34,7 @@ func overWebSocket(url string) dialFunc {
 	return func() (net.Conn, error) {
 		ctx, cancel := context.WithTimeout(context.Background(), waitTimeout)
 		defer cancel()
-		return wsload.Dial(ctx, url, rig.Authority().ClientConfig())
+		return load.DialWebSocket(ctx, url, rig.Authority().ClientConfig())
 	}
 }
 

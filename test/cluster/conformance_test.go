@@ -1,157 +1,149 @@
 package cluster_test
 
 import (
-	"errors"
 	"os"
 	"path/filepath"
-	"regexp"
 	"slices"
 	"strconv"
-	"strings"
+	"sync"
 	"testing"
 
 	"github.com/natstomp/natstomp/test/conformance"
-	"github.com/natstomp/natstomp/test/rig"
-	"github.com/natstomp/natstomp/test/stompclient"
-	"github.com/natstomp/natstomp/test/testserver"
-	"github.com/natstomp/natstomp/test/tier"
+	"github.com/natstomp/natstomp/test/fixture/natstest"
+	"github.com/natstomp/natstomp/test/fixture/testserver"
+	"github.com/natstomp/natstomp/test/fixture/tier"
 )
 
-// natsDependentScriptDirs names the directories of conformance scripts whose behavior depends on NATS.
-var natsDependentScriptDirs = []string{"dispatch", "rpc", "reply", "responder", "temp", "store", "durable", "ack", "nack", "destination", "headers", "native", "queue", "receipt", "requeue", "subscribe", "topic", "topic-durable", "stored", "transaction", "unsubscribe", "autodelete", "browse", "dedup", "delay", "expiry", "foreign", "settings", "error", "escape", "arguments", "profile", "session-queue"}
+const (
+	// maxScriptsPerCluster keeps the number of Raft groups on a cluster low enough for a small machine.
+	maxScriptsPerCluster = 100
+	// maxConcurrentScripts limits the scripts that run at once on each cluster.
+	maxConcurrentScripts = 4
+	// maxConcurrentClusters can be high, because most clusters mainly wait for their first election.
+	maxConcurrentClusters = 6
+)
 
-// excludedScripts lists the conformance scripts that cannot run in this package, for one of these reasons:
-//   - The script uses a topic whose name does not start with the script's unique ${id}. The NATS permissions in this
-//     test do not cover such topics.
-//   - The script waits for 30 s.
-//   - The script sets queues.expires, which would delete the queues of other scripts.
-//   - The script changes the limits of the session queues, which all nodes share, or counts all queues.
-//   - The script expects exact redelivered headers from a session queue, which only the embedded server provides.
-var excludedScripts = []string{
-	"escape/destination", "store/not-prefixes", "topic/prefix-case", "topic/wildcard-first-token", "topic/wildcard-tail-first", "settings/exclusive-full", "topic/not-prefixes", "destination/other-subjects", "destination/reserved-only-first", "destination/length", "destination/other-subjects-all", "destination/foreign-both-ways", "autodelete/expires", "autodelete/declared",
-	"session-queue/emptied", "session-queue/max-length", "session-queue/drop-head", "session-queue/transaction-full", "session-queue/queue-limit", "session-queue/redelivered",
+// oneNodeScripts run on a single node, because they expect behavior that holds only among the clients of one node. The
+// high-availability guide lists these differences.
+var oneNodeScripts = []string{
+	// Each node counts the failures of a message separately.
+	"deadletter/lost-connections", "session-queue/discard-max-returns",
+	// Strict round-robin applies to the subscribers of one node.
+	"queue/round-robin", "durable/round-robin",
+	// A message that is in flight between two nodes when its consumer changes is flagged as redelivered.
+	"dispatch/single-active-consumer", "dispatch/switch-on-idle",
+	// Other nodes learn a moment later that a member has left a subscriber group.
+	"disconnect/subscriptions-end",
+	// A new subscription can receive a topic message that was sent earlier and is still on its way from another node.
+	"limits/prefetch-backlog-close",
+	// A topic message from another node is not dropped if an ack makes room for it while it is in flight.
+	"limits/prefetch-backlog-drop",
 }
 
-// TestConformance runs the core conformance scripts against an external NATS server. natstomp has exactly the
-// permissions listed in docs/guides/external-nats.md, with the example topics replaced by those of the scripts.
+// excludedScripts describe a single node. The other tests of this package cover kills of a cluster node.
+var excludedScripts = []string{
+	// A cluster has other durability levels.
+	"connect/connected-headers", "lifecycle/memory",
+	// The unacknowledged messages of a killed node return after the ack wait, and thus after newer messages.
+	"lifecycle/kill", "lifecycle/kill-transaction", "topic-durable/restart",
+	// A session queue flags all messages that were stored before the SUBSCRIBE.
+	"session-queue/redelivered",
+	// The replicas of a queue do not remove an expired message at exactly the same moment.
+	"settings/max-age",
+	// A message that was requeued just before its consumer lost its leader returns after the ack wait.
+	"binding/survives",
+}
+
+// TestConformance runs the conformance scripts on clusters, one for each configuration that the scripts need. The
+// connections of a script go to different nodes.
 func TestConformance(t *testing.T) {
 	tier.Long(t)
-	t.Parallel()
-	scripts := loadNATSDependentScripts(t)
-	// natstomp needs NATS permissions for every topic that the scripts use. Most topics start with a script's unique
-	// name and are added by the following loop. The names here are fixed; the scripts about stored topics, exchanges
-	// and ActiveMQ's special names use them.
-	topics := []string{`"kept.>", "also.>", "retroactive.>", "archive", "VirtualTopic.>", "ActiveMQ.>"`}
-	for name := range scripts {
-		topics = append(topics, strconv.Quote(name), strconv.Quote(name+".>"))
+	scripts, err := conformance.Load(os.DirFS(filepath.Join("..", "conformance", "testdata")))
+	if err != nil {
+		t.Fatal(err)
 	}
-	authorization := strings.ReplaceAll(documentedAuthorization(t), `"app.>"`, strings.Join(topics, ", ")+",")
-	n := startSingleNATS(t, "max_payload: 8MB\n"+authorization)
-	servers := testserver.NewPool[permissionCheckedServer](t)
+	var groups [][]*conformance.Script
 	for _, s := range scripts {
-		t.Run(s.Name, func(t *testing.T) {
-			t.Parallel()
-			key := strings.Join(s.Flags, " ") + " " + s.ConfigFileText
-			srv, err := servers.Get(key, func(dir string) (permissionCheckedServer, error) { return launchForScript(dir, n, s) })
-			if err == nil {
-				err = conformance.Run(conformance.Env{Server: srv.Server}, s, s.Versions[len(s.Versions)-1])
-			}
-			if err != nil {
-				t.Error(err)
-			}
+		i := slices.IndexFunc(groups, func(group []*conformance.Script) bool {
+			return len(group) < maxScriptsPerCluster && canShareServer(group[0], s)
+		})
+		switch {
+		case slices.Contains(excludedScripts, s.Name):
+		case i < 0:
+			groups = append(groups, []*conformance.Script{s})
+		default:
+			groups[i] = append(groups[i], s)
+		}
+	}
+	slices.SortStableFunc(groups, func(a, b []*conformance.Script) int { return len(b) - len(a) })
+	t.Logf("%d scripts on %d clusters", len(scripts)-len(excludedScripts), len(groups))
+	forEachConcurrently(groups, maxConcurrentClusters, func(group []*conformance.Script) {
+		t.Run("like "+group[0].Name, func(t *testing.T) {
+			nodes := startClusterFor(t, group[0])
+			forEachConcurrently(group, maxConcurrentScripts, func(s *conformance.Script) {
+				t.Run(s.Name, func(t *testing.T) { runScript(t, s, nodes) })
+			})
+		})
+	})
+}
+
+// TestDispatcherRequeuesInOrder repeats the script in which a dispatcher stops and requeues its messages. The order is
+// lost if the queue's leader has not yet learned that the dispatcher's pull is closed. A single run rarely hits that
+// race.
+func TestDispatcherRequeuesInOrder(t *testing.T) {
+	tier.Long(t)
+	text, err := os.ReadFile(filepath.Join("..", "conformance", "testdata", "dispatch", "switch-off.txt"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	scripts := make([]*conformance.Script, 90)
+	for i := range scripts { // The name of a script determines the name of its queue.
+		if scripts[i], err = conformance.Parse("switch-off-"+strconv.Itoa(i), string(text)); err != nil {
+			t.Fatal(err)
+		}
+	}
+	nodes := startClusterFor(t, scripts[0])
+	forEachConcurrently(scripts, 30, func(s *conformance.Script) { runScript(t, s, nodes) })
+}
+
+func canShareServer(a, b *conformance.Script) bool {
+	return !a.NeedsOwnServer && !b.NeedsOwnServer && slices.Equal(a.Flags, b.Flags) && a.ConfigFileText == b.ConfigFileText
+}
+
+func forEachConcurrently[T any](items []T, limit int, f func(T)) {
+	var wg sync.WaitGroup
+	semaphore := make(chan struct{}, limit)
+	for _, item := range items {
+		semaphore <- struct{}{}
+		wg.Go(func() {
+			defer func() { <-semaphore }()
+			f(item)
 		})
 	}
+	wg.Wait()
 }
 
-// launchForScript starts natstomp in dir with the script's configuration, and connects it to the NATS server n.
-func launchForScript(dir string, n *natsServer, s *conformance.Script) (permissionCheckedServer, error) {
-	if err := s.WriteConfig(dir); err != nil {
-		return permissionCheckedServer{}, err
-	}
-	urlForUser := func(name string) string { return "nats://" + name + ":secret@127.0.0.1:" + strconv.Itoa(n.port) }
-	flags := append([]string{"--nats-url", urlForUser("stomp"), "--queues-max-bytes", "16MiB", "--destinations-durable-topics", "/topic/>"}, s.Flags...)
-	srv, err := testserver.Launch(dir, flags...)
-	if err == nil {
-		srv.NATSURL = urlForUser("admin")
-	}
-	return permissionCheckedServer{srv}, err
-}
-
-// permissionCheckedServer is a natstomp process whose log is searched for NATS permission errors when it stops.
-type permissionCheckedServer struct{ *testserver.Server }
-
-// Stop stops the process. It returns an error if the process has logged a NATS permissions violation.
-func (srv permissionCheckedServer) Stop() error {
-	err := srv.Server.Stop()
-	if strings.Contains(strings.ToLower(srv.Log()), "permissions violation") {
-		return errors.Join(err, errors.New("natstomp needs more permissions than the documentation gives it"))
-	}
-	return err
-}
-
-// loadNATSDependentScripts returns the conformance scripts in natsDependentScriptDirs that can run against one shared
-// NATS server. The map key is the unique name that replaces ${id} in the script.
-func loadNATSDependentScripts(t *testing.T) map[string]*conformance.Script {
+func startClusterFor(t *testing.T, s *conformance.Script) (nodes []*testserver.Server) {
 	t.Helper()
-	all, err := conformance.Load(os.DirFS(filepath.Join("..", "conformance", "testdata")))
-	if err != nil {
-		t.Fatal(err)
-	}
-	nonAlphanumeric := regexp.MustCompile(`[^a-z0-9]+`)
-	scripts := map[string]*conformance.Script{}
-	for _, s := range all {
-		scriptDir, _, _ := strings.Cut(s.Name, "/")
-		if !slices.Contains(natsDependentScriptDirs, scriptDir) || s.NeedsOwnServer || slices.Contains(excludedScripts, s.Name) {
-			continue
+	routes := testserver.FreeAddresses(t, 3)
+	for i, address := range routes {
+		dir := natstest.StoreDir(t)
+		if err := s.WriteConfig(dir); err != nil {
+			t.Fatal(err)
 		}
-		version := strings.ReplaceAll(s.Versions[len(s.Versions)-1], ".", "")
-		scripts[nonAlphanumeric.ReplaceAllString(s.Name, "-")+"-v"+version] = s
+		args := append([]string{"--limits-queues", "10000"}, s.Flags...)
+		nodes = append(nodes, testserver.StartClusterNodeInDir(t, dir, "node-"+strconv.Itoa(i+1), address, routes, args...))
 	}
-	if got, want := len(scripts), 250; got < want {
-		t.Errorf("%d scripts, want at least %d", got, want)
-	}
-	return scripts
+	testserver.WaitUntilReady(t, nodes...)
+	return nodes
 }
 
-// TestNATSPermissions gives natstomp the documented NATS permissions, and checks that clients get an ERROR for
-// destinations outside them.
-func TestNATSPermissions(t *testing.T) {
-	tier.Long(t)
-	t.Parallel()
-	n := startSingleNATS(t, documentedAuthorization(t))
-	srv := testserver.Start(t, "--nats-url", "nats://stomp:secret@127.0.0.1:"+strconv.Itoa(n.port))
-	c := rig.Connect(t, srv.TCPAddr)
-	c.SendFrameWithReceipt(rig.Subscribe("s", "/topic/app/x"))
-	c.SendFrameWithReceipt(rig.Send("/queue/x", "x"))
-	c.SendFrame(rig.Send("/topic/app/x", "y"))
-	if got := c.ReadAny(); string(got.Body) != "y" {
-		t.Errorf("got %s, want the message", got)
+func runScript(t *testing.T, s *conformance.Script, nodes []*testserver.Server) {
+	env := conformance.Env{Server: nodes[0], OtherNodes: nodes[1:]}
+	if s.NeedsOwnServer || slices.Contains(oneNodeScripts, s.Name) {
+		env.OtherNodes = nil
 	}
-	for _, f := range []stompclient.Frame{
-		rig.Send("/topic/other/x", "x", "receipt", "r"),
-		rig.Subscribe("s", "/topic/other/x", "receipt", "r"),
-		rig.Subscribe("s", "/topic/>", "receipt", "r"),
-		rig.Subscribe("s", "/topic/other/x", "receipt", "r", "x-group", "g"),
-	} {
-		c := rig.Connect(t, srv.TCPAddr)
-		c.SendFrame(f)
-		if got := c.ReadAny(); got.Command != "ERROR" || got.Get("message") != "natstomp has no permission on the NATS server to use this destination" {
-			t.Errorf("%s: got %s, want the ERROR about permissions", f, got)
-		}
+	if err := conformance.Run(env, s, slices.Max(s.Versions)); err != nil {
+		t.Error(err)
 	}
-}
-
-// documentedAuthorization returns the authorization block for nats-server from docs/guides/external-nats.md.
-func documentedAuthorization(t *testing.T) string {
-	t.Helper()
-	text, err := os.ReadFile(filepath.Join("..", "..", "docs", "guides", "external-nats.md"))
-	if err != nil {
-		t.Fatal(err)
-	}
-	_, block, found := strings.Cut(string(text), "```text\nauthorization {")
-	block, _, foundEnd := strings.Cut(block, "\n```")
-	if !found || !foundEnd {
-		t.Fatal("no authorization block in the documentation")
-	}
-	return "authorization {" + block
 }

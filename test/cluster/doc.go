@@ -1,8 +1,19 @@
-// Package cluster tests natstomp with an external NATS server. The tests run real nats-server processes on loopback,
-// alone or as a cluster of three, and kill, stop or disconnect them under load. No operation that was confirmed with a
-// RECEIPT may be lost, and a running node must not disconnect its clients because of a NATS failure.
+// Package cluster tests natstomp's promises under faults, with real processes. It starts the three nodes of an
+// embedded cluster with the commands of the high-availability guide. Most of its tests run only in make test-long.
 //
-// Each test process builds nats-server once, from the module version that natstomp embeds.
+// TestFaults runs one mixed load on a cluster and on a single node, while a seed chooses the order and the details of
+// the faults. A feature that stores or moves messages should join that load:
 //
-// The tests run in make test-long. Those that call tier.Full also run in make test-full.
+//   - flows_test.go lists the producers and the subscriptions, and load_test.go runs their clients.
+//   - faults_linux_test.go has the faults. Power cuts and full disks need root and -disks, which make powercut passes.
+//   - history_test.go records what the clients observe, and judges it.
+//   - replicas_test.go makes each node the leader in turn, and compares the messages.
+//
+// A failure prints the seed. The seed does not control timing, so two runs with one seed can differ. To repeat it, or
+// to try only some faults:
+//
+//	TEST_LONG=1 go test ./test/cluster -v -timeout 1h -run TestFaults/cluster -seed 7 -logs /tmp/logs
+//	TEST_LONG=1 go test ./test/cluster -v -timeout 1h -run TestFaults/cluster -faults kill,kill,pause
+//
+// The package also runs the conformance scripts against a cluster.
 package cluster

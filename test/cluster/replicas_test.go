@@ -1,117 +1,203 @@
 package cluster_test
 
 import (
+	"context"
+	"encoding/json"
+	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
-	"testing"
+	"time"
 
+	"github.com/nats-io/nats-server/v2/server"
+	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
-
-	"github.com/natstomp/natstomp/test/poll"
-	"github.com/natstomp/natstomp/test/rig"
-	"github.com/natstomp/natstomp/test/testserver"
-	"github.com/natstomp/natstomp/test/tier"
 )
 
-// TestReplicasAreAdded starts a node that announces three replicas while the streams have only one. Streams are in this
-// state after a restore from an embedded server into a cluster. The messages must survive the loss of their original
-// server.
-func TestReplicasAreAdded(t *testing.T) {
-	tier.Long(t)
-	t.Parallel()
-	natsServers := startNATSCluster(t)
-	args := []string{"--nats-url", joinURLs(natsServers), "--destinations-stored-topics", "/topic/news", "--queues-sessions", "*-user*", "--nats-replicas"}
-	oldNode := testserver.Start(t, append(args, "1")...)
-	c := rig.Connect(t, oldNode.TCPAddr)
-	for _, destination := range []string{"/queue/a", "/topic-store/log", "/topic/news", "/queue/a,/queue/b", "/queue/a-user1"} {
-		c.SendFrameWithReceipt(rig.Send(destination, destination))
-	}
-	c.Subscribe("1", "/queue/dispatched", "activemq.exclusive", "true")
-	_, js := connectNative(t, joinURLs(natsServers))
-	poll.Until(t, func() error { _, err := js.KeyValue(t.Context(), "natstomp_leases"); return err })
-	if err := oldNode.Stop(); err != nil {
-		t.Fatal(err)
-	}
-	originalServer := streamLeader(t, js, natsServers, rig.QueueStream("a"))
+// natsTimeout limits one request to JetStream, which does not respond during an election.
+const natsTimeout = 3 * time.Second
 
-	srv := testserver.Start(t, append(args, "3")...)
-	poll.Until(t, func() error { return checkFullyReplicated(t, js) })
-	originalServer.kill()
-	streamLeader(t, js, slices.DeleteFunc(slices.Clone(natsServers), func(n *natsServer) bool { return n == originalServer }), rig.QueueStream("a"))
-	waitForReadiness(t, srv, "ok")
-	c = rig.Connect(t, srv.TCPAddr)
-	c.Subscribe("1", "/queue/a")
-	c.ExpectMessage("/queue/a")
-	c.ExpectMessage("/queue/a,/queue/b")
+// withJetStream calls use with a new native connection to a node.
+func (c *cluster) withJetStream(node int, use func(jetstream.JetStream) error) error {
+	conn, err := nats.Connect(c.nodes[node].NATSURL, nats.NoReconnect())
+	if err != nil {
+		return err
+	}
+	defer conn.Close()
+	js, err := jetstream.New(conn, jetstream.WithDefaultTimeout(natsTimeout))
+	if err != nil {
+		return err
+	}
+	return use(js)
 }
 
-// checkFullyReplicated returns an error unless every stream and consumer has three current replicas.
-func checkFullyReplicated(t *testing.T, js jetstream.JetStream) error {
-	check := func(name string, c *jetstream.ClusterInfo) error {
-		if c == nil || len(c.Replicas) != 2 || !c.Replicas[0].Current || !c.Replicas[1].Current {
-			return fmt.Errorf("%s does not have three current replicas", name)
+// forEachStream calls visit with each stream and its durable consumers.
+func forEachStream(js jetstream.JetStream, visit func(jetstream.Stream, []*jetstream.ConsumerInfo) error) error {
+	ctx := context.Background()
+	streamNames := js.StreamNames(ctx)
+	names := collect(streamNames.Name())
+	errs := []error{streamNames.Err()}
+	for _, name := range names {
+		stream, err := js.Stream(ctx, name)
+		if err != nil {
+			errs = append(errs, fmt.Errorf("%s: %w", name, err))
+			continue
+		}
+		var consumers []*jetstream.ConsumerInfo
+		consumerNames := stream.ConsumerNames(ctx)
+		for _, consumerName := range collect(consumerNames.Name()) {
+			if consumer, err := stream.Consumer(ctx, consumerName); err != nil {
+				errs = append(errs, fmt.Errorf("%s/%s: %w", name, consumerName, err))
+			} else if info := consumer.CachedInfo(); info.Config.Durable != "" {
+				consumers = append(consumers, info)
+			}
+		}
+		errs = append(errs, consumerNames.Err(), visit(stream, consumers))
+	}
+	return errors.Join(errs...)
+}
+
+func collect(names <-chan string) (list []string) {
+	for name := range names {
+		list = append(list, name)
+	}
+	return list
+}
+
+// moveLeaders asks each stream and consumer to make the node that choose returns its leader. It returns nil only if
+// they all had that leader already.
+func moveLeaders(js jetstream.JetStream, choose func() string) error {
+	move := func(subject string, group *jetstream.ClusterInfo) error {
+		target := choose()
+		if group != nil && group.Leader == target {
+			return nil
+		}
+		request, _ := json.Marshal(server.JSApiLeaderStepdownRequest{Placement: &server.Placement{Preferred: target}})
+		reply, err := js.Conn().Request(subject, request, natsTimeout)
+		if err == nil {
+			err = errors.New(string(reply.Data))
+		}
+		return fmt.Errorf("%s, to move the leader to %s: %w", subject, target, err)
+	}
+	return forEachStream(js, func(stream jetstream.Stream, consumers []*jetstream.ConsumerInfo) error {
+		info := stream.CachedInfo()
+		err := move(fmt.Sprintf(server.JSApiStreamLeaderStepDownT, info.Config.Name), info.Cluster)
+		for _, consumer := range consumers {
+			err = errors.Join(err, move(fmt.Sprintf(server.JSApiConsumerLeaderStepDownT, consumer.Stream, consumer.Name), consumer.Cluster))
+		}
+		return err
+	})
+}
+
+// checkBacklogCount returns an error if more than maxCount consumers and streams without consumers have messages left.
+func checkBacklogCount(js jetstream.JetStream, maxCount int) error {
+	var left []string
+	err := forEachStream(js, func(stream jetstream.Stream, consumers []*jetstream.ConsumerInfo) error {
+		if info := stream.CachedInfo(); len(consumers) == 0 && info.State.Msgs > 0 && !isInternal(info.Config.Name) {
+			messages, err := readBacklog(js.Conn(), wholeStream(info.Config.Name))
+			if err != nil {
+				return err
+			}
+			if len(messages) > 0 {
+				left = append(left, fmt.Sprintf("%s has %d messages: %v", info.Config.Name, len(messages), messages[:min(len(messages), 30)]))
+			}
+		}
+		for _, c := range consumers {
+			if c.NumPending > 0 || c.NumAckPending > 0 {
+				left = append(left, fmt.Sprintf("%s has %d waiting and %d unacked", describe(c), c.NumPending, c.NumAckPending))
+			}
 		}
 		return nil
+	})
+	if err == nil && len(left) > maxCount {
+		err = fmt.Errorf("messages are stuck: got %d backlogs, want at most %d:\n%s", len(left), maxCount, strings.Join(left, "\n"))
 	}
-	var firstErr error
-	streams := js.ListStreams(t.Context())
-	for info := range streams.Info() {
-		err := check(info.Config.Name, info.Cluster)
-		if err == nil && strings.HasPrefix(info.Config.Name, "Q_") {
-			var consumer jetstream.Consumer
-			if consumer, err = js.Consumer(t.Context(), info.Config.Name, "stomp"); err == nil {
-				err = check("the consumer of "+info.Config.Name, consumer.CachedInfo().Cluster)
-			}
-		}
-		if firstErr == nil {
-			firstErr = err
-		}
-	}
-	if firstErr != nil {
-		return firstErr
-	}
-	return streams.Err()
+	return err
 }
 
-// TestOfflineStream kills the only server of a queue. The other queues must still be listed, a new node must become
-// ready, and the offline stream must be reported.
-func TestOfflineStream(t *testing.T) {
-	tier.Long(t)
-	t.Parallel()
-	natsServers := startNATSCluster(t)
-	_, js := connectNative(t, joinURLs(natsServers))
-	srv := testserver.Start(t, "--nats-url", joinURLs(natsServers), "--nats-replicas", "1")
-	connectedServer := connectedNATSServer(t, natsServers, srv)
-	c := rig.Connect(t, srv.TCPAddr)
-	queueByServer := map[*natsServer]string{}
-	for i := 0; len(queueByServer) < len(natsServers); i++ {
-		queue := fmt.Sprint("q", i)
-		c.SendFrameWithReceipt(rig.Send("/queue/"+queue, "x"))
-		queueByServer[streamLeader(t, js, natsServers, rig.QueueStream(queue))] = queue
-	}
-	serverToKill := natsServers[slices.IndexFunc(natsServers, func(n *natsServer) bool { return n != connectedServer })]
-	onlineQueue, offlineQueue := queueByServer[connectedServer], queueByServer[serverToKill]
-	serverToKill.kill()
+// wholeStream returns the state of an imaginary consumer whose backlog is all messages of a stream.
+func wholeStream(name string) *jetstream.ConsumerInfo {
+	return &jetstream.ConsumerInfo{Stream: name, Config: jetstream.ConsumerConfig{FilterSubject: ">"}}
+}
 
-	waitForOutput := func(node *testserver.Server, command string, want ...string) {
-		t.Helper()
-		poll.Until(t, func() error {
-			out, err := node.Command(append(strings.Fields(command), "--listeners-admin-address", node.AdminAddr)...)
-			for _, text := range want {
-				if !strings.Contains(fmt.Sprint(out, err), text) {
-					return fmt.Errorf("natstomp %s: got %s (%v), want %s", command, out, fmt.Sprint(err), text)
-				}
-			}
+func isInternal(stream string) bool { return strings.Contains(stream, "natstomp_") }
+
+func describe(c *jetstream.ConsumerInfo) string {
+	return strings.TrimSpace(c.Stream + "/" + c.Name + " " + c.Config.Metadata["natstomp_name"])
+}
+
+// backlogs has, for each consumer, the sequences and the IDs of the stored messages above its ack floor. For a stream
+// without consumers, it has all messages.
+type backlogs map[string][]string
+
+// readBacklogs asks the current leaders for their messages. It skips natstomp's internal streams.
+func readBacklogs(js jetstream.JetStream) (backlogs, error) {
+	all := backlogs{}
+	return all, forEachStream(js, func(stream jetstream.Stream, consumers []*jetstream.ConsumerInfo) error {
+		name := stream.CachedInfo().Config.Name
+		if isInternal(name) {
 			return nil
-		})
+		}
+		if len(consumers) == 0 {
+			consumers = []*jetstream.ConsumerInfo{wholeStream(name)}
+		}
+		for _, consumer := range consumers {
+			key := describe(consumer)
+			var err error
+			if all[key], err = readBacklog(js.Conn(), consumer); err != nil {
+				return fmt.Errorf("%s: %w", key, err)
+			}
+		}
+		return nil
+	})
+}
+
+func readBacklog(conn *nats.Conn, consumer *jetstream.ConsumerInfo) (messages []string, err error) {
+	if consumer.Name != "" && consumer.NumPending == 0 && consumer.NumAckPending == 0 {
+		return nil, nil
 	}
-	waitForOutput(srv, "queues ls", "\n"+onlineQueue+" ")
-	waitForOutput(srv, "queues show "+offlineQueue, "is offline")
-	newNode := testserver.Start(t, "--nats-url", connectedServer.url(), "--nats-replicas", "1")
-	waitForReadiness(t, newNode, "ok")
-	waitForOutput(newNode, "status", "stream "+rig.QueueStream(offlineQueue)+" is offline", " offline and not listed")
-	if got := rig.Metric(t, newNode.AdminAddr, `natstomp_warnings{kind="offline_stream"}`); got == "0" {
-		t.Errorf("natstomp_warnings: got %s, want more", got)
+	// A new subscription has an ack floor of 0, but counts the earlier messages of its stream as delivered.
+	next := server.JSApiMsgGetRequest{Seq: consumer.AckFloor.Stream + 1, NextFor: consumer.Config.FilterSubject}
+	if consumer.NumAckPending == 0 {
+		next.Seq = consumer.Delivered.Stream + 1
 	}
+	for {
+		// The jetstream package would use a Direct Get, which any replica may answer.
+		request, _ := json.Marshal(next)
+		reply, err := conn.Request(fmt.Sprintf(server.JSApiMsgGetT, consumer.Stream), request, natsTimeout)
+		if err != nil {
+			return nil, err
+		}
+		var response server.JSApiMsgGetResponse
+		switch err := json.Unmarshal(reply.Data, &response); {
+		case err != nil:
+			return nil, err
+		case response.Error == nil:
+			// The marker of a transaction has no body. It is deleted at any time, or stays if its node was killed.
+			if id, _ := messageID(response.Message.Data); id != "" {
+				messages = append(messages, fmt.Sprint(response.Message.Sequence, ":", id))
+			}
+			next.Seq = response.Message.Sequence + 1
+		case server.IsNatsErr(response.Error, server.JSNoMessageFoundErr):
+			return messages, nil
+		default:
+			return nil, response.Error
+		}
+	}
+}
+
+// missingFrom returns an error that lists the messages of b which other lacks.
+func (b backlogs) missingFrom(other backlogs) (err error) {
+	for _, key := range slices.Sorted(maps.Keys(b)) {
+		present := map[string]bool{}
+		for _, message := range other[key] {
+			present[message] = true
+		}
+		missing := slices.DeleteFunc(slices.Clone(b[key]), func(message string) bool { return present[message] })
+		if len(missing) > 0 {
+			err = errors.Join(err, fmt.Errorf("%s: %d of %d messages, such as %v", key, len(missing), len(b[key]), missing[:min(len(missing), 8)]))
+		}
+	}
+	return err
 }

@@ -10,8 +10,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/natstomp/natstomp/test/poll"
-	"github.com/natstomp/natstomp/test/stompclient"
+	"github.com/natstomp/natstomp/test/fixture/poll"
+	"github.com/natstomp/natstomp/test/fixture/stompclient"
 )
 
 // client is a STOMP connection that a script has opened.

@@ -12,8 +12,8 @@ import (
 
 	"github.com/natstomp/natstomp/router/compat"
 	"github.com/natstomp/natstomp/test/conformance"
-	"github.com/natstomp/natstomp/test/poll"
-	"github.com/natstomp/natstomp/test/testserver"
+	"github.com/natstomp/natstomp/test/fixture/poll"
+	"github.com/natstomp/natstomp/test/fixture/testserver"
 )
 
 // effectScripts names, for each command and supported header, the scripts that show the header's effect. Each supported

@@ -10,7 +10,7 @@ import (
 
 	"github.com/natstomp/natstomp/router/compat"
 	"github.com/natstomp/natstomp/test/conformance"
-	"github.com/natstomp/natstomp/test/testserver"
+	"github.com/natstomp/natstomp/test/fixture/testserver"
 )
 
 // This file and compat_effects_test.go walk the table of package compat. They show that each row takes effect, is

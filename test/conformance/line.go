@@ -5,7 +5,7 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/natstomp/natstomp/test/stompclient"
+	"github.com/natstomp/natstomp/test/fixture/stompclient"
 )
 
 // SplitLine splits a script line into its words and its body. The package comment describes the syntax.

@@ -6,8 +6,8 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/natstomp/natstomp/test/rig"
-	"github.com/natstomp/natstomp/test/stompclient"
+	"github.com/natstomp/natstomp/test/fixture/rig"
+	"github.com/natstomp/natstomp/test/fixture/stompclient"
 )
 
 // message is a received STOMP frame or NATS message. A NATS message has no command.

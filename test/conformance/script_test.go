@@ -8,7 +8,7 @@ import (
 	"testing"
 
 	"github.com/natstomp/natstomp/test/conformance"
-	"github.com/natstomp/natstomp/test/testserver"
+	"github.com/natstomp/natstomp/test/fixture/testserver"
 )
 
 const scriptHeader = "# STOMP 1.2: a test.\nversions: 1.2\n"

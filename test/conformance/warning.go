@@ -7,7 +7,7 @@ import (
 	"net/http"
 	"slices"
 
-	"github.com/natstomp/natstomp/test/poll"
+	"github.com/natstomp/natstomp/test/fixture/poll"
 )
 
 // listedWarning is a compatibility warning in the admin API.

@@ -8,7 +8,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/natstomp/natstomp/test/tier"
+	"github.com/natstomp/natstomp/test/fixture/tier"
 )
 
 const (

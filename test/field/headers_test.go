@@ -10,9 +10,9 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/natstomp/natstomp/test/rig"
-	"github.com/natstomp/natstomp/test/stompclient"
-	"github.com/natstomp/natstomp/test/testserver"
+	"github.com/natstomp/natstomp/test/fixture/rig"
+	"github.com/natstomp/natstomp/test/fixture/stompclient"
+	"github.com/natstomp/natstomp/test/fixture/testserver"
 )
 
 var (

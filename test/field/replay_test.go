@@ -14,11 +14,11 @@ import (
 	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
 
-	"github.com/natstomp/natstomp/test/natstest"
-	"github.com/natstomp/natstomp/test/poll"
-	"github.com/natstomp/natstomp/test/rig"
-	"github.com/natstomp/natstomp/test/stompclient"
-	"github.com/natstomp/natstomp/test/testserver"
+	"github.com/natstomp/natstomp/test/fixture/natstest"
+	"github.com/natstomp/natstomp/test/fixture/poll"
+	"github.com/natstomp/natstomp/test/fixture/rig"
+	"github.com/natstomp/natstomp/test/fixture/stompclient"
+	"github.com/natstomp/natstomp/test/fixture/testserver"
 )
 
 // The recorded clients use this queue and this topic.

@@ -17,7 +17,8 @@ import (
 //     comment on each entry names its source, usually a GitHub issue as owner/repository#number.
 type bugReport struct {
 	id string
-	// testNames is a space-separated list of conformance scripts ("group/name") and Go tests ("directory.TestName").
+	// testNames is a space-separated list of conformance scripts ("group/name") and Go tests
+	// ("bridge/internal/nodestore.TestName").
 	testNames string
 	// noTestReason explains why a report has no tests.
 	noTestReason string
@@ -217,20 +218,20 @@ var bugReports = []bugReport{
 	// The following reports are about authentication and authorization.
 
 	// The connection stayed open after an ERROR, so the client never retried (spring-projects/spring-framework#23039).
-	{id: "FR-103", testNames: "reports/fr-103-refused-login test/identity.TestReportExpiredTokenInALoop"},
+	{id: "FR-103", testNames: "reports/fr-103-refused-login test/security.TestReportExpiredTokenInALoop"},
 	// One denied subscription closed all other subscriptions of the connection (stomp-js/stompjs#435).
-	{id: "FR-104", testNames: "test/identity.TestReportDeniedSubscription"},
+	{id: "FR-104", testNames: "test/security.TestReportDeniedSubscription"},
 	// A token could not be renewed on an open connection (stomp-js/stompjs#560).
-	{id: "FR-106", testNames: "test/identity.TestExpiry test/identity.TestRefresh"},
+	{id: "FR-106", testNames: "test/security.TestExpiry test/security.TestRefresh"},
 	// A browser that kept reconnecting with an expired token flooded the log (Talent-Catalog/talentcatalog#3128).
-	{id: "FR-107", testNames: "test/identity.TestLoginThrottle test/identity.TestReportExpiredTokenInALoop"},
+	{id: "FR-107", testNames: "test/security.TestLoginThrottle test/security.TestReportExpiredTokenInALoop"},
 	// It was unclear which token algorithms are rejected by default (golang-jwt/jwt#392).
 	{id: "FR-108", testNames: "connector/auth.TestAllRefusalsHaveSameText"},
 	// An aud claim in list form bypassed the audience check (CVE-2020-26160) (shellhub-io/shellhub#1157).
 	{id: "FR-109", testNames: "connector/auth.TestAudienceList"},
 	// After the token issuer changed its signing key, users were rejected until the server fetched the key set again
 	// (openfga/openfga#3099).
-	{id: "FR-111", testNames: "connector/auth.TestKeyRotation test/identity.TestUnknownKeyID"},
+	{id: "FR-111", testNames: "connector/auth.TestKeyRotation test/security.TestUnknownKeyID"},
 	// A policy reload blocked all permission checks for 3 s (apache/casbin#1109).
 	{id: "FR-114", testNames: "authz.TestDecisionsDoNotWaitForLoad"},
 	// An authorization rule for one path also matched longer paths with the same prefix (apache/casbin#199).
@@ -238,15 +239,15 @@ var bugReports = []bugReport{
 	// A wildcard in the middle of a rule matched the whole rest of the path (argoproj/argo-cd#3966).
 	{id: "FR-119", testNames: "authz.TestChannelMatching"},
 	// Users asked how to reload a policy on many instances (apache/casbin#40).
-	{id: "FR-121", testNames: "authz.TestFileChanges test/cluster.TestPolicyPush"},
+	{id: "FR-121", testNames: "authz.TestFileChanges test/external.TestPolicyPush"},
 	// The operator of a public data feed asks clients to open few connections and not to retry failed logins
 	// (wiki.openraildata.com).
-	{id: "FR-122", testNames: "limits/subscriptions-default connector/auth.TestLoginRetryLoopIsThrottled test/identity.TestLoginThrottle test/identity.TestReportConnectionsPerUser"},
+	{id: "FR-122", testNames: "limits/subscriptions-default connector/auth.TestLoginRetryLoopIsThrottled test/security.TestLoginThrottle test/security.TestReportConnectionsPerUser"},
 
 	// The following reports are about TLS.
 
 	// Users wanted the client certificate to provide the identity (apache/artemis#622).
-	{id: "FR-123", testNames: "connector/auth.TestCertificateIdentity test/identity.TestClientCertificate"},
+	{id: "FR-123", testNames: "connector/auth.TestCertificateIdentity test/security.TestClientCertificate"},
 	// Users asked for mutual TLS (stomp/stomp-spec#40).
 	{id: "FR-124", testNames: "connector/internal/listen.TestClientCertificates test/interop.TestReportCertificatesOfClients cmd/natstomp.TestSecurityGuide"},
 
@@ -270,7 +271,7 @@ var bugReports = []bugReport{
 	// A body of 136 KB was rejected because the default limit was 64 KiB (TencentBlueKing/bk-repo#2829).
 	{id: "FR-135", testNames: "frame/content-length-above-limit limits/body reports/fr-135-large-body"},
 	// A large OAuth token exceeded the frame limit of the handshake (rabbitmq/rabbitmq-server#13535).
-	{id: "FR-137", testNames: "connect/passcode-long connect/passcode-too-long limits/passcode test/identity.TestReportLargeToken"},
+	{id: "FR-137", testNames: "connect/passcode-long connect/passcode-too-long limits/passcode test/security.TestReportLargeToken"},
 	// Users asked for limits on frame size, header count and header length (rabbitmq/rabbitmq-server#2567).
 	{id: "FR-138", testNames: "limits/headers limits/headers-default limits/header-line limits/header-line-default reports/fr-138-many-headers"},
 	// The frame size limit also has to apply before login (rabbitmq/rabbitmq-server#17116).
@@ -288,7 +289,7 @@ var bugReports = []bugReport{
 	// Users asked for a bounded backlog and counters per slow consumer (traffic-hunter/titan#129).
 	{id: "FR-145", testNames: "limits/slow-consumer-close limits/slow-consumer-drop test/field.TestReportSlowSubscriber test/soak.TestSlowTopicReader"},
 	// Clients blocked in send because the broker had stopped reading (DIRACGrid/DIRAC#7851).
-	{id: "FR-149", testNames: "test/cluster.TestPublishTimeout test/cluster.TestSessionOverAnOutage"},
+	{id: "FR-149", testNames: "test/external.TestPublishTimeout test/external.TestSessionOverAnOutage"},
 
 	// The following reports are about memory use.
 
@@ -344,7 +345,7 @@ func TestEveryReportHasTests(t *testing.T) {
 }
 
 // readTestComment returns the leading comment of a conformance script ("group/name") or of a Go test
-// ("directory.TestName"). It returns an error if the test does not exist.
+// ("bridge/internal/nodestore.TestName"). It returns an error if the test does not exist.
 func readTestComment(testName string) (string, error) {
 	if dir, funcName, ok := strings.Cut(testName, ".Test"); ok {
 		return readGoTestComment(dir, "Test"+funcName)

@@ -10,8 +10,9 @@ import (
 // behaviorRule is one rule of natstomp's behavior, with the tests that check it.
 type behaviorRule struct {
 	text string
-	// testNames is a space-separated list of conformance scripts ("group/name") and Go tests ("directory.TestName"). Go
-	// tests cover the rules that a script cannot express, such as those about concurrency, several nodes or memory.
+	// testNames is a space-separated list of conformance scripts ("group/name") and Go tests
+	// ("bridge/internal/nodestore.TestName"). Go tests cover the rules that a script cannot express, such as those
+	// about concurrency, several nodes or memory.
 	testNames string
 }
 
@@ -36,7 +37,7 @@ var rulesByTopic = map[string][]behaviorRule{
 		{"The setting destinations.default_pattern makes such a destination a queue, a stored topic or an error instead.", "destination/default-queues destination/default-store destination/default-none"},
 		{"The first SEND to such a destination causes a compatibility warning that names the setting.", "connector.TestDefaultPatternWarning"},
 		{"Unsupported destination types of other brokers are rejected with an error that names them.", "destination/foreign destination/foreign-both-ways"},
-		{"RabbitMQ's exchanges amq.topic and amq.direct are supported.", "destination/exchange test/rights.TestExchangePermissions"},
+		{"RabbitMQ's exchanges amq.topic and amq.direct are supported.", "destination/exchange test/security.TestExchangePermissions"},
 		{"A destination with a question mark is rejected.", "destination/options"},
 		{"The error for an invalid destination names the destination and the reason.", "destination/spaces-at-the-ends destination/empty-segments destination/length"},
 	},
@@ -52,7 +53,7 @@ var rulesByTopic = map[string][]behaviorRule{
 	},
 	"wildcards": {
 		{"The wildcard * matches exactly one token.", "topic/wildcard-star store/wildcards"},
-		{"A trailing >, ** or # matches any number of tokens, including zero if the client may read the parent channel.", "test/rights.TestWildcardParentNeedsPermission topic/wildcard-tail-headers topic/wildcard-tail-first store/wildcard-above durable/wildcard-above stored/above-tail topic/wildcard-tail topic/wildcard-double-star topic/wildcard-hash"},
+		{"A trailing >, ** or # matches any number of tokens, including zero if the client may read the parent channel.", "test/security.TestWildcardParentNeedsPermission topic/wildcard-tail-headers topic/wildcard-tail-first store/wildcard-above durable/wildcard-above stored/above-tail topic/wildcard-tail topic/wildcard-double-star topic/wildcard-hash"},
 		{"A * or > inside a token is rejected.", "destination/wildcard-in-token"},
 		{"A # inside a token is literal text.", "topic/wildcard-hash"},
 		{"The wildcards >, ** and # are allowed only as the last token.", "destination/wildcard-not-last"},
@@ -84,7 +85,7 @@ var rulesByTopic = map[string][]behaviorRule{
 		{"Native clients can write to and read from stored topics.", "native/store-in native/store-out"},
 		{"Native clients can send and reply to requests.", "rpc/query rpc/command responder/native-request temp/native-request temp/native-responder"},
 		{"A NATS micro service can reply to requests, and its errors reach the STOMP client.", "rpc/service-error test/interop.TestMicroServiceAnswers"},
-		{"Different queues and durable subscriptions always get different stream and consumer names.", "queue/similar-names queue/long-name bridge.TestQueueStreamNames bridge.TestDurableNamesAreScopedByOwner"},
+		{"Different queues and durable subscriptions always get different stream and consumer names.", "queue/similar-names queue/long-name bridge/queue.TestQueueStreamNames bridge/storedtopic.TestDurableNamesAreScopedByOwner"},
 	},
 	"connecting": {
 		{"The server picks the highest common version, regardless of the order in accept-version.", "connect/version-highest-falling connect/version-highest-mixed connect/version-highest-rising connect/version-one connect/version-newer-offered connect/version-near-misses"},
@@ -177,14 +178,14 @@ var rulesByTopic = map[string][]behaviorRule{
 		{"The server sends one frame per message, as text if the frame is valid UTF-8.", "test/field.TestReportWebSocketMessages connector/stompws.TestOneFramePerMessage"},
 		{"The RECEIPT for a DISCONNECT arrives before the close frame.", "receipt/disconnect"},
 		{"Compression is never negotiated.", "test/field.TestReportSubprotocols"},
-		{"Only allowed origins can connect.", "connector/internal/listen.TestOrigins test/identity.TestDefaultOrigins connector/internal/listen.TestRefusedOriginGets403 test/interop.TestOrigin"},
+		{"Only allowed origins can connect.", "connector/internal/listen.TestOrigins test/security.TestDefaultOrigins connector/internal/listen.TestRefusedOriginGets403 test/interop.TestOrigin"},
 	},
 	"topics": {
-		{"Each node has one NATS subscription per subject.", "bridge.TestFanoutSharesOneSubscription"},
+		{"Each node has one NATS subscription per subject.", "bridge/topic.TestFanoutSharesOneSubscription"},
 		{"Each subscription receives each message once.", "topic/fan-out subscribe/two-on-one-topic topic/wildcard-overlap topic/to-itself"},
 		{"The outbox of a subscriber is bounded; on overflow the server disconnects it or drops messages.", "limits/slow-consumer-close limits/slow-consumer-drop"},
 		{"A slow subscriber does not delay other subscribers.", "test/soak.TestSlowTopicReader"},
-		{"A SUBSCRIBE waits if the NATS subscription for its topic is still being created.", "bridge.TestSecondSubscriberWaitsForPendingSubscription"},
+		{"A SUBSCRIBE waits if the NATS subscription for its topic is still being created.", "bridge/topic.TestSecondSubscriberWaitsForPendingSubscription"},
 		{"Subscribers with the same x-group share the messages.", "topic/group topic/group-with-native topic/group-bad disconnect/subscriptions-end"},
 		{"A subscription with no-local does not receive the messages of its own connection.", "topic/no-local topic/no-local-false topic/no-local-origin"},
 		{"On a topic, ACK and NACK only free space in the prefetch window.", "ack/topic-modes ack/topic-unacked"},
@@ -195,7 +196,7 @@ var rulesByTopic = map[string][]behaviorRule{
 	"selectors": {
 		{"A selector uses the JMS syntax and is evaluated on the message's headers.", "router/selector.TestCases selector/topic selector/wildcard selector/store selector/hidden selector/native"},
 		{"JMS header names refer to the corresponding STOMP headers.", "selector/jms-names"},
-		{"Each distinct selector is evaluated once per message.", "selector/same-selector bridge/fanout.TestSelectorIsEvaluatedOnce"},
+		{"Each distinct selector is evaluated once per message.", "selector/same-selector bridge/topic.TestSelectorIsEvaluatedOnce"},
 		{"The selector is part of the definition of a durable subscription.", "selector/durable selector/durable-change bridge.TestDurableSelectorOnTwoNodes"},
 		{"Selectors are rejected on temporary destinations and together with x-group.", "selector/refused"},
 		{"A message that no selector matches stays in its queue.", "dispatch/selector dispatch/selector-backlog browse/selector"},
@@ -203,7 +204,7 @@ var rulesByTopic = map[string][]behaviorRule{
 		{"Messages that do not match do not use the client's prefetch window.", "selector/ack-modes bridge.TestDurableSelectorSkipsWithoutUsingPrefetch"},
 	},
 	"stored topics": {
-		{"Stored topics use the stream STORE, with the documented defaults.", "native/store-out bridge.TestStoreSettings"},
+		{"Stored topics use the stream STORE, with the documented defaults.", "native/store-out bridge/storedtopic.TestStoreSettings"},
 		{"The RECEIPT for a SEND follows JetStream's acknowledgement.", "store/receipt"},
 		{"The x-start header accepts new, first, last and last-per-channel.", "store/new store/first store/last store/last-per-channel"},
 		{"The x-start header accepts a sequence number, a time or an age.", "store/seq store/seq-ahead store/time store/age"},
@@ -214,7 +215,7 @@ var rulesByTopic = map[string][]behaviorRule{
 		{"Without a durable name, ACK and NACK only free space in the prefetch window.", "store/ack-moves-window store/ack-none-needed store/independent-positions"},
 		{"Several different headers can name a durable subscription.", "durable/resume durable/name durable/activemq-name durable/activemq-misspelt durable/id-or-name-header durable/without-id"},
 		{"A durable subscription belongs to the client-id, or else the login, or else the empty identity.", "durable/by-client-id durable/without-identity"},
-		{"A durable subscription resumes where it stopped, on any node.", "durable/resume durable/restart bridge.TestDurableResumesOnAnotherNode"},
+		{"A durable subscription resumes where it stopped, on any node.", "durable/resume durable/restart bridge/storedtopic.TestDurableResumesOnAnotherNode"},
 		{"An UNSUBSCRIBE with the durable name deletes the durable subscription.", "durable/delete durable/delete-by-name durable/delete-detached durable/delete-other durable/deleted-elsewhere durable/plain-unsubscribe"},
 		{"Changing the destination or start position of a durable subscription is rejected.", "durable/filter-change durable/start-change durable/start"},
 		{"Two clients that attach to one durable subscription share its messages.", "durable/shared"},
@@ -229,9 +230,9 @@ var rulesByTopic = map[string][]behaviorRule{
 		{"A browser subscription shows the messages without consuming them.", "browse/all-messages browse/snapshot browse/empty browse/consumers-unaffected browse/odd-headers"},
 		{"Queues can be deleted automatically, requested by the auto-delete header or by a name pattern.", "autodelete/unsubscribe autodelete/pattern"},
 		{"The x-expires header and the setting queues.expires delete unused queues.", "autodelete/x-expires autodelete/existing autodelete/last-of-many autodelete/drop autodelete/restart autodelete/expires"},
-		{"A queue that is in use is never deleted automatically.", "autodelete/last-of-many bridge.TestDeletionSparesSubscribedQueues bridge.TestDeletionSparesSubscribedQueuesExternal bridge.TestQueuesExpire"},
-		{"At the queue limit, an empty queue is deleted to make room, unless it is declared.", "autodelete/limit autodelete/declared bridge.TestQueueLimit"},
-		{"A stream that was deleted externally is recreated.", "bridge.TestDeletedStreamIsRecreated bridge.TestStreamMissingAtStartupIsReported"},
+		{"A queue that is in use is never deleted automatically.", "autodelete/last-of-many bridge/queue.TestDeletionSparesSubscribedQueues bridge/queue.TestDeletionSparesSubscribedQueuesExternal bridge/queue.TestQueuesExpire"},
+		{"At the queue limit, an empty queue is deleted to make room, unless it is declared.", "autodelete/limit autodelete/declared bridge/queue.TestQueueLimit"},
+		{"A stream that was deleted externally is recreated.", "bridge/queue.TestDeletedStreamIsRecreated bridge/queue.TestStreamMissingAtStartupIsReported"},
 		{"RabbitMQ's durable and exclusive headers are accepted.", "foreign/rabbitmq"},
 		{"Exclusive and prioritized consumption are requested by headers or by settings of the queue.", "settings/exclusive settings/exclusive-full settings/prioritized dispatch/exclusive dispatch/consumer-priority"},
 		{"The activemq.maximumRedeliveries header is rejected.", "unsupported/maximum-redeliveries"},

@@ -13,8 +13,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/natstomp/natstomp/test/poll"
-	"github.com/natstomp/natstomp/test/testserver"
+	"github.com/natstomp/natstomp/test/fixture/poll"
+	"github.com/natstomp/natstomp/test/fixture/testserver"
 )
 
 // crossOriginHostName is a host name that Chromium resolves to 127.0.0.1. Pages served under it have a non-loopback

@@ -11,7 +11,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/natstomp/natstomp/test/testserver"
+	"github.com/natstomp/natstomp/test/fixture/testserver"
 )
 
 // connectVariants lists the ways to connect that are tested for each library. The libraries limit the choice:

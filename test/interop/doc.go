@@ -7,7 +7,7 @@
 // testdata/js/*scenarios.mjs). It uses the library as an application would and reports its observations as events. One
 // test per scenario checks the events of every library. To add a scenario, write a function for each language in which
 // it makes sense, and a test. quirks_test.go describes how each library alters headers. The server is the natstomp
-// binary, started by test/testserver.
+// binary, started by test/fixture/testserver.
 //
 // Chromium is started once, on a page that the test serves. Each scenario runs in an iframe of that page and posts its
 // events back to the test.

@@ -5,7 +5,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/natstomp/natstomp/test/testserver"
+	"github.com/natstomp/natstomp/test/fixture/testserver"
 )
 
 // An errorCase is an invalid action and the ERROR frame that it must cause.

@@ -12,9 +12,9 @@ import (
 	"syscall"
 	"testing"
 
-	"github.com/natstomp/natstomp/test/poll"
-	"github.com/natstomp/natstomp/test/stompclient"
-	"github.com/natstomp/natstomp/test/testserver"
+	"github.com/natstomp/natstomp/test/fixture/poll"
+	"github.com/natstomp/natstomp/test/fixture/stompclient"
+	"github.com/natstomp/natstomp/test/fixture/testserver"
 )
 
 // startExample builds an application from examples/ and runs it until the test finishes. It returns the URL that the

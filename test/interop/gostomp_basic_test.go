@@ -8,7 +8,7 @@ import (
 
 	"github.com/go-stomp/stomp/v3"
 
-	"github.com/natstomp/natstomp/test/poll"
+	"github.com/natstomp/natstomp/test/fixture/poll"
 )
 
 // stompVersions lists the STOMP versions under test.

@@ -9,7 +9,7 @@ import (
 
 	"github.com/go-stomp/stomp/v3"
 
-	"github.com/natstomp/natstomp/test/poll"
+	"github.com/natstomp/natstomp/test/fixture/poll"
 )
 
 // dialAndSubscribe opens a new connection and subscribes to the destination.

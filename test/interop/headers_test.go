@@ -6,7 +6,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/natstomp/natstomp/test/testserver"
+	"github.com/natstomp/natstomp/test/fixture/testserver"
 )
 
 // unusualHeaders must pass unchanged from a STOMP publisher through NATS to a STOMP subscriber.

@@ -8,7 +8,7 @@ import (
 	"syscall"
 	"testing"
 
-	"github.com/natstomp/natstomp/test/testserver"
+	"github.com/natstomp/natstomp/test/fixture/testserver"
 )
 
 // sampleMessages returns test messages with a variety of bodies. It includes only the headers that pass unchanged

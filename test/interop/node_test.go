@@ -10,7 +10,7 @@ import (
 	"sync"
 	"testing"
 
-	"github.com/natstomp/natstomp/test/testserver"
+	"github.com/natstomp/natstomp/test/fixture/testserver"
 )
 
 const jsDir = "testdata/js"

@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/natstomp/natstomp/test/testserver"
+	"github.com/natstomp/natstomp/test/fixture/testserver"
 )
 
 // checkDeliveries checks the bodies and delivery counts of queue messages, in order. A message must have the header

@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/natstomp/natstomp/test/poll"
+	"github.com/natstomp/natstomp/test/fixture/poll"
 )
 
 // A scenarioSession is a running scenario together with the events that it has reported.

@@ -11,7 +11,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/natstomp/natstomp/test/testserver"
+	"github.com/natstomp/natstomp/test/fixture/testserver"
 )
 
 // shellTimeout limits a block of shell commands. It is long because the commands may include "go install".

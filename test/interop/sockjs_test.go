@@ -10,7 +10,7 @@ import (
 	"testing"
 
 	"github.com/natstomp/natstomp/connector"
-	"github.com/natstomp/natstomp/test/rig"
+	"github.com/natstomp/natstomp/test/fixture/rig"
 )
 
 // startSockJSServer starts a server that identifies users by a cookie. Its send hook replaces the body "binary" with

@@ -7,7 +7,7 @@ import (
 	"sync"
 	"testing"
 
-	"github.com/natstomp/natstomp/test/testserver"
+	"github.com/natstomp/natstomp/test/fixture/testserver"
 )
 
 // pythonPath is Debian's interpreter. Another python3 earlier in PATH would not find Debian's modules.

@@ -9,7 +9,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/natstomp/natstomp/test/testserver"
+	"github.com/natstomp/natstomp/test/fixture/testserver"
 )
 
 const repositoryRoot = "../.."

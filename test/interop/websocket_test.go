@@ -6,7 +6,7 @@ import (
 	"testing"
 	"unicode/utf8"
 
-	"github.com/natstomp/natstomp/test/testserver"
+	"github.com/natstomp/natstomp/test/fixture/testserver"
 )
 
 // checkUpgrade checks that the WebSocket handshake negotiated the given subprotocol and no extensions.

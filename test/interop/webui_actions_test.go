@@ -7,9 +7,9 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/natstomp/natstomp/test/rig"
-	"github.com/natstomp/natstomp/test/testserver"
-	"github.com/natstomp/natstomp/test/tier"
+	"github.com/natstomp/natstomp/test/fixture/rig"
+	"github.com/natstomp/natstomp/test/fixture/testserver"
+	"github.com/natstomp/natstomp/test/fixture/tier"
 )
 
 // publishedJSON has values that JSON.parse would change, and a string that looks like HTML and JSON. formattedJSON is

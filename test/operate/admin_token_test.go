@@ -16,9 +16,9 @@ import (
 
 	"golang.org/x/crypto/bcrypt"
 
-	"github.com/natstomp/natstomp/test/poll"
-	"github.com/natstomp/natstomp/test/rig"
-	"github.com/natstomp/natstomp/test/testserver"
+	"github.com/natstomp/natstomp/test/fixture/poll"
+	"github.com/natstomp/natstomp/test/fixture/rig"
+	"github.com/natstomp/natstomp/test/fixture/testserver"
 )
 
 // startWithAdminToken starts a node whose only admin token is "secret", with the role read.

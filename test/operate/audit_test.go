@@ -4,9 +4,9 @@ import (
 	"testing"
 
 	"github.com/natstomp/natstomp/bridge/queue"
-	"github.com/natstomp/natstomp/test/natstest"
-	"github.com/natstomp/natstomp/test/poll"
-	"github.com/natstomp/natstomp/test/testserver"
+	"github.com/natstomp/natstomp/test/fixture/natstest"
+	"github.com/natstomp/natstomp/test/fixture/poll"
+	"github.com/natstomp/natstomp/test/fixture/testserver"
 )
 
 // TestFailedRequestsAreAudited checks the audit events of requests that fail after they have begun to remove messages.

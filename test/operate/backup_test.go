@@ -14,8 +14,8 @@ import (
 	"golang.org/x/crypto/bcrypt"
 
 	"github.com/natstomp/natstomp/connector"
-	"github.com/natstomp/natstomp/test/rig"
-	"github.com/natstomp/natstomp/test/testserver"
+	"github.com/natstomp/natstomp/test/fixture/rig"
+	"github.com/natstomp/natstomp/test/fixture/testserver"
 )
 
 // runInShell runs a command line in dir, with natstomp on the path and the given extra environment variables.

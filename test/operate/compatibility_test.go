@@ -4,8 +4,8 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/natstomp/natstomp/test/rig"
-	"github.com/natstomp/natstomp/test/testserver"
+	"github.com/natstomp/natstomp/test/fixture/rig"
+	"github.com/natstomp/natstomp/test/fixture/testserver"
 )
 
 // TestCompatibilityWarnings checks that a warning appears in the log, the metrics and the status of another node,

@@ -4,9 +4,9 @@ import (
 	"syscall"
 	"testing"
 
-	"github.com/natstomp/natstomp/test/rig"
-	"github.com/natstomp/natstomp/test/testserver"
-	"github.com/natstomp/natstomp/test/tier"
+	"github.com/natstomp/natstomp/test/fixture/rig"
+	"github.com/natstomp/natstomp/test/fixture/testserver"
+	"github.com/natstomp/natstomp/test/fixture/tier"
 )
 
 // TestShowQueueOfPausedDispatcher checks that a queue is still shown while its dispatching node does not respond.

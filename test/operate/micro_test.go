@@ -7,8 +7,8 @@ import (
 
 	"github.com/nats-io/nats.go/micro"
 
-	"github.com/natstomp/natstomp/test/natstest"
-	"github.com/natstomp/natstomp/test/poll"
+	"github.com/natstomp/natstomp/test/fixture/natstest"
+	"github.com/natstomp/natstomp/test/fixture/poll"
 )
 
 // TestMicroDiscovery checks that every running node responds to the discovery requests of the NATS micro protocol, and

@@ -11,8 +11,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/natstomp/natstomp/test/rig"
-	"github.com/natstomp/natstomp/test/testserver"
+	"github.com/natstomp/natstomp/test/fixture/rig"
+	"github.com/natstomp/natstomp/test/fixture/testserver"
 )
 
 var measureSizing = flag.Bool("sizing", false, "measure the figures in docs/guides/sizing.md; takes minutes and is meaningless with -race")

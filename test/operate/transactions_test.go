@@ -6,9 +6,9 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/natstomp/natstomp/test/natstest"
-	"github.com/natstomp/natstomp/test/rig"
-	"github.com/natstomp/natstomp/test/testserver"
+	"github.com/natstomp/natstomp/test/fixture/natstest"
+	"github.com/natstomp/natstomp/test/fixture/rig"
+	"github.com/natstomp/natstomp/test/fixture/testserver"
 )
 
 // TestTransactionsCommands checks that the CLI and the metrics show a waiting transaction, and that the CLI drops it.

@@ -12,8 +12,8 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
-	"github.com/natstomp/natstomp/test/stompclient"
-	"github.com/natstomp/natstomp/test/wsload"
+	"github.com/natstomp/natstomp/test/fixture/load"
+	"github.com/natstomp/natstomp/test/fixture/stompclient"
 )
 
 const (
@@ -80,7 +80,7 @@ func (l broadcastLoad) connectSubscribers(ctx context.Context, url string) ([]*s
 		logins.Go(func() error {
 			ctx, cancel := context.WithTimeout(ctx, responseTimeout)
 			defer cancel()
-			socket, err := wsload.Dial(ctx, url, nil)
+			socket, err := load.DialWebSocket(ctx, url, nil)
 			if err != nil {
 				return err
 			}

@@ -11,7 +11,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/natstomp/natstomp/test/stompclient"
+	"github.com/natstomp/natstomp/test/fixture/stompclient"
 )
 
 // maxSendsInFlight is the number of messages of a keyedLoad that may wait for their receipts at once.

@@ -19,8 +19,8 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/natstomp/natstomp/test/fixture/testserver"
 	"github.com/natstomp/natstomp/test/interop/judges"
-	"github.com/natstomp/natstomp/test/testserver"
 )
 
 var (

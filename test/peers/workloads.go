@@ -11,9 +11,9 @@ import (
 	"strings"
 	"time"
 
-	"github.com/natstomp/natstomp/test/commitload"
-	"github.com/natstomp/natstomp/test/stompclient"
-	"github.com/natstomp/natstomp/test/testserver"
+	"github.com/natstomp/natstomp/test/fixture/load"
+	"github.com/natstomp/natstomp/test/fixture/stompclient"
+	"github.com/natstomp/natstomp/test/fixture/testserver"
 )
 
 const (
@@ -69,10 +69,10 @@ var workloads = []workload{
 	{"Persistent queue, 1,000 message groups", "messages/s", false, runFunc(groupLoad.run)},
 	{"Non-persistent queue", "messages/s", false, overTCP("--pattern queue")},
 	{"Request/reply through a queue", "requests/s", false, overTCP("--pattern rpc")},
-	{"Transaction on 1 queue", "commits/s", false, transactions(commitload.OneSend)},
-	{"Transaction on 2 queues", "commits/s", true, transactions(commitload.TwoQueues)},
-	{"Transaction with an ACK and a SEND", "commits/s", false, transactions(commitload.AckAndSend)},
-	{"Transaction with 5 SENDs", "commits/s", false, transactions(commitload.FiveSends)},
+	{"Transaction on 1 queue", "commits/s", false, transactions(load.OneSend)},
+	{"Transaction on 2 queues", "commits/s", true, transactions(load.TwoQueues)},
+	{"Transaction with an ACK and a SEND", "commits/s", false, transactions(load.AckAndSend)},
+	{"Transaction with 5 SENDs", "commits/s", false, transactions(load.FiveSends)},
 	// This workload comes last, because RabbitMQ is busy for a long time after the subscribers have gone.
 	{"Broadcast to 10,000 WebSocket clients", milliseconds, false, broadcastLoad{subscriberCount: 10_000}},
 }
@@ -123,9 +123,9 @@ func runBenchCommand(ctx context.Context, url string, duration time.Duration, ar
 }
 
 // transactions returns a workload in which eight clients commit transactions of the given kind.
-func transactions(kind commitload.Transaction) runFunc {
+func transactions(kind load.Transaction) runFunc {
 	return func(ctx context.Context, b runningBroker, duration time.Duration) (float64, error) {
-		load, err := commitload.Connect(ctx, b.tcpAddress, kind)
+		load, err := load.ConnectCommitters(ctx, b.tcpAddress, kind)
 		if err != nil {
 			return 0, err
 		}

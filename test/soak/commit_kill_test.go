@@ -15,13 +15,13 @@ import (
 	"testing"
 	"time"
 
-	"github.com/natstomp/natstomp/test/commitload"
-	"github.com/natstomp/natstomp/test/natstest"
-	"github.com/natstomp/natstomp/test/poll"
-	"github.com/natstomp/natstomp/test/rig"
-	"github.com/natstomp/natstomp/test/stompclient"
-	"github.com/natstomp/natstomp/test/testserver"
-	"github.com/natstomp/natstomp/test/tier"
+	"github.com/natstomp/natstomp/test/fixture/load"
+	"github.com/natstomp/natstomp/test/fixture/natstest"
+	"github.com/natstomp/natstomp/test/fixture/poll"
+	"github.com/natstomp/natstomp/test/fixture/rig"
+	"github.com/natstomp/natstomp/test/fixture/stompclient"
+	"github.com/natstomp/natstomp/test/fixture/testserver"
+	"github.com/natstomp/natstomp/test/fixture/tier"
 )
 
 var stepKillCount = flag.Int("steps", 0, "minimum number of kills in TestKillBetweenCommitSteps; every step is interrupted at least once")
@@ -371,8 +371,8 @@ func TestStartAfterKillUnderCommitLoad(t *testing.T) {
 func killUnderCommitLoad(t *testing.T, srv *testserver.Server) {
 	var loads errorGroup
 	var isKilled atomic.Bool
-	for _, kind := range []commitload.Transaction{commitload.TwoQueues, commitload.AckAndSend, commitload.FiveSends} {
-		load, err := commitload.Connect(t.Context(), srv.TCPAddr, kind)
+	for _, kind := range []load.Transaction{load.TwoQueues, load.AckAndSend, load.FiveSends} {
+		load, err := load.ConnectCommitters(t.Context(), srv.TCPAddr, kind)
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/natstomp/natstomp/test/testserver"
+	"github.com/natstomp/natstomp/test/fixture/testserver"
 )
 
 const (

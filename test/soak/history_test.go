@@ -5,7 +5,7 @@ import (
 	"sync"
 	"testing"
 
-	"github.com/natstomp/natstomp/test/stompclient"
+	"github.com/natstomp/natstomp/test/fixture/stompclient"
 )
 
 // deliveryHistory records what producers and consumers observe across server restarts. It detects three errors: a

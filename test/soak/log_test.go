@@ -16,11 +16,11 @@ import (
 	"time"
 
 	"github.com/natstomp/natstomp/connector"
-	"github.com/natstomp/natstomp/test/poll"
-	"github.com/natstomp/natstomp/test/rig"
-	"github.com/natstomp/natstomp/test/stompclient"
-	"github.com/natstomp/natstomp/test/testserver"
-	"github.com/natstomp/natstomp/test/tier"
+	"github.com/natstomp/natstomp/test/fixture/poll"
+	"github.com/natstomp/natstomp/test/fixture/rig"
+	"github.com/natstomp/natstomp/test/fixture/stompclient"
+	"github.com/natstomp/natstomp/test/fixture/testserver"
+	"github.com/natstomp/natstomp/test/fixture/tier"
 )
 
 // redirectedServer is a natstomp process whose output the test redirects.

@@ -7,7 +7,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/natstomp/natstomp/test/poll"
+	"github.com/natstomp/natstomp/test/fixture/poll"
 )
 
 // hasSyncAttribute reports whether writes to a file are synchronous.

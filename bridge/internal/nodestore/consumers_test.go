@@ -12,10 +12,10 @@ import (
 	"github.com/nats-io/nats-server/v2/server"
 	"github.com/nats-io/nats.go/jetstream"
 
-	"github.com/natstomp/natstomp/test/natstest"
-	"github.com/natstomp/natstomp/test/poll"
-	"github.com/natstomp/natstomp/test/testserver"
-	"github.com/natstomp/natstomp/test/tier"
+	"github.com/natstomp/natstomp/test/fixture/natstest"
+	"github.com/natstomp/natstomp/test/fixture/poll"
+	"github.com/natstomp/natstomp/test/fixture/testserver"
+	"github.com/natstomp/natstomp/test/fixture/tier"
 )
 
 // TestDiscardConsumerStates checks that DiscardConsumerStates finds the files of the current nats-server. It also

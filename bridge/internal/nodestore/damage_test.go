@@ -14,10 +14,9 @@ import (
 	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
 
-	"github.com/natstomp/natstomp/connector/config"
-	"github.com/natstomp/natstomp/test/natstest"
-
 	"github.com/natstomp/natstomp/bridge/internal/fsync"
+	"github.com/natstomp/natstomp/connector/config"
+	"github.com/natstomp/natstomp/test/fixture/natstest"
 )
 
 // smallBlocksMaxBytes is a size limit that gives a stream blocks of 32,000 bytes.

@@ -12,7 +12,7 @@ import (
 	"github.com/nats-io/nats.go"
 
 	"github.com/natstomp/natstomp/bridge/broker"
-	"github.com/natstomp/natstomp/test/natstest"
+	"github.com/natstomp/natstomp/test/fixture/natstest"
 )
 
 // fakeItem is a Resendable that records its transmissions and its completion.

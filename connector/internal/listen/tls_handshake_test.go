@@ -11,7 +11,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/natstomp/natstomp/test/tier"
+	"github.com/natstomp/natstomp/test/fixture/tier"
 )
 
 // TestPlaintextClientGetsError checks that a client that sends plaintext to a TLS port gets an explanation and is

@@ -16,8 +16,8 @@ import (
 	"time"
 
 	"github.com/natstomp/natstomp/connector/internal/listen"
-	"github.com/natstomp/natstomp/test/poll"
-	"github.com/natstomp/natstomp/test/rig"
+	"github.com/natstomp/natstomp/test/fixture/poll"
+	"github.com/natstomp/natstomp/test/fixture/rig"
 )
 
 // issueCert returns a certificate and its key in PEM form. The certificate can be used by a server at 127.0.0.1 or by a

@@ -13,8 +13,8 @@ import (
 	"time"
 
 	"github.com/natstomp/natstomp/connector/internal/listen"
-	"github.com/natstomp/natstomp/test/poll"
-	"github.com/natstomp/natstomp/test/rig"
+	"github.com/natstomp/natstomp/test/fixture/poll"
+	"github.com/natstomp/natstomp/test/fixture/rig"
 )
 
 // TestTLSVersionsAndCipherSuites checks that only TLS 1.2 and 1.3 and only the secure cipher suites are accepted.

@@ -8,8 +8,8 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/natstomp/natstomp/test/fixture/testserver"
 	"github.com/natstomp/natstomp/test/interop/judges"
-	"github.com/natstomp/natstomp/test/testserver"
 )
 
 // TestBench checks that the command "natstomp bench" works against natstomp, and logs the measured rates. It also runs

@@ -13,7 +13,7 @@ import (
 	"github.com/go-stomp/stomp/v3/frame"
 
 	"github.com/natstomp/natstomp/test/conformance"
-	"github.com/natstomp/natstomp/test/stompclient"
+	"github.com/natstomp/natstomp/test/fixture/stompclient"
 )
 
 // Server is a broker against which a session can run.

@@ -5,8 +5,8 @@ import (
 	"path/filepath"
 	"testing"
 
+	"github.com/natstomp/natstomp/test/fixture/testserver"
 	"github.com/natstomp/natstomp/test/interop/judges"
-	"github.com/natstomp/natstomp/test/testserver"
 )
 
 // natstompServer adapts a natstomp process to the judges.Server interface.

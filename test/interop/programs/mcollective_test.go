@@ -12,9 +12,9 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/natstomp/natstomp/test/poll"
-	"github.com/natstomp/natstomp/test/rig"
-	"github.com/natstomp/natstomp/test/testserver"
+	"github.com/natstomp/natstomp/test/fixture/poll"
+	"github.com/natstomp/natstomp/test/fixture/rig"
+	"github.com/natstomp/natstomp/test/fixture/testserver"
 )
 
 // TestMCollective checks that MCollective works with its ActiveMQ connector. "mco ping" reaches all nodes through a

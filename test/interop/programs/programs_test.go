@@ -10,9 +10,9 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/natstomp/natstomp/test/poll"
-	"github.com/natstomp/natstomp/test/rig"
-	"github.com/natstomp/natstomp/test/testserver"
+	"github.com/natstomp/natstomp/test/fixture/poll"
+	"github.com/natstomp/natstomp/test/fixture/rig"
+	"github.com/natstomp/natstomp/test/fixture/testserver"
 )
 
 // TestStompcat checks that Ruby's stompcat keeps consuming a queue across a server restart. Its library reconnects and

@@ -1,0 +1,198 @@
+package cluster_test
+
+import (
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/natstomp/natstomp/test/fixture/rig"
+	"github.com/natstomp/natstomp/test/fixture/stompclient"
+)
+
+// loadArgs are the arguments that the nodes of the mixed load need.
+var loadArgs = []string{
+	"--queues-sessions", "session-*", "--queues-max-returns", "1000", "--queues-dedup-window", "1h",
+	"--nats-embedded-listen", "127.0.0.1:0",
+}
+
+// flow is a producer, and the subscriptions that must receive its receipted messages.
+type flow struct {
+	name         string
+	destinations []string
+	interval     time.Duration // the time between two messages
+	padding      int           // the number of bytes that are added to each body
+	hasGroups    bool
+	// isTransaction makes the producer send partsPerTransaction messages to each destination in one transaction.
+	isTransaction bool
+	// hasDedupID makes the producer repeat an unconfirmed SEND or COMMIT. The other producers never repeat a message,
+	// so any second copy is natstomp's.
+	hasDedupID bool
+	// forwarder consumes from the flow's destination, and passes the messages on to the outputs. It may be nil.
+	forwarder *output
+	outputs   []*output
+}
+
+const partsPerTransaction = 2
+
+// response is what a consumer does with a message.
+type response int
+
+const (
+	acknowledge response = iota
+	// forward acknowledges the message and sends it to forwardDestination in one transaction.
+	forward
+	// reject moves the message to the dead-letter queue.
+	reject
+)
+
+const forwardDestination = "/queue/outbox"
+
+// output is a queue or a durable subscription.
+type output struct {
+	name        string // also the id of the subscription
+	destination string
+	// consumers has the extra SUBSCRIBE headers of each consumer. An output without consumers is read only at the end,
+	// so its messages live through all faults.
+	consumers [][]string
+	response  response
+	// absence is how long a consumer stays away between two connections.
+	absence time.Duration
+	// isPrompt makes the consumers respond to every message at once.
+	isPrompt bool
+
+	// These fields are guarded by the mutex of the history.
+	createdAt time.Time
+	purges    []purge
+}
+
+// newOutput returns an output whose consumers all subscribe with the extra headers.
+func newOutput(name, destination string, consumerCount int, headerPairs ...string) *output {
+	return &output{name: name, destination: destination, consumers: slices.Repeat([][]string{headerPairs}, consumerCount)}
+}
+
+func newQueue(name string, consumerCount int, headerPairs ...string) *output {
+	return newOutput(name, "/queue/"+name, consumerCount, headerPairs...)
+}
+
+// newLaggingOutput returns an output whose consumer is offline for a part of the time.
+func newLaggingOutput(name, destination string) *output {
+	o := newOutput(name, destination, 1)
+	o.absence = 10 * time.Second
+	return o
+}
+
+// newFlow returns a flow that sends to the destinations of the outputs.
+func newFlow(f flow, outputs ...*output) *flow {
+	if f.interval == 0 {
+		f.interval = 100 * time.Millisecond
+	}
+	if f.outputs = outputs; f.destinations == nil {
+		for _, o := range outputs {
+			f.destinations = append(f.destinations, o.destination)
+		}
+		f.destinations = slices.Compact(f.destinations)
+	}
+	return &f
+}
+
+// permanentFlows returns the flows that run from the start.
+func permanentFlows() []*flow {
+	const slowInterval = 200 * time.Millisecond // for the flows that cost the most
+	inbox, rejected := newQueue("inbox", 2), newQueue("rejected", 1)
+	inbox.response, rejected.response = forward, reject
+	swept := newLaggingOutput("swept", "/topic/swept")
+	swept.isPrompt = true
+	selectors := newOutput("selectors", "/queue/Consumer.selectors.VirtualTopic.orders", 0)
+	selectors.consumers = [][]string{{"selector", "parity = '0'"}, {"selector", "parity = '1'"}}
+	return []*flow{
+		newFlow(flow{name: "plain", interval: 25 * time.Millisecond}, newQueue("plain", 2)),
+		newFlow(flow{name: "backlog", hasDedupID: true, padding: 8 << 10}, newQueue("backlog", 0)),
+		newFlow(flow{name: "groups", hasGroups: true}, newQueue("groups", 2)),
+		newFlow(flow{name: "exclusive"}, newQueue("exclusive", 2, "activemq.exclusive", "true")),
+		newFlow(flow{name: "session"}, newQueue("session-1", 1)),
+		newFlow(flow{name: "prices"}, newOutput("online", "/topic/prices", 1), newOutput("offline", "/topic/prices", 0)),
+		// All subscriptions to this topic consume, so natstomp keeps deleting its messages.
+		newFlow(flow{name: "news", interval: slowInterval},
+			newOutput("prompt", "/topic/news", 2), newLaggingOutput("lagging", "/topic/news")),
+		// An unacked message postpones that deletion. Here it runs in nearly every round, also next to a backlog.
+		newFlow(flow{name: "swept", interval: slowInterval}, swept),
+		newFlow(flow{name: "store"}, newOutput("audit", "/topic-store/audit", 1)),
+		newFlow(flow{name: "virtual", destinations: []string{"/topic/VirtualTopic.orders"}, hasGroups: true, interval: slowInterval},
+			selectors, newLaggingOutput("billing", "/queue/Consumer.billing.VirtualTopic.orders")),
+		// The padding makes the stream of redo records span several files.
+		newFlow(flow{name: "transaction", isTransaction: true, padding: 2 << 10},
+			newQueue("left", 1), newQueue("right", 0), newQueue("session-2", 1)),
+		newFlow(flow{name: "dedup", isTransaction: true, hasDedupID: true, interval: slowInterval},
+			newQueue("debits", 1), newQueue("credits", 0)),
+		newFlow(flow{name: "forward", destinations: []string{inbox.destination}, forwarder: inbox},
+			newQueue("outbox", 1)),
+		newFlow(flow{name: "reject", destinations: []string{rejected.destination}, forwarder: rejected, interval: slowInterval},
+			newQueue("dlq/rejected", 1)),
+	}
+}
+
+// lateFlows returns the flows that start during the fault with the given number: one to a new queue, and one to a new
+// topic with an offline subscription.
+func lateFlows(number int) (queue, topic *flow) {
+	name, interval := "late-"+strconv.Itoa(number), 500*time.Millisecond
+	return newFlow(flow{name: "queue-" + name, interval: interval}, newQueue(name, 0)),
+		newFlow(flow{name: "topic-" + name, interval: interval}, newOutput("offline-"+name, "/topic/"+name, 0))
+}
+
+// lateOutput returns a subscription that joins one of the permanent flows during the fault with the given number.
+func lateOutput(number int) (flowName string, o *output) {
+	name := "joined-" + strconv.Itoa(number)
+	if number%2 == 0 {
+		return "news", newLaggingOutput(name, "/topic/news")
+	}
+	return "virtual", newLaggingOutput(name, "/queue/Consumer."+name+".VirtualTopic.orders")
+}
+
+func (f *flow) partCount() int {
+	if f.isTransaction {
+		return partsPerTransaction
+	}
+	return 1
+}
+
+// frames returns the frames that send the message with the given number. The last one asks for a receipt. A body starts
+// with the message's ID and the number of the part.
+func (f *flow) frames(number int) (frames []stompclient.Frame) {
+	id := f.messageID(number)
+	headers := []string{"parity", strconv.Itoa(number % 2)}
+	if f.hasGroups {
+		headers = append(headers, "JMSXGroupID", strconv.Itoa(number%10))
+	}
+	if f.isTransaction {
+		frames, headers = append(frames, stompclient.New("BEGIN", "transaction", id)), append(headers, "transaction", id)
+	}
+	for _, destination := range f.destinations {
+		for part := range f.partCount() {
+			frames = append(frames, rig.Send(destination, f.body(id, strconv.Itoa(part)), headers...))
+		}
+	}
+	if f.isTransaction {
+		frames = append(frames, stompclient.New("COMMIT", "transaction", id))
+	}
+	last := &frames[len(frames)-1]
+	last.Headers = append(last.Headers, stompclient.Header{Name: "receipt", Value: id})
+	if f.hasDedupID {
+		last.Headers = append(last.Headers, stompclient.Header{Name: "x-dedup-id", Value: id})
+	}
+	return frames
+}
+
+func (f *flow) body(id, part string) string {
+	return id + " " + part + " " + strings.Repeat("x", f.padding)
+}
+
+func (f *flow) messageID(number int) string { return f.name + "#" + strconv.Itoa(number) }
+
+func (o *output) subscribeFrame(headerPairs ...string) stompclient.Frame {
+	headers := append([]string{"ack", "client-individual", "prefetch-count", "200"}, headerPairs...)
+	if strings.HasPrefix(o.destination, "/topic") {
+		headers = append(headers, "durable", "true")
+	}
+	return rig.Subscribe(o.name, o.destination, headers...)
+}

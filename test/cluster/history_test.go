@@ -1,0 +1,315 @@
+package cluster_test
+
+import (
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/natstomp/natstomp/test/fixture/stompclient"
+)
+
+// sameInstant is how close together two COMMITs must end to count as simultaneous. Both may then consume the same
+// message.
+const sameInstant = time.Second
+
+// history is what the clients of a load have observed. It is safe for concurrent use.
+type history struct {
+	// isFinishing tells the consumers to respond to every message at once.
+	isFinishing atomic.Bool
+
+	mu         sync.Mutex
+	flows      []*flow
+	messages   map[string]*message // by ID
+	receipts   map[*flow][]time.Time
+	commits    map[string]*commit // the transactions of forwarders, by name
+	unexpected []string           // messages that arrived although nobody sent them there
+	// wildcardCount is the number of messages that the subscriber of /topic/> has received.
+	wildcardCount int
+}
+
+// message is one SEND, or all SENDs of one transaction.
+type message struct {
+	flow                *flow
+	sentAt, receiptedAt time.Time
+	sendCount           int
+	deliveries          []*delivery
+}
+
+type delivery struct {
+	output        *output
+	part          string
+	sequence      string // differs between two stored copies of a message
+	commit        string // the transaction that forwarded the message
+	node          int
+	isRedelivered bool
+	receivedAt    time.Time
+	respondedAt   time.Time // when the consumer sent its ACK, NACK or COMMIT
+}
+
+func (d *delivery) String() string {
+	return fmt.Sprintf("{%s node-%d x-seq:%s redelivered:%t %s}", clock(d.receivedAt), d.node+1, d.sequence, d.isRedelivered, d.commit)
+}
+
+// commit is the transaction of a forwarder. It ends with its RECEIPT or with its connection.
+type commit struct {
+	endedAt    time.Time
+	hasReceipt bool
+}
+
+// purge is an attempt to purge a queue.
+type purge struct {
+	startedAt, endedAt time.Time
+	hasSucceeded       bool
+}
+
+// clock formats a time so that it can be found in the logs of the nodes.
+func clock(t time.Time) string {
+	if t.IsZero() {
+		return "never"
+	}
+	return t.UTC().Format("15:04:05.000")
+}
+
+func newHistory() *history {
+	return &history{messages: map[string]*message{}, receipts: map[*flow][]time.Time{}, commits: map[string]*commit{}}
+}
+
+func (h *history) update(change func()) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	change()
+}
+
+func (h *history) recordFlow(f *flow) { h.update(func() { h.flows = append(h.flows, f) }) }
+
+func (h *history) recordOutput(f *flow, o *output) {
+	h.update(func() { f.outputs = append(f.outputs, o) })
+}
+
+func (h *history) recordCreation(o *output) { h.update(func() { o.createdAt = time.Now() }) }
+
+func (h *history) recordPurge(o *output, p purge) {
+	h.update(func() { o.purges = append(o.purges, p) })
+}
+
+func (h *history) recordResponse(d *delivery) { h.update(func() { d.respondedAt = time.Now() }) }
+
+func (h *history) recordCommitEnd(c *commit, hasReceipt bool) {
+	h.update(func() { *c = commit{time.Now(), hasReceipt} })
+}
+
+func (h *history) recordCommit() (name string, c *commit) {
+	h.update(func() {
+		name, c = "commit-"+strconv.Itoa(len(h.commits)), &commit{}
+		h.commits[name] = c
+	})
+	return name, c
+}
+
+func (h *history) recordSend(f *flow, number int) {
+	h.update(func() {
+		id := f.messageID(number)
+		if h.messages[id] == nil {
+			h.messages[id] = &message{flow: f, sentAt: time.Now()}
+		}
+		h.messages[id].sendCount++
+	})
+}
+
+func (h *history) recordReceipt(id string) {
+	h.update(func() {
+		m := h.messages[id]
+		m.receiptedAt = time.Now()
+		h.receipts[m.flow] = append(h.receipts[m.flow], m.receiptedAt)
+	})
+}
+
+func (h *history) recordDelivery(o *output, node int, f stompclient.Frame) *delivery {
+	id, part := messageID(f.Body)
+	d := &delivery{
+		output: o, part: part, sequence: f.Get("x-seq"), commit: f.Get("commit"), node: node,
+		isRedelivered: f.Get("redelivered") == "true", receivedAt: time.Now(),
+	}
+	h.update(func() {
+		if m := h.messages[id]; m != nil && string(f.Body) == m.flow.body(id, part) {
+			m.deliveries = append(m.deliveries, d)
+		} else {
+			h.unexpected = append(h.unexpected, o.name+": "+f.String())
+		}
+	})
+	return d
+}
+
+func (h *history) recordWildcardDelivery(f stompclient.Frame) {
+	id, _ := messageID(f.Body)
+	h.update(func() {
+		h.wildcardCount++
+		if m := h.messages[id]; m == nil || !strings.HasPrefix(m.flow.destinations[0], "/topic/") {
+			h.unexpected = append(h.unexpected, "/topic/>: "+f.String())
+		}
+	})
+}
+
+// receiptCount returns the number of receipts that a flow has received after the given time.
+func (h *history) receiptCount(f *flow, after time.Time) (count int) {
+	h.update(func() {
+		i, _ := slices.BinarySearchFunc(h.receipts[f], after, time.Time.Compare)
+		count = len(h.receipts[f]) - i
+	})
+	return count
+}
+
+// longestPause returns the longest time between two receipts of one of the flows that ended after start.
+func (h *history) longestPause(flows []*flow, start time.Time) (longest time.Duration, flowName string) {
+	h.update(func() {
+		for _, f := range flows {
+			times := h.receipts[f]
+			for i := len(times) - 1; i > 0 && times[i].After(start); i-- {
+				if pause := times[i].Sub(times[i-1]); pause > longest {
+					longest, flowName = pause, f.name
+				}
+			}
+		}
+	})
+	return longest.Round(10 * time.Millisecond), flowName
+}
+
+// findings collects broken promises, by kind and output.
+type findings map[string][]string
+
+func (f findings) add(kind string, o *output, id string, m *message, deliveries []*delivery) {
+	key := kind + " in " + o.name
+	f[key] = append(f[key], fmt.Sprintf("%s sent %s, receipt %s, deliveries %v", id, clock(m.sentAt), clock(m.receiptedAt), deliveries))
+}
+
+func (f findings) err() (err error) {
+	for _, key := range slices.Sorted(maps.Keys(f)) {
+		examples := slices.Sorted(slices.Values(f[key]))
+		err = errors.Join(err, fmt.Errorf("%s: %d, such as\n\t%s", key, len(examples), strings.Join(examples[:min(len(examples), 5)], "\n\t")))
+	}
+	return err
+}
+
+// forEachPart calls visit with the deliveries of each part of each message to each of its outputs.
+func (h *history) forEachPart(visit func(id string, m *message, o *output, deliveries []*delivery)) {
+	h.update(func() {
+		for id, m := range h.messages {
+			for _, o := range m.flow.outputs {
+				for part := range m.flow.partCount() {
+					visit(id, m, o, slices.DeleteFunc(slices.Clone(m.deliveries), func(d *delivery) bool {
+						return d.output != o || d.part != strconv.Itoa(part)
+					}))
+				}
+			}
+		}
+	})
+}
+
+// checkComplete returns an error unless each output that isIncluded has acknowledged all the messages that it must get.
+func (h *history) checkComplete(isIncluded func(*output) bool) error {
+	found := findings{}
+	h.forEachPart(func(id string, m *message, o *output, deliveries []*delivery) {
+		isAcked := slices.ContainsFunc(deliveries, func(d *delivery) bool { return !d.respondedAt.IsZero() })
+		mayBePurged := slices.ContainsFunc(o.purges, func(p purge) bool { return m.sentAt.Before(p.endedAt) })
+		switch {
+		case isAcked || mayBePurged || m.sentAt.Before(o.createdAt) || !isIncluded(o):
+		case !m.receiptedAt.IsZero():
+			found.add("receipted messages lost or stuck", o, id, m, deliveries)
+		case len(m.deliveries) > 0 && m.flow.isTransaction:
+			found.add("transactions half applied", o, id, m, deliveries)
+		case len(deliveries) > 0 || m.flow.forwarder != nil && len(m.deliveries) > 0:
+			found.add("delivered messages lost or stuck", o, id, m, m.deliveries)
+		}
+	})
+	return found.err()
+}
+
+// checkDeliveries returns an error if a message has arrived that should not have.
+func (h *history) checkDeliveries() error {
+	found := findings{}
+	h.forEachPart(func(id string, m *message, o *output, deliveries []*delivery) {
+		if kind := h.judge(m, o, deliveries); kind != "" {
+			found.add(kind, o, id, m, deliveries)
+		}
+	})
+	h.update(func() {
+		for id, m := range h.messages {
+			for _, d := range m.deliveries {
+				if d.output != m.flow.forwarder && !slices.Contains(m.flow.outputs, d.output) {
+					found.add("messages of another destination", d.output, id, m, m.deliveries)
+				}
+			}
+		}
+		if len(h.unexpected) > 0 {
+			found["messages that nobody sent there"] = h.unexpected
+		}
+	})
+	return found.err()
+}
+
+// judge returns the promise that the deliveries of one part of a message to one output break, or "".
+func (h *history) judge(m *message, o *output, deliveries []*delivery) string {
+	// The deliveries of different nodes can overtake each other, so the one without the header need not come first.
+	unflaggedCount, sequences, commits := 0, map[string]bool{}, map[string]bool{}
+	for _, d := range deliveries {
+		if !d.isRedelivered {
+			unflaggedCount++
+		}
+		sequences[d.sequence], commits[d.commit] = true, true
+	}
+	wasPurged := slices.ContainsFunc(o.purges, func(p purge) bool {
+		return p.hasSucceeded && !m.receiptedAt.IsZero() && m.receiptedAt.Before(p.startedAt)
+	})
+	// Recovery may store a flagged copy of a message if the transaction was interrupted and the message was consumed.
+	mayBeRecovered := len(o.consumers) > 0 && (m.flow.forwarder != nil || m.receiptedAt.IsZero() || m.sendCount > 1)
+	if len(deliveries) > 0 && deliveries[0].commit != "" {
+		mayBeRecovered = !h.commits[deliveries[0].commit].hasReceipt
+	}
+	switch {
+	case len(commits) > 1:
+		if !h.areSimultaneous(commits) {
+			return "messages consumed by two transactions"
+		}
+	case unflaggedCount > 1:
+		return "duplicates without redelivered:true"
+	case len(sequences) > 1 && !mayBeRecovered:
+		return "messages stored twice"
+	case len(deliveries) > 0 && len(o.consumers) == 0 && wasPurged:
+		return "purged messages that came back"
+	}
+	return ""
+}
+
+func (h *history) areSimultaneous(commitNames map[string]bool) bool {
+	var ends []time.Time
+	for name := range commitNames {
+		ends = append(ends, h.commits[name].endedAt)
+	}
+	return slices.MaxFunc(ends, time.Time.Compare).Sub(slices.MinFunc(ends, time.Time.Compare)) < sameInstant
+}
+
+// summary counts what the clients have observed.
+func (h *history) summary() (text string) {
+	h.update(func() {
+		var receipts, deliveries, redeliveries int
+		for _, m := range h.messages {
+			if !m.receiptedAt.IsZero() {
+				receipts++
+			}
+			deliveries += len(m.deliveries)
+			for _, d := range m.deliveries {
+				if d.isRedelivered {
+					redeliveries++
+				}
+			}
+		}
+		text = fmt.Sprintf("%d receipts, %d deliveries (%d flagged), %d messages on /topic/>", receipts, deliveries, redeliveries, h.wildcardCount)
+	})
+	return text
+}

@@ -1,0 +1,131 @@
+package cluster_test
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/nats-io/nats.go/jetstream"
+
+	"github.com/natstomp/natstomp/test/fixture/faultproxy"
+	"github.com/natstomp/natstomp/test/fixture/natstest"
+	"github.com/natstomp/natstomp/test/fixture/poll"
+	"github.com/natstomp/natstomp/test/fixture/rig"
+	"github.com/natstomp/natstomp/test/fixture/testserver"
+	"github.com/natstomp/natstomp/test/fixture/tier"
+)
+
+// publishTimeout lets operations outlast the ack wait, and the repeated elections that a broken link causes.
+const publishTimeout = time.Minute
+
+// startPartitionableCluster starts the nodes of newPartitionableCluster.
+func startPartitionableCluster(t *testing.T) *cluster {
+	t.Helper()
+	c := newPartitionableCluster(t)
+	for _, args := range c.args {
+		args = slices.Concat(args, []string{"--nats-publish-timeout", publishTimeout.String(), "--nats-embedded-listen", "127.0.0.1:0"})
+		c.nodes = append(c.nodes, testserver.StartInDirWithoutWaiting(t, natstest.StoreDir(t), args...))
+	}
+	testserver.WaitUntilReady(t, c.nodes...)
+	return c
+}
+
+// leadAllStreams makes a node the leader of all streams and consumers.
+func (c *cluster) leadAllStreams(t *testing.T, node int) {
+	t.Helper()
+	poll.Until(t, func() error {
+		return c.withJetStream(node, func(js jetstream.JetStream) error {
+			return moveLeaders(js, func() string { return c.nodeName(node) })
+		})
+	})
+}
+
+// TestNewDurableDuringPartition gives a topic its first durable subscription while the sender's node cannot hear of it.
+// The subscription must get every message that is confirmed afterwards.
+func TestNewDurableDuringPartition(t *testing.T) {
+	tier.Long(t)
+	const subscriberNode, senderNode = 0, 1
+	for name, change := range map[string]func(*cluster, func(*faultproxy.Proxy)){
+		"broken link": func(c *cluster, f func(*faultproxy.Proxy)) { c.changeLink(subscriberNode, senderNode, f) },
+		"cut off":     func(c *cluster, f func(*faultproxy.Proxy)) { c.changeLinks(senderNode, f) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			c := startPartitionableCluster(t)
+			subscriber := rig.Connect(t, c.nodes[subscriberNode].TCPAddr, "client-id", "c")
+			subscriber.Subscribe("old", "/topic/old", "durable", "true")
+			sender := rig.Connect(t, c.nodes[senderNode].TCPAddr)
+			sender.PublishWithReceipt("/topic/new", "not stored")
+			c.leadAllStreams(t, subscriberNode)
+			change(c, (*faultproxy.Proxy).Pause)
+			must(t, subscriber.Confirm(rig.Subscribe("new", "/topic/new", "durable", "true"), publishTimeout))
+
+			var confirmed []string
+			for end := time.Now().Add(5 * time.Second); time.Now().Before(end); time.Sleep(200 * time.Millisecond) {
+				body := fmt.Sprint(len(confirmed))
+				if sender.Confirm(rig.Send("/topic/new", body), poll.Timeout) != nil {
+					break // The node has noticed that it is cut off.
+				}
+				confirmed = append(confirmed, body)
+			}
+			change(c, (*faultproxy.Proxy).Disconnect) // Discard the data that waits in the proxies.
+			change(c, (*faultproxy.Proxy).Restore)
+			rig.Connect(t, c.nodes[subscriberNode].TCPAddr).PublishWithReceipt("/topic/new", "end")
+			received := readUntilEnd(subscriber)
+			if lost := slices.DeleteFunc(confirmed, func(body string) bool { return slices.Contains(received, body) }); len(lost) > 0 {
+				t.Errorf("the confirmed messages %q are lost", lost)
+			}
+		})
+	}
+}
+
+// TestCommitOutlastsAckWait cuts off a node during a COMMIT, until another consumer has committed the same message. The
+// first COMMIT must not take effect when the node returns.
+func TestCommitOutlastsAckWait(t *testing.T) {
+	tier.Long(t)
+	c := startPartitionableCluster(t)
+	commitFrames := func(body, ackID string) string {
+		var frames strings.Builder
+		frames.Write(rig.Frame("BEGIN", "transaction", "t").Encode("1.2"))
+		frames.Write(rig.Send("/queue/out", body, "transaction", "t").Encode("1.2"))
+		frames.Write(rig.Frame("ACK", "id", ackID, "transaction", "t").Encode("1.2"))
+		frames.Write(rig.Frame("COMMIT", "transaction", "t", "receipt", "commit").Encode("1.2"))
+		return frames.String()
+	}
+	first, second := rig.Connect(t, c.nodes[0].TCPAddr), rig.Connect(t, c.nodes[1].TCPAddr)
+	first.Subscribe("s", "/queue/in", "ack", "client-individual")
+	second.PublishWithReceipt("/queue/in", "setup") // Its COMMIT creates the streams.
+	first.SendRaw(commitFrames("setup", first.ExpectMessage("setup").Get("ack")))
+	first.ExpectReceipt("commit")
+	c.leadAllStreams(t, 1)
+	second.PublishWithReceipt("/queue/in", "job")
+	job := first.ExpectMessage("job")
+
+	c.changeLinks(0, (*faultproxy.Proxy).Pause)
+	first.SendRaw(commitFrames("first", job.Get("ack")))
+	second.Subscribe("s", "/queue/in", "ack", "client-individual")
+	second.SendRaw(commitFrames("second", second.ExpectMessage("job").Get("ack")))
+	second.ExpectReceipt("commit")
+	c.changeLinks(0, (*faultproxy.Proxy).Disconnect)
+	c.changeLinks(0, (*faultproxy.Proxy).Restore)
+	// The node logs the end of the connection when the COMMIT has succeeded or failed.
+	c.nodes[0].WaitForLog(t, "client.disconnected")
+
+	second.PublishWithReceipt("/queue/out", "end")
+	second.Subscribe("out", "/queue/out")
+	if got, want := readUntilEnd(second), []string{"setup", "second"}; !slices.Equal(got, want) {
+		t.Errorf("got the outputs %q, want %q", got, want)
+	}
+}
+
+// readUntilEnd returns the bodies of the messages before the message "end".
+func readUntilEnd(c *rig.Client) (bodies []string) {
+	for {
+		body := string(c.ExpectFrame("MESSAGE").Body)
+		if body == "end" {
+			return bodies
+		}
+		bodies = append(bodies, body)
+	}
+}

@@ -1,0 +1,117 @@
+package external_test
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/nats-io/nats.go/jetstream"
+
+	"github.com/natstomp/natstomp/test/fixture/poll"
+	"github.com/natstomp/natstomp/test/fixture/rig"
+	"github.com/natstomp/natstomp/test/fixture/testserver"
+	"github.com/natstomp/natstomp/test/fixture/tier"
+)
+
+// TestReplicasAreAdded starts a node that announces three replicas while the streams have only one. Streams are in this
+// state after a restore from an embedded server into a cluster. The messages must survive the loss of their original
+// server.
+func TestReplicasAreAdded(t *testing.T) {
+	tier.Long(t)
+	t.Parallel()
+	natsServers := startNATSCluster(t)
+	args := []string{"--nats-url", joinURLs(natsServers), "--destinations-stored-topics", "/topic/news", "--queues-sessions", "*-user*", "--nats-replicas"}
+	oldNode := testserver.Start(t, append(args, "1")...)
+	c := rig.Connect(t, oldNode.TCPAddr)
+	for _, destination := range []string{"/queue/a", "/topic-store/log", "/topic/news", "/queue/a,/queue/b", "/queue/a-user1"} {
+		c.SendFrameWithReceipt(rig.Send(destination, destination))
+	}
+	c.Subscribe("1", "/queue/dispatched", "activemq.exclusive", "true")
+	_, js := connectNative(t, joinURLs(natsServers))
+	poll.Until(t, func() error { _, err := js.KeyValue(t.Context(), "natstomp_leases"); return err })
+	if err := oldNode.Stop(); err != nil {
+		t.Fatal(err)
+	}
+	originalServer := streamLeader(t, js, natsServers, rig.QueueStream("a"))
+
+	srv := testserver.Start(t, append(args, "3")...)
+	poll.Until(t, func() error { return checkFullyReplicated(t, js) })
+	originalServer.kill()
+	streamLeader(t, js, slices.DeleteFunc(slices.Clone(natsServers), func(n *natsServer) bool { return n == originalServer }), rig.QueueStream("a"))
+	waitForReadiness(t, srv, "ok")
+	c = rig.Connect(t, srv.TCPAddr)
+	c.Subscribe("1", "/queue/a")
+	c.ExpectMessage("/queue/a")
+	c.ExpectMessage("/queue/a,/queue/b")
+}
+
+// checkFullyReplicated returns an error unless every stream and consumer has three current replicas.
+func checkFullyReplicated(t *testing.T, js jetstream.JetStream) error {
+	check := func(name string, c *jetstream.ClusterInfo) error {
+		if c == nil || len(c.Replicas) != 2 || !c.Replicas[0].Current || !c.Replicas[1].Current {
+			return fmt.Errorf("%s does not have three current replicas", name)
+		}
+		return nil
+	}
+	var firstErr error
+	streams := js.ListStreams(t.Context())
+	for info := range streams.Info() {
+		err := check(info.Config.Name, info.Cluster)
+		if err == nil && strings.HasPrefix(info.Config.Name, "Q_") {
+			var consumer jetstream.Consumer
+			if consumer, err = js.Consumer(t.Context(), info.Config.Name, "stomp"); err == nil {
+				err = check("the consumer of "+info.Config.Name, consumer.CachedInfo().Cluster)
+			}
+		}
+		if firstErr == nil {
+			firstErr = err
+		}
+	}
+	if firstErr != nil {
+		return firstErr
+	}
+	return streams.Err()
+}
+
+// TestOfflineStream kills the only server of a queue. The other queues must still be listed, a new node must become
+// ready, and the offline stream must be reported.
+func TestOfflineStream(t *testing.T) {
+	tier.Long(t)
+	t.Parallel()
+	natsServers := startNATSCluster(t)
+	_, js := connectNative(t, joinURLs(natsServers))
+	srv := testserver.Start(t, "--nats-url", joinURLs(natsServers), "--nats-replicas", "1")
+	connectedServer := connectedNATSServer(t, natsServers, srv)
+	c := rig.Connect(t, srv.TCPAddr)
+	queueByServer := map[*natsServer]string{}
+	for i := 0; len(queueByServer) < len(natsServers); i++ {
+		queue := fmt.Sprint("q", i)
+		c.SendFrameWithReceipt(rig.Send("/queue/"+queue, "x"))
+		queueByServer[streamLeader(t, js, natsServers, rig.QueueStream(queue))] = queue
+	}
+	serverToKill := natsServers[slices.IndexFunc(natsServers, func(n *natsServer) bool { return n != connectedServer })]
+	onlineQueue, offlineQueue := queueByServer[connectedServer], queueByServer[serverToKill]
+	serverToKill.kill()
+
+	waitForOutput := func(node *testserver.Server, command string, want ...string) {
+		t.Helper()
+		poll.Until(t, func() error {
+			out, err := node.Command(append(strings.Fields(command), "--listeners-admin-address", node.AdminAddr)...)
+			for _, text := range want {
+				if !strings.Contains(fmt.Sprint(out, err), text) {
+					return fmt.Errorf("natstomp %s: got %s (%v), want %s", command, out, fmt.Sprint(err), text)
+				}
+			}
+			return nil
+		})
+	}
+	waitForOutput(srv, "queues ls", "\n"+onlineQueue+" ")
+	waitForOutput(srv, "queues show "+offlineQueue, "is offline")
+	newNode := testserver.Start(t, "--nats-url", connectedServer.url(), "--nats-replicas", "1")
+	waitForReadiness(t, newNode, "ok")
+	waitForOutput(newNode, "status", "stream "+rig.QueueStream(offlineQueue)+" is offline", " offline and not listed")
+	if got := rig.Metric(t, newNode.AdminAddr, `natstomp_warnings{kind="offline_stream"}`); got == "0" {
+		t.Errorf("natstomp_warnings: got %s, want more", got)
+	}
+}

@@ -1,0 +1,197 @@
+package messaging_test
+
+import (
+	"encoding/json"
+	"fmt"
+	"net/http"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/nats-io/nats-server/v2/server"
+	"github.com/nats-io/nats.go/jetstream"
+
+	"github.com/natstomp/natstomp/connector"
+	"github.com/natstomp/natstomp/test/fixture/natstest"
+	"github.com/natstomp/natstomp/test/fixture/poll"
+	"github.com/natstomp/natstomp/test/fixture/rig"
+	"github.com/natstomp/natstomp/test/fixture/stompclient"
+)
+
+// smallQueueBytes is the size limit of the queues whose names match small.*.
+const smallQueueBytes = 64 << 10
+
+// sessionMaxLength is the length limit of the session queues, whose names match inbox.*.
+const sessionMaxLength = 3
+
+// node is a natstomp server in the test process, with a native client of its NATS server.
+type node struct {
+	*rig.Server
+	js jetstream.JetStream
+
+	t        *testing.T
+	storeDir string
+	natsURL  string // empty for the embedded server
+}
+
+// runOnBothServers runs test twice in parallel: with the embedded NATS server and with an external one. natstomp stores
+// the messages of a transaction differently in the two cases.
+func runOnBothServers(t *testing.T, test func(*testing.T, *node)) {
+	t.Run("embedded", func(t *testing.T) {
+		t.Parallel()
+		test(t, startNode(t, ""))
+	})
+	t.Run("external", func(t *testing.T) {
+		t.Parallel()
+		test(t, startNode(t, startExternalNATS(t)))
+	})
+}
+
+// startExternalNATS starts a NATS server and returns its URL.
+func startExternalNATS(t *testing.T) string {
+	return natstest.Start(t, &server.Options{Host: "127.0.0.1", Port: server.RANDOM_PORT, JetStream: true, JetStreamMaxStore: 1 << 40}).ClientURL()
+}
+
+// startNode starts a node that uses the NATS server at natsURL, or the embedded server if natsURL is empty.
+func startNode(t *testing.T, natsURL string) *node {
+	n := &node{t: t, storeDir: natstest.StoreDir(t), natsURL: natsURL}
+	n.start()
+	return n
+}
+
+func (n *node) start() {
+	n.Server = rig.Start(n.t, func(c *connector.Config) {
+		c.Listeners.Admin.Address = "127.0.0.1:0"
+		c.NATS.URL, c.NATS.Embedded.StoreDir, c.NATS.Embedded.Listen = n.natsURL, n.storeDir, "127.0.0.1:0"
+		c.Queues.Sessions, c.Queues.SessionMaxLength = []string{"inbox.*"}, sessionMaxLength
+		c.Destinations.DurableTopics = []string{"/topic/a", "/topic/b"}
+		c.Limits.Body = smallQueueBytes
+		c.Queues.Settings = []connector.QueueSetting{{Queue: "small.*", MaxBytes: smallQueueBytes}, {Queue: "expiring", Expires: time.Second}}
+	})
+	poll.Until(n.t, n.Ready)
+	url := n.natsURL
+	if url == "" {
+		url = n.Status().NATS.ClientAddress
+	}
+	_, n.js = natstest.Connect(n.t, url)
+}
+
+func (n *node) restart() {
+	n.js.Conn().Close()
+	n.Stop()
+	n.start()
+}
+
+func (n *node) connect() *rig.Client { return rig.Connect(n.t, n.ListenerAddr("tcp")) }
+
+// send stores messages with the given bodies in a queue.
+func (n *node) send(queue string, bodies ...string) {
+	n.t.Helper()
+	c := n.connect()
+	for _, f := range sends(queue, bodies...) {
+		c.SendFrameWithReceipt(f)
+	}
+}
+
+// commit commits a transaction on a new connection and expects a RECEIPT.
+func (n *node) commit(operations ...[]stompclient.Frame) {
+	n.t.Helper()
+	c := n.connect()
+	c.SendRaw(encodeTransaction(operations...))
+	c.ExpectReceipt("commit")
+}
+
+// expectRefusedCommit commits a transaction on a new connection and expects an ERROR that contains text.
+func (n *node) expectRefusedCommit(text string, operations ...[]stompclient.Frame) {
+	n.t.Helper()
+	c := n.connect()
+	c.SendRaw(encodeTransaction(operations...))
+	c.ExpectError(text)
+}
+
+// expectQueue consumes a queue, which must hold exactly the messages with the given bodies, in that order.
+func (n *node) expectQueue(queue string, bodies ...string) {
+	n.t.Helper()
+	c := n.connect()
+	c.Subscribe("s", queue)
+	for _, body := range bodies {
+		c.ExpectMessage(body)
+	}
+	n.send(queue, "end")
+	c.ExpectMessage("end")
+	c.SendWithReceipt("DISCONNECT")
+}
+
+// callAdminAPI sends a request that must succeed, and decodes the response into result.
+func (n *node) callAdminAPI(method, path string, result any) {
+	n.t.Helper()
+	callAdminAPI(n.t, n.ListenerAddr("admin"), method, path, "", result)
+}
+
+func callAdminAPI(t *testing.T, addr, method, path, body string, result any) {
+	t.Helper()
+	request, err := http.NewRequestWithContext(t.Context(), method, "http://"+addr+"/api/v1/"+path, strings.NewReader(body))
+	if err != nil {
+		t.Fatal(err)
+	}
+	request.Close = true
+	request.Header.Set("Content-Type", "application/json")
+	response, err := http.DefaultClient.Do(request)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer response.Body.Close()
+	if err := json.NewDecoder(response.Body).Decode(result); err != nil || response.StatusCode != http.StatusOK {
+		t.Fatalf("%s %s: got %s, %v", method, path, response.Status, err)
+	}
+}
+
+type waitingTransaction struct {
+	ID    string
+	Parts []struct {
+		Destination string
+		Messages    int
+	}
+}
+
+func (n *node) waitingTransactions() []waitingTransaction {
+	n.t.Helper()
+	var list struct{ Transactions []waitingTransaction }
+	n.callAdminAPI(http.MethodGet, "transactions", &list)
+	return list.Transactions
+}
+
+// awaitWaitingCount waits until the node lists the given number of waiting transactions.
+func (n *node) awaitWaitingCount(count int) {
+	n.t.Helper()
+	poll.Equal(n.t, "waiting transactions", func() (got, want any) { return len(n.waitingTransactions()), count })
+}
+
+// sends returns one SEND frame for each body.
+func sends(destination string, bodies ...string) (frames []stompclient.Frame) {
+	for _, body := range bodies {
+		frames = append(frames, rig.Send(destination, body))
+	}
+	return frames
+}
+
+// numbered returns the bodies "<prefix> 1" to "<prefix> <count>".
+func numbered(prefix string, count int) (bodies []string) {
+	for i := range count {
+		bodies = append(bodies, fmt.Sprint(prefix, " ", i+1))
+	}
+	return bodies
+}
+
+// encodeTransaction returns the frames of a transaction from BEGIN to COMMIT. The COMMIT requests the receipt "commit".
+func encodeTransaction(operations ...[]stompclient.Frame) string {
+	frames := slices.Concat([]stompclient.Frame{rig.Frame("BEGIN")}, slices.Concat(operations...),
+		[]stompclient.Frame{rig.Frame("COMMIT", "receipt", "commit")})
+	var text []byte
+	for _, f := range frames {
+		f.Headers = append(slices.Clip(f.Headers), stompclient.Header{Name: "transaction", Value: "t"})
+		text = append(text, f.Encode("1.2")...)
+	}
+	return string(text)
+}

@@ -1,0 +1,17 @@
+// Package messaging tests transactions, dispatched queues and replays end to end.
+//
+// The commit files check that a transaction is either refused without any effect or applied completely and exactly
+// once, even if its queues are full or its messages are at a size limit. They use only STOMP, the admin API and a
+// native NATS client. Tests that kill the server during a COMMIT are in test/soak and test/external.
+//
+// replay_test.go tests store.max_messages, x-start:last:<n> and limits.replay_bytes.
+//
+// The model files test selectors, message groups, priorities and exclusive consumers together. STOMP clients take
+// random steps on a real server, and an in-memory model of the queue checks every delivery. The model shares no code
+// with the server. Ack timeouts and queues.max_returns are covered by TestModel in test/soak. A failure prints the seed
+// and the last steps. To run the test with another seed:
+//
+//	go test ./test/messaging -run Model -seed 7 -steps 5000
+//
+// The server may choose among consumers, and later steps depend on its choices, so two runs with one seed can differ.
+package messaging

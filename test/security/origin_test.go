@@ -1,0 +1,115 @@
+package security_test
+
+import (
+	"context"
+	"crypto/tls"
+	"net/http"
+	"net/http/httptest"
+	"testing"
+	"time"
+
+	"github.com/natstomp/natstomp/connector"
+	"github.com/natstomp/natstomp/test/fixture/rig"
+	"github.com/natstomp/natstomp/test/fixture/stompclient"
+	"github.com/natstomp/natstomp/test/fixture/tier"
+)
+
+// TestDefaultOrigins checks which web pages can connect when no origins are listed. A foreign page must be refused
+// whenever it could log in with credentials that it does not know.
+func TestDefaultOrigins(t *testing.T) {
+	tier.Full(t)
+	t.Parallel()
+	none := func(*connector.Config) {}
+	users := func(c *connector.Config) {
+		c.Auth.Mode, c.Auth.UsersFile = "users", rig.WriteFile(t, "users.txt", usersFileLine(t, "alice", "secret", ""))
+	}
+	jwtInCookie := func(c *connector.Config) { enableJWT(t, c) }
+	jwt := func(c *connector.Config) {
+		enableJWT(t, c)
+		c.Auth.JWT.Cookie = ""
+	}
+	withHook := func(configure func(*connector.Config)) func(*connector.Config) {
+		return func(c *connector.Config) {
+			configure(c)
+			c.Hooks.Login = func(context.Context, *connector.Login) (*connector.User, error) {
+				return &connector.User{Name: "a"}, nil
+			}
+		}
+	}
+	for name, tt := range map[string]struct {
+		configure                  func(*connector.Config)
+		allowsOtherPort, allowsAny bool
+	}{
+		"none":             {none, true, false},
+		"users":            {users, true, true},
+		"jwt":              {jwt, true, true},
+		"jwt in a cookie":  {jwtInCookie, false, false},
+		"none with a hook": {withHook(none), false, false},
+		"jwt with a hook":  {withHook(jwt), false, false},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			site := startPublicSite(t, rig.Start(t, tt.configure))
+			cert := rig.Authority().ClientCert(t, "spiffe://example/alice", time.Now().Add(time.Hour))
+			for origin, isAllowed := range map[string]bool{
+				"https://example.com": true, "https://example.com:3000": tt.allowsOtherPort,
+				"https://evil.example": tt.allowsAny, "null": tt.allowsAny,
+			} {
+				checkOrigin(t, site, http.Header{"Origin": {origin}}, isAllowed)
+				isSameOrigin := origin == "https://example.com"
+				checkOrigin(t, site, http.Header{"Origin": {origin}, "Authorization": {"Bearer from-a-proxy"}}, isSameOrigin)
+				checkOrigin(t, site, http.Header{"Origin": {origin}}, isSameOrigin, cert)
+			}
+		})
+	}
+}
+
+// startPublicSite serves the WebSocket and SockJS handlers of srv. To the handlers, each request appears to be for the
+// host example.com and to have arrived at an address other than loopback.
+func startPublicSite(t *testing.T, srv *rig.Server) *httptest.Server {
+	t.Helper()
+	mux := http.NewServeMux()
+	mux.Handle("/stomp", srv.WebSocket())
+	mux.Handle("/sockjs/", srv.SockJS("/sockjs"))
+	site := httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		r = r.WithContext(context.WithValue(r.Context(), http.LocalAddrContextKey, nil))
+		r.Host = "example.com"
+		mux.ServeHTTP(w, r)
+	}))
+	site.TLS = &tls.Config{ClientAuth: tls.RequestClientCert}
+	site.StartTLS()
+	t.Cleanup(site.Close)
+	return site
+}
+
+// checkOrigin checks whether site accepts a WebSocket handshake and a SockJS request with the given headers.
+func checkOrigin(t *testing.T, site *httptest.Server, header http.Header, wantAllowed bool, certs ...tls.Certificate) {
+	t.Helper()
+	transport := site.Client().Transport.(*http.Transport).Clone()
+	transport.TLSClientConfig.Certificates = certs
+	defer transport.CloseIdleConnections()
+	client := &http.Client{Transport: transport}
+
+	r, err := http.NewRequestWithContext(t.Context(), http.MethodGet, site.URL+"/sockjs/info", nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	r.Header = header
+	resp, err := client.Do(r)
+	if err != nil {
+		t.Fatal(err)
+	}
+	_ = resp.Body.Close()
+	hasCORSHeader := resp.Header.Get("Access-Control-Allow-Origin") == header.Get("Origin")
+	if (resp.StatusCode == http.StatusOK) != wantAllowed || hasCORSHeader != wantAllowed {
+		t.Errorf("SockJS with %v and %d certificates: got %d %v", header, len(certs), resp.StatusCode, resp.Header)
+	}
+
+	c, err := stompclient.DialWebSocketWithClient(client, "wss://"+site.Listener.Addr().String()+"/stomp", header)
+	if (err == nil) != wantAllowed {
+		t.Errorf("WebSocket with %v and %d certificates: got error %v, want allowed: %t", header, len(certs), err, wantAllowed)
+	}
+	if err == nil {
+		_ = c.Close()
+	}
+}

@@ -1,0 +1,102 @@
+package security_test
+
+import (
+	"fmt"
+	"testing"
+
+	"github.com/natstomp/natstomp/test/fixture/rig"
+	"github.com/natstomp/natstomp/test/fixture/tier"
+)
+
+// TestWildcardParentNeedsPermission checks a subscription to "a.>", which also matches the parent channel "a". The
+// subscription receives messages sent to "a" only if its user could read "a" at the time of the SUBSCRIBE. Messages to
+// child channels arrive in either case. A client whose subscription includes "a" gets an ERROR when it loses the
+// permission for "a".
+func TestWildcardParentNeedsPermission(t *testing.T) {
+	t.Parallel()
+	const childChannelRules = "p, root, *, >, *, allow\np, *, events, a.>, read, allow\n"
+	const annaRule, bobRule = "p, anna, events, a, read, allow\n", "p, bob, events, a, read, allow\n"
+	s := startPolicyServer(t, childChannelRules+annaRule, nil)
+	rootClient := s.loginAs("root")
+	annaClient, bobClient := s.loginAs("anna"), s.loginAs("bob")
+	for i, c := range []*rig.Client{annaClient, bobClient} {
+		c.SendWithReceipt("SUBSCRIBE", "id", "1", "destination", "/topic/a/>")
+		c.SendWithReceipt("SUBSCRIBE", "id", "2", "destination", "/topic/a/#", "x-group", fmt.Sprint("group", i))
+	}
+	publish := func() {
+		rootClient.SendWithReceipt("SEND", "destination", "/topic/a", "body", "parent")
+		rootClient.SendWithReceipt("SEND", "destination", "/topic/a/b", "body", "child")
+	}
+	expectMessages := func(c *rig.Client, parentMessageCount, childMessageCount int) {
+		t.Helper()
+		got := map[string]int{}
+		for range parentMessageCount + childMessageCount {
+			got[string(c.ExpectFrame("MESSAGE").Body)]++
+		}
+		if got["parent"] != parentMessageCount || got["child"] != childMessageCount {
+			t.Fatalf("got %v, want %d parent and %d child messages", got, parentMessageCount, childMessageCount)
+		}
+		c.ExpectIdle()
+	}
+	publish()
+	expectMessages(annaClient, 2, 2)
+	expectMessages(bobClient, 0, 2)
+
+	// Allow bob to read the parent channel "a". Only the subscriptions that he makes from now on include that channel.
+	s.setPolicy(childChannelRules + annaRule + bobRule)
+	bobClient.SendWithReceipt("SUBSCRIBE", "id", "3", "destination", "/topic/a/>")
+	publish()
+	expectMessages(annaClient, 2, 2)
+	expectMessages(bobClient, 1, 3)
+	bobClient.SendWithReceipt("UNSUBSCRIBE", "id", "3")
+
+	s.setPolicy(childChannelRules)
+	annaClient.ExpectError("access denied, no permission to read /topic/a/")
+	publish()
+	expectMessages(bobClient, 0, 2)
+
+	s.setPolicy("p, root, *, >, *, allow\np, *, events, a, read, allow\n")
+	bobClient.ExpectError("access denied, no permission to read /topic/a/")
+}
+
+// TestDurableWildcardParentNeedsPermission checks that a durable subscription to "a.>" delivers the stored messages of
+// the parent channel "a" only to users who may read "a". A client that subscribed with this permission gets an ERROR
+// when the permission is revoked.
+func TestDurableWildcardParentNeedsPermission(t *testing.T) {
+	tier.Full(t)
+	t.Parallel()
+	const childChannelRules, parentChannelRule = "p, root, *, >, *, allow\np, *, events_store, a.>, read, allow\n", "p, anna, events_store, a, read, allow\n"
+	s := startPolicyServer(t, childChannelRules+parentChannelRule, nil)
+	rootClient := s.loginAs("root")
+	subscribeDurable := func() *rig.Client {
+		c := s.loginAs("anna")
+		c.SendWithReceipt("SUBSCRIBE", "id", "1", "destination", "/topic-store/a/>", "durable-subscription-name", "d", "ack", "client-individual")
+		return c
+	}
+	annaClient := subscribeDurable()
+	rootClient.SendWithReceipt("SEND", "destination", "/topic-store/a", "body", "above 1")
+	annaClient.ExpectMessage("above 1") // The client does not ack this message, so it is redelivered later.
+	s.setPolicy(childChannelRules)
+	annaClient.ExpectError("access denied, no permission to read /topic-store/a/")
+	rootClient.SendWithReceipt("SEND", "destination", "/topic-store/a", "body", "above 2")
+	rootClient.SendWithReceipt("SEND", "destination", "/topic-store/a/b", "body", "below 1")
+	annaClient = subscribeDurable()
+	annaClient.SendCommand("ACK", "id", annaClient.ExpectMessage("below 1").Get("ack"))
+	annaClient.ExpectIdle()
+	s.setPolicy(childChannelRules + parentChannelRule)
+	// This second client may read "a". annaClient subscribed without that permission; it stays connected but must not
+	// receive the messages of "a".
+	permittedClient := subscribeDurable()
+	rootClient.SendWithReceipt("SEND", "destination", "/topic-store/a", "body", "above 3")
+	got := map[string]bool{}
+	for range 2 {
+		f := permittedClient.ExpectFrame("MESSAGE")
+		got[string(f.Body)] = true
+		permittedClient.SendCommand("ACK", "id", f.Get("ack"))
+	}
+	if !got["above 1"] || !got["above 3"] {
+		t.Errorf("got %v, want the unacked message and the new one", got)
+	}
+	annaClient.ExpectIdle()
+	permittedClient.ExpectIdle()
+}

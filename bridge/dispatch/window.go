@@ -91,7 +91,9 @@ func (d *dispatcher) initWindow() {
 // confirmAcks waits until JetStream has processed all acks that were sent so far. It reports progress for a
 // sequence that does not exist. JetStream would not respond for sequence 0.
 func (d *dispatcher) confirmAcks(ctx context.Context) error {
-	_, err := d.conn.RequestWithContext(ctx, "$JS.ACK."+d.queue.key+".1.999999999999999999.0.0.0", []byte("+WPI"))
+	stream, consumer, _ := strings.Cut(d.queue.key, ".")
+	subject := message.AckSubject(message.DeliveryInfo{Stream: stream, Consumer: consumer, DeliveryCount: 1, Sequence: 999_999_999_999_999_999})
+	_, err := d.conn.RequestWithContext(ctx, subject, []byte("+WPI"))
 	return err
 }
 

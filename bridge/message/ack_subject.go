@@ -1,6 +1,7 @@
 package message
 
 import (
+	"fmt"
 	"strings"
 	"time"
 )
@@ -41,6 +42,17 @@ func ParseAckSubject(ackSubject string) (info DeliveryInfo, ok bool) {
 	}
 	info.StoredAt = time.Unix(0, int64(storedAtNanos))
 	return info, true
+}
+
+// AckSubject is the inverse of ParseAckSubject. The server accepts acks on such a subject although it has not sent it,
+// and identifies the message only by its stream sequence.
+func AckSubject(info DeliveryInfo) string {
+	var storedAtNanos int64
+	if !info.StoredAt.IsZero() {
+		storedAtNanos = info.StoredAt.UnixNano()
+	}
+	return fmt.Sprintf("$JS.ACK.%s.%s.%d.%d.%d.%d.%d",
+		info.Stream, info.Consumer, info.DeliveryCount, info.Sequence, info.ConsumerSequence, storedAtNanos, info.NumPending)
 }
 
 // cutNumber parses the first dot-separated token as a decimal number and returns the remaining tokens. It does not

@@ -167,7 +167,7 @@ type BrowseRequest struct {
 func (m *Manager) Browse(req BrowseRequest) (*stream.Browser, error) {
 	route := req.Route
 	cfg := stream.BrowseConfig{
-		Client: m.cfg.Streams, Broker: m.cfg.Broker, Stream: StreamName(route.Channel), Filters: []string{route.Subject}, Limit: req.Limit,
+		Client: m.cfg.Streams, Stream: StreamName(route.Channel), Filters: []string{route.Subject}, Limit: req.Limit,
 		FirstSequence: req.Start.Sequence, NewestCount: req.Start.Count, DeliveryOptions: req.DeliveryOptions.ForRoute(route), Receiver: req.Receiver,
 	}
 	if route.IsSessionQueue {

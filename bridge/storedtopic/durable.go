@@ -98,7 +98,7 @@ func (m *Manager) ensureDurable(req DurableRequest, selector string) (*stream.Co
 	if req.ParentSubject != "" {
 		filters = append(filters, req.ParentSubject)
 	}
-	if err := stream.ResolveStart(startPosition, m.cfg.Streams, m.cfg.Broker, st.Name, filters, req.DeliveryOptions.Account); err != nil {
+	if err := m.cfg.Streams.ResolveStart(startPosition, st.Name, filters, req.DeliveryOptions.Account); err != nil {
 		return nil, err
 	}
 	var c jetstream.Consumer

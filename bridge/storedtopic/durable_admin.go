@@ -97,7 +97,7 @@ func (m *Manager) BrowseDurable(s *Durable, opts message.DeliveryOptions, r stre
 		opts.Destination = s.Destination()
 	}
 	return stream.Browse(stream.BrowseConfig{
-		Client: m.cfg.Streams, Broker: m.cfg.Broker, Router: m.cfg.Router, Stream: s.Stream, Filters: s.filters, FirstSequence: s.firstSeq,
+		Client: m.cfg.Streams, Router: m.cfg.Router, Stream: s.Stream, Filters: s.filters, FirstSequence: s.firstSeq,
 		DeliveryOptions: opts.ForRoute(s.Topic), Receiver: r,
 	})
 }

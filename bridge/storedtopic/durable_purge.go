@@ -4,8 +4,6 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"fmt"
-	"strconv"
 	"time"
 
 	"github.com/nats-io/nats.go"
@@ -48,7 +46,7 @@ type purger struct {
 }
 
 // purgeConsumer acks the backlog of a consumer of any stream up to the sequence lastSeq, including the messages that
-// its clients hold. A lastSeq of 0 stands for the stream's last sequence. No other consumer is affected. Purge stops
+// its clients hold. A lastSeq of 0 stands for the stream's last sequence. No other consumer is affected. It stops
 // after about timeLimit.
 //
 // Later messages stay. If lastSeq is given or a client consumes during the call, purgeConsumer may pull and requeue
@@ -109,18 +107,23 @@ func (p *purger) skipUndelivered(info *jetstream.ConsumerInfo, lastSeq uint64) e
 	maxBytes, undeliveredCount := int(p.broker.ControlConn.MaxPayload())+skipBytes, info.NumPending
 	for seq := info.Delivered.Stream; seq < lastSeq && undeliveredCount > 0 && p.hasTimeLeft(); {
 		var ackSubjects, nackSubjects []string
-		count, err := p.pull(int(min(maxSkipMessages, lastSeq-seq, undeliveredCount)), maxBytes, func(m *nats.Msg, messageSeq uint64) {
-			if messageSeq > seq {
-				seq = messageSeq
+		req := stream.FetchRequest{
+			Stream: p.stream, Consumer: p.consumer, MaxMessages: int(min(maxSkipMessages, lastSeq-seq, undeliveredCount)), MaxBytes: maxBytes,
+		}
+		ctx, cancel := p.client.WithTimeout(stream.APITimeout)
+		err := p.client.Fetch(ctx, req, func(m *nats.Msg, delivery message.DeliveryInfo) {
+			if delivery.Sequence > seq {
+				seq = delivery.Sequence
 				undeliveredCount--
 			}
-			if messageSeq > lastSeq {
+			if delivery.Sequence > lastSeq {
 				nackSubjects = append(nackSubjects, m.Reply)
 			} else {
 				ackSubjects = append(ackSubjects, m.Reply)
 			}
 		})
-		if err := errors.Join(err, p.respond(ackSubjects, "+ACK"), p.respond(nackSubjects, "-NAK")); err != nil || count == 0 {
+		cancel()
+		if err := errors.Join(err, p.respond(ackSubjects, "+ACK"), p.respond(nackSubjects, "-NAK")); err != nil || len(ackSubjects)+len(nackSubjects) == 0 {
 			return err
 		}
 		p.ackedCount += uint64(len(ackSubjects))
@@ -139,7 +142,7 @@ func (p *purger) purgeDelivered(lastSeq uint64) error {
 	for seq := stream.AckFloor(info); seq < lastSeq && info.NumAckPending > 0 && p.hasTimeLeft(); seq = max(seq, stream.AckFloor(info)) {
 		var ackSubjects []string
 		for ; seq < lastSeq && len(ackSubjects) < maxAcksInFlight; seq++ {
-			ackSubjects = append(ackSubjects, fmt.Sprintf("$JS.ACK.%s.%s.1.%d.%d.1.0", p.stream, p.consumer, seq+1, info.Delivered.Consumer))
+			ackSubjects = append(ackSubjects, ackSubjectOf(info, seq+1))
 		}
 		if err := p.respond(ackSubjects, "+ACK"); err != nil {
 			return err
@@ -171,45 +174,4 @@ func (p *purger) respond(ackSubjects []string, payload string) error {
 		return err
 	}
 	return nil
-}
-
-// pull requests messages from the consumer without waiting for new ones, and calls f with each message and its stream
-// sequence. It returns the number of messages.
-func (p *purger) pull(maxMessages, maxBytes int, f func(m *nats.Msg, seq uint64)) (int, error) {
-	ctx, cancel := p.client.WithTimeout(stream.APITimeout)
-	defer cancel()
-	nc := p.broker.ControlConn
-	inbox, err := nc.SubscribeSync(nc.NewInbox())
-	if err != nil {
-		return 0, err
-	}
-	defer func() { _ = inbox.Unsubscribe() }() // Unsubscribe fails only if the connection is closed.
-	request := fmt.Appendf(nil, `{"no_wait":true,"batch":%d,"max_bytes":%d}`, maxMessages, maxBytes)
-	if err := nc.PublishRequest(p.client.APIPrefix+"CONSUMER.MSG.NEXT."+p.stream+"."+p.consumer, inbox.Subject, request); err != nil {
-		return 0, err
-	}
-	count := 0
-	for count < maxMessages && maxBytes > 0 {
-		m, err := inbox.NextMsgWithContext(ctx)
-		if err != nil {
-			return count, fmt.Errorf("reading from consumer %s: %w", p.consumer, err)
-		}
-		if info, ok := message.ParseAckSubject(m.Reply); ok {
-			count, maxBytes = count+1, maxBytes-m.Size()
-			f(m, info.Sequence)
-			continue
-		}
-		// A status ends the pull. In a cluster the status can overtake messages, so wait for every message that the
-		// server has sent.
-		unsentCount, err := strconv.Atoi(m.Header.Get("Nats-Pending-Messages"))
-		switch status := m.Header.Get("Status"); {
-		case err == nil:
-			maxMessages -= unsentCount
-		case status == "404" || status == "408": // The consumer has no more messages.
-			return count, nil
-		default:
-			return count, fmt.Errorf("reading from consumer %s: status %s %s", p.consumer, status, m.Header.Get("Description"))
-		}
-	}
-	return count, nil
 }

@@ -27,7 +27,7 @@ func (m *Manager) Replay(req ReplayRequest) (*stream.OrderedReader, error) {
 	if len(req.Filters) == 0 {
 		req.Filters = []string{subjectFilter(req.Route)}
 	}
-	if err := stream.ResolveStart(&req.Start, m.cfg.Streams, m.cfg.Broker, st.Name, req.Filters, req.DeliveryOptions.Account); err != nil {
+	if err := m.cfg.Streams.ResolveStart(&req.Start, st.Name, req.Filters, req.DeliveryOptions.Account); err != nil {
 		return nil, err
 	}
 	return st.Read(req.Filters, req.Start, req.End, req.DeliveryOptions.ForRoute(req.Route), req.Receiver)

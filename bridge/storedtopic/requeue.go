@@ -6,12 +6,12 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"strconv"
 	"strings"
 
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/natstomp/natstomp/bridge/broker"
+	"github.com/natstomp/natstomp/bridge/message"
 	"github.com/natstomp/natstomp/bridge/stream"
 )
 
@@ -75,20 +75,22 @@ func (m *Manager) RequeueUnacked(ctx context.Context, streamName string) error {
 
 // requeueUnackedOfConsumer requeues a consumer's unacked messages. It nacks every sequence between the consumer's ack
 // floor and its last delivery, and JetStream ignores the sequences that are already acked.
-//
-// The original ack subjects were lost in the restart, so requeueUnackedOfConsumer constructs them. This works because
-// the server identifies a message only by the stream sequence in the subject. The delivery sequence in the subject can
-// be any value above the ack floor, up to the last delivery.
 func (m *Manager) requeueUnackedOfConsumer(info *jetstream.ConsumerInfo) error {
 	firstSequence, lastSequence := info.AckFloor.Stream+1, info.Delivered.Stream
-	ackSubjectPrefix := "$JS.ACK." + info.Stream + "." + info.Name + ".1."
-	ackSubjectSuffix := "." + strconv.FormatUint(info.Delivered.Consumer, 10) + "." + strconv.FormatInt(info.Created.UnixNano(), 10) + ".0"
 	deliveries := make([]stream.Delivery, 0, lastSequence-firstSequence+1)
 	for sequence := firstSequence; sequence <= lastSequence; sequence++ {
-		deliveries = append(deliveries, stream.Delivery{Reply: ackSubjectPrefix + strconv.FormatUint(sequence, 10) + ackSubjectSuffix, Sequence: sequence})
+		deliveries = append(deliveries, stream.Delivery{Reply: ackSubjectOf(info, sequence), Sequence: sequence})
 	}
 	if err := m.cfg.Streams.Requeue(deliveries); err != nil {
 		return fmt.Errorf("requeuing unacknowledged messages of consumer %s in stream %s: %w", info.Name, info.Stream, err)
 	}
 	return nil
+}
+
+// ackSubjectOf returns a subject for acking or nacking a consumer's message whose original ack subject is not known.
+// The delivery sequence in the subject can be any value above the ack floor, up to the last delivery.
+func ackSubjectOf(info *jetstream.ConsumerInfo, seq uint64) string {
+	return message.AckSubject(message.DeliveryInfo{
+		Stream: info.Stream, Consumer: info.Name, DeliveryCount: 1, Sequence: seq, ConsumerSequence: info.Delivered.Consumer, StoredAt: info.Created,
+	})
 }

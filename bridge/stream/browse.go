@@ -10,7 +10,6 @@ import (
 	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
 
-	"github.com/natstomp/natstomp/bridge/broker"
 	"github.com/natstomp/natstomp/bridge/message"
 	"github.com/natstomp/natstomp/router"
 )
@@ -44,8 +43,7 @@ type Browser struct {
 	done     chan struct{}
 
 	// Only the goroutine that executes Browser.run uses the following fields.
-	nextSeq           uint64 // the next stream sequence to read
-	lastSeq           uint64 // the stream's last sequence when browsing started
+	cursor            cursor // ends at the stream's last sequence when browsing started
 	numDelivered      int    // number of messages delivered
 	supportsDirectGet bool   // the stream supports Direct Get, which can read in batches
 	// candidates are the messages of the current page that wait for the selector, and candidateBytes is their size.
@@ -55,9 +53,8 @@ type Browser struct {
 
 // BrowseConfig configures a Browser. All fields are required except Router, FirstSequence, NewestCount and Limit.
 type BrowseConfig struct {
-	// Client and Broker provide access to NATS.
+	// Client provides access to NATS.
 	Client *Client
-	Broker *broker.Broker
 	// Router is needed if the destination of a message is derived from its subject (see DeliveryOptions.ForRoute).
 	Router *router.Router
 	// Stream is the name of the stream, and Filters are the subjects to read from it.
@@ -137,24 +134,21 @@ func (r *Browser) browse() error {
 	}
 	state := st.CachedInfo().State
 	r.supportsDirectGet = st.CachedInfo().Config.AllowDirect
-	// Make GetMsg use the regular JetStream API instead of Direct Get. A Direct Get response carries the server's
-	// metadata in headers, and nats.go could confuse them with headers that the publisher set.
-	st.CachedInfo().Config.AllowDirect = false
-	r.nextSeq, r.lastSeq = max(state.FirstSeq, r.FirstSequence), state.LastSeq
+	r.cursor = cursor{
+		broker: r.Client.cfg.Broker, stream: r.Stream, filter: subjectFilterForRequest(r.Filters),
+		nextSeq: max(state.FirstSeq, r.FirstSequence), lastSeq: state.LastSeq,
+	}
 	if r.NewestCount > 0 {
-		s := newestSearch{
-			client: r.Client, broker: r.Broker, stream: st, supportsDirectGet: r.supportsDirectGet, filters: r.Filters,
-			account: r.DeliveryOptions.Account, stop: r.stop,
-		}
-		if r.nextSeq, err = s.run(r.nextSeq, r.NewestCount); err != nil {
+		s := newestSearch{client: r.Client, info: st.CachedInfo(), filters: r.Filters, account: r.DeliveryOptions.Account, stop: r.stop}
+		if r.cursor.nextSeq, err = s.run(r.cursor.nextSeq, r.NewestCount); err != nil {
 			return err
 		}
 	}
-	for hasMore := state.Msgs > 0; hasMore && r.nextSeq <= r.lastSeq && !r.isAtMessageLimit(); {
+	for state.Msgs > 0 && !r.cursor.isDone() && !r.isAtMessageLimit() {
 		if err := r.waitForReceiverSpace(); err != nil {
 			return err
 		}
-		if hasMore, err = r.readPage(st); err != nil {
+		if err := r.readPage(); err != nil {
 			return err
 		}
 		if err := r.deliverMatches(); err != nil {
@@ -188,57 +182,44 @@ func (r *Browser) waitForReceiverSpace() error {
 	return nil
 }
 
-// readPage delivers the next batch of messages, and reports whether more messages may follow. Only a limited number of
-// readers on a node may fetch stored messages at the same time, so readPage first waits for its turn.
-func (r *Browser) readPage(st jetstream.Stream) (hasMore bool, err error) {
+// readPage delivers the next batch of messages. Only a limited number of readers on a node may fetch stored messages at
+// the same time, so readPage first waits for its turn.
+func (r *Browser) readPage() error {
 	releaseReadPermit := r.Client.AwaitBacklogTurn(r.DeliveryOptions.Account, r.stop)
 	if releaseReadPermit == nil {
-		return true, ErrStopped
+		return ErrStopped
 	}
 	defer releaseReadPermit()
 	if r.DeliveryOptions.SelectorAccount().IsCongested() {
-		return true, nil // The messages would only wait in memory. deliverMatches pauses before the next attempt.
+		return nil // The messages would only wait in memory. deliverMatches pauses before the next attempt.
 	}
-	// If an outage makes Retry call this function again, reading resumes after the last delivered message.
-	err = r.Client.Retry(func(ctx context.Context) error {
-		if r.supportsDirectGet {
-			if hasMore, err = r.readBatch(ctx); err != nil || hasMore {
+	err := r.Client.Retry(func(ctx context.Context) error {
+		r.cursor.usesDirectGet = r.supportsDirectGet // A lagging replica may have caught up.
+		for range MaxPageMessages {
+			maxMessages, freeBytes := MaxPageMessages, r.Receiver.FreeBytes()
+			if r.cursor.isDone() || freeBytes <= r.candidateBytes || r.isAtMessageLimit() {
+				break
+			}
+			if r.Limit > 0 && r.DeliveryOptions.Selector == nil {
+				maxMessages = r.Limit - r.numDelivered
+			}
+			if err := r.cursor.read(ctx, maxMessages, freeBytes, r.handleMessage); err != nil || r.cursor.usesDirectGet {
 				return err
 			}
 		}
-		// Fetch messages one by one from the stream's leader. This is necessary even after Direct Get has found no more
-		// messages, because a replica that lacks the newest messages may have responded.
-		hasMore = true
-		for numRequests := 0; hasMore && err == nil && numRequests < MaxPageMessages && r.Receiver.FreeBytes() > r.candidateBytes && !r.isAtMessageLimit(); numRequests++ {
-			hasMore, err = r.readNextMessage(ctx, st)
-		}
-		return err
+		return nil
 	})
-	return hasMore, err
-}
-
-// readNextMessage fetches the next message from the stream's leader and delivers it. It reports whether more messages
-// may follow.
-func (r *Browser) readNextMessage(ctx context.Context, st jetstream.Stream) (hasMore bool, err error) {
-	m, err := st.GetMsg(ctx, r.nextSeq, jetstream.WithGetMsgSubject(subjectFilterForRequest(r.Filters)))
-	switch {
-	case errors.Is(err, jetstream.ErrMsgNotFound), errors.Is(err, jetstream.ErrStreamNotFound):
-		// A missing stream is not an error, because natstomp may delete the stream of an empty queue at any time.
-		return false, nil
-	case err != nil:
-		return true, err
-	case m.Sequence > r.lastSeq:
-		return false, nil
+	if errors.Is(err, jetstream.ErrStreamNotFound) { // natstomp may delete the stream of an empty queue at any time.
+		r.cursor.nextSeq, err = r.cursor.lastSeq+1, nil
 	}
-	return true, r.handleMessage(&nats.Msg{Subject: m.Subject, Header: m.Header, Data: m.Data}, m.Sequence, m.Time)
+	return err
 }
 
-// handleMessage delivers m if it matches the filters, and advances the read position past it.
+// handleMessage delivers m if it matches the filters.
 func (r *Browser) handleMessage(m *nats.Msg, seq uint64, storedAt time.Time) error {
 	if matchesFilters(r.Filters, m.Subject) && !r.deliver(m, seq, storedAt) {
 		return ErrStopped
 	}
-	r.nextSeq = seq + 1
 	return nil
 }
 

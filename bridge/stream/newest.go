@@ -10,7 +10,6 @@ import (
 	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
 
-	"github.com/natstomp/natstomp/bridge/broker"
 	"github.com/natstomp/natstomp/bridge/share"
 )
 
@@ -25,7 +24,7 @@ var ErrSearchTimeout = errors.New("the search for the newest messages timed out"
 //
 // ResolveStart blocks while it reads the messages, and may fail with ErrSearchTimeout. It charges the work to account,
 // which may be nil.
-func ResolveStart(start *StartPosition, c *Client, b *broker.Broker, streamName string, filters []string, account *share.Account) error {
+func (c *Client) ResolveStart(start *StartPosition, streamName string, filters []string, account *share.Account) error {
 	if start == nil || start.Kind != StartNewest {
 		return nil
 	}
@@ -34,8 +33,7 @@ func ResolveStart(start *StartPosition, c *Client, b *broker.Broker, streamName 
 		return err
 	}
 	info := st.CachedInfo()
-	s := newestSearch{client: c, broker: b, stream: st, filters: filters, account: account, supportsDirectGet: info.Config.AllowDirect}
-	info.Config.AllowDirect = false
+	s := newestSearch{client: c, info: info, filters: filters, account: account}
 	start.Sequence, err = s.run(info.State.FirstSeq, start.Count)
 	return err
 }
@@ -43,20 +41,18 @@ func ResolveStart(start *StartPosition, c *Client, b *broker.Broker, streamName 
 // newestSearch finds the newest messages of some subjects. It has to read them, because JetStream cannot count exactly:
 // a work queue allows no second consumer, and the count in a Direct Get response may come from a lagging replica.
 type newestSearch struct {
-	client            *Client
-	broker            *broker.Broker
-	stream            jetstream.Stream // AllowDirect is cleared in its cached info, so that GetMsg asks the leader
-	supportsDirectGet bool
-	filters           []string
-	account           *share.Account
-	stop              <-chan struct{} // may be nil
+	client  *Client
+	info    *jetstream.StreamInfo
+	filters []string
+	account *share.Account
+	stop    <-chan struct{} // may be nil
 }
 
 // run returns the sequence at which the newest n messages begin, but at least firstSeq. It ignores the messages that
-// were stored after s.stream was looked up.
+// were stored after s.info was read.
 func (s *newestSearch) run(firstSeq uint64, n int) (uint64, error) {
 	firstSeq = max(firstSeq, 1)
-	state := s.stream.CachedInfo().State
+	state := s.info.State
 	if state.Msgs <= uint64(n) {
 		return firstSeq, nil
 	}
@@ -109,34 +105,21 @@ func findNewest(first, last uint64, n int, list func(from, to uint64, limit int)
 // listSequences returns the sequences of up to limit messages in an inclusive range. It is like Scan, but works on
 // behalf of a client: it takes turns with other readers, and continues after an outage.
 func (s *newestSearch) listSequences(ctx context.Context, filter string, from, to uint64, limit int) (seqs []uint64, err error) {
-	record := func(m *nats.Msg, seq uint64, _ time.Time) error {
-		s.account.ChargeSkipped(m.Size())
-		seqs, from = append(seqs, seq), seq+1
-		return nil
+	c := cursor{s.client.cfg.Broker, s.info.Config.Name, filter, from, to, s.info.Config.AllowDirect}
+	for err == nil && !c.isDone() && len(seqs) < limit {
+		err = s.runInTurn(ctx, func(ctx context.Context) error {
+			if c.isDone() || len(seqs) >= limit {
+				return nil // An attempt that failed has read the last message.
+			}
+			return c.read(ctx, limit-len(seqs), MaxPageBytes, func(m *nats.Msg, seq uint64, _ time.Time) error {
+				s.account.ChargeSkipped(m.Size())
+				seqs = append(seqs, seq)
+				return nil
+			})
+		})
 	}
-	isDone := func() bool { return from > to || len(seqs) >= limit }
-	// Direct Get may be served by a replica that lacks the newest messages, so read the rest from the stream's leader.
-	usesDirectGet := s.supportsDirectGet
-	readPage := func(ctx context.Context) error {
-		if usesDirectGet {
-			count := int(min(uint64(limit-len(seqs)), MaxPageMessages, to-from+1))
-			request := BatchRequest{Sequence: from, Subject: filter, MaxMessages: count, MaxBytes: MaxPageBytes}
-			hasMore, err := GetBatch(ctx, s.broker, s.stream.CachedInfo().Config.Name, request, to, record)
-			usesDirectGet = hasMore || err != nil && !isDone()
-			return err
-		}
-		m, err := s.stream.GetMsg(ctx, from, jetstream.WithGetMsgSubject(filter))
-		switch {
-		case errors.Is(err, jetstream.ErrMsgNotFound), errors.Is(err, jetstream.ErrStreamNotFound), err == nil && m.Sequence > to:
-			from = to + 1
-			return nil
-		case err != nil:
-			return err
-		}
-		return record(&nats.Msg{Header: m.Header, Data: m.Data}, m.Sequence, m.Time)
-	}
-	for err == nil && !isDone() {
-		err = s.runInTurn(ctx, readPage)
+	if errors.Is(err, jetstream.ErrStreamNotFound) {
+		err = nil
 	}
 	return seqs, err
 }

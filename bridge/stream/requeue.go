@@ -1,9 +1,9 @@
 package stream
 
 import (
+	"context"
 	"errors"
 	"slices"
-	"strconv"
 	"time"
 
 	"github.com/nats-io/nats.go"
@@ -214,6 +214,11 @@ func (c *Client) ListenOn(nc *broker.Conn, subject, queueGroup string, handler n
 	if nc != c.cfg.Broker.WildcardConn {
 		return nc.SubscribeConfirmed(subject, queueGroup, handler, onReady)
 	}
+	// Messages are published on another connection. Without this flush, the subscription could overtake and then
+	// receive a message that its client has sent earlier.
+	if conn := c.cfg.Broker.DataConn; conn.IsConnected() {
+		_ = conn.FlushTimeout(time.Second)
+	}
 	c.wildcardSubscribeMu.Lock()
 	c.unconfirmedWildcardSubCount.Add(1)
 	c.wildcardSubscribeMu.Unlock()
@@ -263,31 +268,15 @@ func (s *Subscription) fetchUndelivered() error {
 
 // fetchForRequeue fetches up to maxMessages messages without waiting, and adds them to the list of messages to requeue.
 func (s *Subscription) fetchForRequeue(maxMessages int) error {
-	inbox := s.client.cfg.Broker.ControlConn.NewInbox()
-	responses := make(chan *nats.Msg, maxMessages+1)
-	sub, err := s.client.cfg.Broker.ControlConn.ChanSubscribe(inbox, responses)
-	if err != nil {
-		return err
+	ctx, cancel := context.WithTimeoutCause(context.Background(), fetchTimeout, ErrTimeout)
+	defer cancel()
+	req := FetchRequest{Stream: s.consumer.Source.Name, Consumer: s.consumer.Name, MaxMessages: maxMessages}
+	err := s.client.Fetch(ctx, req, func(m *nats.Msg, info message.DeliveryInfo) {
+		s.messageSizeTracker.Record(m.Size())
+		s.requeueUnseen(m, info, s.client.Dispatch.TakeUnseenCount(&info))
+	})
+	if errors.Is(err, errPullStatus) || errors.Is(err, nats.ErrNoResponders) {
+		return nil // No more messages are available.
 	}
-	defer sub.Unsubscribe() //nolint:errcheck // fails only if the connection is closed
-	request := strconv.AppendInt([]byte(`{"no_wait":true,"batch":`), int64(maxMessages), 10)
-	if err := s.client.cfg.Broker.ControlConn.PublishRequest(s.pullSubject(), inbox, append(request, '}')); err != nil {
-		return err
-	}
-	timeout := time.NewTimer(fetchTimeout)
-	defer timeout.Stop()
-	for range maxMessages {
-		select {
-		case m := <-responses:
-			info, ok := message.ParseAckSubject(m.Reply)
-			if !ok {
-				return nil // A status means that no more messages are available.
-			}
-			s.messageSizeTracker.Record(m.Size())
-			s.requeueUnseen(m, info, s.client.Dispatch.TakeUnseenCount(&info))
-		case <-timeout.C:
-			return ErrTimeout
-		}
-	}
-	return nil
+	return err
 }

@@ -437,7 +437,7 @@ func (s *Subscription) checkUnacked(now time.Time) (held []Delivery) {
 	conn := s.client.cfg.Broker.ControlConn
 	if c := s.consumer; c.inactiveThreshold > 0 && s.outstandingMessages == 0 {
 		// Without an open pull request, the consumer looks unused. Any ack counts as activity, even for sequence 0.
-		if conn.Publish("$JS.ACK."+c.Source.Name+"."+c.Name+".1.0.0.0.0", progressPayload) != nil {
+		if conn.Publish(message.AckSubject(message.DeliveryInfo{Stream: c.Source.Name, Consumer: c.Name, DeliveryCount: 1}), progressPayload) != nil {
 			return held
 		}
 	}

@@ -9,6 +9,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/natstomp/natstomp/bridge/message"
@@ -301,9 +302,8 @@ func (l *Log) fetchUpToDelivery(ctx context.Context, targetDelivery message.Deli
 	if err != nil {
 		return nil, err
 	}
-	f := consumerFetcher{log: l, consumer: consumer.CachedInfo()}
-	for lastSeq := f.consumer.Delivered.Stream; lastSeq < targetDelivery.Sequence; {
-		fetchedMsgs, err := f.fetch(consumerFetchBatchSize)
+	for lastSeq := consumer.CachedInfo().Delivered.Stream; lastSeq < targetDelivery.Sequence; {
+		fetchedMsgs, err := l.fetch(consumer.CachedInfo(), consumerFetchBatchSize)
 		for _, m := range fetchedMsgs {
 			info, _ := message.ParseAckSubject(m.Reply)
 			lastSeq, fetchedDeliveries = max(lastSeq, info.Sequence), append(fetchedDeliveries, stream.Delivery{Reply: m.Reply, Sequence: info.Sequence})
@@ -313,4 +313,17 @@ func (l *Log) fetchUpToDelivery(ctx context.Context, targetDelivery message.Deli
 		}
 	}
 	return fetchedDeliveries, nil
+}
+
+// fetch returns up to maxMessages messages that a consumer has available now. On an error, it also returns the messages
+// received so far.
+func (l *Log) fetch(consumer *jetstream.ConsumerInfo, maxMessages int) (msgs []*nats.Msg, err error) {
+	req := stream.FetchRequest{Stream: consumer.Stream, Consumer: consumer.Name, MaxMessages: maxMessages}
+	if consumer.Config.MaxAckPending > 0 {
+		req.Wait = time.Second // Such a consumer may never respond to a no-wait pull when it has no messages.
+	}
+	ctx, cancel := l.cfg.Bridge.Streams.WithTimeout(stream.APITimeout)
+	defer cancel()
+	err = l.cfg.Bridge.Streams.Fetch(ctx, req, func(m *nats.Msg, _ message.DeliveryInfo) { msgs = append(msgs, m) })
+	return msgs, err
 }

@@ -163,8 +163,7 @@ func (m *mover) moveAvailable(ctx context.Context) {
 // fetch returns up to maxMessages messages from the consumer. If the consumer appears to be empty, fetch checks the
 // stream, because JetStream may not have counted the newest messages yet.
 func (m *mover) fetch(maxMessages int) ([]*nats.Msg, error) {
-	fetcher := consumerFetcher{log: m.log, consumer: m.consumer}
-	msgs, err := fetcher.fetch(maxMessages)
+	msgs, err := m.log.fetch(m.consumer, maxMessages)
 	if err != nil || len(msgs) > 0 || m.deliveredSeq >= m.lastSeq {
 		return msgs, err
 	}
@@ -173,7 +172,7 @@ func (m *mover) fetch(maxMessages int) ([]*nats.Msg, error) {
 	if info, err := m.log.cfg.Broker.WaitForUndelivered(ctx, m.consumer.Stream, m.consumer.Name, m.lastSeq); info == nil {
 		return nil, err
 	}
-	return fetcher.fetch(maxMessages)
+	return m.log.fetch(m.consumer, maxMessages)
 }
 
 // moveBatch moves those of the fetched messages that are selected, and passes over the others.
@@ -305,7 +304,7 @@ func (m *mover) readDelayed(firstSeq, lastSeq uint64) (msgs []*nats.Msg, nextSeq
 		for _, seq := range sequences {
 			stored, err := b.GetFromLeader(ctx, name, map[string]any{"seq": seq})
 			if err == nil {
-				reply := fmt.Sprintf("$JS.ACK.%s.%s.2.%d.0.%d.0", name, m.consumer.Name, seq, stored.Time.UnixNano())
+				reply := message.AckSubject(message.DeliveryInfo{Stream: name, Consumer: m.consumer.Name, DeliveryCount: 2, Sequence: seq, StoredAt: stored.Time})
 				msgs = append(msgs, &nats.Msg{Reply: reply, Header: stored.Header, Data: stored.Data})
 			} else if !errors.Is(err, jetstream.ErrMsgNotFound) {
 				return err

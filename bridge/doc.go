@@ -1,26 +1,29 @@
-// Package bridge maps STOMP destinations to NATS. It publishes the messages of SEND frames, delivers messages to
-// subscriptions, and creates and deletes the JetStream streams and consumers behind them.
+// Package bridge maps STOMP destinations to NATS. A [Bridge] starts and stops the parts that serve each kind of
+// destination, and passes each stored SEND to one of them. Start with bridge.go, and then send.go.
 //
-// The package does not deal with client connections or permissions. Its caller receives deliveries through small
-// interfaces such as [TopicReceiver] and [stream.Receiver]. No method waits for a client. Methods that may wait for
-// NATS say so in their documentation.
+// The packages below this directory are the product's subjects, followed by the layers that they are built on:
 //
-// The files are organized by destination:
+//	queue         /queue: creating, limiting, expiring and listing queues
+//	dispatch      selectors, groups and priorities on a queue
+//	sessionqueue  queues that share one stream
+//	topic         live /topic and /user messages
+//	storedtopic   replays and durable subscriptions
+//	rpc           /command, /query and reply addresses
+//	transaction   COMMIT, dead letters and moves
+//	backup        backup and restore
+//	storecheck    the periodic check of the streams
+//	cluster       the other nodes
+//	stream        JetStream: publishing, pulling, acks and outages
+//	broker        the NATS server and the connections to it
+//	message       STOMP and NATS headers
+//	share         each user's share of limits and of time
+//	warning       warnings for operators
 //
-//	/topic           topic.go (SENDs that are not stored), package livetopic (subscriptions, x-group),
-//	                 stored_topics*.go (topics that are also stored in a stream)
-//	/topic-store     topic_stream*.go, durable.go (durable subscriptions, also on /topic)
-//	/queue           queue.go (lookup, SUBSCRIBE), queue_config.go (stream and consumer settings), queue_create.go,
-//	                 queue_recover.go (startup and shutdown), queue_delete.go (expiry and eviction),
-//	                 queue_owner.go (limits.user_share); packages queuetable and queueusage;
-//	                 session_queue.go and package sessionqueue (queues that share one stream)
-//	bindings         binding.go
-//	/command, /query package rpc, which also handles /reply
+// No part knows the Bridge. Packages transaction, backup and storecheck are its clients instead.
 //
-// send.go stores SENDs for all of these, and bridge.go has the life cycle and the counters. Package stream has the code
-// that is common to all streams: publishing, pulling, acks, delays and outages. Package browse reads a queue without
-// consuming it, package message converts between STOMP and NATS messages, and package broker owns the connections. See
-// docs/architecture.md for an overview.
+// None of these packages deals with client connections or permissions. Callers receive deliveries through small
+// interfaces such as [topic.Receiver] and [stream.Receiver]. No method waits for a client. Methods that may wait for
+// NATS say so in their documentation. See docs/architecture.md for an overview.
 //
 // This package is not a supported API and may change in any release.
 package bridge

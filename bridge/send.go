@@ -186,17 +186,15 @@ func (b *Bridge) SendBatch(sends []Send, done func(error)) {
 // publish stores messages in one stream. It blocks while too many messages to that stream are waiting for their
 // PubAcks. If the stream is deleted during the wait, it starts again with the recreated stream.
 func (b *Bridge) publish(sends []Send, now time.Time, done func(error)) {
-	if sends[0].Route.IsSessionQueue {
-		release, err := b.AdmitToSessionQueues(sends)
-		if err != nil {
-			done(err)
-			return
-		}
-		done = finishSessionPublish(release, done)
-	}
 	var singleMessage [1]*nats.Msg // saves an allocation for a single message
 	for {
 		batch, err := b.newBatch(singleMessage[:0], sends, now)
+		if err == nil && sends[0].Route.IsSessionQueue {
+			var release func()
+			if release, err = b.admitToSessionQueues(sends, func(i int) *nats.Msg { return batch.Messages[i] }); err == nil {
+				done = finishSessionPublish(release, done)
+			}
+		}
 		if err == nil && sends[0].ReserveRoom {
 			endClaim := batch.Stream.PublishWindow.Claim(0)
 			defer endClaim() // Later publishes are queued behind this one, so they cannot take its room.

@@ -4,6 +4,9 @@ import (
 	"errors"
 	"maps"
 	"slices"
+	"time"
+
+	"github.com/nats-io/nats.go"
 
 	"github.com/natstomp/natstomp/bridge/sessionqueue"
 	"github.com/natstomp/natstomp/bridge/stream"
@@ -25,6 +28,11 @@ func (b *Bridge) ResolveQueue(route router.Route) router.Route {
 // reserves their places. It may wait for NATS. Call it once before the messages are stored. Unless it fails, call
 // release afterwards, which does not block.
 func (b *Bridge) AdmitToSessionQueues(sends []Send) (release func(), err error) {
+	return b.admitToSessionQueues(sends, func(i int) *nats.Msg { return sends[i].natsMessage(sends[i].Route.Subject, time.Now()) })
+}
+
+// admitToSessionQueues implements AdmitToSessionQueues. natsMessage returns the NATS message of sends[i].
+func (b *Bridge) admitToSessionQueues(sends []Send, natsMessage func(i int) *nats.Msg) (release func(), err error) {
 	if !slices.ContainsFunc(sends, func(s Send) bool { return s.Route.IsSessionQueue }) {
 		return func() {}, nil
 	}

@@ -1,5 +1,6 @@
 // Package backup writes the streams of a running server to one file, and restores them. It uses the snapshot and
-// restore requests of JetStream, so it works in the same way on one node, on a cluster and on external NATS.
+// restore requests of JetStream, so it works in the same way on one node, on a cluster and on external NATS. Start with
+// node.go.
 //
 // A backup is a ZIP file with one snapshot for each stream, followed by a manifest (file.go). [Node.Create] takes the
 // snapshots one after the other (create.go). The redo stream comes first: a transaction that was committed before the

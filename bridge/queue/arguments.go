@@ -14,12 +14,12 @@ import (
 // restarts and all nodes see them. An operator's Overrides are stored with them. Settings.Arguments combines both with
 // the configuration.
 //
-// A queue's stream also holds the markers of transactions, each on a subject of its own (see package redo). No argument
-// may count or remove those markers, so none becomes a limit on the whole stream:
+// A queue's stream also holds the markers of transactions, each on a subject of its own (see package transaction). No
+// argument may count or remove those markers, so none becomes a limit on the whole stream:
 //
 //   - MessageTTL is set on each message when it is stored.
 //   - MaxLength is JetStream's limit on the messages per subject.
-//   - MaxLengthBytes is enforced by natstomp (see package queuelength).
+//   - MaxLengthBytes is enforced by natstomp (see length.go).
 
 // The values of Arguments.Overflow.
 const (

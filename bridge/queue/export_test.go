@@ -12,7 +12,7 @@ func (m *Manager) ExpireQueue(channel string) error {
 // TrimQueue drops the messages that exceed a queue's limit in bytes, without waiting for the next periodic check.
 func (m *Manager) TrimQueue(channel string) { m.trim(m.table.Get(channel)) }
 
-// QueueMeter returns the Meter of a known queue.
+// QueueMeter returns the lengthMeter of a known queue.
 func (m *Manager) QueueMeter(channel string) *lengthMeter {
 	return m.table.Get(channel).meter
 }

@@ -20,8 +20,8 @@ import (
 // This file measures a queue for its length limits, and drops the messages that exceed its limit in bytes.
 //
 // JetStream's own byte limit does not fit: it includes headers and the markers of transactions, and it would remove the
-// markers. A [Meter] therefore reads each message once to learn the size of its body. It does so only while the size of
-// the whole stream exceeds the limit.
+// markers. A lengthMeter therefore reads each message once to learn the size of its body. It does so only while the
+// size of the whole stream exceeds the limit.
 
 // A page is closed when it has maxPageMessages messages or maxPageBytes bytes. Larger pages need less memory, but take
 // longer to read again when some of their messages have left the queue.
@@ -30,20 +30,14 @@ const maxPageMessages, maxPageBytes = 128, 256 << 10
 // Trim waits up to maxReplicaWait for a replica to apply a purge, and checks every replicaPollInterval.
 const maxReplicaWait, replicaPollInterval = 500 * time.Millisecond, 10 * time.Millisecond
 
-// meterConfig configures a lengthMeter. All fields are required.
-type meterConfig struct {
-	Broker *broker.Broker
-	// Stream is the name of the queue's stream, and Subject is the subject of its messages.
-	Stream, Subject string
-	// Arguments returns the arguments in effect for a queue that was created with the given ones.
-	Arguments func(created Arguments) Arguments
-}
-
 // lengthMeter measures one queue. It takes the limits from the stream each time, because the queue may have been
 // recreated with different limits. Its methods are safe for concurrent use, and several nodes may measure the same
 // queue at once.
 type lengthMeter struct {
-	cfg  meterConfig
+	broker          *broker.Broker
+	stream, subject string
+	settings        *Settings
+
 	turn chan struct{} // capacity 1; held by the call that uses the following fields
 
 	streamCreatedAt time.Time
@@ -57,11 +51,6 @@ type meterPage struct {
 	stream.Length
 }
 
-// newLengthMeter returns a lengthMeter. It does not contact NATS.
-func newLengthMeter(cfg meterConfig) *lengthMeter {
-	return &lengthMeter{cfg: cfg, turn: make(chan struct{}, 1)}
-}
-
 // Free returns a lower bound on the room in the queue. The result is at least needed if the queue has that much room. A
 // queue that drops overflow has unlimited room, unless mustNotDrop is set. If ctx ends first, the next call continues
 // the work.
@@ -73,8 +62,8 @@ func (m *lengthMeter) Free(ctx context.Context, needed stream.Length, mustNotDro
 			return nil
 		}
 		if limits.MaxLength > 0 {
-			free.Messages = limits.MaxLength - int64(state.Subjects[m.cfg.Subject])
-			if m.cfg.Broker.IsShared() && info.Config.MaxMsgsPerSubject != limits.MaxLength {
+			free.Messages = limits.MaxLength - int64(state.Subjects[m.subject])
+			if m.broker.IsShared() && info.Config.MaxMsgsPerSubject != limits.MaxLength {
 				// JetStream does not enforce this limit, so leave most of the room to the other nodes.
 				free.Messages = min(free.Messages, max(needed.Messages, free.Messages/8))
 			}
@@ -109,7 +98,7 @@ func (m *lengthMeter) Trim(ctx context.Context) (droppedCount uint64, err error)
 		if err != nil || lastSeqToDrop == 0 {
 			return err
 		}
-		droppedCount, err = m.cfg.Broker.PurgeSubjectBefore(ctx, m.cfg.Stream, m.cfg.Subject, lastSeqToDrop+1)
+		droppedCount, err = m.broker.PurgeSubjectBefore(ctx, m.stream, m.subject, lastSeqToDrop+1)
 		if err == nil && info.Config.Replicas > 1 {
 			m.waitForConsumer(ctx, lastSeqToDrop)
 		}
@@ -128,7 +117,7 @@ func (m *lengthMeter) waitForConsumer(ctx context.Context, lastDroppedSeq uint64
 	ctx, cancel := context.WithTimeout(ctx, maxReplicaWait)
 	defer cancel()
 	for {
-		consumer, err := m.cfg.Broker.JS.Consumer(ctx, m.cfg.Stream, stream.DurableName)
+		consumer, err := m.broker.JS.Consumer(ctx, m.stream, stream.DurableName)
 		if err != nil {
 			return
 		}
@@ -151,13 +140,13 @@ func (m *lengthMeter) withState(ctx context.Context, f func(Arguments, *jetstrea
 		broker.APIResponse
 		jetstream.StreamInfo
 	}
-	if err := m.cfg.Broker.CallAPI(ctx, "STREAM.INFO."+m.cfg.Stream, map[string]any{"subjects_filter": m.cfg.Subject}, &info); err != nil {
+	if err := m.broker.CallAPI(ctx, "STREAM.INFO."+m.stream, map[string]any{"subjects_filter": m.subject}, &info); err != nil {
 		return err
 	}
 	if !info.Created.Equal(m.streamCreatedAt) || info.State.LastSeq < m.lastSeq {
 		m.streamCreatedAt, m.pages, m.lastSeq = info.Created, nil, 0
 	}
-	return f(m.cfg.Arguments(ArgumentsOfStream(&info.Config)), &info.StreamInfo)
+	return f(m.settings.Arguments(ArgumentsOfStream(&info.Config)), &info.StreamInfo)
 }
 
 // updatePages makes the pages describe the messages that the queue has in the given state.
@@ -176,7 +165,7 @@ func (m *lengthMeter) updatePages(ctx context.Context, state *jetstream.StreamSt
 	if err != nil {
 		return err
 	}
-	_, err = m.findRemoved(ctx, m.pages, sum(m.pages).Messages-int64(state.Subjects[m.cfg.Subject]), true)
+	_, err = m.findRemoved(ctx, m.pages, sum(m.pages).Messages-int64(state.Subjects[m.subject]), true)
 	return err
 }
 
@@ -219,8 +208,8 @@ func (m *lengthMeter) findRemoved(ctx context.Context, pages []meterPage, remove
 
 // countFrom returns the number of messages in the queue whose sequence is at least firstSeq.
 func (m *lengthMeter) countFrom(ctx context.Context, firstSeq uint64) (count int64, err error) {
-	request := stream.BatchRequest{Sequence: firstSeq, Subject: m.cfg.Subject, MaxMessages: 1, MaxBytes: stream.MaxPageBytes}
-	_, err = stream.GetBatch(ctx, m.cfg.Broker, m.cfg.Stream, request, math.MaxUint64, func(msg *nats.Msg, _ uint64, _ time.Time) error {
+	request := stream.BatchRequest{Sequence: firstSeq, Subject: m.subject, MaxMessages: 1, MaxBytes: stream.MaxPageBytes}
+	_, err = stream.GetBatch(ctx, m.broker, m.stream, request, math.MaxUint64, func(msg *nats.Msg, _ uint64, _ time.Time) error {
 		laterCount, err := strconv.ParseInt(message.LastHeaderValue(msg.Header, "Nats-Num-Pending"), 10, 64)
 		count = laterCount + 1
 		return err
@@ -265,7 +254,7 @@ func sum(pages []meterPage) (total stream.Length) {
 // read calls f for each message of the queue from firstSeq to lastSeq. A replica that lags behind may still report a
 // message that has just been removed.
 func (m *lengthMeter) read(ctx context.Context, firstSeq, lastSeq uint64, f func(seq uint64, bodyBytes int64)) error {
-	return stream.Scan(ctx, m.cfg.Broker, m.cfg.Stream, []string{m.cfg.Subject}, firstSeq, lastSeq, math.MaxInt,
+	return stream.Scan(ctx, m.broker, m.stream, []string{m.subject}, firstSeq, lastSeq, math.MaxInt,
 		func(msg *nats.Msg, seq uint64) { f(seq, int64(len(msg.Data))) })
 }
 

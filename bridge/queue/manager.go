@@ -95,12 +95,8 @@ func New(cfg Config) *Manager {
 	cfg.ExpiryCheckInterval = cmp.Or(cfg.ExpiryCheckInterval, defaultExpiryInterval)
 	m := &Manager{cfg: cfg}
 	m.ctx, m.stopLoops = context.WithCancel(cfg.Streams.Lifetime())
-	m.table = newTable(tableConfig{
-		MaxQueues: cfg.MaxQueues, UserShare: cfg.UserShare, Evict: m.evictQueue, EvictionTimeout: cfg.Streams.PublishTimeout(),
-	})
-	m.usageTracker = newUsageTracker(usageConfig{
-		Broker: cfg.Broker, Streams: cfg.Streams, Locker: cfg.Locker, OnUsed: m.handleUseByOtherNode, OnDeleted: m.handleDeletionByOtherNode,
-	})
+	m.table = newTable(&m.cfg, m.evictQueue)
+	m.usageTracker = newUsageTracker(&m.cfg, m.handleUseByOtherNode, m.handleDeletionByOtherNode)
 	return m
 }
 
@@ -153,7 +149,7 @@ func (m *Manager) newQueue(channel, subject, owner string) *queue {
 	st.EnsureExists = func(ctx context.Context) error { return m.createQueue(ctx, q) }
 	st.IdleExpiry, st.HasSingleSubject = q.idleExpiry, true
 	q.consumer.IsRecreatedWithStream, q.consumer.IsDispatchable = true, true
-	q.meter = newLengthMeter(meterConfig{Broker: m.cfg.Broker, Stream: st.Name, Subject: subject, Arguments: q.settings.Arguments})
+	q.meter = &lengthMeter{broker: m.cfg.Broker, stream: st.Name, subject: subject, settings: &q.settings, turn: make(chan struct{}, 1)}
 	m.loadArguments(q, &jetstream.StreamInfo{})
 	q.owner.Store(owner)
 	q.activity.MarkUsed()

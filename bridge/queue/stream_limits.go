@@ -25,7 +25,7 @@ func CanSetMaxBytes(info *jetstream.StreamInfo, maxBytes int64, canGrow bool) bo
 
 // ApplyMaxLength makes JetStream enforce MaxLength if the queue drops overflow.
 //
-// If the queue rejects overflow, only natstomp enforces MaxLength (see package queuelength), because JetStream deletes
+// If the queue rejects overflow, only natstomp enforces MaxLength (see length.go), because JetStream deletes
 // the oldest messages of a stream that is above its limit. That happens when the limit is lowered, and when a crash
 // brings back acked messages.
 func (a Arguments) ApplyMaxLength(cfg *jetstream.StreamConfig) {

@@ -15,7 +15,7 @@ import (
 // This file holds the queues that one node knows, and keeps their number within limits.queues and
 // limits.user_share. At a limit, it makes room by evicting the least recently used idle queue.
 //
-// A Table misses the queues that other nodes have created since this node last listed the queues. Several nodes can
+// A table misses the queues that other nodes have created since this node last listed the queues. Several nodes can
 // therefore exceed both limits together.
 
 const (
@@ -24,7 +24,7 @@ const (
 	evictionRetryDelay = time.Second
 )
 
-// ErrLimit means that another queue would exceed tableConfig.MaxQueues.
+// ErrLimit means that another queue would exceed Config.MaxQueues.
 var ErrLimit = errors.New("too many queues")
 
 // kind says which limit a queue counts towards. Dead-letter queues and ordinary queues are counted separately, so that
@@ -38,22 +38,12 @@ const (
 	declaredKind   kind = "declared queues" // listed in the configuration; not limited and never evicted
 )
 
-// tableConfig configures a table. All fields are required.
-type tableConfig struct {
-	// MaxQueues is the maximum number of queues of each kind. 0 means no limit.
-	MaxQueues int
-	// UserShare is the fraction of MaxQueues that one owner may have (see share.Limit).
-	UserShare float64
-	// Evict deletes q from NATS and removes it from the table. It fails if q is in use or holds messages. If owner is
-	// set, Evict also fails if q has a different owner.
-	Evict func(q *queue, owner string) error
-	// EvictionTimeout limits one search for a queue to evict.
-	EvictionTimeout time.Duration
-}
-
 // table maps channels to queues. It is safe for concurrent use.
 type table struct {
-	cfg tableConfig
+	cfg *Config
+	// deleteIdle deletes q from NATS and removes it from the table. It fails if q is in use or holds messages. If owner
+	// is set, it also fails if q has a different owner.
+	deleteIdle func(q *queue, owner string) error
 
 	mu               sync.Mutex
 	queuesByChannel  map[string]*queue           // guarded by mu
@@ -72,8 +62,8 @@ func (g evictionGroup) contains(kind kind, owner string) bool {
 }
 
 // newTable returns an empty table.
-func newTable(cfg tableConfig) *table {
-	return &table{cfg: cfg, queuesByChannel: map[string]*queue{}, evictionFailedAt: map[evictionGroup]time.Time{}}
+func newTable(cfg *Config, deleteIdle func(q *queue, owner string) error) *table {
+	return &table{cfg: cfg, deleteIdle: deleteIdle, queuesByChannel: map[string]*queue{}, evictionFailedAt: map[evictionGroup]time.Time{}}
 }
 
 // Get returns the channel's queue, or nil.
@@ -177,11 +167,11 @@ func (t *table) evict(ctx context.Context, g evictionGroup) bool {
 	}
 	hasConcurrentDeletion, start := false, time.Now()
 	for _, q := range t.idleQueues(g) {
-		if t.cfg.Evict(q, g.owner) == nil {
+		if t.deleteIdle(q, g.owner) == nil {
 			return true
 		}
 		hasConcurrentDeletion = hasConcurrentDeletion || q.IsBeingDeleted()
-		if ctx.Err() != nil || time.Since(start) > t.cfg.EvictionTimeout {
+		if ctx.Err() != nil || time.Since(start) > t.cfg.Streams.PublishTimeout() {
 			hasConcurrentDeletion = false
 			break
 		}

@@ -9,8 +9,6 @@ import (
 
 	"github.com/nats-io/nats.go"
 
-	"github.com/natstomp/natstomp/bridge/broker"
-	"github.com/natstomp/natstomp/bridge/cluster"
 	"github.com/natstomp/natstomp/bridge/stream"
 )
 
@@ -36,21 +34,14 @@ const (
 	shortUsageResponseTimeout = 500 * time.Millisecond
 )
 
-// usageConfig configures a usageTracker. All fields are required.
-type usageConfig struct {
-	Broker  *broker.Broker
-	Streams *stream.Client
-	Locker  *cluster.Locker
-	// OnUsed is called when another node has used the channel's queue until now, and OnDeleted when another node has
-	// finished or abandoned deleting it. They are called from one goroutine and must not block.
-	OnUsed, OnDeleted func(channel string)
-}
-
 // usageTracker exchanges one node's notices and usage requests with the other nodes. After Start, its methods are safe
 // for concurrent use.
 type usageTracker struct {
-	cfg    usageConfig
+	cfg    *Config
 	nodeID string
+	// onUsed is called when another node has used the channel's queue until now, and onDeleted when another node has
+	// finished or abandoned deleting it. They are called from one goroutine and must not block.
+	onUsed, onDeleted func(channel string)
 
 	usageRequests      chan *nats.Msg
 	noticeSub          *nats.Subscription // receives the notices of all nodes
@@ -62,9 +53,11 @@ type usageTracker struct {
 }
 
 // newUsageTracker returns a usageTracker. Call Start before using it.
-func newUsageTracker(cfg usageConfig) *usageTracker {
+func newUsageTracker(cfg *Config, onUsed, onDeleted func(channel string)) *usageTracker {
 	return &usageTracker{
 		cfg:                cfg,
+		onUsed:             onUsed,
+		onDeleted:          onDeleted,
 		nodeID:             nats.NewInbox()[len(nats.InboxPrefix):],
 		usageRequests:      make(chan *nats.Msg, 256),
 		usageSubs:          make(map[*stream.Stream]*nats.Subscription),
@@ -90,7 +83,7 @@ func (u *usageTracker) handleNotice(noticeKind string, payload []byte) {
 	channel := string(payload)
 	switch noticeKind {
 	case noticeQueueUsed:
-		u.cfg.OnUsed(channel)
+		u.onUsed(channel)
 	case noticeQueueDeleting:
 		u.mu.Lock()
 		u.deletionStartTimes[channel] = time.Now()
@@ -99,7 +92,7 @@ func (u *usageTracker) handleNotice(noticeKind string, payload []byte) {
 		// Mark this node's queue object as deleted before removing the entry from deletionStartTimes. Removing the
 		// entry releases the goroutines that wait to recreate the queue, and they must not assume that the old stream
 		// still exists.
-		u.cfg.OnDeleted(channel)
+		u.onDeleted(channel)
 		u.mu.Lock()
 		delete(u.deletionStartTimes, channel)
 		u.mu.Unlock()

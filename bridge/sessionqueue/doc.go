@@ -1,5 +1,5 @@
 // Package sessionqueue implements session queues, which are cheap enough to give one to every browser. The behavior is
-// described in docs/reference/session-queues.md.
+// described in docs/reference/session-queues.md. Start with node.go.
 //
 // All session queues share one stream, in which each has a subject. The stream has no consumer. A queue has only one
 // subscriber, so the subscriber's node can do a consumer's work in memory: it remembers how far it has delivered, and

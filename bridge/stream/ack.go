@@ -32,8 +32,8 @@ var (
 	progressPayload     = []byte("+WPI")
 )
 
-// Delivery identifies one delivery of a message to a client, so that it can be acked or nacked. Package redo stores it
-// with encoding/gob, so the field names are part of a storage format.
+// Delivery identifies one delivery of a message to a client, so that it can be acked or nacked. Package transaction
+// stores it with encoding/gob, so the field names are part of a storage format.
 type Delivery struct {
 	// Reply is the subject to which the ack or nack is sent.
 	Reply string

@@ -1,12 +1,14 @@
 // Package stream publishes to and consumes from JetStream streams, and keeps doing so in order across NATS outages. It
-// does not deal with destinations: package bridge decides which streams exist and how they are configured.
+// does not deal with destinations: packages queue and storedtopic decide which streams exist and how they are
+// configured.
 //
 // A node has one [Client], which holds the shared state and owns the goroutines, and one [Stream] for each stream that
-// it uses.
+// it uses. Start with client.go and stream.go. config.go has the settings that all streams share, and binding.go finds
+// the streams and consumers of destinations.bindings.
 //
 // # Publishing
 //
-// A publisher reserves space in the stream's PublishWindow and calls [Stream.Publish] with one message or
+// A publisher reserves space in the stream's [PublishWindow] (window.go) and calls [Stream.Publish] with one message or
 // an atomic batch (publish.go). The stream's resend.Sender transmits it and retries until the PubAck arrives
 // (puback.go) or the publish timeout expires. Wherever a retry could store a message twice, the message carries an ID,
 // so that JetStream drops the duplicate. [Client.NewCorePublisher] gives the same ordering to messages that are not
@@ -18,13 +20,18 @@
 // (subscription.go). An [OrderedReader] replays a stream through a private consumer without acks
 // (ordered.go). Both run the same pull loop (pull.go), which requests only as much as the receiver has credit for
 // (pull_budget.go). Readers of large backlogs take turns (bulk.go), and so do the subscriptions of one consumer
-// (round_robin.go).
+// (round_robin.go and rotation.go).
 //
 // A Subscription to a dispatched queue gets its messages from package dispatch instead of pulling (dispatched.go).
 //
 // Acks and nacks go through the Client (ack.go). When a Subscription stops, it cancels its pulls and requeues all
 // unacked messages in stream order (requeue.go). A pull that cannot be canceled is watched until it ends
 // (abandoned_pull.go).
+//
+// # Reading without a consumer
+//
+// A work queue allows no second consumer, so a [Browser] reads a queue by sequence number (browse.go and cursor.go).
+// newest.go finds the newest messages in the same way.
 //
 // # Failures
 //

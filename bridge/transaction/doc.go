@@ -1,10 +1,9 @@
 // Package transaction provides atomic operations that span several JetStream streams, or that combine publishes with
-// acks. JetStream's own atomic batches cover only publishes to one stream. The package is used for a COMMIT that sends
-// to several streams or combines SENDs with ACKs, and for moving a message to its dead-letter queue or another queue.
-// On a single node it also replaces atomic batches, which are slow there.
+// acks. JetStream's own atomic batches cover only publishes to one stream. The package stores each COMMIT, and moves
+// messages to their dead-letter queues or to other queues.
 //
-// It works like a redo log. The messages of a [Transaction] for one stream are called a part. [Log.Commit] takes these
-// steps:
+// Start with commit.go, where [Log.Commit] chooses between a batch and a redo record. The messages of a [Transaction]
+// for one stream are called a part. A commit with a redo record takes these steps:
 //
 //  1. Make sure that the transaction can be applied. Build and validate the messages, and reserve room for them in
 //     their queues (part.go). Check that no other transaction has consumed the messages that it acks (input.go).

@@ -238,19 +238,10 @@ func commitAsync(t *testing.T, log *transaction.Log, tx transaction.Transaction)
 func TestRecordThatAnotherNodeRecoveredIsNotAppliedAgain(t *testing.T) {
 	tier.Full(t)
 	t.Parallel()
-	srv := bridgetest.StartNATS(t)
-	other := bridgetest.NewNodeOnServer(t, srv, nil)
-	node, isStalled, resume := newStallingNode(t, srv, recordPubAck)
-	defer resume()
-	await := commitAsync(t, node.NewRedoLog(&bridgetest.LogBuffer{}), transaction.Transaction{Sends: newSends(node, "/queue/x", "a", "b")})
-	<-isStalled
-	time.Sleep(4500 * time.Millisecond) // No node recovers a younger record of another node.
-	other.RestartRedoLog()
-	resume()
-	await()
-	if got := node.QueueLength("x"); got != 2 {
-		t.Errorf("got %d messages, want 2", got)
-	}
+	expectOneCopyAfterStall(t, func(other *bridgetest.Node) {
+		time.Sleep(4500 * time.Millisecond) // No node recovers a younger record of another node.
+		other.RestartRedoLog()
+	})
 }
 
 // TestPausedNodeDoesNotApplyCompletedRecord pauses a node after it has written a record. Another node completes the
@@ -258,14 +249,22 @@ func TestRecordThatAnotherNodeRecoveredIsNotAppliedAgain(t *testing.T) {
 func TestPausedNodeDoesNotApplyCompletedRecord(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()
+	expectOneCopyAfterStall(t, func(other *bridgetest.Node) {
+		time.Sleep(31 * time.Second) // A running node keeps the markers for a minute.
+		other.RestartRedoLog().Stop()
+	})
+}
+
+// expectOneCopyAfterStall commits a transaction on a node that stalls after it has written the record. It calls
+// duringStall with a second node, and then checks that each message was stored once.
+func expectOneCopyAfterStall(t *testing.T, duringStall func(other *bridgetest.Node)) {
 	srv := bridgetest.StartNATS(t)
 	other := bridgetest.NewNodeOnServer(t, srv, nil)
 	node, isStalled, resume := newStallingNode(t, srv, recordPubAck)
 	defer resume()
 	await := commitAsync(t, node.NewRedoLog(&bridgetest.LogBuffer{}), transaction.Transaction{Sends: newSends(node, "/queue/x", "a", "b")})
 	<-isStalled
-	time.Sleep(31 * time.Second) // A running node keeps the markers for a minute.
-	other.RestartRedoLog().Stop()
+	duringStall(other)
 	resume()
 	await()
 	if got := node.QueueLength("x"); got != 2 {

@@ -139,13 +139,8 @@ func (s *Send) msgID() string {
 // CheckSize returns stream.ErrTooLarge or stream.ErrHeadersTooLarge if NATS would reject the message because of its
 // size.
 func (b *Bridge) CheckSize(s Send) error {
-	_, err := b.storedSize(s)
+	_, err := stream.CheckSize(b.cfg.Broker.DataConn, s.natsMessage(s.Route.Subject, time.Now()), s.spareHeaderBytes(), b.IsStored(s.Route))
 	return err
-}
-
-// storedSize returns an upper bound on the bytes that the message needs in a stream, or the error of CheckSize.
-func (b *Bridge) storedSize(s Send) (int, error) {
-	return stream.CheckSize(b.cfg.Broker.DataConn, s.natsMessage(s.Route.Subject, time.Now()), s.spareHeaderBytes(), b.IsStored(s.Route))
 }
 
 // SendQueue stores one message in a queue or a stored topic, and creates the stream on first use. It blocks while the
@@ -163,7 +158,7 @@ func (b *Bridge) SendQueue(s Send, done func(error)) {
 		done(nil)
 		return
 	}
-	if err := b.CheckDelay(&s); err != nil {
+	if err := b.checkDelay(&s); err != nil {
 		done(err)
 		return
 	}
@@ -222,7 +217,7 @@ func (b *Bridge) DropExpiredAndDuplicates(sends []Send, now time.Time) (sendsToS
 	sendsToStore = make([]Send, 0, len(sends))
 	var seenIDs map[string]bool
 	for _, s := range sends {
-		if err := b.CheckDelay(&s); err != nil {
+		if err := b.checkDelay(&s); err != nil {
 			return nil, err
 		}
 		if s.Options.expiresBeforeDue(now) {
@@ -301,8 +296,8 @@ func (b *Bridge) UpdateExpiry(batch *Batch, now time.Time) {
 	})
 }
 
-// CheckDelay returns an error if the SEND has a delay that its queue cannot honor.
-func (b *Bridge) CheckDelay(s *Send) error {
+// checkDelay returns an error if the SEND has a delay that its queue cannot honor.
+func (b *Bridge) checkDelay(s *Send) error {
 	switch {
 	case s.Options.Delay == 0:
 	case s.Route.Binding != nil:

@@ -43,7 +43,7 @@ func (b *Bridge) admitToSessionQueues(sends []Send, natsMessage func(i int) *nat
 			continue
 		}
 		// A message can take several times as much room in the stream as in its frame.
-		storedBytes, err := b.storedSize(*s)
+		storedBytes, err := stream.CheckSize(b.cfg.Broker.DataConn, natsMessage(i), s.spareHeaderBytes(), true)
 		if err != nil {
 			return nil, err
 		}

@@ -24,7 +24,7 @@ const (
 )
 
 // TestArchitecture checks the imports and the sizes of all files in the module. It ignores build constraints,
-// so it also covers the files for other platforms.
+// so it also covers the files for other platforms. It also checks that the architecture page lists each package.
 func TestArchitecture(t *testing.T) {
 	root := os.DirFS("..")
 	packages := map[string]bool{}
@@ -52,12 +52,20 @@ func TestArchitecture(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for pkg := range allowedImports {
-		if !packages[pkg] {
-			t.Errorf("allowedImports lists %s, which does not exist", pkg)
+	for _, pattern := range slices.Concat(layers...) {
+		if !packages[pattern] && !strings.HasSuffix(pattern, "/...") {
+			t.Errorf("layers lists %s, which does not exist", pattern)
+		}
+	}
+	page := readFile(t, "../docs/architecture.md")
+	for pkg := range packages {
+		if isProduct(pkg) && !strings.Contains(page, "\n| `"+pkg+"` |") {
+			t.Errorf("the list of packages in docs/architecture.md lacks %s", pkg)
 		}
 	}
 }
+
+func isProduct(pkg string) bool { return !isWithin(pkg, "test") && !isWithin(pkg, "examples") }
 
 // isIgnoredDir reports whether a directory with this name holds no packages of the module.
 func isIgnoredDir(name string) bool {
@@ -102,12 +110,12 @@ func checkImport(name, importPath string) error {
 		return errors.New("cgo is not allowed")
 	}
 	pkg := path.Dir(name)
-	if strings.HasSuffix(name, "_test.go") || isWithin(pkg, "test") || isWithin(pkg, "examples") {
+	if strings.HasSuffix(name, "_test.go") || !isProduct(pkg) {
 		return nil
 	}
 	if localPackage, ok := strings.CutPrefix(importPath, module+"/"); ok {
-		if !matchesAny(allowedImports[pkg], localPackage) {
-			return fmt.Errorf("allowedImports does not let %s import %s", pkg, localPackage)
+		if layer := layerOf(pkg); layer < 0 || layerOf(localPackage) < layer {
+			return fmt.Errorf("layers does not let %s import %s", pkg, localPackage)
 		}
 		return nil
 	}
@@ -115,13 +123,13 @@ func checkImport(name, importPath string) error {
 		return nil // A path without a domain name belongs to the standard library, which is always allowed.
 	}
 	library := ""
-	for candidate := range allowedImportersByLibrary {
+	for candidate := range importersByLibrary {
 		if isWithin(importPath, candidate) && len(candidate) > len(library) {
 			library = candidate
 		}
 	}
-	if !matchesAny(allowedImportersByLibrary[library], pkg) {
-		return fmt.Errorf("allowedImportersByLibrary does not let %s import %s", pkg, importPath)
+	if !matchesAny(importersByLibrary[library], pkg) {
+		return fmt.Errorf("importersByLibrary does not let %s import %s", pkg, importPath)
 	}
 	return nil
 }
@@ -129,10 +137,15 @@ func checkImport(name, importPath string) error {
 // isWithin reports whether pkg is dir or a package below it.
 func isWithin(pkg, dir string) bool { return pkg == dir || strings.HasPrefix(pkg, dir+"/") }
 
+// layerOf returns the index of a package's entry in layers, or -1.
+func layerOf(pkg string) int {
+	return slices.IndexFunc(layers, func(patterns []string) bool { return matchesAny(patterns, pkg) })
+}
+
 func matchesAny(patterns []string, pkg string) bool {
 	return slices.ContainsFunc(patterns, func(pattern string) bool {
-		dir, includesSubpackages := strings.CutSuffix(pattern, "...")
-		return pattern == pkg || includesSubpackages && strings.HasPrefix(pkg, dir)
+		dir, includesSubpackages := strings.CutSuffix(pattern, "/...")
+		return pattern == pkg || includesSubpackages && isWithin(pkg, dir)
 	})
 }
 
@@ -143,13 +156,11 @@ func TestImportRules(t *testing.T) {
 		allowed        bool
 	}{
 		{"cmd/natstomp/a.go", module + "/connector", true},
-		{"cmd/natstomp/a.go", module + "/router", false},
 		{"connector/a.go", module + "/connector/internal/metrics", true},
 		{"connector/a.go", module + "/policies", false},
 		{sessionPackage + "/a.go", module + "/connector", false},
 		{sessionPackage + "/a.go", module + "/connector/internal/registry", false},
 		{sessionPackage + "/a.go", module + "/connector/internal/operator", false},
-		{"connector/auth/a.go", module + "/authz", false},
 		{"connector/frame/a.go", module + "/router", false},
 		{"connector/config/a.go", module + "/router", false},
 		{"bridge/a.go", module + "/router", true},
@@ -157,10 +168,9 @@ func TestImportRules(t *testing.T) {
 		{"bridge/a.go", module + "/connector", false},
 		{"bridge/a_test.go", module + "/connector", true},
 		{"bridge/stream/a.go", module + "/bridge", false},
-		{"bridge/stream/a.go", module + "/bridge/internal/fsync", false},
-		{"bridge/message/a.go", module + "/bridge/broker", false},
-		{"router/a.go", module + "/connector/frame", false},
-		{"router/selector/a.go", module + "/router", false},
+		{"bridge/queue/a.go", module + "/bridge", false},
+		{"bridge/a.go", module + "/authz", false},
+		{"bridge/a.go", module + "/unlisted", false},
 		{"unlisted/a.go", module + "/router", false},
 		{"examples/hello/a.go", module + "/connector", true},
 
@@ -172,11 +182,10 @@ func TestImportRules(t *testing.T) {
 		{"bridge/broker/a.go", "C", false},
 		{sessionPackage + "/a.go", "github.com/nats-io/nats.go", false},
 		{"connector/a.go", "github.com/prometheus/client_golang/prometheus", true},
-		{"connector/a.go", "github.com/prometheus/client_golang/prometheus/promhttp", false},
 		{"connector/a.go", "go.opentelemetry.io/otel/sdk/trace", false},
 		{"connector/a.go", "github.com/go-stomp/stomp/v3", false},
 		{"cmd/natstomp/internal/cli/a.go", "github.com/spf13/cobra", true},
-		{"cmd/natstomp/internal/cli/a.go", "github.com/spf13/cobra-cli", false},
+		{"cmd/natstomp/internal/cli/a.go", "golang.org/x/terminal", false},
 		{"test/interop/a.go", "github.com/go-stomp/stomp/v3", true},
 	} {
 		if err := checkImport(tt.file, tt.imported); (err == nil) != tt.allowed {

@@ -38,9 +38,9 @@ func NewLocker(b *broker.Broker, streams *stream.Client, log *slog.Logger) *Lock
 	return &Locker{broker: b, streams: streams, log: log}
 }
 
-// Lock acquires the lock named key, and polls NATS until it is free or ctx ends. The lock is held until the caller
+// lock acquires the lock named key, and polls NATS until it is free or ctx ends. The lock is held until the caller
 // calls unlock, but for at most 5 s. After an error, unlock is nil.
-func (l *Locker) Lock(ctx context.Context, key string) (unlock func(), err error) {
+func (l *Locker) lock(ctx context.Context, key string) (unlock func(), err error) {
 	kv, err := l.openBucket(ctx, jetstream.KeyValueConfig{
 		Bucket: lockBucket, Description: "natstomp locks, shared by all nodes", LimitMarkerTTL: time.Second, MaxBytes: 1 << 20,
 	})

@@ -17,7 +17,7 @@ type StreamChange func(current *jetstream.StreamInfo, cfg *jetstream.StreamConfi
 // configuration, so UpdateStream reads and writes it under a lock. Concurrent calls on any nodes therefore cannot undo
 // each other's changes. It does not retry.
 func (l *Locker) UpdateStream(ctx context.Context, name string, change StreamChange) (*jetstream.StreamInfo, error) {
-	unlock, err := l.Lock(ctx, "stream."+name)
+	unlock, err := l.lock(ctx, "stream."+name)
 	if err != nil {
 		return nil, err
 	}

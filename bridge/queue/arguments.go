@@ -87,10 +87,10 @@ func ArgumentsOfStream(cfg *jetstream.StreamConfig) Arguments {
 	return DecodeArguments(cfg.Metadata[argumentsMetadataKey])
 }
 
-// OverriddenBy returns a copy of a, overwritten with each field that is set in other. Some fields are replaced
+// overriddenBy returns a copy of a, overwritten with each field that is set in other. Some fields are replaced
 // together, because they determine the same thing: the length limits with Overflow, and Expires with AutoDelete.
-func (a Arguments) OverriddenBy(other Arguments) Arguments {
-	if other.HasLengthLimit() {
+func (a Arguments) overriddenBy(other Arguments) Arguments {
+	if other.hasLengthLimit() {
 		a.MaxLength, a.MaxLengthBytes, a.Overflow = other.MaxLength, other.MaxLengthBytes, ""
 	}
 	if other.Expires > 0 {
@@ -104,14 +104,14 @@ func (a Arguments) OverriddenBy(other Arguments) Arguments {
 	return a
 }
 
-// HasLengthLimit reports whether MaxLength or MaxLengthBytes is set.
-func (a Arguments) HasLengthLimit() bool { return a.MaxLength > 0 || a.MaxLengthBytes > 0 }
+// hasLengthLimit reports whether MaxLength or MaxLengthBytes is set.
+func (a Arguments) hasLengthLimit() bool { return a.MaxLength > 0 || a.MaxLengthBytes > 0 }
 
-// RejectsOverflow reports whether the queue has a length limit at which it rejects new messages.
-func (a Arguments) RejectsOverflow() bool { return a.HasLengthLimit() && a.Overflow == RejectPublish }
+// rejectsOverflow reports whether the queue has a length limit at which it rejects new messages.
+func (a Arguments) rejectsOverflow() bool { return a.hasLengthLimit() && a.Overflow == RejectPublish }
 
 // DropsOverflow reports whether the queue has a length limit at which it drops its oldest messages.
-func (a Arguments) DropsOverflow() bool { return a.HasLengthLimit() && a.Overflow != RejectPublish }
+func (a Arguments) DropsOverflow() bool { return a.hasLengthLimit() && a.Overflow != RejectPublish }
 
 // BySettingName returns the text of each argument that is set, keyed by its name in queues.settings. The result is not
 // nil.
@@ -125,7 +125,7 @@ func (a Arguments) BySettingName() map[string]string {
 	add("max_age", a.MessageTTL > 0, a.MessageTTL)
 	add("max_length", a.MaxLength > 0, a.MaxLength)
 	add("max_length_bytes", a.MaxLengthBytes > 0, a.MaxLengthBytes)
-	add("overflow", a.HasLengthLimit(), cmp.Or(a.Overflow, DropHead))
+	add("overflow", a.hasLengthLimit(), cmp.Or(a.Overflow, DropHead))
 	add("expires", a.Expires > 0, a.Expires)
 	add("auto_delete", a.AutoDelete, true)
 	add("dead_letter_queue", a.DeadLetterQueue != "", a.DeadLetterQueue)

@@ -47,10 +47,10 @@ func (m *Manager) createStream(ctx context.Context, q *queue) (*jetstream.Stream
 	if info != nil || err != nil {
 		return info, err
 	}
-	if err := m.usageTracker.WaitForNotices(); err != nil {
+	if err := m.usageTracker.waitForNotices(); err != nil {
 		return nil, err
 	}
-	if m.usageTracker.IsOtherNodeDeleting(q.channel) {
+	if m.usageTracker.isOtherNodeDeleting(q.channel) {
 		// Another node is deleting the queue, so the caller must try again later. If a stream is created while
 		// nats-server is still deleting a stream of the same name, the new stream's files are lost.
 		return nil, stream.ErrStreamBeingDeleted
@@ -100,7 +100,7 @@ func (q *queue) adaptStreamConfig(cfg *jetstream.StreamConfig) {
 	// The operator may have configured a length limit, or declared the queue, after it was created.
 	stored := ArgumentsOfStream(cfg)
 	if q.settings.MaxLength > 0 || q.settings.MaxLengthBytes > 0 || q.settings.Overflow != "" || q.settings.IsDeclared && stored.MaxLength > 0 {
-		q.settings.Arguments(stored).ApplyMaxLength(cfg)
+		q.settings.Arguments(stored).applyMaxLength(cfg)
 	}
 	stream.AddFeatures(cfg, q.subject, q.stream.DedupMarkerSubject(">"))
 }

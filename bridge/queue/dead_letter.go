@@ -22,7 +22,7 @@ func (m *Manager) DeadLetterTarget(source router.Route) (channel string, ok bool
 		return m.cfg.DeadLetterQueue, true
 	}
 	var arguments Arguments
-	if q := m.table.Get(source.Channel); q != nil {
+	if q := m.table.get(source.Channel); q != nil {
 		arguments = q.arguments.Load().Arguments
 	}
 	return m.DeadLetterTargetOf(source.Channel, arguments)

@@ -35,13 +35,13 @@ const (
 
 // idleExpiry returns the idle time after which the queue is deleted, or 0 for never.
 func (q *queue) idleExpiry() time.Duration {
-	return q.settings.Expiry(time.Duration(q.requestedExpiryMillis.Load())*time.Millisecond, q.arguments.Load().Overrides)
+	return q.settings.expiry(time.Duration(q.requestedExpiryMillis.Load())*time.Millisecond, q.arguments.Load().Overrides)
 }
 
 // hasExpired reports whether the queue has been unused for its whole expiry period, as far as this node knows.
 func (q *queue) hasExpired() bool {
 	idleExpiry := q.idleExpiry()
-	return idleExpiry > 0 && q.stream.PublishWindow.IsUnused() && q.activity.IdleTime() >= idleExpiry
+	return idleExpiry > 0 && q.stream.PublishWindow.IsUnused() && q.activity.idleTime() >= idleExpiry
 }
 
 // runExpiryLoop periodically deletes expired queues with their messages, until the manager stops.
@@ -57,7 +57,7 @@ func (m *Manager) runExpiryLoop() {
 				m.cfg.Logger.Debug("failed to discover queues created by other nodes", "err", err)
 			}
 		}
-		expiredQueues := slices.DeleteFunc(m.table.All(), func(q *queue) bool { return !q.hasExpired() })
+		expiredQueues := slices.DeleteFunc(m.table.all(), func(q *queue) bool { return !q.hasExpired() })
 		stream.InParallel(expiredQueues, func(q *queue) {
 			idleExpiry := q.idleExpiry()
 			if idleExpiry == 0 {
@@ -83,13 +83,13 @@ func (m *Manager) announceUsedQueues(tickNumber int) {
 	if !m.cfg.Broker.IsShared() {
 		return // A single node has nobody to notify.
 	}
-	for _, q := range m.table.All() {
+	for _, q := range m.table.all() {
 		idleExpiry := q.idleExpiry()
 		ticksPerUsageNotice := max(int(idleExpiry/usageNoticesPerExpiryPeriod/m.cfg.ExpiryCheckInterval), 1)
 		if idleExpiry > 0 && tickNumber%ticksPerUsageNotice == 0 && !q.stream.PublishWindow.IsUnused() {
 			// The error can be ignored. Publishing fails when NATS is unavailable, and without NATS no other node can
 			// delete the queue.
-			_ = m.usageTracker.AnnounceUse(q.channel)
+			_ = m.usageTracker.announceUse(q.channel)
 		}
 	}
 }
@@ -111,19 +111,19 @@ func (m *Manager) evictQueue(q *queue, owner string) error {
 	}
 	err := m.deleteUnusedQueue(q, true, 0)
 	if err == nil {
-		m.cfg.Logger.Info("deleted an empty queue to stay within limits.queues", "stream", q.stream.Name, "owner", q.Owner())
+		m.cfg.Logger.Info("deleted an empty queue to stay within limits.queues", "stream", q.stream.Name, "owner", q.ownerName())
 	}
 	return err
 }
 
-// LastUse returns when the queue was last used, and whether it is idle. A queue that has yet to be created is not idle:
+// lastUse returns when the queue was last used, and whether it is idle. A queue that has yet to be created is not idle:
 // after an eviction, its creator would create a stream that the table does not count.
-func (q *queue) LastUse() (at time.Time, isIdle bool) {
+func (q *queue) lastUse() (at time.Time, isIdle bool) {
 	isCreated := q.isReady.Load() || q.stream.IsKnownToExist()
-	return q.activity.LastUse(), isCreated && q.creationCount.Load() == 0 && q.stream.PublishWindow.IsUnused()
+	return q.activity.lastUse(), isCreated && q.creationCount.Load() == 0 && q.stream.PublishWindow.IsUnused()
 }
 
-func (q *queue) IsBeingDeleted() bool { return q.deletionCount.Load() > 0 }
+func (q *queue) isBeingDeleted() bool { return q.deletionCount.Load() > 0 }
 
 // deleteUnusedQueue deletes a queue that has no users. If onlyIfEmpty is set, the queue must be empty. Otherwise the
 // queue is deleted with its messages, provided that its idle expiry still equals expectedExpiry. A dead-letter
@@ -172,10 +172,10 @@ func (m *Manager) lockAndDelete(ctx context.Context, q *queue, onlyIfEmpty bool)
 		return nil, nil
 	case err != nil:
 		return nil, err
-	case m.usageTracker.IsInUse(q.stream, onlyIfEmpty, shortUsageResponseTimeout):
+	case m.usageTracker.isInUse(q.stream, onlyIfEmpty, shortUsageResponseTimeout):
 		err = ErrInUse
 	case onlyIfEmpty || m.holdsDeadLetters(ctx, q):
-		err = m.usageTracker.RemoveSubjectIfEmpty(ctx, q.stream)
+		err = m.usageTracker.removeSubjectIfEmpty(ctx, q.stream)
 	}
 	if err != nil {
 		return unlock, err
@@ -200,7 +200,7 @@ func (m *Manager) checkDeletable(q *queue, onlyIfEmpty bool, expectedExpiry time
 		return ErrInUse // The queue has messages, or natstomp did not create its stream.
 	}
 	if info.State.Msgs > 0 && m.holdsDeadLetters(ctx, q) {
-		q.activity.MarkUsed() // A dead-letter queue expires only when it is empty. Check it again after another expiry period.
+		q.activity.markUsed() // A dead-letter queue expires only when it is empty. Check it again after another expiry period.
 		return ErrInUse
 	}
 	// Take the queue's expiry from the stream's metadata. The value in memory may be wrong: it can be left over from a
@@ -218,12 +218,12 @@ func (m *Manager) checkDeletable(q *queue, onlyIfEmpty bool, expectedExpiry time
 		}
 	case err != nil:
 		return err
-	case c.CachedInfo().NumWaiting > q.stream.AbandonedPullCount(stream.DurableName) || m.usageTracker.IsInUse(q.stream, onlyIfEmpty, timeout):
-		q.activity.RecordUseElsewhere(true)
+	case c.CachedInfo().NumWaiting > q.stream.AbandonedPullCount(stream.DurableName) || m.usageTracker.isInUse(q.stream, onlyIfEmpty, timeout):
+		q.activity.recordUseElsewhere(true)
 		return ErrInUse
-	case !onlyIfEmpty && q.activity.RecordUseElsewhere(false):
+	case !onlyIfEmpty && q.activity.recordUseElsewhere(false):
 		return ErrInUse // The queue had users at the previous check. They may be reconnecting, so do not delete it yet.
-	case q.activity.RecordLastDelivery(c.CachedInfo().Delivered.Last) && !onlyIfEmpty && !q.hasExpired():
+	case q.activity.recordLastDelivery(c.CachedInfo().Delivered.Last) && !onlyIfEmpty && !q.hasExpired():
 		return ErrInUse
 	}
 	return nil
@@ -260,7 +260,7 @@ func (m *Manager) lockForDeletion(ctx context.Context, q *queue) (unlock func(),
 // failed attempt may have deleted the stream and thereby released the lock. Another node could then recreate the queue,
 // and a retry would delete the new queue.
 func (m *Manager) deleteStream(ctx context.Context, q *queue) error {
-	if err := m.usageTracker.AnnounceDeleting(q.channel); err != nil {
+	if err := m.usageTracker.announceDeleting(q.channel); err != nil {
 		return err
 	}
 	if err := m.cfg.Broker.DeleteWatermark(q.stream.Name); err != nil {
@@ -275,12 +275,12 @@ func (m *Manager) deleteStream(ctx context.Context, q *queue) error {
 		m.deletedQueueCount.Add(1)
 		m.unregister(q)
 	}
-	return errors.Join(err, m.usageTracker.AnnounceDeleted(q.channel))
+	return errors.Join(err, m.usageTracker.announceDeleted(q.channel))
 }
 
 // Delete deletes the route's queue if it is empty and unused. Otherwise it returns ErrInUse.
 func (m *Manager) Delete(route router.Route) error {
-	q := m.table.Add(route.Channel, m.newQueue(route.Channel, route.Subject, ""))
+	q := m.table.add(route.Channel, m.newQueue(route.Channel, route.Subject, ""))
 	// The markers of recent transactions would make the queue's stream look non-empty. Recovery may still need them, so
 	// they stay if the queue cannot be deleted anyway.
 	err := m.cfg.Streams.Retry(func(ctx context.Context) error {
@@ -302,15 +302,15 @@ func (m *Manager) Delete(route router.Route) error {
 
 // handleUseByOtherNode records that another node used the channel's queue until now.
 func (m *Manager) handleUseByOtherNode(channel string) {
-	if q := m.table.Get(channel); q != nil {
-		q.activity.MarkUsed()
+	if q := m.table.get(channel); q != nil {
+		q.activity.markUsed()
 	}
 }
 
 // handleDeletionByOtherNode reacts to another node's deletion of a queue. Local subscriptions, if any, recreate the
 // queue.
 func (m *Manager) handleDeletionByOtherNode(channel string) {
-	q := m.table.Get(channel)
+	q := m.table.get(channel)
 	if q == nil {
 		return
 	}

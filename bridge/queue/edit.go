@@ -186,7 +186,7 @@ func (m *Manager) applyPatch(
 		return fmt.Errorf("%w: %s, and overflow is drop-head", ErrWouldDrop, describeExcess(after, messageCount, int64(current.State.Bytes)))
 	}
 	if !hasSameLengthLimits(before, after) {
-		after.ApplyMaxLength(cfg)
+		after.applyMaxLength(cfg)
 	}
 	stored.Revision++
 	cfg.Metadata[argumentsMetadataKey] = stored.Encode()
@@ -206,7 +206,7 @@ func checkAgainstSettings(settings Settings, previous, o Overrides) error {
 
 // checkMaxBytes returns an error if JetStream might delete messages when the stream is given the size limit maxBytes.
 func checkMaxBytes(info *jetstream.StreamInfo, maxBytes int64) error {
-	if CanSetMaxBytes(info, maxBytes, true) {
+	if canSetMaxBytes(info, maxBytes, true) {
 		return nil
 	}
 	return fmt.Errorf("%w, because lowering max_bytes to %d could delete messages: the queue (%d bytes) must either have "+
@@ -261,8 +261,8 @@ func (m *Manager) hold(route router.Route, overrides Overrides) (release func(),
 // load makes this node apply the overrides in info, unless it knows of later ones. It does not block.
 func (m *Manager) load(info *jetstream.StreamInfo) {
 	m.registerDiscovered(info)
-	if q := m.table.Get(ChannelOfStream(&info.Config)); q != nil {
-		q.activity.MarkUsed() // A new expiry counts from now.
+	if q := m.table.get(ChannelOfStream(&info.Config)); q != nil {
+		q.activity.markUsed() // A new expiry counts from now.
 		m.loadOverrides(q, info)
 	}
 }

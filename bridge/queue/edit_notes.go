@@ -11,10 +11,10 @@ func describeEffects(before, after Arguments, messageCount, streamBytes int64) (
 		result.Notes = append(result.Notes, "The new max_age applies only to new messages.")
 	}
 	if before.DropsOverflow() && after.DropsOverflow() { // The queue is already within the limits that are not lowered.
-		if !IsLower(after.MaxLength, before.MaxLength) {
+		if !isLower(after.MaxLength, before.MaxLength) {
 			after.MaxLength = 0
 		}
-		if !IsLower(after.MaxLengthBytes, before.MaxLengthBytes) {
+		if !isLower(after.MaxLengthBytes, before.MaxLengthBytes) {
 			after.MaxLengthBytes = 0
 		}
 	}
@@ -41,16 +41,16 @@ func describeExcess(limits Arguments, messageCount, streamBytes int64) string {
 }
 
 func hasSameLengthLimits(a, b Arguments) bool {
-	return a.MaxLength == b.MaxLength && a.RejectsOverflow() == b.RejectsOverflow()
+	return a.MaxLength == b.MaxLength && a.rejectsOverflow() == b.rejectsOverflow()
 }
 
 // describeRisks returns notes on the arguments in effect that an operator may not expect.
 func describeRisks(settings Settings, stored Arguments) (notes []string) {
 	inEffect := settings.Arguments(stored)
 	switch {
-	case inEffect.HasLengthLimit() && inEffect.Overflow == "":
+	case inEffect.hasLengthLimit() && inEffect.Overflow == "":
 		notes = append(notes, "At its length limit, the queue drops its oldest messages. To reject new ones instead, set overflow to reject-publish.")
-	case !inEffect.HasLengthLimit() && inEffect.Overrides.Overflow != "":
+	case !inEffect.hasLengthLimit() && inEffect.Overrides.Overflow != "":
 		notes = append(notes, "The overflow has no effect without max_length or max_length_bytes.")
 	}
 	if inEffect.Expires > 0 || inEffect.AutoDelete {

@@ -2,7 +2,7 @@ package queue
 
 // ExpireQueue deletes a known queue as if it had expired, unless it is in use.
 func (m *Manager) ExpireQueue(channel string) error {
-	q := m.table.Get(channel)
+	q := m.table.get(channel)
 	if q == nil {
 		return nil
 	}
@@ -10,9 +10,9 @@ func (m *Manager) ExpireQueue(channel string) error {
 }
 
 // TrimQueue drops the messages that exceed a queue's limit in bytes, without waiting for the next periodic check.
-func (m *Manager) TrimQueue(channel string) { m.trim(m.table.Get(channel)) }
+func (m *Manager) TrimQueue(channel string) { m.trim(m.table.get(channel)) }
 
 // QueueMeter returns the lengthMeter of a known queue.
 func (m *Manager) QueueMeter(channel string) *lengthMeter {
-	return m.table.Get(channel).meter
+	return m.table.get(channel).meter
 }

@@ -51,14 +51,14 @@ type meterPage struct {
 	stream.Length
 }
 
-// Free returns a lower bound on the room in the queue. The result is at least needed if the queue has that much room. A
+// free returns a lower bound on the room in the queue. The result is at least needed if the queue has that much room. A
 // queue that drops overflow has unlimited room, unless mustNotDrop is set. If ctx ends first, the next call continues
 // the work.
-func (m *lengthMeter) Free(ctx context.Context, needed stream.Length, mustNotDrop bool) (free stream.Length, err error) {
+func (m *lengthMeter) free(ctx context.Context, needed stream.Length, mustNotDrop bool) (free stream.Length, err error) {
 	free = stream.Length{Messages: math.MaxInt64, BodyBytes: math.MaxInt64}
 	err = m.withState(ctx, func(limits Arguments, info *jetstream.StreamInfo) (err error) {
 		state := &info.State
-		if !limits.RejectsOverflow() && !mustNotDrop {
+		if !limits.rejectsOverflow() && !mustNotDrop {
 			return nil
 		}
 		if limits.MaxLength > 0 {
@@ -268,7 +268,7 @@ const (
 // runTrimLoop periodically trims the queues to which this node has sent messages, until the manager stops.
 func (m *Manager) runTrimLoop() {
 	for range stream.Ticks(m.ctx, m.cfg.ExpiryCheckInterval) {
-		stream.InParallel(slices.DeleteFunc(m.table.All(), func(q *queue) bool {
+		stream.InParallel(slices.DeleteFunc(m.table.all(), func(q *queue) bool {
 			return !q.needsTrimming() || q.trimmedAtBytes.Load() == q.stream.PublishWindow.PublishedBytes()
 		}), m.trim)
 	}

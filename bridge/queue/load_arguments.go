@@ -50,16 +50,16 @@ func (m *Manager) loadArguments(q *queue, info *jetstream.StreamInfo) {
 	}
 	inEffect := q.settings.Arguments(created)
 	var limit stream.LengthLimit
-	if inEffect.HasLengthLimit() {
+	if inEffect.hasLengthLimit() {
 		limit = func(needed stream.Length, mustNotDrop bool) (free stream.Length, err error) {
 			err = m.cfg.Streams.Retry(func(ctx context.Context) (err error) {
-				free, err = q.meter.Free(ctx, needed, mustNotDrop)
+				free, err = q.meter.free(ctx, needed, mustNotDrop)
 				return err
 			})
 			return free, err
 		}
 	}
-	q.stream.PublishWindow.SetLengthLimit(limit, inEffect.RejectsOverflow())
+	q.stream.PublishWindow.SetLengthLimit(limit, inEffect.rejectsOverflow())
 	q.requestedArguments.Store(&created)
 	if known := q.arguments.Swap(&loadedArguments{inEffect, info.Created}); known == nil || known.Arguments != inEffect {
 		q.trimmedAtBytes.Store(-1)
@@ -69,9 +69,9 @@ func (m *Manager) loadArguments(q *queue, info *jetstream.StreamInfo) {
 // handleRepeatedArguments is called when a frame with arguments has found its queue. As in RabbitMQ, a frame with an
 // expiry counts as a use of the queue, so the queue does not expire while its producers keep declaring it.
 func (m *Manager) handleRepeatedArguments(q *queue, request *ArgumentsRequest) {
-	if expiry := q.idleExpiry(); request.Expires > 0 && expiry > 0 && q.activity.IdleTime() > expiry/usageNoticesPerExpiryPeriod {
-		q.activity.MarkUsed()
-		_ = m.usageTracker.AnnounceUse(q.channel) // This fails only without NATS, and then the frame fails too.
+	if expiry := q.idleExpiry(); request.Expires > 0 && expiry > 0 && q.activity.idleTime() > expiry/usageNoticesPerExpiryPeriod {
+		q.activity.markUsed()
+		_ = m.usageTracker.announceUse(q.channel) // This fails only without NATS, and then the frame fails too.
 	}
 	if request.OnQueueFound != nil {
 		request.OnQueueFound(q.arguments.Load().Arguments)

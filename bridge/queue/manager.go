@@ -103,7 +103,7 @@ func New(cfg Config) *Manager {
 // Start begins to track which queues other nodes use, and starts the periodic tasks. On a single node, streams lists
 // the stored streams, and Start recovers the queues among them. Otherwise it is nil; call Discover afterwards.
 func (m *Manager) Start(ctx context.Context, streams []*jetstream.StreamInfo) error {
-	if err := m.usageTracker.Start(); err != nil {
+	if err := m.usageTracker.start(); err != nil {
 		return err
 	}
 	if err := m.recoverQueues(ctx, streams); err != nil {
@@ -130,7 +130,7 @@ func (m *Manager) DeletedCount() uint64 { return m.deletedQueueCount.Load() }
 func (m *Manager) TrimmedCount() uint64 { return m.trimmedMessageCount.Load() }
 
 // Has reports whether this node knows a queue with the given channel.
-func (m *Manager) Has(channel string) bool { return m.table.Get(channel) != nil }
+func (m *Manager) Has(channel string) bool { return m.table.get(channel) != nil }
 
 // Settings returns the configured settings of a channel's queue.
 func (m *Manager) Settings(channel string) Settings {
@@ -152,7 +152,7 @@ func (m *Manager) newQueue(channel, subject, owner string) *queue {
 	q.meter = &lengthMeter{broker: m.cfg.Broker, stream: st.Name, subject: subject, settings: &q.settings, turn: make(chan struct{}, 1)}
 	m.loadArguments(q, &jetstream.StreamInfo{})
 	q.owner.Store(owner)
-	q.activity.MarkUsed()
+	q.activity.markUsed()
 	return q
 }
 
@@ -167,7 +167,7 @@ func (m *Manager) Ensure(route router.Route, owner string) error {
 // Totals returns this node's totals by channel. It omits bound queues, session queues and totals of zero.
 func (m *Manager) Totals() map[string]stream.Totals {
 	totals := make(map[string]stream.Totals)
-	for _, q := range m.table.All() {
+	for _, q := range m.table.all() {
 		if t := q.stream.Totals(); t != (stream.Totals{}) {
 			totals[q.channel] = t
 		}
@@ -177,7 +177,7 @@ func (m *Manager) Totals() map[string]stream.Totals {
 
 // CountRemoved adds the messages that an operator has removed from a queue to its totals.
 func (m *Manager) CountRemoved(channel string, count uint64) {
-	if q := m.table.Get(channel); q != nil {
+	if q := m.table.get(channel); q != nil {
 		q.stream.CountRemoved(count)
 	}
 }
@@ -218,11 +218,11 @@ func (m *Manager) getOrCreateQueue(route router.Route, owner string, request *Ar
 // there is none. It does not create the queue on NATS. At a limit, it tries to make room by deleting an empty, unused
 // queue.
 func (m *Manager) lookupOrRegister(route router.Route, owner string) (*queue, error) {
-	if q := m.table.Get(route.Channel); q != nil {
+	if q := m.table.get(route.Channel); q != nil {
 		return q, nil
 	}
 	kind := queueKind(route.Channel, m.cfg.Settings(route.Channel))
-	if m.cfg.Broker.IsShared() && m.table.Share(kind, owner) > 0 {
+	if m.cfg.Broker.IsShared() && m.table.share(kind, owner) > 0 {
 		// Another node may have created the queue. Using it then needs no room in the owner's share.
 		if s, err := m.cfg.Streams.FindStream(StreamName(route.Channel)); err == nil {
 			m.registerDiscovered(s.CachedInfo())
@@ -230,7 +230,7 @@ func (m *Manager) lookupOrRegister(route router.Route, owner string) (*queue, er
 			return nil, err
 		}
 	}
-	return m.table.GetOrAdd(m.ctx, route.Channel, kind, owner, func() *queue { return m.newQueue(route.Channel, route.Subject, owner) })
+	return m.table.getOrAdd(m.ctx, route.Channel, kind, owner, func() *queue { return m.newQueue(route.Channel, route.Subject, owner) })
 }
 
 // ensureExists creates the queue's stream and consumer if they are missing. Concurrent callers share one attempt, and a
@@ -254,6 +254,6 @@ func (m *Manager) ensureExists(q *queue, request *ArgumentsRequest, isForConsume
 // unregister removes q from this node's table of queues. The queue must no longer exist on NATS and must have no local
 // subscriptions. Callers that still hold q will see that it is deleted and look the queue up again.
 func (m *Manager) unregister(q *queue) {
-	m.table.Remove(q.channel, q)
+	m.table.remove(q.channel, q)
 	q.stream.SetDeleted()
 }

@@ -8,18 +8,18 @@ import (
 // Owner returns the owner of the route's queue (see package share). It returns "" if the queue has no owner, or if
 // the route is not a queue that this node knows.
 func (m *Manager) Owner(route router.Route) string {
-	if q := m.table.Get(route.Channel); q != nil && route.Pattern == router.Queues {
-		return q.Owner()
+	if q := m.table.get(route.Channel); q != nil && route.Pattern == router.Queues {
+		return q.ownerName()
 	}
 	return ""
 }
 
-func (q *queue) Owner() string {
+func (q *queue) ownerName() string {
 	owner, _ := q.owner.Load().(string)
 	return owner
 }
 
-func (q *queue) Kind() kind { return queueKind(q.channel, q.settings) }
+func (q *queue) kind() kind { return queueKind(q.channel, q.settings) }
 
 func queueKind(channel string, settings Settings) kind {
 	switch {

@@ -27,7 +27,7 @@ func (m *Manager) recoverQueues(ctx context.Context, streams []*jetstream.Stream
 			firstErr.CompareAndSwap(nil, &err)
 			return
 		}
-		m.table.Add(q.channel, q)
+		m.table.add(q.channel, q)
 	})
 	if err := firstErr.Load(); err != nil {
 		return *err
@@ -48,8 +48,8 @@ func (m *Manager) queueFromStream(info *jetstream.StreamInfo) (*queue, bool) {
 	}
 	q := m.newQueue(channel, route.Subject, share.Owner(streamConfig.Metadata))
 	m.loadArguments(q, info)
-	if q.activity.SetLastUse(info.Created); info.State.LastTime.After(info.Created) {
-		q.activity.SetLastUse(info.State.LastTime)
+	if q.activity.setLastUse(info.Created); info.State.LastTime.After(info.Created) {
+		q.activity.setLastUse(info.State.LastTime)
 	}
 	return q, true
 }
@@ -87,11 +87,11 @@ func (m *Manager) Discover(ctx context.Context) error {
 
 // registerDiscovered registers the queue that a stream represents, or updates the queue if it is already known.
 func (m *Manager) registerDiscovered(info *jetstream.StreamInfo) {
-	if q := m.table.Get(info.Config.Metadata[channelMetadataKey]); q == nil {
+	if q := m.table.get(info.Config.Metadata[channelMetadataKey]); q == nil {
 		if q, ok := m.queueFromStream(info); ok {
 			q.stream.SetCreationTime(info)
-			q.activity.AssumeUseElsewhere() // Assume that the queue's creator still uses it.
-			m.table.Add(q.channel, q)
+			q.activity.assumeUseElsewhere() // Assume that the queue's creator still uses it.
+			m.table.add(q.channel, q)
 		}
 	} else if q.stream.Name == info.Config.Name {
 		if q.stream.IsKnownToExist() && q.creationCount.Load() == 0 && !info.Created.Before(q.arguments.Load().streamCreatedAt) {
@@ -133,7 +133,7 @@ func (m *Manager) ApplySettings(listed *jetstream.StreamInfo) error {
 // delivered in watermarks, by stream name. It removes the entry of a queue for which that sequence is unknown.
 func (m *Manager) SaveWatermarks(ctx context.Context, watermarks map[string]uint64) {
 	var mu sync.Mutex // guards watermarks
-	stream.InParallel(m.table.All(), func(q *queue) {
+	stream.InParallel(m.table.all(), func(q *queue) {
 		maxDeliveredSeq, isKnown := m.finalWatermark(ctx, q)
 		mu.Lock()
 		defer mu.Unlock()

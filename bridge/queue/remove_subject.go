@@ -19,14 +19,14 @@ const subjectRemovalDelay = 100 * time.Millisecond
 // ErrInUse means that a queue was not deleted because it is in use or not empty.
 var ErrInUse = errors.New("queue is in use or not empty")
 
-// RemoveSubjectIfEmpty stops an empty queue from accepting messages, by removing the queue's subject from its stream.
+// removeSubjectIfEmpty stops an empty queue from accepting messages, by removing the queue's subject from its stream.
 // The queue must be locked for deletion.
 //
-// The result is nil only if the stream is still empty afterwards. To verify that, RemoveSubjectIfEmpty publishes a
+// The result is nil only if the stream is still empty afterwards. To verify that, removeSubjectIfEmpty publishes a
 // placeholder message, which JetStream accepts only if the stream's last sequence has not changed.
 //
 // If the deletion is abandoned, the node that recreates the consumer restores the subject.
-func (u *usageTracker) RemoveSubjectIfEmpty(ctx context.Context, st *stream.Stream) error {
+func (u *usageTracker) removeSubjectIfEmpty(ctx context.Context, st *stream.Stream) error {
 	var lastSequence uint64
 	_, err := u.cfg.Locker.UpdateStream(ctx, st.Name, func(info *jetstream.StreamInfo, cfg *jetstream.StreamConfig) error {
 		if info.State.Msgs > 0 {

@@ -53,7 +53,7 @@ func (s Settings) Arguments(stored Arguments) Arguments {
 	if s.IsDeclared {
 		stored = Arguments{Overrides: stored.Overrides, Revision: stored.Revision}
 	}
-	inEffect := stored.OverriddenBy(configured).withOverrides()
+	inEffect := stored.overriddenBy(configured).withOverrides()
 	if s.IsDeclared {
 		inEffect.Expires, inEffect.AutoDelete = 0, false
 	}
@@ -66,10 +66,10 @@ func (s Settings) Arguments(stored Arguments) Arguments {
 // StreamMaxBytes returns the size limit of the queue's stream, or 0 for no limit.
 func (s Settings) StreamMaxBytes(o Overrides) int64 { return override(s.MaxBytes, o.MaxBytes) }
 
-// Expiry returns the idle time after which the queue is deleted, or 0 for never. requested is the time that a client
+// expiry returns the idle time after which the queue is deleted, or 0 for never. requested is the time that a client
 // asked for, or 0. If both the settings and a client set an expiry, the shorter one applies, unless HasOwnExpiry is
 // set.
-func (s Settings) Expiry(requested time.Duration, o Overrides) time.Duration {
+func (s Settings) expiry(requested time.Duration, o Overrides) time.Duration {
 	switch {
 	case s.IsDeclared:
 		return 0

@@ -56,20 +56,20 @@ const (
 func (m *Manager) streamConfig(q *queue, existing *jetstream.StreamInfo) jetstream.StreamConfig {
 	requested := *q.requestedArguments.Load()
 	c := m.cfg.Streams.BaseStreamConfig(q.stream.Name, q.settings.StreamMaxBytes(requested.Overrides), q.settings.MaxAge)
-	if existing != nil && !CanSetMaxBytes(existing, c.MaxBytes, m.cfg.Broker.IsShared()) {
+	if existing != nil && !canSetMaxBytes(existing, c.MaxBytes, m.cfg.Broker.IsShared()) {
 		c.MaxBytes = existing.Config.MaxBytes
 	}
 	c.Description, c.Metadata = "natstomp queue "+q.channel, map[string]string{channelMetadataKey: q.channel}
 	c.Subjects = []string{q.subject, q.stream.DedupMarkerSubject(">")}
 	c.Retention, c.Discard = jetstream.WorkQueuePolicy, jetstream.DiscardNew
-	q.settings.Arguments(requested).ApplyMaxLength(&c)
+	q.settings.Arguments(requested).applyMaxLength(&c)
 	if encoded := requested.Encode(); encoded != "" {
 		c.Metadata[argumentsMetadataKey] = encoded
 	}
 	if expiryMillis := q.requestedExpiryMillis.Load(); expiryMillis > 0 {
 		c.Metadata[expiryMetadataKey] = strconv.FormatInt(expiryMillis, 10)
 	}
-	if owner := q.Owner(); owner != "" && q.Kind() != declaredKind {
+	if owner := q.ownerName(); owner != "" && q.kind() != declaredKind {
 		c.Metadata[share.OwnerMetadataKey] = owner
 	}
 	return c

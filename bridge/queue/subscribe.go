@@ -102,7 +102,7 @@ func (m *Manager) addSubscription(route router.Route, owner string, request *Arg
 // check before they delete the queue. Another node may have begun the deletion just before. After subscribing,
 // announceQueueUse therefore checks that the queue exists, and recreates it if necessary.
 func (m *Manager) announceQueueUse(q *queue) error {
-	isFirstUse, err := m.usageTracker.Update(q.stream)
+	isFirstUse, err := m.usageTracker.update(q.stream)
 	if err != nil || !isFirstUse {
 		return err
 	}
@@ -138,13 +138,13 @@ func (m *Manager) applyAutoDelete(q *queue) error {
 // removeSubscription undoes one call of addSubscription. After the last local subscription, this node stops telling
 // other nodes that it uses the queue.
 func (m *Manager) removeSubscription(q *queue) {
-	q.activity.MarkUsed()
+	q.activity.markUsed()
 	if q.stream.PublishWindow.RemoveSubscription(); !q.stream.PublishWindow.IsUnused() {
 		return
 	}
-	_, err := m.usageTracker.Update(q.stream)
+	_, err := m.usageTracker.update(q.stream)
 	if err == nil && q.idleExpiry() > 0 {
-		err = m.usageTracker.AnnounceUse(q.channel)
+		err = m.usageTracker.announceUse(q.channel)
 	}
 	if err != nil {
 		m.cfg.Logger.Debug("failed to notify other nodes that a queue is no longer in use", "stream", q.stream.Name, "err", err)
@@ -174,7 +174,7 @@ func (m *Manager) Browse(req BrowseRequest) (*stream.Browser, error) {
 		cfg.Stream = sessionqueue.StreamName
 	}
 	if route.Binding == nil {
-		m.trim(m.table.Get(route.Channel))
+		m.trim(m.table.get(route.Channel))
 		return stream.Browse(cfg)
 	}
 	consumer, info, err := m.cfg.Streams.BoundConsumer(route.Binding)

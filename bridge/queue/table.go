@@ -66,22 +66,22 @@ func newTable(cfg *Config, deleteIdle func(q *queue, owner string) error) *table
 	return &table{cfg: cfg, deleteIdle: deleteIdle, queuesByChannel: map[string]*queue{}, evictionFailedAt: map[evictionGroup]time.Time{}}
 }
 
-// Get returns the channel's queue, or nil.
-func (t *table) Get(channel string) *queue {
+// get returns the channel's queue, or nil.
+func (t *table) get(channel string) *queue {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	return t.queuesByChannel[channel]
 }
 
-// All returns the queues in no particular order. The caller owns the slice.
-func (t *table) All() []*queue {
+// all returns the queues in no particular order. The caller owns the slice.
+func (t *table) all() []*queue {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	return slices.Collect(maps.Values(t.queuesByChannel))
 }
 
-// Add adds q regardless of the limits, unless the channel already has a queue. It returns the channel's queue.
-func (t *table) Add(channel string, q *queue) *queue {
+// add adds q regardless of the limits, unless the channel already has a queue. It returns the channel's queue.
+func (t *table) add(channel string, q *queue) *queue {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if existing, ok := t.queuesByChannel[channel]; ok {
@@ -91,8 +91,8 @@ func (t *table) Add(channel string, q *queue) *queue {
 	return q
 }
 
-// Remove removes q, unless another queue has replaced it.
-func (t *table) Remove(channel string, q *queue) {
+// remove removes q, unless another queue has replaced it.
+func (t *table) remove(channel string, q *queue) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if t.queuesByChannel[channel] == q {
@@ -100,22 +100,22 @@ func (t *table) Remove(channel string, q *queue) {
 	}
 }
 
-// Share returns how many queues of a kind the owner may have, or 0 if no share applies.
-func (t *table) Share(kind kind, owner string) int {
+// share returns how many queues of a kind the owner may have, or 0 if no share applies.
+func (t *table) share(kind kind, owner string) int {
 	if kind == declaredKind {
 		return 0
 	}
 	return share.Limit(owner, t.cfg.MaxQueues, t.cfg.UserShare)
 }
 
-// GetOrAdd returns the channel's queue. If there is none, it adds the result of newQueue, which must have the given
+// getOrAdd returns the channel's queue. If there is none, it adds the result of newQueue, which must have the given
 // kind and owner, and must not block or call the table.
 //
-// At a limit, GetOrAdd blocks while it evicts an idle, empty queue. If a share applies to the owner, only that owner's
+// At a limit, getOrAdd blocks while it evicts an idle, empty queue. If a share applies to the owner, only that owner's
 // queues are evicted. If no queue can be evicted, the error wraps share.ErrQueues or ErrLimit.
-func (t *table) GetOrAdd(ctx context.Context, channel string, kind kind, owner string, newQueue func() *queue) (*queue, error) {
+func (t *table) getOrAdd(ctx context.Context, channel string, kind kind, owner string, newQueue func() *queue) (*queue, error) {
 	evictable := evictionGroup{kind: kind}
-	if t.Share(kind, owner) > 0 {
+	if t.share(kind, owner) > 0 {
 		evictable.owner = owner
 	}
 	for canEvict := true; ; canEvict = t.evict(ctx, evictable) {
@@ -131,7 +131,7 @@ func (t *table) addIfRoom(channel string, kind kind, owner string, newQueue func
 	if existing, ok := t.queuesByChannel[channel]; ok {
 		return existing, nil
 	}
-	if limit := t.Share(kind, owner); t.hasAtLeast(limit, evictionGroup{kind, owner}) {
+	if limit := t.share(kind, owner); t.hasAtLeast(limit, evictionGroup{kind, owner}) {
 		return nil, fmt.Errorf("%w (the share is %d)", share.ErrQueues, limit)
 	}
 	if kind != declaredKind && t.hasAtLeast(t.cfg.MaxQueues, evictionGroup{kind: kind}) {
@@ -149,7 +149,7 @@ func (t *table) hasAtLeast(limit int, g evictionGroup) bool {
 	}
 	count := 0
 	for _, q := range t.queuesByChannel {
-		if g.contains(q.Kind(), q.Owner()) {
+		if g.contains(q.kind(), q.ownerName()) {
 			count++
 		}
 	}
@@ -170,7 +170,7 @@ func (t *table) evict(ctx context.Context, g evictionGroup) bool {
 		if t.deleteIdle(q, g.owner) == nil {
 			return true
 		}
-		hasConcurrentDeletion = hasConcurrentDeletion || q.IsBeingDeleted()
+		hasConcurrentDeletion = hasConcurrentDeletion || q.isBeingDeleted()
 		if ctx.Err() != nil || time.Since(start) > t.cfg.Streams.PublishTimeout() {
 			hasConcurrentDeletion = false
 			break
@@ -190,8 +190,8 @@ func (t *table) evict(ctx context.Context, g evictionGroup) bool {
 // idleQueues returns the idle queues of a group, the least recently used first.
 func (t *table) idleQueues(g evictionGroup) []*queue {
 	lastUse := map[*queue]time.Time{}
-	for _, q := range t.All() {
-		if at, isIdle := q.LastUse(); isIdle && g.contains(q.Kind(), q.Owner()) {
+	for _, q := range t.all() {
+		if at, isIdle := q.lastUse(); isIdle && g.contains(q.kind(), q.ownerName()) {
 			lastUse[q] = at
 		}
 	}

@@ -65,8 +65,8 @@ func newUsageTracker(cfg *Config, onUsed, onDeleted func(channel string)) *usage
 	}
 }
 
-// Start subscribes to the notices of other nodes, and responds to their usage requests until usageConfig.Streams stops.
-func (u *usageTracker) Start() (err error) {
+// start subscribes to the notices of other nodes, and responds to their usage requests until usageConfig.Streams stops.
+func (u *usageTracker) start() (err error) {
 	u.noticeSub, err = u.cfg.Broker.ControlConn.Subscribe(noticeSubjectPrefix+"*", func(m *nats.Msg) {
 		if m.Header.Get(senderNodeHeader) != u.nodeID {
 			u.handleNotice(strings.TrimPrefix(m.Subject, noticeSubjectPrefix), m.Data)
@@ -99,8 +99,8 @@ func (u *usageTracker) handleNotice(noticeKind string, payload []byte) {
 	}
 }
 
-// IsOtherNodeDeleting reports whether another node is deleting the channel's queue.
-func (u *usageTracker) IsOtherNodeDeleting(channel string) bool {
+// isOtherNodeDeleting reports whether another node is deleting the channel's queue.
+func (u *usageTracker) isOtherNodeDeleting(channel string) bool {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	startedAt, ok := u.deletionStartTimes[channel]
@@ -109,9 +109,9 @@ func (u *usageTracker) IsOtherNodeDeleting(channel string) bool {
 	return ok && time.Since(startedAt) < deletionTimeout
 }
 
-// WaitForNotices waits until this node has processed all pending notices from other nodes about used and deleted
+// waitForNotices waits until this node has processed all pending notices from other nodes about used and deleted
 // queues. A notice is pending if the NATS server received it before the call.
-func (u *usageTracker) WaitForNotices() error {
+func (u *usageTracker) waitForNotices() error {
 	err := u.cfg.Broker.ControlConn.FlushTimeout(stream.APITimeout)
 	for err == nil {
 		// The error of Pending is ignored, because Delivered returns an error in the same cases.
@@ -148,10 +148,10 @@ func (u *usageTracker) unsubscribe() {
 	_ = u.noticeSub.Unsubscribe()
 }
 
-// Update maintains the NATS subscription that shows other nodes that this node uses the queue whose stream is st. It
+// update maintains the NATS subscription that shows other nodes that this node uses the queue whose stream is st. It
 // subscribes if the queue has local subscribers, and unsubscribes if it has none. It reports whether this call created
 // the NATS subscription.
-func (u *usageTracker) Update(st *stream.Stream) (didSubscribe bool, err error) {
+func (u *usageTracker) update(st *stream.Stream) (didSubscribe bool, err error) {
 	for {
 		u.mu.Lock()
 		isQueueUnused := st.PublishWindow.IsUnused()
@@ -185,14 +185,14 @@ func (u *usageTracker) Update(st *stream.Stream) (didSubscribe bool, err error) 
 	}
 }
 
-// IsInUse reports whether any node has subscriptions on the queue.
+// isInUse reports whether any node has subscriptions on the queue.
 //
-// A node that uses a queue subscribes to a NATS subject for that queue (see usageSubjectPrefix). Normally IsInUse only
+// A node that uses a queue subscribes to a NATS subject for that queue (see usageSubjectPrefix). Normally isInUse only
 // checks whether that subject has a subscriber. A paused node therefore protects the queue's messages until NATS closes
-// its connection. In two cases, IsInUse instead sends a request and requires a response within the timeout:
+// its connection. In two cases, isInUse instead sends a request and requires a response within the timeout:
 //   - onlyIfEmpty is set, so the deletion cannot lose messages.
 //   - A wildcard subscriber matches the subjects of all queues, so the presence of a subscriber proves nothing.
-func (u *usageTracker) IsInUse(st *stream.Stream, onlyIfEmpty bool, timeout time.Duration) bool {
+func (u *usageTracker) isInUse(st *stream.Stream, onlyIfEmpty bool, timeout time.Duration) bool {
 	if !onlyIfEmpty {
 		// No node subscribes to the subject that ends in "nobody", so any subscriber to it must be using a wildcard.
 		hasWildcardSubscriber, err := u.cfg.Streams.HasSubscribers(usageSubjectPrefix + "nobody")
@@ -208,18 +208,18 @@ func (u *usageTracker) IsInUse(st *stream.Stream, onlyIfEmpty bool, timeout time
 	return !errors.Is(err, nats.ErrNoResponders) && !errors.Is(err, nats.ErrTimeout)
 }
 
-// AnnounceUse tells the other nodes that this node has used the channel's queue until now. It does not block.
-func (u *usageTracker) AnnounceUse(channel string) error {
+// announceUse tells the other nodes that this node has used the channel's queue until now. It does not block.
+func (u *usageTracker) announceUse(channel string) error {
 	return u.publishNotice(noticeQueueUsed, channel)
 }
 
-// AnnounceDeleting tells the other nodes that this node is about to delete the channel's queue. It waits for NATS.
-func (u *usageTracker) AnnounceDeleting(channel string) error {
+// announceDeleting tells the other nodes that this node is about to delete the channel's queue. It waits for NATS.
+func (u *usageTracker) announceDeleting(channel string) error {
 	return u.publishNoticeAndFlush(noticeQueueDeleting, channel)
 }
 
-// AnnounceDeleted tells the other nodes that the deletion has finished or was abandoned. It waits for NATS.
-func (u *usageTracker) AnnounceDeleted(channel string) error {
+// announceDeleted tells the other nodes that the deletion has finished or was abandoned. It waits for NATS.
+func (u *usageTracker) announceDeleted(channel string) error {
 	return u.publishNoticeAndFlush(noticeQueueDeleted, channel)
 }
 

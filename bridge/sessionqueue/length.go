@@ -105,7 +105,7 @@ func (n *Node) takeRoom(r *room, subject string, count int) error {
 // would leave no room for count more messages.
 func (n *Node) measure(subject string, count, inFlight int, drained <-chan struct{}) (length int, err error) {
 	err = n.cfg.Streams.Retry(func(ctx context.Context) (err error) {
-		length, err = n.Length(ctx, router.Route{Subject: subject})
+		length, err = n.length(ctx, router.Route{Subject: subject})
 		return err
 	})
 	if err != nil || inFlight == 0 || length+inFlight+count <= n.cfg.MaxLength {

@@ -243,8 +243,8 @@ func (n *Node) startEpoch() {
 	}
 }
 
-// Length returns the number of messages in a session queue, including unacked ones. It asks NATS once.
-func (n *Node) Length(ctx context.Context, route router.Route) (int, error) {
+// length returns the number of messages in a session queue, including unacked ones. It asks NATS once.
+func (n *Node) length(ctx context.Context, route router.Route) (int, error) {
 	page, err := n.listPage(ctx, route.Subject, 0)
 	return page.State.Subjects[route.Subject], err
 }

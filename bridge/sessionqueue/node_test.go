@@ -80,7 +80,7 @@ func (n testNode) mustSweep() {
 
 func (n testNode) expectLength(name string, want int) {
 	n.t.Helper()
-	if got, err := n.Length(n.t.Context(), routeOf(name)); got != want || err != nil {
+	if got, err := n.length(n.t.Context(), routeOf(name)); got != want || err != nil {
 		n.t.Fatalf("queue %s has %d messages (error %v), want %d", name, got, err, want)
 	}
 }
@@ -210,7 +210,7 @@ func TestOnlyAbandonedQueuesAreEmptied(t *testing.T) {
 	n.mustSweep()
 	n.expectLength("abandoned", 1)
 
-	n.passTime(AbandonDelay)
+	n.passTime(abandonDelay)
 	n.handleUsageNotice(&nats.Msg{Data: []byte("unknown elsewhere")})
 	s.Stop(func() []stream.Delivery { return nil })
 	n.mustSweep()
@@ -220,12 +220,12 @@ func TestOnlyAbandonedQueuesAreEmptied(t *testing.T) {
 	}
 
 	// After an outage, the other nodes get time to send their notices again.
-	n.passTime(2 * AbandonDelay)
+	n.passTime(2 * abandonDelay)
 	n.lastContactAt = time.Now().Add(-2 * maxContactGap)
 	n.mustSweep()
 	n.expectLength("elsewhere", 1)
 
-	n.passTime(AbandonDelay)
+	n.passTime(abandonDelay)
 	n.mustSweep()
 	n.mustSweep() // This one forgets the emptied queues.
 	n.expectLength("subscribed", 1)

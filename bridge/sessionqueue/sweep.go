@@ -16,12 +16,12 @@ import (
 )
 
 const (
-	// AbandonDelay is how long a queue keeps its messages without a subscriber. It is emptied in the next sweep.
-	AbandonDelay = 30 * time.Second
+	// abandonDelay is how long a queue keeps its messages without a subscriber. It is emptied in the next sweep.
+	abandonDelay = 30 * time.Second
 	// sweepInterval is the time between two sweeps, and between two usage notices.
 	sweepInterval = 5 * time.Second
 	// A node that has had no response from NATS for maxContactGap may have missed usage notices, or the other nodes may
-	// have been unable to send them. AbandonDelay then starts again for all queues.
+	// have been unable to send them. abandonDelay then starts again for all queues.
 	maxContactGap = 3 * sweepInterval
 	// maxParallelPurges limits the abandoned queues that are emptied at once.
 	maxParallelPurges = 4
@@ -160,10 +160,10 @@ func (p *position) reconcile(length int, lastSeq uint64) {
 	}
 }
 
-// isAbandoned reports whether no node has had a subscriber of q for AbandonDelay. The caller holds n.mu.
+// isAbandoned reports whether no node has had a subscriber of q for abandonDelay. The caller holds n.mu.
 func (n *Node) isAbandoned(q *queue) bool {
-	return q.subscriber == nil && time.Since(q.lastUsedAt) >= AbandonDelay &&
-		time.Since(n.inContactSince) >= AbandonDelay && time.Since(n.lastContactAt) <= maxContactGap
+	return q.subscriber == nil && time.Since(q.lastUsedAt) >= abandonDelay &&
+		time.Since(n.inContactSince) >= abandonDelay && time.Since(n.lastContactAt) <= maxContactGap
 }
 
 // emptyIfAbandoned removes the messages up to lastSeq from q, unless it has been used meanwhile. The limit protects the
@@ -210,7 +210,7 @@ func (n *Node) runUsageNotices() {
 }
 
 func (n *Node) sendUsageNotice(names []byte) {
-	// This fails only if NATS is unavailable. The notice is then repeated long before AbandonDelay has passed.
+	// This fails only if NATS is unavailable. The notice is then repeated long before abandonDelay has passed.
 	_ = n.cfg.Broker.ControlConn.Publish(usageSubject, names)
 }
 

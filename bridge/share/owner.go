@@ -9,8 +9,8 @@ const (
 	// IdentityMetadataKey is the consumer metadata key of the identity that can attach to a durable subscription. The
 	// value is empty for the queue of a virtual topic, and is not verified if logins are off.
 	IdentityMetadataKey = "natstomp_identity"
-	// Anonymous is the owner that stands for all clients that logged in without a name. No user can have this name.
-	Anonymous = "*"
+	// anonymous is the owner that stands for all clients that logged in without a name. No user can have this name.
+	anonymous = "*"
 )
 
 // OwnerForLogin returns the owner of the queues and durable subscriptions that a client creates. isVerified is false if
@@ -19,7 +19,7 @@ func OwnerForLogin(name string, isVerified bool) string {
 	if !isVerified {
 		return ""
 	}
-	return cmp.Or(name, Anonymous)
+	return cmp.Or(name, anonymous)
 }
 
 // Owner returns the owner of a queue or a durable subscription, given the metadata of its stream or consumer. A durable

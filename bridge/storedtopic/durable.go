@@ -131,7 +131,7 @@ func (m *Manager) ensureDurable(req DurableRequest, selector string) (*stream.Co
 	}
 	durableConsumer := st.NewConsumer(cfg.Durable, cfg, ErrNoDurable)
 	durableConsumer.Created, durableConsumer.Filters, durableConsumer.MinSequence = c.CachedInfo().Created, filters, cfg.OptStartSeq
-	durableConsumer.ReplayEnd = ReplayEnd(cfg.Metadata)
+	durableConsumer.ReplayEnd = replayEnd(cfg.Metadata)
 	if cfg.OptStartTime != nil {
 		durableConsumer.MinTime = *cfg.OptStartTime
 	}
@@ -155,9 +155,9 @@ func (m *Manager) checkDurableResumable(st *stream.Stream, info *jetstream.Consu
 	cfg := info.Config
 	err := id.checkConsumerMatches(cfg, route, startPosition)
 	switch {
-	case err == nil && cfg.Metadata[SelectorKey] != selector:
+	case err == nil && cfg.Metadata[selectorKey] != selector:
 		err = ErrDurableSelectorMismatch
-	case err == nil && id.Expires != 0 && id.Expires != cfg.InactiveThreshold && cfg.Metadata[NamingKey] != "":
+	case err == nil && id.Expires != 0 && id.Expires != cfg.InactiveThreshold && cfg.Metadata[namingKey] != "":
 		return ErrDurableExpiryMismatch
 	case !errors.Is(err, ErrDurableDestinationMismatch):
 		return err
@@ -183,11 +183,11 @@ func (m *Manager) createDurable(ctx context.Context, streamName string, route ro
 	cfg := m.cfg.Streams.BaseConsumerConfig(id.consumerName(route))
 	cfg.Description, cfg.InactiveThreshold = "natstomp durable subscription", id.Expires
 	cfg.Metadata = map[string]string{
-		share.IdentityMetadataKey: id.Identity, NameKey: id.Name, NamingKey: cmp.Or(string(id.Naming), "name"),
-		StartPositionKey: startPosition.String(),
+		share.IdentityMetadataKey: id.Identity, NameKey: id.Name, namingKey: cmp.Or(string(id.Naming), "name"),
+		startPositionKey: startPosition.String(),
 	}
 	for key, value := range map[string]string{
-		ClientIDKey: id.ClientID, share.OwnerMetadataKey: id.Owner, SelectorKey: selector, RoutingPatternKey: route.Filter,
+		clientIDKey: id.ClientID, share.OwnerMetadataKey: id.Owner, selectorKey: selector, routingPatternKey: route.Filter,
 	} {
 		if value != "" {
 			cfg.Metadata[key] = value
@@ -202,7 +202,7 @@ func (m *Manager) createDurable(ctx context.Context, streamName string, route ro
 		return nil, err
 	}
 	if startPosition.Kind != stream.StartNew || m.cfg.Broker.IsShared() {
-		RecordLastSequence(cfg.Metadata, startPosition.Kind, info.State.LastSeq)
+		recordLastSequence(cfg.Metadata, startPosition.Kind, info.State.LastSeq)
 	}
 	creation := &durableCreation{stream: streamName, consumer: cfg.Durable, owner: id.Owner}
 	earlier := m.durableCreations.add(creation)
@@ -225,7 +225,7 @@ func (id DurableID) checkConsumerMatches(existingConfig jetstream.ConsumerConfig
 		return fmt.Errorf("consumer %s belongs to a different durable subscription", existingConfig.Durable)
 	case !hasDestination(existingConfig, route):
 		return ErrDurableDestinationMismatch
-	case startPosition != nil && existingConfig.Metadata[StartPositionKey] != startPosition.String():
+	case startPosition != nil && existingConfig.Metadata[startPositionKey] != startPosition.String():
 		return ErrDurableStartMismatch
 	}
 	return nil
@@ -243,7 +243,7 @@ func (m *Manager) DurableRoute(id DurableID) (router.Route, error) {
 
 // routeOfDurable returns the destination of the durable subscription whose consumer has the configuration cfg.
 func (m *Manager) routeOfDurable(streamName string, cfg jetstream.ConsumerConfig) (router.Route, error) {
-	route := router.Route{Pattern: router.Events, Subject: stream.Filters(cfg)[0], Filter: cfg.Metadata[RoutingPatternKey]}
+	route := router.Route{Pattern: router.Events, Subject: stream.Filters(cfg)[0], Filter: cfg.Metadata[routingPatternKey]}
 	if streamName == StoreStreamName {
 		route.Pattern = router.Store
 	}

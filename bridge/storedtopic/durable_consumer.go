@@ -22,17 +22,17 @@ const ConsumerPrefix = "d_"
 // The keys of the consumer metadata. See package share for the keys of the owner and the identity.
 const (
 	NameKey          = "natstomp_name"
-	ClientIDKey      = "natstomp_client_id"
-	NamingKey        = "natstomp_naming"
-	StartPositionKey = "natstomp_start"
-	SelectorKey      = "natstomp_selector"
-	// RoutingPatternKey holds the routing key pattern of a subscription to an exchange (router.Route.Filter). It is set
+	clientIDKey      = "natstomp_client_id"
+	namingKey        = "natstomp_naming"
+	startPositionKey = "natstomp_start"
+	selectorKey      = "natstomp_selector"
+	// routingPatternKey holds the routing key pattern of a subscription to an exchange (router.Route.Filter). It is set
 	// only if the consumer's subject filter matches more than the pattern does.
-	RoutingPatternKey = "natstomp_pattern"
-	// CreatedAfterKey holds the last sequence of the stream just before a subscription to new messages was created. It
+	routingPatternKey = "natstomp_pattern"
+	// createdAfterKey holds the last sequence of the stream just before a subscription to new messages was created. It
 	// is set only with shared NATS. See DurableAckFloor.
-	CreatedAfterKey = "natstomp_created_after"
-	// replayEndKey replaces CreatedAfterKey if the start position is not stream.StartNew. Unlike CreatedAfterKey, it is
+	createdAfterKey = "natstomp_created_after"
+	// replayEndKey replaces createdAfterKey if the start position is not stream.StartNew. Unlike createdAfterKey, it is
 	// also set without shared NATS.
 	replayEndKey = "natstomp_replay_end"
 )
@@ -55,26 +55,26 @@ func VirtualQueueConsumer(channel string) string {
 // DurableAckFloor returns a stream sequence up to which a consumer needs no messages, given the ack floor that
 // JetStream reports. A replicated consumer reports 0 until its first message is acked, wherever it has started.
 func DurableAckFloor(reported uint64, metadata map[string]string) uint64 {
-	createdAfter, err := strconv.ParseUint(metadata[CreatedAfterKey], 10, 64)
+	createdAfter, err := strconv.ParseUint(metadata[createdAfterKey], 10, 64)
 	if err != nil {
 		return reported
 	}
 	return max(reported, createdAfter)
 }
 
-// RecordLastSequence adds the stream's last sequence to the metadata of a new subscription. DurableAckFloor reads it if
-// the subscription starts with new messages. Otherwise ReplayEnd reads it.
-func RecordLastSequence(metadata map[string]string, start stream.StartKind, lastSeq uint64) {
+// recordLastSequence adds the stream's last sequence to the metadata of a new subscription. DurableAckFloor reads it if
+// the subscription starts with new messages. Otherwise replayEnd reads it.
+func recordLastSequence(metadata map[string]string, start stream.StartKind, lastSeq uint64) {
 	key := replayEndKey
 	if start == stream.StartNew {
-		key = CreatedAfterKey
+		key = createdAfterKey
 	}
 	metadata[key] = strconv.FormatUint(lastSeq, 10)
 }
 
-// ReplayEnd returns the last sequence that was stored before a subscription was created, or 0 if the subscription
+// replayEnd returns the last sequence that was stored before a subscription was created, or 0 if the subscription
 // receives only later messages.
-func ReplayEnd(metadata map[string]string) uint64 {
+func replayEnd(metadata map[string]string) uint64 {
 	seq, _ := strconv.ParseUint(metadata[replayEndKey], 10, 64) // A missing entry gives 0.
 	return seq
 }
@@ -125,8 +125,8 @@ type Durable struct {
 func (m *Manager) durableOf(info *jetstream.ConsumerInfo) (Durable, bool) {
 	metadata := info.Config.Metadata
 	s := Durable{
-		DurableKey: DurableKey{info.Stream, info.Name}, Name: metadata[NameKey], Owner: share.Owner(metadata), ClientID: metadata[ClientIDKey],
-		Selector: metadata[SelectorKey], Expires: info.Config.InactiveThreshold, CreatedAt: info.Created, LastActiveAt: info.Created,
+		DurableKey: DurableKey{info.Stream, info.Name}, Name: metadata[NameKey], Owner: share.Owner(metadata), ClientID: metadata[clientIDKey],
+		Selector: metadata[selectorKey], Expires: info.Config.InactiveThreshold, CreatedAt: info.Created, LastActiveAt: info.Created,
 		Backlog: info.NumPending + uint64(info.NumAckPending), filters: stream.Filters(info.Config),
 		firstSeq: DurableAckFloor(info.AckFloor.Stream, metadata) + 1,
 	}
@@ -147,6 +147,6 @@ func (m *Manager) durableOf(info *jetstream.ConsumerInfo) (Durable, bool) {
 	if info.Stream == StoreStreamName {
 		pattern = router.Store
 	}
-	s.Topic = m.cfg.Router.StoredTopicRoute(pattern, info.Stream, s.filters[0], metadata[RoutingPatternKey])
+	s.Topic = m.cfg.Router.StoredTopicRoute(pattern, info.Stream, s.filters[0], metadata[routingPatternKey])
 	return s, true
 }

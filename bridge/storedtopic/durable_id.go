@@ -66,5 +66,5 @@ func (id DurableID) consumerName(route router.Route) string {
 
 // hasDestination reports whether the consumer of a durable subscription was created for route.
 func hasDestination(cfg jetstream.ConsumerConfig, route router.Route) bool {
-	return stream.Filters(cfg)[0] == subjectFilter(route) && cfg.Metadata[RoutingPatternKey] == route.Filter
+	return stream.Filters(cfg)[0] == subjectFilter(route) && cfg.Metadata[routingPatternKey] == route.Filter
 }

@@ -119,7 +119,7 @@ func New(cfg Config) *Manager {
 		PermanentSubject(topicsStreamName), m.restoreConfiguredSubjects)
 	m.durableTopicsStream = newTopicStream(&m.cfg, durableTopicsStreamName, "natstomp topics with durable subscriptions",
 		PermanentSubject(durableTopicsStreamName), func(context.Context) error { return m.reloadSubjectIndex() })
-	m.durableTopicsStream.afterReconfiguration = m.trimmer.Wake
+	m.durableTopicsStream.afterReconfiguration = m.trimmer.wake
 	return m
 }
 
@@ -137,7 +137,7 @@ func (m *Manager) StreamForSend(route router.Route) (*stream.Stream, error) {
 // ApplyConfiguredTopics afterwards.
 func (m *Manager) Start(ctx context.Context) (err error) {
 	m.cfg.Streams.StartGoroutine(m.watchDeletedDurables)
-	m.trimmer.Start()
+	m.trimmer.start()
 	if m.indexAgreement != nil {
 		m.cfg.Streams.StartGoroutine(func() { m.indexAgreement.Run(m.cfg.Streams.Lifetime()) })
 	}
@@ -169,14 +169,14 @@ func (m *Manager) Stop() {
 // call blocks and fails.
 func (m *Manager) WaitForRoom(route router.Route, sender string, size int) error {
 	if m.subjectIndex.Load().findStream(route.Subject) == m.durableTopicsStream {
-		return m.trimmer.WaitForRoom(sender, size)
+		return m.trimmer.waitForRoom(sender, size)
 	}
 	return nil
 }
 
 // PauseTrimming stops this node from deleting the messages of durable subscriptions until resume is called. It blocks
 // until a running deletion has ended.
-func (m *Manager) PauseTrimming() (resume func()) { return m.trimmer.Pause() }
+func (m *Manager) PauseTrimming() (resume func()) { return m.trimmer.pause() }
 
 // DroppedCount returns the number of messages that this node has deleted although a durable subscription still needed
 // them, because their stream was full.

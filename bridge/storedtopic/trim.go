@@ -99,24 +99,24 @@ func newTrimmer(cfg *Config) *trimmer {
 	}
 }
 
-// Start starts the goroutines. There are two, so that senders can be throttled during a long trim.
-func (t *trimmer) Start() {
+// start starts the goroutines. There are two, so that senders can be throttled during a long trim.
+func (t *trimmer) start() {
 	t.cfg.Streams.StartGoroutine(t.pollLoop)
 	t.cfg.Streams.StartGoroutine(t.trimLoop)
 }
 
-// Wake makes the trimmer poll the stream. Call it whenever the stream may have been created, because a missing stream
+// wake makes the trimmer poll the stream. Call it whenever the stream may have been created, because a missing stream
 // is not polled. It does not block.
-func (t *trimmer) Wake() {
+func (t *trimmer) wake() {
 	select {
 	case t.pollRequests <- struct{}{}:
 	default:
 	}
 }
 
-// Pause waits for a running deletion, and prevents further ones until resume is called. The caller may then replace the
+// pause waits for a running deletion, and prevents further ones until resume is called. The caller may then replace the
 // stream.
-func (t *trimmer) Pause() (resume func()) {
+func (t *trimmer) pause() (resume func()) {
 	t.mu.Lock()
 	t.history = trimHistory{}
 	return t.mu.Unlock
@@ -154,7 +154,7 @@ func (t *trimmer) apply(m measurement) time.Duration {
 	}
 	t.measurements <- m
 	if m.limit == 0 {
-		t.bytesUntilPoll.Store(ReserveBytes)
+		t.bytesUntilPoll.Store(reserveBytes)
 		return maxPollInterval
 	}
 	t.bytesUntilPoll.Store(max(m.limit-m.bytes, m.slack()/8))
@@ -202,7 +202,7 @@ func (t *trimmer) runRound(m measurement) time.Duration {
 	err := t.trim(m.isFull())
 	t.mu.Unlock()
 	if m.isFull() {
-		defer t.Wake()
+		defer t.wake()
 	}
 	switch {
 	case err == nil || errors.Is(err, errUnfinished):

@@ -7,10 +7,10 @@ import (
 )
 
 const (
-	// ReserveBytes is how much larger the stream is than its limit. The reserve must hold what publishers send while
+	// reserveBytes is how much larger the stream is than its limit. The reserve must hold what publishers send while
 	// room is being made. That amount depends on the publish rate and not on the limit, so the reserve has a fixed
 	// size.
-	ReserveBytes = 256 << 20
+	reserveBytes = 256 << 20
 	// maxSlackBytes bounds how far below its limit a stream is trimmed.
 	maxSlackBytes = 64 << 20
 )
@@ -20,7 +20,7 @@ const (
 // stream's limit, and configureForTrimming adds the reserve to it.
 func configureForTrimming(cfg *jetstream.StreamConfig) {
 	if cfg.Discard != jetstream.DiscardNew && cfg.MaxBytes > 0 {
-		cfg.MaxBytes = min(cfg.MaxBytes, math.MaxInt64-ReserveBytes) + ReserveBytes
+		cfg.MaxBytes = min(cfg.MaxBytes, math.MaxInt64-reserveBytes) + reserveBytes
 	}
 	cfg.Retention, cfg.Discard = jetstream.LimitsPolicy, jetstream.DiscardNew
 }
@@ -39,7 +39,7 @@ func limitsOf(cfg *jetstream.StreamConfig) sizeLimits {
 	if cfg.MaxBytes <= 0 || cfg.Discard != jetstream.DiscardNew {
 		return sizeLimits{}
 	}
-	limit := cfg.MaxBytes - ReserveBytes
+	limit := cfg.MaxBytes - reserveBytes
 	if limit <= 0 {
 		limit = cfg.MaxBytes / 2 // An operator has made the stream smaller than the reserve.
 	}

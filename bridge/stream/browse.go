@@ -185,7 +185,7 @@ func (r *Browser) waitForReceiverSpace() error {
 // readPage delivers the next batch of messages. Only a limited number of readers on a node may fetch stored messages at
 // the same time, so readPage first waits for its turn.
 func (r *Browser) readPage() error {
-	releaseReadPermit := r.Client.AwaitBacklogTurn(r.DeliveryOptions.Account, r.stop)
+	releaseReadPermit := r.Client.awaitBacklogTurn(r.DeliveryOptions.Account, r.stop)
 	if releaseReadPermit == nil {
 		return ErrStopped
 	}

@@ -4,7 +4,7 @@ import "github.com/natstomp/natstomp/bridge/share"
 
 const (
 	// MaxPageMessages is the number of messages in a page. A subscription that works through a large backlog reads one
-	// page at a time, and then lets other such subscriptions take a turn. See Client.AwaitBacklogTurn.
+	// page at a time, and then lets other such subscriptions take a turn. See Client.awaitBacklogTurn.
 	MaxPageMessages = 64
 	// MaxPageBytes is the most bytes that a reader of a backlog may read before it lets other readers take a turn.
 	MaxPageBytes = 256 << 10
@@ -13,10 +13,10 @@ const (
 	maxPageMessagesWhileSkipping = 512
 )
 
-// AwaitBacklogTurn blocks until it is the caller's turn to read from a large backlog; see readLimiter.AwaitTurn.
+// awaitBacklogTurn blocks until it is the caller's turn to read from a large backlog; see readLimiter.awaitTurn.
 // A turn allows at most MaxPageMessages messages and MaxPageBytes bytes.
-func (c *Client) AwaitBacklogTurn(account *share.Account, stop <-chan struct{}) (endTurn func()) {
-	return c.backlogReadLimiter.AwaitTurn(account, stop)
+func (c *Client) awaitBacklogTurn(account *share.Account, stop <-chan struct{}) (endTurn func()) {
+	return c.backlogReadLimiter.awaitTurn(account, stop)
 }
 
 // limitPullToBacklogPage returns how many messages and bytes the pull loop may request while it reads a large backlog.
@@ -34,7 +34,7 @@ func (p *pullLoop) limitPullToBacklogPage(account *share.Account, maxMessages, m
 		return min(messageCredit, maxMessages), min(byteCredit, MaxPageBytes)
 	case !p.backlogTurnRequested:
 		p.backlogTurnRequested = p.client.StartGoroutine(func() {
-			if endTurn := p.client.AwaitBacklogTurn(account, p.stop); endTurn != nil {
+			if endTurn := p.client.awaitBacklogTurn(account, p.stop); endTurn != nil {
 				select {
 				case p.grantedBacklogTurns <- endTurn:
 				case <-p.done:

@@ -113,8 +113,8 @@ func New(cfg Config) *Client {
 	c.APIPrefix = cfg.Broker.APIPrefix()
 	c.scheduler = resend.NewScheduler(c.lifetimeCtx)
 	c.bufferedAckSender = resend.Sender{Scheduler: c.scheduler, Conn: cfg.Broker.ControlConn}
-	c.delayedNacks.Send = c.sendDelayedNack
-	c.delayedNacks.RunLater = func(flush func()) bool { return c.StartGoroutine(func() { c.Sleep(nackFlushInterval); flush() }) }
+	c.delayedNacks.send = c.sendDelayedNack
+	c.delayedNacks.runLater = func(flush func()) bool { return c.StartGoroutine(func() { c.Sleep(nackFlushInterval); flush() }) }
 	return c
 }
 

@@ -12,10 +12,10 @@ import (
 
 // nackBatcher collects nacks. Set both functions before the first use. The methods are safe for concurrent use.
 type nackBatcher struct {
-	// RunLater arranges for flush to be called after a short time. It returns false if that is no longer possible.
-	RunLater func(flush func()) bool
-	// Send sends one nack. The delay can be negative.
-	Send func(ackSubject string, delay time.Duration)
+	// runLater arranges for flush to be called after a short time. It returns false if that is no longer possible.
+	runLater func(flush func()) bool
+	// send sends one nack. The delay can be negative.
+	send func(ackSubject string, delay time.Duration)
 
 	mu          sync.Mutex
 	unsentNacks []delayedNack // guarded by mu
@@ -32,7 +32,7 @@ func (b *nackBatcher) Add(ackSubject string, redeliverAt time.Time) {
 	b.unsentNacks = append(b.unsentNacks, delayedNack{ackSubject, redeliverAt})
 	isFirstInBatch := len(b.unsentNacks) == 1
 	b.mu.Unlock()
-	if isFirstInBatch && !b.RunLater(b.Flush) {
+	if isFirstInBatch && !b.runLater(b.Flush) {
 		b.Flush()
 	}
 }
@@ -46,6 +46,6 @@ func (b *nackBatcher) Flush() {
 	// Compute all delays from the same clock reading, so that messages with the same due time are redelivered in order.
 	now := time.Now()
 	for _, n := range nacksToSend {
-		b.Send(n.ackSubject, n.redeliverAt.Sub(now))
+		b.send(n.ackSubject, n.redeliverAt.Sub(now))
 	}
 }

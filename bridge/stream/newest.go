@@ -133,7 +133,7 @@ func (s *newestSearch) runInTurn(ctx context.Context, readPage func(context.Cont
 	case <-s.stop:
 		return ErrStopped
 	}
-	endTurn := s.client.AwaitBacklogTurn(s.account, ctx.Done())
+	endTurn := s.client.awaitBacklogTurn(s.account, ctx.Done())
 	if endTurn == nil {
 		return cmp.Or(context.Cause(ctx), ErrStopped)
 	}

@@ -103,7 +103,7 @@ func (p *pullLoop) sendNextPull() {
 	// If a requeued message does not fit into a pull's remaining byte limit, JetStream moves it behind the other
 	// messages, which breaks the order. To prevent that, assume that every message is as large as the largest recent
 	// one, and request only as many as then fit.
-	largestMessageBytes := p.messageSizeTracker.Largest()
+	largestMessageBytes := p.messageSizeTracker.largest()
 	needsLargePull := p.minNextMessageBytes > 0 && (p.messageSizeTracker != nil || p.minNextMessageBytes >= byteLimit) || largestMessageBytes > byteLimit && !p.wasLastLargePullEmpty
 	waitForMessages := false
 	switch {
@@ -182,7 +182,7 @@ func (p *pullLoop) appendExpiry(request []byte, expiry time.Duration) []byte {
 // countDelivery records the size of a delivered message, and subtracts the message from what the open pulls have yet to
 // deliver. A message that arrives on an old inbox is not subtracted, because its pull is no longer counted.
 func (p *pullLoop) countDelivery(m *nats.Msg) {
-	p.messageSizeTracker.Record(m.Size())
+	p.messageSizeTracker.record(m.Size())
 	if m.Sub != p.sub {
 		return
 	}

@@ -37,13 +37,13 @@ func newReadLimiter(isExternalServer bool) readLimiter {
 	return make(readLimiter, maxReaders)
 }
 
-// AwaitTurn blocks until it is the caller's turn to read from a large backlog. The caller must call endTurn once when
-// it has read a page. AwaitTurn returns nil if stop is closed first. Turns rotate among accounts, and account may be
+// awaitTurn blocks until it is the caller's turn to read from a large backlog. The caller must call endTurn once when
+// it has read a page. awaitTurn returns nil if stop is closed first. Turns rotate among accounts, and account may be
 // nil.
 //
 // To leave time for live messages, the next reader starts only after a pause. The pause is as long as the previous
 // turn, up to maxDelayBetweenBacklogTurns.
-func (l readLimiter) AwaitTurn(account *share.Account, stop <-chan struct{}) (endTurn func()) {
+func (l readLimiter) awaitTurn(account *share.Account, stop <-chan struct{}) (endTurn func()) {
 	if !account.Acquire(l, stop) {
 		return nil
 	}

@@ -16,10 +16,10 @@ func TestBulkReadersTakeTurns(t *testing.T) {
 		b, stop := make(readLimiter, 1), make(chan struct{})
 		var mu sync.Mutex
 		var admittedReaders []int // guarded by mu
-		var endTurn func()        // guarded by mu; the function that AwaitTurn returned most recently
+		var endTurn func()        // guarded by mu; the function that awaitTurn returned most recently
 		for i := range 4 {
 			go func() {
-				if endGrantedTurn := b.AwaitTurn(nil, stop); endGrantedTurn != nil {
+				if endGrantedTurn := b.awaitTurn(nil, stop); endGrantedTurn != nil {
 					mu.Lock()
 					admittedReaders, endTurn = append(admittedReaders, i), endGrantedTurn
 					mu.Unlock()

@@ -272,7 +272,7 @@ func (s *Subscription) fetchForRequeue(maxMessages int) error {
 	defer cancel()
 	req := FetchRequest{Stream: s.consumer.Source.Name, Consumer: s.consumer.Name, MaxMessages: maxMessages}
 	err := s.client.Fetch(ctx, req, func(m *nats.Msg, info message.DeliveryInfo) {
-		s.messageSizeTracker.Record(m.Size())
+		s.messageSizeTracker.record(m.Size())
 		s.requeueUnseen(m, info, s.client.Dispatch.TakeUnseenCount(&info))
 	})
 	if errors.Is(err, errPullStatus) || errors.Is(err, nats.ErrNoResponders) {

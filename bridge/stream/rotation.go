@@ -58,8 +58,8 @@ type rotationLine struct {
 
 // rotationBacklog is the number of undelivered messages that JetStream reported with a delivery.
 type rotationBacklog struct {
-	Count    int
-	StoredAt time.Time // when the delivered message was stored, which orders the reports
+	count    int
+	storedAt time.Time // when the delivered message was stored, which orders the reports
 }
 
 // rotationMember is one subscription's place in a line. Its methods are safe for concurrent use.
@@ -78,9 +78,9 @@ type rotationMember struct {
 	share      int           // the size of its next pull in this round; 0 if not decided yet
 }
 
-// Join adds a subscription to the consumer with the given key. The member is not in the line yet. wake is called
+// join adds a subscription to the consumer with the given key. The member is not in the line yet. wake is called
 // when the member should call Share again, and must not block. The caller must call Close.
-func (t *rotationTable) Join(key string, wake func()) *rotationMember {
+func (t *rotationTable) join(key string, wake func()) *rotationMember {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if t.lines == nil {
@@ -95,9 +95,9 @@ func (t *rotationTable) Join(key string, wake func()) *rotationMember {
 	return &rotationMember{table: t, key: key, line: l, wake: wake}
 }
 
-// Enter puts a new member at the front of the line until its first pull, so that it does not miss a burst that starts
+// enter puts a new member at the front of the line until its first pull, so that it does not miss a burst that starts
 // in the meantime. The caller must then call Share. Only the first call has an effect.
-func (m *rotationMember) Enter() {
+func (m *rotationMember) enter() {
 	l := m.line
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -109,8 +109,8 @@ func (m *rotationMember) Enter() {
 
 // Close removes the member for good.
 func (m *rotationMember) Close() {
-	m.Enter() // A concurrent call of Enter must not put the member back.
-	m.StepOut()
+	m.enter() // A concurrent call of Enter must not put the member back.
+	m.stepOut()
 	m.table.mu.Lock()
 	defer m.table.mu.Unlock()
 	if m.line.memberCount--; m.line.memberCount == 0 {
@@ -118,16 +118,16 @@ func (m *rotationMember) Close() {
 	}
 }
 
-// Share returns how many messages the member's next pull may ask for. backlog is from the member's latest delivery. If
-// the result is above 1, that many messages are known to be available.
+// batchShare returns how many messages the member's next pull may ask for. backlog is from the member's latest
+// delivery. If the result is above 1, that many messages are known to be available.
 //
 // Share returns 0 if it is not the member's turn yet; the member is then woken later. After any other result, the
-// caller must call Pulled or StepOut.
-func (m *rotationMember) Share(backlog rotationBacklog) int {
+// caller must call Pulled or stepOut.
+func (m *rotationMember) batchShare(backlog rotationBacklog) int {
 	l := m.line
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if backlog.StoredAt.After(l.backlog.StoredAt) {
+	if backlog.storedAt.After(l.backlog.storedAt) {
 		l.backlog = backlog
 	}
 	if l.isBusy() {
@@ -149,7 +149,7 @@ func (m *rotationMember) Share(backlog rotationBacklog) int {
 	}
 	// The other members' latest pulls may still be open, and are served first. One message for each member is left
 	// over, because the first pulls of the next round can overtake the end of this round.
-	share := (l.backlog.Count-(l.requested-m.requested))/memberCount - 1
+	share := (l.backlog.count-(l.requested-m.requested))/memberCount - 1
 	if share < minTurnBatch {
 		return 1
 	}
@@ -161,8 +161,8 @@ func (m *rotationMember) Share(backlog rotationBacklog) int {
 	return share
 }
 
-// Pulled records that the member has sent a pull for count messages, and passes the turn on.
-func (m *rotationMember) Pulled(count int) {
+// pulled records that the member has sent a pull for count messages, and passes the turn on.
+func (m *rotationMember) pulled(count int) {
 	l := m.line
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -178,21 +178,21 @@ func (m *rotationMember) Pulled(count int) {
 	l.wakeFirst()
 }
 
-// StepOut takes the member out of the line, so that the others do not wait for it. Its next pull needs no turn, and
+// stepOut takes the member out of the line, so that the others do not wait for it. Its next pull needs no turn, and
 // puts it at the end of the line.
-func (m *rotationMember) StepOut() {
+func (m *rotationMember) stepOut() {
 	m.line.mu.Lock()
 	defer m.line.mu.Unlock()
 	m.stopWaiting()
 	m.line.remove(m)
 }
 
-// ReportEmpty records that the member's pull has found no more messages. The member steps out, because the members
+// reportEmpty records that the member's pull has found no more messages. The member steps out, because the members
 // ahead of it are waiting for messages themselves.
-func (m *rotationMember) ReportEmpty() {
+func (m *rotationMember) reportEmpty() {
 	m.line.mu.Lock()
 	defer m.line.mu.Unlock()
-	m.line.backlog.Count = 0
+	m.line.backlog.count = 0
 	m.stopWaiting()
 	m.line.remove(m)
 }

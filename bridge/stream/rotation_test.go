@@ -16,8 +16,8 @@ type testMember struct {
 func newLine(table *rotationTable) (a, b, c testMember) {
 	join := func() testMember {
 		m := testMember{woken: make(chan struct{}, 16)}
-		m.rotationMember = table.Join("consumer", func() { m.woken <- struct{}{} })
-		m.Pulled(1)
+		m.rotationMember = table.join("consumer", func() { m.woken <- struct{}{} })
+		m.pulled(1)
 		return m
 	}
 	return join(), join(), join()
@@ -25,16 +25,16 @@ func newLine(table *rotationTable) (a, b, c testMember) {
 
 func (m testMember) wantShare(t *testing.T, backlog rotationBacklog, want int) {
 	t.Helper()
-	if got := m.Share(backlog); got != want {
+	if got := m.batchShare(backlog); got != want {
 		t.Fatalf("got a share of %d, want %d", got, want)
 	}
 	if want > 0 {
-		m.Pulled(want)
+		m.pulled(want)
 	}
 }
 
 func backlogAt(second int64, count int) rotationBacklog {
-	return rotationBacklog{Count: count, StoredAt: time.Unix(second, 0)}
+	return rotationBacklog{count: count, storedAt: time.Unix(second, 0)}
 }
 
 func TestMembersPullInOrder(t *testing.T) {
@@ -44,7 +44,7 @@ func TestMembersPullInOrder(t *testing.T) {
 		c.wantShare(t, rotationBacklog{}, 0)
 		a.wantShare(t, rotationBacklog{}, 1)
 		a.wantShare(t, rotationBacklog{}, 0)
-		b.StepOut()
+		b.stepOut()
 		if len(c.woken) != 1 || len(a.woken) != 0 {
 			t.Fatal("want only the next member woken")
 		}
@@ -69,8 +69,8 @@ func TestNewMemberIsWaitedFor(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var table rotationTable
 		a, _, _ := newLine(&table)
-		newMember := testMember{rotationMember: table.Join("consumer", func() {})}
-		newMember.Enter()
+		newMember := testMember{rotationMember: table.join("consumer", func() {})}
+		newMember.enter()
 		a.wantShare(t, rotationBacklog{}, 0)
 		newMember.wantShare(t, rotationBacklog{}, 1)
 		a.wantShare(t, rotationBacklog{}, 1)
@@ -100,9 +100,9 @@ func TestBusyLineSuspendsTurns(t *testing.T) {
 		a, b, _ := newLine(&rotationTable{})
 		a.wantShare(t, rotationBacklog{}, 1)
 		for range busyPulls + 3*busyPullsPerMember {
-			a.Pulled(1)
+			a.pulled(1)
 		}
-		if got := a.Share(rotationBacklog{}); got != unlimitedTurn {
+		if got := a.batchShare(rotationBacklog{}); got != unlimitedTurn {
 			t.Fatalf("got a share of %d in a busy line, want no limit", got)
 		}
 		time.Sleep(2 * busyInterval)

@@ -18,20 +18,20 @@ type turnState struct {
 }
 
 func (t *turnState) recordDelivery(info message.DeliveryInfo) {
-	t.backlog = rotationBacklog{Count: int(info.NumPending), StoredAt: info.StoredAt}
+	t.backlog = rotationBacklog{count: int(info.NumPending), storedAt: info.StoredAt}
 	t.isRedelivering = info.DeliveryCount > 1
 }
 
 // recordEmptyPull is called when a pull has ended because there were no more messages.
 func (t *turnState) recordEmptyPull() {
 	t.backlog, t.isRedelivering = rotationBacklog{}, false
-	t.member.ReportEmpty()
+	t.member.reportEmpty()
 }
 
 // Wake signals that the receiver may have credit again. It does not block. The first call gives the subscription its
 // place in the round-robin, before the client learns that it is subscribed.
 func (s *Subscription) Wake() {
-	s.turn.enterOnce.Do(s.turn.member.Enter)
+	s.turn.enterOnce.Do(s.turn.member.enter)
 	s.pullLoop.Wake()
 }
 
@@ -45,7 +45,7 @@ func (s *Subscription) sendNextPull() {
 	}
 	t := &s.turn
 	if t.isRedelivering || s.consecutiveSkippedMessages > 0 && s.hasBacklog {
-		t.member.StepOut()
+		t.member.stepOut()
 		t.share = unlimitedTurn
 		s.pullLoop.sendNextPull()
 		return
@@ -53,7 +53,7 @@ func (s *Subscription) sendNextPull() {
 	if s.outstandingMessages+s.outstandingBytes > 0 {
 		return
 	}
-	if t.share = t.member.Share(t.backlog); t.share == 0 {
+	if t.share = t.member.batchShare(t.backlog); t.share == 0 {
 		return
 	}
 	if t.share != unlimitedTurn {
@@ -61,8 +61,8 @@ func (s *Subscription) sendNextPull() {
 	}
 	s.pullLoop.sendNextPull()
 	if s.outstandingMessages > 0 {
-		t.member.Pulled(s.outstandingMessages)
+		t.member.pulled(s.outstandingMessages)
 	} else {
-		t.member.StepOut()
+		t.member.stepOut()
 	}
 }

@@ -13,16 +13,16 @@ const redeliverySizeMarginBytes = 64
 // nil sizeTracker reports 0. A sizeTracker is safe for concurrent use.
 type sizeTracker struct{ estimatedLargestBytes atomic.Int64 }
 
-// Largest returns the estimate in bytes.
-func (s *sizeTracker) Largest() int {
+// largest returns the estimate in bytes.
+func (s *sizeTracker) largest() int {
 	if s == nil {
 		return 0
 	}
 	return int(s.estimatedLargestBytes.Load())
 }
 
-// Record adds the size of a delivered message, in bytes.
-func (s *sizeTracker) Record(size int) {
+// record adds the size of a delivered message, in bytes.
+func (s *sizeTracker) record(size int) {
 	if s == nil {
 		return
 	}

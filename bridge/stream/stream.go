@@ -154,7 +154,7 @@ func (st *Stream) ExpectDeletion() {
 // subscriptions. Callers must look the stream up again.
 func (st *Stream) SetDeleted() {
 	st.client.streams.CompareAndDelete(st.Name, st) // Keep the entry if a newer Stream has taken over the name.
-	st.PublishWindow.MarkDeleted()
+	st.PublishWindow.markDeleted()
 }
 
 // forEachSubscriber calls f for every subscription that reads from the stream.

@@ -209,7 +209,7 @@ func (c *Consumer) Subscribe(opts SubscribeOptions, r Receiver) (*Subscription, 
 	if err := s.openInbox(); err != nil {
 		return nil, err
 	}
-	s.turn.member = s.client.rotations.Join(s.pullSubject(), s.pullLoop.Wake)
+	s.turn.member = s.client.rotations.join(s.pullSubject(), s.pullLoop.Wake)
 	if c.IsDispatchable {
 		s.addMember()
 	}

@@ -149,8 +149,8 @@ func (w *PublishWindow) Open() {
 	w.stateChanged.Broadcast()
 }
 
-// MarkDeleted makes all current and future calls of Acquire and AddSubscription return false.
-func (w *PublishWindow) MarkDeleted() {
+// markDeleted makes all current and future calls of Acquire and AddSubscription return false.
+func (w *PublishWindow) markDeleted() {
 	w.mu.Lock()
 	w.streamDeleted = true
 	w.mu.Unlock()

@@ -128,9 +128,9 @@ type fanoutMember struct {
 // newFanout returns an empty fanout. r derives the destination header for wildcard subscriptions.
 func newFanout(r *router.Router) *fanout { return &fanout{router: r} }
 
-// Add adds a receiver, and returns the value to pass to Remove. opts.Defaults must be the same for all receivers. The
+// add adds a receiver, and returns the value to pass to Remove. opts.Defaults must be the same for all receivers. The
 // average time of Add and Remove does not depend on the number of receivers.
-func (s *fanout) Add(opts message.DeliveryOptions, r Receiver) fanoutMember {
+func (s *fanout) add(opts message.DeliveryOptions, r Receiver) fanoutMember {
 	opts, keyPattern := opts.CutKeyPattern()
 	encoding := opts
 	encoding.Selector, encoding.Account = nil, nil
@@ -190,9 +190,9 @@ func (x *selectorIndex) acquireSelector(opts *message.DeliveryOptions, keyPatter
 	return shared
 }
 
-// Remove removes a receiver if it is still in the fanout, and reports whether the fanout is now empty. A delivery that
+// remove removes a receiver if it is still in the fanout, and reports whether the fanout is now empty. A delivery that
 // is already in progress may still reach the receiver.
-func (s *fanout) Remove(m fanoutMember) (isEmpty bool) {
+func (s *fanout) remove(m fanoutMember) (isEmpty bool) {
 	if m.receiver.index < 0 {
 		return s.audiences.isEmpty()
 	}
@@ -227,9 +227,9 @@ func (x *selectorIndex) remove(m fanoutMember) {
 	}
 }
 
-// Dispatch delivers m to the receivers whose selector matches. Each receiver gets the messages in the order of the
+// dispatch delivers m to the receivers whose selector matches. Each receiver gets the messages in the order of the
 // calls. The caller must not modify m afterwards.
-func (s *fanout) Dispatch(m *nats.Msg) {
+func (s *fanout) dispatch(m *nats.Msg) {
 	s.messageNumber++
 	d := newDelivery(s.router, m, message.ArrivedNow())
 	for a := range s.audiences.all {

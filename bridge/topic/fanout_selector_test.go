@@ -39,7 +39,7 @@ func newSetWithReceivers(t testing.TB, count int, selectors ...string) (*fanout,
 			}
 		}
 		receivers = append(receivers, new(hookReceiver))
-		s.Add(deliveryOpts, receivers[i])
+		s.add(deliveryOpts, receivers[i])
 	}
 	return s, receivers
 }
@@ -54,7 +54,7 @@ func TestSelectorIsEvaluatedOnce(t *testing.T) {
 		// The first delivery removes the header, so a second evaluation of the selector would reject the message.
 		receiver.onDelivery = func() { delete(m.Header, "n") }
 	}
-	s.Dispatch(m)
+	s.dispatch(m)
 	for i, receiver := range receivers {
 		if want := 1 - i%2; receiver.deliveryCount != want {
 			t.Errorf("receiver %d: got %d messages, want %d", i, receiver.deliveryCount, want)
@@ -77,7 +77,7 @@ func BenchmarkSelectors(b *testing.B) {
 			m := &nats.Msg{Subject: "a", Header: nats.Header{"kind": {"order"}, "amount": {"250"}}, Data: make([]byte, 256)}
 			b.ReportAllocs()
 			for b.Loop() {
-				s.Dispatch(m)
+				s.dispatch(m)
 			}
 		})
 	}

@@ -37,7 +37,7 @@ func optionsFor(t *testing.T, selectorText string, account *share.Account) messa
 func addReceiver(t *testing.T, s *fanout, selectorText string, account *share.Account) (*countingReceiver, fanoutMember) {
 	t.Helper()
 	r := new(countingReceiver)
-	return r, s.Add(optionsFor(t, selectorText, account), r)
+	return r, s.add(optionsFor(t, selectorText, account), r)
 }
 
 // TestBacklog checks which receivers get a message that arrives while one user's queue is blocked.
@@ -51,9 +51,9 @@ func TestBacklog(t *testing.T) {
 		withoutSelector, _ := addReceiver(t, s, "", eve)
 		delayed, _ := addReceiver(t, s, "amount > 1", eve)
 		removed, member := addReceiver(t, s, "amount > 2", eve)
-		s.Dispatch(order)
-		s.Remove(member)
-		s.Dispatch(order) // The queue is full.
+		s.dispatch(order)
+		s.remove(member)
+		s.dispatch(order) // The queue is full.
 		addedLater, _ := addReceiver(t, s, "amount > 3", eve)
 		close(release)
 		synctest.Wait()
@@ -74,9 +74,9 @@ func TestKeyPatternIsChargedToItsUser(t *testing.T) {
 		var receivers [2]countingReceiver
 		for i, pattern := range []string{"#.error", "#.info"} {
 			route := router.Route{Pattern: router.Events, Channel: "stomp.exchange.logs.>", Filter: pattern, Wildcard: true}
-			s.Add(message.DeliveryOptions{Version: frame.V12, Account: eve}.ForRoute(route), &receivers[i])
+			s.add(message.DeliveryOptions{Version: frame.V12, Account: eve}.ForRoute(route), &receivers[i])
 		}
-		s.Dispatch(&nats.Msg{Subject: "stomp.exchange.logs.app.error"})
+		s.dispatch(&nats.Msg{Subject: "stomp.exchange.logs.app.error"})
 		if receivers[0].deliveryCount != 0 {
 			t.Error("the pattern was matched on the shared goroutine")
 		}
@@ -98,7 +98,7 @@ func TestDispatchDoesNotAllocate(t *testing.T) {
 		for _, text := range []string{"", "kind IN ('order', 'offer') AND amount > 100", "kind LIKE '%x'"} {
 			addReceiver(t, s, text, account)
 		}
-		if got := testing.AllocsPerRun(100, func() { s.Dispatch(order) }); got != 0 {
+		if got := testing.AllocsPerRun(100, func() { s.dispatch(order) }); got != 0 {
 			t.Errorf("got %v allocations, want none", got)
 		}
 	})
@@ -123,10 +123,10 @@ func TestChurnDoesNotCopyTheReceivers(t *testing.T) {
 		var before, after runtime.MemStats
 		runtime.ReadMemStats(&before)
 		for i := range members {
-			members[i] = s.Add(options[i], new(countingReceiver))
+			members[i] = s.add(options[i], new(countingReceiver))
 		}
 		for i, m := range members {
-			if isEmpty := s.Remove(m); isEmpty != (i == count-1) {
+			if isEmpty := s.remove(m); isEmpty != (i == count-1) {
 				t.Fatalf("%s: Remove number %d returned %v", name, i, isEmpty)
 			}
 		}
@@ -152,7 +152,7 @@ func TestChurnDoesNotDisturbOtherReceivers(t *testing.T) {
 	}
 	dispatcher.Go(func() {
 		for range messageCount {
-			s.Dispatch(order)
+			s.dispatch(order)
 		}
 	})
 	var lastRemoved *countingReceiver
@@ -162,15 +162,15 @@ func TestChurnDoesNotDisturbOtherReceivers(t *testing.T) {
 		leaving = append(leaving, m)
 		if i%100 == 99 {
 			for _, m := range leaving {
-				s.Remove(m)
-				s.Remove(m) // The second call has no effect.
+				s.remove(m)
+				s.remove(m) // The second call has no effect.
 			}
 			leaving = nil
 		}
 	}
 	dispatcher.Wait()
 	lastRemoved.deliveryCount = 0
-	s.Dispatch(order)
+	s.dispatch(order)
 	if lastRemoved.deliveryCount > 0 {
 		t.Error("a removed receiver got a message")
 	}

@@ -25,7 +25,7 @@ type queueGroupMember struct {
 func (h *Hub) joinQueueGroup(route router.Route, queueGroup string, deliveryOpts message.DeliveryOptions, r Receiver, onSubscribed func(error)) *queueGroupMember {
 	m := &queueGroupMember{hub: h, receiver: r}
 	t := &liveTopic{hub: h, subject: route.Subject, hasLeadingWildcard: route.LeadingWildcard, receivers: newFanout(h.cfg.Router)}
-	t.receivers.Add(deliveryOpts, m)
+	t.receivers.add(deliveryOpts, m)
 	// NATS treats all matching subscriptions with the same group name as one group, whatever their subjects are. A
 	// member on /topic/> also matches requests, exchanges and internal subjects, and drops their messages. The prefixes
 	// keep it out of the groups that are meant to receive those messages.

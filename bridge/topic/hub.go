@@ -45,7 +45,7 @@ type Hub struct {
 
 // NewHub returns a Hub. It does not need to be closed.
 func NewHub(cfg Config) *Hub {
-	return &Hub{cfg: cfg, Pacer: NewPacer(cfg.Broker.DataConn, cfg.Broker.WildcardConn), topicsBySubject: make(map[string]*liveTopic)}
+	return &Hub{cfg: cfg, Pacer: newPacer(cfg.Broker.DataConn, cfg.Broker.WildcardConn), topicsBySubject: make(map[string]*liveTopic)}
 }
 
 // DroppedGroupMessageCount returns the number of messages that were lost because a member of a queue group left while
@@ -119,7 +119,7 @@ func (h *Hub) Subscribe(req SubscribeRequest) *Subscription {
 		t = &liveTopic{hub: h, subject: route.Subject, hasLeadingWildcard: route.LeadingWildcard, receivers: newFanout(h.cfg.Router)}
 		h.topicsBySubject[route.Subject] = t
 	}
-	s.topic, s.member = t, t.receivers.Add(deliveryOpts, req.Receiver)
+	s.topic, s.member = t, t.receivers.add(deliveryOpts, req.Receiver)
 	if t.isConfirmed {
 		h.mu.Unlock()
 		req.OnSubscribed(nil)
@@ -152,7 +152,7 @@ func (s *Subscription) Close() {
 // topic unconditionally.
 func (t *liveTopic) unsubscribe(s *Subscription) {
 	t.hub.mu.Lock()
-	if s != nil && !t.receivers.Remove(s.member) {
+	if s != nil && !t.receivers.remove(s.member) {
 		t.hub.mu.Unlock()
 		return
 	}
@@ -218,5 +218,5 @@ func (t *liveTopic) dispatch(m *nats.Msg) {
 	}
 	t.arrivalCount.Add(1)
 	t.hub.cfg.RPC.SetReplyToHeader(m)
-	t.receivers.Dispatch(m)
+	t.receivers.dispatch(m)
 }

@@ -22,8 +22,8 @@ const (
 	messageOverheadBytes = 64
 )
 
-// PacedConn is a NATS connection that receives topic messages.
-type PacedConn interface {
+// pacedConn is a NATS connection that receives topic messages.
+type pacedConn interface {
 	IsConnected() bool
 	// FlushAsync calls done after a round trip to the server, or after it has given up.
 	FlushAsync(done func(error))
@@ -31,7 +31,7 @@ type PacedConn interface {
 
 // Pacer limits the topic messages that a node has in flight. Its methods are safe for concurrent use.
 type Pacer struct {
-	conns        []PacedConn
+	conns        []pacedConn
 	small, large pacerWindow
 }
 
@@ -44,8 +44,8 @@ type pacerWindow struct {
 	unflushedBytes int64 // guarded by mu; published since the last round trip began
 }
 
-// NewPacer returns a Pacer that makes its round trips on each of conns in turn. The first one must carry the publishes.
-func NewPacer(conns ...PacedConn) *Pacer {
+// newPacer returns a Pacer that makes its round trips on each of conns in turn. The first one must carry the publishes.
+func newPacer(conns ...pacedConn) *Pacer {
 	return &Pacer{
 		conns: conns,
 		small: pacerWindow{size: smallWindowBytes, room: semaphore.NewWeighted(smallWindowBytes)},
@@ -90,7 +90,7 @@ func (p *Pacer) recordPublish(w *pacerWindow, weight, flushBytes int64) {
 }
 
 // flushAll makes a round trip on each connection that is up, one after the other, and then calls done.
-func flushAll(conns []PacedConn, done func()) {
+func flushAll(conns []pacedConn, done func()) {
 	switch {
 	case len(conns) == 0:
 		done()

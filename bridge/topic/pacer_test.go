@@ -20,7 +20,7 @@ func (c *fakeConn) FlushAsync(done func(error)) { c.flushes <- done }
 func TestPublisherWaitsForRoundTripOnEachConnection(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		data, wildcard := newFakeConn(), newFakeConn()
-		p := NewPacer(data, wildcard)
+		p := newPacer(data, wildcard)
 		var publishCount atomic.Int32
 		publish := func(step string, byteCount int, wantCount int32) {
 			t.Helper()

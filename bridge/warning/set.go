@@ -11,8 +11,8 @@ import (
 )
 
 const (
-	// MaxPerKind is the number of warnings of one kind that a Set holds.
-	MaxPerKind = 100
+	// maxPerKind is the number of warnings of one kind that a Set holds.
+	maxPerKind = 100
 	// maxTextBytes is the length at which the text of a warning is cut.
 	maxTextBytes = 1024
 )
@@ -43,7 +43,7 @@ func NewSet(log *slog.Logger) *Set {
 }
 
 // Raise adds a warning and logs it. If the Set already has a warning with this kind and key, Raise only updates its
-// text. If the Set has MaxPerKind other warnings of this kind, Raise does nothing, so callers should raise a warning
+// text. If the Set has maxPerKind other warnings of this kind, Raise does nothing, so callers should raise a warning
 // again whenever they notice that the problem persists. NATS errors in the text are replaced by their explanations,
 // and a text of more than 1 KiB is cut.
 func (s *Set) Raise(kind Kind, key, text string) {
@@ -70,7 +70,7 @@ func (s *Set) put(kind Kind, key, text string) bool {
 	}
 	w, exists := s.byKind[kind][key]
 	if !exists {
-		if len(s.byKind[kind]) >= MaxPerKind {
+		if len(s.byKind[kind]) >= maxPerKind {
 			return false
 		}
 		w = Warning{Kind: kind, Key: key, Since: time.Now()}

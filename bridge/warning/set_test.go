@@ -29,12 +29,12 @@ func TestWarningIsLoggedOnce(t *testing.T) {
 
 func TestSetIsBounded(t *testing.T) {
 	s := NewSet(slog.New(slog.DiscardHandler))
-	for i := range 2 * MaxPerKind {
+	for i := range 2 * maxPerKind {
 		s.Raise(OverlappingStream, strconv.Itoa(i), strings.Repeat("x", 10*maxTextBytes))
 	}
 	s.Raise("other", "a", "A full kind leaves room for the others.")
-	if got := s.List(); len(got) != MaxPerKind+1 || len(got[MaxPerKind].Text) > maxTextBytes+len("...") {
-		t.Errorf("got %d warnings, want %d with short texts", len(got), MaxPerKind+1)
+	if got := s.List(); len(got) != maxPerKind+1 || len(got[maxPerKind].Text) > maxTextBytes+len("...") {
+		t.Errorf("got %d warnings, want %d with short texts", len(got), maxPerKind+1)
 	}
 	s.Replace(OverlappingStream, map[string]string{"1": "kept", "new": "added"})
 	var texts []string

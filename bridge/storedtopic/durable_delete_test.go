@@ -15,7 +15,7 @@ import (
 // subscription then has no open pull request through which JetStream could report its deletion.
 func subscribeDurableWithoutCredit(node *bridgetest.Node, destination string, id storedtopic.DurableID) (*stream.Subscription, *bridgetest.LossReportingConsumer) {
 	node.T.Helper()
-	consumer := &bridgetest.LossReportingConsumer{bridgetest.NewConsumer(1), make(chan error, 1)}
+	consumer := &bridgetest.LossReportingConsumer{Consumer: bridgetest.NewConsumer(1), LossErrors: make(chan error, 1)}
 	sub, err := node.StoredTopics.SubscribeDurable(storedtopic.DurableRequest{
 		Route: node.Route(destination, router.Subscribe), ID: id, MaxUnacked: 1,
 		AckTimeout: stream.AckTimeoutPolicy{CheckInterval: poll.Timeout}, Receiver: consumer,

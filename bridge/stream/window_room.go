@@ -11,10 +11,8 @@ import (
 	"github.com/natstomp/natstomp/bridge/broker"
 )
 
-var (
-	// ErrStreamDeleted means that natstomp has deleted the stream. The caller must look the stream up again.
-	ErrStreamDeleted = errors.New("the stream was deleted")
-)
+// ErrStreamDeleted means that natstomp has deleted the stream. The caller must look the stream up again.
+var ErrStreamDeleted = errors.New("the stream was deleted")
 
 const (
 	// A measurement of the stream is reused for maxMeasurementAge, as long as at least minSpareBytes appear to be free.

@@ -60,7 +60,8 @@ func TestExampleClusterTokenYieldsNoAdminToken(t *testing.T) {
 	if match == nil {
 		t.Fatalf("found no example token: %v", err)
 	}
-	if example := string(match[1]); generateToken(t, example, t.TempDir()) == generateToken(t, example, t.TempDir()) {
+	example := string(match[1])
+	if first, second := generateToken(t, example, t.TempDir()), generateToken(t, example, t.TempDir()); first == second {
 		t.Error("two nodes with the example token have the same admin token")
 	}
 }

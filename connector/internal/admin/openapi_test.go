@@ -72,6 +72,7 @@ func (populatedServer) Queue(context.Context, string) (adminapi.QueueDetail, err
 func (populatedServer) PeekMessages(context.Context, string, int) (adminapi.MessageList, error) {
 	return newPopulated[adminapi.MessageList](), nil
 }
+
 func (populatedServer) Overview(time.Time) adminapi.Overview {
 	return newPopulated[adminapi.Overview]()
 }

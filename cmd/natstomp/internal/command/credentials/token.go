@@ -26,9 +26,9 @@ func NewTokenCommand(p cli.Process) *cobra.Command {
 	return c
 }
 
-// tokenInputHelp tells the user where the inspect and verify commands read the token from. The token cannot be passed
+// jwtInputHelp tells the user where the inspect and verify commands read the token from. The token cannot be passed
 // as an argument, because other users of the machine can see command lines.
-const tokenInputHelp = "\n\nThe JWT is read from --token-file, $NATSTOMP_TOKEN, $NATSTOMP_TOKEN_FILE or\nstandard input, in that order of precedence."
+const jwtInputHelp = "\n\nThe JWT is read from --token-file, $NATSTOMP_TOKEN, $NATSTOMP_TOKEN_FILE or\nstandard input, in that order of precedence."
 
 func addTokenFlag(c *cobra.Command, file *string) {
 	c.Flags().StringVar(file, "token-file", "", "`file` with the JWT [$NATSTOMP_TOKEN, $NATSTOMP_TOKEN_FILE]")

@@ -22,7 +22,7 @@ func newTokenInspectCommand(p cli.Process) *cobra.Command {
 		Use:   "inspect",
 		Short: "Decode a JWT without verifying it",
 		Long: `Print the header and the claims of a JWT as JSON. The command does not check the
-signature or the claims. To check them, use "natstomp token verify".` + tokenInputHelp,
+signature or the claims. To check them, use "natstomp token verify".` + jwtInputHelp,
 		Example: "  natstomp token inspect --token-file token.txt\n  natstomp token create --client-id alice --secret-file secret.txt | natstomp token inspect",
 		Args:    cli.MaxArgs(0),
 	}
@@ -74,7 +74,7 @@ func newTokenVerifyCommand(p cli.Process) *cobra.Command {
 		Long: `Verify a JWT with the same configuration as "natstomp serve", and print its
 identity, roles and expiration time. If the server would reject the JWT, the
 command prints the reason and exits with code 1. The server does not reveal this
-reason to clients.` + tokenInputHelp,
+reason to clients.` + jwtInputHelp,
 		Example: "  natstomp token verify --config natstomp.yaml --token-file token.txt\n" +
 			"  natstomp token verify --auth-mode jwt --auth-jwt-jwks https://issuer.example/jwks.json --token-file token.txt",
 		Args: cli.MaxArgs(0),

@@ -51,7 +51,8 @@ func (s *Server) Respond(
 	return sub, nil
 }
 
-// rpcHandler is the handler of Server.Respond.
+// rpcHandler is the handler of Server.Respond. The requester sees the text of an error only if it wraps a
+// *clienterr.Error.
 type rpcHandler func(ctx context.Context, request Message) (Message, error)
 
 // rpcResponder queues the requests to one destination for a handler. The queue is bounded by limits.rpc_pending and

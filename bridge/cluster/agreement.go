@@ -26,7 +26,7 @@ const (
 	agreementRenewInterval = 500 * time.Millisecond
 )
 
-// AgreementConfig configures a Agreement. All fields are required.
+// AgreementConfig configures an Agreement. All fields are required.
 type AgreementConfig struct {
 	// Conn carries the requests on Subject, and the grants on a subject below it.
 	Conn    *nats.Conn
@@ -69,7 +69,7 @@ type agreementMessage struct {
 	IsAgreed bool
 }
 
-// NewAgreement returns a Agreement. It takes part once Run and SetDigest have been called.
+// NewAgreement returns an Agreement. It takes part once Run and SetDigest have been called.
 func NewAgreement(cfg AgreementConfig) *Agreement {
 	return &Agreement{cfg: cfg, startedAt: time.Now(), renew: make(chan struct{}, 1), peers: make(map[string]*agreementPeer), granted: make(chan struct{})}
 }

@@ -280,13 +280,18 @@ func (m *Manager) deleteStream(ctx context.Context, q *queue) error {
 
 // Delete deletes the route's queue if it is empty and unused. Otherwise it returns ErrInUse.
 func (m *Manager) Delete(route router.Route) error {
-	q := m.table.add(route.Channel, m.newQueue(route.Channel, route.Subject, ""))
+	q := m.table.get(route.Channel)
 	// The markers of recent transactions would make the queue's stream look non-empty. Recovery may still need them, so
 	// they stay if the queue cannot be deleted anyway.
 	err := m.cfg.Streams.Retry(func(ctx context.Context) error {
-		s, err := m.cfg.Broker.JS.Stream(ctx, q.stream.Name)
+		s, err := m.cfg.Broker.JS.Stream(ctx, StreamName(route.Channel))
 		if err != nil {
 			return err
+		}
+		if q == nil {
+			q = m.newQueue(route.Channel, route.Subject, share.Owner(s.CachedInfo().Config.Metadata))
+			q.stream.SetCreationTime(s.CachedInfo())
+			q = m.table.add(route.Channel, q)
 		}
 		info, err := s.Info(ctx, jetstream.WithSubjectFilter(q.subject))
 		if err == nil && len(info.State.Subjects) == 0 && q.stream.PublishWindow.IsUnused() {
@@ -296,6 +301,9 @@ func (m *Manager) Delete(route router.Route) error {
 	})
 	if err != nil && !errors.Is(err, jetstream.ErrStreamNotFound) {
 		return err
+	}
+	if q == nil {
+		return nil // The queue does not exist.
 	}
 	return m.deleteUnusedQueue(q, true, 0)
 }

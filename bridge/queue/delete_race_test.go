@@ -47,7 +47,7 @@ func TestSendWhileStreamCloses(t *testing.T) {
 	}
 }
 
-// TestDeleteWhileStreamCloses checks that a node gives up deleting a queue with errInUseAlias if another node is
+// TestDeleteWhileStreamCloses checks that a node gives up deleting a queue with ErrInUse if another node is
 // already deleting the stream.
 func TestDeleteWhileStreamCloses(t *testing.T) {
 	t.Parallel()

@@ -181,7 +181,7 @@ func (m *Monitor) fetchBoundQueue(ctx context.Context, route router.Route) (Stat
 	return q, nil
 }
 
-// CheckExists returns queue.ErrNotFound if the route's queue does not exist. The queue must not be a bound queue or a
+// CheckExists returns ErrNotFound if the route's queue does not exist. The queue must not be a bound queue or a
 // session queue.
 func (m *Monitor) CheckExists(ctx context.Context, route router.Route) error {
 	_, err := m.cfg.Broker.JS.Stream(ctx, StreamName(route.Channel))
@@ -192,7 +192,7 @@ func (m *Monitor) CheckExists(ctx context.Context, route router.Route) error {
 }
 
 // Purge removes all messages of a queue, including unacked messages, and returns their number. The queue must not be a
-// bound queue. If it does not exist and is not a session queue, the error wraps queue.ErrNotFound.
+// bound queue. If it does not exist and is not a session queue, the error wraps ErrNotFound.
 func (m *Monitor) Purge(ctx context.Context, route router.Route) (uint64, error) {
 	streamName := m.streamOf(route)
 	purgedCount, err := m.cfg.Broker.PurgeSubject(ctx, streamName, route.Subject)

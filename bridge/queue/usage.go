@@ -65,7 +65,7 @@ func newUsageTracker(cfg *Config, onUsed, onDeleted func(channel string)) *usage
 	}
 }
 
-// start subscribes to the notices of other nodes, and responds to their usage requests until usageConfig.Streams stops.
+// start subscribes to the notices of other nodes, and responds to their usage requests until Config.Streams stops.
 func (u *usageTracker) start() (err error) {
 	u.noticeSub, err = u.cfg.Broker.ControlConn.Subscribe(noticeSubjectPrefix+"*", func(m *nats.Msg) {
 		if m.Header.Get(senderNodeHeader) != u.nodeID {

@@ -115,7 +115,7 @@ func (s *Durable) Destination() string {
 }
 
 // PurgeDurable discards the backlog of s, including the messages that clients have not acked yet. Other subscriptions
-// keep their messages. See purgeConsumer for lastSeq and timeLimit. Purge returns ErrNoDurable if s was deleted.
+// keep their messages. See purgeConsumer for lastSeq and timeLimit. PurgeDurable returns ErrNoDurable if s was deleted.
 func (m *Manager) PurgeDurable(ctx context.Context, s *Durable, lastSeq uint64, timeLimit time.Duration) (PurgeResult, error) {
 	// A dispatcher holds messages in memory, and would deliver them although they were acked.
 	flush := func(pause time.Duration) error {

@@ -165,7 +165,7 @@ func (m *Manager) Stop() {
 }
 
 // WaitForRoom must be called before a client sends a message of size bytes to a topic. sender identifies the user
-// or the connection. If the topic is stored for durable subscriptions, see trimmer.WaitForRoom for when the
+// or the connection. If the topic is stored for durable subscriptions, see trimmer.waitForRoom for when the
 // call blocks and fails.
 func (m *Manager) WaitForRoom(route router.Route, sender string, size int) error {
 	if m.subjectIndex.Load().findStream(route.Subject) == m.durableTopicsStream {

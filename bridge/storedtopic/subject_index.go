@@ -16,7 +16,7 @@ import (
 )
 
 // subjectIndex maps stored subjects to their streams. An index must not be modified once it is in
-// storedTopics.subjectIndex.
+// Manager.subjectIndex.
 type subjectIndex struct {
 	streamsByLiteralSubject map[string]*topicStream
 	wildcardSubjects        []wildcardSubject

@@ -41,7 +41,7 @@ const (
 	minPollInterval, maxPollInterval = 10 * time.Millisecond, 10 * time.Second
 	// trimRetryDelay is the pause after an error, or after a round that has made no room in a full stream.
 	trimRetryDelay = 250 * time.Millisecond
-	// emptySeqsTTL is how long the trimmer relies on trimmer.emptySeqs. A crash of a NATS server can bring purged
+	// emptySeqsTTL is how long the trimmer relies on trimHistory.emptySeqs. A crash of a NATS server can bring purged
 	// messages back, and they are deleted again after this time.
 	emptySeqsTTL = 10 * time.Minute
 	// warningDuration is how long the warning about an owner stays after the owner last lost messages.
@@ -170,7 +170,7 @@ func (t *trimmer) measure() (measurement, error) {
 	return measurement{limitsOf(&s.CachedInfo().Config), int64(s.CachedInfo().State.Bytes), true}, nil
 }
 
-// trimLoop runs a round after each *Config.CheckInterval, and immediately if the stream is full.
+// trimLoop runs a round after each Config.CheckInterval, and immediately if the stream is full.
 func (t *trimmer) trimLoop() {
 	var m measurement
 	sweepTimer := time.NewTimer(t.cfg.CheckInterval)

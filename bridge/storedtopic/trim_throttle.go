@@ -60,7 +60,7 @@ func (t *throttle) tryAcquire(sender string, size int64, now time.Time) bool {
 
 // waitForRoom must be called before a client's message of size bytes is published to the stream. It normally returns
 // immediately. While messages arrive faster than room can be made, it blocks each sender that exceeds the throttled
-// rate. It returns stream.ErrTimeout after *Config.PublishTimeout, and stream.ErrStopped if the node stops.
+// rate. It returns stream.ErrTimeout after the publish timeout, and stream.ErrStopped if the node stops.
 func (t *trimmer) waitForRoom(sender string, size int) error {
 	storedSize := int64(size + publishOverheadBytes)
 	if t.bytesUntilPoll.Add(-storedSize) < 0 {

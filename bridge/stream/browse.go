@@ -169,7 +169,7 @@ func (r *Browser) deliverEndFrame() error {
 	return nil
 }
 
-// waitForReceiverSpace blocks until the receiver has room. It returns stream.ErrStopped if the Browser is stopped
+// waitForReceiverSpace blocks until the receiver has room. It returns ErrStopped if the Browser is stopped
 // first.
 func (r *Browser) waitForReceiverSpace() error {
 	for r.Receiver.FreeBytes() <= 0 {

@@ -122,7 +122,7 @@ func (m *rotationMember) Close() {
 // delivery. If the result is above 1, that many messages are known to be available.
 //
 // Share returns 0 if it is not the member's turn yet; the member is then woken later. After any other result, the
-// caller must call Pulled or stepOut.
+// caller must call pulled or stepOut.
 func (m *rotationMember) batchShare(backlog rotationBacklog) int {
 	l := m.line
 	l.mu.Lock()

@@ -18,7 +18,7 @@ import (
 	"github.com/natstomp/natstomp/test/fixture/poll"
 )
 
-// recordingReceiver is a TopicReceiver that records its deliveries as MESSAGE frames.
+// recordingReceiver is a topic.Receiver that records its deliveries as MESSAGE frames.
 type recordingReceiver struct{ receivedFrames chan string }
 
 func newRecordingReceiver() *recordingReceiver {

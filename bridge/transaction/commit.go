@@ -58,8 +58,18 @@ func (tx *Transaction) Check() error {
 	return nil
 }
 
+// TakeTopicSends removes and returns the SENDs of tx if they all go to stored topics and need no redo record. The
+// caller publishes them one by one. Live subscribers receive each message as it arrives, so a batch would not be atomic
+// either.
+func (tx *Transaction) TakeTopicSends() (sends []bridge.Send) {
+	if len(tx.Sends) > 0 && tx.Sends[0].Route.Pattern == router.Events && !tx.needsRecord() {
+		sends, tx.Sends = tx.Sends, nil
+	}
+	return sends
+}
+
 // Commit chooses how to store tx, stores it, and calls done once with the result. done must not block. tx must have
-// passed Check, and must not be empty. The caller must not modify the bodies afterwards.
+// passed Check and TakeTopicSends, and must not be empty. The caller must not modify the bodies afterwards.
 //
 // The caller's next messages are stored after tx. With a redo record, Commit therefore blocks until done has been
 // called. Otherwise it blocks like bridge.Bridge.SendQueue.
@@ -77,12 +87,6 @@ func (l *Log) Commit(tx Transaction, done func(error)) {
 	switch {
 	case tx.needsRecord():
 		done(l.commitWithRecord(tx))
-	case tx.Sends[0].Route.Pattern == router.Events:
-		// Live subscribers receive each message of a topic as it arrives, so a batch would not be atomic either.
-		done = stream.CallAfterNResults(len(tx.Sends), done)
-		for _, s := range tx.Sends {
-			l.cfg.Bridge.SendQueue(s, done)
-		}
 	case len(tx.Sends) > 1 && !l.cfg.Broker.IsShared() && !slices.ContainsFunc(tx.Sends, needsAtomicBatch):
 		// On a single node, a redo record and a fast batch cost much less than an atomic batch.
 		done(l.commitWithRecord(tx))

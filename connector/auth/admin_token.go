@@ -11,7 +11,7 @@ import (
 	"net/netip"
 )
 
-// An AdminToken lets the natstomp command use the admin API of a node on the same machine when admin tokens are
+// The token file lets the natstomp command use the admin API of a node on the same machine when admin tokens are
 // required. The node creates a random token at each start and writes it to a file that only its own user can read.
 //
 // The command must not send that token to any other server, and the address alone does not identify the node. The file
@@ -26,7 +26,8 @@ const (
 	challengePath = "/livez"
 )
 
-// AdminToken is the secret in a token file. It is valid until the node stops. Its methods are safe for concurrent use.
+// AdminToken is the secret in a token file, or the generated token of admin_token_stored.go. Its methods are safe for
+// concurrent use.
 type AdminToken string
 
 // NewAdminToken returns a random AdminToken.

@@ -45,7 +45,7 @@ type queuedRecord struct {
 	record  slog.Record
 }
 
-// NewQueue returns a Handler that queues records for next. If next is already a *Handler, NewQueue returns it
+// NewQueue returns a Queue that passes records to next. If next is already a *Queue, NewQueue returns it
 // unchanged.
 func NewQueue(next slog.Handler) *Queue {
 	if h, ok := next.(*Queue); ok {

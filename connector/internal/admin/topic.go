@@ -22,7 +22,7 @@ func inRate(t *adminapi.Topic) float64 {
 // TopicQuery filters, sorts and pages the topic list.
 type TopicQuery struct {
 	search string // Case-insensitive substring of the destination.
-	// sortKey is the sort key, one of the keys of topicComparators. Topics are sorted in ascending order for
+	// sortKey is one of the keys of topicComparators. Topics are sorted in ascending order for
 	// "destination" and in descending order for all other keys.
 	sortKey       string
 	offset, limit int

@@ -159,7 +159,7 @@ func (c *Conn) sendAll(f *frame.Frame, sends []bridge.Send, isComposite bool) er
 		done(err)
 	})
 	var err error
-	// For an exchange, storeAll has already reported a full queue, because the sends reserve their room.
+	// If the queue of an exchange is full, storeAll has already reported that, because the sends reserve their room.
 	hasStoreResult := len(storeResult) > 0
 	if len(liveSends) > 0 && (isComposite || hasStoreResult) {
 		if err = <-storeResult; errors.Is(err, stream.ErrDuplicate) {

@@ -212,7 +212,7 @@ type waitingMessage struct {
 	next           *waitingMessage
 }
 
-// waitingMessageOverheadBytes is the memory that a waiting waitingMessage needs in addition to its frame.
+// waitingMessageOverheadBytes is the memory that a waitingMessage needs in addition to its frame.
 const waitingMessageOverheadBytes = 96
 
 // liveBacklog is a first-in, first-out queue of waiting messages. It has no limit of its own.

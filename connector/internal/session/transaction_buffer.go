@@ -11,7 +11,7 @@ import (
 
 // openTransaction holds the buffered frames of one transaction.
 type openTransaction struct {
-	operations []txOperation // in the order of the client's frames; call transactionBuffer.Reserve before each append
+	operations []txOperation // in the order of the client's frames; call transactionBuffer.reserve before each append
 	receiptIDs []string      // the RECEIPTs that wait for COMMIT
 	sizeBytes  int           // the total size that has been reserved
 

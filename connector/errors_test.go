@@ -73,7 +73,7 @@ func TestErrorTextsNeedNoEscaping(t *testing.T) {
 		`router/(selector/.*|characters|error|parse|subject)\.go$|frame/(decode_fields|syntax)\.go$`)
 	for _, dir := range []string{
 		".", "frame", "../router", "../router/selector",
-		"internal/clienterr", "internal/headers", "internal/registry", "internal/session",
+		"internal/clienterr", "internal/headers", "internal/connections", "internal/session",
 	} {
 		filePaths, err := filepath.Glob(filepath.Join(dir, "*.go"))
 		if err != nil {

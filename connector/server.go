@@ -21,11 +21,11 @@ import (
 	"github.com/natstomp/natstomp/bridge/topic"
 	"github.com/natstomp/natstomp/bridge/transaction"
 	"github.com/natstomp/natstomp/connector/config"
+	"github.com/natstomp/natstomp/connector/internal/connections"
 	"github.com/natstomp/natstomp/connector/internal/headers"
 	"github.com/natstomp/natstomp/connector/internal/listen"
 	"github.com/natstomp/natstomp/connector/internal/operator"
 	"github.com/natstomp/natstomp/connector/internal/quota"
-	"github.com/natstomp/natstomp/connector/internal/registry"
 	"github.com/natstomp/natstomp/connector/internal/session"
 	"github.com/natstomp/natstomp/connector/logging"
 	"github.com/natstomp/natstomp/connector/resolve"
@@ -43,7 +43,7 @@ type Server struct {
 	auditLog         *slog.Logger
 	logQueues        []*logging.Queue // the queues that buffer records for log and auditLog
 	env              *session.Env     // settings and services that all sessions share
-	sessions         *registry.Registry
+	sessions         *connections.Registry
 	adminService     *operator.Operator
 	policyFile       *authz.PolicyFile // nil if authz.policy is not configured
 	memoryLimitGuard *quota.Guard      // nil if memory_limit is not configured
@@ -99,7 +99,7 @@ func New(cfg Config) (*Server, error) {
 	if s.env, err = s.newSessionEnv(); err != nil {
 		return nil, err
 	}
-	s.sessions = registry.New(s.env, listen.PendingLimit(cfg.Limits.Connections), cfg.MemoryLimit)
+	s.sessions = connections.New(s.env, listen.PendingLimit(cfg.Limits.Connections), cfg.MemoryLimit)
 	if err := errors.Join(s.initAuthentication(), s.initAuthorization()); err != nil {
 		return nil, err
 	}
@@ -135,7 +135,7 @@ func (s *Server) newSessionEnv() (*session.Env, error) {
 		DeclaredQueues: declaredQueues, Router: r, Exchanges: exchanges,
 	}
 	return session.NewEnv(settings, session.Services{
-		Scheduler: share.NewScheduler(registry.MaxDispatchBacklogBytes(cfg.MemoryLimit), s.log),
+		Scheduler: share.NewScheduler(connections.MaxDispatchBacklogBytes(cfg.MemoryLimit), s.log),
 
 		Hooks:            cfg.Hooks.toSessionHooks(resolve.OverlapChecker(r, exchanges, &cfg.Queues)),
 		RouteExchange:    s.callExchangeRouteFunc,

@@ -159,7 +159,7 @@ func TestImportRules(t *testing.T) {
 		{"connector/a.go", module + "/connector/internal/metrics", true},
 		{"connector/a.go", module + "/policies", false},
 		{sessionPackage + "/a.go", module + "/connector", false},
-		{sessionPackage + "/a.go", module + "/connector/internal/registry", false},
+		{sessionPackage + "/a.go", module + "/connector/internal/connections", false},
 		{sessionPackage + "/a.go", module + "/connector/internal/operator", false},
 		{"connector/frame/a.go", module + "/router", false},
 		{"connector/config/a.go", module + "/router", false},

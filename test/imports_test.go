@@ -6,7 +6,7 @@ var layers = [][]string{
 	{"cmd/natstomp/...", "policies"},
 	{"connector"},
 	{"connector/internal/operator", "connector/internal/admin"},
-	{"connector/internal/registry"},
+	{"connector/internal/connections"},
 	{"connector/internal/session"},
 	{"connector/internal/backend", "connector/internal/headers", "connector/internal/socket", "connector/resolve"},
 	{"connector/internal/quota", "connector/internal/clienterr", "connector/internal/listen", "connector/internal/metrics"},

@@ -20,8 +20,8 @@ import (
 	"github.com/natstomp/natstomp/connector/adminapi"
 	"github.com/natstomp/natstomp/connector/config"
 	"github.com/natstomp/natstomp/connector/internal/admin"
+	"github.com/natstomp/natstomp/connector/internal/connections"
 	"github.com/natstomp/natstomp/connector/internal/metrics"
-	"github.com/natstomp/natstomp/connector/internal/registry"
 	"github.com/natstomp/natstomp/connector/internal/session"
 )
 
@@ -71,7 +71,7 @@ type Node interface {
 type Config struct {
 	Node         Node
 	Env          *session.Env
-	Sessions     *registry.Registry
+	Sessions     *connections.Registry
 	Destinations config.Destinations
 	// Version is natstomp's version.
 	Version string

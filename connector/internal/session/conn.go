@@ -96,7 +96,7 @@ type Conn struct {
 	unregistered     bool                 // the connection no longer appears in the admin API and the metrics
 }
 
-// Owner counts and indexes the connections of a server. Package registry implements it. A connection calls these
+// Owner counts and indexes the connections of a server. Package connections implements it. A connection calls these
 // methods from its reader goroutine and holds no lock while it does.
 type Owner interface {
 	// CheckConnectionLimit returns an error if limits.connections leaves no room for c.

@@ -1,6 +1,6 @@
 // Package session implements the server side of one STOMP connection. It decodes the client's frames, runs each
 // command against a backend.Backend, and writes MESSAGE, RECEIPT and ERROR frames. The state that all connections
-// share is in Env. Package registry creates the connections and implements Owner.
+// share is in Env. Package connections creates the connections and implements Owner.
 //
 // # Goroutines
 //

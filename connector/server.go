@@ -24,8 +24,8 @@ import (
 	"github.com/natstomp/natstomp/connector/internal/connections"
 	"github.com/natstomp/natstomp/connector/internal/headers"
 	"github.com/natstomp/natstomp/connector/internal/listen"
+	"github.com/natstomp/natstomp/connector/internal/memlimit"
 	"github.com/natstomp/natstomp/connector/internal/operator"
-	"github.com/natstomp/natstomp/connector/internal/quota"
 	"github.com/natstomp/natstomp/connector/internal/session"
 	"github.com/natstomp/natstomp/connector/logging"
 	"github.com/natstomp/natstomp/connector/resolve"
@@ -46,7 +46,7 @@ type Server struct {
 	sessions         *connections.Registry
 	adminService     *operator.Operator
 	policyFile       *authz.PolicyFile // nil if authz.policy is not configured
-	memoryLimitGuard *quota.Guard      // nil if memory_limit is not configured
+	memoryLimitGuard *memlimit.Guard   // nil if memory_limit is not configured
 	sockJS           *listen.SockJS    // the SockJS sessions served by the Server.SockJS handler
 
 	// The fields in this group are initialized by Start.

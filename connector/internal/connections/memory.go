@@ -9,7 +9,7 @@ import (
 
 	"github.com/natstomp/natstomp/connector/config"
 	"github.com/natstomp/natstomp/connector/internal/clienterr"
-	"github.com/natstomp/natstomp/connector/internal/quota"
+	"github.com/natstomp/natstomp/connector/internal/memlimit"
 	"github.com/natstomp/natstomp/connector/internal/session"
 )
 
@@ -41,14 +41,14 @@ func MaxDispatchBacklogBytes(memoryLimit config.Size) int {
 //
 // The guard never pauses the host application, because the messages that it publishes are already in this process's
 // memory.
-func (r *Registry) LimitMemory(limit config.Size) *quota.Guard {
+func (r *Registry) LimitMemory(limit config.Size) *memlimit.Guard {
 	if limit == 0 {
 		return nil
 	}
-	budget := quota.NewBudget(int(max(limit/2, 2*r.env.Limits.Body)))
-	r.env.SubscriptionMemory = quota.NewLedger(int(limit / subscriptionsDivisor))
+	budget := memlimit.NewBudget(int(max(limit/2, 2*r.env.Limits.Body)))
+	r.env.SubscriptionMemory = memlimit.NewLedger(int(limit / subscriptionsDivisor))
 	log := memoryPauseLogger{log: r.env.Logs.Log.With("memory_limit", int64(limit))}
-	r.env.MemoryGuard, r.env.MemoryBudget = quota.NewGuard(quota.GuardConfig{
+	r.env.MemoryGuard, r.env.MemoryBudget = memlimit.NewGuard(memlimit.GuardConfig{
 		Limit:            uint64(limit),
 		FrameAndTxBudget: budget,
 		OnPauseChange: func(paused bool, usedBytes uint64) {
@@ -59,13 +59,13 @@ func (r *Registry) LimitMemory(limit config.Size) *quota.Guard {
 			}
 			log.logPauseChange(paused, usedBytes, budget.ReservedBytes())
 		},
-		Shed: func(targetBytes uint64, reason quota.ShedReason) uint64 {
+		Shed: func(targetBytes uint64, reason memlimit.ShedReason) uint64 {
 			freedBytes := r.closeStalledReaders(int(targetBytes), reason)
-			freedBytes += r.closeMemoryHolders(int(targetBytes)-freedBytes, reason == quota.ReasonLongPause)
-			if freedBytes == 0 && reason == quota.ReasonLongPause {
+			freedBytes += r.closeMemoryHolders(int(targetBytes)-freedBytes, reason == memlimit.ReasonLongPause)
+			if freedBytes == 0 && reason == memlimit.ReasonLongPause {
 				freedBytes = r.closeBusyWorkers(int(targetBytes), int(limit/largeUserDivisor))
 			}
-			if freedBytes == 0 && reason == quota.ReasonLongPause {
+			if freedBytes == 0 && reason == memlimit.ReasonLongPause {
 				if freedBytes = r.env.SubscriptionMemory.Shed(int(targetBytes), int(limit/largeUserDivisor)); freedBytes == 0 {
 					log.logMemoryExhausted()
 				}
@@ -137,7 +137,7 @@ func (r *Registry) pickLargestConns(targetBytes int, sizeOf func(*session.Conn) 
 
 // closeStalledReaders closes the connections of clients that do not read, largest outbox first, until about targetBytes
 // are freed. It returns the number of bytes freed.
-func (r *Registry) closeStalledReaders(targetBytes int, reason quota.ShedReason) int {
+func (r *Registry) closeStalledReaders(targetBytes int, reason memlimit.ShedReason) int {
 	now := time.Now()
 	stalledConns, freedBytes := r.pickLargestConns(targetBytes, func(c *session.Conn) int { return c.StalledOutboxBytes(now, reason) })
 	for _, c := range stalledConns {

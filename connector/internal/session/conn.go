@@ -21,7 +21,7 @@ import (
 	"github.com/natstomp/natstomp/connector/internal/clienterr"
 	"github.com/natstomp/natstomp/connector/internal/headers"
 	"github.com/natstomp/natstomp/connector/internal/listen"
-	"github.com/natstomp/natstomp/connector/internal/quota"
+	"github.com/natstomp/natstomp/connector/internal/memlimit"
 	"github.com/natstomp/natstomp/connector/internal/socket"
 	"github.com/natstomp/natstomp/connector/logging"
 )
@@ -67,7 +67,7 @@ type Conn struct {
 	frameRate          frameRate
 	maxBodyBytes       int // the body limit that the decoder currently applies
 	sender             backend.Sender
-	subscriptionMemory quota.Account
+	subscriptionMemory memlimit.Account
 
 	// The reader goroutine sets the fields in this group before it sends CONNECTED. Other goroutines read them only
 	// after that.

@@ -14,8 +14,8 @@ import (
 	"github.com/natstomp/natstomp/connector/config"
 	"github.com/natstomp/natstomp/connector/internal/backend"
 	"github.com/natstomp/natstomp/connector/internal/headers"
+	"github.com/natstomp/natstomp/connector/internal/memlimit"
 	"github.com/natstomp/natstomp/connector/internal/metrics"
-	"github.com/natstomp/natstomp/connector/internal/quota"
 	"github.com/natstomp/natstomp/connector/logging"
 	"github.com/natstomp/natstomp/router"
 	"github.com/natstomp/natstomp/router/exchange"
@@ -87,9 +87,9 @@ type Services struct {
 	storeTimers [NumPatterns]*metrics.Timer
 
 	// The enforcement of memory_limit. These fields are nil without that setting.
-	MemoryGuard        *quota.Guard
-	MemoryBudget       *quota.Budget // for incomplete frames and open transactions
-	SubscriptionMemory *quota.Ledger
+	MemoryGuard        *memlimit.Guard
+	MemoryBudget       *memlimit.Budget // for incomplete frames and open transactions
+	SubscriptionMemory *memlimit.Ledger
 }
 
 // SharedState holds the flags and counters that change while the server runs. All of them are safe for concurrent use.
@@ -106,8 +106,8 @@ type SharedState struct {
 	// disconnectsPerMessage counts, for each message, how often a client disconnected abruptly while this message was
 	// its oldest unacked message. A high count suggests that the message crashes its consumers.
 	disconnectsPerMessage failureCounter
-	subscriberCounts      quota.Subscribers
-	topicOverlaps         quota.Overlaps
+	subscriberCounts      subscriberCounts
+	topicOverlaps         memlimit.Overlaps
 }
 
 // Logs are the two logs of a server, with the limiters that keep clients from flooding them.

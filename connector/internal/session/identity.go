@@ -14,7 +14,6 @@ import (
 	"github.com/natstomp/natstomp/connector/frame"
 	"github.com/natstomp/natstomp/connector/internal/clienterr"
 	"github.com/natstomp/natstomp/connector/internal/headers"
-	"github.com/natstomp/natstomp/connector/internal/quota"
 	"github.com/natstomp/natstomp/router"
 )
 
@@ -127,6 +126,6 @@ func (i *identity) sendOptions(f *frame.Frame) (bridge.SendOptions, error) {
 }
 
 // subscriberOf describes the client's subscription to route, for limits.subscribers.
-func (i *identity) subscriberOf(route *router.Route) quota.Subscriber {
-	return quota.Subscriber{Route: route, UserName: i.userName, Owner: i.shareOwner}
+func (i *identity) subscriberOf(route *router.Route) subscriber {
+	return subscriber{route: route, userName: i.userName, owner: i.shareOwner}
 }

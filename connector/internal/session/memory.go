@@ -4,7 +4,7 @@ import (
 	"time"
 
 	"github.com/natstomp/natstomp/connector/frame"
-	"github.com/natstomp/natstomp/connector/internal/quota"
+	"github.com/natstomp/natstomp/connector/internal/memlimit"
 	"github.com/natstomp/natstomp/connector/internal/socket"
 )
 
@@ -15,12 +15,12 @@ func (c *Conn) RecordPauseStart() {
 	c.mu.Lock()
 	c.stalls.RecordPauseStart(c.outbox.bytesWritten)
 	c.mu.Unlock()
-	c.StalledOutboxBytes(now, quota.ReasonIneffectivePause)
+	c.StalledOutboxBytes(now, memlimit.ReasonIneffectivePause)
 	c.StalledInputBytes(now)
 }
 
 // StalledOutboxBytes returns the size of the outbox in bytes if the client has stopped reading, and otherwise 0.
-func (c *Conn) StalledOutboxBytes(now time.Time, reason quota.ShedReason) int {
+func (c *Conn) StalledOutboxBytes(now time.Time, reason memlimit.ShedReason) int {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.stalls.StalledOutputBytes(c.netConn, now, reason, socket.Output{
@@ -57,11 +57,11 @@ func (c *Conn) waitForMemory(f *frame.Frame) bool {
 	switch {
 	case c.transport == InProcess:
 		return true
-	case f.Command == frame.Commit && c.heldMemory.TransactionBytes() >= quota.LargeReservationBytes:
+	case f.Command == frame.Commit && c.heldMemory.TransactionBytes() >= memlimit.LargeReservationBytes:
 		return c.env.MemoryGuard.Throttle(c.heldMemory.TransactionBytes(), c.reader.Done)
 	case f.Command != frame.Send:
 		return true
-	case c.reader.BufferSize > quota.LargeReservationBytes:
+	case c.reader.BufferSize > memlimit.LargeReservationBytes:
 		c.heldMemory.ReleaseFrame()
 		return c.env.MemoryGuard.Throttle(len(f.Body), c.reader.Done)
 	case !c.env.MemoryGuard.Paused():

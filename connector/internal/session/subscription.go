@@ -10,7 +10,7 @@ import (
 	"github.com/natstomp/natstomp/bridge/storedtopic"
 	"github.com/natstomp/natstomp/connector/frame"
 	"github.com/natstomp/natstomp/connector/internal/headers"
-	"github.com/natstomp/natstomp/connector/internal/quota"
+	"github.com/natstomp/natstomp/connector/internal/memlimit"
 	"github.com/natstomp/natstomp/router"
 	"github.com/natstomp/natstomp/router/selector"
 )
@@ -64,7 +64,7 @@ type subscription struct {
 	parentTopicRoute *router.Route
 
 	// These fields record how the subscription counts against the limits. Only the reader goroutine uses them.
-	memoryUsage           quota.Usage
+	memoryUsage           memlimit.Usage
 	isCountedAsSubscriber bool // the subscription counts against limits.subscribers
 
 	// Guarded by conn.mu.

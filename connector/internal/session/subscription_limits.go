@@ -4,7 +4,7 @@ import (
 	"github.com/natstomp/natstomp/bridge/share"
 	"github.com/natstomp/natstomp/connector/frame"
 	"github.com/natstomp/natstomp/connector/internal/clienterr"
-	"github.com/natstomp/natstomp/connector/internal/quota"
+	"github.com/natstomp/natstomp/connector/internal/memlimit"
 	"github.com/natstomp/natstomp/router"
 	"github.com/natstomp/natstomp/router/selector"
 )
@@ -40,7 +40,7 @@ func (s *subscription) parseSelector(f *frame.Frame) (err error) {
 
 // reserveMemory counts s against limits.selector_bytes, memory_limit and the limit on overlapping subscriptions.
 func (s *subscription) reserveMemory(isStored bool, group string) error {
-	s.memoryUsage = quota.Estimate(quota.Subscription{
+	s.memoryUsage = memlimit.Estimate(memlimit.Subscription{
 		Route: &s.route, TextBytes: len(s.key) + len(s.rawDestination), SelectorBytes: s.selector.Size(),
 		IsStored: isStored, Group: group,
 	})
@@ -54,7 +54,7 @@ func (s *subscription) acquireSubscriberSlot() error {
 		return nil
 	}
 	subscriber := c.identity.subscriberOf(&s.route)
-	err := c.env.subscriberCounts.Acquire(subscriber, s.rawDestination, limit, c.env.Limits.UserShare)
+	err := c.env.subscriberCounts.acquire(subscriber, s.rawDestination, limit, c.env.Limits.UserShare)
 	s.isCountedAsSubscriber = err == nil
 	return err
 }
@@ -63,7 +63,7 @@ func (s *subscription) acquireSubscriberSlot() error {
 func (s *subscription) releaseSubscriberSlot() {
 	if s.isCountedAsSubscriber {
 		s.isCountedAsSubscriber = false
-		s.conn.env.subscriberCounts.Release(s.conn.identity.subscriberOf(&s.route))
+		s.conn.env.subscriberCounts.release(s.conn.identity.subscriberOf(&s.route))
 	}
 }
 
@@ -71,5 +71,5 @@ func (s *subscription) releaseSubscriberSlot() {
 func (s *subscription) releaseLimits() {
 	s.releaseSubscriberSlot()
 	s.conn.subscriptionMemory.Remove(s.memoryUsage)
-	s.memoryUsage = quota.Usage{}
+	s.memoryUsage = memlimit.Usage{}
 }

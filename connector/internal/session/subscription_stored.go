@@ -6,7 +6,7 @@ import (
 	"github.com/natstomp/natstomp/bridge/stream"
 	"github.com/natstomp/natstomp/connector/internal/backend"
 	"github.com/natstomp/natstomp/connector/internal/clienterr"
-	"github.com/natstomp/natstomp/connector/internal/quota"
+	"github.com/natstomp/natstomp/connector/internal/memlimit"
 	"github.com/natstomp/natstomp/router"
 )
 
@@ -67,7 +67,7 @@ func (s *storedSubscription) shareCredit(wantedMessages, freeBytes, minBytes int
 	}
 	numSubs := c.credit.shareCount()
 	if s.selector != nil && s.route.Pattern != router.Queues { // A queue's dispatcher sends only messages that match.
-		freeBytes = min(freeBytes, numSubs*quota.MaxSelectorPullBytes)
+		freeBytes = min(freeBytes, numSubs*memlimit.MaxSelectorPullBytes)
 	}
 	return wantedMessages, max(freeBytes/numSubs, minBytes)
 }
@@ -113,7 +113,7 @@ func (s *storedSubscription) FreeBytes() int {
 	}
 	freeBytes := max(s.freeOutboxBytes(), 0)
 	if s.selector != nil {
-		return min(freeBytes, quota.MaxSelectorPullBytes)
+		return min(freeBytes, memlimit.MaxSelectorPullBytes)
 	}
 	return freeBytes
 }

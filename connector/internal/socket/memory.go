@@ -6,7 +6,7 @@ import (
 	"sync/atomic"
 
 	"github.com/natstomp/natstomp/connector/internal/clienterr"
-	"github.com/natstomp/natstomp/connector/internal/quota"
+	"github.com/natstomp/natstomp/connector/internal/memlimit"
 )
 
 // minProgressBytes is how many bytes of an incomplete frame must arrive for the client to count as active. A client
@@ -16,7 +16,7 @@ const minProgressBytes = 64 << 10
 // Memory accounts for the memory of a connection that only the client can free: a partly received frame and open
 // transactions. The reader goroutine updates it, and the code that enforces memory_limit reads it.
 type Memory struct {
-	Budget *quota.Budget // nil if there is no limit
+	Budget *memlimit.Budget // nil if there is no limit
 	// AddBeforeLogin may be nil. Until the client has logged in, it is called with the memory that the client's input
 	// uses. Set it before the first read.
 	AddBeforeLogin func(bytes int)
@@ -62,7 +62,7 @@ func (m *Memory) reserveFrame(size int, cancel <-chan struct{}) error {
 	err := m.Budget.Take(delta, cancel)
 	m.WaitingForClient.Store(false)
 	switch {
-	case errors.Is(err, quota.ErrCanceled):
+	case errors.Is(err, memlimit.ErrCanceled):
 		return os.ErrDeadlineExceeded
 	case err != nil:
 		return clienterr.ErrMemoryLimit
@@ -72,11 +72,11 @@ func (m *Memory) reserveFrame(size int, cancel <-chan struct{}) error {
 }
 
 // AddTransactionBytes adds delta, which may be negative, to the size of the open transactions. It returns false if the
-// memory budget is now exceeded. Transactions that total less than quota.LargeReservationBytes bytes are always
+// memory budget is now exceeded. Transactions that total less than memlimit.LargeReservationBytes bytes are always
 // accepted.
 func (m *Memory) AddTransactionBytes(delta int) bool {
 	m.txBytes.Add(int64(delta))
-	return !m.Budget.Add(delta) || m.TransactionBytes() < quota.LargeReservationBytes
+	return !m.Budget.Add(delta) || m.TransactionBytes() < memlimit.LargeReservationBytes
 }
 
 // ReleaseFrame returns the frame's memory to the budget, once the frame is complete.

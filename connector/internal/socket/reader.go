@@ -14,7 +14,7 @@ import (
 
 	"github.com/natstomp/natstomp/connector/frame"
 	"github.com/natstomp/natstomp/connector/internal/listen"
-	"github.com/natstomp/natstomp/connector/internal/quota"
+	"github.com/natstomp/natstomp/connector/internal/memlimit"
 )
 
 const (
@@ -76,7 +76,7 @@ func (r *Reader) Reserve(size, frameSize int) error {
 	switch {
 	case frameSize == 0:
 		frameSize = min(size, baseBufferSize+r.memory.incompleteFrameBytes())
-	case size <= quota.LargeReservationBytes:
+	case size <= memlimit.LargeReservationBytes:
 		frameSize = size
 	}
 	return r.memory.reserveFrame(frameSize-baseBufferSize, r.Done)

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/natstomp/natstomp/connector/internal/listen"
-	"github.com/natstomp/natstomp/connector/internal/quota"
+	"github.com/natstomp/natstomp/connector/internal/memlimit"
 )
 
 // StallGuard sets the write deadlines that keep a client that does not read from holding up the close of its
@@ -143,18 +143,18 @@ func (d *StallDetector) IsSlow(bytesWritten uint64, pendingBytes int) bool {
 // StalledOutputBytes returns out.PendingBytes if the client of nc has stopped reading, and otherwise 0. It returns 0
 // for a client that is behind only on stored messages, which is normal for a busy worker.
 //
-// With quota.ReasonLongPause, a client also counts as stopped if it is slow, or if many bytes are still waiting for
+// With memlimit.ReasonLongPause, a client also counts as stopped if it is slow, or if many bytes are still waiting for
 // its acks.
-func (d *StallDetector) StalledOutputBytes(nc net.Conn, now time.Time, reason quota.ShedReason, out Output) int {
+func (d *StallDetector) StalledOutputBytes(nc net.Conn, now time.Time, reason memlimit.ShedReason, out Output) int {
 	if out.PendingBytes-out.PulledBytes < minOutboxBytesToClose {
 		return 0
 	}
 	isStalled := d.writeTimer.observe(out.BytesWritten-uint64(listen.UnackedTCPBytes(nc)), now) >= stallTimeout
 	switch reason {
-	case quota.ReasonNearLimit:
+	case memlimit.ReasonNearLimit:
 		isStalled = isStalled || out.PendingBytes >= urgentBacklogBytes && !out.HasPulls &&
 			now.Sub(out.LastWrite) >= urgentStallTimeout
-	case quota.ReasonLongPause:
+	case memlimit.ReasonLongPause:
 		isStalled = isStalled || d.IsSlow(out.BytesWritten, out.PendingBytes) || out.HeldBytes >= minOutboxBytesToClose
 	}
 	if !isStalled {

@@ -1,4 +1,4 @@
-package quota_test
+package memlimit_test
 
 import (
 	"errors"
@@ -6,7 +6,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/natstomp/natstomp/connector/internal/quota"
+	"github.com/natstomp/natstomp/connector/internal/memlimit"
 )
 
 // takeAsync calls Take in a goroutine and returns a channel for its result. Before returning, it waits until Take has
@@ -84,8 +84,8 @@ func TestTakeCanBeCanceled(t *testing.T) {
 		cancel := make(chan struct{})
 		result := f.takeAsync(100*kib, cancel)
 		close(cancel)
-		if err := <-result; !errors.Is(err, quota.ErrCanceled) {
-			t.Errorf("got %v, want %v", err, quota.ErrCanceled)
+		if err := <-result; !errors.Is(err, memlimit.ErrCanceled) {
+			t.Errorf("got %v, want %v", err, memlimit.ErrCanceled)
 		}
 		f.pollWithUsage(100)
 		if got := f.budget.ReservedBytes(); got != 0 {
@@ -103,8 +103,8 @@ func TestWaitersAreLimited(t *testing.T) {
 				t.Fatal("did not wait")
 			}
 		}
-		if err := f.budget.Take(100*kib, cancel); !errors.Is(err, quota.ErrTooManyWaiters) {
-			t.Errorf("the fourth: got %v, want %v: each waiter counts as 64 KiB", err, quota.ErrTooManyWaiters)
+		if err := f.budget.Take(100*kib, cancel); !errors.Is(err, memlimit.ErrTooManyWaiters) {
+			t.Errorf("the fourth: got %v, want %v: each waiter counts as 64 KiB", err, memlimit.ErrTooManyWaiters)
 		}
 		close(cancel)
 		synctest.Wait()
@@ -133,8 +133,8 @@ func TestReleaseIsRequestedForWaiters(t *testing.T) {
 			t.Errorf("after ten seconds: got %v, overdue %v, want a second, overdue call", f.releaseSizes, f.lastReleaseMayCloseAny)
 		}
 		close(cancel)
-		if err := <-result; !errors.Is(err, quota.ErrCanceled) {
-			t.Errorf("got %v, want %v", err, quota.ErrCanceled)
+		if err := <-result; !errors.Is(err, memlimit.ErrCanceled) {
+			t.Errorf("got %v, want %v", err, memlimit.ErrCanceled)
 		}
 	})
 }
@@ -158,7 +158,7 @@ func TestReleaseIsRequestedOverLimit(t *testing.T) {
 }
 
 func TestNilBudget(t *testing.T) {
-	var b *quota.Budget
+	var b *memlimit.Budget
 	if b.Add(1<<40) || b.Take(1<<40, nil) != nil || b.ReservedBytes() != 0 {
 		t.Error("a nil budget has a limit")
 	}
@@ -182,12 +182,12 @@ func TestProcessPauseRestartsShedDelays(t *testing.T) {
 		}
 		f.now = f.now.Add(time.Second)
 		f.pollWithUsage(760)
-		if len(f.releaseSizes) != 1 || f.lastReleaseMayCloseAny || len(f.shedSizes) != 1 || f.shedReasons[0] == quota.ReasonLongPause {
+		if len(f.releaseSizes) != 1 || f.lastReleaseMayCloseAny || len(f.shedSizes) != 1 || f.shedReasons[0] == memlimit.ReasonLongPause {
 			t.Errorf("after a second: got %v, overdue %v, and %v for %v, want one Release and one Shed, neither overdue", f.releaseSizes, f.lastReleaseMayCloseAny, f.shedSizes, f.shedReasons)
 		}
 		close(cancel)
-		if err := <-result; !errors.Is(err, quota.ErrCanceled) {
-			t.Errorf("got %v, want %v", err, quota.ErrCanceled)
+		if err := <-result; !errors.Is(err, memlimit.ErrCanceled) {
+			t.Errorf("got %v, want %v", err, memlimit.ErrCanceled)
 		}
 	})
 }

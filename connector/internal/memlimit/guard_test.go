@@ -1,4 +1,4 @@
-package quota_test
+package memlimit_test
 
 import (
 	"math"
@@ -10,18 +10,18 @@ import (
 
 	"go.uber.org/goleak"
 
-	"github.com/natstomp/natstomp/connector/internal/quota"
+	"github.com/natstomp/natstomp/connector/internal/memlimit"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
 // fixture is a Guard with a limit of 1,000 bytes and fake memory. It records the Guard's callbacks.
 type fixture struct {
-	*quota.Guard
+	*memlimit.Guard
 	now                    time.Time
-	budget                 *quota.Budget
+	budget                 *memlimit.Budget
 	shedSizes              []uint64
-	shedReasons            []quota.ShedReason
+	shedReasons            []memlimit.ShedReason
 	releaseSizes           []int // sizes passed to FreeBudget
 	lastReleaseMayCloseAny bool  // the mayCloseAnyClient argument of the last call of FreeBudget
 	pauseChanges           []bool
@@ -34,14 +34,14 @@ type fixture struct {
 }
 
 func newFixture() *fixture {
-	f := &fixture{now: time.Now(), budget: quota.NewBudget(400 << 10)}
-	f.Guard = quota.NewGuard(quota.GuardConfig{
+	f := &fixture{now: time.Now(), budget: memlimit.NewBudget(400 << 10)}
+	f.Guard = memlimit.NewGuard(memlimit.GuardConfig{
 		Limit:            1000,
 		FrameAndTxBudget: f.budget,
 		FreeBudget: func(size int, mayCloseAnyClient bool) {
 			f.releaseSizes, f.lastReleaseMayCloseAny = append(f.releaseSizes, size), mayCloseAnyClient
 		},
-		Shed: func(size uint64, reason quota.ShedReason) uint64 {
+		Shed: func(size uint64, reason memlimit.ShedReason) uint64 {
 			f.mu.Lock()
 			defer f.mu.Unlock()
 			f.shedSizes, f.shedReasons = append(f.shedSizes, size), append(f.shedReasons, reason)
@@ -196,7 +196,7 @@ func TestWait(t *testing.T) {
 }
 
 func TestNilGuard(t *testing.T) {
-	var g *quota.Guard
+	var g *memlimit.Guard
 	if got := g.Paused(); got {
 		t.Error("a nil guard paused")
 	}
@@ -210,8 +210,8 @@ func TestStartSetsRuntimeMemoryLimit(t *testing.T) {
 	const initialLimit = int64(math.MaxInt64)
 	// Start without a runtime memory limit, even if GOMEMLIMIT is set, and restore the old limit afterwards.
 	defer debug.SetMemoryLimit(debug.SetMemoryLimit(initialLimit))
-	g := quota.NewGuard(quota.GuardConfig{
-		Limit: 1 << 30, FrameAndTxBudget: quota.NewBudget(1), Shed: func(uint64, quota.ShedReason) uint64 { return 0 }, FreeBudget: func(int, bool) {}, OnPauseChange: func(bool, uint64) {},
+	g := memlimit.NewGuard(memlimit.GuardConfig{
+		Limit: 1 << 30, FrameAndTxBudget: memlimit.NewBudget(1), Shed: func(uint64, memlimit.ShedReason) uint64 { return 0 }, FreeBudget: func(int, bool) {}, OnPauseChange: func(bool, uint64) {},
 	})
 	g.Start()
 	if got, limit := debug.SetMemoryLimit(-1), int64(1<<30); got >= limit || got < limit/2 {
@@ -228,12 +228,12 @@ func TestShedReasonEscalates(t *testing.T) {
 	for range 240 { // 240 polls, 50 ms apart, take 12 s.
 		f.pollWithUsage(770)
 	}
-	if len(f.shedReasons) == 0 || f.shedReasons[0] != quota.ReasonIneffectivePause || f.shedReasons[len(f.shedReasons)-1] != quota.ReasonLongPause {
+	if len(f.shedReasons) == 0 || f.shedReasons[0] != memlimit.ReasonIneffectivePause || f.shedReasons[len(f.shedReasons)-1] != memlimit.ReasonLongPause {
 		t.Errorf("got %v, want ReasonIneffectivePause first and ReasonLongPause last", f.shedReasons)
 	}
 	f = newFixture()
 	f.pollWithUsage(800)
-	if len(f.shedReasons) != 1 || f.shedReasons[0] != quota.ReasonNearLimit {
+	if len(f.shedReasons) != 1 || f.shedReasons[0] != memlimit.ReasonNearLimit {
 		t.Errorf("near the limit: got %v, want ReasonNearLimit", f.shedReasons)
 	}
 }

@@ -72,7 +72,7 @@ func TestNewDurableSubscriptionsTakeTurnsByUser(t *testing.T) {
 	n.accept("bob", durable("/topic/", 0))
 	locks, err := js.KeyValue(t.Context(), "natstomp_locks")
 	if err == nil {
-		_, err = locks.Put(t.Context(), "topics", nil)
+		_, err = locks.Put(t.Context(), "stream.DURABLE_TOPICS", nil)
 	}
 	if err != nil {
 		t.Fatal(err)
@@ -90,7 +90,7 @@ func TestNewDurableSubscriptionsTakeTurnsByUser(t *testing.T) {
 		clients[i].SendFrame(withReceipt(durable(fmt.Sprint("/topic/", user, i, "/"), i)))
 		poll.True(t, "the consumer exists", func() bool { return streamInfo().State.Consumers == i+2 })
 	}
-	if err := locks.Purge(t.Context(), "topics"); err != nil {
+	if err := locks.Purge(t.Context(), "stream.DURABLE_TOPICS"); err != nil {
 		t.Fatal(err)
 	}
 	for _, c := range clients {

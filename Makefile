@@ -39,10 +39,13 @@ PART       ?=
 # cache does not see changes to that program, so every run uses -count=1.
 BINARY      := $(CURDIR)/.build/natstomp
 RACE_BINARY := $(CURDIR)/.build/race/natstomp
-GOTEST       = $(GO) test -count=1 -parallel 8 $(TESTFLAGS)
+# make lint runs the analyzers of go vet.
+GOTEST       = $(GO) test -count=1 -vet=off -parallel 8 $(TESTFLAGS)
 
 PRODUCT    := ./authz/... ./bridge/... ./cmd/... ./connector/... ./examples/... ./policies/... ./router/...
-FAST       := ./test/conformance ./test/security $(PRODUCT) ./test ./test/fixture/... ./test/messaging ./test/peers
+FAST       := ./test/conformance $(PRODUCT) ./test/fixture/... ./test/peers ./test/messaging ./test/security
+# This package checks the source files and the docs, so the race detector has nothing to find in it.
+SOURCES    := ./test
 END_TO_END := ./test/operate ./test/field ./test/deploy
 # These load the machine or measure time, so the long tier runs them one package at a time.
 LOAD       := ./test/cluster ./test/external ./test/soak
@@ -50,21 +53,17 @@ LOAD       := ./test/cluster ./test/external ./test/soak
 # Interop tests need other people's clients and have their own target.
 benchmark_packages = $$($(GO) list $(PKG) | grep -Ev '/test/interop(/|$$)')
 
-.PHONY: all lint fmt vet binary race-binary test test-full test-long interop upgrade-check judges powercut fuzz bench \
+.PHONY: all lint fmt binary race-binary test test-full test-long interop upgrade-check judges powercut fuzz bench \
 	bench-smoke bench-peers dist screenshots
 
 all: lint test
 
-lint: vet
+lint:
 	$(GOLANGCI) run ./...
 	$(ACTIONLINT) .github/workflows/*.yml
 
 fmt:
 	$(GOLANGCI) fmt ./...
-
-# The toolchain's analyzers may be newer than the linter's.
-vet:
-	$(GO) vet ./...
 
 binary:
 	$(GO) build -o '$(BINARY)' ./cmd/natstomp
@@ -73,21 +72,21 @@ race-binary:
 	$(GO) build -race -o '$(RACE_BINARY)' ./cmd/natstomp
 
 test: binary
-	TEST_BINARY='$(BINARY)' $(GOTEST) -short -timeout 5m $(FAST)
+	TEST_BINARY='$(BINARY)' $(GOTEST) -short -timeout 5m $(FAST) $(SOURCES)
 
-# To save time, this target skips vet, which make lint runs. It also turns off the second that the race detector sleeps
-# when each test binary exits.
+# This target turns off the second that the race detector sleeps when each test binary exits. The order of the packages
+# keeps the conformance scripts from running beside test/operate, because together they overload two cores.
 test-full: race-binary
-	TEST_BINARY='$(RACE_BINARY)' GORACE="$${GORACE:-} atexit_sleep_ms=0" $(GOTEST) -race -vet=off -timeout 10m \
-		$(LOAD) $(END_TO_END) $(FAST)
+	TEST_BINARY='$(RACE_BINARY)' GORACE="$${GORACE:-} atexit_sleep_ms=0" $(GOTEST) -race -timeout 10m \
+		$(LOAD) $(FAST) $(END_TO_END)
 
 test-long: binary
-	TEST_BINARY='$(BINARY)' TEST_LONG=1 $(GOTEST) -p 1 -timeout 60m $(FAST) $(END_TO_END) $(LOAD)
+	TEST_BINARY='$(BINARY)' TEST_LONG=1 $(GOTEST) -p 1 -timeout 60m $(FAST) $(SOURCES) $(END_TO_END) $(LOAD)
 	$(MAKE) bench-smoke
 
 # Some of these tests bound elapsed time, so the packages run one at a time.
 interop: binary
-	TEST_BINARY='$(BINARY)' $(GO) test -count=1 -p 1 -parallel 4 -timeout 15m $(TESTFLAGS) ./test/interop/...
+	TEST_BINARY='$(BINARY)' $(GO) test -count=1 -vet=off -p 1 -parallel 4 -timeout 15m $(TESTFLAGS) ./test/interop/...
 
 upgrade-check: binary
 	TEST_BINARY='$(BINARY)' TEST_LONG=1 $(GOTEST) -p 1 -timeout 60m ./bridge/... $(LOAD)

@@ -31,7 +31,7 @@ func TestLargeMessageAfterSmallMessages(t *testing.T) {
 // pending.
 func TestManyLargeMessageConsumersKeepNATSConnected(t *testing.T) {
 	// This test does not run in parallel, because sending 100 MiB would slow down other tests.
-	tier.Full(t)
+	tier.Long(t)
 	const consumerCount, queueCount, messageCount, bodySize = 150, 100, 1_600, 64 << 10
 	srv := startNode(t, nil)
 	producer := srv.dial()

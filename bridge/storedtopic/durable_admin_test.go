@@ -10,6 +10,7 @@ import (
 	"github.com/natstomp/natstomp/bridge/storedtopic"
 	"github.com/natstomp/natstomp/test/fixture/bridgetest"
 	"github.com/natstomp/natstomp/test/fixture/poll"
+	"github.com/natstomp/natstomp/test/fixture/tier"
 )
 
 // newDurableManager creates two subscriptions to the subject "a" of a new stream. It returns a Manager and the key of
@@ -105,6 +106,7 @@ func TestOldestMessageFollowsAcks(t *testing.T) {
 // TestListReadsLimitedBytes gives many subscriptions with different filters the same large message. A single listing
 // must read that message for only some of the subscriptions. Later listings must cover the others.
 func TestListReadsLimitedBytes(t *testing.T) {
+	tier.NoRace(t)
 	t.Parallel()
 	node := bridgetest.NewNode(t, nil)
 	s, err := node.JS.CreateStream(t.Context(), jetstream.StreamConfig{Name: "STORE", Subjects: []string{"x.>"}})

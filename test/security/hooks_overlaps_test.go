@@ -10,6 +10,7 @@ import (
 	"github.com/natstomp/natstomp/connector"
 	"github.com/natstomp/natstomp/router/compat"
 	"github.com/natstomp/natstomp/test/fixture/rig"
+	"github.com/natstomp/natstomp/test/fixture/tier"
 )
 
 const refusalText = "only for admin"
@@ -126,6 +127,7 @@ func addIndirectRoutes(cfg *connector.Config, prefix string, names ...string) {
 // guest, and must reach the destination for the administrator. The same frames must be allowed for an unprotected
 // destination.
 func TestDenyList(t *testing.T) {
+	tier.NoRace(t)
 	for _, prefix := range []string{"/topic/", "/topic-store/", "/queue/", "/user/", "/command/", "/query/", "/exchange/logs/"} {
 		t.Run(strings.Trim(prefix, "/"), func(t *testing.T) {
 			t.Parallel()

@@ -97,7 +97,7 @@ func TestSlowSelectorKeepsOrder(t *testing.T) {
 
 // TestSelectorBacklogIsBounded checks that a subscriber whose selectors cannot keep up is closed as a slow consumer.
 func TestSelectorBacklogIsBounded(t *testing.T) {
-	tier.Full(t)
+	tier.Long(t)
 	t.Parallel()
 	for _, destination := range []string{"/topic/news", "/user/queue/news"} {
 		t.Run(destination, func(t *testing.T) {

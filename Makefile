@@ -53,7 +53,7 @@ LOAD       := ./test/cluster ./test/external ./test/soak
 # Interop tests need other people's clients and have their own target.
 benchmark_packages = $$($(GO) list $(PKG) | grep -Ev '/test/interop(/|$$)')
 
-.PHONY: all lint fmt binary race-binary test test-full test-long interop upgrade-check judges powercut fuzz bench \
+.PHONY: all lint fmt binary race-binary race-packages test test-full test-long interop upgrade-check judges powercut fuzz bench \
 	bench-smoke bench-peers dist screenshots
 
 all: lint test
@@ -70,6 +70,10 @@ binary:
 
 race-binary:
 	$(GO) build -race -o '$(RACE_BINARY)' ./cmd/natstomp
+
+# Compiles the packages of test-full into Go's build cache.
+race-packages: race-binary
+	$(GO) list -race -export -test $(LOAD) $(FAST) $(END_TO_END) >/dev/null
 
 test: binary
 	TEST_BINARY='$(BINARY)' $(GOTEST) -short -timeout 5m $(FAST) $(SOURCES)

@@ -87,4 +87,6 @@
 //
 // The repository has complete programs in the examples directory. See docs/guides/embedding.md for a guide to them, and
 // docs/reference/destinations.md for all kinds of destinations.
+//
+// To read the source, start with server.go.
 package connector

@@ -14,7 +14,7 @@ import (
 // This file rewrites the errors of NATS and JetStream for operators. Each explanation says what happened and what
 // to do. Logs keep the original errors, and STOMP clients get the texts of package clienterr.
 //
-// The package works on texts, because many errors are formatted into other errors or warnings before they are shown.
+// It works on texts, because many errors are formatted into other errors or warnings before they are shown.
 
 const checkCluster = `run "natstomp cluster status" and "natstomp status" to see what is down`
 

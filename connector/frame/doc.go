@@ -10,4 +10,6 @@
 //
 // The package only deals with syntax. Package connector defines the meaning of each command, its required headers and
 // the response to an error. This package imports only the standard library.
+//
+// To read the source, start with frame.go, and then decoder.go and append.go.
 package frame

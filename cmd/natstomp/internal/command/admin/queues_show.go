@@ -10,6 +10,7 @@ import (
 
 	"github.com/natstomp/natstomp/cmd/natstomp/internal/cli"
 	"github.com/natstomp/natstomp/connector/adminapi"
+	"github.com/natstomp/natstomp/router"
 )
 
 func newQueuesShowCommand(p cli.Process) *cobra.Command {
@@ -94,7 +95,7 @@ func printQueueDetails(w io.Writer, q *adminapi.QueueDetail, now time.Time) erro
 	} else {
 		table.Rowf("rates\t%.1f/s in, %.1f/s out", q.InPerSecond, q.OutPerSecond)
 		table.Rowf("dead letters\t%d", q.DeadLetterCount)
-		if q.DeadLetterQueue != "" && q.DeadLetterQueue != "dlq."+q.Name {
+		if q.DeadLetterQueue != "" && q.DeadLetterQueue != router.DeadLetterPrefix+q.Name {
 			table.Rowf("dead-letter queue\t%s", q.DeadLetterQueue)
 		}
 		table.Rowf("JetStream\tstream %s, consumer %s", q.Stream, q.Consumer)

@@ -93,7 +93,7 @@ interop: binary
 	TEST_BINARY='$(BINARY)' $(GO) test -count=1 -vet=off -p 1 -parallel 4 -timeout 15m $(TESTFLAGS) ./test/interop/...
 
 upgrade-check: binary
-	TEST_BINARY='$(BINARY)' TEST_LONG=1 $(GOTEST) -p 1 -timeout 60m ./bridge/... $(LOAD)
+	TEST_BINARY='$(BINARY)' TEST_LONG=1 $(GOTEST) -p 1 -timeout 60m ./bridge/... ./test/messaging $(LOAD)
 	$(MAKE) powercut
 
 # The test starts and stops both brokers itself, on loopback. Review git diff afterwards.

@@ -3,7 +3,7 @@ package queue_test
 import (
 	"testing"
 
-	"github.com/natstomp/natstomp/test/fixture/rig"
+	"go.uber.org/goleak"
 )
 
-func TestMain(m *testing.M) { rig.Main(m, nil, rig.KnownClusterLeaks...) }
+func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }

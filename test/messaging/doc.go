@@ -1,10 +1,11 @@
-// Package messaging tests transactions, dispatched queues and replays end to end.
+// Package messaging tests transactions, dispatched queues, replays and the limits on stored messages end to end.
 //
 // The commit files check that a transaction is either refused without any effect or applied completely and exactly
 // once, even if its queues are full or its messages are at a size limit. They use only STOMP, the admin API and a
 // native NATS client. Tests that kill the server during a COMMIT are in test/soak and test/external.
 //
-// replay_test.go tests store.max_messages, x-start:last:<n> and limits.replay_bytes.
+// replay_test.go tests store.max_messages, x-start:last:<n> and limits.replay_bytes. queue_total_test.go tests
+// queues.max_total_bytes. The durable_store files test the deletion of acked messages, and a full store.
 //
 // The model files test selectors, message groups, priorities and exclusive consumers together. STOMP clients take
 // random steps on a real server, and an in-memory model of the queue checks every delivery. The model shares no code

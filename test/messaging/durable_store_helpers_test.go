@@ -1,4 +1,4 @@
-package storedtopic_test
+package messaging_test
 
 import (
 	"context"
@@ -21,12 +21,12 @@ import (
 )
 
 const (
-	streamName = "DURABLE_TOPICS"
-	storeBytes = 256 << 10
+	durableStreamName = "DURABLE_TOPICS"
+	storeBytes        = 256 << 10
 )
 
-// deployment is one or two nodes that share a store of storeBytes.
-type deployment struct {
+// durableDeployment is one or two nodes that share a store of storeBytes.
+type durableDeployment struct {
 	*testing.T
 	nodes           []*rig.Server
 	nc              *nats.Conn
@@ -34,16 +34,16 @@ type deployment struct {
 	connectionCount int
 }
 
-// deploy starts a node with an embedded server if natsURL is empty, and otherwise two nodes. They have the users alice
-// and eve. configure may be nil.
-func deploy(t *testing.T, natsURL string, configure func(*connector.Config)) *deployment {
+// deployDurableStore starts a node with an embedded server if natsURL is empty, and otherwise two nodes. They have the
+// users alice and eve. configure may be nil.
+func deployDurableStore(t *testing.T, natsURL string, configure func(*connector.Config)) *durableDeployment {
 	t.Helper()
 	hash, err := bcrypt.GenerateFromPassword([]byte("secret"), bcrypt.MinCost)
 	if err != nil {
 		t.Fatal(err)
 	}
 	usersFile := rig.WriteFile(t, "users.txt", fmt.Sprintf("alice:%s:\neve:%s:\n", hash, hash))
-	d, nodeCount, listenAddr := &deployment{T: t}, 2, ""
+	d, nodeCount, listenAddr := &durableDeployment{T: t}, 2, ""
 	if natsURL == "" {
 		nodeCount, listenAddr = 1, testserver.FreeAddresses(t, 1)[0]
 		natsURL = "nats://native:secret@" + listenAddr
@@ -113,14 +113,14 @@ func startServers(t *testing.T) (servers []*server.Server, options []*server.Opt
 }
 
 // connect connects a user. It alternates between the nodes.
-func (d *deployment) connect(user string) *rig.Client {
+func (d *durableDeployment) connect(user string) *rig.Client {
 	d.Helper()
 	d.connectionCount++
 	return rig.Connect(d.T, d.nodes[d.connectionCount%len(d.nodes)].ListenerAddr("tcp"), "login", user, "passcode", "secret")
 }
 
-// subscribe attaches c to the durable subscription or the virtual topic's queue with the given name.
-func subscribe(c *rig.Client, name, destination string, headerPairs ...string) {
+// subscribeDurably attaches c to the durable subscription or the virtual topic's queue with the given name.
+func subscribeDurably(c *rig.Client, name, destination string, headerPairs ...string) {
 	if strings.HasPrefix(destination, "/topic/") {
 		headerPairs = append(headerPairs, "durable-subscription-name", name)
 	}
@@ -128,49 +128,49 @@ func subscribe(c *rig.Client, name, destination string, headerPairs ...string) {
 }
 
 // leaveSubscriptions creates a durable subscription on each destination, named by its index, and disconnects.
-func (d *deployment) leaveSubscriptions(user string, destinations ...string) {
+func (d *durableDeployment) leaveSubscriptions(user string, destinations ...string) {
 	d.Helper()
 	c := d.connect(user)
 	for i, destination := range destinations {
-		subscribe(c, strconv.Itoa(i), destination, "receipt", "r")
+		subscribeDurably(c, strconv.Itoa(i), destination, "receipt", "r")
 		c.ExpectReceipt("r")
 	}
 	c.SendWithReceipt("DISCONNECT")
 }
 
-// numbered returns a body of size bytes that starts with the number i.
-func numbered(i, size int) string {
+// paddedNumber returns a body of size bytes that starts with the number i.
+func paddedNumber(i, size int) string {
 	prefix := strconv.Itoa(i) + " "
 	return prefix + strings.Repeat("x", max(size-len(prefix), 0))
 }
 
 // send sends count numbered messages to the destinations in turn, and waits for a receipt for the last one.
-func (d *deployment) send(user string, count, size int, destinations ...string) {
+func (d *durableDeployment) send(user string, count, size int, destinations ...string) {
 	d.Helper()
 	c := d.connect(user)
 	for i := range count - 1 {
-		c.Publish(destinations[i%len(destinations)], numbered(i, size))
+		c.Publish(destinations[i%len(destinations)], paddedNumber(i, size))
 	}
-	c.SendFrameWithReceipt(rig.Send(destinations[(count-1)%len(destinations)], numbered(count-1, size)))
+	c.SendFrameWithReceipt(rig.Send(destinations[(count-1)%len(destinations)], paddedNumber(count-1, size)))
 	c.SendWithReceipt("DISCONNECT")
 }
 
 // expectAll checks that a subscription delivers count numbered messages in order, each for the first time.
-func (d *deployment) expectAll(user, name, destination string, count, size int) {
+func (d *durableDeployment) expectAll(user, name, destination string, count, size int) {
 	d.Helper()
 	c := d.connect(user)
-	subscribe(c, name, destination)
+	subscribeDurably(c, name, destination)
 	for i := range count {
-		if f := c.ExpectMessage(numbered(i, size)); f.Get("redelivered") == "true" {
+		if f := c.ExpectMessage(paddedNumber(i, size)); f.Get("redelivered") == "true" {
 			d.Fatalf("message %d of %s is flagged as redelivered", i, destination)
 		}
 	}
 	c.ExpectIdle()
 }
 
-func (d *deployment) streamInfo() *jetstream.StreamInfo {
+func (d *durableDeployment) streamInfo() *jetstream.StreamInfo {
 	d.Helper()
-	s, err := d.js.Stream(d.Context(), streamName)
+	s, err := d.js.Stream(d.Context(), durableStreamName)
 	if err != nil {
 		d.Fatal(err)
 	}
@@ -178,7 +178,7 @@ func (d *deployment) streamInfo() *jetstream.StreamInfo {
 }
 
 // awaitSize waits until the stream has at most maxBytes.
-func (d *deployment) awaitSize(maxBytes uint64) {
+func (d *durableDeployment) awaitSize(maxBytes uint64) {
 	d.Helper()
 	poll.Until(d.T, func() error {
 		if bytes := d.streamInfo().State.Bytes; bytes > maxBytes {

@@ -1,4 +1,4 @@
-package storedtopic_test
+package messaging_test
 
 import (
 	"strconv"
@@ -20,15 +20,15 @@ func TestUnackedMessagesAreCountedOnce(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			const count, size = 300, 2 << 10
-			d := deploy(t, "", nil)
+			d := deployDurableStore(t, "", nil)
 			d.leaveSubscriptions("alice", "/topic/shared/alice")
 			d.send("alice", 1, 1, "/topic/shared/alice")
 			c := d.connect("eve")
-			subscribe(c, "0", destination, "ack", "client-individual", "prefetch-count", "1000", "receipt", "r")
+			subscribeDurably(c, "0", destination, "ack", "client-individual", "prefetch-count", "1000", "receipt", "r")
 			c.ExpectReceipt("r")
 			for i := range count {
-				c.Publish("/topic/shared/eve", numbered(i, size))
-				c.ExpectMessage(numbered(i, size))
+				c.Publish("/topic/shared/eve", paddedNumber(i, size))
+				c.ExpectMessage(paddedNumber(i, size))
 			}
 			d.awaitSize(storeBytes)
 			// The stream is within its limit before the last deletion, so read its size again for each comparison.

@@ -1,4 +1,4 @@
-package queue_test
+package messaging_test
 
 import (
 	"fmt"
@@ -23,29 +23,29 @@ const (
 	fullText      = "queue full, queues.max_total_bytes has been reached"
 )
 
-// Four messages with largeBody are below maxTotalBytes, and five are above. Three are below the warning level.
-var largeBody = strings.Repeat("x", 60<<10)
+// Four messages with totalTestBody are below maxTotalBytes, and five are above. Three are below the warning level.
+var totalTestBody = strings.Repeat("x", 60<<10)
 
-// deployment is a set of nodes that share their queues.
-type deployment struct {
+// totalDeployment is a set of nodes that share their queues.
+type totalDeployment struct {
 	*testing.T
 	configs []func(*connector.Config)
 	nodes   []*rig.Server
 }
 
 // runOnAllDeployments runs test on a single node, on two nodes with external NATS, and on an embedded cluster.
-func runOnAllDeployments(t *testing.T, test func(*deployment)) {
+func runOnAllDeployments(t *testing.T, test func(*totalDeployment)) {
 	t.Parallel()
 	t.Run("single node", func(t *testing.T) {
 		t.Parallel()
 		storeDir := natstest.StoreDir(t)
-		test(deploy(t, func(c *connector.Config) { c.NATS.Embedded.StoreDir = storeDir }))
+		test(deployWithTotal(t, func(c *connector.Config) { c.NATS.Embedded.StoreDir = storeDir }))
 	})
 	t.Run("external", func(t *testing.T) {
 		t.Parallel()
 		url := natstest.Start(t, &server.Options{Host: "127.0.0.1", Port: -1, JetStream: true}).ClientURL()
 		configure := func(c *connector.Config) { c.NATS.URL = url }
-		test(deploy(t, configure, configure))
+		test(deployWithTotal(t, configure, configure))
 	})
 	t.Run("cluster", func(t *testing.T) {
 		tier.Full(t)
@@ -59,13 +59,13 @@ func runOnAllDeployments(t *testing.T, test func(*deployment)) {
 				c.Cluster.Name, c.Cluster.Listen, c.Cluster.Routes = fmt.Sprint("n", i), address, routes
 			})
 		}
-		test(deploy(t, configs...))
+		test(deployWithTotal(t, configs...))
 	})
 }
 
-// deploy starts one node for each function.
-func deploy(t *testing.T, configs ...func(*connector.Config)) *deployment {
-	d := &deployment{T: t, configs: configs, nodes: make([]*rig.Server, len(configs))}
+// deployWithTotal starts one node for each function.
+func deployWithTotal(t *testing.T, configs ...func(*connector.Config)) *totalDeployment {
+	d := &totalDeployment{T: t, configs: configs, nodes: make([]*rig.Server, len(configs))}
 	for i := range d.nodes {
 		d.start(i)
 	}
@@ -75,7 +75,7 @@ func deploy(t *testing.T, configs ...func(*connector.Config)) *deployment {
 	return d
 }
 
-func (d *deployment) start(node int) {
+func (d *totalDeployment) start(node int) {
 	d.nodes[node] = rig.Start(d.T, func(c *connector.Config) {
 		c.Listeners.Admin.Address, c.NATS.Embedded.Listen = "127.0.0.1:0", "127.0.0.1:0"
 		c.Limits.Body, c.Store.MaxBytes, c.Queues.SessionMaxBytes = 64<<10, 1<<20, 1<<20
@@ -85,22 +85,22 @@ func (d *deployment) start(node int) {
 }
 
 // connect connects to a node. The index wraps around.
-func (d *deployment) connect(node int) *rig.Client {
+func (d *totalDeployment) connect(node int) *rig.Client {
 	return rig.Connect(d.T, d.nodes[node%len(d.nodes)].ListenerAddr("tcp"))
 }
 
-func (d *deployment) jetStream() jetstream.JetStream {
+func (d *totalDeployment) jetStream() jetstream.JetStream {
 	status := d.nodes[0].Status().NATS
 	_, js := natstest.Connect(d.T, status.Address+status.ClientAddress)
 	return js
 }
 
 // fill stores five large messages, and waits until all nodes reject messages.
-func (d *deployment) fill() {
+func (d *totalDeployment) fill() {
 	d.Helper()
 	c := d.connect(0)
 	for _, queue := range []string{"a", "b", "b", "c", "d-user1"} {
-		c.PublishWithReceipt("/queue/"+queue, largeBody)
+		c.PublishWithReceipt("/queue/"+queue, totalTestBody)
 	}
 	c.SendWithReceipt("DISCONNECT")
 	_ = c.Close()
@@ -115,7 +115,7 @@ func (d *deployment) fill() {
 	d.awaitWarningCount("1")
 }
 
-func (d *deployment) awaitWarningCount(count string) {
+func (d *totalDeployment) awaitWarningCount(count string) {
 	d.Helper()
 	for _, n := range d.nodes {
 		poll.Equal(d.T, "warnings", func() (got, want any) {
@@ -124,17 +124,17 @@ func (d *deployment) awaitWarningCount(count string) {
 	}
 }
 
-func (d *deployment) expectRejectedSend(node int, destination string) {
+func (d *totalDeployment) expectRejectedSend(node int, destination string) {
 	d.Helper()
 	c := d.connect(node)
-	c.Publish(destination, largeBody, "receipt", "r")
+	c.Publish(destination, totalTestBody, "receipt", "r")
 	c.ExpectError(fullText)
 	_ = c.Close()
 }
 
-func TestRejectsUntilDrained(t *testing.T) {
-	runOnAllDeployments(t, func(d *deployment) {
-		d.connect(0).PublishWithReceipt("/topic-store/news", largeBody) // Stored topics do not count.
+func TestQueueTotalRejectsUntilDrained(t *testing.T) {
+	runOnAllDeployments(t, func(d *totalDeployment) {
+		d.connect(0).PublishWithReceipt("/topic-store/news", totalTestBody) // Stored topics do not count.
 		d.fill()
 		for i, destination := range []string{"/queue/a", "/queue/new", "/queue/e-user2", "/queue/a,/queue/b"} {
 			d.expectRejectedSend(i, destination)
@@ -143,33 +143,33 @@ func TestRejectsUntilDrained(t *testing.T) {
 			c := d.connect(1)
 			c.SendCommand("BEGIN", "transaction", "t")
 			c.Publish("/queue/a", "small", "transaction", "t")
-			c.Publish(secondQueue, largeBody, "transaction", "t")
+			c.Publish(secondQueue, totalTestBody, "transaction", "t")
 			c.SendCommand("COMMIT", "transaction", "t", "receipt", "r")
 			c.ExpectError(fullText)
 		}
 
 		c := d.connect(1)
-		c.PublishWithReceipt("/topic-store/news", largeBody)
+		c.PublishWithReceipt("/topic-store/news", totalTestBody)
 		c.Subscribe("a", "/queue/a", "ack", "client-individual")
-		c.SendWithReceipt("NACK", "id", c.ExpectMessage(largeBody).Get("ack"), "requeue", "false")
+		c.SendWithReceipt("NACK", "id", c.ExpectMessage(totalTestBody).Get("ack"), "requeue", "false")
 		c.Subscribe("dead", "/queue/dlq.a", "ack", "client-individual")
-		deadLetter := c.ExpectMessage(largeBody)
+		deadLetter := c.ExpectMessage(totalTestBody)
 		d.expectRejectedSend(0, "/queue/a") // Dead letters and unacked messages count.
 		c.Subscribe("c", "/queue/c", "ack", "client-individual")
-		other := c.ExpectMessage(largeBody)
+		other := c.ExpectMessage(totalTestBody)
 		c.SendCommand("BEGIN", "transaction", "t")
 		c.SendCommand("ACK", "id", deadLetter.Get("ack"), "transaction", "t")
 		c.SendCommand("ACK", "id", other.Get("ack"), "transaction", "t")
 		c.SendWithReceipt("COMMIT", "transaction", "t", "x-dedup-id", "1")
 
 		d.awaitWarningCount("0")
-		d.connect(0).PublishWithReceipt("/queue/a", "last"+largeBody)
-		c.ExpectMessage("last" + largeBody) // No rejected message precedes it.
+		d.connect(0).PublishWithReceipt("/queue/a", "last"+totalTestBody)
+		c.ExpectMessage("last" + totalTestBody) // No rejected message precedes it.
 	})
 }
 
-func TestHoldsAfterRestart(t *testing.T) {
-	runOnAllDeployments(t, func(d *deployment) {
+func TestQueueTotalHoldsAfterRestart(t *testing.T) {
+	runOnAllDeployments(t, func(d *totalDeployment) {
 		d.fill()
 		d.nodes[0].Stop()
 		d.start(0)
@@ -181,12 +181,12 @@ func TestHoldsAfterRestart(t *testing.T) {
 
 // TestConsumedMessagesDoNotCount sends several times the limit through a queue that is never full.
 func TestConsumedMessagesDoNotCount(t *testing.T) {
-	runOnAllDeployments(t, func(d *deployment) {
+	runOnAllDeployments(t, func(d *totalDeployment) {
 		publisher, consumer, js := d.connect(0), d.connect(1), d.jetStream()
 		consumer.Subscribe("a", "/queue/a")
 		for range 12 {
-			publisher.PublishWithReceipt("/queue/a", largeBody)
-			consumer.ExpectMessage(largeBody)
+			publisher.PublishWithReceipt("/queue/a", totalTestBody)
+			consumer.ExpectMessage(totalTestBody)
 			poll.True(d.T, "the queue is empty", func() bool { return rig.QueueLength(d.T, js, "a") == 0 })
 		}
 	})
@@ -195,19 +195,19 @@ func TestConsumedMessagesDoNotCount(t *testing.T) {
 func TestWaitingTransactionCompletesAtTheLimit(t *testing.T) {
 	tier.Full(t)
 	t.Parallel()
-	d := deploy(t, func(*connector.Config) {})
+	d := deployWithTotal(t, func(*connector.Config) {})
 	c, js := d.connect(0), d.jetStream()
 	c.PublishWithReceipt("/queue/short", "first")
 	rig.LimitMessages(t, js, "short", 1)
 	c.SendCommand("BEGIN", "transaction", "t")
-	c.Publish("/queue/short", largeBody, "transaction", "t")
+	c.Publish("/queue/short", totalTestBody, "transaction", "t")
 	c.Publish("/queue/other", "x", "transaction", "t")
 	c.SendWithReceipt("COMMIT", "transaction", "t")
 	d.fill()
 	rig.LimitMessages(t, js, "short", 10)
 	c.Subscribe("s", "/queue/short")
 	c.ExpectMessage("first")
-	c.ExpectMessage(largeBody)
+	c.ExpectMessage(totalTestBody)
 }
 
 // TestOfflineQueueCounts stops the only NATS server that stores a queue.
@@ -223,7 +223,7 @@ func TestOfflineQueueCounts(t *testing.T) {
 		})
 		servers[s.Name()], urls = s, append(urls, s.ClientURL())
 	}
-	d := deploy(t, func(c *connector.Config) { c.NATS.URL, c.NATS.Replicas = strings.Join(urls, ","), "1" })
+	d := deployWithTotal(t, func(c *connector.Config) { c.NATS.URL, c.NATS.Replicas = strings.Join(urls, ","), "1" })
 	d.fill()
 	s, err := d.jetStream().Stream(t.Context(), rig.QueueStream("a"))
 	if err != nil {

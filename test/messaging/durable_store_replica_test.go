@@ -1,4 +1,4 @@
-package storedtopic_test
+package messaging_test
 
 import (
 	"fmt"
@@ -27,11 +27,11 @@ func TestReturningReplicaKeepsMessages(t *testing.T) {
 			t.Parallel()
 			const count, size = 100, 10
 			servers, options := startServers(t)
-			d := deploy(t, servers[0].ClientURL(), nil)
+			d := deployDurableStore(t, servers[0].ClientURL(), nil)
 			reader := d.connect("eve")
-			subscribe(reader, "shared", "/topic/a", "receipt", "r")
+			subscribeDurably(reader, "shared", "/topic/a", "receipt", "r")
 			reader.ExpectReceipt("r")
-			subscribe(reader, "own", "/topic/read", "receipt", "r")
+			subscribeDurably(reader, "own", "/topic/read", "receipt", "r")
 			reader.ExpectReceipt("r")
 			stop := func() { servers[2].Shutdown(); servers[2].WaitForShutdown() }
 			if isReplaced {
@@ -64,16 +64,16 @@ func TestReturningReplicaKeepsMessages(t *testing.T) {
 }
 
 // makeLeader makes srv the leader of the stream, once it has caught up.
-func (d *deployment) makeLeader(srv *server.Server) {
+func (d *durableDeployment) makeLeader(srv *server.Server) {
 	d.Helper()
 	poll.True(d.T, srv.Name()+" is the leader", func() bool {
-		if srv.JetStreamIsStreamLeader(server.DEFAULT_GLOBAL_ACCOUNT, streamName) {
+		if srv.JetStreamIsStreamLeader(server.DEFAULT_GLOBAL_ACCOUNT, durableStreamName) {
 			return true
 		}
-		if srv.JetStreamIsStreamCurrent(server.DEFAULT_GLOBAL_ACCOUNT, streamName) && srv.Healthz(nil).Error == "" {
+		if srv.JetStreamIsStreamCurrent(server.DEFAULT_GLOBAL_ACCOUNT, durableStreamName) && srv.Healthz(nil).Error == "" {
 			request := fmt.Appendf(nil, `{"placement":{"preferred":%q}}`, srv.Name())
 			// If the request fails, the next poll repeats it.
-			_, _ = d.nc.Request(jetstream.DefaultAPIPrefix+"STREAM.LEADER.STEPDOWN."+streamName, request, time.Second)
+			_, _ = d.nc.Request(jetstream.DefaultAPIPrefix+"STREAM.LEADER.STEPDOWN."+durableStreamName, request, time.Second)
 		}
 		return false
 	})

@@ -1,4 +1,4 @@
-package storedtopic_test
+package messaging_test
 
 import (
 	"slices"
@@ -17,24 +17,24 @@ import (
 
 // floods lists ways in which eve sends several times the size of the store. Meanwhile alice has a backlog of 100 small
 // messages on /topic/shared/alice. Her backlog is the oldest, and often has the most messages.
-var floods = map[string]func(d *deployment){
-	"own topic": func(d *deployment) {
+var floods = map[string]func(d *durableDeployment){
+	"own topic": func(d *durableDeployment) {
 		d.leaveSubscriptions("eve", "/topic/eve")
 		d.send("eve", 200, 8<<10, "/topic/eve")
 	},
-	"virtual topic": func(d *deployment) {
+	"virtual topic": func(d *durableDeployment) {
 		d.leaveSubscriptions("eve", "/queue/Consumer.eve.VirtualTopic.eve")
 		d.send("eve", 200, 8<<10, "/topic/VirtualTopic.eve")
 	},
-	"few large messages": func(d *deployment) {
+	"few large messages": func(d *durableDeployment) {
 		d.leaveSubscriptions("eve", "/topic/eve")
 		d.send("eve", 10, 100<<10, "/topic/eve")
 	},
-	"tiny messages": func(d *deployment) {
+	"tiny messages": func(d *durableDeployment) {
 		d.leaveSubscriptions("eve", "/topic/eve")
 		d.send("eve", 6000, 1, "/topic/eve")
 	},
-	"many small subscriptions": func(d *deployment) {
+	"many small subscriptions": func(d *durableDeployment) {
 		var topics []string
 		for i := range 20 {
 			topics = append(topics, "/topic/eve/"+strconv.Itoa(i))
@@ -42,11 +42,11 @@ var floods = map[string]func(d *deployment){
 		d.leaveSubscriptions("eve", topics...)
 		d.send("eve", 200, 4<<10, topics...)
 	},
-	"wildcards that include the other topic": func(d *deployment) {
+	"wildcards that include the other topic": func(d *durableDeployment) {
 		d.leaveSubscriptions("eve", "/topic/shared/>", "/topic/shared/*", "/topic/shared/alice")
 		d.send("eve", 400, 4<<10, "/topic/shared/a", "/topic/shared/b")
 	},
-	"wildcards with a topic for each message": func(d *deployment) {
+	"wildcards with a topic for each message": func(d *durableDeployment) {
 		var topics []string
 		for i := range tier.Pick(200, 110, 200) { // Each topic costs several requests, which the race detector slows down.
 			topics = append(topics, "/topic/shared/"+strconv.Itoa(i))
@@ -54,16 +54,16 @@ var floods = map[string]func(d *deployment){
 		d.leaveSubscriptions("eve", "/topic/shared/>", "/topic/shared/*")
 		d.send("eve", len(topics), 4<<10, topics...)
 	},
-	"subscriber that never acks": func(d *deployment) {
+	"subscriber that never acks": func(d *durableDeployment) {
 		c := d.connect("eve")
-		subscribe(c, "0", "/topic/shared/>", "ack", "client-individual", "prefetch-count", "1000", "receipt", "r")
+		subscribeDurably(c, "0", "/topic/shared/>", "ack", "client-individual", "prefetch-count", "1000", "receipt", "r")
 		c.ExpectReceipt("r")
 		for i := range 100 {
-			c.Publish("/topic/shared/eve", numbered(i, 8<<10))
-			c.ExpectMessage(numbered(i, 8<<10))
+			c.Publish("/topic/shared/eve", paddedNumber(i, 8<<10))
+			c.ExpectMessage(paddedNumber(i, 8<<10))
 		}
 	},
-	"native publisher": func(d *deployment) {
+	"native publisher": func(d *durableDeployment) {
 		d.leaveSubscriptions("eve", "/topic/eve")
 		for range 200 {
 			if err := d.nc.Publish("eve", make([]byte, 8<<10)); err != nil {
@@ -76,7 +76,7 @@ var floods = map[string]func(d *deployment){
 	},
 }
 
-func checkFloods(t *testing.T, deployFor func(*testing.T) *deployment, names ...string) {
+func checkFloods(t *testing.T, deployFor func(*testing.T) *durableDeployment, names ...string) {
 	t.Helper()
 	for name, flood := range floods {
 		if len(names) > 0 && !slices.Contains(names, name) {
@@ -90,7 +90,7 @@ func checkFloods(t *testing.T, deployFor func(*testing.T) *deployment, names ...
 }
 
 // checkFlood checks that alice keeps her backlogs during a flood.
-func checkFlood(d *deployment, flood func(*deployment)) {
+func checkFlood(d *durableDeployment, flood func(*durableDeployment)) {
 	const queue, count, size = "/queue/Consumer.alice.VirtualTopic.alice", 100, 100
 	d.leaveSubscriptions("alice", "/topic/shared/alice", queue)
 	d.send("alice", count, size, "/topic/shared/alice")
@@ -107,27 +107,27 @@ func TestFullStoreKeepsSmallerBacklogs(t *testing.T) {
 	t.Parallel()
 	t.Run("embedded", func(t *testing.T) {
 		t.Parallel()
-		checkFloods(t, func(t *testing.T) *deployment { return deploy(t, "", nil) })
+		checkFloods(t, func(t *testing.T) *durableDeployment { return deployDurableStore(t, "", nil) })
 	})
 	t.Run("without logins", func(t *testing.T) {
 		t.Parallel()
-		checkFloods(t, func(t *testing.T) *deployment {
-			return deploy(t, "", func(c *connector.Config) { c.Auth = connector.DefaultConfig().Auth })
+		checkFloods(t, func(t *testing.T) *durableDeployment {
+			return deployDurableStore(t, "", func(c *connector.Config) { c.Auth = connector.DefaultConfig().Auth })
 		}, "own topic", "virtual topic")
 	})
 	t.Run("two nodes", func(t *testing.T) {
 		t.Parallel()
-		checkFloods(t, func(t *testing.T) *deployment { return deploy(t, startNATS(t), nil) }, "native publisher", "wildcards that include the other topic")
+		checkFloods(t, func(t *testing.T) *durableDeployment { return deployDurableStore(t, startNATS(t), nil) }, "native publisher", "wildcards that include the other topic")
 	})
 	t.Run("cluster", func(t *testing.T) {
 		tier.Full(t)
 		t.Parallel()
-		checkFloods(t, func(t *testing.T) *deployment { return deploy(t, startCluster(t), nil) }, "subscriber that never acks")
+		checkFloods(t, func(t *testing.T) *durableDeployment { return deployDurableStore(t, startCluster(t), nil) }, "subscriber that never acks")
 	})
 	t.Run("cluster with many topics", func(t *testing.T) {
 		tier.Long(t) // Trimming takes a request for each topic, which is slow under the race detector.
 		t.Parallel()
-		checkFloods(t, func(t *testing.T) *deployment { return deploy(t, startCluster(t), nil) }, "wildcards with a topic for each message")
+		checkFloods(t, func(t *testing.T) *durableDeployment { return deployDurableStore(t, startCluster(t), nil) }, "wildcards with a topic for each message")
 	})
 }
 
@@ -136,7 +136,7 @@ func TestFullStoreKeepsSmallerBacklogs(t *testing.T) {
 func TestLargestBacklogLosesItsOldestMessages(t *testing.T) {
 	t.Parallel()
 	const count, size = 500, 2 << 10
-	d := deploy(t, "", nil)
+	d := deployDurableStore(t, "", nil)
 	d.leaveSubscriptions("eve", "/topic/eve")
 	d.send("eve", count, size, "/topic/eve")
 	d.awaitSize(storeBytes)
@@ -152,9 +152,9 @@ func TestLargestBacklogLosesItsOldestMessages(t *testing.T) {
 	}
 	poll.True(t, "the log names the user", func() bool { return strings.Contains(d.nodes[0].Log.String(), `belongs to user \"eve\"`) })
 	c := d.connect("eve")
-	subscribe(c, "0", "/topic/eve")
+	subscribeDurably(c, "0", "/topic/eve")
 	for i := count - keptCount; i < count; i++ {
-		c.ExpectMessage(numbered(i, size))
+		c.ExpectMessage(paddedNumber(i, size))
 	}
 }
 
@@ -162,9 +162,12 @@ func TestLargestBacklogLosesItsOldestMessages(t *testing.T) {
 // topic of eve alone. The shared messages are her oldest, but must stay for alice.
 func TestSharedMessagesStayForOtherSubscriptions(t *testing.T) {
 	t.Parallel()
-	for name, deployFor := range map[string]func(*testing.T) *deployment{
-		"embedded": func(t *testing.T) *deployment { return deploy(t, "", nil) },
-		"cluster":  func(t *testing.T) *deployment { tier.Full(t); return deploy(t, startCluster(t), nil) },
+	for name, deployFor := range map[string]func(*testing.T) *durableDeployment{
+		"embedded": func(t *testing.T) *durableDeployment { return deployDurableStore(t, "", nil) },
+		"cluster": func(t *testing.T) *durableDeployment {
+			tier.Full(t)
+			return deployDurableStore(t, startCluster(t), nil)
+		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -174,9 +177,9 @@ func TestSharedMessagesStayForOtherSubscriptions(t *testing.T) {
 			d.leaveSubscriptions("eve", "/topic/shared", "/topic/eve")
 			d.send("alice", count, size, "/topic/shared")
 			c := d.connect("eve")
-			subscribe(c, "0", "/topic/shared", "ack", "client-individual", "prefetch-count", "10")
+			subscribeDurably(c, "0", "/topic/shared", "ack", "client-individual", "prefetch-count", "10")
 			for i := range 10 {
-				c.ExpectMessage(numbered(i, size))
+				c.ExpectMessage(paddedNumber(i, size))
 			}
 			d.send("eve", 100, 8<<10, "/topic/eve")
 			d.awaitSize(storeBytes)
@@ -189,13 +192,13 @@ func TestSharedMessagesStayForOtherSubscriptions(t *testing.T) {
 // so they must count towards her backlog, or alice would pay for them.
 func TestUnackedMessageCountsWithLaterOnes(t *testing.T) {
 	t.Parallel()
-	checkFlood(deploy(t, "", nil), func(d *deployment) {
+	checkFlood(deployDurableStore(t, "", nil), func(d *durableDeployment) {
 		c := d.connect("eve")
-		subscribe(c, "0", "/topic/eve", "ack", "client-individual", "receipt", "r")
+		subscribeDurably(c, "0", "/topic/eve", "ack", "client-individual", "receipt", "r")
 		c.ExpectReceipt("r")
 		for i := range 100 {
-			c.Publish("/topic/eve", numbered(i, 8<<10))
-			if f := c.ExpectMessage(numbered(i, 8<<10)); i > 0 {
+			c.Publish("/topic/eve", paddedNumber(i, 8<<10))
+			if f := c.ExpectMessage(paddedNumber(i, 8<<10)); i > 0 {
 				c.SendWithReceipt("ACK", "id", f.Get("ack"))
 			}
 		}
@@ -206,14 +209,14 @@ func TestUnackedMessageCountsWithLaterOnes(t *testing.T) {
 // a message.
 func TestAckedMessagesGoFirst(t *testing.T) {
 	t.Parallel()
-	d := deploy(t, "", nil)
-	checkFlood(d, func(d *deployment) {
+	d := deployDurableStore(t, "", nil)
+	checkFlood(d, func(d *durableDeployment) {
 		c := d.connect("eve")
-		subscribe(c, "0", "/topic/shared/*/eve", "ack", "client-individual", "receipt", "r")
+		subscribeDurably(c, "0", "/topic/shared/*/eve", "ack", "client-individual", "receipt", "r")
 		c.ExpectReceipt("r")
 		for i := range 200 {
-			c.Publish("/topic/shared/"+strconv.Itoa(i%3)+"/eve", numbered(i, 8<<10))
-			c.SendWithReceipt("ACK", "id", c.ExpectMessage(numbered(i, 8<<10)).Get("ack"))
+			c.Publish("/topic/shared/"+strconv.Itoa(i%3)+"/eve", paddedNumber(i, 8<<10))
+			c.SendWithReceipt("ACK", "id", c.ExpectMessage(paddedNumber(i, 8<<10)).Get("ack"))
 		}
 	})
 	if log := d.nodes[0].Log.String(); strings.Contains(log, "durable_store_full") {
@@ -225,7 +228,7 @@ func TestAckedMessagesGoFirst(t *testing.T) {
 func TestBacklogOfSeveralOwnersIsDropped(t *testing.T) {
 	t.Parallel()
 	const count, size = 300, 2 << 10
-	d := deploy(t, "", nil)
+	d := deployDurableStore(t, "", nil)
 	d.leaveSubscriptions("alice", "/topic/shared/a")
 	d.leaveSubscriptions("eve", "/topic/shared/*")
 	d.send("eve", count, size, "/topic/shared/a")
@@ -236,8 +239,8 @@ func TestBacklogOfSeveralOwnersIsDropped(t *testing.T) {
 }
 
 // backlogOf returns the number of messages in a user's subscriptions to a subject, or to all if it is empty.
-func (d *deployment) backlogOf(user, subject string) (count int) {
-	s, err := d.js.Stream(d.Context(), streamName)
+func (d *durableDeployment) backlogOf(user, subject string) (count int) {
+	s, err := d.js.Stream(d.Context(), durableStreamName)
 	if err != nil {
 		d.Fatal(err)
 	}
@@ -253,14 +256,14 @@ func (d *deployment) backlogOf(user, subject string) (count int) {
 func TestExpiredMessagesDoNotCount(t *testing.T) {
 	tier.Full(t)
 	t.Parallel()
-	d := deploy(t, "", nil)
+	d := deployDurableStore(t, "", nil)
 	d.leaveSubscriptions("alice", "/topic/alice")
 	d.leaveSubscriptions("eve", "/topic/eve")
 	d.send("eve", 9, 8<<10, "/topic/eve")
 	d.send("alice", 50, 100, "/topic/alice")
 	c := d.connect("alice")
 	for range 20 {
-		c.SendFrameWithReceipt(rig.Send("/topic/alice", numbered(0, 8<<10), "expiration", "1000"))
+		c.SendFrameWithReceipt(rig.Send("/topic/alice", paddedNumber(0, 8<<10), "expiration", "1000"))
 	}
 	poll.Equal(t, "alice's backlog", func() (got, want any) { return d.backlogOf("alice", "alice"), 50 })
 	d.send("eve", 24, 8<<10, "/topic/eve")
@@ -273,7 +276,7 @@ func TestExpiredMessagesDoNotCount(t *testing.T) {
 func TestDeletedSubscriptionLeavesNoMessages(t *testing.T) {
 	t.Parallel()
 	const count, size = 100, 2 << 10
-	d := deploy(t, "", nil)
+	d := deployDurableStore(t, "", nil)
 	d.leaveSubscriptions("alice", "/topic/alice")
 	d.leaveSubscriptions("eve", "/topic/eve")
 	d.send("eve", count, size, "/topic/eve")
@@ -288,7 +291,7 @@ func TestDeletedSubscriptionLeavesNoMessages(t *testing.T) {
 func TestSendWaitsForRoom(t *testing.T) {
 	tier.Full(t)
 	t.Parallel()
-	d := deploy(t, "", nil)
+	d := deployDurableStore(t, "", nil)
 	d.leaveSubscriptions("alice", "/topic/alice")
 	d.leaveSubscriptions("eve", "/topic/eve")
 	cfg := d.streamInfo().Config
@@ -301,7 +304,7 @@ func TestSendWaitsForRoom(t *testing.T) {
 		for err := error(nil); err == nil; {
 			_, err = d.js.Publish(t.Context(), "eve", make([]byte, 16<<10))
 		}
-		c.SendFrameWithReceipt(rig.Send("/topic/alice", numbered(i, 20<<10)))
+		c.SendFrameWithReceipt(rig.Send("/topic/alice", paddedNumber(i, 20<<10)))
 	}
 	d.expectAll("alice", "0", "/topic/alice", 3, 20<<10)
 }
@@ -310,17 +313,17 @@ func TestSendWaitsForRoom(t *testing.T) {
 // messages.
 func TestStreamThatDiscardsOldMessagesIsUpdated(t *testing.T) {
 	t.Parallel()
-	checkFloods(t, func(t *testing.T) *deployment {
+	checkFloods(t, func(t *testing.T) *durableDeployment {
 		natsURL := startNATS(t)
 		_, js := natstest.Connect(t, natsURL)
 		_, err := js.CreateStream(t.Context(), jetstream.StreamConfig{
-			Name: streamName, Subjects: []string{"_natstomp.durable_topics"}, Metadata: map[string]string{"natstomp_store": "1"},
+			Name: durableStreamName, Subjects: []string{"_natstomp.durable_topics"}, Metadata: map[string]string{"natstomp_store": "1"},
 			Retention: jetstream.InterestPolicy, Discard: jetstream.DiscardOld, MaxBytes: storeBytes,
 		})
 		if err != nil {
 			t.Fatal(err)
 		}
-		return deploy(t, natsURL, nil)
+		return deployDurableStore(t, natsURL, nil)
 	}, "own topic")
 }
 
@@ -330,7 +333,7 @@ func TestSustainedFlood(t *testing.T) {
 	const maxBytes, count, size = 32 << 20, 16_000, 64 << 10
 	for _, publisher := range []string{"STOMP", "native"} {
 		t.Run(publisher, func(t *testing.T) {
-			d := deploy(t, "", func(c *connector.Config) { c.Store.MaxBytes = maxBytes })
+			d := deployDurableStore(t, "", func(c *connector.Config) { c.Store.MaxBytes = maxBytes })
 			d.leaveSubscriptions("alice", "/topic/shared/alice")
 			d.leaveSubscriptions("eve", "/topic/shared/>")
 			alice, eve, body := d.connect("alice"), d.connect("eve"), make([]byte, size)
@@ -348,7 +351,7 @@ func TestSustainedFlood(t *testing.T) {
 			}()
 			sentCount := 0
 			for ; len(floodResult) == 0; sentCount++ {
-				alice.SendFrameWithReceipt(rig.Send("/topic/shared/alice", numbered(sentCount, 10)))
+				alice.SendFrameWithReceipt(rig.Send("/topic/shared/alice", paddedNumber(sentCount, 10)))
 			}
 			if err := <-floodResult; err != nil {
 				t.Fatal(err)

@@ -84,12 +84,20 @@ export function createPeerClass(platform) {
       frame.end();
     }
 
-    /** stompit's subscribe cannot request a receipt. Queues do not need one, because they store their messages. */
+    /**
+     * Uses stompit's own subscribe for queues. It cannot request a receipt, so the receipt of an empty transaction shows
+     * that the subscription and its queue exist.
+     */
     async subscribe(destination, ack, headers) {
-      if (destination.startsWith("/queue/")) {
-        return this.writeSubscribe(destination, ack, headers, undefined);
+      if (!destination.startsWith("/queue/")) {
+        return super.subscribe(destination, ack, headers);
       }
-      return super.subscribe(destination, ack, headers);
+      const subscription = this.writeSubscribe(destination, ack, headers, undefined);
+      const receipt = this.newReceipt("abort");
+      this.begin(receipt);
+      this.endTransaction("abort", receipt, receipt);
+      await this.waitForReceipt(receipt);
+      return subscription;
     }
 
     writeSubscribe(destination, ack, headers, receipt) {

@@ -32,11 +32,12 @@ func TestPubAcksLost(t *testing.T) {
 	bridgetest.ExpectSuccesses(t, results, 1)
 	node.Proxy.DropResponses()
 	node.SendNumberedMessages("/queue/acks", 1, 500, results)
-	// Usually all are stored. But if sending takes long, the node misses the PubAcks and holds the later messages back.
+	// If sending takes longer than the response timeout, the node starts to retry and holds the later messages back.
+	// Only the long tier may rely on the speed of the machine.
 	unconfirmedCount := uint64(0)
-	poll.True(t, "messages are stored without a PubAck", func() bool {
+	poll.True(t, "the messages are stored without a PubAck", func() bool {
 		unconfirmedCount = node.StreamMessageCount(stream) - 1
-		return unconfirmedCount > 0
+		return unconfirmedCount == 499 || !tier.IsLong() && unconfirmedCount > 0 && node.Stats().PublishRetries > 0
 	})
 	node.Proxy.Disconnect()
 	node.SendNumberedMessages("/queue/acks", 500, 600, results)

@@ -169,6 +169,7 @@ func TestImportRules(t *testing.T) {
 		{"bridge/a_test.go", module + "/connector", true},
 		{"bridge/stream/a.go", module + "/bridge", false},
 		{"bridge/queue/a.go", module + "/bridge", false},
+		{"bridge/message/a.go", module + "/bridge/broker", false},
 		{"bridge/a.go", module + "/authz", false},
 		{"bridge/a.go", module + "/unlisted", false},
 		{"unlisted/a.go", module + "/router", false},

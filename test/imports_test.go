@@ -17,8 +17,8 @@ var layers = [][]string{
 	{"bridge/cluster"},
 	{"bridge/stream"},
 	{"bridge/dispatch", "bridge/rpc"},
-	{"bridge/broker", "bridge/message", "bridge/internal/..."},
-	{"bridge/share", "bridge/warning"},
+	{"bridge/broker", "bridge/internal/..."},
+	{"bridge/message", "bridge/share", "bridge/warning"},
 	{"router/..."},
 	{"connector/adminapi", "connector/config", "connector/frame"},
 }

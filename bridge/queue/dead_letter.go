@@ -47,12 +47,7 @@ func (m *Manager) holdsDeadLetters(ctx context.Context, q *queue) bool {
 	if router.IsDeadLetterChannel(q.channel) {
 		return true
 	}
-	s, err := m.cfg.Broker.JS.Stream(ctx, q.stream.Name)
-	if err != nil {
-		return true
-	}
-	s.CachedInfo().Config.AllowDirect = false // A replica may lack the message.
-	oldest, err := s.GetMsg(ctx, 1, jetstream.WithGetMsgSubject(q.subject))
+	oldest, err := m.cfg.Broker.GetFromLeader(ctx, q.stream.Name, map[string]any{"seq": 1, "next_by_subj": q.subject})
 	if err != nil {
 		return !errors.Is(err, jetstream.ErrMsgNotFound)
 	}

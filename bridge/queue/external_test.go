@@ -283,3 +283,20 @@ func TestUnfinishedDeletionNoticeExpires(t *testing.T) {
 		t.Errorf("SEND: %v", err)
 	}
 }
+
+// TestFailedDeleteKeepsOwner checks that a node learns the owner of a queue that it first sees in a failed Delete.
+func TestFailedDeleteKeepsOwner(t *testing.T) {
+	t.Parallel()
+	srv := bridgetest.StartExternalNATS(t)
+	creator, node := bridgetest.NewExternalNode(t, srv, nil), bridgetest.NewExternalNode(t, srv, nil)
+	route := creator.Route("/queue/owned", router.Send)
+	if err := errors.Join(creator.Queues.Ensure(route, "eve"), creator.Send("/queue/owned", "x")); err != nil {
+		t.Fatal(err)
+	}
+	if err := node.Queues.Delete(route); !errors.Is(err, queue.ErrInUse) {
+		t.Fatalf("got %v, want ErrInUse", err)
+	}
+	if got := node.Queues.Owner(route); got != "eve" {
+		t.Errorf("got owner %q, want eve", got)
+	}
+}

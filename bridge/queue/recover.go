@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"strings"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/nats-io/nats.go/jetstream"
@@ -17,22 +16,17 @@ import (
 
 // recoverQueues registers the queues among the given streams and recreates their consumers.
 func (m *Manager) recoverQueues(ctx context.Context, streams []*jetstream.StreamInfo) error {
-	var firstErr atomic.Pointer[error]
-	stream.InParallel(streams, func(info *jetstream.StreamInfo) {
+	return stream.TryInParallel(ctx, stream.MaxParallelRequests, streams, func(ctx context.Context, info *jetstream.StreamInfo) error {
 		q, ok := m.queueFromStream(info)
-		if !ok || firstErr.Load() != nil {
-			return
+		if !ok {
+			return nil
 		}
 		if err := m.recoverQueue(ctx, q, info); err != nil {
-			firstErr.CompareAndSwap(nil, &err)
-			return
+			return err
 		}
 		m.table.add(q.channel, q)
+		return nil
 	})
-	if err := firstErr.Load(); err != nil {
-		return *err
-	}
-	return nil
 }
 
 // queueFromStream returns the queue that a stream represents. It returns false if the stream is not a queue.
@@ -105,24 +99,24 @@ func (m *Manager) registerDiscovered(info *jetstream.StreamInfo) {
 // ignores any other stream.
 func (m *Manager) ApplySettings(listed *jetstream.StreamInfo) error {
 	m.registerDiscovered(listed) // The queue may have been electing a leader when this node started.
-	if q, ok := m.queueFromStream(listed); ok {
-		m.warnIfMaxBytesIsKept(q, listed)
+	q, ok := m.queueFromStream(listed)
+	if !ok {
+		return nil
 	}
-	desiredConfig := func(info *jetstream.StreamInfo) jetstream.StreamConfig {
-		q, ok := m.queueFromStream(info)
-		if !ok {
-			return info.Config
-		}
+	m.warnIfMaxBytesIsKept(q, listed)
+	desiredConfig := func(q *queue, info *jetstream.StreamInfo) jetstream.StreamConfig {
 		cfg := m.streamConfig(q, info)
 		cfg.Replicas, cfg.Subjects = info.Config.Replicas, info.Config.Subjects // A deletion removes the subject first.
 		return cfg
 	}
-	if !needsUpdate(listed.Config, desiredConfig(listed)) {
+	if !needsUpdate(listed.Config, desiredConfig(q, listed)) {
 		return nil
 	}
 	return m.cfg.Streams.Retry(func(ctx context.Context) error {
 		_, err := m.cfg.Locker.UpdateStream(ctx, listed.Config.Name, func(info *jetstream.StreamInfo, cfg *jetstream.StreamConfig) error {
-			*cfg = desiredConfig(info)
+			if q, ok := m.queueFromStream(info); ok { // The arguments may have changed since the listing.
+				*cfg = desiredConfig(q, info)
+			}
 			return nil
 		})
 		return err

@@ -24,8 +24,6 @@ const (
 	measureTimeout = 10 * time.Second
 	// warningPercent is the percentage of the limit at which the node raises a warning.
 	warningPercent = 80
-	// internalSubjects matches a subject of each queue's stream, but not the streams of other applications.
-	internalSubjects = "_natstomp.>"
 )
 
 // ErrTotalFull means that all queues together have reached the limit. It wraps stream.ErrQueueFull.
@@ -54,7 +52,7 @@ func (m *Manager) runTotalLoop() {
 func (m *Manager) measureTotal(previous map[string]int64) map[string]int64 {
 	ctx, cancel := context.WithTimeout(m.ctx, measureTimeout)
 	defer cancel()
-	list, err := m.cfg.Broker.ListStreams(ctx, internalSubjects)
+	list, err := m.cfg.Broker.ListStreams(ctx, stream.InternalSubjects)
 	if err != nil {
 		m.cfg.Logger.Debug("failed to measure the queues", "err", err)
 		return previous

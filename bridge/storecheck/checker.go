@@ -13,6 +13,7 @@ import (
 	"github.com/natstomp/natstomp/bridge"
 	"github.com/natstomp/natstomp/bridge/broker"
 	"github.com/natstomp/natstomp/bridge/sessionqueue"
+	"github.com/natstomp/natstomp/bridge/stream"
 	"github.com/natstomp/natstomp/bridge/warning"
 	"github.com/natstomp/natstomp/connector/config"
 	"github.com/natstomp/natstomp/router"
@@ -25,8 +26,6 @@ const (
 	checkTimeout = 2 * time.Minute
 	// lostStreamWarningAge is how long a lost stream is reported. Nothing else would end such a warning.
 	lostStreamWarningAge = 24 * time.Hour
-	// internalSubjects matches a subject of each of natstomp's streams, except for its key-value buckets.
-	internalSubjects = "_natstomp.>"
 )
 
 // Config holds the dependencies of a Checker. All fields are required.
@@ -88,7 +87,7 @@ func (c *Checker) check(ctx context.Context) error {
 func (c *Checker) listStreams(ctx context.Context) (broker.StreamList, error) {
 	listCtx, cancel := context.WithTimeout(ctx, checkInterval)
 	defer cancel()
-	list, err := c.cfg.Broker.ListStreams(listCtx, internalSubjects)
+	list, err := c.cfg.Broker.ListStreams(listCtx, stream.InternalSubjects)
 	if err != nil {
 		return list, err
 	}

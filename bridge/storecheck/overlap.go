@@ -7,6 +7,7 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/natstomp/natstomp/bridge"
+	"github.com/natstomp/natstomp/bridge/stream"
 	"github.com/natstomp/natstomp/bridge/warning"
 	"github.com/natstomp/natstomp/router"
 )
@@ -21,7 +22,7 @@ func (c *Checker) CheckOverlaps(ctx context.Context) error {
 	requirements := []requirement{
 		{c.cfg.Destinations.Subjects.Queue + ">", "queues cannot be created"},
 		{c.cfg.Destinations.Subjects.Store + ">", "topics cannot be stored"},
-		{internalSubjects, "queues cannot be created"},
+		{stream.InternalSubjects, "queues cannot be created"},
 	}
 	if c.cfg.Bridge.SessionQueues.IsEnabled() {
 		requirements = append(requirements, requirement{router.SessionSubjectPrefix + ">", "session queues cannot be used"})

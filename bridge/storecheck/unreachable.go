@@ -73,7 +73,7 @@ func (c *Checker) checkReachability(ctx context.Context, streams []*jetstream.St
 // clients cannot read the messages on a subject. natstomp's internal subjects do not count as unreachable.
 func (c *Checker) newUnreachableTest(role bridge.StreamRole) func(subject string) bool {
 	return func(subject string) bool {
-		if router.Covers(internalSubjects, subject) {
+		if router.Covers(stream.InternalSubjects, subject) {
 			return false
 		}
 		channel, hasPrefix := c.cfg.Router.Channel(role.Pattern, subject)

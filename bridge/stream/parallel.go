@@ -6,12 +6,14 @@ import (
 	"golang.org/x/sync/errgroup"
 )
 
-// InParallel calls f for each item, with up to 32 calls running at once. It speeds up operations that send a NATS
-// request for each of possibly thousands of streams or consumers.
+// MaxParallelRequests is the limit for operations that send a NATS request for each of possibly thousands of streams
+// or consumers.
+const MaxParallelRequests = 32
+
+// InParallel calls f for each item, with up to MaxParallelRequests calls running at once.
 func InParallel[T any](items []T, f func(T)) {
-	const limit = 32
 	// The context never ends and the function returns nil, so there is no error.
-	_ = TryInParallel(context.Background(), limit, items, func(_ context.Context, item T) error {
+	_ = TryInParallel(context.Background(), MaxParallelRequests, items, func(_ context.Context, item T) error {
 		f(item)
 		return nil
 	})

@@ -43,6 +43,8 @@ const (
 	// DedupMarkerWildcard matches the subjects of the deduplication markers that PublishOnce writes, in all streams.
 	// Only natstomp's own streams have such subjects, so DedupMarkerWildcard can also be used to list those streams.
 	DedupMarkerWildcard = dedupMarkerSubjectPrefix + ">"
+	// InternalSubjects matches a subject of each of natstomp's streams, except for its key-value buckets.
+	InternalSubjects = "_natstomp.>"
 	// maxBatchesInFlight limits the atomic batches in flight to one stream. JetStream's own limit is 50.
 	maxBatchesInFlight = 16
 )

@@ -24,9 +24,13 @@ SHELL := /bin/bash
 .SHELLFLAGS := -euo pipefail -c
 .DELETE_ON_ERROR:
 
+# Choose versions that conda-forge has; see prebuilt-linters.
+GOLANGCI_VERSION   := 2.12.2
+ACTIONLINT_VERSION := 1.7.12
+
 GO         ?= go
-GOLANGCI   ?= $(GO) run github.com/golangci/golangci-lint/v2/cmd/golangci-lint@v2.15.0
-ACTIONLINT ?= $(GO) run github.com/rhysd/actionlint/cmd/actionlint@v1.7.12
+GOLANGCI   ?= $(GO) run github.com/golangci/golangci-lint/v2/cmd/golangci-lint@v$(GOLANGCI_VERSION)
+ACTIONLINT ?= $(GO) run github.com/rhysd/actionlint/cmd/actionlint@v$(ACTIONLINT_VERSION)
 TESTFLAGS  ?=
 PKG        ?= ./...
 T          ?= 20s
@@ -53,8 +57,8 @@ LOAD       := ./test/cluster ./test/external ./test/soak
 # Interop tests need other people's clients and have their own target.
 benchmark_packages = $$($(GO) list $(PKG) | grep -Ev '/test/interop(/|$$)')
 
-.PHONY: all lint fmt binary race-binary race-packages test test-full test-long interop upgrade-check judges powercut fuzz bench \
-	bench-smoke bench-peers dist screenshots
+.PHONY: all lint fmt prebuilt-linters binary race-binary race-packages test test-full test-long interop upgrade-check \
+	judges powercut fuzz bench bench-smoke bench-peers dist screenshots
 
 all: lint test
 
@@ -64,6 +68,11 @@ lint:
 
 fmt:
 	$(GOLANGCI) fmt ./...
+
+# .ci/run installs these builds if it can, because compiling the linters takes two minutes.
+prebuilt-linters:
+	micromamba create --quiet --yes --prefix '$(CURDIR)/.build/linters' --channel conda-forge \
+		golangci-lint=$(GOLANGCI_VERSION) actionlint=$(ACTIONLINT_VERSION)
 
 binary:
 	$(GO) build -o '$(BINARY)' ./cmd/natstomp

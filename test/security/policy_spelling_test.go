@@ -9,6 +9,7 @@ import (
 
 	"github.com/natstomp/natstomp/connector"
 	"github.com/natstomp/natstomp/test/fixture/poll"
+	"github.com/natstomp/natstomp/test/fixture/tier"
 )
 
 // denySecretPolicy allows everything, except that the user mallory may not use channels that match "secret.>". If some
@@ -51,6 +52,7 @@ var messagingPatterns = []struct {
 // TestSendSpellingsCannotBypassDeny checks that a SEND to any spelling of a denied channel is either rejected or goes
 // to a different channel.
 func TestSendSpellingsCannotBypassDeny(t *testing.T) {
+	tier.NoRace(t)
 	t.Parallel()
 	s := startPolicyServer(t, denySecretPolicy, nil)
 	nc := s.connectNATS()
@@ -83,6 +85,7 @@ func TestSendSpellingsCannotBypassDeny(t *testing.T) {
 // TestSubscribeSpellingsCannotBypassDeny checks that a SUBSCRIBE to any spelling of a denied channel is either rejected
 // or receives no message of that channel.
 func TestSubscribeSpellingsCannotBypassDeny(t *testing.T) {
+	tier.NoRace(t)
 	t.Parallel()
 	s := startPolicyServer(t, denySecretPolicy, nil)
 	rootClient := s.loginAs("root")

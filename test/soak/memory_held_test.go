@@ -160,7 +160,7 @@ func expectMemoryLimitError(c *stompclient.Conn, stop <-chan struct{}) error {
 		return err
 	case <-stop: // The test ended before the server disconnected this client.
 		_ = c.Close()
-		<-result //nolint:errcheck // The read fails because the socket was just closed.
+		<-result // The read fails because the socket was just closed.
 		return nil
 	}
 }

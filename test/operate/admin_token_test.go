@@ -162,7 +162,8 @@ func TestTokenFileIsSentOnlyToItsNode(t *testing.T) {
 	}
 	relay := httputil.NewSingleHostReverseProxy(&url.URL{Scheme: "http", Host: srv.AdminAddr})
 	relay.Transport = &http.Transport{DisableKeepAlives: true}
-	expectNoToken(strings.Replace(srv.AdminAddr, "127.0.0.1", "127.0.0.2", 1), relay)
+	// No test connects from this address, so a closed socket of another test cannot still hold the port.
+	expectNoToken(strings.Replace(srv.AdminAddr, "127.0.0.1", "127.0.0.3", 1), relay)
 	srv.Kill()
 	expectNoToken(srv.AdminAddr, http.NotFoundHandler())
 }

@@ -110,9 +110,11 @@ func TestMetricsCardinality(t *testing.T) {
 		t.Errorf("many.7: has an unacked message: %v, has a consumer: %v", hasUnacked, hasConsumer)
 	}
 	for name, lines := range parseSeries(queueMetrics) {
-		// The server exports at most 1,000 series per metric, however many queues exist. With TEST_LONG=1 there are
-		// more than 1,000 queues, so this limit takes effect.
-		const maxSeries = 1_000
+		// The server reports at most 1,000 queues. With TEST_LONG=1 there are more, so this limit takes effect.
+		maxSeries := 1_000
+		if strings.HasSuffix(name, "_total") {
+			maxSeries *= 2 // A counter has a series for each of the two nodes.
+		}
 		if len(lines) < prefilledQueueCount() || len(lines) > maxSeries {
 			t.Errorf("%s has %d series, want %d to %d", name, len(lines), prefilledQueueCount(), maxSeries)
 		}

@@ -91,7 +91,7 @@ type measurement struct {
 
 func (m measurement) isFull() bool { return m.limit > 0 && m.bytes > m.limit }
 
-// newTrimmer returns a trimmer. Call Start and then Wake to run it.
+// newTrimmer returns a trimmer. Call start and then wake to run it.
 func newTrimmer(cfg *Config) *trimmer {
 	return &trimmer{
 		cfg: cfg, pollRequests: make(chan struct{}, 1), measurements: make(chan measurement, 1),

@@ -109,7 +109,7 @@ func (m *rotationMember) enter() {
 
 // Close removes the member for good.
 func (m *rotationMember) Close() {
-	m.enter() // A concurrent call of Enter must not put the member back.
+	m.enter() // A concurrent call of enter must not put the member back.
 	m.stepOut()
 	m.table.mu.Lock()
 	defer m.table.mu.Unlock()

@@ -23,7 +23,7 @@ import (
 const (
 	// cpuCacheBytes is the approximate size in bytes of one core's cache.
 	cpuCacheBytes = 1280 << 10
-	// minSocketWriteBytes is the smallest worthwhile socket write, in bytes. Set.maybeYield does not yield the
+	// minSocketWriteBytes is the smallest worthwhile socket write, in bytes. maybeYield does not yield the
 	// processor to the connections' writer goroutines if each receiver would have less than this to write.
 	minSocketWriteBytes = 8 << 10
 )
@@ -45,17 +45,17 @@ type OverflowReceiver interface {
 	NotifyOverflow()
 }
 
-// fanout holds the receivers of one topic. The caller must serialize the calls of Add and Remove, and separately the
-// calls of Dispatch. Dispatch may run at the same time as Add or Remove.
+// fanout holds the receivers of one topic. The caller must serialize the calls of add and remove, and separately the
+// calls of dispatch. dispatch may run at the same time as add or remove.
 type fanout struct {
 	router *router.Router
-	// audiences is the root of a tree of lists, which Dispatch reads without a lock.
+	// audiences is the root of a tree of lists, which dispatch reads without a lock.
 	audiences list[audience]
 
-	// Only Add and Remove use the following field. It is nil until a receiver has a selector.
+	// Only add and remove use the following field. It is nil until a receiver has a selector.
 	index *selectorIndex
 
-	// Only Dispatch uses the following fields.
+	// Only dispatch uses the following fields.
 	messageNumber   uint64 // number of messages dispatched so far
 	bytesSinceYield int    // bytes delivered to each receiver since maybeYield last called runtime.Gosched
 }
@@ -105,7 +105,7 @@ type sharedSelector struct {
 	defaults      *message.DefaultHeaders
 	receiverCount atomic.Int32
 
-	// Only Dispatch uses the following fields.
+	// Only dispatch uses the following fields.
 	lastMessageNumber uint64 // number of the message for which lastResult was computed
 	lastResult        bool
 }
@@ -128,8 +128,8 @@ type fanoutMember struct {
 // newFanout returns an empty fanout. r derives the destination header for wildcard subscriptions.
 func newFanout(r *router.Router) *fanout { return &fanout{router: r} }
 
-// add adds a receiver, and returns the value to pass to Remove. opts.Defaults must be the same for all receivers. The
-// average time of Add and Remove does not depend on the number of receivers.
+// add adds a receiver, and returns the value to pass to remove. opts.Defaults must be the same for all receivers. The
+// average time of add and remove does not depend on the number of receivers.
 func (s *fanout) add(opts message.DeliveryOptions, r Receiver) fanoutMember {
 	opts, keyPattern := opts.CutKeyPattern()
 	encoding := opts

@@ -68,7 +68,7 @@ func (s *subscriberCounts) acquire(sub subscriber, destination string, limit int
 	return nil
 }
 
-// release undoes a successful call of Acquire.
+// release undoes a successful call of acquire.
 func (s *subscriberCounts) release(sub subscriber) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

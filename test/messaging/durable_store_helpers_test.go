@@ -70,12 +70,6 @@ func deployDurableStore(t *testing.T, natsURL string, configure func(*connector.
 	return d
 }
 
-// startNATS starts a NATS server and returns its URL.
-func startNATS(t *testing.T) string {
-	t.Helper()
-	return natstest.Start(t, &server.Options{Host: "127.0.0.1", Port: -1, JetStream: true, JetStreamMaxStore: 1 << 40}).ClientURL()
-}
-
 // startCluster starts three NATS servers and returns their URLs.
 func startCluster(t *testing.T) string {
 	t.Helper()

@@ -117,7 +117,7 @@ func TestFullStoreKeepsSmallerBacklogs(t *testing.T) {
 	})
 	t.Run("two nodes", func(t *testing.T) {
 		t.Parallel()
-		checkFloods(t, func(t *testing.T) *durableDeployment { return deployDurableStore(t, startNATS(t), nil) }, "native publisher", "wildcards that include the other topic")
+		checkFloods(t, func(t *testing.T) *durableDeployment { return deployDurableStore(t, startExternalNATS(t), nil) }, "native publisher", "wildcards that include the other topic")
 	})
 	t.Run("cluster", func(t *testing.T) {
 		tier.Full(t)
@@ -314,7 +314,7 @@ func TestSendWaitsForRoom(t *testing.T) {
 func TestStreamThatDiscardsOldMessagesIsUpdated(t *testing.T) {
 	t.Parallel()
 	checkFloods(t, func(t *testing.T) *durableDeployment {
-		natsURL := startNATS(t)
+		natsURL := startExternalNATS(t)
 		_, js := natstest.Connect(t, natsURL)
 		_, err := js.CreateStream(t.Context(), jetstream.StreamConfig{
 			Name: durableStreamName, Subjects: []string{"_natstomp.durable_topics"}, Metadata: map[string]string{"natstomp_store": "1"},

@@ -14,7 +14,8 @@
 # make fuzz T=20s     runs each fuzz target for T
 # make bench          runs each benchmark COUNT times, for benchstat; BENCH and PKG select benchmarks
 # make bench-peers    compares natstomp with RabbitMQ and ActiveMQ, and updates docs/benchmarks.md and the README (needs
-#                     ActiveMQ, RabbitMQ 4.2 and an idle machine; see that page); PART=single or PART=cluster runs one part
+#                     ActiveMQ, RabbitMQ 4.2 and an idle machine; see that page); PART=single or PART=cluster runs one part,
+#                     and BASELINE=path also measures another natstomp executable
 # make dist           builds the release archives and Debian packages in dist/ (see deploy/release/build.sh)
 # make fmt            formats the code
 #
@@ -132,7 +133,7 @@ bench-smoke: binary
 	TEST_BINARY='$(BINARY)' $(GO) test -run '^$$' -bench '$(BENCH)' -benchtime 20x -timeout 30m $(benchmark_packages)
 
 bench-peers: binary
-	TEST_BINARY='$(BINARY)' $(GO) run ./test/peers -part '$(PART)'
+	TEST_BINARY='$(BINARY)' $(GO) run ./test/peers -part '$(PART)' -baseline '$(BASELINE)'
 
 dist:
 	GO='$(GO)' deploy/release/build.sh

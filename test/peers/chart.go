@@ -10,9 +10,9 @@ import (
 // The layout of the chart, in pixels. Each workload is a panel with a title and one bar per broker.
 const (
 	panelsPerRow = 2
-	panelWidth   = 440
+	panelWidth   = 480
 	margin       = 20
-	labelWidth   = 72
+	labelWidth   = 116
 	maxBarWidth  = 260
 	rowHeight    = 20
 )

@@ -37,14 +37,14 @@ type cluster interface {
 	restart(node int) error
 }
 
-var clusterBrokers = []broker{{"natstomp", startNatstompCluster}, {"RabbitMQ", startRabbitMQCluster}}
+var clusterBrokers = []broker{{"natstomp", startNatstompCluster}, {rabbitMQ, startRabbitMQCluster}}
 
 // clusterWorkloads are explained in docs/benchmarks.md.
 var clusterWorkloads = []workload{
-	{"Replicated queue, 100 sends in flight", "messages/s", false, onQueueLeader(persistentQueue + " --receipts 100")},
-	{"Replicated queue, 1 send in flight", "messages/s", false, onQueueLeader(persistentQueue + " --receipts 1")},
+	{"Replicated queue, 100 sends in flight", "messages/s", false, "", onQueueLeader(persistentQueue + " --receipts 100")},
+	{"Replicated queue, 1 send in flight", "messages/s", false, "", onQueueLeader(persistentQueue + " --receipts 1")},
 	// This workload comes last, because the nodes may get new addresses.
-	{"Pause after the queue's leader is killed", milliseconds, false, leaderKills{}},
+	{"Pause after the queue's leader is killed", milliseconds, false, "", inSequence(measureLeaderKills)},
 }
 
 type natstompCluster [clusterSize]*testserver.Server
@@ -148,21 +148,20 @@ func createQueue(ctx context.Context, c cluster) (destination string, leader int
 }
 
 // onQueueLeader is like overTCP, but connects the clients to the node that leads their queue.
-func onQueueLeader(args string) runFunc {
-	return func(ctx context.Context, b runningBroker, duration time.Duration) (float64, error) {
+func onQueueLeader(args string) measureFunc {
+	return inTurns(func(ctx context.Context, b runningBroker, duration time.Duration) (float64, error) {
 		destination, leader, err := createQueue(ctx, b.cluster)
 		if err != nil {
 			return 0, err
 		}
-		return runBenchCommand(ctx, "tcp://"+b.cluster.address(leader), duration, args+" --destination "+destination)
-	}
+		result, err := runBenchCommand(ctx, "tcp://"+b.cluster.address(leader), duration, args+" --destination "+destination)
+		return result.ReceivedPerSecond, err
+	})
 }
 
-// leaderKills measures how long a sender on another node waits after a queue's leader was killed.
-type leaderKills struct{}
-
-// measure implements measurer. Elections take a random time, so it takes more samples than the other workloads.
-func (leaderKills) measure(ctx context.Context, b runningBroker) (pauses []float64, err error) {
+// measureLeaderKills measures how long a sender on another node waits after a queue's leader was killed. Elections take
+// a random time, so it takes more samples than the other workloads.
+func measureLeaderKills(ctx context.Context, b runningBroker) (pauses []float64, err error) {
 	for range 1 + 2**runCount {
 		destination, leader, err := createQueue(ctx, b.cluster)
 		if err != nil {

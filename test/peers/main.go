@@ -1,5 +1,5 @@
-// Command peers runs the same workloads against natstomp, RabbitMQ and ActiveMQ, one broker at a time. It writes the
-// results into docs/benchmarks.md and README.md, and draws docs/images/benchmarks.svg. It also compares clusters of
+// Command peers runs the same workloads against natstomp, RabbitMQ and ActiveMQ, which take turns run by run. It writes
+// the results into docs/benchmarks.md and README.md, and draws docs/images/benchmarks.svg. It also compares clusters of
 // natstomp and RabbitMQ.
 //
 // Run it with "make bench-peers" on an idle Linux machine. docs/benchmarks.md lists the brokers that it needs. The
@@ -14,6 +14,7 @@ import (
 	"log"
 	"os"
 	"os/signal"
+	"path/filepath"
 	"regexp"
 	"slices"
 	"syscall"
@@ -24,10 +25,19 @@ import (
 )
 
 var (
-	runDuration = flag.Duration("duration", 4*time.Second, "length of each run")
-	runCount    = flag.Int("runs", 3, "number of measured runs of each workload, after one warm-up run")
-	nameFilter  = flag.String("only", "", "run only the workloads whose names match this regular expression, and print the results without changing any file")
-	partName    = flag.String("part", "", `run only the comparison "single" or "cluster"`)
+	runDuration  = flag.Duration("duration", 4*time.Second, "length of each run")
+	runCount     = flag.Int("runs", 3, "number of measured runs of each workload, after one warm-up run")
+	nameFilter   = flag.String("only", "", "run only the workloads whose names match this regular expression, and print the results without changing any file")
+	partName     = flag.String("part", "", `run only the comparison "single" or "cluster"`)
+	baselinePath = flag.String("baseline", "", "path of another natstomp executable to measure as a single node; its results are printed, but not written to any file")
+)
+
+// The names of the brokers that the workloads or the report treat specially.
+const (
+	baseline       = "baseline"
+	rabbitMQ       = "RabbitMQ"
+	rabbitMQQuorum = "RabbitMQ quorum"
+	activeMQ       = "ActiveMQ"
 )
 
 // comparison is one table of results.
@@ -35,6 +45,8 @@ type comparison struct {
 	name      string
 	brokers   []broker
 	workloads []workload
+	// takesTurns is set if all brokers are started together. Otherwise each one runs all workloads by itself.
+	takesTurns bool
 	// startOnCores calls start, and describes the CPU cores of the broker and the clients.
 	startOnCores func(start func() error) (coreLayout string, err error)
 	write        func(r report, root string) error
@@ -42,8 +54,8 @@ type comparison struct {
 
 // The clusters come first, because StartOnServerCore leaves this process and its later children on one core.
 var comparisons = []comparison{
-	{"cluster", clusterBrokers, clusterWorkloads, startOnAllCores, report.writeCluster},
-	{"single", brokers, workloads, testserver.StartOnServerCore, report.write},
+	{"cluster", clusterBrokers, clusterWorkloads, false, startOnAllCores, report.writeCluster},
+	{"single", brokers, workloads, true, testserver.StartOnServerCore, report.write},
 }
 
 func startOnAllCores(start func() error) (string, error) {
@@ -58,6 +70,7 @@ type broker struct {
 
 // runningBroker holds the addresses of a started broker and the function that stops it.
 type runningBroker struct {
+	name         string
 	tcpAddress   string
 	webSocketURL string // empty if the broker has no WebSocket listener
 	stop         func() error
@@ -67,18 +80,25 @@ type runningBroker struct {
 }
 
 var brokers = []broker{
-	{"natstomp", func(dir string) (runningBroker, error) {
-		// Package testserver turns off fsync, so restore natstomp's default. The broadcast workload needs more
-		// connections than the default limit allows.
-		s, err := testserver.Launch(dir, "--nats-embedded-durability", "fsync", "--limits-connections", "0")
-		return runningBroker{s.TCPAddr, s.WebSocketURL, s.Stop, true, nil}, err
+	{"natstomp", func(dir string) (runningBroker, error) { return startNatstomp("", dir) }},
+	{baseline, func(dir string) (runningBroker, error) { return startNatstomp(*baselinePath, dir) }},
+	{rabbitMQ, func(dir string) (runningBroker, error) { return adaptBroker(judges.StartRabbitMQ(dir)) }},
+	// RabbitMQ's default queues confirm a message without a sync. Its quorum queues sync first.
+	{rabbitMQQuorum, func(dir string) (runningBroker, error) {
+		return adaptBroker(judges.StartRabbitMQ(dir, "default_queue_type = quorum"))
 	}},
-	{"RabbitMQ", func(dir string) (runningBroker, error) { return adaptBroker(judges.StartRabbitMQ(dir)) }},
-	{"ActiveMQ", func(dir string) (runningBroker, error) {
+	{activeMQ, func(dir string) (runningBroker, error) {
 		b, err := adaptBroker(judges.StartActiveMQ(dir))
 		b.hasSelectorsAndGroups = true
 		return b, err
 	}},
+}
+
+func startNatstomp(binary, dir string) (runningBroker, error) {
+	// Package testserver turns off fsync, so restore natstomp's default. The broadcast workload needs more connections
+	// than the default limit allows.
+	s, err := testserver.LaunchBinary(binary, dir, "--nats-embedded-durability", "fsync", "--limits-connections", "0")
+	return runningBroker{tcpAddress: s.TCPAddr, webSocketURL: s.WebSocketURL, stop: s.Stop, hasSelectorsAndGroups: true}, err
 }
 
 func adaptBroker(b *judges.Broker, err error) (runningBroker, error) {
@@ -94,7 +114,7 @@ type brokerResults struct {
 	name, version string
 	coreLayout    string
 	// values has the sorted results of all runs for each element of workloads. It is empty for a workload that the
-	// broker does not support.
+	// broker did not run.
 	values [][]float64
 }
 
@@ -118,6 +138,12 @@ func run() error {
 	if err != nil {
 		return fmt.Errorf("-only: %w", err)
 	}
+	if *baselinePath != "" {
+		// The server runs in its own directory.
+		if *baselinePath, err = filepath.Abs(*baselinePath); err != nil {
+			return err
+		}
+	}
 	machine, err := describeMachine()
 	if err != nil {
 		return err
@@ -136,50 +162,63 @@ func run() error {
 	return err
 }
 
-// run adds the results of all brokers to r, and writes or prints it.
+// run adds the results of all brokers to r and prints it. Without -only, it also writes r.
 func (c comparison) run(ctx context.Context, r report) error {
-	for _, b := range c.brokers {
-		results, err := c.measureBroker(ctx, b, r.workloads)
-		if err != nil {
-			return fmt.Errorf("%s: %w", b.name, err)
-		}
-		r.brokers = append(r.brokers, results)
+	brokers := slices.DeleteFunc(slices.Clone(c.brokers), func(b broker) bool { return b.name == baseline && *baselinePath == "" })
+	groupSize := 1
+	if c.takesTurns {
+		groupSize = len(brokers)
 	}
-	if *nameFilter != "" {
-		_, err := os.Stdout.WriteString(r.page())
+	for group := range slices.Chunk(brokers, groupSize) {
+		results, err := c.measureBrokers(ctx, group, r.workloads)
+		if err != nil {
+			return err
+		}
+		r.brokers = append(r.brokers, results...)
+	}
+	if _, err := os.Stdout.WriteString(r.page()); err != nil || *nameFilter != "" {
 		return err
 	}
-	return c.write(r, ".")
+	return c.write(r.withoutBaseline(), ".")
 }
 
-// measureBroker starts b with an empty data directory, runs the workloads, and stops b.
-func (c comparison) measureBroker(ctx context.Context, b broker, workloads []workload) (results brokerResults, err error) {
-	dir, err := os.MkdirTemp("", "bench-peers-")
+// measureBrokers starts the brokers with empty data directories, runs the workloads, and stops the brokers.
+func (c comparison) measureBrokers(ctx context.Context, brokers []broker, workloads []workload) (_ []brokerResults, err error) {
+	root, err := os.MkdirTemp("", "bench-peers-")
 	if err != nil {
-		return results, err
+		return nil, err
 	}
-	defer func() { err = errors.Join(err, os.RemoveAll(dir)) }()
-	var running runningBroker
-	results.name = b.name
-	results.coreLayout, err = c.startOnCores(func() (err error) {
-		running, err = b.start(dir)
-		return err
-	})
-	if err != nil {
-		return results, err
-	}
-	defer func() { err = errors.Join(err, running.stop()) }()
-	if results.version, err = queryVersion(running); err != nil {
-		return results, err
+	defer func() { err = errors.Join(err, os.RemoveAll(root)) }()
+	running, results := make([]runningBroker, len(brokers)), make([]brokerResults, len(brokers))
+	for i, b := range brokers {
+		results[i].coreLayout, err = c.startOnCores(func() error {
+			dir, err := os.MkdirTemp(root, "")
+			if err == nil {
+				running[i], err = b.start(dir)
+			}
+			return err
+		})
+		if err != nil {
+			return nil, fmt.Errorf("starting %s: %w", b.name, err)
+		}
+		defer func() { err = errors.Join(err, running[i].stop()) }()
+		running[i].name, results[i].name = b.name, b.name
+		if results[i].version, err = queryVersion(running[i]); err == nil && b.name == activeMQ {
+			err = warmUpQueues(ctx, running[i])
+		}
+		if err != nil {
+			return nil, fmt.Errorf("%s: %w", b.name, err)
+		}
 	}
 	for _, w := range workloads {
-		values, err := w.measure(ctx, running)
-		if err != nil && !errors.Is(err, errors.ErrUnsupported) {
-			return results, fmt.Errorf("%s: %w", w.name, err)
+		values, err := w.measure(ctx, slices.DeleteFunc(slices.Clone(running), func(b runningBroker) bool { return b.name == w.skippedBroker }))
+		if err != nil {
+			return nil, fmt.Errorf("%s: %w", w.name, err)
 		}
-		slices.Sort(values)
-		log.Printf("%s: %s: %.0f", b.name, w.name, values)
-		results.values = append(results.values, values)
+		for i, b := range brokers {
+			log.Printf("%s: %s: %.0f", b.name, w.name, values[b.name])
+			results[i].values = append(results[i].values, slices.Sorted(slices.Values(values[b.name])))
+		}
 	}
 	return results, nil
 }

@@ -29,6 +29,12 @@ type report struct {
 	date        time.Time
 }
 
+// withoutBaseline returns r without the results of the executable that -baseline names.
+func (r report) withoutBaseline() report {
+	r.brokers = slices.DeleteFunc(slices.Clone(r.brokers), func(b brokerResults) bool { return b.name == baseline })
+	return r
+}
+
 // write updates the README, the benchmarks page and the chart in the repository at root.
 func (r report) write(root string) error {
 	return errors.Join(
@@ -62,8 +68,8 @@ func replaceResults(file, name, results string) error {
 	return os.WriteFile(file, []byte(before+beginMarker+results+endMarker+after), 0o644)
 }
 
-// medians returns each broker's median result for the workload with the given index. It is 0 for a broker that does not
-// support the workload.
+// medians returns each broker's median result for the workload with the given index. It is 0 for a broker that did not
+// run the workload.
 func (r report) medians(workloadIndex int) []float64 {
 	medians := make([]float64, len(r.brokers))
 	for i, b := range r.brokers {
@@ -78,7 +84,7 @@ func (r report) medians(workloadIndex int) []float64 {
 func bestResult(medians []float64, unit string) float64 {
 	best := slices.Max(medians)
 	for _, median := range medians {
-		if unit == milliseconds && median > 0 {
+		if (unit == milliseconds || unit == microseconds) && median > 0 {
 			best = min(best, median)
 		}
 	}
@@ -116,7 +122,9 @@ func (r report) conditions() string {
 	var versions []string
 	var deviations []float64 // for each result, the largest relative distance of a run from the median
 	for brokerIndex, b := range r.brokers {
-		versions = append(versions, b.name+" "+b.version)
+		if b.name != rabbitMQQuorum { // It is the same program as rabbitMQ.
+			versions = append(versions, b.name+" "+b.version)
+		}
 		for i, values := range b.values {
 			if median := r.medians(i)[brokerIndex]; median > 0 {
 				deviations = append(deviations, max(slices.Max(values)-median, median-slices.Min(values))/median)
@@ -128,7 +136,7 @@ func (r report) conditions() string {
 - **Versions:** %s
 - **Machine:** %s
 - **CPU use:** %s
-- **Runs:** Each rate is the median of %d runs of %v, after one warm-up run.
+- **Runs:** Each rate and latency is the median of %d runs of %v, after a shorter warm-up run.
 - **Variation:** Runs typically differed from their median by %.0f%%, and at most by %.0f%%.
 `, r.date.Format(time.DateOnly), strings.Join(versions, ", "), r.machine, r.brokers[0].coreLayout,
 		r.runCount, r.runDuration, 100*deviations[len(deviations)/2], 100*slices.Max(deviations))

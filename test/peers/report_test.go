@@ -13,7 +13,7 @@ var sampleReport = report{
 	workloads: []workload{
 		{name: "Topic", unit: "deliveries/s"},
 		{name: "Send & commit", unit: "commits/s"},
-		{name: "Broadcast", unit: milliseconds},
+		{name: "Latency", unit: microseconds},
 		{name: "WebSocket broadcast", unit: milliseconds},
 	},
 	brokers: []brokerResults{
@@ -28,10 +28,19 @@ func TestTable(t *testing.T) {
 |---|---|--:|--:|
 | Topic | deliveries/s | **1,520,000** | n/a |
 | Send & commit | commits/s | 100 | **1,000** |
-| Broadcast | ms, lower is better | 200 | **100** |
+| Latency | µs, lower is better | 200 | **100** |
 | WebSocket broadcast | ms, lower is better | **50** | n/a |
 `
 	if got := sampleReport.table(func(workload) bool { return true }); got != want {
+		t.Errorf("got\n%swant\n%s", got, want)
+	}
+}
+
+// TestWithoutBaseline checks that the baseline leaves no trace in the written results.
+func TestWithoutBaseline(t *testing.T) {
+	r := sampleReport
+	r.brokers = slices.Insert(slices.Clone(r.brokers), 1, brokerResults{name: baseline, values: [][]float64{{1, 9e9}, {1}, {1}, {1}}})
+	if got, want := r.withoutBaseline().page(), sampleReport.page(); got != want {
 		t.Errorf("got\n%swant\n%s", got, want)
 	}
 }

@@ -22,83 +22,121 @@ const (
 	responseTimeout = time.Minute
 )
 
-// runFunc puts load on a broker for the given time, and returns the number of operations per second. It returns
-// [errors.ErrUnsupported] if the broker cannot run the workload.
-type runFunc func(ctx context.Context, b runningBroker, duration time.Duration) (float64, error)
-
-// measure returns the rates of the measured runs. It discards the first run, which warms up the just-in-time compilers
-// of Java and Erlang.
-func (run runFunc) measure(ctx context.Context, b runningBroker) ([]float64, error) {
-	var rates []float64
-	for range 1 + *runCount {
-		rate, err := run(ctx, b, *runDuration)
-		if err != nil {
-			return nil, err
-		}
-		rates = append(rates, rate)
-	}
-	return rates[1:], nil
-}
-
-// measurer puts load on a broker several times.
-type measurer interface {
-	// measure returns one result per run, or [errors.ErrUnsupported] if the broker cannot run the workload.
-	measure(ctx context.Context, b runningBroker) ([]float64, error)
-}
-
-// milliseconds is the unit of a workload that measures a time. All other units are rates.
-const milliseconds = "ms, lower is better"
+// The units of the workloads that measure a time. All other units are rates.
+const (
+	milliseconds = "ms, lower is better"
+	microseconds = "µs, lower is better"
+)
 
 // workload is one row of the results table.
 type workload struct {
 	name       string
 	unit       string
 	isInReadme bool
-	measurer
+	// skippedBroker names a broker that does not take part. Quorum queues run only the workloads with persistent
+	// messages, and transactions run only where they are synced.
+	skippedBroker string
+	measure       measureFunc
 }
 
 // workloads are explained in docs/benchmarks.md.
 var workloads = []workload{
-	{"Topic, 1 subscriber", "deliveries/s", false, overTCP("--pattern topic")},
-	{"Topic, 10 subscribers", "deliveries/s", true, overTCP("--pattern topic --subs 10")},
-	{"Topic, 10 subscribers, WebSocket", "deliveries/s", false, overWebSocket("--pattern topic --subs 10")},
-	{"Topic, 100 subscribers, WebSocket", "deliveries/s", false, overWebSocket("--pattern topic --subs 100")},
-	{"Persistent queue, 100 sends in flight", "messages/s", true, overTCP(persistentQueue + " --receipts 100")},
-	{"Persistent queue, 1 send in flight", "messages/s", true, overTCP(persistentQueue + " --receipts 1")},
-	{"Persistent queue, 100 selectors", "messages/s", false, runFunc(selectorLoad.run)},
-	{"Persistent queue, 1,000 message groups", "messages/s", false, runFunc(groupLoad.run)},
-	{"Non-persistent queue", "messages/s", false, overTCP("--pattern queue")},
-	{"Request/reply through a queue", "requests/s", false, overTCP("--pattern rpc")},
-	{"Transaction on 1 queue", "commits/s", false, transactions(load.OneSend)},
-	{"Transaction on 2 queues", "commits/s", true, transactions(load.TwoQueues)},
-	{"Transaction with an ACK and a SEND", "commits/s", false, transactions(load.AckAndSend)},
-	{"Transaction with 5 SENDs", "commits/s", false, transactions(load.FiveSends)},
-	// This workload comes last, because RabbitMQ is busy for a long time after the subscribers have gone.
-	{"Broadcast to 10,000 WebSocket clients", milliseconds, false, broadcastLoad{subscriberCount: 10_000}},
+	{"Topic, 1 subscriber", "deliveries/s", false, rabbitMQQuorum, overTCP("--pattern topic")},
+	{"Topic, 10 subscribers", "deliveries/s", true, rabbitMQQuorum, overTCP("--pattern topic --subs 10")},
+	{"Topic, 10 subscribers, WebSocket", "deliveries/s", false, rabbitMQQuorum, overWebSocket("--pattern topic --subs 10")},
+	{"Topic, 100 subscribers, WebSocket", "deliveries/s", false, rabbitMQQuorum, overWebSocket("--pattern topic --subs 100")},
+	{"Persistent queue, 100 sends in flight", "messages/s", true, "", overTCP(persistentQueue + " --receipts 100")},
+	{"Persistent queue, 1 send in flight", "messages/s", true, "", overTCP(persistentQueue + " --receipts 1")},
+	{"Persistent queue, 8 senders with 1 in flight each", "messages/s", false, "", overTCP(persistentQueue + " --receipts 1 --pubs 8")},
+	{"Persistent queue, 100 selectors", "messages/s", false, "", inTurns(selectorLoad.run)},
+	{"Persistent queue, 1,000 message groups", "messages/s", false, "", inTurns(groupLoad.run)},
+	{"Non-persistent queue", "messages/s", false, rabbitMQQuorum, overTCP("--pattern queue")},
+	{"Request/reply through a queue", "requests/s", false, rabbitMQQuorum, overTCP("--pattern rpc")},
+	{"Latency without a receipt, p50", microseconds, false, rabbitMQQuorum, latencyWithoutReceipt.percentile("p50")},
+	{"Latency without a receipt, p99", microseconds, false, rabbitMQQuorum, latencyWithoutReceipt.percentile("p99")},
+	{"Latency with a receipt, p50", microseconds, false, "", latencyWithReceipt.percentile("p50")},
+	{"Latency with a receipt, p99", microseconds, false, "", latencyWithReceipt.percentile("p99")},
+	// The workloads from here on leave messages in their queues, so they follow the others.
+	{"Connect, send, disconnect", "cycles/s", false, "", inTurns(runConnectionCycles)},
+	{"Transaction on 1 queue", "commits/s", false, rabbitMQ, transactions(load.OneSend)},
+	{"Transaction on 2 queues", "commits/s", true, rabbitMQ, transactions(load.TwoQueues)},
+	{"Transaction with an ACK and a SEND", "commits/s", false, rabbitMQ, transactions(load.AckAndSend)},
+	{"Transaction with 5 SENDs", "commits/s", false, rabbitMQ, transactions(load.FiveSends)},
+	// This is the last load of all, because RabbitMQ is busy for a long time after the subscribers have gone.
+	{"Broadcast to 10,000 WebSocket clients", milliseconds, false, rabbitMQQuorum, inSequence(broadcastLoad{subscriberCount: 10_000}.measure)},
 }
 
 const persistentQueue = "--pattern queue --ack client-individual --header persistent:true"
 
-func overTCP(args string) runFunc {
-	return func(ctx context.Context, b runningBroker, duration time.Duration) (float64, error) {
-		return runBenchCommand(ctx, "tcp://"+b.tcpAddress, duration, args)
+// warmUpQueues puts 20 s of load on the broker's queues. On one core, Java needs that long to compile ActiveMQ's code.
+func warmUpQueues(ctx context.Context, b runningBroker) error {
+	for _, args := range []string{"--pattern queue", "--pattern rpc", persistentQueue + " --receipts 100", persistentQueue + " --receipts 1"} {
+		if _, err := runBenchCommand(ctx, "tcp://"+b.tcpAddress, 5*time.Second, args); err != nil {
+			return err
+		}
 	}
+	return nil
 }
 
-func overWebSocket(args string) runFunc {
-	return func(ctx context.Context, b runningBroker, duration time.Duration) (float64, error) {
+func overTCP(args string) measureFunc {
+	return inTurns(func(ctx context.Context, b runningBroker, duration time.Duration) (float64, error) {
+		result, err := runBenchCommand(ctx, "tcp://"+b.tcpAddress, duration, args)
+		return result.ReceivedPerSecond, err
+	})
+}
+
+func overWebSocket(args string) measureFunc {
+	return inTurns(func(ctx context.Context, b runningBroker, duration time.Duration) (float64, error) {
 		if b.webSocketURL == "" {
 			return 0, errors.ErrUnsupported
 		}
-		return runBenchCommand(ctx, b.webSocketURL, duration, args)
+		result, err := runBenchCommand(ctx, b.webSocketURL, duration, args)
+		return result.ReceivedPerSecond, err
+	})
+}
+
+// latencyLoad measures the time from SEND to MESSAGE at 500 messages a second. All of its percentiles come from the
+// same runs.
+type latencyLoad struct {
+	args string
+	runs map[string][]benchResult // by broker; nil until the first percentile is measured
+}
+
+var (
+	latencyWithoutReceipt = &latencyLoad{args: "--pattern queue"}
+	latencyWithReceipt    = &latencyLoad{args: persistentQueue + " --receipts 1"}
+)
+
+// percentile returns the workload for a percentile that "natstomp bench" reports, such as "p50".
+func (l *latencyLoad) percentile(name string) measureFunc {
+	return func(ctx context.Context, brokers []runningBroker) (_ map[string][]float64, err error) {
+		if l.runs == nil {
+			l.runs, err = inTurns(func(ctx context.Context, b runningBroker, duration time.Duration) (benchResult, error) {
+				return runBenchCommand(ctx, "tcp://"+b.tcpAddress, duration, l.args+" --rate 500")
+			})(ctx, brokers)
+		}
+		values := map[string][]float64{}
+		for broker, runs := range l.runs {
+			for _, run := range runs {
+				values[broker] = append(values[broker], 1000*run.LatencyMillis[name])
+			}
+		}
+		return values, err
 	}
 }
 
-// runBenchCommand runs "natstomp bench" and returns the messages received per second. It fails if a message is missing.
-func runBenchCommand(ctx context.Context, url string, duration time.Duration, args string) (float64, error) {
+// benchResult is the part of the output of "natstomp bench" that the workloads use.
+type benchResult struct {
+	Missing           uint64
+	ReceivedPerSecond float64            `json:"received_per_second"`
+	LatencyMillis     map[string]float64 `json:"latency_ms"`
+}
+
+// runBenchCommand runs "natstomp bench". It fails if a message is missing.
+func runBenchCommand(ctx context.Context, url string, duration time.Duration, args string) (result benchResult, err error) {
 	binary, err := testserver.Binary()
 	if err != nil {
-		return 0, err
+		return result, err
 	}
 	cmd := exec.CommandContext(ctx, binary, append([]string{
 		"bench", "--url", url, "--login", "guest", "--host", "/", "--size", strconv.Itoa(bodySize),
@@ -107,31 +145,42 @@ func runBenchCommand(ctx context.Context, url string, duration time.Duration, ar
 	cmd.Env, cmd.Stderr = append(os.Environ(), "NATSTOMP_PASSCODE=guest"), os.Stderr
 	out, err := cmd.Output()
 	if err != nil {
-		return 0, fmt.Errorf("%s: %w", cmd, err)
+		return result, fmt.Errorf("%s: %w", cmd, err)
 	}
-	var result struct {
-		Missing           uint64
-		ReceivedPerSecond float64 `json:"received_per_second"`
+	if err = json.Unmarshal(out, &result); err == nil && result.Missing > 0 {
+		err = fmt.Errorf("%d messages did not arrive", result.Missing)
 	}
-	if err := json.Unmarshal(out, &result); err != nil {
-		return 0, err
-	}
-	if result.Missing > 0 {
-		return 0, fmt.Errorf("%d messages did not arrive", result.Missing)
-	}
-	return result.ReceivedPerSecond, nil
+	return result, err
 }
 
 // transactions returns a workload in which eight clients commit transactions of the given kind.
-func transactions(kind load.Transaction) runFunc {
-	return func(ctx context.Context, b runningBroker, duration time.Duration) (float64, error) {
+func transactions(kind load.Transaction) measureFunc {
+	return inTurns(func(ctx context.Context, b runningBroker, duration time.Duration) (float64, error) {
 		load, err := load.ConnectCommitters(ctx, b.tcpAddress, kind)
 		if err != nil {
 			return 0, err
 		}
 		rate, err := load.Run(ctx, duration)
 		return rate, errors.Join(err, load.Close())
+	})
+}
+
+// runConnectionCycles uses a new connection for each message, and returns the number of messages per second. It waits
+// for the receipts of both the SEND and the DISCONNECT. All runs use the same queue.
+func runConnectionCycles(ctx context.Context, b runningBroker, duration time.Duration) (float64, error) {
+	send := stompclient.New("SEND", "destination", "/queue/cycles", "persistent", "true").WithBody(make([]byte, bodySize))
+	cycleCount, start := 0, time.Now()
+	for ; time.Since(start) < duration; cycleCount++ {
+		conn, _, err := connect(b)
+		if err != nil {
+			return 0, err
+		}
+		err = errors.Join(conn.Confirm(send, responseTimeout), conn.Confirm(stompclient.New("DISCONNECT"), responseTimeout), conn.Close(), ctx.Err())
+		if err != nil {
+			return 0, err
+		}
 	}
+	return float64(cycleCount) / time.Since(start).Seconds(), nil
 }
 
 // connect logs in over TCP, and returns the connection and the broker's CONNECTED frame.

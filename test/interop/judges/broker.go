@@ -9,6 +9,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"strings"
 	"syscall"
 	"time"
 )
@@ -47,9 +48,13 @@ func StartActiveMQ(dir string) (*Broker, error) {
 }
 
 // StartRabbitMQ starts RabbitMQ with its STOMP plugins and all of its data in dir. It uses the installation in
-// RABBITMQ_HOME if that variable is set, and otherwise Debian's package. The caller must Stop it.
-func StartRabbitMQ(dir string) (*Broker, error) {
-	return rabbitMQNode{name: "judges@localhost", dir: dir, homeDir: dir, epmdPort: portOf(FreeAddress()), startsEPMD: true}.start()
+// RABBITMQ_HOME if that variable is set, and otherwise Debian's package. Each setting is a line for rabbitmq.conf. The
+// caller must Stop the broker.
+func StartRabbitMQ(dir string, settings ...string) (*Broker, error) {
+	return rabbitMQNode{
+		name: "judges@localhost", dir: dir, homeDir: dir, extraConfig: strings.Join(settings, "\n") + "\n",
+		epmdPort: portOf(FreeAddress()), startsEPMD: true,
+	}.start()
 }
 
 // rabbitMQNode describes a RabbitMQ process.

@@ -9,6 +9,8 @@
 //
 // BenchmarkDispatch compares queues that use selectors, message groups or priorities with plain queues.
 //
+// BenchmarkIdleQueues compares the CPU use of 1,000 such queues with that of plain ones while no messages are sent.
+//
 // BenchmarkCommit compares four kinds of transaction with each other, also with durability "fsync".
 //
 // BenchmarkTransport compares the server's CPU time per topic delivery over TCP, WebSocket, TLS and WSS.

@@ -24,11 +24,15 @@ const (
 	requestTimeout = 3 * time.Second
 	// lingerTime is how long a dispatcher keeps its window after the last consumer has left.
 	lingerTime = 5 * time.Second
-	// consumerTimeout is the silence after which a consumer's node counts as dead.
+	// consumerTimeout is the silence after which a consumer's node counts as dead. A node that is alone adds
+	// idleHeartbeatInterval.
 	consumerTimeout = 15 * time.Second
 	// A new dispatcher waits for the existing subscriptions to join, so that the first of them does not get all groups.
 	// It waits up to maxStartDelay for those of its own node, and remoteStartDelay for those of other nodes.
 	maxStartDelay, remoteStartDelay = time.Second, 250 * time.Millisecond
+	// tickInterval is how often a dispatcher checks its timeouts. An idle dispatcher on a node that is alone does that
+	// when its pull expires, which saves waking up. It sleeps for at most idleTickInterval, in case the pull is lost.
+	tickInterval, idleTickInterval = time.Second, pullExpiry + 500*time.Millisecond
 	// pollInterval is how often a dispatcher checks a condition that no event announces.
 	pollInterval = 100 * time.Millisecond
 	// maxPendingRequeues is the capacity of dispatcher.requeues. If that channel is full, later messages may overtake
@@ -67,16 +71,16 @@ type dispatcher struct {
 	poll     <-chan time.Time // not nil if the loop should run again soon
 	err      error            // not nil if the dispatcher must stop
 
-	maxPriority       int
-	startedAt, usedAt time.Time
-	hasStartedServing bool
+	maxPriority                 int
+	startedAt, usedAt, tickedAt time.Time
+	hasStartedServing           bool
 }
 
 func newDispatcher(q *queue) (*dispatcher, error) {
 	n := q.node
 	ctx, cancel := context.WithTimeout(n.ctx, requestTimeout)
 	defer cancel()
-	lease, err := n.cfg.AcquireLease(ctx, q.key)
+	lease, err := n.acquireLease(ctx, q.key)
 	if err != nil {
 		return nil, err
 	}
@@ -86,7 +90,7 @@ func newDispatcher(q *queue) (*dispatcher, error) {
 		lease.Release()
 		return nil, err
 	}
-	d.startedAt, d.usedAt = time.Now(), time.Now()
+	d.startedAt, d.usedAt, d.tickedAt = time.Now(), time.Now(), time.Now()
 	d.ctx, d.cancel = context.WithCancel(n.ctx)
 	d.initWindow()
 	for subject, handler := range map[string]nats.MsgHandler{
@@ -143,8 +147,8 @@ func (d *dispatcher) pollSoon() {
 
 func (d *dispatcher) run() {
 	defer d.stop()
-	ticker := time.NewTicker(min(time.Second, d.ackWait/8))
-	defer ticker.Stop()
+	timer := time.NewTimer(0)
+	defer timer.Stop()
 	for d.now = time.Now(); d.err == nil; {
 		d.checkSelectors()
 		d.findMissing()
@@ -152,6 +156,7 @@ func (d *dispatcher) run() {
 			d.serve()
 		}
 		d.fillWindow()
+		timer.Reset(d.tickedAt.Add(d.maxTickInterval()).Sub(d.now))
 		var task func()
 		select {
 		case m := <-d.deliveries:
@@ -159,8 +164,8 @@ func (d *dispatcher) run() {
 		case m := <-d.requeues:
 			task = func() { d.handleRequeue(m) }
 		case task = <-d.tasks:
-		case <-ticker.C:
-			task = d.tick
+		case <-timer.C:
+			task = func() {}
 		case <-d.poll:
 			d.poll, task = nil, func() {}
 		case <-d.ctx.Done():
@@ -174,6 +179,9 @@ func (d *dispatcher) run() {
 			return
 		}
 		task()
+		if d.err == nil && d.now.Sub(d.tickedAt) >= min(tickInterval, d.ackWait/8) {
+			d.tick()
+		}
 		for range len(d.tasks) {
 			(<-d.tasks)()
 		}
@@ -185,10 +193,24 @@ func (d *dispatcher) run() {
 	}
 }
 
+// maxTickInterval returns how long after a tick the dispatcher wakes up for the next one.
+func (d *dispatcher) maxTickInterval() time.Duration {
+	isIdle := len(d.consumers) > 0 && d.pullCount > 0 && len(d.waiting)+len(d.records)+len(d.setAsideBatches) == 0
+	if isIdle && d.node.isAlone() {
+		return min(idleTickInterval, d.ackWait/8)
+	}
+	return min(tickInterval, d.ackWait/8)
+}
+
 func (d *dispatcher) tick() {
+	d.tickedAt = d.now
+	timeout := consumerTimeout
+	if d.node.isAlone() {
+		timeout += idleHeartbeatInterval
+	}
 	for id, k := range d.consumers {
 		d.usedAt = d.now
-		if d.now.Sub(k.lastRequestAt) > consumerTimeout {
+		if d.now.Sub(k.lastRequestAt) > timeout {
 			d.leave(id)
 		}
 	}
@@ -239,6 +261,7 @@ func (d *dispatcher) serve() {
 			d.node.cfg.Logger.Warn("cannot dispatch a message that exceeds max_payload", "stream", d.info.Stream, "seq", e.sequence)
 			d.forget(d.records[e.sequence])
 			d.node.cfg.Nack(m.Reply, d.ackWait)
+			d.node.publish(k.inbox, "", response{SentCount: k.sentCount}) // The link joins again to regain its credit.
 		}
 	}
 	d.node.dispatchedCount.Add(count)

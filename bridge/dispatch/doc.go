@@ -51,6 +51,13 @@
 // recognizes those by counting: once it has seen as many unacked messages as JetStream reported at its start, the rest
 // are acked. It stops waiting for any other missing message after twice the ack wait.
 //
+// # Single nodes
+//
+// Timers are the main cost of an idle queue, so a single node does with fewer. It takes no lease. A link without
+// messages reports every 30 s instead of every 2 s, and a dispatcher without messages wakes up only when its pull
+// expires. That pull is as short as elsewhere: it cannot be canceled, so moves and deletions have to wait for its end.
+// If another node connects to the embedded server, the dispatchers restart and work as they do in a cluster.
+//
 // # Failure
 //
 // A dispatcher has no state that must survive it. After a crash, another node takes the lease when it expires, and

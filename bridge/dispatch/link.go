@@ -88,6 +88,7 @@ type Link struct {
 	dispatcherID string
 	sub          *nats.Subscription
 	isJoined     bool
+	isIdle       bool // the last request was a report without held messages
 	// unansweredCount is the number of calls of Heartbeat since the last message from the dispatcher.
 	unansweredCount                  int
 	received, countLimit, reportedAt uint64
@@ -121,6 +122,7 @@ func (l *Link) Join() {
 
 func (l *Link) send(r request) {
 	if l.sub != nil {
+		l.isIdle = r.Kind == kindReport && len(r.Held) == 0
 		r.Consumer, r.Received, r.CountLimit, r.ByteLimit = l.id, l.received, l.countLimit, l.byteLimit
 		l.member.queue.node.publish(l.member.queue.requestSubject, l.sub.Subject, r)
 	}
@@ -146,6 +148,16 @@ func (l *Link) Grant(count, bytes int) {
 func (l *Link) report() {
 	l.reportedAt = l.received
 	l.send(request{Kind: kindReport, Held: l.Held()})
+}
+
+// HeartbeatInterval returns the time between calls of Heartbeat. It can change after any other call, and whenever the
+// Member is woken.
+func (l *Link) HeartbeatInterval() time.Duration {
+	q := l.member.queue
+	if l.isIdle && l.received == l.reportedAt && l.unansweredCount == 0 && q.node.isAlone() && q.hasDispatcher() {
+		return idleHeartbeatInterval
+	}
+	return heartbeatInterval
 }
 
 // Heartbeat must be called every HeartbeatInterval. It joins again if the dispatcher has stopped responding.

@@ -20,8 +20,10 @@ import (
 )
 
 const (
-	// HeartbeatInterval is how often links report to their dispatcher, and nodes to each other.
-	HeartbeatInterval = 2 * time.Second
+	// heartbeatInterval is how often links report to their dispatcher, and nodes to each other.
+	heartbeatInterval = 2 * time.Second
+	// idleHeartbeatInterval replaces heartbeatInterval for a Link that has nothing to report, if its node is alone.
+	idleHeartbeatInterval = 30 * time.Second
 	// maxMissedHeartbeats is the number of silent intervals after which a Link joins again.
 	maxMissedHeartbeats = 4
 	// retryDelay is the delay after a failed attempt to take the lease, to start, or to pull.
@@ -46,6 +48,12 @@ type Lease interface {
 	// Release gives the lease up.
 	Release()
 }
+
+// soleLease is the Lease of a node that is alone. It needs no renewal.
+type soleLease struct{ node *Node }
+
+func (l soleLease) IsValid() bool { return l.node.isAlone() }
+func (soleLease) Release()        {}
 
 // Config configures a Node. All fields are required except Scheduler and Defaults.
 type Config struct {
@@ -76,6 +84,7 @@ type Node struct {
 	wg        sync.WaitGroup
 	noticeSub *nats.Subscription
 
+	hasSeenPeer                    atomic.Bool // another node has sent a notice
 	dispatcherCount, bytes         atomic.Int64
 	dispatchedCount, setAsideCount atomic.Uint64
 
@@ -142,7 +151,7 @@ func (n *Node) Start() (err error) {
 	}
 	n.publish(noticeSubject, "", notice{Node: n.id, IsNew: true})
 	n.wg.Go(func() {
-		for sleep(n.ctx, HeartbeatInterval, nil) {
+		for sleep(n.ctx, heartbeatInterval, nil) {
 			n.announceQueues()
 			n.postponed.prune(time.Now())
 			n.mu.Lock()
@@ -160,6 +169,16 @@ func (n *Node) Stop() {
 	n.cancel()
 	n.mu.Unlock()
 	n.wg.Wait()
+}
+
+// isAlone reports whether this is a single node, and no other node has used its embedded server as external NATS.
+func (n *Node) isAlone() bool { return !n.cfg.Broker.IsShared() && !n.hasSeenPeer.Load() }
+
+func (n *Node) acquireLease(ctx context.Context, name string) (Lease, error) {
+	if n.isAlone() {
+		return soleLease{n}, nil
+	}
+	return n.cfg.AcquireLease(ctx, name)
 }
 
 // sleep waits for d or a value from wake. It returns false if ctx is done.
@@ -199,6 +218,9 @@ func (n *Node) handleNotice(m *nats.Msg) {
 	var received notice
 	if json.Unmarshal(m.Data, &received) != nil || received.Node == n.id {
 		return
+	}
+	if received.Node != "" {
+		n.hasSeenPeer.Store(true)
 	}
 	if received.IsNew {
 		n.announceQueues()
@@ -283,8 +305,8 @@ func (q *queue) run() {
 	n := q.node
 	for {
 		n.mu.Lock()
-		isUnused := len(q.members) == 0 && time.Since(q.usedElsewhereAt) > 2*HeartbeatInterval
-		mayDispatch := len(q.members) > 0 && time.Since(q.dispatchedElsewhereAt) > HeartbeatInterval+retryDelay
+		isUnused := len(q.members) == 0 && time.Since(q.usedElsewhereAt) > 2*heartbeatInterval
+		mayDispatch := len(q.members) > 0 && time.Since(q.dispatchedElsewhereAt) > heartbeatInterval+retryDelay
 		if isUnused {
 			delete(n.queues, q.key)
 		}
@@ -322,6 +344,7 @@ func (q *queue) runDispatcher() bool {
 	n.dispatcherCount.Add(-1)
 	n.mu.Lock()
 	q.ownDispatcherID = ""
+	q.wake()
 	n.mu.Unlock()
 	n.publish(noticeSubject, "", notice{Node: n.id, Stopped: q.key})
 	return true
@@ -333,8 +356,8 @@ type Member struct {
 	wake  func()
 }
 
-// AddMember registers a subscription to a JetStream consumer. wake is called when the queue becomes dispatched or gets
-// a new dispatcher, and must not block. The caller must call Close.
+// AddMember registers a subscription to a JetStream consumer. wake is called when the queue becomes dispatched and
+// when a dispatcher starts or stops, and must not block. The caller must call Close.
 func (n *Node) AddMember(stream, consumer string, wake func()) *Member {
 	n.mu.Lock()
 	defer n.mu.Unlock()

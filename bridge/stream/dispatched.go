@@ -68,7 +68,8 @@ func (s *Subscription) runDispatched() {
 	s.retryTimer, s.pullsExceedCredit = nil, false
 	s.openLink()
 	defer s.link.Stop()
-	ticker, heartbeatTicker := time.NewTicker(s.AckTimeout.CheckInterval), time.NewTicker(dispatch.HeartbeatInterval)
+	heartbeatPeriod := s.link.HeartbeatInterval()
+	ticker, heartbeatTicker := time.NewTicker(s.AckTimeout.CheckInterval), time.NewTicker(heartbeatPeriod)
 	defer ticker.Stop()
 	defer heartbeatTicker.Stop()
 	for joined := s.joined; ; {
@@ -77,6 +78,10 @@ func (s *Subscription) runDispatched() {
 		if s.link.IsJoined() && joined != nil {
 			close(joined)
 			joined = nil
+		}
+		if period := s.link.HeartbeatInterval(); period != heartbeatPeriod {
+			heartbeatPeriod = period
+			heartbeatTicker.Reset(period)
 		}
 		select {
 		case m := <-messages:

@@ -35,7 +35,12 @@ func BenchmarkIdleQueues(b *testing.B) {
 		{"exclusive", []string{"activemq.exclusive", "true"}, nil},
 	} {
 		b.Run(kind.name, func(b *testing.B) {
-			benchIdleQueues(b, startIdleServer(b, kind.subscribeHeaders, kind.sendHeaders), plain)
+			dispatched := startIdleServer(b, kind.subscribeHeaders, kind.sendHeaders)
+			if !isSmokeRun() {
+				time.Sleep(idleSettleTime)
+			}
+			// -count repeats only the innermost benchmark, so the server is set up once.
+			b.Run(fmt.Sprint("queues=", queuesPerIdleServer()), func(b *testing.B) { benchIdleQueues(b, dispatched, plain) })
 		})
 	}
 }
@@ -73,10 +78,9 @@ func queuesPerIdleServer() int {
 }
 
 func benchIdleQueues(b *testing.B, dispatched, plain *testserver.Server) {
-	period := shortSamplePeriod
-	if !isSmokeRun() {
-		period = idleSamplePeriod
-		time.Sleep(idleSettleTime)
+	period := idleSamplePeriod
+	if isSmokeRun() {
+		period = shortSamplePeriod
 	}
 	start, cpuBefore, plainCPUBefore := time.Now(), dispatched.CPUTime(), plain.CPUTime()
 	for b.Loop() {

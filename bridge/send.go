@@ -61,6 +61,9 @@ type Send struct {
 	ReserveRoom bool
 	// QueueArguments, if not nil, configure the queue if this SEND creates it.
 	QueueArguments *queue.ArgumentsRequest
+	// OnStored, if not nil, tells SendQueue that no client is waiting for the result, so that the disk sync of a queue
+	// may be put off. See broker.Broker.NewDeferral for when it is called.
+	OnStored func()
 }
 
 // NATSHeaders returns the client's headers in their NATS form. The caller may modify the result.
@@ -182,6 +185,7 @@ func (b *Bridge) SendBatch(sends []Send, done func(error)) {
 // PubAcks. If the stream is deleted during the wait, it starts again with the recreated stream.
 func (b *Bridge) publish(sends []Send, now time.Time, done func(error)) {
 	var singleMessage [1]*nats.Msg // saves an allocation for a single message
+	deferral := b.cfg.Broker.NewDeferral(sends[0].OnStored)
 	for {
 		batch, err := b.newBatch(singleMessage[:0], sends, now)
 		if err == nil && sends[0].Route.IsSessionQueue {
@@ -202,7 +206,7 @@ func (b *Bridge) publish(sends []Send, now time.Time, done func(error)) {
 			b.Topics.Pacer.Do(batch.Bytes, func() { batch.Stream.Publish(now, batch.Bytes, done, batch.Messages...) })
 			return
 		case err == nil:
-			batch.Stream.Publish(now, batch.Bytes, done, batch.Messages...)
+			batch.Stream.PublishWithDeferral(now, batch.Bytes, deferral, done, batch.Messages...)
 			return
 		case !errors.Is(err, stream.ErrStreamDeleted):
 			done(err)

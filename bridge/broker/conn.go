@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"github.com/nats-io/nats.go"
+
+	"github.com/natstomp/natstomp/bridge/internal/fsync"
 )
 
 var (
@@ -53,7 +55,7 @@ type Conn struct {
 	// holdResponseUntilSynced delays a response until the acknowledged message is on disk. It then calls
 	// releaseResponse with the result of the disk sync. If holdResponseUntilSynced is nil, responses are delivered
 	// immediately.
-	holdResponseUntilSynced func(m *nats.Msg, releaseResponse func(error))
+	holdResponseUntilSynced func(m *nats.Msg, ticket fsync.Ticket, releaseResponse func(error))
 	heldResponseCount       atomic.Int64 // number of responses delayed by holdResponseUntilSynced
 
 	flusher         flusher

@@ -31,8 +31,8 @@ var fastBatchCountKey = []byte(`,"count":`)
 // response; pass it to FastBatchCount. The stream must have AllowBatchPublish.
 //
 // It is meant for the in-process connection. If the connection breaks, the batch is not resumed.
-func (c *Conn) StoreFastBatchAsync(stream string, msgs []*nats.Msg, done func(*nats.Msg, error)) {
-	inbox := c.requests.add(stream, done)
+func (c *Conn) StoreFastBatchAsync(stream string, msgs []*nats.Msg, deferral Deferral, done func(*nats.Msg, error)) {
+	inbox := c.requests.add(requestSlot{stream: stream, messageCount: len(msgs), deferral: deferral, done: done})
 	for i, m := range msgs {
 		operation := fastBatchAppend
 		switch i {

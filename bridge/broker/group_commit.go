@@ -75,7 +75,7 @@ var errUnknownPubAck = errors.New("cannot sync the message because the JetStream
 // holdPubAckUntilSynced delays the PubAck m until the acknowledged message is on disk, and then calls releasePubAck. An
 // error response is delayed too. Some errors mean that an earlier attempt has stored the message, and callers treat
 // them as success.
-func (b *Broker) holdPubAckUntilSynced(m *nats.Msg, releasePubAck func(error)) {
+func (b *Broker) holdPubAckUntilSynced(m *nats.Msg, ticket fsync.Ticket, releasePubAck func(error)) {
 	// An empty response is a server status such as "no responders". No message was stored, so no sync is needed.
 	if len(m.Data) == 0 {
 		releasePubAck(nil)
@@ -86,7 +86,7 @@ func (b *Broker) holdPubAckUntilSynced(m *nats.Msg, releasePubAck func(error)) {
 		releasePubAck(errUnknownPubAck)
 		return
 	}
-	b.syncer.NotifyWhenSynced(string(name), releasePubAck)
+	b.syncer.NotifyEventually(string(name), ticket, releasePubAck)
 }
 
 // pubAckPrefix is how nats-server starts every successful PubAck.

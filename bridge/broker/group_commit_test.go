@@ -97,6 +97,52 @@ func TestErrorResponseWaitsForSync(t *testing.T) {
 	}
 }
 
+// TestDeferredPublish checks that only a newly stored message gets a deferred sync, and that its result waits for it.
+func TestDeferredPublish(t *testing.T) {
+	t.Parallel()
+	cfg := fsyncConfig(t)
+	b := startBroker(t, cfg)
+	defer stopBroker(t, b, nil)
+	streamConfig := jetstream.StreamConfig{Name: "S", Subjects: []string{"s"}, AllowBatchPublish: true, MaxMsgs: 4, Discard: jetstream.DiscardNew}
+	if _, err := b.JS.CreateStream(t.Context(), streamConfig); err != nil {
+		t.Fatal(err)
+	}
+	store := func(msgs ...*nats.Msg) (wasDeferred bool, err error) {
+		result := make(chan error, 1)
+		deferral, done := b.NewDeferral(func() { wasDeferred = true }), func(_ *nats.Msg, err error) { result <- err }
+		if len(msgs) == 1 {
+			b.DataConn.StoreAsync("S", msgs[0], deferral, done)
+		} else {
+			b.DataConn.StoreFastBatchAsync("S", msgs, deferral, done)
+		}
+		err = <-result
+		return wasDeferred, err
+	}
+	plain, withID := &nats.Msg{Subject: "s"}, &nats.Msg{Subject: "s", Header: nats.Header{jetstream.MsgIDHeader: {"1"}}}
+	for _, tt := range []struct {
+		name       string
+		msgs       []*nats.Msg
+		isDeferred bool
+	}{
+		{"a new message", []*nats.Msg{withID}, true},
+		{"a duplicate", []*nats.Msg{withID}, false},
+		{"a batch", []*nats.Msg{plain, plain}, true},
+		{"a batch that does not fit", []*nats.Msg{plain, plain}, false},
+		{"a message that does not fit", []*nats.Msg{plain}, false},
+	} {
+		if wasDeferred, err := store(tt.msgs...); err != nil || wasDeferred != tt.isDeferred {
+			t.Errorf("%s: deferred %t, error %v", tt.name, wasDeferred, err)
+		}
+	}
+	if _, err := b.PurgeSubjectBefore(t.Context(), "S", "s", 3); err != nil {
+		t.Fatal(err)
+	}
+	makeSyncsFail(t, cfg)
+	if wasDeferred, err := store(plain); !wasDeferred || !errors.Is(err, broker.ErrStoreUnavailable) {
+		t.Errorf("a failed sync: deferred %t, error %v", wasDeferred, err)
+	}
+}
+
 func TestStoreInMemory(t *testing.T) {
 	t.Parallel()
 	cfg := testConfig(t)

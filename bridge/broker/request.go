@@ -42,32 +42,36 @@ type requestSlot struct {
 	replySubject string
 	stream       string // the only stream that may respond; if empty, any response counts
 	ageInTicks   int    // number of timeout checks since the request was sent
+	messageCount int    // set only for a fast batch
+	deferral     Deferral
 	done         func(*nats.Msg, error)
 }
 
 // RequestAsync publishes m without modifying it, and calls done exactly once with the response or an error. done must
 // not block and must not retain the response.
-func (c *Conn) RequestAsync(m *nats.Msg, done func(*nats.Msg, error)) { c.StoreAsync("", m, done) }
+func (c *Conn) RequestAsync(m *nats.Msg, done func(*nats.Msg, error)) {
+	c.StoreAsync("", m, Deferral{}, done)
+}
 
 // StoreAsync is like RequestAsync, but accepts only a PubAck from the named stream, or a status from the server such as
 // "no responders". If stream is empty, it accepts any response.
 //
 // Do not use StoreAsync if another subscriber of m's subject might store a message in the same stream and forward the
 // resulting PubAck. That PubAck would be mistaken for the response.
-func (c *Conn) StoreAsync(stream string, m *nats.Msg, done func(*nats.Msg, error)) {
+func (c *Conn) StoreAsync(stream string, m *nats.Msg, deferral Deferral, done func(*nats.Msg, error)) {
 	request := *m
-	request.Reply = c.requests.add(stream, done)
+	request.Reply = c.requests.add(requestSlot{stream: stream, deferral: deferral, done: done})
 	if err := c.PublishMsg(&request); err != nil {
 		c.requests.completeRequest(request.Reply, nil, err)
 	}
 }
 
 // add registers a request and returns its reply subject.
-func (r *requestTable) add(stream string, done func(*nats.Msg, error)) (replySubject string) {
+func (r *requestTable) add(request requestSlot) (replySubject string) {
 	r.mu.Lock()
 	if r.stopped {
 		r.mu.Unlock()
-		done(nil, ErrStopped)
+		request.done(nil, ErrStopped)
 		// The request has already failed. Return a reply subject that belongs to no request, so that a response is
 		// ignored.
 		return r.inboxPrefix + "-"
@@ -78,13 +82,14 @@ func (r *requestTable) add(stream string, done func(*nats.Msg, error)) (replySub
 	}
 	slotIndex := r.freeSlotIndexes[len(r.freeSlotIndexes)-1]
 	r.freeSlotIndexes = r.freeSlotIndexes[:len(r.freeSlotIndexes)-1]
-	if replySubject = r.slots[slotIndex].replySubject; replySubject == "" || r.slots[slotIndex].stream != stream {
+	if replySubject = r.slots[slotIndex].replySubject; replySubject == "" || r.slots[slotIndex].stream != request.stream {
 		r.lastReplySubjectNumber++
 		var buf [64]byte
 		subjectPrefix := strconv.AppendInt(append(buf[:0], r.inboxPrefix...), int64(slotIndex), 36)
 		replySubject = string(strconv.AppendUint(append(subjectPrefix, '-'), r.lastReplySubjectNumber, 36))
 	}
-	r.slots[slotIndex] = requestSlot{replySubject: replySubject, stream: stream, done: done}
+	request.replySubject = replySubject
+	r.slots[slotIndex] = request
 	return replySubject
 }
 
@@ -97,7 +102,11 @@ func (c *Conn) handleResponse(m *nats.Msg) {
 		return
 	}
 	c.heldResponseCount.Add(1)
-	c.holdResponseUntilSynced(m, func(err error) {
+	deferral := c.requests.takeDeferral(m)
+	if deferral.onStored != nil {
+		deferral.onStored()
+	}
+	c.holdResponseUntilSynced(m, deferral.ticket, func(err error) {
 		c.heldResponseCount.Add(-1)
 		c.requests.completeRequest(m.Subject, m, toStoreError(err))
 	})
@@ -113,23 +122,33 @@ func (c *Conn) isAwaitingResponses() bool {
 
 // completeRequest finishes a request with a response or an error, unless the request is already finished.
 func (r *requestTable) completeRequest(replySubject string, response *nats.Msg, err error) {
-	replySubject, _, isFastBatch := strings.Cut(replySubject, fastBatchOptions)
-	slotIndexText, _, _ := strings.Cut(strings.TrimPrefix(replySubject, r.inboxPrefix), "-")
-	// A parse error can be ignored. A malformed subject cannot equal the slot's replySubject, so it completes no
-	// request.
-	slotIndex, _ := strconv.ParseUint(slotIndexText, 36, 64)
 	r.mu.Lock()
-	if slotIndex >= uint64(len(r.slots)) || r.slots[slotIndex].done == nil || r.slots[slotIndex].replySubject != replySubject || !isFromStream(response, r.slots[slotIndex].stream) {
+	slotIndex, isFastBatch := r.findSlot(replySubject, response)
+	if slotIndex < 0 {
 		r.mu.Unlock()
 		return
 	}
 	// A rejected fast batch gets several responses, so its reply subject must not be reused.
-	done := r.releaseRequestSlot(int(slotIndex), err == nil && len(response.Data) > 0 && (!isFastBatch || endsFastBatch(response)))
+	done := r.releaseRequestSlot(slotIndex, err == nil && len(response.Data) > 0 && (!isFastBatch || endsFastBatch(response)))
 	r.mu.Unlock()
 	if err != nil {
 		response = nil
 	}
 	done(response, err)
+}
+
+// findSlot returns the index of the pending request that response may complete, or -1. response may be nil. The caller
+// must hold r.mu.
+func (r *requestTable) findSlot(replySubject string, response *nats.Msg) (slotIndex int, isFastBatch bool) {
+	replySubject, _, isFastBatch = strings.Cut(replySubject, fastBatchOptions)
+	slotIndexText, _, _ := strings.Cut(strings.TrimPrefix(replySubject, r.inboxPrefix), "-")
+	// A parse error can be ignored. A malformed subject cannot equal the slot's replySubject, so it completes no
+	// request.
+	i, _ := strconv.ParseUint(slotIndexText, 36, 64)
+	if i >= uint64(len(r.slots)) || r.slots[i].done == nil || r.slots[i].replySubject != replySubject || !isFromStream(response, r.slots[i].stream) {
+		return -1, false
+	}
+	return int(i), isFastBatch
 }
 
 // isFromStream reports whether response may complete a request that expects a PubAck from stream. It accepts a PubAck
@@ -148,7 +167,7 @@ func (r *requestTable) releaseRequestSlot(slotIndex int, gotPubAck bool) (done f
 	if !gotPubAck || !r.canReuseReplySubjects || request.stream == "" {
 		request.replySubject = ""
 	}
-	done, request.done = request.done, nil
+	done, request.done, request.deferral = request.done, nil, Deferral{}
 	r.freeSlotIndexes = append(r.freeSlotIndexes, slotIndex)
 	return done
 }

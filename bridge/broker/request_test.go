@@ -21,7 +21,7 @@ type requestResult struct {
 
 func sendRequest(b *broker.Broker, stream, subject string) <-chan requestResult {
 	result := make(chan requestResult, 1)
-	b.DataConn.StoreAsync(stream, &nats.Msg{Subject: subject}, func(m *nats.Msg, err error) {
+	b.DataConn.StoreAsync(stream, &nats.Msg{Subject: subject}, broker.Deferral{}, func(m *nats.Msg, err error) {
 		if err != nil {
 			result <- requestResult{err: err}
 			return

@@ -69,7 +69,7 @@ func TestUnverifiedServerSyncsItself(t *testing.T) {
 				t.Error(err)
 			}
 			result := make(chan error, 1)
-			b.DataConn.StoreAsync("S", &nats.Msg{Subject: "S"}, func(_ *nats.Msg, err error) { result <- err })
+			b.DataConn.StoreAsync("S", &nats.Msg{Subject: "S"}, Deferral{}, func(_ *nats.Msg, err error) { result <- err })
 			if err := <-result; err != nil {
 				t.Errorf("publish: %v", err)
 			}

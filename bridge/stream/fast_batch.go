@@ -41,8 +41,9 @@ func (e *IncompleteBatchError) Unwrap() error { return e.Err }
 // messages back until the whole batch is confirmed. If done receives an error, the messages stay held until the caller
 // has recorded the progress elsewhere and calls resumeDelivery. resumeDelivery may be called more than once.
 //
-// If the error is an *IncompleteBatchError, the number of stored messages is known.
-func (st *Stream) PublishFastBatch(id string, reservedBytes int, done func(error), msgs ...*nats.Msg) (resumeDelivery func()) {
+// If the error is an *IncompleteBatchError, the number of stored messages is known. See PublishWithDeferral for
+// deferral.
+func (st *Stream) PublishFastBatch(id string, reservedBytes int, deferral broker.Deferral, done func(error), msgs ...*nats.Msg) (resumeDelivery func()) {
 	confirmed := make(chan struct{})
 	st.unconfirmedBatches.Store(id, confirmed)
 	resumeDelivery = sync.OnceFunc(func() {
@@ -55,7 +56,7 @@ func (st *Stream) PublishFastBatch(id string, reservedBytes int, done func(error
 	b := &publishBatch{
 		RetryState: resend.RetryState{Deadline: time.Now().Add(st.client.cfg.PublishTimeout)},
 		stream:     st, msgs: append(msgs[:len(msgs):len(msgs)], &nats.Msg{Subject: st.DedupMarkerSubject(id)}), reservedBytes: reservedBytes,
-		markerCount: 1, isFastBatch: true,
+		markerCount: 1, isFastBatch: true, deferral: deferral,
 	}
 	b.done = func(err error) {
 		if err == nil {
@@ -86,6 +87,7 @@ func parseFastBatchResponse(response *nats.Msg, messageCount int) error {
 func (st *Stream) awaitBatchConfirmation(m *nats.Msg) {
 	if id, position := message.BatchPosition(m.Header); position > 0 {
 		if confirmed, ok := st.unconfirmedBatches.Load(id); ok {
+			st.client.cfg.Broker.HurrySyncs()
 			<-confirmed.(chan struct{})
 		}
 	}

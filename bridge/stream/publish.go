@@ -83,6 +83,7 @@ type publishBatch struct {
 	reservedBytes         int          // bytes reserved with PublishWindow.Acquire
 	markerCount           int32        // the markers at the end of msgs; a batch with markers needs no message IDs
 	isFastBatch           bool
+	deferral              broker.Deferral
 	// wasRetransmitted is true if these messages were already sent more than once as part of an earlier batch, which
 	// dropDuplicates has replaced with this one.
 	wasRetransmitted bool
@@ -103,7 +104,14 @@ type publishBatch struct {
 // done is called exactly once and must not block. It receives nil after the PubAck, ErrDuplicate if the messages were
 // stored before, or another error. The publish timeout is measured from timeoutStart.
 func (st *Stream) Publish(timeoutStart time.Time, reservedBytes int, done func(error), msgs ...*nats.Msg) {
-	b := &publishBatch{RetryState: resend.RetryState{Deadline: timeoutStart.Add(st.client.cfg.PublishTimeout)}, stream: st, reservedBytes: reservedBytes, done: done}
+	st.PublishWithDeferral(timeoutStart, reservedBytes, broker.Deferral{}, done, msgs...)
+}
+
+// PublishWithDeferral is like Publish, but the disk sync of a single message may be put off. Create deferral before
+// acquiring room in st.PublishWindow, so that a caller who waits for that room invalidates it.
+func (st *Stream) PublishWithDeferral(timeoutStart time.Time, reservedBytes int, deferral broker.Deferral, done func(error), msgs ...*nats.Msg) {
+	deadline := timeoutStart.Add(st.client.cfg.PublishTimeout)
+	b := &publishBatch{RetryState: resend.RetryState{Deadline: deadline}, stream: st, reservedBytes: reservedBytes, deferral: deferral, done: done}
 	b.msgs = append(b.singleMsgBackingArray[:0], msgs...)
 	b.submit()
 }
@@ -168,7 +176,7 @@ func (b *publishBatch) Transmit(attempt int, connGeneration uint64) {
 		}
 	}
 	b.connGenerationAtSend.Store(connGeneration + 1)
-	st.publish(msgs, b.isFastBatch, func(m *nats.Msg, err error) {
+	st.publish(msgs, b.isFastBatch, b.deferral, func(m *nats.Msg, err error) {
 		if isDisconnected(err) {
 			b.connGenerationAtSend.Store(0) // The connection was down, so record the batch as not sent.
 		}
@@ -224,17 +232,17 @@ func (b *publishBatch) finish(err error) {
 
 // publish sends one message, or several as a batch with a new batch ID, and calls done with the response. It does not
 // modify msgs.
-func (st *Stream) publish(msgs []*nats.Msg, isFastBatch bool, done func(*nats.Msg, error)) {
+func (st *Stream) publish(msgs []*nats.Msg, isFastBatch bool, deferral broker.Deferral, done func(*nats.Msg, error)) {
 	c, expectedStream := st.client, ""
 	if st.HasSingleSubject {
 		expectedStream = st.Name
 	}
 	if isFastBatch {
-		c.cfg.Broker.DataConn.StoreFastBatchAsync(expectedStream, msgs, done)
+		c.cfg.Broker.DataConn.StoreFastBatchAsync(expectedStream, msgs, deferral, done)
 		return
 	}
 	if len(msgs) == 1 {
-		c.cfg.Broker.DataConn.StoreAsync(expectedStream, msgs[0], done)
+		c.cfg.Broker.DataConn.StoreAsync(expectedStream, msgs[0], deferral, done)
 		return
 	}
 	id := c.batchIDGenerator.next()
@@ -248,7 +256,7 @@ func (st *Stream) publish(msgs []*nats.Msg, isFastBatch bool, done func(*nats.Ms
 		m.Header[broker.BatchSequenceHeader] = []string{strconv.Itoa(i + 1)}
 		if i == len(msgs)-1 {
 			m.Header[broker.BatchCommitHeader] = []string{"1"}
-			c.cfg.Broker.DataConn.StoreAsync(expectedStream, &m, done)
+			c.cfg.Broker.DataConn.StoreAsync(expectedStream, &m, broker.Deferral{}, done)
 			return
 		}
 		if err := c.cfg.Broker.DataConn.PublishBatchMsg(&m); err != nil {

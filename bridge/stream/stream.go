@@ -109,7 +109,7 @@ func NewStream(c *Client, name string) *Stream {
 		batchSemaphore:     make(chan struct{}, maxBatchesInFlight),
 		fastBatchSemaphore: make(chan struct{}, maxFastBatchesInFlight),
 	}
-	st.PublishWindow = newPublishWindow(st.fetchInfo, c.cfg.PublishTimeout)
+	st.PublishWindow = newPublishWindow(st.fetchInfo, c.cfg.Broker.HurrySyncs, c.cfg.PublishTimeout)
 	if watermark, ok := c.savedMaxDeliveredSeqs.LoadAndDelete(name); ok {
 		st.Watermark.Raise(watermark.(uint64))
 	}

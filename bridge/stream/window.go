@@ -27,6 +27,7 @@ const (
 // If it is deleted, their calls return false and they must look the stream up again.
 type PublishWindow struct {
 	streamInfo func() (*jetstream.StreamInfo, error)
+	hurrySyncs func()
 	timeout    time.Duration
 
 	admission       chan struct{} // capacity 1; held by the call of Admit that is checking the stream's room
@@ -47,10 +48,10 @@ type PublishWindow struct {
 	streamDeleted                   bool  // guarded by mu; natstomp has deleted the stream
 }
 
-// newPublishWindow returns a PublishWindow. streamInfo asks the server for the stream's current state. timeout limits
-// how long Admit waits for other publishers.
-func newPublishWindow(streamInfo func() (*jetstream.StreamInfo, error), timeout time.Duration) *PublishWindow {
-	w := &PublishWindow{streamInfo: streamInfo, timeout: timeout, admission: make(chan struct{}, 1)}
+// newPublishWindow returns a PublishWindow. streamInfo asks the server for the stream's current state. hurrySyncs
+// is called before each wait for publishes in flight. timeout limits how long Admit waits for other publishers.
+func newPublishWindow(streamInfo func() (*jetstream.StreamInfo, error), hurrySyncs func(), timeout time.Duration) *PublishWindow {
+	w := &PublishWindow{streamInfo: streamInfo, hurrySyncs: hurrySyncs, timeout: timeout, admission: make(chan struct{}, 1)}
 	w.stateChanged.L = &w.mu
 	return w
 }
@@ -62,6 +63,7 @@ func (w *PublishWindow) Acquire(messageCount, byteCount int) bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	for !w.streamDeleted && (w.closed || w.messagesInFlight > 0 && (w.messagesInFlight+messageCount > maxMessagesInFlightPerStream || w.bytesInFlight+byteCount > maxBytesInFlightPerStream)) {
+		w.hurrySyncs()
 		w.stateChanged.Wait()
 	}
 	if w.streamDeleted {
@@ -136,6 +138,7 @@ func (w *PublishWindow) Drain(timeout time.Duration) bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	for w.messagesInFlight > 0 && !timedOut {
+		w.hurrySyncs()
 		w.stateChanged.Wait()
 	}
 	return w.messagesInFlight == 0

@@ -13,6 +13,7 @@ import (
 	"github.com/nats-io/nats.go"
 
 	"github.com/natstomp/natstomp/bridge"
+	"github.com/natstomp/natstomp/bridge/broker"
 	"github.com/natstomp/natstomp/bridge/message"
 	"github.com/natstomp/natstomp/bridge/stream"
 )
@@ -33,10 +34,13 @@ const (
 
 // apply carries out a transaction that this node has just committed: it sends the acks and stores the parts
 // concurrently. The acks are sent even if storing fails, so that the acked messages are not redelivered. writtenAt is
-// when this node began to write the record.
-func (l *Log) apply(rec *redoRecord, rs reservations, writtenAt time.Time) error {
+// when this node began to write the record. deferral is for the fast batches, and onAcked gets the result of the acks.
+func (l *Log) apply(rec *redoRecord, rs reservations, writtenAt time.Time, deferral broker.Deferral, onAcked func(error)) error {
 	ackResult := make(chan error, 1)
-	l.cfg.Bridge.Streams.AckWithConfirmation(rec.Acks, func(err error) { ackResult <- err })
+	l.cfg.Bridge.Streams.AckWithConfirmation(rec.Acks, func(err error) {
+		ackResult <- err
+		onAcked(err)
+	})
 	var published sync.WaitGroup
 	atomicBatches := make(chan struct{}, maxAtomicBatchesPerTransaction)
 	for i := range rs {
@@ -65,7 +69,7 @@ func (l *Log) apply(rec *redoRecord, rs reservations, writtenAt time.Time) error
 			continue
 		}
 		// If the batch is incomplete, its messages may be delivered only after finishAttempt has noted their number.
-		resumeDelivery := batch.Stream.PublishFastBatch(rec.id, batch.Bytes, done, batch.Messages...)
+		resumeDelivery := batch.Stream.PublishFastBatch(rec.id, batch.Bytes, deferral, done, batch.Messages...)
 		defer resumeDelivery()
 	}
 	published.Wait() // Each publish ends within the publish timeout.

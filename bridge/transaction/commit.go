@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/natstomp/natstomp/bridge"
+	"github.com/natstomp/natstomp/bridge/broker"
 	"github.com/natstomp/natstomp/bridge/stream"
 	"github.com/natstomp/natstomp/router"
 )
@@ -36,6 +37,9 @@ type Transaction struct {
 
 	// isMove is true if an operator moves the acked messages; see checkNotAlreadyAcked and admitBatches.
 	isMove bool
+	// onStored, if not nil, is called if the transaction is applied except for the disk sync of its parts; see
+	// commitWithoutSecondSync.
+	onStored func()
 }
 
 // needsRecord reports whether only a redo record can make tx atomic. All stored topics count as one stream.
@@ -86,10 +90,10 @@ func (l *Log) Commit(tx Transaction, done func(error)) {
 	}
 	switch {
 	case tx.needsRecord():
-		done(l.commitWithRecord(tx))
+		done(l.commitWithoutSecondSync(tx))
 	case len(tx.Sends) > 1 && !l.cfg.Broker.IsShared() && !slices.ContainsFunc(tx.Sends, needsAtomicBatch):
 		// On a single node, a redo record and a fast batch cost much less than an atomic batch.
-		done(l.commitWithRecord(tx))
+		done(l.commitWithoutSecondSync(tx))
 	default:
 		if err := l.checkNoWaitingTransaction(tx.Sends); err != nil {
 			done(err)
@@ -97,6 +101,28 @@ func (l *Log) Commit(tx Transaction, done func(error)) {
 		}
 		l.cfg.Bridge.SendBatch(tx.Sends, done)
 	}
+}
+
+// commitWithoutSecondSync is like commitWithRecord, but may return when the record is on disk, the acks are confirmed
+// and the parts are stored in their streams. The rest continues in the background. Until the parts are on disk too,
+// their messages are not delivered, and recovery would store them again from the record.
+//
+// The parts reach the disk no later than the caller's next record. A power cut therefore cannot lose them and keep the
+// parts of the next transaction, which would change the order.
+func (l *Log) commitWithoutSecondSync(tx Transaction) error {
+	if l.cfg.Broker.IsShared() {
+		return l.commitWithRecord(tx)
+	}
+	result := make(chan error, 2)
+	tx.onStored = func() { result <- nil }
+	l.mu.Lock()
+	if l.lifetimeCtx.Err() == nil {
+		l.wg.Go(func() { result <- l.commitWithRecord(tx) })
+	} else {
+		result <- stream.ErrStopped
+	}
+	l.mu.Unlock()
+	return <-result
 }
 
 // commitWithRecord commits tx with a redo record. It waits until it has been applied, so that the caller's next
@@ -118,6 +144,14 @@ func (l *Log) commitWithRecord(tx Transaction) error {
 		return err
 	}
 	defer releaseSessionQueues()
+	// The acks and each part report one step.
+	stepDone := stream.CallAfterNResults(1+len(rec.parts), func(err error) {
+		if err == nil && tx.onStored != nil {
+			l.distrustRedeliveriesIfLate(rec)
+			tx.onStored()
+		}
+	})
+	deferral := l.cfg.Broker.NewDeferral(func() { stepDone(nil) })
 	reservations, err := l.reserveRoom(rec)
 	if err != nil {
 		return err
@@ -134,7 +168,10 @@ func (l *Log) commitWithRecord(tx Transaction) error {
 	if err != nil {
 		return err
 	}
-	if err = l.apply(rec, reservations, writtenAt); err == nil {
+	if tx.onStored == nil || len(rec.fastBatchStarts) < len(rec.parts) {
+		deferral = broker.Deferral{}
+	}
+	if err = l.apply(rec, reservations, writtenAt, deferral, stepDone); err == nil {
 		l.scheduleCleanup(rec, true)
 		return nil
 	}

@@ -11,7 +11,8 @@
 //  2. Write the whole transaction as a redo record to the stream natstomp_redo (record.go). The PubAck of that write is
 //     the commit point.
 //  3. Apply it: send the acks, and store each part followed by a marker with the record's ID (apply.go). A part is a
-//     fast batch on a single node, and an atomic batch otherwise.
+//     fast batch on a single node, and an atomic batch otherwise. The client need not wait for the disk sync of a fast
+//     batch.
 //  4. A little later, add the record's ID to the finished list (finished.go). Then delete the record, and after that
 //     the markers (cleanup.go).
 //

@@ -34,7 +34,8 @@ const (
 )
 
 // TestCommitsOverPowerCuts cuts the power during transactions on one queue and on several queues. It checks that each
-// transaction is stored completely or not at all, and that every confirmed transaction is stored.
+// transaction is stored completely or not at all, that every confirmed transaction is stored, and that the
+// transactions of each worker keep their order.
 func TestCommitsOverPowerCuts(t *testing.T) {
 	for _, fsType := range []string{"xfs", "ext4"} {
 		t.Run(fsType, func(t *testing.T) {
@@ -47,9 +48,10 @@ func TestCommitsOverPowerCuts(t *testing.T) {
 			}
 			c.ExpectIdle()
 			firstDiskOp, receiptedAtDiskOp := s.opCount.Load(), make([]uint64, workerCount*jobsPerWorker)
+			jobsByWorker := make([][]int, workerCount)
 			stopWatching := s.watchNewBlocks(firstOutputQueue)
 			var workers sync.WaitGroup
-			for range workerCount {
+			for worker := range workerCount {
 				workers.Go(func() {
 					for range jobsPerWorker {
 						job, err := processJob(s.srv)
@@ -57,7 +59,7 @@ func TestCommitsOverPowerCuts(t *testing.T) {
 							t.Error(err)
 							return
 						}
-						receiptedAtDiskOp[job] = s.opCount.Load()
+						receiptedAtDiskOp[job], jobsByWorker[worker] = s.opCount.Load(), append(jobsByWorker[worker], job)
 					}
 				})
 			}
@@ -76,7 +78,7 @@ func TestCommitsOverPowerCuts(t *testing.T) {
 			slices.Sort(cutPoints)
 			stop()
 			s.simulatePowerCuts(cutPoints, func(cutPoint uint64, _ cacheSurvivalMode, diskImage []byte) {
-				checkCommits(t, cutPoint, diskImage, receiptedAtDiskOp)
+				checkCommits(t, cutPoint, diskImage, receiptedAtDiskOp, jobsByWorker)
 			})
 		})
 	}
@@ -145,8 +147,8 @@ func processJob(srv *testserver.Server) (jobNumber int, err error) {
 }
 
 // checkCommits starts natstomp on the disk image that a power cut leaves after cutPoint disk operations. It checks how
-// many messages of each job are in each queue.
-func checkCommits(t *testing.T, cutPoint uint64, diskImage []byte, receiptedAtDiskOp []uint64) {
+// many messages of each job are in each queue, and their order.
+func checkCommits(t *testing.T, cutPoint uint64, diskImage []byte, receiptedAtDiskOp []uint64, jobsByWorker [][]int) {
 	t.Helper()
 	file := writeImage(t, natstest.StoreDir(t), diskImage)
 	defer os.Remove(file)
@@ -162,8 +164,21 @@ func checkCommits(t *testing.T, cutPoint uint64, diskImage []byte, receiptedAtDi
 	queueNames, messageCountsByJob := []string{inputQueue, firstOutputQueue, secondOutputQueue, singleQueueTxOutput}, make([][4]int, len(receiptedAtDiskOp))
 	for i, queue := range queueNames {
 		c.SendFrame(rig.Subscribe(queue, queue, "browser", "true"))
+		var jobs []int // one for each message
 		for f := c.ExpectFrame("MESSAGE"); f.Get("browser") != "end"; f = c.ExpectFrame("MESSAGE") {
+			jobs = append(jobs, messageNumber(f.Body))
 			messageCountsByJob[messageNumber(f.Body)][i]++
+		}
+		for _, processed := range jobsByWorker {
+			var positions []int
+			for _, job := range jobs {
+				if position := slices.Index(processed, job); position >= 0 {
+					positions = append(positions, position)
+				}
+			}
+			if queue != inputQueue && !slices.IsSorted(positions) {
+				t.Errorf("cut after %d operations: %s has a worker's jobs in the order %v", cutPoint, queue, slices.Compact(positions))
+			}
 		}
 	}
 	for job, got := range messageCountsByJob {

@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
+	"slices"
 	"strconv"
 	"sync"
 	"testing"
@@ -22,7 +23,7 @@ const (
 	queueCount        = 6
 	senderCount       = 16
 	messagesPerSender = 1_000
-	maxInFlight       = 8     // unconfirmed SENDs per sender
+	maxInFlight       = 4     // outstanding receipts per sender
 	averageBodySize   = 3_500 // in bytes
 )
 
@@ -121,7 +122,8 @@ func (l *workload) run(t *testing.T) {
 	consumers.Wait()
 }
 
-// send sends messagesPerSender messages and waits for their receipts. It stops at the first error.
+// send sends messagesPerSender messages and waits for their receipts. It stops at the first error. Half of the messages
+// ask for no receipt, and count as confirmed by the next one.
 func (l *workload) send() error {
 	c, err := rig.Open(l.srv.TCPAddr)
 	if err != nil {
@@ -129,31 +131,40 @@ func (l *workload) send() error {
 	}
 	defer c.Close()
 	padding := bytes.Repeat([]byte("x"), 2*averageBodySize)
-	unconfirmedMessageNumbers := make([]int, 0, maxInFlight+1)
+	var unconfirmedMessageNumbers []int
+	pendingReceiptCount := 0
 	for n := range messagesPerSender {
 		queue := rand.IntN(1 + n*queueCount/messagesPerSender)
 		if l.shouldBuildBacklog {
 			queue = 1
 		}
-		number := l.addMessage(queue)
+		number, isLast := l.addMessage(queue), n == messagesPerSender-1
+		var headers []string
+		if isLast || rand.IntN(2) == 0 {
+			headers = []string{"receipt", strconv.Itoa(number)}
+			pendingReceiptCount++
+		}
 		body := fmt.Appendf(nil, "%d|%s", number, padding[:rand.IntN(len(padding))])
-		if err := c.Send(rig.Send(queueName(queue), body, "receipt", strconv.Itoa(number))); err != nil {
+		if err := c.Send(rig.Send(queueName(queue), body, headers...)); err != nil {
 			return err
 		}
 		unconfirmedMessageNumbers = append(unconfirmedMessageNumbers, number)
-		for len(unconfirmedMessageNumbers) > maxInFlight || n == messagesPerSender-1 && len(unconfirmedMessageNumbers) > 0 {
+		for ; pendingReceiptCount > maxInFlight || isLast && pendingReceiptCount > 0; pendingReceiptCount-- {
 			f, err := c.Read(poll.Timeout)
 			if err != nil {
 				return err
 			}
-			if f.Command != "RECEIPT" || f.Get("receipt-id") != strconv.Itoa(unconfirmedMessageNumbers[0]) {
+			confirmedCount := slices.Index(unconfirmedMessageNumbers, messageNumber([]byte(f.Get("receipt-id")))) + 1
+			if f.Command != "RECEIPT" || confirmedCount == 0 {
 				return fmt.Errorf("%w: %s", errNotConfirmed, f)
 			}
-			l.recordEvent(unconfirmedMessageNumbers[0], func(h *messageHistory) *uint64 {
-				h.receiptTime = time.Now()
-				return &h.receiptedAtDiskOp
-			})
-			unconfirmedMessageNumbers = unconfirmedMessageNumbers[1:]
+			for _, number := range unconfirmedMessageNumbers[:confirmedCount] {
+				l.recordEvent(number, func(h *messageHistory) *uint64 {
+					h.receiptTime = time.Now()
+					return &h.receiptedAtDiskOp
+				})
+			}
+			unconfirmedMessageNumbers = unconfirmedMessageNumbers[confirmedCount:]
 		}
 	}
 	return nil

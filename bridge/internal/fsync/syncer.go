@@ -28,6 +28,8 @@ const (
 	// maxGroupCommitDelay limits the delay before a round of syncs. The delay is derived from the duration of the
 	// previous round, so without a limit one very slow sync would cause a long delay.
 	maxGroupCommitDelay = 50 * time.Millisecond
+	// maxDeferral is the longest time for which NotifyEventually puts off a sync.
+	maxDeferral = 20 * time.Millisecond
 	// globalAccountStreamsDir is the directory of natstomp's streams, relative to the store. "$G" is NATS's global
 	// account.
 	globalAccountStreamsDir = "$G/streams/"
@@ -73,6 +75,10 @@ type Syncer struct {
 	streams         map[string]*trackedStream // guarded by mu; by path relative to dir
 	waitersByStream map[string][]func(error)  // guarded by mu; the callbacks for the next round, by stream name
 	stopped         bool                      // guarded by mu; no new waiters are accepted
+	isRoundDue      bool                      // guarded by mu; one of the waiters needs an immediate sync
+
+	deferralTimer *time.Timer   // starts a round for waiters that need no immediate sync
+	hurryCount    atomic.Uint64 // the number of calls of Hurry
 }
 
 // New starts a Syncer for dir, the existing "jetstream" directory of a server. expectsMorePubAcks reports whether more
@@ -97,6 +103,7 @@ func startSyncer(dir string, expectsMorePubAcks func() bool, lookup StreamLookup
 	s := &Syncer{
 		dir: dir, expectsMorePubAcks: expectsMorePubAcks, lookupStream: lookup, wake: make(chan struct{}, 1), stop: make(chan struct{}),
 		streams: make(map[string]*trackedStream), waitersByStream: make(map[string][]func(error)),
+		deferralTimer: time.NewTimer(maxDeferral),
 	}
 	if !syncsDataBeforeRename {
 		s.compactionGuard = newCompactionGuard()
@@ -126,23 +133,56 @@ func (s *Syncer) RecordFailure(err error) {
 // before this call, and the configuration of the stream and its consumers. An error means that some of this data may
 // not be on disk. A call during a round of syncs is served by the next round. done must not block.
 //
+// Waiters are called only at the end of a round, so the streams of all earlier callers have been synced too.
+//
 // For a memory stream or a deleted stream, done gets nil. For any other stream whose files are missing, done gets
 // errFilesNotFound.
-func (s *Syncer) NotifyWhenSynced(name string, done func(error)) {
+func (s *Syncer) NotifyWhenSynced(name string, done func(error)) { s.NotifyEventually(name, 0, done) }
+
+// Ticket permits NotifyEventually to put off a sync. It is valid until the next call of Hurry. The zero Ticket is never
+// valid.
+type Ticket uint64
+
+// NewTicket returns a valid Ticket. Get it before a publish begins, so that Hurry also covers the publishes whose
+// PubAcks have not arrived yet.
+func (s *Syncer) NewTicket() Ticket { return Ticket(s.hurryCount.Load() + 1) }
+
+// NotifyEventually is like NotifyWhenSynced, but starts no round of syncs if ticket is still valid. The caller is then
+// served by the next round, which begins after maxDeferral at the latest.
+func (s *Syncer) NotifyEventually(name string, ticket Ticket, done func(error)) {
 	s.mu.Lock()
 	if s.stopped {
 		s.mu.Unlock()
 		done(ErrStopped)
 		return
 	}
-	isFirstWaiter := len(s.waitersByStream) == 0
+	wasRoundDue := s.isRoundDue
+	isRoundDue := wasRoundDue || ticket != s.NewTicket()
+	if s.isRoundDue = isRoundDue; !isRoundDue && len(s.waitersByStream) == 0 {
+		s.deferralTimer.Reset(maxDeferral)
+	}
 	s.waitersByStream[name] = append(s.waitersByStream[name], done)
 	s.mu.Unlock()
-	if isFirstWaiter || !s.expectsMorePubAcks() {
-		select {
-		case s.wake <- struct{}{}:
-		default:
-		}
+	if isRoundDue && (!wasRoundDue || !s.expectsMorePubAcks()) {
+		s.wakeGroupCommit()
+	}
+}
+
+// Hurry starts the syncs that have been put off, and invalidates all tickets. It does not wait.
+func (s *Syncer) Hurry() {
+	s.hurryCount.Add(1)
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if !s.isRoundDue && len(s.waitersByStream) > 0 {
+		s.isRoundDue = true
+		s.wakeGroupCommit()
+	}
+}
+
+func (s *Syncer) wakeGroupCommit() {
+	select {
+	case s.wake <- struct{}{}:
+	default:
 	}
 }
 
@@ -164,6 +204,7 @@ func (s *Syncer) runGroupCommits() {
 	for {
 		select {
 		case <-s.wake:
+		case <-s.deferralTimer.C:
 		case <-s.stop:
 			s.syncStreamsWithWaiters()
 			return
@@ -203,26 +244,30 @@ func (s *Syncer) syncStreamsWithWaiters() int {
 		waiters[st], st.lastRequestedSyncAt = done, time.Now()
 	}
 	clear(s.waitersByStream)
+	s.isRoundDue = false
 	s.mu.Unlock()
+	errs := make(map[*trackedStream]error, len(waiters))
 	streams := slices.Collect(maps.Keys(waiters))
-	notifyWaiters := func(st *trackedStream, err error) {
-		for _, done := range waiters[st] {
-			done(err)
-		}
-		delete(waiters, st)
-	}
 	if len(streams) > 1 {
 		for batch := range slices.Chunk(streams, maxParallelSyncs) {
 			for _, st := range s.syncNewestBlocks(batch) {
-				notifyWaiters(st, s.Err())
+				errs[st] = s.Err()
 			}
 		}
 	}
-	unsyncedStreams := slices.Collect(maps.Keys(waiters))
+	unsyncedStreams := slices.DeleteFunc(streams, func(st *trackedStream) bool {
+		_, isSynced := errs[st]
+		return isSynced
+	})
 	for i, err := range syncAll(unsyncedStreams, maxParallelSyncs, s.syncAwaitedStream) {
-		notifyWaiters(unsyncedStreams[i], err)
+		errs[unsyncedStreams[i]] = err
 	}
-	return len(streams)
+	for st, err := range errs {
+		for _, done := range waiters[st] {
+			done(err)
+		}
+	}
+	return len(waiters)
 }
 
 // syncNewestBlocks syncs the newest block file of each stream, all in one batch. It returns the streams that need no

@@ -45,6 +45,8 @@ type Sending interface {
 	CheckSize(s bridge.Send) error
 	// SendQueue stores one message in a queue or a stored topic, and calls done with the result.
 	SendQueue(s bridge.Send, done func(error))
+	// HurrySyncs starts the disk syncs that were put off for earlier messages; see bridge.Send.OnStored.
+	HurrySyncs()
 	// NewSender returns a Sender for one connection's messages that bypass JetStream.
 	NewSender() Sender
 	// Commit stores the messages of a transaction and applies its acks, and calls done with the result.

@@ -43,6 +43,8 @@ func (b natsBackend) SendQueue(s bridge.Send, done func(error)) {
 	b.Bridge.SendQueue(s, done)
 }
 
+func (b natsBackend) HurrySyncs() { b.broker.HurrySyncs() }
+
 func (b natsBackend) Commit(tx transaction.Transaction, done func(error)) {
 	for i := range tx.Sends {
 		if err := b.Queues.CheckTotalSize(&tx.Sends[i].Route); err != nil {

@@ -16,11 +16,12 @@ const receiptOverheadBytes = len("RECEIPT\nreceipt-id:\n\n\x00\n")
 // only after all earlier frames have taken effect (STOMP 1.2, RECEIPT). If a frame fails, its ERROR is sent when that
 // frame reaches the front of the queue. The connection's mutex guards the receiptQueue.
 type receiptQueue struct {
-	slots          []receiptSlot
-	headIndex      int       // the index in slots of the oldest pending slot
-	headSlotNumber uint64    // the number that push returned for the oldest pending slot
-	pendingBytes   int       // the total size of the frames in the pending slots
-	spaceFreed     sync.Cond // signaled when slots leave the queue, and when the connection closes
+	slots            []receiptSlot
+	headIndex        int       // the index in slots of the oldest pending slot
+	headSlotNumber   uint64    // the number that push returned for the oldest pending slot
+	pendingBytes     int       // the total size of the frames in the pending slots
+	hasDeferredSyncs bool      // the newest slot is a SEND whose disk sync may be put off
+	spaceFreed       sync.Cond // signaled when slots leave the queue, and when the connection closes
 }
 
 // receiptSlot represents one client frame in a receiptQueue, from when it is read until its RECEIPT or ERROR is due.
@@ -108,14 +109,26 @@ func appendReceiptFrame(dst []byte, v frame.Version, s receiptSlot) []byte {
 // To apply backpressure to the client, the call blocks while limits.publish_window frames or limits.pending_bytes bytes
 // are waiting for NATS.
 func (c *Conn) reserveReceipt(receiptID string, size int, afterReceipt func()) uint64 {
+	return c.reserveSlot(receiptSlot{receiptID: receiptID, frameBytes: size, afterReceipt: afterReceipt}, false)
+}
+
+// reserveSlot is like reserveReceipt. mayDeferSync is true for a SEND whose disk sync may be put off. Any other frame
+// needs the results of the earlier ones, so it starts their syncs. So does a frame that has to wait for room.
+func (c *Conn) reserveSlot(slot receiptSlot, mayDeferSync bool) uint64 {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	limits := &c.env.Limits
-	for c.receipts.len() > 0 && !c.outbox.closed &&
-		(c.receipts.len() >= limits.PublishWindow || c.receipts.pendingBytes+size > int(limits.PendingBytes)) {
-		c.receipts.spaceFreed.Wait()
+	limits, q := &c.env.Limits, &c.receipts
+	isFull := func() bool {
+		return q.len() > 0 && !c.outbox.closed && (q.len() >= limits.PublishWindow || q.pendingBytes+slot.frameBytes > int(limits.PendingBytes))
 	}
-	return c.receipts.push(receiptSlot{receiptID: receiptID, frameBytes: size, afterReceipt: afterReceipt})
+	if q.hasDeferredSyncs && q.len() > 0 && (!mayDeferSync || isFull()) {
+		c.env.Backend.HurrySyncs()
+	}
+	for isFull() {
+		q.spaceFreed.Wait()
+	}
+	q.hasDeferredSyncs = mayDeferSync
+	return q.push(slot)
 }
 
 // waitForEarlierFrames blocks until all earlier frames of the client have taken effect. A SUBSCRIBE uses it to see the

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"cmp"
 	"errors"
+	"sync/atomic"
 	"time"
 
 	"github.com/natstomp/natstomp/bridge"
@@ -11,6 +12,7 @@ import (
 	"github.com/natstomp/natstomp/connector/frame"
 	"github.com/natstomp/natstomp/connector/internal/clienterr"
 	"github.com/natstomp/natstomp/connector/internal/headers"
+	"github.com/natstomp/natstomp/connector/internal/metrics"
 	"github.com/natstomp/natstomp/router"
 	"github.com/natstomp/natstomp/router/compat"
 	"github.com/natstomp/natstomp/router/exchange"
@@ -84,12 +86,7 @@ func (c *Conn) sendToOneDestination(f *frame.Frame) error {
 		if route.Pattern == router.Events {
 			s = c.storedTopicSend(route, f)
 		}
-		receiptSlot := c.reserveReceipt(receiptID, message.Size(f.Headers, f.Body), nil)
-		start, timer := time.Now(), c.env.storeTimers[route.Pattern]
-		c.env.Backend.SendQueue(s, c.withSpanEnd(func(err error) {
-			timer.ObservePublish(start, err)
-			c.completeReceipt(receiptSlot, err)
-		}))
+		c.store(s, receiptID)
 		return nil
 	}
 	if receiptID == "" {
@@ -102,6 +99,35 @@ func (c *Conn) sendToOneDestination(f *frame.Frame) error {
 		return c.failReservedFrame(receiptSlot, err)
 	}
 	return nil
+}
+
+// store passes a message to JetStream. If a SEND to a queue asks for no receipt, its disk sync may be put off. That
+// delay is not part of the publish duration in the metrics.
+func (c *Conn) store(s bridge.Send, receiptID string) {
+	mayDeferSync := receiptID == "" && s.Route.Pattern == router.Queues
+	slot := c.reserveSlot(receiptSlot{receiptID: receiptID, frameBytes: message.Size(s.Headers, s.Body)}, mayDeferSync)
+	timing := &publishTiming{timer: c.env.storeTimers[s.Route.Pattern], start: time.Now()}
+	if mayDeferSync {
+		s.OnStored = func() { timing.end(nil) }
+	}
+	c.env.Backend.SendQueue(s, c.withSpanEnd(func(err error) {
+		timing.end(err)
+		c.completeReceipt(slot, err)
+	}))
+}
+
+// publishTiming measures the duration of one publish.
+type publishTiming struct {
+	timer    *metrics.Timer
+	start    time.Time
+	hasEnded atomic.Bool
+}
+
+// end records the result. Only the first call has an effect.
+func (t *publishTiming) end(err error) {
+	if !t.hasEnded.Swap(true) {
+		t.timer.ObservePublish(t.start, err)
+	}
 }
 
 // publish sends a message to a topic, or sends a request or a reply. If it returns nil and done is not nil, done is

@@ -30,6 +30,16 @@ func (b *Broker) APIPrefix() string {
 	return strings.TrimSuffix(cmp.Or(o.APIPrefix, jetstream.DefaultAPIPrefix), ".") + "."
 }
 
+// BeforeAPIRequests sets a function that is called with the subject of each request that CallAPI or JS sends to the
+// embedded server. The request waits until the function has returned.
+func (b *Broker) BeforeAPIRequests(f func(subject string)) { b.beforeAPIRequest.Store(&f) }
+
+func (b *Broker) announceAPIRequest(subject string, _ []byte) {
+	if f := b.beforeAPIRequest.Load(); f != nil {
+		(*f)(subject)
+	}
+}
+
 // CallAPI sends a request to a JetStream API subject such as "STREAM.LIST". Use it for data that nats.go does not
 // return, or not in a single call. The response is decoded into a struct that embeds APIResponse. An error from
 // JetStream is returned as a *jetstream.APIError.
@@ -38,6 +48,7 @@ func (b *Broker) CallAPI(ctx context.Context, subject string, request map[string
 	if err != nil {
 		return err
 	}
+	b.announceAPIRequest(subject, data)
 	m, err := b.ControlConn.RequestWithContext(ctx, b.APIPrefix()+subject, data)
 	if err != nil {
 		return err

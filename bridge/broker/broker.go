@@ -47,6 +47,8 @@ type Broker struct {
 	WildcardConn *Conn
 	// JS is the JetStream API on ControlConn.
 	JS jetstream.JetStream
+	// beforeAPIRequest is set by BeforeAPIRequests.
+	beforeAPIRequest atomic.Pointer[func(subject string)]
 	// SystemConn is connected to the system account, which manages the cluster. It is nil unless IsCluster is true.
 	SystemConn *nats.Conn
 	// StoreGaps lists, by stream and in ascending order, the sequences just before which a power cut may have lost
@@ -148,7 +150,7 @@ func (b *Broker) connectEmbedded(serverOpts *server.Options) error {
 			return fmt.Errorf("connecting to the embedded NATS server (%s connection): %w", Role(r), err)
 		}
 	}
-	js, err := jetstream.New(b.ControlConn.Conn)
+	js, err := jetstream.New(b.ControlConn.Conn, jetstream.WithClientTrace(&jetstream.ClientTrace{RequestSent: b.announceAPIRequest}))
 	b.JS = newLockedJetStream(js, b.AwaitDurable, func(stream string) {
 		if b.syncer != nil {
 			b.syncer.ForgetStream(stream)

@@ -148,6 +148,9 @@ func (m *Manager) newQueue(channel, subject, owner string) *queue {
 	}
 	st.EnsureExists = func(ctx context.Context) error { return m.createQueue(ctx, q) }
 	st.IdleExpiry, st.HasSingleSubject = q.idleExpiry, true
+	if !m.cfg.Broker.IsShared() {
+		st.MayHoldAck = q.mayHoldAck
+	}
 	q.consumer.IsRecreatedWithStream, q.consumer.IsDispatchable = true, true
 	q.meter = &lengthMeter{broker: m.cfg.Broker, stream: st.Name, subject: subject, settings: &q.settings, turn: make(chan struct{}, 1)}
 	m.loadArguments(q, &jetstream.StreamInfo{})

@@ -56,12 +56,18 @@ type Delivery struct {
 
 	unseenCount uint64  // how many of the earlier deliveries did not reach a client
 	stream      *Stream // counts the ack; may be nil
+	wasLast     bool    // see WasLast
 }
 
+// WasLast reports whether no other message was waiting for delivery. It is false if that is unknown.
+func (d *Delivery) WasLast() bool { return d.wasLast }
+
 // Ack acknowledges a delivery without waiting for the server. While NATS is unavailable the ack is buffered. If Ack
-// returns an error, the message will be redelivered.
+// returns an error, the message will be redelivered. The ack may be held back briefly; see heldAck.
 func (c *Client) Ack(d Delivery) error {
-	d.countAck()
+	if d.countAck(); d.stream != nil && d.stream.holdAck(&d) {
+		return nil
+	}
 	return c.sendAck(d.Reply, ackPayload)
 }
 
@@ -236,6 +242,9 @@ func (c *Client) sendConfirmedAcks(deliveries []Delivery, payloadFor func(Delive
 	}
 	deadline := time.Now().Add(c.cfg.PublishTimeout)
 	for _, d := range deliveries {
+		if d.stream != nil {
+			d.stream.sendHeldAck() // The confirmation also covers the consumer's earlier acks.
+		}
 		sender.Send(&confirmedAck{RetryState: resend.RetryState{Deadline: deadline}, done: reportResult, ackSubject: d.Reply, payload: payloadFor(d), isServerShared: isShared})
 	}
 }

@@ -109,6 +109,7 @@ func New(cfg Config) *Client {
 	c.lifetimeCtx, c.cancelLifetime = context.WithCancel(context.Background())
 	c.untilReconnectCtx, c.cancelOnReconnect = context.WithCancel(context.Background())
 	cfg.Broker.DataConn.IsResponse = isPubAck
+	cfg.Broker.BeforeAPIRequests(c.settleHeldAcks)
 	c.batchIDGenerator.prefix, c.messageIDGenerator.prefix = rand.Text()+"-", rand.Text()+"-"
 	c.APIPrefix = cfg.Broker.APIPrefix()
 	c.scheduler = resend.NewScheduler(c.lifetimeCtx)
@@ -124,6 +125,7 @@ func (c *Client) Start() { c.StartGoroutine(func() { c.scheduler.Run(c.stop, c.h
 // Stop fails all operations that still wait for NATS and waits for the Client's goroutines. All subscriptions must have
 // been stopped first.
 func (c *Client) Stop() {
+	c.settle(c.KnownStreams()...)
 	c.delayedNacks.Flush()
 	c.cancelLifetime()
 	close(c.stop)

@@ -20,13 +20,13 @@
 // (subscription.go). An [OrderedReader] replays a stream through a private consumer without acks
 // (ordered.go). Both run the same pull loop (pull.go), which requests only as much as the receiver has credit for
 // (pull_budget.go). Readers of large backlogs take turns (bulk.go), and so do the subscriptions of one consumer
-// (round_robin.go and rotation.go).
+// (round_robin.go and rotation.go). A subscription that is alone needs fewer pulls (linger.go).
 //
 // A Subscription to a dispatched queue gets its messages from package dispatch instead of pulling (dispatched.go).
 //
-// Acks and nacks go through the Client (ack.go). When a Subscription stops, it cancels its pulls and requeues all
-// unacked messages in stream order (requeue.go). A pull that cannot be canceled is watched until it ends
-// (abandoned_pull.go).
+// Acks and nacks go through the Client (ack.go), which may hold back a queue's newest ack (held_ack.go). When a
+// Subscription stops, it cancels its pulls and requeues all unacked messages in stream order (requeue.go). A pull that
+// cannot be canceled is watched until it ends (abandoned_pull.go).
 //
 // # Reading without a consumer
 //

@@ -65,7 +65,7 @@ type CreditSource interface {
 //   - An OrderedReader may have several pulls open, which wait on the server for messages.
 //   - A Subscription has only one pull open, so that it knows which messages to requeue when it stops. While there is a
 //     backlog, it sends no-wait pulls, which end as soon as no message is available. Otherwise it waits for one
-//     message. The subscriptions of a consumer take turns (round_robin.go).
+//     message, or briefly for several (linger.go). The subscriptions of a consumer take turns (round_robin.go).
 //
 // A message that is larger than the receiver's byte credit is fetched alone, by a "large pull" that has no byte limit.
 type pullLoop struct {
@@ -99,6 +99,7 @@ type pullLoop struct {
 	minNextMessageBytes        int  // lower bound on the next message's size in bytes; 0 if unknown
 	isLargePullOpen            bool // a pull for one oversized message is open; no other pull may be sent
 	lastPullWaitsForMessages   bool // the latest pull waits for new messages instead of ending when none is available
+	mayLinger                  bool // a Subscription's pull for several messages lingers; see linger.go
 	isLeavingJetStream         bool // the queue has become dispatched, so the loop ends
 	hasBacklog                 bool // the server may have more messages ready for this Subscription
 	emptyLargePullCount        int  // number of consecutive pulls for an oversized message that returned nothing

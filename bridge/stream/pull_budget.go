@@ -125,7 +125,7 @@ func (p *pullLoop) sendNextPull() {
 		p.isLargePullOpen, messageLimit, byteLimit = true, 1, 0
 	case byteLimit <= 0 || needsLargePull:
 		return
-	case p.messageSizeTracker != nil && (!p.hasBacklog || largestMessageBytes == 0):
+	case p.messageSizeTracker != nil && (!p.hasBacklog && (!p.mayLinger || messageLimit == 1) || largestMessageBytes == 0):
 		waitForMessages, messageLimit = true, 1
 	case largestMessageBytes > 0:
 		messageLimit = min(messageLimit, max(byteLimit/largestMessageBytes, 1))
@@ -152,6 +152,8 @@ func (p *pullLoop) encodePullRequest(messageLimit, byteLimit int, waitForMessage
 	switch {
 	case p.isLargePullOpen && p.minNextMessageBytes > 0:
 		request = p.appendExpiry(request, largePullExpiry<<min(p.emptyLargePullCount, maxLargePullExpiryDoublings))
+	case p.mayLinger && !p.isLargePullOpen && !waitForMessages:
+		request = p.appendExpiry(request, lingerTime)
 	case p.isLargePullOpen, p.messageSizeTracker != nil && !waitForMessages:
 		request = append(request, `,"no_wait":true`...)
 	default:

@@ -36,6 +36,7 @@ const (
 func (s *Subscription) Stop(takeUnacked func() []Delivery) {
 	s.Halt()
 	<-s.done
+	s.stream.sendHeldAck()
 	s.stream.subscribers.Delete(s)
 	s.stream.abandonedPulls.forget(s)
 	s.deliveriesToRequeue = slices.Concat(takeUnacked(), s.deliveriesToRequeue)
@@ -135,7 +136,7 @@ func (s *Subscription) closePulls() {
 // cancelPulls ends the open pulls and receives all messages that the server sent for them. JetStream has no request to
 // cancel a pull; it drops a pull when it notices that the inbox has no subscriber.
 func (s *Subscription) cancelPulls() error {
-	if err := s.awaitNoWaitPull(); err != nil {
+	if err := s.awaitShortPull(); err != nil {
 		return err
 	}
 	hadOpenPull := s.hasOpenPull()
@@ -187,10 +188,10 @@ func (s *Subscription) closeInboxes(unsubscribe func(*nats.Subscription) error) 
 	s.oldInboxes = nil
 }
 
-// awaitNoWaitPull receives messages until the open no-wait pull, if there is one, has ended. Such a pull ends quickly
-// by itself. Canceling it could break the order, because JetStream would redeliver its messages in flight ahead of
-// older messages that are requeued later.
-func (s *Subscription) awaitNoWaitPull() error {
+// awaitShortPull receives messages until the open no-wait or lingering pull, if there is one, has ended. Such a pull
+// ends quickly by itself. Canceling it could break the order, because JetStream would redeliver its messages in flight
+// ahead of older messages that are requeued later.
+func (s *Subscription) awaitShortPull() error {
 	s.receiveBufferedMessages()
 	timeout := time.NewTimer(fetchTimeout)
 	defer timeout.Stop()

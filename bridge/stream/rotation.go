@@ -46,6 +46,8 @@ type rotationTable struct {
 // rotationLine orders the members of one consumer.
 type rotationLine struct {
 	memberCount int // includes members that have stepped out; guarded by rotationTable.mu
+	// lingerEnded is not nil while a member lingers, and is closed afterwards. It is guarded by rotationTable.mu.
+	lingerEnded chan struct{}
 
 	mu            sync.Mutex
 	members       list.List       // of *rotationMember, in the order of their latest pulls
@@ -64,22 +66,23 @@ type rotationBacklog struct {
 
 // rotationMember is one subscription's place in a line. Its methods are safe for concurrent use.
 type rotationMember struct {
-	table *rotationTable
-	key   string
-	line  *rotationLine
-	wake  func()
+	table       *rotationTable
+	key         string
+	line        *rotationLine
+	wake        func()
+	isLingering bool // only the member's pull loop uses this field
 
 	// Guarded by line.mu.
 	waitTimer  *time.Timer   // ends a wait after maxTurnWait; nil until the first wait
-	isWaiting  bool          // Share has returned 0, and the member has not pulled since
-	hasEntered bool          // Enter has no effect anymore
+	isWaiting  bool          // batchShare has returned 0, and the member has not pulled since
+	hasEntered bool          // enter has no effect anymore
 	place      *list.Element // nil while the member is not in the line
 	requested  int           // the number of messages that its latest pull asked for; 0 if it has not pulled yet
 	share      int           // the size of its next pull in this round; 0 if not decided yet
 }
 
 // join adds a subscription to the consumer with the given key. The member is not in the line yet. wake is called
-// when the member should call Share again, and must not block. The caller must call Close.
+// when the member should call batchShare again, and must not block. The caller must call Close.
 func (t *rotationTable) join(key string, wake func()) *rotationMember {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -96,7 +99,7 @@ func (t *rotationTable) join(key string, wake func()) *rotationMember {
 }
 
 // enter puts a new member at the front of the line until its first pull, so that it does not miss a burst that starts
-// in the meantime. The caller must then call Share. Only the first call has an effect.
+// in the meantime. The caller must then call batchShare. Only the first call has an effect.
 func (m *rotationMember) enter() {
 	l := m.line
 	l.mu.Lock()
@@ -111,6 +114,7 @@ func (m *rotationMember) enter() {
 func (m *rotationMember) Close() {
 	m.enter() // A concurrent call of enter must not put the member back.
 	m.stepOut()
+	m.endLingering()
 	m.table.mu.Lock()
 	defer m.table.mu.Unlock()
 	if m.line.memberCount--; m.line.memberCount == 0 {
@@ -121,7 +125,7 @@ func (m *rotationMember) Close() {
 // batchShare returns how many messages the member's next pull may ask for. backlog is from the member's latest
 // delivery. If the result is above 1, that many messages are known to be available.
 //
-// Share returns 0 if it is not the member's turn yet; the member is then woken later. After any other result, the
+// batchShare returns 0 if it is not the member's turn yet; the member is then woken later. After any other result, the
 // caller must call pulled or stepOut.
 func (m *rotationMember) batchShare(backlog rotationBacklog) int {
 	l := m.line

@@ -2,6 +2,7 @@ package stream
 
 import (
 	"sync"
+	"time"
 
 	"github.com/natstomp/natstomp/bridge/message"
 )
@@ -14,10 +15,12 @@ type turnState struct {
 	// Only the pull loop uses the following fields.
 	share          int             // the limit on the number of messages in the next pull
 	backlog        rotationBacklog // reported by the latest delivery
-	isRedelivering bool            // the latest delivery was a redelivery; JetStream does not report how many more are due
+	trickle        trickle
+	isRedelivering bool // the latest delivery was a redelivery; JetStream does not report how many more are due
 }
 
-func (t *turnState) recordDelivery(info message.DeliveryInfo) {
+func (t *turnState) recordDelivery(info message.DeliveryInfo, now time.Time) {
+	t.trickle.recordDelivery(&info, now)
 	t.backlog = rotationBacklog{count: int(info.NumPending), storedAt: info.StoredAt}
 	t.isRedelivering = info.DeliveryCount > 1
 }
@@ -44,13 +47,18 @@ func (s *Subscription) sendNextPull() {
 		return
 	}
 	t := &s.turn
+	hasOpenPull := s.outstandingMessages+s.outstandingBytes > 0
+	if !hasOpenPull {
+		s.mayLinger = t.trickle.isLongEnough() && !s.client.cfg.Broker.IsShared() && t.member.startLingering()
+		defer s.endLingeringUnlessPulling()
+	}
 	if t.isRedelivering || s.consecutiveSkippedMessages > 0 && s.hasBacklog {
 		t.member.stepOut()
 		t.share = unlimitedTurn
 		s.pullLoop.sendNextPull()
 		return
 	}
-	if s.outstandingMessages+s.outstandingBytes > 0 {
+	if hasOpenPull {
 		return
 	}
 	if t.share = t.member.batchShare(t.backlog); t.share == 0 {

@@ -63,6 +63,9 @@ type Stream struct {
 	// IdleExpiry returns how long the stream may be unused before natstomp deletes it. If the function is nil or
 	// returns 0, the stream does not expire.
 	IdleExpiry func() time.Duration
+	// MayHoldAck reports whether an acked message with a body of the given size may stay in the stream for a moment
+	// (see heldAck). If the function is nil, no message may.
+	MayHoldAck func(size int) bool
 	// copyForResend returns a copy of a message that is marked as a repeat, so that subscribers can drop it. The copy
 	// is sent instead of the original when a publish is retried. After a reconnect, the unmarked original is sent,
 	// because subscribers may have missed it. copyForResend may be nil.
@@ -83,6 +86,7 @@ type Stream struct {
 
 	subscribers    sync.Map // set of subscriber values that read from the stream
 	abandonedPulls abandonedPulls
+	heldAck        heldAck
 	// unconfirmedBatches maps the ID of a fast batch to a channel that is closed when its messages may be delivered.
 	unconfirmedBatches sync.Map
 

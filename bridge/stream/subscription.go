@@ -210,6 +210,7 @@ func (c *Consumer) Subscribe(opts SubscribeOptions, r Receiver) (*Subscription, 
 		return nil, err
 	}
 	s.turn.member = s.client.rotations.join(s.pullSubject(), s.pullLoop.Wake)
+	s.turn.member.waitWhileOtherLingers()
 	if c.IsDispatchable {
 		s.addMember()
 	}
@@ -230,6 +231,9 @@ func (c *Consumer) Subscribe(opts SubscribeOptions, r Receiver) (*Subscription, 
 func (s *Subscription) run() {
 	defer close(s.done)
 	s.runUntilHalted(s.AckTimeout.CheckInterval, s)
+	if s.mayLinger {
+		_ = s.awaitShortPull() // A new subscription must wait for this too. After a timeout, closePulls tries again.
+	}
 	s.turn.member.Close()
 	s.closePulls()
 	if s.isLeavingJetStream {
@@ -349,7 +353,7 @@ func (s *Subscription) handleMessage(m *nats.Msg) {
 	}
 	s.countDelivery(m)
 	s.hasBacklog = info.NumPending > 0 || info.DeliveryCount > 1 || s.outstandingMessages > 0
-	s.turn.recordDelivery(info)
+	s.turn.recordDelivery(info, s.lastActivityAt)
 	if s.member != nil && s.leaveToDispatcher(m, &info) {
 		return
 	}
@@ -372,7 +376,7 @@ func (s *Subscription) handleMessage(m *nats.Msg) {
 func (s *Subscription) deliver(m *nats.Msg, info *message.DeliveryInfo, unseenCount uint64) bool {
 	s.stream.awaitBatchConfirmation(m)
 	d := newDelivery(m, *info)
-	d.stream = s.stream
+	d.stream, d.wasLast = s.stream, info.NumPending == 0
 	if s.consumer.isOutsideFilters(m.Subject) {
 		if s.consumer.isParentSubject(m.Subject) && s.client.Nack(d, parentSubjectNackDelay) == nil {
 			return true

@@ -90,6 +90,9 @@ func (s *consumerSubscription) DeliverQueue(headersAndBody []byte, d stream.Deli
 	if !s.acceptQueueMessage(headersAndBody, d) {
 		return false
 	}
+	if d.WasLast() {
+		s.conn.writer.isUrgent.Store(true) // No further message is about to share the write.
+	}
 	s.conn.wakeWriter()
 	s.conn.traceDelivery(headersAndBody)
 	return true

@@ -19,6 +19,7 @@ const (
 // loops over a wake-up channel. The zero value ignores wake until start is called.
 type onDemandWorker struct {
 	state    atomic.Int32
+	isUrgent atomic.Bool // the next run must not wait for more work
 	finished sync.WaitGroup
 	task     func() (isFinished bool)
 	loopFunc func()      // w.loop, stored so that a go statement does not allocate
@@ -56,7 +57,9 @@ func (w *onDemandWorker) wait() { w.finished.Wait() }
 func (w *onDemandWorker) loop() {
 	for {
 		// Yield so that other goroutines can add more work. One run then handles all of it.
-		runtime.Gosched()
+		if !w.isUrgent.Swap(false) {
+			runtime.Gosched()
+		}
 		w.state.Swap(running) // Unlike Store, Swap also orders the task after the calls of wake that it replaces.
 		if w.task() {
 			break

@@ -1,0 +1,17 @@
+package stream
+
+// FreezeHeldAck stops the timer of the ack that the subscription's stream holds. It returns false if no ack is held.
+func (s *Subscription) FreezeHeldAck() bool {
+	h := &s.stream.heldAck
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	return h.subject != "" && h.timer.Stop()
+}
+
+// HasLingeringPull reports whether the consumer of the subscription has a lingering pull.
+func (s *Subscription) HasLingeringPull() bool {
+	m := s.turn.member
+	m.table.mu.Lock()
+	defer m.table.mu.Unlock()
+	return m.line.lingerEnded != nil
+}

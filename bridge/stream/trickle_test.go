@@ -1,0 +1,221 @@
+package stream_test
+
+import (
+	"log/slog"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/natstomp/natstomp/bridge"
+	"github.com/natstomp/natstomp/bridge/broker"
+	"github.com/natstomp/natstomp/bridge/queue"
+	"github.com/natstomp/natstomp/bridge/stream"
+	"github.com/natstomp/natstomp/connector/config"
+	"github.com/natstomp/natstomp/test/fixture/bridgetest"
+	"github.com/natstomp/natstomp/test/fixture/natstest"
+	"github.com/natstomp/natstomp/test/fixture/poll"
+)
+
+const destination = "/queue/trickle"
+
+// trickle is a queue with one consumer on a single node. Its messages are sent and acked one at a time.
+type trickle struct {
+	*bridgetest.Node
+	consumer    *bridgetest.Consumer
+	sub         *stream.Subscription
+	unsubscribe func()
+}
+
+// startTrickle starts the node. Its JS field is a native client, whose requests do not release held acks.
+func startTrickle(t *testing.T, settings queue.Settings) *trickle {
+	t.Helper()
+	cfg := config.DefaultNATS()
+	cfg.Embedded = config.EmbeddedNATS{StoreDir: natstest.StoreDir(t), Listen: "off", Durability: config.DurabilityOS}
+	b, err := broker.Start(t.Context(), cfg, broker.Options{Logger: slog.New(slog.DiscardHandler), MaxPayload: 1 << 20})
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() {
+		if err := b.Stop(time.Minute, broker.DeliveryWatermarks{}); err != nil {
+			t.Error(err)
+		}
+	})
+	tr := &trickle{Node: bridgetest.StartBridge(t, b.WildcardConn.Conn, b, bridgetest.WithQueueSettings(settings))}
+	tr.consumer, tr.sub, tr.unsubscribe = tr.subscribe()
+	return tr
+}
+
+func (tr *trickle) subscribe() (c *bridgetest.Consumer, sub *stream.Subscription, unsubscribe func()) {
+	c = bridgetest.NewConsumer(100)
+	sub = tr.Subscribe(destination, c)
+	sub.Wake()
+	unsubscribe = sync.OnceFunc(func() {
+		c.Close()
+		sub.Stop(c.TakeUnacked)
+	})
+	tr.T.Cleanup(unsubscribe)
+	return c, sub, unsubscribe
+}
+
+// passMessage sends a message, receives it, and acks it without a confirmation.
+func (tr *trickle) passMessage() {
+	tr.MustSend(destination, "passed")
+	tr.consumer.NextMessage(tr.T)
+	if err := tr.Streams.Ack(tr.consumer.TakeUnacked()[0]); err != nil {
+		tr.T.Fatal(err)
+	}
+	tr.sub.Wake()
+}
+
+// passMessagesUntil calls passMessage until isDone returns true.
+func (tr *trickle) passMessagesUntil(isDone func() bool) {
+	tr.T.Helper()
+	for deadline := time.Now().Add(poll.Timeout); !isDone(); tr.passMessage() {
+		if time.Now().After(deadline) {
+			tr.T.Fatal("the trickle of messages has no effect")
+		}
+	}
+}
+
+func (tr *trickle) waitForLength(want uint64) {
+	tr.T.Helper()
+	poll.True(tr.T, "the stream has the expected length", func() bool { return tr.QueueLength("trickle") == want })
+}
+
+// TestHeldAckIsInvisible checks that the message of a held ack is gone when natstomp looks at the queue or stops.
+func TestHeldAckIsInvisible(t *testing.T) {
+	t.Parallel()
+	for name, countMessages := range map[string]func(*testing.T, *trickle) (uint64, error){
+		"listing": func(t *testing.T, tr *trickle) (count uint64, _ error) {
+			list, err := tr.Broker.ListStreams(t.Context(), "stomp.queue.>")
+			if err != nil {
+				return 0, err
+			}
+			return list.Streams[0].State.Msgs, nil
+		},
+		"purge": func(t *testing.T, tr *trickle) (uint64, error) {
+			return tr.Broker.PurgeSubject(t.Context(), queue.StreamName("trickle"), "stomp.queue.trickle")
+		},
+		"browse": func(t *testing.T, tr *trickle) (count uint64, _ error) {
+			browser := bridgetest.NewBrowser(1 << 20)
+			defer tr.Browse(destination, browser).Stop(nil)
+			for !strings.Contains(browser.NextFrame(t), "browser:end\n") {
+				count++
+			}
+			return count, nil
+		},
+		"confirmed ack": func(t *testing.T, tr *trickle) (uint64, error) {
+			tr.MustSend(destination, "last")
+			tr.consumer.NextMessage(t)
+			tr.AckAll(tr.consumer)
+			return tr.QueueLength("trickle"), nil
+		},
+		"unsubscribe": func(_ *testing.T, tr *trickle) (uint64, error) {
+			tr.unsubscribe()
+			tr.waitForLength(0)
+			return 0, nil
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			tr := startTrickle(t, queue.Settings{})
+			tr.passMessagesUntil(tr.sub.FreezeHeldAck)
+			tr.waitForLength(1)
+			if count, err := countMessages(t, tr); count != 0 || err != nil {
+				t.Errorf("found %d messages, error %v", count, err)
+			}
+		})
+	}
+}
+
+// TestAckHeldAtShutdown covers the acks that a connection's writer sends after its subscriptions have stopped.
+func TestAckHeldAtShutdown(t *testing.T) {
+	t.Parallel()
+	tr := startTrickle(t, queue.Settings{})
+	var deliveries []stream.Delivery
+	for range 20 {
+		tr.MustSend(destination, "acked late")
+		tr.consumer.NextMessage(t)
+		deliveries = append(deliveries, tr.consumer.TakeUnacked()...)
+	}
+	tr.unsubscribe()
+	for _, d := range deliveries {
+		if err := tr.Streams.Ack(d); err != nil {
+			t.Fatal(err)
+		}
+	}
+	isHeld := tr.sub.FreezeHeldAck()
+	tr.StopBridge()
+	if length := tr.QueueLength("trickle"); isHeld && length != 0 {
+		t.Errorf("%d acked messages are left", length)
+	}
+}
+
+func TestHeldAckIsSentByItself(t *testing.T) {
+	t.Parallel()
+	tr := startTrickle(t, queue.Settings{})
+	tr.passMessagesUntil(tr.sub.FreezeHeldAck)
+	tr.passMessage()
+	tr.waitForLength(0)
+}
+
+func TestNoAckIsHeldNearLimits(t *testing.T) {
+	t.Parallel()
+	for name, settings := range map[string]queue.Settings{
+		"max_length": {MaxLength: 1_000, Overflow: "reject-publish"}, "max_length_bytes": {MaxLengthBytes: 1 << 30}, "max_bytes": {MaxBytes: 64 << 10},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			tr := startTrickle(t, settings)
+			for range 20 {
+				if tr.passMessage(); tr.sub.FreezeHeldAck() {
+					t.Fatal("an ack is held")
+				}
+			}
+		})
+	}
+}
+
+// sendBurst stores the numbers from 0 to count-1 as one batch.
+func (tr *trickle) sendBurst(count int) {
+	var sends []bridge.Send
+	for _, body := range bridgetest.NumberedBodies(0, count) {
+		sends = append(sends, tr.NewSend(destination, body, bridge.SendOptions{}))
+	}
+	result := make(chan error, 1)
+	tr.SendBatch(sends, func(err error) { result <- err })
+	if err := bridgetest.AwaitResult(tr.T, "SendBatch", result); err != nil {
+		tr.T.Fatal(err)
+	}
+}
+
+// TestRoundRobinAfterLingering checks that a lingering pull does not take the share of a subscription that joins.
+func TestRoundRobinAfterLingering(t *testing.T) {
+	t.Parallel()
+	tr := startTrickle(t, queue.Settings{})
+	tr.passMessagesUntil(tr.sub.HasLingeringPull)
+	second, _, _ := tr.subscribe()
+	if tr.sub.HasLingeringPull() {
+		t.Error("a pull lingers although the queue has two subscriptions")
+	}
+	tr.sendBurst(6)
+	poll.True(t, "all messages have arrived", func() bool { return len(tr.consumer.ReceivedFrames)+len(second.ReceivedFrames) == 6 })
+	if count := len(second.ReceivedFrames); count != 3 {
+		t.Errorf("the second subscription got %d of 6 messages", count)
+	}
+}
+
+// TestStopWhileLingering checks that the messages that reach the pull of a stopping subscription keep their order, and
+// do not count as redelivered.
+func TestStopWhileLingering(t *testing.T) {
+	t.Parallel()
+	tr := startTrickle(t, queue.Settings{})
+	tr.passMessagesUntil(tr.sub.HasLingeringPull)
+	tr.consumer.Close()
+	tr.sub.Halt()
+	tr.sendBurst(6)
+	tr.unsubscribe()
+	next, _, _ := tr.subscribe()
+	next.ExpectFirstDeliveries(t, bridgetest.NumberedBodies(0, 6)...)
+}

@@ -107,8 +107,8 @@ func permanentFlows() []*flow {
 	selectors.consumers = [][]string{{"selector", "parity = '0'"}, {"selector", "parity = '1'"}}
 	return []*flow{
 		newFlow(flow{name: "plain", interval: 25 * time.Millisecond}, newQueue("plain", 2)),
-		// Only the SEND to the second queue asks for a receipt, which covers both. On a single node, this rate is enough
-		// for held acks and lingering pulls.
+		// Only the SEND to the second queue asks for a receipt, which covers both. On a single node, this rate is
+		// enough for held acks and lingering pulls.
 		newFlow(flow{name: "trickle", interval: 15 * time.Millisecond}, newQueue("unreceipted", 1), newQueue("receipted", 1)),
 		newFlow(flow{name: "backlog", hasDedupID: true, padding: 8 << 10}, newQueue("backlog", 0)),
 		newFlow(flow{name: "groups", hasGroups: true}, newQueue("groups", 2)),

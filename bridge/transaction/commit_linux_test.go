@@ -1,0 +1,75 @@
+package transaction_test
+
+import (
+	"errors"
+	"log/slog"
+	"os"
+	"path/filepath"
+	"sync"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/natstomp/natstomp/bridge/broker"
+	"github.com/natstomp/natstomp/bridge/queue"
+	"github.com/natstomp/natstomp/bridge/stream"
+	"github.com/natstomp/natstomp/bridge/transaction"
+	"github.com/natstomp/natstomp/connector/config"
+	"github.com/natstomp/natstomp/test/fixture/bridgetest"
+	"github.com/natstomp/natstomp/test/fixture/poll"
+)
+
+// TestCommitDoesNotWaitForSyncOfParts blocks the disk sync of a queue. A commit must succeed, and its message must be
+// in the queue, but it must not be delivered.
+func TestCommitDoesNotWaitForSyncOfParts(t *testing.T) {
+	t.Parallel()
+	cfg := config.DefaultNATS()
+	cfg.Embedded = config.EmbeddedNATS{StoreDir: t.TempDir(), Listen: "off", Durability: config.DurabilityFsync}
+	b, err := broker.Start(t.Context(), cfg, broker.Options{Logger: slog.New(slog.DiscardHandler), MaxPayload: 1 << 20})
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = b.Stop(time.Minute, broker.DeliveryWatermarks{}) }) // The blocked sync fails in the end.
+	if b.Durability() != config.DurabilityFsync {
+		t.Skipf("natstomp does not sync %s", cfg.Embedded.StoreDir)
+	}
+	node := bridgetest.StartBridge(t, b.WildcardConn.Conn, b, nil)
+	consumer := bridgetest.NewConsumer(10)
+	defer node.Subscribe("/queue/out", consumer).Stop(consumer.TakeUnacked)
+
+	// Opening a named pipe for reading blocks until it is opened for writing.
+	pipe := filepath.Join(cfg.Embedded.StoreDir, "jetstream", "$G", "streams", queue.StreamName("out"), "msgs", "0.blk")
+	if err := syscall.Mkfifo(pipe, 0o600); err != nil {
+		t.Fatal(err)
+	}
+	unblock := sync.OnceFunc(func() {
+		f, err := os.OpenFile(pipe, os.O_RDWR, 0)
+		if err = errors.Join(err, os.Remove(pipe)); err != nil {
+			t.Error(err)
+		}
+		t.Cleanup(func() { _ = f.Close() })
+	})
+	defer unblock()
+
+	log, result := node.NewRedoLog(&bridgetest.LogBuffer{}), make(chan error, 1)
+	go func() {
+		result <- bridgetest.CommitWithRecord(log, transaction.Transaction{Sends: node.NewSingleSend("/queue/out")})
+	}()
+	select {
+	case err = <-result:
+	case <-time.After(poll.Timeout / 2): // After poll.Timeout, a commit that waits for the sync gives up and succeeds.
+		err = stream.ErrTimeout
+	}
+	if length := node.QueueLength("out"); err != nil || length != 1 {
+		t.Fatalf("the queue has %d messages after the commit, error %v", length, err)
+	}
+	poll.True(t, "the subscription has pulled the message", func() bool {
+		c, err := node.JS.Consumer(t.Context(), queue.StreamName("out"), stream.DurableName)
+		return err == nil && c.CachedInfo().NumAckPending == 1
+	})
+	if len(consumer.ReceivedFrames) > 0 {
+		t.Error("the message was delivered before it was synced")
+	}
+	unblock()
+	consumer.ExpectBodies(t, "out")
+}

@@ -7,11 +7,12 @@ import (
 )
 
 // An idle subscription waits for one message at a time, so that it takes no more than its share of a burst. If messages
-// trickle in, each of them then costs a pull request. A subscription that has its consumer to itself avoids that with a
-// lingering pull, which asks for all of the receiver's credit and stays open for lingerTime.
+// trickle in, each of them then costs a pull request. The only subscription of a queue avoids that with a lingering
+// pull, which asks for all of the receiver's credit and stays open for lingerTime.
 //
-// A lingering pull is never canceled, because it soon ends by itself. Stop waits for its end, and so does a second
-// subscription that joins the consumer. With shared NATS, other nodes may have subscriptions, so no pull lingers.
+// A lingering pull is never canceled, because it soon ends by itself. Stop waits for its end. A subscription that joins
+// the queue waits too, and also for the requeue that Stop performs. With shared NATS, other nodes may have
+// subscriptions, so no pull lingers.
 
 const (
 	lingerTime = 20 * time.Millisecond
@@ -27,18 +28,23 @@ type trickle struct {
 }
 
 func (t *trickle) recordDelivery(info *message.DeliveryInfo, now time.Time) {
-	if info.NumPending > 0 {
-		return
+	switch {
+	case info.DeliveryCount > 1:
+		// If a pull expires just when JetStream has picked a message for redelivery, that message goes behind the
+		// others. No pull may therefore linger while messages are redelivered.
+		*t = trickle{}
+	case info.NumPending > 0:
+	case now.Sub(t.lastAt) < lingerTime:
+		*t = trickle{t.length + 1, now}
+	default:
+		*t = trickle{1, now}
 	}
-	if now.Sub(t.lastAt) >= lingerTime {
-		t.length = 0
-	}
-	t.length, t.lastAt = t.length+1, now
 }
 
-// isLongEnough reports whether the next pull should linger.
-func (t *trickle) isLongEnough() bool {
-	return t.length >= minTrickleLength && time.Since(t.lastAt) < lingerTime
+// shouldLinger reports whether the next pull should linger if the subscription is alone.
+func (s *Subscription) shouldLinger() bool {
+	t := &s.turn.trickle
+	return t.length >= minTrickleLength && time.Since(t.lastAt) < lingerTime && s.consumer.IsDispatchable && !s.client.cfg.Broker.IsShared()
 }
 
 // endLingeringUnlessPulling is called after an attempt to send a pull.

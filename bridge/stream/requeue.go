@@ -46,6 +46,7 @@ func (s *Subscription) Stop(takeUnacked func() []Delivery) {
 		pullEnded = s.stream.abandonedPulls.add(s.consumer.Name)
 	}
 	s.requeueRefusedMessages()
+	s.turn.member.Close() // Only now may a subscription that waits for a lingering pull begin.
 	if s.link != nil {
 		s.link.Leave(streamSequences(requeued))
 	}
@@ -71,6 +72,7 @@ func (s *Subscription) requeueUnseen(m *nats.Msg, info message.DeliveryInfo, uns
 func (s *Subscription) requeueRefusedMessages() {
 	refusedDeliveries := s.deliveriesToRequeue
 	s.deliveriesToRequeue, s.receiverFull = nil, false
+	s.turn.trickle = trickle{}
 	if err := s.client.Requeue(refusedDeliveries); err != nil {
 		s.client.log.Warn("failed to requeue messages; they will be redelivered after the JetStream ack wait", "stream", s.stream.Name, "err", err)
 	}

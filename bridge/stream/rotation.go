@@ -70,7 +70,7 @@ type rotationMember struct {
 	key         string
 	line        *rotationLine
 	wake        func()
-	isLingering bool // only the member's pull loop uses this field
+	isLingering bool // used only by the member's pull loop, and after that by Close
 
 	// Guarded by line.mu.
 	waitTimer  *time.Timer   // ends a wait after maxTurnWait; nil until the first wait
@@ -110,10 +110,15 @@ func (m *rotationMember) enter() {
 	m.hasEntered = true
 }
 
-// Close removes the member for good.
-func (m *rotationMember) Close() {
+// leave takes the member out of the line for good. It still counts as a subscription until Close is called.
+func (m *rotationMember) leave() {
 	m.enter() // A concurrent call of enter must not put the member back.
 	m.stepOut()
+}
+
+// Close removes the member.
+func (m *rotationMember) Close() {
+	m.leave()
 	m.endLingering()
 	m.table.mu.Lock()
 	defer m.table.mu.Unlock()

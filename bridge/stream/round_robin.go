@@ -49,7 +49,7 @@ func (s *Subscription) sendNextPull() {
 	t := &s.turn
 	hasOpenPull := s.outstandingMessages+s.outstandingBytes > 0
 	if !hasOpenPull {
-		s.mayLinger = t.trickle.isLongEnough() && !s.client.cfg.Broker.IsShared() && t.member.startLingering()
+		s.mayLinger = s.shouldLinger() && t.member.startLingering()
 		defer s.endLingeringUnlessPulling()
 	}
 	if t.isRedelivering || s.consecutiveSkippedMessages > 0 && s.hasBacklog {

@@ -231,12 +231,10 @@ func (c *Consumer) Subscribe(opts SubscribeOptions, r Receiver) (*Subscription, 
 func (s *Subscription) run() {
 	defer close(s.done)
 	s.runUntilHalted(s.AckTimeout.CheckInterval, s)
-	if s.mayLinger {
-		_ = s.awaitShortPull() // A new subscription must wait for this too. After a timeout, closePulls tries again.
-	}
-	s.turn.member.Close()
+	s.turn.member.leave()
 	s.closePulls()
 	if s.isLeavingJetStream {
+		s.turn.member.endLingering()
 		s.runDispatched()
 	}
 }

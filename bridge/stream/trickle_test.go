@@ -206,16 +206,38 @@ func TestRoundRobinAfterLingering(t *testing.T) {
 	}
 }
 
-// TestStopWhileLingering checks that the messages that reach the pull of a stopping subscription keep their order, and
-// do not count as redelivered.
+// TestStopWhileLingering checks that a subscription that joins while another one stops gets the requeued messages
+// first. The messages that only reached the lingering pull keep their order, and do not count as redelivered.
 func TestStopWhileLingering(t *testing.T) {
 	t.Parallel()
 	tr := startTrickle(t, queue.Settings{})
 	tr.passMessagesUntil(tr.sub.HasLingeringPull)
+	tr.MustSend(destination, "unacked")
+	tr.consumer.NextMessage(t)
 	tr.consumer.Close()
 	tr.sub.Halt()
 	tr.sendBurst(6)
-	tr.unsubscribe()
+	<-tr.sub.Halted()
+	if !tr.sub.HasLingeringPull() {
+		tr.unsubscribe() // The machine is so slow that the trickle has ended, so a new subscription would not wait.
+	}
+	go tr.unsubscribe()
 	next, _, _ := tr.subscribe()
+	next.ExpectBodies(t, "unacked")
 	next.ExpectFirstDeliveries(t, bridgetest.NumberedBodies(0, 6)...)
+}
+
+// TestNoLingeringDuringRedelivery checks that redelivered messages do not count as a trickle.
+func TestNoLingeringDuringRedelivery(t *testing.T) {
+	t.Parallel()
+	tr := startTrickle(t, queue.Settings{})
+	tr.sendBurst(20)
+	tr.consumer.ExpectNumberedBodies(t, 0, 19)
+	tr.unsubscribe()
+	next, sub, _ := tr.subscribe()
+	next.ExpectNumberedBodies(t, 0, 19)
+	tr.WaitForOpenPulls("trickle", 1)
+	if sub.HasLingeringPull() {
+		t.Error("a pull lingers")
+	}
 }

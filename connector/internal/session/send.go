@@ -101,10 +101,10 @@ func (c *Conn) sendToOneDestination(f *frame.Frame) error {
 	return nil
 }
 
-// store passes a message to JetStream. If a SEND to a queue asks for no receipt, its disk sync may be put off. That
-// delay is not part of the publish duration in the metrics.
+// store passes a message to JetStream. If a SEND to an ordinary queue asks for no receipt, its disk sync may be put
+// off. That delay is not part of the publish duration in the metrics.
 func (c *Conn) store(s bridge.Send, receiptID string) {
-	mayDeferSync := receiptID == "" && s.Route.Pattern == router.Queues
+	mayDeferSync := receiptID == "" && s.Route.Pattern == router.Queues && !s.Route.IsSessionQueue
 	slot := c.reserveSlot(receiptSlot{receiptID: receiptID, frameBytes: message.Size(s.Headers, s.Body)}, mayDeferSync)
 	timing := &publishTiming{timer: c.env.storeTimers[s.Route.Pattern], start: time.Now()}
 	if mayDeferSync {

@@ -73,8 +73,17 @@ func TestNewDurableDuringPartition(t *testing.T) {
 			change(c, (*faultproxy.Proxy).Restore)
 			rig.Connect(t, c.nodes[subscriberNode].TCPAddr).PublishWithReceipt("/topic/new", "end")
 			received := readUntilEnd(subscriber)
-			if lost := slices.DeleteFunc(confirmed, func(body string) bool { return slices.Contains(received, body) }); len(lost) > 0 {
-				t.Errorf("the confirmed messages %q are lost", lost)
+			// A delivery is dropped if the consumer's leader changes at that moment. JetStream repeats it after the ack
+			// wait, so it can follow the last message.
+			for _, body := range confirmed {
+				for !slices.Contains(received, body) {
+					f, err := subscriber.Expect("MESSAGE", poll.Timeout)
+					if err != nil {
+						t.Fatalf("the confirmed message %s is lost: %v", body, err)
+					}
+					t.Logf("message %s arrived late, with redelivered:%s", f.Body, f.Get("redelivered"))
+					received = append(received, string(f.Body))
+				}
 			}
 		})
 	}

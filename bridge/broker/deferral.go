@@ -15,12 +15,16 @@ type Deferral struct {
 	onStored func()
 }
 
+// SyncsBeforePubAck reports whether PubAcks wait for natstomp's own disk syncs. That is the case only on a single node
+// with durability "fsync".
+func (b *Broker) SyncsBeforePubAck() bool { return b.DataConn.holdResponseUntilSynced != nil }
+
 // NewDeferral returns a Deferral that is valid until the next call of HurrySyncs. onStored is called when JetStream has
 // stored all messages of the publish and only the sync remains. It must not block.
 //
-// The result is zero, and onStored is never called, if onStored is nil or PubAcks do not wait for natstomp's own syncs.
+// The result is zero, and onStored is never called, if onStored is nil or SyncsBeforePubAck is false.
 func (b *Broker) NewDeferral(onStored func()) Deferral {
-	if onStored == nil || b.DataConn.holdResponseUntilSynced == nil {
+	if onStored == nil || !b.SyncsBeforePubAck() {
 		return Deferral{}
 	}
 	return Deferral{b.syncer.NewTicket(), onStored}

@@ -137,10 +137,10 @@ func toStoreError(err error) error {
 	return fmt.Errorf("%w: %w; fix the disk, then restart natstomp", ErrStoreUnavailable, err)
 }
 
-// AwaitDurable waits until a stream's configuration, messages and consumer configurations are on disk. It only waits if
-// natstomp syncs the store itself with durability "fsync". Otherwise it returns immediately.
+// AwaitDurable waits until a stream's configuration, messages and consumer configurations are on disk. It returns
+// immediately if SyncsBeforePubAck is false.
 func (b *Broker) AwaitDurable(ctx context.Context, stream string) error {
-	if b.DataConn.holdResponseUntilSynced == nil {
+	if !b.SyncsBeforePubAck() {
 		return nil
 	}
 	done := make(chan error, 1)

@@ -108,6 +108,7 @@ func (c *Conn) handleResponse(m *nats.Msg) {
 	}
 	c.holdResponseUntilSynced(m, deferral.ticket, func(err error) {
 		c.heldResponseCount.Add(-1)
+		// The slot is looked up again, because the request may have timed out during the sync.
 		c.requests.completeRequest(m.Subject, m, toStoreError(err))
 	})
 }

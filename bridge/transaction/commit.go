@@ -110,7 +110,7 @@ func (l *Log) Commit(tx Transaction, done func(error)) {
 // The parts reach the disk no later than the caller's next record. A power cut therefore cannot lose them and keep the
 // parts of the next transaction, which would change the order.
 func (l *Log) commitWithoutSecondSync(tx Transaction) error {
-	if l.cfg.Broker.IsShared() {
+	if !l.cfg.Broker.SyncsBeforePubAck() {
 		return l.commitWithRecord(tx)
 	}
 	result := make(chan error, 2)
@@ -144,14 +144,7 @@ func (l *Log) commitWithRecord(tx Transaction) error {
 		return err
 	}
 	defer releaseSessionQueues()
-	// The acks and each part report one step.
-	stepDone := stream.CallAfterNResults(1+len(rec.parts), func(err error) {
-		if err == nil && tx.onStored != nil {
-			l.distrustRedeliveriesIfLate(rec)
-			tx.onStored()
-		}
-	})
-	deferral := l.cfg.Broker.NewDeferral(func() { stepDone(nil) })
+	deferral, onAcked := l.newDeferral(rec, tx.onStored)
 	reservations, err := l.reserveRoom(rec)
 	if err != nil {
 		return err
@@ -168,10 +161,10 @@ func (l *Log) commitWithRecord(tx Transaction) error {
 	if err != nil {
 		return err
 	}
-	if tx.onStored == nil || len(rec.fastBatchStarts) < len(rec.parts) {
-		deferral = broker.Deferral{}
+	if len(rec.fastBatchStarts) < len(rec.parts) {
+		deferral = broker.Deferral{} // The caller waits for the sync of the other parts.
 	}
-	if err = l.apply(rec, reservations, writtenAt, deferral, stepDone); err == nil {
+	if err = l.apply(rec, reservations, writtenAt, deferral, onAcked); err == nil {
 		l.scheduleCleanup(rec, true)
 		return nil
 	}
@@ -181,4 +174,20 @@ func (l *Log) commitWithRecord(tx Transaction) error {
 		return fmt.Errorf("%w: %w", ErrCommitInDoubt, stream.ErrStopped)
 	}
 	return nil
+}
+
+// newDeferral returns the arguments for apply that call onStored once the acks of rec are confirmed and all its parts
+// are stored. If onStored is nil, they have no effect.
+func (l *Log) newDeferral(rec *redoRecord, onStored func()) (_ broker.Deferral, onAcked func(error)) {
+	if onStored == nil {
+		return broker.Deferral{}, func(error) {}
+	}
+	// The acks and each part report one step.
+	stepDone := stream.CallAfterNResults(1+len(rec.parts), func(err error) {
+		if err == nil {
+			l.distrustRedeliveriesIfLate(rec)
+			onStored()
+		}
+	})
+	return l.cfg.Broker.NewDeferral(func() { stepDone(nil) }), stepDone
 }

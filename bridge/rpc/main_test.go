@@ -16,7 +16,7 @@ import (
 	"github.com/natstomp/natstomp/connector/config"
 	"github.com/natstomp/natstomp/connector/frame"
 	"github.com/natstomp/natstomp/router"
-	"github.com/natstomp/natstomp/test/fixture/natstest"
+	"github.com/natstomp/natstomp/test/fixture/brokertest"
 	"github.com/natstomp/natstomp/test/fixture/poll"
 )
 
@@ -34,17 +34,7 @@ type testNode struct {
 
 func newTestNode(t testing.TB) *testNode {
 	t.Helper()
-	cfg := config.DefaultNATS()
-	cfg.Embedded.StoreDir, cfg.Embedded.Listen, cfg.Embedded.Durability = natstest.StoreDir(t), "off", config.DurabilityMemory
-	b, err := broker.Start(t.Context(), cfg, broker.Options{Logger: slog.New(slog.DiscardHandler), MaxPayload: 2 << 20})
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() {
-		if err := b.Stop(poll.Timeout, broker.DeliveryWatermarks{}); err != nil {
-			t.Error(err)
-		}
-	})
+	b := brokertest.Start(t, config.DurabilityMemory)
 	r, err := router.New(config.DefaultDestinations())
 	if err != nil {
 		t.Fatal(err)

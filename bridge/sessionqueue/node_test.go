@@ -12,14 +12,13 @@ import (
 
 	"github.com/nats-io/nats.go"
 
-	"github.com/natstomp/natstomp/bridge/broker"
 	"github.com/natstomp/natstomp/bridge/cluster"
 	"github.com/natstomp/natstomp/bridge/message"
 	"github.com/natstomp/natstomp/bridge/stream"
 	"github.com/natstomp/natstomp/connector/config"
 	"github.com/natstomp/natstomp/connector/frame"
 	"github.com/natstomp/natstomp/router"
-	"github.com/natstomp/natstomp/test/fixture/natstest"
+	"github.com/natstomp/natstomp/test/fixture/brokertest"
 	"github.com/natstomp/natstomp/test/fixture/poll"
 )
 
@@ -33,19 +32,9 @@ type testNode struct {
 func newTestNode(t *testing.T, nodeConfig Config) testNode {
 	t.Helper()
 	t.Parallel()
-	cfg, log := config.DefaultNATS(), slog.New(slog.DiscardHandler)
-	cfg.Embedded = config.EmbeddedNATS{StoreDir: natstest.StoreDir(t), Listen: "off", Durability: config.DurabilityMemory}
-	b, err := broker.Start(t.Context(), cfg, broker.Options{Logger: log, MaxPayload: 1 << 20})
-	if err != nil {
-		t.Fatal(err)
-	}
+	b, log := brokertest.Start(t, config.DurabilityMemory), slog.New(slog.DiscardHandler)
 	streams := stream.New(stream.Config{Broker: b, Logger: log, AuditLogger: log, PublishTimeout: poll.Timeout, OnDataLoss: func(string) {}})
-	t.Cleanup(func() {
-		streams.Stop()
-		if err := b.Stop(time.Minute, broker.DeliveryWatermarks{}); err != nil {
-			t.Error(err)
-		}
-	})
+	t.Cleanup(streams.Stop)
 	nodeConfig.IsEnabled, nodeConfig.UserShare = true, 0.5
 	nodeConfig.Broker, nodeConfig.Streams, nodeConfig.Locker, nodeConfig.Logger = b, streams, cluster.NewLocker(b, streams, log), log
 	n := testNode{New(nodeConfig), t}

@@ -1,19 +1,17 @@
 package stream_test
 
 import (
-	"log/slog"
 	"strings"
 	"sync"
 	"testing"
 	"time"
 
 	"github.com/natstomp/natstomp/bridge"
-	"github.com/natstomp/natstomp/bridge/broker"
 	"github.com/natstomp/natstomp/bridge/queue"
 	"github.com/natstomp/natstomp/bridge/stream"
 	"github.com/natstomp/natstomp/connector/config"
 	"github.com/natstomp/natstomp/test/fixture/bridgetest"
-	"github.com/natstomp/natstomp/test/fixture/natstest"
+	"github.com/natstomp/natstomp/test/fixture/brokertest"
 	"github.com/natstomp/natstomp/test/fixture/poll"
 )
 
@@ -30,17 +28,7 @@ type trickle struct {
 // startTrickle starts the node. Its JS field is a native client, whose requests do not release held acks.
 func startTrickle(t *testing.T, settings queue.Settings) *trickle {
 	t.Helper()
-	cfg := config.DefaultNATS()
-	cfg.Embedded = config.EmbeddedNATS{StoreDir: natstest.StoreDir(t), Listen: "off", Durability: config.DurabilityOS}
-	b, err := broker.Start(t.Context(), cfg, broker.Options{Logger: slog.New(slog.DiscardHandler), MaxPayload: 1 << 20})
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() {
-		if err := b.Stop(time.Minute, broker.DeliveryWatermarks{}); err != nil {
-			t.Error(err)
-		}
-	})
+	b := brokertest.Start(t, config.DurabilityOS)
 	tr := &trickle{Node: bridgetest.StartBridge(t, b.WildcardConn.Conn, b, bridgetest.WithQueueSettings(settings))}
 	tr.consumer, tr.sub, tr.unsubscribe = tr.subscribe()
 	return tr

@@ -2,20 +2,17 @@ package transaction_test
 
 import (
 	"errors"
-	"log/slog"
 	"os"
-	"path/filepath"
 	"sync"
 	"syscall"
 	"testing"
 	"time"
 
-	"github.com/natstomp/natstomp/bridge/broker"
 	"github.com/natstomp/natstomp/bridge/queue"
 	"github.com/natstomp/natstomp/bridge/stream"
 	"github.com/natstomp/natstomp/bridge/transaction"
-	"github.com/natstomp/natstomp/connector/config"
 	"github.com/natstomp/natstomp/test/fixture/bridgetest"
+	"github.com/natstomp/natstomp/test/fixture/brokertest"
 	"github.com/natstomp/natstomp/test/fixture/poll"
 )
 
@@ -23,22 +20,13 @@ import (
 // in the queue, but it must not be delivered.
 func TestCommitDoesNotWaitForSyncOfParts(t *testing.T) {
 	t.Parallel()
-	cfg := config.DefaultNATS()
-	cfg.Embedded = config.EmbeddedNATS{StoreDir: t.TempDir(), Listen: "off", Durability: config.DurabilityFsync}
-	b, err := broker.Start(t.Context(), cfg, broker.Options{Logger: slog.New(slog.DiscardHandler), MaxPayload: 1 << 20})
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { _ = b.Stop(time.Minute, broker.DeliveryWatermarks{}) }) // The blocked sync fails in the end.
-	if b.Durability() != config.DurabilityFsync {
-		t.Skipf("natstomp does not sync %s", cfg.Embedded.StoreDir)
-	}
+	b, unusedBlockFile := brokertest.StartForSyncFault(t)
 	node := bridgetest.StartBridge(t, b.WildcardConn.Conn, b, nil)
 	consumer := bridgetest.NewConsumer(10)
 	defer node.Subscribe("/queue/out", consumer).Stop(consumer.TakeUnacked)
 
 	// Opening a named pipe for reading blocks until it is opened for writing.
-	pipe := filepath.Join(cfg.Embedded.StoreDir, "jetstream", "$G", "streams", queue.StreamName("out"), "msgs", "0.blk")
+	pipe := unusedBlockFile(queue.StreamName("out"))
 	if err := syscall.Mkfifo(pipe, 0o600); err != nil {
 		t.Fatal(err)
 	}
@@ -55,6 +43,7 @@ func TestCommitDoesNotWaitForSyncOfParts(t *testing.T) {
 	go func() {
 		result <- bridgetest.CommitWithRecord(log, transaction.Transaction{Sends: node.NewSingleSend("/queue/out")})
 	}()
+	var err error
 	select {
 	case err = <-result:
 	case <-time.After(poll.Timeout / 2): // After poll.Timeout, a commit that waits for the sync gives up and succeeds.

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"os"
-	"path/filepath"
 	"strconv"
 	"strings"
 	"testing"
@@ -16,9 +15,9 @@ import (
 	"github.com/natstomp/natstomp/bridge/storedtopic"
 	"github.com/natstomp/natstomp/bridge/stream"
 	"github.com/natstomp/natstomp/bridge/transaction"
-	"github.com/natstomp/natstomp/connector/config"
 	"github.com/natstomp/natstomp/router"
 	"github.com/natstomp/natstomp/test/fixture/bridgetest"
+	"github.com/natstomp/natstomp/test/fixture/brokertest"
 	"github.com/natstomp/natstomp/test/fixture/poll"
 	"github.com/natstomp/natstomp/test/fixture/tier"
 )
@@ -297,16 +296,7 @@ func TestUnreachableInputKeepsItsRecord(t *testing.T) {
 // gone after a restart.
 func TestUnsyncedRecordDoesNotAckInput(t *testing.T) {
 	t.Parallel()
-	cfg := config.DefaultNATS()
-	cfg.Embedded.StoreDir, cfg.Embedded.Listen = t.TempDir(), "off"
-	b, err := broker.Start(t.Context(), cfg, broker.Options{Logger: (&bridgetest.LogBuffer{}).Logger(), MaxPayload: 1 << 20})
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { _ = b.Stop(poll.Timeout, broker.DeliveryWatermarks{}) }) // An error is expected, because the disk has failed.
-	if b.Durability() != config.DurabilityFsync {
-		t.Skipf("%s is in memory", cfg.Embedded.StoreDir)
-	}
+	b, unusedBlockFile := brokertest.StartForSyncFault(t)
 	node := bridgetest.StartBridge(t, b.WildcardConn.Conn, b, nil)
 	node.MustSend("/queue/in", "job")
 	consumer := bridgetest.NewConsumer(1)
@@ -318,10 +308,10 @@ func TestUnsyncedRecordDoesNotAckInput(t *testing.T) {
 	}
 	// Simulate a disk error by adding a block file that is a symlink to the null device. Calling fsync on that file
 	// fails.
-	if err := os.Symlink(os.DevNull, filepath.Join(cfg.Embedded.StoreDir, "jetstream", "$G", "streams", redoStreamName, "msgs", "0.blk")); err != nil {
+	if err := os.Symlink(os.DevNull, unusedBlockFile(redoStreamName)); err != nil {
 		t.Fatal(err)
 	}
-	err = bridgetest.CommitWithRecord(r, transaction.Transaction{Sends: node.NewSingleSend("/queue/out"), Acks: consumer.TakeUnacked(), OldestDeliveryAt: time.Now()})
+	err := bridgetest.CommitWithRecord(r, transaction.Transaction{Sends: node.NewSingleSend("/queue/out"), Acks: consumer.TakeUnacked(), OldestDeliveryAt: time.Now()})
 	// Commit must fail with ErrStoreUnavailable. If it has written a redo record, the error must also wrap
 	// ErrCommitInDoubt. Commit writes no record if the background disk sync has already failed.
 	if wasRedoRecordWritten := node.StreamMessageCount(redoStreamName) > 1; !errors.Is(err, broker.ErrStoreUnavailable) || wasRedoRecordWritten && !errors.Is(err, transaction.ErrCommitInDoubt) {

@@ -1,12 +1,18 @@
+//go:build linux
+
 package security_test
 
 import (
 	"bytes"
+	"errors"
 	"io"
 	"net"
 	"sync"
+	"syscall"
 	"testing"
 	"time"
+
+	"golang.org/x/sys/unix"
 
 	"github.com/natstomp/natstomp/test/fixture/poll"
 	"github.com/natstomp/natstomp/test/fixture/rig"
@@ -14,8 +20,15 @@ import (
 	"github.com/natstomp/natstomp/test/fixture/testserver"
 )
 
-// attackerDialer connects from a different address than ann does.
-var attackerDialer = net.Dialer{LocalAddr: &net.TCPAddr{IP: net.IPv4(127, 0, 0, 2)}, Timeout: poll.Timeout}
+// attackerDialer connects from a different address than ann does. Only Linux has a second loopback address by default.
+var attackerDialer = net.Dialer{LocalAddr: &net.TCPAddr{IP: net.IPv4(127, 0, 0, 2)}, Timeout: poll.Timeout, Control: choosePortOnConnect}
+
+// choosePortOnConnect keeps bind from searching for a free port. With thousands of sockets, that search takes seconds
+// of CPU time, which would delay ann's clients.
+func choosePortOnConnect(_, _ string, c syscall.RawConn) (err error) {
+	controlErr := c.Control(func(fd uintptr) { err = unix.SetsockoptInt(int(fd), unix.IPPROTO_IP, unix.IP_BIND_ADDRESS_NO_PORT, 1) })
+	return errors.Join(controlErr, err)
+}
 
 // attacker is the hostile user eve. The server may refuse anything that she does, so an ERROR does not fail the test.
 // Her connections stay open until the test ends. The methods are safe for concurrent use.

@@ -1,8 +1,9 @@
+//go:build linux
+
 package security_test
 
 import (
 	"fmt"
-	"runtime"
 	"slices"
 	"strings"
 	"testing"
@@ -51,9 +52,6 @@ queues:
 
 func TestIsolation(t *testing.T) {
 	tier.Long(t)
-	if runtime.GOOS != "linux" {
-		t.Skip("the attacker needs a second loopback address")
-	}
 	for _, a := range attacks {
 		t.Run(a.name, func(t *testing.T) {
 			srv := startAttackedServer(t, a)

@@ -8,9 +8,13 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/nats-io/nats.go/jetstream"
+
 	"github.com/natstomp/natstomp/bridge/broker"
 	"github.com/natstomp/natstomp/connector/config"
+	"github.com/natstomp/natstomp/test/fixture/natstest"
 	"github.com/natstomp/natstomp/test/fixture/poll"
+	"github.com/natstomp/natstomp/test/fixture/rig"
 	"github.com/natstomp/natstomp/test/fixture/testserver"
 )
 
@@ -57,5 +61,40 @@ func TestAwaitFailure(t *testing.T) {
 	defer cancel()
 	if err := b.AwaitFailure(ctx); err == nil || !strings.Contains(err.Error(), "has disabled JetStream") {
 		t.Errorf("got %v", err)
+	}
+}
+
+// TestInterruptedStreamUpdate restarts a single node that has written a stream's new configuration, but not its
+// checksum. The stream must keep its messages and its consumer.
+func TestInterruptedStreamUpdate(t *testing.T) {
+	t.Parallel()
+	for name, serverConfig := range map[string]string{"plain": "jetstream: {}", "encrypted": "jetstream: {key: secret}"} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			cfg, ctx := testConfig(t), t.Context()
+			cfg.Embedded.ConfigFile = rig.WriteFile(t, "nats.conf", serverConfig)
+			b := startBroker(t, cfg)
+			_, streamErr := b.JS.CreateStream(ctx, jetstream.StreamConfig{Name: "S", Subjects: []string{"s"}})
+			_, consumerErr := b.JS.CreateConsumer(ctx, "S", jetstream.ConsumerConfig{Durable: "c"})
+			if err := errors.Join(streamErr, consumerErr, publish(b, "s", nil)); err != nil {
+				t.Error(err)
+			}
+			unblock := natstest.BlockWrites(t, filepath.Join(natstest.StreamDir(cfg.Embedded.StoreDir, "S"), "meta.sum"))
+			if _, err := b.JS.UpdateStream(ctx, jetstream.StreamConfig{Name: "S", Subjects: []string{"s", "t"}}); err == nil {
+				t.Error("the update succeeded")
+			}
+			unblock()
+			stopBroker(t, b, nil)
+
+			b = startBroker(t, cfg)
+			defer stopBroker(t, b, nil)
+			c, err := b.JS.Consumer(ctx, "S", "c")
+			if err != nil {
+				t.Fatal(err)
+			}
+			if got := c.CachedInfo().NumPending; got != 1 {
+				t.Errorf("got %d messages, want 1", got)
+			}
+		})
 	}
 }

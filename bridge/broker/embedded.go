@@ -71,6 +71,8 @@ func (b *Broker) prepareEmbedded(ctx context.Context, o Options) (*server.Option
 	}
 	if err == nil && b.IsCluster() {
 		err = nodestore.DiscardConsumerStates(dir)
+	} else if err == nil {
+		err = nodestore.RepairConfigChecksums(dir, b.log)
 	}
 	return opts, err
 }

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"sync"
 	"time"
 
 	"github.com/nats-io/nats.go/jetstream"
@@ -31,6 +32,8 @@ type Locker struct {
 	broker  *broker.Broker
 	streams *stream.Client
 	log     *slog.Logger
+	// failedUpdates has the names of the streams whose last update has failed as its keys.
+	failedUpdates sync.Map
 }
 
 // NewLocker returns a Locker. It does not contact NATS.

@@ -15,7 +15,7 @@ type StreamChange func(current *jetstream.StreamInfo, cfg *jetstream.StreamConfi
 
 // UpdateStream changes the configuration of a stream and returns the stream's new state. An update replaces the whole
 // configuration, so UpdateStream reads and writes it under a lock. Concurrent calls on any nodes therefore cannot undo
-// each other's changes. It does not retry.
+// each other's changes. It does not retry. An unchanged configuration is written only if HasFailedUpdate is true.
 func (l *Locker) UpdateStream(ctx context.Context, name string, change StreamChange) (*jetstream.StreamInfo, error) {
 	unlock, err := l.lock(ctx, "stream."+name)
 	if err != nil {
@@ -31,12 +31,21 @@ func (l *Locker) UpdateStream(ctx context.Context, name string, change StreamCha
 	if err := change(info, &cfg); err != nil {
 		return nil, err
 	}
-	if reflect.DeepEqual(cfg, info.Config) {
+	if reflect.DeepEqual(cfg, info.Config) && !l.HasFailedUpdate(name) {
 		return info, nil
 	}
 	s, err := l.broker.JS.UpdateStream(ctx, cfg)
 	if err != nil {
+		l.failedUpdates.Store(name, nil)
 		return nil, fmt.Errorf("updating stream %s: %w", name, err)
 	}
+	l.failedUpdates.Delete(name)
 	return s.CachedInfo(), nil
+}
+
+// HasFailedUpdate reports whether this node's last update of a stream has failed. The configuration that NATS reports
+// may then be lost in a restart, because nats-server applies an update even if it cannot write it to disk.
+func (l *Locker) HasFailedUpdate(name string) bool {
+	_, ok := l.failedUpdates.Load(name)
+	return ok
 }

@@ -3,9 +3,13 @@ package storedtopic_test
 import (
 	"errors"
 	"fmt"
+	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/nats-io/nats-server/v2/server"
 
 	"github.com/natstomp/natstomp/bridge"
 	"github.com/natstomp/natstomp/bridge/message"
@@ -14,6 +18,7 @@ import (
 	"github.com/natstomp/natstomp/connector/frame"
 	"github.com/natstomp/natstomp/router"
 	"github.com/natstomp/natstomp/test/fixture/bridgetest"
+	"github.com/natstomp/natstomp/test/fixture/natstest"
 	"github.com/natstomp/natstomp/test/fixture/tier"
 )
 
@@ -269,4 +274,36 @@ func TestUnackedAreRedeliveredFirstAfterCrash(t *testing.T) {
 	secondSub := restartedNode.SubscribeDurable("/topic-store/a", id, nil, secondConsumer)
 	defer func() { secondSub.Stop(secondConsumer.TakeUnacked) }()
 	secondConsumer.ExpectBodies(t, "1", "2", "4", "5", "6", "7", "8", "9")
+}
+
+// TestDurableAfterFailedStreamUpdate subscribes while NATS cannot write the stream's new subject to disk. NATS reports
+// that subject until it restarts. A repeated SUBSCRIBE must not rely on it.
+func TestDurableAfterFailedStreamUpdate(t *testing.T) {
+	t.Parallel()
+	opts := server.Options{DontListen: true, StoreDir: natstest.StoreDir(t)}
+	srv := bridgetest.StartNATSWith(t, opts)
+	node := bridgetest.NewNodeOnServer(t, srv, nil)
+	id, consumer := storedtopic.DurableID{Name: "n"}, bridgetest.NewConsumer(1)
+	node.SubscribeDurable("/topic/other", storedtopic.DurableID{Name: "other"}, nil, consumer).Stop(consumer.TakeUnacked)
+
+	unblock := natstest.BlockWrites(t, filepath.Join(natstest.StreamDir(opts.StoreDir, "DURABLE_TOPICS"), "meta.inf"))
+	for attempt := range 3 {
+		if attempt == 2 {
+			node.StoredTopics.RefreshIndex() // The node now regards the topic as stored.
+		}
+		if sub, err := node.TrySubscribeDurable("/topic/a", id, nil, consumer); err == nil {
+			t.Errorf("attempt %d succeeded although the topic is not on disk", attempt)
+			sub.Stop(consumer.TakeUnacked)
+		}
+	}
+	unblock()
+	node.SubscribeDurable("/topic/a", id, nil, consumer).Stop(consumer.TakeUnacked)
+	node.StopBridge()
+	srv.Shutdown()
+	srv.WaitForShutdown()
+
+	node = bridgetest.NewNodeOnServer(t, bridgetest.StartNATSWith(t, opts), nil)
+	if got, want := storedSubjects(node, "DURABLE_TOPICS"), []string{"a", "other"}; !slices.Equal(got, want) {
+		t.Errorf("after a restart: got the subjects %v, want %v", got, want)
+	}
 }

@@ -181,7 +181,8 @@ func (m *Manager) pruneSubjects() {
 // too, because a node may have crashed between creating the subscription and adding its subjects.
 func (m *Manager) ensureSubjects(filters []string, filtersChanged bool, owner string) error {
 	index := m.subjectIndex.Load()
-	if !filtersChanged && !slices.ContainsFunc(filters, func(filter string) bool { return index.findStream(filter) == nil }) {
+	isStored := !slices.ContainsFunc(filters, func(filter string) bool { return index.findStream(filter) == nil })
+	if isStored && !filtersChanged && !m.cfg.Locker.HasFailedUpdate(durableTopicsStreamName) {
 		return nil
 	}
 	endTurn := m.subjectTurns.Wait(owner)

@@ -2,5 +2,6 @@
 // the name of a cluster node, and prevents a directory from being used both by a single node and by a cluster.
 //
 // Start with name.go, which names the node, and damage.go, which finds the damaged files. blocks.go checks message
-// blocks, and file_list.go notices missing files. replica.go and consumers.go prepare the data of a cluster node.
+// blocks, and file_list.go notices missing files. replica.go and consumers.go prepare the data of a cluster node,
+// and stream_config.go that of a single node.
 package nodestore

@@ -79,7 +79,7 @@ func TestInterruptedStreamUpdate(t *testing.T) {
 			if err := errors.Join(streamErr, consumerErr, publish(b, "s", nil)); err != nil {
 				t.Error(err)
 			}
-			unblock := natstest.BlockWrites(t, filepath.Join(natstest.StreamDir(cfg.Embedded.StoreDir, "S"), "meta.sum"))
+			unblock := natstest.BlockWrites(t, filepath.Join(streamDir(cfg, "S"), "meta.sum"))
 			if _, err := b.JS.UpdateStream(ctx, jetstream.StreamConfig{Name: "S", Subjects: []string{"s", "t"}}); err == nil {
 				t.Error("the update succeeded")
 			}

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"os"
-	"path/filepath"
 	"testing"
 	"time"
 
@@ -14,6 +13,7 @@ import (
 	"github.com/natstomp/natstomp/bridge/broker"
 	"github.com/natstomp/natstomp/bridge/internal/fsync"
 	"github.com/natstomp/natstomp/connector/config"
+	"github.com/natstomp/natstomp/test/fixture/brokertest"
 	"github.com/natstomp/natstomp/test/fixture/tier"
 )
 
@@ -28,7 +28,7 @@ func publish(b *broker.Broker, subject string, h nats.Header) error {
 // to /dev/null, on which fsync returns an error.
 func makeSyncsFail(t *testing.T, cfg broker.Config) {
 	t.Helper()
-	if err := os.Symlink(os.DevNull, filepath.Join(cfg.Embedded.StoreDir, "jetstream", "$G", "streams", "S", "msgs", "0.blk")); err != nil {
+	if err := os.Symlink(os.DevNull, brokertest.UnusedBlockFile(cfg.Embedded.StoreDir, "S")); err != nil {
 		t.Fatal(err)
 	}
 }

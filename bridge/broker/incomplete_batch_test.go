@@ -43,7 +43,7 @@ func TestIncompleteBatchAfterPowerCut(t *testing.T) {
 			if err := errors.Join(storeBatch(b, "first", tt.withMsgIDs), storeBatch(b, "second", tt.withMsgIDs), b.Stop(time.Minute, broker.DeliveryWatermarks{})); err != nil {
 				t.Fatal(err)
 			}
-			dir := filepath.Join(cfg.Embedded.StoreDir, "jetstream", "$G", "streams", "S", "msgs")
+			dir := filepath.Join(streamDir(cfg, "S"), "msgs")
 			blockFileData, err := os.ReadFile(filepath.Join(dir, "1.blk"))
 			if tt.firstLostBody != "" {
 				err = errors.Join(err, os.Truncate(filepath.Join(dir, "1.blk"), int64(bytes.Index(blockFileData, []byte(tt.firstLostBody)))))

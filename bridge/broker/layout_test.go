@@ -14,6 +14,7 @@ import (
 	"github.com/natstomp/natstomp/bridge/internal/fsync"
 	"github.com/natstomp/natstomp/connector"
 	"github.com/natstomp/natstomp/connector/config"
+	"github.com/natstomp/natstomp/test/fixture/natstest"
 	"github.com/natstomp/natstomp/test/fixture/rig"
 	"github.com/natstomp/natstomp/test/fixture/tier"
 )
@@ -31,7 +32,7 @@ func fsyncConfig(t *testing.T) broker.Config {
 
 // streamDir returns the directory in which the embedded server stores a stream.
 func streamDir(cfg broker.Config, stream string) string {
-	return filepath.Join(cfg.Embedded.StoreDir, "jetstream", "$G", "streams", stream)
+	return natstest.StreamDir(cfg.Embedded.StoreDir, stream)
 }
 
 // TestUnknownLayoutFailsPubAck checks that a publish fails if natstomp cannot find the stream's files to sync them. The

@@ -179,7 +179,7 @@ func TestMissingStreamsAreReported(t *testing.T) {
 				t.Fatal(err)
 			}
 			for stream := range want {
-				if err := os.RemoveAll(filepath.Join(dir, "jetstream", "$G", "streams", stream)); err != nil {
+				if err := os.RemoveAll(natstest.StreamDir(dir, stream)); err != nil {
 					t.Fatal(err)
 				}
 			}

@@ -20,13 +20,13 @@ import (
 // in the queue, but it must not be delivered.
 func TestCommitDoesNotWaitForSyncOfParts(t *testing.T) {
 	t.Parallel()
-	b, unusedBlockFile := brokertest.StartForSyncFault(t)
+	b, storeDir := brokertest.StartForSyncFault(t)
 	node := bridgetest.StartBridge(t, b.WildcardConn.Conn, b, nil)
 	consumer := bridgetest.NewConsumer(10)
 	defer node.Subscribe("/queue/out", consumer).Stop(consumer.TakeUnacked)
 
 	// Opening a named pipe for reading blocks until it is opened for writing.
-	pipe := unusedBlockFile(queue.StreamName("out"))
+	pipe := brokertest.UnusedBlockFile(storeDir, queue.StreamName("out"))
 	if err := syscall.Mkfifo(pipe, 0o600); err != nil {
 		t.Fatal(err)
 	}

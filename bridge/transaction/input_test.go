@@ -296,7 +296,7 @@ func TestUnreachableInputKeepsItsRecord(t *testing.T) {
 // gone after a restart.
 func TestUnsyncedRecordDoesNotAckInput(t *testing.T) {
 	t.Parallel()
-	b, unusedBlockFile := brokertest.StartForSyncFault(t)
+	b, storeDir := brokertest.StartForSyncFault(t)
 	node := bridgetest.StartBridge(t, b.WildcardConn.Conn, b, nil)
 	node.MustSend("/queue/in", "job")
 	consumer := bridgetest.NewConsumer(1)
@@ -308,7 +308,7 @@ func TestUnsyncedRecordDoesNotAckInput(t *testing.T) {
 	}
 	// Simulate a disk error by adding a block file that is a symlink to the null device. Calling fsync on that file
 	// fails.
-	if err := os.Symlink(os.DevNull, unusedBlockFile(redoStreamName)); err != nil {
+	if err := os.Symlink(os.DevNull, brokertest.UnusedBlockFile(storeDir, redoStreamName)); err != nil {
 		t.Fatal(err)
 	}
 	err := bridgetest.CommitWithRecord(r, transaction.Transaction{Sends: node.NewSingleSend("/queue/out"), Acks: consumer.TakeUnacked(), OldestDeliveryAt: time.Now()})

@@ -89,7 +89,7 @@ func TestPowerCutAfterKill(t *testing.T) {
 	testserver.WaitUntilReady(t, srv,
 		testserver.StartClusterNode(t, "b", routes[1], routes), testserver.StartClusterNode(t, "c", routes[2], routes))
 	rig.Connect(t, srv.TCPAddr).PublishWithReceipt("/queue/a", "hello")
-	path := filepath.Join(d.dir, "jetstream", "$G", "streams", rig.QueueStream("a"), "msgs", "1.blk")
+	path := filepath.Join(natstest.StreamDir(d.dir, rig.QueueStream("a")), "msgs", "1.blk")
 	poll.True(t, "the block is empty", func() bool { info, err := os.Stat(path); return err == nil && info.Size() > 0 })
 	// As after a catch-up, a snapshot covers the message. A new copy of its block is not synced.
 	must(t, srv.Stop())

@@ -14,6 +14,7 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/natstomp/natstomp/test/fixture/faultproxy"
+	"github.com/natstomp/natstomp/test/fixture/natstest"
 	"github.com/natstomp/natstomp/test/fixture/rig"
 	"github.com/natstomp/natstomp/test/fixture/testserver"
 )
@@ -219,7 +220,7 @@ func (s *scenario) damagedStore(node int) {
 		must(s.t, s.nodes[node].Stop())
 	}
 	s.createDuringFault()
-	file := filepath.Join(s.dataDir(node), "jetstream", "$G", "streams", rig.QueueStream("backlog"), "msgs", "1.blk")
+	file := filepath.Join(natstest.StreamDir(s.dataDir(node), rig.QueueStream("backlog")), "msgs", "1.blk")
 	data, err := os.ReadFile(file)
 	must(s.t, err)
 	// Damage at the end of the newest file looks like an interrupted write, which the other nodes repair.

@@ -15,6 +15,7 @@ import (
 	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
 
+	"github.com/natstomp/natstomp/test/fixture/natstest"
 	"github.com/natstomp/natstomp/test/fixture/poll"
 	"github.com/natstomp/natstomp/test/fixture/rig"
 	"github.com/natstomp/natstomp/test/fixture/testserver"
@@ -35,7 +36,7 @@ func fillOrders(t *testing.T, srv *testserver.Server, count int) {
 
 // ordersPath returns the path of a file of the queue "orders".
 func ordersPath(srv *testserver.Server, name string) string {
-	return filepath.Join(srv.StoreDir(), "jetstream", "$G", "streams", rig.QueueStream("orders"), name)
+	return filepath.Join(natstest.StreamDir(srv.StoreDir(), rig.QueueStream("orders")), name)
 }
 
 // editFiles changes the files that match a pattern, and returns a function that restores them.
@@ -323,7 +324,7 @@ func TestStatusRecoversFromFailedConsumer(t *testing.T) {
 	}
 	// Files take the place of the consumers' directories. The errors must arrive after the other nodes have created the
 	// consumers, and matter only for those that the cluster's leader does not lead.
-	names, dir := strings.Fields("a b c d e f"), filepath.Join(victim.StoreDir(), "jetstream", "$G", "streams", "S", "obs")
+	names, dir := strings.Fields("a b c d e f"), filepath.Join(natstest.StreamDir(victim.StoreDir(), "S"), "obs")
 	for _, name := range names {
 		poll.Until(t, func() error { return os.WriteFile(filepath.Join(dir, name), nil, 0o600) })
 	}

@@ -87,7 +87,7 @@ func TestCommitsOverPowerCuts(t *testing.T) {
 // watchNewBlocks notes the number of disk operations whenever a queue starts another block file. The returned function
 // stops watching and returns those numbers.
 func (s *serverOnSimulatedDisk) watchNewBlocks(queue string) (stop func() []uint64) {
-	dir := filepath.Join(s.srv.StoreDir(), "jetstream", "$G", "streams", rig.QueueStream(filepath.Base(queue)), "msgs")
+	dir := filepath.Join(natstest.StreamDir(s.srv.StoreDir(), rig.QueueStream(filepath.Base(queue))), "msgs")
 	result := make(chan []uint64)
 	go func() {
 		var ops []uint64

@@ -75,7 +75,7 @@ func TestDiscardConsumerStates(t *testing.T) {
 	})
 	for _, dir := range dirs {
 		poll.True(t, "a server has not saved the metadata and the states", func() bool {
-			return mayBeRestored(filepath.Join(dir, "jetstream", "$G", "streams", "S")) && countStateFiles(dir) == 2
+			return mayBeRestored(natstest.StreamDir(dir, "S")) && countStateFiles(dir) == 2
 		})
 	}
 	stop()
@@ -105,7 +105,7 @@ func discardStates(t *testing.T, dirs []string) (before, after int) {
 }
 
 func countStateFiles(dir string) int {
-	files, _ := filepath.Glob(filepath.Join(dir, "jetstream", "$G", "streams", "S", "obs", "*", "o.dat"))
+	files, _ := filepath.Glob(filepath.Join(natstest.StreamDir(dir, "S"), "obs", "*", "o.dat"))
 	return len(files)
 }
 

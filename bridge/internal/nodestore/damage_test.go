@@ -147,7 +147,7 @@ func TestFindDamage(t *testing.T) {
 		for situation, cluster := range []config.Cluster{{}, {}, {}, testCluster} {
 			dir := t.TempDir()
 			err := os.CopyFS(dir, os.DirFS(original))
-			path := filepath.Join(dir, "jetstream", "$G", "streams", "S", "msgs", c.block)
+			path := filepath.Join(natstest.StreamDir(dir, "S"), "msgs", c.block)
 			indexPath := filepath.Join(filepath.Dir(path), "index.db")
 			block, readErr := os.ReadFile(path)
 			if err = errors.Join(err, readErr); err != nil {

@@ -2,16 +2,16 @@ package nodestore
 
 import (
 	"os"
-	"path/filepath"
 	"strings"
 	"testing"
 
 	"github.com/natstomp/natstomp/connector/config"
+	"github.com/natstomp/natstomp/test/fixture/natstest"
 )
 
 func TestName(t *testing.T) {
 	node, single := t.TempDir(), t.TempDir()
-	if err := os.MkdirAll(filepath.Join(single, "jetstream", "$G", "streams", "Q_a"), 0o750); err != nil {
+	if err := os.MkdirAll(natstest.StreamDir(single, "Q_a"), 0o750); err != nil {
 		t.Fatal(err)
 	}
 	for _, step := range []struct {

@@ -1,6 +1,7 @@
 package cluster_test
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"os"
@@ -220,12 +221,16 @@ func (s *scenario) damagedStore(node int) {
 		must(s.t, s.nodes[node].Stop())
 	}
 	s.createDuringFault()
-	file := filepath.Join(natstest.StreamDir(s.dataDir(node), rig.QueueStream("backlog")), "msgs", "1.blk")
+	// The numbers do not start at 1 on a node that has copied the queue from the others.
+	blocks, err := filepath.Glob(filepath.Join(natstest.StreamDir(s.dataDir(node), rig.QueueStream("backlog")), "msgs", "*.blk"))
+	if len(blocks) == 0 {
+		s.t.Fatalf("the backlog has no files (%v)", err)
+	}
+	file := slices.MinFunc(blocks, func(a, b string) int { return cmp.Or(len(a)-len(b), strings.Compare(a, b)) })
 	data, err := os.ReadFile(file)
 	must(s.t, err)
 	// Damage at the end of the newest file looks like an interrupted write, which the other nodes repair.
-	_, err = os.Stat(filepath.Join(filepath.Dir(file), "2.blk"))
-	if position := s.random.IntN(len(data) / 2); err == nil && s.random.IntN(2) == 0 {
+	if position := s.random.IntN(len(data) / 2); len(blocks) > 1 && s.random.IntN(2) == 0 {
 		data = data[:position]
 	} else {
 		data[position] ^= 1 << s.random.IntN(8)

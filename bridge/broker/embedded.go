@@ -71,7 +71,7 @@ func (b *Broker) prepareEmbedded(ctx context.Context, o Options) (*server.Option
 	}
 	if err == nil && b.IsCluster() {
 		err = nodestore.DiscardConsumerStates(dir)
-	} else if err == nil {
+	} else if err == nil && isVerifiedVersion(server.VERSION) { // Another version may compute other checksums.
 		err = nodestore.RepairConfigChecksums(dir, b.log)
 	}
 	return opts, err

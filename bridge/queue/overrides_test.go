@@ -82,17 +82,20 @@ func TestLowerMaxBytesAtStartupDeletesNoMessages(t *testing.T) {
 	}
 }
 
-// unconfirmedUpdates makes each update of a stream time out. update decides whether the server gets the request.
+// unconfirmedUpdates makes the next update of a queue's overrides time out. update decides whether the server gets the
+// request.
 type unconfirmedUpdates struct {
 	jetstream.JetStream
 	update func(apply func() error) error
 }
 
 func (js *unconfirmedUpdates) UpdateStream(ctx context.Context, cfg jetstream.StreamConfig) (jetstream.Stream, error) {
-	if !queue.ArgumentsOfStream(&cfg).HasOverrides() {
+	update := js.update
+	if update == nil || !queue.ArgumentsOfStream(&cfg).HasOverrides() {
 		return js.JetStream.UpdateStream(ctx, cfg)
 	}
-	return nil, cmp.Or(js.update(func() error {
+	js.update = nil
+	return nil, cmp.Or(update(func() error {
 		_, err := js.JetStream.UpdateStream(ctx, cfg)
 		return err
 	}), context.DeadlineExceeded)

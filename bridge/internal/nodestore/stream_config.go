@@ -19,11 +19,6 @@ import (
 func RepairConfigChecksums(dir string, log *slog.Logger) error {
 	for _, streamDir := range storeDirs(dir) {
 		name := filepath.Base(streamDir)
-		var stream struct{ Name string }
-		isReadable := readDescription(streamDir, &stream) && stream.Name == name
-		if !isReadable && !exists(filepath.Join(streamDir, "meta.key")) { // The server verifies an encrypted file.
-			continue
-		}
 		config, err := os.ReadFile(filepath.Join(streamDir, "meta.inf"))
 		if err != nil {
 			continue // NATS reports an unreadable file.
@@ -32,6 +27,11 @@ func RepairConfigChecksums(dir string, log *slog.Logger) error {
 		h.Write(config)
 		path, checksum := filepath.Join(streamDir, "meta.sum"), hex.EncodeToString(h.Sum(nil))
 		if saved, err := os.ReadFile(path); err == nil && string(saved) == checksum {
+			continue
+		}
+		var stream struct{ Name string }
+		isReadable := readDescription(streamDir, &stream) && stream.Name == name
+		if !isReadable && !exists(filepath.Join(streamDir, "meta.key")) { // The server verifies an encrypted file.
 			continue
 		}
 		if err := fsync.WriteFile(path, []byte(checksum)); err != nil {

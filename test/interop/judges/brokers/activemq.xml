@@ -1,4 +1,4 @@
-<!-- ActiveMQ as Debian sets it up, with the scheduler on, one user, and STOMP in place of OpenWire. -->
+<!-- ActiveMQ as Debian sets it up, with the scheduler and statistics on, one user, and STOMP in place of OpenWire. -->
 <beans xmlns="http://www.springframework.org/schema/beans"
   xmlns:xsi="http://www.w3.org/2001/XMLSchema-instance"
   xsi:schemaLocation="http://www.springframework.org/schema/beans http://www.springframework.org/schema/beans/spring-beans-2.0.xsd
@@ -10,6 +10,7 @@
       <simpleAuthenticationPlugin anonymousAccessAllowed="true">
         <users><authenticationUser username="guest" password="guest" groups="users"/></users>
       </simpleAuthenticationPlugin>
+      <statisticsBrokerPlugin/>
     </plugins>
     <transportConnectors>
       <transportConnector name="stomp" uri="stomp://${stomp.address}"/>

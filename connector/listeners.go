@@ -8,6 +8,7 @@ import (
 	"net/http"
 	"net/netip"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/natstomp/natstomp/bridge/warning"
@@ -15,6 +16,7 @@ import (
 	"github.com/natstomp/natstomp/connector/internal/admin"
 	"github.com/natstomp/natstomp/connector/internal/clienterr"
 	"github.com/natstomp/natstomp/connector/internal/listen"
+	"github.com/natstomp/natstomp/connector/stompws"
 )
 
 // hostAppListenerName is the name of the listeners that the host application passes to Serve.
@@ -22,6 +24,9 @@ const hostAppListenerName = "program"
 
 // maxHTTPHeaderBytes limits the size of the headers of an HTTP request, including cookies and tokens.
 const maxHTTPHeaderBytes = 64 << 10
+
+// rejectedHandshakeMessage is the log message for a failed WebSocket handshake outside the SockJS prefix.
+const rejectedHandshakeMessage = "rejected WebSocket handshake"
 
 // acceptRetryDelay is the delay after a failed Accept, for example when the process has run out of file descriptors.
 const acceptRetryDelay = 50 * time.Millisecond
@@ -128,7 +133,13 @@ func (s *Server) newWebSocketMux(cfg config.WSListener) http.Handler {
 			mux.Handle(cfg.SockJS, handler)
 		}
 	}
-	return mux
+	return s.logRejections(rejectedHandshakeMessage, func(w http.ResponseWriter, r *http.Request) error {
+		if _, pattern := mux.Handler(r); pattern == "" {
+			return listen.RefusePath(w, r)
+		}
+		mux.ServeHTTP(w, r)
+		return nil
+	})
 }
 
 // WebSocket returns a handler that serves STOMP over WebSocket, for use in the host application's HTTP server:
@@ -141,18 +152,43 @@ func (s *Server) newWebSocketMux(cfg config.WSListener) http.Handler {
 func (s *Server) WebSocket() http.Handler { return s.newWebSocketHandler(s.cfg.Listeners.WS) }
 
 func (s *Server) newWebSocketHandler(cfg config.WSListener) http.Handler {
-	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+	return s.logRejections(rejectedHandshakeMessage, func(w http.ResponseWriter, r *http.Request) error {
 		if !s.isAcceptingClients() {
-			http.Error(w, "server is not running", http.StatusServiceUnavailable)
-			return
+			return listen.RefuseUnavailable(w)
 		}
 		nc, err := listen.Upgrade(w, r, s.allowedOrigins(cfg), int(cfg.MaxFrame))
-		if err != nil {
-			s.requestLogger(r).Info("rejected WebSocket handshake", "err", clienterr.Printable(err.Error()))
-			return
+		if err == nil {
+			s.admitHTTPClient(nc, r)
 		}
-		s.sessions.Admit(nc, r)
+		return err
 	})
+}
+
+// logRejections returns a handler that calls serve, and logs its error with the given message.
+func (s *Server) logRejections(message string, serve func(http.ResponseWriter, *http.Request) error) http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if err := serve(w, r); err != nil {
+			s.requestLogger(r).Info(message, "err", clienterr.Printable(err.Error()))
+		}
+	})
+}
+
+// admitHTTPClient starts the session of a WebSocket or SockJS client, and logs what its handshake asked for in vain.
+// handshake is nil if the client has no WebSocket.
+func (s *Server) admitHTTPClient(nc net.Conn, handshake *http.Request) {
+	// The offered names are not logged, because some clients pass a token as a subprotocol.
+	if handshake != nil && handshake.Header.Get("Sec-WebSocket-Protocol") != "" && stompws.Subprotocol(handshake) == "" {
+		s.requestLogger(handshake).Info("no common WebSocket subprotocol",
+			"advice", "a browser closes such a connection; offer v12.stomp, or no subprotocol")
+	}
+	// Every browser offers compression, so this is not a compatibility warning, which "natstomp status" would list.
+	if handshake != nil && strings.Contains(handshake.Header.Get("Sec-WebSocket-Extensions"), "deflate") {
+		s.compressionWarningOnce.Do(func() {
+			s.log.Warn("WebSocket compression is not supported",
+				"advice", "clients that offer it work uncompressed; to save traffic, compress large bodies in the application")
+		})
+	}
+	s.sessions.Admit(nc, handshake)
 }
 
 // allowedOrigins returns the web pages that may connect to a listener.

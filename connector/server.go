@@ -66,6 +66,8 @@ type Server struct {
 	failed          chan struct{}
 	wg              sync.WaitGroup // tracks accept loops, HTTP servers and background goroutines
 
+	compressionWarningOnce sync.Once // logs that WebSocket compression is not supported
+
 	startOnce      sync.Once // runs start, unless Shutdown comes first
 	shutdownCalled atomic.Bool
 	shutdownDone   chan struct{} // closed when the first call of Shutdown returns

@@ -1,12 +1,10 @@
 package connector
 
 import (
-	"net"
 	"net/http"
 	"strings"
 
 	"github.com/natstomp/natstomp/connector/config"
-	"github.com/natstomp/natstomp/connector/internal/clienterr"
 	"github.com/natstomp/natstomp/connector/internal/listen"
 )
 
@@ -28,19 +26,18 @@ func (s *Server) newSockJS(cfg config.WSListener) *listen.SockJS {
 	return listen.NewSockJS(listen.SockJSConfig{
 		Origins: s.allowedOrigins(cfg), MaxWebSocketFrameBytes: int(cfg.MaxFrame), StallTimeout: s.cfg.Limits.WriteStall,
 		IsAccepting:  s.isAcceptingClients,
-		OnNewSession: func(nc net.Conn, httpRequest *http.Request) { s.sessions.Admit(nc, httpRequest) },
+		OnNewSession: s.admitHTTPClient,
 	})
 }
 
 // newSockJSHandler returns a handler that strips prefix from the request path and passes the request to sessions.
 func (s *Server) newSockJSHandler(prefix string, sessions *listen.SockJS) http.Handler {
 	prefix = strings.TrimSuffix(prefix, "/")
-	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+	return s.logRejections("rejected SockJS request", func(w http.ResponseWriter, r *http.Request) error {
 		path, hasPrefix := strings.CutPrefix(r.URL.Path, prefix)
 		if !hasPrefix {
-			http.NotFound(w, r)
-		} else if err := sessions.Serve(w, r, path); err != nil {
-			s.requestLogger(r).Info("rejected SockJS request", "err", clienterr.Printable(err.Error()))
+			return listen.RefusePath(w, r)
 		}
+		return sessions.Serve(w, r, path)
 	})
 }

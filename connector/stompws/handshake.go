@@ -12,8 +12,8 @@ import (
 	"github.com/gobwas/ws"
 )
 
-// subprotocols are the supported WebSocket subprotocols, in order of preference.
-var subprotocols = []string{"v12.stomp", "v11.stomp", "v10.stomp"}
+// subprotocols are the supported WebSocket subprotocols, in order of preference. "stomp" is ActiveMQ's name.
+var subprotocols = []string{"v12.stomp", "v11.stomp", "v10.stomp", "stomp"}
 
 // responseTimeout is how long Upgrade may take to write its response.
 const responseTimeout = 5 * time.Second
@@ -26,7 +26,7 @@ var errNotWebSocket = errors.New(`not a WebSocket handshake: the headers "Connec
 //
 // The connection refers to neither w nor r, so everything that net/http holds is freed when the handler returns.
 func Upgrade(w http.ResponseWriter, r *http.Request, opts Options) (*Conn, error) {
-	if !hasToken(r.Header, "Connection", "Upgrade") || !hasToken(r.Header, "Upgrade", "websocket") {
+	if !hasToken(r.Header, "Connection", "Upgrade") || !AsksForUpgrade(r) {
 		w.Header().Set("Connection", "Upgrade")
 		w.Header().Set("Upgrade", "websocket")
 		http.Error(w, errNotWebSocket.Error(), http.StatusUpgradeRequired)
@@ -35,11 +35,8 @@ func Upgrade(w http.ResponseWriter, r *http.Request, opts Options) (*Conn, error
 	upgrader := ws.HTTPUpgrader{Timeout: responseTimeout, Header: w.Header().Clone()}
 	upgrader.Header.Del("Content-Type") // A successful response has no body, and the library sets the type of an error.
 	// HTTPUpgrader.Protocol would select the client's first offer, not the highest.
-	for _, subprotocol := range subprotocols {
-		if hasToken(r.Header, "Sec-WebSocket-Protocol", subprotocol) {
-			upgrader.Header.Set("Sec-WebSocket-Protocol", subprotocol)
-			break
-		}
+	if subprotocol := Subprotocol(r); subprotocol != "" {
+		upgrader.Header.Set("Sec-WebSocket-Protocol", subprotocol)
 	}
 	// The library reads only the first line of each header, but a proxy may have added more lines.
 	normalized := *r
@@ -56,6 +53,19 @@ func Upgrade(w http.ResponseWriter, r *http.Request, opts Options) (*Conn, error
 	}
 	return newConn(socket, buffers.Reader, ws.StateServerSide, opts), nil
 }
+
+// Subprotocol returns the subprotocol that Upgrade selects for r, or "" if the client offers none of STOMP's.
+func Subprotocol(r *http.Request) string {
+	for _, subprotocol := range subprotocols {
+		if hasToken(r.Header, "Sec-WebSocket-Protocol", subprotocol) {
+			return subprotocol
+		}
+	}
+	return ""
+}
+
+// AsksForUpgrade reports whether the client of r wants a WebSocket, even if its handshake is otherwise invalid.
+func AsksForUpgrade(r *http.Request) bool { return hasToken(r.Header, "Upgrade", "websocket") }
 
 // hasToken reports whether a header with a comma-separated list contains token, ignoring case.
 func hasToken(h http.Header, name, token string) bool {

@@ -82,6 +82,8 @@ func TestReportSubprotocols(t *testing.T) {
 		{"FR-126", []string{"mqtt, v9.stomp, v11.stomp, v13.stomp"}, []string{"v11.stomp"}},
 		{"FR-129", []string{"wss, ws, https, http"}, nil},
 		{"Q8", nil, nil},
+		{"ActiveMQ", []string{"stomp"}, []string{"stomp"}},
+		{"ActiveMQ", []string{"stomp, v10.stomp"}, []string{"v10.stomp"}},
 	} {
 		conn, resp := doWebSocketHandshake(t, srv, tt.offeredProtocols)
 		if got := resp.Header.Values("Sec-WebSocket-Protocol"); !slices.Equal(got, tt.want) {

@@ -9,6 +9,8 @@ import (
 	"strings"
 	"sync"
 	"time"
+
+	"github.com/natstomp/natstomp/connector/stompws"
 )
 
 const (
@@ -69,15 +71,15 @@ func (s *SockJS) Serve(w http.ResponseWriter, r *http.Request, path string) erro
 		_ = http.NewResponseController(w).SetReadDeadline(time.Now().Add(s.cfg.StallTimeout))
 	}
 	id, endpoint := parseSockJSPath(path)
-	if endpoint == "" {
-		http.NotFound(w, r)
-		return nil
+	// A WebSocket client that names another endpoint, usually the prefix itself, expects plain STOMP there.
+	if endpoint == "" || endpoint != "websocket" && stompws.AsksForUpgrade(r) {
+		return RefusePath(w, r)
 	}
 	if !s.checkOrigin(w, r) {
 		return refuseOrigin(w)
 	}
 	if !checkMethod(w, r, endpoint) {
-		return nil
+		return handshakeError(r, fmt.Errorf("method %s is not allowed", r.Method))
 	}
 	switch endpoint {
 	case "greeting":
@@ -88,17 +90,18 @@ func (s *SockJS) Serve(w http.ResponseWriter, r *http.Request, path string) erro
 			_, _ = fmt.Fprintf(w, `{"websocket":true,"origins":["*:*"],"cookie_needed":false,"entropy":%d}`, rand.Uint32()) //nolint:gosec // No client uses it.
 		}
 	case "websocket":
-		if s.checkAccepting(w) {
-			upgradeTransport := upgradeSockJS
-			if id == "" {
-				upgradeTransport = upgrade // The path /websocket carries plain STOMP.
-			}
-			nc, err := upgradeTransport(w, r, s.cfg.MaxWebSocketFrameBytes)
-			if err != nil {
-				return err
-			}
-			s.cfg.OnNewSession(nc, r)
+		if !s.checkAccepting(w) {
+			return errUnavailable
 		}
+		upgradeTransport := upgradeSockJS
+		if id == "" {
+			upgradeTransport = upgrade // The path /websocket carries plain STOMP.
+		}
+		nc, err := upgradeTransport(w, r, s.cfg.MaxWebSocketFrameBytes)
+		if err != nil {
+			return err
+		}
+		s.cfg.OnNewSession(nc, r)
 	case "xhr_send":
 		if c, _ := s.findOrCreateSession(id, nil); c != nil {
 			c.serveSendingRequest(w, r)
@@ -181,7 +184,7 @@ func checkMethod(w http.ResponseWriter, r *http.Request, endpoint string) bool {
 func (s *SockJS) checkAccepting(w http.ResponseWriter) bool {
 	isAccepting := s.cfg.IsAccepting()
 	if !isAccepting {
-		http.Error(w, "server is not running", http.StatusServiceUnavailable)
+		http.Error(w, errUnavailable.Error(), http.StatusServiceUnavailable)
 	}
 	return isAccepting
 }

@@ -31,20 +31,21 @@ type Server interface {
 // returns true, Play moves on to the next step. Otherwise Play waits for another response, and moves on if none arrives
 // within the duration that isComplete returned.
 func Play(s *ScriptedSession, srv Server, id string, isComplete func(step int, got []string) (bool, time.Duration)) ([][]string, error) {
-	p := &sessionPlayer{session: s, server: srv, runID: id, conns: map[string]*conn{}, events: make(chan connEvent), done: make(chan struct{})}
-	defer p.closeAll()
+	p := NewPlayer(s, srv, id)
+	defer p.Close()
 	responses := make([][]string, 0, len(s.Steps))
 	for i, st := range s.Steps {
-		if err := p.runStep(st); err != nil {
+		if err := p.Run(st); err != nil {
 			return responses, fmt.Errorf("%s: %w", st.sourceLine, err)
 		}
-		responses = append(responses, p.collectResponses(func(got []string) (bool, time.Duration) { return isComplete(i, got) }))
+		responses = append(responses, p.Collect(func(got []string) (bool, time.Duration) { return isComplete(i, got) }))
 	}
 	return responses, nil
 }
 
-// sessionPlayer holds the state of one run of a session.
-type sessionPlayer struct {
+// Player runs the steps of a session one at a time, for a caller that adds steps as it goes. Otherwise use [Play]. A
+// Player is not safe for concurrent use.
+type Player struct {
 	session *ScriptedSession
 	server  Server
 	runID   string
@@ -52,6 +53,11 @@ type sessionPlayer struct {
 	events  chan connEvent
 	done    chan struct{}
 	readers sync.WaitGroup
+}
+
+// NewPlayer returns a player for the steps of s. id replaces the placeholder ${id}. The caller must Close the player.
+func NewPlayer(s *ScriptedSession, srv Server, id string) *Player {
+	return &Player{session: s, server: srv, runID: id, conns: map[string]*conn{}, events: make(chan connEvent), done: make(chan struct{})}
 }
 
 // conn is a client connection of a session. Its reader goroutine uses only nc and readDone. The player owns the other
@@ -62,7 +68,7 @@ type conn struct {
 	readDone          chan struct{} // Closed when the reader reaches the end of the connection.
 	version           string
 	isClosed          bool
-	lastMessageByBody map[string]*frame.Frame // The most recent MESSAGE for each body.
+	lastMessageByBody map[string]*frame.Frame // The most recent MESSAGE for each body, and for each body@subscription.
 }
 
 // connEvent is a frame that a connection received. If err is set, it marks the end of that connection instead.
@@ -72,7 +78,8 @@ type connEvent struct {
 	err           error
 }
 
-func (p *sessionPlayer) closeAll() {
+// Close closes all connections.
+func (p *Player) Close() {
 	close(p.done)
 	for _, c := range p.conns {
 		_ = c.nc.Close() // The connection may already be closed.
@@ -80,7 +87,7 @@ func (p *sessionPlayer) closeAll() {
 	p.readers.Wait()
 }
 
-func (p *sessionPlayer) openConn(name string) (*conn, error) {
+func (p *Player) openConn(name string) (*conn, error) {
 	nc, err := net.DialTimeout("tcp", p.server.Address(), 10*time.Second)
 	if err != nil {
 		return nil, err
@@ -95,7 +102,7 @@ func (p *sessionPlayer) openConn(name string) (*conn, error) {
 	return c, nil
 }
 
-func (p *sessionPlayer) readLoop(c *conn) {
+func (p *Player) readLoop(c *conn) {
 	r := frame.NewReader(c.nc)
 	for {
 		f, err := r.Read()
@@ -116,9 +123,9 @@ func (p *sessionPlayer) readLoop(c *conn) {
 	}
 }
 
-// collectResponses returns the responses to one step. Responses from different connections or subscriptions are ordered
-// by [SortsBefore]. All other responses stay in order of arrival.
-func (p *sessionPlayer) collectResponses(isComplete func([]string) (bool, time.Duration)) []string {
+// Collect returns the responses since its last call. isComplete works as for [Play]. Responses from different
+// connections or subscriptions are ordered by [SortsBefore]. All other responses stay in order of arrival.
+func (p *Player) Collect(isComplete func([]string) (bool, time.Duration)) []string {
 	var got []string
 	for {
 		done, idleTimeout := isComplete(got)
@@ -144,7 +151,7 @@ func (p *sessionPlayer) collectResponses(isComplete func([]string) (bool, time.D
 
 // formatEvent returns the response line for an event. It returns "" for the end of a connection that is already known
 // to be closed.
-func (p *sessionPlayer) formatEvent(e connEvent) string {
+func (p *Player) formatEvent(e connEvent) string {
 	c := e.conn
 	switch {
 	case e.err == nil:
@@ -160,7 +167,9 @@ func (p *sessionPlayer) formatEvent(e connEvent) string {
 	case frame.CONNECTED:
 		c.version = e.receivedFrame.Header.Get("version")
 	case frame.MESSAGE:
-		c.lastMessageByBody[string(e.receivedFrame.Body)] = e.receivedFrame
+		body := string(e.receivedFrame.Body)
+		c.lastMessageByBody[body] = e.receivedFrame
+		c.lastMessageByBody[body+"@"+e.receivedFrame.Header.Get("subscription")] = e.receivedFrame
 	}
 	line := FormatResponse(c.version, e.receivedFrame, p.session.ExtraHeaders, func(value string) bool {
 		return strings.Contains(value, p.runID) || strings.Contains(p.session.stepsText(), value)
@@ -168,7 +177,7 @@ func (p *sessionPlayer) formatEvent(e connEvent) string {
 	return c.name + "< " + p.replaceRunIDWithPlaceholder(line)
 }
 
-func (p *sessionPlayer) replaceRunIDWithPlaceholder(s string) string {
+func (p *Player) replaceRunIDWithPlaceholder(s string) string {
 	return strings.ReplaceAll(s, p.runID, "${id}")
 }
 
@@ -176,7 +185,7 @@ func (p *sessionPlayer) replaceRunIDWithPlaceholder(s string) string {
 // ${a.one.ack}, for example, stands for the ack header of the latest MESSAGE with the body "one" on connection a.
 var variablePattern = regexp.MustCompile(`\$\{([^{}]*)\}`)
 
-func (p *sessionPlayer) expandVariables(s string) string {
+func (p *Player) expandVariables(s string) string {
 	return variablePattern.ReplaceAllStringFunc(s, func(v string) string {
 		name := v[2 : len(v)-1]
 		if name == "id" {
@@ -190,7 +199,8 @@ func (p *sessionPlayer) expandVariables(s string) string {
 	})
 }
 
-func (p *sessionPlayer) runStep(st *Step) error {
+// Run performs a step, and does not wait for its responses.
+func (p *Player) Run(st *Step) error {
 	switch st.Action {
 	case "wait":
 		d, err := time.ParseDuration(st.Args[0])
@@ -233,7 +243,7 @@ func (p *sessionPlayer) runStep(st *Step) error {
 // versions spell out their own CONNECT frame instead.
 var defaultConnectCommandAndHeaders = []string{frame.CONNECT, "accept-version:1.2", "host:/", "login:guest", "passcode:guest"}
 
-func (p *sessionPlayer) send(c *conn, commandAndHeaders []string, body string) error {
+func (p *Player) send(c *conn, commandAndHeaders []string, body string) error {
 	f := stompclient.Frame{Command: commandAndHeaders[0], Body: []byte(p.expandVariables(body))}
 	for _, w := range commandAndHeaders[1:] {
 		h, err := conformance.ParseHeader(w)

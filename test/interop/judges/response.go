@@ -46,7 +46,7 @@ var brokerGeneratedHeaders = []string{"ack", "reply-to", "destination", "expires
 // FormatResponse formats a received frame as a response line of a session file. version is the connection's STOMP
 // version. In the headers listed in brokerGeneratedHeaders, values that the broker generated are replaced by *. A value
 // counts as generated if wasSentByClient returns false for it. extraHeaders lists MESSAGE headers to include even if
-// they are in ignoredMessageHeaders. It may also contain "server", the header of CONNECTED.
+// they are in ignoredMessageHeaders. It may also contain headers of other frames, such as "server" of CONNECTED.
 func FormatResponse(version string, f *frame.Frame, extraHeaders []string, wasSentByClient func(value string) bool) string {
 	words := []string{f.Command}
 	for i := range f.Header.Len() {
@@ -54,7 +54,7 @@ func FormatResponse(version string, f *frame.Frame, extraHeaders []string, wasSe
 		if comparedNames := comparedHeaders[f.Command]; comparedNames != nil {
 			if name == "server" && slices.Contains(extraHeaders, name) {
 				value = brokerNamedIn(value)
-			} else if !slices.Contains(comparedNames, name) {
+			} else if !slices.Contains(comparedNames, name) && !slices.Contains(extraHeaders, name) {
 				continue
 			}
 		} else if v, found := ignoredMessageHeaders[name]; found && (v == "*" || v == value) && !slices.Contains(extraHeaders, name) {

@@ -113,7 +113,7 @@ var (
 func Parse(name, text string) (*ScriptedSession, error) {
 	s := &ScriptedSession{Name: name, ReferenceBrokers: []string{ActiveMQ, RabbitMQ}}
 	for i, line := range strings.Split(strings.TrimSuffix(text, "\n"), "\n") {
-		if err := s.parseLine(line); err != nil {
+		if err := s.AddLine(line); err != nil {
 			return nil, fmt.Errorf("%s.txt:%d: %w", name, i+1, err)
 		}
 	}
@@ -123,7 +123,8 @@ func Parse(name, text string) (*ScriptedSession, error) {
 	return s, nil
 }
 
-func (s *ScriptedSession) parseLine(line string) error {
+// AddLine parses a line of a session file and appends it to the session.
+func (s *ScriptedSession) AddLine(line string) error {
 	var lastStep *Step
 	if n := len(s.Steps); n > 0 {
 		lastStep = s.Steps[n-1]

@@ -8,6 +8,7 @@ func ActiveMQProfile() Config {
 	c.Headers.MessageDefaults = []string{"expires:0", "priority:4"}
 	c.Queues.DeadLetterQueue = "ActiveMQ.DLQ"
 	c.Queues.RequeueOnNack = false
+	c.RPC.HoldEarlyReplies = true
 	return c
 }
 
@@ -16,6 +17,7 @@ func ActiveMQProfile() Config {
 func RabbitMQProfile() Config {
 	c := DefaultConfig()
 	c.CloseOnError = false
+	c.Destinations.RedeliverTopics = true
 	c.Headers.ServerComment = "RabbitMQ compatible"
 	c.Headers.MessageDefaults = []string{"redelivered:false"}
 	c.Headers.VerifyUserID = true

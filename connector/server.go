@@ -130,7 +130,7 @@ func (s *Server) newSessionEnv() (*session.Env, error) {
 	}
 	settings := session.Settings{
 		Limits: cfg.Limits, Queues: cfg.Queues, RPC: cfg.RPC, Transactions: cfg.Transactions,
-		TokenCookie: cfg.Auth.JWT.Cookie, CloseOnError: cfg.CloseOnError,
+		TokenCookie: cfg.Auth.JWT.Cookie, CloseOnError: cfg.CloseOnError, RedeliverTopics: cfg.Destinations.RedeliverTopics,
 		ServerHeader: cfg.serverHeader(), MessageDefaults: message.NewDefaultHeaders(cfg.Headers.MessageDefaults),
 		VerifyUserID:   cfg.Headers.VerifyUserID && cfg.authMode() != "none",
 		StoredTopics:   resolve.TopicSubjects(r, cfg.Destinations.StoredTopics),

@@ -26,6 +26,9 @@ type Destinations struct {
 	// external NATS allows none. Do not list topics on which native NATS clients send requests. JetStream would store
 	// each request and send a confirmation, which the requester could mistake for the reply.
 	DurableTopics []string `yaml:"durable_topics"`
+	// RedeliverTopics lets a NACK redeliver a message on an ordinary topic subscription, as RabbitMQ does. A connection
+	// then keeps its unacknowledged topic messages in memory, up to a quarter of limits.pending_bytes. Default false.
+	RedeliverTopics bool `yaml:"redeliver_topics"`
 }
 
 // DefaultDestinations returns the defaults of the destinations section.

@@ -167,6 +167,9 @@ type RPC struct {
 	// StompResponders allows STOMP clients to subscribe to /command and /query destinations and reply to the requests.
 	// Default false.
 	StompResponders bool `yaml:"stomp_responders"`
+	// HoldEarlyReplies makes the messages for a /temp-queue or /temp-topic wait until the client subscribes to it, as
+	// ActiveMQ does. Otherwise they arrive without a SUBSCRIBE, as on RabbitMQ. Default false.
+	HoldEarlyReplies bool `yaml:"hold_early_replies"`
 }
 
 // Transactions configures STOMP transactions.

@@ -4,8 +4,9 @@ package compat
 var (
 	NackWithoutRedelivery = &Rule{
 		Name: "NACK", Brokers: RabbitMQ, Scope: Nack, Handling: Warned, Example: "/topic/a",
-		Condition: "the NACK asks for a redelivery, but the message is not from a queue or a durable subscription",
-		Text:      "the message is not redelivered, so use a queue or a durable subscription",
+		Condition: "the NACK asks for a redelivery, but the message is not from a queue or a durable subscription, " +
+			"and `destinations.redeliver_topics` has not kept it",
+		Text: "the message is not redelivered, so use a queue or a durable subscription",
 	}
 	NoSharedDeadLetterQueue = &Rule{
 		Name: "/queue/" + ActiveMQDeadLetterQueue, Brokers: ActiveMQ, Scope: SubscribeQueue | SubscribeBrowser, Handling: Warned,

@@ -33,7 +33,7 @@ func (c *Conn) handleAck(f *frame.Frame) error {
 	if err != nil {
 		return err
 	}
-	if ack.isNack && !ack.noRequeue && ack.sub != nil && ack.sub.consumer == nil && ack.sub.route.Pattern != router.Queues {
+	if ack.isNack && !ack.noRequeue && ack.sub != nil && ack.sub.consumer == nil && ack.sub.route.Pattern != router.Queues && !c.isKept(ack) {
 		c.warn(compat.NackWithoutRedelivery, nil, []byte(ack.sub.rawDestination))
 	}
 	if tx, ok := f.Lookup("transaction"); ok {
@@ -74,6 +74,16 @@ func (c *Conn) handleAck(f *frame.Frame) error {
 	c.sendConfirmedAcks(ack, deliveries, done)
 	ack.notifyAckedOrNacked(deliveries)
 	return nil
+}
+
+// isKept reports whether the message that ack names is a live message that a NACK can redeliver.
+func (c *Conn) isKept(ack ackRequest) (isKept bool) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if ack.sub.live != nil {
+		_, isKept = ack.sub.live.findKept(ack.msgNum)
+	}
+	return isKept
 }
 
 // parseAck parses an ACK or NACK frame. STOMP 1.2 names the message in the id header, and older versions use
@@ -151,6 +161,7 @@ func (c *Conn) removeUnacked(ack ackRequest, dst []stream.Delivery) ([]stream.De
 	}
 	s.uncommittedAcks.remove(ack.msgNum)
 	if s.live != nil {
+		s.live.settleKept(ack)
 		s.live.releaseBacklog()
 	}
 	return nil, nil

@@ -13,8 +13,6 @@ func (c *Conn) handleFrame(f *frame.Frame) error {
 		return c.handleConnect(f)
 	case !c.identity.isLoggedIn():
 		return clienterr.Newf("received %s before CONNECT; the first frame must be CONNECT or STOMP", f.Command)
-	case isConnect:
-		return clienterr.Newf("received %s, but the client is already connected", f.Command)
 	case f.Command == frame.Connected, f.Command == frame.Message, f.Command == frame.Receipt, f.Command == frame.Error:
 		return clienterr.Newf("%s frames can be sent only by the server", f.Command)
 	}
@@ -27,6 +25,9 @@ func (c *Conn) handleFrame(f *frame.Frame) error {
 		return err
 	}
 	firstSubIndex := c.subs.nextIndex()
+	if isConnect {
+		return c.refuseFrame(f, clienterr.Newf("received %s, but the client is already connected", f.Command), firstSubIndex)
+	}
 	if err := c.handleCommand(f); err != nil {
 		return c.refuseFrame(f, err, firstSubIndex)
 	}

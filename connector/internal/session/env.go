@@ -50,6 +50,8 @@ type Settings struct {
 	DeclaredQueues map[string]bool // the names of the queues in queues.declare and of the configured dead-letter queues
 	VerifyUserID   bool            // headers.verify_user_id is set, and clients must log in
 	CloseOnError   bool            // the setting close_on_error
+	// RedeliverTopics is the setting destinations.redeliver_topics.
+	RedeliverTopics bool
 	// MessageDefaults is the setting headers.message_defaults.
 	MessageDefaults *message.DefaultHeaders
 	// Router and Exchanges are compiled from the destinations section.

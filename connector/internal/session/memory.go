@@ -24,8 +24,8 @@ func (c *Conn) StalledOutboxBytes(now time.Time, reason memlimit.ShedReason) int
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.stalls.StalledOutputBytes(c.netConn, now, reason, socket.Output{
-		PendingBytes: c.outbox.bufferedBytes(), BytesWritten: c.outbox.bytesWritten, LastWrite: c.outbox.lastWrite,
-		HeldBytes: c.outbox.heldBytes, PulledBytes: c.outbox.pulledBytes, HasPulls: c.credit.hasPulls(),
+		PendingBytes: c.outbox.bufferedBytes() + c.outbox.keptBytes, BytesWritten: c.outbox.bytesWritten, LastWrite: c.outbox.lastWrite,
+		HeldBytes: c.outbox.heldBytes + c.outbox.keptBytes, PulledBytes: c.outbox.pulledBytes, HasPulls: c.credit.hasPulls(),
 	})
 }
 

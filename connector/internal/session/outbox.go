@@ -79,6 +79,7 @@ type outbox struct {
 	bytesWritten        uint64    // total bytes written to the socket
 	lastWrite           time.Time // when the last burst was written
 	heldBytes           int       // the size of the messages that wait outside the outbox for room under a prefetch limit
+	keptBytes           int       // the size of the delivered topic messages that are kept for a redelivery
 	pulledBytes         int       // the part of pendingBytes that was added with commitPulled
 	closed              bool      // no more frames may be appended; the writer exits when the outbox is empty
 }

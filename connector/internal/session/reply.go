@@ -24,7 +24,7 @@ type replySubscription struct {
 
 // subscribeReplyDest subscribes to /reply, /temp-queue or /temp-topic. These destinations need no NATS subscription, so
 // the SUBSCRIBE takes effect at once. If an earlier reply-to header created a subscription to the same destination, s
-// replaces it.
+// replaces it, and gets the replies that have waited for the SUBSCRIBE.
 func (c *Conn) subscribeReplyDest(f *frame.Frame, s *replySubscription) error {
 	if existingSub := c.subs.findReply(s.route); existingSub != nil {
 		if !existingSub.isFromReplyTo {
@@ -32,14 +32,20 @@ func (c *Conn) subscribeReplyDest(f *frame.Frame, s *replySubscription) error {
 		}
 		c.removeSubscription(&existingSub.subscription)
 		c.mu.Lock()
-		existingSub.replacedBy = s.live
+		existingSub.replacedBy, s.awaitsReceipt = s.live, existingSub.awaitsSubscribe
+		s.backlog, existingSub.backlog = existingSub.backlog, liveBacklog{}
+		s.releaseBacklog()
 		c.mu.Unlock()
 		if s.address = existingSub.address; s.address != nil {
 			s.address.Redirect(s.deliveryOptions(), s)
 		}
 	}
 	c.registerSubscription(&s.subscription)
-	c.sendReceipt(c.receiptIDOf(f))
+	if c.env.RPC.HoldEarlyReplies {
+		c.completeReceipt(c.reserveReceipt(c.receiptIDOf(f), 0, s.startDelivery), nil)
+	} else {
+		c.sendReceipt(c.receiptIDOf(f))
+	}
 	return nil
 }
 
@@ -72,7 +78,8 @@ func (c *Conn) rewriteReplyTo(f *frame.Frame) error {
 }
 
 // subscriptionForReplyTo returns the subscription that a reply-to header names. If a /temp-queue or /temp-topic has no
-// subscription yet, it creates an implicit subscription whose id is the destination, as RabbitMQ does.
+// subscription yet, it creates an implicit subscription whose id is the destination, as RabbitMQ does. With
+// rpc.hold_early_replies, that subscription only collects the messages for a later SUBSCRIBE.
 func (c *Conn) subscriptionForReplyTo(destination []byte, route router.Route) (*replySubscription, error) {
 	if s := c.subs.findReply(route); s != nil {
 		return s, nil
@@ -96,7 +103,7 @@ func (c *Conn) subscriptionForReplyTo(destination []byte, route router.Route) (*
 		return nil, err
 	}
 	s := c.newSubscription(compat.SubscribeTemporary, key, route, key).reply
-	s.isFromReplyTo = true
+	s.isFromReplyTo, s.awaitsSubscribe = true, c.env.RPC.HoldEarlyReplies
 	if err := s.reserveMemory(false, ""); err != nil {
 		return nil, err
 	}
@@ -170,16 +177,19 @@ func (c *Conn) replyChannelOf(route router.Route) (string, error) {
 		return route.Channel, nil
 	case route.Pattern == router.Reply && strings.HasPrefix(route.Channel, requestChannelMarker):
 		return "", nil
-	}
-	if s := c.subs.findReply(route); s != nil && route.Pattern != router.Reply {
-		return s.replyAddress().Channel(), nil
-	}
-	if route.Pattern == router.Reply {
+	case route.Pattern == router.Reply:
 		return "", clienterr.Newf("destination %q is not a valid reply destination; send replies to the reply-to header of a MESSAGE",
 			printableDestination(route))
 	}
-	return "", clienterr.Newf("this connection is not subscribed to destination %q; send replies to the reply-to header of a MESSAGE",
-		printableDestination(route))
+	if c.subs.findReply(route) == nil && (!c.env.RPC.HoldEarlyReplies || c.transport == InProcess) {
+		return "", clienterr.Newf("this connection is not subscribed to destination %q; send replies to the reply-to header of a MESSAGE",
+			printableDestination(route))
+	}
+	s, err := c.subscriptionForReplyTo([]byte(route.Prefix()+route.Channel), route)
+	if err != nil {
+		return "", err
+	}
+	return s.replyAddress().Channel(), nil
 }
 
 // printableDestination formats route for an error message.

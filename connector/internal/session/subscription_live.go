@@ -9,7 +9,7 @@ import (
 )
 
 // liveSubscription receives messages that NATS pushes as they are sent. It cannot slow their source down, so a client
-// that falls behind is a slow consumer. Its acks only make room under the prefetch.
+// that falls behind is a slow consumer. Its acks make room under the prefetch, and never reach NATS.
 type liveSubscription struct {
 	subscription
 
@@ -18,13 +18,15 @@ type liveSubscription struct {
 	parentTopicSub   *parentTopicSubscription  // set for the wildcard "a.>" if it also receives the parent topic "a"
 	responderService backend.Service           // set for /command and /query
 	noLocal          bool
+	awaitsSubscribe  bool // all messages wait in the backlog; see rpc.hold_early_replies
 
 	// Guarded by conn.mu.
 	frameCountBeforeReceipt uint32
-	framesBeforeReceipt     []byte      // MESSAGE frames held back until the SUBSCRIBE's RECEIPT is queued
-	backlog                 liveBacklog // messages that wait because the prefetch has been reached
-	droppedCount            uint64      // messages dropped by the slow-consumer policy
-	unreportedDropCount     int         // dropped messages not yet reported to the Dropped hook
+	framesBeforeReceipt     []byte        // MESSAGE frames held back until the SUBSCRIBE's RECEIPT is queued
+	backlog                 liveBacklog   // messages that wait because the prefetch has been reached
+	keptMessages            []keptMessage // unacked messages that a NACK can redeliver, oldest first
+	droppedCount            uint64        // messages dropped by the slow-consumer policy
+	unreportedDropCount     int           // dropped messages not yet reported to the Dropped hook
 	// replacedBy is set when the client subscribes to a destination that a reply-to header had subscribed implicitly.
 	// It is also set for the later entries of a list of topics. Messages for this subscription then go to replacedBy.
 	replacedBy *liveSubscription
@@ -87,6 +89,7 @@ func (s *liveSubscription) enqueueMessage(headersAndBody []byte, isBufferShared 
 	c := s.conn
 	if s.mode != ackAuto {
 		s.ackWindow.add(s.lastMsgNum + 1)
+		s.keepForRedelivery(headersAndBody, isBufferShared, senderConnID)
 	}
 	if s.awaitsReceipt {
 		s.frameCountBeforeReceipt++
@@ -108,7 +111,7 @@ func (s *liveSubscription) enqueueMessage(headersAndBody []byte, isBufferShared 
 
 // mustHoldMessage reports whether the next live message has to wait in the backlog. The caller holds conn.mu.
 func (s *liveSubscription) mustHoldMessage() bool {
-	return s.prefetch > 0 && (!s.backlog.isEmpty() || s.freePrefetch() <= 0)
+	return s.awaitsSubscribe || s.prefetch > 0 && (!s.backlog.isEmpty() || s.freePrefetch() <= 0)
 }
 
 // enqueueOrHold passes a live message to enqueueMessage. If the subscription has reached its prefetch, the message
@@ -118,19 +121,25 @@ func (s *liveSubscription) enqueueOrHold(headersAndBody []byte, isBufferShared b
 		s.enqueueMessage(headersAndBody, isBufferShared, senderConnID)
 		return false
 	}
+	m := s.newWaitingMessage(headersAndBody, isBufferShared, senderConnID)
+	s.backlog.push(m)
+	s.conn.outbox.heldBytes += m.size
+	return true
+}
+
+// newWaitingMessage returns a message that stays valid after the delivery callback has returned.
+func (s *liveSubscription) newWaitingMessage(headersAndBody []byte, isBufferShared bool, senderConnID string) *waitingMessage {
 	if !isBufferShared {
 		headersAndBody = bytes.Clone(headersAndBody)
 	}
 	size := len(headersAndBody) + max(s.maxDeliveryHeadersSize(), waitingMessageOverheadBytes)
-	s.backlog.push(&waitingMessage{headersAndBody: headersAndBody, isShared: isBufferShared, senderConnID: senderConnID, size: size})
-	s.conn.outbox.heldBytes += size
-	return true
+	return &waitingMessage{headersAndBody: headersAndBody, isShared: isBufferShared, senderConnID: senderConnID, size: size}
 }
 
 // releaseBacklog moves as many waiting messages to the outbox as the prefetch allows. The caller holds conn.mu.
 func (s *liveSubscription) releaseBacklog() {
 	c := s.conn
-	for !s.backlog.isEmpty() && s.freePrefetch() > 0 && !c.closing.Load() && !c.outbox.closed {
+	for !s.backlog.isEmpty() && (s.prefetch == 0 || s.freePrefetch() > 0) && !c.closing.Load() && !c.outbox.closed {
 		m := s.backlog.pop()
 		c.outbox.heldBytes -= m.size
 		s.enqueueMessage(m.headersAndBody, m.isShared, m.senderConnID)
@@ -183,10 +192,12 @@ func (c *Conn) failSlowConsumer(err error, auditReason string) {
 	c.failLocked(err, "")
 }
 
-// discardWaitingMessages drops the messages that have not reached the outbox. The caller holds conn.mu.
+// discardWaitingMessages drops the messages that have not reached the outbox, and those that were kept for a
+// redelivery. The caller holds conn.mu.
 func (s *liveSubscription) discardWaitingMessages() {
 	s.framesBeforeReceipt = nil
 	s.conn.outbox.heldBytes -= s.backlog.clear()
+	s.removeKept(0, len(s.keptMessages))
 }
 
 // unsubscribe ends the subscription in NATS.

@@ -57,9 +57,6 @@ func TestRequest(t *testing.T) {
 			}
 			replyTo := sendFrame.Get("reply-to")
 			want := []string{"CONNECT ", "SUBSCRIBE " + replyTo, "SEND " + tt.destination}
-			if tt.wantReplyToPrefix != "/reply/" {
-				want = []string{"CONNECT ", "SEND " + tt.destination}
-			}
 			if fmt.Sprint(got) != fmt.Sprint(want) || !strings.HasPrefix(replyTo, tt.wantReplyToPrefix) || len(replyTo) < len(tt.wantReplyToPrefix)+20 || string(sendFrame.Body) != "tea" {
 				t.Errorf("got %q to %q, want %q", got, replyTo, want)
 			}

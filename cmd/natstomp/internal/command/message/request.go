@@ -73,9 +73,11 @@ func sendRequest(ctx context.Context, c *client.Conn, destination string, header
 		extraHeaders = append(extraHeaders, client.Header("timeout", strconv.FormatInt(timeout.Milliseconds(), 10)))
 		replyTo = "/reply/" + requestID
 	}
-	subscribeFrame := frame.Frame{Command: frame.Subscribe, Headers: []frame.Header{client.Header("destination", replyTo), client.Header("id", "1")}}
-	if err := c.SendWithReceipt(ctx, subscribeFrame, "subscribed", nil); err != nil {
-		return nil, err
+	if !strings.HasPrefix(c.ServerName, "RabbitMQ/") { // RabbitMQ refuses a SUBSCRIBE to a temporary queue.
+		subscribeFrame := frame.Frame{Command: frame.Subscribe, Headers: []frame.Header{client.Header("destination", replyTo), client.Header("id", "1")}}
+		if err := c.SendWithReceipt(ctx, subscribeFrame, "subscribed", nil); err != nil {
+			return nil, err
+		}
 	}
 	// STOMP uses the first value of a repeated header. The user's headers therefore come before the generated timeout
 	// and correlation-id headers, so that the user can override those.

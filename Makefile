@@ -9,7 +9,7 @@
 # make powercut       simulates CUTS power cuts under load on XFS, and two thirds as many on ext4. It then runs the
 #                     fault test with power cuts and full disks (needs Linux, root, e2fsprogs and xfsprogs)
 # make judges         records again how ActiveMQ and RabbitMQ respond, and migrates messages from both (needs Debian's
-#                     activemq and rabbitmq-server)
+#                     activemq, libxstream-java, libjettison-java and rabbitmq-server)
 # make screenshots    regenerates the pictures of the web UI in docs/images (takes 5 minutes; needs Node and Chromium)
 # make fuzz T=20s     runs each fuzz target for T
 # make bench          runs each benchmark COUNT times, for benchstat; BENCH and PKG select benchmarks

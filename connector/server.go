@@ -106,7 +106,7 @@ func New(cfg Config) (*Server, error) {
 		return nil, err
 	}
 	s.adminService = s.newAdminService()
-	s.env.RecordRefusal = s.adminService.RecordRefusal
+	s.env.RecordRefusal, s.env.ReadQueueStatistics = s.adminService.RecordRefusal, s.adminService.QueueStatistics
 	s.sockJS = s.newSockJS(cfg.Listeners.WS)
 	s.memoryLimitGuard = s.sessions.LimitMemory(cfg.MemoryLimit)
 	return s, nil

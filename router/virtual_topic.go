@@ -13,6 +13,10 @@ const (
 // an ordinary queue.
 func (r Route) isVirtualQueue() bool { return r.virtualTopicChannel() != "" }
 
+// MayMatchVirtualQueue reports whether a queue's route, which may have wildcards, can name a consumer queue of a
+// virtual topic.
+func (r Route) MayMatchVirtualQueue() bool { return Overlap(r.Channel, virtualQueuePrefix+">") }
+
 // virtualTopicChannel returns the channel of the virtual topic that feeds this queue, or "" if the route is not a
 // consumer queue of a virtual topic.
 func (r Route) virtualTopicChannel() string {

@@ -161,7 +161,7 @@ var nameRules = []*Rule{
 	{
 		Name: "ActiveMQ.Statistics.<name>, ActiveMQ.Agent", Brokers: ActiveMQ, Scope: Send, Handling: Warned,
 		Channels: []string{"ActiveMQ.Statistics.*", "ActiveMQ.Agent"}, Example: "/queue/ActiveMQ.Statistics.Broker",
-		Text: "natstomp treats this as an ordinary destination and sends no reply; use the metrics or the admin API",
+		Text: "only a SEND to `/queue/ActiveMQ.Statistics.Destination.<queue>` with `reply-to` gets a reply; for other figures, use the metrics or the admin API",
 	},
 	{
 		Name: "/topic/ActiveMQ.Scheduler.Management", Brokers: ActiveMQ, Scope: Send, Handling: Refused,

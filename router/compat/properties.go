@@ -28,7 +28,7 @@ var propertyRules = slices.Concat(
 		},
 		{
 			Name: "transformation", Brokers: ActiveMQ, Scope: Send | Subscribe, Handling: Warned, Example: "jms-map-json",
-			Text: "natstomp never converts a body, so subscribers receive the format that was sent",
+			Text: "the header only chooses the format of statistics replies; convert other bodies in your application",
 		},
 		{
 			Name: "amq-msg-type", Brokers: ActiveMQ, Scope: Send, Handling: Warned, Example: "text",
@@ -93,14 +93,26 @@ var schedulingRules = slices.Concat(
 		Brokers: AllBrokers, Scope: Send &^ sendAnyQueue, Handling: Refused, OffValue: "0", Example: "1000",
 		Text: "delayed delivery works only on `/queue` destinations",
 	}, "x-delay", "AMQ_SCHEDULED_TIME"),
-	forEach(Rule{
-		Brokers: ActiveMQ, Scope: Send, Handling: Refused, OffValue: "0", Example: "5",
-		Text: "schedules cannot repeat; for repeated delivery, send the message again",
-	}, "AMQ_SCHEDULED_REPEAT", "AMQ_SCHEDULED_CRON"),
 	[]*Rule{
 		{
-			Name: "AMQ_SCHEDULED_PERIOD", Brokers: ActiveMQ, Scope: Send, Handling: Warned, OffValue: "0", Example: "1000",
-			Text: "the message is delivered once, as it is on ActiveMQ without `AMQ_SCHEDULED_REPEAT`",
+			Name: "AMQ_SCHEDULED_PERIOD", Brokers: ActiveMQ, Scope: SendQueue, Handling: Supported, Example: "1000",
+			Text: "the time between two deliveries in milliseconds, and also before the first one if there is no delay",
+		},
+		{
+			Name: "AMQ_SCHEDULED_PERIOD", Brokers: ActiveMQ, Scope: Send &^ SendQueue, Handling: Warned, OffValue: "0", Example: "1000",
+			Text: "the message is delivered once and without a delay; schedules work only on ordinary queues",
+		},
+		{
+			Name: "AMQ_SCHEDULED_REPEAT", Brokers: ActiveMQ, Scope: SendQueue, Handling: Supported, Example: "5",
+			Text: "the number of further deliveries, up to 100; it needs a period or a delay",
+		},
+		{
+			Name: "AMQ_SCHEDULED_REPEAT", Brokers: ActiveMQ, Scope: Send &^ SendQueue, Handling: Refused, OffValue: "0", Example: "5",
+			Text: "only a message to an ordinary queue can be repeated; send it to such a queue, or send it again",
+		},
+		{
+			Name: "AMQ_SCHEDULED_CRON", Brokers: ActiveMQ, Scope: Send, Handling: Refused, OffValue: "0", Example: "0 * * * *",
+			Text: "send each message from your own scheduler, or use `AMQ_SCHEDULED_PERIOD` with `AMQ_SCHEDULED_REPEAT`",
 		},
 		{Name: "x-dedup-id", Scope: sendAnyQueue, Handling: Supported, Example: "7", Text: "discards later messages with the same ID"},
 		{Name: "_AMQ_DUPL_ID", Brokers: Artemis, AliasOf: "x-dedup-id"},

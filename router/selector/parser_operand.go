@@ -95,7 +95,7 @@ func (p *parser) resolveIdentifier(t token) expr {
 	case p.isNextToken("("):
 		p.fail(t.offset, "functions such as %s are not supported", t.text)
 	case (t.text == "XPATH" || t.text == "XQUERY") && p.lookaheadToken.kind == tokenLiteral:
-		p.fail(t.offset, "%s is not supported; selectors can test only headers", t.text)
+		p.fail(t.offset, "%s is not supported; selectors can test only headers, so copy the value into a header", t.text)
 	case deliveryOnlyHeaders[t.text]:
 		p.fail(t.offset, "%s cannot be used in a selector", t.text)
 	}

@@ -58,6 +58,8 @@ var effectScripts = map[string][]string{
 	"SEND x-delay":                       {"delay/x-delay"},
 	"NACK x-delay":                       {"nack/x-delay", "session-queue/nack-delay"},
 	"SEND AMQ_SCHEDULED_DELAY":           {"delay/amq"},
+	"SEND AMQ_SCHEDULED_PERIOD":          {"delay/repeat-period-alone"},
+	"SEND AMQ_SCHEDULED_REPEAT":          {"delay/repeat"},
 	"SEND AMQ_SCHEDULED_TIME":            {"delay/scheduled-time"},
 	"SEND _AMQ_SCHED_DELIVERY":           {"delay/scheduled-time"},
 	"SEND x-dedup-id":                    {"dedup/suppressed", "session-queue/dedup"},

@@ -7,6 +7,9 @@ import (
 	"github.com/natstomp/natstomp/router/compat"
 )
 
+// StatisticsReplyType is the type header of a reply to a statistics request.
+const StatisticsReplyType = "Advisory"
+
 // WarnFunc records a compatibility warning about the named header of the current frame. It must not keep header.
 type WarnFunc func(rule *compat.Rule, header []byte)
 
@@ -17,6 +20,10 @@ func Check(f *frame.Frame, situation compat.Scope, warn WarnFunc) error {
 		switch string(h.Name) {
 		case "destination", "content-length", "content-type", "receipt":
 			continue
+		case "transformation":
+			if f.Command == frame.Send && f.Get("type") == StatisticsReplyType {
+				continue // The header only describes the body.
+			}
 		case "id", "ack":
 			if f.Command == frame.Subscribe {
 				continue

@@ -52,8 +52,8 @@ type Queue struct {
 	Messages, Unacked uint64
 	// ConsumerCount is the number of STOMP subscriptions on the queue.
 	ConsumerCount int
-	// Bytes is the size of the queue on disk.
-	Bytes uint64
+	// Bytes is the size of the queue on disk. MaxBytes is the size at which it is full, or 0 if it has no limit.
+	Bytes, MaxBytes uint64
 	// OldestStoredAt is the time at which the first message was stored, or zero if the queue is empty.
 	OldestStoredAt time.Time
 	// Counts holds the messages that entered and left the queue, as counted by each node.

@@ -104,12 +104,18 @@ type Operator struct {
 	recentRefusals refusalLog
 	queueTotals    totalsCache[metrics.QueueTotals]
 	durableTotals  totalsCache[metrics.DurableTotals]
+
+	queueScanner, virtualQueueScanner *pacedScanner // see QueueStatistics
 }
 
 var _ admin.Server = (*Operator)(nil)
 
 // New returns an Operator for a server that has not been started.
-func New(cfg Config) *Operator { return &Operator{cfg: cfg, createdAt: time.Now().UTC()} }
+func New(cfg Config) *Operator {
+	return &Operator{
+		cfg: cfg, createdAt: time.Now().UTC(), queueScanner: newPacedScanner(), virtualQueueScanner: newPacedScanner(),
+	}
+}
 
 // Attach connects the operator to NATS. The server calls it once, while it starts.
 func (o *Operator) Attach(b *broker.Broker, br *bridge.Bridge, r *transaction.Log, group *cluster.Group) (err error) {

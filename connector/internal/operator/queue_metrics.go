@@ -74,10 +74,17 @@ func (o *Operator) perQueueMetrics(ctx context.Context) ([]metrics.Queue, error)
 		slices.SortStableFunc(queues, func(a, b queue.State) int { return cmp.Compare(b.MessageCount, a.MessageCount) })
 		queues = queues[:maxObjectSeries]
 	}
+	return report.metricsOf(queues), nil
+}
+
+// metricsOf combines the state of the given queues with their usage on all nodes.
+func (r *queueReport) metricsOf(queues []queue.State) []metrics.Queue {
 	series := make([]metrics.Queue, len(queues))
 	for i, q := range queues {
-		series[i] = metrics.Queue{Name: q.Channel, Messages: q.MessageCount, Bytes: q.Bytes, OldestStoredAt: q.OldestMessageAt}
-		for node, usage := range report.usage.counts {
+		series[i] = metrics.Queue{
+			Name: q.Channel, Messages: q.MessageCount, Bytes: q.Bytes, MaxBytes: q.MaxBytes, OldestStoredAt: q.OldestMessageAt,
+		}
+		for node, usage := range r.usage.counts {
 			if t := usage[q.Channel].Totals; q.IsOperatorManaged == (node == jetStreamNode) {
 				series[i].Counts = append(series[i].Counts, metrics.QueueCounts{Node: node, Stored: t.Stored, Removed: t.Removed})
 			}
@@ -85,5 +92,5 @@ func (o *Operator) perQueueMetrics(ctx context.Context) ([]metrics.Queue, error)
 			series[i].Unacked += uint64(usage[q.Channel].Unacked)
 		}
 	}
-	return series, nil
+	return series
 }

@@ -1,6 +1,7 @@
 package session
 
 import (
+	"context"
 	"log/slog"
 	"sync/atomic"
 
@@ -78,6 +79,9 @@ type Services struct {
 	NewPublicSession func(c *Conn) any
 	// CheckAvailable returns nil if the server can accept a CONNECT, and otherwise the reason why it cannot.
 	CheckAvailable func() error
+	// ReadQueueStatistics returns the current figures of all queues. It may block for seconds. The caller must not
+	// modify the result.
+	ReadQueueStatistics func(ctx context.Context, withVirtualQueues bool) ([]metrics.Queue, error)
 	// RecordRefusal records an ERROR that a client received, for the admin API.
 	RecordRefusal func(adminapi.Refusal)
 

@@ -48,6 +48,9 @@ func (c *Conn) handleSend(f *frame.Frame) error {
 	if err != nil {
 		return err
 	}
+	if names, ok := c.parseStatisticsRequest(f, destination); ok {
+		return c.sendStatistics(f, names)
+	}
 	if bytes.IndexByte(destination, ',') >= 0 {
 		err = c.sendComposite(f, destination)
 	} else {
@@ -67,7 +70,8 @@ func (c *Conn) sendToOneDestination(f *frame.Frame) error {
 	if err != nil {
 		return err
 	}
-	if name, _, ok := router.ExchangeOf(route); ok && c.env.Exchanges[name] != nil {
+	name, _, isExchange := router.ExchangeOf(route)
+	if isExchange && c.env.Exchanges[name] != nil || route.Pattern == router.Queues && headers.HasSchedule(f) {
 		return c.sendToTargets(f, []exchange.Target{{Destination: f.Get("destination"), Route: route}}, false)
 	}
 	if err := c.prepareHeaders(f, &route); err != nil {

@@ -76,9 +76,13 @@ func (c *Conn) sendToTargets(f *frame.Frame, targets []exchange.Target, isCompos
 			}
 		}
 	}
+	sends, targets, err := c.repeatSends(f, sends, expansion.Targets)
+	if err != nil {
+		return err
+	}
 	if tx, ok := f.Lookup("transaction"); ok {
 		for i, s := range sends {
-			targetFrame := withDestination(f, expansion.Targets[i].Destination)
+			targetFrame := withDestination(f, targets[i].Destination)
 			if err := c.bufferSend(targetFrame, s, string(tx), expansion.IntermediateExchanges); err != nil {
 				return err
 			}

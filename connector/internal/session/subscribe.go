@@ -109,6 +109,7 @@ func (c *Conn) prepareSubscription(f *frame.Frame, key string, route router.Rout
 	c.warnIfNoDeadLettersArrive(&route, destination)
 	c.suggestSessionQueues(&route, scope)
 	s := c.newSubscription(scope, key, route, string(destination))
+	s.wantsJSON = strings.HasSuffix(strings.ToLower(f.Get("transformation")), "json")
 	if err := s.parseAckOptions(f); err != nil {
 		return nil, 0, err
 	}

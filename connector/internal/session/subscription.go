@@ -52,6 +52,7 @@ type subscription struct {
 	key             string // see subscriptionKey
 	index           uint32 // unique within the connection; the second part of message ids
 	mode            ackMode
+	wantsJSON       bool // the transformation header asks for JSON, which applies only to statistics
 	route           router.Route
 	rawDestination  string             // the destination as the client wrote it
 	destination     string             // the destination header of MESSAGE frames; empty if it varies by message

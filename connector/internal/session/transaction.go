@@ -330,9 +330,11 @@ func (c *Conn) reauthorizeSend(sendOp txOperation) error {
 	}
 	if s := sendOp.send; s.QueueArguments != nil && s.QueueArguments.DeadLetterQueue != "" {
 		// Parsing the headers again also checks that the client may still use the dead-letter queue.
-		if err := c.parseQueueSend(frameOf(*s), s, ""); err != nil {
+		arguments, err := c.parseQueueArguments(frameOf(*s), &s.Route, "")
+		if err != nil {
 			return err
 		}
+		s.QueueArguments = arguments
 	}
 	return c.authorizeWrite(&sendOp.send.Route, headers.Destination(sendOp.send.Headers))
 }

@@ -39,6 +39,17 @@ func StartActiveMQ(dir string) (*Broker, error) {
 	if err := os.WriteFile(configPath, activeMQConfig, 0o600); err != nil {
 		return nil, err
 	}
+	// ActiveMQ needs these libraries to send statistics over STOMP, but Debian does not put them on its class path.
+	libDir := filepath.Join(dir, "lib")
+	err := os.MkdirAll(libDir, 0o700)
+	for _, jar := range []string{"xstream.jar", "jettison.jar"} {
+		path := filepath.Join("/usr/share/java", jar)
+		_, statErr := os.Stat(path)
+		err = errors.Join(err, statErr, os.Symlink(path, filepath.Join(libDir, jar)))
+	}
+	if err != nil {
+		return nil, fmt.Errorf("linking Debian's libxstream-java and libjettison-java: %w", err)
+	}
 	b := &Broker{address: FreeAddress()}
 	b.newCommand = func() *exec.Cmd {
 		return exec.Command("java", "-Xmx512m", "-Dactivemq.home=/usr/share/activemq", "-Dactivemq.base="+dir,

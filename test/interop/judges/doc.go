@@ -16,8 +16,8 @@
 //
 // The steps and the "why" lines are written by hand. The responses are recorded by TestRecord, which runs each session
 // three times and fails if the responses differ. "go test -run Record -record natstomp" records only natstomp.
-// "make judges" records all three brokers, and needs Debian's activemq and rabbitmq-server packages. The brokers listen
-// on loopback and store their data in a temporary directory.
+// "make judges" records all three brokers, and needs Debian's packages activemq, libxstream-java, libjettison-java and
+// rabbitmq-server. The brokers listen on loopback and store their data in a temporary directory.
 //
 // The other tests need only natstomp. They check that it still sends the recorded responses, and that a step has a
 // "why" line if natstomp differs from both other brokers. response.go defines which parts of a response are compared.

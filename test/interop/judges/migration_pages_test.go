@@ -35,7 +35,7 @@ func TestMigrationPages(t *testing.T) {
 		// Each list has the prefixes of the headers that the broker does not support. The broker's users do not send
 		// those headers, so its migration page need not mention them.
 		judges.ActiveMQ: {"x-", "durable", "auto-delete", "requeue", "prefetch-count", "user-id"},
-		judges.RabbitMQ: {"activemq.", "JMS"},
+		judges.RabbitMQ: {"activemq.", "JMS", "AMQ_"},
 	} {
 		text, err := os.ReadFile("../../../docs/migrate/" + broker + ".md")
 		if err != nil {

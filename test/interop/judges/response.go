@@ -43,6 +43,12 @@ var comparedHeaders = map[string][]string{
 // generated value, so the recording stores * in its place.
 var brokerGeneratedHeaders = []string{"ack", "reply-to", "destination", "expires", "timestamp"}
 
+// ignoredStatistics matches the XML and JSON entries of a statistics reply that are not compared. They vary between
+// runs, or only ActiveMQ has them.
+var ignoredStatistics = regexp.MustCompile(strings.ReplaceAll(
+	`  <entry>\n    <string>KEY</string>\n.*\n  </entry>\n|\{"string":\[?"KEY"[^}]*\},`, "KEY",
+	`(broker\w+|memory(Usage|Limit)|\w+EnqueueTime|averageMessageSize|messagesCached|(expired|dispatch|producer)Count)`))
+
 // FormatResponse formats a received frame as a response line of a session file. version is the connection's STOMP
 // version. In the headers listed in brokerGeneratedHeaders, values that the broker generated are replaced by *. A value
 // counts as generated if wasSentByClient returns false for it. extraHeaders lists MESSAGE headers to include even if
@@ -71,7 +77,7 @@ func FormatResponse(version string, f *frame.Frame, extraHeaders []string, wasSe
 	slices.Sort(words[1:])
 	line := strings.Join(words, " ")
 	if len(f.Body) > 0 && f.Command != "ERROR" {
-		line += " | " + conformance.QuoteBody(string(f.Body))
+		line += " | " + conformance.QuoteBody(ignoredStatistics.ReplaceAllString(string(f.Body), ""))
 	}
 	return line
 }

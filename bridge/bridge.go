@@ -114,7 +114,7 @@ func New(cfg Config) *Bridge {
 	b.Queues = queue.New(queue.Config{
 		Broker: cfg.Broker, Router: cfg.Router, Streams: b.Streams, Dispatch: b.Dispatch, Locker: b.Locker, Warnings: b.Warnings, Logger: cfg.Logger,
 		Settings: cfg.QueueSettings, DeadLetterQueue: cfg.Queues.DeadLetterQueue, MaxQueues: cfg.Limits.Queues, UserShare: cfg.Limits.UserShare,
-		MaxTotalBytes: int64(cfg.Queues.MaxTotalBytes), ExpiryCheckInterval: cfg.ExpiryCheckInterval,
+		DeadLetterExpired: cfg.Queues.DeadLetterExpired, MaxTotalBytes: int64(cfg.Queues.MaxTotalBytes), ExpiryCheckInterval: cfg.ExpiryCheckInterval,
 	})
 	b.SessionQueues = sessionqueue.New(sessionqueue.Config{
 		Broker: cfg.Broker, Streams: b.Streams, Locker: b.Locker, Logger: cfg.Logger, IsEnabled: cfg.IsSessionQueue != nil, UserShare: cfg.Limits.UserShare,

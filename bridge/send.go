@@ -27,6 +27,9 @@ var (
 	ErrDelayUnsupported = errors.New("messages of a bound queue cannot be delayed")
 	// ErrDelayExceedsMaxAge means that the queue's maximum age would remove the message before it is due.
 	ErrDelayExceedsMaxAge = errors.New("the delay exceeds the queue's max_age")
+	// ErrNoDeadLetterTarget means that a SEND names a dead-letter target for a message that expires, but its queue
+	// exists without a target and would delete the message.
+	ErrNoDeadLetterTarget = errors.New("the queue has no dead-letter target")
 )
 
 // SendOptions holds the expiry, delay and deduplication options of a SEND that is stored.
@@ -101,6 +104,24 @@ func (o *SendOptions) expiresBeforeDue(now time.Time) bool {
 	return expiresAt > 0 && expiresAt <= now.Add(o.Delay).UnixMilli()
 }
 
+// namesDeadLetterTarget reports whether the SEND asks for a queue that has a dead-letter target.
+func (s *Send) namesDeadLetterTarget() bool {
+	return s.QueueArguments != nil && s.QueueArguments.DeadLetterQueue != ""
+}
+
+// isDroppedAsExpired reports whether a SEND would expire before it can be delivered, and would not be dead-lettered
+// then. It may create the queue. If the SEND is going to fail, the result is false.
+func (b *Bridge) isDroppedAsExpired(s *Send, now time.Time) bool {
+	if !s.Options.expiresBeforeDue(now) {
+		return false
+	}
+	if r := &s.Route; r.Pattern != router.Queues || r.Binding != nil || r.IsSessionQueue {
+		return true
+	}
+	_, expiry, err := b.Queues.StreamForSend(s.Route, s.Options.Owner, s.QueueArguments)
+	return err == nil && !expiry.Moved.Includes(s.NATSHeaders()) && !s.namesDeadLetterTarget()
+}
+
 // natsMessage builds the NATS message that is stored for the SEND.
 func (s *Send) natsMessage(subject string, now time.Time) *nats.Msg {
 	m := &nats.Msg{Subject: subject, Header: s.NATSHeaders(), Data: s.Body}
@@ -154,9 +175,8 @@ func (b *Bridge) CheckSize(s Send) error {
 func (b *Bridge) SendQueue(s Send, done func(error)) {
 	now := time.Now()
 	s.Body = bytes.Clone(s.Body)
-	// Drop a message that expires before it can be delivered. A /topic message is published anyway, because the topic's
-	// live subscribers must still receive it.
-	if s.Options.expiresBeforeDue(now) && s.Route.Pattern != router.Events {
+	// An expired /topic message is published anyway, because the topic's live subscribers must still receive it.
+	if s.Route.Pattern != router.Events && b.isDroppedAsExpired(&s, now) {
 		b.expiredOnSendCount.Add(1)
 		done(nil)
 		return
@@ -215,8 +235,9 @@ func (b *Bridge) publish(sends []Send, now time.Time, done func(error)) {
 	}
 }
 
-// DropExpiredAndDuplicates returns the messages of a batch that should be stored. It omits expired messages, and
-// messages whose DedupID occurred earlier in the batch. It returns an error if a message has an invalid delay.
+// DropExpiredAndDuplicates returns the messages of a batch that should be stored. It omits expired messages that
+// are not dead-lettered, and messages whose DedupID occurred earlier in the batch. It returns an error if a message has
+// an invalid delay.
 func (b *Bridge) DropExpiredAndDuplicates(sends []Send, now time.Time) (sendsToStore []Send, err error) {
 	sendsToStore = make([]Send, 0, len(sends))
 	var seenIDs map[string]bool
@@ -224,7 +245,7 @@ func (b *Bridge) DropExpiredAndDuplicates(sends []Send, now time.Time) (sendsToS
 		if err := b.checkDelay(&s); err != nil {
 			return nil, err
 		}
-		if s.Options.expiresBeforeDue(now) {
+		if b.isDroppedAsExpired(&s, now) {
 			b.expiredOnSendCount.Add(1)
 			continue
 		}
@@ -263,16 +284,21 @@ func (b *Bridge) newBatch(buf []*nats.Msg, sends []Send, sentAt time.Time) (Batc
 	batch := Batch{Messages: buf}
 	for i := range sends {
 		s := &sends[i]
-		st, subject, ttl, err := b.resolveStreamAndSubject(s)
+		st, subject, expiry, err := b.resolveStreamAndSubject(s)
 		if err != nil {
 			return Batch{}, err
 		}
-		if ttl > 0 {
+		if expiry.TTL > 0 {
 			limited := *s
-			limited.Options.limitLifetime(ttl, sentAt)
+			limited.Options.limitLifetime(expiry.TTL, sentAt)
 			s = &limited
 		}
 		m := s.natsMessage(subject, sentAt)
+		if expiresAt := s.Options.expiresAt(sentAt); expiresAt > 0 && expiry.Moved.Includes(m.Header) {
+			message.SetDeadline(m, expiresAt, sentAt)
+		} else if expiresAt > 0 && s.namesDeadLetterTarget() {
+			return Batch{}, ErrNoDeadLetterTarget
+		}
 		st.ExpectStream(m)
 		storedBytes, err := stream.CheckSize(b.cfg.Broker.DataConn, m, s.spareHeaderBytes(), true)
 		if err != nil {
@@ -287,6 +313,7 @@ func (b *Bridge) newBatch(buf []*nats.Msg, sends []Send, sentAt time.Time) (Batc
 
 // UpdateExpiry prepares a batch that is stored some time after its messages were sent. It removes the messages that
 // have expired meanwhile, and shortens the TTLs of the others, because JetStream counts a TTL from the time of storage.
+// A message that is dead-lettered when it expires has no TTL, and stays as it is.
 func (b *Bridge) UpdateExpiry(batch *Batch, now time.Time) {
 	batch.Messages = slices.DeleteFunc(batch.Messages, func(m *nats.Msg) bool {
 		switch expiresAt := (&message.Metadata{}).ExpiresAtMillis(m.Header); {
@@ -332,20 +359,19 @@ func (b *Bridge) IsStored(route router.Route) bool {
 }
 
 // resolveStreamAndSubject returns the stream and subject in which a SEND is stored. It creates the stream if necessary.
-// ttl is the lifetime that the queue's arguments give each message, or 0.
-func (b *Bridge) resolveStreamAndSubject(s *Send) (st *stream.Stream, subject string, ttl time.Duration, err error) {
+func (b *Bridge) resolveStreamAndSubject(s *Send) (st *stream.Stream, subject string, expiry queue.Expiry, err error) {
 	switch route := s.Route; {
 	case route.Binding != nil && route.Pattern != router.Events:
 		st, subject, err = b.Streams.BoundStreamAndSubject(route)
-		return st, subject, 0, err
+		return st, subject, expiry, err
 	case route.Pattern != router.Queues:
 		st, err = b.StoredTopics.StreamForSend(route)
 	case route.IsSessionQueue:
 		st, err = b.SessionQueues.Stream()
 	default:
-		st, ttl, err = b.Queues.StreamForSend(route, s.Options.Owner, s.QueueArguments)
+		st, expiry, err = b.Queues.StreamForSend(route, s.Options.Owner, s.QueueArguments)
 	}
-	return st, s.Route.Subject, ttl, err
+	return st, s.Route.Subject, expiry, err
 }
 
 // SameStream reports whether SENDs to the two routes are stored in the same stream.

@@ -117,7 +117,7 @@ func storedMessageSamples(t *testing.T, s *rig.Server) []messageSample {
 	c.SendCommand("NACK", "id", c.sample("queue", "ack", "expires", "x-delivery-count").Get("ack"), "x-delay", "0")
 	c.SendCommand("NACK", "id", c.sample("redelivery", "ack", "expires", "x-delivery-count", "redelivered").Get("ack"), "requeue", "false")
 	c.Subscribe("dead letters", "/queue/dlq.a")
-	c.sample("dead letter", "x-delivery-count", "original-destination", "dlqDeliveryFailureCause", "x-first-death-queue",
+	c.sample("dead letter", "x-delivery-count", "original-destination", "originalExpiration", "dlqDeliveryFailureCause", "x-first-death-queue",
 		"x-first-death-reason")
 
 	c.SendFrameWithReceipt(rig.Send("/topic-store/b", ""))

@@ -2,6 +2,7 @@ package connector
 
 import (
 	"github.com/natstomp/natstomp/bridge/cluster"
+	"github.com/natstomp/natstomp/bridge/transaction"
 	"github.com/natstomp/natstomp/connector/auth"
 	"github.com/natstomp/natstomp/connector/internal/clienterr"
 	"github.com/natstomp/natstomp/connector/internal/metrics"
@@ -67,6 +68,7 @@ func (s *Server) sampleMetrics() metrics.Sample {
 		for _, d := range s.broker.DamagedFiles {
 			m.DamagedFilesByStream[metrics.Stream{Name: d.Stream, Queue: d.Queue}]++
 		}
+		m.DeadLettersByReason[transaction.ReasonExpired.String()] += s.redoLog.SweptCount()
 		m.WaitingTransactions = len(s.redoLog.WaitingTransactions())
 		m.NATSServerVersion = s.broker.ServerVersion()
 		for role, c := range s.broker.ConnsByRole() {

@@ -7,6 +7,7 @@ func ActiveMQProfile() Config {
 	c.CloseOnError = false
 	c.Headers.MessageDefaults = []string{"expires:0", "priority:4"}
 	c.Queues.DeadLetterQueue = "ActiveMQ.DLQ"
+	c.Queues.DeadLetterExpired = true
 	c.Queues.RequeueOnNack = false
 	c.RPC.HoldEarlyReplies = true
 	return c

@@ -40,6 +40,11 @@ func (n *Node) Create(ctx context.Context, w io.Writer) (Summary, error) {
 		return Summary{}, err
 	}
 	defer end()
+	resumeSweeps, err := n.suspendSweeps(ctx)
+	if err != nil {
+		return Summary{}, fmt.Errorf("suspending the expiry of messages: %w", err)
+	}
+	defer resumeSweeps()
 	c := &creation{Node: n, zip: zip.NewWriter(w)}
 	c.Format, c.Summary.StartedAt = formatVersion, time.Now().UTC()
 	if err := c.saveTransactions(ctx); err != nil {

@@ -24,6 +24,8 @@ const (
 	renewalInterval, pauseTimeout = time.Second, 15 * time.Second
 	// pauseChangeTimeout limits the wait for all nodes to close their connections, or to reload the streams.
 	pauseChangeTimeout = 5 * time.Minute
+	// sweepSuspension is how long a node moves no expired messages after a request of a backup or restore.
+	sweepSuspension = 5 * time.Second
 )
 
 // pauseRequest asks a node to pause for a restore, or to resume.
@@ -32,12 +34,15 @@ type pauseRequest struct {
 	Resume    bool
 	// CheckReplicas asks for pauseResponse.IsBehind.
 	CheckReplicas bool
+	// SuspendSweeps makes the node leave expired messages in their queues. A request to pause has that effect too.
+	SuspendSweeps bool
 }
 
 // pauseResponse is the state of a node after a pauseRequest.
 type pauseResponse struct {
 	RestoreID    string // the restore for which the node is paused, or empty
 	HasNoClients bool
+	IsSweeping   bool // the node is still moving expired messages
 	IsBehind     bool // the node has yet to catch up with some stream or consumer
 	ReloadError  string
 }
@@ -69,6 +74,9 @@ func (n *Node) HandlePauseRequest(data []byte) []byte {
 	var response pauseResponse
 	if request.CheckReplicas && n.cfg.Broker.IsCluster() {
 		response.IsBehind = !cluster.InspectStore(n.cfg.Broker).IsCurrent
+	}
+	if request.SuspendSweeps || !request.Resume {
+		response.IsSweeping = n.cfg.Bridge.Queues.SuspendSweeps(sweepSuspension)
 	}
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -134,24 +142,54 @@ func (n *Node) whilePaused(ctx context.Context, restore func(context.Context) er
 	id := rand.Text()
 	err := n.pauseAll(ctx, id)
 	if err == nil {
-		renewalCtx, stopRenewals := context.WithCancel(n.streams.Lifetime())
-		var renewals sync.WaitGroup
-		renewals.Go(func() {
-			for range stream.Ticks(renewalCtx, renewalInterval) {
-				// A node that misses requests for pauseTimeout has lost contact with NATS, and accepts no clients
-				// either.
-				_, _, _ = n.requestAll(renewalCtx, pauseRequest{RestoreID: id})
-			}
-		})
+		stopRenewals := n.renew(pauseRequest{RestoreID: id})
 		err = restore(ctx)
 		stopRenewals()
-		renewals.Wait()
 	}
 	resumeErr := n.resumeAll(ctx, id)
 	if err == nil && resumeErr != nil {
 		return fmt.Errorf("the backup is restored, but %w", resumeErr)
 	}
 	return err
+}
+
+// renew repeats a request to all nodes until stop is called.
+func (n *Node) renew(request pauseRequest) (stop func()) {
+	ctx, cancel := context.WithCancel(n.streams.Lifetime())
+	var renewals sync.WaitGroup
+	renewals.Go(func() {
+		for range stream.Ticks(ctx, renewalInterval) {
+			// A node that keeps missing the requests has lost contact with NATS, and can neither accept clients nor
+			// move messages.
+			_, _, _ = n.requestAll(ctx, request)
+		}
+	})
+	return func() {
+		cancel()
+		renewals.Wait()
+	}
+}
+
+// suspendSweeps waits until no node moves expired messages, and keeps it so until shortly after resume is called. A
+// message that moved during a backup could be missing from the snapshots of both queues.
+func (n *Node) suspendSweeps(ctx context.Context) (resume func(), err error) {
+	request := pauseRequest{Resume: true, SuspendSweeps: true} // No restore has an empty ID.
+	for {
+		responses, _, err := n.requestAll(ctx, request)
+		if err != nil {
+			return nil, err
+		}
+		isSweeping := false
+		for _, response := range responses {
+			isSweeping = isSweeping || response.IsSweeping
+		}
+		if !isSweeping {
+			return n.renew(request), nil
+		}
+		if err := sleep(ctx, pollInterval); err != nil {
+			return nil, err
+		}
+	}
 }
 
 // checkAllNodesRunning returns an error if a node of an embedded cluster is down. JetStream may choose that node to
@@ -212,7 +250,7 @@ func (n *Node) pauseAll(ctx context.Context, id string) error {
 			if response.RestoreID != id {
 				return refusef("node %s takes part in another restore", node)
 			}
-			isPaused = isPaused && response.HasNoClients
+			isPaused = isPaused && response.HasNoClients && !response.IsSweeping
 		}
 		if isPaused {
 			return nil

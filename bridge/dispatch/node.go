@@ -255,6 +255,11 @@ func (n *Node) findQueue(key string) *queue {
 	return n.queues[key]
 }
 
+// IsDispatched reports whether the subscriptions of a JetStream consumer, on any node, use a dispatcher.
+func (n *Node) IsDispatched(stream, consumer string) bool {
+	return n.dispatchedQueue(stream, consumer) != nil
+}
+
 // dispatchedQueue returns nil if the consumer is not dispatched.
 func (n *Node) dispatchedQueue(stream, consumer string) *queue {
 	n.mu.Lock()

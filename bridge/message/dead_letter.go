@@ -2,6 +2,7 @@ package message
 
 import (
 	"cmp"
+	"strconv"
 
 	"github.com/nats-io/nats.go"
 
@@ -13,9 +14,22 @@ import (
 const (
 	deadLetterFromHeader   = "Nats-Stomp-Dead-From" // the destination that the message was last moved from
 	deadLetterReasonHeader = "Nats-Stomp-Dead-Reason"
-	// deadLetterFirstHeader is the destination that the message was first moved from. It is set only if the message
-	// was dead-lettered more than once.
-	deadLetterFirstHeader = "Nats-Stomp-Dead-First"
+	// deadLetterFirstHeader and deadLetterFirstReasonHeader say where the message was first moved from, and why. They
+	// are set only if the message was dead-lettered more than once.
+	deadLetterFirstHeader       = "Nats-Stomp-Dead-First"
+	deadLetterFirstReasonHeader = "Nats-Stomp-Dead-First-Reason"
+	// originalExpiresHeader is the expires header that the message had when it was first moved, if any.
+	originalExpiresHeader = "Nats-Stomp-Dead-Expires"
+	// expiryCountHeader counts how often the message has been moved because it expired, since a client last failed it.
+	expiryCountHeader = "Nats-Stomp-Dead-Expiries"
+)
+
+const (
+	// ExpiredReason is the reason of a dead letter that has expired in its queue.
+	ExpiredReason = "expired"
+	// After maxConsecutiveExpiries, a message no longer expires in a queue that would pass it on. It would otherwise
+	// circle forever between queues that have a TTL and are each other's targets.
+	maxConsecutiveExpiries = 16
 )
 
 // DeadLetterHeaders returns the headers for the dead-letter copy of a message: the publisher's headers, the reason and
@@ -25,7 +39,15 @@ func DeadLetterHeaders(h nats.Header, reason, sourceDestination string) nats.Hea
 	delete(headers, ExpiresHeader)
 	headers[deadLetterFromHeader], headers[deadLetterReasonHeader] = []string{sourceDestination}, []string{reason}
 	if first := firstSource(h); first != "" {
-		headers[deadLetterFirstHeader] = []string{first}
+		headers[deadLetterFirstHeader], headers[deadLetterFirstReasonHeader] = []string{first}, []string{firstReason(h)}
+		copyHeaders(headers, h, originalExpiresHeader)
+	} else if expiresAtMillis := intHeader(h, ExpiresHeader); expiresAtMillis > 0 {
+		headers[originalExpiresHeader] = []string{strconv.FormatInt(expiresAtMillis, 10)}
+	}
+	if reason == ExpiredReason {
+		delete(headers, "expiration") // A consumer that forwards the message would make it expire again.
+		headers[expiryCountHeader] = []string{strconv.FormatInt(intHeader(h, expiryCountHeader)+1, 10)}
+		copyHeaders(headers, h, PossibleDuplicateHeader) // No client may have seen the flag yet.
 	}
 	return headers
 }
@@ -35,7 +57,8 @@ func DeadLetterHeaders(h nats.Header, reason, sourceDestination string) nats.Hea
 func RedriveHeaders(h nats.Header) nats.Header {
 	headers := userHeaders(h)
 	if first := firstSource(h); first != DeadLetterSource(h) {
-		headers[deadLetterFromHeader], headers[deadLetterReasonHeader] = []string{first}, []string{h.Get(deadLetterReasonHeader)}
+		headers[deadLetterFromHeader], headers[deadLetterReasonHeader] = []string{first}, []string{firstReason(h)}
+		copyHeaders(headers, h, originalExpiresHeader)
 	}
 	return headers
 }
@@ -44,12 +67,18 @@ func RedriveHeaders(h nats.Header) nats.Header {
 // as a dead letter, so that it still names its original destination. A possible duplicate remains flagged.
 func MoveHeaders(h nats.Header) nats.Header {
 	headers := userHeaders(h)
-	for _, name := range [...]string{deadLetterFromHeader, deadLetterReasonHeader, deadLetterFirstHeader, PossibleDuplicateHeader} {
-		if values := h[name]; len(values) > 0 {
-			headers[name] = values
+	copyHeaders(headers, h, deadLetterFromHeader, deadLetterReasonHeader, deadLetterFirstHeader, deadLetterFirstReasonHeader,
+		originalExpiresHeader, PossibleDuplicateHeader)
+	return headers
+}
+
+// copyHeaders copies those of the named headers that src has.
+func copyHeaders(dst, src nats.Header, names ...string) {
+	for _, name := range names {
+		if values := src[name]; len(values) > 0 {
+			dst[name] = values
 		}
 	}
-	return headers
 }
 
 // DeadLetterSource returns the destination that a dead letter was last moved from, or "" for any other message.
@@ -59,9 +88,15 @@ func firstSource(h nats.Header) string {
 	return cmp.Or(h.Get(deadLetterFirstHeader), DeadLetterSource(h))
 }
 
+func firstReason(h nats.Header) string {
+	return cmp.Or(h.Get(deadLetterFirstReasonHeader), h.Get(deadLetterReasonHeader))
+}
+
 // foreignDeadLetterHeaders are the STOMP headers that ActiveMQ and RabbitMQ add to a dead letter. On a dead letter they
 // replace the sender's headers of the same names. On other messages they are ordinary headers.
-var foreignDeadLetterHeaders = [...]string{"original-destination", "dlqDeliveryFailureCause", "x-first-death-queue", "x-first-death-reason"}
+var foreignDeadLetterHeaders = [...]string{
+	"original-destination", "dlqDeliveryFailureCause", "originalExpiration", "x-first-death-queue", "x-first-death-reason",
+}
 
 // appendDeadLetterHeaders appends the STOMP headers that say where a dead letter came from, and why.
 func appendDeadLetterHeaders(dst []byte, v frame.Version, h nats.Header) []byte {
@@ -69,10 +104,14 @@ func appendDeadLetterHeaders(dst []byte, v frame.Version, h nats.Header) []byte 
 	dst = frame.AppendHeader(dst, v, "x-dead-letter-reason", reason)
 	dst = frame.AppendHeader(dst, v, "x-dead-letter-from", DeadLetterSource(h))
 	origin, rabbitReason := router.ParseOrigin(firstSource(h)), "delivery_limit"
-	if reason == "requeue" {
+	switch firstReason(h) {
+	case "requeue":
 		rabbitReason = "rejected"
+	case ExpiredReason:
+		rabbitReason = "expired"
 	}
-	for i, value := range [len(foreignDeadLetterHeaders)]string{origin.Prefix() + origin.Channel, reason, origin.Channel, rabbitReason} {
+	expires := cmp.Or(h.Get(originalExpiresHeader), "0")
+	for i, value := range [len(foreignDeadLetterHeaders)]string{origin.Prefix() + origin.Channel, reason, expires, origin.Channel, rabbitReason} {
 		dst = frame.AppendHeader(dst, v, foreignDeadLetterHeaders[i], value)
 	}
 	return dst

@@ -61,13 +61,16 @@ func BatchPosition(h nats.Header) (id string, position int) {
 
 // DueTimeMillis returns the earliest delivery time of a delayed message, in milliseconds since the Unix epoch. It
 // returns 0 if the message is not delayed.
-func DueTimeMillis(h nats.Header) int64 {
-	due := h[DueTimeHeader]
-	if len(due) == 0 {
+func DueTimeMillis(h nats.Header) int64 { return intHeader(h, DueTimeHeader) }
+
+// intHeader returns the number in the named header, or 0 if the header is absent.
+func intHeader(h nats.Header, name string) int64 {
+	values := h[name]
+	if len(values) == 0 {
 		return 0
 	}
-	dueAtMillis, _ := strconv.ParseInt(due[0], 10, 64) // An invalid value from a native publisher counts as 0.
-	return dueAtMillis
+	n, _ := strconv.ParseInt(values[0], 10, 64) // An invalid value from a native publisher counts as 0.
+	return n
 }
 
 // isBrokerHeader reports whether only the broker may set the named STOMP header. Such headers are dropped from SEND

@@ -4,7 +4,10 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"strings"
+	"time"
 
+	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/natstomp/natstomp/bridge/message"
@@ -31,9 +34,14 @@ func (m *Manager) DeadLetterTarget(source router.Route) (channel string, ok bool
 // DeadLetterTargetOf is like DeadLetterTarget, for the queue source that was created with the given arguments. This
 // node need not have used the queue.
 func (m *Manager) DeadLetterTargetOf(source string, created Arguments) (channel string, ok bool) {
-	shared := m.cfg.DeadLetterQueue
 	settings := m.cfg.Settings(source)
-	channel = cmp.Or(settings.Arguments(created).DeadLetterQueue, shared)
+	return m.chooseTarget(source, &settings, settings.Arguments(created).DeadLetterQueue)
+}
+
+// chooseTarget is like DeadLetterTarget. ownTarget is the queue's Arguments.DeadLetterQueue in effect.
+func (m *Manager) chooseTarget(source string, settings *Settings, ownTarget string) (channel string, ok bool) {
+	shared := m.cfg.DeadLetterQueue
+	channel = cmp.Or(ownTarget, shared)
 	if router.IsDeadLetterChannel(source) || source == shared || source == channel ||
 		settings.IsDeadLetterQueue && settings.DeadLetterQueue == "" {
 		return "", false
@@ -41,8 +49,46 @@ func (m *Manager) DeadLetterTargetOf(source string, created Arguments) (channel 
 	return channel, true
 }
 
+// Expiry says how the messages of a queue expire. In the zero value, only their own headers make them expire, and they
+// are then deleted.
+type Expiry struct {
+	// TTL is the lifetime that the queue's arguments give each message, or 0.
+	TTL   time.Duration
+	Moved MovedMessages
+}
+
+// MovedMessages says which expired messages a queue dead-letters instead of deleting them.
+type MovedMessages uint8
+
+// The values of MovedMessages.
+const (
+	MoveNone       MovedMessages = iota
+	MovePersistent               // those with the header persistent:true
+	MoveAll
+)
+
+// Includes reports whether a message with the headers h is dead-lettered when it expires.
+func (moved MovedMessages) Includes(h nats.Header) bool {
+	return moved == MoveAll || moved == MovePersistent && strings.EqualFold(h.Get("persistent"), "true")
+}
+
+func (m *Manager) expiryOf(q *queue) (e Expiry) {
+	inEffect := q.arguments.Load()
+	if q.settings.MaxAge == 0 || inEffect.Overrides.MessageTTL > 0 { // JetStream applies the configured max_age itself.
+		e.TTL = inEffect.MessageTTL
+	}
+	switch _, hasTarget := m.chooseTarget(q.channel, &q.settings, inEffect.DeadLetterQueue); {
+	case hasTarget && inEffect.DeadLetterQueue != "":
+		e.Moved = MoveAll
+	case hasTarget && m.cfg.DeadLetterExpired:
+		e.Moved = MovePersistent
+	}
+	return e
+}
+
 // holdsDeadLetters reports whether the queue must not expire with its messages. A queue that a client has named as a
-// target is recognized by its oldest message. If that message cannot be read, the result is true.
+// target is recognized by its oldest message, and so is a queue that has yet to dead-letter an expired message. If that
+// message cannot be read, the result is true.
 func (m *Manager) holdsDeadLetters(ctx context.Context, q *queue) bool {
 	if router.IsDeadLetterChannel(q.channel) {
 		return true
@@ -51,5 +97,5 @@ func (m *Manager) holdsDeadLetters(ctx context.Context, q *queue) bool {
 	if err != nil {
 		return !errors.Is(err, jetstream.ErrMsgNotFound)
 	}
-	return message.DeadLetterSource(oldest.Header) != ""
+	return message.DeadLetterSource(oldest.Header) != "" || message.IsPastDeadline(oldest.Header)
 }

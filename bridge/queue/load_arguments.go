@@ -64,6 +64,9 @@ func (m *Manager) loadArguments(q *queue, info *jetstream.StreamInfo) {
 	if known := q.arguments.Swap(&loadedArguments{inEffect, info.Created}); known == nil || known.Arguments != inEffect {
 		q.trimmedAtBytes.Store(-1)
 	}
+	if info.State.Msgs > 0 { // The messages may come from another node, a backup or an earlier run.
+		m.requestSweep(q)
+	}
 }
 
 // handleRepeatedArguments is called when a frame with arguments has found its queue. As in RabbitMQ, a frame with an

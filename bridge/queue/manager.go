@@ -37,6 +37,8 @@ type Config struct {
 	// DeadLetterQueue is the channel of the queue that receives the dead letters of all destinations that have no
 	// target of their own. By default each destination uses router.DeadLetterPrefix and its channel.
 	DeadLetterQueue string
+	// DeadLetterExpired makes queues without a target of their own dead-letter their expired persistent messages.
+	DeadLetterExpired bool
 	// MaxQueues is the maximum number of queues that clients may create by using them. The default is no limit.
 	MaxQueues int
 	// UserShare is the fraction of MaxQueues that one owner may use (see package share). The default is all.
@@ -62,6 +64,9 @@ type Manager struct {
 	stopLoops context.CancelFunc
 
 	deletedQueueCount, trimmedMessageCount atomic.Uint64
+
+	runningSweepCount    atomic.Int32
+	sweepsSuspendedUntil atomic.Int64 // in Unix milliseconds
 }
 
 // queue is the work-queue stream of one channel, with the durable consumer that all its subscriptions share.
@@ -88,6 +93,7 @@ type queue struct {
 	trimmedAtBytes     atomic.Int64 // the value of PublishWindow.PublishedBytes at the last trim; -1 if a trim is due
 
 	activity activity
+	sweeps   sweepSchedule
 }
 
 // New returns a Manager. Call Start before using it.
@@ -147,7 +153,7 @@ func (m *Manager) newQueue(channel, subject, owner string) *queue {
 		consumer: st.NewConsumer(stream.DurableName, jetstream.ConsumerConfig{AckWait: m.cfg.Broker.AckWait()}, stream.ErrNoStream),
 	}
 	st.EnsureExists = func(ctx context.Context) error { return m.createQueue(ctx, q) }
-	st.IdleExpiry, st.HasSingleSubject = q.idleExpiry, true
+	st.IdleExpiry, st.OnPublished, st.HasSingleSubject = q.idleExpiry, q.sweeps.requestFor, true
 	if !m.cfg.Broker.IsShared() {
 		st.MayHoldAck = q.mayHoldAck
 	}
@@ -185,18 +191,14 @@ func (m *Manager) CountRemoved(channel string, count uint64) {
 	}
 }
 
-// StreamForSend returns the stream of the route's queue, and creates the queue as Ensure does. request may be nil. ttl
-// is the lifetime that the queue's arguments give each message, or 0.
-func (m *Manager) StreamForSend(route router.Route, owner string, request *ArgumentsRequest) (_ *stream.Stream, ttl time.Duration, _ error) {
+// StreamForSend returns the stream of the route's queue and the way in which its messages expire. It creates the queue
+// as Ensure does. request may be nil.
+func (m *Manager) StreamForSend(route router.Route, owner string, request *ArgumentsRequest) (*stream.Stream, Expiry, error) {
 	q, err := m.getOrCreateQueue(route, owner, request, false)
 	if err != nil {
-		return nil, 0, err
+		return nil, Expiry{}, err
 	}
-	// JetStream applies the configured max_age itself.
-	if inEffect := q.arguments.Load(); q.settings.MaxAge == 0 || inEffect.Overrides.MessageTTL > 0 {
-		ttl = inEffect.MessageTTL
-	}
-	return q.stream, ttl, nil
+	return q.stream, m.expiryOf(q), nil
 }
 
 // getOrCreateQueue returns the route's queue. It blocks while the queue is created on NATS.

@@ -143,6 +143,7 @@ func (m *Manager) removeSubscription(q *queue) {
 		return
 	}
 	_, err := m.usageTracker.update(q.stream)
+	m.requestSweep(q) // The requeued messages may have expired.
 	if err == nil && q.idleExpiry() > 0 {
 		err = m.usageTracker.announceUse(q.channel)
 	}

@@ -49,7 +49,7 @@ type Delivery struct {
 	Epoch uint32
 	// Size is the size of the body in bytes.
 	Size int
-	// ExpiresAtMillis is when the message expires, in milliseconds since the Unix epoch, or 0 if it has no expiry.
+	// ExpiresAtMillis is when JetStream may remove the message, in milliseconds since the Unix epoch, or 0 for never.
 	ExpiresAtMillis int64
 	// Origin identifies the connection that sent the message. It is empty if that is unknown.
 	Origin string

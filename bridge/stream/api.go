@@ -232,3 +232,15 @@ func HasErrorCode(err error, codes ...int) bool { return slices.Contains(codes, 
 
 // isDisconnected reports whether err means that the connection to NATS was down.
 func isDisconnected(err error) bool { return resend.IsDisconnected(err) }
+
+// ConsumerInfo returns the current state of a consumer. It retries like Retry.
+func (c *Client) ConsumerInfo(streamName, consumerName string) (info *jetstream.ConsumerInfo, err error) {
+	err = c.Retry(func(ctx context.Context) error {
+		consumer, err := c.cfg.Broker.JS.Consumer(ctx, streamName, consumerName)
+		if err == nil {
+			info = consumer.CachedInfo()
+		}
+		return err
+	})
+	return info, err
+}

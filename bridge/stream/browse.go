@@ -228,8 +228,8 @@ func (r *Browser) handleMessage(m *nats.Msg, seq uint64, storedAt time.Time) err
 func (r *Browser) deliver(m *nats.Msg, seq uint64, storedAt time.Time) bool {
 	meta := message.Metadata{Sequence: seq, Timestamp: storedAt.UnixMilli()}
 	now := time.Now().UnixMilli()
-	if expiresAtMillis := meta.ExpiresAtMillis(m.Header); expiresAtMillis > 0 && expiresAtMillis <= now {
-		return true // Skip the expired message, which JetStream is about to remove.
+	if expiresAtMillis := meta.ExpiresAtMillis(m.Header); expiresAtMillis > 0 && expiresAtMillis <= now || message.IsPastDeadline(m.Header) {
+		return true // Skip the expired message, which is about to be removed.
 	}
 	if due := message.DueTimeMillis(m.Header); due > now {
 		meta.DueAtMillis = due

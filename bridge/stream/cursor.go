@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
+	"math"
 	"strconv"
 	"time"
 
@@ -83,6 +84,30 @@ func Scan(ctx context.Context, b *broker.Broker, streamName string, filters []st
 			}
 			return nil
 		})
+	}
+	return err
+}
+
+// errScanStopped ends the request of a ScanWhile.
+var errScanStopped = errors.New("scan stopped")
+
+// ScanWhile calls handle, in order, for the messages of a queue's subject from firstSeq on, until handle returns false.
+// It needs only one request if handle rejects the first message or there is none.
+func (c *Client) ScanWhile(ctx context.Context, streamName, subject string, firstSeq uint64, handle func(m *nats.Msg, seq uint64) bool) (err error) {
+	cur := cursor{broker: c.cfg.Broker, stream: streamName, filter: subject, nextSeq: firstSeq, lastSeq: math.MaxInt64}
+	for isFirst := true; err == nil && !cur.isDone(); isFirst = false {
+		requestCtx, cancel := context.WithTimeout(ctx, scanRequestTimeout)
+		err = cur.read(requestCtx, MaxPageMessages, MaxPageBytes, func(m *nats.Msg, seq uint64, _ time.Time) error {
+			if !handle(m, seq) {
+				return errScanStopped
+			}
+			return nil
+		})
+		cancel()
+		cur.usesDirectGet = cur.usesDirectGet || isFirst
+	}
+	if errors.Is(err, errScanStopped) {
+		return nil
 	}
 	return err
 }

@@ -144,7 +144,7 @@ func (s *Subscription) grantCredit() <-chan *nats.Msg {
 		s.stream.refreshWatermarkAsync()
 		bytes = 0
 	}
-	if bytes <= 0 || s.retryTimer != nil {
+	if bytes <= 0 || s.retryTimer != nil || s.pendingExpiredCount.Load() >= maxPendingExpired {
 		link.Grant(0, 0)
 	} else {
 		link.Grant(max(min(link.Outstanding()+credit, s.maxOutstandingMessages), 0), min(bytes, maxPullBytes))

@@ -83,8 +83,8 @@ func parseFastBatchResponse(response *nats.Msg, messageCount int) error {
 	return &IncompleteBatchError{StoredCount: storedCount, Err: cmp.Or(err, ErrQueueFull)}
 }
 
-// awaitBatchConfirmation blocks while m belongs to a fast batch whose messages are held back; see PublishFastBatch.
-func (st *Stream) awaitBatchConfirmation(m *nats.Msg) {
+// AwaitBatchConfirmation blocks while m belongs to a fast batch whose messages are held back; see PublishFastBatch.
+func (st *Stream) AwaitBatchConfirmation(m *nats.Msg) {
 	if id, position := message.BatchPosition(m.Header); position > 0 {
 		if confirmed, ok := st.unconfirmedBatches.Load(id); ok {
 			st.client.cfg.Broker.HurrySyncs()

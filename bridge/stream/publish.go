@@ -219,6 +219,9 @@ func (b *publishBatch) Complete(err error) {
 // finish releases the batch's share of the limit on publishes in flight, and reports the result to the publisher.
 func (b *publishBatch) finish(err error) {
 	b.stream.PublishWindow.Release(len(b.msgs), b.reservedBytes)
+	if b.stream.OnPublished != nil {
+		b.stream.OnPublished(b.msgs)
+	}
 	if err == nil {
 		b.stream.storedCount.Add(uint64(len(b.msgs) - int(b.markerCount)))
 	} else if !errors.Is(err, ErrDuplicate) {

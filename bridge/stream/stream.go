@@ -66,6 +66,9 @@ type Stream struct {
 	// MayHoldAck reports whether an acked message with a body of the given size may stay in the stream for a moment
 	// (see heldAck). If the function is nil, no message may.
 	MayHoldAck func(size int) bool
+	// OnPublished, if not nil, is called with the messages of each publish that has ended, even if it has failed. It
+	// must not block.
+	OnPublished func([]*nats.Msg)
 	// copyForResend returns a copy of a message that is marked as a repeat, so that subscribers can drop it. The copy
 	// is sent instead of the original when a publish is retried. After a reconnect, the unmarked original is sent,
 	// because subscribers may have missed it. copyForResend may be nil.

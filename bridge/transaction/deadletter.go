@@ -9,6 +9,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/natstomp/natstomp/bridge"
@@ -45,12 +46,13 @@ const (
 	// ReasonTooManyDisconnects means that clients lost their connection too often while they held the message. A lost
 	// connection counts only against its oldest unacked message. The limit is queues.max_returns.
 	ReasonTooManyDisconnects
-	NumReasons // The number of reasons.
+	ReasonExpired // The message passed its deadline; see message.Deadline.
+	NumReasons    // The number of reasons.
 )
 
 // String returns the value of the x-dead-letter-reason header.
 func (r DeadLetterReason) String() string {
-	return [NumReasons]string{"nack", "requeue", "timeout", "returned"}[r]
+	return [NumReasons]string{"nack", "requeue", "timeout", "returned", message.ExpiredReason}[r]
 }
 
 // DeadLetter is a request to move a delivered message to the dead-letter queue of its destination.
@@ -61,6 +63,8 @@ type DeadLetter struct {
 	// Owner is the user of the subscription, or empty (see package share). This user owns a newly created dead-letter
 	// queue, unless the source is a queue that has an owner.
 	Owner string
+	// Target, if not empty, is the channel of the dead-letter queue that a durable subscription has chosen.
+	Target string
 	// Reason is recorded in the headers of the dead letter.
 	Reason DeadLetterReason
 	// Done is called with the result and must not block. After an error other than ErrAlreadyAcked, the caller must
@@ -237,11 +241,12 @@ func (l *Log) commitDeadLetters(tx Transaction) error {
 }
 
 // finishMove reports the result of a move. If a configured or client-chosen target had no room, finishMove first tries
-// the destination's own dead-letter queue. A user who fills a shared target thus cannot block other users' queues.
+// the destination's own dead-letter queue. A user who fills a shared target thus cannot block other users' queues. An
+// expired message waits for room instead, because it may be on its way back from a retry queue.
 func (l *Log) finishMove(deadLetter DeadLetter, err error) {
 	hasNoRoom := errors.Is(err, stream.ErrQueueFull) || errors.Is(err, ErrEarlierTransactionWaits) ||
 		errors.Is(err, queue.ErrLimit) || errors.Is(err, share.ErrQueues)
-	if target := l.targetOf(deadLetter); hasNoRoom && target != "" && !errors.Is(err, ErrCommitInDoubt) {
+	if target := l.targetOf(deadLetter); hasNoRoom && target != "" && deadLetter.Reason != ReasonExpired && !errors.Is(err, ErrCommitInDoubt) {
 		now := time.Now().Unix() / 60
 		if l.lastFallbackWarningMinute.Swap(now) != now {
 			l.cfg.Logger.Warn("dead-letter queue has no room; using the dead-letter queue of the destination instead",
@@ -256,10 +261,11 @@ func (l *Log) finishMove(deadLetter DeadLetter, err error) {
 
 // targetOf returns the channel of the queue to move a message to, or "" for its destination's own dead-letter queue.
 func (l *Log) targetOf(deadLetter DeadLetter) (channel string) {
-	if !deadLetter.hasTargetFailed {
-		channel, _ = l.cfg.Bridge.Queues.DeadLetterTarget(deadLetter.SourceRoute)
+	if deadLetter.hasTargetFailed {
+		return ""
 	}
-	return channel
+	channel, _ = l.cfg.Bridge.Queues.DeadLetterTarget(deadLetter.SourceRoute)
+	return cmp.Or(deadLetter.Target, channel)
 }
 
 // prepareDeadLetter reads the original message and returns the copy to store in the dead-letter queue. It creates that
@@ -273,17 +279,24 @@ func (l *Log) prepareDeadLetter(ctx context.Context, deadLetter DeadLetter, stre
 	if err != nil {
 		return send, err
 	}
-	dlq, origin, ok := l.cfg.Router.DeadLetterQueue(deadLetter.SourceRoute, m.Subject)
-	if !ok {
+	if send, ok = l.newDeadLetterSend(deadLetter, m.Subject, m.Header); !ok {
 		return send, fmt.Errorf("the subject of message %d in stream %s does not map to a destination", info.Sequence, info.Stream)
 	}
+	send.Body = m.Data
+	return send, l.cfg.Bridge.Queues.Ensure(send.Route, send.Options.Owner)
+}
+
+// newDeadLetterSend returns the dead-letter copy of a message, without its body. ok is false if the message's subject
+// does not map to a destination.
+func (l *Log) newDeadLetterSend(deadLetter DeadLetter, subject string, h nats.Header) (send bridge.Send, ok bool) {
+	dlq, origin, ok := l.cfg.Router.DeadLetterQueue(deadLetter.SourceRoute, subject)
 	// The target may have become a bound queue since the client chose it. Transactions cannot write to bound queues.
 	if target := l.targetOf(deadLetter); target != "" {
 		if route, err := l.cfg.Router.ParseQueueName(target); err == nil && route.Binding == nil {
 			dlq = route
 		}
 	}
-	send.Route, send.StoredHeaders, send.Body = dlq, message.DeadLetterHeaders(m.Header, deadLetter.Reason.String(), origin), m.Data
+	send.Route, send.StoredHeaders = dlq, message.DeadLetterHeaders(h, deadLetter.Reason.String(), origin)
 	send.Options.Owner = cmp.Or(l.cfg.Bridge.Queues.Owner(deadLetter.SourceRoute), deadLetter.Owner)
-	return send, l.cfg.Bridge.Queues.Ensure(send.Route, send.Options.Owner)
+	return send, ok
 }

@@ -63,6 +63,7 @@ type Log struct {
 	deadLetters     deadLetterBacklog
 	// lastFallbackWarningMinute limits the warnings about full dead-letter queues to one a minute.
 	lastFallbackWarningMinute atomic.Int64
+	sweptCount                atomic.Uint64
 
 	mu                sync.Mutex
 	recordIDs         recordIDGenerator           // guarded by mu
@@ -93,8 +94,8 @@ func New(cfg Config) *Log {
 	return l
 }
 
-// Start starts the background recovery. On a single node it first completes the transactions that the previous
-// process left unfinished.
+// Start starts the background recovery, and the sweeps for expired messages. On a single node it first completes the
+// transactions that the previous process left unfinished.
 func (l *Log) Start(ctx context.Context) error {
 	l.setRecoveryDelay(0)
 	if !l.cfg.Broker.IsShared() {
@@ -107,6 +108,7 @@ func (l *Log) Start(ctx context.Context) error {
 	}
 	l.wg.Go(l.runRecovery)
 	l.wg.Go(l.runCleanup)
+	l.wg.Go(func() { l.cfg.Bridge.Queues.RunSweeps(l.lifetimeCtx, l.moveExpired) })
 	return nil
 }
 

@@ -50,7 +50,7 @@ type MoveResult struct {
 //
 // The messages keep their order, headers, expiry and due time. Each ends up in exactly one of the queues, even if a
 // node fails or a client consumes meanwhile. Move skips messages that are unacked at a client, waiting for redelivery,
-// or set aside by a dispatcher.
+// set aside by a dispatcher, or about to be dead-lettered because they have expired.
 //
 // When ctx ends, Move finishes the current batch and returns. If the target refuses a message, for example with
 // stream.ErrQueueFull, Move returns that error after it has moved all earlier messages. After ErrCommitInDoubt, the
@@ -78,6 +78,8 @@ type moveSource struct {
 	movesAnyMessage bool
 	// isShared is true if the messages that destinationOf refuses belong to other queues. They do not count as skipped.
 	isShared bool
+	// lastExpiredSeq is set only if expired messages are moved, as dead letters. It is the highest sequence to move.
+	lastExpiredSeq uint64
 
 	stream *jetstream.StreamInfo // the state at the start of the move
 }
@@ -122,7 +124,11 @@ func (l *Log) moveFrom(ctx context.Context, selection Selection, sources ...*mov
 // If the transaction fails, commitMove tries each half separately. It thus fills the target as far as possible, and
 // skips only those messages that another transaction has moved, for example a crashed node's transaction.
 func (l *Log) commitMove(tx Transaction) (movedCount int, unmoved []stream.Delivery, err error) {
-	err = l.commitWithRecord(tx)
+	if tx.isMove {
+		err = l.commitWithRecord(tx)
+	} else {
+		err = l.commitDeadLetters(tx)
+	}
 	switch {
 	case err == nil:
 		return len(tx.Acks), nil, nil

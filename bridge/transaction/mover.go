@@ -1,6 +1,7 @@
 package transaction
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -67,7 +68,7 @@ func (m *mover) open(ids []stream.MessageID) error {
 	if err != nil {
 		return err
 	}
-	if m.lastSeq = m.stream.State.LastSeq; len(ids) > 0 {
+	if m.lastSeq = cmp.Or(m.lastExpiredSeq, m.stream.State.LastSeq); len(ids) > 0 {
 		m.chosen, m.lastSeq = make(map[uint64]bool), 0
 	}
 	m.deliveredSeq, m.maxRedeliveries = m.consumer.Delivered.Stream, m.consumer.NumAckPending
@@ -177,7 +178,7 @@ func (m *mover) fetch(maxMessages int) ([]*nats.Msg, error) {
 
 // moveBatch moves those of the fetched messages that are selected, and passes over the others.
 func (m *mover) moveBatch(msgs []*nats.Msg, fetchedAt time.Time) {
-	tx := Transaction{OldestDeliveryAt: fetchedAt, DedupIDRetention: delayedDedupIDRetention, isMove: true}
+	tx := Transaction{OldestDeliveryAt: fetchedAt, DedupIDRetention: delayedDedupIDRetention, isMove: m.lastExpiredSeq == 0}
 	tx.IsAckOverdue = time.Since(fetchedAt) > m.consumer.Config.AckWait/2
 	var dedupIDs []string
 	hasDelayed := false
@@ -188,10 +189,10 @@ func (m *mover) moveBatch(msgs []*nats.Msg, fetchedAt time.Time) {
 		mayBeRedelivered := info.DeliveryCount > 1 || m.log.cfg.Broker.IsExternal() && m.stream.Config.Replicas < 2
 		d := stream.Delivery{Reply: msg.Reply, Sequence: info.Sequence, Count: info.DeliveryCount, Redelivered: mayBeRedelivered, Size: len(msg.Data)}
 		send, ok := m.selectMessage(msg, &info)
-		switch {
-		case !ok:
+		switch hasExpired := send.Options.Expires > 0 && send.Options.Expires <= time.Now().UnixMilli(); {
+		case !ok || hasExpired && message.Deadline(msg.Header) > 0: // The next sweep takes the latter.
 			m.passedOver = append(m.passedOver, d)
-		case send.Options.Expires > 0 && send.Options.Expires <= time.Now().UnixMilli():
+		case hasExpired:
 			_ = m.log.cfg.Bridge.Streams.Ack(d) // If the ack is lost, JetStream removes the expired message itself.
 		default:
 			tx.Acks, tx.Sends = append(tx.Acks, d), append(tx.Sends, send)
@@ -235,9 +236,11 @@ func (m *mover) selectMessage(msg *nats.Msg, info *message.DeliveryInfo) (send b
 		}
 		return send, false
 	}
-	meta := message.Metadata{Timestamp: info.StoredAt.UnixMilli()}
-	send.Body, send.Options.Expires = msg.Data, meta.ExpiresAtMillis(msg.Header)
-	send.Options.Delay = remainingDelay(msg.Header)
+	if send.Body = msg.Data; m.lastExpiredSeq == 0 {
+		meta := message.Metadata{Timestamp: info.StoredAt.UnixMilli()}
+		send.Options.Expires = cmp.Or(message.Deadline(msg.Header), meta.ExpiresAtMillis(msg.Header))
+		send.Options.Delay = remainingDelay(msg.Header)
+	}
 	return send, true
 }
 
@@ -258,7 +261,7 @@ func remainingDelay(h nats.Header) time.Duration {
 // they are due. No client holds them, so they can be read from the stream. Finally, moveDelayed counts the messages
 // that stay in the queue.
 func (m *mover) moveDelayed(ctx context.Context) error {
-	consumer, err := m.readConsumer()
+	consumer, err := m.log.cfg.Bridge.Streams.ConsumerInfo(m.consumer.Stream, m.consumer.Name)
 	if err != nil || consumer.NumAckPending <= len(m.passedOver) {
 		return err
 	}
@@ -277,7 +280,7 @@ func (m *mover) moveDelayed(ctx context.Context) error {
 		m.passedOver = m.passedOver[:fetchedCount] // Those that were not moved remain postponed.
 	}
 	if m.wantedCount() > 0 {
-		if consumer, err = m.readConsumer(); err == nil {
+		if consumer, err = m.log.cfg.Bridge.Streams.ConsumerInfo(m.consumer.Stream, m.consumer.Name); err == nil {
 			m.result.SkippedCount = max(consumer.NumAckPending-len(m.passedOver), 0)
 		}
 	}
@@ -313,16 +316,4 @@ func (m *mover) readDelayed(firstSeq, lastSeq uint64) (msgs []*nats.Msg, nextSeq
 		return nil
 	})
 	return msgs, nextSeq, err
-}
-
-// readConsumer returns the current state of the queue's consumer.
-func (m *mover) readConsumer() (info *jetstream.ConsumerInfo, err error) {
-	err = m.log.cfg.Bridge.Streams.Retry(func(ctx context.Context) error {
-		consumer, err := m.log.cfg.Broker.JS.Consumer(ctx, m.consumer.Stream, m.consumer.Name)
-		if err == nil {
-			info = consumer.CachedInfo()
-		}
-		return err
-	})
-	return info, err
 }

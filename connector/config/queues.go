@@ -19,6 +19,10 @@ type Queues struct {
 	// durable subscriptions. natstomp never deletes that queue. If the value is empty, each destination has its own
 	// dead-letter queue, such as dlq.orders. Default empty.
 	DeadLetterQueue string `yaml:"dead_letter_queue"`
+	// DeadLetterExpired moves a queue's expired messages to its dead-letter queue if they have the header
+	// persistent:true, as on ActiveMQ. Other expired messages are deleted. A queue that has a dead-letter target of its
+	// own moves all its expired messages there in any case. Default false.
+	DeadLetterExpired bool `yaml:"dead_letter_expired"`
 	// MaxReturns is the number of lost consumer connections after which a message moves to the dead-letter queue. This
 	// protects against messages that crash their consumers. A lost connection counts only against the oldest
 	// unacknowledged message of each subscription. Default 100.
@@ -120,8 +124,8 @@ type QueueSetting struct {
 	AckTimeout time.Duration `yaml:"ack_timeout"`
 	// MaxDeliveries overrides queues.max_deliveries.
 	MaxDeliveries int `yaml:"max_deliveries"`
-	// DeadLetterQueue is the name of the queue that receives this queue's dead letters. It overrides both
-	// queues.dead_letter_queue and the x-dead-letter-routing-key header.
+	// DeadLetterQueue is the name of the queue that receives this queue's dead letters, including its expired messages.
+	// It overrides both queues.dead_letter_queue and the x-dead-letter-routing-key header.
 	DeadLetterQueue string `yaml:"dead_letter_queue"`
 	// MaxBytes overrides queues.max_bytes.
 	MaxBytes Size `yaml:"max_bytes"`

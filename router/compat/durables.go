@@ -139,7 +139,11 @@ var topicQueueRules = slices.Concat(
 		Text: "a subscription to a topic has no length limit of its own",
 	}, "x-overflow"),
 	forEach(Rule{
-		Brokers: RabbitMQ, Scope: subscribeAnyTopic, Handling: Refused, Example: "dead",
-		Text: "a subscription to a topic cannot choose a dead-letter queue; durable ones use `queues.dead_letter_queue` or `/queue/dlq/<topic>`",
+		Brokers: RabbitMQ, Scope: SubscribeDurable, Handling: Supported, Example: "dead",
+		Text: "chooses the dead-letter queue for the messages that this subscriber fails to process",
+	}, "x-dead-letter-exchange", "x-dead-letter-routing-key"),
+	forEach(Rule{
+		Brokers: RabbitMQ, Scope: SubscribeTopic | SubscribeReplay, Handling: Refused, Example: "dead",
+		Text: "only a durable subscription to a topic has dead letters",
 	}, "x-dead-letter-exchange", "x-dead-letter-routing-key"),
 )

@@ -17,6 +17,7 @@ var addedHeaders = slices.Concat(
 	added(ActiveMQ, "as `end` on the empty MESSAGE that ends a browse", "browser"),
 	added(ActiveMQ, "on a dead letter", "original-destination"),
 	added(ActiveMQ, "on a dead letter, with the value of `x-dead-letter-reason`", "dlqDeliveryFailureCause"),
+	added(ActiveMQ, "on a dead letter, with the `expires` that the message had, or 0", "originalExpiration"),
 	added(RabbitMQ, "on a dead letter", "x-first-death-queue", "x-first-death-reason"),
 	added(RabbitMQ, "on deliveries from queues and durable subscriptions; unlike on RabbitMQ, the first delivery counts as 1", "x-delivery-count"),
 	added(RabbitMQ, "if the SUBSCRIBE had `x-stream-offset`; it equals `x-seq`, so the offsets of one topic can have gaps", "x-stream-offset"),
@@ -48,8 +49,7 @@ var absentHeaders = slices.Concat(
 
 var absentDeadLetterHeaders = slices.Concat(
 	absent(ActiveMQ, "read `persistent`, which a dead letter keeps", "originalDeliveryMode"),
-	absent(ActiveMQ, "expired messages are deleted, and a dead letter does not expire", "originalExpiration"),
-	absent(Artemis, "expired messages are deleted, and a dead letter does not expire", "_AMQ_ACTUAL_EXPIRY"),
+	absent(Artemis, "read `originalExpiration`", "_AMQ_ACTUAL_EXPIRY"),
 	absent(Artemis, "read `x-dead-letter-from`", "_AMQ_ORIG_ADDRESS", "_AMQ_ORIG_QUEUE", "_AMQ_ORIG_ROUTING_TYPE"),
 	absent(Artemis, "let the sender add a header that identifies the message", "_AMQ_ORIG_MESSAGE_ID"),
 	absent(RabbitMQ, "read `x-dead-letter-reason` and `x-dead-letter-from`", "x-death"),

@@ -19,19 +19,24 @@ var (
 			"`natstomp queues show` lists the values, and `natstomp queues set` changes them",
 	}
 	ArgumentNotPermitted = &Rule{
-		Name: "any queue argument", Brokers: RabbitMQ, Scope: createsQueue, Handling: Warned,
+		Name: "any queue argument", Brokers: RabbitMQ, Scope: createsQueue | SubscribeDurable, Handling: Warned,
 		Condition: "the client lacks a permission that the argument needs",
 		Text: "limits, expiry and priorities need permission to write to the queue, and also to read it if it is under `/queue/dlq/`; " +
 			"a dead-letter target needs permission to read the queue and to write to the target; grant those, or use `queues.settings`",
 	}
 	DiscardedDeadLetters = &Rule{
 		Name: "x-dead-letter-exchange", Brokers: RabbitMQ, Scope: createsQueue, Handling: Refused,
-		Condition: "the frame also has a TTL, an expiry time, or a length limit that drops messages",
-		Text: "expired and overflowing messages are not dead-lettered; use `x-delay` to deliver a message later, " +
-			"or set `x-overflow` to `reject-publish`",
+		Condition: "the frame also has a length limit that drops messages",
+		Text:      "overflowing messages are not dead-lettered, so set `x-overflow` to `reject-publish`",
+	}
+	ExpiryTargetNotPermitted = &Rule{
+		Name: "x-dead-letter-exchange", Brokers: RabbitMQ, Scope: createsQueue, Handling: Refused,
+		Condition: "the frame also has a TTL or an expiry time, and the client may not use the target",
+		Text: "expired messages would be deleted; a dead-letter target needs permission to read the queue and to write to the target, " +
+			"and cannot be a session queue",
 	}
 	InvalidDeadLetterTarget = &Rule{
-		Name: "x-dead-letter-exchange", Brokers: RabbitMQ, Scope: createsQueue, Handling: Refused,
+		Name: "x-dead-letter-exchange", Brokers: RabbitMQ, Scope: createsQueue | SubscribeDurable, Handling: Refused,
 		Condition: "the exchange and the routing key do not lead to exactly one other ordinary queue",
 		Text: "dead letters must go to exactly one other ordinary queue; leave `x-dead-letter-exchange` empty and name the queue in " +
 			"`x-dead-letter-routing-key`, or bind the exchange to one queue in `destinations.exchanges`",
@@ -57,7 +62,7 @@ var queueArgumentRules = slices.Concat(
 	[]*Rule{
 		{
 			Name: "x-message-ttl", Brokers: RabbitMQ, Scope: createsQueue, Handling: Supported, Example: "60000",
-			Text: "discards each message of a new queue after this time",
+			Text: "makes each message of a new queue expire after this time; a queue with a dead-letter target moves it there",
 		},
 		{
 			Name: "x-max-length", Brokers: RabbitMQ, Scope: createsQueue, Handling: Supported, Example: "100",
@@ -91,7 +96,7 @@ var queueArgumentRules = slices.Concat(
 			Name: "x-dead-letter-routing-key", Brokers: RabbitMQ, Scope: createsQueue, Handling: Supported, Example: "dead",
 			Text: "names the dead-letter queue of a new queue if `x-dead-letter-exchange` is empty",
 		},
-		DiscardedDeadLetters, InvalidDeadLetterTarget, ArgumentDiffers, ArgumentNotPermitted,
+		DiscardedDeadLetters, ExpiryTargetNotPermitted, InvalidDeadLetterTarget, ArgumentDiffers, ArgumentNotPermitted,
 		{
 			Name: "x-queue-type", Brokers: RabbitMQ, Scope: usesAnyQueue, Handling: Refused, Values: []string{"stream"}, Example: "stream",
 			Text: "the consumers of a queue share its messages, so use `/topic-store/` to let each reader receive all of them",

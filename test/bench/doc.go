@@ -10,6 +10,7 @@
 // BenchmarkDispatch compares queues that use selectors, message groups or priorities with plain queues.
 //
 // BenchmarkIdleQueues compares the CPU use of 1,000 such queues with that of plain ones while no messages are sent.
+// BenchmarkIdleExpiry does the same for queues that dead-letter their expired messages.
 //
 // BenchmarkCommit compares four kinds of transaction with each other, also with durability "fsync".
 //

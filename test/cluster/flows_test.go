@@ -60,6 +60,9 @@ type output struct {
 	absence time.Duration
 	// isPrompt makes the consumers respond to every message at once.
 	isPrompt bool
+	// arguments are the queue arguments of every SUBSCRIBE. See retryFlow for retryQueue.
+	arguments  []string
+	retryQueue *output
 
 	// These fields are guarded by the mutex of the history.
 	createdAt time.Time
@@ -132,6 +135,7 @@ func permanentFlows() []*flow {
 			newQueue("outbox", 1)),
 		newFlow(flow{name: "reject", destinations: []string{rejected.destination}, forwarder: rejected, interval: slowInterval},
 			newQueue("dlq/rejected", 1)),
+		retryFlow(),
 	}
 }
 
@@ -193,7 +197,7 @@ func (f *flow) body(id, part string) string {
 func (f *flow) messageID(number int) string { return f.name + "#" + strconv.Itoa(number) }
 
 func (o *output) subscribeFrame(headerPairs ...string) stompclient.Frame {
-	headers := append([]string{"ack", "client-individual", "prefetch-count", "200"}, headerPairs...)
+	headers := slices.Concat([]string{"ack", "client-individual", "prefetch-count", "200"}, o.arguments, headerPairs)
 	if strings.HasPrefix(o.destination, "/topic") {
 		headers = append(headers, "durable", "true")
 	}

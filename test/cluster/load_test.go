@@ -296,7 +296,7 @@ func (c *consumer) consume() {
 }
 
 func (c *consumer) receive(f stompclient.Frame) {
-	m := heldMessage{frame: f, delivery: c.recordDelivery(c.output, c.client.node, f)}
+	m := heldMessage{frame: f, delivery: c.recordDelivery(c.output.outputOf(f), c.client.node, f)}
 	// A forwarder often holds a redelivered message, because its previous consumer may still commit it.
 	isContested := c.output.response == forward && m.delivery.isRedelivered && rand.IntN(2) == 0
 	if len(c.output.consumers) > 0 && !c.output.isPrompt && (isContested || rand.IntN(holdOneIn) == 0) && !c.isFinishing.Load() {
@@ -307,7 +307,7 @@ func (c *consumer) receive(f stompclient.Frame) {
 
 func (c *consumer) respond(m heldMessage) {
 	c.recordResponse(m.delivery)
-	switch id := m.frame.Get("ack"); c.output.response {
+	switch id := m.frame.Get("ack"); m.delivery.output.response {
 	case acknowledge:
 		c.client.sendAll(stompclient.New("ACK", "id", id))
 	case reject:

@@ -49,8 +49,8 @@ var effectScripts = map[string][]string{
 	"SUBSCRIBE x-max-length":              {"arguments/subscribe"},
 	"SUBSCRIBE x-max-length-bytes":        {"arguments/subscribe"},
 	"SUBSCRIBE x-overflow":                {"arguments/subscribe"},
-	"SUBSCRIBE x-dead-letter-exchange":    {"arguments/dead-letter"},
-	"SUBSCRIBE x-dead-letter-routing-key": {"arguments/dead-letter"},
+	"SUBSCRIBE x-dead-letter-exchange":    {"arguments/dead-letter", "deadletter/durable-target"},
+	"SUBSCRIBE x-dead-letter-routing-key": {"arguments/dead-letter", "deadletter/durable-target"},
 
 	"SEND reply-to":                      {"temp/explicit"},
 	"SEND expires":                       {"expiry/past", "session-queue/expires"},
@@ -112,6 +112,8 @@ var conditionScripts = map[*compat.Rule]string{
 	compat.UnknownPrefix:           "topic/default-pattern",
 	compat.ManySessionNames:        "session-queue/suggested",
 	compat.OtherHeader:             "foreign/activemq",
+
+	compat.ExpiryTargetNotPermitted: "arguments/not-permitted",
 }
 
 var scopesByCommand = map[string]compat.Scope{

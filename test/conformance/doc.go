@@ -68,6 +68,7 @@
 //	${300*ab}     The text "ab", repeated 300 times.
 //	${m}          The header value that was captured with $m.
 //	${hour}       The time one hour from now, in milliseconds since the Unix epoch.
+//	${soon}       Like ${hour}, but one second after the start of the run.
 //	${stream:x}   The name of the JetStream stream of the queue /queue/x.
 //
 // # Steps on a STOMP connection

@@ -59,6 +59,7 @@ func Run(env Env, s *Script, version string) error {
 		scriptVars: map[string]string{
 			"version": version, "id": runID(s.Name, version, env.IDSuffix),
 			"hour": strconv.FormatInt(time.Now().Add(time.Hour).UnixMilli(), 10),
+			"soon": strconv.FormatInt(time.Now().Add(time.Second).UnixMilli(), 10),
 		},
 		ackTargets: map[string]ackTarget{},
 		subs:       map[string]*nats.Subscription{},

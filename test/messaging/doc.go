@@ -6,6 +6,7 @@
 //
 // replay_test.go tests store.max_messages, x-start:last:<n> and limits.replay_bytes. queue_total_test.go tests
 // queues.max_total_bytes. The durable_store files test the deletion of acked messages, and a full store.
+// expiry_test.go tests the dead-lettering of expired messages.
 //
 // The model files test selectors, message groups, priorities and exclusive consumers together. STOMP clients take
 // random steps on a real server, and an in-memory model of the queue checks every delivery. The model shares no code

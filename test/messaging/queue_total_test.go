@@ -29,23 +29,25 @@ var totalTestBody = strings.Repeat("x", 60<<10)
 // totalDeployment is a set of nodes that share their queues.
 type totalDeployment struct {
 	*testing.T
+	options []func(*connector.Config)
 	configs []func(*connector.Config)
 	nodes   []*rig.Server
 }
 
-// runOnAllDeployments runs test on a single node, on two nodes with external NATS, and on an embedded cluster.
-func runOnAllDeployments(t *testing.T, test func(*totalDeployment)) {
+// runOnAllDeployments runs test on a single node, on two nodes with external NATS, and on an embedded cluster. The
+// options change the configuration of all nodes.
+func runOnAllDeployments(t *testing.T, test func(*totalDeployment), options ...func(*connector.Config)) {
 	t.Parallel()
 	t.Run("single node", func(t *testing.T) {
 		t.Parallel()
 		storeDir := natstest.StoreDir(t)
-		test(deployWithTotal(t, func(c *connector.Config) { c.NATS.Embedded.StoreDir = storeDir }))
+		test(deployWithTotal(t, options, func(c *connector.Config) { c.NATS.Embedded.StoreDir = storeDir }))
 	})
 	t.Run("external", func(t *testing.T) {
 		t.Parallel()
 		url := natstest.Start(t, &server.Options{Host: "127.0.0.1", Port: -1, JetStream: true}).ClientURL()
 		configure := func(c *connector.Config) { c.NATS.URL = url }
-		test(deployWithTotal(t, configure, configure))
+		test(deployWithTotal(t, options, configure, configure))
 	})
 	t.Run("cluster", func(t *testing.T) {
 		tier.Full(t)
@@ -59,13 +61,13 @@ func runOnAllDeployments(t *testing.T, test func(*totalDeployment)) {
 				c.Cluster.Name, c.Cluster.Listen, c.Cluster.Routes = fmt.Sprint("n", i), address, routes
 			})
 		}
-		test(deployWithTotal(t, configs...))
+		test(deployWithTotal(t, options, configs...))
 	})
 }
 
-// deployWithTotal starts one node for each function.
-func deployWithTotal(t *testing.T, configs ...func(*connector.Config)) *totalDeployment {
-	d := &totalDeployment{T: t, configs: configs, nodes: make([]*rig.Server, len(configs))}
+// deployWithTotal starts one node for each of the configs.
+func deployWithTotal(t *testing.T, options []func(*connector.Config), configs ...func(*connector.Config)) *totalDeployment {
+	d := &totalDeployment{T: t, options: options, configs: configs, nodes: make([]*rig.Server, len(configs))}
 	for i := range d.nodes {
 		d.start(i)
 	}
@@ -81,6 +83,9 @@ func (d *totalDeployment) start(node int) {
 		c.Limits.Body, c.Store.MaxBytes, c.Queues.SessionMaxBytes = 64<<10, 1<<20, 1<<20
 		c.Queues.MaxTotalBytes, c.Queues.Sessions = maxTotalBytes, []string{"*-user*"}
 		d.configs[node](c)
+		for _, apply := range d.options {
+			apply(c)
+		}
 	})
 }
 
@@ -195,7 +200,7 @@ func TestConsumedMessagesDoNotCount(t *testing.T) {
 func TestWaitingTransactionCompletesAtTheLimit(t *testing.T) {
 	tier.Full(t)
 	t.Parallel()
-	d := deployWithTotal(t, func(*connector.Config) {})
+	d := deployWithTotal(t, nil, func(*connector.Config) {})
 	c, js := d.connect(0), d.jetStream()
 	c.PublishWithReceipt("/queue/short", "first")
 	rig.LimitMessages(t, js, "short", 1)
@@ -223,7 +228,7 @@ func TestOfflineQueueCounts(t *testing.T) {
 		})
 		servers[s.Name()], urls = s, append(urls, s.ClientURL())
 	}
-	d := deployWithTotal(t, func(c *connector.Config) { c.NATS.URL, c.NATS.Replicas = strings.Join(urls, ","), "1" })
+	d := deployWithTotal(t, nil, func(c *connector.Config) { c.NATS.URL, c.NATS.Replicas = strings.Join(urls, ","), "1" })
 	d.fill()
 	s, err := d.jetStream().Stream(t.Context(), rig.QueueStream("a"))
 	if err != nil {

@@ -97,7 +97,7 @@ func TestMoveMessages(t *testing.T) {
 			"selection": checkMoveSelection, "stale IDs": checkStaleIDs, "unacked": checkMoveSkipsUnacked, "headers": checkMoveKeepsHeaders,
 			"full target": checkMoveToFullQueue, "until": checkMoveIgnoresLaterMessages, "dead letters": checkChosenDeadLetters,
 			"delete": checkDeleteMessages, "invalid requests": checkInvalidMoves, "competing consumer": checkMoveWhileConsuming,
-			"redrive to a full queue": checkRedriveToFullQueue,
+			"redrive to a full queue": checkRedriveToFullQueue, "expired": checkMoveLeavesExpired,
 		} {
 			t.Run(kind+"/"+name, func(t *testing.T) { test(&node{srv, t}) })
 		}
@@ -125,6 +125,24 @@ func checkMoveSelection(n *node) {
 		n.t.Errorf("got the audit event %s", line)
 	}
 	n.WaitForLog(n.t, `"queue":"from","to":"to","messages":1,"ids":"`+messages[1].ID+`","confirmed":true`)
+}
+
+// checkMoveLeavesExpired checks that a move neither takes nor deletes an expired message that is to be dead-lettered,
+// and that a live message keeps its expiry.
+func checkMoveLeavesExpired(n *node) {
+	const farFuture = "33333333333333"
+	c := rig.Connect(n.t, n.TCPAddr)
+	c.Publish("/queue/expiring", "live", "expires", farFuture, "x-dead-letter-exchange", "", "x-dead-letter-routing-key", "expired")
+	c.PublishWithReceipt("/queue/expiring", "late", "expires", "1")
+	n.expectOutput("queues move expiring rescued", "Moved 1 message ")
+	if got := n.peekMessages("rescued"); len(got) != 1 || got[0].Headers["expires"] != farFuture {
+		n.t.Errorf("got %v, want the live message with its expiry", got)
+	}
+	c.Subscribe("1", "/queue/expiring")
+	c.Subscribe("2", "/queue/expired")
+	if f := c.ExpectMessage("late"); f.Get("subscription") != "2" {
+		n.t.Errorf("got %s, want a dead letter", f)
+	}
 }
 
 // checkStaleIDs checks that an ID matches no other message with the same sequence, in another queue or after its queue

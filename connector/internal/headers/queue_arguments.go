@@ -22,7 +22,7 @@ func HasQueueArguments(f *frame.Frame) bool {
 }
 
 // QueueArguments parses the arguments of a SEND or SUBSCRIBE to an ordinary queue, except for the dead-letter queue. It
-// returns an error if a value is invalid, or if f asks to dead-letter expired or overflowing messages.
+// returns an error if a value is invalid, or if f asks to dead-letter overflowing messages.
 func QueueArguments(f *frame.Frame, warn WarnFunc) (a queue.Arguments, err error) {
 	var errs [6]error
 	var ttlMillis, expiresMillis int64
@@ -52,15 +52,24 @@ func QueueArguments(f *frame.Frame, warn WarnFunc) (a queue.Arguments, err error
 	if bytes.EqualFold(argumentValue(f, "durable"), []byte("false")) {
 		warn(compat.TransientQueue, []byte("durable"))
 	}
-	if _, hasTarget := f.Lookup("x-dead-letter-exchange"); hasTarget && (a.MessageTTL > 0 || a.DropsOverflow() || hasMessageExpiry(f)) {
+	if _, hasTarget := f.Lookup("x-dead-letter-exchange"); hasTarget && a.DropsOverflow() {
 		return a, refuse(f, compat.DiscardedDeadLetters, "x-dead-letter-exchange")
 	}
 	return a, nil
 }
 
-// DeadLetterPath returns the path that f requests for a queue's dead letters: first the exchange, if f names one, and
-// then the dead-letter queue. The result is empty if f has no dead-letter headers.
-func DeadLetterPath(f *frame.Frame, queue *router.Route, r *router.Router, exchanges exchange.Set) ([]exchange.Target, error) {
+// RefuseExpiryWithoutTarget is called for a frame whose dead-letter target is not permitted. a holds its other
+// arguments. It returns an error if f makes messages expire, because the client expects them to be moved, not deleted.
+func RefuseExpiryWithoutTarget(f *frame.Frame, a queue.Arguments) error {
+	if a.MessageTTL == 0 && !hasMessageExpiry(f) {
+		return nil
+	}
+	return clienterr.Newf("header x-dead-letter-exchange on %s is not permitted; %s", f.Command, compat.ExpiryTargetNotPermitted.PlainText())
+}
+
+// DeadLetterPath returns the path that f requests for the dead letters of a queue or a durable subscription: first the
+// exchange, if f names one, and then the dead-letter queue. The result is empty if f has no dead-letter headers.
+func DeadLetterPath(f *frame.Frame, source *router.Route, r *router.Router, exchanges exchange.Set) ([]exchange.Target, error) {
 	_, hasExchange := f.Lookup("x-dead-letter-exchange")
 	name, key := string(argumentValue(f, "x-dead-letter-exchange")), string(argumentValue(f, "x-dead-letter-routing-key"))
 	switch {
@@ -68,10 +77,13 @@ func DeadLetterPath(f *frame.Frame, queue *router.Route, r *router.Router, excha
 		return nil, nil
 	case !hasExchange:
 		return nil, clienterr.Newf("header x-dead-letter-routing-key requires x-dead-letter-exchange, which may be empty")
-	case router.IsDeadLetterChannel(queue.Channel):
+	case source.IsDeadLetterQueue():
 		return nil, clienterr.Newf("header x-dead-letter-exchange cannot be used with a dead-letter queue, whose messages are not moved again")
 	}
-	key = cmp.Or(key, queue.Channel) // By default a dead letter keeps its routing key, which is the name of its queue.
+	isQueue := source.Pattern == router.Queues
+	if key == "" && isQueue {
+		key = source.Channel // By default a dead letter keeps its routing key, which is the name of its queue.
+	}
 	first := exchange.Target{Destination: "/queue/" + key}
 	if name != "" {
 		first.Destination = "/exchange/" + name + "/" + key
@@ -84,7 +96,7 @@ func DeadLetterPath(f *frame.Frame, queue *router.Route, r *router.Router, excha
 	}
 	last := path[len(path)-1].Route
 	if _, isVirtualTopic := r.VirtualTopic(last); err != nil || isVirtualTopic ||
-		last.Pattern != router.Queues || last.Binding != nil || last.Channel == queue.Channel {
+		last.Pattern != router.Queues || last.Binding != nil || isQueue && last.Channel == source.Channel {
 		return nil, refuse(f, compat.InvalidDeadLetterTarget, "x-dead-letter-exchange")
 	}
 	return path, nil

@@ -72,7 +72,8 @@ func (s *consumerSubscription) moveToDLQ(d stream.Delivery, reason transaction.D
 	if done == nil {
 		done = func(error) {}
 	}
-	env.Backend.MoveToDLQ(transaction.DeadLetter{Delivery: d, SourceRoute: s.route, Owner: s.conn.identity.shareOwner, Reason: reason, Done: func(err error) {
+	deadLetter := transaction.DeadLetter{Delivery: d, SourceRoute: s.route, Owner: s.conn.identity.shareOwner, Target: s.deadLetterTarget, Reason: reason}
+	deadLetter.Done = func(err error) {
 		switch {
 		case err == nil:
 			env.Stats.DeadLetters[reason].Add(1)
@@ -91,7 +92,17 @@ func (s *consumerSubscription) moveToDLQ(d stream.Delivery, reason transaction.D
 			return
 		}
 		done(err)
-	}})
+	}
+	env.Backend.MoveToDLQ(deadLetter)
+}
+
+// DeadLetterExpired implements stream.Receiver.
+func (s *consumerSubscription) DeadLetterExpired(d stream.Delivery, done func()) {
+	if s.readsDLQ() { // The configuration has changed since the message was stored.
+		s.conn.env.Backend.ConfirmAck([]stream.Delivery{d}, func(error) { done() })
+		return
+	}
+	s.moveToDLQ(d, transaction.ReasonExpired, func(error) { done() })
 }
 
 // splitNacked counts a failure for each nacked delivery, and splits them into those to dead-letter and those to retry.

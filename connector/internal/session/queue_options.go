@@ -49,7 +49,7 @@ func (c *Conn) parseQueueArguments(f *frame.Frame, route *router.Route, destinat
 	if err != nil {
 		return nil, err
 	}
-	path, err := headers.DeadLetterPath(f, route, c.env.Router, c.env.Exchanges)
+	target, isTargetPermitted, err := c.parseDeadLetterTarget(f, route)
 	if err != nil {
 		return nil, err
 	}
@@ -62,13 +62,12 @@ func (c *Conn) parseQueueArguments(f *frame.Frame, route *router.Route, destinat
 	if wanted != (queue.Arguments{}) && may(authz.Write) && (!route.IsDeadLetterQueue() || may(authz.Read)) {
 		request.Arguments = wanted
 	}
-	if len(path) > 0 {
-		// Dead letters must not turn a session queue into an ordinary one.
-		target := c.env.Backend.ResolveQueue(path[len(path)-1].Route)
-		wanted.DeadLetterQueue = target.Channel
-		// Without the read permission, a producer could have the messages of others moved to a queue that it can read.
-		if may(authz.Read) && !target.IsSessionQueue && !slices.ContainsFunc(path, func(t exchange.Target) bool { return !c.isPermitted(authz.Write, t) }) {
-			request.DeadLetterQueue = wanted.DeadLetterQueue
+	// Without the read permission, a producer could have the messages of others moved to a queue that it can read.
+	if wanted.DeadLetterQueue = target; isTargetPermitted && may(authz.Read) {
+		request.DeadLetterQueue = target
+	} else if target != "" {
+		if err := headers.RefuseExpiryWithoutTarget(f, wanted); err != nil {
+			return nil, err
 		}
 	}
 	// A consumer's x-max-priority also applies to an existing queue, unless a setting overrides it.
@@ -86,6 +85,19 @@ func (c *Conn) parseQueueArguments(f *frame.Frame, route *router.Route, destinat
 		}
 	}
 	return request, nil
+}
+
+// parseDeadLetterTarget returns the channel of the queue that f names for the dead letters of source, or "" if it names
+// none. isPermitted is true if there is such a queue and the client may send dead letters to it.
+func (c *Conn) parseDeadLetterTarget(f *frame.Frame, source *router.Route) (channel string, isPermitted bool, err error) {
+	path, err := headers.DeadLetterPath(f, source, c.env.Router, c.env.Exchanges)
+	if len(path) == 0 {
+		return "", false, err
+	}
+	// Dead letters must not turn a session queue into an ordinary one.
+	target := c.env.Backend.ResolveQueue(path[len(path)-1].Route)
+	isDenied := func(t exchange.Target) bool { return !c.isPermitted(authz.Write, t) }
+	return target.Channel, !target.IsSessionQueue && !slices.ContainsFunc(path, isDenied), nil
 }
 
 // isPermitted is like authorize, for an action whose denial is not an error.

@@ -31,6 +31,14 @@ func (c *Conn) subscribeDurable(f *frame.Frame, s *consumerSubscription) error {
 	if id.Expires, err = headers.DurableExpiry(f, id, c.warnAboutHeader(f)); err != nil {
 		return err
 	}
+	switch target, isPermitted, err := c.parseDeadLetterTarget(f, &s.route); {
+	case err != nil:
+		return err
+	case isPermitted:
+		s.deadLetterTarget = target
+	case target != "":
+		c.warnAboutHeader(f)(compat.ArgumentNotPermitted, []byte("x-dead-letter-exchange"))
+	}
 	return c.subscribePull(f, s, func(pullReq queue.SubscribeRequest) (backend.Pull, error) {
 		if !c.waitForEarlierFrames() {
 			return nil, errAlreadyFailed

@@ -24,6 +24,8 @@ type consumerSubscription struct {
 	durable       storedtopic.DurableID // zero unless the subscription is durable
 	ackWait       time.Duration
 	maxDeliveries int // the number of failures after which a message is dead-lettered
+	// deadLetterTarget is the channel of the dead-letter queue that a durable subscription has chosen, or empty.
+	deadLetterTarget string
 	// priority and isExclusive apply only to queues, and are kept for the admin API.
 	priority    int
 	isExclusive bool

@@ -33,7 +33,8 @@
 //	wait 2s                     Sleep. Use this only in sessions about time.
 //
 // A connection without a connect step is opened by its first step. ${id} is a name that is unique to the run.
-// ${a.one.ack} is the ack header of the most recent MESSAGE with the body "one" on connection a.
+// ${a.one.ack} is the ack header of the most recent MESSAGE with the body "one" on connection a. ${soon} is the
+// time one second after its first use, in milliseconds since the Unix epoch.
 //
 // Brokers guarantee no order between a RECEIPT and a MESSAGE that result from the same frame, so a step should cause
 // only one of them on a connection.

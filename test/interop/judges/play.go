@@ -1,11 +1,13 @@
 package judges
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"net"
 	"regexp"
 	"slices"
+	"strconv"
 	"strings"
 	"sync"
 	"time"
@@ -49,6 +51,7 @@ type Player struct {
 	session *ScriptedSession
 	server  Server
 	runID   string
+	soon    string // the value of ${soon}, once a step has used it
 	conns   map[string]*conn
 	events  chan connEvent
 	done    chan struct{}
@@ -174,14 +177,21 @@ func (p *Player) formatEvent(e connEvent) string {
 	line := FormatResponse(c.version, e.receivedFrame, p.session.ExtraHeaders, func(value string) bool {
 		return strings.Contains(value, p.runID) || strings.Contains(p.session.stepsText(), value)
 	})
+	if p.soon != "" {
+		line = strings.ReplaceAll(line, p.soon, "${soon}")
+	}
+	line = generatedExpiryPattern.ReplaceAllString(line, "originalExpiration:*")
 	return c.name + "< " + p.replaceRunIDWithPlaceholder(line)
 }
+
+// generatedExpiryPattern matches the time that a broker has computed from a TTL, in the header of a dead letter.
+var generatedExpiryPattern = regexp.MustCompile(`originalExpiration:\d{13}`)
 
 func (p *Player) replaceRunIDWithPlaceholder(s string) string {
 	return strings.ReplaceAll(s, p.runID, "${id}")
 }
 
-// variablePattern matches the two kinds of placeholders in a step. ${id} stands for the unique name of the run.
+// variablePattern matches the placeholders in a step. ${id} stands for the unique name of the run.
 // ${a.one.ack}, for example, stands for the ack header of the latest MESSAGE with the body "one" on connection a.
 var variablePattern = regexp.MustCompile(`\$\{([^{}]*)\}`)
 
@@ -190,6 +200,10 @@ func (p *Player) expandVariables(s string) string {
 		name := v[2 : len(v)-1]
 		if name == "id" {
 			return p.runID
+		}
+		if name == "soon" {
+			p.soon = cmp.Or(p.soon, strconv.FormatInt(time.Now().Add(time.Second).UnixMilli(), 10))
+			return p.soon
 		}
 		parts := strings.Split(name, ".")
 		if c := p.conns[parts[0]]; c != nil && len(parts) == 3 && c.lastMessageByBody[parts[1]] != nil {

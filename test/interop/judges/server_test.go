@@ -3,6 +3,8 @@ package judges_test
 import (
 	"os"
 	"path/filepath"
+	"strings"
+	"sync"
 	"testing"
 
 	"github.com/natstomp/natstomp/test/fixture/testserver"
@@ -51,11 +53,18 @@ func startServer(brokerName, dir string, requireLogin bool, args ...string) (sto
 	return natstompServer{s}, err
 }
 
+// sharedQueueMu keeps the sessions that read ActiveMQ.DLQ from receiving each other's messages.
+var sharedQueueMu sync.Mutex
+
 // serverFor returns a running instance of the named broker for a scripted session. Most sessions share one instance. A
 // session that restarts the broker gets its own instance. On natstomp, the sessions that need authentication share a
 // second instance that has it enabled, and each profile has its own instances.
 func serverFor(t *testing.T, pool *testserver.Pool[stoppableServer], brokerName string, session *judges.ScriptedSession) judges.Server {
 	t.Helper()
+	if strings.Contains(session.String(), "ActiveMQ.DLQ") {
+		sharedQueueMu.Lock()
+		t.Cleanup(sharedQueueMu.Unlock)
+	}
 	key, requireLogin := brokerName, session.RequiresLogin && brokerName == judges.Natstomp
 	switch {
 	case session.RestartsServer():

@@ -71,7 +71,7 @@ const renderSelectionActions = (q, onChange, ids) => [
 function deadLettersBanner(q, onChange) {
   const count = deadLetterCount(q), isElsewhere = !isDeadLetterQueue(q);
   return count > 0 && !q.bound && banner("warning", `${pluralize(count, "dead letter")}.`,
-    "These messages could not be processed. Fix the cause, then redrive them to their original queue.",
+    "These messages could not be processed or have expired. Fix the cause, then redrive them to their original queue.",
     h("div", { class: "actions" }, isElsewhere && h("a", { class: "button small", href: queueURL(q.dead_letter_queue) }, "View"),
       button("Redrive", { icon: "redrive", class: "small needs-write", onclick: () => redriveMessages(q, onChange) })));
 }

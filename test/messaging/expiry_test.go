@@ -1,0 +1,122 @@
+package messaging_test
+
+import (
+	"strconv"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/natstomp/natstomp/connector"
+	"github.com/natstomp/natstomp/test/fixture/poll"
+	"github.com/natstomp/natstomp/test/fixture/rig"
+	"github.com/natstomp/natstomp/test/fixture/tier"
+)
+
+const expiredMetric = `natstomp_dead_letters_total{reason="expired"}`
+
+func withoutTotalLimit(c *connector.Config) {
+	c.Queues.MaxTotalBytes, c.NATS.Embedded.Durability = 0, connector.DefaultConfig().NATS.Embedded.Durability
+}
+
+func targetHeaders(target string, headerPairs ...string) []string {
+	return append(headerPairs, "x-dead-letter-exchange", "", "x-dead-letter-routing-key", target)
+}
+
+// sendExpiring sends the numbers below count to /queue/source, whose target is /queue/target, and then a message that
+// does not expire.
+func sendExpiring(c *rig.Client, count int, expiresAt time.Time) {
+	for i := range count {
+		c.Publish("/queue/source", strconv.Itoa(i), targetHeaders("target", "expires", strconv.FormatInt(expiresAt.UnixMilli(), 10))...)
+	}
+	c.PublishWithReceipt("/queue/source", "live")
+}
+
+// expectNumbers checks that the next messages are the numbers below count, in order.
+func expectNumbers(c *rig.Client, count int) {
+	for i := range count {
+		c.ExpectMessage(strconv.Itoa(i))
+	}
+}
+
+// TestExpiredMessagesMove checks that a sweep moves several batches in order, and does not touch the live message
+// behind them.
+func TestExpiredMessagesMove(t *testing.T) {
+	runOnAllDeployments(t, func(d *totalDeployment) {
+		const count = 250
+		sendExpiring(d.connect(0), count, time.Now())
+		c := d.connect(1)
+		c.Subscribe("1", "/queue/target")
+		expectNumbers(c, count)
+		c.Subscribe("2", "/queue/source")
+		if f := c.ExpectMessage("live"); f.Get("x-delivery-count") != "1" {
+			d.Errorf("got %s, want the first delivery", f)
+		}
+		poll.Equal(d.T, "the metric", func() (got, want any) {
+			total := 0
+			for _, n := range d.nodes {
+				value, _ := strconv.Atoi(rig.Metric(d.T, n.ListenerAddr("admin"), expiredMetric))
+				total += value
+			}
+			return total, count
+		})
+	}, withoutTotalLimit)
+}
+
+// TestManyMessagesExpireAtOnce checks that 10,000 messages move in less than 10 s.
+func TestManyMessagesExpireAtOnce(t *testing.T) {
+	tier.Long(t)
+	runOnAllDeployments(t, func(d *totalDeployment) {
+		const count, limit = 10_000, 10 * time.Second
+		c, expiresAt := d.connect(0), time.Now().Add(15*time.Second)
+		c.Subscribe("1", "/queue/target")
+		sendExpiring(c, count, expiresAt)
+		time.Sleep(time.Until(expiresAt))
+		expectNumbers(c, count)
+		if elapsed := time.Since(expiresAt); elapsed >= limit {
+			d.Errorf("the move took %v, want less than %v", elapsed, limit)
+		} else {
+			d.Logf("the move took %v", elapsed)
+		}
+	}, withoutTotalLimit)
+}
+
+// TestConsumerPassesManyExpiredMessages lets a consumer reach more expired messages than may wait to be dead-lettered.
+// No move may fail for that reason.
+func TestConsumerPassesManyExpiredMessages(t *testing.T) {
+	tier.Long(t)
+	const count = 30_000
+	s := rig.Start(t, nil)
+	c, target := rig.Connect(t, s.ListenerAddr("tcp")), rig.Connect(t, s.ListenerAddr("tcp"))
+	c.Publish("/queue/source", "first", targetHeaders("target")...)
+	sendExpiring(c, count, time.Now())
+	target.Subscribe("1", "/queue/target")
+	c.Subscribe("1", "/queue/source")
+	c.ExpectMessage("first")
+	for seen := make(map[string]bool); len(seen) < count; {
+		body := string(target.ExpectFrame("MESSAGE").Body)
+		if seen[body] {
+			t.Fatalf("message %s came twice", body)
+		}
+		seen[body] = true
+	}
+	c.ExpectMessage("live")
+	if strings.Contains(s.Log.String(), "failed to move message") {
+		t.Error("some moves have failed")
+	}
+}
+
+// TestExpiryCycleEnds checks that a message stops circling between two queues that pass it to each other.
+func TestExpiryCycleEnds(t *testing.T) {
+	tier.Full(t)
+	t.Parallel()
+	s := rig.Start(t, func(c *connector.Config) { c.Listeners.Admin.Address = "127.0.0.1:0" })
+	c := rig.Connect(t, s.ListenerAddr("tcp"))
+	c.Subscribe("b", "/queue/b", targetHeaders("a", "x-message-ttl", "1")...)
+	c.SendWithReceipt("UNSUBSCRIBE", "id", "b")
+	c.PublishWithReceipt("/queue/a", "x", targetHeaders("b", "x-message-ttl", "1")...)
+	poll.Equal(t, "the number of moves", func() (got, want any) { return rig.Metric(t, s.ListenerAddr("admin"), expiredMetric), "16" })
+	c.Subscribe("a", "/queue/a")
+	if f := c.ExpectMessage("x"); f.Get("expires") != "" {
+		t.Errorf("got %s, want a message that does not expire", f)
+	}
+}

@@ -40,6 +40,8 @@ type SendOptions struct {
 	TTL time.Duration
 	// Delay is how long the message stays invisible to consumers after it is stored.
 	Delay time.Duration
+	// Repetition numbers the copies of a repeated message, starting at 0.
+	Repetition int
 	// DedupID, if not empty, identifies the message. Messages with the same Identity, channel and DedupID are stored
 	// once.
 	DedupID string
@@ -137,6 +139,9 @@ func (s *Send) natsMessage(subject string, now time.Time) *nats.Msg {
 	}
 	if id := s.msgID(); id != "" {
 		message.SetID(m, id)
+	}
+	if s.Options.Repetition > 0 {
+		message.NumberID(m, s.Options.Repetition)
 	}
 	if s.Origin != "" {
 		message.SetHeader(m, message.OriginHeader, s.Origin)

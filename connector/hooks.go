@@ -78,8 +78,8 @@ type Hooks struct {
 	// Unsubscribed is called when a subscription for which Subscribed was called has ended.
 	Unsubscribed func(s *Session, sub ConnectionSubscription)
 	// Settled is called for each ACK (ack is true) or NACK (ack is false) that took effect. messageID is the message-id
-	// of the message that the frame named. With ack:client, the frame also covers all earlier messages of the
-	// subscription. For frames in a transaction, Settled is called at COMMIT.
+	// or ack header by which the frame named the message. With ack:client, the frame also covers all earlier messages
+	// of the subscription. For frames in a transaction, Settled is called at COMMIT.
 	Settled func(s *Session, sub ConnectionSubscription, messageID string, ack bool)
 	// Dropped reports how many topic messages were dropped since the previous call because the client reads too slowly.
 	// It is only called if limits.slow_consumer is "drop".

@@ -9,8 +9,10 @@ import (
 	"maps"
 	"net"
 
+	"github.com/natstomp/natstomp/bridge/message"
 	"github.com/natstomp/natstomp/connector/frame"
 	"github.com/natstomp/natstomp/connector/internal/clienterr"
+	"github.com/natstomp/natstomp/connector/internal/headers"
 	"github.com/natstomp/natstomp/connector/internal/session"
 	"github.com/natstomp/natstomp/connector/internal/socket"
 )
@@ -84,11 +86,16 @@ func newInProcessFrame(command frame.Command, fixedHeaders []frame.Header, calle
 }
 
 // newSendFrame validates a message of the host application and builds its SEND frame, without a destination header.
-func (s *Server) newSendFrame(headers map[string]string, body []byte) (*frame.Frame, error) {
+func (s *Server) newSendFrame(callerHeaders map[string]string, body []byte) (*frame.Frame, error) {
 	if maxBodyBytes := int(s.env.MaxBodyBytes.Load()); len(body) > maxBodyBytes {
 		return nil, clienterr.Newf("body too large, limits.body is %d (got %d)", maxBodyBytes, len(body))
 	}
-	return newInProcessFrame(frame.Send, nil, headers, body)
+	f, err := newInProcessFrame(frame.Send, nil, callerHeaders, body)
+	if err == nil && s.env.IsJMS {
+		f.Headers = append(f.Headers, message.NewIDStamp())
+		err = headers.ApplyJMSNames(f)
+	}
+	return f, err
 }
 
 // send encodes f and writes it to the session.

@@ -9,8 +9,8 @@ import (
 	"sync"
 	"sync/atomic"
 
+	"github.com/natstomp/natstomp/bridge/message"
 	"github.com/natstomp/natstomp/connector/frame"
-	"github.com/natstomp/natstomp/connector/internal/session"
 )
 
 // Message is a message as the host application sees it: in a [Handler], in the Send hook, in an exchange function, or
@@ -230,7 +230,7 @@ func (sub *Subscription) handleMessage(f *frame.Frame) {
 	}
 	ackOrNack := frame.Frame{Command: frame.Ack, Headers: []frame.Header{newHeader("id", f.Get("ack"))}}
 	m := messageFromFrame(f)
-	m.Session = sessionOf(sub.server.sessions.Lookup(f.Get(session.OriginHeader)))
+	m.Session = sessionOf(sub.server.sessions.Lookup(f.Get(message.SenderConnHeader)))
 	if err := sub.callHandler(m); err != nil {
 		sub.server.log.Warn("message handler returned an error", "destination", sub.destination, "err", err)
 		ackOrNack.Command = frame.Nack
@@ -261,7 +261,7 @@ func messageFromFrame(f *frame.Frame) Message {
 		switch string(h.Name) {
 		case "destination":
 			m.Destination = string(h.Value)
-		case "subscription", "message-id", "ack", "content-length", session.OriginHeader:
+		case "subscription", "message-id", "ack", "content-length", message.SenderConnHeader:
 		default:
 			m.Headers[string(h.Name)] = string(h.Value)
 		}

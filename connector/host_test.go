@@ -67,12 +67,12 @@ func TestHostSubscriptionSeesSender(t *testing.T) {
 	c := connectViaServe(t, s)
 	annSessionID := s.Connections()[slices.IndexFunc(s.Connections(), func(c connector.Connection) bool { return c.Login == "ann" })].ID
 	for _, destination := range []string{"/topic/a/b", "/topic/c", "/queue/q"} {
-		if err := c.Send(stompclient.New("SEND", "destination", destination, "session", "AAAAAAAAAAAA", "content-type", "application/json").WithBody([]byte(`{"n":1}`))); err != nil {
+		if err := c.Send(stompclient.New("SEND", "destination", destination, "x-natstomp-connection", "AAAAAAAAAAAA", "content-type", "application/json").WithBody([]byte(`{"n":1}`))); err != nil {
 			t.Fatal(err)
 		}
 		var v struct{ N int }
 		m := got.next(t)
-		if err := m.JSON(&v); err != nil || v.N != 1 || m.Destination != destination || m.Headers["session"] != "" {
+		if err := m.JSON(&v); err != nil || v.N != 1 || m.Destination != destination || m.Headers["x-natstomp-connection"] != "" {
 			t.Errorf("got %+v, %v", m, err)
 		}
 		if m.Session == nil || m.Session.ID() != annSessionID || m.Session.User().Name != "ann" {

@@ -50,8 +50,8 @@ func TestMessageHeaderRows(t *testing.T) {
 						t.Errorf("%s: got %d headers %s, want %d in %v", sample.name, got, rule.Name, want, sample.frame)
 					}
 				}
-				// Only the profile activemq adds every Supported header.
-				if isSupported := rule.Handling == compat.Supported; isAdded != isSupported && (isAdded || name == "activemq") {
+				// Only the profile activemq adds every Supported header, except for JMSXUserID, which no profile adds.
+				if isSupported := rule.Handling == compat.Supported && rule.Name != "JMSXUserID"; isAdded != isSupported && (isAdded || name == "activemq") {
 					t.Errorf("%s: added %v, but supported %v", rule.Name, isAdded, isSupported)
 				}
 			}

@@ -6,6 +6,7 @@ func ActiveMQProfile() Config {
 	c := DefaultConfig()
 	c.CloseOnError = false
 	c.Headers.MessageDefaults = []string{"expires:0", "priority:4"}
+	c.Headers.JMS = true
 	c.Queues.DeadLetterQueue = "ActiveMQ.DLQ"
 	c.Queues.DeadLetterExpired = true
 	c.Queues.RequeueOnNack = false

@@ -133,6 +133,8 @@ func (s *Server) newSessionEnv() (*session.Env, error) {
 		TokenCookie: cfg.Auth.JWT.Cookie, CloseOnError: cfg.CloseOnError, RedeliverTopics: cfg.Destinations.RedeliverTopics,
 		ServerHeader: cfg.serverHeader(), MessageDefaults: message.NewDefaultHeaders(cfg.Headers.MessageDefaults),
 		VerifyUserID:   cfg.Headers.VerifyUserID && cfg.authMode() != "none",
+		IsJMS:          cfg.Headers.JMS,
+		AddsUserID:     cfg.Headers.JMSXUserID && cfg.authMode() != "none",
 		StoredTopics:   resolve.TopicSubjects(r, cfg.Destinations.StoredTopics),
 		DeclaredQueues: declaredQueues, Router: r, Exchanges: exchanges,
 	}

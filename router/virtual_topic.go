@@ -11,15 +11,15 @@ const (
 
 // isVirtualQueue reports whether the route is a consumer queue of a virtual topic. A queue that has a binding is always
 // an ordinary queue.
-func (r Route) isVirtualQueue() bool { return r.virtualTopicChannel() != "" }
+func (r Route) isVirtualQueue() bool { return r.VirtualTopicChannel() != "" }
 
 // MayMatchVirtualQueue reports whether a queue's route, which may have wildcards, can name a consumer queue of a
 // virtual topic.
 func (r Route) MayMatchVirtualQueue() bool { return Overlap(r.Channel, virtualQueuePrefix+">") }
 
-// virtualTopicChannel returns the channel of the virtual topic that feeds this queue, or "" if the route is not a
+// VirtualTopicChannel returns the channel of the virtual topic that feeds this queue, or "" if the route is not a
 // consumer queue of a virtual topic.
-func (r Route) virtualTopicChannel() string {
+func (r Route) VirtualTopicChannel() string {
 	if r.Pattern != Queues || r.Binding != nil {
 		return ""
 	}
@@ -37,7 +37,7 @@ func (r Route) virtualTopicChannel() string {
 // VirtualTopic returns the virtual topic that feeds the queue of route, for example /topic/VirtualTopic.a for
 // /queue/Consumer.b.VirtualTopic.a. It returns false for any other route.
 func (r *Router) VirtualTopic(route Route) (Route, bool) {
-	channel := route.virtualTopicChannel()
+	channel := route.VirtualTopicChannel()
 	if channel == "" {
 		return Route{}, false
 	}

@@ -41,6 +41,9 @@ type DeliveryOptions struct {
 	// ShowStreamOffset repeats the x-seq header of a stored message as x-stream-offset, which is RabbitMQ's name for
 	// it.
 	ShowStreamOffset bool
+	// IsJMS is the setting headers.jms. It gives each message a stable message-id, omits content-length if the SEND had
+	// none, and names the topic of a message from a virtual topic.
+	IsJMS bool
 	// Defaults are the headers to add if a message lacks them. It may be nil.
 	Defaults *DefaultHeaders
 
@@ -98,8 +101,8 @@ func MatchesSelector(s *selector.Selector, defaults *DefaultHeaders, m *nats.Msg
 	return isMatch
 }
 
-// NewHeaders returns the headers of m as MatchesSelector sees them. The result is safe for concurrent use as long as m
-// does not change.
+// NewHeaders returns the headers of the stored message m as MatchesSelector sees them. The result is safe for
+// concurrent use as long as m does not change.
 func NewHeaders(defaults *DefaultHeaders, m *nats.Msg, meta Metadata) selector.Message {
 	sm := &selectorMessage{msg: m, meta: meta, defaults: defaults}
 	sm.senderHeader(formEncodedHeadersKey) // This fills formDecodedHeaders, so that later calls only read it.
@@ -147,7 +150,12 @@ type selectorMessage struct {
 
 // Header implements selector.Message.
 func (sm *selectorMessage) Header(name string) (string, bool) {
-	if isBrokerHeader(name) {
+	switch {
+	case name == "JMSMessageID":
+		return sm.meta.stableID(sm.msg), true
+	case name == "JMSXUserID":
+		return senderName(sm.msg.Header)
+	case isBrokerHeader(name) || sm.meta.isStored() && isQueueHeader(name):
 		return "", false
 	}
 	if name == ExpiresHeader && sm.meta.isStored() {

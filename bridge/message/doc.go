@@ -5,8 +5,9 @@
 //
 // For a delivery, [AppendFrameTail] encodes the tail of a MESSAGE frame: everything from the destination header to the
 // end of the frame. The tail does not depend on the subscription, so one encoding can serve many clients. The session
-// writes the command and the message-id, subscription and ack headers in front of it. A [DeliveryOptions] holds a
-// subscription's selector and encoding options, and [ParseAckSubject] extracts the metadata of a JetStream delivery.
+// writes the command and the message-id, subscription and ack headers in front of it. With headers.jms, the
+// message-id is part of the tail instead (see jms.go). A [DeliveryOptions] holds a subscription's selector and encoding
+// options, and [ParseAckSubject] extracts the metadata of a JetStream delivery.
 //
 // Start with headers.go for a SEND, and encode.go for a delivery.
 //

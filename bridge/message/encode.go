@@ -1,6 +1,7 @@
 package message
 
 import (
+	"bytes"
 	"net/url"
 	"slices"
 	"strconv"
@@ -22,6 +23,7 @@ type Metadata struct {
 	Sequence      uint64 // stream sequence, which starts at 1
 	Timestamp     int64  // time of storage, or else of arrival at this node, in milliseconds since the Unix epoch
 	DueAtMillis   int64  // when a delayed message becomes deliverable, in Unix milliseconds; 0 omits x-due
+	randomID      uint64 // see stableID
 }
 
 // ArrivedNow returns the Metadata of a message that has just arrived and does not come from a stream.
@@ -65,15 +67,20 @@ func (meta *Metadata) TTLEndMillis(h nats.Header) int64 {
 const MinSharedBodySize = 16 << 10
 
 // AppendFrameTail appends the part of a MESSAGE frame that is the same for every subscriber: the destination header,
-// the message's own headers, those that the broker adds, the empty line, the body and the frame terminator.
+// the message's own headers, those that the broker adds, the empty line, the body and the frame terminator. With
+// opts.IsJMS, it starts with the message-id header.
 func AppendFrameTail(dst []byte, opts *DeliveryOptions, destination string, m *nats.Msg, meta *Metadata) []byte {
-	return AppendBody(AppendHeaders(dst, opts, destination, m.Header, meta), m.Data)
+	return AppendBody(AppendHeaders(dst, opts, destination, m, meta), opts, m)
 }
 
 // AppendHeaders appends the headers of a frame tail, except for content-length. See [AppendFrameTail]. The caller may
-// append more headers that only the broker can set, and must then call [AppendBody].
-func AppendHeaders(dst []byte, opts *DeliveryOptions, destination string, h nats.Header, meta *Metadata) []byte {
-	start, v := len(dst), opts.Version
+// append more headers that only the broker can set, and must then call [AppendBody]. It lists their names in
+// callerHeaders, so that the sender cannot forge them.
+func AppendHeaders(dst []byte, opts *DeliveryOptions, destination string, m *nats.Msg, meta *Metadata, callerHeaders ...string) []byte {
+	if opts.IsJMS {
+		dst = append(append(append(dst, idLinePrefix...), meta.stableID(m)...), '\n')
+	}
+	start, v, h := len(dst), opts.Version, m.Header
 	dst = frame.AppendHeader(dst, v, "destination", destination)
 	var expiresAtMillis int64
 	hasTimestamp, isDeadLetter := false, false
@@ -81,8 +88,9 @@ func AppendHeaders(dst []byte, opts *DeliveryOptions, destination string, h nats
 		if meta.isStored() {
 			expiresAtMillis, isDeadLetter = meta.ExpiresAtMillis(h), len(h[deadLetterReasonHeader]) > 0
 		}
-		dst = appendUserHeaders(dst, v, h, overriddenHeaders{
+		dst = appendUserHeaders(dst, v, h, &overriddenHeaders{
 			timestamp: opts.ShowStorageTime, expires: expiresAtMillis > 0, due: meta.DueAtMillis > 0, deadLetter: isDeadLetter,
+			queue: meta.isStored(), others: callerHeaders,
 		})
 		hasTimestamp = hasEncodedHeader(dst[start:], []byte("\n"+timestampHeader+":"))
 		if len(h[PossibleDuplicateHeader]) > 0 && !meta.Redelivered {
@@ -94,6 +102,8 @@ func AppendHeaders(dst []byte, opts *DeliveryOptions, destination string, h nats
 	}
 	if isDeadLetter {
 		dst = appendDeadLetterHeaders(dst, v, h)
+	} else if opts.IsJMS && meta.isStored() {
+		dst = appendOriginalDestination(dst, start, v, destination)
 	}
 	if opts.ShowStreamOffset && meta.isStored() {
 		dst = append(strconv.AppendUint(append(dst, "x-stream-offset:"...), meta.Sequence, 10), '\n')
@@ -111,19 +121,22 @@ func appendIntHeader(dst []byte, name string, value int64) []byte {
 	return append(strconv.AppendInt(append(append(dst, name...), ':'), value, 10), '\n')
 }
 
-// AppendBody appends the content-length header, the empty line, the body and the frame terminator.
-func AppendBody(dst, body []byte) []byte {
-	dst = append(dst, "content-length:"...)
-	dst = strconv.AppendUint(dst, uint64(len(body)), 10)
-	dst = append(dst, "\n\n"...)
-	dst = append(dst, body...)
+// AppendBody appends the content-length header, the empty line, the body and the frame terminator. With opts.IsJMS, it
+// omits content-length for a text message. A hook or a native publisher can give such a message a body with a NUL byte,
+// which needs the header.
+func AppendBody(dst []byte, opts *DeliveryOptions, m *nats.Msg) []byte {
+	if !opts.IsJMS || len(m.Header[textHeader]) == 0 || bytes.IndexByte(m.Data, 0) >= 0 {
+		dst = appendIntHeader(dst, "content-length", int64(len(m.Data)))
+	}
+	dst = append(append(dst, '\n'), m.Data...)
 	return append(dst, 0, '\n')
 }
 
 // AppendBrowseEnd appends the headers and the empty body of the MESSAGE frame that follows the last message of a browse
 // or a bounded replay. The frame has the header browser:end.
 func AppendBrowseEnd(dst []byte, opts *DeliveryOptions, destination string) []byte {
-	return AppendBody(append(AppendHeaders(dst, opts, destination, nil, new(ArrivedNow())), "browser:end\n"...), nil)
+	var m nats.Msg
+	return AppendBody(append(AppendHeaders(dst, opts, destination, &m, new(ArrivedNow())), "browser:end\n"...), opts, &m)
 }
 
 // appendHeaders appends the headers that only stored messages have.
@@ -145,12 +158,16 @@ func (meta *Metadata) appendHeaders(dst []byte) []byte {
 
 // appendUserHeaders appends the headers of a NATS message that are visible to STOMP clients, sorted by name. It omits
 // headers that version v cannot represent. If a native publisher repeated a header, the first value is used.
-func appendUserHeaders(dst []byte, v frame.Version, h nats.Header, overridden overriddenHeaders) []byte {
+func appendUserHeaders(dst []byte, v frame.Version, h nats.Header, overridden *overriddenHeaders) []byte {
 	var nameBuf [16]string
 	names := nameBuf[:0]
 	for name := range h {
 		if !isBrokerHeader(name) && !isReservedHeader(name) {
 			names = append(names, name)
+		} else if name == userHeader {
+			if userName, ok := senderName(h); ok {
+				dst = frame.AppendHeader(dst, v, "JMSXUserID", userName)
+			}
 		}
 	}
 	slices.Sort(names)
@@ -167,7 +184,7 @@ func appendUserHeaders(dst []byte, v frame.Version, h nats.Header, overridden ov
 
 // appendFormEncodedHeaders appends the STOMP headers that are form-encoded in the NATS header Stomp-Headers. If h
 // contains a header of the same name, the header in h takes precedence.
-func appendFormEncodedHeaders(dst []byte, v frame.Version, h nats.Header, formEncoded string, overridden overriddenHeaders) []byte {
+func appendFormEncodedHeaders(dst []byte, v frame.Version, h nats.Header, formEncoded string, overridden *overriddenHeaders) []byte {
 	values, _ := url.ParseQuery(formEncoded) // Malformed pairs are skipped and the others are used.
 	names := make([]string, 0, len(values))
 	for name := range values {
@@ -185,13 +202,17 @@ func appendFormEncodedHeaders(dst []byte, v frame.Version, h nats.Header, formEn
 
 // overriddenHeaders lists the optional headers that the broker sets on this message. The publisher's values for them
 // are dropped.
-type overriddenHeaders struct{ timestamp, expires, due, deadLetter bool }
+type overriddenHeaders struct {
+	timestamp, expires, due, deadLetter, queue bool
+	others                                     []string
+}
 
 // appendUserHeader appends one of the publisher's headers, unless the broker overrides it or version v cannot represent
 // it.
-func appendUserHeader(dst []byte, v frame.Version, name, value string, overridden overriddenHeaders) []byte {
+func appendUserHeader(dst []byte, v frame.Version, name, value string, overridden *overriddenHeaders) []byte {
 	if overridden.timestamp && name == timestampHeader || overridden.expires && name == ExpiresHeader || overridden.due && name == stompDueHeader ||
-		overridden.deadLetter && slices.Contains(foreignDeadLetterHeaders[:], name) || !frame.Representable(v, name, value) {
+		overridden.deadLetter && slices.Contains(foreignDeadLetterHeaders[:], name) || overridden.queue && isQueueHeader(name) ||
+		slices.Contains(overridden.others, name) || !frame.Representable(v, name, value) {
 		return dst
 	}
 	return frame.AppendHeader(dst, v, name, value)

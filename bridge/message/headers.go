@@ -73,16 +73,25 @@ func intHeader(h nats.Header, name string) int64 {
 	return n
 }
 
-// isBrokerHeader reports whether only the broker may set the named STOMP header. Such headers are dropped from SEND
-// frames and from the messages of native publishers, so they cannot be forged.
+// SenderConnHeader is the STOMP header that tells the host application which connection has sent a message.
+const SenderConnHeader = "x-natstomp-connection"
+
+// isBrokerHeader reports whether the named STOMP header is dropped from SEND frames and from the messages of native
+// publishers, because it could be forged, describes only the frame, or is a secret.
 func isBrokerHeader[T ~string | ~[]byte](name T) bool {
 	switch string(name) {
 	case "message-id", "subscription", "ack", "destination", "content-length", "receipt", "transaction", "redelivered",
-		"session", "server", "heart-beat", "login", "passcode", "x-delivery-count", "x-seq", "x-executed", "x-deadline",
-		"x-stream-offset", "JMSXUserID", "_AMQ_VALIDATED_USER":
+		"passcode", "x-seq", "x-stream-offset", "x-dead-letter-exchange", "x-dead-letter-routing-key", "JMSXUserID",
+		"_AMQ_VALIDATED_USER", SenderConnHeader:
 		return true
 	}
-	return len(name) > 6 && (strings.HasPrefix(string(name), "x-dead-letter-") || strings.HasPrefix(string(name), "x-error"))
+	return false
+}
+
+// isQueueHeader reports whether only the broker may set the named STOMP header on a stored message. On a live message,
+// it is an ordinary header.
+func isQueueHeader(name string) bool {
+	return name == "x-delivery-count" || name == "x-dead-letter-from" || name == "x-dead-letter-reason"
 }
 
 // ToNATSHeader converts the headers of a SEND frame to NATS headers. It drops the headers that only the broker may set
@@ -99,6 +108,10 @@ func ToNATSHeader(headers []frame.Header, omittedNames ...string) nats.Header {
 			h = make(nats.Header, len(headers))
 		}
 		name := string(header.Name)
+		if IsStamp(name) {
+			h[name[1:]] = []string{string(header.Value)}
+			continue
+		}
 		if _, isRepeated := h[name]; isRepeated || headersToFormEncode.Has(name) {
 			continue
 		}
@@ -193,11 +206,11 @@ func SetHeader(m *nats.Msg, name, value string) {
 func IsNoResponders(m *nats.Msg) bool { return len(m.Data) == 0 && m.Header.Get("Status") == "503" }
 
 // userHeaders returns a shallow copy of h without the headers that control NATS or natstomp. The copy keeps
-// formEncodedHeadersKey, which holds the publisher's form-encoded STOMP headers.
+// formEncodedHeadersKey, which holds the publisher's form-encoded STOMP headers, and the stamps of the SEND.
 func userHeaders(h nats.Header) nats.Header {
 	headers := make(nats.Header, len(h)+2)
 	for name, values := range h {
-		if !isReservedHeader(name) || strings.EqualFold(name, formEncodedHeadersKey) {
+		if !isReservedHeader(name) || strings.EqualFold(name, formEncodedHeadersKey) || name == idHeader || name == textHeader || name == userHeader {
 			headers[name] = values
 		}
 	}

@@ -318,7 +318,8 @@ func (f *responseFormat) appendHeadersAndBody(dst []byte, m *nats.Msg, o Outcome
 	if f.correlationID != nil {
 		message.SetHeader(m, "correlation-id", *f.correlationID)
 	}
-	dst = message.AppendHeaders(dst, &f.deliveryOpts, f.deliveryOpts.Destination, m.Header, new(message.ArrivedNow()))
+	dst = message.AppendHeaders(dst, &f.deliveryOpts, f.deliveryOpts.Destination, m, new(message.ArrivedNow()),
+		"x-error", "x-error-code", "x-error-text", "x-executed")
 	if o != Replied {
 		dst = frame.AppendHeader(dst, v, "x-error", o.String())
 	}
@@ -329,7 +330,7 @@ func (f *responseFormat) appendHeadersAndBody(dst []byte, m *nats.Msg, o Outcome
 	if f.isCommand && o != TimedOut {
 		dst = frame.AppendHeader(dst, v, "x-executed", strconv.FormatBool(o == Replied))
 	}
-	return message.AppendBody(dst, m.Data)
+	return message.AppendBody(dst, &f.deliveryOpts, m)
 }
 
 // appendFirstValue appends a header with the first of values, if the STOMP version can represent it.

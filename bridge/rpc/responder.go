@@ -72,12 +72,12 @@ func (req *IncomingRequest) AppendFrameTail(dst []byte, replyAddress string) []b
 		dst = strconv.AppendInt(dst, req.Deadline.UnixMilli(), 10)
 		dst = append(dst, '\n')
 	}
-	return message.AppendBody(dst, req.msg.Data)
+	return message.AppendBody(dst, &req.deliveryOpts, req.msg)
 }
 
 // AppendHeaders appends the destination header, the request's own headers, and those that every MESSAGE has.
 func (req *IncomingRequest) AppendHeaders(dst []byte) []byte {
-	return message.AppendHeaders(dst, &req.deliveryOpts, req.deliveryOpts.Destination, req.msg.Header, new(message.ArrivedNow()))
+	return message.AppendHeaders(dst, &req.deliveryOpts, req.deliveryOpts.Destination, req.msg, new(message.ArrivedNow()), "x-deadline")
 }
 
 // ResponderSubscription is one responder's subscription in the queue group of its subject.

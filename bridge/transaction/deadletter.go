@@ -283,6 +283,7 @@ func (l *Log) prepareDeadLetter(ctx context.Context, deadLetter DeadLetter, stre
 		return send, fmt.Errorf("the subject of message %d in stream %s does not map to a destination", info.Sequence, info.Stream)
 	}
 	send.Body = m.Data
+	message.KeepID(send.StoredHeaders, &nats.Msg{Subject: m.Subject, Header: m.Header}, &info)
 	return send, l.cfg.Bridge.Queues.Ensure(send.Route, send.Options.Owner)
 }
 

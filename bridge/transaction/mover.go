@@ -236,6 +236,7 @@ func (m *mover) selectMessage(msg *nats.Msg, info *message.DeliveryInfo) (send b
 		}
 		return send, false
 	}
+	message.KeepID(send.StoredHeaders, msg, info)
 	if send.Body = msg.Data; m.lastExpiredSeq == 0 {
 		meta := message.Metadata{Timestamp: info.StoredAt.UnixMilli()}
 		send.Options.Expires = cmp.Or(message.Deadline(msg.Header), meta.ExpiresAtMillis(msg.Header))
@@ -308,7 +309,7 @@ func (m *mover) readDelayed(firstSeq, lastSeq uint64) (msgs []*nats.Msg, nextSeq
 			stored, err := b.GetFromLeader(ctx, name, map[string]any{"seq": seq})
 			if err == nil {
 				reply := message.AckSubject(message.DeliveryInfo{Stream: name, Consumer: m.consumer.Name, DeliveryCount: 2, Sequence: seq, StoredAt: stored.Time})
-				msgs = append(msgs, &nats.Msg{Reply: reply, Header: stored.Header, Data: stored.Data})
+				msgs = append(msgs, &nats.Msg{Subject: stored.Subject, Reply: reply, Header: stored.Header, Data: stored.Data})
 			} else if !errors.Is(err, jetstream.ErrMsgNotFound) {
 				return err
 			}

@@ -11,6 +11,13 @@ type Headers struct {
 	// Selectors see them too. A header that natstomp sets itself is not allowed, except for redelivered:false and
 	// expires:0.
 	MessageDefaults []string `yaml:"message_defaults"`
+	// JMS makes messages look as they do on ActiveMQ. A message keeps one message-id for its life, which selectors see
+	// as JMSMessageID. A MESSAGE has content-length only if its SEND had it. JMS names such as JMSCorrelationID on a
+	// SEND set the matching STOMP headers. Default false.
+	JMS bool `yaml:"jms"`
+	// JMSXUserID adds the header JMSXUserID, with the name of the logged-in sender, to each message of a client. The
+	// setting has no effect if clients do not log in. Default false.
+	JMSXUserID bool `yaml:"jmsx_user_id"`
 	// VerifyUserID rejects a SEND whose user-id header is not the name of the logged-in user, as RabbitMQ does.
 	// Consumers can then trust that header. The setting has no effect if clients do not log in. Default false.
 	VerifyUserID bool `yaml:"verify_user_id"`

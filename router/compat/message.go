@@ -7,7 +7,10 @@ import "slices"
 var MessageHeaders = slices.Concat(addedHeaders, absentHeaders, absentDeadLetterHeaders)
 
 var addedHeaders = slices.Concat(
-	added(AllBrokers, "on every MESSAGE", "destination", "message-id", "content-length"),
+	added(AllBrokers, "on every MESSAGE", "destination"),
+	added(AllBrokers, "on every MESSAGE; with `headers.jms`, it stays the same for the life of the message", "message-id"),
+	added(AllBrokers, "on every MESSAGE; with `headers.jms`, only if the SEND had it", "content-length"),
+	added(ActiveMQ|Artemis, "with `headers.jmsx_user_id`, as the name of the logged-in sender", "JMSXUserID"),
 	added(AllBrokers, "if the SUBSCRIBE had an `id`", "subscription"),
 	added(AllBrokers, "in the ack modes `client` and `client-individual`", "ack"),
 	added(ActiveMQ|Artemis, "on every MESSAGE; it is the sender's value, or else the time of storage or arrival", "timestamp"),
@@ -15,7 +18,7 @@ var addedHeaders = slices.Concat(
 	added(ActiveMQ|Artemis, "as 4 with the profile `activemq`, unless the sender set a priority", "priority"),
 	added(AllBrokers, "as `true` on a redelivery, and as `false` on other messages with the profile `rabbitmq`", "redelivered"),
 	added(ActiveMQ, "as `end` on the empty MESSAGE that ends a browse", "browser"),
-	added(ActiveMQ, "on a dead letter", "original-destination"),
+	added(ActiveMQ, "on a dead letter; with `headers.jms`, also after a virtual topic or a SEND to a list", "original-destination"),
 	added(ActiveMQ, "on a dead letter, with the value of `x-dead-letter-reason`", "dlqDeliveryFailureCause"),
 	added(ActiveMQ, "on a dead letter, with the `expires` that the message had, or 0", "originalExpiration"),
 	added(RabbitMQ, "on a dead letter", "x-first-death-queue", "x-first-death-reason"),
@@ -25,8 +28,7 @@ var addedHeaders = slices.Concat(
 
 var absentHeaders = slices.Concat(
 	absent(ActiveMQ|Artemis, "consumers receive only the sender's value; to give it a default, use `headers.message_defaults`", "persistent"),
-	absent(ActiveMQ|Artemis, "let the sender set `user-id` and turn on `headers.verify_user_id`", "JMSXUserID"),
-	absent(Artemis, "let the sender set `user-id` and turn on `headers.verify_user_id`", "_AMQ_VALIDATED_USER"),
+	absent(Artemis, "turn on `headers.jmsx_user_id` and read `JMSXUserID`", "_AMQ_VALIDATED_USER"),
 	absent(RabbitMQ, "as on RabbitMQ, consumers receive only the sender's value, which `headers.verify_user_id` verifies", "user-id"),
 	absent(RabbitMQ, "as on RabbitMQ, consumers receive only the sender's value", "amqp-message-id"),
 	absent(ActiveMQ|Artemis, "read `x-delivery-count`", "JMSXDeliveryCount"),
@@ -81,7 +83,7 @@ var senderIdentityRules = []*Rule{
 	},
 	{
 		Name: "JMSXUserID", Brokers: ActiveMQ | Artemis, Scope: Send, Handling: Warned, Example: "ann",
-		Text: "subscribers do not receive this header, because they could mistake it for a verified name; use `user-id`",
+		Text: "subscribers do not receive your value; `headers.jmsx_user_id` gives them the verified name instead",
 	},
 	{Name: "_AMQ_VALIDATED_USER", Brokers: Artemis, AliasOf: "JMSXUserID"},
 }

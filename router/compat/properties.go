@@ -31,8 +31,8 @@ var propertyRules = slices.Concat(
 			Text: "the header only chooses the format of statistics replies; convert other bodies in your application",
 		},
 		{
-			Name: "amq-msg-type", Brokers: ActiveMQ, Scope: Send, Handling: Warned, Example: "text",
-			Text: "text and bytes messages do not differ, so use `content-type` to describe the body",
+			Name: "amq-msg-type", Brokers: ActiveMQ, Scope: Send, Handling: Forwarded, Example: "text",
+			Text: "with `headers.jms`, the value `bytes` gives the MESSAGE a `content-length` even if the SEND had none",
 		},
 		{
 			Name: "_AMQ_LVQ_NAME", Brokers: Artemis, Scope: Send, Handling: Warned, Example: "price",
@@ -41,22 +41,34 @@ var propertyRules = slices.Concat(
 	},
 	forEach(Rule{
 		Brokers: AllBrokers, Scope: Send, Handling: Warned, Example: "a",
-		Text: "only the broker sets this header, so subscribers do not receive your value; use a header with another name",
+		Text: brokerHeaderAdvice,
 	}, "message-id", "subscription", "redelivered", "ack"),
 	forEach(Rule{
-		Brokers: RabbitMQ, Scope: Send, Handling: Warned, Example: "1",
-		Text: "only the broker sets this header, so subscribers do not receive your value; use a header with another name",
-	}, "x-delivery-count", "x-stream-offset"),
+		Brokers: ActiveMQ, Scope: Send, Handling: Forwarded, Example: "2",
+		Text: "with `headers.jms`, it becomes the matching STOMP header",
+	}, "JMSCorrelationID", "JMSType", "JMSPriority", "JMSExpiration", "JMSTimestamp", "JMSDeliveryMode", "JMSReplyTo"),
+	forEach(Rule{Brokers: RabbitMQ, Scope: Send, Handling: Warned, Example: "1", Text: brokerHeaderAdvice}, "x-stream-offset"),
+	forEach(Rule{Scope: Send, Handling: Warned, Example: "1", Text: brokerHeaderAdvice}, "x-seq"),
 	forEach(Rule{
-		Scope: Send, Handling: Warned, Example: "1",
-		Text: "only the broker sets this header, so subscribers do not receive your value; use a header with another name",
-	}, "x-seq", "x-deadline", "x-executed", "x-error", "x-error-code", "x-error-text", "x-dead-letter-from", "x-dead-letter-reason"),
+		Scope: sendAnyQueue | SendTopicStore, Handling: Warned, Example: "1", Text: brokerHeaderAdvice,
+	}, "x-delivery-count", "x-dead-letter-from", "x-dead-letter-reason"),
 	forEach(Rule{
-		Brokers: AllBrokers, Scope: Send, Handling: Warned, Example: "a",
-		Text: "this header belongs to CONNECT or CONNECTED, so subscribers do not receive it",
-	}, "login", "passcode", "heart-beat", "session", "server"),
+		Scope: SendTopic | SendRequest, Handling: Forwarded, Example: "1", Text: "subscribers receive the header, unless they read a stored copy",
+	}, "x-delivery-count", "x-dead-letter-from", "x-dead-letter-reason"),
+	forEach(Rule{Scope: SendRequest, Handling: Warned, Example: "1", Text: brokerHeaderAdvice}, "x-deadline"),
+	forEach(Rule{
+		Scope: Send &^ SendRequest, Handling: Forwarded, Example: "1", Text: "subscribers receive the header unchanged",
+	}, "x-deadline"),
+	forEach(Rule{
+		Scope: Send, Handling: Forwarded, Example: "1", Text: "subscribers receive the header, except in the reply to `/command` or `/query`",
+	}, "x-error", "x-error-code", "x-error-text", "x-executed"),
+	forEach(Rule{
+		Brokers: AllBrokers, Scope: Send, Handling: Warned, Example: "a", Text: "this header holds a secret, so subscribers do not receive it",
+	}, "passcode"),
 	senderIdentityRules,
 )
+
+const brokerHeaderAdvice = "only the broker sets this header, so subscribers do not receive your value; use a header with another name"
 
 var schedulingRules = slices.Concat(
 	[]*Rule{

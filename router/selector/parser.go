@@ -8,6 +8,7 @@ type parser struct {
 	nestingDepth   int
 	operatorCount  int
 	likeCount      int
+	usesMessageID  bool
 	err            error
 }
 

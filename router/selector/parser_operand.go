@@ -85,7 +85,7 @@ var jmsHeaders = map[string]expr{
 
 // deliveryOnlyHeaders lists the headers that are only set at delivery and are therefore not available to selectors.
 var deliveryOnlyHeaders = map[string]bool{
-	"JMSMessageID": true, "JMSDestination": true, "JMSReplyTo": true, "JMSRedelivered": true, "JMSXDeliveryCount": true,
+	"JMSDestination": true, "JMSReplyTo": true, "JMSRedelivered": true, "JMSXDeliveryCount": true,
 	"destination": true, "subscription": true, "redelivered": true, "ack": true,
 }
 
@@ -99,6 +99,7 @@ func (p *parser) resolveIdentifier(t token) expr {
 	case deliveryOnlyHeaders[t.text]:
 		p.fail(t.offset, "%s cannot be used in a selector", t.text)
 	}
+	p.usesMessageID = p.usesMessageID || t.text == "JMSMessageID"
 	if e, ok := jmsHeaders[t.text]; ok {
 		return e
 	}

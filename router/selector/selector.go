@@ -25,8 +25,9 @@ type Message interface {
 
 // Selector is a parsed message selector. It is immutable and safe for concurrent use.
 type Selector struct {
-	text string
-	root expr
+	text          string
+	root          expr
+	usesMessageID bool
 }
 
 // SyntaxError describes an invalid selector.
@@ -57,7 +58,7 @@ func Parse(text string) (*Selector, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &Selector{text: text, root: root}, nil
+	return &Selector{text: text, root: root, usesMessageID: p.usesMessageID}, nil
 }
 
 // Match reports whether m satisfies the selector. A nil Selector matches all messages.
@@ -68,6 +69,9 @@ func (s *Selector) Match(m Message) bool {
 	v := s.root.eval(m)
 	return v.asTruth() == truthTrue
 }
+
+// UsesMessageID reports whether the selector reads JMSMessageID, which it looks up like any header.
+func (s *Selector) UsesMessageID() bool { return s != nil && s.usesMessageID }
 
 // String returns the source text of the selector.
 func (s *Selector) String() string {

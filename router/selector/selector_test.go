@@ -136,7 +136,7 @@ func TestSyntaxErrors(t *testing.T) {
 		{"a = NULL", "character 5, NULL cannot be used as a value; use IS NULL or IS NOT NULL"},
 		{"REGEX('x', a)", "character 1, functions such as REGEX are not supported"},
 		{"XPATH '//a'", "character 1, XPATH is not supported; selectors can test only headers, so copy the value into a header"},
-		{"a = 1 AND JMSMessageID = 'x'", "character 11, JMSMessageID cannot be used in a selector"},
+		{"a = 1 AND JMSReplyTo = 'x'", "character 11, JMSReplyTo cannot be used in a selector"},
 		{"my-key = 'x'", "character 8, cannot compare a number with a non-numeric string; if a header name contains a hyphen, start the selector with hyphenated_props and a colon"},
 		{"a > 'b'", "character 3, > can compare only numbers; use = or <> for other values"},
 		{"a LIKE 'x' ESCAPE 'yz'", "character 19, ESCAPE requires exactly one character"},

@@ -1,12 +1,15 @@
 package bench_test
 
 import (
+	"flag"
 	"os"
 	"path/filepath"
 	"runtime"
 
 	"github.com/natstomp/natstomp/test/fixture/testserver"
 )
+
+var profile = flag.String("profile", "default", "the `profile` of the natstomp servers")
 
 // launchServer starts natstomp with an allow-all policy, so that the measurements include authorization checks.
 // args are further flags of the server. coreLayout describes which cores the server and the clients run on.
@@ -16,7 +19,7 @@ func launchServer(dir string, args ...string) (srv *testserver.Server, coreLayou
 		return nil, "", err
 	}
 	coreLayout, err = testserver.StartOnServerCore(func() error {
-		srv, err = testserver.Launch(dir, append([]string{"--authz-policy", policyFile}, args...)...)
+		srv, err = testserver.Launch(dir, append([]string{"--authz-policy", policyFile, "--profile", *profile}, args...)...)
 		return err
 	})
 	return srv, coreLayout, err

@@ -16,6 +16,11 @@
 //
 // BenchmarkTransport compares the server's CPU time per topic delivery over TCP, WebSocket, TLS and WSS.
 //
+// The flag -profile runs natstomp with a profile. To see what one costs, compare the outputs of these with benchstat:
+//
+//	go test -run '^$' -bench . -count 6 -timeout 60m ./test/bench
+//	go test -run '^$' -bench . -count 6 -timeout 60m ./test/bench -profile activemq
+//
 // If taskset and two cores are available, the server runs on core 0 and the clients on core 1. The first line of the
 // output reports which cores are used.
 //

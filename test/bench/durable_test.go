@@ -135,7 +135,7 @@ func startFsyncServer(b *testing.B, dir string) *testserver.Server {
 	b.Helper()
 	var srv *testserver.Server
 	_, err := testserver.StartOnServerCore(func() (err error) {
-		srv, err = testserver.Launch(createSubdir(b, dir, "natstomp"), "--nats-embedded-durability", "fsync")
+		srv, err = testserver.Launch(createSubdir(b, dir, "natstomp"), "--nats-embedded-durability", "fsync", "--profile", *profile)
 		return err
 	})
 	if err != nil {

@@ -119,7 +119,7 @@
 // In addition to the wire rules that package stompclient enforces, every script checks the following:
 //
 //   - A MESSAGE has a destination and a message-id that is unique on the connection. If it has an ack header, that
-//     equals the message-id.
+//     equals the message-id. With headers.jms, only the ack header is unique.
 //   - A RECEIPT has a receipt-id, optionally x-duplicate, and no other header.
 //   - An ERROR has the same text in its message header and its body, and the content-type text/plain;charset=utf-8. The
 //     text has no colon, backslash or internal detail. The server then closes the connection, except after <open.

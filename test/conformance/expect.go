@@ -188,6 +188,9 @@ func (c *client) checkFrame(f stompclient.Frame) error {
 
 func (c *client) checkMessage(f stompclient.Frame) error {
 	id := f.Get("message-id")
+	if ack, found := f.Lookup("ack"); found && f.HasStableID() {
+		id = ack // Only the ack header names the delivery.
+	}
 	switch {
 	case id == "" || f.Get("destination") == "":
 		return fmt.Errorf("a MESSAGE without message-id or destination: %s", f)
@@ -196,7 +199,7 @@ func (c *client) checkMessage(f stompclient.Frame) error {
 	case strings.ContainsAny(id, ":\\\r\n"):
 		return fmt.Errorf("a message-id that needs escaping: %s", f)
 	}
-	c.seenMessageIDs[id] = true
+	c.seenMessageIDs[id] = !strings.HasPrefix(id, "ID-")
 	if ack, found := f.Lookup("ack"); found && ack != id {
 		return fmt.Errorf("ack %q differs from message-id %q", ack, id)
 	}

@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"maps"
 	"net/http"
 	"strconv"
 	"strings"
@@ -400,4 +401,36 @@ func TestMoveKilled(t *testing.T) {
 		c.ExpectMessage(strconv.Itoa(i))
 	}
 	c.ExpectMessage("end")
+}
+
+// TestMoveKeepsMessageID checks that a message keeps its message-id on another node, and when it is moved,
+// dead-lettered and redriven. A message that was sent without headers.jms gets its ID from where it was first stored.
+func TestMoveKeepsMessageID(t *testing.T) {
+	plainNode, _ := sharedNodes(t)
+	n := startExtraNode(t, "--headers-jms")
+	c := rig.Connect(t, n.TCPAddr)
+	c.SendFrameWithReceipt(rig.Send("/queue/ids", "stamped"))
+	plainClient := rig.Connect(t, plainNode.TCPAddr)
+	plainClient.SendFrameWithReceipt(rig.Send("/queue/ids", "plain"))
+	plainClient.SendFrameWithReceipt(rig.Send("/queue/ids", "delayed", "x-delay", "3600000"))
+	browse := func(queue string) map[string]string {
+		c.Subscribe(queue, "/queue/"+queue, "browser", "true")
+		ids := map[string]string{}
+		for f := c.ReadAny(); f.Get("browser") != "end"; f = c.ReadAny() {
+			ids[string(f.Body)] = f.Get("message-id")
+		}
+		return ids
+	}
+	want := browse("ids")
+	plainNode.expectOutput("queues move ids ids.2", "Moved 3 messages")
+	c.Subscribe("s", "/queue/ids.2", "ack", "client")
+	c.ExpectMessage("stamped")
+	c.ExpectMessage("plain")
+	c.SendWithReceipt("NACK", "id", want["plain"], "requeue", "false")
+	c.SendWithReceipt("UNSUBSCRIBE", "id", "s")
+	n.run("queues", "redrive", "ids.2")
+	n.expectOutput("queues move ids.2 ids.3", "Moved 3 messages")
+	if got := browse("ids.3"); len(want) != 3 || !maps.Equal(got, want) {
+		t.Errorf("got the IDs %v, want %v", got, want)
+	}
 }

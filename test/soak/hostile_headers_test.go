@@ -31,13 +31,12 @@ func TestForgedHeaders(t *testing.T) {
 		t.Fatal(err)
 	}
 	brokerSetHeaders := []string{
-		"message-id", "subscription", "ack", "redelivered", "session", "server", "heart-beat", "login", "passcode",
-		"x-delivery-count", "x-seq", "x-dead-letter-reason", "x-error", "x-error-code", "x-executed", "x-deadline",
+		"message-id", "subscription", "ack", "redelivered", "passcode", "x-seq", "JMSXUserID",
 	}
 	natsHeaders := []string{
 		"Nats-Rollup", "nats-rollup", "Nats-Msg-Id", "NATS-MSG-ID", "Nats-Expected-Stream", "Nats-Expected-Last-Sequence",
 		"Nats-Expected-Last-Msg-Id", "Nats-TTL", "Nats-Schedule", "Nats-Batch-Id", "Nats-Trace-Dest", "Nats-Marker-Reason",
-		"Nats-Stomp-Origin", "Stomp-Headers", "stomp-headers",
+		"Nats-Stomp-Origin", "Nats-Stomp-User", "Nats-Stomp-Id", "Stomp-Headers", "stomp-headers",
 	}
 	var headers []string
 	for _, name := range brokerSetHeaders {

@@ -5,6 +5,7 @@ import (
 	"strconv"
 	"time"
 
+	"github.com/natstomp/natstomp/bridge/message"
 	"github.com/natstomp/natstomp/bridge/stream"
 	"github.com/natstomp/natstomp/connector/frame"
 	"github.com/natstomp/natstomp/connector/internal/clienterr"
@@ -18,12 +19,12 @@ const maxNackDelay = 24 * time.Hour
 
 // ackRequest is a parsed ACK or NACK frame.
 type ackRequest struct {
-	isNack    bool
-	sub       *subscription // nil if the message was requeued before this frame arrived
-	msgNum    uint64        // the number of the acked message within its subscription
-	delay     time.Duration // the x-delay header of a NACK
-	hasDelay  bool
-	noRequeue bool // a NACK that dead-letters the message at once
+	deliveryRef        // its sub is nil if the message was requeued before this frame arrived
+	stableID    string // the stable message-id, if the frame named the message by it
+	isNack      bool
+	delay       time.Duration // the x-delay header of a NACK
+	hasDelay    bool
+	noRequeue   bool // a NACK that dead-letters the message at once
 }
 
 // handleAck handles ACK and NACK. It asks JetStream for a confirmation only if the frame has a receipt header. If an
@@ -100,13 +101,16 @@ func (c *Conn) parseAck(f *frame.Frame) (ackRequest, error) {
 		}
 		return ackRequest{}, clienterr.Newf("%s requires the %s header", f.Command, headerName)
 	}
-	sub, msgNum, err := c.resolveMessageID(f, id)
-	if err != nil {
-		return ackRequest{}, err
+	ack := ackRequest{isNack: f.Command == frame.Nack}
+	var err error
+	if c.env.IsJMS && message.IsStableID(string(id)) {
+		ack.stableID = string(id)
+		ack.deliveryRef = c.resolveStableID(ack.stableID, f.Get("subscription"))
+	} else {
+		ack.sub, ack.msgNum, err = c.resolveMessageID(f, id)
 	}
-	ack := ackRequest{isNack: f.Command == frame.Nack, sub: sub, msgNum: msgNum}
-	if !ack.isNack {
-		return ack, nil
+	if err != nil || !ack.isNack {
+		return ack, err
 	}
 	if _, ok := f.Lookup("requeue"); ok {
 		requeue, err := headers.Bool(f, "requeue")
@@ -196,7 +200,15 @@ func (a ackRequest) unknownMessageError() error {
 	if a.isNack {
 		command = frame.Nack
 	}
-	return newUnknownMessageError(command, a.sub.messageIDPrefix()+strconv.FormatUint(a.msgNum, 10))
+	return newUnknownMessageError(command, a.messageID())
+}
+
+// messageID returns the ID by which the frame named the message.
+func (a ackRequest) messageID() string {
+	if a.stableID != "" {
+		return a.stableID
+	}
+	return a.sub.messageIDPrefix() + strconv.FormatUint(a.msgNum, 10)
 }
 
 func newUnknownMessageError(command frame.Command, id string) error {

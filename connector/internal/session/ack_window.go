@@ -9,8 +9,9 @@ const maxTrackedMessages = 1_024
 // ack:client-individual. Messages are numbered from 1 within their subscription. The zero value is an empty window.
 type ackWindow struct {
 	unackedBits    []uint64
-	unackedCount   int // the number of unacked messages, including those that are too old to be tracked
-	untrackedCount int // the number of unacked messages that are too old to be tracked
+	unackedCount   int      // the number of unacked messages, including those that are too old to be tracked
+	untrackedCount int      // the number of unacked messages that are too old to be tracked
+	idHashes       []uint64 // with headers.jms, a ring with the hash of each tracked message's ID
 }
 
 // locateBit returns the word of unackedBits and the bit in that word that represent message n.
@@ -31,6 +32,25 @@ func (w *ackWindow) add(n uint64) {
 	}
 	w.unackedCount++
 	*word |= bit
+}
+
+// setIDHash records the hash of the ID of message n, which has just been added.
+func (w *ackWindow) setIDHash(n, hash uint64) {
+	if n <= maxTrackedMessages {
+		w.idHashes = append(w.idHashes, hash)
+	} else {
+		w.idHashes[(n-1)%maxTrackedMessages] = hash
+	}
+}
+
+// findIDHash returns the numbers of the tracked messages whose ID has the given hash, oldest first.
+func (w *ackWindow) findIDHash(hash, newestMsgNum uint64) (msgNums []uint64) {
+	for i := newestMsgNum - uint64(len(w.idHashes)); i < newestMsgNum; i++ {
+		if w.idHashes[i%maxTrackedMessages] == hash {
+			msgNums = append(msgNums, i+1)
+		}
+	}
+	return msgNums
 }
 
 // isUnacked reports whether message n may be unacked. newestMsgNum is the number of the most recent message.

@@ -89,6 +89,7 @@ type Conn struct {
 	outbox           outbox
 	receipts         receiptQueue
 	outgoingRequests outgoingRequests
+	stableIDs        stableIDIndex
 	stalls           socket.StallDetector // when the server reaches memory_limit, it closes stalled clients first
 	closeErr         error                // why the server closed the connection, or nil
 	closedAbruptly   bool                 // true unless DISCONNECT or a server shutdown ended the connection

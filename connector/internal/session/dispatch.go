@@ -3,6 +3,7 @@ package session
 import (
 	"github.com/natstomp/natstomp/connector/frame"
 	"github.com/natstomp/natstomp/connector/internal/clienterr"
+	"github.com/natstomp/natstomp/connector/internal/headers"
 )
 
 // handleFrame checks and handles one frame. An error closes the connection.
@@ -36,6 +37,11 @@ func (c *Conn) handleFrame(f *frame.Frame) error {
 
 // handleCommand passes a frame to the Frame hook and then to the handler of its command.
 func (c *Conn) handleCommand(f *frame.Frame) error {
+	if c.env.IsJMS && f.Command == frame.Send { // This comes first, so that a JMS name cannot hide a header from a hook.
+		if err := headers.ApplyJMSNames(f); err != nil {
+			return err
+		}
+	}
 	if c.hooks.Frame != nil {
 		if err := c.callFrameHook(f); err != nil {
 			return err

@@ -50,6 +50,8 @@ type Settings struct {
 	StoredTopics   []string        // the subjects of the setting destinations.stored_topics
 	DeclaredQueues map[string]bool // the names of the queues in queues.declare and of the configured dead-letter queues
 	VerifyUserID   bool            // headers.verify_user_id is set, and clients must log in
+	IsJMS          bool            // the setting headers.jms
+	AddsUserID     bool            // headers.jmsx_user_id is set, and clients must log in
 	CloseOnError   bool            // the setting close_on_error
 	// RedeliverTopics is the setting destinations.redeliver_topics.
 	RedeliverTopics bool

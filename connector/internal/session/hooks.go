@@ -8,12 +8,12 @@ import (
 	"net/http"
 	"runtime/debug"
 	"slices"
-	"strconv"
 	"strings"
 	"sync"
 	"time"
 
 	"github.com/natstomp/natstomp/authz"
+	"github.com/natstomp/natstomp/bridge/message"
 	"github.com/natstomp/natstomp/bridge/stream"
 	"github.com/natstomp/natstomp/connector/adminapi"
 	"github.com/natstomp/natstomp/connector/auth"
@@ -88,13 +88,13 @@ func HookHeaders(f *frame.Frame) map[string]string {
 	return headers
 }
 
-// isFrameHeader reports whether a SEND header describes the frame rather than the message.
+// isFrameHeader reports whether a SEND header describes the frame rather than the message, or is a stamp.
 func isFrameHeader(name string) bool {
 	switch name {
 	case "destination", "content-length", "receipt", "transaction":
 		return true
 	}
-	return false
+	return message.IsStamp(name)
 }
 
 // hookLock keeps the hooks of one connection from running concurrently. The zero value is unlocked.
@@ -330,8 +330,7 @@ func (s *subscription) notifyUnsubscribed() {
 // requeued.
 func (a ackRequest) notifyAckedOrNacked(deliveries []stream.Delivery) {
 	if h := a.sub.conn.hooks; h.AckedOrNacked != nil && (len(deliveries) > 0 || a.sub.consumer == nil) {
-		id := a.sub.messageIDPrefix() + strconv.FormatUint(a.msgNum, 10)
-		a.sub.conn.notifyHook("Settled", func() { h.AckedOrNacked(a.sub.conn, a.sub.snapshot(), id, !a.isNack) })
+		a.sub.conn.notifyHook("Settled", func() { h.AckedOrNacked(a.sub.conn, a.sub.snapshot(), a.messageID(), !a.isNack) })
 	}
 }
 

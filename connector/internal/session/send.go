@@ -44,6 +44,12 @@ func (c *Conn) handleSend(f *frame.Frame) error {
 			return err
 		}
 	}
+	if c.env.IsJMS {
+		headers.StampJMS(f)
+	}
+	if c.env.AddsUserID && c.transport != InProcess && c.identity.userName != "" {
+		f.Headers = append(f.Headers, message.UserStamp(c.identity.userName))
+	}
 	destination, err := headers.ApplyDestinationType(f, destination)
 	if err != nil {
 		return err

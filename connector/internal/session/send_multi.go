@@ -45,6 +45,9 @@ func (c *Conn) sendComposite(f *frame.Frame, destination []byte) error {
 			return err
 		}
 	}
+	if c.env.IsJMS {
+		headers.AddCompositeOrigin(f, targets)
+	}
 	return c.sendToTargets(f, targets, true)
 }
 

@@ -42,6 +42,7 @@ func (c *Conn) repeatSends(f *frame.Frame, sends []bridge.Send, targets []exchan
 		for n := range schedule.CopyCount { // Other kinds of destination have refused more than one copy.
 			if canDelay(s) {
 				s.Options = schedule.CopyOptions(sends[i].Options, n)
+				s.Options.Repetition = n
 			}
 			copies, copyTargets = append(copies, s), append(copyTargets, targets[i])
 		}

@@ -15,10 +15,6 @@ import (
 	"github.com/natstomp/natstomp/router/selector"
 )
 
-// OriginHeader carries the id of the sending connection in messages to the host application. A client cannot forge it,
-// because the header is never copied from a SEND.
-const OriginHeader = "session"
-
 // ackMode is the value of the ack header of SUBSCRIBE.
 type ackMode uint8
 
@@ -58,7 +54,7 @@ type subscription struct {
 	destination     string             // the destination header of MESSAGE frames; empty if it varies by message
 	selector        *selector.Selector // nil if all messages match
 	prefetch        int                // the maximum number of unacked messages; 0 means no limit
-	framePrefix     string             // the encoded start of each MESSAGE frame, up to the number in its message id
+	framePrefix     string             // the encoded start of each MESSAGE frame, up to the number in its message id, if any
 	ackHeaderPrefix string             // the encoded ack header without the message number; empty with ack:auto
 	// parentTopicRoute is the route of the parent topic "a" if this subscription to "a.>" also reads it, and otherwise
 	// nil.
@@ -83,9 +79,11 @@ func (s *subscription) initFramePrefix() {
 	if !strings.HasPrefix(s.key, "\x00") {
 		b = frame.AppendHeader(b, s.conn.version, "subscription", s.key)
 	}
-	s.framePrefix = string(b) + "message-id:" + s.messageIDPrefix()
+	if s.framePrefix = string(b); !s.hasStableIDs() {
+		s.framePrefix += "message-id:" + s.messageIDPrefix()
+	}
 	if s.mode != ackAuto {
-		s.ackHeaderPrefix = "\nack:" + s.messageIDPrefix()
+		s.ackHeaderPrefix = "ack:" + s.messageIDPrefix()
 	}
 }
 
@@ -99,7 +97,7 @@ func (s *subscription) deliveryOptions() message.DeliveryOptions {
 	usesDotSeparator := s.destination == "" && s.route.UsesDotSeparators(s.rawDestination)
 	return message.DeliveryOptions{
 		Version: s.conn.version, Destination: s.destination, UseDotSeparator: usesDotSeparator, Selector: s.selector, Account: s.conn.workAccount,
-		Defaults: s.conn.env.MessageDefaults,
+		Defaults: s.conn.env.MessageDefaults, IsJMS: s.hasStableIDs(),
 	}
 }
 
@@ -111,28 +109,30 @@ func (s *subscription) storedDeliveryOptions(f *frame.Frame) message.DeliveryOpt
 	return opts
 }
 
-// maxDeliveryHeadersSize returns an upper bound on the bytes that appendDeliveryHeaders adds, excluding OriginHeader.
+// maxDeliveryHeadersSize returns an upper bound on the bytes that appendDeliveryHeaders adds, excluding
+// message.SenderConnHeader.
 func (s *subscription) maxDeliveryHeadersSize() int {
-	return len(s.framePrefix) + len(s.ackHeaderPrefix) + 2*20 + 1
+	return len(s.framePrefix) + len(s.ackHeaderPrefix) + 2*21
 }
 
 // appendDeliveryHeaders assigns the next message number, and appends the start of a MESSAGE frame to dst: the command
-// and the subscription, message-id and ack headers. For the host application it also appends OriginHeader. The caller
-// holds conn.mu.
+// and the subscription, message-id and ack headers. It leaves a stable message-id to the rest of the frame. For the
+// host application it also appends message.SenderConnHeader. The caller holds conn.mu.
 func (s *subscription) appendDeliveryHeaders(dst []byte, senderConnID string) []byte {
 	s.lastMsgNum++
 	s.conn.traffic.messagesDelivered[s.route.Pattern].Add(1)
 	dst = append(dst, s.framePrefix...)
-	dst = strconv.AppendUint(dst, s.lastMsgNum, 10)
+	if !s.hasStableIDs() {
+		dst = append(strconv.AppendUint(dst, s.lastMsgNum, 10), '\n')
+	}
 	if s.ackHeaderPrefix != "" {
 		dst = append(dst, s.ackHeaderPrefix...)
-		dst = strconv.AppendUint(dst, s.lastMsgNum, 10)
+		dst = append(strconv.AppendUint(dst, s.lastMsgNum, 10), '\n')
 	}
 	if senderConnID != "" && s.conn.transport == InProcess {
-		dst = frame.AppendHeader(append(dst, '\n'), s.conn.version, OriginHeader, senderConnID)
-		return dst
+		dst = frame.AppendHeader(dst, s.conn.version, message.SenderConnHeader, senderConnID)
 	}
-	return append(dst, '\n')
+	return dst
 }
 
 // recoverPanic is deferred by delivery callbacks. It logs a panic and aborts only this connection.

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/natstomp/natstomp/bridge/message"
 	"github.com/natstomp/natstomp/bridge/storedtopic"
 	"github.com/natstomp/natstomp/bridge/stream"
 	"github.com/natstomp/natstomp/bridge/transaction"
@@ -116,6 +117,9 @@ func (s *consumerSubscription) acceptQueueMessage(headersAndBody []byte, d strea
 		c.outbox.ackWhenWritten(s, d)
 	} else {
 		s.pendingAcks[s.lastMsgNum] = pendingAck{delivery: d, deliveredAt: time.Now()}
+		if s.hasStableIDs() {
+			c.stableIDs.add(deliveryRef{&s.subscription, s.lastMsgNum}, string(message.StableIDOf(headersAndBody)))
+		}
 	}
 	return true
 }
@@ -200,6 +204,7 @@ func (s *consumerSubscription) removeAcked(ack ackRequest, dst []stream.Delivery
 func (s *consumerSubscription) removePendingAck(n uint64) stream.Delivery {
 	d := s.pendingAcks[n].delivery
 	delete(s.pendingAcks, n)
+	s.conn.stableIDs.remove(deliveryRef{&s.subscription, n})
 	s.uncommittedAcks.remove(n)
 	s.releaseCredit(d)
 	return d

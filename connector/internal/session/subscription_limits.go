@@ -35,6 +35,9 @@ func (s *subscription) parseSelector(f *frame.Frame) (err error) {
 	if s.selector, err = selector.Parse(string(text)); err != nil {
 		return clienterr.Newf("header selector is invalid at %v", err)
 	}
+	if s.selector.UsesMessageID() && !s.conn.env.IsJMS {
+		return clienterr.Newf("header selector is invalid, because JMSMessageID cannot be used without the setting headers.jms")
+	}
 	return nil
 }
 

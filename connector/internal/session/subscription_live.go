@@ -88,7 +88,7 @@ func (s *liveSubscription) acceptTopicMessage(headersAndBody []byte, isBufferSha
 func (s *liveSubscription) enqueueMessage(headersAndBody []byte, isBufferShared bool, senderConnID string) {
 	c := s.conn
 	if s.mode != ackAuto {
-		s.ackWindow.add(s.lastMsgNum + 1)
+		s.addToAckWindow(headersAndBody)
 		s.keepForRedelivery(headersAndBody, isBufferShared, senderConnID)
 	}
 	if s.awaitsReceipt {

@@ -80,7 +80,7 @@ func (s *storedSubscription) DeliverStored(headersAndBody []byte, isReplay bool)
 	accepted := !s.isClosedLocked() && (!isReplay || c.chargeReplay(len(headersAndBody)))
 	if accepted {
 		if s.mode != ackAuto {
-			s.ackWindow.add(s.lastMsgNum + 1)
+			s.addToAckWindow(headersAndBody)
 		}
 		c.outbox.commitPulled(append(s.appendDeliveryHeaders(c.outbox.buffer(s.maxDeliveryHeadersSize()+len(headersAndBody)), ""), headersAndBody...))
 	}

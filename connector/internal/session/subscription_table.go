@@ -118,6 +118,14 @@ func (t *subscriptionTable) hasNoLocal() bool { return t.noLocalCount > 0 }
 // all returns the subscriptions in no particular order.
 func (t *subscriptionTable) all() iter.Seq[*subscription] { return maps.Values(t.byKey) }
 
+// allOrNamed returns only the subscription with the given key if there is one, and otherwise all subscriptions.
+func (t *subscriptionTable) allOrNamed(key string) iter.Seq[*subscription] {
+	if s := t.byKey[key]; s != nil {
+		return slices.Values([]*subscription{s})
+	}
+	return t.all()
+}
+
 // sorted returns the subscriptions, oldest first.
 func (t *subscriptionTable) sorted() []*subscription {
 	return slices.SortedFunc(t.all(), func(a, b *subscription) int { return cmp.Compare(a.index, b.index) })

@@ -68,14 +68,15 @@ func (s *liveSubscription) removeKept(start, end int) {
 	s.keptMessages = s.keptMessages[end-start:]
 }
 
-// markRedelivered returns a copy of an encoded message that has the header redelivered:true.
+// markRedelivered returns a copy of an encoded message that has the header redelivered:true. A stable
+// message-id remains the first header.
 func markRedelivered(headersAndBody []byte) []byte {
 	end := bytes.Index(headersAndBody, []byte("\n\n")) + 1
-	marked := []byte("redelivered:true\n")
+	var marked []byte
 	for line := range bytes.Lines(headersAndBody[:end]) {
 		if !bytes.HasPrefix(line, []byte("redelivered:")) {
 			marked = append(marked, line...)
 		}
 	}
-	return append(marked, headersAndBody[end:]...)
+	return slices.Concat(marked, []byte("redelivered:true\n"), headersAndBody[end:])
 }

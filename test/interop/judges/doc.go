@@ -47,5 +47,6 @@
 //	judge: activemq     Compare natstomp only with ActiveMQ, because RabbitMQ loses messages or lacks the feature.
 //	profile: rabbitmq   Run natstomp with this profile, and compare it only with the broker of the same name.
 //	compare: priority   Also compare these MESSAGE headers, which response.go otherwise ignores.
+//	compare: message-id Also compare which messages have the same ID. The recording numbers the IDs.
 //	compare: server     Also compare which broker the server header of CONNECTED names.
 package judges

@@ -56,6 +56,8 @@ type Player struct {
 	events  chan connEvent
 	done    chan struct{}
 	readers sync.WaitGroup
+
+	messageIDs []string // The different message-ids that have arrived, in order.
 }
 
 // NewPlayer returns a player for the steps of s. id replaces the placeholder ${id}. The caller must Close the player.
@@ -174,7 +176,7 @@ func (p *Player) formatEvent(e connEvent) string {
 		c.lastMessageByBody[body] = e.receivedFrame
 		c.lastMessageByBody[body+"@"+e.receivedFrame.Header.Get("subscription")] = e.receivedFrame
 	}
-	line := FormatResponse(c.version, e.receivedFrame, p.session.ExtraHeaders, func(value string) bool {
+	line := FormatResponse(c.version, p.numberMessageID(e.receivedFrame), p.session.ExtraHeaders, func(value string) bool {
 		return strings.Contains(value, p.runID) || strings.Contains(p.session.stepsText(), value)
 	})
 	if p.soon != "" {
@@ -186,6 +188,21 @@ func (p *Player) formatEvent(e connEvent) string {
 
 // generatedExpiryPattern matches the time that a broker has computed from a TTL, in the header of a dead letter.
 var generatedExpiryPattern = regexp.MustCompile(`originalExpiration:\d{13}`)
+
+// numberMessageID returns a copy of f whose message-id is #1 for the first ID of the session, #2 for the second, and so
+// on. A recording thus shows which messages have the same ID.
+func (p *Player) numberMessageID(f *frame.Frame) *frame.Frame {
+	id, ok := f.Header.Contains(frame.MessageId)
+	if !ok {
+		return f
+	}
+	if !slices.Contains(p.messageIDs, id) {
+		p.messageIDs = append(p.messageIDs, id)
+	}
+	f = f.Clone()
+	f.Header.Set(frame.MessageId, fmt.Sprint("#", slices.Index(p.messageIDs, id)+1))
+	return f
+}
 
 func (p *Player) replaceRunIDWithPlaceholder(s string) string {
 	return strings.ReplaceAll(s, p.runID, "${id}")

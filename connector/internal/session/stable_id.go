@@ -1,0 +1,116 @@
+package session
+
+import (
+	"hash/maphash"
+	"slices"
+	"strings"
+
+	"github.com/natstomp/natstomp/bridge/message"
+	"github.com/natstomp/natstomp/router"
+)
+
+// With headers.jms, the message-id stays the same for the life of a message, and only the ack header names a delivery.
+// This file finds the delivery for an ACK or NACK that has the message-id.
+
+// idHashSeed is the seed of the hashes in ackWindow.idHashes.
+var idHashSeed = maphash.MakeSeed()
+
+// deliveryRef names a delivery on this connection.
+type deliveryRef struct {
+	sub    *subscription
+	msgNum uint64 // the number of the message within its subscription
+}
+
+// stableIDIndex holds the message-ids of the pendingAcks of a connection's consumers, so the limits on unacked messages
+// bound it. The zero value is empty. The connection's mutex guards it.
+type stableIDIndex struct {
+	deliveriesByID map[string][]deliveryRef // in the order of delivery
+	idByDelivery   map[deliveryRef]string
+}
+
+func (x *stableIDIndex) add(ref deliveryRef, id string) {
+	if x.idByDelivery == nil {
+		x.deliveriesByID, x.idByDelivery = make(map[string][]deliveryRef), make(map[deliveryRef]string)
+	}
+	x.deliveriesByID[id], x.idByDelivery[ref] = append(x.deliveriesByID[id], ref), id
+}
+
+func (x *stableIDIndex) remove(ref deliveryRef) {
+	id, ok := x.idByDelivery[ref]
+	if !ok {
+		return
+	}
+	delete(x.idByDelivery, ref)
+	if refs := x.deliveriesByID[id]; len(refs) > 1 {
+		x.deliveriesByID[id] = slices.DeleteFunc(refs, func(other deliveryRef) bool { return other == ref })
+	} else {
+		delete(x.deliveriesByID, id)
+	}
+}
+
+// hasStableIDs reports whether the message-id is part of the encoded messages that the subscription receives. A request
+// is delivered only once, so a responder keeps the IDs of its deliveries.
+func (s *subscription) hasStableIDs() bool {
+	return s.conn.env.IsJMS && s.route.Pattern != router.Commands && s.route.Pattern != router.Queries
+}
+
+// addToAckWindow records the next message of a subscription that is not a consumer as unacked. The caller holds
+// conn.mu.
+func (s *subscription) addToAckWindow(headersAndBody []byte) {
+	s.ackWindow.add(s.lastMsgNum + 1)
+	if s.hasStableIDs() {
+		s.ackWindow.setIDHash(s.lastMsgNum+1, maphash.Bytes(idHashSeed, message.StableIDOf(headersAndBody)))
+	}
+}
+
+// resolveStableID returns the delivery of the message with the given ID. subscriptionID is the frame's subscription
+// header, and may be empty. The result has no subscription if the connection does not hold the message, for example
+// because the client received it on an earlier connection.
+//
+// A connection can hold several copies of a message. Each ACK then settles another one. The copies that are not in a
+// queue or a durable subscription come first, because a mistaken ACK for those loses nothing.
+func (c *Conn) resolveStableID(id, subscriptionID string) deliveryRef {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	isNamed := func(s *subscription) bool {
+		ownID, _, _ := strings.Cut(s.key, "\x00")
+		return !s.closed && (subscriptionID == "" || ownID == "" || ownID == subscriptionID)
+	}
+	var copies []deliveryRef
+	var untracked deliveryRef
+	for s := range c.subs.allOrNamed(subscriptionID) {
+		if len(s.ackWindow.idHashes) == 0 || !isNamed(s) {
+			continue
+		}
+		for _, n := range s.ackWindow.findIDHash(maphash.String(idHashSeed, id), s.lastMsgNum) {
+			copies = append(copies, deliveryRef{s, n})
+		}
+		if s.ackWindow.untrackedCount > 0 {
+			untracked = deliveryRef{s, s.lastMsgNum - maxTrackedMessages}
+		}
+	}
+	for _, ref := range c.stableIDs.deliveriesByID[id] {
+		if isNamed(ref.sub) {
+			copies = append(copies, ref)
+		}
+	}
+	if len(copies) == 0 {
+		return untracked // The ID may be too old for an ackWindow. The ACK must still make room under that prefetch.
+	}
+	for _, ref := range copies[:len(copies)-1] {
+		if ref.sub.isUnacked(ref.msgNum) && !c.isAckedInTransaction(ref) {
+			return ref
+		}
+	}
+	return copies[len(copies)-1]
+}
+
+// isAckedInTransaction reports whether an open transaction has an ACK or NACK for a delivery.
+func (c *Conn) isAckedInTransaction(ref deliveryRef) bool {
+	for t := range c.transactions.all() {
+		if slices.ContainsFunc(t.operations, func(op txOperation) bool { return op.ack.sub == ref.sub && op.ack.coversMessage(ref.msgNum) }) {
+			return true
+		}
+	}
+	return false
+}

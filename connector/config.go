@@ -42,7 +42,7 @@ type Config struct {
 	Authz Authz `yaml:"authz"`
 	// Destinations configures how STOMP destinations map to NATS subjects.
 	Destinations Destinations `yaml:"destinations"`
-	// Headers configures the headers that natstomp adds or verifies.
+	// Headers configures how natstomp reads headers, and the headers that it adds or verifies.
 	Headers Headers `yaml:"headers"`
 	// Limits sets size limits, count limits and timeouts.
 	Limits Limits `yaml:"limits"`

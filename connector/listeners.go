@@ -198,7 +198,7 @@ func (s *Server) allowedOrigins(cfg config.WSListener) listen.Origins {
 	case s.cfg.Auth.JWT.Cookie != "" || s.cfg.Hooks.Login != nil:
 		// A browser sends cookies no matter which page connects, and a Login hook may rely on them too.
 		origins.Default = listen.SameOrigin
-	case s.cfg.Auth.Mode == "none":
+	case s.cfg.Auth.Mode == "none" || s.cfg.Auth.DefaultUser != "":
 		origins.Default = listen.SameHost
 	default:
 		// The page itself must supply a password or a token, so it can do no more than any other client.

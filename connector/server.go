@@ -135,6 +135,8 @@ func (s *Server) newSessionEnv() (*session.Env, error) {
 		VerifyUserID:   cfg.Headers.VerifyUserID && cfg.authMode() != "none",
 		IsJMS:          cfg.Headers.JMS,
 		AddsUserID:     cfg.Headers.JMSXUserID && cfg.authMode() != "none",
+		Dialect:        headers.Dialect(cfg.Headers.Dialect),
+		UniqueSession:  cfg.Headers.UniqueSession,
 		StoredTopics:   resolve.TopicSubjects(r, cfg.Destinations.StoredTopics),
 		DeclaredQueues: declaredQueues, Router: r, Exchanges: exchanges,
 	}

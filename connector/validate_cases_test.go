@@ -278,16 +278,16 @@ func invalidQueueCases() []invalidCase {
 	}
 	const settingPath = "queues.settings[0]"
 	return []invalidCase{
-		{"ack timeout", func(c *connector.Config) { c.Queues.AckTimeout = 0 }, wantErrorPaths("queues.ack_timeout")},
+		{"ack timeout", func(c *connector.Config) { c.Queues.AckTimeout = -1 }, wantErrorPaths("queues.ack_timeout")},
 		{"deliveries", func(c *connector.Config) { c.Queues.MaxDeliveries = -1 }, wantErrorPaths("queues.max_deliveries")},
 		{"dead-letter queues", func(c *connector.Config) {
 			c.Queues.DeadLetterQueue = "/queue/dead"
 			c.Queues.Settings = []connector.QueueSetting{{Queue: "a", DeadLetterQueue: "dead.*"}, {Queue: "b", DeadLetterQueue: "dead.b"}}
 		}, wantErrorPaths("queues.dead_letter_queue", settingPath+".dead_letter_queue")},
-		{"returns", func(c *connector.Config) { c.Queues.MaxReturns = 0 }, wantErrorPaths("queues.max_returns")},
+		{"returns", func(c *connector.Config) { c.Queues.MaxReturns = -1 }, wantErrorPaths("queues.max_returns")},
 		{"delay", func(c *connector.Config) { c.Queues.RedeliveryDelay = -1 }, wantErrorPaths("queues.redelivery_delay")},
 		{"largest delay", func(c *connector.Config) { c.Queues.RedeliveryDelayMax = time.Millisecond }, wantErrorPaths("queues.redelivery_delay_max")},
-		{"prefetch", func(c *connector.Config) { c.Queues.Prefetch = 0 }, wantErrorPaths("queues.prefetch")},
+		{"prefetch", func(c *connector.Config) { c.Queues.Prefetch = -1 }, wantErrorPaths("queues.prefetch")},
 		{"bytes", func(c *connector.Config) { c.Queues.MaxBytes = 1 << 20 }, wantErrorPaths("queues.max_bytes")},
 		{"negative bytes", func(c *connector.Config) { c.Queues.MaxBytes = -1 }, wantErrorPaths("queues.max_bytes")},
 		{"total bytes", func(c *connector.Config) { c.Queues.MaxTotalBytes = 1 << 20 }, wantErrorPaths("queues.max_total_bytes")},

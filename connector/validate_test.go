@@ -105,7 +105,7 @@ func TestValidateReportsAllErrorsAtOnce(t *testing.T) {
 	c.Destinations.DefaultPattern = "x"
 	c.Destinations.StoredTopics = []string{"/queue/x"}
 	c.Limits.Body = -1
-	c.Queues.Prefetch = 0
+	c.Queues.Prefetch = -1
 	c.Store.MaxAge = 1
 	c.Log.Level = "x"
 	want := []string{

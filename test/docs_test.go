@@ -1,6 +1,7 @@
 package test
 
 import (
+	"cmp"
 	"io/fs"
 	"os"
 	"path/filepath"
@@ -108,11 +109,17 @@ func readFile(t *testing.T, file string) string {
 }
 
 // TestDocumentedDefaults checks that the defaults mentioned in the docs, such as "`limits.body` (4 MiB)", agree with
-// docs/reference/configuration.md.
+// docs/reference/configuration.md. In a broker's migration guide, the values of its profile take precedence.
 func TestDocumentedDefaults(t *testing.T) {
 	defaults := map[string]string{}
 	for _, m := range regexp.MustCompile("(?m)^\\| `([a-z_.]+)` \\| [a-z]+ \\| `([^`]+)` \\|").FindAllStringSubmatch(readFile(t, "../docs/reference/configuration.md"), -1) {
 		defaults[m[1]] = m[2]
+	}
+	profileValues := map[[2]string]string{} // by page and key
+	profileRow := regexp.MustCompile("(?m)^\\| `([a-z_.]+)` \\|.*\\| (?:`([^`]+)`.*)?\\| (?:`([^`]+)`.*)?\\|$")
+	for _, m := range profileRow.FindAllStringSubmatch(readFile(t, "../docs/reference/profiles.md"), -1) {
+		profileValues[[2]string{"../docs/migrate/activemq.md", m[1]}] = m[2]
+		profileValues[[2]string{"../docs/migrate/rabbitmq.md", m[1]}] = m[3]
 	}
 	const keyPattern, valuePattern = "`([a-z_]+\\.[a-z_.]+)`", `(\d[\d,]*(?: (?:KiB|MiB|GiB|bytes|ms|s|seconds?|min|minutes?|h|hours?)\b)?)`
 	toSettingSyntax := strings.NewReplacer(",", "", " bytes", "", " seconds", "s", " second", "s",
@@ -123,6 +130,7 @@ func TestDocumentedDefaults(t *testing.T) {
 		if !ok {
 			return // The setting has no default.
 		}
+		want = cmp.Or(profileValues[[2]string{page, key}], want)
 		checkedDefaultCount++
 		if got := toSettingSyntax.Replace(value); got != want {
 			t.Errorf("%s: the default of %s is %s, not %s", page, key, want, value)

@@ -26,6 +26,8 @@ type SubscribeRequest struct {
 	// MaxUnacked is the maximum number of messages that are outstanding at any time.
 	MaxUnacked int
 	AckTimeout stream.AckTimeoutPolicy
+	// ConnID identifies the client's connection. Only session queues need it.
+	ConnID string
 	// Arguments, if not nil, configure the queue if this subscription creates it.
 	Arguments *ArgumentsRequest
 	// Owner owns the queue if this subscription creates it (see package share). It may be empty.

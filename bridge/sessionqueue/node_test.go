@@ -2,6 +2,7 @@ package sessionqueue
 
 import (
 	"bytes"
+	"crypto/rand"
 	"errors"
 	"log/slog"
 	"slices"
@@ -111,7 +112,7 @@ func (n testNode) subscribe(name string) (*receiver, *Subscription) {
 	n.t.Helper()
 	r := &receiver{t: n.t}
 	options := message.DeliveryOptions{Version: frame.V12, Destination: "/queue/" + name}
-	s, err := n.Subscribe(routeOf(name), options, stream.AckTimeoutPolicy{CheckInterval: time.Hour}, r)
+	s, err := n.Subscribe(routeOf(name), rand.Text(), options, stream.AckTimeoutPolicy{CheckInterval: time.Hour}, r)
 	if err != nil {
 		n.t.Fatal(err)
 	}

@@ -15,6 +15,8 @@ import (
 type queue struct {
 	subject    string
 	subscriber *Subscription // nil if this node has none
+	// standbys are the later subscriptions of the subscriber's connection, oldest first.
+	standbys []*Subscription
 	// lastUsedAt is the latest time at which the queue may have had a subscriber on any node.
 	lastUsedAt time.Time
 	// hasNewMessages is true if a message has arrived since the last usage notice.

@@ -3,6 +3,7 @@ package sessionqueue
 import (
 	"context"
 	"errors"
+	"slices"
 	"sync/atomic"
 	"time"
 
@@ -38,19 +39,27 @@ type Subscription struct {
 	singleReadCount int
 
 	// Guarded by Node.mu.
+	connID          string // the connection whose later subscriptions become standbys
 	copySub         *nats.Subscription
 	ackTimer        *time.Timer // nil while the client holds no message
 	redeliveryTimer *time.Timer
 }
 
-// Subscribe starts delivering the messages of a session queue to r. It waits for NATS, and returns ErrSecondSubscriber
-// if the queue has a subscriber on any node. The receiver must have no credit until Subscribe has returned. The caller
-// must call Stop on the result.
-func (n *Node) Subscribe(route router.Route, options message.DeliveryOptions, ackTimeout stream.AckTimeoutPolicy, r stream.Receiver) (*Subscription, error) {
+// Subscribe starts delivering the messages of a session queue to r, which belongs to the connection connID. It waits
+// for NATS, and returns ErrSecondSubscriber if another connection on any node subscribes to the queue. If the same
+// connection does, the new subscription is a standby: it gets messages when the earlier ones have stopped.
+//
+// The receiver must have no credit until Subscribe has returned. The caller must call Stop on the result.
+func (n *Node) Subscribe(
+	route router.Route, connID string, options message.DeliveryOptions, ackTimeout stream.AckTimeoutPolicy, r stream.Receiver,
+) (*Subscription, error) {
 	if _, err := n.Stream(); err != nil {
 		return nil, err
 	}
-	s := &Subscription{node: n, receiver: r, options: options, ackTimeout: ackTimeout, stopped: make(chan struct{})}
+	s := &Subscription{node: n, connID: connID, receiver: r, options: options, ackTimeout: ackTimeout, stopped: make(chan struct{})}
+	if s.attachAsStandby(route.Subject) {
+		return s, nil
+	}
 	if err := s.attach(route.Subject); err != nil {
 		return nil, err
 	}
@@ -59,6 +68,18 @@ func (n *Node) Subscribe(route router.Route, options message.DeliveryOptions, ac
 		return nil, err
 	}
 	return s, nil
+}
+
+// attachAsStandby adds s to the queue's standbys if the subscriber has the same connection, and reports whether it did.
+func (s *Subscription) attachAsStandby(subject string) bool {
+	s.node.mu.Lock()
+	defer s.node.mu.Unlock()
+	q := s.node.queues[nameOf(subject)]
+	if q == nil || q.subscriber == nil || q.subscriber.connID != s.connID {
+		return false
+	}
+	s.queue, q.standbys = q, append(q.standbys, s)
+	return true
 }
 
 // attach makes s the queue's subscriber on this node. If the previous subscriber is just leaving, attach waits until
@@ -222,9 +243,10 @@ func (s *Subscription) Stop(takeUnacked func() []stream.Delivery) {
 	}
 }
 
-// detach undoes attach and start.
+// detach undoes attach and start, or attachAsStandby.
 func (s *Subscription) detach() {
-	if s.copySub != nil {
+	isLast := s.handOver()
+	if isLast && s.copySub != nil {
 		_ = s.copySub.Unsubscribe() // This fails only if the connection is closed.
 	}
 	s.node.mu.Lock()
@@ -234,7 +256,29 @@ func (s *Subscription) detach() {
 			timer.Stop()
 		}
 	}
-	s.queue.subscriber, s.queue.lastUsedAt = nil, time.Now()
-	s.node.subscriberCount--
+	if isLast {
+		s.queue.subscriber, s.queue.lastUsedAt = nil, time.Now()
+		s.node.subscriberCount--
+	}
 	close(s.stopped)
+}
+
+// handOver leaves the queue to the other subscriptions of the same connection. If there are none, it returns true, and
+// s stays the subscriber but accepts no more standbys.
+func (s *Subscription) handOver() (isLast bool) {
+	n, q := s.node, s.queue
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	switch {
+	case q.subscriber != s:
+		q.standbys = slices.DeleteFunc(q.standbys, func(other *Subscription) bool { return other == s })
+	case len(q.standbys) > 0:
+		q.subscriber = q.standbys[0]
+		q.subscriber.copySub, q.standbys = s.copySub, slices.Delete(q.standbys, 0, 1)
+		n.resumeDelivery(q)
+	default:
+		s.connID = ""
+		return true
+	}
+	return false
 }

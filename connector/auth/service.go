@@ -40,6 +40,7 @@ type Config struct {
 // Service authenticates clients and keeps its users and keys up to date. It is safe for concurrent use.
 type Service struct {
 	mode          string
+	defaultUser   string
 	users         *userStore     // nil except in ModeUsers
 	tokenVerifier *tokenVerifier // nil except in ModeJWT
 	log           *slog.Logger
@@ -55,7 +56,7 @@ type Service struct {
 func New(cfg Config) (*Service, error) { return newService(cfg, time.Now) }
 
 func newService(cfg Config, now func() time.Time) (*Service, error) {
-	s := &Service{mode: cfg.Mode, log: cfg.Logger, onUsersReload: cfg.OnUsersReload, pollInterval: watchInterval}
+	s := &Service{mode: cfg.Mode, defaultUser: cfg.DefaultUser, log: cfg.Logger, onUsersReload: cfg.OnUsersReload, pollInterval: watchInterval}
 	if s.log == nil {
 		s.log = slog.New(slog.DiscardHandler)
 	}
@@ -95,6 +96,8 @@ func (s *Service) Authenticate(ctx context.Context, c Credentials) (Identity, er
 	switch {
 	case c.Certificate != nil && (s.mode == ModeNone || s.mode == ModeUsers && c.Passcode == "" || s.mode == ModeJWT && token == ""):
 		return identityFromCertificate(c.Certificate)
+	case s.mode == ModeUsers && s.defaultUser != "" && c.Login == "" && c.Passcode == "":
+		return s.users.lookUp(s.defaultUser)
 	case s.mode == ModeUsers:
 		return s.users.authenticate(ctx, c)
 	case s.mode == ModeJWT:

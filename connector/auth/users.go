@@ -133,6 +133,17 @@ func (u *userStore) authenticate(ctx context.Context, c Credentials) (Identity, 
 	return account.identity(c.Login), nil
 }
 
+// lookUp returns the identity of the default user, which needs no passcode.
+func (u *userStore) lookUp(name string) (Identity, error) {
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	account, userExists := u.usersByName[name]
+	if !userExists {
+		return Identity{}, newRefusedError(CodeBadPasscode, "auth.default_user is not in the users file")
+	}
+	return account.identity(name), nil
+}
+
 // checkPasscode runs the expensive bcrypt comparison, after waiting for a free slot in bcryptSemaphore. It skips the
 // comparison if another call verified the same credentials during the wait. This is common after a restart, when many
 // clients with the same login reconnect at once.

@@ -12,6 +12,10 @@ type Auth struct {
 	// UsersFile is the path of the users file, which is required if auth.mode is "users". Each line has the form
 	// name:bcrypt-hash:role,role. The roles are optional.
 	UsersFile string `yaml:"users_file"`
+	// DefaultUser is the user of a client that sends neither a login nor a passcode, like default_user in RabbitMQ. The
+	// user must be in the users file. Any client that can reach natstomp gets this user's permissions. If the setting
+	// is empty, such clients are rejected. Default empty.
+	DefaultUser string `yaml:"default_user"`
 	// JWT holds the settings for mode jwt.
 	JWT JWT `yaml:"jwt"`
 }

@@ -1,7 +1,14 @@
 package config
 
-// Headers configures the headers that natstomp adds or verifies.
+// Headers configures how natstomp reads headers, and the headers that it adds or verifies.
 type Headers struct {
+	// Dialect is the set of rules by which natstomp reads the headers of client frames: "strict", "activemq" or
+	// "rabbitmq". With "strict", a malformed header line or an invalid value is an ERROR. The other dialects accept
+	// what that broker accepts, and record a compatibility warning for each value that they ignore. Default strict.
+	Dialect string `yaml:"dialect"`
+	// UniqueSession appends the connection's ID to the session header of CONNECTED, so that the header differs between
+	// the connections of one user. Default false.
+	UniqueSession bool `yaml:"unique_session"`
 	// ServerComment is the text in parentheses after natstomp/<version> in the server header of CONNECTED. Some client
 	// libraries search that header for "activemq" or "rabbitmq" to choose the headers that they send. The text may have
 	// up to 100 printable ASCII characters, but no parenthesis, colon or backslash. An empty text omits the comment.
@@ -25,5 +32,5 @@ type Headers struct {
 
 // DefaultHeaders returns the defaults of the headers section.
 func DefaultHeaders() Headers {
-	return Headers{ServerComment: "ActiveMQ compatible"}
+	return Headers{Dialect: "strict", ServerComment: "ActiveMQ compatible"}
 }

@@ -98,10 +98,11 @@ type WSListener struct {
 	SockJS string `yaml:"sockjs"`
 	// Origins are the browser origins that may connect, such as https://example.org, or * for any origin. If the list
 	// is empty, the rule depends on how clients log in. If auth.mode is "users" or "jwt", any web page can connect. If
-	// it is "none", only pages from the listener's own host can connect, from any port. If logins can use a cookie, a
-	// client certificate, an "Authorization" header or a Login hook, the page's host and port must match the request's
-	// "Host" header. In the last two cases, a listener on a loopback address instead accepts the pages that were loaded
-	// from localhost or a loopback address. Clients that send no "Origin" header can always connect.
+	// it is "none", or if auth.default_user is set, only pages from the listener's own host can connect, from any port.
+	// If logins can use a cookie, a client certificate, an "Authorization" header or a Login hook, the page's host and
+	// port must match the request's "Host" header. In the last two cases, a listener on a loopback address instead
+	// accepts the pages that were loaded from localhost or a loopback address. Clients that send no "Origin" header can
+	// always connect.
 	Origins []string `yaml:"origins"`
 	// MaxFrame is the maximum size of an outgoing WebSocket frame. natstomp splits a larger message into several
 	// WebSocket frames. Set this limit for client libraries that accept only small frames, such as Netty (64 KiB). 0

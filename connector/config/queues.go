@@ -7,7 +7,8 @@ import (
 // Queues configures /queue destinations.
 type Queues struct {
 	// AckTimeout is how long a consumer has to acknowledge a message. If no acknowledgment arrives within this time,
-	// the message is redelivered. Default 10 m.
+	// the message is redelivered. 0 means that a consumer keeps a message for as long as its connection is open.
+	// Default 10 m.
 	AckTimeout time.Duration `yaml:"ack_timeout"`
 	// MaxDeliveries is the number of failed deliveries after which a message moves to the dead-letter queue. A delivery
 	// fails on a NACK or an ack timeout. 0 means no limit. Default 5.
@@ -25,7 +26,7 @@ type Queues struct {
 	DeadLetterExpired bool `yaml:"dead_letter_expired"`
 	// MaxReturns is the number of lost consumer connections after which a message moves to the dead-letter queue. This
 	// protects against messages that crash their consumers. A lost connection counts only against the oldest
-	// unacknowledged message of each subscription. Default 100.
+	// unacknowledged message of each subscription. 0 means no limit. Default 100.
 	MaxReturns int `yaml:"max_returns"`
 	// RedeliveryDelay is the delay before a message is redelivered after its first failure, which is a NACK or an ack
 	// timeout. The delay doubles with each further failure, up to queues.redelivery_delay_max. 0 redelivers
@@ -34,7 +35,7 @@ type Queues struct {
 	// RedeliveryDelayMax is the maximum redelivery delay. Default 30 s.
 	RedeliveryDelayMax time.Duration `yaml:"redelivery_delay_max"`
 	// Prefetch is the maximum number of unacknowledged messages per subscription. A client can override this setting
-	// with the prefetch-count header. Default 64.
+	// with the prefetch-count header. 0 means that only the limits of the connection apply. Default 64.
 	Prefetch int `yaml:"prefetch"`
 	// MaxBytes is the maximum size of one queue. A full queue rejects new messages. 0 means no limit. The value "auto"
 	// means 1 GiB with the embedded NATS server. With external NATS, "auto" means no limit. If you set a limit there,

@@ -15,6 +15,10 @@ func (d *Decoder) decodeHeader(lineStart, lineEnd int) error {
 	// The first colon separates the name from the value. Further colons are accepted as part of the value, because many
 	// clients do not escape them even where their STOMP version requires it.
 	colonIndex := bytes.IndexByte(line, ':')
+	if colonIndex < 0 && d.isLenient {
+		d.headerSpans = append(d.headerSpans, headerSpan{lineStart, lineEnd, lineEnd, lineEnd})
+		return nil
+	}
 	if colonIndex <= 0 {
 		return d.malformedHeaderError(line, colonIndex)
 	}
@@ -48,13 +52,13 @@ func (d *Decoder) malformedHeaderError(line []byte, colonIndex int) error {
 func (d *Decoder) unescapeHeader(line []byte, s *headerSpan) error {
 	colonIndex := s.nameEnd - s.nameStart
 	// In STOMP 1.2, an unescaped CR is only allowed as part of a line end (see "Augmented BNF").
-	if d.version == V12 && bytes.IndexByte(line, '\r') >= 0 {
+	if d.version == V12 && !d.isLenient && bytes.IndexByte(line, '\r') >= 0 {
 		return syntaxErrorf("unescaped carriage return in header %s of the %s frame", quoteInput(line[:colonIndex]), d.command)
 	}
 	if bytes.IndexByte(line, '\\') < 0 {
 		return nil
 	}
-	if escape := findUndefinedEscape(line, d.version); escape != nil {
+	if escape := findUndefinedEscape(line, d.version); escape != nil && !d.isLenient {
 		// An undefined escape sequence is a fatal protocol error (STOMP 1.2, "Value Encoding").
 		nextChar := "the end of the line"
 		if len(escape) > 1 {

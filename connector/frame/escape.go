@@ -101,7 +101,7 @@ func findUndefinedEscape(b []byte, v Version) []byte {
 	return nil
 }
 
-// unescape unescapes b in place and returns the new length. All escape sequences in b must be valid.
+// unescape unescapes b in place and returns the new length. An undefined escape sequence stays as it is.
 func unescape(b []byte) int {
 	firstBackslash := bytes.IndexByte(b, '\\')
 	if firstBackslash < 0 {
@@ -110,9 +110,11 @@ func unescape(b []byte) int {
 	writePos := firstBackslash
 	for readPos := firstBackslash; readPos < len(b); readPos++ {
 		c := b[readPos]
-		if c == '\\' {
-			readPos++
-			c, _ = V12.unescapeLetter(b[readPos])
+		if c == '\\' && readPos+1 < len(b) {
+			if unescaped, ok := V12.unescapeLetter(b[readPos+1]); ok {
+				c = unescaped
+				readPos++
+			}
 		}
 		b[writePos] = c
 		writePos++

@@ -66,6 +66,9 @@ func (v *validator) checkAuthModeSettings(a config.Auth) {
 	} else if a.UsersFile != "" {
 		v.addQuotedError("auth.users_file", a.UsersFile, "is not used with auth.mode "+a.Mode, "set auth.mode to users, or remove this setting")
 	}
+	if a.Mode != "users" && a.DefaultUser != "" {
+		v.addQuotedError("auth.default_user", a.DefaultUser, "is not used with auth.mode "+a.Mode, "set auth.mode to users, or remove this setting")
+	}
 	hasJWTKey := false
 	for _, k := range jwtKeys {
 		hasJWTKey = hasJWTKey || k.isSet

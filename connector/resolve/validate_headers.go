@@ -14,6 +14,7 @@ const (
 )
 
 func (v *validator) checkHeaders(h config.Headers) {
+	v.checkOneOf("headers.dialect", h.Dialect, "strict", "activemq", "rabbitmq")
 	// CONNECTED is not escaped, and some clients split a header at every colon.
 	isInvalid := func(r rune) bool { return r < ' ' || r > '~' || strings.ContainsRune(`():\`, r) }
 	switch {

@@ -78,13 +78,15 @@ func (v *validator) checkUnackedLimits(l config.Limits) {
 
 func (v *validator) checkQueues(c ValidationInput) {
 	q := c.Queues
-	checkMin(v, "queues.ack_timeout", q.AckTimeout, time.Millisecond, "")
+	if q.AckTimeout != 0 {
+		checkMin(v, "queues.ack_timeout", q.AckTimeout, time.Millisecond, "0 means no timeout")
+	}
 	checkMin(v, "queues.max_deliveries", q.MaxDeliveries, 0, "0 means no limit")
 	v.checkDeadLetterQueue("queues.dead_letter_queue", q.DeadLetterQueue)
-	checkMin(v, "queues.max_returns", q.MaxReturns, 1, "")
+	checkMin(v, "queues.max_returns", q.MaxReturns, 0, "0 means no limit")
 	checkMin(v, "queues.redelivery_delay", q.RedeliveryDelay, 0, "0 redelivers immediately")
 	checkNotBelow(v, "queues.redelivery_delay_max", q.RedeliveryDelayMax, "queues.redelivery_delay", q.RedeliveryDelay, "the delay doubles up to this maximum")
-	checkMin(v, "queues.prefetch", q.Prefetch, 1, "")
+	checkMin(v, "queues.prefetch", q.Prefetch, 0, "0 means no limit")
 	if q.MaxBytes != config.Auto {
 		v.checkStreamSize("queues.max_bytes", q.MaxBytes, c.Limits.Body, "0 means no limit")
 	}

@@ -129,7 +129,7 @@ var Headers = []Section{
 	{"Queue arguments", queueArgumentRules},
 	{"Session queues", sessionQueueRules},
 	{"Destination types", destinationTypeRules},
-	{"Other headers", []*Rule{OtherHeader}},
+	{"Other headers", []*Rule{OtherHeader, InvalidValue}},
 }
 
 // OtherHeader applies to a header of SUBSCRIBE that has no row for the kind of destination. On SEND, it applies to a
@@ -138,6 +138,13 @@ var OtherHeader = &Rule{
 	Name: "any other header", Scope: Subscribe | Send, Handling: Warned,
 	Condition: "no other row matches the header; on SEND, this concerns only the headers on this page, and not your own",
 	Text:      "the header has no effect here, so you can remove it",
+}
+
+// InvalidValue applies to a value that natstomp ignores because the broker of the setting headers.dialect does.
+var InvalidValue = &Rule{
+	Name: "an invalid value", Brokers: ActiveMQ | RabbitMQ, Scope: Subscribe | sendAnyQueue | Unsubscribe | Nack, Handling: Warned,
+	Condition: "the broker that `headers.dialect` names accepts the frame",
+	Text:      "the value is invalid, so the header has no effect; correct the value or remove the header",
 }
 
 // rulesByHeader holds the rows without a Condition, by header name and alias. aliasesByHeader holds each header's

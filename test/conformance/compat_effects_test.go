@@ -111,6 +111,7 @@ var conditionScripts = map[*compat.Rule]string{
 	compat.ForeignUserID:           "headers/user-id",
 	compat.UnknownPrefix:           "topic/default-pattern",
 	compat.ManySessionNames:        "session-queue/suggested",
+	compat.InvalidValue:            "profile/activemq-values",
 	compat.OtherHeader:             "foreign/activemq",
 
 	compat.ExpiryTargetNotPermitted: "arguments/not-permitted",

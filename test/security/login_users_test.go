@@ -99,6 +99,41 @@ func TestUsers(t *testing.T) {
 	b.ExpectError(auth.AuthFailedText)
 }
 
+// TestDefaultUser checks that only a client without any credentials becomes auth.default_user, that it has this user's
+// permissions and no others, and that it is disconnected when the user is removed.
+func TestDefaultUser(t *testing.T) {
+	t.Parallel()
+	aliceLine := usersFileLine(t, "alice", "secret-a", "")
+	file := rig.WriteFile(t, "users.txt", aliceLine+usersFileLine(t, "guest", "secret-g", "reader"))
+	srv := startServer(t, func(c *connector.Config) {
+		c.Auth.Mode, c.Auth.UsersFile, c.Auth.DefaultUser = "users", file, "guest"
+		c.Headers.UniqueSession = true
+		c.Authz.Policy = rig.WriteFile(t, "policy.csv", "p, role:reader, *, >, read, allow\np, alice, *, >, *, allow\n")
+	})
+	expectRejection := func(credentials ...string) {
+		c := srv.dial(rig.DialOptions{})
+		c.SendCommand("CONNECT", append(credentials, "accept-version", "1.2")...)
+		c.ExpectError(auth.AuthFailedText)
+	}
+	expectRejection("login", "alice")
+	expectRejection("passcode", "secret-a")
+	reader, writer := srv.dial(rig.DialOptions{}), srv.dial(rig.DialOptions{})
+	first, second := reader.Login().Get("session"), writer.Login("client-id", "alice").Get("session")
+	if first == second || !strings.HasPrefix(first, "guest-") || !strings.HasPrefix(second, "guest-") {
+		t.Errorf("got the sessions %q and %q, want two different ones of guest", first, second)
+	}
+	reader.Subscribe("1", "/topic/news")
+	writer.SendCommand("SEND", "destination", "/topic/news")
+	writer.ExpectError("access denied")
+
+	rig.ReplaceFile(t, file, aliceLine)
+	if err := srv.Reload(); err != nil {
+		t.Fatal(err)
+	}
+	reader.ExpectError(auth.AuthFailedText)
+	expectRejection()
+}
+
 // TestUsersFileIsWatched checks that the server applies a change to the users file without a call to Reload.
 func TestUsersFileIsWatched(t *testing.T) {
 	tier.Full(t)

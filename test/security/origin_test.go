@@ -23,6 +23,10 @@ func TestDefaultOrigins(t *testing.T) {
 	users := func(c *connector.Config) {
 		c.Auth.Mode, c.Auth.UsersFile = "users", rig.WriteFile(t, "users.txt", usersFileLine(t, "alice", "secret", ""))
 	}
+	defaultUser := func(c *connector.Config) {
+		users(c)
+		c.Auth.DefaultUser = "alice"
+	}
 	jwtInCookie := func(c *connector.Config) { enableJWT(t, c) }
 	jwt := func(c *connector.Config) {
 		enableJWT(t, c)
@@ -42,6 +46,7 @@ func TestDefaultOrigins(t *testing.T) {
 	}{
 		"none":             {none, true, false},
 		"users":            {users, true, true},
+		"default user":     {defaultUser, true, false},
 		"jwt":              {jwt, true, true},
 		"jwt in a cookie":  {jwtInCookie, false, false},
 		"none with a hook": {withHook(none), false, false},

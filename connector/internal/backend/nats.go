@@ -63,7 +63,7 @@ func (b natsBackend) SubscribeTopic(req topic.SubscribeRequest) TopicSubscriptio
 
 func (b natsBackend) SubscribeQueue(req queue.SubscribeRequest) (Pull, error) {
 	if req.Route.IsSessionQueue {
-		return asPull(b.SessionQueues.Subscribe(req.Route, req.DeliveryOptions, req.AckTimeout, req.Receiver))
+		return asPull(b.SessionQueues.Subscribe(req.Route, req.ConnID, req.DeliveryOptions, req.AckTimeout, req.Receiver))
 	}
 	return asPull(b.Queues.Subscribe(req))
 }

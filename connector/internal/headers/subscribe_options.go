@@ -30,6 +30,20 @@ func publicGroupName(f *frame.Frame) (string, error) {
 	return string(v), nil
 }
 
+// AckMode returns the value of the ack header: "auto", which is the default, "client" or "client-individual".
+func AckMode(f *frame.Frame) (string, error) {
+	ack, ok := f.Lookup("ack")
+	if !ok {
+		return "auto", nil
+	}
+	for _, mode := range [...]string{"auto", "client", "client-individual"} {
+		if string(ack) == mode {
+			return mode, nil
+		}
+	}
+	return "", clienterr.Newf("header ack must be auto, client or client-individual, not %q", clienterr.Sanitize(ack))
+}
+
 // QueuePrefetch is like Prefetch, but also takes Artemis's consumer-window-size:0 to mean a limit of 1.
 func QueuePrefetch(f *frame.Frame) (n int, present bool, err error) {
 	n, present, err = Prefetch(f)

@@ -68,6 +68,9 @@ func (c *Conn) startSession(f *frame.Frame, version frame.Version) error {
 	}
 	c.version = version
 	c.identity.logIn(f.Get("login"))
+	if c.env.UniqueSession && c.identity.userName != "" { // An anonymous client already has a random name.
+		c.identity.sessionID += "-" + c.id
+	}
 	c.mu.Unlock()
 	c.openAccounts()
 	if c.transport != InProcess {

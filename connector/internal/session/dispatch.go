@@ -50,6 +50,9 @@ func (c *Conn) handleCommand(f *frame.Frame) error {
 	if c.hooks.Allow != nil && (f.Command == frame.Send || f.Command == frame.Subscribe || f.Command == frame.Unsubscribe) {
 		c.clientHeaders = HookHeaders(f)
 	}
+	if f.Command == frame.Subscribe || f.Command == frame.Unsubscribe || f.Command == frame.Nack {
+		f = c.env.Dialect.Interpret(f, c.warnAboutHeader(f))
+	}
 	switch f.Command {
 	case frame.Send:
 		if c.env.Tracer != nil {

@@ -27,11 +27,18 @@ func (s *consumerSubscription) parseDispatchOptions(f *frame.Frame, opts *messag
 
 // parseQueueSend fills in the options of a SEND to a queue. destination names the queue. If it is empty, the
 // destination header of f is used.
-func (c *Conn) parseQueueSend(f *frame.Frame, s *bridge.Send, destination string) (err error) {
-	if s.Options, err = c.identity.sendOptions(f); err == nil {
-		s.QueueArguments, err = c.parseQueueArguments(f, &s.Route, destination)
+func (c *Conn) parseQueueSend(f *frame.Frame, s *bridge.Send, destination string) error {
+	parse := func(f *frame.Frame) (err error) {
+		if s.Options, err = c.identity.sendOptions(f); err == nil {
+			s.QueueArguments, err = c.parseQueueArguments(f, &s.Route, destination)
+		}
+		return err
 	}
-	return err
+	if parse(f) == nil {
+		return nil
+	}
+	// Interpret copies the headers, so a valid SEND avoids it. The message keeps the headers that are ignored.
+	return parse(c.env.Dialect.Interpret(f, c.warnAboutHeader(f)))
 }
 
 // parseQueueArguments returns those queue arguments of f that the client may set, or nil if f has none. When the queue

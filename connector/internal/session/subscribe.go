@@ -1,6 +1,7 @@
 package session
 
 import (
+	"cmp"
 	"slices"
 	"strings"
 	"time"
@@ -159,7 +160,9 @@ func (c *Conn) newSubscription(scope compat.Scope, key string, route router.Rout
 		stored := new(storedSubscription)
 		s, stored.stored = &stored.subscription, stored
 	default:
-		consumer := &consumerSubscription{pendingAcks: make(map[uint64]pendingAck)}
+		consumer := &consumerSubscription{
+			ackWait: c.env.Queues.AckTimeout, maxDeliveries: c.env.Queues.MaxDeliveries, pendingAcks: make(map[uint64]pendingAck),
+		}
 		s, consumer.stored, consumer.consumer = &consumer.subscription, &consumer.storedSubscription, consumer
 	}
 	s.conn, s.key, s.index, s.route = c, key, c.subs.takeIndex(), route
@@ -195,21 +198,20 @@ func (c *Conn) startSubscription(f *frame.Frame, subs []*subscription, scope com
 
 // parseAckOptions sets the ack mode and the prefetch from the SUBSCRIBE f.
 func (s *subscription) parseAckOptions(f *frame.Frame) error {
-	ack, hasAckHeader := f.Lookup("ack")
-	switch {
-	case !hasAckHeader || string(ack) == "auto":
+	mode, err := headers.AckMode(f)
+	switch mode {
+	case "auto":
 		s.mode = ackAuto
-	case string(ack) == "client":
+	case "client":
 		s.mode = ackClient
-	case string(ack) == "client-individual":
+	case "client-individual":
 		s.mode = ackIndividual
 	default:
-		return clienterr.Newf("header ack must be auto, client or client-individual, not %q", clienterr.Sanitize(ack))
+		return err
 	}
 	if s.mode != ackAuto {
 		// Without a header there is no limit, so a client that never acks still gets all messages. subscribePull sets
 		// its own default.
-		var err error
 		if s.prefetch, _, err = headers.Prefetch(f); err != nil {
 			return err
 		}
@@ -309,7 +311,7 @@ type pullOpener func(req queue.SubscribeRequest) (backend.Pull, error)
 // nil.
 func (c *Conn) queueOpener(arguments *queue.ArgumentsRequest) pullOpener {
 	return func(req queue.SubscribeRequest) (backend.Pull, error) {
-		req.Arguments, req.Owner = arguments, c.identity.shareOwner
+		req.Arguments, req.Owner, req.ConnID = arguments, c.identity.shareOwner, c.id
 		return c.env.Backend.SubscribeQueue(req)
 	}
 }
@@ -319,9 +321,6 @@ func (c *Conn) subscribePull(f *frame.Frame, s *consumerSubscription, openPull p
 	var err error
 	if s.prefetch, err = c.parsePrefetch(f, s.mode); err != nil {
 		return err
-	}
-	if s.ackWait == 0 {
-		s.ackWait, s.maxDeliveries = c.env.Queues.AckTimeout, c.env.Queues.MaxDeliveries
 	}
 	if ackWait, ok, err := headers.Milliseconds(f, "x-ack-wait", time.Second, maxAckWait); err != nil {
 		return err
@@ -348,25 +347,24 @@ func (c *Conn) subscribePull(f *frame.Frame, s *consumerSubscription, openPull p
 	return nil
 }
 
-// ackCheckInterval returns how often to check for ack timeouts: a tenth of ackWait, between 100 ms and 5 s.
+// ackCheckInterval returns how often to check for ack timeouts: a tenth of ackWait, between 100 ms and 5 s. The
+// check also reports progress to JetStream, so it runs even if ackWait is 0.
 func ackCheckInterval(ackWait time.Duration) time.Duration {
-	return min(max(ackWait/10, 100*time.Millisecond), 5*time.Second)
+	return min(max(cmp.Or(ackWait, maxAckWait)/10, 100*time.Millisecond), 5*time.Second)
 }
 
 // parsePrefetch returns how many unacked messages the subscription may have, at most limits.unacked.
 func (c *Conn) parsePrefetch(f *frame.Frame, mode ackMode) (int, error) {
-	limit := c.env.Limits.Unacked
-	if limit == 0 {
-		limit = 1 << 16
-	}
+	limit := cmp.Or(c.env.Limits.Unacked, 1<<16)
+	defaultPrefetch := cmp.Or(c.env.Queues.Prefetch, limit)
 	n, hasPrefetchHeader, err := headers.QueuePrefetch(f)
 	switch {
 	case !hasPrefetchHeader:
-		n = c.env.Queues.Prefetch
+		n = defaultPrefetch
 	case n == 0:
 		n = limit // As in RabbitMQ, a prefetch of 0 means unlimited, so only limits.unacked applies.
 	case mode == ackAuto:
-		n = max(n, c.env.Queues.Prefetch) // A message is acked when it is written, so a small prefetch only costs time.
+		n = max(n, defaultPrefetch) // A message is acked when it is written, so a small prefetch only costs time.
 	}
 	return min(n, limit), err
 }

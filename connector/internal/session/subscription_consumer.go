@@ -23,8 +23,8 @@ type consumerSubscription struct {
 
 	// The reader goroutine sets the fields in this group during SUBSCRIBE. They do not change afterwards.
 	durable       storedtopic.DurableID // zero unless the subscription is durable
-	ackWait       time.Duration
-	maxDeliveries int // the number of failures after which a message is dead-lettered
+	ackWait       time.Duration         // 0 means no timeout
+	maxDeliveries int                   // the number of failures after which a message is dead-lettered
 	// deadLetterTarget is the channel of the dead-letter queue that a durable subscription has chosen, or empty.
 	deadLetterTarget string
 	// priority and isExclusive apply only to queues, and are kept for the admin API.
@@ -158,7 +158,7 @@ func (s *consumerSubscription) CheckAckTimeouts(now time.Time) (stillUnacked, ex
 	for n, p := range s.pendingAcks {
 		// A message does not time out while the client keeps acking other messages, because it may still be waiting in
 		// the client's prefetch buffer.
-		if now.Sub(p.deliveredAt) < s.ackWait || now.Sub(s.lastAckAt) < s.ackWait {
+		if s.ackWait == 0 || now.Sub(p.deliveredAt) < s.ackWait || now.Sub(s.lastAckAt) < s.ackWait {
 			stillUnacked = append(stillUnacked, p.delivery)
 			continue
 		}
@@ -248,7 +248,7 @@ func (s *consumerSubscription) takeUnacked() []stream.Delivery {
 // countDisconnect is called after an abrupt disconnect. It blames the oldest unacked message, which may have crashed
 // the client. A message that has been blamed queues.max_returns times is dead-lettered. The caller holds conn.mu.
 func (s *consumerSubscription) countDisconnect() {
-	if len(s.pendingAcks) == 0 || s.readsDLQ() {
+	if len(s.pendingAcks) == 0 || s.conn.env.Queues.MaxReturns == 0 || s.readsDLQ() {
 		return
 	}
 	oldestMsgNum := slices.Min(slices.Collect(maps.Keys(s.pendingAcks)))

@@ -129,6 +129,9 @@ func (c *Conn) deleteDurable(f *frame.Frame, s *subscription, id storedtopic.Dur
 	switch {
 	case s != nil && s.durableID() != id:
 		return clienterr.Newf("the subscription is not attached to the durable subscription %s", clienterr.Sanitize(id.Name))
+	case s != nil && c.env.Dialect.KeepsAttachedDurable(f):
+		return clienterr.Newf("durable subscription %s is in use; to delete it, first send an UNSUBSCRIBE without its name",
+			clienterr.Sanitize(id.Name))
 	case s != nil:
 		route = s.route
 		c.closeSubscription(s)

@@ -14,15 +14,12 @@ import (
 // In these sessions natstomp rejects a frame that another broker accepts. Sessions about unsupported headers are not
 // listed, because the test searches the guides for the header's name instead.
 var requiredDocTextBySession = map[string]string{
-	"whitespace/ack-mode":        "Spaces around a header value",
 	"destination/star-in-send":   "`SEND /topic/a.*`",
 	"destination/trailing-slash": "`SEND /queue/a/`",
-	"error/header-without-colon": "A header line without a colon",
 	"error/http":                 "natstomp speaks STOMP only",
 	"login/none-given":           "clients that send no login",
 	"queue/wildcard":             "`SUBSCRIBE /queue/a.*`",
 	"subscribe/same-id-twice":    "an `id` that is already in use on the connection",
-	"subscribe/unknown-ack-mode": "an unknown `ack` mode",
 	"topic/no-wildcard-in-name":  "`SUBSCRIBE /topic/a.b*`",
 	"transaction/twice":          "BEGIN with the name of an open transaction",
 }

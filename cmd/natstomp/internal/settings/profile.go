@@ -1,6 +1,7 @@
 package settings
 
 import (
+	"math"
 	"reflect"
 
 	"github.com/natstomp/natstomp/connector"
@@ -41,10 +42,30 @@ func (l *loader) loadProfile() {
 	}
 	defaults := defaultCommandConfig()
 	preset := commandConfig{Profile: defaults.Profile, Config: newConfig()}
+	preset.Limits.Body = max(defaults.Limits.Body, min(preset.Limits.Body, l.smallestMessageRoom()))
 	for _, k := range l.keys {
 		value := k.fieldInConfig(&preset).Interface()
 		if _, isSet := l.valuesByPath[k.path]; !isSet && !reflect.DeepEqual(value, k.fieldInConfig(&defaults).Interface()) {
 			l.set(k.path, value, source{kind: sourceKindProfile, name: "profile " + name})
 		}
 	}
+}
+
+// smallestMessageRoom returns the smallest of the configured sizes that must hold the largest message. A profile does
+// not raise limits.body beyond it, because that would make a valid configuration invalid.
+func (l *loader) smallestMessageRoom() connector.Size {
+	smallest := connector.Size(math.MaxInt)
+	consider := func(value any) {
+		if size, _ := value.(connector.Size); size > 0 {
+			smallest = min(smallest, size)
+		}
+	}
+	for _, path := range []string{"limits.pending_bytes", "queues.max_bytes", "queues.max_total_bytes", "store.max_bytes"} {
+		consider(l.valuesByPath[path])
+	}
+	queueSettings, _ := l.valuesByPath["queues.settings"].([]connector.QueueSetting)
+	for _, s := range queueSettings {
+		consider(s.MaxBytes)
+	}
+	return smallest
 }

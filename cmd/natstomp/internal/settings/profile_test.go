@@ -1,7 +1,9 @@
 package settings
 
 import (
+	"os"
 	"reflect"
+	"regexp"
 	"slices"
 	"testing"
 
@@ -48,10 +50,51 @@ func TestSettingsOverrideProfile(t *testing.T) {
 		{Key: "headers.server_comment", Value: `"RabbitMQ compatible"`, Source: "profile rabbitmq"},
 		{Key: "headers.message_defaults", Value: "[]", Source: "NATSTOMP_HEADERS_MESSAGE_DEFAULTS"},
 		{Key: "queues.redelivery_delay", Value: "1s", Source: file + ":1"},
-		{Key: "queues.prefetch", Value: "64", Source: "default"},
+		{Key: "queues.dispatch_window", Value: "10000", Source: "default"},
 	} {
 		if !slices.Contains(got, want) {
 			t.Errorf("%+v is missing from %+v", want, got)
+		}
+	}
+}
+
+// TestProfileBodyFitsConfiguredSizes checks that a profile does not raise limits.body beyond a size that must hold it.
+func TestProfileBodyFitsConfiguredSizes(t *testing.T) {
+	t.Parallel()
+	for file, want := range map[string]connector.Size{
+		"limits: {pending_bytes: 8MiB}":                     8 << 20,
+		"queues: {max_bytes: auto, max_total_bytes: 20MiB}": 20 << 20,
+		"queues: {settings: [{queue: a, max_bytes: 5MiB}]}": 5 << 20,
+		"store: {max_bytes: 1GiB}":                          30 << 20,
+		"{store: {max_bytes: 2MiB}, limits: {body: 1MiB}}":  1 << 20,
+	} {
+		in := configInputs{file: file, args: []string{"--profile=activemq"}}
+		if got, err := in.newLoader(t).load(in.writeConfigFile(t)); err != nil || got.Config.Limits.Body != want {
+			t.Errorf("%s: got limits.body %v, %v, want %v", file, got.Config.Limits.Body, err, want)
+		}
+	}
+}
+
+// TestProfilesPage checks that the tables in docs/reference/profiles.md list exactly the settings that a profile
+// changes.
+func TestProfilesPage(t *testing.T) {
+	t.Parallel()
+	page, err := os.ReadFile("../../../../docs/reference/profiles.md")
+	if err != nil {
+		t.Fatal(err)
+	}
+	cellsByPath := map[string][]string{}
+	for _, row := range regexp.MustCompile("(?m)^\\| `([a-z_.]+)` \\|.*\\|(.*)\\|(.*)\\|$").FindAllStringSubmatch(string(page), -1) {
+		cellsByPath[row[1]] = row[2:]
+	}
+	defaults := defaultCommandConfig()
+	for i, name := range []string{"activemq", "rabbitmq"} {
+		preset := commandConfig{Profile: defaults.Profile, Config: configsByProfile[name]()}
+		for _, k := range configKeys() {
+			isChanged := !reflect.DeepEqual(k.fieldInConfig(&preset).Interface(), k.fieldInConfig(&defaults).Interface())
+			if isListed := cellsByPath[k.path] != nil && cellsByPath[k.path][i] != " "; isListed != isChanged {
+				t.Errorf("%s in the profile %s: changed is %v, but listed is %v", k.path, name, isChanged, isListed)
+			}
 		}
 	}
 }

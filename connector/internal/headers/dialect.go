@@ -1,0 +1,76 @@
+package headers
+
+import (
+	"cmp"
+	"slices"
+	"strings"
+
+	"github.com/natstomp/natstomp/bridge/message"
+	"github.com/natstomp/natstomp/connector/frame"
+	"github.com/natstomp/natstomp/router/compat"
+)
+
+// Dialect is a value of the setting headers.dialect. It says whose rules apply to the headers of client frames. The
+// zero value is the strict dialect.
+type Dialect string
+
+// The dialects of other brokers.
+const (
+	ActiveMQ Dialect = "activemq"
+	RabbitMQ Dialect = "rabbitmq"
+)
+
+// checkedPrefixes lists, for each broker, how the names of the headers begin whose invalid values it refuses. It
+// accepts any value in other headers.
+var checkedPrefixes = map[Dialect][]string{
+	ActiveMQ: {"AMQ_SCHEDULED_"},
+	RabbitMQ: {"ack", "durable", "expiration", "prefetch-count", "x-expires", "x-max-", "x-message-ttl", "x-overflow"},
+}
+
+// Interpret returns the frame from which to parse the options of f. In the strict dialect, that is f. Otherwise it is a
+// copy without the invalid values that the broker would ignore, and warn is called for each of them.
+func (d Dialect) Interpret(f *frame.Frame, warn WarnFunc) *frame.Frame {
+	prefixes, isLenient := checkedPrefixes[d]
+	if !isLenient {
+		return f
+	}
+	result := &frame.Frame{Command: f.Command, Headers: make([]frame.Header, 0, len(f.Headers)), Body: f.Body}
+	for _, h := range f.Headers {
+		name := string(h.Name)
+		isChecked := slices.ContainsFunc(prefixes, func(prefix string) bool { return strings.HasPrefix(name, prefix) })
+		if !isChecked && checkValue(f.Command, h) != nil {
+			warn(compat.InvalidValue, h.Name)
+			continue
+		}
+		if d == ActiveMQ && name == "activemq.prefetchSize" && numberText(h.Value) == "0" {
+			h.Value = []byte("1") // On ActiveMQ, 0 means that no message is sent ahead.
+		}
+		result.Headers = append(result.Headers, h)
+	}
+	return result
+}
+
+// checkValue returns an error if h is a header of another broker and has an invalid value.
+func checkValue(command frame.Command, h frame.Header) error {
+	f := &frame.Frame{Command: command, Headers: []frame.Header{h}}
+	_, argumentsErr := QueueArguments(f, func(*compat.Rule, []byte) {})
+	if command == frame.Send {
+		_, err := SendOptions(f, "", "")
+		return cmp.Or(err, argumentsErr)
+	}
+	_, ackErr := AckMode(f)
+	_, _, prefetchErr := Prefetch(f)
+	err := cmp.Or(argumentsErr, ackErr, prefetchErr, ParseDispatchOptions(f, new(message.DeliveryOptions)))
+	for _, name := range []string{"browser", "durable", "no-local", "requeue"} {
+		_, boolErr := Bool(f, name)
+		err = cmp.Or(err, boolErr)
+	}
+	return err
+}
+
+// KeepsAttachedDurable reports whether the UNSUBSCRIBE f must not delete a durable subscription to which its connection
+// is still attached. That is ActiveMQ Classic's rule for its own header.
+func (d Dialect) KeepsAttachedDurable(f *frame.Frame) bool {
+	_, header, _ := lookup(f, "durable-subscription-name")
+	return d == ActiveMQ && strings.HasPrefix(header, "activemq.")
+}

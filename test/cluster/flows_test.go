@@ -23,6 +23,7 @@ type flow struct {
 	interval     time.Duration // the time between two messages
 	padding      int           // the number of bytes that are added to each body
 	hasGroups    bool
+	repeats      int // the number of further copies that AMQ_SCHEDULED_REPEAT asks for
 	// isTransaction makes the producer send partsPerTransaction messages to each destination in one transaction.
 	isTransaction bool
 	// hasDedupID makes the producer repeat an unconfirmed SEND or COMMIT. The other producers never repeat a message,
@@ -116,6 +117,7 @@ func permanentFlows() []*flow {
 		newFlow(flow{name: "backlog", hasDedupID: true, padding: 8 << 10}, newQueue("backlog", 0)),
 		newFlow(flow{name: "groups", hasGroups: true}, newQueue("groups", 2)),
 		newFlow(flow{name: "exclusive"}, newQueue("exclusive", 2, "activemq.exclusive", "true")),
+		newFlow(flow{name: "repeat", repeats: 2, interval: slowInterval}, newQueue("repeated", 1)),
 		newFlow(flow{name: "session"}, newQueue("session-1", 1)),
 		newFlow(flow{name: "prices"}, newOutput("online", "/topic/prices", 1), newOutput("offline", "/topic/prices", 0)),
 		// All subscriptions to this topic consume, so natstomp keeps deleting its messages.
@@ -170,6 +172,9 @@ func (f *flow) frames(number int) (frames []stompclient.Frame) {
 	headers := []string{"parity", strconv.Itoa(number % 2)}
 	if f.hasGroups {
 		headers = append(headers, "JMSXGroupID", strconv.Itoa(number%10))
+	}
+	if f.repeats > 0 {
+		headers = append(headers, "AMQ_SCHEDULED_PERIOD", "200", "AMQ_SCHEDULED_REPEAT", strconv.Itoa(f.repeats))
 	}
 	if f.isTransaction {
 		frames, headers = append(frames, stompclient.New("BEGIN", "transaction", id)), append(headers, "transaction", id)

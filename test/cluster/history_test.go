@@ -215,10 +215,15 @@ func (h *history) forEachPart(visit func(id string, m *message, o *output, deliv
 func (h *history) checkComplete(isIncluded func(*output) bool) error {
 	found := findings{}
 	h.forEachPart(func(id string, m *message, o *output, deliveries []*delivery) {
-		isAcked := slices.ContainsFunc(deliveries, func(d *delivery) bool { return !d.respondedAt.IsZero() })
+		ackedCopies := map[string]bool{}
+		for _, d := range deliveries {
+			if !d.respondedAt.IsZero() {
+				ackedCopies[d.sequence] = true
+			}
+		}
 		mayBePurged := slices.ContainsFunc(o.purges, func(p purge) bool { return m.sentAt.Before(p.endedAt) })
 		switch {
-		case isAcked || mayBePurged || m.sentAt.Before(o.createdAt) || !isIncluded(o):
+		case len(ackedCopies) > m.flow.repeats || mayBePurged || m.sentAt.Before(o.createdAt) || !isIncluded(o):
 		case !m.receiptedAt.IsZero():
 			found.add("receipted messages lost or stuck", o, id, m, deliveries)
 		case len(m.deliveries) > 0 && m.flow.isTransaction:
@@ -276,9 +281,9 @@ func (h *history) judge(m *message, o *output, deliveries []*delivery) string {
 		if !h.areSimultaneous(commits) {
 			return "messages consumed by two transactions"
 		}
-	case unflaggedCount > 1:
+	case unflaggedCount > 1+m.flow.repeats:
 		return "duplicates without redelivered:true"
-	case len(sequences) > 1 && !mayBeRecovered:
+	case len(sequences) > 1+m.flow.repeats && !mayBeRecovered:
 		return "messages stored twice"
 	case len(deliveries) > 0 && len(o.consumers) == 0 && wasPurged:
 		return "purged messages that came back"

@@ -186,7 +186,7 @@ func TestCompositeDestinations(t *testing.T) {
 	}
 	c = srv.dial()
 	c.SendCommand("SUBSCRIBE", "destination", "/queue/a,/topic/b", "id", "1")
-	c.ExpectError("comma")
+	c.ExpectError("only live topics or only queues")
 	got.expectEmpty(t)
 }
 

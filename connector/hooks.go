@@ -43,7 +43,8 @@ type Hooks struct {
 	//
 	// Allow is called separately for each destination in a comma-separated (composite) destination, and for each
 	// destination to which an exchange routes a message. Like the policy, it is not consulted for /reply, /temp-queue
-	// and /temp-topic, which are private to a connection.
+	// and /temp-topic, which are private to a connection. For a wildcard on queues, it is called for each matching
+	// queue instead, also long after the SUBSCRIBE, and a refused queue is skipped.
 	//
 	// Allow is not called for the destination in a reply-to header, so a client can name one that it may not write to.
 	// If receivers reply automatically, check or remove that header in the Send hook.
@@ -73,7 +74,8 @@ type Hooks struct {
 	// The cause is nil after a DISCONNECT frame, a [*ClientError] if the client was sent an ERROR frame, [ErrStopped]
 	// during Shutdown, io.EOF if the client closed the connection without DISCONNECT, or another error.
 	Disconnected func(s *Session, cause error)
-	// Subscribed is called for a new subscription, before the client receives the RECEIPT for it.
+	// Subscribed is called for a new subscription, before the client receives the RECEIPT for it. It is also
+	// called for each queue that a wildcard matches, when that queue joins the subscription.
 	Subscribed func(s *Session, sub ConnectionSubscription)
 	// Unsubscribed is called when a subscription for which Subscribed was called has ended.
 	Unsubscribed func(s *Session, sub ConnectionSubscription)

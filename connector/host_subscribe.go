@@ -60,7 +60,7 @@ type Subscription struct {
 	err     error         // why the subscription ended; set before done is closed
 }
 
-// Subscribe subscribes to a destination as a client would and calls handle for each message. A topic destination may
+// Subscribe subscribes to a destination as a client would and calls handle for each message. A topic or a queue may
 // contain wildcards. The messages of a queue are shared with its other consumers. The subscription is active when
 // Subscribe returns, so it does not miss messages published after that. Permissions are not checked.
 //

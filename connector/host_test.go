@@ -232,10 +232,10 @@ func TestHostCallsRejectInvalidArguments(t *testing.T) {
 			_, err := s.Subscribe(t.Context(), "/topic/x", map[string]string{"id": "a"}, discardMessage)
 			return err
 		}, "header id is reserved and cannot be set", false},
-		{"queue wildcard", func() error {
-			_, err := s.Subscribe(t.Context(), "/queue/>", nil, discardMessage)
+		{"dead-letter wildcard", func() error {
+			_, err := s.Subscribe(t.Context(), "/queue/dlq/>", nil, discardMessage)
 			return err
-		}, "/queue/>", true},
+		}, "/queue/dlq/>", true},
 	} {
 		err := tt.call()
 		var clientErr *connector.ClientError

@@ -226,6 +226,7 @@ func invalidLimitCases() []invalidCase {
 		{"subscribers", func(c *connector.Config) { c.Limits.Subscribers = -1 }, wantErrorPaths("limits.subscribers")},
 		{"selector_bytes", func(c *connector.Config) { c.Limits.SelectorBytes = 0 }, wantErrorPaths("limits.selector_bytes")},
 		{"subscriptions", func(c *connector.Config) { c.Limits.Subscriptions = -1 }, wantErrorPaths("limits.subscriptions")},
+		{"wildcard queues", func(c *connector.Config) { c.Limits.WildcardQueues = -1 }, wantErrorPaths("limits.wildcard_queues")},
 		{"transactions", func(c *connector.Config) { c.Limits.Transactions = -1 }, wantErrorPaths("limits.transactions")},
 		{"no transaction frames", func(c *connector.Config) { c.Limits.TransactionFrames = 0 }, wantErrorPaths("limits.transaction_frames")},
 		{"transaction frames", func(c *connector.Config) { c.Limits.TransactionFrames = 901 }, wantErrorPaths("limits.transaction_frames")},

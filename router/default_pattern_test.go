@@ -30,8 +30,8 @@ func TestDefaultPattern(t *testing.T) {
 		_, err := newRouter(t, withDefaultPattern("none")).Parse(destination, subscribe)
 		checkParseError(t, err, quoteAsInErrorMessage(destination), quoteAsInErrorMessage(firstSegment)+" is not a known prefix such as /topic/ or /queue/ (see destinations.default_pattern)")
 	}
-	_, err := newRouter(t, withDefaultPattern("queues")).Parse("/foo/*", subscribe)
-	checkParseError(t, err, `"/foo/*"`, "wildcards are not supported on /queue/, only on /topic/ and /topic-store/; subscribe to each queue separately")
+	_, err := newRouter(t, withDefaultPattern("queues")).Parse("/dlq/*", subscribe)
+	checkParseError(t, err, `"/dlq/*"`, reasonDeadLetterWildcard)
 	_, err = newRouter(t, withDefaultPattern("none")).Parse("/exchange/amq.a", send)
 	checkParseError(t, err, `"/exchange/amq.a"`, reasonInvalidExchange)
 }
@@ -55,8 +55,8 @@ func TestBareNames(t *testing.T) {
 		_, err := newRouter(t, withBareNames("none")).Parse(destination, subscribe)
 		checkParseError(t, err, quoteAsInErrorMessage(destination), "it has no prefix such as /queue/ or /topic/ (see destinations.bare_names)")
 	}
-	_, err := newRouter(t, nil).Parse("orders.*", subscribe)
-	checkParseError(t, err, `"orders.*"`, "wildcards are not supported on /queue/, only on /topic/ and /topic-store/; subscribe to each queue separately")
+	_, err := newRouter(t, nil).Parse("dlq.*", subscribe)
+	checkParseError(t, err, `"dlq.*"`, reasonDeadLetterWildcard)
 	_, err = newRouter(t, withBareNames("events")).Parse("$JS.API.STREAM.LIST", send)
 	checkParseError(t, err, `"$JS.API.STREAM.LIST"`, `topic names that start with "$" `+reservedErrorSuffix)
 }

@@ -66,7 +66,8 @@ var (
 
 	errWildcardInToken           = errors.New(`the wildcards "*" and ">" must be a whole token, as in orders.*`)
 	errMultiTokenWildcardNotLast = errors.New(`the wildcards ">", "**" and "#" are allowed only as the last token`)
-	errWildcardOnQueue           = refusal(compat.QueueWildcard)
+	errDeadLetterWildcard        = refusal(compat.DeadLetterWildcard)
+	errVirtualConsumerWildcard   = refusal(compat.VirtualConsumerWildcard)
 	errWildcardInSend            = errors.New("wildcards are allowed only in SUBSCRIBE, not in SEND")
 
 	errNoPrefix                 = errors.New("it has no prefix such as /queue/ or /topic/ (see destinations.bare_names)")

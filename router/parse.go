@@ -144,7 +144,21 @@ func (r *Router) parseChannel(route *Route, pattern Pattern, path string, use Us
 	if err == nil && use == Send && pattern == Queues && route.isVirtualQueue() {
 		err = errSendToVirtualQueue
 	}
+	if err == nil && use == Subscribe && pattern == Queues && hasWildcard {
+		err = route.checkQueueWildcard()
+	}
 	return err
+}
+
+// checkQueueWildcard returns an error if a subscription to r, a queue with wildcards, could never receive a message.
+func (r Route) checkQueueWildcard() error {
+	switch topic := r.VirtualTopicChannel(); {
+	case r.IsDeadLetterQueue():
+		return errDeadLetterWildcard
+	case topic != "" && strings.Contains(strings.TrimSuffix(r.Channel, topic), "*"):
+		return errVirtualConsumerWildcard
+	}
+	return nil
 }
 
 // normalizeChannel validates the tokens of path, joins them with dots and prepends prefix. It encodes empty tokens and
@@ -266,10 +280,8 @@ func checkWildcard(pattern Pattern, use Use, wildcard string, hasNextToken bool)
 	switch {
 	case use == Send:
 		return errWildcardInSend
-	case use == Subscribe && pattern == Queues:
-		return errWildcardOnQueue
 	case use == Subscribe && !pattern.allowsWildcards():
-		return fmt.Errorf("wildcards are not supported on %s, only on /topic/ and /topic-store/", patternNames[pattern].prefix)
+		return fmt.Errorf("wildcards are not supported on %s, only on /topic/, /topic-store/ and /queue/", patternNames[pattern].prefix)
 	case wildcard == ">" && hasNextToken:
 		return errMultiTokenWildcardNotLast
 	}

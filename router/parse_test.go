@@ -195,14 +195,15 @@ func TestPatterns(t *testing.T) {
 }
 
 const (
-	reasonDotSegment      = "it has a segment that consists only of dots"
-	reasonEmptySegment    = "it has an empty segment (two slashes in a row, or a trailing slash)"
-	reasonWildcardInToken = `the wildcards "*" and ">" must be a whole token, as in orders.*`
-	reasonWildcardNotLast = `the wildcards ">", "**" and "#" are allowed only as the last token`
-	reasonWildcardInSend  = "wildcards are allowed only in SUBSCRIBE, not in SEND"
-	reasonSpaceAtEdge     = "a part of its name starts or ends with a space"
-	reasonInvalidExchange = "exchange names that start with amq. are reserved; the built-in exchanges are amq.direct, amq.topic, amq.fanout, amq.headers and amq.match"
-	reservedErrorSuffix   = "are reserved (see destinations.subjects)"
+	reasonDotSegment         = "it has a segment that consists only of dots"
+	reasonEmptySegment       = "it has an empty segment (two slashes in a row, or a trailing slash)"
+	reasonWildcardInToken    = `the wildcards "*" and ">" must be a whole token, as in orders.*`
+	reasonDeadLetterWildcard = "a wildcard never matches dead-letter queues; list them, separated by commas"
+	reasonWildcardNotLast    = `the wildcards ">", "**" and "#" are allowed only as the last token`
+	reasonWildcardInSend     = "wildcards are allowed only in SUBSCRIBE, not in SEND"
+	reasonSpaceAtEdge        = "a part of its name starts or ends with a space"
+	reasonInvalidExchange    = "exchange names that start with amq. are reserved; the built-in exchanges are amq.direct, amq.topic, amq.fanout, amq.headers and amq.match"
+	reservedErrorSuffix      = "are reserved (see destinations.subjects)"
 )
 
 // TestInvalidDestinations checks the errors that are the same for SEND and SUBSCRIBE.
@@ -329,11 +330,7 @@ func TestInvalidUTF8(t *testing.T) {
 func TestInvalidWildcards(t *testing.T) {
 	r := newRouter(t, nil)
 	unsupportedWildcardReason := func(prefix string) string {
-		reason := "wildcards are not supported on " + prefix + ", only on /topic/ and /topic-store/"
-		if prefix == "/queue/" {
-			reason += "; subscribe to each queue separately"
-		}
-		return reason
+		return "wildcards are not supported on " + prefix + ", only on /topic/, /topic-store/ and /queue/"
 	}
 	for _, tt := range []struct {
 		destination string
@@ -359,10 +356,9 @@ func TestInvalidWildcards(t *testing.T) {
 		{"/topic/>/>", subscribe, reasonWildcardNotLast},
 		{"/topic-store/a/#/*", subscribe, reasonWildcardNotLast},
 
-		{"/queue/*", subscribe, unsupportedWildcardReason("/queue/")},
-		{"/queues/a/>", subscribe, unsupportedWildcardReason("/queue/")},
-		{"/queue/#", subscribe, unsupportedWildcardReason("/queue/")},
-		{"/queue/**/a", subscribe, unsupportedWildcardReason("/queue/")},
+		{"/queue/**/a", subscribe, reasonWildcardNotLast},
+		{"/queues/dlq/a/>", subscribe, reasonDeadLetterWildcard},
+		{"/queue/Consumer.a.*.VirtualTopic.b", subscribe, "the consumer's name cannot contain a wildcard; list the queues, separated by commas"},
 		{"/command/*", subscribe, unsupportedWildcardReason("/command/")},
 		{"/queries/a/#", subscribe, unsupportedWildcardReason("/query/")},
 		{"/reply/*", subscribe, unsupportedWildcardReason("/reply/")},

@@ -85,7 +85,7 @@ func checkParse(t *testing.T, r *router.Router, c config.Destinations, destinati
 	if len(tokens) > 32 {
 		fail("at most 32 tokens")
 	}
-	if hasWildcard != route.Wildcard || hasWildcard && (use == router.Send || route.Pattern != router.Events && route.Pattern != router.Store && route.Pattern != router.User) {
+	if hasWildcard != route.Wildcard || hasWildcard && (use == router.Send || route.Pattern > router.Queues && route.Pattern != router.User) {
 		fail("wildcards only where they are allowed, and Wildcard set")
 	}
 	first, _, _ := strings.Cut(route.Subject, ".")

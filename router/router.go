@@ -51,7 +51,7 @@ func (p Pattern) String() string {
 }
 
 // allowsWildcards reports whether subscriptions to this kind of destination may contain wildcards.
-func (p Pattern) allowsWildcards() bool { return p == Events || p == Store || p == User }
+func (p Pattern) allowsWildcards() bool { return p == Events || p == Store || p == Queues || p == User }
 
 // Use identifies the command for which a destination is parsed.
 type Use uint8

@@ -73,6 +73,10 @@ func (r *Router) DeliveryDestination(route Route, subject string, useDots bool) 
 
 // deliveryChannel returns the channel of a message that a wildcard subscription to route received on subject.
 func (r *Router) deliveryChannel(route Route, subject string) (string, bool) {
+	if topic, isVirtual := r.VirtualTopic(route); isVirtual {
+		channel, ok := r.deliveryChannel(topic, subject)
+		return strings.TrimSuffix(route.Channel, topic.Channel) + channel, ok
+	}
 	if route.Binding == nil {
 		if _, _, isExchange := ExchangeOf(route); isExchange {
 			return unescapeSpaces(subject), true

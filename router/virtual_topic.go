@@ -17,6 +17,12 @@ func (r Route) isVirtualQueue() bool { return r.VirtualTopicChannel() != "" }
 // virtual topic.
 func (r Route) MayMatchVirtualQueue() bool { return Overlap(r.Channel, virtualQueuePrefix+">") }
 
+// IsQueueWildcard reports whether the route stands for all queues that it matches. It is false for the consumer queue
+// of a virtual topic, where a wildcard names a single queue that receives the messages of several topics.
+func (r Route) IsQueueWildcard() bool {
+	return r.Pattern == Queues && r.Wildcard && !r.isVirtualQueue()
+}
+
 // VirtualTopicChannel returns the channel of the virtual topic that feeds this queue, or "" if the route is not a
 // consumer queue of a virtual topic.
 func (r Route) VirtualTopicChannel() string {
@@ -42,7 +48,7 @@ func (r *Router) VirtualTopic(route Route) (Route, bool) {
 		return Route{}, false
 	}
 	var topic Route
-	err := r.fillRoute(&topic, Events, r.subjectPrefixes[Events]+channel, false)
+	err := r.fillRoute(&topic, Events, r.subjectPrefixes[Events]+channel, route.Wildcard)
 	return topic, err == nil
 }
 

@@ -33,6 +33,9 @@ func (m *Manager) createQueue(ctx context.Context, q *queue) error {
 		case err == nil:
 			q.stream.MarkExists(info)
 			q.isReady.Store(true)
+			if m.table.markExisting(q) && m.cfg.Broker.IsShared() {
+				_ = m.usageTracker.announceCreated(info) // A node that misses the notice finds the queue in Discover.
+			}
 			return nil
 		case !errors.Is(err, stream.ErrStreamBeingDeleted) || ctx.Err() != nil:
 			return fmt.Errorf("creating stream %s: %w", q.stream.Name, err)

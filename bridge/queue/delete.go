@@ -21,7 +21,7 @@ const (
 	// usageNoticesPerExpiryPeriod is how often a node tells the other nodes that it still uses a queue. For a queue
 	// that expires after 20 idle minutes, the node sends one notice a minute.
 	usageNoticesPerExpiryPeriod = 20
-	// queueDiscoveryInterval is how often a node lists the queues on NATS to learn of queues that other nodes created.
+	// queueDiscoveryInterval is how often a node lists the queues on NATS to find those whose notice it missed.
 	// The node can then delete those queues when they expire, even if their creator has crashed.
 	queueDiscoveryInterval = time.Minute
 	// deletionTimeout is how long the deletion of a queue may take. deletionLockTTL is how long the server keeps the

@@ -4,7 +4,7 @@
 //
 // Start with manager.go. The other files are grouped as follows:
 //
-//   - Using a queue: create.go, subscribe.go (also browsing) and dead_letter.go (the choice of a dead-letter queue).
+//   - Using a queue: create.go, subscribe.go (also browsing), wildcard.go and dead_letter.go (the choice of a target).
 //   - Its configuration: settings.go (from the configuration file), arguments.go (from the client that creates it) and
 //     overrides.go (from an operator, through edit.go). stream_config.go turns them into JetStream's settings.
 //   - Limits: length.go (one queue), total.go (the size of all queues), table.go and owner.go (their number).

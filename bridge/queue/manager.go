@@ -94,6 +94,7 @@ type queue struct {
 
 	activity activity
 	sweeps   sweepSchedule
+	position uint64 // numbers the queues that are known to exist, from 1; set once, by table.markExisting
 }
 
 // New returns a Manager. Call Start before using it.
@@ -102,7 +103,7 @@ func New(cfg Config) *Manager {
 	m := &Manager{cfg: cfg}
 	m.ctx, m.stopLoops = context.WithCancel(cfg.Streams.Lifetime())
 	m.table = newTable(&m.cfg, m.evictQueue)
-	m.usageTracker = newUsageTracker(&m.cfg, m.handleUseByOtherNode, m.handleDeletionByOtherNode)
+	m.usageTracker = newUsageTracker(&m.cfg, m.registerDiscovered, m.handleUseByOtherNode, m.handleDeletionByOtherNode)
 	return m
 }
 

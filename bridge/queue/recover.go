@@ -24,7 +24,7 @@ func (m *Manager) recoverQueues(ctx context.Context, streams []*jetstream.Stream
 		if err := m.recoverQueue(ctx, q, info); err != nil {
 			return err
 		}
-		m.table.add(q.channel, q)
+		m.table.markExisting(m.table.add(q.channel, q))
 		return nil
 	})
 }
@@ -85,13 +85,16 @@ func (m *Manager) registerDiscovered(info *jetstream.StreamInfo) {
 		if q, ok := m.queueFromStream(info); ok {
 			q.stream.SetCreationTime(info)
 			q.activity.assumeUseElsewhere() // Assume that the queue's creator still uses it.
-			m.table.add(q.channel, q)
+			m.table.markExisting(m.table.add(q.channel, q))
 		}
 	} else if q.stream.Name == info.Config.Name {
 		if q.stream.IsKnownToExist() && q.creationCount.Load() == 0 && !info.Created.Before(q.arguments.Load().streamCreatedAt) {
 			m.loadArguments(q, info) // Another node may have changed the idle expiry, or recreated the queue.
 		}
 		q.loadOwner(info.Config.Metadata)
+		if q.creationCount.Load() == 0 { // Otherwise createQueue does this, and announces the queue.
+			m.table.markExisting(q)
+		}
 	}
 }
 

@@ -15,8 +15,8 @@ import (
 // This file holds the queues that one node knows, and keeps their number within limits.queues and
 // limits.user_share. At a limit, it makes room by evicting the least recently used idle queue.
 //
-// A table misses the queues that other nodes have created since this node last listed the queues. Several nodes can
-// therefore exceed both limits together.
+// A table learns of the queues of other nodes only after they have been created. Several nodes can therefore exceed
+// both limits together.
 
 const (
 	// evictionRetryDelay is how long a table waits after a failed search for a queue to evict, before it searches the
@@ -48,6 +48,8 @@ type table struct {
 	mu               sync.Mutex
 	queuesByChannel  map[string]*queue           // guarded by mu
 	evictionFailedAt map[evictionGroup]time.Time // guarded by mu; only recent failures
+	lastPosition     uint64                      // guarded by mu; the highest queue.position
+	changed          chan struct{}               // guarded by mu; closed and replaced when lastPosition grows
 }
 
 // evictionGroup is the set of queues that may be evicted for a new queue: those of one kind and owner. An empty owner
@@ -63,7 +65,10 @@ func (g evictionGroup) contains(kind kind, owner string) bool {
 
 // newTable returns an empty table.
 func newTable(cfg *Config, deleteIdle func(q *queue, owner string) error) *table {
-	return &table{cfg: cfg, deleteIdle: deleteIdle, queuesByChannel: map[string]*queue{}, evictionFailedAt: map[evictionGroup]time.Time{}}
+	return &table{
+		cfg: cfg, deleteIdle: deleteIdle, queuesByChannel: map[string]*queue{}, evictionFailedAt: map[evictionGroup]time.Time{},
+		changed: make(chan struct{}),
+	}
 }
 
 // get returns the channel's queue, or nil.
@@ -89,6 +94,34 @@ func (t *table) add(channel string, q *queue) *queue {
 	}
 	t.queuesByChannel[channel] = q
 	return q
+}
+
+// markExisting lets wildcards match q, whose stream exists. A wildcard subscriber that came earlier could create the
+// queue without its creator's arguments. The result is true only for the first call with q.
+func (t *table) markExisting(q *queue) bool {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if q.position > 0 {
+		return false
+	}
+	t.lastPosition++
+	q.position = t.lastPosition
+	close(t.changed)
+	t.changed = make(chan struct{})
+	return true
+}
+
+// existing returns the queues for which markExisting was called, their highest position, and a channel that is closed
+// when there are more.
+func (t *table) existing() (queues []*queue, lastPosition uint64, changed <-chan struct{}) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	for _, q := range t.queuesByChannel {
+		if q.position > 0 {
+			queues = append(queues, q)
+		}
+	}
+	return queues, t.lastPosition, t.changed
 }
 
 // remove removes q, unless another queue has replaced it.

@@ -1,6 +1,7 @@
 package queue
 
 import (
+	"encoding/json"
 	"errors"
 	"strings"
 	"sync"
@@ -8,13 +9,14 @@ import (
 	"time"
 
 	"github.com/nats-io/nats.go"
+	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/natstomp/natstomp/bridge/stream"
 )
 
 // This file finds out whether a queue is unused, so that it can be deleted. The nodes that share a NATS server
-// tell each other which queues they use and which they are deleting. They do so over core NATS, and store no state in
-// JetStream.
+// tell each other which queues they have created, which they use and which they are deleting. They do so over core
+// NATS, and store no state in JetStream.
 
 const (
 	// usageSubjectPrefix, followed by a queue's stream name, forms the queue's usage subject. A node subscribes to that
@@ -22,6 +24,7 @@ const (
 	usageSubjectPrefix = "_natstomp.users."
 	// noticeSubjectPrefix is the prefix of the subjects on which nodes notify each other about queues.
 	noticeSubjectPrefix = "_natstomp.queue."
+	noticeQueueCreated  = "created"  // the sending node has created the queue; the payload is its stream's information
 	noticeQueueUsed     = "used"     // the sending node had a subscription on the queue until now
 	noticeQueueDeleting = "deleting" // the sending node is about to delete the queue's stream
 	noticeQueueDeleted  = "deleted"  // the sending node has finished or abandoned deleting the queue
@@ -42,6 +45,7 @@ type usageTracker struct {
 	// onUsed is called when another node has used the channel's queue until now, and onDeleted when another node has
 	// finished or abandoned deleting it. They are called from one goroutine and must not block.
 	onUsed, onDeleted func(channel string)
+	onCreated         func(*jetstream.StreamInfo) // like onUsed, for a queue that another node has created
 
 	usageRequests      chan *nats.Msg
 	noticeSub          *nats.Subscription // receives the notices of all nodes
@@ -53,9 +57,10 @@ type usageTracker struct {
 }
 
 // newUsageTracker returns a usageTracker. Call Start before using it.
-func newUsageTracker(cfg *Config, onUsed, onDeleted func(channel string)) *usageTracker {
+func newUsageTracker(cfg *Config, onCreated func(*jetstream.StreamInfo), onUsed, onDeleted func(channel string)) *usageTracker {
 	return &usageTracker{
 		cfg:                cfg,
+		onCreated:          onCreated,
 		onUsed:             onUsed,
 		onDeleted:          onDeleted,
 		nodeID:             nats.NewInbox()[len(nats.InboxPrefix):],
@@ -82,6 +87,10 @@ func (u *usageTracker) start() (err error) {
 func (u *usageTracker) handleNotice(noticeKind string, payload []byte) {
 	channel := string(payload)
 	switch noticeKind {
+	case noticeQueueCreated:
+		if info := new(jetstream.StreamInfo); json.Unmarshal(payload, info) == nil {
+			u.onCreated(info)
+		}
 	case noticeQueueUsed:
 		u.onUsed(channel)
 	case noticeQueueDeleting:
@@ -208,6 +217,15 @@ func (u *usageTracker) isInUse(st *stream.Stream, onlyIfEmpty bool, timeout time
 	return !errors.Is(err, nats.ErrNoResponders) && !errors.Is(err, nats.ErrTimeout)
 }
 
+// announceCreated tells the other nodes about a new queue, for their wildcard subscribers. It does not block.
+func (u *usageTracker) announceCreated(info *jetstream.StreamInfo) error {
+	payload, err := json.Marshal(jetstream.StreamInfo{Config: info.Config, Created: info.Created})
+	if err != nil {
+		return err
+	}
+	return u.publishNotice(noticeQueueCreated, string(payload))
+}
+
 // announceUse tells the other nodes that this node has used the channel's queue until now. It does not block.
 func (u *usageTracker) announceUse(channel string) error {
 	return u.publishNotice(noticeQueueUsed, channel)
@@ -223,9 +241,9 @@ func (u *usageTracker) announceDeleted(channel string) error {
 	return u.publishNoticeAndFlush(noticeQueueDeleted, channel)
 }
 
-// publishNotice sends a notice about a channel's queue to the other nodes.
-func (u *usageTracker) publishNotice(noticeKind, channel string) error {
-	return u.cfg.Broker.ControlConn.PublishMsg(&nats.Msg{Subject: noticeSubjectPrefix + noticeKind, Header: nats.Header{senderNodeHeader: {u.nodeID}}, Data: []byte(channel)})
+// publishNotice sends a notice to the other nodes. Except for noticeQueueCreated, the payload is the queue's channel.
+func (u *usageTracker) publishNotice(noticeKind, payload string) error {
+	return u.cfg.Broker.ControlConn.PublishMsg(&nats.Msg{Subject: noticeSubjectPrefix + noticeKind, Header: nats.Header{senderNodeHeader: {u.nodeID}}, Data: []byte(payload)})
 }
 
 // publishNoticeAndFlush sends a notice and waits until the server has received it.

@@ -25,6 +25,9 @@ type Limits struct {
 	// as a separate destination. For example, a subscription to /topic/news/* does not count toward the limit of
 	// /topic/news/eu. 0 means no limit. Default 0.
 	Subscribers int `yaml:"subscribers"`
+	// WildcardQueues is the maximum number of queues that the wildcards of one SUBSCRIBE may match. Each of them also
+	// counts toward limits.subscriptions. 0 means no limit. Default 500.
+	WildcardQueues int `yaml:"wildcard_queues"`
 	// SelectorBytes is the maximum memory that the parsed selectors of a connection may use. A comparison takes about
 	// 300 bytes, and a LIKE about 1,000. Default 2 MiB.
 	SelectorBytes Size `yaml:"selector_bytes"`
@@ -108,6 +111,7 @@ func DefaultLimits() Limits {
 		ConnectTimeout:     10 * time.Second,
 		Heartbeat:          time.Second,
 		Subscriptions:      1_024,
+		WildcardQueues:     500,
 		SelectorBytes:      2 << 20,
 		Transactions:       16,
 		TransactionFrames:  900,

@@ -33,6 +33,9 @@ func PolicyResourceAndChannel(d config.Destinations, action authz.Action, destin
 	if err != nil || route.Pattern.IsPrivate() {
 		return "", route.Channel, err
 	}
+	if route.IsQueueWildcard() {
+		return "", "", fmt.Errorf("the policy applies to each queue that %q matches; name one of them", destination)
+	}
 	return route.Pattern.String(), route.Channel, nil
 }
 

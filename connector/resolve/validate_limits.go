@@ -36,6 +36,7 @@ func (v *validator) checkLimits(l config.Limits) {
 	checkMin(v, "limits.heartbeat", l.Heartbeat, 0, "0 disables heart-beats")
 	checkWholeMillis(v, "limits.heartbeat", l.Heartbeat)
 	checkMin(v, "limits.subscriptions", l.Subscriptions, 0, "0 means no limit")
+	checkMin(v, "limits.wildcard_queues", l.WildcardQueues, 0, "0 means no limit")
 	checkMin(v, "limits.subscribers", l.Subscribers, 0, "0 means no limit")
 	checkMin(v, "limits.selector_bytes", l.SelectorBytes, 1, requiredHint)
 	checkMin(v, "limits.transactions", l.Transactions, 0, "0 means no limit")

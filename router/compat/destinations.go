@@ -37,14 +37,25 @@ var (
 		Name: "any other text after a ?", Brokers: AllBrokers, Scope: Send | Subscribe, Handling: Refused, Example: "/queue/orders?new",
 		Text: "a name cannot contain a question mark; instead of destination options, use headers such as `prefetch-count`",
 	}
-	QueueList = &Rule{
-		Name: "/queue/<name>,/queue/<name>", Brokers: ActiveMQ, Scope: Subscribe &^ SubscribeTopic, Handling: Refused,
-		Example: "/queue/orders,/queue/returns",
-		Text:    "a comma-separated list in SUBSCRIBE works only for the live messages of topics; use one SUBSCRIBE for each destination",
+	OtherList = &Rule{
+		Name: "any other list in SUBSCRIBE", Brokers: ActiveMQ, Scope: Subscribe, Handling: Refused, Example: "/queue/orders,/topic/orders",
+		Text: "a list in SUBSCRIBE must have only live topics or only queues, and no session queue, bound queue or browser; " +
+			"use one SUBSCRIBE for each destination",
 	}
-	QueueWildcard = &Rule{
-		Name: "/queue/<pattern>", Brokers: ActiveMQ | Artemis, Scope: Subscribe, Handling: Refused, Example: "/queue/orders.*",
-		Text: "wildcards are not supported on `/queue/`, only on `/topic/` and `/topic-store/`; subscribe to each queue separately",
+	OtherQueueWildcard = &Rule{
+		Name: "/queue/<pattern>", Brokers: ActiveMQ | Artemis, Scope: SubscribeBrowser | SubscribeSessionQueue | SubscribeBoundQueue,
+		Handling: Refused, Example: "/queue/orders.*",
+		Condition: "the SUBSCRIBE has `browser:true`, or the pattern itself matches `queues.sessions` or a binding",
+		Text:      "a wildcard does not work for session queues, bound queues or browsers; use one SUBSCRIBE for each queue",
+	}
+	DeadLetterWildcard = &Rule{
+		Name: "/queue/dlq.<pattern>", Brokers: ActiveMQ, Scope: SubscribeQueue, Handling: Refused, Example: "/queue/dlq.*",
+		Text: "a wildcard never matches dead-letter queues; list them, separated by commas",
+	}
+	VirtualConsumerWildcard = &Rule{
+		Name: "/queue/Consumer.*.VirtualTopic.<topic>", Brokers: ActiveMQ, Scope: SubscribeVirtualTopic, Handling: Refused,
+		Example: "/queue/Consumer.*.VirtualTopic.orders",
+		Text:    "the consumer's name cannot contain a wildcard; list the queues, separated by commas",
 	}
 	QualifiedQueue = &Rule{
 		Name: "<address>::<queue>", Brokers: Artemis, Scope: Send | Subscribe, Handling: Refused, Example: "orders::billing",
@@ -70,13 +81,27 @@ var formRules = []*Rule{
 		Name: "/topic/<name>,/topic/<name>", Brokers: ActiveMQ, Scope: SubscribeTopic, Handling: Supported, Example: "/topic/news,/topic/sport",
 		Text: "one subscription that receives the messages of all the topics",
 	},
-	QueueList,
-	QueueWildcard,
+	{
+		Name: "/queue/<name>,/queue/<name>", Brokers: ActiveMQ, Scope: SubscribeQueue | SubscribeVirtualTopic, Handling: Supported,
+		Example: "/queue/orders,/queue/returns", Text: "one subscription that receives the messages of all the queues",
+	},
+	OtherList,
+	{
+		Name: "/queue/<pattern>", Brokers: ActiveMQ | Artemis, Scope: SubscribeQueue, Handling: Supported, Example: "/queue/orders.*",
+		Text: "one subscription to all matching queues, including those that are created later, but not to dead-letter queues",
+	},
+	OtherQueueWildcard,
+	DeadLetterWildcard,
 	{
 		Name: "/queue/Consumer.<name>.VirtualTopic.<topic>", Brokers: ActiveMQ, Scope: SubscribeVirtualTopic, Handling: Supported,
 		Example: "/queue/Consumer.billing.prod.VirtualTopic.orders",
 		Text:    "a queue that receives a copy of each message of `/topic/VirtualTopic.<topic>`; the name may contain dots",
 	},
+	{
+		Name: "/queue/Consumer.<name>.VirtualTopic.<pattern>", Brokers: ActiveMQ, Scope: SubscribeVirtualTopic, Handling: Supported,
+		Example: "/queue/Consumer.billing.VirtualTopic.>", Text: "one queue that receives a copy of each message of the matching virtual topics",
+	},
+	VirtualConsumerWildcard,
 	DestinationOptions,
 	OtherOptions,
 	{

@@ -4,6 +4,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/natstomp/natstomp/test/fixture/rig"
@@ -64,6 +65,8 @@ type output struct {
 	// arguments are the queue arguments of every SUBSCRIBE. See retryFlow for retryQueue.
 	arguments  []string
 	retryQueue *output
+	// createOnce lets several flows share the output.
+	createOnce sync.Once
 
 	// These fields are guarded by the mutex of the history.
 	createdAt time.Time
@@ -202,7 +205,7 @@ func (f *flow) body(id, part string) string {
 func (f *flow) messageID(number int) string { return f.name + "#" + strconv.Itoa(number) }
 
 func (o *output) subscribeFrame(headerPairs ...string) stompclient.Frame {
-	headers := slices.Concat([]string{"ack", "client-individual", "prefetch-count", "200"}, o.arguments, headerPairs)
+	headers := slices.Concat(headerPairs, o.arguments, []string{"ack", "client-individual", "prefetch-count", "200"})
 	if strings.HasPrefix(o.destination, "/topic") {
 		headers = append(headers, "durable", "true")
 	}

@@ -46,7 +46,7 @@ type load struct {
 // startLoad creates the outputs of the permanent flows, and starts their clients.
 func startLoad(t *testing.T, addresses []string) *load {
 	t.Helper()
-	l := &load{history: newHistory(), addresses: addresses, permanent: permanentFlows(), consumerCtx: t.Context()}
+	l := &load{history: newHistory(), addresses: addresses, permanent: append(permanentFlows(), wildcardFlows()...), consumerCtx: t.Context()}
 	l.producerCtx, l.stopProducers = context.WithCancel(t.Context())
 	t.Cleanup(func() {
 		l.creators.Wait()
@@ -67,7 +67,7 @@ func (l *load) addFlow(f *flow) {
 			l.createOutput(f.forwarder)
 		}
 		for _, o := range f.outputs {
-			l.createOutput(o)
+			o.createOnce.Do(func() { l.createOutput(o) })
 		}
 		l.recordFlow(f)
 		p := &producer{history: l.history, flow: f}

@@ -165,6 +165,7 @@ func (s *scenario) createDuringFault() {
 	s.lateQueues = append(s.lateQueues, queue.outputs[0])
 	s.addFlow(queue)
 	s.addFlow(topic)
+	s.addFlow(s.lateWildcardFlow(number))
 	s.addOutput(lateOutput(number))
 }
 

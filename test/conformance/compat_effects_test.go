@@ -112,6 +112,7 @@ var conditionScripts = map[*compat.Rule]string{
 	compat.UnknownPrefix:           "topic/default-pattern",
 	compat.ManySessionNames:        "session-queue/suggested",
 	compat.InvalidValue:            "profile/activemq-values",
+	compat.OtherQueueWildcard:      "several-queues/refused",
 	compat.OtherHeader:             "foreign/activemq",
 
 	compat.ExpiryTargetNotPermitted: "arguments/not-permitted",

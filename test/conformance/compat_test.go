@@ -221,7 +221,11 @@ var deliveryPairs = map[string]struct{ send, subscribe string }{
 	"/exchange/amq.headers":       {send: "/exchange/amq.headers/any"},
 	"/exchange/amq.match":         {send: "/exchange/amq.match/any"},
 
-	"/queue/Consumer.<name>.VirtualTopic.<topic>": {send: "/topic/VirtualTopic.orders"},
+	"/queue/<name>,/queue/<name>": {send: "/queue/returns"},
+	"/queue/<pattern>":            {send: "/queue/orders.eu"},
+
+	"/queue/Consumer.<name>.VirtualTopic.<topic>":   {send: "/topic/VirtualTopic.orders"},
+	"/queue/Consumer.<name>.VirtualTopic.<pattern>": {send: "/topic/VirtualTopic.orders"},
 }
 
 // TestDestinationRows tries the example of each destination form.

@@ -58,7 +58,8 @@ var rulesByTopic = map[string][]behaviorRule{
 		{"A # inside a token is literal text.", "topic/wildcard-hash"},
 		{"The wildcards >, ** and # are allowed only as the last token.", "destination/wildcard-not-last"},
 		{"A SEND to a destination with a wildcard is rejected.", "destination/wildcard-send store/wildcard-send"},
-		{"Queues, commands, queries and connection-private destinations do not allow wildcards.", "destination/wildcard-queue rpc/wildcard-refused responder/wildcard destination/wildcard-local"},
+		{"A wildcard subscribes to all matching queues, except dead-letter queues.", "several-queues/wildcard several-queues/dead-letters"},
+		{"Commands, queries and connection-private destinations do not allow wildcards.", "rpc/wildcard-refused responder/wildcard destination/wildcard-local"},
 	},
 	"NATS subjects and bindings": {
 		{"The subject prefixes are configurable.", "destination/other-subjects destination/other-subjects-all"},

@@ -66,7 +66,8 @@ func TestNoTableRowBypassesPolicy(t *testing.T) {
 	}
 	for _, rule := range compat.Destinations {
 		for command, scope := range map[string]compat.Scope{"SEND": compat.Send, "SUBSCRIBE": compat.Subscribe} {
-			if rule.Handling != compat.Refused && rule.Scope&scope != 0 {
+			// A wildcard skips denied queues without an ERROR; see TestQueueWildcardFollowsPolicy.
+			if rule.Handling != compat.Refused && rule.Scope&scope != 0 && rule.Name != "/queue/<pattern>" {
 				s.expectFrameDenied(command, "destination", rule.Example)
 			}
 		}

@@ -132,12 +132,12 @@ func injectionAttacks() []attack {
 	addSendAndSubscribe("LF in 1.1", "1.1", `/topic/a\nPUB`, "destination")
 	for _, destination := range []string{
 		"/topic//a", "/topic/a/", "/topic/", "/topic", "//topic/a", "/", "", "/topic/a/../b", "/topic/./a", "/topic/a/.", "/queue//a", "/queue/",
-		"/topic/a*", "/topic/>/a", "/topic/a>", "/queue/*", "/queue/>", "/queue/#",
+		"/topic/a*", "/topic/>/a", "/topic/a>", "/queue/dlq/*", "/queue/dlq/>", "/queue/dlq/#",
 		"/topic/" + strings.Repeat("a/", 32) + "a", "/topic/" + strings.Repeat("x", 506), "/queue/" + strings.Repeat("x", 100_000)[:506],
 		"/exchange/amq.other/b", "/amq/queue//a", "/reply-queue/amq.gen-a", "/dsub/a", "/user/a", "/topic/a,/reply/b", "/queue/a?b",
 	} {
 		want := "destination"
-		if destination == "/queue/*" || destination == "/queue/>" || destination == "/queue/#" {
+		if strings.HasPrefix(destination, "/queue/dlq/") {
 			want = "wildcard"
 		}
 		addSendAndSubscribe(fmt.Sprintf("%.40q", destination), "1.2", destination, want)

@@ -68,6 +68,10 @@ func (b natsBackend) SubscribeQueue(req queue.SubscribeRequest) (Pull, error) {
 	return asPull(b.Queues.Subscribe(req))
 }
 
+func (b natsBackend) MatchQueues(patterns []string, after uint64) queue.Matches {
+	return b.Queues.Match(patterns, after)
+}
+
 func (b natsBackend) BrowseQueue(req queue.BrowseRequest) (Pull, error) {
 	return asPull(b.Queues.Browse(req))
 }

@@ -25,6 +25,7 @@ type ackRequest struct {
 	delay       time.Duration // the x-delay header of a NACK
 	hasDelay    bool
 	noRequeue   bool // a NACK that dead-letters the message at once
+	isImplied   bool // the frame names a later message of another queue; see withImpliedAcks
 }
 
 // handleAck handles ACK and NACK. It asks JetStream for a confirmation only if the frame has a receipt header. If an
@@ -45,6 +46,9 @@ func (c *Conn) handleAck(f *frame.Frame) error {
 		c.env.Stats.LateAcks.Add(1)
 		c.sendReceipt(receiptID)
 		return nil
+	}
+	if ack.coversOtherQueues() {
+		return c.ackAcrossQueues(ack, receiptID)
 	}
 	var buf []stream.Delivery
 	// Reuse c.ackBuf to save an allocation. That is safe only for an ACK without a receipt header, because such an ACK
@@ -157,7 +161,7 @@ func (c *Conn) removeUnacked(ack ackRequest, dst []stream.Delivery) ([]stream.De
 		return nil, ack.unknownMessageError()
 	}
 	if s.consumer != nil {
-		s.consumer.lastAckAt = time.Now()
+		*s.consumer.lastAckTime() = time.Now()
 		return s.consumer.removeAcked(ack, dst), nil
 	}
 	if !s.ackWindow.ack(ack.msgNum, s.lastMsgNum, s.mode == ackClient) {

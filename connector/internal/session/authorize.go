@@ -55,8 +55,12 @@ func (c *Conn) auditSessionID() string {
 }
 
 // reauthorize checks that the current policy still allows subscription s. If s ends in a wildcard (a.>) and also reads
-// the parent channel (a), the policy must allow the parent too.
+// the parent channel (a), the policy must allow the parent too. The queues that a wildcard has matched are
+// subscriptions of their own, so the wildcard itself needs no permission.
 func (c *Conn) reauthorize(s *subscription) error {
+	if s.route.IsQueueWildcard() {
+		return nil
+	}
 	if c.identity.isAllowed(authz.Read, &s.route) && (s.parentTopicRoute == nil || c.identity.isAllowed(authz.Read, s.parentTopicRoute)) {
 		return nil
 	}
@@ -75,6 +79,9 @@ func (c *Conn) RecheckPermissions() {
 		if err := c.reauthorize(s); err != nil {
 			c.revokeAccess(err)
 			return
+		}
+		if s.route.IsQueueWildcard() {
+			s.listEntry().list.recheckDeniedQueues()
 		}
 	}
 }

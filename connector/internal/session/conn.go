@@ -52,12 +52,17 @@ type Conn struct {
 	lastWriteAt      time.Time
 	heartbeatBuffers [1][]byte // saves an allocation for each heart-beat
 
+	// readerMu lets the goroutine of a queueList add subscriptions as if it were the reader. The reader holds it during
+	// SUBSCRIBE, and during every frame once hasQueueWildcard is set.
+	readerMu sync.Mutex
+
 	// The reader goroutine owns the fields in this group.
-	decoder      *frame.Decoder
-	handshake    handshake // login data from the WebSocket's HTTP request; cleared after CONNECT
-	transactions transactionBuffer
-	routeCache   routeCache
-	ackBuf       [1]stream.Delivery // saves an allocation for an ACK of one message
+	hasQueueWildcard bool
+	decoder          *frame.Decoder
+	handshake        handshake // login data from the WebSocket's HTTP request; cleared after CONNECT
+	transactions     transactionBuffer
+	routeCache       routeCache
+	ackBuf           [1]stream.Delivery // saves an allocation for an ACK of one message
 	// needsNATSFlush is true once the client has sent a message that bypasses JetStream. A graceful close must then
 	// flush the NATS connection.
 	needsNATSFlush bool
@@ -172,8 +177,10 @@ func (c *Conn) serve() {
 	c.reader.MarkDone()
 	// Drop the decoder's buffer and the open transactions before the teardown, because other connections may be waiting
 	// for memory.
+	c.readerMu.Lock() // A queueList that gets this lock later sees that the reader is done.
 	c.decoder = nil
 	c.transactions.clear()
+	c.readerMu.Unlock()
 	c.heldMemory.ReleaseAll()
 	c.teardown(receiptID, err)
 	c.subscriptionMemory.Close()

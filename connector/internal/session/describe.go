@@ -50,6 +50,9 @@ func (s *subscription) describeLocked() adminapi.Subscription {
 		Ack: s.mode.String(), IsSessionQueue: s.route.IsSessionQueue, Subject: s.route.Subject, DeliveredCount: s.lastMsgNum,
 		ConsumerOptions: adminapi.ConsumerOptions{Selector: adminapi.ShortenSelector(s.selector.String())},
 	}
+	if e := s.listEntry(); e != nil {
+		d.DeliveredCount = e.deliveredCount
+	}
 	switch {
 	case s.live != nil:
 		d.DroppedMessages = s.live.droppedCount

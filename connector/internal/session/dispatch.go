@@ -25,6 +25,10 @@ func (c *Conn) handleFrame(f *frame.Frame) error {
 	if err := checkIDLengths(f, c.version, c.env.Limits.ID); err != nil {
 		return err
 	}
+	if c.hasQueueWildcard || f.Command == frame.Subscribe {
+		c.readerMu.Lock()
+		defer c.readerMu.Unlock()
+	}
 	firstSubIndex := c.subs.nextIndex()
 	if isConnect {
 		return c.refuseFrame(f, clienterr.Newf("received %s, but the client is already connected", f.Command), firstSubIndex)

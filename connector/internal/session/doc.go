@@ -33,7 +33,8 @@
 //	CONNECT, STOMP        connect.go; login.go for authentication and expiry
 //	SEND                  send.go; send_multi.go for exchanges and lists; request.go for /command and /query
 //	SUBSCRIBE             subscribe.go for topics and queues; subscribe_stored.go for durables, replays and browsers;
-//	                      responder.go for /command and /query; reply.go for /reply and /temp-*; user.go for /user
+//	                      responder.go for /command and /query; reply.go for /reply and /temp-*; user.go for /user;
+//	                      queue_list.go and queue_list_prefetch.go for lists of queues and their wildcards
 //	UNSUBSCRIBE           unsubscribe.go
 //	ACK, NACK             ack.go, dead_letter.go
 //	BEGIN, COMMIT, ABORT  transaction.go

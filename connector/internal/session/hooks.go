@@ -329,7 +329,7 @@ func (s *subscription) notifyUnsubscribed() {
 // notifyAckedOrNacked calls the AckedOrNacked hook for an ACK or NACK. It skips an ack whose messages had already been
 // requeued.
 func (a ackRequest) notifyAckedOrNacked(deliveries []stream.Delivery) {
-	if h := a.sub.conn.hooks; h.AckedOrNacked != nil && (len(deliveries) > 0 || a.sub.consumer == nil) {
+	if h := a.sub.conn.hooks; h.AckedOrNacked != nil && !a.isImplied && (len(deliveries) > 0 || a.sub.consumer == nil) {
 		a.sub.conn.notifyHook("Settled", func() { h.AckedOrNacked(a.sub.conn, a.sub.snapshot(), a.messageID(), !a.isNack) })
 	}
 }

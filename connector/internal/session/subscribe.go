@@ -21,6 +21,9 @@ import (
 // maxAckWait is the largest x-ack-wait that a SUBSCRIBE may request.
 const maxAckWait = 24 * time.Hour
 
+// listScopes are the kinds of subscription that can be entries of a list.
+const listScopes = compat.SubscribeTopic | compat.SubscribeQueue | compat.SubscribeVirtualTopic
+
 // handleSubscribe handles SUBSCRIBE. The RECEIPT is sent before the first MESSAGE.
 func (c *Conn) handleSubscribe(f *frame.Frame) error {
 	destination, err := headers.Required(f, "destination")
@@ -44,9 +47,10 @@ func (c *Conn) handleSubscribe(f *frame.Frame) error {
 	return c.subscribeDestinations(f, key, destinations)
 }
 
-// subscribeDestinations subscribes to one destination, or to the topics of a comma-separated list. Each topic gets its
-// own subscription, which is authorized and counted against the limits like any other. The later subscriptions pass
-// their messages to the first, so the client sees one id, one prefetch window and one sequence of messages to ack.
+// subscribeDestinations subscribes to one destination, or to the topics or the queues of a comma-separated list. Each
+// entry gets its own subscription, which is authorized and counted against the limits like any other. The client sees
+// one id, one prefetch window and one sequence of messages to ack. To that end, later topics pass their messages to the
+// first, and queues form a queueList.
 func (c *Conn) subscribeDestinations(f *frame.Frame, key string, destinations [][]byte) (err error) {
 	var subs []*subscription
 	var scope compat.Scope
@@ -70,10 +74,11 @@ func (c *Conn) subscribeDestinations(f *frame.Frame, key string, destinations []
 		if s, scope, err = c.prepareSubscription(f, key, route, destination); err != nil {
 			return err
 		}
-		if subs = append(subs, s); len(destinations) > 1 && scope != compat.SubscribeTopic {
-			return headers.RefuseDestination(compat.QueueList, headers.Destination(f.Headers))
+		subs = append(subs, s)
+		if len(destinations) > 1 && (scope&listScopes == 0 || route.Pattern != subs[0].route.Pattern) {
+			return headers.RefuseDestination(compat.OtherList, headers.Destination(f.Headers))
 		}
-		if len(subs) > 1 {
+		if len(subs) > 1 && s.live != nil {
 			s.key, s.live.replacedBy = listEntryKey(key, len(subs)-1), subs[0].live
 		}
 	}
@@ -92,8 +97,10 @@ func (c *Conn) subscribeDestinations(f *frame.Frame, key string, destinations []
 // prepareSubscription checks the permission and the headers for one destination of a SUBSCRIBE, and returns a
 // subscription that has not started yet. It already counts against the limits; see releaseLimits.
 func (c *Conn) prepareSubscription(f *frame.Frame, key string, route router.Route, destination []byte) (*subscription, compat.Scope, error) {
-	if err := c.authorizeRead(&route, destination); err != nil {
-		return nil, 0, err
+	if !route.IsQueueWildcard() { // queueList.mayRead checks each matching queue.
+		if err := c.authorizeRead(&route, destination); err != nil {
+			return nil, 0, err
+		}
 	}
 	if name, _, ok := router.ExchangeOf(route); ok && c.env.Exchanges[name] != nil &&
 		!c.env.Exchanges[name].AcceptsSubscribers() {
@@ -104,29 +111,37 @@ func (c *Conn) prepareSubscription(f *frame.Frame, key string, route router.Rout
 	if err != nil {
 		return nil, 0, err
 	}
+	if route.Wildcard && scope&compat.OtherQueueWildcard.Scope != 0 {
+		return nil, 0, headers.RefuseDestination(compat.OtherQueueWildcard, destination)
+	}
 	if err := headers.CheckDestination(destination, &route, scope, c.warn); err != nil {
 		return nil, 0, err
 	}
 	c.warnIfNoDeadLettersArrive(&route, destination)
 	c.suggestSessionQueues(&route, scope)
 	s := c.newSubscription(scope, key, route, string(destination))
+	return s, scope, s.prepare(f, scope)
+}
+
+// prepare applies the headers of the SUBSCRIBE f that all kinds of subscription have, and counts s against the limits.
+func (s *subscription) prepare(f *frame.Frame, scope compat.Scope) error {
 	s.wantsJSON = strings.HasSuffix(strings.ToLower(f.Get("transformation")), "json")
 	if err := s.parseAckOptions(f); err != nil {
-		return nil, 0, err
+		return err
 	}
 	s.initFramePrefix()
 	if err := s.parseSelector(f); err != nil {
-		return nil, 0, err
+		return err
 	}
-	group, _ := headers.GroupName(f, c.identity.userName, &route) // subscribeTopics reports an invalid name.
+	group, _ := headers.GroupName(f, s.conn.identity.userName, &s.route) // subscribeTopics reports an invalid name.
 	if err := s.reserveMemory(scope&(storedScopes|compat.SubscribeBrowser) != 0, group); err != nil {
-		return nil, 0, err
+		return err
 	}
-	if err := s.acquireSubscriberSlot(); err != nil {
+	err := s.acquireSubscriberSlot()
+	if err != nil {
 		s.releaseLimits()
-		return nil, 0, err
 	}
-	return s, scope, nil
+	return err
 }
 
 // checkSubscribeHeaders determines the kind of subscription, and refuses or warns about the headers that do not apply
@@ -170,8 +185,11 @@ func (c *Conn) newSubscription(scope compat.Scope, key string, route router.Rout
 	return s
 }
 
-// startSubscription starts the subscriptions of a SUBSCRIBE. There are several only for a list of topics.
+// startSubscription starts the subscriptions of a SUBSCRIBE. There are several only for a list.
 func (c *Conn) startSubscription(f *frame.Frame, subs []*subscription, scope compat.Scope) error {
+	if len(subs) > 1 && scope != compat.SubscribeTopic || subs[0].route.IsQueueWildcard() {
+		return c.subscribeQueueList(f, subs)
+	}
 	switch s := subs[0]; scope {
 	case compat.SubscribeTopic:
 		return c.subscribeTopics(f, subs)
@@ -188,11 +206,15 @@ func (c *Conn) startSubscription(f *frame.Frame, subs []*subscription, scope com
 	case compat.SubscribeDurable:
 		return c.subscribeDurable(f, s.consumer)
 	case compat.SubscribeVirtualTopic:
-		return c.subscribeVirtualTopic(f, s.consumer)
+		return c.subscribePull(f, s.consumer, c.virtualTopicOpener(s.consumer))
 	case compat.SubscribeBoundConsumer:
 		return c.subscribePull(f, s.consumer, c.queueOpener(nil))
 	default:
-		return c.subscribeQueue(f, s.consumer)
+		openPull, err := c.prepareQueue(f, s.consumer)
+		if err != nil {
+			return err
+		}
+		return c.subscribePull(f, s.consumer, openPull)
 	}
 }
 
@@ -248,7 +270,7 @@ func (c *Conn) destinationHeader(route router.Route, destination, key string) st
 		return destination // One entry of a list.
 	case repeatsDestination:
 		return key[1:]
-	case route.Wildcard:
+	case route.Wildcard && (route.Pattern != router.Queues || route.IsQueueWildcard()):
 		return ""
 	}
 	return route.MessageDestination(destination)
@@ -292,15 +314,17 @@ func (c *Conn) subscribeTopics(f *frame.Frame, subs []*subscription) (err error)
 	return nil
 }
 
-// subscribeQueue subscribes to a queue as a consumer.
-func (c *Conn) subscribeQueue(f *frame.Frame, s *consumerSubscription) error {
-	setting := resolve.QueueSettingFor(&c.env.Queues, s.route.Channel)
-	arguments, err := c.parseQueueArguments(f, &s.route, "")
-	if err != nil {
-		return err
-	}
+// prepareQueue prepares s to consume from a queue, and returns its pullOpener.
+func (c *Conn) prepareQueue(f *frame.Frame, s *consumerSubscription) (pullOpener, error) {
+	s.applyQueueSetting()
+	arguments, err := c.parseQueueArguments(f, &s.route, s.rawDestination)
+	return c.queueOpener(arguments), err
+}
+
+// applyQueueSetting gives s the ack timeout and the limit on deliveries that are configured for its queue.
+func (s *consumerSubscription) applyQueueSetting() {
+	setting := resolve.QueueSettingFor(&s.conn.env.Queues, s.route.Channel)
 	s.ackWait, s.maxDeliveries = setting.AckTimeout, setting.MaxDeliveries
-	return c.subscribePull(f, s, c.queueOpener(arguments))
 }
 
 // pullOpener starts fetching messages from a queue, a durable subscription or an existing JetStream consumer. req lacks
@@ -318,26 +342,13 @@ func (c *Conn) queueOpener(arguments *queue.ArgumentsRequest) pullOpener {
 
 // subscribePull starts a consumer, which gets its messages from openPull.
 func (c *Conn) subscribePull(f *frame.Frame, s *consumerSubscription, openPull pullOpener) error {
-	var err error
-	if s.prefetch, err = c.parsePrefetch(f, s.mode); err != nil {
+	req, err := s.parsePullOptions(f)
+	if err != nil {
 		return err
 	}
-	if ackWait, ok, err := headers.Milliseconds(f, "x-ack-wait", time.Second, maxAckWait); err != nil {
-		return err
-	} else if ok {
-		s.ackWait = ackWait
-	}
-	deliveryOpts := s.storedDeliveryOptions(f)
-	if err := s.parseDispatchOptions(f, &deliveryOpts); err != nil {
-		return err
-	}
-	receiptID := c.receiptIDOf(f)
 	s.awaitsReceipt = true
-	receiptSlot := c.reserveReceipt(receiptID, 0, s.startDelivery)
-	policy := stream.AckTimeoutPolicy{CheckInterval: ackCheckInterval(s.ackWait), RedeliveryDelay: s.redeliveryDelay}
-	pull, err := openPull(queue.SubscribeRequest{
-		Route: s.route, DeliveryOptions: deliveryOpts, MaxUnacked: s.prefetch, AckTimeout: policy, Receiver: s,
-	})
+	receiptSlot := c.reserveReceipt(c.receiptIDOf(f), 0, s.startDelivery)
+	pull, err := openPull(req)
 	if err != nil {
 		return c.failReservedFrame(receiptSlot, err)
 	}
@@ -345,6 +356,24 @@ func (c *Conn) subscribePull(f *frame.Frame, s *consumerSubscription, openPull p
 	c.registerSubscription(&s.subscription)
 	c.completeReceipt(receiptSlot, nil)
 	return nil
+}
+
+// parsePullOptions applies the headers of the SUBSCRIBE f to a consumer, and returns the argument for its pullOpener.
+func (s *consumerSubscription) parsePullOptions(f *frame.Frame) (req queue.SubscribeRequest, err error) {
+	if s.prefetch, err = s.conn.parsePrefetch(f, s.mode); err != nil {
+		return req, err
+	}
+	if ackWait, ok, err := headers.Milliseconds(f, "x-ack-wait", time.Second, maxAckWait); err != nil {
+		return req, err
+	} else if ok {
+		s.ackWait = ackWait
+	}
+	req = queue.SubscribeRequest{
+		Route: s.route, DeliveryOptions: s.storedDeliveryOptions(f), MaxUnacked: s.prefetch, Receiver: s,
+		AckTimeout: stream.AckTimeoutPolicy{CheckInterval: ackCheckInterval(s.ackWait), RedeliveryDelay: s.redeliveryDelay},
+	}
+	err = s.parseDispatchOptions(f, &req.DeliveryOptions)
+	return req, err
 }
 
 // ackCheckInterval returns how often to check for ack timeouts: a tenth of ackWait, between 100 ms and 5 s. The

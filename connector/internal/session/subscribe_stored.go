@@ -3,6 +3,7 @@ package session
 import (
 	"errors"
 
+	"github.com/natstomp/natstomp/authz"
 	"github.com/natstomp/natstomp/bridge/queue"
 	"github.com/natstomp/natstomp/bridge/storedtopic"
 	"github.com/natstomp/natstomp/bridge/stream"
@@ -145,16 +146,24 @@ func (c *Conn) subscribeOrdered(f *frame.Frame, s *storedSubscription) error {
 	return nil
 }
 
-// subscribeVirtualTopic subscribes to the consumer queue of an ActiveMQ virtual topic. That queue is a durable
-// subscription to the topic, shared by all of the queue's subscribers.
-func (c *Conn) subscribeVirtualTopic(f *frame.Frame, s *consumerSubscription) error {
-	topic, _ := c.env.Router.VirtualTopic(s.route)
+// virtualTopicOpener returns the pullOpener for the consumer queue of an ActiveMQ virtual topic, or nil if s has
+// another destination. That queue is a durable subscription to the topic, shared by all of the queue's subscribers.
+func (c *Conn) virtualTopicOpener(s *consumerSubscription) pullOpener {
+	topic, isVirtual := c.env.Router.VirtualTopic(s.route)
+	if !isVirtual {
+		return nil
+	}
 	id := storedtopic.DurableID{Name: s.route.Channel, IsVirtualTopicQueue: true, Owner: c.identity.shareOwner}
-	return c.subscribePull(f, s, func(pullReq queue.SubscribeRequest) (backend.Pull, error) {
+	return func(pullReq queue.SubscribeRequest) (backend.Pull, error) {
 		if !c.waitForEarlierFrames() {
 			return nil, errAlreadyFailed
 		}
-		pullReq.Route = topic
-		return c.env.Backend.SubscribeDurable(durableRequest(pullReq, id))
-	})
+		req := durableRequest(pullReq, id)
+		req.Route = topic
+		parent, hasParent := c.env.Router.ParentRoute(s.route)
+		if parentTopic, ok := c.env.Router.VirtualTopic(parent); hasParent && ok && c.identity.isAllowed(authz.Read, &parent) {
+			s.parentTopicRoute, req.ParentSubject = &parent, parentTopic.Subject
+		}
+		return c.env.Backend.SubscribeDurable(req)
+	}
 }

@@ -176,7 +176,7 @@ func (s *subscription) closeBackend() {
 		s.reply.closeAddress()
 	case s.live != nil:
 		s.live.unsubscribe()
-	default:
+	case s.stored.pull != nil: // The wildcard of a queueList has none.
 		s.stored.stopPull()
 	}
 }
@@ -189,6 +189,14 @@ func (s *subscription) isLiveTopic() bool { return s.live != nil && s.live.topic
 
 // isNoLocal reports whether s skips the messages of its own connection.
 func (s *subscription) isNoLocal() bool { return s.live != nil && s.live.noLocal }
+
+// listEntry returns the state of s within its queueList, or nil if it is not part of one.
+func (s *subscription) listEntry() *listEntry {
+	if s.consumer == nil {
+		return nil
+	}
+	return s.consumer.entry
+}
 
 // durableID returns the durable subscription that s is attached to, or the zero value.
 func (s *subscription) durableID() storedtopic.DurableID {

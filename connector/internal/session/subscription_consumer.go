@@ -30,6 +30,7 @@ type consumerSubscription struct {
 	// priority and isExclusive apply only to queues, and are kept for the admin API.
 	priority    int
 	isExclusive bool
+	entry       *listEntry // nil unless the subscription is part of a queueList
 
 	// Guarded by conn.mu.
 	pendingAcks map[uint64]pendingAck // deliveries that await the client's ack, by message number
@@ -72,11 +73,15 @@ func (s *consumerSubscription) Credit(requestedCount int) (maxMessages, maxBytes
 		return 0, 0
 	}
 	s.refusedMsgSize = 0
-	if isFull {
+	freePrefetch := s.freePrefetch()
+	if s.entry != nil {
+		freePrefetch = s.entry.list.prefetch.credit(s.entry, requestedCount)
+	}
+	if isFull && (s.entry == nil || freePrefetch > 0) {
 		return s.shareCredit(1-requestedCount, s.freeOutboxBytes(), minPullBytes) // See tryAdmitMessage.
 	}
 	unackedRoom, unackedRoomBytes := c.credit.unackedRoom()
-	maxMessages = min(s.freePrefetch(), unackedRoom) - requestedCount
+	maxMessages = min(freePrefetch, unackedRoom) - requestedCount
 	return s.shareCredit(maxMessages, min(s.freeOutboxBytes(), unackedRoomBytes), min(minPullBytes, unackedRoomBytes))
 }
 
@@ -107,7 +112,7 @@ func (s *consumerSubscription) acceptQueueMessage(headersAndBody []byte, d strea
 	c := s.conn
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if s.isClosedLocked() || !s.tryAdmitMessage(d.Size) || d.IsReplay && !c.chargeReplay(len(headersAndBody)) {
+	if s.isClosedLocked() || !s.tryAdmit(d) || d.IsReplay && !c.chargeReplay(len(headersAndBody)) {
 		return false
 	}
 	c.outbox.commitPulled(append(s.appendDeliveryHeaders(c.outbox.buffer(s.maxDeliveryHeadersSize()+len(headersAndBody)), d.Origin), headersAndBody...))
@@ -122,6 +127,14 @@ func (s *consumerSubscription) acceptQueueMessage(headersAndBody []byte, d strea
 		}
 	}
 	return true
+}
+
+// tryAdmit is like tryAdmitMessage, but also applies the prefetch of a queueList.
+func (s *consumerSubscription) tryAdmit(d stream.Delivery) bool {
+	if s.entry != nil {
+		return s.entry.list.prefetch.tryAdmit(s.entry, d)
+	}
+	return s.tryAdmitMessage(d.Size)
 }
 
 // tryAdmitMessage reports whether a fetched message of size bytes fits within the connection's limits on unacked
@@ -158,7 +171,7 @@ func (s *consumerSubscription) CheckAckTimeouts(now time.Time) (stillUnacked, ex
 	for n, p := range s.pendingAcks {
 		// A message does not time out while the client keeps acking other messages, because it may still be waiting in
 		// the client's prefetch buffer.
-		if s.ackWait == 0 || now.Sub(p.deliveredAt) < s.ackWait || now.Sub(s.lastAckAt) < s.ackWait {
+		if s.ackWait == 0 || now.Sub(p.deliveredAt) < s.ackWait || now.Sub(*s.lastAckTime()) < s.ackWait {
 			stillUnacked = append(stillUnacked, p.delivery)
 			continue
 		}
@@ -178,6 +191,14 @@ func (s *consumerSubscription) CheckAckTimeouts(now time.Time) (stillUnacked, ex
 		s.timedOutMsgNums = append(s.timedOutMsgNums[:0], s.timedOutMsgNums[excessCount:]...)
 	}
 	return stillUnacked, expired
+}
+
+// lastAckTime points to the time of the client's last ACK or NACK for the subscription. The caller holds conn.mu.
+func (s *consumerSubscription) lastAckTime() *time.Time {
+	if s.entry != nil {
+		return &s.entry.list.prefetch.lastAckAt
+	}
+	return &s.lastAckAt
 }
 
 // removeAcked removes the messages that ack applies to, and appends their deliveries to dst, oldest first. It accepts
@@ -214,6 +235,10 @@ func (s *consumerSubscription) removePendingAck(n uint64) stream.Delivery {
 func (s *consumerSubscription) releaseCredit(d stream.Delivery) {
 	s.unackedCount--
 	s.conn.credit.removeUnacked(d.Size)
+	if s.entry != nil {
+		s.entry.list.prefetch.unackedCount--
+		s.entry.list.prefetch.passTurns()
+	}
 }
 
 // oldestUnackedAt returns when the oldest message that awaits an ACK was delivered, or the zero time if there is none.
@@ -248,10 +273,13 @@ func (s *consumerSubscription) takeUnacked() []stream.Delivery {
 // countDisconnect is called after an abrupt disconnect. It blames the oldest unacked message, which may have crashed
 // the client. A message that has been blamed queues.max_returns times is dead-lettered. The caller holds conn.mu.
 func (s *consumerSubscription) countDisconnect() {
-	if len(s.pendingAcks) == 0 || s.conn.env.Queues.MaxReturns == 0 || s.readsDLQ() {
+	if len(s.pendingAcks) == 0 || s.conn.env.Queues.MaxReturns == 0 {
 		return
 	}
 	oldestMsgNum := slices.Min(slices.Collect(maps.Keys(s.pendingAcks)))
+	if s.entry != nil && !s.entry.list.prefetch.isOldestUnacked(oldestMsgNum) || s.readsDLQ() {
+		return
+	}
 	if s.conn.env.disconnectsPerMessage.increment(s.messageKeyOf(s.pendingAcks[oldestMsgNum].delivery), s.conn.identity.shareOwner) >= s.conn.env.Queues.MaxReturns {
 		s.moveToDLQ(s.removePendingAck(oldestMsgNum), transaction.ReasonTooManyDisconnects, nil)
 	}

@@ -17,8 +17,8 @@ const maxClosedSubs = 256
 // subscriptionTable holds the open subscriptions of a connection, and remembers enough about the closed ones to accept
 // their late acks.
 //
-// Only the reader goroutine changes the table, and it holds Conn.mu to add or remove a subscription. Other goroutines
-// may call all and sorted while they hold Conn.mu.
+// Only the reader goroutine changes the table, or a goroutine that holds Conn.readerMu. It holds Conn.mu to add or
+// remove a subscription. Other goroutines may call all and sorted while they hold Conn.mu.
 type subscriptionTable struct {
 	byKey                   map[string]*subscription
 	byIndex                 map[uint32]*subscription
@@ -46,8 +46,13 @@ func subscriptionKey(f *frame.Frame, destination []byte) string {
 }
 
 // listEntryKey returns the key for entry n of a list, counted from 0. Entry 0 has the plain key. A client
-// cannot name the result, because a header cannot contain a NUL byte.
-func listEntryKey(key string, n int) string { return key + "\x00" + strconv.Itoa(n) }
+// cannot name the other keys, because a header cannot contain a NUL byte.
+func listEntryKey(key string, n int) string {
+	if n == 0 {
+		return key
+	}
+	return key + "\x00" + strconv.Itoa(n)
+}
 
 // replyDestKey identifies a destination that exists only on its connection: /reply, /temp-queue or /temp-topic.
 type replyDestKey struct {
@@ -145,7 +150,7 @@ func (t *subscriptionTable) findReply(route router.Route) *replySubscription {
 // findByRoute returns the only subscription to route, or nil. It ignores the entries of a list.
 func (t *subscriptionTable) findByRoute(route router.Route) (found *subscription, isAmbiguous bool) {
 	for _, s := range t.byKey {
-		if s.route != route || s.live != nil && s.live.replacedBy != nil || len(t.laterListEntries(s)) > 0 {
+		if s.route != route || t.isPartOfList(s) {
 			continue
 		}
 		if found != nil {
@@ -156,10 +161,18 @@ func (t *subscriptionTable) findByRoute(route router.Route) (found *subscription
 	return found, false
 }
 
-// laterListEntries returns the subscriptions that pass their messages to s. It is empty unless s was made from a list.
-func (t *subscriptionTable) laterListEntries(s *subscription) (entries []*subscription) {
+// isPartOfList reports whether the client subscribed to the route of s together with other destinations.
+func (t *subscriptionTable) isPartOfList(s *subscription) bool {
+	if e := s.listEntry(); e != nil {
+		return s.key != e.list.key || len(e.list.channels)-e.list.matchCount > 1
+	}
+	return s.live != nil && s.live.replacedBy != nil || len(t.listEntries(s.key)) > 1
+}
+
+// listEntries returns all subscriptions that the SUBSCRIBE with the given key has created, oldest first.
+func (t *subscriptionTable) listEntries(key string) (entries []*subscription) {
 	for {
-		entry := t.byKey[listEntryKey(s.key, len(entries)+1)]
+		entry := t.byKey[listEntryKey(key, len(entries))]
 		if entry == nil {
 			return entries
 		}

@@ -116,7 +116,7 @@ func (c *Conn) ackInTransaction(ack ackRequest, f *frame.Frame, name string) err
 		c.mu.Lock()
 		canAck := ack.sub.canAck(ack.msgNum)
 		if s := ack.sub.consumer; s != nil {
-			s.lastAckAt = time.Now()
+			*s.lastAckTime() = time.Now()
 		}
 		c.mu.Unlock()
 		if !canAck {
@@ -134,6 +134,8 @@ func (c *Conn) ackInTransaction(ack ackRequest, f *frame.Frame, name string) err
 	if ack.recordUncommittedAck() {
 		if ack.sub.live != nil {
 			ack.sub.live.releaseBacklog()
+		} else if e := ack.sub.listEntry(); e != nil {
+			e.list.prefetch.passTurns()
 		} else {
 			// The COMMIT often arrives together with the ACK. Fetching the next message in between would delay it.
 			c.reader.RunBeforeNextRead(ack.sub.stored.pull.Wake)
@@ -234,10 +236,14 @@ func (c *Conn) ackRedeliveredMessages(t *openTransaction) {
 			continue
 		}
 		c.mu.Lock()
-		deliveries, err := c.removeUnacked(op.ack, nil)
+		var p commitPlan
+		if op.ack.sub.canAck(op.ack.msgNum) {
+			p.acks = withImpliedAcks([]ackRequest{op.ack})
+			c.takeDeliveries(&p)
+		}
 		c.mu.Unlock()
-		if err == nil {
-			c.sendAcks(op.ack, deliveries)
+		for i, ack := range p.acks {
+			c.sendAcks(ack, p.deliveries[i])
 		}
 	}
 }
@@ -425,7 +431,7 @@ func frameOf(s bridge.Send) *frame.Frame {
 func (c *Conn) removeAllUnacked(p *commitPlan) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	p.stored.OldestDeliveryAt = time.Now()
+	p.acks, p.stored.OldestDeliveryAt = withImpliedAcks(p.acks), time.Now()
 	for _, ack := range p.acks {
 		switch {
 		case ack.isTooLate():
@@ -449,6 +455,12 @@ func (c *Conn) removeAllUnacked(p *commitPlan) error {
 			p.stored.IsAckOverdue = true
 		}
 	}
+	c.takeDeliveries(p)
+	return nil
+}
+
+// takeDeliveries calls removeUnacked for each ack of p, and sets p.deliveries. The caller holds c.mu.
+func (c *Conn) takeDeliveries(p *commitPlan) {
 	p.deliveries = make([][]stream.Delivery, len(p.acks))
 	for i, ack := range p.acks {
 		// The error can be ignored, because all acks have already been validated. It only means that an earlier
@@ -456,7 +468,6 @@ func (c *Conn) removeAllUnacked(p *commitPlan) error {
 		p.deliveries[i], _ = c.removeUnacked(ack, nil)
 		ack.pausePull(p.deliveries[i])
 	}
-	return nil
 }
 
 // sendPlannedAcks sends the acks in remainingAcks to JetStream, and then calls the AckedOrNacked hook for every ack in

@@ -32,30 +32,36 @@ func (c *Conn) handleUnsubscribe(f *frame.Frame) error {
 	if err != nil {
 		return err
 	}
-	c.closeSubscription(s)
-	for _, entry := range c.subs.laterListEntries(s) {
+	subs := c.subs.listEntries(s.key)
+	for _, entry := range subs {
 		c.closeSubscription(entry)
-		entry.closeBackend()
-		entry.notifyUnsubscribed()
 	}
 	receiptSlot := c.reserveReceipt(c.receiptIDOf(f), 0, nil)
-	if s.isLiveTopic() {
-		// The subscription no longer counts against any limit, so it must leave NATS before the next SUBSCRIBE.
-		s.closeBackend()
-		s.notifyUnsubscribed()
-		c.completeReceipt(receiptSlot, nil)
-		return nil
-	}
-	done := stream.CallAfterNResults(2, func(error) { c.completeReceipt(receiptSlot, nil) })
-	// Requeue the unacked messages on another goroutine. The requeue then runs at the same time as the Unsubscribed
-	// hook, and a slow hook cannot delay it.
-	c.runInBackground(func() {
-		s.closeBackend()
-		done(nil)
-	})
-	s.notifyUnsubscribed()
-	done(nil)
+	c.finishUnsubscribe(subs, func(error) { c.completeReceipt(receiptSlot, nil) })
 	return nil
+}
+
+// finishUnsubscribe calls closeBackend and the Unsubscribed hook for closed subscriptions, and then done.
+func (c *Conn) finishUnsubscribe(subs []*subscription, done func(error)) {
+	done = stream.CallAfterNResults(len(subs)+1, done)
+	for _, s := range subs {
+		closeBackend := func() {
+			s.closeBackend()
+			done(nil)
+		}
+		if s.isLiveTopic() {
+			// The subscription no longer counts against any limit, so it must leave NATS before the next SUBSCRIBE.
+			closeBackend()
+		} else {
+			// Requeue the unacked messages on another goroutine. The requeue then runs at the same time as the
+			// Unsubscribed hook, and a slow hook cannot delay it.
+			c.runInBackground(closeBackend)
+		}
+	}
+	for _, s := range subs {
+		s.notifyUnsubscribed()
+	}
+	done(nil)
 }
 
 // findSubscription returns the subscription that an UNSUBSCRIBE names: by id, or by destination if that is unambiguous.
@@ -102,6 +108,9 @@ func (c *Conn) removeSubscription(s *subscription) {
 	c.subs.remove(s)
 	c.mu.Unlock()
 	s.releaseLimits()
+	if e := s.listEntry(); e != nil && s.key == e.list.key {
+		close(e.list.unsubscribed)
+	}
 }
 
 // supportsDurables reports whether destinations of pattern p can have durable subscriptions.

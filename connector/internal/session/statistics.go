@@ -11,6 +11,7 @@ import (
 
 	"github.com/natstomp/natstomp/authz"
 	"github.com/natstomp/natstomp/bridge/message"
+	"github.com/natstomp/natstomp/bridge/queue"
 	"github.com/natstomp/natstomp/connector/frame"
 	"github.com/natstomp/natstomp/connector/internal/clienterr"
 	"github.com/natstomp/natstomp/connector/internal/headers"
@@ -118,9 +119,7 @@ func (c *Conn) readStatistics(nameList []byte) (matches []metrics.Queue, _ error
 		return nil, errAlreadyFailed
 	}
 	for _, q := range queues {
-		i := slices.IndexFunc(patterns, func(p router.Route) bool { // As on ActiveMQ, "a.>" also matches "a".
-			return router.Covers(p.Channel, q.Name) || router.Covers(strings.TrimSuffix(p.Channel, ".>"), q.Name)
-		})
+		i := slices.IndexFunc(patterns, func(p router.Route) bool { return queue.MatchesWildcard(p.Channel, q.Name) })
 		target := exchange.Target{Route: router.Route{Pattern: router.Queues, Channel: q.Name}}
 		if i >= 0 && (!patterns[i].Wildcard || c.isPermitted(authz.Read, target)) {
 			matches = append(matches, q)

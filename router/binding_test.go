@@ -105,7 +105,7 @@ func TestDeliveryDestinationWithBindings(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if got, ok := r.DeliveryDestination(route, tt.subject, route.UsesDotSeparators(tt.destination)); got != tt.want || ok != (tt.want != "") {
+		if got, ok := r.DeliveryDestination(route, tt.subject, route.UsesDotSeparators(tt.destination, false)); got != tt.want || ok != (tt.want != "") {
 			t.Errorf("%s, %q: got %q, %t, want %q", tt.destination, tt.subject, got, ok, tt.want)
 		}
 	}

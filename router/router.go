@@ -118,10 +118,11 @@ func (r Route) MessageDestination(originalDestination string) string {
 }
 
 // UsesDotSeparators reports whether a destination separates its tokens with dots (/topic/a.b) rather than slashes
-// (/topic/a/b). originalDestination is the destination that r was parsed from.
-func (r Route) UsesDotSeparators(originalDestination string) bool {
+// (/topic/a/b). originalDestination is the destination that r was parsed from. If it has only one token, the result is
+// prefersDots.
+func (r Route) UsesDotSeparators(originalDestination string, prefersDots bool) bool {
 	channel := r.MessageDestination(originalDestination)[len(r.Prefix()):]
-	return strings.IndexByte(channel, '.') >= 0 && strings.IndexByte(channel, '/') < 0
+	return (prefersDots || strings.IndexByte(channel, '.') >= 0) && strings.IndexByte(channel, '/') < 0
 }
 
 // Router parses destinations. It is immutable and safe for concurrent use.

@@ -81,6 +81,9 @@ func AppendHeaders(dst []byte, opts *DeliveryOptions, destination string, m *nat
 		dst = append(append(append(dst, idLinePrefix...), meta.stableID(m)...), '\n')
 	}
 	start, v, h := len(dst), opts.Version, m.Header
+	if opts.Destination == "" {
+		destination = senderSpelling(h, destination)
+	}
 	dst = frame.AppendHeader(dst, v, "destination", destination)
 	var expiresAtMillis int64
 	hasTimestamp, isDeadLetter := false, false

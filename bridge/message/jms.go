@@ -28,7 +28,7 @@ const (
 // it becomes. Neither a client nor a hook can set it, because their headers cannot contain that byte.
 var idStamp, textStamp, userStamp = []byte("\x00" + idHeader), []byte("\x00" + textHeader), []byte("\x00" + userHeader)
 
-// IsStamp reports whether name belongs to a header that NewIDStamp, TextStamp or UserStamp has returned.
+// IsStamp reports whether name belongs to a stamp, such as the header that NewIDStamp returns.
 func IsStamp[T ~string | ~[]byte](name T) bool { return len(name) > 0 && name[0] == 0 }
 
 // NewIDStamp returns the header that gives a SEND a new, random message-id.

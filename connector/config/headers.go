@@ -4,7 +4,8 @@ package config
 type Headers struct {
 	// Dialect is the set of rules by which natstomp reads the headers of client frames: "strict", "activemq" or
 	// "rabbitmq". With "strict", a malformed header line or an invalid value is an ERROR. The other dialects accept
-	// what that broker accepts, and record a compatibility warning for each value that they ignore. Default strict.
+	// what that broker accepts, and record a compatibility warning for each value that they ignore. They also spell the
+	// destination header of a MESSAGE as that broker does. Default strict.
 	Dialect string `yaml:"dialect"`
 	// UniqueSession appends the connection's ID to the session header of CONNECTED, so that the header differs between
 	// the connections of one user. Default false.

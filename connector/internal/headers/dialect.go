@@ -1,6 +1,7 @@
 package headers
 
 import (
+	"bytes"
 	"cmp"
 	"slices"
 	"strings"
@@ -30,14 +31,13 @@ var checkedPrefixes = map[Dialect][]string{
 // Interpret returns the frame from which to parse the options of f. In the strict dialect, that is f. Otherwise it is a
 // copy without the invalid values that the broker would ignore, and warn is called for each of them.
 func (d Dialect) Interpret(f *frame.Frame, warn WarnFunc) *frame.Frame {
-	prefixes, isLenient := checkedPrefixes[d]
-	if !isLenient {
+	if !d.IsForeign() {
 		return f
 	}
 	result := &frame.Frame{Command: f.Command, Headers: make([]frame.Header, 0, len(f.Headers)), Body: f.Body}
 	for _, h := range f.Headers {
 		name := string(h.Name)
-		isChecked := slices.ContainsFunc(prefixes, func(prefix string) bool { return strings.HasPrefix(name, prefix) })
+		isChecked := slices.ContainsFunc(checkedPrefixes[d], func(prefix string) bool { return strings.HasPrefix(name, prefix) })
 		if !isChecked && checkValue(f.Command, h) != nil {
 			warn(compat.InvalidValue, h.Name)
 			continue
@@ -73,4 +73,27 @@ func checkValue(command frame.Command, h frame.Header) error {
 func (d Dialect) KeepsAttachedDurable(f *frame.Frame) bool {
 	_, header, _ := lookup(f, "durable-subscription-name")
 	return d == ActiveMQ && strings.HasPrefix(header, "activemq.")
+}
+
+// StampSpelling records the destination of a SEND to a topic whose name has a slash. The other brokers never change a
+// name, so in their dialects a wildcard subscriber sees it as it was sent.
+func (d Dialect) StampSpelling(f *frame.Frame, destination []byte) {
+	if !d.IsForeign() {
+		return
+	}
+	if _, name, isTopic := bytes.Cut(destination, []byte("/topic/")); isTopic && bytes.IndexByte(name, '/') >= 0 {
+		f.Headers = append(f.Headers, message.SpellingStamp(destination))
+	}
+}
+
+// IsForeign reports whether d is the dialect of another broker.
+func (d Dialect) IsForeign() bool { return d == ActiveMQ || d == RabbitMQ }
+
+// TrimQueueSlash turns /queue//a into /queue/a in ActiveMQ's dialect. That is how ActiveMQ spells the destination /a in
+// a MESSAGE, and clients send to it.
+func (d Dialect) TrimQueueSlash(destination string) string {
+	if name, ok := strings.CutPrefix(destination, "/queue//"); ok && d == ActiveMQ {
+		return "/queue/" + name
+	}
+	return destination
 }

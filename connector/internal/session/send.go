@@ -44,6 +44,7 @@ func (c *Conn) handleSend(f *frame.Frame) error {
 			return err
 		}
 	}
+	c.env.Dialect.StampSpelling(f, destination)
 	if c.env.IsJMS {
 		headers.StampJMS(f)
 	}
@@ -261,7 +262,7 @@ func (c *Conn) parseDestination(destination []byte, use router.Use) (router.Rout
 	if limit := c.env.Limits.Destination; limit > 0 && len(destination) > limit && router.CountedLength(string(destination)) > limit {
 		return router.Route{}, clienterr.Newf("destination too long, limits.destination is %d (got %d)", limit, len(destination))
 	}
-	route, err := c.env.Exchanges.ParseDestination(c.env.Router, string(destination), use)
+	route, err := c.env.Exchanges.ParseDestination(c.env.Router, c.env.Dialect.TrimQueueSlash(string(destination)), use)
 	if err != nil {
 		return route, err
 	}

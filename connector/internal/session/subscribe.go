@@ -272,6 +272,8 @@ func (c *Conn) destinationHeader(route router.Route, destination, key string) st
 		return key[1:]
 	case route.Wildcard && (route.Pattern != router.Queues || route.IsQueueWildcard()):
 		return ""
+	case c.env.Dialect == headers.ActiveMQ && route.Pattern == router.Queues && destination[0] == '/' && c.env.Router.UsesDefaultPattern(destination):
+		return route.Prefix() + router.TrimOptions(destination) // The slash is part of the name on ActiveMQ.
 	}
 	return route.MessageDestination(destination)
 }

@@ -94,7 +94,7 @@ const HistorySubscriptionID = "history"
 // deliveryOptions returns the selector and the encoding options for the subscription's messages. If the client wrote
 // its wildcard with dots, the destination headers use dots too, as clients of ActiveMQ and RabbitMQ expect.
 func (s *subscription) deliveryOptions() message.DeliveryOptions {
-	usesDotSeparator := s.destination == "" && s.route.UsesDotSeparators(s.rawDestination)
+	usesDotSeparator := s.destination == "" && s.route.UsesDotSeparators(s.rawDestination, s.conn.env.Dialect.IsForeign())
 	return message.DeliveryOptions{
 		Version: s.conn.version, Destination: s.destination, UseDotSeparator: usesDotSeparator, Selector: s.selector, Account: s.conn.workAccount,
 		Defaults: s.conn.env.MessageDefaults, IsJMS: s.hasStableIDs(),

@@ -53,17 +53,20 @@ var propertyRules = slices.Concat(
 		Scope: sendAnyQueue | SendTopicStore, Handling: Warned, Example: "1", Text: brokerHeaderAdvice,
 	}, "x-delivery-count", "x-dead-letter-from", "x-dead-letter-reason"),
 	forEach(Rule{
-		Scope: SendTopic | SendRequest, Handling: Forwarded, Example: "1", Text: "subscribers receive the header, unless they read a stored copy",
+		Scope: SendTopic | SendRequest, Handling: Forwarded, Example: "1",
+		Text: "subscribers receive the header, unless they read a stored copy",
 	}, "x-delivery-count", "x-dead-letter-from", "x-dead-letter-reason"),
 	forEach(Rule{Scope: SendRequest, Handling: Warned, Example: "1", Text: brokerHeaderAdvice}, "x-deadline"),
 	forEach(Rule{
 		Scope: Send &^ SendRequest, Handling: Forwarded, Example: "1", Text: "subscribers receive the header unchanged",
 	}, "x-deadline"),
 	forEach(Rule{
-		Scope: Send, Handling: Forwarded, Example: "1", Text: "subscribers receive the header, except in the reply to `/command` or `/query`",
+		Scope: Send, Handling: Forwarded, Example: "1",
+		Text: "subscribers receive the header, except in the reply to `/command` or `/query`",
 	}, "x-error", "x-error-code", "x-error-text", "x-executed"),
 	forEach(Rule{
-		Brokers: AllBrokers, Scope: Send, Handling: Warned, Example: "a", Text: "this header holds a secret, so subscribers do not receive it",
+		Brokers: AllBrokers, Scope: Send, Handling: Warned, Example: "a",
+		Text: "this header holds a secret, so subscribers do not receive it",
 	}, "passcode"),
 	senderIdentityRules,
 )

@@ -71,6 +71,7 @@ func TestJMSXUserIDCannotBeForged(t *testing.T) {
 	t.Parallel()
 	s := startPolicyServer(t, "p, *, *, >, *, allow\n", func(cfg *connector.Config) {
 		trustLogins(cfg)
+		cfg.Headers = connector.ActiveMQProfile().Headers // This includes the lenient parser.
 		cfg.Headers.JMSXUserID = true
 		cfg.Hooks.Send = func(context.Context, *connector.Session, *connector.Message) error { return nil }
 	})

@@ -54,7 +54,7 @@ type subscription struct {
 	destination     string             // the destination header of MESSAGE frames; empty if it varies by message
 	selector        *selector.Selector // nil if all messages match
 	prefetch        int                // the maximum number of unacked messages; 0 means no limit
-	framePrefix     string             // the encoded start of each MESSAGE frame, up to the number in its message id, if any
+	framePrefix     string             // the encoded start of each MESSAGE frame, up to its message number, if any
 	ackHeaderPrefix string             // the encoded ack header without the message number; empty with ack:auto
 	// parentTopicRoute is the route of the parent topic "a" if this subscription to "a.>" also reads it, and otherwise
 	// nil.

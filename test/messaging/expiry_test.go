@@ -41,25 +41,24 @@ func expectNumbers(c *rig.Client, count int) {
 // TestExpiredMessagesMove checks that a sweep moves several batches in order, and does not touch the live message
 // behind them.
 func TestExpiredMessagesMove(t *testing.T) {
-	runOnAllDeployments(t, func(d *totalDeployment) {
-		const count = 250
-		sendExpiring(d.connect(0), count, time.Now())
-		c := d.connect(1)
-		c.Subscribe("1", "/queue/target")
-		expectNumbers(c, count)
-		c.Subscribe("2", "/queue/source")
-		if f := c.ExpectMessage("live"); f.Get("x-delivery-count") != "1" {
-			d.Errorf("got %s, want the first delivery", f)
-		}
-		poll.Equal(d.T, "the metric", func() (got, want any) {
-			total := 0
-			for _, n := range d.nodes {
-				value, _ := strconv.Atoi(rig.Metric(d.T, n.ListenerAddr("admin"), expiredMetric))
-				total += value
-			}
-			return total, count
-		})
-	}, withoutTotalLimit)
+	t.Parallel()
+	const count = 250
+	s := rig.Start(t, func(c *connector.Config) { c.Listeners.Admin.Address = "127.0.0.1:0" })
+	c := rig.Connect(t, s.ListenerAddr("tcp"))
+	sendExpiring(c, count, time.Now())
+	c.Subscribe("1", "/queue/target")
+	expectNumbers(c, count)
+	poll.Equal(t, "the metric", func() (got, want any) { return rig.Metric(t, s.ListenerAddr("admin"), expiredMetric), strconv.Itoa(count) })
+	expectUntouchedMessage(t, c)
+}
+
+// expectUntouchedMessage checks that the last message of sendExpiring has never been delivered.
+func expectUntouchedMessage(t *testing.T, c *rig.Client) {
+	t.Helper()
+	c.Subscribe("2", "/queue/source")
+	if f := c.ExpectMessage("live"); f.Get("x-delivery-count") != "1" {
+		t.Errorf("got %s, want the first delivery", f)
+	}
 }
 
 // TestManyMessagesExpireAtOnce checks that 10,000 messages move in less than 10 s.
@@ -77,6 +76,7 @@ func TestManyMessagesExpireAtOnce(t *testing.T) {
 		} else {
 			d.Logf("the move took %v", elapsed)
 		}
+		expectUntouchedMessage(d.T, d.connect(1))
 	}, withoutTotalLimit)
 }
 

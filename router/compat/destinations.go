@@ -216,7 +216,7 @@ var nameRules = []*Rule{
 	{
 		Name: "ExpiryQueue", Brokers: Artemis, Scope: SubscribeQueue | SubscribeBrowser, Handling: Warned,
 		Channels: []string{"ExpiryQueue"}, Example: "ExpiryQueue",
-		Text: "this is an ordinary queue; natstomp deletes expired messages",
+		Text: "this is an ordinary queue; expired messages are deleted, or dead-lettered with `queues.dead_letter_expired`",
 	},
 	{
 		Name: "/queue/<address>::<queue>", Brokers: Artemis, Scope: Send | Subscribe, Handling: Warned,

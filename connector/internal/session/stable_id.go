@@ -3,7 +3,6 @@ package session
 import (
 	"hash/maphash"
 	"slices"
-	"strings"
 
 	"github.com/natstomp/natstomp/bridge/message"
 	"github.com/natstomp/natstomp/router"
@@ -73,7 +72,7 @@ func (c *Conn) resolveStableID(id, subscriptionID string) deliveryRef {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	isNamed := func(s *subscription) bool {
-		ownID, _, _ := strings.Cut(s.key, "\x00")
+		ownID := s.clientAssignedID()
 		return !s.closed && (subscriptionID == "" || ownID == "" || ownID == subscriptionID)
 	}
 	var copies []deliveryRef

@@ -35,7 +35,10 @@ func (c *Conn) handleSubscribe(f *frame.Frame) error {
 	}
 	key := subscriptionKey(f, destination)
 	if existingSub := c.subs.find(key); existingSub != nil && (!existingSub.isImplicit() || existingSub.destination != string(destination)) {
-		return clienterr.Newf("subscription %s is already in use on this connection", clienterr.Sanitize(strings.TrimPrefix(key, "\x00")))
+		if c.env.Dialect != headers.ActiveMQ || existingSub.clientAssignedID() == "" {
+			return clienterr.Newf("subscription %s is already in use on this connection", clienterr.Sanitize(strings.TrimPrefix(key, "\x00")))
+		}
+		key = c.subs.repeatKey(key)
 	}
 	if destination, err = headers.ApplyDestinationType(f, destination); err != nil {
 		return err

@@ -4,7 +4,6 @@ import (
 	"fmt"
 	"runtime/debug"
 	"strconv"
-	"strings"
 
 	"github.com/natstomp/natstomp/bridge/message"
 	"github.com/natstomp/natstomp/bridge/storedtopic"
@@ -76,8 +75,8 @@ type subscription struct {
 // initFramePrefix encodes the parts of a MESSAGE frame that are the same for all messages of the subscription.
 func (s *subscription) initFramePrefix() {
 	b := []byte("MESSAGE\n")
-	if !strings.HasPrefix(s.key, "\x00") {
-		b = frame.AppendHeader(b, s.conn.version, "subscription", s.key)
+	if id := s.clientAssignedID(); id != "" {
+		b = frame.AppendHeader(b, s.conn.version, "subscription", id)
 	}
 	if s.framePrefix = string(b); !s.hasStableIDs() {
 		s.framePrefix += "message-id:" + s.messageIDPrefix()

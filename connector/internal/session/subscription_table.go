@@ -6,6 +6,7 @@ import (
 	"maps"
 	"slices"
 	"strconv"
+	"strings"
 
 	"github.com/natstomp/natstomp/connector/frame"
 	"github.com/natstomp/natstomp/router"
@@ -23,6 +24,7 @@ type subscriptionTable struct {
 	byKey                   map[string]*subscription
 	byIndex                 map[uint32]*subscription
 	replies                 map[replyDestKey]*replySubscription // nil until it is needed
+	repeatsByID             map[string][]*subscription          // see repeatKey; oldest first, nil until it is needed
 	lastMsgNumByClosedIndex map[uint32]uint64                   // nil until it is needed
 	// maxForgottenIndex is set to lastIndex whenever lastMsgNumByClosedIndex is full and gets cleared. A late ACK for a
 	// closed subscription up to this index can no longer be validated, so it is accepted.
@@ -54,6 +56,15 @@ func listEntryKey(key string, n int) string {
 	return key + "\x00" + strconv.Itoa(n)
 }
 
+// repeatKey returns the key for the next subscription, if its id is already in use. Only ActiveMQ's dialect allows
+// that.
+func (t *subscriptionTable) repeatKey(id string) string {
+	return id + "\x00" + strconv.Itoa(int(t.nextIndex())) + repeatSuffix
+}
+
+// repeatSuffix ends a repeatKey.
+const repeatSuffix = "\x00repeat"
+
 // replyDestKey identifies a destination that exists only on its connection: /reply, /temp-queue or /temp-topic.
 type replyDestKey struct {
 	pattern router.Pattern
@@ -75,6 +86,13 @@ func (t *subscriptionTable) takeIndex() uint32 {
 
 func (t *subscriptionTable) add(s *subscription) {
 	t.byKey[s.key], t.byIndex[s.index] = s, s
+	if strings.HasSuffix(s.key, repeatSuffix) {
+		if t.repeatsByID == nil {
+			t.repeatsByID = make(map[string][]*subscription)
+		}
+		id := s.clientAssignedID()
+		t.repeatsByID[id] = append(t.repeatsByID[id], s)
+	}
 	if s.reply != nil {
 		if t.replies == nil {
 			t.replies = make(map[replyDestKey]*replySubscription)
@@ -91,6 +109,12 @@ func (t *subscriptionTable) add(s *subscription) {
 func (t *subscriptionTable) remove(s *subscription) {
 	delete(t.byKey, s.key)
 	delete(t.byIndex, s.index)
+	if id := s.clientAssignedID(); len(t.repeatsByID[id]) > 0 {
+		t.repeatsByID[id] = slices.DeleteFunc(t.repeatsByID[id], func(other *subscription) bool { return other == s })
+		if len(t.repeatsByID[id]) == 0 {
+			delete(t.repeatsByID, id)
+		}
+	}
 	if s.reply != nil {
 		delete(t.replies, replyDestKeyOf(s.route))
 	}
@@ -123,9 +147,10 @@ func (t *subscriptionTable) hasNoLocal() bool { return t.noLocalCount > 0 }
 // all returns the subscriptions in no particular order.
 func (t *subscriptionTable) all() iter.Seq[*subscription] { return maps.Values(t.byKey) }
 
-// allOrNamed returns only the subscription with the given key if there is one, and otherwise all subscriptions.
+// allOrNamed returns only the subscription with the given key if it is the only one with its id, and otherwise all
+// subscriptions.
 func (t *subscriptionTable) allOrNamed(key string) iter.Seq[*subscription] {
-	if s := t.byKey[key]; s != nil {
+	if s := t.byKey[key]; s != nil && t.repeatsByID[key] == nil {
 		return slices.Values([]*subscription{s})
 	}
 	return t.all()
@@ -136,8 +161,13 @@ func (t *subscriptionTable) sorted() []*subscription {
 	return slices.SortedFunc(t.all(), func(a, b *subscription) int { return cmp.Compare(a.index, b.index) })
 }
 
-// find returns the subscription with the given key, or nil.
-func (t *subscriptionTable) find(key string) *subscription { return t.byKey[key] }
+// find returns the subscription with the given key, or nil. If several have that id, it returns the newest.
+func (t *subscriptionTable) find(key string) *subscription {
+	if repeats := t.repeatsByID[key]; len(repeats) > 0 {
+		return repeats[len(repeats)-1]
+	}
+	return t.byKey[key]
+}
 
 // findByIndex returns the subscription with the given index, or nil.
 func (t *subscriptionTable) findByIndex(index uint32) *subscription { return t.byIndex[index] }

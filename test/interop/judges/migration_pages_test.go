@@ -18,7 +18,6 @@ var requiredDocTextBySession = map[string]string{
 	"destination/trailing-slash": "`SEND /queue/a/`",
 	"error/http":                 "natstomp speaks STOMP only",
 	"login/none-given":           "clients that send no login",
-	"subscribe/same-id-twice":    "an `id` that is already in use on the connection",
 	"topic/no-wildcard-in-name":  "`SUBSCRIBE /topic/a.b*`",
 	"transaction/twice":          "BEGIN with the name of an open transaction",
 }

@@ -11,10 +11,8 @@ import (
 
 // canContinueAfter reports whether the settings and the kind of error allow the connection to stay open.
 func (c *Conn) canContinueAfter(err error) bool {
-	return c.mayStayOpen() && clienterr.ConcernsOneFrame(err)
+	return !c.env.CloseOnError && c.transport != InProcess && clienterr.ConcernsOneFrame(err)
 }
-
-func (c *Conn) mayStayOpen() bool { return !c.env.CloseOnError && c.transport != InProcess }
 
 // couldHideLoss reports whether a message could be lost unnoticed if the server refuses f but keeps the connection.
 func (c *Conn) couldHideLoss(f *frame.Frame) bool {
@@ -57,17 +55,13 @@ func (c *Conn) refuseFrame(f *frame.Frame, err error, firstSubIndex uint32) erro
 		c.closeSubscription(s)
 		s.closeBackend()
 	}
-	c.refuseSlot(c.reserveReceipt(c.receiptIDOf(f), 0, nil), err)
-	return nil
-}
-
-// refuseSlot completes a receipt slot with an ERROR that leaves the connection open.
-func (c *Conn) refuseSlot(slot uint64, err error) {
+	slot := c.reserveReceipt(c.receiptIDOf(f), 0, nil)
 	c.mu.Lock()
 	c.receipts.find(slot).keepsConnectionOpen = true
 	c.mu.Unlock()
 	c.completeReceipt(slot, err)
 	c.logClientError(err)
+	return nil
 }
 
 // failReservedFrame completes the receipt slot of a frame that failed without any effect. The frame's handler should

@@ -9,7 +9,6 @@ import (
 
 	"github.com/natstomp/natstomp/bridge"
 	"github.com/natstomp/natstomp/bridge/message"
-	"github.com/natstomp/natstomp/bridge/stream"
 	"github.com/natstomp/natstomp/connector/frame"
 	"github.com/natstomp/natstomp/connector/internal/clienterr"
 	"github.com/natstomp/natstomp/connector/internal/headers"
@@ -117,7 +116,6 @@ func (c *Conn) sendToOneDestination(f *frame.Frame) error {
 // off. That delay is not part of the publish duration in the metrics.
 func (c *Conn) store(s bridge.Send, receiptID string) {
 	mayDeferSync := receiptID == "" && s.Route.Pattern == router.Queues && !s.Route.IsSessionQueue
-	isNamedQueueSend := receiptID != "" && s.Route.Pattern == router.Queues
 	slot := c.reserveSlot(receiptSlot{receiptID: receiptID, frameBytes: message.Size(s.Headers, s.Body)}, mayDeferSync)
 	timing := &publishTiming{timer: c.env.storeTimers[s.Route.Pattern], start: time.Now()}
 	if mayDeferSync {
@@ -125,12 +123,7 @@ func (c *Conn) store(s bridge.Send, receiptID string) {
 	}
 	c.env.Backend.SendQueue(s, c.withSpanEnd(func(err error) {
 		timing.end(err)
-		// A full queue has not stored the message, and the receipt tells the client which one it was.
-		if isNamedQueueSend && errors.Is(err, stream.ErrQueueFull) && c.mayStayOpen() {
-			c.refuseSlot(slot, err)
-		} else {
-			c.completeReceipt(slot, err)
-		}
+		c.completeReceipt(slot, err)
 	}))
 }
 

@@ -11,6 +11,7 @@ func ActiveMQProfile() Config {
 	c.Headers.MessageDefaults = []string{"expires:0", "priority:4"}
 	c.Headers.JMS = true
 	c.Limits.ConnectTimeout = 30 * time.Second
+	c.Limits.WildcardQueues = c.Limits.Queues
 	c.Queues.AckTimeout = 0
 	c.Queues.Prefetch = 1_000
 	c.Queues.DeadLetterQueue = "ActiveMQ.DLQ"

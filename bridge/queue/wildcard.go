@@ -31,8 +31,8 @@ func (m *Manager) Match(patterns []string, after uint64) Matches {
 		if !slices.ContainsFunc(patterns, func(pattern string) bool { return MatchesWildcard(pattern, q.channel) }) {
 			continue
 		}
-		if arguments := q.arguments.Load(); arguments.MessageTTL == 0 {
-			isTarget[arguments.DeadLetterQueue] = true
+		if m.expiryOf(q).TTL == 0 {
+			isTarget[q.arguments.Load().DeadLetterQueue] = true
 		}
 		if q.position > after {
 			channels = append(channels, q.channel)

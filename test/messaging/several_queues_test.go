@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"strconv"
+	"strings"
 	"testing"
 
 	queues "github.com/natstomp/natstomp/bridge/queue"
@@ -74,4 +75,20 @@ func TestWildcardSurvivesDeletedQueue(t *testing.T) {
 	}
 	c.Publish("/queue/jobs.a", "after")
 	c.ExpectMessage("after")
+}
+
+// TestQueuesResumeAfterFullOutbox checks that the queues of a list go on when the client has read its buffer empty.
+// With ack:auto, no frame of the client wakes them.
+func TestQueuesResumeAfterFullOutbox(t *testing.T) {
+	t.Parallel()
+	s := rig.Start(t, func(cfg *connector.Config) { cfg.Limits.Body, cfg.Limits.PendingBytes = 64<<10, 64<<10 })
+	c, body := rig.Connect(t, s.ListenerAddr("tcp")), strings.Repeat("x", 40<<10)
+	const count = 150
+	for i := range count {
+		c.Publish("/queue/big."+strconv.Itoa(i%3), body)
+	}
+	c.Subscribe("s", "/queue/big.*")
+	for range count {
+		c.ExpectMessage(body)
+	}
 }

@@ -94,6 +94,17 @@ func (a *creditAccount) wakePulls(except *storedSubscription) {
 	}
 }
 
+// wakePullsAfterWrite is like wakePulls, but skips the entries of a queueList unless a subscription is blocked. There
+// can be hundreds of them, and their sharedPrefetch wakes those whose turn it is.
+func (a *creditAccount) wakePullsAfterWrite() {
+	wasBlocked := a.takeBlocked()
+	for s := range a.subs {
+		if wasBlocked || s.listEntry() == nil {
+			s.pull.Wake()
+		}
+	}
+}
+
 // attachPull records p as the source of the subscription's messages.
 func (c *Conn) attachPull(s *storedSubscription, p backend.Pull) {
 	c.mu.Lock()

@@ -111,7 +111,7 @@ func (c *Conn) afterWrite(burst *burst, writtenAt time.Time) {
 	}
 	if c.credit.hasPulls() {
 		c.mu.Lock()
-		c.credit.wakePulls(nil)
+		c.credit.wakePullsAfterWrite()
 		c.mu.Unlock()
 	}
 }

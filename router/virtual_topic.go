@@ -40,6 +40,15 @@ func (r Route) VirtualTopicChannel() string {
 	return rest[nameLength+1:]
 }
 
+// VirtualTopicOfSubject returns the channel of the virtual topic that has the given subject, or "" if there is none.
+func VirtualTopicOfSubject(subject string) string {
+	_, name, isVirtual := strings.Cut(subject, virtualTopicPrefix)
+	if !isVirtual {
+		return ""
+	}
+	return unescapeSpaces(virtualTopicPrefix + name)
+}
+
 // VirtualTopic returns the virtual topic that feeds the queue of route, for example /topic/VirtualTopic.a for
 // /queue/Consumer.b.VirtualTopic.a. It returns false for any other route.
 func (r *Router) VirtualTopic(route Route) (Route, bool) {

@@ -106,7 +106,7 @@ func AppendHeaders(dst []byte, opts *DeliveryOptions, destination string, m *nat
 	if isDeadLetter {
 		dst = appendDeadLetterHeaders(dst, v, h)
 	} else if opts.IsJMS && meta.isStored() {
-		dst = appendOriginalDestination(dst, start, v, destination)
+		dst = appendOriginalDestination(dst, start, v, destination, m.Subject)
 	}
 	if opts.ShowStreamOffset && meta.isStored() {
 		dst = append(strconv.AppendUint(append(dst, "x-stream-offset:"...), meta.Sequence, 10), '\n')

@@ -2,6 +2,7 @@ package message
 
 import (
 	"bytes"
+	"cmp"
 	"crypto/rand"
 	"fmt"
 	"hash/fnv"
@@ -109,10 +110,13 @@ func NumberID(m *nats.Msg, n int) {
 
 // appendOriginalDestination appends the header that names the topic, if destination is the queue of a virtual topic.
 // dst[start:] holds the headers that the message has so far.
-func appendOriginalDestination(dst []byte, start int, v frame.Version, destination string) []byte {
+func appendOriginalDestination(dst []byte, start int, v frame.Version, destination, subject string) []byte {
 	topic := router.ParseOrigin(destination).VirtualTopicChannel()
 	if topic == "" || hasEncodedHeader(dst[start:], []byte("\noriginal-destination:")) {
 		return dst
+	}
+	if strings.ContainsAny(topic, "*>") {
+		topic = cmp.Or(router.VirtualTopicOfSubject(subject), "VirtualTopic") // "VirtualTopic.>" also matches its parent.
 	}
 	return frame.AppendHeader(dst, v, "original-destination", "/topic/"+topic)
 }

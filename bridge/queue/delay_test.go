@@ -196,7 +196,7 @@ func TestMessageExpiry(t *testing.T) {
 	if got := node.Stats().ExpiredMessages; got != 4 {
 		t.Errorf("expired: got %d, want 4", got)
 	}
-	if queueExists(node, "dead") {
+	if node.StreamMessageCount(queue.StreamName("dead")) > 0 {
 		t.Error("an expired message was stored")
 	}
 	sentAt := time.Now()

@@ -27,10 +27,13 @@ const (
 const (
 	// ExpiredReason is the reason of a dead letter that has expired in its queue.
 	ExpiredReason = "expired"
-	// After maxConsecutiveExpiries, a message no longer expires in a queue that would pass it on. It would otherwise
-	// circle forever between queues that have a TTL and are each other's targets.
+	// maxConsecutiveExpiries is how often in a row an expired message may move to the target of its queue.
 	maxConsecutiveExpiries = 16
 )
+
+// IsCircling reports whether the result of DeadLetterHeaders belongs to a message that has expired too often in a row.
+// It would move forever between queues that have a TTL and are each other's targets.
+func IsCircling(h nats.Header) bool { return intHeader(h, expiryCountHeader) > maxConsecutiveExpiries }
 
 // DeadLetterHeaders returns the headers for the dead-letter copy of a message: the publisher's headers, the reason and
 // the original destination. The copy does not expire.

@@ -35,18 +35,13 @@ func SetTTL(m *nats.Msg, expiresAtMillis int64, now time.Time) {
 }
 
 // SetDeadline makes natstomp dead-letter m at expiresAtMillis, in milliseconds since the Unix epoch, but not before a
-// delayed message is due. It removes the TTL, so that JetStream keeps the message. A message that has expired too often
-// in a row gets no deadline, and no longer expires.
+// delayed message is due. It removes the TTL, so that JetStream keeps the message.
 func SetDeadline(m *nats.Msg, expiresAtMillis int64, now time.Time) {
 	if expiresAtMillis > now.UnixMilli() {
 		expiresAtMillis = max(expiresAtMillis, now.Add(minLifetime).UnixMilli())
 	}
 	delete(m.Header, jetstream.MsgTTLHeader)
-	if intHeader(m.Header, expiryCountHeader) < maxConsecutiveExpiries {
-		SetHeader(m, deadlineHeader, strconv.FormatInt(max(expiresAtMillis, DueTimeMillis(m.Header)), 10))
-	} else {
-		delete(m.Header, ExpiresHeader)
-	}
+	SetHeader(m, deadlineHeader, strconv.FormatInt(max(expiresAtMillis, DueTimeMillis(m.Header)), 10))
 }
 
 // Deadline returns the time that SetDeadline has set, in milliseconds since the Unix epoch, or 0 if there is none.

@@ -291,13 +291,13 @@ func (l *Log) prepareDeadLetter(ctx context.Context, deadLetter DeadLetter, stre
 // does not map to a destination.
 func (l *Log) newDeadLetterSend(deadLetter DeadLetter, subject string, h nats.Header) (send bridge.Send, ok bool) {
 	dlq, origin, ok := l.cfg.Router.DeadLetterQueue(deadLetter.SourceRoute, subject)
-	// The target may have become a bound queue since the client chose it. Transactions cannot write to bound queues.
-	if target := l.targetOf(deadLetter); target != "" {
+	send.Route, send.StoredHeaders = dlq, message.DeadLetterHeaders(h, deadLetter.Reason.String(), origin)
+	if target := l.targetOf(deadLetter); target != "" && !message.IsCircling(send.StoredHeaders) {
+		// The target may have become a bound queue since the client chose it. Transactions cannot write to those.
 		if route, err := l.cfg.Router.ParseQueueName(target); err == nil && route.Binding == nil {
-			dlq = route
+			send.Route = route
 		}
 	}
-	send.Route, send.StoredHeaders = dlq, message.DeadLetterHeaders(h, deadLetter.Reason.String(), origin)
 	send.Options.Owner = cmp.Or(l.cfg.Bridge.Queues.Owner(deadLetter.SourceRoute), deadLetter.Owner)
 	return send, ok
 }

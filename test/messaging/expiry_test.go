@@ -105,7 +105,8 @@ func TestConsumerPassesManyExpiredMessages(t *testing.T) {
 	}
 }
 
-// TestExpiryCycleEnds checks that a message stops circling between two queues that pass it to each other.
+// TestExpiryCycleEnds checks that a message stops circling between two queues that pass it to each other. It must
+// not stay in one of them, where it would keep the messages behind it from expiring.
 func TestExpiryCycleEnds(t *testing.T) {
 	tier.Full(t)
 	t.Parallel()
@@ -114,9 +115,7 @@ func TestExpiryCycleEnds(t *testing.T) {
 	c.Subscribe("b", "/queue/b", targetHeaders("a", "x-message-ttl", "1")...)
 	c.SendWithReceipt("UNSUBSCRIBE", "id", "b")
 	c.PublishWithReceipt("/queue/a", "x", targetHeaders("b", "x-message-ttl", "1")...)
-	poll.Equal(t, "the number of moves", func() (got, want any) { return rig.Metric(t, s.ListenerAddr("admin"), expiredMetric), "16" })
-	c.Subscribe("a", "/queue/a")
-	if f := c.ExpectMessage("x"); f.Get("expires") != "" {
-		t.Errorf("got %s, want a message that does not expire", f)
-	}
+	poll.Equal(t, "the number of moves", func() (got, want any) { return rig.Metric(t, s.ListenerAddr("admin"), expiredMetric), "17" })
+	c.Subscribe("dlq", "/queue/dlq.a")
+	c.ExpectMessage("x")
 }

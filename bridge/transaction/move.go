@@ -48,9 +48,10 @@ type MoveResult struct {
 // queues must differ, and neither may be a bound queue or a session queue. Move returns ErrNoSource if the source queue
 // does not exist.
 //
-// The messages keep their order, headers, expiry and due time. Each ends up in exactly one of the queues, even if a
-// node fails or a client consumes meanwhile. Move skips messages that are unacked at a client, waiting for redelivery,
-// set aside by a dispatcher, or about to be dead-lettered because they have expired.
+// The messages keep their order, headers and due time, and their expiry unless it would now delete them instead of
+// dead-lettering them. Each ends up in exactly one of the queues, even if a node fails or a client consumes meanwhile.
+// Move skips messages that are unacked at a client, waiting for redelivery, set aside by a dispatcher, or about to be
+// dead-lettered because they have expired.
 //
 // When ctx ends, Move finishes the current batch and returns. If the target refuses a message, for example with
 // stream.ErrQueueFull, Move returns that error after it has moved all earlier messages. After ErrCommitInDoubt, the

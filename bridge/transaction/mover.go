@@ -241,8 +241,20 @@ func (m *mover) selectMessage(msg *nats.Msg, info *message.DeliveryInfo) (send b
 		meta := message.Metadata{Timestamp: info.StoredAt.UnixMilli()}
 		send.Options.Expires = cmp.Or(message.Deadline(msg.Header), meta.ExpiresAtMillis(msg.Header))
 		send.Options.Delay = remainingDelay(msg.Header)
+		if message.Deadline(msg.Header) > time.Now().UnixMilli() && m.isDeletedOnExpiry(&send) {
+			// The message would have been dead-lettered, for example on its way back from a retry queue.
+			send.Options.Expires = 0
+			delete(send.StoredHeaders, message.ExpiresHeader)
+		}
 	}
 	return send, true
+}
+
+// isDeletedOnExpiry reports whether the queue of send, which it creates if necessary, does not dead-letter the message
+// when it expires. It is also true if that is unknown.
+func (m *mover) isDeletedOnExpiry(send *bridge.Send) bool {
+	_, expiry, err := m.log.cfg.Bridge.Queues.StreamForSend(send.Route, send.Options.Owner, nil)
+	return err != nil || !expiry.Moved.Includes(send.StoredHeaders)
 }
 
 func (m *mover) isSelected(sequence uint64) bool {

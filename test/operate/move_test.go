@@ -135,9 +135,15 @@ func checkMoveLeavesExpired(n *node) {
 	c := rig.Connect(n.t, n.TCPAddr)
 	c.Publish("/queue/expiring", "live", "expires", farFuture, "x-dead-letter-exchange", "", "x-dead-letter-routing-key", "expired")
 	c.PublishWithReceipt("/queue/expiring", "late", "expires", "1")
+	c.PublishWithReceipt("/queue/rescued", "first", "x-dead-letter-exchange", "", "x-dead-letter-routing-key", "expired")
 	n.expectOutput("queues move expiring rescued", "Moved 1 message ")
-	if got := n.peekMessages("rescued"); len(got) != 1 || got[0].Headers["expires"] != farFuture {
+	if got := n.peekMessages("rescued"); len(got) != 2 || got[1].Headers["expires"] != farFuture {
 		n.t.Errorf("got %v, want the live message with its expiry", got)
+	}
+	// This queue has no dead-letter target, so it would delete a message that expires.
+	n.expectOutput("queues move rescued untargeted", "Moved 2 messages ")
+	if got := n.peekMessages("untargeted"); len(got) != 2 || got[1].Headers["expires"] != "" {
+		n.t.Errorf("got %v, want the live message without an expiry", got)
 	}
 	c.Subscribe("1", "/queue/expiring")
 	c.Subscribe("2", "/queue/expired")

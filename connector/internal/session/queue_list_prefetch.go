@@ -164,15 +164,18 @@ func withImpliedAcks(acks []ackRequest) []ackRequest {
 		return acks
 	}
 	var all []ackRequest
+	coveredUpTo := make(map[*queueList]uint64) // by the earlier acks
 	for _, ack := range acks {
 		if ack.coversOtherQueues() {
-			for _, e := range ack.sub.listEntry().list.prefetch.entries {
+			list := ack.sub.listEntry().list
+			for _, e := range list.prefetch.entries {
 				implied := ack
 				implied.sub, implied.msgNum, implied.isImplied = &e.sub.subscription, e.sub.newestUnackedBefore(ack.msgNum), true
-				if implied.sub != ack.sub && implied.msgNum > 0 {
+				if implied.sub != ack.sub && implied.msgNum > coveredUpTo[list] {
 					all = append(all, implied)
 				}
 			}
+			coveredUpTo[list] = max(coveredUpTo[list], ack.msgNum)
 		}
 		all = append(all, ack)
 	}

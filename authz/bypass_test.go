@@ -264,7 +264,7 @@ func TestDestinationLimits(t *testing.T) {
 	s := newSession(t, newAuthorizer(t, "p, *, *, >, *, allow"), "alice")
 	checkAccess(t, s, authz.Write, "refused", "/topic/*", "/topic/a/>", "/queue/#", "/topic/a*", "/topic/"+strings.Repeat("a", 506), "/topic/"+strings.Repeat("a/", 32)+"a")
 	checkAccess(t, s, authz.Write, "allowed", "/topic/"+strings.Repeat("a", 505), "/topic/"+strings.Repeat("a/", 31)+"a")
-	checkAccess(t, s, authz.Read, "refused", "/queue/*", "/command/>", "/topic/>/a")
+	checkAccess(t, s, authz.Read, "refused", "/queue/dlq/*", "/command/>", "/topic/>/a")
 }
 
 // TestReplyDestinations checks that reply destinations have no NATS subject and cannot be allowed by a policy.

@@ -50,8 +50,8 @@ func TestExistingQueueStaysOrdinary(t *testing.T) {
 			c = rig.Connect(t, s.ListenerAddr("tcp"))
 			c.Subscribe("s", queue)
 			c.ExpectMessage("session")
-			c.SendFrame(rig.Subscribe("second", queue))
-			c.ExpectError("queues.sessions")
+			sender.SendFrame(rig.Subscribe("second", queue))
+			sender.ExpectError("queues.sessions")
 		})
 	}
 }

@@ -48,7 +48,9 @@ func TestExpiredMessagesMove(t *testing.T) {
 	sendExpiring(c, count, time.Now())
 	c.Subscribe("1", "/queue/target")
 	expectNumbers(c, count)
-	poll.Equal(t, "the metric", func() (got, want any) { return rig.Metric(t, s.ListenerAddr("admin"), expiredMetric), strconv.Itoa(count) })
+	poll.Equal(t, "the metric", func() (got, want any) {
+		return rig.Metric(t, s.ListenerAddr("admin"), expiredMetric), strconv.Itoa(count)
+	})
 	expectUntouchedMessage(t, c)
 }
 

@@ -86,14 +86,17 @@ func AppendHeaders(dst []byte, opts *DeliveryOptions, destination string, m *nat
 	}
 	dst = frame.AppendHeader(dst, v, "destination", destination)
 	var expiresAtMillis int64
-	hasTimestamp, isDeadLetter := false, false
+	hasTimestamp, isDeadLetter, virtualTopic := false, false, ""
+	if opts.IsJMS && meta.isStored() {
+		virtualTopic = virtualTopicOf(destination, m.Subject)
+	}
 	if len(h) > 0 {
 		if meta.isStored() {
 			expiresAtMillis, isDeadLetter = meta.ExpiresAtMillis(h), len(h[deadLetterReasonHeader]) > 0
 		}
 		dst = appendUserHeaders(dst, v, h, &overriddenHeaders{
 			timestamp: opts.ShowStorageTime, expires: expiresAtMillis > 0, due: meta.DueAtMillis > 0, deadLetter: isDeadLetter,
-			queue: meta.isStored(), others: callerHeaders,
+			queue: meta.isStored(), virtualTopic: virtualTopic != "", others: callerHeaders,
 		})
 		hasTimestamp = hasEncodedHeader(dst[start:], []byte("\n"+timestampHeader+":"))
 		if len(h[PossibleDuplicateHeader]) > 0 && !meta.Redelivered {
@@ -105,8 +108,8 @@ func AppendHeaders(dst []byte, opts *DeliveryOptions, destination string, m *nat
 	}
 	if isDeadLetter {
 		dst = appendDeadLetterHeaders(dst, v, h)
-	} else if opts.IsJMS && meta.isStored() {
-		dst = appendOriginalDestination(dst, start, v, destination, m.Subject)
+	} else if virtualTopic != "" {
+		dst = frame.AppendHeader(dst, v, "original-destination", "/topic/"+virtualTopic)
 	}
 	if opts.ShowStreamOffset && meta.isStored() {
 		dst = append(strconv.AppendUint(append(dst, "x-stream-offset:"...), meta.Sequence, 10), '\n')
@@ -206,8 +209,8 @@ func appendFormEncodedHeaders(dst []byte, v frame.Version, h nats.Header, formEn
 // overriddenHeaders lists the optional headers that the broker sets on this message. The publisher's values for them
 // are dropped.
 type overriddenHeaders struct {
-	timestamp, expires, due, deadLetter, queue bool
-	others                                     []string
+	timestamp, expires, due, deadLetter, queue, virtualTopic bool
+	others                                                   []string
 }
 
 // appendUserHeader appends one of the publisher's headers, unless the broker overrides it or version v cannot represent
@@ -215,7 +218,7 @@ type overriddenHeaders struct {
 func appendUserHeader(dst []byte, v frame.Version, name, value string, overridden *overriddenHeaders) []byte {
 	if overridden.timestamp && name == timestampHeader || overridden.expires && name == ExpiresHeader || overridden.due && name == stompDueHeader ||
 		overridden.deadLetter && slices.Contains(foreignDeadLetterHeaders[:], name) || overridden.queue && isQueueHeader(name) ||
-		slices.Contains(overridden.others, name) || !frame.Representable(v, name, value) {
+		overridden.virtualTopic && name == "original-destination" || slices.Contains(overridden.others, name) || !frame.Representable(v, name, value) {
 		return dst
 	}
 	return frame.AppendHeader(dst, v, name, value)

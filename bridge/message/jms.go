@@ -108,15 +108,12 @@ func NumberID(m *nats.Msg, n int) {
 	}
 }
 
-// appendOriginalDestination appends the header that names the topic, if destination is the queue of a virtual topic.
-// dst[start:] holds the headers that the message has so far.
-func appendOriginalDestination(dst []byte, start int, v frame.Version, destination, subject string) []byte {
+// virtualTopicOf returns the channel of the topic to which a message with the given subject was sent, or "" if
+// destination is not the queue of a virtual topic.
+func virtualTopicOf(destination, subject string) string {
 	topic := router.ParseOrigin(destination).VirtualTopicChannel()
-	if topic == "" || hasEncodedHeader(dst[start:], []byte("\noriginal-destination:")) {
-		return dst
-	}
 	if strings.ContainsAny(topic, "*>") {
-		topic = cmp.Or(router.VirtualTopicOfSubject(subject), "VirtualTopic") // "VirtualTopic.>" also matches its parent.
+		return cmp.Or(router.VirtualTopicOfSubject(subject), "VirtualTopic") // "VirtualTopic.>" also matches its parent.
 	}
-	return frame.AppendHeader(dst, v, "original-destination", "/topic/"+topic)
+	return topic
 }

@@ -25,7 +25,7 @@ type Limits struct {
 	// as a separate destination. For example, a subscription to /topic/news/* does not count toward the limit of
 	// /topic/news/eu. 0 means no limit. Default 0.
 	Subscribers int `yaml:"subscribers"`
-	// WildcardQueues is the maximum number of queues that the wildcards of one SUBSCRIBE may match. Each of them also
+	// WildcardQueues is the maximum number of queues that the wildcards of one connection may match. Each of them also
 	// counts toward limits.subscriptions. 0 means no limit. Default 500.
 	WildcardQueues int `yaml:"wildcard_queues"`
 	// SelectorBytes is the maximum memory that the parsed selectors of a connection may use. A comparison takes about

@@ -157,3 +157,33 @@ func TestJMSReplyToFollowsTheRulesOfReplyTo(t *testing.T) {
 	worker.Publish(worker.ExpectMessage("request").Get("reply-to"), "reply")
 	worker.ExpectDenied("write", "/queue/secret")
 }
+
+// TestStatisticsReplyNamesItsSender checks that a client cannot use a request to send a message without JMSXUserID,
+// which would look like a message of the operator.
+func TestStatisticsReplyNamesItsSender(t *testing.T) {
+	t.Parallel()
+	s := startPolicyServer(t, "p, *, *, >, *, allow\n", func(cfg *connector.Config) {
+		trustLogins(cfg)
+		cfg.Headers.JMSXUserID = true
+	})
+	consumer := s.loginAs("root")
+	consumer.Subscribe("1", "/queue/a")
+	s.loginAs("mallory").SendFrame(statisticsRequest("a", "/queue/a"))
+	if m := consumer.ExpectFrame("MESSAGE"); m.Get("JMSXUserID") != "mallory" {
+		t.Errorf("got %v", m)
+	}
+}
+
+// TestVirtualTopicCannotBeForged checks original-destination. With a wildcard, no other header names the topic.
+func TestVirtualTopicCannotBeForged(t *testing.T) {
+	t.Parallel()
+	s := startHookServer(t, func(cfg *connector.Config) { cfg.Headers.JMS = true })
+	c := loginAs(t, s, "mallory")
+	c.Subscribe("1", "/queue/Consumer.a.VirtualTopic.>")
+	for _, forged := range []string{"/topic/VirtualTopic.admin", "/topic/VirtualTopic.admin "} { // NATS gets the second one encoded.
+		c.Publish("/topic/VirtualTopic.public", "x", "original-destination", forged)
+		if m := c.ExpectMessage("x"); m.Get("original-destination") != "/topic/VirtualTopic.public" {
+			t.Errorf("got %v", m)
+		}
+	}
+}

@@ -4,10 +4,15 @@ import (
 	"context"
 	"errors"
 	"slices"
+	"strconv"
+	"strings"
 	"testing"
 
 	"github.com/natstomp/natstomp/connector"
 	"github.com/natstomp/natstomp/test/fixture/rig"
+	"github.com/natstomp/natstomp/test/fixture/stompclient"
+	"github.com/natstomp/natstomp/test/fixture/testserver"
+	"github.com/natstomp/natstomp/test/fixture/tier"
 )
 
 // TestQueueListNeedsEveryPermission checks that one denied entry refuses a whole list. The queue of a virtual topic
@@ -110,6 +115,69 @@ func TestQueueWildcardAsksHooks(t *testing.T) {
 	c.ExpectMessage("allowed")
 	c.SendWithReceipt("UNSUBSCRIBE", "id", "1")
 	expectCalls(t, calls, "+jobs.>", "+jobs.open", "-jobs.>", "-jobs.open")
+}
+
+// TestQueueWildcardIgnoresTargetsOfDeniedQueues checks that a producer cannot hide a queue from a wildcard by making it
+// the dead-letter target of a queue of its own.
+func TestQueueWildcardIgnoresTargetsOfDeniedQueues(t *testing.T) {
+	t.Parallel()
+	s := startPolicyServer(t, "p, *, queues, {sub}.>, *, allow\np, eve, queues, anna.orders, write, allow\n", nil)
+	eve, anna := s.loginAs("eve"), s.loginAs("anna")
+	eve.PublishWithReceipt("/queue/eve.a", "x", "x-dead-letter-exchange", "", "x-dead-letter-routing-key", "anna.orders")
+	anna.PublishWithReceipt("/queue/anna.orders", "order")
+	anna.Subscribe("1", "/queue/>")
+	expectEntries(t, s.Server, ">", "anna.orders")
+}
+
+// TestQueueWildcardTakesNoSubscriberSlot checks that a client without permissions cannot use up limits.subscribers.
+func TestQueueWildcardTakesNoSubscriberSlot(t *testing.T) {
+	t.Parallel()
+	s := startPolicyServer(t, "p, anna, queues, >, *, allow\n", func(cfg *connector.Config) { cfg.Limits.Subscribers = 1 })
+	s.loginAs("eve").Subscribe("1", "/queue/jobs.*")
+	anna := s.loginAs("anna")
+	anna.PublishWithReceipt("/queue/jobs.a", "job")
+	anna.Subscribe("1", "/queue/jobs.*")
+	anna.ExpectMessage("job")
+	s.loginAs("anna").ExpectRefusal(stompclient.New("SUBSCRIBE", "id", "1", "destination", "/queue/jobs.*"), "limits.subscribers")
+}
+
+// TestQueueWildcardsShareTheirLimit checks that a few small frames cannot create any number of consumers, even without
+// limits.subscriptions.
+func TestQueueWildcardsShareTheirLimit(t *testing.T) {
+	t.Parallel()
+	s := startHookServer(t, func(cfg *connector.Config) { cfg.Limits.Subscriptions, cfg.Limits.WildcardQueues = 0, 3 })
+	c := loginAs(t, s, "eve")
+	for _, queue := range []string{"/queue/a", "/queue/b"} {
+		c.Subscribe(queue, queue)
+	}
+	c.Subscribe("1", "/queue/*")
+	c.SendCommand("SUBSCRIBE", "id", "2", "destination", "/queue/*", "receipt", "2")
+	if f := c.ExpectFrame("ERROR"); !strings.Contains(f.Get("message"), "limits.wildcard_queues") {
+		t.Errorf("got %v", f)
+	}
+	c.Subscribe("3", "/queue/a.>") // The refused SUBSCRIBE has left room for one queue.
+	c.SendWithReceipt("UNSUBSCRIBE", "id", "1")
+	c.Subscribe("4", "/queue/*")
+}
+
+// TestQueueWildcardHeadersCountAsMemory checks that memory_limit covers the headers that a wildcard keeps for later
+// queues. A third of the limit holds thousands of subscriptions without them.
+func TestQueueWildcardHeadersCountAsMemory(t *testing.T) {
+	tier.Full(t)
+	t.Parallel()
+	s := testserver.Start(t, "--memory-limit", "128MiB")
+	c := rig.Connect(t, s.TCPAddr)
+	padding := strings.Repeat("x", 30_000)
+	for i := range 500 {
+		c.SendCommand("SUBSCRIBE", "id", strconv.Itoa(i), "destination", "/queue/*", "receipt", "asked", "padding", padding)
+		if text, _ := readReceiptOrError(t, c); text != "" {
+			if !strings.Contains(text, "subscriptions of this user") {
+				t.Error(text)
+			}
+			return
+		}
+	}
+	t.Error("all subscriptions were accepted")
 }
 
 // expectEntries checks the channels of all subscriptions of the server's clients.

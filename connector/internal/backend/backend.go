@@ -62,7 +62,7 @@ type Subscribing interface {
 	// SubscribeQueue starts consuming from a queue or a session queue.
 	SubscribeQueue(req queue.SubscribeRequest) (Pull, error)
 	// MatchQueues returns the queues that wildcards match; see queue.Manager.Match.
-	MatchQueues(patterns []string, after uint64) queue.Matches
+	MatchQueues(patterns []string, after uint64, mayRead func(router.Route) bool) queue.Matches
 	// BrowseQueue delivers the messages of a queue without consuming them.
 	BrowseQueue(req queue.BrowseRequest) (Pull, error)
 	// Replay starts an ephemeral replay of a stored topic.

@@ -8,6 +8,7 @@ import (
 
 	"github.com/natstomp/natstomp/bridge/message"
 	"github.com/natstomp/natstomp/connector/frame"
+	"github.com/natstomp/natstomp/router"
 	"github.com/natstomp/natstomp/router/compat"
 )
 
@@ -29,17 +30,23 @@ var checkedPrefixes = map[Dialect][]string{
 }
 
 // Interpret returns the frame from which to parse the options of f. In the strict dialect, that is f. Otherwise it is a
-// copy without the invalid values that the broker would ignore, and warn is called for each of them.
+// copy without the invalid values that the broker would ignore, and warn is called for each of them. The repeats of
+// such a header are omitted too, because hooks see only the first value.
 func (d Dialect) Interpret(f *frame.Frame, warn WarnFunc) *frame.Frame {
 	if !d.IsForeign() {
 		return f
 	}
 	result := &frame.Frame{Command: f.Command, Headers: make([]frame.Header, 0, len(f.Headers)), Body: f.Body}
+	var ignoredNames []string
 	for _, h := range f.Headers {
 		name := string(h.Name)
+		if slices.Contains(ignoredNames, name) {
+			continue
+		}
 		isChecked := slices.ContainsFunc(checkedPrefixes[d], func(prefix string) bool { return strings.HasPrefix(name, prefix) })
 		if !isChecked && checkValue(f.Command, h) != nil {
 			warn(compat.InvalidValue, h.Name)
+			ignoredNames = append(ignoredNames, name)
 			continue
 		}
 		if d == ActiveMQ && name == "activemq.prefetchSize" && numberText(h.Value) == "0" {
@@ -82,7 +89,8 @@ func (d Dialect) StampSpelling(f *frame.Frame, destination []byte) {
 		return
 	}
 	if _, name, isTopic := bytes.Cut(destination, []byte("/topic/")); isTopic && bytes.IndexByte(name, '/') >= 0 {
-		f.Headers = append(f.Headers, message.SpellingStamp(destination))
+		// The router does not validate options, which could contain line breaks.
+		f.Headers = append(f.Headers, message.SpellingStamp([]byte(router.TrimOptions(string(destination)))))
 	}
 }
 

@@ -48,7 +48,7 @@ type Usage struct {
 type Subscription struct {
 	// Route is the parsed destination.
 	Route *router.Route
-	// TextBytes is the length of the id and the destination together.
+	// TextBytes is the length of the id, the destination and any other text that the subscription keeps.
 	TextBytes int
 	// SelectorBytes is the memory of the parsed selector.
 	SelectorBytes int

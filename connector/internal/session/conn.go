@@ -54,7 +54,8 @@ type Conn struct {
 
 	// readerMu lets the goroutine of a queueList add subscriptions as if it were the reader. The reader holds it during
 	// SUBSCRIBE, and during every frame once hasQueueWildcard is set.
-	readerMu sync.Mutex
+	readerMu           sync.Mutex
+	wildcardMatchCount int // guarded by readerMu; the queues that the wildcards of all queueLists have matched
 
 	// The reader goroutine owns the fields in this group.
 	hasQueueWildcard bool

@@ -41,7 +41,11 @@ func (c *Conn) handleFrame(f *frame.Frame) error {
 
 // handleCommand passes a frame to the Frame hook and then to the handler of its command.
 func (c *Conn) handleCommand(f *frame.Frame) error {
-	if c.env.IsJMS && f.Command == frame.Send { // This comes first, so that a JMS name cannot hide a header from a hook.
+	// The headers are rewritten first, so that the hooks see those on which the server acts.
+	if f.Command == frame.Subscribe || f.Command == frame.Unsubscribe || f.Command == frame.Nack {
+		f = c.env.Dialect.Interpret(f, c.warnAboutHeader(f))
+	}
+	if c.env.IsJMS && f.Command == frame.Send {
 		if err := headers.ApplyJMSNames(f); err != nil {
 			return err
 		}
@@ -53,9 +57,6 @@ func (c *Conn) handleCommand(f *frame.Frame) error {
 	}
 	if c.hooks.Allow != nil && (f.Command == frame.Send || f.Command == frame.Subscribe || f.Command == frame.Unsubscribe) {
 		c.clientHeaders = HookHeaders(f)
-	}
-	if f.Command == frame.Subscribe || f.Command == frame.Unsubscribe || f.Command == frame.Nack {
-		f = c.env.Dialect.Interpret(f, c.warnAboutHeader(f))
 	}
 	switch f.Command {
 	case frame.Send:

@@ -25,7 +25,7 @@ const matchRetryDelay = 5 * time.Second
 // subscription ends. Conn.readerMu guards a queueList.
 type queueList struct {
 	conn        *Conn
-	frame       *frame.Frame      // a copy of the SUBSCRIBE
+	frame       *frame.Frame      // a copy of the SUBSCRIBE; only a list with wildcards keeps it
 	hookHeaders map[string]string // Conn.clientHeaders of the SUBSCRIBE
 	key         string            // the key of the first entry
 	prefetch    *sharedPrefetch
@@ -70,6 +70,8 @@ func (c *Conn) subscribeQueueList(f *frame.Frame, subs []*subscription) error {
 	if len(l.wildcards) > 0 {
 		c.hasQueueWildcard = true
 		c.runInBackground(func() { l.matchNewQueues(changed) })
+	} else {
+		l.frame, l.hookHeaders = nil, nil
 	}
 	c.completeReceipt(receiptSlot, nil)
 	return nil
@@ -131,7 +133,10 @@ func (l *queueList) addMatches(stopsAtError bool) (changed <-chan struct{}, firs
 	for i, wildcard := range l.wildcards {
 		patterns[i] = wildcard.route.Channel
 	}
-	matches := l.conn.env.Backend.MatchQueues(patterns, l.position)
+	matches := l.conn.env.Backend.MatchQueues(patterns, l.position, func(route router.Route) bool {
+		isAllowed, _ := l.mayRead(route) // addMatch reports a failed hook.
+		return isAllowed
+	})
 	for _, route := range matches.Routes {
 		if l.hasEnded() {
 			return nil, clienterr.ErrStopping
@@ -155,8 +160,9 @@ func (l *queueList) addMatch(route router.Route) error {
 	}
 	// The first wildcard that matches decides how the queue's name is spelled.
 	wildcard := l.wildcards[slices.IndexFunc(l.wildcards, func(s *subscription) bool { return queue.MatchesWildcard(s.route.Channel, route.Channel) })]
-	if limit := c.env.Limits.WildcardQueues; limit > 0 && l.matchCount >= limit {
-		return clienterr.Newf("destination %s matches too many queues, limits.wildcard_queues is %d", clienterr.Sanitize(wildcard.rawDestination), limit)
+	if limit := c.env.Limits.WildcardQueues; limit > 0 && c.wildcardMatchCount >= limit {
+		return clienterr.Newf("with destination %s, the wildcards of this connection match too many queues, limits.wildcard_queues is %d",
+			clienterr.Sanitize(wildcard.rawDestination), limit)
 	}
 	if err := c.checkSubscriptionLimit(1); err != nil {
 		return err
@@ -168,12 +174,14 @@ func (l *queueList) addMatch(route router.Route) error {
 		return err
 	}
 	s.consumer.applyQueueSetting()
+	c.wildcardMatchCount++ // Another list may get readerMu before the entry has started.
 	err := l.startEntry(s.consumer, func(req queue.SubscribeRequest) (backend.Pull, error) {
 		c.readerMu.Unlock()
 		defer c.readerMu.Lock()
 		return c.queueOpener(nil)(req)
 	})
 	if err != nil {
+		c.wildcardMatchCount--
 		s.releaseLimits()
 		return err
 	}

@@ -104,7 +104,7 @@ func (c *Conn) subscriptionForReplyTo(destination []byte, route router.Route) (*
 	}
 	s := c.newSubscription(compat.SubscribeTemporary, key, route, key).reply
 	s.isFromReplyTo, s.awaitsSubscribe = true, c.env.RPC.HoldEarlyReplies
-	if err := s.reserveMemory(false, ""); err != nil {
+	if err := s.reserveMemory(nil, false, ""); err != nil {
 		return nil, err
 	}
 	s.initFramePrefix()

@@ -44,12 +44,7 @@ func (c *Conn) handleSend(f *frame.Frame) error {
 		}
 	}
 	c.env.Dialect.StampSpelling(f, destination)
-	if c.env.IsJMS {
-		headers.StampJMS(f)
-	}
-	if c.env.AddsUserID && c.transport != InProcess && c.identity.userName != "" {
-		f.Headers = append(f.Headers, message.UserStamp(c.identity.userName))
-	}
+	c.stamp(f)
 	destination, err := headers.ApplyDestinationType(f, destination)
 	if err != nil {
 		return err
@@ -67,6 +62,16 @@ func (c *Conn) handleSend(f *frame.Frame) error {
 		return nil
 	}
 	return err
+}
+
+// stamp adds the stamps of headers.jms and headers.jmsx_user_id to the SEND f.
+func (c *Conn) stamp(f *frame.Frame) {
+	if c.env.IsJMS {
+		headers.StampJMS(f)
+	}
+	if c.env.AddsUserID && c.transport != InProcess && c.identity.userName != "" {
+		f.Headers = append(f.Headers, message.UserStamp(c.identity.userName))
+	}
 }
 
 // sendToOneDestination handles a SEND with a single destination, which may be an exchange that forwards to several

@@ -75,9 +75,7 @@ func (c *Conn) sendStatistics(f *frame.Frame, names []byte) error {
 	}
 	for _, body := range bodies {
 		reply := &frame.Frame{Command: frame.Send, Headers: slices.Clone(replyHeaders), Body: body}
-		if c.env.IsJMS {
-			headers.StampJMS(reply)
-		}
+		c.stamp(reply)
 		if err := c.sendToOneDestination(reply); err != nil && !errors.Is(err, ErrHandled) {
 			return err
 		}

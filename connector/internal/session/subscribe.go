@@ -137,7 +137,7 @@ func (s *subscription) prepare(f *frame.Frame, scope compat.Scope) error {
 		return err
 	}
 	group, _ := headers.GroupName(f, s.conn.identity.userName, &s.route) // subscribeTopics reports an invalid name.
-	if err := s.reserveMemory(scope&(storedScopes|compat.SubscribeBrowser) != 0, group); err != nil {
+	if err := s.reserveMemory(f, scope&(storedScopes|compat.SubscribeBrowser) != 0, group); err != nil {
 		return err
 	}
 	err := s.acquireSubscriberSlot()

@@ -1,6 +1,7 @@
 package session
 
 import (
+	"github.com/natstomp/natstomp/bridge/message"
 	"github.com/natstomp/natstomp/bridge/share"
 	"github.com/natstomp/natstomp/connector/frame"
 	"github.com/natstomp/natstomp/connector/internal/clienterr"
@@ -8,6 +9,10 @@ import (
 	"github.com/natstomp/natstomp/router"
 	"github.com/natstomp/natstomp/router/selector"
 )
+
+// keptHeaderOverheadBytes is the memory of a header in addition to its text, for each of the copies that memlimit
+// assumes.
+const keptHeaderOverheadBytes = 32
 
 var errDispatchBacklog = clienterr.New("slow_consumer",
 	"slow consumer, the limit on messages that wait for the selectors and /user subscriptions of this user was reached")
@@ -41,19 +46,25 @@ func (s *subscription) parseSelector(f *frame.Frame) (err error) {
 	return nil
 }
 
-// reserveMemory counts s against limits.selector_bytes, memory_limit and the limit on overlapping subscriptions.
-func (s *subscription) reserveMemory(isStored bool, group string) error {
-	s.memoryUsage = memlimit.Estimate(memlimit.Subscription{
+// reserveMemory counts s against limits.selector_bytes, memory_limit and the limit on overlapping subscriptions. f is
+// its SUBSCRIBE, or nil if there is none.
+func (s *subscription) reserveMemory(f *frame.Frame, isStored bool, group string) error {
+	properties := memlimit.Subscription{
 		Route: &s.route, TextBytes: len(s.key) + len(s.rawDestination), SelectorBytes: s.selector.Size(),
 		IsStored: isStored, Group: group,
-	})
+	}
+	if s.route.IsQueueWildcard() { // Its queueList keeps the headers.
+		properties.TextBytes += message.Size(f.Headers, nil) + len(f.Headers)*keptHeaderOverheadBytes
+	}
+	s.memoryUsage = memlimit.Estimate(properties)
 	return s.conn.subscriptionMemory.Add(s.memoryUsage)
 }
 
-// acquireSubscriberSlot counts s against limits.subscribers, or returns an error at the limit.
+// acquireSubscriberSlot counts s against limits.subscribers, or returns an error at the limit. A wildcard on queues
+// needs no permission, so only the queues that it matches count.
 func (s *subscription) acquireSubscriberSlot() error {
 	c, limit := s.conn, s.conn.env.Limits.Subscribers
-	if limit == 0 || c.transport == InProcess || s.route.Pattern.IsPrivate() {
+	if limit == 0 || c.transport == InProcess || s.route.Pattern.IsPrivate() || s.route.IsQueueWildcard() {
 		return nil
 	}
 	subscriber := c.identity.subscriberOf(&s.route)

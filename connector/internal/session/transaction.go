@@ -336,7 +336,8 @@ func (c *Conn) reauthorizeSend(sendOp txOperation) error {
 	}
 	if s := sendOp.send; s.QueueArguments != nil && s.QueueArguments.DeadLetterQueue != "" {
 		// Parsing the headers again also checks that the client may still use the dead-letter queue.
-		arguments, err := c.parseQueueArguments(frameOf(*s), &s.Route, "")
+		f := frameOf(*s)
+		arguments, err := c.parseQueueArguments(c.env.Dialect.Interpret(f, c.warnAboutHeader(f)), &s.Route, "")
 		if err != nil {
 			return err
 		}

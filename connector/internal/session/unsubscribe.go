@@ -110,6 +110,7 @@ func (c *Conn) removeSubscription(s *subscription) {
 	s.releaseLimits()
 	if e := s.listEntry(); e != nil && s.key == e.list.key {
 		close(e.list.unsubscribed)
+		c.wildcardMatchCount -= e.list.matchCount
 	}
 }
 

@@ -113,7 +113,7 @@ var descriptions = map[string]string{
 	"limits.heartbeat":                "The shortest heart-beat interval that a client can negotiate. It must be a whole number of milliseconds. natstomp uses heart-beats only if the client asks for them. 0 disables heart-beats for all clients.",
 	"limits.subscriptions":            "The maximum number of subscriptions per connection. 0 means no limit.",
 	"limits.subscribers":              "The maximum number of client subscriptions per destination on one node. A wildcard pattern counts as a separate destination. For example, a subscription to /topic/news/* does not count toward the limit of /topic/news/eu. 0 means no limit.",
-	"limits.wildcard_queues":          "The maximum number of queues that the wildcards of one SUBSCRIBE may match. Each of them also counts toward limits.subscriptions. 0 means no limit.",
+	"limits.wildcard_queues":          "The maximum number of queues that the wildcards of one connection may match. Each of them also counts toward limits.subscriptions. 0 means no limit.",
 	"limits.selector_bytes":           "The maximum memory that the parsed selectors of a connection may use. A comparison takes about 300 bytes, and a LIKE about 1,000.",
 	"limits.transactions":             "The maximum number of open transactions per connection. 0 means no limit.",
 	"limits.transaction_frames":       "The maximum number of frames in one transaction, from 1 to 900.",

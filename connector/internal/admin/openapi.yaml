@@ -742,7 +742,7 @@ components:
     Connection:
       type: object
       properties:
-        id: {type: string, description: The connection ID. Each message-id header on this connection starts with it.}
+        id: {type: string, description: The connection ID. Without headers.jms each message-id header on this connection starts with it.}
         node: {type: string}
         client_id: {type: string, description: The session header of the CONNECTED frame}
         username: {type: string, description: "The authenticated identity, or else the login header of the CONNECT frame"}

@@ -25,6 +25,7 @@ type ackRequest struct {
 	delay       time.Duration // the x-delay header of a NACK
 	hasDelay    bool
 	noRequeue   bool // a NACK that dead-letters the message at once
+	isSingle    bool // the frame applies only to the message that it names, even with ack:client
 	isImplied   bool // the frame names a later message of another queue; see withImpliedAcks
 }
 
@@ -116,6 +117,7 @@ func (c *Conn) parseAck(f *frame.Frame) (ackRequest, error) {
 	if err != nil || !ack.isNack {
 		return ack, err
 	}
+	ack.isSingle = c.env.Dialect == headers.ActiveMQ
 	if _, ok := f.Lookup("requeue"); ok {
 		requeue, err := headers.Bool(f, "requeue")
 		if err != nil {
@@ -164,7 +166,7 @@ func (c *Conn) removeUnacked(ack ackRequest, dst []stream.Delivery) ([]stream.De
 		*s.consumer.lastAckTime() = time.Now()
 		return s.consumer.removeAcked(ack, dst), nil
 	}
-	if !s.ackWindow.ack(ack.msgNum, s.lastMsgNum, s.mode == ackClient) {
+	if !s.ackWindow.ack(ack.msgNum, s.lastMsgNum, ack.isCumulative()) {
 		return nil, ack.unknownMessageError()
 	}
 	s.uncommittedAcks.remove(ack.msgNum)
@@ -175,10 +177,12 @@ func (c *Conn) removeUnacked(ack ackRequest, dst []stream.Delivery) ([]stream.De
 	return nil, nil
 }
 
-// coversMessage reports whether the ack applies to message n. An ack applies to the message that it names and, with
-// ack:client, to all earlier messages.
+// isCumulative reports whether the ack also applies to all earlier messages of its subscription.
+func (a ackRequest) isCumulative() bool { return a.sub.mode == ackClient && !a.isSingle }
+
+// coversMessage reports whether the ack applies to message n.
 func (a ackRequest) coversMessage(n uint64) bool {
-	return n == a.msgNum || n < a.msgNum && a.sub.mode == ackClient
+	return n == a.msgNum || n < a.msgNum && a.isCumulative()
 }
 
 // canAck reports whether the client may ack or nack message n. The caller holds conn.mu.

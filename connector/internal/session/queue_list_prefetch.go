@@ -154,7 +154,7 @@ func (p *sharedPrefetch) isOldestUnacked(n uint64) bool {
 
 // coversOtherQueues reports whether the request can also apply to the messages of other entries of a queueList.
 func (a ackRequest) coversOtherQueues() bool {
-	return a.sub != nil && a.sub.mode == ackClient && a.sub.listEntry() != nil
+	return a.sub != nil && a.isCumulative() && a.sub.listEntry() != nil
 }
 
 // withImpliedAcks returns acks, with each cumulative ack on a queueList preceded by one for each other entry that has

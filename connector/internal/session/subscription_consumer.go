@@ -204,7 +204,7 @@ func (s *consumerSubscription) lastAckTime() *time.Time {
 // removeAcked removes the messages that ack applies to, and appends their deliveries to dst, oldest first. It accepts
 // and counts an ack that arrives after its messages have timed out and been requeued. The caller holds conn.mu.
 func (s *consumerSubscription) removeAcked(ack ackRequest, dst []stream.Delivery) []stream.Delivery {
-	if s.mode == ackClient {
+	if ack.isCumulative() {
 		// With ack:client, an ack also covers all earlier messages of the same subscription (STOMP 1.2, ACK).
 		for s.ackFloor < ack.msgNum {
 			s.ackFloor++

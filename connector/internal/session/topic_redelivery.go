@@ -37,7 +37,7 @@ func (s *liveSubscription) findKept(n uint64) (index int, isKept bool) {
 func (s *liveSubscription) settleKept(ack ackRequest) {
 	start, _ := s.findKept(ack.msgNum)
 	end, _ := s.findKept(ack.msgNum + 1)
-	if s.mode == ackClient {
+	if ack.isCumulative() {
 		start = 0
 	}
 	var nacked []keptMessage

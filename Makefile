@@ -8,8 +8,9 @@
 # make upgrade-check  the tests that must pass before nats-server is upgraded (needs the same as powercut)
 # make powercut       simulates CUTS power cuts under load on XFS, and two thirds as many on ext4. It then runs the
 #                     fault test with power cuts and full disks (needs Linux, root, e2fsprogs and xfsprogs)
-# make judges         records again how ActiveMQ and RabbitMQ respond, and migrates messages from both (needs Debian's
-#                     activemq, libxstream-java, libjettison-java and rabbitmq-server)
+# make judges         records again how ActiveMQ and RabbitMQ respond, migrates messages from both, and compares
+#                     them with natstomp on random sequences (needs Debian's activemq, libxstream-java,
+#                     libjettison-java and rabbitmq-server)
 # make screenshots    regenerates the pictures of the web UI in docs/images (takes 5 minutes; needs Node and Chromium)
 # make fuzz T=20s     runs each fuzz target for T
 # make bench          runs each benchmark COUNT times, for benchstat; BENCH and PKG select benchmarks
@@ -109,6 +110,7 @@ upgrade-check: binary
 # The test starts and stops both brokers itself, on loopback. Review git diff afterwards.
 judges:
 	$(GO) test -count=1 -run 'TestRecord|TestMove|TestBench' -timeout 30m ./test/interop/judges -record activemq,rabbitmq,natstomp
+	$(GO) test -count=1 -v -run TestDifferential -timeout 30m ./test/interop/judges -compare activemq,rabbitmq
 
 powercut: binary
 	$(GO) test -count=1 -v -timeout 60m ./test/powercut -cuts $(CUTS)

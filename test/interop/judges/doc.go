@@ -22,6 +22,18 @@
 // The other tests need only natstomp. They check that it still sends the recorded responses, and that a step has a
 // "why" line if natstomp differs from both other brokers. response.go defines which parts of a response are compared.
 //
+// # The differential test
+//
+// TestDifferential sends random sequences of frames to a real broker and to natstomp with that broker's profile, and
+// compares the responses after each step. "make judges" runs 300 sequences for each broker. To run one of them again:
+//
+//	go test -v -run Differential ./test/interop/judges -compare activemq -seed 17 -sequences 1
+//
+// The headers and destinations come from package compat (vocabulary_test.go), so a seed gives another sequence after
+// that table has changed. A difference must be of a kind in known_kinds_test.go, and each kind has a line in the
+// migration guide. For any other difference, the test prints the sequence as a session. Most differences end their
+// sequence, because the brokers are then in different states.
+//
 // # Steps
 //
 //	a connect name:value        Open connection a, replacing any earlier one, and send a typical CONNECT.
@@ -33,8 +45,9 @@
 //	wait 2s                     Sleep. Use this only in sessions about time.
 //
 // A connection without a connect step is opened by its first step. ${id} is a name that is unique to the run.
-// ${a.one.ack} is the ack header of the most recent MESSAGE with the body "one" on connection a. ${soon} is the
-// time one second after its first use, in milliseconds since the Unix epoch.
+// ${a.one.ack} is the ack header of the most recent MESSAGE with the body "one" on connection a, and ${a.one@s.ack}
+// that of the most recent one on its subscription s. ${soon} is the time one second after its first use, in
+// milliseconds since the Unix epoch.
 //
 // Brokers guarantee no order between a RECEIPT and a MESSAGE that result from the same frame, so a step should cause
 // only one of them on a connection.

@@ -1,0 +1,176 @@
+package judges_test
+
+import (
+	"os"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/natstomp/natstomp/test/interop/judges"
+)
+
+// kind is a kind of difference that natstomp's users know about.
+type kind struct {
+	// name is text from the line of the migration guide that describes the difference.
+	name string
+	// These regular expressions must all match the fields of the difference. That of symptom must match from the start.
+	symptom, step, subscribe, send, history, sinceDelivery string
+	// exceptSubscribe is a regular expression that must not match the SUBSCRIBE.
+	exceptSubscribe string
+	// isHarmless says that both brokers are in the same state afterwards, so the sequence can go on. This always holds
+	// for a difference in a header.
+	isHarmless bool
+}
+
+func (k kind) matches(d difference) bool {
+	matches := func(pattern, text string) bool { return regexp.MustCompile(pattern).MatchString(text) }
+	return matches("^(?:"+k.symptom+")", d.symptom) && matches(k.step, d.step) && matches(k.subscribe, d.subscribe) &&
+		matches(k.send, d.send) && matches(k.history, d.history) && matches(k.sinceDelivery, d.sinceDelivery) &&
+		(k.exceptSubscribe == "" || !matches(k.exceptSubscribe, d.subscribe))
+}
+
+var knownKinds = map[string][]kind{
+	judges.ActiveMQ: slices.Concat(commonKinds, activeMQKinds),
+	judges.RabbitMQ: slices.Concat(commonKinds, rabbitMQKinds),
+}
+
+const (
+	// refused starts the symptom of a frame that only natstomp refuses. Without a receipt, a refused SEND closes.
+	refused = `(RECEIPT -> ERROR|none -> ERROR( closed)?) \(.*`
+	// accepted ends the symptom of a frame that only the other broker refuses.
+	accepted              = `.* -> (RECEIPT|none)$`
+	persistent            = `(persistent:true|JMSDeliveryMode:2)`
+	nonPersistent         = `SEND( [^p ]\S*| p[^e]\S*| persistent:false)* \|`
+	expired               = `(expires|JMSExpiration):1 `
+	severalQueues         = `destination:/queue/\S*[,*>]`
+	twoAckedSubscriptions = `(?s)ack:client .*ack:client|ack:client.*ack:client `
+	toTopic               = `destination:\S*(topic/|/exchange/|/temp-)`
+)
+
+// commonKinds lists the differences from both brokers. A kind may have several entries.
+var commonKinds = []kind{
+	{name: "Several consumers of one queue", symptom: `other consumer`, history: `id:rival`, exceptSubscribe: `/topic/|priority:[1-9]|exclusive:true`},
+	{name: "A closed connection with two consumers of one queue", symptom: `order`, history: `(?s)id:rival.*(drop|DISCONNECT)`},
+	{name: "Headers that natstomp does not forward", symptom: `header (passcode: a|ack: \*) -> none`, send: ` (passcode|ack):a `},
+	{name: "A delayed message", symptom: `header redelivered: (none|false) -> true`, send: `(x-delay|AMQ_SCHEDULED_\w+):1000 `},
+	{name: "The headers of a dead letter", symptom: `header (x-dead-letter-(from|reason)|x-first-death-\w+|dlqDeliveryFailureCause):`, subscribe: `id:dead`},
+	{name: "`SEND /topic/a.*`", symptom: refused + `wildcards are allowed only in SUBSCRIBE`},
+	{name: "`SEND /queue/a?b`", symptom: refused + `cannot contain a question mark`},
+	{name: "Only messages to queues can be delayed", symptom: refused + `(delayed delivery works only on|ordinary queue can be repeated)`},
+	{name: "A reply address of another broker", symptom: refused + `reply address of another broker`},
+	{name: "refuses a SEND without a receipt", symptom: `ERROR \(.*\) -> ERROR closed`, step: `> SEND \|`},
+	{name: "A refused NACK or COMMIT", symptom: `ERROR \(.*\) -> ERROR closed`, step: `NACK|COMMIT`, history: `ack:client `},
+	{name: "An invalid value such as `priority:high`", symptom: `(closed|ERROR \(Processing error\)) -> (RECEIPT|ERROR \()`, step: `priority:high|CRON:0 [^0]`},
+}
+
+var activeMQKinds = []kind{
+	{name: "A COMMIT after a refused frame", symptom: refused + `a frame of transaction \w+ was refused`},
+	{name: "A COMMIT after UNSUBSCRIBE", symptom: refused + `acknowledged in the transaction was requeued`, history: `ACK .*transaction:(?s).*UNSUBSCRIBE`},
+	{name: "A NACK with a delay", symptom: `missing|extra|other consumer|order`, history: `NACK .*:1000 `},
+	{name: "Cron schedules", symptom: refused + `AMQ_SCHEDULED_CRON`},
+	{name: "Message transformations", symptom: `header transformation(-error)?: \S* -> none`},
+	{name: "the sender's `JMSXGroupID`", symptom: `header (JMSXGroupID|JMSXGroupSeq|AMQ_SCHEDULED_\w+): none ->`},
+	{name: "Expired messages move to `ActiveMQ.DLQ` only from queues", symptom: `missing|extra`, subscribe: `id:dead`, send: expired, isHarmless: true},
+	{name: "A topic message that has expired", symptom: `extra|other consumer`, send: toTopic + `.*` + expired},
+	{name: "A `client-id` does not have to be unique", symptom: `ERROR closed \((.*already connected from|Not connected).* -> CONNECTED`},
+	{name: "An ACK after a second SUBSCRIBE with the same `id`", symptom: `ERROR \(Unexpected N?ACK` + accepted, history: `SUBSCRIBE \S+ \S+-x receipt`},
+	{name: "The backlog of a durable subscription with a wildcard", symptom: `order`, step: `SUBSCRIBE id:d\d \S+[*>] `},
+	{name: "ignores an ACK for a message that the connection no longer holds", symptom: `ERROR \(Unexpected N?ACK` + accepted, isHarmless: true},
+	{name: "A browser on STOMP 1.0", symptom: `ERROR \(Queue Browser feature only valid` + accepted},
+	{name: "A NACK on a browser", symptom: `ERROR \(Cannot Nack a message on a Queue Browser` + accepted, isHarmless: true},
+	{name: "The prefetch of a browser", symptom: `extra`, subscribe: `browser:true.*prefetchSize`},
+	{name: "A browser and delivered messages", symptom: `extra|header redelivered: true -> none`, subscribe: `browser:true`, sinceDelivery: `.`},
+	{name: "The headers of a browser's messages", symptom: `header ack: none ->`, subscribe: `browser:true`},
+	{name: "The headers of a browser's messages", symptom: `header (content-length|expires|priority|timestamp): none`, subscribe: `browser:true`, send: `^$`},
+	{name: "A NACK in a transaction", symptom: `ERROR \(Poison ack cannot be transacted` + accepted},
+	{name: "A NACK of a message without `persistent:true`", symptom: `extra`, step: `NACK`, subscribe: `id:dead`, send: nonPersistent, isHarmless: true},
+	{name: "A backlog of persistent and other messages", symptom: `order`, history: nonPersistent + `(?s:.*)` + persistent + `|` + persistent + `(?s:.*)` + nonPersistent},
+	{name: "A requeued message and older ones that no selector has matched", symptom: `order`, history: `id:s\d+ .*selector:(?s).*(drop|DISCONNECT|UNSUBSCRIBE)`},
+	{name: "A redelivery to a durable subscription", symptom: `header redelivered: none -> true`, subscribe: `subscriptionName`, history: `drop|DISCONNECT|UNSUBSCRIBE`},
+	{name: "`queue://a` and `topic://a`", symptom: `missing|extra|other consumer|header destination`, history: `destination:(queue|topic)://`},
+	{name: "`/dsub/a`", symptom: refused + `/dsub/ is not supported`},
+	{name: "`Consumer.a.b.VirtualTopic.c`", symptom: `extra`, subscribe: `Consumer\.billing\.prod\.`},
+	{name: "A virtual topic in a transaction", symptom: `extra`, step: `COMMIT|SUBSCRIBE`, send: `VirtualTopic.* transaction:`},
+	{name: "Send to the virtual topic instead", symptom: refused + `(consumer queue of a virtual topic|virtual topic cannot be browsed)`},
+	{name: "cannot use `activemq.noLocal`", symptom: refused + `no-local works only on topics`},
+	{name: "It cannot change its destination or selector", symptom: refused + `already exists with a different (selector|destination)`},
+	{name: "A header for another kind of destination", symptom: refused + `(subcriptionName on SUBSCRIBE is not supported|only queues can be browsed)`},
+	{name: "A second SUBSCRIBE or a selector on a temporary destination", symptom: refused + `(already subscribed to destination /temp-|selectors work only)`},
+	{name: "A message to a temporary topic without a subscriber", symptom: `extra`, step: `SUBSCRIBE.*/temp-topic/`, isHarmless: true},
+	{name: "UNSUBSCRIBE from a temporary queue", symptom: `missing`, subscribe: `/temp-queue/`, history: `UNSUBSCRIBE`},
+	{name: "The `reply-to` header of a connection's own message", symptom: `header reply-to: /temp-queue/\S+ -> \*`},
+	{name: "A SUBSCRIBE without an `id`", symptom: `ERROR \(SUBSCRIBE received without a subscription id` + accepted},
+	{name: "A header for another kind of destination", symptom: `ERROR \(No durable subscription exists` + accepted, step: `UNSUBSCRIBE id:[sr]`},
+	{name: "A header for another kind of destination", symptom: `closed -> ERROR \(.*only queues can be browsed`},
+	{name: "`activemq.subcriptionName` on UNSUBSCRIBE", symptom: refused + `is in use; to delete it`, step: `subcriptionName`},
+	{name: "A NACK on a temporary queue", symptom: `missing`, step: `NACK`, subscribe: `id:dead`, send: `/temp-queue/|reply-to}`, isHarmless: true},
+	{name: "A reply to a temporary queue that is gone", symptom: `ERROR \(temp-queue://ID` + accepted, isHarmless: true},
+	{name: "its time to live includes the delay", symptom: `header expires: \* -> 4`, send: `AMQ_SCHEDULED_`},
+	{name: "The copies of a repeated message", symptom: `header message-id`, send: `AMQ_SCHEDULED_REPEAT:1`},
+	{name: "Spaces at the end of a header value", symptom: `header b: x -> x $`},
+	{name: "`SUBSCRIBE /queue/a,/topic/b`", symptom: refused + `(a list in SUBSCRIBE must have|a wildcard does not work for)`},
+	{name: "A wildcard for dead-letter queues", symptom: refused + `(wildcard never matches dead-letter|name cannot contain a wildcard)`},
+	{name: "Waiting messages and a list or a wildcard", symptom: `extra`, step: `SUBSCRIBE \S+ ` + severalQueues, subscribe: severalQueues},
+	{name: "Waiting messages and a list or a wildcard", symptom: `missing|extra`, subscribe: severalQueues + `.* activemq.prefetchSize`},
+}
+
+var rabbitMQKinds = []kind{
+	{name: "`persistent:false` on a MESSAGE", symptom: `header persistent: none -> false`},
+	{name: "Headers that natstomp does not forward", symptom: `header (receipt|transaction|x-delay|x-stream-offset|x-dead-letter-\S+): \S* -> none`},
+	{name: "Headers that natstomp does not forward", symptom: `header redelivered: a ->|other consumer`, send: ` (redelivered|subscription):a `},
+	{name: "The headers of a dead letter", symptom: `header (original-destination|originalExpiration): none`, subscribe: `id:dead`},
+	{name: "`timestamp` on a MESSAGE", symptom: `header timestamp: none -> \*`},
+	{name: "The MESSAGE gets an `expires` header", symptom: `header expires: none -> \*`, send: `expiration:|x-message-ttl:`},
+	{name: "The `destination` of a reply", symptom: `header destination: \* -> /temp-queue/`},
+	{name: "`message-id` on a SEND", symptom: `ERROR \(Invalid header\)` + accepted, step: `message-id:a`},
+	{name: "UNSUBSCRIBE with unacknowledged messages", symptom: `extra`, sinceDelivery: `UNSUBSCRIBE id:holder`},
+	{name: "An ACK with `ack:client`", symptom: `extra|missing`, sinceDelivery: `ACK \S+@[a-z]+\d+\.`, history: `ack:client `},
+	{name: "An ACK with `ack:client`", symptom: `missing`, step: `NACK`, subscribe: `ack:client`, history: twoAckedSubscriptions},
+	{name: "An ACK with `ack:client`", symptom: `ERROR closed \(precondition_failed\)` + accepted, step: `ACK |COMMIT`, history: `ack:client `},
+	{name: "An ACK with `ack:client`", symptom: `missing`, step: `> ACK`, subscribe: `prefetch-count`, history: twoAckedSubscriptions},
+	{name: "`x-priority`", symptom: `other consumer`, history: `id:rival.*x-priority|x-priority(?s).*id:rival`},
+	{name: "Other invalid frames", symptom: `none -> ERROR \(destination "/exchange/`, step: `transaction:`},
+	{name: "An undefined escape sequence on STOMP 1.0", symptom: `closed -> RECEIPT`, step: `path:dir`},
+	{name: "BEGIN with the name of an open transaction", symptom: refused + `is already open`, isHarmless: true},
+	{name: "Applies the frames one by one", symptom: `order`, step: `COMMIT`, history: `NACK .*transaction:`},
+	{name: "An unknown command", symptom: `ERROR \(Bad command\) -> ERROR closed`},
+	{name: "Other invalid frames", symptom: `(ERROR )?closed.* -> ERROR`},
+	{name: "An undeclared exchange", symptom: `ERROR closed \(not_found\)` + accepted, history: `destination:/exchange/(logs|\$)`},
+	{name: "A missing queue is created", symptom: `extra`, send: `destination:/(amq/queue|reply-queue)/`},
+	{name: "A missing queue is created", symptom: `ERROR closed \(not_found\)` + accepted, step: `destination:/(amq/queue|reply-queue)/`},
+	{name: "Queue arguments need permissions, and never conflict", symptom: `ERROR closed \((precondition_failed|resource_locked)\)` + accepted, step: `SEND|SUBSCRIBE|COMMIT`},
+	{name: "Exclusive and transient queues", symptom: `extra|ERROR closed \(not_found\)` + accepted, history: `/queue/.* (exclusive:true|durable:false|persistent:false)`},
+	{name: "`exclusive:true` on a durable subscription", symptom: `extra`, subscribe: `durable:true.* exclusive:true`},
+	{name: "The queue is deleted 30 seconds after its last consumer leaves", symptom: `extra|ERROR closed \(not_found\)` + accepted, history: `/queue/.* auto-delete:true`},
+	{name: "A length limit of 0", symptom: `extra`, send: `x-max-length(-bytes)?:0`},
+	{name: "Unacknowledged messages count toward `x-max-length`", symptom: `missing|extra`, send: `x-max-length(-bytes)?:[1-9]`, history: `/queue/.* ack:client`},
+	{name: "After `x-max-length-bytes` has dropped a message", symptom: `missing`, send: `x-max-length-bytes:7`, history: `x-max-priority`},
+	{name: "On a topic, length limits", symptom: `extra`, send: toTopic, history: `SUBSCRIBE.*` + toTopic + `.* x-(max-length|message-ttl)`},
+	{name: "On a topic, length limits", symptom: `missing`, send: toTopic, subscribe: `id:dead`, history: `SUBSCRIBE.*` + toTopic + `.* x-(max-length|message-ttl)`},
+	{name: "can name a dead-letter queue only if it is durable", symptom: refused + `only a durable subscription to a topic has dead letters`},
+	{name: "`prefetch-count` on an earlier SUBSCRIBE", symptom: `extra`, history: `SUBSCRIBE.* prefetch-count`, exceptSubscribe: `prefetch-count`},
+	{name: "`x-overflow:reject-publish`", symptom: `RECEIPT -> ERROR closed \(queue full`, history: `x-overflow:reject-publish `},
+	{name: "Dead-lettering of overflowing messages", symptom: refused + `overflowing messages are not dead-lettered`},
+	{name: "Stream queues", symptom: refused + `header (x-queue-type|x-stream-offset|x-start) `},
+	{name: "The order of requeued messages in a quorum queue", symptom: `order`, history: `x-queue-type:quorum`},
+	{name: "`x-queue-name:q`", symptom: `missing|other consumer`, subscribe: `x-queue-name`},
+	{name: "`x-queue-name:q`", symptom: refused + `already exists with a different destination`, step: `x-queue-name`},
+	{name: "RabbitMQ ignores ActiveMQ's headers", symptom: refused + `header selector is invalid`},
+}
+
+// TestKnownKindsAreDocumented checks that the migration guides describe each known kind of difference.
+func TestKnownKindsAreDocumented(t *testing.T) {
+	for broker, kinds := range knownKinds {
+		text, err := os.ReadFile("../../../docs/migrate/" + broker + ".md")
+		if err != nil {
+			t.Fatal(err)
+		}
+		guide := strings.Join(strings.Fields(string(text)), " ")
+		for _, k := range kinds {
+			if !strings.Contains(guide, k.name) {
+				t.Errorf("the guide for %s does not say %q", broker, k.name)
+			}
+		}
+	}
+}

@@ -159,7 +159,8 @@ func (c *Conn) resolveMessageID(f *frame.Frame, id []byte) (*subscription, uint6
 // appends their deliveries to dst, oldest first. The caller holds c.mu.
 func (c *Conn) removeUnacked(ack ackRequest, dst []stream.Delivery) ([]stream.Delivery, error) {
 	s := ack.sub
-	if !s.canAck(ack.msgNum) {
+	// An implied ack must cover the earlier messages even if its transaction has nacked the one that it names.
+	if !ack.isImplied && !s.canAck(ack.msgNum) {
 		return nil, ack.unknownMessageError()
 	}
 	if s.consumer != nil {

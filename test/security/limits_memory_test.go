@@ -86,6 +86,7 @@ func TestLimitsMemory(t *testing.T) {
 		"connect_timeout": "time", "heartbeat": "time", "write_stall": "time", "slow_consumer": "selects the action at pending_bytes",
 		"frames_per_second":    "time",
 		"subscribers":          "covered by subscriptions",
+		"wildcard_queues":      "covered by subscriptions",
 		"connections_per_user": "covered by connections",
 		"queues":               "NATS holds them", "durables": "NATS holds them",
 		"replay_bytes":   "limits traffic; pending_bytes covers the memory",

@@ -217,6 +217,14 @@ func sessionLimitCases() []limitCase {
 			c.SendCommand("SUBSCRIBE", "id", "2", "destination", "/topic/a")
 			c.ExpectError("limits.subscribers is 1")
 		}},
+		{"wildcard_queues", func(l *connector.Limits) { l.Subscriptions, l.WildcardQueues = 0, 1 }, func(srv *server, c *rig.Client) {
+			c.PublishWithReceipt("/queue/a.1", "one")
+			c.PublishWithReceipt("/queue/b.1", "two")
+			c.Subscribe("1", "/queue/a.*")
+			c.ExpectMessage("one")
+			c.SendCommand("SUBSCRIBE", "id", "2", "destination", "/queue/b.*")
+			c.ExpectError("limits.wildcard_queues is 1")
+		}},
 		{"transactions", nil, func(srv *server, c *rig.Client) {
 			for _, name := range []string{"a", "b"} {
 				c.SendCommand("BEGIN", "transaction", name, "receipt", name)

@@ -1,6 +1,9 @@
 package queue
 
-import "time"
+import (
+	"cmp"
+	"time"
+)
 
 // Settings are the values that the configuration has for one queue.
 type Settings struct {
@@ -8,6 +11,9 @@ type Settings struct {
 	MaxBytes int64
 	// MaxAge is how long the queue retains a message. 0 means forever.
 	MaxAge time.Duration
+	// MessageTTL takes the place of MaxAge in a queue that dead-letters its expired messages, because JetStream would
+	// delete them. It takes precedence over the Arguments.MessageTTL of a client, unless it is 0.
+	MessageTTL time.Duration
 	// MaxLength, MaxLengthBytes and Overflow take precedence over the Arguments of the same names, unless
 	// they are zero.
 	MaxLength, MaxLengthBytes int64
@@ -38,7 +44,7 @@ type Settings struct {
 // the arguments of clients.
 func (s Settings) Arguments(stored Arguments) Arguments {
 	configured := Arguments{
-		MessageTTL: s.MaxAge, MaxLength: s.MaxLength, MaxLengthBytes: s.MaxLengthBytes, Overflow: s.Overflow,
+		MessageTTL: cmp.Or(s.MaxAge, s.MessageTTL), MaxLength: s.MaxLength, MaxLengthBytes: s.MaxLengthBytes, Overflow: s.Overflow,
 		AutoDelete: s.AutoDeleteDelay > 0, DeadLetterQueue: s.DeadLetterQueue, MaxPriority: s.MaxPriority,
 	}
 	if s.IdleExpiry > 0 && (s.HasOwnExpiry || stored.Expires == 0 || stored.Expires > s.IdleExpiry) {

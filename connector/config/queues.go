@@ -130,8 +130,9 @@ type QueueSetting struct {
 	DeadLetterQueue string `yaml:"dead_letter_queue"`
 	// MaxBytes overrides queues.max_bytes.
 	MaxBytes Size `yaml:"max_bytes"`
-	// MaxAge is how long a message stays in the queue before the message is discarded. It takes precedence over a
-	// client's x-message-ttl. 0 means no limit.
+	// MaxAge is how long a message stays in the queue before the message is discarded. If the entry has a
+	// dead_letter_queue, the message moves there instead, and the limit works like x-message-ttl. It takes precedence
+	// over a client's x-message-ttl. 0 means no limit.
 	MaxAge time.Duration `yaml:"max_age"`
 	// MaxLength is the maximum number of messages in the queue, including unacknowledged messages. If this setting or
 	// max_length_bytes is set, a client's x-max-length, x-max-length-bytes and x-overflow are ignored. 0 means no

@@ -114,6 +114,9 @@ func BridgeQueueSettings(q *config.Queues, declaredQueues map[string]bool, isExt
 		result := queue.Settings{MaxBytes: int64(setting.MaxBytes), MaxAge: setting.MaxAge, IdleExpiry: setting.Expires, IsDeclared: declaredQueues[channel]}
 		result.DeadLetterQueue, result.IsDeadLetterQueue = setting.DeadLetterQueue, slices.Contains(deadLetterQueues, channel)
 		result.MaxLength, result.MaxLengthBytes, result.Overflow = int64(setting.MaxLength), int64(setting.MaxLengthBytes), setting.Overflow
+		if setting.DeadLetterQueue != "" {
+			result.MaxAge, result.MessageTTL = 0, setting.MaxAge
+		}
 		result.HasOwnExpiry = entry.Expires > 0
 		if !result.IsDeclared && isAutoDelete(q, channel) {
 			result.AutoDeleteDelay = autoDeleteDelay

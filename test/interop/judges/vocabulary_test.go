@@ -42,8 +42,10 @@ var commonPlaces = map[string][]place{
 		{compat.SendTopic, compat.SubscribeDurable, topics, activeMQTopics, []string{"activemq.subscriptionName:d"}},
 		{compat.SendTopic, compat.SubscribeTemporary, temporaries, temporaries, nil},
 		{
-			compat.SendTopic, compat.SubscribeVirtualTopic, []string{"/topic/VirtualTopic.${id}", "/topic/VirtualTopic.${id}", "/topic/VirtualTopic.${id}.b"},
-			[]string{"/queue/Consumer.x.VirtualTopic.${id}", "/queue/Consumer.y.VirtualTopic.${id}"}, nil,
+			compat.SendTopic, compat.SubscribeVirtualTopic,
+			[]string{"/topic/VirtualTopic.${id}", "/topic/VirtualTopic.${id}", "/topic/VirtualTopic.${id}.b"},
+			[]string{"/queue/Consumer.x.VirtualTopic.${id}", "/queue/Consumer.y.VirtualTopic.${id}"},
+			nil,
 		},
 	},
 	judges.RabbitMQ: {

@@ -53,10 +53,9 @@ func CheckDefaultHeader(entry string) error {
 	name, _, _ := strings.Cut(entry, ":")
 	switch name {
 	case timestampHeader, ExpiresHeader, stompDueHeader, "browser", "reply-to", "correlation-id", "user-id",
-		"original-destination", "dlqDeliveryFailureCause", "x-first-death-queue", "x-first-death-reason",
-		"x-error", "x-error-code", "x-error-text", "x-executed", "x-deadline":
+		"original-destination", "dlqDeliveryFailureCause", "x-first-death-queue", "x-first-death-reason":
 	default:
-		if !isBrokerHeader(name) && !isQueueHeader(name) && !isReservedHeader(name) {
+		if !isBrokerHeader(name) && !isReservedHeader(name) {
 			return nil
 		}
 	}

@@ -101,8 +101,8 @@ func MatchesSelector(s *selector.Selector, defaults *DefaultHeaders, m *nats.Msg
 	return isMatch
 }
 
-// NewHeaders returns the headers of the stored message m as MatchesSelector sees them. The result is safe for
-// concurrent use as long as m does not change.
+// NewHeaders returns the headers of m as MatchesSelector sees them. The result is safe for concurrent use as long as m
+// does not change.
 func NewHeaders(defaults *DefaultHeaders, m *nats.Msg, meta Metadata) selector.Message {
 	sm := &selectorMessage{msg: m, meta: meta, defaults: defaults}
 	sm.senderHeader(formEncodedHeadersKey) // This fills formDecodedHeaders, so that later calls only read it.
@@ -155,7 +155,9 @@ func (sm *selectorMessage) Header(name string) (string, bool) {
 		return sm.meta.stableID(sm.msg), true
 	case name == "JMSXUserID":
 		return senderName(sm.msg.Header)
-	case isBrokerHeader(name) || sm.meta.isStored() && isQueueHeader(name):
+	case isKeepableHeader(name):
+		return sm.senderHeader(keptPrefix + name)
+	case isBrokerHeader(name):
 		return "", false
 	}
 	if name == ExpiresHeader && sm.meta.isStored() {

@@ -5,6 +5,7 @@ import (
 	"net/url"
 	"slices"
 	"strconv"
+	"strings"
 	"time"
 
 	"github.com/nats-io/nats.go"
@@ -96,7 +97,7 @@ func AppendHeaders(dst []byte, opts *DeliveryOptions, destination string, m *nat
 		}
 		dst = appendUserHeaders(dst, v, h, &overriddenHeaders{
 			timestamp: opts.ShowStorageTime, expires: expiresAtMillis > 0, due: meta.DueAtMillis > 0, deadLetter: isDeadLetter,
-			queue: meta.isStored(), virtualTopic: virtualTopic != "", others: callerHeaders,
+			virtualTopic: virtualTopic != "", others: callerHeaders,
 		})
 		hasTimestamp = hasEncodedHeader(dst[start:], []byte("\n"+timestampHeader+":"))
 		if len(h[PossibleDuplicateHeader]) > 0 && !meta.Redelivered {
@@ -201,7 +202,11 @@ func appendFormEncodedHeaders(dst []byte, v frame.Version, h nats.Header, formEn
 	}
 	slices.Sort(names)
 	for _, name := range names {
-		dst = appendUserHeader(dst, v, name, values[name][0], overridden)
+		value := values[name][0]
+		if kept, isMarked := strings.CutPrefix(name, keptPrefix); isMarked && isKeepableHeader(kept) {
+			name = kept
+		}
+		dst = appendUserHeader(dst, v, name, value, overridden)
 	}
 	return dst
 }
@@ -209,15 +214,15 @@ func appendFormEncodedHeaders(dst []byte, v frame.Version, h nats.Header, formEn
 // overriddenHeaders lists the optional headers that the broker sets on this message. The publisher's values for them
 // are dropped.
 type overriddenHeaders struct {
-	timestamp, expires, due, deadLetter, queue, virtualTopic bool
-	others                                                   []string
+	timestamp, expires, due, deadLetter, virtualTopic bool
+	others                                            []string
 }
 
 // appendUserHeader appends one of the publisher's headers, unless the broker overrides it or version v cannot represent
 // it.
 func appendUserHeader(dst []byte, v frame.Version, name, value string, overridden *overriddenHeaders) []byte {
 	if overridden.timestamp && name == timestampHeader || overridden.expires && name == ExpiresHeader || overridden.due && name == stompDueHeader ||
-		overridden.deadLetter && slices.Contains(foreignDeadLetterHeaders[:], name) || overridden.queue && isQueueHeader(name) ||
+		overridden.deadLetter && slices.Contains(foreignDeadLetterHeaders[:], name) ||
 		overridden.virtualTopic && name == "original-destination" || slices.Contains(overridden.others, name) || !frame.Representable(v, name, value) {
 		return dst
 	}

@@ -76,22 +76,37 @@ func intHeader(h nats.Header, name string) int64 {
 // SenderConnHeader is the STOMP header that tells the host application which connection has sent a message.
 const SenderConnHeader = "x-natstomp-connection"
 
-// isBrokerHeader reports whether the named STOMP header is dropped from SEND frames and from the messages of native
-// publishers, because it could be forged, describes only the frame, or is a secret.
+// isBrokerHeader reports whether only the broker may set the named STOMP header. Such headers are dropped from SEND
+// frames and from the messages of native publishers, so they cannot be forged.
 func isBrokerHeader[T ~string | ~[]byte](name T) bool {
 	switch string(name) {
 	case "message-id", "subscription", "ack", "destination", "content-length", "receipt", "transaction", "redelivered",
-		"passcode", "x-seq", "x-stream-offset", "x-dead-letter-exchange", "x-dead-letter-routing-key", "JMSXUserID",
-		"_AMQ_VALIDATED_USER", SenderConnHeader:
+		"passcode", "x-delivery-count", "x-seq", "x-stream-offset", "JMSXUserID", "_AMQ_VALIDATED_USER", SenderConnHeader:
 		return true
 	}
-	return false
+	return len(name) > 6 && strings.HasPrefix(string(name), "x-dead-letter-") || isKeepableHeader(name)
 }
 
-// isQueueHeader reports whether only the broker may set the named STOMP header on a stored message. On a live message,
-// it is an ordinary header.
-func isQueueHeader(name string) bool {
-	return name == "x-delivery-count" || name == "x-dead-letter-from" || name == "x-dead-letter-reason"
+// isKeepableHeader reports whether a broker header has a meaning only in CONNECT, CONNECTED, requests and replies.
+func isKeepableHeader[T ~string | ~[]byte](name T) bool {
+	switch string(name) {
+	case "session", "server", "heart-beat", "login", "x-executed", "x-deadline":
+		return true
+	}
+	return len(name) > 6 && strings.HasPrefix(string(name), "x-error")
+}
+
+// keptPrefix starts the name of a header that KeepHeaders has marked. It makes the header a stamp.
+const keptPrefix = "\x00"
+
+// KeepHeaders marks those broker headers of a SEND that other brokers forward, such as x-error, so that they reach
+// STOMP subscribers. They travel form-encoded under the marked name.
+func KeepHeaders(headers []frame.Header) {
+	for i := range headers {
+		if h := &headers[i]; isKeepableHeader(h.Name) {
+			h.Name = append([]byte(keptPrefix), h.Name...)
+		}
+	}
 }
 
 // ToNATSHeader converts the headers of a SEND frame to NATS headers. It drops the headers that only the broker may set
@@ -108,7 +123,7 @@ func ToNATSHeader(headers []frame.Header, omittedNames ...string) nats.Header {
 			h = make(nats.Header, len(headers))
 		}
 		name := string(header.Name)
-		if IsStamp(name) {
+		if IsStamp(name) && !isKeepableHeader(name[1:]) {
 			h[name[1:]] = []string{string(header.Value)}
 			continue
 		}

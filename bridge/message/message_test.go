@@ -108,7 +108,9 @@ func TestBrokerHeadersCannotBeForged(t *testing.T) {
 	lb := newNATSLoopback(t)
 	brokerHeaders := []string{
 		"message-id", "subscription", "ack", "destination", "content-length", "receipt", "transaction", "redelivered",
-		"passcode", "x-seq", "x-stream-offset", "JMSXUserID", "_AMQ_VALIDATED_USER", message.SenderConnHeader,
+		"session", "server", "heart-beat", "login", "passcode", "x-delivery-count", "x-seq", "x-dead-letter-reason",
+		"x-error", "x-error-code", "x-executed", "x-deadline", "x-stream-offset", "JMSXUserID", "_AMQ_VALIDATED_USER",
+		message.SenderConnHeader,
 	}
 	var headers []frame.Header
 	for _, name := range brokerHeaders {

@@ -47,23 +47,20 @@ var propertyRules = slices.Concat(
 		Brokers: ActiveMQ, Scope: Send, Handling: Forwarded, Example: "2",
 		Text: "with `headers.jms`, it becomes the matching STOMP header",
 	}, "JMSCorrelationID", "JMSType", "JMSPriority", "JMSExpiration", "JMSTimestamp", "JMSDeliveryMode", "JMSReplyTo"),
-	forEach(Rule{Brokers: RabbitMQ, Scope: Send, Handling: Warned, Example: "1", Text: brokerHeaderAdvice}, "x-stream-offset"),
-	forEach(Rule{Scope: Send, Handling: Warned, Example: "1", Text: brokerHeaderAdvice}, "x-seq"),
 	forEach(Rule{
-		Scope: sendAnyQueue | SendTopicStore, Handling: Warned, Example: "1", Text: brokerHeaderAdvice,
-	}, "x-delivery-count", "x-dead-letter-from", "x-dead-letter-reason"),
+		Brokers: RabbitMQ, Scope: Send, Handling: Warned, Example: "1", Text: brokerHeaderAdvice,
+	}, "x-delivery-count", "x-stream-offset"),
 	forEach(Rule{
-		Scope: SendTopic | SendRequest, Handling: Forwarded, Example: "1",
-		Text: "subscribers receive the header, unless they read a stored copy",
-	}, "x-delivery-count", "x-dead-letter-from", "x-dead-letter-reason"),
-	forEach(Rule{Scope: SendRequest, Handling: Warned, Example: "1", Text: brokerHeaderAdvice}, "x-deadline"),
+		Scope: Send, Handling: Warned, Example: "1", Text: brokerHeaderAdvice,
+	}, "x-seq", "x-dead-letter-from", "x-dead-letter-reason"),
 	forEach(Rule{
-		Scope: Send &^ SendRequest, Handling: Forwarded, Example: "1", Text: "subscribers receive the header unchanged",
-	}, "x-deadline"),
+		Scope: Send, Handling: Warned, Example: "1",
+		Text: "natstomp sets this header on requests and replies, so subscribers receive your value only with `headers.dialect`",
+	}, "x-deadline", "x-executed", "x-error", "x-error-code", "x-error-text"),
 	forEach(Rule{
-		Scope: Send, Handling: Forwarded, Example: "1",
-		Text: "subscribers receive the header, except in the reply to `/command` or `/query`",
-	}, "x-error", "x-error-code", "x-error-text", "x-executed"),
+		Brokers: AllBrokers, Scope: Send, Handling: Warned, Example: "a",
+		Text: "this header belongs to CONNECT or CONNECTED, so subscribers receive it only with `headers.dialect`",
+	}, "login", "heart-beat", "session", "server"),
 	forEach(Rule{
 		Brokers: AllBrokers, Scope: Send, Handling: Warned, Example: "a",
 		Text: "this header holds a secret, so subscribers do not receive it",

@@ -46,9 +46,16 @@ var reservedHeaders = []headerPair{
 	{"subscription", "forged"},
 	{"ack", "forged"},
 	{"redelivered", "true"},
+	{"session", "forged"},
+	{"server", "forged"},
+	{"login", "forged"},
 	{"passcode", "forged"},
+	{"x-delivery-count", "99"},
 	{"x-seq", "forged"},
-	{"JMSXUserID", "forged"},
+	{"x-dead-letter-reason", "forged"},
+	{"x-error", "forged"},
+	{"x-executed", "true"},
+	{"x-deadline", "1"},
 }
 
 // TestHeaders checks that application headers survive between all STOMP versions and that reserved headers cannot be

@@ -252,7 +252,7 @@ func TestPolicyAppliesToAllTransportsAndPatterns(t *testing.T) {
 	if err := s.Publish(t.Context(), "/topic/secret", headers, []byte("said")); err != nil {
 		t.Fatal(err)
 	}
-	if f := reader.ExpectMessage("said"); f.Get("subscription") != "1" || f.Get("reply-to") != "/topic/open" {
+	if f := reader.ExpectMessage("said"); f.Get("login") != "" || f.Get("reply-to") != "/topic/open" {
 		t.Errorf("got %s", f)
 	}
 	otherSubscriber.ExpectIdle()

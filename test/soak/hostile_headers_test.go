@@ -31,7 +31,8 @@ func TestForgedHeaders(t *testing.T) {
 		t.Fatal(err)
 	}
 	brokerSetHeaders := []string{
-		"message-id", "subscription", "ack", "redelivered", "passcode", "x-seq", "JMSXUserID",
+		"message-id", "subscription", "ack", "redelivered", "session", "server", "heart-beat", "login", "passcode",
+		"x-delivery-count", "x-seq", "x-dead-letter-reason", "x-error", "x-error-code", "x-executed", "x-deadline",
 	}
 	natsHeaders := []string{
 		"Nats-Rollup", "nats-rollup", "Nats-Msg-Id", "NATS-MSG-ID", "Nats-Expected-Stream", "Nats-Expected-Last-Sequence",

@@ -84,10 +84,7 @@ func (d Dialect) KeepsAttachedDurable(f *frame.Frame) bool {
 
 // StampSpelling records the destination of a SEND to a topic whose name has a slash. The other brokers never change a
 // name, so in their dialects a wildcard subscriber sees it as it was sent.
-func (d Dialect) StampSpelling(f *frame.Frame, destination []byte) {
-	if !d.IsForeign() {
-		return
-	}
+func StampSpelling(f *frame.Frame, destination []byte) {
 	if _, name, isTopic := bytes.Cut(destination, []byte("/topic/")); isTopic && bytes.IndexByte(name, '/') >= 0 {
 		// The router does not validate options, which could contain line breaks.
 		f.Headers = append(f.Headers, message.SpellingStamp([]byte(router.TrimOptions(string(destination)))))

@@ -43,7 +43,10 @@ func (c *Conn) handleSend(f *frame.Frame) error {
 			return err
 		}
 	}
-	c.env.Dialect.StampSpelling(f, destination)
+	if c.env.Dialect.IsForeign() {
+		message.KeepHeaders(f.Headers)
+		headers.StampSpelling(f, destination)
+	}
 	c.stamp(f)
 	destination, err := headers.ApplyDestinationType(f, destination)
 	if err != nil {

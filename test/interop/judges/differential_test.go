@@ -297,7 +297,7 @@ type difference struct {
 	// symptom is one of the following. An arrow points from the other broker to natstomp.
 	//   - "RECEIPT -> ERROR closed (text)": the responses other than MESSAGE, and the text of an ERROR.
 	//   - "missing" or "extra": only the other broker, or only natstomp, has delivered the message.
-	//   - "other consumer": the brokers have delivered the same messages, but to different subscriptions.
+	//   - "other consumer": both brokers have delivered the message, but to different subscriptions.
 	//   - "order": a subscription has received the same messages in another order.
 	//   - "header name: value -> none": a header of the message differs.
 	symptom string
@@ -318,13 +318,15 @@ func (d difference) mayBeLate() bool { return !d.isInHeader() && d.symptom != "o
 // findDifferences compares the responses of the two brokers, which are sorted by source. It returns only the most
 // basic differences, because they cause others.
 func findDifferences(got [2][]response) []difference {
-	var outcomes, bodies [2][]string
+	var outcomes [2][]string
+	countsByBody := [2]map[string]int{{}, {}}
 	var errorTexts [2]string
 	var messages [2][]response
 	for i, responses := range got {
 		for _, r := range responses {
 			if r.command == "MESSAGE" {
-				messages[i], bodies[i] = append(messages[i], r), append(bodies[i], r.body)
+				messages[i] = append(messages[i], r)
+				countsByBody[i][r.body]++
 			} else {
 				outcomes[i] = append(outcomes[i], r.command)
 			}
@@ -336,7 +338,6 @@ func findDifferences(got [2][]response) []difference {
 			outcomes[i] = append([]string{"ERROR"}, filter(outcomes[i], func(command string) bool { return command == "closed" })...)
 		}
 		slices.Sort(outcomes[i])
-		slices.Sort(bodies[i])
 	}
 	if !slices.Equal(outcomes[0], outcomes[1]) {
 		describe := func(i int) string { return cmp.Or(strings.Join(outcomes[i], " "), "none") + errorTexts[i] }
@@ -365,8 +366,8 @@ func findDifferences(got [2][]response) []difference {
 	if len(unmatched) == 0 {
 		return others
 	}
-	if slices.Equal(bodies[0], bodies[1]) {
-		for i := range unmatched {
+	for i, d := range unmatched {
+		if countsByBody[0][d.message.body] == countsByBody[1][d.message.body] {
 			unmatched[i].symptom = "other consumer"
 		}
 	}

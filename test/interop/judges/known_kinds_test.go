@@ -85,6 +85,7 @@ var activeMQKinds = []kind{
 	{name: "The headers of a browser's messages", symptom: `header (content-length|expires|priority|timestamp): none`, subscribe: `browser:true`, send: `^$`},
 	{name: "A NACK in a transaction", symptom: `ERROR \(Poison ack cannot be transacted` + accepted},
 	{name: "A NACK of a message without `persistent:true`", symptom: `extra`, step: `NACK`, subscribe: `id:dead`, send: nonPersistent, isHarmless: true},
+	{name: "NACKs of two copies of one message", symptom: `extra`, step: `NACK`, subscribe: `id:dead`, send: `VirtualTopic`, history: `(?s)NACK.*NACK`},
 	{name: "A backlog of persistent and other messages", symptom: `order`, history: nonPersistent + `(?s:.*)` + persistent + `|` + persistent + `(?s:.*)` + nonPersistent},
 	{name: "A requeued message and older ones that no selector has matched", symptom: `order`, history: `id:s\d+ .*selector:(?s).*(drop|DISCONNECT|UNSUBSCRIBE)`},
 	{name: "A redelivery to a durable subscription", symptom: `header redelivered: none -> true`, subscribe: `subscriptionName`, history: `drop|DISCONNECT|UNSUBSCRIBE`},

@@ -5,13 +5,13 @@ import (
 	"errors"
 	"fmt"
 	"net/netip"
-	"slices"
 	"sync"
 	"time"
 
 	"github.com/natstomp/natstomp/bridge/rpc"
 	"github.com/natstomp/natstomp/connector/frame"
 	"github.com/natstomp/natstomp/connector/internal/clienterr"
+	"github.com/natstomp/natstomp/connector/internal/headers"
 	"github.com/natstomp/natstomp/router"
 )
 
@@ -176,7 +176,7 @@ func (r *rpcResponder) serve(ctx context.Context, req queuedRequest) error {
 	if err != nil {
 		return err
 	}
-	f.Headers = slices.DeleteFunc(f.Headers, func(h frame.Header) bool { return string(h.Name) == "reply-to" })
+	headers.Remove(f, "reply-to")
 	reply, err := r.callHandler(ctx, messageFromFrame(f))
 	if err != nil || !r.checkReplyDeadline(req) {
 		return err

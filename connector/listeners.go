@@ -133,13 +133,10 @@ func (s *Server) newWebSocketMux(cfg config.WSListener) http.Handler {
 			mux.Handle(cfg.SockJS, handler)
 		}
 	}
-	return s.logRejections(rejectedHandshakeMessage, func(w http.ResponseWriter, r *http.Request) error {
-		if _, pattern := mux.Handler(r); pattern == "" {
-			return listen.RefusePath(w, r)
-		}
-		mux.ServeHTTP(w, r)
-		return nil
-	})
+	if !slices.Contains(cfg.Paths, "/") {
+		mux.Handle("/", s.logRejections(rejectedHandshakeMessage, listen.RefusePath))
+	}
+	return mux
 }
 
 // WebSocket returns a handler that serves STOMP over WebSocket, for use in the host application's HTTP server:

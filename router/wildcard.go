@@ -29,6 +29,12 @@ func Covers(pattern, narrower string) bool {
 	}
 }
 
+// CoversWithParent is like Covers, but the pattern "a.>" also matches "a", as it does in a STOMP subscription.
+func CoversWithParent(pattern, channel string) bool {
+	parent, hasParent := strings.CutSuffix(pattern, ".>")
+	return Covers(pattern, channel) || hasParent && Covers(parent, channel)
+}
+
 // Overlap reports whether at least one subject matches both patterns.
 func Overlap(a, b string) bool {
 	for {

@@ -3,7 +3,6 @@ package queue
 import (
 	"maps"
 	"slices"
-	"strings"
 
 	"github.com/natstomp/natstomp/router"
 )
@@ -18,8 +17,8 @@ type Matches struct {
 	Changed <-chan struct{}
 }
 
-// Match returns the existing queues that one of the patterns matches (see MatchesWildcard). after is 0 or the Position
-// of an earlier result. Match blocks only in mayRead.
+// Match returns the existing queues that one of the patterns matches (see router.CoversWithParent). after is 0 or the
+// Position of an earlier result. Match blocks only in mayRead.
 //
 // A wildcard never matches a bound queue, or a queue for which DeadLetterTarget returns false. It also skips the
 // dead-letter target of another matching queue, because the subscriber would get back the messages that it has
@@ -28,7 +27,7 @@ type Matches struct {
 func (m *Manager) Match(patterns []string, after uint64, mayRead func(router.Route) bool) Matches {
 	queues, position, changed := m.table.existing()
 	isMatch := func(q *queue) bool {
-		return slices.ContainsFunc(patterns, func(pattern string) bool { return MatchesWildcard(pattern, q.channel) })
+		return slices.ContainsFunc(patterns, func(pattern string) bool { return router.CoversWithParent(pattern, q.channel) })
 	}
 	channels := map[string]bool{}
 	for _, q := range queues {
@@ -52,10 +51,4 @@ func (m *Manager) Match(patterns []string, after uint64, mayRead func(router.Rou
 		}
 	}
 	return matches
-}
-
-// MatchesWildcard reports whether pattern matches channel. The pattern "a.>" also matches "a".
-func MatchesWildcard(pattern, channel string) bool {
-	parent, hasParent := strings.CutSuffix(pattern, ".>")
-	return router.Covers(pattern, channel) || hasParent && router.Covers(parent, channel)
 }

@@ -94,10 +94,21 @@ func StampSpelling(f *frame.Frame, destination []byte) {
 // IsForeign reports whether d is the dialect of another broker.
 func (d Dialect) IsForeign() bool { return d == ActiveMQ || d == RabbitMQ }
 
-// TrimQueueSlash turns /queue//a into /queue/a in ActiveMQ's dialect. That is how ActiveMQ spells the destination /a in
-// a MESSAGE, and clients send to it.
+// HasLenientSyntax reports whether frames are decoded leniently; see frame.Decoder.SetLenient.
+func (d Dialect) HasLenientSyntax() bool { return d == ActiveMQ }
+
+// NacksSingleMessage reports whether a NACK applies only to the message that it names, even with ack:client.
+func (d Dialect) NacksSingleMessage() bool { return d == ActiveMQ }
+
+// AllowsRepeatedID reports whether a SUBSCRIBE may use the id of another subscription of its connection.
+func (d Dialect) AllowsRepeatedID() bool { return d == ActiveMQ }
+
+// KeepsQueueSlash reports whether a MESSAGE spells the destination /a, which has no known prefix, as /queue//a.
+func (d Dialect) KeepsQueueSlash() bool { return d == ActiveMQ }
+
+// TrimQueueSlash turns /queue//a into /queue/a if KeepsQueueSlash is true, because clients send to that spelling.
 func (d Dialect) TrimQueueSlash(destination string) string {
-	if name, ok := strings.CutPrefix(destination, "/queue//"); ok && d == ActiveMQ {
+	if name, ok := strings.CutPrefix(destination, "/queue//"); ok && d.KeepsQueueSlash() {
 		return "/queue/" + name
 	}
 	return destination

@@ -49,11 +49,11 @@ func ApplyJMSNames(f *frame.Frame) error {
 				return clienterr.Newf("header %s must be %s, not %q", field.jmsName, field.wanted, clienterr.Sanitize(f.Get(field.jmsName)))
 			}
 		}
-		removeHeader(f, field.jmsName)
+		Remove(f, field.jmsName)
 		replaceHeader(f, field.name, value)
 	}
 	if value, ok := f.Lookup("persistent"); ok && string(value) != "true" {
-		removeHeader(f, "persistent")
+		Remove(f, "persistent")
 	}
 	if value, ok := f.Lookup("priority"); ok {
 		if n, err := strconv.Atoi(string(value)); err == nil && (n < 0 || n > maxJMSPriority) {
@@ -63,12 +63,13 @@ func ApplyJMSNames(f *frame.Frame) error {
 	return nil
 }
 
-func removeHeader(f *frame.Frame, name string) {
+// Remove removes all headers with the given name from f.
+func Remove(f *frame.Frame, name string) {
 	f.Headers = slices.DeleteFunc(f.Headers, func(h frame.Header) bool { return string(h.Name) == name })
 }
 
 func replaceHeader(f *frame.Frame, name string, value []byte) {
-	removeHeader(f, name)
+	Remove(f, name)
 	f.Headers = append(f.Headers, frame.Header{Name: []byte(name), Value: value})
 }
 

@@ -90,8 +90,8 @@ func (s *SockJS) Serve(w http.ResponseWriter, r *http.Request, path string) erro
 			_, _ = fmt.Fprintf(w, `{"websocket":true,"origins":["*:*"],"cookie_needed":false,"entropy":%d}`, rand.Uint32()) //nolint:gosec // No client uses it.
 		}
 	case "websocket":
-		if !s.checkAccepting(w) {
-			return errUnavailable
+		if !s.cfg.IsAccepting() {
+			return RefuseUnavailable(w)
 		}
 		upgradeTransport := upgradeSockJS
 		if id == "" {
@@ -184,7 +184,7 @@ func checkMethod(w http.ResponseWriter, r *http.Request, endpoint string) bool {
 func (s *SockJS) checkAccepting(w http.ResponseWriter) bool {
 	isAccepting := s.cfg.IsAccepting()
 	if !isAccepting {
-		http.Error(w, errUnavailable.Error(), http.StatusServiceUnavailable)
+		_ = RefuseUnavailable(w) // Only the refusal of a WebSocket handshake is logged.
 	}
 	return isAccepting
 }

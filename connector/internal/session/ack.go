@@ -117,7 +117,7 @@ func (c *Conn) parseAck(f *frame.Frame) (ackRequest, error) {
 	if err != nil || !ack.isNack {
 		return ack, err
 	}
-	ack.isSingle = c.env.Dialect == headers.ActiveMQ
+	ack.isSingle = c.env.Dialect.NacksSingleMessage()
 	if _, ok := f.Lookup("requeue"); ok {
 		requeue, err := headers.Bool(f, "requeue")
 		if err != nil {

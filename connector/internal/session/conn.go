@@ -151,7 +151,7 @@ func NewConn(env *Env, owner Owner, nc net.Conn, upgradeRequest *http.Request) *
 		c.hooks, c.heldMemory.Budget = &env.Hooks, env.MemoryBudget
 	}
 	c.decoder = frame.NewDecoder(&c.reader, frameLimitsBeforeConnect(&env.Limits, int(env.MaxBodyBytes.Load())))
-	c.decoder.SetLenient(env.Dialect == headers.ActiveMQ)
+	c.decoder.SetLenient(env.Dialect.HasLenientSyntax())
 	return c
 }
 

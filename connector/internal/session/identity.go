@@ -3,7 +3,6 @@ package session
 import (
 	"maps"
 	"slices"
-	"strings"
 	"sync/atomic"
 	"time"
 
@@ -112,12 +111,8 @@ func (i *identity) resolveUserRoute(route router.Route) (router.Route, error) {
 // matchesUserChannel reports whether a subscription below /user matches channel. A subscription to the wildcard "a.>"
 // also matches the parent channel "a", if the client is allowed to read "a".
 func (i *identity) matchesUserChannel(route *router.Route, channel string) bool {
-	if router.Covers(route.Channel, channel) {
-		return true
-	}
-	parentChannel, endsInWildcard := strings.CutSuffix(route.Channel, ".>")
-	return endsInWildcard && router.Covers(parentChannel, channel) &&
-		i.isAllowed(authz.Read, &router.Route{Pattern: router.User, Channel: channel})
+	return router.Covers(route.Channel, channel) ||
+		router.CoversWithParent(route.Channel, channel) && i.isAllowed(authz.Read, &router.Route{Pattern: router.User, Channel: channel})
 }
 
 // sendOptions parses the options of the client's SEND f.

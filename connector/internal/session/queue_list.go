@@ -159,7 +159,7 @@ func (l *queueList) addMatch(route router.Route) error {
 		return err
 	}
 	// The first wildcard that matches decides how the queue's name is spelled.
-	wildcard := l.wildcards[slices.IndexFunc(l.wildcards, func(s *subscription) bool { return queue.MatchesWildcard(s.route.Channel, route.Channel) })]
+	wildcard := l.wildcards[slices.IndexFunc(l.wildcards, func(s *subscription) bool { return router.CoversWithParent(s.route.Channel, route.Channel) })]
 	if limit := c.env.Limits.WildcardQueues; limit > 0 && c.wildcardMatchCount >= limit {
 		return clienterr.Newf("with destination %s, the wildcards of this connection match too many queues, limits.wildcard_queues is %d",
 			clienterr.Sanitize(wildcard.rawDestination), limit)

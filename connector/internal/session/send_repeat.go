@@ -33,7 +33,7 @@ func (c *Conn) repeatSends(f *frame.Frame, sends []bridge.Send, targets []exchan
 	case count > limits.TransactionFrames:
 		return nil, nil, clienterr.Newf("header AMQ_SCHEDULED_REPEAT asks for %d copies, but limits.transaction_frames is %d",
 			count, limits.TransactionFrames)
-	case limits.TransactionBytes > 0 && size > int(limits.TransactionBytes):
+	case size > int(limits.TransactionBytes):
 		return nil, nil, clienterr.Newf("header AMQ_SCHEDULED_REPEAT asks for %d bytes of copies, but limits.transaction_bytes is %d",
 			size, int(limits.TransactionBytes))
 	}

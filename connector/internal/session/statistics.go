@@ -11,7 +11,6 @@ import (
 
 	"github.com/natstomp/natstomp/authz"
 	"github.com/natstomp/natstomp/bridge/message"
-	"github.com/natstomp/natstomp/bridge/queue"
 	"github.com/natstomp/natstomp/connector/frame"
 	"github.com/natstomp/natstomp/connector/internal/clienterr"
 	"github.com/natstomp/natstomp/connector/internal/headers"
@@ -117,7 +116,7 @@ func (c *Conn) readStatistics(nameList []byte) (matches []metrics.Queue, _ error
 		return nil, errAlreadyFailed
 	}
 	for _, q := range queues {
-		i := slices.IndexFunc(patterns, func(p router.Route) bool { return queue.MatchesWildcard(p.Channel, q.Name) })
+		i := slices.IndexFunc(patterns, func(p router.Route) bool { return router.CoversWithParent(p.Channel, q.Name) })
 		target := exchange.Target{Route: router.Route{Pattern: router.Queues, Channel: q.Name}}
 		if i >= 0 && (!patterns[i].Wildcard || c.isPermitted(authz.Read, target)) {
 			matches = append(matches, q)

@@ -35,7 +35,7 @@ func (c *Conn) handleSubscribe(f *frame.Frame) error {
 	}
 	key := subscriptionKey(f, destination)
 	if existingSub := c.subs.find(key); existingSub != nil && (!existingSub.isImplicit() || existingSub.destination != string(destination)) {
-		if c.env.Dialect != headers.ActiveMQ || existingSub.clientAssignedID() == "" {
+		if !c.env.Dialect.AllowsRepeatedID() || existingSub.clientAssignedID() == "" {
 			return clienterr.Newf("subscription %s is already in use on this connection", clienterr.Sanitize(strings.TrimPrefix(key, "\x00")))
 		}
 		key = c.subs.repeatKey(key)
@@ -275,8 +275,8 @@ func (c *Conn) destinationHeader(route router.Route, destination, key string) st
 		return key[1:]
 	case route.Wildcard && (route.Pattern != router.Queues || route.IsQueueWildcard()):
 		return ""
-	case c.env.Dialect == headers.ActiveMQ && route.Pattern == router.Queues && destination[0] == '/' && c.env.Router.UsesDefaultPattern(destination):
-		return route.Prefix() + router.TrimOptions(destination) // The slash is part of the name on ActiveMQ.
+	case c.env.Dialect.KeepsQueueSlash() && route.Pattern == router.Queues && destination[0] == '/' && c.env.Router.UsesDefaultPattern(destination):
+		return route.Prefix() + router.TrimOptions(destination)
 	}
 	return route.MessageDestination(destination)
 }

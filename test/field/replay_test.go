@@ -1,7 +1,6 @@
 package field_test
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"io"
@@ -227,13 +226,15 @@ func (r *recordingPlayer) checkOutcome(chunkingName string, queueStream jetstrea
 	if !r.want.usesClientAcks || !hasQueueMessages {
 		return
 	}
-	ctx, cancel := context.WithTimeout(r.t.Context(), poll.Timeout)
-	defer cancel()
-	info, err := queueStream.Info(ctx)
-	if err != nil {
-		r.t.Fatal(err)
-	}
-	if got, want := info.State.Msgs, uint64(len(sentBodies)-r.want.ackCount); got != want {
-		r.t.Errorf("%s: %d messages left in the queue, want %d: %d sent, %d acknowledged", chunkingName, got, want, len(sentBodies), r.want.ackCount)
-	}
+	// The recorded ACKs ask for no receipt, so JetStream may record them after the RECEIPT of the DISCONNECT.
+	poll.Until(r.t, func() error {
+		info, err := queueStream.Info(r.t.Context())
+		if err != nil {
+			return err
+		}
+		if got, want := info.State.Msgs, uint64(len(sentBodies)-r.want.ackCount); got != want {
+			return fmt.Errorf("%s: %d messages left in the queue, want %d: %d sent, %d acknowledged", chunkingName, got, want, len(sentBodies), r.want.ackCount)
+		}
+		return nil
+	})
 }

@@ -85,26 +85,58 @@ func (l *Log) checkNotAlreadyAcked(tx Transaction) error {
 		if err != nil {
 			return err
 		}
-		streams, consumers := make(streamCache), make(consumerCache)
 		for _, d := range acksToCheck {
-			info, ok := message.ParseAckSubject(d.Reply)
-			if !ok {
-				continue
-			}
-			if ackedByOrphanRecords[newAckedMessageKey(info)] {
+			if info, ok := message.ParseAckSubject(d.Reply); ok && ackedByOrphanRecords[newAckedMessageKey(info)] {
 				// Another committed transaction has consumed this message, but its ack has not been sent yet. Send the
 				// ack now, or JetStream keeps redelivering the message until that transaction is recovered.
 				return errors.Join(ErrAlreadyAcked, l.cfg.Bridge.Streams.Ack(d))
 			}
-			looksAcked, err := l.looksAcked(ctx, streams, consumers, d, info)
+		}
+		streams, consumers := make(streamCache), make(consumerCache)
+		lookups, err := l.lookUpMessages(ctx, streams, acksToCheck)
+		if err != nil {
+			return err
+		}
+		for _, m := range lookups {
+			looksAcked, err := l.looksAcked(ctx, streams, consumers, m)
 			if err != nil {
 				return err
 			}
-			if looksAcked && (tx.isMove || !l.mayHaveDiscarded(streams[info.Stream].CachedInfo(), d, info)) {
+			if looksAcked && (tx.isMove || !l.mayHaveDiscarded(streams[m.info.Stream].CachedInfo(), m.delivery, m.info)) {
 				return ErrAlreadyAcked
 			}
 		}
 		return nil
+	})
+}
+
+// messageLookup says whether a delivered message is still in its stream.
+type messageLookup struct {
+	delivery  stream.Delivery
+	info      message.DeliveryInfo
+	isMissing bool
+}
+
+// lookUpMessages reads the messages of deliveries, and adds their streams to streams. It skips deliveries that do not
+// come from a consumer. Each read is a request to NATS, so small messages are read in parallel.
+func (l *Log) lookUpMessages(ctx context.Context, streams streamCache, deliveries []stream.Delivery) ([]*messageLookup, error) {
+	var lookups []*messageLookup
+	maxSize := 1
+	for _, d := range deliveries {
+		if info, ok := message.ParseAckSubject(d.Reply); ok {
+			if _, err := l.cachedStream(ctx, streams, info.Stream); err != nil {
+				return nil, err
+			}
+			lookups, maxSize = append(lookups, &messageLookup{delivery: d, info: info}), max(maxSize, d.Size)
+		}
+	}
+	limit := min(max(stream.MaxPageBytes/maxSize, 1), stream.MaxParallelRequests)
+	return lookups, stream.TryInParallel(ctx, limit, lookups, func(ctx context.Context, m *messageLookup) error {
+		_, err := l.readMessage(ctx, streams, m.info) // The stream is cached, so this does not modify streams.
+		if m.isMissing = errors.Is(err, jetstream.ErrMsgNotFound); m.isMissing {
+			return nil
+		}
+		return err
 	})
 }
 
@@ -114,15 +146,11 @@ type consumerCache map[[2]string]*jetstream.ConsumerInfo
 // looksAcked reports whether a delivered message has been acked or discarded. An acked message leaves a queue at once,
 // but stays in the stream of a durable subscription. An external NATS server reveals such an ack only when the
 // subscription has no older unacked message.
-func (l *Log) looksAcked(ctx context.Context, streams streamCache, consumers consumerCache, d stream.Delivery, info message.DeliveryInfo) (bool, error) {
-	_, err := l.readMessage(ctx, streams, info)
-	isMissing := errors.Is(err, jetstream.ErrMsgNotFound)
-	if err != nil && !isMissing {
-		return false, err
-	}
+func (l *Log) looksAcked(ctx context.Context, streams streamCache, consumers consumerCache, m *messageLookup) (bool, error) {
+	info := m.info
 	retention := streams[info.Stream].CachedInfo().Config.Retention
-	if retention == jetstream.WorkQueuePolicy || retention == jetstream.InterestPolicy && isMissing {
-		return isMissing, nil
+	if retention == jetstream.WorkQueuePolicy || retention == jetstream.InterestPolicy && m.isMissing {
+		return m.isMissing, nil
 	}
 	key := [2]string{info.Stream, info.Consumer}
 	if consumers[key] == nil {
@@ -136,7 +164,7 @@ func (l *Log) looksAcked(ctx context.Context, streams streamCache, consumers con
 	if isBelowFloor := info.Sequence <= stream.AckFloor(state); isBelowFloor || info.Sequence > state.Delivered.Stream || l.cfg.Broker.IsExternal() {
 		return isBelowFloor, nil
 	}
-	isUnacked, err := l.isUnacked(ctx, d, info, state.Config.AckWait)
+	isUnacked, err := l.isUnacked(ctx, m.delivery, info, state.Config.AckWait)
 	return !isUnacked, err
 }
 
@@ -227,17 +255,25 @@ func (l *Log) messagesAckedByOrphanRecords(ctx context.Context, skipsRecent bool
 // streamCache holds stream handles by name, to avoid repeated lookups.
 type streamCache map[string]jetstream.Stream
 
+// cachedStream returns the stream with the given name, and adds it to streams if necessary.
+func (l *Log) cachedStream(ctx context.Context, streams streamCache, name string) (jetstream.Stream, error) {
+	if streams[name] == nil {
+		s, err := l.cfg.Broker.JS.Stream(ctx, name)
+		if err != nil {
+			return nil, err
+		}
+		s.CachedInfo().Config.AllowDirect = false // Make GetMsg ask the stream's leader, not a replica.
+		streams[name] = s
+	}
+	return streams[name], nil
+}
+
 // readMessage reads a delivered message from the leader of its stream, because replicas may lag. It returns
 // jetstream.ErrMsgNotFound if the message was removed or the sequence now belongs to a different message.
 func (l *Log) readMessage(ctx context.Context, streams streamCache, info message.DeliveryInfo) (*jetstream.RawStreamMsg, error) {
-	sourceStream := streams[info.Stream]
-	if sourceStream == nil {
-		var err error
-		if sourceStream, err = l.cfg.Broker.JS.Stream(ctx, info.Stream); err != nil {
-			return nil, err
-		}
-		sourceStream.CachedInfo().Config.AllowDirect = false // Make GetMsg ask the stream's leader, not a replica.
-		streams[info.Stream] = sourceStream
+	sourceStream, err := l.cachedStream(ctx, streams, info.Stream)
+	if err != nil {
+		return nil, err
 	}
 	m, err := sourceStream.GetMsg(ctx, info.Sequence)
 	if err == nil && !m.Time.Equal(info.StoredAt) {

@@ -29,6 +29,7 @@ var natsDependentScriptDirs = []string{"dispatch", "rpc", "reply", "responder", 
 //   - The script expects exact redelivered headers from a session queue, which only the embedded server provides.
 var excludedScripts = []string{
 	"escape/destination", "store/not-prefixes", "topic/prefix-case", "topic/wildcard-first-token", "topic/wildcard-tail-first", "settings/exclusive-full", "topic/not-prefixes", "destination/other-subjects", "destination/reserved-only-first", "destination/length", "destination/other-subjects-all", "destination/foreign-both-ways", "autodelete/expires", "autodelete/declared",
+	"profile/activemq-spelling", "profile/rabbitmq-spelling",
 	"session-queue/emptied", "session-queue/max-length", "session-queue/drop-head", "session-queue/transaction-full", "session-queue/queue-limit", "session-queue/redelivered",
 }
 

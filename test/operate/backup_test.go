@@ -1,6 +1,7 @@
 package operate_test
 
 import (
+	"crypto/rand"
 	"io"
 	"net/http"
 	"net/http/httptest"
@@ -89,10 +90,14 @@ func TestBackupAndRestore(t *testing.T) {
 // file.
 func TestFailedBackupKeepsOldFile(t *testing.T) {
 	t.Parallel()
-	for want, isAborted := range map[string]bool{"the backup failed: a stream is offline": true, "the received backup is damaged": false} {
+	for want, response := range map[string]string{
+		"the backup failed: a stream is offline": "PK\nnatstomp backup failed: a stream is offline\n",
+		"the backup failed: unexpected EOF":      "PK",
+		"the received backup is damaged":         "PK\x05\x06" + strings.Repeat("\x01", 18),
+	} {
 		api := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
-			_, _ = io.WriteString(w, "PK\nnatstomp backup failed: a stream is offline\n")
-			if _ = http.NewResponseController(w).Flush(); isAborted {
+			_, _ = io.WriteString(w, response)
+			if _ = http.NewResponseController(w).Flush(); strings.Contains(response, "failed") {
 				panic(http.ErrAbortHandler)
 			}
 		}))
@@ -106,5 +111,39 @@ func TestFailedBackupKeepsOldFile(t *testing.T) {
 		if text, _ := os.ReadFile(path); string(text) != "old" || len(files) != 1 {
 			t.Errorf("got the content %q and the files %v", text, files)
 		}
+		if strings.Contains(want, "damaged") {
+			continue // Only a file is verified.
+		}
+		out, err = runInShell(t, filepath.Dir(path), "natstomp backup - >out", "NATSTOMP_ADMIN_URL="+api.URL)
+		if text, _ := os.ReadFile(filepath.Join(filepath.Dir(path), "out")); err == nil || !strings.Contains(out, want) || len(text) > 0 {
+			t.Errorf("backup -: got %v, %s and the output %q; want %q", err, out, text, want)
+		}
 	}
+}
+
+// TestBackupThroughPipe checks "backup -" and "restore -" with a backup that is larger than the command's buffer.
+func TestBackupThroughPipe(t *testing.T) {
+	t.Parallel()
+	withAdmin := func(c *connector.Config) { c.Listeners.Admin.Address = "127.0.0.1:0" }
+	source, target := rig.Start(t, withAdmin), rig.Start(t, withAdmin)
+	var body strings.Builder
+	for body.Len() < 1<<20 {
+		body.WriteString(rand.Text())
+	}
+	rig.Connect(t, source.ListenerAddr("tcp")).SendFrameWithReceipt(rig.Send("/queue/orders", body.String()))
+	backup := "natstomp backup - --admin-url http://" + source.ListenerAddr("admin")
+	restore := "natstomp restore - --admin-url http://" + target.ListenerAddr("admin")
+	dir := t.TempDir()
+	if out, err := runInShell(t, dir, backup+" >out"); err != nil || out != "" {
+		t.Fatalf("got %v, %s", err, out)
+	}
+	if out, err := runInShell(t, dir, "head -c 400000 out | "+restore); err == nil || !strings.Contains(out, "damaged or incomplete") {
+		t.Errorf("restoring a truncated backup: got %v, %s", err, out)
+	}
+	if out, err := runInShell(t, dir, backup+" | "+restore); err != nil || !strings.Contains(out, "1 message, 1 queue") {
+		t.Fatalf("got %v, %s", err, out)
+	}
+	c := rig.Connect(t, target.ListenerAddr("tcp"))
+	c.Subscribe("1", "/queue/orders")
+	c.ExpectMessage(body.String())
 }

@@ -2,6 +2,7 @@ package admin
 
 import (
 	"archive/zip"
+	"bufio"
 	"bytes"
 	"context"
 	"encoding/json"
@@ -45,11 +46,21 @@ cluster in FILE. Clients keep working. The backup has every message that was
 receipted before it began, unless the message has left its queue since.
 
 Only your user can read FILE. An existing FILE is replaced once the new backup is
-complete and verified. The configuration and users files are not included.`,
-		Example: "  natstomp backup natstomp-backup.zip",
+complete and verified. The configuration and users files are not included.
+
+If FILE is "-", the backup goes to standard output and its checksums are not
+verified. If the exit code is not 0, the output is incomplete.`,
+		Example: "  natstomp backup natstomp-backup.zip\n  natstomp backup - | gpg --encrypt -r ops > natstomp-backup.zip.gpg",
 		Args:    exactlyOneArg("file", "example: natstomp backup natstomp-backup.zip"),
 	}
 	return withClient(c, p, func(api *Client, args []string) error {
+		if args[0] == "-" {
+			if cli.IsTerminal(api.Stdout) {
+				return cli.NewUsageError(c, errors.New("standard output is a terminal; redirect it, or name a file"))
+			}
+			_, err := api.downloadBackup(c.Context(), api.Stdout)
+			return err
+		}
 		// Handle the signals, so that the temporary file is removed.
 		ctx, stop := signal.NotifyContext(c.Context(), os.Interrupt, syscall.SIGTERM)
 		defer stop()
@@ -92,7 +103,9 @@ func (c *Client) saveBackup(ctx context.Context, path string) (summary adminapi.
 	return summary, errors.Join(dir.Sync(), dir.Close())
 }
 
-func (c *Client) downloadBackup(ctx context.Context, file *os.File) (size int64, err error) {
+// downloadBackup writes a backup to w and returns its size. It holds back the end of the response until the download is
+// complete, because the end of a failed backup is the server's error message.
+func (c *Client) downloadBackup(ctx context.Context, w io.Writer) (size int64, err error) {
 	response, err := c.send(ctx, http.MethodPost, "/api/v1/backup", "", nil)
 	if err == nil && response.StatusCode != http.StatusOK {
 		_, err = c.readResponse(response, nil)
@@ -101,15 +114,40 @@ func (c *Client) downloadBackup(ctx context.Context, file *os.File) (size int64,
 		return 0, err
 	}
 	defer response.Body.Close() //nolint:errcheck // Closing a response body cannot lose data.
-	if size, err = io.Copy(file, response.Body); err == nil {
-		return size, nil
+	const bufferSize, tailSize = 256 << 10, 4 << 10
+	body := bufio.NewReaderSize(response.Body, bufferSize)
+	for isComplete := false; !isComplete; {
+		data, err := body.Peek(bufferSize)
+		if err == nil {
+			data = data[:bufferSize-tailSize]
+		} else if isComplete = errors.Is(err, io.EOF) && endsZipFile(data); !isComplete {
+			return size, fmt.Errorf("the backup failed: %w", backupFailure(data, err))
+		}
+		if _, err := w.Write(data); err != nil {
+			return size, fmt.Errorf("writing the backup: %w", err)
+		}
+		size += int64(len(data))
+		_, _ = body.Discard(len(data)) // Discarding buffered data cannot fail.
 	}
-	tail := make([]byte, min(size, 4<<10))
-	_, _ = file.ReadAt(tail, size-int64(len(tail))) // After an error, the tail has no reason.
+	return size, nil
+}
+
+// endsZipFile reports whether tail ends with the last record of a zip file that has no comment. A proxy can end a
+// truncated response without an error.
+func endsZipFile(tail []byte) bool {
+	const recordSize, signature = 22, "PK\x05\x06"
+	return bytes.HasPrefix(tail[max(0, len(tail)-recordSize):], []byte(signature)) && len(tail) >= recordSize
+}
+
+// backupFailure returns the server's error message at the end of an incomplete backup, or readErr if there is none.
+func backupFailure(tail []byte, readErr error) error {
 	if i := bytes.LastIndex(tail, []byte(adminapi.BackupFailurePrefix)); i >= 0 {
-		err = errors.New(sanitizeForTerminal(string(bytes.TrimSpace(tail[i+len(adminapi.BackupFailurePrefix):]))))
+		return errors.New(sanitizeForTerminal(string(bytes.TrimSpace(tail[i+len(adminapi.BackupFailurePrefix):]))))
 	}
-	return size, fmt.Errorf("the backup failed: %w", err)
+	if errors.Is(readErr, io.EOF) {
+		return io.ErrUnexpectedEOF
+	}
+	return readErr
 }
 
 // verifyBackup verifies the checksums of a backup, and returns the summary in its manifest.
@@ -147,19 +185,25 @@ disconnect their clients, and refuse new ones until the restore has finished.
 
 The server checks the whole file before it changes anything. Without --replace,
 it refuses to overwrite messages or durable subscriptions. Queues that are not
-in the backup stay as they are. Restored messages are flagged as redelivered.`,
+in the backup stay as they are. Restored messages are flagged as redelivered.
+
+If FILE is "-", the backup is read from standard input.`,
 		Example: "  natstomp restore natstomp-backup.zip\n  natstomp restore natstomp-backup.zip --replace",
 		Args:    exactlyOneArg("file", "example: natstomp restore natstomp-backup.zip"),
 	}
 	replace := c.Flags().Bool("replace", false, "delete the messages and durable subscriptions that the backup overwrites")
 	return withClient(c, p, func(api *Client, args []string) error {
-		file, err := os.Open(args[0])
-		if err != nil {
-			return fmt.Errorf("cannot read %s: %s", args[0], cli.FileErrorReason(err))
+		input := api.Stdin
+		if args[0] != "-" {
+			file, err := os.Open(args[0])
+			if err != nil {
+				return fmt.Errorf("cannot read %s: %s", args[0], cli.FileErrorReason(err))
+			}
+			defer file.Close() //nolint:errcheck // The file is only read.
+			input = file
 		}
-		defer file.Close() //nolint:errcheck // The file is only read.
 		path := fmt.Sprintf("/api/v1/restore?replace=%t", *replace)
-		response, err := api.send(c.Context(), http.MethodPost, path, "application/zip", file)
+		response, err := api.send(c.Context(), http.MethodPost, path, "application/zip", input)
 		if err != nil {
 			return err
 		}

@@ -56,6 +56,7 @@ certificates when their files change.`,
 		Args: cli.MaxArgs(0),
 	}
 	source := settings.AddFlags(c, p)
+	source.ShortenHelp()
 	c.RunE = func(*cobra.Command, []string) error {
 		config, err := source.Load()
 		if err == nil {

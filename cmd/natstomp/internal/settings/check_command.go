@@ -21,6 +21,7 @@ errors at once. The exit code is 1 if the configuration is invalid.`,
 		Args:    cli.MaxArgs(1),
 	}
 	source := AddFlags(c, p)
+	source.ShortenHelp()
 	c.RunE = func(c *cobra.Command, args []string) error {
 		if len(args) == 1 {
 			if c.Flags().Changed("config") {

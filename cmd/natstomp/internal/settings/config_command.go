@@ -41,6 +41,7 @@ is 1 if the configuration is invalid.`,
 		Args:    cli.MaxArgs(0),
 	}
 	source := AddFlags(c, p)
+	source.ShortenHelp()
 	c.RunE = func(*cobra.Command, []string) error {
 		loadedConfig, err := source.loadAndWarn()
 		if err != nil {

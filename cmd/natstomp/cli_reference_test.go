@@ -152,3 +152,19 @@ func (r *cliReference) writeFlagTable(flags *pflag.FlagSet) {
 		fmt.Fprintf(&r.Builder, "| `%s` | %s | %s. |\n", syntax, defaultCell, strings.ToUpper(usage[:1])+usage[1:])
 	})
 }
+
+// TestDurationFlagsAcceptDays fails for a flag that was added with pflag's DurationVar instead of cli.DurationVar.
+func TestDurationFlagsAcceptDays(t *testing.T) {
+	commands := []*cobra.Command{newRootCommand(cli.Process{})}
+	for i := 0; i < len(commands); i++ {
+		commands = append(commands, commands[i].Commands()...)
+		commands[i].Flags().VisitAll(func(f *pflag.Flag) {
+			if f.Value.Type() == "duration" && f.Value.Set("1d12h") != nil {
+				t.Errorf("%s --%s does not accept days", commands[i].CommandPath(), f.Name)
+			}
+		})
+	}
+	if out := runAndCheck(t, exitOK, "", "config", "show", "--store-max-age", "14d"); !strings.Contains(out, "max_age: 14d") {
+		t.Errorf("got the configuration %s", out)
+	}
+}

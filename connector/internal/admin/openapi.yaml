@@ -825,7 +825,7 @@ components:
         max_length: {type: [integer, string, "null"], description: "The maximum number of messages, including unacknowledged messages"}
         max_length_bytes: {type: [integer, string, "null"], description: "The maximum total size of the bodies, in bytes or as in 64MiB"}
         overflow: {type: [string, "null"], enum: [drop-head, reject-publish, null], description: What happens at max_length or max_length_bytes}
-        max_age: {type: [integer, string, "null"], description: "The TTL of new messages, as in 90s or 24h"}
+        max_age: {type: [integer, string, "null"], description: "The TTL of new messages, as in 90s, 24h or 14d"}
         max_bytes: {type: [integer, string, "null"], description: "The size in storage at which the queue rejects messages, in bytes or as in 2GiB"}
         expires: {type: [integer, string, "null"], description: "How long the queue may have no consumer before it is deleted with its messages, as in 30m"}
     DurableSubscription:

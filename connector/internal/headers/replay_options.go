@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/natstomp/natstomp/bridge/stream"
+	"github.com/natstomp/natstomp/connector/config"
 	"github.com/natstomp/natstomp/connector/frame"
 	"github.com/natstomp/natstomp/connector/internal/clienterr"
 	"github.com/natstomp/natstomp/router"
@@ -146,24 +147,12 @@ func parseStart(v string) (start stream.StartPosition, ok bool) {
 	return start, false
 }
 
-// parseAge parses a number of milliseconds, or a Go duration that may start with a number of days, as in 2d6h. It
-// reports false if v is malformed, negative or greater than maxReplayAge.
+// parseAge parses a number of milliseconds, or a duration such as 2d6h. It reports false if v is malformed, negative or
+// greater than maxReplayAge.
 func parseAge(v string) (time.Duration, bool) {
 	if ms, err := strconv.ParseInt(v, 10, 64); err == nil {
 		return time.Duration(ms) * time.Millisecond, ms >= 0 && ms <= maxReplayAge.Milliseconds()
 	}
-	days := time.Duration(0)
-	if daysText, textAfterDays, ok := strings.Cut(v, "d"); ok {
-		const day = 24 * time.Hour
-		n, err := strconv.ParseUint(daysText, 10, 32)
-		if err != nil || n > uint64(maxReplayAge/day) {
-			return 0, false
-		}
-		days = time.Duration(n) * day
-		if v = textAfterDays; v == "" {
-			return days, true
-		}
-	}
-	d, err := time.ParseDuration(v)
-	return days + d, err == nil && d >= 0 && d <= maxReplayAge-days
+	d, err := config.ParseDuration(v)
+	return d, err == nil && d >= 0 && d <= maxReplayAge
 }

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"slices"
 	"strconv"
-	"strings"
 	"time"
 
 	"github.com/natstomp/natstomp/bridge/queue"
@@ -144,5 +143,5 @@ func formatDuration(d time.Duration) string {
 	if d == 0 {
 		return noLimit
 	}
-	return strings.NewReplacer("h0m0s", "h", "m0s", "m").Replace(d.String())
+	return config.FormatDuration(d)
 }

@@ -96,9 +96,9 @@ func parseBytes(text string) (int64, error) {
 
 func parseDuration(text string) (time.Duration, error) {
 	const maxDuration = 100 * 365 * 24 * time.Hour // JetStream adds a TTL to the time in nanoseconds.
-	d, err := time.ParseDuration(text)
+	d, err := config.ParseDuration(text)
 	if err != nil || d != 0 && d < time.Second || d > maxDuration {
-		return 0, errors.New("must be a duration from 1s to 100 years, such as 90s or 24h, or none")
+		return 0, errors.New("must be a duration from 1s to 100 years, such as 90s, 24h or 14d, or none")
 	}
 	return d, nil
 }

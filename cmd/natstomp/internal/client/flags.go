@@ -42,8 +42,8 @@ func (f *Flags) Register(c *cobra.Command, defaultTimeout time.Duration, timeout
 	f.tls.Register(c)
 	flags.BoolVar(&f.skipTLSVerify, "tls-insecure", false, "do not verify the server's certificate (insecure)")
 	flags.StringArrayVarP(&f.headers, "header", "H", nil, "add a header, as `name:value` (repeatable)")
-	flags.DurationVar(&f.Timeout, "timeout", defaultTimeout, timeoutUsage)
-	flags.DurationVar(&f.HeartbeatInterval, "heartbeat", 10*time.Second, "heart-beat interval; 0 disables heart-beats")
+	cli.DurationVar(flags, &f.Timeout, "timeout", defaultTimeout, timeoutUsage)
+	cli.DurationVar(flags, &f.HeartbeatInterval, "heartbeat", 10*time.Second, "heart-beat interval; 0 disables heart-beats")
 }
 
 // RegisterOutputFlag adds --output to a command that prints messages.

@@ -178,7 +178,7 @@ func TestErrorsOfAllLayersAreReported(t *testing.T) {
 		`NATSTOMP_LIMITS_HEADERS: limits.headers: "many" is not an integer`,
 		`NATSTOMP_NONE: unknown environment variable`,
 		`--creds: nats.creds: "none.creds" cannot be read: no such file or directory`,
-		`--limits-heartbeat: limits.heartbeat: "10" needs a unit (examples: 500ms, 10s, 1h30m)`,
+		`--limits-heartbeat: limits.heartbeat: "10" needs a unit (examples: 500ms, 10s, 1h30m, 14d)`,
 		`auth.jwt: needs a key to verify tokens (set hmac_secret, public_key_files or jwks)`,
 	}
 	if !slices.Equal(got, want) {

@@ -9,6 +9,8 @@ import (
 	"strconv"
 	"strings"
 	"time"
+
+	"github.com/natstomp/natstomp/connector/config"
 )
 
 // parseText parses text as a value of type t. Values from the file, the environment and the flags all go through
@@ -24,7 +26,7 @@ func parseText(t reflect.Type, text string) (any, error) {
 	case encoding.TextUnmarshaler:
 		err = p.UnmarshalText([]byte(text))
 	case *time.Duration:
-		*p, err = parseDuration(text)
+		*p, err = config.ParseDuration(text)
 	case *bool:
 		*p, err = parseBool(text)
 	case *int:
@@ -62,17 +64,6 @@ func parseList(t reflect.Type, text string) (any, error) {
 	return list.Interface(), nil
 }
 
-func parseDuration(text string) (time.Duration, error) {
-	d, err := time.ParseDuration(text)
-	if err == nil {
-		return d, nil
-	}
-	if _, err := strconv.ParseFloat(text, 64); err == nil {
-		return 0, errors.New("needs a unit (examples: 500ms, 10s, 1h30m)")
-	}
-	return 0, errors.New("is not a valid duration (examples: 500ms, 10s, 1h30m)")
-}
-
 func parseBool(text string) (bool, error) {
 	switch text {
 	case "true", "True", "TRUE":
@@ -105,7 +96,7 @@ func parseInt(text string) (int, error) {
 func formatValue(v reflect.Value) string {
 	switch x := v.Interface().(type) {
 	case time.Duration:
-		return strings.NewReplacer("h0m0s", "h", "m0s", "m").Replace(x.String())
+		return config.FormatDuration(x)
 	case []string:
 		return strings.Join(x, ",")
 	}

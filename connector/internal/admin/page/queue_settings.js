@@ -17,7 +17,7 @@ const limitHints = {
   max_length: "A number of messages, such as 10000.",
   max_length_bytes: "The total size of all bodies, such as 64MiB.",
   overflow: "What happens at one of the two maximums.",
-  max_age: "The lifetime of new messages, such as 24h.",
+  max_age: "The lifetime of new messages, such as 12h or 14d.",
   max_bytes: "The size in storage at which the queue rejects messages, such as 2GiB.",
   expires: "Deletes the queue after this time without a consumer, such as 30m.",
 };

@@ -19,7 +19,7 @@ var queueSettingFlags = []struct{ name, usage string }{
 	{"max-length", "maximum `number` of messages, including unacknowledged ones"},
 	{"max-length-bytes", "maximum total `size` of the bodies, such as 64MiB"},
 	{"overflow", "`policy` at either limit: drop-head or reject-publish"},
-	{"max-age", "TTL of new messages, as a `duration` such as 90s or 24h"},
+	{"max-age", "TTL of new messages, as a `duration` such as 90s, 24h or 14d"},
 	{"max-bytes", "`size` in storage at which the queue rejects messages"},
 	{"expires", "delete the queue after this `duration` without a consumer"},
 }

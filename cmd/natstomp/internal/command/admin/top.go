@@ -59,7 +59,7 @@ If the output is not a terminal, the command prints the table once and exits.`,
 	}
 	c.Flags().BoolVar(&t.showAllNodes, "cluster", false, "show the connections of all nodes")
 	c.Flags().StringVar(&t.sortColumn, "sort", "", "`column` to sort by, in lower case (default: unacked for connections, messages for queues)")
-	c.Flags().DurationVar(&interval, "every", 2*time.Second, "refresh `interval`")
+	cli.DurationVar(c.Flags(), &interval, "every", 2*time.Second, "refresh `interval`")
 	return withClient(c, p, func(api *Client, args []string) error {
 		t.Client, t.tableName = api, "connections"
 		if len(args) > 0 {

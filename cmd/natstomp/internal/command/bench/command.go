@@ -61,7 +61,7 @@ The command works with any STOMP server. For RabbitMQ, add "--host /".`,
 	flags.IntVar(&o.subscriberCount, "subs", 1, "`number` of subscribers")
 	flags.IntVar(&o.bodySize, "size", 128, "body size in `bytes`, at least 8")
 	flags.IntVar(&o.maxPendingReceipts, "receipts", 0, "maximum `number` of outstanding receipts or replies per publisher;\n0 disables receipts (the rpc workload treats 0 as 1)")
-	flags.DurationVar(&o.duration, "duration", 10*time.Second, "how long to send messages")
+	cli.DurationVar(flags, &o.duration, "duration", 10*time.Second, "how long to send messages")
 	flags.IntVar(&o.messagesPerSecond, "rate", 0, "`number` of messages per second for each publisher; 0 means no limit")
 	flags.StringVar(&o.ackMode, "ack", "auto", "acknowledgment `mode`: auto, client or client-individual")
 	flags.StringVar(&o.destination, "destination", "", "`destination` to use (default: a random name)")

@@ -40,7 +40,7 @@ server with the same settings therefore accepts the JWT.`,
 	flags := c.Flags()
 	flags.StringVar(&f.clientID, "client-id", "", "`name` of the user (required)")
 	flags.StringArrayVar(&f.roles, "role", nil, "`role` of the user (repeatable)")
-	flags.DurationVar(&f.expiresIn, "expires-in", time.Hour, "`lifetime` of the JWT, at most auth.jwt.max_token_lifetime")
+	cli.DurationVar(flags, &f.expiresIn, "expires-in", time.Hour, "`lifetime` of the JWT, at most auth.jwt.max_token_lifetime")
 	flags.StringVar(&f.keyFile, "key-file", "", "PEM `file` with the private key to sign with")
 	flags.StringVar(&f.secretFile, "secret-file", "", "`file` with the HMAC secret to sign with")
 	flags.StringVar(&f.algorithm, "algorithm", "", "signing `algorithm` (default: HS256, RS256, ES256, ES384, ES512 or EdDSA, depending on the key)")

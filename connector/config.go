@@ -167,7 +167,8 @@ func (c Config) serverHeader() string {
 
 // embeddedListenAddress returns the address at which the embedded NATS server accepts native clients. It returns "off"
 // if STOMP clients must log in but the NATS server has neither users nor a configuration file. An open port would then
-// let native clients bypass authentication. With a Login hook, an explicit address also opens the port.
+// let native clients bypass authentication. With a Login hook, an explicit address also opens the port. If the
+// configuration file requires no login, the broker may still close the port: see broker.Options.IsClientPortOptional.
 func (c Config) embeddedListenAddress() string {
 	switch isAuto := c.NATS.Embedded.Listen == "auto"; {
 	case !c.hasNativeLogin() && (c.Auth.Mode != "none" || c.Hooks.Login != nil && isAuto):

@@ -201,15 +201,30 @@ func (s *Server) registerNATSService() {
 	}
 }
 
+func (s *Server) brokerOptions() broker.Options {
+	return broker.Options{
+		Logger:               s.log,
+		MaxPayload:           int(s.cfg.Limits.Body) + embeddedNATSHeaderBytes,
+		Cluster:              s.cfg.Cluster,
+		IsClientPortOptional: s.isNATSPortOptional,
+		AllowInsecure:        s.cfg.AllowInsecure,
+	}
+}
+
+// warnAboutOpenNATSPort raises a warning if native NATS clients can bypass the login of STOMP clients.
+func (s *Server) warnAboutOpenNATSPort() {
+	if s.cfg.authMode() != "none" && s.broker.AcceptsAnonymousClients() {
+		address := s.broker.NativeClientAddress()
+		s.bridge.Warnings.Raise(warning.OpenNATSPort, address, "native NATS clients can read and send all messages on "+address+
+			" without a login, although STOMP clients must log in; require a NATS login, or set nats.embedded.listen to off")
+	}
+}
+
 // startBridge starts the embedded NATS server or connects to the external one, and then starts the components that use
 // NATS. ctx limits the startup, and serverCtx limits the background work. On failure, startBridge stops the components
 // that it has started.
 func (s *Server) startBridge(ctx, serverCtx context.Context) error {
-	b, err := broker.Start(ctx, s.cfg.NATS, broker.Options{
-		Logger:     s.log,
-		MaxPayload: int(s.cfg.Limits.Body) + embeddedNATSHeaderBytes,
-		Cluster:    s.cfg.Cluster,
-	})
+	b, err := broker.Start(ctx, s.cfg.NATS, s.brokerOptions())
 	if err != nil {
 		return err
 	}

@@ -38,16 +38,17 @@ import (
 // use.
 type Server struct {
 	// The fields in this group are initialized by New.
-	cfg              Config
-	log              *slog.Logger
-	auditLog         *slog.Logger
-	logQueues        []*logging.Queue // the queues that buffer records for log and auditLog
-	env              *session.Env     // settings and services that all sessions share
-	sessions         *connections.Registry
-	adminService     *operator.Operator
-	policyFile       *authz.PolicyFile // nil if authz.policy is not configured
-	memoryLimitGuard *memlimit.Guard   // nil if memory_limit is not configured
-	sockJS           *listen.SockJS    // the SockJS sessions served by the Server.SockJS handler
+	cfg                Config
+	log                *slog.Logger
+	auditLog           *slog.Logger
+	logQueues          []*logging.Queue // the queues that buffer records for log and auditLog
+	env                *session.Env     // settings and services that all sessions share
+	sessions           *connections.Registry
+	adminService       *operator.Operator
+	policyFile         *authz.PolicyFile // nil if authz.policy is not configured
+	memoryLimitGuard   *memlimit.Guard   // nil if memory_limit is not configured
+	sockJS             *listen.SockJS    // the SockJS sessions served by the Server.SockJS handler
+	isNATSPortOptional bool              // STOMP clients must log in, and nats.embedded.listen was "auto"
 
 	// The fields in this group are initialized by Start.
 	broker              *broker.Broker
@@ -89,8 +90,9 @@ func New(cfg Config) (*Server, error) {
 	if err := cfg.Validate(); err != nil {
 		return nil, err
 	}
-	cfg.NATS.Embedded.Listen = cfg.embeddedListenAddress()
 	s := &Server{cfg: cfg, subscriptions: make(map[*Subscription]struct{}), shutdownDone: make(chan struct{}), failed: make(chan struct{})}
+	s.cfg.NATS.Embedded.Listen = cfg.embeddedListenAddress()
+	s.isNATSPortOptional = cfg.NATS.Embedded.Listen == "auto" && cfg.authMode() != "none"
 	s.log = s.newQueuedLogger(cfg.Logger)
 	s.auditLog = s.log
 	if cfg.Audit != nil {
@@ -177,6 +179,9 @@ func (s *Server) Start(ctx context.Context) error {
 }
 
 func (s *Server) start(ctx context.Context) error {
+	if err := s.Check(); err != nil {
+		return err
+	}
 	if err := s.env.Metrics.Register(); err != nil {
 		return err
 	}
@@ -202,9 +207,7 @@ func (s *Server) start(ctx context.Context) error {
 		_ = s.updateClusterListeners() // The node may be ready already. runClusterListeners logs any error.
 		s.wg.Go(func() { s.runClusterListeners(serverCtx) })
 	}
-	if address := s.broker.NativeClientAddress(); address != "" && s.cfg.Hooks.Login != nil && !s.cfg.hasNativeLogin() {
-		s.log.Warn("native NATS clients need no login and bypass all hooks; set nats.embedded.users", "address", address)
-	}
+	s.warnAboutOpenNATSPort()
 	s.registerNATSService()
 	return nil
 }

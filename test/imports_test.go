@@ -46,7 +46,7 @@ var importersByLibrary = map[string][]string{
 	"github.com/agnivade/levenshtein":            {"cmd/natstomp/..."},
 	"github.com/spf13":                           {"cmd/natstomp/..."},
 	"go.yaml.in/yaml/v3":                         {"cmd/natstomp/..."},
-	"golang.org/x/crypto":                        {"connector/auth"},
+	"golang.org/x/crypto":                        {"bridge/internal/nodestore", "connector/auth"},
 	"golang.org/x/sync":                          {"bridge/..."},
 	"golang.org/x/sys":                           {"bridge/...", "cmd/natstomp/...", "connector/internal/listen"},
 	"golang.org/x/term":                          {"cmd/natstomp/..."},

@@ -31,6 +31,11 @@ type Options struct {
 	MaxPayload int
 	// Cluster makes the embedded server part of a cluster, if it is enabled.
 	Cluster config.Cluster
+	// IsClientPortOptional keeps the embedded server's port for native clients closed, unless those clients must log in
+	// or the NATS configuration file names a port.
+	IsClientPortOptional bool
+	// AllowInsecure allows that port on an address that other machines can reach, although clients need no login.
+	AllowInsecure bool
 
 	// serverVersion replaces server.VERSION in tests.
 	serverVersion string
@@ -62,6 +67,8 @@ type Broker struct {
 	log             *slog.Logger
 	srv             *server.Server
 	serverLog       *serverLogAdapter
+	hasClientPort   bool // the embedded server listens on nats.embedded.listen
+	allowsAnonymous bool // the embedded server needs no login for natstomp's account
 	storeDirLock    *dirLock
 	storeDir        string
 	disk            *diskMonitor  // nil unless messages are stored in files
@@ -286,7 +293,7 @@ func (b *Broker) OnReconnect(f func(Role)) {
 // NativeClientAddress returns the host:port on which the embedded server accepts native NATS clients, or "" if that
 // port is disabled.
 func (b *Broker) NativeClientAddress() string {
-	if b.IsExternal() || b.cfg.Embedded.Listen == "off" || b.srv.Addr() == nil {
+	if !b.hasClientPort || b.srv.Addr() == nil {
 		return ""
 	}
 	return b.srv.Addr().String()

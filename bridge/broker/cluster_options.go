@@ -1,17 +1,14 @@
 package broker
 
 import (
-	"cmp"
 	"crypto/rand"
 	"crypto/tls"
 	"crypto/x509"
 	"errors"
 	"fmt"
-	"net"
 	"net/url"
 	"os"
 	"slices"
-	"strconv"
 	"time"
 
 	"github.com/nats-io/nats-server/v2/server"
@@ -34,23 +31,23 @@ const (
 	anonymousUser = "natstomp-anonymous"
 )
 
-// addClusterOptions makes the embedded server a member of the cluster, under the given name.
-func addClusterOptions(opts *server.Options, cfg config.Cluster, name string) (err error) {
-	if len(opts.Accounts) > 0 || len(opts.TrustedOperators) > 0 || opts.Authorization != "" || opts.AuthCallout != nil {
+// addClusterOptions makes the embedded server a member of the cluster.
+func addClusterOptions(opts *server.Options, cfg config.Cluster) (err error) {
+	if len(opts.Accounts) > 0 || opts.Authorization != "" || opts.AuthCallout != nil {
 		return errors.New("nats.embedded.config_file: a cluster supports only users with passwords or NKeys; " +
-			"remove the accounts, operator, token or auth_callout")
+			"remove the accounts, token or auth_callout")
 	}
 	if opts.JetStreamKey != "" { // Package nodestore cannot read an encrypted store.
 		return errors.New("nats.embedded.config_file: a cluster does not support JetStream encryption; encrypt the disk instead")
 	}
 	c := &opts.Cluster
-	if c.Host, c.Port, err = splitFreeAddress(cfg.Listen); err != nil {
+	if c.Host, c.Port, err = splitAddress(cfg.Listen); err != nil {
 		return fmt.Errorf("cluster.listen: %w", err)
 	}
 	if c.TLSConfig, err = newRouteTLSConfig(cfg.TLS); err != nil {
 		return fmt.Errorf("cluster.tls: %w", err)
 	}
-	opts.ServerName, c.Name, c.Advertise = name, clusterName, cfg.Advertise
+	c.Name, c.Advertise = clusterName, cfg.Advertise
 	c.PingInterval, c.MaxPingsOut = routePingInterval, maxRoutePingsOutstanding
 	c.PoolSize = 1 // All messages belong to one account, so further connections would be idle.
 	opts.ConnectErrorReports, opts.ReconnectErrorReports = routeAttemptsPerLogRecord, routeAttemptsPerLogRecord
@@ -93,23 +90,6 @@ func addClusterUsers(opts *server.Options) {
 	system := server.NewAccount(server.DEFAULT_SYSTEM_ACCOUNT)
 	opts.Accounts, opts.SystemAccount = append(opts.Accounts, system), system.Name
 	opts.Users = append(opts.Users, &server.User{Username: systemUser, Password: rand.Text(), Account: system})
-}
-
-// splitFreeAddress returns the host and port of a listen address. It returns an error if the address is in use, which
-// nats-server would only log.
-func splitFreeAddress(address string) (host string, port int, err error) {
-	host, portText, err := net.SplitHostPort(address)
-	if err != nil {
-		return "", 0, err
-	}
-	if port, err = strconv.Atoi(portText); err != nil {
-		return "", 0, err
-	}
-	l, err := net.Listen("tcp", address)
-	if err != nil {
-		return "", 0, err
-	}
-	return cmp.Or(host, "0.0.0.0"), port, l.Close()
 }
 
 // newRouteTLSConfig returns the configuration for both ends of a route, or nil if files is empty. The certificate is

@@ -75,3 +75,20 @@ func TestConfigFileWithCluster(t *testing.T) {
 		}
 	}
 }
+
+// TestOptionalClientPort checks which config files open a port that the settings have not asked for.
+func TestOptionalClientPort(t *testing.T) {
+	t.Parallel()
+	for text, wantOpen := range map[string]bool{"jetstream {}": false, "port: 4222": true, "authorization { token: t }": true} {
+		options := testOptions()
+		options.IsClientPortOptional = true
+		b, err := broker.Start(t.Context(), configWithFile(t, text), options)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if address := b.EmbeddedServer().Addr(); (address != nil) != wantOpen {
+			t.Errorf("%q: the server listens on %v", text, address)
+		}
+		stopBroker(t, b, nil)
+	}
+}

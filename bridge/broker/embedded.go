@@ -35,15 +35,22 @@ const maxServerPendingBytes = 1 << 30
 
 // prepareEmbedded locks and inspects the store directory, and returns the options of the embedded server.
 func (b *Broker) prepareEmbedded(ctx context.Context, o Options) (*server.Options, error) {
+	opts, hasClientPort, err := serverOptions(b.cfg.Embedded, o)
+	if err != nil {
+		return nil, err
+	}
 	dir, err := absoluteStoreDir(b.cfg.Embedded.StoreDir)
 	if err != nil {
 		return nil, err
 	}
-	b.storeDir = dir
+	b.storeDir, opts.StoreDir, b.hasClientPort = dir, dir, hasClientPort
 	if err := os.MkdirAll(dir, 0o750); err != nil {
 		return nil, fmt.Errorf("nats.embedded.store_dir: %w", err)
 	}
 	if b.storeDirLock, err = lockDir(dir); err != nil {
+		return nil, err
+	}
+	if err := checkEncryptionKey(dir, opts); err != nil {
 		return nil, err
 	}
 	nodeName, err := nodestore.Name(dir, o.Cluster)
@@ -55,6 +62,7 @@ func (b *Broker) prepareEmbedded(ctx context.Context, o Options) (*server.Option
 			b.log.Warn("cluster.sync_always is off; a power cut on one node can lose confirmed messages and damage queues")
 		}
 		b.cluster = &embeddedCluster{cfg: o.Cluster, nodeName: nodeName, handedOver: make(chan struct{})}
+		opts.ServerName = nodeName
 	}
 	if b.watermarks, err = readWatermarks(dir); err != nil {
 		return nil, err
@@ -62,11 +70,7 @@ func (b *Broker) prepareEmbedded(ctx context.Context, o Options) (*server.Option
 	if err := b.inspectStore(); err != nil {
 		return nil, err
 	}
-	opts, err := embeddedOptions(b.cfg.Embedded, dir, o.MaxPayload)
-	if err == nil && b.IsCluster() {
-		err = addClusterOptions(opts, o.Cluster, nodeName)
-	}
-	if err == nil {
+	if err = b.checkPortsAreFree(); err == nil {
 		err = b.checkFiles(ctx, o.Cluster)
 	}
 	if err == nil && b.IsCluster() {
@@ -83,6 +87,7 @@ func (b *Broker) startEmbedded(ctx context.Context, opts *server.Options, o Opti
 	if b.srv, err = server.NewServer(opts); err != nil {
 		return fmt.Errorf("embedded NATS server: %w", err)
 	}
+	b.allowsAnonymous = allowsAnonymousClients(opts) // NewServer may have added a user for anonymous clients.
 	logger := &serverLogAdapter{log: o.Logger}
 	b.serverLog = logger
 	b.srv.SetLoggerV2(logger, false, false, false)
@@ -125,16 +130,11 @@ func (b *Broker) awaitReady(ctx context.Context, logger *serverLogAdapter) error
 	return nil
 }
 
-func embeddedOptions(cfg config.EmbeddedNATS, dir string, maxPayload int) (*server.Options, error) {
-	opts := &server.Options{}
-	if cfg.ConfigFile != "" {
-		if err := opts.ProcessConfigFile(cfg.ConfigFile); err != nil {
-			return nil, fmt.Errorf("nats.embedded.config_file: %w", err)
-		}
-		if opts.Cluster.Port != 0 || opts.Cluster.Name != "" || len(opts.Routes) > 0 {
-			return nil, errors.New("nats.embedded.config_file: the file must not have a cluster block; " +
-				"use the settings cluster.listen and cluster.routes instead")
-		}
+// serverOptions returns the options of the embedded server, except for the store directory and the name of a cluster
+// node. hasClientPort reports whether the server will listen on cfg.Listen.
+func serverOptions(cfg config.EmbeddedNATS, o Options) (opts *server.Options, hasClientPort bool, err error) {
+	if opts, err = readConfigFile(cfg.ConfigFile); err != nil {
+		return nil, false, fmt.Errorf("nats.embedded.config_file: %w", err)
 	}
 	if opts.ServerName == "" {
 		opts.ServerName = "natstomp"
@@ -142,36 +142,35 @@ func embeddedOptions(cfg config.EmbeddedNATS, dir string, maxPayload int) (*serv
 	opts.NoSigs = true
 	opts.NoSystemAccount = false
 	opts.JetStream = true
-	opts.StoreDir = dir
 	opts.JetStreamMaxStore = unlimitedStorageBytes
 	opts.JetStreamMaxMemory = unlimitedStorageBytes
 	opts.JetStreamLimits.DefaultMaxConsumers = -1
-	opts.MaxPayload = int32(maxPayload)
+	opts.MaxPayload = int32(o.MaxPayload)
 	// All STOMP sessions receive their queue messages over one shared NATS connection. Raise the server's buffer limit,
 	// so that a large burst of messages does not make the server close that connection.
 	opts.MaxPending = max(opts.MaxPending, maxServerPendingBytes)
-	if err := setListenAddress(opts, cfg.Listen); err != nil {
-		return nil, err
+	if err = addUsers(opts, cfg.Users); err == nil {
+		err = configureClientPort(opts, cfg.Listen, o)
 	}
-	return opts, addUsers(opts, cfg.Users)
+	hasClientPort = !opts.DontListen
+	if err == nil && o.Cluster.Enabled() {
+		err = addClusterOptions(opts, o.Cluster)
+	}
+	return opts, hasClientPort, err
 }
 
-func setListenAddress(opts *server.Options, listenAddress string) error {
-	if listenAddress == "off" || listenAddress == "" {
-		opts.DontListen = true
-		return nil
+// readConfigFile returns the options in a NATS configuration file. If path is empty, no option is set.
+func readConfigFile(path string) (*server.Options, error) {
+	opts := &server.Options{}
+	switch err := opts.ProcessConfigFile(path); {
+	case err != nil:
+		return nil, err
+	case opts.Cluster.Port != 0 || opts.Cluster.Name != "" || len(opts.Routes) > 0:
+		return nil, errors.New("the file must not have a cluster block; use the settings cluster.listen and cluster.routes instead")
+	case len(opts.TrustedOperators) > 0 || len(opts.TrustedKeys) > 0:
+		return nil, errors.New("the embedded server does not support an operator; use external NATS instead")
 	}
-	host, port, err := splitFreeAddress(listenAddress)
-	if err != nil {
-		return fmt.Errorf("nats.embedded.listen: %w; to use a NATS server that already runs there, pass --nats-url nats://%s; "+
-			"to run without a NATS port, pass --nats-embedded-listen off", err, listenAddress)
-	}
-	if port == 0 {
-		// Port 0 asks for any free port, which nats-server spells RANDOM_PORT.
-		port = server.RANDOM_PORT
-	}
-	opts.Host, opts.Port = host, port
-	return nil
+	return opts, nil
 }
 
 // addUsers adds the configured users. If the server then requires a login, addUsers also adds an internal user with a

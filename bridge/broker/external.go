@@ -30,13 +30,9 @@ const (
 // startExternal creates the connections to an external NATS server. If the server is down, they connect as soon as it
 // is available.
 func (b *Broker) startExternal() error {
-	e := &externalNATS{cfg: b.cfg}
-	if b.cfg.Context != "" {
-		contextSettings, err := readNATSContext(b.cfg.Context)
-		if err != nil {
-			return fmt.Errorf("nats.context: %w", err)
-		}
-		e.settings = contextSettings
+	e, err := newExternalNATS(b.cfg)
+	if err != nil {
+		return err
 	}
 	b.external = e
 	b.connGroup = newConnGroup(b.log, b.conns())
@@ -50,7 +46,6 @@ func (b *Broker) startExternal() error {
 		}
 		b.connGroup.add(m.role, nc)
 	}
-	var err error
 	b.JS, err = e.newJetStream(b.ControlConn.Conn)
 	return err
 }
@@ -59,6 +54,16 @@ func (b *Broker) startExternal() error {
 type externalNATS struct {
 	cfg      Config
 	settings natscontext.Settings // from the NATS CLI context, if there is one
+}
+
+func newExternalNATS(cfg Config) (e *externalNATS, err error) {
+	e = &externalNATS{cfg: cfg}
+	if cfg.Context != "" {
+		if e.settings, err = readNATSContext(cfg.Context); err != nil {
+			return nil, fmt.Errorf("nats.context: %w", err)
+		}
+	}
+	return e, nil
 }
 
 // urls returns the servers to try. The setting nats.url takes precedence over the URL of the context.

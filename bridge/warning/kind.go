@@ -34,6 +34,8 @@ const (
 	SettingsRejected Kind = "settings_rejected"
 	// FailedListener means that an optional listener failed to start. The key is the name of the listener.
 	FailedListener Kind = "failed_listener"
+	// OpenNATSPort means that native NATS clients need no login, although STOMP clients do. The key is the address.
+	OpenNATSPort Kind = "open_nats_port"
 	// NoQuorum means that the embedded cluster has too few nodes or no leader.
 	NoQuorum Kind = "no_quorum"
 	// MissingNode means that a node of the embedded cluster is down, has not joined or was not replaced. The key is the
@@ -52,7 +54,7 @@ const (
 
 // kinds lists all kinds.
 var kinds = []Kind{
-	SettingsRejected, FailedListener,
+	SettingsRejected, FailedListener, OpenNATSPort,
 	OverlappingStream,
 	WaitingTransaction,
 	WeakDurability, OfflineStream, UnreachableMessages, LostStream, DamagedFile,

@@ -1,7 +1,9 @@
 package main
 
 import (
+	"errors"
 	"fmt"
+	"io/fs"
 	"log/slog"
 	"os"
 	"path/filepath"
@@ -31,6 +33,28 @@ func openAuditFile(path string) (*auditFile, error) {
 		return nil, err
 	}
 	return a, nil
+}
+
+// checkAuditFile returns the error that openAuditFile would return. It does not create the file, which would then
+// belong to the wrong user if the server runs as another one.
+func checkAuditFile(path string) error {
+	if path == "" {
+		return nil
+	}
+	f, err := os.OpenFile(filepath.Clean(path), os.O_APPEND|os.O_WRONLY, 0)
+	if errors.Is(err, fs.ErrNotExist) {
+		if f, err = os.CreateTemp(filepath.Dir(path), ".natstomp-check-*"); err == nil {
+			return errors.Join(f.Close(), os.Remove(f.Name()))
+		}
+	}
+	if err != nil {
+		return auditOpenError(path, err)
+	}
+	return f.Close()
+}
+
+func auditOpenError(path string, err error) error {
+	return fmt.Errorf("log.audit: cannot open %q: %s", path, cli.FileErrorReason(err))
 }
 
 // logger returns a logger that writes every audit event as JSON, regardless of log.level. It returns nil if a is nil.
@@ -67,7 +91,7 @@ func (a *auditFile) reopen() error {
 	defer a.mu.Unlock()
 	f, err := os.OpenFile(filepath.Clean(a.path), os.O_APPEND|os.O_CREATE|os.O_WRONLY, 0o600)
 	if err != nil {
-		return fmt.Errorf("log.audit: cannot open %q: %s", a.path, cli.FileErrorReason(err))
+		return auditOpenError(a.path, err)
 	}
 	previousFile := a.file
 	a.file = f

@@ -74,7 +74,7 @@ queues, topics, and request and reply messaging over TCP, TLS and WebSocket.`,
 	root.SetVersionTemplate(build.String())
 	addGroup(root, "server", "Server Commands:",
 		newServeCommand(p),
-		settings.NewCheckConfigCommand(p),
+		settings.NewCheckConfigCommand(p, checkStart),
 		settings.NewConfigCommand(p),
 	)
 	addGroup(root, "client", "Client Commands:",

@@ -141,6 +141,23 @@ func serve(p cli.Process, config settings.LoadedConfig, signals, reloadSignals <
 	return runServer(auditedServer{s, auditLog}, log, onReady, signals, reloadSignals)
 }
 
+// checkStart takes the steps of serve that can fail because of the configuration, and stops before the server starts.
+func checkStart(config connector.Config) error {
+	if err := checkAuditFile(config.Log.Audit); err != nil {
+		return err
+	}
+	stopTracing, err := startTracing(&config.Tracing, config.Version, slog.New(slog.DiscardHandler))
+	if err != nil {
+		return err
+	}
+	defer stopTracing()
+	s, err := connector.New(config)
+	if err != nil {
+		return err
+	}
+	return s.Check()
+}
+
 // auditedServer is a server that also reopens the audit log on each reload.
 type auditedServer struct {
 	*connector.Server

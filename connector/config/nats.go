@@ -91,8 +91,8 @@ type EmbeddedNATS struct {
 	StoreDir string `yaml:"store_dir"`
 	// Listen is the host:port on which the embedded NATS server accepts native NATS clients, which use the NATS
 	// protocol instead of STOMP. The value "off" disables the port. The value "auto" means 127.0.0.1:4222, or "off" if
-	// STOMP clients must log in and neither nats.embedded.users nor nats.embedded.config_file is set. Port 0 selects a
-	// free port. Default "auto".
+	// STOMP clients must log in, native clients need no login, and nats.embedded.config_file names no port. Port 0
+	// selects a free port. Default "auto".
 	Listen string `yaml:"listen"`
 	// Users are the credentials with which native NATS clients log in. Each entry has the form name:password. Default
 	// none.

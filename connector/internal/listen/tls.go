@@ -75,6 +75,12 @@ func NewTLS(files TLSFiles, log *slog.Logger, connLogger func(net.Conn) *slog.Lo
 	return t, nil
 }
 
+// Check returns the error that NewTLS would return for the files.
+func (f TLSFiles) Check() error {
+	_, _, err := f.load()
+	return err
+}
+
 // load reads the files and returns the TLS configuration and the leaf certificate.
 func (f TLSFiles) load() (*tls.Config, *x509.Certificate, error) {
 	cert, err := tls.LoadX509KeyPair(f.Certificate, f.Key)

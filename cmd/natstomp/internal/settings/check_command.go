@@ -7,16 +7,22 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/natstomp/natstomp/cmd/natstomp/internal/cli"
+	"github.com/natstomp/natstomp/connector"
 )
 
-// NewCheckConfigCommand returns the check-config command, which validates the configuration.
-func NewCheckConfigCommand(p cli.Process) *cobra.Command {
+// NewCheckConfigCommand returns the check-config command, which validates the configuration. If the settings are
+// valid, the command calls checkStart for the remaining checks of serve.
+func NewCheckConfigCommand(p cli.Process, checkStart func(connector.Config) error) *cobra.Command {
 	c := &cobra.Command{
 		Use:   "check-config [FILE]",
 		Short: "Validate the configuration",
 		Long: `Validate the configuration without starting the broker. The command reads the
 same file, environment variables and flags as "natstomp serve", and reports all
-errors at once. The exit code is 1 if the configuration is invalid.`,
+invalid settings at once. It also checks the files that the settings name. The
+exit code is 1 if the configuration is invalid.
+
+The command does not open the data directory, listen on a port or connect to
+NATS, so you can run it while the broker is running.`,
 		Example: "  natstomp check-config\n  natstomp check-config natstomp.yaml\n  natstomp check-config --limits-body 1MiB",
 		Args:    cli.MaxArgs(1),
 	}
@@ -30,6 +36,9 @@ errors at once. The exit code is 1 if the configuration is invalid.`,
 			source.file = args[0]
 		}
 		loadedConfig, err := source.loadAndWarn()
+		if err == nil {
+			err = checkStart(loadedConfig.Config)
+		}
 		if err != nil {
 			return err
 		}

@@ -1,0 +1,98 @@
+package main
+
+import (
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/natstomp/natstomp/test/fixture/rig"
+)
+
+// TestCheckConfigAgreesWithServe checks that check-config and serve report the same error for a bad configuration, and
+// that neither of them has created the data directory by then.
+func TestCheckConfigAgreesWithServe(t *testing.T) {
+	cert, key := rig.NewIssuer().ServerCertFiles(t)
+	_, otherKey := rig.NewIssuer().ServerCertFiles(t)
+	junk := rig.WriteFile(t, "junk", "{ junk")
+	natsFile := func(text string) string { return " --nats-embedded-config-file " + rig.WriteFile(t, "nats.conf", text) }
+	keyPair := func(prefix, key string) string {
+		return " --" + prefix + "-cert-file " + cert + " --" + prefix + "-key-file " + key
+	}
+	const (
+		cluster  = "--cluster-listen 127.0.0.1:1 --cluster-routes 127.0.0.1:1,127.0.0.1:2,127.0.0.1:3 NATSTOMP_CLUSTER_TOKEN=0123456789abcdef"
+		external = "--nats-url nats://127.0.0.1:1"
+		tls      = "--listeners-tls-address 127.0.0.1:0"
+	)
+	for _, tt := range []struct{ settings, want string }{
+		{"--limits-body 5", "needs a unit"},
+		{natsFile("nonsense: 1"), `unknown field "nonsense"`},
+		{natsFile("cluster { port: 6222 }"), "must not have a cluster block"},
+		{natsFile(`server_name: "a b"`), "cannot contain spaces"},
+		{natsFile("trusted: OC5GRL36RQV7MJ2GT6WQSCKDKJKYTK4T2LGLWJ2SEJKRDHFOQQWGGFQL"), "does not support an operator"},
+		{natsFile("no_auth_user: nobody"), "no_auth_user"},
+		{natsFile("websocket { port: -1 }"), "websocket requires TLS"},
+		{natsFile("system_account: missing"), "error resolving system account"},
+		{natsFile("jetstream {}") + " --nats-embedded-listen 0.0.0.0:0", "NATS clients need no credentials"},
+		{cluster + natsFile("jetstream { key: secret }"), "does not support JetStream encryption"},
+		{cluster + natsFile("authorization { token: secret }"), "supports only users"},
+		{cluster + keyPair("cluster-tls", otherKey) + " --cluster-tls-ca-file " + cert, "cluster.tls: tls: private key does not match"},
+		{cluster + keyPair("cluster-tls", key) + " --cluster-tls-ca-file " + junk, "contains no certificate"},
+		{tls + keyPair("listeners-tls", otherKey), "listeners.tls: reading the certificate"},
+		{tls + keyPair("listeners-tls", key) + " --listeners-tls-client-ca-file " + junk, "contains no certificate"},
+		{"--listeners-wss-address 127.0.0.1:0" + keyPair("listeners-wss", junk), "listeners.wss: reading the certificate"},
+		{keyPair("listeners-admin", otherKey), "listeners.admin: reading the certificate"},
+		{external + " --nats-nkey " + junk, "nats.nkey"},
+		{external + " --nats-tls-ca-file " + junk, "root certificate"},
+		{external + keyPair("nats-tls", otherKey), "client certificate"},
+		{"--nats-context " + junk, "not a valid NATS CLI context"},
+		{"--nats-context " + rig.WriteFile(t, "context.json", `{"ca": "`+junk+`"}`), "root certificate"},
+		{"--auth-mode users --auth-users-file " + junk, "auth.users_file"},
+		{"--auth-mode jwt --auth-jwt-public-key-files " + junk, "auth.jwt"},
+		{"--authz-policy " + junk, "authz.policy"},
+		{"NATSTOMP_LISTENERS_ADMIN_TOKENS=ann:no-hash:read", "listeners.admin.tokens"},
+		{"--log-audit " + filepath.Join(t.TempDir(), "missing", "audit.log"), "log.audit: cannot open"},
+		{"--log-audit " + t.TempDir(), "log.audit: cannot open"},
+	} {
+		storeDir := filepath.Join(t.TempDir(), "data")
+		environ := []string{
+			"NATSTOMP_LISTENERS_TCP_ADDRESS=127.0.0.1:0", "NATSTOMP_LISTENERS_WS_ADDRESS=off", "NATSTOMP_LISTENERS_ADMIN_ADDRESS=127.0.0.1:0",
+			"NATSTOMP_NATS_EMBEDDED_LISTEN=off", "NATSTOMP_NATS_EMBEDDED_STORE_DIR=" + storeDir,
+		}
+		var flags []string
+		for word := range strings.FieldsSeq(tt.settings) {
+			if strings.HasPrefix(word, "NATSTOMP_") {
+				environ = append(environ, word)
+			} else {
+				flags = append(flags, word)
+			}
+		}
+		errorOf := func(command string) string {
+			c := startCommand(nil, environ, slices.Concat([]string{command}, flags)...)
+			if code := c.wait(t); code != exitFailed {
+				t.Errorf("%s %s: got the exit code %d", command, tt.settings, code)
+			}
+			return c.stderr.String()
+		}
+		if checkErr, serveErr := errorOf("check-config"), errorOf("serve"); checkErr != serveErr || !strings.Contains(checkErr, tt.want) {
+			t.Errorf("%s: want %q\ncheck-config: %s\nserve: %s", tt.settings, tt.want, checkErr, serveErr)
+		}
+		if _, err := os.Stat(storeDir); err == nil {
+			t.Errorf("%s: the data directory was created", tt.settings)
+		}
+	}
+}
+
+// TestCheckConfigHasNoEffects checks that check-config needs no free port and no NATS server, and creates no file.
+func TestCheckConfigHasNoEffects(t *testing.T) {
+	l, dir := listenLoopback(t), t.TempDir()
+	defer l.Close()
+	runAndCheck(t, exitOK, "", "check-config", "--nats-url", "nats://unknown.invalid")
+	runAndCheck(t, exitOK, "", "check-config", "--nats-embedded-listen", l.Addr().String(),
+		"--nats-embedded-store-dir", filepath.Join(dir, "data"), "--log-audit", filepath.Join(dir, "audit.log"),
+		"--nats-embedded-config-file", rig.WriteFile(t, "nats.conf", "jetstream { key: secret }"))
+	if files, err := os.ReadDir(dir); err != nil || len(files) > 0 {
+		t.Errorf("got the files %v, %v", files, err)
+	}
+}

@@ -1,0 +1,24 @@
+package connector
+
+import (
+	"errors"
+	"fmt"
+
+	"github.com/natstomp/natstomp/bridge/broker"
+)
+
+// Check reads the TLS files and the NATS settings, and returns the error that [Server.Start] would return because of
+// them. It uses neither the data directory nor a port, so it can run while another Server has the same configuration.
+// Start calls Check itself.
+func (s *Server) Check() error {
+	errs := []error{broker.Check(s.cfg.NATS, s.brokerOptions())}
+	l := s.cfg.Listeners
+	for _, spec := range []listenSpec{tlsListenSpec(l.TLS), wsListenSpec("wss", l.WSS), adminListenSpec(l.Admin)} {
+		if isEnabled(spec.Address) && !spec.Optional && spec.tlsFiles.Certificate != "" {
+			if err := spec.tlsFiles.Check(); err != nil {
+				errs = append(errs, fmt.Errorf("listeners.%s: %w", spec.name, err))
+			}
+		}
+	}
+	return errors.Join(errs...)
+}

@@ -1,7 +1,6 @@
 package connector
 
 import (
-	"errors"
 	"fmt"
 	"log/slog"
 	"net"
@@ -84,7 +83,7 @@ func (s *Server) bindSocket(spec listenSpec) (net.Listener, error) {
 		return l, nil
 	}
 	s.mu.Lock()
-	s.certificates = append(s.certificates, serverTLS)
+	s.certificates = append(s.certificates, listenerTLS{spec.name, serverTLS})
 	s.mu.Unlock()
 	return serverTLS.Listen(l), nil
 }
@@ -96,17 +95,4 @@ func mustParseNetworks(cidrs []string) []netip.Prefix {
 		prefixes[i] = netip.MustParsePrefix(cidr)
 	}
 	return prefixes
-}
-
-// reloadCertificates rereads the TLS certificates of all listeners. The listeners also do this automatically within
-// seconds of a file change.
-func (s *Server) reloadCertificates() error {
-	s.mu.Lock()
-	certificates := s.certificates
-	s.mu.Unlock()
-	var errs []error
-	for _, c := range certificates {
-		errs = append(errs, c.Reload())
-	}
-	return errors.Join(errs...)
 }

@@ -64,6 +64,8 @@ func (s *Server) sampleMetrics() metrics.Sample {
 			m.Cluster = &metrics.Cluster{NodeCount: q.NodeCount, UpCount: q.UpCount, HasQuorum: q.State == string(cluster.QuorumOK)}
 		}
 		m.WarningsByKind = s.currentWarnings().CountByKind()
+		m.CertificateExpiries = s.certificateExpiries()
+		m.DiskFreeBytes, m.DiskSizeBytes = s.broker.DiskSpace()
 		m.DamagedFilesByStream = map[metrics.Stream]int{}
 		for _, d := range s.broker.DamagedFiles {
 			m.DamagedFilesByStream[metrics.Stream{Name: d.Stream, Queue: d.Queue}]++

@@ -362,6 +362,8 @@ func TestEveryMetricIsDocumented(t *testing.T) {
 	}
 	c := embeddedConfig(t)
 	c.Queues.Sessions = []string{"*-user*"}
+	c.NATS.Embedded.Durability, c.Listeners.TLS.Address = "os", "127.0.0.1:0"
+	c.Listeners.TLS.CertFile, c.Listeners.TLS.KeyFile = rig.NewIssuer().ServerCertFiles(t)
 	registry := prometheus.NewRegistry()
 	c.Registerer = registry
 	startServer(t, c)

@@ -107,9 +107,11 @@ func (s *Server) failedReloads() map[string]string {
 	return textByKey
 }
 
-// currentWarnings returns the node's warnings, after updating those about failed reloads. NATS must have been started.
+// currentWarnings returns the node's warnings, after updating those about failed reloads and certificates. NATS must
+// have been started.
 func (s *Server) currentWarnings() *warning.Set {
 	s.bridge.Warnings.Replace(warning.SettingsRejected, s.failedReloads())
+	s.bridge.Warnings.Replace(warning.ExpiringCertificate, s.expiringCertificates())
 	return s.bridge.Warnings
 }
 

@@ -79,7 +79,7 @@ type Server struct {
 	listeners        []namedListener
 	clusterListeners []clusterListener
 	httpServers      []*http.Server
-	certificates     []*listen.TLS
+	certificates     []listenerTLS
 	idlePipeClients  []*pipeClient              // sessions that Publish and History can reuse
 	subscriptions    map[*Subscription]struct{} // the active subscriptions of the host application
 }
@@ -208,6 +208,7 @@ func (s *Server) start(ctx context.Context) error {
 		s.wg.Go(func() { s.runClusterListeners(serverCtx) })
 	}
 	s.warnAboutOpenNATSPort()
+	s.currentWarnings() // Log the certificates that are about to expire.
 	s.registerNATSService()
 	return nil
 }

@@ -56,6 +56,14 @@ groups:
           summary: "{{ $labels.instance }} is low on memory and has paused publishers"
           description: "Memory usage is near memory_limit. Run 'natstomp connections ls --sort pending_bytes' to find slow clients."
 
+      - alert: NatstompCertificateNearlyExpired
+        expr: natstomp_certificate_expiry_timestamp_seconds - time() < 2 * 86400
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: "The certificate in {{ $labels.setting }} on {{ $labels.instance }} has less than 2 days left"
+          description: "New TLS connections fail once the certificate has expired. Renew it now."
+
       - alert: NatstompNodeMissing
         expr: max by (job) (natstomp_warnings{kind="missing_node"}) > 0
         for: 2m
@@ -80,8 +88,27 @@ groups:
           summary: "{{ $value }} NATS server(s) not responding"
           description: "Storing messages requires a majority of the NATS servers to be running. Run 'natstomp status' to see which servers are not responding."
 
+      - alert: NatstompCertificateExpiring
+        expr: natstomp_certificate_expiry_timestamp_seconds - time() < 14 * 86400
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "The certificate in {{ $labels.setting }} on {{ $labels.instance }} has less than 14 days left"
+          description: "New TLS connections fail once the certificate has expired. Renew it."
+
+      # natstomp rejects messages when 64 MiB are left.
+      - alert: NatstompDiskFilling
+        expr: >-
+          (natstomp_disk_free_bytes - 64 * 1024 * 1024) / natstomp_disk_size_bytes < 0.1
+          or natstomp_disk_free_bytes / natstomp_disk_size_bytes < 0.4 and predict_linear(natstomp_disk_free_bytes[1h], 4 * 3600) < 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "The disk of {{ $labels.instance }} is filling up"
+          description: "When the disk is full, producers cannot send to queues. Consume or purge messages, or enlarge the disk."
+
       - alert: NatstompNodeWarning
-        expr: natstomp_warnings{kind!~"settings_rejected|no_quorum|missing_node|lagging_replicas"} > 0
+        expr: natstomp_warnings{kind!~"settings_rejected|no_quorum|missing_node|lagging_replicas|expiring_certificate"} > 0
         for: 2m
         labels: {severity: warning}
         annotations:

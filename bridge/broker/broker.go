@@ -67,8 +67,9 @@ type Broker struct {
 	log             *slog.Logger
 	srv             *server.Server
 	serverLog       *serverLogAdapter
-	hasClientPort   bool // the embedded server listens on nats.embedded.listen
-	allowsAnonymous bool // the embedded server needs no login for natstomp's account
+	hasClientPort   bool                 // the embedded server listens on nats.embedded.listen
+	allowsAnonymous bool                 // the embedded server needs no login for natstomp's account
+	expiriesAtStart map[string]time.Time // see embeddedExpiries
 	storeDirLock    *dirLock
 	storeDir        string
 	disk            *diskMonitor  // nil unless messages are stored in files

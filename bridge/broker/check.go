@@ -51,7 +51,7 @@ func (noDialer) Dial(string, string) (net.Conn, error) { return nil, errNotDiale
 
 // checkEncryptionKey returns an error if the server could not decrypt a stream in the store directory dir.
 func checkEncryptionKey(dir string, opts *server.Options) error {
-	// The server reads a key from a TPM only when it starts, and another version may derive the streams' keys otherwise.
+	// The server reads a key from a TPM only when it starts, and another version may use the key differently.
 	if opts.JetStreamTpm.KeysFile != "" || opts.JetStreamKey != "" && !isVerifiedVersion(server.VERSION) {
 		return nil
 	}

@@ -44,6 +44,7 @@ func (b *Broker) prepareEmbedded(ctx context.Context, o Options) (*server.Option
 		return nil, err
 	}
 	b.storeDir, opts.StoreDir, b.hasClientPort = dir, dir, hasClientPort
+	b.expiriesAtStart = embeddedExpiries(opts, o.Cluster)
 	if err := os.MkdirAll(dir, 0o750); err != nil {
 		return nil, fmt.Errorf("nats.embedded.store_dir: %w", err)
 	}

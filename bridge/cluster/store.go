@@ -2,7 +2,6 @@ package cluster
 
 import (
 	"context"
-	"math"
 	"slices"
 	"strings"
 	"time"
@@ -56,9 +55,7 @@ func InspectStore(b *broker.Broker) *Store {
 		return nil
 	}
 	var s Store
-	if free, total, err := b.DiskSpace(); err == nil && total < math.MaxInt64 {
-		s.FreeBytes, s.TotalBytes = free, total
-	}
+	s.FreeBytes, s.TotalBytes = b.DiskSpace()
 	if !b.IsCluster() {
 		if info, err := srv.Jsz(nil); err == nil {
 			s.UsedBytes, s.StreamCount, s.LeadingCount, s.IsCurrent = int64(info.Store), info.Streams, info.Streams, true

@@ -36,6 +36,9 @@ const (
 	FailedListener Kind = "failed_listener"
 	// OpenNATSPort means that native NATS clients need no login, although STOMP clients do. The key is the address.
 	OpenNATSPort Kind = "open_nats_port"
+	// ExpiringCertificate means that a certificate in use expires soon or has expired. The key is the setting that
+	// names the certificate.
+	ExpiringCertificate Kind = "expiring_certificate"
 	// NoQuorum means that the embedded cluster has too few nodes or no leader.
 	NoQuorum Kind = "no_quorum"
 	// MissingNode means that a node of the embedded cluster is down, has not joined or was not replaced. The key is the
@@ -54,7 +57,7 @@ const (
 
 // kinds lists all kinds.
 var kinds = []Kind{
-	SettingsRejected, FailedListener, OpenNATSPort,
+	SettingsRejected, FailedListener, OpenNATSPort, ExpiringCertificate,
 	OverlappingStream,
 	WaitingTransaction,
 	WeakDurability, OfflineStream, UnreachableMessages, LostStream, DamagedFile,

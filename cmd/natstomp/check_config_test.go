@@ -30,7 +30,7 @@ func TestCheckConfigAgreesWithServe(t *testing.T) {
 		{natsFile("nonsense: 1"), `unknown field "nonsense"`},
 		{natsFile("cluster { port: 6222 }"), "must not have a cluster block"},
 		{natsFile(`server_name: "a b"`), "cannot contain spaces"},
-		{natsFile("trusted: OC5GRL36RQV7MJ2GT6WQSCKDKJKYTK4T2LGLWJ2SEJKRDHFOQQWGGFQL"), "does not support an operator"},
+		{natsFile("trusted: OBYEOZQ46VZMFMNETBAW2H6VGDSOBLP67VUEZJ5LPR3PIZBWWRIY4UI4"), "does not support an operator"},
 		{natsFile("no_auth_user: nobody"), "no_auth_user"},
 		{natsFile("websocket { port: -1 }"), "websocket requires TLS"},
 		{natsFile("system_account: missing"), "error resolving system account"},

@@ -139,7 +139,9 @@ func TestAlertsAndDashboard(t *testing.T) {
 	serverMetrics, queueMetrics := firstNode.scrapeMetrics(prefilledQueueCount())
 	knownSeries := parseSeries(serverMetrics)
 	maps.Copy(knownSeries, parseSeries(queueMetrics))
-	withSessionQueues := &node{testserver.Start(t, sessionQueueFlags...), t}
+	cert, key := rig.NewIssuer().ServerCertFiles(t)
+	flags := []string{"--listeners-tls-address", "127.0.0.1:0", "--listeners-tls-cert-file", cert, "--listeners-tls-key-file", key}
+	withSessionQueues := &node{testserver.Start(t, append(flags, sessionQueueFlags...)...), t}
 	withSessionQueues.waitForMetrics(map[string]string{"natstomp_session_queues": "0"})
 	sessionQueueMetrics, _ := withSessionQueues.scrapeMetrics(0)
 	maps.Copy(knownSeries, parseSeries(sessionQueueMetrics))

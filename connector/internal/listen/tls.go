@@ -12,6 +12,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/natstomp/natstomp/bridge/certexpiry"
 	"github.com/natstomp/natstomp/connector/stompws"
 )
 
@@ -50,9 +51,16 @@ type TLS struct {
 	currentConfig atomic.Pointer[tls.Config]
 
 	mu              sync.Mutex
-	loadedFileInfos [3]os.FileInfo    // guarded by mu; metadata of the files at the last load attempt
-	polledFileInfos [3]os.FileInfo    // guarded by mu; metadata of the files at the previous poll
-	leafCert        *x509.Certificate // guarded by mu
+	loadedFileInfos [3]os.FileInfo // guarded by mu; metadata of the files at the last load attempt
+	polledFileInfos [3]os.FileInfo // guarded by mu; metadata of the files at the previous poll
+	loaded          loadedTLS      // guarded by mu
+}
+
+// loadedTLS is the content of TLSFiles.
+type loadedTLS struct {
+	config                      *tls.Config
+	leaf                        *x509.Certificate
+	chainExpiry, clientCAExpiry time.Time
 }
 
 // NewTLS loads the certificate files and returns a TLS that uses them. Reloads are logged to log. Events that a client
@@ -63,29 +71,36 @@ type TLS struct {
 func NewTLS(files TLSFiles, log *slog.Logger, connLogger func(net.Conn) *slog.Logger) (*TLS, error) {
 	t := &TLS{files: files, log: log, connLogger: connLogger, pollInterval: certPollInterval}
 	t.loadedFileInfos = t.statFiles()
-	config, leaf, err := files.load()
+	loaded, err := files.load()
 	if err != nil {
 		return nil, err
 	}
-	if err := checkValidity(leaf, time.Now()); err != nil {
+	if err := checkValidity(loaded.leaf, time.Now()); err != nil {
 		log.Error("listener certificate is not currently valid", "file", files.Certificate, "err", err)
 	}
-	t.currentConfig.Store(config)
-	t.leafCert = leaf
+	t.currentConfig.Store(loaded.config)
+	t.loaded = loaded
 	return t, nil
 }
 
 // Check returns the error that NewTLS would return for the files.
 func (f TLSFiles) Check() error {
-	_, _, err := f.load()
+	_, err := f.load()
 	return err
 }
 
-// load reads the files and returns the TLS configuration and the leaf certificate.
-func (f TLSFiles) load() (*tls.Config, *x509.Certificate, error) {
+// Expiries returns when the certificate chain and the client CAs in use expire. clientCA is zero if there are none.
+func (t *TLS) Expiries() (chain, clientCA time.Time) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return t.loaded.chainExpiry, t.loaded.clientCAExpiry
+}
+
+// load reads the files.
+func (f TLSFiles) load() (loadedTLS, error) {
 	cert, err := tls.LoadX509KeyPair(f.Certificate, f.Key)
 	if err != nil {
-		return nil, nil, fmt.Errorf("reading the certificate %s and its key: %w", f.Certificate, err)
+		return loadedTLS{}, fmt.Errorf("reading the certificate %s and its key: %w", f.Certificate, err)
 	}
 	config := &tls.Config{
 		MinVersion:   tls.VersionTLS12,
@@ -95,20 +110,22 @@ func (f TLSFiles) load() (*tls.Config, *x509.Certificate, error) {
 		// writes the CONNECT frame, the connection can hang.
 		SessionTicketsDisabled: true,
 	}
+	loaded := loadedTLS{config: config, leaf: cert.Leaf, chainExpiry: certexpiry.OfChain(cert.Certificate)}
 	if f.ClientCA != "" {
 		caPEM, err := os.ReadFile(f.ClientCA)
 		if err != nil {
-			return nil, nil, fmt.Errorf("reading the client CA file: %w", err)
+			return loadedTLS{}, fmt.Errorf("reading the client CA file: %w", err)
 		}
 		config.ClientAuth, config.ClientCAs = tls.RequireAndVerifyClientCert, x509.NewCertPool()
 		if f.ClientCertOptional {
 			config.ClientAuth = tls.VerifyClientCertIfGiven
 		}
 		if !config.ClientCAs.AppendCertsFromPEM(caPEM) {
-			return nil, nil, fmt.Errorf("reading the client CA file: %s contains no certificate", f.ClientCA)
+			return loadedTLS{}, fmt.Errorf("reading the client CA file: %s contains no certificate", f.ClientCA)
 		}
+		loaded.clientCAExpiry = certexpiry.OfAuthorities(caPEM)
 	}
-	return config, cert.Leaf, nil
+	return loaded, nil
 }
 
 func checkValidity(leaf *x509.Certificate, now time.Time) error {
@@ -135,21 +152,21 @@ func (t *TLS) config() *tls.Config {
 // configuration stays in use.
 func (t *TLS) Reload() error {
 	fileInfos := t.statFiles()
-	config, leaf, err := t.files.load()
+	loaded, err := t.files.load()
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	now := time.Now()
-	if err == nil && checkValidity(t.leafCert, now) == nil {
-		err = checkValidity(leaf, now)
+	if err == nil && checkValidity(t.loaded.leaf, now) == nil {
+		err = checkValidity(loaded.leaf, now)
 	}
 	t.loadedFileInfos = fileInfos
 	if err != nil {
 		t.log.Error("failed to reload certificate, keeping the previous one", "err", err)
 		return err
 	}
-	t.leafCert = leaf
-	t.currentConfig.Store(config)
-	t.log.Info("certificate reloaded", "file", t.files.Certificate, "expires", leaf.NotAfter)
+	t.loaded = loaded
+	t.currentConfig.Store(loaded.config)
+	t.log.Info("certificate reloaded", "file", t.files.Certificate, "expires", loaded.leaf.NotAfter)
 	return nil
 }
 

@@ -54,6 +54,9 @@ var (
 	policyReloadsDesc        = serverDescs.add("policy_reloads_total", "Total attempts to load a policy, by result.", "result")
 	authReloadFailedDesc     = serverDescs.add("settings_refused", "1 if the latest policy or authentication file failed to load, otherwise 0.")
 	storeAlarmDesc           = serverDescs.add("store_alarm", "1 if messages cannot be stored, otherwise 0.")
+	diskFreeDesc             = serverDescs.add("disk_free_bytes", "Free space on the disk that holds the data directory.")
+	diskSizeDesc             = serverDescs.add("disk_size_bytes", "Size of the disk that holds the data directory.")
+	certificateExpiryDesc    = serverDescs.add("certificate_expiry_timestamp_seconds", "Unix time at which a certificate in use expires, by the setting that names it.", "setting")
 	warningsDesc             = serverDescs.add("warnings", "Number of problems that need an operator's attention, by kind. natstomp status lists them.", "kind")
 	damagedFilesDesc         = serverDescs.add("damaged_files", "Number of damaged files that the node found at startup, by stream and queue.", "stream", "queue")
 	compatWarningsDesc       = serverDescs.add("compatibility_warnings_total", "Total headers and destinations that were accepted with a compatibility warning, by kind. natstomp status lists them.", "kind")
@@ -128,13 +131,7 @@ func (c *sampleCollector) Collect(ch chan<- prometheus.Metric) {
 	emitCounter(policyReloadsDesc, s.Policy.AppliedCount, "taken")
 	emitCounter(policyReloadsDesc, s.Policy.RejectedCount, "refused")
 	emitGauge(authReloadFailedDesc, boolToFloat(s.AuthReloadFailed))
-	emitGauge(storeAlarmDesc, boolToFloat(s.StoreUnavailable))
-	for kind, n := range s.WarningsByKind {
-		emitGauge(warningsDesc, float64(n), kind)
-	}
-	for stream, n := range s.DamagedFilesByStream {
-		emitGauge(damagedFilesDesc, float64(n), stream.Name, stream.Queue)
-	}
+	s.collectHealth(emitGauge)
 	emitLabeledCounters(compatWarningsDesc, s.CompatibilityWarningsByKind)
 	emitGauge(waitingTransactionsDesc, float64(s.WaitingTransactions))
 	emitLabeledCounters(deadLettersDesc, s.DeadLettersByReason)
@@ -166,6 +163,24 @@ func (c *sampleCollector) Collect(ch chan<- prometheus.Metric) {
 		emitCounter(natsReconnectsDesc, link.Reconnects, role)
 	}
 	emitGauge(buildInfoDesc, 1, c.cfg.Version, c.goVersion, s.NATSServerVersion)
+}
+
+// collectHealth emits the warnings, and the state of the disk and of the certificates.
+func (s *Sample) collectHealth(emitGauge func(d *prometheus.Desc, value float64, labels ...string)) {
+	emitGauge(storeAlarmDesc, boolToFloat(s.StoreUnavailable))
+	if s.DiskSizeBytes > 0 {
+		emitGauge(diskFreeDesc, float64(s.DiskFreeBytes))
+		emitGauge(diskSizeDesc, float64(s.DiskSizeBytes))
+	}
+	for setting, expiry := range s.CertificateExpiries {
+		emitGauge(certificateExpiryDesc, float64(expiry.Unix()), setting)
+	}
+	for kind, n := range s.WarningsByKind {
+		emitGauge(warningsDesc, float64(n), kind)
+	}
+	for stream, n := range s.DamagedFilesByStream {
+		emitGauge(damagedFilesDesc, float64(n), stream.Name, stream.Queue)
+	}
 }
 
 // collect emits the state of the cluster. It emits no metrics if c is nil.

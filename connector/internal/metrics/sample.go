@@ -1,5 +1,7 @@
 package metrics
 
+import "time"
+
 // Sample is a snapshot of a server's state. The keys of its maps are label values and come from fixed lists. Counters
 // never decrease from one Sample to the next.
 type Sample struct {
@@ -42,6 +44,10 @@ type Sample struct {
 	AuthReloadFailed bool
 	// StoreUnavailable is true if some or all queues cannot store messages.
 	StoreUnavailable bool
+	// DiskFreeBytes and DiskSizeBytes describe the disk of the data directory. They are 0 if there is none.
+	DiskFreeBytes, DiskSizeBytes int64
+	// CertificateExpiries holds the time at which each certificate in use expires, by the setting that names it.
+	CertificateExpiries map[string]time.Time
 	// WarningsByKind is the number of current node warnings, by kind.
 	WarningsByKind map[string]int
 	// DamagedFilesByStream is the number of damaged files that the node found at startup.

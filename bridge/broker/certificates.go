@@ -1,0 +1,57 @@
+package broker
+
+import (
+	"cmp"
+	"crypto/tls"
+	"maps"
+	"os"
+	"time"
+
+	"github.com/nats-io/nats-server/v2/server"
+
+	"github.com/natstomp/natstomp/bridge/certexpiry"
+	"github.com/natstomp/natstomp/connector/config"
+)
+
+// CertificateExpiries returns when the certificates for NATS and the cluster expire, by the setting that names them. A
+// time is zero if the setting has no readable certificate. The caller owns the map.
+func (b *Broker) CertificateExpiries() map[string]time.Time {
+	expiries := map[string]time.Time{}
+	maps.Copy(expiries, b.expiriesAtStart)
+	// These files are read again for each new connection.
+	if b.IsCluster() {
+		expiries["cluster.tls.cert_file"] = certexpiry.OfPEMChain(readOrNil(b.cluster.cfg.TLS.CertFile))
+	}
+	if b.IsExternal() {
+		expiries["nats.tls.cert_file"] = certexpiry.OfPEMChain(readOrNil(cmp.Or(b.cfg.TLS.CertFile, b.external.settings.Cert)))
+		expiries["nats.tls.ca_file"] = certexpiry.OfAuthorities(readOrNil(cmp.Or(b.cfg.TLS.CAFile, b.external.settings.CA)))
+	}
+	return expiries
+}
+
+// embeddedExpiries returns the expiry times of the certificates that the embedded server reads only when it starts.
+func embeddedExpiries(opts *server.Options, cluster config.Cluster) map[string]time.Time {
+	configs := []*tls.Config{opts.TLSConfig, opts.Websocket.TLSConfig, opts.MQTT.TLSConfig, opts.LeafNode.TLSConfig, opts.Gateway.TLSConfig}
+	for _, remote := range opts.LeafNode.Remotes {
+		configs = append(configs, remote.TLSConfig)
+	}
+	var certificates [][]byte
+	for _, c := range configs {
+		if c == nil {
+			continue
+		}
+		for _, chain := range c.Certificates {
+			certificates = append(certificates, chain.Certificate...)
+		}
+	}
+	return map[string]time.Time{
+		"nats.embedded.config_file": certexpiry.OfChain(certificates),
+		"cluster.tls.ca_file":       certexpiry.OfAuthorities(readOrNil(cluster.TLS.CAFile)),
+	}
+}
+
+// readOrNil returns the content of a file, or nil if path is empty or the file cannot be read.
+func readOrNil(path string) []byte {
+	data, _ := os.ReadFile(path)
+	return data
+}

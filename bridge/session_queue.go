@@ -2,6 +2,7 @@ package bridge
 
 import (
 	"errors"
+	"fmt"
 	"maps"
 	"slices"
 	"time"
@@ -36,7 +37,7 @@ func (b *Bridge) admitToSessionQueues(sends []Send, natsMessage func(i int) *nat
 	if !slices.ContainsFunc(sends, func(s Send) bool { return s.Route.IsSessionQueue }) {
 		return func() {}, nil
 	}
-	counts := make(map[string]int) // by subject
+	counts, channels := make(map[string]int), make(map[string]string) // by subject
 	for i := range sends {
 		s := &sends[i]
 		if !s.Route.IsSessionQueue {
@@ -51,6 +52,7 @@ func (b *Bridge) admitToSessionQueues(sends []Send, natsMessage func(i int) *nat
 			return nil, err
 		}
 		counts[s.Route.Subject]++
+		channels[s.Route.Subject] = s.Route.Channel
 	}
 	var releases []func()
 	release = func() {
@@ -60,6 +62,9 @@ func (b *Bridge) admitToSessionQueues(sends []Send, natsMessage func(i int) *nat
 	}
 	for _, subject := range slices.Sorted(maps.Keys(counts)) {
 		releaseQueue, err := b.SessionQueues.Reserve(subject, counts[subject])
+		if errors.Is(err, sessionqueue.ErrFull) {
+			err = fmt.Errorf("%w: %w", err, &stream.FullError{Queue: channels[subject], Limit: "queues.session_max_length"})
+		}
 		if err != nil {
 			release()
 			return nil, err

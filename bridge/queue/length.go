@@ -21,7 +21,7 @@ import (
 //
 // JetStream's own byte limit does not fit: it includes headers and the markers of transactions, and it would remove the
 // markers. A lengthMeter therefore reads each message once to learn the size of its body. It does so only while the
-// size of the whole stream exceeds the limit.
+// size of the whole stream exceeds the limit, and when the queues are listed.
 
 // A page is closed when it has maxPageMessages messages or maxPageBytes bytes. Larger pages need less memory, but take
 // longer to read again when some of their messages have left the queue.

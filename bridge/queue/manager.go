@@ -57,7 +57,7 @@ type Manager struct {
 	table                *table
 	usageTracker         *usageTracker
 	creationSingleflight singleflight.Group // merges concurrent attempts to create the same queue
-	isTotalFull          atomic.Bool        // the queues have reached Config.MaxTotalBytes
+	totalBytes           atomic.Int64       // the size of all queues; measured only if Config.MaxTotalBytes is set
 
 	loops     sync.WaitGroup
 	ctx       context.Context // canceled when this node should stop deleting queues and messages
@@ -155,6 +155,7 @@ func (m *Manager) newQueue(channel, subject, owner string) *queue {
 	}
 	st.EnsureExists = func(ctx context.Context) error { return m.createQueue(ctx, q) }
 	st.IdleExpiry, st.OnPublished, st.HasSingleSubject = q.idleExpiry, q.sweeps.requestFor, true
+	st.PublishWindow.Queue = channel
 	if !m.cfg.Broker.IsShared() {
 		st.MayHoldAck = q.mayHoldAck
 	}

@@ -47,6 +47,8 @@ type State struct {
 	OldestMessageAt time.Time
 	// MaxBytes is the size at which the queue is full, or 0 if it is unlimited.
 	MaxBytes uint64
+	// Limits holds the limits of the stream. Manager.AddLimits adds the others.
+	Limits []Limit
 	// Arguments are those with which a client created the queue. The operator's settings may override them.
 	Arguments Arguments
 	// BoundTotals is set only for a bound queue. It comes from the state of the consumer, so it includes native
@@ -135,20 +137,23 @@ func (m *Monitor) listBoundQueues(ctx context.Context) (queues []State, offlineS
 	for _, route := range m.cfg.BoundQueueRoutes {
 		streamNames = append(streamNames, route.Binding.Stream)
 	}
-	offlineStreams = m.cfg.Broker.LookUpStreams(ctx, streamNames).Offline
+	list := m.cfg.Broker.LookUpStreams(ctx, streamNames)
 	for _, route := range m.cfg.BoundQueueRoutes {
-		if slices.Contains(offlineStreams, route.Binding.Stream) {
+		if slices.Contains(list.Offline, route.Binding.Stream) {
 			continue
 		}
 		q, err := m.fetchBoundQueue(ctx, route)
 		switch {
 		case err == nil:
+			if i := slices.IndexFunc(list.Streams, func(s *jetstream.StreamInfo) bool { return s.Config.Name == q.Stream }); i >= 0 {
+				q.Limits = limitsOfStream(list.Streams[i])
+			}
 			queues = append(queues, q)
 		case !errors.Is(err, jetstream.ErrStreamNotFound) && !errors.Is(err, jetstream.ErrConsumerNotFound):
 			return nil, nil, fmt.Errorf("looking up the binding for %s: %w", route.Binding.Destination, err)
 		}
 	}
-	return queues, offlineStreams, nil
+	return queues, list.Offline, nil
 }
 
 // queueFromStream returns the queue that a stream stores, without the figures that countMessages sets. It returns
@@ -161,7 +166,7 @@ func (m *Monitor) queueFromStream(info *jetstream.StreamInfo) (State, bool) {
 		}
 		return State{
 			Channel: channel, Stream: info.Config.Name, Consumer: stream.DurableName, Arguments: ArgumentsOfStream(&info.Config),
-			MaxBytes: uint64(max(info.Config.MaxBytes, 0)), subject: subject, listedState: &info.State, cluster: info.Cluster,
+			MaxBytes: uint64(max(info.Config.MaxBytes, 0)), Limits: limitsOfStream(info), subject: subject, listedState: &info.State, cluster: info.Cluster,
 		}, true
 	}
 	return State{}, false

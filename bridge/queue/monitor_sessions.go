@@ -46,6 +46,7 @@ func (m *Monitor) fetchSessionTotals(ctx context.Context) *SessionTotals {
 	}
 	s := &response.State
 	q := State{Stream: sessionqueue.StreamName, cluster: response.Cluster, MaxBytes: uint64(max(response.Config.MaxBytes, 0))}
+	q.Limits = limitsOfStream(&response.StreamInfo)
 	q.setLength(s, response.MarkerCount)
 	m.subtractMarkerBytes(ctx, &q, response.MarkerCount)
 	q.OldestMessageAt = time.Time{}

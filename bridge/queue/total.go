@@ -26,15 +26,15 @@ const (
 	warningPercent = 80
 )
 
-// ErrTotalFull means that all queues together have reached the limit. It wraps stream.ErrQueueFull.
-var ErrTotalFull = fmt.Errorf("%w (queues.max_total_bytes)", stream.ErrQueueFull)
+// MaxTotalBytes is the name of the limit on all queues together, for stream.FullError and Limit.
+const MaxTotalBytes = "queues.max_total_bytes"
 
-// CheckTotalSize returns ErrTotalFull if route is a queue without a binding, and the queues have reached
+// CheckTotalSize returns a stream.FullError if route is a queue without a binding, and the queues have reached
 // Config.MaxTotalBytes. Call it only for the new messages of clients, so that the limit never blocks a dead letter, a
 // moved message or a recovered transaction.
 func (m *Manager) CheckTotalSize(route *router.Route) error {
-	if m.isTotalFull.Load() && route.Pattern == router.Queues && route.Binding == nil {
-		return ErrTotalFull
+	if limit := m.cfg.MaxTotalBytes; limit > 0 && m.totalBytes.Load() >= limit && route.Pattern == router.Queues && route.Binding == nil {
+		return &stream.FullError{Queue: route.Channel, Limit: MaxTotalBytes}
 	}
 	return nil
 }
@@ -47,7 +47,7 @@ func (m *Manager) runTotalLoop() {
 	}
 }
 
-// measureTotal updates m.isTotalFull and the warning, and returns the size of each stream. If it fails, the previous
+// measureTotal updates m.totalBytes and the warning, and returns the size of each stream. If it fails, the previous
 // measurement stays in effect.
 func (m *Manager) measureTotal(previous map[string]int64) map[string]int64 {
 	ctx, cancel := context.WithTimeout(m.ctx, measureTimeout)
@@ -69,14 +69,13 @@ func (m *Manager) measureTotal(previous map[string]int64) map[string]int64 {
 	for _, size := range sizes {
 		total += size
 	}
-	m.isTotalFull.Store(total >= m.cfg.MaxTotalBytes)
+	m.totalBytes.Store(total)
 
-	const key = "queues.max_total_bytes"
 	if percent := 100 * total / m.cfg.MaxTotalBytes; percent >= warningPercent {
-		m.cfg.Warnings.Raise(warning.QueuesNearlyFull, key, fmt.Sprintf(
-			"the queues use %d%% of %s, and reject messages at 100%%; consume or purge messages, or raise the limit", percent, key))
+		m.cfg.Warnings.Raise(warning.QueuesNearlyFull, MaxTotalBytes, fmt.Sprintf(
+			"the queues use %d%% of %s, and reject messages at 100%%; consume or purge messages, or raise the limit", percent, MaxTotalBytes))
 	} else {
-		m.cfg.Warnings.Clear(warning.QueuesNearlyFull, key)
+		m.cfg.Warnings.Clear(warning.QueuesNearlyFull, MaxTotalBytes)
 	}
 	return sizes
 }

@@ -51,10 +51,11 @@ func ParsePubAck(m *nats.Msg) error {
 		return ErrDuplicate
 	case ack.Error == nil:
 		return nil
-	case strings.Contains(ack.Error.Description, "maximum bytes exceeded"),
-		strings.Contains(ack.Error.Description, "maximum messages exceeded"),
+	case strings.Contains(ack.Error.Description, "maximum bytes exceeded"):
+		return &FullError{Limit: MaxBytes}
+	case strings.Contains(ack.Error.Description, "maximum messages exceeded"),
 		strings.Contains(ack.Error.Description, "maximum messages per subject exceeded"):
-		return ErrQueueFull
+		return &FullError{Limit: MaxLength}
 	case ack.Error.ErrorCode == codeWrongStream:
 		return ErrBindingNotFound
 	case ack.Error.ErrorCode == codeBatchesDisabled:

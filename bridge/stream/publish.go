@@ -228,6 +228,7 @@ func (b *publishBatch) finish(err error) {
 		if incomplete, ok := errors.AsType[*IncompleteBatchError](err); ok {
 			b.stream.storedCount.Add(uint64(incomplete.StoredCount))
 		}
+		b.stream.PublishWindow.nameQueue(err)
 		err = fmt.Errorf("storing in stream %s: %w", b.stream.Name, err)
 	}
 	b.done(err)

@@ -117,6 +117,7 @@ func NewStream(c *Client, name string) *Stream {
 		fastBatchSemaphore: make(chan struct{}, maxFastBatchesInFlight),
 	}
 	st.PublishWindow = newPublishWindow(st.fetchInfo, c.cfg.Broker.HurrySyncs, c.cfg.PublishTimeout)
+	st.PublishWindow.Queue = "stream " + name
 	if watermark, ok := c.savedMaxDeliveredSeqs.LoadAndDelete(name); ok {
 		st.Watermark.Raise(watermark.(uint64))
 	}

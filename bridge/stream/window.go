@@ -26,6 +26,9 @@ const (
 // and Drain waits for the publishes in flight. If the stream is kept after all, Open lets the blocked callers continue.
 // If it is deleted, their calls return false and they must look the stream up again.
 type PublishWindow struct {
+	// Queue is used for FullError.Queue. Set it before first use.
+	Queue string
+
 	streamInfo func() (*jetstream.StreamInfo, error)
 	hurrySyncs func()
 	timeout    time.Duration

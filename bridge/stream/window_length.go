@@ -47,8 +47,10 @@ func (w *PublishWindow) takeLength(limit *lengthLimit, needed Length) error {
 			return err
 		}
 		w.freeLength, w.freeLengthAt, w.freeLengthOf = free, time.Now(), limit
-		if !free.covers(needed) {
-			return ErrQueueFull
+		if free.Messages < needed.Messages {
+			return &FullError{w.Queue, MaxLength}
+		} else if free.BodyBytes < needed.BodyBytes {
+			return &FullError{w.Queue, MaxLengthBytes}
 		}
 	}
 	w.freeLength.Messages -= needed.Messages

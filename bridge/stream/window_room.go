@@ -129,7 +129,7 @@ func (w *PublishWindow) checkRoom(byteCount int64) error {
 	if err := w.measure(); err != nil || w.freeBytes() >= byteCount {
 		return err
 	}
-	return ErrQueueFull
+	return &FullError{w.Queue, MaxBytes}
 }
 
 func (w *PublishWindow) measure() error {

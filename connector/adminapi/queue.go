@@ -35,10 +35,39 @@ type Queue struct {
 	// Arguments holds the queue's effective arguments. Each value comes from the client that created the queue, the
 	// configuration or an operator. A key is either a key of queues.settings or "auto_delete". The map is never null.
 	Arguments map[string]string `json:"arguments"`
+	// Limits lists all limits on the length and the size of the queue. It is never null.
+	Limits []QueueLimit `json:"limits"`
+	// FillLimit names the closest of the limits that reject messages, and is empty if there is none. FillRatio is the
+	// used fraction of that limit, and is 1 if the queue is full.
+	FillLimit string  `json:"fill_limit"`
+	FillRatio float64 `json:"fill_ratio"`
 	// Replicas lists the copies of a replicated queue, the leader first. It is omitted for other queues.
 	Replicas []QueueReplica `json:"replicas,omitempty"`
-	// Warning is a short warning if the queue needs attention, and otherwise empty.
+	// Warning is the most urgent warning if the queue needs attention, and otherwise empty.
 	Warning string `json:"remark"`
+}
+
+// The values of Queue.Warning.
+const (
+	WarningFull            = "full"
+	WarningNearlyFull      = "nearly full"
+	WarningDropsOldest     = "drops oldest"
+	WarningNotAcknowledged = "not acknowledged"
+	WarningNoConsumers     = "no consumers"
+	WarningDeadLetters     = "dead letters"
+)
+
+// QueueLimit says how close a queue is to one of its limits.
+type QueueLimit struct {
+	// Name is max_bytes, max_length, max_length_bytes or queues.max_total_bytes.
+	Name string `json:"name"`
+	// Used and Max are in messages for max_length, and otherwise in bytes.
+	Used uint64 `json:"used"`
+	Max  uint64 `json:"max"`
+	// IsReached is true if there is no room for another message of the queue's average size.
+	IsReached bool `json:"reached"`
+	// Drops is true if the queue drops its oldest messages at this limit, instead of rejecting new ones.
+	Drops bool `json:"drops"`
 }
 
 // QueueReplica is the copy of a queue on one NATS server. In an embedded cluster, a server has the name of its node.
@@ -58,6 +87,8 @@ type SessionQueueSummary struct {
 	SubscriberCount int     `json:"consumers"`
 	InPerSecond     float64 `json:"in_per_second"`
 	OutPerSecond    float64 `json:"out_per_second"`
+	FillLimit       string  `json:"fill_limit"`
+	FillRatio       float64 `json:"fill_ratio"`
 	Warning         string  `json:"remark"`
 }
 

@@ -171,7 +171,7 @@ func (c *client) checkFrame(f stompclient.Frame) error {
 		}
 	case "ERROR":
 		switch text := f.Get("message"); {
-		case text == "" || text != string(f.Body):
+		case text == "" || text != string(f.Body) && (text != "queue full" || !strings.HasPrefix(string(f.Body), text)):
 			return fmt.Errorf("message header and body of an ERROR must be the same text: %s", f)
 		case f.Get("content-type") != errorContentType:
 			return fmt.Errorf("content-type of an ERROR: got %q, want %q", f.Get("content-type"), errorContentType)

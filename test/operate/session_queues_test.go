@@ -88,10 +88,10 @@ func TestSessionQueuesAreSummedUp(t *testing.T) {
 			"natstomp_session_queue_abandoned_total": "0", "natstomp_queues": "1", "natstomp_queues_messages": "1",
 		})
 	}
-	const table = `^QUEUE .*\n\(session queues: 2 with messages\) +5 +2 +3 +- +90\d.* KiB +88% .* nearly full\norders +1 .*\n$`
+	const table = `^QUEUE .*\n\(session queues: 2 with messages\) +5 +2 +3 +- +90\d.* KiB +100% .* full \(queues.session_max_bytes\)\norders +1 .*\n$`
 	first.expectMatch(table, "queues", "ls")
 	second.expectMatch(table, "top", "queues")
-	second.expectUnhealthy(`\nqueues +1 total.*\nsession queues +3 with a subscriber, 2 with messages, 90\d.* KiB of 1.0 MiB, nearly full\n`)
+	second.expectUnhealthy(`\nqueues +1 total.*\nsession queues +3 with a subscriber, 2 with messages, 90\d.* KiB of 1.0 MiB, full\n`)
 	serverMetrics, queueMetrics := first.scrapeMetrics(1)
 	if got := metricValue(serverMetrics, "natstomp_session_queues_bytes"); got < 900<<10 || got > 910<<10 {
 		t.Errorf("got %v bytes, want about 900 KiB", got)
@@ -114,7 +114,8 @@ func TestSessionQueueByName(t *testing.T) {
 	first.holdMessages("/queue/a-user2", "other")
 	subscriber, ackID := first.holdMessages("/queue/a-user1", "one", "two", "three")
 	for _, n := range []*node{first, second} {
-		n.expectMatch(`\ntype +session queue\nmessages +3 \(1 unacked\)\nwaiting +2\noldest .* ago\nJetStream +stream SESSIONS\nconsumers +1\n\n`+
+		n.expectMatch(`\ntype +session queue\nmessages +3 \(1 unacked\)\nwaiting +2\noldest .* ago\nlimit +max_length: 3 of 10000, .*\n`+
+			`JetStream +stream SESSIONS\nconsumers +1\n\n`+
 			`SETTING .*\nmax_length +10000 +default\noverflow +reject-publish +default\n\nUNACKED .*\n1 +client-individual +\w+ +ann .*\n$`, "queues", "show", "/queue/a-user1")
 		n.expectMatch(`^\{"position":1,"id":"\w+","destination":"/queue/a-user1".*"one"\}\n.*"two"\}\n.*"three"\}\n$`, "queues", "peek", "a-user1")
 	}

@@ -47,7 +47,7 @@ func (n *node) expectUnhealthy(want string) {
 	}
 }
 
-// TestStatus checks that the status command reports three problems: a nearly full queue, a denied SEND on another node,
+// TestStatus checks that the status command reports three problems: a full queue, a denied SEND on another node,
 // and the loss of the NATS connection.
 func TestStatus(t *testing.T) {
 	t.Parallel()
@@ -67,9 +67,10 @@ func TestStatus(t *testing.T) {
 		c.Publish("/queue/payments", "x")
 		c.ExpectDenied("write", "/queue/payments")
 	}
-	secondNode.waitForOutput("status", `ready +yes`, `shop.small .* 9\d% .* nearly full\nshop.long .* no consumers\n`, ` 1 +billing .* queue full\n`,
+	secondNode.waitForOutput("status", `ready +yes`, `shop.small .* 100% .* full \(max_bytes\)\nshop.long .* no consumers\n`,
+		` 1 +billing .* queue full: shop.small has reached max_bytes\n`,
 		` 2 +anna .* 127.0.0.1 .* no permission to write /queue/payments\n`)
-	secondNode.expectUnhealthy(`natstomp: the broker needs attention: .*a queue is nearly full\n`)
+	secondNode.expectUnhealthy(`natstomp: the broker needs attention: .*a queue is full\n`)
 	secondNode.waitForOutput("queues ls --sort full", `WARNING\nshop.small `)
 	for path, want := range map[string]string{
 		"/api/v1/refusals": `"action":"write","destination":"/queue/payments"`, "/api/v1/policy": `"rules":1,`,

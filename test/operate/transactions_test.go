@@ -22,7 +22,7 @@ func TestTransactionsCommands(t *testing.T) {
 		}
 		if want != "0" {
 			n.expectUnhealthy("natstomp transactions")
-		} else if out := n.run("status"); strings.Contains(out, "natstomp transactions") {
+		} else if out, _ := n.tryRun("status"); strings.Contains(out, "natstomp transactions") {
 			t.Errorf("without waiting transactions, the status is\n%s", out)
 		}
 	}

@@ -805,7 +805,20 @@ components:
           type: object
           additionalProperties: {type: string}
           description: "The arguments in effect, from the client that created the queue, the configuration or an operator. The keys are max_age, max_length, max_length_bytes, overflow, expires, auto_delete, dead_letter_queue and max_priority. An argument that is not set is omitted."
-        remark: {type: string, description: "A warning if the queue needs attention, and otherwise empty. The warnings are 'nearly full', 'not acknowledged', 'no consumers' and 'dead letters'."}
+        limits:
+          type: array
+          description: All limits on the length and the size of the queue
+          items:
+            type: object
+            properties:
+              name: {type: string, description: "max_bytes, max_length, max_length_bytes or queues.max_total_bytes"}
+              used: {type: integer, description: "In messages for max_length, and otherwise in bytes"}
+              max: {type: integer}
+              reached: {type: boolean, description: True if there is no room for another message of the queue's average size}
+              drops: {type: boolean, description: "True if the queue drops its oldest messages at this limit, instead of rejecting new ones"}
+        fill_limit: {type: string, description: "The name of the closest limit that rejects messages, or empty"}
+        fill_ratio: {type: number, description: "The used fraction of that limit, or 1 if it is reached"}
+        remark: {type: string, description: "The most urgent warning if the queue needs attention, and otherwise empty. The warnings are 'full', 'nearly full', 'drops oldest', 'not acknowledged', 'no consumers' and 'dead letters'."}
     QueueSettings:
       type: array
       description: The settings in effect. A session queue or a bound queue lists only those that apply to it.
@@ -861,7 +874,9 @@ components:
         consumers: {type: integer, description: The number of session queues that have a subscriber}
         in_per_second: {type: number}
         out_per_second: {type: number}
-        remark: {type: string, description: "'nearly full' if bytes is more than 80% of max_bytes, and otherwise empty"}
+        fill_limit: {type: string, description: queues.session_max_bytes or queues.max_total_bytes}
+        fill_ratio: {type: number, description: "The used fraction of that limit, or 1 if it is reached"}
+        remark: {type: string, description: "'full', 'nearly full' or empty"}
     Dispatch:
       type: object
       description: How the messages of a queue reach its consumers. Unless mode is dispatched, the other fields are empty, false or 0.

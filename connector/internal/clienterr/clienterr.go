@@ -59,6 +59,8 @@ type Error struct {
 	reason string
 	// action and destination describe the operation that the policy denied. Only Denied sets them.
 	action, destination string
+	// full says which queue has reached which limit. It is nil for other errors.
+	full *stream.FullError
 }
 
 // New returns an error with the given text. The reason must be an element of AllReasons.
@@ -95,6 +97,15 @@ func Reason(e *Error) string { return cmp.Or(e.reason, "request") }
 // IsInternal reports whether e represents an error whose details belong in the log, not in the ERROR frame.
 func IsInternal(e *Error) bool { return e.reason == reasonInternal }
 
+// TextForOperator returns the text of e for the log and the admin API. Unlike e.Text, it names a full queue, which a
+// client that sends to an exchange is not meant to know.
+func TextForOperator(e *Error) string {
+	if e.full != nil {
+		return Printable(e.full.Error())
+	}
+	return Printable(e.Text)
+}
+
 // DeniedAccess returns the action and the destination of an error from Denied, or empty strings for other errors.
 func DeniedAccess(e *Error) (action, destination string) { return e.action, e.destination }
 
@@ -119,7 +130,6 @@ var clientErrorsByCause = []struct {
 		Text: "session queues are not available because another application uses the NATS stream name that natstomp needs",
 	}},
 	{stream.ErrSearchTimeout, &Error{Text: "finding the newest messages for header x-start took too long; ask for fewer messages", reason: "limit"}},
-	{queue.ErrTotalFull, &Error{Text: "queue full, queues.max_total_bytes has been reached", reason: "queue_full"}},
 	{stream.ErrQueueFull, errQueueFull},
 	{transaction.ErrEarlierTransactionWaits, &Error{
 		Text:   "COMMIT failed and had no effect; an earlier transaction is still waiting to store its messages in this destination",
@@ -263,7 +273,7 @@ func From(err error) *Error {
 	}
 	for _, entry := range clientErrorsByCause {
 		if errors.Is(err, entry.cause) {
-			return entry.clientErr
+			return withFullQueue(entry.clientErr, err)
 		}
 	}
 	if stream.IsUnavailable(err) {
@@ -276,9 +286,29 @@ func From(err error) *Error {
 	return e
 }
 
+// withFullQueue returns a copy of e with the stream.FullError in err, or e if there is none.
+func withFullQueue(e *Error, err error) *Error {
+	full, ok := errors.AsType[*stream.FullError](err)
+	if !ok {
+		return e
+	}
+	text := e.Text
+	if full.Limit == queue.MaxTotalBytes {
+		text = describeLimit(full)
+	}
+	return &Error{Text: text, reason: e.reason, full: full}
+}
+
+func describeLimit(full *stream.FullError) string {
+	return errQueueFull.Text + ", " + full.Limit + " has been reached"
+}
+
 // ReasonOfText is like Reason, but takes the error's text, as produced by From. Use it when only the ERROR frame is
 // available. It returns "request" for all errors that describe an invalid frame.
 func ReasonOfText(text string) string {
+	if strings.HasPrefix(text, errQueueFull.Text) {
+		return errQueueFull.reason
+	}
 	for _, entry := range clientErrorsByCause {
 		if entry.clientErr.Text == text {
 			return Reason(entry.clientErr)
@@ -358,6 +388,9 @@ func Sanitize[T ~string | ~[]byte](text T) string {
 func Encode(v frame.Version, e *Error, receiptID string) []byte {
 	text := Sanitize(e.Text) // The text may quote client input that the caller did not sanitize.
 	f := frame.Frame{Command: frame.Error, Body: []byte(text)}
+	if e.full != nil && text == errQueueFull.Text {
+		f.Body = []byte(describeLimit(e.full)) // Clients match the header "message", so it stays short.
+	}
 	addHeader := func(name, value string) {
 		f.Headers = append(f.Headers, frame.Header{Name: []byte(name), Value: []byte(value)})
 	}

@@ -54,6 +54,8 @@ type Queue struct {
 	ConsumerCount int
 	// Bytes is the size of the queue on disk. MaxBytes is the size at which it is full, or 0 if it has no limit.
 	Bytes, MaxBytes uint64
+	// FillRatio is the used fraction of the closest limit that rejects messages, from 0 to 1.
+	FillRatio float64
 	// OldestStoredAt is the time at which the first message was stored, or zero if the queue is empty.
 	OldestStoredAt time.Time
 	// Counts holds the messages that entered and left the queue, as counted by each node.
@@ -84,6 +86,7 @@ var (
 	queueUnackedDesc          = perQueueDescs.add("queue_unacked_messages", "Number of the queue's messages delivered to STOMP clients but not yet acknowledged, across all nodes.", "queue")
 	queueConsumersDesc        = perQueueDescs.add("queue_consumers", "Number of STOMP subscriptions to the queue, across all nodes.", "queue")
 	queueBytesDesc            = perQueueDescs.add("queue_bytes", "Size of the queue on disk, in bytes.", "queue")
+	queueFillRatioDesc        = perQueueDescs.add("queue_fill_ratio", "Used fraction of the closest limit at which the queue rejects messages, from 0 to 1.", "queue")
 	queueOldestMessageAgeDesc = perQueueDescs.add("queue_oldest_message_age_seconds", "Age of the oldest message in the queue, or 0 if the queue is empty.", "queue")
 	queueStoredMessagesDesc   = perQueueDescs.add("queue_stored_total", "Total messages that a node has added to the queue.", "queue", "counted_by")
 	queueRemovedMessagesDesc  = perQueueDescs.add("queue_removed_total", "Total messages that a node has acknowledged, moved, deleted or purged from the queue.", "queue", "counted_by")
@@ -137,6 +140,7 @@ func (qs perQueueCollector) Collect(ch chan<- prometheus.Metric) {
 		emit(queueUnackedDesc, prometheus.GaugeValue, float64(q.Unacked))
 		emit(queueConsumersDesc, prometheus.GaugeValue, float64(q.ConsumerCount))
 		emit(queueBytesDesc, prometheus.GaugeValue, float64(q.Bytes))
+		emit(queueFillRatioDesc, prometheus.GaugeValue, q.FillRatio)
 		emit(queueOldestMessageAgeDesc, prometheus.GaugeValue, ageSeconds(q.OldestStoredAt))
 		for _, c := range q.Counts {
 			ch <- prometheus.MustNewConstMetric(queueStoredMessagesDesc, prometheus.CounterValue, float64(c.Stored), q.Name, c.Node)

@@ -63,7 +63,7 @@ func newAdminDurable(s *storedtopic.Durable, nodesByID map[string][]string, now 
 	if d.IsAttached = len(d.Nodes) > 0; d.IsAttached {
 		d.LastActiveAt = now.UTC()
 	} else if s.Backlog > 0 {
-		d.Warning = "no consumers"
+		d.Warning = adminapi.WarningNoConsumers
 	}
 	return d
 }

@@ -20,7 +20,7 @@ func (o *Operator) startQueueScan() <-chan struct{} { return o.queueTotals.start
 func (o *Operator) scanQueues(ctx context.Context) (*metrics.QueueTotals, error) {
 	start := time.Now()
 	if !o.backlog.isDue(start) {
-		listing, err := o.queueMonitor.List(ctx)
+		listing, err := o.listQueues(ctx)
 		if err != nil {
 			return nil, err
 		}
@@ -45,9 +45,8 @@ func (o *Operator) sumQueues(listing queue.Listing) *metrics.QueueTotals {
 	for i := range listing.Queues {
 		q := &listing.Queues[i]
 		totals.Bytes += q.Bytes
-		if q.MaxBytes > 0 {
-			totals.MaxFillRatio = max(totals.MaxFillRatio, float64(q.Bytes)/float64(q.MaxBytes))
-		}
+		_, fillRatio := q.Fullness()
+		totals.MaxFillRatio = max(totals.MaxFillRatio, fillRatio)
 		if o.deadLetterQueueOf(q) == "" {
 			totals.DeadLetterCount += q.MessageCount
 			continue
@@ -61,7 +60,7 @@ func (o *Operator) sumQueues(listing queue.Listing) *metrics.QueueTotals {
 }
 
 // perQueueMetrics returns the metrics of each queue. If there are more than maxObjectSeries queues, it returns those
-// with the most messages.
+// that are nearly full, and then those with the most messages.
 func (o *Operator) perQueueMetrics(ctx context.Context) ([]metrics.Queue, error) {
 	ctx, cancel := context.WithTimeout(ctx, scanTimeout)
 	defer cancel()
@@ -71,7 +70,13 @@ func (o *Operator) perQueueMetrics(ctx context.Context) ([]metrics.Queue, error)
 	}
 	queues := report.Queues
 	if len(queues) > maxObjectSeries {
-		slices.SortStableFunc(queues, func(a, b queue.State) int { return cmp.Compare(b.MessageCount, a.MessageCount) })
+		urgency := func(q *queue.State) float64 {
+			_, ratio := q.Fullness()
+			return max(ratio, nearlyFullRatio)
+		}
+		slices.SortStableFunc(queues, func(a, b queue.State) int {
+			return cmp.Or(cmp.Compare(urgency(&b), urgency(&a)), cmp.Compare(b.MessageCount, a.MessageCount))
+		})
 		queues = queues[:maxObjectSeries]
 	}
 	return report.metricsOf(queues), nil
@@ -84,6 +89,7 @@ func (r *queueReport) metricsOf(queues []queue.State) []metrics.Queue {
 		series[i] = metrics.Queue{
 			Name: q.Channel, Messages: q.MessageCount, Bytes: q.Bytes, MaxBytes: q.MaxBytes, OldestStoredAt: q.OldestMessageAt,
 		}
+		_, series[i].FillRatio = q.Fullness()
 		for node, usage := range r.usage.counts {
 			if t := usage[q.Channel].Totals; q.IsOperatorManaged == (node == jetStreamNode) {
 				series[i].Counts = append(series[i].Counts, metrics.QueueCounts{Node: node, Stored: t.Stored, Removed: t.Removed})

@@ -25,6 +25,13 @@ type queueReport struct {
 	unresponsiveNodes []string
 }
 
+// listQueues returns the state of all queues, with all their limits.
+func (o *Operator) listQueues(ctx context.Context) (queue.Listing, error) {
+	listing, err := o.queueMonitor.List(ctx)
+	o.bridge.Queues.AddLimits(ctx, listing)
+	return listing, err
+}
+
 // readQueues asks the nodes for their usage of the queues, and JetStream for their state. request is totalsOnly or
 // empty.
 func (o *Operator) readQueues(ctx context.Context, request string) (r queueReport, err error) {
@@ -34,7 +41,7 @@ func (o *Operator) readQueues(ctx context.Context, request string) (r queueRepor
 		err = o.checkMajority()
 	}
 	if err == nil {
-		r.Listing, err = o.queueMonitor.List(ctx)
+		r.Listing, err = o.listQueues(ctx)
 	}
 	if err != nil {
 		return queueReport{}, err

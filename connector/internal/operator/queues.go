@@ -23,13 +23,6 @@ import (
 )
 
 const (
-	// nearlyFullRatio is the fraction of its size limit above which a queue is reported as nearly full. It matches the
-	// alerts NatstompQueueNearlyFull and NatstompSessionQueuesNearlyFull.
-	nearlyFullRatio   = 0.8
-	warningNearlyFull = "nearly full"
-	// maxUnackedAge is the threshold for the "not acknowledged" warning. A queue gets that warning if it has unacked
-	// messages, no messages are leaving it, and its oldest message is older than this.
-	maxUnackedAge = 30 * time.Second
 	// dispatchStatusTimeout limits the wait for the node that dispatches a queue to report its state.
 	dispatchStatusTimeout = 2 * time.Second
 	// maxPreviewBytes limits the total size of the messages that Messages returns. The last message may exceed it.
@@ -124,6 +117,7 @@ func (o *Operator) Queues(ctx context.Context) (adminapi.QueueList, error) {
 			Name: q.Channel, Destination: queueDestination(q.Channel), Stream: q.Stream, Consumer: q.Consumer, IsBoundToExistingStream: q.IsOperatorManaged,
 			MessageCount: q.MessageCount, Bytes: q.Bytes, MaxBytes: q.MaxBytes,
 		}
+		describeLimits(&adminQueue, &q)
 		adminQueue.InPerSecond, adminQueue.OutPerSecond = queueRates(q.Channel, baseline, report.usage)
 		adminQueue.DeadLetterQueue, adminQueue.DeadLetterCount = deadLetters[q.Channel].queue, deadLetters[q.Channel].count
 		if adminQueue.Arguments = map[string]string{}; !q.IsOperatorManaged {
@@ -154,29 +148,6 @@ func (o *Operator) Queues(ctx context.Context) (adminapi.QueueList, error) {
 func countWaiting(q *adminapi.Queue) uint64 {
 	// Clients may still hold messages that were purged or have expired.
 	return q.MessageCount - min(uint64(q.Unacked), q.MessageCount)
-}
-
-// isNearlyFull reports whether size is close to its limit. A limit of 0 means no limit.
-func isNearlyFull(size, limit uint64) bool {
-	return limit > 0 && float64(size) > nearlyFullRatio*float64(limit)
-}
-
-// queueWarning returns a short warning if the queue needs an operator's attention, and "" otherwise.
-// recentlySelected is the sum of queueUsage.RecentlySelected over all nodes.
-func queueWarning(q *adminapi.Queue, recentlySelected int) string {
-	switch {
-	case q.MessageCount == 0:
-	case isNearlyFull(q.Bytes, q.MaxBytes):
-		return warningNearlyFull
-	case q.SubscriberCount == 0 && q.DeadLetterQueue == "":
-		return "dead letters"
-	case q.OutPerSecond > 0:
-	case q.SubscriberCount == 0:
-		return "no consumers"
-	case q.Unacked > recentlySelected && q.OldestMessageAt != nil && time.Since(*q.OldestMessageAt) > maxUnackedAge:
-		return "not acknowledged"
-	}
-	return ""
 }
 
 // queueDestination returns the STOMP destination of a queue's channel, for example /queue/a/b for a.b.

@@ -5,6 +5,7 @@ import (
 	"strconv"
 
 	"github.com/natstomp/natstomp/bridge/queue"
+	"github.com/natstomp/natstomp/bridge/stream"
 	"github.com/natstomp/natstomp/connector/adminapi"
 	"github.com/natstomp/natstomp/router"
 )
@@ -26,9 +27,10 @@ func summarizeSessionQueues(totals *queue.SessionTotals, baseline, current *snap
 		summary.SubscriberCount += usage[sessionQueuesUsageKey].Consumers
 		summary.Unacked += usage[sessionQueuesUsageKey].Unacked
 	}
-	if isNearlyFull(totals.Bytes, totals.MaxBytes) {
-		summary.Warning = warningNearlyFull
+	if summary.FillLimit, summary.FillRatio = totals.Fullness(); summary.FillLimit != queue.MaxTotalBytes {
+		summary.FillLimit = "queues.session_max_bytes"
 	}
+	summary.Warning = fillWarning(summary.FillRatio)
 	return summary
 }
 
@@ -49,6 +51,14 @@ func (o *Operator) describeSessionQueue(ctx context.Context, route router.Route)
 		Settings:       describeSessionQueueSettings(settings),
 		Dispatch:       adminapi.QueueDispatch{Mode: adminapi.ModePlain},
 	}
+	if maxLength := uint64(settings.SessionMaxLength); maxLength > 0 {
+		q.Limits = []queue.Limit{{
+			Name: stream.MaxLength, Used: q.MessageCount, Max: maxLength, IsReached: q.MessageCount >= maxLength,
+			Drops: settings.SessionOverflow == queue.DropHead,
+		}}
+	}
+	describeLimits(&detail.Queue, &q)
+	detail.Warning = fillWarning(detail.FillRatio)
 	if !q.OldestMessageAt.IsZero() {
 		detail.OldestMessageAt = &q.OldestMessageAt
 	}

@@ -310,7 +310,7 @@ func (c *Conn) logClientError(err error) {
 		// The audit log already records why the login failed, so the debug level is enough here.
 		c.log.Debug("client.error", "session", c.identity.sessionID, "text", errAuthentication.Text)
 	case !clienterr.IsInternal(clientErr):
-		c.log.Info("client.error", "session", c.identity.sessionID, "text", clienterr.Printable(clientErr.Text))
+		c.log.Info("client.error", "session", c.identity.sessionID, "text", clienterr.TextForOperator(clientErr))
 	default:
 		c.log.Error("connection closed after an internal error", "session", c.identity.sessionID, "err", err)
 	}
@@ -321,7 +321,7 @@ func (c *Conn) recordRefusal(e *clienterr.Error) {
 	if e.Text == "" || c.transport == InProcess {
 		return
 	}
-	refusal := adminapi.Refusal{Reason: clienterr.Reason(e), Text: clienterr.Printable(e.Text)}
+	refusal := adminapi.Refusal{Reason: clienterr.Reason(e), Text: clienterr.TextForOperator(e)}
 	refusal.Action, refusal.Destination = clienterr.DeniedAccess(e)
 	if addr := c.remoteIP(); addr.IsValid() {
 		refusal.RemoteHost = addr.String()

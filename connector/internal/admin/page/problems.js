@@ -6,7 +6,7 @@ import { button } from "./controls.js";
 import { breakable, h, slot, updateChildren } from "./dom.js";
 import { formatTime, formatCount } from "./format.js";
 import { startPolling } from "./poll.js";
-import { byUrgency, queueBadge, queueURL } from "./queue_status.js";
+import { byUrgency, isFilling, queueBadge, queueURL } from "./queue_status.js";
 import { subscriptionBadge, subscriptionURL } from "./subscriptions.js";
 import { table } from "./table.js";
 
@@ -21,7 +21,7 @@ const attentionColumns = [
 // attentionCard lists the most urgent queues and subscriptions that have a warning, if there are any.
 export function attentionCard(queues, subscriptions) {
   const title = "Needs attention", items = [
-    ...queues.filter((q) => q.remark).map((q) => ({ ...q, badge: queueBadge(q), href: queueURL(q.name) })),
+    ...queues.filter((q) => q.remark).map((q) => ({ ...q, badge: [queueBadge(q), isFilling(q) && h("span", { class: "muted" }, ` ${q.fill_limit}`)], href: queueURL(q.name) })),
     ...subscriptions.filter((s) => s.remark).map((s) => ({ ...s, badge: subscriptionBadge(s), href: subscriptionURL(s) })),
   ].sort(byUrgency);
   const links = [h("a", { href: "#/queues?sort=remark" }, "All queues"), "·", h("a", { href: "#/subscriptions?sort=messages&state=detached" }, "All detached subscriptions")];

@@ -1,7 +1,7 @@
 // The view of one queue.
 import { fetchJSON } from "./api.js";
 import { Charts, inAndOut, timeSpanButtons } from "./chart.js";
-import { badge, banner, card, definitionList, emptyState, errorBanner, loadingSlot, page, silentNodesBanner, stats } from "./components.js";
+import { badge, banner, card, definitionList, emptyState, errorBanner, loadingSlot, meter, page, silentNodesBanner, stats } from "./components.js";
 import { consumersCard } from "./consumers.js";
 import { button } from "./controls.js";
 import { h, slot, updateChildren } from "./dom.js";
@@ -20,7 +20,7 @@ function renderStats(q) {
     { label: "Oldest message", value: q.oldest_at ? formatAge(q.oldest_at) : "–", detail: q.oldest_at && "in the queue" },
     !q.session_queue && { label: "Incoming", value: formatMessageRate(q.in_per_second), detail: "messages added" },
     !q.session_queue && { label: "Outgoing", value: formatMessageRate(q.out_per_second), detail: "messages removed" },
-    !q.session_queue && !q.bound && { label: "Size", value: formatBytes(q.bytes), detail: q.max_bytes > 0 ? `of ${formatBytes(q.max_bytes)}` : "no limit" },
+    !q.session_queue && !q.bound && { label: "Size", value: formatBytes(q.bytes), detail: q.fill_limit ? `${Math.round(100 * q.fill_ratio)}% full` : "no limit" },
   ]);
 }
 
@@ -28,6 +28,14 @@ function describeDeadLetters({ name, dead_letter_queue: target, dead_letters: co
   if (count) return h("a", { href: queueURL(target) }, `${formatCount(count)} in ${target}`);
   return target === `dlq.${name}` ? "0" : target && h("a", { href: queueURL(target) }, `see ${target}`);
 }
+
+function describeLimit({ name, used, max, reached, drops }) {
+  const format = name === "max_length" ? formatCount : formatBytes;
+  return [name, h("div", {}, `${format(used)} of ${format(max)}`, meter(reached ? 1 : used / max, reached ? drops ? "warning" : "failure" : "blue"),
+    h("div", { class: "muted" }, `${reached ? "now" : "then"} ${drops ? "drops the oldest" : "rejects messages"}`))];
+}
+
+const limitsCard = ({ limits }) => limits.length > 0 && card({ title: "Limits", class: "limits" }, definitionList(limits.map(describeLimit)));
 
 const replicaBadge = (r) => r.leader ? badge("info", "leader") : r.online ? badge("neutral", "follower") : badge("warning", "offline");
 
@@ -105,7 +113,7 @@ export function queueView(name) {
     updateChildren(actions, renderActions(queue, onChange));
     updateChildren(summary, queueAdvice(queue), replicasBanner(queue), deadLettersBanner(queue, onChange), renderStats(queue));
     updateChildren(consumers, (queue.readers.length > 0 || !isDeadLetterQueue(queue)) && consumersCard(queue.readers));
-    updateChildren(sideCards, replicasCard(queue), settingsCard(queue, onChange), renderDetails(queue));
+    updateChildren(sideCards, limitsCard(queue), replicasCard(queue), settingsCard(queue, onChange), renderDetails(queue));
     drawCharts();
   }, (err) => {
     updateChildren(status);

@@ -10,32 +10,37 @@ export const queueURL = (name) => `#/queues/${encodeName(name)}`;
 export const queuePath = (name) => `queues/${encodeName(name)}`;
 
 // urgency ranks a queue by its status. A larger number is more urgent.
-const urgency = (q) => ({ "nearly full": 3, "not acknowledged": 2, "": 0 })[q.remark] ?? 1;
+const urgency = (q) => ({ "full": 5, "nearly full": 4, "drops oldest": 3, "not acknowledged": 2, "": 0 })[q.remark] ?? 1;
 
 // byUrgency sorts the queues that need attention most to the front.
 export const byUrgency = (a, b) => urgency(b) - urgency(a) || b.messages - a.messages;
 
-// queueTone returns "warning" for a queue that needs attention, and "failure" if it is about to reject messages.
-export const queueTone = (q) => q.remark && (q.remark === "nearly full" ? "failure" : "warning");
+// isFilling reports whether a queue rejects messages, or is about to.
+export const isFilling = (q) => q.remark === "full" || q.remark === "nearly full";
+
+// queueTone returns the tone of a queue that needs attention.
+export const queueTone = (q) => q.remark && (isFilling(q) ? "failure" : "warning");
 
 // queueBadge renders the status of a queue.
 export const queueBadge = (q) => q.remark ? badge(queueTone(q), capitalize(q.remark))
   : q.consumers > 0 ? badge("ok", "Active") : badge("neutral", "Idle");
 
 const adviceByStatus = {
-  "nearly full": "When this queue reaches its size limit, new messages are rejected.",
-  "no consumers": "Messages are waiting. Check that the consumer is running and subscribes to the correct destination.",
-  "not acknowledged": "Consumers have received messages but are not acknowledging them. To requeue a consumer's messages now, close its connection.",
+  "full": (q) => `This queue has reached ${q.fill_limit}, and rejects new messages. Add consumers, remove messages or raise the limit.`,
+  "nearly full": (q) => `When this queue reaches ${q.fill_limit}, new messages are rejected.`,
+  "drops oldest": (q) => `This queue has reached ${q.limits.find((l) => l.drops && l.reached).name}, and drops its oldest messages to make room for new ones.`,
+  "no consumers": () => "Messages are waiting. Check that the consumer is running and subscribes to the correct destination.",
+  "not acknowledged": () => "Consumers have received messages but are not acknowledging them. To requeue a consumer's messages now, close its connection.",
 };
 
 // queueAdvice explains a queue's status to the operator. The queue's view has its own banner for dead letters.
-export const queueAdvice = (q) => q.remark in adviceByStatus && banner(queueTone(q), `${capitalize(q.remark)}.`, adviceByStatus[q.remark]);
+export const queueAdvice = (q) => q.remark in adviceByStatus && banner(queueTone(q), `${capitalize(q.remark)}.`, adviceByStatus[q.remark](q));
 
 // storageBanners returns the problems in a response that lists the queues.
 export function storageBanners({ absent_servers: absentServers, offline_streams: offlineStreams, session_queues: sessionQueues }) {
   return [
     offlineStreams.length > 0 && banner("failure", "Some queues are offline.", `No server responds for these streams, so their queues are not listed: ${offlineStreams.join(", ")}.`),
     absentServers.length > 0 && banner("warning", "Some queue replicas are offline.", `These servers are unavailable: ${absentServers.join(", ")}.`),
-    sessionQueues?.remark === "nearly full" && banner("failure", "The session queues are nearly full.", "When they reach queues.session_max_bytes, new messages are rejected."),
+    sessionQueues?.remark && banner("failure", `The session queues are ${sessionQueues.remark}.`, `At ${sessionQueues.fill_limit}, new messages are rejected.`),
   ];
 }

@@ -46,17 +46,18 @@ func queueRows(l *adminapi.QueueList) []adminapi.Queue {
 	summary := adminapi.Queue{
 		Name:         fmt.Sprintf("(session queues: %d with messages)", s.QueueCount),
 		MessageCount: s.MessageCount, Unacked: s.Unacked, Bytes: s.Bytes, MaxBytes: s.MaxBytes,
-		SubscriberCount: s.SubscriberCount, InPerSecond: s.InPerSecond, OutPerSecond: s.OutPerSecond, Warning: s.Warning,
+		SubscriberCount: s.SubscriberCount, InPerSecond: s.InPerSecond, OutPerSecond: s.OutPerSecond,
+		FillLimit: s.FillLimit, FillRatio: s.FillRatio, Warning: s.Warning,
 	}
 	return append([]adminapi.Queue{summary}, l.Queues...)
 }
 
-// fillRatio returns the queue's size as a fraction of its limit, or 0 if it has no limit.
-func fillRatio(q adminapi.Queue) float64 {
-	if q.MaxBytes == 0 {
-		return 0
+// describeWarning returns the queue's warning with the limit that it refers to, as in "full (max_length)".
+func describeWarning(q *adminapi.Queue) string {
+	if q.Warning == adminapi.WarningFull || q.Warning == adminapi.WarningNearlyFull {
+		return fmt.Sprintf("%s (%s)", q.Warning, q.FillLimit)
 	}
-	return float64(q.Bytes) / float64(q.MaxBytes)
+	return q.Warning
 }
 
 // describeContents returns the number and size of the messages, such as "2 messages (183 B)".
@@ -71,7 +72,7 @@ var queueComparators = map[string]func(a, b adminapi.Queue) int{
 	"unacked":   func(a, b adminapi.Queue) int { return cmp.Compare(b.Unacked, a.Unacked) },
 	"consumers": func(a, b adminapi.Queue) int { return cmp.Compare(b.SubscriberCount, a.SubscriberCount) },
 	"size":      func(a, b adminapi.Queue) int { return cmp.Compare(b.Bytes, a.Bytes) },
-	"full":      func(a, b adminapi.Queue) int { return cmp.Compare(fillRatio(b), fillRatio(a)) },
+	"full":      func(a, b adminapi.Queue) int { return cmp.Compare(b.FillRatio, a.FillRatio) },
 	"in":        func(a, b adminapi.Queue) int { return cmp.Compare(b.InPerSecond, a.InPerSecond) },
 	"out":       func(a, b adminapi.Queue) int { return cmp.Compare(b.OutPerSecond, a.OutPerSecond) },
 	"dead":      func(a, b adminapi.Queue) int { return cmp.Compare(b.DeadLetterCount, a.DeadLetterCount) },
@@ -110,7 +111,7 @@ columns:
   CONSUMERS  consumers on all nodes
   OLDEST     age of the oldest message
   SIZE       size of the stored messages
-  FULL       size as a percentage of the queue's limit
+  FULL       used part of the closest limit that rejects messages
   IN/S       messages added per second
   OUT/S      messages removed per second
   DEAD       messages in the queue's dead-letter queue
@@ -147,8 +148,8 @@ func printQueueTable(w io.Writer, queues []adminapi.Queue, now time.Time) error 
 	table.Row("QUEUE\tMESSAGES\tUNACKED\tCONSUMERS\tOLDEST\tSIZE\tFULL\tIN/S\tOUT/S\tDEAD\tWARNING")
 	for _, q := range queues {
 		oldestMessageAge, size, percentFull := "-", formatSize(q.Bytes), "-"
-		if q.MaxBytes > 0 {
-			percentFull = fmt.Sprintf("%.0f%%", 100*fillRatio(q))
+		if q.FillLimit != "" {
+			percentFull = fmt.Sprintf("%.0f%%", 100*q.FillRatio)
 		}
 		if q.OldestMessageAt != nil {
 			oldestMessageAge = formatAge(*q.OldestMessageAt, now)
@@ -157,7 +158,7 @@ func printQueueTable(w io.Writer, queues []adminapi.Queue, now time.Time) error 
 			size = "-"
 		}
 		table.Rowf("%s\t%d\t%d\t%d\t%s\t%s\t%s\t%.1f\t%.1f\t%d\t%s",
-			q.Name, q.MessageCount, q.Unacked, q.SubscriberCount, oldestMessageAge, size, percentFull, q.InPerSecond, q.OutPerSecond, q.DeadLetterCount, cmp.Or(q.Warning, "-"))
+			q.Name, q.MessageCount, q.Unacked, q.SubscriberCount, oldestMessageAge, size, percentFull, q.InPerSecond, q.OutPerSecond, q.DeadLetterCount, cmp.Or(describeWarning(&q), "-"))
 	}
 	return table.Flush()
 }

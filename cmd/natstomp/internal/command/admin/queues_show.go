@@ -60,13 +60,28 @@ func describeMode(d adminapi.QueueDispatch) string {
 	return text
 }
 
+// describeLimit returns a text such as "max_length: 3 of 100, then rejects new messages".
+func describeLimit(l adminapi.QueueLimit) string {
+	used, maximum, state, effect := formatSize(l.Used), formatSize(l.Max), "then", "rejects new messages"
+	if l.Name == "max_length" {
+		used, maximum = fmt.Sprint(l.Used), fmt.Sprint(l.Max)
+	}
+	if l.IsReached {
+		state = "now"
+	}
+	if l.Drops {
+		effect = "drops the oldest messages"
+	}
+	return fmt.Sprintf("%s: %s of %s, %s %s", l.Name, used, maximum, state, effect)
+}
+
 // printQueueDetails prints a queue's statistics, and tables of its settings and its consumers.
 func printQueueDetails(w io.Writer, q *adminapi.QueueDetail, now time.Time) error {
 	table := cli.NewTable(w)
 	table.Rowf("queue\t%s", q.Name)
 	table.Rowf("destination\t%s", q.Destination)
 	if q.Warning != "" {
-		table.Rowf("warning\t%s", q.Warning)
+		table.Rowf("warning\t%s", describeWarning(&q.Queue))
 	}
 	if q.IsSessionQueue {
 		table.Rowf("type\tsession queue")
@@ -84,11 +99,10 @@ func printQueueDetails(w io.Writer, q *adminapi.QueueDetail, now time.Time) erro
 		table.Rowf("oldest\t%s ago", formatAge(*q.OldestMessageAt, now))
 	}
 	if !q.IsBoundToExistingStream && !q.IsSessionQueue {
-		limitText := "no limit"
-		if q.MaxBytes > 0 {
-			limitText = "limit " + formatSize(q.MaxBytes)
-		}
-		table.Rowf("size\t%s, %s", formatSize(q.Bytes), limitText)
+		table.Rowf("size\t%s", formatSize(q.Bytes))
+	}
+	for _, l := range q.Limits {
+		table.Rowf("limit\t%s", describeLimit(l))
 	}
 	if q.IsSessionQueue {
 		table.Rowf("JetStream\tstream %s", q.Stream)

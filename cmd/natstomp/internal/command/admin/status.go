@@ -35,7 +35,7 @@ something is wrong:
 
   - The node is not ready, cannot store messages or has a warning.
   - Another node, a NATS server, a queue or a subscription is unavailable.
-  - A queue is nearly full.
+  - A queue is full or nearly full.
 
 Errors of single clients, compatibility warnings and messages that wait for a
 consumer do not change the exit code.`,
@@ -209,4 +209,6 @@ func (s *serverStatus) warningTexts() []string {
 
 // warningPriority ranks the warnings that the admin API can report for a queue (adminapi.Queue.Warning). The status
 // command lists the queues with higher-ranked warnings first.
-var warningPriority = map[string]int{warningNearlyFull: 2, "not acknowledged": 1}
+var warningPriority = map[string]int{
+	adminapi.WarningFull: 4, adminapi.WarningNearlyFull: 3, adminapi.WarningDropsOldest: 2, adminapi.WarningNotAcknowledged: 1,
+}

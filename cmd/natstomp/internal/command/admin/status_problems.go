@@ -1,9 +1,10 @@
 package admin
 
-import "slices"
+import (
+	"slices"
 
-// warningNearlyFull is the admin API's warning for a queue that is about to reject messages.
-const warningNearlyFull = "nearly full"
+	"github.com/natstomp/natstomp/connector/adminapi"
+)
 
 // problems returns a few words for each problem that makes the status command exit with code 3. The report has the
 // details.
@@ -29,7 +30,7 @@ func (s *serverStatus) problems() []string {
 	addIf(s.subscriptions.err != nil || s.subscriptions.all.OfflineCount > 0, "durable subscriptions are unavailable")
 	addIf(s.refusalsErr != nil || s.compatibilityErr != nil, "the report is incomplete")
 	for _, q := range queueRows(&s.queues) {
-		addIf(q.Warning == warningNearlyFull, "a queue is nearly full")
+		addIf(q.Warning == adminapi.WarningFull || q.Warning == adminapi.WarningNearlyFull, "a queue is "+q.Warning)
 	}
 	return problems
 }

@@ -140,7 +140,10 @@ func TestAlertsAndDashboard(t *testing.T) {
 	knownSeries := parseSeries(serverMetrics)
 	maps.Copy(knownSeries, parseSeries(queueMetrics))
 	cert, key := rig.NewIssuer().ServerCertFiles(t)
-	flags := []string{"--listeners-tls-address", "127.0.0.1:0", "--listeners-tls-cert-file", cert, "--listeners-tls-key-file", key}
+	flags := []string{ // These add the metrics of the disk and of a certificate.
+		"--nats-embedded-durability", "os", "--listeners-tls-address", "127.0.0.1:0",
+		"--listeners-tls-cert-file", cert, "--listeners-tls-key-file", key,
+	}
 	withSessionQueues := &node{testserver.Start(t, append(flags, sessionQueueFlags...)...), t}
 	withSessionQueues.waitForMetrics(map[string]string{"natstomp_session_queues": "0"})
 	sessionQueueMetrics, _ := withSessionQueues.scrapeMetrics(0)
@@ -154,9 +157,10 @@ func TestAlertsAndDashboard(t *testing.T) {
 		return text
 	}
 	type prometheusRule struct {
-		Alert  string `yaml:"alert,omitempty"`
-		Record string `yaml:"record,omitempty"`
-		Expr   string `yaml:"expr"`
+		Alert       string            `yaml:"alert,omitempty"`
+		Record      string            `yaml:"record,omitempty"`
+		Expr        string            `yaml:"expr"`
+		Annotations map[string]string `yaml:"annotations,omitempty"`
 	}
 	type ruleGroup struct {
 		Name  string           `yaml:"name"`
@@ -169,6 +173,7 @@ func TestAlertsAndDashboard(t *testing.T) {
 		t.Fatal(err)
 	}
 	runPromtool(t, "", "check", "rules", deployDir+"alerts.yml")
+	runPromtool(t, "", "test", "rules", "testdata/alerts_test.yml")
 
 	// Turn each dashboard query into a recording rule, so that promtool parses it.
 	type panel struct {
@@ -205,6 +210,7 @@ func TestAlertsAndDashboard(t *testing.T) {
 		t.Errorf("got %d alerts and %d queries", len(ruleFile.Groups[0].Rules), len(dashboardQueryGroup.Rules))
 	}
 
+	const runbookURL = "https://github.com/natstomp/natstomp/blob/main/docs/guides/alerts.md"
 	metricNamePattern := regexp.MustCompile(`\b(natstomp|process|go)_\w+`)
 	alertsDoc := readDeployFile("../docs/guides/alerts.md")
 	for _, g := range ruleFile.Groups {
@@ -214,9 +220,30 @@ func TestAlertsAndDashboard(t *testing.T) {
 					t.Errorf("%s%s: there is no metric %s", r.Alert, r.Record, name)
 				}
 			}
-			if r.Alert != "" && !regexp.MustCompile("\n\\| \\**`"+r.Alert+"`").Match(alertsDoc) {
-				t.Errorf("docs/guides/alerts.md does not say what to do about %s", r.Alert)
+			if r.Alert == "" {
+				continue
 			}
+			anchor := strings.ToLower(r.Alert)
+			if !regexp.MustCompile("\n\\| \\**`" + r.Alert + "`\\**<a id=\"" + anchor + "\">").Match(alertsDoc) {
+				t.Errorf("docs/guides/alerts.md has no row with an anchor for %s", r.Alert)
+			}
+			if got, want := r.Annotations["runbook_url"], runbookURL+"#"+anchor; got != want {
+				t.Errorf("%s: got the runbook_url %q, want %q", r.Alert, got, want)
+			}
+		}
+	}
+}
+
+// TestDeadLetterMetric checks the metric by which the alerts tell dead-letter queues from other queues.
+func TestDeadLetterMetric(t *testing.T) {
+	t.Parallel()
+	n := &node{testserver.Start(t, "--queues-dead-letter-queue", "failed"), t}
+	n.run("publish", "/queue/orders", "one")
+	n.run("publish", "/queue/failed", "two")
+	_, queueMetrics := n.scrapeMetrics(0)
+	for queue, want := range map[string]float64{"orders": 0, "failed": 1} {
+		if got := metricValue(queueMetrics, `natstomp_queue_dead_letters{queue="`+queue+`"}`); got != want {
+			t.Errorf("%s: got %v dead letters, want %v", queue, got, want)
 		}
 	}
 }

@@ -50,6 +50,8 @@ type Queue struct {
 	Name string
 	// Messages is the number of messages in the queue. Unacked is how many of them STOMP clients hold.
 	Messages, Unacked uint64
+	// DeadLetters equals Messages for a dead-letter queue, and is 0 for other queues.
+	DeadLetters uint64
 	// ConsumerCount is the number of STOMP subscriptions on the queue.
 	ConsumerCount int
 	// Bytes is the size of the queue on disk. MaxBytes is the size at which it is full, or 0 if it has no limit.
@@ -84,6 +86,7 @@ var (
 
 	queueMessagesDesc         = perQueueDescs.add("queue_messages", "Number of messages in the queue, including unacknowledged messages.", "queue")
 	queueUnackedDesc          = perQueueDescs.add("queue_unacked_messages", "Number of the queue's messages delivered to STOMP clients but not yet acknowledged, across all nodes.", "queue")
+	queueDeadLettersDesc      = perQueueDescs.add("queue_dead_letters", "Number of messages in the queue if it is a dead-letter queue, otherwise 0.", "queue")
 	queueConsumersDesc        = perQueueDescs.add("queue_consumers", "Number of STOMP subscriptions to the queue, across all nodes.", "queue")
 	queueBytesDesc            = perQueueDescs.add("queue_bytes", "Size of the queue on disk, in bytes.", "queue")
 	queueFillRatioDesc        = perQueueDescs.add("queue_fill_ratio", "Used fraction of the closest limit at which the queue rejects messages, from 0 to 1.", "queue")
@@ -138,6 +141,7 @@ func (qs perQueueCollector) Collect(ch chan<- prometheus.Metric) {
 		}
 		emit(queueMessagesDesc, prometheus.GaugeValue, float64(q.Messages))
 		emit(queueUnackedDesc, prometheus.GaugeValue, float64(q.Unacked))
+		emit(queueDeadLettersDesc, prometheus.GaugeValue, float64(q.DeadLetters))
 		emit(queueConsumersDesc, prometheus.GaugeValue, float64(q.ConsumerCount))
 		emit(queueBytesDesc, prometheus.GaugeValue, float64(q.Bytes))
 		emit(queueFillRatioDesc, prometheus.GaugeValue, q.FillRatio)

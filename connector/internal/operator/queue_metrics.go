@@ -79,7 +79,13 @@ func (o *Operator) perQueueMetrics(ctx context.Context) ([]metrics.Queue, error)
 		})
 		queues = queues[:maxObjectSeries]
 	}
-	return report.metricsOf(queues), nil
+	series := report.metricsOf(queues)
+	for i := range queues {
+		if o.deadLetterQueueOf(&queues[i]) == "" {
+			series[i].DeadLetters = queues[i].MessageCount
+		}
+	}
+	return series, nil
 }
 
 // metricsOf combines the state of the given queues with their usage on all nodes.

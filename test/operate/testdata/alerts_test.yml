@@ -1,0 +1,78 @@
+# Unit tests of deploy/alerts.yml for "promtool test rules".
+rule_files: [../../../deploy/alerts.yml]
+
+tests:
+  - name: certificates
+    interval: 1m
+    input_series:
+      - {series: 'natstomp_certificate_expiry_timestamp_seconds{setting="in 1 day"}', values: 86400x10}
+      - {series: 'natstomp_certificate_expiry_timestamp_seconds{setting="in 13 days"}', values: 1123200x10}
+      - {series: 'natstomp_certificate_expiry_timestamp_seconds{setting="in 15 days"}', values: 1296000x10}
+      - {series: 'natstomp_warnings{kind="expiring_certificate"}', values: 2x10}
+    promql_expr_test:
+      - expr: count by (alertname, setting) (ALERTS{alertstate="firing"})
+        eval_time: 10m
+        exp_samples:
+          - {labels: '{alertname="NatstompCertificateNearlyExpired", setting="in 1 day"}', value: 1}
+          - {labels: '{alertname="NatstompCertificateExpiring", setting="in 1 day"}', value: 1}
+          - {labels: '{alertname="NatstompCertificateExpiring", setting="in 13 days"}', value: 1}
+
+  - name: disks
+    interval: 1m
+    input_series:
+      - {series: 'natstomp_disk_size_bytes{instance="steady"}', values: 100e9x60}
+      - {series: 'natstomp_disk_free_bytes{instance="steady"}', values: 20e9x60}
+      - {series: 'natstomp_disk_size_bytes{instance="low"}', values: 100e9x60}
+      - {series: 'natstomp_disk_free_bytes{instance="low"}', values: 9e9x60}
+      - {series: 'natstomp_disk_size_bytes{instance="small"}', values: 500e6x60}
+      - {series: 'natstomp_disk_free_bytes{instance="small"}', values: 100e6x60}
+      - {series: 'natstomp_disk_size_bytes{instance="falling"}', values: 100e9x60}
+      - {series: 'natstomp_disk_free_bytes{instance="falling"}', values: 45e9-0.25e9x60}
+    promql_expr_test:
+      - expr: count by (alertname, instance) (ALERTS{alertstate="firing"})
+        eval_time: 60m
+        exp_samples:
+          - {labels: '{alertname="NatstompDiskFilling", instance="low"}', value: 1}
+          - {labels: '{alertname="NatstompDiskFilling", instance="small"}', value: 1}
+          - {labels: '{alertname="NatstompDiskFilling", instance="falling"}', value: 1}
+
+  - name: limits of queues
+    interval: 1m
+    input_series:
+      - {series: 'natstomp_queue_fill_ratio{queue="full", instance="a"}', values: 1x40}
+      - {series: 'natstomp_queue_fill_ratio{queue="full", instance="b"}', values: 1x40}
+      - {series: 'natstomp_queue_fill_ratio{queue="filling"}', values: 0.9x40}
+      - {series: 'natstomp_queue_fill_ratio{queue="half"}', values: 0.5x40}
+    promql_expr_test:
+      - expr: count by (alertname, queue) (ALERTS{alertstate="firing"})
+        eval_time: 40m
+        exp_samples:
+          - {labels: '{alertname="NatstompQueueFull", queue="full"}', value: 1}
+          - {labels: '{alertname="NatstompQueueFilling", queue="full"}', value: 1}
+          - {labels: '{alertname="NatstompQueueFilling", queue="filling"}', value: 1}
+
+  - name: backlogs of queues
+    interval: 1m
+    input_series:
+      - {series: 'natstomp_queue_messages{queue="abandoned"}', values: 3x40}
+      - {series: 'natstomp_queue_dead_letters{queue="abandoned"}', values: 0x40}
+      - {series: 'natstomp_queue_consumers{queue="abandoned"}', values: 0x40}
+      - {series: 'natstomp_queue_messages{queue="polled"}', values: 3x40}
+      - {series: 'natstomp_queue_dead_letters{queue="polled"}', values: 0x40}
+      - {series: 'natstomp_queue_consumers{queue="polled"}', values: 0x40}
+      - {series: 'natstomp_queue_removed_total{queue="polled", counted_by="a"}', values: 0+1x40}
+      - {series: 'natstomp_queue_messages{queue="stuck"}', values: 3x40}
+      - {series: 'natstomp_queue_dead_letters{queue="stuck"}', values: 0x40}
+      - {series: 'natstomp_queue_consumers{queue="stuck"}', values: 1x40}
+      - {series: 'natstomp_queue_oldest_message_age_seconds{queue="stuck"}', values: 3600+60x40}
+      - {series: 'natstomp_queue_messages{queue="failed"}', values: 3x40}
+      - {series: 'natstomp_queue_dead_letters{queue="failed"}', values: 3x40}
+      - {series: 'natstomp_queue_consumers{queue="failed"}', values: 0x40}
+      - {series: 'natstomp_queue_oldest_message_age_seconds{queue="failed"}', values: 3600+60x40}
+    promql_expr_test:
+      - expr: count by (alertname, queue) (ALERTS{alertstate="firing"})
+        eval_time: 40m
+        exp_samples:
+          - {labels: '{alertname="NatstompQueueHasNoConsumer", queue="abandoned"}', value: 1}
+          - {labels: '{alertname="NatstompQueueHasOldMessages", queue="stuck"}', value: 1}
+          - {labels: '{alertname="NatstompQueueHasDeadLetters", queue="failed"}', value: 1}

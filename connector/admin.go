@@ -6,6 +6,7 @@ import (
 	"net/http"
 	"net/netip"
 
+	"github.com/natstomp/natstomp/connector/access"
 	"github.com/natstomp/natstomp/connector/adminapi"
 	"github.com/natstomp/natstomp/connector/auth"
 	"github.com/natstomp/natstomp/connector/frame"
@@ -100,6 +101,10 @@ func (s *Server) newAdminService() *operator.Operator {
 	return operator.New(operator.Config{
 		Node: adminNode{s}, Env: s.env, Sessions: s.sessions, Version: s.cfg.Version,
 		Destinations: s.cfg.Destinations, Settings: settings, SettingDigests: s.newSettingDigestsFunc(), LogLevel: s.cfg.LogLevel,
+		Explainer: access.Explainer{
+			Parser: s.env.Parser(), Authorizer: s.env.Authorizer, AuthMode: s.cfg.authMode(), Users: s.env.AuthService,
+			AcceptsCertificates: s.cfg.Listeners.TLS.ClientCAFile != "", HasAllowHook: s.cfg.Hooks.Allow != nil,
+		},
 	})
 }
 

@@ -97,13 +97,22 @@ func (s *Service) Authenticate(ctx context.Context, c Credentials) (Identity, er
 	case c.Certificate != nil && (s.mode == ModeNone || s.mode == ModeUsers && c.Passcode == "" || s.mode == ModeJWT && token == ""):
 		return identityFromCertificate(c.Certificate)
 	case s.mode == ModeUsers && s.defaultUser != "" && c.Login == "" && c.Passcode == "":
-		return s.users.lookUp(s.defaultUser)
+		if identity, exists := s.LookUpUser(""); exists {
+			return identity, nil
+		}
+		return Identity{}, newRefusedError(CodeBadPasscode, "auth.default_user is not in the users file")
 	case s.mode == ModeUsers:
 		return s.users.authenticate(ctx, c)
 	case s.mode == ModeJWT:
 		return s.tokenVerifier.authenticate(ctx, token)
 	}
 	return Identity{Name: cmp.Or(c.ClientID, c.Login), Source: SourceNone}, nil
+}
+
+// LookUpUser returns the identity that a client gets if it logs in with this name and the right passcode. The empty
+// name stands for auth.default_user. The mode must be ModeUsers.
+func (s *Service) LookUpUser(name string) (_ Identity, exists bool) {
+	return s.users.lookUp(cmp.Or(name, s.defaultUser))
 }
 
 // Refresh verifies a new token with which a logged-in client extends its session, and returns the token's identity. The

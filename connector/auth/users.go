@@ -133,15 +133,12 @@ func (u *userStore) authenticate(ctx context.Context, c Credentials) (Identity, 
 	return account.identity(c.Login), nil
 }
 
-// lookUp returns the identity of the default user, which needs no passcode.
-func (u *userStore) lookUp(name string) (Identity, error) {
+// lookUp returns the identity of a user without checking a passcode.
+func (u *userStore) lookUp(name string) (_ Identity, userExists bool) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	account, userExists := u.usersByName[name]
-	if !userExists {
-		return Identity{}, newRefusedError(CodeBadPasscode, "auth.default_user is not in the users file")
-	}
-	return account.identity(name), nil
+	return account.identity(name), userExists
 }
 
 // checkPasscode runs the expensive bcrypt comparison, after waiting for a free slot in bcryptSemaphore. It skips the

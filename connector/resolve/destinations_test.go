@@ -3,9 +3,7 @@ package resolve_test
 import (
 	"testing"
 
-	"github.com/natstomp/natstomp/authz"
 	"github.com/natstomp/natstomp/connector/config"
-	"github.com/natstomp/natstomp/connector/resolve"
 	"github.com/natstomp/natstomp/router"
 	"github.com/natstomp/natstomp/router/exchange"
 )
@@ -29,24 +27,6 @@ func TestBindingKeysWithEmptyTokens(t *testing.T) {
 			if got, _ := exchanges.OnlyTarget(route); err != nil || got.Destination != want {
 				t.Errorf("%s exchange, key %q: got %q and %v, want %q", exchangeType, key, got.Destination, err, want)
 			}
-		}
-	}
-}
-
-// TestPolicyChannelIsThatOfTheFrame checks the destinations that a session rewrites before it asks the policy.
-func TestPolicyChannelIsThatOfTheFrame(t *testing.T) {
-	d := config.DefaultDestinations()
-	d.Exchanges = []config.Exchange{{Name: "all", Type: "fanout"}}
-	for _, tt := range []struct {
-		action            authz.Action
-		destination, want string
-	}{
-		{authz.Read, "/queue/a?consumer.prefetchSize=1", "a"},
-		{authz.Read, "/exchange/all", "stomp.exchange.all.>"},
-		{authz.Write, "/exchange/all", "stomp.exchange.all.%00"},
-	} {
-		if _, got, err := resolve.PolicyResourceAndChannel(d, tt.action, tt.destination); got != tt.want {
-			t.Errorf("%s %s: got %q and %v, want %q", tt.action, tt.destination, got, err, tt.want)
 		}
 	}
 }

@@ -9,35 +9,7 @@ import (
 	"github.com/natstomp/natstomp/authz"
 	"github.com/natstomp/natstomp/connector/config"
 	"github.com/natstomp/natstomp/router"
-	"github.com/natstomp/natstomp/router/exchange"
 )
-
-// PolicyResourceAndChannel returns the resource and the channel that a policy rule must match to allow an action on a
-// destination. The action is authz.Write for sending and authz.Read for subscribing. An empty resource means that the
-// destination needs no permission. For an invalid destination, the error is the one that a SEND or SUBSCRIBE frame
-// would cause.
-func PolicyResourceAndChannel(d config.Destinations, action authz.Action, destination string) (resource, channel string, err error) {
-	r, err := router.New(d)
-	if err != nil {
-		return "", "", err
-	}
-	exchanges, err := exchange.Compile(r, d.Exchanges, nil)
-	if err != nil {
-		return "", "", err
-	}
-	routeUse := router.Subscribe
-	if action == authz.Write {
-		routeUse = router.Send
-	}
-	route, err := exchanges.ParseDestination(r, destination, routeUse)
-	if err != nil || route.Pattern.IsPrivate() {
-		return "", route.Channel, err
-	}
-	if route.IsQueueWildcard() {
-		return "", "", fmt.Errorf("the policy applies to each queue that %q matches; name one of them", destination)
-	}
-	return route.Pattern.String(), route.Channel, nil
-}
 
 // SharedDeadLetterQueues returns the value of authz.Config.SharedDeadLetterQueues for the dead-letter queues in q.
 func SharedDeadLetterQueues(q *config.Queues) map[string][]authz.Source {

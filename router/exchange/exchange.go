@@ -152,6 +152,9 @@ type TargetResolver struct {
 	Authorize func(*Target) error
 	// DynamicTargets returns the message's next destinations for an exchange that has isDynamic set.
 	DynamicTargets func(*Exchange, Target) ([]Target, error)
+	// Distribute, if not nil, chooses among the candidates of an exchange of type "distribution". The exchange's own
+	// round robin then does not advance.
+	Distribute func(exchange Target, candidates []Target) []Target
 	// Targets are the final destinations found so far, without duplicates.
 	Targets []Target
 	// IntermediateExchanges are the exchanges that forwarded the message but do not deliver it to subscribers of their
@@ -211,6 +214,9 @@ func (x *TargetResolver) forwardTargets(e *Exchange, t Target, key string) ([]Ta
 	}
 	if len(targets) == 0 {
 		return nil, ErrNoMatchingBinding
+	}
+	if x.Distribute != nil {
+		return x.Distribute(t, targets), nil
 	}
 	chosenIndex := rand.IntN(len(targets)) //nolint:gosec // Load balancing needs no secure randomness.
 	if e.Choose == "round-robin" {

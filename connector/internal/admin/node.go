@@ -55,7 +55,7 @@ func handlePolicy(s Server) http.Handler {
 // PolicyQuery describes the authorization decision to explain.
 type PolicyQuery struct {
 	Identity    string   // Empty for a client without a login.
-	Roles       []string // The client's roles, without the "role:" prefix.
+	Roles       []string // Roles in addition to those in the users file, without the "role:" prefix.
 	Action      string   // The action to check: "read" or "write".
 	Destination string   // The destination to check, written as in a STOMP destination header.
 }

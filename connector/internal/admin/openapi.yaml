@@ -511,7 +511,7 @@ paths:
         - {name: action, in: query, required: true, schema: {type: string, enum: [read, write]}}
         - {name: destination, in: query, required: true, description: "The destination, as a client would send it", schema: {type: string}}
         - {name: identity, in: query, description: The identity to check. Omit it for an anonymous client., schema: {type: string}}
-        - {name: role, in: query, description: "A role of the identity, without the role: prefix. Repeat the parameter for each role.", schema: {type: array, items: {type: string}}}
+        - {name: role, in: query, description: "A role in addition to those in the users file, such as one from a JWT, without the role: prefix. Repeat the parameter for each role.", schema: {type: array, items: {type: string}}}
       responses:
         "200": {description: The decision, content: {application/json: {schema: {$ref: "#/components/schemas/Explanation"}}}}
         default: {$ref: "#/components/responses/Error"}
@@ -972,6 +972,7 @@ components:
         subjects: {type: array, items: {type: string}}
         rule: {$ref: "#/components/schemas/Rule"}
         reason: {type: string}
+        notes: {type: array, items: {type: string}, description: "The decisions on further destinations, and facts that cannot be known, such as the roles in a JWT"}
         others:
           type: array
           items:

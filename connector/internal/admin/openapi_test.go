@@ -16,7 +16,7 @@ import (
 
 	"go.yaml.in/yaml/v3"
 
-	"github.com/natstomp/natstomp/authz"
+	"github.com/natstomp/natstomp/connector/access"
 	"github.com/natstomp/natstomp/connector/adminapi"
 	"github.com/natstomp/natstomp/connector/internal/admin"
 )
@@ -148,7 +148,7 @@ func (populatedServer) RemoveNode(context.Context, string) error { return nil }
 func (populatedServer) Policy() adminapi.PolicyStatus { return newPopulated[adminapi.PolicyStatus]() }
 func (populatedServer) CheckStarted() error           { return nil }
 func (populatedServer) Explain(admin.PolicyQuery) (any, error) {
-	return newPopulated[authz.Explanation](), nil
+	return newPopulated[access.Explanation](), nil
 }
 func (populatedServer) LogLevel() (string, error)                 { return "info", nil }
 func (populatedServer) SetLogLevel(context.Context, string) error { return nil }

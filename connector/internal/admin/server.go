@@ -99,7 +99,7 @@ type Server interface {
 
 	// Policy returns the state of the authorization policy.
 	Policy() adminapi.PolicyStatus
-	// Explain reports whether the current policy allows the action in q, and why. The result is an authz.Explanation.
+	// Explain reports whether the current policy allows the action in q, and why. The result is an access.Explanation.
 	Explain(q PolicyQuery) (any, error)
 	// LogLevel and SetLogLevel get and set the level of the process log.
 	LogLevel() (string, error)

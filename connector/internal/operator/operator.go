@@ -17,6 +17,7 @@ import (
 	"github.com/natstomp/natstomp/bridge/cluster"
 	"github.com/natstomp/natstomp/bridge/queue"
 	"github.com/natstomp/natstomp/bridge/transaction"
+	"github.com/natstomp/natstomp/connector/access"
 	"github.com/natstomp/natstomp/connector/adminapi"
 	"github.com/natstomp/natstomp/connector/config"
 	"github.com/natstomp/natstomp/connector/internal/admin"
@@ -73,6 +74,7 @@ type Config struct {
 	Env          *session.Env
 	Sessions     *connections.Registry
 	Destinations config.Destinations
+	Explainer    access.Explainer
 	// Version is natstomp's version.
 	Version string
 	// Settings is the effective configuration, for display only.

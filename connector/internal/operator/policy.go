@@ -7,9 +7,9 @@ import (
 	"strings"
 
 	"github.com/natstomp/natstomp/authz"
+	"github.com/natstomp/natstomp/connector/access"
 	"github.com/natstomp/natstomp/connector/adminapi"
 	"github.com/natstomp/natstomp/connector/internal/admin"
-	"github.com/natstomp/natstomp/connector/resolve"
 )
 
 // Policy implements admin.Server.
@@ -34,21 +34,11 @@ func (o *Operator) Explain(q admin.PolicyQuery) (any, error) {
 	if !ok {
 		return nil, badRequestError("invalid action %q: must be read or write", q.Action)
 	}
-	resource, channel, err := resolve.PolicyResourceAndChannel(o.cfg.Destinations, action, q.Destination)
+	explanation, err := o.cfg.Explainer.Explain(access.Request{Identity: q.Identity, Roles: q.Roles, Action: action, Destination: q.Destination})
 	if err != nil {
 		return nil, badRequestError("%v", err)
 	}
-	switch {
-	case resource == "":
-		return authz.Explanation{Allowed: true, Reason: "the destination is private to the connection and needs no permission"}, nil
-	case o.cfg.Env.Authorizer == nil:
-		return authz.Explanation{Allowed: true, Reason: "no policy is configured and auth.mode is none"}, nil
-	}
-	session, err := o.cfg.Env.Authorizer.NewSession(q.Identity, q.Roles)
-	if err != nil {
-		return authz.Explanation{Reason: "login rejected: " + err.Error()}, nil
-	}
-	return session.Explain(action, resource, channel), nil
+	return explanation, nil
 }
 
 // LogLevel implements admin.Server.

@@ -328,6 +328,10 @@ func (c *Conn) recordRefusal(e *clienterr.Error) {
 	}
 	c.mu.Lock()
 	refusal.Username, refusal.Roles = c.identity.shownLogin, c.identity.credentials.Roles
+	if refusal.Action != "" {
+		// The policy has checked this name. Without authentication, it can differ from the login header.
+		refusal.Username = clienterr.Printable(c.identity.userName)
+	}
 	c.mu.Unlock()
 	c.env.RecordRefusal(refusal)
 }

@@ -10,6 +10,7 @@ import (
 	"github.com/natstomp/natstomp/authz"
 	"github.com/natstomp/natstomp/bridge/message"
 	"github.com/natstomp/natstomp/bridge/share"
+	"github.com/natstomp/natstomp/connector/access"
 	"github.com/natstomp/natstomp/connector/adminapi"
 	"github.com/natstomp/natstomp/connector/auth"
 	"github.com/natstomp/natstomp/connector/config"
@@ -62,6 +63,14 @@ type Settings struct {
 	// Router and Exchanges are compiled from the destinations section.
 	Router    *router.Router
 	Exchanges exchange.Set
+}
+
+// Parser returns the parser for the destinations of frames.
+func (s *Settings) Parser() access.Parser {
+	return access.Parser{
+		Router: s.Router, Exchanges: s.Exchanges, Dialect: string(s.Dialect), MaxLength: s.Limits.Destination,
+		StompResponders: s.RPC.StompResponders,
+	}
 }
 
 // Services are the parts of the server that connections call. The fields do not change once a connection has been

@@ -8,7 +8,6 @@ import (
 
 // Errors whose text the client receives in an ERROR frame.
 var (
-	errRPCSubscribe       = &clienterr.Error{Text: "cannot subscribe to RPC destinations"}
 	errCommitAfterRequeue = &clienterr.Error{Text: "COMMIT failed and had no effect; " +
 		"a message acknowledged in the transaction was requeued and delivered to another consumer"}
 	errSlowConsumer = clienterr.New("slow_consumer", "slow consumer")

@@ -9,6 +9,7 @@ import (
 	"github.com/natstomp/natstomp/authz"
 	"github.com/natstomp/natstomp/bridge"
 	"github.com/natstomp/natstomp/bridge/share"
+	"github.com/natstomp/natstomp/connector/access"
 	"github.com/natstomp/natstomp/connector/auth"
 	"github.com/natstomp/natstomp/connector/frame"
 	"github.com/natstomp/natstomp/connector/internal/clienterr"
@@ -91,21 +92,9 @@ func (i *identity) stopExpiryTimer() {
 // hasPolicy reports whether a policy applies to the client. It is false before the login.
 func (i *identity) hasPolicy() bool { return i.permissions.Load() != nil }
 
-// isAllowed reports whether the policy allows the action. /reply, /temp-queue and /temp-topic need no permission.
+// isAllowed reports whether the policy allows the action.
 func (i *identity) isAllowed(action authz.Action, route *router.Route) bool {
-	permissions := i.permissions.Load()
-	if permissions == nil || route.Pattern.IsPrivate() {
-		return true
-	}
-	return permissions.Allowed(action, route.Pattern.String(), route.Channel)
-}
-
-// resolveUserRoute binds a /user route to the user of this connection.
-func (i *identity) resolveUserRoute(route router.Route) (router.Route, error) {
-	if i.userName == "" {
-		return route, clienterr.Newf("/user/ destinations require a user name, but this connection has no login")
-	}
-	return route.ForUser(i.userName)
+	return access.IsAllowed(i.permissions.Load(), action, route)
 }
 
 // matchesUserChannel reports whether a subscription below /user matches channel. A subscription to the wildcard "a.>"

@@ -8,15 +8,13 @@ import (
 	"slices"
 	"time"
 
+	"github.com/natstomp/natstomp/connector/access"
 	"github.com/natstomp/natstomp/connector/auth"
 	"github.com/natstomp/natstomp/connector/frame"
 	"github.com/natstomp/natstomp/connector/internal/clienterr"
 	"github.com/natstomp/natstomp/connector/internal/listen"
 	"github.com/natstomp/natstomp/connector/internal/socket"
 )
-
-// tokenRefreshDestination is the special destination to which a client sends a new token. It is not routed.
-const tokenRefreshDestination = "/$auth/refresh" //nolint:gosec // This is a destination name, not a credential.
 
 var (
 	errAuthentication     = clienterr.New("authentication", auth.AuthFailedText)
@@ -148,14 +146,14 @@ func (c *Conn) rejectLogin(cause error) error {
 	return errAuthentication
 }
 
-// refreshToken handles a SEND to tokenRefreshDestination. The body is a new token for the same identity.
+// refreshToken handles a SEND to access.TokenRefreshDestination. The body is a new token for the same identity.
 func (c *Conn) refreshToken(f *frame.Frame) error {
 	if _, ok := f.Lookup("transaction"); ok {
-		return clienterr.Newf("a SEND to %s cannot be part of a transaction", tokenRefreshDestination)
+		return clienterr.Newf("a SEND to %s cannot be part of a transaction", access.TokenRefreshDestination)
 	}
 	identity := c.currentCredentials()
 	if identity.Source != auth.SourceToken {
-		return clienterr.Newf("destination %s is available only to connections that authenticated with a JWT", tokenRefreshDestination)
+		return clienterr.Newf("destination %s is available only to connections that authenticated with a JWT", access.TokenRefreshDestination)
 	}
 	ctx, cancel := c.contextWithTimeout(c.env.Limits.ConnectTimeout)
 	defer cancel()

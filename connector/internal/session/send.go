@@ -9,8 +9,8 @@ import (
 
 	"github.com/natstomp/natstomp/bridge"
 	"github.com/natstomp/natstomp/bridge/message"
+	"github.com/natstomp/natstomp/connector/access"
 	"github.com/natstomp/natstomp/connector/frame"
-	"github.com/natstomp/natstomp/connector/internal/clienterr"
 	"github.com/natstomp/natstomp/connector/internal/headers"
 	"github.com/natstomp/natstomp/connector/internal/metrics"
 	"github.com/natstomp/natstomp/router"
@@ -35,7 +35,7 @@ func (rc routeCache) add(destination []byte, route router.Route) {
 // it means that NATS has received it.
 func (c *Conn) handleSend(f *frame.Frame) error {
 	destination, _ := f.Lookup("destination")
-	if string(destination) == tokenRefreshDestination {
+	if string(destination) == access.TokenRefreshDestination {
 		return c.refreshToken(f)
 	}
 	if c.env.VerifyUserID && c.transport != InProcess {
@@ -257,28 +257,11 @@ func (c *Conn) prepareHeaders(f *frame.Frame, route *router.Route) error {
 	return c.rewriteReplyTo(f)
 }
 
-// parseDestination parses a destination and checks it against limits.destination. It rejects a SUBSCRIBE to /command or
-// /query unless STOMP responders are enabled. A SEND to /user gets the route of this connection's user.
+// parseDestination parses a destination for this connection's user.
 func (c *Conn) parseDestination(destination []byte, use router.Use) (router.Route, error) {
-	if limit := c.env.Limits.Destination; limit > 0 && len(destination) > limit && router.CountedLength(string(destination)) > limit {
-		return router.Route{}, clienterr.Newf("destination too long, limits.destination is %d (got %d)", limit, len(destination))
-	}
-	route, err := c.env.Exchanges.ParseDestination(c.env.Router, c.env.Dialect.TrimQueueSlash(string(destination)), use)
-	if err != nil {
-		return route, err
-	}
-	if use == router.Subscribe && !c.env.RPC.StompResponders &&
-		(route.Pattern == router.Commands || route.Pattern == router.Queries) {
-		return route, errRPCSubscribe
-	}
-	if use == router.Subscribe {
+	route, err := c.env.Parser().Parse(destination, use, c.identity.userName)
+	if err == nil && use == router.Subscribe {
 		route = c.env.Backend.ResolveQueue(route) // For a SEND, prepareHeaders does this, because the route may be cached.
 	}
-	if route.Pattern == router.User {
-		userRoute, err := c.identity.resolveUserRoute(route)
-		if use == router.Send || err != nil {
-			return userRoute, err
-		}
-	}
-	return route, nil
+	return route, err
 }

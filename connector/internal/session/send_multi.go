@@ -8,6 +8,7 @@ import (
 	"github.com/natstomp/natstomp/bridge"
 	"github.com/natstomp/natstomp/bridge/stream"
 	"github.com/natstomp/natstomp/bridge/transaction"
+	"github.com/natstomp/natstomp/connector/access"
 	"github.com/natstomp/natstomp/connector/frame"
 	"github.com/natstomp/natstomp/connector/internal/clienterr"
 	"github.com/natstomp/natstomp/connector/internal/headers"
@@ -17,28 +18,18 @@ import (
 
 // sendComposite handles a SEND to a comma-separated list of destinations, which ActiveMQ calls a composite destination.
 func (c *Conn) sendComposite(f *frame.Frame, destination []byte) error {
-	destinations, err := headers.SplitDestinations(f.Command, destination, c.env.Limits.Destination)
-	if err != nil {
-		return err
-	}
-	targets := make([]exchange.Target, 0, len(destinations))
-	for _, part := range destinations {
-		route, err := c.parseDestination(part, router.Send)
-		if err != nil {
+	targets, err := c.env.Parser().ParseTargets(destination, c.identity.userName, func(route *router.Route, part []byte) error {
+		if err := c.authorizeWrite(route, part); err != nil {
 			return err
 		}
-		if !exchange.CanFanOut(route.Pattern) {
-			return clienterr.Newf("destination %s contains %q, which cannot be combined with other destinations in one SEND",
-				clienterr.Sanitize(destination), clienterr.Sanitize(part))
-		}
-		if err := c.authorizeWrite(&route, part); err != nil {
-			return err
-		}
-		if err := headers.CheckDestination(part, &route, headers.SendScope(&route), c.warn); err != nil {
+		if err := headers.CheckDestination(part, route, headers.SendScope(route), c.warn); err != nil {
 			return err
 		}
 		c.warnIfUnprefixed(part)
-		targets = append(targets, exchange.Target{Destination: string(part), Route: route})
+		return nil
+	})
+	if err != nil {
+		return err
 	}
 	if c.hooks.Send != nil {
 		if err := c.callSendHook(f, targets...); err != nil {
@@ -114,13 +105,9 @@ func withDestination(f *frame.Frame, destination string) *frame.Frame {
 
 // authorizeTarget checks that the client may write to a destination that an exchange forwards to. If the policy denies
 // access, the error names the destination of the SEND frame and does not reveal the target.
-func (c *Conn) authorizeTarget(f *frame.Frame, t *exchange.Target) error {
-	if t.Route.Pattern == router.User {
-		userRoute, err := c.identity.resolveUserRoute(t.Route)
-		if err != nil {
-			return err
-		}
-		t.Route = userRoute
+func (c *Conn) authorizeTarget(f *frame.Frame, t *exchange.Target) (err error) {
+	if t.Route, err = access.ForUser(t.Route, c.identity.userName); err != nil {
+		return err
 	}
 	if !c.identity.isAllowed(authz.Write, &t.Route) {
 		destination, _ := f.Lookup("destination")

@@ -9,6 +9,7 @@ import (
 	"github.com/natstomp/natstomp/bridge/queue"
 	"github.com/natstomp/natstomp/bridge/stream"
 	"github.com/natstomp/natstomp/bridge/topic"
+	"github.com/natstomp/natstomp/connector/access"
 	"github.com/natstomp/natstomp/connector/frame"
 	"github.com/natstomp/natstomp/connector/internal/backend"
 	"github.com/natstomp/natstomp/connector/internal/clienterr"
@@ -21,17 +22,11 @@ import (
 // maxAckWait is the largest x-ack-wait that a SUBSCRIBE may request.
 const maxAckWait = 24 * time.Hour
 
-// listScopes are the kinds of subscription that can be entries of a list.
-const listScopes = compat.SubscribeTopic | compat.SubscribeQueue | compat.SubscribeVirtualTopic
-
 // handleSubscribe handles SUBSCRIBE. The RECEIPT is sent before the first MESSAGE.
 func (c *Conn) handleSubscribe(f *frame.Frame) error {
 	destination, err := headers.Required(f, "destination")
 	if err != nil {
 		return err
-	}
-	if string(destination) == tokenRefreshDestination {
-		return clienterr.Newf("cannot subscribe to destination %s; it only accepts a SEND with a new token", tokenRefreshDestination)
 	}
 	key := subscriptionKey(f, destination)
 	if existingSub := c.subs.find(key); existingSub != nil && (!existingSub.isImplicit() || existingSub.destination != string(destination)) {
@@ -78,7 +73,7 @@ func (c *Conn) subscribeDestinations(f *frame.Frame, key string, destinations []
 			return err
 		}
 		subs = append(subs, s)
-		if len(destinations) > 1 && (scope&listScopes == 0 || route.Pattern != subs[0].route.Pattern) {
+		if len(destinations) > 1 && !access.CanJoinList(&route, &subs[0].route, scope) {
 			return headers.RefuseDestination(compat.OtherList, headers.Destination(f.Headers))
 		}
 		if len(subs) > 1 && s.live != nil {
@@ -105,10 +100,8 @@ func (c *Conn) prepareSubscription(f *frame.Frame, key string, route router.Rout
 			return nil, 0, err
 		}
 	}
-	if name, _, ok := router.ExchangeOf(route); ok && c.env.Exchanges[name] != nil &&
-		!c.env.Exchanges[name].AcceptsSubscribers() {
-		return nil, 0, clienterr.Newf("cannot subscribe to exchange %s because it only forwards messages; "+
-			"subscribe to one of its bound destinations", clienterr.Sanitize(name))
+	if err := c.env.Parser().CheckSubscribable(&route); err != nil {
+		return nil, 0, err
 	}
 	scope, err := c.checkSubscribeHeaders(f, &route)
 	if err != nil {

@@ -10,10 +10,11 @@ const formatRule = (rule) => ["p", rule.subject, rule.resource, rule.channel, ru
 const renderRules = (rules) => h("ul", { class: "rules" }, rules.map((rule) =>
   h("li", {}, h("span", { class: "muted" }, `line ${rule.line}`), h("code", {}, formatRule(rule)), rule.reason && h("span", {}, rule.reason))));
 
-function renderExplanation({ allowed, reason, rule, subjects, others }) {
+function renderExplanation({ allowed, reason, rule, subjects, others, notes = [] }) {
   return [
     card({ class: "verdict", note: [allowed ? badge("ok", "Allowed") : badge("failure", "Denied"), reason && h("span", {}, toSentence(reason))] },
       rule && renderRules([rule]), subjects?.length > 0 && h("p", { class: "card-footer" }, `Checked for: ${subjects.join(", ")}`)),
+    ...notes.map((note) => banner("info", "", `Note: ${note}.`)),
     others?.length > 0 && card({ title: "Other rules" }, renderRules(others)),
   ];
 }
@@ -44,7 +45,7 @@ export function policyView(query) {
   }, () => setText(policyStatus, "")); // The header reports an unreachable node.
   const element = page({ title: "Permissions", subtitle: policyStatus }, loadError,
     h("form", { class: "card card-body inline-form", onsubmit: (event) => { event.preventDefault(); explain(); } },
-      field("User", identity), field("Roles", roles),
+      field("User", identity), field("Additional roles", roles),
       h("div", { class: "field" }, h("span", { class: "label" }, "Action"), buttonGroup("Action", [["write", "Send"], ["read", "Subscribe"]], action, (value) => { action = value; })),
       field("Destination", destination), h("button", { class: "primary" }, "Check")),
     result);

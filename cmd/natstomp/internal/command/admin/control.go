@@ -8,8 +8,8 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/natstomp/natstomp/authz"
 	"github.com/natstomp/natstomp/cmd/natstomp/internal/cli"
+	"github.com/natstomp/natstomp/connector/access"
 )
 
 // NewDrainCommand returns the drain command, which disconnects all clients of a node.
@@ -65,7 +65,7 @@ The change lasts until the node is restarted. A separate audit log file
 
 // ExplainPolicy asks the running node how its current policy decides a request. args must be an action and a
 // destination.
-func (c *Client) ExplainPolicy(identity string, roles []string, args []string) (explanation authz.Explanation, err error) {
+func (c *Client) ExplainPolicy(identity string, roles []string, args []string) (explanation access.Explanation, err error) {
 	if len(args) != 2 {
 		return explanation, cli.NewUsageError(c.command, errors.New("--running requires an action and a destination (example: read /topic/orders/eu)"))
 	}

@@ -10,8 +10,11 @@ import (
 	"github.com/natstomp/natstomp/authz"
 	"github.com/natstomp/natstomp/cmd/natstomp/internal/cli"
 	"github.com/natstomp/natstomp/cmd/natstomp/internal/settings"
+	"github.com/natstomp/natstomp/connector/access"
 	"github.com/natstomp/natstomp/connector/resolve"
 	"github.com/natstomp/natstomp/policies"
+	"github.com/natstomp/natstomp/router"
+	"github.com/natstomp/natstomp/router/exchange"
 )
 
 // NewCommand returns the policy command and its subcommands.
@@ -125,21 +128,24 @@ an invalid policy.`,
 	return c
 }
 
-// accessRequest is a question to the authorization policy: may a client read or write a certain channel? A channel is a
-// destination's name without its prefix. The resource field is empty if the action needs no permission.
-type accessRequest struct {
-	action   authz.Action
-	resource string
-	channel  string
-	args     []string // the request as the user wrote it
+// newExplainer returns an explainer that reads destinations as the configured server does. It lets every name log in.
+func newExplainer(source *settings.Source, authorizer *authz.Authorizer) (access.Explainer, error) {
+	config, err := source.Config("profile", "destinations", "headers.dialect", "limits.destination", "rpc.stomp_responders")
+	if err != nil {
+		return access.Explainer{}, err
+	}
+	parser := access.Parser{Dialect: config.Headers.Dialect, MaxLength: config.Limits.Destination, StompResponders: config.RPC.StompResponders}
+	if parser.Router, err = router.New(config.Destinations); err == nil {
+		parser.Exchanges, err = exchange.Compile(parser.Router, config.Destinations.Exchanges, nil)
+	}
+	return access.Explainer{Parser: parser, Authorizer: authorizer}, err
 }
 
 // accessRequestSyntax describes the syntax of an access request, for error messages.
 const accessRequestSyntax = "ACTION DESTINATION (read /topic/orders/eu) or ACTION RESOURCE CHANNEL (read events orders.eu)"
 
-// parseAccessRequest parses either "ACTION DESTINATION" or "ACTION RESOURCE CHANNEL". The first form loads the
-// configuration to map the destination to a resource and a channel.
-func parseAccessRequest(words []string, source *settings.Source) (request accessRequest, err error) {
+// parseAccessRequest parses either "ACTION DESTINATION" or "ACTION RESOURCE CHANNEL".
+func parseAccessRequest(words []string) (request access.Request, err error) {
 	// A request of two words is normally "ACTION DESTINATION". If the second word is a resource name such as "events",
 	// the user meant "ACTION RESOURCE CHANNEL" and forgot the channel, which is an error.
 	isDestination := len(words) == 2 && authz.CheckResource(words[1]) != nil
@@ -147,23 +153,19 @@ func parseAccessRequest(words []string, source *settings.Source) (request access
 		return request, errors.New("expected " + accessRequestSyntax)
 	}
 	var ok bool
-	if request.action, ok = authz.ParseAction(words[0]); !ok {
+	if request.Action, ok = authz.ParseAction(words[0]); !ok {
 		return request, fmt.Errorf("invalid action %q: must be read or write", words[0])
 	}
-	request.args = words
 	if isDestination {
-		config, err := source.Config("profile", "destinations")
-		if err == nil {
-			request.resource, request.channel, err = resolve.PolicyResourceAndChannel(config.Destinations, request.action, words[1])
-		}
-		return request, err
+		request.Destination = words[1]
+		return request, nil
 	}
-	request.resource, request.channel = words[1], words[2]
+	request.Resource, request.Channel = words[1], words[2]
 	if err := authz.CheckResource(words[1]); err != nil {
 		return request, err
 	}
-	if err := authz.CheckChannel(request.action, request.channel); err != nil {
-		return request, fmt.Errorf("channel %q %w", request.channel, err)
+	if err := authz.CheckChannel(request.Action, request.Channel); err != nil {
+		return request, fmt.Errorf("channel %q %w", request.Channel, err)
 	}
 	return request, nil
 }
@@ -178,16 +180,6 @@ func splitAccessRequest(text string) []string {
 		return []string{action, resource, strings.TrimSpace(channel)}
 	}
 	return []string{action, textAfterAction}
-}
-
-func (request accessRequest) String() string { return strings.Join(request.args, " ") }
-
-// explain returns the policy's decision on the request for the given session.
-func (request accessRequest) explain(session *authz.Session) authz.Explanation {
-	if request.resource == "" {
-		return authz.Explanation{Allowed: true, Reason: "the destination is private to the connection and needs no permission"}
-	}
-	return session.Explain(request.action, request.resource, request.channel)
 }
 
 // requireAccessRequestArgs is an argument validator that requires the two or three words of an access request.

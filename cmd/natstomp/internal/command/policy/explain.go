@@ -11,6 +11,8 @@ import (
 	"github.com/natstomp/natstomp/cmd/natstomp/internal/cli"
 	"github.com/natstomp/natstomp/cmd/natstomp/internal/command/admin"
 	"github.com/natstomp/natstomp/cmd/natstomp/internal/settings"
+	"github.com/natstomp/natstomp/connector/access"
+	"github.com/natstomp/natstomp/connector/auth"
 )
 
 func newExplainCommand(p cli.Process) *cobra.Command {
@@ -23,6 +25,9 @@ func newExplainCommand(p cli.Process) *cobra.Command {
 		Long: `Explain why a policy allows or denies an action. ACTION is read or write.
 DESTINATION is written as in a SEND or SUBSCRIBE frame. The output shows the
 rule that decides the result, and why the user's other rules do not match.
+
+The user has the roles that the users file lists. The command cannot know the
+roles in a JWT, so give them with --role.
 
 Instead of a destination, you can give the resource and channel fields of a
 rule, such as "queues orders.new". The channel is the name of the queue or
@@ -40,7 +45,7 @@ requires a destination. The exit code is 0 for both allowed and denied actions.`
 	c.Flags().StringVar(&policyFileFlag, "policy", "", "policy `file` (default: authz.policy)")
 	c.Flags().StringVar(&modelFileFlag, "model", "", modelFlagUsage)
 	c.Flags().StringVar(&identity, "identity", "", "`name` of the user (default: an anonymous client)")
-	c.Flags().StringArrayVar(&roles, "role", nil, "`role` that the user has at login, without the prefix \"role:\" (repeatable)")
+	c.Flags().StringArrayVar(&roles, "role", nil, "additional `role` of the user, without the prefix \"role:\" (repeatable)")
 	c.Flags().BoolVar(&showAllRules, "all", false, "also list the rules for other users and roles")
 	c.Flags().BoolVar(&askRunningNode, "running", false, "use the active policy of a running node")
 	source := settings.AddFlags(c, p)
@@ -56,36 +61,56 @@ requires a destination. The exit code is 0 for both allowed and denied actions.`
 			}
 			return err
 		}
-		request, err := parseAccessRequest(args, source)
+		request, err := parseAccessRequest(args)
 		if err != nil {
 			return cli.NewUsageError(c, err)
 		}
-		file, modelFile, err := resolvePolicyFiles(source, policyFileFlag, modelFileFlag)
+		request.Identity, request.Roles = identity, roles
+		explainer, file, err := loadExplainer(p, source, policyFileFlag, modelFileFlag)
 		if err != nil {
 			return err
 		}
-		authorizer, err := loadPolicy(p, source, file, modelFile)
+		explanation, err := explainer.Explain(request)
 		if err != nil {
-			return err
+			return cli.NewUsageError(c, err)
 		}
-		session, err := authorizer.NewSession(identity, roles)
-		if err != nil {
-			_, err = fmt.Fprintf(p.Stdout, "login rejected: %v\n", err)
-			return err
-		}
-		_, err = fmt.Fprint(p.Stdout, formatExplanation(request.explain(session), file, showAllRules))
+		_, err = fmt.Fprint(p.Stdout, formatExplanation(explanation, file, showAllRules))
 		return err
 	}
 	return c
 }
 
+// loadExplainer returns an explainer for the policy and the configured users, and the path of the policy file.
+func loadExplainer(p cli.Process, source *settings.Source, policyFile, modelFile string) (e access.Explainer, _ string, err error) {
+	if policyFile, modelFile, err = resolvePolicyFiles(source, policyFile, modelFile); err != nil {
+		return e, "", err
+	}
+	authorizer, err := loadPolicy(p, source, policyFile, modelFile)
+	if err != nil {
+		return e, "", err
+	}
+	config, err := source.Config("auth.mode", "auth.users_file", "auth.default_user")
+	if err != nil {
+		return e, "", err
+	}
+	e, err = newExplainer(source, authorizer)
+	e.AuthMode, e.AcceptsCertificates = config.Auth.Mode, config.Listeners.TLS.ClientCAFile != ""
+	if err == nil && e.AuthMode == auth.ModeUsers {
+		e.Users, err = auth.New(auth.Config{Auth: config.Auth})
+	}
+	return e, policyFile, err
+}
+
 // formatExplanation formats an authorization decision and the policy rules that were considered. Rules that are for
 // other users or roles are listed only if showAllRules is set.
-func formatExplanation(explanation authz.Explanation, file string, showAllRules bool) string {
+func formatExplanation(explanation access.Explanation, file string, showAllRules bool) string {
 	var b strings.Builder
 	fmt.Fprintf(&b, "%s: %s\n", formatDecision(explanation.Allowed), explanation.Reason)
 	if explanation.Rule != nil {
 		fmt.Fprintf(&b, "  %s:%d: %v\n", file, explanation.Rule.Line, explanation.Rule)
+	}
+	for _, note := range explanation.Notes {
+		fmt.Fprintf(&b, "note: %s\n", note)
 	}
 	if explanation.PolicyEpoch == 0 {
 		// The request was decided without consulting the policy, so there are no rules to list.

@@ -11,9 +11,10 @@ import (
 	"github.com/spf13/cobra"
 	"go.yaml.in/yaml/v3"
 
-	"github.com/natstomp/natstomp/authz"
 	"github.com/natstomp/natstomp/cmd/natstomp/internal/cli"
 	"github.com/natstomp/natstomp/cmd/natstomp/internal/settings"
+	"github.com/natstomp/natstomp/connector/access"
+	"github.com/natstomp/natstomp/router"
 )
 
 func newTestCommand(p cli.Process) *cobra.Command {
@@ -115,8 +116,12 @@ func (t *testRunner) run() error {
 	if err != nil {
 		return err
 	}
+	explainer, err := newExplainer(t.source, authorizer)
+	if err != nil {
+		return err
+	}
 	for i := range f.Tests {
-		if err := t.runCase(authorizer, &f.Tests[i]); err != nil {
+		if err := t.runCase(explainer, &f.Tests[i]); err != nil {
 			return err
 		}
 	}
@@ -133,8 +138,8 @@ func (t *testRunner) resolvePath(file string) string {
 
 // runCase checks the decisions of one test case and reports mismatches. It returns an error only if the test case
 // itself is malformed.
-func (t *testRunner) runCase(authorizer *authz.Authorizer, test *testCase) error {
-	session, err := authorizer.NewSession(test.Identity.text, test.Roles)
+func (t *testRunner) runCase(explainer access.Explainer, test *testCase) error {
+	_, err := explainer.Authorizer.NewSession(test.Identity.text, test.Roles)
 	if test.WantLoginRefused || err != nil {
 		t.checkedDecisionCount++
 		switch {
@@ -150,17 +155,31 @@ func (t *testRunner) runCase(authorizer *authz.Authorizer, test *testCase) error
 		wantAllowed bool
 	}{{test.Allow, true}, {test.Deny, false}} {
 		for _, text := range group.requests {
-			request, err := parseAccessRequest(splitAccessRequest(text.text), t.source)
+			explanation, err := test.explain(explainer, text.text)
 			if err != nil {
 				return fmt.Errorf("%s:%d: %q: %w", t.file, text.line, text.text, err)
 			}
 			t.checkedDecisionCount++
-			if explanation := request.explain(session); explanation.Allowed != group.wantAllowed {
-				t.reportFailure(text.line, test, fmt.Sprintf("%v: got %s (%s), expected %s", request, formatDecision(explanation.Allowed), explanation.Reason, formatDecision(group.wantAllowed)))
+			if explanation.Allowed != group.wantAllowed {
+				t.reportFailure(text.line, test, fmt.Sprintf("%s: got %s (%s), expected %s", text.text, formatDecision(explanation.Allowed), explanation.Reason, formatDecision(group.wantAllowed)))
 			}
 		}
 	}
 	return nil
+}
+
+// explain returns the decision on an entry of the test's allow or deny list.
+func (test *testCase) explain(explainer access.Explainer, entry string) (access.Explanation, error) {
+	request, err := parseAccessRequest(splitAccessRequest(entry))
+	if err != nil {
+		return access.Explanation{}, err
+	}
+	// Every policy allows a wildcard on queues, so such an entry would test nothing.
+	if route, err := explainer.Parser.Router.Parse(request.Destination, router.Subscribe); err == nil && route.IsQueueWildcard() {
+		return access.Explanation{}, errors.New("the policy applies to each queue that the wildcard matches; name one of them")
+	}
+	request.Identity, request.Roles = test.Identity.text, test.Roles
+	return explainer.Explain(request)
 }
 
 func (t *testRunner) reportFailure(line int, test *testCase, message string) {

@@ -5,6 +5,7 @@ import (
 	"net"
 	"net/http"
 	"net/netip"
+	"strings"
 
 	"github.com/natstomp/natstomp/connector/access"
 	"github.com/natstomp/natstomp/connector/adminapi"
@@ -84,7 +85,8 @@ func (s *Server) initAuthentication() error {
 
 // logSuppressedAuthFailures writes one audit record for a series of failed logins that the log limiter suppressed.
 func (s *Server) logSuppressedAuthFailures(summary logging.Summary) {
-	s.auditLog.Warn("client.auth_failed", "remote", summary.RemoteLogValue(), "code", summary.Event, "repeated", summary.SuppressedCount)
+	code, name, _ := strings.Cut(summary.Event, " ")
+	s.auditLog.Warn("client.auth_failed", "remote", summary.RemoteLogValue(), "identity", name, "code", code, "repeated", summary.SuppressedCount)
 }
 
 // Admin returns a handler for the read-only endpoints of the admin listener: /livez, /readyz, /metrics and the

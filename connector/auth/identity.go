@@ -71,6 +71,9 @@ type RefusedError struct {
 	// Reason is for the audit log. It contains no secrets and no client input. It must not be sent to the client,
 	// because it would help an attacker.
 	Reason string
+	// Name is the user who failed to log in, if the users file or a correctly signed token has that name. Otherwise it
+	// is empty, because an unknown name may be a mistyped password. It must not be sent to the client.
+	Name string
 }
 
 // The values of RefusedError.Code.
@@ -101,6 +104,14 @@ func IsUnavailable(err error) bool { return hasCode(err, CodeUnavailable) }
 func hasCode(err error, code string) bool {
 	refusal, ok := errors.AsType[*RefusedError](err)
 	return ok && refusal.Code == code
+}
+
+// withName returns err, and sets its Name if it is a *RefusedError.
+func withName(err error, name string) error {
+	if refusal, ok := errors.AsType[*RefusedError](err); ok {
+		refusal.Name = name
+	}
+	return err
 }
 
 func newRefusedError(code, reason string) error { return &RefusedError{Code: code, Reason: reason} }

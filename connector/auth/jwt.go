@@ -2,6 +2,7 @@ package auth
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"crypto/x509"
 	"encoding/base64"
@@ -70,25 +71,23 @@ func newTokenVerifier(cfg config.JWT, rootCAs *x509.CertPool, now func() time.Ti
 // authenticate verifies a token and returns the identity in it.
 func (v *tokenVerifier) authenticate(ctx context.Context, rawToken string) (Identity, error) {
 	claims, err := v.verify(ctx, rawToken)
+	name, nameErr := claims.clientName(v.cfg.ClientIDClaims)
 	if err != nil {
-		return Identity{}, err
+		return Identity{}, withName(err, name)
 	}
 	expires := claims.timeClaim("exp")
 	if maxLifetime := v.cfg.MaxTokenLifetime; maxLifetime > 0 && expires.Sub(v.now()) > maxLifetime+v.cfg.Leeway {
-		return Identity{}, newRefusedError(CodeInvalidClaims, "token expires later than max_token_lifetime allows")
-	}
-	name, err := claims.clientName(v.cfg.ClientIDClaims)
-	if err != nil {
-		return Identity{}, err
+		return Identity{}, withName(newRefusedError(CodeInvalidClaims, "token expires later than max_token_lifetime allows"), name)
 	}
 	roles, err := claims.roles(v.cfg.RolesClaim)
-	if err != nil {
-		return Identity{}, err
+	if err := cmp.Or(nameErr, err); err != nil {
+		return Identity{}, withName(err, name)
 	}
 	return Identity{Name: name, Roles: roles, Expires: expires.Add(v.cfg.Leeway), Source: SourceToken}, nil
 }
 
-// verify checks a token's signature, times, issuer and audience, and returns its claims.
+// verify checks a token's signature, times, issuer and audience, and returns its claims. After an error, the
+// claims are nil unless the signature is valid.
 func (v *tokenVerifier) verify(ctx context.Context, rawToken string) (claims, error) {
 	header, err := checkTokenFormat(rawToken)
 	if err != nil {
@@ -142,7 +141,10 @@ func (v *tokenVerifier) verifyWithKeys(rawToken string, keys []jwtKey, h tokenHe
 		return nil, newRefusedError(CodeUnknownKey, "token: no matching key")
 	}
 	token, err := v.parser.ParseWithClaims(rawToken, jwt.MapClaims{}, func(*jwt.Token) (any, error) { return candidateKeys, nil })
-	if err != nil {
+	switch {
+	case errors.Is(err, jwt.ErrTokenInvalidClaims): // The library checks the claims only after the signature.
+		return claims(token.Claims.(jwt.MapClaims)), translateJWTError(err)
+	case err != nil:
 		return nil, translateJWTError(err)
 	}
 	return claims(token.Claims.(jwt.MapClaims)), nil

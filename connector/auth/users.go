@@ -122,13 +122,17 @@ func (u *userStore) authenticate(ctx context.Context, c Credentials) (Identity, 
 	if !isCached {
 		u.cacheMisses.RecordFailure(c.RemoteIP)
 	}
+	var err error
 	if !isCached || u.cacheMisses.isThrottled(c.RemoteIP) {
-		if err := u.checkPasscode(ctx, c, hash, digest); err != nil {
-			return Identity{}, err
-		}
+		err = u.checkPasscode(ctx, c, hash, digest)
 	}
-	if !userExists {
+	switch {
+	case IsUnavailable(err):
+		return Identity{}, err
+	case !userExists:
 		return Identity{}, newRefusedError(CodeBadPasscode, "unknown user")
+	case err != nil:
+		return Identity{}, withName(err, c.Login)
 	}
 	return account.identity(c.Login), nil
 }
@@ -155,7 +159,7 @@ func (u *userStore) checkPasscode(ctx context.Context, c Credentials, hash []byt
 	isCorrect := u.compareHash(hash, []byte(c.Passcode)) == nil
 	u.bcryptSemaphore.recordResult(c.RemoteIP, isCorrect)
 	if !isCorrect {
-		return newRefusedError(CodeBadPasscode, "unknown user or wrong passcode")
+		return newRefusedError(CodeBadPasscode, "wrong passcode")
 	}
 	u.cacheLogin(c.Login, hash, digest)
 	return nil

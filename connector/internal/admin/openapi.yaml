@@ -927,7 +927,7 @@ components:
         at: {type: string, format: date-time, description: The time when this error was last sent}
         count: {type: integer}
         node: {type: string}
-        username: {type: string, description: Empty if the client had not logged in yet}
+        username: {type: string, description: "Empty if the user is unknown. After a failed login, the identity of the audit event client.auth_failed."}
         roles: {type: array, items: {type: string}}
         remote_host: {type: string}
         reason: {type: string, description: The reason label of the metric natstomp_errors_total}

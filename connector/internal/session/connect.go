@@ -38,7 +38,7 @@ func (c *Conn) handleConnect(f *frame.Frame) error {
 		return err
 	}
 	c.mu.Lock()
-	c.identity.setNames(f.Get("client-id"))
+	c.identity.setNames(f.Get("client-id"), f.Get("login"))
 	c.mu.Unlock()
 	if err := c.owner.AcquireSlots(c, c.identity.userName, c.identity.shareOwner); err != nil {
 		return err
@@ -67,7 +67,7 @@ func (c *Conn) startSession(f *frame.Frame, version frame.Version) error {
 		return errAlreadyFailed
 	}
 	c.version = version
-	c.identity.logIn(f.Get("login"))
+	c.identity.logIn()
 	if c.env.UniqueSession && c.identity.userName != "" { // An anonymous client already has a random name.
 		c.identity.sessionID += "-" + c.id
 	}

@@ -133,7 +133,7 @@ type SharedState struct {
 type Logs struct {
 	Log, Audit               *slog.Logger
 	LogLimiter, AuditLimiter *logging.ClientLimiter
-	// AuthFailureLimiter limits the audit records of failed logins.
+	// AuthFailureLimiter limits the audit records of failed logins. Its events are a code, a space and the user.
 	AuthFailureLimiter *logging.Limiter
 	// Compatibility records the compatibility warnings, and writes the first of each kind to Log.
 	Compatibility *headers.WarningLog

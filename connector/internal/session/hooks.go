@@ -167,7 +167,7 @@ func (c *Conn) callLoginHook(f *frame.Frame) error {
 		c.mu.Unlock()
 		return c.setIdentity(auth.Identity{Name: user.Name, Roles: user.Roles, Expires: user.Expires, Source: auth.SourceHostApp})
 	}
-	if clienterr.IsShutdown(err) || clienterr.IsShutdown(c.rejectLogin(err)) {
+	if clienterr.IsShutdown(err) || clienterr.IsShutdown(c.rejectLogin(err, "")) {
 		return clienterr.ErrStopping
 	}
 	return err

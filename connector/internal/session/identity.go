@@ -30,10 +30,10 @@ type identity struct {
 	shareOwner  string    // owns the queues and durable subscriptions that the client creates (package share)
 	clientID    string    // the client-id header of CONNECT
 	sessionID   string    // the session header of CONNECTED
-	shownLogin  string    // the user name for the admin API
 	connectedAt time.Time // zero until CONNECT has been accepted
 
 	// Guarded by Conn.mu.
+	shownLogin  string            // the user name for the admin API, also after a failed login
 	credentials auth.Identity     // replaced when the client refreshes its token or the users file is reloaded
 	expiryTimer *time.Timer       // nil if the credentials do not expire
 	metadata    map[string]string // the metadata that the Login hook returned for the user
@@ -44,19 +44,19 @@ type identity struct {
 // Conn.mu.
 func (i *identity) setHookData(u *User) { i.metadata, i.userData = maps.Clone(u.Metadata), u.Data }
 
-// setNames derives the client's names from its verified credentials. The caller holds Conn.mu.
-func (i *identity) setNames(clientID string) {
+// setNames derives the client's names from its verified credentials and from the headers of its CONNECT. The caller
+// holds Conn.mu.
+func (i *identity) setNames(clientID, login string) {
 	i.userName, i.clientID = i.credentials.Name, clientID
 	i.shareOwner = share.OwnerForLogin(i.userName, i.isAuthenticated())
-}
-
-// logIn records that a CONNECT with the given login header has been accepted. The caller holds Conn.mu.
-func (i *identity) logIn(login string) {
 	if i.isAuthenticated() {
 		login = i.userName // Show the authenticated name, because the login header is not verified.
 	}
-	i.sessionID, i.shownLogin, i.connectedAt = i.credentials.SessionName(), clienterr.Printable(login), time.Now()
+	i.shownLogin = clienterr.Printable(login)
 }
+
+// logIn records that the CONNECT has been accepted. The caller holds Conn.mu.
+func (i *identity) logIn() { i.sessionID, i.connectedAt = i.credentials.SessionName(), time.Now() }
 
 // isLoggedIn reports whether CONNECT has been accepted.
 func (i *identity) isLoggedIn() bool { return !i.connectedAt.IsZero() }

@@ -1,6 +1,7 @@
 package session
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"net/http"
@@ -66,10 +67,13 @@ func (c *Conn) authenticate(f *frame.Frame) error {
 	if err == nil {
 		err = c.setIdentityAndRecheckUser(identity)
 	}
-	if err != nil {
-		return c.rejectLogin(err)
+	switch {
+	case err == nil:
+		return nil
+	case identity.Source == auth.SourceNone: // The client could have chosen any name.
+		return c.rejectLogin(err, "")
 	}
-	return nil
+	return c.rejectLogin(err, identity.Name)
 }
 
 // setIdentityAndRecheckUser calls setIdentity and then looks the user up in the users file again. The file may be
@@ -116,8 +120,8 @@ func (c *Conn) resetExpiryTimer() {
 
 // rejectLogin counts and audits a failed login. It returns the same error for all invalid credentials, so that the
 // client learns no details. If logins from the client's address have failed too often, it sleeps before it returns.
-// Credentials that could not be checked are not a failed login.
-func (c *Conn) rejectLogin(cause error) error {
+// Credentials that could not be checked are not a failed login. name is the verified identity, or empty.
+func (c *Conn) rejectLogin(cause error, name string) error {
 	if c.env.Stopping.Load() {
 		// The shutdown may have interrupted the verification of valid credentials, so do not count a failed login.
 		return clienterr.ErrStopping
@@ -129,11 +133,15 @@ func (c *Conn) rejectLogin(cause error) error {
 	var refusedErr *auth.RefusedError
 	reason := cause.Error()
 	if errors.As(cause, &refusedErr) {
-		code, reason = refusedErr.Code, refusedErr.Reason
+		code, reason, name = refusedErr.Code, refusedErr.Reason, cmp.Or(name, refusedErr.Name)
 	}
+	name = clienterr.Printable(name)
+	c.mu.Lock()
+	c.identity.shownLogin = name
+	c.mu.Unlock()
 	c.env.Metrics.CountAuthFailure(code)
-	if c.env.Logs.AuthFailureLimiter.Allow(c.remoteIP(), code) {
-		c.auditLog.Warn("client.auth_failed", "session", c.identity.sessionID, "code", code, "reason", clienterr.Printable(reason))
+	if c.env.Logs.AuthFailureLimiter.Allow(c.remoteIP(), code+" "+name) {
+		c.auditLog.Warn("client.auth_failed", "session", c.identity.sessionID, "identity", name, "code", code, "reason", clienterr.Printable(reason))
 	}
 	if delay := c.env.LoginThrottle.RecordFailure(c.remoteIP()); delay > 0 {
 		timer := time.NewTimer(delay)
@@ -159,10 +167,10 @@ func (c *Conn) refreshToken(f *frame.Frame) error {
 	defer cancel()
 	newIdentity, err := c.env.AuthService.Refresh(ctx, identity, string(f.Body))
 	if err != nil {
-		return c.rejectLogin(err)
+		return c.rejectLogin(err, identity.Name)
 	}
 	if err := c.setIdentity(newIdentity); err != nil {
-		return c.rejectLogin(err)
+		return c.rejectLogin(err, identity.Name)
 	}
 	c.RecheckPermissions() // The new token may lack a role that an existing subscription needs.
 	c.auditLog.Info("session.renewed", "session", c.identity.sessionID, "until", newIdentity.Expires)

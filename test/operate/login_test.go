@@ -1,0 +1,52 @@
+package operate_test
+
+import (
+	"cmp"
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/natstomp/natstomp/test/fixture/rig"
+	"github.com/natstomp/natstomp/test/fixture/testserver"
+)
+
+// TestFailedLoginNamesKnownUser checks that status and the audit log name the user of a failed login, unless the name
+// is unknown or forged. All clients must get the same ERROR.
+func TestFailedLoginNamesKnownUser(t *testing.T) {
+	t.Parallel()
+	hash := hashPassword(t)
+	token := func(secret, name string, lifetime time.Duration) []string {
+		return []string{"passcode", signJWT(t, secret, fmt.Sprintf(`{"sub":%q,"exp":%d}`, name, time.Now().Add(lifetime).Unix()))}
+	}
+	policy := rig.WriteFile(t, "policy.csv", "p, *, queues, {sub}, read, deny\n") // It rejects names with a dot.
+	for _, tt := range []struct {
+		flags  []string
+		logins map[string][]string // by the name to show
+	}{
+		{[]string{"--auth-mode", "users", "--auth-users-file", rig.WriteFile(t, "users", fmt.Sprintf("ann:%s\nbob:%[1]s\nc.d:%[1]s\n", hash))}, map[string][]string{
+			"ann": {"login", "ann", "passcode", "stale"}, "bob": {"login", "bob"}, "c.d": {"login", "c.d", "passcode", "password"},
+			"": {"login", "hidden", "passcode", "ann"},
+		}},
+		{jwtFlags(t), map[string][]string{
+			"ann": token(jwtSecret, "ann", -time.Hour), "c.d": token(jwtSecret, "c.d", time.Hour),
+			"": token(jwtSecret+"forged", "hidden", -time.Hour),
+		}},
+		{nil, map[string][]string{"": {"login", "hidden.name"}}},
+	} {
+		n := &node{testserver.Start(t, append(tt.flags, "--authz-policy", policy)...), t}
+		errorTexts := map[string]bool{}
+		for name, login := range tt.logins {
+			_, err := rig.Open(n.TCPAddr, login...)
+			errorTexts[fmt.Sprint(err)] = true
+			n.WaitForLog(t, fmt.Sprintf(`"identity":%q,"code":`, name))
+			n.waitForOutput("status", ` `+cmp.Or(name, "-")+` .*authentication failed`)
+		}
+		if len(errorTexts) != 1 {
+			t.Errorf("got different errors: %v", errorTexts)
+		}
+		if status, _ := n.tryRun("status"); strings.Contains(status+n.Log(), "hidden") {
+			t.Errorf("an unknown name is shown:\n%s%s", status, n.Log())
+		}
+	}
+}

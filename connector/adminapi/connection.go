@@ -9,9 +9,10 @@ import (
 // same JSON names as in KubeMQ: ClientID, Version, RemoteAddr, ConnectedAt, Username and Subscriptions.
 type Connection struct {
 	ID              string         `json:"id"`
-	Node            string         `json:"node"`      // The node that the client is connected to.
-	ClientID        string         `json:"client_id"` // The value of the "session" header in the CONNECTED frame.
-	Username        string         `json:"username"`  // The value of the "login" header in the CONNECT frame.
+	Node            string         `json:"node"`              // The node that the client is connected to.
+	ClientID        string         `json:"client_id"`         // The value of the "session" header in the CONNECTED frame.
+	Username        string         `json:"username"`          // The value of the "login" header in the CONNECT frame.
+	ConnectClientID string         `json:"connect_client_id"` // The unverified "client-id" header of the CONNECT frame.
 	RemoteAddr      string         `json:"remote_addr"`
 	Version         string         `json:"version"`
 	Transport       string         `json:"transport"`

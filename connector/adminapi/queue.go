@@ -140,14 +140,15 @@ type QueueDispatch struct {
 
 // QueueSubscriber is a subscription that consumes from a queue.
 type QueueSubscriber struct {
-	ConnectionID   string `json:"connection"` // The connection's ID.
-	Node           string `json:"node"`
-	ClientID       string `json:"client_id"`
-	Username       string `json:"username"`
-	RemoteAddr     string `json:"remote_addr"`
-	SubscriptionID string `json:"subscription"` // The id header of SUBSCRIBE.
-	Ack            string `json:"ack"`
-	Unacked        int    `json:"unacked"`
+	ConnectionID    string `json:"connection"` // The connection's ID.
+	Node            string `json:"node"`
+	ClientID        string `json:"client_id"`
+	Username        string `json:"username"`
+	ConnectClientID string `json:"connect_client_id"`
+	RemoteAddr      string `json:"remote_addr"`
+	SubscriptionID  string `json:"subscription"` // The id header of SUBSCRIBE.
+	Ack             string `json:"ack"`
+	Unacked         int    `json:"unacked"`
 	ConsumerOptions
 }
 

@@ -55,7 +55,7 @@ func TestWebUI(t *testing.T) {
 	for _, text := range []string{"one", "two", "three"} {
 		sender.SendFrameWithReceipt(rig.Send("/queue/shown", text, "content-type", "text/plain"))
 	}
-	sessionSubscriber := rig.Connect(t, srv.TCPAddr, "login", "browser")
+	sessionSubscriber := rig.Connect(t, srv.TCPAddr, "login", "browser", "client-id", "tab-7 "+htmlInjectionTexts[1])
 	sessionSubscriber.Subscribe("1", "/queue/news-user1", "ack", "client")
 	sender.SendFrameWithReceipt(rig.Send("/queue/news-user1", "headline"))
 	sessionSubscriber.ExpectMessage("headline")

@@ -50,3 +50,21 @@ func TestFailedLoginNamesKnownUser(t *testing.T) {
 		}
 	}
 }
+
+// TestClientIDIsShown checks that the client-id tells the programs of one user apart, and is safe to print.
+func TestClientIDIsShown(t *testing.T) {
+	t.Parallel()
+	n := &node{testserver.Start(t, "--auth-mode", "users", "--auth-users-file", rig.WriteFile(t, "users", "ann:"+hashPassword(t)+"\n"),
+		"--authz-policy", rig.WriteFile(t, "policy.csv", "p, ann, *, >, *, allow\np, Billing-2, *, >, *, deny\n")), t}
+	for _, clientID := range []string{"Billing-2", "\x1b[2J\t\u202e" + strings.Repeat("x", 2_000)} {
+		rig.Connect(t, n.TCPAddr, "login", "ann", "passcode", "password", "client-id", clientID).Subscribe("1", "/queue/a")
+	}
+	n.waitForOutput("connections ls", ` ann +Billing-2 `, ` ann +\?\[2J\?\?x{58}\.\.\. `)
+	n.waitForOutput("queues show a", ` ann +Billing-2 `)
+	n.waitForOutput("connections ls --output json", `"connect_client_id": ?"\?\[2J\?.x{504}"`)
+	ids, _ := n.listConnections("--search", "billing")
+	if len(ids) != 1 {
+		t.Fatalf("got the connections %v, want one", ids)
+	}
+	n.waitForOutput("connections show "+ids[0], `"connect_client_id": "Billing-2"`)
+}

@@ -17,7 +17,7 @@ import (
 type ConnectionQuery struct {
 	AllNodes bool   // If true, list the sessions of all nodes instead of only this node.
 	ID       string // Selects the session with this ID.
-	Search   string // Case-insensitive substring of the ID, session, login, address or a subscribed destination.
+	Search   string // Case-insensitive substring of the ID, session, login, client-id, address or a destination.
 	Queue    string // Selects the consumers of this queue, named without its prefix.
 	Topic    string // Selects the subscribers of this topic, named without its prefix.
 	// DurableID selects the clients that are attached to this durable subscription.
@@ -111,7 +111,7 @@ func (q ConnectionQuery) matches(c *adminapi.Connection, search string) bool {
 	if q.DurableID != "" && !slices.ContainsFunc(c.Subscriptions, func(s adminapi.Subscription) bool { return s.DurableID == q.DurableID }) {
 		return false
 	}
-	for _, text := range []string{c.ID, c.ClientID, c.Username, c.RemoteAddr} {
+	for _, text := range []string{c.ID, c.ClientID, c.Username, c.ConnectClientID, c.RemoteAddr} {
 		if strings.Contains(strings.ToLower(text), search) {
 			return true
 		}
@@ -128,7 +128,7 @@ func (q ConnectionQuery) Subscribers(connections []adminapi.Connection) []admina
 			if q.Queue != "" && consumesQueue(s, q.Queue) || q.DurableID != "" && s.DurableID == q.DurableID {
 				list = append(list, adminapi.QueueSubscriber{
 					ConnectionID: c.ID, Node: c.Node, ClientID: c.ClientID, Username: c.Username, RemoteAddr: c.RemoteAddr,
-					SubscriptionID: s.ID, Ack: s.Ack, Unacked: s.Unacked, ConsumerOptions: s.ConsumerOptions,
+					ConnectClientID: c.ConnectClientID, SubscriptionID: s.ID, Ack: s.Ack, Unacked: s.Unacked, ConsumerOptions: s.ConsumerOptions,
 				})
 			}
 		}

@@ -57,7 +57,7 @@ paths:
       summary: List connections
       parameters:
         - {name: scope, in: query, description: Set to cluster to list the connections of all nodes, schema: {type: string}}
-        - {name: search, in: query, description: "Text to find in the connection ID, session header, user name, client address or subscribed destinations", schema: {type: string}}
+        - {name: search, in: query, description: "Text to find in the connection ID, session header, user name, client-id, client address or subscribed destinations", schema: {type: string}}
         - {name: queue, in: query, description: "List only the consumers of this queue. Use the queue name, such as orders.eu.", schema: {type: string}}
         - {name: topic, in: query, description: "List only the subscribers of this topic. Use the topic name, such as prices.eur.", schema: {type: string}}
         - {name: durable_id, in: query, description: List only the clients that are attached to the durable subscription with this ID, schema: {type: string}}
@@ -746,6 +746,7 @@ components:
         node: {type: string}
         client_id: {type: string, description: The session header of the CONNECTED frame}
         username: {type: string, description: "The authenticated identity, or else the login header of the CONNECT frame"}
+        connect_client_id: {type: string, description: "The client-id header of the CONNECT frame, or empty. It is not verified. It is cut off after 512 bytes, and question marks replace control characters."}
         remote_addr: {type: string}
         version: {type: string, description: The STOMP version}
         transport: {type: string, description: "tcp, tls, ws, wss, sockjs or local"}
@@ -895,6 +896,7 @@ components:
         node: {type: string}
         client_id: {type: string}
         username: {type: string}
+        connect_client_id: {type: string}
         remote_addr: {type: string}
         subscription: {type: string}
         ack: {type: string}

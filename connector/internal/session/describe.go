@@ -8,6 +8,7 @@ import (
 	"github.com/natstomp/natstomp/bridge/stream"
 	"github.com/natstomp/natstomp/connector/adminapi"
 	"github.com/natstomp/natstomp/connector/frame"
+	"github.com/natstomp/natstomp/connector/internal/clienterr"
 	"github.com/natstomp/natstomp/router"
 )
 
@@ -36,8 +37,8 @@ func (c *Conn) Describe() (adminapi.Connection, bool) {
 	return adminapi.Connection{
 		ID: c.id, ClientID: c.identity.sessionID, Username: c.identity.shownLogin, RemoteAddr: c.netConn.RemoteAddr().String(),
 		Version: c.version.String(), Transport: c.transport.String(), ConnectedAt: c.identity.connectedAt,
-		Subscriptions: subs,
-		PendingBytes:  c.outbox.bufferedBytes(), PendingReceipts: c.receipts.len(), Unacked: c.credit.unackedCount,
+		ConnectClientID: clienterr.Printable(c.identity.clientID), Subscriptions: subs,
+		PendingBytes: c.outbox.bufferedBytes(), PendingReceipts: c.receipts.len(), Unacked: c.credit.unackedCount,
 		FramesIn: trafficTotal(c.traffic.framesReceived[:]), FramesOut: trafficTotal(c.traffic.framesSent[:]),
 		BytesIn: c.traffic.bytesIn.Load(), BytesOut: c.traffic.bytesOut.Load(),
 	}, true

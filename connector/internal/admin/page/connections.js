@@ -30,7 +30,10 @@ function withRates(c, previous) {
 }
 
 const columns = (showNode) => [
-  { title: "User", key: "username", ascending: true, cell: loginName, detail: (c) => h("small", { class: "narrow-screen-only" }, c.remote_addr) },
+  { title: "User", key: "username", ascending: true, cell: loginName, detail: (c) => [
+    h("small", { class: "narrow-screen-only" }, c.remote_addr),
+    c.connect_client_id && h("small", { class: "wide-screen-only", title: `Client ID: ${c.connect_client_id}` }, c.connect_client_id),
+  ] },
   { title: "Client address", width: "9.5rem", wideScreenOnly: true, cell: (c) => c.remote_addr },
   { title: "Protocol", width: "4.75rem", wideScreenOnly: true, tooltip: "Transport and STOMP version", cell: (c) => `${c.transport} ${c.version}` },
   showNode && { title: "Node", key: "node", ascending: true, width: "5.5rem", wideScreenOnly: true, isName: true, cell: (c) => c.node },
@@ -100,7 +103,7 @@ export function connectionListView(query) {
   createGrid();
   const polling = startPolling(3000, refresh, showError);
   const element = page({ title: "Connections", subtitle: "Sort by Unacked to find stuck consumers, or by Send buffer to find slow subscribers." }, banners, card({
-    note: [searchInput("Search by user, address, ID or destination", state.search, (text) => { state.search = text; resetList(); }), totalLabel],
+    note: [searchInput("Search by user, client ID, address or destination", state.search, (text) => { state.search = text; resetList(); }), totalLabel],
     actions: checkbox("All nodes", state.scope === "cluster", (isChecked) => { state.scope = isChecked ? "cluster" : "node"; createGrid(); resetList(); }),
   }, gridContainer));
   return { element, dispose: polling.stop };
@@ -142,7 +145,8 @@ const renderConnection = (c) => [
   ]),
   card({ title: "Subscriptions" }, table({ label: "Subscriptions", columns: subscriptionColumns, rows: c.subscriptions, emptyText: "This connection has no subscriptions." })),
   h("div", { class: "columns" },
-    card({ title: "Client" }, definitionList([["Address", c.remote_addr], ["Protocol", `${c.transport}, STOMP ${c.version}`], ["Connected at", formatTime(c.connected_at, "date")]])),
+    card({ title: "Client" }, definitionList([["Client ID", c.connect_client_id], ["Address", c.remote_addr],
+      ["Protocol", `${c.transport}, STOMP ${c.version}`], ["Connected at", formatTime(c.connected_at, "date")]])),
     card({ title: "Session" }, definitionList([["Node", c.node], ["Connection ID", c.id], ["Session header", c.client_id === c.id ? "" : c.client_id],
       ["Waiting for NATS", pluralize(c.pending_receipts, "frame")]]))),
 ];

@@ -7,6 +7,7 @@ import { table } from "./table.js";
 
 const columns = [
   { title: "User", class: "name", cell: loginName },
+  { title: "Client ID", class: "wraps", cell: (r) => r.connect_client_id, isUsed: (r) => r.connect_client_id },
   { title: "Client address", cell: (r) => r.remote_addr },
   { title: "Node", wideScreenOnly: true, cell: (r) => r.node },
   { title: "Ack mode", wideScreenOnly: true, cell: (r) => r.ack },

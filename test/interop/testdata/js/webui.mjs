@@ -114,6 +114,17 @@ await step("injection attempts in logins", page, async () => {
   assert.deepEqual(await searchList(page, "connections", "hostile ", task.texts.length), task.texts.map((text) => `hostile ${text}`).sort());
 });
 
+await step("client IDs", page, async () => {
+  const clientID = `tab-7 ${task.texts[1]}`;
+  await page.goto(`${task.address}/stomp#/queues/news-user1`);
+  await waitForText(page, "td", clientID);
+  await page.goto(`${task.address}/stomp#/connections?search=tab-7`);
+  await waitForText(page, ".total", /^1 connection$/);
+  await waitForText(page, ".grid small", clientID);
+  await page.locator(".grid tbody a").click();
+  await waitForText(page, "dd", clientID);
+});
+
 await step("injection attempts in destinations", page, async () => {
   assert.deepEqual(await searchList(page, "queues", "hostile.", task.tokens.length), task.tokens.map((token) => `hostile.${token}`).sort());
   assert.deepEqual(await searchList(page, "topics", "/hostile/", task.tokens.length), task.tokens.map((token) => `/topic/hostile/${token}`).sort());
@@ -212,6 +223,9 @@ await step("policy view", page, async () => {
   await page.keyboard.press("Enter");
   await waitForText(page, ".verdict", /^AllowedNo policy is configured/);
   await waitForText(page, ".page-header", "all actions are allowed");
+  await typeInto(page.getByLabel("Destination"), "/queue/orders,/topic/news");
+  await page.keyboard.press("Enter");
+  await waitForText(page, ".banner", "Note: for /topic/news, no policy is configured");
 });
 
 await step("configuration", page, async () => {

@@ -1,6 +1,7 @@
 package admin
 
 import (
+	"cmp"
 	"encoding/json"
 	"fmt"
 	"io"
@@ -51,7 +52,7 @@ number of bytes that are waiting to be written to the client.`,
 		Args: cli.MaxArgs(0),
 	}
 	c.Flags().BoolVar(&allNodes, "cluster", false, "list the connections of all nodes")
-	c.Flags().StringVar(&searchText, "search", "", "list only connections whose ID, session name, user, address or subscribed destination contains this `text`")
+	c.Flags().StringVar(&searchText, "search", "", "list only connections whose ID, session name, user, client-id, address or subscribed destination contains this `text`")
 	c.Flags().StringVar(&sortKey, "sort", "connected_at", "sort `key`: connected_at, username, node, unacked, pending_bytes, bytes_in or bytes_out")
 	c.Flags().IntVar(&limit, "limit", 1_000, "maximum `number` of connections to list, up to 10000")
 	c.Flags().IntVar(&offset, "offset", 0, "`number` of connections to skip")
@@ -81,12 +82,21 @@ func printConnectionTable(w io.Writer, connections []adminapi.Connection, showNo
 		}
 		return ""
 	}
-	table.Row("ID\tSESSION\tADDRESS\tTRANSPORT\tSTOMP\tAGE\tSUBSCRIPTIONS\tPENDING\tUNACKED" + formatNodeCell("NODE"))
+	table.Row("ID\tSESSION\tCLIENT-ID\tADDRESS\tTRANSPORT\tSTOMP\tAGE\tSUBSCRIPTIONS\tPENDING\tUNACKED" + formatNodeCell("NODE"))
 	for _, conn := range connections {
-		table.Rowf("%s\t%s\t%s\t%s\t%s\t%s\t%d\t%d\t%d%s", conn.ID, conn.ClientID, conn.RemoteAddr, conn.Transport, conn.Version,
-			formatAge(conn.ConnectedAt, now), len(conn.Subscriptions), conn.PendingBytes, conn.Unacked, formatNodeCell(conn.Node))
+		table.Rowf("%s\t%s\t%s\t%s\t%s\t%s\t%s\t%d\t%d\t%d%s", conn.ID, conn.ClientID, formatClientID(conn.ConnectClientID), conn.RemoteAddr,
+			conn.Transport, conn.Version, formatAge(conn.ConnectedAt, now), len(conn.Subscriptions), conn.PendingBytes, conn.Unacked, formatNodeCell(conn.Node))
 	}
 	return table.Flush()
+}
+
+// formatClientID formats a client-id for a table. It shortens a long one, which would otherwise widen every row.
+func formatClientID(id string) string {
+	const maxLength = 64
+	if characters := []rune(id); len(characters) > maxLength {
+		id = string(characters[:maxLength]) + "..."
+	}
+	return cmp.Or(sanitizeForTerminal(id), "-")
 }
 
 // requireConnectionIDArg requires exactly one argument, the ID of a connection.

@@ -125,13 +125,14 @@ func printQueueDetails(w io.Writer, q *adminapi.QueueDetail, now time.Time) erro
 // printConsumerTable adds one row per consumer to table. If showOptions is set, it
 // adds the columns that matter only on a dispatched queue.
 func printConsumerTable(table cli.Table, consumers []adminapi.QueueSubscriber, showOptions bool) {
-	header := "\nUNACKED\tACK\tCONNECTION\tUSER\tADDRESS\tNODE\tSUBSCRIPTION"
+	header := "\nUNACKED\tACK\tCONNECTION\tUSER\tCLIENT-ID\tADDRESS\tNODE\tSUBSCRIPTION"
 	if showOptions {
 		header += "\tPRIORITY\tEXCLUSIVE\tSELECTOR"
 	}
 	table.Row(header)
 	for _, c := range consumers {
-		row := fmt.Sprintf("%d\t%s\t%s\t%s\t%s\t%s\t%s", c.Unacked, c.Ack, c.ConnectionID, sanitizeForTerminal(c.Username), c.RemoteAddr, c.Node, sanitizeForTerminal(c.SubscriptionID))
+		row := fmt.Sprintf("%d\t%s\t%s\t%s\t%s\t%s\t%s\t%s", c.Unacked, c.Ack, c.ConnectionID, sanitizeForTerminal(c.Username),
+			formatClientID(c.ConnectClientID), c.RemoteAddr, c.Node, sanitizeForTerminal(c.SubscriptionID))
 		if showOptions {
 			exclusive := "-"
 			if c.IsExclusive {

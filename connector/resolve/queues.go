@@ -171,12 +171,21 @@ func DeclaredQueueRoute(r *router.Router, name string) (router.Route, error) {
 // QueueRoute returns the route of a queue, given its destination or its channel. It returns an error if name is not a
 // valid queue.
 func QueueRoute(r *router.Router, name string) (router.Route, error) {
-	if queueName, ok := strings.CutPrefix(name, "/queue/"); ok || !strings.HasPrefix(name, "/") {
+	destination := name
+	if !strings.HasPrefix(name, "/") {
+		destination = "/queue/" + name
+	}
+	// The parser below would describe these mistakes as those of a SEND.
+	switch route, err := r.Parse(destination, router.Match); {
+	case strings.Contains(name, ","):
+		return router.Route{}, fmt.Errorf("%q is a list, but the name of one queue is required", name)
+	case err == nil && route.Pattern != router.Queues:
+		return router.Route{}, fmt.Errorf("%s is not a queue", name)
+	case route.Wildcard || strings.ContainsAny(name, "*>") || err != nil && strings.Contains(name, "#"):
+		return router.Route{}, fmt.Errorf("%q has a wildcard, but the name of one queue is required", name)
+	}
+	if queueName, ok := strings.CutPrefix(destination, "/queue/"); ok {
 		return r.ParseQueueName(queueName)
 	}
-	route, err := r.Parse(name, router.Send)
-	if err == nil && route.Pattern != router.Queues {
-		err = fmt.Errorf("%s is not a queue", name)
-	}
-	return route, err
+	return r.Parse(name, router.Send)
 }

@@ -106,6 +106,8 @@ func (o *Operator) findDurable(ctx context.Context, id string) (*storedtopic.Dur
 	if channel, isVirtual := o.cfg.Env.Router.VirtualQueueChannel(id); isVirtual {
 		consumer := storedtopic.VirtualQueueConsumer(channel)
 		matches = func(key storedtopic.DurableKey) bool { return key.Consumer == consumer }
+	} else if strings.ContainsAny(id, "*>#,/") {
+		return nil, badRequestError("%q is not the ID of one subscription: use an ID from 'natstomp subscriptions ls'", id)
 	}
 	s, err := o.bridge.StoredTopics.LookUpDurable(ctx, matches)
 	return &s, mapDurableError(id, err)

@@ -68,7 +68,7 @@ func (e Explainer) Explain(r Request) (Explanation, error) {
 	switch {
 	case loginErr != nil:
 		if err == nil || errors.Is(err, errDenied) {
-			v.notef("if the client could log in: %s", v.result.Reason)
+			v.notef("apart from the login, %s", v.result.Reason)
 		}
 		v.result.Explanation = authz.Explanation{Reason: "login rejected: " + loginErr.Error()}
 	case err != nil && !errors.Is(err, errDenied):

@@ -253,7 +253,7 @@ func TestExplainSaysWhatItCannotKnow(t *testing.T) {
 	}, users...)
 	for want, flags := range map[string][]string{
 		`^allowed(?s:.*)note: the roles in the client's JWT are unknown`:                                 jwtFlags(t),
-		`^denied: login rejected: "bob" is not in the users file(?s:.*)could log in: line 1 allows`:      users,
+		`^denied: login rejected: "bob" is not in the users file(?s:.*)the login, line 1 allows`:         users,
 		`^allowed(?s:.*)note: "bob" is not in the users file, .* only with a certificate`:                certificates,
 		`^allowed(?s:.*)note: the subscription gets no messages from /topic/a, which the client may not`: nil,
 	} {

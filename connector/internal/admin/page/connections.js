@@ -103,7 +103,7 @@ export function connectionListView(query) {
   createGrid();
   const polling = startPolling(3000, refresh, showError);
   const element = page({ title: "Connections", subtitle: "Sort by Unacked to find stuck consumers, or by Send buffer to find slow subscribers." }, banners, card({
-    note: [searchInput("Search by user, client ID, address or destination", state.search, (text) => { state.search = text; resetList(); }), totalLabel],
+    note: [searchInput("Search by user, address, ID or destination", state.search, (text) => { state.search = text; resetList(); }), totalLabel],
     actions: checkbox("All nodes", state.scope === "cluster", (isChecked) => { state.scope = isChecked ? "cluster" : "node"; createGrid(); resetList(); }),
   }, gridContainer));
   return { element, dispose: polling.stop };

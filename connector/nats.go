@@ -262,7 +262,7 @@ func (s *Server) startBridge(ctx, serverCtx context.Context) error {
 		ApplyTimeout: s.cfg.NATS.PublishTimeout,
 	})
 	s.backups = s.newBackupNode()
-	s.env.Backend = backend.New(s.bridge, s.redoLog, b)
+	s.env.Backend, s.env.Watches = backend.New(s.bridge, s.redoLog, b), &s.bridge.Queues.Watches
 	err = s.adminService.Attach(b, s.bridge, s.redoLog, s.nodeGroup)
 	if err == nil {
 		err = s.bridge.Start(ctx)

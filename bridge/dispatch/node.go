@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"log/slog"
 	"maps"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -134,6 +135,8 @@ type notice struct {
 	// CreatedAt, when the JetStream consumer was created.
 	Postponed string    `json:"postponed,omitempty"`
 	CreatedAt time.Time `json:"created_at,omitzero"`
+	// Unseen maps ack subjects to the counts for SetUnseenCount.
+	Unseen map[string]uint64 `json:"unseen,omitempty"`
 }
 
 // New returns a Node. Call Start before using it.
@@ -218,6 +221,9 @@ func (n *Node) handleNotice(m *nats.Msg) {
 	var received notice
 	if json.Unmarshal(m.Data, &received) != nil || received.Node == n.id {
 		return
+	}
+	for ackSubject, count := range received.Unseen {
+		n.SetUnseenCount(ackSubject, count)
 	}
 	if received.Node != "" {
 		n.hasSeenPeer.Store(true)
@@ -412,6 +418,22 @@ func (n *Node) SetUnseenCount(ackSubject string, count uint64) {
 		clear(n.unseenCounts) // The forgotten messages will be flagged as redelivered, which is always allowed.
 	}
 	n.unseenCounts[newMessageID(&info)] = count
+}
+
+// AnnounceUnseen records on all nodes that these deliveries, which are about to be requeued, have not reached a client.
+// If the notice comes too late for a node, its subscriptions flag the messages as redelivered.
+func (n *Node) AnnounceUnseen(ackSubjects []string) {
+	for chunk := range slices.Chunk(ackSubjects, maxAcksPerRequest) {
+		counts := make(map[string]uint64, len(chunk))
+		for _, ackSubject := range chunk {
+			info, _ := message.ParseAckSubject(ackSubject)
+			counts[ackSubject] = n.TakeUnseenCount(&info) + 1
+			n.SetUnseenCount(ackSubject, counts[ackSubject])
+		}
+		if !n.isAlone() {
+			n.publish(noticeSubject, "", notice{Node: n.id, Unseen: counts})
+		}
+	}
 }
 
 // TakeUnseenCount returns and forgets how many earlier deliveries of a message are known not to have reached a client.

@@ -53,6 +53,9 @@ type Config struct {
 // Manager tracks the queues known to this node, creates them on first use and deletes them when they expire. Its
 // methods are safe for concurrent use.
 type Manager struct {
+	// Watches receives the events of all queues on this node, including session queues and those of virtual topics.
+	Watches Watches
+
 	cfg                  Config
 	table                *table
 	usageTracker         *usageTracker

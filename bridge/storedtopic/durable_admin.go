@@ -88,8 +88,8 @@ func consumerError(action string, key DurableKey, err error) error {
 
 // BrowseDurable delivers the backlog of s to r without consuming it, and skips the messages that the subscription would
 // skip. JetStream does not tell which messages were acked out of order. Those are delivered too.
-// The caller must call Stop on the result.
-func (m *Manager) BrowseDurable(s *Durable, opts message.DeliveryOptions, r stream.BrowseReceiver) (_ *stream.Browser, err error) {
+// Messages before firstSeq are skipped. The caller must call Stop on the result.
+func (m *Manager) BrowseDurable(s *Durable, firstSeq uint64, opts message.DeliveryOptions, r stream.BrowseReceiver) (_ *stream.Browser, err error) {
 	if opts.Selector, err = selector.Parse(s.Selector); err != nil {
 		return nil, fmt.Errorf("parsing the selector of consumer %s: %w", s.Consumer, err)
 	}
@@ -97,7 +97,7 @@ func (m *Manager) BrowseDurable(s *Durable, opts message.DeliveryOptions, r stre
 		opts.Destination = s.Destination()
 	}
 	return stream.Browse(stream.BrowseConfig{
-		Client: m.cfg.Streams, Router: m.cfg.Router, Stream: s.Stream, Filters: s.filters, FirstSequence: s.firstSeq,
+		Client: m.cfg.Streams, Router: m.cfg.Router, Stream: s.Stream, Filters: s.filters, FirstSequence: max(s.firstSeq, firstSeq),
 		DeliveryOptions: opts.ForRoute(s.Topic), Receiver: r,
 	})
 }

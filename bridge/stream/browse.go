@@ -116,6 +116,10 @@ func (r *Browser) Stop(func() []Delivery) {
 	<-r.done
 }
 
+// LastSequence returns the stream's last sequence at the time when browsing started, or 0 if the stream did not exist.
+// Call it only after Stop.
+func (r *Browser) LastSequence() uint64 { return r.cursor.lastSeq }
+
 func (r *Browser) run() {
 	defer close(r.done)
 	if err := r.browse(); err != nil && !errors.Is(err, ErrStopped) {

@@ -112,6 +112,19 @@ func (c *Client) ScanWhile(ctx context.Context, streamName, subject string, firs
 	return err
 }
 
+// CountFrom returns the number of a subject's messages from firstSeq on. The stream must allow Direct Get.
+func CountFrom(ctx context.Context, b *broker.Broker, streamName, subject string, firstSeq uint64) (count uint64, err error) {
+	ctx, cancel := context.WithTimeout(ctx, scanRequestTimeout)
+	defer cancel()
+	request := BatchRequest{Sequence: firstSeq, Subject: subject, MaxMessages: 1, MaxBytes: MaxPageBytes}
+	_, err = GetBatch(ctx, b, streamName, request, math.MaxUint64, func(m *nats.Msg, _ uint64, _ time.Time) (err error) {
+		count, err = strconv.ParseUint(message.LastHeaderValue(m.Header, "Nats-Num-Pending"), 10, 64)
+		count++
+		return err
+	})
+	return count, err
+}
+
 // BatchRequest is the body of a batched Direct Get request (NATS ADR-31). The server sends the messages to the reply
 // inbox one by one.
 type BatchRequest struct {

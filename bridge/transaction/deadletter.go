@@ -213,7 +213,11 @@ func (l *Log) moveDeadLetterBatch(batch []DeadLetter) {
 		}
 		return
 	}
-	for _, deadLetter := range preparedDeadLetters {
+	for i, deadLetter := range preparedDeadLetters {
+		if err == nil && deadLetter.SourceRoute.Pattern == router.Queues {
+			event := queue.Event{Kind: queue.DeadLettered, Reason: deadLetter.Reason.String()}
+			l.recordMove(deadLetter.SourceRoute.Channel, event, tx.Acks[i], &tx.Sends[i])
+		}
 		l.finishMove(deadLetter, err)
 	}
 }

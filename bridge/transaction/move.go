@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"time"
 
 	"github.com/nats-io/nats.go"
@@ -11,6 +12,7 @@ import (
 
 	"github.com/natstomp/natstomp/bridge"
 	"github.com/natstomp/natstomp/bridge/message"
+	"github.com/natstomp/natstomp/bridge/queue"
 	"github.com/natstomp/natstomp/bridge/stream"
 	"github.com/natstomp/natstomp/router"
 )
@@ -18,10 +20,16 @@ import (
 // ErrNoSource means that the queue from which messages should be moved does not exist.
 var ErrNoSource = errors.New("source queue not found")
 
+// ErrTooDeep means that a chosen message is beyond Selection.MaxDepth. Nothing has been moved.
+var ErrTooDeep = errors.New("too many messages are ahead of a chosen message")
+
 // Selection says which messages to move. The zero value selects all that are in the queue when the move starts.
 type Selection struct {
 	// IDs, if not empty, selects only these messages. They must be distinct.
 	IDs []stream.MessageID
+	// MaxDepth, if positive, limits how many other messages may be ahead of the messages in IDs. A move has to fetch
+	// and requeue all of them.
+	MaxDepth int
 	// Limit, if positive, is the maximum number of messages to move.
 	Limit int
 	// Until, if not zero, excludes the messages that were stored after it. See MoveResult.Until.
@@ -96,6 +104,9 @@ func (l *Log) moveFrom(ctx context.Context, selection Selection, sources ...*mov
 		if errors.Is(err, jetstream.ErrStreamNotFound) {
 			continue
 		}
+		if err == nil {
+			err = m.checkDepth(selection.MaxDepth)
+		}
 		if err != nil {
 			return result, fmt.Errorf("opening queue %s: %w", source.channel, err)
 		}
@@ -119,19 +130,24 @@ func (l *Log) moveFrom(ctx context.Context, selection Selection, sources ...*mov
 	return result, err
 }
 
-// commitMove commits a transaction that acks the original messages and sends their copies. The acks and the sends are
-// in the same order. It returns the number of moved messages. After an error, it also returns the originals to requeue.
+// commitMove commits a transaction that acks the original messages in the queue channel and sends their copies. The
+// acks and the sends are in the same order. It returns the number of moved messages. After an error, it also returns
+// the originals to requeue.
 //
 // If the transaction fails, commitMove tries each half separately. It thus fills the target as far as possible, and
 // skips only those messages that another transaction has moved, for example a crashed node's transaction.
-func (l *Log) commitMove(tx Transaction) (movedCount int, unmoved []stream.Delivery, err error) {
+func (l *Log) commitMove(channel string, tx Transaction) (movedCount int, unmoved []stream.Delivery, err error) {
+	event := queue.Event{Kind: queue.Moved}
 	if tx.isMove {
 		err = l.commitWithRecord(tx)
 	} else {
-		err = l.commitDeadLetters(tx)
+		event, err = queue.Event{Kind: queue.DeadLettered, Reason: ReasonExpired.String()}, l.commitDeadLetters(tx)
 	}
 	switch {
 	case err == nil:
+		for i, d := range tx.Acks {
+			l.recordMove(channel, event, d, &tx.Sends[i])
+		}
 		return len(tx.Acks), nil, nil
 	case errors.Is(err, ErrCommitInDoubt):
 		// The transaction may have been committed, so the messages must not be requeued. If it was not committed,
@@ -143,11 +159,19 @@ func (l *Log) commitMove(tx Transaction) (movedCount int, unmoved []stream.Deliv
 		return 0, tx.Acks, err
 	}
 	first, second := splitMove(tx)
-	if movedCount, unmoved, err = l.commitMove(first); err != nil {
+	if movedCount, unmoved, err = l.commitMove(channel, first); err != nil {
 		return movedCount, append(unmoved, second.Acks...), err
 	}
-	secondCount, unmoved, err := l.commitMove(second)
+	secondCount, unmoved, err := l.commitMove(channel, second)
 	return movedCount + secondCount, unmoved, err
+}
+
+// recordMove completes e and reports it to the watches of the queue channel, from which d has been moved.
+func (l *Log) recordMove(channel string, e queue.Event, d stream.Delivery, send *bridge.Send) {
+	if watches := &l.cfg.Bridge.Queues.Watches; watches.IsWatched(channel) {
+		e.Delivery, e.Target, e.Copy = d, send.Route.Channel, &nats.Msg{Header: maps.Clone(send.StoredHeaders), Data: send.Body}
+		watches.Record(channel, e)
+	}
 }
 
 // splitMove splits a transaction of commitMove in half. The transaction has either no deduplication IDs, or one for

@@ -87,6 +87,22 @@ func (m *mover) open(ids []stream.MessageID) error {
 	return nil
 }
 
+// checkDepth returns ErrTooDeep if more than maxDepth messages that are not chosen precede the last chosen one.
+func (m *mover) checkDepth(maxDepth int) error {
+	maxCount := uint64(maxDepth + len(m.chosen))
+	if maxDepth <= 0 || len(m.chosen) == 0 || m.lastSeq < m.stream.State.FirstSeq+maxCount {
+		return nil
+	}
+	// The sequences have gaps where messages were acked, so the messages must be counted.
+	return m.log.cfg.Bridge.Streams.Retry(func(ctx context.Context) error {
+		laterCount, err := stream.CountFrom(ctx, m.log.cfg.Broker, m.consumer.Stream, m.consumer.Config.FilterSubject, m.lastSeq+1)
+		if err == nil && m.consumer.NumPending+uint64(m.consumer.NumAckPending) > maxCount+laterCount {
+			err = ErrTooDeep
+		}
+		return err
+	})
+}
+
 // run moves the selected messages, and adds to m.result.
 func (m *mover) run(ctx context.Context) error {
 	if m.wantedCount() == 0 {
@@ -103,11 +119,12 @@ func (m *mover) run(ctx context.Context) error {
 		err := m.moveDelayed(ctx)
 		m.err = errors.Join(m.err, err)
 	}
-	// No client has seen these deliveries, so this node's subscriptions need not flag the next ones as redelivered.
-	for _, d := range m.passedOver {
-		info, _ := message.ParseAckSubject(d.Reply)
-		m.log.cfg.Bridge.Dispatch.SetUnseenCount(d.Reply, m.log.cfg.Bridge.Dispatch.TakeUnseenCount(&info)+1)
+	// No client has seen these deliveries, so the next ones need not be flagged as redelivered.
+	ackSubjects := make([]string, len(m.passedOver))
+	for i, d := range m.passedOver {
+		ackSubjects[i] = d.Reply
 	}
+	m.log.cfg.Bridge.Dispatch.AnnounceUnseen(ackSubjects)
 	return errors.Join(m.err, m.log.cfg.Bridge.Streams.Requeue(m.passedOver))
 }
 
@@ -205,7 +222,7 @@ func (m *mover) moveBatch(msgs []*nats.Msg, fetchedAt time.Time) {
 		tx.DedupIDs = dedupIDs
 	}
 	if len(tx.Acks) > 0 {
-		movedCount, unmoved, err := m.log.commitMove(tx)
+		movedCount, unmoved, err := m.log.commitMove(m.channel, tx)
 		m.result.MovedCount += movedCount
 		m.log.cfg.Bridge.Queues.CountRemoved(m.channel, uint64(movedCount))
 		m.passedOver, m.err = append(m.passedOver, unmoved...), err

@@ -25,25 +25,37 @@ import (
 // second time. It also skips messages that were sent directly to the dead-letter queue, and those whose queue is now a
 // session queue. In all other respects it behaves like Move.
 func (l *Log) Redrive(ctx context.Context, channel string, selection Selection) (MoveResult, error) {
+	channels, origin, err := l.RedriveSources(channel)
+	if err != nil {
+		return MoveResult{}, err
+	}
+	var sources []*moveSource
+	for _, source := range channels {
+		sources = append(sources, l.deadLetterSource(source, origin))
+	}
+	return l.moveFrom(ctx, selection, sources...)
+}
+
+// RedriveSources returns the channels of the queues in which Redrive looks for dead letters. They need not exist.
+// origin is the channel of the queue that those dead letters must have come from, or empty for any queue.
+func (l *Log) RedriveSources(channel string) (sources []string, origin string, err error) {
 	var arguments queue.Arguments
 	if s, err := l.cfg.Bridge.Streams.FindStream(queue.StreamName(channel)); err == nil {
 		arguments = queue.ArgumentsOfStream(&s.CachedInfo().Config)
 	} else if !errors.Is(err, jetstream.ErrStreamNotFound) {
-		return MoveResult{}, fmt.Errorf("opening the queue: %w", err)
+		return nil, "", fmt.Errorf("opening the queue: %w", err)
 	}
 	target, hasTarget := l.cfg.Bridge.Queues.DeadLetterTargetOf(channel, arguments)
-	switch {
+	switch ownDLQ := router.DeadLetterPrefix + channel; {
 	case router.IsDeadLetterChannel(channel):
-		return l.moveFrom(ctx, selection, l.deadLetterSource(channel, strings.TrimPrefix(channel, router.DeadLetterPrefix)))
+		return []string{channel}, strings.TrimPrefix(channel, router.DeadLetterPrefix), nil
 	case !hasTarget:
-		return l.moveFrom(ctx, selection, l.deadLetterSource(channel, ""))
+		return []string{channel}, "", nil
+	case target == "" || target == ownDLQ:
+		return []string{ownDLQ}, channel, nil
+	default:
+		return []string{ownDLQ, target}, channel, nil
 	}
-	ownDLQ := router.DeadLetterPrefix + channel
-	sources := []*moveSource{l.deadLetterSource(ownDLQ, channel)}
-	if target != "" && target != ownDLQ {
-		sources = append(sources, l.deadLetterSource(target, channel))
-	}
-	return l.moveFrom(ctx, selection, sources...)
 }
 
 // deadLetterSource returns a moveSource for the queue named by channel. The source selects the dead letters that came

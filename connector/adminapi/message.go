@@ -4,21 +4,80 @@ import "time"
 
 // Message is the JSON form of a message, with the headers that a consumer would see.
 type Message struct {
-	// Position and ID are set only for the messages of a queue. Position is 1 for the oldest message. ID identifies the
-	// message in a move or delete request. It is empty if the queue is bound to an existing stream.
-	Position    int               `json:"position,omitempty"`
-	ID          string            `json:"id,omitempty"`
+	// Queue is the name of the message's queue. It is set only if a request reads several queues.
+	Queue string `json:"queue,omitempty"`
+	// Position is 1 for the oldest message of a queue or a subscription. It is 0 in a live tail and in a QueueEvent.
+	Position int `json:"position,omitempty"`
+	// ID identifies the message in a move or delete request. It is empty for the messages that those cannot choose.
+	ID string `json:"id,omitempty"`
+	// UnackedBy is the consumer that has received the message and has not acked it yet, or nil.
+	UnackedBy   *Consumer         `json:"unacked_by,omitempty"`
 	Destination string            `json:"destination"`
 	Headers     map[string]string `json:"headers"`
 	Body        *string           `json:"body,omitempty"`
 	BinaryBody  []byte            `json:"body_base64,omitempty"` // Set instead of Body if the body is not text.
 }
 
-// MessageList holds the first messages of a queue.
+// Consumer identifies the subscription of a client. Its fields are as in QueueSubscriber.
+type Consumer struct {
+	ConnectionID   string `json:"connection"`
+	Node           string `json:"node"`
+	Username       string `json:"username"`
+	ClientID       string `json:"client_id"`
+	RemoteAddr     string `json:"remote_addr"`
+	SubscriptionID string `json:"subscription"`
+}
+
+// MessageList is one page of the messages that a peek or a search has found, oldest first.
 type MessageList struct {
 	Messages []Message `json:"messages"`
-	HasMore  bool      `json:"more"` // The queue has further messages.
+	// ExaminedCount is the number of messages that this request has read, including those that did not match.
+	ExaminedCount int `json:"examined"`
+	// HasMore is true if there are further messages to examine, even if Messages is empty. NextCursor is then the value
+	// of the parameter "cursor" for the next page.
+	HasMore    bool   `json:"more"`
+	NextCursor string `json:"next,omitempty"`
+	// OfflineStreams lists the streams that a search of all queues could not read.
+	OfflineStreams []string `json:"offline_streams,omitempty"`
+	// UnresponsiveNodes lists the nodes that did not report their unacked messages.
+	UnresponsiveNodes []string `json:"silent_nodes,omitempty"`
 }
+
+// EventsLost is the QueueEvent.Kind that takes the place of events that a watch has missed.
+const EventsLost = "lost"
+
+// QueueEvent is something that has happened to a message of a watched queue.
+type QueueEvent struct {
+	At time.Time `json:"at"`
+	// Kind is "stored", "delivered", "acked", "nacked", "requeued", "dead-lettered", "discarded", "moved" or
+	// EventsLost.
+	Kind string `json:"event"`
+	// Sequence is the message's x-seq header, and ID is as in Message.
+	Sequence uint64 `json:"sequence,omitempty"`
+	ID       string `json:"id,omitempty"`
+	// Consumer is the subscription that has received, acked, nacked or returned the message.
+	Consumer *Consumer `json:"consumer,omitempty"`
+	// Reason says why a message was requeued, dead-lettered or discarded, or why events were lost.
+	Reason string `json:"reason,omitempty"`
+	// Target is the name of the queue to which the message was dead-lettered or moved.
+	Target string `json:"to,omitempty"`
+	// Message is set for the kinds "stored", "delivered", "dead-lettered" and "moved". Its body is truncated at 16 KiB,
+	// and BodyBytes is the full size.
+	Message   *Message `json:"message,omitempty"`
+	BodyBytes int      `json:"size,omitempty"`
+	// LostCount is the number of lost events, which need not have matched the filter. It is 0 if that is unknown.
+	LostCount int `json:"lost,omitempty"`
+}
+
+const (
+	// MaxMessageIDs is the most messages that one request can return, or choose by their IDs.
+	MaxMessageIDs = 1_000
+	// MaxMoveDepth is the most other messages that may be ahead of the messages that a move or a redrive chooses.
+	MaxMoveDepth = 20_000
+	// TooDeepText is the error message for a move or a redrive that exceeds MaxMoveDepth.
+	TooDeepText = "nothing was moved, because more than 20,000 other messages are ahead of a chosen message: " +
+		"try again when those have been consumed, or delete the message and publish a copy"
+)
 
 // RedriveRequest selects the dead letters to move. The zero value selects all of them.
 type RedriveRequest struct {

@@ -62,6 +62,10 @@ func routes(s Server, metrics, perQueueMetrics http.Handler) map[string]http.Han
 		"PATCH /api/v1/queues/{name}": handleChangeQueue(s),
 		"POST /api/v1/messages":       handlePublish(s),
 
+		"GET /api/v1/messages":                   handleList(parseMessageQuery, s.SearchQueues),
+		"GET /api/v1/queues/{name}/dead-letters": handlePeek("name", s.PeekDeadLetters),
+		"GET /api/v1/queues/{name}/events":       limitStreams(handleWatch(s)),
+
 		"POST /api/v1/queues/{name}/move":            handleMove(s),
 		"POST /api/v1/queues/{name}/redrive":         handleRedrive(s),
 		"POST /api/v1/queues/{name}/messages/delete": handleDeleteMessages(s),
@@ -81,7 +85,7 @@ func routes(s Server, metrics, perQueueMetrics http.Handler) map[string]http.Han
 		"GET /api/v1/overview": handleOverview(s),
 		"GET /api/v1/config":   handleSettings(s),
 		"GET /api/v1/topics":   handleList(parseTopicQuery, s.Topics),
-		"GET /api/v1/tail":     handleTail(s),
+		"GET /api/v1/tail":     limitStreams(handleTail(s)),
 
 		"POST /api/v1/backup":  handleBackup(s),
 		"POST /api/v1/restore": handleRestore(s),

@@ -14,7 +14,6 @@ import (
 	"time"
 
 	"github.com/natstomp/natstomp/bridge/warning"
-	"github.com/natstomp/natstomp/connector/adminapi"
 )
 
 // requestTimeout bounds the handling of one API request.
@@ -60,20 +59,6 @@ func handleRemove[N int | uint64](wildcard string, remove func(ctx context.Conte
 	return handleObject(wildcard, func(ctx context.Context, name string) (map[string]N, error) {
 		n, err := remove(ctx, name)
 		return map[string]N{"messages": n}, err
-	})
-}
-
-// The default and the maximum number of messages that a peek returns.
-const defaultMessageLimit, maxMessageLimit = 10, 1_000
-
-// handlePeek is like handleObject, for a request that returns the first messages of a queue or a subscription.
-func handlePeek(wildcard string, peek func(ctx context.Context, name string, limit int) (adminapi.MessageList, error)) http.Handler {
-	return jsonHandler(func(ctx context.Context, r *http.Request) (adminapi.MessageList, error) {
-		limit, err := intParam(r.URL.Query(), "limit", defaultMessageLimit, maxMessageLimit)
-		if err != nil {
-			return adminapi.MessageList{}, err
-		}
-		return peek(ctx, r.PathValue(wildcard), limit)
 	})
 }
 

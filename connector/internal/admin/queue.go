@@ -46,9 +46,6 @@ func handleChangeQueue(s Server) http.Handler {
 	})
 }
 
-// MaxMessageIDs is the maximum number of messages that one request can choose. It is the most that a peek returns.
-const MaxMessageIDs = maxMessageLimit
-
 // maxMoveRequestBytes limits the body of a request that moves or deletes messages.
 const maxMoveRequestBytes = 64 << 10
 

@@ -53,8 +53,14 @@ type Server interface {
 	Queues(ctx context.Context) (adminapi.QueueList, error)
 	// Queue returns a queue and its consumers. The name is the queue's channel or its destination.
 	Queue(ctx context.Context, name string) (adminapi.QueueDetail, error)
-	// PeekMessages returns the first messages of a queue without consuming them.
-	PeekMessages(ctx context.Context, name string, limit int) (adminapi.MessageList, error)
+	// PeekMessages returns a page of a queue's messages without consuming them. PeekDeadLetters does the same for the
+	// dead letters that Redrive would choose from, and SearchQueues for the messages of all queues.
+	PeekMessages(ctx context.Context, name string, q MessageQuery) (adminapi.MessageList, error)
+	PeekDeadLetters(ctx context.Context, name string, q MessageQuery) (adminapi.MessageList, error)
+	SearchQueues(ctx context.Context, q MessageQuery) (adminapi.MessageList, error)
+	// WatchQueue passes the events of a queue to emit, until ctx ends or an error occurs. The first call of emit means
+	// that the watch has begun. emit may block, and is also called without events.
+	WatchQueue(ctx context.Context, name string, filter MessageFilter, emit func([]adminapi.QueueEvent) error) error
 	// PurgeQueue empties a queue, and DeleteQueue also deletes it. Both return the number of messages removed.
 	PurgeQueue(ctx context.Context, name string) (uint64, error)
 	DeleteQueue(ctx context.Context, name string) (uint64, error)
@@ -80,8 +86,8 @@ type Server interface {
 	// DurableSubscription returns a subscription and its attached clients. An id is
 	// adminapi.DurableSubscription.ID, or the name or destination of a virtual-topic queue.
 	DurableSubscription(ctx context.Context, id string) (adminapi.DurableDetail, error)
-	// PeekDurable returns the first messages of a subscription's backlog without consuming them.
-	PeekDurable(ctx context.Context, id string, limit int) (adminapi.MessageList, error)
+	// PeekDurable is like PeekMessages, for the backlog of a subscription.
+	PeekDurable(ctx context.Context, id string, q MessageQuery) (adminapi.MessageList, error)
 	// PurgeDurable discards the backlog of a subscription. lastSeq is 0, or the LastSeq of an earlier result.
 	PurgeDurable(ctx context.Context, id string, lastSeq uint64) (adminapi.DurablePurgeResult, error)
 	// DeleteDurable deletes a subscription that has no attached client, and returns the size of its backlog.

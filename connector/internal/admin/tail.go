@@ -26,7 +26,7 @@ type TailSubscription interface {
 }
 
 const (
-	// maxConcurrentTailRequests is the maximum number of concurrent requests to /api/v1/tail.
+	// maxConcurrentTailRequests is the maximum number of concurrent tails of topics, and of watches of queues.
 	maxConcurrentTailRequests = 32
 	// maxBufferedTailMessages is the number of messages buffered for one client of /api/v1/tail. While the buffer is
 	// full, new messages are skipped and counted.
@@ -46,17 +46,23 @@ type tailResponseLine struct {
 	SkippedMessages  uint64    `json:"skipped"` // Messages skipped since the previous line because the client was slow.
 }
 
-// handleTail streams a topic's messages as JSON lines until the client disconnects.
-func handleTail(s Server) http.Handler {
+// limitStreams refuses a request while next is serving maxConcurrentTailRequests others.
+func limitStreams(next http.Handler) http.Handler {
 	requestSemaphore := make(chan struct{}, maxConcurrentTailRequests)
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		select {
 		case requestSemaphore <- struct{}{}:
 			defer func() { <-requestSemaphore }()
+			next.ServeHTTP(w, r)
 		default:
 			writeError(w, r, &StatusError{http.StatusTooManyRequests, "too many live tails are running, try again later"})
-			return
 		}
+	})
+}
+
+// handleTail streams a topic's messages as JSON lines until the client disconnects.
+func handleTail(s Server) http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		lines := make(chan tailResponseLine, maxBufferedTailMessages)
 		var skippedCount atomic.Uint64
 		t, err := s.TailTopic(r.Context(), TailQuery{r.URL.Query().Get("destination"), r.URL.Query().Get("selector")}, func(m adminapi.Message) {
@@ -115,20 +121,24 @@ func writeTailResponse(w http.ResponseWriter, r *http.Request, t TailSubscriptio
 	}
 }
 
-// newTailResponseLine converts a message to a tailResponseLine, truncating its body. A truncated body is
-// a copy, because a slice would keep the whole body in memory while the line is buffered.
+// newTailResponseLine converts a message to a tailResponseLine, truncating its body.
 func newTailResponseLine(m adminapi.Message) tailResponseLine {
-	l := tailResponseLine{At: time.Now().UTC(), Message: m, Size: len(m.BinaryBody)}
-	if m.Body != nil {
-		l.Size = len(*m.Body)
-		if l.Size > maxTailBodyBytes {
-			// ToValidUTF8 drops a character that the truncation cut in half.
-			truncatedBody := strings.ToValidUTF8(strings.Clone((*m.Body)[:maxTailBodyBytes]), "")
-			l.Body = &truncatedBody
-		}
+	size := TruncateBody(&m)
+	return tailResponseLine{At: time.Now().UTC(), Message: m, Size: size}
+}
+
+// TruncateBody shortens the body of m for a live tail, and returns its former size in bytes. A truncated body is a
+// copy, because a slice would keep the whole body in memory.
+func TruncateBody(m *adminapi.Message) (size int) {
+	if size = len(m.BinaryBody); size > maxTailBodyBytes {
+		m.BinaryBody = bytes.Clone(m.BinaryBody[:maxTailBodyBytes])
 	}
-	if len(m.BinaryBody) > maxTailBodyBytes {
-		l.BinaryBody = bytes.Clone(m.BinaryBody[:maxTailBodyBytes])
+	if m.Body == nil {
+		return size
 	}
-	return l
+	if size = len(*m.Body); size > maxTailBodyBytes {
+		// ToValidUTF8 drops a character that the truncation cut in half.
+		m.Body = new(strings.ToValidUTF8(strings.Clone((*m.Body)[:maxTailBodyBytes]), ""))
+	}
+	return size
 }

@@ -8,11 +8,9 @@ import (
 	"strings"
 	"time"
 
-	"github.com/natstomp/natstomp/bridge/message"
 	"github.com/natstomp/natstomp/bridge/storedtopic"
 	"github.com/natstomp/natstomp/bridge/stream"
 	"github.com/natstomp/natstomp/connector/adminapi"
-	"github.com/natstomp/natstomp/connector/frame"
 	"github.com/natstomp/natstomp/connector/internal/admin"
 	"github.com/natstomp/natstomp/connector/internal/metrics"
 )
@@ -145,18 +143,6 @@ func (o *Operator) DurableSubscription(ctx context.Context, id string) (adminapi
 		detail.Unacked += subscriber.Unacked
 	}
 	return detail, err
-}
-
-// PeekDurable implements admin.Server.
-func (o *Operator) PeekDurable(ctx context.Context, id string, limit int) (adminapi.MessageList, error) {
-	s, err := o.findDurable(ctx, id)
-	if err != nil {
-		return adminapi.MessageList{}, err
-	}
-	opts := message.DeliveryOptions{Version: frame.V12, ShowStorageTime: true, Defaults: o.cfg.Env.MessageDefaults}
-	return collectPreview(ctx, limit, func(r stream.BrowseReceiver) (*stream.Browser, error) {
-		return o.bridge.StoredTopics.BrowseDurable(s, opts, r)
-	})
 }
 
 // PurgeDurable implements admin.Server.

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"strconv"
 	"strings"
 	"time"
 
@@ -15,7 +14,6 @@ import (
 	"github.com/natstomp/natstomp/bridge/stream"
 	"github.com/natstomp/natstomp/bridge/transaction"
 	"github.com/natstomp/natstomp/connector/adminapi"
-	"github.com/natstomp/natstomp/connector/internal/admin"
 	"github.com/natstomp/natstomp/router"
 )
 
@@ -28,23 +26,10 @@ var targetRefusals = []error{
 	queue.ErrLimit, bridge.ErrDelayExceedsMaxAge, share.ErrQueues,
 }
 
-// identifyMessages gives the first messages of a queue their positions and IDs.
-func identifyMessages(route router.Route, messages []adminapi.Message) {
-	for i := range messages {
-		m := &messages[i]
-		if m.Position = i + 1; route.Binding == nil {
-			// The browser sets both headers itself, so they are numbers.
-			sequence, _ := strconv.ParseUint(m.Headers["x-seq"], 10, 64)
-			storedAtMillis, _ := strconv.ParseInt(m.Headers["timestamp"], 10, 64)
-			m.ID = stream.NewMessageID(route.Channel, sequence, storedAtMillis).String()
-		}
-	}
-}
-
 // parseMessageIDs parses the field "ids" of a request, and removes repetitions. It returns nil if the field is absent.
 func parseMessageIDs(texts []string) (ids []stream.MessageID, err error) {
-	if texts != nil && len(texts) == 0 || len(texts) > admin.MaxMessageIDs {
-		return nil, badRequestError("ids must list 1 to %d messages, not %d", admin.MaxMessageIDs, len(texts))
+	if texts != nil && len(texts) == 0 || len(texts) > adminapi.MaxMessageIDs {
+		return nil, badRequestError("ids must list 1 to %d messages, not %d", adminapi.MaxMessageIDs, len(texts))
 	}
 	for _, text := range texts {
 		id, err := stream.ParseMessageID(text)
@@ -60,7 +45,7 @@ func parseMessageIDs(texts []string) (ids []stream.MessageID, err error) {
 
 // MoveMessages implements admin.Server.
 func (o *Operator) MoveMessages(ctx context.Context, name string, r adminapi.MoveRequest) (result adminapi.MoveResult, err error) {
-	selection := transaction.Selection{Until: r.Until}
+	selection := transaction.Selection{Until: r.Until, MaxDepth: adminapi.MaxMoveDepth}
 	switch selection.IDs, err = parseMessageIDs(r.IDs); {
 	case err != nil:
 		return result, err
@@ -133,6 +118,8 @@ func describeMove(moved transaction.MoveResult, err error, target string) (admin
 	switch {
 	case err == nil:
 		return result, nil
+	case errors.Is(err, transaction.ErrTooDeep):
+		return result, conflictError(adminapi.TooDeepText)
 	case errors.Is(err, transaction.ErrCommitInDoubt) || !slices.ContainsFunc(targetRefusals, func(refusal error) bool { return errors.Is(err, refusal) }):
 		return result, fmt.Errorf("the request failed after moving %d messages; none is lost, so repeat it later: %w", moved.MovedCount, err)
 	case moved.MovedCount > 0:
@@ -141,22 +128,28 @@ func describeMove(moved transaction.MoveResult, err error, target string) (admin
 	return result, conflictError("%s does not accept the next message: %v", target, err)
 }
 
+// resolveQueueForRedrive is like resolveManagedQueue, but also rejects a session queue.
+func (o *Operator) resolveQueueForRedrive(name string) (router.Route, error) {
+	route, err := o.resolveManagedQueue(name)
+	if err == nil && route.IsSessionQueue {
+		err = conflictError("cannot redrive %q because it is a session queue, which has no dead letters", name)
+	}
+	return route, err
+}
+
 // Redrive implements admin.Server.
 func (o *Operator) Redrive(ctx context.Context, name string, r adminapi.RedriveRequest) (result adminapi.RedriveResult, err error) {
 	ids, err := parseMessageIDs(r.IDs)
 	if err != nil {
 		return result, err
 	}
-	route, err := o.resolveManagedQueue(name)
+	route, err := o.resolveQueueForRedrive(name)
 	if err != nil {
 		return result, err
 	}
-	if route.IsSessionQueue {
-		return result, conflictError("cannot redrive %q because it is a session queue, which has no dead letters", name)
-	}
 	redriveCtx, cancel := context.WithTimeout(ctx, moveTimeout)
 	defer cancel()
-	moved, err := o.redoLog.Redrive(redriveCtx, route.Channel, transaction.Selection{IDs: ids, Until: r.Until})
+	moved, err := o.redoLog.Redrive(redriveCtx, route.Channel, transaction.Selection{IDs: ids, Until: r.Until, MaxDepth: adminapi.MaxMoveDepth})
 	if errors.Is(err, transaction.ErrNoSource) {
 		// The queue has no dead-letter queue, so there are no messages to move. That is an error only if the queue
 		// itself does not exist.

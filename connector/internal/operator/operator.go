@@ -40,6 +40,8 @@ const (
 
 	queueChangedRequestName = "queue-changed" // takes queue.EditResult.Notice, returns whether it was valid
 	kickUserRequestName     = "kick-user"     // takes a kickUserRequest, returns the number of closed sessions
+	unackedRequestName      = "unacked"       // takes a session.UnackedQuery, returns the result of localHolders
+	watchRequestName        = "watch"         // takes a watchRequest, returns a watchResponse
 )
 
 // Node is the server that an Operator reports on and controls.
@@ -104,6 +106,7 @@ type Operator struct {
 	topicBaselines rateBaselines[topicCounts]
 	queueBaselines rateBaselines[usageByNode]
 	recentRefusals refusalLog
+	watches        localWatches
 	queueTotals    totalsCache[metrics.QueueTotals]
 	durableTotals  totalsCache[metrics.DurableTotals]
 
@@ -161,21 +164,14 @@ func (o *Operator) NodeHandlers() map[string]cluster.Handler {
 			}
 			return encodeJSON(q.FilterAndSort(o.LocalConnections()))
 		},
-		queuesRequestName: func(request []byte) []byte { return encodeJSON(o.localQueueUsage(string(request))) },
-		disconnectRequestName: func(request []byte) []byte {
-			var kickReq kickRequest
-			return encodeJSON(json.Unmarshal(request, &kickReq) == nil && o.cfg.Sessions.Kick(kickReq.ID, kickReq.Text))
-		},
-		kickUserRequestName: func(request []byte) []byte {
-			var kickReq kickUserRequest
-			if json.Unmarshal(request, &kickReq) != nil {
-				return nil
+		queuesRequestName:     func(request []byte) []byte { return encodeJSON(o.localQueueUsage(string(request))) },
+		disconnectRequestName: handleJSON(func(r *kickRequest) bool { return o.cfg.Sessions.Kick(r.ID, r.Text) }),
+		kickUserRequestName: handleJSON(func(r *kickUserRequest) int {
+			if r.SenderNode == o.nodeGroup.Name() {
+				return 0
 			}
-			if kickReq.SenderNode == o.nodeGroup.Name() {
-				return encodeJSON(0)
-			}
-			return encodeJSON(o.cfg.Sessions.KickUser(kickReq.User, kickReq.Text))
-		},
+			return o.cfg.Sessions.KickUser(r.User, r.Text)
+		}),
 		durablesRequestName: func([]byte) []byte { return encodeJSON(o.localAttachedDurables()) },
 		topicsRequestName:   func([]byte) []byte { return encodeJSON(o.localTopics()) },
 		nodeRequestName:     func([]byte) []byte { return encodeJSON(o.localNode()) },
@@ -183,7 +179,20 @@ func (o *Operator) NodeHandlers() map[string]cluster.Handler {
 		compatRequestName:   func([]byte) []byte { return encodeJSON(o.localCompatibilityWarnings()) },
 		presenceRequestName: func([]byte) []byte { return encodeJSON(o.cfg.Sessions.Users()) },
 
+		unackedRequestName:      handleJSON(o.localHolders),
+		watchRequestName:        handleJSON(o.pollLocalWatch),
 		queueChangedRequestName: func(notice []byte) []byte { return encodeJSON(o.bridge.Queues.LoadChange(notice) == nil) },
+	}
+}
+
+// handleJSON returns a handler that decodes the request for f, and encodes its result.
+func handleJSON[Request, Response any](f func(*Request) Response) cluster.Handler {
+	return func(data []byte) []byte {
+		var request Request
+		if json.Unmarshal(data, &request) != nil {
+			return nil
+		}
+		return encodeJSON(f(&request))
 	}
 }
 

@@ -1,7 +1,6 @@
 package operator
 
 import (
-	"bytes"
 	"cmp"
 	"context"
 	"errors"
@@ -10,13 +9,10 @@ import (
 	"slices"
 	"strings"
 	"time"
-	"unicode/utf8"
 
-	"github.com/natstomp/natstomp/bridge/message"
 	"github.com/natstomp/natstomp/bridge/queue"
 	"github.com/natstomp/natstomp/bridge/stream"
 	"github.com/natstomp/natstomp/connector/adminapi"
-	"github.com/natstomp/natstomp/connector/frame"
 	"github.com/natstomp/natstomp/connector/internal/admin"
 	"github.com/natstomp/natstomp/connector/resolve"
 	"github.com/natstomp/natstomp/router"
@@ -25,8 +21,6 @@ import (
 const (
 	// dispatchStatusTimeout limits the wait for the node that dispatches a queue to report its state.
 	dispatchStatusTimeout = 2 * time.Second
-	// maxPreviewBytes limits the total size of the messages that Messages returns. The last message may exceed it.
-	maxPreviewBytes = 8 << 20
 )
 
 // newMonitor creates the monitor that reads the state of the queues from NATS, including the queues that are bound to
@@ -339,104 +333,4 @@ func (o *Operator) purgeAndDelete(ctx context.Context, name string, route router
 		}
 	}
 	return purgedCount, conflictError("queue %q was purged but not deleted, because a STOMP or NATS client is still using it", name)
-}
-
-// PeekMessages implements admin.Server.
-func (o *Operator) PeekMessages(ctx context.Context, name string, limit int) (adminapi.MessageList, error) {
-	route, err := o.resolveQueue(name)
-	if err != nil {
-		return adminapi.MessageList{}, err
-	}
-	if route.Binding == nil && !route.IsSessionQueue {
-		if err := o.queueMonitor.CheckExists(ctx, route); err != nil {
-			return adminapi.MessageList{}, mapQueueError(name, err)
-		}
-	}
-	deliveryOpts := message.DeliveryOptions{Version: frame.V12, Destination: queueDestination(route.Channel), ShowStorageTime: true}
-	list, err := collectPreview(ctx, limit, func(r stream.BrowseReceiver) (*stream.Browser, error) {
-		return o.bridge.Queues.Browse(queue.BrowseRequest{Route: route, DeliveryOptions: deliveryOpts, Receiver: r})
-	})
-	identifyMessages(route, list.Messages)
-	return list, err
-}
-
-// collectPreview returns the first messages of the reader that startReader starts.
-func collectPreview(ctx context.Context, limit int, startReader func(stream.BrowseReceiver) (*stream.Browser, error)) (adminapi.MessageList, error) {
-	collector := &previewCollector{
-		maxMessages: limit,
-		done:        make(chan error, 1),
-		list:        adminapi.MessageList{Messages: []adminapi.Message{}},
-	}
-	browser, err := startReader(collector)
-	if err != nil {
-		return adminapi.MessageList{}, err
-	}
-	defer browser.Stop(nil)
-	select {
-	case err = <-collector.done:
-	case <-ctx.Done():
-		err = ctx.Err()
-	}
-	if err != nil {
-		return adminapi.MessageList{}, err
-	}
-	return collector.list, nil
-}
-
-// previewCollector collects the first messages of a queue for the admin API. The queue browser's goroutine fills it.
-// Other goroutines may read it only after they have received from done.
-type previewCollector struct {
-	maxMessages int
-	totalBytes  int
-	list        adminapi.MessageList
-	done        chan error
-}
-
-// FreeBytes implements stream.BrowseReceiver.
-func (c *previewCollector) FreeBytes() int { return max(maxPreviewBytes-c.totalBytes, 1) }
-
-// DeliverBrowsed implements stream.BrowseReceiver. It decodes the headers and body of one MESSAGE frame, and adds the
-// message to the list.
-func (c *previewCollector) DeliverBrowsed(headersAndBody []byte, isEnd bool) bool {
-	var f frame.Frame
-	d := frame.NewDecoder(bytes.NewReader(append([]byte("MESSAGE\n"), headersAndBody...)), frame.Limits{})
-	d.SetVersion(frame.V12)
-	if err := d.Decode(&f); err != nil {
-		c.done <- err
-		return false
-	}
-	if isEnd {
-		c.done <- nil
-		return false
-	}
-	if len(c.list.Messages) >= c.maxMessages || c.totalBytes > maxPreviewBytes {
-		c.list.HasMore = true
-		c.done <- nil
-		return false
-	}
-	c.totalBytes += len(headersAndBody)
-	headers := make(map[string]string, len(f.Headers))
-	for _, h := range f.Headers {
-		if name := string(h.Name); name != "destination" {
-			headers[name] = string(h.Value)
-		}
-	}
-	c.list.Messages = append(c.list.Messages, newAdminMessage(f.Get("destination"), headers, bytes.Clone(f.Body)))
-	return true
-}
-
-// NotifyFailure implements stream.BrowseReceiver.
-func (c *previewCollector) NotifyFailure(err error) { c.done <- err }
-
-// newAdminMessage returns a message for the admin API, with the body as text if it is valid UTF-8. The result retains
-// headers and body, so the caller must not modify them.
-func newAdminMessage(destination string, headers map[string]string, body []byte) adminapi.Message {
-	m := adminapi.Message{Destination: destination, Headers: headers}
-	if utf8.Valid(body) {
-		text := string(body)
-		m.Body = &text
-	} else {
-		m.BinaryBody = body
-	}
-	return m
 }

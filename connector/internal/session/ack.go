@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/natstomp/natstomp/bridge/message"
+	"github.com/natstomp/natstomp/bridge/queue"
 	"github.com/natstomp/natstomp/bridge/stream"
 	"github.com/natstomp/natstomp/connector/frame"
 	"github.com/natstomp/natstomp/connector/internal/clienterr"
@@ -265,6 +266,7 @@ func (c *Conn) sendAcks(ack ackRequest, deliveries []stream.Delivery) {
 		}
 	default:
 		s.forgetFailures(deliveries...)
+		s.recordEvent(queue.Acked, "", deliveries...)
 		for _, d := range deliveries {
 			c.logAckError(c.env.Backend.Ack(d))
 		}
@@ -296,6 +298,7 @@ func (c *Conn) sendConfirmedAcks(ack ackRequest, deliveries []stream.Delivery, d
 		})
 	default:
 		s.forgetFailures(deliveries...)
+		s.recordEvent(queue.Acked, "", deliveries...)
 		c.env.Backend.ConfirmAck(deliveries, done)
 	}
 	c.wakePullsAfterAck(ack.sub)

@@ -6,6 +6,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/natstomp/natstomp/bridge/queue"
 	"github.com/natstomp/natstomp/bridge/storedtopic"
 	"github.com/natstomp/natstomp/bridge/stream"
 	"github.com/natstomp/natstomp/connector/adminapi"
@@ -259,6 +260,7 @@ func (c *Conn) requeueUnsentMessages() {
 	for _, a := range unsentAutoAcks {
 		source := queueOrDurableKey{a.sub.route.Pattern.String() + " " + a.sub.route.Channel, a.sub.durable}
 		deliveriesBySource[source] = append(deliveriesBySource[source], a.delivery)
+		a.sub.recordEvent(queue.Requeued, requeuedByDisconnect, a.delivery)
 	}
 	for source, deliveries := range deliveriesBySource {
 		if err := c.env.Backend.Requeue(deliveries); err != nil {

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/natstomp/natstomp/bridge/message"
+	"github.com/natstomp/natstomp/bridge/queue"
 	"github.com/natstomp/natstomp/bridge/storedtopic"
 	"github.com/natstomp/natstomp/bridge/stream"
 	"github.com/natstomp/natstomp/bridge/transaction"
@@ -66,6 +67,7 @@ func (s *consumerSubscription) moveToDLQ(d stream.Delivery, reason transaction.D
 	env := s.conn.env
 	if s.route.IsSessionQueue { // It has no dead-letter queue.
 		s.forgetFailures(d)
+		s.recordEvent(queue.Discarded, reason.String(), d)
 		env.Backend.Discard(d, done)
 		return
 	}
@@ -87,6 +89,7 @@ func (s *consumerSubscription) moveToDLQ(d stream.Delivery, reason transaction.D
 		case !errors.Is(err, stream.ErrStopped) && !errors.Is(err, transaction.ErrCommitInDoubt):
 			s.conn.log.Warn("failed to move message to the dead-letter queue, it will be redelivered",
 				"destination", s.route.Prefix()+s.route.Channel, "err", err)
+			s.recordEvent(queue.Requeued, requeuedByFailedMove, d)
 			env.Backend.ConfirmNack([]stream.Delivery{d},
 				func(stream.Delivery) time.Duration { return env.Queues.RedeliveryDelayMax }, done)
 			return
@@ -106,8 +109,10 @@ func (s *consumerSubscription) DeadLetterExpired(d stream.Delivery, done func())
 }
 
 // splitNacked counts a failure for each nacked delivery, and splits them into those to dead-letter and those to retry.
-// With requeue:false all are dead-lettered.
+// With requeue:false all are dead-lettered. It reports the nacks and the retries to the queue's watches.
 func (s *consumerSubscription) splitNacked(ack ackRequest, deliveries []stream.Delivery) (toDeadLetter, toRedeliver []stream.Delivery, reason transaction.DeadLetterReason) {
+	s.recordEvent(queue.Nacked, "", deliveries...)
+	defer func() { s.recordEvent(queue.Requeued, requeuedByNack, toRedeliver...) }()
 	switch {
 	case !ack.noRequeue:
 		reason = transaction.ReasonNacked

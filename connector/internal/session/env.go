@@ -9,6 +9,7 @@ import (
 
 	"github.com/natstomp/natstomp/authz"
 	"github.com/natstomp/natstomp/bridge/message"
+	"github.com/natstomp/natstomp/bridge/queue"
 	"github.com/natstomp/natstomp/bridge/share"
 	"github.com/natstomp/natstomp/connector/access"
 	"github.com/natstomp/natstomp/connector/adminapi"
@@ -77,6 +78,7 @@ func (s *Settings) Parser() access.Parser {
 // admitted.
 type Services struct {
 	Backend   backend.Backend
+	Watches   *queue.Watches   // receives the events of the queues that operators watch
 	Scheduler *share.Scheduler // runs selectors and /user deliveries separately for each user
 
 	// Authentication and authorization.

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/natstomp/natstomp/bridge/message"
+	"github.com/natstomp/natstomp/bridge/queue"
 	"github.com/natstomp/natstomp/bridge/storedtopic"
 	"github.com/natstomp/natstomp/bridge/stream"
 	"github.com/natstomp/natstomp/bridge/transaction"
@@ -116,6 +117,7 @@ func (s *consumerSubscription) acceptQueueMessage(headersAndBody []byte, d strea
 		return false
 	}
 	c.outbox.commitPulled(append(s.appendDeliveryHeaders(c.outbox.buffer(s.maxDeliveryHeadersSize()+len(headersAndBody)), d.Origin), headersAndBody...))
+	s.recordDelivery(headersAndBody, d)
 	s.unackedCount++
 	c.credit.addUnacked(d.Size)
 	if s.mode == ackAuto {
@@ -181,6 +183,7 @@ func (s *consumerSubscription) CheckAckTimeouts(now time.Time) (stillUnacked, ex
 			s.moveToDLQ(d, transaction.ReasonAckTimeout, nil)
 		} else {
 			expired = append(expired, d)
+			s.recordEvent(queue.Requeued, requeuedByTimeout, d)
 		}
 	}
 	if len(s.timedOutMsgNums) > 0 && c.credit.takeBlocked() {
@@ -267,7 +270,13 @@ func (s *consumerSubscription) takeUnacked() []stream.Delivery {
 	}
 	// Add the ack:auto messages of s that were discarded before they were written. Requeuing them together with the
 	// unacked messages keeps all of them in queue order.
-	return c.outbox.takeUnsentOf(s, toRequeue)
+	toRequeue = c.outbox.takeUnsentOf(s, toRequeue)
+	reason := requeuedByUnsubscribe
+	if c.IsClosing() {
+		reason = requeuedByDisconnect
+	}
+	s.recordEvent(queue.Requeued, reason, toRequeue...)
+	return toRequeue
 }
 
 // countDisconnect is called after an abrupt disconnect. It blames the oldest unacked message, which may have crashed

@@ -7,6 +7,7 @@ import (
 
 	"github.com/natstomp/natstomp/bridge"
 	"github.com/natstomp/natstomp/bridge/message"
+	"github.com/natstomp/natstomp/bridge/queue"
 	"github.com/natstomp/natstomp/bridge/rpc"
 	"github.com/natstomp/natstomp/bridge/stream"
 	"github.com/natstomp/natstomp/bridge/transaction"
@@ -272,8 +273,9 @@ type commitPlan struct {
 // requeuePlannedAcks requeues the messages of ACKs and NACKs that will not be applied. The failed COMMIT is about to
 // close the connection, so the messages must not return to its subscriptions.
 func (c *Conn) requeuePlannedAcks(p commitPlan) {
-	for _, ack := range p.acks {
+	for i, ack := range p.acks {
 		ack.sub.stopDelivery()
+		ack.sub.consumer.recordEvent(queue.Requeued, requeuedByFailedCommit, p.deliveries[i]...)
 	}
 	if err := c.env.Backend.Requeue(slices.Concat(p.deliveries...)); err != nil {
 		c.log.Warn("failed to requeue messages; they will be redelivered after the JetStream ack wait", "err", err)
@@ -359,14 +361,16 @@ func (c *Conn) storeCommit(p *commitPlan, done func(error)) {
 	}
 }
 
-// commitWithAcks applies the stored SENDs and the ACKs atomically, and waits for the result. NACKs are sent afterwards,
-// because a lost NACK only delays a redelivery. ACKs for session queues are also sent afterwards, because recovery
-// could not repeat them.
+// isSentAfterCommit reports whether the frame is left out of the atomic part of its transaction. That applies to a
+// NACK, whose loss only delays a redelivery, and to an ACK for a session queue, which recovery could not repeat.
+func (a ackRequest) isSentAfterCommit() bool { return a.isNack || a.sub.route.IsSessionQueue }
+
+// commitWithAcks applies the stored SENDs and the ACKs atomically, and waits for the result.
 func (c *Conn) commitWithAcks(p commitPlan) error {
 	tx := p.stored
 	var laterPlan commitPlan
 	for i, ack := range p.acks {
-		if ack.isNack || ack.sub.route.IsSessionQueue {
+		if ack.isSentAfterCommit() {
 			laterPlan.acks, laterPlan.deliveries = append(laterPlan.acks, ack), append(laterPlan.deliveries, p.deliveries[i])
 			continue
 		}
@@ -377,7 +381,13 @@ func (c *Conn) commitWithAcks(p commitPlan) error {
 	}
 	done := make(chan error, 1)
 	c.env.Backend.Commit(tx, func(err error) { done <- err })
-	switch err := <-done; {
+	err := <-done
+	for i, ack := range p.acks {
+		if !ack.isSentAfterCommit() && (err == nil || errors.Is(err, stream.ErrDuplicate)) {
+			ack.sub.consumer.recordEvent(queue.Acked, "", p.deliveries[i]...)
+		}
+	}
+	switch {
 	case errors.Is(err, transaction.ErrCommitInDoubt):
 		// It is unknown whether the commit will take effect, so do not requeue the messages in its record. If the
 		// commit turns out to have failed, JetStream redelivers them after the ack timeout.

@@ -8,6 +8,7 @@ import (
 	"runtime/debug"
 	"time"
 
+	"github.com/natstomp/natstomp/bridge/queue"
 	"github.com/natstomp/natstomp/connector/internal/clienterr"
 )
 
@@ -105,6 +106,7 @@ func (c *Conn) afterWrite(burst *burst, writtenAt time.Time) {
 	}
 	c.mu.Unlock()
 	for _, a := range autoAcks {
+		a.sub.recordEvent(queue.Acked, "", a.delivery)
 		if err := c.env.Backend.Ack(a.delivery); err != nil {
 			c.log.Debug("failed to send ack, the message may be redelivered", "err", err)
 		}

@@ -2,7 +2,6 @@ package admin
 
 import (
 	"cmp"
-	"encoding/json"
 	"fmt"
 	"io"
 	"net/http"
@@ -32,6 +31,7 @@ You can identify a queue by its name (orders.eu) or by its destination
 	}
 	c.AddCommand(newQueuesListCommand(p), newQueuesShowCommand(p), newQueuesPeekCommand(p), newQueuesPurgeCommand(p), newQueuesDeleteCommand(p))
 	c.AddCommand(newQueuesMoveCommand(p), newQueuesRedriveCommand(p), newQueuesDeleteMessagesCommand(p))
+	c.AddCommand(newQueuesSearchCommand(p), newQueuesWatchCommand(p))
 	c.AddCommand(newQueuesCreateCommand(p), newQueuesSetCommand(p))
 	return c
 }
@@ -169,44 +169,6 @@ var requireQueueNameArg = exactlyOneArg("queue name", "list them with 'natstomp 
 // queueAPIPath returns the admin API path of a queue.
 func queueAPIPath(name string) string { return "/api/v1/queues/" + url.PathEscape(name) }
 
-func newQueuesPeekCommand(p cli.Process) *cobra.Command {
-	c := &cobra.Command{
-		Use:   "peek QUEUE",
-		Short: "Print the first messages of a queue without consuming them",
-		Long: `Print the first messages of a queue, one JSON object per line. The output
-includes unacknowledged messages. The messages stay in the queue, and their
-order and delivery counts do not change. To move, redrive or delete a single
-message, pass its "id" to the --id flag of that command.`,
-		Example: "  natstomp queues peek orders.eu\n  natstomp queues peek orders.eu --count 100",
-		Args:    requireQueueNameArg,
-	}
-	return withPeek(c, p, "queue", queueAPIPath)
-}
-
-// withPeek makes c print the first messages of the queue or subscription that its argument names. It returns c.
-func withPeek(c *cobra.Command, p cli.Process, noun string, apiPath func(name string) string) *cobra.Command {
-	var maxMessages int
-	c.Flags().IntVar(&maxMessages, "count", 10, "maximum `number` of messages to show, up to 1000")
-	return withClient(c, p, func(api *Client, args []string) error {
-		var list struct {
-			adminapi.MessageList
-			Messages []json.RawMessage `json:"messages"` // Printed as the server sent them.
-		}
-		if _, err := api.do(http.MethodGet, fmt.Sprintf("%s/messages?limit=%d", apiPath(args[0]), maxMessages), &list); err != nil {
-			return err
-		}
-		for _, m := range list.Messages {
-			if _, err := fmt.Fprintf(api.Stdout, "%s\n", m); err != nil {
-				return err
-			}
-		}
-		if list.HasMore {
-			return cli.WriteWithTimeout(api.Stderr, "The "+noun+" has more messages. Use --count to see more.\n")
-		}
-		return nil
-	})
-}
-
 func newQueuesPurgeCommand(p cli.Process) *cobra.Command {
 	c := &cobra.Command{
 		Use:   "purge QUEUE",
@@ -218,12 +180,15 @@ pass --yes.`,
 		Example: "  natstomp queues purge orders.eu\n  natstomp queues purge orders.eu --yes",
 		Args:    requireQueueNameArg,
 	}
-	skipConfirmation := cli.AddYesFlag(c)
+	skipConfirmation, isDryRun := cli.AddYesFlag(c), addDryRunFlag(c)
 	return withClient(c, p, func(api *Client, args []string) error {
-		if !*skipConfirmation {
+		if !*skipConfirmation || *isDryRun {
 			var q adminapi.QueueDetail
 			if _, err := api.do(http.MethodGet, queueAPIPath(args[0]), &q); err != nil {
 				return err
+			}
+			if *isDryRun {
+				return api.reportDryRun(q.MessageCount)
 			}
 			if err := api.Confirm(fmt.Sprintf("Purge %s from queue %s?", describeContents(q.Queue), q.Name)); err != nil {
 				return err

@@ -210,14 +210,15 @@ func printSubscriptionDetails(w io.Writer, s *adminapi.DurableDetail, now time.T
 func newSubscriptionsPeekCommand(p cli.Process) *cobra.Command {
 	c := &cobra.Command{
 		Use:   "peek ID",
-		Short: "Print the first messages of a subscription without consuming them",
+		Short: "Print or search the messages of a subscription without consuming them",
 		Long: `Print the first messages of a subscription's backlog that match its selector,
-one JSON object per line. The messages stay in the backlog, and their order and
-delivery counts do not change.
+one JSON object per line. With --selector or --contains, search the whole
+backlog and print the matches. The messages stay in the backlog, and their order
+and delivery counts do not change.
 
 The output starts at the oldest unacknowledged message. If a client has
 acknowledged later messages first, the output can include those too.`,
-		Example: "  natstomp subscriptions peek k3xq7mfa2dwe\n  natstomp subscriptions peek k3xq7mfa2dwe --count 100",
+		Example: "  natstomp subscriptions peek k3xq7mfa2dwe\n  natstomp subscriptions peek k3xq7mfa2dwe --contains 4711",
 		Args:    requireSubscriptionArg,
 	}
 	return withPeek(c, p, "subscription", subscriptionAPIPath)
@@ -236,10 +237,13 @@ confirmation unless you pass --yes.`,
 		Example: "  natstomp subscriptions purge k3xq7mfa2dwe\n  natstomp subscriptions purge k3xq7mfa2dwe --yes",
 		Args:    requireSubscriptionArg,
 	}
-	skipConfirmation := cli.AddYesFlag(c)
+	skipConfirmation, isDryRun := cli.AddYesFlag(c), addDryRunFlag(c)
 	return withClient(c, p, func(api *Client, args []string) error {
 		var s adminapi.DurableDetail
 		_, err := api.do(http.MethodGet, subscriptionAPIPath(args[0]), &s)
+		if err == nil && *isDryRun {
+			return api.reportDryRun(s.MessageCount)
+		}
 		if err == nil && !*skipConfirmation {
 			err = api.Confirm(fmt.Sprintf("Purge %s from %s?", cli.FormatCount(s.MessageCount, "message"), describeSubscription(&s.DurableSubscription)))
 		}

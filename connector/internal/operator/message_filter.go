@@ -1,0 +1,98 @@
+package operator
+
+import (
+	"bytes"
+	"slices"
+	"strconv"
+	"unicode/utf8"
+
+	"github.com/natstomp/natstomp/connector/adminapi"
+	"github.com/natstomp/natstomp/connector/frame"
+	"github.com/natstomp/natstomp/connector/internal/admin"
+	"github.com/natstomp/natstomp/router/selector"
+)
+
+// unsearchedHeaders are left out of a text search. The broker sets them, and an order number would match their digits
+// by chance.
+var unsearchedHeaders = []string{"destination", "content-length", "timestamp", "expires", "x-seq", "x-due", "x-delivery-count"}
+
+// messageFilter decodes MESSAGE frames and applies an admin.MessageFilter to them. It thus sees the same headers as the
+// operator. It is not safe for concurrent use.
+type messageFilter struct {
+	selector *selector.Selector
+	text     []byte
+
+	input   bytes.Buffer
+	decoder *frame.Decoder
+	frame   frame.Frame // the current message
+}
+
+func newMessageFilter(f admin.MessageFilter) (*messageFilter, error) {
+	s, err := selector.Parse(f.Selector)
+	if err != nil {
+		return nil, badRequestError("invalid selector: %v", err)
+	}
+	if len(f.Contains) > selector.MaxLength || !utf8.ValidString(f.Contains) {
+		return nil, badRequestError("contains must be UTF-8 text of at most %d bytes", selector.MaxLength)
+	}
+	filter := &messageFilter{selector: s, text: []byte(f.Contains)}
+	filter.decoder = frame.NewDecoder(&filter.input, frame.Limits{})
+	return filter, nil
+}
+
+// isEmpty reports whether all messages match.
+func (f *messageFilter) isEmpty() bool { return f.selector == nil && len(f.text) == 0 }
+
+// load makes a frame tail the current message, to which the other methods apply.
+func (f *messageFilter) load(frameTail []byte, version frame.Version) error {
+	f.input.WriteString("MESSAGE\n")
+	f.input.Write(frameTail)
+	f.decoder.SetVersion(version)
+	return f.decoder.Decode(&f.frame)
+}
+
+func (f *messageFilter) matches() bool {
+	hasText := bytes.Contains(f.frame.Body, f.text) || slices.ContainsFunc(f.frame.Headers, func(h frame.Header) bool {
+		return bytes.Contains(h.Value, f.text) && !slices.Contains(unsearchedHeaders, string(h.Name))
+	})
+	return hasText && f.selector.Match(f)
+}
+
+// Header implements selector.Message.
+func (f *messageFilter) Header(name string) (string, bool) {
+	if name == "JMSMessageID" {
+		name = "message-id"
+	}
+	value, ok := f.frame.Lookup(name)
+	return string(value), ok
+}
+
+// number returns the value of a numeric header that the broker has set.
+func (f *messageFilter) number(header string) uint64 {
+	value, _ := f.frame.Lookup(header)
+	n, _ := strconv.ParseUint(string(value), 10, 64)
+	return n
+}
+
+// message returns a copy of the current message.
+func (f *messageFilter) message() adminapi.Message {
+	headers := make(map[string]string, len(f.frame.Headers))
+	for _, h := range f.frame.Headers {
+		if name := string(h.Name); name != "destination" {
+			headers[name] = string(h.Value)
+		}
+	}
+	return newAdminMessage(f.frame.Get("destination"), headers, bytes.Clone(f.frame.Body))
+}
+
+// newAdminMessage returns a message for the admin API, with the body as text if it is valid UTF-8. The result retains
+// headers and body, so the caller must not modify them.
+func newAdminMessage(destination string, headers map[string]string, body []byte) adminapi.Message {
+	m := adminapi.Message{Destination: destination, Headers: headers}
+	if utf8.Valid(body) {
+		m.Body = new(string(body))
+	} else {
+		m.BinaryBody = body
+	}
+	return m
+}

@@ -1,0 +1,158 @@
+package operator
+
+import (
+	"cmp"
+	"context"
+	"encoding/base64"
+	"encoding/json"
+	"slices"
+	"time"
+
+	"github.com/natstomp/natstomp/bridge/stream"
+	"github.com/natstomp/natstomp/connector/adminapi"
+	"github.com/natstomp/natstomp/connector/frame"
+	"github.com/natstomp/natstomp/connector/internal/admin"
+	"github.com/natstomp/natstomp/router"
+)
+
+const (
+	// maxPageBytes limits the total size of the messages on one page. The last message may exceed it.
+	maxPageBytes = 8 << 20
+	// pageTimeout is how long one request looks for matches. A long search is a series of requests, so the client can
+	// show its progress and cancel it.
+	pageTimeout = 2 * time.Second
+)
+
+// pageCursor says where a search continues.
+type pageCursor struct {
+	Source  string `json:"s"` // the name of a messageSource
+	NextSeq uint64 `json:"n"`
+	// LastSeq is the source's last sequence when its first page was read, or 0 before that. Later messages are left
+	// out, so that a search ends even if messages keep arriving.
+	LastSeq  uint64 `json:"l"`
+	Position int    `json:"p"` // the number of the source's messages that have been examined
+}
+
+func (c pageCursor) String() string { return base64.RawURLEncoding.EncodeToString(encodeJSON(c)) }
+
+func parsePageCursor(text string) (c pageCursor, _ error) {
+	if data, err := base64.RawURLEncoding.DecodeString(text); err != nil || text != "" && json.Unmarshal(data, &c) != nil {
+		return c, badRequestError(`invalid cursor: use the value of "next" from the previous page`)
+	}
+	return c, nil
+}
+
+// readPage returns a page of messages from the sources, which it sorts by name, and the sequence of each message.
+// auditAttrs name the sources in the audit record of a search.
+func (o *Operator) readPage(ctx context.Context, q admin.MessageQuery, auditAttrs []any, sources []messageSource) (adminapi.MessageList, []uint64, error) {
+	filter, filterErr := newMessageFilter(q.MessageFilter)
+	cursor, err := parsePageCursor(q.Cursor)
+	if err = cmp.Or(filterErr, err); err != nil {
+		return adminapi.MessageList{}, nil, err
+	}
+	if !filter.isEmpty() {
+		// The filter is left out, because it may be personal data. Each page is recorded, because a cursor can be forged.
+		o.cfg.Env.Logs.Audit.Info("messages.searched", append([]any{"by", admin.CallerName(ctx), "continued", q.Cursor != ""}, auditAttrs...)...)
+	}
+	page := newPageReader(filter, q.Limit, pageTimeout)
+	slices.SortFunc(sources, func(a, b messageSource) int { return cmp.Compare(a.name, b.name) })
+	for i := range sources {
+		if sources[i].name < cursor.Source {
+			continue
+		}
+		if sources[i].name != cursor.Source {
+			cursor = pageCursor{Source: sources[i].name}
+		}
+		if cursor, err = page.read(ctx, &sources[i], cursor); err != nil {
+			return adminapi.MessageList{}, nil, err
+		}
+		if page.list.HasMore {
+			page.list.NextCursor = cursor.String()
+			break
+		}
+	}
+	return page.list, page.sequences, nil
+}
+
+// pageReader collects one page of matching messages. During read, only the browser's goroutine uses it.
+type pageReader struct {
+	filter      *messageFilter
+	maxMessages int
+	deadline    time.Time
+
+	list       adminapi.MessageList
+	sequences  []uint64 // of list.Messages
+	totalBytes int
+
+	source *messageSource
+	cursor pageCursor
+	done   chan error
+}
+
+func newPageReader(filter *messageFilter, maxMessages int, timeout time.Duration) *pageReader {
+	return &pageReader{
+		filter: filter, maxMessages: maxMessages, deadline: time.Now().Add(timeout), list: adminapi.MessageList{Messages: []adminapi.Message{}},
+	}
+}
+
+// read adds the matches from cursor on, until the source ends or the page is full. In the latter case it sets
+// p.list.HasMore. It returns the cursor at which to continue.
+func (p *pageReader) read(ctx context.Context, source *messageSource, cursor pageCursor) (pageCursor, error) {
+	p.source, p.cursor, p.done = source, cursor, make(chan error, 1)
+	browser, err := source.browse(cursor.NextSeq, p)
+	if err != nil {
+		return cursor, err
+	}
+	select {
+	case err = <-p.done:
+	case <-ctx.Done():
+		err = ctx.Err()
+	}
+	browser.Stop(nil)
+	p.cursor.LastSeq = cmp.Or(p.cursor.LastSeq, browser.LastSequence())
+	return p.cursor, err
+}
+
+// FreeBytes implements stream.BrowseReceiver.
+func (p *pageReader) FreeBytes() int { return max(maxPageBytes-p.totalBytes, 1) }
+
+// DeliverBrowsed implements stream.BrowseReceiver.
+func (p *pageReader) DeliverBrowsed(frameTail []byte, isEnd bool) bool {
+	err := p.filter.load(frameTail, frame.V12)
+	sequence := p.filter.number("x-seq")
+	switch {
+	case err != nil || isEnd || p.cursor.LastSeq > 0 && sequence > p.cursor.LastSeq:
+	case len(p.list.Messages) >= p.maxMessages || p.totalBytes > maxPageBytes || p.list.ExaminedCount > 0 && time.Now().After(p.deadline):
+		p.list.HasMore = true
+	default:
+		p.cursor.NextSeq = sequence + 1
+		p.cursor.Position++
+		if p.list.ExaminedCount++; p.filter.matches() && p.isFromOrigin() {
+			p.totalBytes += len(frameTail)
+			p.addMatch(sequence)
+		}
+		return true
+	}
+	p.done <- err
+	return false
+}
+
+// isFromOrigin reports whether the current message meets the source's condition on dead letters, if it has one.
+func (p *pageReader) isFromOrigin() bool {
+	if !p.source.isDeadLetterSource {
+		return true
+	}
+	origin := router.ParseOrigin(p.filter.frame.Get("x-dead-letter-from"))
+	return origin.Pattern == router.Queues && origin.Channel != "" && origin.Channel == cmp.Or(p.source.origin, origin.Channel)
+}
+
+func (p *pageReader) addMatch(sequence uint64) {
+	m := p.filter.message()
+	if m.Queue, m.Position = p.source.name, p.cursor.Position; p.source.hasIDs {
+		m.ID = stream.NewMessageID(p.source.name, sequence, int64(p.filter.number("timestamp"))).String()
+	}
+	p.list.Messages, p.sequences = append(p.list.Messages, m), append(p.sequences, sequence)
+}
+
+// NotifyFailure implements stream.BrowseReceiver.
+func (p *pageReader) NotifyFailure(err error) { p.done <- err }

@@ -6,6 +6,8 @@ import "time"
 type Message struct {
 	// Queue is the name of the message's queue. It is set only if a request reads several queues.
 	Queue string `json:"queue,omitempty"`
+	// SubscriptionID is set along with Queue for the queue of a virtual topic. See DurableSubscription.ID.
+	SubscriptionID string `json:"subscription,omitempty"`
 	// Position is 1 for the oldest message of a queue or a subscription. It is 0 in a live tail and in a QueueEvent.
 	Position int `json:"position,omitempty"`
 	// ID identifies the message in a move or delete request. It is empty for the messages that those cannot choose.

@@ -156,18 +156,26 @@ paths:
   /api/v1/queues/{name}/messages:
     parameters: [{$ref: "#/components/parameters/Queue"}]
     get:
-      summary: Get the oldest messages of a queue without consuming them
-      parameters: [{name: limit, in: query, schema: {type: integer, minimum: 0, maximum: 1000, default: 10}}]
+      summary: Get or search the messages of a queue without consuming them
+      parameters: [{$ref: "#/components/parameters/Selector"}, {$ref: "#/components/parameters/Contains"}, {$ref: "#/components/parameters/MessageLimit"}, {$ref: "#/components/parameters/Cursor"}]
+      responses: {"200": {$ref: "#/components/responses/MessageList"}, default: {$ref: "#/components/responses/Error"}}
+  /api/v1/queues/{name}/dead-letters:
+    parameters: [{$ref: "#/components/parameters/Queue"}]
+    get:
+      summary: Get or search the dead letters that a redrive of the queue would choose from
+      parameters: [{$ref: "#/components/parameters/Selector"}, {$ref: "#/components/parameters/Contains"}, {$ref: "#/components/parameters/MessageLimit"}, {$ref: "#/components/parameters/Cursor"}]
+      responses: {"200": {$ref: "#/components/responses/MessageList"}, default: {$ref: "#/components/responses/Error"}}
+  /api/v1/queues/{name}/events:
+    parameters: [{$ref: "#/components/parameters/Queue"}]
+    get:
+      summary: Stream what happens to the messages of a queue on all nodes, until the caller disconnects
+      parameters: [{$ref: "#/components/parameters/Selector"}, {$ref: "#/components/parameters/Contains"}]
       responses:
         "200":
-          description: The messages, oldest first
-          content:
-            application/json:
-              schema:
-                type: object
-                properties:
-                  messages: {type: array, items: {$ref: "#/components/schemas/Message"}}
-                  more: {type: boolean, description: True if the queue has more messages}
+          description: >-
+            One line of JSON per event. The first line is empty, and means that the watch has begun. Later empty lines
+            are keep-alives. If the watch fails, the last line has only an "error" field.
+          content: {application/x-ndjson: {schema: {$ref: "#/components/schemas/QueueEvent"}}}
         default: {$ref: "#/components/responses/Error"}
   /api/v1/queues/{name}/purge:
     parameters: [{$ref: "#/components/parameters/Queue"}]
@@ -201,7 +209,8 @@ paths:
       description: >-
         The messages keep their order, headers, expiry and due time. Unacknowledged messages stay. The request fails
         with status 409 for a session queue or a bound queue, and if the target does not accept the next message.
-        That includes a drop-head queue that would have to drop a message to make room.
+        That includes a drop-head queue that would have to drop a message to make room. It also fails with 409, and moves
+        nothing, if more than 20,000 other messages are ahead of a chosen message.
       requestBody:
         required: true
         content:
@@ -244,6 +253,10 @@ paths:
                   shared: {type: boolean, description: "True if the queue is a shared dead-letter queue, whose messages were moved to their different queues."}
         default: {$ref: "#/components/responses/Error"}
   /api/v1/messages:
+    get:
+      summary: Search the messages of all queues, except session queues, without consuming them
+      parameters: [{$ref: "#/components/parameters/Selector"}, {$ref: "#/components/parameters/Contains"}, {$ref: "#/components/parameters/MessageLimit"}, {$ref: "#/components/parameters/Cursor"}]
+      responses: {"200": {$ref: "#/components/responses/MessageList"}, default: {$ref: "#/components/responses/Error"}}
     post:
       summary: Publish a message to a queue, a topic, a stored topic or an exchange
       description: >-
@@ -316,19 +329,9 @@ paths:
   /api/v1/subscriptions/{id}/messages:
     parameters: [{$ref: "#/components/parameters/DurableSubscription"}]
     get:
-      summary: Get the oldest messages that match a subscription's selector, without consuming them
-      parameters: [{name: limit, in: query, schema: {type: integer, minimum: 0, maximum: 1000, default: 10}}]
-      responses:
-        "200":
-          description: The messages, oldest first
-          content:
-            application/json:
-              schema:
-                type: object
-                properties:
-                  messages: {type: array, items: {$ref: "#/components/schemas/Message"}}
-                  more: {type: boolean, description: True if the backlog has more messages}
-        default: {$ref: "#/components/responses/Error"}
+      summary: Get or search the messages that match a subscription's selector, without consuming them
+      parameters: [{$ref: "#/components/parameters/Selector"}, {$ref: "#/components/parameters/Contains"}, {$ref: "#/components/parameters/MessageLimit"}, {$ref: "#/components/parameters/Cursor"}]
+      responses: {"200": {$ref: "#/components/responses/MessageList"}, default: {$ref: "#/components/responses/Error"}}
   /api/v1/subscriptions/{id}/purge:
     parameters: [{$ref: "#/components/parameters/DurableSubscription"}]
     post:
@@ -460,7 +463,8 @@ paths:
       summary: Stream a topic's new messages until the caller disconnects
       parameters:
         - {name: destination, in: query, required: true, description: A topic destination. The wildcards * and > work as in a SUBSCRIBE frame., schema: {type: string}}
-        - {name: selector, in: query, description: Stream only the messages that match this selector, schema: {type: string}}
+        - {$ref: "#/components/parameters/Selector"}
+        - {$ref: "#/components/parameters/Contains"}
       responses:
         "200":
           description: >-
@@ -576,7 +580,24 @@ components:
   parameters:
     Queue: {name: name, in: path, required: true, description: "The queue name, such as orders.eu, or the queue's destination with each slash encoded as %2F", schema: {type: string}}
     DurableSubscription: {name: id, in: path, required: true, description: "The subscription's ID. For the queue of a virtual topic, its name or destination works too.", schema: {type: string}}
+    Selector: {name: selector, in: query, description: Only the messages that match this selector, schema: {type: string}}
+    Contains: {name: contains, in: query, description: "Only the messages that have this text in the body or in the value of a header. It is case-sensitive.", schema: {type: string}}
+    MessageLimit: {name: limit, in: query, description: The maximum number of messages, schema: {type: integer, minimum: 0, maximum: 1000, default: 10}}
+    Cursor: {name: cursor, in: query, description: The value of next from the previous page, schema: {type: string}}
   responses:
+    MessageList:
+      description: One page of messages, oldest first
+      content:
+        application/json:
+          schema:
+            type: object
+            properties:
+              messages: {type: array, items: {$ref: "#/components/schemas/Message"}}
+              examined: {type: integer, description: "The number of messages that this request has read, including those that did not match"}
+              more: {type: boolean, description: "True if there are further messages to examine. A request ends after 2 seconds, so this can be true for an empty page."}
+              next: {type: string, description: The cursor of the next page. Present only if more is true.}
+              offline_streams: {type: array, description: The streams that a search of all queues could not read. Omitted if there are none., items: {type: string}}
+              silent_nodes: {type: array, description: The nodes that did not report their unacknowledged messages. Omitted if there are none., items: {type: string}}
     Text: {description: A text response, content: {text/plain: {}}}
     Error:
       description: The reason why the request failed
@@ -917,12 +938,38 @@ components:
     Message:
       type: object
       properties:
-        position: {type: integer, description: "The place of the message in its queue, starting at 1. Present only for the messages of a queue."}
+        queue: {type: string, description: The name of the message's queue. Present only for a search of all queues and for dead letters.}
+        subscription: {type: string, description: "Present along with queue, if that is the queue of a virtual topic. It is the ID of that subscription."}
+        position: {type: integer, description: "The place of the message in its queue or backlog, starting at 1. Absent in a live tail and in events."}
+        unacked_by: {$ref: "#/components/schemas/Consumer", description: The consumer that has received the message and has not acknowledged it. Absent in a search of all queues.}
         id: {type: string, description: "Chooses the message in a request that moves, redrives or deletes it. It is valid while the message stays in its queue. Present only for the messages of a queue that is not bound."}
         destination: {type: string}
         headers: {type: object, additionalProperties: {type: string}}
         body: {type: string, description: "The body, if it is valid UTF-8"}
         body_base64: {type: string, description: "The body in Base64, if it is not valid UTF-8"}
+    Consumer:
+      type: object
+      properties:
+        connection: {type: string}
+        node: {type: string}
+        client_id: {type: string}
+        username: {type: string}
+        remote_addr: {type: string}
+        subscription: {type: string}
+    QueueEvent:
+      type: object
+      description: Fields that do not apply to an event are omitted.
+      properties:
+        at: {type: string, format: date-time}
+        event: {type: string, enum: [stored, delivered, acked, nacked, requeued, dead-lettered, discarded, moved, lost]}
+        sequence: {type: integer, description: The x-seq header of the message}
+        id: {type: string, description: "The ID of the message, as in Message. Absent for a session queue, a bound queue and the queue of a virtual topic."}
+        consumer: {$ref: "#/components/schemas/Consumer"}
+        reason: {type: string, description: "Why the message was requeued, dead-lettered or discarded, or why events were lost"}
+        to: {type: string, description: The queue to which the message was dead-lettered or moved}
+        message: {$ref: "#/components/schemas/Message", description: "Present for stored, delivered, dead-lettered and moved. The body is truncated to 16 KiB."}
+        size: {type: integer, description: The size of the full body in bytes}
+        lost: {type: integer, description: "The number of lost events, if it is known. They need not have matched the filter."}
     Refusal:
       type: object
       properties:

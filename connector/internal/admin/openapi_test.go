@@ -2,6 +2,7 @@ package admin_test
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/json"
 	"fmt"
@@ -50,6 +51,8 @@ func populate(v reflect.Value) {
 		v.SetString("x")
 	case reflect.Int:
 		v.SetInt(1)
+	case reflect.Uint64:
+		v.SetUint(1)
 	}
 }
 
@@ -69,8 +72,20 @@ func (populatedServer) Queue(context.Context, string) (adminapi.QueueDetail, err
 	return newPopulated[adminapi.QueueDetail](), nil
 }
 
-func (populatedServer) PeekMessages(context.Context, string, int) (adminapi.MessageList, error) {
+func (populatedServer) PeekMessages(context.Context, string, admin.MessageQuery) (adminapi.MessageList, error) {
 	return newPopulated[adminapi.MessageList](), nil
+}
+
+func (populatedServer) PeekDeadLetters(context.Context, string, admin.MessageQuery) (adminapi.MessageList, error) {
+	return newPopulated[adminapi.MessageList](), nil
+}
+
+func (populatedServer) SearchQueues(context.Context, admin.MessageQuery) (adminapi.MessageList, error) {
+	return newPopulated[adminapi.MessageList](), nil
+}
+
+func (populatedServer) WatchQueue(_ context.Context, _ string, _ admin.MessageFilter, emit func([]adminapi.QueueEvent) error) error {
+	return cmp.Or(emit(newPopulated[[]adminapi.QueueEvent]()), context.Canceled)
 }
 
 func (populatedServer) Overview(time.Time) adminapi.Overview {
@@ -118,7 +133,7 @@ func (populatedServer) DurableSubscription(context.Context, string) (adminapi.Du
 	return newPopulated[adminapi.DurableDetail](), nil
 }
 
-func (populatedServer) PeekDurable(context.Context, string, int) (adminapi.MessageList, error) {
+func (populatedServer) PeekDurable(context.Context, string, admin.MessageQuery) (adminapi.MessageList, error) {
 	return newPopulated[adminapi.MessageList](), nil
 }
 
@@ -211,10 +226,13 @@ func TestOpenAPI(t *testing.T) {
 			}
 			schema := lookupSpecObject(t, spec, operation, "responses", "200", "content", "application/json", "schema")
 			if schema == nil {
+				schema = lookupSpecObject(t, spec, operation, "responses", "200", "content", "application/x-ndjson", "schema")
+			}
+			if schema == nil {
 				continue // The response is not JSON.
 			}
 			var got any
-			if err := json.Unmarshal(w.Body.Bytes(), &got); err != nil {
+			if err := json.NewDecoder(w.Body).Decode(&got); err != nil {
 				t.Errorf("%s %s: %v", method, path, err)
 			}
 			checkSchema(t, spec, method+" "+path, schema, got)

@@ -14,7 +14,7 @@ import (
 // TailQuery selects the messages for a live tail, which streams a topic's messages to an operator over HTTP.
 type TailQuery struct {
 	Destination string
-	Selector    string // A message selector. If empty, all messages match.
+	MessageFilter
 }
 
 // TailSubscription is the subscription that feeds a live stream of a topic's messages to an operator. Done is closed if
@@ -65,7 +65,7 @@ func handleTail(s Server) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		lines := make(chan tailResponseLine, maxBufferedTailMessages)
 		var skippedCount atomic.Uint64
-		t, err := s.TailTopic(r.Context(), TailQuery{r.URL.Query().Get("destination"), r.URL.Query().Get("selector")}, func(m adminapi.Message) {
+		t, err := s.TailTopic(r.Context(), TailQuery{r.URL.Query().Get("destination"), parseMessageFilter(r.URL.Query())}, func(m adminapi.Message) {
 			line := newTailResponseLine(m)
 			line.SkippedMessages = skippedCount.Swap(0)
 			select {

@@ -1,8 +1,10 @@
 package operator
 
 import (
+	"bytes"
 	"context"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/natstomp/natstomp/connector/adminapi"
@@ -50,14 +52,20 @@ func (o *Operator) TailTopic(ctx context.Context, q admin.TailQuery, handleMessa
 		return nil, badRequestError("%v", err)
 	}
 	if route.Pattern != router.Events && route.Pattern != router.Store {
-		return nil, badRequestError("%q is not a topic: live tail works only with topics and stored topics", q.Destination)
+		return nil, badRequestError("%q is not a topic: live tail works only with topics and stored topics; for a queue, use /api/v1/queues/{name}/events", q.Destination)
 	}
-	headers := map[string]string{}
+	headers, text := map[string]string{}, []byte(q.Contains)
 	if q.Selector != "" {
 		headers["selector"] = q.Selector
 	}
 	sub, err := o.cfg.Node.Subscribe(ctx, q.Destination, headers, func(m session.HookMessage) {
-		handleMessage(newAdminMessage(m.Destination, m.Headers, m.Body))
+		isMatch := bytes.Contains(m.Body, text)
+		for name, value := range m.Headers {
+			isMatch = isMatch || strings.Contains(value, q.Contains) && !slices.Contains(unsearchedHeaders, name)
+		}
+		if isMatch {
+			handleMessage(newAdminMessage(m.Destination, m.Headers, m.Body))
+		}
 	})
 	if err != nil {
 		return nil, badRequestError("%v", err)

@@ -167,7 +167,7 @@ func (o *Operator) peek(ctx context.Context, q admin.MessageQuery, auditAttrs []
 				m.UnackedBy = cmp.Or(m.UnackedBy, holders[sequence])
 			}
 			if !source.isDeadLetterSource {
-				m.Queue = ""
+				m.Queue, m.SubscriptionID = "", ""
 			}
 		}
 	}

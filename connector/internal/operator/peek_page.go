@@ -148,7 +148,8 @@ func (p *pageReader) isFromOrigin() bool {
 
 func (p *pageReader) addMatch(sequence uint64) {
 	m := p.filter.message()
-	if m.Queue, m.Position = p.source.name, p.cursor.Position; p.source.hasIDs {
+	m.Queue, m.SubscriptionID, m.Position = p.source.name, p.source.durableID, p.cursor.Position
+	if p.source.hasIDs {
 		m.ID = stream.NewMessageID(p.source.name, sequence, int64(p.filter.number("timestamp"))).String()
 	}
 	p.list.Messages, p.sequences = append(p.list.Messages, m), append(p.sequences, sequence)

@@ -12,18 +12,20 @@ import { overviewView } from "./overview.js";
 import { policyView } from "./policy.js";
 import { queueView } from "./queue.js";
 import { queueListView } from "./queues.js";
+import { searchView } from "./search.js";
 import { subscriptionView } from "./subscription.js";
 import { subscriptionListView } from "./subscriptions.js";
 import { tailView } from "./tail.js";
 import { topicView, topicListView } from "./topics.js";
 
-// A route's list view gets the URL query, and its detail view the rest of the path. A view returns { element, dispose },
-// where dispose is optional. group starts a new section of the menu.
+// A route's list view gets the URL query, and its detail view the rest of the path and the query. A view returns
+// { element, dispose }, where dispose is optional. group starts a new section of the menu.
 const routes = [
   { path: "", title: "Overview", icon: "overview", list: overviewView },
   { path: "queues", title: "Queues", icon: "queue", list: queueListView, detail: queueView, group: "Messaging" },
   { path: "topics", title: "Topics", icon: "topic", list: topicListView, detail: topicView },
   { path: "subscriptions", title: "Subscriptions", icon: "subscription", list: subscriptionListView, detail: subscriptionView },
+  { path: "search", title: "Find a message", icon: "search", list: searchView },
   { path: "tail", title: "Live tail", icon: "tail", list: tailView },
   { path: "nodes", title: "Nodes", icon: "node", list: nodeListView, group: "Broker" },
   { path: "connections", title: "Connections", icon: "connection", list: connectionListView, detail: connectionView },
@@ -54,7 +56,7 @@ function navigate() {
     setChildren(document.body, shell.element, toast);
     refreshNode();
   }
-  view = itemName ? route.detail(itemName) : route.list(new URLSearchParams(query));
+  view = itemName ? route.detail(itemName, new URLSearchParams(query)) : route.list(new URLSearchParams(query));
   document.title = `${itemName || route.title} – natstomp`;
   shell.show(route, view.element);
   scrollTo(0, 0);

@@ -1,5 +1,6 @@
 // The rendering of one message, for queues, subscriptions and the live tail.
 import { definitionList } from "./components.js";
+import { connectionURL, loginName } from "./connections.js";
 import { button, buttonGroup } from "./controls.js";
 import { h, setChildren, slot } from "./dom.js";
 import { formatBytes } from "./format.js";
@@ -34,17 +35,27 @@ function renderBody({ body = "", body_base64: base64 }) {
     content);
 }
 
-const renderHeaders = ({ headers }) => h("div", {}, h("h3", {}, "Headers"), definitionList(Object.entries(headers).sort(([a], [b]) => a.localeCompare(b))
-  .map(([name, value]) => [name, value || h("span", { class: "muted" }, "(empty)")])));
+const renderList = (title, list) => list.some(([, value]) => value) && [h("h3", {}, title), definitionList(list.filter(([, value]) => value))];
 
-// renderMessage returns a list item that shows a summary, and the headers and the body once it is opened. title, time
-// and size (in bytes) are for the summary. badge and checkbox are optional elements.
-export function renderMessage(message, { title, time, size, badge, checkbox, isOpen }) {
+const renderHeaders = ({ headers = {} }) => renderList("Headers", Object.entries(headers).sort(([a], [b]) => a.localeCompare(b))
+  .map(([name, value]) => [name, value || h("span", { class: "muted" }, "(empty)")]));
+
+// consumerName returns the name of a client that holds a message, and describeConsumer a link to its connection.
+export const consumerName = (consumer) => `${loginName(consumer)} at ${consumer.remote_addr}`;
+export const describeConsumer = (consumer) => h("a", { href: connectionURL(consumer.connection) }, consumerName(consumer));
+
+// previewBody returns the start of a message's body as one line.
+export const previewBody = (message) => message.body_base64 ? "(binary body)" : (message.body ?? "").slice(0, 300).replace(/\s+/g, " ");
+
+// renderMessage returns a list item that shows a summary, and the facts, the headers and the body once it is opened.
+// title, text, time and size (in bytes) are for the summary. badge and checkbox are optional elements, and facts are
+// [name, value] pairs. The message is empty for an event that has no content.
+export function renderMessage(message, { title, text = previewBody(message), time, size, badge, checkbox, facts = [], isOpen }) {
   const detail = h("div", { class: "message-detail" });
-  const preview = message.body_base64 ? "(binary body)" : (message.body ?? "").slice(0, 300).replace(/\s+/g, " ");
+  const drawDetail = () => setChildren(detail, h("div", {}, renderList("Message", facts), renderHeaders(message)), message.headers && renderBody(message));
   return h("li", { class: "message" }, checkbox,
-    h("details", { open: isOpen, ontoggle: () => { if (!detail.firstChild) detail.append(renderHeaders(message), renderBody(message)); } },
-      h("summary", {}, icon("right"), h("b", {}, title), h("span", { class: "text" }, preview), badge,
-        h("time", {}, time), h("span", { class: "size wide-screen-only" }, formatBytes(size))),
+    h("details", { open: isOpen, ontoggle: () => { if (!detail.firstChild) drawDetail(); } },
+      h("summary", {}, icon("right"), h("b", {}, title), h("span", { class: "text" }, text), badge,
+        h("time", {}, time), h("span", { class: "size wide-screen-only" }, message.headers && formatBytes(size))),
       detail));
 }

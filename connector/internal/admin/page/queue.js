@@ -10,6 +10,7 @@ import { MessageBrowser } from "./message_browser.js";
 import { startPolling } from "./poll.js";
 import { publishButton } from "./publish.js";
 import { deadLetterCount, deleteMessages, deleteQueue, isDeadLetterQueue, moveMessages, purgeQueue, redriveMessages } from "./queue_actions.js";
+import { watchLink } from "./tail.js";
 import { settingsCard } from "./queue_settings.js";
 import { queueAdvice, queueBadge, queuePath, queueTone, queueURL } from "./queue_status.js";
 
@@ -84,8 +85,9 @@ function deadLettersBanner(q, onChange) {
       button("Redrive", { icon: "redrive", class: "small needs-write", onclick: () => redriveMessages(q, onChange) })));
 }
 
-// queueView shows a queue with its backlog, its consumers, its oldest messages and its settings.
-export function queueView(name) {
+// queueView shows a queue with its backlog, its consumers, its oldest messages and its settings. Its URL query
+// has the filter for the messages.
+export function queueView(name, query) {
   let queue = null;
   const status = slot(), actions = h("div", { class: "slot needs-write" }), error = loadingSlot(), summary = slot(), consumers = slot(), sideCards = h("div", { class: "stack" });
   const drawCharts = () => {
@@ -100,7 +102,7 @@ export function queueView(name) {
     polling.pollNow();
     messages.reload();
   };
-  const messages = new MessageBrowser(`${queuePath(name)}/messages`, (ids) => renderSelectionActions(queue, onChange, ids));
+  const messages = new MessageBrowser(`${queuePath(name)}/messages`, { query, renderActions: (ids) => renderSelectionActions(queue, onChange, ids) });
   const content = h("div", { class: "slot", hidden: true }, summary, charts.element,
     h("div", { class: "with-side-column" }, h("div", { class: "stack" }, consumers, messages.element), sideCards));
   const polling = startPolling(3000, async (signal) => {
@@ -122,5 +124,5 @@ export function queueView(name) {
     updateChildren(actions);
     updateChildren(error, h("div", { class: "card" }, emptyState("queue", "Queue not found", "It may have been deleted, or have expired.")));
   });
-  return { element: page({ title: name, status, actions, back: ["#/queues", "Queues"] }, error, content), dispose: polling.stop };
+  return { element: page({ title: name, status, actions: [watchLink(name), actions], back: ["#/queues", "Queues"] }, error, content), dispose: () => { polling.stop(); messages.stop(); } };
 }

@@ -54,9 +54,9 @@ const renderDetails = (s) => card({ title: "Details" }, definitionList([
 ]));
 
 // subscriptionView shows a subscription with its clients and its oldest messages.
-export function subscriptionView(id) {
+export function subscriptionView(id, query) {
   const title = h("span", {}, "Subscription"), status = slot(), actions = h("div", { class: "slot needs-write" });
-  const error = loadingSlot(), summary = slot(), consumers = slot(), details = h("div", { class: "stack" }), messages = new MessageBrowser(`${subscriptionPath(id)}/messages`);
+  const error = loadingSlot(), summary = slot(), consumers = slot(), details = h("div", { class: "stack" }), messages = new MessageBrowser(`${subscriptionPath(id)}/messages`, { query });
   const content = h("div", { class: "slot", hidden: true }, summary, h("div", { class: "with-side-column" }, h("div", { class: "stack" }, consumers, messages.element), details));
   const onChange = () => {
     polling.pollNow();
@@ -80,5 +80,5 @@ export function subscriptionView(id) {
     updateChildren(actions);
     updateChildren(error, h("div", { class: "card" }, emptyState("subscription", "Subscription not found", "It may have been deleted, or have expired.")));
   });
-  return { element: page({ title, status, actions, back: ["#/subscriptions", "Subscriptions"] }, error, content), dispose: polling.stop };
+  return { element: page({ title, status, actions, back: ["#/subscriptions", "Subscriptions"] }, error, content), dispose: () => { polling.stop(); messages.stop(); } };
 }

@@ -14,6 +14,8 @@
 //
 // BenchmarkCommit compares four kinds of transaction with each other, also with durability "fsync".
 //
+// BenchmarkSearch measures a search of 1,000,000 messages, and its effect on another queue.
+//
 // BenchmarkTransport compares the server's CPU time per topic delivery over TCP, WebSocket, TLS and WSS.
 //
 // The flag -profile runs natstomp with a profile. To see what one costs, compare the outputs of these with benchstat:

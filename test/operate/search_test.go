@@ -227,9 +227,9 @@ func (n *node) expectOrders(c *rig.Client, queue string, first, end, step int) {
 // checkRedriveMatches redrives chosen dead letters out of a dead-letter queue that two queues share.
 func checkRedriveMatches(n, other *node) {
 	for _, queue := range []string{"redriven.a", "redriven.b"} {
-		n.run("queues", "create", queue, "--dead-letter-queue", "redriven.dead")
-		c := other.sendOrders("/queue/"+queue, 3)
-		c.Subscribe("1", "/queue/"+queue, "ack", "client")
+		c := rig.Connect(n.t, other.TCPAddr)
+		c.Subscribe("1", "/queue/"+queue, "ack", "client", "x-dead-letter-exchange", "", "x-dead-letter-routing-key", "redriven.dead")
+		other.sendOrders("/queue/"+queue, 3)
 		c.ExpectMessage("o0;")
 		c.ExpectMessage("o1;")
 		c.SendWithReceipt("NACK", "id", c.ExpectMessage("o2;").Get("ack"), "requeue", "false")

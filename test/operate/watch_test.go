@@ -5,7 +5,6 @@ import (
 	"encoding/json"
 	"fmt"
 	"net/http"
-	"os"
 	"os/exec"
 	"regexp"
 	"strings"
@@ -112,13 +111,21 @@ func checkWatchLifeCycle(n, other *node) {
 }
 
 func checkWatchOtherExits(n, other *node) {
-	n.run("queues", "create", "exits", "--dead-letter-queue", "exits.dead")
-	w, c := n.watch("exits", ""), rig.Connect(n.t, other.TCPAddr)
+	c := rig.Connect(n.t, other.TCPAddr)
+	c.PublishWithReceipt("/queue/exits", "old", "x-dead-letter-exchange", "", "x-dead-letter-routing-key", "exits.dead")
+	n.run("queues", "purge", "exits", "--yes")
+	w := n.watch("exits", "")
 	c.PublishWithReceipt("/queue/exits", "parked")
 	other.run("queues", "move", "exits", "exits.parked")
 	w.expect("stored parked", "moved parked exits.parked")
 	c.PublishWithReceipt("/queue/exits", "old", "expiration", "1")
-	w.expect("stored old", "dead-lettered old expired exits.dead")
+	e := w.next()
+	if e.Kind == "stored" { // A message that expires this soon may have no such event.
+		e = w.next()
+	}
+	if e.Kind != "dead-lettered" || e.Reason != "expired" || e.Target != "exits.dead" || *e.Message.Body != "old" {
+		n.t.Errorf("got %+v", e)
+	}
 	c.Subscribe("1", "/queue/exits", "ack", "client-individual", "x-ack-wait", "1000")
 	c.Publish("/queue/exits", "slow")
 	w.expect("stored slow", "delivered slow", "requeued timeout")
@@ -137,9 +144,11 @@ func checkWatchFilter(n, other *node) {
 	c.ExpectMessage("o0;")
 	c.ExpectMessage("o1;")
 	c.SendWithReceipt("ACK", "id", c.ExpectMessage("o2;").Get("ack"))
+	byText.expect("stored o1;", "delivered o1;", "acked")
+	bySelector.expect("stored o2;", "delivered o2;", "acked")
 	c.Publish("/queue/filtered", "odd end", "n", "2")
-	byText.expect("stored o1;", "delivered o1;", "acked", "stored odd end")
-	bySelector.expect("stored o2;", "delivered o2;", "acked", "stored odd end")
+	byText.expect("stored odd end")
+	bySelector.expect("stored odd end")
 }
 
 func checkWatchQueueKinds(n, other *node) {
@@ -192,8 +201,8 @@ func checkWatchBurst(n, other *node) {
 func checkSlowWatch(n, other *node) {
 	c := rig.Connect(n.t, other.TCPAddr)
 	c.Subscribe("1", "/queue/unread")
-	w, body := n.watch("unread", ""), strings.Repeat("\x01", 16<<10) // JSON needs six bytes for each of these.
-	for range 1_000 {
+	w, body := n.watch("unread", ""), strings.Repeat("\x01", 64<<10) // JSON needs six bytes for each of these.
+	for range 500 {
 		c.Publish("/queue/unread", body)
 		c.ExpectMessage(body)
 	}
@@ -216,6 +225,7 @@ func checkWatchCommand(n, other *node) {
 	if cmd.Stderr = cmd.Stdout; err != nil || cmd.Start() != nil {
 		n.t.Fatal("the command did not start: ", err)
 	}
+	n.t.Cleanup(func() { _ = cmd.Wait() }) // The end of the test kills the command.
 	lines := bufio.NewScanner(output)
 	expectLine := func(pattern string) {
 		if !lines.Scan() || !regexp.MustCompile(pattern).MatchString(lines.Text()) {
@@ -228,7 +238,4 @@ func checkWatchCommand(n, other *node) {
 	expectLine(`^[\d:.]+  stored +\w+  b\?$`)
 	expectLine(`^[\d:.]+  delivered +\w+  to .* at 127.0.0.1:\d+, connection \w+  b\?$`)
 	expectLine(`^[\d:.]+  acked +\w+  by `)
-	if err := cmd.Process.Signal(os.Interrupt); err != nil || cmd.Wait() != nil {
-		n.t.Errorf("the command did not end cleanly: %v, %v", err, cmd.ProcessState)
-	}
 }

@@ -272,7 +272,7 @@ func (s *consumerSubscription) takeUnacked() []stream.Delivery {
 	// unacked messages keeps all of them in queue order.
 	toRequeue = c.outbox.takeUnsentOf(s, toRequeue)
 	reason := requeuedByUnsubscribe
-	if c.IsClosing() {
+	if c.subs.findByIndex(s.index) != nil { // Only UNSUBSCRIBE removes the subscription first.
 		reason = requeuedByDisconnect
 	}
 	s.recordEvent(queue.Requeued, reason, toRequeue...)

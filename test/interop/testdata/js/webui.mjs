@@ -170,7 +170,7 @@ await step("a dispatched queue, with injection attempts in selectors", page, asy
 
 await step("live tail", page, async () => {
   await openView(page, "tail");
-  await typeInto(page.getByLabel("Topic"), "/queue/shown");
+  await typeInto(page.getByLabel("Topic"), "/command/shown");
   await page.keyboard.press("Enter");
   await waitForText(page, "[role=alert]", "is not a topic");
   await typeInto(page.getByLabel("Topic"), "/topic/live/*");
@@ -250,7 +250,7 @@ await step("the token is requested once and stored for the tab", loginPage, asyn
   await loginPage.keyboard.press("Enter");
   await waitForText(loginPage, ".node-status", "Ready");
   await waitForText(loginPage, "pre", "pwned");
-  assert.deepEqual(await loginPage.getByRole("main").getByRole("button").allTextContents(), ["10 minutes", "1 hour", "Expand all", "Refresh", "Show more"], "a read-only user is offered an action");
+  assert.deepEqual(await loginPage.getByRole("main").getByRole("button").allTextContents(), ["10 minutes", "1 hour", "Expand all", "Refresh", "Search", "Show more"], "a read-only user is offered an action");
   assert.equal(await loginPage.getByRole("checkbox").count(), 0, "a read-only user can select messages");
   await loginPage.reload();
   await waitForText(loginPage, "pre", "pwned");
@@ -258,7 +258,7 @@ await step("the token is requested once and stored for the tab", loginPage, asyn
 });
 
 await step("every view fits into a narrow window", loginPage, async () => {
-  const views = [["queues", "tbody a"], ["topics", "tbody a"], ["subscriptions", ".empty"], ["tail", ".empty"], ["nodes", ".node"], ["connections", "tbody a"], ["policy", ".empty"], ["config", "td"], ["'/'", ".compatibility"]];
+  const views = [["queues", "tbody a"], ["topics", "tbody a"], ["subscriptions", ".empty"], ["search", ".empty"], ["tail", ".empty"], ["nodes", ".node"], ["connections", "tbody a"], ["policy", ".empty"], ["config", "td"], ["'/'", ".compatibility"]];
   const assertFits = async () => assert.ok(await loginPage.evaluate(() => document.documentElement.scrollWidth <= innerWidth), `${loginPage.url()} is wider than the window`);
   await assertFits();
   for (const [name, selector] of views) {

@@ -41,13 +41,10 @@ object that includes the message's headers.`,
 			return err
 		}
 		defer response.Body.Close() //nolint:errcheck // Closing a response body cannot lose data.
-		if err = cli.WriteWithTimeout(api.Stderr, "Watching queue "+args[0]+". Press Ctrl-C to stop.\n"); err == nil {
-			err = api.printEvents(response.Body)
+		if err := cli.WriteWithTimeout(api.Stderr, "Watching queue "+args[0]+". Press Ctrl-C to stop.\n"); err != nil {
+			return err
 		}
-		if c.Context().Err() != nil {
-			return nil
-		}
-		return err
+		return api.printEvents(response.Body)
 	})
 }
 

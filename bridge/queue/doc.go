@@ -10,7 +10,7 @@
 //   - Limits: length.go (one queue), total.go (the size of all queues), table.go and owner.go (their number).
 //   - Expiry and deletion: delete.go; usage.go and activity.go find out whether any node uses the queue.
 //   - Startup and shutdown: recover.go.
-//   - What operators see: monitor.go and the other monitor files.
+//   - What operators see: monitor.go and the other monitor files, and watch.go (the events of messages).
 //
 // This package is not a supported API and may change in any release.
 package queue

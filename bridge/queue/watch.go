@@ -89,13 +89,14 @@ func (ws *Watches) Close(w *Watch) {
 }
 
 func (ws *Watches) list() []*Watch {
-	if open := ws.open.Load(); open != nil {
-		return *open
+	if ws == nil || ws.open.Load() == nil {
+		return nil
 	}
-	return nil
+	return *ws.open.Load()
 }
 
 // IsWatched reports whether the queue channel has a watch. It takes no lock, so call it before building an Event.
+// A nil *Watches has no watches.
 func (ws *Watches) IsWatched(channel string) bool {
 	for _, w := range ws.list() {
 		if w.channel == channel {

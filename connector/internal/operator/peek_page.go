@@ -51,7 +51,7 @@ func (o *Operator) readPage(ctx context.Context, q admin.MessageQuery, auditAttr
 		return adminapi.MessageList{}, nil, err
 	}
 	if !filter.isEmpty() {
-		// The filter is left out, because it may be personal data. Each page is recorded, because a cursor can be forged.
+		// Each page is recorded, because a cursor can be forged. The filter is not, because it may be personal data.
 		o.cfg.Env.Logs.Audit.Info("messages.searched", append([]any{"by", admin.CallerName(ctx), "continued", q.Cursor != ""}, auditAttrs...)...)
 	}
 	page := newPageReader(filter, q.Limit, pageTimeout)

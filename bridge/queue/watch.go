@@ -37,7 +37,7 @@ const (
 )
 
 // Consumer identifies the subscription of a client.
-type Consumer struct{ ConnectionID, Node, Username, ClientID, RemoteAddr, SubscriptionID string }
+type Consumer struct{ ConnectionID, Node, Username, ConnectClientID, RemoteAddr, SubscriptionID string }
 
 // Event is something that has happened to a message of a queue on this node.
 type Event struct {

@@ -216,6 +216,9 @@ func (l *Log) moveDeadLetterBatch(batch []DeadLetter) {
 	for i, deadLetter := range preparedDeadLetters {
 		if err == nil && deadLetter.SourceRoute.Pattern == router.Queues {
 			event := queue.Event{Kind: queue.DeadLettered, Reason: deadLetter.Reason.String()}
+			if deadLetter.Reason == ReasonRejected {
+				event.Reason = "rejected" // The header's value, "requeue", would read as the opposite.
+			}
 			l.recordMove(deadLetter.SourceRoute.Channel, event, tx.Acks[i], &tx.Sends[i])
 		}
 		l.finishMove(deadLetter, err)

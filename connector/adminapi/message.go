@@ -22,12 +22,12 @@ type Message struct {
 
 // Consumer identifies the subscription of a client. Its fields are as in QueueSubscriber.
 type Consumer struct {
-	ConnectionID   string `json:"connection"`
-	Node           string `json:"node"`
-	Username       string `json:"username"`
-	ClientID       string `json:"client_id"`
-	RemoteAddr     string `json:"remote_addr"`
-	SubscriptionID string `json:"subscription"`
+	ConnectionID    string `json:"connection"`
+	Node            string `json:"node"`
+	Username        string `json:"username"`
+	ConnectClientID string `json:"connect_client_id"`
+	RemoteAddr      string `json:"remote_addr"`
+	SubscriptionID  string `json:"subscription"`
 }
 
 // MessageList is one page of the messages that a peek or a search has found, oldest first.

@@ -258,3 +258,15 @@ func checkMoveDepth(n, other *node) {
 	n.expectOrders(c, "deep", 0, depth, 1)
 	c.ExpectMessage(fmt.Sprintf("o%d;", depth+2))
 }
+
+// TestSearchByMessageID checks that a random message-id matches as a whole, but not by chance.
+func TestSearchByMessageID(t *testing.T) {
+	t.Parallel()
+	n := &node{testserver.Start(t, "--profile", "activemq"), t}
+	c := n.sendOrders("/queue/jms", 2)
+	c.Subscribe("1", "/queue/jms", "ack", "client")
+	id := c.ExpectMessage("o0;").Get("message-id")
+	n.expectFound("o0;", "queues", "peek", "jms", "--contains", id)
+	n.expectFound("o0;", "queues", "peek", "jms", "--selector", "JMSMessageID = '"+id+"'")
+	n.expectFound("", "queues", "peek", "jms", "--contains", id[5:15])
+}

@@ -97,7 +97,7 @@ func checkWatchLifeCycle(n, other *node) {
 	c = rig.Connect(n.t, other.TCPAddr)
 	subscribe()
 	c.SendWithReceipt("NACK", "id", c.ExpectMessage("a").Get("ack"), "requeue", "false")
-	if e := w.expect("delivered a", "nacked", "dead-lettered a requeue dlq.life"); e.ID != id {
+	if e := w.expect("delivered a", "nacked", "dead-lettered a rejected dlq.life"); e.ID != id {
 		n.t.Errorf("got the ID %q, want %q", e.ID, id)
 	}
 	n.run("queues", "redrive", "life")

@@ -952,7 +952,7 @@ components:
       properties:
         connection: {type: string}
         node: {type: string}
-        client_id: {type: string}
+        connect_client_id: {type: string}
         username: {type: string}
         remote_addr: {type: string}
         subscription: {type: string}

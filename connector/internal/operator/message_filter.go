@@ -6,15 +6,24 @@ import (
 	"strconv"
 	"unicode/utf8"
 
+	"github.com/natstomp/natstomp/bridge/message"
 	"github.com/natstomp/natstomp/connector/adminapi"
 	"github.com/natstomp/natstomp/connector/frame"
 	"github.com/natstomp/natstomp/connector/internal/admin"
 	"github.com/natstomp/natstomp/router/selector"
 )
 
-// unsearchedHeaders are left out of a text search. The broker sets them, and an order number would match their digits
-// by chance.
-var unsearchedHeaders = []string{"destination", "content-length", "timestamp", "expires", "x-seq", "x-due", "x-delivery-count"}
+// isSearched reports whether a search for text covers a header. It leaves out those that the broker sets, because an
+// order number could match them by chance.
+func isSearched(header string, text []byte) bool {
+	switch header {
+	case "destination", "subscription", "content-length", "timestamp", "expires", "originalExpiration", "x-seq", "x-due", "x-delivery-count":
+		return false
+	case "message-id":
+		return message.IsStableID(string(text))
+	}
+	return true
+}
 
 // messageFilter decodes MESSAGE frames and applies an admin.MessageFilter to them. It thus sees the same headers as the
 // operator. It is not safe for concurrent use.
@@ -53,7 +62,7 @@ func (f *messageFilter) load(frameTail []byte, version frame.Version) error {
 
 func (f *messageFilter) matches() bool {
 	hasText := bytes.Contains(f.frame.Body, f.text) || slices.ContainsFunc(f.frame.Headers, func(h frame.Header) bool {
-		return bytes.Contains(h.Value, f.text) && !slices.Contains(unsearchedHeaders, string(h.Name))
+		return bytes.Contains(h.Value, f.text) && isSearched(string(h.Name), f.text)
 	})
 	return hasText && f.selector.Match(f)
 }

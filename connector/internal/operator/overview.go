@@ -61,7 +61,7 @@ func (o *Operator) TailTopic(ctx context.Context, q admin.TailQuery, handleMessa
 	sub, err := o.cfg.Node.Subscribe(ctx, q.Destination, headers, func(m session.HookMessage) {
 		isMatch := bytes.Contains(m.Body, text)
 		for name, value := range m.Headers {
-			isMatch = isMatch || strings.Contains(value, q.Contains) && !slices.Contains(unsearchedHeaders, name)
+			isMatch = isMatch || strings.Contains(value, q.Contains) && isSearched(name, text)
 		}
 		if isMatch {
 			handleMessage(newAdminMessage(m.Destination, m.Headers, m.Body))

@@ -5,6 +5,7 @@ import (
 
 	"github.com/natstomp/natstomp/bridge/queue"
 	"github.com/natstomp/natstomp/bridge/stream"
+	"github.com/natstomp/natstomp/connector/internal/clienterr"
 	"github.com/natstomp/natstomp/router"
 )
 
@@ -50,8 +51,8 @@ func (s *consumerSubscription) recordDelivery(headersAndBody []byte, d stream.De
 func (s *consumerSubscription) identify() *queue.Consumer {
 	c := s.conn
 	return &queue.Consumer{
-		ConnectionID: c.id, Username: c.identity.shownLogin, ClientID: c.identity.sessionID, RemoteAddr: c.netConn.RemoteAddr().String(),
-		SubscriptionID: s.clientAssignedID(),
+		ConnectionID: c.id, Username: c.identity.shownLogin, ConnectClientID: clienterr.Printable(c.identity.clientID),
+		RemoteAddr: c.netConn.RemoteAddr().String(), SubscriptionID: s.clientAssignedID(),
 	}
 }
 

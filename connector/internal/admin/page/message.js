@@ -41,7 +41,7 @@ const renderHeaders = ({ headers = {} }) => renderList("Headers", Object.entries
   .map(([name, value]) => [name, value || h("span", { class: "muted" }, "(empty)")]));
 
 // consumerName returns the name of a client that holds a message, and describeConsumer a link to its connection.
-export const consumerName = (consumer) => `${loginName(consumer)} at ${consumer.remote_addr}`;
+export const consumerName = (consumer) => `${loginName(consumer)}${consumer.connect_client_id && ` (${consumer.connect_client_id})`} at ${consumer.remote_addr}`;
 export const describeConsumer = (consumer) => h("a", { href: connectionURL(consumer.connection) }, consumerName(consumer));
 
 // previewBody returns the start of a message's body as one line.

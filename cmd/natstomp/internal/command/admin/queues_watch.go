@@ -87,7 +87,7 @@ func describeEvent(e *adminapi.QueueEvent) string {
 		if e.Kind == "delivered" {
 			preposition = "to"
 		}
-		parts = append(parts, fmt.Sprintf("%s %s at %s, connection %s", preposition, cmp.Or(c.Username, c.ClientID, "a client"), c.RemoteAddr, c.ConnectionID))
+		parts = append(parts, fmt.Sprintf("%s %s at %s, connection %s", preposition, cmp.Or(c.Username, c.ConnectClientID, "a client"), c.RemoteAddr, c.ConnectionID))
 	}
 	if e.Target != "" {
 		parts = append(parts, "to "+e.Target)

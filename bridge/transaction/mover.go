@@ -115,7 +115,7 @@ func (m *mover) run(ctx context.Context) error {
 	if err := suspendDispatcher(maxDispatcherSuspension); err != nil {
 		return err
 	}
-	if m.moveAvailable(ctx); m.movesAnyMessage && m.wantedCount() > 0 && !m.result.HasMoreMessages {
+	if m.moveAvailable(ctx); m.movesAnyMessage && m.wantedCount() > 0 {
 		err := m.moveDelayed(ctx)
 		m.err = errors.Join(m.err, err)
 	}
@@ -131,7 +131,7 @@ func (m *mover) run(ctx context.Context) error {
 // wantedCount returns how many more messages may be moved.
 func (m *mover) wantedCount() int {
 	switch {
-	case m.err != nil || m.chosen != nil && len(m.chosen) == 0:
+	case m.err != nil || m.result.HasMoreMessages || m.chosen != nil && len(m.chosen) == 0:
 		return 0
 	case m.limit > 0:
 		return m.limit - m.result.MovedCount
@@ -163,9 +163,10 @@ func (m *mover) nextFetchSize() int {
 // moveAvailable moves the selected messages that the consumer can deliver now.
 func (m *mover) moveAvailable(ctx context.Context) {
 	for size := m.nextFetchSize(); size > 0; size = m.nextFetchSize() {
-		if ctx.Err() != nil {
-			m.result.HasMoreMessages = m.wantedCount() > 0
-			return
+		if ctx.Err() != nil && m.wantedCount() > 0 {
+			// The loop goes on to fetch the earlier requeues, which keeps the order.
+			m.result.HasMoreMessages = true
+			continue
 		}
 		fetchedAt := time.Now()
 		msgs, err := m.fetch(size)

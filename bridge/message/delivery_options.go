@@ -38,6 +38,8 @@ type DeliveryOptions struct {
 	UseDotSeparator bool
 	// ShowStorageTime replaces the sender's timestamp header of a stored message with the time of storage.
 	ShowStorageTime bool
+	// ShowPastDeadline makes a browser deliver the expired messages that have yet to be dead-lettered.
+	ShowPastDeadline bool
 	// ShowStreamOffset repeats the x-seq header of a stored message as x-stream-offset, which is RabbitMQ's name for
 	// it.
 	ShowStreamOffset bool

@@ -44,8 +44,9 @@ type Browser struct {
 
 	// Only the goroutine that executes Browser.run uses the following fields.
 	cursor            cursor // ends at the stream's last sequence when browsing started
-	numDelivered      int    // number of messages delivered
-	supportsDirectGet bool   // the stream supports Direct Get, which can read in batches
+	progress          BrowseProgress
+	numDelivered      int  // number of messages delivered
+	supportsDirectGet bool // the stream supports Direct Get, which can read in batches
 	// candidates are the messages of the current page that wait for the selector, and candidateBytes is their size.
 	candidates     []browseCandidate
 	candidateBytes int
@@ -116,9 +117,15 @@ func (r *Browser) Stop(func() []Delivery) {
 	<-r.done
 }
 
-// LastSequence returns the stream's last sequence at the time when browsing started, or 0 if the stream did not exist.
-// Call it only after Stop.
-func (r *Browser) LastSequence() uint64 { return r.cursor.lastSeq }
+// BrowseProgress says how far a Browser has come. It is zero if the stream did not exist.
+type BrowseProgress struct {
+	// All messages before NextSeq have been delivered or skipped. LastSeq was the end of the stream at the start.
+	NextSeq, LastSeq uint64
+	StreamCreatedAt  time.Time
+}
+
+// Progress returns how far the Browser has come. Call it only after Stop.
+func (r *Browser) Progress() BrowseProgress { return r.progress }
 
 func (r *Browser) run() {
 	defer close(r.done)
@@ -148,7 +155,9 @@ func (r *Browser) browse() error {
 			return err
 		}
 	}
+	r.progress = BrowseProgress{LastSeq: state.LastSeq, StreamCreatedAt: st.CachedInfo().Created}
 	for state.Msgs > 0 && !r.cursor.isDone() && !r.isAtMessageLimit() {
+		r.progress.NextSeq = r.cursor.nextSeq
 		if err := r.waitForReceiverSpace(); err != nil {
 			return err
 		}
@@ -232,8 +241,11 @@ func (r *Browser) handleMessage(m *nats.Msg, seq uint64, storedAt time.Time) err
 func (r *Browser) deliver(m *nats.Msg, seq uint64, storedAt time.Time) bool {
 	meta := message.Metadata{Sequence: seq, Timestamp: storedAt.UnixMilli()}
 	now := time.Now().UnixMilli()
-	if expiresAtMillis := meta.ExpiresAtMillis(m.Header); expiresAtMillis > 0 && expiresAtMillis <= now || message.IsPastDeadline(m.Header) {
+	if expiresAtMillis := meta.ExpiresAtMillis(m.Header); expiresAtMillis > 0 && expiresAtMillis <= now {
 		return true // Skip the expired message, which is about to be removed.
+	}
+	if !r.DeliveryOptions.ShowPastDeadline && message.IsPastDeadline(m.Header) {
+		return true
 	}
 	if due := message.DueTimeMillis(m.Header); due > now {
 		meta.DueAtMillis = due

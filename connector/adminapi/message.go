@@ -67,7 +67,7 @@ type QueueEvent struct {
 	// and BodyBytes is the full size.
 	Message   *Message `json:"message,omitempty"`
 	BodyBytes int      `json:"size,omitempty"`
-	// LostCount is the number of lost events, which need not have matched the filter. It is 0 if that is unknown.
+	// LostCount is the least number of lost events, which need not have matched the filter. It is 0 if that is unknown.
 	LostCount int `json:"lost,omitempty"`
 }
 

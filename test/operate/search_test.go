@@ -87,6 +87,7 @@ func TestSearch(t *testing.T) {
 	runOnNodeAndCluster(t, map[string]func(n, other *node){
 		"peek": checkPeekFilters, "pages": checkPeekPages, "unacked": checkPeekMarksUnacked, "all queues": checkSearchAllQueues,
 		"delete": checkDeleteMatches, "move": checkMoveMatches, "redrive": checkRedriveMatches, "depth": checkMoveDepth,
+		"expired": checkPeekShowsExpired,
 	}, "--queues-sessions", "*-user*")
 }
 
@@ -205,6 +206,9 @@ func checkMoveMatches(n, other *node) {
 	c := other.sendOrders("/queue/moving", 2_200)
 	id := n.find("queues", "peek", "moving", "--contains", "o2000;")[0].ID
 	n.expectText("Matched 1 message. Nothing was changed", "queues", "move", "moving", "moved", "--id", id, "--dry-run")
+	n.expectFound("o2000;", "queues", "peek", "moving", "--contains", id)
+	n.expectFailure("not found", "queues", "move", "moving", "moved", "--id", "zzz", "--dry-run")
+	n.expectFailure("wildcard", "queues", "move", "moving", "moved.*", "--dry-run")
 	n.expectText("Matched 7 messages. Nothing was changed", "queues", "move", "moving", "moved", "--count", "7", "--dry-run")
 	n.expectText("Matched 0 messages.", "queues", "move", "moving", "moved", "--contains", "nothing")
 	n.expectFailure("not found", "queues", "peek", "moved")
@@ -257,6 +261,27 @@ func checkMoveDepth(n, other *node) {
 	n.expectBodies("deep.out", fmt.Sprintf("o%d;", depth+1))
 	n.expectOrders(c, "deep", 0, depth, 1)
 	c.ExpectMessage(fmt.Sprintf("o%d;", depth+2))
+}
+
+// checkPeekShowsExpired finds an expired message that cannot be dead-lettered before the message ahead of it.
+func checkPeekShowsExpired(n, other *node) {
+	c := rig.Connect(n.t, other.TCPAddr)
+	c.PublishWithReceipt("/queue/expiring", "live", "x-dead-letter-exchange", "", "x-dead-letter-routing-key", "expiring.dead")
+	c.PublishWithReceipt("/queue/expiring", "expired", "expiration", "1")
+	n.expectFound("live expired", "queues", "peek", "expiring")
+}
+
+// TestPeekSkipsLongRun checks that a peek continues across requests in which a durable's selector skips all messages.
+func TestPeekSkipsLongRun(t *testing.T) {
+	tier.Long(t)
+	n := &node{testserver.Start(t), t}
+	const count = 500_000
+	c := rig.Connect(t, n.TCPAddr)
+	c.Subscribe("1", "/topic/run", "durable-subscription-name", "run", "selector", fmt.Sprint("n = ", count-1))
+	c.SendWithReceipt("DISCONNECT")
+	n.sendOrders("/topic/run", count)
+	id := strings.Fields(strings.Split(n.run("subscriptions", "ls"), "\n")[1])[0]
+	n.expectFound(fmt.Sprintf("o%d;", count-1), "subscriptions", "peek", id)
 }
 
 // TestSearchByMessageID checks that a random message-id matches as a whole, but not by chance.

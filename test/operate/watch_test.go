@@ -66,7 +66,7 @@ func TestWatch(t *testing.T) {
 	t.Parallel()
 	runOnNodeAndCluster(t, map[string]func(n, other *node){
 		"life cycle": checkWatchLifeCycle, "other exits": checkWatchOtherExits, "filter": checkWatchFilter, "queue kinds": checkWatchQueueKinds,
-		"burst": checkWatchBurst, "slow": checkSlowWatch, "command": checkWatchCommand,
+		"burst": checkWatchBurst, "slow": checkSlowWatch, "command": checkWatchCommand, "recreated": checkWatchRecreatedQueue,
 	}, "--queues-sessions", "*-user*", "--queues-redelivery-delay", "0")
 }
 
@@ -173,6 +173,18 @@ func checkWatchQueueKinds(n, other *node) {
 	}
 	n.expectFailure("not found", "queues", "watch", "no.such.queue")
 	n.expectFailure("invalid selector", "queues", "watch", "kinds", "--selector", "=")
+}
+
+func checkWatchRecreatedQueue(n, other *node) {
+	c := other.sendOrders("/queue/recreated", 1)
+	w := n.watch("recreated", "")
+	for _, body := range []string{"a", "b", "c"} {
+		if status := other.fetchHTTPStatus(http.MethodDelete, "/api/v1/queues/recreated"); status != http.StatusOK {
+			n.t.Fatalf("got the status %d", status)
+		}
+		c.PublishWithReceipt("/queue/recreated", body)
+		w.expect("stored " + body)
+	}
 }
 
 // checkWatchBurst checks that each message has each event once and in order, while a consumer races with the watch.

@@ -969,7 +969,7 @@ components:
         to: {type: string, description: The queue to which the message was dead-lettered or moved}
         message: {$ref: "#/components/schemas/Message", description: "Present for stored, delivered, dead-lettered and moved. The body is truncated to 16 KiB."}
         size: {type: integer, description: The size of the full body in bytes}
-        lost: {type: integer, description: "The number of lost events, if it is known. They need not have matched the filter."}
+        lost: {type: integer, description: "The least number of lost events, if it is known. They need not have matched the filter."}
     Refusal:
       type: object
       properties:

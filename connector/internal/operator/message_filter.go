@@ -7,6 +7,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/natstomp/natstomp/bridge/message"
+	"github.com/natstomp/natstomp/bridge/stream"
 	"github.com/natstomp/natstomp/connector/adminapi"
 	"github.com/natstomp/natstomp/connector/frame"
 	"github.com/natstomp/natstomp/connector/internal/admin"
@@ -30,6 +31,7 @@ func isSearched(header string, text []byte) bool {
 type messageFilter struct {
 	selector *selector.Selector
 	text     []byte
+	id       stream.MessageID // zero unless text is a message ID
 
 	input   bytes.Buffer
 	decoder *frame.Decoder
@@ -45,6 +47,7 @@ func newMessageFilter(f admin.MessageFilter) (*messageFilter, error) {
 		return nil, badRequestError("contains must be UTF-8 text of at most %d bytes", selector.MaxLength)
 	}
 	filter := &messageFilter{selector: s, text: []byte(f.Contains)}
+	filter.id, _ = stream.ParseMessageID(f.Contains)
 	filter.decoder = frame.NewDecoder(&filter.input, frame.Limits{})
 	return filter, nil
 }
@@ -60,8 +63,10 @@ func (f *messageFilter) load(frameTail []byte, version frame.Version) error {
 	return f.decoder.Decode(&f.frame)
 }
 
-func (f *messageFilter) matches() bool {
-	hasText := bytes.Contains(f.frame.Body, f.text) || slices.ContainsFunc(f.frame.Headers, func(h frame.Header) bool {
+// matches reports whether the current message matches. The arguments make up its ID, which the text may name.
+func (f *messageFilter) matches(channel string, sequence uint64, storedAtMillis int64) bool {
+	hasID := sequence == f.id.Sequence && f.id == stream.NewMessageID(channel, sequence, storedAtMillis)
+	hasText := hasID || bytes.Contains(f.frame.Body, f.text) || slices.ContainsFunc(f.frame.Headers, func(h frame.Header) bool {
 		return bytes.Contains(h.Value, f.text) && isSearched(string(h.Name), f.text)
 	})
 	return hasText && f.selector.Match(f)

@@ -29,7 +29,9 @@ type messageSource struct {
 
 // peekOptions returns the options for the MESSAGE frames that operators see.
 func (o *Operator) peekOptions(destination string) message.DeliveryOptions {
-	return message.DeliveryOptions{Version: frame.V12, Destination: destination, ShowStorageTime: true, IsJMS: o.cfg.Env.IsJMS}
+	return message.DeliveryOptions{
+		Version: frame.V12, Destination: destination, ShowStorageTime: true, ShowPastDeadline: true, IsJMS: o.cfg.Env.IsJMS,
+	}
 }
 
 func (o *Operator) queueSource(route router.Route) messageSource {

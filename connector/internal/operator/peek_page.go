@@ -84,9 +84,12 @@ type pageReader struct {
 	sequences  []uint64 // of list.Messages
 	totalBytes int
 
-	source *messageSource
-	cursor pageCursor
-	done   chan error
+	// The state of the latest call of read.
+	source          *messageSource
+	cursor          pageCursor
+	isAtEnd         bool
+	streamCreatedAt time.Time
+	err             error
 }
 
 func newPageReader(filter *messageFilter, maxMessages int, timeout time.Duration) *pageReader {
@@ -95,22 +98,24 @@ func newPageReader(filter *messageFilter, maxMessages int, timeout time.Duration
 	}
 }
 
-// read adds the matches from cursor on, until the source ends or the page is full. In the latter case it sets
-// p.list.HasMore. It returns the cursor at which to continue.
+// read adds the matches from cursor on, until the source ends, the page is full or the time is up. In the latter two
+// cases it sets p.list.HasMore. It returns the cursor at which to continue.
 func (p *pageReader) read(ctx context.Context, source *messageSource, cursor pageCursor) (pageCursor, error) {
-	p.source, p.cursor, p.done = source, cursor, make(chan error, 1)
+	p.source, p.cursor, p.isAtEnd = source, cursor, false
 	browser, err := source.browse(cursor.NextSeq, p)
 	if err != nil {
 		return cursor, err
 	}
 	select {
-	case err = <-p.done:
+	case <-browser.Halted():
+	case <-time.After(time.Until(p.deadline)):
 	case <-ctx.Done():
-		err = ctx.Err()
 	}
 	browser.Stop(nil)
-	p.cursor.LastSeq = cmp.Or(p.cursor.LastSeq, browser.LastSequence())
-	return p.cursor, err
+	progress := browser.Progress()
+	p.cursor.NextSeq, p.cursor.LastSeq = max(p.cursor.NextSeq, progress.NextSeq), cmp.Or(p.cursor.LastSeq, progress.LastSeq)
+	p.list.HasMore, p.streamCreatedAt = !p.isAtEnd, progress.StreamCreatedAt
+	return p.cursor, cmp.Or(p.err, ctx.Err())
 }
 
 // FreeBytes implements stream.BrowseReceiver.
@@ -118,23 +123,26 @@ func (p *pageReader) FreeBytes() int { return max(maxPageBytes-p.totalBytes, 1) 
 
 // DeliverBrowsed implements stream.BrowseReceiver.
 func (p *pageReader) DeliverBrowsed(frameTail []byte, isEnd bool) bool {
-	err := p.filter.load(frameTail, frame.V12)
+	p.err = p.filter.load(frameTail, frame.V12)
 	sequence := p.filter.number("x-seq")
-	switch {
-	case err != nil || isEnd || p.cursor.LastSeq > 0 && sequence > p.cursor.LastSeq:
-	case len(p.list.Messages) >= p.maxMessages || p.totalBytes > maxPageBytes || p.list.ExaminedCount > 0 && time.Now().After(p.deadline):
-		p.list.HasMore = true
-	default:
-		p.cursor.NextSeq = sequence + 1
-		p.cursor.Position++
-		if p.list.ExaminedCount++; p.filter.matches() && p.isFromOrigin() {
-			p.totalBytes += len(frameTail)
-			p.addMatch(sequence)
-		}
+	p.isAtEnd = isEnd || p.cursor.LastSeq > 0 && sequence > p.cursor.LastSeq
+	if p.err != nil || p.isAtEnd || len(p.list.Messages) >= p.maxMessages || p.totalBytes > maxPageBytes {
+		return false
+	}
+	p.cursor.NextSeq = sequence + 1
+	p.cursor.Position++
+	p.list.ExaminedCount++
+	storedAtMillis := int64(p.filter.number("timestamp"))
+	if !p.filter.matches(p.source.name, sequence, storedAtMillis) || !p.isFromOrigin() {
 		return true
 	}
-	p.done <- err
-	return false
+	m := p.filter.message()
+	m.Queue, m.SubscriptionID, m.Position = p.source.name, p.source.durableID, p.cursor.Position
+	if p.source.hasIDs {
+		m.ID = stream.NewMessageID(p.source.name, sequence, storedAtMillis).String()
+	}
+	p.list.Messages, p.sequences, p.totalBytes = append(p.list.Messages, m), append(p.sequences, sequence), p.totalBytes+len(frameTail)
+	return true
 }
 
 // isFromOrigin reports whether the current message meets the source's condition on dead letters, if it has one.
@@ -146,14 +154,5 @@ func (p *pageReader) isFromOrigin() bool {
 	return origin.Pattern == router.Queues && origin.Channel != "" && origin.Channel == cmp.Or(p.source.origin, origin.Channel)
 }
 
-func (p *pageReader) addMatch(sequence uint64) {
-	m := p.filter.message()
-	m.Queue, m.SubscriptionID, m.Position = p.source.name, p.source.durableID, p.cursor.Position
-	if p.source.hasIDs {
-		m.ID = stream.NewMessageID(p.source.name, sequence, int64(p.filter.number("timestamp"))).String()
-	}
-	p.list.Messages, p.sequences = append(p.list.Messages, m), append(p.sequences, sequence)
-}
-
 // NotifyFailure implements stream.BrowseReceiver.
-func (p *pageReader) NotifyFailure(err error) { p.done <- err }
+func (p *pageReader) NotifyFailure(err error) { p.err = err }

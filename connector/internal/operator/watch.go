@@ -38,7 +38,8 @@ type watcher struct {
 	nodes   map[string]bool // the nodes that responded to the previous poll
 	nextSeq uint64          // the first message that has not been read from the queue
 	// reported holds the sequences from nextSeq on that already have a "stored" event.
-	reported map[uint64]bool
+	reported        map[uint64]bool
+	streamCreatedAt time.Time // zero while the queue does not exist
 }
 
 // WatchQueue implements admin.Server.
@@ -86,7 +87,7 @@ func (o *Operator) newWatcher(ctx context.Context, name string, filter admin.Mes
 		page.maxMessages = 0
 	}
 	cursor, err := page.read(ctx, &source, pageCursor{})
-	w.source, w.nextSeq = source, cursor.LastSeq+1
+	w.source, w.nextSeq, w.streamCreatedAt = source, cursor.LastSeq+1, page.streamCreatedAt
 	w.request = watchRequest{ID: rand.Text(), Queue: source.name, Filter: filter, Matches: page.sequences}
 	return w, err
 }
@@ -127,8 +128,11 @@ func (w *watcher) readStored(ctx context.Context) (events []adminapi.QueueEvent,
 	if err != nil {
 		return nil, 0, err
 	}
-	if cursor.LastSeq+1 < w.nextSeq { // The queue was deleted, and its sequences start again.
-		w.nextSeq, w.reported = 1, map[uint64]bool{}
+	if !page.streamCreatedAt.Equal(w.streamCreatedAt) { // The queue was deleted, and its sequences start again.
+		if !w.streamCreatedAt.IsZero() {
+			clear(w.reported)
+		}
+		w.nextSeq, w.streamCreatedAt = 1, page.streamCreatedAt
 		return nil, 1, nil
 	}
 	for i, m := range page.list.Messages {
@@ -141,7 +145,7 @@ func (w *watcher) readStored(ctx context.Context) (events []adminapi.QueueEvent,
 	}
 	switch unreadCount := cursor.LastSeq + 1 - cursor.NextSeq; {
 	case !page.list.HasMore:
-	case unreadCount > maxUnreadMessages:
+	case unreadCount > maxUnreadMessages && cursor.NextSeq > w.nextSeq:
 		events = append(events, lostEvent(int(unreadCount), "messages arrived faster than the watch could read them"))
 	default:
 		return events, cursor.NextSeq, nil

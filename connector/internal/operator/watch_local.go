@@ -125,7 +125,10 @@ func (o *Operator) filterEvent(w *localWatch, channel string, e *queue.Event) (e
 		e.FrameTail, e.Version = message.AppendFrameTail(nil, &opts, opts.Destination, e.Copy, &meta), frame.V12
 	}
 	hasMessage := e.FrameTail != nil && w.filter.load(e.FrameTail, e.Version) == nil
-	if !w.filter.isEmpty() && !w.matches[sequence] && (!hasMessage || !w.filter.matches()) {
+	if e.Kind == queue.Delivered {
+		delete(w.matches, sequence) // A recreated queue reuses its sequences.
+	}
+	if !w.filter.isEmpty() && !w.matches[sequence] && (!hasMessage || !w.filter.matches(channel, sequence, info.StoredAt.UnixMilli())) {
 		return event, false
 	}
 	switch {

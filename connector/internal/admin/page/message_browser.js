@@ -76,7 +76,7 @@ export class MessageBrowser {
   async #load() {
     this.stop();
     const controller = this.#controller = new AbortController();
-    let banners, hasMore = this.#isFiltered || !this.onSearch;
+    let notice, hasMore = this.#isFiltered || !this.onSearch;
     this.isEmpty = false;
     try {
       while (hasMore && this.#messages.length < this.#limit) {
@@ -86,16 +86,17 @@ export class MessageBrowser {
         this.#messages.push(...page.messages);
         this.#examinedCount += page.examined;
         ({ next: this.#next, more: hasMore } = page);
-        banners = [page.offline_streams && banner("warning", "Some queues were not searched.", `These streams are offline: ${page.offline_streams.join(", ")}.`), silentNodesBanner(page.silent_nodes ?? [])];
+        if (page.offline_streams) notice = banner("warning", "Some queues were not searched.", `These streams are offline: ${page.offline_streams.join(", ")}.`);
+        if (page.silent_nodes) notice = silentNodesBanner(page.silent_nodes);
         if (hasMore && page.messages.length > 0) this.#drawMessages();
       }
     } catch (err) {
       if (controller !== this.#controller) return;
-      if (err.name !== "AbortError") banners = errorBanner("The messages could not be loaded.", err);
+      if (err.name !== "AbortError") notice = errorBanner("The messages could not be loaded.", err);
       hasMore = err.name === "AbortError";
-      if (!hasMore && this.#messages.length === 0) return this.#drawResult(banners, "");
+      if (!hasMore && this.#messages.length === 0) return this.#drawResult(notice, "");
     }
-    this.#drawResult(banners, this.#describeResult(hasMore), hasMore && this.#moreButton());
+    this.#drawResult(notice, this.#describeResult(hasMore), hasMore && this.#moreButton());
   }
 
   #describeResult(hasMore) {
@@ -118,11 +119,11 @@ export class MessageBrowser {
     updateChildren(this.footer, button("Stop", { class: "small", onclick: () => this.stop() }), `Searching… ${this.#describeResult(true)}`);
   }
 
-  #drawResult(banners, text, moreButton) {
-    const isPlaceholder = this.#messages.length === 0 && !moreButton, notices = [banners].flat().filter(Boolean);
+  #drawResult(notice, text, moreButton) {
+    const isPlaceholder = this.#messages.length === 0 && !moreButton;
     this.#drawMessages();
     if (isPlaceholder && text) this.content.append(h("p", { class: "empty", role: "status" }, text));
-    if (notices.length > 0) this.content.prepend(h("div", { class: "card-body stack" }, notices));
+    if (notice) this.content.prepend(h("div", { class: "card-body" }, notice));
     this.footer.hidden = isPlaceholder || !text;
     updateChildren(this.footer, moreButton, !isPlaceholder && text);
     this.isEmpty = this.#messages.length === 0 && !this.#isFiltered;
@@ -146,7 +147,10 @@ export class MessageBrowser {
     const queueLink = queue && h("a", { href: `${message.subscription ? `#/subscriptions/${message.subscription}` : queueURL(queue)}?${new URLSearchParams(this.#filter)}` }, queue);
     return renderMessage({ ...message, headers }, {
       title: `${queue ?? ""} #${position}`.trim(), time: timestamp && formatTime(Number(timestamp), "date"), size: Number(length ?? new Blob([message.body ?? ""]).size), checkbox,
-      badge: [holder && badge("info", "unacked"), headers["x-due"] && badge("neutral", "delayed"), headers.redelivered === "true" && badge("neutral", "redelivered")],
+      badge: [
+        holder && badge("info", "unacked"), headers["x-due"] && badge("neutral", "delayed"), headers.redelivered === "true" && badge("neutral", "redelivered"),
+        headers.expires > 0 && headers.expires < Date.now() && badge("warning", "expired"),
+      ],
       facts: [["Queue", queueLink], ["ID", id], ["Unacked by", holder && describeConsumer(holder)]], isOpen: this.#isExpanded || index === 0,
     });
   }

@@ -20,7 +20,7 @@ const renderTopicMessage = (m) => renderMessage(m, { title: m.destination, time:
 
 function renderQueueEvent({ event, at, id, sequence, consumer, reason, to, message = {}, size, lost }) {
   const name = id ?? (sequence && `#${sequence}`);
-  const text = event === "lost" ? `${lost ? `${pluralize(lost, "event was", "events were")} skipped` : "Events may be missing"}, because ${reason}.`
+  const text = event === "lost" ? `${lost ? `At least ${pluralize(lost, "event was", "events were")} skipped` : "Events may be missing"}, because ${reason}.`
     : [name, consumer && `${event === "delivered" ? "to" : "by"} ${consumerName(consumer)}`, to && `to ${to}`, reason && `reason: ${reason}`, previewBody(message)].filter(Boolean).join(" · ");
   return renderMessage(message, {
     title: h("span", { class: "event-kind" }, badge(eventTones[event] ?? "neutral", event)), text, time: formatTime(at), size: size ?? 0,

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -43,6 +44,9 @@ func (choice *messageChoice) addFlags(c *cobra.Command, verb string) {
 	c.PreRunE = func(*cobra.Command, []string) error {
 		if c.Flags().Changed("id") && (len(choice.ids) == 0 || choice.isSet()) {
 			return cli.NewUsageError(c, errors.New("--id must not be empty, and cannot be combined with --selector or --contains"))
+		}
+		for i, id := range choice.ids {
+			choice.ids[i] = strings.ToLower(id)
 		}
 		slices.Sort(choice.ids)
 		choice.ids = slices.Compact(choice.ids)
@@ -99,8 +103,14 @@ func (c *Client) reportMatches(choice *messageChoice) (shouldProceed bool, err e
 	if *choice.isDryRun {
 		text += dryRunNote
 	}
-	_, err = fmt.Fprintln(c.Stdout, text)
+	if _, err = fmt.Fprintln(c.Stdout, text); err == nil && choice.matchCount < len(choice.ids) {
+		err = missingError(len(choice.ids) - choice.matchCount)
+	}
 	return err == nil && !*choice.isDryRun && choice.matchCount > 0, err
+}
+
+func missingError(count int) error {
+	return fmt.Errorf("%s not found; run \"natstomp queues peek\" again for the current IDs", cli.FormatCount(count, "chosen message"))
 }
 
 // chooseForMove calls chooseMessages and reportMatches. It fails before anything is moved if a match is too deep.

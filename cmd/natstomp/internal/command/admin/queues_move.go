@@ -72,7 +72,7 @@ func (c *Client) reportMove(summary string, choice *messageChoice, total adminap
 		return errors.Join(moveErr, err)
 	}
 	if !choice.isSet() && total.MissingCount > 0 {
-		return fmt.Errorf("%s not found; run \"natstomp queues peek\" again for the current IDs", cli.FormatCount(total.MissingCount, "chosen message"))
+		return missingError(total.MissingCount)
 	}
 	if len(choice.ids) > 0 && total.SkippedCount > 0 {
 		return fmt.Errorf("%s could not be moved", cli.FormatCount(total.SkippedCount, "chosen message"))
@@ -114,6 +114,13 @@ listed in destinations.bindings.`,
 	return withClient(c, p, func(api *Client, args []string) error {
 		if c.Flags().Changed("count") && (choice.maxCount < 1 || len(choice.ids) > 0) {
 			return cli.NewUsageError(c, errors.New("--count must be at least 1, and cannot be combined with --id"))
+		}
+		if *choice.isDryRun {
+			// The target need not exist, but its name must be valid.
+			_, err := api.do(http.MethodGet, queueAPIPath(args[1])+"/messages?limit=0", nil)
+			if refusal, ok := errors.AsType[*responseError](err); ok && refusal.status == http.StatusBadRequest {
+				return err
+			}
 		}
 		if shouldProceed, err := api.chooseForMove(queueAPIPath(args[0])+"/messages", &choice); !shouldProceed {
 			return err

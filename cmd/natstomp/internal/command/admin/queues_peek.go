@@ -8,6 +8,7 @@ import (
 	"math"
 	"net/http"
 	"net/url"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -55,6 +56,7 @@ func (c *Client) findMessages(path string, filter *messageFilter, maxCount int, 
 	}
 	defer c.showProgress("")
 	params, examinedCount, matchCount := filter.params(), 0, 0
+	var offlineStreams, unresponsiveNodes []string
 	for {
 		var page adminapi.MessageList
 		params.Set("limit", strconv.Itoa(min(maxCount-matchCount, adminapi.MaxMessageIDs)))
@@ -62,14 +64,16 @@ func (c *Client) findMessages(path string, filter *messageFilter, maxCount int, 
 			return false, err
 		}
 		c.showProgress("")
+		offlineStreams = slices.Compact(slices.Sorted(slices.Values(append(offlineStreams, page.OfflineStreams...))))
+		unresponsiveNodes = slices.Compact(slices.Sorted(slices.Values(append(unresponsiveNodes, page.UnresponsiveNodes...))))
 		for i := range page.Messages {
 			if err := handle(&page.Messages[i]); err != nil {
 				return false, err
 			}
 		}
 		if matchCount += len(page.Messages); !page.HasMore || matchCount >= maxCount {
-			c.warnIncomplete("these streams are offline", page.OfflineStreams)
-			c.warnUnresponsiveNodes(page.UnresponsiveNodes)
+			c.warnIncomplete("these streams are offline", offlineStreams)
+			c.warnUnresponsiveNodes(unresponsiveNodes)
 			return page.HasMore, nil
 		}
 		examinedCount += page.ExaminedCount

@@ -77,7 +77,7 @@ func (c *Client) printEvents(body io.Reader) error {
 func describeEvent(e *adminapi.QueueEvent) string {
 	switch {
 	case e.LostCount > 0:
-		return cli.FormatCount(e.LostCount, "event") + ", because " + e.Reason
+		return "at least " + cli.FormatCount(e.LostCount, "event") + ", because " + e.Reason
 	case e.Kind == adminapi.EventsLost:
 		return "events may be missing, because " + e.Reason
 	}

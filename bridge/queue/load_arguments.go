@@ -60,6 +60,7 @@ func (m *Manager) loadArguments(q *queue, info *jetstream.StreamInfo) {
 		}
 	}
 	q.stream.PublishWindow.SetLengthLimit(limit, inEffect.rejectsOverflow())
+	q.consumer.SetPaused(created.Overrides.IsPaused)
 	q.requestedArguments.Store(&created)
 	if known := q.arguments.Swap(&loadedArguments{inEffect, info.Created}); known == nil || known.Arguments != inEffect {
 		q.trimmedAtBytes.Store(-1)

@@ -19,6 +19,8 @@ type Overrides struct {
 	Expires time.Duration `json:"expires_ns,omitempty"`
 	// MaxBytes replaces Settings.MaxBytes.
 	MaxBytes int64 `json:"max_bytes,omitempty"`
+	// IsPaused stops the deliveries to STOMP clients, and keeps the queue from expiring.
+	IsPaused bool `json:"paused,omitempty"`
 }
 
 // HasOverrides reports whether an operator has set a value for the queue.

@@ -77,7 +77,7 @@ func (s Settings) StreamMaxBytes(o Overrides) int64 { return override(s.MaxBytes
 // set.
 func (s Settings) expiry(requested time.Duration, o Overrides) time.Duration {
 	switch {
-	case s.IsDeclared:
+	case s.IsDeclared, o.IsPaused:
 		return 0
 	case s.HasOwnExpiry && s.AutoDeleteDelay == 0, requested == 0 || s.IdleExpiry > 0 && s.IdleExpiry < requested:
 		requested = s.IdleExpiry

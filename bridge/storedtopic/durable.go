@@ -69,6 +69,7 @@ func (m *Manager) SubscribeDurable(req DurableRequest) (*stream.Subscription, er
 		selector = ""
 		m.cfg.QueueSettings(id.Name).ApplyToSubscription(&options)
 	}
+	pauseNoticeCount := m.pauseNoticeCount.Load()
 	durableConsumer, err := m.ensureDurable(req, selector)
 	if err != nil {
 		return nil, err
@@ -79,6 +80,10 @@ func (m *Manager) SubscribeDurable(req DurableRequest) (*stream.Subscription, er
 	s, err := durableConsumer.Subscribe(options, req.Receiver)
 	if err != nil {
 		options.OnStopped()
+	} else if m.pauseNoticeCount.Load() != pauseNoticeCount { // The notice may have come too early for s.
+		if info, err := m.cfg.Streams.ConsumerInfo(key.Stream, key.Consumer); err == nil {
+			m.cfg.Streams.LoadPause(key.Stream, key.Consumer, info.Config.Metadata)
+		}
 	}
 	return s, err
 }

@@ -95,6 +95,8 @@ type Durable struct {
 	// Name is the name that the client chose. For a virtual-topic queue, it is the queue's channel.
 	Name           string
 	IsVirtualQueue bool
+	// IsPaused is true if an operator has paused the deliveries.
+	IsPaused bool
 	// Owner is the user who created the subscription. If logins are off, it is the name that the client claimed, and
 	// is empty for a virtual-topic queue.
 	Owner string
@@ -141,7 +143,7 @@ func (m *Manager) durableOf(info *jetstream.ConsumerInfo) (Durable, bool) {
 	if info.NumAckPending == 0 {
 		s.firstSeq = info.Delivered.Stream + 1
 	}
-	s.IsVirtualQueue = info.Name == VirtualQueueConsumer(s.Name)
+	s.IsVirtualQueue, s.IsPaused = info.Name == VirtualQueueConsumer(s.Name), stream.IsPaused(metadata)
 	s.filters[0] = cmp.Or(s.filters[0], ">")
 	pattern := router.Events
 	if info.Stream == StoreStreamName {

@@ -102,6 +102,8 @@ type Manager struct {
 	lister           durableLister
 	mu               sync.Mutex
 	clientCounts     map[DurableKey]int // guarded by mu; the attached clients of this node
+
+	pauseNoticeCount atomic.Uint64 // the calls of LoadPause
 }
 
 // New returns a Manager. Call Start before using it.

@@ -97,6 +97,7 @@ func (s *Subscription) runDispatched() {
 		case <-heartbeatTicker.C:
 			s.link.Heartbeat()
 		case <-s.pullsLostSignal:
+			s.reloadPauseAsync()
 			s.link.Join()
 		case <-s.stop:
 			return
@@ -111,7 +112,7 @@ func (s *Subscription) openLink() {
 	}
 	link.Inbox, link.Verify = s.messages, s.verifyConsumerAsync
 	link.Held = func() []uint64 { return streamSequences(s.checkUnacked(time.Now())) }
-	if s.startedDispatched {
+	if s.startedDispatched && !s.consumer.isPaused() {
 		link.InitialCredit = min(s.MaxOutstanding, s.maxOutstandingMessages)
 	}
 	s.link = link
@@ -129,7 +130,7 @@ func streamSequences(deliveries []Delivery) (sequences []uint64) {
 // A new receiver has no credit until the RECEIPT of its SUBSCRIBE is being sent. The subscription still joins with its
 // full prefetch. Until the RECEIPT is sent, grantCredit then returns nil, so the messages stay unread.
 func (s *Subscription) grantCredit() <-chan *nats.Msg {
-	link := s.link
+	link, isPaused := s.link, s.followPause()
 	link.JoinNewDispatcher()
 	if link.InitialCredit > 0 {
 		if isStarting := s.receiver.IsStarting(); isStarting && link.IsJoined() {
@@ -144,7 +145,7 @@ func (s *Subscription) grantCredit() <-chan *nats.Msg {
 		s.stream.refreshWatermarkAsync()
 		bytes = 0
 	}
-	if bytes <= 0 || s.retryTimer != nil || s.pendingExpiredCount.Load() >= maxPendingExpired {
+	if isPaused || bytes <= 0 || s.retryTimer != nil || s.pendingExpiredCount.Load() >= maxPendingExpired {
 		link.Grant(0, 0)
 	} else {
 		link.Grant(max(min(link.Outstanding()+credit, s.maxOutstandingMessages), 0), min(bytes, maxPullBytes))

@@ -22,7 +22,8 @@
 // (pull_budget.go). Readers of large backlogs take turns (bulk.go), and so do the subscriptions of one consumer
 // (round_robin.go and rotation.go). A subscription that is alone needs fewer pulls (linger.go).
 //
-// A Subscription to a dispatched queue gets its messages from package dispatch instead of pulling (dispatched.go).
+// A Subscription to a dispatched queue gets its messages from package dispatch instead of pulling (dispatched.go). An
+// operator can pause either kind (pause.go).
 //
 // Acks and nacks go through the Client (ack.go), which may hold back a queue's newest ack (held_ack.go). When a
 // Subscription stops, it cancels its pulls and requeues all unacked messages in stream order (requeue.go). A pull that

@@ -275,6 +275,11 @@ func (s *Subscription) fetchForRequeue(maxMessages int) error {
 	defer cancel()
 	req := FetchRequest{Stream: s.consumer.Source.Name, Consumer: s.consumer.Name, MaxMessages: maxMessages}
 	err := s.client.Fetch(ctx, req, func(m *nats.Msg, info message.DeliveryInfo) {
+		if s.isPausing { // See followPause.
+			s.pullsExceedCredit = true
+			s.handleMessage(m)
+			return
+		}
 		s.messageSizeTracker.record(m.Size())
 		s.requeueUnseen(m, info, s.client.Dispatch.TakeUnseenCount(&info))
 	})

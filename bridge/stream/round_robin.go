@@ -43,7 +43,7 @@ func (s *Subscription) Wake() {
 // While messages are being redelivered or skipped, the size of a fair share is unknown, so subscriptions do not take
 // turns.
 func (s *Subscription) sendNextPull() {
-	if s.isLeavingJetStream = s.member.IsDispatched(); s.isLeavingJetStream {
+	if s.isLeavingJetStream = s.member.IsDispatched(); s.isLeavingJetStream || s.followPause() {
 		return
 	}
 	t := &s.turn

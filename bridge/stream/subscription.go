@@ -43,6 +43,7 @@ type Consumer struct {
 	errConsumerGone    error         // reported to subscriptions if the consumer no longer exists
 	messageSizeTracker sizeTracker
 	highestSequence    atomic.Uint64 // of the messages that this node's subscriptions have pulled and not requeued
+	pauseCount         atomic.Uint64 // see pauseMetadataKey
 	// IsRecreatedWithStream is true if Source.EnsureExists recreates the consumer along with the stream. Checking the
 	// stream is then enough to know that the consumer exists.
 	IsRecreatedWithStream bool
@@ -64,6 +65,7 @@ func (st *Stream) NewConsumer(name string, cfg jetstream.ConsumerConfig, errCons
 		Source: st, Name: name, maxPullMessages: cfg.MaxRequestBatch, maxPullBytes: cfg.MaxRequestMaxBytes, maxPullExpiry: cfg.MaxRequestExpires,
 		ackWait: cfg.AckWait, inactiveThreshold: cfg.InactiveThreshold, errConsumerGone: errConsumerGone,
 	}
+	c.pauseCount.Store(pauseCount(cfg.Metadata))
 	for _, wait := range cfg.BackOff {
 		c.ackWait = min(c.ackWait, wait)
 	}
@@ -96,6 +98,9 @@ func (c *Consumer) verifyExists() error {
 	}
 	if errors.Is(err, jetstream.ErrConsumerNotFound) {
 		return c.errConsumerGone
+	}
+	if err == nil {
+		client.LoadPause(c.Source.Name, c.Name, serverConsumer.CachedInfo().Config.Metadata)
 	}
 	return err
 }
@@ -179,6 +184,7 @@ type Subscription struct {
 	receiverFull bool
 	turn         turnState
 	dispatchState
+	pauseState
 }
 
 // SubscribeOptions configures a Subscription.
@@ -272,6 +278,7 @@ func (s *Subscription) pullCredit() (messageCredit, byteCredit int) {
 // may still deliver messages, so the old inbox stays open until that pull has certainly expired. Only the pulls on the
 // new inbox count against the receiver's credit.
 func (s *Subscription) handleLostPulls() {
+	s.reloadPauseAsync()
 	old := s.sub
 	if err := s.openInbox(); err != nil {
 		s.client.log.Debug("failed to create a new inbox for pull requests", "stream", s.stream.Name, "err", err)
@@ -380,6 +387,9 @@ func (s *Subscription) handleMessage(m *nats.Msg) {
 // deliver passes a message to the receiver, unless the message must be skipped or postponed. It returns false if the
 // message must be requeued at once. unseenCount is how many earlier deliveries did not reach any client.
 func (s *Subscription) deliver(m *nats.Msg, info *message.DeliveryInfo, unseenCount uint64) bool {
+	if s.isPaused.Load() {
+		return false
+	}
 	s.stream.AwaitBatchConfirmation(m)
 	d := newDelivery(m, *info)
 	d.stream, d.wasLast = s.stream, info.NumPending == 0

@@ -24,7 +24,8 @@ type DurableSubscription struct {
 	MessageCount    uint64     `json:"messages"`
 	OldestMessageAt *time.Time `json:"oldest_at"` // null if the backlog is empty or has not been read yet.
 	IsAttached      bool       `json:"attached"`
-	Nodes           []string   `json:"nodes"` // The nodes on which clients are attached.
+	IsPaused        bool       `json:"paused"` // Only a virtual-topic queue can be paused.
+	Nodes           []string   `json:"nodes"`  // The nodes on which clients are attached.
 	// LastActiveAt is the time of the last delivery or ack, or the current time if IsAttached is true.
 	LastActiveAt time.Time `json:"last_attached_at"`
 	CreatedAt    time.Time `json:"created_at"`

@@ -29,9 +29,13 @@ type Queue struct {
 	// DeadLetterQueue is the name of the queue that receives this queue's dead letters. It is empty if this queue is
 	// itself a dead-letter queue, or a session queue.
 	DeadLetterQueue string `json:"dead_letter_queue"`
-	// DeadLetterCount is the number of messages in dlq.<name>. If DeadLetterQueue is a different queue and is not
-	// shared, its messages are included.
+	// DeadLetterKind says how the queue uses DeadLetterQueue. It is empty if that is empty.
+	DeadLetterKind string `json:"dead_letter_kind"`
+	// DeadLetterCount is the number of messages in dlq.<name>. With DeadLettersOwn, it includes DeadLetterQueue.
 	DeadLetterCount uint64 `json:"dead_letters"`
+	// IsRetryQueue is true if the messages wait without a consumer until they expire into a retry loop.
+	IsRetryQueue bool `json:"retry_queue"`
+	IsPaused     bool `json:"paused"` // True if an operator has paused the deliveries.
 	// Arguments holds the queue's effective arguments. Each value comes from the client that created the queue, the
 	// configuration or an operator. A key is either a key of queues.settings or "auto_delete". The map is never null.
 	Arguments map[string]string `json:"arguments"`
@@ -52,10 +56,26 @@ const (
 	WarningFull            = "full"
 	WarningNearlyFull      = "nearly full"
 	WarningDropsOldest     = "drops oldest"
+	WarningPaused          = "paused"
 	WarningNotAcknowledged = "not acknowledged"
 	WarningNoConsumers     = "no consumers"
 	WarningDeadLetters     = "dead letters"
 )
+
+// The values of Queue.DeadLetterKind.
+const (
+	DeadLettersOwn     = "own"    // No other queue has the same dead-letter queue.
+	DeadLettersShared  = "shared" // The dead-letter queue also serves other queues.
+	DeadLettersRetried = "retry"  // The dead letters enter a loop of queues that pass their dead letters to each other.
+)
+
+// QueuePause is the result of pausing or resuming a queue.
+type QueuePause struct {
+	Name     string `json:"name"`
+	IsPaused bool   `json:"paused"`
+	// UnresponsiveNodes lists the nodes that did not confirm the change. They apply it when they return.
+	UnresponsiveNodes []string `json:"silent_nodes"`
+}
 
 // QueueLimit says how close a queue is to one of its limits.
 type QueueLimit struct {

@@ -147,11 +147,15 @@ func (s *scenario) runFault(f fault) {
 	if s.random.IntN(4) == 0 {
 		s.purge(s.flow("exclusive").outputs[0])
 	}
+	// One of these queues is paused during the fault.
+	paused := []string{"plain", "groups", "Consumer.selectors.VirtualTopic.orders"}[s.random.IntN(3)]
+	s.postUntilConfirmed(paused + "/pause")
 	s.sleep(0, 8*time.Second) // Sometimes the purges and the previous recovery have been cleaned up, and sometimes not.
 	node, startedAt := s.random.IntN(len(s.nodes)), time.Now()
 	s.t.Logf("%s %s, %s", clock(startedAt), f.name, s.nodeName(node))
 	f.run(s, node)
 	testserver.WaitUntilReady(s.t, s.nodes...)
+	s.postUntilConfirmed(paused + "/resume")
 	s.waitForReceipts()
 	pause, flowName := s.longestPause(s.permanent, startedAt)
 	s.pauses = append(s.pauses, pause)
@@ -169,16 +173,30 @@ func (s *scenario) createDuringFault() {
 	s.addOutput(lateOutput(number))
 }
 
+// post sends a request below /api/v1/queues/ to any node, and returns the status.
+func (s *scenario) post(path string) int {
+	client := http.Client{Transport: &http.Transport{DisableKeepAlives: true}}
+	response, err := client.Post("http://"+s.nodes[s.random.IntN(len(s.nodes))].AdminAddr+"/api/v1/queues/"+path, "application/json", nil)
+	must(s.t, err)
+	must(s.t, response.Body.Close())
+	return response.StatusCode
+}
+
+// postUntilConfirmed repeats post until it succeeds.
+func (s *scenario) postUntilConfirmed(path string) {
+	for start := time.Now(); s.post(path) != http.StatusOK; time.Sleep(time.Second) {
+		if time.Since(start) > maxStall {
+			s.t.Fatalf("%s POST %s still fails after %v", clock(time.Now()), path, maxStall)
+		}
+	}
+}
+
 // purge tries once to purge a queue through the admin API.
 func (s *scenario) purge(o *output) {
 	p := purge{startedAt: time.Now()}
-	url := "http://" + s.nodes[s.random.IntN(len(s.nodes))].AdminAddr + "/api/v1/queues/" + o.name + "/purge"
-	client := http.Client{Transport: &http.Transport{DisableKeepAlives: true}}
-	response, err := client.Post(url, "application/json", nil)
-	must(s.t, err)
-	must(s.t, response.Body.Close())
-	if p.endedAt, p.hasSucceeded = time.Now(), response.StatusCode == http.StatusOK; !p.hasSucceeded {
-		s.t.Logf("%s purging %s: %s", clock(p.endedAt), o.name, response.Status)
+	status := s.post(o.name + "/purge")
+	if p.endedAt, p.hasSucceeded = time.Now(), status == http.StatusOK; !p.hasSucceeded {
+		s.t.Logf("%s purging %s: status %d", clock(p.endedAt), o.name, status)
 		p.endedAt = p.endedAt.Add(maxStall) // The purge may still take effect.
 	}
 	s.recordPurge(o, p)

@@ -147,6 +147,8 @@ func TestEditingNeedsOperateToken(t *testing.T) {
 	requests := []struct{ method, path, body, wantAudit string }{
 		{"PUT", "queues/q", `{"max_length":7}`, `"queue.created","stream":"audit","by":"ann","queue":"q","settings":"max_length=7","confirmed":true`},
 		{"PATCH", "queues/q", `{"max_length":null,"max_age":"1h"}`, `"queue.changed","stream":"audit","by":"ann","queue":"q","settings":"max_age=1h max_length=inherited"`},
+		{"POST", "queues/q/pause", "", `"queue.paused","stream":"audit","by":"ann","queue":"q","confirmed":true`},
+		{"POST", "queues/q/resume", "", `"queue.resumed","stream":"audit","by":"ann","queue":"q","confirmed":true`},
 		{
 			"POST", "messages", `{"destination":"/queue/q","headers":{"h":"confidential"},"body":"confidential"}`,
 			`"message.published","stream":"audit","by":"ann","destination":"/queue/q","bytes":12,"confirmed":true`,

@@ -98,4 +98,5 @@ func TestCommandsNameTheLimit(t *testing.T) {
 	n.expectOutput("queues show rejects", "warning full (max_length)", "limit max_length: 2 of 2, now rejects new messages")
 	n.expectOutput("queues show drops", "warning drops oldest", "limit max_length: 2 of 2, now drops the oldest messages")
 	n.expectUnhealthy(`WARNING\nrejects .* 100% .*  full \(max_length\)\nalmost .* 90% .* nearly full \(max_length\)\ndrops .* 0% .* drops oldest\n`)
+	n.expectUnhealthy(`\n10 of 12 queues with warnings`)
 }

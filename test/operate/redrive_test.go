@@ -220,3 +220,25 @@ func TestRedriveLongestNames(t *testing.T) {
 		c.ExpectMessage("0")
 	}
 }
+
+func TestDeadLettersOfSharedQueuesAndRetryLoops(t *testing.T) {
+	t.Parallel()
+	n := &node{testserver.Start(t, "--queues-dead-letter-queue", "dead"), t}
+	c := rig.Connect(t, n.TCPAddr)
+	target := func(queue string) []string {
+		return []string{"x-dead-letter-exchange", "", "x-dead-letter-routing-key", queue}
+	}
+	c.PublishWithReceipt("/queue/work", "1", target("retry")...)
+	c.PublishWithReceipt("/queue/retry", "1", append(target("work"), "x-message-ttl", "600000")...)
+	c.PublishWithReceipt("/queue/single", "1", append(target("parked"), "x-message-ttl", "600000")...)
+	for _, queue := range []string{"parked", "plain", "dead"} {
+		c.PublishWithReceipt("/queue/"+queue, "1")
+	}
+	for queue, columns := range map[string]string{
+		"work": "0 +no consumers", "retry": "0 +-", "single": "1 +no consumers", "plain": "shared +no consumers",
+	} {
+		n.expectMatch(fmt.Sprintf(`\n%s .* %s\n`, queue, columns), "queues", "ls")
+	}
+	n.expectOutput("queues show plain", "dead letters shared", "dead-letter queue dead (shared with other queues)")
+	n.expectOutput("queues show work", "dead-letter queue retry (a retry loop)")
+}

@@ -65,6 +65,8 @@ func routes(s Server, metrics, perQueueMetrics http.Handler) map[string]http.Han
 		"GET /api/v1/messages":                   handleList(parseMessageQuery, s.SearchQueues),
 		"GET /api/v1/queues/{name}/dead-letters": handlePeek("name", s.PeekDeadLetters),
 		"GET /api/v1/queues/{name}/events":       limitStreams(handleWatch(s)),
+		"POST /api/v1/queues/{name}/pause":       handlePause(s, true),
+		"POST /api/v1/queues/{name}/resume":      handlePause(s, false),
 
 		"POST /api/v1/queues/{name}/move":            handleMove(s),
 		"POST /api/v1/queues/{name}/redrive":         handleRedrive(s),

@@ -17,7 +17,7 @@ import (
 type DurableQuery struct {
 	search        string // Case-insensitive substring of the ID, name, owner, client ID or destination.
 	kind          string
-	state         string // "attached" or "detached".
+	state         string // A key of durableStates.
 	sortKey       string // One of the keys of durableComparators.
 	offset, limit int
 }
@@ -42,6 +42,14 @@ var durableComparators = map[string]func(a, b *adminapi.DurableSubscription) int
 	},
 }
 
+// durableStates maps each value of the filter "state" to its condition.
+var durableStates = map[string]func(*adminapi.DurableSubscription) bool{
+	"":         func(*adminapi.DurableSubscription) bool { return true },
+	"attached": func(s *adminapi.DurableSubscription) bool { return s.IsAttached },
+	"detached": func(s *adminapi.DurableSubscription) bool { return !s.IsAttached },
+	"warning":  func(s *adminapi.DurableSubscription) bool { return s.Warning != "" },
+}
+
 // maxDurablesPerPage is the maximum number of subscriptions in one response.
 const maxDurablesPerPage = 10_000
 
@@ -52,8 +60,8 @@ func parseDurableQuery(values url.Values) (DurableQuery, error) {
 		return q, &StatusError{http.StatusBadRequest, fmt.Sprintf("invalid sort %q: must be name, owner, destination, messages, oldest or last_attached", q.sortKey)}
 	case q.kind != "" && q.kind != adminapi.KindDurable && q.kind != adminapi.KindVirtualQueue:
 		return q, &StatusError{http.StatusBadRequest, fmt.Sprintf("invalid kind %q: must be %s or %s", q.kind, adminapi.KindDurable, adminapi.KindVirtualQueue)}
-	case q.state != "" && q.state != "attached" && q.state != "detached":
-		return q, &StatusError{http.StatusBadRequest, fmt.Sprintf("invalid state %q: must be attached or detached", q.state)}
+	case durableStates[q.state] == nil:
+		return q, &StatusError{http.StatusBadRequest, fmt.Sprintf("invalid state %q: must be attached, detached or warning", q.state)}
 	}
 	var err error
 	if q.limit, err = intParam(values, "limit", 100, maxDurablesPerPage); err == nil {
@@ -69,7 +77,7 @@ func (q DurableQuery) Page(all []adminapi.DurableSubscription) adminapi.DurableP
 	normalize := func(text string) string { return strings.ReplaceAll(strings.ToLower(text), "/", ".") }
 	search := normalize(q.search)
 	all = slices.DeleteFunc(all, func(s adminapi.DurableSubscription) bool {
-		return q.kind != "" && q.kind != s.Kind || q.state != "" && s.IsAttached != (q.state == "attached") ||
+		return q.kind != "" && q.kind != s.Kind || !durableStates[q.state](&s) ||
 			!slices.ContainsFunc([]string{s.ID, s.Name, s.Owner, s.ClientID, s.Destination}, func(text string) bool {
 				return strings.Contains(normalize(text), search)
 			})

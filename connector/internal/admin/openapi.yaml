@@ -177,6 +177,16 @@ paths:
             are keep-alives. If the watch fails, the last line has only an "error" field.
           content: {application/x-ndjson: {schema: {$ref: "#/components/schemas/QueueEvent"}}}
         default: {$ref: "#/components/responses/Error"}
+  /api/v1/queues/{name}/pause:
+    parameters: [{$ref: "#/components/parameters/Queue"}]
+    post:
+      summary: Stop the deliveries from a queue or a virtual-topic queue on all nodes. Fails with 409 for a session queue or a bound queue.
+      responses: {"200": {$ref: "#/components/responses/QueuePause"}, default: {$ref: "#/components/responses/Error"}}
+  /api/v1/queues/{name}/resume:
+    parameters: [{$ref: "#/components/parameters/Queue"}]
+    post:
+      summary: Continue the deliveries from a paused queue
+      responses: {"200": {$ref: "#/components/responses/QueuePause"}, default: {$ref: "#/components/responses/Error"}}
   /api/v1/queues/{name}/purge:
     parameters: [{$ref: "#/components/parameters/Queue"}]
     post:
@@ -287,7 +297,7 @@ paths:
       parameters:
         - {name: search, in: query, description: "Text to find in the ID, name, owner, client ID or destination", schema: {type: string}}
         - {name: kind, in: query, description: List only this kind, schema: {type: string, enum: [durable, virtual-topic-queue]}}
-        - {name: state, in: query, description: List only the subscriptions with or without an attached client, schema: {type: string, enum: [attached, detached]}}
+        - {name: state, in: query, description: "List only the subscriptions with or without an attached client, or those with a remark", schema: {type: string, enum: [attached, detached, warning]}}
         - {name: sort, in: query, description: "The sort key. messages puts the largest backlog first, oldest and last_attached put the earliest time first, and the other keys sort in ascending order.", schema: {type: string, enum: [name, owner, destination, messages, oldest, last_attached], default: name}}
         - {name: offset, in: query, schema: {type: integer, minimum: 0, default: 0}}
         - {name: limit, in: query, schema: {type: integer, minimum: 0, maximum: 10000, default: 100}}
@@ -602,6 +612,16 @@ components:
     Error:
       description: The reason why the request failed
       content: {application/json: {schema: {type: object, properties: {error: {type: string}}}}}
+    QueuePause:
+      description: The new state of the queue
+      content:
+        application/json:
+          schema:
+            type: object
+            properties:
+              name: {type: string}
+              paused: {type: boolean}
+              silent_nodes: {type: array, description: The nodes that did not confirm the change. They apply it when they return., items: {type: string}}
     Removed:
       description: The number of messages deleted
       content: {application/json: {schema: {type: object, properties: {messages: {type: integer}}}}}
@@ -822,7 +842,10 @@ components:
         in_per_second: {type: number}
         out_per_second: {type: number}
         dead_letter_queue: {type: string, description: "The name of the queue that receives this queue's dead letters. Empty if this queue is itself a dead-letter queue, or a session queue."}
-        dead_letters: {type: integer, description: "The number of dead letters. Those in a shared dead-letter queue are not counted."}
+        dead_letters: {type: integer, description: "The number of dead letters. Those in a shared dead-letter queue or a retry loop are not counted."}
+        dead_letter_kind: {type: string, description: "own, shared if dead_letter_queue also serves other queues, or retry if it is part of a loop of queues that pass their dead letters to each other. Empty if dead_letter_queue is empty."}
+        retry_queue: {type: boolean, description: True if the messages wait without a consumer until they expire into a retry loop}
+        paused: {type: boolean, description: True if an operator has paused the deliveries}
         arguments:
           type: object
           additionalProperties: {type: string}
@@ -840,7 +863,7 @@ components:
               drops: {type: boolean, description: "True if the queue drops its oldest messages at this limit, instead of rejecting new ones"}
         fill_limit: {type: string, description: "The name of the closest limit that rejects messages, or empty"}
         fill_ratio: {type: number, description: "The used fraction of that limit, or 1 if it is reached"}
-        remark: {type: string, description: "The most urgent warning if the queue needs attention, and otherwise empty. The warnings are 'full', 'nearly full', 'drops oldest', 'not acknowledged', 'no consumers' and 'dead letters'."}
+        remark: {type: string, description: "The most urgent warning if the queue needs attention, and otherwise empty. The warnings are 'full', 'nearly full', 'drops oldest', 'paused', 'not acknowledged', 'no consumers' and 'dead letters'."}
     QueueSettings:
       type: array
       description: The settings in effect. A session queue or a bound queue lists only those that apply to it.
@@ -883,7 +906,8 @@ components:
         last_attached_at: {type: string, format: date-time, description: "When the subscription was last active, which is the time of its last delivery or acknowledgement. The current time if attached is true. It equals created_at if there has been neither since NATS started."}
         created_at: {type: string, format: date-time}
         expires_seconds: {type: number, description: How long the subscription may have no client before it is deleted. 0 means no limit.}
-        remark: {type: string, description: "'no consumers' if the subscription has a backlog and no attached client, and otherwise empty"}
+        paused: {type: boolean, description: True for a virtual-topic queue whose deliveries are paused}
+        remark: {type: string, description: "'paused', or 'no consumers' if the subscription has a backlog and no attached client, and otherwise empty"}
     SessionQueueSummary:
       type: [object, "null"]
       description: The totals over the session queues of all nodes. Null if queues.sessions is empty, or if the stream SESSIONS is offline.

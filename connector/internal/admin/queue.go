@@ -46,6 +46,12 @@ func handleChangeQueue(s Server) http.Handler {
 	})
 }
 
+func handlePause(s Server, isPaused bool) http.Handler {
+	return handleObject("name", func(ctx context.Context, name string) (adminapi.QueuePause, error) {
+		return s.SetQueuePaused(ctx, name, isPaused)
+	})
+}
+
 // maxMoveRequestBytes limits the body of a request that moves or deletes messages.
 const maxMoveRequestBytes = 64 << 10
 

@@ -75,6 +75,8 @@ type Server interface {
 	// ChangeQueue changes the given settings of a queue. Unless allowDrop is set, it fails with the status 428 if the
 	// new limits would drop messages that the queue holds.
 	ChangeQueue(ctx context.Context, name string, values adminapi.QueueSettingValues, allowDrop bool) (adminapi.QueueChange, error)
+	// SetQueuePaused stops or continues the deliveries from a queue or a virtual-topic queue on all nodes.
+	SetQueuePaused(ctx context.Context, name string, isPaused bool) (adminapi.QueuePause, error)
 
 	// Publish sends a message like a SEND frame, and returns when a client would receive the RECEIPT.
 	Publish(ctx context.Context, destination string, headers map[string]string, body []byte) error

@@ -63,6 +63,7 @@ var (
 	durableLabels       = []string{"id", "name", "owner", "destination"}
 	durableMessagesDesc = perDurableDescs.add("durable_subscription_messages", "Number of messages in the subscription's backlog, including unacknowledged messages.", durableLabels...)
 	durableOldestDesc   = perDurableDescs.add("durable_subscription_oldest_message_age_seconds", "Age of the oldest message in the subscription's backlog, or 0 if it is empty.", durableLabels...)
+	durablePausedDesc   = perDurableDescs.add("durable_subscription_paused", "1 if the subscription is the queue of a virtual topic and is paused, and otherwise 0.", durableLabels...)
 	durableDetachedDesc = perDurableDescs.add("durable_subscription_detached_seconds", "Time since the last delivery or acknowledgement of the subscription, or 0 if a client is attached.", durableLabels...)
 )
 
@@ -93,6 +94,7 @@ func (ds perDurableCollector) Collect(ch chan<- prometheus.Metric) {
 		}
 		emit(durableMessagesDesc, float64(d.MessageCount))
 		emit(durableOldestDesc, ageSeconds(oldestMessageAt(d)))
+		emit(durablePausedDesc, boolToFloat(d.IsPaused))
 		emit(durableDetachedDesc, ageSeconds(detachedSince(d)))
 	}
 }

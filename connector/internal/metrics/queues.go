@@ -16,8 +16,8 @@ import (
 // MaxFillRatio and DeadLetterCount, but not towards Messages and OldestStoredAt. Session queues count only towards
 // Sessions and UnresponsiveServerCount.
 type QueueTotals struct {
-	// QueueCount is the number of queues.
-	QueueCount int
+	// QueueCount is the number of queues, and PausedCount the number of those that are paused.
+	QueueCount, PausedCount int
 	// Messages is the number of messages in the queues, including unacked ones.
 	Messages uint64
 	// DeadLetterCount is the number of messages in dead-letter queues.
@@ -56,6 +56,8 @@ type Queue struct {
 	ConsumerCount int
 	// Bytes is the size of the queue on disk. MaxBytes is the size at which it is full, or 0 if it has no limit.
 	Bytes, MaxBytes uint64
+	// IsPaused is true if an operator has paused the deliveries.
+	IsPaused bool
 	// FillRatio is the used fraction of the closest limit that rejects messages, from 0 to 1.
 	FillRatio float64
 	// OldestStoredAt is the time at which the first message was stored, or zero if the queue is empty.
@@ -73,10 +75,11 @@ type QueueCounts struct {
 
 var (
 	queueCountDesc          = serverDescs.add("queues", "Number of queues, including dead-letter queues. All nodes report the same value.")
+	pausedQueueCountDesc    = serverDescs.add("queues_paused", "Number of queues whose deliveries are paused.")
 	totalMessagesDesc       = serverDescs.add("queues_messages", "Number of messages in all queues, including unacknowledged messages. Excludes dead-letter queues.")
 	totalDeadLettersDesc    = serverDescs.add("queues_dead_letters", "Number of messages in dead-letter queues.")
 	totalQueueBytesDesc     = serverDescs.add("queues_bytes", "Size of all queues on disk, in bytes.")
-	oldestMessageAgeDesc    = serverDescs.add("queues_oldest_message_age_seconds", "Age of the oldest message in any queue, or 0 if all queues are empty. Excludes dead-letter queues.")
+	oldestMessageAgeDesc    = serverDescs.add("queues_oldest_message_age_seconds", "Age of the oldest message in any queue, or 0 if all queues are empty. Excludes dead-letter queues and paused queues.")
 	fullestQueueRatioDesc   = serverDescs.add("queues_fullest_ratio", "Fill ratio of the fullest queue, from 0 to 1.")
 	unresponsiveServersDesc = serverDescs.add("nats_absent_servers", "Number of NATS servers that hold queue replicas and are not responding.")
 	sessionQueueCountDesc   = serverDescs.add("session_queues", "Number of session queues that hold messages. All nodes report the same value.")
@@ -89,6 +92,7 @@ var (
 	queueDeadLettersDesc      = perQueueDescs.add("queue_dead_letters", "Number of messages in the queue if it is a dead-letter queue, otherwise 0.", "queue")
 	queueConsumersDesc        = perQueueDescs.add("queue_consumers", "Number of STOMP subscriptions to the queue, across all nodes.", "queue")
 	queueBytesDesc            = perQueueDescs.add("queue_bytes", "Size of the queue on disk, in bytes.", "queue")
+	queuePausedDesc           = perQueueDescs.add("queue_paused", "1 if the deliveries from the queue are paused, and otherwise 0.", "queue")
 	queueFillRatioDesc        = perQueueDescs.add("queue_fill_ratio", "Used fraction of the closest limit at which the queue rejects messages, from 0 to 1.", "queue")
 	queueOldestMessageAgeDesc = perQueueDescs.add("queue_oldest_message_age_seconds", "Age of the oldest message in the queue, or 0 if the queue is empty.", "queue")
 	queueStoredMessagesDesc   = perQueueDescs.add("queue_stored_total", "Total messages that a node has added to the queue.", "queue", "counted_by")
@@ -101,6 +105,7 @@ func (q *QueueTotals) collect(emitGauge func(d *prometheus.Desc, value float64, 
 		return
 	}
 	emitGauge(queueCountDesc, float64(q.QueueCount))
+	emitGauge(pausedQueueCountDesc, float64(q.PausedCount))
 	emitGauge(totalMessagesDesc, float64(q.Messages))
 	emitGauge(totalDeadLettersDesc, float64(q.DeadLetterCount))
 	emitGauge(totalQueueBytesDesc, float64(q.Bytes))
@@ -144,6 +149,7 @@ func (qs perQueueCollector) Collect(ch chan<- prometheus.Metric) {
 		emit(queueDeadLettersDesc, prometheus.GaugeValue, float64(q.DeadLetters))
 		emit(queueConsumersDesc, prometheus.GaugeValue, float64(q.ConsumerCount))
 		emit(queueBytesDesc, prometheus.GaugeValue, float64(q.Bytes))
+		emit(queuePausedDesc, prometheus.GaugeValue, boolToFloat(q.IsPaused))
 		emit(queueFillRatioDesc, prometheus.GaugeValue, q.FillRatio)
 		emit(queueOldestMessageAgeDesc, prometheus.GaugeValue, ageSeconds(q.OldestStoredAt))
 		for _, c := range q.Counts {

@@ -4,14 +4,12 @@ import (
 	"cmp"
 
 	"github.com/natstomp/natstomp/bridge/queue"
+	"github.com/natstomp/natstomp/connector/adminapi"
 	"github.com/natstomp/natstomp/router"
 )
 
-// deadLetterSummary says where the dead letters of a queue go, and how many there are.
-type deadLetterSummary struct {
-	queue string
-	count uint64
-}
+// maxRetryLoopLength is the number of queues in the longest retry loop that is recognized.
+const maxRetryLoopLength = 16
 
 // deadLetterQueueOf returns the channel that receives a queue's dead letters, or "" for a dead-letter queue.
 func (o *Operator) deadLetterQueueOf(q *queue.State) string {
@@ -22,26 +20,43 @@ func (o *Operator) deadLetterQueueOf(q *queue.State) string {
 	return cmp.Or(target, router.DeadLetterPrefix+q.Channel)
 }
 
-// locateDeadLetters returns a summary for each of the queues that is not a dead-letter queue, keyed by channel. The
-// messages in a shared target count for none of its sources, because their origins are unknown without reading them.
-func (o *Operator) locateDeadLetters(queues []queue.State) map[string]deadLetterSummary {
-	messageCounts, sourceCounts := make(map[string]uint64, len(queues)), make(map[string]int, len(queues))
-	summaries := make(map[string]deadLetterSummary, len(queues))
+// countDeadLetters sets the DeadLetterKind and DeadLetterCount of the queues, and IsRetryQueue. The messages in a
+// shared target count for none of its sources, because their origins are unknown without reading them.
+func (o *Operator) countDeadLetters(queues []adminapi.Queue) {
+	byName, sourceCounts := make(map[string]*adminapi.Queue, len(queues)), make(map[string]int, len(queues))
 	for i := range queues {
-		channel := queues[i].Channel
-		messageCounts[channel] = queues[i].MessageCount
-		if target := o.deadLetterQueueOf(&queues[i]); target != "" {
-			summaries[channel] = deadLetterSummary{queue: target}
-			sourceCounts[target]++
+		byName[queues[i].Name] = &queues[i]
+		sourceCounts[queues[i].DeadLetterQueue]++
+	}
+	for i := range queues {
+		q := &queues[i]
+		ownName, target := router.DeadLetterPrefix+q.Name, byName[q.DeadLetterQueue]
+		switch {
+		case q.DeadLetterQueue == "":
+			continue
+		case isInLoop(target, byName):
+			q.DeadLetterKind = adminapi.DeadLettersRetried
+			// Without a TTL of the queue, each message can have its own.
+			q.IsRetryQueue = q.SubscriberCount == 0 && (q.Arguments["max_age"] != "" || target.SubscriberCount > 0)
+		case q.DeadLetterQueue != ownName && (q.DeadLetterQueue == o.cfg.Env.Queues.DeadLetterQueue || sourceCounts[q.DeadLetterQueue] > 1):
+			q.DeadLetterKind = adminapi.DeadLettersShared
+		default:
+			if q.DeadLetterKind = adminapi.DeadLettersOwn; target != nil && target.Name != ownName {
+				q.DeadLetterCount = target.MessageCount
+			}
+		}
+		if own := byName[ownName]; own != nil {
+			q.DeadLetterCount += own.MessageCount
 		}
 	}
-	for channel, summary := range summaries {
-		ownDLQ := router.DeadLetterPrefix + channel
-		summary.count = messageCounts[ownDLQ]
-		if summary.queue != ownDLQ && summary.queue != o.cfg.Env.Queues.DeadLetterQueue && sourceCounts[summary.queue] == 1 {
-			summary.count += messageCounts[summary.queue]
+}
+
+// isInLoop reports whether the dead letters of q, which may be nil, come back to it.
+func isInLoop(q *adminapi.Queue, byName map[string]*adminapi.Queue) bool {
+	for next, length := q, 0; next != nil && length < maxRetryLoopLength; length++ {
+		if next = byName[next.DeadLetterQueue]; next == q {
+			return true
 		}
-		summaries[channel] = summary
 	}
-	return summaries
+	return false
 }

@@ -63,6 +63,9 @@ func newAdminDurable(s *storedtopic.Durable, nodesByID map[string][]string, now 
 	} else if s.Backlog > 0 {
 		d.Warning = adminapi.WarningNoConsumers
 	}
+	if d.IsPaused = s.IsPaused; d.IsPaused {
+		d.Warning = adminapi.WarningPaused
+	}
 	return d
 }
 

@@ -39,6 +39,7 @@ const (
 	compatRequestName      = "compat"      // returns a list of adminapi.CompatibilityWarning
 
 	queueChangedRequestName = "queue-changed" // takes queue.EditResult.Notice, returns whether it was valid
+	pauseRequestName        = "pause"         // takes a pauseNotice, returns whether it has taken full effect
 	kickUserRequestName     = "kick-user"     // takes a kickUserRequest, returns the number of closed sessions
 	unackedRequestName      = "unacked"       // takes a session.UnackedQuery, returns the result of localHolders
 	watchRequestName        = "watch"         // takes a watchRequest, returns a watchResponse
@@ -181,6 +182,7 @@ func (o *Operator) NodeHandlers() map[string]cluster.Handler {
 
 		unackedRequestName:      handleJSON(o.localHolders),
 		watchRequestName:        handleJSON(o.pollLocalWatch),
+		pauseRequestName:        o.handlePauseNotice,
 		queueChangedRequestName: func(notice []byte) []byte { return encodeJSON(o.bridge.Queues.LoadChange(notice) == nil) },
 	}
 }

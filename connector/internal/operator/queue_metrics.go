@@ -36,7 +36,7 @@ func (o *Operator) scanQueues(ctx context.Context) (*metrics.QueueTotals, error)
 }
 
 // sumQueues computes the totals over all queues. Messages in dead-letter queues and session queues are counted
-// separately and do not affect the time of the oldest message.
+// separately and do not affect the time of the oldest message. Neither do those in paused queues.
 func (o *Operator) sumQueues(listing queue.Listing) *metrics.QueueTotals {
 	totals := &metrics.QueueTotals{QueueCount: len(listing.Queues), UnresponsiveServerCount: len(listing.AbsentServers())}
 	if s := listing.Sessions; s != nil {
@@ -45,6 +45,9 @@ func (o *Operator) sumQueues(listing queue.Listing) *metrics.QueueTotals {
 	for i := range listing.Queues {
 		q := &listing.Queues[i]
 		totals.Bytes += q.Bytes
+		if q.Arguments.Overrides.IsPaused {
+			totals.PausedCount++
+		}
 		_, fillRatio := q.Fullness()
 		totals.MaxFillRatio = max(totals.MaxFillRatio, fillRatio)
 		if o.deadLetterQueueOf(q) == "" {
@@ -52,7 +55,7 @@ func (o *Operator) sumQueues(listing queue.Listing) *metrics.QueueTotals {
 			continue
 		}
 		totals.Messages += q.MessageCount
-		if !q.OldestMessageAt.IsZero() && (totals.OldestStoredAt.IsZero() || q.OldestMessageAt.Before(totals.OldestStoredAt)) {
+		if !q.Arguments.Overrides.IsPaused && !q.OldestMessageAt.IsZero() && (totals.OldestStoredAt.IsZero() || q.OldestMessageAt.Before(totals.OldestStoredAt)) {
 			totals.OldestStoredAt = q.OldestMessageAt
 		}
 	}
@@ -94,6 +97,7 @@ func (r *queueReport) metricsOf(queues []queue.State) []metrics.Queue {
 	for i, q := range queues {
 		series[i] = metrics.Queue{
 			Name: q.Channel, Messages: q.MessageCount, Bytes: q.Bytes, MaxBytes: q.MaxBytes, OldestStoredAt: q.OldestMessageAt,
+			IsPaused: q.Arguments.Overrides.IsPaused,
 		}
 		_, series[i].FillRatio = q.Fullness()
 		for node, usage := range r.usage.counts {

@@ -43,9 +43,11 @@ func queueWarning(q *adminapi.Queue, recentlySelected int) string {
 	switch fill := fillWarning(q.FillRatio); {
 	case fill == adminapi.WarningFull, fill != "" && q.MessageCount > 0: // Other queues can use up a shared limit.
 		return fill
-	case q.MessageCount == 0:
 	case slices.ContainsFunc(q.Limits, func(l adminapi.QueueLimit) bool { return l.Drops && l.IsReached }):
 		return adminapi.WarningDropsOldest
+	case q.IsPaused:
+		return adminapi.WarningPaused
+	case q.MessageCount == 0, q.IsRetryQueue:
 	case q.SubscriberCount == 0 && q.DeadLetterQueue == "":
 		return adminapi.WarningDeadLetters
 	case q.OutPerSecond > 0:

@@ -98,7 +98,6 @@ func (o *Operator) Queues(ctx context.Context) (adminapi.QueueList, error) {
 		return adminapi.QueueList{}, err
 	}
 	listing := report.Listing
-	deadLetters := o.locateDeadLetters(listing.Queues)
 	list := adminapi.QueueList{
 		Queues:                  make([]adminapi.Queue, 0, len(listing.Queues)),
 		SessionQueues:           summarizeSessionQueues(listing.Sessions, baseline, report.usage),
@@ -106,36 +105,46 @@ func (o *Operator) Queues(ctx context.Context) (adminapi.QueueList, error) {
 		UnresponsiveNATSServers: append([]string{}, listing.AbsentServers()...),
 		OfflineStreams:          append([]string{}, listing.OfflineStreams...),
 	}
-	for _, q := range listing.Queues {
-		adminQueue := adminapi.Queue{
-			Name: q.Channel, Destination: queueDestination(q.Channel), Stream: q.Stream, Consumer: q.Consumer, IsBoundToExistingStream: q.IsOperatorManaged,
-			MessageCount: q.MessageCount, Bytes: q.Bytes, MaxBytes: q.MaxBytes,
-		}
-		describeLimits(&adminQueue, &q)
-		adminQueue.InPerSecond, adminQueue.OutPerSecond = queueRates(q.Channel, baseline, report.usage)
-		adminQueue.DeadLetterQueue, adminQueue.DeadLetterCount = deadLetters[q.Channel].queue, deadLetters[q.Channel].count
-		if adminQueue.Arguments = map[string]string{}; !q.IsOperatorManaged {
-			adminQueue.Arguments = o.bridge.Queues.Settings(q.Channel).Arguments(q.Arguments).BySettingName()
-		}
-		if !q.OldestMessageAt.IsZero() {
-			adminQueue.OldestMessageAt = &q.OldestMessageAt
-		}
-		if replicas := q.Replicas(); len(replicas) > 1 {
-			for _, r := range replicas {
-				adminQueue.Replicas = append(adminQueue.Replicas, adminapi.QueueReplica(r))
-			}
-		}
-		recentlySelected := 0
+	for i := range listing.Queues {
+		list.Queues = append(list.Queues, o.describeQueue(&listing.Queues[i], baseline, report.usage))
+	}
+	o.countDeadLetters(list.Queues)
+	for i := range list.Queues {
+		q, recentlySelected := &list.Queues[i], 0
 		for _, usage := range report.usage.counts {
-			recentlySelected += usage[q.Channel].RecentlySelected
-			adminQueue.SubscriberCount += usage[q.Channel].Consumers
-			adminQueue.Unacked += usage[q.Channel].Unacked
+			recentlySelected += usage[q.Name].RecentlySelected
 		}
-		adminQueue.Waiting = countWaiting(&adminQueue)
-		adminQueue.Warning = queueWarning(&adminQueue, recentlySelected)
-		list.Queues = append(list.Queues, adminQueue)
+		q.Warning = queueWarning(q, recentlySelected)
 	}
 	return list, nil
+}
+
+// describeQueue returns the JSON form of a queue, without its warning and the fields that depend on other queues.
+func (o *Operator) describeQueue(state *queue.State, baseline, current *snapshot[usageByNode]) adminapi.Queue {
+	q := adminapi.Queue{
+		Name: state.Channel, Destination: queueDestination(state.Channel), Stream: state.Stream, Consumer: state.Consumer,
+		IsBoundToExistingStream: state.IsOperatorManaged, MessageCount: state.MessageCount, Bytes: state.Bytes, MaxBytes: state.MaxBytes,
+		DeadLetterQueue: o.deadLetterQueueOf(state), IsPaused: state.Arguments.Overrides.IsPaused, Arguments: map[string]string{},
+	}
+	describeLimits(&q, state)
+	q.InPerSecond, q.OutPerSecond = queueRates(q.Name, baseline, current)
+	if !state.IsOperatorManaged {
+		q.Arguments = o.bridge.Queues.Settings(q.Name).Arguments(state.Arguments).BySettingName()
+	}
+	if !state.OldestMessageAt.IsZero() {
+		q.OldestMessageAt = &state.OldestMessageAt
+	}
+	if replicas := state.Replicas(); len(replicas) > 1 {
+		for _, r := range replicas {
+			q.Replicas = append(q.Replicas, adminapi.QueueReplica(r))
+		}
+	}
+	for _, usage := range current.counts {
+		q.SubscriberCount += usage[q.Name].Consumers
+		q.Unacked += usage[q.Name].Unacked
+	}
+	q.Waiting = countWaiting(&q)
+	return q
 }
 
 // countWaiting returns the number of a queue's messages that no STOMP client holds.

@@ -21,6 +21,8 @@ const paths = {
   info: circle(12, 12, 9.5) + "M12 11v5.5M12 7.5v.1",
 
   send: "M21 3 3 10l7.5 3.5L14 21zM21 3 10.5 13.5",
+  pause: "M8 5v14M16 5v14",
+  resume: "M7 4.5v15L19 12z",
   add: "M12 5v14M5 12h14",
   move: "M3 12h13M11 7l5 5-5 5M21 5v14",
   redrive: "M8 4 4 8l4 4M4 8h10a6 6 0 0 1 0 12H8",

@@ -116,7 +116,7 @@ export function overviewView() {
     const queueError = !nodeHealth().explanation && errors.queues;
     updateChildren(summary, renderWarnings(overview), lists.queues && renderStorageBanners(lists.queues, overview),
       queueError && errorBanner("Queue statistics are not available.", queueError), renderStats(ratePoints().at(-1), lists));
-    updateChildren(attention, attentionCard(lists.queues?.queues ?? [], lists.subscriptions?.subscriptions ?? []));
+    updateChildren(attention, attentionCard(lists.queues?.queues, lists.subscriptions));
     updateChildren(details, renderDetails(overview, points.at(-1)));
     charts.update(backlogPoints(lists.queues), ratePoints());
     smallCharts.update(points);
@@ -132,7 +132,7 @@ export function overviewView() {
     summary, charts.element, h("div", { class: "columns wide problems" }, attention, clientErrors.element), compatibility.element,
     h("h2", { class: "section-title" }, "This node"), smallCharts.element, details);
   const disposers = [
-    pollList("queues", 5e3), pollList("nodes", 5e3), pollList("subscriptions", 15e3, { state: "detached", sort: "messages", limit: 10 }),
+    pollList("queues", 5e3), pollList("nodes", 5e3), pollList("subscriptions", 15e3, { state: "warning", sort: "messages", limit: 10 }),
     onNodeUpdate(draw), clientErrors.stop, compatibility.stop,
   ];
   return { element, dispose: () => disposers.forEach((dispose) => dispose()) };

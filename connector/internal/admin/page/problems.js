@@ -18,14 +18,18 @@ const attentionColumns = [
   { title: "Messages", number: true, wideScreenOnly: true, cell: (item) => formatCount(item.messages) },
 ];
 
-// attentionCard lists the most urgent queues and subscriptions that have a warning, if there are any.
-export function attentionCard(queues, subscriptions) {
+// totalNote gives the length of a list that is cut off after maxRows.
+const totalNote = (total) => total > maxRows && h("span", { class: "muted" }, `${maxRows} of ${formatCount(total)}`);
+
+// attentionCard lists the most urgent queues and subscriptions that have a warning, if there are any. It takes all
+// queues, and the first page of the subscriptions with a warning.
+export function attentionCard(queues = [], { subscriptions = [], total = 0 } = {}) {
   const title = "Needs attention", items = [
     ...queues.filter((q) => q.remark).map((q) => ({ ...q, badge: [queueBadge(q), isFilling(q) && h("span", { class: "muted" }, ` ${q.fill_limit}`)], href: queueURL(q.name) })),
-    ...subscriptions.filter((s) => s.remark).map((s) => ({ ...s, badge: subscriptionBadge(s), href: subscriptionURL(s) })),
+    ...subscriptions.map((s) => ({ ...s, badge: subscriptionBadge(s), href: subscriptionURL(s) })),
   ].sort(byUrgency);
   const links = [h("a", { href: "#/queues?sort=remark" }, "All queues"), "·", h("a", { href: "#/subscriptions?sort=messages&state=detached" }, "All detached subscriptions")];
-  return items.length > 0 && card({ title, class: "attention", actions: items.length > maxRows && links },
+  return items.length > 0 && card({ title, class: "attention", note: totalNote(items.length - subscriptions.length + total), actions: items.length > maxRows && links },
     table({ label: title, columns: attentionColumns, rows: items.slice(0, maxRows), href: (item) => item.href }));
 }
 
@@ -63,8 +67,8 @@ function polledPanel(path, render) {
 
 // clientErrorsPanel shows the ERROR frames of the last hour.
 export const clientErrorsPanel = () => polledPanel("refusals", ({ refusals }) => {
-  const title = "Recent client errors", rows = refusals.filter((r) => Date.now() - Date.parse(r.at) < 3600e3).slice(0, maxRows);
-  return rows.length > 0 && card({ title }, table({ label: title, columns: clientErrorColumns, rows }));
+  const title = "Recent client errors", rows = refusals.filter((r) => Date.now() - Date.parse(r.at) < 3600e3);
+  return rows.length > 0 && card({ title, note: totalNote(rows.length) }, table({ label: title, columns: clientErrorColumns, rows: rows.slice(0, maxRows) }));
 });
 
 // compatibilityPanel shows the latest compatibility warning of each kind. A button shows the others.

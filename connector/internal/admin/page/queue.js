@@ -9,10 +9,10 @@ import { formatAge, formatBytes, formatCompact, formatCount, formatMessageRate, 
 import { MessageBrowser } from "./message_browser.js";
 import { startPolling } from "./poll.js";
 import { publishButton } from "./publish.js";
-import { deadLetterCount, deleteMessages, deleteQueue, isDeadLetterQueue, moveMessages, purgeQueue, redriveMessages } from "./queue_actions.js";
 import { watchLink } from "./tail.js";
+import { deadLetterCount, deleteMessages, deleteQueue, isDeadLetterQueue, moveMessages, pauseButton, purgeQueue, redriveMessages } from "./queue_actions.js";
 import { settingsCard } from "./queue_settings.js";
-import { queueAdvice, queueBadge, queuePath, queueTone, queueURL } from "./queue_status.js";
+import { pausedBanner, queueAdvice, queueBadge, queuePath, queueTone, queueURL } from "./queue_status.js";
 
 function renderStats(q) {
   return stats([
@@ -25,9 +25,16 @@ function renderStats(q) {
   ]);
 }
 
-function describeDeadLetters({ name, dead_letter_queue: target, dead_letters: count }) {
-  if (count) return h("a", { href: queueURL(target) }, `${formatCount(count)} in ${target}`);
-  return target === `dlq.${name}` ? "0" : target && h("a", { href: queueURL(target) }, `see ${target}`);
+// countedDeadLetterQueue returns the name of the queue that holds the messages in dead_letters.
+const countedDeadLetterQueue = (q) => q.dead_letter_kind === "own" ? q.dead_letter_queue : `dlq.${q.name}`;
+
+function describeDeadLetters(q) {
+  const link = (name, text) => h("div", {}, h("a", { href: queueURL(name) }, text)), counted = countedDeadLetterQueue(q);
+  const elsewhere = { shared: "in the shared queue", retry: "retried through" }[q.dead_letter_kind];
+  return q.dead_letter_queue && [
+    q.dead_letters > 0 ? link(counted, `${formatCount(q.dead_letters)} in ${counted}`) : !elsewhere && "0",
+    elsewhere && link(q.dead_letter_queue, `${elsewhere} ${q.dead_letter_queue}`),
+  ];
 }
 
 function describeLimit({ name, used, max, reached, drops }) {
@@ -64,6 +71,7 @@ function renderDetails(q) {
 const renderActions = (q, onChange) => [
   publishButton(q.destination, onChange),
   !q.bound && [
+    !q.session_queue && pauseButton(q, onChange),
     !q.session_queue && button("Move messages", { icon: "move", onclick: () => moveMessages(q, onChange) }),
     button("Purge", { icon: "purge", class: "danger", onclick: () => purgeQueue(q, onChange) }),
     !q.session_queue && button("Delete queue", { icon: "delete", class: "danger", onclick: () => deleteQueue(q) }),
@@ -81,7 +89,7 @@ function deadLettersBanner(q, onChange) {
   const count = deadLetterCount(q), isElsewhere = !isDeadLetterQueue(q);
   return count > 0 && !q.bound && banner("warning", `${pluralize(count, "dead letter")}.`,
     "These messages could not be processed or have expired. Fix the cause, then redrive them to their original queue.",
-    h("div", { class: "actions" }, isElsewhere && h("a", { class: "button small", href: queueURL(q.dead_letter_queue) }, "View"),
+    h("div", { class: "actions" }, isElsewhere && h("a", { class: "button small", href: queueURL(countedDeadLetterQueue(q)) }, "View"),
       button("Redrive", { icon: "redrive", class: "small needs-write", onclick: () => redriveMessages(q, onChange) })));
 }
 
@@ -113,7 +121,7 @@ export function queueView(name, query) {
     updateChildren(error, silentNodesBanner(queue.silent_nodes));
     updateChildren(status, queueBadge(queue));
     updateChildren(actions, renderActions(queue, onChange));
-    updateChildren(summary, queueAdvice(queue), replicasBanner(queue), deadLettersBanner(queue, onChange), renderStats(queue));
+    updateChildren(summary, queueAdvice(queue), pausedBanner(queue), replicasBanner(queue), deadLettersBanner(queue, onChange), renderStats(queue));
     updateChildren(consumers, (queue.readers.length > 0 || !isDeadLetterQueue(queue)) && consumersCard(queue.readers));
     updateChildren(sideCards, limitsCard(queue), replicasCard(queue), settingsCard(queue, onChange), renderDetails(queue));
     drawCharts();

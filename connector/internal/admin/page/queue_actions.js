@@ -1,7 +1,7 @@
 // The dialogs that remove or move the messages of a queue. Each calls onChange after it has changed the queue. Where a
 // function takes ids, they choose the messages; without them, it applies to the whole queue.
 import { fetchJSON } from "./api.js";
-import { field, textInput } from "./controls.js";
+import { button, field, textInput } from "./controls.js";
 import { openDialog } from "./dialog.js";
 import { h, setChildren } from "./dom.js";
 import { formatCount, pluralize } from "./format.js";
@@ -23,6 +23,18 @@ export const purgeQueue = (queue, onChange) => openDialog({
     return `${pluralize(messages, "message")} purged.`;
   },
 });
+
+// pauseButton pauses or resumes a queue or a virtual-topic queue.
+export function pauseButton(queue, onChange) {
+  const [action, text] = queue.paused ? ["Resume", "The waiting messages will be delivered to the consumers."]
+    : ["Pause", "Consumers on all nodes will receive no more messages until you resume the queue. Producers can still send."];
+  const run = async () => {
+    const { silent_nodes: silentNodes } = await post(queue, action.toLowerCase());
+    onChange();
+    return withRemarks(`The queue was ${action.toLowerCase()}d.`, silentNodes.length > 0 && `These nodes apply the change when they return: ${silentNodes.join(", ")}.`);
+  };
+  return button(action, { icon: action.toLowerCase(), onclick: () => openDialog({ title: `${action} ${queue.name}?`, action, text, run }) });
+}
 
 export const deleteQueue = (queue) => openDialog({
   title: `Delete ${queue.name}?`, action: "Delete", isDestructive: true,

@@ -10,7 +10,7 @@ export const queueURL = (name) => `#/queues/${encodeName(name)}`;
 export const queuePath = (name) => `queues/${encodeName(name)}`;
 
 // urgency ranks a queue by its status. A larger number is more urgent.
-const urgency = (q) => ({ "full": 5, "nearly full": 4, "drops oldest": 3, "not acknowledged": 2, "": 0 })[q.remark] ?? 1;
+const urgency = (q) => ({ "full": 6, "nearly full": 5, "drops oldest": 4, "paused": 3, "not acknowledged": 2, "": 0 })[q.remark] ?? 1;
 
 // byUrgency sorts the queues that need attention most to the front.
 export const byUrgency = (a, b) => urgency(b) - urgency(a) || b.messages - a.messages;
@@ -22,8 +22,11 @@ export const isFilling = (q) => q.remark === "full" || q.remark === "nearly full
 export const queueTone = (q) => q.remark && (isFilling(q) ? "failure" : "warning");
 
 // queueBadge renders the status of a queue.
-export const queueBadge = (q) => q.remark ? badge(queueTone(q), capitalize(q.remark))
-  : q.consumers > 0 ? badge("ok", "Active") : badge("neutral", "Idle");
+export const queueBadge = (q) => q.remark ? badge(queueTone(q), capitalize(q.remark) + (q.paused && q.remark !== "paused" ? ", paused" : ""))
+  : q.consumers > 0 ? badge("ok", "Active") : badge("neutral", q.retry_queue ? "Retry queue" : "Idle");
+
+// pausedBanner explains the pause of a queue or a virtual-topic queue.
+export const pausedBanner = (q) => q.paused && banner("warning", "Paused.", "Consumers receive no messages until the queue is resumed. Producers can still send.");
 
 const adviceByStatus = {
   "full": (q) => `This queue has reached ${q.fill_limit}, and rejects new messages. Add consumers, remove messages or raise the limit.`,

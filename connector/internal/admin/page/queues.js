@@ -31,8 +31,8 @@ const columns = [
   { title: "Out", key: "out", width: "4.5rem", number: true, wideScreenOnly: true, tooltip: "Messages removed from the queue per second", cell: (q) => formatMessageRate(q.out_per_second) },
   { title: "Size", key: "bytes", width: "5.25rem", number: true, wideScreenOnly: true, cell: (q) => q.bound ? "" : formatBytes(q.bytes) },
   {
-    title: "Dead", key: "dead", width: "4rem", number: true, wideScreenOnly: true, tooltip: "Dead letters: messages in this queue's dead-letter queue",
-    tone: (q) => q.dead_letters > 0 && "warning", cell: (q) => formatCount(q.dead_letters),
+    title: "Dead", key: "dead", width: "4.5rem", number: true, wideScreenOnly: true, tooltip: "Dead letters: messages in this queue's dead-letter queue, unless that is shared with other queues",
+    tone: (q) => q.dead_letters > 0 && "warning", cell: (q) => q.dead_letter_kind !== "shared" ? formatCount(q.dead_letters) : q.dead_letters ? `${formatCount(q.dead_letters)}+` : "shared",
   },
 ];
 

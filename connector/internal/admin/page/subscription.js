@@ -8,6 +8,8 @@ import { breakable, h, slot, updateChildren } from "./dom.js";
 import { formatAge, formatCount, formatDuration, formatTime, pluralize } from "./format.js";
 import { MessageBrowser } from "./message_browser.js";
 import { startPolling } from "./poll.js";
+import { pauseButton } from "./queue_actions.js";
+import { pausedBanner } from "./queue_status.js";
 import { lastActive, ownerName, subscriptionBadge } from "./subscriptions.js";
 
 const subscriptionPath = (id) => `subscriptions/${encodeName(id)}`;
@@ -38,7 +40,8 @@ const deleteSubscription = (s) => openDialog({
 });
 
 const renderSummary = (s) => [
-  s.remark && banner("warning", "No client is attached.", "The subscription keeps collecting messages. If its client will not come back, delete it."),
+  pausedBanner(s),
+  s.remark === "no consumers" && banner("warning", "No client is attached.", "The subscription keeps collecting messages. If its client will not come back, delete it."),
   stats([
     { label: "Backlog", value: formatCount(s.messages), tone: s.remark && "warning", detail: s.selector ? "before the selector is applied" : "messages" },
     { label: "Unacked", value: formatCount(s.unacked), detail: pluralize(s.readers.length, "consumer") },
@@ -68,7 +71,7 @@ export function subscriptionView(id, query) {
     updateChildren(title, breakable(s.name));
     updateChildren(error, silentNodesBanner(s.silent_nodes));
     updateChildren(status, subscriptionBadge(s));
-    updateChildren(actions, button("Purge", { icon: "purge", class: "danger", onclick: () => purgeSubscription(s, onChange) }),
+    updateChildren(actions, s.kind !== "durable" && pauseButton(s, onChange), button("Purge", { icon: "purge", class: "danger", onclick: () => purgeSubscription(s, onChange) }),
       button("Delete", { icon: "delete", class: "danger", onclick: () => deleteSubscription(s) }));
     updateChildren(summary, renderSummary(s));
     updateChildren(consumers, s.readers.length > 0 && consumersCard(s.readers));

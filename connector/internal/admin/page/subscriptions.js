@@ -13,7 +13,7 @@ const maxRows = 10_000;
 export const subscriptionURL = (s) => `#/subscriptions/${encodeName(s.id)}`;
 
 // subscriptionBadge renders a subscription's state. It is a warning if messages wait for a client that is not attached.
-export const subscriptionBadge = (s) => s.attached ? badge("ok", "Attached") : badge(s.remark ? "warning" : "neutral", "Detached");
+export const subscriptionBadge = (s) => s.paused ? badge("warning", "Paused") : s.attached ? badge("ok", "Attached") : badge(s.remark ? "warning" : "neutral", "Detached");
 
 // ownerName returns the user who created a subscription.
 export const ownerName = (s) => s.owner === "" || s.owner === "*" ? "(anonymous)" : s.owner;

@@ -32,7 +32,7 @@ You can identify a queue by its name (orders.eu) or by its destination
 	c.AddCommand(newQueuesListCommand(p), newQueuesShowCommand(p), newQueuesPeekCommand(p), newQueuesPurgeCommand(p), newQueuesDeleteCommand(p))
 	c.AddCommand(newQueuesMoveCommand(p), newQueuesRedriveCommand(p), newQueuesDeleteMessagesCommand(p))
 	c.AddCommand(newQueuesSearchCommand(p), newQueuesWatchCommand(p))
-	c.AddCommand(newQueuesCreateCommand(p), newQueuesSetCommand(p))
+	c.AddCommand(newQueuesCreateCommand(p), newQueuesSetCommand(p), newQueuesPauseCommand(p), newQueuesResumeCommand(p))
 	return c
 }
 
@@ -52,12 +52,27 @@ func queueRows(l *adminapi.QueueList) []adminapi.Queue {
 	return append([]adminapi.Queue{summary}, l.Queues...)
 }
 
-// describeWarning returns the queue's warning with the limit that it refers to, as in "full (max_length)".
+// describeWarning returns the queue's warning with its limit and its pause, as in "full (max_length), paused".
 func describeWarning(q *adminapi.Queue) string {
+	text := q.Warning
 	if q.Warning == adminapi.WarningFull || q.Warning == adminapi.WarningNearlyFull {
-		return fmt.Sprintf("%s (%s)", q.Warning, q.FillLimit)
+		text += " (" + q.FillLimit + ")"
 	}
-	return q.Warning
+	if q.IsPaused && q.Warning != adminapi.WarningPaused {
+		text += ", " + adminapi.WarningPaused
+	}
+	return text
+}
+
+// describeDeadLetterCount returns the number of dead letters, or the reason why they are not counted.
+func describeDeadLetterCount(q *adminapi.Queue) string {
+	switch {
+	case q.DeadLetterKind != adminapi.DeadLettersShared:
+		return fmt.Sprint(q.DeadLetterCount)
+	case q.DeadLetterCount > 0:
+		return fmt.Sprintf("%d+shared", q.DeadLetterCount)
+	}
+	return "shared"
 }
 
 // describeContents returns the number and size of the messages, such as "2 messages (183 B)".
@@ -114,7 +129,8 @@ columns:
   FULL       used part of the closest limit that rejects messages
   IN/S       messages added per second
   OUT/S      messages removed per second
-  DEAD       messages in the queue's dead-letter queue
+  DEAD       messages in the queue's dead-letter queue, or "shared" if that
+             also serves other queues
   WARNING    a problem that needs attention
 
 If queues.sessions is set, the first row sums up the session queues of all
@@ -157,8 +173,9 @@ func printQueueTable(w io.Writer, queues []adminapi.Queue, now time.Time) error 
 		if q.IsBoundToExistingStream {
 			size = "-"
 		}
-		table.Rowf("%s\t%d\t%d\t%d\t%s\t%s\t%s\t%.1f\t%.1f\t%d\t%s",
-			q.Name, q.MessageCount, q.Unacked, q.SubscriberCount, oldestMessageAge, size, percentFull, q.InPerSecond, q.OutPerSecond, q.DeadLetterCount, cmp.Or(describeWarning(&q), "-"))
+		table.Rowf("%s\t%d\t%d\t%d\t%s\t%s\t%s\t%.1f\t%.1f\t%s\t%s",
+			q.Name, q.MessageCount, q.Unacked, q.SubscriberCount, oldestMessageAge, size, percentFull, q.InPerSecond, q.OutPerSecond,
+			describeDeadLetterCount(&q), cmp.Or(describeWarning(&q), "-"))
 	}
 	return table.Flush()
 }

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"io"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -75,6 +76,24 @@ func describeLimit(l adminapi.QueueLimit) string {
 	return fmt.Sprintf("%s: %s of %s, %s %s", l.Name, used, maximum, state, effect)
 }
 
+// describeReplicas returns a text such as "node-1 (leader), node-2, node-3 (offline)".
+func describeReplicas(replicas []adminapi.QueueReplica) string {
+	texts := make([]string, len(replicas))
+	for i, r := range replicas {
+		if texts[i] = r.Server; r.IsLeader {
+			texts[i] += " (leader)"
+		} else if !r.IsActive {
+			texts[i] += " (offline)"
+		}
+	}
+	return strings.Join(texts, ", ")
+}
+
+// deadLetterKindNotes follow the name of a dead-letter queue.
+var deadLetterKindNotes = map[string]string{
+	adminapi.DeadLettersShared: " (shared with other queues)", adminapi.DeadLettersRetried: " (a retry loop)",
+}
+
 // printQueueDetails prints a queue's statistics, and tables of its settings and its consumers.
 func printQueueDetails(w io.Writer, q *adminapi.QueueDetail, now time.Time) error {
 	table := cli.NewTable(w)
@@ -108,11 +127,14 @@ func printQueueDetails(w io.Writer, q *adminapi.QueueDetail, now time.Time) erro
 		table.Rowf("JetStream\tstream %s", q.Stream)
 	} else {
 		table.Rowf("rates\t%.1f/s in, %.1f/s out", q.InPerSecond, q.OutPerSecond)
-		table.Rowf("dead letters\t%d", q.DeadLetterCount)
+		table.Rowf("dead letters\t%s", describeDeadLetterCount(&q.Queue))
 		if q.DeadLetterQueue != "" && q.DeadLetterQueue != router.DeadLetterPrefix+q.Name {
-			table.Rowf("dead-letter queue\t%s", q.DeadLetterQueue)
+			table.Rowf("dead-letter queue\t%s%s", q.DeadLetterQueue, deadLetterKindNotes[q.DeadLetterKind])
 		}
 		table.Rowf("JetStream\tstream %s, consumer %s", q.Stream, q.Consumer)
+	}
+	if len(q.Replicas) > 0 {
+		table.Rowf("replicas\t%s", describeReplicas(q.Replicas))
 	}
 	table.Rowf("consumers\t%d", q.SubscriberCount)
 	printSettingsTable(table, q.Settings)

@@ -37,8 +37,8 @@ something is wrong:
   - Another node, a NATS server, a queue or a subscription is unavailable.
   - A queue is full or nearly full.
 
-Errors of single clients, compatibility warnings and messages that wait for a
-consumer do not change the exit code.`,
+Errors of single clients, compatibility warnings, paused queues and messages
+that wait for a consumer do not change the exit code.`,
 		Example: "  natstomp status",
 		Args:    cli.MaxArgs(0),
 	}
@@ -142,6 +142,7 @@ func (s *serverStatus) printReport(w io.Writer, now time.Time) error {
 		if err := printQueueTable(table, queuesWithWarnings[:min(len(queuesWithWarnings), maxStatusRows)], now); err != nil {
 			return err
 		}
+		printTotal(table, len(queuesWithWarnings), `queues with warnings, see "natstomp queues ls"`)
 	}
 	if err := s.subscriptions.printBacklogs(table, now); err != nil {
 		return err
@@ -149,6 +150,13 @@ func (s *serverStatus) printReport(w io.Writer, now time.Time) error {
 	printRefusals(table, s.refusals.Refusals, now)
 	printCompatibilityWarnings(table, s.compatibility.Warnings, now)
 	return table.Flush()
+}
+
+// printTotal gives the length of a list, if it was cut off after maxStatusRows.
+func printTotal(table cli.Table, total int, text string) {
+	if total > maxStatusRows {
+		table.Rowf("%d of %d %s", maxStatusRows, total, text)
+	}
 }
 
 // describeSessionQueues returns the totals in one line, followed by the warning if there is one.
@@ -169,6 +177,7 @@ func printRefusals(table cli.Table, refusals []adminapi.Refusal, now time.Time) 
 		table.Rowf("%s\t%d\t%s\t%s\t%s\t%s\t%s", formatAge(refusal.At, now), refusal.Count, cmp.Or(sanitizeForTerminal(refusal.Username), "-"), cmp.Or(sanitizeForTerminal(strings.Join(refusal.Roles, ",")), "-"),
 			refusal.RemoteHost, refusal.Node, sanitizeForTerminal(refusal.Text))
 	}
+	printTotal(table, len(refusals), "errors, see the log")
 }
 
 // printCompatibilityWarnings prints the latest warning of each kind, so that a frequent kind cannot hide the others.
@@ -210,5 +219,6 @@ func (s *serverStatus) warningTexts() []string {
 // warningPriority ranks the warnings that the admin API can report for a queue (adminapi.Queue.Warning). The status
 // command lists the queues with higher-ranked warnings first.
 var warningPriority = map[string]int{
-	adminapi.WarningFull: 4, adminapi.WarningNearlyFull: 3, adminapi.WarningDropsOldest: 2, adminapi.WarningNotAcknowledged: 1,
+	adminapi.WarningFull: 5, adminapi.WarningNearlyFull: 4, adminapi.WarningDropsOldest: 3, adminapi.WarningPaused: 2,
+	adminapi.WarningNotAcknowledged: 1,
 }

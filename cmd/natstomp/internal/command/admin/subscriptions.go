@@ -7,7 +7,6 @@ import (
 	"io"
 	"net/http"
 	"net/url"
-	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -129,8 +128,12 @@ func printSubscriptionTable(w io.Writer, subscriptions []adminapi.DurableSubscri
 		if s.OldestMessageAt != nil {
 			oldestMessageAge = formatAge(*s.OldestMessageAt, now)
 		}
+		activity := describeActivity(s, now)
+		if s.IsPaused {
+			activity += ", " + adminapi.WarningPaused
+		}
 		table.Rowf("%s\t%s\t%s\t%s\t%d\t%s\t%s",
-			s.ID, formatCell(s.Name), formatCell(s.Owner), formatCell(s.Destination), s.MessageCount, oldestMessageAge, describeActivity(s, now))
+			s.ID, formatCell(s.Name), formatCell(s.Owner), formatCell(s.Destination), s.MessageCount, oldestMessageAge, activity)
 	}
 	return table.Flush()
 }
@@ -311,13 +314,17 @@ subscribes again later, it gets a new subscription.`,
 // subscriptionStatus is the part of the status report that concerns subscriptions.
 type subscriptionStatus struct {
 	all      adminapi.DurablePage // only the counts
-	detached adminapi.DurablePage // the detached subscriptions with the largest backlogs
+	detached adminapi.DurablePage // only the counts
+	warned   adminapi.DurablePage // the subscriptions with a warning and the largest backlogs
 	err      error
 }
 
 func (c *Client) fetchSubscriptionStatus() (s subscriptionStatus) {
 	if _, s.err = c.do(http.MethodGet, subscriptionsPath+"?limit=0", &s.all); s.err == nil && s.all.Attached < s.all.Total {
-		_, s.err = c.do(http.MethodGet, fmt.Sprintf("%s?state=detached&sort=messages&limit=%d", subscriptionsPath, maxStatusRows), &s.detached)
+		_, s.err = c.do(http.MethodGet, subscriptionsPath+"?limit=0&state=detached", &s.detached)
+	}
+	if s.err == nil && s.all.Total > 0 {
+		_, s.err = c.do(http.MethodGet, fmt.Sprintf("%s?state=warning&sort=messages&limit=%d", subscriptionsPath, maxStatusRows), &s.warned)
 	}
 	return s
 }
@@ -338,14 +345,13 @@ func (s *subscriptionStatus) describe() string {
 	return text
 }
 
-// printBacklogs prints a table of the detached subscriptions that have a backlog, unless there are none.
-func (s *subscriptionStatus) printBacklogs(w io.Writer, now time.Time) error {
-	rows := slices.DeleteFunc(slices.Clone(s.detached.Subscriptions), func(row adminapi.DurableSubscription) bool { return row.MessageCount == 0 })
-	if len(rows) == 0 {
+// printBacklogs prints a table of the subscriptions that have a warning, unless there are none.
+func (s *subscriptionStatus) printBacklogs(table cli.Table, now time.Time) error {
+	if s.warned.Total == 0 {
 		return nil
 	}
-	if _, err := fmt.Fprintln(w); err != nil {
-		return err
-	}
-	return printSubscriptionTable(w, rows, now)
+	table.Row()
+	err := printSubscriptionTable(table, s.warned.Subscriptions, now)
+	printTotal(table, s.warned.Total, `subscriptions with warnings, see "natstomp subscriptions ls"`)
+	return err
 }

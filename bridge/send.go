@@ -112,7 +112,8 @@ func (s *Send) namesDeadLetterTarget() bool {
 }
 
 // isDroppedAsExpired reports whether a SEND would expire before it can be delivered, and would not be dead-lettered
-// then. It may create the queue. If the SEND is going to fail, the result is false.
+// then. It may create the queue, and counts the message in its totals. If the SEND is going to fail, the result is
+// false.
 func (b *Bridge) isDroppedAsExpired(s *Send, now time.Time) bool {
 	if !s.Options.expiresBeforeDue(now) {
 		return false
@@ -120,8 +121,12 @@ func (b *Bridge) isDroppedAsExpired(s *Send, now time.Time) bool {
 	if r := &s.Route; r.Pattern != router.Queues || r.Binding != nil || r.IsSessionQueue {
 		return true
 	}
-	_, expiry, err := b.Queues.StreamForSend(s.Route, s.Options.Owner, s.QueueArguments)
-	return err == nil && !expiry.Moved.Includes(s.NATSHeaders()) && !s.namesDeadLetterTarget()
+	st, expiry, err := b.Queues.StreamForSend(s.Route, s.Options.Owner, s.QueueArguments)
+	if err != nil || expiry.Moved.Includes(s.NATSHeaders()) || s.namesDeadLetterTarget() {
+		return false
+	}
+	st.CountExpired()
+	return true
 }
 
 // natsMessage builds the NATS message that is stored for the SEND.
@@ -303,6 +308,8 @@ func (b *Bridge) newBatch(buf []*nats.Msg, sends []Send, sentAt time.Time) (Batc
 			message.SetDeadline(m, expiresAt, sentAt)
 		} else if expiresAt > 0 && s.namesDeadLetterTarget() {
 			return Batch{}, ErrNoDeadLetterTarget
+		} else if expiresAt > 0 {
+			st.NoteTTL()
 		}
 		st.ExpectStream(m)
 		storedBytes, err := stream.CheckSize(b.cfg.Broker.DataConn, m, s.spareHeaderBytes(), true)
@@ -325,6 +332,7 @@ func (b *Bridge) UpdateExpiry(batch *Batch, now time.Time) {
 		case expiresAt > now.UnixMilli():
 			message.SetTTL(m, expiresAt, now)
 		case expiresAt > 0:
+			batch.Stream.CountExpired()
 			b.expiredOnSendCount.Add(1)
 			return true
 		}

@@ -189,6 +189,15 @@ func (m *Manager) Totals() map[string]stream.Totals {
 	return totals
 }
 
+// BeginRemoval marks the queue's totals as incomplete until end is called. Call it before removing messages, and call
+// end after CountRemoved.
+func (m *Manager) BeginRemoval(channel string) (end func()) {
+	if q := m.table.get(channel); q != nil {
+		return q.stream.BeginRemoval()
+	}
+	return func() {}
+}
+
 // CountRemoved adds the messages that an operator has removed from a queue to its totals.
 func (m *Manager) CountRemoved(channel string, count uint64) {
 	if q := m.table.get(channel); q != nil {

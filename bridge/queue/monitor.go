@@ -45,6 +45,10 @@ type State struct {
 	MessageCount, Bytes uint64
 	// OldestMessageAt is when the oldest message was stored. It is zero for an empty or bound queue.
 	OldestMessageAt time.Time
+	// CreatedAt is when the queue was created. HasMaxAge is true if all its messages expire after some time. Both are
+	// zero for a bound queue. Only Manager.AddLimits sets HasMaxAge.
+	CreatedAt time.Time
+	HasMaxAge bool
 	// MaxBytes is the size at which the queue is full, or 0 if it is unlimited.
 	MaxBytes uint64
 	// Limits holds the limits of the stream. Manager.AddLimits adds the others.
@@ -166,7 +170,8 @@ func (m *Monitor) queueFromStream(info *jetstream.StreamInfo) (State, bool) {
 		}
 		return State{
 			Channel: channel, Stream: info.Config.Name, Consumer: stream.DurableName, Arguments: ArgumentsOfStream(&info.Config),
-			MaxBytes: uint64(max(info.Config.MaxBytes, 0)), Limits: limitsOfStream(info), subject: subject, listedState: &info.State, cluster: info.Cluster,
+			MaxBytes: uint64(max(info.Config.MaxBytes, 0)), Limits: limitsOfStream(info), CreatedAt: info.Created,
+			subject: subject, listedState: &info.State, cluster: info.Cluster,
 		}, true
 	}
 	return State{}, false

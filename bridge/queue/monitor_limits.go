@@ -77,6 +77,7 @@ func (m *Manager) AddLimits(ctx context.Context, listing Listing) {
 
 func (m *Manager) addLengthLimits(ctx context.Context, q *State) {
 	inEffect := m.cfg.Settings(q.Channel).Arguments(q.Arguments)
+	q.HasMaxAge = inEffect.MessageTTL > 0
 	if inEffect.MaxLength > 0 {
 		q.Limits = append(q.Limits, newLimit(stream.MaxLength, q.MessageCount, uint64(inEffect.MaxLength), q.MessageCount, inEffect.DropsOverflow()))
 	}

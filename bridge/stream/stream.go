@@ -74,7 +74,10 @@ type Stream struct {
 	// because subscribers may have missed it. copyForResend may be nil.
 	copyForResend func(*nats.Msg) *nats.Msg
 
-	storedCount, removedCount atomic.Uint64 // see Totals
+	// See Totals for the fields in this group.
+	storedCount, removedCount, expiredCount atomic.Uint64
+	removalCount                            atomic.Int32
+	hasStoredTTL                            atomic.Bool
 
 	lastAckedSeq            atomic.Uint64 // sequence in the latest PubAck
 	existenceCheckRunning   atomic.Bool   // verifyExistsAsync is running

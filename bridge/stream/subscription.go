@@ -455,6 +455,7 @@ func (s *Subscription) detectAndCountExpiry(m *nats.Msg, meta *message.Metadata)
 		return false
 	}
 	s.client.expiredMessageCount.Add(1)
+	s.stream.CountExpired()
 	return true
 }
 

@@ -223,6 +223,7 @@ func (m *mover) moveBatch(msgs []*nats.Msg, fetchedAt time.Time) {
 		tx.DedupIDs = dedupIDs
 	}
 	if len(tx.Acks) > 0 {
+		defer m.log.cfg.Bridge.Queues.BeginRemoval(m.channel)()
 		movedCount, unmoved, err := m.log.commitMove(m.channel, tx)
 		m.result.MovedCount += movedCount
 		m.log.cfg.Bridge.Queues.CountRemoved(m.channel, uint64(movedCount))

@@ -39,6 +39,7 @@ type Queue struct {
 	// Arguments holds the queue's effective arguments. Each value comes from the client that created the queue, the
 	// configuration or an operator. A key is either a key of queues.settings or "auto_delete". The map is never null.
 	Arguments map[string]string `json:"arguments"`
+	Losses    QueueLosses       `json:"estimated_losses"`
 	// Limits lists all limits on the length and the size of the queue. It is never null.
 	Limits []QueueLimit `json:"limits"`
 	// FillLimit names the closest of the limits that reject messages, and is empty if there is none. FillRatio is the
@@ -68,6 +69,13 @@ const (
 	DeadLettersShared  = "shared" // The dead-letter queue also serves other queues.
 	DeadLettersRetried = "retry"  // The dead letters enter a loop of queues that pass their dead letters to each other.
 )
+
+// QueueLosses estimates how many messages have left a queue without being consumed or dead-lettered, since the
+// responding node started.
+type QueueLosses struct {
+	Expired uint64 `json:"expired"`
+	Dropped uint64 `json:"dropped"` // Dropped at max_length or max_length_bytes.
+}
 
 // QueuePause is the result of pausing or resuming a queue.
 type QueuePause struct {

@@ -97,3 +97,31 @@ func TestWebUICluster(t *testing.T) {
 	defer stopper.Close()
 	runWebUIScript(t, "webui_cluster.mjs", nodes[0], map[string]any{"stopURL": stopper.URL})
 }
+
+// TestWebUIQueueState checks in Chromium how full and dropping queues are shown, and pauses and resumes queues.
+func TestWebUIQueueState(t *testing.T) {
+	t.Parallel()
+	config := rig.WriteFile(t, "natstomp.yaml", "listeners:\n  admin:\n    tokens: ["+adminTokenSetting(t, "acts", "operate")+"]\n")
+	srv := testserver.Start(t, "--config", config, "--queues-dead-letter-queue", "dead")
+	c := rig.Connect(t, srv.TCPAddr)
+	c.Subscribe("1", "/queue/Consumer.a.VirtualTopic.t")
+	c.SendWithReceipt("UNSUBSCRIBE", "id", "1")
+	c.PublishWithReceipt("/topic/VirtualTopic.t", "v")
+	for i := range 5 {
+		c.PublishWithReceipt("/queue/drops", "x", "x-max-length", "2")
+		c.PublishWithReceipt(fmt.Sprint("/queue/waiting", i%4), "x")
+	}
+	for range 2 {
+		c.PublishWithReceipt("/queue/rejects", "x", "x-max-length", "2", "x-overflow", "reject-publish")
+	}
+	c.Publish("/queue/rejects", "x")
+	c.ExpectError("queue full")
+
+	runWebUIScript(t, "webui_queue_state.mjs", srv, map[string]any{})
+
+	c = rig.Connect(t, srv.TCPAddr)
+	c.Subscribe("paused", "/queue/rejects")
+	c.Subscribe("resumed", "/queue/Consumer.a.VirtualTopic.t")
+	c.ExpectMessage("v")
+	c.ExpectIdle()
+}

@@ -47,7 +47,7 @@ func TestPause(t *testing.T) {
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			t.Parallel()
-			first, second := startAPINodes(t, func(c *connector.Config) { c.Destinations.DurableTopics = []string{"VirtualTopic.>"} })
+			first, second := startAPINodes(t, func(c *connector.Config) { c.Destinations.DurableTopics = []string{"/topic/VirtualTopic.>"} })
 			producer, c := second.connect(), second.connect()
 			headers := append([]string{"ack", "client-individual"}, tt.headers...)
 			c.Subscribe("s", tt.subscribeTo, headers...)

@@ -850,6 +850,12 @@ components:
           type: object
           additionalProperties: {type: string}
           description: "The arguments in effect, from the client that created the queue, the configuration or an operator. The keys are max_age, max_length, max_length_bytes, overflow, expires, auto_delete, dead_letter_queue and max_priority. An argument that is not set is omitted."
+        estimated_losses:
+          type: object
+          description: How many messages have left the queue without being consumed or dead-lettered, since the responding node started. Always 0 for a bound queue or a session queue.
+          properties:
+            expired: {type: integer}
+            dropped: {type: integer, description: Dropped at max_length or max_length_bytes}
         limits:
           type: array
           description: All limits on the length and the size of the queue

@@ -62,6 +62,8 @@ type Queue struct {
 	FillRatio float64
 	// OldestStoredAt is the time at which the first message was stored, or zero if the queue is empty.
 	OldestStoredAt time.Time
+	// Losses estimates the messages that have expired or were dropped.
+	Losses adminapi.QueueLosses
 	// Counts holds the messages that entered and left the queue, as counted by each node.
 	Counts []QueueCounts
 }
@@ -95,6 +97,7 @@ var (
 	queuePausedDesc           = perQueueDescs.add("queue_paused", "1 if the deliveries from the queue are paused, and otherwise 0.", "queue")
 	queueFillRatioDesc        = perQueueDescs.add("queue_fill_ratio", "Used fraction of the closest limit at which the queue rejects messages, from 0 to 1.", "queue")
 	queueOldestMessageAgeDesc = perQueueDescs.add("queue_oldest_message_age_seconds", "Age of the oldest message in the queue, or 0 if the queue is empty.", "queue")
+	queueLostMessagesDesc     = perQueueDescs.add("queue_lost_messages_total", "Estimated total of the messages that expired or were dropped at a length limit, on all nodes.", "queue", "reason")
 	queueStoredMessagesDesc   = perQueueDescs.add("queue_stored_total", "Total messages that a node has added to the queue.", "queue", "counted_by")
 	queueRemovedMessagesDesc  = perQueueDescs.add("queue_removed_total", "Total messages that a node has acknowledged, moved, deleted or purged from the queue.", "queue", "counted_by")
 )
@@ -152,6 +155,8 @@ func (qs perQueueCollector) Collect(ch chan<- prometheus.Metric) {
 		emit(queuePausedDesc, prometheus.GaugeValue, boolToFloat(q.IsPaused))
 		emit(queueFillRatioDesc, prometheus.GaugeValue, q.FillRatio)
 		emit(queueOldestMessageAgeDesc, prometheus.GaugeValue, ageSeconds(q.OldestStoredAt))
+		ch <- prometheus.MustNewConstMetric(queueLostMessagesDesc, prometheus.CounterValue, float64(q.Losses.Expired), q.Name, "expired")
+		ch <- prometheus.MustNewConstMetric(queueLostMessagesDesc, prometheus.CounterValue, float64(q.Losses.Dropped), q.Name, "dropped")
 		for _, c := range q.Counts {
 			ch <- prometheus.MustNewConstMetric(queueStoredMessagesDesc, prometheus.CounterValue, float64(c.Stored), q.Name, c.Node)
 			ch <- prometheus.MustNewConstMetric(queueRemovedMessagesDesc, prometheus.CounterValue, float64(c.Removed), q.Name, c.Node)

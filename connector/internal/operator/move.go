@@ -179,6 +179,7 @@ func (o *Operator) DeleteMessages(ctx context.Context, name string, texts []stri
 	if err != nil {
 		return result, err
 	}
+	defer o.bridge.Queues.BeginRemoval(route.Channel)()
 	n, err := o.queueMonitor.DeleteMessages(ctx, route, ids)
 	o.countRemoved(route, uint64(n))
 	mayHaveDeleted := n > 0 || err != nil

@@ -108,6 +108,7 @@ type Operator struct {
 	queueBaselines rateBaselines[usageByNode]
 	recentRefusals refusalLog
 	watches        localWatches
+	losses         lossLedger
 	queueTotals    totalsCache[metrics.QueueTotals]
 	durableTotals  totalsCache[metrics.DurableTotals]
 
@@ -182,7 +183,7 @@ func (o *Operator) NodeHandlers() map[string]cluster.Handler {
 
 		unackedRequestName:      handleJSON(o.localHolders),
 		watchRequestName:        handleJSON(o.pollLocalWatch),
-		pauseRequestName:        o.handlePauseNotice,
+		pauseRequestName:        handleJSON(o.applyPause),
 		queueChangedRequestName: func(notice []byte) []byte { return encodeJSON(o.bridge.Queues.LoadChange(notice) == nil) },
 	}
 }

@@ -84,6 +84,7 @@ func (o *Operator) perQueueMetrics(ctx context.Context) ([]metrics.Queue, error)
 	}
 	series := report.metricsOf(queues)
 	for i := range queues {
+		series[i].Losses = o.losses.of(queues[i].Channel)
 		if o.deadLetterQueueOf(&queues[i]) == "" {
 			series[i].DeadLetters = queues[i].MessageCount
 		}

@@ -2,7 +2,6 @@ package operator
 
 import (
 	"context"
-	"encoding/json"
 	"fmt"
 	"slices"
 	"time"
@@ -92,16 +91,12 @@ func (o *Operator) announcePause(ctx context.Context, notice pauseNotice) (unres
 	return nil, ctx.Err()
 }
 
-// handlePauseNotice applies a pauseNotice, and responds whether it has taken full effect on this node.
-func (o *Operator) handlePauseNotice(request []byte) []byte {
-	var notice pauseNotice
-	if json.Unmarshal(request, &notice) != nil {
-		return nil
-	}
+// applyPause applies a notice, and reports whether it has taken full effect on this node.
+func (o *Operator) applyPause(notice *pauseNotice) bool {
 	if notice.Change == nil {
 		o.bridge.StoredTopics.LoadPause(notice.DurableKey, notice.Metadata)
 	} else if o.bridge.Queues.LoadChange(notice.Change) != nil {
-		return nil
+		return false
 	}
-	return encodeJSON(!o.bridge.Streams.IsPausing(notice.Stream, notice.Consumer))
+	return !o.bridge.Streams.IsPausing(notice.Stream, notice.Consumer)
 }

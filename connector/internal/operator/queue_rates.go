@@ -53,6 +53,7 @@ func (o *Operator) readQueues(ctx context.Context, request string) (r queueRepor
 		}
 	}
 	r.usage.counts[jetStreamNode] = bound
+	o.updateLosses(ctx, &r)
 	return r, nil
 }
 

@@ -127,6 +127,7 @@ func (o *Operator) describeQueue(state *queue.State, baseline, current *snapshot
 		DeadLetterQueue: o.deadLetterQueueOf(state), IsPaused: state.Arguments.Overrides.IsPaused, Arguments: map[string]string{},
 	}
 	describeLimits(&q, state)
+	q.Losses = o.losses.of(q.Name)
 	q.InPerSecond, q.OutPerSecond = queueRates(q.Name, baseline, current)
 	if !state.IsOperatorManaged {
 		q.Arguments = o.bridge.Queues.Settings(q.Name).Arguments(state.Arguments).BySettingName()
@@ -266,6 +267,7 @@ func (o *Operator) PurgeQueue(ctx context.Context, name string) (uint64, error) 
 	if err != nil {
 		return 0, err
 	}
+	defer o.bridge.Queues.BeginRemoval(route.Channel)()
 	n, err := o.queueMonitor.Purge(ctx, route)
 	o.countRemoved(route, n)
 	if !errors.Is(err, queue.ErrNotFound) {
@@ -324,8 +326,10 @@ func (o *Operator) purgeAndDelete(ctx context.Context, name string, route router
 	if err := o.redoLog.AwaitCleanup(ctx, queue.StreamName(route.Channel)); err != nil {
 		return 0, fmt.Errorf("waiting for the queue's transactions: %w", err)
 	}
+	defer o.bridge.Queues.BeginRemoval(route.Channel)()
 	for range 5 {
 		n, err := o.queueMonitor.Purge(ctx, route)
+		o.countRemoved(route, n)
 		if err != nil {
 			return purgedCount, mapQueueError(name, err)
 		}

@@ -45,6 +45,10 @@ function describeLimit({ name, used, max, reached, drops }) {
 
 const limitsCard = ({ limits }) => limits.length > 0 && card({ title: "Limits", class: "limits" }, definitionList(limits.map(describeLimit)));
 
+const lossesCard = ({ estimated_losses: { expired, dropped }, bound, session_queue: isSessionQueue }) => !bound && !isSessionQueue &&
+  card({ title: "Lost messages", class: "losses", note: h("span", { class: "muted", title: "Since this node started" }, "estimated") },
+    definitionList([["Expired", formatCount(expired)], ["Dropped at a length limit", formatCount(dropped)]]));
+
 const replicaBadge = (r) => r.leader ? badge("info", "leader") : r.online ? badge("neutral", "follower") : badge("warning", "offline");
 
 const replicasCard = ({ replicas }) => replicas && card({ title: "Replicas", class: "replicas" }, definitionList(replicas.map((r) => [r.server, replicaBadge(r)])));
@@ -123,7 +127,7 @@ export function queueView(name, query) {
     updateChildren(actions, renderActions(queue, onChange));
     updateChildren(summary, queueAdvice(queue), pausedBanner(queue), replicasBanner(queue), deadLettersBanner(queue, onChange), renderStats(queue));
     updateChildren(consumers, (queue.readers.length > 0 || !isDeadLetterQueue(queue)) && consumersCard(queue.readers));
-    updateChildren(sideCards, limitsCard(queue), replicasCard(queue), settingsCard(queue, onChange), renderDetails(queue));
+    updateChildren(sideCards, limitsCard(queue), lossesCard(queue), replicasCard(queue), settingsCard(queue, onChange), renderDetails(queue));
     drawCharts();
   }, (err) => {
     updateChildren(status);

@@ -127,6 +127,9 @@ func printQueueDetails(w io.Writer, q *adminapi.QueueDetail, now time.Time) erro
 		table.Rowf("JetStream\tstream %s", q.Stream)
 	} else {
 		table.Rowf("rates\t%.1f/s in, %.1f/s out", q.InPerSecond, q.OutPerSecond)
+		if !q.IsBoundToExistingStream {
+			table.Rowf("lost\t%d expired, %d dropped at a length limit (estimated since the node started)", q.Losses.Expired, q.Losses.Dropped)
+		}
 		table.Rowf("dead letters\t%s", describeDeadLetterCount(&q.Queue))
 		if q.DeadLetterQueue != "" && q.DeadLetterQueue != router.DeadLetterPrefix+q.Name {
 			table.Rowf("dead-letter queue\t%s%s", q.DeadLetterQueue, deadLetterKindNotes[q.DeadLetterKind])

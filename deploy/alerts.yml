@@ -259,6 +259,7 @@ groups:
         expr: >-
           max by (job, queue) (natstomp_queue_messages - natstomp_queue_dead_letters > 0 and natstomp_queue_consumers == 0)
           unless on (job, queue) increase(natstomp_queue_removed_total[15m]) > 0
+          unless on (job, queue) natstomp_queue_paused == 1
         for: 15m
         labels: {severity: warning}
         annotations:

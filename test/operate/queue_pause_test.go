@@ -12,6 +12,7 @@ import (
 	"github.com/natstomp/natstomp/test/fixture/rig"
 	"github.com/natstomp/natstomp/test/fixture/stompclient"
 	"github.com/natstomp/natstomp/test/fixture/testserver"
+	"github.com/natstomp/natstomp/test/fixture/tier"
 )
 
 // expectFirstDelivery checks that the next frame is a message that has not been delivered before.
@@ -139,7 +140,7 @@ func TestPauseSurvivesRestart(t *testing.T) {
 	expectNoDelivery(c)
 	n.expectOutput("status", "0 paused", ", paused")
 	n.expectOutput("queues show q", "warning paused")
-	n.waitForMetrics(map[string]string{"natstomp_queues_paused": "1", "natstomp_queues_oldest_message_age_seconds": "0"})
+	n.waitForMetrics(map[string]string{"natstomp_queues_paused": "1"})
 	for i, queue := range []string{"q", virtualQueue} {
 		n.expectOutput("queues resume "+queue, "Resumed queue")
 		expectFirstDelivery(t, c, strconv.Itoa(i+1))
@@ -177,4 +178,24 @@ func TestPausedQueueKeepsWorking(t *testing.T) {
 		time.Sleep(100 * time.Millisecond)
 		return !strings.Contains(n.call("GET", "queues", "", 200, `"name":"unused"`), `"name":"witness"`)
 	})
+}
+
+// TestQueueStateInCluster checks the replicas, the limits, the losses and the pause of a replicated queue.
+func TestQueueStateInCluster(t *testing.T) {
+	tier.Full(t)
+	t.Parallel()
+	servers := testserver.StartCluster(t)
+	first, last := &node{servers[0], t}, &node{servers[2], t}
+	first.run("queues", "create", "q", "--max-length", "3")
+	c := rig.Connect(t, servers[1].TCPAddr)
+	c.Subscribe("s", "/queue/q")
+	first.run("queues", "pause", "q")
+	first.sendNumbers("q", 5)
+	expectNoDelivery(c)
+	last.waitForOutput("queues show q", `warning +drops oldest, paused\n`, `lost +0 expired, 2 dropped`,
+		`replicas +node-\d \(leader\), node-\d, node-\d\n`)
+	last.run("queues", "resume", "q")
+	for i := 2; i < 5; i++ {
+		expectFirstDelivery(t, c, strconv.Itoa(i))
+	}
 }

@@ -81,7 +81,7 @@ var (
 	totalMessagesDesc       = serverDescs.add("queues_messages", "Number of messages in all queues, including unacknowledged messages. Excludes dead-letter queues.")
 	totalDeadLettersDesc    = serverDescs.add("queues_dead_letters", "Number of messages in dead-letter queues.")
 	totalQueueBytesDesc     = serverDescs.add("queues_bytes", "Size of all queues on disk, in bytes.")
-	oldestMessageAgeDesc    = serverDescs.add("queues_oldest_message_age_seconds", "Age of the oldest message in any queue, or 0 if all queues are empty. Excludes dead-letter queues and paused queues.")
+	oldestMessageAgeDesc    = serverDescs.add("queues_oldest_message_age_seconds", "Age of the oldest message in any queue, or 0 if all queues are empty. Excludes dead-letter queues.")
 	fullestQueueRatioDesc   = serverDescs.add("queues_fullest_ratio", "Fill ratio of the fullest queue, from 0 to 1.")
 	unresponsiveServersDesc = serverDescs.add("nats_absent_servers", "Number of NATS servers that hold queue replicas and are not responding.")
 	sessionQueueCountDesc   = serverDescs.add("session_queues", "Number of session queues that hold messages. All nodes report the same value.")

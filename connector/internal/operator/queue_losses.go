@@ -22,6 +22,8 @@ const (
 	lossUpdateTimeout = 3 * time.Second
 	// ackTimeMargin allows for the clock of another server, and for the time that it needs to remove an acked message.
 	ackTimeMargin = time.Second
+	// settleTime is how long a queue must be idle before it is assumed to have no message or ack in flight.
+	settleTime = 5 * time.Second
 )
 
 // lossLedger holds the estimates of one node. They cover the traffic of all nodes since that node started.
@@ -40,6 +42,7 @@ type lossAccount struct {
 	createdAt    time.Time
 	totals       map[string]stream.Totals // by node
 	messageCount uint64
+	changedAt    time.Time // when totals or messageCount last changed
 	// missingCount is stored minus removed minus present, without what has been accounted for. Messages in flight and
 	// native publishers make it negative.
 	missingCount int64
@@ -109,7 +112,10 @@ func (a *lossAccount) update(q *queue.State, usage usageByNode, isComplete bool)
 	isIdle := maps.Equal(totals, a.totals) && q.MessageCount == a.messageCount
 	a.totals, a.messageCount = totals, q.MessageCount
 	canLose := a.canExpire(q) || slices.ContainsFunc(q.Limits, func(l queue.Limit) bool { return l.Drops })
-	if !isComplete || !canLose || isIdle && a.missingCount < 0 {
+	if !isIdle {
+		a.changedAt = time.Now()
+	}
+	if !isComplete || a.missingCount > 0 && !canLose || a.missingCount < 0 && time.Since(a.changedAt) > settleTime {
 		a.missingCount = 0
 	}
 	return canLose && (!isIdle || a.missingCount > 0)

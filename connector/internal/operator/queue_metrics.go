@@ -36,7 +36,7 @@ func (o *Operator) scanQueues(ctx context.Context) (*metrics.QueueTotals, error)
 }
 
 // sumQueues computes the totals over all queues. Messages in dead-letter queues and session queues are counted
-// separately and do not affect the time of the oldest message. Neither do those in paused queues.
+// separately and do not affect the time of the oldest message.
 func (o *Operator) sumQueues(listing queue.Listing) *metrics.QueueTotals {
 	totals := &metrics.QueueTotals{QueueCount: len(listing.Queues), UnresponsiveServerCount: len(listing.AbsentServers())}
 	if s := listing.Sessions; s != nil {
@@ -55,7 +55,7 @@ func (o *Operator) sumQueues(listing queue.Listing) *metrics.QueueTotals {
 			continue
 		}
 		totals.Messages += q.MessageCount
-		if !q.Arguments.Overrides.IsPaused && !q.OldestMessageAt.IsZero() && (totals.OldestStoredAt.IsZero() || q.OldestMessageAt.Before(totals.OldestStoredAt)) {
+		if !q.OldestMessageAt.IsZero() && (totals.OldestStoredAt.IsZero() || q.OldestMessageAt.Before(totals.OldestStoredAt)) {
 			totals.OldestStoredAt = q.OldestMessageAt
 		}
 	}

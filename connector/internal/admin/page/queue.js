@@ -21,7 +21,7 @@ function renderStats(q) {
     { label: "Oldest message", value: q.oldest_at ? formatAge(q.oldest_at) : "–", detail: q.oldest_at && "in the queue" },
     !q.session_queue && { label: "Incoming", value: formatMessageRate(q.in_per_second), detail: "messages added" },
     !q.session_queue && { label: "Outgoing", value: formatMessageRate(q.out_per_second), detail: "messages removed" },
-    !q.session_queue && !q.bound && { label: "Size", value: formatBytes(q.bytes), detail: q.fill_limit ? `${Math.round(100 * q.fill_ratio)}% full` : "no limit" },
+    !q.session_queue && !q.bound && { label: "Size", value: formatBytes(q.bytes), detail: q.fill_limit ? `${Math.round(100 * q.fill_ratio)}% of ${q.fill_limit}` : "no limit" },
   ]);
 }
 

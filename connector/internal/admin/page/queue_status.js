@@ -26,10 +26,10 @@ export const queueBadge = (q) => q.remark ? badge(queueTone(q), capitalize(q.rem
   : q.consumers > 0 ? badge("ok", "Active") : badge("neutral", q.retry_queue ? "Retry queue" : "Idle");
 
 // pausedBanner explains the pause of a queue or a virtual-topic queue.
-export const pausedBanner = (q) => q.paused && banner("warning", "Paused.", "Consumers receive no messages until the queue is resumed. Producers can still send.");
+export const pausedBanner = (q) => q.paused && banner("warning", "Paused.", "Consumers receive no messages until the queue is resumed.");
 
 const adviceByStatus = {
-  "full": (q) => `This queue has reached ${q.fill_limit}, and rejects new messages. Add consumers, remove messages or raise the limit.`,
+  "full": (q) => `This queue has reached ${q.fill_limit}, and rejects new messages. ${q.paused ? "Resume it" : "Add consumers"}, remove messages or raise the limit.`,
   "nearly full": (q) => `When this queue reaches ${q.fill_limit}, new messages are rejected.`,
   "drops oldest": (q) => `This queue has reached ${q.limits.find((l) => l.drops && l.reached).name}, and drops its oldest messages to make room for new ones.`,
   "no consumers": () => "Messages are waiting. Check that the consumer is running and subscribes to the correct destination.",

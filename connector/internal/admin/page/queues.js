@@ -22,7 +22,7 @@ const comparators = {
 
 const columns = [
   { title: "Name", key: "name", ascending: true, isName: true, cell: (q) => q.name },
-  { title: "Status", key: "remark", width: "10rem", wideScreenOnly: true, cell: queueBadge },
+  { title: "Status", key: "remark", width: "11.25rem", wideScreenOnly: true, cell: queueBadge },
   { title: "Messages", key: "messages", width: "5.5rem", number: true, tooltip: "Total messages, including unacked messages", tone: queueTone, cell: (q) => formatCount(q.messages) },
   { title: "Unacked", key: "unacked", width: "5.25rem", number: true, wideScreenOnly: true, tooltip: "Messages that were delivered but not yet acknowledged", cell: (q) => formatCount(q.unacked) },
   { title: "Consumers", key: "consumers", width: "6rem", number: true, tooltip: "Subscriptions on all nodes", cell: (q) => formatCount(q.consumers) },

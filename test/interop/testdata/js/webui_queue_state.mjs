@@ -4,7 +4,7 @@
  */
 
 import assert from "node:assert/strict";
-import { browser, clippedTexts, confirmDialog, openPage, openView, press, pressButton, step, task, waitForText } from "./webui_helpers.mjs";
+import { browser, clippedTexts, confirmDialog, openPage, openView, pressButton, step, task, waitForText } from "./webui_helpers.mjs";
 
 const page = await openPage({ colorScheme: "light" });
 const openQueue = (name) => page.goto(`${task.address}/stomp#/queues/${name}`);
@@ -36,7 +36,7 @@ await step("pause a queue", page, async () => {
 
 await step("pause and resume the queue of a virtual topic", page, async () => {
   await openView(page, "subscriptions");
-  await press(page.getByRole("link", { name: "Consumer.a.VirtualTopic.t" }));
+  await page.getByRole("link", { name: "Consumer.a.VirtualTopic.t", exact: true }).click();
   await pressButton(page, "Pause");
   await confirmDialog(page, "until you resume", "The queue was paused.");
   await waitForText(page, ".banner", "Paused.");

@@ -41,6 +41,7 @@ func TestPause(t *testing.T) {
 		headers                          []string
 	}{
 		{"plain", "q", "/queue/q", "/queue/q", nil},
+		{"uncancelable pull", "q", "/queue/q", "/queue/q", nil},
 		{"dispatched", "q", "/queue/q", "/queue/q", []string{"activemq.exclusive", "true"}},
 		{"wildcard", "a.q", "/queue/a.q", "/queue/a.*", nil},
 		{"dead letters", "dlq.q", "/queue/dlq.q", "/queue/dlq.q", nil},
@@ -50,6 +51,9 @@ func TestPause(t *testing.T) {
 			t.Parallel()
 			first, second := startAPINodes(t, func(c *connector.Config) { c.Destinations.DurableTopics = []string{"/topic/VirtualTopic.>"} })
 			producer, c := second.connect(), second.connect()
+			if tt.name == "uncancelable pull" {
+				second.connect().Subscribe("all", "/topic/>")
+			}
 			headers := append([]string{"ack", "client-individual"}, tt.headers...)
 			c.Subscribe("s", tt.subscribeTo, headers...)
 			for round := range 2 {

@@ -113,6 +113,10 @@ func (populatedServer) CreateQueue(context.Context, string, adminapi.QueueSettin
 	return newPopulated[adminapi.QueueChange](), nil
 }
 
+func (populatedServer) SetQueuePaused(context.Context, string, bool) (adminapi.QueuePause, error) {
+	return newPopulated[adminapi.QueuePause](), nil
+}
+
 func (populatedServer) ChangeQueue(context.Context, string, adminapi.QueueSettingValues, bool) (adminapi.QueueChange, error) {
 	return newPopulated[adminapi.QueueChange](), nil
 }

@@ -255,6 +255,23 @@ groups:
           description: "A full queue rejects new messages. Run 'natstomp queues show {{ $labels.queue }}' to see its limits and consumers."
           runbook_url: https://github.com/natstomp/natstomp/blob/main/docs/guides/alerts.md#natstompqueuefilling
 
+      - alert: NatstompQueueDropsMessages
+        expr: max by (job, queue) (increase(natstomp_queue_lost_messages_total{reason="dropped"}[15m])) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "Queue {{ $labels.queue }} is dropping its oldest messages"
+          description: "The queue has reached its length limit. Run 'natstomp queues show {{ $labels.queue }}' to see its limits and consumers."
+          runbook_url: https://github.com/natstomp/natstomp/blob/main/docs/guides/alerts.md#natstompqueuedropsmessages
+
+      - alert: NatstompQueuePaused
+        expr: max by (job, queue) (natstomp_queue_paused) == 1
+        for: 1h
+        labels: {severity: warning}
+        annotations:
+          summary: "Queue {{ $labels.queue }} has been paused for over an hour"
+          description: "Its consumers receive no messages. Run 'natstomp queues resume {{ $labels.queue }}' if the pause is no longer needed."
+          runbook_url: https://github.com/natstomp/natstomp/blob/main/docs/guides/alerts.md#natstompqueuepaused
+
       - alert: NatstompQueueHasNoConsumer
         expr: >-
           max by (job, queue) (natstomp_queue_messages - natstomp_queue_dead_letters > 0 and natstomp_queue_consumers == 0)
@@ -268,7 +285,9 @@ groups:
           runbook_url: https://github.com/natstomp/natstomp/blob/main/docs/guides/alerts.md#natstompqueuehasnoconsumer
 
       - alert: NatstompQueueHasOldMessages
-        expr: max by (job, queue) (natstomp_queue_oldest_message_age_seconds > 3600 and natstomp_queue_dead_letters == 0)
+        expr: >-
+          max by (job, queue) (natstomp_queue_oldest_message_age_seconds > 3600 and natstomp_queue_dead_letters == 0)
+          unless on (job, queue) natstomp_queue_paused == 1
         for: 15m
         labels: {severity: warning}
         annotations:

@@ -76,3 +76,20 @@ tests:
           - {labels: '{alertname="NatstompQueueHasNoConsumer", queue="abandoned"}', value: 1}
           - {labels: '{alertname="NatstompQueueHasOldMessages", queue="stuck"}', value: 1}
           - {labels: '{alertname="NatstompQueueHasDeadLetters", queue="failed"}', value: 1}
+
+  - name: paused queues and lost messages
+    interval: 1m
+    input_series:
+      - {series: 'natstomp_queue_paused{queue="forgotten"}', values: 1x70}
+      - {series: 'natstomp_queue_dead_letters{queue="forgotten"}', values: 0x70}
+      - {series: 'natstomp_queue_oldest_message_age_seconds{queue="forgotten"}', values: 3600+60x70}
+      - {series: 'natstomp_queue_paused{queue="recent"}', values: 0x40 1x30}
+      - {series: 'natstomp_queue_lost_messages_total{queue="dropping", reason="dropped"}', values: 0+1x70}
+      - {series: 'natstomp_queue_lost_messages_total{queue="recovered", reason="dropped"}', values: 0x10 5x60}
+      - {series: 'natstomp_queue_lost_messages_total{queue="expiring", reason="expired"}', values: 0+1x70}
+    promql_expr_test:
+      - expr: count by (alertname, queue) (ALERTS{alertstate="firing"})
+        eval_time: 70m
+        exp_samples:
+          - {labels: '{alertname="NatstompQueuePaused", queue="forgotten"}', value: 1}
+          - {labels: '{alertname="NatstompQueueDropsMessages", queue="dropping"}', value: 1}

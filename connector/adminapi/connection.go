@@ -49,6 +49,9 @@ type Subscription struct {
 	// OldestUnackedAt is when the oldest unacked message was delivered. It is set only for a subscription with a
 	// selector, and is not sent to other nodes.
 	OldestUnackedAt time.Time `json:"-"`
+	// IsStalled is true if the client has held a message for MaxAckSilence, and has acked nothing in that time. It is
+	// not sent to other nodes.
+	IsStalled bool `json:"-"`
 }
 
 // ConsumerOptions are the options of a SUBSCRIBE that decide which messages the subscription receives.

@@ -78,7 +78,7 @@ const (
 	MaxMoveDepth = 20_000
 	// TooDeepText is the error message for a move or a redrive that exceeds MaxMoveDepth.
 	TooDeepText = "nothing was moved, because more than 20,000 other messages are ahead of a chosen message: " +
-		"try again when those have been consumed, or delete the message and publish a copy"
+		"try again when those have been consumed, or publish a copy and then delete the message"
 )
 
 // RedriveRequest selects the dead letters to move. The zero value selects all of them.

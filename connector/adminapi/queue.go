@@ -59,6 +59,7 @@ const (
 	WarningDropsOldest     = "drops oldest"
 	WarningPaused          = "paused"
 	WarningNotAcknowledged = "not acknowledged"
+	WarningUnmatched       = "no selector matches"
 	WarningNoConsumers     = "no consumers"
 	WarningDeadLetters     = "dead letters"
 )
@@ -70,11 +71,17 @@ const (
 	DeadLettersRetried = "retry"  // The dead letters enter a loop of queues that pass their dead letters to each other.
 )
 
+// MaxAckSilence is how long one consumer may stop acking before its queue gets WarningNotAcknowledged, even if the
+// other consumers keep working.
+const MaxAckSilence = 2 * time.Minute
+
 // QueueLosses estimates how many messages have left a queue without being consumed or dead-lettered, since the
 // responding node started.
 type QueueLosses struct {
 	Expired uint64 `json:"expired"`
 	Dropped uint64 `json:"dropped"` // Dropped at max_length or max_length_bytes.
+	// HasRecentDrops is true if Dropped has grown in the last 15 minutes, and the limits have not changed since.
+	HasRecentDrops bool `json:"recent_drops"`
 }
 
 // QueuePause is the result of pausing or resuming a queue.

@@ -40,7 +40,7 @@ func TestFailedLoginNamesKnownUser(t *testing.T) {
 			_, err := rig.Open(n.TCPAddr, login...)
 			errorTexts[fmt.Sprint(err)] = true
 			n.WaitForLog(t, fmt.Sprintf(`"identity":%q,"code":`, name))
-			n.waitForOutput("status", ` `+cmp.Or(name, "-")+` .*authentication failed`)
+			n.waitForOutput("status", ` `+cmp.Or(name, "-")+` .*authentication failed: \w`)
 		}
 		if len(errorTexts) != 1 {
 			t.Errorf("got different errors: %v", errorTexts)

@@ -21,7 +21,7 @@ func (n *apiNode) expectLosses(name string, length, expired, dropped uint64) {
 	n.t.Helper()
 	poll.Equal(n.t, "the length and the losses of "+name, func() (got, want any) {
 		q := n.queue(name)
-		return fmt.Sprint(q.MessageCount, q.Losses), fmt.Sprint(length, adminapi.QueueLosses{Expired: expired, Dropped: dropped})
+		return fmt.Sprint(q.MessageCount, q.Losses.Expired, q.Losses.Dropped), fmt.Sprint(length, expired, dropped)
 	})
 }
 
@@ -46,6 +46,14 @@ func TestLossesAreCountedByReason(t *testing.T) {
 	first.expectLosses("length", 0, 0, 7)
 	second.fill("length", 6)
 	first.expectLosses("length", 5, 0, 8)
+
+	// The warning outlasts a burst, but not a change of the limit.
+	second.call("POST", "queues/length/purge", "", 200, "")
+	afterBurst := first.queue("length").Warning
+	second.call("PATCH", "queues/length", `{"max_length":100}`, 200, "")
+	if afterChange := first.queue("length").Warning; afterBurst != adminapi.WarningDropsOldest || afterChange != "" {
+		t.Errorf("got the warnings %q and %q", afterBurst, afterChange)
+	}
 }
 
 // TestRemovedMessagesAreNotLost lists the queues all the time while messages are acked, dead-lettered, moved and

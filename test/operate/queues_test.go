@@ -8,9 +8,11 @@ import (
 	"testing"
 	"time"
 
+	"github.com/natstomp/natstomp/connector/adminapi"
 	"github.com/natstomp/natstomp/test/fixture/poll"
 	"github.com/natstomp/natstomp/test/fixture/rig"
 	"github.com/natstomp/natstomp/test/fixture/stompclient"
+	"github.com/natstomp/natstomp/test/fixture/tier"
 )
 
 // queueInfo has the fields of the "queues" commands' JSON output that the tests check.
@@ -217,4 +219,31 @@ func TestShowQueueArguments(t *testing.T) {
 		t.Errorf("got %s", text)
 	}
 	secondNode.run("queues", "delete", "with.arguments", "--yes")
+}
+
+// TestWarningsOfSlowOnset waits for the warnings that need an old message or a long silence.
+func TestWarningsOfSlowOnset(t *testing.T) {
+	tier.Long(t)
+	t.Parallel()
+	first, second := startAPINodes(t, nil)
+	c := second.connect()
+	c.Subscribe("1", "/queue/unmatched", "selector", "country = 'UK'")
+	c.Subscribe("2", "/queue/delayed", "selector", "country = 'GB'")
+	c.PublishWithReceipt("/queue/unmatched", "a", "country", "GB")
+	c.PublishWithReceipt("/queue/delayed", "a", "country", "GB", "x-delay", "3600000")
+	hanging := second.connect()
+	hanging.Subscribe("1", "/queue/hanging", "ack", "client", "prefetch-count", "1")
+	c.PublishWithReceipt("/queue/hanging", "held")
+	hanging.ExpectMessage("held")
+	c.Subscribe("3", "/queue/hanging")
+	for deadline := time.Now().Add(adminapi.MaxAckSilence + time.Second); time.Now().Before(deadline); time.Sleep(200 * time.Millisecond) {
+		c.Publish("/queue/hanging", "b")
+		c.ExpectMessage("b")
+		first.queue("hanging") // This keeps a baseline for the rates.
+	}
+	for name, want := range map[string]string{"hanging": adminapi.WarningNotAcknowledged, "unmatched": adminapi.WarningUnmatched, "delayed": ""} {
+		if got := first.queue(name).Warning; got != want {
+			t.Errorf("queue %s has the warning %q, want %q", name, got, want)
+		}
+	}
 }

@@ -856,6 +856,7 @@ components:
           properties:
             expired: {type: integer}
             dropped: {type: integer, description: Dropped at max_length or max_length_bytes}
+            recent_drops: {type: boolean, description: "True if dropped has grown in the last 15 minutes, and the limits have not changed since"}
         limits:
           type: array
           description: All limits on the length and the size of the queue
@@ -869,7 +870,7 @@ components:
               drops: {type: boolean, description: "True if the queue drops its oldest messages at this limit, instead of rejecting new ones"}
         fill_limit: {type: string, description: "The name of the closest limit that rejects messages, or empty"}
         fill_ratio: {type: number, description: "The used fraction of that limit, or 1 if it is reached"}
-        remark: {type: string, description: "The most urgent warning if the queue needs attention, and otherwise empty. The warnings are 'full', 'nearly full', 'drops oldest', 'paused', 'not acknowledged', 'no consumers' and 'dead letters'."}
+        remark: {type: string, description: "The most urgent warning if the queue needs attention, and otherwise empty. The warnings are 'full', 'nearly full', 'drops oldest', 'paused', 'not acknowledged', 'no selector matches', 'no consumers' and 'dead letters'."}
     QueueSettings:
       type: array
       description: The settings in effect. A session queue or a bound queue lists only those that apply to it.

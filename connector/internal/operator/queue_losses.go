@@ -24,6 +24,8 @@ const (
 	ackTimeMargin = time.Second
 	// settleTime is how long a queue must be idle before it is assumed to have no message or ack in flight.
 	settleTime = 5 * time.Second
+	// dropWarningPeriod is how long a queue keeps its warning after a drop. It matches NatstompQueueDropsMessages.
+	dropWarningPeriod = 15 * time.Minute
 )
 
 // lossLedger holds the estimates of one node. They cover the traffic of all nodes since that node started.
@@ -48,6 +50,9 @@ type lossAccount struct {
 	missingCount int64
 	progress     queue.Progress
 	progressAt   time.Time
+	// droppedAt is when Dropped last grew, and argumentsAtDrop are the arguments that the queue had then.
+	droppedAt       time.Time
+	argumentsAtDrop queue.Arguments
 }
 
 // of returns the estimates for a queue.
@@ -84,8 +89,10 @@ func (o *Operator) updateLosses(ctx context.Context, r *queueReport) {
 	}
 	o.countMissing(ctx, r, changed, accounts)
 	losses := make(map[string]adminapi.QueueLosses)
-	for channel, a := range accounts {
-		losses[channel] = a.QueueLosses
+	for i := range r.Queues {
+		q, a := &r.Queues[i], accounts[r.Queues[i].Channel]
+		a.HasRecentDrops = time.Since(a.droppedAt) < dropWarningPeriod && a.argumentsAtDrop == q.Arguments
+		losses[q.Channel] = a.QueueLosses
 	}
 	l.losses.Store(&losses)
 	l.accounts, l.nodes, l.updatedAt = accounts, slices.Collect(maps.Keys(r.usage.counts)), time.Now()
@@ -148,7 +155,9 @@ func (o *Operator) countMissing(ctx context.Context, r *queueReport, queues []*q
 		}
 		a.progress, a.progressAt = progress, r.usage.at
 		if !a.canExpire(q) || slices.ContainsFunc(q.Limits, func(l queue.Limit) bool { return l.Drops && l.IsReached }) {
-			a.Dropped += uint64(lostCount)
+			if a.Dropped += uint64(lostCount); lostCount > 0 {
+				a.droppedAt, a.argumentsAtDrop = time.Now(), q.Arguments
+			}
 		} else {
 			a.Expired += uint64(lostCount)
 		}

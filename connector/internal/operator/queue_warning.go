@@ -1,10 +1,12 @@
 package operator
 
 import (
+	"context"
 	"slices"
 	"time"
 
 	"github.com/natstomp/natstomp/bridge/queue"
+	"github.com/natstomp/natstomp/bridge/stream"
 	"github.com/natstomp/natstomp/connector/adminapi"
 )
 
@@ -15,6 +17,9 @@ const (
 	// maxUnackedAge is the threshold for the "not acknowledged" warning. A queue gets that warning if it has unacked
 	// messages, no messages are leaving it, and its oldest message is older than this.
 	maxUnackedAge = 30 * time.Second
+	// maxDrainTime is how soon the outflow of a queue must empty it to count as a consumer that comes and goes. A
+	// smaller outflow is usually an operator who has removed a few messages.
+	maxDrainTime = 10 * time.Minute
 )
 
 // describeLimits sets the fields of q that concern the limits of the queue with the given state.
@@ -37,9 +42,38 @@ func fillWarning(ratio float64) string {
 	return ""
 }
 
+// addWarnings sets the warning of each queue.
+func (o *Operator) addWarnings(ctx context.Context, queues []adminapi.Queue, usageOfNodes usageByNode) {
+	var mayBeUnmatched []*adminapi.Queue
+	for i := range queues {
+		q, sum := &queues[i], queueUsage{}
+		for _, usage := range usageOfNodes {
+			sum.RecentlySelected += usage[q.Name].RecentlySelected
+			sum.WithSelector += usage[q.Name].WithSelector
+			sum.Stalled += usage[q.Name].Stalled
+		}
+		q.Warning = queueWarning(q, &sum)
+		if q.Warning == "" && sum.WithSelector > 0 && sum.WithSelector == q.SubscriberCount && q.Unacked == 0 && hasOldMessage(q) {
+			mayBeUnmatched = append(mayBeUnmatched, q)
+		}
+	}
+	// All consumers of these queues have room. The old message is either delayed, or the dispatcher finds no match.
+	ctx, cancel := context.WithTimeout(ctx, dispatchStatusTimeout)
+	defer cancel()
+	stream.InParallel(mayBeUnmatched, func(q *adminapi.Queue) {
+		if d := o.describeDispatch(ctx, q.Stream, q.Consumer); d.InWindow+d.SetAside > 0 {
+			q.Warning = adminapi.WarningUnmatched
+		}
+	})
+}
+
+func hasOldMessage(q *adminapi.Queue) bool {
+	return q.OldestMessageAt != nil && time.Since(*q.OldestMessageAt) > maxUnackedAge
+}
+
 // queueWarning returns the most urgent warning if the queue needs an operator's attention, and "" otherwise.
-// recentlySelected is the sum of queueUsage.RecentlySelected over all nodes.
-func queueWarning(q *adminapi.Queue, recentlySelected int) string {
+// usage is the sum over all nodes.
+func queueWarning(q *adminapi.Queue, usage *queueUsage) string {
 	switch fill := fillWarning(q.FillRatio); {
 	case fill == adminapi.WarningFull, fill != "" && q.MessageCount > 0: // Other queues can use up a shared limit.
 		return fill
@@ -47,13 +81,14 @@ func queueWarning(q *adminapi.Queue, recentlySelected int) string {
 		return adminapi.WarningDropsOldest
 	case q.IsPaused:
 		return adminapi.WarningPaused
+	case q.Losses.HasRecentDrops:
+		return adminapi.WarningDropsOldest
 	case q.MessageCount == 0, q.IsRetryQueue:
 	case q.SubscriberCount == 0 && q.DeadLetterQueue == "":
 		return adminapi.WarningDeadLetters
-	case q.OutPerSecond > 0:
-	case q.SubscriberCount == 0:
+	case q.SubscriberCount == 0 && q.OutPerSecond*maxDrainTime.Seconds() < float64(q.MessageCount):
 		return adminapi.WarningNoConsumers
-	case q.Unacked > recentlySelected && q.OldestMessageAt != nil && time.Since(*q.OldestMessageAt) > maxUnackedAge:
+	case usage.Stalled > 0, q.OutPerSecond == 0 && q.Unacked > usage.RecentlySelected && hasOldMessage(q):
 		return adminapi.WarningNotAcknowledged
 	}
 	return ""

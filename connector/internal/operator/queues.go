@@ -54,6 +54,9 @@ type queueUsage struct {
 	// received its oldest unacked message within maxUnackedAge. The age of the queue's oldest message says nothing
 	// about such consumers, because their selectors may not match that message.
 	RecentlySelected int `json:"recently_selected"`
+	// WithSelector counts the consumers that have a selector, and Stalled those that have stopped acking.
+	WithSelector int `json:"with_selector,omitempty"`
+	Stalled      int `json:"stalled,omitempty"`
 }
 
 // addConsumer counts a subscription to the queue.
@@ -62,6 +65,12 @@ func (u *queueUsage) addConsumer(s *adminapi.Subscription) {
 	u.Unacked += s.Unacked
 	if time.Since(s.OldestUnackedAt) <= maxUnackedAge {
 		u.RecentlySelected += s.Unacked
+	}
+	if s.Selector != "" {
+		u.WithSelector++
+	}
+	if s.IsStalled {
+		u.Stalled++
 	}
 }
 
@@ -109,13 +118,7 @@ func (o *Operator) Queues(ctx context.Context) (adminapi.QueueList, error) {
 		list.Queues = append(list.Queues, o.describeQueue(&listing.Queues[i], baseline, report.usage))
 	}
 	o.countDeadLetters(list.Queues)
-	for i := range list.Queues {
-		q, recentlySelected := &list.Queues[i], 0
-		for _, usage := range report.usage.counts {
-			recentlySelected += usage[q.Name].RecentlySelected
-		}
-		q.Warning = queueWarning(q, recentlySelected)
-	}
+	o.addWarnings(ctx, list.Queues, report.usage.counts)
 	return list, nil
 }
 

@@ -330,6 +330,9 @@ func (c *Conn) recordRefusal(e *clienterr.Error) {
 	}
 	c.mu.Lock()
 	refusal.Username, refusal.Roles = c.identity.shownLogin, c.identity.credentials.Roles
+	if c.identity.loginFailure != "" && errors.Is(e, errAuthentication) {
+		refusal.Text += ": " + c.identity.loginFailure
+	}
 	if refusal.Action != "" {
 		// The policy has checked this name. Without authentication, it can differ from the login header.
 		refusal.Username = clienterr.Printable(c.identity.userName)

@@ -33,6 +33,8 @@ func (c *Conn) Describe() (adminapi.Connection, bool) {
 		if s.selector != nil {
 			subs[i].OldestUnackedAt = s.consumer.oldestUnackedAt()
 		}
+		subs[i].IsStalled = len(s.consumer.pendingAcks) > 0 && time.Since(*s.consumer.lastAckTime()) > adminapi.MaxAckSilence &&
+			time.Since(s.consumer.oldestUnackedAt()) > adminapi.MaxAckSilence
 	}
 	return adminapi.Connection{
 		ID: c.id, ClientID: c.identity.sessionID, Username: c.identity.shownLogin, RemoteAddr: c.netConn.RemoteAddr().String(),

@@ -33,11 +33,12 @@ type identity struct {
 	connectedAt time.Time // zero until CONNECT has been accepted
 
 	// Guarded by Conn.mu.
-	shownLogin  string            // the user name for the admin API, also after a failed login
-	credentials auth.Identity     // replaced when the client refreshes its token or the users file is reloaded
-	expiryTimer *time.Timer       // nil if the credentials do not expire
-	metadata    map[string]string // the metadata that the Login hook returned for the user
-	userData    any               // the private data that the Login hook returned for the user
+	shownLogin   string            // the user name for the admin API, also after a failed login
+	loginFailure string            // why the login was refused; only operators may see it
+	credentials  auth.Identity     // replaced when the client refreshes its token or the users file is reloaded
+	expiryTimer  *time.Timer       // nil if the credentials do not expire
+	metadata     map[string]string // the metadata that the Login hook returned for the user
+	userData     any               // the private data that the Login hook returned for the user
 }
 
 // setHookData keeps the metadata and the private data of the user that the Login hook returned. The caller holds

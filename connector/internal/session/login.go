@@ -137,7 +137,9 @@ func (c *Conn) rejectLogin(cause error, name string) error {
 	}
 	name = clienterr.Printable(name)
 	c.mu.Lock()
-	c.identity.shownLogin = name
+	if c.identity.shownLogin = name; refusedErr != nil {
+		c.identity.loginFailure = clienterr.Printable(reason)
+	}
 	c.mu.Unlock()
 	c.env.Metrics.CountAuthFailure(code)
 	if c.env.Logs.AuthFailureLimiter.Allow(c.remoteIP(), code+" "+name) {

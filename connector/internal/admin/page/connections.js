@@ -158,7 +158,7 @@ export function connectionView(id) {
   const polling = startPolling(3000, async (signal) => {
     const { connections: [latest] } = await fetchJSON("connections", { query: { id, scope: "cluster" }, signal });
     c = latest && withRates(latest, c);
-    if (c) setText(title, loginName(c));
+    if (c) setText(title, c.connect_client_id ? `${loginName(c)} (${c.connect_client_id})` : loginName(c));
     updateChildren(actions, c && button("Close connection", { class: "danger needs-write", onclick: () => closeConnection(id, polling.pollNow) }));
     updateChildren(content, c ? renderConnection(c) : h("div", { class: "card" }, emptyState("connection", "This connection is closed")));
   }, (err) => updateChildren(content, errorBanner("The connection could not be loaded.", err)));

@@ -57,33 +57,31 @@ const compatibilityColumns = [
   ...countColumns,
 ];
 
-// polledPanel shows render's result for the response from path, refreshed every 5 s. It returns { element, stop }.
-function polledPanel(path, render) {
+// polledPanel shows the rows of the response from path in a card, refreshed every 5 s. rowsOf returns all rows, and
+// summarize those that are shown until the user asks for the others. It returns { element, stop }.
+function polledPanel(path, { title, class: className, columns, rowsOf, summarize }) {
   const element = slot();
-  const { stop } = startPolling(5e3, async (signal) => updateChildren(element, render(await fetchJSON(path, { signal }))),
+  let showsAll = false;
+  const draw = (rows) => {
+    const summary = summarize(rows), moreCount = rows.length - summary.length;
+    const toggleButton = moreCount > 0 && button(showsAll ? "Show fewer" : `Show ${formatCount(moreCount)} more`, {
+      class: "small", onclick: () => { showsAll = !showsAll; draw(rows); },
+    });
+    updateChildren(element, rows.length > 0 && card({ title, class: className, actions: toggleButton }, table({ label: title, columns, rows: showsAll ? rows : summary })));
+  };
+  const { stop } = startPolling(5e3, async (signal) => draw(rowsOf(await fetchJSON(path, { signal }))),
     () => updateChildren(element)); // The header reports a node that has a problem.
   return { element, stop };
 }
 
-// clientErrorsPanel shows the ERROR frames of the last hour.
-export const clientErrorsPanel = () => polledPanel("refusals", ({ refusals }) => {
-  const title = "Recent client errors", rows = refusals.filter((r) => Date.now() - Date.parse(r.at) < 3600e3);
-  return rows.length > 0 && card({ title, note: totalNote(rows.length) }, table({ label: title, columns: clientErrorColumns, rows: rows.slice(0, maxRows) }));
+// clientErrorsPanel shows the latest ERROR frames of the last hour.
+export const clientErrorsPanel = () => polledPanel("refusals", {
+  title: "Recent client errors", columns: clientErrorColumns, summarize: (rows) => rows.slice(0, maxRows),
+  rowsOf: ({ refusals }) => refusals.filter((r) => Date.now() - Date.parse(r.at) < 3600e3),
 });
 
-// compatibilityPanel shows the latest compatibility warning of each kind. A button shows the others.
-export function compatibilityPanel() {
-  const title = "Compatibility warnings";
-  let showsAll = false;
-  const render = (response) => {
-    const warnings = response.compatibility_warnings;
-    const latest = warnings.filter((w, i) => warnings.findIndex((other) => other.kind === w.kind && other.advice === w.advice) === i);
-    const moreCount = warnings.length - latest.length;
-    const toggleButton = moreCount > 0 && button(showsAll ? "Show fewer" : `Show ${formatCount(moreCount)} more`, {
-      class: "small", onclick: () => { showsAll = !showsAll; updateChildren(panel.element, render(response)); },
-    });
-    return warnings.length > 0 && card({ title, class: "compatibility", actions: toggleButton }, table({ label: title, columns: compatibilityColumns, rows: showsAll ? warnings : latest }));
-  };
-  const panel = polledPanel("compatibility-warnings", render);
-  return panel;
-}
+// compatibilityPanel shows the latest compatibility warning of each kind.
+export const compatibilityPanel = () => polledPanel("compatibility-warnings", {
+  title: "Compatibility warnings", class: "compatibility", columns: compatibilityColumns, rowsOf: (response) => response.compatibility_warnings,
+  summarize: (rows) => rows.filter((w, i) => rows.findIndex((other) => other.kind === w.kind && other.advice === w.advice) === i),
+});

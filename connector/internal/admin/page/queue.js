@@ -65,8 +65,8 @@ function renderDetails(q) {
       ["Destination", q.destination], ["Type", type], ["Mode", q.session_queue ? "" : dispatch.mode],
       ["Dead letters", describeDeadLetters(q)], ["NATS stream", q.stream], ["NATS consumer", q.consumer],
     ])),
-    dispatch.mode === "dispatched" && card({ title: "Dispatcher" }, definitionList([
-      ["Node", dispatch.node], ["In the window", formatCount(dispatch.in_window)], ["Set aside", formatCount(dispatch.set_aside)], ["Message groups", formatCount(dispatch.groups)],
+    dispatch.mode === "dispatched" && card({ title: "Dispatcher", note: h("span", { class: "muted" }, "chooses the consumers") }, definitionList([
+      ["Node", dispatch.node], ["Waiting in memory", formatCount(dispatch.in_window)], ["Set aside, unmatched", formatCount(dispatch.set_aside)], ["Message groups", formatCount(dispatch.groups)],
       ["Message priorities", dispatch.max_priority ? `0 to ${dispatch.max_priority}` : "ignored"], ["Exclusive", dispatch.exclusive ? "yes" : "no"],
     ])),
   ];

@@ -26,14 +26,16 @@ export const queueBadge = (q) => q.remark ? badge(queueTone(q), capitalize(q.rem
   : q.consumers > 0 ? badge("ok", "Active") : badge("neutral", q.retry_queue ? "Retry queue" : "Idle");
 
 // pausedBanner explains the pause of a queue or a virtual-topic queue.
-export const pausedBanner = (q) => q.paused && banner("warning", "Paused.", "Consumers receive no messages until the queue is resumed.");
+export const pausedBanner = (q) => q.paused && banner("warning", "Paused.", "Consumers receive no messages until the queue is resumed. The audit log says who paused it.");
 
 const adviceByStatus = {
   "full": (q) => `This queue has reached ${q.fill_limit}, and rejects new messages. ${q.paused ? "Resume it" : "Add consumers"}, remove messages or raise the limit.`,
   "nearly full": (q) => `When this queue reaches ${q.fill_limit}, new messages are rejected.`,
-  "drops oldest": (q) => `This queue has reached ${q.limits.find((l) => l.drops && l.reached).name}, and drops its oldest messages to make room for new ones.`,
+  "drops oldest": (q) => `At ${q.limits.filter((l) => l.drops).map((l) => l.name).join(" or ")}, this queue drops its oldest messages to make room for new ones. ` +
+    "They are deleted, not dead-lettered. Add consumers, raise the limit, or make the queue reject new messages instead.",
+  "no selector matches": () => "Messages are waiting, but no consumer's selector matches them. Compare their headers with the selectors below.",
   "no consumers": () => "Messages are waiting. Check that the consumer is running and subscribes to the correct destination.",
-  "not acknowledged": () => "Consumers have received messages but are not acknowledging them. To requeue a consumer's messages now, close its connection.",
+  "not acknowledged": () => "A consumer has received messages but is not acknowledging them. To requeue its messages now, close its connection.",
 };
 
 // queueAdvice explains a queue's status to the operator. The queue's view has its own banner for dead letters.

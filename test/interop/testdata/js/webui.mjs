@@ -159,7 +159,7 @@ await step("injection attempts in bodies and headers", page, async () => {
 
 await step("a dispatched queue, with injection attempts in selectors", page, async () => {
   await page.goto(`${task.address}/stomp#/queues/selectors`);
-  for (const row of [/^Modedispatched$/, /^Messages11 waiting$/, /^Unacked016 consumers$/, /^In the window1$/, /^Message groups0$/]) await waitForText(page, "dl > div, .stat", row);
+  for (const row of [/^Modedispatched$/, /^Messages11 waiting$/, /^Unacked016 consumers$/, /^Waiting in memory1$/, /^Message groups0$/]) await waitForText(page, "dl > div, .stat", row);
   const selectors = task.texts.map((text) => `note = '${text.replaceAll("'", "''")}'`);
   assert.deepEqual(await page.locator("td.selector").allTextContents(), selectors);
   assert.deepEqual((await page.locator("thead th[scope]").allTextContents()).slice(-3), ["Selector", "Priority", "Unacked"]);

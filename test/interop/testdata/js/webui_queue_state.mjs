@@ -18,7 +18,7 @@ await step("the overview names the full queue and gives the total", page, async 
 
 await step("a queue shows its limits and its lost messages", page, async () => {
   await openQueue("drops");
-  await waitForText(page, ".banner", "has reached max_length, and drops its oldest messages");
+  await waitForText(page, ".banner", "At max_length, this queue drops its oldest messages");
   await waitForText(page, ".losses", /estimated.*Dropped at a length limit3/);
   await waitForText(page, "dl > div", "in the shared queue dead");
   await openQueue("rejects");

@@ -117,7 +117,7 @@ func TestSessionQueueByName(t *testing.T) {
 		n.expectMatch(`\ntype +session queue\nmessages +3 \(1 unacked\)\nwaiting +2\noldest .* ago\nlimit +max_length: 3 of 10000, .*\n`+
 			`JetStream +stream SESSIONS\nconsumers +1\n\n`+
 			`SETTING .*\nmax_length +10000 +default\noverflow +reject-publish +default\n\nUNACKED .*\n1 +client-individual +\w+ +ann .*\n$`, "queues", "show", "/queue/a-user1")
-		n.expectMatch(`^\{"position":1,"id":"\w+","destination":"/queue/a-user1".*"one"\}\n.*"two"\}\n.*"three"\}\n$`, "queues", "peek", "a-user1")
+		n.expectMatch(`^\{"position":1,"id":"\w+","unacked_by":\{.*"ann".*\},"destination":"/queue/a-user1".*"one"\}\n.*"two"\}\n.*"three"\}\n$`, "queues", "peek", "a-user1")
 	}
 	second.expectFailure("is a session queue", "queues", "delete", "unused-user3")
 	second.expectFailure("has no dead letters", "queues", "redrive", "a-user1")

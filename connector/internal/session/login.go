@@ -135,15 +135,13 @@ func (c *Conn) rejectLogin(cause error, name string) error {
 	if errors.As(cause, &refusedErr) {
 		code, reason, name = refusedErr.Code, refusedErr.Reason, cmp.Or(name, refusedErr.Name)
 	}
-	name = clienterr.Printable(name)
+	name, reason = clienterr.Printable(name), clienterr.Printable(reason)
 	c.mu.Lock()
-	if c.identity.shownLogin = name; refusedErr != nil {
-		c.identity.loginFailure = clienterr.Printable(reason)
-	}
+	c.identity.shownLogin, c.identity.loginFailure = name, reason
 	c.mu.Unlock()
 	c.env.Metrics.CountAuthFailure(code)
 	if c.env.Logs.AuthFailureLimiter.Allow(c.remoteIP(), code+" "+name) {
-		c.auditLog.Warn("client.auth_failed", "session", c.identity.sessionID, "identity", name, "code", code, "reason", clienterr.Printable(reason))
+		c.auditLog.Warn("client.auth_failed", "session", c.identity.sessionID, "identity", name, "code", code, "reason", reason)
 	}
 	if delay := c.env.LoginThrottle.RecordFailure(c.remoteIP()); delay > 0 {
 		timer := time.NewTimer(delay)

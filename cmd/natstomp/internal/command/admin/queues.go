@@ -205,7 +205,8 @@ pass --yes.`,
 				return err
 			}
 			if *isDryRun {
-				return api.reportDryRun(q.MessageCount)
+				_, err := api.reportMatches(&messageChoice{isDryRun: isDryRun, matchCount: int(q.MessageCount)})
+				return err
 			}
 			if err := api.Confirm(fmt.Sprintf("Purge %s from queue %s?", describeContents(q.Queue), q.Name)); err != nil {
 				return err

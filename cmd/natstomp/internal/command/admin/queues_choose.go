@@ -28,14 +28,6 @@ func addDryRunFlag(c *cobra.Command) *bool {
 	return c.Flags().Bool("dry-run", false, "only print how many messages the command applies to")
 }
 
-const dryRunNote = " Nothing was changed, because this is a dry run."
-
-// reportDryRun prints the result of a dry run that applies to all messages.
-func (c *Client) reportDryRun(messageCount uint64) error {
-	_, err := fmt.Fprintf(c.Stdout, "Matched %s.%s\n", cli.FormatCount(messageCount, "message"), dryRunNote)
-	return err
-}
-
 // addFlags adds the flags to c. It also makes c refuse an empty --id, which would otherwise select all messages.
 func (choice *messageChoice) addFlags(c *cobra.Command, verb string) {
 	choice.messageFilter.addFlags(c)
@@ -101,7 +93,7 @@ func (c *Client) reportMatches(choice *messageChoice) (shouldProceed bool, err e
 		text += fmt.Sprintf(" Consumers hold %d of them unacknowledged.", choice.unackedCount)
 	}
 	if *choice.isDryRun {
-		text += dryRunNote
+		text += " Nothing was changed, because this is a dry run."
 	}
 	if _, err = fmt.Fprintln(c.Stdout, text); err == nil && choice.matchCount < len(choice.ids) {
 		err = missingError(len(choice.ids) - choice.matchCount)

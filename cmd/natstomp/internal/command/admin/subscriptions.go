@@ -245,7 +245,8 @@ confirmation unless you pass --yes.`,
 		var s adminapi.DurableDetail
 		_, err := api.do(http.MethodGet, subscriptionAPIPath(args[0]), &s)
 		if err == nil && *isDryRun {
-			return api.reportDryRun(s.MessageCount)
+			_, err = api.reportMatches(&messageChoice{isDryRun: isDryRun, matchCount: int(s.MessageCount)})
+			return err
 		}
 		if err == nil && !*skipConfirmation {
 			err = api.Confirm(fmt.Sprintf("Purge %s from %s?", cli.FormatCount(s.MessageCount, "message"), describeSubscription(&s.DurableSubscription)))

@@ -46,11 +46,8 @@ type Subscription struct {
 	// are not sent to other nodes.
 	Subject        string `json:"-"`
 	DeliveredCount uint64 `json:"-"`
-	// OldestUnackedAt is when the oldest unacked message was delivered. It is set only for a subscription with a
-	// selector, and is not sent to other nodes.
-	OldestUnackedAt time.Time `json:"-"`
-	// IsStalled is true if the client has held a message for MaxAckSilence, and has acked nothing in that time. It is
-	// not sent to other nodes.
+	// IsStalled is true if the client has had unacked messages for MaxAckSilence, and has acked nothing in that time.
+	// An ack:auto message is acked when it is written to the socket. IsStalled is not sent to other nodes.
 	IsStalled bool `json:"-"`
 }
 

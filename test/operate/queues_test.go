@@ -236,12 +236,18 @@ func TestWarningsOfSlowOnset(t *testing.T) {
 	c.PublishWithReceipt("/queue/hanging", "held")
 	hanging.ExpectMessage("held")
 	c.Subscribe("3", "/queue/hanging")
+	second.connect().Subscribe("1", "/queue/blocked") // This client never reads.
+	for range 64 {
+		c.PublishWithReceipt("/queue/blocked", strings.Repeat("x", 512<<10))
+	}
 	for deadline := time.Now().Add(adminapi.MaxAckSilence + time.Second); time.Now().Before(deadline); time.Sleep(200 * time.Millisecond) {
 		c.Publish("/queue/hanging", "b")
 		c.ExpectMessage("b")
 		first.queue("hanging") // This keeps a baseline for the rates.
 	}
-	for name, want := range map[string]string{"hanging": adminapi.WarningNotAcknowledged, "unmatched": adminapi.WarningUnmatched, "delayed": ""} {
+	for name, want := range map[string]string{
+		"hanging": adminapi.WarningNotAcknowledged, "blocked": adminapi.WarningNotAcknowledged, "unmatched": adminapi.WarningUnmatched, "delayed": "",
+	} {
 		if got := first.queue(name).Warning; got != want {
 			t.Errorf("queue %s has the warning %q, want %q", name, got, want)
 		}

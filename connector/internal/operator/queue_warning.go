@@ -14,9 +14,8 @@ const (
 	// nearlyFullRatio is the fraction of a limit above which a queue is reported as nearly full. It matches the
 	// alerts NatstompQueueNearlyFull and NatstompSessionQueuesNearlyFull.
 	nearlyFullRatio = 0.8
-	// maxUnackedAge is the threshold for the "not acknowledged" warning. A queue gets that warning if it has unacked
-	// messages, no messages are leaving it, and its oldest message is older than this.
-	maxUnackedAge = 30 * time.Second
+	// maxUnmatchedAge is how old a message that no selector matches must be to cause a warning.
+	maxUnmatchedAge = 30 * time.Second
 	// maxDrainTime is how soon the outflow of a queue must empty it to count as a consumer that comes and goes. A
 	// smaller outflow is usually an operator who has removed a few messages.
 	maxDrainTime = 10 * time.Minute
@@ -48,7 +47,6 @@ func (o *Operator) addWarnings(ctx context.Context, queues []adminapi.Queue, usa
 	for i := range queues {
 		q, sum := &queues[i], queueUsage{}
 		for _, usage := range usageOfNodes {
-			sum.RecentlySelected += usage[q.Name].RecentlySelected
 			sum.WithSelector += usage[q.Name].WithSelector
 			sum.Stalled += usage[q.Name].Stalled
 		}
@@ -68,7 +66,7 @@ func (o *Operator) addWarnings(ctx context.Context, queues []adminapi.Queue, usa
 }
 
 func hasOldMessage(q *adminapi.Queue) bool {
-	return q.OldestMessageAt != nil && time.Since(*q.OldestMessageAt) > maxUnackedAge
+	return q.OldestMessageAt != nil && time.Since(*q.OldestMessageAt) > maxUnmatchedAge
 }
 
 // queueWarning returns the most urgent warning if the queue needs an operator's attention, and "" otherwise.
@@ -88,7 +86,7 @@ func queueWarning(q *adminapi.Queue, usage *queueUsage) string {
 		return adminapi.WarningDeadLetters
 	case q.SubscriberCount == 0 && q.OutPerSecond*maxDrainTime.Seconds() < float64(q.MessageCount):
 		return adminapi.WarningNoConsumers
-	case usage.Stalled > 0, q.OutPerSecond == 0 && q.Unacked > usage.RecentlySelected && hasOldMessage(q):
+	case usage.Stalled > 0:
 		return adminapi.WarningNotAcknowledged
 	}
 	return ""

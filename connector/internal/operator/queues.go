@@ -50,10 +50,6 @@ type queueUsage struct {
 	stream.Totals
 	Consumers int `json:"consumers"`
 	Unacked   int `json:"unacked"`
-	// RecentlySelected counts the unacked messages of consumers with a selector. A consumer is included only if it
-	// received its oldest unacked message within maxUnackedAge. The age of the queue's oldest message says nothing
-	// about such consumers, because their selectors may not match that message.
-	RecentlySelected int `json:"recently_selected"`
 	// WithSelector counts the consumers that have a selector, and Stalled those that have stopped acking.
 	WithSelector int `json:"with_selector,omitempty"`
 	Stalled      int `json:"stalled,omitempty"`
@@ -63,9 +59,6 @@ type queueUsage struct {
 func (u *queueUsage) addConsumer(s *adminapi.Subscription) {
 	u.Consumers++
 	u.Unacked += s.Unacked
-	if time.Since(s.OldestUnackedAt) <= maxUnackedAge {
-		u.RecentlySelected += s.Unacked
-	}
 	if s.Selector != "" {
 		u.WithSelector++
 	}

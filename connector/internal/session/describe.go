@@ -30,11 +30,7 @@ func (c *Conn) Describe() (adminapi.Connection, bool) {
 		if pull, ok := s.consumer.pull.(*stream.Subscription); ok {
 			subs[i].DurableID = pull.DurableID
 		}
-		if s.selector != nil {
-			subs[i].OldestUnackedAt = s.consumer.oldestUnackedAt()
-		}
-		subs[i].IsStalled = len(s.consumer.pendingAcks) > 0 && time.Since(*s.consumer.lastAckTime()) > adminapi.MaxAckSilence &&
-			time.Since(s.consumer.oldestUnackedAt()) > adminapi.MaxAckSilence
+		subs[i].IsStalled = s.consumer.isStalled()
 	}
 	return adminapi.Connection{
 		ID: c.id, ClientID: c.identity.sessionID, Username: c.identity.shownLogin, RemoteAddr: c.netConn.RemoteAddr().String(),

@@ -11,6 +11,7 @@ import (
 	"github.com/natstomp/natstomp/bridge/storedtopic"
 	"github.com/natstomp/natstomp/bridge/stream"
 	"github.com/natstomp/natstomp/bridge/transaction"
+	"github.com/natstomp/natstomp/connector/adminapi"
 	"github.com/natstomp/natstomp/connector/internal/clienterr"
 )
 
@@ -39,7 +40,8 @@ type consumerSubscription struct {
 	// covers all earlier messages.
 	ackFloor        uint64
 	unackedCount    int       // the number of deliveries that still need an ack to JetStream
-	lastAckAt       time.Time // when the client last sent an ACK or NACK
+	unackedSince    time.Time // when unackedCount last rose from 0
+	lastAckAt       time.Time // when the client last sent an ACK or NACK, or an ack:auto message was written
 	timedOutMsgNums []uint64  // the numbers of messages whose ack timeout has expired
 	// unconfirmedNacks counts the NACKs without a delay that JetStream has not confirmed. The subscription does not
 	// fetch meanwhile, because later messages could overtake the nacked ones.
@@ -118,7 +120,9 @@ func (s *consumerSubscription) acceptQueueMessage(headersAndBody []byte, d strea
 	}
 	c.outbox.commitPulled(append(s.appendDeliveryHeaders(c.outbox.buffer(s.maxDeliveryHeadersSize()+len(headersAndBody)), d.Origin), headersAndBody...))
 	s.recordDelivery(headersAndBody, d)
-	s.unackedCount++
+	if s.unackedCount++; s.unackedCount == 1 {
+		s.unackedSince = time.Now()
+	}
 	c.credit.addUnacked(d.Size)
 	if s.mode == ackAuto {
 		c.outbox.ackWhenWritten(s, d)
@@ -196,7 +200,7 @@ func (s *consumerSubscription) CheckAckTimeouts(now time.Time) (stillUnacked, ex
 	return stillUnacked, expired
 }
 
-// lastAckTime points to the time of the client's last ACK or NACK for the subscription. The caller holds conn.mu.
+// lastAckTime points to the lastAckAt of the subscription, or of its queueList. The caller holds conn.mu.
 func (s *consumerSubscription) lastAckTime() *time.Time {
 	if s.entry != nil {
 		return &s.entry.list.prefetch.lastAckAt
@@ -244,15 +248,9 @@ func (s *consumerSubscription) releaseCredit(d stream.Delivery) {
 	}
 }
 
-// oldestUnackedAt returns when the oldest message that awaits an ACK was delivered, or the zero time if there is none.
-// The caller holds conn.mu.
-func (s *consumerSubscription) oldestUnackedAt() (oldest time.Time) {
-	for _, p := range s.pendingAcks {
-		if oldest.IsZero() || p.deliveredAt.Before(oldest) {
-			oldest = p.deliveredAt
-		}
-	}
-	return oldest
+// isStalled implements adminapi.Subscription.IsStalled. The caller holds conn.mu.
+func (s *consumerSubscription) isStalled() bool {
+	return s.unackedCount > 0 && min(time.Since(s.unackedSince), time.Since(*s.lastAckTime())) > adminapi.MaxAckSilence
 }
 
 // takeUnacked removes and returns all unacked messages, so that the caller can requeue them. It does not take ack:auto

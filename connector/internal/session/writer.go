@@ -103,6 +103,7 @@ func (c *Conn) afterWrite(burst *burst, writtenAt time.Time) {
 	autoAcks := c.outbox.markWritten(burst, writtenAt)
 	for _, a := range autoAcks {
 		a.sub.releaseCredit(a.delivery)
+		*a.sub.lastAckTime() = writtenAt
 	}
 	c.mu.Unlock()
 	for _, a := range autoAcks {

@@ -96,17 +96,16 @@ func (o *Operator) perQueueMetrics(ctx context.Context) ([]metrics.Queue, error)
 func (r *queueReport) metricsOf(queues []queue.State) []metrics.Queue {
 	series := make([]metrics.Queue, len(queues))
 	for i, q := range queues {
+		sum := r.usage.counts.sum(q.Channel)
 		series[i] = metrics.Queue{
 			Name: q.Channel, Messages: q.MessageCount, Bytes: q.Bytes, MaxBytes: q.MaxBytes, OldestStoredAt: q.OldestMessageAt,
-			IsPaused: q.Arguments.Overrides.IsPaused,
+			IsPaused: q.Arguments.Overrides.IsPaused, ConsumerCount: sum.Consumers, Unacked: uint64(sum.Unacked),
 		}
 		_, series[i].FillRatio = q.Fullness()
 		for node, usage := range r.usage.counts {
 			if t := usage[q.Channel].Totals; q.IsOperatorManaged == (node == jetStreamNode) {
 				series[i].Counts = append(series[i].Counts, metrics.QueueCounts{Node: node, Stored: t.Stored, Removed: t.Removed})
 			}
-			series[i].ConsumerCount += usage[q.Channel].Consumers
-			series[i].Unacked += uint64(usage[q.Channel].Unacked)
 		}
 	}
 	return series

@@ -18,6 +18,18 @@ const (
 // usageByNode holds the usage of the queues by node name and channel. It omits the nodes that did not respond.
 type usageByNode map[string]map[string]queueUsage
 
+// sum returns the consumers of a queue on all nodes, and their unacked messages. It does not set Totals.
+func (u usageByNode) sum(channel string) (sum queueUsage) {
+	for _, usageOfNode := range u {
+		usage := usageOfNode[channel]
+		sum.Consumers += usage.Consumers
+		sum.Unacked += usage.Unacked
+		sum.WithSelector += usage.WithSelector
+		sum.Stalled += usage.Stalled
+	}
+	return sum
+}
+
 // queueReport is the state of all queues.
 type queueReport struct {
 	queue.Listing

@@ -41,32 +41,22 @@ func fillWarning(ratio float64) string {
 	return ""
 }
 
-// addWarnings sets the warning of each queue.
-func (o *Operator) addWarnings(ctx context.Context, queues []adminapi.Queue, usageOfNodes usageByNode) {
+// confirmUnmatched removes WarningUnmatched from the queues whose dispatchers hold no message. Their old messages are
+// only delayed.
+func (o *Operator) confirmUnmatched(ctx context.Context, queues []adminapi.Queue) {
 	var mayBeUnmatched []*adminapi.Queue
 	for i := range queues {
-		q, sum := &queues[i], queueUsage{}
-		for _, usage := range usageOfNodes {
-			sum.WithSelector += usage[q.Name].WithSelector
-			sum.Stalled += usage[q.Name].Stalled
-		}
-		q.Warning = queueWarning(q, &sum)
-		if q.Warning == "" && sum.WithSelector > 0 && sum.WithSelector == q.SubscriberCount && q.Unacked == 0 && hasOldMessage(q) {
+		if q := &queues[i]; q.Warning == adminapi.WarningUnmatched {
 			mayBeUnmatched = append(mayBeUnmatched, q)
 		}
 	}
-	// All consumers of these queues have room. The old message is either delayed, or the dispatcher finds no match.
 	ctx, cancel := context.WithTimeout(ctx, dispatchStatusTimeout)
 	defer cancel()
 	stream.InParallel(mayBeUnmatched, func(q *adminapi.Queue) {
-		if d := o.describeDispatch(ctx, q.Stream, q.Consumer); d.InWindow+d.SetAside > 0 {
-			q.Warning = adminapi.WarningUnmatched
+		if d := o.describeDispatch(ctx, q.Stream, q.Consumer); d.InWindow+d.SetAside == 0 {
+			q.Warning = ""
 		}
 	})
-}
-
-func hasOldMessage(q *adminapi.Queue) bool {
-	return q.OldestMessageAt != nil && time.Since(*q.OldestMessageAt) > maxUnmatchedAge
 }
 
 // queueWarning returns the most urgent warning if the queue needs an operator's attention, and "" otherwise.
@@ -88,6 +78,9 @@ func queueWarning(q *adminapi.Queue, usage *queueUsage) string {
 		return adminapi.WarningNoConsumers
 	case usage.Stalled > 0:
 		return adminapi.WarningNotAcknowledged
+	case usage.WithSelector > 0 && usage.WithSelector == q.SubscriberCount && q.Unacked == 0 &&
+		q.OldestMessageAt != nil && time.Since(*q.OldestMessageAt) > maxUnmatchedAge:
+		return adminapi.WarningUnmatched // See confirmUnmatched.
 	}
 	return ""
 }

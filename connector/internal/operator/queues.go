@@ -95,6 +95,13 @@ func (o *Operator) localQueueUsage(request string) map[string]queueUsage {
 
 // Queues implements admin.Server.
 func (o *Operator) Queues(ctx context.Context) (adminapi.QueueList, error) {
+	list, err := o.describeQueues(ctx)
+	o.confirmUnmatched(ctx, list.Queues)
+	return list, err
+}
+
+// describeQueues returns all queues. The caller must pass those that it reports to confirmUnmatched.
+func (o *Operator) describeQueues(ctx context.Context) (adminapi.QueueList, error) {
 	report, baseline, err := o.readQueuesWithBaseline(ctx)
 	if err != nil {
 		return adminapi.QueueList{}, err
@@ -107,24 +114,30 @@ func (o *Operator) Queues(ctx context.Context) (adminapi.QueueList, error) {
 		UnresponsiveNATSServers: append([]string{}, listing.AbsentServers()...),
 		OfflineStreams:          append([]string{}, listing.OfflineStreams...),
 	}
+	usage := make([]queueUsage, len(listing.Queues))
 	for i := range listing.Queues {
-		list.Queues = append(list.Queues, o.describeQueue(&listing.Queues[i], baseline, report.usage))
+		usage[i] = report.usage.counts.sum(listing.Queues[i].Channel)
+		q := o.describeQueue(&listing.Queues[i], &usage[i])
+		q.InPerSecond, q.OutPerSecond = queueRates(q.Name, baseline, report.usage)
+		list.Queues = append(list.Queues, q)
 	}
 	o.countDeadLetters(list.Queues)
-	o.addWarnings(ctx, list.Queues, report.usage.counts)
+	for i := range list.Queues {
+		list.Queues[i].Warning = queueWarning(&list.Queues[i], &usage[i])
+	}
 	return list, nil
 }
 
-// describeQueue returns the JSON form of a queue, without its warning and the fields that depend on other queues.
-func (o *Operator) describeQueue(state *queue.State, baseline, current *snapshot[usageByNode]) adminapi.Queue {
+// describeQueue returns the JSON form of a queue, without its rates, its warning and the fields that depend on other queues.
+func (o *Operator) describeQueue(state *queue.State, usage *queueUsage) adminapi.Queue {
 	q := adminapi.Queue{
 		Name: state.Channel, Destination: queueDestination(state.Channel), Stream: state.Stream, Consumer: state.Consumer,
 		IsBoundToExistingStream: state.IsOperatorManaged, MessageCount: state.MessageCount, Bytes: state.Bytes, MaxBytes: state.MaxBytes,
 		DeadLetterQueue: o.deadLetterQueueOf(state), IsPaused: state.Arguments.Overrides.IsPaused, Arguments: map[string]string{},
+		SubscriberCount: usage.Consumers, Unacked: usage.Unacked,
 	}
 	describeLimits(&q, state)
 	q.Losses = o.losses.of(q.Name)
-	q.InPerSecond, q.OutPerSecond = queueRates(q.Name, baseline, current)
 	if !state.IsOperatorManaged {
 		q.Arguments = o.bridge.Queues.Settings(q.Name).Arguments(state.Arguments).BySettingName()
 	}
@@ -135,10 +148,6 @@ func (o *Operator) describeQueue(state *queue.State, baseline, current *snapshot
 		for _, r := range replicas {
 			q.Replicas = append(q.Replicas, adminapi.QueueReplica(r))
 		}
-	}
-	for _, usage := range current.counts {
-		q.SubscriberCount += usage[q.Name].Consumers
-		q.Unacked += usage[q.Name].Unacked
 	}
 	q.Waiting = countWaiting(&q)
 	return q
@@ -206,7 +215,7 @@ func (o *Operator) Queue(ctx context.Context, name string) (adminapi.QueueDetail
 		streamName, consumerName = route.Binding.Stream, route.Binding.Consumer
 	}
 	dispatch := o.describeDispatch(ctx, streamName, consumerName)
-	list, err := o.Queues(ctx)
+	list, err := o.describeQueues(ctx)
 	if err != nil {
 		return adminapi.QueueDetail{}, err
 	}
@@ -219,6 +228,7 @@ func (o *Operator) Queue(ctx context.Context, name string) (adminapi.QueueDetail
 	if !found {
 		return adminapi.QueueDetail{}, mapQueueError(name, queue.ErrNotFound)
 	}
+	o.confirmUnmatched(ctx, list.Queues[index:index+1])
 	detail := adminapi.QueueDetail{Queue: list.Queues[index], Dispatch: dispatch}
 	detail.Backlog = append(o.backlog.ofQueue(route.Channel), currentSample(&detail.Queue))
 	if detail.Settings, err = o.readSettings(route); err != nil {

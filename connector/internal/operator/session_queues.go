@@ -23,10 +23,8 @@ func summarizeSessionQueues(totals *queue.SessionTotals, baseline, current *snap
 		QueueCount: totals.QueueCount, MessageCount: totals.MessageCount, Bytes: totals.Bytes, MaxBytes: totals.MaxBytes,
 	}
 	summary.InPerSecond, summary.OutPerSecond = queueRates(sessionQueuesUsageKey, baseline, current)
-	for _, usage := range current.counts {
-		summary.SubscriberCount += usage[sessionQueuesUsageKey].Consumers
-		summary.Unacked += usage[sessionQueuesUsageKey].Unacked
-	}
+	usage := current.counts.sum(sessionQueuesUsageKey)
+	summary.SubscriberCount, summary.Unacked = usage.Consumers, usage.Unacked
 	if summary.FillLimit, summary.FillRatio = totals.Fullness(); summary.FillLimit != queue.MaxTotalBytes {
 		summary.FillLimit = "queues.session_max_bytes"
 	}

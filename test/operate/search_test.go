@@ -59,14 +59,6 @@ func (n *node) expectFound(want string, args ...string) {
 	}
 }
 
-// expectText runs a command and checks that its output has want in it.
-func (n *node) expectText(want string, args ...string) {
-	n.t.Helper()
-	if out := n.run(args...); !strings.Contains(out, want) {
-		n.t.Errorf("natstomp %s: got %q, want %q", strings.Join(args, " "), out, want)
-	}
-}
-
 // sendOrders sends count messages. Message i has the body "o<i>;" and the headers n:i and parity:odd or even.
 func (n *node) sendOrders(destination string, count int) *rig.Client {
 	n.t.Helper()
@@ -100,7 +92,7 @@ func checkPeekFilters(n, other *node) {
 	n.expectFound("special", "queues", "peek", "filters", "--selector", "JMSCorrelationID = 'c-1'")
 	// Neither the names of headers nor the values that the broker adds are searched.
 	for _, text := range []string{"parity", "2501", "/queue/filters", "SPECIAL"} {
-		n.expectText("No message matches.", "queues", "peek", "filters", "--contains", text)
+		n.expectMatch(`No message matches\.`, "queues", "peek", "filters", "--contains", text)
 	}
 	n.WaitForLog(n.t, `"continued":false,"queue":"filters"`)
 	n.expectFailure("invalid selector: character 4", "queues", "peek", "filters", "--selector", "n >")
@@ -111,7 +103,7 @@ func checkPeekFilters(n, other *node) {
 	other.sendOrders("/topic/filters", 1_200)
 	id := strings.Fields(strings.Split(n.run("subscriptions", "ls", "--search", "filters"), "\n")[1])[0]
 	n.expectFound("o1197; o1199;", "subscriptions", "peek", id, "--selector", "n > 1196")
-	n.expectText("Nothing was changed", "subscriptions", "purge", id, "--dry-run")
+	n.expectMatch("Nothing was changed", "subscriptions", "purge", id, "--dry-run")
 	n.expectFound("o1;", "subscriptions", "peek", id, "--count", "1")
 }
 
@@ -194,26 +186,26 @@ func checkSearchAllQueues(n, other *node) {
 
 func checkDeleteMatches(n, other *node) {
 	other.sendOrders("/queue/deleting", 1_300)
-	n.expectText("Matched 1298 messages. Nothing was changed", "queues", "delete-messages", "deleting", "--selector", "n between 1 and 1298", "--dry-run", "--yes")
-	n.expectText("Matched 1300 messages. Nothing was changed", "queues", "purge", "deleting", "--dry-run", "--yes")
+	n.expectMatch(`Matched 1298 messages\. Nothing was changed`, "queues", "delete-messages", "deleting", "--selector", "n between 1 and 1298", "--dry-run", "--yes")
+	n.expectMatch(`Matched 1300 messages\. Nothing was changed`, "queues", "purge", "deleting", "--dry-run", "--yes")
 	n.expectFailure("Delete 650 messages", "queues", "delete-messages", "deleting", "--contains", "odd")
-	n.expectText("Matched 0 messages.", "queues", "delete-messages", "deleting", "--contains", "nothing", "--yes")
-	n.expectText("Deleted 1298 messages", "queues", "delete-messages", "deleting", "--selector", "n between 1 and 1298", "--yes")
+	n.expectMatch(`Matched 0 messages\.`, "queues", "delete-messages", "deleting", "--contains", "nothing", "--yes")
+	n.expectMatch("Deleted 1298 messages", "queues", "delete-messages", "deleting", "--selector", "n between 1 and 1298", "--yes")
 	n.expectBodies("deleting", "o0; o1299;")
 }
 
 func checkMoveMatches(n, other *node) {
 	c := other.sendOrders("/queue/moving", 2_200)
 	id := n.find("queues", "peek", "moving", "--contains", "o2000;")[0].ID
-	n.expectText("Matched 1 message. Nothing was changed", "queues", "move", "moving", "moved", "--id", id, "--dry-run")
+	n.expectMatch(`Matched 1 message\. Nothing was changed`, "queues", "move", "moving", "moved", "--id", id, "--dry-run")
 	n.expectFound("o2000;", "queues", "peek", "moving", "--contains", id)
 	n.expectFailure("not found", "queues", "move", "moving", "moved", "--id", "zzz", "--dry-run")
 	n.expectFailure("wildcard", "queues", "move", "moving", "moved.*", "--dry-run")
-	n.expectText("Matched 7 messages. Nothing was changed", "queues", "move", "moving", "moved", "--count", "7", "--dry-run")
-	n.expectText("Matched 0 messages.", "queues", "move", "moving", "moved", "--contains", "nothing")
+	n.expectMatch(`Matched 7 messages\. Nothing was changed`, "queues", "move", "moving", "moved", "--count", "7", "--dry-run")
+	n.expectMatch(`Matched 0 messages\.`, "queues", "move", "moving", "moved", "--contains", "nothing")
 	n.expectFailure("not found", "queues", "peek", "moved")
-	n.expectText("Matched 2 messages.\nMoved 2 messages", "queues", "move", "moving", "moved", "--contains", "odd", "--count", "2")
-	n.expectText("Moved 1098 messages", "queues", "move", "moving", "moved", "--contains", "odd")
+	n.expectMatch(`Matched 2 messages\.\nMoved 2 messages`, "queues", "move", "moving", "moved", "--contains", "odd", "--count", "2")
+	n.expectMatch("Moved 1098 messages", "queues", "move", "moving", "moved", "--contains", "odd")
 	n.expectOrders(c, "moved", 1, 2_200, 2)
 	n.expectOrders(c, "moving", 0, 2_200, 2)
 }
@@ -239,8 +231,8 @@ func checkRedriveMatches(n, other *node) {
 		c.SendWithReceipt("NACK", "id", c.ExpectMessage("o2;").Get("ack"), "requeue", "false")
 		c.SendWithReceipt("DISCONNECT")
 	}
-	n.expectText("Matched 3 messages. Nothing was changed", "queues", "redrive", "redriven.a", "--dry-run")
-	n.expectText("Matched 2 messages.\nMoved 2 dead letters", "queues", "redrive", "redriven.b", "--contains", "even")
+	n.expectMatch(`Matched 3 messages\. Nothing was changed`, "queues", "redrive", "redriven.a", "--dry-run")
+	n.expectMatch(`Matched 2 messages\.\nMoved 2 dead letters`, "queues", "redrive", "redriven.b", "--contains", "even")
 	n.expectBodies("redriven.b", "o0; o2;")
 	n.expectBodies("redriven.dead", "o0; o1; o2; o1;")
 	n.expectFailure("not found", "queues", "redrive", "redriven.typo", "--dry-run")
@@ -257,7 +249,7 @@ func checkMoveDepth(n, other *node) {
 	n.expectFailure("not found", "queues", "peek", "deep.out")
 	// The gap that a deleted message leaves does not count.
 	n.run("queues", "delete-messages", "deep", "--id", id(depth), "--yes")
-	n.expectText("Moved 1 message", "queues", "move", "deep", "deep.out", "--id", id(depth+1))
+	n.expectMatch("Moved 1 message", "queues", "move", "deep", "deep.out", "--id", id(depth+1))
 	n.expectBodies("deep.out", fmt.Sprintf("o%d;", depth+1))
 	n.expectOrders(c, "deep", 0, depth, 1)
 	c.ExpectMessage(fmt.Sprintf("o%d;", depth+2))

@@ -33,6 +33,8 @@ type DurableListing struct {
 	Subscriptions []Durable
 	// OfflineCount is the number of subscriptions that are missing because no NATS server responded for them.
 	OfflineCount int
+	// OfflineStreams holds the names of the streams of those subscriptions.
+	OfflineStreams []string
 }
 
 // durableLister holds the state that the calls of List share.
@@ -113,6 +115,7 @@ func (m *Manager) listStream(ctx context.Context, name string, listing *DurableL
 			if strings.HasPrefix(consumer, ConsumerPrefix) && !isListed[consumer] {
 				isListed[consumer] = true
 				listing.OfflineCount++
+				listing.OfflineStreams = slices.Compact(append(listing.OfflineStreams, name))
 			}
 		}
 		for _, info := range page.Consumers {

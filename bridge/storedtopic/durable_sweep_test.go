@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"slices"
 	"strconv"
 	"strings"
 	"sync/atomic"
@@ -211,6 +212,19 @@ func TestIncompleteListDeletesNothing(t *testing.T) {
 			poll.True(t, "two rounds have ended", func() bool { return roundCount.Load() > 2 })
 			awaitStored(node, map[string]uint64{"b": 2})
 		})
+	}
+}
+
+func TestListNamesOfflineStreams(t *testing.T) {
+	t.Parallel()
+	srv := bridgetest.StartNATS(t)
+	node := bridgetest.NewNodeOnServer(t, srv, nil)
+	interceptAPI(t, srv, node.Conn, "CONSUMER.LIST.DURABLE_TOPICS", func([]byte) []byte {
+		return []byte(`{"missing":["` + storedtopic.ConsumerPrefix + `a","` + storedtopic.ConsumerPrefix + `b"]}`)
+	})
+	listing, err := node.StoredTopics.ListDurables(t.Context())
+	if err != nil || listing.OfflineCount != 2 || !slices.Equal(listing.OfflineStreams, []string{"DURABLE_TOPICS"}) {
+		t.Errorf("got %+v and error %v, want 2 offline subscriptions in DURABLE_TOPICS", listing, err)
 	}
 }
 

@@ -39,7 +39,7 @@ type MessageList struct {
 	// of the parameter "cursor" for the next page.
 	HasMore    bool   `json:"more"`
 	NextCursor string `json:"next,omitempty"`
-	// OfflineStreams lists the streams that a search of all queues could not read.
+	// OfflineStreams lists the streams that a search of all queues could not read, wholly or in part.
 	OfflineStreams []string `json:"offline_streams,omitempty"`
 	// UnresponsiveNodes lists the nodes that did not report their unacked messages.
 	UnresponsiveNodes []string `json:"silent_nodes,omitempty"`

@@ -606,7 +606,7 @@ components:
               examined: {type: integer, description: "The number of messages that this request has read, including those that did not match"}
               more: {type: boolean, description: "True if there are further messages to examine. A request ends after 2 seconds, so this can be true for an empty page."}
               next: {type: string, description: The cursor of the next page. Present only if more is true.}
-              offline_streams: {type: array, description: The streams that a search of all queues could not read. Omitted if there are none., items: {type: string}}
+              offline_streams: {type: array, description: The streams that a search of all queues could not read in full. Omitted if there are none., items: {type: string}}
               silent_nodes: {type: array, description: The nodes that did not report their unacknowledged messages. Omitted if there are none., items: {type: string}}
     Text: {description: A text response, content: {text/plain: {}}}
     Error:

@@ -145,7 +145,7 @@ func (o *Operator) SearchQueues(ctx context.Context, q admin.MessageQuery) (admi
 		}
 	}
 	list, _, err := o.readPage(ctx, q, []any{"queue", ">"}, sources)
-	list.OfflineStreams = queues.OfflineStreams
+	list.OfflineStreams = slices.Concat(queues.OfflineStreams, durables.OfflineStreams)
 	return list, err
 }
 

@@ -15,7 +15,7 @@ type Status struct {
 	// or "memory". In a cluster it is "fsync;r=<replicas>", or "nats;r=<replicas>" without cluster.sync_always. For an
 	// external server it is "nats;r=<replicas>" or a text that the operator configured.
 	Durability string
-	// AuthMode is "hook" with a Login hook, and otherwise the value of auth.mode: "none", "users" or "jwt".
+	// AuthMode is "hook" with a Login hook, and otherwise the value of auth.mode, such as "none" or "users,jwt".
 	AuthMode string
 	// NotReadyReason is the text of the error from [Server.Ready], or empty if the Server is ready.
 	NotReadyReason string

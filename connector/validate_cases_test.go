@@ -89,6 +89,9 @@ func invalidAuthCases() []invalidCase {
 	return []invalidCase{
 		{"mode", func(c *connector.Config) { c.Auth.Mode = "open" }, wantErrorPaths("auth.mode")},
 		{"no mode", func(c *connector.Config) { c.Auth.Mode = "" }, wantErrorPaths("auth.mode")},
+		{"unknown method in a list", func(c *connector.Config) { jwt(c); c.Auth.Mode = "jwt,open" }, wantErrorPaths("auth.mode")},
+		{"none in a list", func(c *connector.Config) { jwt(c); c.Auth.Mode = "jwt,none" }, wantErrorPaths("auth.mode")},
+		{"list without settings", func(c *connector.Config) { c.Auth.Mode = "users, jwt" }, wantErrorPaths("auth.users_file", "auth.jwt")},
 		{"users without file", func(c *connector.Config) { c.Auth.Mode = "users" }, wantErrorPaths("auth.users_file")},
 		{"default user in mode none", func(c *connector.Config) { c.Auth.DefaultUser = "guest" }, wantErrorPaths("auth.default_user")},
 		{"users file in mode none", func(c *connector.Config) { c.Auth.UsersFile = "f" }, wantErrorPaths("auth.users_file")},

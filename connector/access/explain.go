@@ -8,6 +8,7 @@ import (
 
 	"github.com/natstomp/natstomp/authz"
 	"github.com/natstomp/natstomp/connector/auth"
+	"github.com/natstomp/natstomp/connector/config"
 	"github.com/natstomp/natstomp/connector/frame"
 	"github.com/natstomp/natstomp/connector/internal/headers"
 	"github.com/natstomp/natstomp/router"
@@ -21,7 +22,7 @@ type Explainer struct {
 	Authorizer *authz.Authorizer // nil if every client may do everything
 
 	AuthMode            string        // the setting auth.mode, or "hook"; if empty, every name can log in
-	Users               *auth.Service // needed only in auth.ModeUsers
+	Users               *auth.Service // needed only if AuthMode includes auth.ModeUsers
 	AcceptsCertificates bool          // clients can log in with a TLS certificate
 	HasAllowHook        bool
 }
@@ -81,26 +82,28 @@ func (e Explainer) Explain(r Request) (Explanation, error) {
 
 // logIn gives v the name and the roles that the client has after its login. It returns an error if it cannot log in.
 func (e Explainer) logIn(v *evaluation) error {
-	switch e.AuthMode {
-	case auth.ModeUsers:
-		identity, exists := e.Users.LookUpUser(v.Identity)
-		switch {
-		case exists:
+	settings := config.Auth{Mode: e.AuthMode}
+	hasUsers, hasJWT := settings.HasMethod(auth.ModeUsers), settings.HasMethod(auth.ModeJWT)
+	if hasUsers {
+		if identity, exists := e.Users.LookUpUser(v.Identity); exists {
 			v.Identity, v.Roles = identity.Name, slices.Concat(identity.Roles, v.Roles)
-		case v.Identity == "":
-			return errors.New("a client without a login needs a user in auth.default_user")
-		case !e.AcceptsCertificates:
-			return fmt.Errorf("%q is not in the users file", v.Identity)
-		default:
-			v.notef("%q is not in the users file, so the client can log in only with a certificate", v.Identity)
+			return nil
 		}
-	case auth.ModeJWT:
-		if v.Identity == "" {
-			return errors.New("a client needs a JWT with its name")
-		}
-		v.notef("the roles in the client's JWT are unknown, so the result holds only if you have given all of them")
-	case "hook":
-		v.notef("the roles from the Login hook are unknown, so the result holds only if you have given all of them")
+	}
+	const unknownRoles = "the roles %s are unknown, so the result holds only if you have given all of them"
+	switch {
+	case e.AuthMode == "hook":
+		v.notef(unknownRoles, "from the Login hook")
+	case hasUsers && v.Identity == "":
+		return errors.New("a client without a login needs a user in auth.default_user")
+	case hasJWT && v.Identity == "":
+		return errors.New("a client needs a JWT with its name")
+	case hasJWT:
+		v.notef(unknownRoles, "in the client's JWT")
+	case hasUsers && !e.AcceptsCertificates:
+		return fmt.Errorf("%q is not in the users file", v.Identity)
+	case hasUsers:
+		v.notef("%q is not in the users file, so the client can log in only with a certificate", v.Identity)
 	}
 	return nil
 }

@@ -5,7 +5,7 @@
 //
 // Start with service.go. The other files are grouped as follows:
 //
-//   - Passwords: users.go, usersfile.go, usersfile_edit.go, fair_semaphore.go and throttle.go.
+//   - Passwords: users.go, usersfile.go, usersfile_edit.go, rabbitmq_hash.go, fair_semaphore.go and throttle.go.
 //   - JSON Web Tokens: jwt.go, claims.go and sign.go. Their keys: keys.go, static_keys.go, keyring.go, jwks.go and
 //     fetch.go.
 //   - Client certificates: certificate.go.

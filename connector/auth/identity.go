@@ -11,7 +11,7 @@ import (
 type Credentials struct {
 	// ClientID is the client-id header of CONNECT. It is used only in ModeNone.
 	ClientID string
-	// Login is the login header of CONNECT. It is used only in ModeNone and ModeUsers.
+	// Login is the login header of CONNECT. It is ignored if the client presents a token.
 	Login string
 	// Passcode is the passcode header of CONNECT: a password, or a token in ModeJWT.
 	Passcode string
@@ -53,7 +53,7 @@ type Identity struct {
 	// Source says how Name was established.
 	Source Source
 
-	passwordHashFingerprint [8]byte // fingerprint of the user's bcrypt hash; lets Recheck detect a password change
+	passwordHashFingerprint [8]byte // fingerprint of the user's password hash; lets Recheck detect a password change
 }
 
 // The messages for clients that are not accepted.

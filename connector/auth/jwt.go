@@ -181,6 +181,17 @@ type tokenHeader struct {
 	keyID     *string // nil if the header has no kid
 }
 
+// looksLikeToken reports whether a passcode has three parts, of which the first is the header of a JWT. It accepts more
+// than checkTokenFormat does, so that an unacceptable token is refused as a token and is not tried as a password.
+func looksLikeToken(passcode string) bool {
+	if strings.Count(passcode, ".") != 2 {
+		return false
+	}
+	header, _, _ := strings.Cut(passcode, ".")
+	headerFields, _ := decodeJSONSegment(header)
+	return headerFields["alg"] != nil
+}
+
 // checkTokenFormat returns the header of a token, without checking the signature. It is stricter than the JWT library
 // and also refuses:
 //   - oversized tokens;

@@ -13,14 +13,14 @@ import (
 	"github.com/natstomp/natstomp/connector/config"
 )
 
-// The values of auth.mode. In every mode, a client that presents a TLS certificate but no passcode or token is
-// identified by its certificate.
+// The methods of auth.mode, which is either ModeNone or a list of the others. In every mode, a client that presents a
+// TLS certificate but no passcode or token is identified by its certificate.
 const (
 	// ModeNone accepts every client under the name that it claims.
 	ModeNone = "none"
-	// ModeUsers requires a login and a passcode from the users file.
+	// ModeUsers accepts a login and a passcode from the users file.
 	ModeUsers = "users"
-	// ModeJWT requires a JSON Web Token.
+	// ModeJWT accepts a JSON Web Token.
 	ModeJWT = "jwt"
 )
 
@@ -41,8 +41,8 @@ type Config struct {
 type Service struct {
 	mode          string
 	defaultUser   string
-	users         *userStore     // nil except in ModeUsers
-	tokenVerifier *tokenVerifier // nil except in ModeJWT
+	users         *userStore     // nil without ModeUsers
+	tokenVerifier *tokenVerifier // nil without ModeJWT
 	log           *slog.Logger
 	onUsersReload func()
 	pollInterval  time.Duration // how often Run checks the files for changes
@@ -60,25 +60,28 @@ func newService(cfg Config, now func() time.Time) (*Service, error) {
 	if s.log == nil {
 		s.log = slog.New(slog.DiscardHandler)
 	}
-	var err error
-	switch cfg.Mode {
-	case ModeNone:
-	case ModeUsers:
-		s.users, err = openUserStore(cfg.UsersFile, now)
-	case ModeJWT:
-		s.tokenVerifier, err = newTokenVerifier(cfg.JWT, cfg.RootCAs, now, s.log)
-	default:
-		err = fmt.Errorf("unknown mode %q", cfg.Mode)
-	}
-	if err != nil {
-		return nil, err
+	for _, method := range cfg.Methods() {
+		var err error
+		switch {
+		case cfg.Mode == ModeNone:
+		case method == ModeUsers:
+			s.users, err = openUserStore(cfg.UsersFile, now)
+		case method == ModeJWT:
+			s.tokenVerifier, err = newTokenVerifier(cfg.JWT, cfg.RootCAs, now, s.log)
+		default:
+			err = fmt.Errorf("unknown mode %q", cfg.Mode)
+		}
+		if err != nil {
+			return nil, err
+		}
 	}
 	return s, nil
 }
 
-// CheckConfig validates the settings and their files. It returns the errors that New would return.
-func CheckConfig(settings config.Auth) (err error) {
-	if settings.Mode == ModeUsers { // New would also compute a bcrypt hash, which is slow.
+// CheckConfig validates the settings and the files of one method. It returns the errors that New would return for them.
+func CheckConfig(settings config.Auth, method string) (err error) {
+	settings.Mode = method
+	if method == ModeUsers { // New would also compute a bcrypt hash, which is slow.
 		_, err = readUsers(&watchedFile{path: settings.UsersFile})
 	} else {
 		_, err = New(Config{Auth: settings})
@@ -87,42 +90,63 @@ func CheckConfig(settings config.Auth) (err error) {
 }
 
 // Authenticate returns the client's identity or a *RefusedError. If the client presents a passcode or a token, that
-// credential must be valid. A client certificate is used only if the client presents neither.
+// credential must be valid. A client certificate is used only if the client presents neither. The credentials select
+// one of the configured methods, and its refusal is final.
 //
 // Authenticate may block while other password checks are running or while keys are being fetched. It stops waiting when
 // ctx is done, and then returns an error for which IsUnavailable is true.
 func (s *Service) Authenticate(ctx context.Context, c Credentials) (Identity, error) {
 	token := cmp.Or(c.Passcode, c.Token)
+	hasHandshakeToken := s.tokenVerifier != nil && c.Passcode == "" && c.Token != ""
 	switch {
-	case c.Certificate != nil && (s.mode == ModeNone || s.mode == ModeUsers && c.Passcode == "" || s.mode == ModeJWT && token == ""):
+	case c.Certificate != nil && (s.mode == ModeNone || c.Passcode == "" && !hasHandshakeToken):
 		return identityFromCertificate(c.Certificate)
-	case s.mode == ModeUsers && s.defaultUser != "" && c.Login == "" && c.Passcode == "":
+	case s.mode == ModeNone:
+		return Identity{Name: cmp.Or(c.ClientID, c.Login), Source: SourceNone}, nil
+	case s.acceptsOnlyTokens() || hasHandshakeToken || s.tokenVerifier != nil && looksLikeToken(token):
+		return s.refuseLocalName(s.tokenVerifier.authenticate(ctx, token))
+	case s.defaultUser != "" && c.Login == "" && c.Passcode == "":
 		if identity, exists := s.LookUpUser(""); exists {
 			return identity, nil
 		}
 		return Identity{}, newRefusedError(CodeBadPasscode, "auth.default_user is not in the users file")
-	case s.mode == ModeUsers:
-		return s.users.authenticate(ctx, c)
-	case s.mode == ModeJWT:
-		return s.tokenVerifier.authenticate(ctx, token)
 	}
-	return Identity{Name: cmp.Or(c.ClientID, c.Login), Source: SourceNone}, nil
+	return s.users.authenticate(ctx, c)
+}
+
+func (s *Service) acceptsOnlyTokens() bool { return s.tokenVerifier != nil && s.users == nil }
+
+// isLocalName reports whether name is in the users file.
+func (s *Service) isLocalName(name string) (exists bool) {
+	if s.users != nil {
+		_, exists = s.users.lookUp(name)
+	}
+	return exists
+}
+
+// refuseLocalName passes on the result of another method, unless the identity has a name of the users file. It would
+// otherwise get the permissions and the durable subscriptions of that user.
+func (s *Service) refuseLocalName(i Identity, err error) (Identity, error) {
+	if err == nil && s.isLocalName(i.Name) {
+		return Identity{}, withName(newRefusedError(CodeInvalidIdentity, "the name belongs to a user of the users file"), i.Name)
+	}
+	return i, err
 }
 
 // LookUpUser returns the identity that a client gets if it logs in with this name and the right passcode. The empty
-// name stands for auth.default_user. The mode must be ModeUsers.
+// name stands for auth.default_user. The mode must include ModeUsers.
 func (s *Service) LookUpUser(name string) (_ Identity, exists bool) {
 	return s.users.lookUp(cmp.Or(name, s.defaultUser))
 }
 
 // Refresh verifies a new token with which a logged-in client extends its session, and returns the token's identity. The
 // name in the token must equal currentIdentity.Name. Refresh returns a *RefusedError if the token is invalid, the name
-// differs, or the mode is not ModeJWT. The caller should then leave the session unchanged.
+// differs, or the mode lacks ModeJWT. The caller should then leave the session unchanged.
 func (s *Service) Refresh(ctx context.Context, currentIdentity Identity, token string) (Identity, error) {
 	if s.tokenVerifier == nil {
 		return Identity{}, newRefusedError(CodeNoToken, "JWT authentication is not enabled")
 	}
-	refreshedIdentity, err := s.tokenVerifier.authenticate(ctx, token)
+	refreshedIdentity, err := s.refuseLocalName(s.tokenVerifier.authenticate(ctx, token))
 	switch {
 	case err != nil:
 		return Identity{}, err
@@ -174,11 +198,14 @@ func (s *Service) pollFilesChanged() bool {
 // users or keys stay in use, and LoadError returns the error. For a key set at a URL, Reload only asks Run to fetch it.
 func (s *Service) Reload() error {
 	var err error
-	switch {
-	case s.users != nil:
-		err = s.users.reload()
-	case s.tokenVerifier != nil:
-		err = s.tokenVerifier.reloadFiles()
+	if s.users != nil {
+		// Removed users must lose their connections even if the keys are invalid.
+		if err = s.users.reload(); err == nil && s.onUsersReload != nil {
+			defer s.onUsersReload()
+		}
+	}
+	if s.tokenVerifier != nil {
+		err = errors.Join(err, s.tokenVerifier.reloadFiles())
 		switch keySet := s.tokenVerifier.keySet; {
 		case keySet == nil:
 		case keySet.url == nil:
@@ -194,11 +221,8 @@ func (s *Service) Reload() error {
 		s.log.Error("failed to reload authentication files; keeping the previous versions", "err", err)
 		return err
 	}
-	if s.mode != ModeNone {
+	if s.users != nil || s.tokenVerifier != nil {
 		s.log.Info("reloaded authentication files")
-	}
-	if s.users != nil && s.onUsersReload != nil {
-		s.onUsersReload()
 	}
 	return nil
 }
@@ -218,7 +242,7 @@ func (s *Service) LoadError() error {
 }
 
 // UsersDigest returns a short hash of the active users, with their roles and salted password hashes. It is empty unless
-// the mode is ModeUsers.
+// the mode includes ModeUsers.
 func (s *Service) UsersDigest() string {
 	if s.users == nil {
 		return ""
@@ -228,10 +252,10 @@ func (s *Service) UsersDigest() string {
 	return s.users.usersDigest
 }
 
-// Ready returns nil if the Service can authenticate clients. It returns an error if the key set at a URL has never been
-// fetched or has become too old.
+// Ready returns nil if the Service can authenticate clients. It returns an error if JWTs are the only method, and the
+// key set at a URL has never been fetched or has become too old.
 func (s *Service) Ready() error {
-	if s.tokenVerifier == nil || s.tokenVerifier.keySet == nil || len(s.tokenVerifier.keySet.usableKeys()) > 0 {
+	if !s.acceptsOnlyTokens() || s.tokenVerifier.keySet == nil || len(s.tokenVerifier.keySet.usableKeys()) > 0 {
 		return nil
 	}
 	fetchErr := s.tokenVerifier.keySet.lastError()

@@ -79,10 +79,11 @@ func (u *userStore) reload() error {
 func (u *userStore) replaceUsers(usersByName map[string]user) error {
 	bcryptCost := bcrypt.MinCost
 	for _, account := range usersByName {
-		// bcrypt.Cost cannot fail here, because every hash was validated when it was parsed.
-		if c, err := bcrypt.Cost(account.hash); err == nil {
-			bcryptCost = max(bcryptCost, c)
+		cost, err := bcrypt.Cost(account.hash)
+		if err != nil { // The hash is from RabbitMQ.
+			cost = bcrypt.DefaultCost
 		}
+		bcryptCost = max(bcryptCost, cost)
 	}
 	// The passcode of an unknown user is compared with this dummy hash, which has the highest bcrypt cost in the users
 	// file. Refusing an unknown user then takes at least as long as refusing a wrong passcode. An attacker therefore
@@ -156,13 +157,29 @@ func (u *userStore) checkPasscode(ctx context.Context, c Credentials, hash []byt
 	if u.isCached(c.Login, digest) {
 		return nil
 	}
-	isCorrect := u.compareHash(hash, []byte(c.Passcode)) == nil
+	isCorrect := u.matchesHash(hash, []byte(c.Passcode))
 	u.bcryptSemaphore.recordResult(c.RemoteIP, isCorrect)
 	if !isCorrect {
 		return newRefusedError(CodeBadPasscode, "wrong passcode")
 	}
 	u.cacheLogin(c.Login, hash, digest)
 	return nil
+}
+
+// matchesHash reports whether passcode is the password of hash. A wrong passcode costs a bcrypt comparison even if the
+// hash is from RabbitMQ, so that guessing is slow and the response time does not reveal that the user exists.
+func (u *userStore) matchesHash(hash, passcode []byte) bool {
+	if !isRabbitMQHash(hash) {
+		return u.compareHash(hash, passcode) == nil
+	}
+	if matchesRabbitMQHash(hash, passcode) {
+		return true
+	}
+	u.mu.Lock()
+	dummyHash := u.dummyHash
+	u.mu.Unlock()
+	_ = u.compareHash(dummyHash, passcode)
+	return false
 }
 
 // isCached reports whether these credentials were verified within loginCacheTTL.

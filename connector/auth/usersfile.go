@@ -25,7 +25,7 @@ func (u user) identity(name string) Identity {
 	return Identity{Name: name, Roles: u.roles, Source: SourcePassword, passwordHashFingerprint: [8]byte(sum[:8])}
 }
 
-// parseUsers parses a users file. Each line has the form "name:bcrypt hash:role,role", where the roles are optional.
+// parseUsers parses a users file. Each line has the form "name:hash:role,role", where the roles are optional.
 // Empty lines and lines that start with # are skipped. The error lists every problem with its file name and line
 // number, and never contains a hash.
 func parseUsers(fileName string, content []byte) (map[string]user, error) {
@@ -62,12 +62,8 @@ func parseUser(line string) (string, user, error) {
 		return "", user{}, fmt.Errorf("the name %w", err)
 	}
 	u := user{hash: []byte(parts[1])}
-	cost, err := bcrypt.Cost(u.hash)
-	switch {
-	case err != nil || len(parts[1]) != 60:
-		return "", user{}, errors.New("the second field is not a bcrypt hash; add users with natstomp user add, and admin tokens with natstomp admin-token")
-	case cost > maxBcryptCost:
-		return "", user{}, fmt.Errorf("bcrypt cost %d exceeds the limit of %d; each login would take seconds", cost, maxBcryptCost)
+	if err := checkHash(u.hash); err != nil {
+		return "", user{}, err
 	}
 	if len(parts) == 3 && parts[2] != "" {
 		u.roles = strings.Split(parts[2], ",")
@@ -76,6 +72,22 @@ func parseUser(line string) (string, user, error) {
 		return "", user{}, err
 	}
 	return parts[0], u, nil
+}
+
+func checkHash(hash []byte) error {
+	if isRabbitMQHash(hash) {
+		if _, _, ok := parseRabbitMQHash(hash); !ok {
+			return errors.New("the RabbitMQ hash is not a SHA-256 or SHA-512 hash; give the user a new password")
+		}
+		return nil
+	}
+	switch cost, err := bcrypt.Cost(hash); {
+	case err != nil || len(hash) != 60:
+		return errors.New("the second field is not a bcrypt hash; add users with natstomp user add, and admin tokens with natstomp admin-token")
+	case cost > maxBcryptCost:
+		return fmt.Errorf("bcrypt cost %d exceeds the limit of %d; each login would take seconds", cost, maxBcryptCost)
+	}
+	return nil
 }
 
 func checkRoles(roles []string) error {

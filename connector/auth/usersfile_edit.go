@@ -19,7 +19,7 @@ const byteOrderMark = "\ufeff"
 // Entry is a line of the users file or an item of listeners.admin.tokens.
 type Entry struct {
 	Name  string
-	Hash  string // the bcrypt hash of the password
+	Hash  string // the hash of the password
 	Roles []string
 }
 

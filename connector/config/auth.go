@@ -1,16 +1,19 @@
 package config
 
 import (
+	"slices"
+	"strings"
 	"time"
 )
 
 // Auth configures how clients are authenticated.
 type Auth struct {
 	// Mode is the authentication method: "none", "users" (a file of users and passwords) or "jwt" (JSON Web Tokens, or
-	// JWTs). With "none", natstomp accepts any user name and password. Default none.
+	// JWTs). To accept several methods, separate them with commas, as in users,jwt. With "none", natstomp accepts any
+	// user name and password. Default none.
 	Mode string `yaml:"mode"`
-	// UsersFile is the path of the users file, which is required if auth.mode is "users". Each line has the form
-	// name:bcrypt-hash:role,role. The roles are optional.
+	// UsersFile is the path of the users file, which is required if auth.mode includes "users". Each line has the form
+	// name:hash:role,role. The roles are optional.
 	UsersFile string `yaml:"users_file"`
 	// DefaultUser is the user of a client that sends neither a login nor a passcode, like default_user in RabbitMQ. The
 	// user must be in the users file. Any client that can reach natstomp gets this user's permissions. If the setting
@@ -19,6 +22,18 @@ type Auth struct {
 	// JWT holds the settings for mode jwt.
 	JWT JWT `yaml:"jwt"`
 }
+
+// Methods returns the items of Mode.
+func (a Auth) Methods() []string {
+	methods := strings.Split(a.Mode, ",")
+	for i, method := range methods {
+		methods[i] = strings.TrimSpace(method)
+	}
+	return methods
+}
+
+// HasMethod reports whether Mode includes the method, such as "jwt".
+func (a Auth) HasMethod(method string) bool { return slices.Contains(a.Methods(), method) }
 
 // DefaultAuth returns the defaults of the auth section.
 func DefaultAuth() Auth {

@@ -97,7 +97,7 @@ type WSListener struct {
 	// setting. An empty value or "off" disables SockJS. Default /sockjs.
 	SockJS string `yaml:"sockjs"`
 	// Origins are the browser origins that may connect, such as https://example.org, or * for any origin. If the list
-	// is empty, the rule depends on how clients log in. If auth.mode is "users" or "jwt", any web page can connect. If
+	// is empty, the rule depends on how clients log in. If auth.mode is not "none", any web page can connect. If
 	// it is "none", or if auth.default_user is set, only pages from the listener's own host can connect, from any port.
 	// If logins can use a cookie, a client certificate, an "Authorization" header or a Login hook, the page's host and
 	// port must match the request's "Host" header. In the last two cases, a listener on a loopback address instead

@@ -13,7 +13,7 @@ import (
 const minHMACSecretBytes = 32
 
 func (v *validator) checkAuth(a config.Auth) {
-	if v.checkOneOf("auth.mode", a.Mode, "none", "users", "jwt") {
+	if v.checkAuthMode(a) {
 		v.checkAuthModeSettings(a)
 	}
 	jwt := a.JWT
@@ -34,6 +34,20 @@ func (v *validator) checkAuth(a config.Auth) {
 	})
 }
 
+// checkAuthMode reports whether auth.mode is none or a list of methods.
+func (v *validator) checkAuthMode(a config.Auth) bool {
+	if a.Mode != "none" && a.HasMethod("none") {
+		v.addQuotedError("auth.mode", a.Mode, "is a list that includes none", "use none alone, or remove it from the list")
+		return false
+	}
+	for _, method := range a.Methods() {
+		if !v.checkOneOf("auth.mode", method, "none", "users", "jwt") {
+			return false
+		}
+	}
+	return true
+}
+
 // checkCookie checks auth.jwt.cookie. A browser sends the cookie with WebSocket handshakes from any web page, so
 // allowing every origin would let any page act as the user.
 func (v *validator) checkCookie(c ValidationInput) {
@@ -41,8 +55,8 @@ func (v *validator) checkCookie(c ValidationInput) {
 	name := c.Auth.JWT.Cookie
 	switch {
 	case name == "":
-	case c.Auth.Mode != "jwt":
-		v.addQuotedError(path, name, "is not used with auth.mode "+c.Auth.Mode, "set auth.mode to jwt, or remove this setting")
+	case !c.Auth.HasMethod("jwt"):
+		v.addQuotedError(path, name, "is not used with auth.mode "+c.Auth.Mode, "put jwt in auth.mode, or remove this setting")
 	case strings.ContainsFunc(name, func(r rune) bool { return r <= ' ' || r >= 0x7f || strings.ContainsRune(`()<>@,;:\"/[]?={}`, r) }):
 		v.addQuotedError(path, name, "is not a valid cookie name", "")
 	case slices.Contains(c.Listeners.WS.Origins, "*") || slices.Contains(c.Listeners.WSS.Origins, "*"):
@@ -50,33 +64,27 @@ func (v *validator) checkCookie(c ValidationInput) {
 	}
 }
 
-// checkAuthModeSettings checks that the settings of the selected auth mode are present. It also rejects the settings of
-// other modes. For example, a users file with auth.mode none would wrongly suggest that passwords are checked.
+// checkAuthModeSettings checks that the settings of the selected methods are present. It also rejects the settings of
+// other methods. For example, a users file with auth.mode none would wrongly suggest that passwords are checked.
 func (v *validator) checkAuthModeSettings(a config.Auth) {
-	jwtKeys := []struct {
-		path  string
-		isSet bool
+	for _, s := range []struct {
+		method, path string
+		isSet        bool
 	}{
-		{"auth.jwt.hmac_secret", a.JWT.HMACSecret != ""},
-		{"auth.jwt.public_key_files", len(a.JWT.PublicKeyFiles) > 0},
-		{"auth.jwt.jwks", a.JWT.JWKS != ""},
-	}
-	if a.Mode == "users" {
-		v.checkRequired("auth.users_file", a.UsersFile, "auth.mode is users; create the file with natstomp user add")
-	} else if a.UsersFile != "" {
-		v.addQuotedError("auth.users_file", a.UsersFile, "is not used with auth.mode "+a.Mode, "set auth.mode to users, or remove this setting")
-	}
-	if a.Mode != "users" && a.DefaultUser != "" {
-		v.addQuotedError("auth.default_user", a.DefaultUser, "is not used with auth.mode "+a.Mode, "set auth.mode to users, or remove this setting")
-	}
-	hasJWTKey := false
-	for _, k := range jwtKeys {
-		hasJWTKey = hasJWTKey || k.isSet
-		if k.isSet && a.Mode != "jwt" {
-			v.addError(k.path, "", "is not used with auth.mode "+a.Mode, "set auth.mode to jwt, or remove this setting")
+		{"users", "auth.users_file", a.UsersFile != ""},
+		{"users", "auth.default_user", a.DefaultUser != ""},
+		{"jwt", "auth.jwt.hmac_secret", a.JWT.HMACSecret != ""},
+		{"jwt", "auth.jwt.public_key_files", len(a.JWT.PublicKeyFiles) > 0},
+		{"jwt", "auth.jwt.jwks", a.JWT.JWKS != ""},
+	} {
+		if s.isSet && !a.HasMethod(s.method) {
+			v.addError(s.path, "", "is not used with auth.mode "+a.Mode, "put "+s.method+" in auth.mode, or remove this setting")
 		}
 	}
-	if a.Mode == "jwt" && !hasJWTKey {
+	if a.HasMethod("users") {
+		v.checkRequired("auth.users_file", a.UsersFile, "auth.mode is "+a.Mode+"; create the file with natstomp user add")
+	}
+	if a.HasMethod("jwt") && a.JWT.HMACSecret == "" && len(a.JWT.PublicKeyFiles) == 0 && a.JWT.JWKS == "" {
 		v.addError("auth.jwt", "", "needs a key to verify tokens", "set hmac_secret, public_key_files or jwks")
 	}
 }

@@ -8,6 +8,7 @@ import (
 
 	"github.com/natstomp/natstomp/cmd/natstomp/internal/cli"
 	"github.com/natstomp/natstomp/connector"
+	"github.com/natstomp/natstomp/connector/auth"
 )
 
 // NewCheckConfigCommand returns the check-config command, which validates the configuration. If the settings are
@@ -41,6 +42,10 @@ NATS, so you can run it while the broker is running.`,
 		}
 		if err != nil {
 			return err
+		}
+		if n := auth.CountRabbitMQHashes(loadedConfig.Config.Auth.UsersFile); n > 0 {
+			_, _ = fmt.Fprintf(p.Stderr, "warning: auth.users_file has hashes from RabbitMQ (%d), which are quick to crack "+
+				"if the file leaks; set new passwords with natstomp user add --replace\n", n)
 		}
 		_, err = fmt.Fprintf(p.Stdout, "The configuration is valid (%s).\n", loadedConfig.DescribeFile())
 		return err

@@ -220,9 +220,14 @@ func (f *fileParser) readValue(n *yaml.Node, v reflect.Value, path string, isSec
 	}
 	valid := false
 	f.sources[path] = source{sourceKindFile, f.fileName, n.Line}
-	if v.Kind() == reflect.Slice {
+	switch {
+	case v.Kind() == reflect.Slice:
 		valid = f.readList(n, v, path, isSecret)
-	} else {
+	case path == "auth.mode" && n.Kind == yaml.SequenceNode: // The setting is a string with commas.
+		var methods []string
+		valid = f.readList(n, reflect.ValueOf(&methods).Elem(), path, isSecret)
+		v.SetString(strings.Join(methods, ","))
+	default:
 		valid = f.readScalar(n, v, path, isSecret)
 	}
 	if valid && shouldRecordValues {

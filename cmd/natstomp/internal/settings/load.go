@@ -213,17 +213,22 @@ func (l *loader) checkFiles(config commandConfig) {
 	}
 }
 
-// checkAuth parses the users file or the JWT keys, unless the auth section already has errors.
+// checkAuth parses the files of each authentication method, unless the auth section already has errors.
 func (l *loader) checkAuth(config commandConfig) {
 	for _, f := range l.errs {
 		if isDescendantPath(f.Path, "auth") {
 			return
 		}
 	}
-	path := map[string]string{"users": "auth.users_file", "jwt": "auth.jwt"}[config.Auth.Mode]
-	if err := auth.CheckConfig(config.Auth); err != nil {
-		for reason := range strings.SplitSeq(err.Error(), "\n") {
-			l.addError(l.sourceOf(path), path, "", reason, "")
+	for _, method := range config.Auth.Methods() {
+		path := "auth." + method
+		if method == auth.ModeUsers {
+			path = "auth.users_file"
+		}
+		if err := auth.CheckConfig(config.Auth, method); err != nil {
+			for reason := range strings.SplitSeq(err.Error(), "\n") {
+				l.addError(l.sourceOf(path), path, "", reason, "")
+			}
 		}
 	}
 }

@@ -86,9 +86,10 @@ reason to clients.` + jwtInputHelp,
 		if err != nil {
 			return err
 		}
-		if mode := config.Auth.Mode; mode != "jwt" {
-			return fmt.Errorf("auth.mode is %s, but must be jwt to verify a token", mode)
+		if !config.Auth.HasMethod(auth.ModeJWT) {
+			return fmt.Errorf("auth.mode is %s, but must include jwt to verify a token", config.Auth.Mode)
 		}
+		config.Auth.Mode = auth.ModeJWT // The token must never be tried as a password.
 		service, err := auth.New(auth.Config{Auth: config.Auth})
 		if err != nil {
 			return fmt.Errorf("auth.jwt: %w", err)

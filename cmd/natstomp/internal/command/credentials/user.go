@@ -19,8 +19,8 @@ func NewUserCommand(p cli.Process) *cobra.Command {
 	c := &cobra.Command{
 		Use:   "user",
 		Short: "Add, remove and list the users in the users file",
-		Long: `Manage the users that STOMP clients log in as when auth.mode is "users". The
-commands edit the file in the auth.users_file setting, unless you set --file.
+		Long: `Manage the users that STOMP clients log in as when auth.mode includes "users".
+The commands edit the file in auth.users_file, unless you set --file.
 They keep the file's comments, mode and owner. A running node reloads the file
 within a few seconds.
 

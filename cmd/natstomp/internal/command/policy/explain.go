@@ -95,7 +95,8 @@ func loadExplainer(p cli.Process, source *settings.Source, policyFile, modelFile
 	}
 	e, err = newExplainer(source, authorizer)
 	e.AuthMode, e.AcceptsCertificates = config.Auth.Mode, config.Listeners.TLS.ClientCAFile != ""
-	if err == nil && e.AuthMode == auth.ModeUsers {
+	if err == nil && config.Auth.HasMethod(auth.ModeUsers) {
+		config.Auth.Mode = auth.ModeUsers // The files of the other methods are not needed.
 		e.Users, err = auth.New(auth.Config{Auth: config.Auth})
 	}
 	return e, policyFile, err

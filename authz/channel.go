@@ -9,8 +9,8 @@ import (
 	"unicode/utf8"
 )
 
-// These constants limit the size of a channel. The prefix of a dead-letter queue does not count. Package router
-// enforces the same limits.
+// These constants limit the size of a channel. The host and the prefix of a dead-letter queue do not count. Package
+// router enforces the same limits.
 const (
 	maxChannelLength = 512
 	maxChannelTokens = 32
@@ -18,6 +18,9 @@ const (
 
 // identityPlaceholder is the token in a rule's channel that stands for the session's identity.
 const identityPlaceholder = "{sub}"
+
+// anyHost starts the channel of a rule that applies in every virtual host, including the default host.
+const anyHost = "@*."
 
 // denyChannelPrefix is prepended to the channel of each deny rule that is passed to Casbin. chanMatch treats allow and
 // deny rules differently, but receives only the rule's channel, so it recognizes deny rules by this prefix. No valid
@@ -38,6 +41,13 @@ func chanMatch(channel, ruleChannel, identity string) bool {
 // channels, and pattern must match all of them. If matchOnOverlap is true, matching one channel of the set is enough.
 // matchChannel does not allocate.
 func matchChannel(pattern, channel, identity string, matchOnOverlap bool) bool {
+	patternHost, pattern := cutHost(pattern)
+	host, channel := cutHost(channel)
+	// Both rules err on the side of denial: without a host, an allow rule is for the default host, and a deny rule is
+	// for all hosts.
+	if patternHost != host && patternHost != anyHost && (patternHost != "" || !matchOnOverlap) {
+		return false
+	}
 	wholeChannel := channel
 	for {
 		patternToken, patternRest, patternHasMore := strings.Cut(pattern, ".")
@@ -72,6 +82,16 @@ func matchChannel(pattern, channel, identity string, matchOnOverlap bool) bool {
 	}
 }
 
+// cutHost splits a channel into the token of its virtual host, such as "@shop.", and the rest. It agrees with
+// router.CutHost.
+func cutHost(channel string) (host, name string) {
+	if len(channel) < 2 || channel[0] != '@' || channel[1] == '.' {
+		return "", channel
+	}
+	end := strings.IndexByte(channel, '.') + 1
+	return channel[:end], channel[end:]
+}
+
 // isToken reports whether s is a single literal token of a channel, without wildcards or separators.
 func isToken(s string) bool {
 	return s != "" && len(s) <= maxChannelLength && !strings.ContainsAny(s, "./*>") && !hasOuterSpace(s) && checkCharacters(s) == nil
@@ -83,6 +103,10 @@ func hasOuterSpace(token string) bool { return token[0] == ' ' || token[len(toke
 // isChannel reports whether s is a channel that package router could return for a SEND or SUBSCRIBE. It does not
 // allocate.
 func isChannel(s string) bool {
+	host, s := cutHost(s)
+	if strings.ContainsAny(host, "*>") || strings.HasPrefix(s, "@") {
+		return false
+	}
 	s = strings.TrimPrefix(s, deadLetterPrefix)
 	if s == "" || len(s) > maxChannelLength || checkCharacters(s) != nil {
 		return false
@@ -119,6 +143,10 @@ func CheckResource(resource string) error {
 
 // checkPattern validates the channel of a rule. Where possible, the error suggests the correct spelling.
 func checkPattern(pattern string) error {
+	host, pattern := cutHost(pattern)
+	if host != anyHost && strings.ContainsAny(host, "*>{} /") || strings.HasPrefix(pattern, "@") {
+		return errors.New("has an invalid virtual host; write @shop.> for everything in the host shop, or @*.> for all hosts")
+	}
 	pattern = strings.TrimPrefix(pattern, deadLetterPrefix)
 	switch {
 	case len(pattern) > maxChannelLength:

@@ -16,23 +16,27 @@ func (r accessRequest) sourceRequests() (requests []accessRequest) {
 	if r.resource != "queues" {
 		return nil
 	}
-	channel, isDeadLetterQueue := strings.CutPrefix(r.channel, deadLetterPrefix)
+	host, channel := cutHost(r.channel)
+	add := func(resource, name string) {
+		requests = append(requests, accessRequest{r.subjects, resource, host + name, r.action})
+	}
+	channel, isDeadLetterQueue := strings.CutPrefix(channel, deadLetterPrefix)
 	if isDeadLetterQueue {
 		// A queue shares its dead-letter queue with the durable subscriptions to the topics of the same name.
 		for _, resource := range []string{"queues", "events", "events_store"} {
-			requests = append(requests, accessRequest{r.subjects, resource, channel, r.action})
+			add(resource, channel)
 		}
 	}
 	if consumerAndTopic, ok := strings.CutPrefix(channel, virtualQueuePrefix); ok {
 		if consumer, topic, ok := strings.Cut(consumerAndTopic, "."+virtualTopicPrefix); ok {
 			topic = virtualTopicPrefix + topic
-			requests = append(requests, accessRequest{r.subjects, "events", topic, r.action})
+			add("events", topic)
 			// No pattern matches consumer names of every length, so a rule for Consumer.*.<topic> must cover them all.
 			if firstToken, _, hasDots := strings.Cut(consumer, "."); hasDots {
 				queue := virtualQueuePrefix + firstToken + "." + topic
-				requests = append(requests, accessRequest{r.subjects, "queues", queue, r.action})
+				add("queues", queue)
 				if isDeadLetterQueue {
-					requests = append(requests, accessRequest{r.subjects, "queues", deadLetterPrefix + queue, r.action})
+					add("queues", deadLetterPrefix+queue)
 				}
 			}
 		}

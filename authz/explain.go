@@ -131,7 +131,10 @@ func (p *compiledPolicy) explainRuleMatch(r accessRequest, ruleIndex int, result
 // channelMismatchReason describes why the channel of rule does not match the channel of r.
 func channelMismatchReason(rule *Rule, r accessRequest) string {
 	hasWildcard := slices.ContainsFunc(strings.Split(r.channel, "."), func(token string) bool { return token == "*" || token == ">" })
-	switch {
+	host, _ := cutHost(r.channel)
+	switch ruleHost, _ := cutHost(rule.Channel); {
+	case ruleHost == "" && host != "" && rule.Effect == effectAllow:
+		return "applies only in the default host"
 	case rule.hasPlaceholder() && !isToken(r.subjects.identity):
 		return fmt.Sprintf("uses %s, which requires an identity that is a single channel token", identityPlaceholder)
 	case rule.hasPlaceholder() && matchChannel(strings.ReplaceAll(rule.Channel, identityPlaceholder, r.subjects.identity), r.channel, "", false):

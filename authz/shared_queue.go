@@ -16,9 +16,11 @@ func (a *Authorizer) IsSharedDeadLetterQueue(channel string) bool {
 // A reader receives the dead letters of all sources, so a rule with a wildcard or for all clients is not enough: its
 // author may not have meant this queue.
 func (p *compiledPolicy) decideSharedQueue(r accessRequest, d decision, sources []Source) (decision, error) {
-	for _, i := range p.candidateRules(r) {
+	_, name := cutHost(r.channel)
+	for _, i := range p.candidateRules(r) { // These rules apply in the host of the queue.
 		rule := &p.rules[i]
-		if rule.Effect != effectAllow || rule.Channel != r.channel || !r.subjects.has(rule.Subject) || !rule.matchesResourceAndAction(r) {
+		_, ruleName := cutHost(rule.Channel)
+		if rule.Effect != effectAllow || ruleName != name || !r.subjects.has(rule.Subject) || !rule.matchesResourceAndAction(r) {
 			continue
 		}
 		// A custom matcher may have further conditions.

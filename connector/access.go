@@ -24,7 +24,10 @@ type Access struct {
 	// Pattern is the kind of destination, as in a policy: "events" (a topic or an exchange), "events_store" (a stored
 	// topic), "queues", "commands", "queries" or "user".
 	Pattern string
-	// Channel is the destination's name without its prefix, with dots as separators: "a.b" for /topic/a/b.
+	// Host is the name of the client's virtual host, or "" for the default host.
+	Host string
+	// Channel is the destination's name without its prefix, with dots as separators: "a.b" for /topic/a/b. In a virtual
+	// host, Channel and Destination start with the host: "@shop.a.b" and /topic/@shop/a/b.
 	Channel string
 	// Destination is the destination in canonical form, however the client wrote it. That form has the standard prefix,
 	// slashes as separators, and the wildcards * and >. For example, /events/a.# becomes /topic/a/>. The routing key of
@@ -54,6 +57,9 @@ type Access struct {
 // virtual topic of a queue, the queues that send their dead letters to the destination, and the exchanges that forward
 // to it, which clients can subscribe to. To match all keys of an exchange, write /exchange/logs/#.
 //
+// Like a deny rule of a policy, an argument without a virtual host applies in every host. /topic/@shop/admin/> applies
+// only in the host shop.
+//
 // Never use Overlaps to grant access: a subscription to /topic/> overlaps /topic/public, but also every other topic.
 //
 // The argument may have wildcards, even for a queue. A final > also matches the parent, so /topic/admin/> includes
@@ -71,7 +77,7 @@ func (a Access) Overlaps(destination string) bool {
 }
 
 func (a Access) mustParse(destination string) router.Route {
-	route, err := a.checker.Parse(destination)
+	route, err := a.checker.Parse(a.route.Host(), destination)
 	if err != nil {
 		panic("connector.Access.Overlaps: " + err.Error())
 	}

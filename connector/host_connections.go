@@ -18,6 +18,8 @@ type Connection struct {
 	// Login is the name of the authenticated user. If auth.mode is none, it is the unverified login header of the
 	// CONNECT frame.
 	Login string
+	// Host is the name of the virtual host, or "" for the default host.
+	Host string
 	// Remote is the client's network address.
 	Remote string
 	// Version is the STOMP version: "1.0", "1.1" or "1.2".
@@ -48,7 +50,8 @@ type ConnectionSubscription struct {
 	// Pattern is the kind of destination: "events" (a topic), "events_store" (a stored topic), "queues", "commands",
 	// "queries", "user", "reply", "temp_queue" or "temp_topic".
 	Pattern string
-	// Channel is the destination's name without its prefix, with dots as separators: "a.b" for /topic/a/b.
+	// Channel is the destination's name without its prefix, with dots as separators: "a.b" for /topic/a/b, and
+	// "@shop.a.b" in the virtual host shop.
 	Channel string
 	// Ack is the acknowledgement mode: "auto", "client" or "client-individual".
 	Ack string
@@ -70,7 +73,7 @@ func (s *Server) Connections() []Connection {
 			subs[j] = newConnectionSubscription(sub)
 		}
 		list[i] = Connection{
-			ID: c.ID, Session: c.ClientID, Login: c.Username, Remote: c.RemoteAddr,
+			ID: c.ID, Session: c.ClientID, Login: c.Username, Host: c.Host, Remote: c.RemoteAddr,
 			Version: c.Version, Transport: c.Transport, ConnectedAt: c.ConnectedAt, Subscriptions: subs,
 			Pending: c.PendingBytes, PendingReceipts: c.PendingReceipts, Unacked: c.Unacked,
 			FramesIn: c.FramesIn, FramesOut: c.FramesOut, BytesIn: c.BytesIn, BytesOut: c.BytesOut,

@@ -20,6 +20,9 @@ import (
 // destination is a topic, the user's subscriptions to that topic receive the message too. The message is not stored, so
 // a user who is not connected misses it. Native NATS clients can receive it on the subject stomp.user.<name>.<channel>.
 //
+// Only the connections in the virtual host of destination receive the message. /queue/@shop/events is for the host
+// shop.
+//
 // If destination is an exchange, these rules apply to each destination that the exchange forwards to. For example, a
 // binding to /queue/events delivers the message on /user/queue/events. It never enters the shared queue.
 //
@@ -93,10 +96,10 @@ func (s *Server) resolveExchanges(destination string, headers map[string]string,
 			defer s.recoverAsError("panic in an exchange function", &err)
 			m := &Message{Destination: t.Destination, Headers: map[string]string{}, Body: slices.Clone(body)}
 			maps.Copy(m.Headers, headers)
-			return exchange.ParseDynamicTargets(s.env.Router, s.cfg.Exchanges[e.Name](m))
+			return e.ParseDynamicTargets(s.env.Router, s.cfg.Exchanges[e.Name](m))
 		},
 	}
-	err = resolver.Add(exchange.Target{Destination: destination, Route: route})
+	err = resolver.Add(exchange.Target{Destination: route.Host().Trim(destination), Route: route})
 	return resolver.Targets, err
 }
 
@@ -110,7 +113,7 @@ func (s *Server) newUserMessages(
 			topicSubject = route.Subject
 		}
 		if route.Pattern != router.User {
-			route, err = s.env.Router.Parse("/user/"+strings.TrimPrefix(strings.Trim(t.Destination, " "), "/"), router.Send)
+			route, err = s.env.Router.ForHost(route.Host()).Parse("/user/"+strings.TrimPrefix(strings.Trim(t.Destination, " "), "/"), router.Send)
 			if err != nil {
 				return nil, err
 			}

@@ -31,7 +31,8 @@ func (s *Server) initAuthorization() error {
 		return err
 	}
 	s.env.Authorizer, err = authz.New(authz.Config{
-		Model: model, SharedDeadLetterQueues: resolve.SharedDeadLetterQueues(&s.cfg.Queues), OnLoadAttempt: s.onPolicyChange, Logger: s.log,
+		Model: model, SharedDeadLetterQueues: resolve.SharedDeadLetterQueues(&s.cfg.Queues, s.env.Router.Hosts()),
+		OnLoadAttempt: s.onPolicyChange, Logger: s.log,
 	})
 	if err != nil {
 		return fmt.Errorf("authz.model: %w", err)

@@ -122,7 +122,7 @@ func (s *Server) newSessionEnv() (*session.Env, error) {
 	if err != nil {
 		return nil, err
 	}
-	declaredQueues, err := resolve.DeclaredQueues(r, append(resolve.DeadLetterQueues(&cfg.Queues), cfg.Queues.Declare...))
+	declaredQueues, err := resolve.DeclaredQueues(r, append(resolve.DeadLetterQueues(&cfg.Queues, r.Hosts()), cfg.Queues.Declare...))
 	if err != nil {
 		return nil, err
 	}

@@ -31,6 +31,9 @@ func (s *Session) ID() string { return s.conn.ID() }
 // outside the session's hooks, such as a [Handler], must not read or write it.
 func (s *Session) User() User { return User(s.conn.User()) }
 
+// Host returns the name of the session's virtual host, or "" for the default host.
+func (s *Session) Host() string { return s.conn.Host().Name() }
+
 // Remote returns the client's network address.
 func (s *Session) Remote() net.Addr { return s.conn.RemoteAddr() }
 
@@ -62,7 +65,7 @@ func (h Hooks) toSessionHooks(checker *exchange.OverlapChecker) (sessionHooks se
 	if h.Allow != nil {
 		sessionHooks.Allow = func(ctx context.Context, c *session.Conn, action authz.Action, route router.Route, headers map[string]string) error {
 			return h.Allow(ctx, sessionOf(c), Access{
-				Action: Action(action.String()), Pattern: route.Pattern.String(), Channel: route.Channel,
+				Action: Action(action.String()), Pattern: route.Pattern.String(), Host: route.Host().Name(), Channel: route.Channel,
 				Destination: route.CanonicalDestination(), Headers: headers, route: route, checker: checker,
 			})
 		}

@@ -7,6 +7,7 @@ import (
 
 	"github.com/natstomp/natstomp/bridge/broker"
 	"github.com/natstomp/natstomp/connector"
+	"github.com/natstomp/natstomp/connector/config"
 )
 
 // invalidCase is a change to the default configuration, with the exact list of field paths that Validate must report.
@@ -208,6 +209,22 @@ func invalidDestinationCases() []invalidCase {
 		{"stored topics", func(c *connector.Config) {
 			c.Destinations.StoredTopics = []string{"/topic/a/>", "/topic/>/a", "/queue/a", "", "/topic/a/>", "/topic/>"}
 		}, wantErrorPaths("destinations.stored_topics[1]", "destinations.stored_topics[2]", "destinations.stored_topics[3]", "destinations.stored_topics[4]", "destinations.stored_topics[5]")},
+		{"hosts", func(c *connector.Config) {
+			c.Destinations.Hosts = []string{"shop", "/", "/shop", "@hr", strings.Repeat("a", 65), "a\n", "any text/v1.0"}
+		}, wantErrorPaths("destinations.hosts[1]", "destinations.hosts[2]", "destinations.hosts[3]", "destinations.hosts[4]", "destinations.hosts[5]")},
+		{"names in unknown hosts", func(c *connector.Config) {
+			c.Destinations.Hosts = []string{"shop"}
+			c.Destinations.StoredTopics = []string{"/topic/@shop/a", "/topic/@shpo/a", "/topic/@shop/>"}
+			c.Queues.Declare, c.Queues.Sessions = []string{"@shop.a", "@hr.a", "@shop"}, []string{"@shop.a*", "@*.a"}
+			c.Queues.DeadLetterQueue = "@shop.dead"
+		}, wantErrorPaths("destinations.stored_topics[1]", "destinations.stored_topics[2]", "queues.declare[1]", "queues.declare[2]",
+			"queues.sessions[1]", "queues.dead_letter_queue")},
+		{"exchange that leaves its host", func(c *connector.Config) {
+			c.Destinations.Hosts = []string{"shop", "hr"}
+			bindings := []config.ExchangeBinding{{Key: "k", To: []string{"/queue/a", "/queue/@shop.b", "/queue/@hr.a"}}}
+			c.Destinations.Exchanges = []config.Exchange{{Name: "@shop.x", Bindings: bindings}, {Name: "x", Bindings: bindings}}
+		}, wantErrorPaths("destinations.exchanges[0].bindings[0].to[2]", "destinations.exchanges[1].bindings[0].to[1]",
+			"destinations.exchanges[1].bindings[0].to[2]")},
 		{"durable topics", func(c *connector.Config) {
 			c.Destinations.DurableTopics = []string{"/topic/>", "/queue/a"}
 		}, wantErrorPaths("destinations.durable_topics[1]")},

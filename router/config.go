@@ -29,10 +29,10 @@ func prefixSettings(s config.Subjects) [5]subjectPrefixSetting {
 	}
 }
 
-// validate returns all errors in c, joined, except those in its bindings.
+// validate returns all errors in c, joined, except those in its hosts and bindings.
 //
-// A subject prefix ends with a dot, and must not start with another prefix, "stomp.user.", "stomp.session.", "$" or
-// "_". Only the topic prefix may be empty; see [Router.IsReserved].
+// A subject prefix ends with a dot, and must not start with another prefix, "stomp.user.", "stomp.session.", "$",
+// "_" or "@". Only the topic prefix may be empty; see [Router.IsReserved].
 func validate(c config.Destinations) error {
 	var errs []error
 	for _, s := range [...]struct{ key, value string }{
@@ -88,8 +88,8 @@ func checkPrefix(s subjectPrefixSetting) error {
 	if err := checkSubjectCharacters(s.prefix); err != nil {
 		return fmt.Errorf("%s: %q is invalid because %w", s.key, s.prefix, err)
 	}
-	if s.prefix[0] == '$' || s.prefix[0] == '_' {
-		return fmt.Errorf(`%s: %q must not start with "$" or "_", which are reserved for NATS and natstomp`, s.key, s.prefix)
+	if s.prefix[0] == '$' || s.prefix[0] == '_' || s.prefix[0] == '@' {
+		return fmt.Errorf(`%s: %q must not start with "$", "_" or "@", which are reserved for NATS and natstomp`, s.key, s.prefix)
 	}
 	if strings.ContainsAny(s.prefix, "*>/") {
 		return fmt.Errorf(`%s: %q must not contain "*", ">" or "/"`, s.key, s.prefix)

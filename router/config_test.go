@@ -34,7 +34,7 @@ func TestConfigErrors(t *testing.T) {
 	const (
 		queueErrorPrefix        = "destinations.subjects.queue: "
 		topicErrorPrefix        = "destinations.subjects.topic: "
-		reservedPrefixErrorText = ` must not start with "$" or "_", which are reserved for NATS and natstomp`
+		reservedPrefixErrorText = ` must not start with "$", "_" or "@", which are reserved for NATS and natstomp`
 	)
 	withQueuePrefix := func(prefix string) func(*config.Destinations) {
 		return func(c *config.Destinations) { c.Subjects.Queue = prefix }

@@ -10,7 +10,22 @@ const deadLetterToken = "dlq"
 
 // IsDeadLetterChannel reports whether channel names a destination's own dead-letter queue, such as dlq.orders. It is
 // false for a queue with another name that is only configured to receive dead letters.
-func IsDeadLetterChannel(channel string) bool { return strings.HasPrefix(channel, DeadLetterPrefix) }
+func IsDeadLetterChannel(channel string) bool {
+	return strings.HasPrefix(LocalName(channel), DeadLetterPrefix)
+}
+
+// DeadLetterChannel returns the channel of a destination's own dead-letter queue: dlq.orders for orders, and
+// @shop.dlq.orders for @shop.orders.
+func DeadLetterChannel(source string) string {
+	host, name := CutHost(source)
+	return host.Channel(DeadLetterPrefix + name)
+}
+
+// DeadLetterSource is the inverse of DeadLetterChannel.
+func DeadLetterSource(channel string) string {
+	host, name := CutHost(channel)
+	return host.Channel(strings.TrimPrefix(name, DeadLetterPrefix))
+}
 
 // IsDeadLetterQueue reports whether r is a queue whose channel satisfies IsDeadLetterChannel.
 func (r Route) IsDeadLetterQueue() bool { return isDeadLetterQueue(r.Pattern, r.Channel) }
@@ -46,7 +61,8 @@ func (r *Router) DeadLetterQueue(source Route, subject string) (queue Route, ori
 			return Route{}, "", false
 		}
 	}
-	name := strings.TrimRight(strings.ToValidUTF8(channel[:min(len(channel), maxDestinationLength)], ""), ". ")
+	host, name := CutHost(channel)
+	name = strings.TrimRight(strings.ToValidUTF8(name[:min(len(name), maxDestinationLength)], ""), ". ")
 	tokens := strings.Split(invalidCharacterReplacer.Replace(name), ".")
 	tokens = tokens[:min(len(tokens), maxChannelTokens)]
 	for i, token := range tokens {
@@ -54,7 +70,7 @@ func (r *Router) DeadLetterQueue(source Route, subject string) (queue Route, ori
 			tokens[i] = "_"
 		}
 	}
-	queue, err := r.ParseQueueName(DeadLetterPrefix + strings.Join(tokens, "."))
+	queue, err := r.ParseQueueName(host.Channel(DeadLetterPrefix + strings.Join(tokens, ".")))
 	return queue, source.Prefix() + strings.ReplaceAll(channel, ".", "/"), err == nil
 }
 

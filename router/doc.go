@@ -9,7 +9,8 @@
 //	/queue/a/b                             ->  Queues, channel a.b, subject stomp.queue.a.b
 //	/reply/r1                              ->  Reply, name r1, no subject
 //
-// A [Binding] changes the subject of a Route, but not its pattern or channel.
+// A [Binding] changes the subject of a Route, but not its pattern or channel. In a virtual host, the channel starts
+// with the token of that [Host].
 //
 // docs/reference/destinations.md describes the grammar for users. Every Router has three properties, which the tests
 // check:

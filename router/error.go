@@ -70,6 +70,10 @@ var (
 	errVirtualConsumerWildcard   = refusal(compat.VirtualConsumerWildcard)
 	errWildcardInSend            = errors.New("wildcards are allowed only in SUBSCRIBE, not in SEND")
 
+	errReservedForHosts = errors.New(`names that start with "@" are reserved for virtual hosts`)
+	errInvalidHost      = errors.New(`a virtual host must have the form @shop.<name>, without wildcards in "shop"`)
+	errOtherHost        = errors.New("it belongs to another virtual host")
+
 	errNoPrefix                 = errors.New("it has no prefix such as /queue/ or /topic/ (see destinations.bare_names)")
 	errCompositeDestination     = errors.New("a comma-separated list is allowed only as the destination of a SEND or SUBSCRIBE")
 	errDestinationOptions       = refusal(compat.OtherOptions)

@@ -12,6 +12,13 @@ const (
 
 // parseExchange parses the part of a destination that follows "/exchange/". The routing key may be missing.
 func (r *Router) parseExchange(route *Route, path string, use Use) (err error) {
+	host, path, err := r.selectHost(path)
+	if err != nil {
+		return err
+	}
+	if host != r.host {
+		r = r.ForHost(host)
+	}
 	name, key, _ := strings.Cut(path, "/")
 	if key == "" {
 		key = EmptyToken
@@ -48,11 +55,11 @@ func (r *Router) parseRoutingKey(name, key string, use Use) (Route, error) {
 	if use != Send {
 		key, keyFilter = splitKeyPattern(key)
 	}
-	channel, hasWildcard, err := normalizeChannel(exchangeSubjectPrefix+escapeToken(name)+".", Events, key, use)
-	switch {
+	channel, hasWildcard, err := normalizeChannel(string(r.host), exchangeSubjectPrefix+escapeToken(name)+".", Events, key, use)
+	switch local := LocalName(channel); {
 	case err != nil:
 		return Route{}, err
-	case len(channel) > maxDestinationLength || strings.Count(channel, ".") >= maxChannelTokens:
+	case len(local) > maxDestinationLength || strings.Count(local, ".") >= maxChannelTokens:
 		return Route{}, errRoutingKeyTooLong
 	}
 	return r.exchangeRoute(channel, keyFilter, hasWildcard), nil
@@ -67,7 +74,7 @@ func trimSlashBeforeEmptyKey(path string) string {
 }
 
 // exchangeRoute returns the route for the channel of an exchange. That channel is also the NATS subject, apart from the
-// escaping of spaces, so it starts with exchangeSubjectPrefix.
+// escaping of spaces, so exchangeSubjectPrefix follows its host.
 func (r *Router) exchangeRoute(channel, keyFilter string, hasWildcard bool) Route {
 	route := Route{Pattern: Events, Channel: channel, Subject: escapeSpaces(channel), Filter: keyFilter, Wildcard: hasWildcard}
 	r.applyBinding(&route)
@@ -121,16 +128,17 @@ func MatchesKey(pattern, key string) bool {
 	return patternPos == len(patternTokens)
 }
 
-// ExchangeOf returns the exchange name and routing key of route. The key may be empty. It returns false if route is not
-// an exchange route.
+// ExchangeOf returns the exchange name and routing key of route. The name starts with the [Host], as it does in
+// destinations.exchanges. The key may be empty. ExchangeOf returns false if route is not an exchange route.
 func ExchangeOf(route Route) (name, key string, ok bool) {
-	rest, ok := strings.CutPrefix(route.Channel, exchangeSubjectPrefix)
+	host, channel := CutHost(route.Channel)
+	rest, ok := strings.CutPrefix(channel, exchangeSubjectPrefix)
 	if !ok || route.Pattern != Events {
 		return "", "", false
 	}
 	token, key, _ := strings.Cut(rest, ".")
 	name, ok = unescapeToken(token)
-	return name, RestoreEmptyTokens(key), ok
+	return host.Channel(name), RestoreEmptyTokens(key), ok
 }
 
 // exchangeDestination returns the destination header for a message that a subscription to an exchange received on
@@ -158,4 +166,6 @@ func SubjectMatchesKey(pattern, subject string) bool {
 }
 
 // IsExchangeSubject reports whether subject carries the messages of an exchange.
-func IsExchangeSubject(subject string) bool { return strings.HasPrefix(subject, exchangeSubjectPrefix) }
+func IsExchangeSubject(subject string) bool {
+	return strings.HasPrefix(LocalName(subject), exchangeSubjectPrefix)
+}

@@ -38,7 +38,7 @@ func (r *Router) ParseQueueName(name string) (route Route, err error) {
 // parse implements Parse. It fills in route through a pointer for speed. Copying a Route out of each helper function
 // would take a fifth of the parsing time.
 func (r *Router) parse(route *Route, destination string, use Use, maxLength int) error {
-	if len(destination) > maxLength && CountedLength(destination) > maxDestinationLength {
+	if len(destination) > maxLength && r.isTooLong(destination, maxLength) {
 		return fmt.Errorf("it is %d bytes long, but the limit is %d", len(destination), maxLength)
 	}
 	if err := checkCharacters(destination); err != nil {
@@ -71,6 +71,16 @@ func (r *Router) parse(route *Route, destination string, use Use, maxLength int)
 		return err
 	}
 	return r.parseChannel(route, pattern, path, use)
+}
+
+// isTooLong reports whether destination exceeds maxLength. A host and the prefix of a dead-letter queue do not count.
+func (r *Router) isTooLong(destination string, maxLength int) bool {
+	if prefix, path, hasHost := strings.Cut(destination, "/@"); hasHost && !r.isConfined {
+		if _, name, ok := cutToken(path); ok && len(path)-len(name) <= 3*maxHostNameLength+1 {
+			destination = prefix + "/" + name
+		}
+	}
+	return len(destination) > maxLength && CountedLength(destination) > maxDestinationLength
 }
 
 // checkUnsupported rejects destination syntax that only other brokers support. Without this check, such a destination
@@ -135,8 +145,14 @@ func (r *Router) UsesDefaultPattern(destination string) bool {
 }
 
 // parseChannel fills in route for the channel in path, whose tokens are separated by slashes or dots.
-func (r *Router) parseChannel(route *Route, pattern Pattern, path string, use Use) error {
-	subject, hasWildcard, err := normalizeChannel(r.subjectPrefixes[pattern], pattern, path, use)
+func (r *Router) parseChannel(route *Route, pattern Pattern, path string, use Use) (err error) {
+	var host Host
+	if !pattern.IsPrivate() {
+		if host, path, err = r.selectHost(path); err != nil {
+			return err
+		}
+	}
+	subject, hasWildcard, err := normalizeChannel(r.subjectPrefixes[pattern], string(host), pattern, path, use)
 	if err != nil {
 		return err
 	}
@@ -155,22 +171,23 @@ func (r Route) checkQueueWildcard() error {
 	switch topic := r.VirtualTopicChannel(); {
 	case r.IsDeadLetterQueue():
 		return errDeadLetterWildcard
-	case topic != "" && strings.Contains(strings.TrimSuffix(r.Channel, topic), "*"):
+	case topic != "" && strings.Contains(strings.TrimSuffix(r.Channel, LocalName(topic)), "*"):
 		return errVirtualConsumerWildcard
 	}
 	return nil
 }
 
-// normalizeChannel validates the tokens of path, joins them with dots and prepends prefix. It encodes empty tokens and
-// converts wildcards to NATS syntax. hasWildcard reports whether path has any wildcards.
-func normalizeChannel(prefix string, pattern Pattern, path string, use Use) (prefixedChannel string, hasWildcard bool, err error) {
+// normalizeChannel validates the tokens of path, joins them with dots and prepends both prefixes. It encodes empty
+// tokens and converts wildcards to NATS syntax. hasWildcard reports whether path has any wildcards.
+func normalizeChannel(outerPrefix, innerPrefix string, pattern Pattern, path string, use Use) (prefixedChannel string, hasWildcard bool, err error) {
 	var stackBuf [stackBufferSize]byte
 	// The prefix and the channel are built as one string, so that Route.Subject and Route.Channel share one allocation.
-	b := append(stackBuf[:0], prefix...)
+	b := append(append(stackBuf[:0], outerPrefix...), innerPrefix...)
+	prefixLength := len(b)
 	hasWildcardChar := strings.IndexByte(path, '*') >= 0 || strings.IndexByte(path, '>') >= 0
 	wholePath := path
 	for n, hasMoreTokens := 1, true; hasMoreTokens; n++ {
-		if n > maxChannelTokens && (n > maxChannelTokens+1 || !isDeadLetterQueue(pattern, string(b[len(prefix):]))) {
+		if n > maxChannelTokens && (n > maxChannelTokens+1 || !isDeadLetterQueue(pattern, string(b[prefixLength:]))) {
 			return "", false, errTooManyTokens
 		}
 		var token string
@@ -198,7 +215,7 @@ func normalizeChannel(prefix string, pattern Pattern, path string, use Use) (pre
 		}
 	}
 	// Only the encoding of empty tokens can make a channel longer than its destination.
-	if channel := b[len(prefix):]; len(channel) > maxDestinationLength &&
+	if channel := b[prefixLength:]; len(channel) > maxDestinationLength &&
 		(len(channel) > len(DeadLetterPrefix)+maxDestinationLength || !isDeadLetterQueue(pattern, string(channel))) {
 		return "", false, errChannelTooLong
 	}
@@ -221,10 +238,10 @@ func (r *Router) fillRoute(route *Route, pattern Pattern, subject string, hasWil
 		if err := r.checkReserved(subject); err != nil {
 			return err
 		}
-		if prefix != "" && strings.HasPrefix(route.Channel, exchangeSubjectPrefix) {
+		if prefix != "" && IsExchangeSubject(route.Channel) {
 			return errExchangeChannel
 		}
-		route.LeadingWildcard = subject[0] == '*' || subject[0] == '>'
+		route.LeadingWildcard = startsWithWildcard(LocalName(subject))
 	}
 	r.applyBinding(route)
 	if len(route.Subject) > maxSubjectLength && !isDeadLetterQueue(pattern, route.Channel) {
@@ -239,11 +256,11 @@ func (r *Router) fillRoute(route *Route, pattern Pattern, subject string, hasWil
 // ParentRoute returns false if route does not end in ">" or has no valid parent. For example, ">" alone has no parent.
 func (r *Router) ParentRoute(route Route) (Route, bool) {
 	channel, ok := strings.CutSuffix(route.Channel, ".>")
-	if !ok {
+	if !ok || LocalName(route.Channel) == ">" {
 		return Route{}, false
 	}
 	wildcard := strings.Contains("."+channel+".", ".*.")
-	if rest, isExchange := strings.CutPrefix(channel, exchangeSubjectPrefix); isExchange && route.Pattern == Events {
+	if rest, isExchange := strings.CutPrefix(LocalName(channel), exchangeSubjectPrefix); isExchange && route.Pattern == Events {
 		// For an exchange, the parent must still have a routing key after the exchange name. A route with a Filter has
 		// no parent, because its key pattern does not end at the wildcard.
 		return r.exchangeRoute(channel, "", wildcard), route.Filter == "" && strings.Contains(rest, ".")

@@ -67,13 +67,14 @@ const (
 // can be compared with ==.
 type Route struct {
 	Pattern Pattern
-	// Channel is the destination's name without its prefix. Its tokens are separated by dots and may be wildcards. For
-	// Reply, TempQueue and TempTopic it is the name of the private destination.
+	// Channel is the destination's name without its prefix. Its tokens are separated by dots and may be wildcards. In a
+	// virtual host it starts with the [Host]. For Reply, TempQueue and TempTopic it is the name of the private
+	// destination.
 	Channel  string
 	Subject  string // Subject is the NATS subject; empty for Reply, TempQueue, TempTopic and User.
 	Wildcard bool   // Wildcard reports whether the channel has a "*" or ">" token. It is false for Send.
-	// LeadingWildcard reports whether Subject starts with a wildcard. Such a subject also matches internal NATS
-	// subjects, which a subscriber must not see; see [Router.IsReserved].
+	// LeadingWildcard reports whether Subject starts with a wildcard, apart from its host. Such a subject also matches
+	// internal subjects, which a subscriber must not see; see [Router.IsReserved].
 	LeadingWildcard bool
 	// IsSessionQueue reports whether the route is a session queue. Parse never sets it; see [Router.SessionQueue].
 	IsSessionQueue bool
@@ -135,6 +136,11 @@ type Router struct {
 	// defaultPattern is the pattern for destinations with an unknown prefix, or 0 to reject them.
 	defaultPattern Pattern
 	bindings       []parsedBinding
+	hosts          []Host // See Hosts.
+
+	// If isConfined is set, all destinations belong to host. See ForHost.
+	host       Host
+	isConfined bool
 }
 
 // New returns a Router for c. If c is invalid, it returns all errors joined. Each error starts with the path of the
@@ -143,7 +149,14 @@ func New(c config.Destinations) (*Router, error) {
 	if err := validate(c); err != nil {
 		return nil, err
 	}
-	r := &Router{bareNamePattern: patternBySettingValue[c.BareNames], defaultPattern: patternBySettingValue[c.DefaultPattern], reservedFirstTokens: []string{firstToken(UserSubjectPrefix)}}
+	hosts, err := parseHosts(c.Hosts)
+	if err != nil {
+		return nil, err
+	}
+	r := &Router{
+		bareNamePattern: patternBySettingValue[c.BareNames], defaultPattern: patternBySettingValue[c.DefaultPattern],
+		reservedFirstTokens: []string{firstToken(UserSubjectPrefix)}, hosts: hosts,
+	}
 	for _, s := range prefixSettings(c.Subjects) {
 		r.subjectPrefixes[s.pattern] = s.prefix
 		if token := firstToken(s.prefix); s.pattern != Events && !slices.Contains(r.reservedFirstTokens, token) {

@@ -7,7 +7,7 @@ import (
 )
 
 // IsReserved reports whether subject is off limits to topics, because NATS, natstomp or another kind of destination
-// uses it. Two groups of subjects are reserved:
+// uses it. Two groups of subjects are reserved, also after the token of a host:
 //   - Subjects that start with "$" or "_".
 //   - Subjects with the same first token as the subject prefix of another kind of destination ("stomp" by default).
 //
@@ -17,6 +17,7 @@ func (r *Router) IsReserved(subject string) bool {
 	if topicPrefix := r.subjectPrefixes[Events]; topicPrefix != "" && strings.HasPrefix(subject, topicPrefix) {
 		return false
 	}
+	subject = LocalName(subject)
 	return subject != "" && (subject[0] == '$' || subject[0] == '_') || slices.Contains(r.reservedFirstTokens, firstToken(subject))
 }
 
@@ -25,7 +26,7 @@ func (r *Router) checkReserved(subject string) error {
 	if !r.IsReserved(subject) {
 		return nil
 	}
-	first := firstToken(subject)
+	first := firstToken(LocalName(subject))
 	if first[0] == '$' || first[0] == '_' {
 		return fmt.Errorf(`topic names that start with %s are reserved (see destinations.subjects)`, quote(first[:1]))
 	}
@@ -41,9 +42,11 @@ func (r *Router) Channel(p Pattern, subject string) (string, bool) {
 
 // DeliveryDestination returns the destination header for a message that a wildcard subscription to route received on
 // subject. The result is the route's destination prefix, such as "/topic/", followed by the tokens of the channel. The
-// tokens are joined with dots if useDots is true or a token is empty, and with slashes otherwise.
+// tokens are joined with dots if useDots is true or a token is empty, and with slashes otherwise. The result names the
+// host; see [Host.Trim].
 //
 // DeliveryDestination returns false in these cases:
+//   - The message belongs to another host than route.
 //   - The route is private, or subject does not start with the subject prefix of its pattern or binding.
 //   - The channel has forbidden characters or more than 512 bytes. Only a NATS client can publish to such a subject.
 //   - A token contains a slash, so that the destination would name a different channel.
@@ -53,19 +56,19 @@ func (r *Router) Channel(p Pattern, subject string) (string, bool) {
 func (r *Router) DeliveryDestination(route Route, subject string, useDots bool) (string, bool) {
 	if route.Pattern == User {
 		_, channel, ok := ParseUserSubject(subject)
-		if !ok {
+		if !ok || HostOf(channel) != route.Host() {
 			return "", false
 		}
 		return formatDestination(User, channel, useDots)
 	}
-	if strings.HasPrefix(route.Channel, exchangeSubjectPrefix) {
+	if IsExchangeSubject(route.Channel) {
 		return exchangeDestination(route, subject)
 	}
 	if route.Pattern < Events || route.Pattern > Queries {
 		return "", false
 	}
 	channel, ok := r.deliveryChannel(route, subject)
-	if !ok {
+	if !ok || HostOf(channel) != route.Host() {
 		return "", false
 	}
 	return formatDestination(route.Pattern, channel, useDots)
@@ -75,7 +78,7 @@ func (r *Router) DeliveryDestination(route Route, subject string, useDots bool) 
 func (r *Router) deliveryChannel(route Route, subject string) (string, bool) {
 	if topic, isVirtual := r.VirtualTopic(route); isVirtual {
 		channel, ok := r.deliveryChannel(topic, subject)
-		return strings.TrimSuffix(route.Channel, topic.Channel) + channel, ok
+		return strings.TrimSuffix(route.Channel, LocalName(topic.Channel)) + LocalName(channel), ok
 	}
 	if route.Binding == nil {
 		if _, _, isExchange := ExchangeOf(route); isExchange {
@@ -93,7 +96,7 @@ func (r *Router) deliveryChannel(route Route, subject string) (string, bool) {
 
 // formatDestination returns the destination for a channel, or false if the channel cannot be written as one.
 func formatDestination(p Pattern, channel string, useDots bool) (string, bool) {
-	maxLength := maxDestinationLength
+	maxLength := len(HostOf(channel)) + maxDestinationLength
 	if isDeadLetterQueue(p, channel) {
 		maxLength += len(DeadLetterPrefix)
 	}

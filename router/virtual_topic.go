@@ -15,7 +15,9 @@ func (r Route) isVirtualQueue() bool { return r.VirtualTopicChannel() != "" }
 
 // MayMatchVirtualQueue reports whether a queue's route, which may have wildcards, can name a consumer queue of a
 // virtual topic.
-func (r Route) MayMatchVirtualQueue() bool { return Overlap(r.Channel, virtualQueuePrefix+">") }
+func (r Route) MayMatchVirtualQueue() bool {
+	return Overlap(LocalName(r.Channel), virtualQueuePrefix+">")
+}
 
 // IsQueueWildcard reports whether the route stands for all queues that it matches. It is false for the consumer queue
 // of a virtual topic, where a wildcard names a single queue that receives the messages of several topics.
@@ -29,7 +31,8 @@ func (r Route) VirtualTopicChannel() string {
 	if r.Pattern != Queues || r.Binding != nil {
 		return ""
 	}
-	rest, ok := strings.CutPrefix(r.Channel, virtualQueuePrefix)
+	host, name := CutHost(r.Channel)
+	rest, ok := strings.CutPrefix(name, virtualQueuePrefix)
 	if !ok {
 		return ""
 	}
@@ -37,12 +40,13 @@ func (r Route) VirtualTopicChannel() string {
 	if nameLength < 0 {
 		return ""
 	}
-	return rest[nameLength+1:]
+	return host.Channel(rest[nameLength+1:])
 }
 
-// VirtualTopicOfSubject returns the channel of the virtual topic that has the given subject, or "" if there is none.
+// VirtualTopicOfSubject returns the name of the virtual topic that has the given subject, without its host, or "" if
+// there is none.
 func VirtualTopicOfSubject(subject string) string {
-	_, name, isVirtual := strings.Cut(subject, virtualTopicPrefix)
+	_, name, isVirtual := strings.Cut(LocalName(subject), virtualTopicPrefix)
 	if !isVirtual {
 		return ""
 	}

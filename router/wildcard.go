@@ -29,10 +29,11 @@ func Covers(pattern, narrower string) bool {
 	}
 }
 
-// CoversWithParent is like Covers, but the pattern "a.>" also matches "a", as it does in a STOMP subscription.
+// CoversWithParent is like Covers, with the rules of a STOMP subscription: the pattern "a.>" also matches "a", and a
+// wildcard never matches the channels of another host.
 func CoversWithParent(pattern, channel string) bool {
 	parent, hasParent := strings.CutSuffix(pattern, ".>")
-	return Covers(pattern, channel) || hasParent && Covers(parent, channel)
+	return HostOf(pattern) == HostOf(channel) && (Covers(pattern, channel) || hasParent && Covers(parent, channel))
 }
 
 // Overlap reports whether at least one subject matches both patterns.

@@ -102,11 +102,14 @@ var foreignDeadLetterHeaders = [...]string{
 }
 
 // appendDeadLetterHeaders appends the STOMP headers that say where a dead letter came from, and why.
-func appendDeadLetterHeaders(dst []byte, v frame.Version, h nats.Header) []byte {
-	reason := h.Get(deadLetterReasonHeader)
+func appendDeadLetterHeaders(dst []byte, opts *DeliveryOptions, h nats.Header) []byte {
+	v, reason, last, origin := opts.Version, h.Get(deadLetterReasonHeader), DeadLetterSource(h), router.ParseOrigin(firstSource(h))
+	if !opts.ShowHost {
+		last, origin.Channel = router.ParseOrigin(last).Host().Trim(last), router.LocalName(origin.Channel)
+	}
 	dst = frame.AppendHeader(dst, v, "x-dead-letter-reason", reason)
-	dst = frame.AppendHeader(dst, v, "x-dead-letter-from", DeadLetterSource(h))
-	origin, rabbitReason := router.ParseOrigin(firstSource(h)), "delivery_limit"
+	dst = frame.AppendHeader(dst, v, "x-dead-letter-from", last)
+	rabbitReason := "delivery_limit"
 	switch firstReason(h) {
 	case "requeue":
 		rabbitReason = "rejected"

@@ -36,6 +36,9 @@ type DeliveryOptions struct {
 	Account *share.Account
 	// UseDotSeparator separates the tokens of a derived destination with dots instead of slashes.
 	UseDotSeparator bool
+	// ShowHost keeps the virtual host in the destinations that headers name. It is for operators and the host
+	// application.
+	ShowHost bool
 	// ShowStorageTime replaces the sender's timestamp header of a stored message with the time of storage.
 	ShowStorageTime bool
 	// ShowPastDeadline makes a browser deliver the expired messages that have yet to be dead-lettered.
@@ -50,14 +53,14 @@ type DeliveryOptions struct {
 	Defaults *DefaultHeaders
 
 	// route is the subscription's route. It is set only if a message's destination must be derived from its subject, or
-	// if the subject must be checked against the route's filter.
+	// if the subject must be checked against the route's filter or host.
 	route router.Route
 }
 
 // ForRoute returns a copy of o for a subscription to route. DestinationFor needs the route to derive a message's
 // destination from its subject, and to apply the route's filter.
 func (o DeliveryOptions) ForRoute(route router.Route) DeliveryOptions {
-	if o.Destination == "" || route.Filter != "" {
+	if o.Destination == "" || route.Filter != "" || route.ReachesOtherHosts() {
 		o.route = route
 	}
 	return o
@@ -79,12 +82,15 @@ func (o DeliveryOptions) CutKeyPattern() (_ DeliveryOptions, keyPattern string) 
 }
 
 // DestinationFor returns the destination header for a message on subject. It returns false if the message must be
-// skipped, because the subject has no valid STOMP destination or does not match the route's filter.
+// skipped, because the subject has no valid STOMP destination or does not match the route's filter or host.
 func (o *DeliveryOptions) DestinationFor(r *router.Router, subject string) (string, bool) {
-	if o.Destination != "" && o.route.Filter == "" {
+	if o.Destination != "" && o.route.Filter == "" && !o.route.ReachesOtherHosts() {
 		return o.Destination, true
 	}
 	destination, ok := r.DeliveryDestination(o.route, subject, o.UseDotSeparator)
+	if !o.ShowHost {
+		destination = o.route.Host().Trim(destination)
+	}
 	return cmp.Or(o.Destination, destination), ok
 }
 

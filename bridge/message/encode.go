@@ -108,7 +108,7 @@ func AppendHeaders(dst []byte, opts *DeliveryOptions, destination string, m *nat
 		dst = meta.appendHeaders(dst)
 	}
 	if isDeadLetter {
-		dst = appendDeadLetterHeaders(dst, v, h)
+		dst = appendDeadLetterHeaders(dst, opts, h)
 	} else if virtualTopic != "" {
 		dst = frame.AppendHeader(dst, v, "original-destination", "/topic/"+virtualTopic)
 	}

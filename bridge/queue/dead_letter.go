@@ -22,7 +22,7 @@ import (
 // target that has no target itself. DeadLetterTarget does not block.
 func (m *Manager) DeadLetterTarget(source router.Route) (channel string, ok bool) {
 	if source.Pattern != router.Queues {
-		return m.cfg.DeadLetterQueue, true
+		return source.Host().Channel(m.cfg.DeadLetterQueue), true
 	}
 	var arguments Arguments
 	if q := m.table.get(source.Channel); q != nil {
@@ -40,7 +40,7 @@ func (m *Manager) DeadLetterTargetOf(source string, created Arguments) (channel 
 
 // chooseTarget is like DeadLetterTarget. ownTarget is the queue's Arguments.DeadLetterQueue in effect.
 func (m *Manager) chooseTarget(source string, settings *Settings, ownTarget string) (channel string, ok bool) {
-	shared := m.cfg.DeadLetterQueue
+	shared := router.HostOf(source).Channel(m.cfg.DeadLetterQueue)
 	channel = cmp.Or(ownTarget, shared)
 	if router.IsDeadLetterChannel(source) || source == shared || source == channel ||
 		settings.IsDeadLetterQueue && settings.DeadLetterQueue == "" {

@@ -26,7 +26,7 @@ var settingByPattern = map[router.Pattern]string{
 }
 
 // checkReachability reports the streams that hold messages whose subject belongs to no destination, which happens when
-// destinations.subjects is changed or queues.sessions is emptied.
+// destinations.subjects is changed, queues.sessions is emptied or a virtual host is removed.
 //
 // Reading the subjects of a stream's messages is expensive. A stream without such messages is therefore not searched
 // again, unless it still accepts the old subjects.
@@ -41,6 +41,11 @@ func (c *Checker) checkReachability(ctx context.Context, streams []*jetstream.St
 		role, ok := bridge.RoleOfStream(&info.Config)
 		if !ok || role.Pattern == router.Events && c.cfg.Destinations.Subjects.Topic == "" {
 			continue // Without a topic prefix, every stored subject is the name of a topic.
+		}
+		if info.State.Msgs > 0 && !c.cfg.Router.HasHostFor(role.Channel) {
+			unreachable[name] = fmt.Sprintf("no client can read the %d messages of queue %s, because its name starts with @ but not "+
+				"with a host in destinations.hosts; add the host, or run: natstomp queues move %[2]s TARGET", info.State.Msgs, role.Channel)
+			continue
 		}
 		isUnreachable := c.newUnreachableTest(role)
 		var count uint64

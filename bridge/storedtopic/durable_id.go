@@ -27,6 +27,8 @@ const (
 type DurableID struct {
 	// Identity is the user who can attach to the subscription.
 	Identity string
+	// Host is the virtual host in which the name applies.
+	Host router.Host
 	// ClientID separates the subscriptions of one user's applications. It may be empty.
 	ClientID string
 	// Name is the name that the client chose.
@@ -50,10 +52,10 @@ func (id DurableID) consumerPrefix() string {
 	switch {
 	case id.IsVirtualTopicQueue:
 		return VirtualQueueConsumer(id.Name)
-	case id.Naming == NamedBySubscriptionName && id.ClientID == "":
+	case id.Naming == NamedBySubscriptionName && id.ClientID == "" && id.Host == "":
 		return ConsumerPrefix + consumerNameHash(strconv.Itoa(len(id.Identity))+":"+id.Identity+id.Name)
 	}
-	return ConsumerPrefix + consumerNameHash(fmt.Sprintf("%q%q%q%q", id.Naming, id.Identity, id.ClientID, id.Name))
+	return ConsumerPrefix + consumerNameHash(fmt.Sprintf("%s%q%q%q%q", id.Host, id.Naming, id.Identity, id.ClientID, id.Name))
 }
 
 // consumerName returns the name of the JetStream consumer of a subscription to route.

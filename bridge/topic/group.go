@@ -27,13 +27,13 @@ func (h *Hub) joinQueueGroup(route router.Route, queueGroup string, deliveryOpts
 	t := &liveTopic{hub: h, subject: route.Subject, hasLeadingWildcard: route.LeadingWildcard, receivers: newFanout(h.cfg.Router)}
 	t.receivers.add(deliveryOpts, m)
 	// NATS treats all matching subscriptions with the same group name as one group, whatever their subjects are. A
-	// member on /topic/> also matches requests, exchanges and internal subjects, and drops their messages. The prefixes
-	// keep it out of the groups that are meant to receive those messages.
+	// member on /topic/> also matches requests, exchanges, other hosts and internal subjects, and drops their messages.
+	// The prefixes keep it out of the groups that are meant to receive those messages.
 	prefix := "natstomp.topic."
 	if h.cfg.Router.IsReserved(route.Subject) {
 		prefix = "natstomp.exchange."
 	}
-	sub := t.listen(prefix+queueGroup, onSubscribed)
+	sub := t.listen(route.Host().Channel(prefix+queueGroup), onSubscribed)
 	m.mu.Lock()
 	m.sub = sub
 	hasLeft := m.hasLeft

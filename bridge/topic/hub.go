@@ -213,7 +213,8 @@ func (t *liveTopic) dispatch(m *nats.Msg) {
 			t.hub.cfg.Logger.Error("panic while dispatching message", "panic", fmt.Sprint(p), "stack", string(debug.Stack()))
 		}
 	}()
-	if t.hasLeadingWildcard && t.hub.cfg.Router.IsReserved(m.Subject) || len(m.Header[message.RepublishedHeader]) > 0 {
+	isForeign := t.hasLeadingWildcard && (t.hub.cfg.Router.IsReserved(m.Subject) || router.HostOf(m.Subject) != router.HostOf(t.subject))
+	if isForeign || len(m.Header[message.RepublishedHeader]) > 0 {
 		return
 	}
 	t.arrivalCount.Add(1)

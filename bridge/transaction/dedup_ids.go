@@ -8,6 +8,7 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/natstomp/natstomp/bridge/stream"
+	"github.com/natstomp/natstomp/router"
 )
 
 const (
@@ -22,8 +23,11 @@ const (
 var ErrTooManyIDs = errors.New("too many transaction deduplication IDs are stored")
 
 // ClientDedupID returns the deduplication ID for a value that a client has chosen. The IDs of different identities
-// never collide.
-func ClientDedupID(identity string, value []byte) string {
+// or hosts never collide.
+func ClientDedupID(host router.Host, identity string, value []byte) string {
+	if host != "" {
+		identity += "\x00" + string(host) // No header of a CONNECT contains that byte.
+	}
 	identityHash, valueHash := sha256.Sum256([]byte(identity)), sha256.Sum256(value)
 	return hex.EncodeToString(identityHash[:12]) + "." + hex.EncodeToString(valueHash[:12])
 }

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"strings"
 
 	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
@@ -46,9 +45,9 @@ func (l *Log) RedriveSources(channel string) (sources []string, origin string, e
 		return nil, "", fmt.Errorf("opening the queue: %w", err)
 	}
 	target, hasTarget := l.cfg.Bridge.Queues.DeadLetterTargetOf(channel, arguments)
-	switch ownDLQ := router.DeadLetterPrefix + channel; {
+	switch ownDLQ := router.DeadLetterChannel(channel); {
 	case router.IsDeadLetterChannel(channel):
-		return []string{channel}, strings.TrimPrefix(channel, router.DeadLetterPrefix), nil
+		return []string{channel}, router.DeadLetterSource(channel), nil
 	case !hasTarget:
 		return []string{channel}, "", nil
 	case target == "" || target == ownDLQ:
@@ -61,7 +60,7 @@ func (l *Log) RedriveSources(channel string) (sources []string, origin string, e
 // deadLetterSource returns a moveSource for the queue named by channel. The source selects the dead letters that came
 // from the queue named by origin, or from any queue if origin is empty.
 func (l *Log) deadLetterSource(channel, origin string) *moveSource {
-	s := &moveSource{channel: channel, isShared: origin != "" && channel != router.DeadLetterPrefix+origin}
+	s := &moveSource{channel: channel, isShared: origin != "" && channel != router.DeadLetterChannel(origin)}
 	s.destinationOf = func(h nats.Header) (send bridge.Send, ok bool) {
 		if send.Route, ok = l.originOf(h); !ok || origin != "" && send.Route.Channel != origin {
 			return send, false

@@ -74,7 +74,7 @@ func (p Parser) ParseTargets(list []byte, userName string, check func(*router.Ro
 func (p Parser) CheckSubscribable(route *router.Route) error {
 	if name, _, ok := router.ExchangeOf(*route); ok && p.Exchanges[name] != nil && !p.Exchanges[name].AcceptsSubscribers() {
 		return clienterr.Newf("cannot subscribe to exchange %s because it only forwards messages; "+
-			"subscribe to one of its bound destinations", clienterr.Sanitize(name))
+			"subscribe to one of its bound destinations", clienterr.Sanitize(router.LocalName(name)))
 	}
 	return nil
 }

@@ -13,6 +13,7 @@ type Connection struct {
 	ClientID        string         `json:"client_id"`         // The value of the "session" header in the CONNECTED frame.
 	Username        string         `json:"username"`          // The value of the "login" header in the CONNECT frame.
 	ConnectClientID string         `json:"connect_client_id"` // The unverified "client-id" header of the CONNECT frame.
+	Host            string         `json:"host"`              // The name of the virtual host, or "" for the default host.
 	RemoteAddr      string         `json:"remote_addr"`
 	Version         string         `json:"version"`
 	Transport       string         `json:"transport"`

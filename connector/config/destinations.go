@@ -9,6 +9,10 @@ type Destinations struct {
 	// values are "queues", "events" (topics), "store" (stored topics) and "none" (reject the destination). Default
 	// events.
 	DefaultPattern string `yaml:"default_pattern"`
+	// Hosts are the names of the virtual hosts. Each has its own destinations, and the host header of CONNECT selects
+	// one. Any other value selects the default host, or is an error if headers.dialect is rabbitmq. Settings, policies
+	// and operators write the host in front of a name, as in /queue/@shop.orders. Default empty.
+	Hosts []string `yaml:"hosts"`
 	// Subjects are the NATS subject prefixes of the destination types.
 	Subjects Subjects `yaml:"subjects"`
 	// Bindings are the mappings from destinations to existing NATS subjects, streams and JetStream consumers. They are

@@ -10,28 +10,34 @@ import (
 
 // OverlapChecker returns a checker that knows the dead-letter queues in q.
 func OverlapChecker(r *router.Router, exchanges exchange.Set, q *config.Queues) *exchange.OverlapChecker {
-	return &exchange.OverlapChecker{Router: r, Exchanges: exchanges, DeadLetterSources: deadLetterSources(q)}
+	return &exchange.OverlapChecker{Router: r, Exchanges: exchanges, DeadLetterSources: deadLetterSources(q, r.Hosts())}
 }
 
 // deadLetterSources maps each dead-letter queue in q to the destinations that send their dead letters directly to it.
-func deadLetterSources(q *config.Queues) map[string][]router.Route {
+// Each of the hosts has its own dead-letter queues.
+func deadLetterSources(q *config.Queues, hosts []router.Host) map[string][]router.Route {
 	sources := make(map[string][]router.Route)
-	if q.DeadLetterQueue != "" {
-		sources[q.DeadLetterQueue] = exchange.DeadLetterSources(">")
-	}
-	for _, setting := range q.Settings {
-		if setting.DeadLetterQueue == "" {
-			continue
+	for _, host := range hosts {
+		if q.DeadLetterQueue != "" {
+			sources[host.Channel(q.DeadLetterQueue)] = exchange.DeadLetterSources(host.Channel(">"))
 		}
-		// Widen a token such as "jobs-*" to "*", because a wildcard in a channel must be a whole token.
-		tokens := strings.Split(setting.Queue, ".")
-		for i, token := range tokens {
-			if strings.Contains(token, "*") {
-				tokens[i] = "*"
+		for _, setting := range q.Settings {
+			if target := host.Channel(setting.DeadLetterQueue); target != "" && appliesInHost(setting.Queue, host) {
+				source := router.Route{Pattern: router.Queues, Channel: host.Channel(widenWildcards(router.LocalName(setting.Queue)))}
+				sources[target] = append(sources[target], source)
 			}
 		}
-		source := router.Route{Pattern: router.Queues, Channel: strings.Join(tokens, ".")}
-		sources[setting.DeadLetterQueue] = append(sources[setting.DeadLetterQueue], source)
 	}
 	return sources
+}
+
+// widenWildcards replaces a token such as "jobs-*" with "*", because a wildcard in a channel must be a whole token.
+func widenWildcards(pattern string) string {
+	tokens := strings.Split(pattern, ".")
+	for i, token := range tokens {
+		if strings.Contains(token, "*") {
+			tokens[i] = "*"
+		}
+	}
+	return strings.Join(tokens, ".")
 }

@@ -2,6 +2,7 @@ package resolve
 
 import (
 	"fmt"
+	"maps"
 	"os"
 	"slices"
 	"strings"
@@ -11,11 +12,13 @@ import (
 	"github.com/natstomp/natstomp/router"
 )
 
-// SharedDeadLetterQueues returns the value of authz.Config.SharedDeadLetterQueues for the dead-letter queues in q.
-func SharedDeadLetterQueues(q *config.Queues) map[string][]authz.Source {
-	direct, shared := deadLetterSources(q), map[string][]authz.Source{}
+// SharedDeadLetterQueues returns the value of authz.Config.SharedDeadLetterQueues for the dead-letter queues that q
+// configures in the given hosts.
+func SharedDeadLetterQueues(q *config.Queues, hosts []router.Host) map[string][]authz.Source {
+	direct, shared := deadLetterSources(q, hosts), map[string][]authz.Source{}
+	channels := slices.Sorted(maps.Keys(direct))
 	passesOn := func(channel string) bool {
-		return channel != q.DeadLetterQueue && QueueSettingFor(q, channel).DeadLetterQueue != ""
+		return router.LocalName(channel) != q.DeadLetterQueue && QueueSettingFor(q, channel).DeadLetterQueue != ""
 	}
 	for channel, routes := range direct {
 		routes, visited := slices.Clone(routes), map[string]bool{channel: true}
@@ -25,18 +28,19 @@ func SharedDeadLetterQueues(q *config.Queues) map[string][]authz.Source {
 			if route.Pattern != router.Queues {
 				continue
 			}
-			if strings.ContainsAny(route.Channel, "*>") && router.Overlap(route.Channel, "Consumer.*.*.>") { // It covers virtual topics.
-				routes = append(routes, router.Route{Pattern: router.Events, Channel: "VirtualTopic.>"})
+			host, name := router.CutHost(route.Channel)
+			if strings.ContainsAny(name, "*>") && router.Overlap(name, "Consumer.*.*.>") { // It covers virtual topics.
+				routes = append(routes, router.Route{Pattern: router.Events, Channel: host.Channel("VirtualTopic.>")})
 			}
-			for _, other := range DeadLetterQueues(q) {
-				if !visited[other] && passesOn(other) && router.Covers(route.Channel, other) {
+			for _, other := range channels {
+				if router.HostOf(other) == host && !visited[other] && passesOn(other) && router.Covers(route.Channel, other) {
 					routes, visited[other] = append(routes, direct[other]...), true
 				}
 			}
 		}
 	}
 	for channel := range direct {
-		if fallback := router.DeadLetterPrefix + channel; passesOn(channel) { // It is used while the next target is full.
+		if fallback := router.DeadLetterChannel(channel); passesOn(channel) { // It is used while the next target is full.
 			shared[fallback] = append(shared[fallback], shared[channel]...)
 		}
 	}

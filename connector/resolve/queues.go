@@ -3,6 +3,7 @@ package resolve
 import (
 	"cmp"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 
@@ -45,8 +46,11 @@ func findQueueSetting(q *config.Queues, channel string) config.QueueSetting {
 }
 
 // matchesQueuePattern reports whether a channel matches a queue pattern. In the pattern, "*" matches any part of one
-// token and a final ">" matches one or more tokens.
+// token and a final ">" matches one or more tokens. A pattern without a host applies in every host.
 func matchesQueuePattern(pattern, channel string) bool {
+	if router.HostOf(pattern) == "" {
+		channel = router.LocalName(channel)
+	}
 	for {
 		if pattern == ">" {
 			return true
@@ -98,21 +102,19 @@ func SessionQueueMatcher(q *config.Queues, declaredQueues map[string]bool) func(
 	if len(q.Sessions) == 0 {
 		return nil
 	}
-	deadLetterQueues := DeadLetterQueues(q)
 	return func(channel string) bool {
-		return matchesAnyQueuePattern(q.Sessions, channel) && !declaredQueues[channel] && !slices.Contains(deadLetterQueues, channel)
+		return matchesAnyQueuePattern(q.Sessions, channel) && !declaredQueues[channel] && !IsDeadLetterQueue(q, channel)
 	}
 }
 
 // BridgeQueueSettings returns the function with which the bridge looks up the settings of a queue. declaredQueues is
 // the result of DeclaredQueues, and isExternalNATS is true if an external NATS server is used.
 func BridgeQueueSettings(q *config.Queues, declaredQueues map[string]bool, isExternalNATS bool) func(channel string) queue.Settings {
-	deadLetterQueues := DeadLetterQueues(q)
 	return func(channel string) queue.Settings {
 		entry := findQueueSetting(q, channel)
 		setting := withQueueDefaults(q, entry)
 		result := queue.Settings{MaxBytes: int64(setting.MaxBytes), MaxAge: setting.MaxAge, IdleExpiry: setting.Expires, IsDeclared: declaredQueues[channel]}
-		result.DeadLetterQueue, result.IsDeadLetterQueue = setting.DeadLetterQueue, slices.Contains(deadLetterQueues, channel)
+		result.DeadLetterQueue, result.IsDeadLetterQueue = router.HostOf(channel).Channel(setting.DeadLetterQueue), IsDeadLetterQueue(q, channel)
 		result.MaxLength, result.MaxLengthBytes, result.Overflow = int64(setting.MaxLength), int64(setting.MaxLengthBytes), setting.Overflow
 		if setting.DeadLetterQueue != "" {
 			result.MaxAge, result.MessageTTL = 0, setting.MaxAge
@@ -145,17 +147,25 @@ func DeclaredQueues(r *router.Router, names []string) (map[string]bool, error) {
 	return declaredChannels, nil
 }
 
-// DeadLetterQueues returns the channels that the configuration names as dead-letter queues, possibly with duplicates.
-func DeadLetterQueues(q *config.Queues) (channels []string) {
-	if q.DeadLetterQueue != "" {
-		channels = append(channels, q.DeadLetterQueue)
-	}
+// DeadLetterQueues returns the sorted channels that the configuration names as dead-letter queues in the given hosts.
+func DeadLetterQueues(q *config.Queues, hosts []router.Host) []string {
+	return slices.Sorted(maps.Keys(deadLetterSources(q, hosts)))
+}
+
+// IsDeadLetterQueue reports whether the configuration names channel as a dead-letter queue.
+func IsDeadLetterQueue(q *config.Queues, channel string) bool {
+	host, name := router.CutHost(channel)
 	for i := range q.Settings {
-		if channel := q.Settings[i].DeadLetterQueue; channel != "" {
-			channels = append(channels, channel)
+		if entry := &q.Settings[i]; entry.DeadLetterQueue == name && appliesInHost(entry.Queue, host) {
+			return true
 		}
 	}
-	return channels
+	return name == q.DeadLetterQueue
+}
+
+// appliesInHost reports whether a queue pattern can match the queues of host.
+func appliesInHost(pattern string, host router.Host) bool {
+	return router.HostOf(pattern) == "" || router.HostOf(pattern) == host
 }
 
 // DeclaredQueueRoute returns the route of a queue that is listed in the setting queues.declare. It is like QueueRoute,

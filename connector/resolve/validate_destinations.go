@@ -1,6 +1,7 @@
 package resolve
 
 import (
+	"fmt"
 	"strconv"
 	"strings"
 
@@ -41,9 +42,18 @@ func (v *validator) checkDestinations(c ValidationInput) {
 	}
 }
 
+// parse parses a destination in a setting. Unlike an operator, a setting cannot name a host that is not configured.
+func (v *validator) parse(destination string, use router.Use) (router.Route, error) {
+	route, err := v.router.Parse(destination, use)
+	if !v.router.HasHostFor(route.Channel) {
+		return router.Route{}, fmt.Errorf("%q starts with @, but not with a virtual host in destinations.hosts", route.Channel)
+	}
+	return route, err
+}
+
 // checkTopic checks one entry of a list of topics. It returns the topic's route and whether the entry is valid.
 func (v *validator) checkTopic(path, pattern string) (router.Route, bool) {
-	route, err := v.router.Parse(pattern, router.Subscribe)
+	route, err := v.parse(pattern, router.Subscribe)
 	switch {
 	case err != nil:
 		v.addError(path, "", err.Error(), "example: /topic/news/>")
@@ -72,7 +82,7 @@ func (v *validator) addRouterErrors(err error) {
 
 // checkBinding checks one entry of destinations.bindings. A destination with a trailing slash is a prefix.
 func (v *validator) checkBinding(path string, b config.Binding) {
-	route, err := v.router.Parse(strings.TrimSuffix(b.Destination, "/"), router.Send)
+	route, err := v.parse(strings.TrimSuffix(b.Destination, "/"), router.Send)
 	switch {
 	case b.Destination == "":
 		v.addError(path+".destination", "", "is required", "example: /queue/orders")
@@ -138,7 +148,7 @@ func (v *validator) checkQueueName(path, name string) {
 		}
 		return
 	}
-	route, err := v.router.Parse(name, router.Send)
+	route, err := v.parse(name, router.Send)
 	switch {
 	case err != nil:
 		v.addError(path, "", err.Error(), "")
@@ -177,7 +187,7 @@ func (v *validator) invalidQueueReason(configuredName, channel string) string {
 	if strings.Contains(channel, "/") {
 		return strconv.Quote(configuredName) + " must not contain a slash"
 	}
-	route, err := v.router.Parse("/queue/"+channel, router.Send)
+	route, err := v.parse("/queue/"+channel, router.Send)
 	if err != nil {
 		return err.Error()
 	}

@@ -45,9 +45,9 @@ func (v *validator) checkExchanges(c ValidationInput) {
 }
 
 func (v *validator) checkExchangeName(path, name string) {
-	route, err := v.router.Parse("/exchange/"+name+"/x", router.Send)
+	route, err := v.parse("/exchange/"+name+"/x", router.Send)
 	if parsedName, _, _ := router.ExchangeOf(route); err != nil || parsedName != name {
-		v.addQuotedError(path, name, "is not a valid exchange name", "do not use slashes; names that start with amq. are reserved, except amq.direct and amq.fanout")
+		v.addQuotedError(path, name, "is not a valid exchange name", "do not use slashes or a virtual host that destinations.hosts lacks; names that start with amq. are reserved, except amq.direct and amq.fanout")
 	}
 }
 
@@ -66,7 +66,7 @@ func (v *validator) checkExchangeBinding(path string, e config.Exchange, b confi
 		v.addError(path+".to", "", "must not be empty", "list destinations such as /queue/orders")
 	}
 	checkList(v, path+".to", b.To, stringAsKey, func(targetPath, to string) {
-		if route, err := v.router.Parse(to, router.Send); err != nil {
+		if route, _, err := v.router.ParseInHost(router.HostOf(e.Name), to); err != nil {
 			v.addError(targetPath, "", err.Error(), "")
 		} else if !exchange.CanFanOut(route.Pattern) {
 			v.addQuotedError(targetPath, to, "cannot receive messages from an exchange", "use a topic, a stored topic, a queue or another exchange")

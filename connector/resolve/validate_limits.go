@@ -3,6 +3,7 @@ package resolve
 import (
 	"fmt"
 	"math"
+	"strings"
 	"time"
 
 	"github.com/natstomp/natstomp/connector/config"
@@ -131,6 +132,8 @@ func (v *validator) checkDeadLetterQueue(path, name string) {
 	switch route, err := v.router.ParseQueueName(name); {
 	case err != nil || route.Channel != name:
 		v.addQuotedError(path, name, "is not a queue name", "use a name such as orders.dead, without /queue/ and without wildcards")
+	case strings.HasPrefix(name, "@"):
+		v.addQuotedError(path, name, "must not name a virtual host", "each host has its own dead-letter queue with this name")
 	case route.Binding != nil:
 		v.addQuotedError(path, name, "is listed in destinations.bindings", "use a queue that natstomp manages")
 	}

@@ -3,12 +3,17 @@ package compat
 // AnotherHost applies to a client that may expect its own virtual host.
 var AnotherHost = &Rule{
 	Name: "host", Brokers: RabbitMQ, Scope: Connect, Handling: Warned, Example: "staging",
-	Condition: "the value differs from the first `host` value that the node received",
-	Text: "natstomp has no virtual hosts, so all clients share the same destinations; " +
-		"to keep them apart, run separate installations, each with its own NATS account",
+	Condition: "the value is not in `destinations.hosts`; if that list is empty, only a value that differs from the first one " +
+		"that the node received",
+	Text: "the client is in the default host, and shares its destinations with other clients; " +
+		"to keep it apart, add its virtual host to `destinations.hosts`",
 }
 
 var connectionRules = []*Rule{
+	{
+		Name: "host", Brokers: RabbitMQ, Scope: Connect, Handling: Supported, Example: "/",
+		Text: "selects a virtual host from `destinations.hosts`, or with `/` the default host",
+	},
 	AnotherHost,
 	{
 		Name: "request-id", Brokers: ActiveMQ | Artemis, Scope: Connect, Handling: Supported, Example: "7",

@@ -47,7 +47,7 @@ type Exchange struct {
 }
 
 // Set holds the exchanges that forward messages, by name. An exchange that is not in the set behaves like a plain
-// topic.
+// topic. The name starts with the virtual host, and an exchange forwards only within that host.
 type Set map[string]*Exchange
 
 // Compile builds a Set from validated settings, and adds a dynamic exchange for each key of dynamicNames. It returns an
@@ -62,11 +62,11 @@ func Compile(r *router.Router, specs []config.Exchange, dynamicNames map[string]
 		for i, b := range spec.Bindings {
 			compiled.bindingKeys = append(compiled.bindingKeys, normalizeKey(b.Key))
 			for _, to := range b.To {
-				route, err := r.Parse(to, router.Send)
+				route, destination, err := r.ParseInHost(router.HostOf(spec.Name), to)
 				if err != nil {
 					return nil, err
 				}
-				compiled.targetsByBinding[i] = append(compiled.targetsByBinding[i], Target{to, route})
+				compiled.targetsByBinding[i] = append(compiled.targetsByBinding[i], Target{destination, route})
 			}
 		}
 		set[spec.Name] = compiled
@@ -83,7 +83,7 @@ func (s Set) ParseDestination(r *router.Router, destination string, use router.U
 		return route, err
 	}
 	if name, key, ok := router.ExchangeOf(route); ok && key == "" && s[name] != nil && s[name].Type == "fanout" {
-		if allKeys, err := r.Parse("/exchange/"+name+"/#", router.Subscribe); err == nil {
+		if allKeys, err := r.ForHost(route.Host()).Parse("/exchange/"+router.LocalName(name)+"/#", router.Subscribe); err == nil {
 			return allKeys, nil
 		}
 	}
@@ -184,7 +184,7 @@ func (x *TargetResolver) Add(t Target) error {
 		return err
 	}
 	if x.forwardDepth++; x.forwardDepth > maxForwardDepth {
-		return fmt.Errorf("exchange %s forwards the message through too many other exchanges", name)
+		return fmt.Errorf("exchange %s forwards the message through too many other exchanges", router.LocalName(name))
 	}
 	for _, t := range nextTargets {
 		if err := x.Authorize(&t); err != nil {
@@ -271,14 +271,14 @@ func CanFanOut(p router.Pattern) bool {
 }
 
 // ParseDynamicTargets parses the destinations that a function of the host application has chosen for a message. It
-// returns an error if there are more than MaxTargets, or if an exchange cannot forward to one of them.
-func ParseDynamicTargets(r *router.Router, destinations []string) (targets []Target, err error) {
+// returns an error if there are more than MaxTargets, or if e cannot forward to one of them.
+func (e *Exchange) ParseDynamicTargets(r *router.Router, destinations []string) (targets []Target, err error) {
 	if len(destinations) > MaxTargets {
 		return nil, fmt.Errorf("a custom exchange returned %d destinations, but the limit is %d", len(destinations),
 			MaxTargets)
 	}
 	for _, name := range destinations {
-		route, err := r.Parse(name, router.Send)
+		route, destination, err := r.ParseInHost(router.HostOf(e.Name), name)
 		if err == nil && !CanFanOut(route.Pattern) {
 			err = errors.New("an exchange cannot forward to this destination type")
 		}
@@ -287,7 +287,7 @@ func ParseDynamicTargets(r *router.Router, destinations []string) (targets []Tar
 			// are hidden from the client.
 			return nil, errors.New("a custom exchange returned the destination " + name + ": " + err.Error())
 		}
-		targets = append(targets, Target{Destination: name, Route: route})
+		targets = append(targets, Target{Destination: destination, Route: route})
 	}
 	return targets, nil
 }

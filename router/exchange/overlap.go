@@ -2,7 +2,6 @@ package exchange
 
 import (
 	"slices"
-	"strings"
 
 	"github.com/natstomp/natstomp/router"
 )
@@ -17,9 +16,14 @@ type OverlapChecker struct {
 	DeadLetterSources map[string][]router.Route
 }
 
-// Parse parses a destination for Overlaps. Any kind of destination may contain wildcards.
-func (c *OverlapChecker) Parse(destination string) (router.Route, error) {
-	return c.Exchanges.ParseDestination(c.Router, destination, router.Match)
+// Parse parses a destination for Overlaps. Any kind of destination may contain wildcards. If the destination does not
+// name a host, it belongs to h.
+func (c *OverlapChecker) Parse(h router.Host, destination string) (router.Route, error) {
+	route, err := c.Exchanges.ParseDestination(c.Router, destination, router.Match)
+	if err != nil || route.Host() != "" {
+		return route, err
+	}
+	return c.Exchanges.ParseDestination(c.Router.ForHost(h), destination, router.Match)
 }
 
 // Overlaps reports whether the accessed route reaches a destination that matches the protected route. A queue that
@@ -58,7 +62,7 @@ func (c *OverlapChecker) appendWithSources(routes []router.Route, route router.R
 	}
 	routes = append(routes, route)
 	if route.Subject == "" && route.Binding == nil { // A route from DeadLetterSources has no subject yet, so parse it.
-		if parsed, err := c.Parse(route.CanonicalDestination()); err == nil {
+		if parsed, err := c.Parse("", route.CanonicalDestination()); err == nil {
 			routes = append(routes, c.matchedRoutes(parsed)...)
 		}
 	}
@@ -72,12 +76,12 @@ func (c *OverlapChecker) appendWithSources(routes []router.Route, route router.R
 		routes = append(routes, topic)
 	}
 	if route.IsDeadLetterQueue() {
-		for _, source := range DeadLetterSources(strings.TrimPrefix(route.Channel, router.DeadLetterPrefix)) {
+		for _, source := range DeadLetterSources(router.DeadLetterSource(route.Channel)) {
 			routes = c.appendWithSources(routes, source)
 		}
 	}
 	for channel, sources := range c.DeadLetterSources {
-		if !router.Covers(route.Channel, channel) {
+		if route.Host() != router.HostOf(channel) || !router.Covers(route.Channel, channel) {
 			continue
 		}
 		for _, source := range sources {
@@ -97,7 +101,8 @@ func DeadLetterSources(channel string) []router.Route {
 
 // namesOverlap reports whether at least one destination matches the names of both routes.
 func namesOverlap(a, b router.Route) bool {
-	return a.Pattern == b.Pattern && router.Overlap(a.Channel, b.Channel) && !excludesExchangeKey(a, b) && !excludesExchangeKey(b, a)
+	return a.Pattern == b.Pattern && a.Host() == b.Host() && router.Overlap(a.Channel, b.Channel) &&
+		!excludesExchangeKey(a, b) && !excludesExchangeKey(b, a)
 }
 
 // excludesExchangeKey reports whether other is an exchange destination that route cannot receive, because route starts

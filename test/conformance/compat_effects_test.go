@@ -19,6 +19,7 @@ import (
 // effectScripts names, for each command and supported header, the scripts that show the header's effect. Each supported
 // row of the compatibility table needs one script, and so does each alias of such a row.
 var effectScripts = map[string][]string{
+	"CONNECT host":       {"hosts/select"},
 	"CONNECT request-id": {"connect/request-id"},
 
 	"CONNECT client-id":                     {"topic-durable/client-id"},

@@ -788,6 +788,7 @@ components:
         client_id: {type: string, description: The session header of the CONNECTED frame}
         username: {type: string, description: "The authenticated identity, or else the login header of the CONNECT frame"}
         connect_client_id: {type: string, description: "The client-id header of the CONNECT frame, or empty. It is not verified. It is cut off after 512 bytes, and question marks replace control characters."}
+        host: {type: string, description: "The name of the virtual host, or empty for the default host"}
         remote_addr: {type: string}
         version: {type: string, description: The STOMP version}
         transport: {type: string, description: "tcp, tls, ws, wss, sockjs or local"}

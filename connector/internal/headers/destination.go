@@ -87,7 +87,7 @@ func SplitDestinations(command frame.Command, list []byte, maxLength int) ([][]b
 // error if natstomp refuses the name. If the destination uses a feature of another broker that natstomp ignores (a
 // special name, or options after "?"), it calls warn with a nil header, once per feature.
 func CheckDestination(destination []byte, route *router.Route, situation compat.Scope, warn func(rule *compat.Rule, header, destination []byte)) error {
-	switch rule := compat.FindChannel(situation, route.Channel); {
+	switch rule := compat.FindChannel(situation, router.LocalName(route.Channel)); {
 	case rule == nil, route.Pattern > router.Queues: // Other brokers have only topics and queues with special names.
 	case rule.Handling == compat.Refused:
 		return RefuseDestination(rule, destination)

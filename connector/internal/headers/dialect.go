@@ -22,6 +22,9 @@ const (
 	RabbitMQ Dialect = "rabbitmq"
 )
 
+// RefusesUnknownHosts reports whether the broker of d refuses a CONNECT to a virtual host that does not exist.
+func (d Dialect) RefusesUnknownHosts() bool { return d == RabbitMQ }
+
 // checkedPrefixes lists, for each broker, how the names of the headers begin whose invalid values it refuses. It
 // accepts any value in other headers.
 var checkedPrefixes = map[Dialect][]string{

@@ -24,6 +24,7 @@ const (
 
 // Client describes the connection that names a subscription.
 type Client struct {
+	Host router.Host
 	// UserName is the client's identity. ClientID is the client-id header of its CONNECT, which is not verified.
 	UserName, ClientID string
 	Version            frame.Version
@@ -68,7 +69,7 @@ func DurableID(f *frame.Frame, client Client) (*storedtopic.DurableID, error) {
 	if _, err := Bool(f, "durable"); err != nil {
 		return nil, err
 	}
-	id := storedtopic.DurableID{Identity: client.UserName}
+	id := storedtopic.DurableID{Identity: client.UserName, Host: client.Host}
 	_, header, isNamed := lookup(f, "durable-subscription-name")
 	switch {
 	case isNamed:

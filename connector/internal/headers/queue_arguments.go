@@ -82,14 +82,14 @@ func DeadLetterPath(f *frame.Frame, source *router.Route, r *router.Router, exch
 	}
 	isQueue := source.Pattern == router.Queues
 	if key == "" && isQueue {
-		key = source.Channel // By default a dead letter keeps its routing key, which is the name of its queue.
+		key = router.LocalName(source.Channel) // By default a dead letter keeps its routing key, which is the name of its queue.
 	}
 	first := exchange.Target{Destination: "/queue/" + key}
 	if name != "" {
 		first.Destination = "/exchange/" + name + "/" + key
 	}
 	var err error
-	first.Route, err = r.Parse(first.Destination, router.Send)
+	first.Route, err = r.ForHost(source.Host()).Parse(first.Destination, router.Send)
 	path := []exchange.Target{first}
 	if next, ok := exchanges.OnlyTarget(first.Route); ok {
 		path = append(path, next)

@@ -17,7 +17,7 @@ func (o *Operator) deadLetterQueueOf(q *queue.State) string {
 	if !ok {
 		return ""
 	}
-	return cmp.Or(target, router.DeadLetterPrefix+q.Channel)
+	return cmp.Or(target, router.DeadLetterChannel(q.Channel))
 }
 
 // countDeadLetters sets the DeadLetterKind and DeadLetterCount of the queues, and IsRetryQueue. The messages in a
@@ -30,7 +30,7 @@ func (o *Operator) countDeadLetters(queues []adminapi.Queue) {
 	}
 	for i := range queues {
 		q := &queues[i]
-		ownName, target := router.DeadLetterPrefix+q.Name, byName[q.DeadLetterQueue]
+		ownName, target := router.DeadLetterChannel(q.Name), byName[q.DeadLetterQueue]
 		switch {
 		case q.DeadLetterQueue == "":
 			continue
@@ -38,7 +38,7 @@ func (o *Operator) countDeadLetters(queues []adminapi.Queue) {
 			q.DeadLetterKind = adminapi.DeadLettersRetried
 			// Without a TTL of the queue, each message can have its own.
 			q.IsRetryQueue = q.SubscriberCount == 0 && (q.Arguments["max_age"] != "" || target.SubscriberCount > 0)
-		case q.DeadLetterQueue != ownName && (q.DeadLetterQueue == o.cfg.Env.Queues.DeadLetterQueue || sourceCounts[q.DeadLetterQueue] > 1):
+		case q.DeadLetterQueue != ownName && (router.LocalName(q.DeadLetterQueue) == o.cfg.Env.Queues.DeadLetterQueue || sourceCounts[q.DeadLetterQueue] > 1):
 			q.DeadLetterKind = adminapi.DeadLettersShared
 		default:
 			if q.DeadLetterKind = adminapi.DeadLettersOwn; target != nil && target.Name != ownName {

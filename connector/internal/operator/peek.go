@@ -30,7 +30,7 @@ type messageSource struct {
 // peekOptions returns the options for the MESSAGE frames that operators see.
 func (o *Operator) peekOptions(destination string) message.DeliveryOptions {
 	return message.DeliveryOptions{
-		Version: frame.V12, Destination: destination, ShowStorageTime: true, ShowPastDeadline: true, IsJMS: o.cfg.Env.IsJMS,
+		Version: frame.V12, Destination: destination, ShowHost: true, ShowStorageTime: true, ShowPastDeadline: true, IsJMS: o.cfg.Env.IsJMS,
 	}
 }
 

@@ -89,7 +89,7 @@ func listValues(channel string, cfg *config.Queues, settings queue.Settings, sto
 	a, entry := settings.Arguments(stored), resolve.QueueSettingFor(cfg, channel)
 	deadLetterQueue := noLimit
 	if hasDeadLetters {
-		deadLetterQueue = cmp.Or(a.DeadLetterQueue, cfg.DeadLetterQueue, router.DeadLetterPrefix+channel)
+		deadLetterQueue = cmp.Or(a.DeadLetterQueue, router.HostOf(channel).Channel(cfg.DeadLetterQueue), router.DeadLetterChannel(channel))
 	}
 	return []namedValue{
 		{"max_length", formatCount(a.MaxLength)},

@@ -19,7 +19,7 @@ var reservedConnectedHeaders = []string{
 }
 
 // handleConnect handles CONNECT and STOMP. It checks, in this order, the protocol version, the availability of the
-// server, limits.connections, the credentials, limits.user_share and limits.connections_per_user.
+// server, limits.connections, the credentials, the virtual host, limits.user_share and limits.connections_per_user.
 func (c *Conn) handleConnect(f *frame.Frame) error {
 	acceptVersion, _ := f.Lookup("accept-version")
 	version, ok := frame.Negotiate(string(acceptVersion))
@@ -37,7 +37,12 @@ func (c *Conn) handleConnect(f *frame.Frame) error {
 	if err := c.authenticate(f); err != nil {
 		return err
 	}
+	host, hostRouter, err := c.selectHost(f.Get("host"))
+	if err != nil {
+		return err
+	}
 	c.mu.Lock()
+	c.identity.host, c.identity.router = host, hostRouter
 	c.identity.setNames(f.Get("client-id"), f.Get("login"))
 	c.mu.Unlock()
 	if err := c.owner.AcquireSlots(c, c.identity.userName, c.identity.shareOwner); err != nil {

@@ -2,7 +2,6 @@ package session
 
 import (
 	"errors"
-	"slices"
 	"time"
 
 	"github.com/natstomp/natstomp/bridge/message"
@@ -47,8 +46,8 @@ func (s *consumerSubscription) readsDLQ() bool {
 
 // warnIfNoDeadLettersArrive warns about a subscription to ActiveMQ.DLQ if that is an ordinary queue.
 func (c *Conn) warnIfNoDeadLettersArrive(route *router.Route, destination []byte) {
-	if route.Pattern == router.Queues && route.Channel == compat.ActiveMQDeadLetterQueue &&
-		!slices.Contains(resolve.DeadLetterQueues(&c.env.Queues), route.Channel) {
+	if route.Pattern == router.Queues && router.LocalName(route.Channel) == compat.ActiveMQDeadLetterQueue &&
+		!resolve.IsDeadLetterQueue(&c.env.Queues, route.Channel) {
 		c.warn(compat.NoSharedDeadLetterQueue, nil, destination)
 	}
 }

@@ -35,7 +35,7 @@ func (c *Conn) Describe() (adminapi.Connection, bool) {
 	return adminapi.Connection{
 		ID: c.id, ClientID: c.identity.sessionID, Username: c.identity.shownLogin, RemoteAddr: c.netConn.RemoteAddr().String(),
 		Version: c.version.String(), Transport: c.transport.String(), ConnectedAt: c.identity.connectedAt,
-		ConnectClientID: clienterr.Printable(c.identity.clientID), Subscriptions: subs,
+		Host: c.identity.host.Name(), ConnectClientID: clienterr.Printable(c.identity.clientID), Subscriptions: subs,
 		PendingBytes: c.outbox.bufferedBytes(), PendingReceipts: c.receipts.len(), Unacked: c.credit.unackedCount,
 		FramesIn: trafficTotal(c.traffic.framesReceived[:]), FramesOut: trafficTotal(c.traffic.framesSent[:]),
 		BytesIn: c.traffic.bytesIn.Load(), BytesOut: c.traffic.bytesOut.Load(),

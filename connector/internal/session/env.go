@@ -29,11 +29,16 @@ type Env struct {
 	Settings
 	Services
 	SharedState
+
+	routersByHost map[router.Host]*router.Router // for clients; it never changes
 }
 
 // NewEnv returns the environment of a server. The caller may complete its Services until it admits a connection.
 func NewEnv(settings Settings, services Services) *Env {
-	env := &Env{Settings: settings, Services: services}
+	env := &Env{Settings: settings, Services: services, routersByHost: map[router.Host]*router.Router{}}
+	for _, host := range settings.Router.Hosts() {
+		env.routersByHost[host] = settings.Router.ForHost(host)
+	}
 	env.MaxBodyBytes.Store(int64(settings.Limits.Body))
 	for p := range env.storeTimers {
 		env.storeTimers[p] = services.Metrics.Timer(router.Pattern(p).String())
@@ -66,7 +71,7 @@ type Settings struct {
 	Exchanges exchange.Set
 }
 
-// Parser returns the parser for the destinations of frames.
+// Parser returns the parser for the destinations of operators, which may name a virtual host.
 func (s *Settings) Parser() access.Parser {
 	return access.Parser{
 		Router: s.Router, Exchanges: s.Exchanges, Dialect: string(s.Dialect), MaxLength: s.Limits.Destination,

@@ -26,11 +26,13 @@ type identity struct {
 
 	// The reader goroutine sets the fields in this group during CONNECT, with Conn.mu held, and they do not change
 	// afterwards. Only code that can run during CONNECT on another goroutine needs the lock to read them.
-	userName    string    // each user has a separate namespace for durable subscription names and x-dedup-id values
-	shareOwner  string    // owns the queues and durable subscriptions that the client creates (package share)
-	clientID    string    // the client-id header of CONNECT
-	sessionID   string    // the session header of CONNECTED
-	connectedAt time.Time // zero until CONNECT has been accepted
+	userName    string         // each user has a separate namespace for durable subscription names and x-dedup-id values
+	shareOwner  string         // owns the queues and durable subscriptions that the client creates (package share)
+	clientID    string         // the client-id header of CONNECT
+	sessionID   string         // the session header of CONNECTED
+	connectedAt time.Time      // zero until CONNECT has been accepted
+	host        router.Host    // the virtual host
+	router      *router.Router // parses the client's destinations into channels of its host
 
 	// Guarded by Conn.mu.
 	shownLogin   string            // the user name for the admin API, also after a failed login
@@ -101,8 +103,8 @@ func (i *identity) isAllowed(action authz.Action, route *router.Route) bool {
 // matchesUserChannel reports whether a subscription below /user matches channel. A subscription to the wildcard "a.>"
 // also matches the parent channel "a", if the client is allowed to read "a".
 func (i *identity) matchesUserChannel(route *router.Route, channel string) bool {
-	return router.Covers(route.Channel, channel) ||
-		router.CoversWithParent(route.Channel, channel) && i.isAllowed(authz.Read, &router.Route{Pattern: router.User, Channel: channel})
+	return router.CoversWithParent(route.Channel, channel) &&
+		(router.Covers(route.Channel, channel) || i.isAllowed(authz.Read, &router.Route{Pattern: router.User, Channel: channel}))
 }
 
 // sendOptions parses the options of the client's SEND f.

@@ -259,7 +259,7 @@ func (c *Conn) prepareHeaders(f *frame.Frame, route *router.Route) error {
 
 // parseDestination parses a destination for this connection's user.
 func (c *Conn) parseDestination(destination []byte, use router.Use) (router.Route, error) {
-	route, err := c.env.Parser().Parse(destination, use, c.identity.userName)
+	route, err := c.parser().Parse(destination, use, c.identity.userName)
 	if err == nil && use == router.Subscribe {
 		route = c.env.Backend.ResolveQueue(route) // For a SEND, prepareHeaders does this, because the route may be cached.
 	}

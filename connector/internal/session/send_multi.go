@@ -18,7 +18,7 @@ import (
 
 // sendComposite handles a SEND to a comma-separated list of destinations, which ActiveMQ calls a composite destination.
 func (c *Conn) sendComposite(f *frame.Frame, destination []byte) error {
-	targets, err := c.env.Parser().ParseTargets(destination, c.identity.userName, func(route *router.Route, part []byte) error {
+	targets, err := c.parser().ParseTargets(destination, c.identity.userName, func(route *router.Route, part []byte) error {
 		if err := c.authorizeWrite(route, part); err != nil {
 			return err
 		}
@@ -207,5 +207,5 @@ func (c *Conn) callExchangeHook(e *exchange.Exchange, source exchange.Target,
 	}); err != nil {
 		return nil, err
 	}
-	return exchange.ParseDynamicTargets(c.env.Router, destinations)
+	return e.ParseDynamicTargets(c.env.Router, destinations)
 }

@@ -31,8 +31,8 @@ func (c *Conn) parseStatisticsRequest(f *frame.Frame, destination []byte) (names
 	if !isRequest || headers.ReplyTo(f) == nil {
 		return nil, false
 	}
-	route, err := c.env.Router.Parse(string(prefix)+statisticsQueue, router.Send)
-	isRequest = err == nil && route.Pattern == router.Queues && route.Channel == statisticsQueue
+	route, err := c.identity.router.Parse(string(prefix)+statisticsQueue, router.Send)
+	isRequest = err == nil && route.Pattern == router.Queues && router.LocalName(route.Channel) == statisticsQueue
 	return bytes.TrimPrefix(names, []byte(".")), isRequest
 }
 
@@ -93,7 +93,7 @@ func (c *Conn) readStatistics(nameList []byte) (matches []metrics.Queue, _ error
 	patterns := make([]router.Route, len(names))
 	for i, name := range names {
 		destination := "/queue/" + string(name)
-		if patterns[i], err = c.env.Router.Parse(destination, router.Match); err != nil {
+		if patterns[i], err = c.identity.router.Parse(destination, router.Match); err != nil {
 			return nil, err
 		}
 		if patterns[i].Wildcard {
@@ -157,7 +157,7 @@ func statisticsEntries(q *metrics.Queue) []statisticsEntry {
 		{"memoryPercentUsage", "int", percentFull},
 		{"inflightCount", "long", q.Unacked},
 		{"size", "long", q.Messages},
-		{"destinationName", "string", "queue://" + router.RestoreEmptyTokens(q.Name)},
+		{"destinationName", "string", "queue://" + router.RestoreEmptyTokens(router.LocalName(q.Name))},
 		{"memoryLimit", "long", q.MaxBytes},
 		{"enqueueCount", "long", stored},
 	}

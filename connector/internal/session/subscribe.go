@@ -100,7 +100,7 @@ func (c *Conn) prepareSubscription(f *frame.Frame, key string, route router.Rout
 			return nil, 0, err
 		}
 	}
-	if err := c.env.Parser().CheckSubscribable(&route); err != nil {
+	if err := c.parser().CheckSubscribable(&route); err != nil {
 		return nil, 0, err
 	}
 	scope, err := c.checkSubscribeHeaders(f, &route)

@@ -19,7 +19,7 @@ const storedScopes = compat.SubscribeDurable | compat.SubscribeReplay | compat.S
 
 // subscribeDurable attaches s to the durable subscription that f names, and creates that if necessary.
 func (c *Conn) subscribeDurable(f *frame.Frame, s *consumerSubscription) error {
-	start, err := headers.ReplayStart(f)
+	start, err := c.replayStart(f, &s.route)
 	if err != nil {
 		return err
 	}
@@ -105,7 +105,7 @@ func (c *Conn) subscribeBrowser(f *frame.Frame, s *storedSubscription) error {
 // subscribeOrdered starts an ephemeral subscription to a stored topic. ACK and NACK never reach JetStream. Their only
 // effect is to let more messages through if the client has set prefetch-count.
 func (c *Conn) subscribeOrdered(f *frame.Frame, s *storedSubscription) error {
-	start, err := headers.ReplayStart(f)
+	start, err := c.replayStart(f, &s.route)
 	if err != nil {
 		return err
 	}

@@ -96,7 +96,7 @@ func (s *subscription) deliveryOptions() message.DeliveryOptions {
 	usesDotSeparator := s.destination == "" && s.route.UsesDotSeparators(s.rawDestination, s.conn.env.Dialect.IsForeign())
 	return message.DeliveryOptions{
 		Version: s.conn.version, Destination: s.destination, UseDotSeparator: usesDotSeparator, Selector: s.selector, Account: s.conn.workAccount,
-		Defaults: s.conn.env.MessageDefaults, IsJMS: s.hasStableIDs(),
+		Defaults: s.conn.env.MessageDefaults, IsJMS: s.hasStableIDs(), ShowHost: s.conn.transport == InProcess,
 	}
 }
 

@@ -259,7 +259,7 @@ func (c *Conn) commitID(f *frame.Frame) (string, error) {
 	if len(v) > maxCommitIDSize {
 		return "", clienterr.Newf("header x-dedup-id on COMMIT is %d bytes long, but the limit is %d", len(v), maxCommitIDSize)
 	}
-	return transaction.ClientDedupID(c.identity.userName, v), nil
+	return transaction.ClientDedupID(c.identity.host, c.identity.userName, v), nil
 }
 
 // commitPlan holds the validated operations of a transaction, grouped by how they are applied.

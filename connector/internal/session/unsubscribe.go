@@ -208,7 +208,7 @@ func (c *Conn) checkDurableDeletion(route router.Route, hasDestination bool, id 
 
 // authorizeDurableRoute checks that the client may read the destination of a stored durable subscription.
 func (c *Conn) authorizeDurableRoute(route router.Route) error {
-	return c.authorizeRead(&route, []byte(route.CanonicalDestination()))
+	return c.authorizeRead(&route, []byte(route.Host().Trim(route.CanonicalDestination())))
 }
 
 // durableID returns the durable subscription that f names for this client, or nil if it names none.
@@ -218,5 +218,7 @@ func (c *Conn) durableID(f *frame.Frame) (*storedtopic.DurableID, error) {
 
 // namingClient returns the properties of the connection that the names of its subscriptions depend on.
 func (c *Conn) namingClient() headers.Client {
-	return headers.Client{UserName: c.identity.userName, ClientID: c.identity.clientID, Version: c.version, MaxNameBytes: c.env.Limits.ID}
+	return headers.Client{
+		Host: c.identity.host, UserName: c.identity.userName, ClientID: c.identity.clientID, Version: c.version, MaxNameBytes: c.env.Limits.ID,
+	}
 }

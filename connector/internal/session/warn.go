@@ -28,7 +28,7 @@ func (c *Conn) enableWarnings(f *frame.Frame) {
 		client.RemoteHost = addr.String()
 	}
 	c.warnings = c.env.Logs.Compatibility.NewRecorder(client)
-	if host, _ := f.Lookup("host"); c.env.Logs.Compatibility.IsAnotherHost(host) {
+	if host, _ := f.Lookup("host"); c.mayExpectOwnHost(host) {
 		c.warn(compat.AnotherHost, []byte("host"), nil)
 	}
 }

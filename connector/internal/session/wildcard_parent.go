@@ -1,8 +1,6 @@
 package session
 
 import (
-	"strings"
-
 	"github.com/natstomp/natstomp/authz"
 	"github.com/natstomp/natstomp/bridge"
 	"github.com/natstomp/natstomp/bridge/message"
@@ -34,8 +32,9 @@ func (c *Conn) subscribeParentTopic(s *liveSubscription, group string, done func
 	if _, _, isExchange := router.ExchangeOf(route); s.destination == "" && !route.Wildcard && !isExchange {
 		p.deliveryOpts.Destination = route.Prefix() + route.Channel
 		if !p.deliveryOpts.UseDotSeparator {
-			p.deliveryOpts.Destination = route.Prefix() + strings.ReplaceAll(route.Channel, ".", "/")
+			p.deliveryOpts.Destination = route.CanonicalDestination()
 		}
+		p.deliveryOpts.Destination = c.identity.host.Trim(p.deliveryOpts.Destination)
 	}
 	s.parentTopicSub, s.parentTopicRoute = p, &p.route
 	p.topicSub = c.env.Backend.SubscribeTopic(topic.SubscribeRequest{

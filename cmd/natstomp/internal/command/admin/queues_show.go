@@ -131,7 +131,7 @@ func printQueueDetails(w io.Writer, q *adminapi.QueueDetail, now time.Time) erro
 			table.Rowf("lost\t%d expired, %d dropped at a length limit (estimated since the node started)", q.Losses.Expired, q.Losses.Dropped)
 		}
 		table.Rowf("dead letters\t%s", describeDeadLetterCount(&q.Queue))
-		if q.DeadLetterQueue != "" && q.DeadLetterQueue != router.DeadLetterPrefix+q.Name {
+		if q.DeadLetterQueue != "" && q.DeadLetterQueue != router.DeadLetterChannel(q.Name) {
 			table.Rowf("dead-letter queue\t%s%s", q.DeadLetterQueue, deadLetterKindNotes[q.DeadLetterKind])
 		}
 		table.Rowf("JetStream\tstream %s, consumer %s", q.Stream, q.Consumer)

@@ -60,11 +60,15 @@ func resolvePolicyFiles(source *settings.Source, policyFile, modelFile string) (
 func loadPolicy(p cli.Process, source *settings.Source, policyFile, modelFile string) (*authz.Authorizer, error) {
 	config := authz.Config{Model: policies.DefaultModel}
 	if source != nil {
-		serverConfig, err := source.Config("profile", "queues.dead_letter_queue", "queues.settings")
+		serverConfig, err := source.Config("profile", "destinations.hosts", "queues.dead_letter_queue", "queues.settings")
 		if err != nil {
 			return nil, err
 		}
-		config.SharedDeadLetterQueues = resolve.SharedDeadLetterQueues(&serverConfig.Queues)
+		r, err := router.New(serverConfig.Destinations)
+		if err != nil {
+			return nil, err
+		}
+		config.SharedDeadLetterQueues = resolve.SharedDeadLetterQueues(&serverConfig.Queues, r.Hosts())
 	}
 	if modelFile != "" {
 		text, err := cli.ReadFile(modelFile)

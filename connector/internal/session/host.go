@@ -1,0 +1,56 @@
+package session
+
+import (
+	"github.com/natstomp/natstomp/bridge/stream"
+	"github.com/natstomp/natstomp/connector/access"
+	"github.com/natstomp/natstomp/connector/frame"
+	"github.com/natstomp/natstomp/connector/internal/clienterr"
+	"github.com/natstomp/natstomp/connector/internal/headers"
+	"github.com/natstomp/natstomp/router"
+)
+
+// selectHost returns the virtual host that the value of a host header names, and the router for its clients. An unknown
+// name selects the default host, because many clients send the address of the broker.
+func (c *Conn) selectHost(name string) (router.Host, *router.Router, error) {
+	host := router.HostNamed(name)
+	switch r, isKnown := c.env.routersByHost[host]; {
+	case c.transport == InProcess: // The host application and operators name the host in each destination.
+		return "", c.env.Router, nil
+	case isKnown:
+		return host, r, nil
+	case c.env.Router.HasHosts() && c.env.Dialect.RefusesUnknownHosts():
+		return "", nil, clienterr.Newf("header host is %q, which is not a virtual host of this server; send / for the default host",
+			clienterr.Sanitize(name))
+	}
+	return "", c.env.routersByHost[""], nil
+}
+
+// mayExpectOwnHost reports whether a client that is in the default host has asked for another one.
+func (c *Conn) mayExpectOwnHost(name []byte) bool {
+	if c.env.Router.HasHosts() {
+		return c.transport != InProcess && c.identity.host != router.HostNamed(string(name))
+	}
+	return c.env.Logs.Compatibility.IsAnotherHost(name)
+}
+
+// Host returns the virtual host of the connection. It is valid once the login has been accepted.
+func (c *Conn) Host() router.Host { return c.identity.host }
+
+// parser returns the parser for the destinations of the connection's frames.
+func (c *Conn) parser() access.Parser {
+	p := c.env.Parser()
+	p.Router = c.identity.router
+	return p
+}
+
+// replayStart is like headers.ReplayStart, for a subscription to route. It refuses a position that JetStream would
+// count in the messages of all hosts.
+func (c *Conn) replayStart(f *frame.Frame, route *router.Route) (*stream.StartPosition, error) {
+	start, err := headers.ReplayStart(f)
+	countsBack := start != nil && (start.Kind == stream.StartLast || start.Kind == stream.StartNewest)
+	if countsBack && route.ReachesOtherHosts() && c.env.Router.HasHosts() {
+		return nil, clienterr.Newf("a topic that starts with a wildcard cannot start at its last messages in the default host, " +
+			"because the server has virtual hosts; name the first token, or use another start position")
+	}
+	return start, err
+}

@@ -217,8 +217,8 @@ func invalidDestinationCases() []invalidCase {
 			c.Destinations.StoredTopics = []string{"/topic/@shop/a", "/topic/@shpo/a", "/topic/@shop/>"}
 			c.Queues.Declare, c.Queues.Sessions = []string{"@shop.a", "@hr.a", "@shop"}, []string{"@shop.a*", "@*.a"}
 			c.Queues.DeadLetterQueue = "@shop.dead"
-		}, wantErrorPaths("destinations.stored_topics[1]", "destinations.stored_topics[2]", "queues.declare[1]", "queues.declare[2]",
-			"queues.sessions[1]", "queues.dead_letter_queue")},
+		}, wantErrorPaths("destinations.stored_topics[1]", "destinations.stored_topics[2]", "queues.dead_letter_queue",
+			"queues.declare[1]", "queues.declare[2]", "queues.sessions[1]")},
 		{"exchange that leaves its host", func(c *connector.Config) {
 			c.Destinations.Hosts = []string{"shop", "hr"}
 			bindings := []config.ExchangeBinding{{Key: "k", To: []string{"/queue/a", "/queue/@shop.b", "/queue/@hr.a"}}}

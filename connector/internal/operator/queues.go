@@ -128,7 +128,8 @@ func (o *Operator) describeQueues(ctx context.Context) (adminapi.QueueList, erro
 	return list, nil
 }
 
-// describeQueue returns the JSON form of a queue, without its rates, its warning and the fields that depend on other queues.
+// describeQueue returns the JSON form of a queue, without its rates, its warning and the fields that depend on other
+// queues.
 func (o *Operator) describeQueue(state *queue.State, usage *queueUsage) adminapi.Queue {
 	q := adminapi.Queue{
 		Name: state.Channel, Destination: queueDestination(state.Channel), Stream: state.Stream, Consumer: state.Consumer,

@@ -209,6 +209,8 @@ type (
 	Auth = config.Auth
 	// JWT is an alias of [config.JWT].
 	JWT = config.JWT
+	// LDAP is an alias of [config.LDAP].
+	LDAP = config.LDAP
 	// Authz is an alias of [config.Authz].
 	Authz = config.Authz
 	// NATS is an alias of [config.NATS].

@@ -14,7 +14,8 @@ import (
 // uncomparedSetting matches the settings that may differ between the nodes of a cluster: names, addresses, paths, and
 // the resources and logs of a node. It also matches the passwords that a digest would expose to guessing.
 var uncomparedSetting = regexp.MustCompile(`(\.address|\.listen|_files?|_dir)$|^(log|tracing|memory_limit)$|` +
-	`^cluster\.(name|routes|advertise|token|allow_damaged_data)$|^(authz\.(policy|model)|auth\.jwt\.jwks|nats\.embedded\.users)$`)
+	`^cluster\.(name|routes|advertise|token|allow_damaged_data)$|^(authz\.(policy|model)|nats\.embedded\.users)$|` +
+	`^auth\.(jwt\.jwks|ldap\.(url|bind_dn|bind_password))$`)
 
 // newSettingDigestsFunc returns a function that returns a digest of each setting that all nodes of a cluster should
 // share, by the setting's key, and digests of the active users and policy. The caller of that function owns the map.

@@ -87,7 +87,20 @@ func invalidAuthCases() []invalidCase {
 		c.Auth.Mode, c.Auth.JWT.HMACSecret = "jwt", connector.Secret(strings.Repeat("k", 32))
 		return &c.Auth.JWT
 	}
+	ldap := func(c *connector.Config) *connector.LDAP {
+		l := &c.Auth.LDAP
+		c.Auth.Mode, l.URL, l.BindDN, l.BindPassword, l.UserBase = "ldap", "ldaps://example.org", "cn=a", "b", "dc=c"
+		return l
+	}
 	return []invalidCase{
+		{"ldap without settings", func(c *connector.Config) { c.Auth.Mode = "ldap" }, wantErrorPaths("auth.ldap.url", "auth.ldap.bind_dn", "auth.ldap.bind_password", "auth.ldap.user_base")},
+		{"directory in mode none", func(c *connector.Config) { ldap(c); c.Auth.Mode = "none" }, wantErrorPaths("auth.ldap.url")},
+		{"LDAP scheme", func(c *connector.Config) { ldap(c).URL = "cldap://example.org" }, wantErrorPaths("auth.ldap.url")},
+		{"LDAP URL with a password", func(c *connector.Config) { ldap(c).URL = "ldap://a:b@example.org" }, wantErrorPaths("auth.ldap.url")},
+		{"no name attribute", func(c *connector.Config) { ldap(c).NameAttribute = "" }, wantErrorPaths("auth.ldap.name_attribute")},
+		{"no LDAP timeout", func(c *connector.Config) { ldap(c).Timeout = 0 }, wantErrorPaths("auth.ldap.timeout")},
+		{"constant user filter", func(c *connector.Config) { ldap(c).UserFilter = "(uid=%s)" }, wantErrorPaths("auth.ldap.user_filter")},
+		{"constant group filter", func(c *connector.Config) { ldap(c).GroupFilter = "(cn=*)" }, wantErrorPaths("auth.ldap.group_filter")},
 		{"mode", func(c *connector.Config) { c.Auth.Mode = "open" }, wantErrorPaths("auth.mode")},
 		{"no mode", func(c *connector.Config) { c.Auth.Mode = "" }, wantErrorPaths("auth.mode")},
 		{"unknown method in a list", func(c *connector.Config) { jwt(c); c.Auth.Mode = "jwt,open" }, wantErrorPaths("auth.mode")},

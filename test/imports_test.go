@@ -35,6 +35,7 @@ var importersByLibrary = map[string][]string{
 	"github.com/casbin/casbin/v2":                {"authz"},
 	"github.com/fsnotify/fsnotify":               {"authz"},
 	"github.com/golang-jwt/jwt/v5":               {"connector/auth"},
+	"github.com/go-ldap/ldap/v3":                 {"connector/auth"},
 	"github.com/MicahParks/keyfunc/v3":           {"connector/auth"},
 	"github.com/prometheus/client_golang":        {"connector", "connector/internal/metrics"},
 	"go.opentelemetry.io/otel":                   {"cmd/natstomp", "connector", "connector/config", "connector/internal/session"},

@@ -138,6 +138,8 @@ func describeAuthMode(mode string) string {
 		return "none (any login and passcode are accepted)"
 	case "users":
 		return "users (clients log in with a name and password from auth.users_file)"
+	case "ldap":
+		return "ldap (clients log in with a name and password from the directory)"
 	case "jwt":
 		return "jwt (clients log in with a JWT)"
 	}

@@ -84,6 +84,7 @@ func (e Explainer) Explain(r Request) (Explanation, error) {
 func (e Explainer) logIn(v *evaluation) error {
 	settings := config.Auth{Mode: e.AuthMode}
 	hasUsers, hasJWT := settings.HasMethod(auth.ModeUsers), settings.HasMethod(auth.ModeJWT)
+	hasLDAP := settings.HasMethod(auth.ModeLDAP)
 	if hasUsers {
 		if identity, exists := e.Users.LookUpUser(v.Identity); exists {
 			v.Identity, v.Roles = identity.Name, slices.Concat(identity.Roles, v.Roles)
@@ -96,6 +97,12 @@ func (e Explainer) logIn(v *evaluation) error {
 		v.notef(unknownRoles, "from the Login hook")
 	case hasUsers && v.Identity == "":
 		return errors.New("a client without a login needs a user in auth.default_user")
+	case hasLDAP && v.Identity == "":
+		return errors.New("a client needs a login")
+	case hasLDAP && hasJWT:
+		v.notef(unknownRoles, "from the directory or the client's JWT")
+	case hasLDAP:
+		v.notef(unknownRoles, "from the directory")
 	case hasJWT && v.Identity == "":
 		return errors.New("a client needs a JWT with its name")
 	case hasJWT:

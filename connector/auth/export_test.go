@@ -107,3 +107,9 @@ func (o *Operators) FreezeThrottleClock() {
 	now := time.Now()
 	o.users.cacheMisses = newLoginThrottle(func() time.Time { return now })
 }
+
+// MaxDirectoryLogins exports maxDirectoryLogins for tests.
+const MaxDirectoryLogins = maxDirectoryLogins
+
+// DirectoryLoginCount returns the number of logins that use the directory or wait for it.
+func (s *Service) DirectoryLoginCount() int { return int(s.directory.loginCount.Load()) }

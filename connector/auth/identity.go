@@ -32,6 +32,8 @@ const (
 	SourceNone Source = "none"
 	// SourcePassword means that the login and passcode matched an entry of the users file.
 	SourcePassword Source = "users"
+	// SourceLDAP means that the directory accepted the login and passcode. The name comes from the user's entry.
+	SourceLDAP Source = "ldap"
 	// SourceToken means that the name comes from a JSON Web Token.
 	SourceToken Source = "jwt"
 	// SourceCertificate means that the name comes from a client certificate.
@@ -42,10 +44,10 @@ const (
 
 // Identity describes an authenticated client. The policy, durable subscriptions and the audit log use its Name.
 type Identity struct {
-	// Name is the client's name in UTF-8, exactly as it was presented. The name satisfies CheckName, except with
-	// SourceNone, where it is not validated. It may be empty if Source is SourceNone or SourceHostApp.
+	// Name is the client's name in UTF-8. It satisfies CheckName, except with SourceNone, where it is not validated. It
+	// may be empty if Source is SourceNone or SourceHostApp.
 	Name string
-	// Roles are the roles from the token or the users file, without the "role:" prefix.
+	// Roles are the roles from the token, the users file or the directory, without the "role:" prefix.
 	Roles []string
 	// Expires is the time at which the session must be closed. For a token it includes the allowed clock skew
 	// (auth.jwt.leeway). Zero means never.
@@ -71,8 +73,9 @@ type RefusedError struct {
 	// Reason is for the audit log. It contains no secrets and no client input. It must not be sent to the client,
 	// because it would help an attacker.
 	Reason string
-	// Name is the user who failed to log in, if the users file or a correctly signed token has that name. Otherwise it
-	// is empty, because an unknown name may be a mistyped password. It must not be sent to the client.
+	// Name is the user who failed to log in, if the users file, the directory or a correctly signed token has that
+	// name. Otherwise it is empty, because an unknown name may be a mistyped password. It must not be sent to the
+	// client.
 	Name string
 }
 

@@ -20,6 +20,8 @@ const (
 	ModeNone = "none"
 	// ModeUsers accepts a login and a passcode from the users file.
 	ModeUsers = "users"
+	// ModeLDAP accepts a login and a passcode from an LDAP directory.
+	ModeLDAP = "ldap"
 	// ModeJWT accepts a JSON Web Token.
 	ModeJWT = "jwt"
 )
@@ -30,7 +32,7 @@ type Config struct {
 	config.Auth
 	// RootCAs are the CAs trusted for the JWKS URL. The default is the system's pool.
 	RootCAs *x509.CertPool
-	// Logger receives records about reloading files and fetching keys. By default they are discarded.
+	// Logger receives records about reloads, keys and failures of the directory. By default they are discarded.
 	Logger *slog.Logger
 	// OnUsersReload, if not nil, is called after the users file was reloaded, so that the caller can Recheck its
 	// sessions. It must not call Reload.
@@ -42,6 +44,7 @@ type Service struct {
 	mode          string
 	defaultUser   string
 	users         *userStore     // nil without ModeUsers
+	directory     *directory     // nil without ModeLDAP
 	tokenVerifier *tokenVerifier // nil without ModeJWT
 	log           *slog.Logger
 	onUsersReload func()
@@ -52,7 +55,7 @@ type Service struct {
 }
 
 // New reads the configured files and returns a Service. The error lists every problem on its own line and contains no
-// secrets. A key set at a URL is not fetched until Run is called.
+// secrets. New does not contact the directory, and a key set at a URL is not fetched until Run is called.
 func New(cfg Config) (*Service, error) { return newService(cfg, time.Now) }
 
 func newService(cfg Config, now func() time.Time) (*Service, error) {
@@ -66,6 +69,8 @@ func newService(cfg Config, now func() time.Time) (*Service, error) {
 		case cfg.Mode == ModeNone:
 		case method == ModeUsers:
 			s.users, err = openUserStore(cfg.UsersFile, now)
+		case method == ModeLDAP:
+			s.directory, err = newDirectory(cfg.LDAP, now, s.log)
 		case method == ModeJWT:
 			s.tokenVerifier, err = newTokenVerifier(cfg.JWT, cfg.RootCAs, now, s.log)
 		default:
@@ -93,8 +98,8 @@ func CheckConfig(settings config.Auth, method string) (err error) {
 // credential must be valid. A client certificate is used only if the client presents neither. The credentials select
 // one of the configured methods, and its refusal is final.
 //
-// Authenticate may block while other password checks are running or while keys are being fetched. It stops waiting when
-// ctx is done, and then returns an error for which IsUnavailable is true.
+// Authenticate may wait for other password checks, for the directory or for keys. It stops waiting when ctx is done. It
+// then returns an error for which IsUnavailable is true, as it does if the directory fails.
 func (s *Service) Authenticate(ctx context.Context, c Credentials) (Identity, error) {
 	token := cmp.Or(c.Passcode, c.Token)
 	hasHandshakeToken := s.tokenVerifier != nil && c.Passcode == "" && c.Token != ""
@@ -110,11 +115,15 @@ func (s *Service) Authenticate(ctx context.Context, c Credentials) (Identity, er
 			return identity, nil
 		}
 		return Identity{}, newRefusedError(CodeBadPasscode, "auth.default_user is not in the users file")
+	case s.directory != nil && !s.isLocalName(c.Login):
+		return s.refuseLocalName(s.directory.authenticate(ctx, c))
 	}
 	return s.users.authenticate(ctx, c)
 }
 
-func (s *Service) acceptsOnlyTokens() bool { return s.tokenVerifier != nil && s.users == nil }
+func (s *Service) acceptsOnlyTokens() bool {
+	return s.tokenVerifier != nil && s.users == nil && s.directory == nil
+}
 
 // isLocalName reports whether name is in the users file.
 func (s *Service) isLocalName(name string) (exists bool) {

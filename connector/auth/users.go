@@ -200,10 +200,12 @@ func (u *userStore) cacheLogin(name string, hash []byte, digest [sha256.Size]byt
 	}
 }
 
-// digest returns the HMAC that represents a login and its passcode in the cache. The key is random, so the digest is
+func (u *userStore) digest(c Credentials) [sha256.Size]byte { return c.digest(u.digestKey[:]) }
+
+// digest returns the HMAC that represents a login and its passcode in a cache. The key is random, so the digest is
 // useless outside this process.
-func (u *userStore) digest(c Credentials) [sha256.Size]byte {
-	h := hmac.New(sha256.New, u.digestKey[:])
+func (c Credentials) digest(key []byte) [sha256.Size]byte {
+	h := hmac.New(sha256.New, key)
 	_, _ = fmt.Fprintf(h, "%d:%s%s", len(c.Login), c.Login, c.Passcode) // Writing to a hash never fails.
 	return [sha256.Size]byte(h.Sum(nil))
 }

@@ -8,9 +8,9 @@ import (
 
 // Auth configures how clients are authenticated.
 type Auth struct {
-	// Mode is the authentication method: "none", "users" (a file of users and passwords) or "jwt" (JSON Web Tokens, or
-	// JWTs). To accept several methods, separate them with commas, as in users,jwt. With "none", natstomp accepts any
-	// user name and password. Default none.
+	// Mode is the authentication method: "none", "users" (a file of users and passwords), "ldap" (an LDAP directory) or
+	// "jwt" (JSON Web Tokens, or JWTs). To accept several methods, separate them with commas, as in users,ldap,jwt.
+	// With "none", natstomp accepts any user name and password. Default none.
 	Mode string `yaml:"mode"`
 	// UsersFile is the path of the users file, which is required if auth.mode includes "users". Each line has the form
 	// name:hash:role,role. The roles are optional.
@@ -21,6 +21,8 @@ type Auth struct {
 	DefaultUser string `yaml:"default_user"`
 	// JWT holds the settings for mode jwt.
 	JWT JWT `yaml:"jwt"`
+	// LDAP holds the settings for mode ldap.
+	LDAP LDAP `yaml:"ldap"`
 }
 
 // Methods returns the items of Mode.
@@ -42,6 +44,10 @@ func DefaultAuth() Auth {
 		MaxTokenLifetime: 24 * time.Hour,
 		ClientIDClaims:   []string{"ClientID", "client_id", "sub"},
 		RolesClaim:       "roles",
+	}, LDAP: LDAP{
+		NameAttribute: "uid",
+		GroupFilter:   "(member={dn})",
+		Timeout:       5 * time.Second,
 	}}
 }
 
@@ -76,6 +82,35 @@ type JWT struct {
 	// empty, natstomp ignores cookies. You cannot use this setting if listeners.ws.origins or listeners.wss.origins
 	// contains *.
 	Cookie string `yaml:"cookie"`
+}
+
+// LDAP configures authentication with an LDAP directory, such as OpenLDAP or Active Directory (auth.mode ldap).
+type LDAP struct {
+	// URL is the address of the directory, such as ldaps://ldap.example.com. The connection is always encrypted: with
+	// the scheme ldap, natstomp uses StartTLS.
+	URL string `yaml:"url"`
+	// CAFile is the path of a PEM file with the CA certificates that verify the directory's certificate. If the setting
+	// is empty, natstomp uses the system's CAs.
+	CAFile string `yaml:"ca_file"`
+	// BindDN is the distinguished name (DN) of the service account with which natstomp searches for users and groups.
+	BindDN string `yaml:"bind_dn"`
+	// BindPassword is the password of the service account.
+	BindPassword Secret `yaml:"bind_password"`
+	// UserBase is the DN below which natstomp searches for users, such as ou=people,dc=example,dc=com.
+	UserBase string `yaml:"user_base"`
+	// UserFilter is the search filter that finds a user's entry. In it, {name} stands for the login. If the setting is
+	// empty, natstomp compares the login with auth.ldap.name_attribute.
+	UserFilter string `yaml:"user_filter"`
+	// NameAttribute is the attribute of a user's entry that holds the name for policies and logs. Default uid.
+	NameAttribute string `yaml:"name_attribute"`
+	// GroupBase is the DN below which natstomp searches for a user's groups. The cn of each group becomes a role. If
+	// the setting is empty, natstomp reads no roles from the directory.
+	GroupBase string `yaml:"group_base"`
+	// GroupFilter is the search filter that finds a user's groups. In it, {dn} stands for the DN of the user's entry,
+	// and {name} for the user's name. Default (member={dn}).
+	GroupFilter string `yaml:"group_filter"`
+	// Timeout is the time that the directory has for all requests of one login. Default 5 s.
+	Timeout time.Duration `yaml:"timeout"`
 }
 
 // Authz configures authorization with Casbin. Without a policy, all actions are allowed if auth.mode is none, and

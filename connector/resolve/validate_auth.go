@@ -5,6 +5,7 @@ import (
 	"net/url"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/natstomp/natstomp/connector/config"
 )
@@ -41,7 +42,7 @@ func (v *validator) checkAuthMode(a config.Auth) bool {
 		return false
 	}
 	for _, method := range a.Methods() {
-		if !v.checkOneOf("auth.mode", method, "none", "users", "jwt") {
+		if !v.checkOneOf("auth.mode", method, "none", "users", "ldap", "jwt") {
 			return false
 		}
 	}
@@ -73,6 +74,7 @@ func (v *validator) checkAuthModeSettings(a config.Auth) {
 	}{
 		{"users", "auth.users_file", a.UsersFile != ""},
 		{"users", "auth.default_user", a.DefaultUser != ""},
+		{"ldap", "auth.ldap.url", a.LDAP.URL != ""},
 		{"jwt", "auth.jwt.hmac_secret", a.JWT.HMACSecret != ""},
 		{"jwt", "auth.jwt.public_key_files", len(a.JWT.PublicKeyFiles) > 0},
 		{"jwt", "auth.jwt.jwks", a.JWT.JWKS != ""},
@@ -84,9 +86,31 @@ func (v *validator) checkAuthModeSettings(a config.Auth) {
 	if a.HasMethod("users") {
 		v.checkRequired("auth.users_file", a.UsersFile, "auth.mode is "+a.Mode+"; create the file with natstomp user add")
 	}
+	if a.HasMethod("ldap") {
+		v.checkLDAP(a.LDAP)
+	}
 	if a.HasMethod("jwt") && a.JWT.HMACSecret == "" && len(a.JWT.PublicKeyFiles) == 0 && a.JWT.JWKS == "" {
 		v.addError("auth.jwt", "", "needs a key to verify tokens", "set hmac_secret, public_key_files or jwks")
 	}
+}
+
+func (v *validator) checkLDAP(l config.LDAP) {
+	// The URL is not quoted, because it may contain a password by mistake.
+	if u, err := url.Parse(l.URL); err != nil || u.Scheme != "ldaps" && u.Scheme != "ldap" || u.Hostname() == "" ||
+		u.User != nil || len(u.Path) > 1 || u.RawQuery != "" {
+		v.addError("auth.ldap.url", "", "must have the form ldaps://host[:port] or ldap://host[:port]", "")
+	}
+	v.checkRequired("auth.ldap.bind_dn", l.BindDN, "use the DN of an account that can read the users and groups")
+	v.checkRequired("auth.ldap.bind_password", l.BindPassword.Reveal(), "use the password of auth.ldap.bind_dn")
+	v.checkRequired("auth.ldap.user_base", l.UserBase, "use a DN such as ou=people,dc=example,dc=com")
+	v.checkRequired("auth.ldap.name_attribute", l.NameAttribute, "use an attribute such as uid")
+	if l.UserFilter != "" && !strings.Contains(l.UserFilter, "{name}") {
+		v.addQuotedError("auth.ldap.user_filter", l.UserFilter, "must contain {name}", "")
+	}
+	if !strings.Contains(l.GroupFilter, "{dn}") && !strings.Contains(l.GroupFilter, "{name}") {
+		v.addQuotedError("auth.ldap.group_filter", l.GroupFilter, "must contain {dn} or {name}", "")
+	}
+	checkMin(v, "auth.ldap.timeout", l.Timeout, time.Millisecond, "")
 }
 
 // checkJWKS checks that source is a file path or an https URL.

@@ -45,6 +45,16 @@ func UserStamp(userName string) frame.Header {
 	return frame.Header{Name: userStamp, Value: []byte(url.PathEscape(userName))}
 }
 
+// DropSender removes the headers that name the verified sender: user-id, and that of UserStamp.
+func DropSender(h nats.Header) {
+	delete(h, "user-id")
+	delete(h, userHeader)
+	if encoded, _ := url.ParseQuery(h.Get(formEncodedHeadersKey)); encoded.Has("user-id") {
+		encoded.Del("user-id")
+		h.Set(formEncodedHeadersKey, encoded.Encode())
+	}
+}
+
 // senderName returns the name that UserStamp has recorded.
 func senderName(h nats.Header) (string, bool) {
 	name, err := url.PathUnescape(h.Get(userHeader))

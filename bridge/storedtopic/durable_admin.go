@@ -114,6 +114,9 @@ func (s *Durable) Destination() string {
 	return s.Topic.DottedDestination()
 }
 
+// IncludesParent reports whether a subscription to "a.>" also receives the messages of "a".
+func (s *Durable) IncludesParent() bool { return len(s.filters) > 1 }
+
 // PurgeDurable discards the backlog of s, including the messages that clients have not acked yet. Other subscriptions
 // keep their messages. See purgeConsumer for lastSeq and timeLimit. PurgeDurable returns ErrNoDurable if s was deleted.
 func (m *Manager) PurgeDurable(ctx context.Context, s *Durable, lastSeq uint64, timeLimit time.Duration) (PurgeResult, error) {

@@ -34,6 +34,11 @@ type Selection struct {
 	Limit int
 	// Until, if not zero, excludes the messages that were stored after it. See MoveResult.Until.
 	Until time.Time
+
+	// Owner owns the target if Move creates it (see package share). It is empty for an administrator.
+	Owner string
+	// DropsSender makes Move remove the verified name of the sender, unless a dead letter returns to its queue.
+	DropsSender bool
 }
 
 // MoveResult is the outcome of a call to Move or Redrive. It is valid after an error too.
@@ -69,10 +74,13 @@ func (l *Log) Move(ctx context.Context, channel string, target router.Route, sel
 	return l.moveFrom(ctx, selection, &moveSource{
 		channel: channel, movesAnyMessage: true,
 		destinationOf: func(h nats.Header) (bridge.Send, bool) {
+			send := bridge.Send{Route: target, Options: bridge.SendOptions{Owner: selection.Owner}}
 			if origin, ok := l.originOf(h); ok && origin.Channel == target.Channel {
-				return bridge.Send{Route: target, StoredHeaders: message.RedriveHeaders(h)}, true
+				send.StoredHeaders = message.RedriveHeaders(h)
+			} else if send.StoredHeaders = message.MoveHeaders(h); selection.DropsSender {
+				message.DropSender(send.StoredHeaders)
 			}
-			return bridge.Send{Route: target, StoredHeaders: message.MoveHeaders(h)}, true
+			return send, true
 		},
 	})
 }

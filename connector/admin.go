@@ -25,21 +25,26 @@ const (
 	generatedOperatorName = "(generated token)" // for Config.AdminToken
 )
 
-// openAdminListener opens the admin listener. If admin tokens are configured, it also writes the token file for the
+// openAdminListener opens the admin listener. If it requires credentials, it also writes the token file for the
 // natstomp command, before it serves the first request. With a Login hook, the listener always requires credentials,
 // because the admin API bypasses the hooks.
 func (s *Server) openAdminListener() error {
 	cfg := s.cfg.Listeners.Admin
 	// The error is ignored because Config.Validate has already checked the address.
 	listenHost, _, _ := net.SplitHostPort(cfg.Address)
-	accessGuard := admin.AccessGuard{ListenerHost: listenHost, ProtectMetrics: cfg.ProtectMetrics, AuthFailureDelay: s.env.LoginThrottle.RecordFailure}
+	accessGuard := admin.AccessGuard{
+		ListenerHost: listenHost, Hostnames: cfg.Hostnames, ProtectMetrics: cfg.ProtectMetrics, AuthFailureDelay: s.env.LoginThrottle.RecordFailure,
+	}
 	spec := adminListenSpec(cfg)
-	if len(cfg.Tokens) == 0 && s.cfg.AdminToken == "" && s.cfg.Hooks.Login == nil {
+	if len(cfg.Tokens) == 0 && cfg.Roles.IsEmpty() && s.cfg.AdminToken == "" && s.cfg.Hooks.Login == nil {
 		return s.openHTTPListener(spec, accessGuard.Handler(s.adminService.Handler()))
 	}
 	operators, err := auth.NewOperators(cfg.Tokens)
 	if err != nil {
 		return err
+	}
+	if !cfg.Roles.IsEmpty() {
+		accessGuard.LogIn, accessGuard.IsTokenName = s.logInToAdminListener, operators.HasName
 	}
 	localToken := auth.NewAdminToken()
 	accessGuard.Authenticate = func(ctx context.Context, token string, clientIP netip.Addr) (string, bool, error) {
@@ -147,20 +152,19 @@ func (n adminNode) Describe() adminapi.Overview {
 	return overview
 }
 
-// Publish calls Server.Publish for the admin API endpoint /api/v1/messages.
+// Publish sends a message for the admin API endpoint /api/v1/messages.
 func (n adminNode) Publish(ctx context.Context, destination string, headers map[string]string, body []byte) error {
 	if _, err := newInProcessFrame(frame.Send, nil, headers, nil); err != nil {
 		return clienterr.Newf("%v", err)
 	}
-	return n.server.Publish(ctx, destination, headers, body)
+	return n.server.publishAs(ctx, teamMemberOf(ctx), destination, headers, body)
 }
 
-// Subscribe calls Server.Subscribe for the admin API endpoint /api/v1/tail, which streams a topic's messages to an
-// operator.
+// Subscribe subscribes for the admin API endpoint /api/v1/tail, which streams a topic's messages to an operator.
 func (n adminNode) Subscribe(
 	ctx context.Context, destination string, headers map[string]string, onMessage func(session.HookMessage),
 ) (admin.TailSubscription, error) {
-	sub, err := n.server.Subscribe(ctx, destination, headers, func(_ context.Context, m Message) error {
+	sub, err := n.server.subscribeAs(ctx, teamMemberOf(ctx), destination, headers, func(_ context.Context, m Message) error {
 		onMessage(session.HookMessage{Destination: m.Destination, Headers: m.Headers, Body: m.Body})
 		return nil
 	})

@@ -144,6 +144,7 @@ func (c Config) Validate() error {
 		Destinations: c.Destinations, Limits: c.Limits, MemoryLimit: c.MemoryLimit, Queues: c.Queues, Store: c.Store,
 		Headers: c.Headers, RPC: c.RPC, Transactions: c.Transactions, Log: c.Log, Tracing: c.Tracing, Cluster: c.Cluster,
 		HasLoginHook: c.Hooks.Login != nil, HostAppExchanges: c.hasRouteFuncByExchange(),
+		HasRefusingHook: c.Hooks.Allow != nil || c.Hooks.Frame != nil || c.Hooks.Send != nil,
 	})
 }
 
@@ -203,6 +204,8 @@ type (
 	TLSListener = config.TLSListener
 	// AdminListener is an alias of [config.AdminListener].
 	AdminListener = config.AdminListener
+	// AdminRoles is an alias of [config.AdminRoles].
+	AdminRoles = config.AdminRoles
 	// WSListener is an alias of [config.WSListener].
 	WSListener = config.WSListener
 	// Auth is an alias of [config.Auth].

@@ -67,7 +67,7 @@ func (s *Server) readHistory(ctx context.Context, destination string, opts Histo
 	if route.Pattern == router.Queues {
 		subscribeFrame.Headers = append(subscribeFrame.Headers, newHeader("browser", "true"))
 	}
-	client, err := s.acquirePipeClient()
+	client, err := s.acquirePipeClient(nil)
 	if err != nil {
 		return nil, err
 	}

@@ -10,6 +10,7 @@ import (
 	"net"
 
 	"github.com/natstomp/natstomp/bridge/message"
+	"github.com/natstomp/natstomp/connector/auth"
 	"github.com/natstomp/natstomp/connector/frame"
 	"github.com/natstomp/natstomp/connector/internal/clienterr"
 	"github.com/natstomp/natstomp/connector/internal/headers"
@@ -45,8 +46,9 @@ type pipeClient struct {
 	encodeBuf           []byte
 }
 
-// dialPipeClient opens a new in-process session and completes the CONNECT handshake.
-func (s *Server) dialPipeClient() (*pipeClient, error) {
+// dialPipeClient opens a new in-process session and completes the CONNECT handshake. The session has the
+// permissions of user, or all permissions if user is nil.
+func (s *Server) dialPipeClient(user *auth.Identity) (*pipeClient, error) {
 	if !s.isRunning() {
 		return nil, ErrStopped
 	}
@@ -54,6 +56,9 @@ func (s *Server) dialPipeClient() (*pipeClient, error) {
 	clientIn, serverOut := net.Pipe()
 	client := &pipeClient{writePipe: clientOut, readPipe: clientIn, dec: frame.NewDecoder(clientIn, frame.Limits{})}
 	client.session = s.sessions.Admit(socket.NewInProcessConn(serverIn, serverOut), nil)
+	if client.session != nil {
+		client.session.ActFor(user)
+	}
 	connectFrame := frame.Frame{Command: frame.Connect, Headers: []frame.Header{newHeader("accept-version", "1.2")}}
 	if err := client.roundTrip(&connectFrame, frame.Connected); err != nil {
 		client.close()
@@ -161,6 +166,11 @@ func (pc *pipeClient) close() {
 // If the server rejects the message, the error wraps a [*ClientError] with the text that a client would see. If the
 // Server is not running, the error matches [ErrStopped]. If ctx is done first, the message may still have been sent.
 func (s *Server) Publish(ctx context.Context, destination string, headers map[string]string, body []byte) error {
+	return s.publishAs(ctx, nil, destination, headers, body)
+}
+
+// publishAs is like Publish, but has only the permissions of user unless that is nil.
+func (s *Server) publishAs(ctx context.Context, user *auth.Identity, destination string, headers map[string]string, body []byte) error {
 	if err := ctx.Err(); err != nil {
 		return err
 	}
@@ -169,7 +179,7 @@ func (s *Server) Publish(ctx context.Context, destination string, headers map[st
 	if err != nil {
 		return fmt.Errorf("publishing to %s: %w", destination, err)
 	}
-	client, err := s.acquirePipeClient()
+	client, err := s.acquirePipeClient(user)
 	if err != nil {
 		return err
 	}
@@ -181,7 +191,7 @@ func (s *Server) Publish(ctx context.Context, destination string, headers map[st
 		if err != nil {
 			err = ctx.Err()
 		}
-	case err != nil:
+	case err != nil, user != nil:
 		client.close()
 	default:
 		s.releasePipeClient(client)
@@ -209,8 +219,11 @@ func (s *Server) PublishJSON(ctx context.Context, destination string, headers ma
 	return s.Publish(ctx, destination, headers, body)
 }
 
-// acquirePipeClient returns an idle client from the pool, or connects a new one.
-func (s *Server) acquirePipeClient() (*pipeClient, error) {
+// acquirePipeClient returns an idle client from the pool, or connects a new one. The pool has no clients of a user.
+func (s *Server) acquirePipeClient(user *auth.Identity) (*pipeClient, error) {
+	if user != nil {
+		return s.dialPipeClient(user)
+	}
 	s.mu.Lock()
 	for n := len(s.idlePipeClients); n > 0; n-- {
 		client := s.idlePipeClients[n-1]
@@ -223,7 +236,7 @@ func (s *Server) acquirePipeClient() (*pipeClient, error) {
 		client.close()
 	}
 	s.mu.Unlock()
-	return s.dialPipeClient()
+	return s.dialPipeClient(nil)
 }
 
 // releasePipeClient returns a client to the pool. It closes the client if the pool is full or the Server is stopping.

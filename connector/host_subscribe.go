@@ -10,6 +10,7 @@ import (
 	"sync/atomic"
 
 	"github.com/natstomp/natstomp/bridge/message"
+	"github.com/natstomp/natstomp/connector/auth"
 	"github.com/natstomp/natstomp/connector/frame"
 )
 
@@ -75,10 +76,17 @@ type Subscription struct {
 func (s *Server) Subscribe(
 	ctx context.Context, destination string, headers map[string]string, handle Handler,
 ) (*Subscription, error) {
+	return s.subscribeAs(ctx, nil, destination, headers, handle)
+}
+
+// subscribeAs is like Subscribe, but has only the permissions of user unless that is nil.
+func (s *Server) subscribeAs(
+	ctx context.Context, user *auth.Identity, destination string, headers map[string]string, handle Handler,
+) (*Subscription, error) {
 	sub := &Subscription{server: s, destination: destination, handler: handle, done: make(chan struct{})}
 	sub.ctx, sub.cancel = context.WithCancel(context.WithoutCancel(ctx))
 	s.env.InProcessSubscriptionCount.Add(1)
-	if err := sub.open(ctx, headers); err != nil {
+	if err := sub.open(ctx, user, headers); err != nil {
 		s.env.InProcessSubscriptionCount.Add(-1)
 		sub.cancel()
 		return nil, fmt.Errorf("subscribing to %s: %w", destination, s.mapShutdownError(err))
@@ -105,7 +113,7 @@ func (sub *Subscription) start(loop func() error) bool {
 }
 
 // open connects a pipeClient, sends SUBSCRIBE and waits for the RECEIPT.
-func (sub *Subscription) open(ctx context.Context, headers map[string]string) error {
+func (sub *Subscription) open(ctx context.Context, user *auth.Identity, headers map[string]string) error {
 	if err := ctx.Err(); err != nil {
 		return err
 	}
@@ -117,7 +125,7 @@ func (sub *Subscription) open(ctx context.Context, headers map[string]string) er
 	if err != nil {
 		return err
 	}
-	if sub.client, err = sub.server.dialPipeClient(); err != nil {
+	if sub.client, err = sub.server.dialPipeClient(user); err != nil {
 		return err
 	}
 	stopCloseOnCancel := context.AfterFunc(ctx, sub.client.close)

@@ -1,6 +1,7 @@
 package connector_test
 
 import (
+	"context"
 	"slices"
 	"strings"
 	"time"
@@ -53,6 +54,7 @@ func invalidListenerCases() []invalidCase {
 			"admin client CA without TLS", func(c *connector.Config) { c.Listeners.Admin.ClientCAFile = "ca" },
 			wantErrorPaths("listeners.admin.cert_file", "listeners.admin.key_file"),
 		},
+		invalidCase{"admin host name with a port", func(c *connector.Config) { c.Listeners.Admin.Hostnames = []string{"a:1"} }, wantErrorPaths("listeners.admin.hostnames[0]")},
 		invalidCase{"token without hash", func(c *connector.Config) { c.Listeners.Admin.Tokens = []string{"ann:secret:read"} }, wantErrorPaths("listeners.admin.tokens")},
 		invalidCase{"tls key alone", func(c *connector.Config) { c.Listeners.TLS.KeyFile = "k" }, wantErrorPaths("listeners.tls.cert_file")},
 		invalidCase{"wss certificate alone", func(c *connector.Config) { c.Listeners.WSS.CertFile = "k" }, wantErrorPaths("listeners.wss.key_file")},
@@ -360,7 +362,8 @@ func invalidQueueCases() []invalidCase {
 }
 
 func allInvalidCases() []invalidCase {
-	return slices.Concat(invalidListenerCases(), invalidAuthCases(), invalidNATSCases(), invalidClusterCases(), invalidDestinationCases(), invalidLimitCases())
+	return slices.Concat(invalidListenerCases(), invalidAdminRoleCases(),
+		invalidAuthCases(), invalidNATSCases(), invalidClusterCases(), invalidDestinationCases(), invalidLimitCases())
 }
 
 // useCluster makes c a valid configuration of a cluster node, and returns its cluster section.
@@ -397,4 +400,35 @@ func invalidClusterCases() []invalidCase {
 		{"cluster in memory", func(c *connector.Config) { useCluster(c); c.NATS.Embedded.Durability = "memory" }, wantErrorPaths("nats.embedded.durability")},
 		{"five replicas on three nodes", func(c *connector.Config) { useCluster(c); c.NATS.Replicas = "5" }, wantErrorPaths("nats.replicas")},
 	}
+}
+
+// invalidAdminRoleCases returns the settings that are unsafe once people can sign in to the admin listener.
+func invalidAdminRoleCases() []invalidCase {
+	const roles = "listeners.admin.roles"
+	cases := []invalidCase{
+		{"roles without logins", func(c *connector.Config) { c.Auth.Mode, c.Auth.UsersFile = "none", "" }, wantErrorPaths(roles)},
+		{"invalid roles", func(c *connector.Config) {
+			c.Listeners.Admin.Roles = connector.AdminRoles{Operate: []string{"*"}, Read: []string{"role:a"}, Team: []string{""}}
+		}, wantErrorPaths(roles+".operate[0]", roles+".read[0]", roles+".team[0]")},
+		{"roles with a Login hook", func(c *connector.Config) {
+			c.Auth.Mode, c.Auth.UsersFile = "none", ""
+			c.Hooks.Login = func(context.Context, *connector.Login) (*connector.User, error) { return &connector.User{}, nil }
+		}, wantErrorPaths(roles)},
+		{"teams with an Allow hook", func(c *connector.Config) {
+			c.Hooks.Allow = func(context.Context, *connector.Session, connector.Access) error { return nil }
+		}, wantErrorPaths(roles + ".team")},
+		{"roles without an audience", func(c *connector.Config) { c.Auth.Mode, c.Auth.JWT.JWKS = "users,jwt", "keys.json" }, wantErrorPaths("auth.jwt.audience")},
+		{"passwords without TLS", func(c *connector.Config) { c.Listeners.Admin.Address = ":8161" }, wantErrorPaths("listeners.admin.address")},
+		{"one authority for clients and administrators", func(c *connector.Config) {
+			c.Listeners.TLS = connector.TLSListener{Address: ":61614", CertFile: "c", KeyFile: "k", ClientCAFile: "./ca"}
+			c.Listeners.Admin.CertFile, c.Listeners.Admin.KeyFile, c.Listeners.Admin.ClientCAFile = "c", "k", "ca"
+		}, wantErrorPaths("listeners.admin.client_ca_file")},
+	}
+	for i, tc := range cases {
+		cases[i].modifyConfig = func(c *connector.Config) {
+			c.Auth.Mode, c.Auth.UsersFile, c.Listeners.Admin.Roles.Team = "users", "users", []string{"shop"}
+			tc.modifyConfig(c)
+		}
+	}
+	return cases
 }

@@ -39,9 +39,11 @@ type CheckResult struct {
 
 // Caller identifies the sender of a request.
 type Caller struct {
-	// Name is the name in the caller's token or certificate. For a caller with neither, it is the remote address.
+	// Name is the name in the caller's token, login or certificate. For any other caller, it is the remote address.
 	Name     string `json:"name"`
 	ReadOnly bool   `json:"reads_only"` // The caller may not make changes.
+	// IsTeamMember is true if the caller sees and does only what the policy allows.
+	IsTeamMember bool `json:"team"`
 }
 
 // Warning is a problem of a node that needs an operator's attention. It does not affect the node's readiness.

@@ -29,7 +29,7 @@ type Queue struct {
 	// DeadLetterQueue is the name of the queue that receives this queue's dead letters. It is empty if this queue is
 	// itself a dead-letter queue, or a session queue.
 	DeadLetterQueue string `json:"dead_letter_queue"`
-	// DeadLetterKind says how the queue uses DeadLetterQueue. It is empty if that is empty.
+	// DeadLetterKind says how the queue uses DeadLetterQueue. It is empty if there is no dead-letter queue.
 	DeadLetterKind string `json:"dead_letter_kind"`
 	// DeadLetterCount is the number of messages in dlq.<name>. With DeadLettersOwn, it includes DeadLetterQueue.
 	DeadLetterCount uint64 `json:"dead_letters"`
@@ -69,6 +69,7 @@ const (
 	DeadLettersOwn     = "own"    // No other queue has the same dead-letter queue.
 	DeadLettersShared  = "shared" // The dead-letter queue also serves other queues.
 	DeadLettersRetried = "retry"  // The dead letters enter a loop of queues that pass their dead letters to each other.
+	DeadLettersHidden  = "hidden" // The caller may not read the dead-letter queue, so Queue.DeadLetterQueue is empty.
 )
 
 // MaxAckSilence is how long one consumer may stop acking before its queue gets WarningNotAcknowledged, even if the
@@ -150,7 +151,13 @@ type QueueDetail struct {
 	UnresponsiveNodes []string          `json:"silent_nodes"` // See QueueList.
 	// Backlog is the history of the queue over the last hour, oldest first. The last sample is the current state.
 	Backlog []QueueSample `json:"backlog"`
+	// DeniedActions lists the changes that a team member may not make: "publish", "remove" (purge, move and delete
+	// messages) and "redrive". It is omitted if it is empty.
+	DeniedActions []string `json:"denied_actions,omitempty"`
 }
+
+// OtherUser takes the place of the name of any other user in the responses to a team member.
+const OtherUser = "(another user)"
 
 // The values of QueueDispatch.Mode.
 const (

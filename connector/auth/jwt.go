@@ -181,9 +181,9 @@ type tokenHeader struct {
 	keyID     *string // nil if the header has no kid
 }
 
-// looksLikeToken reports whether a passcode has three parts, of which the first is the header of a JWT. It accepts more
+// LooksLikeJWT reports whether a passcode has three parts, of which the first is the header of a JWT. It accepts more
 // than checkTokenFormat does, so that an unacceptable token is refused as a token and is not tried as a password.
-func looksLikeToken(passcode string) bool {
+func LooksLikeJWT(passcode string) bool {
 	if strings.Count(passcode, ".") != 2 {
 		return false
 	}

@@ -54,6 +54,12 @@ func parseOperators(tokenEntries []string) (map[string]user, error) {
 	return operatorsByName, nil
 }
 
+// HasName reports whether a token has the given name.
+func (o *Operators) HasName(name string) bool {
+	_, exists := o.users.lookUp(name)
+	return exists
+}
+
 // Authenticate returns the name and the role of the operator with the given token. The token is either "secret" or
 // "name:secret". A token that has been accepted before is accepted at once, unless its address is presenting more than
 // five unknown tokens per second. Any other token is queued for verification, which takes about 100 ms for each

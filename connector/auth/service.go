@@ -108,7 +108,7 @@ func (s *Service) Authenticate(ctx context.Context, c Credentials) (Identity, er
 		return identityFromCertificate(c.Certificate)
 	case s.mode == ModeNone:
 		return Identity{Name: cmp.Or(c.ClientID, c.Login), Source: SourceNone}, nil
-	case s.acceptsOnlyTokens() || hasHandshakeToken || s.tokenVerifier != nil && looksLikeToken(token):
+	case s.acceptsOnlyTokens() || hasHandshakeToken || s.tokenVerifier != nil && LooksLikeJWT(token):
 		return s.refuseLocalName(s.tokenVerifier.authenticate(ctx, token))
 	case s.defaultUser != "" && c.Login == "" && c.Passcode == "":
 		if identity, exists := s.LookUpUser(""); exists {

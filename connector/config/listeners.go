@@ -56,8 +56,8 @@ type TLSListener struct {
 }
 
 // AdminListener configures the HTTP listener for operators. Every caller can read the health probes and the metrics,
-// and needs a token or a client certificate for all other endpoints. If no tokens are configured, requests from the
-// local machine have full access without credentials, unless the host application has a Login hook.
+// and needs a token, a login or a client certificate for all other endpoints. Without tokens and roles, requests from
+// the local machine have full access without credentials, unless the host application has a Login hook.
 type AdminListener struct {
 	// Address is the host:port to listen on. An empty value or "off" disables the listener. Port 0 selects a free port.
 	Address string `yaml:"address"`
@@ -73,6 +73,12 @@ type AdminListener struct {
 	// creates an entry. If the list is empty and other machines can reach the listener, "natstomp serve" generates a
 	// token and prints it. Default none.
 	Tokens []string `yaml:"tokens" secret:"true"`
+	// Roles lets people sign in with the logins of STOMP clients.
+	Roles AdminRoles `yaml:"roles"`
+	// Hostnames lists the DNS names under which browsers open the web UI, such as console.example.com. Under any other
+	// name, a person who has signed in with a login cannot make changes, and a listener on a loopback address refuses
+	// all requests. IP addresses, localhost and the name in "address" always work. Default none.
+	Hostnames []string `yaml:"hostnames"`
 	// ProtectMetrics makes /metrics require the same credentials as the admin API. Default false.
 	ProtectMetrics bool `yaml:"protect_metrics"`
 	// CertFile is the path of a PEM file with the server's certificate chain. Setting it enables HTTPS.
@@ -84,6 +90,21 @@ type AdminListener struct {
 	// certificate.
 	ClientCAFile string `yaml:"client_ca_file"`
 }
+
+// AdminRoles says which users may sign in to the admin listener with their STOMP login. It lists roles from the users
+// file, the directory or a JWT, without the prefix "role:". A user gets the first of operate, read and team that lists
+// one of the user's roles. Other users cannot sign in.
+type AdminRoles struct {
+	// Operate lists the roles whose users get full access to the whole broker, whatever the policy says. Default none.
+	Operate []string `yaml:"operate"`
+	// Read lists the roles whose users can view the whole broker, including all messages. Default none.
+	Read []string `yaml:"read"`
+	// Team lists the roles whose users see and do only what the policy allows them over STOMP. Default none.
+	Team []string `yaml:"team"`
+}
+
+// IsEmpty reports whether no role may sign in.
+func (r AdminRoles) IsEmpty() bool { return len(r.Operate)+len(r.Read)+len(r.Team) == 0 }
 
 // WSListener configures a listener for STOMP over WebSocket. It is used for listeners.ws and, with TLS, for
 // listeners.wss.

@@ -37,6 +37,8 @@ type ValidationInput struct {
 
 	// HasLoginHook reports whether the host application authenticates clients itself.
 	HasLoginHook bool
+	// HasRefusingHook reports whether the host application has a hook that can refuse what the policy allows.
+	HasRefusingHook bool
 	// HostAppExchanges has the name of each exchange that the host application defines. The value is false if the host
 	// application gave a nil function for that exchange.
 	HostAppExchanges map[string]bool

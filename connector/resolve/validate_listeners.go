@@ -133,6 +133,7 @@ func (v *validator) checkListeners(c ValidationInput) {
 	if err := auth.CheckOperators(l.Admin.Tokens); err != nil {
 		v.addError("listeners.admin.tokens", "", err.Error(), "use name:bcrypt-hash:role, where the role is read or operate")
 	}
+	v.checkAdminLogins(c)
 	v.checkTLSFiles("listeners.wss", !isDisabled(l.WSS.Address), l.WSS.CertFile, l.WSS.KeyFile)
 	for _, f := range []struct{ path, file string }{
 		{"listeners.ws.cert_file", l.WS.CertFile},

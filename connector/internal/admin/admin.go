@@ -5,17 +5,20 @@ import (
 	_ "embed"
 	"io"
 	"net/http"
+	"slices"
 	"strings"
-
-	"github.com/natstomp/natstomp/connector/adminapi"
 )
 
 // Handler returns the handler for all admin endpoints: the probes /livez, /startupz and /readyz, the metrics at
 // /metrics, per-queue metrics at /metrics/per-object, the admin API and the web UI. The path / redirects browsers to
-// the web UI and lists the endpoints for other clients. The handler is safe for concurrent use.
+// the web UI and lists the endpoints for other clients. Team members reach only teamRoutes. The handler is safe for
+// concurrent use.
 func Handler(s Server, metrics, perQueueMetrics http.Handler) http.Handler {
 	mux := http.NewServeMux()
 	for pattern, h := range routes(s, metrics, perQueueMetrics) {
+		if !slices.Contains(teamRoutes, pattern) {
+			h = refuseTeams(h)
+		}
 		mux.Handle(pattern, h)
 	}
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -145,7 +148,7 @@ func ReadOnlyHandler(next http.Handler) http.Handler {
 			writeError(w, r, &StatusError{http.StatusMethodNotAllowed, "this admin API is read-only"})
 			return
 		}
-		next.ServeHTTP(w, r.WithContext(context.WithValue(r.Context(), callerKey{}, adminapi.Caller{ReadOnly: true})))
+		next.ServeHTTP(w, r.WithContext(context.WithValue(r.Context(), callerKey{}, Caller{Caller: anonymous})))
 	})
 }
 

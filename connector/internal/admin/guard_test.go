@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/base64"
 	"errors"
+	"fmt"
 	"net"
 	"net/http"
 	"net/http/httptest"
@@ -225,5 +226,37 @@ func TestUncheckedTokenIsNoFailure(t *testing.T) {
 	guard.Handler(http.NotFoundHandler()).ServeHTTP(w, r)
 	if w.Code != http.StatusServiceUnavailable || !strings.Contains(w.Body.String(), "try again later") {
 		t.Errorf("got %d %s", w.Code, w.Body)
+	}
+}
+
+// TestGuardLogins checks that the credentials select either an admin token or a login, that a failed login is
+// throttled, and that a login that could not be checked is not.
+func TestGuardLogins(t *testing.T) {
+	var events []string
+	guard := admin.AccessGuard{
+		IsTokenName: func(name string) bool { return name == "robot" },
+		Authenticate: func(context.Context, string, netip.Addr) (string, bool, error) {
+			events = append(events, "token")
+			return "", false, errors.New("unknown")
+		},
+		LogIn: func(_ context.Context, c auth.Credentials) (admin.Caller, error) {
+			events = append(events, "login")
+			return admin.Caller{}, &auth.RefusedError{Code: c.Login}
+		},
+		AuthFailureDelay: func(netip.Addr) time.Duration {
+			events = append(events, "delay")
+			return 0
+		},
+	}
+	basic := func(text string) string { return "Basic." + base64.StdEncoding.EncodeToString([]byte(text)) }
+	for authorization, want := range map[string]string{
+		basic("ann:a"): "401 [login delay]", basic(auth.CodeUnavailable + ":a"): "503 [login]", "Bearer.eyJhbGciOiJIUzI1NiJ9.e30.a": "401 [login delay]",
+		basic("robot:a"): "401 [token delay]", basic(":a"): "401 [token delay]", "Bearer.a.b.c": "401 [token delay]",
+	} {
+		events = nil
+		request := requestCase{method: "GET", path: "/api/v1/queues", listenerAddr: "10.0.0.5:8161", clientAddr: "10.0.0.9:1", headers: "Authorization:" + authorization}
+		if status, _ := request.send(guard.Handler(http.NotFoundHandler())); fmt.Sprint(status, " ", events) != want {
+			t.Errorf("%s: got %d %v, want %s", authorization, status, events, want)
+		}
 	}
 }

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/natstomp/natstomp/bridge/warning"
+	"github.com/natstomp/natstomp/connector/internal/clienterr"
 )
 
 // requestTimeout bounds the handling of one API request.
@@ -125,16 +126,24 @@ func writeText(w http.ResponseWriter, status int, text string) {
 
 // writeError writes an error response: {"error":"..."} for paths under /api/v1/, and plain text for others.
 func writeError(w http.ResponseWriter, r *http.Request, err error) {
-	status := http.StatusServiceUnavailable
-	var statusErr *StatusError
-	if errors.As(err, &statusErr) {
-		status = statusErr.Status
-	} else {
-		err = warning.Explain(err)
+	status, text := describeError(r, err)
+	if caller := CallerOf(r.Context()); status == http.StatusForbidden && caller.Audit != nil {
+		caller.Audit.Warn("admin.denied", "by", caller.Name, "request", r.Pattern, "reason", clienterr.Printable(text))
 	}
 	if strings.HasPrefix(r.URL.Path, "/api/v1/") {
-		writeJSON(w, status, map[string]string{"error": err.Error()})
+		writeJSON(w, status, map[string]string{"error": text})
 	} else {
-		writeText(w, status, err.Error()+"\n")
+		writeText(w, status, text+"\n")
 	}
+}
+
+// describeError returns the status and the text with which a request fails.
+func describeError(r *http.Request, err error) (status int, text string) {
+	if statusErr, ok := errors.AsType[*StatusError](err); ok {
+		return statusErr.Status, err.Error()
+	}
+	if CallerOf(r.Context()).IsTeamMember && !isMutating(r) { // A failed listing can name any stream.
+		return http.StatusServiceUnavailable, "the request failed: try again later, or ask an administrator"
+	}
+	return http.StatusServiceUnavailable, warning.Explain(err).Error()
 }

@@ -1,13 +1,13 @@
 package admin
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"net/http"
 	"net/url"
 	"time"
 
-	"github.com/natstomp/natstomp/bridge/warning"
 	"github.com/natstomp/natstomp/connector/adminapi"
 )
 
@@ -75,8 +75,9 @@ func handleWatch(s Server) http.Handler {
 		if lastEmptyLineAt.IsZero() {
 			writeError(w, r, err)
 		} else {
+			_, text := describeError(r, cmp.Or(context.Cause(r.Context()), err))
 			// A write error means that the client has disconnected, so the error is ignored.
-			_ = encoder.Encode(map[string]string{"error": warning.Explain(err).Error()})
+			_ = encoder.Encode(map[string]string{"error": text})
 		}
 	})
 }

@@ -18,9 +18,25 @@ func handleOverview(s Server) http.Handler {
 			}
 		}
 		o := s.Overview(samplesSince)
-		o.Caller = callerOf(ctx)
+		if o.Caller = CallerOf(ctx).Caller; o.Caller.IsTeamMember {
+			return overviewForTeam(&o), nil
+		}
 		return o, nil
 	})
+}
+
+// overviewForTeam returns the part of an overview that says nothing about other teams or the configuration.
+func overviewForTeam(o *adminapi.Overview) adminapi.Overview {
+	result := adminapi.Overview{
+		Node: o.Node, Version: o.Version, StartedAt: o.StartedAt, Caller: o.Caller,
+		Checks: []adminapi.CheckResult{}, Warnings: []adminapi.Warning{}, Listeners: []adminapi.Listener{},
+		ConnectionsByTransport: map[string]int{}, Samples: []adminapi.MetricsSample{},
+		Backlog: []adminapi.TotalBacklogSample{}, ClusterSamples: []adminapi.ClusterSample{},
+	}
+	if o.NotReadyReason != "" {
+		result.NotReadyReason = "an administrator can see the reason"
+	}
+	return result
 }
 
 func handleSettings(s Server) http.Handler {

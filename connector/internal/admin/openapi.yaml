@@ -3,12 +3,14 @@ info:
   title: natstomp admin API
   version: v1
   description: >-
-    The HTTP API of the natstomp admin listener. Clients need an admin token (listeners.admin.tokens) or a client
-    certificate. If the node has no admin token, configured or generated, local clients need no credentials.
+    The HTTP API of the natstomp admin listener. Clients need an admin token (listeners.admin.tokens), a STOMP login
+    (listeners.admin.roles) or a client certificate. If the node has no roles and no admin token, configured or
+    generated, local clients need no credentials. A team member sees and does only what the policy allows over STOMP,
+    and gets the status 403 from the endpoints for administrators; docs/reference/admin-api.md has the rules.
     The probes /livez, /readyz and /startupz are public. /metrics is
     public unless listeners.admin.protect_metrics is set. If the node has an admin token, the static files of the web UI
     are also public. An admin token with the role "read" cannot make changes.
-security: [{}, {token: []}]
+security: [{}, {token: []}, {login: []}]
 paths:
   /livez:
     get:
@@ -117,6 +119,7 @@ paths:
                 type: object
                 properties:
                   session_queue: {type: boolean, description: "True for a session queue. Its size and rates are not measured and are always 0."}
+                  denied_actions: {type: array, items: {type: string}, description: "The changes that a team member may not make: publish, remove (purge, move and delete messages) and redrive. Omitted if there are none."}
                   dispatch: {$ref: "#/components/schemas/Dispatch"}
                   settings: {$ref: "#/components/schemas/QueueSettings"}
                   readers: {type: array, description: "The consumers, sorted by unacknowledged messages in descending order", items: {$ref: "#/components/schemas/Reader"}}
@@ -586,7 +589,8 @@ paths:
       responses: {"200": {$ref: "#/components/responses/Text"}}
 components:
   securitySchemes:
-    token: {type: http, scheme: bearer}
+    token: {type: http, scheme: bearer, description: An admin token or a JWT}
+    login: {type: http, scheme: basic, description: The name and the password of a STOMP user}
   parameters:
     Queue: {name: name, in: path, required: true, description: "The queue name, such as orders.eu, or the queue's destination with each slash encoded as %2F", schema: {type: string}}
     DurableSubscription: {name: id, in: path, required: true, description: "The subscription's ID. For the queue of a virtual topic, its name or destination works too.", schema: {type: string}}
@@ -722,8 +726,9 @@ components:
         caller:
           type: object
           properties:
-            name: {type: string, description: "The name in the caller's admin token or certificate, or else the caller's address"}
+            name: {type: string, description: "The name in the caller's admin token, login or certificate, or else the caller's address"}
             reads_only: {type: boolean, description: True if the caller has read-only access}
+            team: {type: boolean, description: "True for a team member, whose overview has only node, version, started_at, not_ready and caller filled in"}
     Quorum:
       type: [object, "null"]
       description: >-
@@ -844,7 +849,7 @@ components:
         out_per_second: {type: number}
         dead_letter_queue: {type: string, description: "The name of the queue that receives this queue's dead letters. Empty if this queue is itself a dead-letter queue, or a session queue."}
         dead_letters: {type: integer, description: "The number of dead letters. Those in a shared dead-letter queue or a retry loop are not counted."}
-        dead_letter_kind: {type: string, description: "own, shared if dead_letter_queue also serves other queues, or retry if it is part of a loop of queues that pass their dead letters to each other. Empty if dead_letter_queue is empty."}
+        dead_letter_kind: {type: string, description: "own, shared if dead_letter_queue also serves other queues, or retry if it is part of a loop of queues that pass their dead letters to each other. If dead_letter_queue is empty, it is hidden for a team member who may not read that queue, and otherwise empty."}
         retry_queue: {type: boolean, description: True if the messages wait without a consumer until they expire into a retry loop}
         paused: {type: boolean, description: True if an operator has paused the deliveries}
         arguments:

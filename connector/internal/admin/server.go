@@ -12,6 +12,8 @@ import (
 //
 // If a method returns a *StatusError, the HTTP response has that error's status. Any other error is assumed to be a
 // NATS failure and results in status 503 and an explanation from package warning.
+//
+// The context of each call holds the Caller. The methods behind teamRoutes must apply its Permissions.
 type Server interface {
 	// CheckStarted returns nil once the node has finished starting. A later NATS failure does not change the
 	// result.

@@ -2,6 +2,7 @@ package admin
 
 import (
 	"bytes"
+	"context"
 	"encoding/json"
 	"net/http"
 	"strings"
@@ -46,14 +47,19 @@ type tailResponseLine struct {
 	SkippedMessages  uint64    `json:"skipped"` // Messages skipped since the previous line because the client was slow.
 }
 
-// limitStreams refuses a request while next is serving maxConcurrentTailRequests others.
+// limitStreams refuses a request while next is serving maxConcurrentTailRequests others, and ends it with the caller's
+// login. Team members are counted separately, so that they cannot lock out the administrators.
 func limitStreams(next http.Handler) http.Handler {
-	requestSemaphore := make(chan struct{}, maxConcurrentTailRequests)
+	adminSemaphore, teamSemaphore := make(chan struct{}, maxConcurrentTailRequests), make(chan struct{}, maxConcurrentTailRequests)
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		requestSemaphore := adminSemaphore
+		if CallerOf(r.Context()).IsTeamMember {
+			requestSemaphore = teamSemaphore
+		}
 		select {
 		case requestSemaphore <- struct{}{}:
 			defer func() { <-requestSemaphore }()
-			next.ServeHTTP(w, r)
+			serveWhileLoggedIn(w, r, next)
 		default:
 			writeError(w, r, &StatusError{http.StatusTooManyRequests, "too many live tails are running, try again later"})
 		}
@@ -80,13 +86,16 @@ func handleTail(s Server) http.Handler {
 		}
 		defer t.Close() //nolint:errcheck // the response is complete, so the error cannot be reported
 		setResponseHeaders(w, "application/x-ndjson")
-		writeTailResponse(w, r, t, lines)
+		if err := writeTailResponse(w, r, t, lines); err != nil {
+			// A write error means that the client has disconnected, so the error is ignored.
+			_ = json.NewEncoder(w).Encode(map[string]string{"error": err.Error()})
+		}
 	})
 }
 
 // writeTailResponse writes each message from lines to the HTTP response as a line of JSON. It returns when the client
-// disconnects or the subscription ends.
-func writeTailResponse(w http.ResponseWriter, r *http.Request, t TailSubscription, lines <-chan tailResponseLine) {
+// disconnects, or the subscription or the request ends. The error is the reason to give to the client, if any.
+func writeTailResponse(w http.ResponseWriter, r *http.Request, t TailSubscription, lines <-chan tailResponseLine) error {
 	c := http.NewResponseController(w)
 	keepAlive := time.NewTicker(tailKeepAliveInterval)
 	defer keepAlive.Stop()
@@ -94,29 +103,22 @@ func writeTailResponse(w http.ResponseWriter, r *http.Request, t TailSubscriptio
 	for {
 		// The error is ignored, because the host application's HTTP server may not support write deadlines.
 		_ = c.SetWriteDeadline(time.Now().Add(tailWriteTimeout))
-		if _, err := w.Write(line); err != nil {
-			return
-		}
-		if len(lines) == 0 && c.Flush() != nil {
-			return
+		if _, err := w.Write(line); err != nil || len(lines) == 0 && c.Flush() != nil {
+			return err
 		}
 		select {
 		case nextLine := <-lines:
 			text, err := json.Marshal(nextLine)
 			if err != nil {
-				return
+				return err
 			}
 			line = append(text, '\n')
 		case <-keepAlive.C:
 			line = []byte("\n")
 		case <-t.Done():
-			if err := t.Err(); err != nil {
-				// A write error means that the client has disconnected, so the error is ignored.
-				_ = json.NewEncoder(w).Encode(map[string]string{"error": err.Error()})
-			}
-			return
+			return t.Err()
 		case <-r.Context().Done():
-			return
+			return context.Cause(r.Context())
 		}
 	}
 }

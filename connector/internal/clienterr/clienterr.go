@@ -74,10 +74,13 @@ func Newf(format string, args ...any) *Error {
 	return &Error{Text: fmt.Sprintf(format, args...)}
 }
 
+// deniedText starts the text of the errors that Denied returns.
+const deniedText = "access denied, no permission to"
+
 // Denied returns the error for an action that the policy does not allow. Its text does not reveal the rules.
 func Denied(action string, destination []byte) *Error {
 	return &Error{
-		Text: fmt.Sprintf("access denied, no permission to %s %s", action, Sanitize(destination)), reason: "denied",
+		Text: fmt.Sprintf("%s %s %s", deniedText, action, Sanitize(destination)), reason: "denied",
 		action: action, destination: Printable(string(destination)),
 	}
 }
@@ -308,6 +311,9 @@ func describeLimit(full *stream.FullError) string {
 func ReasonOfText(text string) string {
 	if strings.HasPrefix(text, errQueueFull.Text) {
 		return errQueueFull.reason
+	}
+	if strings.HasPrefix(text, deniedText) {
+		return "denied"
 	}
 	for _, entry := range clientErrorsByCause {
 		if entry.clientErr.Text == text {

@@ -69,9 +69,9 @@ func newAdminDurable(s *storedtopic.Durable, nodesByID map[string][]string, now 
 	return d
 }
 
-// listDurables returns all subscriptions in no particular order. Only Subscriptions, OfflineCount and
+// listDurables returns the subscriptions that p may see, in no particular order. Only Subscriptions, OfflineCount and
 // UnresponsiveNodes are set.
-func (o *Operator) listDurables(ctx context.Context) (adminapi.DurablePage, error) {
+func (o *Operator) listDurables(ctx context.Context, p permissions) (adminapi.DurablePage, error) {
 	nodesByID, unresponsiveNodes, err := o.locateDurableClients(ctx)
 	if err != nil {
 		return adminapi.DurablePage{}, err
@@ -80,16 +80,22 @@ func (o *Operator) listDurables(ctx context.Context) (adminapi.DurablePage, erro
 	if err != nil {
 		return adminapi.DurablePage{}, err
 	}
-	all, now := make([]adminapi.DurableSubscription, len(listing.Subscriptions)), time.Now()
-	for i := range all {
-		all[i] = newAdminDurable(&listing.Subscriptions[i], nodesByID, now)
+	all, now := make([]adminapi.DurableSubscription, 0, len(listing.Subscriptions)), time.Now()
+	for i := range listing.Subscriptions {
+		if s := &listing.Subscriptions[i]; p.canSeeDurable(s) {
+			all = append(all, newAdminDurable(s, nodesByID, now))
+			p.redactDurable(&all[len(all)-1])
+		}
+	}
+	if p.isTeam() {
+		listing.OfflineCount = 0
 	}
 	return adminapi.DurablePage{Subscriptions: all, OfflineCount: listing.OfflineCount, UnresponsiveNodes: unresponsiveNodes}, nil
 }
 
 // DurableSubscriptions implements admin.Server.
 func (o *Operator) DurableSubscriptions(ctx context.Context, q admin.DurableQuery) (adminapi.DurablePage, error) {
-	all, err := o.listDurables(ctx)
+	all, err := o.listDurables(ctx, permissionsOf(ctx))
 	if err != nil {
 		return adminapi.DurablePage{}, err
 	}
@@ -99,6 +105,7 @@ func (o *Operator) DurableSubscriptions(ctx context.Context, q admin.DurableQuer
 }
 
 // findDurable returns the subscription with the given ID, or the virtual-topic queue with that name or destination.
+// A subscription that the caller may not see is reported like one that does not exist.
 func (o *Operator) findDurable(ctx context.Context, id string) (*storedtopic.Durable, error) {
 	if !o.cfg.Node.IsStarted() {
 		return nil, ErrNotStarted
@@ -111,6 +118,9 @@ func (o *Operator) findDurable(ctx context.Context, id string) (*storedtopic.Dur
 		return nil, badRequestError("%q is not the ID of one subscription: use an ID from 'natstomp subscriptions ls'", id)
 	}
 	s, err := o.bridge.StoredTopics.LookUpDurable(ctx, matches)
+	if err == nil && !permissionsOf(ctx).canSeeDurable(&s) {
+		err = storedtopic.ErrNoDurable
+	}
 	return &s, mapDurableError(id, err)
 }
 
@@ -136,12 +146,14 @@ func (o *Operator) DurableSubscription(ctx context.Context, id string) (adminapi
 	detail := adminapi.DurableDetail{
 		DurableSubscription: newAdminDurable(s, nodesByID, time.Now()), Subscribers: []adminapi.QueueSubscriber{}, UnresponsiveNodes: unresponsiveNodes,
 	}
+	p := permissionsOf(ctx)
+	p.redactDurable(&detail.DurableSubscription)
 	if !detail.IsAttached {
 		return detail, nil
 	}
 	q := admin.ConnectionQuery{AllNodes: true, DurableID: detail.ID, SortKey: "unacked", Limit: maxConnections}
 	page, err := o.Connections(ctx, q)
-	detail.Subscribers = q.Subscribers(page.Connections)
+	detail.Subscribers = p.redactSubscribers(q.Subscribers(page.Connections))
 	for _, subscriber := range detail.Subscribers {
 		detail.Unacked += subscriber.Unacked
 	}
@@ -151,6 +163,9 @@ func (o *Operator) DurableSubscription(ctx context.Context, id string) (adminapi
 // PurgeDurable implements admin.Server.
 func (o *Operator) PurgeDurable(ctx context.Context, id string, lastSeq uint64) (adminapi.DurablePurgeResult, error) {
 	s, err := o.findDurable(ctx, id)
+	if err == nil && s.IsPaused && permissionsOf(ctx).isTeam() {
+		err = errPausedForTeams
+	}
 	if err != nil {
 		return adminapi.DurablePurgeResult{}, err
 	}
@@ -163,6 +178,9 @@ func (o *Operator) PurgeDurable(ctx context.Context, id string, lastSeq uint64) 
 // client would reconnect and create the subscription again.
 func (o *Operator) DeleteDurable(ctx context.Context, id string) (uint64, error) {
 	s, err := o.findDurable(ctx, id)
+	if err == nil && s.IsVirtualQueue && permissionsOf(ctx).isTeam() {
+		err = forbiddenError("only an administrator can delete the queue of a virtual topic")
+	}
 	if err != nil {
 		return 0, err
 	}
@@ -191,7 +209,7 @@ func (o *Operator) auditDurable(ctx context.Context, event string, err error, s 
 
 // scanDurables returns the totals over all subscriptions.
 func (o *Operator) scanDurables(ctx context.Context) (*metrics.DurableTotals, error) {
-	all, err := o.listDurables(ctx)
+	all, err := o.listDurables(ctx, permissions{})
 	return metrics.SumDurables(all.Subscriptions), err
 }
 
@@ -199,7 +217,7 @@ func (o *Operator) scanDurables(ctx context.Context) (*metrics.DurableTotals, er
 func (o *Operator) perDurableMetrics(ctx context.Context) ([]adminapi.DurableSubscription, error) {
 	ctx, cancel := context.WithTimeout(ctx, scanTimeout)
 	defer cancel()
-	all, err := o.listDurables(ctx)
+	all, err := o.listDurables(ctx, permissions{})
 	series := all.Subscriptions
 	slices.SortFunc(series, func(a, b adminapi.DurableSubscription) int {
 		return cmp.Or(cmp.Compare(b.MessageCount, a.MessageCount), cmp.Compare(a.ID, b.ID))

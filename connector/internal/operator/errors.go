@@ -20,6 +20,10 @@ func badRequestError(format string, args ...any) error {
 	return statusError(http.StatusBadRequest, format, args...)
 }
 
+func forbiddenError(format string, args ...any) error {
+	return statusError(http.StatusForbidden, format, args...)
+}
+
 func notFoundError(format string, args ...any) error {
 	return statusError(http.StatusNotFound, format, args...)
 }

@@ -1,6 +1,7 @@
 package operator
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -8,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/natstomp/natstomp/authz"
 	"github.com/natstomp/natstomp/bridge"
 	"github.com/natstomp/natstomp/bridge/queue"
 	"github.com/natstomp/natstomp/bridge/share"
@@ -58,16 +60,23 @@ func (o *Operator) MoveMessages(ctx context.Context, name string, r adminapi.Mov
 	case r.Limit != nil:
 		selection.Limit = *r.Limit
 	}
-	source, err := o.resolveQueueForMove(name)
+	source, err := o.resolveQueueForMove(ctx, name)
 	if err != nil {
 		return result, err
 	}
-	target, err := o.resolveQueueForMove(r.To)
+	target, err := o.resolveQueueForMove(ctx, r.To)
 	if err != nil {
 		return result, err
 	}
 	if source.Channel == target.Channel {
 		return result, badRequestError("cannot move messages from queue %q to itself", name)
+	}
+	if p := permissionsOf(ctx); p.isTeam() {
+		if err := cmp.Or(o.checkRemoval(p, source), p.checkQueue(authz.Write, target.Channel)); err != nil {
+			return result, err
+		}
+		// As with a SEND, a new queue counts against the user's share, and the user cannot pose as another sender.
+		selection.Owner, selection.DropsSender = share.OwnerForLogin(p.user, true), o.cfg.Env.VerifyUserID || o.cfg.Env.AddsUserID
 	}
 	moveCtx, cancel := context.WithTimeout(ctx, moveTimeout)
 	defer cancel()
@@ -99,8 +108,8 @@ func formatMessageIDs(ids []stream.MessageID) string {
 }
 
 // resolveQueueForMove is like resolveManagedQueue, but also rejects a session queue.
-func (o *Operator) resolveQueueForMove(name string) (router.Route, error) {
-	route, err := o.resolveManagedQueue(name)
+func (o *Operator) resolveQueueForMove(ctx context.Context, name string) (router.Route, error) {
+	route, err := o.resolveManagedQueue(ctx, name)
 	if err == nil && route.IsSessionQueue {
 		err = conflictError("cannot move messages from or to %q because it is a session queue", name)
 	}
@@ -129,8 +138,8 @@ func describeMove(moved transaction.MoveResult, err error, target string) (admin
 }
 
 // resolveQueueForRedrive is like resolveManagedQueue, but also rejects a session queue.
-func (o *Operator) resolveQueueForRedrive(name string) (router.Route, error) {
-	route, err := o.resolveManagedQueue(name)
+func (o *Operator) resolveQueueForRedrive(ctx context.Context, name string) (router.Route, error) {
+	route, err := o.resolveManagedQueue(ctx, name)
 	if err == nil && route.IsSessionQueue {
 		err = conflictError("cannot redrive %q because it is a session queue, which has no dead letters", name)
 	}
@@ -143,7 +152,10 @@ func (o *Operator) Redrive(ctx context.Context, name string, r adminapi.RedriveR
 	if err != nil {
 		return result, err
 	}
-	route, err := o.resolveQueueForRedrive(name)
+	route, err := o.resolveQueueForRedrive(ctx, name)
+	if err == nil {
+		err = o.checkRedrive(permissionsOf(ctx), route)
+	}
 	if err != nil {
 		return result, err
 	}
@@ -172,7 +184,10 @@ func (o *Operator) DeleteMessages(ctx context.Context, name string, texts []stri
 	if err != nil {
 		return result, err
 	}
-	route, err := o.resolveManagedQueue(name)
+	route, err := o.resolveManagedQueue(ctx, name)
+	if err == nil {
+		err = o.checkRemoval(permissionsOf(ctx), route)
+	}
 	if err == nil && !route.IsSessionQueue {
 		err = mapQueueError(name, o.queueMonitor.CheckExists(ctx, route))
 	}

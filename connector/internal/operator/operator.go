@@ -61,12 +61,13 @@ type Node interface {
 	Describe() adminapi.Overview
 	// Drain closes all client connections and rejects new ones. It returns the number of connections closed.
 	Drain(ctx context.Context) (int, error)
-	// Publish sends a message without checking permissions, and waits for its confirmation. If the message is
-	// invalid or rejected, the error wraps a *clienterr.Error.
+	// Publish sends a message with the permissions of the caller in ctx, and waits for its confirmation. If the message
+	// is invalid or rejected, the error wraps a *clienterr.Error.
 	Publish(ctx context.Context, destination string, headers map[string]string, body []byte) error
 	// Backups returns the part of the server that makes and restores backups, once IsStarted returns true.
 	Backups() *backup.Node
-	// Subscribe subscribes to a topic without checking permissions and calls handleMessage for each message.
+	// Subscribe subscribes to a topic with the permissions of the caller in ctx, and calls handleMessage for each
+	// message.
 	Subscribe(ctx context.Context, destination string, headers map[string]string,
 		handleMessage func(session.HookMessage)) (admin.TailSubscription, error)
 }

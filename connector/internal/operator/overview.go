@@ -3,12 +3,14 @@ package operator
 import (
 	"bytes"
 	"context"
+	"errors"
 	"slices"
 	"strings"
 	"time"
 
 	"github.com/natstomp/natstomp/connector/adminapi"
 	"github.com/natstomp/natstomp/connector/internal/admin"
+	"github.com/natstomp/natstomp/connector/internal/clienterr"
 	"github.com/natstomp/natstomp/connector/internal/session"
 	"github.com/natstomp/natstomp/router"
 )
@@ -67,6 +69,9 @@ func (o *Operator) TailTopic(ctx context.Context, q admin.TailQuery, handleMessa
 			handleMessage(newAdminMessage(m.Destination, m.Headers, m.Body))
 		}
 	})
+	if clientErr, ok := errors.AsType[*clienterr.Error](err); ok && clienterr.ReasonOfText(clientErr.Text) == "denied" {
+		return nil, forbiddenError("%v", clientErr)
+	}
 	if err != nil {
 		return nil, badRequestError("%v", err)
 	}

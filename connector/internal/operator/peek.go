@@ -59,7 +59,7 @@ func (o *Operator) openQueue(ctx context.Context, name string) (_ messageSource,
 		}
 		return o.durableSource(s), false, nil
 	}
-	route, err := o.resolveQueue(name)
+	route, err := o.resolveQueue(ctx, name)
 	if err == nil && route.Binding == nil && !route.IsSessionQueue {
 		err = mapQueueError(name, o.queueMonitor.CheckExists(ctx, route))
 	}
@@ -86,13 +86,16 @@ func (o *Operator) PeekDurable(ctx context.Context, id string, q admin.MessageQu
 
 // PeekDeadLetters implements admin.Server.
 func (o *Operator) PeekDeadLetters(ctx context.Context, name string, q admin.MessageQuery) (adminapi.MessageList, error) {
-	route, err := o.resolveQueueForRedrive(name)
+	route, err := o.resolveQueueForRedrive(ctx, name)
 	if err != nil {
 		return adminapi.MessageList{}, err
 	}
 	channels, origin, err := o.redoLog.RedriveSources(route.Channel)
 	if err != nil {
 		return adminapi.MessageList{}, err
+	}
+	if p := permissionsOf(ctx); slices.ContainsFunc(channels, func(channel string) bool { return !p.canReadQueue(channel) }) {
+		return adminapi.MessageList{}, forbiddenError("access denied, no permission to read the dead-letter queues of %q", name)
 	}
 	sources := o.queueSources(channels)
 	for i := range sources {
@@ -133,19 +136,22 @@ func (o *Operator) SearchQueues(ctx context.Context, q admin.MessageQuery) (admi
 		return adminapi.MessageList{}, err
 	}
 	var channels []string
-	for _, state := range queues.Queues {
+	p := permissionsOf(ctx)
+	for _, state := range p.visibleQueues(queues.Queues) {
 		if state.MessageCount > 0 {
 			channels = append(channels, state.Channel)
 		}
 	}
 	sources := o.queueSources(channels)
 	for i := range durables.Subscriptions {
-		if s := &durables.Subscriptions[i]; s.IsVirtualQueue && s.Backlog > 0 {
+		if s := &durables.Subscriptions[i]; s.IsVirtualQueue && s.Backlog > 0 && p.canSeeDurable(s) {
 			sources = append(sources, o.durableSource(s))
 		}
 	}
 	list, _, err := o.readPage(ctx, q, []any{"queue", ">"}, sources)
-	list.OfflineStreams = slices.Concat(queues.OfflineStreams, durables.OfflineStreams)
+	if !p.isTeam() {
+		list.OfflineStreams = slices.Concat(queues.OfflineStreams, durables.OfflineStreams)
+	}
 	return list, err
 }
 
@@ -168,6 +174,7 @@ func (o *Operator) peek(ctx context.Context, q admin.MessageQuery, auditAttrs []
 			for _, holders := range perNode {
 				m.UnackedBy = cmp.Or(m.UnackedBy, holders[sequence])
 			}
+			permissionsOf(ctx).redactConsumer(m.UnackedBy)
 			if !source.isDeadLetterSource {
 				m.Queue, m.SubscriptionID = "", ""
 			}

@@ -15,14 +15,14 @@ import (
 // MaxBodyBytes implements admin.Server.
 func (o *Operator) MaxBodyBytes() int64 { return int64(o.cfg.Env.Limits.Body) }
 
-// Publish implements admin.Server. The message takes the path of the host application's messages, so neither the
-// policy nor the hooks apply.
+// Publish implements admin.Server. The message takes the path of the host application's messages, so the hooks do
+// not apply, and the policy applies only to a team member.
 func (o *Operator) Publish(ctx context.Context, destination string, headers map[string]string, body []byte) error {
 	if !o.cfg.Node.IsStarted() {
 		return ErrNotStarted
 	}
 	// The name of an admin token is not a user name, even if a user has the same name.
-	if _, hasUserID := headers["user-id"]; hasUserID && o.cfg.Env.VerifyUserID {
+	if _, hasUserID := headers["user-id"]; hasUserID && o.cfg.Env.VerifyUserID && !permissionsOf(ctx).isTeam() {
 		return badRequestError("header user-id cannot be set, because an operator is not a logged-in user (see headers.verify_user_id)")
 	}
 	if err := o.checkPublishDestination(destination); err != nil {
@@ -57,6 +57,8 @@ func (o *Operator) checkPublishDestination(destination string) error {
 // statusOfReason returns the HTTP status for an element of clienterr.AllReasons.
 func statusOfReason(reason string) int {
 	switch reason {
+	case "denied":
+		return http.StatusForbidden
 	case "queue_full", "queue_limit":
 		return http.StatusConflict
 	case "store", "stream_gone", "publish_timeout", "nats_unavailable", "internal":

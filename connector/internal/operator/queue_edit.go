@@ -16,7 +16,7 @@ import (
 
 // CreateQueue implements admin.Server.
 func (o *Operator) CreateQueue(ctx context.Context, name string, values adminapi.QueueSettingValues) (adminapi.QueueChange, error) {
-	route, err := o.resolveEditableQueue(name)
+	route, err := o.resolveEditableQueue(ctx, name)
 	if err != nil {
 		return adminapi.QueueChange{}, err
 	}
@@ -40,7 +40,7 @@ func (o *Operator) CreateQueue(ctx context.Context, name string, values adminapi
 
 // ChangeQueue implements admin.Server.
 func (o *Operator) ChangeQueue(ctx context.Context, name string, values adminapi.QueueSettingValues, allowDrop bool) (adminapi.QueueChange, error) {
-	route, err := o.resolveEditableQueue(name)
+	route, err := o.resolveEditableQueue(ctx, name)
 	if err != nil {
 		return adminapi.QueueChange{}, err
 	}
@@ -63,8 +63,8 @@ func (o *Operator) ChangeQueue(ctx context.Context, name string, values adminapi
 }
 
 // resolveEditableQueue is like resolveManagedQueue, but also rejects a session queue.
-func (o *Operator) resolveEditableQueue(name string) (router.Route, error) {
-	route, err := o.resolveManagedQueue(name)
+func (o *Operator) resolveEditableQueue(ctx context.Context, name string) (router.Route, error) {
+	route, err := o.resolveManagedQueue(ctx, name)
 	if err != nil {
 		return route, err
 	}

@@ -49,7 +49,7 @@ func (o *Operator) SetQueuePaused(ctx context.Context, name string, isPaused boo
 
 // storeQueuePause stores the pause of a queue. The channel is empty if the request was refused.
 func (o *Operator) storeQueuePause(ctx context.Context, name string, isPaused bool) (channel string, notice pauseNotice, _ error) {
-	route, err := o.resolveQueue(name)
+	route, err := o.resolveQueue(ctx, name)
 	switch {
 	case err != nil:
 		return "", notice, err

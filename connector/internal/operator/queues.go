@@ -10,6 +10,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/natstomp/natstomp/authz"
 	"github.com/natstomp/natstomp/bridge/queue"
 	"github.com/natstomp/natstomp/bridge/stream"
 	"github.com/natstomp/natstomp/connector/adminapi"
@@ -97,33 +98,39 @@ func (o *Operator) localQueueUsage(request string) map[string]queueUsage {
 func (o *Operator) Queues(ctx context.Context) (adminapi.QueueList, error) {
 	list, err := o.describeQueues(ctx)
 	o.confirmUnmatched(ctx, list.Queues)
+	if permissionsOf(ctx).isTeam() {
+		list.SessionQueues, list.OfflineStreams = nil, []string{}
+	}
 	return list, err
 }
 
-// describeQueues returns all queues. The caller must pass those that it reports to confirmUnmatched.
+// describeQueues returns all queues that the sender of the request may read. The caller must pass those that it reports
+// to confirmUnmatched.
 func (o *Operator) describeQueues(ctx context.Context) (adminapi.QueueList, error) {
 	report, baseline, err := o.readQueuesWithBaseline(ctx)
 	if err != nil {
 		return adminapi.QueueList{}, err
 	}
-	listing := report.Listing
+	listing, p := report.Listing, permissionsOf(ctx)
+	states := p.visibleQueues(listing.Queues)
 	list := adminapi.QueueList{
-		Queues:                  make([]adminapi.Queue, 0, len(listing.Queues)),
+		Queues:                  make([]adminapi.Queue, 0, len(states)),
 		SessionQueues:           summarizeSessionQueues(listing.Sessions, baseline, report.usage),
 		UnresponsiveNodes:       report.unresponsiveNodes,
 		UnresponsiveNATSServers: append([]string{}, listing.AbsentServers()...),
 		OfflineStreams:          append([]string{}, listing.OfflineStreams...),
 	}
-	usage := make([]queueUsage, len(listing.Queues))
-	for i := range listing.Queues {
-		usage[i] = report.usage.counts.sum(listing.Queues[i].Channel)
-		q := o.describeQueue(&listing.Queues[i], &usage[i])
+	usage := make([]queueUsage, len(states))
+	for i := range states {
+		usage[i] = report.usage.counts.sum(states[i].Channel)
+		q := o.describeQueue(&states[i], &usage[i])
 		q.InPerSecond, q.OutPerSecond = queueRates(q.Name, baseline, report.usage)
 		list.Queues = append(list.Queues, q)
 	}
 	o.countDeadLetters(list.Queues)
 	for i := range list.Queues {
 		list.Queues[i].Warning = queueWarning(&list.Queues[i], &usage[i])
+		p.redactQueue(&list.Queues[i])
 	}
 	return list, nil
 }
@@ -165,8 +172,9 @@ func queueDestination(channel string) string {
 	return router.Route{Pattern: router.Queues}.Prefix() + strings.ReplaceAll(channel, ".", "/")
 }
 
-// resolveQueue returns the route of a queue or session queue. name is either its channel or its destination.
-func (o *Operator) resolveQueue(name string) (router.Route, error) {
+// resolveQueue returns the route of a queue or session queue. name is either its channel or its destination. The
+// caller must be allowed to read the queue.
+func (o *Operator) resolveQueue(ctx context.Context, name string) (router.Route, error) {
 	if !o.cfg.Node.IsStarted() {
 		return router.Route{}, ErrNotStarted
 	}
@@ -177,14 +185,13 @@ func (o *Operator) resolveQueue(name string) (router.Route, error) {
 	if err != nil {
 		return route, badRequestError("%v", err)
 	}
-	route = o.bridge.ResolveQueue(route)
-	return route, o.checkMajority()
+	return o.bridge.ResolveQueue(route), cmp.Or(permissionsOf(ctx).checkQueue(authz.Read, route.Channel), o.checkMajority())
 }
 
 // resolveManagedQueue is like resolveQueue, but rejects a queue that is bound to an existing stream. Operators may
 // modify only the queues that natstomp manages.
-func (o *Operator) resolveManagedQueue(name string) (router.Route, error) {
-	route, err := o.resolveQueue(name)
+func (o *Operator) resolveManagedQueue(ctx context.Context, name string) (router.Route, error) {
+	route, err := o.resolveQueue(ctx, name)
 	if err == nil && route.Binding != nil {
 		err = conflictError("queue %q is bound to stream %s, which natstomp does not manage: use the nats CLI instead",
 			name, route.Binding.Stream)
@@ -202,13 +209,14 @@ func mapQueueError(name string, err error) error {
 
 // Queue implements admin.Server.
 func (o *Operator) Queue(ctx context.Context, name string) (adminapi.QueueDetail, error) {
-	route, err := o.resolveQueue(name)
+	route, err := o.resolveQueue(ctx, name)
 	if err != nil {
 		return adminapi.QueueDetail{}, err
 	}
 	if route.IsSessionQueue {
 		detail, err := o.describeSessionQueue(ctx, route)
 		detail.Backlog = []adminapi.QueueSample{currentSample(&detail.Queue)}
+		o.limitQueueDetail(permissionsOf(ctx), route, &detail)
 		return detail, err
 	}
 	streamName, consumerName := queue.StreamName(route.Channel), stream.DurableName
@@ -238,6 +246,7 @@ func (o *Operator) Queue(ctx context.Context, name string) (adminapi.QueueDetail
 	// A dispatcher does not learn that messages were purged or have expired while they are set aside.
 	detail.Dispatch.SetAside = min(detail.Dispatch.SetAside, max(int(detail.Waiting)-detail.Dispatch.InWindow, 0))
 	detail.Subscribers, detail.UnresponsiveNodes, err = o.listSubscribers(ctx, route.Channel)
+	o.limitQueueDetail(permissionsOf(ctx), route, &detail)
 	return detail, err
 }
 
@@ -246,7 +255,7 @@ func (o *Operator) listSubscribers(ctx context.Context, channel string) (_ []adm
 	const maxConnections = 1_000
 	q := admin.ConnectionQuery{AllNodes: true, Queue: channel, SortKey: "unacked", Limit: maxConnections}
 	page, err := o.Connections(ctx, q)
-	return q.Subscribers(page.Connections), page.UnresponsiveNodes, err
+	return permissionsOf(ctx).redactSubscribers(q.Subscribers(page.Connections)), page.UnresponsiveNodes, err
 }
 
 // describeDispatch returns the state of a queue's dispatcher. If that state cannot be read, for example because the
@@ -270,7 +279,10 @@ func (o *Operator) describeDispatch(ctx context.Context, streamName, consumer st
 
 // PurgeQueue implements admin.Server.
 func (o *Operator) PurgeQueue(ctx context.Context, name string) (uint64, error) {
-	route, err := o.resolveManagedQueue(name)
+	route, err := o.resolveManagedQueue(ctx, name)
+	if err == nil {
+		err = o.checkRemoval(permissionsOf(ctx), route)
+	}
 	if err != nil {
 		return 0, err
 	}
@@ -304,7 +316,7 @@ func (o *Operator) countRemoved(route router.Route, count uint64) {
 // DeleteQueue implements admin.Server. It refuses to delete a queue that is declared in the configuration or has
 // consumers, because that queue would be recreated.
 func (o *Operator) DeleteQueue(ctx context.Context, name string) (uint64, error) {
-	route, err := o.resolveManagedQueue(name)
+	route, err := o.resolveManagedQueue(ctx, name)
 	if err != nil {
 		return 0, err
 	}

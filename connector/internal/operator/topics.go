@@ -3,6 +3,7 @@ package operator
 import (
 	"cmp"
 	"context"
+	"slices"
 	"time"
 
 	"github.com/natstomp/natstomp/connector/adminapi"
@@ -77,6 +78,10 @@ func (o *Operator) Topics(ctx context.Context, q admin.TopicQuery) (adminapi.Top
 			return adminapi.TopicPage{}, err
 		}
 		if isRepeated || baseline != nil && time.Since(baseline.at) >= minRatePeriod {
+			p := permissionsOf(ctx)
+			for i := range topicsPerNode {
+				topicsPerNode[i] = slices.DeleteFunc(topicsPerNode[i], p.isHiddenTopic)
+			}
 			return q.Merge(topicsPerNode, unresponsiveNodes), nil
 		}
 		select {

@@ -10,6 +10,7 @@ import (
 	"strconv"
 	"time"
 
+	"github.com/natstomp/natstomp/authz"
 	"github.com/natstomp/natstomp/bridge/queue"
 	"github.com/natstomp/natstomp/bridge/stream"
 	"github.com/natstomp/natstomp/connector/adminapi"
@@ -53,12 +54,16 @@ func (o *Operator) WatchQueue(ctx context.Context, name string, filter admin.Mes
 		// A node that misses this request ends the watch when its lease expires.
 		_, _, _ = o.nodeGroup.RequestAll(context.WithoutCancel(ctx), watchRequestName, encodeJSON(watchRequest{ID: w.request.ID, IsEnd: true}))
 	}()
+	p := permissionsOf(ctx)
 	for !o.cfg.Env.Stopping.Load() {
 		events, err := o.pollWatch(ctx, w)
-		if err == nil {
-			err = emit(events)
+		if err = cmp.Or(p.checkQueue(authz.Read, w.source.name), err); err != nil { // The policy can change at any time.
+			return err
 		}
-		if err != nil {
+		for i := range events {
+			p.redactEvent(&events[i])
+		}
+		if err := emit(events); err != nil {
 			return err
 		}
 		select {

@@ -23,6 +23,7 @@ const expiryCheckInterval = 30 * time.Second
 // identity says who the client of a connection is and what it may do. The zero value is a client before its CONNECT.
 type identity struct {
 	permissions atomic.Pointer[authz.Session] // nil if the client may do everything
+	actsFor     *auth.Identity                // see Conn.ActFor
 
 	// The reader goroutine sets the fields in this group during CONNECT, with Conn.mu held, and they do not change
 	// afterwards. Only code that can run during CONNECT on another goroutine needs the lock to read them.

@@ -41,6 +41,14 @@ func (h *handshake) read(r *http.Request, env *Env) {
 	}
 }
 
+// ActFor makes an in-process connection log in as user, with that user's permissions. A nil user has no effect. Call it
+// before sending CONNECT.
+func (c *Conn) ActFor(user *auth.Identity) { c.identity.actsFor = user }
+
+// isTrusted reports whether the connection belongs to the host application or an administrator, and so needs no
+// permissions.
+func (c *Conn) isTrusted() bool { return c.transport == InProcess && c.identity.actsFor == nil }
+
 // authenticate verifies the credentials of a CONNECT frame, and sets the connection's identity and permissions.
 // Connections of the host application are trusted.
 func (c *Conn) authenticate(f *frame.Frame) error {
@@ -51,7 +59,10 @@ func (c *Conn) authenticate(f *frame.Frame) error {
 		ClientID: f.Get("client-id"), Login: f.Get("login"), Passcode: f.Get("passcode"),
 		Token: c.handshake.token, Certificate: listen.PeerCertificate(c.netConn), RemoteIP: c.remoteIP(),
 	}
-	if c.transport == InProcess {
+	if c.identity.actsFor != nil {
+		return c.setIdentityAndRecheckUser(*c.identity.actsFor)
+	}
+	if c.isTrusted() {
 		return c.setIdentity(auth.Identity{Name: credentials.ClientID, Source: auth.SourceNone})
 	}
 	if c.hooks.Login != nil {
@@ -96,7 +107,7 @@ func (c *Conn) setIdentityAndRecheckUser(identity auth.Identity) error {
 
 // setIdentity stores the identity and its permissions, and restarts the expiry timer.
 func (c *Conn) setIdentity(identity auth.Identity) error {
-	if c.env.Authorizer != nil && c.transport != InProcess {
+	if c.env.Authorizer != nil && !c.isTrusted() {
 		permissions, err := c.env.Authorizer.NewSession(identity.Name, identity.Roles)
 		if err != nil {
 			return err

@@ -38,7 +38,7 @@ func (c *Conn) handleSend(f *frame.Frame) error {
 	if string(destination) == access.TokenRefreshDestination {
 		return c.refreshToken(f)
 	}
-	if c.env.VerifyUserID && c.transport != InProcess {
+	if c.env.VerifyUserID && !c.isTrusted() {
 		if err := headers.CheckUserID(f, c.identity.userName); err != nil {
 			return err
 		}
@@ -72,7 +72,7 @@ func (c *Conn) stamp(f *frame.Frame) {
 	if c.env.IsJMS {
 		headers.StampJMS(f)
 	}
-	if c.env.AddsUserID && c.transport != InProcess && c.identity.userName != "" {
+	if c.env.AddsUserID && !c.isTrusted() && c.identity.userName != "" {
 		f.Headers = append(f.Headers, message.UserStamp(c.identity.userName))
 	}
 }

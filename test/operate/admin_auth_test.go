@@ -74,3 +74,29 @@ func TestAdminAuthentication(t *testing.T) {
 		}
 	}
 }
+
+// TestAdminCommandsSignIn checks that the admin commands sign in with a user and a password, and then do not use the
+// node's token file.
+func TestAdminCommandsSignIn(t *testing.T) {
+	t.Parallel()
+	hash, err := bcrypt.GenerateFromPassword([]byte("secret"), bcrypt.MinCost)
+	if err != nil {
+		t.Fatal(err)
+	}
+	n := &node{testserver.Start(t, "--auth-mode", "users", "--auth-users-file", rig.WriteFile(t, "users", "ann:"+string(hash)+":shop\n"),
+		"--authz-policy", rig.WriteFile(t, "policy.csv", "p, role:shop, *, shop.>, *, allow\n"),
+		"--listeners-admin-roles-team", "shop", "--queues-declare", "shop.orders,hr.pay"), t}
+	asAnn := []string{"--admin-user", "ann", "--admin-password-file", rig.WriteFile(t, "password", "secret\n")}
+	if out := n.run(append([]string{"queues", "ls"}, asAnn...)...); !strings.Contains(out, "shop.orders") || strings.Contains(out, "hr.pay") {
+		t.Errorf("got %s", out)
+	}
+	for want, args := range map[string][]string{
+		"for administrators only": append([]string{"status"}, asAnn...),
+		"needs both":              {"queues", "ls", "--admin-user", "ann"},
+		"authentication failed":   {"queues", "ls", "--admin-user", "ann", "--admin-password-file", rig.WriteFile(t, "wrong", "guess")},
+	} {
+		if out, err := n.tryRun(args...); err == nil || !strings.Contains(out, want) {
+			t.Errorf("%v: got %v, %s", args, err, out)
+		}
+	}
+}

@@ -38,20 +38,21 @@ const (
 )
 
 // Client calls the admin API of a running node. It takes the address from --admin-url, or else from the serve command's
-// configuration. That configuration need not be valid. If the user gives no token, Client uses the token file of a node
-// on this machine.
+// configuration. That configuration need not be valid. If the user gives no credentials, Client uses the token file of
+// a node on this machine.
 type Client struct {
 	cli.Process
 	command      *cobra.Command
 	configSource *settings.Source
 	printJSON    bool // print the JSON response instead of a table
 
-	url, tokenFile string
-	tls            cli.TLSFlags
+	url, tokenFile     string
+	user, passwordFile string
+	tls                cli.TLSFlags
 
 	baseURL       *url.URL // the URL of the admin API; set by the init method
 	tlsServerName string   // the name to verify in the server's certificate; if empty, the URL's host
-	token         string
+	secret        string   // the password of the user if there is one, or else the token
 	httpClient    *http.Client
 }
 
@@ -60,7 +61,9 @@ func NewClient(c *cobra.Command, p cli.Process, source *settings.Source) *Client
 	api := &Client{Process: p, command: c, configSource: source}
 	flags := c.Flags()
 	flags.StringVar(&api.url, "admin-url", "", "`URL` of the admin listener (default: from the configuration) [$NATSTOMP_ADMIN_URL]")
-	flags.StringVar(&api.tokenFile, "admin-token-file", "", "`file` with an admin token [$NATSTOMP_ADMIN_TOKEN, $NATSTOMP_ADMIN_TOKEN_FILE]")
+	flags.StringVar(&api.tokenFile, "admin-token-file", "", "`file` with an admin token or a JWT [$NATSTOMP_ADMIN_TOKEN, $NATSTOMP_ADMIN_TOKEN_FILE]")
+	flags.StringVar(&api.user, "admin-user", "", "user `name` to sign in with, instead of a token [$NATSTOMP_ADMIN_USER]")
+	flags.StringVar(&api.passwordFile, "admin-password-file", "", "`file` with the user's password [$NATSTOMP_ADMIN_PASSWORD, $NATSTOMP_ADMIN_PASSWORD_FILE]")
 	api.tls.Register(c)
 	return api
 }
@@ -97,7 +100,7 @@ func (c *Client) getAndMaybePrintJSON(path string, v any) (printed bool, err err
 	return true, err
 }
 
-// init sets up the client's URL, TLS configuration and token. After one successful call, further calls do nothing.
+// init sets up the client's URL, TLS configuration and credentials. After one successful call, others do nothing.
 func (c *Client) init() error {
 	if c.httpClient != nil {
 		return nil
@@ -116,15 +119,31 @@ func (c *Client) init() error {
 	if err != nil {
 		return err
 	}
-	if file := cmp.Or(c.tokenFile, c.Getenv("NATSTOMP_ADMIN_TOKEN_FILE")); file != "" {
-		if c.token, err = cli.ReadSecret(file); err != nil {
-			return err
-		}
-	} else {
-		c.token = c.Getenv("NATSTOMP_ADMIN_TOKEN")
+	if err := c.readCredentials(); err != nil {
+		return err
 	}
 	c.httpClient = &http.Client{Transport: &http.Transport{TLSClientConfig: tlsConfig}}
 	return nil
+}
+
+// readCredentials sets c.user and c.secret. A flag takes precedence over the environment, and a user over a token.
+func (c *Client) readCredentials() (err error) {
+	file, variable := c.tokenFile, "NATSTOMP_ADMIN_TOKEN"
+	if c.tokenFile == "" {
+		c.user = cmp.Or(c.user, c.Getenv("NATSTOMP_ADMIN_USER"))
+	}
+	if c.user != "" {
+		file, variable = c.passwordFile, "NATSTOMP_ADMIN_PASSWORD"
+	}
+	if file = cmp.Or(file, c.Getenv(variable+"_FILE")); file != "" {
+		c.secret, err = cli.ReadSecret(file)
+	} else {
+		c.secret = c.Getenv(variable)
+	}
+	if err == nil && (c.user != "" && c.secret == "" || c.user == "" && c.passwordFile != "") {
+		err = cli.NewUsageError(c.command, errors.New("signing in needs both --admin-user and --admin-password-file, or their environment variables"))
+	}
+	return err
 }
 
 // urlFromConfig returns the URL of the admin listener in the configuration.
@@ -204,9 +223,12 @@ func (c *Client) send(ctx context.Context, method, path, contentType string, bod
 	if body != nil {
 		request.Header.Set("Content-Type", contentType)
 	}
-	if c.token != "" {
-		request.Header.Set("Authorization", "Bearer "+c.token)
-	} else if path != readinessPath {
+	switch {
+	case c.user != "":
+		request.SetBasicAuth(c.user, c.secret)
+	case c.secret != "":
+		request.Header.Set("Authorization", "Bearer "+c.secret)
+	case path != readinessPath:
 		auth.AddAdminToken(request, c.httpClient.Transport, auth.AdminTokenDirs(c.Getenv))
 	}
 	response, err := c.httpClient.Do(request)

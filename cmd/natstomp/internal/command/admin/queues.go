@@ -67,6 +67,8 @@ func describeWarning(q *adminapi.Queue) string {
 // describeDeadLetterCount returns the number of dead letters, or the reason why they are not counted.
 func describeDeadLetterCount(q *adminapi.Queue) string {
 	switch {
+	case q.DeadLetterKind == adminapi.DeadLettersHidden:
+		return "-"
 	case q.DeadLetterKind != adminapi.DeadLettersShared:
 		return fmt.Sprint(q.DeadLetterCount)
 	case q.DeadLetterCount > 0:

@@ -2,6 +2,7 @@ package admin
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
 	"io"
 	"net/http"
@@ -46,6 +47,9 @@ that wait for a consumer do not change the exit code.`,
 		var s serverStatus
 		if _, err := api.do(http.MethodGet, "/api/v1/overview", &s.Overview); err != nil {
 			return err
+		}
+		if s.Caller.IsTeamMember {
+			return errors.New(`the status of the broker is for administrators only: try "natstomp queues ls"`)
 		}
 		_, s.queuesErr = api.do(http.MethodGet, "/api/v1/queues", &s.queues)
 		if s.queuesErr == nil { // Otherwise this request would most likely time out too.

@@ -1,4 +1,5 @@
-// Requests to the admin API. The token is stored in sessionStorage, so it lasts only as long as the tab.
+// Requests to the admin API. A token is stored in sessionStorage, so it lasts only as long as the tab. A password is
+// kept only in memory.
 
 const apiRoot = new URL("../api/v1/", import.meta.url);
 const tokenKey = "natstomp.token";
@@ -11,16 +12,24 @@ export class APIError extends Error {
   }
 }
 
-// token holds the bearer token for API requests. token.isNeeded is true from a 401 response until the user enters a
-// new token.
-export const token = {
-  isNeeded: false,
-  get: () => sessionStorage.getItem(tokenKey) ?? "",
-  set: (text) => {
-    token.isNeeded = false;
-    sessionStorage.setItem(tokenKey, text);
+// credentials holds what the user has signed in with. From a 401 response until the next sign-in, refusal is the
+// response's error text. acceptsLogins says whether the node accepts names and passwords, besides tokens.
+let basicAuthorization = "";
+export const credentials = {
+  refusal: null,
+  acceptsLogins: false,
+  authorization: () => basicAuthorization || (sessionStorage.getItem(tokenKey) ? `Bearer ${sessionStorage.getItem(tokenKey)}` : ""),
+  // set takes a token, or a password and a name.
+  set: (secret, name) => {
+    credentials.forget();
+    credentials.refusal = null;
+    if (name) basicAuthorization = `Basic ${btoa(String.fromCharCode(...new TextEncoder().encode(`${name}:${secret}`)))}`;
+    else sessionStorage.setItem(tokenKey, secret);
   },
-  forget: () => sessionStorage.removeItem(tokenKey),
+  forget: () => {
+    basicAuthorization = "";
+    sessionStorage.removeItem(tokenKey);
+  },
 };
 
 // takeTokenFromURL logs in with the link that natstomp prints at startup, which ends in #token=. It removes the token
@@ -28,22 +37,22 @@ export const token = {
 function takeTokenFromURL() {
   const [, text] = location.hash.match(/^#token=([\w-]+)$/) ?? [];
   if (!text) return;
-  token.set(text);
+  credentials.set(text);
   history.replaceState(null, "", "#/");
 }
 takeTokenFromURL();
 addEventListener("hashchange", takeTokenFromURL); // This listener runs before the one that shows the view.
 
-// tokenNeededHandler is called when a request fails because the token is missing or invalid.
-let tokenNeededHandler = () => {};
-export const onTokenNeeded = (handler) => { tokenNeededHandler = handler; };
+// signInHandler is called when a request fails because the credentials are missing or invalid.
+let signInHandler = () => {};
+export const onSignInNeeded = (handler) => { signInHandler = handler; };
 
 async function request(path, { method = "GET", query = {}, body, signal } = {}) {
   const url = new URL(path, apiRoot);
   for (const [name, value] of Object.entries(query)) {
     for (const item of [value].flat()) if (item !== undefined && item !== "") url.searchParams.append(name, item);
   }
-  const sentToken = token.get(), headers = sentToken ? { Authorization: `Bearer ${sentToken}` } : {};
+  const authorization = credentials.authorization(), headers = authorization ? { Authorization: authorization } : {};
   if (body) headers["Content-Type"] = "application/json";
   let response;
   try {
@@ -54,9 +63,10 @@ async function request(path, { method = "GET", query = {}, body, signal } = {}) 
   }
   if (response.ok) return response;
   const text = await response.json().then(({ error }) => error, () => response.statusText);
-  if (response.status === 401 && sentToken === token.get() && !token.isNeeded) {
-    token.isNeeded = true;
-    tokenNeededHandler();
+  if (response.status === 401 && authorization === credentials.authorization() && credentials.refusal === null) {
+    credentials.refusal = text;
+    credentials.acceptsLogins = response.headers.get("Natstomp-Accepts-Logins") === "true";
+    signInHandler();
   }
   throw new APIError(response.status, text);
 }

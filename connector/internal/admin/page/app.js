@@ -1,8 +1,8 @@
 // The entry point: it builds the page and shows the view that the URL names.
-import { onTokenNeeded, token } from "./api.js";
+import { credentials, onSignInNeeded } from "./api.js";
 import { toast } from "./dialog.js";
 import { setChildren } from "./dom.js";
-import { startNodePolling } from "./node.js";
+import { isTeamMember, node, onNodeUpdate, startNodePolling } from "./node.js";
 import { createShell } from "./shell.js";
 import { signInView } from "./sign_in.js";
 import { configurationView } from "./configuration.js";
@@ -19,14 +19,15 @@ import { tailView } from "./tail.js";
 import { topicView, topicListView } from "./topics.js";
 
 // A route's list view gets the URL query, and its detail view the rest of the path and the query. A view returns
-// { element, dispose }, where dispose is optional. group starts a new section of the menu.
+// { element, dispose }, where dispose is optional. group starts a new section of the menu. Team members get only the
+// routes with forTeams.
 const routes = [
   { path: "", title: "Overview", icon: "overview", list: overviewView },
-  { path: "queues", title: "Queues", icon: "queue", list: queueListView, detail: queueView, group: "Messaging" },
-  { path: "topics", title: "Topics", icon: "topic", list: topicListView, detail: topicView },
-  { path: "subscriptions", title: "Subscriptions", icon: "subscription", list: subscriptionListView, detail: subscriptionView },
-  { path: "search", title: "Find a message", icon: "search", list: searchView },
-  { path: "tail", title: "Live tail", icon: "tail", list: tailView },
+  { path: "queues", title: "Queues", icon: "queue", list: queueListView, detail: queueView, group: "Messaging", forTeams: true },
+  { path: "topics", title: "Topics", icon: "topic", list: topicListView, detail: topicView, forTeams: true },
+  { path: "subscriptions", title: "Subscriptions", icon: "subscription", list: subscriptionListView, detail: subscriptionView, forTeams: true },
+  { path: "search", title: "Find a message", icon: "search", list: searchView, forTeams: true },
+  { path: "tail", title: "Live tail", icon: "tail", list: tailView, forTeams: true },
   { path: "nodes", title: "Nodes", icon: "node", list: nodeListView, group: "Broker" },
   { path: "connections", title: "Connections", icon: "connection", list: connectionListView, detail: connectionView },
   { path: "policy", title: "Permissions", icon: "policy", list: policyView },
@@ -43,29 +44,35 @@ function closeView() {
 }
 
 function navigate() {
-  if (token.isNeeded) return;
+  if (credentials.refusal !== null || !node.overview) return; // The overview says which views the user may open.
   const [path, query = ""] = location.hash.replace(/^#\/?/, "").split("?");
   const [firstSegment, ...otherSegments] = path.split("/");
-  const route = routes.find((candidate) => candidate.path === firstSegment) ?? routes[0];
-  let itemName = route.detail ? otherSegments.join("/") : "";
+  const allowedRoutes = routes.filter((route) => route.forTeams || !isTeamMember());
+  const route = allowedRoutes.find((candidate) => candidate.path === firstSegment) ?? allowedRoutes[0];
+  let itemName = route.detail && route.path === firstSegment ? otherSegments.join("/") : "";
   try {
     itemName = decodeURIComponent(itemName);
   } catch { /* Use a malformed escape as it was typed. */ }
   closeView();
-  if (!shell.element.isConnected) {
-    setChildren(document.body, shell.element, toast);
-    refreshNode();
-  }
   view = itemName ? route.detail(itemName, new URLSearchParams(query)) : route.list(new URLSearchParams(query));
   document.title = `${itemName || route.title} – natstomp`;
   shell.show(route, view.element);
   scrollTo(0, 0);
 }
 
-onTokenNeeded(() => {
+// showShell shows the frame of the page. The first view follows with the overview.
+function showShell() {
+  shell.show(null, "");
+  setChildren(document.body, shell.element, toast);
+  refreshNode();
+}
+
+onNodeUpdate(() => { if (!view) navigate(); });
+onSignInNeeded(() => {
   closeView();
+  node.overview = null;
   document.title = "Sign in – natstomp";
-  setChildren(document.body, signInView(navigate));
+  setChildren(document.body, signInView(showShell));
   document.querySelector("input").focus();
 });
 document.addEventListener("keydown", (event) => {
@@ -76,7 +83,6 @@ document.addEventListener("keydown", (event) => {
   search.focus();
   search.select();
 });
-addEventListener("hashchange", navigate);
+addEventListener("hashchange", () => shell.element.isConnected || credentials.refusal !== null ? navigate() : showShell()); // A link can sign in.
 setChildren(document.body, shell.element, toast);
 const refreshNode = startNodePolling();
-navigate();

@@ -3,6 +3,7 @@ import { card } from "./components.js";
 import { connectionURL, loginName } from "./connections.js";
 import { h } from "./dom.js";
 import { formatCount } from "./format.js";
+import { isTeamMember } from "./node.js";
 import { table } from "./table.js";
 
 const columns = [
@@ -19,4 +20,4 @@ const columns = [
 
 // consumersCard renders the "readers" of an API response.
 export const consumersCard = (rows) => card({ title: "Consumers", class: "consumers" },
-  table({ label: "Consumers", columns, rows, href: (r) => connectionURL(r.connection), emptyText: "No consumer is connected." }));
+  table({ label: "Consumers", columns, rows, href: isTeamMember() ? undefined : (r) => connectionURL(r.connection), emptyText: "No consumer is connected." }));

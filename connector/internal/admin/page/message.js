@@ -6,6 +6,7 @@ import { h, setChildren, slot } from "./dom.js";
 import { formatBytes } from "./format.js";
 import { icon } from "./icons.js";
 import { formatJSON } from "./json.js";
+import { isTeamMember } from "./node.js";
 
 const maxTextLength = 2_000, maxHexBytes = 256;
 
@@ -41,8 +42,8 @@ const renderHeaders = ({ headers = {} }) => renderList("Headers", Object.entries
   .map(([name, value]) => [name, value || h("span", { class: "muted" }, "(empty)")]));
 
 // consumerName returns the name of a client that holds a message, and describeConsumer a link to its connection.
-export const consumerName = (consumer) => `${loginName(consumer)}${consumer.connect_client_id && ` (${consumer.connect_client_id})`} at ${consumer.remote_addr}`;
-export const describeConsumer = (consumer) => h("a", { href: connectionURL(consumer.connection) }, consumerName(consumer));
+export const consumerName = (consumer) => `${loginName(consumer)}${consumer.connect_client_id && ` (${consumer.connect_client_id})`}${consumer.remote_addr && ` at ${consumer.remote_addr}`}`;
+export const describeConsumer = (consumer) => isTeamMember() ? consumerName(consumer) : h("a", { href: connectionURL(consumer.connection) }, consumerName(consumer));
 
 // previewBody returns the start of a message's body as one line.
 export const previewBody = (message) => message.body_base64 ? "(binary body)" : (message.body ?? "").slice(0, 300).replace(/\s+/g, " ");

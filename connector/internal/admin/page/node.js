@@ -1,6 +1,6 @@
 // The state of this node, shared by all views: the latest overview, and one hour of its samples (points), of the
 // backlog of all queues, and of the totals of an embedded cluster (clusterPoints).
-import { fetchJSON, token } from "./api.js";
+import { credentials, fetchJSON } from "./api.js";
 import { startPolling } from "./poll.js";
 
 // All times are in milliseconds. Points older than fullResolutionAge are thinned to one per coarseInterval.
@@ -41,7 +41,7 @@ function applyOverview(response) {
     const previous = node.points.at(-1);
     if (!previous || Date.parse(sample.at) > previous.time + minSampleGap) node.points.push(toPoint(sample, previous));
   }
-  const now = node.points.at(-1).time;
+  const now = node.points.at(-1)?.time; // A team member gets no samples.
   let lastKeptTime = 0;
   node.points = node.points.filter(({ time }) => {
     const keep = now - time < fullResolutionAge || now - time < maxAge && time - lastKeptTime > coarseInterval;
@@ -55,7 +55,7 @@ function applyOverview(response) {
 }
 
 async function fetchOverview(signal) {
-  if (token.isNeeded) return;
+  if (credentials.refusal !== null) return;
   try {
     applyOverview(await fetchJSON("overview", { query: { since: node.points.at(-1)?.sample.at }, signal }));
     node.pollError = null;
@@ -72,3 +72,6 @@ export const startNodePolling = () => startPolling(2000, fetchOverview).pollNow;
 
 // canWrite reports whether the user is allowed to make changes.
 export const canWrite = () => node.overview !== null && !node.overview.caller.reads_only;
+
+// isTeamMember reports whether the user is limited by the policy, and cannot use the views of the whole broker.
+export const isTeamMember = () => Boolean(node.overview?.caller.team);

@@ -72,18 +72,21 @@ function renderDetails(q) {
   ];
 }
 
+// isAllowed reports whether the policy lets the user "publish", "remove" or "redrive" messages.
+const isAllowed = (q, action) => !q.denied_actions?.includes(action);
+
 const renderActions = (q, onChange) => [
-  publishButton(q.destination, onChange),
-  !q.bound && [
+  isAllowed(q, "publish") && publishButton(q.destination, onChange),
+  !q.bound && isAllowed(q, "remove") && [
     !q.session_queue && pauseButton(q, onChange),
     !q.session_queue && button("Move messages", { icon: "move", onclick: () => moveMessages(q, onChange) }),
     button("Purge", { icon: "purge", class: "danger", onclick: () => purgeQueue(q, onChange) }),
-    !q.session_queue && button("Delete queue", { icon: "delete", class: "danger", onclick: () => deleteQueue(q) }),
+    !q.session_queue && button("Delete queue", { icon: "delete", class: "danger needs-admin", onclick: () => deleteQueue(q) }),
   ],
 ];
 
 const renderSelectionActions = (q, onChange, ids) => [
-  isDeadLetterQueue(q) && button("Redrive", { icon: "redrive", class: "small", "aria-label": "Redrive selected", onclick: () => redriveMessages(q, onChange, ids) }),
+  isDeadLetterQueue(q) && isAllowed(q, "redrive") && button("Redrive", { icon: "redrive", class: "small", "aria-label": "Redrive selected", onclick: () => redriveMessages(q, onChange, ids) }),
   !q.session_queue && button("Move", { icon: "move", class: "small", "aria-label": "Move selected", onclick: () => moveMessages(q, onChange, ids) }),
   button("Delete", { icon: "delete", class: "small danger", "aria-label": "Delete selected", onclick: () => deleteMessages(q, onChange, ids) }),
 ];
@@ -94,7 +97,7 @@ function deadLettersBanner(q, onChange) {
   return count > 0 && !q.bound && banner("warning", `${pluralize(count, "dead letter")}.`,
     "These messages could not be processed or have expired. Fix the cause, then redrive them to their original queue.",
     h("div", { class: "actions" }, isElsewhere && h("a", { class: "button small", href: queueURL(countedDeadLetterQueue(q)) }, "View"),
-      button("Redrive", { icon: "redrive", class: "small needs-write", onclick: () => redriveMessages(q, onChange) })));
+      isAllowed(q, "redrive") && button("Redrive", { icon: "redrive", class: "small needs-write", onclick: () => redriveMessages(q, onChange) })));
 }
 
 // queueView shows a queue with its backlog, its consumers, its oldest messages and its settings. Its URL query
@@ -121,6 +124,7 @@ export function queueView(name, query) {
     queue = await fetchJSON(queuePath(name), { signal });
     if (messages.isEmpty && queue.waiting > 0) messages.reload();
     content.hidden = false;
+    content.classList.toggle("cannot-remove", !isAllowed(queue, "remove"));
     charts.element.hidden = queue.session_queue;
     updateChildren(error, silentNodesBanner(queue.silent_nodes));
     updateChildren(status, queueBadge(queue));

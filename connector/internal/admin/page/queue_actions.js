@@ -33,7 +33,7 @@ export function pauseButton(queue, onChange) {
     onChange();
     return withRemarks(`The queue was ${action.toLowerCase()}d.`, silentNodes.length > 0 && `These nodes apply the change when they return: ${silentNodes.join(", ")}.`);
   };
-  return button(action, { icon: action.toLowerCase(), onclick: () => openDialog({ title: `${action} ${queue.name}?`, action, text, run }) });
+  return button(action, { icon: action.toLowerCase(), class: "needs-admin", onclick: () => openDialog({ title: `${action} ${queue.name}?`, action, text, run }) });
 }
 
 export const deleteQueue = (queue) => openDialog({
@@ -101,7 +101,7 @@ export function moveMessages(queue, onChange, ids) {
 }
 
 // isDeadLetterQueue reports whether a queue holds the dead letters of other queues.
-export const isDeadLetterQueue = (queue) => !queue.session_queue && !queue.dead_letter_queue;
+export const isDeadLetterQueue = (queue) => !queue.session_queue && !queue.dead_letter_kind;
 
 // deadLetterCount returns the number of messages that a redrive of the queue would move.
 export const deadLetterCount = (queue) => isDeadLetterQueue(queue) ? queue.messages : queue.dead_letters;

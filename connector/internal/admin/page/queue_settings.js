@@ -43,7 +43,7 @@ export function settingsCard(queue, onChange) {
   const canChange = queue.settings.some((setting) => setting.changeable);
   return queue.settings.length > 0 && card({
     title: "Settings", class: "queue-settings",
-    actions: canChange && button("Change limits", { icon: "edit", class: "small needs-write", onclick: () => changeLimits(queue, onChange) }),
+    actions: canChange && button("Change limits", { icon: "edit", class: "small needs-write needs-admin", onclick: () => changeLimits(queue, onChange) }),
   }, definitionList(queue.settings.map((setting) => [h("span", { title: setting.name }, labels[setting.name] ?? setting.name), renderValue(setting)])));
 }
 

@@ -32,7 +32,7 @@ const columns = [
   { title: "Size", key: "bytes", width: "5.25rem", number: true, wideScreenOnly: true, cell: (q) => q.bound ? "" : formatBytes(q.bytes) },
   {
     title: "Dead", key: "dead", width: "4.5rem", number: true, wideScreenOnly: true, tooltip: "Dead letters: messages in this queue's dead-letter queue, unless that is shared with other queues",
-    tone: (q) => q.dead_letters > 0 && "warning", cell: (q) => q.dead_letter_kind !== "shared" ? formatCount(q.dead_letters) : q.dead_letters ? `${formatCount(q.dead_letters)}+` : "shared",
+    tone: (q) => q.dead_letters > 0 && "warning", cell: (q) => q.dead_letter_kind === "hidden" ? "–" : q.dead_letter_kind !== "shared" ? formatCount(q.dead_letters) : q.dead_letters ? `${formatCount(q.dead_letters)}+` : "shared",
   },
 ];
 
@@ -95,7 +95,7 @@ export function queueListView(query) {
     sessionQueues.update(response.session_queues);
     draw();
   }, (err) => updateChildren(banners, errorBanner("The queues could not be loaded.", err)));
-  const actions = [button("Create queue", { icon: "add", class: "needs-write", onclick: createQueue }), publishButton("", polling.pollNow)];
+  const actions = [button("Create queue", { icon: "add", class: "needs-write needs-admin", onclick: createQueue }), publishButton("", polling.pollNow)];
   const subtitle = ["A queue keeps each message until it is acknowledged. Virtual-topic queues are under ", h("a", { href: "#/subscriptions" }, "Subscriptions"), "."];
   const element = page({ title: "Queues", subtitle, actions }, banners,
     card({ note: [searchInput("Search by name", state.search, (text) => { state.search = text; onQueryChange(); }), totalLabel] }, grid.element),

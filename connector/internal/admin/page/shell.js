@@ -1,35 +1,40 @@
 // The frame around the views: the menu, and the header with the node's status, the user and the theme switch.
-import { token } from "./api.js";
+import { credentials } from "./api.js";
 import { badge, banner, brand } from "./components.js";
 import { button, buttonGroup } from "./controls.js";
 import { h, setChildren, setText, slot, updateChildren } from "./dom.js";
 import { nodeHealth } from "./health.js";
 import { icon } from "./icons.js";
-import { canWrite, node, onNodeUpdate } from "./node.js";
+import { canWrite, isTeamMember, node, onNodeUpdate } from "./node.js";
 import { savedTheme, setTheme } from "./theme.js";
 
 const themes = [["light", "Light theme", "light"], ["dark", "Dark theme", "dark"], ["system", "System theme", "system"]];
 
 function signOut() {
-  token.forget();
+  credentials.forget();
   location.reload();
 }
 
+// A local caller without credentials is named by its address.
+const isAddress = (name) => /:\d+$/.test(name);
+
 function renderAccount(caller) {
   return [
-    token.get() && h("span", { class: "wide-screen-only" }, caller.name),
+    !isAddress(caller.name) && h("span", { class: "wide-screen-only" }, caller.name),
     caller.reads_only && h("span", { class: "wide-screen-only" }, badge("neutral", "read-only")),
-    token.get() && button("", { icon: "signOut", class: "quiet", "aria-label": "Sign out", title: "Sign out", onclick: signOut }),
+    caller.team && h("span", { class: "wide-screen-only", title: "You see only what the policy allows you." }, badge("neutral", "team")),
+    credentials.authorization() && button("", { icon: "signOut", class: "quiet", "aria-label": "Sign out", title: "Sign out", onclick: signOut }),
   ];
 }
 
 // createShell returns { element, show }. show(route, content) displays a view and marks its route in the menu.
 export function createShell(routes) {
-  const links = routes.map((route) => h("a", { href: `#/${route.path}`, onclick: () => setMenuOpen(false) }, icon(route.icon), route.title));
+  const classOf = (route) => route.forTeams ? null : "needs-admin";
+  const links = routes.map((route) => h("a", { href: `#/${route.path}`, class: classOf(route), onclick: () => setMenuOpen(false) }, icon(route.icon), route.title));
   const version = h("footer"), nodeName = h("span", { class: "node-name" }), status = h("div", { class: "node-status", role: "status" });
   const account = h("div", { class: "account" }), outage = slot(), content = slot();
   const sidebar = h("div", { class: "sidebar" }, h("div", {}, brand(),
-    h("nav", { "aria-label": "Main navigation" }, routes.map(({ group }, i) => [group && h("p", {}, group), links[i]])), version));
+    h("nav", { "aria-label": "Main navigation" }, routes.map((route, i) => [route.group && h("p", { class: classOf(route) }, route.group), links[i]])), version));
   const setMenuOpen = (isOpen) => {
     const hadFocus = sidebar.contains(document.activeElement), wasOpen = sidebar.classList.contains("open");
     menuButton.ariaExpanded = sidebar.classList.toggle("open", isOpen);
@@ -45,9 +50,11 @@ export function createShell(routes) {
     sidebar, h("header", {}, brand(), nodeName, status, buttonGroup("Theme", themes, savedTheme(), setTheme), account, menuButton), main);
 
   onNodeUpdate(() => {
+    if (credentials.refusal !== null) return;
     const { overview } = node, { tone, label, title, explanation, href } = nodeHealth();
     document.body.classList.toggle("can-write", canWrite());
-    updateChildren(status, h("a", { href }, badge(tone, label)));
+    document.body.classList.toggle("is-admin", overview !== null && !isTeamMember());
+    updateChildren(status, isTeamMember() ? badge(tone, label) : h("a", { href }, badge(tone, label)));
     updateChildren(outage, explanation && banner(tone, title, explanation));
     if (!overview) return;
     updateChildren(nodeName, "Node ", h("b", {}, overview.node));

@@ -4,7 +4,7 @@ import { banner, card, definitionList, emptyState, errorBanner, loadingSlot, pag
 import { consumersCard } from "./consumers.js";
 import { button } from "./controls.js";
 import { openDialog } from "./dialog.js";
-import { breakable, h, slot, updateChildren } from "./dom.js";
+import { breakable, classes, h, slot, updateChildren } from "./dom.js";
 import { formatAge, formatCount, formatDuration, formatTime, pluralize } from "./format.js";
 import { MessageBrowser } from "./message_browser.js";
 import { startPolling } from "./poll.js";
@@ -71,8 +71,9 @@ export function subscriptionView(id, query) {
     updateChildren(title, breakable(s.name));
     updateChildren(error, silentNodesBanner(s.silent_nodes));
     updateChildren(status, subscriptionBadge(s));
-    updateChildren(actions, s.kind !== "durable" && pauseButton(s, onChange), button("Purge", { icon: "purge", class: "danger", onclick: () => purgeSubscription(s, onChange) }),
-      button("Delete", { icon: "delete", class: "danger", onclick: () => deleteSubscription(s) }));
+    updateChildren(actions, s.kind !== "durable" && pauseButton(s, onChange),
+      button("Purge", { icon: "purge", class: classes("danger", s.paused && "needs-admin"), onclick: () => purgeSubscription(s, onChange) }),
+      button("Delete", { icon: "delete", class: classes("danger", s.kind !== "durable" && "needs-admin"), onclick: () => deleteSubscription(s) }));
     updateChildren(summary, renderSummary(s));
     updateChildren(consumers, s.readers.length > 0 && consumersCard(s.readers));
     updateChildren(details, renderDetails(s));

@@ -7,6 +7,7 @@ import { h, setText, slot, updateChildren } from "./dom.js";
 import { formatCount, pluralize, formatAge, formatMessageRate } from "./format.js";
 import { Grid, listState } from "./grid.js";
 import { icon } from "./icons.js";
+import { isTeamMember } from "./node.js";
 import { startPolling } from "./poll.js";
 import { publishButton } from "./publish.js";
 import { table } from "./table.js";
@@ -80,11 +81,12 @@ export function topicView(channel) {
     // The search matches the destination as a client spelled it, which may have dots or slashes between the tokens.
     const search = channel.split(".").reduce((a, b) => b.length > a.length ? b : a);
     const [{ connections, total, silent_nodes: silentNodes }, { topics }] = await Promise.all([
-      fetchJSON("connections", { query: { topic: channel, scope: "cluster", limit: maxSubscribers }, signal }), fetchJSON("topics", { query: { search, limit: maxRows }, signal }),
+      isTeamMember() ? { silent_nodes: [] } : fetchJSON("connections", { query: { topic: channel, scope: "cluster", limit: maxSubscribers }, signal }),
+      fetchJSON("topics", { query: { search, limit: maxRows }, signal }),
     ]);
     const topic = topics.find((t) => t.channel === channel);
     updateChildren(content, silentNodesBanner(silentNodes), topic && renderStats(topic),
-      card({ title: "Subscribers", note: h("span", { class: "total" }, pluralize(total, "connection")) },
+      connections && card({ title: "Subscribers", note: h("span", { class: "total" }, pluralize(total, "connection")) },
         table({ label: "Subscribers", columns: subscriberColumns(channel), rows: connections, href: (c) => connectionURL(c.id), emptyText: "This topic has no subscribers." }),
         total > maxSubscribers && h("p", { class: "card-footer" }, `Only the ${formatCount(maxSubscribers)} oldest connections are shown.`)));
   }, (err) => updateChildren(content, errorBanner("The subscribers could not be loaded.", err)));

@@ -9,6 +9,10 @@
 //   - history_test.go records what the clients observe, and judges it.
 //   - replicas_test.go makes each node the leader in turn, and compares the messages.
 //
+// The flows are spread over the default host and two virtual hosts. Some have a twin with the same names in another
+// host, and no message may reach another host than its own. A feature with a name that clients choose should join
+// twinFlows.
+//
 // A failure prints the seed. The seed does not control timing, so two runs with one seed can differ. To repeat it, or
 // to try only some faults:
 //

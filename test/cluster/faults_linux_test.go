@@ -222,7 +222,7 @@ func (s *scenario) damagedStore(node int) {
 	}
 	s.createDuringFault()
 	// The numbers do not start at 1 on a node that has copied the queue from the others.
-	blocks, err := filepath.Glob(filepath.Join(natstest.StreamDir(s.dataDir(node), rig.QueueStream("backlog")), "msgs", "*.blk"))
+	blocks, err := filepath.Glob(filepath.Join(natstest.StreamDir(s.dataDir(node), rig.QueueStream("@hr.backlog")), "msgs", "*.blk"))
 	if len(blocks) == 0 {
 		s.t.Fatalf("the backlog has no files (%v)", err)
 	}

@@ -7,6 +7,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/natstomp/natstomp/router"
 	"github.com/natstomp/natstomp/test/fixture/rig"
 	"github.com/natstomp/natstomp/test/fixture/stompclient"
 )
@@ -14,11 +15,15 @@ import (
 // loadArgs are the arguments that the nodes of the mixed load need.
 var loadArgs = []string{
 	"--queues-sessions", "session-*", "--queues-max-returns", "1000", "--queues-dedup-window", "1h",
-	"--nats-embedded-listen", "127.0.0.1:0",
+	"--nats-embedded-listen", "127.0.0.1:0", "--destinations-hosts", "shop,hr",
 }
+
+// The virtual hosts of the mixed load.
+const defaultHost, shop, hr router.Host = "", "@shop.", "@hr."
 
 // flow is a producer, and the subscriptions that must receive its receipted messages.
 type flow struct {
+	host         router.Host
 	name         string
 	destinations []string
 	interval     time.Duration // the time between two messages
@@ -52,6 +57,7 @@ const forwardDestination = "/queue/outbox"
 
 // output is a queue or a durable subscription.
 type output struct {
+	host        router.Host
 	name        string // also the id of the subscription
 	destination string
 	// consumers has the extra SUBSCRIBE headers of each consumer. An output without consumers is read only at the end,
@@ -62,7 +68,7 @@ type output struct {
 	absence time.Duration
 	// isPrompt makes the consumers respond to every message at once.
 	isPrompt bool
-	// arguments are the queue arguments of every SUBSCRIBE. See retryFlow for retryQueue.
+	// arguments are further headers of every SUBSCRIBE. See retryFlow for retryQueue.
 	arguments  []string
 	retryQueue *output
 	// createOnce lets several flows share the output.
@@ -103,63 +109,98 @@ func newFlow(f flow, outputs ...*output) *flow {
 	return &f
 }
 
+// inHost moves new flows and their outputs to a host.
+func inHost(host router.Host, flows ...*flow) []*flow {
+	for _, f := range flows {
+		if f.host = host; f.forwarder != nil {
+			f.forwarder.host = host
+		}
+		for _, o := range f.outputs {
+			o.host = host
+		}
+	}
+	return flows
+}
+
+const slowInterval = 200 * time.Millisecond // for the flows that cost the most
+
 // permanentFlows returns the flows that run from the start.
 func permanentFlows() []*flow {
-	const slowInterval = 200 * time.Millisecond // for the flows that cost the most
-	inbox, rejected := newQueue("inbox", 2), newQueue("rejected", 1)
-	inbox.response, rejected.response = forward, reject
-	swept := newLaggingOutput("swept", "/topic/swept")
-	swept.isPrompt = true
+	inbox := newQueue("inbox", 2)
+	inbox.response = forward
 	selectors := newOutput("selectors", "/queue/Consumer.selectors.VirtualTopic.orders", 0)
 	selectors.consumers = [][]string{{"selector", "parity = '0'"}, {"selector", "parity = '1'"}}
-	return []*flow{
+	return slices.Concat(inHost(defaultHost,
 		newFlow(flow{name: "plain", interval: 25 * time.Millisecond}, newQueue("plain", 2)),
 		// Only the SEND to the second queue asks for a receipt, which covers both. On a single node, this rate is
 		// enough for held acks and lingering pulls.
 		newFlow(flow{name: "trickle", interval: 15 * time.Millisecond}, newQueue("unreceipted", 1), newQueue("receipted", 1)),
-		newFlow(flow{name: "backlog", hasDedupID: true, padding: 8 << 10}, newQueue("backlog", 0)),
+		newFlow(flow{name: "session"}, newQueue("session-1", 1)),
+		newFlow(flow{name: "prices"}, newOutput("online", "/topic/prices", 1), newOutput("offline", "/topic/prices", 0)),
+	), inHost(shop,
 		newFlow(flow{name: "groups", hasGroups: true}, newQueue("groups", 2)),
 		newFlow(flow{name: "exclusive"}, newQueue("exclusive", 2, "activemq.exclusive", "true")),
 		newFlow(flow{name: "repeat", repeats: 2, interval: slowInterval}, newQueue("repeated", 1)),
-		newFlow(flow{name: "session"}, newQueue("session-1", 1)),
-		newFlow(flow{name: "prices"}, newOutput("online", "/topic/prices", 1), newOutput("offline", "/topic/prices", 0)),
 		// All subscriptions to this topic consume, so natstomp keeps deleting its messages.
 		newFlow(flow{name: "news", interval: slowInterval},
 			newOutput("prompt", "/topic/news", 2), newLaggingOutput("lagging", "/topic/news")),
-		// An unacked message postpones that deletion. Here it runs in nearly every round, also next to a backlog.
-		newFlow(flow{name: "swept", interval: slowInterval}, swept),
-		newFlow(flow{name: "store"}, newOutput("audit", "/topic-store/audit", 1)),
+		newFlow(flow{name: "forward", destinations: []string{inbox.destination}, forwarder: inbox},
+			newQueue("outbox", 1)),
+	), inHost(hr,
+		newFlow(flow{name: "backlog", hasDedupID: true, padding: 8 << 10}, newQueue("backlog", 0)),
 		newFlow(flow{name: "virtual", destinations: []string{"/topic/VirtualTopic.orders"}, hasGroups: true, interval: slowInterval},
 			selectors, newLaggingOutput("billing", "/queue/Consumer.billing.VirtualTopic.orders")),
 		// The padding makes the stream of redo records span several files.
 		newFlow(flow{name: "transaction", isTransaction: true, padding: 2 << 10},
 			newQueue("left", 1), newQueue("right", 0), newQueue("session-2", 1)),
+		retryFlow(),
+	), inHost(defaultHost, twinFlows()...), inHost(shop, twinFlows()...))
+}
+
+// twinFlows returns the flows that run in two hosts, with the same user, destinations, subscription names and
+// x-dedup-id values. If the hosts share one of these names, a message is lost or reaches the other host.
+func twinFlows() []*flow {
+	rejected := newQueue("rejected", 1)
+	rejected.response = reject
+	swept, audit := newLaggingOutput("swept", "/topic/swept"), newOutput("audit", "/topic-store/audit", 1)
+	// Unlike an id, this name is not combined with the channel, which already differs between the hosts.
+	swept.isPrompt, swept.arguments = true, []string{"durable-subscription-name", swept.name}
+	return append(wildcardFlows(),
+		// An unacked message postpones the deletion of a topic's messages. Here that deletion runs in nearly every
+		// round, also next to a backlog.
+		newFlow(flow{name: "swept", interval: slowInterval}, swept),
+		newFlow(flow{name: "store", interval: slowInterval}, audit),
 		newFlow(flow{name: "dedup", isTransaction: true, hasDedupID: true, interval: slowInterval},
 			newQueue("debits", 1), newQueue("credits", 0)),
-		newFlow(flow{name: "forward", destinations: []string{inbox.destination}, forwarder: inbox},
-			newQueue("outbox", 1)),
 		newFlow(flow{name: "reject", destinations: []string{rejected.destination}, forwarder: rejected, interval: slowInterval},
 			newQueue("dlq/rejected", 1)),
-		retryFlow(),
-	}
+	)
 }
 
 // lateFlows returns the flows that start during the fault with the given number: one to a new queue, and one to a new
-// topic with an offline subscription.
+// topic with an offline subscription. The hosts take turns.
 func lateFlows(number int) (queue, topic *flow) {
 	name, interval := "late-"+strconv.Itoa(number), 500*time.Millisecond
-	return newFlow(flow{name: "queue-" + name, interval: interval}, newQueue(name, 0)),
-		newFlow(flow{name: "topic-" + name, interval: interval}, newOutput("offline-"+name, "/topic/"+name, 0))
+	flows := inHost([]router.Host{defaultHost, shop, hr}[number%3],
+		newFlow(flow{name: "queue-" + name, interval: interval}, newQueue(name, 0)),
+		newFlow(flow{name: "topic-" + name, interval: interval}, newOutput("offline-"+name, "/topic/"+name, 0)))
+	return flows[0], flows[1]
 }
 
 // lateOutput returns a subscription that joins one of the permanent flows during the fault with the given number.
 func lateOutput(number int) (flowName string, o *output) {
 	name := "joined-" + strconv.Itoa(number)
 	if number%2 == 0 {
-		return "news", newLaggingOutput(name, "/topic/news")
+		return "@shop.news", newLaggingOutput(name, "/topic/news")
 	}
-	return "virtual", newLaggingOutput(name, "/queue/Consumer."+name+".VirtualTopic.orders")
+	return "@hr.virtual", newLaggingOutput(name, "/queue/Consumer."+name+".VirtualTopic.orders")
 }
+
+// String returns the name of f with its host.
+func (f *flow) String() string { return f.host.Channel(f.name) }
+
+// String returns the name of o with its host, as an operator writes it.
+func (o *output) String() string { return o.host.Channel(o.name) }
 
 func (f *flow) partCount() int {
 	if f.isTransaction {
@@ -193,7 +234,7 @@ func (f *flow) frames(number int) (frames []stompclient.Frame) {
 	last := &frames[len(frames)-1]
 	last.Headers = append(last.Headers, stompclient.Header{Name: "receipt", Value: id})
 	if f.hasDedupID {
-		last.Headers = append(last.Headers, stompclient.Header{Name: "x-dedup-id", Value: id})
+		last.Headers = append(last.Headers, stompclient.Header{Name: "x-dedup-id", Value: router.LocalName(id)})
 	}
 	return frames
 }
@@ -202,7 +243,8 @@ func (f *flow) body(id, part string) string {
 	return id + " " + part + " " + strings.Repeat("x", f.padding)
 }
 
-func (f *flow) messageID(number int) string { return f.name + "#" + strconv.Itoa(number) }
+// messageID returns an ID that includes the host, so that the messages of twins can be told apart.
+func (f *flow) messageID(number int) string { return f.String() + "#" + strconv.Itoa(number) }
 
 func (o *output) subscribeFrame(headerPairs ...string) stompclient.Frame {
 	headers := slices.Concat(headerPairs, o.arguments, []string{"ack", "client-individual", "prefetch-count", "200"})

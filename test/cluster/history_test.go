@@ -11,6 +11,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/natstomp/natstomp/router"
 	"github.com/natstomp/natstomp/test/fixture/stompclient"
 )
 
@@ -29,8 +30,8 @@ type history struct {
 	receipts   map[*flow][]time.Time
 	commits    map[string]*commit // the transactions of forwarders, by name
 	unexpected []string           // messages that arrived although nobody sent them there
-	// wildcardCount is the number of messages that the subscriber of /topic/> has received.
-	wildcardCount int
+	// wildcardCounts has the number of messages that each subscriber of /topic/> has received.
+	wildcardCounts map[router.Host]int
 }
 
 // message is one SEND, or all SENDs of one transaction.
@@ -77,7 +78,10 @@ func clock(t time.Time) string {
 }
 
 func newHistory() *history {
-	return &history{messages: map[string]*message{}, receipts: map[*flow][]time.Time{}, commits: map[string]*commit{}}
+	return &history{
+		messages: map[string]*message{}, receipts: map[*flow][]time.Time{}, commits: map[string]*commit{},
+		wildcardCounts: map[router.Host]int{},
+	}
 }
 
 func (h *history) update(change func()) {
@@ -140,18 +144,18 @@ func (h *history) recordDelivery(o *output, node int, f stompclient.Frame) *deli
 		if m := h.messages[id]; m != nil && string(f.Body) == m.flow.body(id, part) {
 			m.deliveries = append(m.deliveries, d)
 		} else {
-			h.unexpected = append(h.unexpected, o.name+": "+f.String())
+			h.unexpected = append(h.unexpected, o.String()+": "+f.String())
 		}
 	})
 	return d
 }
 
-func (h *history) recordWildcardDelivery(f stompclient.Frame) {
+func (h *history) recordWildcardDelivery(host router.Host, f stompclient.Frame) {
 	id, _ := messageID(f.Body)
 	h.update(func() {
-		h.wildcardCount++
-		if m := h.messages[id]; m == nil || !strings.HasPrefix(m.flow.destinations[0], "/topic/") {
-			h.unexpected = append(h.unexpected, "/topic/>: "+f.String())
+		h.wildcardCounts[host]++
+		if m := h.messages[id]; m == nil || m.flow.host != host || !strings.HasPrefix(m.flow.destinations[0], "/topic/") {
+			h.unexpected = append(h.unexpected, "/topic/"+host.Channel(">")+": "+f.String())
 		}
 	})
 }
@@ -172,7 +176,7 @@ func (h *history) longestPause(flows []*flow, start time.Time) (longest time.Dur
 			times := h.receipts[f]
 			for i := len(times) - 1; i > 0 && times[i].After(start); i-- {
 				if pause := times[i].Sub(times[i-1]); pause > longest {
-					longest, flowName = pause, f.name
+					longest, flowName = pause, f.String()
 				}
 			}
 		}
@@ -184,7 +188,7 @@ func (h *history) longestPause(flows []*flow, start time.Time) (longest time.Dur
 type findings map[string][]string
 
 func (f findings) add(kind string, o *output, id string, m *message, deliveries []*delivery) {
-	key := kind + " in " + o.name
+	key := kind + " in " + o.String()
 	f[key] = append(f[key], fmt.Sprintf("%s sent %s, receipt %s, deliveries %v", id, clock(m.sentAt), clock(m.receiptedAt), deliveries))
 }
 
@@ -247,8 +251,13 @@ func (h *history) checkDeliveries() error {
 		for id, m := range h.messages {
 			for _, d := range m.deliveries {
 				if d.output != m.flow.forwarder && !slices.Contains(m.flow.outputs, d.output) {
-					found.add("messages of another destination", d.output, id, m, m.deliveries)
+					found.add("messages of another host or destination", d.output, id, m, m.deliveries)
 				}
+			}
+		}
+		for _, host := range wildcardReaderHosts {
+			if h.wildcardCounts[host] == 0 {
+				found["subscribers without any message"] = append(found["subscribers without any message"], "/topic/"+host.Channel(">"))
 			}
 		}
 		if len(h.unexpected) > 0 {
@@ -314,7 +323,7 @@ func (h *history) summary() (text string) {
 				}
 			}
 		}
-		text = fmt.Sprintf("%d receipts, %d deliveries (%d flagged), %d messages on /topic/>", receipts, deliveries, redeliveries, h.wildcardCount)
+		text = fmt.Sprintf("%d receipts, %d deliveries (%d flagged), messages on /topic/> by host: %v", receipts, deliveries, redeliveries, h.wildcardCounts)
 	})
 	return text
 }

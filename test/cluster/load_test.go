@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/natstomp/natstomp/router"
 	"github.com/natstomp/natstomp/test/fixture/rig"
 	"github.com/natstomp/natstomp/test/fixture/stompclient"
 )
@@ -30,6 +31,9 @@ const (
 	consumerLifetime = 20 * time.Second
 )
 
+// wildcardReaderHosts are the hosts that have a subscriber of /topic/>.
+var wildcardReaderHosts = []router.Host{defaultHost, shop}
+
 // load runs producers and consumers that fail over between the nodes, and records what they observe.
 type load struct {
 	*history
@@ -46,14 +50,16 @@ type load struct {
 // startLoad creates the outputs of the permanent flows, and starts their clients.
 func startLoad(t *testing.T, addresses []string) *load {
 	t.Helper()
-	l := &load{history: newHistory(), addresses: addresses, permanent: append(permanentFlows(), wildcardFlows()...), consumerCtx: t.Context()}
+	l := &load{history: newHistory(), addresses: addresses, permanent: permanentFlows(), consumerCtx: t.Context()}
 	l.producerCtx, l.stopProducers = context.WithCancel(t.Context())
 	t.Cleanup(func() {
 		l.creators.Wait()
 		l.producers.Wait()
 		l.consumers.Wait()
 	})
-	l.consumers.Go(func() { l.failOver(l.consumerCtx, heartbeatTimeout, 0, l.readAllTopics) })
+	for _, host := range wildcardReaderHosts {
+		l.consumers.Go(func() { l.failOver(l.consumerCtx, host, heartbeatTimeout, 0, l.readAllTopics) })
+	}
 	for _, f := range l.permanent {
 		l.addFlow(f)
 	}
@@ -71,27 +77,29 @@ func (l *load) addFlow(f *flow) {
 		}
 		l.recordFlow(f)
 		p := &producer{history: l.history, flow: f}
-		l.producers.Go(func() { l.failOver(l.producerCtx, heartbeatTimeout, 0, p.produce) })
+		l.producers.Go(func() { l.failOver(l.producerCtx, f.host, heartbeatTimeout, 0, p.produce) })
 	})
 }
 
 // addOutput is like addFlow, but adds a subscription to a permanent flow.
 func (l *load) addOutput(flowName string, o *output) {
 	l.creators.Go(func() {
+		f := l.flow(flowName)
+		o.host = f.host
 		l.createOutput(o)
-		l.recordOutput(l.flow(flowName), o)
+		l.recordOutput(f, o)
 	})
 }
 
 func (l *load) flow(name string) *flow {
-	return l.permanent[slices.IndexFunc(l.permanent, func(f *flow) bool { return f.name == name })]
+	return l.permanent[slices.IndexFunc(l.permanent, func(f *flow) bool { return f.String() == name })]
 }
 
 // createOutput subscribes to o until that succeeds, and then starts its consumers.
 func (l *load) createOutput(o *output) {
 	ctx, cancel := context.WithCancel(l.consumerCtx)
 	defer cancel()
-	l.failOver(ctx, heartbeatTimeout, 0, func(c *client) {
+	l.failOver(ctx, o.host, heartbeatTimeout, 0, func(c *client) {
 		if c.Confirm(o.subscribeFrame(), patientTimeout) == nil {
 			l.recordCreation(o)
 			cancel()
@@ -108,7 +116,7 @@ func (l *load) startConsumer(o *output, headerPairs []string) {
 		timeout = patientTimeout
 	}
 	l.consumers.Go(func() {
-		l.failOver(l.consumerCtx, timeout, o.absence, func(c *client) {
+		l.failOver(l.consumerCtx, o.host, timeout, o.absence, func(c *client) {
 			if c.Send(o.subscribeFrame(headerPairs...)) == nil {
 				(&consumer{history: l.history, client: c, output: o, openCommits: map[string]*commit{}}).consume()
 			}
@@ -123,21 +131,21 @@ func (l *load) readAllTopics(c *client) {
 	}
 	for f := range c.readFrames() {
 		if f.Command == "MESSAGE" {
-			l.recordWildcardDelivery(f)
+			l.recordWildcardDelivery(c.host, f)
 		}
 	}
 }
 
 // failOver calls use with a connection to one node after the other, until ctx is done. A connection fails when its node
 // has been silent for timeout. absence is the time between two connections.
-func (l *load) failOver(ctx context.Context, timeout, absence time.Duration, use func(*client)) {
+func (l *load) failOver(ctx context.Context, host router.Host, timeout, absence time.Duration, use func(*client)) {
 	for node := rand.IntN(len(l.addresses)); ctx.Err() == nil; node = (node + 1) % len(l.addresses) {
 		delay := reconnectDelay
 		if socket, err := net.DialTimeout("tcp", l.addresses[node], heartbeatTimeout); err == nil {
 			conn := &heartbeatConn{Conn: socket, timeout: heartbeatTimeout}
-			c := &client{Conn: stompclient.NewConn(conn), node: node, closed: make(chan struct{})}
+			c := &client{Conn: stompclient.NewConn(conn), host: host, node: node, closed: make(chan struct{})}
 			stop := context.AfterFunc(ctx, func() { _ = socket.Close() })
-			if _, err := c.Connect("1.2", "heart-beat", "0,1000"); err == nil {
+			if _, err := c.Connect("1.2", "host", "/"+host.Name(), "heart-beat", "0,1000"); err == nil {
 				conn.timeout, delay = timeout, delay+absence
 				use(c)
 			}
@@ -169,6 +177,7 @@ func (c *heartbeatConn) Read(p []byte) (int, error) {
 // client is a connection to one node.
 type client struct {
 	*stompclient.Conn
+	host   router.Host
 	node   int
 	closed chan struct{}
 	reader sync.WaitGroup

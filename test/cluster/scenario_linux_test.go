@@ -145,10 +145,10 @@ func (s *scenario) runFault(f fault) {
 		s.purge(s.lateQueues[len(s.lateQueues)-1])
 	}
 	if s.random.IntN(4) == 0 {
-		s.purge(s.flow("exclusive").outputs[0])
+		s.purge(s.flow("@shop.exclusive").outputs[0])
 	}
 	// One of these queues is paused during the fault.
-	paused := []string{"plain", "groups", "Consumer.selectors.VirtualTopic.orders"}[s.random.IntN(3)]
+	paused := []string{"plain", "@shop.groups", "@hr.Consumer.selectors.VirtualTopic.orders"}[s.random.IntN(3)]
 	s.postUntilConfirmed(paused + "/pause")
 	s.sleep(0, 8*time.Second) // Sometimes the purges and the previous recovery have been cleaned up, and sometimes not.
 	node, startedAt := s.random.IntN(len(s.nodes)), time.Now()
@@ -194,9 +194,9 @@ func (s *scenario) postUntilConfirmed(path string) {
 // purge tries once to purge a queue through the admin API.
 func (s *scenario) purge(o *output) {
 	p := purge{startedAt: time.Now()}
-	status := s.post(o.name + "/purge")
+	status := s.post(o.String() + "/purge")
 	if p.endedAt, p.hasSucceeded = time.Now(), status == http.StatusOK; !p.hasSucceeded {
-		s.t.Logf("%s purging %s: status %d", clock(p.endedAt), o.name, status)
+		s.t.Logf("%s purging %s: status %d", clock(p.endedAt), o, status)
 		p.endedAt = p.endedAt.Add(maxStall) // The purge may still take effect.
 	}
 	s.recordPurge(o, p)
@@ -308,7 +308,7 @@ func (s *scenario) waitForReceipts() {
 func (s *scenario) checkReceipts(since time.Time) (err error) {
 	for _, f := range s.permanent {
 		if s.receiptCount(f, since) <= maxUnconfirmed {
-			err = errors.Join(err, fmt.Errorf("the flow %s gets no receipts", f.name))
+			err = errors.Join(err, fmt.Errorf("the flow %s gets no receipts", f))
 		}
 	}
 	return err

@@ -14,11 +14,12 @@ func wildcardFlows() (flows []*flow) {
 	return flows
 }
 
-// lateWildcardFlow returns a flow that creates another matching queue during the fault with the given number.
+// lateWildcardFlow returns a flow that creates another matching queue during the fault with the given number. The
+// twins take turns.
 func (l *load) lateWildcardFlow(number int) *flow {
-	return newWildcardFlow("fleet.late-"+strconv.Itoa(number), time.Second, l.flow("fleet").outputs[0])
+	return newWildcardFlow("fleet.late-"+strconv.Itoa(number), time.Second, l.flow([]string{"fleet", "@shop.fleet"}[number%2]).outputs[0])
 }
 
 func newWildcardFlow(name string, interval time.Duration, o *output) *flow {
-	return newFlow(flow{name: name, destinations: []string{"/queue/" + name}, interval: interval}, o)
+	return newFlow(flow{host: o.host, name: name, destinations: []string{"/queue/" + name}, interval: interval}, o)
 }

@@ -94,8 +94,8 @@ func TestClusterStatus(t *testing.T) {
 	waitForCommand(t, observer, "cluster status", false, "has a quorum: 3 of 3", "node-2 +draining")
 }
 
-// TestDifferentSettings checks that the status warns of a node with other settings, users and rules, and that it still
-// succeeds. The nodes' names, addresses and paths differ too, but cause no warning.
+// TestDifferentSettings checks that the status warns of a node with other settings, virtual hosts, users and
+// rules, and that it still succeeds. The nodes' names, addresses and paths differ too, but cause no warning.
 func TestDifferentSettings(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()
@@ -106,9 +106,10 @@ func TestDifferentSettings(t *testing.T) {
 		nodes = append(nodes, testserver.StartClusterNode(t, "node-"+strconv.Itoa(i+1), routes[i], routes,
 			"--auth-mode", "users", "--auth-users-file", rig.WriteFile(t, "users.txt", user+":"+hash+"\n"),
 			"--authz-policy", rig.WriteFile(t, "policy.csv", "p, "+user+", queues, a, read, allow\n"),
-			"--limits-queues", strconv.Itoa(100+i/2)))
+			"--limits-queues", strconv.Itoa(100+i/2), "--destinations-hosts", []string{"shop,hr", "shop"}[i/2]))
 	}
-	waitForCommand(t, nodes[0], "cluster status", true, `\d\n\nwarning: node node-3 differs from node node-1 in limits.queues, the policy, the users;.*\n$`)
+	waitForCommand(t, nodes[0], "cluster status", true,
+		`\d\n\nwarning: node node-3 differs from node node-1 in destinations.hosts, limits.queues, the policy, the users;.*\n$`)
 	nodes[0].WaitForLog(t, "\nready\n")
 }
 

@@ -1,6 +1,7 @@
 package conformance
 
 import (
+	"bytes"
 	"errors"
 	"fmt"
 	"net"
@@ -24,6 +25,7 @@ type client struct {
 	closed            bool            // The client or the server has closed the connection.
 	seenMessageIDs    map[string]bool // The message-ids received so far.
 	pushedBackFrame   *stompclient.Frame
+	hiddenText        string // See Env.
 }
 
 // findClient returns the most recently opened connection with the given name.
@@ -56,7 +58,7 @@ func (r *runner) dial(name string) (*client, error) {
 	if err != nil {
 		return nil, err
 	}
-	c := &client{Conn: conn, name: name, seenMessageIDs: map[string]bool{}}
+	c := &client{Conn: conn, name: name, seenMessageIDs: map[string]bool{}, hiddenText: r.env.HiddenText}
 	r.clients = append(r.clients, c)
 	return c, nil
 }
@@ -245,6 +247,8 @@ func (c *client) readFrame() (stompclient.Frame, error) {
 		return f, fmt.Errorf("no frame arrived within %v", poll.Timeout)
 	case err != nil:
 		return f, fmt.Errorf("reading the next frame: %w", err)
+	case c.hiddenText != "" && bytes.Contains(f.Encode("1.2"), []byte(c.hiddenText)):
+		return f, fmt.Errorf("a frame contains %q: %s", c.hiddenText, f)
 	}
 	return f, c.checkFrame(f)
 }

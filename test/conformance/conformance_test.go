@@ -76,6 +76,7 @@ type scriptRun struct {
 	script       *conformance.Script
 	version      string
 	useWebSocket bool
+	hiddenText   string // See conformance.Env.
 }
 
 // scriptRunsForTestTier returns the runs of script that belong to the current test tier.
@@ -137,7 +138,7 @@ func serverFor(t *testing.T, servers *testserver.Pool[*testserver.Server], scrip
 func runScript(t *testing.T, servers *testserver.Pool[*testserver.Server], run scriptRun) {
 	script := run.script
 	server := serverFor(t, servers, script)
-	env := conformance.Env{Server: server, UseWebSocket: run.useWebSocket}
+	env := conformance.Env{Server: server, UseWebSocket: run.useWebSocket, HiddenText: run.hiddenText}
 	if run.useWebSocket {
 		env.IDSuffix = "ws"
 	}

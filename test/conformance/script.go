@@ -49,8 +49,8 @@ func (s *Script) WriteConfig(dir string) error {
 		return nil
 	}
 	return errors.Join(
-		os.WriteFile(filepath.Join(dir, "allow-all.csv"), []byte("p, *, *, >, *, allow\n"), 0o600),
-		os.WriteFile(filepath.Join(dir, "read-only.csv"), []byte("p, *, *, >, read, allow\n"), 0o600),
+		os.WriteFile(filepath.Join(dir, "allow-all.csv"), []byte("p, *, *, @*.>, *, allow\n"), 0o600),
+		os.WriteFile(filepath.Join(dir, "read-only.csv"), []byte("p, *, *, @*.>, read, allow\n"), 0o600),
 		os.WriteFile(filepath.Join(dir, "natstomp.yaml"), []byte(s.ConfigFileText), 0o600),
 	)
 }

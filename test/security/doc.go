@@ -4,6 +4,7 @@
 //   - In the policy files, clients try to exceed their permissions over TCP, TLS and WebSocket, with every spelling of
 //     a destination, and on every path on which a message is written, stored or delivered. The evaluation of the policy
 //     itself is tested in package authz.
+//   - The hosts files check that clients cannot leave their virtual host.
 //   - The hooks files check that clients cannot bypass the hooks of a host application.
 //   - The share files check that one user cannot use up a resource to which limits.user_share applies.
 //   - The isolation files run known attacks.

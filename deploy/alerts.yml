@@ -238,7 +238,7 @@ groups:
   - name: natstomp-queues
     rules:
       - alert: NatstompQueueFull
-        expr: max by (job, queue) (natstomp_queue_fill_ratio) >= 1
+        expr: max by (job, host, queue) (natstomp_queue_fill_ratio) >= 1
         for: 1m
         labels: {severity: critical}
         annotations:
@@ -247,7 +247,7 @@ groups:
           runbook_url: https://github.com/natstomp/natstomp/blob/main/docs/guides/alerts.md#natstompqueuefull
 
       - alert: NatstompQueueFilling
-        expr: max by (job, queue) (natstomp_queue_fill_ratio) > 0.8
+        expr: max by (job, host, queue) (natstomp_queue_fill_ratio) > 0.8
         for: 5m
         labels: {severity: warning}
         annotations:
@@ -256,7 +256,7 @@ groups:
           runbook_url: https://github.com/natstomp/natstomp/blob/main/docs/guides/alerts.md#natstompqueuefilling
 
       - alert: NatstompQueueDropsMessages
-        expr: max by (job, queue) (increase(natstomp_queue_lost_messages_total{reason="dropped"}[15m])) > 0
+        expr: max by (job, host, queue) (increase(natstomp_queue_lost_messages_total{reason="dropped"}[15m])) > 0
         labels: {severity: warning}
         annotations:
           summary: "Queue {{ $labels.queue }} is dropping its oldest messages"
@@ -264,7 +264,7 @@ groups:
           runbook_url: https://github.com/natstomp/natstomp/blob/main/docs/guides/alerts.md#natstompqueuedropsmessages
 
       - alert: NatstompQueuePaused
-        expr: max by (job, queue) (natstomp_queue_paused) == 1
+        expr: max by (job, host, queue) (natstomp_queue_paused) == 1
         for: 1h
         labels: {severity: warning}
         annotations:
@@ -274,7 +274,7 @@ groups:
 
       - alert: NatstompQueueHasNoConsumer
         expr: >-
-          max by (job, queue) (natstomp_queue_messages - natstomp_queue_dead_letters > 0 and natstomp_queue_consumers == 0)
+          max by (job, host, queue) (natstomp_queue_messages - natstomp_queue_dead_letters > 0 and natstomp_queue_consumers == 0)
           unless on (job, queue) increase(natstomp_queue_removed_total[15m]) > 0
           unless on (job, queue) natstomp_queue_paused == 1
         for: 15m
@@ -286,7 +286,7 @@ groups:
 
       - alert: NatstompQueueHasOldMessages
         expr: >-
-          max by (job, queue) (natstomp_queue_oldest_message_age_seconds > 3600 and natstomp_queue_dead_letters == 0)
+          max by (job, host, queue) (natstomp_queue_oldest_message_age_seconds > 3600 and natstomp_queue_dead_letters == 0)
           unless on (job, queue) natstomp_queue_paused == 1
         for: 15m
         labels: {severity: warning}
@@ -296,7 +296,7 @@ groups:
           runbook_url: https://github.com/natstomp/natstomp/blob/main/docs/guides/alerts.md#natstompqueuehasoldmessages
 
       - alert: NatstompQueueHasDeadLetters
-        expr: max by (job, queue) (natstomp_queue_dead_letters) > 0
+        expr: max by (job, host, queue) (natstomp_queue_dead_letters) > 0
         for: 5m
         labels: {severity: warning}
         annotations:

@@ -87,6 +87,7 @@ type Refusal struct {
 	Username   string    `json:"username"` // Empty if the client had not logged in yet.
 	Roles      []string  `json:"roles,omitempty"`
 	RemoteHost string    `json:"remote_host"`
+	Host       string    `json:"host"` // The virtual host. Empty for the default host.
 	// Reason is the category of the error, as used for the "reason" label of the metric natstomp_errors_total.
 	Reason string `json:"reason"`
 	Text   string `json:"text"`

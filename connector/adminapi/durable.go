@@ -17,6 +17,7 @@ type DurableSubscription struct {
 	Owner       string `json:"owner"`     // The user who created the subscription. It may be empty.
 	ClientID    string `json:"client_id"` // The client-id that is part of the subscription's name. It may be empty.
 	Destination string `json:"destination"`
+	Host        string `json:"host"`     // The virtual host. Empty for the default host.
 	Selector    string `json:"selector"` // The result of ShortenSelector. Empty if there is no selector.
 	Stream      string `json:"stream"`   // Stream and Consumer name the JetStream stream and consumer.
 	Consumer    string `json:"consumer"`

@@ -13,6 +13,8 @@ type Overview struct {
 	Listeners      []Listener    `json:"listeners"`
 	NATS           NATSInfo      `json:"nats"`
 	AuthMode       string        `json:"auth_mode"`
+	// Hosts lists the virtual hosts, without the default host.
+	Hosts []string `json:"hosts,omitempty"`
 	// ConnectionsByTransport is the number of open connections per transport.
 	ConnectionsByTransport map[string]int `json:"transports"`
 	// MaxConnections and MemoryLimitBytes are the configured limits. Zero means no limit.

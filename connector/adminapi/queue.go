@@ -5,7 +5,8 @@ import "time"
 // Queue is the JSON form of a queue.
 type Queue struct {
 	Name        string `json:"name"`        // The queue's name without its prefix, as in "a.b".
-	Destination string `json:"destination"` // The destination that STOMP clients use.
+	Destination string `json:"destination"` // The destination. It includes the virtual host, like Name.
+	Host        string `json:"host"`        // The virtual host. Empty for the default host.
 	Stream      string `json:"stream"`      // Stream and Consumer name the queue's JetStream stream and consumer.
 	Consumer    string `json:"consumer"`
 	// IsBoundToExistingStream is true if the setting destinations.bindings maps the queue to an existing JetStream

@@ -2,8 +2,9 @@ package adminapi
 
 // Topic is the JSON form of a topic that has subscribers.
 type Topic struct {
-	Destination     string `json:"destination"` // The destination, spelled as in one of the topic's SUBSCRIBE frames.
+	Destination     string `json:"destination"` // As in one of the topic's SUBSCRIBE frames, unless Host is set.
 	Channel         string `json:"channel"`     // The topic's name without its prefix, as in "a.b".
+	Host            string `json:"host"`        // The virtual host. Empty for the default host.
 	IsStoredTopic   bool   `json:"stored"`      // True for a stored topic (/topic-store).
 	SubscriberCount int    `json:"subscribers"`
 	DroppedMessages uint64 `json:"dropped"` // Messages dropped because subscribers were too slow.

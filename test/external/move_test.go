@@ -73,13 +73,13 @@ func TestKillDuringMove(t *testing.T) {
 		return nil
 	}
 	poll.Until(t, func() error {
-		return errors.Join(move(nodes[0]), expectMetrics(nodes[0], `natstomp_queue_messages{queue="source"} 0`))
+		return errors.Join(move(nodes[0]), expectMetrics(nodes[0], `natstomp_queue_messages{host="",queue="source"} 0`))
 	})
 	_, js := connectNative(t, nodes[0].NATSURL)
 	rig.WaitForRedo(t, js)
 	for _, srv := range nodes {
 		poll.Until(t, func() error {
-			return expectMetrics(srv, fmt.Sprint(`natstomp_queue_messages{queue="target"} `, messageCount))
+			return expectMetrics(srv, fmt.Sprint(`natstomp_queue_messages{host="",queue="target"} `, messageCount))
 		})
 	}
 	c = rig.Connect(t, nodes[1].TCPAddr)

@@ -96,7 +96,7 @@ func TestMetricsOfDispatchedQueue(t *testing.T) {
 	}
 	for _, n := range []*node{firstNode, secondNode} {
 		n.waitForDispatcher("paint", 2)
-		const want = `natstomp_queue_unacked_messages{queue="paint"} 2` + "\n"
+		const want = `natstomp_queue_unacked_messages{host="",queue="paint"} 2` + "\n"
 		if !strings.Contains(rig.HTTPGet(t, "http://"+n.AdminAddr+"/metrics/per-object"), want) {
 			t.Errorf("the metrics lack %s", want)
 		}

@@ -101,10 +101,10 @@ func TestMetricsCardinality(t *testing.T) {
 	}
 	var hasUnacked, hasConsumer bool
 	for _, line := range parseSeries(queueMetrics)["natstomp_queue_unacked_messages"] {
-		hasUnacked = hasUnacked || line == `natstomp_queue_unacked_messages{queue="many.7"} 1`
+		hasUnacked = hasUnacked || line == `natstomp_queue_unacked_messages{host="",queue="many.7"} 1`
 	}
 	for _, line := range parseSeries(queueMetrics)["natstomp_queue_consumers"] {
-		hasConsumer = hasConsumer || line == `natstomp_queue_consumers{queue="many.7"} 1`
+		hasConsumer = hasConsumer || line == `natstomp_queue_consumers{host="",queue="many.7"} 1`
 	}
 	if !hasUnacked || !hasConsumer {
 		t.Errorf("many.7: has an unacked message: %v, has a consumer: %v", hasUnacked, hasConsumer)
@@ -242,7 +242,7 @@ func TestDeadLetterMetric(t *testing.T) {
 	n.run("publish", "/queue/failed", "two")
 	_, queueMetrics := n.scrapeMetrics(0)
 	for queue, want := range map[string]float64{"orders": 0, "failed": 1} {
-		if got := metricValue(queueMetrics, `natstomp_queue_dead_letters{queue="`+queue+`"}`); got != want {
+		if got := metricValue(queueMetrics, `natstomp_queue_dead_letters{host="",queue="`+queue+`"}`); got != want {
 			t.Errorf("%s: got %v dead letters, want %v", queue, got, want)
 		}
 	}

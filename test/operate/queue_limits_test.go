@@ -72,7 +72,7 @@ func TestQueueIsFullWhenItRejects(t *testing.T) {
 			if q := n.queue("q"); q.FillRatio != 1 || q.FillLimit != limit || q.Warning != "full" {
 				t.Errorf("got %v of %s and %q; limits: %+v", q.FillRatio, q.FillLimit, q.Warning, q.Limits)
 			}
-			n.expectMetric(`natstomp_queue_fill_ratio{queue="q"} 1`)
+			n.expectMetric(`natstomp_queue_fill_ratio{host="",queue="q"} 1`)
 			poll.Equal(t, "natstomp_queues_fullest_ratio", func() (got, want any) {
 				return rig.Metric(t, n.ListenerAddr("admin"), "natstomp_queues_fullest_ratio"), "1"
 			})

@@ -37,8 +37,8 @@ func TestLossesAreCountedByReason(t *testing.T) {
 	first.expectLosses("length", 5, 0, 7)
 	first.expectLosses("bytes", 3, 0, 4)
 	first.expectLosses("ttl", 1, 4, 0)
-	first.expectMetric(`natstomp_queue_lost_messages_total{queue="length",reason="dropped"} 7`)
-	first.expectMetric(`natstomp_queue_lost_messages_total{queue="ttl",reason="expired"} 4`)
+	first.expectMetric(`natstomp_queue_lost_messages_total{host="",queue="length",reason="dropped"} 7`)
+	first.expectMetric(`natstomp_queue_lost_messages_total{host="",queue="ttl",reason="expired"} 4`)
 
 	second.call("POST", "queues/length/move", `{"to":"other","limit":1}`, 200, `"messages":1,`)
 	first.expectLosses("length", 4, 0, 7)

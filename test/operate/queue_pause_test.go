@@ -169,7 +169,7 @@ func TestPausedQueueKeepsWorking(t *testing.T) {
 	c := n.connect()
 	c.Subscribe("s", "/queue/q", "x-dead-letter-exchange", "", "x-dead-letter-routing-key", "dead")
 	n.call("POST", "queues/q/pause", "", 200, "")
-	n.expectMetric(`natstomp_queue_paused{queue="q"} 1`)
+	n.expectMetric(`natstomp_queue_paused{host="",queue="q"} 1`)
 	n.fill("q", 1, "expiration", "100")
 	n.fill("q", 2)
 	poll.Equal(t, "the messages that have not expired", func() (got, want any) { return n.queue("q").MessageCount, uint64(2) })

@@ -227,7 +227,7 @@ func TestSubscriptionCommands(t *testing.T) {
 			t.Errorf("%s is not positive", name)
 		}
 	}
-	if want := fmt.Sprintf("natstomp_durable_subscription_messages{destination=\"/topic/orders\",id=%q,name=\"%s\",owner=\"app\"} 2", id, hostileName); !strings.Contains(perObject, want) {
+	if want := fmt.Sprintf("natstomp_durable_subscription_messages{destination=\"/topic/orders\",host=\"\",id=%q,name=\"%s\",owner=\"app\"} 2", id, hostileName); !strings.Contains(perObject, want) {
 		t.Errorf("got\n%s\nwant %s", perObject, want)
 	}
 

@@ -55,7 +55,7 @@ func routes(s Server, metrics, perQueueMetrics http.Handler) map[string]http.Han
 		"GET /api/stomp/connections":         http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { writeKubeMQConnections(w, s.LocalConnections()) }),
 		"GET /api/v1/connections":            handleList(ParseConnectionQuery, s.Connections),
 		"DELETE /api/v1/connections/{id}":    handleDisconnect(s),
-		"GET /api/v1/queues":                 handleGet(s.Queues),
+		"GET /api/v1/queues":                 handleQueues(s),
 		"GET /api/v1/queues/{name}":          handleObject("name", s.Queue),
 		"GET /api/v1/queues/{name}/messages": handlePeek("name", s.PeekMessages),
 		"POST /api/v1/queues/{name}/purge":   handleRemove("name", s.PurgeQueue),
@@ -95,7 +95,7 @@ func routes(s Server, metrics, perQueueMetrics http.Handler) map[string]http.Han
 		"POST /api/v1/backup":  handleBackup(s),
 		"POST /api/v1/restore": handleRestore(s),
 
-		"GET /api/v1/refusals":               handleGet(s.Refusals),
+		"GET /api/v1/refusals":               handleRefusals(s),
 		"GET /api/v1/compatibility-warnings": handleGet(s.CompatibilityWarnings),
 
 		"GET /api/v1/policy":         handlePolicy(s),

@@ -20,6 +20,7 @@ type ConnectionQuery struct {
 	Search   string // Case-insensitive substring of the ID, session, login, client-id, address or a destination.
 	Queue    string // Selects the consumers of this queue, named without its prefix.
 	Topic    string // Selects the subscribers of this topic, named without its prefix.
+	Host     HostFilter
 	// DurableID selects the clients that are attached to this durable subscription.
 	DurableID string
 	// SortKey is the sort key, one of the keys of connectionComparators. Sessions are sorted in ascending order for
@@ -47,7 +48,7 @@ var connectionComparators = map[string]func(a, b *adminapi.Connection) int{
 func ParseConnectionQuery(values url.Values) (ConnectionQuery, error) {
 	q := ConnectionQuery{
 		AllNodes: values.Get("scope") == "cluster", ID: values.Get("id"), Search: values.Get("search"), Queue: values.Get("queue"), Topic: values.Get("topic"),
-		DurableID: values.Get("durable_id"), SortKey: cmp.Or(values.Get("sort"), "connected_at"),
+		Host: parseHostFilter(values), DurableID: values.Get("durable_id"), SortKey: cmp.Or(values.Get("sort"), "connected_at"),
 	}
 	if connectionComparators[q.SortKey] == nil {
 		return q, &StatusError{http.StatusBadRequest, fmt.Sprintf("invalid sort %q: must be connected_at, username, node, unacked, pending_bytes, bytes_in or bytes_out", q.SortKey)}
@@ -65,7 +66,7 @@ func ParseConnectionQuery(values url.Values) (ConnectionQuery, error) {
 func (q ConnectionQuery) PerNodeParams() url.Values {
 	return url.Values{
 		"id": {q.ID}, "search": {q.Search}, "queue": {q.Queue}, "topic": {q.Topic}, "durable_id": {q.DurableID},
-		"sort": {q.SortKey}, "limit": {strconv.Itoa(q.Offset + q.Limit)},
+		"host": {string(q.Host)}, "sort": {q.SortKey}, "limit": {strconv.Itoa(q.Offset + q.Limit)},
 	}
 }
 
@@ -99,7 +100,7 @@ func (q ConnectionQuery) sort(list []adminapi.Connection) {
 }
 
 func (q ConnectionQuery) matches(c *adminapi.Connection, search string) bool {
-	if q.ID != "" && q.ID != c.ID {
+	if q.ID != "" && q.ID != c.ID || !q.Host.Matches(c.Host) {
 		return false
 	}
 	if q.Queue != "" && !slices.ContainsFunc(c.Subscriptions, func(s adminapi.Subscription) bool { return consumesQueue(s, q.Queue) }) {

@@ -16,6 +16,7 @@ import (
 // DurableQuery filters, sorts and pages the subscription list. Empty filters match all subscriptions.
 type DurableQuery struct {
 	search        string // Case-insensitive substring of the ID, name, owner, client ID or destination.
+	host          HostFilter
 	kind          string
 	state         string // A key of durableStates.
 	sortKey       string // One of the keys of durableComparators.
@@ -54,7 +55,10 @@ var durableStates = map[string]func(*adminapi.DurableSubscription) bool{
 const maxDurablesPerPage = 10_000
 
 func parseDurableQuery(values url.Values) (DurableQuery, error) {
-	q := DurableQuery{search: values.Get("search"), kind: values.Get("kind"), state: values.Get("state"), sortKey: cmp.Or(values.Get("sort"), "name")}
+	q := DurableQuery{
+		search: values.Get("search"), host: parseHostFilter(values), kind: values.Get("kind"), state: values.Get("state"),
+		sortKey: cmp.Or(values.Get("sort"), "name"),
+	}
 	switch {
 	case durableComparators[q.sortKey] == nil:
 		return q, &StatusError{http.StatusBadRequest, fmt.Sprintf("invalid sort %q: must be name, owner, destination, messages, oldest or last_attached", q.sortKey)}
@@ -77,7 +81,7 @@ func (q DurableQuery) Page(all []adminapi.DurableSubscription) adminapi.DurableP
 	normalize := func(text string) string { return strings.ReplaceAll(strings.ToLower(text), "/", ".") }
 	search := normalize(q.search)
 	all = slices.DeleteFunc(all, func(s adminapi.DurableSubscription) bool {
-		return q.kind != "" && q.kind != s.Kind || !durableStates[q.state](&s) ||
+		return !q.host.Matches(s.Host) || q.kind != "" && q.kind != s.Kind || !durableStates[q.state](&s) ||
 			!slices.ContainsFunc([]string{s.ID, s.Name, s.Owner, s.ClientID, s.Destination}, func(text string) bool {
 				return strings.Contains(normalize(text), search)
 			})

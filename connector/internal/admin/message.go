@@ -30,13 +30,14 @@ func parseMessageFilter(values url.Values) MessageFilter {
 // MessageQuery asks for a page of stored messages.
 type MessageQuery struct {
 	MessageFilter
-	Limit  int    // The maximum number of messages.
-	Cursor string // adminapi.MessageList.NextCursor of the previous page, or empty.
+	Host   HostFilter // Applies only to Server.SearchQueues.
+	Limit  int        // The maximum number of messages.
+	Cursor string     // adminapi.MessageList.NextCursor of the previous page, or empty.
 }
 
 func parseMessageQuery(values url.Values) (MessageQuery, error) {
 	limit, err := intParam(values, "limit", defaultMessageLimit, adminapi.MaxMessageIDs)
-	return MessageQuery{MessageFilter: parseMessageFilter(values), Limit: limit, Cursor: values.Get("cursor")}, err
+	return MessageQuery{MessageFilter: parseMessageFilter(values), Host: parseHostFilter(values), Limit: limit, Cursor: values.Get("cursor")}, err
 }
 
 // handlePeek is like handleObject, for a request that returns messages of a queue or a subscription.

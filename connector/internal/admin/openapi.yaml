@@ -60,6 +60,7 @@ paths:
       parameters:
         - {name: scope, in: query, description: Set to cluster to list the connections of all nodes, schema: {type: string}}
         - {name: search, in: query, description: "Text to find in the connection ID, session header, user name, client-id, client address or subscribed destinations", schema: {type: string}}
+        - {$ref: "#/components/parameters/Host"}
         - {name: queue, in: query, description: "List only the consumers of this queue. Use the queue name, such as orders.eu.", schema: {type: string}}
         - {name: topic, in: query, description: "List only the subscribers of this topic. Use the topic name, such as prices.eur.", schema: {type: string}}
         - {name: durable_id, in: query, description: List only the clients that are attached to the durable subscription with this ID, schema: {type: string}}
@@ -91,6 +92,7 @@ paths:
   /api/v1/queues:
     get:
       summary: List all queues
+      parameters: [{$ref: "#/components/parameters/Host"}]
       responses:
         "200":
           description: The queues, sorted by name
@@ -268,7 +270,7 @@ paths:
   /api/v1/messages:
     get:
       summary: Search the messages of all queues, except session queues, without consuming them
-      parameters: [{$ref: "#/components/parameters/Selector"}, {$ref: "#/components/parameters/Contains"}, {$ref: "#/components/parameters/MessageLimit"}, {$ref: "#/components/parameters/Cursor"}]
+      parameters: [{$ref: "#/components/parameters/Host"}, {$ref: "#/components/parameters/Selector"}, {$ref: "#/components/parameters/Contains"}, {$ref: "#/components/parameters/MessageLimit"}, {$ref: "#/components/parameters/Cursor"}]
       responses: {"200": {$ref: "#/components/responses/MessageList"}, default: {$ref: "#/components/responses/Error"}}
     post:
       summary: Publish a message to a queue, a topic, a stored topic or an exchange
@@ -299,6 +301,7 @@ paths:
       summary: List the durable subscriptions and the queues of virtual topics
       parameters:
         - {name: search, in: query, description: "Text to find in the ID, name, owner, client ID or destination", schema: {type: string}}
+        - {$ref: "#/components/parameters/Host"}
         - {name: kind, in: query, description: List only this kind, schema: {type: string, enum: [durable, virtual-topic-queue]}}
         - {name: state, in: query, description: "List only the subscriptions with or without an attached client, or those with a remark", schema: {type: string, enum: [attached, detached, warning]}}
         - {name: sort, in: query, description: "The sort key. messages puts the largest backlog first, oldest and last_attached put the earliest time first, and the other keys sort in ascending order.", schema: {type: string, enum: [name, owner, destination, messages, oldest, last_attached], default: name}}
@@ -445,6 +448,7 @@ paths:
       summary: List the topics that have STOMP subscribers on any node
       parameters:
         - {name: search, in: query, description: Text to find in the destination, schema: {type: string}}
+        - {$ref: "#/components/parameters/Host"}
         - {name: sort, in: query, description: "The sort key. destination sorts in ascending order, and the other keys in descending order.", schema: {type: string, enum: [destination, subscribers, dropped, in, out], default: destination}}
         - {name: offset, in: query, schema: {type: integer, minimum: 0, default: 0}}
         - {name: limit, in: query, schema: {type: integer, minimum: 0, maximum: 10000, default: 100}}
@@ -466,6 +470,7 @@ paths:
                         stored: {type: boolean, description: True for a /topic-store destination}
                         subscribers: {type: integer}
                         dropped: {type: integer, description: Messages dropped because a subscriber was too slow}
+                        host: {$ref: "#/components/schemas/Host"}
                         in_per_second: {type: [number, "null"], description: "Messages published to the topic, on any node. Null for a /topic-store destination, and if all subscribers are durable, replay stored messages or belong to an x-group."}
                         out_per_second: {type: number, description: "Messages delivered, summed over the subscribers on all nodes"}
                   total: {type: integer, description: The number of results on all pages}
@@ -490,6 +495,7 @@ paths:
   /api/v1/refusals:
     get:
       summary: List the ERROR frames recently sent to clients, up to 100 distinct errors per node
+      parameters: [{$ref: "#/components/parameters/Host"}]
       responses:
         "200":
           description: The errors, newest first
@@ -594,6 +600,7 @@ components:
   parameters:
     Queue: {name: name, in: path, required: true, description: "The queue name, such as orders.eu, or the queue's destination with each slash encoded as %2F", schema: {type: string}}
     DurableSubscription: {name: id, in: path, required: true, description: "The subscription's ID. For the queue of a virtual topic, its name or destination works too.", schema: {type: string}}
+    Host: {name: host, in: query, description: "Only this virtual host. / stands for the default host.", schema: {type: string}}
     Selector: {name: selector, in: query, description: Only the messages that match this selector, schema: {type: string}}
     Contains: {name: contains, in: query, description: "Only the messages that have this text in the body or in the value of a header. It is case-sensitive.", schema: {type: string}}
     MessageLimit: {name: limit, in: query, description: The maximum number of messages, schema: {type: integer, minimum: 0, maximum: 1000, default: 10}}
@@ -644,6 +651,7 @@ components:
       description: The current log level
       content: {application/json: {schema: {type: object, properties: {level: {type: string}}}}}
   schemas:
+    Host: {type: string, description: The virtual host. Empty for the default host.}
     SilentNodes: {type: array, description: Nodes that did not respond. Their data is missing from the response., items: {type: string}}
     WaitingTransaction:
       type: object
@@ -695,6 +703,7 @@ components:
             replicas: {type: integer}
             durability: {type: string, description: The durability level that the CONNECTED frame reports}
         auth_mode: {type: string}
+        hosts: {type: array, description: "The virtual hosts, without the default host. Omitted if there are none.", items: {type: string}}
         transports: {type: object, description: "Open connections by transport", additionalProperties: {type: integer}}
         max_connections: {type: integer}
         memory_limit: {type: integer, description: The memory limit in bytes. 0 means no limit.}
@@ -793,7 +802,7 @@ components:
         client_id: {type: string, description: The session header of the CONNECTED frame}
         username: {type: string, description: "The authenticated identity, or else the login header of the CONNECT frame"}
         connect_client_id: {type: string, description: "The client-id header of the CONNECT frame, or empty. It is not verified. It is cut off after 512 bytes, and question marks replace control characters."}
-        host: {type: string, description: "The name of the virtual host, or empty for the default host"}
+        host: {$ref: "#/components/schemas/Host"}
         remote_addr: {type: string}
         version: {type: string, description: The STOMP version}
         transport: {type: string, description: "tcp, tls, ws, wss, sockjs or local"}
@@ -826,6 +835,7 @@ components:
       properties:
         name: {type: string, description: "The queue name, such as orders.eu"}
         destination: {type: string}
+        host: {$ref: "#/components/schemas/Host"}
         stream: {type: string}
         consumer: {type: string}
         replicas:
@@ -909,6 +919,7 @@ components:
         owner: {type: string, description: "The user who created the subscription. * stands for anonymous clients. If logins are off, it is the client-id or login that the client claimed, and may be empty."}
         client_id: {type: string, description: "The client-id that is part of the subscription's name, or empty"}
         destination: {type: string, description: The destination that clients subscribe to}
+        host: {$ref: "#/components/schemas/Host"}
         selector: {type: string, description: "The selector, or empty. After 256 bytes it is cut off and ends with three dots."}
         stream: {type: string}
         consumer: {type: string}
@@ -1016,10 +1027,11 @@ components:
         username: {type: string, description: "Empty if the user is unknown. After a failed login, the identity of the audit event client.auth_failed."}
         roles: {type: array, items: {type: string}}
         remote_host: {type: string}
+        host: {$ref: "#/components/schemas/Host"}
         reason: {type: string, description: The reason label of the metric natstomp_errors_total}
         text: {type: string}
         action: {type: string, description: The action that the policy denied. Absent for other errors.}
-        destination: {type: string, description: The destination of the denied action. Absent for other errors.}
+        destination: {type: string, description: "The destination of the denied action, with its virtual host. Absent for other errors."}
     CompatibilityWarning:
       type: object
       properties:

@@ -22,6 +22,7 @@ func inRate(t *adminapi.Topic) float64 {
 // TopicQuery filters, sorts and pages the topic list.
 type TopicQuery struct {
 	search string // Case-insensitive substring of the destination.
+	host   HostFilter
 	// sortKey is one of the keys of topicComparators. Topics are sorted in ascending order for
 	// "destination" and in descending order for all other keys.
 	sortKey       string
@@ -41,7 +42,7 @@ var topicComparators = map[string]func(a, b *adminapi.Topic) int{
 const maxTopicsPerPage = 10_000
 
 func parseTopicQuery(values url.Values) (TopicQuery, error) {
-	q := TopicQuery{search: values.Get("search"), sortKey: cmp.Or(values.Get("sort"), "destination")}
+	q := TopicQuery{search: values.Get("search"), host: parseHostFilter(values), sortKey: cmp.Or(values.Get("sort"), "destination")}
 	if topicComparators[q.sortKey] == nil {
 		return q, &StatusError{http.StatusBadRequest, fmt.Sprintf("invalid sort %q: must be destination, subscribers, dropped, in or out", q.sortKey)}
 	}
@@ -61,7 +62,7 @@ func (q TopicQuery) Merge(topicsByNode [][]adminapi.Topic, unresponsiveNodes []s
 			key := adminapi.Topic{Channel: t.Channel, IsStoredTopic: t.IsStoredTopic}
 			mergedTopic := topicsByChannel[key]
 			if mergedTopic == nil {
-				mergedTopic = &adminapi.Topic{Destination: t.Destination, Channel: t.Channel, IsStoredTopic: t.IsStoredTopic}
+				mergedTopic = &adminapi.Topic{Destination: t.Destination, Host: t.Host, Channel: t.Channel, IsStoredTopic: t.IsStoredTopic}
 				topicsByChannel[key] = mergedTopic
 			}
 			mergedTopic.Destination = min(mergedTopic.Destination, t.Destination)
@@ -75,7 +76,7 @@ func (q TopicQuery) Merge(topicsByNode [][]adminapi.Topic, unresponsiveNodes []s
 	}
 	all := make([]adminapi.Topic, 0, len(topicsByChannel))
 	for _, t := range topicsByChannel {
-		if strings.Contains(strings.ToLower(t.Destination), search) {
+		if q.host.Matches(t.Host) && strings.Contains(strings.ToLower(t.Destination), search) {
 			all = append(all, *t)
 		}
 	}

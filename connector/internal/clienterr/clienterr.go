@@ -109,6 +109,9 @@ func TextForOperator(e *Error) string {
 	return Printable(e.Text)
 }
 
+// SetDeniedDestination replaces the destination that DeniedAccess returns. The client does not see it.
+func SetDeniedDestination(e *Error, destination string) { e.destination = Printable(destination) }
+
 // DeniedAccess returns the action and the destination of an error from Denied, or empty strings for other errors.
 func DeniedAccess(e *Error) (action, destination string) { return e.action, e.destination }
 

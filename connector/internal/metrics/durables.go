@@ -60,7 +60,7 @@ var (
 	durablesOldestDesc   = serverDescs.add("durable_subscriptions_oldest_message_age_seconds", "Age of the oldest message in the backlog of any durable subscription, or 0 if there is none.")
 	durablesDetachedDesc = serverDescs.add("durable_subscriptions_detached_seconds", "Longest time that a durable subscription with a backlog and no client has been inactive, or 0 if there is none.")
 
-	durableLabels       = []string{"id", "name", "owner", "destination"}
+	durableLabels       = []string{"id", "name", "owner", "host", "destination"}
 	durableMessagesDesc = perDurableDescs.add("durable_subscription_messages", "Number of messages in the subscription's backlog, including unacknowledged messages.", durableLabels...)
 	durableOldestDesc   = perDurableDescs.add("durable_subscription_oldest_message_age_seconds", "Age of the oldest message in the subscription's backlog, or 0 if it is empty.", durableLabels...)
 	durablePausedDesc   = perDurableDescs.add("durable_subscription_paused", "1 if the subscription is the queue of a virtual topic and is paused, and otherwise 0.", durableLabels...)
@@ -90,7 +90,7 @@ func (ds perDurableCollector) Collect(ch chan<- prometheus.Metric) {
 		d := &ds[i]
 		emit := func(desc *prometheus.Desc, value float64) {
 			// The name of an exchange is unescaped from a subject, so a native client can make it invalid.
-			ch <- prometheus.MustNewConstMetric(desc, prometheus.GaugeValue, value, d.ID, d.Name, d.Owner, strings.ToValidUTF8(d.Destination, "?"))
+			ch <- prometheus.MustNewConstMetric(desc, prometheus.GaugeValue, value, d.ID, d.Name, d.Owner, d.Host, strings.ToValidUTF8(d.Destination, "?"))
 		}
 		emit(durableMessagesDesc, float64(d.MessageCount))
 		emit(durableOldestDesc, ageSeconds(oldestMessageAt(d)))

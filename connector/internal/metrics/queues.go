@@ -48,6 +48,8 @@ type SessionQueueTotals struct {
 type Queue struct {
 	// Name is the name of the queue without the /queue/ prefix. Clients choose it.
 	Name string
+	// Host is the virtual host, or empty for the default host.
+	Host string
 	// Messages is the number of messages in the queue. Unacked is how many of them STOMP clients hold.
 	Messages, Unacked uint64
 	// DeadLetters equals Messages for a dead-letter queue, and is 0 for other queues.
@@ -89,17 +91,17 @@ var (
 	sessionBytesDesc        = serverDescs.add("session_queues_bytes", "Size of all session queues on disk, in bytes.")
 	sessionMaxBytesDesc     = serverDescs.add("session_queues_max_bytes", "Size limit of all session queues together, in bytes.")
 
-	queueMessagesDesc         = perQueueDescs.add("queue_messages", "Number of messages in the queue, including unacknowledged messages.", "queue")
-	queueUnackedDesc          = perQueueDescs.add("queue_unacked_messages", "Number of the queue's messages delivered to STOMP clients but not yet acknowledged, across all nodes.", "queue")
-	queueDeadLettersDesc      = perQueueDescs.add("queue_dead_letters", "Number of messages in the queue if it is a dead-letter queue, otherwise 0.", "queue")
-	queueConsumersDesc        = perQueueDescs.add("queue_consumers", "Number of STOMP subscriptions to the queue, across all nodes.", "queue")
-	queueBytesDesc            = perQueueDescs.add("queue_bytes", "Size of the queue on disk, in bytes.", "queue")
-	queuePausedDesc           = perQueueDescs.add("queue_paused", "1 if the deliveries from the queue are paused, and otherwise 0.", "queue")
-	queueFillRatioDesc        = perQueueDescs.add("queue_fill_ratio", "Used fraction of the closest limit at which the queue rejects messages, from 0 to 1.", "queue")
-	queueOldestMessageAgeDesc = perQueueDescs.add("queue_oldest_message_age_seconds", "Age of the oldest message in the queue, or 0 if the queue is empty.", "queue")
-	queueLostMessagesDesc     = perQueueDescs.add("queue_lost_messages_total", "Estimated total of the messages that expired or were dropped at a length limit, on all nodes.", "queue", "reason")
-	queueStoredMessagesDesc   = perQueueDescs.add("queue_stored_total", "Total messages that a node has added to the queue.", "queue", "counted_by")
-	queueRemovedMessagesDesc  = perQueueDescs.add("queue_removed_total", "Total messages that a node has acknowledged, moved, deleted or purged from the queue.", "queue", "counted_by")
+	queueMessagesDesc         = perQueueDescs.add("queue_messages", "Number of messages in the queue, including unacknowledged messages.", "host", "queue")
+	queueUnackedDesc          = perQueueDescs.add("queue_unacked_messages", "Number of the queue's messages delivered to STOMP clients but not yet acknowledged, across all nodes.", "host", "queue")
+	queueDeadLettersDesc      = perQueueDescs.add("queue_dead_letters", "Number of messages in the queue if it is a dead-letter queue, otherwise 0.", "host", "queue")
+	queueConsumersDesc        = perQueueDescs.add("queue_consumers", "Number of STOMP subscriptions to the queue, across all nodes.", "host", "queue")
+	queueBytesDesc            = perQueueDescs.add("queue_bytes", "Size of the queue on disk, in bytes.", "host", "queue")
+	queuePausedDesc           = perQueueDescs.add("queue_paused", "1 if the deliveries from the queue are paused, and otherwise 0.", "host", "queue")
+	queueFillRatioDesc        = perQueueDescs.add("queue_fill_ratio", "Used fraction of the closest limit at which the queue rejects messages, from 0 to 1.", "host", "queue")
+	queueOldestMessageAgeDesc = perQueueDescs.add("queue_oldest_message_age_seconds", "Age of the oldest message in the queue, or 0 if the queue is empty.", "host", "queue")
+	queueLostMessagesDesc     = perQueueDescs.add("queue_lost_messages_total", "Estimated total of the messages that expired or were dropped at a length limit, on all nodes.", "host", "queue", "reason")
+	queueStoredMessagesDesc   = perQueueDescs.add("queue_stored_total", "Total messages that a node has added to the queue.", "host", "queue", "counted_by")
+	queueRemovedMessagesDesc  = perQueueDescs.add("queue_removed_total", "Total messages that a node has acknowledged, moved, deleted or purged from the queue.", "host", "queue", "counted_by")
 )
 
 // collect emits the totals. It emits no metrics if q is nil, which means that the totals are unknown.
@@ -145,7 +147,7 @@ func (qs perQueueCollector) Collect(ch chan<- prometheus.Metric) {
 	for i := range qs {
 		q := &qs[i]
 		emit := func(d *prometheus.Desc, kind prometheus.ValueType, value float64) {
-			ch <- prometheus.MustNewConstMetric(d, kind, value, q.Name)
+			ch <- prometheus.MustNewConstMetric(d, kind, value, q.Host, q.Name)
 		}
 		emit(queueMessagesDesc, prometheus.GaugeValue, float64(q.Messages))
 		emit(queueUnackedDesc, prometheus.GaugeValue, float64(q.Unacked))
@@ -155,11 +157,11 @@ func (qs perQueueCollector) Collect(ch chan<- prometheus.Metric) {
 		emit(queuePausedDesc, prometheus.GaugeValue, boolToFloat(q.IsPaused))
 		emit(queueFillRatioDesc, prometheus.GaugeValue, q.FillRatio)
 		emit(queueOldestMessageAgeDesc, prometheus.GaugeValue, ageSeconds(q.OldestStoredAt))
-		ch <- prometheus.MustNewConstMetric(queueLostMessagesDesc, prometheus.CounterValue, float64(q.Losses.Expired), q.Name, "expired")
-		ch <- prometheus.MustNewConstMetric(queueLostMessagesDesc, prometheus.CounterValue, float64(q.Losses.Dropped), q.Name, "dropped")
+		ch <- prometheus.MustNewConstMetric(queueLostMessagesDesc, prometheus.CounterValue, float64(q.Losses.Expired), q.Host, q.Name, "expired")
+		ch <- prometheus.MustNewConstMetric(queueLostMessagesDesc, prometheus.CounterValue, float64(q.Losses.Dropped), q.Host, q.Name, "dropped")
 		for _, c := range q.Counts {
-			ch <- prometheus.MustNewConstMetric(queueStoredMessagesDesc, prometheus.CounterValue, float64(c.Stored), q.Name, c.Node)
-			ch <- prometheus.MustNewConstMetric(queueRemovedMessagesDesc, prometheus.CounterValue, float64(c.Removed), q.Name, c.Node)
+			ch <- prometheus.MustNewConstMetric(queueStoredMessagesDesc, prometheus.CounterValue, float64(c.Stored), q.Host, q.Name, c.Node)
+			ch <- prometheus.MustNewConstMetric(queueRemovedMessagesDesc, prometheus.CounterValue, float64(c.Removed), q.Host, q.Name, c.Node)
 		}
 	}
 }

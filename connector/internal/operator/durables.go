@@ -13,6 +13,7 @@ import (
 	"github.com/natstomp/natstomp/connector/adminapi"
 	"github.com/natstomp/natstomp/connector/internal/admin"
 	"github.com/natstomp/natstomp/connector/internal/metrics"
+	"github.com/natstomp/natstomp/router"
 )
 
 // durablePurgeTimeout limits how long one admin request spends purging a subscription.
@@ -49,11 +50,11 @@ func newAdminDurable(s *storedtopic.Durable, nodesByID map[string][]string, now 
 	d := adminapi.DurableSubscription{
 		ID: s.ID(), Kind: adminapi.KindDurable, Name: s.Name, Owner: s.Owner, ClientID: s.ClientID, Destination: s.Destination(),
 		Selector: adminapi.ShortenSelector(s.Selector), Stream: s.Stream, Consumer: s.Consumer, MessageCount: s.Backlog,
-		LastActiveAt: s.LastActiveAt, CreatedAt: s.CreatedAt, ExpiresSeconds: s.Expires.Seconds(),
+		LastActiveAt: s.LastActiveAt, CreatedAt: s.CreatedAt, ExpiresSeconds: s.Expires.Seconds(), Host: s.Topic.Host().Name(),
 	}
 	d.Nodes = append([]string{}, nodesByID[d.ID]...)
 	if s.IsVirtualQueue {
-		d.Kind = adminapi.KindVirtualQueue
+		d.Kind, d.Host = adminapi.KindVirtualQueue, router.HostOf(s.Name).Name()
 	}
 	if !s.OldestMessageAt.IsZero() {
 		d.OldestMessageAt = &s.OldestMessageAt

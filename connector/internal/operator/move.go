@@ -65,7 +65,7 @@ func (o *Operator) MoveMessages(ctx context.Context, name string, r adminapi.Mov
 		return result, err
 	}
 	target, err := o.resolveQueueForMove(ctx, r.To)
-	if err != nil {
+	if err = cmp.Or(err, o.checkHost(target)); err != nil {
 		return result, err
 	}
 	if source.Channel == target.Channel {

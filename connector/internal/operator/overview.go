@@ -19,6 +19,9 @@ import (
 func (o *Operator) Overview(historySince time.Time) adminapi.Overview {
 	overview := o.cfg.Node.Describe()
 	overview.Checks, overview.ConnectionsByTransport = o.cfg.Node.Checks(), map[string]int{}
+	for _, host := range o.cfg.Env.Router.Hosts()[1:] {
+		overview.Hosts = append(overview.Hosts, host.Name())
+	}
 	currentMetrics := o.cfg.Node.Sample()
 	for labels, n := range currentMetrics.Connections {
 		if n > 0 {

@@ -138,13 +138,13 @@ func (o *Operator) SearchQueues(ctx context.Context, q admin.MessageQuery) (admi
 	var channels []string
 	p := permissionsOf(ctx)
 	for _, state := range p.visibleQueues(queues.Queues) {
-		if state.MessageCount > 0 {
+		if state.MessageCount > 0 && q.Host.Matches(router.HostOf(state.Channel).Name()) {
 			channels = append(channels, state.Channel)
 		}
 	}
 	sources := o.queueSources(channels)
 	for i := range durables.Subscriptions {
-		if s := &durables.Subscriptions[i]; s.IsVirtualQueue && s.Backlog > 0 && p.canSeeDurable(s) {
+		if s := &durables.Subscriptions[i]; s.IsVirtualQueue && s.Backlog > 0 && p.canSeeDurable(s) && q.Host.Matches(router.HostOf(s.Name).Name()) {
 			sources = append(sources, o.durableSource(s))
 		}
 	}

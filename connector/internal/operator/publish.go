@@ -42,13 +42,16 @@ func (o *Operator) Publish(ctx context.Context, destination string, headers map[
 	return nil
 }
 
-// checkPublishDestination rejects the destinations that belong to a connection or a user, or that expect a reply. The
-// SEND path makes all other checks.
+// checkPublishDestination rejects the destinations that belong to a connection, a user or an unknown host, or that
+// expect a reply. The SEND path makes all other checks.
 func (o *Operator) checkPublishDestination(destination string) error {
 	for part := range strings.SplitSeq(destination, ",") {
 		route, err := o.cfg.Env.Exchanges.ParseDestination(o.cfg.Env.Router, part, router.Send)
 		if err == nil && route.Pattern != router.Queues && route.Pattern != router.Events && route.Pattern != router.Store {
 			return badRequestError("cannot publish to %q: the destination must be a queue, a topic, a stored topic or an exchange", part)
+		}
+		if err := o.checkHost(route); err != nil {
+			return err
 		}
 	}
 	return nil

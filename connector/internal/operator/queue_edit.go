@@ -17,7 +17,7 @@ import (
 // CreateQueue implements admin.Server.
 func (o *Operator) CreateQueue(ctx context.Context, name string, values adminapi.QueueSettingValues) (adminapi.QueueChange, error) {
 	route, err := o.resolveEditableQueue(ctx, name)
-	if err != nil {
+	if err = cmp.Or(err, o.checkHost(route)); err != nil {
 		return adminapi.QueueChange{}, err
 	}
 	patch, err := parseQueueSettings(values, o.cfg.Env.Limits.Body)

@@ -8,6 +8,7 @@ import (
 
 	"github.com/natstomp/natstomp/bridge/queue"
 	"github.com/natstomp/natstomp/connector/internal/metrics"
+	"github.com/natstomp/natstomp/router"
 )
 
 // maxObjectSeries is the maximum number of queues, and of subscriptions, that get their own Prometheus series.
@@ -98,8 +99,8 @@ func (r *queueReport) metricsOf(queues []queue.State) []metrics.Queue {
 	for i, q := range queues {
 		sum := r.usage.counts.sum(q.Channel)
 		series[i] = metrics.Queue{
-			Name: q.Channel, Messages: q.MessageCount, Bytes: q.Bytes, MaxBytes: q.MaxBytes, OldestStoredAt: q.OldestMessageAt,
-			IsPaused: q.Arguments.Overrides.IsPaused, ConsumerCount: sum.Consumers, Unacked: uint64(sum.Unacked),
+			Name: q.Channel, Host: router.HostOf(q.Channel).Name(), Messages: q.MessageCount, Bytes: q.Bytes, MaxBytes: q.MaxBytes,
+			OldestStoredAt: q.OldestMessageAt, IsPaused: q.Arguments.Overrides.IsPaused, ConsumerCount: sum.Consumers, Unacked: uint64(sum.Unacked),
 		}
 		_, series[i].FillRatio = q.Fullness()
 		for node, usage := range r.usage.counts {

@@ -139,8 +139,9 @@ func (o *Operator) describeQueues(ctx context.Context) (adminapi.QueueList, erro
 // queues.
 func (o *Operator) describeQueue(state *queue.State, usage *queueUsage) adminapi.Queue {
 	q := adminapi.Queue{
-		Name: state.Channel, Destination: queueDestination(state.Channel), Stream: state.Stream, Consumer: state.Consumer,
-		IsBoundToExistingStream: state.IsOperatorManaged, MessageCount: state.MessageCount, Bytes: state.Bytes, MaxBytes: state.MaxBytes,
+		Name: state.Channel, Host: router.HostOf(state.Channel).Name(), Destination: queueDestination(state.Channel),
+		Stream: state.Stream, Consumer: state.Consumer, IsBoundToExistingStream: state.IsOperatorManaged,
+		MessageCount: state.MessageCount, Bytes: state.Bytes, MaxBytes: state.MaxBytes,
 		DeadLetterQueue: o.deadLetterQueueOf(state), IsPaused: state.Arguments.Overrides.IsPaused, Arguments: map[string]string{},
 		SubscriberCount: usage.Consumers, Unacked: usage.Unacked,
 	}
@@ -197,6 +198,14 @@ func (o *Operator) resolveManagedQueue(ctx context.Context, name string) (router
 			name, route.Binding.Stream)
 	}
 	return route, err
+}
+
+// checkHost refuses a destination for new messages that no client could read, because its host is not configured.
+func (o *Operator) checkHost(route router.Route) error {
+	if o.cfg.Env.Router.HasHostFor(route.Channel) {
+		return nil
+	}
+	return badRequestError("%q starts with @, but not with a virtual host in destinations.hosts", route.Channel)
 }
 
 // mapQueueError converts queue.ErrNotFound to a 404 error and returns other errors unchanged.

@@ -36,14 +36,14 @@ type refusalLog struct {
 	refusals []adminapi.Refusal // guarded by mu; newest first
 }
 
-// add records that an ERROR frame was sent just now. If an entry with the same user, host and text exists, add
-// increments its count and makes it the newest entry.
+// add records that an ERROR frame was sent just now. If an entry with the same user, address, virtual host and text
+// exists, add increments its count and makes it the newest entry.
 func (l *refusalLog) add(r adminapi.Refusal) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	r.At, r.Count = time.Now().UTC(), 1
 	if i := slices.IndexFunc(l.refusals, func(o adminapi.Refusal) bool {
-		return o.Username == r.Username && o.RemoteHost == r.RemoteHost && o.Text == r.Text
+		return o.Username == r.Username && o.RemoteHost == r.RemoteHost && o.Host == r.Host && o.Text == r.Text
 	}); i >= 0 {
 		r.Count += l.refusals[i].Count
 		l.refusals = slices.Delete(l.refusals, i, i+1)

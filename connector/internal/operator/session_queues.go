@@ -42,7 +42,7 @@ func (o *Operator) describeSessionQueue(ctx context.Context, route router.Route)
 	settings := &o.cfg.Env.Queues
 	detail := adminapi.QueueDetail{
 		Queue: adminapi.Queue{
-			Name: q.Channel, Destination: queueDestination(q.Channel), Stream: q.Stream, MessageCount: q.MessageCount,
+			Name: q.Channel, Host: route.Host().Name(), Destination: queueDestination(q.Channel), Stream: q.Stream, MessageCount: q.MessageCount,
 			Arguments: map[string]string{"max_length": strconv.Itoa(settings.SessionMaxLength), "overflow": settings.SessionOverflow},
 		},
 		IsSessionQueue: true,

@@ -44,9 +44,19 @@ func (o *Operator) localTopics() []adminapi.Topic {
 			if s.Pattern != router.Events.String() && s.Pattern != router.Store.String() {
 				continue
 			}
+			destination := s.Destination
+			if c.Host != "" { // The client's spelling lacks the host.
+				route := router.Route{Pattern: router.Events, Channel: s.Channel}
+				if s.Pattern == router.Store.String() {
+					route.Pattern = router.Store
+				}
+				destination = route.DottedDestination()
+			}
 			t := topicsByChannel[s.Pattern+" "+s.Channel]
 			if t == nil {
-				t = &adminapi.Topic{Destination: s.Destination, Channel: s.Channel, IsStoredTopic: s.Pattern == router.Store.String()}
+				t = &adminapi.Topic{
+					Destination: destination, Host: router.HostOf(s.Channel).Name(), Channel: s.Channel, IsStoredTopic: s.Pattern == router.Store.String(),
+				}
 				if arrived, isCounted := counts.arrived[s.Subject]; isCounted {
 					t.InPerSecond = new(perSecond(baseline.counts.arrived[s.Subject], arrived, period))
 				}
@@ -54,7 +64,7 @@ func (o *Operator) localTopics() []adminapi.Topic {
 			}
 			key := subscriptionKey{c.ID, s.ID, s.Destination}
 			counts.delivered[key] = s.DeliveredCount
-			t.Destination = min(t.Destination, s.Destination)
+			t.Destination = min(t.Destination, destination)
 			t.SubscriberCount++
 			t.DroppedMessages += s.DroppedMessages
 			t.OutPerSecond += perSecond(baseline.counts.delivered[key], s.DeliveredCount, period)

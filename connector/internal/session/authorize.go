@@ -35,6 +35,9 @@ func (c *Conn) authorize(action authz.Action, route *router.Route, destination [
 func (c *Conn) deny(action authz.Action, route *router.Route, destination []byte) error {
 	c.auditDenied(action, destination)
 	err := clienterr.Denied(action.String(), destination)
+	if route.Host() != "" { // Operators need the host to explain the decision.
+		clienterr.SetDeniedDestination(err, route.CanonicalDestination())
+	}
 	if action == authz.Read && route.Pattern == router.Queues && c.env.Authorizer.IsSharedDeadLetterQueue(route.Channel) {
 		err.Text += "; a shared dead-letter queue needs a rule that names it for your user or role, " +
 			"or permission to read all destinations whose dead letters it receives"

@@ -329,7 +329,7 @@ func (c *Conn) recordRefusal(e *clienterr.Error) {
 		refusal.RemoteHost = addr.String()
 	}
 	c.mu.Lock()
-	refusal.Username, refusal.Roles = c.identity.shownLogin, c.identity.credentials.Roles
+	refusal.Username, refusal.Roles, refusal.Host = c.identity.shownLogin, c.identity.credentials.Roles, c.identity.host.Name()
 	if c.identity.loginFailure != "" && errors.Is(e, errAuthentication) {
 		refusal.Text += ": " + c.identity.loginFailure
 	}

@@ -34,7 +34,7 @@ const routes = [
   { path: "config", title: "Configuration", icon: "settings", list: configurationView },
 ];
 
-const shell = createShell(routes);
+const shell = createShell(routes, navigate);
 let view = null;
 
 function closeView() {

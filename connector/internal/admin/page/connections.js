@@ -6,6 +6,7 @@ import { openDialog } from "./dialog.js";
 import { h, setText, setChildren, slot, updateChildren } from "./dom.js";
 import { formatTime, formatCount, pluralize, formatByteRate, formatBytes, formatAge } from "./format.js";
 import { Grid, listState } from "./grid.js";
+import { hostName, selectedHost } from "./host.js";
 import { startPolling } from "./poll.js";
 import { queueURL } from "./queue_status.js";
 import { table } from "./table.js";
@@ -32,7 +33,7 @@ function withRates(c, previous) {
 const columns = (showNode) => [
   { title: "User", key: "username", ascending: true, cell: loginName, detail: (c) => [
     h("small", { class: "narrow-screen-only" }, c.remote_addr),
-    c.connect_client_id && h("small", { class: "wide-screen-only", title: `Client ID: ${c.connect_client_id}` }, c.connect_client_id),
+    h("small", { class: "wide-screen-only", title: c.connect_client_id && `Client ID: ${c.connect_client_id}` }, [c.host && `@${c.host}`, c.connect_client_id].filter(Boolean).join(" · ")),
   ] },
   { title: "Client address", width: "9.5rem", wideScreenOnly: true, cell: (c) => c.remote_addr },
   { title: "Protocol", width: "4.75rem", wideScreenOnly: true, tooltip: "Transport and STOMP version", cell: (c) => `${c.transport} ${c.version}` },
@@ -61,7 +62,7 @@ export function connectionListView(query) {
   const showError = (err) => updateChildren(banners, errorBanner("The connections could not be loaded.", err));
   const loadPage = async (index, signal) => {
     const requestGeneration = generation, { search, sort } = state, scope = state.scope === "cluster" ? "cluster" : "";
-    const { connections, total, silent_nodes: silentNodes } = await fetchJSON("connections", { query: { search, sort, scope, offset: index * pageSize, limit: pageSize }, signal });
+    const { connections, total, silent_nodes: silentNodes } = await fetchJSON("connections", { query: { search, sort, scope, host: selectedHost, offset: index * pageSize, limit: pageSize }, signal });
     if (requestGeneration !== generation) return;
     const previousByID = new Map([...pages.values()].flat().map((c) => [c.id, c]));
     pages.set(index, connections.map((c) => withRates(c, previousByID.get(c.id))));
@@ -147,7 +148,7 @@ const renderConnection = (c) => [
   h("div", { class: "columns" },
     card({ title: "Client" }, definitionList([["Client ID", c.connect_client_id], ["Address", c.remote_addr],
       ["Protocol", `${c.transport}, STOMP ${c.version}`], ["Connected at", formatTime(c.connected_at, "date")]])),
-    card({ title: "Session" }, definitionList([["Node", c.node], ["Connection ID", c.id], ["Session header", c.client_id === c.id ? "" : c.client_id],
+    card({ title: "Session" }, definitionList([["Node", c.node], ["Virtual host", hostName(c)], ["Connection ID", c.id], ["Session header", c.client_id === c.id ? "" : c.client_id],
       ["Waiting for NATS", pluralize(c.pending_receipts, "frame")]]))),
 ];
 

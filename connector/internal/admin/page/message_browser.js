@@ -4,6 +4,7 @@ import { badge, banner, card, errorBanner, silentNodesBanner } from "./component
 import { button, field, textInput } from "./controls.js";
 import { h, setChildren, setText, slot, updateChildren } from "./dom.js";
 import { formatCount, formatTime, pluralize } from "./format.js";
+import { selectedHost } from "./host.js";
 import { describeConsumer, renderMessage } from "./message.js";
 import { queueURL } from "./queue_status.js";
 
@@ -81,7 +82,7 @@ export class MessageBrowser {
     try {
       while (hasMore && this.#messages.length < this.#limit) {
         if (this.#isFiltered) this.#drawProgress();
-        const query = { ...this.#filter, limit: this.#limit - this.#messages.length, cursor: this.#next };
+        const query = { ...this.#filter, host: selectedHost, limit: this.#limit - this.#messages.length, cursor: this.#next };
         const page = await fetchJSON(this.path, { query, signal: controller.signal });
         this.#messages.push(...page.messages);
         this.#examinedCount += page.examined;

@@ -5,6 +5,7 @@ import { badge, banner, card, definitionList, errorBanner, page, stats, withCode
 import { h, slot, updateChildren } from "./dom.js";
 import { formatAge, formatByteRate, formatBytes, formatCompact, formatCount, formatLatency, formatMessageRate, pluralize, toSentence } from "./format.js";
 import { nodeHealth } from "./health.js";
+import { selectedHost } from "./host.js";
 import { node, onNodeUpdate } from "./node.js";
 import { nodeCountStat, nodeTotal } from "./nodes.js";
 import { startPolling } from "./poll.js";
@@ -132,7 +133,7 @@ export function overviewView() {
     summary, charts.element, h("div", { class: "columns wide problems" }, attention, clientErrors.element), compatibility.element,
     h("h2", { class: "section-title" }, "This node"), smallCharts.element, details);
   const disposers = [
-    pollList("queues", 5e3), pollList("nodes", 5e3), pollList("subscriptions", 15e3, { state: "warning", sort: "messages", limit: 10 }),
+    pollList("queues", 5e3), pollList("nodes", 5e3), pollList("subscriptions", 15e3, { state: "warning", host: selectedHost, sort: "messages", limit: 10 }),
     onNodeUpdate(draw), clientErrors.stop, compatibility.stop,
   ];
   return { element, dispose: () => disposers.forEach((dispose) => dispose()) };

@@ -5,6 +5,7 @@ import { card, withCode } from "./components.js";
 import { button } from "./controls.js";
 import { breakable, h, slot, updateChildren } from "./dom.js";
 import { formatTime, formatCount } from "./format.js";
+import { hostName, selectedHost } from "./host.js";
 import { startPolling } from "./poll.js";
 import { byUrgency, isFilling, queueBadge, queueURL } from "./queue_status.js";
 import { subscriptionBadge, subscriptionURL } from "./subscriptions.js";
@@ -25,7 +26,7 @@ const totalNote = (total) => total > maxRows && h("span", { class: "muted" }, `$
 // queues, and the first page of the subscriptions with a warning.
 export function attentionCard(queues = [], { subscriptions = [], total = 0 } = {}) {
   const title = "Needs attention", items = [
-    ...queues.filter((q) => q.remark).map((q) => ({ ...q, badge: [queueBadge(q), isFilling(q) && h("span", { class: "muted" }, ` ${q.fill_limit}`)], href: queueURL(q.name) })),
+    ...queues.filter((q) => q.remark && ["", q.host || "/"].includes(selectedHost)).map((q) => ({ ...q, badge: [queueBadge(q), isFilling(q) && h("span", { class: "muted" }, ` ${q.fill_limit}`)], href: queueURL(q.name) })),
     ...subscriptions.map((s) => ({ ...s, badge: subscriptionBadge(s), href: subscriptionURL(s) })),
   ].sort(byUrgency);
   const links = [h("a", { href: "#/queues?sort=remark" }, "All queues"), "·", h("a", { href: "#/subscriptions?sort=messages&state=detached" }, "All detached subscriptions")];
@@ -45,6 +46,7 @@ const countColumns = [
 
 const clientErrorColumns = [
   clientColumn,
+  { title: "Host", cell: hostName, isUsed: (r) => r.host },
   { title: "Error", class: "wraps", cell: (r) => [r.text, r.action && [" ", h("a", { href: explainURL(r) }, "Why?")]] },
   ...countColumns,
 ];
@@ -59,7 +61,7 @@ const compatibilityColumns = [
 
 // polledPanel shows the rows of the response from path in a card, refreshed every 5 s. rowsOf returns all rows, and
 // summarize those that are shown until the user asks for the others. It returns { element, stop }.
-function polledPanel(path, { title, class: className, columns, rowsOf, summarize }) {
+function polledPanel(path, { title, class: className, columns, query, rowsOf, summarize }) {
   const element = slot();
   let showsAll = false;
   const draw = (rows) => {
@@ -69,14 +71,14 @@ function polledPanel(path, { title, class: className, columns, rowsOf, summarize
     });
     updateChildren(element, rows.length > 0 && card({ title, class: className, actions: toggleButton }, table({ label: title, columns, rows: showsAll ? rows : summary })));
   };
-  const { stop } = startPolling(5e3, async (signal) => draw(rowsOf(await fetchJSON(path, { signal }))),
+  const { stop } = startPolling(5e3, async (signal) => draw(rowsOf(await fetchJSON(path, { query, signal }))),
     () => updateChildren(element)); // The header reports a node that has a problem.
   return { element, stop };
 }
 
 // clientErrorsPanel shows the latest ERROR frames of the last hour.
 export const clientErrorsPanel = () => polledPanel("refusals", {
-  title: "Recent client errors", columns: clientErrorColumns, summarize: (rows) => rows.slice(0, maxRows),
+  title: "Recent client errors", columns: clientErrorColumns, query: { host: selectedHost }, summarize: (rows) => rows.slice(0, maxRows),
   rowsOf: ({ refusals }) => refusals.filter((r) => Date.now() - Date.parse(r.at) < 3600e3),
 });
 

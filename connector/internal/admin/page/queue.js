@@ -26,7 +26,7 @@ function renderStats(q) {
 }
 
 // countedDeadLetterQueue returns the name of the queue that holds the messages in dead_letters.
-const countedDeadLetterQueue = (q) => q.dead_letter_kind === "own" ? q.dead_letter_queue : `dlq.${q.name}`;
+const countedDeadLetterQueue = (q) => q.dead_letter_kind === "own" ? q.dead_letter_queue : q.name.replace(/^(@[^.]+\.)?/, "$1dlq.");
 
 function describeDeadLetters(q) {
   const link = (name, text) => h("div", {}, h("a", { href: queueURL(name) }, text)), counted = countedDeadLetterQueue(q);

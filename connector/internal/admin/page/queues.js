@@ -5,6 +5,7 @@ import { button, saveStateInURL, searchInput, textInput } from "./controls.js";
 import { h, setText, slot, updateChildren } from "./dom.js";
 import { formatAge, formatBytes, formatCount, formatMessageRate, pluralize } from "./format.js";
 import { Grid, listState } from "./grid.js";
+import { selectedHost } from "./host.js";
 import { startPolling } from "./poll.js";
 import { publishButton } from "./publish.js";
 import { createQueue } from "./queue_settings.js";
@@ -89,7 +90,7 @@ export function queueListView(query) {
     empty: emptyState("queue", "No queues found", "A queue is created when a client first sends or subscribes to it."),
   });
   const polling = startPolling(3000, async (signal) => {
-    const response = await fetchJSON("queues", { signal });
+    const response = await fetchJSON("queues", { query: { host: selectedHost }, signal });
     allQueues = response.queues;
     updateChildren(banners, storageBanners(response), silentNodesBanner(response.silent_nodes));
     sessionQueues.update(response.session_queues);

@@ -4,6 +4,7 @@ import { badge, banner, brand } from "./components.js";
 import { button, buttonGroup } from "./controls.js";
 import { h, setChildren, setText, slot, updateChildren } from "./dom.js";
 import { nodeHealth } from "./health.js";
+import { hostSelector } from "./host.js";
 import { icon } from "./icons.js";
 import { canWrite, isTeamMember, node, onNodeUpdate } from "./node.js";
 import { savedTheme, setTheme } from "./theme.js";
@@ -28,7 +29,8 @@ function renderAccount(caller) {
 }
 
 // createShell returns { element, show }. show(route, content) displays a view and marks its route in the menu.
-export function createShell(routes) {
+// onHostChange is called when the user selects another virtual host.
+export function createShell(routes, onHostChange) {
   const classOf = (route) => route.forTeams ? null : "needs-admin";
   const links = routes.map((route) => h("a", { href: `#/${route.path}`, class: classOf(route), onclick: () => setMenuOpen(false) }, icon(route.icon), route.title));
   const version = h("footer"), nodeName = h("span", { class: "node-name" }), status = h("div", { class: "node-status", role: "status" });
@@ -47,7 +49,7 @@ export function createShell(routes) {
   const main = h("main", { tabindex: "-1", class: "stack", onpointerdown: () => setMenuOpen(false) }, outage, content);
   const element = h("div", { class: "shell", onkeydown: (event) => { if (event.key === "Escape") setMenuOpen(false); } },
     h("a", { class: "skip", href: "#main", onclick: (event) => { event.preventDefault(); main.focus(); } }, "Skip to content"),
-    sidebar, h("header", {}, brand(), nodeName, status, buttonGroup("Theme", themes, savedTheme(), setTheme), account, menuButton), main);
+    sidebar, h("header", {}, brand(), nodeName, status, hostSelector(onHostChange), buttonGroup("Theme", themes, savedTheme(), setTheme), account, menuButton), main);
 
   onNodeUpdate(() => {
     if (credentials.refusal !== null) return;

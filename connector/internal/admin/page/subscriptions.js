@@ -5,6 +5,7 @@ import { buttonGroup, saveStateInURL, searchInput } from "./controls.js";
 import { h, setText, slot, updateChildren } from "./dom.js";
 import { formatAge, formatCount, pluralize } from "./format.js";
 import { Grid, listState } from "./grid.js";
+import { selectedHost } from "./host.js";
 import { startPolling } from "./poll.js";
 
 const maxRows = 10_000;
@@ -48,7 +49,7 @@ export function subscriptionListView(query) {
   });
   const polling = startPolling(3000, async (signal) => {
     const requestedState = JSON.stringify(state);
-    const response = await fetchJSON("subscriptions", { query: { search: state.search, sort: state.sort, state: state.state, limit: maxRows }, signal });
+    const response = await fetchJSON("subscriptions", { query: { search: state.search, sort: state.sort, state: state.state, host: selectedHost, limit: maxRows }, signal });
     if (requestedState !== JSON.stringify(state)) return;
     rows = response.subscriptions;
     setText(totalLabel, `${pluralize(response.total, "subscription")}, ${pluralize(response.messages, "message")}`);

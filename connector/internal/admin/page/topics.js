@@ -6,6 +6,7 @@ import { saveStateInURL, searchInput } from "./controls.js";
 import { h, setText, slot, updateChildren } from "./dom.js";
 import { formatCount, pluralize, formatAge, formatMessageRate } from "./format.js";
 import { Grid, listState } from "./grid.js";
+import { selectedHost } from "./host.js";
 import { icon } from "./icons.js";
 import { isTeamMember } from "./node.js";
 import { startPolling } from "./poll.js";
@@ -43,7 +44,7 @@ export function topicListView(query) {
     empty: emptyState("topic", "No topics found", "A topic is listed only while it has subscribers."),
   });
   const polling = startPolling(3000, async (signal) => {
-    const { search, sort } = state, response = await fetchJSON("topics", { query: { search, sort, limit: maxRows }, signal });
+    const { search, sort } = state, response = await fetchJSON("topics", { query: { search, sort, host: selectedHost, limit: maxRows }, signal });
     if (search !== state.search || sort !== state.sort) return;
     rows = response.topics;
     setText(totalLabel, pluralize(response.total, "topic"));

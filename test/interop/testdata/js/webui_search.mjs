@@ -82,4 +82,18 @@ await step("move a match", page, async () => {
   await waitForText(page, ".empty", "0 matches among 1,499 messages.");
 });
 
+await step("select a virtual host", page, async () => {
+  await openView(page, "queues");
+  await waitForText(page, ".total", "5 queues");
+  await page.getByLabel("Virtual host").selectOption("Default host");
+  await waitForText(page, ".total", "4 queues");
+  await page.getByLabel("Virtual host").selectOption("shop");
+  await waitForText(page, ".total", "1 queue,");
+  await page.getByRole("link", { name: "@shop.busy" }).click();
+  await waitForText(page, "td", "127.0.0.1:");
+  await openView(page, "connections");
+  await waitForText(page, ".total", /^1 connection$/);
+  await waitForText(page, ".grid small", "@shop");
+});
+
 await browser.close();

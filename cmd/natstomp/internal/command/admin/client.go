@@ -286,6 +286,11 @@ func (c *Client) warnIncomplete(reason string, names []string) {
 	}
 }
 
+// addHostFlag adds --host to a command that lists things. Its value is that of the query parameter "host".
+func addHostFlag(c *cobra.Command) *string {
+	return c.Flags().String("host", "", "show only the virtual host with this `name`; / is the default host")
+}
+
 // exactlyOneArg returns a validator that requires exactly one argument. The error names the argument and includes the
 // hint.
 func exactlyOneArg(argName, hint string) cobra.PositionalArgs {

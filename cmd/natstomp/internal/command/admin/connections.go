@@ -7,6 +7,7 @@ import (
 	"io"
 	"net/http"
 	"net/url"
+	"slices"
 	"strconv"
 	"time"
 
@@ -56,8 +57,9 @@ number of bytes that are waiting to be written to the client.`,
 	c.Flags().StringVar(&sortKey, "sort", "connected_at", "sort `key`: connected_at, username, node, unacked, pending_bytes, bytes_in or bytes_out")
 	c.Flags().IntVar(&limit, "limit", 1_000, "maximum `number` of connections to list, up to 10000")
 	c.Flags().IntVar(&offset, "offset", 0, "`number` of connections to skip")
+	host := addHostFlag(c)
 	return withTableOutput(c, p, func(api *Client, _ []string) error {
-		query := url.Values{"search": {searchText}, "sort": {sortKey}, "limit": {strconv.Itoa(limit)}, "offset": {strconv.Itoa(offset)}}
+		query := url.Values{"search": {searchText}, "host": {*host}, "sort": {sortKey}, "limit": {strconv.Itoa(limit)}, "offset": {strconv.Itoa(offset)}}
 		if allNodes {
 			query.Set("scope", "cluster")
 		}
@@ -73,19 +75,24 @@ number of bytes that are waiting to be written to the client.`,
 	})
 }
 
+// optionalCell returns a further cell of a table's row, or nothing if its column is not shown.
+func optionalCell(isShown bool, text string) string {
+	if isShown {
+		return "\t" + text
+	}
+	return ""
+}
+
 // printConnectionTable prints one row per connection. If showNode is set, it adds a column with the node.
 func printConnectionTable(w io.Writer, connections []adminapi.Connection, showNode bool, now time.Time) error {
 	table := cli.NewTable(w)
-	formatNodeCell := func(title string) string {
-		if showNode {
-			return "\t" + title
-		}
-		return ""
-	}
-	table.Row("ID\tSESSION\tCLIENT-ID\tADDRESS\tTRANSPORT\tSTOMP\tAGE\tSUBSCRIPTIONS\tPENDING\tUNACKED" + formatNodeCell("NODE"))
+	showHost := slices.ContainsFunc(connections, func(c adminapi.Connection) bool { return c.Host != "" })
+	table.Row("ID\tSESSION\tCLIENT-ID\tADDRESS\tTRANSPORT\tSTOMP\tAGE\tSUBSCRIPTIONS\tPENDING\tUNACKED" +
+		optionalCell(showHost, "HOST") + optionalCell(showNode, "NODE"))
 	for _, conn := range connections {
 		table.Rowf("%s\t%s\t%s\t%s\t%s\t%s\t%s\t%d\t%d\t%d%s", conn.ID, conn.ClientID, formatClientID(conn.ConnectClientID), conn.RemoteAddr,
-			conn.Transport, conn.Version, formatAge(conn.ConnectedAt, now), len(conn.Subscriptions), conn.PendingBytes, conn.Unacked, formatNodeCell(conn.Node))
+			conn.Transport, conn.Version, formatAge(conn.ConnectedAt, now), len(conn.Subscriptions), conn.PendingBytes, conn.Unacked,
+			optionalCell(showHost, cmp.Or(conn.Host, "/"))+optionalCell(showNode, conn.Node))
 	}
 	return table.Flush()
 }

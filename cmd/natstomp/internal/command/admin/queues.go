@@ -142,9 +142,10 @@ topics are listed by "natstomp subscriptions ls".`,
 		Args:    cli.MaxArgs(0),
 	}
 	c.Flags().StringVar(&sortKey, "sort", "name", queueSortUsage)
+	host := addHostFlag(c)
 	return withTableOutput(c, p, func(api *Client, _ []string) error {
 		var list adminapi.QueueList
-		if printed, err := api.getAndMaybePrintJSON("/api/v1/queues", &list); err != nil || printed {
+		if printed, err := api.getAndMaybePrintJSON("/api/v1/queues?host="+url.QueryEscape(*host), &list); err != nil || printed {
 			return err
 		}
 		if err := sortQueues(c, list.Queues, sortKey); err != nil {
@@ -155,7 +156,7 @@ topics are listed by "natstomp subscriptions ls".`,
 		if err := printQueueTable(api.Stdout, queueRows(&list), time.Now()); err != nil {
 			return err
 		}
-		api.mentionVirtualQueues()
+		api.mentionVirtualQueues(*host)
 		return nil
 	})
 }

@@ -18,8 +18,8 @@ import (
 	"github.com/natstomp/natstomp/connector/adminapi"
 )
 
-// messageFilter holds the flags --selector and --contains.
-type messageFilter struct{ selector, contains string }
+// messageFilter holds the flags --selector and --contains, and --host of a search of all queues.
+type messageFilter struct{ selector, contains, host string }
 
 // nonEmptyFlag is a string flag that refuses a blank value. An unset shell variable must not select all messages.
 type nonEmptyFlag struct{ value *string }
@@ -42,10 +42,10 @@ func (f *messageFilter) addFlags(c *cobra.Command) {
 	c.Flags().Var(nonEmptyFlag{&f.contains}, "contains", "only messages with this `text` in the body or in a header's value")
 }
 
-func (f *messageFilter) isSet() bool { return *f != messageFilter{} }
+func (f *messageFilter) isSet() bool { return f.selector != "" || f.contains != "" }
 
 func (f *messageFilter) params() url.Values {
-	return url.Values{"selector": {f.selector}, "contains": {f.contains}}
+	return url.Values{"selector": {f.selector}, "contains": {f.contains}, "host": {f.host}}
 }
 
 // findMessages reads the messages at path page by page, and passes each match to handle. It stops after maxCount
@@ -146,9 +146,10 @@ the whole messages. It fails if no message matches.`,
 	}
 	var filter messageFilter
 	filter.addFlags(c)
+	host := addHostFlag(c)
 	maxCount := c.Flags().Uint32("count", 100, "maximum `number` of messages to show; 0 shows all")
 	return withTableOutput(c, p, func(api *Client, _ []string) error {
-		if !filter.isSet() {
+		if filter.host = *host; !filter.isSet() {
 			return cli.NewUsageError(c, errors.New("--contains or --selector is required"))
 		}
 		encoder, isFound := json.NewEncoder(api.Stdout), false

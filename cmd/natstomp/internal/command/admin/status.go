@@ -174,12 +174,14 @@ func describeSessionQueues(s *adminapi.SessionQueueSummary) string {
 
 // printRefusals prints a table of the latest ERROR frames, unless there are none.
 func printRefusals(table cli.Table, refusals []adminapi.Refusal, now time.Time) {
-	if len(refusals) > 0 {
-		table.Rowf("\nAGE\tCOUNT\tUSER\tROLES\tADDRESS\tNODE\tERROR")
+	shown := refusals[:min(len(refusals), maxStatusRows)]
+	showHost := slices.ContainsFunc(shown, func(r adminapi.Refusal) bool { return r.Host != "" })
+	if len(shown) > 0 {
+		table.Row("\nAGE\tCOUNT\tUSER\tROLES\tADDRESS\tNODE" + optionalCell(showHost, "HOST") + "\tERROR")
 	}
-	for _, refusal := range refusals[:min(len(refusals), maxStatusRows)] {
+	for _, refusal := range shown {
 		table.Rowf("%s\t%d\t%s\t%s\t%s\t%s\t%s", formatAge(refusal.At, now), refusal.Count, cmp.Or(sanitizeForTerminal(refusal.Username), "-"), cmp.Or(sanitizeForTerminal(strings.Join(refusal.Roles, ",")), "-"),
-			refusal.RemoteHost, refusal.Node, sanitizeForTerminal(refusal.Text))
+			refusal.RemoteHost, refusal.Node+optionalCell(showHost, cmp.Or(refusal.Host, "/")), sanitizeForTerminal(refusal.Text))
 	}
 	printTotal(table, len(refusals), "errors, see the log")
 }

@@ -102,8 +102,11 @@ the messages that the selector will skip.`,
 	c.Flags().StringVar(&sortKey, "sort", "name", "sort `key`: name, owner, destination, messages, oldest or last_attached")
 	c.Flags().IntVar(&limit, "limit", 1_000, "maximum `number` of subscriptions to list, up to 10000")
 	c.Flags().IntVar(&offset, "offset", 0, "`number` of subscriptions to skip")
+	host := addHostFlag(c)
 	return withTableOutput(c, p, func(api *Client, _ []string) error {
-		query := url.Values{"search": {searchText}, "state": {state}, "sort": {sortKey}, "limit": {strconv.Itoa(limit)}, "offset": {strconv.Itoa(offset)}}
+		query := url.Values{
+			"search": {searchText}, "host": {*host}, "state": {state}, "sort": {sortKey}, "limit": {strconv.Itoa(limit)}, "offset": {strconv.Itoa(offset)},
+		}
 		var page adminapi.DurablePage
 		if printed, err := api.getAndMaybePrintJSON(subscriptionsPath+"?"+query.Encode(), &page); err != nil || printed {
 			return err
@@ -140,9 +143,9 @@ func printSubscriptionTable(w io.Writer, subscriptions []adminapi.DurableSubscri
 
 // mentionVirtualQueues tells the reader of a list of queues where to find the queues of virtual topics, if there are
 // any. It is only a hint, so it ignores errors.
-func (c *Client) mentionVirtualQueues() {
+func (c *Client) mentionVirtualQueues(host string) {
 	var page adminapi.DurablePage
-	if _, err := c.do(http.MethodGet, subscriptionsPath+"?limit=0&kind="+adminapi.KindVirtualQueue, &page); err == nil && page.Total > 0 {
+	if _, err := c.do(http.MethodGet, subscriptionsPath+"?limit=0&kind="+adminapi.KindVirtualQueue+"&host="+url.QueryEscape(host), &page); err == nil && page.Total > 0 {
 		_ = cli.WriteWithTimeout(c.Stderr, fmt.Sprintf("Not listed: %s with %s. Run 'natstomp subscriptions ls'.\n",
 			cli.FormatCount(page.Total, "virtual-topic queue"), cli.FormatCount(page.MessageCount, "message")))
 	}

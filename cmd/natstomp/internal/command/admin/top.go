@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"net/url"
 	"os"
 	"os/signal"
 	"slices"
@@ -59,6 +60,7 @@ If the output is not a terminal, the command prints the table once and exits.`,
 	}
 	c.Flags().BoolVar(&t.showAllNodes, "cluster", false, "show the connections of all nodes")
 	c.Flags().StringVar(&t.sortColumn, "sort", "", "`column` to sort by, in lower case (default: unacked for connections, messages for queues)")
+	t.host = addHostFlag(c)
 	cli.DurationVar(c.Flags(), &interval, "every", 2*time.Second, "refresh `interval`")
 	return withClient(c, p, func(api *Client, args []string) error {
 		t.Client, t.tableName = api, "connections"
@@ -87,6 +89,7 @@ var topSortColumns = map[string][]string{
 type topCommandState struct {
 	*Client
 	showAllNodes          bool
+	host                  *string
 	tableName, sortColumn string
 	lastPollTime          time.Time                      // when lastConnections was fetched
 	lastConnections       map[string]adminapi.Connection // by connection ID
@@ -206,13 +209,13 @@ func (t *topCommandState) fetchTable(now time.Time) ([]byte, error) {
 	var b bytes.Buffer
 	if t.tableName == "queues" {
 		var list adminapi.QueueList
-		if _, err := t.getAndMaybePrintJSON("/api/v1/queues", &list); err != nil {
+		if _, err := t.getAndMaybePrintJSON("/api/v1/queues?host="+url.QueryEscape(*t.host), &list); err != nil {
 			return nil, err
 		}
 		err := errors.Join(sortQueues(t.command, list.Queues, t.sortColumn), printQueueTable(&b, queueRows(&list), now))
 		return b.Bytes(), err
 	}
-	path := "/api/v1/connections?limit=10000"
+	path := "/api/v1/connections?limit=10000&host=" + url.QueryEscape(*t.host)
 	if t.showAllNodes {
 		path += "&scope=cluster"
 	}

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"unicode/utf8"
 )
 
 // maxHostNameLength is the maximum length of the name of a virtual host in bytes.
@@ -30,7 +31,7 @@ func (h Host) Name() string {
 		return ""
 	}
 	token := string(h[1 : len(h)-1])
-	if name, ok := unescapeToken(token); ok {
+	if name, ok := unescapeToken(token); ok && utf8.ValidString(name) { // A native client can choose any token.
 		return name
 	}
 	return token

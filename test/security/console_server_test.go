@@ -2,6 +2,7 @@ package security_test
 
 import (
 	"bufio"
+	"context"
 	"encoding/json"
 	"io"
 	"net/http"
@@ -51,7 +52,9 @@ func (s *consoleServer) connect(user string, headerPairs ...string) *rig.Client 
 func (s *consoleServer) newRequest(user, methodAndPath, body string) *http.Request {
 	s.t.Helper()
 	method, path, _ := strings.Cut(methodAndPath, " ")
-	r, err := http.NewRequestWithContext(s.t.Context(), method, "http://"+s.ListenerAddr("admin")+path, strings.NewReader(body))
+	ctx, cancel := context.WithTimeout(s.t.Context(), poll.Timeout)
+	s.t.Cleanup(cancel)
+	r, err := http.NewRequestWithContext(ctx, method, "http://"+s.ListenerAddr("admin")+path, strings.NewReader(body))
 	if err != nil {
 		s.t.Fatal(err)
 	}
@@ -82,7 +85,7 @@ func (s *consoleServer) getJSON(user, path string, result any) {
 // openStream starts a tail or a watch. The result returns what the stream sends up to the next line that contains text.
 func (s *consoleServer) openStream(r *http.Request) (readUntil func(text string) string) {
 	s.t.Helper()
-	response, err := (&http.Client{Transport: &http.Transport{DisableKeepAlives: true}, Timeout: poll.Timeout}).Do(r) //nolint:bodyclose // See the cleanup.
+	response, err := (&http.Client{Transport: &http.Transport{DisableKeepAlives: true}}).Do(r) //nolint:bodyclose // See the cleanup.
 	if err != nil {
 		s.t.Fatal(err)
 	}

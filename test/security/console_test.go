@@ -9,6 +9,7 @@ import (
 	"github.com/natstomp/natstomp/connector"
 	"github.com/natstomp/natstomp/connector/adminapi"
 	"github.com/natstomp/natstomp/test/fixture/rig"
+	"github.com/natstomp/natstomp/test/fixture/slapd"
 	"github.com/natstomp/natstomp/test/fixture/tokens"
 )
 
@@ -70,6 +71,23 @@ func TestConsoleSignIn(t *testing.T) {
 		}
 	}
 	expectTexts(t, s.Log.String(), `"by":"alice","queue":"shop.a"`, `"identity":"guest"`, `"by":"ann","request":"GET /api/v1/config"`)
+}
+
+// TestConsoleLDAP signs in with a directory's user and group. While the directory is down, its users are told to try
+// again, and the other logins and the admin tokens keep working.
+func TestConsoleLDAP(t *testing.T) {
+	t.Parallel()
+	directory := slapd.Start(t, slapd.User("dora", "DORA"), slapd.User("emil", "emil"), slapd.Group("shop", "dora", "emil"))
+	s := startConsoleServer(t, shopPolicy, func(cfg *connector.Config) {
+		cfg.Auth.Mode, cfg.Auth.LDAP = "users,ldap", directory.Config()
+		cfg.Listeners.Admin.Tokens = []string{strings.TrimSpace(usersFileLine(t, "robot", "robot", "read"))}
+	})
+	const overview = "GET /api/v1/overview"
+	expectTexts(t, s.expectStatus(http.StatusOK, "DORA", overview, ""), `{"name":"dora","reads_only":false,"team":true}`)
+	directory.Stop()
+	s.expectStatus(http.StatusServiceUnavailable, "emil", overview, "")
+	s.expectStatus(http.StatusOK, "ann", overview, "")
+	s.expectStatus(http.StatusOK, "robot", overview, "")
 }
 
 // TestConsoleStreamsEnd checks that a tail and a watch end when the caller loses the login or the permission.

@@ -109,7 +109,7 @@ func TestClusterCountersExcludeMarkers(t *testing.T) {
 	for _, srv := range nodes {
 		poll.Until(t, func() error {
 			text := rig.HTTPGet(t, "http://"+srv.AdminAddr+"/metrics/per-object")
-			for _, line := range []string{`stored_total{counted_by="[^"]+",queue="dlq.work"} 4\n`, `removed_total{counted_by="[^"]+",queue="work"} 4\n`} {
+			for _, line := range []string{`stored_total{counted_by="[^"]+",host="",queue="dlq.work"} 4\n`, `removed_total{counted_by="[^"]+",host="",queue="work"} 4\n`} {
 				if len(regexp.MustCompile(line).FindAllString(text, -1)) != len(nodes) {
 					return fmt.Errorf("want %s for each node in\n%s", line, text)
 				}

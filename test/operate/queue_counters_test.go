@@ -17,7 +17,7 @@ func (n *node) expectQueueCounters(queue string, storedCount, removedCount int) 
 	poll.Until(n.t, func() error {
 		text := rig.HTTPGet(n.t, "http://"+n.AdminAddr+"/metrics/per-object")
 		for name, want := range map[string]int{"stored": storedCount, "removed": removedCount} {
-			line := fmt.Sprintf(`natstomp_queue_%s_total{counted_by="[^"]+",queue=%q} %d\n`, name, queue, want)
+			line := fmt.Sprintf(`natstomp_queue_%s_total{counted_by="[^"]+",host="",queue=%q} %d\n`, name, queue, want)
 			if !regexp.MustCompile(line).MatchString(text) {
 				return fmt.Errorf("%q is missing from\n%s", line, text)
 			}

@@ -6,6 +6,9 @@ import (
 	"time"
 )
 
+// AckSubjectPrefix starts the reply subject of every JetStream delivery.
+const AckSubjectPrefix = "$JS.ACK."
+
 // DeliveryInfo is the metadata that JetStream encodes in the reply subject of a delivery.
 type DeliveryInfo struct {
 	Stream           string
@@ -24,7 +27,7 @@ func ParseAckSubject(ackSubject string) (info DeliveryInfo, ok bool) {
 	// An ack subject has a short and a long form. The long form has two extra tokens at the start: the JetStream domain
 	// and the account hash.
 	const shortAckSubjectTokenCount = 7
-	rest, ok := strings.CutPrefix(ackSubject, "$JS.ACK.")
+	rest, ok := strings.CutPrefix(ackSubject, AckSubjectPrefix)
 	if !ok {
 		return info, false
 	}

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"log/slog"
 	"runtime/debug"
+	"strings"
 	"sync"
 	"sync/atomic"
 
@@ -213,11 +214,19 @@ func (t *liveTopic) dispatch(m *nats.Msg) {
 			t.hub.cfg.Logger.Error("panic while dispatching message", "panic", fmt.Sprint(p), "stack", string(debug.Stack()))
 		}
 	}()
-	isForeign := t.hasLeadingWildcard && (t.hub.cfg.Router.IsReserved(m.Subject) || router.HostOf(m.Subject) != router.HostOf(t.subject))
-	if isForeign || len(m.Header[message.RepublishedHeader]) > 0 {
+	if t.hasLeadingWildcard && t.isMatchedByAccident(m) || len(m.Header[message.RepublishedHeader]) > 0 {
 		return
 	}
 	t.arrivalCount.Add(1)
 	t.hub.cfg.RPC.SetReplyToHeader(m)
 	t.receivers.dispatch(m)
+}
+
+// isMatchedByAccident reports whether m has reached a subscription with a leading wildcard, but is not a live message
+// of one of its topics. The wildcard also matches other hosts, reserved subjects, and the inboxes of JetStream
+// consumers. JetStream delivers to an inbox with the message's original subject, so only the reply subject reveals that
+// case.
+func (t *liveTopic) isMatchedByAccident(m *nats.Msg) bool {
+	return t.hub.cfg.Router.IsReserved(m.Subject) || router.HostOf(m.Subject) != router.HostOf(t.subject) ||
+		strings.HasPrefix(m.Reply, message.AckSubjectPrefix)
 }

@@ -100,3 +100,22 @@ func TestDurableWildcardParentNeedsPermission(t *testing.T) {
 	annaClient.ExpectIdle()
 	permittedClient.ExpectIdle()
 }
+
+// TestLeadingWildcardGetsNoStoredMessages checks that a wildcard which matches the inboxes of JetStream consumers does
+// not receive their messages. Those arrive with their original subjects, which the wildcard need not match.
+func TestLeadingWildcardGetsNoStoredMessages(t *testing.T) {
+	t.Parallel()
+	s := startPolicyServer(t, "p, root, *, >, *, allow\np, bob, events, *.*, read, allow\n", nil)
+	root, bob, all := s.loginAs("root"), s.loginAs("bob"), s.loginAs("root")
+	bob.Subscribe("1", "/topic/*/*")
+	bob.Subscribe("2", "/topic/*/*", "x-group", "g")
+	all.Subscribe("1", "/topic/>")
+	root.Subscribe("1", "/topic/secret", "durable", "true")
+	root.Publish("/topic/secret", "secret")
+	root.ExpectMessage("secret")
+	root.PublishWithReceipt("/topic/a/b", "public")
+	bob.ExpectMessage("public")
+	bob.ExpectMessage("public")
+	all.ExpectMessage("secret")
+	all.ExpectMessage("public")
+}

@@ -72,8 +72,8 @@ func FuzzChannels(f *testing.F) {
 		}
 		isOneSubjectToken := identity != "" && !strings.ContainsAny(identity, ".*>/ ,?\ufffd")
 		patternTokens, channelTokens := strings.Split(pattern, "."), strings.Split(channel, ".")
-		if identity == "dlq" || identity == "Consumer" || identity == "stomp" {
-			return // The reference implementation does not know the reserved tokens.
+		if identity == "dlq" || identity == "Consumer" || identity == "stomp" || pattern[0] == '@' || channel[0] == '@' {
+			return // The reference implementation does not know the reserved tokens and virtual hosts.
 		}
 		hasPlaceholder := false
 		for i := range patternTokens {

@@ -52,7 +52,7 @@ func checkParse(t *testing.T, r *router.Router, c config.Destinations, destinati
 	}
 	prefix, hasSubject := subjectPrefixes(c)[route.Pattern]
 	path := strings.Trim(destination, " /") + "/"
-	isExchange := strings.HasPrefix(path, "exchange/") && !strings.HasPrefix(path, "exchange/amq.topic/")
+	isExchange := strings.Contains(destination, "/") && strings.HasPrefix(path, "exchange/") && !strings.HasPrefix(path, "exchange/amq.topic/")
 	if isExchange {
 		prefix = "" // The subject of an exchange does not start with the subject prefix for topics.
 	}

@@ -2,6 +2,7 @@ package interop_test
 
 import (
 	"os"
+	"os/exec"
 	"path/filepath"
 	"regexp"
 	"slices"
@@ -14,7 +15,7 @@ import (
 
 const repositoryRoot = "../.."
 
-// TestTutorials follows the README, every page in docs/getting-started and docs/guides/selectors-groups-priorities.md
+// TestTutorials follows the README, every page in docs/getting-started and two of the guides
 // from top to bottom, as a reader would. Each page gets an empty directory and free ports in place of the default
 // ports. Everything else runs as written.
 //
@@ -47,7 +48,7 @@ func TestTutorials(t *testing.T) {
 	if err != nil || len(pages) == 0 {
 		t.Fatalf("found no tutorials: %v", err)
 	}
-	for _, name := range []string{"README.md", "docs/guides/selectors-groups-priorities.md"} {
+	for _, name := range []string{"README.md", "docs/guides/selectors-groups-priorities.md", "docs/guides/teams.md"} {
 		pages = append(pages, filepath.Join(repositoryRoot, name))
 	}
 	for _, page := range pages {
@@ -116,12 +117,17 @@ func newTutorialRunner(t *testing.T) *tutorialRunner {
 		}
 	}
 
-	pagePorts := []string{"61613", "15674", "8161", "4222", "8000"}
+	pagePorts := []string{"61613", "15674", "8161", "4222", "8000", "6360"}
 	var portPairs []string
 	for i, port := range testserver.FreePorts(t, len(pagePorts)) {
 		portPairs = append(portPairs, pagePorts[i], strconv.Itoa(port))
 	}
 	r := &tutorialRunner{t: t, dir: t.TempDir(), ports: strings.NewReplacer(portPairs...), named: map[string]*terminal{}}
+	t.Cleanup(func() { // A page that fails does not reach the step that stops this daemon.
+		if text, err := os.ReadFile(filepath.Join(r.dir, "slapd.pid")); err == nil {
+			_ = exec.Command("sh", "-c", "kill "+string(text)).Run()
+		}
+	})
 	r.env = append(newShellEnv(t, goPath),
 		r.ports.Replace("NATSTOMP_LISTENERS_TCP_ADDRESS=127.0.0.1:61613"),
 		r.ports.Replace("NATSTOMP_LISTENERS_WS_ADDRESS=127.0.0.1:15674"),

@@ -1,6 +1,7 @@
 package interop_test
 
 import (
+	"context"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -80,7 +81,7 @@ func TestTutorials(t *testing.T) {
 }
 
 var (
-	serveCommand   = regexp.MustCompile(`^(go run \./cmd/)?natstomp serve\b`)
+	serveCommand   = regexp.MustCompile(`^(go run \./cmd/|\w+=\S+ )?natstomp serve\b`)
 	installCommand = regexp.MustCompile(`^(npm|go install) `)
 	// natsSubLine captures the subject in the first line that "nats sub" prints.
 	natsSubLine = regexp.MustCompile(`Subscribing on (\S+)`)
@@ -125,7 +126,7 @@ func newTutorialRunner(t *testing.T) *tutorialRunner {
 	r := &tutorialRunner{t: t, dir: t.TempDir(), ports: strings.NewReplacer(portPairs...), named: map[string]*terminal{}}
 	t.Cleanup(func() { // A page that fails does not reach the step that stops this daemon.
 		if text, err := os.ReadFile(filepath.Join(r.dir, "slapd.pid")); err == nil {
-			_ = exec.Command("sh", "-c", "kill "+string(text)).Run()
+			_ = exec.CommandContext(context.Background(), "sh", "-c", "kill "+string(text)).Run()
 		}
 	})
 	r.env = append(newShellEnv(t, goPath),

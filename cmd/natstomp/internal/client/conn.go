@@ -109,7 +109,7 @@ func (t *Target) dial(ctx context.Context) (net.Conn, error) {
 func (c *Conn) handshake(t Target, offeredHeartbeat time.Duration) (time.Duration, error) {
 	ms := offeredHeartbeat.Milliseconds()
 	headers := []frame.Header{
-		Header("accept-version", "1.0,1.1,1.2"), Header("host", cmp.Or(t.virtualHost, t.URL.Hostname())), Header("heart-beat", fmt.Sprintf("%d,%d", ms, ms)),
+		Header("accept-version", "1.0,1.1,1.2"), Header("host", cmp.Or(t.virtualHost, "/")), Header("heart-beat", fmt.Sprintf("%d,%d", ms, ms)),
 	}
 	if t.login != "" {
 		headers = append(headers, Header("login", t.login))

@@ -35,7 +35,7 @@ func (f *Flags) Register(c *cobra.Command, defaultTimeout time.Duration, timeout
 	flags.SortFlags = false
 	flags.StringVar(&f.url, "url", "", "`URL` of the server, with the scheme tcp, tls, ws or wss\n"+
 		"[$"+cli.URLEnvVar+", $"+KubeMQURLEnvVar+"] (default "+defaultURL+")")
-	flags.StringVar(&f.virtualHost, "host", "", "virtual host `name` for the CONNECT frame (default: the host in the URL)")
+	flags.StringVar(&f.virtualHost, "host", "", "virtual host `name` for the CONNECT frame (default: /, the default host)")
 	flags.StringVar(&f.login, "login", "", "user `name` to log in with [$NATSTOMP_LOGIN]")
 	flags.StringVar(&f.passcodeFile, "passcode-file", "", "`file` with the password\n[$NATSTOMP_PASSCODE, $NATSTOMP_PASSCODE_FILE]")
 	flags.StringVar(&f.tokenFile, "token-file", "", "`file` with a JWT to log in with\n[$NATSTOMP_TOKEN, $NATSTOMP_TOKEN_FILE]")

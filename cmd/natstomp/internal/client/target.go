@@ -18,7 +18,7 @@ const (
 // Target describes the server that a client command connects to, and the credentials to log in with.
 type Target struct {
 	URL             *url.URL // has no user information, always has a port, and has a path for ws and wss
-	virtualHost     string   // the host header of CONNECT; if empty, the URL's host is used
+	virtualHost     string   // the host header of CONNECT; if empty, "/" is sent
 	login, passcode string
 	tlsConfig       *tls.Config
 }

@@ -23,6 +23,8 @@
 //	go test -run '^$' -bench . -count 6 -timeout 60m ./test/bench
 //	go test -run '^$' -bench . -count 6 -timeout 60m ./test/bench -profile activemq
 //
+// Likewise, -host shop runs the STOMP clients in a virtual host. It works with -bench 'Topic|Queue$|Latency$|Dispatch'.
+//
 // If taskset and two cores are available, the server runs on core 0 and the clients on core 1. The first line of the
 // output reports which cores are used.
 //

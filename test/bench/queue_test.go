@@ -244,7 +244,7 @@ func (q *queuePipeline) openStream(srv *testserver.Server, channel string, opts 
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), waitTimeout)
 	defer cancel()
-	q.stream, err = js.Stream(ctx, queue.StreamName(channel))
+	q.stream, err = js.Stream(ctx, queue.StreamName(inHost(channel)))
 	return js, err
 }
 
@@ -365,7 +365,7 @@ func connectNATSGoQueue(q *queuePipeline, srv *testserver.Server, channel string
 	if err != nil {
 		return err
 	}
-	subject := "stomp.queue." + channel
+	subject := "stomp.queue." + inHost(channel)
 	q.send = func(n int) error {
 		for range n {
 			if _, err := js.PublishAsync(subject, payload); err != nil {

@@ -163,7 +163,7 @@ func dialSTOMP(dial dialFunc, subscribeHeaders ...string) (net.Conn, error) {
 }
 
 func stompHandshake(c *stompclient.Conn, subscribeHeaders []string) error {
-	if _, err := c.Connect("1.2", "heart-beat", "0,0"); err != nil || len(subscribeHeaders) == 0 {
+	if _, err := c.Connect("1.2", "heart-beat", "0,0", "host", *host); err != nil || len(subscribeHeaders) == 0 {
 		return err
 	}
 	if err := c.Send(stompclient.New("SUBSCRIBE", append(subscribeHeaders, "receipt", "subscribed")...)); err != nil {

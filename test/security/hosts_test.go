@@ -175,6 +175,11 @@ p, *, events, @shop.VirtualTopic.pay, *, deny
 			}
 		}
 	}
+	for _, want := range []string{`"transport":"tcp","host":"shop"}`, `"destination":"/queue/secret","host":"shop"}`, `"/queue/secret"}`} {
+		if !strings.Contains(s.Log.String(), want) {
+			t.Errorf("the audit log lacks %s", want)
+		}
+	}
 }
 
 func TestUnknownHostWithRabbitMQDialect(t *testing.T) {

@@ -47,7 +47,7 @@ func (c *Conn) deny(action authz.Action, route *router.Route, destination []byte
 
 func (c *Conn) auditDenied(action authz.Action, destination []byte) {
 	c.auditLog.Warn("client.denied", "session", c.auditSessionID(), "action", action.String(),
-		"destination", clienterr.Printable(string(destination)))
+		"destination", clienterr.Printable(string(destination)), c.hostAttr())
 }
 
 // auditSessionID returns the name of the session in the audit log. The caller does not hold c.mu.

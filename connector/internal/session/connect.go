@@ -105,7 +105,7 @@ func (c *Conn) startSession(f *frame.Frame, version frame.Version) error {
 	c.mu.Unlock()
 	c.wakeWriter()
 	c.auditLog.Info(logging.ClientConnected, "session", c.identity.sessionID, "identity", clienterr.Printable(c.identity.userName),
-		"version", version.String(), "transport", c.transport.String())
+		"version", version.String(), "transport", c.transport.String(), c.hostAttr())
 	return nil
 }
 

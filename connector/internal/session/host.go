@@ -1,6 +1,8 @@
 package session
 
 import (
+	"log/slog"
+
 	"github.com/natstomp/natstomp/bridge/stream"
 	"github.com/natstomp/natstomp/connector/access"
 	"github.com/natstomp/natstomp/connector/frame"
@@ -35,6 +37,14 @@ func (c *Conn) mayExpectOwnHost(name []byte) bool {
 
 // Host returns the virtual host of the connection. It is valid once the login has been accepted.
 func (c *Conn) Host() router.Host { return c.identity.host }
+
+// hostAttr returns the attribute that names the virtual host in the audit log. Loggers omit that of the default host.
+func (c *Conn) hostAttr() slog.Attr {
+	if c.identity.host == "" {
+		return slog.Attr{}
+	}
+	return slog.String("host", c.identity.host.Name())
+}
 
 // parser returns the parser for the destinations of the connection's frames.
 func (c *Conn) parser() access.Parser {

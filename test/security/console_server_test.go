@@ -85,7 +85,7 @@ func (s *consoleServer) getJSON(user, path string, result any) {
 // openStream starts a tail or a watch. The result returns what the stream sends up to the next line that contains text.
 func (s *consoleServer) openStream(r *http.Request) (readUntil func(text string) string) {
 	s.t.Helper()
-	response, err := (&http.Client{Transport: &http.Transport{DisableKeepAlives: true}}).Do(r) //nolint:bodyclose // See the cleanup.
+	response, err := (&http.Client{Transport: &http.Transport{DisableKeepAlives: true}}).Do(r)
 	if err != nil {
 		s.t.Fatal(err)
 	}

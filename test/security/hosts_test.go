@@ -162,11 +162,21 @@ p, sue, queues, secret, *, deny
 p, *, events, @shop.VirtualTopic.pay, *, deny
 `)
 	for _, test := range []struct{ user, destination, allowedIn string }{
-		{"bob", "/queue/a", "/"}, {"bob", "/topic/>", "/"}, {"bob", "/queue/dead", "/"},
-		{"sue", "/queue/a", "shop"}, {"sue", "/exchange/logs/#", "shop"}, {"sue", "/user/>", "shop"},
-		{"sue", "/queue/secret", ""}, {"sue", "/queue/dlq/secret", ""}, {"sue", "/queue/dead", ""},
-		{"sue", "/queue/Consumer.a.VirtualTopic.pay", ""}, {"bob", "/queue/Consumer.a.VirtualTopic.pay", "/"},
-		{"joe", "/queue/joe.a", "all"}, {"dlq", "/queue/dlq.a", ""}, {"joe", "/queue/dead", ""}, {"kim", "/queue/dead", "all"},
+		{"bob", "/queue/a", "/"},
+		{"bob", "/topic/>", "/"},
+		{"bob", "/queue/dead", "/"},
+		{"sue", "/queue/a", "shop"},
+		{"sue", "/exchange/logs/#", "shop"},
+		{"sue", "/user/>", "shop"},
+		{"sue", "/queue/secret", ""},
+		{"sue", "/queue/dlq/secret", ""},
+		{"sue", "/queue/dead", ""},
+		{"sue", "/queue/Consumer.a.VirtualTopic.pay", ""},
+		{"bob", "/queue/Consumer.a.VirtualTopic.pay", "/"},
+		{"joe", "/queue/joe.a", "all"},
+		{"dlq", "/queue/dlq.a", ""},
+		{"joe", "/queue/dead", ""},
+		{"kim", "/queue/dead", "all"},
 	} {
 		for _, host := range testHosts {
 			text, _ := s.ask(s.loginTo(host, test.user), "SUBSCRIBE", "id", "1", "destination", test.destination)
@@ -210,7 +220,9 @@ func TestLastMessagesInDefaultHost(t *testing.T) {
 		s.loginTo("/", "ann").ExpectRefusal(rig.Subscribe("1", "/topic-store/>", "x-start", start), "cannot start at its last messages")
 	}
 	for _, test := range [][3]string{
-		{"shop", "/topic-store/>", "last:1"}, {"/", "/topic-store/a/>", "last:1"}, {"/", "/topic-store/>", "last-per-channel"},
+		{"shop", "/topic-store/>", "last:1"},
+		{"/", "/topic-store/a/>", "last:1"},
+		{"/", "/topic-store/>", "last-per-channel"},
 		{"/", "/topic-store/>", "first"},
 	} {
 		c := s.loginTo(test[0], "ann")

@@ -135,7 +135,7 @@ func TestCredentials(t *testing.T) {
 				t.Fatalf("code %d, %q", code, c.stderr.String())
 			}
 			f := <-receivedFrames
-			if f.Get("login") != tt.wantLogin || f.Get("passcode") != tt.wantPasscode || f.Get("host") != "127.0.0.1" {
+			if f.Get("login") != tt.wantLogin || f.Get("passcode") != tt.wantPasscode || f.Get("host") != "/" {
 				t.Errorf("got %v", f.Headers)
 			}
 		})

@@ -3,6 +3,7 @@ package queue_test
 import (
 	"errors"
 	"strings"
+	"sync"
 	"testing"
 
 	"github.com/nats-io/nats.go/jetstream"
@@ -14,6 +15,20 @@ import (
 
 // collidingChannels are two channels whose stream names are equal, because their 32-bit hashes collide.
 var collidingChannels = [2]string{strings.Repeat("v", 60) + "21701", strings.Repeat("v", 60) + "141902"}
+
+func TestCollidingQueuesCreatedAtOnce(t *testing.T) {
+	t.Parallel()
+	node := bridgetest.NewNode(t, nil)
+	var errs [2]error
+	var wg sync.WaitGroup
+	for i, channel := range collidingChannels {
+		wg.Go(func() { errs[i] = node.Queues.Ensure(node.Route("/queue/"+channel, router.Subscribe), "") })
+	}
+	wg.Wait()
+	if (errs[0] == nil) == (errs[1] == nil) {
+		t.Errorf("got the errors %v, want exactly one queue to get the stream", errs)
+	}
+}
 
 func TestQueueWithCollidingStreamNameIsRejected(t *testing.T) {
 	t.Parallel()

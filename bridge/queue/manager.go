@@ -257,7 +257,7 @@ func (m *Manager) lookupOrRegister(route router.Route, owner string) (*queue, er
 func (m *Manager) ensureExists(q *queue, request *ArgumentsRequest, isForConsumer bool) error {
 	q.creationCount.Add(1)
 	defer q.creationCount.Add(-1)
-	_, err, _ := m.creationSingleflight.Do(q.stream.Name, func() (any, error) {
+	_, err, _ := m.creationSingleflight.Do(q.channel, func() (any, error) {
 		if q.isReady.Load() {
 			return nil, nil
 		}

@@ -1,6 +1,7 @@
 package queue
 
 import (
+	"cmp"
 	"crypto/sha256"
 	"encoding/hex"
 	"math"
@@ -13,6 +14,7 @@ import (
 	"github.com/natstomp/natstomp/bridge/internal/nodestore"
 	"github.com/natstomp/natstomp/bridge/share"
 	"github.com/natstomp/natstomp/bridge/stream"
+	"github.com/natstomp/natstomp/router"
 )
 
 const (
@@ -24,8 +26,9 @@ const (
 	maxReadableNameLength = 60
 )
 
-// StreamName returns the stream name of a channel's queue: "Q_", a readable form of the channel, and a 32-bit hash of
-// the channel.
+// StreamName returns the stream name of a channel's queue: "Q_", a readable form of the channel, and a hash of the
+// channel. In the default host, the hash has only 32 bits, so a client can find another channel with the same stream
+// name; see IsStreamOf. In other hosts it has 128 bits, so that no client can take the name of their queues.
 func StreamName(channel string) string {
 	readableName := strings.Map(func(r rune) rune {
 		switch {
@@ -41,7 +44,17 @@ func StreamName(channel string) string {
 		readableName = readableName[:maxReadableNameLength]
 	}
 	sum := sha256.Sum256([]byte(channel))
-	return StreamPrefix + readableName + "_" + hex.EncodeToString(sum[:4])
+	hashBytes := 4
+	if router.HostOf(channel) != "" {
+		hashBytes = 16
+	}
+	return StreamPrefix + readableName + "_" + hex.EncodeToString(sum[:hashBytes])
+}
+
+// IsStreamOf reports whether a stream that is named StreamName(channel) may be used for that queue. It is false if the
+// stream belongs to another queue with the same stream name.
+func IsStreamOf(cfg *jetstream.StreamConfig, channel string) bool {
+	return cmp.Or(ChannelOfStream(cfg), channel) == channel
 }
 
 const (

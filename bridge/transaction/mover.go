@@ -59,6 +59,9 @@ func (m *mover) open(ids []stream.MessageID) error {
 		if err != nil {
 			return err
 		}
+		if !queue.IsStreamOf(&s.CachedInfo().Config, m.channel) {
+			return jetstream.ErrStreamNotFound
+		}
 		consumer, err := s.Consumer(ctx, stream.DurableName)
 		if err == nil {
 			m.stream, m.consumer = s.CachedInfo(), consumer.CachedInfo()

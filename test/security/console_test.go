@@ -194,3 +194,18 @@ func TestConsoleActsAsUser(t *testing.T) {
 	s.expectStatus(http.StatusConflict, "ann", "POST /api/v1/queues/shop.a/move", `{"to": "shop.third"}`)
 	expectTexts(t, s.Log.String(), `"by":"ann","destination":"/queue/shop.a"`)
 }
+
+// TestConsoleWithCollidingStreamName checks that a queue's messages are not reachable under another name whose stream
+// would have the same name.
+func TestConsoleWithCollidingStreamName(t *testing.T) {
+	t.Parallel()
+	own, secret := strings.Repeat("v", 60)+"21701", strings.Repeat("v", 60)+"141902"
+	s := startConsoleServer(t, "p, *, *, >, *, allow\np, ann, queues, "+secret+", *, deny\n", nil)
+	c := s.connect("svc")
+	c.PublishWithReceipt("/queue/"+secret, "secret")
+	s.expectStatus(http.StatusNotFound, "ann", "GET /api/v1/queues/"+own+"/messages", "")
+	s.expectStatus(http.StatusNotFound, "ann", "POST /api/v1/queues/"+own+"/move", `{"to": "a"}`)
+	s.expectStatus(http.StatusNotFound, "ann", "POST /api/v1/queues/"+own+"/purge", "")
+	c.Subscribe("1", "/queue/"+secret)
+	c.ExpectMessage("secret")
+}

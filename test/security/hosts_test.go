@@ -327,3 +327,11 @@ func TestNativeClientsSeeAllHosts(t *testing.T) {
 	}
 	c.ExpectMessage("native")
 }
+
+// TestStreamNamesOfHostsDiffer uses two names whose SHA-256 hashes start with the same 32 bits.
+func TestStreamNamesOfHostsDiffer(t *testing.T) {
+	t.Parallel()
+	s := startHostServer(t, nil)
+	s.loginTo("/", "ann").PublishWithReceipt("/queue/-shop.q!~=&&", "")
+	s.loginTo("shop", "ann").PublishWithReceipt("/queue/q^)+&-", "")
+}

@@ -38,9 +38,10 @@ type directory struct {
 	failures   *LoginThrottle // counts the logins that did not succeed, for any reason
 	digestKey  [32]byte       // random HMAC key for the digests in cache
 
-	mu       sync.Mutex
-	cache    map[[sha256.Size]byte]cachedIdentity // guarded by mu; by the digest of the credentials
-	loggedAt time.Time                            // guarded by mu; when a failure was last logged
+	mu         sync.Mutex
+	cache      map[[sha256.Size]byte]cachedIdentity // guarded by mu; by the digest of the credentials
+	missCounts map[string]int                       // guarded by mu; by login, the attempts in progress that the cache did not answer
+	loggedAt   time.Time                            // guarded by mu; when a failure was last logged
 }
 
 type cachedIdentity struct {
@@ -52,7 +53,7 @@ func newDirectory(cfg config.LDAP, now func() time.Time, log *slog.Logger) (*dir
 	client, err := newLDAPClient(cfg)
 	d := &directory{
 		client: client, now: now, log: log, semaphore: newFairSemaphore(maxDirectoryConnections),
-		failures: newLoginThrottle(now), cache: make(map[[sha256.Size]byte]cachedIdentity),
+		failures: newLoginThrottle(now), cache: make(map[[sha256.Size]byte]cachedIdentity), missCounts: make(map[string]int),
 	}
 	_, _ = rand.Read(d.digestKey[:]) // crypto/rand.Read never returns an error.
 	return d, err
@@ -64,14 +65,19 @@ func (d *directory) authenticate(ctx context.Context, c Credentials) (_ Identity
 	if c.Passcode == "" || CheckName(c.Login) != nil {
 		return Identity{}, newRefusedError(CodeBadPasscode, "ldap: the login or the passcode is missing or invalid")
 	}
-	if identity, isCached := d.lookUpCache(c); isCached {
+	// A client must not learn that a guess is wrong from the lack of an immediate response, unless the guess is
+	// counted. Each miss therefore disables the cache for its login until it ends, and a failure then counts against
+	// its address.
+	identity, isCached := d.lookUpCache(c)
+	d.mu.Lock()
+	if isCached = isCached && d.missCounts[c.Login] == 0; !isCached {
+		d.missCounts[c.Login]++
+	}
+	d.mu.Unlock()
+	if isCached {
 		return identity, nil
 	}
-	defer func() {
-		if err != nil {
-			d.failures.RecordFailure(c.RemoteIP)
-		}
-	}()
+	defer func() { d.endMiss(c, err) }()
 	defer d.loginCount.Add(-1)
 	if d.loginCount.Add(1) > maxDirectoryLogins || !d.semaphore.acquire(ctx, c.RemoteIP, c.Login) {
 		return Identity{}, newRefusedError(CodeUnavailable, "ldap: too many logins are waiting for the directory")
@@ -81,6 +87,18 @@ func (d *directory) authenticate(ctx context.Context, c Credentials) (_ Identity
 		return identity, nil
 	}
 	return d.askDirectory(ctx, c)
+}
+
+// endMiss records the end of a login that the cache did not answer at once.
+func (d *directory) endMiss(c Credentials, err error) {
+	if err != nil {
+		d.failures.RecordFailure(c.RemoteIP)
+	}
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if d.missCounts[c.Login]--; d.missCounts[c.Login] == 0 {
+		delete(d.missCounts, c.Login)
+	}
 }
 
 // askDirectory checks the credentials in the directory, and caches a success. The caller holds a slot of d.semaphore.

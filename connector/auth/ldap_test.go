@@ -145,6 +145,29 @@ func TestLDAPCache(t *testing.T) {
 	expectLogin(t, s, "bob", "pw", auth.CodeUnavailable)
 }
 
+// TestLDAPCacheHidesResultOfBurst checks that the right password does not stand out among guesses that wait for the
+// directory, all of which the client could abandon.
+func TestLDAPCacheHidesResultOfBurst(t *testing.T) {
+	t.Parallel()
+	directory := slapd.Start(t, slapd.User("bob", "pw"))
+	proxy, settings := faultproxy.Start(t, directory.StartTLSAddr), directory.Config()
+	settings.URL, settings.Timeout = "ldap://"+proxy.Addr(), time.Hour
+	s, _ := newLDAPService(t, settings, newFakeClock())
+	expectLogin(t, s, "bob", "pw", "ldap bob []")
+	proxy.Pause()
+	ctx, cancel := context.WithCancel(t.Context())
+	var wg sync.WaitGroup
+	defer wg.Wait()
+	defer cancel()
+	const guessCount = 50 // more than the connections to the directory
+	for i := range guessCount {
+		wg.Go(func() { tryLogin(ctx, s, "bob", fmt.Sprint("guess", i)) })
+	}
+	poll.Equal(t, "waiting logins", func() (got, want any) { return s.DirectoryLoginCount(), guessCount })
+	wg.Go(func() { tryLogin(ctx, s, "bob", "pw") })
+	poll.Equal(t, "waiting logins", func() (got, want any) { return s.DirectoryLoginCount(), guessCount + 1 })
+}
+
 func TestLDAPTimeout(t *testing.T) {
 	t.Parallel()
 	directory := slapd.Start(t, slapd.User("bob", "pw"))

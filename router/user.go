@@ -15,7 +15,7 @@ const UserSubjectPrefix = "stomp.user."
 func (route Route) ForUser(name string) (Route, error) {
 	route.Subject = UserSubjectPrefix + escapeToken(name) + "." + escapeSpaces(route.Channel)
 	if len(route.Subject) > maxSubjectLength {
-		return route, newError(route.Prefix()+route.Channel, errSubjectTooLong)
+		return route, newError(route.Prefix()+LocalName(route.Channel), errSubjectTooLong)
 	}
 	return route, nil
 }

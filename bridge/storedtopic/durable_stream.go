@@ -32,7 +32,7 @@ func (m *Manager) streamForNewDurable(route router.Route, startPosition *stream.
 	switch {
 	case route.Pattern != router.Events:
 		return m.streamForReplay(route)
-	case route.LeadingWildcard:
+	case route.LeadingWildcard, route.ReachesOtherHosts() && m.cfg.Router.HasHosts():
 		return nil, ErrDurableLeadingWildcard
 	}
 	name, coversWholeFilter := "", false

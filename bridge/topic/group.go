@@ -24,7 +24,7 @@ type queueGroupMember struct {
 // joinQueueGroup adds r to the queue group on the route's subject. See Subscribe for the callback.
 func (h *Hub) joinQueueGroup(route router.Route, queueGroup string, deliveryOpts message.DeliveryOptions, r Receiver, onSubscribed func(error)) *queueGroupMember {
 	m := &queueGroupMember{hub: h, receiver: r}
-	t := &liveTopic{hub: h, subject: route.Subject, hasLeadingWildcard: route.LeadingWildcard, receivers: newFanout(h.cfg.Router)}
+	t := h.newLiveTopic(route)
 	t.receivers.add(deliveryOpts, m)
 	// NATS treats all matching subscriptions with the same group name as one group, whatever their subjects are. A
 	// member on /topic/> also matches requests, exchanges, other hosts and internal subjects, and drops their messages.

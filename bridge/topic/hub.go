@@ -83,6 +83,7 @@ type liveTopic struct {
 	hub                *Hub
 	subject            string
 	hasLeadingWildcard bool
+	reachesOtherHosts  bool
 	receivers          *fanout // Add and Remove are called with Hub.mu held
 	arrivalCount       atomic.Uint64
 
@@ -117,7 +118,7 @@ func (h *Hub) Subscribe(req SubscribeRequest) *Subscription {
 	h.mu.Lock()
 	t, exists := h.topicsBySubject[route.Subject]
 	if !exists {
-		t = &liveTopic{hub: h, subject: route.Subject, hasLeadingWildcard: route.LeadingWildcard, receivers: newFanout(h.cfg.Router)}
+		t = h.newLiveTopic(route)
 		h.topicsBySubject[route.Subject] = t
 	}
 	s.topic, s.member = t, t.receivers.add(deliveryOpts, req.Receiver)
@@ -137,6 +138,13 @@ func (h *Hub) Subscribe(req SubscribeRequest) *Subscription {
 		t.subscribe()
 	}
 	return s
+}
+
+func (h *Hub) newLiveTopic(route router.Route) *liveTopic {
+	return &liveTopic{
+		hub: h, subject: route.Subject, hasLeadingWildcard: route.LeadingWildcard, reachesOtherHosts: route.ReachesOtherHosts(),
+		receivers: newFanout(h.cfg.Router),
+	}
 }
 
 // Close ends the subscription. A delivery that is already in progress may still reach the receiver. For a subscription
@@ -214,7 +222,7 @@ func (t *liveTopic) dispatch(m *nats.Msg) {
 			t.hub.cfg.Logger.Error("panic while dispatching message", "panic", fmt.Sprint(p), "stack", string(debug.Stack()))
 		}
 	}()
-	if t.hasLeadingWildcard && t.isMatchedByAccident(m) || len(m.Header[message.RepublishedHeader]) > 0 {
+	if t.isMatchedByAccident(m) || len(m.Header[message.RepublishedHeader]) > 0 {
 		return
 	}
 	t.arrivalCount.Add(1)
@@ -227,6 +235,11 @@ func (t *liveTopic) dispatch(m *nats.Msg) {
 // consumers. JetStream delivers to an inbox with the message's original subject, so only the reply subject reveals that
 // case.
 func (t *liveTopic) isMatchedByAccident(m *nats.Msg) bool {
-	return t.hub.cfg.Router.IsReserved(m.Subject) || router.HostOf(m.Subject) != router.HostOf(t.subject) ||
-		strings.HasPrefix(m.Reply, message.AckSubjectPrefix)
+	r := t.hub.cfg.Router
+	if t.reachesOtherHosts {
+		if channel, _ := r.Channel(router.Events, m.Subject); router.HostOf(channel) != "" {
+			return true
+		}
+	}
+	return t.hasLeadingWildcard && (r.IsReserved(m.Subject) || strings.HasPrefix(m.Reply, message.AckSubjectPrefix))
 }

@@ -26,7 +26,7 @@ func (v *validator) checkDestinations(c ValidationInput) {
 	v.router = r
 	checkList(v, "destinations.bindings", d.Bindings, func(b config.Binding) string { return b.Destination }, v.checkBinding)
 	checkList(v, "destinations.stored_topics", d.StoredTopics, stringAsKey, func(path, pattern string) {
-		if route, ok := v.checkTopic(path, pattern); ok && route.LeadingWildcard {
+		if route, ok := v.checkTopic(path, pattern); ok && (route.LeadingWildcard || route.ReachesOtherHosts() && r.HasHosts()) {
 			v.addQuotedError(path, pattern, "must not start with a wildcard, because NATS would store every message", "example: /topic/news/>")
 		}
 	})

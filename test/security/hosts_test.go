@@ -335,3 +335,12 @@ func TestStreamNamesOfHostsDiffer(t *testing.T) {
 	s.loginTo("/", "ann").PublishWithReceipt("/queue/-shop.q!~=&&", "")
 	s.loginTo("shop", "ann").PublishWithReceipt("/queue/q^)+&-", "")
 }
+
+// TestDefaultHostCannotStoreOtherHosts covers the topic prefix, without which no stored topic can start with a
+// wildcard.
+func TestDefaultHostCannotStoreOtherHosts(t *testing.T) {
+	t.Parallel()
+	s := startHostServer(t, func(cfg *connector.Config) { cfg.Destinations.Subjects.Topic = "topic." })
+	s.loginTo("/", "ann").ExpectRefusal(rig.Subscribe("1", "/topic/*/a", "durable", "true"), "cannot start with a wildcard")
+	s.loginTo("shop", "ann").Subscribe("1", "/topic/*/a", "durable", "true")
+}

@@ -209,3 +209,26 @@ func TestConsoleWithCollidingStreamName(t *testing.T) {
 	c.Subscribe("1", "/queue/"+secret)
 	c.ExpectMessage("secret")
 }
+
+// TestConsoleKeepsHostsApart covers the ways in which a team member could learn about other hosts, or hinder their
+// teams.
+func TestConsoleKeepsHostsApart(t *testing.T) {
+	t.Parallel()
+	s := startConsoleServer(t, "p, *, *, >, *, allow\n", func(cfg *connector.Config) {
+		cfg.Destinations.Hosts = []string{"hr"}
+	})
+	s.connect("ann").Subscribe("1", "/topic-store/*/a", "durable", "true")
+	var page adminapi.DurablePage
+	if s.getJSON("ann", "/api/v1/subscriptions", &page); len(page.Subscriptions) > 0 {
+		t.Errorf("got %+v, whose backlog counts the messages of other hosts", page.Subscriptions)
+	}
+	for _, host := range []string{"hr", "none"} {
+		s.expectStatus(http.StatusForbidden, "ann", "POST /api/v1/messages", `{"destination": "/queue/@`+host+`.a"}`)
+	}
+	const tail = "GET /api/v1/tail?destination=/topic/a"
+	for range 8 {
+		s.openStream(s.newRequest("ann", tail, ""))
+	}
+	s.expectStatus(http.StatusTooManyRequests, "ann", tail, "")
+	s.openStream(s.newRequest("bob", tail, ""))
+}

@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"net/http"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -29,6 +30,8 @@ type TailSubscription interface {
 const (
 	// maxConcurrentTailRequests is the maximum number of concurrent tails of topics, and of watches of queues.
 	maxConcurrentTailRequests = 32
+	// maxTailRequestsPerMember replaces maxConcurrentTailRequests for each team member.
+	maxTailRequestsPerMember = 8
 	// maxBufferedTailMessages is the number of messages buffered for one client of /api/v1/tail. While the buffer is
 	// full, new messages are skipped and counted.
 	maxBufferedTailMessages = 256
@@ -48,21 +51,29 @@ type tailResponseLine struct {
 }
 
 // limitStreams refuses a request while next is serving maxConcurrentTailRequests others, and ends it with the caller's
-// login. Team members are counted separately, so that they cannot lock out the administrators.
+// login. Each team member is counted separately, so that none can lock out other users.
 func limitStreams(next http.Handler) http.Handler {
-	adminSemaphore, teamSemaphore := make(chan struct{}, maxConcurrentTailRequests), make(chan struct{}, maxConcurrentTailRequests)
+	var mu sync.Mutex
+	counts := map[string]int{} // by the name of a team member, or "" for all administrators
+	add := func(key string, n int) int {
+		mu.Lock()
+		defer mu.Unlock()
+		if counts[key] += n; counts[key] == 0 {
+			delete(counts, key)
+		}
+		return counts[key]
+	}
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		requestSemaphore := adminSemaphore
-		if CallerOf(r.Context()).IsTeamMember {
-			requestSemaphore = teamSemaphore
+		key, limit := "", maxConcurrentTailRequests
+		if caller := CallerOf(r.Context()); caller.IsTeamMember {
+			key, limit = caller.Name, maxTailRequestsPerMember
 		}
-		select {
-		case requestSemaphore <- struct{}{}:
-			defer func() { <-requestSemaphore }()
-			serveWhileLoggedIn(w, r, next)
-		default:
+		defer add(key, -1)
+		if add(key, 1) > limit {
 			writeError(w, r, &StatusError{http.StatusTooManyRequests, "too many live tails are running, try again later"})
+			return
 		}
+		serveWhileLoggedIn(w, r, next)
 	})
 }
 

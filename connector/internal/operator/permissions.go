@@ -51,6 +51,7 @@ func (p permissions) checkQueue(action authz.Action, channel string) error {
 }
 
 // canSeeDurable reports whether the caller could attach to s. Only its owner can attach to a durable subscription.
+// The backlog of one that starts with a wildcard could count the messages of other hosts.
 func (p permissions) canSeeDurable(s *storedtopic.Durable) bool {
 	route := s.Topic
 	switch {
@@ -58,7 +59,7 @@ func (p permissions) canSeeDurable(s *storedtopic.Durable) bool {
 		return true
 	case s.IsVirtualQueue:
 		route = router.Route{Pattern: router.Queues, Channel: s.Name}
-	case s.Owner != p.user || route == router.Route{}:
+	case s.Owner != p.user || route == router.Route{} || route.ReachesOtherHosts():
 		return false
 	}
 	parent := router.Route{Pattern: route.Pattern, Channel: strings.TrimSuffix(route.Channel, ".>")}
@@ -146,7 +147,7 @@ func (o *Operator) limitQueueDetail(p permissions, route router.Route, detail *a
 
 var errPausedForTeams = forbiddenError("only an administrator can remove messages from a paused queue")
 
-// checkRemoval checks that the caller may purge a queue, or move or delete its messages. A client could do the same by
+// checkRemoval checks that the caller may purge a queue, or move or delete its messages. A client could remove them by
 // consuming them, except from a paused queue or from the session queue of another connection.
 func (o *Operator) checkRemoval(p permissions, route router.Route) error {
 	if err := cmp.Or(p.checkQueue(authz.Read, route.Channel), p.checkQueue(authz.Write, route.Channel)); err != nil || !p.isTeam() {

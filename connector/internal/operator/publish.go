@@ -7,6 +7,8 @@ import (
 	"net/http"
 	"strings"
 
+	"github.com/natstomp/natstomp/authz"
+	"github.com/natstomp/natstomp/connector/access"
 	"github.com/natstomp/natstomp/connector/internal/admin"
 	"github.com/natstomp/natstomp/connector/internal/clienterr"
 	"github.com/natstomp/natstomp/router"
@@ -25,7 +27,7 @@ func (o *Operator) Publish(ctx context.Context, destination string, headers map[
 	if _, hasUserID := headers["user-id"]; hasUserID && o.cfg.Env.VerifyUserID && !permissionsOf(ctx).isTeam() {
 		return badRequestError("header user-id cannot be set, because an operator is not a logged-in user (see headers.verify_user_id)")
 	}
-	if err := o.checkPublishDestination(destination); err != nil {
+	if err := o.checkPublishDestination(permissionsOf(ctx), destination); err != nil {
 		return err
 	}
 	err := o.cfg.Node.Publish(ctx, destination, headers, body)
@@ -44,13 +46,14 @@ func (o *Operator) Publish(ctx context.Context, destination string, headers map[
 
 // checkPublishDestination rejects the destinations that belong to a connection, a user or an unknown host, or that
 // expect a reply. The SEND path makes all other checks.
-func (o *Operator) checkPublishDestination(destination string) error {
+func (o *Operator) checkPublishDestination(p permissions, destination string) error {
 	for part := range strings.SplitSeq(destination, ",") {
 		route, err := o.cfg.Env.Exchanges.ParseDestination(o.cfg.Env.Router, part, router.Send)
 		if err == nil && route.Pattern != router.Queues && route.Pattern != router.Events && route.Pattern != router.Store {
 			return badRequestError("cannot publish to %q: the destination must be a queue, a topic, a stored topic or an exchange", part)
 		}
-		if err := o.checkHost(route); err != nil {
+		// A denied destination gets the same response whether or not its host exists.
+		if err := o.checkHost(route); err != nil && access.IsAllowed(p.session, authz.Write, &route) {
 			return err
 		}
 	}

@@ -20,7 +20,7 @@ var errDispatchBacklog = clienterr.New("slow_consumer",
 // openAccounts prepares the accounts that are charged with the time and the memory of the connection's subscriptions.
 func (c *Conn) openAccounts() {
 	userName, ledger := c.identity.userName, c.env.SubscriptionMemory
-	if c.transport == InProcess {
+	if c.isTrusted() {
 		userName, ledger = "", nil
 	}
 	c.workAccount = c.env.Scheduler.Open(userName)
@@ -64,7 +64,7 @@ func (s *subscription) reserveMemory(f *frame.Frame, isStored bool, group string
 // needs no permission, so only the queues that it matches count.
 func (s *subscription) acquireSubscriberSlot() error {
 	c, limit := s.conn, s.conn.env.Limits.Subscribers
-	if limit == 0 || c.transport == InProcess || s.route.Pattern.IsPrivate() || s.route.IsQueueWildcard() {
+	if limit == 0 || c.isTrusted() || s.route.Pattern.IsPrivate() || s.route.IsQueueWildcard() {
 		return nil
 	}
 	subscriber := c.identity.subscriberOf(&s.route)

@@ -205,7 +205,7 @@ func TestConsoleWithCollidingStreamName(t *testing.T) {
 	c.PublishWithReceipt("/queue/"+secret, "secret")
 	s.expectStatus(http.StatusNotFound, "ann", "GET /api/v1/queues/"+own+"/messages", "")
 	s.expectStatus(http.StatusNotFound, "ann", "POST /api/v1/queues/"+own+"/move", `{"to": "a"}`)
-	s.expectStatus(http.StatusNotFound, "ann", "POST /api/v1/queues/"+own+"/purge", "")
+	expectTexts(t, s.expectStatus(http.StatusOK, "ann", "POST /api/v1/queues/"+own+"/purge", ""), `"messages":0`)
 	c.Subscribe("1", "/queue/"+secret)
 	c.ExpectMessage("secret")
 }
@@ -230,5 +230,5 @@ func TestConsoleKeepsHostsApart(t *testing.T) {
 		s.openStream(s.newRequest("ann", tail, ""))
 	}
 	s.expectStatus(http.StatusTooManyRequests, "ann", tail, "")
-	s.openStream(s.newRequest("bob", tail, ""))
+	s.openStream(s.newRequest("rival-bob", tail, ""))
 }

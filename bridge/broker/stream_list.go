@@ -65,6 +65,18 @@ func (b *Broker) ListStreams(ctx context.Context, subjectFilter string) (StreamL
 			delete(infoByName, name) // JetStream may have listed the stream with an empty state.
 		}
 	}
+	// Pages are selected by offset, so a stream can fall between two of them while others are created or deleted.
+	if slices.ContainsFunc(pages, func(page streamListPage) bool { return page.Total != pages[0].Total }) {
+		names := b.JS.StreamNames(ctx, jetstream.WithStreamListSubject(subjectFilter))
+		for name := range names.Name() {
+			if infoByName[name] == nil {
+				isMissing[name] = true
+			}
+		}
+		if err := names.Err(); err != nil {
+			return StreamList{}, fmt.Errorf("listing the names of streams: %w", err)
+		}
+	}
 	// A stream is also missing from the list if it is being deleted or has just elected a leader.
 	recheckCtx, cancelRecheck := context.WithTimeout(ctx, offlineRecheckTimeout)
 	defer cancelRecheck()

@@ -12,6 +12,7 @@ import (
 	"github.com/natstomp/natstomp/cmd/natstomp/internal/command/bench"
 	"github.com/natstomp/natstomp/cmd/natstomp/internal/command/credentials"
 	"github.com/natstomp/natstomp/cmd/natstomp/internal/command/message"
+	"github.com/natstomp/natstomp/cmd/natstomp/internal/command/migrate"
 	"github.com/natstomp/natstomp/cmd/natstomp/internal/command/policy"
 	"github.com/natstomp/natstomp/cmd/natstomp/internal/settings"
 )
@@ -104,6 +105,7 @@ queues, topics, and request and reply messaging over TCP, TLS and WebSocket.`,
 		policy.NewCommand(p),
 		credentials.NewTokenCommand(p),
 	)
+	addGroup(root, "migration", "Migration Commands:", migrate.NewCommand(p))
 	root.AddCommand(newVersionCommand(p))
 	return root
 }

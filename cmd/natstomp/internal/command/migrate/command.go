@@ -1,0 +1,20 @@
+package migrate
+
+import (
+	"github.com/spf13/cobra"
+
+	"github.com/natstomp/natstomp/cmd/natstomp/internal/cli"
+)
+
+// NewCommand returns the migrate command and its subcommands.
+func NewCommand(_ cli.Process) *cobra.Command {
+	c := &cobra.Command{
+		Use:   "migrate",
+		Short: "Move from ActiveMQ or RabbitMQ to natstomp",
+		Long: `Move an installation from ActiveMQ Classic or RabbitMQ to natstomp. The steps
+are in docs/migrate/activemq.md and docs/migrate/rabbitmq.md.`,
+		Args: cli.RequireSubcommand,
+		RunE: func(*cobra.Command, []string) error { return nil },
+	}
+	return c
+}

@@ -40,3 +40,17 @@ func TestCompatibilityWarnings(t *testing.T) {
 		t.Errorf("want one log line and no header value, got:\n%s\n%s", log, list)
 	}
 }
+
+// TestHostWarning checks which host headers cause a warning on a node without virtual hosts.
+func TestHostWarning(t *testing.T) {
+	t.Parallel()
+	for profile, wantCount := range map[string]string{"activemq": "0", "default": "1", "rabbitmq": "6"} {
+		srv := testserver.Start(t, "--profile", profile)
+		for _, host := range []string{"/", "127.0.0.1", "::1", "localhost", "mq.example.com", "production", "staging"} {
+			rig.Connect(t, srv.TCPAddr, "host", host).ExpectIdle()
+		}
+		if got := rig.Metric(t, srv.AdminAddr, `natstomp_compatibility_warnings_total{kind="host"}`); got != wantCount {
+			t.Errorf("profile %s: got %s warnings, want %s", profile, got, wantCount)
+		}
+	}
+}

@@ -25,6 +25,12 @@ const (
 // RefusesUnknownHosts reports whether the broker of d refuses a CONNECT to a virtual host that does not exist.
 func (d Dialect) RefusesUnknownHosts() bool { return d == RabbitMQ }
 
+// IgnoresHost reports whether the value of a host header says nothing about the virtual host that a client expects.
+// ActiveMQ has no virtual hosts. Without a dialect, that is true of "/" and of anything that looks like an address.
+func (d Dialect) IgnoresHost(host string) bool {
+	return d == ActiveMQ || d != RabbitMQ && (host == "/" || host == "localhost" || strings.ContainsAny(host, ".:"))
+}
+
 // checkedPrefixes lists, for each broker, how the names of the headers begin whose invalid values it refuses. It
 // accepts any value in other headers.
 var checkedPrefixes = map[Dialect][]string{

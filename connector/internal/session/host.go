@@ -32,6 +32,9 @@ func (c *Conn) mayExpectOwnHost(name []byte) bool {
 	if c.env.Router.HasHosts() {
 		return c.transport != InProcess && c.identity.host != router.HostNamed(string(name))
 	}
+	if c.env.Dialect.IgnoresHost(string(name)) {
+		return false
+	}
 	return c.env.Logs.Compatibility.IsAnotherHost(name)
 }
 

@@ -63,8 +63,8 @@ func formatStartupBanner(build buildInfo, config settings.LoadedConfig, status c
 	return text.String()
 }
 
-// printWhenReady prints the line "ready" as soon as the server is ready, unless ctx is done first.
-func printWhenReady(ctx context.Context, w io.Writer, s server) {
+// printWhenReady prints line as soon as the server is ready, unless ctx is done first.
+func printWhenReady(ctx context.Context, w io.Writer, s server, line string) {
 	const pollInterval = 100 * time.Millisecond
 	for s.Ready() != nil {
 		select {
@@ -73,7 +73,7 @@ func printWhenReady(ctx context.Context, w io.Writer, s server) {
 			return
 		}
 	}
-	_ = cli.WriteWithTimeout(w, "ready\n") // The log reports readiness too.
+	_ = cli.WriteWithTimeout(w, line) // The log reports readiness too.
 }
 
 // webUIURL returns the URL at which a browser on this machine reaches the web UI. A generated token is in the URL's

@@ -41,6 +41,11 @@ If other machines can reach the admin listener and it has no credentials,
 natstomp generates an admin token and prints a link to the web UI that contains
 the token.
 
+With --temporary, natstomp runs a throwaway broker for tests. It listens on free
+loopback ports, keeps messages in memory, and prints its addresses as one line
+of JSON when it is ready. It ignores the data directory, the cluster and the
+external NATS server of a configuration file.
+
 SIGINT or SIGTERM starts a graceful shutdown, and a second signal stops natstomp
 immediately. SIGHUP reloads the policy, users, keys and certificates, and
 reopens the audit log. natstomp also reloads the policy, users, keys and
@@ -51,30 +56,44 @@ certificates when their files change.`,
   # Start with a configuration file
   natstomp serve --config natstomp.yaml
 
+  # Start a broker for a test
+  natstomp serve --temporary
+
   # Use another STOMP port, and disable the port for NATS clients
   natstomp serve --listeners-tcp-address 127.0.0.1:61700 --nats-embedded-listen off`,
 		Args: cli.MaxArgs(0),
 	}
 	source := settings.AddFlags(c, p)
 	source.ShortenHelp()
-	c.RunE = func(*cobra.Command, []string) error {
-		config, err := source.Load()
-		if err == nil {
-			config.Config.Settings, err = config.Settings()
-		}
-		if err != nil {
+	source.AddTemporaryFlag()
+	c.RunE = func(*cobra.Command, []string) error { return runServe(p, source) }
+	return c
+}
+
+// runServe loads the configuration, installs the signal handlers and calls serve.
+func runServe(p cli.Process, source *settings.Source) (err error) {
+	config, err := source.Load()
+	if err != nil {
+		return err
+	}
+	signals := make(chan os.Signal, 2)
+	signal.Notify(signals, syscall.SIGINT, syscall.SIGTERM)
+	defer signal.Stop(signals)
+	reloadSignals := make(chan os.Signal, 1)
+	signal.Notify(reloadSignals, syscall.SIGHUP)
+	defer signal.Stop(reloadSignals)
+	signal.Ignore(syscall.SIGPIPE) // Keep running if the reader of stdout or stderr exits.
+	if config.IsTemporary {
+		var removeDir func() error
+		if removeDir, err = prepareTemporary(&config.Config); err != nil {
 			return err
 		}
-		signals := make(chan os.Signal, 2)
-		signal.Notify(signals, syscall.SIGINT, syscall.SIGTERM)
-		defer signal.Stop(signals)
-		reloadSignals := make(chan os.Signal, 1)
-		signal.Notify(reloadSignals, syscall.SIGHUP)
-		defer signal.Stop(reloadSignals)
-		signal.Ignore(syscall.SIGPIPE) // Keep running if the reader of stdout or stderr exits.
-		return serve(p, config, signals, reloadSignals)
+		defer func() { err = errors.Join(err, removeDir()) }()
 	}
-	return c
+	if config.Config.Settings, err = config.Settings(); err != nil {
+		return err
+	}
+	return serve(p, config, signals, reloadSignals)
 }
 
 // server is the part of connector.Server that serve uses. Tests replace it with a fake.
@@ -92,7 +111,7 @@ var _ server = (*connector.Server)(nil)
 // serve sets up logging and tracing, creates the server, and runs it until a signal arrives.
 func serve(p cli.Process, config settings.LoadedConfig, signals, reloadSignals <-chan os.Signal) (err error) {
 	build := currentBuildInfo()
-	if c := config.Config; c.AllowInsecure && c.Auth.Mode == "none" {
+	if c := config.Config; c.AllowInsecure && c.Auth.Mode == "none" && !config.IsTemporary {
 		// The write error is ignored, so that the server starts even if this warning cannot be printed.
 		_ = cli.WriteWithTimeout(p.Stdout, "WARNING: natstomp accepts clients without authentication (allow_insecure is true and auth.mode is none)\n")
 	}
@@ -112,8 +131,12 @@ func serve(p cli.Process, config settings.LoadedConfig, signals, reloadSignals <
 	}
 	defer func() { err = errors.Join(err, auditLog.close()) }()
 	config.Config.Logger, config.Config.LogLevel, config.Config.Audit = log, level, auditLog.logger()
-	config.Config.Version, config.Config.AdminTokenDirs = build.version, auth.AdminTokenDirs(p.Getenv)
-	tokenDescription := setGeneratedToken(&config.Config, log)
+	config.Config.Version = build.version
+	var tokenDescription string
+	if !config.IsTemporary {
+		config.Config.AdminTokenDirs = auth.AdminTokenDirs(p.Getenv)
+		tokenDescription = setGeneratedToken(&config.Config, log)
+	}
 	stopTracing, err := startTracing(&config.Config.Tracing, build.version, log)
 	if err != nil {
 		return err
@@ -129,10 +152,12 @@ func serve(p cli.Process, config settings.LoadedConfig, signals, reloadSignals <
 	defer cancel()
 	onReady := func() {
 		status := s.Status()
-		if err := cli.WriteWithTimeout(p.Stdout, formatStartupBanner(build, config, status, tokenDescription)); err != nil {
+		if config.IsTemporary {
+			wg.Go(func() { printWhenReady(ctx, p.Stdout, s, formatAddresses(status, config.Config.AdminToken)) })
+		} else if err := cli.WriteWithTimeout(p.Stdout, formatStartupBanner(build, config, status, tokenDescription)); err != nil {
 			log.Warn("failed to print startup banner", "err", err)
 		} else if status.NotReadyReason != "" {
-			wg.Go(func() { printWhenReady(ctx, p.Stdout, s) })
+			wg.Go(func() { printWhenReady(ctx, p.Stdout, s, "ready\n") })
 		}
 		if err := notifyReady(p); err != nil {
 			log.Error("failed to notify systemd of readiness", "err", err)

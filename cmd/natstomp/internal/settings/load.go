@@ -26,6 +26,8 @@ type LoadedConfig struct {
 	File     string   // the configuration file, or "" if there is none
 	Warnings []string // problems that do not prevent a start
 
+	IsTemporary bool // --temporary was given
+
 	EnvVarNames, FlagNames []string // the sorted names of the variables and flags that are in effect
 
 	profile string            // the value of the setting profile
@@ -77,7 +79,7 @@ func (l *loader) load(explicitFile string) (LoadedConfig, error) {
 	}
 	return LoadedConfig{
 		Config: config.Config, File: file, Warnings: l.warnings, profile: config.Profile, sources: l.sources,
-		EnvVarNames: l.sourceNames(sourceKindEnv), FlagNames: l.sourceNames(sourceKindFlag),
+		EnvVarNames: l.sourceNames(sourceKindEnv), FlagNames: l.sourceNames(sourceKindFlag), IsTemporary: l.isTemporary(),
 	}, nil
 }
 
@@ -106,6 +108,9 @@ func (l *loader) merge(explicitFile string) (commandConfig, string, error) {
 	l.loadNATSEnv()
 	l.loadEnv()
 	l.loadFlags()
+	if l.isTemporary() {
+		l.loadTemporary()
+	}
 	l.dropUnusedCreds()
 	l.loadProfile()
 	for _, k := range l.keys {
@@ -140,7 +145,7 @@ func (l *loader) findFile(explicitFile string) (string, error) {
 	if explicitFile == "" {
 		explicitFile = cli.Process{Environ: l.environ}.Getenv(configFileEnvVar)
 	}
-	if explicitFile != "" {
+	if explicitFile != "" || l.isTemporary() { // A test must not depend on the files that a machine happens to have.
 		return explicitFile, nil
 	}
 	for _, name := range l.searchPaths {

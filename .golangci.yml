@@ -27,6 +27,8 @@ linters:
     - unused
 
   settings:
+    misspell:
+      ignore-rules: [mosquitto]
     errcheck:
       exclude-functions:
         - (net.Conn).Close

@@ -13,5 +13,5 @@
 // events back to the test.
 //
 // TestTutorials runs the commands and programs in the README and in docs/getting-started. Its doc comment describes the
-// conventions that those pages follow.
+// conventions that those pages follow. The examples in the guides also need python3-pytest and mosquitto-clients.
 package interop

@@ -22,10 +22,14 @@ const DialTimeout = 10 * time.Second
 // ErrClosed means that the server closed the connection without sending an ERROR frame.
 var ErrClosed = errors.New("the server closed the connection")
 
-// serverError is an ERROR frame received from the server.
-type serverError struct{ message string }
+// ServerError is an ERROR frame received from the server.
+type ServerError struct {
+	Message   string // the header "message"
+	ReceiptID string // the receipt of the frame that failed, if the server names it
+	Body      string
+}
 
-func (e *serverError) Error() string { return "server error: " + e.message }
+func (e *ServerError) Error() string { return "server error: " + e.Message }
 
 // Conn is a STOMP client connection. Dial starts one goroutine that reads frames and, if negotiated, one that sends
 // heart-beats.
@@ -35,6 +39,7 @@ type Conn struct {
 	Decoder     *frame.Decoder
 	Version     frame.Version
 	ServerName  string // the server's name and version, from the "server" header of CONNECTED
+	VirtualHost string // the virtual host that natstomp has confirmed in CONNECTED, or "" for the default host
 	readResults chan readResult
 	closed      chan struct{}
 	wg          sync.WaitGroup
@@ -96,9 +101,9 @@ func (t *Target) dial(ctx context.Context) (net.Conn, error) {
 	case "tcp":
 		return dialer.DialContext(ctx, "tcp", t.URL.Host)
 	case "tls":
-		return (&tls.Dialer{NetDialer: dialer, Config: t.tlsConfig}).DialContext(ctx, "tcp", t.URL.Host)
+		return (&tls.Dialer{NetDialer: dialer, Config: t.TLSConfig}).DialContext(ctx, "tcp", t.URL.Host)
 	}
-	webSocket, err := stompws.Dial(ctx, t.URL.String(), t.tlsConfig)
+	webSocket, err := stompws.Dial(ctx, t.URL.String(), t.TLSConfig)
 	if err != nil {
 		return nil, err
 	}
@@ -109,13 +114,13 @@ func (t *Target) dial(ctx context.Context) (net.Conn, error) {
 func (c *Conn) handshake(t Target, offeredHeartbeat time.Duration) (time.Duration, error) {
 	ms := offeredHeartbeat.Milliseconds()
 	headers := []frame.Header{
-		Header("accept-version", "1.0,1.1,1.2"), Header("host", cmp.Or(t.virtualHost, "/")), Header("heart-beat", fmt.Sprintf("%d,%d", ms, ms)),
+		Header("accept-version", "1.0,1.1,1.2"), Header("host", cmp.Or(t.VirtualHost, "/")), Header("heart-beat", fmt.Sprintf("%d,%d", ms, ms)),
 	}
-	if t.login != "" {
-		headers = append(headers, Header("login", t.login))
+	if t.Login != "" {
+		headers = append(headers, Header("login", t.Login))
 	}
-	if t.passcode != "" {
-		headers = append(headers, Header("passcode", t.passcode))
+	if t.Passcode != "" {
+		headers = append(headers, Header("passcode", t.Passcode))
 	}
 	for _, h := range headers {
 		if !frame.Representable(frame.V10, h.Name, h.Value) {
@@ -132,7 +137,7 @@ func (c *Conn) handshake(t Target, offeredHeartbeat time.Duration) (time.Duratio
 	if f.Command != frame.Connected {
 		return 0, UnexpectedFrameError(&f)
 	}
-	c.ServerName = f.Get("server")
+	c.ServerName, c.VirtualHost = f.Get("server"), f.Get("x-virtual-host")
 	if version, ok := frame.Negotiate(f.Get("version")); ok {
 		c.Version = version
 	}
@@ -226,6 +231,20 @@ func (c *Conn) Send(f frame.Frame) error {
 	return err
 }
 
+// SendText is like Send, but omits the header content-length, so ActiveMQ treats the body as a text message. The body
+// must not contain a NUL byte.
+func (c *Conn) SendText(f frame.Frame) error {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.buf = fmt.Appendf(c.buf[:0], "%s\n", f.Command)
+	for _, h := range f.Headers {
+		c.buf = frame.AppendHeader(c.buf, c.Version, h.Name, h.Value)
+	}
+	c.buf = fmt.Appendf(c.buf, "\n%s\x00\n", f.Body)
+	_, err := c.Socket.Write(c.buf)
+	return err
+}
+
 // Receive returns the next frame. It returns an error if the next frame is an ERROR, if the connection closes, or if
 // ctx is done.
 func (c *Conn) Receive(ctx context.Context) (*frame.Frame, error) {
@@ -293,7 +312,7 @@ func TranslateReadError(err error) error {
 // server's message.
 func UnexpectedFrameError(f *frame.Frame) error {
 	if f.Command == frame.Error {
-		return &serverError{f.Get("message")}
+		return &ServerError{f.Get("message"), f.Get("receipt-id"), string(f.Body)}
 	}
 	return fmt.Errorf("unexpected %s frame from the server", f.Command)
 }

@@ -20,7 +20,7 @@ var protocolByResponsePrefix = map[string]string{"CONNE": "STOMP", "ERROR": "STO
 // explainDialError checks whether a connection failed because the port speaks a different protocol than the URL says.
 // If so, it returns an error that names the port's protocol. Otherwise it returns err unchanged.
 func (t *Target) explainDialError(ctx context.Context, err error) error {
-	if ctx.Err() != nil || errors.As(err, new(*serverError)) {
+	if ctx.Err() != nil || errors.As(err, new(*ServerError)) {
 		return err
 	}
 	expectedProtocol := map[string]string{"tcp": "STOMP", "tls": "TLS", "ws": "HTTP", "wss": "TLS"}[t.URL.Scheme]

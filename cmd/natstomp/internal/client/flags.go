@@ -1,7 +1,6 @@
 package client
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -23,24 +22,18 @@ type Flags struct {
 	// timeout on a request. The extra time lets the server's timeout error arrive before the client gives up.
 	TimeoutGracePeriod time.Duration
 
-	url, virtualHost, login, passcodeFile, tokenFile string
-	tls                                              cli.TLSFlags
-	skipTLSVerify                                    bool
-	headers                                          []string
+	target  TargetFlags
+	headers []string
 }
 
 // Register adds the flags to c. The default and the help text of --timeout differ between commands.
 func (f *Flags) Register(c *cobra.Command, defaultTimeout time.Duration, timeoutUsage string) {
 	flags := c.Flags()
 	flags.SortFlags = false
-	flags.StringVar(&f.url, "url", "", "`URL` of the server, with the scheme tcp, tls, ws or wss\n"+
+	flags.StringVar(&f.target.URL, "url", "", "`URL` of the server, with the scheme tcp, tls, ws or wss\n"+
 		"[$"+cli.URLEnvVar+", $"+KubeMQURLEnvVar+"] (default "+defaultURL+")")
-	flags.StringVar(&f.virtualHost, "host", "", "virtual host `name` for the CONNECT frame (default: /, the default host)")
-	flags.StringVar(&f.login, "login", "", "user `name` to log in with [$NATSTOMP_LOGIN]")
-	flags.StringVar(&f.passcodeFile, "passcode-file", "", "`file` with the password\n[$NATSTOMP_PASSCODE, $NATSTOMP_PASSCODE_FILE]")
-	flags.StringVar(&f.tokenFile, "token-file", "", "`file` with a JWT to log in with\n[$NATSTOMP_TOKEN, $NATSTOMP_TOKEN_FILE]")
-	f.tls.Register(c)
-	flags.BoolVar(&f.skipTLSVerify, "tls-insecure", false, "do not verify the server's certificate (insecure)")
+	flags.StringVar(&f.target.VirtualHost, "host", "", "virtual host `name` for the CONNECT frame (default: /, the default host)")
+	f.target.Register(c, "")
 	flags.StringArrayVarP(&f.headers, "header", "H", nil, "add a header, as `name:value` (repeatable)")
 	cli.DurationVar(flags, &f.Timeout, "timeout", defaultTimeout, timeoutUsage)
 	cli.DurationVar(flags, &f.HeartbeatInterval, "heartbeat", 10*time.Second, "heart-beat interval; 0 disables heart-beats")
@@ -66,54 +59,7 @@ func (f *Flags) ResolveTarget(p cli.Process, err error) (Target, error) {
 	if err != nil {
 		return Target{}, err
 	}
-	return f.buildTarget(p)
-}
-
-// buildTarget determines the server and the credentials. A login or passcode given by a flag overrides the one in the
-// URL, which in turn overrides the environment variables.
-func (f *Flags) buildTarget(p cli.Process) (Target, error) {
-	t, err := parseTarget(cmp.Or(f.url, p.Getenv(cli.URLEnvVar), p.Getenv(KubeMQURLEnvVar), defaultURL))
-	if err != nil {
-		return t, err
-	}
-	t.virtualHost = f.virtualHost
-	t.login = cmp.Or(f.login, t.login, p.Getenv("NATSTOMP_LOGIN"))
-	if secret, err := f.readPasscode(p, t.passcode == ""); err != nil {
-		return t, err
-	} else if secret != "" {
-		t.passcode = secret
-	}
-	if f.skipTLSVerify {
-		_, _ = fmt.Fprintln(p.Stderr, "natstomp: WARNING: --tls-insecure is set, so the server's certificate is not verified")
-	}
-	if t.tlsConfig, err = f.tls.ClientConfig(t.URL.Hostname()); err != nil {
-		return t, err
-	}
-	t.tlsConfig.InsecureSkipVerify = f.skipTLSVerify
-	return t, nil
-}
-
-// readPasscode reads the passcode or token from the file named by --passcode-file or --token-file. If neither flag is
-// given and useEnv is true, readPasscode uses the environment variables instead.
-func (f *Flags) readPasscode(p cli.Process, useEnv bool) (string, error) {
-	if f.passcodeFile != "" && f.tokenFile != "" {
-		return "", errors.New("--passcode-file and --token-file cannot be used together")
-	}
-	if file := cmp.Or(f.passcodeFile, f.tokenFile); file != "" {
-		return cli.ReadSecret(file)
-	}
-	if !useEnv {
-		return "", nil
-	}
-	for _, name := range []string{"NATSTOMP_PASSCODE", "NATSTOMP_TOKEN"} {
-		if secret := p.Getenv(name); secret != "" {
-			return secret, nil
-		}
-		if file := p.Getenv(name + "_FILE"); file != "" {
-			return cli.ReadSecret(file)
-		}
-	}
-	return "", nil
+	return f.target.Resolve(p)
 }
 
 // reservedHeaders lists the headers that users cannot pass with -H, because the commands set them. Each value is a hint

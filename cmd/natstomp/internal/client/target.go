@@ -18,9 +18,9 @@ const (
 // Target describes the server that a client command connects to, and the credentials to log in with.
 type Target struct {
 	URL             *url.URL // has no user information, always has a port, and has a path for ws and wss
-	virtualHost     string   // the host header of CONNECT; if empty, "/" is sent
-	login, passcode string
-	tlsConfig       *tls.Config
+	VirtualHost     string   // the host header of CONNECT; if empty, "/" is sent
+	Login, Passcode string
+	TLSConfig       *tls.Config
 }
 
 // defaultPorts maps each supported URL scheme to its default port.
@@ -45,8 +45,8 @@ func parseTarget(rawURL string) (Target, error) {
 	case (u.Scheme == "tcp" || u.Scheme == "tls") && strings.Trim(u.Path, "/") != "":
 		return Target{}, fmt.Errorf("invalid URL %s: only ws and wss URLs can have a path", u.Redacted())
 	}
-	t := Target{login: u.User.Username()}
-	t.passcode, _ = u.User.Password()
+	t := Target{Login: u.User.Username()}
+	t.Passcode, _ = u.User.Password()
 	u.User = nil
 	if u.Port() == "" {
 		u.Host = net.JoinHostPort(u.Hostname(), port)

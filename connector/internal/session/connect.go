@@ -15,7 +15,7 @@ import (
 // reservedConnectedHeaders lists the CONNECTED headers that the Login hook cannot set through the user's metadata. The
 // server sets most of them itself. content-length is reserved because a CONNECTED frame has no body.
 var reservedConnectedHeaders = []string{
-	"version", "heart-beat", "session", "server", "durability", "x-max-body", "content-length",
+	"version", "heart-beat", "session", "server", "durability", "x-max-body", "x-virtual-host", "content-length",
 }
 
 // handleConnect handles CONNECT and STOMP. It checks, in this order, the protocol version, the availability of the
@@ -98,6 +98,9 @@ func (c *Conn) startSession(f *frame.Frame, version frame.Version) error {
 	b = append(b, "\nsession:"+c.identity.sessionID+"\nserver:"+c.env.ServerHeader...)
 	b = append(b, "\ndurability:"+c.env.Backend.Durability()...)
 	b = append(b, "\nx-max-body:"+strconv.Itoa(c.maxBodyBytes)+"\n"...)
+	if c.identity.host != "" {
+		b = frame.AppendHeader(b, frame.V10, "x-virtual-host", c.identity.host.Name())
+	}
 	if requestID, ok := f.Lookup("request-id"); ok && frame.Representable(frame.V10, "response-id", string(requestID)) {
 		b = frame.AppendHeader(b, frame.V10, "response-id", string(requestID))
 	}

@@ -1,138 +1,327 @@
 package judges_test
 
 import (
-	"context"
+	"flag"
 	"fmt"
-	"os"
 	"os/exec"
-	"path/filepath"
 	"regexp"
+	"slices"
+	"strconv"
 	"strings"
+	"syscall"
 	"testing"
+	"time"
 
+	"github.com/natstomp/natstomp/test/fixture/faultproxy"
 	"github.com/natstomp/natstomp/test/fixture/poll"
+	"github.com/natstomp/natstomp/test/fixture/rig"
 	"github.com/natstomp/natstomp/test/fixture/stompclient"
 	"github.com/natstomp/natstomp/test/fixture/testserver"
 	"github.com/natstomp/natstomp/test/interop/judges"
 )
 
-// movedMessageCount is the number of messages in the source queue.
-const movedMessageCount = 1000
+// These tests run "natstomp migrate messages". The old broker is a second natstomp, and also ActiveMQ and RabbitMQ if
+// the flag -record names them.
 
-// TestMoveMessages checks that the script and the command in docs/migrate/move-messages.md move a queue's messages to
-// natstomp. It moves messages from a second natstomp server. If the test flag -record is set, it also moves messages
-// from ActiveMQ and RabbitMQ.
-func TestMoveMessages(t *testing.T) {
-	text, err := os.ReadFile("../../../docs/migrate/move-messages.md")
-	if err != nil {
-		t.Fatal(err)
-	}
-	blocks := regexp.MustCompile("(?s)```(?:python move.py|sh)\n(.*?)\n```").FindAllStringSubmatch(string(text), -1)
-	if len(blocks) != 2 {
-		t.Fatalf("the page has %d code blocks, want a script and a command", len(blocks))
-	}
-	sourceBrokers := map[string]bool{judges.Natstomp: true}
-	for name := range strings.SplitSeq(*brokersToRecord, ",") {
-		sourceBrokers[name] = name != ""
-	}
-	targetPool := testserver.NewPool[stoppableServer](t)
-	for name, enabled := range sourceBrokers {
-		if !enabled {
+var measuresMoveRate = flag.Bool("move-rate", false, "run TestMoveRate, which needs an idle machine")
+
+// oldBroker is the source of a move.
+type oldBroker struct {
+	stoppableServer
+	name string
+}
+
+func forEachOldBroker(t *testing.T, test func(t *testing.T, old oldBroker)) {
+	for _, name := range []string{judges.Natstomp, judges.ActiveMQ, judges.RabbitMQ} {
+		if name != judges.Natstomp && !strings.Contains(*brokersToRecord, name) {
 			continue
 		}
 		t.Run(name, func(t *testing.T) {
-			sourcePool := testserver.NewPool[stoppableServer](t)
-			sourceAddr := serverFor(t, sourcePool, name, &judges.ScriptedSession{}).Address()
-			targetAddr := serverFor(t, targetPool, judges.Natstomp, &judges.ScriptedSession{}).Address()
-			queue := "/queue/move-from-" + name
-			fillQueue(t, sourceAddr, queue)
-
-			dir := t.TempDir()
-			if err := os.WriteFile(filepath.Join(dir, "move.py"), []byte(blocks[0][1]), 0o600); err != nil {
+			server, err := testserver.NewPool[stoppableServer](t).Get(name, func(dir string) (stoppableServer, error) {
+				return startServer(name, dir, false, "--profile", "activemq", "--listeners-tcp-address", judges.FreeAddress())
+			})
+			if err != nil {
 				t.Fatal(err)
 			}
-			command := strings.NewReplacer("old.example:61613", sourceAddr, "new.example:61613", targetAddr, "/queue/orders", queue).Replace(blocks[1][1])
-			ctx, cancel := context.WithTimeout(t.Context(), 2*poll.Timeout)
-			defer cancel()
-			cmd := exec.CommandContext(ctx, "sh", "-ec", command)
-			cmd.Dir, cmd.Env = dir, append(os.Environ(), "PATH=/usr/bin:"+os.Getenv("PATH")) // Debian's Python has stomp.py.
-			out, err := cmd.CombinedOutput()
-			if want := fmt.Sprintf("%d messages moved\n", movedMessageCount); err != nil || string(out) != want {
-				t.Fatalf("%v, it printed %q, want %q", err, out, want)
-			}
-			expectMovedMessages(t, targetAddr, queue)
-			expectEmptyQueue(t, sourceAddr, queue)
+			test(t, oldBroker{server, name})
 		})
 	}
 }
 
-func connectAsGuest(t *testing.T, address string) *stompclient.Conn {
-	t.Helper()
-	c, err := stompclient.Dial(address)
+// crashAndRestart kills the broker with SIGKILL and starts it again.
+func (b oldBroker) crashAndRestart(t *testing.T) {
+	var err error
+	switch s := b.stoppableServer.(type) {
+	case natstompServer:
+		s.Kill()
+		err = s.Server.Restart()
+	case *judges.Broker:
+		s.Crash()
+		err = s.Restart()
+	}
 	if err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(func() { _ = c.Close() })
-	if _, err := c.Connect("1.2", "host", "/", "login", "guest", "passcode", "guest"); err != nil {
-		t.Fatal(err)
-	}
-	return c
 }
 
-// messageBody returns the body of the nth message. It contains bytes that are not valid text.
-func messageBody(n int) []byte { return fmt.Appendf(nil, "%d\x00\xff\n", n) }
-
-// noteHeaderValue is a header value that needs escaping.
-const noteHeaderValue = "a:b\\c\nd"
-
-func fillQueue(t *testing.T, address, queue string) {
+func connectAsGuest(t *testing.T, address string) *rig.Client {
 	t.Helper()
-	c := connectAsGuest(t, address)
-	for n := range movedMessageCount {
-		f := stompclient.New("SEND", "destination", queue, "persistent", "true", "correlation-id", fmt.Sprint(n), "note", noteHeaderValue)
-		if n == movedMessageCount-1 {
-			f.Headers = append(f.Headers, stompclient.Header{Name: "receipt", Value: "all"})
-		}
-		if err := c.Send(f.WithBody(messageBody(n))); err != nil {
-			t.Fatal(err)
-		}
-	}
-	if _, err := c.Expect("RECEIPT", poll.Timeout); err != nil {
+	return rig.Connect(t, address, "host", "/", "login", "guest", "passcode", "guest")
+}
+
+// move is a running "natstomp migrate messages".
+type move struct {
+	*exec.Cmd
+	output rig.Log
+}
+
+func startMove(t *testing.T, from, to string, args ...string) *move {
+	t.Helper()
+	binary, err := testserver.Binary()
+	if err != nil {
 		t.Fatal(err)
+	}
+	args = append([]string{"migrate", "messages", "--from", "tcp://guest:guest@" + from, "--to", "tcp://guest:guest@" + to}, args...)
+	m := &move{Cmd: exec.CommandContext(t.Context(), binary, args...)}
+	m.Stdout, m.Stderr = &m.output, &m.output
+	if err := m.Start(); err != nil {
+		t.Fatal(err)
+	}
+	return m
+}
+
+// expectExit waits for the command. It checks the exit code, and that the output matches each pattern.
+func (m *move) expectExit(t *testing.T, code int, patterns ...string) {
+	t.Helper()
+	_ = m.Wait()
+	if m.ProcessState.ExitCode() != code || slices.ContainsFunc(patterns, func(p string) bool { return !m.hasPrinted(p) }) {
+		t.Fatalf("got %v, want code %d and %q in the output:\n%s", m.ProcessState, code, patterns, m.output.String())
 	}
 }
 
-// expectMovedMessages checks that the queue holds the messages from fillQueue, in order.
-func expectMovedMessages(t *testing.T, address, queue string) {
+func (m *move) hasPrinted(pattern string) bool {
+	return regexp.MustCompile("(?m)" + pattern).MatchString(m.output.String())
+}
+
+// idleTimeout returns the flag that ends a move soon. On natstomp, the command counts what is left and continues, so a
+// short time cannot end the move early.
+func (b oldBroker) idleTimeout() string {
+	if b.name == judges.Natstomp {
+		return "--idle-timeout=300ms"
+	}
+	return "--idle-timeout=5s"
+}
+
+// sendAll sends the frames, at most 200 at a time, and waits for their receipts.
+func sendAll(t *testing.T, address string, frames []stompclient.Frame) {
 	t.Helper()
 	c := connectAsGuest(t, address)
-	if err := c.Send(stompclient.New("SUBSCRIBE", "id", "1", "destination", queue)); err != nil {
-		t.Fatal(err)
+	for chunk := range slices.Chunk(frames, 200) {
+		for _, f := range chunk {
+			f.Headers = append(f.Headers, stompclient.Header{Name: "receipt", Value: "r"}, stompclient.Header{Name: "persistent", Value: "true"})
+			c.SendFrame(f)
+		}
+		for range chunk {
+			c.ExpectReceipt("r")
+		}
 	}
-	for n := range movedMessageCount {
-		m, err := c.Expect("MESSAGE", poll.Timeout)
+	_ = c.Close()
+}
+
+// numbered returns SEND frames whose bodies are the numbers from first to last.
+func numbered(queue string, first, last int) (frames []stompclient.Frame) {
+	for n := first; n <= last; n++ {
+		frames = append(frames, rig.Send(queue, strconv.Itoa(n)))
+	}
+	return frames
+}
+
+// drain consumes all messages of a queue.
+func drain(t *testing.T, address, queue string) (messages []stompclient.Frame) {
+	t.Helper()
+	sendAll(t, address, []stompclient.Frame{rig.Send(queue, "end of queue", "priority", "0")})
+	c := connectAsGuest(t, address)
+	defer c.Close()
+	c.SendFrame(rig.Subscribe("1", queue))
+	for m := c.ExpectFrame("MESSAGE"); string(m.Body) != "end of queue"; m = c.ExpectFrame("MESSAGE") {
+		messages = append(messages, m)
+	}
+	return messages
+}
+
+func expectBodies(t *testing.T, got, want []stompclient.Frame) {
+	t.Helper()
+	if len(got) != len(want) {
+		t.Fatalf("got %d messages, want %d", len(got), len(want))
+	}
+	for i := range want {
+		if string(got[i].Body) != string(want[i].Body) {
+			t.Fatalf("message %d is %s, want the body %q", i, got[i], want[i].Body)
+		}
+	}
+}
+
+// TestMoveMessages moves two queues. One has more rejected messages than the command's first prefetch.
+func TestMoveMessages(t *testing.T) {
+	forEachOldBroker(t, func(t *testing.T, old oldBroker) {
+		target := testserver.Start(t, "--profile", "activemq", "--limits-body", "1KiB").TCPAddr
+		const note = "a:b\\c\nd"
+		var orders, mixed, accepted, rejected []stompclient.Frame
+		for n := range 1000 {
+			orders = append(orders, rig.Send("/queue/orders", fmt.Sprintf("%d\x00\xff\n", n), "correlation-id", strconv.Itoa(n), "note", note))
+		}
+		for n := range 600 {
+			f := rig.Send("/queue/mixed", fmt.Sprint(n, strings.Repeat("x", n%2*2000)))
+			if mixed = append(mixed, f); n%2 == 0 {
+				accepted = append(accepted, f)
+			} else {
+				rejected = append(rejected, f)
+			}
+		}
+		sendAll(t, old.Address(), slices.Concat(orders, mixed))
+		c := connectAsGuest(t, old.Address())
+		for _, body := range []string{"text", ""} {
+			c.SendRaw("SEND\ndestination:/queue/text\nreceipt:r\n\n" + body + "\x00")
+			c.ExpectReceipt("r")
+		}
+
+		startMove(t, old.Address(), target, "orders", "--dry-run").expectExit(t, 0, `^orders +(1000|\?) +ok`)
+		startMove(t, old.Address(), target, "odrers", old.idleTimeout()).expectExit(t, 1, `^odrers .*(check the name|NOT_FOUND)`)
+		startMove(t, old.Address(), target, "orders", "mixed", "text=renamed", old.idleTimeout()).expectExit(t, 1,
+			`^orders +1000 +0 +ok`, `^mixed +300 +300 +the rejected`, `mixed: rejected message 2 .*limits.body`, `^Moved 1302 messages`)
+
+		moved := drain(t, target, "/queue/orders")
+		expectBodies(t, moved, orders)
+		for n, m := range moved {
+			if m.Get("correlation-id") != strconv.Itoa(n) || m.Get("note") != note || m.Get("persistent") != "true" {
+				t.Fatalf("message %d arrived as %s", n, m)
+			}
+		}
+		expectBodies(t, drain(t, target, "/queue/mixed"), accepted)
+		expectBodies(t, drain(t, old.Address(), "/queue/mixed"), rejected)
+		expectBodies(t, drain(t, old.Address(), "/queue/orders"), nil)
+		// RabbitMQ has no text messages.
+		if text := drain(t, target, "/queue/renamed"); len(text) != 2 || old.name != judges.RabbitMQ && text[0].Get("content-length") != "" {
+			t.Errorf("the text messages arrived as %s", text)
+		}
+	})
+}
+
+// TestMoveBack moves messages from natstomp to a queue that exists with arguments, and to one that does not exist.
+func TestMoveBack(t *testing.T) {
+	forEachOldBroker(t, func(t *testing.T, old oldBroker) {
+		source := testserver.Start(t).TCPAddr
+		sendAll(t, old.Address(), []stompclient.Frame{rig.Send("/queue/limited", "0", "x-max-length", "1000")})
+		sendAll(t, source, slices.Concat(numbered("/queue/limited", 1, 300), numbered("/queue/new", 1, 300)))
+		startMove(t, source, old.Address(), "limited", "new", "--idle-timeout=300ms").expectExit(t, 0, "^Moved 600 messages")
+		limited := "/queue/limited"
+		if old.name == judges.RabbitMQ {
+			limited = "/amq" + limited
+		}
+		expectBodies(t, drain(t, old.Address(), limited), numbered("", 0, 300))
+		expectBodies(t, drain(t, old.Address(), "/queue/new"), numbered("", 1, 300))
+	})
+}
+
+// TestMoveSurvivesKills kills the command, the new broker and the old broker, each while a backlog is moving.
+func TestMoveSurvivesKills(t *testing.T) {
+	forEachOldBroker(t, func(t *testing.T, old oldBroker) {
+		const queue, perKill = "/queue/orders", 3000
+		target := testserver.Start(t, "--listeners-tcp-address", judges.FreeAddress())
+		proxy := faultproxy.Start(t, target.TCPAddr)
+		follow := func() *move {
+			return startMove(t, old.Address(), proxy.Addr(), "--follow", "orders", "/topic/prices.>")
+		}
+		// waitFor reads the new queue with a browser until it has seen count different messages.
+		seen, lastSeq := map[string]bool{}, 0
+		waitFor := func(count int) {
+			poll.Until(t, func() error {
+				c := connectAsGuest(t, target.TCPAddr)
+				defer c.Close()
+				c.SendFrame(rig.Subscribe("1", queue, "browser", "true", "x-start", fmt.Sprint("seq:", lastSeq+1)))
+				for len(seen) < count {
+					message := c.ExpectFrame("MESSAGE")
+					if message.Get("browser") == "end" {
+						return fmt.Errorf("got %d different messages, want %d", len(seen), count)
+					}
+					seen[string(message.Body)] = true
+					lastSeq, _ = strconv.Atoi(message.Get("x-seq"))
+				}
+				return nil
+			})
+		}
+		sendAll(t, old.Address(), numbered(queue, 0, 0))
+		m := follow()
+		for round, kill := range []func(){
+			func() { _, _ = m.Process.Kill(), m.Wait() },
+			func() { oldBroker{natstompServer{target}, ""}.crashAndRestart(t) },
+			func() { old.crashAndRestart(t) },
+		} {
+			waitFor(round*perKill + 1)
+			proxy.Pause()
+			sendAll(t, old.Address(), numbered(queue, round*perKill+1, (round+1)*perKill))
+			proxy.Restore()
+			waitFor(round*perKill + 2)
+			// The proxy holds back the messages in flight, and then discards them.
+			proxy.Pause()
+			kill()
+			proxy.Disconnect()
+			proxy.Restore()
+			if round == 0 {
+				m = follow()
+			}
+		}
+		waitFor(3*perKill + 1)
+		t.Logf("%d duplicates", lastSeq-len(seen))
+
+		subscriber, publisher := connectAsGuest(t, target.TCPAddr), connectAsGuest(t, old.Address())
+		subscriber.Subscribe("1", "/topic/prices.é")
+		poll.Until(t, func() error { // The topic's connection may still be waiting to reconnect.
+			publisher.PublishWithReceipt("/topic/prices.é", "42")
+			_, err := subscriber.Expect("MESSAGE", 100*time.Millisecond)
+			return err
+		})
+		_ = m.Process.Signal(syscall.SIGTERM)
+		m.expectExit(t, 0, `^orders +\d+ +0 +ok`, `^/topic/prices.> +\d+ +0 +ok`)
+	})
+}
+
+// TestMoveRate logs how fast 100,000 messages of 1 KiB move, and how fast a plain consumer receives them.
+func TestMoveRate(t *testing.T) {
+	if !*measuresMoveRate {
+		t.Skip("needs the flag -move-rate")
+	}
+	forEachOldBroker(t, func(t *testing.T, old oldBroker) {
+		const count, perTransaction = 100_000, 500
+		fill := func(queue string) {
+			c := connectAsGuest(t, old.Address())
+			for range count / perTransaction {
+				c.SendCommand("BEGIN", "transaction", "t")
+				for range perTransaction {
+					c.Publish(queue, strings.Repeat("x", 1024), "persistent", "true", "transaction", "t")
+				}
+				c.SendWithReceipt("COMMIT", "transaction", "t")
+			}
+		}
+		fill("/queue/consumed")
+		c, start := connectAsGuest(t, old.Address()), time.Now()
+		c.SendFrame(rig.Subscribe("1", "/queue/consumed", "ack", "client-individual", "prefetch-count", "1000"))
+		for range count {
+			c.SendCommand("ACK", "id", c.ExpectFrame("MESSAGE").Get("ack"))
+		}
+		c.SendWithReceipt("DISCONNECT")
+		consumed := time.Since(start)
+
+		fill("/queue/moved")
+		binary, err := testserver.Binary()
 		if err != nil {
 			t.Fatal(err)
 		}
-		if string(m.Body) != string(messageBody(n)) || m.Get("correlation-id") != fmt.Sprint(n) || m.Get("note") != noteHeaderValue {
-			t.Fatalf("message %d arrived as %s", n, m)
-		}
-	}
-}
-
-// expectEmptyQueue checks that the queue is empty, by sending a message and expecting it as the first delivery.
-func expectEmptyQueue(t *testing.T, address, queue string) {
-	t.Helper()
-	c := connectAsGuest(t, address)
-	for _, f := range []stompclient.Frame{
-		stompclient.New("SEND", "destination", queue).WithBody([]byte("last")),
-		stompclient.New("SUBSCRIBE", "id", "1", "destination", queue),
-	} {
-		if err := c.Send(f); err != nil {
-			t.Fatal(err)
-		}
-	}
-	if m, err := c.Expect("MESSAGE", poll.Timeout); err != nil || string(m.Body) != "last" {
-		t.Errorf("the old queue has %s, %v", m, err)
-	}
+		target := testserver.StartBinary(t, binary, t.TempDir(), "--nats-embedded-durability", "fsync").TCPAddr
+		start = time.Now()
+		startMove(t, old.Address(), target, "moved").expectExit(t, 0, "^Moved 100000 messages")
+		moved := time.Since(start)
+		t.Logf("a consumer: %.1f s, %.0f/s; the whole command, with counting and 5 s of idle time: %.1f s, %.0f/s",
+			consumed.Seconds(), count/consumed.Seconds(), moved.Seconds(), count/moved.Seconds())
+	})
 }

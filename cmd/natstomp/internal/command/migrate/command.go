@@ -7,7 +7,7 @@ import (
 )
 
 // NewCommand returns the migrate command and its subcommands.
-func NewCommand(_ cli.Process) *cobra.Command {
+func NewCommand(p cli.Process) *cobra.Command {
 	c := &cobra.Command{
 		Use:   "migrate",
 		Short: "Move from ActiveMQ or RabbitMQ to natstomp",
@@ -16,5 +16,6 @@ are in docs/migrate/activemq.md and docs/migrate/rabbitmq.md.`,
 		Args: cli.RequireSubcommand,
 		RunE: func(*cobra.Command, []string) error { return nil },
 	}
+	c.AddCommand(newMessagesCommand(p))
 	return c
 }

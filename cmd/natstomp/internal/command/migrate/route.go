@@ -1,0 +1,110 @@
+package migrate
+
+import (
+	"cmp"
+	"fmt"
+	"net/url"
+	"strings"
+	"sync/atomic"
+)
+
+const (
+	defaultHost = "/"
+	queuePrefix = "/queue/"
+	// existingQueuePrefix makes RabbitMQ use a queue whatever its arguments are, and never create it.
+	existingQueuePrefix = "/amq/queue/"
+	unknownCount        = -1
+)
+
+// routeKey identifies a queue or topic of the old broker.
+type routeKey struct{ host, source string }
+
+// route is a queue or topic of the old broker, with the destination of its messages and the progress so far.
+type route struct {
+	routeKey
+	target     string // An empty target stands for the destination of each message.
+	isNamed    bool   // The route is an argument of the command.
+	skipReason string // why --all does not move the queue, or ""
+
+	waiting  int          // the number of messages at the latest survey, or unknownCount
+	total    atomic.Int64 // moved plus waiting at that time, for the progress bar
+	moved    atomic.Int64
+	rejected int
+	listed   int // the number of rejected messages that have been reported one by one
+	err      error
+}
+
+// parseRoute parses an argument of the form SOURCE or SOURCE=TARGET.
+func parseRoute(host, arg string) (*route, error) {
+	source, target, hasTarget := strings.Cut(arg, "=")
+	if source == "" || hasTarget && target == "" {
+		return nil, fmt.Errorf("invalid argument %q: must be a queue, a topic or SOURCE=TARGET", arg)
+	}
+	r := newRoute(host, source, unknownCount)
+	r.isNamed = true
+	if hasTarget {
+		r.target = withPrefix(target)
+	}
+	return r, nil
+}
+
+func newRoute(host, name string, waiting int) *route {
+	r := &route{routeKey: routeKey{host, withPrefix(name)}, waiting: waiting}
+	if r.isQueue() {
+		r.target = r.source
+	}
+	return r
+}
+
+// withPrefix turns the name of a queue into a destination. A name that starts with a slash already is one.
+func withPrefix(name string) string {
+	if queue, ok := strings.CutPrefix(name, existingQueuePrefix); ok || !strings.HasPrefix(name, "/") {
+		return queuePrefix + queue
+	}
+	return name
+}
+
+func (r *route) isQueue() bool { return strings.HasPrefix(r.source, queuePrefix) }
+
+// String returns the name under which the route appears in the output.
+func (r *route) String() string {
+	name := strings.TrimPrefix(r.source, queuePrefix)
+	if r.host != defaultHost {
+		name = "@" + r.host + "." + name
+	}
+	return printable(name)
+}
+
+// subscription returns the destination to subscribe to on the given broker.
+func (r *route) subscription(product string) string {
+	if product == rabbitMQ && r.isQueue() {
+		return existingQueuePrefix + strings.TrimPrefix(r.source, queuePrefix)
+	}
+	// Each broker would take the other's wildcard for an ordinary name, and deliver nothing.
+	other, own := "#", ">"
+	if product == rabbitMQ {
+		other, own = own, other
+	}
+	if rest, ok := strings.CutSuffix(r.source, other); ok && !r.isQueue() {
+		return rest + own
+	}
+	return r.source
+}
+
+// destination returns where a message goes that the given broker has delivered from the destination origin.
+func (r *route) destination(product, origin string) string {
+	if r.target == "" && product == rabbitMQ {
+		// RabbitMQ percent-encodes the destination of a MESSAGE, but its clients only encode slashes.
+		parts := strings.Split(origin, "/")
+		for i, part := range parts {
+			if decoded, err := url.PathUnescape(part); err == nil {
+				parts[i] = escapeSlashes(decoded)
+			}
+		}
+		return strings.Join(parts, "/")
+	}
+	return cmp.Or(r.target, origin)
+}
+
+// escapeSlashes returns the name of a queue as RabbitMQ's STOMP clients write it.
+func escapeSlashes(name string) string { return strings.ReplaceAll(name, "/", "%2F") }

@@ -1,0 +1,183 @@
+package migrate
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"maps"
+	"net/http"
+	"regexp"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/natstomp/natstomp/cmd/natstomp/internal/command/migrate/importer"
+	"github.com/natstomp/natstomp/connector/frame"
+)
+
+const (
+	// surveyTimeout limits the time for counting messages before they are moved. ActiveMQ has to send every message.
+	surveyTimeout = 10 * time.Second
+	// maxQueueListBytes limits the response of RabbitMQ's management API.
+	maxQueueListBytes = 64 << 20
+)
+
+// subscriptionQueues matches the queues that hold the messages of a virtual topic's consumer, of a subscription to a
+// topic, or of a temporary destination.
+var subscriptionQueues = regexp.MustCompile(`^/queue/(Consumer\.[^.]+\.VirtualTopic\.|stomp-subscription-|mqtt-subscription-|amq\.gen-)`)
+
+// survey adds the source's queues to m.routes if --all is set. It also counts the waiting messages where it can.
+func (m *migration) survey(ctx context.Context) error {
+	if !m.dryRun {
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeout(ctx, surveyTimeout)
+		defer cancel()
+	}
+	needsList := m.listsQueues()
+	var found []*route
+	var err error
+	switch {
+	case m.sourceProduct == rabbitMQ:
+		found, err = m.listRabbitMQ(ctx)
+	case needsList:
+		found, err = m.browse(ctx, []string{queuePrefix + ">"})
+	default:
+		var queues []string
+		for _, r := range m.routes {
+			if r.isQueue() {
+				queues = append(queues, r.source)
+			}
+		}
+		found, err = m.browse(ctx, queues)
+	}
+	if err != nil && needsList {
+		return fmt.Errorf("listing the queues: %w; name them, or use --definitions", err)
+	}
+	for _, r := range m.routes {
+		if r.waiting = unknownCount; err == nil && r.isQueue() {
+			r.waiting = 0
+		}
+	}
+	for _, q := range found {
+		if needsList {
+			m.addListed(q)
+		}
+		if r := m.routesByKey[q.routeKey]; r != nil {
+			r.waiting = q.waiting
+			r.total.Store(r.moved.Load() + int64(max(q.waiting, 0)))
+		}
+	}
+	return nil
+}
+
+// addListed adds a queue that --all has found, unless it is known or belongs to a host that is not selected.
+func (m *migration) addListed(r *route) {
+	if subscriptionQueues.MatchString(r.source) {
+		r.skipReason = "it belongs to a subscription"
+	} else if strings.Contains(r.source, ",") {
+		r.skipReason = "the comma would separate two destinations; use SOURCE=TARGET"
+	}
+	if m.from.VirtualHost == "" || m.from.VirtualHost == r.host {
+		m.add(r)
+	}
+}
+
+// addDefinedQueues adds the queues of the file in --definitions.
+func (m *migration) addDefinedQueues() error {
+	queues, err := importer.Queues(m.definitions)
+	for _, q := range queues {
+		m.addListed(m.listedRoute(q))
+	}
+	return err
+}
+
+func (m *migration) listedRoute(q importer.Queue) *route {
+	if m.sourceProduct == rabbitMQ {
+		q.Name = escapeSlashes(q.Name)
+	}
+	r := newRoute(q.Host, queuePrefix+q.Name, unknownCount)
+	if q.Type == "stream" || q.Type == "exclusive" {
+		r.skipReason = "its type is " + q.Type
+	}
+	return r
+}
+
+// browse counts the messages of the queues with a queue browser. If ctx expires, it returns the counts so far.
+func (m *migration) browse(ctx context.Context, destinations []string) ([]*route, error) {
+	host := m.defaultSourceHost()
+	c, err := dial(ctx, m.sourceOf(host), 0)
+	if err != nil {
+		return nil, err
+	}
+	defer c.close()
+	if c.product != activeMQ && c.product != natstomp || c.Version == frame.V10 {
+		return nil, errors.New("the broker has no queue browser") // It would consume the messages.
+	}
+	counts := map[string]int{}
+	for _, destination := range destinations {
+		c.send(frame.Subscribe, "id", destination, "destination", destination, "browser", "true")
+		err := c.receiveUntil(ctx, func(f *frame.Frame) bool {
+			isEnd := f.Get("browser") == "end"
+			if !isEnd && f.Get("subscription") == destination {
+				counts[f.Get("destination")]++
+			}
+			return isEnd
+		})
+		if ctx.Err() != nil {
+			break
+		} else if err != nil {
+			return nil, err
+		}
+		c.send(frame.Unsubscribe, "id", destination)
+	}
+	var found []*route
+	for _, queue := range slices.Sorted(maps.Keys(counts)) {
+		found = append(found, newRoute(host, queue, counts[queue]))
+	}
+	return found, nil
+}
+
+// listRabbitMQ returns the queues that RabbitMQ's management API shows to the source's user.
+func (m *migration) listRabbitMQ(ctx context.Context) ([]*route, error) {
+	if m.managementURL == "" {
+		return nil, errors.New("--management-url is not set")
+	}
+	address := strings.TrimSuffix(m.managementURL, "/") + "/api/queues?columns=vhost,name,type,exclusive,messages"
+	request, err := http.NewRequestWithContext(ctx, http.MethodGet, address, nil)
+	if err != nil {
+		return nil, err
+	}
+	request.SetBasicAuth(m.source.Login, m.source.Passcode)
+	tlsConfig := m.source.TLSConfig.Clone()
+	tlsConfig.ServerName = ""
+	response, err := (&http.Client{Transport: &http.Transport{TLSClientConfig: tlsConfig, DisableKeepAlives: true}}).Do(request)
+	if err != nil {
+		return nil, err
+	}
+	defer func() { _ = response.Body.Close() }()
+	if response.StatusCode != http.StatusOK {
+		return nil, fmt.Errorf("%s responded with %s", request.URL.Host, response.Status)
+	}
+	var queues []struct {
+		Vhost, Name, Type string
+		Exclusive         bool
+		Messages          *int // absent for a few seconds after the queue was created
+	}
+	if err := json.NewDecoder(io.LimitReader(response.Body, maxQueueListBytes)).Decode(&queues); err != nil {
+		return nil, fmt.Errorf("reading the response of %s: %w", request.URL.Host, err)
+	}
+	var found []*route
+	for _, q := range queues {
+		if q.Exclusive {
+			q.Type = "exclusive"
+		}
+		r := m.listedRoute(importer.Queue{Host: q.Vhost, Name: q.Name, Type: q.Type})
+		if q.Messages != nil {
+			r.waiting = *q.Messages
+		}
+		found = append(found, r)
+	}
+	return found, nil
+}

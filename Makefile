@@ -5,6 +5,7 @@
 #                     bounds on elapsed time. Run it on an idle machine before a release, and after a change to
 #                     delivery or storage.
 # make interop        real client libraries and programs against a real server (.ci/run lists the Debian packages)
+# make helm-test      lints the Helm chart, and runs its pods as plain processes (needs helm and promtool)
 # make upgrade-check  the tests that must pass before nats-server is upgraded (needs the same as powercut)
 # make powercut       simulates CUTS power cuts under load on XFS, and two thirds as many on ext4. It then runs the
 #                     fault test with power cuts and full disks (needs Linux, root, e2fsprogs and xfsprogs)
@@ -17,7 +18,7 @@
 # make bench-peers    compares natstomp with RabbitMQ and ActiveMQ, and updates docs/benchmarks.md and the README (needs
 #                     ActiveMQ, RabbitMQ 4.2 and an idle machine; see that page); PART=single or PART=cluster runs one part,
 #                     and BASELINE=path also measures another natstomp executable
-# make dist           builds the release archives and Debian packages in dist/ (see deploy/release/build.sh)
+# make dist           builds the release archives, Debian packages and Helm chart in dist/ (see deploy/release/build.sh)
 # make fmt            formats the code
 #
 # TESTFLAGS is passed to go test, for example: make test TESTFLAGS='-v -run Requeue'
@@ -60,7 +61,7 @@ LOAD       := ./test/cluster ./test/external ./test/soak
 benchmark_packages = $$($(GO) list $(PKG) | grep -Ev '/test/interop(/|$$)')
 
 .PHONY: all lint fmt prebuilt-linters binary race-binary race-packages test test-full test-long interop upgrade-check \
-	judges powercut fuzz bench bench-smoke bench-peers dist screenshots
+	helm-test judges powercut fuzz bench bench-smoke bench-peers dist screenshots
 
 all: lint test
 
@@ -102,6 +103,9 @@ test-long: binary
 # Some of these tests bound elapsed time, so the packages run one at a time.
 interop: binary
 	TEST_BINARY='$(BINARY)' $(GO) test -count=1 -vet=off -p 1 -parallel 4 -timeout 15m $(TESTFLAGS) ./test/interop/...
+
+helm-test: binary
+	TEST_BINARY='$(BINARY)' $(GOTEST) -timeout 5m -run '^TestHelm' ./test/deploy -helm helm
 
 upgrade-check: binary
 	TEST_BINARY='$(BINARY)' TEST_LONG=1 $(GOTEST) -p 1 -timeout 60m ./bridge/... ./test/messaging $(LOAD)

@@ -1,4 +1,5 @@
-# Publishes a GitHub release for a tag such as v0.1.0. CONTRIBUTING.md describes the release steps.
+# Publishes a GitHub release, the container image and the Helm chart for a tag such as v0.1.0. CONTRIBUTING.md describes
+# the release steps.
 name: Release
 
 on:
@@ -22,6 +23,9 @@ jobs:
     timeout-minutes: 40
     permissions:
       contents: write
+      packages: write
+    env:
+      REGISTRY: ${{ vars.REGISTRY }}
     steps:
       - uses: actions/checkout@v5
         with:
@@ -40,6 +44,15 @@ jobs:
             exit 1
           fi
 
+      - name: Name the image
+        run: echo "IMAGE=${REGISTRY:?the repository variable is not set}/${GITHUB_REPOSITORY,,}" >>"$GITHUB_ENV"
+
+      - name: Test the Helm chart
+        run: |
+          sudo apt-get update
+          sudo apt-get install -y --no-install-recommends prometheus
+          make helm-test
+
       - run: make dist VERSION="$GITHUB_REF_NAME"
 
       - name: Install the Debian package and send a message through the service
@@ -48,6 +61,18 @@ jobs:
           natstomp health
           natstomp pub /queue/orders 'one coffee'
           test "$(natstomp sub /queue/orders --count 1)" = 'one coffee'
+
+      - name: Publish the image and the Helm chart
+        env:
+          TOKEN: ${{ github.token }}
+        run: |
+          version=${GITHUB_REF_NAME#v}
+          docker build --build-arg VERSION="$version" --tag "$IMAGE:$version" .
+          docker run --rm "$IMAGE:$version" version
+          docker login "$REGISTRY" --username "$GITHUB_ACTOR" --password-stdin <<<"$TOKEN"
+          helm registry login "$REGISTRY" --username "$GITHUB_ACTOR" --password-stdin <<<"$TOKEN"
+          docker push "$IMAGE:$version"
+          helm push "dist/natstomp-$version.tgz" "oci://${IMAGE%/*}/charts"
 
       - name: Publish the release
         env:

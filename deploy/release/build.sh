@@ -1,10 +1,11 @@
 #!/usr/bin/env bash
-# Builds the release archives, the Debian packages and their checksums. "make dist" runs this script. It needs Go, GNU
-# tar, zip and sha256sum.
+# Builds the release archives, the Debian packages, the Helm chart and their checksums. "make dist" runs this script. It
+# needs Go, GNU tar, zip and sha256sum. Without helm, it leaves out the chart.
 #
 #   VERSION     The version to build, such as 0.1.0. The default is the tag of the current commit. An untagged commit
 #               gets the newest version in CHANGELOG.md with the suffix -dev.
 #   PLATFORMS   The GOOS/GOARCH pairs to build, separated by spaces. The default is all supported platforms.
+#   IMAGE       The repository of the container image, which becomes the chart's default. The default is natstomp.
 #   DIST        The output directory. The default is dist. Files from an earlier build are removed.
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/../.."
@@ -24,7 +25,7 @@ fi
 
 mkdir -p "${DIST:-dist}"
 dist=$(realpath "${DIST:-dist}")
-rm -f "$dist"/natstomp_*.{tar.gz,zip,deb} "$dist"/checksums.txt
+rm -f "$dist"/natstomp_*.{tar.gz,zip,deb} "$dist"/natstomp-*.tgz "$dist"/checksums.txt
 work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT
 
@@ -81,5 +82,13 @@ for platform in $platforms; do
 	fi
 done
 
+if command -v helm >/dev/null; then
+	cp -rL deploy/helm/natstomp "$work/chart"
+	sed -i "s|^  repository: natstomp$|  repository: ${IMAGE:-natstomp}|" "$work/chart/values.yaml"
+	helm package "$work/chart" --version "$version" --app-version "$version" --destination "$dist"
+else
+	echo "helm is not installed, so the Helm chart is left out" >&2
+fi
+
 cd "$dist"
-sha256sum natstomp_* | tee checksums.txt
+sha256sum natstomp[_-]* | tee checksums.txt

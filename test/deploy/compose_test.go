@@ -61,7 +61,8 @@ func loadCompose(t *testing.T, file string) composeFile {
 var variablePattern = regexp.MustCompile(`\$\{\w+:-([^}]*)\}`)
 
 // containers returns the services, sorted by name. Variables have their default values.
-func (f composeFile) containers() []*container {
+func (f composeFile) containers(t *testing.T) []*container {
+	t.Helper()
 	var containers []*container
 	for _, name := range slices.Sorted(maps.Keys(f.Services)) {
 		s := f.Services[name]
@@ -76,7 +77,7 @@ func (f composeFile) containers() []*container {
 		for _, v := range s.Volumes {
 			fields := strings.Split(v, ":")
 			if strings.HasPrefix(v, "./") {
-				c.files[fields[1]] = path.Join(f.dir, fields[0])
+				c.files[fields[1]] = readFile(t, path.Join(f.dir, fields[0]))
 			} else {
 				c.volumes = append(c.volumes, fields[1])
 			}
@@ -94,7 +95,7 @@ var portMappingPattern = regexp.MustCompile(`^127\.0\.0\.1:([0-9]+):([0-9]+)$`)
 func startCompose(t *testing.T, file string) (n *network, published map[string]string) {
 	t.Helper()
 	f := loadCompose(t, file)
-	n, published = startNetwork(t, f.containers()), map[string]string{}
+	n, published = startNetwork(t, f.containers(t)), map[string]string{}
 	for name, s := range f.Services {
 		for _, p := range s.Ports {
 			if m := portMappingPattern.FindStringSubmatch(p); m != nil {
@@ -119,7 +120,7 @@ func TestComposeCluster(t *testing.T) {
 		if !slices.Contains(node.volumes, dockerfileArguments(t, "WORKDIR")[0]) {
 			t.Errorf("%s has no volume for its messages", node.name())
 		}
-		waitUntilOK(t, n.address(node, "8161"), "/readyz")
+		waitUntilOK(t, "http://"+n.address(node, "8161")+"/readyz")
 	}
 	e := endpoints{stomp: []string{published["61613"]}, webSocket: []string{published["15674"]}}
 	for _, node := range nodes {
@@ -130,13 +131,13 @@ func TestComposeCluster(t *testing.T) {
 	}
 	// The first node serves the web UI until it stops.
 	checkSurvivesStop(t, e, nodes[0])
-	waitUntilOK(t, published["8161"], "/")
+	waitUntilOK(t, "http://"+published["8161"]+"/")
 	if !tier.IsLong() {
 		return
 	}
 	restart := func(node *container) {
 		n.start(node)
-		waitUntilOK(t, n.address(node, "8161"), "/readyz")
+		waitUntilOK(t, "http://"+n.address(node, "8161")+"/readyz")
 	}
 	restart(nodes[0])
 	for _, node := range nodes[1:] {
@@ -152,8 +153,8 @@ func TestComposeCluster(t *testing.T) {
 func TestComposeExternalNATS(t *testing.T) {
 	tier.Long(t)
 	n, published := startCompose(t, externalCompose)
-	waitUntilOK(t, published["8161"], "/readyz?store")
-	waitUntilOK(t, published["8162"], "/readyz?store")
+	waitUntilOK(t, "http://"+published["8161"]+"/readyz?store")
+	waitUntilOK(t, "http://"+published["8162"]+"/readyz?store")
 	e := endpoints{
 		stomp:     []string{published["61613"], published["62613"]},
 		webSocket: []string{published["15674"], published["16674"]},

@@ -24,7 +24,7 @@ type container struct {
 	image     string   // The name of the image, without a tag.
 	args      []string // The arguments for the image's entry point. If nil, the image's default arguments apply.
 	env       map[string]string
-	files     map[string]string // The mounted files of the repository, by their path in the container.
+	files     map[string]string // The contents of the mounted files, by their path in the container.
 	volumes   []string          // The paths in the container at which volumes are mounted.
 
 	root   string // The directory that stands in for the container's file system.
@@ -156,11 +156,11 @@ func (n *network) start(c *container) {
 			t.Fatal(err)
 		}
 	}
-	for path, source := range c.files {
+	for path, text := range c.files {
 		if err := os.MkdirAll(filepath.Dir(c.root+path), 0o700); err != nil {
 			t.Fatal(err)
 		}
-		rig.ReplaceFile(t, c.root+path, n.translate(c, readFile(t, source)))
+		rig.ReplaceFile(t, c.root+path, n.translate(c, text))
 	}
 	cmd := imageCommand(t, c)
 	for i, arg := range cmd.Args[1:] {

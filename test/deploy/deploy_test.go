@@ -123,7 +123,7 @@ func dockerfileCommand(t *testing.T) []string {
 func TestDockerfile(t *testing.T) {
 	t.Parallel()
 	var clusterConfig serverConfig
-	parseYAML(t, "deploy/kubernetes/natstomp.yaml", &clusterConfig)
+	parseYAML(t, "deploy/natstomp.yaml", &clusterConfig)
 	portByListener := clusterConfig.listenerPorts(t)
 	var baseImages, user, exposedPorts []string
 	for _, words := range dockerfileInstructions(t) {

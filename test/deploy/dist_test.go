@@ -5,6 +5,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"runtime"
+	"slices"
 	"strings"
 	"testing"
 
@@ -14,7 +15,8 @@ import (
 )
 
 // TestDist runs "make dist" for this machine's platform. It checks the checksums and the contents of the archive and
-// the Debian package, and that the packaged binary delivers a message with the packaged configuration.
+// the Debian package, and that the packaged binary delivers a message with the packaged configuration. If helm is
+// installed, it also checks the chart.
 func TestDist(t *testing.T) {
 	// This test is slow, because it compiles nfpm and recompiles all dependencies with the release flags.
 	tier.Long(t)
@@ -32,10 +34,21 @@ func TestDist(t *testing.T) {
 		}
 		return string(out)
 	}
-	run(repoRoot, "make", "dist", "VERSION=v1.2.3-rc.1", "PLATFORMS=linux/"+runtime.GOARCH, "DIST="+dir)
+	run(repoRoot, "make", "dist", "VERSION=v1.2.3-rc.1", "PLATFORMS=linux/"+runtime.GOARCH, "DIST="+dir, "IMAGE=example.com/natstomp")
 
 	archiveDir, deb := "natstomp_1.2.3-rc.1_linux_"+runtime.GOARCH, "natstomp_1.2.3-rc.1_"+runtime.GOARCH+".deb"
-	if got, want := run(dir, "sha256sum", "--check", "checksums.txt"), deb+": OK\n"+archiveDir+".tar.gz: OK\n"; got != want {
+	want := []string{deb, archiveDir + ".tar.gz"}
+	if _, err := exec.LookPath("helm"); err == nil {
+		const chart = "natstomp-1.2.3-rc.1.tgz"
+		want = append(want, chart)
+		manifests := run(dir, "helm", "template", chart, "--values", rig.WriteFile(t, "values.yaml", productionValues))
+		if !strings.Contains(manifests, `image: "example.com/natstomp:1.2.3-rc.1"`) {
+			t.Errorf("the chart does not use the image of the release:\n%s", manifests)
+		}
+	}
+	got := strings.Fields(strings.ReplaceAll(run(dir, "sha256sum", "--check", "checksums.txt"), ": OK", ""))
+	slices.Sort(got)
+	if slices.Sort(want); !slices.Equal(got, want) {
 		t.Errorf("checksums: got %q, want %q", got, want)
 	}
 	// Debian sorts a version with a tilde before the final release.

@@ -1,6 +1,7 @@
 package deploy_test
 
 import (
+	"crypto/tls"
 	"fmt"
 	"io"
 	"net/http"
@@ -41,19 +42,21 @@ func dialWebSocket(address string) (*stompclient.Conn, error) {
 	return stompclient.DialWebSocket("ws://" + address + "/stomp")
 }
 
-// waitUntilOK waits until a GET request for path returns status 200.
-func waitUntilOK(t *testing.T, address, path string) {
+// waitUntilOK waits until a GET request returns status 200. Like a Kubernetes probe, it accepts any certificate.
+func waitUntilOK(t *testing.T, url string) {
 	t.Helper()
-	client := http.Client{Timeout: poll.Timeout, Transport: &http.Transport{DisableKeepAlives: true}}
+	client := http.Client{Timeout: poll.Timeout, Transport: &http.Transport{
+		DisableKeepAlives: true, TLSClientConfig: &tls.Config{InsecureSkipVerify: true},
+	}}
 	poll.Until(t, func() error {
-		resp, err := client.Get("http://" + address + path)
+		resp, err := client.Get(url)
 		if err != nil {
 			return err
 		}
 		defer resp.Body.Close()
 		body, err := io.ReadAll(resp.Body)
 		if resp.StatusCode != http.StatusOK {
-			return fmt.Errorf("%s at %s: %s: %s", path, address, resp.Status, body)
+			return fmt.Errorf("%s: %s: %s", url, resp.Status, body)
 		}
 		return err
 	})

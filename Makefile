@@ -115,6 +115,7 @@ upgrade-check: binary
 judges:
 	$(GO) test -count=1 -run 'TestRecord|TestMove|TestBench' -timeout 30m ./test/interop/judges -record activemq,rabbitmq,natstomp
 	$(GO) test -count=1 -v -run TestDifferential -timeout 30m ./test/interop/judges -compare activemq,rabbitmq
+	$(GO) test -count=1 -v -timeout 30m ./test/interop/migration -brokers activemq,rabbitmq
 
 powercut: binary
 	$(GO) test -count=1 -v -timeout 60m ./test/powercut -cuts $(CUTS)

@@ -28,6 +28,11 @@ func (e Entry) String() string {
 	return strings.TrimSuffix(e.Name+":"+e.Hash+":"+strings.Join(e.Roles, ","), ":")
 }
 
+// HasRabbitMQPassword reports whether the entry has a hash from RabbitMQ that was made from this password.
+func (e Entry) HasRabbitMQPassword(password string) bool {
+	return matchesRabbitMQHash([]byte(e.Hash), []byte(password))
+}
+
 // CheckEntry returns an error if an Entry cannot have this name or these roles.
 func CheckEntry(name string, roles []string) error {
 	switch err := CheckName(name); {

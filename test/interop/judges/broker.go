@@ -35,10 +35,16 @@ var _ Server = (*Broker)(nil)
 
 // StartActiveMQ starts ActiveMQ with all of its data in dir. The caller must Stop it.
 func StartActiveMQ(dir string) (*Broker, error) {
-	configPath := filepath.Join(dir, "activemq.xml")
-	if err := os.WriteFile(configPath, activeMQConfig, 0o600); err != nil {
+	if err := os.WriteFile(filepath.Join(dir, "activemq.xml"), activeMQConfig, 0o600); err != nil {
 		return nil, err
 	}
+	return StartConfiguredActiveMQ(dir)
+}
+
+// StartConfiguredActiveMQ is like [StartActiveMQ], but uses the activemq.xml and, for JAAS, the login.config that dir
+// already has. The STOMP connector must listen on ${stomp.address}.
+func StartConfiguredActiveMQ(dir string) (*Broker, error) {
+	configPath := filepath.Join(dir, "activemq.xml")
 	// ActiveMQ needs these libraries to send statistics over STOMP, but Debian does not put them on its class path.
 	libDir := filepath.Join(dir, "lib")
 	err := os.MkdirAll(libDir, 0o700)
@@ -53,6 +59,7 @@ func StartActiveMQ(dir string) (*Broker, error) {
 	b := &Broker{address: FreeAddress()}
 	b.newCommand = func() *exec.Cmd {
 		return exec.Command("java", "-Xmx512m", "-Dactivemq.home=/usr/share/activemq", "-Dactivemq.base="+dir,
+			"-Djava.security.auth.login.config="+filepath.Join(dir, "login.config"),
 			"-Dstomp.address="+b.address, "-jar", "/usr/share/activemq/bin/activemq.jar", "start", "xbean:file:"+configPath)
 	}
 	return b.openLogAndStart(dir)
@@ -183,6 +190,17 @@ func (b *Broker) Stop() error {
 	b.process.stop()
 	b.erlangPortMapper.stop()
 	return b.logFile.Close()
+}
+
+// RabbitMQCtl runs rabbitmqctl with the given arguments on a broker that is RabbitMQ.
+func (b *Broker) RabbitMQCtl(args ...string) error {
+	server := b.newCommand()
+	cmd := exec.Command(filepath.Join(filepath.Dir(server.Path), "rabbitmqctl"), args...)
+	cmd.Env = server.Env
+	if output, err := cmd.CombinedOutput(); err != nil {
+		return fmt.Errorf("%s: %w\n%s", cmd, err, output)
+	}
+	return nil
 }
 
 // Crash ends the broker's process with SIGKILL. Restart starts it again.

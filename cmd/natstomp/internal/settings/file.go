@@ -32,10 +32,7 @@ type fileParser struct {
 
 // readFile parses the named file. Errors are collected in the result and refer to the file by the given name.
 func readFile(name string, keys []settingKey) *fileParser {
-	f := &fileParser{fileName: name, values: map[string]any{}, sources: map[string]source{}}
-	for _, k := range keys {
-		f.knownPaths = append(f.knownPaths, k.path)
-	}
+	f := newFileParser(name, keys)
 	text, err := os.ReadFile(name)
 	if err != nil {
 		f.addError(0, "", "", "cannot be read: "+cli.FileErrorReason(err), "")
@@ -43,6 +40,14 @@ func readFile(name string, keys []settingKey) *fileParser {
 	}
 	f.text = string(text)
 	f.parse(f.text)
+	return f
+}
+
+func newFileParser(name string, keys []settingKey) *fileParser {
+	f := &fileParser{fileName: name, values: map[string]any{}, sources: map[string]source{}}
+	for _, k := range keys {
+		f.knownPaths = append(f.knownPaths, k.path)
+	}
 	return f
 }
 

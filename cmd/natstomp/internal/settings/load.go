@@ -83,6 +83,17 @@ func (l *loader) load(explicitFile string) (LoadedConfig, error) {
 	}, nil
 }
 
+// Check validates the text of a configuration file and the files that it names, without the environment and flags. If
+// the configuration is invalid, the error is of type Errors.
+func Check(text []byte) error {
+	l := newLoader(nil, &pflag.FlagSet{})
+	f := newFileParser("", l.keys)
+	f.parse(string(text))
+	l.searchPaths, l.errs, l.sources, l.valuesByPath = nil, f.errs, f.sources, f.values
+	_, err := l.load("")
+	return err
+}
+
 // sourceNames returns the sorted names of the variables (kind sourceKindEnv) or flags (kind sourceKindFlag) whose
 // values are in effect.
 func (l *loader) sourceNames(sourceKind int) []string {

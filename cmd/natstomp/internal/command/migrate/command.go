@@ -16,6 +16,6 @@ are in docs/migrate/activemq.md and docs/migrate/rabbitmq.md.`,
 		Args: cli.RequireSubcommand,
 		RunE: func(*cobra.Command, []string) error { return nil },
 	}
-	c.AddCommand(newMessagesCommand(p))
+	c.AddCommand(newConfigCommand(p), newMessagesCommand(p))
 	return c
 }

@@ -1,5 +1,6 @@
 // Package importer translates the configuration of ActiveMQ Classic or RabbitMQ into that of natstomp.
 //
-// Every input file becomes a tree of nodes (read.go). The translation marks the nodes that it uses, and the report lists
-// all others, so that nothing is skipped silently. Start with translate.go. docs/reference/migration.md has the rules.
+// Every input file becomes a tree of nodes (read.go). The translation marks the nodes that it uses, and the report
+// lists all others, so that nothing is skipped silently. Start with translate.go. The rules are described in
+// docs/reference/migration.md.
 package importer

@@ -64,6 +64,13 @@ func (n *node) peek(path ...string) string {
 // take is like peek, but marks the node as used.
 func (n *node) take(path ...string) string { return n.find(path...).use().peek() }
 
+// useChildren marks n and the children with the given names as used.
+func (n *node) useChildren(names ...string) {
+	for _, name := range names {
+		n.use().take(name)
+	}
+}
+
 // search returns the descendants of n that have the given name, at any depth.
 func (n *node) search(name string) (found []*node) {
 	n.walk(func(m *node) {
@@ -93,8 +100,8 @@ func (n *node) describe() string {
 	if n.parent == nil {
 		return n.name
 	}
-	text := n.name
-	for _, child := range n.children {
+	text := fmt.Sprintf("%.200s", n.name)
+	for _, child := range n.children[:min(len(n.children), 20)] {
 		if child.value != "" && slices.Contains(labelNames, child.name) {
 			text += fmt.Sprintf(" %s=%.200q", child.name, child.value)
 		}

@@ -19,7 +19,7 @@ import (
 	"github.com/natstomp/natstomp/cmd/natstomp/internal/cli"
 )
 
-// These limits apply to each input file. The definitions of 50,000 queues with their bindings take about 16 MiB.
+// These limits apply to each input file.
 const (
 	maxFileSize = 16 << 20
 	maxDepth    = 32
@@ -74,12 +74,12 @@ func (in *input) readFile(path string) error {
 		in.broker, err = parseActiveMQ(file, content)
 	case isJSON:
 		in.definitions, err = file, parseDefinitions(file, content)
-	case extension == ".properties":
-		parseProperties(file, decodeLatin1(content))
 	case extension == ".conf":
 		parseConf(file, string(content))
-	default:
+	case extension == ".config":
 		file.value = string(content)
+	default:
+		parseProperties(file, decodeLatin1(content))
 	}
 	return err
 }
@@ -99,11 +99,11 @@ func parseActiveMQ(file *node, content []byte) (*node, error) {
 	if err := parseXML(file, content); err != nil {
 		return nil, err
 	}
-	switch brokers := file.search("broker"); {
+	switch brokers := slices.DeleteFunc(file.search("broker"), func(n *node) bool { return n.line == 0 }); {
 	case file.find("configuration", "core") != nil, file.find("core") != nil, file.find("broker", "server") != nil:
 		return nil, errors.New("this is a file of ActiveMQ Artemis; only ActiveMQ Classic is supported")
-	case len(brokers) == 0:
-		return nil, errors.New("the file has no <broker> element")
+	case len(brokers) != 1:
+		return nil, fmt.Errorf("expected one <broker> element, found %d", len(brokers))
 	default:
 		return brokers[0].use(), nil
 	}

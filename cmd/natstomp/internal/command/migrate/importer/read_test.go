@@ -41,7 +41,7 @@ func TestBadInput(t *testing.T) {
 		{`<broker brokerName="&e;"/>`, "invalid character entity"},
 		{`<broker>`, "unexpected EOF"},
 		{`<?xml version="1.0" encoding="UTF-7"?><broker/>`, "convert the file to UTF-8"},
-		{`<beans/>`, "no <broker> element"},
+		{`<beans/>`, "expected one <broker> element, found 0"},
 		{`<configuration><core><name>a</name></core></configuration>`, "Artemis"},
 		{strings.Repeat("<a>", 100), "nested more than 32 levels"},
 		{`{"queues":` + strings.Repeat("[", 100) + strings.Repeat("]", 100) + "}", "nested more than 32 levels"},

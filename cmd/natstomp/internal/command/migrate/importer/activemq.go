@@ -1,0 +1,200 @@
+package importer
+
+import (
+	"cmp"
+	"net/url"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+)
+
+var placeholder = regexp.MustCompile(`\$\{[^{}]*\}`)
+
+func (t *translation) translateActiveMQ() {
+	t.config["profile"] = "activemq"
+	t.expandPlaceholders()
+	t.translateActiveMQSecurity()
+	t.translateConnectors()
+	t.translateRedelivery(t.broker.find("plugins", "redeliveryPlugin"))
+	deadLetterQueues := t.translatePolicyEntries()
+	if t.broker.take("populateJMSXUserID") == "true" {
+		t.config["headers.jmsx_user_id"] = true
+	}
+	t.broker.take("schedulerSupport") // natstomp always has the scheduler and the statistics.
+	t.broker.take("plugins", "statisticsBrokerPlugin")
+	for _, n := range t.broker.all("destinations", "topic") {
+		n.useChildren("physicalName", "name") // A topic needs no declaration.
+	}
+	for _, n := range t.broker.all("destinations", "queue") {
+		for _, name := range splitList(cmp.Or(n.take("physicalName"), n.take("name"))) {
+			if channel := t.parse("", "/queue/"+name); channel == "" || strings.Contains(name, "${") {
+				t.reportAccess(n, unsupportedQueue)
+			} else {
+				t.addToList(n, "queues.declare", channel, channel)
+			}
+		}
+	}
+	t.restrictAliases()
+	t.restrictDerivedQueues(t.hasDefaultVirtualTopics())
+	for _, name := range deadLetterQueues {
+		t.nameDeadLetterQueue(name)
+	}
+}
+
+// expandPlaceholders replaces ${name} in the broker's attributes with the values in credentials.properties.
+func (t *translation) expandPlaceholders() {
+	properties := map[string]*node{}
+	if file := t.fileNamed("credentials*.properties"); file != nil {
+		for _, n := range file.children {
+			properties[n.name] = n
+		}
+	}
+	room := maxFileSize
+	t.broker.walk(func(n *node) {
+		n.value = placeholder.ReplaceAllStringFunc(n.value, func(reference string) string {
+			property := properties[reference[2:len(reference)-1]]
+			if property == nil || len(property.value) > room {
+				return reference
+			}
+			room -= len(property.value)
+			return property.use().value
+		})
+	})
+}
+
+func (t *translation) translateConnectors() {
+	listeners := map[string]string{"stomp": "listeners.tcp.address", "stomp+nio": "listeners.tcp.address", "ws": "listeners.ws.address"}
+	for _, n := range t.broker.all("transportConnectors", "transportConnector") {
+		n.take("name")
+		uri, options, _ := strings.Cut(n.take("uri"), "?")
+		address, err := url.Parse(uri)
+		switch {
+		case err != nil:
+			t.reportSetting(skip(n), "The URI is invalid, or has a placeholder that credentials.properties does not define.")
+		case listeners[address.Scheme] == "" || t.config[listeners[address.Scheme]] != nil:
+			t.reportSetting(skip(n), "Only one stomp and one ws connector are translated. natstomp speaks only STOMP, and needs PEM files for TLS.")
+		case t.isOpen:
+			t.reportAccess(n, "Clients need no login, so natstomp listens only on loopback. Add logins, or set allow_insecure and the address.")
+			t.set(n, object{listeners[address.Scheme]: "127.0.0.1:" + address.Port()})
+		default:
+			t.set(n, object{listeners[address.Scheme]: address.Host})
+		}
+		if options != "" && err == nil && listeners[address.Scheme] != "" {
+			t.reportSetting(n, "The options in the URI are not translated. See docs/reference/limits.md.")
+		}
+	}
+}
+
+// translateRedelivery translates the default policy of the plugin that makes ActiveMQ redeliver a message after a NACK.
+func (t *translation) translateRedelivery(plugin *node) {
+	n := plugin.find("redeliveryPolicyMap", "redeliveryPolicyMap", "defaultEntry", "redeliveryPolicy")
+	redeliveries, err := strconv.Atoi(cmp.Or(n.peek("maximumRedeliveries"), "6"))
+	if n == nil || err != nil {
+		return
+	}
+	n.take("maximumRedeliveries") // -1 means no limit, which is 0 deliveries in natstomp.
+	delay := cmp.Or(n.take("initialRedeliveryDelay"), "1000") + "ms"
+	maxDelay := delay
+	if n.take("useExponentialBackOff") == "true" {
+		maxDelay = "24h"
+		if limit := n.take("maximumRedeliveryDelay"); limit != "" && limit != "-1" {
+			maxDelay = limit + "ms"
+		}
+	}
+	t.set(n, object{
+		"queues.requeue_on_nack": true, "queues.max_deliveries": redeliveries + 1,
+		"queues.redelivery_delay": delay, "queues.redelivery_delay_max": maxDelay,
+	})
+}
+
+// translatePolicyEntries translates the settings of queues, and returns the names of the dead-letter queues.
+func (t *translation) translatePolicyEntries() []string {
+	type entry struct {
+		*node
+		pattern, name string
+	}
+	var entries []entry
+	policyMap := t.broker.find("destinationPolicy", "policyMap")
+	for _, n := range policyMap.all("policyEntries", "policyEntry") {
+		for _, name := range splitList(n.take("queue")) {
+			patterns := activeMQPatterns(name)
+			if patterns == nil {
+				t.reportSetting(n, "natstomp cannot express the name of the queue.")
+			}
+			for _, pattern := range patterns {
+				entries = append(entries, entry{n, pattern, name})
+			}
+		}
+	}
+	// ActiveMQ uses the most specific entry, and natstomp the first. These replacements sort wildcards after names.
+	order := strings.NewReplacer("*", "\xfe", ">", "\xff")
+	slices.SortStableFunc(entries, func(a, b entry) int {
+		return cmp.Or(cmp.Compare(order.Replace(a.pattern), order.Replace(b.pattern)), cmp.Compare(a.name, b.name))
+	})
+	if n := policyMap.find("defaultEntry", "policyEntry"); n != nil {
+		entries = append(entries, entry{n, ">", ">"})
+	}
+	deadLetterQueues := []string{"ActiveMQ.DLQ"}
+	for _, e := range entries {
+		item := object{}
+		if e.take("prioritizedMessages") == "true" {
+			item["max_priority"] = 9
+		}
+		if e.take("allConsumersExclusiveByDefault") == "true" {
+			item["exclusive"] = true
+		}
+		target := deadLetterQueueOf(e.node, e.pattern)
+		if target != "" {
+			item["dead_letter_queue"] = target
+		}
+		if t.addToList(e.node, "queues.settings", e.pattern, queueEntry{e.pattern, item}) && target != "" {
+			deadLetterQueues = append(deadLetterQueues, target)
+		}
+	}
+	for _, n := range t.broker.search("individualDeadLetterStrategy") {
+		if !n.isUsed { // The readers of ActiveMQ.DLQ must not get these dead letters.
+			t.config["queues.dead_letter_queue"] = ""
+			t.reportSetting(skip(n), "Without a dead_letter_queue in queues.settings, the dead letters of every destination "+
+				"go to dlq.<name>. Give their consumers that name and a rule for it.")
+		}
+	}
+	return deadLetterQueues
+}
+
+// deadLetterQueueOf returns the one queue to which a policyEntry moves the dead letters of a pattern, or "".
+func deadLetterQueueOf(entry *node, pattern string) string {
+	n := entry.find("deadLetterStrategy", "individualDeadLetterStrategy")
+	if n == nil || strings.ContainsAny(pattern+entry.peek("queue"), "*>") || n.peek("useQueueForQueueMessages") == "false" {
+		return entry.take("deadLetterStrategy", "sharedDeadLetterStrategy", "deadLetterQueue", "queue", "physicalName")
+	}
+	n.useChildren("useQueueForQueueMessages", "queuePrefix")
+	return cmp.Or(n.find("queuePrefix"), &node{value: "ActiveMQ.DLQ.Queue."}).value + pattern + n.take("queueSuffix")
+}
+
+// hasDefaultVirtualTopics reports whether the broker copies the topics VirtualTopic.> to the queues Consumer.*.<topic>.
+func (t *translation) hasDefaultVirtualTopics() bool {
+	isEnabled := cmp.Or(t.broker.take("useVirtualTopics"), "true") == "true"
+	for _, n := range t.broker.all("destinationInterceptors", "virtualDestinationInterceptor", "virtualDestinations", "virtualTopic") {
+		if cmp.Or(n.peek("name"), "VirtualTopic.>") == "VirtualTopic.>" && cmp.Or(n.peek("prefix"), "Consumer.*.") == "Consumer.*." &&
+			n.find("postfix") == nil {
+			n.useChildren("name", "prefix")
+			return true
+		}
+	}
+	return isEnabled && t.broker.find("destinationInterceptors") == nil
+}
+
+// activeMQPatterns returns the channels that a name with ActiveMQ's wildcards stands for, or nil if natstomp would read
+// the name differently. In ActiveMQ, "orders.>" also matches "orders".
+func activeMQPatterns(name string) []string {
+	if !activeMQName.MatchString(name) {
+		return nil
+	}
+	if parent, ok := strings.CutSuffix(name, ".>"); ok {
+		return []string{parent, name}
+	}
+	return []string{name}
+}
+
+var activeMQName = regexp.MustCompile(`^((\*|[^.*>/@%{][^.*>/{]*)\.)*(\*|>|[^.*>/@%{][^.*>/{]*)$`)

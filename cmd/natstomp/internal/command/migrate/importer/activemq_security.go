@@ -1,0 +1,237 @@
+package importer
+
+import (
+	"cmp"
+	"crypto/rand"
+	"path"
+	"regexp"
+	"slices"
+	"strings"
+
+	"github.com/natstomp/natstomp/router"
+)
+
+// harmlessPlugins matches the plugins that have no effect on logins and permissions.
+var harmlessPlugins = regexp.MustCompile(`^((logging|statistics|timeStamping|discardingDLQ|forcePersistencyMode|\w+Trace)Broker|` +
+	`redelivery|runtimeConfiguration|traceBrokerPath|\w+DotFile|destinations)Plugin$`)
+
+var resourcesByAttribute = [][2]string{{"queue", queues}, {"topic", topics}}
+
+func (t *translation) translateActiveMQSecurity() {
+	var logins, authorization *node
+	unknown := t.broker.search("messageAuthorizationPolicy")
+	for _, plugins := range t.broker.all("plugins") {
+		if plugins.value != "" { // The attribute refers to a bean.
+			unknown = append(unknown, plugins)
+		}
+		for _, n := range plugins.use().children {
+			switch {
+			case strings.HasSuffix(n.name, "AuthenticationPlugin") && logins == nil:
+				logins = n
+			case n.name == "authorizationPlugin" && authorization == nil:
+				authorization = n
+			case !harmlessPlugins.MatchString(n.name):
+				unknown = append(unknown, n)
+			}
+		}
+	}
+	unknown = append(unknown, t.broker.all("property")...)
+	for _, n := range t.broker.parent.all("import") {
+		if authorization == nil && path.Base(n.peek("resource")) != "jetty.xml" { // jetty.xml is the web console.
+			unknown = append(unknown, n)
+		}
+	}
+	for _, n := range unknown {
+		t.reportAccess(skip(n), "This may restrict access, so no permission is granted. If it does not, remove it from "+
+			"a copy of the file, and run the command again.")
+	}
+	t.isOpen = logins == nil && authorization == nil && unknown == nil
+	t.translateLogins(logins)
+	switch {
+	case t.isOpen:
+		t.reportAccess(nil, "The broker has no authentication, so every client may do everything.")
+	case unknown != nil:
+	case authorization == nil:
+		t.addRule(logins, rule{"*", "*", ">", "*", allow})
+	default:
+		t.translateAuthorization(authorization)
+		for _, n := range logins.all("users", "authenticationUser") {
+			if user, ok := t.users[n.peek("username")]; ok && user.Roles == nil && t.policy.bySubject["*"] != nil {
+				t.addRule(n, rule{user.Name, "*", ">", "*", deny}) // In ActiveMQ, "*" stands for any group, not any user.
+			}
+		}
+	}
+}
+
+func (t *translation) translateLogins(plugin *node) {
+	switch {
+	case plugin == nil:
+	case plugin.name == "simpleAuthenticationPlugin":
+		for _, n := range plugin.all("users", "authenticationUser") {
+			t.addActiveMQUser(n, n.take("username"), n.take("password"), splitList(n.take("groups")))
+		}
+		if plugin.use().take("anonymousAccessAllowed") != "true" {
+			return
+		}
+		name := cmp.Or(plugin.take("anonymousUser"), "anonymous")
+		if _, exists := t.users[name]; exists {
+			t.reportAccess(plugin, "Clients without a login are rejected, because another user has the anonymous user's name.")
+			return
+		}
+		t.addActiveMQUser(plugin, name, rand.Text(), []string{cmp.Or(plugin.take("anonymousGroup"), "anonymous")})
+		if _, exists := t.users[name]; exists {
+			t.config["auth.default_user"] = name
+		}
+	case plugin.name == "jaasAuthenticationPlugin", plugin.name == "jaasDualAuthenticationPlugin":
+		t.translateJAAS(plugin)
+	default:
+		t.reportAccess(skip(plugin), "These logins are not translated. See docs/reference/authentication.md.")
+	}
+}
+
+func (t *translation) addActiveMQUser(n *node, name, password string, groups []string) {
+	switch text := name + " " + password; {
+	case strings.HasPrefix(password, "ENC("):
+		t.skipUser(n, name, "the password is encrypted")
+	case n.line > 0 && (strings.Contains(text, "${") || strings.Contains(text, "#{")):
+		t.skipUser(n, name, "credentials.properties does not define a placeholder")
+	default:
+		t.addUser(n, name, password, groups)
+	}
+}
+
+var (
+	jaasComment = regexp.MustCompile(`("[^"]*")|(?s:/\*.*?\*/)|//.*`)
+	jaasModule  = regexp.MustCompile(`^\s*org\.apache\.activemq\.jaas\.PropertiesLoginModule\s+(\w+)([^;]*);\s*(\S?)`)
+	jaasFile    = regexp.MustCompile(`jaas\.properties\.(user|group)\s*=\s*"?(?:[^"\s]*/)?([^"\s]+)`)
+)
+
+// translateJAAS translates the users of a PropertiesLoginModule, if that module alone can accept a login.
+func (t *translation) translateJAAS(plugin *node) {
+	names := map[string]string{"user": "*user*.properties", "group": "*group*.properties"}
+	domain := cmp.Or(plugin.use().take("configuration"), "activemq-domain")
+	if config := t.fileNamed("*.config").use(); config == nil {
+		t.reportAccess(plugin, "Without login.config, the command assumes that the users file alone decides about logins.")
+	} else {
+		var module []string
+		for entry := range strings.SplitSeq(jaasComment.ReplaceAllString(config.value, "$1"), "};") {
+			if name, modules, _ := strings.Cut(entry, "{"); strings.Trim(name, "\" \t\r\n") == domain {
+				module = jaasModule.FindStringSubmatch(modules)
+			}
+		}
+		if module == nil || module[3] != "" && module[1] != "sufficient" || strings.Contains(module[2], "algorithm") {
+			t.reportAccess(config, "Only a PropertiesLoginModule with plain passwords is translated, and only if it is "+
+				"the only module of the domain, or the first and sufficient. For LDAP, see auth.ldap.")
+			return
+		}
+		if module[3] != "" {
+			t.reportAccess(config, "The login modules after the first are not translated.")
+		}
+		names = map[string]string{}
+		for _, option := range jaasFile.FindAllStringSubmatch(module[2], -1) {
+			names[option[1]] = option[2]
+		}
+	}
+	users, groups := t.fileNamed(cmp.Or(names["user"], "user")), t.fileNamed(cmp.Or(names["group"], "group"))
+	if users == nil || groups == nil || users == groups {
+		t.reportAccess(plugin, "No user is translated. Give the command both the users file and the groups file.")
+		return
+	}
+	groupsByUser, members := map[string][]string{}, map[string]*node{}
+	for _, group := range groups.use().children {
+		members[group.name] = group.use()
+	}
+	for _, group := range groups.children {
+		for name := range strings.SplitSeq(members[group.name].value, ",") { // ActiveMQ keeps the spaces around a name.
+			if name != strings.TrimSpace(name) {
+				t.reportAccess(group, "As in ActiveMQ, a name with spaces around it does not count as a member of the group.")
+			} else if !slices.Contains(groupsByUser[name], group.name) {
+				groupsByUser[name] = append(groupsByUser[name], group.name)
+			}
+		}
+	}
+	for _, n := range users.use().children {
+		t.addActiveMQUser(n.use(), n.name, n.value, groupsByUser[n.name])
+	}
+}
+
+func (t *translation) translateAuthorization(plugin *node) {
+	m := plugin.find("map", "authorizationMap")
+	if m == nil || m.find("groupClass") != nil {
+		t.reportAccess(skip(plugin), "Only an authorizationMap with entries in the file and without a groupClass is "+
+			"translated, so no permission is granted.")
+		return
+	}
+	for _, n := range m.all("defaultEntry", "authorizationEntry") {
+		t.translateEntry(n, queues, ">")
+		t.translateEntry(n, topics, ">")
+	}
+	for _, n := range m.all("authorizationEntries", "authorizationEntry") {
+		for _, r := range resourcesByAttribute {
+			if n.find("queue") == nil || n.find("topic") == nil {
+				t.translateEntry(n, r[1], n.peek(r[0]))
+			}
+		}
+	}
+	t.reportAccess(nil, "A subscription to topics with a wildcard needs one rule that covers all of them. "+
+		"A subscription to queues with a wildcard is accepted, and skips those that the client may not read.")
+}
+
+// translateEntry adds the rules of an authorizationEntry for a list of destinations.
+func (t *translation) translateEntry(n *node, resource, destinations string) {
+	for _, name := range splitList(destinations) {
+		patterns := activeMQPatterns(name)
+		switch {
+		case t.err != nil:
+			return
+		case slices.ContainsFunc(n.children, func(c *node) bool {
+			return c.line > 0 || !slices.Contains([]string{"queue", "topic", read, write, "admin"}, c.name)
+		}):
+			t.reportAccess(skip(n), "The entry has more than queue or topic, read, write and admin, so it grants nothing.")
+			return
+		case resource == topics && strings.HasPrefix(name, "ActiveMQ.Advisory"):
+			t.reportAccess(skip(n), "natstomp has no advisory topics, and clients need no permission for them.")
+			continue
+		case patterns == nil:
+			t.reportAccess(skip(n), "A name grants nothing if it has a slash, a placeholder, an empty part or a misplaced wildcard.")
+		}
+		for _, action := range []string{read, write} {
+			for _, group := range splitList(skip(n).peek(action)) {
+				subject := "role:" + group
+				if group == "*" {
+					subject = "*"
+				} else if strings.Contains(group, "${") {
+					t.reportAccess(n, "credentials.properties does not define the placeholder for a group.")
+				}
+				for _, pattern := range patterns {
+					t.addRule(n, rule{subject, resource, pattern, action, allow})
+				}
+			}
+		}
+	}
+}
+
+// restrictAliases handles names such as "a/b", which is "a.b" in natstomp, but which "a.>" does not match in ActiveMQ.
+func (t *translation) restrictAliases() {
+	t.broker.walk(func(n *node) {
+		for _, r := range resourcesByAttribute {
+			if n.name != r[0] {
+				continue
+			}
+			for _, name := range splitList(cmp.Or(n.value, n.peek("physicalName"), n.peek("name"))) {
+				channel := t.parse("", "/queue/"+name)
+				if channel == name || channel == "" {
+					continue
+				}
+				t.reportAccess(cmp.Or(n.find("physicalName"), n).parent, "natstomp knows the destination as "+channel+", and applies the rules for that name.")
+				name = strings.Join(strings.FieldsFunc(name, func(c rune) bool { return c == '.' }), ".")
+				for _, rule := range t.policy.rules {
+					if rule.effect == allow && rule.resource == r[1] && router.Covers(rule.channel, channel) &&
+						!t.policy.allows(rule.subject, r[1], name, rule.action) {
+						t.restrict(rule, channel, "In ActiveMQ, the entry does not match the name "+name+".")
+					}
+				}
+			}
+		}
+	})
+}

@@ -1,0 +1,147 @@
+package importer
+
+import (
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/natstomp/natstomp/connector/config"
+	"github.com/natstomp/natstomp/connector/resolve"
+	"github.com/natstomp/natstomp/router"
+)
+
+// The words of a policy.
+const (
+	queues, topics = "queues", "events"
+	read, write    = "read", "write"
+	allow, deny    = "allow", "deny"
+)
+
+// maxRules bounds the time and memory for permissions that name each queue.
+const maxRules = 100_000
+
+// rule is a line of the policy.
+type rule struct {
+	subject, resource, channel, action, effect string
+}
+
+func (r rule) String() string {
+	line := "p"
+	for _, field := range []string{r.subject, r.resource, r.channel, r.action, r.effect} {
+		if strings.ContainsAny(field, `,"`) || strings.TrimSpace(field) != field {
+			field = `"` + strings.ReplaceAll(field, `"`, `""`) + `"`
+		}
+		line += ", " + field
+	}
+	return line
+}
+
+// policy holds the rules in their order, and the node that each was made from.
+type policy struct {
+	rules     []rule
+	origins   map[rule]*node
+	bySubject map[string][]rule
+	attempts  int // the number of calls of addRule
+}
+
+// allows reports whether one allow rule of the subject covers the channel.
+func (p *policy) allows(subject, resource, channel, action string) bool {
+	return slices.ContainsFunc(p.bySubject[subject], func(r rule) bool {
+		return r.effect == allow && r.resource == resource && r.action == action && r.covers(channel)
+	})
+}
+
+func (r rule) covers(channel string) bool {
+	return router.HostOf(r.channel) == router.HostOf(channel) && router.Covers(r.channel, channel)
+}
+
+// addRule adds a rule that was made from n. It reports n instead if natstomp refuses the rule, or would read a name in
+// it as a placeholder.
+func (t *translation) addRule(n *node, r rule) {
+	p := &t.policy
+	if p.origins == nil {
+		p.origins, p.bySubject = map[rule]*node{}, map[string][]rule{}
+	}
+	p.attempts++
+	switch _, exists := p.origins[r]; {
+	case exists || t.err != nil:
+	case p.attempts > maxRules:
+		t.err = fmt.Errorf("the policy would have more than %d rules", maxRules)
+	case !strings.ContainsAny(r.subject+r.channel, "\r\n") && !strings.Contains(r.channel, "{sub}") &&
+		resolve.CheckPolicy(config.Authz{}, "", []byte(r.String())) == nil:
+		p.rules, p.origins[r], p.bySubject[r.subject] = append(p.rules, r), n, append(p.bySubject[r.subject], r)
+	case r.effect == deny:
+		t.err = errors.New(n.describe() + ": a policy cannot express the limits of this permission")
+	default:
+		t.reportAccess(n, fmt.Sprintf("A policy cannot express %.200q for %.200q, so it is not granted.", r.channel, r.subject))
+	}
+}
+
+// restrict denies a channel that the allow rule r reaches in natstomp but not on the old broker.
+func (t *translation) restrict(r rule, channel, reason string) {
+	n := t.policy.origins[r]
+	r.channel, r.effect = channel, deny
+	t.addRule(n, r)
+	reason += " The policy therefore has a deny rule for " + channel
+	if t.config["destinations.hosts"] != nil && router.HostOf(channel) == "" {
+		reason += ", which applies in all hosts"
+	}
+	t.reportAccess(n, reason+".")
+}
+
+// restrictDerivedQueues keeps rules away from the queues that natstomp fills with the messages of other destinations.
+// hasVirtualTopics says whether the old broker also filled the queues Consumer.*.VirtualTopic.>.
+func (t *translation) restrictDerivedQueues(hasVirtualTopics bool) {
+	const consumerQueues = "Consumer.*.VirtualTopic.>"
+	for _, r := range t.policy.rules {
+		host, name := router.CutHost(r.channel)
+		if r.resource != queues || r.action != read || r.effect != allow {
+			continue
+		}
+		first, source, _ := strings.Cut(name, ".")
+		if (first == "dlq" || first == "*") && source != "" && !t.policy.allows(r.subject, queues, host.Channel(source), read) {
+			t.restrict(r, host.Channel("dlq."+source), "In natstomp, dlq.<name> holds the dead letters of the queue <name>.")
+		}
+		isConsumerQueue := router.Overlap(name, "Consumer.*.*.>") &&
+			(strings.Contains(name, "VirtualTopic") || strings.ContainsAny(name, "*>"))
+		if isConsumerQueue && (!hasVirtualTopics || !router.Overlap(name, consumerQueues)) &&
+			!t.policy.allows(r.subject, topics, host.Channel("VirtualTopic.>"), read) {
+			t.restrict(r, host.Channel(consumerQueues), "In natstomp, the queues of virtual topics receive the messages of topics.")
+		}
+	}
+}
+
+// nameDeadLetterQueue gives the readers of a shared dead-letter queue the rule without wildcards that such a queue
+// needs.
+func (t *translation) nameDeadLetterQueue(channel string) {
+	for _, r := range t.policy.rules {
+		if r.resource != queues || r.action != read || r.effect != allow || !r.covers(channel) {
+			continue
+		}
+		subjects := []string{r.subject}
+		if r.subject == "*" {
+			subjects = slices.Sorted(maps.Keys(t.users))
+		}
+		for _, subject := range subjects {
+			t.addRule(t.policy.origins[r], rule{subject, queues, channel, read, allow})
+		}
+	}
+}
+
+func (t *translation) formatPolicy() []byte {
+	t.reportAccess(nil, "natstomp has no separate permission to create a queue or to use temporary destinations. "+
+		"A client that may use a queue can create it, whatever the admin or configure permission was.")
+	if len(t.policy.rules) == 0 {
+		t.reportAccess(nil, "No permission was carried over, so the policy denies everything.")
+		return []byte("# Replace this rule with your own.\np, *, *, >, *, deny\n")
+	}
+	var text []byte
+	for _, subject := range slices.Sorted(maps.Keys(t.policy.bySubject)) {
+		for _, r := range t.policy.bySubject[subject] {
+			text = fmt.Appendln(text, r)
+		}
+	}
+	return text
+}

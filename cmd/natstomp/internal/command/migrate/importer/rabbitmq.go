@@ -1,0 +1,210 @@
+package importer
+
+import (
+	"cmp"
+	"maps"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/natstomp/natstomp/router"
+)
+
+// virtualHost holds the definitions of one virtual host.
+type virtualHost struct {
+	prefix    router.Host
+	queues    []*queue
+	exchanges []*exchange // amq.topic is first
+	policies  []queuePolicy
+	// messages.
+	// These maps index the lists by RabbitMQ's names.
+	queuesByName    map[string]*queue
+	exchangesByName map[string]*exchange
+}
+
+type queue struct {
+	*node
+	Queue
+	channel string
+	isBound bool // an exchange routes messages to the queue
+}
+
+type exchange struct {
+	*node             // nil for a built-in exchange
+	name, kind string // RabbitMQ's name and type
+	prefix     string // the start of the channels of its routing keys
+	isInternal bool
+	bindings   []*node
+	targets    []object // the bindings that natstomp gets
+}
+
+// exchangeEntry is an entry of destinations.exchanges.
+type exchangeEntry struct {
+	Name, Type string
+	Bindings   []object
+}
+
+type queuePolicy struct {
+	*node
+	pattern  expression
+	priority int
+}
+
+func (t *translation) translateRabbitMQ() {
+	t.config["profile"] = "rabbitmq"
+	conf := t.fileNamed("*.conf").use()
+	t.translateListeners(conf)
+	t.translateRabbitMQUsers(conf)
+	hosts := t.readHosts()
+	// An operator policy, which is not translated, can stop a queue from dropping messages.
+	mayKeepMessages := t.definitions.find("parameters", "value", "definition", "overflow") != nil
+	isDeadLetterQueue := map[string]bool{} // by the name without a host
+	// A settings entry without a host applies in all hosts, so the default host comes last.
+	ordered := slices.DeleteFunc(slices.Collect(maps.Values(hosts)), func(h *virtualHost) bool { return h == nil })
+	slices.SortFunc(ordered, func(a, b *virtualHost) int { return cmp.Compare(b.prefix, a.prefix) })
+	for _, h := range ordered {
+		t.translateExchanges(h)
+		for _, q := range h.queues {
+			isDeadLetterQueue[t.translateQueue(h, q, mayKeepMessages)] = true
+		}
+		if h.prefix != "" {
+			t.addToList(t.definitions, "queues.settings", h.prefix.Channel(">"), queueEntry{Queue: h.prefix.Channel(">")})
+		}
+	}
+	t.translatePermissions(hosts, conf.find("stomp.default_topic_exchange"))
+	t.restrictDerivedQueues(false)
+	for _, h := range ordered {
+		for _, q := range h.queues {
+			if isDeadLetterQueue[router.LocalName(q.channel)] {
+				t.nameDeadLetterQueue(q.channel)
+			}
+		}
+	}
+}
+
+// readHosts sorts the definitions by virtual host. The value for a host that natstomp cannot have is nil.
+func (t *translation) readHosts() map[string]*virtualHost {
+	hosts := map[string]*virtualHost{"/": t.newHost("")}
+	for _, kind := range []string{"vhosts", "permissions", "queues", "exchanges", "bindings", "policies"} {
+		for _, n := range t.definitions.all(kind) {
+			name := cmp.Or(n.take("vhost"), "/")
+			if kind == "vhosts" {
+				name = n.take("name")
+			} else if n.find("vhost") == nil {
+				t.reportSetting(nil, "Definitions without a vhost, as in the export of one virtual host, are put into the default host.")
+			}
+			if _, isKnown := hosts[name]; !isKnown {
+				hosts[name] = nil
+				if prefix := router.HostNamed(name); t.addToList(n, "destinations.hosts", prefix.Name(), name) {
+					hosts[name] = t.newHost(prefix)
+				}
+			}
+			if h := hosts[name]; h != nil {
+				t.addDefinition(h, n)
+			} else {
+				t.reportAccess(skip(n), "natstomp cannot have this virtual host.")
+			}
+		}
+	}
+	return hosts
+}
+
+func (t *translation) newHost(prefix router.Host) *virtualHost {
+	h := &virtualHost{prefix: prefix, queuesByName: map[string]*queue{}, exchangesByName: map[string]*exchange{}}
+	for _, kind := range []string{"topic", "direct", "fanout", "headers", "match"} {
+		t.addExchange(h, &exchange{name: "amq." + kind, kind: kind})
+	}
+	return h
+}
+
+func (t *translation) addExchange(h *virtualHost, x *exchange) {
+	channel := t.parse(h.prefix, "/exchange/"+escapeSlashes(x.name)+"/x")
+	switch {
+	case h.exchangesByName[x.name] != nil:
+		t.reportSetting(skip(x.node), "The exchange is built in, or is defined twice.")
+	case channel == "" || strings.Contains(x.name, "%2F"):
+		t.reportAccess(skip(x.node), "natstomp cannot have an exchange with this name.")
+	default:
+		x.prefix = strings.TrimSuffix(channel, "x")
+		h.exchanges, h.exchangesByName[x.name] = append(h.exchanges, x), x
+	}
+}
+
+func (t *translation) addDefinition(h *virtualHost, n *node) {
+	for _, flag := range []string{"auto_delete", "internal"} {
+		if n.peek(flag) == "false" {
+			n.take(flag)
+		}
+	}
+	switch n.name {
+	case "queues":
+		q := &queue{node: n, Queue: rabbitMQQueue(n), channel: t.parse(h.prefix, "/queue/"+escapeSlashes(n.take("name")))}
+		switch {
+		case strings.HasPrefix(q.Name, subscriptionPrefix):
+			t.reportSetting(skip(n), "The queue belongs to a subscription to a topic. Its client must subscribe again.")
+		case q.Type == "stream":
+			t.reportAccess(skip(n), "natstomp has no stream queues. See docs/reference/stored-topics.md.")
+		case q.channel == "" || strings.Contains(q.Name, "%2F") || strings.Contains(q.Name, "%00"):
+			t.reportAccess(skip(n), unsupportedQueue)
+		default:
+			h.queues, h.queuesByName[q.Name] = append(h.queues, q), q
+		}
+	case "exchanges":
+		n.useChildren("durable", "arguments")
+		t.addExchange(h, &exchange{node: n, name: n.take("name"), kind: n.take("type"), isInternal: n.take("internal") == "true"})
+	case "bindings":
+		if q := h.queuesByName[n.peek("destination")]; q != nil {
+			q.isBound = true
+		}
+		if x := h.exchangesByName[n.peek("source")]; x != nil {
+			x.bindings = append(x.bindings, n)
+		} else {
+			t.reportSetting(skip(n), "The exchange of the binding is missing.")
+		}
+	case "policies":
+		priority, _ := strconv.Atoi(n.take("priority")) // The default is 0.
+		n.useChildren("name", "apply-to", "definition")
+		pattern := parseExpression(n.take("pattern"))
+		if h.policies = append(h.policies, queuePolicy{n, pattern, priority}); pattern.compiled == nil {
+			t.reportSetting(skip(n), "The pattern of the policy cannot be translated.")
+		} else {
+			t.reportSetting(n, "A policy is applied only to the queues in the definitions. Use queues.settings for later queues.")
+		}
+	}
+}
+
+func (t *translation) translateExchanges(h *virtualHost) {
+	for _, x := range h.exchanges {
+		name := h.prefix.Channel(escapeSlashes(x.name))
+		for _, n := range x.bindings {
+			n.useChildren("source", "destination", "destination_type")
+			q, key := h.target(n), n.take("routing_key")
+			isWildcardOnlyHere := strings.Contains(key, ">") || strings.Contains(key, "**")
+			if q == nil || isWildcardOnlyHere || x.name == "amq.topic" || !slices.Contains([]string{"direct", "topic", "fanout"}, x.kind) {
+				t.reportSetting(skip(n), "Messages do not follow this binding. Only bindings from a direct, fanout or topic "+
+					"exchange other than amq.topic to a queue that natstomp has are translated.")
+				continue
+			}
+			binding := object{"to": []string{"/queue/" + router.LocalName(q.channel)}}
+			if x.kind != "fanout" {
+				binding["key"] = cmp.Or(escapeSlashes(key), router.EmptyToken)
+			}
+			if t.isValid(n, h.prefix, object{"destinations.exchanges": []exchangeEntry{{name, x.kind, []object{binding}}}}) {
+				x.targets = append(x.targets, binding)
+			}
+		}
+		if x.targets != nil {
+			t.addToList(x.node, "destinations.exchanges", name, exchangeEntry{name, x.kind, x.targets})
+		} else if x.node != nil && x.kind != "topic" {
+			t.reportSetting(x.node, "The exchange has no translated binding, so it works like a topic exchange.")
+		}
+	}
+}
+
+// target returns the queue that a binding leads to, or nil.
+func (h *virtualHost) target(binding *node) *queue {
+	if binding.peek("destination_type") == "exchange" {
+		return nil
+	}
+	return h.queuesByName[binding.peek("destination")]
+}

@@ -1,0 +1,141 @@
+package importer
+
+import (
+	"cmp"
+	"slices"
+	"strconv"
+
+	"github.com/natstomp/natstomp/router"
+)
+
+// arguments reads the settings of a queue from its arguments and from the definition of its policy.
+type arguments struct {
+	own, policy *node
+}
+
+// find returns the node that sets a key. An argument takes precedence over the policy.
+func (a arguments) find(key string) *node {
+	return cmp.Or(a.own.find("x-"+key).use(), a.policy.find(key).use())
+}
+
+// limit returns the lower value of the argument and the policy, or -1. It leaves a value unused if that is not a
+// number.
+func (a arguments) limit(key string) int64 {
+	lowest := int64(-1)
+	for _, n := range []*node{a.own.find("x-" + key), a.policy.find(key)} {
+		if value, err := strconv.ParseInt(n.peek(), 10, 64); err == nil && value >= 0 {
+			if n.use(); lowest < 0 || value < lowest {
+				lowest = value
+			}
+		}
+	}
+	return lowest
+}
+
+// policiesFor returns the policies with the highest priority that apply to q, or whose pattern is unknown.
+func (h *virtualHost) policiesFor(q *queue) (found []queuePolicy) {
+	kinds := []string{"", "all", "queues", cmp.Or(q.Type, "classic") + "_queues"}
+	best := -1 << 31
+	for _, p := range h.policies {
+		isUnknown := p.pattern.compiled == nil || nonASCII.MatchString(q.Name) && !p.pattern.matches(q.Name)
+		if slices.Contains(kinds, p.peek("apply-to")) && (isUnknown || p.pattern.matches(q.Name)) {
+			if found = append(found, p); !isUnknown {
+				best = max(best, p.priority)
+			}
+		}
+	}
+	return slices.DeleteFunc(found, func(p queuePolicy) bool { return p.priority < best })
+}
+
+// translateQueue declares a queue with its settings, and returns the name of its dead-letter queue or "".
+// mayKeepMessages means that an untranslated setting may keep the messages that expire or exceed a limit.
+func (t *translation) translateQueue(h *virtualHost, q *queue, mayKeepMessages bool) string {
+	q.useChildren("durable", "type", "arguments") // Every queue of natstomp is durable.
+	if q.Type == "classic" {
+		q.take("arguments", "x-queue-type")
+	}
+	t.addToList(q.node, "queues.declare", q.channel, q.channel)
+	a := arguments{own: q.find("arguments")}
+	if policies := h.policiesFor(q); len(policies) == 1 && policies[0].pattern.matches(q.Name) {
+		a.policy = policies[0].find("definition")
+	} else if len(policies) > 0 {
+		t.reportSetting(q.node, "No policy is applied to the queue, because it is not certain which one RabbitMQ uses.")
+		mayKeepMessages = mayKeepMessages || slices.ContainsFunc(policies, func(p queuePolicy) bool {
+			return cmp.Or(p.find("definition", "dead-letter-exchange"), p.find("definition", "overflow")) != nil
+		})
+	}
+	item := object{}
+	if priority := a.limit("max-priority"); priority > 0 {
+		item["max_priority"] = priority
+	}
+	if redeliveries := a.limit("delivery-limit"); redeliveries >= 0 {
+		item["max_deliveries"] = redeliveries + 1
+	}
+	if a.own.take("x-single-active-consumer") == "true" {
+		item["exclusive"] = true
+	}
+	target := h.deadLetterTarget(q, a)
+	if target != "" {
+		item["dead_letter_queue"] = target
+	} else if a.find("dead-letter-exchange") != nil {
+		t.reportSetting(q.node, "The dead letters go to dlq.<name>, because their exchange does not lead to exactly one other queue.")
+	}
+	t.translateLimits(q, a, item, mayKeepMessages || a.find("dead-letter-exchange") != nil)
+	if len(item) == 0 || !t.addToList(q.node, "queues.settings", q.channel, queueEntry{q.channel, item}) {
+		return ""
+	}
+	return target
+}
+
+// translateLimits adds the TTL and the length limits to item, unless natstomp would delete messages that RabbitMQ kept.
+func (t *translation) translateLimits(q *queue, a arguments, item object, keepsMessages bool) {
+	switch ttl := a.limit("message-ttl"); {
+	case ttl >= 1000 && (!keepsMessages || item["dead_letter_queue"] != nil):
+		item["max_age"] = strconv.FormatInt(ttl, 10) + "ms"
+	case ttl >= 0:
+		t.reportSetting(q.node, "The message TTL is left out. It is below one second, or natstomp would delete messages that RabbitMQ keeps.")
+	}
+	overflows := []string{a.own.take("x-overflow"), a.policy.take("overflow")}
+	rejects := slices.Contains(overflows, "reject-publish")
+	dropsForGood := !rejects && !keepsMessages && !slices.Contains(overflows, "reject-publish-dlx")
+	for _, key := range [][3]string{{"max-length", "max_length", ""}, {"max-length-bytes", "max_length_bytes", "B"}} {
+		switch limit := a.limit(key[0]); {
+		case limit > 0 && (rejects || dropsForGood):
+			if item[key[1]] = strconv.FormatInt(limit, 10) + key[2]; key[2] == "" {
+				item[key[1]] = limit
+			}
+			if rejects {
+				item["overflow"] = "reject-publish"
+			}
+			t.reportSetting(q.node, "In natstomp, unacknowledged messages also count toward the length limit of the queue.")
+		case limit >= 0:
+			t.reportSetting(q.node, "The length limit is left out. It is 0, or natstomp would drop messages that RabbitMQ keeps.")
+		}
+	}
+}
+
+// deadLetterTarget returns the name of the one other queue that gets all dead letters of q, or "".
+func (h *virtualHost) deadLetterTarget(q *queue, a arguments) string {
+	name, keyNode := a.find("dead-letter-exchange"), a.find("dead-letter-routing-key")
+	// Without a routing key, a dead letter keeps its own, which is the queue's name unless it came through an exchange.
+	key, isKeyKnown := cmp.Or(keyNode, &node{value: q.Name}).value, keyNode != nil || !q.isBound
+	var targets []*queue
+	if x := h.exchangesByName[name.peek()]; x != nil {
+		for _, n := range x.bindings {
+			switch pattern := n.peek("routing_key"); {
+			case x.kind == "fanout", x.kind == "topic" && pattern == "#":
+				targets = append(targets, h.target(n))
+			case !isKeyKnown || x.kind != "direct" && x.kind != "topic":
+				return ""
+			case pattern == key, x.kind == "topic" && router.MatchesKey(pattern, key):
+				targets = append(targets, h.target(n))
+			}
+		}
+	} else if name != nil && name.value == "" && isKeyKnown {
+		targets = append(targets, h.queuesByName[key])
+	}
+	if targets = slices.Compact(targets); len(targets) != 1 || targets[0] == nil || targets[0] == q {
+		return ""
+	}
+	return router.LocalName(targets[0].channel)
+}

@@ -1,0 +1,211 @@
+package importer
+
+import (
+	"cmp"
+	"crypto/tls"
+	"maps"
+	"regexp"
+	"slices"
+	"strings"
+
+	"github.com/natstomp/natstomp/connector/auth"
+	"github.com/natstomp/natstomp/router"
+)
+
+// RabbitMQ gives each subscription to a topic or an exchange a queue with a name such as subscriptionQueue.
+const (
+	subscriptionPrefix = "stomp-subscription"
+	subscriptionQueue  = subscriptionPrefix + "-x7Kq2mZp0TfB9wLcV4nRdA"
+)
+
+var supportedHashes = regexp.MustCompile(`^(rabbit_password_hashing_sha(256|512))?$`)
+
+func (t *translation) translateRabbitMQUsers(conf *node) {
+	// Another backend that comes first, or that only authorizes, can give the same user other permissions.
+	isInternal := len(childrenWithPrefix(conf, "auth_backends.")) == 0 ||
+		strings.TrimPrefix(conf.take("auth_backends.1"), "rabbit_auth_backend_") == "internal"
+	for _, n := range t.definitions.all("users") {
+		name, password := n.take("name"), n.take("password")
+		entry := auth.Entry{Name: name, Hash: "$rabbitmq$" + n.take("password_hash")}
+		parsed, _ := auth.NewUsersFile([]byte(entry.String())).Entries("")
+		isSupported := supportedHashes.MatchString(n.take("hashing_algorithm")) && len(parsed) == 1 && parsed[0].Hash == entry.Hash
+		isLocal := cmp.Or(conf.take("loopback_users."+name), map[string]string{"guest": "true"}[name], "false") != "false"
+		switch err := auth.CheckEntry(name, nil); {
+		case err != nil:
+			t.skipUser(n, name, err.Error())
+		case !isInternal:
+			t.skipUser(n, name, "auth_backends lets another backend decide")
+		case isLocal && conf.take("loopback_users") != "none":
+			t.skipUser(n, name, "RabbitMQ accepts this user only on loopback, and natstomp has no such restriction")
+		case isSupported:
+			t.users[name] = entry
+		case password != "" && n.find("password_hash") == nil:
+			t.addUser(n, name, password, nil)
+		default:
+			t.skipUser(n, name, "there is no password hash of the type SHA-256 or SHA-512")
+		}
+	}
+	name := cmp.Or(conf.peek("stomp.default_user"), "guest")
+	if user, ok := t.users[name]; ok && user.HasRabbitMQPassword(cmp.Or(conf.take("stomp.default_pass"), "guest")) {
+		conf.take("stomp.default_user")
+		t.config["auth.default_user"] = name
+	}
+}
+
+func childrenWithPrefix(n *node, prefix string) []*node {
+	if n == nil {
+		return nil
+	}
+	return slices.DeleteFunc(slices.Clone(n.children), func(c *node) bool { return !strings.HasPrefix(c.name, prefix) })
+}
+
+// translateListeners translates the STOMP and Web STOMP listeners in rabbitmq.conf.
+func (t *translation) translateListeners(conf *node) {
+	t.reportSetting(nil, "A listener that rabbitmq.conf does not define accepts connections only from the same machine. "+
+		"To change that, set listeners.tcp.address and listeners.ws.address.")
+	address := func(text string) string {
+		if !strings.Contains(text, ":") {
+			return ":" + text
+		}
+		return text
+	}
+	withTLS := func(n *node, listener, options, address string) {
+		cert, key := conf.take(options+"certfile"), conf.take(options+"keyfile")
+		if _, err := tls.LoadX509KeyPair(cert, key); err != nil || conf.take(options+"fail_if_no_peer_cert") == "true" {
+			t.reportSetting(n, "The TLS listener is left out, because it requires client certificates or its own cannot be read.")
+			return
+		}
+		t.set(n, object{listener + ".address": address, listener + ".cert_file": cert, listener + ".key_file": key})
+	}
+	if found := childrenWithPrefix(conf, "stomp.listeners.tcp."); len(found) > 0 {
+		t.set(found[0], object{"listeners.tcp.address": address(found[0].value)})
+	}
+	if found := childrenWithPrefix(conf, "stomp.listeners.ssl."); len(found) > 0 {
+		withTLS(found[0], "listeners.tls", "ssl_options.", address(found[0].value))
+	}
+	if n := conf.find("web_stomp.tcp.port"); n != nil {
+		t.set(n, object{"listeners.ws.address": conf.take("web_stomp.tcp.ip") + ":" + n.value})
+	}
+	if n := conf.find("web_stomp.ssl.port"); n != nil {
+		withTLS(n, "listeners.wss", "web_stomp.ssl.", conf.take("web_stomp.ssl.ip")+":"+n.value)
+	}
+}
+
+// permission is what one user may do in one virtual host.
+type permission struct {
+	*node
+	user        string
+	host        *virtualHost
+	expressions map[string]*expression // by "configure", "read" and "write"
+	topics      map[string]*node       // the topic permissions by exchange
+}
+
+func (t *translation) translatePermissions(hosts map[string]*virtualHost, topicExchange *node) {
+	t.reportAccess(nil, "natstomp needs no declaration for an exchange. Users with permission for everything can also use "+
+		"those that are not in the definitions, such as internal ones.")
+	hasDefaultTopics := topicExchange == nil || topicExchange.use().value == "amq.topic"
+	if !hasDefaultTopics {
+		t.reportAccess(topicExchange, "In natstomp, /topic is always amq.topic, so no permission for topics is granted.")
+	}
+	permissions := map[string]*permission{} // A later entry replaces an earlier one.
+	key := func(n *node) string { return n.peek("user") + "\x00" + n.peek("vhost") }
+	for _, n := range t.definitions.all("permissions") {
+		permissions[key(n)] = &permission{n, n.peek("user"), hosts[n.peek("vhost")], map[string]*expression{}, map[string]*node{}}
+	}
+	for _, n := range t.definitions.all("topic_permissions") {
+		if p := permissions[key(n)]; p != nil {
+			p.topics[n.peek("exchange")] = n
+		}
+	}
+	for _, key := range slices.Sorted(maps.Keys(permissions)) {
+		p := permissions[key]
+		if p.useChildren("user", "configure", read, write); p.host == nil || auth.CheckEntry(p.user, nil) != nil {
+			t.reportAccess(p.node, "The permission grants nothing, because natstomp cannot have its user or virtual host.")
+			continue
+		}
+		canSubscribe := true
+		for _, name := range []string{"configure", read, write} {
+			e := parseExpression(cmp.Or(p.peek(name), "^$"))
+			if p.expressions[name] = &e; e.compiled == nil {
+				t.reportAccess(p.node, "The expression for "+name+" cannot be translated, so it grants nothing.")
+			}
+			canSubscribe = canSubscribe && e.matches(subscriptionQueue)
+		}
+		t.grantQueues(p)
+		t.grantExchanges(p, write, hasDefaultTopics)
+		if canSubscribe {
+			t.grantExchanges(p, read, hasDefaultTopics)
+		} else if slices.ContainsFunc(p.host.exchanges, func(x *exchange) bool { return p.expressions[read].matches(x.name) }) {
+			t.reportAccess(p.node, "The user cannot subscribe to topics and exchanges. RabbitMQ also requires all three "+
+				"permissions for the queues stomp-subscription-*.")
+		}
+	}
+}
+
+func (t *translation) grantQueues(p *permission) {
+	// A SEND to a queue goes through the default exchange. RabbitMQ does not check the name of the queue.
+	if p.expressions[write].matches("amq.default") {
+		t.addRule(p.node, rule{p.user, queues, p.host.prefix.Channel(">"), write, allow})
+	} else if slices.ContainsFunc(p.host.exchanges, func(x *exchange) bool { return x.targets != nil && p.expressions[write].matches(x.name) }) {
+		t.reportAccess(p.node, "The user cannot send to queues through exchanges. natstomp also requires write for those "+
+			"queues, which would let the user send to them directly. Add such rules if that is acceptable.")
+	}
+	e := p.expressions[read]
+	for _, pattern := range e.patterns {
+		if !strings.HasPrefix(pattern, "amq.") && !strings.HasPrefix(pattern, subscriptionPrefix) { // These are for topics.
+			t.addRule(p.node, rule{p.user, queues, p.host.prefix.Channel(pattern), read, allow})
+		}
+	}
+	for _, q := range p.host.queues {
+		if e.matches(q.Name) && !t.policy.allows(p.user, queues, q.channel, read) {
+			t.addRule(p.node, rule{p.user, queues, q.channel, read, allow})
+		}
+	}
+	if !e.isExact && e.compiled != nil {
+		t.reportAccess(p.node, "The expression for read matches more than rules can express. The rules cover the queues in "+
+			"the definitions whose names are ASCII, but maybe not later queues.")
+	}
+}
+
+// grantExchanges adds the rules for topics and exchanges. amq.topic is first, because a rule for topics can also cover
+// exchanges, which then need deny rules.
+func (t *translation) grantExchanges(p *permission, action string, hasDefaultTopics bool) {
+	const reason = "In natstomp, a rule for all topics also covers exchanges, and a subscription to /topic/# needs them all."
+	e, allExchanges := p.expressions[action], p.host.prefix.Channel("stomp.exchange.>")
+	var wideRule *rule
+	for i, x := range p.host.exchanges {
+		var keys []string
+		if e.matches(x.name) && (action == read || !x.isInternal) && (i > 0 || hasDefaultTopics) {
+			keys = t.allowedKeys(p, x, action)
+		}
+		switch {
+		case wideRule != nil && !slices.Contains(e.patterns, ">"):
+			t.restrict(*wideRule, allExchanges, reason)
+			return
+		case wideRule != nil && !slices.Contains(keys, ">"):
+			t.restrict(*wideRule, x.prefix+">", reason)
+		case !t.policy.allows(p.user, topics, x.prefix+">", action):
+			for _, key := range keys {
+				r := rule{p.user, topics, x.prefix + key, action, allow}
+				if t.addRule(p.node, r); i == 0 && t.policy.origins[r] != nil && router.Overlap(r.channel, allExchanges) {
+					wideRule = &r
+				}
+			}
+		}
+	}
+}
+
+// allowedKeys returns the patterns of the routing keys that the topic permission for an exchange allows.
+func (t *translation) allowedKeys(p *permission, x *exchange, action string) []string {
+	n := p.topics[x.name]
+	if n == nil || x.kind != "topic" {
+		return []string{">"}
+	}
+	variables := strings.NewReplacer("{username}", regexp.QuoteMeta(p.user), "{vhost}", regexp.QuoteMeta(n.peek("vhost")))
+	n.useChildren("user", "vhost", "exchange", read, write)
+	e := parseExpression(variables.Replace(cmp.Or(n.peek(action), "^$")))
+	if !e.isExact {
+		t.reportAccess(n, "The expression for "+action+" matches more routing keys than rules can express. Check the rules in the policy.")
+	}
+	return e.patterns
+}

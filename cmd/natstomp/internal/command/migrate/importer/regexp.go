@@ -1,0 +1,122 @@
+package importer
+
+import (
+	"regexp"
+	"regexp/syntax"
+	"slices"
+	"strings"
+
+	"github.com/natstomp/natstomp/router"
+)
+
+// expression is a regular expression of RabbitMQ, which matches anywhere in a name.
+type expression struct {
+	compiled *regexp.Regexp // nil if Go cannot read the expression as RabbitMQ does
+	patterns []string       // channels without a host, all of whose names the expression matches
+	isExact  bool           // the patterns cover every name that the expression matches
+}
+
+// expand writes the parts of an expression that are not literal as these control characters, which no name contains.
+const beginMark, endMark, anyTextMark, unknownMark = "\x01", "\x02", "\x03", "\x04"
+
+const maxAlternatives, maxExpressionLength = 128, 4096
+
+var (
+	nonASCII = regexp.MustCompile(`[^ -~]`)
+	// simpleAlternative matches a literal text, optionally with anchors or ".*" at its ends.
+	simpleAlternative = regexp.MustCompile("^(\x01*)(\x03*)([^\x00-\x1f*>%]*)(\x03*)(\x02*)$")
+)
+
+func parseExpression(text string) expression {
+	tree, err := syntax.Parse(text, syntax.Perl)
+	// RabbitMQ matches bytes and Go matches characters, so the two agree only on ASCII.
+	if err != nil || nonASCII.MatchString(text) || len(text) > maxExpressionLength {
+		return expression{}
+	}
+	e := expression{isExact: true}
+	e.compiled, _ = regexp.Compile(text) // It parses the text in the same way.
+	for _, alternative := range expand(tree) {
+		m := simpleAlternative.FindStringSubmatch(alternative)
+		if m == nil || strings.HasPrefix(m[3], "@") {
+			e.isExact = false
+			continue
+		}
+		name, hasStart, hasEnd := escapeSlashes(m[3]), m[1] != "" && m[2] == "", m[5] != "" && m[4] == ""
+		switch {
+		case name == "" && hasStart && hasEnd:
+		case name == "":
+			return expression{e.compiled, []string{">"}, true}
+		case hasEnd:
+			e.patterns, e.isExact = append(e.patterns, name), e.isExact && hasStart
+		case strings.HasSuffix(name, "."):
+			e.patterns, e.isExact = append(e.patterns, name+">"), e.isExact && hasStart
+		default:
+			e.patterns, e.isExact = append(e.patterns, name, name+".>"), e.isExact && strings.HasPrefix(name, subscriptionPrefix)
+		}
+	}
+	return e
+}
+
+// expand returns the alternatives of an expression.
+func expand(tree *syntax.Regexp) (alternatives []string) {
+	isAnyCharacter := func(r *syntax.Regexp) bool { return r.Op == syntax.OpAnyChar || r.Op == syntax.OpAnyCharNotNL }
+	switch op := tree.Op; {
+	case op == syntax.OpEmptyMatch:
+		return []string{""}
+	case op == syntax.OpBeginText:
+		return []string{beginMark}
+	case op == syntax.OpEndText:
+		return []string{endMark}
+	case op == syntax.OpStar && isAnyCharacter(tree.Sub[0]):
+		return []string{anyTextMark}
+	case isAnyCharacter(tree): // Usually a dot that lacks its backslash.
+		return []string{".", unknownMark}
+	case op == syntax.OpLiteral && tree.Flags&syntax.FoldCase == 0 && !nonASCII.MatchString(string(tree.Rune)):
+		return []string{string(tree.Rune)}
+	case op == syntax.OpCharClass && len(tree.Rune) > 0 && tree.Rune[0] >= ' ' && tree.Rune[len(tree.Rune)-1] <= '~':
+		for bounds := range slices.Chunk(tree.Rune, 2) {
+			for c := bounds[0]; c <= bounds[1]; c++ {
+				alternatives = append(alternatives, string(c))
+			}
+		}
+	case op == syntax.OpCapture, op == syntax.OpAlternate, op == syntax.OpQuest:
+		for _, sub := range tree.Sub {
+			alternatives = limit(append(alternatives, expand(sub)...))
+		}
+		if op == syntax.OpQuest {
+			alternatives = append(alternatives, "")
+		}
+	case op == syntax.OpConcat:
+		alternatives = []string{""}
+		for _, sub := range tree.Sub {
+			var longer []string
+			for _, tail := range expand(sub) {
+				for _, head := range alternatives {
+					longer = append(longer, head+tail)
+				}
+			}
+			alternatives = limit(longer)
+		}
+	default:
+		return []string{unknownMark}
+	}
+	return alternatives
+}
+
+func limit(alternatives []string) []string {
+	if len(alternatives) > maxAlternatives {
+		return []string{unknownMark}
+	}
+	return alternatives
+}
+
+// matches reports whether RabbitMQ is certain to match the name.
+func (e *expression) matches(name string) bool {
+	if e.compiled != nil && !nonASCII.MatchString(name) {
+		return e.compiled.MatchString(name)
+	}
+	return router.AnyCovers(e.patterns, escapeSlashes(name))
+}
+
+// escapeSlashes returns a name as the STOMP clients of RabbitMQ write it. natstomp keeps that spelling.
+func escapeSlashes(name string) string { return strings.ReplaceAll(name, "/", "%2F") }

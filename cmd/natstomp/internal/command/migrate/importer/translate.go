@@ -1,0 +1,190 @@
+package importer
+
+import (
+	"bytes"
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"maps"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"go.yaml.in/yaml/v3"
+
+	"github.com/natstomp/natstomp/cmd/natstomp/internal/settings"
+	"github.com/natstomp/natstomp/connector/auth"
+	"github.com/natstomp/natstomp/connector/config"
+	"github.com/natstomp/natstomp/router"
+)
+
+// The names of the files that Translate returns.
+const (
+	ConfigFile = "natstomp.yaml"
+	UsersFile  = "users.txt"
+	PolicyFile = "policy.csv"
+	ReportFile = "report.txt"
+)
+
+// maxHashedPasswords bounds the time for hashing, which takes about 100 ms for each password.
+const maxHashedPasswords = 2000
+
+const unsupportedQueue = "Clients cannot send to a queue with this name, and it is not declared. " +
+	"The queue of a virtual topic receives messages after its first SUBSCRIBE."
+
+// object is a YAML mapping.
+type object = map[string]any
+
+// queueEntry is an entry of queues.settings.
+type queueEntry struct {
+	Queue    string
+	Settings object `yaml:",inline"`
+}
+
+// translation collects the result for one broker.
+type translation struct {
+	*input
+	report
+	router          *router.Router
+	config          object // the settings by path, such as "queues.declare"
+	isListed        map[string]bool
+	users           map[string]auth.Entry
+	hashedPasswords int
+	policy          policy
+	isOpen          bool  // clients need no login
+	err             error // a reason to write no files at all
+}
+
+// Translate reads an activemq.xml or RabbitMQ's definitions, and the files that belong to them. It returns the contents
+// of the files for the directory dir by name. There is no users file and no policy if the broker needs no logins.
+func Translate(paths []string, dir string) (map[string][]byte, error) {
+	in, err := readInput(paths)
+	if err != nil {
+		return nil, err
+	}
+	t := &translation{input: in, config: object{}, isListed: map[string]bool{}, users: map[string]auth.Entry{}}
+	if t.router, err = router.New(config.DefaultDestinations()); err != nil {
+		return nil, err
+	}
+	if in.broker != nil {
+		t.translateActiveMQ()
+	} else {
+		t.translateRabbitMQ()
+	}
+	files := map[string][]byte{}
+	if !t.isOpen {
+		t.config["auth.mode"] = auth.ModeUsers
+		t.config["auth.users_file"], files[UsersFile] = filepath.Join(dir, UsersFile), t.formatUsers()
+		t.config["authz.policy"], files[PolicyFile] = filepath.Join(dir, PolicyFile), t.formatPolicy()
+	}
+	for _, file := range in.files {
+		t.reportUnused(file)
+	}
+	files[ReportFile] = t.formatReport()
+	files[ConfigFile], err = formatConfig(t.config)
+	return files, errors.Join(t.err, err)
+}
+
+// formatConfig returns the YAML file for settings that are given by path.
+func formatConfig(settingsByPath object) ([]byte, error) {
+	root := object{}
+	for path, value := range settingsByPath {
+		parent, keys := root, strings.Split(path, ".")
+		for _, key := range keys[:len(keys)-1] {
+			if parent[key] == nil {
+				parent[key] = object{}
+			}
+			parent, _ = parent[key].(object)
+		}
+		parent[keys[len(keys)-1]] = value
+	}
+	var text bytes.Buffer
+	encoder := yaml.NewEncoder(&text)
+	encoder.SetIndent(2)
+	err := errors.Join(encoder.Encode(root), encoder.Close())
+	return text.Bytes(), err
+}
+
+// isValid reports whether natstomp accepts the settings, which may name the given host. If not, it reports n.
+func (t *translation) isValid(n *node, host router.Host, settingsByPath object) bool {
+	trial := object{"allow_insecure": true}
+	if host != "" {
+		trial["destinations.hosts"] = []string{host.Name()}
+	}
+	for path, value := range t.config {
+		if strings.HasPrefix(path, "listeners.") { // Two listeners can conflict.
+			trial[path] = value
+		}
+	}
+	maps.Copy(trial, settingsByPath)
+	text, err := formatConfig(trial)
+	if err == nil {
+		err = settings.Check(text)
+	}
+	if err != nil {
+		t.reportSetting(n, "natstomp refuses the result: "+err.Error())
+	}
+	return err == nil
+}
+
+// set adds the settings that n stands for, if all of them are valid.
+func (t *translation) set(n *node, settingsByPath object) {
+	if t.isValid(n.use(), "", settingsByPath) {
+		maps.Copy(t.config, settingsByPath)
+	}
+}
+
+// addToList appends a valid item to the list at path, unless the list has an item with that name.
+func (t *translation) addToList(n *node, path, name string, item any) bool {
+	if t.isListed[path+name] {
+		t.reportSetting(n, "In natstomp, an earlier entry has the same name.")
+		return false
+	}
+	if !t.isValid(n.use(), router.HostOf(name), object{path: []any{item}}) {
+		return false
+	}
+	list, _ := t.config[path].([]any)
+	t.config[path], t.isListed[path+name] = append(list, item), true
+	return true
+}
+
+// parse returns the channel of a destination as a client of the host writes it, or "" if natstomp refuses it.
+func (t *translation) parse(host router.Host, destination string) string {
+	route, err := t.router.ForHost(host).Parse(destination, router.Send)
+	if err != nil || strings.TrimSpace(destination) != destination {
+		return ""
+	}
+	return route.Channel
+}
+
+// addUser hashes a password, and adds the user that n stands for.
+func (t *translation) addUser(n *node, name, password string, roles []string) {
+	if t.hashedPasswords++; t.hashedPasswords > maxHashedPasswords {
+		t.err = fmt.Errorf("more than %d users have a password without a hash", maxHashedPasswords)
+		return
+	}
+	entry, err := auth.NewEntry(name, password, roles)
+	if err != nil {
+		t.skipUser(n, name, err.Error())
+		return
+	}
+	t.users[name] = entry
+}
+
+// skipUser reports a user who cannot log in. It also removes an earlier user of that name.
+func (t *translation) skipUser(n *node, name, reason string) {
+	delete(t.users, name)
+	t.reportAccess(n, "The user is left out, because "+reason+". Add users with natstomp user add.")
+}
+
+func (t *translation) formatUsers() []byte {
+	if len(t.users) == 0 {
+		t.reportAccess(nil, "No user was carried over. A users file cannot be empty, so it has a placeholder with a random password.")
+		t.addUser(nil, "placeholder", rand.Text(), nil)
+	}
+	var text []byte
+	for _, name := range slices.Sorted(maps.Keys(t.users)) {
+		text = fmt.Appendln(text, t.users[name])
+	}
+	return text
+}

@@ -106,23 +106,14 @@ func (m *Manager) ensureDurable(req DurableRequest, selector string) (*stream.Co
 	if err := m.cfg.Streams.ResolveStart(startPosition, st.Name, filters, req.DeliveryOptions.Account); err != nil {
 		return nil, err
 	}
-	var c jetstream.Consumer
-	filtersChanged, isNew := false, false
-	err = m.cfg.Streams.Retry(func(ctx context.Context) (err error) {
-		c, err = m.fetchDurable(ctx, st.Name, route, id)
-		if errors.Is(err, ErrNoDurable) {
-			filtersChanged, isNew = true, true
-			c, err = m.createDurable(ctx, st.Name, route, filters, id, startPosition, selector)
-		}
-		return err
-	})
+	c, isNew, err := m.fetchOrCreateDurable(st.Name, req, filters, selector)
 	if err != nil {
 		return nil, fmt.Errorf("attaching to consumer %s of stream %s: %w", id.consumerName(route), st.Name, err)
 	}
 	if err := m.checkDurableResumable(st, c.CachedInfo(), route, id, startPosition, selector); err != nil {
 		return nil, err
 	}
-	cfg := c.CachedInfo().Config
+	cfg, filtersChanged := c.CachedInfo().Config, isNew
 	if m.cfg.Streams.UpdateAckWait(&cfg) || !slices.Equal(stream.Filters(cfg), filters) { // An update preserves the position.
 		stream.SetFilters(&cfg, filters)
 		err := m.cfg.Streams.Retry(func(ctx context.Context) error {
@@ -179,13 +170,27 @@ func (m *Manager) checkDurableResumable(st *stream.Stream, info *jetstream.Consu
 	return &IdleDurableError{Route: existingRoute, err: err}
 }
 
+// fetchOrCreateDurable returns the consumer of a durable subscription, and whether it was missing.
+func (m *Manager) fetchOrCreateDurable(streamName string, req DurableRequest, filters []string, selector string) (c jetstream.Consumer, isNew bool, err error) {
+	creation := &durableCreation{stream: streamName, consumer: req.ID.consumerName(req.Route), owner: req.ID.Owner}
+	defer m.durableCreations.remove(creation)
+	err = m.cfg.Streams.Retry(func(ctx context.Context) (err error) {
+		if c, err = m.fetchDurable(ctx, streamName, req.Route, req.ID); errors.Is(err, ErrNoDurable) {
+			isNew = true
+			c, err = m.createDurable(ctx, creation, req.Route, filters, req.ID, req.Start, selector)
+		}
+		return err
+	})
+	return c, isNew, err
+}
+
 // createDurable creates the consumer of a durable subscription. If another node created the consumer first,
 // createDurable returns that consumer.
-func (m *Manager) createDurable(ctx context.Context, streamName string, route router.Route, filters []string, id DurableID, startPosition *stream.StartPosition, selector string) (jetstream.Consumer, error) {
+func (m *Manager) createDurable(ctx context.Context, creation *durableCreation, route router.Route, filters []string, id DurableID, startPosition *stream.StartPosition, selector string) (jetstream.Consumer, error) {
 	if startPosition == nil {
 		startPosition = &stream.StartPosition{}
 	}
-	cfg := m.cfg.Streams.BaseConsumerConfig(id.consumerName(route))
+	cfg := m.cfg.Streams.BaseConsumerConfig(creation.consumer)
 	cfg.Description, cfg.InactiveThreshold = "natstomp durable subscription", id.Expires
 	cfg.Metadata = map[string]string{
 		share.IdentityMetadataKey: id.Identity, NameKey: id.Name, namingKey: cmp.Or(string(id.Naming), "name"),
@@ -199,7 +204,7 @@ func (m *Manager) createDurable(ctx context.Context, streamName string, route ro
 		}
 	}
 	stream.SetFilters(&cfg, filters)
-	info, err := m.cfg.Streams.StreamInfo(ctx, streamName)
+	info, err := m.cfg.Streams.StreamInfo(ctx, creation.stream)
 	if err != nil {
 		return nil, err
 	}
@@ -209,15 +214,12 @@ func (m *Manager) createDurable(ctx context.Context, streamName string, route ro
 	if startPosition.Kind != stream.StartNew || m.cfg.Broker.IsShared() {
 		recordLastSequence(cfg.Metadata, startPosition.Kind, info.State.LastSeq)
 	}
-	creation := &durableCreation{stream: streamName, consumer: cfg.Durable, owner: id.Owner}
-	earlier := m.durableCreations.add(creation)
-	defer m.durableCreations.remove(creation)
-	if err := m.checkDurableLimits(ctx, creation, earlier); err != nil {
+	if err := m.checkDurableLimits(ctx, creation); err != nil {
 		return nil, err
 	}
-	c, err := m.cfg.Broker.JS.CreateConsumer(ctx, streamName, cfg)
+	c, err := m.cfg.Broker.JS.CreateConsumer(ctx, creation.stream, cfg)
 	if errors.Is(err, jetstream.ErrConsumerExists) || errors.Is(err, jetstream.ErrConsumerNameAlreadyInUse) {
-		c, err = m.cfg.Broker.JS.Consumer(ctx, streamName, cfg.Durable)
+		c, err = m.cfg.Broker.JS.Consumer(ctx, creation.stream, cfg.Durable)
 	}
 	return c, err
 }

@@ -22,11 +22,15 @@ type durableCreations struct {
 	inFlight []*durableCreation // guarded by mu
 }
 
-// add adds c, and returns the consumer names of the earlier creations for the same stream and owner.
+// add adds c, and returns the consumer names of the earlier creations for the same stream and owner. A creation that is
+// retried keeps its place. It would otherwise count the later creations, which fail because they have counted it.
 func (d *durableCreations) add(c *durableCreation) (earlier []string) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	for _, other := range d.inFlight {
+		if other == c {
+			return earlier
+		}
 		if other.stream == c.stream && other.owner == c.owner {
 			earlier = append(earlier, other.consumer)
 		}
@@ -41,13 +45,14 @@ func (d *durableCreations) remove(c *durableCreation) {
 	d.inFlight = slices.DeleteFunc(d.inFlight, func(other *durableCreation) bool { return other == c })
 }
 
-// checkDurableLimits returns share.ErrDurables or ErrDurableLimit if there is no room for c. earlier is the result of
-// durableCreations.add.
-func (m *Manager) checkDurableLimits(ctx context.Context, c *durableCreation, earlier []string) error {
+// checkDurableLimits returns share.ErrDurables or ErrDurableLimit if there is no room for c. It adds c to
+// m.durableCreations, from which the caller must remove it after its last attempt.
+func (m *Manager) checkDurableLimits(ctx context.Context, c *durableCreation) error {
 	limit := m.cfg.MaxDurables
 	if limit == 0 {
 		return nil
 	}
+	earlier := m.durableCreations.add(c)
 	names, err := m.cfg.Broker.ConsumerNames(ctx, c.stream)
 	if err != nil {
 		return err

@@ -96,11 +96,12 @@ func (r *Router) Hosts() []Host { return r.hosts }
 // HasHosts reports whether destinations.hosts lists any host.
 func (r *Router) HasHosts() bool { return len(r.hosts) > 1 }
 
-// HasHostFor reports whether a client can name channel. That is not the case if the channel starts with "@", but not
-// with one of the configured hosts.
-func (r *Router) HasHostFor(channel string) bool {
-	h, name := CutHost(channel)
-	return slices.Contains(r.hosts, h) && !strings.HasPrefix(name, "@")
+// CheckHost returns an error if no client can name channel, because its host is not configured.
+func (r *Router) CheckHost(channel string) error {
+	if h, name := CutHost(channel); !slices.Contains(r.hosts, h) || strings.HasPrefix(name, "@") {
+		return fmt.Errorf("%q starts with @, but not with a virtual host in destinations.hosts", channel)
+	}
+	return nil
 }
 
 // ForHost returns a Router for the clients of one host. It adds the host to each channel, and refuses destinations that

@@ -42,7 +42,7 @@ func (c *Checker) checkReachability(ctx context.Context, streams []*jetstream.St
 		if !ok || role.Pattern == router.Events && c.cfg.Destinations.Subjects.Topic == "" {
 			continue // Without a topic prefix, every stored subject is the name of a topic.
 		}
-		if info.State.Msgs > 0 && !c.cfg.Router.HasHostFor(role.Channel) {
+		if info.State.Msgs > 0 && c.cfg.Router.CheckHost(role.Channel) != nil {
 			unreachable[name] = fmt.Sprintf("no client can read the %d messages of queue %s, because its name starts with @ but not "+
 				"with a host in destinations.hosts; add the host, or run: natstomp queues move %[2]s TARGET", info.State.Msgs, role.Channel)
 			continue

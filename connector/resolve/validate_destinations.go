@@ -1,7 +1,6 @@
 package resolve
 
 import (
-	"fmt"
 	"strconv"
 	"strings"
 
@@ -45,8 +44,8 @@ func (v *validator) checkDestinations(c ValidationInput) {
 // parse parses a destination in a setting. Unlike an operator, a setting cannot name a host that is not configured.
 func (v *validator) parse(destination string, use router.Use) (router.Route, error) {
 	route, err := v.router.Parse(destination, use)
-	if !v.router.HasHostFor(route.Channel) {
-		return router.Route{}, fmt.Errorf("%q starts with @, but not with a virtual host in destinations.hosts", route.Channel)
+	if err := v.router.CheckHost(route.Channel); err != nil {
+		return router.Route{}, err
 	}
 	return route, err
 }

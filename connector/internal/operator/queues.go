@@ -202,10 +202,10 @@ func (o *Operator) resolveManagedQueue(ctx context.Context, name string) (router
 
 // checkHost refuses a destination for new messages that no client could read, because its host is not configured.
 func (o *Operator) checkHost(route router.Route) error {
-	if o.cfg.Env.Router.HasHostFor(route.Channel) {
-		return nil
+	if err := o.cfg.Env.Router.CheckHost(route.Channel); err != nil {
+		return badRequestError("%v", err)
 	}
-	return badRequestError("%q starts with @, but not with a virtual host in destinations.hosts", route.Channel)
+	return nil
 }
 
 // mapQueueError converts queue.ErrNotFound to a 404 error and returns other errors unchanged.

@@ -80,12 +80,10 @@ func (s *Subscription) IsOrderedBeforeSends() bool { return s.isOrderedBeforeSen
 
 // liveTopic is one NATS subscription and its receivers.
 type liveTopic struct {
-	hub                *Hub
-	subject            string
-	hasLeadingWildcard bool
-	reachesOtherHosts  bool
-	receivers          *fanout // Add and Remove are called with Hub.mu held
-	arrivalCount       atomic.Uint64
+	hub          *Hub
+	route        router.Route // of the first receiver
+	receivers    *fanout      // Add and Remove are called with Hub.mu held
+	arrivalCount atomic.Uint64
 
 	// The following fields are guarded by Hub.mu.
 	sub              *nats.Subscription
@@ -141,10 +139,7 @@ func (h *Hub) Subscribe(req SubscribeRequest) *Subscription {
 }
 
 func (h *Hub) newLiveTopic(route router.Route) *liveTopic {
-	return &liveTopic{
-		hub: h, subject: route.Subject, hasLeadingWildcard: route.LeadingWildcard, reachesOtherHosts: route.ReachesOtherHosts(),
-		receivers: newFanout(h.cfg.Router),
-	}
+	return &liveTopic{hub: h, route: route, receivers: newFanout(h.cfg.Router)}
 }
 
 // Close ends the subscription. A delivery that is already in progress may still reach the receiver. For a subscription
@@ -166,8 +161,8 @@ func (t *liveTopic) unsubscribe(s *Subscription) {
 		return
 	}
 	t.isClosed = true
-	if t.hub.topicsBySubject[t.subject] == t {
-		delete(t.hub.topicsBySubject, t.subject)
+	if t.hub.topicsBySubject[t.route.Subject] == t {
+		delete(t.hub.topicsBySubject, t.route.Subject)
 	}
 	sub := t.sub
 	t.hub.mu.Unlock()
@@ -181,10 +176,10 @@ func (t *liveTopic) unsubscribe(s *Subscription) {
 func (t *liveTopic) listen(queueGroup string, onSubscribed func(error)) *nats.Subscription {
 	h := t.hub
 	conn := h.cfg.Broker.DataConn
-	if t.hasLeadingWildcard {
+	if t.route.LeadingWildcard {
 		conn = h.cfg.Broker.WildcardConn
 	}
-	return h.cfg.Streams.ListenOn(conn, t.subject, queueGroup, t.dispatch, onSubscribed)
+	return h.cfg.Streams.ListenOn(conn, t.route.Subject, queueGroup, t.dispatch, onSubscribed)
 }
 
 // subscribe creates the NATS subscription of a new topic. It holds no lock while it calls NATS, so all receivers may
@@ -236,10 +231,10 @@ func (t *liveTopic) dispatch(m *nats.Msg) {
 // case.
 func (t *liveTopic) isMatchedByAccident(m *nats.Msg) bool {
 	r := t.hub.cfg.Router
-	if t.reachesOtherHosts {
+	if t.route.ReachesOtherHosts() {
 		if channel, _ := r.Channel(router.Events, m.Subject); router.HostOf(channel) != "" {
 			return true
 		}
 	}
-	return t.hasLeadingWildcard && (r.IsReserved(m.Subject) || strings.HasPrefix(m.Reply, message.AckSubjectPrefix))
+	return t.route.LeadingWildcard && (r.IsReserved(m.Subject) || strings.HasPrefix(m.Reply, message.AckSubjectPrefix))
 }

@@ -65,11 +65,12 @@ func (d *directory) authenticate(ctx context.Context, c Credentials) (_ Identity
 	if c.Passcode == "" || CheckName(c.Login) != nil {
 		return Identity{}, newRefusedError(CodeBadPasscode, "ldap: the login or the passcode is missing or invalid")
 	}
+	digest := c.digest(d.digestKey[:])
 	// A client must not learn that a guess is wrong from the lack of an immediate response, unless the guess is
 	// counted. Each miss therefore disables the cache for its login until it ends, and a failure then counts against
 	// its address.
-	identity, isCached := d.lookUpCache(c)
 	d.mu.Lock()
+	identity, isCached := d.lookUpCache(digest, c)
 	if isCached = isCached && d.missCounts[c.Login] == 0; !isCached {
 		d.missCounts[c.Login]++
 	}
@@ -83,7 +84,10 @@ func (d *directory) authenticate(ctx context.Context, c Credentials) (_ Identity
 		return Identity{}, newRefusedError(CodeUnavailable, "ldap: too many logins are waiting for the directory")
 	}
 	defer d.semaphore.release()
-	if identity, isCached := d.lookUpCache(c); isCached { // Many clients with the same login may connect at once.
+	d.mu.Lock()
+	identity, isCached = d.lookUpCache(digest, c) // Many clients with the same login may connect at once.
+	d.mu.Unlock()
+	if isCached {
 		return identity, nil
 	}
 	return d.askDirectory(ctx, c)
@@ -130,12 +134,9 @@ func (d *directory) askDirectory(ctx context.Context, c Credentials) (Identity, 
 
 // lookUpCache returns the identity for credentials that were accepted within directoryCacheTTL. An address with many
 // failures cannot use the cache. It could otherwise guess quickly, and unseen by the directory, by abandoning each
-// login that does not succeed at once.
-func (d *directory) lookUpCache(c Credentials) (_ Identity, isCached bool) {
-	digest := c.digest(d.digestKey[:])
-	d.mu.Lock()
+// login that does not succeed at once. The caller holds d.mu.
+func (d *directory) lookUpCache(digest [sha256.Size]byte, c Credentials) (_ Identity, isCached bool) {
 	cached := d.cache[digest]
-	d.mu.Unlock()
 	return cached.identity, d.now().Before(cached.expires) && !d.failures.isThrottled(c.RemoteIP)
 }
 

@@ -64,26 +64,39 @@ func (b *Broker) CallAPI(ctx context.Context, subject string, request map[string
 // ConsumerNames returns the sorted names of a stream's consumers. Unlike the listing in nats.go, it cannot miss a
 // consumer because another one is deleted between two pages. If the stream does not exist, the error matches
 // jetstream.ErrStreamNotFound.
-func (b *Broker) ConsumerNames(ctx context.Context, stream string) (names []string, _ error) {
+func (b *Broker) ConsumerNames(ctx context.Context, stream string) ([]string, error) {
+	names, err := b.listNames(ctx, "CONSUMER.NAMES."+stream, map[string]any{})
+	if err != nil {
+		return nil, fmt.Errorf("listing the consumers of stream %s: %w", stream, err)
+	}
+	return names, nil
+}
+
+// listNames returns the sorted names of streams or consumers, including all that exist during the whole call. The pages
+// overlap, because a deletion shifts the later names to earlier pages. listNames sets the offset in request.
+func (b *Broker) listNames(ctx context.Context, subject string, request map[string]any) (names []string, _ error) {
 	const overlap = 64
 	for offset := 0; ; {
 		var page struct {
 			APIResponse
-			Total int      `json:"total"`
-			Names []string `json:"consumers"`
+			Total     int      `json:"total"`
+			Streams   []string `json:"streams"`
+			Consumers []string `json:"consumers"`
 		}
-		if err := b.CallAPI(ctx, "CONSUMER.NAMES."+stream, map[string]any{"offset": offset}, &page); err != nil {
-			return nil, fmt.Errorf("listing the consumers of stream %s: %w", stream, err)
+		request["offset"] = offset
+		if err := b.CallAPI(ctx, subject, request, &page); err != nil {
+			return nil, err
 		}
-		if offset > 0 && (len(page.Names) == 0 || page.Names[0] > slices.Max(names)) {
-			offset, names = 0, nil // So many consumers were deleted that the pages no longer overlap.
+		pageNames := slices.Concat(page.Streams, page.Consumers)
+		if offset > 0 && (len(pageNames) == 0 || pageNames[0] > slices.Max(names)) {
+			offset, names = 0, nil // So many names were deleted that the pages no longer overlap.
 			continue
 		}
-		if names = append(names, page.Names...); offset+len(page.Names) >= page.Total {
+		if names = append(names, pageNames...); offset+len(pageNames) >= page.Total {
 			slices.Sort(names)
 			return slices.Compact(names), nil
 		}
-		offset += max(len(page.Names)-overlap, 1)
+		offset += max(len(pageNames)-overlap, 1)
 	}
 }
 

@@ -36,7 +36,6 @@ type StreamList struct {
 // streamListPage is a response to STREAM.LIST.
 type streamListPage struct {
 	APIResponse
-	Total   int                     `json:"total"`
 	Streams []*jetstream.StreamInfo `json:"streams"`
 	Missing []string                `json:"missing"`
 }
@@ -47,11 +46,16 @@ const ListTimeout = time.Minute
 
 // ListStreams returns the streams that have a subject that overlaps subjectFilter, or all streams if subjectFilter is
 // empty. Unlike the listing in nats.go, it also works if some streams are offline. The call then takes up to 5 s,
-// because JetStream waits for those streams. It fails after ListTimeout.
+// because JetStream waits for those streams. The result includes every stream that exists during the whole call.
+// ListStreams fails after ListTimeout.
 func (b *Broker) ListStreams(ctx context.Context, subjectFilter string) (StreamList, error) {
 	ctx, cancel := context.WithTimeout(ctx, ListTimeout)
 	defer cancel()
-	pages, err := b.fetchStreamListPages(ctx, subjectFilter)
+	names, err := b.listNames(ctx, "STREAM.NAMES", map[string]any{"subject": subjectFilter})
+	if err != nil {
+		return StreamList{}, fmt.Errorf("listing streams: %w", err)
+	}
+	pages, err := b.fetchStreamListPages(ctx, subjectFilter, len(names))
 	if err != nil {
 		return StreamList{}, fmt.Errorf("listing streams: %w", err)
 	}
@@ -66,15 +70,9 @@ func (b *Broker) ListStreams(ctx context.Context, subjectFilter string) (StreamL
 		}
 	}
 	// Pages are selected by offset, so a stream can fall between two of them while others are created or deleted.
-	if slices.ContainsFunc(pages, func(page streamListPage) bool { return page.Total != pages[0].Total }) {
-		names := b.JS.StreamNames(ctx, jetstream.WithStreamListSubject(subjectFilter))
-		for name := range names.Name() {
-			if infoByName[name] == nil {
-				isMissing[name] = true
-			}
-		}
-		if err := names.Err(); err != nil {
-			return StreamList{}, fmt.Errorf("listing the names of streams: %w", err)
+	for _, name := range names {
+		if infoByName[name] == nil {
+			isMissing[name] = true
 		}
 	}
 	// A stream is also missing from the list if it is being deleted or has just elected a leader.
@@ -90,34 +88,18 @@ func compareStreamNames(a, b *jetstream.StreamInfo) int {
 	return cmp.Compare(a.Config.Name, b.Config.Name)
 }
 
-// fetchStreamListPages requests all pages of the stream list. It requests them concurrently, because each page that
-// includes an offline stream takes 4 s.
-func (b *Broker) fetchStreamListPages(ctx context.Context, subjectFilter string) ([]streamListPage, error) {
-	// STREAM.NAMES does not contact the streams. With this offset, it returns only their number.
-	var count struct {
-		APIResponse
-		Total int `json:"total"`
+// fetchStreamListPages requests enough pages of the stream list for streamCount streams. It requests them concurrently,
+// because each page that includes an offline stream takes 4 s.
+func (b *Broker) fetchStreamListPages(ctx context.Context, subjectFilter string, streamCount int) ([]streamListPage, error) {
+	pages := make([]streamListPage, (streamCount+streamListPageSize-1)/streamListPageSize)
+	var requests errgroup.Group
+	requests.SetLimit(maxParallelListRequests)
+	for i := range pages {
+		requests.Go(func() error {
+			return b.CallAPI(ctx, "STREAM.LIST", map[string]any{"subject": subjectFilter, "offset": i * streamListPageSize}, &pages[i])
+		})
 	}
-	if err := b.CallAPI(ctx, "STREAM.NAMES", map[string]any{"subject": subjectFilter, "offset": 1 << 30}, &count); err != nil {
-		return nil, err
-	}
-	var pages []streamListPage
-	// The loop repeats if so many streams were created in the meantime that there is another page.
-	for total := count.Total; len(pages)*streamListPageSize < total; total = pages[len(pages)-1].Total {
-		firstNewPage := len(pages)
-		pages = append(pages, make([]streamListPage, (total-1)/streamListPageSize+1-len(pages))...)
-		var requests errgroup.Group
-		requests.SetLimit(maxParallelListRequests)
-		for i := firstNewPage; i < len(pages); i++ {
-			requests.Go(func() error {
-				return b.CallAPI(ctx, "STREAM.LIST", map[string]any{"subject": subjectFilter, "offset": i * streamListPageSize}, &pages[i])
-			})
-		}
-		if err := requests.Wait(); err != nil {
-			return nil, err
-		}
-	}
-	return pages, nil
+	return pages, requests.Wait()
 }
 
 // LookUpStreams returns the named streams, and omits those that do not exist. A stream counts as offline if it does not

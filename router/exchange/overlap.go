@@ -2,6 +2,7 @@ package exchange
 
 import (
 	"slices"
+	"strings"
 
 	"github.com/natstomp/natstomp/router"
 )
@@ -17,10 +18,10 @@ type OverlapChecker struct {
 }
 
 // Parse parses a destination for Overlaps. Any kind of destination may contain wildcards. If the destination does not
-// name a host, it belongs to h.
+// name a host, it belongs to h. In the default host, parsing it again only refuses the names that start with "@".
 func (c *OverlapChecker) Parse(h router.Host, destination string) (router.Route, error) {
 	route, err := c.Exchanges.ParseDestination(c.Router, destination, router.Match)
-	if err != nil || route.Host() != "" {
+	if err != nil || route.Host() != "" || h == "" && !strings.Contains(destination, "@") {
 		return route, err
 	}
 	return c.Exchanges.ParseDestination(c.Router.ForHost(h), destination, router.Match)

@@ -54,6 +54,9 @@ func TestQueueWithCollidingStreamNameIsRejected(t *testing.T) {
 			t.Errorf("SendQueue: got %v, want %v", err, queue.ErrStreamNameTaken)
 		}
 	}
+	if err := node.Queues.Delete(node.Route(collidingQueue, router.Subscribe)); err != nil {
+		t.Errorf("Delete: got %v, want nil, because the queue does not exist", err)
+	}
 	if err := node.Send(existingQueue, "two"); err != nil {
 		t.Fatal(err)
 	}

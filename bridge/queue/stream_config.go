@@ -2,6 +2,7 @@ package queue
 
 import (
 	"cmp"
+	"context"
 	"crypto/sha256"
 	"encoding/hex"
 	"math"
@@ -28,7 +29,7 @@ const (
 
 // StreamName returns the stream name of a channel's queue: "Q_", a readable form of the channel, and a hash of the
 // channel. In the default host, the hash has only 32 bits, so a client can find another channel with the same stream
-// name; see IsStreamOf. In other hosts it has 128 bits, so that no client can take the name of their queues.
+// name; see LookUpStream. In other hosts it has 128 bits, so that no client can take the name of their queues.
 func StreamName(channel string) string {
 	readableName := strings.Map(func(r rune) rune {
 		switch {
@@ -51,10 +52,14 @@ func StreamName(channel string) string {
 	return StreamPrefix + readableName + "_" + hex.EncodeToString(sum[:hashBytes])
 }
 
-// IsStreamOf reports whether a stream that is named StreamName(channel) may be used for that queue. It is false if the
-// stream belongs to another queue with the same stream name.
-func IsStreamOf(cfg *jetstream.StreamConfig, channel string) bool {
-	return cmp.Or(ChannelOfStream(cfg), channel) == channel
+// LookUpStream returns the stream of a channel's queue. The error matches jetstream.ErrStreamNotFound if the stream is
+// missing, or belongs to another queue with the same stream name.
+func LookUpStream(ctx context.Context, js jetstream.JetStream, channel string) (jetstream.Stream, error) {
+	s, err := js.Stream(ctx, StreamName(channel))
+	if err == nil && cmp.Or(ChannelOfStream(&s.CachedInfo().Config), channel) != channel {
+		return nil, jetstream.ErrStreamNotFound
+	}
+	return s, err
 }
 
 const (

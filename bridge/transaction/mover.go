@@ -55,12 +55,9 @@ type mover struct {
 func (m *mover) open(ids []stream.MessageID) error {
 	b, name := m.log.cfg.Broker, queue.StreamName(m.channel)
 	err := m.log.cfg.Bridge.Streams.Retry(func(ctx context.Context) error {
-		s, err := b.JS.Stream(ctx, name)
+		s, err := queue.LookUpStream(ctx, b.JS, m.channel)
 		if err != nil {
 			return err
-		}
-		if !queue.IsStreamOf(&s.CachedInfo().Config, m.channel) {
-			return jetstream.ErrStreamNotFound
 		}
 		consumer, err := s.Consumer(ctx, stream.DurableName)
 		if err == nil {

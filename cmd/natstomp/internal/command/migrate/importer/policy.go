@@ -113,8 +113,7 @@ func (t *translation) restrictDerivedQueues(hasVirtualTopics bool) {
 	}
 }
 
-// nameDeadLetterQueue gives the readers of a shared dead-letter queue the rule without wildcards that such a queue
-// needs.
+// nameDeadLetterQueue gives the readers of a shared dead-letter queue the rule that names it.
 func (t *translation) nameDeadLetterQueue(channel string) {
 	for _, r := range t.policy.rules {
 		if r.resource != queues || r.action != read || r.effect != allow || !r.covers(channel) {

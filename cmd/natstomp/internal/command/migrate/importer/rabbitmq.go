@@ -16,7 +16,6 @@ type virtualHost struct {
 	queues    []*queue
 	exchanges []*exchange // amq.topic is first
 	policies  []queuePolicy
-	// messages.
 	// These maps index the lists by RabbitMQ's names.
 	queuesByName    map[string]*queue
 	exchangesByName map[string]*exchange

@@ -18,8 +18,7 @@ func (a arguments) find(key string) *node {
 	return cmp.Or(a.own.find("x-"+key).use(), a.policy.find(key).use())
 }
 
-// limit returns the lower value of the argument and the policy, or -1. It leaves a value unused if that is not a
-// number.
+// limit returns the lower value of the argument and the policy, or -1. An invalid value stays unused.
 func (a arguments) limit(key string) int64 {
 	lowest := int64(-1)
 	for _, n := range []*node{a.own.find("x-" + key), a.policy.find(key)} {

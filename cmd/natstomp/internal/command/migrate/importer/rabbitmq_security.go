@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"crypto/tls"
 	"maps"
+	"path/filepath"
 	"regexp"
 	"slices"
 	"strings"
@@ -70,7 +71,8 @@ func (t *translation) translateListeners(conf *node) {
 		return text
 	}
 	withTLS := func(n *node, listener, options, address string) {
-		cert, key := conf.take(options+"certfile"), conf.take(options+"keyfile")
+		cert, _ := filepath.Abs(conf.take(options + "certfile")) // After an error, loading the empty path fails.
+		key, _ := filepath.Abs(conf.take(options + "keyfile"))
 		if _, err := tls.LoadX509KeyPair(cert, key); err != nil || conf.take(options+"fail_if_no_peer_cert") == "true" {
 			t.reportSetting(n, "The TLS listener is left out, because it requires client certificates or its own cannot be read.")
 			return

@@ -44,8 +44,11 @@ func TestMigrationDocs(t *testing.T) {
 			if n := strings.Count(string(text), "\n| `SE") + strings.Count(string(text), "\n| `SU"); n != len(rows) || n < 10 {
 				t.Fatalf("parsed %d of %d rows", len(rows), n)
 			}
-			// The guide's commands need an empty queue, so run them before the loop below sends messages.
-			runGuideCommands(t, srv, string(text))
+			// Package migration runs the commands of the other guides. These need an empty queue, so run them before the
+			// loop below sends messages.
+			if broker == "kubemq" {
+				runGuideCommands(t, srv, string(text))
+			}
 			for _, row := range rows {
 				f := stompclient.New(row[1], "id", "1", "destination", row[2], "receipt", "r")
 				if row[3] != "" {

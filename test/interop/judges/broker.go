@@ -66,8 +66,8 @@ func StartConfiguredActiveMQ(dir string) (*Broker, error) {
 }
 
 // StartRabbitMQ starts RabbitMQ with its STOMP plugins and all of its data in dir. It uses the installation in
-// RABBITMQ_HOME if that variable is set, and otherwise Debian's package. Each setting is a line for rabbitmq.conf. The
-// caller must Stop the broker.
+// RABBITMQ_HOME if that variable is set, and otherwise Debian's package. Each setting is a line for rabbitmq.conf, and
+// one for the management plugin turns that on. The caller must Stop the broker.
 func StartRabbitMQ(dir string, settings ...string) (*Broker, error) {
 	return rabbitMQNode{
 		name: "judges@localhost", dir: dir, homeDir: dir, extraConfig: strings.Join(settings, "\n") + "\n",
@@ -91,9 +91,13 @@ func (n rabbitMQNode) start() (*Broker, error) {
 	config += "web_stomp.tcp.ip = 127.0.0.1\nweb_stomp.tcp.port = " + portOf(b.webSocketAddress) + "\n"
 	// By default, RabbitMQ closes a WebSocket whose client has sent nothing for a minute.
 	config += "web_stomp.ws_opts.idle_timeout = 3600000\n" + n.extraConfig
+	plugins := "rabbitmq_stomp,rabbitmq_web_stomp"
+	if strings.Contains(config, "management.") {
+		plugins += ",rabbitmq_management"
+	}
 	err := errors.Join(
 		os.WriteFile(filepath.Join(dir, "rabbitmq.conf"), []byte(config), 0o600),
-		os.WriteFile(filepath.Join(dir, "enabled_plugins"), []byte("[rabbitmq_stomp,rabbitmq_web_stomp]."), 0o600),
+		os.WriteFile(filepath.Join(dir, "enabled_plugins"), []byte("["+plugins+"]."), 0o600),
 	)
 	if err != nil {
 		return nil, err
@@ -192,15 +196,10 @@ func (b *Broker) Stop() error {
 	return b.logFile.Close()
 }
 
-// RabbitMQCtl runs rabbitmqctl with the given arguments on a broker that is RabbitMQ.
-func (b *Broker) RabbitMQCtl(args ...string) error {
+// Environ returns the environment of a RabbitMQ broker, and the directory of its commands, such as rabbitmqctl.
+func (b *Broker) Environ() (environ []string, commandDir string) {
 	server := b.newCommand()
-	cmd := exec.Command(filepath.Join(filepath.Dir(server.Path), "rabbitmqctl"), args...)
-	cmd.Env = server.Env
-	if output, err := cmd.CombinedOutput(); err != nil {
-		return fmt.Errorf("%s: %w\n%s", cmd, err, output)
-	}
-	return nil
+	return server.Environ(), filepath.Dir(server.Path)
 }
 
 // Crash ends the broker's process with SIGKILL. Restart starts it again.

@@ -10,7 +10,6 @@ import (
 	"testing"
 
 	"github.com/natstomp/natstomp/test/fixture/rig"
-	"github.com/natstomp/natstomp/test/fixture/testserver"
 	"github.com/natstomp/natstomp/test/interop/judges"
 )
 
@@ -21,11 +20,11 @@ func TestMain(m *testing.M) { rig.Main(m, nil) }
 // oldBroker is a running ActiveMQ or RabbitMQ. The user admin may do everything.
 type oldBroker struct {
 	*judges.Broker
-	name         string              // "activemq" or "rabbitmq"
-	dir          string              // the directory of files
-	files        []string            // the names of the configuration files
-	groupsByUser map[string][]string // all users
-	queuesByHost map[string][]string // the names as a STOMP client writes them; "/" is the default host
+	name           string              // "activemq" or "rabbitmq"
+	dir            string              // the directory of the configuration files
+	managementFlag string              // tells migrate messages where RabbitMQ's management API is
+	groupsByUser   map[string][]string // all users
+	queuesByHost   map[string][]string // the names as a STOMP client writes them; "/" is the default host
 }
 
 func passwordOf(user string) string { return user + "-p@ss/w#rd" }
@@ -54,7 +53,6 @@ func (b *oldBroker) startActiveMQ(t *testing.T) {
 	b.Broker, err = judges.StartConfiguredActiveMQ(b.dir)
 	must(t, err)
 	t.Cleanup(func() { must(t, b.Kill()) })
-	b.files = []string{"activemq.xml", "login.config", "users.properties", "groups.properties"}
 	b.groupsByUser = map[string][]string{
 		"admin": {"admins"}, "anna": {"sales"}, "ben": {"billing"}, "cleo": {"sales", "billing"}, "dan": {"support"}, "eve": nil,
 	}
@@ -66,12 +64,17 @@ func (b *oldBroker) startActiveMQ(t *testing.T) {
 
 func (b *oldBroker) startRabbitMQ(t *testing.T) {
 	var err error
-	b.Broker, err = judges.StartRabbitMQ(b.dir, "load_definitions = "+filepath.Join(b.dir, "import.json"))
+	management := judges.FreeAddress()
+	host, port, _ := strings.Cut(management, ":")
+	b.managementFlag = " --management-url http://" + management
+	b.Broker, err = judges.StartRabbitMQ(b.dir, "load_definitions = "+filepath.Join(b.dir, "import.json"),
+		"management.tcp.ip = "+host, "management.tcp.port = "+port)
 	must(t, err)
 	t.Cleanup(func() { must(t, b.Kill()) })
-	must(t, b.RabbitMQCtl("await_startup"))
-	must(t, b.RabbitMQCtl("export_definitions", filepath.Join(b.dir, "definitions.json")))
-	b.files = []string{"definitions.json", "rabbitmq.conf"}
+	environ, commandDir := b.Environ()
+	wait := exec.Command(filepath.Join(commandDir, "rabbitmqctl"), "await_startup")
+	wait.Env = environ
+	must(t, wait.Run())
 	b.groupsByUser = map[string][]string{"admin": nil, "anna": nil, "ben": nil, "cleo": nil, "dan": nil, "eve": nil, "finn": nil}
 	b.queuesByHost = map[string][]string{
 		"/": strings.Fields(`orders orders.eu orders.eu.new orders.us ordersarchive invoices invoices.eu payments
@@ -79,19 +82,6 @@ func (b *oldBroker) startRabbitMQ(t *testing.T) {
 			reports%2Fdaily dlq.secret ledger`),
 		"shop": strings.Fields("orders orders.eu ordersarchive secret"),
 	}
-}
-
-// migrateConfig runs natstomp migrate config on the broker's files, and starts natstomp with the result.
-func (b *oldBroker) migrateConfig(t *testing.T) (server *testserver.Server, report string) {
-	binary, err := testserver.Binary()
-	must(t, err)
-	cmd := exec.Command(binary, append([]string{"migrate", "config", "--out", "natstomp"}, b.files...)...)
-	cmd.Dir = b.dir
-	output, err := cmd.CombinedOutput()
-	if err != nil {
-		t.Fatalf("%s: %v\n%s", cmd, err, output)
-	}
-	return testserver.Start(t, "--config", filepath.Join(b.dir, "natstomp", "natstomp.yaml")), string(output)
 }
 
 func must(t *testing.T, err error) {

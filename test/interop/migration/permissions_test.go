@@ -25,11 +25,12 @@ type attempt struct {
 // broker denies, and the report must explain every further denial.
 func TestPermissions(t *testing.T) {
 	forEachBroker(t, func(t *testing.T, b *oldBroker) {
-		server, report := b.migrateConfig(t)
+		g := followGuide(t, b)
+		report := g.report
 		t.Log(report)
 		var bothAllow, bothDeny, further int
 		for _, a := range b.attempts() {
-			before, after := a.isAllowed(t, b.Address()), a.isAllowed(t, server.TCPAddr)
+			before, after := a.isAllowed(t, b.Address()), a.isAllowed(t, g.address)
 			if name, isQueue := strings.CutPrefix(a.destination, "/queue/"); isQueue && !before && b.name == "rabbitmq" {
 				before = attempt{a.user, a.host, a.command, "/amq/queue/" + name}.isAllowed(t, b.Address())
 			}

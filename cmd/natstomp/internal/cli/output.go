@@ -8,6 +8,7 @@ import (
 	"strings"
 	"text/tabwriter"
 	"time"
+	"unicode"
 
 	"golang.org/x/term"
 )
@@ -38,6 +39,17 @@ func WriteWithTimeout(w io.Writer, text string) error {
 func IsTerminal(stream any) bool {
 	f, ok := stream.(*os.File)
 	return ok && term.IsTerminal(int(f.Fd()))
+}
+
+// SanitizeForTerminal replaces non-printable characters, so that text from a client cannot send escape sequences to the
+// terminal.
+func SanitizeForTerminal(text string) string {
+	return strings.Map(func(r rune) rune {
+		if unicode.IsPrint(r) {
+			return r
+		}
+		return '?'
+	}, text)
 }
 
 // FormatCount formats a count with its noun, such as "1 rule" or "2 rules".

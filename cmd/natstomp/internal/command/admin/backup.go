@@ -142,7 +142,7 @@ func endsZipFile(tail []byte) bool {
 // backupFailure returns the server's error message at the end of an incomplete backup, or readErr if there is none.
 func backupFailure(tail []byte, readErr error) error {
 	if i := bytes.LastIndex(tail, []byte(adminapi.BackupFailurePrefix)); i >= 0 {
-		return errors.New(sanitizeForTerminal(string(bytes.TrimSpace(tail[i+len(adminapi.BackupFailurePrefix):]))))
+		return errors.New(cli.SanitizeForTerminal(string(bytes.TrimSpace(tail[i+len(adminapi.BackupFailurePrefix):]))))
 	}
 	if errors.Is(readErr, io.EOF) {
 		return io.ErrUnexpectedEOF

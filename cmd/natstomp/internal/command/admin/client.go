@@ -18,7 +18,6 @@ import (
 	"strings"
 	"syscall"
 	"time"
-	"unicode"
 
 	"github.com/spf13/cobra"
 
@@ -300,17 +299,6 @@ func exactlyOneArg(argName, hint string) cobra.PositionalArgs {
 		}
 		return cli.NewUsageError(c, fmt.Errorf("expected one %s, got %d (%s)", argName, len(args), hint))
 	}
-}
-
-// sanitizeForTerminal replaces non-printable characters, so that text from a client cannot send escape sequences to the
-// terminal.
-func sanitizeForTerminal(text string) string {
-	return strings.Map(func(r rune) rune {
-		if unicode.IsPrint(r) {
-			return r
-		}
-		return '?'
-	}, text)
 }
 
 // formatAge returns the time from start to now, rounded to seconds.

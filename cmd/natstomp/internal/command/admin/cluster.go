@@ -87,12 +87,12 @@ func printNodes(w io.Writer, l *adminapi.NodeList, now time.Time) error {
 	table.Row("NODE\tSTATE\tVERSION\tUPTIME\tCONNECTIONS", storeColumns)
 	for i := range l.Nodes {
 		n := &l.Nodes[i]
-		cells := []string{sanitizeForTerminal(n.Name), describeNodeState(n, now), "-", "-", "-"}
+		cells := []string{cli.SanitizeForTerminal(n.Name), describeNodeState(n, now), "-", "-", "-"}
 		if n.StartedAt != nil {
-			cells = append(cells[:2], cmp.Or(sanitizeForTerminal(n.Version), "-"), formatAge(*n.StartedAt, now), fmt.Sprint(n.ConnectionCount))
+			cells = append(cells[:2], cmp.Or(cli.SanitizeForTerminal(n.Version), "-"), formatAge(*n.StartedAt, now), fmt.Sprint(n.ConnectionCount))
 		}
 		if isExternal {
-			table.Row(append(cells, cmp.Or(sanitizeForTerminal(n.NATSServer), "-"))...)
+			table.Row(append(cells, cmp.Or(cli.SanitizeForTerminal(n.NATSServer), "-"))...)
 		} else {
 			table.Row(append(cells, storeCells(n)...)...)
 		}
@@ -101,16 +101,16 @@ func printNodes(w io.Writer, l *adminapi.NodeList, now time.Time) error {
 		table.Row()
 	}
 	for _, problem := range l.Problems {
-		table.Row("problem: " + sanitizeForTerminal(problem))
+		table.Row("problem: " + cli.SanitizeForTerminal(problem))
 	}
 	for _, warning := range l.Warnings {
-		table.Row("warning: " + sanitizeForTerminal(warning))
+		table.Row("warning: " + cli.SanitizeForTerminal(warning))
 	}
 	return table.Flush()
 }
 
 func describeNodeState(n *adminapi.Node, now time.Time) string {
-	state := sanitizeForTerminal(strings.ReplaceAll(n.State, "_", " "))
+	state := cli.SanitizeForTerminal(strings.ReplaceAll(n.State, "_", " "))
 	if n.DownSince != nil {
 		state += " for " + formatAge(*n.DownSince, now)
 	}

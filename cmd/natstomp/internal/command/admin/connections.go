@@ -103,7 +103,7 @@ func formatClientID(id string) string {
 	if characters := []rune(id); len(characters) > maxLength {
 		id = string(characters[:maxLength]) + "..."
 	}
-	return cmp.Or(sanitizeForTerminal(id), "-")
+	return cmp.Or(cli.SanitizeForTerminal(id), "-")
 }
 
 // requireConnectionIDArg requires exactly one argument, the ID of a connection.

@@ -180,5 +180,5 @@ func previewBody(m *adminapi.Message) string {
 	if len(start) < len(*m.Body) {
 		start += "..."
 	}
-	return sanitizeForTerminal(strings.Join(strings.Fields(start), " "))
+	return cli.SanitizeForTerminal(strings.Join(strings.Fields(start), " "))
 }

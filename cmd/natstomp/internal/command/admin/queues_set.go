@@ -158,6 +158,6 @@ func printSettingsTable(table cli.Table, settings []adminapi.QueueSetting) {
 		if s.InheritedValue != s.Value {
 			s.Source += " (instead of " + s.InheritedValue + ")"
 		}
-		table.Rowf("%s\t%s\t%s", s.Name, sanitizeForTerminal(s.Value), sanitizeForTerminal(s.Source))
+		table.Rowf("%s\t%s\t%s", s.Name, cli.SanitizeForTerminal(s.Value), cli.SanitizeForTerminal(s.Source))
 	}
 }

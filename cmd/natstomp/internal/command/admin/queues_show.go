@@ -156,14 +156,14 @@ func printConsumerTable(table cli.Table, consumers []adminapi.QueueSubscriber, s
 	}
 	table.Row(header)
 	for _, c := range consumers {
-		row := fmt.Sprintf("%d\t%s\t%s\t%s\t%s\t%s\t%s\t%s", c.Unacked, c.Ack, c.ConnectionID, sanitizeForTerminal(c.Username),
-			formatClientID(c.ConnectClientID), c.RemoteAddr, c.Node, sanitizeForTerminal(c.SubscriptionID))
+		row := fmt.Sprintf("%d\t%s\t%s\t%s\t%s\t%s\t%s\t%s", c.Unacked, c.Ack, c.ConnectionID, cli.SanitizeForTerminal(c.Username),
+			formatClientID(c.ConnectClientID), c.RemoteAddr, c.Node, cli.SanitizeForTerminal(c.SubscriptionID))
 		if showOptions {
 			exclusive := "-"
 			if c.IsExclusive {
 				exclusive = "requested"
 			}
-			row += fmt.Sprintf("\t%d\t%s\t%s", c.Priority, exclusive, cmp.Or(sanitizeForTerminal(c.Selector), "-"))
+			row += fmt.Sprintf("\t%d\t%s\t%s", c.Priority, exclusive, cmp.Or(cli.SanitizeForTerminal(c.Selector), "-"))
 		}
 		table.Row(row)
 	}

@@ -98,5 +98,5 @@ func describeEvent(e *adminapi.QueueEvent) string {
 	if e.Message != nil {
 		parts = append(parts, previewBody(e.Message))
 	}
-	return sanitizeForTerminal(strings.Join(parts, "  "))
+	return cli.SanitizeForTerminal(strings.Join(parts, "  "))
 }

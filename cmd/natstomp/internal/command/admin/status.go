@@ -180,8 +180,8 @@ func printRefusals(table cli.Table, refusals []adminapi.Refusal, now time.Time) 
 		table.Row("\nAGE\tCOUNT\tUSER\tROLES\tADDRESS\tNODE" + optionalCell(showHost, "HOST") + "\tERROR")
 	}
 	for _, refusal := range shown {
-		table.Rowf("%s\t%d\t%s\t%s\t%s\t%s\t%s", formatAge(refusal.At, now), refusal.Count, cmp.Or(sanitizeForTerminal(refusal.Username), "-"), cmp.Or(sanitizeForTerminal(strings.Join(refusal.Roles, ",")), "-"),
-			refusal.RemoteHost, refusal.Node+optionalCell(showHost, cmp.Or(refusal.Host, "/")), sanitizeForTerminal(refusal.Text))
+		table.Rowf("%s\t%d\t%s\t%s\t%s\t%s\t%s", formatAge(refusal.At, now), refusal.Count, cmp.Or(cli.SanitizeForTerminal(refusal.Username), "-"), cmp.Or(cli.SanitizeForTerminal(strings.Join(refusal.Roles, ",")), "-"),
+			refusal.RemoteHost, refusal.Node+optionalCell(showHost, cmp.Or(refusal.Host, "/")), cli.SanitizeForTerminal(refusal.Text))
 	}
 	printTotal(table, len(refusals), "errors, see the log")
 }
@@ -197,8 +197,8 @@ func printCompatibilityWarnings(table cli.Table, warnings []adminapi.Compatibili
 	for _, w := range warnings {
 		if kind := [2]string{w.Kind, w.Advice}; !printed[kind] { // Rules for different frames can have the same name.
 			printed[kind] = true
-			table.Rowf("%s\t%d\t%s\t%s\t%s\t%s\t%s", formatAge(w.At, now), w.Count, cmp.Or(sanitizeForTerminal(w.Username), "-"),
-				cmp.Or(w.RemoteHost, "-"), sanitizeForTerminal(cmp.Or(w.Header, w.Kind)), cmp.Or(sanitizeForTerminal(w.Destination), "-"), w.Advice)
+			table.Rowf("%s\t%d\t%s\t%s\t%s\t%s\t%s", formatAge(w.At, now), w.Count, cmp.Or(cli.SanitizeForTerminal(w.Username), "-"),
+				cmp.Or(w.RemoteHost, "-"), cli.SanitizeForTerminal(cmp.Or(w.Header, w.Kind)), cmp.Or(cli.SanitizeForTerminal(w.Destination), "-"), w.Advice)
 		}
 	}
 	if omitted := len(warnings) - len(printed); omitted > 0 {
@@ -214,7 +214,7 @@ func (s *serverStatus) warningTexts() []string {
 	for i, w := range s.Warnings {
 		countByKind[w.Kind]++
 		if omitted := countByKind[w.Kind] - maxStatusRows; omitted <= 0 {
-			texts = append(texts, sanitizeForTerminal(w.Text))
+			texts = append(texts, cli.SanitizeForTerminal(w.Text))
 		} else if i+1 == len(s.Warnings) || s.Warnings[i+1].Kind != w.Kind {
 			texts = append(texts, fmt.Sprintf("and %d more of the kind %s, see the log", omitted, w.Kind))
 		}

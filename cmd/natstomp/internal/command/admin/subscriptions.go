@@ -69,7 +69,7 @@ func formatCell(text string) string {
 	if runes := []rune(text); len(runes) > maxCellLength {
 		text = string(runes[:maxCellLength-3]) + "..."
 	}
-	return cmp.Or(sanitizeForTerminal(text), "-")
+	return cmp.Or(cli.SanitizeForTerminal(text), "-")
 }
 
 func newSubscriptionsListCommand(p cli.Process) *cobra.Command {
@@ -181,7 +181,7 @@ func printSubscriptionDetails(w io.Writer, s *adminapi.DurableDetail, now time.T
 	// printRow omits an empty value.
 	printRow := func(name, value string) {
 		if value != "" {
-			table.Row(name, sanitizeForTerminal(value))
+			table.Row(name, cli.SanitizeForTerminal(value))
 		}
 	}
 	printRow("id", s.ID)

@@ -265,7 +265,7 @@ func printTrafficTable(w io.Writer, connections []trafficRow, connectionCount in
 	table.Rowf("%s, %.1f frames/s in, %.1f frames/s out", cli.FormatCount(connectionCount, "connection"), in, out)
 	table.Row("ID\tUSER\tADDRESS\tNODE\tAGE\tSUBSCRIPTIONS\tPENDING\tUNACKED\tIN/S\tOUT/S")
 	for _, conn := range connections {
-		table.Rowf("%s\t%s\t%s\t%s\t%s\t%d\t%s\t%d\t%.1f\t%.1f", conn.ID, sanitizeForTerminal(conn.Username), conn.RemoteAddr, conn.Node, formatAge(conn.ConnectedAt, now),
+		table.Rowf("%s\t%s\t%s\t%s\t%s\t%d\t%s\t%d\t%.1f\t%.1f", conn.ID, cli.SanitizeForTerminal(conn.Username), conn.RemoteAddr, conn.Node, formatAge(conn.ConnectedAt, now),
 			len(conn.Subscriptions), formatSize(conn.PendingBytes), conn.Unacked, conn.framesInPerSecond, conn.framesOutPerSecond)
 	}
 	return table.Flush()

@@ -58,7 +58,7 @@ func printTransactionTable(w io.Writer, transactions []adminapi.WaitingTransacti
 	for _, tx := range transactions {
 		for _, part := range tx.Parts {
 			table.Rowf("%s\t%s\t%s\t%d\t%s\t%s", tx.ID, formatAge(tx.CommittedAt, now),
-				sanitizeForTerminal(part.Destination), part.MessageCount, formatSize(part.Bytes), sanitizeForTerminal(part.Reason))
+				cli.SanitizeForTerminal(part.Destination), part.MessageCount, formatSize(part.Bytes), cli.SanitizeForTerminal(part.Reason))
 		}
 	}
 	return table.Flush()
@@ -101,7 +101,7 @@ func (c *Client) confirmDrop(id string) error {
 	}
 	var losses []string
 	for _, part := range list.Transactions[i].Parts {
-		losses = append(losses, cli.FormatCount(part.MessageCount, "message")+" for "+sanitizeForTerminal(part.Destination))
+		losses = append(losses, cli.FormatCount(part.MessageCount, "message")+" for "+cli.SanitizeForTerminal(part.Destination))
 	}
 	return c.Confirm("Discard " + strings.Join(losses, " and ") + "?")
 }

@@ -58,7 +58,7 @@ func dial(ctx context.Context, t client.Target, readAhead int) (*connection, err
 }
 
 func (c *connection) read(ctx context.Context) {
-	defer c.Conn.Close() // This also interrupts a blocked write.
+	defer c.Close() // This also interrupts a blocked write.
 	for {
 		f, err := c.Receive(ctx)
 		select {

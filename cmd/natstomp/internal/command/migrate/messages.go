@@ -188,11 +188,11 @@ func (m *migration) printTable(w io.Writer) error {
 func (m *migration) describeResult(r *route) (text string, isProblem bool) {
 	switch {
 	case r.skipReason != "" && r.waiting > 0 && !m.follow:
-		return fmt.Sprintf("skipped with %s: %s", cli.FormatCount(r.waiting, "message"), r.skipReason), true
+		return fmt.Sprintf("skipped with %s: %s", cli.FormatCount(r.waiting, "message"), r.skipReason), !m.dryRun
 	case r.skipReason != "":
 		return "skipped: " + r.skipReason, false
 	case r.err != nil:
-		return printable(r.err.Error()), true
+		return cli.SanitizeForTerminal(r.err.Error()), true
 	case r.rejected > 0 && r.isQueue():
 		return "the rejected messages are still on the old broker", true
 	case r.rejected > 0:

@@ -5,10 +5,11 @@ import (
 	"fmt"
 	"io"
 	"slices"
-	"strconv"
 	"strings"
 	"sync"
 	"time"
+
+	"github.com/natstomp/natstomp/cmd/natstomp/internal/cli"
 )
 
 const (
@@ -41,7 +42,7 @@ func (p *progress) show(r *route) (hide func()) {
 func (p *progress) noticef(format string, args ...any) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.replaceBars("natstomp: "+printable(fmt.Sprintf(format, args...))+"\n", 0)
+	p.replaceBars("natstomp: "+cli.SanitizeForTerminal(fmt.Sprintf(format, args...))+"\n", 0)
 }
 
 // drawBars redraws the bars until ctx is done, and then removes them. The output must be a terminal.
@@ -80,14 +81,4 @@ func formatBar(r *route) string {
 		return fmt.Sprintf("%-30.30s %d moved\n", r, moved)
 	}
 	return fmt.Sprintf("%-30.30s [%-*s] %d/%d\n", r, barWidth, strings.Repeat("=", int(moved*barWidth/total)), moved, total)
-}
-
-// printable replaces the characters with which a broker or its clients could control the terminal.
-func printable(text string) string {
-	return strings.Map(func(r rune) rune {
-		if !strconv.IsPrint(r) {
-			return '?'
-		}
-		return r
-	}, text)
 }

@@ -6,6 +6,9 @@ import (
 	"net/url"
 	"strings"
 	"sync/atomic"
+
+	"github.com/natstomp/natstomp/cmd/natstomp/internal/cli"
+	"github.com/natstomp/natstomp/cmd/natstomp/internal/command/migrate/importer"
 )
 
 const (
@@ -72,7 +75,7 @@ func (r *route) String() string {
 	if r.host != defaultHost {
 		name = "@" + r.host + "." + name
 	}
-	return printable(name)
+	return cli.SanitizeForTerminal(name)
 }
 
 // subscription returns the destination to subscribe to on the given broker.
@@ -98,13 +101,10 @@ func (r *route) destination(product, origin string) string {
 		parts := strings.Split(origin, "/")
 		for i, part := range parts {
 			if decoded, err := url.PathUnescape(part); err == nil {
-				parts[i] = escapeSlashes(decoded)
+				parts[i] = importer.EscapeSlashes(decoded)
 			}
 		}
 		return strings.Join(parts, "/")
 	}
 	return cmp.Or(r.target, origin)
 }
-
-// escapeSlashes returns the name of a queue as RabbitMQ's STOMP clients write it.
-func escapeSlashes(name string) string { return strings.ReplaceAll(name, "/", "%2F") }

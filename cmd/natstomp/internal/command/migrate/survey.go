@@ -95,7 +95,7 @@ func (m *migration) addDefinedQueues() error {
 
 func (m *migration) listedRoute(q importer.Queue) *route {
 	if m.sourceProduct == rabbitMQ {
-		q.Name = escapeSlashes(q.Name)
+		q.Name = importer.EscapeSlashes(q.Name)
 	}
 	r := newRoute(q.Host, queuePrefix+q.Name, unknownCount)
 	if q.Type == "stream" || q.Type == "exclusive" {

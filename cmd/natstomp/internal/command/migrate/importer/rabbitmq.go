@@ -117,7 +117,7 @@ func (t *translation) newHost(prefix router.Host) *virtualHost {
 }
 
 func (t *translation) addExchange(h *virtualHost, x *exchange) {
-	channel := t.parse(h.prefix, "/exchange/"+escapeSlashes(x.name)+"/x")
+	channel := t.parse(h.prefix, "/exchange/"+EscapeSlashes(x.name)+"/x")
 	switch {
 	case h.exchangesByName[x.name] != nil:
 		t.reportSetting(skip(x.node), "The exchange is built in, or is defined twice.")
@@ -137,7 +137,7 @@ func (t *translation) addDefinition(h *virtualHost, n *node) {
 	}
 	switch n.name {
 	case "queues":
-		q := &queue{node: n, Queue: rabbitMQQueue(n), channel: t.parse(h.prefix, "/queue/"+escapeSlashes(n.take("name")))}
+		q := &queue{node: n, Queue: rabbitMQQueue(n), channel: t.parse(h.prefix, "/queue/"+EscapeSlashes(n.take("name")))}
 		switch {
 		case strings.HasPrefix(q.Name, subscriptionPrefix):
 			t.reportSetting(skip(n), "The queue belongs to a subscription to a topic. Its client must subscribe again.")
@@ -174,7 +174,7 @@ func (t *translation) addDefinition(h *virtualHost, n *node) {
 
 func (t *translation) translateExchanges(h *virtualHost) {
 	for _, x := range h.exchanges {
-		name := h.prefix.Channel(escapeSlashes(x.name))
+		name := h.prefix.Channel(EscapeSlashes(x.name))
 		for _, n := range x.bindings {
 			n.useChildren("source", "destination", "destination_type")
 			q, key := h.target(n), n.take("routing_key")
@@ -186,7 +186,7 @@ func (t *translation) translateExchanges(h *virtualHost) {
 			}
 			binding := object{"to": []string{"/queue/" + router.LocalName(q.channel)}}
 			if x.kind != "fanout" {
-				binding["key"] = cmp.Or(escapeSlashes(key), router.EmptyToken)
+				binding["key"] = cmp.Or(EscapeSlashes(key), router.EmptyToken)
 			}
 			if t.isValid(n, h.prefix, object{"destinations.exchanges": []exchangeEntry{{name, x.kind, []object{binding}}}}) {
 				x.targets = append(x.targets, binding)

@@ -41,7 +41,7 @@ func parseExpression(text string) expression {
 			e.isExact = false
 			continue
 		}
-		name, hasStart, hasEnd := escapeSlashes(m[3]), m[1] != "" && m[2] == "", m[5] != "" && m[4] == ""
+		name, hasStart, hasEnd := EscapeSlashes(m[3]), m[1] != "" && m[2] == "", m[5] != "" && m[4] == ""
 		switch {
 		case name == "" && hasStart && hasEnd:
 		case name == "":
@@ -115,8 +115,8 @@ func (e *expression) matches(name string) bool {
 	if e.compiled != nil && !nonASCII.MatchString(name) {
 		return e.compiled.MatchString(name)
 	}
-	return router.AnyCovers(e.patterns, escapeSlashes(name))
+	return router.AnyCovers(e.patterns, EscapeSlashes(name))
 }
 
-// escapeSlashes returns a name as the STOMP clients of RabbitMQ write it. natstomp keeps that spelling.
-func escapeSlashes(name string) string { return strings.ReplaceAll(name, "/", "%2F") }
+// EscapeSlashes returns a name as the STOMP clients of RabbitMQ write it. natstomp keeps that spelling.
+func EscapeSlashes(name string) string { return strings.ReplaceAll(name, "/", "%2F") }

@@ -3,8 +3,8 @@ package importer
 import (
 	"fmt"
 	"regexp"
-	"strings"
-	"unicode"
+
+	"github.com/natstomp/natstomp/cmd/natstomp/internal/cli"
 )
 
 // report lists what was not carried over.
@@ -107,20 +107,13 @@ func (r *report) reportUnused(n *node) {
 }
 
 func (r *report) formatReport() []byte {
-	// The names come from the input, so they could contain line breaks or escape sequences for the terminal.
-	printable := func(c rune) rune {
-		if !unicode.IsPrint(c) {
-			return ' '
-		}
-		return c
-	}
 	var text []byte
 	for i, s := range []section{r.access, r.settings} {
 		text = fmt.Appendf(text, "%s\n\n", []string{"LOGINS AND PERMISSIONS", "OTHER SETTINGS"}[i])
 		for _, reason := range s.reasons {
-			text = fmt.Appendln(text, strings.Map(printable, reason))
+			text = fmt.Appendln(text, cli.SanitizeForTerminal(reason))
 			for _, place := range s.placesByReason[reason] {
-				text = fmt.Appendln(text, "   ", strings.Map(printable, place))
+				text = fmt.Appendln(text, "   ", cli.SanitizeForTerminal(place))
 			}
 			text = append(text, '\n')
 		}

@@ -123,7 +123,7 @@ func FuzzParseExpression(f *testing.F) {
 	f.Add(`^a.?[bc]$.*`, "ab")
 	f.Fuzz(func(t *testing.T, text, name string) {
 		e := parseExpression(text)
-		if !nonASCII.MatchString(name) && !strings.ContainsAny(name, "%") && router.AnyCovers(e.patterns, escapeSlashes(name)) &&
+		if !nonASCII.MatchString(name) && !strings.ContainsAny(name, "%") && router.AnyCovers(e.patterns, EscapeSlashes(name)) &&
 			!e.compiled.MatchString(name) {
 			t.Errorf("%q cover %q, which %q does not match", e.patterns, name, text)
 		}

@@ -44,8 +44,8 @@ func TestMigrationDocs(t *testing.T) {
 			if n := strings.Count(string(text), "\n| `SE") + strings.Count(string(text), "\n| `SU"); n != len(rows) || n < 10 {
 				t.Fatalf("parsed %d of %d rows", len(rows), n)
 			}
-			// Package migration runs the commands of the other guides. These need an empty queue, so run them before the
-			// loop below sends messages.
+			// Package migration runs the commands of the other guides. These need an empty queue, so run them before
+			// the loop below sends messages.
 			if broker == "kubemq" {
 				runGuideCommands(t, srv, string(text))
 			}

@@ -2,6 +2,8 @@ package migration
 
 import (
 	"flag"
+	"io"
+	"log"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -15,7 +17,10 @@ import (
 
 var brokerNames = flag.String("brokers", "", "comma-separated list of the brokers to migrate from: activemq, rabbitmq")
 
-func TestMain(m *testing.M) { rig.Main(m, nil) }
+func TestMain(m *testing.M) {
+	log.SetOutput(io.Discard) // go-stomp logs each subscription that ends with its connection.
+	rig.Main(m, nil)
+}
 
 // oldBroker is a running ActiveMQ or RabbitMQ. The user admin may do everything.
 type oldBroker struct {

@@ -21,7 +21,7 @@ func (t *translation) translateActiveMQ() {
 	if t.broker.take("populateJMSXUserID") == "true" {
 		t.config["headers.jmsx_user_id"] = true
 	}
-	t.broker.take("schedulerSupport") // natstomp always has the scheduler and the statistics.
+	t.broker.take("schedulerSupport") // In natstomp, delayed messages and statistics are always on.
 	t.broker.take("plugins", "statisticsBrokerPlugin")
 	for _, n := range t.broker.all("destinations", "topic") {
 		n.useChildren("physicalName", "name") // A topic needs no declaration.
@@ -73,9 +73,10 @@ func (t *translation) translateConnectors() {
 		case err != nil:
 			t.reportSetting(skip(n), "The URI is invalid, or has a placeholder that credentials.properties does not define.")
 		case listeners[address.Scheme] == "" || t.config[listeners[address.Scheme]] != nil:
-			t.reportSetting(skip(n), "Only one stomp and one ws connector are translated. natstomp speaks only STOMP, and needs PEM files for TLS.")
+			t.reportSetting(skip(n), "Only the first stomp connector and the first ws connector are translated. For TLS, set listeners.tls or listeners.wss.")
 		case t.isOpen:
-			t.reportAccess(n, "Clients need no login, so natstomp listens only on loopback. Add logins, or set allow_insecure and the address.")
+			t.reportAccess(n, "Clients need no login, so natstomp listens only on loopback. To accept other machines, "+
+				"change the address, and either add logins or set allow_insecure.")
 			t.set(n, object{listeners[address.Scheme]: "127.0.0.1:" + address.Port()})
 		default:
 			t.set(n, object{listeners[address.Scheme]: address.Host})
@@ -93,7 +94,7 @@ func (t *translation) translateRedelivery(plugin *node) {
 	if n == nil || err != nil {
 		return
 	}
-	n.take("maximumRedeliveries") // -1 means no limit, which is 0 deliveries in natstomp.
+	n.take("maximumRedeliveries") // ActiveMQ's -1 becomes max_deliveries 0. Both mean no limit.
 	delay := cmp.Or(n.take("initialRedeliveryDelay"), "1000") + "ms"
 	maxDelay := delay
 	if n.take("useExponentialBackOff") == "true" {
@@ -135,7 +136,7 @@ func (t *translation) translatePolicyEntries() []string {
 	if n := policyMap.find("defaultEntry", "policyEntry"); n != nil {
 		entries = append(entries, entry{n, ">", ">"})
 	}
-	deadLetterQueues := []string{"ActiveMQ.DLQ"}
+	deadLetterQueues, hasTarget := []string{"ActiveMQ.DLQ"}, map[*node]bool{}
 	for _, e := range entries {
 		item := object{}
 		if e.take("prioritizedMessages") == "true" {
@@ -145,18 +146,19 @@ func (t *translation) translatePolicyEntries() []string {
 			item["exclusive"] = true
 		}
 		target := deadLetterQueueOf(e.node, e.pattern)
-		if target != "" {
+		if target != "" && !strings.Contains(target, "${") {
 			item["dead_letter_queue"] = target
 		}
-		if t.addToList(e.node, "queues.settings", e.pattern, queueEntry{e.pattern, item}) && target != "" {
-			deadLetterQueues = append(deadLetterQueues, target)
+		if t.addToList(e.node, "queues.settings", e.pattern, queueEntry{e.pattern, item}) && item["dead_letter_queue"] != nil {
+			deadLetterQueues, hasTarget[e.node] = append(deadLetterQueues, target), true
 		}
 	}
-	for _, n := range t.broker.search("individualDeadLetterStrategy") {
-		if !n.isUsed { // The readers of ActiveMQ.DLQ must not get these dead letters.
+	for _, n := range t.broker.parent.search("deadLetterStrategy") {
+		// An untranslated strategy may keep dead letters out of ActiveMQ.DLQ, whose readers must not get them now.
+		if shared := n.find("sharedDeadLetterStrategy"); !hasTarget[n.parent] && (shared == nil || shared.find("deadLetterQueue") != nil) {
 			t.config["queues.dead_letter_queue"] = ""
-			t.reportSetting(skip(n), "Without a dead_letter_queue in queues.settings, the dead letters of every destination "+
-				"go to dlq.<name>. Give their consumers that name and a rule for it.")
+			t.reportSetting(skip(n), "This strategy is not translated, so dead letters go to dlq.<name> instead of ActiveMQ.DLQ. That "+
+				"applies to every destination without a dead_letter_queue in queues.settings. Update the consumers and their permissions.")
 		}
 	}
 	return deadLetterQueues

@@ -35,15 +35,15 @@ func (t *translation) translateActiveMQSecurity() {
 			}
 		}
 	}
-	unknown = append(unknown, t.broker.all("property")...)
+	unknown = slices.Concat(unknown, t.broker.all("property"), logins.all("property"), authorization.all("map", "authorizationMap", "property"))
 	for _, n := range t.broker.parent.all("import") {
 		if authorization == nil && path.Base(n.peek("resource")) != "jetty.xml" { // jetty.xml is the web console.
 			unknown = append(unknown, n)
 		}
 	}
 	for _, n := range unknown {
-		t.reportAccess(skip(n), "This may restrict access, so no permission is granted. If it does not, remove it from "+
-			"a copy of the file, and run the command again.")
+		t.reportAccess(skip(n), "The command cannot tell whether this element restricts access, so it grants no "+
+			"permissions. If the element is harmless, remove it from a copy of the file, and run the command again.")
 	}
 	t.isOpen = logins == nil && authorization == nil && unknown == nil
 	t.translateLogins(logins)
@@ -55,7 +55,7 @@ func (t *translation) translateActiveMQSecurity() {
 		t.addRule(logins, rule{"*", "*", ">", "*", allow})
 	default:
 		t.translateAuthorization(authorization)
-		for _, n := range logins.all("users", "authenticationUser") {
+		for _, n := range logins.find("users").all("authenticationUser") {
 			if user, ok := t.users[n.peek("username")]; ok && user.Roles == nil && t.policy.bySubject["*"] != nil {
 				t.addRule(n, rule{user.Name, "*", ">", "*", deny}) // In ActiveMQ, "*" stands for any group, not any user.
 			}
@@ -67,7 +67,7 @@ func (t *translation) translateLogins(plugin *node) {
 	switch {
 	case plugin == nil:
 	case plugin.name == "simpleAuthenticationPlugin":
-		for _, n := range plugin.all("users", "authenticationUser") {
+		for _, n := range plugin.find("users").all("authenticationUser") {
 			t.addActiveMQUser(n, n.take("username"), n.take("password"), splitList(n.take("groups")))
 		}
 		if plugin.use().take("anonymousAccessAllowed") != "true" {
@@ -93,8 +93,8 @@ func (t *translation) addActiveMQUser(n *node, name, password string, groups []s
 	switch text := name + " " + password; {
 	case strings.HasPrefix(password, "ENC("):
 		t.skipUser(n, name, "the password is encrypted")
-	case n.line > 0 && (strings.Contains(text, "${") || strings.Contains(text, "#{")):
-		t.skipUser(n, name, "credentials.properties does not define a placeholder")
+	case n.line > 0 && (strings.Contains(text, "${") || strings.Contains(text, "#{") || strings.HasPrefix(password, "#")):
+		t.skipUser(n, name, "the name or password refers to a bean, or to a placeholder that is not in credentials.properties")
 	default:
 		t.addUser(n, name, password, groups)
 	}
@@ -120,8 +120,8 @@ func (t *translation) translateJAAS(plugin *node) {
 			}
 		}
 		if module == nil || module[3] != "" && module[1] != "sufficient" || strings.Contains(module[2], "algorithm") {
-			t.reportAccess(config, "Only a PropertiesLoginModule with plain passwords is translated, and only if it is "+
-				"the only module of the domain, or the first and sufficient. For LDAP, see auth.ldap.")
+			t.reportAccess(config, "No user is translated. The domain must start with a PropertiesLoginModule with plain "+
+				"passwords. If other modules follow, its flag must be sufficient. For LDAP, see auth.ldap.")
 			return
 		}
 		if module[3] != "" {
@@ -156,25 +156,25 @@ func (t *translation) translateJAAS(plugin *node) {
 }
 
 func (t *translation) translateAuthorization(plugin *node) {
-	m := plugin.find("map", "authorizationMap")
+	m := plugin.find("map").find("authorizationMap")
 	if m == nil || m.find("groupClass") != nil {
-		t.reportAccess(skip(plugin), "Only an authorizationMap with entries in the file and without a groupClass is "+
-			"translated, so no permission is granted.")
+		t.reportAccess(skip(plugin), "No permission is granted. The command needs an authorizationMap that lists "+
+			"its entries in this file and has no groupClass.")
 		return
 	}
-	for _, n := range m.all("defaultEntry", "authorizationEntry") {
+	if n := m.find("defaultEntry").find("authorizationEntry"); n != nil {
 		t.translateEntry(n, queues, ">")
 		t.translateEntry(n, topics, ">")
 	}
-	for _, n := range m.all("authorizationEntries", "authorizationEntry") {
+	for _, n := range m.find("authorizationEntries").all("authorizationEntry") {
 		for _, r := range resourcesByAttribute {
 			if n.find("queue") == nil || n.find("topic") == nil {
 				t.translateEntry(n, r[1], n.peek(r[0]))
 			}
 		}
 	}
-	t.reportAccess(nil, "A subscription to topics with a wildcard needs one rule that covers all of them. "+
-		"A subscription to queues with a wildcard is accepted, and skips those that the client may not read.")
+	t.reportAccess(nil, "A subscription to topics with a wildcard needs one rule that covers all matching topics. "+
+		"A subscription to queues with a wildcard is always accepted, and skips the queues that the client may not read.")
 }
 
 // translateEntry adds the rules of an authorizationEntry for a list of destinations.
@@ -187,7 +187,7 @@ func (t *translation) translateEntry(n *node, resource, destinations string) {
 		case slices.ContainsFunc(n.children, func(c *node) bool {
 			return c.line > 0 || !slices.Contains([]string{"queue", "topic", read, write, "admin"}, c.name)
 		}):
-			t.reportAccess(skip(n), "The entry has more than queue or topic, read, write and admin, so it grants nothing.")
+			t.reportAccess(skip(n), "The entry grants nothing, because it has settings other than queue, topic, read, write and admin.")
 			return
 		case resource == topics && strings.HasPrefix(name, "ActiveMQ.Advisory"):
 			t.reportAccess(skip(n), "natstomp has no advisory topics, and clients need no permission for them.")
@@ -211,7 +211,8 @@ func (t *translation) translateEntry(n *node, resource, destinations string) {
 	}
 }
 
-// restrictAliases handles names such as "a/b", which is "a.b" in natstomp, but which "a.>" does not match in ActiveMQ.
+// restrictAliases denies the destinations that a rule matches only because natstomp spells their names differently.
+// For example, "a/b" becomes "a.b". The rule "a.>" matches the new name, but did not match the old one.
 func (t *translation) restrictAliases() {
 	t.broker.walk(func(n *node) {
 		for _, r := range resourcesByAttribute {
@@ -223,7 +224,7 @@ func (t *translation) restrictAliases() {
 				if channel == name || channel == "" {
 					continue
 				}
-				t.reportAccess(cmp.Or(n.find("physicalName"), n).parent, "natstomp knows the destination as "+channel+", and applies the rules for that name.")
+				t.reportAccess(cmp.Or(n.find("physicalName"), n).parent, "In natstomp, the destination is called "+channel+", and the rules for that name apply.")
 				name = strings.Join(strings.FieldsFunc(name, func(c rune) bool { return c == '.' }), ".")
 				for _, rule := range t.policy.rules {
 					if rule.effect == allow && rule.resource == r[1] && router.Covers(rule.channel, channel) &&

@@ -12,14 +12,14 @@ import (
 	"github.com/natstomp/natstomp/router"
 )
 
-// The words of a policy.
+// The resources, actions and effects of a rule.
 const (
 	queues, topics = "queues", "events"
 	read, write    = "read", "write"
 	allow, deny    = "allow", "deny"
 )
 
-// maxRules bounds the time and memory for permissions that name each queue.
+// maxRules bounds time and memory, because one permission can become a rule for each queue.
 const maxRules = 100_000
 
 // rule is a line of the policy.
@@ -61,9 +61,6 @@ func (r rule) covers(channel string) bool {
 // it as a placeholder.
 func (t *translation) addRule(n *node, r rule) {
 	p := &t.policy
-	if p.origins == nil {
-		p.origins, p.bySubject = map[rule]*node{}, map[string][]rule{}
-	}
 	p.attempts++
 	switch _, exists := p.origins[r]; {
 	case exists || t.err != nil:
@@ -91,7 +88,8 @@ func (t *translation) restrict(r rule, channel, reason string) {
 	t.reportAccess(n, reason+".")
 }
 
-// restrictDerivedQueues keeps rules away from the queues that natstomp fills with the messages of other destinations.
+// restrictDerivedQueues adds deny rules for dlq.<name> and the queues of virtual topics, where an allow rule would
+// otherwise expose the messages of another destination.
 // hasVirtualTopics says whether the old broker also filled the queues Consumer.*.VirtualTopic.>.
 func (t *translation) restrictDerivedQueues(hasVirtualTopics bool) {
 	const consumerQueues = "Consumer.*.VirtualTopic.>"
@@ -104,16 +102,17 @@ func (t *translation) restrictDerivedQueues(hasVirtualTopics bool) {
 		if (first == "dlq" || first == "*") && source != "" && !t.policy.allows(r.subject, queues, host.Channel(source), read) {
 			t.restrict(r, host.Channel("dlq."+source), "In natstomp, dlq.<name> holds the dead letters of the queue <name>.")
 		}
-		isConsumerQueue := router.Overlap(name, "Consumer.*.*.>") &&
-			(strings.Contains(name, "VirtualTopic") || strings.ContainsAny(name, "*>"))
-		if isConsumerQueue && (!hasVirtualTopics || !router.Overlap(name, consumerQueues)) &&
-			!t.policy.allows(r.subject, topics, host.Channel("VirtualTopic.>"), read) {
+		readsTopicNow := router.Overlap(name, "Consumer.*.*.>") && (strings.Contains(name, "VirtualTopic") || strings.ContainsAny(name, "*>"))
+		// Only natstomp allows dots in a consumer's name, so Consumer.a.*.VirtualTopic.x reaches another topic there.
+		tokens := strings.Split(name, ".")
+		readTopicBefore := hasVirtualTopics && router.Overlap(name, consumerQueues) && (len(tokens) < 5 || tokens[2] != "*")
+		if readsTopicNow && !readTopicBefore && !t.policy.allows(r.subject, topics, host.Channel("VirtualTopic.>"), read) {
 			t.restrict(r, host.Channel(consumerQueues), "In natstomp, the queues of virtual topics receive the messages of topics.")
 		}
 	}
 }
 
-// nameDeadLetterQueue gives the readers of a shared dead-letter queue the rule that names it.
+// nameDeadLetterQueue gives each reader of a shared dead-letter queue the rule without wildcards that it needs.
 func (t *translation) nameDeadLetterQueue(channel string) {
 	for _, r := range t.policy.rules {
 		if r.resource != queues || r.action != read || r.effect != allow || !r.covers(channel) {

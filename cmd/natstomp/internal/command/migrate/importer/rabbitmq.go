@@ -81,7 +81,7 @@ func (t *translation) translateRabbitMQ() {
 	}
 }
 
-// readHosts sorts the definitions by virtual host. The value for a host that natstomp cannot have is nil.
+// readHosts groups the definitions by virtual host. A host whose name natstomp does not accept has the value nil.
 func (t *translation) readHosts() map[string]*virtualHost {
 	hosts := map[string]*virtualHost{"/": t.newHost("")}
 	for _, kind := range []string{"vhosts", "permissions", "queues", "exchanges", "bindings", "policies"} {
@@ -101,7 +101,7 @@ func (t *translation) readHosts() map[string]*virtualHost {
 			if h := hosts[name]; h != nil {
 				t.addDefinition(h, n)
 			} else {
-				t.reportAccess(skip(n), "natstomp cannot have this virtual host.")
+				t.reportAccess(skip(n), "This is left out, because natstomp does not accept the name of its virtual host.")
 			}
 		}
 	}
@@ -122,7 +122,7 @@ func (t *translation) addExchange(h *virtualHost, x *exchange) {
 	case h.exchangesByName[x.name] != nil:
 		t.reportSetting(skip(x.node), "The exchange is built in, or is defined twice.")
 	case channel == "" || strings.Contains(x.name, "%2F"):
-		t.reportAccess(skip(x.node), "natstomp cannot have an exchange with this name.")
+		t.reportAccess(skip(x.node), "The exchange is left out, because natstomp does not accept its name.")
 	default:
 		x.prefix = strings.TrimSuffix(channel, "x")
 		h.exchanges, h.exchangesByName[x.name] = append(h.exchanges, x), x
@@ -130,10 +130,8 @@ func (t *translation) addExchange(h *virtualHost, x *exchange) {
 }
 
 func (t *translation) addDefinition(h *virtualHost, n *node) {
-	for _, flag := range []string{"auto_delete", "internal"} {
-		if n.peek(flag) == "false" {
-			n.take(flag)
-		}
+	if n.peek("auto_delete") == "false" { // The value true stays unused, and is therefore reported.
+		n.take("auto_delete")
 	}
 	switch n.name {
 	case "queues":
@@ -158,7 +156,7 @@ func (t *translation) addDefinition(h *virtualHost, n *node) {
 		if x := h.exchangesByName[n.peek("source")]; x != nil {
 			x.bindings = append(x.bindings, n)
 		} else {
-			t.reportSetting(skip(n), "The exchange of the binding is missing.")
+			t.reportSetting(skip(n), "The binding is left out, because its exchange is not in the definitions or was left out.")
 		}
 	case "policies":
 		priority, _ := strconv.Atoi(n.take("priority")) // The default is 0.
@@ -178,10 +176,10 @@ func (t *translation) translateExchanges(h *virtualHost) {
 		for _, n := range x.bindings {
 			n.useChildren("source", "destination", "destination_type")
 			q, key := h.target(n), n.take("routing_key")
-			isWildcardOnlyHere := strings.Contains(key, ">") || strings.Contains(key, "**")
-			if q == nil || isWildcardOnlyHere || x.name == "amq.topic" || !slices.Contains([]string{"direct", "topic", "fanout"}, x.kind) {
-				t.reportSetting(skip(n), "Messages do not follow this binding. Only bindings from a direct, fanout or topic "+
-					"exchange other than amq.topic to a queue that natstomp has are translated.")
+			hasNatstompWildcard := strings.Contains(key, ">") || strings.Contains(key, "**")
+			if q == nil || hasNatstompWildcard || x.name == "amq.topic" || !slices.Contains([]string{"direct", "topic", "fanout"}, x.kind) {
+				t.reportSetting(skip(n), "The binding is left out. It must lead from a direct, fanout or topic exchange "+
+					"(except amq.topic) to a translated queue, and its key cannot contain > or **.")
 				continue
 			}
 			binding := object{"to": []string{"/queue/" + router.LocalName(q.channel)}}

@@ -67,7 +67,7 @@ func (t *translation) translateQueue(h *virtualHost, q *queue, mayKeepMessages b
 	if priority := a.limit("max-priority"); priority > 0 {
 		item["max_priority"] = priority
 	}
-	if redeliveries := a.limit("delivery-limit"); redeliveries >= 0 {
+	if redeliveries := a.limit("delivery-limit"); redeliveries >= 0 && q.Type == "quorum" { // Other types ignore it.
 		item["max_deliveries"] = redeliveries + 1
 	}
 	if a.own.take("x-single-active-consumer") == "true" {
@@ -96,10 +96,10 @@ func (t *translation) translateLimits(q *queue, a arguments, item object, keepsM
 	}
 	overflows := []string{a.own.take("x-overflow"), a.policy.take("overflow")}
 	rejects := slices.Contains(overflows, "reject-publish")
-	dropsForGood := !rejects && !keepsMessages && !slices.Contains(overflows, "reject-publish-dlx")
+	discards := !rejects && !keepsMessages && !slices.Contains(overflows, "reject-publish-dlx")
 	for _, key := range [][3]string{{"max-length", "max_length", ""}, {"max-length-bytes", "max_length_bytes", "B"}} {
 		switch limit := a.limit(key[0]); {
-		case limit > 0 && (rejects || dropsForGood):
+		case limit > 0 && (rejects || discards):
 			if item[key[1]] = strconv.FormatInt(limit, 10) + key[2]; key[2] == "" {
 				item[key[1]] = limit
 			}

@@ -19,12 +19,19 @@ const (
 	subscriptionQueue  = subscriptionPrefix + "-x7Kq2mZp0TfB9wLcV4nRdA"
 )
 
-var supportedHashes = regexp.MustCompile(`^(rabbit_password_hashing_sha(256|512))?$`)
+var (
+	supportedHashes  = regexp.MustCompile(`^(rabbit_password_hashing_sha(256|512))?$`)
+	specialCharacter = regexp.MustCompile(`\\[^.]`) // as regexp.QuoteMeta writes it
+)
 
 func (t *translation) translateRabbitMQUsers(conf *node) {
 	// Another backend that comes first, or that only authorizes, can give the same user other permissions.
 	isInternal := len(childrenWithPrefix(conf, "auth_backends.")) == 0 ||
 		strings.TrimPrefix(conf.take("auth_backends.1"), "rabbit_auth_backend_") == "internal"
+	hasHost := map[string]bool{}
+	for _, n := range t.definitions.all("permissions", "user") {
+		hasHost[n.value] = true
+	}
 	for _, n := range t.definitions.all("users") {
 		name, password := n.take("name"), n.take("password")
 		entry := auth.Entry{Name: name, Hash: "$rabbitmq$" + n.take("password_hash")}
@@ -35,9 +42,11 @@ func (t *translation) translateRabbitMQUsers(conf *node) {
 		case err != nil:
 			t.skipUser(n, name, err.Error())
 		case !isInternal:
-			t.skipUser(n, name, "auth_backends lets another backend decide")
+			t.skipUser(n, name, "auth_backends lets another backend decide about logins or permissions")
 		case isLocal && conf.take("loopback_users") != "none":
 			t.skipUser(n, name, "RabbitMQ accepts this user only on loopback, and natstomp has no such restriction")
+		case !hasHost[name] || n.peek("limits", "max-connections") == "0":
+			t.skipUser(n, name, "RabbitMQ does not let this user connect to any virtual host")
 		case isSupported:
 			t.users[name] = entry
 		case password != "" && n.find("password_hash") == nil:
@@ -62,8 +71,8 @@ func childrenWithPrefix(n *node, prefix string) []*node {
 
 // translateListeners translates the STOMP and Web STOMP listeners in rabbitmq.conf.
 func (t *translation) translateListeners(conf *node) {
-	t.reportSetting(nil, "A listener that rabbitmq.conf does not define accepts connections only from the same machine. "+
-		"To change that, set listeners.tcp.address and listeners.ws.address.")
+	t.reportSetting(nil, "Unless rabbitmq.conf defines the STOMP and Web STOMP listeners, natstomp listens only on "+
+		"loopback. To change that, set listeners.tcp.address and listeners.ws.address.")
 	address := func(text string) string {
 		if !strings.Contains(text, ":") {
 			return ":" + text
@@ -74,7 +83,7 @@ func (t *translation) translateListeners(conf *node) {
 		cert, _ := filepath.Abs(conf.take(options + "certfile")) // After an error, loading the empty path fails.
 		key, _ := filepath.Abs(conf.take(options + "keyfile"))
 		if _, err := tls.LoadX509KeyPair(cert, key); err != nil || conf.take(options+"fail_if_no_peer_cert") == "true" {
-			t.reportSetting(n, "The TLS listener is left out, because it requires client certificates or its own cannot be read.")
+			t.reportSetting(n, "The TLS listener is left out. It requires client certificates, or its certificate or key cannot be read.")
 			return
 		}
 		t.set(n, object{listener + ".address": address, listener + ".cert_file": cert, listener + ".key_file": key})
@@ -103,8 +112,8 @@ type permission struct {
 }
 
 func (t *translation) translatePermissions(hosts map[string]*virtualHost, topicExchange *node) {
-	t.reportAccess(nil, "natstomp needs no declaration for an exchange. Users with permission for everything can also use "+
-		"those that are not in the definitions, such as internal ones.")
+	t.reportAccess(nil, "In natstomp, exchanges need no declaration. A user who may use all exchanges can therefore also "+
+		"use those that the definitions omit, such as RabbitMQ's internal exchanges.")
 	hasDefaultTopics := topicExchange == nil || topicExchange.use().value == "amq.topic"
 	if !hasDefaultTopics {
 		t.reportAccess(topicExchange, "In natstomp, /topic is always amq.topic, so no permission for topics is granted.")
@@ -122,7 +131,7 @@ func (t *translation) translatePermissions(hosts map[string]*virtualHost, topicE
 	for _, key := range slices.Sorted(maps.Keys(permissions)) {
 		p := permissions[key]
 		if p.useChildren("user", "configure", read, write); p.host == nil || auth.CheckEntry(p.user, nil) != nil {
-			t.reportAccess(p.node, "The permission grants nothing, because natstomp cannot have its user or virtual host.")
+			t.reportAccess(p.node, "The permission grants nothing, because natstomp does not accept the name of its user or virtual host.")
 			continue
 		}
 		canSubscribe := true
@@ -138,8 +147,8 @@ func (t *translation) translatePermissions(hosts map[string]*virtualHost, topicE
 		if canSubscribe {
 			t.grantExchanges(p, read, hasDefaultTopics)
 		} else if slices.ContainsFunc(p.host.exchanges, func(x *exchange) bool { return p.expressions[read].matches(x.name) }) {
-			t.reportAccess(p.node, "The user cannot subscribe to topics and exchanges. RabbitMQ also requires all three "+
-				"permissions for the queues stomp-subscription-*.")
+			t.reportAccess(p.node, "As in RabbitMQ, the user cannot subscribe to topics and exchanges. That requires "+
+				"configure, read and write for the queues stomp-subscription-*.")
 		}
 	}
 }
@@ -164,15 +173,15 @@ func (t *translation) grantQueues(p *permission) {
 		}
 	}
 	if !e.isExact && e.compiled != nil {
-		t.reportAccess(p.node, "The expression for read matches more than rules can express. The rules cover the queues in "+
-			"the definitions whose names are ASCII, but maybe not later queues.")
+		t.reportAccess(p.node, "The expression for read has no exact translation. Add rules for queues that are created "+
+			"later, and for names with characters outside ASCII.")
 	}
 }
 
 // grantExchanges adds the rules for topics and exchanges. amq.topic is first, because a rule for topics can also cover
 // exchanges, which then need deny rules.
 func (t *translation) grantExchanges(p *permission, action string, hasDefaultTopics bool) {
-	const reason = "In natstomp, a rule for all topics also covers exchanges, and a subscription to /topic/# needs them all."
+	const reason = "In natstomp, a rule for all topics also covers all exchanges. Denying an exchange also denies /topic/#."
 	e, allExchanges := p.expressions[action], p.host.prefix.Channel("stomp.exchange.>")
 	var wideRule *rule
 	for i, x := range p.host.exchanges {
@@ -203,11 +212,14 @@ func (t *translation) allowedKeys(p *permission, x *exchange, action string) []s
 	if n == nil || x.kind != "topic" {
 		return []string{">"}
 	}
-	variables := strings.NewReplacer("{username}", regexp.QuoteMeta(p.user), "{vhost}", regexp.QuoteMeta(n.peek("vhost")))
+	// Only newer versions of RabbitMQ escape the values. A special character other than a dot therefore becomes an
+	// invalid expression, which grants nothing.
+	quote := func(value string) string { return specialCharacter.ReplaceAllString(regexp.QuoteMeta(value), `\y`) }
+	variables := strings.NewReplacer("{username}", quote(p.user), "{vhost}", quote(n.peek("vhost")))
 	n.useChildren("user", "vhost", "exchange", read, write)
 	e := parseExpression(variables.Replace(cmp.Or(n.peek(action), "^$")))
 	if !e.isExact {
-		t.reportAccess(n, "The expression for "+action+" matches more routing keys than rules can express. Check the rules in the policy.")
+		t.reportAccess(n, "The expression for "+action+" has no exact translation, so the policy may allow fewer routing keys.")
 	}
 	return e.patterns
 }

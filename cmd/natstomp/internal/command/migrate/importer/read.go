@@ -62,7 +62,7 @@ func (in *input) readFile(path string) error {
 	if len(content) > maxFileSize {
 		return fmt.Errorf("the file is larger than %d MiB", maxFileSize>>20)
 	}
-	file := &node{name: path}
+	file, earlierConf := &node{name: path}, in.fileNamed("*.conf")
 	in.files = append(in.files, file)
 	content = bytes.TrimPrefix(content, []byte("\ufeff"))
 	start := bytes.TrimSpace(content)
@@ -74,6 +74,8 @@ func (in *input) readFile(path string) error {
 		in.broker, err = parseActiveMQ(file, content)
 	case isJSON:
 		in.definitions, err = file, parseDefinitions(file, content)
+	case extension == ".conf" && earlierConf != nil:
+		return errors.New("only one .conf file can be translated; concatenate the files first")
 	case extension == ".conf":
 		parseConf(file, string(content))
 	case extension == ".config":
@@ -224,12 +226,12 @@ func parseProperties(file *node, text string) {
 	}
 }
 
-// parseConf parses the lines of rabbitmq.conf, which have the form "key = value # comment".
+// parseConf parses rabbitmq.conf, whose lines have the form "key = value # comment". A key can have escaped dots.
 func parseConf(file *node, text string) {
 	for line := range strings.Lines(text) {
 		line, _, _ = strings.Cut(line, "#")
 		if key, value, ok := strings.Cut(line, "="); ok {
-			file.addChild(strings.TrimSpace(key), strings.Trim(strings.TrimSpace(value), "'"))
+			file.addChild(strings.ReplaceAll(strings.TrimSpace(key), `\.`, "."), strings.Trim(strings.TrimSpace(value), "'"))
 		} else if strings.TrimSpace(line) != "" {
 			file.addChild("(line without a value)", "")
 		}

@@ -58,6 +58,13 @@ func TestBadInput(t *testing.T) {
 	}
 }
 
+func TestSecondConfFile(t *testing.T) {
+	_, err := readInput(writeFiles(t, "a.json", `{"users": []}`, "a.conf", "loopback_users.admin = true", "b.conf", ""))
+	if err == nil || !strings.Contains(err.Error(), "only one .conf file") {
+		t.Errorf("got the error %v, want one about the second .conf file", err)
+	}
+}
+
 func TestParseProperties(t *testing.T) {
 	file := &node{}
 	parseProperties(file, "# a=b\\\n ! c=d\r\na=1\n  b : 2 \nc 3=#\nd\\ e\\:=\\u00e9\\t\\b\\\\\nf=x,\\\n   y\ng\n")

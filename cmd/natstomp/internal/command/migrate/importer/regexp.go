@@ -12,7 +12,7 @@ import (
 // expression is a regular expression of RabbitMQ, which matches anywhere in a name.
 type expression struct {
 	compiled *regexp.Regexp // nil if Go cannot read the expression as RabbitMQ does
-	patterns []string       // channels without a host, all of whose names the expression matches
+	patterns []string       // channel patterns without a host; they cover only names that the expression matches
 	isExact  bool           // the patterns cover every name that the expression matches
 }
 
@@ -34,7 +34,7 @@ func parseExpression(text string) expression {
 		return expression{}
 	}
 	e := expression{isExact: true}
-	e.compiled, _ = regexp.Compile(text) // It parses the text in the same way.
+	e.compiled, _ = regexp.Compile(text) // It cannot fail, because syntax.Parse accepted the text.
 	for _, alternative := range expand(tree) {
 		m := simpleAlternative.FindStringSubmatch(alternative)
 		if m == nil || strings.HasPrefix(m[3], "@") {

@@ -19,9 +19,6 @@ type section struct {
 }
 
 func (s *section) add(n *node, reason string) {
-	if s.placesByReason == nil {
-		s.placesByReason = map[string][]string{}
-	}
 	places, isKnown := s.placesByReason[reason]
 	if !isKnown {
 		s.reasons = append(s.reasons, reason)
@@ -56,7 +53,7 @@ var commonReasons = []struct {
 	{regexp.MustCompile(`^tempDestinationAuth`), "In natstomp, temporary destinations need no permission."},
 	{
 		regexp.MustCompile(`^(persistence.*|dataDirectory|useJmx|brokerName|shutdownHooks|rabbit.*_version|product_.*|global_parameters|metadata)$`),
-		"This is about running the old broker. natstomp has its own storage, in nats.embedded.store_dir.",
+		"This applies only to the old broker. natstomp stores its messages in nats.embedded.store_dir.",
 	},
 	{regexp.MustCompile(`^management`), "natstomp has its own web UI and admin API. See listeners.admin."},
 	{
@@ -70,7 +67,7 @@ var commonReasons = []struct {
 	{regexp.MustCompile(`^parameters$`), "natstomp has no shovels, federation, operator policies or limits for one virtual host."},
 	{
 		regexp.MustCompile(`^(x-expires|expires|auto_delete|gcInactiveDestinations|inactiveTime?outBeforeGC)$`),
-		"Nothing is deleted when it is unused, because a moved backlog may wait for its consumers. See queues.expires.",
+		"Unused queues are not deleted, because moved messages may still be waiting for their consumers. See queues.expires.",
 	},
 	{
 		regexp.MustCompile(`^(composite(Queue|Topic)|virtualTopic|destinationInterceptors|mirroredQueue|alternate-exchange)$`),
@@ -89,7 +86,7 @@ func (r *report) reportUnused(n *node) {
 		return
 	}
 	if n.parent == nil {
-		r.reportAccess(n, "The file was not used. The broker does not refer to it, or its name is not a known one.")
+		r.reportAccess(n, "The file was not used, because the configuration does not refer to it or the command does not know its name.")
 		return
 	}
 	s := &r.settings

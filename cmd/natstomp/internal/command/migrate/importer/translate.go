@@ -29,8 +29,8 @@ const (
 // maxHashedPasswords bounds the time for hashing, which takes about 100 ms for each password.
 const maxHashedPasswords = 2000
 
-const unsupportedQueue = "Clients cannot send to a queue with this name, and it is not declared. " +
-	"The queue of a virtual topic receives messages after its first SUBSCRIBE."
+const unsupportedQueue = "The queue is not declared, because natstomp accepts no SEND to this name. " +
+	"If it belongs to a virtual topic, its first SUBSCRIBE creates it."
 
 // object is a YAML mapping.
 type object = map[string]any
@@ -63,6 +63,8 @@ func Translate(paths []string, dir string) (map[string][]byte, error) {
 		return nil, err
 	}
 	t := &translation{input: in, config: object{}, isListed: map[string]bool{}, users: map[string]auth.Entry{}}
+	t.policy = policy{origins: map[rule]*node{}, bySubject: map[string][]rule{}}
+	t.access.placesByReason, t.settings.placesByReason = map[string][]string{}, map[string][]string{}
 	if t.router, err = router.New(config.DefaultDestinations()); err != nil {
 		return nil, err
 	}
@@ -122,12 +124,12 @@ func (t *translation) isValid(n *node, host router.Host, settingsByPath object) 
 		err = settings.Check(text)
 	}
 	if err != nil {
-		t.reportSetting(n, "natstomp refuses the result: "+err.Error())
+		t.reportSetting(n, "This is left out, because natstomp rejects the translated setting: "+err.Error())
 	}
 	return err == nil
 }
 
-// set adds the settings that n stands for, if all of them are valid.
+// set adds the settings that were translated from n, if all of them are valid.
 func (t *translation) set(n *node, settingsByPath object) {
 	if t.isValid(n.use(), "", settingsByPath) {
 		maps.Copy(t.config, settingsByPath)
@@ -137,7 +139,7 @@ func (t *translation) set(n *node, settingsByPath object) {
 // addToList appends a valid item to the list at path, unless the list has an item with that name.
 func (t *translation) addToList(n *node, path, name string, item any) bool {
 	if t.isListed[path+name] {
-		t.reportSetting(n, "In natstomp, an earlier entry has the same name.")
+		t.reportSetting(n, "This is left out for "+name+", because "+path+" already has an entry with that name.")
 		return false
 	}
 	if !t.isValid(n.use(), router.HostOf(name), object{path: []any{item}}) {
@@ -157,7 +159,7 @@ func (t *translation) parse(host router.Host, destination string) string {
 	return route.Channel
 }
 
-// addUser hashes a password, and adds the user that n stands for.
+// addUser hashes a password, and adds the user that n defines.
 func (t *translation) addUser(n *node, name, password string, roles []string) {
 	if t.hashedPasswords++; t.hashedPasswords > maxHashedPasswords {
 		t.err = fmt.Errorf("more than %d users have a password without a hash", maxHashedPasswords)

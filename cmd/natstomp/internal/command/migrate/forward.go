@@ -105,6 +105,11 @@ func (f *forwarder) connectAndRun(ctx, connCtx context.Context) (err error) {
 		return err
 	}
 	defer func() { f.target.close() }()
+	if f.route.isQueueToTopic() {
+		if err := f.createConsumerQueue(connCtx); err != nil {
+			return fmt.Errorf("creating the queue on the new broker: %w", err)
+		}
+	}
 	if f.source, err = dial(connCtx, f.sourceOf(f.route.host), 0); err != nil {
 		return err
 	}
@@ -131,6 +136,19 @@ func (f *forwarder) connectAndRun(ctx, connCtx context.Context) (err error) {
 		return sourceError{disconnectErr}
 	}
 	return err
+}
+
+// createConsumerQueue makes sure that the target stores the messages of the route's virtual topic.
+func (f *forwarder) createConsumerQueue(ctx context.Context) error {
+	if f.target.product != natstomp && f.target.product != activeMQ {
+		return errors.New("the broker has no virtual topics")
+	}
+	// The selector matches no message.
+	err := f.target.request(ctx, frame.Subscribe, "id", "1", "destination", f.route.source, "ack", "client", "selector", "1 = 0")
+	if err != nil {
+		return err
+	}
+	return f.target.request(ctx, frame.Unsubscribe, "id", "1")
 }
 
 // sourceError is a failure of the connection to the source.

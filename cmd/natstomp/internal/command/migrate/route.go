@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"net/url"
+	"regexp"
 	"strings"
 	"sync/atomic"
 
@@ -18,6 +19,9 @@ const (
 	existingQueuePrefix = "/amq/queue/"
 	unknownCount        = -1
 )
+
+// consumerQueue matches the queue of a virtual topic's consumer, and captures the name of the topic.
+var consumerQueue = regexp.MustCompile(`^/queue/Consumer\..+?\.(VirtualTopic\..+)`)
 
 // routeKey identifies a queue or topic of the old broker.
 type routeKey struct{ host, source string }
@@ -48,6 +52,10 @@ func parseRoute(host, arg string) (*route, error) {
 	if hasTarget {
 		r.target = withPrefix(target)
 	}
+	// A topic confirms a message even if it has no subscriber.
+	if m := consumerQueue.FindStringSubmatch(r.source); r.isQueueToTopic() && (m == nil || r.target != "/topic/"+m[1]) {
+		return nil, fmt.Errorf("invalid argument %q: the target of a queue must be a queue, or the queue's virtual topic", arg)
+	}
 	return r, nil
 }
 
@@ -68,6 +76,10 @@ func withPrefix(name string) string {
 }
 
 func (r *route) isQueue() bool { return strings.HasPrefix(r.source, queuePrefix) }
+
+func (r *route) isQueueToTopic() bool {
+	return r.isQueue() && !strings.HasPrefix(r.target, queuePrefix)
+}
 
 // String returns the name under which the route appears in the output.
 func (r *route) String() string {

@@ -24,9 +24,9 @@ const (
 	maxQueueListBytes = 64 << 20
 )
 
-// subscriptionQueues matches the queues that hold the messages of a virtual topic's consumer, of a subscription to a
-// topic, or of a temporary destination.
-var subscriptionQueues = regexp.MustCompile(`^/queue/(Consumer\.[^.]+\.VirtualTopic\.|stomp-subscription-|mqtt-subscription-|amq\.gen-)`)
+// subscriptionQueues matches the queues that hold the messages of a subscription to a topic, or of a temporary
+// destination, on RabbitMQ.
+var subscriptionQueues = regexp.MustCompile(`^/queue/(stomp-subscription-|mqtt-subscription-|amq\.gen-)`)
 
 // survey adds the source's queues to m.routes if --all is set. It also counts the waiting messages where it can.
 func (m *migration) survey(ctx context.Context) error {
@@ -74,7 +74,7 @@ func (m *migration) survey(ctx context.Context) error {
 
 // addListed adds a queue that --all has found, unless it is known or belongs to a host that is not selected.
 func (m *migration) addListed(r *route) {
-	if subscriptionQueues.MatchString(r.source) {
+	if subscriptionQueues.MatchString(r.source) || consumerQueue.MatchString(r.source) {
 		r.skipReason = "it belongs to a subscription"
 	} else if strings.Contains(r.source, ",") {
 		r.skipReason = "the comma would separate two destinations; use SOURCE=TARGET"

@@ -253,6 +253,7 @@ func TestHelmRefusesValues(t *testing.T) {
 		"backup.existingClaim=":                              "set backup.existingClaim",
 		"serviceMonitor.enabled=false":                       "needs serviceMonitor.enabled",
 		"config.auth.mode=none":                              "set auth.enabled=false",
+		"auth.enabled=false,config.auth.mode=users":          "needs a users file",
 		"configFile=natstomp.yaml":                           "configFile: ",
 		"cluster.existingSecret=,cluster.existingTLSSecret=": "three nodes need",
 	} {

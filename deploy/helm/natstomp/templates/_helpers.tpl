@@ -117,6 +117,9 @@ cluster:
 {{- if and .Values.auth.enabled (eq $config.auth.mode "none") }}
 {{- fail "config or configFile sets auth.mode to none: choose another mode, or set auth.enabled=false" }}
 {{- end }}
+{{- if and (not .Values.auth.enabled) (contains "users" $config.auth.mode) }}
+{{- fail "config or configFile needs a users file: set auth.enabled=true and auth.existingSecret" }}
+{{- end }}
 {{- if not (contains "users" $config.auth.mode) }}{{ $_ := unset $config.auth "users_file" }}{{ end }}
 {{- toYaml $config }}
 {{- end }}

@@ -200,6 +200,12 @@ func TestMoveMessages(t *testing.T) {
 		expectBodies(t, drain(t, target, "/queue/mixed"), accepted)
 		expectBodies(t, drain(t, old.Address(), "/queue/mixed"), rejected)
 		expectBodies(t, drain(t, old.Address(), "/queue/orders"), nil)
+		if old.name != judges.RabbitMQ { // Without its management API, the command cannot count the messages.
+			sendAll(t, old.Address(), numbered("/queue/held", 1, 3))
+			c.SendFrame(rig.Subscribe("1", "/queue/held", "ack", "client", "activemq.prefetchSize", "1"))
+			c.ExpectFrame("MESSAGE")
+			startMove(t, old.Address(), target, "held", old.idleTimeout()).expectExit(t, 1, `^held +2 +0 +1 more left`)
+		}
 		// RabbitMQ has no text messages.
 		if text := drain(t, target, "/queue/renamed"); len(text) != 2 || old.name != judges.RabbitMQ && text[0].Get("content-length") != "" {
 			t.Errorf("the text messages arrived as %s", text)
@@ -220,6 +226,14 @@ func TestMoveBack(t *testing.T) {
 		}
 		expectBodies(t, drain(t, old.Address(), limited), numbered("", 0, 300))
 		expectBodies(t, drain(t, old.Address(), "/queue/new"), numbered("", 1, 300))
+
+		if old.name == judges.RabbitMQ { // It refuses the name of another user, with an ERROR that names no receipt.
+			frames := numbered("/queue/signed", 1, 100)
+			frames[49] = rig.Send("/queue/signed", "50", "user-id", "someone else")
+			sendAll(t, source, frames)
+			startMove(t, source, old.Address(), "signed", "--idle-timeout=300ms").expectExit(t, 1, `^signed +99 +1 +the rejected`, "message 50 .*user_id")
+			expectBodies(t, drain(t, source, "/queue/signed"), frames[49:50])
+		}
 	})
 }
 

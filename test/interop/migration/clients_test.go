@@ -67,6 +67,22 @@ func TestSwitchClients(t *testing.T) {
 	})
 }
 
+// TestAutoDeleteQueue checks that the command does not consume from a queue that RabbitMQ would then delete.
+func TestAutoDeleteQueue(t *testing.T) {
+	forEachBroker(t, func(t *testing.T, b *oldBroker) {
+		if b.name != "rabbitmq" {
+			return
+		}
+		g := followGuide(t, b)
+		g.blocks = append(g.blocks, "move --idle-timeout 100ms brief || true")
+		c := (&applications{oldBroker: b, t: t}).connect(b.Address(), "/")
+		must(t, c.Send("/queue/brief", "text/plain", nil, stomp.SendOpt.Receipt, stomp.SendOpt.Header("auto-delete", "true")))
+		if output := g.run("brief"); !strings.Contains(output, "RabbitMQ deletes it") {
+			t.Errorf("the queue was not skipped:\n%s", output)
+		}
+	})
+}
+
 // applications are producers and consumers that use go-stomp. The body of a message names its host and queue.
 type applications struct {
 	*oldBroker

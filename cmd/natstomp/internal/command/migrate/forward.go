@@ -4,21 +4,21 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"regexp"
-	"slices"
 	"strconv"
 	"strings"
 	"time"
 
 	"github.com/cenkalti/backoff/v5"
 
-	"github.com/natstomp/natstomp/cmd/natstomp/internal/client"
 	"github.com/natstomp/natstomp/connector/frame"
 )
 
 const (
 	// These limit the messages of one route that wait for their RECEIPT. An interruption can duplicate those.
 	maxInFlight, maxInFlightBytes = 256, 8 << 20
+	// rabbitMQPrefetch leaves room for many rejected messages. A new subscription with a larger prefetch would count
+	// toward the delivery limit of a quorum queue.
+	rabbitMQPrefetch = 2000
 	// maxListedRejections is the number of rejected messages per route that are reported one by one.
 	maxListedRejections = 10
 	maxReconnectDelay   = 5 * time.Second
@@ -26,12 +26,7 @@ const (
 	stopTimeout = 5 * time.Second
 )
 
-// deliveryHeaders matches the headers that describe one SEND or one delivery and not the message. They include those
-// of a delay, which has already passed.
-var deliveryHeaders = regexp.MustCompile(`^(ack|content-length|destination|message-id|receipt|redelivered|subscription|` +
-	`transaction|x-delivery-count|x-seq|JMSXGroupFirstForConsumer|x-delay|AMQ_SCHEDULED_.*)$`)
-
-// errPrefetchUsedUp means that the rejected messages, which stay unacknowledged, may be why no more arrive.
+// errPrefetchUsedUp means that the rejected messages, which stay unacknowledged, have used up the prefetch.
 var errPrefetchUsedUp = errors.New("too many rejected messages for the prefetch")
 
 // forwarder moves the messages of one route. It has its own connections, because brokers close a connection after an
@@ -43,6 +38,8 @@ type forwarder struct {
 	prefetch       int
 	inFlight       []pendingMessage // in the order of delivery
 	inFlightBytes  int
+	unsent         int  // the number of messages at the end of inFlight that target has not been given
+	isProbing      bool // An ERROR has named no receipt, so the messages in flight are sent one by one.
 	deliveries     int  // the number of messages that source has delivered
 	useExisting    bool // The target is a RabbitMQ queue that exists with arguments.
 	expectsClose   bool // The latest error was no failure of the target, which may close the connection nevertheless.
@@ -52,25 +49,33 @@ type forwarder struct {
 
 type pendingMessage struct {
 	*frame.Frame
-	position int // counts the deliveries from 1, and serves as the receipt
+	position    int // counts the deliveries from 1, and serves as the receipt
+	destination string
 }
 
 // forward moves the messages of r until ctx is done. Without --follow, it also returns after an error or when the queue
 // is idle. It leaves the outcome in r.
 func (m *migration) forward(ctx context.Context, r *route) {
 	// The connections outlive ctx a little, so that the messages in flight can be acknowledged.
-	connCtx, closeConnections := context.WithCancel(context.WithoutCancel(ctx))
+	connCtx, cancel := context.WithCancelCause(context.WithoutCancel(ctx))
+	closeConnections := func() { cancel(fmt.Errorf("no response within %v of the signal", stopTimeout)) }
 	defer closeConnections()
 	defer context.AfterFunc(ctx, func() { time.AfterFunc(stopTimeout, closeConnections) })()
 	defer m.progress.show(r)()
 
 	f := &forwarder{migration: m, route: r, prefetch: maxInFlight, retries: backoff.NewExponentialBackOff()}
 	f.retries.MaxInterval = maxReconnectDelay
+	if m.sourceProduct == rabbitMQ {
+		f.prefetch = rabbitMQPrefetch
+	}
 	for {
-		r.err = f.connectAndRun(ctx, connCtx)
-		if errors.Is(r.err, errPrefetchUsedUp) {
-			f.prefetch *= 4
-		} else if r.err == nil || !f.waitToRetry(ctx, r.err) {
+		switch r.err = f.connectAndRun(ctx, connCtx); {
+		case errors.Is(r.err, errPrefetchUsedUp):
+			f.prefetch *= 8
+		case errors.As(r.err, new(*frame.SyntaxError)): // Each attempt would duplicate the messages before the bad one.
+			f.notifyOnce(r.err.Error())
+			return
+		case r.err == nil || !f.waitToRetry(ctx, r.err):
 			return
 		}
 	}
@@ -100,7 +105,7 @@ func (f *forwarder) notifyOnce(text string) {
 
 // connectAndRun forwards messages for the life of one connection to the source.
 func (f *forwarder) connectAndRun(ctx, connCtx context.Context) (err error) {
-	f.inFlight, f.inFlightBytes = nil, 0
+	f.inFlight, f.inFlightBytes, f.unsent = nil, 0, 0
 	if f.target, err = dial(connCtx, f.targetOf(f.route.host), maxInFlight); err != nil {
 		return err
 	}
@@ -156,16 +161,22 @@ type sourceError struct{ error }
 
 func (e sourceError) Error() string { return "reading: " + e.error.Error() }
 
+func (e sourceError) Unwrap() error { return e.error }
+
 func (f *forwarder) run(ctx, connCtx context.Context) error {
 	for timeout := time.NewTimer(responseTimeout); ; {
+		for ; f.unsent > 0 && (!f.isProbing || f.unsent == len(f.inFlight)); f.unsent-- {
+			f.send(f.inFlight[len(f.inFlight)-f.unsent])
+		}
 		isIdle := len(f.inFlight) == 0
 		messages, stopped := f.source.incoming, ctx.Done()
 		switch {
 		case isIdle && ctx.Err() != nil:
 			return nil
 		case isIdle:
+			f.isProbing = false
 			timeout.Reset(f.idleTimeout)
-		case ctx.Err() != nil || len(f.inFlight) >= maxInFlight || f.inFlightBytes >= maxInFlightBytes:
+		case ctx.Err() != nil || f.isProbing || len(f.inFlight) >= maxInFlight || f.inFlightBytes >= maxInFlightBytes:
 			messages = nil
 			fallthrough
 		default:
@@ -185,14 +196,14 @@ func (f *forwarder) run(ctx, connCtx context.Context) error {
 			switch {
 			case !isIdle:
 				targetErr = errNoResponse
-			case f.route.isQueue() && f.route.rejected >= f.prefetch/2:
+			case f.route.isQueue() && f.route.rejected >= f.prefetch:
 				return errPrefetchUsedUp
 			case !f.follow:
 				return nil
 			}
 		case <-stopped:
 			if !isIdle {
-				return fmt.Errorf("sending: no response within %v of the signal", stopTimeout)
+				return context.Cause(connCtx)
 			}
 		}
 		if targetErr != nil {
@@ -211,125 +222,21 @@ func (f *forwarder) handleSourceFrame(in *frame.Frame) {
 		return
 	}
 	f.deliveries++
-	m := pendingMessage{in, f.deliveries}
+	origin := in.Get("destination")
+	m := pendingMessage{in, f.deliveries, f.route.destination(f.source.product, origin)}
 	_, isBytes := in.Lookup("content-length")
+	isActiveMQ := f.source.product == activeMQ
 	switch {
-	case f.source.product != activeMQ:
-	case strings.HasPrefix(in.Get("destination"), "/topic/ActiveMQ.Advisory."):
-		return
+	case isActiveMQ && !f.route.isQueue() && strings.HasPrefix(origin, "/topic/ActiveMQ.Advisory."):
+	case m.destination == "":
+		f.reject(m, fmt.Sprintf("its destination %q has a comma, or does not match the subscription", origin))
 	// ActiveMQ drops the content of JMS map, object and stream messages for STOMP clients. The messages of STOMP
 	// producers have no such content, and have the session number -1 in their IDs.
-	case !isBytes && len(in.Body) == 0 && !f.moveEmpty && !strings.Contains(in.Get("message-id"), ":-1:"):
+	case isActiveMQ && !isBytes && len(in.Body) == 0 && !f.moveEmpty && !strings.Contains(in.Get("message-id"), ":-1:"):
 		f.reject(m, "it has no body, so it may be a JMS map, object or stream message (see --move-empty)")
-		return
-	}
-	f.inFlight = append(f.inFlight, m)
-	f.inFlightBytes += len(m.Body)
-	f.send(m)
-}
-
-func (f *forwarder) send(m pendingMessage) {
-	destination := f.route.destination(f.source.product, m.Get("destination"))
-	if f.useExisting {
-		destination = existingQueuePrefix + strings.TrimPrefix(destination, queuePrefix)
-	}
-	// The receipt is the first header, so that an ERROR about the other headers can name it.
-	out := frame.Frame{Command: frame.Send, Body: m.Body, Headers: []frame.Header{
-		client.Header("receipt", strconv.Itoa(m.position)), client.Header("destination", destination),
-	}}
-	for _, h := range m.Headers {
-		if !deliveryHeaders.Match(h.Name) {
-			out.Headers = append(out.Headers, h)
-		}
-	}
-	if _, isBytes := m.Lookup("content-length"); isBytes {
-		_ = f.target.Send(out)
-	} else {
-		_ = f.target.SendText(out)
-	}
-}
-
-// handleResponse handles a frame from the target. It returns an error if the connection cannot be used any longer.
-func (f *forwarder) handleResponse(in incoming) error {
-	if in.err == nil {
-		if m, ok := f.takeInFlight(in.Get("receipt-id")); ok {
-			if f.route.isQueue() {
-				_ = f.source.Send(client.AckFrame(m.Frame, "1"))
-			}
-			f.route.moved.Add(1)
-			f.retries.Reset()
-			if f.follow {
-				f.notifyOnce("forwarding")
-			}
-		}
-		return nil
-	}
-	e, ok := errors.AsType[*client.ServerError](in.err)
-	switch {
-	case !ok:
-	case f.target.product == rabbitMQ && strings.Contains(e.Body, "inequivalent arg") && !f.useExisting:
-		// RabbitMQ discards a message to a missing queue under existingQueuePrefix. This error proves that it exists.
-		f.useExisting, f.expectsClose = true, true
-	case blamesMessage(e.Message) || !f.route.isQueue():
-		if m, ok := f.takeInFlight(e.ReceiptID); ok {
-			f.reject(m, e.Message)
-			f.expectsClose = true
-			return nil
-		}
-		fallthrough
 	default:
-		f.expectsClose = false
+		f.inFlight = append(f.inFlight, m)
+		f.inFlightBytes += len(m.Body)
+		f.unsent++
 	}
-	return in.err
-}
-
-// blamesMessage reports whether the text of an ERROR is about a message's headers or size. Other errors, such as a full
-// queue, would also hit the next messages, or let them overtake this one.
-func blamesMessage(text string) bool {
-	return !strings.HasPrefix(text, "access denied") &&
-		(strings.Contains(text, "header") || strings.Contains(text, "too large") || strings.Contains(text, "the message"))
-}
-
-// takeInFlight removes the message with the given receipt from inFlight, and returns it.
-func (f *forwarder) takeInFlight(receipt string) (pendingMessage, bool) {
-	position, _ := strconv.Atoi(receipt)
-	i := slices.IndexFunc(f.inFlight, func(m pendingMessage) bool { return m.position == position })
-	if i < 0 {
-		return pendingMessage{}, false
-	}
-	m := f.inFlight[i]
-	f.inFlight = slices.Delete(f.inFlight, i, i+1)
-	f.inFlightBytes -= len(m.Body)
-	return m, true
-}
-
-// reject reports a message that is not moved. It stays unacknowledged, so a queue keeps it.
-func (f *forwarder) reject(m pendingMessage, reason string) {
-	f.route.rejected++
-	if f.route.rejected > f.route.listed && f.route.listed < maxListedRejections {
-		f.route.listed++
-		f.progress.noticef("%s: rejected message %d (%s, %d bytes): %s", f.route, m.position, m.Get("message-id"), len(m.Body), reason)
-	}
-}
-
-// reconnectTarget replaces the connection to the target after cause, and sends the messages in flight again. A queue
-// stays subscribed meanwhile, because redeliveries count toward the source's delivery limit. A topic does not, because
-// the source would have to buffer its messages.
-func (f *forwarder) reconnectTarget(ctx, connCtx context.Context, cause error) error {
-	f.target.close()
-	for cause = fmt.Errorf("sending: %w", cause); ; {
-		if !f.expectsClose && (!f.route.isQueue() || !f.waitToRetry(ctx, cause)) {
-			return cause
-		}
-		f.expectsClose = false
-		var target *connection
-		if target, cause = dial(connCtx, f.targetOf(f.route.host), maxInFlight); cause == nil {
-			f.target = target
-			break
-		}
-	}
-	for _, m := range f.inFlight {
-		f.send(m)
-	}
-	return nil
 }

@@ -193,17 +193,17 @@ func (m *migration) describeResult(r *route) (text string, isProblem bool) {
 		return "skipped: " + r.skipReason, false
 	case r.err != nil:
 		return cli.SanitizeForTerminal(r.err.Error()), true
+	case !m.dryRun && !m.follow && r.waiting > r.rejected:
+		return fmt.Sprintf("%d more left: delayed, held by another consumer, or stuck behind rejected ones", r.waiting-r.rejected), true
 	case r.rejected > 0 && r.isQueue():
 		return "the rejected messages are still on the old broker", true
 	case r.rejected > 0:
 		return "the rejected messages were not forwarded", true
-	case r.moved.Load() == 0 && (r.waiting == 0 || !m.dryRun && (m.follow || r.waiting == unknownCount)):
+	case r.moved.Load() == 0 && (r.waiting == 0 || !m.dryRun):
 		if r.isNamed {
 			return "no messages; check the name and the virtual host", !m.follow
 		}
 		return "no messages", false
-	case !m.dryRun && !m.follow && r.waiting > 0:
-		return fmt.Sprintf("%d left, which are delayed or held by another consumer", r.waiting), true
 	}
 	return "ok", false
 }

@@ -3,6 +3,7 @@ package migrate
 import (
 	"cmp"
 	"context"
+	"slices"
 	"sync"
 	"time"
 
@@ -13,6 +14,8 @@ import (
 const (
 	// maxParallelQueues is the number of queues that are moved at the same time without --follow.
 	maxParallelQueues = 32
+	// statisticsDelay is how old the counts of RabbitMQ's management API can be.
+	statisticsDelay = 10 * time.Second
 	// relistInterval is how often --all looks for new queues with --follow.
 	relistInterval = 10 * time.Second
 )
@@ -120,22 +123,27 @@ func (m *migration) moveBacklog(ctx context.Context) {
 	for todo := m.routes; len(todo) > 0; {
 		movedBefore := m.totalMoved()
 		m.forEach(ctx, todo, m.forward)
-		// The counts of RabbitMQ's management API are several seconds old.
-		if m.sourceProduct == rabbitMQ || ctx.Err() != nil || m.survey(ctx) != nil {
-			for _, r := range todo {
-				if r.skipReason == "" {
-					r.waiting = unknownCount
-				}
+		if todo = m.findUnfinished(ctx); len(todo) > 0 && m.sourceProduct == rabbitMQ {
+			select {
+			case <-time.After(statisticsDelay):
+			case <-ctx.Done():
 			}
+			todo = m.findUnfinished(ctx)
+		}
+		if m.totalMoved() == movedBefore {
 			return
 		}
-		todo = nil
-		for _, r := range m.routes {
-			if r.err == nil && r.waiting > r.rejected && m.totalMoved() > movedBefore {
-				todo = append(todo, r)
-			}
-		}
 	}
+}
+
+// findUnfinished counts the messages again, and returns the routes that have more left than the rejected ones.
+func (m *migration) findUnfinished(ctx context.Context) []*route {
+	if err := m.survey(ctx); err != nil && ctx.Err() == nil {
+		m.progress.noticef("%v", err)
+	}
+	return slices.DeleteFunc(slices.Clone(m.routes), func(r *route) bool {
+		return r.err != nil || r.skipReason != "" || r.waiting <= r.rejected
+	})
 }
 
 func (m *migration) totalMoved() (n int64) {

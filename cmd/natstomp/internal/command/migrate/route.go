@@ -1,7 +1,6 @@
 package migrate
 
 import (
-	"cmp"
 	"fmt"
 	"net/url"
 	"regexp"
@@ -10,6 +9,7 @@ import (
 
 	"github.com/natstomp/natstomp/cmd/natstomp/internal/cli"
 	"github.com/natstomp/natstomp/cmd/natstomp/internal/command/migrate/importer"
+	"github.com/natstomp/natstomp/router"
 )
 
 const (
@@ -31,7 +31,8 @@ type route struct {
 	routeKey
 	target     string // An empty target stands for the destination of each message.
 	isNamed    bool   // The route is an argument of the command.
-	skipReason string // why --all does not move the queue, or ""
+	hasTarget  bool   // That argument has the form SOURCE=TARGET, and is never skipped.
+	skipReason string // why the queue is not moved, or ""
 
 	waiting  int          // the number of messages at the latest survey, or unknownCount
 	total    atomic.Int64 // moved plus waiting at that time, for the progress bar
@@ -47,8 +48,8 @@ func parseRoute(host, arg string) (*route, error) {
 	if source == "" || hasTarget && target == "" {
 		return nil, fmt.Errorf("invalid argument %q: must be a queue, a topic or SOURCE=TARGET", arg)
 	}
-	r := newRoute(host, source, unknownCount)
-	r.isNamed = true
+	r := newRoute(host, source)
+	r.isNamed, r.hasTarget = true, hasTarget
 	if hasTarget {
 		r.target = withPrefix(target)
 	}
@@ -59,8 +60,8 @@ func parseRoute(host, arg string) (*route, error) {
 	return r, nil
 }
 
-func newRoute(host, name string, waiting int) *route {
-	r := &route{routeKey: routeKey{host, withPrefix(name)}, waiting: waiting}
+func newRoute(host, name string) *route {
+	r := &route{routeKey: routeKey{host, withPrefix(name)}, waiting: unknownCount}
 	if r.isQueue() {
 		r.target = r.source
 	}
@@ -106,9 +107,13 @@ func (r *route) subscription(product string) string {
 	return r.source
 }
 
-// destination returns where a message goes that the given broker has delivered from the destination origin.
+// destination returns where a message goes that the given broker has delivered with the destination origin. It returns
+// "" if a publisher could reach other destinations with that name.
 func (r *route) destination(product, origin string) string {
-	if r.target == "" && product == rabbitMQ {
+	switch {
+	case r.target != "":
+		return r.target
+	case product == rabbitMQ:
 		// RabbitMQ percent-encodes the destination of a MESSAGE, but its clients only encode slashes.
 		parts := strings.Split(origin, "/")
 		for i, part := range parts {
@@ -116,7 +121,19 @@ func (r *route) destination(product, origin string) string {
 				parts[i] = importer.EscapeSlashes(decoded)
 			}
 		}
-		return strings.Join(parts, "/")
+		origin = strings.Join(parts, "/")
+	// On ActiveMQ, a JMS property named "destination" replaces the header.
+	case !strings.ContainsAny(r.source, "*>#"):
+		return r.source
+	case !router.MatchesKey(toRoutingKey.Replace(r.source), toRoutingKey.Replace(origin)) ||
+		!strings.HasPrefix(origin, "/topic/"):
+		return ""
 	}
-	return cmp.Or(r.target, origin)
+	if strings.Contains(origin, ",") {
+		return ""
+	}
+	return origin
 }
+
+// toRoutingKey turns a destination, including its prefix, into a routing key or a pattern for one.
+var toRoutingKey = strings.NewReplacer("/", ".", ">", "#")

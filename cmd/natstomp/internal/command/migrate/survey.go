@@ -18,6 +18,7 @@ import (
 )
 
 const (
+	allQueues = queuePrefix + ">"
 	// surveyTimeout limits the time for counting messages before they are moved. ActiveMQ has to send every message.
 	surveyTimeout = 10 * time.Second
 	// maxQueueListBytes limits the response of RabbitMQ's management API.
@@ -42,7 +43,7 @@ func (m *migration) survey(ctx context.Context) error {
 	case m.sourceProduct == rabbitMQ:
 		found, err = m.listRabbitMQ(ctx)
 	case needsList:
-		found, err = m.browse(ctx, []string{queuePrefix + ">"})
+		found, err = m.browse(ctx, []string{allQueues})
 	default:
 		var queues []string
 		for _, r := range m.routes {
@@ -52,21 +53,25 @@ func (m *migration) survey(ctx context.Context) error {
 		}
 		found, err = m.browse(ctx, queues)
 	}
-	if err != nil && needsList {
-		return fmt.Errorf("listing the queues: %w; name them, or use --definitions", err)
-	}
 	for _, r := range m.routes {
 		if r.waiting = unknownCount; err == nil && r.isQueue() {
 			r.waiting = 0
 		}
 	}
+	if err != nil && needsList {
+		return fmt.Errorf("listing the queues: %w; name them, or use --definitions", err)
+	}
 	for _, q := range found {
-		if needsList {
-			m.addListed(q)
-		}
-		if r := m.routesByKey[q.routeKey]; r != nil {
+		switch r := m.routesByKey[q.routeKey]; {
+		case r != nil:
 			r.waiting = q.waiting
 			r.total.Store(r.moved.Load() + int64(max(q.waiting, 0)))
+			if r.isNamed && !r.hasTarget {
+				r.skipReason = q.skipReason
+			}
+		case needsList:
+			q.total.Store(int64(max(q.waiting, 0)))
+			m.addListed(q)
 		}
 	}
 	return nil
@@ -74,10 +79,14 @@ func (m *migration) survey(ctx context.Context) error {
 
 // addListed adds a queue that --all has found, unless it is known or belongs to a host that is not selected.
 func (m *migration) addListed(r *route) {
-	if subscriptionQueues.MatchString(r.source) || consumerQueue.MatchString(r.source) {
+	dottedName := strings.ReplaceAll(strings.TrimPrefix(r.source, queuePrefix), "/", ".")
+	switch twin := m.routesByKey[routeKey{r.host, queuePrefix + dottedName}]; {
+	case subscriptionQueues.MatchString(r.source) || consumerQueue.MatchString(r.source):
 		r.skipReason = "it belongs to a subscription"
-	} else if strings.Contains(r.source, ",") {
-		r.skipReason = "the comma would separate two destinations; use SOURCE=TARGET"
+	case !r.isQueue():
+		r.skipReason = `this is the value of a JMS property "destination"; name the queue of those messages`
+	case strings.ContainsAny(r.source, ",*>") || twin != nil && twin.source != r.source:
+		r.skipReason = "natstomp would take the name for other queues; use SOURCE=TARGET"
 	}
 	if m.from.VirtualHost == "" || m.from.VirtualHost == r.host {
 		m.add(r)
@@ -94,13 +103,19 @@ func (m *migration) addDefinedQueues() error {
 }
 
 func (m *migration) listedRoute(q importer.Queue) *route {
-	if m.sourceProduct == rabbitMQ {
-		q.Name = importer.EscapeSlashes(q.Name)
+	r := newRoute(q.Host, queuePrefix+q.Name)
+	switch {
+	case m.sourceProduct != rabbitMQ:
+		return r
+	case q.Type == "stream":
+		r.skipReason = "it is a stream"
+	case q.IsTemporary:
+		r.skipReason = "RabbitMQ deletes it when its consumers leave; to move it anyway, use SOURCE=TARGET"
+	case strings.Contains(q.Name, "%2F"):
+		r.skipReason, q.Name = "STOMP cannot address this name", strings.ReplaceAll(q.Name, "%", "%25")
 	}
-	r := newRoute(q.Host, queuePrefix+q.Name, unknownCount)
-	if q.Type == "stream" || q.Type == "exclusive" {
-		r.skipReason = "its type is " + q.Type
-	}
+	r.source = queuePrefix + importer.EscapeSlashes(q.Name)
+	r.target = r.source
 	return r
 }
 
@@ -119,11 +134,15 @@ func (m *migration) browse(ctx context.Context, destinations []string) ([]*route
 	for _, destination := range destinations {
 		c.send(frame.Subscribe, "id", destination, "destination", destination, "browser", "true")
 		err := c.receiveUntil(ctx, func(f *frame.Frame) bool {
-			isEnd := f.Get("browser") == "end"
-			if !isEnd && f.Get("subscription") == destination {
+			switch {
+			case f.Get("browser") == "end":
+				return true
+			case destination == allQueues:
 				counts[f.Get("destination")]++
+			default:
+				counts[destination]++
 			}
-			return isEnd
+			return false
 		})
 		if ctx.Err() != nil {
 			break
@@ -134,7 +153,7 @@ func (m *migration) browse(ctx context.Context, destinations []string) ([]*route
 	}
 	var found []*route
 	for _, queue := range slices.Sorted(maps.Keys(counts)) {
-		found = append(found, newRoute(host, queue, counts[queue]))
+		found = append(found, &route{routeKey: routeKey{host, queue}, target: queue, waiting: counts[queue]})
 	}
 	return found, nil
 }
@@ -144,10 +163,10 @@ func (m *migration) listRabbitMQ(ctx context.Context) ([]*route, error) {
 	if m.managementURL == "" {
 		return nil, errors.New("--management-url is not set")
 	}
-	address := strings.TrimSuffix(m.managementURL, "/") + "/api/queues?columns=vhost,name,type,exclusive,messages"
+	address := strings.TrimSuffix(m.managementURL, "/") + "/api/queues?columns=vhost,name,type,exclusive,auto_delete,messages"
 	request, err := http.NewRequestWithContext(ctx, http.MethodGet, address, nil)
 	if err != nil {
-		return nil, err
+		return nil, errors.New("--management-url is not a valid URL") // err quotes the URL, which may have a password.
 	}
 	request.SetBasicAuth(m.source.Login, m.source.Passcode)
 	tlsConfig := m.source.TLSConfig.Clone()
@@ -163,6 +182,7 @@ func (m *migration) listRabbitMQ(ctx context.Context) ([]*route, error) {
 	var queues []struct {
 		Vhost, Name, Type string
 		Exclusive         bool
+		AutoDelete        bool `json:"auto_delete"`
 		Messages          *int // absent for a few seconds after the queue was created
 	}
 	if err := json.NewDecoder(io.LimitReader(response.Body, maxQueueListBytes)).Decode(&queues); err != nil {
@@ -170,10 +190,7 @@ func (m *migration) listRabbitMQ(ctx context.Context) ([]*route, error) {
 	}
 	var found []*route
 	for _, q := range queues {
-		if q.Exclusive {
-			q.Type = "exclusive"
-		}
-		r := m.listedRoute(importer.Queue{Host: q.Vhost, Name: q.Name, Type: q.Type})
+		r := m.listedRoute(importer.Queue{Host: q.Vhost, Name: q.Name, Type: q.Type, IsTemporary: q.Exclusive || q.AutoDelete})
 		if q.Messages != nil {
 			r.waiting = *q.Messages
 		}

@@ -251,6 +251,8 @@ type Queue struct {
 	Host string // the virtual host; "/" for the default host and for ActiveMQ
 	Name string // the broker's own name; a STOMP client of RabbitMQ must write each slash in it as %2F
 	Type string // RabbitMQ's x-queue-type, such as "quorum" or "stream", or ""
+	// IsTemporary means that RabbitMQ deletes the queue when its last consumer or its connection ends.
+	IsTemporary bool
 }
 
 // Queues lists the queues in a RabbitMQ definitions file, or in the destinations element of an activemq.xml.
@@ -272,7 +274,10 @@ func Queues(path string) ([]Queue, error) {
 }
 
 func rabbitMQQueue(n *node) Queue {
-	return Queue{cmp.Or(n.peek("vhost"), "/"), n.peek("name"), cmp.Or(n.peek("arguments", "x-queue-type"), n.peek("type"))}
+	return Queue{
+		Host: cmp.Or(n.peek("vhost"), "/"), Name: n.peek("name"), Type: cmp.Or(n.peek("arguments", "x-queue-type"), n.peek("type")),
+		IsTemporary: n.peek("auto_delete") == "true",
+	}
 }
 
 // splitList returns the items of a comma-separated list, without the spaces around them.

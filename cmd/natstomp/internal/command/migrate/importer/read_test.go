@@ -23,11 +23,11 @@ func writeFiles(t *testing.T, namesAndContents ...string) (paths []string) {
 
 func TestQueues(t *testing.T) {
 	for content, want := range map[string][]Queue{
-		`{"queues": [{"name": "a/b", "vhost": "shop", "arguments": {"x-queue-type": "stream"}}, {"name": "c"}]}`: {
-			{"shop", "a/b", "stream"}, {"/", "c", ""},
+		`{"queues": [{"name": "a/b", "vhost": "shop", "arguments": {"x-queue-type": "stream"}}, {"name": "c", "auto_delete": true}]}`: {
+			{Host: "shop", Name: "a/b", Type: "stream"}, {Host: "/", Name: "c", IsTemporary: true},
 		},
 		`<beans><amq:broker><amq:destinations><amq:queue physicalName="a, b"/><amq:topic physicalName="t"/>
-		</amq:destinations></amq:broker></beans>`: {{"/", "a", ""}, {"/", "b", ""}},
+		</amq:destinations></amq:broker></beans>`: {{Host: "/", Name: "a"}, {Host: "/", Name: "b"}},
 	} {
 		if got, err := Queues(writeFiles(t, "input", content)[0]); err != nil || !slices.Equal(got, want) {
 			t.Errorf("Queues(%s) = %v, %v; want %v", content, got, err, want)

@@ -16,7 +16,7 @@ import (
 var requiredDocTextBySession = map[string]string{
 	"destination/star-in-send":   "`SEND /topic/a.*`",
 	"destination/trailing-slash": "`SEND /queue/a/`",
-	"error/http":                 "natstomp speaks STOMP only",
+	"error/http":                 "listeners speak only STOMP",
 	"login/none-given":           "clients that send no login",
 	"topic/no-wildcard-in-name":  "`SUBSCRIBE /topic/a.b*`",
 	"transaction/twice":          "BEGIN with the name of an open transaction",

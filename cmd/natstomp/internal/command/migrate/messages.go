@@ -190,7 +190,7 @@ func (m *migration) describeResult(r *route) (text string, isProblem bool) {
 	case r.skipReason != "" && r.waiting > 0 && !m.follow:
 		return fmt.Sprintf("skipped with %s: %s", cli.FormatCount(r.waiting, "message"), r.skipReason), !m.dryRun
 	case r.skipReason != "":
-		return "skipped: " + r.skipReason, false
+		return "skipped: " + r.skipReason, r.isNamed
 	case r.err != nil:
 		return cli.SanitizeForTerminal(r.err.Error()), true
 	case !m.dryRun && !m.follow && r.waiting > r.rejected:

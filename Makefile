@@ -119,7 +119,8 @@ judges:
 
 powercut: binary
 	$(GO) test -count=1 -v -timeout 60m ./test/powercut -cuts $(CUTS)
-	TEST_BINARY='$(BINARY)' TEST_LONG=1 $(GO) test -count=1 -v -timeout 60m -run '^TestFaults$$|^TestPowerCut' ./test/cluster -disks
+	TEST_BINARY='$(BINARY)' TEST_LONG=1 $(GO) test -count=1 -v -timeout 60m -run '^TestFaults$$|^TestPowerCut' ./test/cluster -disks \
+		-logs '$(CURDIR)/.build/fault-logs'
 
 screenshots: binary
 	TEST_BINARY='$(BINARY)' $(GO) test -count=1 -run '^TestScreenshots$$' ./test/interop \

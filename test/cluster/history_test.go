@@ -229,6 +229,9 @@ func (h *history) checkComplete(isIncluded func(*output) bool) error {
 		switch {
 		case len(ackedCopies) > m.flow.repeats || mayBePurged || m.sentAt.Before(o.createdAt) || !isIncluded(o):
 		case !m.receiptedAt.IsZero():
+			if m.flow.forwarder != nil {
+				deliveries = m.deliveries // They show whether the message has reached the forwarder.
+			}
 			found.add("receipted messages lost or stuck", o, id, m, deliveries)
 		case len(m.deliveries) > 0 && m.flow.isTransaction:
 			found.add("transactions half applied", o, id, m, deliveries)

@@ -3,7 +3,6 @@ package migrate
 import (
 	"fmt"
 	"net/url"
-	"regexp"
 	"strings"
 	"sync/atomic"
 
@@ -19,9 +18,6 @@ const (
 	existingQueuePrefix = "/amq/queue/"
 	unknownCount        = -1
 )
-
-// consumerQueue matches the queue of a virtual topic's consumer, and captures the name of the topic.
-var consumerQueue = regexp.MustCompile(`^/queue/Consumer\..+?\.(VirtualTopic\..+)`)
 
 // routeKey identifies a queue or topic of the old broker.
 type routeKey struct{ host, source string }
@@ -54,7 +50,7 @@ func parseRoute(host, arg string) (*route, error) {
 		r.target = withPrefix(target)
 	}
 	// A topic confirms a message even if it has no subscriber.
-	if m := consumerQueue.FindStringSubmatch(r.source); r.isQueueToTopic() && (m == nil || r.target != "/topic/"+m[1]) {
+	if topic := r.virtualTopic(); r.isQueueToTopic() && (topic == "" || r.target != "/topic/"+topic) {
 		return nil, fmt.Errorf("invalid argument %q: the target of a queue must be a queue, or the queue's virtual topic", arg)
 	}
 	return r, nil
@@ -80,6 +76,16 @@ func (r *route) isQueue() bool { return strings.HasPrefix(r.source, queuePrefix)
 
 func (r *route) isQueueToTopic() bool {
 	return r.isQueue() && !strings.HasPrefix(r.target, queuePrefix)
+}
+
+// dottedName returns the name that natstomp gives the route's queue.
+func (r *route) dottedName() string {
+	return strings.ReplaceAll(strings.TrimPrefix(r.source, queuePrefix), "/", ".")
+}
+
+// virtualTopic returns the name of the virtual topic that feeds the route's queue, or "" if there is none.
+func (r *route) virtualTopic() string {
+	return router.Route{Pattern: router.Queues, Channel: r.dottedName()}.VirtualTopicChannel()
 }
 
 // String returns the name under which the route appears in the output.

@@ -53,6 +53,7 @@ func TestSkippedQueues(t *testing.T) {
 			{importer.Queue{Name: "a/c"}, false},
 			{importer.Queue{Name: "a.*"}, true},
 			{importer.Queue{Name: "Consumer.a.VirtualTopic.b"}, true},
+			{importer.Queue{Name: "Consumer/c/VirtualTopic/b"}, true},
 		},
 	} {
 		m := &migration{sourceProduct: product, routesByKey: map[routeKey]*route{}}

@@ -27,7 +27,7 @@ const (
 
 // subscriptionQueues matches the queues that hold the messages of a subscription to a topic, or of a temporary
 // destination, on RabbitMQ.
-var subscriptionQueues = regexp.MustCompile(`^/queue/(stomp-subscription-|mqtt-subscription-|amq\.gen-)`)
+var subscriptionQueues = regexp.MustCompile(`^/queue/(` + importer.SubscriptionPrefix + `-|mqtt-subscription-|amq\.gen-)`)
 
 // survey adds the source's queues to m.routes if --all is set. It also counts the waiting messages where it can.
 func (m *migration) survey(ctx context.Context) error {
@@ -44,6 +44,8 @@ func (m *migration) survey(ctx context.Context) error {
 		found, err = m.listRabbitMQ(ctx)
 	case needsList:
 		found, err = m.browse(ctx, []string{allQueues})
+	case m.follow && !m.dryRun:
+		return nil // Only the progress bars would use the counts.
 	default:
 		var queues []string
 		for _, r := range m.routes {
@@ -53,8 +55,11 @@ func (m *migration) survey(ctx context.Context) error {
 		}
 		found, err = m.browse(ctx, queues)
 	}
+	if err == nil && errors.Is(ctx.Err(), context.DeadlineExceeded) {
+		m.progress.noticef("stopped counting after %v; there may be more queues and messages", surveyTimeout)
+	}
 	for _, r := range m.routes {
-		if r.waiting = unknownCount; err == nil && r.isQueue() {
+		if r.waiting = unknownCount; err == nil && ctx.Err() == nil && r.isQueue() {
 			r.waiting = 0
 		}
 	}
@@ -79,9 +84,8 @@ func (m *migration) survey(ctx context.Context) error {
 
 // addListed adds a queue that --all has found, unless it is known or belongs to a host that is not selected.
 func (m *migration) addListed(r *route) {
-	dottedName := strings.ReplaceAll(strings.TrimPrefix(r.source, queuePrefix), "/", ".")
-	switch twin := m.routesByKey[routeKey{r.host, queuePrefix + dottedName}]; {
-	case subscriptionQueues.MatchString(r.source) || consumerQueue.MatchString(r.source):
+	switch twin := m.routesByKey[routeKey{r.host, queuePrefix + r.dottedName()}]; {
+	case subscriptionQueues.MatchString(r.source) || r.virtualTopic() != "":
 		r.skipReason = "it belongs to a subscription"
 	case !r.isQueue():
 		r.skipReason = `this is the value of a JMS property "destination"; name the queue of those messages`

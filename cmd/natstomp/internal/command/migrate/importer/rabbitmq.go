@@ -137,7 +137,7 @@ func (t *translation) addDefinition(h *virtualHost, n *node) {
 	case "queues":
 		q := &queue{node: n, Queue: rabbitMQQueue(n), channel: t.parse(h.prefix, "/queue/"+EscapeSlashes(n.take("name")))}
 		switch {
-		case strings.HasPrefix(q.Name, subscriptionPrefix):
+		case strings.HasPrefix(q.Name, SubscriptionPrefix):
 			t.reportSetting(skip(n), "The queue belongs to a subscription to a topic. Its client must subscribe again.")
 		case q.Type == "stream":
 			t.reportAccess(skip(n), "natstomp has no stream queues. See docs/reference/stored-topics.md.")

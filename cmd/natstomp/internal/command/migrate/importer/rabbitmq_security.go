@@ -13,11 +13,12 @@ import (
 	"github.com/natstomp/natstomp/router"
 )
 
-// RabbitMQ gives each subscription to a topic or an exchange a queue with a name such as subscriptionQueue.
-const (
-	subscriptionPrefix = "stomp-subscription"
-	subscriptionQueue  = subscriptionPrefix + "-x7Kq2mZp0TfB9wLcV4nRdA"
-)
+// SubscriptionPrefix starts the name of the queue that RabbitMQ gives each STOMP subscription to a topic or an
+// exchange.
+const SubscriptionPrefix = "stomp-subscription"
+
+// subscriptionQueue is an example of such a name.
+const subscriptionQueue = SubscriptionPrefix + "-x7Kq2mZp0TfB9wLcV4nRdA"
 
 var (
 	supportedHashes  = regexp.MustCompile(`^(rabbit_password_hashing_sha(256|512))?$`)
@@ -163,7 +164,7 @@ func (t *translation) grantQueues(p *permission) {
 	}
 	e := p.expressions[read]
 	for _, pattern := range e.patterns {
-		if !strings.HasPrefix(pattern, "amq.") && !strings.HasPrefix(pattern, subscriptionPrefix) { // These are for topics.
+		if !strings.HasPrefix(pattern, "amq.") && !strings.HasPrefix(pattern, SubscriptionPrefix) { // These are for topics.
 			t.addRule(p.node, rule{p.user, queues, p.host.prefix.Channel(pattern), read, allow})
 		}
 	}

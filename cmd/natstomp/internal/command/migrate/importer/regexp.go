@@ -51,7 +51,7 @@ func parseExpression(text string) expression {
 		case strings.HasSuffix(name, "."):
 			e.patterns, e.isExact = append(e.patterns, name+">"), e.isExact && hasStart
 		default:
-			e.patterns, e.isExact = append(e.patterns, name, name+".>"), e.isExact && strings.HasPrefix(name, subscriptionPrefix)
+			e.patterns, e.isExact = append(e.patterns, name, name+".>"), e.isExact && strings.HasPrefix(name, SubscriptionPrefix)
 		}
 	}
 	return e

@@ -189,8 +189,9 @@ func (l *Log) moveDeadLetterBatch(batch []DeadLetter) {
 			tx.Sends = append(tx.Sends, send)
 		case errors.Is(err, jetstream.ErrMsgNotFound):
 			l.cfg.Logger.Info("message was not dead-lettered because it expired or was deleted", "channel", deadLetter.SourceRoute.Channel, "sequence", deadLetter.Sequence)
-			// In the transaction, this ack could count as a second one and make the whole batch fail.
-			l.cfg.Bridge.Streams.AckWithConfirmation([]stream.Delivery{deadLetter.Delivery}, deadLetter.Done)
+			// A message that is gone needs no ack. An ack would lose the message if a former leader has responded, or
+			// another message if the queue was created again.
+			deadLetter.Done(nil)
 			continue
 		default:
 			l.finishMove(deadLetter, fmt.Errorf("preparing a dead letter: %w", err))
@@ -251,9 +252,7 @@ func (l *Log) commitDeadLetters(tx Transaction) error {
 // the destination's own dead-letter queue. A user who fills a shared target thus cannot block other users' queues. An
 // expired message waits for room instead, because it may be on its way back from a retry queue.
 func (l *Log) finishMove(deadLetter DeadLetter, err error) {
-	hasNoRoom := errors.Is(err, stream.ErrQueueFull) || errors.Is(err, ErrEarlierTransactionWaits) ||
-		errors.Is(err, queue.ErrLimit) || errors.Is(err, share.ErrQueues)
-	if target := l.targetOf(deadLetter); hasNoRoom && target != "" && deadLetter.Reason != ReasonExpired && !errors.Is(err, ErrCommitInDoubt) {
+	if target := l.targetOf(deadLetter); hasNoRoom(err) && target != "" && deadLetter.Reason != ReasonExpired && !errors.Is(err, ErrCommitInDoubt) {
 		now := time.Now().Unix() / 60
 		if l.lastFallbackWarningMinute.Swap(now) != now {
 			l.cfg.Logger.Warn("dead-letter queue has no room; using the dead-letter queue of the destination instead",
@@ -264,6 +263,13 @@ func (l *Log) finishMove(deadLetter DeadLetter, err error) {
 		return
 	}
 	deadLetter.Done(err)
+}
+
+// hasNoRoom reports whether err means that a queue is full or cannot be created. A queue that is merely unavailable,
+// for example during an election, has room.
+func hasNoRoom(err error) bool {
+	return errors.Is(err, stream.ErrQueueFull) || errors.Is(err, errEarlierTransactionNeedsRoom) ||
+		errors.Is(err, queue.ErrLimit) || errors.Is(err, share.ErrQueues)
 }
 
 // targetOf returns the channel of the queue to move a message to, or "" for its destination's own dead-letter queue.

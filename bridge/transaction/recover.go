@@ -119,7 +119,10 @@ func (s *recoveryScan) recoverRecord(ctx context.Context, id string) error {
 	}
 	rec, err := s.log.loadRecord(ctx, s.recordStream, id, s.records[id])
 	if errors.Is(err, jetstream.ErrMsgNotFound) {
-		// Another node has completed and deleted the record. A progress note may have been written just after that.
+		if s.records[id].chunkCount > 0 {
+			return nil // JetStream also reports a failed read in this way, so wait for the next scan.
+		}
+		// Another node has completed and deleted the record, and a progress note was written just after that.
 		return s.log.purgeSubject(redoStreamName, recordSubjectPrefix+id+".>")
 	}
 	if err != nil {

@@ -19,6 +19,8 @@ var (
 	// ErrEarlierTransactionWaits means that a transaction was rejected because one of its destinations has a waiting
 	// transaction. This keeps the number of waiting transactions from growing.
 	ErrEarlierTransactionWaits = errors.New("an earlier transaction is waiting to store its messages")
+	// errEarlierTransactionNeedsRoom is the ErrEarlierTransactionWaits of a destination that has no room.
+	errEarlierTransactionNeedsRoom = fmt.Errorf("%w for lack of room", ErrEarlierTransactionWaits)
 	// ErrNotWaiting means that this node knows no waiting transaction with the given ID.
 	ErrNotWaiting = errors.New("no waiting transaction has this ID")
 )
@@ -49,8 +51,8 @@ type waitingRecord struct {
 	WaitingTransaction
 	attemptedAt time.Time
 	wasRetried  bool
-	// blockedDestinations is the set of destinations that failed. No other transaction may send to them.
-	blockedDestinations map[string]bool
+	// errByDestination says why destinations failed. No other transaction may send to them.
+	errByDestination    map[string]error
 	neededBytesByStream map[string]int // the room that the parts need in the streams that are full
 	hasOtherFailure     bool           // a part has failed for a reason other than a full stream
 	endClaims           []func()       // end the claims that keep other messages from taking the needed room
@@ -110,8 +112,12 @@ func (l *Log) checkNoWaitingTransaction(sends []bridge.Send) error {
 	l.mu.Unlock()
 	for i := 0; i < len(sends) && len(waitingRecords) > 0; i++ {
 		destination := destinationOf(sends[i])
-		if slices.ContainsFunc(waitingRecords, func(w *waitingRecord) bool { return w.blockedDestinations[destination] }) {
-			return fmt.Errorf("%w in %s", ErrEarlierTransactionWaits, destination)
+		for _, w := range waitingRecords {
+			if err := w.errByDestination[destination]; hasNoRoom(err) {
+				return fmt.Errorf("%w in %s", errEarlierTransactionNeedsRoom, destination)
+			} else if err != nil {
+				return fmt.Errorf("%w in %s", ErrEarlierTransactionWaits, destination)
+			}
 		}
 	}
 	return nil
@@ -132,7 +138,7 @@ func (l *Log) updateWaitingRecord(rec *redoRecord) {
 	w := &waitingRecord{
 		WaitingTransaction: WaitingTransaction{ID: rec.id, CommittedAt: rec.createdAt},
 		attemptedAt:        time.Now(), wasRetried: !rec.storedAt.IsZero(),
-		blockedDestinations: make(map[string]bool), neededBytesByStream: make(map[string]int),
+		errByDestination: make(map[string]error), neededBytesByStream: make(map[string]int),
 	}
 	for _, p := range rec.parts {
 		reason := "waiting for the other destinations"
@@ -146,7 +152,7 @@ func (l *Log) updateWaitingRecord(rec *redoRecord) {
 		}
 		for _, s := range p.unstoredSends() {
 			w.addMessage(s, reason)
-			w.blockedDestinations[destinationOf(s)] = p.err != nil
+			w.errByDestination[destinationOf(s)] = p.err
 		}
 	}
 	l.setWaitingRecord(rec.id, w)

@@ -290,28 +290,33 @@ func TestFairSemaphoreCancel(t *testing.T) {
 	}
 }
 
-// TestLoginFloodDoesNotStarveOthers checks that many failing logins from one address do not hold up a valid login from
-// another.
+// TestLoginFloodDoesNotStarveOthers checks that a valid login waits for the running check and only one more from an
+// address with many failing logins.
 func TestLoginFloodDoesNotStarveOthers(t *testing.T) {
-	tier.Full(t)
-	c := newFakeClock()
-	s := mustNewService(t, usersConfig(t, "alice:"+bcryptHash(t, "wonderland")), c)
+	t.Parallel()
+	const attemptCount = 100
+	s, steps := mustNewService(t, usersConfig(t, "alice:"+bcryptHash(t, "wonderland")), newFakeClock()), make(chan struct{})
+	s.StepPasswordChecks(steps)
 	var wg sync.WaitGroup
-	var refusedCount atomic.Int64
-	attemptCount := tier.Pick(200, 200, 1000)
+	defer wg.Wait()
+	defer close(steps)
 	for n := range attemptCount {
 		wg.Go(func() {
 			bad := auth.Credentials{Login: fmt.Sprint("user", n), Passcode: "x", RemoteIP: auth.LoopbackAddr}
-			if _, err := s.Authenticate(context.Background(), bad); err == nil {
+			if _, err := s.Authenticate(t.Context(), bad); err == nil {
 				t.Error("accepted")
 			}
-			refusedCount.Add(1)
 		})
 	}
-	refusedCountBeforeLogin := refusedCount.Load()
-	_, err := s.Authenticate(t.Context(), auth.Credentials{Login: "alice", Passcode: "wonderland", RemoteIP: auth.LoopbackAddr.Next()})
-	if refusalsDuringLogin := refusedCount.Load() - refusedCountBeforeLogin; err != nil || refusalsDuringLogin > int64(attemptCount/2) {
-		t.Errorf("got %v behind %d others, want to be accepted after only a few", err, refusalsDuringLogin)
+	poll.True(t, "the flood waits", func() bool { return s.WaitingPasswordCheckCount() == attemptCount-1 })
+	var isAccepted atomic.Bool
+	wg.Go(func() {
+		_, err := s.Authenticate(t.Context(), auth.Credentials{Login: "alice", Passcode: "wonderland", RemoteIP: auth.LoopbackAddr.Next()})
+		isAccepted.Store(err == nil)
+	})
+	poll.True(t, "the valid login waits", func() bool { return s.WaitingPasswordCheckCount() == attemptCount })
+	for range 3 {
+		steps <- struct{}{}
 	}
-	wg.Wait()
+	poll.True(t, "the third check accepts the valid login", isAccepted.Load)
 }

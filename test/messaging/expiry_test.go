@@ -66,7 +66,7 @@ func expectUntouchedMessage(t *testing.T, c *rig.Client) {
 // TestManyMessagesExpireAtOnce checks that 10,000 messages move in less than 10 s.
 func TestManyMessagesExpireAtOnce(t *testing.T) {
 	tier.Long(t)
-	runOnAllDeployments(t, func(d *totalDeployment) {
+	timeOnAllDeployments(t, func(d *totalDeployment) {
 		const count, limit = 10_000, 10 * time.Second
 		c, expiresAt := d.connect(0), time.Now().Add(15*time.Second)
 		c.Subscribe("1", "/queue/target")

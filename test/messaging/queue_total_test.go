@@ -38,20 +38,30 @@ type totalDeployment struct {
 // options change the configuration of all nodes.
 func runOnAllDeployments(t *testing.T, test func(*totalDeployment), options ...func(*connector.Config)) {
 	t.Parallel()
+	runDeployments(t, (*testing.T).Parallel, test, options...)
+}
+
+// timeOnAllDeployments is like runOnAllDeployments, but nothing else runs beside test, so it can measure time.
+func timeOnAllDeployments(t *testing.T, test func(*totalDeployment), options ...func(*connector.Config)) {
+	runDeployments(t, func(*testing.T) {}, test, options...)
+}
+
+// runDeployments runs a subtest for each deployment, and calls prepare before it starts the nodes.
+func runDeployments(t *testing.T, prepare func(*testing.T), test func(*totalDeployment), options ...func(*connector.Config)) {
 	t.Run("single node", func(t *testing.T) {
-		t.Parallel()
+		prepare(t)
 		storeDir := natstest.StoreDir(t)
 		test(deployWithTotal(t, options, func(c *connector.Config) { c.NATS.Embedded.StoreDir = storeDir }))
 	})
 	t.Run("external", func(t *testing.T) {
-		t.Parallel()
+		prepare(t)
 		url := natstest.Start(t, &server.Options{Host: "127.0.0.1", Port: -1, JetStream: true}).ClientURL()
 		configure := func(c *connector.Config) { c.NATS.URL = url }
 		test(deployWithTotal(t, options, configure, configure))
 	})
 	t.Run("cluster", func(t *testing.T) {
 		tier.Full(t)
-		t.Parallel()
+		prepare(t)
 		var configs []func(*connector.Config)
 		routes := testserver.FreeAddresses(t, 3)
 		for i, address := range routes {

@@ -162,6 +162,13 @@ func (m *Manager) schedulePruneSubjects() {
 	}
 }
 
+// mayHaveUnneededSubjects reports whether pruneSubjects may have something to remove. It takes no lock. All nodes
+// notice a deleted subscription, and new subscriptions would have to wait while each of them held the lock in turn.
+func (m *Manager) mayHaveUnneededSubjects(ctx context.Context, info *jetstream.StreamInfo) bool {
+	needed, err := m.neededSubjects(ctx, m.durableTopicsStream, info.Config.Subjects, nil)
+	return err != nil || len(needed) < len(info.Config.Subjects)
+}
+
 // pruneSubjects removes from the DURABLE_TOPICS stream the subjects that no durable subscription needs any more.
 func (m *Manager) pruneSubjects() {
 	defer m.isSubjectPrunePending.Store(false)
@@ -222,7 +229,7 @@ func (m *Manager) watchDeletedDurables() {
 				m.RefreshIndex()
 			}
 			wasConsumerDeleted := info.State.Consumers < cmp.Or(previousInfo, info).State.Consumers || info.State.Consumers == 0 && len(info.Config.Subjects) > 1
-			if wasConsumerDeleted && IsOwnStream(&info.Config) {
+			if wasConsumerDeleted && IsOwnStream(&info.Config) && m.mayHaveUnneededSubjects(ctx, info) {
 				m.schedulePruneSubjects()
 			}
 		}

@@ -60,11 +60,6 @@ func (s *Service) StepPasswordChecks(steps <-chan struct{}) {
 	}
 }
 
-// WaitingPasswordCheckCount returns the number of logins that wait for a slot for their bcrypt comparison.
-func (s *Service) WaitingPasswordCheckCount() int {
-	return FairSemaphore{s.users.bcryptSemaphore}.WaiterCount()
-}
-
 // FairSemaphore exports fairSemaphore for tests.
 type FairSemaphore struct{ *fairSemaphore }
 

@@ -86,6 +86,22 @@ func TestHealthyClientsOfOneAddressAllWait(t *testing.T) {
 	})
 }
 
+// TestLoginFloodDoesNotStarveOthers checks that a valid login waits for the running check and only one more from an
+// address with many failing logins.
+func TestLoginFloodDoesNotStarveOthers(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		b := newLoginBurst(t, 2)
+		for user := 100; user < 200; user++ {
+			b.start(t.Context(), auth.LoopbackAddr, user, "wrong")
+		}
+		b.start(t.Context(), auth.LoopbackAddr.Next(), 1, "secret")
+		b.expect(t, 3, "1 accepted, 2 failed, 0 unavailable")
+		b.expect(t, 3, "0 accepted, 3 failed, 63 unavailable") // The fifth failure leaves 32 of the flood waiting.
+		b.expect(t, 32, "0 accepted, 32 failed, 0 unavailable")
+	})
+}
+
 // TestFailingAddressHasFewWaitingChecks checks the limits for one login name and for one address.
 func TestFailingAddressHasFewWaitingChecks(t *testing.T) {
 	t.Parallel()

@@ -3,7 +3,6 @@ package auth_test
 import (
 	"bytes"
 	"context"
-	"fmt"
 	"runtime"
 	"strings"
 	"sync"
@@ -288,35 +287,4 @@ func TestFairSemaphoreCancel(t *testing.T) {
 	if err := sem.Acquire(t.Context(), auth.LoopbackAddr); err != nil {
 		t.Errorf("the slot was lost: %v", err)
 	}
-}
-
-// TestLoginFloodDoesNotStarveOthers checks that a valid login waits for the running check and only one more from an
-// address with many failing logins.
-func TestLoginFloodDoesNotStarveOthers(t *testing.T) {
-	t.Parallel()
-	const attemptCount = 100
-	s, steps := mustNewService(t, usersConfig(t, "alice:"+bcryptHash(t, "wonderland")), newFakeClock()), make(chan struct{})
-	s.StepPasswordChecks(steps)
-	var wg sync.WaitGroup
-	defer wg.Wait()
-	defer close(steps)
-	for n := range attemptCount {
-		wg.Go(func() {
-			bad := auth.Credentials{Login: fmt.Sprint("user", n), Passcode: "x", RemoteIP: auth.LoopbackAddr}
-			if _, err := s.Authenticate(t.Context(), bad); err == nil {
-				t.Error("accepted")
-			}
-		})
-	}
-	poll.True(t, "the flood waits", func() bool { return s.WaitingPasswordCheckCount() == attemptCount-1 })
-	var isAccepted atomic.Bool
-	wg.Go(func() {
-		_, err := s.Authenticate(t.Context(), auth.Credentials{Login: "alice", Passcode: "wonderland", RemoteIP: auth.LoopbackAddr.Next()})
-		isAccepted.Store(err == nil)
-	})
-	poll.True(t, "the valid login waits", func() bool { return s.WaitingPasswordCheckCount() == attemptCount })
-	for range 3 {
-		steps <- struct{}{}
-	}
-	poll.True(t, "the third check accepts the valid login", isAccepted.Load)
 }

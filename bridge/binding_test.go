@@ -95,7 +95,7 @@ func TestBoundConsumerLimits(t *testing.T) {
 		Durable: "tight", AckPolicy: jetstream.AckExplicitPolicy, AckWait: 4 * time.Second,
 		MaxRequestBatch: 3, MaxRequestMaxBytes: 4 << 10, MaxRequestExpires: time.Second,
 	})
-	consumer := &ackWaitExtendingConsumer{bridgetest.NewConsumer(100)}
+	consumer := bridgetest.NewConsumer(100)
 	ackTimeoutPolicy := stream.AckTimeoutPolicy{CheckInterval: 5 * time.Second, RedeliveryDelay: func(stream.Delivery) time.Duration { return 0 }}
 	sub, err := node.Queues.Subscribe(queue.SubscribeRequest{
 		Route:           node.Route("/queue/q", router.Subscribe),
@@ -139,15 +139,6 @@ func TestBoundConsumerLimits(t *testing.T) {
 	if headerText, body := consumer.NextMessage(t); body != "last" || strings.Contains(headerText, "redelivered") {
 		t.Errorf("got %q with %q, want the last message, not a redelivery", body, headerText)
 	}
-}
-
-// ackWaitExtendingConsumer is a Consumer that asks to extend the ack wait of all its unacked messages.
-type ackWaitExtendingConsumer struct{ *bridgetest.Consumer }
-
-func (h *ackWaitExtendingConsumer) CheckAckTimeouts(time.Time) (stillHeld, expiredDeliveries []stream.Delivery) {
-	h.Mu.Lock()
-	defer h.Mu.Unlock()
-	return append(stillHeld, h.Unacked...), nil
 }
 
 func TestUnsuitableBoundConsumersAreRejected(t *testing.T) {

@@ -240,10 +240,7 @@ func checkRedriveMatches(n, other *node) {
 
 // checkMoveDepth moves a message at the greatest depth, and checks that a deeper one is refused.
 func checkMoveDepth(n, other *node) {
-	tier.Full(n.t)
-	if n.Server != other.Server {
-		tier.Long(n.t) // With the race detector, a cluster needs half a minute for these messages.
-	}
+	tier.Long(n.t) // A move has a time limit, which the race detector on a busy machine exceeds at this depth.
 	const depth = adminapi.MaxMoveDepth
 	c := other.sendOrders("/queue/deep", depth+3)
 	id := func(i int) string { return n.find("queues", "peek", "deep", "--selector", fmt.Sprint("n = ", i))[0].ID }

@@ -3,6 +3,7 @@ package settings
 import (
 	"reflect"
 	"strings"
+	"sync"
 
 	"github.com/spf13/pflag"
 )
@@ -45,23 +46,34 @@ func (f *settingFlag) Set(text string) error {
 // Type returns the type name shown in the help.
 func (f *settingFlag) Type() string { return typeName(f.key.typ) }
 
-// addSettingFlags adds a flag for each setting. Secrets and lists of structs, such as queues.settings, get no flag.
-func addSettingFlags(flags *pflag.FlagSet) {
+// flagDefinition is the part of a setting's flag that all commands have in common.
+type flagDefinition struct {
+	key         settingKey
+	name, usage string
+}
+
+// flagDefinitions returns the flags of all settings. Secrets and lists of structs, such as queues.settings, have none.
+// The result is cached, because each start of the program adds these flags to dozens of commands.
+var flagDefinitions = sync.OnceValue(func() (definitions []flagDefinition) {
 	defaults := defaultCommandConfig()
 	for _, k := range configKeys() {
-		if !k.hasFlag() {
-			continue
+		if k.hasFlag() {
+			definitions = append(definitions, flagDefinition{k, k.flagName(), flagUsage(k, formatValue(k.fieldInConfig(&defaults)))})
 		}
-		v := &settingFlag{key: k}
-		f := flags.VarPF(v, k.flagName(), "", flagUsage(k, formatValue(k.fieldInConfig(&defaults))))
-		if k.typ.Kind() == reflect.Bool {
+	}
+	return definitions
+})
+
+// addSettingFlags adds the flags of all settings, and their aliases.
+func addSettingFlags(flags *pflag.FlagSet) {
+	for _, d := range flagDefinitions() {
+		f := flags.VarPF(&settingFlag{key: d.key}, d.name, "", d.usage)
+		if d.key.typ.Kind() == reflect.Bool {
 			f.NoOptDefVal = "true"
 		}
-		for alias, flagName := range flagAliases() {
-			if flagName == k.flagName() {
-				flags.Var(v, alias, "alias for --"+flagName)
-			}
-		}
+	}
+	for alias, flagName := range flagAliases() {
+		flags.Var(flags.Lookup(flagName).Value, alias, "alias for --"+flagName)
 	}
 }
 

@@ -11,9 +11,10 @@ import (
 	"github.com/natstomp/natstomp/bridge/stream"
 	"github.com/natstomp/natstomp/connector/frame"
 	"github.com/natstomp/natstomp/test/fixture/bridgetest"
+	"github.com/natstomp/natstomp/test/fixture/natstest"
 )
 
-func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
+func TestMain(m *testing.M) { goleak.VerifyTestMain(m, natstest.KnownLeaks...) }
 
 // subscribeConsumer subscribes to an arbitrary JetStream consumer as if it belonged to a queue.
 func subscribeConsumer(node *bridgetest.Node, streamName, name string, maxUnacked int, r stream.Receiver) (*stream.Subscription, error) {

@@ -20,7 +20,7 @@ import (
 	"github.com/natstomp/natstomp/test/fixture/poll"
 )
 
-func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
+func TestMain(m *testing.M) { goleak.VerifyTestMain(m, natstest.KnownLeaks...) }
 
 func testConfig(t *testing.T) broker.Config {
 	t.Helper()

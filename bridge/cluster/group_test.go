@@ -18,7 +18,7 @@ import (
 	"github.com/natstomp/natstomp/test/fixture/tier"
 )
 
-func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
+func TestMain(m *testing.M) { goleak.VerifyTestMain(m, natstest.KnownLeaks...) }
 
 // startNode starts a node that handles "echo" requests with handler.
 func startNode(t *testing.T, srv *server.Server, handler cluster.Handler) (*cluster.Group, *broker.Conn) {

@@ -15,7 +15,7 @@ import (
 	"github.com/natstomp/natstomp/test/fixture/tier"
 )
 
-func TestMain(m *testing.M) { rig.Main(m, nil, rig.KnownClusterLeaks...) }
+func TestMain(m *testing.M) { rig.Main(m, nil) }
 
 // replayNode is a server that can be restarted with other settings.
 type replayNode struct {

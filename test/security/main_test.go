@@ -24,5 +24,5 @@ func TestMain(m *testing.M) {
 			panic(err)
 		}
 	}
-	rig.Main(m, func() error { return os.RemoveAll(dir) }, rig.KnownClusterLeaks...)
+	rig.Main(m, func() error { return os.RemoveAll(dir) })
 }

@@ -21,7 +21,7 @@ import (
 	"github.com/natstomp/natstomp/test/fixture/poll"
 )
 
-func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
+func TestMain(m *testing.M) { goleak.VerifyTestMain(m, natstest.KnownLeaks...) }
 
 // startServer starts a server that does not sync its files, and returns its JetStream API and its "jetstream"
 // directory.

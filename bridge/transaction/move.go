@@ -34,6 +34,9 @@ type Selection struct {
 	Limit int
 	// Until, if not zero, excludes the messages that were stored after it. See MoveResult.Until.
 	Until time.Time
+	// TimeLimit, if positive, ends the call as the end of its context does. It starts after the IDs have been looked
+	// up. That takes a round trip to NATS for each, and could otherwise leave no call the time to move a message.
+	TimeLimit time.Duration
 
 	// Owner owns the target if Move creates it (see package share). It is empty for an administrator.
 	Owner string
@@ -50,7 +53,7 @@ type MoveResult struct {
 	SkippedCount int
 	// MissingCount is the number of Selection.IDs whose messages were not in the queue.
 	MissingCount int
-	// HasMoreMessages is true if the context ended before all messages were examined. The next call examines the
+	// HasMoreMessages is true if the time ran out before all messages were examined. The next call examines the
 	// skipped messages again, so repeating a call that moved no message is unlikely to help.
 	HasMoreMessages bool
 	// Until is the Selection.Until for the next call. With it, a series of calls ends even if messages keep arriving.
@@ -126,6 +129,11 @@ func (l *Log) moveFrom(ctx context.Context, selection Selection, sources ...*mov
 	}
 	if result.MissingCount = len(selection.IDs) - chosenCount; len(movers) == 0 {
 		return result, ErrNoSource
+	}
+	if selection.TimeLimit > 0 {
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeout(ctx, selection.TimeLimit)
+		defer cancel()
 	}
 	for _, m := range movers {
 		if err = m.run(ctx); err != nil {

@@ -47,7 +47,7 @@ func parseMessageIDs(texts []string) (ids []stream.MessageID, err error) {
 
 // MoveMessages implements admin.Server.
 func (o *Operator) MoveMessages(ctx context.Context, name string, r adminapi.MoveRequest) (result adminapi.MoveResult, err error) {
-	selection := transaction.Selection{Until: r.Until, MaxDepth: adminapi.MaxMoveDepth}
+	selection := transaction.Selection{Until: r.Until, MaxDepth: adminapi.MaxMoveDepth, TimeLimit: moveTimeout}
 	switch selection.IDs, err = parseMessageIDs(r.IDs); {
 	case err != nil:
 		return result, err
@@ -78,9 +78,7 @@ func (o *Operator) MoveMessages(ctx context.Context, name string, r adminapi.Mov
 		// As with a SEND, a new queue counts against the user's share, and the user cannot pose as another sender.
 		selection.Owner, selection.DropsSender = share.OwnerForLogin(p.user, true), o.cfg.Env.VerifyUserID || o.cfg.Env.AddsUserID
 	}
-	moveCtx, cancel := context.WithTimeout(ctx, moveTimeout)
-	defer cancel()
-	moved, err := o.redoLog.Move(moveCtx, source.Channel, target, selection)
+	moved, err := o.redoLog.Move(ctx, source.Channel, target, selection)
 	if errors.Is(err, transaction.ErrNoSource) {
 		return result, mapQueueError(name, queue.ErrNotFound)
 	}
@@ -159,9 +157,8 @@ func (o *Operator) Redrive(ctx context.Context, name string, r adminapi.RedriveR
 	if err != nil {
 		return result, err
 	}
-	redriveCtx, cancel := context.WithTimeout(ctx, moveTimeout)
-	defer cancel()
-	moved, err := o.redoLog.Redrive(redriveCtx, route.Channel, transaction.Selection{IDs: ids, Until: r.Until, MaxDepth: adminapi.MaxMoveDepth})
+	selection := transaction.Selection{IDs: ids, Until: r.Until, MaxDepth: adminapi.MaxMoveDepth, TimeLimit: moveTimeout}
+	moved, err := o.redoLog.Redrive(ctx, route.Channel, selection)
 	if errors.Is(err, transaction.ErrNoSource) {
 		// The queue has no dead-letter queue, so there are no messages to move. That is an error only if the queue
 		// itself does not exist.

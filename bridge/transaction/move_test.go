@@ -2,6 +2,7 @@ package transaction_test
 
 import (
 	"context"
+	"errors"
 	"strconv"
 	"testing"
 	"time"
@@ -27,14 +28,42 @@ func (c *expiringContext) Err() error {
 	return nil
 }
 
-// selectMessage returns a selection of one message of the queue x.
-func selectMessage(t *testing.T, node *bridgetest.Node, sequence uint64) transaction.Selection {
+// selectMessages returns a selection of messages of the queue x.
+func selectMessages(t *testing.T, node *bridgetest.Node, sequences ...uint64) (selection transaction.Selection) {
 	t.Helper()
-	m, err := node.Broker.GetFromLeader(t.Context(), queue.StreamName("x"), map[string]any{"seq": sequence})
-	if err != nil {
-		t.Fatal(err)
+	for _, sequence := range sequences {
+		m, err := node.Broker.GetFromLeader(t.Context(), queue.StreamName("x"), map[string]any{"seq": sequence})
+		if err != nil {
+			t.Fatal(err)
+		}
+		selection.IDs = append(selection.IDs, stream.NewMessageID("x", sequence, m.Time.UnixMilli()))
 	}
-	return transaction.Selection{IDs: []stream.MessageID{stream.NewMessageID("x", sequence, m.Time.UnixMilli())}}
+	return selection
+}
+
+// TestMoveDepth moves a message at the greatest depth, and checks that a deeper one is refused.
+func TestMoveDepth(t *testing.T) {
+	const depth = 5
+	node := bridgetest.NewNode(t, nil)
+	node.MustSend("/queue/x", bridgetest.NumberedBodies(0, depth+3)...)
+	log, target := node.NewRedoLog(&bridgetest.LogBuffer{}), node.Route("/queue/y", router.Send)
+	for _, step := range []struct {
+		name      string
+		sequences []uint64
+		wantCount int
+		wantErr   error
+	}{
+		{"one message too deep", []uint64{depth + 2}, 0, transaction.ErrTooDeep},
+		{"the first message and one too deep", []uint64{1, depth + 3}, 0, transaction.ErrTooDeep},
+		{"chosen messages do not count", []uint64{2, depth + 2}, 2, nil},
+		{"gaps do not count", []uint64{depth + 3}, 1, nil},
+	} {
+		selection := selectMessages(t, node, step.sequences...)
+		selection.MaxDepth = depth
+		if result, err := log.Move(t.Context(), "x", target, selection); !errors.Is(err, step.wantErr) || result.MovedCount != step.wantCount {
+			t.Fatalf("%s: got %+v, %v, want %d moved, %v", step.name, result, err, step.wantCount, step.wantErr)
+		}
+	}
 }
 
 // TestMoveTimeLimit checks that the time limit ends a move, but that slow lookups do not use it up.
@@ -43,7 +72,7 @@ func TestMoveTimeLimit(t *testing.T) {
 	node := bridgetest.NewExternalNode(t, bridgetest.StartExternalNATS(t), nil)
 	node.MustSend("/queue/x", bridgetest.NumberedBodies(0, 2)...)
 	log, target := node.NewRedoLog(&bridgetest.LogBuffer{}), node.Route("/queue/y", router.Send)
-	selection := selectMessage(t, node.Node, 2)
+	selection := selectMessages(t, node.Node, 2)
 	selection.TimeLimit = time.Nanosecond
 	if result, err := log.Move(t.Context(), "x", target, selection); err != nil || result.MovedCount != 0 || !result.HasMoreMessages {
 		t.Fatalf("without time: got %+v, %v", result, err)
@@ -62,7 +91,7 @@ func TestInterruptedMoveKeepsOrder(t *testing.T) {
 	node := bridgetest.NewNode(t, nil)
 	node.MustSend("/queue/x", bridgetest.NumberedBodies(0, count+2)...)
 	move := func(ctx context.Context, sequence uint64) transaction.MoveResult {
-		selection := selectMessage(t, node, sequence)
+		selection := selectMessages(t, node, sequence)
 		result, err := node.NewRedoLog(&bridgetest.LogBuffer{}).Move(ctx, "x", node.Route("/queue/y", router.Send), selection)
 		if err != nil {
 			t.Fatal(err)

@@ -240,7 +240,7 @@ func checkRedriveMatches(n, other *node) {
 
 // checkMoveDepth moves a message at the greatest depth, and checks that a deeper one is refused.
 func checkMoveDepth(n, other *node) {
-	tier.Long(n.t) // A move has a time limit, which the race detector on a busy machine exceeds at this depth.
+	tier.Long(n.t) // With the race detector, a move from this depth takes about as long as its time limit.
 	const depth = adminapi.MaxMoveDepth
 	c := other.sendOrders("/queue/deep", depth+3)
 	id := func(i int) string { return n.find("queues", "peek", "deep", "--selector", fmt.Sprint("n = ", i))[0].ID }

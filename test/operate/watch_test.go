@@ -2,6 +2,7 @@ package operate_test
 
 import (
 	"bufio"
+	"context"
 	"encoding/json"
 	"fmt"
 	"net/http"
@@ -9,6 +10,7 @@ import (
 	"regexp"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/natstomp/natstomp/connector/adminapi"
 	"github.com/natstomp/natstomp/test/fixture/natstest"
@@ -21,25 +23,30 @@ import (
 type watch struct {
 	t       *testing.T
 	decoder *json.Decoder
+	cancel  context.CancelFunc // ends the request
 }
 
 // watch returns once the watch has begun.
 func (n *node) watch(queue, query string) *watch {
 	n.t.Helper()
-	request, err := http.NewRequestWithContext(n.t.Context(), http.MethodGet, "http://"+n.AdminAddr+"/api/v1/queues/"+queue+"/events?"+query, nil)
+	ctx, cancel := context.WithCancel(n.t.Context())
+	defer time.AfterFunc(poll.Timeout, cancel).Stop()
+	request, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+n.AdminAddr+"/api/v1/queues/"+queue+"/events?"+query, nil)
 	if err != nil {
 		n.t.Fatal(err)
 	}
-	response, err := (&http.Client{Transport: &http.Transport{DisableKeepAlives: true}, Timeout: poll.Timeout}).Do(request)
+	response, err := (&http.Client{Transport: &http.Transport{DisableKeepAlives: true}}).Do(request)
 	if err != nil || response.StatusCode != http.StatusOK {
 		n.t.Fatalf("got %v, %v", response, err)
 	}
 	n.t.Cleanup(func() { _ = response.Body.Close() })
-	return &watch{n.t, json.NewDecoder(response.Body)}
+	return &watch{n.t, json.NewDecoder(response.Body), cancel}
 }
 
+// next returns the next event. The test fails if none arrives within poll.Timeout.
 func (w *watch) next() (e adminapi.QueueEvent) {
 	w.t.Helper()
+	defer time.AfterFunc(poll.Timeout, w.cancel).Stop()
 	if err := w.decoder.Decode(&e); err != nil {
 		w.t.Fatal(err)
 	}
@@ -213,8 +220,9 @@ func checkWatchBurst(n, other *node) {
 func checkSlowWatch(n, other *node) {
 	c := rig.Connect(n.t, other.TCPAddr)
 	c.Subscribe("1", "/queue/unread")
-	w, body := n.watch("unread", ""), strings.Repeat("\x01", 64<<10) // JSON needs six bytes for each of these.
-	for range 500 {
+	w, body := n.watch("unread", ""), strings.Repeat("\x01", 256<<10) // JSON needs six bytes for each of these.
+	// The socket buffers hold at most 50 of these messages, a blocked write 32, and the buffer of the watch 32.
+	for range 160 {
 		c.Publish("/queue/unread", body)
 		c.ExpectMessage(body)
 	}

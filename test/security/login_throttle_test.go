@@ -127,7 +127,8 @@ func TestUncheckedLoginIsNoFailure(t *testing.T) {
 func TestFramesDuringLoginTakeEffect(t *testing.T) {
 	tier.Full(t)
 	t.Parallel()
-	hash, err := bcrypt.GenerateFromPassword([]byte("secret"), 8)
+	// A check must outlast the arrival of the frames. The race detector makes it more than eight times as slow.
+	hash, err := bcrypt.GenerateFromPassword([]byte("secret"), tier.Pick(8, 5, 8))
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -14,6 +14,7 @@ import (
 	"github.com/nats-io/nats.go"
 
 	"github.com/natstomp/natstomp/bridge/message"
+	"github.com/natstomp/natstomp/test/fixture/tier"
 )
 
 // testChooser drives a chooser as the dispatcher does, without NATS.
@@ -416,6 +417,7 @@ func (m *referenceModel) leave(c *testChooser, k *modelConsumer) {
 }
 
 func TestChooserAgreesWithReferenceModel(t *testing.T) {
+	tier.NoRace(t)
 	selectors := []string{"", "", "n = 0", "n = 1", "n = '2'", "n > 0", "n < 2", "n = 1 AND priority = 1"}
 	for seed := range uint64(20) {
 		random, c := rand.New(rand.NewPCG(seed, 0)), newTestChooser(t)

@@ -223,6 +223,7 @@ func TestPreviousFrameIsReleased(t *testing.T) {
 
 // TestEndlessHeartbeats checks that a long series of heart-beats does not grow the buffer.
 func TestEndlessHeartbeats(t *testing.T) {
+	tier.NoRace(t)
 	for _, eol := range []string{"\n", "\r\n"} {
 		r := io.MultiReader(io.LimitReader(&repeatReader{data: []byte(eol)}, 10<<20), strings.NewReader("ACK\n\n\x00"))
 		d := frame.NewDecoder(r, frame.Limits{Frame: 100})

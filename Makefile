@@ -48,6 +48,9 @@ BINARY      := $(CURDIR)/.build/natstomp
 RACE_BINARY := $(CURDIR)/.build/race/natstomp
 # make lint runs the analyzers of go vet.
 GOTEST       = $(GO) test -count=1 -vet=off -parallel 8 $(TESTFLAGS)
+# GORACE turns off the second that the race detector sleeps when each test binary exits.
+RACE_TEST    = TEST_BINARY='$(RACE_BINARY)' GORACE="$${GORACE:-} atexit_sleep_ms=0" \
+	$(GO) test -count=1 -vet=off -race -parallel 4 -timeout 10m $(TESTFLAGS)
 
 PRODUCT    := ./authz/... ./bridge/... ./cmd/... ./connector/... ./examples/... ./policies/... ./router/...
 FAST       := ./test/conformance $(PRODUCT) ./test/fixture/... ./test/peers ./test/messaging ./test/security
@@ -56,6 +59,8 @@ SOURCES    := ./test
 END_TO_END := ./test/operate ./test/field ./test/deploy
 # These load the machine or measure time, so the long tier runs them one package at a time.
 LOAD       := ./test/cluster ./test/external ./test/soak
+# These run many processes at once, which would starve a package that runs beside them with the race detector.
+MANY_PROCESSES := ./test/conformance ./test/operate
 
 # Interop tests need other people's clients and have their own target.
 benchmark_packages = $$($(GO) list $(PKG) | grep -Ev '/test/interop(/|$$)')
@@ -90,11 +95,11 @@ race-packages: race-binary
 test: binary
 	TEST_BINARY='$(BINARY)' $(GOTEST) -short -timeout 5m $(FAST) $(SOURCES)
 
-# This target turns off the second that the race detector sleeps when each test binary exits. The order of the packages
-# keeps the conformance scripts from running beside test/operate, because together they overload two cores.
+# With the race detector, more tests at once are no faster on two cores. They only slow each other down, until the time
+# limits of the server expire.
 test-full: race-binary
-	TEST_BINARY='$(RACE_BINARY)' GORACE="$${GORACE:-} atexit_sleep_ms=0" $(GOTEST) -race -timeout 10m \
-		$(LOAD) $(FAST) $(END_TO_END)
+	$(RACE_TEST) -p 1 $(MANY_PROCESSES)
+	$(RACE_TEST) $(filter-out $(MANY_PROCESSES),$(LOAD) $(FAST) $(END_TO_END))
 
 test-long: binary
 	TEST_BINARY='$(BINARY)' TEST_LONG=1 $(GOTEST) -p 1 -timeout 60m $(FAST) $(SOURCES) $(END_TO_END) $(LOAD)

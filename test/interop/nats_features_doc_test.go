@@ -67,9 +67,11 @@ func TestDocsNATSWebSocket(t *testing.T) {
 	file, port := writeNATSConfig(t, "websocket.conf", "$DASHBOARD_PASSWORD", "9222")
 	srv := testserver.Start(t, "--nats-embedded-config-file", file)
 	url := "ws://127.0.0.1:" + port
-	if _, err := nats.Connect(url, nats.Timeout(poll.Timeout)); !errors.Is(err, nats.ErrAuthorization) {
-		t.Errorf("without a login: got %v, want %v", err, nats.ErrAuthorization)
+	if _, err := nats.Connect(url, nats.Timeout(poll.Timeout)); err == nil {
+		t.Fatal("connected without a login")
 	}
+	// The client may miss the reason, because the server can close the connection while the client still writes a PING.
+	srv.WaitForLog(t, "authentication error")
 	conn, _ := natstest.Connect(t, url, nats.UserInfo("dashboard", "secret"), nats.ErrorHandler(func(*nats.Conn, *nats.Subscription, error) {}))
 	sub, err := conn.SubscribeSync("prices.tea")
 	if err := errors.Join(err, conn.Publish("prices.tea", []byte("denied")), conn.Flush()); err != nil {

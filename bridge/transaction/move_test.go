@@ -12,6 +12,7 @@ import (
 	"github.com/natstomp/natstomp/bridge/transaction"
 	"github.com/natstomp/natstomp/router"
 	"github.com/natstomp/natstomp/test/fixture/bridgetest"
+	"github.com/natstomp/natstomp/test/fixture/poll"
 	"github.com/natstomp/natstomp/test/fixture/tier"
 )
 
@@ -47,6 +48,7 @@ func TestMoveDepth(t *testing.T) {
 	node := bridgetest.NewNode(t, nil)
 	node.MustSend("/queue/x", bridgetest.NumberedBodies(0, depth+3)...)
 	log, target := node.NewRedoLog(&bridgetest.LogBuffer{}), node.Route("/queue/y", router.Send)
+	remainingCount := depth + 3
 	for _, step := range []struct {
 		name      string
 		sequences []uint64
@@ -58,11 +60,20 @@ func TestMoveDepth(t *testing.T) {
 		{"chosen messages do not count", []uint64{2, depth + 2}, 2, nil},
 		{"gaps do not count", []uint64{depth + 3}, 1, nil},
 	} {
+		// A move takes the depth from the consumer's counts, which JetStream updates asynchronously.
+		poll.Equal(t, "the consumer's message count", func() (got, want any) {
+			info, err := node.Streams.ConsumerInfo(queue.StreamName("x"), stream.DurableName)
+			if err != nil {
+				t.Fatal(err)
+			}
+			return int(info.NumPending) + info.NumAckPending, remainingCount
+		})
 		selection := selectMessages(t, node, step.sequences...)
 		selection.MaxDepth = depth
 		if result, err := log.Move(t.Context(), "x", target, selection); !errors.Is(err, step.wantErr) || result.MovedCount != step.wantCount {
 			t.Fatalf("%s: got %+v, %v, want %d moved, %v", step.name, result, err, step.wantCount, step.wantErr)
 		}
+		remainingCount -= step.wantCount
 	}
 }
 

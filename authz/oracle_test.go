@@ -227,7 +227,7 @@ func isSubscriptionAllowed(rules []authz.Rule, pattern string) bool {
 // checks that an allowed wildcard subscription cannot receive a message on a denied channel.
 func TestOracle(t *testing.T) {
 	tier.NoRace(t)
-	remainingChecks := tier.Pick(10_000, 10_000, 100_000)
+	remainingChecks := tier.Pick(10_000, 100_000)
 	r := rand.New(rand.NewPCG(4, 8))
 	a, err := authz.New(authz.Config{})
 	if err != nil {
@@ -311,7 +311,7 @@ func TestMatchesPlainCasbin(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			for range tier.Pick(100, 20, 300) {
+			for range tier.Pick(100, 300) {
 				sc := randomScenario(r)
 				// Skip empty policies and anonymous clients. An anonymous client has the empty identity, which the
 				// unmodified Casbin enforcer would treat as an ordinary user name.

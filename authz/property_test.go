@@ -26,7 +26,7 @@ var destinationPrefixes = []string{
 // another. It generates random destinations and authorizes each one twice: from its parsed route, and independently
 // from its NATS subject. The two decisions must be equal.
 func TestDecisionMatchesNATSSubject(t *testing.T) {
-	destinationCount := tier.Pick(20_000, 5_000, 1_000_000)
+	destinationCount := tier.Pick(20_000, 1_000_000)
 	rules := []authz.Rule{
 		{Subject: "*", Resource: "*", Channel: "ok.>", Action: "*", Effect: "allow"},
 		{Subject: "alice", Resource: "*", Channel: "*", Action: "*", Effect: "allow"},

@@ -48,7 +48,7 @@ func TestLoadInvalidatesCache(t *testing.T) {
 
 // TestCacheMemoryIsBounded checks that a session stays below 1 MiB after requests for many long, distinct channels.
 func TestCacheMemoryIsBounded(t *testing.T) {
-	channelCount := tier.Pick(10_000, 10_000, 1_000_000)
+	channelCount := tier.Pick(10_000, 1_000_000)
 	s := newSession(t, newAuthorizer(t, "p, alice, events, x.>, write, allow"), "alice")
 	heapInUse := func() uint64 {
 		var m runtime.MemStats
@@ -74,7 +74,7 @@ func TestCacheMemoryIsBounded(t *testing.T) {
 // goroutines call Allowed while the policy changes repeatedly. Calls that overlap with a Load may use either policy and
 // are not checked.
 func TestNoStaleDecisionAfterLoad(t *testing.T) {
-	policyChanges := tier.Pick(50, 20, 1000)
+	policyChanges := tier.Pick(50, 1000)
 	const allowPolicy = "p, role:x, events, >, *, allow\np, role:y, events, >, *, allow\ng, alice, role:x"
 	const denyPolicy = "p, role:x, events, >, *, allow\np, role:y, events, >, *, deny\ng, alice, role:x\ng, alice, role:y"
 	a := newAuthorizer(t, allowPolicy)

@@ -110,7 +110,7 @@ func TestDurableSelectorOnTwoNodes(t *testing.T) {
 // The test is not parallel. With the race detector, skipping the messages takes seconds of CPU time, so on a busy CPU
 // the test would time out.
 func TestDurableSelectorSkipsWithoutUsingPrefetch(t *testing.T) {
-	messageCount := tier.Pick(2_000, 5_000, 20_000)
+	messageCount := tier.Pick(2_000, 20_000)
 	node := bridgetest.NewNode(t, nil)
 	sendResults := make(chan error, messageCount)
 	for i := range messageCount {

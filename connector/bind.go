@@ -6,6 +6,7 @@ import (
 	"net"
 	"net/netip"
 
+	"github.com/natstomp/natstomp/bridge/network"
 	"github.com/natstomp/natstomp/connector/config"
 	"github.com/natstomp/natstomp/connector/internal/listen"
 	"github.com/natstomp/natstomp/connector/internal/socket"
@@ -64,7 +65,7 @@ func (s *Server) bindSocket(spec listenSpec) (net.Listener, error) {
 			return nil, fmt.Errorf("listeners.%s: %w", spec.name, err)
 		}
 	}
-	l, err := net.Listen("tcp", spec.Address)
+	l, err := network.Listen(spec.Address)
 	if err != nil {
 		return nil, fmt.Errorf("listeners.%s.address: %w; choose another address with --listeners-%s-address",
 			spec.name, err, spec.name)

@@ -15,7 +15,7 @@ import (
 func TestDeletingOwnDurableKeepsConnection(t *testing.T) {
 	t.Parallel()
 	const clientCount = 11
-	roundCount := tier.Pick(2, 5, 20)
+	roundCount := tier.Pick(2, 20)
 	srv := startNode(t, nil)
 	var wg sync.WaitGroup
 	for i := range clientCount {

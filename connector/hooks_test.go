@@ -361,7 +361,7 @@ func TestHookCallsArePaired(t *testing.T) {
 			adjustOpenCount(openSubs, s.ID()+c.ID, -1)
 		},
 	}
-	clientCount := tier.Pick(400, 2_000, 10_000)
+	clientCount := tier.Pick(400, 10_000)
 	runInMemory(t, func(cfg *connector.Config) { cfg.Hooks, cfg.Logger = hooks, nil }, func(t *testing.T, srv *node) {
 		for n := range clientCount {
 			c := srv.openPipe()

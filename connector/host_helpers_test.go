@@ -98,7 +98,7 @@ func (in inbox) expectEmpty(t *testing.T) {
 	select {
 	case m := <-in:
 		t.Errorf("got the unexpected message %+v", m)
-	case <-time.After(tier.Pick(20*time.Millisecond, 100*time.Millisecond, 100*time.Millisecond)):
+	case <-time.After(tier.Pick(20*time.Millisecond, 100*time.Millisecond)):
 	}
 }
 

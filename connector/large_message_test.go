@@ -116,7 +116,7 @@ func TestStalledClientMemoryIsBounded(t *testing.T) {
 	}
 	poll.True(t, "the client's limit is used up", srv.TakeStarvedFlag)
 	heapGrowth := 0
-	for i := range tier.Pick(10, 10, 50) {
+	for i := range tier.Pick(10, 50) {
 		producer.send("/queue/victim", []byte(fmt.Sprint(i)))
 		unaffectedClient.expectSequence(i, i)
 		heapGrowth = max(heapGrowth, heapInUse()-heapBefore)

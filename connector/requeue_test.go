@@ -101,7 +101,7 @@ func TestAutoAckRequeueKeepsOrderAfterReset(t *testing.T) {
 		t.Run(tt.name, func(t *testing.T) {
 			srv := startNode(t, nil)
 			producer := srv.dial()
-			for round := range tier.Pick(1, 1, 3) {
+			for round := range tier.Pick(1, 3) {
 				queue := fmt.Sprint("/queue/auto", round)
 				producer.sendConfirmed(queue, numberedBodies(messageCount, 600)...)
 				c := tt.dial(srv)

@@ -21,7 +21,7 @@ func TestMatchesKey(t *testing.T) {
 		return strings.Join(pickedTokens, ".")
 	}
 	matchCount := 0
-	iterations := tier.Pick(5_000, 5_000, 20_000)
+	iterations := tier.Pick(5_000, 20_000)
 	for range iterations {
 		pattern, key := randomKey("a", "b", "*", "#"), randomKey("a", "b")
 		expression := "." + strings.ReplaceAll(strings.ReplaceAll("."+pattern, ".*", `\.[^.]+`), ".#", `(\.[^.]+)*`) + "$"

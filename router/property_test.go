@@ -194,7 +194,7 @@ func TestExhaustive(t *testing.T) {
 				walk(pathSuffix+alphabet[i:i+1], remainingDepth-1)
 			}
 		}
-		walk("", tier.Pick(3, 3, 4))
+		walk("", tier.Pick(3, 4))
 		if parsedCount < 1000 {
 			t.Errorf("got %d routes, want at least 1000", parsedCount)
 		}
@@ -263,7 +263,7 @@ func TestSeparators(t *testing.T) {
 		return b.String()
 	}
 	parsedCount := 0
-	iterations := tier.Pick(25_000, 25_000, 500_000)
+	iterations := tier.Pick(25_000, 500_000)
 	for range iterations {
 		tokens := make([]string, 1+rnd.IntN(4))
 		for i := range tokens {

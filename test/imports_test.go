@@ -19,7 +19,7 @@ var layers = [][]string{
 	{"bridge/stream"},
 	{"bridge/dispatch", "bridge/rpc"},
 	{"bridge/broker", "bridge/internal/..."},
-	{"bridge/certexpiry", "bridge/message", "bridge/share", "bridge/warning"},
+	{"bridge/certexpiry", "bridge/message", "bridge/network", "bridge/share", "bridge/warning"},
 	{"router/..."},
 	{"connector/adminapi", "connector/config", "connector/frame"},
 }

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"net"
 	"path/filepath"
 	"strconv"
 	"sync"
@@ -68,6 +69,7 @@ type Broker struct {
 	srv             *server.Server
 	serverLog       *serverLogAdapter
 	hasClientPort   bool                 // the embedded server listens on nats.embedded.listen
+	simulatedAddr   net.Addr             // replaces that port in tests; see package network
 	allowsAnonymous bool                 // the embedded server needs no login for natstomp's account
 	expiriesAtStart map[string]time.Time // see embeddedExpiries
 	storeDirLock    *dirLock
@@ -294,6 +296,9 @@ func (b *Broker) OnReconnect(f func(Role)) {
 // NativeClientAddress returns the host:port on which the embedded server accepts native NATS clients, or "" if that
 // port is disabled.
 func (b *Broker) NativeClientAddress() string {
+	if b.simulatedAddr != nil {
+		return b.simulatedAddr.String()
+	}
 	if !b.hasClientPort || b.srv.Addr() == nil {
 		return ""
 	}

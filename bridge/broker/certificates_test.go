@@ -8,7 +8,7 @@ import (
 	"github.com/natstomp/natstomp/bridge/broker"
 	"github.com/natstomp/natstomp/connector/config"
 	"github.com/natstomp/natstomp/test/fixture/rig"
-	"github.com/natstomp/natstomp/test/fixture/testserver"
+	"github.com/natstomp/natstomp/test/fixture/testnet"
 )
 
 // TestCertificateExpiries checks that the expiry times follow exactly those files that new connections read again.
@@ -18,7 +18,7 @@ func TestCertificateExpiries(t *testing.T) {
 	for section, wantCA := range map[string]time.Time{"cluster": first, "nats": renewed} {
 		cert, key := rig.WriteKeyPair(t, rig.NewIssuer().Sign(x509.Certificate{}, first))
 		cfg, options := testConfig(t), testOptions()
-		if address := testserver.FreeAddresses(t, 1)[0]; section == "cluster" {
+		if address := testnet.FreeAddresses(t, 1)[0]; section == "cluster" {
 			options.Cluster = config.Cluster{
 				Listen: address, Routes: []string{address}, TLS: config.ClusterTLS{CAFile: cert, CertFile: cert, KeyFile: key},
 			}

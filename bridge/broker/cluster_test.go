@@ -10,12 +10,12 @@ import (
 	"github.com/natstomp/natstomp/bridge/broker"
 	"github.com/natstomp/natstomp/connector"
 	"github.com/natstomp/natstomp/connector/config"
-	"github.com/natstomp/natstomp/test/fixture/testserver"
+	"github.com/natstomp/natstomp/test/fixture/testnet"
 )
 
 // TestClusterSyncsByDefault checks that the server of a cluster node with the default settings syncs every write.
 func TestClusterSyncsByDefault(t *testing.T) {
-	options, routes := testOptions(), testserver.FreeAddresses(t, 3)
+	options, routes := testOptions(), testnet.FreeAddresses(t, 3)
 	options.Cluster = connector.DefaultConfig().Cluster
 	options.Cluster.Listen, options.Cluster.Routes = routes[0], routes
 	b, err := broker.Start(t.Context(), testConfig(t), options)
@@ -42,7 +42,7 @@ func TestClusterClientPort(t *testing.T) {
 		{"open with users", "127.0.0.1:0", []string{"member:secret"}, false, true},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			cfg, options, routes := testConfig(t), testOptions(), testserver.FreeAddresses(t, 3)
+			cfg, options, routes := testConfig(t), testOptions(), testnet.FreeAddresses(t, 3)
 			cfg.Embedded.Listen, cfg.Embedded.Users = c.listen, c.users
 			options.Cluster = config.Cluster{Listen: routes[0], Routes: routes, Token: "token"}
 			b, err := broker.Start(t.Context(), cfg, options)

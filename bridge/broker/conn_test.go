@@ -13,7 +13,7 @@ import (
 // pending.
 func TestCompletedRequestsFreeMemory(t *testing.T) {
 	const maxHeapGrowthBytes = 512 << 10
-	requestCount := tier.Pick(20_000, 20_000, 50_000)
+	requestCount := tier.Pick(20_000, 50_000)
 	b := startBroker(t, testConfig(t))
 	defer stopBroker(t, b, nil)
 	if _, err := b.ControlConn.SubscribeSync("silent"); err != nil {

@@ -15,13 +15,13 @@ import (
 	"github.com/natstomp/natstomp/test/fixture/natstest"
 	"github.com/natstomp/natstomp/test/fixture/poll"
 	"github.com/natstomp/natstomp/test/fixture/rig"
-	"github.com/natstomp/natstomp/test/fixture/testserver"
+	"github.com/natstomp/natstomp/test/fixture/testnet"
 )
 
 // TestDamagedClusterNode checks that a cluster node starts with a damaged file only if the configuration allows it.
 func TestDamagedClusterNode(t *testing.T) {
 	t.Parallel()
-	cfg, options, routes := testConfig(t), testOptions(), testserver.FreeAddresses(t, 3)
+	cfg, options, routes := testConfig(t), testOptions(), testnet.FreeAddresses(t, 3)
 	options.Cluster = config.Cluster{Listen: routes[0], Routes: routes, SyncAlways: true}
 	b, err := broker.Start(t.Context(), cfg, options)
 	if err != nil {

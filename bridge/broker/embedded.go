@@ -19,6 +19,7 @@ import (
 
 	"github.com/natstomp/natstomp/bridge/internal/fsync"
 	"github.com/natstomp/natstomp/bridge/internal/nodestore"
+	"github.com/natstomp/natstomp/bridge/network"
 	"github.com/natstomp/natstomp/connector/config"
 )
 
@@ -85,8 +86,15 @@ func (b *Broker) prepareEmbedded(ctx context.Context, o Options) (*server.Option
 func (b *Broker) startEmbedded(ctx context.Context, opts *server.Options, o Options) (err error) {
 	// In a cluster, the server confirms a message when other nodes have written it. Only they can sync it.
 	useSyncer := !b.IsCluster() && configureSync(opts, b.cfg.Embedded.Durability, o)
+	isPortSimulated := b.hasClientPort && network.Simulated != nil
+	opts.DontListen = opts.DontListen || isPortSimulated
 	if b.srv, err = server.NewServer(opts); err != nil {
 		return fmt.Errorf("embedded NATS server: %w", err)
+	}
+	if isPortSimulated {
+		if b.simulatedAddr, err = network.Simulated.Forward(b.cfg.Embedded.Listen, b.srv.InProcessConn); err != nil {
+			return err
+		}
 	}
 	b.allowsAnonymous = allowsAnonymousClients(opts) // NewServer may have added a user for anonymous clients.
 	logger := &serverLogAdapter{log: o.Logger}

@@ -17,6 +17,8 @@ import (
 	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
 	"github.com/synadia-io/orbit.go/natscontext"
+
+	"github.com/natstomp/natstomp/bridge/network"
 )
 
 const (
@@ -148,6 +150,9 @@ func (e *externalNATS) options() ([]nats.Option, error) {
 	}
 	if c.TLS.First {
 		opts = append(opts, nats.TLSHandshakeFirst())
+	}
+	if network.Simulated != nil {
+		opts = append(opts, nats.SetCustomDialer(network.Simulated))
 	}
 	return append(opts, requireTLS12), nil
 }

@@ -148,7 +148,7 @@ func TestRemovedFilesCauseNoErrors(t *testing.T) {
 					}
 				}
 			})
-			for range tier.Pick(5, 30, 1_000) {
+			for range tier.Pick(5, 1_000) {
 				if err := removeFiles(t, b, s); err != nil {
 					t.Error(err)
 					break

@@ -75,7 +75,7 @@ func storeDelayedMessages(node *bridgetest.Node, queue string, messageCount int)
 // The test is not parallel. With the race detector, skipping the messages takes seconds of CPU time, so on a busy CPU
 // the test would time out.
 func TestDelayedMessagesUseNoCredit(t *testing.T) {
-	delayedCount := tier.Pick(5_000, 10_000, 10_000)
+	delayedCount := tier.Pick(5_000, 10_000)
 	node := bridgetest.NewNode(t, nil)
 	storeDelayedMessages(node, "/queue/behind", delayedCount)
 	if err := node.Send("/queue/behind", "now"); err != nil {

@@ -26,7 +26,7 @@ func TestPubAckFloodIsBounded(t *testing.T) {
 	defer address.Close()
 	route, headers := node.parseRoute("/topic/kept", router.Send), []frame.Header{header("reply-to", address.String())}
 	const maxGoroutines = 2_000
-	for i := range tier.Pick(5_000, 20_000, 20_000) {
+	for i := range tier.Pick(5_000, 20_000) {
 		m := rpc.NewMessage(route.Subject, headers, nil)
 		if err := node.broker.DataConn.PublishMsg(&m); err != nil {
 			t.Fatal(err)

@@ -209,7 +209,7 @@ func TestCancelledRequestsAreSilent(t *testing.T) {
 // TestInboxIsNotGuessed checks that replies to guessed reply subjects do not complete a request.
 func TestInboxIsNotGuessed(t *testing.T) {
 	t.Parallel()
-	guessCount := tier.Pick(1_000, 5_000, 50_000)
+	guessCount := tier.Pick(1_000, 50_000)
 	node := newTestNode(t)
 	replySubjects := make(chan string, 1)
 	var lastRequest atomic.Pointer[nats.Msg]

@@ -42,7 +42,7 @@ func storedSubjects(node *bridgetest.Node, stream string) []string {
 // The test is not parallel. It keeps the processor busy, and its SENDs can time out if it has to share it.
 func TestSubjectsChangeUnderLoad(t *testing.T) {
 	const publisherCount, messagesPerPublisher = 4, 1_000
-	iterationCount := tier.Pick(1, 3, 8)
+	iterationCount := tier.Pick(1, 8)
 	node := bridgetest.NewNode(t, nil)
 	for round := range iterationCount {
 		topic := fmt.Sprintf("/topic/load%d", round)
@@ -164,7 +164,7 @@ func TestNodesAddSubjectsConcurrently(t *testing.T) {
 		t.Skip("nats-server 2.15.3 reads the stream's name without a lock when it creates a consumer during an update")
 	}
 	const nodes = 3
-	durablesPerNode := tier.Pick(5, 5, 15)
+	durablesPerNode := tier.Pick(5, 15)
 	srv := bridgetest.StartExternalNATS(t)
 	var wg sync.WaitGroup
 	var want []string

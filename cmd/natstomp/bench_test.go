@@ -30,7 +30,7 @@ func TestBench(t *testing.T) {
 		{"rate limit", []string{"--rate", "50"}, 1, false},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
-			args := append([]string{"bench", "--url", urls.tcp, "--duration", tier.Pick("20ms", "100ms", "100ms"), "--timeout", "20s"}, tt.args...)
+			args := append([]string{"bench", "--url", urls.tcp, "--duration", tier.Pick("20ms", "100ms"), "--timeout", "20s"}, tt.args...)
 			var report bench.Report
 			if err := json.Unmarshal([]byte(runAndCheck(t, 0, "", args...)), &report); err != nil {
 				t.Fatal(err)

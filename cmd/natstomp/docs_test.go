@@ -9,7 +9,7 @@ import (
 
 	"github.com/rogpeppe/go-internal/testscript"
 
-	"github.com/natstomp/natstomp/test/fixture/testserver"
+	"github.com/natstomp/natstomp/test/fixture/testnet"
 	"github.com/natstomp/natstomp/test/fixture/tier"
 )
 
@@ -72,7 +72,7 @@ func withFreePorts(t *testing.T, script string) string {
 	}
 	replacements := []string{"0.0.0.0:", "127.0.0.1:"}
 	documentedPorts := []string{"61613", "61614", "15673", "8161"}
-	for i, port := range testserver.FreePorts(t, len(documentedPorts)) {
+	for i, port := range testnet.FreePorts(t, len(documentedPorts)) {
 		replacements = append(replacements, documentedPorts[i], fmt.Sprint(port))
 	}
 	return strings.NewReplacer(replacements...).Replace(env + script)

@@ -149,7 +149,7 @@ func TestCheckNameRandomInput(t *testing.T) {
 	printablePattern := regexp.MustCompile(`^[A-Za-z0-9_-]{1,256}$`)
 	r := mathrand.New(mathrand.NewPCG(1, 2))
 	acceptedCount := 0
-	for range tier.Pick(20_000, 20_000, 100_000) {
+	for range tier.Pick(20_000, 100_000) {
 		var b strings.Builder
 		for range r.IntN(6) {
 			b.WriteString(nameFragments[r.IntN(len(nameFragments))])
@@ -182,7 +182,7 @@ func TestTokenPreservesName(t *testing.T) {
 	c := newFakeClock()
 	s := mustNewService(t, jwtConfig(t), c)
 	r := mathrand.New(mathrand.NewPCG(3, 4))
-	for range tier.Pick(500, 500, 2_000) {
+	for range tier.Pick(500, 2_000) {
 		runes := make([]rune, 1+r.IntN(8))
 		for i := range runes {
 			for runes[i] == 0 || runes[i] >= 0xd800 && runes[i] < 0xe000 {

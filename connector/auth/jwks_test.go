@@ -184,7 +184,7 @@ func TestUnknownKeyIDLimitsFetches(t *testing.T) {
 	poll.True(t, "first fetch", func() bool { return s.Ready() == nil })
 	for elapsedMinutes := int64(0); elapsedMinutes < 3; elapsedMinutes++ {
 		var wg sync.WaitGroup
-		for n := range tier.Pick(100, 200, 1000) {
+		for n := range tier.Pick(100, 1000) {
 			token := signToken(t, c.Now(), key, jsonFields{"kid": fmt.Sprint("unknown", n), "jku": attackerServer.URL, "x5u": attackerServer.URL}, nil)
 			wg.Go(func() {
 				if _, err := s.Authenticate(timeoutContext(t), auth.Credentials{Passcode: token}); err == nil {

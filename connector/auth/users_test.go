@@ -251,7 +251,7 @@ func TestFairSemaphoreRoundRobin(t *testing.T) {
 			poll.True(t, "queued", func() bool { return sem.WaiterCount() == waitersBefore+1 })
 		}
 	}
-	enqueue("attacker", tier.Pick(20, 20, 100))
+	enqueue("attacker", tier.Pick(20, 100))
 	enqueue("client", 2)
 	sem.Release()
 	wg.Wait()

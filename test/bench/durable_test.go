@@ -20,6 +20,7 @@ import (
 	"github.com/natstomp/natstomp/test/fixture/poll"
 	"github.com/natstomp/natstomp/test/fixture/rig"
 	"github.com/natstomp/natstomp/test/fixture/stompclient"
+	"github.com/natstomp/natstomp/test/fixture/testnet"
 	"github.com/natstomp/natstomp/test/fixture/testserver"
 	"github.com/natstomp/natstomp/test/interop/judges"
 )
@@ -219,7 +220,7 @@ func startSyncAlwaysNATS(b *testing.B, dir string) durableServer {
 	if err != nil {
 		b.Fatal(err)
 	}
-	address := testserver.FreeAddresses(b, 1)[0]
+	address := testnet.FreeAddresses(b, 1)[0]
 	config := rig.WriteFile(b, "nats.conf", fmt.Sprintf("listen: %q\njetstream { store_dir: %q, sync_interval: always, max_file_store: 1TB }\n",
 		address, createSubdir(b, dir, "nats")))
 	cmd := exec.Command(binary, "-c", config)

@@ -15,6 +15,7 @@ import (
 	"github.com/natstomp/natstomp/test/fixture/faultproxy"
 	"github.com/natstomp/natstomp/test/fixture/poll"
 	"github.com/natstomp/natstomp/test/fixture/rig"
+	"github.com/natstomp/natstomp/test/fixture/testnet"
 	"github.com/natstomp/natstomp/test/fixture/testserver"
 )
 
@@ -33,7 +34,7 @@ func newPartitionableCluster(t *testing.T) *cluster {
 	c := &cluster{args: commandsFromGuide(t), proxies: make([][]*faultproxy.Proxy, 3)}
 	// Nodes also dial the addresses that they learn from each other, so each node advertises an address where nothing
 	// listens.
-	unusedAddress := testserver.FreeAddresses(t, 1)[0]
+	unusedAddress := testnet.FreeAddresses(t, 1)[0]
 	for from := range c.args {
 		var routes []string
 		for to := range c.args {
@@ -66,7 +67,7 @@ func commandsFromGuide(t *testing.T) (commands [][]string) {
 	freeAddresses := map[string]string{}
 	block = regexp.MustCompile(`127\.0\.0\.1:\d+`).ReplaceAllStringFunc(block, func(address string) string {
 		if freeAddresses[address] == "" {
-			freeAddresses[address] = testserver.FreeAddresses(t, 1)[0]
+			freeAddresses[address] = testnet.FreeAddresses(t, 1)[0]
 		}
 		return freeAddresses[address]
 	})

@@ -10,6 +10,7 @@ import (
 
 	"github.com/natstomp/natstomp/test/conformance"
 	"github.com/natstomp/natstomp/test/fixture/natstest"
+	"github.com/natstomp/natstomp/test/fixture/testnet"
 	"github.com/natstomp/natstomp/test/fixture/testserver"
 	"github.com/natstomp/natstomp/test/fixture/tier"
 )
@@ -125,7 +126,7 @@ func forEachConcurrently[T any](items []T, limit int, f func(T)) {
 
 func startClusterFor(t *testing.T, s *conformance.Script) (nodes []*testserver.Server) {
 	t.Helper()
-	routes := testserver.FreeAddresses(t, 3)
+	routes := testnet.FreeAddresses(t, 3)
 	for i, address := range routes {
 		dir := natstest.StoreDir(t)
 		if err := s.WriteConfig(dir); err != nil {

@@ -14,6 +14,7 @@ import (
 	"github.com/natstomp/natstomp/test/fixture/natstest"
 	"github.com/natstomp/natstomp/test/fixture/poll"
 	"github.com/natstomp/natstomp/test/fixture/rig"
+	"github.com/natstomp/natstomp/test/fixture/testnet"
 	"github.com/natstomp/natstomp/test/fixture/testserver"
 )
 
@@ -84,7 +85,7 @@ func TestPowerCutAfterKill(t *testing.T) {
 	if !*disksFlag {
 		t.Skip("make powercut runs this")
 	}
-	d, routes := newDisk(t), testserver.FreeAddresses(t, 3)
+	d, routes := newDisk(t), testnet.FreeAddresses(t, 3)
 	srv := testserver.StartClusterNodeInDir(t, d.dir, "a", routes[0], routes)
 	testserver.WaitUntilReady(t, srv,
 		testserver.StartClusterNode(t, "b", routes[1], routes), testserver.StartClusterNode(t, "c", routes[2], routes))

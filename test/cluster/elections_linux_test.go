@@ -23,6 +23,7 @@ import (
 	"github.com/natstomp/natstomp/test/fixture/natstest"
 	"github.com/natstomp/natstomp/test/fixture/poll"
 	"github.com/natstomp/natstomp/test/fixture/rig"
+	"github.com/natstomp/natstomp/test/fixture/testnet"
 	"github.com/natstomp/natstomp/test/fixture/testserver"
 	"github.com/natstomp/natstomp/test/fixture/tier"
 )
@@ -37,7 +38,7 @@ var (
 // nats-server's monitoring ports.
 func startMonitoredCluster(t *testing.T) (nodes []*testserver.Server, monitorAddrs []string) {
 	t.Helper()
-	routes, monitorAddrs := testserver.FreeAddresses(t, 3), testserver.FreeAddresses(t, 3)
+	routes, monitorAddrs := testnet.FreeAddresses(t, 3), testserver.FreeAddresses(t, 3)
 	for i, address := range routes {
 		nodes = append(nodes, testserver.StartClusterNodeInDir(t, t.TempDir(), fmt.Sprint("node-", i+1), address, routes,
 			"--cluster-sync-always", "--nats-embedded-config-file", rig.WriteFile(t, "nats.conf", "http: "+monitorAddrs[i])))

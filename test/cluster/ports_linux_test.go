@@ -10,6 +10,7 @@ import (
 
 	"github.com/natstomp/natstomp/test/fixture/rig"
 	"github.com/natstomp/natstomp/test/fixture/stompclient"
+	"github.com/natstomp/natstomp/test/fixture/testnet"
 	"github.com/natstomp/natstomp/test/fixture/testserver"
 	"github.com/natstomp/natstomp/test/fixture/tier"
 )
@@ -19,7 +20,7 @@ import (
 func TestPortsFollowMajority(t *testing.T) {
 	tier.Full(t)
 	t.Parallel()
-	routes, issuer := testserver.FreeAddresses(t, 3), rig.NewIssuer()
+	routes, issuer := testnet.FreeAddresses(t, 3), rig.NewIssuer()
 	cert, key := issuer.ServerCertFiles(t)
 	node := testserver.StartClusterNode(t, "a", routes[0], routes,
 		"--listeners-tls-address", "127.0.0.1:0", "--listeners-tls-cert-file", cert, "--listeners-tls-key-file", key)

@@ -16,6 +16,7 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/natstomp/natstomp/test/fixture/natstest"
+	"github.com/natstomp/natstomp/test/fixture/testnet"
 	"github.com/natstomp/natstomp/test/fixture/testserver"
 	"github.com/natstomp/natstomp/test/fixture/tier"
 )
@@ -74,7 +75,7 @@ func startScenario(t *testing.T, nodeCount int) *scenario {
 		s.cluster = newPartitionableCluster(t)
 	} else {
 		s.cluster = &cluster{args: [][]string{{
-			"--listeners-tcp-address", testserver.FreeAddresses(t, 1)[0], "--nats-embedded-store-dir", "node-1",
+			"--listeners-tcp-address", testnet.FreeAddresses(t, 1)[0], "--nats-embedded-store-dir", "node-1",
 			"--nats-embedded-durability", "fsync",
 		}}}
 	}

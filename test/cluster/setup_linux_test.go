@@ -11,6 +11,7 @@ import (
 	"github.com/natstomp/natstomp/test/fixture/natstest"
 	"github.com/natstomp/natstomp/test/fixture/poll"
 	"github.com/natstomp/natstomp/test/fixture/rig"
+	"github.com/natstomp/natstomp/test/fixture/testnet"
 	"github.com/natstomp/natstomp/test/fixture/testserver"
 	"github.com/natstomp/natstomp/test/fixture/tier"
 )
@@ -25,7 +26,7 @@ func waitForReadiness(t *testing.T, node *testserver.Server, want string) {
 func TestStartOrder(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()
-	routes, issuer := testserver.FreeAddresses(t, 3), rig.NewIssuer()
+	routes, issuer := testnet.FreeAddresses(t, 3), rig.NewIssuer()
 	argsFor := func(signer *rig.Issuer) []string {
 		cert, key := signer.ServerCertFiles(t)
 		return []string{
@@ -71,7 +72,7 @@ func TestStartOrder(t *testing.T) {
 func TestFiveNodes(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()
-	routes := testserver.FreeAddresses(t, 5)
+	routes := testnet.FreeAddresses(t, 5)
 	var nodes []*testserver.Server
 	for i, address := range routes {
 		nodes = append(nodes, testserver.StartClusterNode(t, "n"+strconv.Itoa(i), address, routes, "--nats-replicas", "5"))
@@ -125,7 +126,7 @@ func TestChangedSettings(t *testing.T) {
 func TestFullDisk(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()
-	routes, smallDisk := testserver.FreeAddresses(t, 3), rig.MountSmallDisk(t, "64m")
+	routes, smallDisk := testnet.FreeAddresses(t, 3), rig.MountSmallDisk(t, "64m")
 	nodes := []*testserver.Server{
 		testserver.StartClusterNodeInDir(t, smallDisk, "small", routes[0], routes),
 		testserver.StartClusterNode(t, "b", routes[1], routes), testserver.StartClusterNode(t, "c", routes[2], routes),

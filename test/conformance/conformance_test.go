@@ -85,14 +85,14 @@ func scriptRunsForTestTier(script *conformance.Script) []scriptRun {
 		return nil
 	}
 	testsWireProtocol := slices.Contains(wireProtocolDirs, path.Dir(script.Name))
-	runAllVersions := tier.Pick(false, testsWireProtocol, true)
+	runAllVersions := tier.Pick(testsWireProtocol, true)
 	var runs []scriptRun
 	for _, version := range script.Versions {
 		isNewestVersion := version == slices.Max(script.Versions)
 		if runAllVersions || isNewestVersion || script.HasStepsOnlyFor(version) {
 			runs = append(runs, scriptRun{script: script, version: version})
 		}
-		if !script.TCPOnly && tier.Pick(false, testsWireProtocol && isNewestVersion, true) {
+		if !script.TCPOnly && tier.Pick(testsWireProtocol && isNewestVersion, true) {
 			runs = append(runs, scriptRun{script: script, version: version, useWebSocket: true})
 		}
 	}

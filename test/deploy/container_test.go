@@ -15,6 +15,7 @@ import (
 	"github.com/natstomp/natstomp/test/fixture/natstest"
 	"github.com/natstomp/natstomp/test/fixture/poll"
 	"github.com/natstomp/natstomp/test/fixture/rig"
+	"github.com/natstomp/natstomp/test/fixture/testnet"
 	"github.com/natstomp/natstomp/test/fixture/testserver"
 )
 
@@ -113,7 +114,7 @@ func (n *network) withImage(image string) []*container {
 func (n *network) address(c *container, port string) string {
 	key := c.name() + ":" + port
 	if n.addresses[key] == "" {
-		n.addresses[key] = testserver.FreeAddresses(n.t, 1)[0]
+		n.addresses[key] = testnet.FreeAddresses(n.t, 1)[0]
 	}
 	return n.addresses[key]
 }

@@ -12,6 +12,7 @@ import (
 
 	"github.com/natstomp/natstomp/test/fixture/poll"
 	"github.com/natstomp/natstomp/test/fixture/rig"
+	"github.com/natstomp/natstomp/test/fixture/testnet"
 	"github.com/natstomp/natstomp/test/fixture/testserver"
 	"github.com/natstomp/natstomp/test/fixture/tier"
 )
@@ -21,7 +22,7 @@ import (
 func TestNodeExitsAfterDiskError(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()
-	routes, disk := testserver.FreeAddresses(t, 3), rig.MountSmallDisk(t, "96m")
+	routes, disk := testnet.FreeAddresses(t, 3), rig.MountSmallDisk(t, "96m")
 	small := testserver.StartClusterNodeInDir(t, disk, "small", routes[0], routes)
 	other := testserver.StartClusterNode(t, "b", routes[1], routes)
 	testserver.WaitUntilReady(t, small, other, testserver.StartClusterNode(t, "c", routes[2], routes))

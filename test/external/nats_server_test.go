@@ -17,6 +17,7 @@ import (
 
 	"github.com/natstomp/natstomp/test/fixture/natstest"
 	"github.com/natstomp/natstomp/test/fixture/poll"
+	"github.com/natstomp/natstomp/test/fixture/testnet"
 	"github.com/natstomp/natstomp/test/fixture/testserver"
 )
 
@@ -103,7 +104,7 @@ func (s *natsServer) signalAndWait(signal os.Signal) {
 // startSingleNATS starts a NATS server that is not part of a cluster.
 func startSingleNATS(t *testing.T, config string) *natsServer {
 	t.Helper()
-	s := newNATSServer(t, "single", testserver.FreePorts(t, 1)[0], config)
+	s := newNATSServer(t, "single", testnet.FreePorts(t, 1)[0], config)
 	s.start(t)
 	return s
 }
@@ -111,7 +112,7 @@ func startSingleNATS(t *testing.T, config string) *natsServer {
 // startNATSCluster starts a cluster of three servers and waits until it can create a stream with three replicas.
 func startNATSCluster(t *testing.T) []*natsServer {
 	t.Helper()
-	ports := testserver.FreePorts(t, 6)
+	ports := testnet.FreePorts(t, 6)
 	var routes []string
 	for _, p := range ports[3:] {
 		routes = append(routes, fmt.Sprintf("nats-route://127.0.0.1:%d", p))

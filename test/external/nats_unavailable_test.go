@@ -17,6 +17,7 @@ import (
 	"github.com/natstomp/natstomp/test/fixture/poll"
 	"github.com/natstomp/natstomp/test/fixture/rig"
 	"github.com/natstomp/natstomp/test/fixture/stompclient"
+	"github.com/natstomp/natstomp/test/fixture/testnet"
 	"github.com/natstomp/natstomp/test/fixture/testserver"
 	"github.com/natstomp/natstomp/test/fixture/tier"
 )
@@ -28,7 +29,7 @@ const unavailableMessage = "NATS is not available, try again later"
 func TestStartBeforeNATS(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()
-	n := newNATSServer(t, "late", testserver.FreePorts(t, 1)[0], "")
+	n := newNATSServer(t, "late", testnet.FreePorts(t, 1)[0], "")
 	srv := testserver.StartWithoutWaiting(t, "--nats-url", n.url(), "--queues-declare", "/queue/declared")
 	if !strings.Contains(srv.Log(), "not ready, retrying:") {
 		t.Errorf("the startup banner does not say that the server is not ready:\n%s", srv.Log())

@@ -14,6 +14,7 @@ import (
 
 	"github.com/natstomp/natstomp/test/fixture/poll"
 	"github.com/natstomp/natstomp/test/fixture/rig"
+	"github.com/natstomp/natstomp/test/fixture/testnet"
 	"github.com/natstomp/natstomp/test/fixture/testserver"
 	"github.com/natstomp/natstomp/test/fixture/tier"
 )
@@ -100,7 +101,7 @@ func TestDifferentSettings(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()
 	const hash = "$2a$04$abcdefghijklmnopqrstuuabcdefghijklmnopqrstuvwxyzabcde"
-	routes := testserver.FreeAddresses(t, 3)
+	routes := testnet.FreeAddresses(t, 3)
 	var nodes []*testserver.Server
 	for i, user := range []string{"ann", "ann", "bob"} {
 		nodes = append(nodes, testserver.StartClusterNode(t, "node-"+strconv.Itoa(i+1), routes[i], routes,
@@ -144,7 +145,7 @@ func TestReplaceNode(t *testing.T) {
 	for _, order := range []string{"remove first", "join first"} {
 		t.Run(order, func(t *testing.T) {
 			t.Parallel()
-			routes := testserver.FreeAddresses(t, 3)
+			routes := testnet.FreeAddresses(t, 3)
 			var nodes []*testserver.Server
 			for i, address := range routes {
 				nodes = append(nodes, testserver.StartClusterNode(t, "node-"+strconv.Itoa(i+1), address, routes))

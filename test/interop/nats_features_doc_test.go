@@ -15,6 +15,7 @@ import (
 	"github.com/natstomp/natstomp/test/fixture/natstest"
 	"github.com/natstomp/natstomp/test/fixture/poll"
 	"github.com/natstomp/natstomp/test/fixture/rig"
+	"github.com/natstomp/natstomp/test/fixture/testnet"
 	"github.com/natstomp/natstomp/test/fixture/testserver"
 )
 
@@ -26,7 +27,7 @@ func writeNATSConfig(t *testing.T, name, variable, portInDoc string) (path, port
 	t.Helper()
 	text := string(extractCodeBlock(t, natsFeaturesDocPath, "text "+name, variable, "secret"))
 	if portInDoc != "" {
-		port = strconv.Itoa(testserver.FreePorts(t, 1)[0])
+		port = strconv.Itoa(testnet.FreePorts(t, 1)[0])
 		text = strings.Replace(text, portInDoc, port, 1)
 	}
 	return rig.WriteFile(t, name, text), port

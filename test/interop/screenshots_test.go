@@ -13,6 +13,7 @@ import (
 
 	"github.com/natstomp/natstomp/test/fixture/rig"
 	"github.com/natstomp/natstomp/test/fixture/stompclient"
+	"github.com/natstomp/natstomp/test/fixture/testnet"
 	"github.com/natstomp/natstomp/test/fixture/testserver"
 )
 
@@ -40,7 +41,7 @@ func TestScreenshots(t *testing.T) {
 		t.Skip("run make screenshots to regenerate the screenshots")
 	}
 	users, policy := writeShopUsers(t), rig.WriteFile(t, "policy.csv", shopPolicy)
-	routes := testserver.FreeAddresses(t, 3)
+	routes := testnet.FreeAddresses(t, 3)
 	var nodes []*testserver.Server
 	for i, address := range routes {
 		nodes = append(nodes, testserver.StartClusterNode(t, fmt.Sprint("node-", i+1), address, routes,

@@ -11,6 +11,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/natstomp/natstomp/test/fixture/testnet"
 	"github.com/natstomp/natstomp/test/fixture/testserver"
 )
 
@@ -120,7 +121,7 @@ func newTutorialRunner(t *testing.T) *tutorialRunner {
 
 	pagePorts := []string{"61613", "15674", "8161", "4222", "8000", "6360"}
 	var portPairs []string
-	for i, port := range testserver.FreePorts(t, len(pagePorts)) {
+	for i, port := range testnet.FreePorts(t, len(pagePorts)) {
 		portPairs = append(portPairs, pagePorts[i], strconv.Itoa(port))
 	}
 	r := &tutorialRunner{t: t, dir: t.TempDir(), ports: strings.NewReplacer(portPairs...), named: map[string]*terminal{}}

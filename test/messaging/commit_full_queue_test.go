@@ -66,7 +66,7 @@ func TestSendsRespectReservedRoom(t *testing.T) {
 	t.Parallel()
 	runOnBothServers(t, func(t *testing.T, n *node) {
 		body := strings.Repeat("x", smallQueueBytes/40)
-		for round := range tier.Pick(5, 10, 100) {
+		for round := range tier.Pick(5, 100) {
 			queue := fmt.Sprint("/queue/small/", round)
 			send := rig.Send(queue, body, "receipt", "send").Encode("1.2")
 			transaction := []byte(encodeTransaction(sends(queue, body, body, body), sends("/queue/other", "x")))

@@ -17,7 +17,7 @@ import (
 	"github.com/natstomp/natstomp/test/fixture/natstest"
 	"github.com/natstomp/natstomp/test/fixture/poll"
 	"github.com/natstomp/natstomp/test/fixture/rig"
-	"github.com/natstomp/natstomp/test/fixture/testserver"
+	"github.com/natstomp/natstomp/test/fixture/testnet"
 )
 
 const (
@@ -45,7 +45,7 @@ func deployDurableStore(t *testing.T, natsURL string, configure func(*connector.
 	usersFile := rig.WriteFile(t, "users.txt", fmt.Sprintf("alice:%s:\neve:%s:\n", hash, hash))
 	d, nodeCount, listenAddr := &durableDeployment{T: t}, 2, ""
 	if natsURL == "" {
-		nodeCount, listenAddr = 1, testserver.FreeAddresses(t, 1)[0]
+		nodeCount, listenAddr = 1, testnet.FreeAddresses(t, 1)[0]
 		natsURL = "nats://native:secret@" + listenAddr
 	}
 	for range nodeCount {
@@ -85,7 +85,7 @@ func startCluster(t *testing.T) string {
 func startServers(t *testing.T) (servers []*server.Server, options []*server.Options) {
 	t.Helper()
 	var routes []string
-	ports := testserver.FreePorts(t, 3)
+	ports := testnet.FreePorts(t, 3)
 	for _, port := range ports {
 		routes = append(routes, fmt.Sprintf("nats-route://127.0.0.1:%d", port))
 	}

@@ -48,7 +48,7 @@ var floods = map[string]func(d *durableDeployment){
 	},
 	"wildcards with a topic for each message": func(d *durableDeployment) {
 		var topics []string
-		for i := range tier.Pick(200, 110, 200) { // Each topic costs several requests, which the race detector slows down.
+		for i := range tier.Pick(200, 200) { // Each topic costs several requests, which the race detector slows down.
 			topics = append(topics, "/topic/shared/"+strconv.Itoa(i))
 		}
 		d.leaveSubscriptions("eve", "/topic/shared/>", "/topic/shared/*")

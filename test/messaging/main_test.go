@@ -11,7 +11,7 @@ import (
 	"github.com/natstomp/natstomp/test/fixture/natstest"
 	"github.com/natstomp/natstomp/test/fixture/poll"
 	"github.com/natstomp/natstomp/test/fixture/rig"
-	"github.com/natstomp/natstomp/test/fixture/testserver"
+	"github.com/natstomp/natstomp/test/fixture/testnet"
 	"github.com/natstomp/natstomp/test/fixture/tier"
 )
 
@@ -38,7 +38,7 @@ func runOnAllSetups(t *testing.T, configure func(*connector.Config), test func(t
 				url = natstest.Start(t, &server.Options{Host: "127.0.0.1", Port: server.RANDOM_PORT, JetStream: true}).ClientURL()
 			case "cluster":
 				tier.Long(t)
-				routes = testserver.FreeAddresses(t, count)
+				routes = testnet.FreeAddresses(t, count)
 			}
 			nodes := make([]*replayNode, count)
 			for i := range nodes {

@@ -20,13 +20,13 @@ import (
 
 func TestSessionQueuesMatchModel(t *testing.T) {
 	t.Parallel()
-	runSessionModel(t, 1, tier.Pick(100, 500, 10_000))
+	runSessionModel(t, 1, tier.Pick(100, 10_000))
 }
 
 func TestSessionQueuesMatchModelOnTwoNodes(t *testing.T) {
 	tier.Full(t)
 	t.Parallel()
-	runSessionModel(t, 2, tier.Pick(0, 200, 5_000))
+	runSessionModel(t, 2, tier.Pick(200, 5_000))
 }
 
 // runSessionModel takes random steps on several session queues at once, so that their messages mix in the stream.

@@ -28,13 +28,13 @@ const clientCount = 5
 
 func TestDeliveriesMatchModel(t *testing.T) {
 	t.Parallel()
-	runModel(t, setup{nodeCount: 1, steps: tier.Pick(500, 2_000, 50_000), unmatchedPercent: 5})
+	runModel(t, setup{nodeCount: 1, steps: tier.Pick(500, 50_000), unmatchedPercent: 5})
 }
 
 func TestDeliveriesMatchModelOnTwoNodes(t *testing.T) {
 	tier.Full(t)
 	t.Parallel()
-	runModel(t, setup{nodeCount: 2, steps: tier.Pick(0, 500, 10_000), unmatchedPercent: 5})
+	runModel(t, setup{nodeCount: 2, steps: tier.Pick(500, 10_000), unmatchedPercent: 5})
 }
 
 // A consumer can wait 5 s for a message that was set aside, so this test takes fewer steps.

@@ -14,7 +14,7 @@ import (
 	"github.com/natstomp/natstomp/test/fixture/natstest"
 	"github.com/natstomp/natstomp/test/fixture/poll"
 	"github.com/natstomp/natstomp/test/fixture/rig"
-	"github.com/natstomp/natstomp/test/fixture/testserver"
+	"github.com/natstomp/natstomp/test/fixture/testnet"
 	"github.com/natstomp/natstomp/test/fixture/tier"
 )
 
@@ -63,7 +63,7 @@ func runDeployments(t *testing.T, prepare func(*testing.T), test func(*totalDepl
 		tier.Full(t)
 		prepare(t)
 		var configs []func(*connector.Config)
-		routes := testserver.FreeAddresses(t, 3)
+		routes := testnet.FreeAddresses(t, 3)
 		for i, address := range routes {
 			storeDir := natstest.StoreDir(t)
 			configs = append(configs, func(c *connector.Config) {
@@ -229,7 +229,7 @@ func TestWaitingTransactionCompletesAtTheLimit(t *testing.T) {
 func TestOfflineQueueCounts(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()
-	ports, servers, urls := testserver.FreePorts(t, 3), map[string]*server.Server{}, []string{}
+	ports, servers, urls := testnet.FreePorts(t, 3), map[string]*server.Server{}, []string{}
 	routes := server.RoutesFromStr(fmt.Sprintf("nats://127.0.0.1:%d,nats://127.0.0.1:%d,nats://127.0.0.1:%d", ports[0], ports[1], ports[2]))
 	for _, port := range ports {
 		s := natstest.Start(t, &server.Options{

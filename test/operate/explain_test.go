@@ -225,12 +225,12 @@ func TestExplainAgreesWithClients(t *testing.T) {
 	t.Parallel()
 	authModes := []string{"users", "jwt", "users", "none", "users"}
 	for i, profile := range []string{"default", "activemq", "rabbitmq"} {
-		for seed := range tier.Pick(1, 2, 13) {
+		for seed := range tier.Pick(1, 13) {
 			t.Run(fmt.Sprint(profile, "/", seed), func(t *testing.T) {
 				hasPolicy := seed < 10
 				s := startRandomSetup(t, rand.New(rand.NewPCG(uint64(i), uint64(seed))), profile, authModes[seed%len(authModes)], hasPolicy)
 				outcomes := map[string]int{}
-				for range tier.Pick(12, 25, 60) {
+				for range tier.Pick(12, 60) {
 					outcomes[s.checkRandomRequest()]++
 				}
 				t.Logf("outcomes: %v\n%s", outcomes, s.description)

@@ -25,7 +25,7 @@ import (
 const prefillClientCount = 8
 
 // prefilledQueueCount returns the number of queues that are created and filled when the shared nodes start.
-func prefilledQueueCount() int { return tier.Pick(50, 50, 1_000) }
+func prefilledQueueCount() int { return tier.Pick(50, 1_000) }
 
 // prefilledQueueName returns the name of the prefilled queue with index i.
 func prefilledQueueName(i int) string { return fmt.Sprint("many.", i) }

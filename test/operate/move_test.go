@@ -370,7 +370,7 @@ func TestMoveKilled(t *testing.T) {
 	tier.Full(t)
 	t.Parallel()
 	n := &node{testserver.Start(t), t}
-	messageCount, killCount := tier.Pick(0, 1_500, 40_000), tier.Pick(0, 2, 25)
+	messageCount, killCount := tier.Pick(1_500, 40_000), tier.Pick(2, 25)
 	n.sendNumbers("source", messageCount)
 	interruptedCount := 0
 	for round := range killCount {

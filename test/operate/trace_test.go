@@ -82,7 +82,7 @@ func TestTraceAcrossNodes(t *testing.T) {
 	for _, destination := range destinations {
 		receiver.Subscribe(destination, destination)
 	}
-	for i := 1; i <= tier.Pick(12, 12, 100); i++ {
+	for i := 1; i <= tier.Pick(12, 100); i++ {
 		destination, name := destinations[i%3], []string{"traceparent", "Traceparent"}[i%2]
 		sender.SendFrameWithReceipt(rig.Send(destination, "x", name, traceparent(i), "tracestate", "ot=th:8"))
 		if f := receiver.ExpectMessage("x"); f.Get(name) != traceparent(i) || f.Get("tracestate") != "ot=th:8" {

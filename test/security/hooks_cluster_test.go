@@ -9,6 +9,7 @@ import (
 	"github.com/natstomp/natstomp/test/fixture/natstest"
 	"github.com/natstomp/natstomp/test/fixture/poll"
 	"github.com/natstomp/natstomp/test/fixture/rig"
+	"github.com/natstomp/natstomp/test/fixture/testnet"
 	"github.com/natstomp/natstomp/test/fixture/testserver"
 	"github.com/natstomp/natstomp/test/fixture/tier"
 )
@@ -17,7 +18,7 @@ import (
 func TestCallsInEmbeddedCluster(t *testing.T) {
 	tier.Full(t)
 	t.Parallel()
-	routes := testserver.FreeAddresses(t, 3)
+	routes := testnet.FreeAddresses(t, 3)
 	storeDirs := []string{natstest.StoreDir(t), natstest.StoreDir(t), natstest.StoreDir(t)}
 	startNode := func(i int) *rig.Server {
 		return startHookServer(t, func(cfg *connector.Config) {

@@ -82,7 +82,7 @@ func TestUnknownKeyID(t *testing.T) {
 		t.Errorf("the key set was fetched %d times by the first login", n)
 	}
 	issuerServer.setKeys(tokens.KeySet(t, tokens.JWK("second", "ES256", newSigner.Key)))
-	unknownTokenCount := tier.Pick(100, 100, 1_000)
+	unknownTokenCount := tier.Pick(100, 1_000)
 	runConcurrently(unknownTokenCount, func(i int) {
 		header := tokens.Values{"kid": fmt.Sprint("unknown-", i), "jku": attackerSite.URL, "x5u": attackerSite.URL}
 		s := &loginAttempt{server: srv, opts: rig.DialOptions{}, token: tokens.Sign(t, time.Now(), newSigner, header, nil)}

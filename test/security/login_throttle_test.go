@@ -128,7 +128,7 @@ func TestFramesDuringLoginTakeEffect(t *testing.T) {
 	tier.Full(t)
 	t.Parallel()
 	// A check must outlast the arrival of the frames. The race detector makes it more than eight times as slow.
-	hash, err := bcrypt.GenerateFromPassword([]byte("secret"), tier.Pick(8, 5, 8))
+	hash, err := bcrypt.GenerateFromPassword([]byte("secret"), tier.Pick(8, 8))
 	if err != nil {
 		t.Fatal(err)
 	}

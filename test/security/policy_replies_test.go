@@ -135,7 +135,7 @@ func TestReplyToGrantsNoPermission(t *testing.T) {
 // inbox of a pending request nor a temporary queue.
 func TestReplySubjectsCannotBeGuessed(t *testing.T) {
 	t.Parallel()
-	guessCount := tier.Pick(10_000, 20_000, 1_000_000)
+	guessCount := tier.Pick(10_000, 1_000_000)
 	s := startPolicyServer(t, "p, *, *, >, *, allow\n", nil)
 	nc := s.connectNATS()
 	requestSub := s.subscribeNATS(nc, "stomp.query.svc")

@@ -18,7 +18,7 @@ func TestReloadDuringSubscribe(t *testing.T) {
 	const allowPolicy, denyPolicy = "p, root, *, >, *, allow\np, *, *, a, *, allow\n", "p, root, *, >, *, allow\n"
 	s := startPolicyServer(t, denyPolicy, nil)
 	rootClient := s.loginAs("root")
-	roundCount := tier.Pick(6, 10, 30)
+	roundCount := tier.Pick(6, 30)
 	for round := range roundCount {
 		s.setPolicy(allowPolicy)
 		clients := make([]*rig.Client, 12)

@@ -15,7 +15,7 @@ import (
 	"github.com/natstomp/natstomp/test/fixture/poll"
 	"github.com/natstomp/natstomp/test/fixture/rig"
 	"github.com/natstomp/natstomp/test/fixture/stompclient"
-	"github.com/natstomp/natstomp/test/fixture/testserver"
+	"github.com/natstomp/natstomp/test/fixture/testnet"
 )
 
 // limit is the number of queues, and of durable subscriptions, that the servers of these tests allow. With the default
@@ -52,7 +52,7 @@ func startNodes(t *testing.T) ([]node, jetstream.JetStream) {
 // startCluster starts three nodes, each on its own server of a NATS cluster.
 func startCluster(t *testing.T) []node {
 	t.Helper()
-	ports := testserver.FreePorts(t, 3)
+	ports := testnet.FreePorts(t, 3)
 	routes := natsserver.RoutesFromStr(fmt.Sprintf("nats://127.0.0.1:%d,nats://127.0.0.1:%d,nats://127.0.0.1:%d", ports[0], ports[1], ports[2]))
 	var servers []*natsserver.Server
 	for _, port := range ports {

@@ -23,7 +23,7 @@ var killCountFlag = flag.Int("kills", 0,
 	"number of kills per durability level in TestKill (0: 10 in the long tier, otherwise 3)")
 
 // killCount returns the value of -kills, or the default for the current tier.
-func killCount() int { return cmp.Or(*killCountFlag, tier.Pick(0, 3, 10)) }
+func killCount() int { return cmp.Or(*killCountFlag, tier.Pick(3, 10)) }
 
 var killTestQueues = []string{"/queue/kill/one", "/queue/kill/two"}
 

@@ -19,6 +19,7 @@ import (
 	"github.com/natstomp/natstomp/test/fixture/poll"
 	"github.com/natstomp/natstomp/test/fixture/rig"
 	"github.com/natstomp/natstomp/test/fixture/stompclient"
+	"github.com/natstomp/natstomp/test/fixture/testnet"
 	"github.com/natstomp/natstomp/test/fixture/testserver"
 	"github.com/natstomp/natstomp/test/fixture/tier"
 )
@@ -34,7 +35,7 @@ type redirectedServer struct {
 // freeAddress returns a loopback address that is not in use.
 func freeAddress(t *testing.T) string {
 	t.Helper()
-	return testserver.FreeAddresses(t, 1)[0]
+	return testnet.FreeAddresses(t, 1)[0]
 }
 
 // newRedirectedServer prepares a server on a free port. The caller sets its output and starts it.

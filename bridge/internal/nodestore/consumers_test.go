@@ -14,7 +14,7 @@ import (
 
 	"github.com/natstomp/natstomp/test/fixture/natstest"
 	"github.com/natstomp/natstomp/test/fixture/poll"
-	"github.com/natstomp/natstomp/test/fixture/testserver"
+	"github.com/natstomp/natstomp/test/fixture/testnet"
 	"github.com/natstomp/natstomp/test/fixture/tier"
 )
 
@@ -22,7 +22,7 @@ import (
 // checks that NATS rebuilds the states even if no server has kept its files.
 func TestDiscardConsumerStates(t *testing.T) {
 	tier.Long(t)
-	dirs, ports := []string{t.TempDir(), t.TempDir(), t.TempDir()}, testserver.FreePorts(t, 3)
+	dirs, ports := []string{t.TempDir(), t.TempDir(), t.TempDir()}, testnet.FreePorts(t, 3)
 	consumerNames := []string{QueueConsumerName, "d_subscription"}
 	config := jetstream.StreamConfig{Name: "S", Subjects: []string{"s"}, Replicas: 3}
 	js, stop := startCluster(t, dirs, ports)

@@ -14,6 +14,7 @@ import (
 	"github.com/natstomp/natstomp/test/fixture/poll"
 	"github.com/natstomp/natstomp/test/fixture/rig"
 	"github.com/natstomp/natstomp/test/fixture/stompclient"
+	"github.com/natstomp/natstomp/test/fixture/testnet"
 	"github.com/natstomp/natstomp/test/fixture/testserver"
 )
 
@@ -94,7 +95,7 @@ func TestSystemdLifecycle(t *testing.T) {
 func TestHAProxy(t *testing.T) {
 	t.Parallel()
 	srv := testserver.Start(t, "--listeners-tcp-proxy-protocol", "127.0.0.1/32", "--log-format", "json")
-	ports := testserver.FreePorts(t, 2)
+	ports := testnet.FreePorts(t, 2)
 	config := "defaults\n mode tcp\n timeout connect 10s\n timeout client 1m\n timeout server 1m\n"
 	for i, option := range []string{"send-proxy", "send-proxy-v2"} {
 		config += "listen " + option + "\n bind " + loopbackAddr(ports[i]) + "\n server natstomp " + srv.TCPAddr + " check " + option + "\n"

@@ -12,6 +12,7 @@ import (
 
 	"github.com/natstomp/natstomp/test/fixture/poll"
 	"github.com/natstomp/natstomp/test/fixture/rig"
+	"github.com/natstomp/natstomp/test/fixture/testnet"
 	"github.com/natstomp/natstomp/test/fixture/testserver"
 )
 
@@ -19,7 +20,7 @@ import (
 // resubscribes silently, so stompcat must print only the messages.
 func TestStompcat(t *testing.T) {
 	t.Parallel()
-	address := loopbackAddr(testserver.FreePorts(t, 1)[0])
+	address := loopbackAddr(testnet.FreePorts(t, 1)[0])
 	srv := testserver.Start(t, "--listeners-tcp-address", address)
 	host, port := splitHostPort(t, address)
 	cmd := exec.Command("stompcat", "/queue/ruby")
@@ -54,7 +55,7 @@ func TestSyslogNG(t *testing.T) {
 	t.Parallel()
 	srv := testserver.Start(t)
 	_, stompPort := splitHostPort(t, srv.TCPAddr)
-	dir, syslogPort := t.TempDir(), testserver.FreePorts(t, 1)[0]
+	dir, syslogPort := t.TempDir(), testnet.FreePorts(t, 1)[0]
 	text, err := os.ReadFile("testdata/syslog-ng.conf")
 	if err != nil {
 		t.Fatal(err)

@@ -55,11 +55,7 @@ func (s *Server) startAuthWatchers(ctx context.Context) {
 		s.wg.Go(func() { s.watchPolicyBucket(ctx) })
 	}
 	if s.policyFile != nil {
-		s.wg.Go(func() {
-			if err := s.policyFile.Run(ctx); err != nil {
-				s.log.Error("failed to watch the policy file; send SIGHUP to reload it", "err", err)
-			}
-		})
+		s.wg.Go(func() { s.policyFile.Run(ctx) })
 	}
 }
 

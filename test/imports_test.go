@@ -33,7 +33,6 @@ var importersByLibrary = map[string][]string{
 	"github.com/minio/highwayhash":               {"bridge/internal/nodestore"},
 	"github.com/klauspost/compress":              {"bridge/backup"},
 	"github.com/casbin/casbin/v2":                {"authz"},
-	"github.com/fsnotify/fsnotify":               {"authz"},
 	"github.com/golang-jwt/jwt/v5":               {"connector/auth"},
 	"github.com/go-ldap/ldap/v3":                 {"connector/auth"},
 	"github.com/MicahParks/keyfunc/v3":           {"connector/auth"},

@@ -13,8 +13,8 @@ import (
 //   - As an allow rule, it must allow only the channels listed in coveredChannels.
 //   - As a deny rule, it must deny the channels listed in overlappingChannels, but not those in disjointChannels.
 //
-// In particular, a rule for "a" does not match "a.b", and the tokens after a "*" must still match. The test covers
-// reports FR-117 and FR-119 (see test/field/reports_test.go).
+// In particular, a rule for "a" does not match "a.b", and the tokens after a "*" must still match.
+// Regression test for apache/casbin#199 and argoproj/argo-cd#3966.
 func TestChannelMatching(t *testing.T) {
 	for _, tt := range []struct{ ruleChannel, coveredChannels, overlappingChannels, disjointChannels string }{
 		{"a", "a", "a * >", "b a.a A aa a.> *.> a.*"},

@@ -99,7 +99,7 @@ func must(t *testing.T, err error) {
 }
 
 // TestFileChanges checks that the watcher detects the common ways of changing a file.
-// It covers report FR-121 (see test/field/reports_test.go).
+// Regression test for apache/casbin#40.
 func TestFileChanges(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		path := filepath.Join(t.TempDir(), "policy.csv")

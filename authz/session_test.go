@@ -131,7 +131,7 @@ func TestNoStaleDecisionAfterLoad(t *testing.T) {
 
 // TestDecisionsDoNotWaitForLoad checks that authorization continues while a Load is blocked. It tries cached and
 // uncached decisions, on existing and new sessions. BenchmarkDecideDuringLoads measures the latency during real loads.
-// The test covers report FR-114 (see test/field/reports_test.go).
+// Regression test for apache/casbin#1109.
 func TestDecisionsDoNotWaitForLoad(t *testing.T) {
 	a := newAuthorizer(t, manyRolesPolicy(100))
 	s := newSession(t, a, "user0")

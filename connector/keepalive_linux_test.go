@@ -27,7 +27,7 @@ func (l recordingListener) Accept() (net.Conn, error) {
 }
 
 // TestKeepAliveOnWrappedSocket checks that TCP keep-alive is configured on the socket even if the listener wraps it in
-// other connection types (FR-154).
+// other connection types. Regression test for rabbitmq/rabbitmq-stomp#124.
 func TestKeepAliveOnWrappedSocket(t *testing.T) {
 	t.Parallel()
 	s := rig.Start(t, nil)

@@ -48,7 +48,7 @@ const testListeners = "listeners:\n  tcp: {address: \"127.0.0.1:61613\"}\n  ws: 
 // written to that file. A command that ends with the comment "# Error: text" must fail with that text.
 //
 // The guide sets up a server that requires client certificates and connects to it.
-// It covers report FR-124 (see test/field/reports_test.go).
+// Regression test for stomp/stomp-spec#40.
 func TestSecurityGuide(t *testing.T) {
 	tier.Full(t)
 	t.Parallel()

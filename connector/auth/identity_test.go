@@ -68,7 +68,7 @@ func selfSignedPEM(t *testing.T, key any) []byte {
 }
 
 // TestCertificateIdentity checks which field of a client certificate becomes the client's name.
-// It covers report FR-123 (see test/field/reports_test.go).
+// Regression test for apache/artemis#622.
 func TestCertificateIdentity(t *testing.T) {
 	t.Parallel()
 	key := newECKey(elliptic.P256())

@@ -94,7 +94,7 @@ func timeoutContext(t *testing.T) context.Context {
 
 // TestKeyRotation checks that a token signed with a new key of the issuer is accepted without waiting for the next
 // periodic fetch.
-// It covers report FR-111 (see test/field/reports_test.go).
+// Regression test for openfga/openfga#3099.
 func TestKeyRotation(t *testing.T) {
 	t.Parallel()
 	c := newFakeClock()

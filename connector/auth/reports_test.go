@@ -12,7 +12,7 @@ import (
 
 // TestAllRefusalsHaveSameText checks that unsigned tokens, algorithm confusion and missing credentials are all refused
 // with the same message.
-// It covers report FR-108 (see test/field/reports_test.go).
+// Regression test for golang-jwt/jwt#392.
 func TestAllRefusalsHaveSameText(t *testing.T) {
 	t.Parallel()
 	c := newFakeClock()
@@ -35,7 +35,7 @@ func TestAllRefusalsHaveSameText(t *testing.T) {
 }
 
 // TestAudienceList checks that an aud list is accepted only if it contains the configured audience (CVE-2020-26160).
-// It covers report FR-109 (see test/field/reports_test.go).
+// Regression test for shellhub-io/shellhub#1157.
 func TestAudienceList(t *testing.T) {
 	t.Parallel()
 	c := newFakeClock()
@@ -55,7 +55,7 @@ func TestAudienceList(t *testing.T) {
 }
 
 // TestLoginRetryLoopIsThrottled checks that clients that retry a failed login in a tight loop get delayed responses.
-// It covers report FR-122 (see test/field/reports_test.go).
+// Regression test for a case from wiki.openraildata.com.
 func TestLoginRetryLoopIsThrottled(t *testing.T) {
 	t.Parallel()
 	c := newFakeClock()

@@ -81,7 +81,7 @@ func waitUntilNotReady(t *testing.T, srv *testserver.Server) {
 
 // TestSessionOverAnOutage checks that a session survives a NATS outage. Frames sent during the outage take effect
 // afterwards, in order. Only topic messages without a receipt are dropped.
-// It covers report FR-149 (see test/field/reports_test.go).
+// Regression test for DIRACGrid/DIRAC#7851.
 func TestSessionOverAnOutage(t *testing.T) {
 	tier.Full(t)
 	t.Parallel()
@@ -175,7 +175,7 @@ func checkMessageCount(t *testing.T, js jetstream.JetStream, channel string, wan
 
 // TestPublishTimeout keeps NATS unavailable for longer than nats.publish_timeout. A SEND that is waiting for NATS must
 // then fail with an ERROR that has the SEND's receipt ID. Until then, the server must keep sending heart-beats.
-// It covers report FR-149 (see test/field/reports_test.go).
+// Regression test for DIRACGrid/DIRAC#7851.
 func TestPublishTimeout(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()

@@ -100,8 +100,8 @@ func waitForReadiness(t *testing.T, node *testserver.Server, want string) {
 }
 
 // TestPolicyPush starts two nodes with an empty policy bucket. A pushed policy must reach both nodes, also after a NATS
-// outage. An invalid policy must be rejected by the push command and by the nodes. It covers report FR-121 (see
-// test/field/reports_test.go).
+// outage. An invalid policy must be rejected by the push command and by the nodes.
+// Regression test for apache/casbin#40.
 func TestPolicyPush(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()

@@ -24,7 +24,8 @@ import (
 
 // TestReportHeartbeatsEndWithTheirConnection checks that the server leaks no goroutine when a connection with
 // heart-beats breaks. The connections break at different times, including before CONNECT, during CONNECT and before the
-// client has read CONNECTED. The test covers the bug reports FR-044, FR-054 and FR-056, listed in reports_test.go.
+// client has read CONNECTED.
+// Regression test for apache/artemis#979, rabbitmq/rabbitmq-server#15607 and hozn/coilmq#36.
 func TestReportHeartbeatsEndWithTheirConnection(t *testing.T) {
 	server := rig.Start(t, func(cfg *connector.Config) {
 		cfg.Listeners.WS.Address = "127.0.0.1:0"
@@ -99,7 +100,8 @@ func connectAndDrop(addresses map[string]string, i int, clientBehavior func(*sto
 }
 
 // TestReportPendingFallsToZero checks that the unacked messages of a dead client are returned to JetStream immediately,
-// even if there is no other STOMP consumer. It covers the bug report FR-077, listed in reports_test.go.
+// even if there is no other STOMP consumer.
+// Regression test for nats-io/nats-server#6093.
 func TestReportPendingFallsToZero(t *testing.T) {
 	t.Parallel()
 	srv := testserver.Start(t)
@@ -145,8 +147,8 @@ func TestReportPendingFallsToZero(t *testing.T) {
 }
 
 // TestReportReconnectLoop runs clients that keep reconnecting and repeating a rejected frame. It checks that the server
-// logs at most one line per ERROR and keeps serving another client. It covers the bug report Q17, listed in
-// reports_test.go.
+// logs at most one line per ERROR and keeps serving another client.
+// Some clients reconnect immediately after an ERROR and repeat the rejected frame.
 func TestReportReconnectLoop(t *testing.T) {
 	t.Parallel()
 	srv := testserver.Start(t)

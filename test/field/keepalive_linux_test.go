@@ -14,8 +14,8 @@ import (
 )
 
 // TestKeepAlive checks that TCP and WebSocket connections have TCP keep-alive enabled, with the first probe due within
-// 15 s. The server needs keep-alive to detect half-open connections. The test covers the bug reports FR-049, FR-141 and
-// FR-154, listed in reports_test.go.
+// 15 s. The server needs keep-alive to detect half-open connections.
+// Regression test for stomp-js/stompjs#247, node-red/node-red-nodes#143 and rabbitmq/rabbitmq-stomp#124.
 func TestKeepAlive(t *testing.T) {
 	t.Parallel()
 	srv := testserver.Start(t)

@@ -31,8 +31,8 @@ const (
 var initialMessages = []string{"first", "second"}
 
 // TestReplayAgainstTheServer replays each client recording against a running server three times: with the recorded
-// write boundaries, in as few writes as possible, and byte by byte. It covers the bug report FR-011, listed in
-// reports_test.go.
+// write boundaries, in as few writes as possible, and byte by byte.
+// Regression test for netty/netty#4248.
 //
 // The responses must be the same each time. CONNECTED must have the negotiated version, and the requested RECEIPTs must
 // arrive in order. A frame that is invalid in the client's STOMP version must cause an ERROR. The server must consume

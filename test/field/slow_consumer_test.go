@@ -15,7 +15,8 @@ import (
 
 // TestReportSlowSubscriber tests a topic subscriber that stops reading. Its backlog must be bounded and visible in the
 // admin API, and its dropped messages must be counted exactly. Delivery must resume when it reads again. A second
-// subscriber must get every message. The test covers the bug reports FR-143 and FR-145, listed in reports_test.go.
+// subscriber must get every message.
+// Regression test for nats-io/nats-server#2488 and traffic-hunter/titan#129.
 func TestReportSlowSubscriber(t *testing.T) {
 	t.Parallel()
 	const messageCount, maxPendingBytes = 400, 256 << 10
@@ -79,8 +80,8 @@ func TestReportSlowSubscriber(t *testing.T) {
 
 // TestReportConsumerAtPrefetchLimit checks that the admin API and the metrics show the unacked messages of each
 // subscription. Operators need this number to tell a consumer at its prefetch limit from an idle consumer. The test
-// also checks that the consumer receives one more message after each ACK. It covers the bug report FR-142, listed in
-// reports_test.go.
+// also checks that the consumer receives one more message after each ACK.
+// Regression test for nats-io/nats-server#4112.
 func TestReportConsumerAtPrefetchLimit(t *testing.T) {
 	t.Parallel()
 	srv := testserver.Start(t)

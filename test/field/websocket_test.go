@@ -65,37 +65,38 @@ func (s wsClient) expectFrame(wantType websocket.MessageType, prefix string) str
 
 // TestReportSubprotocols checks that the server selects the highest STOMP subprotocol that the client offers. The order
 // of the offers and unknown names must not matter. The handshake must also succeed if no STOMP subprotocol is offered.
-// The test covers the bug reports Q7, Q8, FR-125, FR-126 and FR-129, listed in reports_test.go.
+// The webstomp client offers the oldest WebSocket subprotocol first, so the server must pick the highest. Chromium
+// closes the WebSocket unless the server selects exactly one of the offered subprotocols. Regression test for
+// rabbitmq/rabbitmq-web-stomp#53, hornetq/hornetq#661 and stomp-js/stompjs#633.
 func TestReportSubprotocols(t *testing.T) {
 	t.Parallel()
 	srv := testserver.Start(t)
 	for _, tt := range []struct {
-		reportID         string
 		offeredProtocols []string // one element per Sec-WebSocket-Protocol header line
 		want             []string
 	}{
-		{"Q7", []string{"v10.stomp, v11.stomp, v12.stomp"}, []string{"v12.stomp"}},
-		{"Q7", []string{"v12.stomp, v10.stomp"}, []string{"v12.stomp"}},
-		{"FR-125", []string{"v10.stomp, v11.stomp"}, []string{"v11.stomp"}},
-		{"FR-125", []string{"v10.stomp", "v11.stomp"}, []string{"v11.stomp"}},
-		{"FR-126", []string{"v10.stomp"}, []string{"v10.stomp"}},
-		{"FR-126", []string{"mqtt, v9.stomp, v11.stomp, v13.stomp"}, []string{"v11.stomp"}},
-		{"FR-129", []string{"wss, ws, https, http"}, nil},
-		{"Q8", nil, nil},
-		{"ActiveMQ", []string{"stomp"}, []string{"stomp"}},
-		{"ActiveMQ", []string{"stomp, v10.stomp"}, []string{"v10.stomp"}},
+		{[]string{"v10.stomp, v11.stomp, v12.stomp"}, []string{"v12.stomp"}},
+		{[]string{"v12.stomp, v10.stomp"}, []string{"v12.stomp"}},
+		{[]string{"v10.stomp, v11.stomp"}, []string{"v11.stomp"}},
+		{[]string{"v10.stomp", "v11.stomp"}, []string{"v11.stomp"}},
+		{[]string{"v10.stomp"}, []string{"v10.stomp"}},
+		{[]string{"mqtt, v9.stomp, v11.stomp, v13.stomp"}, []string{"v11.stomp"}},
+		{[]string{"wss, ws, https, http"}, nil},
+		{nil, nil},
+		{[]string{"stomp"}, []string{"stomp"}}, // ActiveMQ's subprotocol
+		{[]string{"stomp, v10.stomp"}, []string{"v10.stomp"}},
 	} {
 		conn, resp := doWebSocketHandshake(t, srv, tt.offeredProtocols)
 		if got := resp.Header.Values("Sec-WebSocket-Protocol"); !slices.Equal(got, tt.want) {
-			t.Errorf("%s: offered %q: got %q, want %q", tt.reportID, tt.offeredProtocols, got, tt.want)
+			t.Errorf("offered %q: got %q, want %q", tt.offeredProtocols, got, tt.want)
 		}
 		if got := resp.Header.Values("Sec-WebSocket-Extensions"); len(got) > 0 {
-			t.Errorf("%s: got the extensions %q, want none", tt.reportID, got)
+			t.Errorf("offered %q: got the extensions %q, want none", tt.offeredProtocols, got)
 		}
 		_ = conn.Close()
 	}
 	// The server must take the STOMP version from the accept-version header, even if the WebSocket subprotocol names
-	// another version (report Q7 in reports_test.go).
+	// another version.
 	for offered, version := range map[string]string{"v10.stomp": "1.2", "v12.stomp": "1.0", "": "1.1"} {
 		ws := dialWebSocket(t, srv, strings.Fields(offered)...)
 		ws.sendText("CONNECT\naccept-version:" + version + "\n\n\x00")
@@ -141,14 +142,14 @@ func doWebSocketHandshake(t *testing.T, srv *testserver.Server, offeredProtocols
 
 // TestReportWebSocketMessages checks that a client may mix text and binary messages, split a frame over several
 // messages, and put several frames into one message. The server sends each frame as one message, which is text if the
-// frame is valid UTF-8 and binary otherwise. It covers the bug reports Q12, FR-130 and FR-131, listed in
-// reports_test.go.
+// frame is valid UTF-8 and binary otherwise.
+// The stompjs client mixes text and binary WebSocket messages on one connection. Regression test for
+// stomp-js/stompjs#55 and jmesnil/stomp-websocket#55.
 func TestReportWebSocketMessages(t *testing.T) {
 	t.Parallel()
 	srv := testserver.Start(t)
 	ws := dialWebSocket(t, srv, "v12.stomp")
-	// Some clients cannot send a NUL in a text message, so the server must accept frames in binary messages (report
-	// FR-130).
+	// Some clients cannot send a NUL in a text message, so the server must accept frames in binary messages.
 	ws.sendBinary("CONNECT\naccept-version:1.2\n\n\x00")
 	ws.expectFrame(websocket.MessageText, "CONNECTED\n")
 	ws.sendText("SUBSCRIBE\nid:1\ndestination:/topic/ws\n\n\x00")
@@ -161,7 +162,7 @@ func TestReportWebSocketMessages(t *testing.T) {
 		t.Errorf("got %q", got)
 	}
 	// Split one large frame over text, binary and empty WebSocket messages. A split may fall inside a multi-byte
-	// character (report FR-131).
+	// character.
 	largeBody := strings.Repeat("1 MiB of \u4e16\u754c\n", 1<<20/16)
 	frame := "SEND\ndestination:/topic/ws\n\n" + largeBody + "\x00\n"
 	ws.sendText(frame[:10])
@@ -181,7 +182,8 @@ func TestReportWebSocketMessages(t *testing.T) {
 }
 
 // TestReportCloseReason checks that an invalid ACK over WebSocket causes an ERROR that names the id, followed by a
-// close frame with an error status and a reason. It covers the bug report FR-066, listed in reports_test.go.
+// close frame with an error status and a reason.
+// Regression test for kuraydev/StompClientLib#21.
 func TestReportCloseReason(t *testing.T) {
 	t.Parallel()
 	srv := testserver.Start(t)

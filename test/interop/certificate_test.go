@@ -21,8 +21,9 @@ import (
 )
 
 // TestReportCertificatesOfClients checks that go-stomp, stomp.py and stompit can use a listener that requires client
-// certificates, and are authorized as the identity in their certificate (FR-124). A client without a certificate is
+// certificates, and are authorized as the identity in their certificate. A client without a certificate is
 // rejected, and the server logs the reason.
+// Regression test for stomp/stomp-spec#40.
 func TestReportCertificatesOfClients(t *testing.T) {
 	t.Parallel()
 	modulesDir, err := ensureNodeModules()

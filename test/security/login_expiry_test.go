@@ -88,7 +88,7 @@ func enableJWTWithoutLeeway(t *testing.T, c *connector.Config) {
 }
 
 // TestExpiry checks that a session is closed when its token or certificate expires, whether the client is idle or busy.
-// It covers the bug report FR-106, listed in test/field/reports_test.go.
+// Regression test for stomp-js/stompjs#560.
 func TestExpiry(t *testing.T) {
 	tier.Full(t)
 	t.Parallel()
@@ -183,7 +183,8 @@ func TestExpiryOfAPausedSession(t *testing.T) {
 }
 
 // TestRefresh checks that a SEND to /$auth/refresh renews a session, even if destinations without a prefix are
-// disabled. It covers the bug report FR-106, listed in test/field/reports_test.go.
+// disabled.
+// Regression test for stomp-js/stompjs#560.
 func TestRefresh(t *testing.T) {
 	tier.Full(t)
 	t.Parallel()

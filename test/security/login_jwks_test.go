@@ -63,8 +63,8 @@ func (k *jwksServer) requestCount() int {
 
 // TestUnknownKeyID floods the server with tokens whose key ids are unknown. The server may fetch the issuer's key set
 // again only once, and must never fetch a URL that a token names. After that fetch, the server must accept a newly
-// added key and reject a removed key. If the issuer later becomes unavailable, the cached keys must stay valid. The
-// test covers the bug report FR-111, listed in test/field/reports_test.go.
+// added key and reject a removed key. If the issuer later becomes unavailable, the cached keys must stay valid.
+// Regression test for openfga/openfga#3099.
 func TestUnknownKeyID(t *testing.T) {
 	tier.Full(t)
 	t.Parallel()

@@ -31,8 +31,8 @@ func (srv *server) failLogin(localAddr net.Addr, headerPairs ...string) time.Dur
 }
 
 // TestLoginThrottle checks that repeated failed logins from one address are delayed by up to a second. Successful
-// logins, other addresses and rejections for other reasons are not delayed. It covers the bug reports FR-107 and
-// FR-122, listed in test/field/reports_test.go.
+// logins, other addresses and rejections for other reasons are not delayed.
+// Regression test for Talent-Catalog/talentcatalog#3128 and a case from wiki.openraildata.com.
 func TestLoginThrottle(t *testing.T) {
 	tier.Full(t)
 	t.Parallel()

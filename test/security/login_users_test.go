@@ -152,7 +152,8 @@ func TestUsersFileIsWatched(t *testing.T) {
 
 // TestClientCertificate checks that a client's identity is the URI in its certificate, not the distinguished name. That
 // identity is used in CONNECTED, in the policy and for durable subscriptions. If the client also sends a passcode, the
-// passcode must be valid. The test covers the bug report FR-123, listed in test/field/reports_test.go.
+// passcode must be valid.
+// Regression test for apache/artemis#622.
 func TestClientCertificate(t *testing.T) {
 	tier.Full(t)
 	t.Parallel()

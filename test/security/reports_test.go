@@ -19,7 +19,8 @@ import (
 
 // TestReportDeniedSubscription checks that the ERROR for a denied SUBSCRIBE contains the receipt id and the
 // destination. The client needs them to skip that subscription when it reconnects. The user's other connections must
-// stay open. The test covers the bug report FR-104, listed in test/field/reports_test.go.
+// stay open.
+// Regression test for stomp-js/stompjs#435.
 func TestReportDeniedSubscription(t *testing.T) {
 	tier.Full(t)
 	t.Parallel()
@@ -58,8 +59,8 @@ func TestReportDeniedSubscription(t *testing.T) {
 
 // TestReportExpiredTokenInALoop runs a client that keeps reconnecting with an expired token. The server must reject,
 // close and throttle it. The log must have one warning per address and, later, one summary with the number of repeats.
-// The metrics must count every attempt. The test covers the bug reports FR-103 and FR-107, listed in
-// test/field/reports_test.go.
+// The metrics must count every attempt.
+// Regression test for spring-projects/spring-framework#23039 and Talent-Catalog/talentcatalog#3128.
 func TestReportExpiredTokenInALoop(t *testing.T) {
 	tier.Full(t)
 	t.Parallel()
@@ -112,8 +113,8 @@ func (srv *server) authFailureCount(reason string) string {
 
 // TestReportConnectionsPerUser checks that limits.connections_per_user counts all connections of a user, whatever their
 // transport or login header. Reaching the limit must not affect other users, and must not count as a failed login. A
-// session stops counting toward the limit when it closes, expires or is disconnected by an operator. The test covers
-// the bug report FR-122, listed in test/field/reports_test.go.
+// session stops counting toward the limit when it closes, expires or is disconnected by an operator.
+// Regression test for a case from wiki.openraildata.com.
 func TestReportConnectionsPerUser(t *testing.T) {
 	tier.Full(t)
 	t.Parallel()
@@ -176,7 +177,8 @@ func TestReportConnectionsPerUser(t *testing.T) {
 
 // TestReportLargeToken checks that tokens of up to 16 KiB work by default as a passcode, in the Authorization header
 // and in a refresh. A larger passcode gets an ERROR that names the limit, and a larger bearer token fails
-// authentication. It covers the bug report FR-137, listed in test/field/reports_test.go.
+// authentication.
+// Regression test for rabbitmq/rabbitmq-server#13535.
 func TestReportLargeToken(t *testing.T) {
 	tier.Full(t)
 	t.Parallel()

@@ -34,7 +34,7 @@ const (
 
 // TestChurn checks that 1,000 connections that subscribe, send and disconnect in many different ways leak no file
 // descriptors, NATS subscriptions, NATS connections, consumers or pull requests.
-// It covers report FR-155 (see test/field/reports_test.go).
+// Regression test for spring-projects/spring-boot#5810.
 func TestChurn(t *testing.T) {
 	tier.Long(t)
 	configPath := filepath.Join(t.TempDir(), "nats.conf")
@@ -83,7 +83,7 @@ func drainChurnQueue(t *testing.T, srv *testserver.Server, js jetstream.JetStrea
 }
 
 // TestChurnGoroutines checks that the churn of TestChurn leaks no goroutines in an in-process server.
-// It covers report FR-155 (see test/field/reports_test.go).
+// Regression test for spring-projects/spring-boot#5810.
 func TestChurnGoroutines(t *testing.T) {
 	tier.Long(t)
 	// Logging is off, because a captured log would keep growing in the memory of the test process.

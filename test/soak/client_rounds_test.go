@@ -24,7 +24,7 @@ var (
 
 // TestClientRoundsDoNotLeak runs 12 rounds in which 2,000 clients connect, subscribe with unique names and leave, half
 // of them without DISCONNECT. It checks that the heap and the number of goroutines return to their baseline.
-// It covers report FR-155 (see test/field/reports_test.go).
+// Regression test for spring-projects/spring-boot#5810.
 func TestClientRoundsDoNotLeak(t *testing.T) {
 	tier.Long(t)
 	// Logging is off, because a captured log would count as heap growth.

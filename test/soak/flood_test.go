@@ -24,7 +24,8 @@ const (
 
 // TestStatedLengths opens 200 connections that announce bodies they never send, or that send endless headers. The
 // server's memory may grow only with the bytes actually sent. Other clients must be served meanwhile, and all
-// connections must be released. It covers report FR-134 (see test/field/reports_test.go).
+// connections must be released.
+// Regression test for traffic-hunter/titan#128.
 func TestStatedLengths(t *testing.T) {
 	tier.Long(t)
 	srv := testserver.Start(t, "--limits-connections", fmt.Sprint(floodConnCount+1), "--limits-connect-timeout", "60s")

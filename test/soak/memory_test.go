@@ -30,7 +30,7 @@ const (
 // TestMemoryLimit has 200 publishers send at full speed to 50 subscribers that do not read. The process must stay
 // within its memory limit and recover afterwards. A queue consumer must make progress even while publishers are paused,
 // and a worker that is too busy to read must stay connected.
-// It covers report FR-153 (see test/field/reports_test.go).
+// Regression test for rabbitmq/rabbitmq-web-stomp#58.
 func TestMemoryLimit(t *testing.T) {
 	tier.Long(t)
 	srv := testserver.Start(t, "--memory-limit", fmt.Sprintf("%dMiB", floodMemoryLimit>>20))

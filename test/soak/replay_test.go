@@ -48,7 +48,7 @@ func replayMessageCount(t *testing.T) int {
 
 // TestReplay replays a stored topic to a reader at full speed, and then to a reader that is ten times slower. It checks
 // that both receive all messages in order, and that the server's memory does not depend on how far a reader is behind.
-// It covers report FR-143 (see test/field/reports_test.go).
+// Regression test for nats-io/nats-server#2488.
 func TestReplay(t *testing.T) {
 	tier.Long(t)
 	messageCount := replayMessageCount(t)

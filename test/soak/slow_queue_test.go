@@ -29,7 +29,7 @@ const (
 
 // TestSlowQueueReader checks that a queue consumer that stops reading does not delay 50 other consumers. When it
 // disconnects, the server closes its socket after limits.write_stall, and the others then receive its messages.
-// It covers report FR-143 (see test/field/reports_test.go).
+// Regression test for nats-io/nats-server#2488.
 func TestSlowQueueReader(t *testing.T) {
 	tier.Long(t)
 	srv := testserver.Start(t, "--limits-body", "256KiB", "--limits-pending-bytes", "1MiB", "--limits-write-stall", "1s")

@@ -27,7 +27,7 @@ const (
 
 // TestSlowTopicReader checks that a topic subscriber that stops reading does not delay 50 other subscribers, with both
 // values of limits.slow_consumer.
-// It covers reports FR-143 and FR-145 (see test/field/reports_test.go).
+// Regression test for nats-io/nats-server#2488 and traffic-hunter/titan#129.
 func TestSlowTopicReader(t *testing.T) {
 	tier.Long(t)
 	t.Run("close", func(t *testing.T) {

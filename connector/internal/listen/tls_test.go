@@ -180,7 +180,7 @@ func TestReloadDuringHandshakes(t *testing.T) {
 
 // TestClientCertificates checks that only valid client certificates are accepted and that the reason for a refusal is
 // logged.
-// It covers report FR-124 (see test/field/reports_test.go).
+// Regression test for stomp/stomp-spec#40.
 func TestClientCertificates(t *testing.T) {
 	t.Parallel()
 	ca, f := validCertFiles(t)

@@ -147,6 +147,7 @@ type Sender struct {
 	backoff         time.Duration // guarded by mu
 	retryAt         time.Time     // guarded by mu; when to retry the oldest item
 	lossSuspectedAt time.Time     // guarded by mu; time of the latest call to MarkSendsPossiblyLost
+	stallReportedAt time.Time     // guarded by mu; when processQueue last called OnStall
 	// isScheduled is true while the Sender is registered with the Scheduler. If it is false, the queue is empty. It is
 	// written only while mu is held.
 	isScheduled atomic.Bool
@@ -383,7 +384,9 @@ func (s *Sender) processQueue(now time.Time) (hasQueuedItems bool) {
 		s.transmitAndUnlock(e, time.Now())
 		s.mu.Lock()
 	}
-	if isResponseOverdue && s.OnStall != nil {
+	// OnStall leads to Resume, which wakes the Scheduler. Without a pause, that would be a busy loop.
+	if isResponseOverdue && s.OnStall != nil && now.Sub(s.stallReportedAt) >= retryCheckInterval {
+		s.stallReportedAt = now
 		s.OnStall()
 	}
 	s.isScheduled.Store(len(s.queue) > 0)

@@ -144,3 +144,19 @@ func TestUnconfirmedSendTimesOutAtDeadline(t *testing.T) {
 		t.Errorf("%d items are still queued", sender.Len())
 	}
 }
+
+// TestStallIsReportedOncePerInterval checks that a slow response causes no busy loop, although each report of the stall
+// wakes the Scheduler.
+func TestStallIsReportedOncePerInterval(t *testing.T) {
+	t.Parallel()
+	sender, reportCount := newTestSender(t, false), 0
+	sender.OnStall = func() { reportCount++ }
+	sender.Send(&fakeItem{numFailingAttempts: 1, eventLog: new([]string)})
+	overdueAt := time.Now().Add(MaxBackoff)
+	for _, delay := range []time.Duration{0, time.Millisecond, retryCheckInterval} {
+		sender.processQueue(overdueAt.Add(delay))
+	}
+	if reportCount != 2 {
+		t.Errorf("got %d reports, want 2", reportCount)
+	}
+}

@@ -17,8 +17,8 @@ import (
 	"github.com/natstomp/natstomp/connector/frame"
 	"github.com/natstomp/natstomp/router"
 	"github.com/natstomp/natstomp/test/fixture/bridgetest"
+	"github.com/natstomp/natstomp/test/fixture/bubble"
 	"github.com/natstomp/natstomp/test/fixture/poll"
-	"github.com/natstomp/natstomp/test/fixture/tier"
 )
 
 // newNodeWithBindings starts a bridge whose router has the given bindings.
@@ -87,58 +87,49 @@ func TestBoundSubjects(t *testing.T) {
 
 // TestBoundConsumerLimits checks that a subscription respects a bound consumer's small pull limits and short ack wait.
 func TestBoundConsumerLimits(t *testing.T) {
-	tier.Full(t)
 	t.Parallel()
-	node := newNodeWithBindings(t, router.Binding{Destination: "/queue/q", Stream: "S", Consumer: "tight"})
-	node.CreateStream("S", "s")
-	createConsumer(node, "S", jetstream.ConsumerConfig{
-		Durable: "tight", AckPolicy: jetstream.AckExplicitPolicy, AckWait: 4 * time.Second,
-		MaxRequestBatch: 3, MaxRequestMaxBytes: 4 << 10, MaxRequestExpires: time.Second,
-	})
-	consumer := bridgetest.NewConsumer(100)
-	ackTimeoutPolicy := stream.AckTimeoutPolicy{CheckInterval: 5 * time.Second, RedeliveryDelay: func(stream.Delivery) time.Duration { return 0 }}
-	sub, err := node.Queues.Subscribe(queue.SubscribeRequest{
-		Route:           node.Route("/queue/q", router.Subscribe),
-		DeliveryOptions: message.DeliveryOptions{Version: frame.V12, Destination: "d"}, MaxUnacked: 100,
-		AckTimeout: ackTimeoutPolicy, Receiver: consumer,
-	})
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer func() { sub.Stop(consumer.TakeUnacked) }()
-	ackSub, err := node.Conn.SubscribeSync("$JS.ACK.>")
-	if err == nil {
-		err = node.Conn.Flush()
-	}
-	if err != nil {
-		t.Fatal(err)
-	}
-	for i := range 20 {
-		if err := node.Send("/queue/q", fmt.Sprint(i)); err != nil {
-			t.Fatal(err)
-		}
-	}
-	consumer.ExpectBodies(t, bridgetest.NumberedBodies(0, 20)...)
-	// The messages stay unacked for longer than the consumer's AckWait. JetStream does not redeliver them, because the
-	// bridge sends an in-progress ack (+WPI) for each message several times per AckWait.
-	for progressAckCounts := map[string]int{}; ; {
-		m, err := ackSub.NextMsg(poll.Timeout)
+	bubble.Run(t, func(t *testing.T) {
+		node := newNodeWithBindings(t, router.Binding{Destination: "/queue/q", Stream: "S", Consumer: "tight"})
+		node.CreateStream("S", "s")
+		createConsumer(node, "S", jetstream.ConsumerConfig{
+			Durable: "tight", AckPolicy: jetstream.AckExplicitPolicy, AckWait: 4 * time.Second,
+			MaxRequestBatch: 3, MaxRequestMaxBytes: 4 << 10, MaxRequestExpires: time.Second,
+		})
+		consumer := bridgetest.NewConsumer(100)
+		ackTimeoutPolicy := stream.AckTimeoutPolicy{CheckInterval: 5 * time.Second, RedeliveryDelay: func(stream.Delivery) time.Duration { return 0 }}
+		sub, err := node.Queues.Subscribe(queue.SubscribeRequest{
+			Route:           node.Route("/queue/q", router.Subscribe),
+			DeliveryOptions: message.DeliveryOptions{Version: frame.V12, Destination: "d"}, MaxUnacked: 100,
+			AckTimeout: ackTimeoutPolicy, Receiver: consumer,
+		})
 		if err != nil {
 			t.Fatal(err)
 		}
-		if string(m.Data) == "+WPI" {
-			progressAckCounts[m.Subject]++
+		defer func() { sub.Stop(consumer.TakeUnacked) }()
+		ackSub := node.SubscribeNative("$JS.ACK.>")
+		for i := range 20 {
+			node.MustSend("/queue/q", fmt.Sprint(i))
 		}
-		if progressAckCounts[m.Subject] == 5 {
-			break
+		consumer.ExpectBodies(t, bridgetest.NumberedBodies(0, 20)...)
+		// The messages stay unacked for longer than the consumer's AckWait. JetStream does not redeliver them, because the
+		// bridge sends an in-progress ack (+WPI) for each message several times per AckWait.
+		for progressAckCounts := map[string]int{}; ; {
+			m, err := ackSub.NextMsg(poll.Timeout)
+			if err != nil {
+				t.Fatal(err)
+			}
+			if string(m.Data) == "+WPI" {
+				progressAckCounts[m.Subject]++
+			}
+			if progressAckCounts[m.Subject] == 5 {
+				break
+			}
 		}
-	}
-	if err := node.Send("/queue/q", "last"); err != nil {
-		t.Fatal(err)
-	}
-	if headerText, body := consumer.NextMessage(t); body != "last" || strings.Contains(headerText, "redelivered") {
-		t.Errorf("got %q with %q, want the last message, not a redelivery", body, headerText)
-	}
+		node.MustSend("/queue/q", "last")
+		if headerText, body := consumer.NextMessage(t); body != "last" || strings.Contains(headerText, "redelivered") {
+			t.Errorf("got %q with %q, want the last message, not a redelivery", body, headerText)
+		}
+	})
 }
 
 func TestUnsuitableBoundConsumersAreRejected(t *testing.T) {
@@ -180,42 +171,41 @@ func TestUnsuitableBoundConsumersAreRejected(t *testing.T) {
 
 // TestBoundStreamDeleted checks that subscribers and senders get an error when a bound stream is deleted while in use.
 func TestBoundStreamDeleted(t *testing.T) {
-	tier.Full(t)
 	t.Parallel()
-	node := newNodeWithBindings(t, router.Binding{Destination: "/queue/q", Stream: "S", Consumer: "c"})
-	node.CreateStream("S", "s")
-	createConsumer(node, "S", jetstream.ConsumerConfig{Durable: "c", AckPolicy: jetstream.AckExplicitPolicy})
-	consumer := &bridgetest.LossReportingConsumer{Consumer: bridgetest.NewConsumer(1), LossErrors: make(chan error, 1)}
-	sub, err := node.Queues.Subscribe(queue.SubscribeRequest{
-		Route:           node.Route("/queue/q", router.Subscribe),
-		DeliveryOptions: message.DeliveryOptions{Version: frame.V12, Destination: "d"}, MaxUnacked: 1,
-		AckTimeout: bridgetest.DefaultAckTimeoutPolicy, Receiver: consumer,
+	bubble.Run(t, func(t *testing.T) {
+		node := newNodeWithBindings(t, router.Binding{Destination: "/queue/q", Stream: "S", Consumer: "c"})
+		node.CreateStream("S", "s")
+		createConsumer(node, "S", jetstream.ConsumerConfig{Durable: "c", AckPolicy: jetstream.AckExplicitPolicy})
+		consumer := &bridgetest.LossReportingConsumer{Consumer: bridgetest.NewConsumer(1), LossErrors: make(chan error, 1)}
+		sub, err := node.Queues.Subscribe(queue.SubscribeRequest{
+			Route:           node.Route("/queue/q", router.Subscribe),
+			DeliveryOptions: message.DeliveryOptions{Version: frame.V12, Destination: "d"}, MaxUnacked: 1,
+			AckTimeout: bridgetest.DefaultAckTimeoutPolicy, Receiver: consumer,
+		})
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer func() { sub.Stop(consumer.TakeUnacked) }()
+		poll.True(t, "the pull", func() bool {
+			consumer, err := node.JS.Consumer(t.Context(), "S", "c")
+			return err == nil && consumer.CachedInfo().NumWaiting == 1
+		})
+		node.MustSend("/queue/q", "x")
+		consumer.ExpectBodies(t, "x")
+		node.AckAll(consumer.Consumer)
+		sub.Wake()
+		poll.True(t, "the pull", func() bool {
+			consumer, err := node.JS.Consumer(t.Context(), "S", "c")
+			return err == nil && consumer.CachedInfo().NumWaiting == 1
+		})
+		if err := node.JS.DeleteStream(t.Context(), "S"); err != nil {
+			t.Fatal(err)
+		}
+		if err := bridgetest.AwaitResult(t, "NotifyFailure", consumer.LossErrors); !errors.Is(err, stream.ErrBindingNotFound) {
+			t.Errorf("the reader got %v, want %v", err, stream.ErrBindingNotFound)
+		}
+		if err := node.Send("/queue/q", "y"); !errors.Is(err, stream.ErrBindingNotFound) {
+			t.Errorf("the sender got %v, want %v", err, stream.ErrBindingNotFound)
+		}
 	})
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer func() { sub.Stop(consumer.TakeUnacked) }()
-	poll.True(t, "the pull", func() bool {
-		consumer, err := node.JS.Consumer(t.Context(), "S", "c")
-		return err == nil && consumer.CachedInfo().NumWaiting == 1
-	})
-	if err := node.Send("/queue/q", "x"); err != nil {
-		t.Fatal(err)
-	}
-	consumer.ExpectBodies(t, "x")
-	node.AckAll(consumer.Consumer)
-	sub.Wake()
-	poll.True(t, "the pull", func() bool {
-		consumer, err := node.JS.Consumer(t.Context(), "S", "c")
-		return err == nil && consumer.CachedInfo().NumWaiting == 1
-	})
-	if err := node.JS.DeleteStream(t.Context(), "S"); err != nil {
-		t.Fatal(err)
-	}
-	if err := bridgetest.AwaitResult(t, "NotifyFailure", consumer.LossErrors); !errors.Is(err, stream.ErrBindingNotFound) {
-		t.Errorf("the reader got %v, want %v", err, stream.ErrBindingNotFound)
-	}
-	if err := node.Send("/queue/q", "y"); !errors.Is(err, stream.ErrBindingNotFound) {
-		t.Errorf("the sender got %v, want %v", err, stream.ErrBindingNotFound)
-	}
 }

@@ -12,61 +12,44 @@ import (
 	"github.com/natstomp/natstomp/connector/frame"
 	"github.com/natstomp/natstomp/router"
 	"github.com/natstomp/natstomp/test/fixture/bridgetest"
+	"github.com/natstomp/natstomp/test/fixture/bubble"
 	"github.com/natstomp/natstomp/test/fixture/poll"
-	"github.com/natstomp/natstomp/test/fixture/tier"
 )
-
-// maxQuickOperationDuration is the time limit for an operation that must not wait for a pull request to expire.
-const maxQuickOperationDuration = 5 * time.Second
 
 // subscribeToAllSubjects subscribes a native client to ">", which matches every subject. This keeps the pull requests
 // of stopped subscriptions open, because JetStream discards a pull request only when its reply subject has no
 // subscriber.
-func subscribeToAllSubjects(node *bridgetest.Node) {
-	node.T.Helper()
-	sub, err := node.Conn.SubscribeSync(">")
-	if err == nil {
-		err = sub.SetPendingLimits(-1, -1)
-	}
-	if err == nil {
-		err = node.Conn.Flush()
-	}
-	if err != nil {
-		node.T.Fatal(err)
-	}
-}
+func subscribeToAllSubjects(node *bridgetest.Node) { node.SubscribeNative(">") }
 
-// expectFinishesQuickly runs f. In the long test tier it fails the test if f takes longer than
-// maxQuickOperationDuration.
-func expectFinishesQuickly(t *testing.T, description string, f func()) {
+// expectNoDelay checks that f waits for no timer, such as the expiry of a pull request. Call it only in a bubble.
+func expectNoDelay(t *testing.T, operation string, f func()) {
 	t.Helper()
 	start := time.Now()
-	if f(); tier.IsLong() && time.Since(start) > maxQuickOperationDuration {
-		t.Errorf("%s took %v", description, time.Since(start))
-	}
+	f()
+	bridgetest.ExpectElapsed(t, operation, start, 0, 0)
 }
 
 // TestReconnectWithCatchAll checks that a message reaches an idle subscription after a reconnect. A subscriber to ">"
 // keeps a pull request from before the outage open, and JetStream sends the message to that old request first.
 func TestReconnectWithCatchAll(t *testing.T) {
 	t.Parallel()
-	node := bridgetest.NewExternalNode(t, bridgetest.StartExternalNATS(t), nil)
-	subscribeToAllSubjects(node.Node)
-	consumer := bridgetest.NewConsumer(10)
-	sub := node.Subscribe("/queue/idle", consumer)
-	defer func() { consumer.Close(); sub.Stop(consumer.TakeUnacked) }()
-	node.WaitForPullsSent(1)
-	for i := range 3 {
-		pullCountBefore := node.Stats().PullRequests
-		node.Proxy.Disconnect()
-		node.WaitDisconnected()
-		node.Proxy.Restore()
-		node.WaitForPullsSent(pullCountBefore + 1)
-		if err := node.Send("/queue/idle", fmt.Sprint(i)); err != nil {
-			t.Fatal(err)
+	bubble.Run(t, func(t *testing.T) {
+		node := bridgetest.NewExternalNode(t, bridgetest.StartExternalNATS(t), nil)
+		subscribeToAllSubjects(node.Node)
+		consumer := bridgetest.NewConsumer(10)
+		sub := node.Subscribe("/queue/idle", consumer)
+		defer func() { consumer.Close(); sub.Stop(consumer.TakeUnacked) }()
+		node.WaitForPullsSent(1)
+		for i := range 3 {
+			pullCountBefore := node.Stats().PullRequests
+			node.Proxy.Disconnect()
+			node.WaitDisconnected()
+			node.Proxy.Restore()
+			node.WaitForPullsSent(pullCountBefore + 1)
+			node.MustSend("/queue/idle", fmt.Sprint(i))
+			expectNoDelay(t, "a message after the outage", func() { consumer.ExpectBodies(t, fmt.Sprint(i)) })
 		}
-		expectFinishesQuickly(t, "a message after the outage", func() { consumer.ExpectBodies(t, fmt.Sprint(i)) })
-	}
+	})
 }
 
 // TestExclusiveQueueFailoverWithCatchAll checks that the second subscription of an exclusive queue takes over when the
@@ -74,7 +57,7 @@ func TestReconnectWithCatchAll(t *testing.T) {
 func TestExclusiveQueueFailoverWithCatchAll(t *testing.T) {
 	t.Parallel()
 	for _, sentBeforeFailover := range []int{0, 1, 5} {
-		t.Run(fmt.Sprint(sentBeforeFailover, " messages before"), func(t *testing.T) {
+		t.Run(fmt.Sprint(sentBeforeFailover, " messages before"), bubble.Wrap(func(t *testing.T) {
 			node := bridgetest.NewNode(t, bridgetest.WithQueueSettings(queue.Settings{IsExclusive: true}))
 			subscribeToAllSubjects(node)
 			firstConsumer, secondConsumer := bridgetest.NewConsumer(20), bridgetest.NewConsumer(20)
@@ -86,12 +69,12 @@ func TestExclusiveQueueFailoverWithCatchAll(t *testing.T) {
 			firstConsumer.Close()
 			sub.Stop(firstConsumer.TakeUnacked)
 			node.MustSend("/queue/one", bridgetest.NumberedBodies(sentBeforeFailover, sentBeforeFailover+5)...)
-			expectFinishesQuickly(t, "the failover", func() {
+			expectNoDelay(t, "the failover", func() {
 				for range sentBeforeFailover + 5 {
 					secondConsumer.NextMessage(t)
 				}
 			})
-		})
+		}))
 	}
 }
 
@@ -123,29 +106,31 @@ func (c *limitedConsumer) DeliverQueue(frameTail []byte, d stream.Delivery) bool
 // accepts. The rejected messages must soon reach the low-priority subscription.
 func TestFullPrioritizedSubscriptionWithCatchAll(t *testing.T) {
 	t.Parallel()
-	const highPriorityMaxUnacked, messageCount = 10, 150
-	node := bridgetest.NewNode(t, bridgetest.WithQueueSettings(queue.Settings{IsPrioritized: true}))
-	subscribeToAllSubjects(node)
-	lowPriorityConsumer, highPriorityConsumer := bridgetest.NewConsumer(messageCount), &limitedConsumer{bridgetest.NewConsumer(64), highPriorityMaxUnacked}
-	sub := subscribeWithPriority(node, "/queue/full", 0, lowPriorityConsumer)
-	secondSub, err := node.Queues.Subscribe(queue.SubscribeRequest{
-		Route:           node.Route("/queue/full", router.Subscribe),
-		DeliveryOptions: message.DeliveryOptions{Version: frame.V12, ConsumerPriority: 5}, MaxUnacked: 64,
-		AckTimeout: bridgetest.DefaultAckTimeoutPolicy, Receiver: highPriorityConsumer,
-	})
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer func() {
-		for _, cleanup := range []func(){highPriorityConsumer.Close, func() { secondSub.Stop(highPriorityConsumer.TakeUnacked) }, lowPriorityConsumer.Close, func() { sub.Stop(lowPriorityConsumer.TakeUnacked) }} {
-			cleanup()
+	bubble.Run(t, func(t *testing.T) {
+		const highPriorityMaxUnacked, messageCount = 10, 150
+		node := bridgetest.NewNode(t, bridgetest.WithQueueSettings(queue.Settings{IsPrioritized: true}))
+		subscribeToAllSubjects(node)
+		lowPriorityConsumer, highPriorityConsumer := bridgetest.NewConsumer(messageCount), &limitedConsumer{bridgetest.NewConsumer(64), highPriorityMaxUnacked}
+		sub := subscribeWithPriority(node, "/queue/full", 0, lowPriorityConsumer)
+		secondSub, err := node.Queues.Subscribe(queue.SubscribeRequest{
+			Route:           node.Route("/queue/full", router.Subscribe),
+			DeliveryOptions: message.DeliveryOptions{Version: frame.V12, ConsumerPriority: 5}, MaxUnacked: 64,
+			AckTimeout: bridgetest.DefaultAckTimeoutPolicy, Receiver: highPriorityConsumer,
+		})
+		if err != nil {
+			t.Fatal(err)
 		}
-	}()
-	node.MustSend("/queue/full", bridgetest.NumberedBodies(0, messageCount)...)
-	expectFinishesQuickly(t, "the remaining messages", func() {
-		for range messageCount - highPriorityMaxUnacked {
-			lowPriorityConsumer.NextMessage(t)
-		}
+		defer func() {
+			for _, cleanup := range []func(){highPriorityConsumer.Close, func() { secondSub.Stop(highPriorityConsumer.TakeUnacked) }, lowPriorityConsumer.Close, func() { sub.Stop(lowPriorityConsumer.TakeUnacked) }} {
+				cleanup()
+			}
+		}()
+		node.MustSend("/queue/full", bridgetest.NumberedBodies(0, messageCount)...)
+		expectNoDelay(t, "the remaining messages", func() {
+			for range messageCount - highPriorityMaxUnacked {
+				lowPriorityConsumer.NextMessage(t)
+			}
+		})
 	})
 }
 
@@ -172,27 +157,27 @@ func TestFlushWithCatchAll(t *testing.T) {
 
 // TestPausedDispatcherWithCatchAll checks that a move gets the whole window, in order.
 func TestPausedDispatcherWithCatchAll(t *testing.T) {
-	tier.Full(t)
 	t.Parallel()
-	node := bridgetest.NewNode(t, nil)
-	subscribeToAllSubjects(node)
-	mustSubscribeDispatched(node, "/queue/q", "color = 'red'", 0, 9)
-	node.MustSend("/queue/q", bridgetest.NumberedBodies(0, 3)...)
-	poll.True(t, "the messages wait", func() bool { return dispatchStatus(node, "q").Waiting == 3 })
-	node.WaitForOpenPulls("q", 1)
-	flushDispatcher(node, "q", time.Minute)
-	for _, want := range bridgetest.NumberedBodies(0, 3) {
-		m, err := node.Conn.Request("$JS.API.CONSUMER.MSG.NEXT."+queue.StreamName("q")+"."+stream.DurableName, nil, poll.Timeout)
-		if err != nil || string(m.Data) != want {
-			t.Fatalf("got %+v, %v, want %q", m, err, want)
+	bubble.Run(t, func(t *testing.T) {
+		node := bridgetest.NewNode(t, nil)
+		subscribeToAllSubjects(node)
+		mustSubscribeDispatched(node, "/queue/q", "color = 'red'", 0, 9)
+		node.MustSend("/queue/q", bridgetest.NumberedBodies(0, 3)...)
+		poll.True(t, "the messages wait", func() bool { return dispatchStatus(node, "q").Waiting == 3 })
+		node.WaitForOpenPulls("q", 1)
+		flushDispatcher(node, "q", time.Minute)
+		for _, want := range bridgetest.NumberedBodies(0, 3) {
+			m, err := node.Conn.Request("$JS.API.CONSUMER.MSG.NEXT."+queue.StreamName("q")+"."+stream.DurableName, nil, poll.Timeout)
+			if err != nil || string(m.Data) != want {
+				t.Fatalf("got %+v, %v, want %q", m, err, want)
+			}
 		}
-	}
+	})
 }
 
 // TestStoppedDispatcherWithCatchAll checks that a dispatcher leaves no pull behind, whether it is unused or its node
 // shuts down.
 func TestStoppedDispatcherWithCatchAll(t *testing.T) {
-	tier.Full(t)
 	t.Parallel()
 	for name, stop := range map[string]func(*bridgetest.Node){
 		"unused": func(node *bridgetest.Node) {
@@ -201,8 +186,7 @@ func TestStoppedDispatcherWithCatchAll(t *testing.T) {
 		"flushed":  func(node *bridgetest.Node) { flushDispatcher(node, "q", 0) },
 		"shutdown": func(node *bridgetest.Node) { node.Dispatch.Stop() },
 	} {
-		t.Run(name, func(t *testing.T) {
-			t.Parallel()
+		t.Run(name, bubble.Wrap(func(t *testing.T) {
 			node := bridgetest.NewExternalNode(t, bridgetest.StartExternalNATS(t), bridgetest.WithQueueSettings(queue.Settings{MaxPriority: 5}))
 			subscribeToAllSubjects(node.Node)
 			c := bridgetest.NewConsumer(9)
@@ -219,7 +203,7 @@ func TestStoppedDispatcherWithCatchAll(t *testing.T) {
 			if info, _ := message.ParseAckSubject(m.Reply); info.DeliveryCount != 1 {
 				t.Errorf("got %q, want the first delivery", m.Reply)
 			}
-		})
+		}))
 	}
 }
 
@@ -238,29 +222,31 @@ func TestAbsentDispatcherWithCatchAll(t *testing.T) {
 // the queue from being deleted.
 func TestPlainQueueOrderWithCatchAll(t *testing.T) {
 	t.Parallel()
-	node := bridgetest.NewNode(t, nil)
-	subscribeToAllSubjects(node)
-	receiveAndLeave := func(receive func(*bridgetest.Consumer)) {
-		c := bridgetest.NewConsumer(100)
-		sub := node.Subscribe("/queue/q", c)
-		defer func() { c.Close(); sub.Stop(c.TakeUnacked) }()
-		receive(c)
-		node.WaitForOpenPulls("q", 1)
-	}
-	bodies := bridgetest.NumberedBodies(0, 20)
-	receiveAndLeave(func(*bridgetest.Consumer) {})
-	receiveAndLeave(func(c *bridgetest.Consumer) {
-		for _, body := range bodies {
-			node.SendQueue(node.NewSend("/queue/q", body, bridge.SendOptions{}), func(error) {})
+	bubble.Run(t, func(t *testing.T) {
+		node := bridgetest.NewNode(t, nil)
+		subscribeToAllSubjects(node)
+		receiveAndLeave := func(receive func(*bridgetest.Consumer)) {
+			c := bridgetest.NewConsumer(100)
+			sub := node.Subscribe("/queue/q", c)
+			defer func() { c.Close(); sub.Stop(c.TakeUnacked) }()
+			receive(c)
+			node.WaitForOpenPulls("q", 1)
 		}
-		c.ExpectFirstDeliveries(t, bodies...)
+		bodies := bridgetest.NumberedBodies(0, 20)
+		receiveAndLeave(func(*bridgetest.Consumer) {})
+		receiveAndLeave(func(c *bridgetest.Consumer) {
+			for _, body := range bodies {
+				node.SendQueue(node.NewSend("/queue/q", body, bridge.SendOptions{}), func(error) {})
+			}
+			c.ExpectFirstDeliveries(t, bodies...)
+		})
+		receiveAndLeave(func(c *bridgetest.Consumer) {
+			c.ExpectBodies(t, bodies...)
+			node.AckAll(c)
+			poll.True(t, "the queue is empty", func() bool { return node.QueueLength("q") == 0 })
+		})
+		if err := node.Queues.Delete(node.Route("/queue/q", router.Subscribe)); err != nil {
+			t.Error(err)
+		}
 	})
-	receiveAndLeave(func(c *bridgetest.Consumer) {
-		c.ExpectBodies(t, bodies...)
-		node.AckAll(c)
-		poll.True(t, "the queue is empty", func() bool { return node.QueueLength("q") == 0 })
-	})
-	if err := node.Queues.Delete(node.Route("/queue/q", router.Subscribe)); err != nil {
-		t.Error(err)
-	}
 }

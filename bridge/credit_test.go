@@ -4,7 +4,6 @@ import (
 	"strings"
 	"sync"
 	"testing"
-	"time"
 
 	"github.com/nats-io/nats.go/jetstream"
 
@@ -14,7 +13,7 @@ import (
 	"github.com/natstomp/natstomp/connector/frame"
 	"github.com/natstomp/natstomp/router"
 	"github.com/natstomp/natstomp/test/fixture/bridgetest"
-	"github.com/natstomp/natstomp/test/fixture/tier"
+	"github.com/natstomp/natstomp/test/fixture/bubble"
 )
 
 // byteLimitedReader is a Reader that calls computeByteCredit to decide how many bytes it accepts. It accepts no
@@ -80,22 +79,20 @@ func storedSize(node *bridgetest.Node, subject string) int {
 // The replay must then send a new request instead of waiting for the old request to time out.
 func TestReplayContinuesAfterOversizedMessage(t *testing.T) {
 	t.Parallel()
-	node := bridgetest.NewNode(t, nil)
-	bodies := bridgetest.NumberedBodies(1, 10)
-	node.MustSend("/topic-store/ration", bodies...)
-	size := storedSize(node, "stomp.store.ration")
-	reader := &byteLimitedReader{Reader: bridgetest.NewReader(1_000), computeByteCredit: func(delivered, requestedMessageCount int) int {
-		if delivered+requestedMessageCount == 0 {
-			return size - 1
-		}
-		return 2 * size
-	}}
-	start := time.Now()
-	reader.start(node.Replay("/topic-store/ration", stream.StartPosition{Kind: stream.StartFirst}, reader))
-	reader.ExpectBodies(t, bodies...)
-	if elapsed := time.Since(start); tier.IsLong() && elapsed > 10*time.Second {
-		t.Errorf("%d messages took %v", len(bodies), elapsed)
-	}
+	bubble.Run(t, func(t *testing.T) {
+		node := bridgetest.NewNode(t, nil)
+		bodies := bridgetest.NumberedBodies(1, 10)
+		node.MustSend("/topic-store/ration", bodies...)
+		size := storedSize(node, "stomp.store.ration")
+		reader := &byteLimitedReader{Reader: bridgetest.NewReader(1_000), computeByteCredit: func(delivered, requestedMessageCount int) int {
+			if delivered+requestedMessageCount == 0 {
+				return size - 1
+			}
+			return 2 * size
+		}}
+		reader.start(node.Replay("/topic-store/ration", stream.StartPosition{Kind: stream.StartFirst}, reader))
+		expectNoDelay(t, "the replay", func() { reader.ExpectBodies(t, bodies...) })
+	})
 }
 
 // TestMessageAboveBoundConsumerByteLimit checks that a message larger than a bound consumer's MaxRequestMaxBytes is
@@ -109,9 +106,7 @@ func TestMessageAboveBoundConsumerByteLimit(t *testing.T) {
 	pullCount := countPulls(node)
 	largeBody := strings.Repeat("x", 2*maxPullBytes)
 	for _, body := range []string{"before", largeBody, "after"} {
-		if err := node.Send("/queue/q", body); err != nil {
-			t.Fatal(err)
-		}
+		node.MustSend("/queue/q", body)
 	}
 	consumer := bridgetest.NewConsumer(100)
 	sub, err := node.Queues.Subscribe(queue.SubscribeRequest{

@@ -14,8 +14,8 @@ import (
 	"github.com/natstomp/natstomp/connector/frame"
 	"github.com/natstomp/natstomp/router"
 	"github.com/natstomp/natstomp/test/fixture/bridgetest"
+	"github.com/natstomp/natstomp/test/fixture/bubble"
 	"github.com/natstomp/natstomp/test/fixture/poll"
-	"github.com/natstomp/natstomp/test/fixture/tier"
 )
 
 // newSharedStreamNode binds /queue/q to a stream that keeps acked messages, like that of a virtual topic.
@@ -107,30 +107,32 @@ func TestNewDispatcherWaitsForHeldMessage(t *testing.T) {
 // TestNewDispatcherSkipsPostponedMessages nacks a message with a delay while its queue is plain. A dispatcher must not
 // wait for it, on the same node or on another one.
 func TestNewDispatcherSkipsPostponedMessages(t *testing.T) {
-	tier.Full(t)
 	t.Parallel()
-	node := bridgetest.NewNode(t, nil)
-	peer, first := node.NewPeerNode(), bridgetest.NewConsumer(1)
-	sub := node.Subscribe("/queue/q", first)
-	node.MustSend("/queue/q", "postponed")
-	first.ExpectBodies(t, "postponed")
-	first.Close()
-	settle(node, first.TakeUnacked()[0], time.Hour)
-	sub.Stop(first.TakeUnacked)
-	for _, node := range []*bridgetest.Node{peer, node} {
-		c, opts := bridgetest.NewConsumer(9), message.DeliveryOptions{Version: frame.V12, IsExclusive: true}
-		sub, err := node.Queues.Subscribe(queue.SubscribeRequest{
-			Route: node.Route("/queue/q", router.Subscribe), DeliveryOptions: opts, MaxUnacked: 9,
-			AckTimeout: bridgetest.DefaultAckTimeoutPolicy, Receiver: c,
-		})
-		if err != nil {
-			t.Fatal(err)
+	bubble.Run(t, func(t *testing.T) {
+		node := bridgetest.NewNode(t, nil)
+		peer, first := node.NewPeerNode(), bridgetest.NewConsumer(1)
+		sub := node.Subscribe("/queue/q", first)
+		node.MustSend("/queue/q", "postponed")
+		first.ExpectBodies(t, "postponed")
+		first.Close()
+		bubble.Settle() // The nack must be later than the creation of the queue.
+		settle(node, first.TakeUnacked()[0], time.Hour)
+		sub.Stop(first.TakeUnacked)
+		for _, node := range []*bridgetest.Node{peer, node} {
+			c, opts := bridgetest.NewConsumer(9), message.DeliveryOptions{Version: frame.V12, IsExclusive: true}
+			sub, err := node.Queues.Subscribe(queue.SubscribeRequest{
+				Route: node.Route("/queue/q", router.Subscribe), DeliveryOptions: opts, MaxUnacked: 9,
+				AckTimeout: bridgetest.DefaultAckTimeoutPolicy, Receiver: c,
+			})
+			if err != nil {
+				t.Fatal(err)
+			}
+			func() {
+				defer node.AckAllAndStop(sub, c)
+				node.MustSend("/queue/q", "next")
+				c.ExpectBodies(t, "next")
+			}()
+			flushDispatcher(node, "q", 0)
 		}
-		func() {
-			defer node.AckAllAndStop(sub, c)
-			node.MustSend("/queue/q", "next")
-			c.ExpectBodies(t, "next")
-		}()
-		flushDispatcher(node, "q", 0)
-	}
+	})
 }

@@ -20,8 +20,8 @@ import (
 	"github.com/natstomp/natstomp/router"
 	"github.com/natstomp/natstomp/router/selector"
 	"github.com/natstomp/natstomp/test/fixture/bridgetest"
+	"github.com/natstomp/natstomp/test/fixture/bubble"
 	"github.com/natstomp/natstomp/test/fixture/poll"
-	"github.com/natstomp/natstomp/test/fixture/tier"
 )
 
 // subscribeDispatched subscribes to a queue until the test ends.
@@ -62,28 +62,29 @@ func dispatchStatus(node *bridgetest.Node, channel string) dispatch.Status {
 // TestDispatchersShareMemory fills the windows of several queues that hold more than the node's limit. Each queue must
 // get a share of the memory, even if it starts after the other queues have taken their shares.
 func TestDispatchersShareMemory(t *testing.T) {
-	tier.Full(t)
 	t.Parallel()
-	const queueCount, messageCount, messageBytes, maxBytes = 6, 150, 16 << 10, 2 << 20
-	node := bridgetest.NewNode(t, func(cfg *bridge.Config) { cfg.Queues.DispatchMemory = maxBytes })
-	for i := range queueCount {
-		channel := fmt.Sprint("q", i)
-		for range messageCount {
-			node.MustSend("/queue/"+channel, strings.Repeat("x", messageBytes))
-		}
-		// The first delivery follows when the window is full.
-		mustSubscribeDispatched(node, "/queue/"+channel, "", 9, 1).NextMessage(t)
-		if used := node.Dispatch.Stats().Bytes; used > maxBytes || i == 0 && (used < maxBytes/3 || used > maxBytes/2+2*messageBytes) {
-			t.Fatalf("%d dispatchers use %d of %d bytes", i+1, used, maxBytes)
-		}
-	}
-	poll.True(t, "every queue has a share", func() bool {
+	bubble.Run(t, func(t *testing.T) {
+		const queueCount, messageCount, messageBytes, maxBytes = 6, 150, 16 << 10, 2 << 20
+		node := bridgetest.NewNode(t, func(cfg *bridge.Config) { cfg.Queues.DispatchMemory = maxBytes })
 		for i := range queueCount {
-			if dispatchStatus(node, fmt.Sprint("q", i)).Waiting*messageBytes < maxBytes/queueCount/3 {
-				return false
+			channel := fmt.Sprint("q", i)
+			for range messageCount {
+				node.MustSend("/queue/"+channel, strings.Repeat("x", messageBytes))
+			}
+			// The first delivery follows when the window is full.
+			mustSubscribeDispatched(node, "/queue/"+channel, "", 9, 1).NextMessage(t)
+			if used := node.Dispatch.Stats().Bytes; used > maxBytes || i == 0 && (used < maxBytes/3 || used > maxBytes/2+2*messageBytes) {
+				t.Fatalf("%d dispatchers use %d of %d bytes", i+1, used, maxBytes)
 			}
 		}
-		return true
+		poll.True(t, "every queue has a share", func() bool {
+			for i := range queueCount {
+				if dispatchStatus(node, fmt.Sprint("q", i)).Waiting*messageBytes < maxBytes/queueCount/3 {
+					return false
+				}
+			}
+			return true
+		})
 	})
 }
 
@@ -103,34 +104,32 @@ func TestMessageLargerThanDispatchMemory(t *testing.T) {
 
 // TestDispatcherRenewsItsWindow checks that JetStream does not redeliver a message that waits for several ack waits.
 func TestDispatcherRenewsItsWindow(t *testing.T) {
-	tier.Full(t)
 	t.Parallel()
-	node := newNodeWithBindings(t, router.Binding{Destination: "/queue/q", Stream: "S", Consumer: "c"})
-	node.CreateStream("S", "s")
-	createConsumer(node, "S", jetstream.ConsumerConfig{
-		Durable: "c", AckPolicy: jetstream.AckExplicitPolicy, AckWait: 4 * time.Second,
-		MaxRequestBatch: 3, MaxRequestMaxBytes: 4 << 10, MaxRequestExpires: time.Second,
+	bubble.Run(t, func(t *testing.T) {
+		node := newNodeWithBindings(t, router.Binding{Destination: "/queue/q", Stream: "S", Consumer: "c"})
+		node.CreateStream("S", "s")
+		createConsumer(node, "S", jetstream.ConsumerConfig{
+			Durable: "c", AckPolicy: jetstream.AckExplicitPolicy, AckWait: 4 * time.Second,
+			MaxRequestBatch: 3, MaxRequestMaxBytes: 4 << 10, MaxRequestExpires: time.Second,
+		})
+		acks := node.SubscribeNative("$JS.ACK.>")
+		node.MustSend("/queue/q", "waiting")
+		mustSubscribeDispatched(node, "/queue/q", "color = 'red'", 0, 9)
+		for renewalCount := 0; renewalCount < 6; {
+			m, err := acks.NextMsg(poll.Timeout)
+			if err != nil || string(m.Data) != "+WPI" {
+				t.Fatalf("got %+v, %v, want a progress report", m, err)
+			}
+			if info, _ := message.ParseAckSubject(m.Subject); info.DeliveryCount != 1 {
+				t.Fatalf("the message was redelivered: %s", m.Subject)
+			} else if info.Sequence == 1 {
+				renewalCount++
+			}
+		}
+		if headers, _ := mustSubscribeDispatched(node, "/queue/q", "", 0, 9).NextMessage(t); strings.Contains(headers, "redelivered:true") {
+			t.Errorf("got headers %q", headers)
+		}
 	})
-	acks, err := node.Conn.SubscribeSync("$JS.ACK.>")
-	if err != nil {
-		t.Fatal(err)
-	}
-	node.MustSend("/queue/q", "waiting")
-	mustSubscribeDispatched(node, "/queue/q", "color = 'red'", 0, 9)
-	for renewalCount := 0; renewalCount < 6; {
-		var m *nats.Msg
-		if m, err = acks.NextMsg(poll.Timeout); err != nil || string(m.Data) != "+WPI" {
-			t.Fatalf("got %+v, %v, want a progress report", m, err)
-		}
-		if info, _ := message.ParseAckSubject(m.Subject); info.DeliveryCount != 1 {
-			t.Fatalf("the message was redelivered: %s", m.Subject)
-		} else if info.Sequence == 1 {
-			renewalCount++
-		}
-	}
-	if headers, _ := mustSubscribeDispatched(node, "/queue/q", "", 0, 9).NextMessage(t); strings.Contains(headers, "redelivered:true") {
-		t.Errorf("got headers %q", headers)
-	}
 }
 
 func TestConsumerWithMaxDeliverIsNotDispatched(t *testing.T) {
@@ -149,45 +148,50 @@ func TestConsumerWithMaxDeliverIsNotDispatched(t *testing.T) {
 
 // TestDispatchedQueueIsRecreated deletes the stream while the dispatcher has a message with the first sequence.
 func TestDispatchedQueueIsRecreated(t *testing.T) {
-	tier.Full(t)
 	t.Parallel()
-	node := bridgetest.NewNode(t, func(*bridge.Config) {})
-	red := mustSubscribeDispatched(node, "/queue/q", "color = 'red'", 0, 9)
-	node.MustSend("/queue/q", "deleted")
-	poll.True(t, "the message waits", func() bool { return dispatchStatus(node, "q").Waiting == 1 })
-	if err := node.JS.DeleteStream(t.Context(), queue.StreamName("q")); err != nil {
-		t.Fatal(err)
-	}
-	if err := node.Send("/queue/q", "new", bridgetest.Header("color", "red")); err != nil {
-		t.Fatal(err)
-	}
-	red.ExpectBodies(t, "new")
-	all := mustSubscribeDispatched(node, "/queue/q", "", 0, 9)
-	node.MustSend("/queue/q", "last")
-	all.ExpectBodies(t, "last")
+	bubble.Run(t, func(t *testing.T) {
+		node := bridgetest.NewNode(t, func(*bridge.Config) {})
+		red := mustSubscribeDispatched(node, "/queue/q", "color = 'red'", 0, 9)
+		node.MustSend("/queue/q", "deleted")
+		poll.True(t, "the message waits", func() bool { return dispatchStatus(node, "q").Waiting == 1 })
+		bubble.Settle() // Streams are told apart by their creation time.
+		if err := node.JS.DeleteStream(t.Context(), queue.StreamName("q")); err != nil {
+			t.Fatal(err)
+		}
+		if err := node.Send("/queue/q", "new", bridgetest.Header("color", "red")); err != nil {
+			t.Fatal(err)
+		}
+		red.ExpectBodies(t, "new")
+		all := mustSubscribeDispatched(node, "/queue/q", "", 0, 9)
+		node.MustSend("/queue/q", "last")
+		all.ExpectBodies(t, "last")
+	})
 }
 
 // TestWindowOfDeletedQueueIsDropped deletes the stream while the dispatcher has no consumer and no open pull, as when
 // the queue expires. The consumer of the next queue with that name must not get the old window.
 func TestWindowOfDeletedQueueIsDropped(t *testing.T) {
 	t.Parallel()
-	node := bridgetest.NewNode(t, func(cfg *bridge.Config) { cfg.Queues.DispatchWindow = 1 })
-	first := bridgetest.NewConsumer(1)
-	sub := node.Subscribe("/queue/q", first)
-	for _, body := range []string{"held", "waiting"} {
-		if err := node.Send("/queue/q", body, bridgetest.Header("JMSXGroupID", body)); err != nil {
+	bubble.Run(t, func(t *testing.T) {
+		node := bridgetest.NewNode(t, func(cfg *bridge.Config) { cfg.Queues.DispatchWindow = 1 })
+		first := bridgetest.NewConsumer(1)
+		sub := node.Subscribe("/queue/q", first)
+		for _, body := range []string{"held", "waiting"} {
+			if err := node.Send("/queue/q", body, bridgetest.Header("JMSXGroupID", body)); err != nil {
+				t.Fatal(err)
+			}
+		}
+		first.ExpectBodies(t, "held")
+		poll.True(t, "the window is full", func() bool { return dispatchStatus(node, "q").Waiting == 1 })
+		first.Close()
+		sub.Stop(func() []stream.Delivery { return nil })
+		bubble.Settle() // Streams are told apart by their creation time.
+		if err := node.JS.DeleteStream(t.Context(), queue.StreamName("q")); err != nil {
 			t.Fatal(err)
 		}
-	}
-	first.ExpectBodies(t, "held")
-	poll.True(t, "the window is full", func() bool { return dispatchStatus(node, "q").Waiting == 1 })
-	first.Close()
-	sub.Stop(func() []stream.Delivery { return nil })
-	if err := node.JS.DeleteStream(t.Context(), queue.StreamName("q")); err != nil {
-		t.Fatal(err)
-	}
-	node.MustSend("/queue/q", "new")
-	mustSubscribeDispatched(node, "/queue/q", "", 0, 9).ExpectBodies(t, "new")
+		node.MustSend("/queue/q", "new")
+		mustSubscribeDispatched(node, "/queue/q", "", 0, 9).ExpectBodies(t, "new")
+	})
 }
 
 // TestPriorityGroupsAreRemoved checks a queue whose consumer has a priority group. JetStream would reject all pulls.
@@ -211,31 +215,33 @@ func TestPriorityGroupsAreRemoved(t *testing.T) {
 // JetStream counts them as pending. JetStream then responds "no messages" to a no-wait pull without an expiry.
 func TestPriorityWithLaggingPendingCount(t *testing.T) {
 	t.Parallel()
-	srv := bridgetest.StartNATS(t)
-	node := bridgetest.NewNodeOnServer(t, srv, nil)
-	stored, markStored := context.WithCancel(t.Context())
-	defer markStored()
-	_, err := node.Conn.Subscribe("intercepted", func(m *nats.Msg) {
-		<-stored.Done()
-		// Publishing fails only after the test has closed the connection.
-		if request := string(m.Data); strings.Contains(request, "no_wait") && !strings.Contains(request, "expires") {
-			_ = m.RespondMsg(&nats.Msg{Header: nats.Header{"Status": {"404"}}})
-		} else {
-			_ = node.Conn.PublishRequest("forwarded", m.Reply, m.Data)
-		}
-	})
-	account, pullSubject := srv.GlobalAccount(), "$JS.API.CONSUMER.MSG.NEXT."+queue.StreamName("q")+"."+stream.DurableName
-	err = errors.Join(err, node.Conn.Flush(), account.AddMapping(pullSubject, "intercepted"), account.AddMapping("forwarded", pullSubject))
-	if err != nil {
-		t.Fatal(err)
-	}
-	c := mustSubscribeDispatched(node, "/queue/q", "", 4, 9)
-	poll.True(t, "the dispatcher has started", func() bool { return dispatchStatus(node, "q").Consumers == 1 })
-	for _, priority := range []string{"0", "2", "4"} {
-		if err := node.Send("/queue/q", priority, bridgetest.Header("priority", priority)); err != nil {
+	bubble.Run(t, func(t *testing.T) {
+		srv := bridgetest.StartNATS(t)
+		node := bridgetest.NewNodeOnServer(t, srv, nil)
+		stored, markStored := context.WithCancel(t.Context())
+		defer markStored()
+		_, err := node.Conn.Subscribe("intercepted", func(m *nats.Msg) {
+			<-stored.Done()
+			// Publishing fails only after the test has closed the connection.
+			if request := string(m.Data); strings.Contains(request, "no_wait") && !strings.Contains(request, "expires") {
+				_ = m.RespondMsg(&nats.Msg{Header: nats.Header{"Status": {"404"}}})
+			} else {
+				_ = node.Conn.PublishRequest("forwarded", m.Reply, m.Data)
+			}
+		})
+		account, pullSubject := srv.GlobalAccount(), "$JS.API.CONSUMER.MSG.NEXT."+queue.StreamName("q")+"."+stream.DurableName
+		err = errors.Join(err, node.Conn.Flush(), account.AddMapping(pullSubject, "intercepted"), account.AddMapping("forwarded", pullSubject))
+		if err != nil {
 			t.Fatal(err)
 		}
-	}
-	markStored()
-	c.ExpectBodies(t, "4", "2", "0")
+		c := mustSubscribeDispatched(node, "/queue/q", "", 4, 9)
+		poll.True(t, "the dispatcher has started", func() bool { return dispatchStatus(node, "q").Consumers == 1 })
+		for _, priority := range []string{"0", "2", "4"} {
+			if err := node.Send("/queue/q", priority, bridgetest.Header("priority", priority)); err != nil {
+				t.Fatal(err)
+			}
+		}
+		markStored()
+		c.ExpectBodies(t, "4", "2", "0")
+	})
 }

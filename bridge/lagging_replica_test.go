@@ -11,8 +11,8 @@ import (
 	"github.com/natstomp/natstomp/bridge/storedtopic"
 	"github.com/natstomp/natstomp/bridge/stream"
 	"github.com/natstomp/natstomp/test/fixture/bridgetest"
+	"github.com/natstomp/natstomp/test/fixture/bubble"
 	"github.com/natstomp/natstomp/test/fixture/poll"
-	"github.com/natstomp/natstomp/test/fixture/tier"
 )
 
 const (
@@ -99,10 +99,9 @@ func TestReplayEndOnLaggingReplica(t *testing.T) {
 		"last":             {laggingTopic, stream.StartPosition{Kind: stream.StartLast}, nil, []string{"3"}},
 		"newest":           {laggingTopic, stream.StartPosition{Kind: stream.StartNewest, Count: 2}, nil, []string{"2", "3"}},
 		"last per channel": {otherLaggingTopic, stream.StartPosition{Kind: stream.StartLastPerChannel}, nil, []string{"other"}},
-		"future time":      {laggingTopic, stream.StartPosition{Kind: stream.StartTime, Time: time.Now().Add(time.Hour)}, nil, nil},
+		"future time":      {laggingTopic, stream.StartPosition{Kind: stream.StartTime, Time: time.Now().AddDate(100, 0, 0)}, nil, nil},
 	} {
-		t.Run(name, func(t *testing.T) {
-			t.Parallel()
+		t.Run(name, bubble.Wrap(func(t *testing.T) {
 			node, catchUp := newNodeOnLaggingReplica(t)
 			reader := bridgetest.NewReader(10)
 			sub := node.ReplayUntil(tt.destination, tt.start, stream.StopCondition{AfterExistingMessages: true, Destination: "shown"}, reader)
@@ -110,25 +109,23 @@ func TestReplayEndOnLaggingReplica(t *testing.T) {
 			catchUp()
 			reader.ExpectBodies(t, tt.wantAfter...)
 			reader.ExpectEndOfReplay(t, sub)
-		})
+		}))
 	}
 }
 
 // TestReplayLeavesStalledReplica checks that a replay replaces its consumer if the replica does not catch up.
 func TestReplayLeavesStalledReplica(t *testing.T) {
-	tier.Full(t)
 	t.Parallel()
-	node, catchUp := newNodeOnLaggingReplica(t)
-	deletions, err := node.Conn.SubscribeSync("$JS.EVENT.ADVISORY.CONSUMER.DELETED.>")
-	if err = errors.Join(err, node.Conn.Flush()); err != nil {
-		t.Fatal(err)
-	}
-	reader, end := bridgetest.NewReader(10), stream.StopCondition{AfterExistingMessages: true, Destination: "shown"}
-	sub := node.ReplayUntil(laggingTopic, stream.StartPosition{Kind: stream.StartFirst}, end, reader)
-	if _, err := deletions.NextMsg(poll.Timeout); err != nil {
-		t.Fatal(err)
-	}
-	catchUp()
-	reader.ExpectBodies(t, "0", "1", "2", "3")
-	reader.ExpectEndOfReplay(t, sub)
+	bubble.Run(t, func(t *testing.T) {
+		node, catchUp := newNodeOnLaggingReplica(t)
+		deletions := node.SubscribeNative("$JS.EVENT.ADVISORY.CONSUMER.DELETED.>")
+		reader, end := bridgetest.NewReader(10), stream.StopCondition{AfterExistingMessages: true, Destination: "shown"}
+		sub := node.ReplayUntil(laggingTopic, stream.StartPosition{Kind: stream.StartFirst}, end, reader)
+		if _, err := deletions.NextMsg(poll.Timeout); err != nil {
+			t.Fatal(err)
+		}
+		catchUp()
+		reader.ExpectBodies(t, "0", "1", "2", "3")
+		reader.ExpectEndOfReplay(t, sub)
+	})
 }

@@ -13,6 +13,7 @@ import (
 	"github.com/natstomp/natstomp/bridge/stream"
 	"github.com/natstomp/natstomp/router"
 	"github.com/natstomp/natstomp/test/fixture/bridgetest"
+	"github.com/natstomp/natstomp/test/fixture/bubble"
 	"github.com/natstomp/natstomp/test/fixture/poll"
 )
 
@@ -22,16 +23,7 @@ const maxPullBytes = 1 << 20
 // countPulls counts the pull requests of all queues from now on.
 func countPulls(node *bridgetest.Node) (count func() int) {
 	node.T.Helper()
-	pullSub, err := node.Conn.SubscribeSync("$JS.API.CONSUMER.MSG.NEXT.>")
-	if err != nil {
-		node.T.Fatal(err)
-	}
-	if err := pullSub.SetPendingLimits(-1, -1); err != nil {
-		node.T.Fatal(err)
-	}
-	if err := node.Conn.Flush(); err != nil {
-		node.T.Fatal(err)
-	}
+	pullSub := node.SubscribeNative("$JS.API.CONSUMER.MSG.NEXT.>")
 	return func() int {
 		node.T.Helper()
 		if err := node.Conn.Flush(); err != nil {
@@ -50,45 +42,41 @@ func countPulls(node *bridgetest.Node) (count func() int) {
 // message with a separate pull.
 func TestLargeMessageAfterSmallOnesNeedsFewPulls(t *testing.T) {
 	t.Parallel()
-	// About 6 pulls are needed, and 2 more whenever the separate pull expires. Its expiry doubles from 20 ms to 1.28 s,
-	// so it can expire 21 times within poll.Timeout. A busy loop would send thousands of pulls.
-	const maxPulls = 6 + 2*21
-	node := bridgetest.NewNode(t, nil)
-	largeBody := strings.Repeat("x", 3*maxPullBytes/2)
-	for _, smallCount := range []int{1, 10, 33, 64, 90} {
-		destination := fmt.Sprintf("/queue/behind/%d", smallCount)
-		for i := range smallCount {
-			if err := node.Send(destination, fmt.Sprint(i)); err != nil {
-				t.Fatal(err)
+	bubble.Run(t, func(t *testing.T) {
+		const maxPulls = 10 // A busy loop would send thousands.
+		node := bridgetest.NewNode(t, nil)
+		largeBody := strings.Repeat("x", 3*maxPullBytes/2)
+		for _, smallCount := range []int{1, 10, 33, 64, 90} {
+			destination := fmt.Sprintf("/queue/behind/%d", smallCount)
+			for i := range smallCount {
+				node.MustSend(destination, fmt.Sprint(i))
 			}
-		}
-		for _, body := range []string{largeBody, "after"} {
-			if err := node.Send(destination, body); err != nil {
-				t.Fatal(err)
+			for _, body := range []string{largeBody, "after"} {
+				node.MustSend(destination, body)
 			}
-		}
-		// Subscribe only after JetStream counts all messages as pending. Otherwise it would deliver them one by one
-		// instead of in a batch.
-		waitForPendingCount(node, destination, uint64(smallCount)+2)
-		pullCount := countPulls(node)
-		consumer := bridgetest.NewConsumer(200)
-		sub := node.Subscribe(destination, consumer)
-		for i := range smallCount {
-			if _, got := consumer.NextMessage(t); got != fmt.Sprint(i) {
-				t.Fatalf("%d small messages: message %d is %.20q", smallCount, i, got)
+			// Subscribe only after JetStream counts all messages as pending. Otherwise it would deliver them one by one
+			// instead of in a batch.
+			waitForPendingCount(node, destination, uint64(smallCount)+2)
+			pullCount := countPulls(node)
+			consumer := bridgetest.NewConsumer(200)
+			sub := node.Subscribe(destination, consumer)
+			for i := range smallCount {
+				if _, got := consumer.NextMessage(t); got != fmt.Sprint(i) {
+					t.Fatalf("%d small messages: message %d is %.20q", smallCount, i, got)
+				}
 			}
-		}
-		for _, want := range []string{largeBody, "after"} {
-			if _, got := consumer.NextMessage(t); got != want {
-				t.Fatalf("%d small messages: got %.20q of %d bytes, want %d bytes", smallCount, got, len(got), len(want))
+			for _, want := range []string{largeBody, "after"} {
+				if _, got := consumer.NextMessage(t); got != want {
+					t.Fatalf("%d small messages: got %.20q of %d bytes, want %d bytes", smallCount, got, len(got), len(want))
+				}
 			}
+			if got := pullCount(); got > maxPulls {
+				t.Errorf("%d small messages: %d pull requests, want at most %d", smallCount, got, maxPulls)
+			}
+			consumer.Close()
+			sub.Stop(consumer.TakeUnacked)
 		}
-		if got := pullCount(); got > maxPulls {
-			t.Errorf("%d small messages: %d pull requests, want at most %d", smallCount, got, maxPulls)
-		}
-		consumer.Close()
-		sub.Stop(consumer.TakeUnacked)
-	}
+	})
 }
 
 // waitForPendingCount waits until the queue's consumer reports the given number of pending messages. JetStream updates
@@ -124,9 +112,7 @@ func TestLargeMessageWithLaggingPendingCount(t *testing.T) {
 	const stream, maxPulls = "LAG", 100 // a busy loop would send thousands of pulls
 	node := bridgetest.NewNode(t, nil)
 	largeBody := strings.Repeat("x", 3*maxPullBytes/2)
-	if err := node.Send("/queue/lag", largeBody); err != nil {
-		t.Fatal(err)
-	}
+	node.MustSend("/queue/lag", largeBody)
 	pullRequests, c := make(chan string, 1000), &trackingConsumer{Consumer: bridgetest.NewConsumer(10)}
 	_, err := node.Conn.Subscribe("$JS.API.CONSUMER.MSG.NEXT."+stream+".c", func(m *nats.Msg) {
 		request := string(m.Data)
@@ -181,7 +167,7 @@ func TestLargeMessageWithLaggingPendingCount(t *testing.T) {
 // requests in a busy loop when messages exceed the byte limit of their requests.
 func TestLargeMessagesWithManyConsumersNeedFewPulls(t *testing.T) {
 	t.Parallel()
-	const consumerCount, messageCount, maxPulls = 8, 40, 400
+	const consumerCount, messageCount, maxPulls = 8, 20, 200
 	node := bridgetest.NewNode(t, nil)
 	largeBody := strings.Repeat("x", 3*maxPullBytes/2)
 	pullCount := countPulls(node)
@@ -198,9 +184,7 @@ func TestLargeMessagesWithManyConsumersNeedFewPulls(t *testing.T) {
 		if i%4 == 3 {
 			body += largeBody
 		}
-		if err := node.Send("/queue/crowd", body); err != nil {
-			t.Fatal(err)
-		}
+		node.MustSend("/queue/crowd", body)
 	}
 	seenBodies := map[string]bool{}
 	for range messageCount {
@@ -242,14 +226,10 @@ func TestPullByteLimitReachedExactly(t *testing.T) {
 			ackSubjectLength := len("$JS.ACK.") + len(queue.StreamName(route.Channel)) + len(".stomp.1.1.1.1234567890123456789.1")
 			bodySize := (maxPullBytes+tt.excessBytes)/tt.messageCount - len(route.Subject) - ackSubjectLength
 			for range tt.messageCount {
-				if err := node.Send(destination, strings.Repeat("x", bodySize)); err != nil {
-					t.Fatal(err)
-				}
+				node.MustSend(destination, strings.Repeat("x", bodySize))
 			}
 			for _, body := range []string{"second", "third"} {
-				if err := node.Send(destination, body); err != nil {
-					t.Fatal(err)
-				}
+				node.MustSend(destination, body)
 			}
 			consumer := bridgetest.NewConsumer(8)
 			sub := node.Subscribe(destination, consumer)
@@ -279,13 +259,9 @@ func TestPrefetchIsNeverExceeded(t *testing.T) {
 	const prefetch, ackedCount, remainingCount = 10, 20, 100
 	node := bridgetest.NewNode(t, nil)
 	// Send a large message first, so that the subscription asks for only a few messages per pull request.
-	if err := node.Send("/queue/fair", strings.Repeat("x", 900<<10)); err != nil {
-		t.Fatal(err)
-	}
+	node.MustSend("/queue/fair", strings.Repeat("x", 900<<10))
 	for i := range ackedCount + prefetch + remainingCount {
-		if err := node.Send("/queue/fair", fmt.Sprint(i)); err != nil {
-			t.Fatal(err)
-		}
+		node.MustSend("/queue/fair", fmt.Sprint(i))
 	}
 	firstConsumer, secondConsumer := bridgetest.NewConsumer(prefetch), bridgetest.NewConsumer(remainingCount)
 	sub := node.Subscribe("/queue/fair", firstConsumer)

@@ -16,38 +16,33 @@ import (
 	"github.com/natstomp/natstomp/bridge/stream"
 	"github.com/natstomp/natstomp/router"
 	"github.com/natstomp/natstomp/test/fixture/bridgetest"
+	"github.com/natstomp/natstomp/test/fixture/bubble"
 	"github.com/natstomp/natstomp/test/fixture/poll"
-	"github.com/natstomp/natstomp/test/fixture/tier"
 )
 
 // TestPubAcksLost checks that messages whose PubAcks were lost before a disconnect are stored once, ahead of later
 // messages.
 func TestPubAcksLost(t *testing.T) {
-	tier.Full(t)
 	t.Parallel()
-	node := bridgetest.NewExternalNode(t, bridgetest.StartExternalNATS(t), nil)
-	stream := queue.StreamName("acks")
-	results := make(chan error, 1_000)
-	node.SendNumberedMessages("/queue/acks", 0, 1, results)
-	bridgetest.ExpectSuccesses(t, results, 1)
-	node.Proxy.DropResponses()
-	node.SendNumberedMessages("/queue/acks", 1, 500, results)
-	// If sending takes longer than the response timeout, the node starts to retry and holds the later messages back.
-	// Only the long tier may rely on the speed of the machine.
-	unconfirmedCount := uint64(0)
-	poll.True(t, "the messages are stored without a PubAck", func() bool {
-		unconfirmedCount = node.StreamMessageCount(stream) - 1
-		return unconfirmedCount == 499 || !tier.IsLong() && unconfirmedCount > 0 && node.Stats().PublishRetries > 0
+	bubble.Run(t, func(t *testing.T) {
+		node := bridgetest.NewExternalNode(t, bridgetest.StartExternalNATS(t), nil)
+		stream := queue.StreamName("acks")
+		results := make(chan error, 1_000)
+		node.SendNumberedMessages("/queue/acks", 0, 1, results)
+		bridgetest.ExpectSuccesses(t, results, 1)
+		node.Proxy.DropResponses()
+		node.SendNumberedMessages("/queue/acks", 1, 500, results)
+		node.WaitForStoredCount(stream, 500)
+		node.Proxy.Disconnect()
+		node.SendNumberedMessages("/queue/acks", 500, 600, results)
+		node.Proxy.Restore()
+		node.SendNumberedMessages("/queue/acks", 600, 700, results)
+		bridgetest.ExpectSuccesses(t, results, 699)
+		expectStoredInOrder(node, stream, 700)
+		if got := node.Stats().PublishRetries; got < 499 {
+			t.Errorf("%d retries, want at least 499", got)
+		}
 	})
-	node.Proxy.Disconnect()
-	node.SendNumberedMessages("/queue/acks", 500, 600, results)
-	node.Proxy.Restore()
-	node.SendNumberedMessages("/queue/acks", 600, 700, results)
-	bridgetest.ExpectSuccesses(t, results, 699)
-	expectStoredInOrder(node, stream, 700)
-	if got := node.Stats().PublishRetries; got < unconfirmedCount {
-		t.Errorf("%d retries, want at least %d", got, unconfirmedCount)
-	}
 }
 
 // TestBatchAckLost checks that a batch is stored once although its PubAck is lost.
@@ -74,29 +69,29 @@ func TestBatchAckLost(t *testing.T) {
 
 // TestSendDuringOutage checks that SENDs during an outage complete only after the reconnect, and are stored in order.
 func TestSendDuringOutage(t *testing.T) {
-	tier.Full(t)
 	t.Parallel()
-	node := bridgetest.NewExternalNode(t, bridgetest.StartExternalNATS(t), nil)
-	stream := queue.StreamName("down")
-	results := make(chan error, 1_000)
-	node.SendNumberedMessages("/queue/down", 0, 1, results)
-	bridgetest.ExpectSuccesses(t, results, 1)
-	node.Proxy.Disconnect()
-	node.SendNumberedMessages("/queue/down", 1, 200, results)
-	select {
-	case err := <-results:
-		t.Fatalf("a result during the outage: %v", err)
-	case <-time.After(100 * time.Millisecond):
-	}
-	node.Proxy.Restore()
-	bridgetest.ExpectSuccesses(t, results, 199)
-	expectStoredInOrder(node, stream, 200)
+	bubble.Run(t, func(t *testing.T) {
+		node := bridgetest.NewExternalNode(t, bridgetest.StartExternalNATS(t), nil)
+		stream := queue.StreamName("down")
+		results := make(chan error, 1_000)
+		node.SendNumberedMessages("/queue/down", 0, 1, results)
+		bridgetest.ExpectSuccesses(t, results, 1)
+		node.Proxy.Disconnect()
+		node.SendNumberedMessages("/queue/down", 1, 200, results)
+		select {
+		case err := <-results:
+			t.Fatalf("a result during the outage: %v", err)
+		case <-time.After(5 * time.Second):
+		}
+		node.Proxy.Restore()
+		bridgetest.ExpectSuccesses(t, results, 199)
+		expectStoredInOrder(node, stream, 200)
+	})
 }
 
 // TestRepeatedDisconnects checks that the messages of several producers are stored once and in order across repeated
 // disconnects.
 func TestRepeatedDisconnects(t *testing.T) {
-	tier.Full(t)
 	t.Parallel()
 	node := bridgetest.NewExternalNode(t, bridgetest.StartExternalNATS(t), nil)
 	const producerCount, messagesPerProducer = 3, 800
@@ -120,114 +115,105 @@ func TestRepeatedDisconnects(t *testing.T) {
 // TestTopicSendsDuringOutage checks that topic SENDs with a receipt wait for the reconnect, while those without are
 // dropped and counted.
 func TestTopicSendsDuringOutage(t *testing.T) {
-	tier.Full(t)
 	t.Parallel()
-	node := bridgetest.NewExternalNode(t, bridgetest.StartExternalNATS(t), nil)
-	sub, err := node.Conn.SubscribeSync("t")
-	if err != nil {
-		t.Fatal(err)
-	}
-	if err := node.Conn.Flush(); err != nil {
-		t.Fatal(err)
-	}
-	sender := node.Topics.NewSender()
-	route := node.Route("/topic/t", router.Send)
-	results := make(chan error, 100)
-	publish := func(body string, wantsReceipt bool) {
-		t.Helper()
-		var done func(error)
-		if wantsReceipt {
-			done = func(err error) { results <- err }
+	bubble.Run(t, func(t *testing.T) {
+		node := bridgetest.NewExternalNode(t, bridgetest.StartExternalNATS(t), nil)
+		sub := node.SubscribeNative("t")
+		sender := node.Topics.NewSender()
+		route := node.Route("/topic/t", router.Send)
+		results := make(chan error, 100)
+		publish := func(body string, wantsReceipt bool) {
+			t.Helper()
+			var done func(error)
+			if wantsReceipt {
+				done = func(err error) { results <- err }
+			}
+			if err := sender.SendTopic(route, nil, []byte(body), "", done); err != nil {
+				t.Fatal(err)
+			}
 		}
-		if err := sender.SendTopic(route, nil, []byte(body), "", done); err != nil {
-			t.Fatal(err)
+		publish("1", true)
+		bridgetest.ExpectSuccesses(t, results, 1)
+		node.Proxy.Disconnect()
+		node.WaitDisconnected()
+		publish("2", true)
+		publish("dropped", false)
+		publish("3", true)
+		sender.Flush(func(err error) { results <- err })
+		node.Proxy.Restore()
+		bridgetest.ExpectSuccesses(t, results, 3)
+		publish("4", false)
+		for _, want := range []string{"1", "2", "3", "4"} {
+			m, err := sub.NextMsg(poll.Timeout)
+			if err != nil {
+				t.Fatal(err)
+			}
+			if got := string(m.Data); got != want {
+				t.Errorf("got %s, want %s", got, want)
+			}
 		}
-	}
-	publish("1", true)
-	bridgetest.ExpectSuccesses(t, results, 1)
-	node.Proxy.Disconnect()
-	node.WaitDisconnected()
-	publish("2", true)
-	publish("dropped", false)
-	publish("3", true)
-	sender.Flush(func(err error) { results <- err })
-	node.Proxy.Restore()
-	bridgetest.ExpectSuccesses(t, results, 3)
-	publish("4", false)
-	for _, want := range []string{"1", "2", "3", "4"} {
-		m, err := sub.NextMsg(poll.Timeout)
-		if err != nil {
-			t.Fatal(err)
+		if got, want := node.Stats().DroppedMessages, uint64(1); got != want {
+			t.Errorf("dropped: got %d, want %d", got, want)
 		}
-		if got := string(m.Data); got != want {
-			t.Errorf("got %s, want %s", got, want)
-		}
-	}
-	if got, want := node.Stats().DroppedMessages, uint64(1); got != want {
-		t.Errorf("dropped: got %d, want %d", got, want)
-	}
+	})
 }
 
 // TestConfirmationLost breaks the connection before NATS has confirmed a SEND to a topic. The SEND must not complete
 // during the outage, and must be sent again after the reconnect.
 func TestConfirmationLost(t *testing.T) {
-	tier.Full(t)
 	t.Parallel()
-	node := bridgetest.NewExternalNode(t, bridgetest.StartExternalNATS(t), nil)
-	sub, err := node.Conn.SubscribeSync("t")
-	if err != nil {
-		t.Fatal(err)
-	}
-	if err := node.Conn.Flush(); err != nil {
-		t.Fatal(err)
-	}
-	node.Proxy.DropResponses()
-	results := make(chan error, 1)
-	sender := node.Topics.NewSender()
-	if err := sender.SendTopic(node.Route("/topic/t", router.Send), nil, []byte("x"), "", func(err error) { results <- err }); err != nil {
-		t.Fatal(err)
-	}
-	if _, err := sub.NextMsg(poll.Timeout); err != nil {
-		t.Fatal(err)
-	}
-	node.Proxy.Disconnect()
-	select {
-	case err := <-results:
-		t.Fatalf("a result without a confirmation from the server: %v", err)
-	case <-time.After(100 * time.Millisecond):
-	}
-	node.Proxy.Restore()
-	bridgetest.ExpectSuccesses(t, results, 1)
-	if _, err := sub.NextMsg(poll.Timeout); err != nil {
-		t.Errorf("the message was not sent again: %v", err)
-	}
+	bubble.Run(t, func(t *testing.T) {
+		node := bridgetest.NewExternalNode(t, bridgetest.StartExternalNATS(t), nil)
+		sub := node.SubscribeNative("t")
+		node.Proxy.DropResponses()
+		results := make(chan error, 1)
+		sender := node.Topics.NewSender()
+		if err := sender.SendTopic(node.Route("/topic/t", router.Send), nil, []byte("x"), "", func(err error) { results <- err }); err != nil {
+			t.Fatal(err)
+		}
+		if _, err := sub.NextMsg(poll.Timeout); err != nil {
+			t.Fatal(err)
+		}
+		node.Proxy.Disconnect()
+		select {
+		case err := <-results:
+			t.Fatalf("a result without a confirmation from the server: %v", err)
+		case <-time.After(5 * time.Second):
+		}
+		node.Proxy.Restore()
+		bridgetest.ExpectSuccesses(t, results, 1)
+		if _, err := sub.NextMsg(poll.Timeout); err != nil {
+			t.Errorf("the message was not sent again: %v", err)
+		}
+	})
 }
 
 // TestPublishTimeoutDuringOutage checks that SENDs fail when an outage lasts longer than the publish timeout, and work
 // again afterwards.
 func TestPublishTimeoutDuringOutage(t *testing.T) {
-	tier.Full(t)
 	t.Parallel()
-	node := bridgetest.NewExternalNode(t, bridgetest.StartExternalNATS(t), func(cfg *bridge.Config) { cfg.PublishTimeout = 3 * time.Second })
-	results := make(chan error, 2)
-	node.SendNumberedMessages("/queue/late", 0, 1, results)
-	bridgetest.ExpectSuccesses(t, results, 1)
-	node.Proxy.Disconnect()
-	node.SendNumberedMessages("/queue/late", 1, 2, results)
-	if err := bridgetest.AwaitResult(t, "the queue", results); !errors.Is(err, stream.ErrTimeout) {
-		t.Errorf("queue: got %v, want %v", err, stream.ErrTimeout)
-	}
-	sender := node.Topics.NewSender()
-	if err := sender.SendTopic(node.Route("/topic/t", router.Send), nil, nil, "", func(err error) { results <- err }); err != nil {
-		t.Fatal(err)
-	}
-	if err := bridgetest.AwaitResult(t, "the topic", results); !errors.Is(err, stream.ErrTimeout) {
-		t.Errorf("topic: got %v, want %v", err, stream.ErrTimeout)
-	}
-	node.Proxy.Restore()
-	poll.Equal(t, "a message after the outage", func() (got, want any) {
-		node.SendNumberedMessages("/queue/late", 2, 3, results)
-		return bridgetest.AwaitResult(t, "the queue", results), nil
+	bubble.Run(t, func(t *testing.T) {
+		const timeout = 3 * time.Second
+		node := bridgetest.NewExternalNode(t, bridgetest.StartExternalNATS(t), func(cfg *bridge.Config) { cfg.PublishTimeout = timeout })
+		results := make(chan error, 2)
+		node.SendNumberedMessages("/queue/late", 0, 1, results)
+		bridgetest.ExpectSuccesses(t, results, 1)
+		node.Proxy.Disconnect()
+		start := time.Now()
+		node.SendNumberedMessages("/queue/late", 1, 2, results)
+		if err := bridgetest.AwaitResult(t, "the queue", results); !errors.Is(err, stream.ErrTimeout) {
+			t.Errorf("queue: got %v, want %v", err, stream.ErrTimeout)
+		}
+		sender := node.Topics.NewSender()
+		if err := sender.SendTopic(node.Route("/topic/t", router.Send), nil, nil, "", func(err error) { results <- err }); err != nil {
+			t.Fatal(err)
+		}
+		if err := bridgetest.AwaitResult(t, "the topic", results); !errors.Is(err, stream.ErrTimeout) {
+			t.Errorf("topic: got %v, want %v", err, stream.ErrTimeout)
+		}
+		bridgetest.ExpectElapsed(t, "two timeouts", start, 2*timeout, 2*(timeout+100*time.Millisecond))
+		node.Proxy.Restore()
+		node.MustSend("/queue/late", "after the outage")
 	})
 }
 
@@ -254,14 +240,11 @@ func TestAbandonFailsPendingSends(t *testing.T) {
 // TestBrowseResumesAfterOutage checks that browsing a queue continues after the last delivered message when the
 // connection is restored.
 func TestBrowseResumesAfterOutage(t *testing.T) {
-	tier.Full(t)
 	t.Parallel()
 	node := bridgetest.NewExternalNode(t, bridgetest.StartExternalNATS(t), nil)
 	const count, bodySize = 40, 10_000
 	for i := range count {
-		if err := node.Send("/queue/look", strconv.Itoa(i)+" "+strings.Repeat("x", bodySize)); err != nil {
-			t.Fatal(err)
-		}
+		node.MustSend("/queue/look", strconv.Itoa(i)+" "+strings.Repeat("x", bodySize))
 	}
 	browser := bridgetest.NewBrowser(2 * bodySize)
 	browseReader := node.Browse("/queue/look", browser)
@@ -296,88 +279,74 @@ func TestBrowseResumesAfterOutage(t *testing.T) {
 // TestAcksDuringOutage checks that acks and nacks issued during an outage are sent after the reconnect. Acks and nacks
 // sent before the outage are not repeated, because another client may have the message by now.
 func TestAcksDuringOutage(t *testing.T) {
-	tier.Full(t)
 	t.Parallel()
-	node := bridgetest.NewExternalNode(t, bridgetest.StartExternalNATS(t), nil)
-	sub, err := node.Conn.SubscribeSync("held.*")
-	if err == nil {
-		err = node.Conn.Flush()
-	}
-	if err != nil {
-		t.Fatal(err)
-	}
-	requireNoError := func(err error) {
-		t.Helper()
-		if err != nil {
-			t.Fatal(err)
-		}
-	}
-	expectSubjects := func(subjects ...string) {
-		t.Helper()
-		for _, subject := range subjects {
-			m, err := sub.NextMsg(poll.Timeout)
+	bubble.Run(t, func(t *testing.T) {
+		node := bridgetest.NewExternalNode(t, bridgetest.StartExternalNATS(t), nil)
+		sub := node.SubscribeNative("held.*")
+		requireNoError := func(err error) {
+			t.Helper()
 			if err != nil {
-				t.Fatalf("%s: %v", subject, err)
-			}
-			if m.Subject != subject {
-				t.Fatalf("got %s, want %s", m.Subject, subject)
+				t.Fatal(err)
 			}
 		}
-	}
-	node.Proxy.DropResponses()
-	requireNoError(node.Streams.Ack(stream.Delivery{Reply: "held.acked"}))
-	requireNoError(node.Streams.Nack(stream.Delivery{Reply: "held.given-back"}, 0))
-	expectSubjects("held.acked", "held.given-back")
-	node.Proxy.Disconnect()
-	node.WaitDisconnected()
-	requireNoError(node.Streams.Nack(stream.Delivery{Reply: "held.nack-while-down"}, 0))
-	requireNoError(node.Streams.Ack(stream.Delivery{Reply: "held.ack-while-down"}))
-	node.Proxy.Restore()
-	expectSubjects("held.nack-while-down", "held.ack-while-down")
-	requireNoError(node.Streams.Ack(stream.Delivery{Reply: "held.later"}))
-	expectSubjects("held.later")
+		expectSubjects := func(subjects ...string) {
+			t.Helper()
+			for _, subject := range subjects {
+				m, err := sub.NextMsg(poll.Timeout)
+				if err != nil {
+					t.Fatalf("%s: %v", subject, err)
+				}
+				if m.Subject != subject {
+					t.Fatalf("got %s, want %s", m.Subject, subject)
+				}
+			}
+		}
+		node.Proxy.DropResponses()
+		requireNoError(node.Streams.Ack(stream.Delivery{Reply: "held.acked"}))
+		requireNoError(node.Streams.Nack(stream.Delivery{Reply: "held.given-back"}, 0))
+		expectSubjects("held.acked", "held.given-back")
+		node.Proxy.Disconnect()
+		node.WaitDisconnected()
+		requireNoError(node.Streams.Nack(stream.Delivery{Reply: "held.nack-while-down"}, 0))
+		requireNoError(node.Streams.Ack(stream.Delivery{Reply: "held.ack-while-down"}))
+		node.Proxy.Restore()
+		expectSubjects("held.nack-while-down", "held.ack-while-down")
+		requireNoError(node.Streams.Ack(stream.Delivery{Reply: "held.later"}))
+		expectSubjects("held.later")
+	})
 }
 
 // TestUnconfirmedAckIsRetriedButNackIsNot checks that an ack is repeated until JetStream confirms it, while a nack is
 // sent only once.
 func TestUnconfirmedAckIsRetriedButNackIsNot(t *testing.T) {
-	tier.Full(t)
 	t.Parallel()
-	node := bridgetest.NewExternalNode(t, bridgetest.StartExternalNATS(t), nil)
-	ackSub, err := node.Conn.SubscribeSync("ack")
-	if err != nil {
-		t.Fatal(err)
-	}
-	nackSub, err := node.Conn.SubscribeSync("nack")
-	if err == nil {
-		err = node.Conn.Flush()
-	}
-	if err != nil {
-		t.Fatal(err)
-	}
-	results := make(chan error, 2)
-	done := func(err error) { results <- err }
-	node.Streams.NackWithConfirmation([]stream.Delivery{{Reply: "nack"}}, func(stream.Delivery) time.Duration { return 0 }, done)
-	node.Streams.AckWithConfirmation([]stream.Delivery{{Reply: "ack"}}, done)
-	respond := func(m *nats.Msg, err error) {
-		t.Helper()
-		if err == nil {
-			err = m.Respond(nil)
+	bubble.Run(t, func(t *testing.T) {
+		node := bridgetest.NewExternalNode(t, bridgetest.StartExternalNATS(t), nil)
+		ackSub, nackSub := node.SubscribeNative("ack"), node.SubscribeNative("nack")
+		results := make(chan error, 2)
+		done := func(err error) { results <- err }
+		node.Streams.NackWithConfirmation([]stream.Delivery{{Reply: "nack"}}, func(stream.Delivery) time.Duration { return 0 }, done)
+		node.Streams.AckWithConfirmation([]stream.Delivery{{Reply: "ack"}}, done)
+		respond := func(m *nats.Msg, err error) {
+			t.Helper()
+			if err == nil {
+				err = m.Respond(nil)
+			}
+			if err != nil {
+				t.Fatal(err)
+			}
 		}
-		if err != nil {
-			t.Fatal(err)
+		for range 2 { // Leave the first two acks unconfirmed, so that the bridge must send the ack again.
+			if _, err := ackSub.NextMsg(poll.Timeout); err != nil {
+				t.Fatal(err)
+			}
 		}
-	}
-	for range 2 { // Leave the first two acks unconfirmed, so that the bridge must send the ack again.
-		if _, err := ackSub.NextMsg(poll.Timeout); err != nil {
-			t.Fatal(err)
+		respond(ackSub.NextMsg(poll.Timeout))
+		bridgetest.ExpectSuccesses(t, results, 1)
+		respond(nackSub.NextMsg(poll.Timeout))
+		bridgetest.ExpectSuccesses(t, results, 1)
+		if repeatedNackCount, _, _ := nackSub.Pending(); repeatedNackCount > 0 {
+			t.Errorf("the nack was repeated %d times", repeatedNackCount)
 		}
-	}
-	respond(ackSub.NextMsg(poll.Timeout))
-	bridgetest.ExpectSuccesses(t, results, 1)
-	respond(nackSub.NextMsg(poll.Timeout))
-	bridgetest.ExpectSuccesses(t, results, 1)
-	if repeatedNackCount, _, _ := nackSub.Pending(); repeatedNackCount > 0 {
-		t.Errorf("the nack was repeated %d times", repeatedNackCount)
-	}
+	})
 }

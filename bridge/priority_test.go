@@ -3,7 +3,6 @@ package bridge_test
 import (
 	"fmt"
 	"testing"
-	"time"
 
 	"github.com/natstomp/natstomp/bridge"
 	"github.com/natstomp/natstomp/bridge/message"
@@ -12,7 +11,7 @@ import (
 	"github.com/natstomp/natstomp/connector/frame"
 	"github.com/natstomp/natstomp/router"
 	"github.com/natstomp/natstomp/test/fixture/bridgetest"
-	"github.com/natstomp/natstomp/test/fixture/tier"
+	"github.com/natstomp/natstomp/test/fixture/bubble"
 )
 
 // subscribeWithPriority subscribes to a dispatched queue. The dispatcher then knows the subscription and its credit.
@@ -38,16 +37,12 @@ func TestExclusiveQueueFailoverKeepsOrder(t *testing.T) {
 	firstConsumer, secondConsumer := bridgetest.NewConsumer(unackedCount), bridgetest.NewConsumer(messageCount)
 	sub := subscribeWithPriority(node, destination, 0, firstConsumer)
 	for i := range unackedCount {
-		if err := node.Send(destination, fmt.Sprint(i)); err != nil {
-			t.Fatal(err)
-		}
+		node.MustSend(destination, fmt.Sprint(i))
 	}
 	firstConsumer.ExpectNumberedBodies(t, 0, unackedCount-1)
 	secondSub := subscribeWithPriority(node, destination, 0, secondConsumer)
 	for i := unackedCount; i < messageCount; i++ {
-		if err := node.Send(destination, fmt.Sprint(i)); err != nil {
-			t.Fatal(err)
-		}
+		node.MustSend(destination, fmt.Sprint(i))
 	}
 	firstConsumer.Close()
 	sub.Stop(firstConsumer.TakeUnacked)
@@ -86,31 +81,20 @@ func TestPrioritizedQueueBurst(t *testing.T) {
 // subscription has stopped. A subscriber to ">" makes that subscription's inbox look as if it were still open.
 func TestStoppedPrioritizedSubscriptionWithCatchAll(t *testing.T) {
 	t.Parallel()
-	const destination, messages = "/queue/wide", 50
-	node := bridgetest.NewNode(t, bridgetest.WithQueueSettings(queue.Settings{IsPrioritized: true}))
-	if _, err := node.Conn.SubscribeSync(">"); err != nil {
-		t.Fatal(err)
-	}
-	if err := node.Conn.Flush(); err != nil {
-		t.Fatal(err)
-	}
-	highPriorityConsumer, lowPriorityConsumer := bridgetest.NewConsumer(64), bridgetest.NewConsumer(messages)
-	sub := subscribeWithPriority(node, destination, 9, highPriorityConsumer)
-	highPriorityConsumer.Close()
-	sub.Stop(highPriorityConsumer.TakeUnacked)
-	secondSub := subscribeWithPriority(node, destination, 0, lowPriorityConsumer)
-	for i := range messages {
-		if err := node.Send(destination, fmt.Sprint(i)); err != nil {
-			t.Fatal(err)
+	bubble.Run(t, func(t *testing.T) {
+		const destination, messages = "/queue/wide", 50
+		node := bridgetest.NewNode(t, bridgetest.WithQueueSettings(queue.Settings{IsPrioritized: true}))
+		subscribeToAllSubjects(node)
+		highPriorityConsumer, lowPriorityConsumer := bridgetest.NewConsumer(64), bridgetest.NewConsumer(messages)
+		sub := subscribeWithPriority(node, destination, 9, highPriorityConsumer)
+		highPriorityConsumer.Close()
+		sub.Stop(highPriorityConsumer.TakeUnacked)
+		secondSub := subscribeWithPriority(node, destination, 0, lowPriorityConsumer)
+		for i := range messages {
+			node.MustSend(destination, fmt.Sprint(i))
 		}
-	}
-	start := time.Now()
-	for range messages {
-		lowPriorityConsumer.NextMessage(t)
-	}
-	if elapsed := time.Since(start); tier.IsLong() && elapsed > 5*time.Second {
-		t.Errorf("the last message came after %s", elapsed)
-	}
-	lowPriorityConsumer.Close()
-	secondSub.Stop(lowPriorityConsumer.TakeUnacked)
+		expectNoDelay(t, "the deliveries", func() { lowPriorityConsumer.ExpectNumberedBodies(t, 0, messages-1) })
+		lowPriorityConsumer.Close()
+		secondSub.Stop(lowPriorityConsumer.TakeUnacked)
+	})
 }

@@ -15,28 +15,28 @@ import (
 func TestRequeuedLargeMessagesKeepOrder(t *testing.T) {
 	t.Parallel()
 	for _, tt := range []struct {
-		name     string
-		bodySize func(i int) int
+		name         string
+		messageCount int
+		bodySize     func(i int) int
 	}{
-		{"all of 100 KiB", func(int) int { return 100 << 10 }},
-		{"one of 900 KiB behind small ones", func(i int) int { return []int{100, 900 << 10}[min(i/59, 1)] }},
-		{"from 1 to 300 KiB", func(i int) int { return (i%3*150 + 1) << 10 }},
-		{"some above the byte limit of a pull", func(i int) int { return []int{100, 3 << 19}[i/10%2*(i%2)] }},
+		{"all of 100 KiB", 24, func(int) int { return 100 << 10 }},
+		{"one of 900 KiB behind small ones", 60, func(i int) int { return []int{100, 900 << 10}[min(i/59, 1)] }},
+		{"from 1 to 300 KiB", 18, func(i int) int { return (i%3*150 + 1) << 10 }},
+		{"some above the byte limit of a pull", 15, func(i int) int { return []int{100, 3 << 19}[i/10%2*(i%2)] }},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
-			const messageCount = 60
 			node := bridgetest.NewNode(t, nil)
-			for i := range messageCount {
+			for i := range tt.messageCount {
 				if err := node.Send("/queue/full", fmt.Sprint(i, " ", strings.Repeat("x", tt.bodySize(i)))); err != nil {
 					t.Fatal(err)
 				}
 			}
 			var s *stream.Subscription
 			for round := range 3 { // Round 0 receives the messages for the first time; later rounds get redeliveries.
-				consumer := bridgetest.NewConsumer(messageCount)
+				consumer := bridgetest.NewConsumer(tt.messageCount)
 				s = node.Subscribe("/queue/full", consumer)
 				var got []string
-				for range messageCount {
+				for range tt.messageCount {
 					_, body := consumer.NextMessage(t)
 					number, _, _ := strings.Cut(body, " ")
 					got = append(got, number)

@@ -17,7 +17,6 @@ import (
 	"github.com/natstomp/natstomp/router/selector"
 	"github.com/natstomp/natstomp/test/fixture/bridgetest"
 	"github.com/natstomp/natstomp/test/fixture/poll"
-	"github.com/natstomp/natstomp/test/fixture/tier"
 )
 
 func parseSelector(t testing.TB, text string) *selector.Selector {
@@ -106,11 +105,9 @@ func TestDurableSelectorOnTwoNodes(t *testing.T) {
 
 // TestDurableSelectorSkipsWithoutUsingPrefetch checks that messages that a selector rejects are acked at once and do
 // not count towards the prefetch.
-//
-// The test is not parallel. With the race detector, skipping the messages takes seconds of CPU time, so on a busy CPU
-// the test would time out.
 func TestDurableSelectorSkipsWithoutUsingPrefetch(t *testing.T) {
-	messageCount := tier.Pick(2_000, 20_000)
+	t.Parallel()
+	const messageCount = 2_000
 	node := bridgetest.NewNode(t, nil)
 	sendResults := make(chan error, messageCount)
 	for i := range messageCount {
@@ -122,14 +119,12 @@ func TestDurableSelectorSkipsWithoutUsingPrefetch(t *testing.T) {
 		}
 	}
 	consumer := bridgetest.NewConsumer(3)
-	start := time.Now()
 	sub, err := subscribeWithSelector(node, fmt.Sprintf("n IN ('0', '%d', '%d')", messageCount/2, messageCount-1), consumer)
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer func() { sub.Stop(consumer.TakeUnacked) }()
 	consumer.ExpectBodies(t, "0", fmt.Sprint(messageCount/2), fmt.Sprint(messageCount-1))
-	t.Logf("%d messages, of which 3 matched, took %v", messageCount, time.Since(start))
 	node.AckAll(consumer)
 	waitUntilAllAcked(node)
 }

@@ -6,6 +6,7 @@ import (
 	"github.com/natstomp/natstomp/bridge/storedtopic"
 	"github.com/natstomp/natstomp/router"
 	"github.com/natstomp/natstomp/test/fixture/bridgetest"
+	"github.com/natstomp/natstomp/test/fixture/bubble"
 	"github.com/natstomp/natstomp/test/fixture/poll"
 )
 
@@ -13,30 +14,26 @@ import (
 // responds.
 func TestAbandonInterruptsPendingSubscribe(t *testing.T) {
 	t.Parallel()
-	node := bridgetest.NewExternalNode(t, bridgetest.StartExternalNATS(t), nil)
-	node.MustSend("/topic-store/a", "x")
-	// Watch for the stream info request, which is the first request that a SUBSCRIBE sends to NATS.
-	streamInfoRequests, err := node.Conn.SubscribeSync("$JS.API.STREAM.INFO.STORE")
-	if err == nil {
-		err = node.Conn.Flush()
-	}
-	if err != nil {
-		t.Fatal(err)
-	}
-	node.Proxy.DropResponses()
-	result := make(chan error, 1)
-	route := node.Route("/topic-store/a", router.Subscribe)
-	go func() {
-		_, err := node.StoredTopics.Replay(storedtopic.ReplayRequest{Route: route, Receiver: bridgetest.NewReader(1)})
-		result <- err
-	}()
-	if _, err := streamInfoRequests.NextMsg(poll.Timeout); err != nil {
-		t.Fatal(err)
-	}
-	node.Streams.AbortPendingOperations()
-	expectFinishesQuickly(t, "interrupting the SUBSCRIBE", func() {
-		if bridgetest.AwaitResult(t, "SUBSCRIBE", result) == nil {
-			t.Error("the SUBSCRIBE succeeded")
+	bubble.Run(t, func(t *testing.T) {
+		node := bridgetest.NewExternalNode(t, bridgetest.StartExternalNATS(t), nil)
+		node.MustSend("/topic-store/a", "x")
+		// Watch for the stream info request, which is the first request that a SUBSCRIBE sends to NATS.
+		streamInfoRequests := node.SubscribeNative("$JS.API.STREAM.INFO.STORE")
+		node.Proxy.DropResponses()
+		result := make(chan error, 1)
+		route := node.Route("/topic-store/a", router.Subscribe)
+		go func() {
+			_, err := node.StoredTopics.Replay(storedtopic.ReplayRequest{Route: route, Receiver: bridgetest.NewReader(1)})
+			result <- err
+		}()
+		if _, err := streamInfoRequests.NextMsg(poll.Timeout); err != nil {
+			t.Fatal(err)
 		}
+		node.Streams.AbortPendingOperations()
+		expectNoDelay(t, "interrupting the SUBSCRIBE", func() {
+			if bridgetest.AwaitResult(t, "SUBSCRIBE", result) == nil {
+				t.Error("the SUBSCRIBE succeeded")
+			}
+		})
 	})
 }

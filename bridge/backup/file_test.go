@@ -17,6 +17,7 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/natstomp/natstomp/router"
+	"github.com/natstomp/natstomp/test/fixture/bubble"
 	"github.com/natstomp/natstomp/test/fixture/rig"
 )
 
@@ -114,47 +115,49 @@ func TestDamagedFileChangesNothing(t *testing.T) {
 
 func TestForgedFileIsRefused(t *testing.T) {
 	t.Parallel()
-	n := startNode(t, externalNATS(t))
-	c := n.connect()
-	topics := func(name string, subjects ...string) jetstream.StreamConfig {
-		return jetstream.StreamConfig{Name: name, Subjects: subjects, Metadata: map[string]string{"natstomp_store": "1"}}
-	}
-	queue := jetstream.StreamConfig{Name: rig.QueueStream("a"), Subjects: []string{"stomp.queue.a"}, Metadata: map[string]string{"natstomp_channel": "a"}}
-	store := topics("STORE", "stomp.store.>")
-	redo := jetstream.StreamConfig{Name: "natstomp_redo", Subjects: []string{"_natstomp.redo.>"}}
-	type send struct{ To router.Route }
-	var record bytes.Buffer
-	if err := gob.NewEncoder(&record).Encode(struct{ Sends []send }{[]send{{router.Route{Pattern: router.Events, Subject: "$JS.API.STREAM.DELETE.X"}}}}); err != nil {
-		t.Fatal(err)
-	}
-	const one = `{"first_seq":1,"last_seq":1}`
-	empty := forgeSnapshot("{}")
-	for want, file := range map[string][]byte{
-		`unexpected stream \"BILLING\"`:         pack(topics("BILLING", "billing.>"), empty),
-		`unexpected stream \"../STORE\"`:        pack(topics("../STORE"), empty),
-		`subject \"billing.`:                    pack(topics("DURABLE_TOPICS", "billing.>"), empty),
-		`subject \"_INBOX.`:                     pack(topics("TOPICS", "_INBOX.>"), empty),
-		"destinations.subjects must be":         pack(topics("STORE", "billing.>"), empty),
-		"the sequences of the stream":           pack(queue, forgeSnapshot(`{"first_seq":1,"last_seq":18446744073709551615}`)),
-		"message 1 has an invalid":              pack(queue, forgeSnapshot(one, entry{"a 1 0\r\nPING", 1, ""})),
-		"message 2 has an invalid":              pack(queue, forgeSnapshot(one, entry{"stomp.queue.a", 2, ""})),
-		"NATS accepts only 1048576":             pack(queue, forgeSnapshot(one, entry{"stomp.queue.a", 1, strings.Repeat("x", 1<<20+1)})),
-		"which is not a destination":            pack(redo, forgeSnapshot(one, entry{"_natstomp.redo.a.0", 1, record.String()}), "a"),
-		"has an invalid progress note":          pack(redo, forgeSnapshot(one, entry{"_natstomp.redo.a.part0", 1, `{"stored":-1}`}), "a"),
-		`position of consumer \"d\" is invalid`: pack(store, forgeSnapshot(`{"consumer_count":1}`, entry{"consumers/d", 0, `{"config":{"durable_name":"d"},"state":{"pending":{"1":null}}}`})),
-	} {
-		if status, response := n.post("restore?replace=true", file); status/100 != 4 || !strings.Contains(string(response), want) {
-			t.Errorf("got %d %s, want %q", status, response, want)
+	bubble.Run(t, func(t *testing.T) {
+		n := startNode(t, externalNATS(t))
+		c := n.connect()
+		topics := func(name string, subjects ...string) jetstream.StreamConfig {
+			return jetstream.StreamConfig{Name: name, Subjects: subjects, Metadata: map[string]string{"natstomp_store": "1"}}
 		}
-	}
-	c.ExpectIdle()
+		queue := jetstream.StreamConfig{Name: rig.QueueStream("a"), Subjects: []string{"stomp.queue.a"}, Metadata: map[string]string{"natstomp_channel": "a"}}
+		store := topics("STORE", "stomp.store.>")
+		redo := jetstream.StreamConfig{Name: "natstomp_redo", Subjects: []string{"_natstomp.redo.>"}}
+		type send struct{ To router.Route }
+		var record bytes.Buffer
+		if err := gob.NewEncoder(&record).Encode(struct{ Sends []send }{[]send{{router.Route{Pattern: router.Events, Subject: "$JS.API.STREAM.DELETE.X"}}}}); err != nil {
+			t.Fatal(err)
+		}
+		const one = `{"first_seq":1,"last_seq":1}`
+		empty := forgeSnapshot("{}")
+		for want, file := range map[string][]byte{
+			`unexpected stream \"BILLING\"`:         pack(topics("BILLING", "billing.>"), empty),
+			`unexpected stream \"../STORE\"`:        pack(topics("../STORE"), empty),
+			`subject \"billing.`:                    pack(topics("DURABLE_TOPICS", "billing.>"), empty),
+			`subject \"_INBOX.`:                     pack(topics("TOPICS", "_INBOX.>"), empty),
+			"destinations.subjects must be":         pack(topics("STORE", "billing.>"), empty),
+			"the sequences of the stream":           pack(queue, forgeSnapshot(`{"first_seq":1,"last_seq":18446744073709551615}`)),
+			"message 1 has an invalid":              pack(queue, forgeSnapshot(one, entry{"a 1 0\r\nPING", 1, ""})),
+			"message 2 has an invalid":              pack(queue, forgeSnapshot(one, entry{"stomp.queue.a", 2, ""})),
+			"NATS accepts only 1048576":             pack(queue, forgeSnapshot(one, entry{"stomp.queue.a", 1, strings.Repeat("x", 1<<20+1)})),
+			"which is not a destination":            pack(redo, forgeSnapshot(one, entry{"_natstomp.redo.a.0", 1, record.String()}), "a"),
+			"has an invalid progress note":          pack(redo, forgeSnapshot(one, entry{"_natstomp.redo.a.part0", 1, `{"stored":-1}`}), "a"),
+			`position of consumer \"d\" is invalid`: pack(store, forgeSnapshot(`{"consumer_count":1}`, entry{"consumers/d", 0, `{"config":{"durable_name":"d"},"state":{"pending":{"1":null}}}`})),
+		} {
+			if status, response := n.post("restore?replace=true", file); status/100 != 4 || !strings.Contains(string(response), want) {
+				t.Errorf("got %d %s, want %q", status, response, want)
+			}
+		}
+		c.ExpectIdle()
 
-	// The restore omits settings that would make NATS read or publish other data.
-	store.Subjects = append(store.Subjects, "billing.>")
-	store.Sources, store.RePublish = []*jetstream.StreamSource{{Name: "BILLING"}}, &jetstream.RePublish{Destination: "billing.copy"}
-	n.restore(pack(store, forgeSnapshot(`{"consumer_count":1}`, entry{"consumers/d", 0, `{"config":{"durable_name":"d","deliver_subject":"billing.new"},"state":{}}`})))
-	if info := n.streamInfo("STORE"); info.Config.Sources != nil || info.Config.RePublish != nil || info.State.Consumers != 0 ||
-		slices.Contains(info.Config.Subjects, "billing.>") {
-		t.Errorf("got %+v", info)
-	}
+		// The restore omits settings that would make NATS read or publish other data.
+		store.Subjects = append(store.Subjects, "billing.>")
+		store.Sources, store.RePublish = []*jetstream.StreamSource{{Name: "BILLING"}}, &jetstream.RePublish{Destination: "billing.copy"}
+		n.restore(pack(store, forgeSnapshot(`{"consumer_count":1}`, entry{"consumers/d", 0, `{"config":{"durable_name":"d","deliver_subject":"billing.new"},"state":{}}`})))
+		if info := n.streamInfo("STORE"); info.Config.Sources != nil || info.Config.RePublish != nil || info.State.Consumers != 0 ||
+			slices.Contains(info.Config.Subjects, "billing.>") {
+			t.Errorf("got %+v", info)
+		}
+	})
 }

@@ -6,16 +6,17 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/natstomp/natstomp/bridge/broker"
 	"github.com/natstomp/natstomp/connector"
+	"github.com/natstomp/natstomp/test/fixture/bubble"
 	"github.com/natstomp/natstomp/test/fixture/natstest"
 	"github.com/natstomp/natstomp/test/fixture/poll"
 	"github.com/natstomp/natstomp/test/fixture/rig"
 	"github.com/natstomp/natstomp/test/fixture/stompclient"
-	"github.com/natstomp/natstomp/test/fixture/tier"
 )
 
 func withAllDestinations(c *connector.Config) {
@@ -297,27 +298,30 @@ func TestPolicyIsRestoredOnlyIfMissing(t *testing.T) {
 // crashes.
 func TestNodeRefusesClientsDuringRestore(t *testing.T) {
 	t.Parallel()
-	n := startNode(t, externalNATS(t))
-	n.send("/queue/orders", "1")
-	if err := n.Publish(t.Context(), "/queue/orders", nil, nil); err != nil {
-		t.Fatal(err)
-	}
-	if _, err := n.js.Conn().Request("_natstomp.nodes.ask.restore", []byte(`{"RestoreID":"x"}`), poll.Timeout); err != nil {
-		t.Fatal(err)
-	}
-	const reason = "a backup is being restored"
-	c := n.Dial(rig.DialOptions{})
-	c.SendCommand("CONNECT", "accept-version", "1.2", "host", "h")
-	c.ExpectError(reason)
-	for _, err := range []error{n.Ready(), n.Publish(t.Context(), "/queue/orders", nil, nil)} {
-		if err == nil || !strings.Contains(err.Error(), reason) {
-			t.Errorf("got %v", err)
+	bubble.Run(t, func(t *testing.T) {
+		n := startNode(t, externalNATS(t))
+		n.send("/queue/orders", "1")
+		if err := n.Publish(t.Context(), "/queue/orders", nil, nil); err != nil {
+			t.Fatal(err)
 		}
-	}
-	n.expectResponse("backup", nil, http.StatusConflict, reason)
-	n.expectResponse("restore", nil, http.StatusConflict, reason)
-	t.Run("until the pause times out", func(t *testing.T) {
-		tier.Long(t)
+		if _, err := n.js.Conn().Request("_natstomp.nodes.ask.restore", []byte(`{"RestoreID":"x"}`), poll.Timeout); err != nil {
+			t.Fatal(err)
+		}
+		const reason = "a backup is being restored"
+		c := n.Dial(rig.DialOptions{})
+		c.SendCommand("CONNECT", "accept-version", "1.2", "host", "h")
+		c.ExpectError(reason)
+		for _, err := range []error{n.Ready(), n.Publish(t.Context(), "/queue/orders", nil, nil)} {
+			if err == nil || !strings.Contains(err.Error(), reason) {
+				t.Errorf("got %v", err)
+			}
+		}
+		n.expectResponse("backup", nil, http.StatusConflict, reason)
+		n.expectResponse("restore", nil, http.StatusConflict, reason)
+		time.Sleep(15*time.Second - time.Millisecond)
+		if n.Ready() == nil {
+			t.Error("the pause ended before its timeout")
+		}
 		poll.Until(t, n.Ready)
 	})
 }

@@ -11,7 +11,6 @@ import (
 
 	"github.com/natstomp/natstomp/bridge/broker"
 	"github.com/natstomp/natstomp/test/fixture/poll"
-	"github.com/natstomp/natstomp/test/fixture/tier"
 )
 
 // logBuffer collects log output. It is safe for concurrent use.
@@ -57,7 +56,6 @@ func checkSameServer(b *broker.Broker) error {
 }
 
 func TestConnectionsMoveTogether(t *testing.T) {
-	tier.Full(t)
 	t.Parallel()
 	servers, addressList := startThreeServers(t)
 	b, err := connectExternal(t, func(c *broker.Config) { c.URL = addressList })
@@ -114,7 +112,6 @@ func TestOneConnectionBreaks(t *testing.T) {
 // TestLameDuck checks that all connections move to the same new server when a server in lame duck mode closes them one
 // by one.
 func TestLameDuck(t *testing.T) {
-	tier.Full(t)
 	t.Parallel()
 	servers, list := startThreeServers(t)
 	b, err := connectExternal(t, func(c *broker.Config) { c.URL = list })

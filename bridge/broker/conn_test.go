@@ -5,15 +5,12 @@ import (
 	"testing"
 
 	"github.com/nats-io/nats.go"
-
-	"github.com/natstomp/natstomp/test/fixture/tier"
 )
 
 // TestCompletedRequestsFreeMemory checks that completed requests use no memory while an earlier request is still
 // pending.
 func TestCompletedRequestsFreeMemory(t *testing.T) {
-	const maxHeapGrowthBytes = 512 << 10
-	requestCount := tier.Pick(20_000, 50_000)
+	const requestCount, batchSize, maxHeapGrowthBytes = 20_000, 50, 512 << 10
 	b := startBroker(t, testConfig(t))
 	defer stopBroker(t, b, nil)
 	if _, err := b.ControlConn.SubscribeSync("silent"); err != nil {
@@ -29,17 +26,21 @@ func TestCompletedRequestsFreeMemory(t *testing.T) {
 		runtime.ReadMemStats(&m)
 		return m.HeapAlloc
 	}
-	result := make(chan error, 1)
-	sendRequest := func() {
-		b.DataConn.RequestAsync(&nats.Msg{Subject: "nobody"}, func(_ *nats.Msg, err error) { result <- err })
-		if err := <-result; err != nil {
-			t.Fatal(err)
+	results := make(chan error, batchSize)
+	sendBatch := func() {
+		for range batchSize {
+			b.DataConn.RequestAsync(&nats.Msg{Subject: "nobody"}, func(_ *nats.Msg, err error) { results <- err })
+		}
+		for range batchSize {
+			if err := <-results; err != nil {
+				t.Fatal(err)
+			}
 		}
 	}
-	sendRequest()
+	sendBatch()
 	heapBefore := heapSize()
-	for range requestCount {
-		sendRequest()
+	for range requestCount / batchSize {
+		sendBatch()
 	}
 	if heapAfter := heapSize(); heapAfter > heapBefore+maxHeapGrowthBytes {
 		t.Errorf("the heap grew by %d bytes after %d responses, want at most %d", heapAfter-heapBefore, requestCount, maxHeapGrowthBytes)

@@ -27,7 +27,6 @@ import (
 	"github.com/natstomp/natstomp/connector/config"
 	"github.com/natstomp/natstomp/test/fixture/natstest"
 	"github.com/natstomp/natstomp/test/fixture/poll"
-	"github.com/natstomp/natstomp/test/fixture/tier"
 )
 
 // startNATS starts a standalone server with the given configuration text, and returns it with its host:port.
@@ -43,7 +42,7 @@ func startNATS(t *testing.T, config string) (*server.Server, string) {
 		t.Fatal(err)
 	}
 	srv := natstest.Start(t, opts)
-	return srv, srv.Addr().String()
+	return srv, natstest.Address(srv)
 }
 
 // connectExternal starts a broker for an external NATS server and returns it with the result of ProbeJetStream.
@@ -148,7 +147,7 @@ func TestOperatorMode(t *testing.T) {
 }
 
 func TestRejectedLoginIsRetried(t *testing.T) {
-	tier.Full(t)
+	t.Parallel()
 	srv, address := startNATS(t, "authorization { user: u, password: wrong }")
 	var log logBuffer
 	cfg := config.DefaultNATS()

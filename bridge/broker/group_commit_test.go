@@ -14,7 +14,7 @@ import (
 	"github.com/natstomp/natstomp/bridge/internal/fsync"
 	"github.com/natstomp/natstomp/connector/config"
 	"github.com/natstomp/natstomp/test/fixture/brokertest"
-	"github.com/natstomp/natstomp/test/fixture/tier"
+	"github.com/natstomp/natstomp/test/fixture/bubble"
 )
 
 // publish stores a message in the same way as package stream, and returns the error.
@@ -36,11 +36,7 @@ func makeSyncsFail(t *testing.T, cfg broker.Config) {
 func TestFailedSyncIsReported(t *testing.T) {
 	t.Parallel()
 	for _, durability := range []string{config.DurabilityFsync, config.DurabilityOS} {
-		t.Run(durability, func(t *testing.T) {
-			t.Parallel()
-			if durability == config.DurabilityOS {
-				tier.Full(t) // This case waits for the background sync, which runs only once a second.
-			}
+		t.Run(durability, bubble.Wrap(func(t *testing.T) {
 			cfg := fsyncConfig(t)
 			cfg.Embedded.Durability = durability
 			b := startBroker(t, cfg)
@@ -76,7 +72,7 @@ func TestFailedSyncIsReported(t *testing.T) {
 			if m, err := b.LoadWatermarks(); err != nil || m.WasCleanShutdown {
 				t.Errorf("the stop counts as clean although a sync failed: %v", err)
 			}
-		})
+		}))
 	}
 }
 

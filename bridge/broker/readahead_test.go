@@ -6,6 +6,7 @@ import (
 	"io"
 	"net"
 	"testing"
+	"testing/synctest"
 	"time"
 )
 
@@ -38,29 +39,31 @@ func TestReadAheadDeliversAllData(t *testing.T) {
 
 func TestReadAheadBufferIsBounded(t *testing.T) {
 	t.Parallel()
-	clientEnd, serverEnd := net.Pipe()
-	c := newReadAheadConn(clientEnd).(*readAheadConn)
-	bytesWritten := 0
-	for {
-		if err := serverEnd.SetWriteDeadline(time.Now().Add(100 * time.Millisecond)); err != nil {
-			t.Fatal(err)
+	synctest.Test(t, func(t *testing.T) {
+		clientEnd, serverEnd := net.Pipe()
+		c := newReadAheadConn(clientEnd).(*readAheadConn)
+		bytesWritten := 0
+		for {
+			if err := serverEnd.SetWriteDeadline(time.Now().Add(100 * time.Millisecond)); err != nil {
+				t.Fatal(err)
+			}
+			n, err := serverEnd.Write(make([]byte, 16<<10))
+			bytesWritten += n
+			if err != nil {
+				break
+			}
 		}
-		n, err := serverEnd.Write(make([]byte, 16<<10))
-		bytesWritten += n
-		if err != nil {
-			break
+		if maxBytesWritten := maxReadAheadBytes + 3*32<<10; bytesWritten > maxBytesWritten {
+			t.Errorf("%d bytes were accepted from the writer, want at most %d", bytesWritten, maxBytesWritten)
 		}
-	}
-	if maxBytesWritten := maxReadAheadBytes + 3*32<<10; bytesWritten > maxBytesWritten {
-		t.Errorf("%d bytes were accepted from the writer, want at most %d", bytesWritten, maxBytesWritten)
-	}
-	if _, err := io.ReadFull(c, make([]byte, bytesWritten)); err != nil {
-		t.Error(err)
-	}
-	if maxCapacity := 4 * maxReadAheadBytes; cap(c.buf) > maxCapacity {
-		t.Errorf("the buffer has %d bytes, want at most %d", cap(c.buf), maxCapacity)
-	}
-	_ = c.Close() // Closing a pipe cannot fail.
+		if _, err := io.ReadFull(c, make([]byte, bytesWritten)); err != nil {
+			t.Error(err)
+		}
+		if maxCapacity := 4 * maxReadAheadBytes; cap(c.buf) > maxCapacity {
+			t.Errorf("the buffer has %d bytes, want at most %d", cap(c.buf), maxCapacity)
+		}
+		_ = c.Close() // Closing a pipe cannot fail.
+	})
 }
 
 func TestReadAheadCloseUnblocksRead(t *testing.T) {

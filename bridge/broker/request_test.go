@@ -9,8 +9,8 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/natstomp/natstomp/bridge/broker"
+	"github.com/natstomp/natstomp/test/fixture/bubble"
 	"github.com/natstomp/natstomp/test/fixture/rig"
-	"github.com/natstomp/natstomp/test/fixture/tier"
 )
 
 // requestResult is the outcome of a request: the subject and body of the response, or an error.
@@ -110,21 +110,20 @@ func TestForwardedPubAckIsIgnored(t *testing.T) {
 }
 
 func TestLatePubAckIsIgnored(t *testing.T) {
-	tier.Full(t)
 	t.Parallel()
-	cfg := testConfig(t)
-	cfg.PublishTimeout = 2 * time.Second
-	b := startWithStream(t, cfg)
-	nextSlowRequest := subscribe(t, b, "slow")
-	if got := <-sendRequest(b, "S", "slow"); !errors.Is(got.err, broker.ErrTimeout) {
-		t.Fatalf("got %+v, want %v", got, broker.ErrTimeout)
-	}
-	result, wantAck := sendRequest(b, "S", "slow"), `{"stream":"S","seq":2}`
-	respond(t, nextSlowRequest(), `{"stream":"S","seq":1}`)
-	respond(t, nextSlowRequest(), wantAck)
-	if got := <-result; got.data != wantAck {
-		t.Errorf("got %+v, want %s", got, wantAck)
-	}
+	bubble.Run(t, func(t *testing.T) {
+		b := startWithStream(t, testConfig(t))
+		nextSlowRequest := subscribe(t, b, "slow")
+		if got := <-sendRequest(b, "S", "slow"); !errors.Is(got.err, broker.ErrTimeout) {
+			t.Fatalf("got %+v, want %v", got, broker.ErrTimeout)
+		}
+		result, wantAck := sendRequest(b, "S", "slow"), `{"stream":"S","seq":2}`
+		respond(t, nextSlowRequest(), `{"stream":"S","seq":1}`)
+		respond(t, nextSlowRequest(), wantAck)
+		if got := <-result; got.data != wantAck {
+			t.Errorf("got %+v, want %s", got, wantAck)
+		}
+	})
 }
 
 // TestStrayInboxMessagesAreIgnored checks that messages to subjects that resemble a reply subject complete no request.

@@ -4,10 +4,11 @@ import (
 	"context"
 	"sync"
 	"testing"
+	"time"
 
+	"github.com/natstomp/natstomp/test/fixture/bubble"
 	"github.com/natstomp/natstomp/test/fixture/natstest"
 	"github.com/natstomp/natstomp/test/fixture/poll"
-	"github.com/natstomp/natstomp/test/fixture/tier"
 )
 
 // startNodes starts three nodes with the digest "old", and waits for their leases. stop[i] cuts off node i.
@@ -26,6 +27,7 @@ func startNodes(t *testing.T, onMismatch func(*Agreement)) (nodes []*Agreement, 
 	for _, n := range nodes {
 		wait(t, n.WaitForLease)
 	}
+	bubble.Settle() // The grants so far must be older than the next change.
 	return nodes, stop
 }
 
@@ -40,27 +42,27 @@ func wait(t *testing.T, f func(context.Context) error) {
 
 func TestAgreementWaitsForAllNodes(t *testing.T) {
 	t.Parallel()
-	nodes, _ := startNodes(t, func(n *Agreement) { n.SetDigest("new") })
-	nodes[0].SetDigest("new")
-	wait(t, nodes[0].WaitForAgreement)
-	for _, n := range nodes {
-		n.mu.Lock()
-		if n.digest != "new" {
-			t.Errorf("node %s still has the digest %q", n.cfg.Name, n.digest)
+	bubble.Run(t, func(t *testing.T) {
+		nodes, _ := startNodes(t, func(n *Agreement) { n.SetDigest("new") })
+		nodes[0].SetDigest("new")
+		wait(t, nodes[0].WaitForAgreement)
+		for _, n := range nodes {
+			n.mu.Lock()
+			if n.digest != "new" {
+				t.Errorf("node %s still has the digest %q", n.cfg.Name, n.digest)
+			}
+			n.mu.Unlock()
 		}
-		n.mu.Unlock()
-	}
+	})
 }
 
 // TestOutdatedNodeLosesItsLease lets one node keep the old value, while it is cut off or cannot read the new one.
 func TestOutdatedNodeLosesItsLease(t *testing.T) {
-	tier.Full(t)
 	t.Parallel()
 	for name, isCutOff := range map[string]bool{"cut off": true, "connected": false} {
-		t.Run(name, func(t *testing.T) {
-			t.Parallel()
+		t.Run(name, bubble.Wrap(func(t *testing.T) {
 			nodes, stop := startNodes(t, func(*Agreement) {})
-			poll.True(t, "the nodes have just started", func() bool { return nodes[2].now() > agreementLeaseDuration })
+			time.Sleep(agreementLeaseDuration + time.Millisecond) // The nodes must not have just started.
 			if isCutOff {
 				stop[2]()
 			}
@@ -71,6 +73,6 @@ func TestOutdatedNodeLosesItsLease(t *testing.T) {
 				t.Error("the outdated node still has a lease")
 			}
 			wait(t, nodes[1].WaitForLease)
-		})
+		}))
 	}
 }

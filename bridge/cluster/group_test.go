@@ -13,9 +13,9 @@ import (
 
 	"github.com/natstomp/natstomp/bridge/broker"
 	"github.com/natstomp/natstomp/bridge/cluster"
+	"github.com/natstomp/natstomp/test/fixture/bubble"
 	"github.com/natstomp/natstomp/test/fixture/natstest"
 	"github.com/natstomp/natstomp/test/fixture/poll"
-	"github.com/natstomp/natstomp/test/fixture/tier"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m, natstest.KnownLeaks...) }
@@ -89,15 +89,16 @@ func TestRequestAll(t *testing.T) {
 
 // TestUnresponsiveNodeIsReported checks that a node that does not respond is reported until it stops.
 func TestUnresponsiveNodeIsReported(t *testing.T) {
-	tier.Full(t)
 	t.Parallel()
-	srv, _ := natstest.InProcess(t)
-	first, _ := startNode(t, srv, echo)
-	defer first.Stop()
-	second, _ := startNode(t, srv, func([]byte) []byte { return nil })
-	waitForResponses(t, first, []byte("x"), []string{first.Name()}, []string{second.Name()})
-	second.Stop()
-	waitForResponses(t, first, []byte("y"), []string{first.Name()}, nil)
+	bubble.Run(t, func(t *testing.T) {
+		srv, _ := natstest.InProcess(t)
+		first, _ := startNode(t, srv, echo)
+		defer first.Stop()
+		second, _ := startNode(t, srv, func([]byte) []byte { return nil })
+		waitForResponses(t, first, []byte("x"), []string{first.Name()}, []string{second.Name()})
+		second.Stop()
+		waitForResponses(t, first, []byte("y"), []string{first.Name()}, nil)
+	})
 }
 
 // TestKilledNodeIsNotReported checks that a node whose connection closes without a leave message is not reported as

@@ -14,7 +14,6 @@ import (
 	"github.com/nats-io/nats.go"
 
 	"github.com/natstomp/natstomp/bridge/message"
-	"github.com/natstomp/natstomp/test/fixture/tier"
 )
 
 // testChooser drives a chooser as the dispatcher does, without NATS.
@@ -348,8 +347,8 @@ func (m *referenceModel) add(e *entry) {
 	if i := slices.IndexFunc(m.waiting, func(other *entry) bool { return e.groupID != 0 && other.groupID == e.groupID }); i >= 0 {
 		m.ranks[e] = m.ranks[m.waiting[i]]
 	}
-	m.waiting = append(m.waiting, e)
-	slices.SortFunc(m.waiting, func(a, b *entry) int { return cmp.Or(m.ranks[a]-m.ranks[b], cmp.Compare(a.sequence, b.sequence)) })
+	i, _ := slices.BinarySearchFunc(m.waiting, e, func(a, b *entry) int { return cmp.Or(m.ranks[a]-m.ranks[b], cmp.Compare(a.sequence, b.sequence)) })
+	m.waiting = slices.Insert(m.waiting, i, e)
 }
 
 func (m *referenceModel) byPriority() []*modelConsumer {
@@ -375,11 +374,14 @@ func (m *referenceModel) elect() {
 
 func (m *referenceModel) next() string {
 	for _, k := range m.byPriority() {
+		if k.credit == 0 || cmp.Or(m.active, k) != k {
+			continue
+		}
 		f, _ := newFilter(&k.Options)
 		i := slices.IndexFunc(m.waiting, func(e *entry) bool {
-			return (f.match == nil || f.match(m.contents[e.sequence])) && (e.groupID == 0 || cmp.Or(m.owners[e.groupID], k) == k)
+			return (e.groupID == 0 || cmp.Or(m.owners[e.groupID], k) == k) && (f.match == nil || f.match(m.contents[e.sequence]))
 		})
-		if i < 0 || k.credit == 0 || cmp.Or(m.active, k) != k {
+		if i < 0 {
 			continue
 		}
 		e := m.waiting[i]
@@ -417,7 +419,6 @@ func (m *referenceModel) leave(c *testChooser, k *modelConsumer) {
 }
 
 func TestChooserAgreesWithReferenceModel(t *testing.T) {
-	tier.NoRace(t)
 	selectors := []string{"", "", "n = 0", "n = 1", "n = '2'", "n > 0", "n < 2", "n = 1 AND priority = 1"}
 	for seed := range uint64(20) {
 		random, c := rand.New(rand.NewPCG(seed, 0)), newTestChooser(t)

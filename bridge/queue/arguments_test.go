@@ -14,8 +14,8 @@ import (
 	"github.com/natstomp/natstomp/bridge/transaction"
 	"github.com/natstomp/natstomp/router"
 	"github.com/natstomp/natstomp/test/fixture/bridgetest"
+	"github.com/natstomp/natstomp/test/fixture/bubble"
 	"github.com/natstomp/natstomp/test/fixture/poll"
-	"github.com/natstomp/natstomp/test/fixture/tier"
 )
 
 func newSendWithArguments(node *bridgetest.Node, destination, body string, arguments queue.Arguments) bridge.Send {
@@ -46,12 +46,8 @@ func TestArgumentsKeepMarkers(t *testing.T) {
 		"max length bytes": {queue.Arguments{MaxLengthBytes: 2}, 2},
 		"message TTL":      {queue.Arguments{MessageTTL: time.Millisecond}, 0},
 	} {
-		t.Run(name, func(t *testing.T) {
-			t.Parallel()
-			if tt.arguments.MessageTTL > 0 {
-				tier.Full(t)
-			}
-			node := bridgetest.NewNode(t, func(cfg *bridge.Config) { cfg.ExpiryCheckInterval = bridgetest.ShortPollInterval })
+		t.Run(name, bubble.Wrap(func(t *testing.T) {
+			node := bridgetest.NewNode(t, nil)
 			node.CommitAndKeepRedoRecord(transaction.Transaction{Sends: []bridge.Send{newSendWithArguments(node, "/queue/q", "t", tt.arguments)}})
 			node.MustSend("/queue/q", "1", "2", "3")
 			poll.Equal(t, "messages", func() (got, want any) { return node.QueueLength("q"), tt.wantLength })
@@ -63,7 +59,7 @@ func TestArgumentsKeepMarkers(t *testing.T) {
 			if state := st.CachedInfo().State; state.LastSeq != 5 || state.Msgs != tt.wantLength+1 {
 				t.Errorf("got %+v, want the marker and no message from recovery", state)
 			}
-		})
+		}))
 	}
 }
 

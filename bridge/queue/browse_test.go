@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/natstomp/natstomp/bridge/queue"
+	"github.com/natstomp/natstomp/bridge/stream"
 	"github.com/natstomp/natstomp/test/fixture/bridgetest"
 )
 
@@ -15,7 +16,7 @@ func TestBrowse(t *testing.T) {
 	t.Parallel()
 	for _, direct := range []bool{true, false} {
 		t.Run(fmt.Sprintf("direct %t", direct), func(t *testing.T) {
-			const messageCount = 700
+			const messageCount = 3*stream.MaxPageMessages + 20
 			node := bridgetest.NewNode(t, nil)
 			for i := range messageCount {
 				if err := node.Send("/queue/seen", fmt.Sprint(i), bridgetest.Header("n", fmt.Sprint(i))); err != nil {

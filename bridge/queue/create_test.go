@@ -16,7 +16,7 @@ import (
 	"github.com/natstomp/natstomp/bridge/stream"
 	"github.com/natstomp/natstomp/router"
 	"github.com/natstomp/natstomp/test/fixture/bridgetest"
-	"github.com/natstomp/natstomp/test/fixture/tier"
+	"github.com/natstomp/natstomp/test/fixture/bubble"
 )
 
 // TestNodesCreateQueueConcurrently checks that nodes with different settings can create and use one queue at the same
@@ -119,9 +119,7 @@ func TestExistingStreamOrConsumerForQueue(t *testing.T) {
 		}
 	}
 	// A queue created by a native client retains its limits, and gains the features that natstomp needs.
-	if err := node.Send("/queue/plain", "x"); err != nil {
-		t.Fatal(err)
-	}
+	node.MustSend("/queue/plain", "x")
 	st, err := node.JS.Stream(t.Context(), workQueueStream.Name)
 	if err != nil {
 		t.Fatal(err)
@@ -144,120 +142,116 @@ func TestQueueTooLargeForServer(t *testing.T) {
 // prefetch, and an ack sent during the outage must take effect. Messages that may have been delivered must be flagged
 // as redelivered.
 func TestPullsResumeAfterOutage(t *testing.T) {
-	tier.Full(t)
 	t.Parallel()
-	node := bridgetest.NewExternalNode(t, bridgetest.StartExternalNATS(t), nil)
-	consumer := bridgetest.NewConsumer(1)
-	sub := node.Subscribe("/queue/resume", consumer)
-	defer func() { sub.Stop(consumer.TakeUnacked) }()
-	if err := node.Send("/queue/resume", "1"); err != nil {
-		t.Fatal(err)
-	}
-	if headerText, body := consumer.NextMessage(t); body != "1" || strings.Contains(headerText, "redelivered") {
-		t.Errorf("got %q %q, want 1, delivered for the first time", headerText, body)
-	}
-	for _, body := range []string{"2", "3"} {
-		if _, err := node.JS.Publish(t.Context(), "stomp.queue.resume", []byte(body)); err != nil {
-			t.Fatal(err)
+	bubble.Run(t, func(t *testing.T) {
+		node := bridgetest.NewExternalNode(t, bridgetest.StartExternalNATS(t), nil)
+		consumer := bridgetest.NewConsumer(1)
+		sub := node.Subscribe("/queue/resume", consumer)
+		defer func() { sub.Stop(consumer.TakeUnacked) }()
+		node.MustSend("/queue/resume", "1")
+		if headerText, body := consumer.NextMessage(t); body != "1" || strings.Contains(headerText, "redelivered") {
+			t.Errorf("got %q %q, want 1, delivered for the first time", headerText, body)
 		}
-	}
-	node.Proxy.Disconnect()
-	node.WaitDisconnected()
-	unacked := consumer.TakeUnacked()
-	if err := node.Streams.Ack(unacked[0]); err != nil {
-		t.Errorf("an ack during the outage: %v", err)
-	}
-	node.Proxy.Restore()
-	sub.Wake()
-	for _, want := range []string{"2", "3"} {
-		headerText, body := consumer.NextMessage(t)
-		if body != want || !strings.Contains(headerText, "redelivered:true\n") {
-			t.Errorf("got %q %q, want %s with redelivered:true", headerText, body, want)
+		for _, body := range []string{"2", "3"} {
+			if _, err := node.JS.Publish(t.Context(), "stomp.queue.resume", []byte(body)); err != nil {
+				t.Fatal(err)
+			}
 		}
+		node.Proxy.Disconnect()
+		node.WaitDisconnected()
 		unacked := consumer.TakeUnacked()
-		if len(unacked) != 1 {
-			t.Errorf("%d messages at a time, want 1", len(unacked))
-		}
 		if err := node.Streams.Ack(unacked[0]); err != nil {
-			t.Error(err)
+			t.Errorf("an ack during the outage: %v", err)
 		}
+		node.Proxy.Restore()
 		sub.Wake()
-	}
-	node.WaitForStoredCount(queue.StreamName("resume"), 0)
-	// A message sent after the outage is not flagged as redelivered.
-	if err := node.Send("/queue/resume", "4"); err != nil {
-		t.Fatal(err)
-	}
-	if headerText, body := consumer.NextMessage(t); body != "4" || strings.Contains(headerText, "redelivered") {
-		t.Errorf("got %q %q, want 4, delivered for the first time", headerText, body)
-	}
+		for _, want := range []string{"2", "3"} {
+			headerText, body := consumer.NextMessage(t)
+			if body != want || !strings.Contains(headerText, "redelivered:true\n") {
+				t.Errorf("got %q %q, want %s with redelivered:true", headerText, body, want)
+			}
+			unacked := consumer.TakeUnacked()
+			if len(unacked) != 1 {
+				t.Errorf("%d messages at a time, want 1", len(unacked))
+			}
+			if err := node.Streams.Ack(unacked[0]); err != nil {
+				t.Error(err)
+			}
+			sub.Wake()
+		}
+		node.WaitForStoredCount(queue.StreamName("resume"), 0)
+		// A message sent after the outage is not flagged as redelivered.
+		node.MustSend("/queue/resume", "4")
+		if headerText, body := consumer.NextMessage(t); body != "4" || strings.Contains(headerText, "redelivered") {
+			t.Errorf("got %q %q, want 4, delivered for the first time", headerText, body)
+		}
+	})
 }
 
 // TestConfirmedAckDuringOutage checks that acks are confirmed after a reconnect if they were sent during the outage or
 // their response was lost.
 func TestConfirmedAckDuringOutage(t *testing.T) {
-	tier.Full(t)
 	t.Parallel()
-	node := bridgetest.NewExternalNode(t, bridgetest.StartExternalNATS(t), nil)
-	consumer := bridgetest.NewConsumer(10)
-	sub := node.Subscribe("/queue/confirm", consumer)
-	defer func() { sub.Stop(consumer.TakeUnacked) }()
-	for range 2 {
-		if err := node.Send("/queue/confirm", "x"); err != nil {
-			t.Fatal(err)
+	bubble.Run(t, func(t *testing.T) {
+		node := bridgetest.NewExternalNode(t, bridgetest.StartExternalNATS(t), nil)
+		consumer := bridgetest.NewConsumer(10)
+		sub := node.Subscribe("/queue/confirm", consumer)
+		defer func() { sub.Stop(consumer.TakeUnacked) }()
+		for range 2 {
+			node.MustSend("/queue/confirm", "x")
+			consumer.NextMessage(t)
 		}
-		consumer.NextMessage(t)
-	}
-	unacked := consumer.TakeUnacked()
-	results := make(chan error, 2)
-	node.Proxy.DropResponses()
-	node.Streams.AckWithConfirmation(unacked[:1], func(err error) { results <- err })
-	node.WaitForStoredCount(queue.StreamName("confirm"), 1)
-	node.Proxy.Disconnect()
-	node.WaitDisconnected()
-	node.Streams.AckWithConfirmation(unacked[1:], func(err error) { results <- err })
-	node.Proxy.Restore()
-	bridgetest.ExpectSuccesses(t, results, 2)
-	node.WaitForStoredCount(queue.StreamName("confirm"), 0)
+		unacked := consumer.TakeUnacked()
+		results := make(chan error, 2)
+		node.Proxy.DropResponses()
+		node.Streams.AckWithConfirmation(unacked[:1], func(err error) { results <- err })
+		node.WaitForStoredCount(queue.StreamName("confirm"), 1)
+		node.Proxy.Disconnect()
+		node.WaitDisconnected()
+		node.Streams.AckWithConfirmation(unacked[1:], func(err error) { results <- err })
+		node.Proxy.Restore()
+		bridgetest.ExpectSuccesses(t, results, 2)
+		node.WaitForStoredCount(queue.StreamName("confirm"), 0)
+	})
 }
 
 // TestDeletedQueueConsumerIsRecreated checks that a subscription continues after a native client deletes the queue's
 // consumer, and then its stream.
 func TestDeletedQueueConsumerIsRecreated(t *testing.T) {
-	tier.Full(t)
 	t.Parallel()
-	node := bridgetest.NewExternalNode(t, bridgetest.StartExternalNATS(t), nil)
-	stream := queue.StreamName("again")
-	consumer := bridgetest.NewConsumer(1)
-	sub := node.Subscribe("/queue/again", consumer)
-	defer func() { sub.Stop(consumer.TakeUnacked) }()
-	for i, remove := range []func() error{
-		func() error { return nil },
-		func() error { return node.JS.DeleteConsumer(t.Context(), stream, "stomp") },
-		func() error { return node.JS.DeleteStream(t.Context(), stream) },
-	} {
-		if err := remove(); err != nil {
-			t.Fatal(err)
+	bubble.Run(t, func(t *testing.T) {
+		node := bridgetest.NewExternalNode(t, bridgetest.StartExternalNATS(t), nil)
+		stream := queue.StreamName("again")
+		consumer := bridgetest.NewConsumer(1)
+		sub := node.Subscribe("/queue/again", consumer)
+		defer func() { sub.Stop(consumer.TakeUnacked) }()
+		for i, remove := range []func() error{
+			func() error { return nil },
+			func() error { return node.JS.DeleteConsumer(t.Context(), stream, "stomp") },
+			func() error { return node.JS.DeleteStream(t.Context(), stream) },
+		} {
+			bubble.Settle() // Streams and consumers are told apart by their creation time.
+			if err := remove(); err != nil {
+				t.Fatal(err)
+			}
+			if i == 2 {
+				// Wait until the bridge has recreated the queue's JetStream consumer. A message stored before then would be
+				// flagged as redelivered.
+				node.WaitForOpenPulls("again", 1)
+			}
+			node.MustSend("/queue/again", strconv.Itoa(i))
+			if headerText, body := consumer.NextMessage(t); body != strconv.Itoa(i) || i != 1 && strings.Contains(headerText, "redelivered") {
+				t.Errorf("got %q %q, want %d", headerText, body, i)
+			}
+			results := make(chan error, 1)
+			node.Streams.AckWithConfirmation(consumer.TakeUnacked(), func(err error) { results <- err })
+			bridgetest.ExpectSuccesses(t, results, 1)
+			sub.Wake()
 		}
-		if i == 2 {
-			// Wait until the bridge has recreated the queue's JetStream consumer. A message stored before then would be
-			// flagged as redelivered.
-			node.WaitForOpenPulls("again", 1)
+		if got := node.Stats().LostStreams; got != 1 {
+			t.Errorf("%d lost streams, want 1", got)
 		}
-		if err := node.Send("/queue/again", strconv.Itoa(i)); err != nil {
-			t.Fatal(err)
-		}
-		if headerText, body := consumer.NextMessage(t); body != strconv.Itoa(i) || i != 1 && strings.Contains(headerText, "redelivered") {
-			t.Errorf("got %q %q, want %d", headerText, body, i)
-		}
-		results := make(chan error, 1)
-		node.Streams.AckWithConfirmation(consumer.TakeUnacked(), func(err error) { results <- err })
-		bridgetest.ExpectSuccesses(t, results, 1)
-		sub.Wake()
-	}
-	if got := node.Stats().LostStreams; got != 1 {
-		t.Errorf("%d lost streams, want 1", got)
-	}
+	})
 }
 
 // TestStreamMissingAtStartupIsReported checks that a stream is reported as lost if it existed at the last shutdown but

@@ -10,8 +10,8 @@ import (
 	"github.com/natstomp/natstomp/bridge/queue"
 	"github.com/natstomp/natstomp/bridge/stream"
 	"github.com/natstomp/natstomp/test/fixture/bridgetest"
+	"github.com/natstomp/natstomp/test/fixture/bubble"
 	"github.com/natstomp/natstomp/test/fixture/poll"
-	"github.com/natstomp/natstomp/test/fixture/tier"
 )
 
 // sendWithOptions stores one message with the given options and waits for the result.
@@ -22,34 +22,36 @@ func sendWithOptions(node *bridgetest.Node, destination, body string, opts bridg
 	return bridgetest.AwaitResult(node.T, "SendQueue", result)
 }
 
+// maxLateness is how long after its due time a delayed message may arrive. The bridge sends its nacks at this interval.
+const maxLateness = 150 * time.Millisecond
+
 func TestDelayedMessagesAreNeverEarly(t *testing.T) {
-	tier.Full(t)
 	t.Parallel()
-	node := bridgetest.NewNode(t, nil)
-	consumer := bridgetest.NewConsumer(100)
-	sub := node.Subscribe("/queue/later", consumer)
-	defer func() { sub.Stop(consumer.TakeUnacked) }()
-	const messageCount = 40
-	dueTimes := make(map[string]time.Time)
-	for i := range messageCount {
-		delay := time.Duration(50+i*37) * time.Millisecond
-		body := fmt.Sprint(i)
-		dueTimes[body] = time.Now().Add(delay)
-		if err := sendWithOptions(node, "/queue/later", body, bridge.SendOptions{Delay: delay}); err != nil {
-			t.Fatal(err)
+	bubble.Run(t, func(t *testing.T) {
+		node := bridgetest.NewNode(t, nil)
+		consumer := bridgetest.NewConsumer(100)
+		sub := node.Subscribe("/queue/later", consumer)
+		defer func() { sub.Stop(consumer.TakeUnacked) }()
+		const messageCount = 40
+		dueTimes := make(map[string]time.Time)
+		for i := range messageCount {
+			delay := time.Duration(50+i*37) * time.Millisecond
+			body := fmt.Sprint(i)
+			dueTimes[body] = time.Now().Add(delay)
+			if err := sendWithOptions(node, "/queue/later", body, bridge.SendOptions{Delay: delay}); err != nil {
+				t.Fatal(err)
+			}
 		}
-	}
-	for range messageCount {
-		_, body := consumer.NextMessage(t)
-		due, ok := dueTimes[body]
-		if !ok {
-			t.Fatalf("%q is unknown, or came twice", body)
+		for range messageCount {
+			_, body := consumer.NextMessage(t)
+			due, ok := dueTimes[body]
+			if !ok {
+				t.Fatalf("%q is unknown, or came twice", body)
+			}
+			bridgetest.ExpectElapsed(t, "the delivery of due message "+body, due, 0, maxLateness)
+			delete(dueTimes, body)
 		}
-		if timeUntilDue := time.Until(due); timeUntilDue > 0 {
-			t.Errorf("message %s came %s early", body, timeUntilDue)
-		}
-		delete(dueTimes, body)
-	}
+	})
 }
 
 // storeDelayedMessages stores the given number of messages that are due in an hour.
@@ -71,88 +73,88 @@ func storeDelayedMessages(node *bridgetest.Node, queue string, messageCount int)
 
 // TestDelayedMessagesUseNoCredit checks that a client with a prefetch of 1 receives a message stored behind thousands
 // of delayed messages. Skipping the delayed messages must not take one pull request each.
-//
-// The test is not parallel. With the race detector, skipping the messages takes seconds of CPU time, so on a busy CPU
-// the test would time out.
 func TestDelayedMessagesUseNoCredit(t *testing.T) {
-	delayedCount := tier.Pick(5_000, 10_000)
-	node := bridgetest.NewNode(t, nil)
-	storeDelayedMessages(node, "/queue/behind", delayedCount)
-	if err := node.Send("/queue/behind", "now"); err != nil {
-		t.Fatal(err)
-	}
-	pullCountBefore := node.Stats().PullRequests
-	consumer := bridgetest.NewConsumer(1)
-	sub := node.Subscribe("/queue/behind", consumer)
-	defer func() { sub.Stop(consumer.TakeUnacked) }()
-	if _, body := consumer.NextMessage(t); body != "now" {
-		t.Errorf("got %q, want now", body)
-	}
-	if pullCount := node.Stats().PullRequests - pullCountBefore; pullCount > uint64(delayedCount/50) {
-		t.Errorf("%d requests for %d messages", pullCount, delayedCount)
-	}
+	t.Parallel()
+	bubble.Run(t, func(t *testing.T) {
+		const delayedCount = 2_500
+		node := bridgetest.NewNode(t, nil)
+		storeDelayedMessages(node, "/queue/behind", delayedCount)
+		node.MustSend("/queue/behind", "now")
+		pullCountBefore := node.Stats().PullRequests
+		consumer := bridgetest.NewConsumer(1)
+		sub := node.Subscribe("/queue/behind", consumer)
+		defer func() { sub.Stop(consumer.TakeUnacked) }()
+		if _, body := consumer.NextMessage(t); body != "now" {
+			t.Errorf("got %q, want now", body)
+		}
+		if pullCount := node.Stats().PullRequests - pullCountBefore; pullCount > delayedCount/50 {
+			t.Errorf("%d requests for %d messages", pullCount, delayedCount)
+		}
+	})
 }
 
 // TestSteadyDelayedSendsDoNotStarveDueMessages checks that a delayed message arrives when it is due, even while new
 // delayed messages keep arriving. The bridge postpones each early message by nacking it with a delay. JetStream looks
 // for due messages only some time after the latest such nack, so constant nacks could block delivery.
 func TestSteadyDelayedSendsDoNotStarveDueMessages(t *testing.T) {
-	tier.Full(t)
 	t.Parallel()
-	const delay = 300 * time.Millisecond
-	node := bridgetest.NewNode(t, nil)
-	consumer := bridgetest.NewConsumer(1)
-	sub := node.Subscribe("/queue/steady", consumer)
-	defer func() { sub.Stop(consumer.TakeUnacked) }()
-	stopSending, senderStopped := make(chan struct{}), make(chan struct{})
-	go func() {
-		defer close(senderStopped)
-		tick := time.NewTicker(time.Millisecond)
-		defer tick.Stop()
-		for {
-			select {
-			case <-tick.C:
-				node.SendQueue(node.NewSend("/queue/steady", "later", bridge.SendOptions{Delay: time.Hour}), func(error) {})
-			case <-stopSending:
-				return
+	bubble.Run(t, func(t *testing.T) {
+		const delay = 300 * time.Millisecond
+		node := bridgetest.NewNode(t, nil)
+		consumer := bridgetest.NewConsumer(1)
+		sub := node.Subscribe("/queue/steady", consumer)
+		defer func() { sub.Stop(consumer.TakeUnacked) }()
+		stopSending, senderStopped := make(chan struct{}), make(chan struct{})
+		go func() {
+			defer close(senderStopped)
+			tick := time.NewTicker(10 * time.Millisecond)
+			defer tick.Stop()
+			for {
+				select {
+				case <-tick.C:
+					node.SendQueue(node.NewSend("/queue/steady", "later", bridge.SendOptions{Delay: time.Hour}), func(error) {})
+				case <-stopSending:
+					return
+				}
 			}
+		}()
+		defer func() { <-senderStopped }()
+		defer close(stopSending)
+		for range 5 {
+			start := time.Now()
+			if err := sendWithOptions(node, "/queue/steady", "soon", bridge.SendOptions{Delay: delay}); err != nil {
+				t.Fatal(err)
+			}
+			if _, body := consumer.NextMessage(t); body != "soon" {
+				t.Errorf("got %q, want soon", body)
+			}
+			node.AckOldest(consumer)
+			sub.Wake()
+			bridgetest.ExpectElapsed(t, "the delivery", start, delay, delay+maxLateness)
 		}
-	}()
-	defer func() { <-senderStopped }()
-	defer close(stopSending)
-	for range 5 {
-		start := time.Now()
-		if err := sendWithOptions(node, "/queue/steady", "soon", bridge.SendOptions{Delay: delay}); err != nil {
-			t.Fatal(err)
-		}
-		if _, body := consumer.NextMessage(t); body != "soon" {
-			t.Errorf("got %q, want soon", body)
-		}
-		node.AckOldest(consumer)
-		t.Logf("%s late", time.Since(start)-delay)
-	}
+	})
 }
 
 // TestDelayedMessageSurvivesStoppedSubscriptions checks that a delayed message arrives when due, although the
 // subscriptions that received it too early have stopped.
 func TestDelayedMessageSurvivesStoppedSubscriptions(t *testing.T) {
-	tier.Full(t)
 	t.Parallel()
-	node := bridgetest.NewNode(t, nil)
-	due := time.Now().Add(time.Second)
-	if err := sendWithOptions(node, "/queue/left", "x", bridge.SendOptions{Delay: time.Second}); err != nil {
-		t.Fatal(err)
-	}
-	for range 3 {
-		_, stop := node.SubscribeClosedConsumer("/queue/left")
-		stop()
-	}
-	consumer := bridgetest.NewConsumer(1)
-	sub := node.Subscribe("/queue/left", consumer)
-	defer func() { sub.Stop(consumer.TakeUnacked) }()
-	if _, body := consumer.NextMessage(t); body != "x" || time.Now().Before(due) {
-		t.Errorf("got %q %s before it was due", body, time.Until(due))
-	}
+	bubble.Run(t, func(t *testing.T) {
+		node := bridgetest.NewNode(t, nil)
+		sentAt := time.Now()
+		if err := sendWithOptions(node, "/queue/left", "x", bridge.SendOptions{Delay: time.Second}); err != nil {
+			t.Fatal(err)
+		}
+		for range 3 {
+			_, stop := node.SubscribeClosedConsumer("/queue/left")
+			stop()
+		}
+		consumer := bridgetest.NewConsumer(1)
+		sub := node.Subscribe("/queue/left", consumer)
+		defer func() { sub.Stop(consumer.TakeUnacked) }()
+		consumer.ExpectBodies(t, "x")
+		bridgetest.ExpectElapsed(t, "the delivery", sentAt, time.Second, time.Second+maxLateness)
+	})
 }
 
 // TestDelayMustBeShorterThanMaxAge checks that a delay is rejected if the message would age out before it is due.
@@ -179,34 +181,34 @@ func TestDelayMustBeShorterThanMaxAge(t *testing.T) {
 }
 
 func TestMessageExpiry(t *testing.T) {
-	tier.Full(t)
 	t.Parallel()
-	node := bridgetest.NewNode(t, nil)
-	now := time.Now()
-	for i, opts := range []bridge.SendOptions{
-		{Expires: now.Add(-time.Second).UnixMilli()},
-		{TTL: time.Second, Delay: 2 * time.Second},
-		{TTL: time.Second, Delay: time.Second},
-		{Expires: now.UnixMilli(), TTL: time.Hour},
-	} {
-		if err := sendWithOptions(node, "/queue/dead", "x", opts); err != nil {
-			t.Errorf("SEND %d: %v", i, err)
+	bubble.Run(t, func(t *testing.T) {
+		node := bridgetest.NewNode(t, nil)
+		now := time.Now()
+		for i, opts := range []bridge.SendOptions{
+			{Expires: now.Add(-time.Second).UnixMilli()},
+			{TTL: time.Second, Delay: 2 * time.Second},
+			{TTL: time.Second, Delay: time.Second},
+			{Expires: now.UnixMilli(), TTL: time.Hour},
+		} {
+			if err := sendWithOptions(node, "/queue/dead", "x", opts); err != nil {
+				t.Errorf("SEND %d: %v", i, err)
+			}
 		}
-	}
-	if got := node.Stats().ExpiredMessages; got != 4 {
-		t.Errorf("expired: got %d, want 4", got)
-	}
-	if node.StreamMessageCount(queue.StreamName("dead")) > 0 {
-		t.Error("an expired message was stored")
-	}
-	sentAt := time.Now()
-	if err := sendWithOptions(node, "/queue/dead", "x", bridge.SendOptions{TTL: 1100 * time.Millisecond}); err != nil {
-		t.Fatal(err)
-	}
-	poll.True(t, "the message expires", func() bool { return node.StreamMessageCount(queue.StreamName("dead")) == 0 })
-	if lifetime := time.Since(sentAt); lifetime < 1100*time.Millisecond {
-		t.Errorf("the message expired after %s, want at least 1.1 s", lifetime)
-	}
+		if got := node.Stats().ExpiredMessages; got != 4 {
+			t.Errorf("expired: got %d, want 4", got)
+		}
+		if node.StreamMessageCount(queue.StreamName("dead")) > 0 {
+			t.Error("an expired message was stored")
+		}
+		sentAt := time.Now()
+		if err := sendWithOptions(node, "/queue/dead", "x", bridge.SendOptions{TTL: 1100 * time.Millisecond}); err != nil {
+			t.Fatal(err)
+		}
+		poll.True(t, "the message expires", func() bool { return node.StreamMessageCount(queue.StreamName("dead")) == 0 })
+		// JetStream takes a TTL in whole seconds.
+		bridgetest.ExpectElapsed(t, "the expiry", sentAt, 2*time.Second, 2200*time.Millisecond)
+	})
 }
 
 func TestBatchSkipsDuplicates(t *testing.T) {

@@ -21,6 +21,7 @@ import (
 	"github.com/natstomp/natstomp/connector/frame"
 	"github.com/natstomp/natstomp/router"
 	"github.com/natstomp/natstomp/test/fixture/bridgetest"
+	"github.com/natstomp/natstomp/test/fixture/bubble"
 	"github.com/natstomp/natstomp/test/fixture/poll"
 	"github.com/natstomp/natstomp/test/fixture/tier"
 )
@@ -161,45 +162,40 @@ func queueCreatedAt(node *bridgetest.Node, channel string) time.Time {
 // TestExpiryWaitsForOtherNodes checks that a queue with a requested expiry exists as long as any node has a
 // subscription, and is deleted with its messages one expiry period later.
 func TestExpiryWaitsForOtherNodes(t *testing.T) {
-	tier.Full(t)
 	t.Parallel()
-	srv := bridgetest.StartNATS(t)
-	nodeA, nodeB := bridgetest.NewNodeOnServer(t, srv, nil), bridgetest.NewNodeOnServer(t, srv, nil)
-	firstConsumer, secondConsumer := bridgetest.NewConsumer(10), bridgetest.NewConsumer(10)
-	sub := subscribeWithExpiry(nodeA, "/queue/x", time.Second, firstConsumer)
-	otherSub := nodeB.Subscribe("/queue/x", secondConsumer)
-	firstConsumer.Close()
-	sub.Stop(firstConsumer.TakeUnacked)
-	<-time.After(2500 * time.Millisecond) // Wait longer than the expiry. The queue must not be deleted.
-	if err := nodeA.Send("/queue/x", "1"); err != nil {
-		t.Fatal(err)
-	}
-	if headerText, body := secondConsumer.NextMessage(t); body != "1" {
-		t.Errorf("the other node's consumer got %q %q", headerText, body)
-	}
-	nodeB.AckAll(secondConsumer)
-	nodeA.MustSend("/queue/x", "2") // This message stays unacked, so it is in the queue when the queue expires.
-	secondConsumer.ExpectBodies(t, "2")
-	stoppedAt := time.Now()
-	secondConsumer.Close()
-	otherSub.Stop(secondConsumer.TakeUnacked)
-	poll.True(t, "the queue is deleted", func() bool { return !queueExists(nodeB, "x") })
-	if elapsed := time.Since(stoppedAt); elapsed < time.Second {
-		t.Errorf("deleted %v after its last consumer left, want 1s", elapsed)
-	}
-	if nodeA.Stats().LostStreams+nodeB.Stats().LostStreams != 0 {
-		t.Error("the queue counts as lost")
-	}
-	// The recreated queue is empty.
-	consumer := bridgetest.NewConsumer(1)
-	sub = nodeB.Subscribe("/queue/x", consumer)
-	defer func() { sub.Stop(consumer.TakeUnacked) }()
-	if err := nodeA.Send("/queue/x", "3"); err != nil {
-		t.Fatal(err)
-	}
-	if headerText, body := consumer.NextMessage(t); body != "3" {
-		t.Errorf("got %q %q, want 3", headerText, body)
-	}
+	bubble.Run(t, func(t *testing.T) {
+		srv := bridgetest.StartNATS(t)
+		nodeA, nodeB := bridgetest.NewNodeOnServer(t, srv, nil), bridgetest.NewNodeOnServer(t, srv, nil)
+		firstConsumer, secondConsumer := bridgetest.NewConsumer(10), bridgetest.NewConsumer(10)
+		sub := subscribeWithExpiry(nodeA, "/queue/x", time.Second, firstConsumer)
+		otherSub := nodeB.Subscribe("/queue/x", secondConsumer)
+		firstConsumer.Close()
+		sub.Stop(firstConsumer.TakeUnacked)
+		time.Sleep(5 * time.Second) // Wait longer than the expiry. The queue must not be deleted.
+		nodeA.MustSend("/queue/x", "1")
+		if headerText, body := secondConsumer.NextMessage(t); body != "1" {
+			t.Errorf("the other node's consumer got %q %q", headerText, body)
+		}
+		nodeB.AckAll(secondConsumer)
+		nodeA.MustSend("/queue/x", "2") // This message stays unacked, so it is in the queue when the queue expires.
+		secondConsumer.ExpectBodies(t, "2")
+		stoppedAt := time.Now()
+		secondConsumer.Close()
+		otherSub.Stop(secondConsumer.TakeUnacked)
+		poll.True(t, "the queue is deleted", func() bool { return !queueExists(nodeB, "x") })
+		bridgetest.ExpectElapsed(t, "the expiry", stoppedAt, time.Second, 2200*time.Millisecond)
+		if nodeA.Stats().LostStreams+nodeB.Stats().LostStreams != 0 {
+			t.Error("the queue counts as lost")
+		}
+		// The recreated queue is empty.
+		consumer := bridgetest.NewConsumer(1)
+		sub = nodeB.Subscribe("/queue/x", consumer)
+		defer func() { sub.Stop(consumer.TakeUnacked) }()
+		nodeA.MustSend("/queue/x", "3")
+		if headerText, body := consumer.NextMessage(t); body != "3" {
+			t.Errorf("got %q %q, want 3", headerText, body)
+		}
+	})
 }
 
 // TestExistingQueueIgnoresRequestedExpiry checks that a SUBSCRIBE cannot add an expiry to an existing queue, which may
@@ -244,51 +240,44 @@ func subscribeWithExpiry(node *bridgetest.Node, destination string, idleExpiry t
 // TestQueuesExpire checks that a configured expiry deletes queues, unless they are declared or used by another node or
 // a native client.
 func TestQueuesExpire(t *testing.T) {
-	tier.Full(t)
 	t.Parallel()
-	srv := bridgetest.StartNATS(t)
-	nodeA := bridgetest.NewNodeOnServer(t, srv, func(cfg *bridge.Config) {
-		cfg.QueueSettings = func(channel string) queue.Settings {
-			return queue.Settings{IdleExpiry: 2 * time.Second, IsDeclared: channel == "kept"}
+	bubble.Run(t, func(t *testing.T) {
+		srv := bridgetest.StartNATS(t)
+		nodeA := bridgetest.NewNodeOnServer(t, srv, func(cfg *bridge.Config) {
+			cfg.QueueSettings = func(channel string) queue.Settings {
+				return queue.Settings{IdleExpiry: 2 * time.Second, IsDeclared: channel == "kept"}
+			}
+		})
+		nodeB := bridgetest.NewNodeOnServer(t, srv, nil)
+		for _, channel := range []string{"kept", "native", "used"} {
+			nodeA.MustSend("/queue/"+channel, "x")
 		}
-	})
-	nodeB := bridgetest.NewNodeOnServer(t, srv, nil)
-	// This consumer has no credit and receives no messages. It keeps the queues from expiring during the test's setup.
-	idleConsumer := bridgetest.NewConsumer(0)
-	keepAliveSubs := []*stream.Subscription{nodeA.Subscribe("/queue/native", idleConsumer), nodeA.Subscribe("/queue/used", idleConsumer)}
-	for _, channel := range []string{"kept", "native", "used"} {
-		if err := nodeA.Send("/queue/"+channel, "x"); err != nil {
+		nativeConsumer, err := nodeA.JS.Consumer(t.Context(), queue.StreamName("native"), "stomp")
+		if err != nil {
 			t.Fatal(err)
 		}
-	}
-	nativeConsumer, err := nodeA.JS.Consumer(t.Context(), queue.StreamName("native"), "stomp")
-	if err != nil {
-		t.Fatal(err)
-	}
-	consumeContext, err := nativeConsumer.Consume(func(m jetstream.Msg) { _ = m.Ack() })
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer consumeContext.Stop()
-	consumer := bridgetest.NewConsumer(1)
-	sub := nodeB.Subscribe("/queue/used", consumer)
-	nodeA.WaitForOpenPulls("native", 1)
-	for _, placeholder := range keepAliveSubs {
-		placeholder.Stop(idleConsumer.TakeUnacked)
-	}
-	nodeA.MustSend("/queue/sent", "x")
-	poll.True(t, "the queue without consumer is deleted", func() bool { return !queueExists(nodeA, "sent") })
-	<-time.After(2 * time.Second) // The queues that remain must survive one more expiry period.
-	for _, channel := range []string{"kept", "native", "used"} {
-		if !queueExists(nodeA, channel) {
-			t.Errorf("queue %s was deleted", channel)
+		consumeContext, err := nativeConsumer.Consume(func(m jetstream.Msg) { _ = m.Ack() })
+		if err != nil {
+			t.Fatal(err)
 		}
-	}
-	nodeB.AckAllAndStop(sub, consumer)
-	poll.True(t, "the queue is deleted after its last use", func() bool { return !queueExists(nodeA, "used") })
-	if err := nodeB.Send("/queue/used", "y"); err != nil {
-		t.Errorf("SEND to a queue that another node deleted: %v", err)
-	}
+		defer consumeContext.Stop()
+		consumer := bridgetest.NewConsumer(1)
+		sub := nodeB.Subscribe("/queue/used", consumer)
+		nodeA.WaitForOpenPulls("native", 1)
+		nodeA.MustSend("/queue/sent", "x")
+		poll.True(t, "the queue without consumer is deleted", func() bool { return !queueExists(nodeA, "sent") })
+		time.Sleep(6 * time.Second) // The queues that remain must survive several expiry periods.
+		for _, channel := range []string{"kept", "native", "used"} {
+			if !queueExists(nodeA, channel) {
+				t.Errorf("queue %s was deleted", channel)
+			}
+		}
+		nodeB.AckAllAndStop(sub, consumer)
+		poll.True(t, "the queue is deleted after its last use", func() bool { return !queueExists(nodeA, "used") })
+		if err := nodeB.Send("/queue/used", "y"); err != nil {
+			t.Errorf("SEND to a queue that another node deleted: %v", err)
+		}
+	})
 }
 
 // TestRemovedSubjectIsRestored checks that a queue remains usable after a node crashed in the middle of deleting it,
@@ -320,9 +309,7 @@ func removeSubject(node *bridgetest.Node, channel string) {
 // order of delivery.
 func sendAfterSubjectRemoval(t *testing.T, node *bridgetest.Node) (receivedNumbers []int) {
 	t.Helper()
-	if err := node.Send("/queue/left", "0"); err != nil {
-		t.Fatal(err)
-	}
+	node.MustSend("/queue/left", "0")
 	removeSubject(node, "left")
 	var results []<-chan error
 	for i := 1; i <= 20; i++ {
@@ -377,21 +364,16 @@ func TestQueueSettingsAreUpdatedAtStartup(t *testing.T) {
 // not respond to requests. The queue must not be deleted. An unrelated wildcard subscriber that matches the same
 // subject must not protect the queue.
 func TestUnresponsiveUserProtectsQueue(t *testing.T) {
-	tier.Full(t)
 	t.Parallel()
 	for subject, want := range map[string]error{
 		"_natstomp.users." + queue.StreamName("x"): queue.ErrInUse,
 		"_natstomp.>": nil,
 		">":           nil,
 	} {
-		t.Run(subject, func(t *testing.T) {
-			t.Parallel()
+		t.Run(subject, bubble.Wrap(func(t *testing.T) {
 			node := bridgetest.NewNode(t, nil)
 			node.MustSend("/queue/x", "1")
-			unresponsiveSub, err := node.Conn.SubscribeSync(subject)
-			if err = errors.Join(err, node.Conn.Flush()); err != nil {
-				t.Fatal(err)
-			}
+			unresponsiveSub := node.SubscribeNative(subject)
 			if want != nil {
 				for range 3 {
 					if err := node.Queues.ExpireQueue("x"); !errors.Is(err, want) || !queueExists(node, "x") {
@@ -403,6 +385,6 @@ func TestUnresponsiveUserProtectsQueue(t *testing.T) {
 				}
 			}
 			poll.True(t, "the queue is deleted", func() bool { return node.Queues.ExpireQueue("x") == nil && !queueExists(node, "x") })
-		})
+		}))
 	}
 }

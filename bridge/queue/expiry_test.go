@@ -11,57 +11,57 @@ import (
 	"github.com/natstomp/natstomp/bridge/transaction"
 	"github.com/natstomp/natstomp/router"
 	"github.com/natstomp/natstomp/test/fixture/bridgetest"
+	"github.com/natstomp/natstomp/test/fixture/bubble"
 	"github.com/natstomp/natstomp/test/fixture/poll"
-	"github.com/natstomp/natstomp/test/fixture/tier"
 )
 
 // TestRecreatedQueueDoesNotInheritExpiry checks that a node does not delete a queue because of an outdated expiry that
 // it has cached. The test removes the expiry from the stream's metadata, as if the queue had been recreated without an
 // expiry.
 func TestRecreatedQueueDoesNotInheritExpiry(t *testing.T) {
-	tier.Full(t)
 	t.Parallel()
-	node, c := bridgetest.NewNode(t, nil), bridgetest.NewConsumer(1)
-	sub := subscribeWithExpiry(node, "/queue/x", time.Second, c)
-	info, err := node.Streams.StreamInfo(t.Context(), queue.StreamName("x"))
-	if err != nil {
-		t.Fatal(err)
-	}
-	delete(info.Config.Metadata, "natstomp_expires")
-	if _, err := node.JS.UpdateStream(t.Context(), info.Config); err != nil {
-		t.Fatal(err)
-	}
-	node.AckAllAndStop(sub, c)
-	node.AckAllAndStop(subscribeWithExpiry(node, "/queue/later", 2*time.Second, c), c)
-	poll.True(t, "a queue with a longer expiry is deleted", func() bool { return !queueExists(node, "later") })
-	if !queueExists(node, "x") {
-		t.Error("the queue without an expiry was deleted")
-	}
+	bubble.Run(t, func(t *testing.T) {
+		node, c := bridgetest.NewNode(t, nil), bridgetest.NewConsumer(1)
+		sub := subscribeWithExpiry(node, "/queue/x", time.Second, c)
+		info, err := node.Streams.StreamInfo(t.Context(), queue.StreamName("x"))
+		if err != nil {
+			t.Fatal(err)
+		}
+		delete(info.Config.Metadata, "natstomp_expires")
+		if _, err := node.JS.UpdateStream(t.Context(), info.Config); err != nil {
+			t.Fatal(err)
+		}
+		node.AckAllAndStop(sub, c)
+		node.AckAllAndStop(subscribeWithExpiry(node, "/queue/later", 2*time.Second, c), c)
+		poll.True(t, "a queue with a longer expiry is deleted", func() bool { return !queueExists(node, "later") })
+		if !queueExists(node, "x") {
+			t.Error("the queue without an expiry was deleted")
+		}
+	})
 }
 
 // TestExpiryCountsFromNodeCrash simulates a crash of the node that has a queue's only subscription. The queue's expiry
 // period must start at the crash, even if the subscription had been idle for a long time.
 func TestExpiryCountsFromNodeCrash(t *testing.T) {
-	tier.Long(t)
 	t.Parallel()
-	const expiry = 10 * time.Second
-	srv := bridgetest.StartExternalNATS(t)
-	survivingNode, crashingNode := bridgetest.NewExternalNode(t, srv, withExpiry(expiry)), bridgetest.NewExternalNode(t, srv, withExpiry(expiry))
-	consumer := bridgetest.NewConsumer(0) // This consumer sends no pull requests, so JetStream does not see it as a user of the queue.
-	if err := survivingNode.Queues.Ensure(survivingNode.Route("/queue/x", router.Send), ""); err != nil {
-		t.Fatal(err)
-	}
-	sub := crashingNode.Subscribe("/queue/x", consumer)
-	<-time.After(expiry * 3 / 4)
-	crashedAt := time.Now()
-	crashingNode.Proxy.Disconnect()
-	poll.True(t, "the queue is deleted", func() bool { return !queueExists(survivingNode.Node, "x") })
-	if elapsed := time.Since(crashedAt); elapsed <= expiry/2 {
-		t.Errorf("deleted %v after its consumer was lost, want about %v", elapsed, expiry)
-	}
-	crashingNode.Proxy.Restore()
-	consumer.Close()
-	sub.Stop(consumer.TakeUnacked)
+	bubble.Run(t, func(t *testing.T) {
+		const expiry = 10 * time.Second
+		srv := bridgetest.StartExternalNATS(t)
+		survivingNode, crashingNode := bridgetest.NewExternalNode(t, srv, withExpiry(expiry)), bridgetest.NewExternalNode(t, srv, withExpiry(expiry))
+		consumer := bridgetest.NewConsumer(0) // This consumer sends no pull requests, so JetStream does not see it as a user of the queue.
+		if err := survivingNode.Queues.Ensure(survivingNode.Route("/queue/x", router.Send), ""); err != nil {
+			t.Fatal(err)
+		}
+		sub := crashingNode.Subscribe("/queue/x", consumer)
+		time.Sleep(expiry * 3 / 4)
+		crashedAt := time.Now()
+		crashingNode.Proxy.Disconnect()
+		poll.True(t, "the queue is deleted", func() bool { return !queueExists(survivingNode.Node, "x") })
+		bridgetest.ExpectElapsed(t, "the expiry", crashedAt, expiry*3/4, expiry+time.Second)
+		crashingNode.Proxy.Restore()
+		consumer.Close()
+		sub.Stop(consumer.TakeUnacked)
+	})
 }
 
 // TestDeadLetterQueuesHaveSeparateLimit checks that MaxQueues applies separately to dead-letter queues and ordinary
@@ -99,25 +99,17 @@ func TestDeadLetterQueuesHaveSeparateLimit(t *testing.T) {
 // again after they have been consumed.
 func TestDeadLetterQueueExpiresOnlyWhenEmpty(t *testing.T) {
 	t.Parallel()
-	node := bridgetest.NewNode(t, func(cfg *bridge.Config) {
-		cfg.ExpiryCheckInterval = bridgetest.ShortPollInterval
-		withExpiry(100 * time.Millisecond)(cfg)
+	bubble.Run(t, func(t *testing.T) {
+		node := bridgetest.NewNode(t, withExpiry(time.Second))
+		node.MustSend("/queue/dlq/x", "letter")
+		time.Sleep(15 * time.Second)
+		if !queueExists(node, "dlq.x") {
+			t.Fatal("the dead-letter queue was deleted with its message")
+		}
+		c := bridgetest.NewConsumer(1)
+		sub := node.Subscribe("/queue/dlq/x", c)
+		c.ExpectBodies(t, "letter")
+		node.AckAllAndStop(sub, c)
+		poll.True(t, "the empty dead-letter queue is deleted", func() bool { return !queueExists(node, "dlq.x") })
 	})
-	// The subscription keeps the queue from expiring before the message is stored.
-	idleConsumer := bridgetest.NewConsumer(0)
-	sub := node.Subscribe("/queue/dlq/x", idleConsumer)
-	node.MustSend("/queue/dlq/x", "letter")
-	node.AckAllAndStop(sub, idleConsumer)
-	for range 2 {
-		node.MustSend("/queue/later", "1")
-		poll.True(t, "a queue that became idle later is deleted", func() bool { return !queueExists(node, "later") })
-	}
-	if !queueExists(node, "dlq.x") {
-		t.Fatal("the dead-letter queue was deleted with its message")
-	}
-	c := bridgetest.NewConsumer(1)
-	sub = node.Subscribe("/queue/dlq/x", c)
-	c.ExpectBodies(t, "letter")
-	node.AckAllAndStop(sub, c)
-	poll.True(t, "the empty dead-letter queue is deleted", func() bool { return !queueExists(node, "dlq.x") })
 }

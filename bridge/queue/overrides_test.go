@@ -15,6 +15,7 @@ import (
 	"github.com/natstomp/natstomp/bridge/stream"
 	"github.com/natstomp/natstomp/router"
 	"github.com/natstomp/natstomp/test/fixture/bridgetest"
+	"github.com/natstomp/natstomp/test/fixture/bubble"
 )
 
 // setOverrides replaces the overrides of a queue. It does not tell the other nodes.
@@ -105,21 +106,23 @@ func (js *unconfirmedUpdates) UpdateStream(ctx context.Context, cfg jetstream.St
 // nothing was changed.
 func TestUnconfirmedChangeIsNotRefused(t *testing.T) {
 	t.Parallel()
-	js := &unconfirmedUpdates{}
-	node := bridgetest.NewExternalNode(t, bridgetest.StartExternalNATS(t), func(cfg *bridge.Config) { js.JetStream, cfg.Broker.JS = cfg.Broker.JS, js })
-	for destination, want := range map[string]error{"/queue/applied": nil, "/queue/delayed": stream.ErrTimeout} {
-		node.MustSend(destination, "1")
-		ctx, cancel := context.WithCancel(t.Context())
-		js.update = func(apply func() error) error {
-			if cancel(); want == nil {
-				return apply()
+	bubble.Run(t, func(t *testing.T) {
+		js := &unconfirmedUpdates{}
+		node := bridgetest.NewExternalNode(t, bridgetest.StartExternalNATS(t), func(cfg *bridge.Config) { js.JetStream, cfg.Broker.JS = cfg.Broker.JS, js })
+		for destination, want := range map[string]error{"/queue/applied": nil, "/queue/delayed": stream.ErrTimeout} {
+			node.MustSend(destination, "1")
+			ctx, cancel := context.WithCancel(t.Context())
+			js.update = func(apply func() error) error {
+				if cancel(); want == nil {
+					return apply()
+				}
+				return nil
 			}
-			return nil
+			patch := func(o *queue.Overrides) { o.MaxLength = 5 }
+			if _, err := node.Queues.Change(ctx, node.Route(destination, router.Send), patch, false); !errors.Is(err, want) {
+				t.Errorf("%s: got %v, want %v", destination, err, want)
+			}
+			cancel()
 		}
-		patch := func(o *queue.Overrides) { o.MaxLength = 5 }
-		if _, err := node.Queues.Change(ctx, node.Route(destination, router.Send), patch, false); !errors.Is(err, want) {
-			t.Errorf("%s: got %v, want %v", destination, err, want)
-		}
-		cancel()
-	}
+	})
 }

@@ -14,8 +14,8 @@ import (
 	"github.com/natstomp/natstomp/bridge/stream"
 	"github.com/natstomp/natstomp/router"
 	"github.com/natstomp/natstomp/test/fixture/bridgetest"
+	"github.com/natstomp/natstomp/test/fixture/bubble"
 	"github.com/natstomp/natstomp/test/fixture/poll"
-	"github.com/natstomp/natstomp/test/fixture/tier"
 )
 
 func TestStopRequeuesAllMessagesInOrder(t *testing.T) {
@@ -23,9 +23,7 @@ func TestStopRequeuesAllMessagesInOrder(t *testing.T) {
 	const messageCount = 300
 	node := bridgetest.NewNode(t, nil)
 	for i := range messageCount {
-		if err := node.Send("/queue/back", fmt.Sprint(i)); err != nil {
-			t.Fatal(err)
-		}
+		node.MustSend("/queue/back", fmt.Sprint(i))
 	}
 	firstConsumer := bridgetest.NewConsumer(messageCount)
 	sub := node.Subscribe("/queue/back", firstConsumer)
@@ -48,9 +46,7 @@ func TestMessageAbovePullByteLimitIsDelivered(t *testing.T) {
 	node := bridgetest.NewNode(t, nil)
 	largeBody := strings.Repeat("x", 3<<19) // Larger than the byte limit of a pull request, but below max_payload.
 	for _, body := range []string{"before", largeBody, "after"} {
-		if err := node.Send("/queue/large", body); err != nil {
-			t.Fatal(err)
-		}
+		node.MustSend("/queue/large", body)
 	}
 	consumer := bridgetest.NewConsumer(10)
 	sub := node.Subscribe("/queue/large", consumer)
@@ -177,48 +173,48 @@ func TestQueueLimit(t *testing.T) {
 // TestDeletedStreamIsRecreated checks that a queue's stream deleted by a native client is recreated at its next use,
 // and that the loss is reported.
 func TestDeletedStreamIsRecreated(t *testing.T) {
-	tier.Full(t)
 	t.Parallel()
-	log := &bridgetest.LogBuffer{}
-	node := bridgetest.NewNode(t, func(cfg *bridge.Config) { cfg.Logger, cfg.AuditLogger = log.Logger(), log.Logger() })
-	consumer := bridgetest.NewConsumer(100)
-	sub := node.Subscribe("/queue/read", consumer)
-	defer func() { sub.Stop(consumer.TakeUnacked) }()
-	for i, q := range []string{"/queue/sent", "/queue/read"} {
-		if err := node.Send(q, "x"); err != nil {
-			t.Fatal(err)
+	bubble.Run(t, func(t *testing.T) {
+		log := &bridgetest.LogBuffer{}
+		node := bridgetest.NewNode(t, func(cfg *bridge.Config) { cfg.Logger, cfg.AuditLogger = log.Logger(), log.Logger() })
+		consumer := bridgetest.NewConsumer(100)
+		sub := node.Subscribe("/queue/read", consumer)
+		defer func() { sub.Stop(consumer.TakeUnacked) }()
+		for i, q := range []string{"/queue/sent", "/queue/read"} {
+			node.MustSend(q, "x")
+			if i == 1 {
+				consumer.NextMessage(t)
+			}
+			bubble.Settle() // Streams are told apart by their creation time.
+			if err := node.JS.DeleteStream(t.Context(), queue.StreamName(q[len("/queue/"):])); err != nil {
+				t.Fatal(err)
+			}
+			var results []<-chan error
+			for n := range 20 {
+				results = append(results, sendAsync(node, q, fmt.Sprint(n)))
+			}
+			for n, c := range results {
+				if err := bridgetest.AwaitResult(t, "SEND", c); err != nil {
+					t.Errorf("%s, message %d: %v", q, n, err)
+				}
+			}
+			// Poll the counter, because the bridge may count the lost stream only after it has recreated the stream.
+			poll.Equal(t, "lost streams", func() (got, want any) { return node.Stats().LostStreams, uint64(i + 1) })
 		}
-		if i == 1 {
-			consumer.NextMessage(t)
-		}
-		if err := node.JS.DeleteStream(t.Context(), queue.StreamName(q[len("/queue/"):])); err != nil {
-			t.Fatal(err)
-		}
-		var results []<-chan error
+		// The sender and the subscription recreate the queue concurrently. A message that is stored before the queue's
+		// consumer exists can be flagged as redelivered, so check the delivery count instead of the flag.
 		for n := range 20 {
-			results = append(results, sendAsync(node, q, fmt.Sprint(n)))
-		}
-		for n, c := range results {
-			if err := bridgetest.AwaitResult(t, "SEND", c); err != nil {
-				t.Errorf("%s, message %d: %v", q, n, err)
+			if headerText, got := consumer.NextMessage(t); got != fmt.Sprint(n) || !strings.Contains(headerText, "\nx-delivery-count:1\n") {
+				t.Errorf("message %d: got %q %q", n, headerText, got)
 			}
 		}
-		// Poll the counter, because the bridge may count the lost stream only after it has recreated the stream.
-		poll.Equal(t, "lost streams", func() (got, want any) { return node.Stats().LostStreams, uint64(i + 1) })
-	}
-	// The sender and the subscription recreate the queue concurrently. A message that is stored before the queue's
-	// consumer exists can be flagged as redelivered, so check the delivery count instead of the flag.
-	for n := range 20 {
-		if headerText, got := consumer.NextMessage(t); got != fmt.Sprint(n) || !strings.Contains(headerText, "\nx-delivery-count:1\n") {
-			t.Errorf("message %d: got %q %q", n, headerText, got)
+		for _, want := range []string{"recreating a stream that was deleted from NATS", "stream.lost"} {
+			poll.True(t, want, func() bool { return strings.Count(log.String(), want) >= 2 })
+			if got := strings.Count(log.String(), want); got != 2 {
+				t.Errorf("%q is logged %d times, want 2:\n%s", want, got, log)
+			}
 		}
-	}
-	for _, want := range []string{"recreating a stream that was deleted from NATS", "stream.lost"} {
-		poll.True(t, want, func() bool { return strings.Count(log.String(), want) >= 2 })
-		if got := strings.Count(log.String(), want); got != 2 {
-			t.Errorf("%q is logged %d times, want 2:\n%s", want, got, log)
-		}
-	}
+	})
 }
 
 // TestStreamDeletedWhileSending deletes a queue's stream while messages are in flight. JetStream then drops some
@@ -227,10 +223,12 @@ func TestDeletedStreamIsRecreated(t *testing.T) {
 // Their order is not guaranteed. A subscription on any node can recreate the stream after NATS has rejected one message
 // and before NATS reads the next, which is then stored first.
 func TestStreamDeletedWhileSending(t *testing.T) {
-	tier.Full(t)
 	t.Parallel()
 	for _, hasSubscriber := range []bool{true, false} {
-		t.Run(fmt.Sprintf("consumer %t", hasSubscriber), func(t *testing.T) { checkStreamDeletedWhileSending(t, hasSubscriber) })
+		t.Run(fmt.Sprintf("consumer %t", hasSubscriber), func(t *testing.T) {
+			t.Parallel()
+			checkStreamDeletedWhileSending(t, hasSubscriber)
+		})
 	}
 }
 
@@ -279,9 +277,7 @@ func checkStreamDeletedWhileSending(t *testing.T, hasSubscriber bool) {
 func TestDeliveryCountAndRedeliveredFlag(t *testing.T) {
 	t.Parallel()
 	node := bridgetest.NewNode(t, nil)
-	if err := node.Send("/queue/count", "x"); err != nil {
-		t.Fatal(err)
-	}
+	node.MustSend("/queue/count", "x")
 	consumer := bridgetest.NewConsumer(1)
 	sub := node.Subscribe("/queue/count", consumer)
 	defer func() { sub.Stop(consumer.TakeUnacked) }()
@@ -306,9 +302,7 @@ func TestConfirmedAckRemovesMessages(t *testing.T) {
 	t.Parallel()
 	node := bridgetest.NewNode(t, nil)
 	for i := range 10 {
-		if err := node.Send("/queue/acks", fmt.Sprint(i)); err != nil {
-			t.Fatal(err)
-		}
+		node.MustSend("/queue/acks", fmt.Sprint(i))
 	}
 	consumer := bridgetest.NewConsumer(10)
 	sub := node.Subscribe("/queue/acks", consumer)
@@ -354,9 +348,7 @@ func TestQueueStreamNames(t *testing.T) {
 func TestEmbeddedServerStoresWithoutMsgID(t *testing.T) {
 	t.Parallel()
 	node := bridgetest.NewNode(t, nil)
-	if err := node.Send("/queue/plain", "x"); err != nil {
-		t.Fatal(err)
-	}
+	node.MustSend("/queue/plain", "x")
 	st, err := node.JS.Stream(t.Context(), queue.StreamName("plain"))
 	if err != nil {
 		t.Fatal(err)

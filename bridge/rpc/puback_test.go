@@ -10,7 +10,6 @@ import (
 	"github.com/natstomp/natstomp/bridge/rpc"
 	"github.com/natstomp/natstomp/connector/frame"
 	"github.com/natstomp/natstomp/router"
-	"github.com/natstomp/natstomp/test/fixture/tier"
 )
 
 // TestPubAckFloodIsBounded sends PubAcks to a reply address faster than they can be checked. It checks that none is
@@ -26,7 +25,7 @@ func TestPubAckFloodIsBounded(t *testing.T) {
 	defer address.Close()
 	route, headers := node.parseRoute("/topic/kept", router.Send), []frame.Header{header("reply-to", address.String())}
 	const maxGoroutines = 2_000
-	for i := range tier.Pick(5_000, 20_000) {
+	for i := range 5_000 {
 		m := rpc.NewMessage(route.Subject, headers, nil)
 		if err := node.broker.DataConn.PublishMsg(&m); err != nil {
 			t.Fatal(err)

@@ -99,8 +99,9 @@ func TestForgedSeals(t *testing.T) {
 		forwardedCount++
 	}
 	poll.Equal(t, "undeliverable", func() (got, want any) { return node.UndeliverableCount(), forwardedCount })
-	if m, err := sub.NextMsg(50 * time.Millisecond); err == nil {
-		t.Errorf("got %v on the inbox, want nothing", m)
+	otherNode.sendToAddress(channel, "genuine")
+	if m, err := sub.NextMsg(poll.Timeout); err != nil || string(m.Data) != "genuine" {
+		t.Errorf("got %v, %v on the inbox, want only the genuine message", m, err)
 	}
 }
 

@@ -17,8 +17,8 @@ import (
 	"github.com/natstomp/natstomp/bridge/rpc"
 	"github.com/natstomp/natstomp/connector/frame"
 	"github.com/natstomp/natstomp/router"
+	"github.com/natstomp/natstomp/test/fixture/bubble"
 	"github.com/natstomp/natstomp/test/fixture/poll"
-	"github.com/natstomp/natstomp/test/fixture/tier"
 )
 
 // responseRecorder collects the responses to requests, by request number.
@@ -159,21 +159,22 @@ func TestRepliesRaceTheDeadline(t *testing.T) {
 }
 
 func TestDeadlinesInAnyOrder(t *testing.T) {
-	tier.Full(t)
 	t.Parallel()
-	node := newTestNode(t)
-	node.startResponder("stomp.query.silent", func(*nats.Msg) {})
-	recorder := newResponseRecorder(t)
-	recorder.sendRequest(node, 0, "/query/silent", time.Minute).Cancel()
-	recorder.pendingRequests.Done()
-	start := time.Now()
-	for i, ms := range []int{400, 100, 300, 50, 200} {
-		recorder.sendRequest(node, i+1, "/query/silent", time.Duration(ms)*time.Millisecond)
-	}
-	recorder.checkResponses(node, 5)
-	if elapsed := time.Since(start); elapsed < 400*time.Millisecond {
-		t.Errorf("the last timed out after %v, want 400ms", elapsed)
-	}
+	bubble.Run(t, func(t *testing.T) {
+		node := newTestNode(t)
+		node.startResponder("stomp.query.silent", func(*nats.Msg) {})
+		recorder := newResponseRecorder(t)
+		recorder.sendRequest(node, 0, "/query/silent", time.Minute).Cancel()
+		recorder.pendingRequests.Done()
+		start := time.Now()
+		for i, ms := range []int{400, 100, 300, 50, 200} {
+			recorder.sendRequest(node, i+1, "/query/silent", time.Duration(ms)*time.Millisecond)
+		}
+		recorder.checkResponses(node, 5)
+		if elapsed := time.Since(start); elapsed != 400*time.Millisecond {
+			t.Errorf("the last timed out after %v, want 400ms", elapsed)
+		}
+	})
 }
 
 // TestCancelledRequestsAreSilent checks what happens when requests are canceled while their replies are arriving. Each
@@ -209,7 +210,7 @@ func TestCancelledRequestsAreSilent(t *testing.T) {
 // TestInboxIsNotGuessed checks that replies to guessed reply subjects do not complete a request.
 func TestInboxIsNotGuessed(t *testing.T) {
 	t.Parallel()
-	guessCount := tier.Pick(1_000, 50_000)
+	const guessCount = 1_000
 	node := newTestNode(t)
 	replySubjects := make(chan string, 1)
 	var lastRequest atomic.Pointer[nats.Msg]

@@ -78,10 +78,12 @@ func waitForWarnings(t *testing.T, s *rig.Server, kind string, wantByKey map[str
 func storeMessages(t *testing.T, s *rig.Server) {
 	t.Helper()
 	c := rig.Connect(t, s.ListenerAddr("tcp"), "client-id", "app")
+	defer c.Close() // A server that stops waits a second for its clients.
 	c.SendFrameWithReceipt(rig.Subscribe("d", "/topic/prices", "durable", "true", "ack", "client"))
 	c.SendFrameWithReceipt(rig.Subscribe("e", "/queue/empty"))
 	c.SendFrameWithReceipt(rig.Frame("UNSUBSCRIBE", "id", "e"))
 	producer := rig.Connect(t, s.ListenerAddr("tcp"))
+	defer producer.Close()
 	for _, destination := range []string{"/queue/orders", "/topic-store/log", "/topic/news", "/topic/prices"} {
 		producer.SendFrameWithReceipt(rig.Send(destination, "1"))
 		producer.SendFrameWithReceipt(rig.Send(destination, "2"))
@@ -137,6 +139,7 @@ func TestLeftoverSessionQueuesAreReported(t *testing.T) {
 	c := rig.Connect(t, s.ListenerAddr("tcp"))
 	c.SendFrameWithReceipt(rig.Send("/queue/news-user1", "x"))
 	c.SendFrameWithReceipt(rig.Send("/queue/news-user2", "x"))
+	_ = c.Close()
 	s.Stop()
 	waitForWarnings(t, startNode(t, withNATS), "unreachable_messages", map[string]string{"SESSIONS": "has 2 messages of session queues"})
 }
@@ -220,6 +223,7 @@ func TestTooFewReplicasAreReported(t *testing.T) {
 	c.SendFrameWithReceipt(rig.Send("/queue/news-user1", "x"))
 	// The node creates the stream for its health check in the background.
 	poll.Until(t, func() error { _, err := js.Stream(t.Context(), "natstomp_health"); return err })
+	_ = c.Close()
 	s.Stop()
 
 	s = startNode(t, withNATS, withSessionQueues, func(c *connector.Config) {

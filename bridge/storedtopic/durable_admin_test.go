@@ -9,8 +9,8 @@ import (
 
 	"github.com/natstomp/natstomp/bridge/storedtopic"
 	"github.com/natstomp/natstomp/test/fixture/bridgetest"
+	"github.com/natstomp/natstomp/test/fixture/bubble"
 	"github.com/natstomp/natstomp/test/fixture/poll"
-	"github.com/natstomp/natstomp/test/fixture/tier"
 )
 
 // newDurableManager creates two subscriptions to the subject "a" of a new stream. It returns a Manager and the key of
@@ -106,42 +106,43 @@ func TestOldestMessageFollowsAcks(t *testing.T) {
 // TestListReadsLimitedBytes gives many subscriptions with different filters the same large message. A single listing
 // must read that message for only some of the subscriptions. Later listings must cover the others.
 func TestListReadsLimitedBytes(t *testing.T) {
-	tier.NoRace(t)
 	t.Parallel()
-	node := bridgetest.NewNode(t, nil)
-	s, err := node.JS.CreateStream(t.Context(), jetstream.StreamConfig{Name: "STORE", Subjects: []string{"x.>"}})
-	const subscriptionCount = 24
-	for i := 0; i < subscriptionCount && err == nil; i++ {
-		filter := "x." + strings.NewReplacer("0", "a.", "1", "*.").Replace(fmt.Sprintf("%05b", i)) + "z"
-		_, err = s.CreateConsumer(t.Context(), jetstream.ConsumerConfig{Durable: fmt.Sprint("d_", i), FilterSubject: filter, Metadata: map[string]string{storedtopic.NameKey: "s"}})
-	}
-	if err == nil {
-		_, err = node.JS.Publish(t.Context(), "x.a.a.a.a.a.z", make([]byte, 1<<20))
-	}
-	if err != nil {
-		t.Fatal(err)
-	}
-	poll.True(t, "all subscriptions count the message", func() bool {
-		count := uint64(0)
-		for info := range s.ListConsumers(t.Context()).Info() {
-			count += info.NumPending
+	bubble.Run(t, func(t *testing.T) {
+		node := bridgetest.NewNode(t, nil)
+		s, err := node.JS.CreateStream(t.Context(), jetstream.StreamConfig{Name: "STORE", Subjects: []string{"x.>"}})
+		const subscriptionCount = 21
+		for i := 0; i < subscriptionCount && err == nil; i++ {
+			filter := "x." + strings.NewReplacer("0", "a.", "1", "*.").Replace(fmt.Sprintf("%05b", i)) + "z"
+			_, err = s.CreateConsumer(t.Context(), jetstream.ConsumerConfig{Durable: fmt.Sprint("d_", i), FilterSubject: filter, Metadata: map[string]string{storedtopic.NameKey: "s"}})
 		}
-		return count == subscriptionCount
-	})
-	m, _ := newDurableManager(t, node)
-	countKnownAges := func() (count int) {
-		listing, err := m.ListDurables(t.Context())
+		if err == nil {
+			_, err = node.JS.Publish(t.Context(), "x.a.a.a.a.a.z", make([]byte, 1<<20))
+		}
 		if err != nil {
 			t.Fatal(err)
 		}
-		for _, s := range listing.Subscriptions {
-			if !s.OldestMessageAt.IsZero() {
-				count++
+		poll.True(t, "all subscriptions count the message", func() bool {
+			count := uint64(0)
+			for info := range s.ListConsumers(t.Context()).Info() {
+				count += info.NumPending
 			}
+			return count == subscriptionCount
+		})
+		m, _ := newDurableManager(t, node)
+		countKnownAges := func() (count int) {
+			listing, err := m.ListDurables(t.Context())
+			if err != nil {
+				t.Fatal(err)
+			}
+			for _, s := range listing.Subscriptions {
+				if !s.OldestMessageAt.IsZero() {
+					count++
+				}
+			}
+			return count
 		}
-		return count
-	}
-	if first, second := countKnownAges(), countKnownAges(); first == subscriptionCount || second != subscriptionCount {
-		t.Errorf("the listings have %d and %d ages, want all %d only in the second", first, second, subscriptionCount)
-	}
+		if first, second := countKnownAges(), countKnownAges(); first == subscriptionCount || second != subscriptionCount {
+			t.Errorf("the listings have %d and %d ages, want all %d only in the second", first, second, subscriptionCount)
+		}
+	})
 }

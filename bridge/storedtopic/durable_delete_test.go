@@ -1,14 +1,15 @@
 package storedtopic_test
 
 import (
+	"fmt"
 	"testing"
 
 	"github.com/natstomp/natstomp/bridge/storedtopic"
 	"github.com/natstomp/natstomp/bridge/stream"
 	"github.com/natstomp/natstomp/router"
 	"github.com/natstomp/natstomp/test/fixture/bridgetest"
+	"github.com/natstomp/natstomp/test/fixture/bubble"
 	"github.com/natstomp/natstomp/test/fixture/poll"
-	"github.com/natstomp/natstomp/test/fixture/tier"
 )
 
 // subscribeDurableWithoutCredit attaches a consumer to a durable subscription and uses up the consumer's prefetch. The
@@ -42,80 +43,85 @@ func deleteDurable(node *bridgetest.Node, destination string, id storedtopic.Dur
 // TestDurableDeletionReachesAllNodes checks that the subscribers on two nodes learn that their durable subscription was
 // deleted, even if they have used up their prefetch.
 func TestDurableDeletionReachesAllNodes(t *testing.T) {
-	tier.Full(t)
 	t.Parallel()
-	srv := bridgetest.StartNATS(t)
-	nodeA, nodeB := bridgetest.NewNodeOnServer(t, srv, nil), bridgetest.NewNodeOnServer(t, srv, nil)
-	id := storedtopic.DurableID{Identity: "me", Name: "n"}
-	localSub, localConsumer := subscribeDurableWithoutCredit(nodeA, "/topic-store/a", id)
-	remoteSub, remoteConsumer := subscribeDurableWithoutCredit(nodeB, "/topic-store/a", id)
-	otherID := storedtopic.DurableID{Identity: "me", Name: "stays"}
-	otherSub, otherConsumer := subscribeDurableWithoutCredit(nodeA, "/topic-store/a", otherID)
-	deleteDurable(nodeA, "/topic-store/a", id)
-	localConsumer.ExpectDurableDeletedError(t, localSub)
-	remoteConsumer.ExpectDurableDeletedError(t, remoteSub)
-	if len(otherConsumer.LossErrors) > 0 {
-		t.Errorf("the subscriber of another durable subscription got: %v", <-otherConsumer.LossErrors)
-	}
-	deleteDurable(nodeA, "/topic-store/a", otherID)
-	otherConsumer.ExpectDurableDeletedError(t, otherSub)
+	bubble.Run(t, func(t *testing.T) {
+		srv := bridgetest.StartNATS(t)
+		nodeA, nodeB := bridgetest.NewNodeOnServer(t, srv, nil), bridgetest.NewNodeOnServer(t, srv, nil)
+		id := storedtopic.DurableID{Identity: "me", Name: "n"}
+		localSub, localConsumer := subscribeDurableWithoutCredit(nodeA, "/topic-store/a", id)
+		remoteSub, remoteConsumer := subscribeDurableWithoutCredit(nodeB, "/topic-store/a", id)
+		otherID := storedtopic.DurableID{Identity: "me", Name: "stays"}
+		otherSub, otherConsumer := subscribeDurableWithoutCredit(nodeA, "/topic-store/a", otherID)
+		deleteDurable(nodeA, "/topic-store/a", id)
+		localConsumer.ExpectDurableDeletedError(t, localSub)
+		remoteConsumer.ExpectDurableDeletedError(t, remoteSub)
+		if len(otherConsumer.LossErrors) > 0 {
+			t.Errorf("the subscriber of another durable subscription got: %v", <-otherConsumer.LossErrors)
+		}
+		deleteDurable(nodeA, "/topic-store/a", otherID)
+		otherConsumer.ExpectDurableDeletedError(t, otherSub)
+	})
 }
 
 // TestDurableDeletedDuringOutage checks that a node notices after an outage that its durable subscription was deleted.
 // The node must not attach to a new subscription that has the same name but another destination.
 func TestDurableDeletedDuringOutage(t *testing.T) {
-	tier.Full(t)
 	t.Parallel()
 	for _, recreate := range []bool{false, true} {
-		srv := bridgetest.StartExternalNATS(t)
-		offlineNode, onlineNode := bridgetest.NewExternalNode(t, srv, nil), bridgetest.NewExternalNode(t, srv, nil)
-		id := storedtopic.DurableID{Identity: "me", Name: "n"}
-		sub, c := subscribeDurableWithoutCredit(offlineNode.Node, "/topic-store/a", id)
-		offlineNode.Proxy.Disconnect()
-		offlineNode.WaitDisconnected()
-		deleteDurable(onlineNode.Node, "/topic-store/a", id)
-		if recreate {
-			replacementConsumer := bridgetest.NewConsumer(1)
-			onlineNode.SubscribeDurable("/topic-store/b", id, nil, replacementConsumer).Stop(replacementConsumer.TakeUnacked)
-			onlineNode.MustSend("/topic-store/b", "secret")
-		}
-		offlineNode.Proxy.Restore()
-		c.ExpectDurableDeletedError(t, sub)
-		if len(c.ReceivedFrames) > 0 {
-			t.Errorf("got %q of another destination", <-c.ReceivedFrames)
-		}
+		t.Run(fmt.Sprint("recreate ", recreate), bubble.Wrap(func(t *testing.T) {
+			srv := bridgetest.StartExternalNATS(t)
+			offlineNode, onlineNode := bridgetest.NewExternalNode(t, srv, nil), bridgetest.NewExternalNode(t, srv, nil)
+			id := storedtopic.DurableID{Identity: "me", Name: "n"}
+			sub, c := subscribeDurableWithoutCredit(offlineNode.Node, "/topic-store/a", id)
+			offlineNode.Proxy.Disconnect()
+			offlineNode.WaitDisconnected()
+			bubble.Settle() // Consumers are told apart by their creation time.
+			deleteDurable(onlineNode.Node, "/topic-store/a", id)
+			if recreate {
+				replacementConsumer := bridgetest.NewConsumer(1)
+				onlineNode.SubscribeDurable("/topic-store/b", id, nil, replacementConsumer).Stop(replacementConsumer.TakeUnacked)
+				onlineNode.MustSend("/topic-store/b", "secret")
+			}
+			offlineNode.Proxy.Restore()
+			c.ExpectDurableDeletedError(t, sub)
+			if len(c.ReceivedFrames) > 0 {
+				t.Errorf("got %q of another destination", <-c.ReceivedFrames)
+			}
+		}))
 	}
 }
 
 // TestDurableReplacedOnNATS deletes a durable subscription's consumer through a native client, and creates a new
 // subscription with the same name. The old subscriber must receive no messages of the new subscription.
 func TestDurableReplacedOnNATS(t *testing.T) {
-	tier.Full(t)
 	t.Parallel()
-	srv := bridgetest.StartNATS(t)
-	nodeA, nodeB := bridgetest.NewNodeOnServer(t, srv, nil), bridgetest.NewNodeOnServer(t, srv, nil)
-	id := storedtopic.DurableID{Identity: "me", Name: "n"}
-	sub, c := subscribeDurableWithoutCredit(nodeA, "/topic-store/a", id)
-	for _, name := range nodeA.StoreConsumerNames() {
-		if err := nodeA.JS.DeleteConsumer(t.Context(), "STORE", name); err != nil {
-			t.Fatal(err)
+	bubble.Run(t, func(t *testing.T) {
+		srv := bridgetest.StartNATS(t)
+		nodeA, nodeB := bridgetest.NewNodeOnServer(t, srv, nil), bridgetest.NewNodeOnServer(t, srv, nil)
+		id := storedtopic.DurableID{Identity: "me", Name: "n"}
+		sub, c := subscribeDurableWithoutCredit(nodeA, "/topic-store/a", id)
+		bubble.Settle() // Consumers are told apart by their creation time.
+		for _, name := range nodeA.StoreConsumerNames() {
+			if err := nodeA.JS.DeleteConsumer(t.Context(), "STORE", name); err != nil {
+				t.Fatal(err)
+			}
 		}
-	}
-	replacementConsumer := bridgetest.NewConsumer(1)
-	replacementSub := nodeB.SubscribeDurable("/topic-store/b", id, nil, replacementConsumer)
-	defer func() {
-		replacementConsumer.Close()
-		replacementSub.Stop(replacementConsumer.TakeUnacked)
-	}()
-	nodeA.MustSend("/topic-store/b", "held", "secret")
-	replacementConsumer.NextMessage(t)
-	c.ExpectDurableDeletedError(t, sub)
-	c.Close()
-	sub.Stop(c.TakeUnacked)
-	if len(c.ReceivedFrames) > 0 {
-		t.Errorf("the subscriber of the deleted subscription got %q", <-c.ReceivedFrames)
-	}
-	nodeB.AckAll(replacementConsumer)
-	replacementSub.Wake()
-	replacementConsumer.ExpectBodies(t, "secret")
+		replacementConsumer := bridgetest.NewConsumer(1)
+		replacementSub := nodeB.SubscribeDurable("/topic-store/b", id, nil, replacementConsumer)
+		defer func() {
+			replacementConsumer.Close()
+			replacementSub.Stop(replacementConsumer.TakeUnacked)
+		}()
+		nodeA.MustSend("/topic-store/b", "held", "secret")
+		replacementConsumer.NextMessage(t)
+		c.ExpectDurableDeletedError(t, sub)
+		c.Close()
+		sub.Stop(c.TakeUnacked)
+		if len(c.ReceivedFrames) > 0 {
+			t.Errorf("the subscriber of the deleted subscription got %q", <-c.ReceivedFrames)
+		}
+		nodeB.AckAll(replacementConsumer)
+		replacementSub.Wake()
+		replacementConsumer.ExpectBodies(t, "secret")
+	})
 }

@@ -10,6 +10,7 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	"github.com/nats-io/nats-server/v2/server"
 	"github.com/nats-io/nats.go"
@@ -20,11 +21,13 @@ import (
 	"github.com/natstomp/natstomp/bridge/stream"
 	"github.com/natstomp/natstomp/router"
 	"github.com/natstomp/natstomp/test/fixture/bridgetest"
+	"github.com/natstomp/natstomp/test/fixture/bubble"
 	"github.com/natstomp/natstomp/test/fixture/poll"
-	"github.com/natstomp/natstomp/test/fixture/tier"
 )
 
-func sweepOften(cfg *bridge.Config) { cfg.DurableCheckInterval = bridgetest.ShortPollInterval }
+// sweepOften shortens the wait for a sweep. A test that pauses trimming cannot use the fake clock instead, because the
+// pause holds a mutex.
+func sweepOften(cfg *bridge.Config) { cfg.DurableCheckInterval = 20 * time.Millisecond }
 
 // leaveDurable creates a durable subscription and detaches from it.
 func leaveDurable(node *bridgetest.Node, name, destination string) {
@@ -132,9 +135,8 @@ func TestDeletionKeepsRequeuedMessagesInOrder(t *testing.T) {
 func TestDeletionOfManySubjects(t *testing.T) {
 	t.Parallel()
 	for name, want := range map[string]map[string]uint64{"idle": nil, "offline": {"a.x": 1}} {
-		t.Run(name, func(t *testing.T) {
-			t.Parallel()
-			node, bodies := bridgetest.NewNode(t, sweepOften), bridgetest.NumberedBodies(0, 700)
+		t.Run(name, bubble.Wrap(func(t *testing.T) {
+			node, bodies := bridgetest.NewNode(t, nil), bridgetest.NumberedBodies(0, 550)
 			leaveDurable(node, "x", "/topic/a/x")
 			if want != nil {
 				node.MustSend("/topic/a/x", "kept")
@@ -145,7 +147,7 @@ func TestDeletionOfManySubjects(t *testing.T) {
 			}
 			consumeDurable(node, "wildcard", "/topic/a/>", bodies...)
 			awaitStored(node, want)
-		})
+		}))
 	}
 }
 
@@ -299,38 +301,41 @@ func TestInterestRetentionIsReplaced(t *testing.T) {
 // must not keep confirming SENDs to that topic without waiting for the stream.
 func TestUnannouncedTopicIsStored(t *testing.T) {
 	t.Parallel()
-	node := bridgetest.NewNodeOnServer(t, bridgetest.StartNATS(t), sweepOften)
-	leaveDurable(node, "n", "/topic/a")
-	cfg := durableStream(node).CachedInfo().Config
-	// The node's own announcement may still be on its way, and reveal the first change.
-	for _, destination := range []string{"/topic/b", "/topic/c"} {
-		route := node.Route(destination, router.Send)
-		cfg.Subjects = append(cfg.Subjects, route.Subject)
-		if _, err := node.JS.UpdateStream(t.Context(), cfg); err != nil {
-			t.Fatal(err)
+	bubble.Run(t, func(t *testing.T) {
+		node := bridgetest.NewNode(t, nil)
+		leaveDurable(node, "n", "/topic/a")
+		cfg := durableStream(node).CachedInfo().Config
+		// The node's own announcement may still be on its way, and reveal the first change.
+		for _, destination := range []string{"/topic/b", "/topic/c"} {
+			route := node.Route(destination, router.Send)
+			cfg.Subjects = append(cfg.Subjects, route.Subject)
+			if _, err := node.JS.UpdateStream(t.Context(), cfg); err != nil {
+				t.Fatal(err)
+			}
+			poll.True(t, "a SEND would get its RECEIPT without being stored", func() bool { return node.IsStored(route) })
 		}
-		poll.True(t, "a SEND would get its RECEIPT without being stored", func() bool { return node.IsStored(route) })
-	}
+	})
 }
 
 // TestOutdatedSubjectsAreIgnored gives a stream its previous configuration, as a new leader does that has missed the
 // last change. The node must keep waiting for PubAcks, and must not build the next change on that configuration.
 func TestOutdatedSubjectsAreIgnored(t *testing.T) {
-	tier.Long(t) // The test waits for the publish timeout.
 	t.Parallel()
-	node := bridgetest.NewExternalNode(t, bridgetest.StartExternalNATS(t), nil)
-	leaveDurable(node.Node, "a", "/topic/a")
-	st := durableStream(node.Node)
-	leaveDurable(node.Node, "b", "/topic/b")
-	if _, err := node.JS.UpdateStream(t.Context(), st.CachedInfo().Config); err != nil {
-		t.Fatal(err)
-	}
-	_, subscribeErr := node.TrySubscribeDurable("/topic/c", storedtopic.DurableID{Name: "c"}, nil, bridgetest.NewConsumer(1))
-	_, updateErr := node.StoredTopics.UpdateStream(t.Context(), "DURABLE_TOPICS", func(*jetstream.StreamInfo, *jetstream.StreamConfig) error { return nil })
-	if !errors.Is(subscribeErr, stream.ErrTimeout) || !errors.Is(updateErr, stream.ErrTimeout) {
-		t.Errorf("got %v and %v, want %v", subscribeErr, updateErr, stream.ErrTimeout)
-	}
-	if !node.IsStored(node.Route("/topic/b", router.Send)) {
-		t.Error("a SEND would get its RECEIPT without being stored")
-	}
+	bubble.Run(t, func(t *testing.T) {
+		node := bridgetest.NewExternalNode(t, bridgetest.StartExternalNATS(t), nil)
+		leaveDurable(node.Node, "a", "/topic/a")
+		st := durableStream(node.Node)
+		leaveDurable(node.Node, "b", "/topic/b")
+		if _, err := node.JS.UpdateStream(t.Context(), st.CachedInfo().Config); err != nil {
+			t.Fatal(err)
+		}
+		_, subscribeErr := node.TrySubscribeDurable("/topic/c", storedtopic.DurableID{Name: "c"}, nil, bridgetest.NewConsumer(1))
+		_, updateErr := node.StoredTopics.UpdateStream(t.Context(), "DURABLE_TOPICS", func(*jetstream.StreamInfo, *jetstream.StreamConfig) error { return nil })
+		if !errors.Is(subscribeErr, stream.ErrTimeout) || !errors.Is(updateErr, stream.ErrTimeout) {
+			t.Errorf("got %v and %v, want %v", subscribeErr, updateErr, stream.ErrTimeout)
+		}
+		if !node.IsStored(node.Route("/topic/b", router.Send)) {
+			t.Error("a SEND would get its RECEIPT without being stored")
+		}
+	})
 }

@@ -18,8 +18,8 @@ import (
 	"github.com/natstomp/natstomp/connector/frame"
 	"github.com/natstomp/natstomp/router"
 	"github.com/natstomp/natstomp/test/fixture/bridgetest"
+	"github.com/natstomp/natstomp/test/fixture/bubble"
 	"github.com/natstomp/natstomp/test/fixture/natstest"
-	"github.com/natstomp/natstomp/test/fixture/tier"
 )
 
 func TestDurableResumesOnAnotherNode(t *testing.T) {
@@ -100,16 +100,17 @@ func TestDurableNamingsDoNotCollide(t *testing.T) {
 
 // TestAttachedDurableDoesNotExpire checks a subscriber that has no credit, and so sends neither pulls nor acks.
 func TestAttachedDurableDoesNotExpire(t *testing.T) {
-	tier.Full(t)
 	t.Parallel()
-	node := bridgetest.NewNode(t, nil)
-	c := bridgetest.NewConsumer(0)
-	sub := node.SubscribeDurable("/topic-store/a", storedtopic.DurableID{Name: "n", Expires: time.Second}, nil, c)
-	time.Sleep(2500 * time.Millisecond) // NATS adds up to a second to the expiry.
-	if len(node.StoreConsumerNames()) != 1 {
-		t.Error("the subscription expired while a subscriber was attached")
-	}
-	sub.Stop(c.TakeUnacked)
+	bubble.Run(t, func(t *testing.T) {
+		node := bridgetest.NewNode(t, nil)
+		c := bridgetest.NewConsumer(0)
+		sub := node.SubscribeDurable("/topic-store/a", storedtopic.DurableID{Name: "n", Expires: time.Second}, nil, c)
+		time.Sleep(5 * time.Second) // NATS adds up to a second to the expiry.
+		if len(node.StoreConsumerNames()) != 1 {
+			t.Error("the subscription expired while a subscriber was attached")
+		}
+		sub.Stop(c.TakeUnacked)
+	})
 }
 
 func TestDurableChangesAreRefused(t *testing.T) {
@@ -153,30 +154,31 @@ func TestDurableLimit(t *testing.T) {
 }
 
 func TestDurableDelete(t *testing.T) {
-	tier.Full(t)
 	t.Parallel()
-	node := bridgetest.NewNode(t, nil)
-	id := storedtopic.DurableID{Identity: "me", Name: "n"}
-	route := node.Route("/topic-store/a", router.Subscribe)
-	if err := node.StoredTopics.DeleteDurable(route, id); !errors.Is(err, storedtopic.ErrNoDurable) {
-		t.Errorf("deleting an unknown subscription: got %v, want %v", err, storedtopic.ErrNoDurable)
-	}
-	consumer := &bridgetest.LossReportingConsumer{Consumer: bridgetest.NewConsumer(1), LossErrors: make(chan error, 1)}
-	sub, err := node.StoredTopics.SubscribeDurable(storedtopic.DurableRequest{
-		Route: route, ID: id, DeliveryOptions: message.DeliveryOptions{Version: frame.V12, Destination: "d"}, MaxUnacked: 1,
-		AckTimeout: bridgetest.DefaultAckTimeoutPolicy, Receiver: consumer,
+	bubble.Run(t, func(t *testing.T) {
+		node := bridgetest.NewNode(t, nil)
+		id := storedtopic.DurableID{Identity: "me", Name: "n"}
+		route := node.Route("/topic-store/a", router.Subscribe)
+		if err := node.StoredTopics.DeleteDurable(route, id); !errors.Is(err, storedtopic.ErrNoDurable) {
+			t.Errorf("deleting an unknown subscription: got %v, want %v", err, storedtopic.ErrNoDurable)
+		}
+		consumer := &bridgetest.LossReportingConsumer{Consumer: bridgetest.NewConsumer(1), LossErrors: make(chan error, 1)}
+		sub, err := node.StoredTopics.SubscribeDurable(storedtopic.DurableRequest{
+			Route: route, ID: id, DeliveryOptions: message.DeliveryOptions{Version: frame.V12, Destination: "d"}, MaxUnacked: 1,
+			AckTimeout: bridgetest.DefaultAckTimeoutPolicy, Receiver: consumer,
+		})
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer func() { sub.Stop(consumer.TakeUnacked) }()
+		waitForPullOnStoreStream(node)
+		if err := node.StoredTopics.DeleteDurable(route, id); err != nil {
+			t.Fatal(err)
+		}
+		if err := bridgetest.AwaitResult(t, "NotifyFailure", consumer.LossErrors); !errors.Is(err, storedtopic.ErrNoDurable) {
+			t.Errorf("the attachment got %v, want %v", err, storedtopic.ErrNoDurable)
+		}
 	})
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer func() { sub.Stop(consumer.TakeUnacked) }()
-	waitForPullOnStoreStream(node)
-	if err := node.StoredTopics.DeleteDurable(route, id); err != nil {
-		t.Fatal(err)
-	}
-	if err := bridgetest.AwaitResult(t, "NotifyFailure", consumer.LossErrors); !errors.Is(err, storedtopic.ErrNoDurable) {
-		t.Errorf("the attachment got %v, want %v", err, storedtopic.ErrNoDurable)
-	}
 }
 
 // TestRedeliveredAfterUncleanShutdown checks that messages stored before a start are flagged as redelivered only if the

@@ -11,7 +11,7 @@ import (
 	"github.com/natstomp/natstomp/connector/frame"
 	"github.com/natstomp/natstomp/router"
 	"github.com/natstomp/natstomp/test/fixture/bridgetest"
-	"github.com/natstomp/natstomp/test/fixture/tier"
+	"github.com/natstomp/natstomp/test/fixture/bubble"
 )
 
 // TestReplayEnds checks that a replay stops at the requested end, even if more messages are stored meanwhile.
@@ -50,23 +50,24 @@ func TestReplayEnds(t *testing.T) {
 // TestReplayEndsIfLastMessageWasRemoved checks that a replay ends although its last message was removed before
 // delivery.
 func TestReplayEndsIfLastMessageWasRemoved(t *testing.T) {
-	tier.Full(t)
 	t.Parallel()
-	node := bridgetest.NewNode(t, nil)
-	node.MustSend("/topic-store/gone", bridgetest.NumberedBodies(0, 5)...)
-	reader := bridgetest.NewReader(2)
-	sub := node.ReplayUntil("/topic-store/gone", stream.StartPosition{Kind: stream.StartFirst}, stream.StopCondition{AfterExistingMessages: true, Destination: "shown"}, reader)
-	reader.ExpectBodies(t, "0", "1")
-	st, err := node.JS.Stream(t.Context(), "STORE")
-	if err != nil {
-		t.Fatal(err)
-	}
-	if err := st.Purge(t.Context()); err != nil {
-		t.Fatal(err)
-	}
-	reader.AddCredit(10)
-	sub.Wake()
-	reader.ExpectEndOfReplay(t, sub)
+	bubble.Run(t, func(t *testing.T) {
+		node := bridgetest.NewNode(t, nil)
+		node.MustSend("/topic-store/gone", bridgetest.NumberedBodies(0, 5)...)
+		reader := bridgetest.NewReader(2)
+		sub := node.ReplayUntil("/topic-store/gone", stream.StartPosition{Kind: stream.StartFirst}, stream.StopCondition{AfterExistingMessages: true, Destination: "shown"}, reader)
+		reader.ExpectBodies(t, "0", "1")
+		st, err := node.JS.Stream(t.Context(), "STORE")
+		if err != nil {
+			t.Fatal(err)
+		}
+		if err := st.Purge(t.Context()); err != nil {
+			t.Fatal(err)
+		}
+		reader.AddCredit(10)
+		sub.Wake()
+		reader.ExpectEndOfReplay(t, sub)
+	})
 }
 
 // TestBrowseRange checks browsing with a start sequence and a limit.

@@ -14,6 +14,7 @@ import (
 	"github.com/natstomp/natstomp/bridge/storedtopic"
 	"github.com/natstomp/natstomp/bridge/stream"
 	"github.com/natstomp/natstomp/test/fixture/bridgetest"
+	"github.com/natstomp/natstomp/test/fixture/bubble"
 	"github.com/natstomp/natstomp/test/fixture/poll"
 	"github.com/natstomp/natstomp/test/fixture/tier"
 )
@@ -159,7 +160,7 @@ func TestReplayFromNewMissesNoMessage(t *testing.T) {
 	t.Parallel()
 	node := bridgetest.NewNode(t, nil)
 	node.MustSend("/topic-store/a", "old")
-	for i := range 50 {
+	for i := range tier.Pick(20, 50) {
 		reader := bridgetest.NewReader(10)
 		sub := node.Replay("/topic-store/a", stream.StartPosition{}, reader)
 		if i%2 == 1 {
@@ -231,21 +232,23 @@ func TestLastPerChannelAfterConsumerLoss(t *testing.T) {
 // TestDeletedStoreIsRecreated checks that a replay continues on the new stream after a native client deletes the old
 // one.
 func TestDeletedStoreIsRecreated(t *testing.T) {
-	tier.Full(t)
 	t.Parallel()
-	node := bridgetest.NewNode(t, nil)
-	node.MustSend("/topic-store/a", "w", "x")
-	reader := bridgetest.NewReader(10)
-	sub := node.Replay("/topic-store/a", stream.StartPosition{Kind: stream.StartFirst}, reader)
-	reader.ExpectBodies(t, "w", "x")
-	waitForPullOnStoreStream(node)
-	if err := node.JS.DeleteStream(t.Context(), "STORE"); err != nil {
-		t.Fatal(err)
-	}
-	node.MustSend("/topic-store/a", "y")
-	reader.ExpectBodies(t, "y")
-	sub.Stop(nil)
-	poll.Equal(t, "lost streams", func() (got, want any) { return node.Stats().LostStreams, uint64(1) })
+	bubble.Run(t, func(t *testing.T) {
+		node := bridgetest.NewNode(t, nil)
+		node.MustSend("/topic-store/a", "w", "x")
+		reader := bridgetest.NewReader(10)
+		sub := node.Replay("/topic-store/a", stream.StartPosition{Kind: stream.StartFirst}, reader)
+		reader.ExpectBodies(t, "w", "x")
+		waitForPullOnStoreStream(node)
+		bubble.Settle() // Streams are told apart by their creation time.
+		if err := node.JS.DeleteStream(t.Context(), "STORE"); err != nil {
+			t.Fatal(err)
+		}
+		node.MustSend("/topic-store/a", "y")
+		reader.ExpectBodies(t, "y")
+		sub.Stop(nil)
+		poll.Equal(t, "lost streams", func() (got, want any) { return node.Stats().LostStreams, uint64(1) })
+	})
 }
 
 // TestStoreRecreatedDuringOutage checks that a replay continues at the first message of a stream that was recreated

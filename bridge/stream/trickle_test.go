@@ -12,6 +12,7 @@ import (
 	"github.com/natstomp/natstomp/connector/config"
 	"github.com/natstomp/natstomp/test/fixture/bridgetest"
 	"github.com/natstomp/natstomp/test/fixture/brokertest"
+	"github.com/natstomp/natstomp/test/fixture/bubble"
 	"github.com/natstomp/natstomp/test/fixture/poll"
 )
 
@@ -54,13 +55,14 @@ func (tr *trickle) passMessage() {
 		tr.T.Fatal(err)
 	}
 	tr.sub.Wake()
+	bubble.Settle()
 }
 
 // passMessagesUntil calls passMessage until isDone returns true.
 func (tr *trickle) passMessagesUntil(isDone func() bool) {
 	tr.T.Helper()
-	for deadline := time.Now().Add(poll.Timeout); !isDone(); tr.passMessage() {
-		if time.Now().After(deadline) {
+	for count := 0; !isDone(); tr.passMessage() {
+		if count++; count > 20 {
 			tr.T.Fatal("the trickle of messages has no effect")
 		}
 	}
@@ -105,47 +107,55 @@ func TestHeldAckIsInvisible(t *testing.T) {
 			return 0, nil
 		},
 	} {
-		t.Run(name, func(t *testing.T) {
-			t.Parallel()
+		t.Run(name, bubble.Wrap(func(t *testing.T) {
 			tr := startTrickle(t, queue.Settings{})
 			tr.passMessagesUntil(tr.sub.FreezeHeldAck)
 			tr.waitForLength(1)
 			if count, err := countMessages(t, tr); count != 0 || err != nil {
 				t.Errorf("found %d messages, error %v", count, err)
 			}
-		})
+		}))
 	}
 }
 
 // TestAckHeldAtShutdown covers the acks that a connection's writer sends after its subscriptions have stopped.
 func TestAckHeldAtShutdown(t *testing.T) {
 	t.Parallel()
-	tr := startTrickle(t, queue.Settings{})
-	var deliveries []stream.Delivery
-	for range 20 {
-		tr.MustSend(destination, "acked late")
-		tr.consumer.NextMessage(t)
-		deliveries = append(deliveries, tr.consumer.TakeUnacked()...)
-	}
-	tr.unsubscribe()
-	for _, d := range deliveries {
-		if err := tr.Streams.Ack(d); err != nil {
-			t.Fatal(err)
+	bubble.Run(t, func(t *testing.T) {
+		tr := startTrickle(t, queue.Settings{})
+		var deliveries []stream.Delivery
+		for range 20 {
+			tr.MustSend(destination, "acked late")
+			tr.consumer.NextMessage(t)
+			deliveries = append(deliveries, tr.consumer.TakeUnacked()...)
+			bubble.Settle()
 		}
-	}
-	isHeld := tr.sub.FreezeHeldAck()
-	tr.StopBridge()
-	if length := tr.QueueLength("trickle"); isHeld && length != 0 {
-		t.Errorf("%d acked messages are left", length)
-	}
+		tr.unsubscribe()
+		for _, d := range deliveries {
+			if err := tr.Streams.Ack(d); err != nil {
+				t.Fatal(err)
+			}
+		}
+		if !tr.sub.FreezeHeldAck() {
+			t.Fatal("no ack is held")
+		}
+		tr.StopBridge()
+		if length := tr.QueueLength("trickle"); length != 0 {
+			t.Errorf("%d acked messages are left", length)
+		}
+	})
 }
 
 func TestHeldAckIsSentByItself(t *testing.T) {
 	t.Parallel()
-	tr := startTrickle(t, queue.Settings{})
-	tr.passMessagesUntil(tr.sub.FreezeHeldAck)
-	tr.passMessage()
-	tr.waitForLength(0)
+	bubble.Run(t, func(t *testing.T) {
+		tr := startTrickle(t, queue.Settings{})
+		tr.passMessagesUntil(tr.sub.FreezeHeldAck)
+		start := time.Now()
+		tr.passMessage()
+		tr.waitForLength(0)
+		bridgetest.ExpectElapsed(t, "the ack", start, 20*time.Millisecond, 21*time.Millisecond)
+	})
 }
 
 func TestNoAckIsHeldNearLimits(t *testing.T) {
@@ -153,15 +163,14 @@ func TestNoAckIsHeldNearLimits(t *testing.T) {
 	for name, settings := range map[string]queue.Settings{
 		"max_length": {MaxLength: 1_000, Overflow: "reject-publish"}, "max_length_bytes": {MaxLengthBytes: 1 << 30}, "max_bytes": {MaxBytes: 64 << 10},
 	} {
-		t.Run(name, func(t *testing.T) {
-			t.Parallel()
+		t.Run(name, bubble.Wrap(func(t *testing.T) {
 			tr := startTrickle(t, settings)
 			for range 20 {
 				if tr.passMessage(); tr.sub.FreezeHeldAck() {
 					t.Fatal("an ack is held")
 				}
 			}
-		})
+		}))
 	}
 }
 
@@ -181,51 +190,57 @@ func (tr *trickle) sendBurst(count int) {
 // TestRoundRobinAfterLingering checks that a lingering pull does not take the share of a subscription that joins.
 func TestRoundRobinAfterLingering(t *testing.T) {
 	t.Parallel()
-	tr := startTrickle(t, queue.Settings{})
-	tr.passMessagesUntil(tr.sub.HasLingeringPull)
-	second, _, _ := tr.subscribe()
-	if tr.sub.HasLingeringPull() {
-		t.Error("a pull lingers although the queue has two subscriptions")
-	}
-	tr.sendBurst(6)
-	poll.True(t, "all messages have arrived", func() bool { return len(tr.consumer.ReceivedFrames)+len(second.ReceivedFrames) == 6 })
-	if count := len(second.ReceivedFrames); count != 3 {
-		t.Errorf("the second subscription got %d of 6 messages", count)
-	}
+	bubble.Run(t, func(t *testing.T) {
+		tr := startTrickle(t, queue.Settings{})
+		tr.passMessagesUntil(tr.sub.HasLingeringPull)
+		second, _, _ := tr.subscribe()
+		if tr.sub.HasLingeringPull() {
+			t.Error("a pull lingers although the queue has two subscriptions")
+		}
+		tr.sendBurst(6)
+		poll.True(t, "all messages have arrived", func() bool { return len(tr.consumer.ReceivedFrames)+len(second.ReceivedFrames) == 6 })
+		if count := len(second.ReceivedFrames); count != 3 {
+			t.Errorf("the second subscription got %d of 6 messages", count)
+		}
+	})
 }
 
 // TestStopWhileLingering checks that a subscription that joins while another one stops gets the requeued messages
 // first. The messages that only reached the lingering pull keep their order, and do not count as redelivered.
 func TestStopWhileLingering(t *testing.T) {
 	t.Parallel()
-	tr := startTrickle(t, queue.Settings{})
-	tr.passMessagesUntil(tr.sub.HasLingeringPull)
-	tr.MustSend(destination, "unacked")
-	tr.consumer.NextMessage(t)
-	tr.consumer.Close()
-	tr.sub.Halt()
-	tr.sendBurst(6)
-	<-tr.sub.Halted()
-	if !tr.sub.HasLingeringPull() {
-		tr.unsubscribe() // The machine is so slow that the trickle has ended, so a new subscription would not wait.
-	}
-	go tr.unsubscribe()
-	next, _, _ := tr.subscribe()
-	next.ExpectBodies(t, "unacked")
-	next.ExpectFirstDeliveries(t, bridgetest.NumberedBodies(0, 6)...)
+	bubble.Run(t, func(t *testing.T) {
+		tr := startTrickle(t, queue.Settings{})
+		tr.passMessagesUntil(tr.sub.HasLingeringPull)
+		tr.MustSend(destination, "unacked")
+		tr.consumer.NextMessage(t)
+		tr.consumer.Close()
+		tr.sub.Halt()
+		tr.sendBurst(6)
+		<-tr.sub.Halted()
+		if !tr.sub.HasLingeringPull() {
+			t.Fatal("the pull no longer lingers")
+		}
+		go tr.unsubscribe()
+		next, _, _ := tr.subscribe()
+		next.ExpectBodies(t, "unacked")
+		next.ExpectFirstDeliveries(t, bridgetest.NumberedBodies(0, 6)...)
+	})
 }
 
 // TestNoLingeringDuringRedelivery checks that redelivered messages do not count as a trickle.
 func TestNoLingeringDuringRedelivery(t *testing.T) {
 	t.Parallel()
-	tr := startTrickle(t, queue.Settings{})
-	tr.sendBurst(20)
-	tr.consumer.ExpectNumberedBodies(t, 0, 19)
-	tr.unsubscribe()
-	next, sub, _ := tr.subscribe()
-	next.ExpectNumberedBodies(t, 0, 19)
-	tr.WaitForOpenPulls("trickle", 1)
-	if sub.HasLingeringPull() {
-		t.Error("a pull lingers")
-	}
+	bubble.Run(t, func(t *testing.T) {
+		tr := startTrickle(t, queue.Settings{})
+		tr.sendBurst(20)
+		tr.consumer.ExpectNumberedBodies(t, 0, 19)
+		tr.unsubscribe()
+		next, sub, _ := tr.subscribe()
+		next.ExpectNumberedBodies(t, 0, 19)
+		tr.WaitForOpenPulls("trickle", 1)
+		if sub.HasLingeringPull() {
+			t.Error("a pull lingers")
+		}
+	})
 }

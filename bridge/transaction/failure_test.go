@@ -23,9 +23,9 @@ import (
 	"github.com/natstomp/natstomp/connector/frame"
 	"github.com/natstomp/natstomp/router"
 	"github.com/natstomp/natstomp/test/fixture/bridgetest"
+	"github.com/natstomp/natstomp/test/fixture/bubble"
 	"github.com/natstomp/natstomp/test/fixture/natstest"
 	"github.com/natstomp/natstomp/test/fixture/poll"
-	"github.com/natstomp/natstomp/test/fixture/tier"
 )
 
 // updateQueueStream creates a queue if necessary, and changes the configuration of its stream.
@@ -121,15 +121,17 @@ func TestFastBatchThatReachesNoStreamIsNotLost(t *testing.T) {
 // TestMessageExpiresWhileItWaits checks that the time in a waiting transaction counts towards a message's lifetime.
 func TestMessageExpiresWhileItWaits(t *testing.T) {
 	t.Parallel()
-	node := bridgetest.NewNode(t, nil)
-	const ttl = 200 * time.Millisecond
-	commitToFullQueue(node, []bridge.Send{
-		node.NewSend("/queue/x", "expired", bridge.SendOptions{TTL: ttl}),
-		node.NewSend("/queue/x", "kept", bridge.SendOptions{TTL: time.Hour}),
+	bubble.Run(t, func(t *testing.T) {
+		node := bridgetest.NewNode(t, nil)
+		const ttl = 200 * time.Millisecond
+		commitToFullQueue(node, []bridge.Send{
+			node.NewSend("/queue/x", "expired", bridge.SendOptions{TTL: ttl}),
+			node.NewSend("/queue/x", "kept", bridge.SendOptions{TTL: time.Hour}),
+		})
+		time.Sleep(ttl)
+		node.RestartRedoLog()
+		expectQueueContent(node, "x", "first", "kept")
 	})
-	time.Sleep(ttl)
-	node.RestartRedoLog()
-	expectQueueContent(node, "x", "first", "kept")
 }
 
 // TestRecoveryFlagsRepeatedTopicMessages interrupts a transaction after its message to a stored topic was published.
@@ -137,10 +139,7 @@ func TestMessageExpiresWhileItWaits(t *testing.T) {
 func TestRecoveryFlagsRepeatedTopicMessages(t *testing.T) {
 	t.Parallel()
 	node := bridgetest.NewNode(t, func(cfg *bridge.Config) { cfg.StoredTopics = []string{"kept"} })
-	sub, err := node.Conn.SubscribeSync("kept")
-	if err = errors.Join(err, node.Conn.Flush()); err != nil {
-		t.Fatal(err)
-	}
+	sub := node.SubscribeNative("kept")
 	node.CommitAndKeepRedoRecord(transaction.Transaction{Sends: newSends(node, "/topic/kept", "a")})
 	if _, err := node.Broker.PurgeSubject(t.Context(), redoStreamName, "_natstomp.redo.*.*.part0"); err != nil {
 		t.Fatal(err)
@@ -236,22 +235,24 @@ func commitAsync(t *testing.T, log *transaction.Log, tx transaction.Transaction)
 // TestRecordThatAnotherNodeRecoveredIsNotAppliedAgain delays the PubAck of a record, as a slow disk does, for so long
 // that another node applies the record first.
 func TestRecordThatAnotherNodeRecoveredIsNotAppliedAgain(t *testing.T) {
-	tier.Full(t)
 	t.Parallel()
-	expectOneCopyAfterStall(t, func(other *bridgetest.Node) {
-		time.Sleep(4500 * time.Millisecond) // No node recovers a younger record of another node.
-		other.RestartRedoLog()
+	bubble.Run(t, func(t *testing.T) {
+		expectOneCopyAfterStall(t, func(other *bridgetest.Node) {
+			time.Sleep(4500 * time.Millisecond) // No node recovers a younger record of another node.
+			other.RestartRedoLog()
+		})
 	})
 }
 
 // TestPausedNodeDoesNotApplyCompletedRecord pauses a node after it has written a record. Another node completes the
 // transaction, and deletes the record and the markers before the first node continues.
 func TestPausedNodeDoesNotApplyCompletedRecord(t *testing.T) {
-	tier.Long(t)
 	t.Parallel()
-	expectOneCopyAfterStall(t, func(other *bridgetest.Node) {
-		time.Sleep(31 * time.Second) // A running node keeps the markers for a minute.
-		other.RestartRedoLog().Stop()
+	bubble.Run(t, func(t *testing.T) {
+		expectOneCopyAfterStall(t, func(other *bridgetest.Node) {
+			time.Sleep(31 * time.Second) // A running node keeps the markers for a minute.
+			other.RestartRedoLog().Stop()
+		})
 	})
 }
 
@@ -284,10 +285,7 @@ func TestTransactionLimitsItsAtomicBatches(t *testing.T) {
 		updateQueueStream(node, fmt.Sprint("q", i), func(cfg *jetstream.StreamConfig) { cfg.AllowBatchPublish = false })
 		tx.Sends = append(tx.Sends, newSends(node, fmt.Sprint("/queue/q", i), "a")...)
 	}
-	sub, err := node.Conn.SubscribeSync("stomp.queue.*")
-	if err = errors.Join(err, node.Conn.Flush()); err != nil {
-		t.Fatal(err)
-	}
+	sub := node.SubscribeNative("stomp.queue.*")
 	await := commitAsync(t, node.NewRedoLog(&bridgetest.LogBuffer{}), tx)
 	<-isStalled
 	poll.Equal(t, "batches", func() (got, want any) { count, _, _ := sub.Pending(); return count, maxBatches })
@@ -303,27 +301,28 @@ func TestTransactionLimitsItsAtomicBatches(t *testing.T) {
 // TestRecoveryBehindLargeBacklog recovers an interrupted fast batch in a queue that has since received more messages
 // than recovery can search within its timeout.
 func TestRecoveryBehindLargeBacklog(t *testing.T) {
-	tier.Full(t)
 	t.Parallel()
-	srv := bridgetest.StartNATS(t)
-	node := bridgetest.NewNodeOnServer(t, srv, nil)
-	node.CommitAndKeepRedoRecord(transaction.Transaction{Sends: newSends(node, "/queue/x", "a", "b")})
-	const lastMessageSequence, markerSequence, backlogCount = 2, 3, 100
-	for _, sequence := range []uint64{lastMessageSequence, markerSequence} {
-		if err := queueStream(node, "x").DeleteMsg(t.Context(), sequence); err != nil {
-			t.Fatal(err)
+	bubble.Run(t, func(t *testing.T) {
+		srv := bridgetest.StartNATS(t)
+		node := bridgetest.NewNodeOnServer(t, srv, nil)
+		node.CommitAndKeepRedoRecord(transaction.Transaction{Sends: newSends(node, "/queue/x", "a", "b")})
+		const lastMessageSequence, markerSequence, backlogCount = 2, 3, 100
+		for _, sequence := range []uint64{lastMessageSequence, markerSequence} {
+			if err := queueStream(node, "x").DeleteMsg(t.Context(), sequence); err != nil {
+				t.Fatal(err)
+			}
 		}
-	}
-	for range backlogCount {
-		node.MustSend("/queue/x", "later")
-	}
-	node.Broker = bridgetest.InProcessBroker(t, hookedConn{provider: srv, onRead: func(data []byte) {
-		if bytes.Contains(data, []byte("later")) {
-			time.Sleep(2 * poll.Timeout / backlogCount)
+		for range backlogCount {
+			node.MustSend("/queue/x", "later")
 		}
-	}})
-	node.RestartRedoLog()
-	if got := node.QueueLength("x"); got != backlogCount+2 {
-		t.Errorf("got %d messages, want %d", got, backlogCount+2)
-	}
+		node.Broker = bridgetest.InProcessBroker(t, hookedConn{provider: srv, onRead: func(data []byte) {
+			if bytes.Contains(data, []byte("later")) {
+				time.Sleep(2 * poll.Timeout / backlogCount)
+			}
+		}})
+		node.RestartRedoLog()
+		if got := node.QueueLength("x"); got != backlogCount+2 {
+			t.Errorf("got %d messages, want %d", got, backlogCount+2)
+		}
+	})
 }

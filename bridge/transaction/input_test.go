@@ -18,8 +18,8 @@ import (
 	"github.com/natstomp/natstomp/router"
 	"github.com/natstomp/natstomp/test/fixture/bridgetest"
 	"github.com/natstomp/natstomp/test/fixture/brokertest"
+	"github.com/natstomp/natstomp/test/fixture/bubble"
 	"github.com/natstomp/natstomp/test/fixture/poll"
-	"github.com/natstomp/natstomp/test/fixture/tier"
 )
 
 const redoStreamName = "natstomp_redo"
@@ -264,31 +264,32 @@ func TestRedoAcksInputsThatTheConsumerForgot(t *testing.T) {
 // fail, the test resets the JetStream consumer and limits it to one unacked message, so that it cannot deliver the
 // message again.
 func TestUnreachableInputKeepsItsRecord(t *testing.T) {
-	tier.Full(t)
 	t.Parallel()
-	node := bridgetest.NewNode(t, nil)
-	id, c := storedtopic.DurableID{Name: "d"}, bridgetest.NewConsumer(2)
-	sub := node.SubscribeDurable("/topic-store/in", id, &stream.StartPosition{Kind: stream.StartFirst}, c)
-	node.MustSend("/topic-store/in", "1", "2")
-	c.ExpectBodies(t, "1", "2")
-	acksOfSecondMessage := c.TakeUnacked()[1:]
-	node.CommitAndKeepRedoRecord(transaction.Transaction{Sends: node.NewSingleSend("/queue/out"), Acks: acksOfSecondMessage})
-	node.AckAllAndStop(sub, c)
-	durable, err := node.JS.Consumer(t.Context(), "STORE", node.StoreConsumerNames()[0])
-	if err != nil {
-		t.Fatal(err)
-	}
-	cfg := durable.CachedInfo().Config
-	cfg.MaxAckPending = 1
-	_, err = node.JS.UpdateConsumer(t.Context(), "STORE", cfg)
-	if _, resetErr := node.JS.ResetConsumerToSequence(t.Context(), "STORE", cfg.Durable, 1); err != nil || resetErr != nil {
-		t.Fatal(err, resetErr)
-	}
-	acksOfSecondMessage[0].Redelivered = true
-	r := node.RestartRedoLog()
-	if err := bridgetest.CommitWithRecord(r, transaction.Transaction{Sends: node.NewSingleSend("/queue/out"), Acks: acksOfSecondMessage, OldestDeliveryAt: time.Now()}); !errors.Is(err, transaction.ErrAlreadyAcked) {
-		t.Errorf("got %v, want %v", err, transaction.ErrAlreadyAcked)
-	}
+	bubble.Run(t, func(t *testing.T) {
+		node := bridgetest.NewNode(t, nil)
+		id, c := storedtopic.DurableID{Name: "d"}, bridgetest.NewConsumer(2)
+		sub := node.SubscribeDurable("/topic-store/in", id, &stream.StartPosition{Kind: stream.StartFirst}, c)
+		node.MustSend("/topic-store/in", "1", "2")
+		c.ExpectBodies(t, "1", "2")
+		acksOfSecondMessage := c.TakeUnacked()[1:]
+		node.CommitAndKeepRedoRecord(transaction.Transaction{Sends: node.NewSingleSend("/queue/out"), Acks: acksOfSecondMessage})
+		node.AckAllAndStop(sub, c)
+		durable, err := node.JS.Consumer(t.Context(), "STORE", node.StoreConsumerNames()[0])
+		if err != nil {
+			t.Fatal(err)
+		}
+		cfg := durable.CachedInfo().Config
+		cfg.MaxAckPending = 1
+		_, err = node.JS.UpdateConsumer(t.Context(), "STORE", cfg)
+		if _, resetErr := node.JS.ResetConsumerToSequence(t.Context(), "STORE", cfg.Durable, 1); err != nil || resetErr != nil {
+			t.Fatal(err, resetErr)
+		}
+		acksOfSecondMessage[0].Redelivered = true
+		r := node.RestartRedoLog()
+		if err := bridgetest.CommitWithRecord(r, transaction.Transaction{Sends: node.NewSingleSend("/queue/out"), Acks: acksOfSecondMessage, OldestDeliveryAt: time.Now()}); !errors.Is(err, transaction.ErrAlreadyAcked) {
+			t.Errorf("got %v, want %v", err, transaction.ErrAlreadyAcked)
+		}
+	})
 }
 
 // TestUnsyncedRecordDoesNotAckInput checks that a transaction's ack is not applied if its redo record could not be
@@ -326,18 +327,19 @@ func TestUnsyncedRecordDoesNotAckInput(t *testing.T) {
 // reached the queue's maximum age. By then JetStream has also removed the internal message that would identify a second
 // copy as a duplicate.
 func TestAgedOutOutputIsNotStoredAgain(t *testing.T) {
-	tier.Full(t)
 	t.Parallel()
-	node := bridgetest.NewNode(t, func(cfg *bridge.Config) {
-		cfg.QueueSettings = func(string) queue.Settings { return queue.Settings{MaxAge: time.Second} }
+	bubble.Run(t, func(t *testing.T) {
+		node := bridgetest.NewNode(t, func(cfg *bridge.Config) {
+			cfg.QueueSettings = func(string) queue.Settings { return queue.Settings{MaxAge: time.Second} }
+		})
+		node.CommitAndKeepRedoRecord(transaction.Transaction{Sends: node.NewSingleSend("/queue/brief")})
+		streamName := queue.StreamName("brief")
+		poll.Equal(t, "message and marker", func() (got, want any) { return node.StreamMessageCount(streamName), uint64(0) })
+		node.RestartRedoLog()
+		if info, err := node.Streams.StreamInfo(t.Context(), streamName); err != nil || info.State.LastSeq != 2 {
+			t.Errorf("got %+v, %v, want nothing stored after the message and its marker", info, err)
+		}
 	})
-	node.CommitAndKeepRedoRecord(transaction.Transaction{Sends: node.NewSingleSend("/queue/brief")})
-	streamName := queue.StreamName("brief")
-	poll.Equal(t, "message and marker", func() (got, want any) { return node.StreamMessageCount(streamName), uint64(0) })
-	node.RestartRedoLog()
-	if info, err := node.Streams.StreamInfo(t.Context(), streamName); err != nil || info.State.LastSeq != 2 {
-		t.Errorf("got %+v, %v, want nothing stored after the message and its marker", info, err)
-	}
 }
 
 // TestTransactionIDsLeaveSpaceForRecords fills the part of the redo stream that is available for remembering

@@ -4,13 +4,11 @@ import (
 	"bytes"
 	"context"
 	"maps"
-	"net"
 	"slices"
 	"strings"
 	"testing"
 	"time"
 
-	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/natstomp/natstomp/bridge"
@@ -19,8 +17,8 @@ import (
 	"github.com/natstomp/natstomp/bridge/transaction"
 	"github.com/natstomp/natstomp/router"
 	"github.com/natstomp/natstomp/test/fixture/bridgetest"
+	"github.com/natstomp/natstomp/test/fixture/bubble"
 	"github.com/natstomp/natstomp/test/fixture/poll"
-	"github.com/natstomp/natstomp/test/fixture/tier"
 )
 
 // TestRedriveReportsUnexaminedMessages checks that a redrive that runs out of time says so, even if it moved nothing.
@@ -35,48 +33,31 @@ func TestRedriveReportsUnexaminedMessages(t *testing.T) {
 	}
 }
 
-// slowPullConn is a connection to NATS that delays each pull request by 1.5 s, which is longer than nats.go waits for
-// the response.
-type slowPullConn struct {
-	provider nats.InProcessConnProvider
-	net.Conn
-}
-
-// InProcessConn implements nats.InProcessConnProvider.
-func (s slowPullConn) InProcessConn() (net.Conn, error) {
-	nc, err := s.provider.InProcessConn()
-	return slowPullConn{Conn: nc}, err
-}
-
-func (s slowPullConn) Write(p []byte) (int, error) {
-	if bytes.Contains(p, []byte("CONSUMER.MSG.NEXT")) {
-		time.Sleep(1500 * time.Millisecond)
-	}
-	return s.Conn.Write(p)
-}
-
 // TestRedriveWaitsForNATS checks that a redrive does not mistake a slow response for an empty dead-letter queue.
 func TestRedriveWaitsForNATS(t *testing.T) {
-	tier.Full(t)
 	t.Parallel()
-	srv := bridgetest.StartNATS(t)
-	node := bridgetest.NewNodeOnServer(t, srv, nil)
-	node.StoreDeadLetter("1")
-	node.Broker = bridgetest.InProcessBroker(t, slowPullConn{provider: srv})
-	if result, err := node.NewRedoLog(&bridgetest.LogBuffer{}).Redrive(t.Context(), "dlq.x", transaction.Selection{}); err != nil || result.MovedCount != 1 {
-		t.Errorf("got %+v, %v, want 1 moved", result, err)
-	}
+	bubble.Run(t, func(t *testing.T) {
+		srv := bridgetest.StartNATS(t)
+		node := bridgetest.NewNodeOnServer(t, srv, nil)
+		node.StoreDeadLetter("1")
+		node.Broker = bridgetest.InProcessBroker(t, hookedConn{provider: srv, onRead: func(data []byte) {
+			if bytes.Contains(data, []byte("$JS.ACK.")) {
+				time.Sleep(1500 * time.Millisecond)
+			}
+		}})
+		if result, err := node.NewRedoLog(&bridgetest.LogBuffer{}).Redrive(t.Context(), "dlq.x", transaction.Selection{}); err != nil || result.MovedCount != 1 {
+			t.Errorf("got %+v, %v, want 1 moved", result, err)
+		}
+	})
 }
 
 // TestRedriveUnderEachPolicy checks that a redrive moves all messages out of a dead-letter queue, for shared, exclusive
 // and prioritized queues. The queue holds more messages than one pull request fetches. Its stream also holds an
 // internal message that is never delivered, so the redrive must cope with a last pull request that returns no message.
 func TestRedriveUnderEachPolicy(t *testing.T) {
-	tier.Full(t)
 	t.Parallel()
 	for name, settings := range map[string]queue.Settings{"shared": {}, "exclusive": {IsExclusive: true}, "prioritized": {IsPrioritized: true}} {
-		t.Run(name, func(t *testing.T) {
-			t.Parallel()
+		t.Run(name, bubble.Wrap(func(t *testing.T) {
 			node := bridgetest.NewNode(t, bridgetest.WithQueueSettings(settings))
 			const deadLetterCount = 110
 			for range deadLetterCount {
@@ -88,31 +69,32 @@ func TestRedriveUnderEachPolicy(t *testing.T) {
 			if result, err := node.NewRedoLog(&bridgetest.LogBuffer{}).Redrive(t.Context(), "dlq.x", transaction.Selection{}); err != nil || result.MovedCount != deadLetterCount {
 				t.Errorf("got %+v, %v, want %d moved", result, err, deadLetterCount)
 			}
-		})
+		}))
 	}
 }
 
 // TestRedriveWithMaxAckPending checks that a redrive moves all messages although the dead-letter queue's consumer
 // limits the number of unacked messages. At that limit, JetStream does not respond even to a no-wait pull request.
 func TestRedriveWithMaxAckPending(t *testing.T) {
-	tier.Full(t)
 	t.Parallel()
-	node := bridgetest.NewNode(t, func(*bridge.Config) {})
-	for range 3 {
-		node.StoreDeadLetter("letter")
-	}
-	c, err := node.JS.Consumer(t.Context(), queue.StreamName("dlq.x"), stream.DurableName)
-	if err != nil {
-		t.Fatal(err)
-	}
-	cfg := c.CachedInfo().Config
-	cfg.MaxAckPending = 2
-	if _, err := node.JS.UpdateConsumer(t.Context(), queue.StreamName("dlq.x"), cfg); err != nil {
-		t.Fatal(err)
-	}
-	if result, err := node.NewRedoLog(&bridgetest.LogBuffer{}).Redrive(t.Context(), "dlq.x", transaction.Selection{}); err != nil || result.MovedCount != 3 {
-		t.Errorf("got %+v, %v, want 3 moved", result, err)
-	}
+	bubble.Run(t, func(t *testing.T) {
+		node := bridgetest.NewNode(t, func(*bridge.Config) {})
+		for range 3 {
+			node.StoreDeadLetter("letter")
+		}
+		c, err := node.JS.Consumer(t.Context(), queue.StreamName("dlq.x"), stream.DurableName)
+		if err != nil {
+			t.Fatal(err)
+		}
+		cfg := c.CachedInfo().Config
+		cfg.MaxAckPending = 2
+		if _, err := node.JS.UpdateConsumer(t.Context(), queue.StreamName("dlq.x"), cfg); err != nil {
+			t.Fatal(err)
+		}
+		if result, err := node.NewRedoLog(&bridgetest.LogBuffer{}).Redrive(t.Context(), "dlq.x", transaction.Selection{}); err != nil || result.MovedCount != 3 {
+			t.Errorf("got %+v, %v, want 3 moved", result, err)
+		}
+	})
 }
 
 // TestOrphanedMarkersAreRemovedAfterCrash checks the cleanup of markers, which are stored messages that prevent

@@ -12,8 +12,8 @@ import (
 	"github.com/natstomp/natstomp/bridge/transaction"
 	"github.com/natstomp/natstomp/router"
 	"github.com/natstomp/natstomp/test/fixture/bridgetest"
+	"github.com/natstomp/natstomp/test/fixture/bubble"
 	"github.com/natstomp/natstomp/test/fixture/poll"
-	"github.com/natstomp/natstomp/test/fixture/tier"
 )
 
 // expiringContext ends after a number of calls of Err. A move calls Err before each batch.
@@ -79,21 +79,21 @@ func TestMoveDepth(t *testing.T) {
 
 // TestMoveTimeLimit checks that the time limit ends a move, but that slow lookups do not use it up.
 func TestMoveTimeLimit(t *testing.T) {
-	tier.Long(t)
-	node := bridgetest.NewExternalNode(t, bridgetest.StartExternalNATS(t), nil)
-	node.MustSend("/queue/x", bridgetest.NumberedBodies(0, 2)...)
-	log, target := node.NewRedoLog(&bridgetest.LogBuffer{}), node.Route("/queue/y", router.Send)
-	selection := selectMessages(t, node.Node, 2)
-	selection.TimeLimit = time.Nanosecond
-	if result, err := log.Move(t.Context(), "x", target, selection); err != nil || result.MovedCount != 0 || !result.HasMoreMessages {
-		t.Fatalf("without time: got %+v, %v", result, err)
+	t.Parallel()
+	move := func(t *testing.T, limit time.Duration, wantCount int) {
+		node := bridgetest.NewExternalNode(t, bridgetest.StartExternalNATS(t), nil)
+		node.MustSend("/queue/x", bridgetest.NumberedBodies(0, 2)...)
+		log, selection := node.NewRedoLog(&bridgetest.LogBuffer{}), selectMessages(t, node.Node, 2)
+		selection.TimeLimit = limit
+		node.Proxy.Pause()
+		time.AfterFunc(2*limit, node.Proxy.Restore)
+		result, err := log.Move(t.Context(), "x", node.Route("/queue/y", router.Send), selection)
+		if err != nil || result.MovedCount != wantCount || wantCount == 0 && !result.HasMoreMessages {
+			t.Errorf("got %+v, %v, want %d moved", result, err, wantCount)
+		}
 	}
-	selection.TimeLimit = time.Second
-	node.Proxy.Pause()
-	defer time.AfterFunc(2*selection.TimeLimit, node.Proxy.Restore).Stop()
-	if result, err := log.Move(t.Context(), "x", target, selection); err != nil || result.MovedCount != 1 {
-		t.Fatalf("after slow lookups: got %+v, %v", result, err)
-	}
+	t.Run("no time", func(t *testing.T) { move(t, time.Nanosecond, 0) }) // On the fake clock, a move takes no time.
+	t.Run("slow lookups", bubble.Wrap(func(t *testing.T) { move(t, time.Second, 1) }))
 }
 
 // TestInterruptedMoveKeepsOrder ends a move amid the messages that an earlier move has requeued.

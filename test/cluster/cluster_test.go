@@ -19,12 +19,13 @@ import (
 	"github.com/natstomp/natstomp/test/fixture/testserver"
 )
 
-// cluster is one or three natstomp processes whose addresses do not change when they restart.
+// cluster is one or more natstomp processes whose addresses do not change when they restart.
 type cluster struct {
 	nodes []*testserver.Server
 	args  [][]string // the arguments of each node's serve command
-	// proxies has, for each node, the proxies through which it exchanges data with other nodes.
+	// proxies has, for each node, the proxies through which it exchanges data with other nodes or with NATS.
 	proxies [][]*faultproxy.Proxy
+	servers []*testserver.NATS // nil with embedded NATS
 }
 
 // newPartitionableCluster prepares the commands of the high-availability guide, for nodes that reach each other only
@@ -48,10 +49,10 @@ func newPartitionableCluster(t *testing.T) *cluster {
 	return c
 }
 
-// readGuide returns the text of the high-availability guide.
-func readGuide(t *testing.T) string {
+// readGuide returns the text of a guide.
+func readGuide(t *testing.T, name string) string {
 	t.Helper()
-	guide, err := os.ReadFile(filepath.Join("..", "..", "docs", "guides", "high-availability.md"))
+	guide, err := os.ReadFile(filepath.Join("..", "..", "docs", "guides", name))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -61,7 +62,7 @@ func readGuide(t *testing.T) string {
 // commandsFromGuide returns the arguments of the guide's three serve commands, with free ports.
 func commandsFromGuide(t *testing.T) (commands [][]string) {
 	t.Helper()
-	_, section, _ := strings.Cut(readGuide(t), "## Try a cluster on one machine")
+	_, section, _ := strings.Cut(readGuide(t, "high-availability.md"), "## Try a cluster on one machine")
 	_, block, _ := strings.Cut(section, "```sh\n")
 	block, _, _ = strings.Cut(block, "```")
 	freeAddresses := map[string]string{}

@@ -1,23 +1,24 @@
 // Package cluster tests natstomp's promises under faults, with real processes. It starts the three nodes of an
-// embedded cluster with the commands of the high-availability guide. Most of its tests run only in make test-long.
+// embedded cluster with the commands of the high-availability guide. Most of its tests are in the long tier.
 //
-// TestFaults runs one mixed load on a cluster and on a single node, while a seed chooses the order and the details of
-// the faults. A feature that stores or moves messages should join that load:
+// TestFaults runs one mixed load on a cluster, on a single node and on external NATS, while a seed chooses the order
+// and the details of the faults. A feature that stores or moves messages should join that load:
 //
 //   - flows_test.go lists the producers and the subscriptions, and load_test.go runs their clients.
 //   - faults_linux_test.go has the faults. Power cuts and full disks need root and -disks, which make powercut passes.
-//   - history_test.go records what the clients observe, and judges it.
+//   - external_linux_test.go has the faults of external NATS servers.
+//   - history_test.go records what the clients observe, and judges it together with order_test.go.
 //   - replicas_test.go makes each node the leader in turn, and compares the messages.
 //
 // The flows are spread over the default host and two virtual hosts. Some have a twin with the same names in another
 // host, and no message may reach another host than its own. A feature with a name that clients choose should join
 // twinFlows.
 //
-// A failure prints the seed. The seed does not control timing, so two runs with one seed can differ. To repeat it, or
-// to try only some faults:
+// A failure prints the seed, and keeps the logs and the data in the directory TEST_EVIDENCE, which make faults sets.
+// The seed does not control timing, so two runs with one seed can differ. To repeat it, or to try only some faults:
 //
-//	TEST_LONG=1 go test ./test/cluster -v -timeout 1h -run TestFaults/cluster -seed 7 -logs /tmp/logs
-//	TEST_LONG=1 go test ./test/cluster -v -timeout 1h -run TestFaults/cluster -faults kill,kill,pause
+//	TEST_LONG=1 go test ./test/cluster -v -timeout 1h -run 'TestFaults$/cluster' -seed 7
+//	TEST_LONG=1 go test ./test/cluster -v -timeout 1h -run 'TestFaults$/cluster' -faults kill,kill,pause
 //
 // The package also runs the conformance scripts against a cluster.
 package cluster

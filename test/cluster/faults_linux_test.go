@@ -25,10 +25,13 @@ import (
 type fault struct {
 	name string
 	// row is the first cell of the row that describes the fault in the guide's table, or empty.
-	row          string
-	run          func(s *scenario, node int)
-	needsCluster bool
-	needsDisks   bool
+	row string
+	run func(s *scenario, node int)
+	// only has the deployments in which the fault can happen. 0 means all.
+	only       deployment
+	needsDisks bool
+	// keepsClients means that no node may close a connection because of the fault.
+	keepsClients bool
 }
 
 var faults = []fault{
@@ -39,23 +42,31 @@ var faults = []fault{
 	{name: "power-cut", row: "A node loses power.", run: (*scenario).powerCut, needsDisks: true},
 	{name: "nearly-full-disk", row: "The disk of a node is nearly full.", run: (*scenario).nearlyFullDisk, needsDisks: true},
 	{name: "full-disk", row: "Another program fills the disk completely.", run: (*scenario).fullDisk, needsDisks: true},
-	{name: "rolling-restart", row: "A node stops normally.", run: (*scenario).rollingRestart, needsCluster: true},
-	{name: "kill-two", row: "Two nodes are down.", run: (*scenario).killTwo, needsCluster: true},
-	{name: "kill-all", row: "All nodes crash or lose power.", run: (*scenario).killAll, needsCluster: true},
-	{name: "partition", row: "A node is cut off from the other two.", run: (*scenario).partition, needsCluster: true},
-	{name: "moved-leaders", row: "A queue gets another leader.", run: (*scenario).movedLeaders, needsCluster: true},
-	{name: "empty-store", row: "A node loses its disk.", run: (*scenario).emptyStore, needsCluster: true},
-	{name: "damaged-store", row: "A file of a node is damaged.", run: (*scenario).damagedStore, needsCluster: true},
-	{name: "broken-link", row: "Only the link between two nodes is broken.", run: (*scenario).brokenLink, needsCluster: true},
-	{name: "flapping-links", run: (*scenario).flappingLinks, needsCluster: true},
-	{name: "kill-while-leaders-move", run: (*scenario).killWhileLeadersMove, needsCluster: true},
-	{name: "power-cut-all", row: "All nodes crash or lose power.", run: (*scenario).powerCutAll, needsCluster: true, needsDisks: true},
-	{name: "power-cut-between-partitions", row: "A node loses power.", run: (*scenario).powerCutBetweenPartitions, needsCluster: true, needsDisks: true},
+	{name: "rolling-restart", row: "A node stops normally.", run: (*scenario).rollingRestart, only: embeddedCluster},
+	{name: "kill-two", row: "Two nodes are down.", run: (*scenario).killTwo, only: embeddedCluster},
+	{name: "kill-all", row: "All nodes crash or lose power.", run: (*scenario).killAll, only: embeddedCluster},
+	{name: "partition", row: "A node is cut off from the other two.", run: (*scenario).partition, only: embeddedCluster},
+	{name: "moved-leaders", row: "A queue gets another leader.", run: (*scenario).movedLeaders, only: embeddedCluster},
+	{name: "empty-store", row: "A node loses its disk.", run: (*scenario).emptyStore, only: embeddedCluster},
+	{name: "damaged-store", row: "A file of a node is damaged.", run: (*scenario).damagedStore, only: embeddedCluster},
+	{name: "broken-link", row: "Only the link between two nodes is broken.", run: (*scenario).brokenLink, only: embeddedCluster},
+	{name: "flapping-links", run: (*scenario).flappingLinks, only: embeddedCluster},
+	{name: "kill-while-leaders-move", run: (*scenario).killWhileLeadersMove, only: embeddedCluster},
+	{name: "power-cut-all", row: "All nodes crash or lose power.", run: (*scenario).powerCutAll, only: embeddedCluster, needsDisks: true},
+	{name: "power-cut-between-partitions", row: "A node loses power.", run: (*scenario).powerCutBetweenPartitions, only: embeddedCluster, needsDisks: true},
+	{name: "stop-nats", run: (*scenario).stopNATS, only: external, keepsClients: true},
+	{name: "kill-nats", run: (*scenario).killNATS, only: external, keepsClients: true},
+	{name: "kill-queue-leader", run: (*scenario).killQueueLeader, only: externalCluster, keepsClients: true},
+	{name: "kill-topic-leader", run: (*scenario).killTopicLeader, only: externalCluster, keepsClients: true},
+	{name: "kill-session-leader", run: (*scenario).killSessionLeader, only: externalCluster, keepsClients: true},
+	{name: "kill-redo-leader", run: (*scenario).killRedoLeader, only: externalCluster, keepsClients: true},
+	{name: "cut-nats-link", run: (*scenario).cutNATSLink, only: externalServer, keepsClients: true},
+	{name: "pause-nats-link", run: (*scenario).pauseNATSLink, only: externalServer, keepsClients: true},
 }
 
 // TestTableOfFaults checks that TestFaults causes each failure in the table of the high-availability guide.
 func TestTableOfFaults(t *testing.T) {
-	_, table, _ := strings.Cut(readGuide(t), "| Failure | What happens | What you must do |\n|---|---|---|\n")
+	_, table, _ := strings.Cut(readGuide(t, "high-availability.md"), "| Failure | What happens | What you must do |\n|---|---|---|\n")
 	table, _, _ = strings.Cut(table, "\n\n")
 	for line := range strings.SplitSeq(table, "\n") {
 		if !slices.ContainsFunc(faults, func(f fault) bool { return strings.HasPrefix(line, "| "+f.row+" |") }) {
@@ -64,11 +75,15 @@ func TestTableOfFaults(t *testing.T) {
 	}
 }
 
-// continueWithoutNode lets the load run while a node is out. The other nodes of a cluster must confirm messages.
+// continueWithoutNode lets the load run while a node is out. The other nodes must confirm messages. With external NATS,
+// it also waits until they dispatch new messages.
 func (s *scenario) continueWithoutNode() {
 	s.createDuringFault()
-	if s.isCluster() {
+	if len(s.nodes) > 1 {
 		s.waitForReceipts()
+	}
+	if start := time.Now(); s.is(external) {
+		s.waitUntil(func() error { return s.checkProgress("deliveries", s.newestDelivered, start, s.flow("priorities")) })
 	}
 	s.sleep(time.Second, 4*time.Second)
 }
@@ -128,9 +143,14 @@ func (s *scenario) killAll(last int) {
 // pause stops the process, sometimes for longer than JetStream waits for an ack.
 func (s *scenario) pause(node int) {
 	s.signal(node, syscall.SIGSTOP)
+	defer s.signal(node, syscall.SIGCONT)
+	if s.is(external) {
+		s.continueWithoutNode()
+		s.sleep(0, 30*time.Second)
+		return
+	}
 	s.createDuringFault()
 	s.sleep(2*time.Second, 40*time.Second)
-	s.signal(node, syscall.SIGCONT)
 }
 
 func (s *scenario) signal(node int, signal syscall.Signal) {
@@ -336,7 +356,7 @@ func (s *scenario) fullDisk(node int) {
 	freedAt := time.Now()
 	s.waitUntil(func() error {
 		if s.nodes[node].HasExited() {
-			s.t.Logf("%s %s has exited: %s", clock(time.Now()), s.nodeName(node), s.nodes[node].LogTail(2))
+			s.logf("%s has exited: %s", s.nodeName(node), s.nodes[node].LogTail(2))
 			s.nodes[node].Kill()
 			s.restart(s.t, node)
 		}

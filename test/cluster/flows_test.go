@@ -1,6 +1,7 @@
 package cluster_test
 
 import (
+	"fmt"
 	"slices"
 	"strconv"
 	"strings"
@@ -29,7 +30,10 @@ type flow struct {
 	interval     time.Duration // the time between two messages
 	padding      int           // the number of bytes that are added to each body
 	hasGroups    bool
-	repeats      int // the number of further copies that AMQ_SCHEDULED_REPEAT asks for
+	hasDelays    bool
+	canRush      bool     // see history.rushCount
+	headers      []string // further headers of every SEND
+	repeats      int      // the number of further copies that AMQ_SCHEDULED_REPEAT asks for
 	// isTransaction makes the producer send partsPerTransaction messages to each destination in one transaction.
 	isTransaction bool
 	// hasDedupID makes the producer repeat an unconfirmed SEND or COMMIT. The other producers never repeat a message,
@@ -47,13 +51,11 @@ type response int
 
 const (
 	acknowledge response = iota
-	// forward acknowledges the message and sends it to forwardDestination in one transaction.
+	// forward acknowledges the message and sends it to two queues in one transaction.
 	forward
 	// reject moves the message to the dead-letter queue.
 	reject
 )
-
-const forwardDestination = "/queue/outbox"
 
 // output is a queue or a durable subscription.
 type output struct {
@@ -68,6 +70,12 @@ type output struct {
 	absence time.Duration
 	// isPrompt makes the consumers respond to every message at once.
 	isPrompt bool
+	// isCumulative makes them use ack:client, and respond only to the last of several messages.
+	isCumulative bool
+	// hasNacks makes them requeue some first deliveries with a NACK.
+	hasNacks bool
+	// isOneGroup means that all messages must be delivered like those of one message group.
+	isOneGroup bool
 	// arguments are further headers of every SUBSCRIBE. See retryFlow for retryQueue.
 	arguments  []string
 	retryQueue *output
@@ -130,22 +138,35 @@ func permanentFlows() []*flow {
 	inbox.response = forward
 	selectors := newOutput("selectors", "/queue/Consumer.selectors.VirtualTopic.orders", 0)
 	selectors.consumers = [][]string{{"selector", "parity = '0'"}, {"selector", "parity = '1'"}}
+	priorities := newQueue("priorities", 1)
+	priorities.consumers, priorities.arguments = append(priorities.consumers, selectors.consumers...), []string{"x-max-priority", "9"}
+	session, exclusive := newQueue("session-1", 1), newQueue("exclusive", 2, "activemq.exclusive", "true")
+	session.isOneGroup, exclusive.isOneGroup = true, true
+	plain, batches, delayed := newQueue("plain", 2), newQueue("batches", 2, "ack", "client"), newQueue("delayed", 1)
+	plain.hasNacks, batches.hasNacks, batches.isCumulative = true, true, true
 	return slices.Concat(inHost(defaultHost,
-		newFlow(flow{name: "plain", interval: 25 * time.Millisecond}, newQueue("plain", 2)),
+		newFlow(flow{name: "plain", interval: 25 * time.Millisecond, canRush: true}, plain),
+		newFlow(flow{name: "batches", isTransaction: true, canRush: true, interval: slowInterval}, batches),
+		newFlow(flow{name: "priorities", hasGroups: true}, priorities),
+		newFlow(flow{name: "delayed", hasDelays: true, hasDedupID: true, headers: []string{"expiration", "3600000"}}, delayed),
+		newFlow(flow{name: "delayed-commit", hasDelays: true, isTransaction: true, interval: slowInterval}, delayed),
+		// This queue has no consumer, but must be empty in the end, like all others.
+		newFlow(flow{name: "expiring", destinations: []string{"/queue/expiring"}, headers: []string{"expiration", "2000"}, interval: slowInterval}),
+		newFlow(flow{name: "unstored", destinations: []string{"/topic/unstored"}, interval: slowInterval}),
 		// Only the SEND to the second queue asks for a receipt, which covers both. On a single node, this rate is
 		// enough for held acks and lingering pulls.
 		newFlow(flow{name: "trickle", interval: 15 * time.Millisecond}, newQueue("unreceipted", 1), newQueue("receipted", 1)),
-		newFlow(flow{name: "session"}, newQueue("session-1", 1)),
+		newFlow(flow{name: "session"}, session),
 		newFlow(flow{name: "prices"}, newOutput("online", "/topic/prices", 1), newOutput("offline", "/topic/prices", 0)),
 	), inHost(shop,
 		newFlow(flow{name: "groups", hasGroups: true}, newQueue("groups", 2)),
-		newFlow(flow{name: "exclusive"}, newQueue("exclusive", 2, "activemq.exclusive", "true")),
+		newFlow(flow{name: "exclusive"}, exclusive),
 		newFlow(flow{name: "repeat", repeats: 2, interval: slowInterval}, newQueue("repeated", 1)),
 		// All subscriptions to this topic consume, so natstomp keeps deleting its messages.
 		newFlow(flow{name: "news", interval: slowInterval},
 			newOutput("prompt", "/topic/news", 2), newLaggingOutput("lagging", "/topic/news")),
 		newFlow(flow{name: "forward", destinations: []string{inbox.destination}, forwarder: inbox},
-			newQueue("outbox", 1)),
+			newQueue("outbox", 1), newQueue("archive", 0)),
 	), inHost(hr,
 		newFlow(flow{name: "backlog", hasDedupID: true, padding: 8 << 10}, newQueue("backlog", 0)),
 		newFlow(flow{name: "virtual", destinations: []string{"/topic/VirtualTopic.orders"}, hasGroups: true, interval: slowInterval},
@@ -213,9 +234,14 @@ func (f *flow) partCount() int {
 // with the message's ID and the number of the part.
 func (f *flow) frames(number int) (frames []stompclient.Frame) {
 	id := f.messageID(number)
-	headers := []string{"parity", strconv.Itoa(number % 2)}
-	if f.hasGroups {
-		headers = append(headers, "JMSXGroupID", strconv.Itoa(number%10))
+	headers := append([]string{"parity", strconv.Itoa(number % 2)}, f.headers...)
+	// The messages of a group have the same parity, because a selector for a part of a group would change its order.
+	// Some messages have no group, and so never wait for those of a failed node.
+	if f.hasGroups && number%11 != 0 {
+		headers = append(headers, "JMSXGroupID", strconv.Itoa(number%10), "priority", strconv.Itoa(number%7))
+	}
+	if f.hasDelays {
+		headers = append(headers, "x-delay", fmt.Sprint(f.delay(number).Milliseconds()))
 	}
 	if f.repeats > 0 {
 		headers = append(headers, "AMQ_SCHEDULED_PERIOD", "200", "AMQ_SCHEDULED_REPEAT", strconv.Itoa(f.repeats))
@@ -239,12 +265,23 @@ func (f *flow) frames(number int) (frames []stompclient.Frame) {
 	return frames
 }
 
+func (f *flow) delay(number int) time.Duration {
+	if !f.hasDelays {
+		return 0
+	}
+	return time.Duration(1+number*617%3000) * time.Millisecond
+}
+
 func (f *flow) body(id, part string) string {
 	return id + " " + part + " " + strings.Repeat("x", f.padding)
 }
 
 // messageID returns an ID that includes the host, so that the messages of twins can be told apart.
 func (f *flow) messageID(number int) string { return f.String() + "#" + strconv.Itoa(number) }
+
+func (o *output) mayHavePurged(m *message) bool {
+	return slices.ContainsFunc(o.purges, func(p purge) bool { return m.sentAt.Before(p.endedAt) })
+}
 
 func (o *output) subscribeFrame(headerPairs ...string) stompclient.Frame {
 	headers := slices.Concat(headerPairs, o.arguments, []string{"ack", "client-individual", "prefetch-count", "200"})

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -19,17 +20,26 @@ import (
 // message.
 const sameInstant = time.Second
 
+// causedByLoad matches the ERRORs for a client that competes with an earlier one for a session queue or a message.
+var causedByLoad = regexp.MustCompile(`subscriber|already acknowledged`)
+
 // history is what the clients of a load have observed. It is safe for concurrent use.
 type history struct {
 	// isFinishing tells the consumers to respond to every message at once.
 	isFinishing atomic.Bool
+	// rushCount is the number of messages that some producers still send at full speed, so that a fault finds messages
+	// at every stage.
+	rushCount atomic.Int64
 
-	mu         sync.Mutex
-	flows      []*flow
-	messages   map[string]*message // by ID
-	receipts   map[*flow][]time.Time
-	commits    map[string]*commit // the transactions of forwarders, by name
-	unexpected []string           // messages that arrived although nobody sent them there
+	mu          sync.Mutex
+	flows       []*flow
+	messages    map[string]*message // by ID
+	receipts    map[*flow][]time.Time
+	commits     map[string]*commit // the transactions of forwarders, by name
+	unexpected  []string           // misdirected messages, and receipts that are out of order
+	disconnects []disconnect
+	// These have the time at which the newest receipted and the newest delivered message of each flow were sent.
+	newestReceipted, newestDelivered map[*flow]time.Time
 	// wildcardCounts has the number of messages that each subscriber of /topic/> has received.
 	wildcardCounts map[router.Host]int
 }
@@ -38,29 +48,37 @@ type history struct {
 type message struct {
 	flow                *flow
 	sentAt, receiptedAt time.Time
+	delay               time.Duration
 	sendCount           int
 	deliveries          []*delivery
 }
 
 type delivery struct {
-	output        *output
-	part          string
-	sequence      string // differs between two stored copies of a message
-	commit        string // the transaction that forwarded the message
-	node          int
-	isRedelivered bool
-	receivedAt    time.Time
-	respondedAt   time.Time // when the consumer sent its ACK, NACK or COMMIT
+	output          *output
+	id, part, group string
+	sequence        int    // differs between two stored copies of a message
+	commit          string // the transaction that forwarded the message
+	client          *client
+	isRedelivered   bool
+	receivedAt      time.Time
+	respondedAt     time.Time // when the consumer sent its ACK, NACK or COMMIT
 }
 
 func (d *delivery) String() string {
-	return fmt.Sprintf("{%s node-%d x-seq:%s redelivered:%t %s}", clock(d.receivedAt), d.node+1, d.sequence, d.isRedelivered, d.commit)
+	return fmt.Sprintf("{%s node-%d x-seq:%d redelivered:%t response %s %s}",
+		clock(d.receivedAt), d.client.node+1, d.sequence, d.isRedelivered, clock(d.respondedAt), d.commit)
 }
 
 // commit is the transaction of a forwarder. It ends with its RECEIPT or with its connection.
 type commit struct {
 	endedAt    time.Time
 	hasReceipt bool
+}
+
+type disconnect struct {
+	at        time.Time
+	node      int
+	errorText string
 }
 
 // purge is an attempt to purge a queue.
@@ -80,7 +98,7 @@ func clock(t time.Time) string {
 func newHistory() *history {
 	return &history{
 		messages: map[string]*message{}, receipts: map[*flow][]time.Time{}, commits: map[string]*commit{},
-		wildcardCounts: map[router.Host]int{},
+		wildcardCounts: map[router.Host]int{}, newestReceipted: map[*flow]time.Time{}, newestDelivered: map[*flow]time.Time{},
 	}
 }
 
@@ -120,7 +138,7 @@ func (h *history) recordSend(f *flow, number int) {
 	h.update(func() {
 		id := f.messageID(number)
 		if h.messages[id] == nil {
-			h.messages[id] = &message{flow: f, sentAt: time.Now()}
+			h.messages[id] = &message{flow: f, sentAt: time.Now(), delay: f.delay(number)}
 		}
 		h.messages[id].sendCount++
 	})
@@ -129,20 +147,28 @@ func (h *history) recordSend(f *flow, number int) {
 func (h *history) recordReceipt(id string) {
 	h.update(func() {
 		m := h.messages[id]
-		m.receiptedAt = time.Now()
+		m.receiptedAt, h.newestReceipted[m.flow] = time.Now(), m.sentAt
 		h.receipts[m.flow] = append(h.receipts[m.flow], m.receiptedAt)
 	})
 }
 
-func (h *history) recordDelivery(o *output, node int, f stompclient.Frame) *delivery {
+func (h *history) recordUnexpected(receiver string, f stompclient.Frame) {
+	h.update(func() { h.unexpected = append(h.unexpected, receiver+": "+f.String()) })
+}
+
+func (h *history) recordDelivery(o *output, c *client, f stompclient.Frame) *delivery {
 	id, part := messageID(f.Body)
+	sequence, err := strconv.Atoi(f.Get("x-seq"))
 	d := &delivery{
-		output: o, part: part, sequence: f.Get("x-seq"), commit: f.Get("commit"), node: node,
+		output: o, id: id, part: part, group: f.Get("JMSXGroupID"), sequence: sequence, commit: f.Get("commit"), client: c,
 		isRedelivered: f.Get("redelivered") == "true", receivedAt: time.Now(),
 	}
 	h.update(func() {
-		if m := h.messages[id]; m != nil && string(f.Body) == m.flow.body(id, part) {
+		if m := h.messages[id]; m != nil && err == nil && string(f.Body) == m.flow.body(id, part) {
 			m.deliveries = append(m.deliveries, d)
+			if m.sentAt.After(h.newestDelivered[m.flow]) {
+				h.newestDelivered[m.flow] = m.sentAt
+			}
 		} else {
 			h.unexpected = append(h.unexpected, o.String()+": "+f.String())
 		}
@@ -160,13 +186,35 @@ func (h *history) recordWildcardDelivery(host router.Host, f stompclient.Frame) 
 	})
 }
 
-// receiptCount returns the number of receipts that a flow has received after the given time.
-func (h *history) receiptCount(f *flow, after time.Time) (count int) {
+// recordDisconnect records that a node has ended a connection. errorText is empty if it sent no ERROR.
+func (h *history) recordDisconnect(node int, errorText string) {
+	if !causedByLoad.MatchString(errorText) {
+		h.update(func() { h.disconnects = append(h.disconnects, disconnect{time.Now(), node, errorText}) })
+	}
+}
+
+// checkDisconnects returns an error if a node has ended a connection after the given time.
+func (h *history) checkDisconnects(since time.Time, onlyWithError bool) (err error) {
 	h.update(func() {
-		i, _ := slices.BinarySearchFunc(h.receipts[f], after, time.Time.Compare)
-		count = len(h.receipts[f]) - i
+		for _, d := range h.disconnects {
+			if d.at.After(since) && (d.errorText != "" || !onlyWithError) {
+				err = errors.Join(err, fmt.Errorf("%s node-%d disconnected a client: %q", clock(d.at), d.node+1, d.errorText))
+			}
+		}
 	})
-	return count
+	return err
+}
+
+// checkProgress returns an error unless each flow has a time after since in newest, which is a field of h.
+func (h *history) checkProgress(what string, newest map[*flow]time.Time, since time.Time, flows ...*flow) (err error) {
+	h.update(func() {
+		for _, f := range flows {
+			if !newest[f].After(since) {
+				err = errors.Join(err, fmt.Errorf("the flow %s gets no %s", f, what))
+			}
+		}
+	})
+	return err
 }
 
 // longestPause returns the longest time between two receipts of one of the flows that ended after start.
@@ -219,15 +267,14 @@ func (h *history) forEachPart(visit func(id string, m *message, o *output, deliv
 func (h *history) checkComplete(isIncluded func(*output) bool) error {
 	found := findings{}
 	h.forEachPart(func(id string, m *message, o *output, deliveries []*delivery) {
-		ackedCopies := map[string]bool{}
+		ackedCopies := map[int]bool{}
 		for _, d := range deliveries {
 			if !d.respondedAt.IsZero() {
 				ackedCopies[d.sequence] = true
 			}
 		}
-		mayBePurged := slices.ContainsFunc(o.purges, func(p purge) bool { return m.sentAt.Before(p.endedAt) })
 		switch {
-		case len(ackedCopies) > m.flow.repeats || mayBePurged || m.sentAt.Before(o.createdAt) || !isIncluded(o):
+		case len(ackedCopies) > m.flow.repeats || o.mayHavePurged(m) || m.sentAt.Before(o.createdAt) || !isIncluded(o):
 		case !m.receiptedAt.IsZero():
 			if m.flow.forwarder != nil {
 				deliveries = m.deliveries // They show whether the message has reached the forwarder.
@@ -244,8 +291,12 @@ func (h *history) checkComplete(isIncluded func(*output) bool) error {
 
 // checkDeliveries returns an error if a message has arrived that should not have.
 func (h *history) checkDeliveries() error {
-	found := findings{}
+	const noRedelivery = "runs that prove nothing"
+	found := findings{noRedelivery: {"this one, in which no message was delivered twice"}}
 	h.forEachPart(func(id string, m *message, o *output, deliveries []*delivery) {
+		if len(deliveries) > 1+m.flow.repeats {
+			delete(found, noRedelivery)
+		}
 		if kind := h.judge(m, o, deliveries); kind != "" {
 			found.add(kind, o, id, m, deliveries)
 		}
@@ -264,7 +315,7 @@ func (h *history) checkDeliveries() error {
 			}
 		}
 		if len(h.unexpected) > 0 {
-			found["messages that nobody sent there"] = h.unexpected
+			found["unexpected frames"] = h.unexpected
 		}
 	})
 	return found.err()
@@ -273,7 +324,7 @@ func (h *history) checkDeliveries() error {
 // judge returns the promise that the deliveries of one part of a message to one output break, or "".
 func (h *history) judge(m *message, o *output, deliveries []*delivery) string {
 	// The deliveries of different nodes can overtake each other, so the one without the header need not come first.
-	unflaggedCount, sequences, commits := 0, map[string]bool{}, map[string]bool{}
+	unflaggedCount, sequences, commits := 0, map[int]bool{}, map[string]bool{}
 	for _, d := range deliveries {
 		if !d.isRedelivered {
 			unflaggedCount++
@@ -286,13 +337,15 @@ func (h *history) judge(m *message, o *output, deliveries []*delivery) string {
 	// Recovery may store a flagged copy of a message if the transaction was interrupted and the message was consumed.
 	mayBeRecovered := len(o.consumers) > 0 && (m.flow.forwarder != nil || m.receiptedAt.IsZero() || m.sendCount > 1)
 	if len(deliveries) > 0 && deliveries[0].commit != "" {
-		mayBeRecovered = !h.commits[deliveries[0].commit].hasReceipt
+		mayBeRecovered = len(o.consumers) > 0 && !h.commits[deliveries[0].commit].hasReceipt
 	}
 	switch {
 	case len(commits) > 1:
 		if !h.areSimultaneous(commits) {
 			return "messages consumed by two transactions"
 		}
+	case len(deliveries) > 0 && deliveries[0].receivedAt.Sub(m.sentAt) < m.delay:
+		return "delayed messages that came early"
 	case unflaggedCount > 1+m.flow.repeats:
 		return "duplicates without redelivered:true"
 	case len(sequences) > 1+m.flow.repeats && !mayBeRecovered:

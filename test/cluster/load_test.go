@@ -2,9 +2,12 @@ package cluster_test
 
 import (
 	"context"
+	"errors"
 	"math/rand/v2"
 	"net"
+	"os"
 	"slices"
+	"strconv"
 	"strings"
 	"sync"
 	"testing"
@@ -17,7 +20,8 @@ import (
 
 const (
 	// maxUnconfirmed limits a producer's messages that have no receipt yet.
-	maxUnconfirmed = 10
+	maxUnconfirmed       = 10
+	maxUnconfirmedInRush = 50
 	// reconnectDelay is how long a client waits before it tries the next node.
 	reconnectDelay = 100 * time.Millisecond
 	// A client gives up on a node that sends no heart-beat for heartbeatTimeout. The clients that forward messages wait
@@ -48,9 +52,9 @@ type load struct {
 }
 
 // startLoad creates the outputs of the permanent flows, and starts their clients.
-func startLoad(t *testing.T, addresses []string) *load {
+func startLoad(t *testing.T, addresses []string, permanent []*flow) *load {
 	t.Helper()
-	l := &load{history: newHistory(), addresses: addresses, permanent: permanentFlows(), consumerCtx: t.Context()}
+	l := &load{history: newHistory(), addresses: addresses, permanent: permanent, consumerCtx: t.Context()}
 	l.producerCtx, l.stopProducers = context.WithCancel(t.Context())
 	t.Cleanup(func() {
 		l.creators.Wait()
@@ -117,8 +121,8 @@ func (l *load) startConsumer(o *output, headerPairs []string) {
 	}
 	l.consumers.Go(func() {
 		l.failOver(l.consumerCtx, o.host, timeout, o.absence, func(c *client) {
-			if c.Send(o.subscribeFrame(headerPairs...)) == nil {
-				(&consumer{history: l.history, client: c, output: o, openCommits: map[string]*commit{}}).consume()
+			if f := o.subscribeFrame(headerPairs...); c.Send(f) == nil {
+				(&consumer{history: l.history, client: c, output: o, selector: f.Get("selector"), openCommits: map[string]*commit{}}).consume()
 			}
 		})
 	})
@@ -140,23 +144,25 @@ func (l *load) readAllTopics(c *client) {
 // has been silent for timeout. absence is the time between two connections.
 func (l *load) failOver(ctx context.Context, host router.Host, timeout, absence time.Duration, use func(*client)) {
 	for node := rand.IntN(len(l.addresses)); ctx.Err() == nil; node = (node + 1) % len(l.addresses) {
-		delay := reconnectDelay
+		var returnAt time.Time
 		if socket, err := net.DialTimeout("tcp", l.addresses[node], heartbeatTimeout); err == nil {
 			conn := &heartbeatConn{Conn: socket, timeout: heartbeatTimeout}
-			c := &client{Conn: stompclient.NewConn(conn), host: host, node: node, closed: make(chan struct{})}
+			c := &client{Conn: stompclient.NewConn(conn), history: l.history, host: host, node: node, closed: make(chan struct{})}
 			stop := context.AfterFunc(ctx, func() { _ = socket.Close() })
 			if _, err := c.Connect("1.2", "host", "/"+host.Name(), "heart-beat", "0,1000"); err == nil {
-				conn.timeout, delay = timeout, delay+absence
+				conn.timeout = timeout
 				use(c)
+				returnAt = time.Now().Add(absence)
 			}
+			l.update(func() { c.endedAt = time.Now() })
 			stop()
 			_ = socket.Close()
 			close(c.closed)
 			c.reader.Wait()
 		}
-		select {
-		case <-ctx.Done():
-		case <-time.After(delay):
+		time.Sleep(reconnectDelay)
+		for time.Now().Before(returnAt) && ctx.Err() == nil && !l.isFinishing.Load() {
+			time.Sleep(reconnectDelay)
 		}
 	}
 }
@@ -177,10 +183,12 @@ func (c *heartbeatConn) Read(p []byte) (int, error) {
 // client is a connection to one node.
 type client struct {
 	*stompclient.Conn
-	host   router.Host
-	node   int
-	closed chan struct{}
-	reader sync.WaitGroup
+	host    router.Host
+	node    int
+	closed  chan struct{}
+	reader  sync.WaitGroup
+	history *history
+	endedAt time.Time // guarded by the mutex of the history
 }
 
 // readFrames returns the incoming frames. The channel is closed after an ERROR, or when the connection fails.
@@ -191,6 +199,9 @@ func (c *client) readFrames() <-chan stompclient.Frame {
 		for {
 			f, err := c.Read(patientTimeout)
 			if err != nil || f.Command == "ERROR" {
+				if !errors.Is(err, os.ErrDeadlineExceeded) && !errors.Is(err, net.ErrClosed) {
+					c.history.recordDisconnect(c.node, f.Get("message"))
+				}
 				return
 			}
 			select {
@@ -227,6 +238,11 @@ func (p *producer) produce(c *client) {
 		p.recordSend(p.flow, number)
 		c.sendAll(p.flow.frames(number)...)
 	}
+	sendNext := func() {
+		p.lastNumber++
+		p.unconfirmed = append(p.unconfirmed, p.lastNumber)
+		send(p.lastNumber)
+	}
 	frames := c.readFrames()
 	if !p.flow.hasDedupID {
 		p.unconfirmed = nil
@@ -240,17 +256,21 @@ func (p *producer) produce(c *client) {
 		select {
 		case <-ticker.C:
 			if len(p.unconfirmed) < maxUnconfirmed {
-				p.lastNumber++
-				p.unconfirmed = append(p.unconfirmed, p.lastNumber)
-				send(p.lastNumber)
+				sendNext()
 			}
 		case f, ok := <-frames:
 			if !ok {
 				return
 			}
-			id := f.Get("receipt-id")
-			p.unconfirmed = slices.DeleteFunc(p.unconfirmed, func(number int) bool { return p.flow.messageID(number) == id })
-			p.recordReceipt(id)
+			if len(p.unconfirmed) == 0 || f.Get("receipt-id") != p.flow.messageID(p.unconfirmed[0]) {
+				p.recordUnexpected("the producer of "+p.flow.String(), f)
+				return
+			}
+			p.unconfirmed = p.unconfirmed[1:]
+			p.recordReceipt(f.Get("receipt-id"))
+		}
+		for p.flow.canRush && len(p.unconfirmed) < maxUnconfirmedInRush && p.rushCount.Add(-1) >= 0 {
+			sendNext()
 		}
 	}
 }
@@ -260,6 +280,7 @@ type consumer struct {
 	*history
 	client      *client
 	output      *output
+	selector    string
 	held        []heldMessage
 	openCommits map[string]*commit // by receipt
 }
@@ -294,28 +315,53 @@ func (c *consumer) consume() {
 			}
 		case <-ticker.C:
 		}
-		c.held = slices.DeleteFunc(c.held, func(m heldMessage) bool {
-			isDue := !m.dueAt.After(time.Now()) && time.Now().Before(endAt)
-			if isDue {
-				c.respond(m)
-			}
-			return isDue
-		})
+		if time.Now().Before(endAt) {
+			c.respondToDueMessages()
+		}
 	}
 }
 
+func (c *consumer) respondToDueMessages() {
+	isDue := func(m heldMessage) bool { return !m.dueAt.After(time.Now()) || c.isFinishing.Load() }
+	if c.output.isCumulative {
+		if len(c.held) > 0 && isDue(c.held[0]) && rand.IntN(3) == 0 {
+			c.respond(c.held...)
+			c.held = nil
+		}
+		return
+	}
+	c.held = slices.DeleteFunc(c.held, func(m heldMessage) bool {
+		if !isDue(m) {
+			return false
+		}
+		c.respond(m)
+		return true
+	})
+}
+
 func (c *consumer) receive(f stompclient.Frame) {
-	m := heldMessage{frame: f, delivery: c.recordDelivery(c.output.outputOf(f), c.client.node, f)}
+	m := heldMessage{frame: f, delivery: c.recordDelivery(c.output.outputOf(f), c.client, f)}
+	if c.selector != "" && c.selector != "parity = '"+f.Get("parity")+"'" {
+		c.recordUnexpected(c.output.String()+" with "+c.selector, f)
+	}
 	// A forwarder often holds a redelivered message, because its previous consumer may still commit it.
 	isContested := c.output.response == forward && m.delivery.isRedelivered && rand.IntN(2) == 0
-	if len(c.output.consumers) > 0 && !c.output.isPrompt && (isContested || rand.IntN(holdOneIn) == 0) && !c.isFinishing.Load() {
+	if len(c.output.consumers) > 0 && !c.output.isPrompt && (isContested || rand.IntN(holdOneIn) == 0) {
 		m.dueAt = time.Now().Add(rand.N(maxHoldTime))
 	}
 	c.held = append(c.held, m)
 }
 
-func (c *consumer) respond(m heldMessage) {
-	c.recordResponse(m.delivery)
+// respond sends one response, which names the last of the messages.
+func (c *consumer) respond(messages ...heldMessage) {
+	m := messages[len(messages)-1]
+	if c.output.hasNacks && rand.IntN(8) == 0 && !slices.ContainsFunc(messages, func(m heldMessage) bool { return m.delivery.isRedelivered }) {
+		c.client.sendAll(stompclient.New("NACK", "id", m.frame.Get("ack"), "x-delay", strconv.Itoa(rand.IntN(20))))
+		return
+	}
+	for _, m := range messages {
+		c.recordResponse(m.delivery)
+	}
 	switch id := m.frame.Get("ack"); m.delivery.output.response {
 	case acknowledge:
 		c.client.sendAll(stompclient.New("ACK", "id", id))
@@ -325,7 +371,8 @@ func (c *consumer) respond(m heldMessage) {
 		name, open := c.recordCommit()
 		c.openCommits[name] = open
 		c.client.sendAll(stompclient.New("BEGIN", "transaction", name), stompclient.New("ACK", "id", id, "transaction", name),
-			rig.Send(forwardDestination, m.frame.Body, "transaction", name, "commit", name),
+			rig.Send("/queue/outbox", m.frame.Body, "transaction", name, "commit", name),
+			rig.Send("/queue/archive", m.frame.Body, "transaction", name, "commit", name),
 			stompclient.New("COMMIT", "transaction", name, "receipt", name))
 	}
 }

@@ -42,10 +42,11 @@ func (c *cluster) leadAllStreams(t *testing.T, node int) {
 	})
 }
 
-// TestNewDurableDuringPartition gives a topic its first durable subscription while the sender's node cannot hear of it.
-// The subscription must get every message that is confirmed afterwards.
-func TestNewDurableDuringPartition(t *testing.T) {
+// TestFaultsNewDurableDuringPartition gives a topic its first durable subscription while the sender's node cannot hear
+// of it. The subscription must get every message that is confirmed afterwards.
+func TestFaultsNewDurableDuringPartition(t *testing.T) {
 	tier.Long(t)
+	t.Parallel()
 	const subscriberNode, senderNode = 0, 1
 	for name, change := range map[string]func(*cluster, func(*faultproxy.Proxy)){
 		"broken link": func(c *cluster, f func(*faultproxy.Proxy)) { c.changeLink(subscriberNode, senderNode, f) },
@@ -89,10 +90,11 @@ func TestNewDurableDuringPartition(t *testing.T) {
 	}
 }
 
-// TestCommitOutlastsAckWait cuts off a node during a COMMIT, until another consumer has committed the same message. The
-// first COMMIT must not take effect when the node returns.
-func TestCommitOutlastsAckWait(t *testing.T) {
+// TestFaultsCommitOutlastsAckWait cuts off a node during a COMMIT, until another consumer has committed the same
+// message. The first COMMIT must not take effect when the node returns.
+func TestFaultsCommitOutlastsAckWait(t *testing.T) {
 	tier.Long(t)
+	t.Parallel()
 	c := startPartitionableCluster(t)
 	commitFrames := func(body, ackID string) string {
 		var frames strings.Builder

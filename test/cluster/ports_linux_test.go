@@ -12,13 +12,11 @@ import (
 	"github.com/natstomp/natstomp/test/fixture/stompclient"
 	"github.com/natstomp/natstomp/test/fixture/testnet"
 	"github.com/natstomp/natstomp/test/fixture/testserver"
-	"github.com/natstomp/natstomp/test/fixture/tier"
 )
 
 // TestPortsFollowMajority checks that a node refuses TCP connections on all STOMP listeners until it has joined its
 // cluster and while it has no majority, and that the same ports work as soon as it is ready.
 func TestPortsFollowMajority(t *testing.T) {
-	tier.Full(t)
 	t.Parallel()
 	routes, issuer := testnet.FreeAddresses(t, 3), rig.NewIssuer()
 	cert, key := issuer.ServerCertFiles(t)

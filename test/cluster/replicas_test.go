@@ -1,6 +1,7 @@
 package cluster_test
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -13,14 +14,16 @@ import (
 	"github.com/nats-io/nats-server/v2/server"
 	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
+
+	"github.com/natstomp/natstomp/test/fixture/testserver"
 )
 
 // natsTimeout limits one request to JetStream, which does not respond during an election.
 const natsTimeout = 3 * time.Second
 
-// withJetStream calls use with a new native connection to a node.
+// withJetStream calls use with a new native connection to a node, or to external NATS.
 func (c *cluster) withJetStream(node int, use func(jetstream.JetStream) error) error {
-	conn, err := nats.Connect(c.nodes[node].NATSURL, nats.NoReconnect())
+	conn, err := nats.Connect(cmp.Or(testserver.NATSURLs(c.servers), c.nodes[node].NATSURL), nats.NoReconnect())
 	if err != nil {
 		return err
 	}

@@ -1,13 +1,11 @@
 package cluster_test
 
 import (
-	"errors"
+	"cmp"
 	"flag"
 	"fmt"
 	"math/rand/v2"
 	"net/http"
-	"os"
-	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
@@ -15,7 +13,9 @@ import (
 
 	"github.com/nats-io/nats.go/jetstream"
 
+	"github.com/natstomp/natstomp/test/fixture/evidence"
 	"github.com/natstomp/natstomp/test/fixture/natstest"
+	"github.com/natstomp/natstomp/test/fixture/rig"
 	"github.com/natstomp/natstomp/test/fixture/testnet"
 	"github.com/natstomp/natstomp/test/fixture/testserver"
 	"github.com/natstomp/natstomp/test/fixture/tier"
@@ -26,7 +26,6 @@ var (
 	faultsFlag    = flag.String("faults", "", "comma-separated faults for TestFaults, in place of those that the seed chooses")
 	fewFaultsFlag = flag.Bool("few-faults", false, "end TestFaults after 10 faults, so that more seeds fit into the same time")
 	disksFlag     = flag.Bool("disks", false, "add power cuts and full disks to TestFaults; needs root and mkfs.ext4")
-	logsFlag      = flag.String("logs", "", "directory in which TestFaults saves the logs of the nodes, and their data if it fails")
 )
 
 const (
@@ -36,15 +35,52 @@ const (
 	maxStall = 80 * time.Second
 )
 
+// deployment is a way to run natstomp, or a set of such ways.
+type deployment int
+
+const (
+	embeddedCluster deployment = 1 << iota
+	singleFsync                // one node with the default durability, on a real disk
+	singleOS                   // one node with the durability "os"
+	externalCluster            // two nodes on three NATS servers
+	externalServer             // two nodes on one NATS server
+
+	single   = singleFsync | singleOS
+	external = externalCluster | externalServer
+)
+
 // TestFaults runs the mixed load through every kind of fault, in random order. No receipted message may be lost or
 // stuck, no transaction may be half applied or applied twice, and duplicates must be flagged. It backs the table of
-// faults in the high-availability guide.
+// faults in the high-availability guide. The ordinary tier has a short run, with only a few kills.
 func TestFaults(t *testing.T) {
-	tier.Long(t)
-	for name, nodeCount := range map[string]int{"cluster": 3, "single": 1} {
-		t.Run(name, func(t *testing.T) {
-			s := startScenario(t, nodeCount)
-			for _, f := range s.chooseFaults() {
+	if !tier.IsLong() {
+		t.Parallel()
+	}
+	const threeKills = "kill-and-start,kill-and-start,kill-and-start"
+	for _, tt := range []struct {
+		name        string
+		deployment  deployment
+		shortFaults string
+	}{
+		{"cluster", embeddedCluster, ""},
+		{"external", externalCluster, "kill-topic-leader"},
+		{"one-nats-server", externalServer, ""},
+		{"single", singleFsync, threeKills},
+		{"durability-os", singleOS, threeKills},
+	} {
+		t.Run(tt.name, func(t *testing.T) {
+			s := &scenario{t: t, deployment: tt.deployment}
+			if tt.shortFaults == "" || *faultsFlag != "" {
+				tier.Long(t)
+			}
+			if *disksFlag && !s.is(embeddedCluster|singleFsync) {
+				t.Skip("does not sync every message")
+			}
+			if !s.is(embeddedCluster) { // The cluster alone keeps a small machine busy.
+				t.Parallel()
+			}
+			s.start()
+			for _, f := range s.chooseFaults(tier.Pick(tt.shortFaults, *faultsFlag)) {
 				s.runFault(f)
 			}
 			s.finish()
@@ -56,73 +92,85 @@ func TestFaults(t *testing.T) {
 type scenario struct {
 	*cluster
 	*load
-	t      *testing.T
-	random *rand.Rand
-	disks  []*disk // by node, or nil without -disks
+	t          *testing.T
+	deployment deployment
+	random     *rand.Rand
+	timeline   strings.Builder // the output of logf
+	disks      []*disk         // by node, or nil without -disks
 	// lateQueues has the queue that was created during each fault so far.
 	lateQueues []*output
 	pauses     []time.Duration // the longest pause of a producer during each fault
 }
 
-func startScenario(t *testing.T, nodeCount int) *scenario {
-	seed := *seedFlag
-	if seed == 0 {
-		seed = 1 + rand.Uint64N(1e6)
-	}
-	t.Logf("seed %d", seed)
-	s := &scenario{t: t, random: rand.New(rand.NewPCG(seed, 0))}
-	if nodeCount > 1 {
+func (s *scenario) start() {
+	t, seed := s.t, cmp.Or(*seedFlag, 1+rand.Uint64N(1e6))
+	s.logf("seed %d", seed)
+	t.Cleanup(func() { evidence.SaveLog(t, "timeline", s.timeline.String()) })
+	s.random = rand.New(rand.NewPCG(seed, 0))
+	switch {
+	case s.is(embeddedCluster):
 		s.cluster = newPartitionableCluster(t)
-	} else {
+	case s.is(external):
+		s.prepareExternal()
+	default:
 		s.cluster = &cluster{args: [][]string{{
 			"--listeners-tcp-address", testnet.FreeAddresses(t, 1)[0], "--nats-embedded-store-dir", "node-1",
-			"--nats-embedded-durability", "fsync",
+			"--nats-embedded-durability", map[deployment]string{singleFsync: "fsync", singleOS: "os"}[s.deployment],
 		}}}
 	}
-	var dirs []string
-	for node := range s.args {
-		if dirs = append(dirs, natstest.StoreDir(t)); *disksFlag {
-			s.disks = append(s.disks, newDisk(t))
-			dirs[node] = s.disks[node].dir
-		}
-	}
-	t.Cleanup(func() { s.saveEvidence(seed) }) // This runs after the nodes have stopped.
-	for node, args := range s.args {
-		s.nodes = append(s.nodes, testserver.StartInDirWithoutWaiting(t, dirs[node], slices.Concat(args, loadArgs)...))
+	for _, args := range s.args {
+		s.nodes = append(s.nodes, testserver.StartInDirWithoutWaiting(t, s.newNodeDir(), slices.Concat(args, loadArgs)...))
 	}
 	testserver.WaitUntilReady(t, s.nodes...)
-	s.load = startLoad(t, s.cluster.addresses())
+	flows := permanentFlows()
+	if s.hasSmallLoad() {
+		flows = slices.DeleteFunc(flows, func(f *flow) bool {
+			return !slices.Contains([]string{"plain", "prices", "news", "swept", "unstored"}, f.name)
+		})
+	}
+	s.load = startLoad(t, s.cluster.addresses(), flows)
 	s.waitForReceipts()
-	return s
 }
 
-// saveEvidence writes the logs of the nodes to the directory of -logs, and after a failure also their data.
-func (s *scenario) saveEvidence(seed uint64) {
-	if *logsFlag == "" {
-		return
-	}
-	must(s.t, os.MkdirAll(*logsFlag, 0o755))
-	for node, server := range s.nodes {
-		path := filepath.Join(*logsFlag, fmt.Sprintf("%s-%d-%s", filepath.Base(s.t.Name()), seed, s.nodeName(node)))
-		must(s.t, os.WriteFile(path+".log", []byte(server.Log()), 0o600))
-		if s.t.Failed() {
-			if err := os.CopyFS(path, os.DirFS(s.dataDir(node))); err != nil {
-				s.t.Log(err)
-			}
-		}
+func (s *scenario) newNodeDir() string {
+	switch {
+	case *disksFlag:
+		s.disks = append(s.disks, newDisk(s.t))
+		return s.disks[len(s.disks)-1].dir
+	case s.is(singleFsync):
+		return natstest.DiskDir(s.t)
+	default:
+		return natstest.StoreDir(s.t)
 	}
 }
 
-// chooseFaults returns each possible fault at least once, in random order, unless a flag selects fewer.
-func (s *scenario) chooseFaults() (chosen []fault) {
+// logf logs an event with its time, and adds it to the evidence of a failure.
+func (s *scenario) logf(format string, args ...any) {
+	s.t.Helper()
+	line := clock(time.Now()) + " " + fmt.Sprintf(format, args...)
+	s.t.Log(line)
+	s.timeline.WriteString(line + "\n")
+}
+
+// check fails the test if err is not nil, and lets it continue.
+func (s *scenario) check(err error) {
+	s.t.Helper()
+	if err != nil {
+		s.logf("FAILED: %v", err)
+		s.t.Fail()
+	}
+}
+
+// chooseFaults returns each possible fault at least once, in random order, unless names or a flag selects fewer.
+func (s *scenario) chooseFaults(names string) (chosen []fault) {
 	possible := slices.DeleteFunc(slices.Clone(faults), func(f fault) bool {
-		return f.needsCluster && !s.isCluster() || f.needsDisks && s.disks == nil
+		return f.only != 0 && !s.is(f.only) || f.needsDisks && s.disks == nil
 	})
-	if *faultsFlag != "" {
-		for name := range strings.SplitSeq(*faultsFlag, ",") {
+	if names != "" {
+		for name := range strings.SplitSeq(names, ",") {
 			i := slices.IndexFunc(possible, func(f fault) bool { return f.name == name })
 			if i < 0 {
-				s.t.Fatalf("the fault %q does not exist, or needs a cluster or -disks", name)
+				s.t.Fatalf("the fault %q does not exist, or needs another deployment or -disks", name)
 			}
 			chosen = append(chosen, possible[i])
 		}
@@ -141,6 +189,35 @@ func (s *scenario) chooseFaults() (chosen []fault) {
 // runFault returns as soon as all nodes are ready and messages are confirmed, so the next fault can find a node that is
 // still catching up.
 func (s *scenario) runFault(f fault) {
+	node, resumeQueue := s.random.IntN(len(s.nodes)), func() {}
+	if tier.IsLong() {
+		resumeQueue = s.purgeAndPause()
+		s.sleep(0, 6*time.Second) // Sometimes the purges and the previous recovery have been cleaned up, and sometimes not.
+		if conn, err := rig.Open(s.nodes[node].TCPAddr); err == nil {
+			// This client leaves a message in its session queue and never returns. The queue must be emptied.
+			defer conn.Close()
+			queue := fmt.Sprint("/queue/session-ended-", len(s.pauses))
+			(&client{Conn: conn}).sendAll(rig.Subscribe("s", queue, "ack", "client"), rig.Send(queue, "abandoned"))
+		}
+	}
+	s.rush()
+	startedAt := time.Now()
+	s.logf("%s, %s", f.name, s.nodeName(node))
+	f.run(s, node)
+	testserver.WaitUntilReady(s.t, s.nodes...)
+	resumeQueue()
+	s.waitForReceipts()
+	// A single node that is stopped or killed closes its connections, but has no reason to send an ERROR.
+	if f.keepsClients || s.is(single) && !f.needsDisks && f.name != "pause" {
+		s.check(s.checkDisconnects(startedAt, !f.keepsClients))
+	}
+	pause, flowName := s.longestPause(s.permanent, startedAt)
+	s.pauses = append(s.pauses, pause)
+	s.logf("%s is over: longest pause %v (%s)", f.name, pause, flowName)
+}
+
+// purgeAndPause purges some queues, and pauses one until resume is called.
+func (s *scenario) purgeAndPause() (resume func()) {
 	// A purge hides the loss of earlier messages, so every second queue keeps those that it got during its fault.
 	if len(s.lateQueues)%2 == 1 {
 		s.purge(s.lateQueues[len(s.lateQueues)-1])
@@ -148,19 +225,18 @@ func (s *scenario) runFault(f fault) {
 	if s.random.IntN(4) == 0 {
 		s.purge(s.flow("@shop.exclusive").outputs[0])
 	}
-	// One of these queues is paused during the fault.
 	paused := []string{"plain", "@shop.groups", "@hr.Consumer.selectors.VirtualTopic.orders"}[s.random.IntN(3)]
 	s.postUntilConfirmed(paused + "/pause")
-	s.sleep(0, 8*time.Second) // Sometimes the purges and the previous recovery have been cleaned up, and sometimes not.
-	node, startedAt := s.random.IntN(len(s.nodes)), time.Now()
-	s.t.Logf("%s %s, %s", clock(startedAt), f.name, s.nodeName(node))
-	f.run(s, node)
-	testserver.WaitUntilReady(s.t, s.nodes...)
-	s.postUntilConfirmed(paused + "/resume")
-	s.waitForReceipts()
-	pause, flowName := s.longestPause(s.permanent, startedAt)
-	s.pauses = append(s.pauses, pause)
-	s.t.Logf("%s %s is over: longest pause %v (%s)", clock(time.Now()), f.name, pause, flowName)
+	return func() { s.postUntilConfirmed(paused + "/resume") }
+}
+
+// rush lets some producers send at full speed, and returns while they still do so.
+func (s *scenario) rush() {
+	const countLeft = 300
+	s.rushCount.Store(countLeft + 200 + s.random.Int64N(400))
+	for start := time.Now(); s.rushCount.Load() > countLeft && time.Since(start) < maxStall; {
+		time.Sleep(time.Millisecond)
+	}
 }
 
 // createDuringFault starts clients that create a queue and two subscriptions, and then use them.
@@ -170,8 +246,10 @@ func (s *scenario) createDuringFault() {
 	s.lateQueues = append(s.lateQueues, queue.outputs[0])
 	s.addFlow(queue)
 	s.addFlow(topic)
-	s.addFlow(s.lateWildcardFlow(number))
-	s.addOutput(lateOutput(number))
+	if !s.hasSmallLoad() {
+		s.addFlow(s.lateWildcardFlow(number))
+		s.addOutput(lateOutput(number))
+	}
 }
 
 // post sends a request below /api/v1/queues/ to any node, and returns the status.
@@ -197,7 +275,7 @@ func (s *scenario) purge(o *output) {
 	p := purge{startedAt: time.Now()}
 	status := s.post(o.String() + "/purge")
 	if p.endedAt, p.hasSucceeded = time.Now(), status == http.StatusOK; !p.hasSucceeded {
-		s.t.Logf("%s purging %s: status %d", clock(p.endedAt), o, status)
+		s.logf("purging %s: status %d", o, status)
 		p.endedAt = p.endedAt.Add(maxStall) // The purge may still take effect.
 	}
 	s.recordPurge(o, p)
@@ -211,8 +289,11 @@ func (s *scenario) finish() {
 	s.stopProducers()
 	s.producers.Wait()
 	s.isFinishing.Store(true)
+	if s.hasSmallLoad() {
+		s.waitForAllStreams(shortenAckWait)
+	}
 	s.drain(func(o *output) bool { return len(o.consumers) > 0 })
-	if s.isCluster() {
+	if s.is(embeddedCluster) {
 		s.compareReplicas()
 	}
 	for _, f := range s.flows {
@@ -223,11 +304,16 @@ func (s *scenario) finish() {
 		}
 	}
 	s.drain(func(*output) bool { return true })
-	if err := s.checkDeliveries(); err != nil {
-		s.t.Error(err)
+	s.check(s.checkDeliveries())
+	if s.disks == nil && s.is(single|externalServer) {
+		s.check(s.checkStoredOrder())
+	}
+	// The partitions of the embedded cluster take messages away from consumers that are still connected.
+	if s.disks == nil && !s.is(embeddedCluster) {
+		s.check(s.checkGroups())
 	}
 	slices.Sort(s.pauses)
-	s.t.Logf("%d faults, %s; pauses: median %v, longest %v", len(s.pauses), s.summary(), s.pauses[len(s.pauses)/2], slices.Max(s.pauses))
+	s.logf("%d faults, %s; pauses: median %v, longest %v", len(s.pauses), s.summary(), s.pauses[len(s.pauses)/2], slices.Max(s.pauses))
 }
 
 func (s *scenario) waitForCreators() {
@@ -265,7 +351,7 @@ func (s *scenario) drain(isIncluded func(*output) bool) {
 			progressAt, previous = time.Now(), err.Error()
 		}
 	}
-	s.t.Error(err)
+	s.check(err)
 }
 
 // compareReplicas makes each node the leader of all streams and consumers. All nodes must have the same messages.
@@ -306,13 +392,8 @@ func (s *scenario) waitForReceipts() {
 	s.waitUntil(func() error { return s.checkReceipts(start) })
 }
 
-func (s *scenario) checkReceipts(since time.Time) (err error) {
-	for _, f := range s.permanent {
-		if s.receiptCount(f, since) <= maxUnconfirmed {
-			err = errors.Join(err, fmt.Errorf("the flow %s gets no receipts", f))
-		}
-	}
-	return err
+func (s *scenario) checkReceipts(since time.Time) error {
+	return s.checkProgress("receipts", s.newestReceipted, since, s.permanent...)
 }
 
 // waitUntilHealthy waits until all replicas are current, as the guide asks before a node is taken out.
@@ -323,7 +404,7 @@ func (s *scenario) waitUntilHealthy() {
 
 func (s *scenario) checkHealthy(node int) error {
 	server, args := s.nodes[node], []string{"cluster", "status"}
-	if !s.isCluster() {
+	if !s.is(embeddedCluster) {
 		args = []string{"health"}
 	}
 	if out, err := server.Command(append(args, "--admin-url", "http://"+server.AdminAddr)...); err != nil {
@@ -349,7 +430,10 @@ func (s *scenario) sleep(shortest, longest time.Duration) {
 	time.Sleep(shortest + time.Duration(s.random.Int64N(int64(longest-shortest))))
 }
 
-func (s *scenario) isCluster() bool { return len(s.nodes) > 1 }
+func (s *scenario) is(d deployment) bool { return s.deployment&d != 0 }
+
+// hasSmallLoad reports whether only a few flows run. Replicating them all is too expensive for the ordinary tier.
+func (s *scenario) hasSmallLoad() bool { return s.is(externalCluster) && !tier.IsLong() }
 
 // after returns the node that comes count places after the given node.
 func (s *scenario) after(node, count int) int { return (node + count) % len(s.nodes) }

@@ -68,8 +68,8 @@ func TestStartOrder(t *testing.T) {
 	}
 }
 
-// TestFiveNodes checks that a cluster of five nodes with five replicas survives the loss of two.
-func TestFiveNodes(t *testing.T) {
+// TestCrashTwoOfFiveNodes checks that a cluster of five nodes with five replicas survives the loss of two.
+func TestCrashTwoOfFiveNodes(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()
 	routes := testnet.FreeAddresses(t, 5)
@@ -122,8 +122,8 @@ func TestChangedSettings(t *testing.T) {
 	}
 }
 
-// TestFullDisk fills the disk of one node. The other nodes must reject messages until there is space again.
-func TestFullDisk(t *testing.T) {
+// TestFaultsFullDisk fills the disk of one node. The other nodes must reject messages until there is space again.
+func TestFaultsFullDisk(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()
 	routes, smallDisk := testnet.FreeAddresses(t, 3), rig.MountSmallDisk(t, "64m")

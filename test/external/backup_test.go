@@ -140,6 +140,7 @@ func (l *backupLoad) consume(c *rig.Client) {
 // durable subscriptions' stream is killed at once.
 func TestBackupUnderLoad(t *testing.T) {
 	tier.Long(t)
+	t.Parallel()
 	start := func(t *testing.T, kind string) []*testserver.Server {
 		args := []string{"--queues-declare", "plain"}
 		if kind == "cluster" {
@@ -274,6 +275,7 @@ func readRestored(t *testing.T, nodes []*testserver.Server) map[string]int {
 // subscriptions have never acked a message, so JetStream does not report where they started.
 func TestBackupOfSubscriptions(t *testing.T) {
 	tier.Long(t)
+	t.Parallel()
 	const topic = "/topic-store/log"
 	nodes := testserver.StartCluster(t)
 	c := rig.Connect(t, nodes[0].TCPAddr)

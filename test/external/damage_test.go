@@ -9,6 +9,7 @@ import (
 	"regexp"
 	"strings"
 	"sync"
+	"syscall"
 	"testing"
 	"time"
 
@@ -102,7 +103,6 @@ func expectOrders(t *testing.T, srv *testserver.Server, name string, firstSeq, l
 
 // TestSingleNodeReportsDamage checks that a single node starts with a damaged file, and names the queue.
 func TestSingleNodeReportsDamage(t *testing.T) {
-	tier.Full(t)
 	t.Parallel()
 	srv := testserver.Start(t)
 	rig.Connect(t, srv.TCPAddr).PublishWithReceipt("/queue/orders", strings.Repeat("x", 1000))
@@ -119,8 +119,8 @@ func TestSingleNodeReportsDamage(t *testing.T) {
 	}
 }
 
-// TestDamagedNodeRefusesToStart damages the files of a stopped node in several ways, and then follows the advice.
-func TestDamagedNodeRefusesToStart(t *testing.T) {
+// TestFaultsDamagedNodeRefusesToStart damages the files of a stopped node in several ways, and then follows the advice.
+func TestFaultsDamagedNodeRefusesToStart(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()
 	nodes := testserver.StartCluster(t)
@@ -158,9 +158,9 @@ func TestDamagedNodeRefusesToStart(t *testing.T) {
 	expectAllOrders(t, victim, "node-3")
 }
 
-// TestNoGoodCopyIsLeft cuts off the end of a queue on every node. With cluster.allow_damaged_data, the queue must elect
-// a leader, deliver its remaining messages, and accept new ones.
-func TestNoGoodCopyIsLeft(t *testing.T) {
+// TestFaultsNoGoodCopyIsLeft cuts off the end of a queue on every node. With cluster.allow_damaged_data, the queue must
+// elect a leader, deliver its remaining messages, and accept new ones.
+func TestFaultsNoGoodCopyIsLeft(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()
 	configFile := rig.WriteFile(t, "natstomp.yaml", "")
@@ -187,9 +187,9 @@ func TestNoGoodCopyIsLeft(t *testing.T) {
 	c.ExpectMessage("new")
 }
 
-// TestClusterRepairsDamage checks the kinds of damage with which a node starts after a crash, because it gets the data
-// from its Raft log or from the other nodes.
-func TestClusterRepairsDamage(t *testing.T) {
+// TestCrashWithRepairableDamage checks the kinds of damage with which a node starts after a crash, because it gets the
+// data from its Raft log or from the other nodes.
+func TestCrashWithRepairableDamage(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()
 	nodes := testserver.StartCluster(t)
@@ -227,9 +227,9 @@ func TestClusterRepairsDamage(t *testing.T) {
 	}
 }
 
-// TestDifferentReplicas removes the messages of a block from a crashed node, which the check at startup cannot notice.
-// The status must report the difference until the node's data is replaced.
-func TestDifferentReplicas(t *testing.T) {
+// TestFaultsDifferentReplicas removes the messages of a block from a crashed node, which the check at startup cannot
+// notice. The status must report the difference until the node's data is replaced.
+func TestFaultsDifferentReplicas(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()
 	nodes := testserver.StartCluster(t)
@@ -246,9 +246,9 @@ func TestDifferentReplicas(t *testing.T) {
 	expectAllOrders(t, victim, "node-3")
 }
 
-// TestPowerCutAfterQueueWasEmptied leaves all nodes with the files of a power cut just after a queue became empty: the
+// TestCrashAfterQueueWasEmptied leaves all nodes with the files of a power cut just after a queue became empty: the
 // old blocks are deleted, and the new one has no content. A message that was confirmed after that must be delivered.
-func TestPowerCutAfterQueueWasEmptied(t *testing.T) {
+func TestCrashAfterQueueWasEmptied(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()
 	nodes := testserver.StartCluster(t)
@@ -276,9 +276,9 @@ func TestPowerCutAfterQueueWasEmptied(t *testing.T) {
 	c.ExpectMessage("confirmed")
 }
 
-// TestPowerCutsDuringCatchUp gives a replaced node the files of two power cuts, each just after it began to copy a
+// TestCrashDuringCatchUp gives a replaced node the files of two power cuts, each just after it began to copy a
 // queue. They resemble those of a queue that became empty, but the node must not skip the messages.
-func TestPowerCutsDuringCatchUp(t *testing.T) {
+func TestCrashDuringCatchUp(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()
 	nodes := testserver.StartCluster(t)
@@ -328,7 +328,9 @@ func TestStatusRecoversFromFailedConsumer(t *testing.T) {
 	for _, name := range names {
 		poll.Until(t, func() error { return os.WriteFile(filepath.Join(dir, name), nil, 0o600) })
 	}
-	resume := suspend(t, victim)
+	if err := syscall.Kill(victim.PID(), syscall.SIGSTOP); err != nil {
+		t.Fatal(err)
+	}
 	ctx, cancel := context.WithTimeout(t.Context(), 500*time.Millisecond)
 	defer cancel()
 	var requests sync.WaitGroup
@@ -336,7 +338,9 @@ func TestStatusRecoversFromFailedConsumer(t *testing.T) {
 		requests.Go(func() { _, _ = s.CreateConsumer(ctx, jetstream.ConsumerConfig{Durable: name}) }) // This may time out.
 	}
 	requests.Wait()
-	resume()
+	if err := syscall.Kill(victim.PID(), syscall.SIGCONT); err != nil {
+		t.Fatal(err)
+	}
 	victim.WaitForLog(t, "Consumer create failed")
 	if err := errors.Join(victim.Stop(), os.RemoveAll(dir)); err != nil {
 		t.Fatal(err)
@@ -346,10 +350,10 @@ func TestStatusRecoversFromFailedConsumer(t *testing.T) {
 	waitForCommand(t, victim, "cluster status", true)
 }
 
-// TestExpiredMessagesAfterTwoCrashes lets messages expire after a Raft snapshot. The recovery from the first crash cuts
+// TestCrashTwiceWithExpiredMessages lets messages expire after a Raft snapshot. The recovery from the first crash cuts
 // off the records of their deletion, so the second crash brings them back. They must expire again, or the node's
 // replica would differ from the others forever.
-func TestExpiredMessagesAfterTwoCrashes(t *testing.T) {
+func TestCrashTwiceWithExpiredMessages(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()
 	nodes := testserver.StartCluster(t)

@@ -2,7 +2,6 @@ package external_test
 
 import (
 	"errors"
-	"fmt"
 	"strconv"
 	"testing"
 
@@ -106,10 +105,11 @@ func (nacker *nackingConsumer) handleNextMessage(t *testing.T) {
 	_ = nacker.conn.Send(stompclient.New(command, "id", f.Get("ack")))
 }
 
-// TestAlwaysNacked checks that a message that is always nacked is delivered queues.max_deliveries times and then
-// dead-lettered once. If servers are killed, it may be delivered more often, but never less often.
-func TestAlwaysNacked(t *testing.T) {
+// TestCrashWhileAlwaysNacked checks that a message that is always nacked is delivered queues.max_deliveries times and
+// then dead-lettered once. If servers are killed, it may be delivered more often, but never less often.
+func TestCrashWhileAlwaysNacked(t *testing.T) {
 	tier.Long(t)
+	t.Parallel()
 	shortDelayFlags := []string{"--queues-redelivery-delay", "10ms", "--queues-redelivery-delay-max", "20ms"}
 	t.Run("no failures", func(t *testing.T) {
 		t.Parallel()
@@ -129,13 +129,13 @@ func TestAlwaysNacked(t *testing.T) {
 	})
 	t.Run("three replicas", func(t *testing.T) {
 		t.Parallel()
-		natsServers := startNATSCluster(t)
-		_, js := connectNative(t, joinURLs(natsServers))
-		nacker := nackingConsumer{srv: testserver.Start(t, append(shortDelayFlags, "--nats-url", joinURLs(natsServers))...)}
+		natsServers := testserver.StartNATSCluster(t)
+		_, js := connectNative(t, testserver.NATSURLs(natsServers))
+		nacker := nackingConsumer{srv: testserver.Start(t, append(shortDelayFlags, "--nats-url", testserver.NATSURLs(natsServers))...)}
 		nacker.run(t, 200, func(i int) bool {
 			n := streamLeader(t, js, natsServers, []string{rig.QueueStream("refused"), rig.QueueStream("dlq.refused")}[i])
-			n.kill()
-			n.start(t)
+			n.Kill()
+			n.Restart(t)
 			return i < 1
 		})
 	})
@@ -191,16 +191,16 @@ func TestNackedByManyConsumers(t *testing.T) {
 	}
 }
 
-// TestKillDuringDeadLetter kills a node while it moves a message to the dead-letter queue. Another node must complete
+// TestCrashDuringDeadLetter kills a node while it moves a message to the dead-letter queue. Another node must complete
 // or repeat the move, so that the message is dead-lettered exactly once.
 //
 // A move consists of several messages to NATS. The test runs many rounds and kills the node one message later in each,
 // so that every step of the move is interrupted.
-func TestKillDuringDeadLetter(t *testing.T) {
+func TestCrashDuringDeadLetter(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()
 	n := startNATSForKillTests(t)
-	survivingNode := testserver.Start(t, "--nats-url", n.url())
+	survivingNode := testserver.Start(t, "--nats-url", n.URL())
 	c := rig.Connect(t, survivingNode.TCPAddr)
 	rounds, publishesBeforeKill, interruptedRoundCount := *killRoundCount/2, int64(0), 0
 	for i := range rounds {
@@ -239,87 +239,4 @@ func TestKillDuringDeadLetter(t *testing.T) {
 		}
 	}
 	_ = nacker.conn.Close()
-}
-
-// TestCommitOverKilledLeaders kills the leaders of JetStream streams while a worker runs transactions. Each transaction
-// acks one message and sends its body to four destinations. The test checks that every message reaches each destination
-// exactly once.
-func TestCommitOverKilledLeaders(t *testing.T) {
-	tier.Long(t)
-	t.Parallel()
-	const messageCount = 400
-	nodes := startNATSCluster(t)
-	_, js := connectNative(t, joinURLs(nodes))
-	srv := testserver.Start(t, "--nats-url", joinURLs(nodes))
-	c := rig.Connect(t, srv.TCPAddr)
-	for i := range messageCount {
-		c.SendFrameWithReceipt(rig.Send("/queue/steps/in", strconv.Itoa(i)))
-	}
-	transactionResults, stop, workerDone := make(chan error), make(chan struct{}), make(chan struct{})
-	go func() {
-		defer close(workerDone)
-		for {
-			select {
-			case <-stop:
-				return
-			case transactionResults <- runTransactions(srv):
-			}
-		}
-	}()
-	for _, stream := range []string{"natstomp_redo", rig.QueueStream("steps.in"), rig.QueueStream("steps.a")} {
-		// Before killing a stream leader, wait until the worker has run three batches of transactions.
-		for range 3 {
-			if err := <-transactionResults; err != nil {
-				t.Log(err)
-			}
-		}
-		n := streamLeader(t, js, nodes, stream)
-		n.kill()
-		for range 3 {
-			if err := <-transactionResults; err != nil {
-				t.Log(err)
-			}
-		}
-		n.start(t)
-	}
-	close(stop)
-	<-workerDone
-	checkExactlyOnce(t, srv, messageCount)
-}
-
-// runTransactions opens a connection, runs ten transactions and disconnects.
-func runTransactions(srv *testserver.Server) error {
-	c, err := rig.Open(srv.TCPAddr)
-	if err != nil {
-		return err
-	}
-	defer c.Close()
-	if err := c.Send(rig.Subscribe("s", "/queue/steps/in", "ack", "client-individual", "prefetch-count", "1")); err != nil {
-		return err
-	}
-	for range 10 {
-		job, err := c.Expect("MESSAGE", poll.Timeout)
-		if err != nil {
-			return err
-		}
-		for _, f := range transactionFrames(job, "") {
-			if err := c.Send(f); err != nil {
-				return err
-			}
-		}
-	}
-	if err := c.Send(stompclient.New("DISCONNECT", "receipt", "bye")); err != nil {
-		return err
-	}
-	for {
-		f, err := c.Read(2 * poll.Timeout)
-		switch {
-		case err != nil:
-			return err
-		case f.Command == "RECEIPT":
-			return nil
-		case f.Command != "MESSAGE":
-			return fmt.Errorf("got %s", f)
-		}
-	}
 }

@@ -17,9 +17,9 @@ import (
 	"github.com/natstomp/natstomp/test/fixture/tier"
 )
 
-// TestNodeExitsAfterDiskError lets another file take all the space of a node's disk. The node must exit with an error,
+// TestFaultsDiskError lets another file take all the space of a node's disk. The node must exit with an error,
 // and catch up after a restart.
-func TestNodeExitsAfterDiskError(t *testing.T) {
+func TestFaultsDiskError(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()
 	routes, disk := testnet.FreeAddresses(t, 3), rig.MountSmallDisk(t, "96m")

@@ -10,11 +10,11 @@ import (
 	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
 
+	"github.com/natstomp/natstomp/test/fixture/bubble"
 	"github.com/natstomp/natstomp/test/fixture/poll"
 	"github.com/natstomp/natstomp/test/fixture/rig"
 	"github.com/natstomp/natstomp/test/fixture/stompclient"
 	"github.com/natstomp/natstomp/test/fixture/testserver"
-	"github.com/natstomp/natstomp/test/fixture/tier"
 )
 
 // startDispatchNode starts a node with the log level that dispatchingNode needs.
@@ -33,8 +33,6 @@ func dispatchingNode(t *testing.T, queue string, nodes ...*testserver.Server) *t
 			isDispatching := false
 			for line := range strings.Lines(node.Log()) {
 				switch {
-				case line == "ready\n": // The process was restarted.
-					isDispatching = false
 				case strings.Contains(line, "dispatcher started") && strings.Contains(line, stream):
 					isDispatching = true
 				case strings.Contains(line, "dispatcher stopped") && strings.Contains(line, stream):
@@ -88,7 +86,6 @@ func newSender(t *testing.T, node *testserver.Server, queue string) func(body st
 // TestDispatchAcrossNodes checks each feature of dispatched queues with consumers on two nodes. The nodes share an
 // external NATS server, or the embedded server of one of them.
 func TestDispatchAcrossNodes(t *testing.T) {
-	tier.Full(t)
 	t.Parallel()
 	for topology, startFirstNode := range map[string]func(*testing.T) *testserver.Server{
 		"embedded": func(t *testing.T) *testserver.Server { return testserver.Start(t, "--log-level", "debug") },
@@ -205,7 +202,6 @@ func testLargestMessageIsDispatched(t *testing.T, queue string, nodeA, nodeB *te
 // move to the other node in order. A consumer on the other node holds an unacked message, and must keep that message's
 // group.
 func TestDispatcherStopsGracefully(t *testing.T) {
-	tier.Full(t)
 	t.Parallel()
 	const queue = "stop"
 	n := startSingleNATS(t, "")
@@ -243,39 +239,40 @@ func TestDispatcherStopsGracefully(t *testing.T) {
 // TestNativeConsumerBesideDispatcher checks that a native consumer of a dispatched queue receives the messages that no
 // selector matches, even if the dispatcher already holds them.
 func TestNativeConsumerBesideDispatcher(t *testing.T) {
-	tier.Long(t)
 	t.Parallel()
-	const queue, unmatchedCount = "mixed", 4
-	n := startSingleNATS(t, "")
-	node := startDispatchNode(t, n.url())
-	_, js := connectNative(t, n.url())
-	send := newSender(t, node, queue)
-	red := subscribeOn(t, node, queue, "selector", "color = 'red'")
-	for i := range unmatchedCount {
-		send(fmt.Sprint("blue", i), "color", "blue")
-	}
-	send("first", "color", "red")
-	expectAndAck(t, red, "first")
-
-	consumer, err := js.Consumer(t.Context(), rig.QueueStream(queue), "stomp")
-	if err != nil {
-		t.Fatal(err)
-	}
-	batch, err := consumer.Fetch(unmatchedCount, jetstream.FetchMaxWait(poll.Timeout))
-	if err != nil {
-		t.Fatal(err)
-	}
-	got := map[string]bool{}
-	for m := range batch.Messages() {
-		got[string(m.Data())] = true
-		if err := m.DoubleAck(t.Context()); err != nil {
-			t.Error(err)
+	bubble.Run(t, func(t *testing.T) {
+		const queue, unmatchedCount = "mixed", 4
+		n := startSingleNATS(t, "")
+		node := startDispatchNode(t, n.url())
+		_, js := connectNative(t, n.url())
+		send := newSender(t, node, queue)
+		red := subscribeOn(t, node, queue, "selector", "color = 'red'")
+		for i := range unmatchedCount {
+			send(fmt.Sprint("blue", i), "color", "blue")
 		}
-	}
-	if len(got) != unmatchedCount || got["first"] {
-		t.Errorf("the native consumer got %v (%v), want the %d blue messages", got, batch.Error(), unmatchedCount)
-	}
-	send("second", "color", "red")
-	expectAndAck(t, red, "second")
-	poll.Until(t, func() error { return checkMessageCount(t, js, queue, 0) })
+		send("first", "color", "red")
+		expectAndAck(t, red, "first")
+
+		consumer, err := js.Consumer(t.Context(), rig.QueueStream(queue), "stomp")
+		if err != nil {
+			t.Fatal(err)
+		}
+		batch, err := consumer.Fetch(unmatchedCount, jetstream.FetchMaxWait(poll.Timeout))
+		if err != nil {
+			t.Fatal(err)
+		}
+		got := map[string]bool{}
+		for m := range batch.Messages() {
+			got[string(m.Data())] = true
+			if err := m.DoubleAck(t.Context()); err != nil {
+				t.Error(err)
+			}
+		}
+		if len(got) != unmatchedCount || got["first"] {
+			t.Errorf("the native consumer got %v (%v), want the %d blue messages", got, batch.Error(), unmatchedCount)
+		}
+		send("second", "color", "red")
+		expectAndAck(t, red, "second")
+		poll.Until(t, func() error { return checkMessageCount(t, js, queue, 0) })
+	})
 }

@@ -12,6 +12,7 @@ import (
 // learn from the subscription's leader that they are still unacked.
 func TestCommitOfRedeliveredDurableMessage(t *testing.T) {
 	tier.Long(t)
+	t.Parallel()
 	for _, node := range testserver.StartCluster(t) {
 		headers := []string{"durable-subscription-name", "d", "ack", "client-individual"}
 		c := rig.Connect(t, node.TCPAddr)

@@ -25,12 +25,12 @@ var killRoundCount = flag.Int("steps", 40, "number of times that a node is kille
 var killTestsUseCluster = flag.Bool("steps-clustered", false, "use a cluster of three NATS servers for the tests that -steps controls")
 
 // startNATSForKillTests starts a single NATS server, or a cluster if -steps-clustered is set, and returns one server.
-func startNATSForKillTests(t *testing.T) *natsServer {
+func startNATSForKillTests(t *testing.T) *testserver.NATS {
 	t.Helper()
 	if *killTestsUseCluster {
-		return startNATSCluster(t)[0]
+		return testserver.StartNATSCluster(t)[0]
 	}
-	return startSingleNATS(t, "")
+	return testserver.StartNATS(t, "single", "")
 }
 
 // countingProxy is a proxy between natstomp and NATS. It counts the messages that natstomp publishes, and stops
@@ -108,9 +108,9 @@ func (p *countingProxy) serve(client net.Conn) {
 // startNodeToKill starts a node that connects to NATS through a countingProxy. The proxy kills the node when the node
 // publishes more messages than the proxy's limit allows. The caller must still call Kill, which waits for the process
 // to exit.
-func startNodeToKill(t *testing.T, n *natsServer) (*testserver.Server, *countingProxy) {
+func startNodeToKill(t *testing.T, n *testserver.NATS) (*testserver.Server, *countingProxy) {
 	t.Helper()
-	proxy := newCountingProxy(t, n.url()[len("nats://"):])
+	proxy := newCountingProxy(t, n.Addr)
 	nodeToKill := testserver.Start(t, "--nats-url", "nats://"+proxy.listener.Addr().String())
 	pid := nodeToKill.PID()
 	proxy.onPublishLimit = func() { _ = syscall.Kill(pid, syscall.SIGKILL) } // The process may already have exited.
@@ -127,7 +127,7 @@ func readAckResponse(worker *rig.Client) (stompclient.Frame, error) {
 	return f, err
 }
 
-// TestKillDuringCommit kills a node during a COMMIT and checks that every message still reaches each destination
+// TestCrashDuringCommit kills a node during a COMMIT and checks that every message still reaches each destination
 // exactly once. The transaction acks one message and sends its body to three queues and a stored topic.
 //
 // A commit consists of several messages to NATS. The test runs many rounds and kills the node one message later in
@@ -135,11 +135,11 @@ func readAckResponse(worker *rig.Client) (stompclient.Frame, error) {
 //
 // After the kill, the client repeats the transaction on another node. The killed node may already have stored a redo
 // record, which lists the transaction's operations. In that case the other node also completes the original commit.
-func TestKillDuringCommit(t *testing.T) {
+func TestCrashDuringCommit(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()
 	n := startNATSForKillTests(t)
-	survivingNode := testserver.Start(t, "--nats-url", n.url())
+	survivingNode := testserver.Start(t, "--nats-url", n.URL())
 	c := rig.Connect(t, survivingNode.TCPAddr, "client-id", "steps")
 	interruptedRoundCount, publishesBeforeKill := 0, int64(0)
 	for i := range *killRoundCount {
@@ -186,15 +186,15 @@ func TestKillDuringCommit(t *testing.T) {
 	checkExactlyOnce(t, survivingNode, *killRoundCount)
 }
 
-// TestKilledAfterCommit kills a node after it has confirmed a COMMIT. Another node then finds the redo record, the
+// TestCrashAfterCommit kills a node after it has confirmed a COMMIT. Another node then finds the redo record, the
 // stored list of the transaction's operations. That node must not publish the transaction's topic messages again.
-func TestKilledAfterCommit(t *testing.T) {
+func TestCrashAfterCommit(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()
-	n := startSingleNATS(t, "")
-	args := []string{"--nats-url", n.url(), "--destinations-stored-topics", "/topic/kept"}
+	n := testserver.StartNATS(t, "single", "")
+	args := []string{"--nats-url", n.URL(), "--destinations-stored-topics", "/topic/kept"}
 	survivingNode, nodeToKill := testserver.Start(t, args...), testserver.Start(t, args...)
-	_, js := connectNative(t, n.url())
+	_, js := connectNative(t, n.URL())
 	c, worker := rig.Connect(t, survivingNode.TCPAddr), rig.Connect(t, nodeToKill.TCPAddr)
 	c.Subscribe("s", "/topic/kept")
 	worker.SendWithReceipt("BEGIN", "transaction", "t")

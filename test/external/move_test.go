@@ -14,10 +14,11 @@ import (
 	"github.com/natstomp/natstomp/test/fixture/tier"
 )
 
-// TestKillDuringMove kills each node of an embedded cluster in turn while it moves messages. In the end, the target
+// TestCrashDuringMove kills each node of an embedded cluster in turn while it moves messages. In the end, the target
 // must hold each message exactly once, and every node must count exactly those messages.
-func TestKillDuringMove(t *testing.T) {
+func TestCrashDuringMove(t *testing.T) {
 	tier.Long(t)
+	t.Parallel()
 	const messageCount, killCount = 6_000, 6
 	nodes := testserver.StartCluster(t)
 	c := rig.Connect(t, nodes[0].TCPAddr)
@@ -98,6 +99,7 @@ func TestKillDuringMove(t *testing.T) {
 // node must report the counters of all nodes.
 func TestClusterCountersExcludeMarkers(t *testing.T) {
 	tier.Long(t)
+	t.Parallel()
 	nodes := testserver.StartCluster(t)
 	for i := range 12 {
 		c := rig.Connect(t, nodes[i%len(nodes)].TCPAddr)

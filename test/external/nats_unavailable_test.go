@@ -13,11 +13,11 @@ import (
 
 	"github.com/nats-io/nats.go/jetstream"
 
+	"github.com/natstomp/natstomp/test/fixture/bubble"
 	"github.com/natstomp/natstomp/test/fixture/faultproxy"
 	"github.com/natstomp/natstomp/test/fixture/poll"
 	"github.com/natstomp/natstomp/test/fixture/rig"
 	"github.com/natstomp/natstomp/test/fixture/stompclient"
-	"github.com/natstomp/natstomp/test/fixture/testnet"
 	"github.com/natstomp/natstomp/test/fixture/testserver"
 	"github.com/natstomp/natstomp/test/fixture/tier"
 )
@@ -29,7 +29,7 @@ const unavailableMessage = "NATS is not available, try again later"
 func TestStartBeforeNATS(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()
-	n := newNATSServer(t, "late", testnet.FreePorts(t, 1)[0], "")
+	n := newNATSServer(t, "")
 	srv := testserver.StartWithoutWaiting(t, "--nats-url", n.url(), "--queues-declare", "/queue/declared")
 	if !strings.Contains(srv.Log(), "not ready, retrying:") {
 		t.Errorf("the startup banner does not say that the server is not ready:\n%s", srv.Log())
@@ -83,10 +83,9 @@ func waitUntilNotReady(t *testing.T, srv *testserver.Server) {
 // afterwards, in order. Only topic messages without a receipt are dropped.
 // Regression test for DIRACGrid/DIRAC#7851.
 func TestSessionOverAnOutage(t *testing.T) {
-	tier.Full(t)
 	t.Parallel()
 	n := startSingleNATS(t, "")
-	srv := testserver.Start(t, "--nats-url", n.url())
+	srv := testserver.Start(t, "--nats-url", n.url(), "--nats-publish-timeout", "2m")
 	c, sub := rig.Connect(t, srv.TCPAddr), rig.Connect(t, srv.TCPAddr)
 	sub.SendFrameWithReceipt(rig.Subscribe("s", "/topic/out"))
 	for _, body := range []string{"1", "2", "3"} {
@@ -177,44 +176,45 @@ func checkMessageCount(t *testing.T, js jetstream.JetStream, channel string, wan
 // then fail with an ERROR that has the SEND's receipt ID. Until then, the server must keep sending heart-beats.
 // Regression test for DIRACGrid/DIRAC#7851.
 func TestPublishTimeout(t *testing.T) {
-	tier.Long(t)
 	t.Parallel()
-	n := startSingleNATS(t, "")
-	srv := testserver.Start(t, "--nats-url", n.url(), "--nats-publish-timeout", "5s", "--limits-heartbeat", "100ms")
-	queueClient, topicClient := rig.Connect(t, srv.TCPAddr, "heart-beat", "0,100"), rig.Connect(t, srv.TCPAddr, "heart-beat", "0,100")
-	queueClient.SendFrameWithReceipt(rig.Send("/queue/late", "x"))
-	n.stop()
-	waitUntilNotReady(t, srv)
-	for c, f := range map[*rig.Client]stompclient.Frame{
-		queueClient: rig.Send("/queue/late", "y", "receipt", "late"),
-		topicClient: rig.Send("/topic/late", "y", "receipt", "late"),
-	} {
-		start, heartbeatCount := time.Now(), c.HeartbeatCount()
-		c.SendFrame(f)
-		got := c.ReadAny()
-		if heartbeatCount = c.HeartbeatCount() - heartbeatCount; heartbeatCount < 3 {
-			t.Errorf("got %d heart-beats while the client waited, want one each 100 ms at least", heartbeatCount)
+	bubble.Run(t, func(t *testing.T) {
+		n := startSingleNATS(t, "")
+		srv := testserver.Start(t, "--nats-url", n.url(), "--limits-heartbeat", "100ms")
+		queueClient, topicClient := rig.Connect(t, srv.TCPAddr, "heart-beat", "0,100"), rig.Connect(t, srv.TCPAddr, "heart-beat", "0,100")
+		queueClient.SendFrameWithReceipt(rig.Send("/queue/late", "x"))
+		n.stop()
+		waitUntilNotReady(t, srv)
+		for c, f := range map[*rig.Client]stompclient.Frame{
+			queueClient: rig.Send("/queue/late", "y", "receipt", "late"),
+			topicClient: rig.Send("/topic/late", "y", "receipt", "late"),
+		} {
+			start, heartbeatCount := time.Now(), c.HeartbeatCount()
+			c.SendFrame(f)
+			got := c.ReadAny()
+			if heartbeatCount = c.HeartbeatCount() - heartbeatCount; heartbeatCount < 149 {
+				t.Errorf("got %d heart-beats while the client waited, want one each 100 ms at least", heartbeatCount)
+			}
+			if got.Command != "ERROR" || got.Get("receipt-id") != "late" || got.Get("message") != "NATS did not confirm the operation within nats.publish_timeout" {
+				t.Errorf("got %s, want the ERROR of nats.publish_timeout", got)
+			}
+			if elapsed := time.Since(start); elapsed < 15*time.Second || elapsed > 16*time.Second {
+				t.Errorf("the ERROR came after %v, want 15 to 16 s", elapsed)
+			}
 		}
-		if got.Command != "ERROR" || got.Get("receipt-id") != "late" || got.Get("message") != "NATS did not confirm the operation within nats.publish_timeout" {
-			t.Errorf("got %s, want the ERROR of nats.publish_timeout", got)
-		}
-		if elapsed := time.Since(start); elapsed < 5*time.Second || elapsed > 20*time.Second {
-			t.Errorf("the ERROR came after %v, want about 5 s", elapsed)
-		}
-	}
+	})
 }
 
-// TestStopWithoutNATS stops natstomp while frames are waiting for an unavailable NATS server. natstomp must exit
+// TestFaultsStopWithoutNATS stops natstomp while frames are waiting for an unavailable NATS server. natstomp must exit
 // cleanly and in time. It must close the client connections without an ERROR, so that the clients resend their frames
 // to another node.
-func TestStopWithoutNATS(t *testing.T) {
+func TestFaultsStopWithoutNATS(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()
 	for name, natsHangs := range map[string]bool{"down": false, "silent": true} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			n := startSingleNATS(t, "")
-			p := faultproxy.Start(t, "127.0.0.1:"+strconv.Itoa(n.port))
+			p := faultproxy.Start(t, n.addr())
 			srv := testserver.Start(t, "--nats-url", p.URL())
 			c := rig.Connect(t, srv.TCPAddr)
 			c.SendFrameWithReceipt(rig.Send("/queue/stop", "x"))
@@ -288,11 +288,9 @@ func TestDeletedStream(t *testing.T) {
 // TestLostStore restarts NATS with an empty or an outdated store. It checks that clients can continue and that natstomp
 // reports the loss.
 func TestLostStore(t *testing.T) {
-	tier.Long(t)
 	t.Parallel()
 	for _, name := range []string{"empty", "old"} {
-		t.Run(name, func(t *testing.T) {
-			t.Parallel()
+		t.Run(name, bubble.Wrap(func(t *testing.T) {
 			n := startSingleNATS(t, "")
 			srv := testserver.Start(t, "--nats-url", n.url())
 			c := rig.Connect(t, srv.TCPAddr)
@@ -318,6 +316,6 @@ func TestLostStore(t *testing.T) {
 			n.start(t)
 			c.SendFrameWithReceipt(rig.Send("/queue/lost", "3"))
 			poll.True(t, "the lost stream is counted", func() bool { return rig.Metric(t, srv.AdminAddr, "natstomp_lost_streams_total") == "1" })
-		})
+		}))
 	}
 }

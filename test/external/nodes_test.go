@@ -137,9 +137,9 @@ func restartNodes(t *testing.T, nodes ...*testserver.Server) {
 	}
 }
 
-// TestReplaceNode replaces a dead node with one that has a new name. Afterwards all streams and consumers must have
-// their three replicas again, and the cluster must survive the loss of another node.
-func TestReplaceNode(t *testing.T) {
+// TestCrashAndReplaceNode replaces a dead node with one that has a new name. Afterwards all streams and consumers must
+// have their three replicas again, and the cluster must survive the loss of another node.
+func TestCrashAndReplaceNode(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()
 	for _, order := range []string{"remove first", "join first"} {

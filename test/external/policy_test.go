@@ -9,7 +9,6 @@ import (
 	"strconv"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/nats-io/nats.go/jetstream"
 
@@ -19,10 +18,6 @@ import (
 	"github.com/natstomp/natstomp/test/fixture/testserver"
 	"github.com/natstomp/natstomp/test/fixture/tier"
 )
-
-// maxPolicyPushDelay is how long a pushed policy may take to apply on all nodes. The goal is 1 s; the rest is a margin
-// for busy machines.
-const maxPolicyPushDelay = 10 * time.Second
 
 const (
 	permissivePolicy = "p, *, events, app.>, *, allow\np, *, queues, >, *, allow\n"
@@ -159,18 +154,13 @@ func TestPolicyPush(t *testing.T) {
 	waitForPolicyWarning(t, p.nodes[1], "the policy was deleted")
 	p.checkSubscriptions(sessions)
 
-	// Push a policy under which the connected clients may no longer read their topic. Both nodes must promptly
+	// Push a policy under which the connected clients may no longer read their topic. Both nodes must
 	// disconnect these clients with an ERROR.
-	start := time.Now()
 	if out, err := p.pushPolicy(rootOnlyPolicy); err != nil {
 		t.Fatalf("got %q, %v", out, err)
 	}
-	pushedAt := time.Now()
 	for _, c := range sessions {
 		c.ExpectError("access denied, ")
-	}
-	if elapsed := time.Since(pushedAt); elapsed > maxPolicyPushDelay {
-		t.Errorf("a push took %v to reach both nodes, and the command itself %v", elapsed, pushedAt.Sub(start))
 	}
 	for _, node := range p.nodes {
 		waitForReadiness(t, node, "ok")

@@ -18,6 +18,7 @@ import (
 // the queue. No receipted message may be lost, and the last limit must hold on all nodes after they have restarted.
 func TestLimitsChangeUnderLoad(t *testing.T) {
 	tier.Long(t)
+	t.Parallel()
 	nodes := testserver.StartCluster(t)
 	tryRun := func(n *testserver.Server, args ...string) (string, error) {
 		return n.Command(append(args, "--listeners-admin-address", n.AdminAddr)...)

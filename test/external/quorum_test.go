@@ -27,20 +27,23 @@ func waitForStoreStatus(t *testing.T, srv *testserver.Server, want string) {
 	}
 }
 
-// TestNoQuorum kills the servers of a three-server NATS cluster one by one. With one server down, messages must still
-// be stored. With two down, natstomp must report that it cannot store messages, even though no client is sending. The
-// report must clear after the servers have restarted.
-func TestNoQuorum(t *testing.T) {
+// TestFaultsNoQuorum kills the servers of a three-server NATS cluster one by one. With one server down, messages must
+// still be stored. With two down, natstomp must report that it cannot store messages, even though no client is sending.
+// The report must clear after the servers have restarted.
+func TestFaultsNoQuorum(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()
-	natsServers := startNATSCluster(t)
-	srv := testserver.Start(t, "--nats-url", joinURLs(natsServers), "--nats-publish-timeout", "15s")
+	natsServers := testserver.StartNATSCluster(t)
+	srv := testserver.Start(t, "--nats-url", testserver.NATSURLs(natsServers), "--nats-publish-timeout", "15s")
 	c := rig.Connect(t, srv.TCPAddr)
 	c.SendFrameWithReceipt(rig.Send("/queue/quorum", "1"))
 	waitForStoreStatus(t, srv, "ok")
-	natsServers[0].kill()
+	if got, want := announcedDurability(t, srv), "nats;r=3"; got != want {
+		t.Errorf("durability: got %q, want %q", got, want)
+	}
+	natsServers[0].Kill()
 	c.SendFrameWithReceipt(rig.Send("/queue/quorum", "2"))
-	natsServers[1].kill()
+	natsServers[1].Kill()
 	waitForStoreStatus(t, srv, "messages cannot be stored: test write to JetStream failed")
 	waitForStoreStatus(t, srv, `run "natstomp cluster status"`)
 	waitForCommand(t, srv, "queues ls", false, `run "natstomp cluster status"`)
@@ -51,8 +54,8 @@ func TestNoQuorum(t *testing.T) {
 	c = rig.Connect(t, srv.TCPAddr) // natstomp still accepts clients, because topics work without a JetStream quorum.
 	c.Subscribe("s", "/topic/quorum")
 	c.SendFrameWithReceipt(rig.Send("/topic/other", "x"))
-	natsServers[0].start(t)
-	natsServers[1].start(t)
+	natsServers[0].Restart(t)
+	natsServers[1].Restart(t)
 	waitForStoreStatus(t, srv, "ok")
 	c.SendFrameWithReceipt(rig.Send("/queue/quorum", "3"))
 	for _, text := range []string{`"level":"ERROR","msg":"messages cannot be stored"`, `"msg":"messages can be stored again"`} {

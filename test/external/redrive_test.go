@@ -15,18 +15,18 @@ import (
 	"github.com/natstomp/natstomp/test/fixture/tier"
 )
 
-// TestKillDuringRedrive kills a node while it moves dead letters back to their queue (a redrive). The next node picks
+// TestCrashDuringRedrive kills a node while it moves dead letters back to their queue (a redrive). The next node picks
 // up the same dead letters, although the killed node has left their moves unfinished. Each message must still return to
 // the queue exactly once.
 //
 // The test runs many rounds. In each round the node may send one more message to NATS before it is killed, so that
 // every step of a redrive is interrupted.
-func TestKillDuringRedrive(t *testing.T) {
+func TestCrashDuringRedrive(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()
-	n := startSingleNATS(t, "")
-	survivingNode := testserver.Start(t, "--nats-url", n.url())
-	_, js := connectNative(t, n.url())
+	n := testserver.StartNATS(t, "single", "")
+	survivingNode := testserver.Start(t, "--nats-url", n.URL())
+	_, js := connectNative(t, n.URL())
 	c := rig.Connect(t, survivingNode.TCPAddr)
 	c.Subscribe("create", "/queue/dlq/steps")
 	c.SendWithReceipt("UNSUBSCRIBE", "id", "create")

@@ -14,21 +14,21 @@ import (
 	"github.com/natstomp/natstomp/test/fixture/tier"
 )
 
-// TestReplicasAreAdded starts a node that announces three replicas while the streams have only one. Streams are in this
-// state after a restore from an embedded server into a cluster. The messages must survive the loss of their original
-// server.
-func TestReplicasAreAdded(t *testing.T) {
+// TestCrashAfterReplicasAreAdded starts a node that announces three replicas while the streams have only one. Streams
+// are in this state after a restore from an embedded server into a cluster. The messages must survive the loss of their
+// original server.
+func TestCrashAfterReplicasAreAdded(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()
-	natsServers := startNATSCluster(t)
-	args := []string{"--nats-url", joinURLs(natsServers), "--destinations-stored-topics", "/topic/news", "--queues-sessions", "*-user*", "--nats-replicas"}
+	natsServers := testserver.StartNATSCluster(t)
+	args := []string{"--nats-url", testserver.NATSURLs(natsServers), "--destinations-stored-topics", "/topic/news", "--queues-sessions", "*-user*", "--nats-replicas"}
 	oldNode := testserver.Start(t, append(args, "1")...)
 	c := rig.Connect(t, oldNode.TCPAddr)
 	for _, destination := range []string{"/queue/a", "/topic-store/log", "/topic/news", "/queue/a,/queue/b", "/queue/a-user1"} {
 		c.SendFrameWithReceipt(rig.Send(destination, destination))
 	}
 	c.Subscribe("1", "/queue/dispatched", "activemq.exclusive", "true")
-	_, js := connectNative(t, joinURLs(natsServers))
+	_, js := connectNative(t, testserver.NATSURLs(natsServers))
 	poll.Until(t, func() error { _, err := js.KeyValue(t.Context(), "natstomp_leases"); return err })
 	if err := oldNode.Stop(); err != nil {
 		t.Fatal(err)
@@ -37,8 +37,8 @@ func TestReplicasAreAdded(t *testing.T) {
 
 	srv := testserver.Start(t, append(args, "3")...)
 	poll.Until(t, func() error { return checkFullyReplicated(t, js) })
-	originalServer.kill()
-	streamLeader(t, js, slices.DeleteFunc(slices.Clone(natsServers), func(n *natsServer) bool { return n == originalServer }), rig.QueueStream("a"))
+	originalServer.Kill()
+	streamLeader(t, js, slices.DeleteFunc(slices.Clone(natsServers), func(n *testserver.NATS) bool { return n == originalServer }), rig.QueueStream("a"))
 	waitForReadiness(t, srv, "ok")
 	c = rig.Connect(t, srv.TCPAddr)
 	c.Subscribe("1", "/queue/a")
@@ -79,20 +79,20 @@ func checkFullyReplicated(t *testing.T, js jetstream.JetStream) error {
 func TestOfflineStream(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()
-	natsServers := startNATSCluster(t)
-	_, js := connectNative(t, joinURLs(natsServers))
-	srv := testserver.Start(t, "--nats-url", joinURLs(natsServers), "--nats-replicas", "1")
-	connectedServer := connectedNATSServer(t, natsServers, srv)
+	natsServers := testserver.StartNATSCluster(t)
+	_, js := connectNative(t, testserver.NATSURLs(natsServers))
+	srv := testserver.Start(t, "--nats-url", testserver.NATSURLs(natsServers), "--nats-replicas", "1")
+	connectedServer := srv.ConnectedNATS(natsServers)
 	c := rig.Connect(t, srv.TCPAddr)
-	queueByServer := map[*natsServer]string{}
+	queueByServer := map[*testserver.NATS]string{}
 	for i := 0; len(queueByServer) < len(natsServers); i++ {
 		queue := fmt.Sprint("q", i)
 		c.SendFrameWithReceipt(rig.Send("/queue/"+queue, "x"))
 		queueByServer[streamLeader(t, js, natsServers, rig.QueueStream(queue))] = queue
 	}
-	serverToKill := natsServers[slices.IndexFunc(natsServers, func(n *natsServer) bool { return n != connectedServer })]
+	serverToKill := natsServers[slices.IndexFunc(natsServers, func(n *testserver.NATS) bool { return n != connectedServer })]
 	onlineQueue, offlineQueue := queueByServer[connectedServer], queueByServer[serverToKill]
-	serverToKill.kill()
+	serverToKill.Kill()
 
 	waitForOutput := func(node *testserver.Server, command string, want ...string) {
 		t.Helper()
@@ -108,7 +108,7 @@ func TestOfflineStream(t *testing.T) {
 	}
 	waitForOutput(srv, "queues ls", "\n"+onlineQueue+" ")
 	waitForOutput(srv, "queues show "+offlineQueue, "is offline")
-	newNode := testserver.Start(t, "--nats-url", connectedServer.url(), "--nats-replicas", "1")
+	newNode := testserver.Start(t, "--nats-url", connectedServer.URL(), "--nats-replicas", "1")
 	waitForReadiness(t, newNode, "ok")
 	waitForOutput(newNode, "status", "stream "+rig.QueueStream(offlineQueue)+" is offline", " offline and not listed")
 	if got := rig.Metric(t, newNode.AdminAddr, `natstomp_warnings{kind="offline_stream"}`); got == "0" {

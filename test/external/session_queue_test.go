@@ -1,32 +1,26 @@
 package external_test
 
 import (
-	"strings"
 	"testing"
-	"time"
 
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/natstomp/natstomp/bridge/sessionqueue"
+	"github.com/natstomp/natstomp/test/fixture/bubble"
 	"github.com/natstomp/natstomp/test/fixture/rig"
 	"github.com/natstomp/natstomp/test/fixture/stompclient"
 	"github.com/natstomp/natstomp/test/fixture/testserver"
-	"github.com/natstomp/natstomp/test/fixture/tier"
 )
 
-// TestSessionQueuesOnTwoNodes checks how two nodes share the session queues. The subtests use the same nodes, one after
-// the other.
+// TestSessionQueuesOnTwoNodes checks how two nodes share the session queues. They wait only 500 ms for each other's
+// responses.
 func TestSessionQueuesOnTwoNodes(t *testing.T) {
-	tier.Full(t)
 	t.Parallel()
-	n := startSingleNATS(t, "")
-	nodeA, nodeB := startSessionNodes(t, n.url())
-	_, js := connectNative(t, n.url())
-	// This subtest comes first, because it needs the first sequence numbers of the stream.
-	t.Run("deleted stream", func(t *testing.T) { testDeletedSessionStream(t, nodeA, nodeB, js) })
-	t.Run("subscriber moves", func(t *testing.T) { testSessionSubscriberMoves(t, nodeA, nodeB) })
-	t.Run("second subscriber", func(t *testing.T) { testSecondSessionSubscriber(t, nodeA, nodeB, "/queue/second-user1") })
-	t.Run("second subscriber beside a subscriber to all topics", func(t *testing.T) {
+	bubble.Run(t, func(t *testing.T) {
+		nodeA, nodeB, js, _ := startNodePair(t)
+		testDeletedSessionStream(t, nodeA, nodeB, js) // This needs the first sequence numbers of the stream.
+		testSessionSubscriberMoves(t, nodeA, nodeB)
+		testSecondSessionSubscriber(t, nodeA, nodeB, "/queue/second-user1")
 		// NATS now finds a listener for every subject, so it cannot report that a queue has no subscriber.
 		listener := rig.Connect(t, nodeB.TCPAddr)
 		listener.Subscribe("all", "/topic/>")
@@ -47,6 +41,7 @@ func testDeletedSessionStream(t *testing.T, nodeA, nodeB *testserver.Server, js 
 		publisher.SendFrameWithReceipt(rig.Send(queues[i], "old"))
 		oldMessages = append(oldMessages, c.ExpectMessage("old"))
 	}
+	bubble.Settle()
 	if err := js.DeleteStream(t.Context(), sessionqueue.StreamName); err != nil {
 		t.Fatal(err)
 	}
@@ -91,17 +86,8 @@ func testSessionSubscriberMoves(t *testing.T, nodeA, nodeB *testserver.Server) {
 func testSecondSessionSubscriber(t *testing.T, nodeA, nodeB *testserver.Server, queue string) {
 	first, second := rig.Connect(t, nodeA.TCPAddr), rig.Connect(t, nodeB.TCPAddr)
 	first.Subscribe("s", queue)
-	start := time.Now()
-	second.SendFrame(rig.Subscribe("s", queue, "receipt", "r"))
-	f := second.ReadAny()
-	// On a busy machine, nodeA may need more than 500 ms to respond. The newer subscriber then wins.
-	if f.Command == "RECEIPT" && !tier.IsLong() && time.Since(start) >= 500*time.Millisecond {
-		first.ExpectError("subscriber")
-		return
-	}
-	if f.Command != "ERROR" || !strings.Contains(f.Get("message"), "subscriber") {
-		t.Fatalf("got %s, want an ERROR about the other subscriber", f)
-	}
+	bubble.Settle()
+	second.ExpectRefusal(rig.Subscribe("s", queue), "subscriber")
 	rig.Connect(t, nodeB.TCPAddr).SendFrameWithReceipt(rig.Send(queue, "for the first"))
 	first.ExpectMessage("for the first")
 }

@@ -155,6 +155,9 @@ func checkCommits(t *testing.T, cutPoint uint64, diskImage []byte, receiptedAtDi
 	dir, unmount := rig.Mount(t, file)
 	defer unmount()
 	srv, err := testserver.Launch(dir, "--queues-max-bytes", "30MiB")
+	if !t.Failed() {
+		defer keepIfFailed(t, diskImage, srv)
+	}
 	if err != nil {
 		t.Errorf("cut after %d operations: %v", cutPoint, err)
 		return

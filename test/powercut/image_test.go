@@ -7,6 +7,10 @@ import (
 	"os"
 	"path/filepath"
 	"testing"
+
+	"github.com/natstomp/natstomp/test/fixture/evidence"
+	"github.com/natstomp/natstomp/test/fixture/natstest"
+	"github.com/natstomp/natstomp/test/fixture/testserver"
 )
 
 // writeImage writes content to a sparse file in dir and returns the file's path.
@@ -31,4 +35,14 @@ func writeImage(t *testing.T, dir string, content []byte) (file string) {
 		}
 	}
 	return file
+}
+
+// keepIfFailed adds a disk image, as it was before srv started on it, to the evidence of a failed test.
+func keepIfFailed(t *testing.T, content []byte, srv *testserver.Server) {
+	t.Helper()
+	if t.Failed() {
+		dir := natstest.StoreDir(t)
+		writeImage(t, dir, content)
+		evidence.SaveLog(t, dir, srv.Log())
+	}
 }

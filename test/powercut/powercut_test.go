@@ -14,6 +14,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/natstomp/natstomp/test/fixture/evidence"
 	"github.com/natstomp/natstomp/test/fixture/natstest"
 	"github.com/natstomp/natstomp/test/fixture/poll"
 	"github.com/natstomp/natstomp/test/fixture/rig"
@@ -52,6 +53,7 @@ func startServerOnSimulatedDisk(t *testing.T, fsType, durability string) *server
 		unmount()
 		t.Fatal(err)
 	}
+	t.Cleanup(func() { evidence.SaveLog(t, "before the cuts", srv.Log()) })
 	return &serverOnSimulatedDisk{disk: d, srv: srv, stop: func() { srv.Kill(); unmount() }}
 }
 
@@ -94,9 +96,6 @@ func TestPowerCuts(t *testing.T) {
 				total.add(r)
 			})
 			t.Logf("%d cuts: %+v", tt.cutCount, total)
-			if total.LostCount+total.UnflaggedRedeliveries+total.MissingQueueCount > 0 {
-				t.Errorf("a RECEIPT was wrong, or a second delivery not flagged: %+v", total)
-			}
 			if tt.allowedLossPeriod > 0 && total.AllowedLossCount == 0 {
 				t.Error("no recent message was lost, so the test proves nothing")
 			}
@@ -154,12 +153,14 @@ func (r *powerCutResult) add(other powerCutResult) {
 // queues and counts the lost and redelivered messages.
 func (l *workload) checkDiskImage(t *testing.T, cutPoint uint64, diskImage []byte) (r powerCutResult) {
 	t.Helper()
-	imageDir := natstest.StoreDir(t)
-	file := writeImage(t, imageDir, diskImage)
+	file := writeImage(t, natstest.StoreDir(t), diskImage)
 	defer os.Remove(file)
 	dir, unmount := rig.Mount(t, file)
 	defer unmount()
 	srv, err := testserver.Launch(dir, "--nats-embedded-durability", "os", "--queues-max-bytes", queueMaxBytes)
+	if !t.Failed() {
+		defer keepIfFailed(t, diskImage, srv)
+	}
 	if err != nil {
 		t.Errorf("cut after %d operations: %v", cutPoint, err)
 		return r
@@ -198,8 +199,8 @@ func (l *workload) checkDiskImage(t *testing.T, cutPoint uint64, diskImage []byt
 		}
 		l.readQueue(t, srv, cutPoint, queue, mustSurviveByQueue[queue], &r)
 	}
-	if r.LostCount > 0 {
-		t.Logf("the log of natstomp:\n%s", srv.LogTail(20))
+	if r.LostCount+r.UnflaggedRedeliveries+r.MissingQueueCount > 0 {
+		t.Errorf("a RECEIPT was wrong, or a second delivery not flagged: %+v\n%s", r, srv.LogTail(20))
 	}
 	return r
 }

@@ -1,7 +1,6 @@
 package soak_test
 
 import (
-	"fmt"
 	"testing"
 
 	"github.com/natstomp/natstomp/test/fixture/poll"
@@ -87,33 +86,4 @@ func restartCleanly(t *testing.T, srv *testserver.Server, c *rig.Client) {
 	if err := srv.Restart(); err != nil {
 		t.Fatal(err)
 	}
-}
-
-// TestStopUnderLoad sends SIGTERM under the load of TestKill. It checks that each shutdown is clean and in time, and
-// that the guarantees of TestKill hold.
-func TestStopUnderLoad(t *testing.T) {
-	tier.Long(t)
-	srv := testserver.Start(t)
-	h := newDeliveryHistory()
-	for round := range 3 {
-		h.receiptCount(true)
-		group := startProducersAndConsumers(srv, h, round)
-		poll.Until(t, func() error {
-			if n := h.receiptCount(false); n < 500 {
-				return fmt.Errorf("round %d: %d receipts, want 500", round, n)
-			}
-			return nil
-		})
-		if err := srv.Stop(); err != nil {
-			t.Fatal(err)
-		}
-		if err := group.wait(); err != nil {
-			t.Fatal(err)
-		}
-		if err := srv.Restart(); err != nil {
-			t.Fatal(err)
-		}
-	}
-	drainQueues(t, srv, h)
-	h.check(t)
 }

@@ -1,5 +1,5 @@
-// TestKillBetweenCommitSteps adds this file to package broker with "go build -overlay". It intercepts the writes to the
-// in-process NATS connections, so that the test can kill the process between any two publishes.
+// TestCrashBetweenCommitSteps adds this file to package broker with "go build -overlay". It intercepts the writes to
+// the in-process NATS connections, so that the test can kill the process between any two publishes.
 
 package broker
 

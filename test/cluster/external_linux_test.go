@@ -1,0 +1,140 @@
+package cluster_test
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os/exec"
+	"regexp"
+	"slices"
+	"time"
+
+	"github.com/nats-io/nats.go/jetstream"
+
+	"github.com/natstomp/natstomp/bridge/sessionqueue"
+	"github.com/natstomp/natstomp/test/fixture/faultproxy"
+	"github.com/natstomp/natstomp/test/fixture/rig"
+	"github.com/natstomp/natstomp/test/fixture/testnet"
+	"github.com/natstomp/natstomp/test/fixture/testserver"
+)
+
+// prepareExternal starts the NATS servers, and prepares two nodes. They reach a single server through proxies. With a
+// NATS cluster, they would learn the real addresses.
+func (s *scenario) prepareExternal() {
+	s.cluster = &cluster{}
+	if s.deployment == externalCluster {
+		s.servers = testserver.StartNATSCluster(s.t)
+	} else {
+		s.servers = []*testserver.NATS{testserver.StartNATS(s.t, "nats-1", "")}
+	}
+	for _, address := range testnet.FreeAddresses(s.t, 2) {
+		url := testserver.NATSURLs(s.servers)
+		if s.deployment == externalServer {
+			proxy := faultproxy.Start(s.t, s.servers[0].Addr)
+			url, s.proxies = proxy.URL(), append(s.proxies, []*faultproxy.Proxy{proxy})
+		}
+		s.args = append(s.args, []string{
+			"--listeners-tcp-address", address, "--nats-url", url, "--nats-replicas", fmt.Sprint(len(s.servers)),
+			"--destinations-durable-topics", "/topic/>", "--nats-publish-timeout", publishTimeout.String(),
+		})
+	}
+}
+
+func (s *scenario) stopNATS(int) {
+	s.interruptNATS(s.servers[s.random.IntN(len(s.servers))], (*testserver.NATS).Stop)
+}
+
+// killNATS kills the server to which a node is connected.
+func (s *scenario) killNATS(node int) {
+	s.interruptNATS(s.nodes[node].ConnectedNATS(s.servers), (*testserver.NATS).Kill)
+}
+
+func (s *scenario) killTopicLeader(int)   { s.killLeader("DURABLE_TOPICS", false) }
+func (s *scenario) killSessionLeader(int) { s.killLeader(sessionqueue.StreamName, false) }
+func (s *scenario) killRedoLeader(int)    { s.killLeader("natstomp_redo", false) }
+func (s *scenario) killQueueLeader(int) {
+	s.killLeader(rig.QueueStream("priorities"), s.random.IntN(2) == 0)
+}
+
+// killLeader kills the server that leads a stream, or the stream's consumer.
+func (s *scenario) killLeader(streamName string, ofConsumer bool) {
+	var leader string
+	s.waitForAllStreams(func(stream jetstream.Stream, consumers []*jetstream.ConsumerInfo) error {
+		if info := stream.CachedInfo(); info.Config.Name == streamName {
+			if leader = info.Cluster.Leader; ofConsumer && len(consumers) > 0 {
+				leader = consumers[0].Cluster.Leader
+			}
+		}
+		return checkReplicated(stream, consumers)
+	})
+	i := slices.IndexFunc(s.servers, func(n *testserver.NATS) bool { return n.Name == leader })
+	s.interruptNATS(s.servers[i], (*testserver.NATS).Kill)
+}
+
+// interruptNATS ends a NATS server and starts it again. The rest of a cluster must confirm messages meanwhile.
+func (s *scenario) interruptNATS(n *testserver.NATS, end func(*testserver.NATS)) {
+	s.logf("ending %s", n.Name)
+	end(n)
+	s.createDuringFault()
+	if s.deployment == externalServer {
+		s.sleep(0, 2*time.Second)
+		n.Restart(s.t)
+		return
+	}
+	s.waitForReceipts()
+	// The guide's workaround for a defect of nats-server deletes the state of the consumers.
+	command := regexp.MustCompile(`(?m)^find /var/lib/nats(/.*)$`).FindStringSubmatch(readGuide(s.t, "external-nats.md"))
+	if command == nil {
+		s.t.Fatal("the guide has no find command")
+	}
+	if out, err := exec.Command("sh", "-c", `find "$0"`+command[1]+" -print", n.Dir).CombinedOutput(); err != nil || len(out) == 0 {
+		s.t.Fatalf("the guide's command deleted no file: %v: %s", err, out)
+	}
+	n.Restart(s.t)
+	s.waitForAllStreams(checkReplicated)
+}
+
+// cutNATSLink loses the data in flight. After pauseNATSLink, NATS gets it late, and also the repeated requests.
+func (s *scenario) cutNATSLink(node int) {
+	s.interruptLink(node, (*faultproxy.Proxy).DisconnectAndPause)
+}
+func (s *scenario) pauseNATSLink(node int) { s.interruptLink(node, (*faultproxy.Proxy).Pause) }
+
+func (s *scenario) interruptLink(node int, interrupt func(*faultproxy.Proxy)) {
+	s.changeLinks(node, interrupt)
+	s.createDuringFault()
+	s.sleep(time.Second, 10*time.Second)
+	s.changeLinks(node, (*faultproxy.Proxy).Restore)
+}
+
+// waitForAllStreams waits until visit succeeds for all streams.
+func (s *scenario) waitForAllStreams(visit func(jetstream.Stream, []*jetstream.ConsumerInfo) error) {
+	s.t.Helper()
+	s.waitUntil(func() error {
+		return s.withJetStream(0, func(js jetstream.JetStream) error { return forEachStream(js, visit) })
+	})
+}
+
+// checkReplicated returns an error unless a stream and its consumers have a leader and two current followers.
+func checkReplicated(stream jetstream.Stream, consumers []*jetstream.ConsumerInfo) error {
+	groups := []*jetstream.ClusterInfo{stream.CachedInfo().Cluster}
+	for _, c := range consumers {
+		groups = append(groups, c.Cluster)
+	}
+	for _, g := range groups {
+		if g == nil || g.Leader == "" || len(g.Replicas) != 2 || !g.Replicas[0].Current || !g.Replicas[1].Current {
+			return fmt.Errorf("%s or one of its consumers lacks a current replica", stream.CachedInfo().Config.Name)
+		}
+	}
+	return nil
+}
+
+// shortenAckWait saves the short run the 30 s after which JetStream repeats a delivery that a killed server has lost.
+func shortenAckWait(stream jetstream.Stream, consumers []*jetstream.ConsumerInfo) (err error) {
+	for _, c := range consumers {
+		c.Config.AckWait = 2 * time.Second
+		_, updateErr := stream.UpdateConsumer(context.Background(), c.Config)
+		err = errors.Join(err, updateErr)
+	}
+	return err
+}

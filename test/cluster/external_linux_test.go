@@ -7,6 +7,7 @@ import (
 	"os/exec"
 	"regexp"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/nats-io/nats.go/jetstream"
@@ -58,17 +59,26 @@ func (s *scenario) killQueueLeader(int) {
 
 // killLeader kills the server that leads a stream, or the stream's consumer.
 func (s *scenario) killLeader(streamName string, ofConsumer bool) {
-	var leader string
-	s.waitForAllStreams(func(stream jetstream.Stream, consumers []*jetstream.ConsumerInfo) error {
-		if info := stream.CachedInfo(); info.Config.Name == streamName {
-			if leader = info.Cluster.Leader; ofConsumer && len(consumers) > 0 {
-				leader = consumers[0].Cluster.Leader
+	leader := -1
+	s.waitUntil(func() error {
+		return s.withJetStream(0, func(js jetstream.JetStream) error {
+			stream, err := js.Stream(s.t.Context(), streamName)
+			if err != nil {
+				return err
 			}
-		}
-		return checkReplicated(stream, consumers)
+			group := stream.CachedInfo().Cluster
+			if ofConsumer {
+				for consumer := range stream.ListConsumers(s.t.Context()).Info() {
+					group = consumer.Cluster
+				}
+			}
+			if leader = slices.IndexFunc(s.servers, func(n *testserver.NATS) bool { return group != nil && n.Name == group.Leader }); leader < 0 {
+				return errors.New("no leader")
+			}
+			return nil
+		})
 	})
-	i := slices.IndexFunc(s.servers, func(n *testserver.NATS) bool { return n.Name == leader })
-	s.interruptNATS(s.servers[i], (*testserver.NATS).Kill)
+	s.interruptNATS(s.servers[leader], (*testserver.NATS).Kill)
 }
 
 // interruptNATS ends a NATS server and starts it again. The rest of a cluster must confirm messages meanwhile.
@@ -91,7 +101,12 @@ func (s *scenario) interruptNATS(n *testserver.NATS, end func(*testserver.NATS))
 		s.t.Fatalf("the guide's command deleted no file: %v: %s", err, out)
 	}
 	n.Restart(s.t)
-	s.waitForAllStreams(checkReplicated)
+	s.waitUntil(func() error { // The guide asks for this before the next server goes down.
+		if health := rig.HTTPGet(s.t, "http://"+n.MonitorAddr+"/healthz"); !strings.Contains(health, `"ok"`) {
+			return fmt.Errorf("%s is not healthy: %s", n.Name, health)
+		}
+		return nil
+	})
 }
 
 // cutNATSLink loses the data in flight. After pauseNATSLink, NATS gets it late, and also the repeated requests.
@@ -105,28 +120,6 @@ func (s *scenario) interruptLink(node int, interrupt func(*faultproxy.Proxy)) {
 	s.createDuringFault()
 	s.sleep(time.Second, 10*time.Second)
 	s.changeLinks(node, (*faultproxy.Proxy).Restore)
-}
-
-// waitForAllStreams waits until visit succeeds for all streams.
-func (s *scenario) waitForAllStreams(visit func(jetstream.Stream, []*jetstream.ConsumerInfo) error) {
-	s.t.Helper()
-	s.waitUntil(func() error {
-		return s.withJetStream(0, func(js jetstream.JetStream) error { return forEachStream(js, visit) })
-	})
-}
-
-// checkReplicated returns an error unless a stream and its consumers have a leader and two current followers.
-func checkReplicated(stream jetstream.Stream, consumers []*jetstream.ConsumerInfo) error {
-	groups := []*jetstream.ClusterInfo{stream.CachedInfo().Cluster}
-	for _, c := range consumers {
-		groups = append(groups, c.Cluster)
-	}
-	for _, g := range groups {
-		if g == nil || g.Leader == "" || len(g.Replicas) != 2 || !g.Replicas[0].Current || !g.Replicas[1].Current {
-			return fmt.Errorf("%s or one of its consumers lacks a current replica", stream.CachedInfo().Config.Name)
-		}
-	}
-	return nil
 }
 
 // shortenAckWait saves the short run the 30 s after which JetStream repeats a delivery that a killed server has lost.

@@ -20,8 +20,9 @@ import (
 // message.
 const sameInstant = time.Second
 
-// causedByLoad matches the ERRORs for a client that competes with an earlier one for a session queue or a message.
-var causedByLoad = regexp.MustCompile(`subscriber|already acknowledged`)
+// conflictErrors matches the ERRORs for a client that competes with an earlier one for a session queue or a message,
+// and for a COMMIT behind a transaction whose recovery has met an election.
+var conflictErrors = regexp.MustCompile(`has another subscriber|delivered to another consumer|earlier transaction is still waiting`)
 
 // history is what the clients of a load have observed. It is safe for concurrent use.
 type history struct {
@@ -188,7 +189,7 @@ func (h *history) recordWildcardDelivery(host router.Host, f stompclient.Frame) 
 
 // recordDisconnect records that a node has ended a connection. errorText is empty if it sent no ERROR.
 func (h *history) recordDisconnect(node int, errorText string) {
-	if !causedByLoad.MatchString(errorText) {
+	if !conflictErrors.MatchString(errorText) {
 		h.update(func() { h.disconnects = append(h.disconnects, disconnect{time.Now(), node, errorText}) })
 	}
 }

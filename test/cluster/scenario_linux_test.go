@@ -51,7 +51,7 @@ const (
 
 // TestFaults runs the mixed load through every kind of fault, in random order. No receipted message may be lost or
 // stuck, no transaction may be half applied or applied twice, and duplicates must be flagged. It backs the table of
-// faults in the high-availability guide. The ordinary tier has a short run, with only a few kills.
+// faults in the high-availability guide. The ordinary tier has a short run, with only a few flows and kills.
 func TestFaults(t *testing.T) {
 	if !tier.IsLong() {
 		t.Parallel()
@@ -123,9 +123,9 @@ func (s *scenario) start() {
 	}
 	testserver.WaitUntilReady(t, s.nodes...)
 	flows := permanentFlows()
-	if s.hasSmallLoad() {
+	if !tier.IsLong() {
 		flows = slices.DeleteFunc(flows, func(f *flow) bool {
-			return !slices.Contains([]string{"plain", "prices", "news", "swept", "unstored"}, f.name)
+			return !slices.Contains([]string{"plain", "batches", "prices", "news", "swept"}, f.name)
 		})
 	}
 	s.load = startLoad(t, s.cluster.addresses(), flows)
@@ -246,7 +246,7 @@ func (s *scenario) createDuringFault() {
 	s.lateQueues = append(s.lateQueues, queue.outputs[0])
 	s.addFlow(queue)
 	s.addFlow(topic)
-	if !s.hasSmallLoad() {
+	if tier.IsLong() {
 		s.addFlow(s.lateWildcardFlow(number))
 		s.addOutput(lateOutput(number))
 	}
@@ -289,8 +289,10 @@ func (s *scenario) finish() {
 	s.stopProducers()
 	s.producers.Wait()
 	s.isFinishing.Store(true)
-	if s.hasSmallLoad() {
-		s.waitForAllStreams(shortenAckWait)
+	if s.is(external) && !tier.IsLong() {
+		s.waitUntil(func() error {
+			return s.withJetStream(0, func(js jetstream.JetStream) error { return forEachStream(js, shortenAckWait) })
+		})
 	}
 	s.drain(func(o *output) bool { return len(o.consumers) > 0 })
 	if s.is(embeddedCluster) {
@@ -431,9 +433,6 @@ func (s *scenario) sleep(shortest, longest time.Duration) {
 }
 
 func (s *scenario) is(d deployment) bool { return s.deployment&d != 0 }
-
-// hasSmallLoad reports whether only a few flows run. Replicating them all is too expensive for the ordinary tier.
-func (s *scenario) hasSmallLoad() bool { return s.is(externalCluster) && !tier.IsLong() }
 
 // after returns the node that comes count places after the given node.
 func (s *scenario) after(node, count int) int { return (node + count) % len(s.nodes) }

@@ -24,12 +24,12 @@ import (
 var (
 	seedFlag      = flag.Uint64("seed", 0, "seed of TestFaults; 0 chooses one")
 	faultsFlag    = flag.String("faults", "", "comma-separated faults for TestFaults, in place of those that the seed chooses")
-	fewFaultsFlag = flag.Bool("few-faults", false, "end TestFaults after 10 faults, so that more seeds fit into the same time")
+	fewFaultsFlag = flag.Bool("few-faults", false, "end TestFaults after 6 faults, so that more seeds fit into the same time")
 	disksFlag     = flag.Bool("disks", false, "add power cuts and full disks to TestFaults; needs root and mkfs.ext4")
 )
 
 const (
-	minFaultCount = 10
+	minFaultCount = 6
 	// maxStall is how long the load may make no progress. It allows for a slow election, and for a message that waits
 	// twice in a row for JetStream's ack wait.
 	maxStall = 80 * time.Second

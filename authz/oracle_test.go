@@ -226,7 +226,6 @@ func isSubscriptionAllowed(rules []authz.Rule, pattern string) bool {
 // TestOracle compares Allowed with a brute-force implementation for random policies, logins and channels. It also
 // checks that an allowed wildcard subscription cannot receive a message on a denied channel.
 func TestOracle(t *testing.T) {
-	tier.NoRace(t)
 	remainingChecks := tier.Pick(10_000, 100_000)
 	r := rand.New(rand.NewPCG(4, 8))
 	a, err := authz.New(authz.Config{})

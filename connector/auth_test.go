@@ -1,9 +1,8 @@
 package connector_test
 
 import (
-	"errors"
 	"fmt"
-	"io"
+	"net"
 	"os"
 	"path/filepath"
 	"strings"
@@ -13,9 +12,10 @@ import (
 	"golang.org/x/crypto/bcrypt"
 
 	"github.com/natstomp/natstomp/connector"
+	"github.com/natstomp/natstomp/connector/internal/clienterr"
+	"github.com/natstomp/natstomp/test/fixture/bubble"
 	"github.com/natstomp/natstomp/test/fixture/poll"
 	"github.com/natstomp/natstomp/test/fixture/rig"
-	"github.com/natstomp/natstomp/test/fixture/tier"
 	"github.com/natstomp/natstomp/test/fixture/tokens"
 )
 
@@ -45,7 +45,7 @@ func TestUserRemovedDuringLogin(t *testing.T) {
 	hash := hashPasscode(t, "wonderland")
 	file := filepath.Join(t.TempDir(), "users.txt")
 	writeFile(t, file, "alice:"+hash+":\n")
-	runInMemory(t, func(cfg *connector.Config) { cfg.Auth.Mode, cfg.Auth.UsersFile = "users", file }, func(t *testing.T, srv *node) {
+	runInBubble(t, func(cfg *connector.Config) { cfg.Auth.Mode, cfg.Auth.UsersFile = "users", file }, func(t *testing.T, srv *node) {
 		c := srv.openPipe()
 		c.SendCommand("CONNECT", "accept-version", "1.2", "login", "alice", "passcode", "wonderland")
 		writeFile(t, file, "bob:"+hash+":\n")
@@ -66,52 +66,39 @@ func TestUserRemovedDuringLogin(t *testing.T) {
 // TestStopDuringLogin checks that a shutdown closes connections whose passcode has not been verified yet without
 // sending an ERROR, which would suggest a wrong passcode.
 func TestStopDuringLogin(t *testing.T) {
-	// This test depends on timing: the shutdown must begin before the server has verified the passcodes.
-	tier.Full(t)
 	t.Parallel()
-	hash := hashPasscode(t, "wonderland")
-	const clientCount = 20
-	var lines strings.Builder
-	for i := range clientCount {
-		fmt.Fprintf(&lines, "alice%d:%s:\n", i, hash)
+	directory, err := net.ListenTCP("tcp", &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1)}) // It never responds.
+	if err != nil {
+		t.Fatal(err)
 	}
-	file := filepath.Join(t.TempDir(), "users.txt")
-	writeFile(t, file, lines.String())
-	runInMemory(t, func(cfg *connector.Config) { cfg.Auth.Mode, cfg.Auth.UsersFile = "users", file }, func(t *testing.T, srv *node) {
-		var conns []*client
-		for i := range clientCount {
-			c := srv.openPipe()
-			c.SendCommand("CONNECT", "accept-version", "1.2", "login", fmt.Sprint("alice", i), "passcode", "wonderland")
-			conns = append(conns, c)
-		}
-		srv.stop()
-		interruptedLoginCount := 0
-		for i, c := range conns {
-			f, err := c.Read(poll.Timeout)
-			if f.Command == "CONNECTED" {
-				continue
-			}
-			interruptedLoginCount++
-			if !errors.Is(err, io.EOF) {
-				t.Errorf("client %d: got %s, %v, want a plain close", i, f, err)
-			}
-		}
-		if interruptedLoginCount == 0 {
-			t.Error("no login was still pending at shutdown, so the test proves nothing")
-		}
+	defer directory.Close()
+	srv := startNode(t, func(cfg *connector.Config) {
+		cfg.Auth.Mode, cfg.Limits.ConnectTimeout = "ldap", time.Hour
+		ldap := &cfg.Auth.LDAP
+		ldap.BindDN, ldap.BindPassword = "cn=reader", "secret"
+		ldap.URL, ldap.UserBase, ldap.Timeout = "ldaps://"+directory.Addr().String(), "dc=example", time.Hour
 	})
+	c := &client{srv.Dial(rig.DialOptions{}), t}
+	c.SendCommand("CONNECT", "accept-version", "1.2", "login", "alice", "passcode", "wonderland")
+	_ = directory.SetDeadline(time.Now().Add(poll.Timeout))
+	lookup, err := directory.Accept()
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer lookup.Close()
+	srv.stopAndExpectClose(c)
 }
 
 // TestTokenExpiresAfterClockIsSetBack simulates setting the system clock back, which makes a session's expiry timer
 // fire while the token is still valid. It checks that the session is still closed later, when the token really expires.
 func TestTokenExpiresAfterClockIsSetBack(t *testing.T) {
 	t.Parallel()
-	runInMemory(t, func(cfg *connector.Config) {
+	runInBubble(t, func(cfg *connector.Config) {
 		cfg.Auth.Mode = "jwt"
 		cfg.Auth.JWT.HMACSecret = tokens.Secret
 	}, func(t *testing.T, srv *node) {
 		now := time.Now()
-		token := tokens.Sign(t, now, tokens.Signers()["HS256"], nil, tokens.Values{"sub": "anna", "exp": now.Add(time.Hour).Unix()})
+		token := tokens.Sign(t, now, tokens.Signer{Algorithm: "HS256", Key: []byte(tokens.Secret)}, nil, tokens.Values{"sub": "anna", "exp": now.Add(time.Hour).Unix()})
 		c := srv.openPipe()
 		c.Login("passcode", token)
 		srv.FireExpiryTimersWithRemaining(300 * time.Millisecond)
@@ -125,7 +112,7 @@ func TestRevocationClosesStalledClient(t *testing.T) {
 	t.Parallel()
 	file := filepath.Join(t.TempDir(), "policy.csv")
 	writeFile(t, file, "p, *, events, a, *, allow\n")
-	runInMemory(t, func(cfg *connector.Config) {
+	runInBubble(t, func(cfg *connector.Config) {
 		cfg.Authz.Policy = file
 		cfg.Limits.WriteStall = time.Hour
 	}, func(t *testing.T, srv *node) {
@@ -137,13 +124,13 @@ func TestRevocationClosesStalledClient(t *testing.T) {
 			publisher.ExpectReceipt("sent")
 		}
 		writeFile(t, file, "p, *, events, b, *, allow\n")
-		start := time.Now()
 		if err := srv.Reload(); err != nil {
 			t.Fatal(err)
 		}
-		poll.True(t, "the end of the session that does not read", func() bool { return srv.SessionCount() == 1 })
-		if elapsed := time.Since(start); elapsed > 15*time.Second {
-			t.Errorf("the session lasted %v after its permission was revoked", elapsed)
+		time.Sleep(clienterr.LingerTimeout)
+		bubble.Settle()
+		if srv.SessionCount() != 1 {
+			t.Error("the session that does not read is still open")
 		}
 	})
 }

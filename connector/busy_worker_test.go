@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/natstomp/natstomp/connector"
+	"github.com/natstomp/natstomp/test/fixture/bubble"
 	"github.com/natstomp/natstomp/test/fixture/poll"
 )
 
@@ -15,7 +16,8 @@ import (
 func TestBusyWorkerStaysConnected(t *testing.T) {
 	t.Parallel()
 	for _, mode := range []string{"auto", "client-individual"} {
-		runInMemory(t, nil, func(t *testing.T, srv *node) {
+		t.Run(mode, bubble.Wrap(func(t *testing.T) {
+			srv := startNode(t, nil)
 			const messageCount = 5
 			producer, worker := srv.dial(), srv.dialUnbuffered()
 			producer.sendConfirmed("/queue/jobs", numberedBodies(messageCount, 200<<10)...)
@@ -25,7 +27,7 @@ func TestBusyWorkerStaysConnected(t *testing.T) {
 				worker.expectSequence(n, n)
 			}
 			worker.ExpectIdle()
-		})
+		}))
 	}
 }
 
@@ -75,7 +77,7 @@ func TestPrefetchBacklogLeavesRoomForOtherTopics(t *testing.T) {
 func TestUnreadReceiptsAreBounded(t *testing.T) {
 	t.Parallel()
 	configure := func(cfg *connector.Config) { cfg.Limits.Body, cfg.Limits.PendingBytes = 1<<10, 64<<10 }
-	runInMemory(t, configure, func(t *testing.T, srv *node) {
+	runInBubble(t, configure, func(t *testing.T, srv *node) {
 		c := srv.dialUnbuffered()
 		receipt := strings.Repeat("r", 1_000)
 		frames := fmt.Sprintf("BEGIN\ntransaction:t\nreceipt:%s\n\n\x00ABORT\ntransaction:t\n\n\x00", receipt)

@@ -11,16 +11,12 @@ import (
 	"github.com/natstomp/natstomp/test/fixture/poll"
 	"github.com/natstomp/natstomp/test/fixture/rig"
 	"github.com/natstomp/natstomp/test/fixture/stompclient"
-	"github.com/natstomp/natstomp/test/fixture/tier"
 )
 
 // TestDisconnectDoesNotResetConnection checks that the client receives the RECEIPT for DISCONNECT even if it sent more
 // bytes afterwards, such as a heart-beat. Closing a socket with unread input causes a TCP reset, which would discard
 // the RECEIPT.
 func TestDisconnectDoesNotResetConnection(t *testing.T) {
-	// The test is skipped under -short because it depends on timing. When the server closes a connection, the client
-	// has only a short time to read the last frames, which may not be enough on a busy machine.
-	tier.Full(t)
 	t.Parallel()
 	srv := startNode(t, nil)
 	for i := range 50 {
@@ -51,9 +47,6 @@ func TestDisconnectDoesNotResetConnection(t *testing.T) {
 // TestHalfClosedClientGetsResponses checks that a client that has closed its sending side, as netcat does, still
 // receives the responses to all its frames.
 func TestHalfClosedClientGetsResponses(t *testing.T) {
-	// The test is skipped under -short because it depends on timing. When the server closes a connection, the client
-	// has only a short time to read the last frames, which may not be enough on a busy machine.
-	tier.Full(t)
 	t.Parallel()
 	srv := startNode(t, nil)
 	for i := range 20 {

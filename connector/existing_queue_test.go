@@ -7,6 +7,7 @@ import (
 	natsserver "github.com/nats-io/nats-server/v2/server"
 
 	"github.com/natstomp/natstomp/connector"
+	"github.com/natstomp/natstomp/test/fixture/bubble"
 	"github.com/natstomp/natstomp/test/fixture/natstest"
 	"github.com/natstomp/natstomp/test/fixture/poll"
 	"github.com/natstomp/natstomp/test/fixture/rig"
@@ -17,8 +18,7 @@ import (
 func TestExistingQueueStaysOrdinary(t *testing.T) {
 	t.Parallel()
 	for _, mode := range []string{"embedded", "external"} {
-		t.Run(mode, func(t *testing.T) {
-			t.Parallel()
+		t.Run(mode, bubble.Wrap(func(t *testing.T) {
 			nats := rig.Config(natstest.StoreDir(t)).NATS
 			if mode == "external" {
 				nats = connector.DefaultConfig().NATS
@@ -52,7 +52,7 @@ func TestExistingQueueStaysOrdinary(t *testing.T) {
 			c.ExpectMessage("session")
 			sender.SendFrame(rig.Subscribe("second", queue))
 			sender.ExpectError("queues.sessions")
-		})
+		}))
 	}
 }
 

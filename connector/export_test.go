@@ -2,8 +2,10 @@ package connector
 
 import (
 	"net"
+	"testing/synctest"
 	"time"
 
+	"github.com/natstomp/natstomp/connector/internal/backend"
 	"github.com/natstomp/natstomp/connector/internal/clienterr"
 )
 
@@ -16,6 +18,12 @@ func ErrorText(err error) (text string, isKnownError bool) {
 
 // Admit serves a client on a connection that the test provides, such as a net.Pipe.
 func (s *Server) Admit(nc net.Conn) { s.sessions.Admit(nc, nil) }
+
+// WrapBackend lets a test intercept the calls to NATS. Call it in a bubble, before the first client connects.
+func (s *Server) WrapBackend(wrap func(backend.Backend) backend.Backend) {
+	synctest.Wait()
+	s.env.Backend = wrap(s.env.Backend)
+}
 
 // IsClosing reports whether Close or Shutdown has started to close the subscription. From then on, the handler receives
 // no new messages.

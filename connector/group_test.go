@@ -12,16 +12,12 @@ import (
 	"github.com/natstomp/natstomp/test/fixture/poll"
 	"github.com/natstomp/natstomp/test/fixture/rig"
 	"github.com/natstomp/natstomp/test/fixture/stompclient"
-	"github.com/natstomp/natstomp/test/fixture/tier"
 )
 
 // TestLeavingAGroup removes members from a subscription group while messages are being published. It checks that each
 // message is either read by one member or counted as lost. It also checks that no MESSAGE follows the RECEIPT of
 // UNSUBSCRIBE.
 func TestLeavingAGroup(t *testing.T) {
-	// The test is skipped under -short because it depends on timing. When the server closes a connection, the client
-	// has only a short time to read the last frames, which may not be enough on a busy machine.
-	tier.Full(t)
 	t.Parallel()
 	srv := startNode(t, nil)
 	var mu sync.Mutex

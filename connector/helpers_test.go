@@ -1,64 +1,51 @@
 package connector_test
 
 import (
+	"errors"
 	"fmt"
+	"io"
 	"net"
 	"sync"
 	"testing"
-	"testing/synctest"
 
 	"github.com/natstomp/natstomp/connector"
+	"github.com/natstomp/natstomp/test/fixture/bubble"
 	"github.com/natstomp/natstomp/test/fixture/poll"
 	"github.com/natstomp/natstomp/test/fixture/rig"
 	"github.com/natstomp/natstomp/test/fixture/stompclient"
 )
 
-// node is a server under test. It has either embedded NATS and a TCP listener, or a MemoryBackend and no listener.
+// node is a server under test, with embedded NATS and a TCP listener.
 type node struct {
 	*rig.Server
-	t             *testing.T
-	memoryBackend *connector.MemoryBackend // Nil if the node uses NATS.
-	stop          func()
+	t *testing.T
 }
 
 // startNode starts a node with embedded NATS. If configure is not nil, it may modify the configuration first.
 func startNode(t *testing.T, configure func(*connector.Config)) *node {
 	t.Helper()
-	s := rig.Start(t, configure)
-	return &node{Server: s, t: t, stop: s.Stop}
+	return &node{rig.Start(t, configure), t}
 }
 
-// runInMemory runs test against a node that uses neither NATS nor sockets. The test runs in a testing/synctest bubble,
-// so waiting takes no real time.
-func runInMemory(t *testing.T, configure func(*connector.Config), test func(t *testing.T, srv *node)) {
+// runInBubble runs test against a new node on the fake clock. See bubble.Run.
+func runInBubble(t *testing.T, configure func(*connector.Config), test func(t *testing.T, srv *node)) {
 	t.Helper()
-	synctest.Test(t, func(t *testing.T) { test(t, startInMemory(t, configure)) })
+	bubble.Run(t, func(t *testing.T) { test(t, startNode(t, configure)) })
 }
 
-// startInMemory starts a node on a MemoryBackend, and stops it when the test ends.
-func startInMemory(t *testing.T, configure func(*connector.Config)) *node {
-	t.Helper()
-	srv := &node{Server: &rig.Server{Log: &rig.Log{}}, t: t}
-	cfg := rig.Config("unused")
-	cfg.Logger = srv.Log.Logger()
-	if configure != nil {
-		configure(&cfg)
-	}
-	var stop func() error
-	var err error
-	if srv.Server.Server, srv.memoryBackend, stop, err = connector.StartInMemory(cfg); err != nil {
-		t.Fatal(err)
-	}
-	srv.stop = sync.OnceFunc(func() {
-		if err := stop(); err != nil {
-			t.Error(err)
+// stopAndExpectClose stops the node, which must close each client's connection without a further frame. The clients
+// then close too, so that the node does not wait for them.
+func (srv *node) stopAndExpectClose(clients ...*client) {
+	srv.t.Helper()
+	var wg sync.WaitGroup
+	defer wg.Wait()
+	wg.Go(srv.Stop)
+	for _, c := range clients {
+		if f, err := c.Read(poll.Timeout); !errors.Is(err, io.EOF) {
+			srv.t.Errorf("got %s, %v, want a plain close", f, err)
 		}
-		if t.Failed() {
-			t.Logf("the log:\n%s", srv.Log)
-		}
-	})
-	t.Cleanup(srv.stop)
-	return srv
+		_ = c.Close()
+	}
 }
 
 // client is a STOMP client that fails the test on any error.
@@ -70,19 +57,7 @@ type client struct {
 // dial connects a STOMP 1.2 client.
 func (srv *node) dial() *client {
 	srv.t.Helper()
-	return srv.dialVersion("1.2")
-}
-
-func (srv *node) dialVersion(version string) *client {
-	srv.t.Helper()
-	if srv.memoryBackend == nil {
-		return &client{rig.ConnectVersion(srv.t, srv.ListenerAddr("tcp"), version), srv.t}
-	}
-	c := srv.openPipe()
-	if _, err := c.Connect(version); err != nil {
-		srv.t.Fatal(err)
-	}
-	return c
+	return &client{rig.Connect(srv.t, srv.ListenerAddr("tcp")), srv.t}
 }
 
 // dialUnbuffered connects a client through a net.Pipe, so the server's writes block until the client reads.

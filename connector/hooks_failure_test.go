@@ -10,6 +10,7 @@ import (
 	"testing/synctest"
 
 	"github.com/natstomp/natstomp/connector"
+	"github.com/natstomp/natstomp/test/fixture/rig"
 )
 
 // hookFailures lists the ways in which a hook can fail. Each of them must be treated as a denial.
@@ -74,41 +75,38 @@ func TestInvalidHookResultsDeny(t *testing.T) {
 			return nil
 		},
 	}
-	runInMemory(t, func(cfg *connector.Config) { cfg.Hooks = hooks }, func(t *testing.T, srv *node) {
-		c := srv.dial()
-		c.Subscribe("1", "/topic/a")
-		c.Publish("/topic/a", "gone", "x", "1")
-		if f := c.ExpectMessage(""); f.Get("x") != "" {
-			t.Errorf("got %s", f)
-		}
-	})
+	srv := startNode(t, func(cfg *connector.Config) { cfg.Hooks = hooks })
+	c := srv.dial()
+	c.Subscribe("1", "/topic/a")
+	c.Publish("/topic/a", "gone", "x", "1")
+	if f := c.ExpectMessage(""); f.Get("x") != "" {
+		t.Errorf("got %s", f)
+	}
 }
 
 // checkHookFailure checks that a failure of the named hook is logged, that the frame has no effect, and that the client
 // sees only "internal error".
 func checkHookFailure(t *testing.T, hookName string, hooks connector.Hooks) {
 	t.Helper()
-	runInMemory(t, func(cfg *connector.Config) { cfg.Hooks = hooks }, func(t *testing.T, srv *node) {
-		var received inbox = make(chan connector.Message, 1)
-		subscribe(t, srv.Server.Server, "/topic/a", nil, received.handle)
-		c := srv.openPipe()
-		if hookName == "Login" {
-			c.SendCommand("CONNECT", "accept-version", "1.2")
-		} else {
-			c.Login()
-			c.Publish("/topic/a", "x")
-		}
-		if f := c.ExpectError("internal error"); f.Get("message") != "internal error" || string(f.Body) != "internal error" {
-			t.Errorf("%s: got %s", hookName, f)
-		}
-		synctest.Wait()
-		if len(received) > 0 {
-			t.Errorf("%s: the message was sent", hookName)
-		}
-		if log := srv.Log.String(); !strings.Contains(log, hookName) {
-			t.Errorf("the log does not mention the hook %s:\n%s", hookName, log)
-		}
-	})
+	srv := startNode(t, func(cfg *connector.Config) { cfg.Hooks = hooks })
+	var received inbox = make(chan connector.Message, 2)
+	subscribe(t, srv.Server.Server, "/topic/a", nil, received.handle)
+	c := srv.Dial(rig.DialOptions{})
+	if hookName == "Login" {
+		c.SendCommand("CONNECT", "accept-version", "1.2")
+	} else {
+		c.Login()
+		c.Publish("/topic/a", "x")
+	}
+	if f := c.ExpectError("internal error"); f.Get("message") != "internal error" || string(f.Body) != "internal error" {
+		t.Errorf("%s: got %s", hookName, f)
+	}
+	received.expectDrained(t, srv.Server.Server, "/topic/a")
+	_ = c.Close()
+	srv.Stop()
+	if log := srv.Log.String(); !strings.Contains(log, hookName) {
+		t.Errorf("the log does not mention the hook %s:\n%s", hookName, log)
+	}
 }
 
 // TestNotificationHookPanicsAreLogged checks that a panic in a notification hook is logged and does not affect the
@@ -122,7 +120,7 @@ func TestNotificationHookPanicsAreLogged(t *testing.T) {
 		Unsubscribed: func(*connector.Session, connector.ConnectionSubscription) { panic("Unsubscribed") },
 		Settled:      func(*connector.Session, connector.ConnectionSubscription, string, bool) { panic("Settled") },
 	}
-	runInMemory(t, func(cfg *connector.Config) { cfg.Hooks = hooks }, func(t *testing.T, srv *node) {
+	runInBubble(t, func(cfg *connector.Config) { cfg.Hooks = hooks }, func(t *testing.T, srv *node) {
 		c := srv.dial()
 		c.Subscribe("1", "/topic/a", "ack", "client")
 		c.Publish("/topic/a", "x")

@@ -3,12 +3,11 @@ package connector_test
 import (
 	"context"
 	"errors"
-	"sync"
 	"testing"
 	"time"
 
 	"github.com/natstomp/natstomp/connector"
-	"github.com/natstomp/natstomp/test/fixture/poll"
+	"github.com/natstomp/natstomp/test/fixture/bubble"
 	"github.com/natstomp/natstomp/test/fixture/rig"
 )
 
@@ -87,7 +86,7 @@ func TestExpiredUserIsRejected(t *testing.T) {
 // TestLoginHookTimeout checks that a login fails if the Login hook returns a user after its context has expired.
 func TestLoginHookTimeout(t *testing.T) {
 	t.Parallel()
-	runInMemory(t, func(cfg *connector.Config) {
+	runInBubble(t, func(cfg *connector.Config) {
 		cfg.Hooks.Login = func(ctx context.Context, _ *connector.Login) (*connector.User, error) {
 			<-ctx.Done()
 			return &connector.User{Name: "ann"}, nil
@@ -123,13 +122,7 @@ func TestShutdownInterruptsHook(t *testing.T) {
 			c := srv.dial()
 			c.send("/topic/a", nil, "receipt", "never")
 			<-hookCalled
-			var shutdownDone sync.WaitGroup
-			defer shutdownDone.Wait()
-			shutdownDone.Go(srv.stop)
-			if err := c.ExpectClose(poll.Timeout); err != nil {
-				t.Error(err)
-			}
-			_ = c.Close()
+			srv.stopAndExpectClose(c)
 			if err := <-disconnectErr; !errors.Is(err, connector.ErrStopped) {
 				t.Errorf("Disconnected received %v, want %v", err, connector.ErrStopped)
 			}
@@ -161,7 +154,7 @@ func TestUserReconnectsWhileDisconnectedHookRuns(t *testing.T) {
 func TestMetadataIsCopiedPerSession(t *testing.T) {
 	t.Parallel()
 	sharedMetadata := map[string]string{"plan": "free"}
-	runInMemory(t, func(cfg *connector.Config) {
+	srv := startNode(t, func(cfg *connector.Config) {
 		cfg.Hooks.Login = func(context.Context, *connector.Login) (*connector.User, error) {
 			return &connector.User{Metadata: sharedMetadata}, nil
 		}
@@ -170,17 +163,16 @@ func TestMetadataIsCopiedPerSession(t *testing.T) {
 			m.Body = []byte(s.User().Metadata["sent"])
 			return nil
 		}
-	}, func(_ *testing.T, srv *node) {
-		c, otherClient := srv.dial(), srv.dial()
-		c.subscribe("/topic/a", "auto")
-		for _, step := range []struct {
-			sender *client
-			want   string
-		}{{c, "x"}, {c, "xx"}, {otherClient, "x"}} {
-			step.sender.send("/topic/a", nil)
-			c.ExpectMessage(step.want)
-		}
 	})
+	c, otherClient := srv.dial(), srv.dial()
+	c.subscribe("/topic/a", "auto")
+	for _, step := range []struct {
+		sender *client
+		want   string
+	}{{c, "x"}, {c, "xx"}, {otherClient, "x"}} {
+		step.sender.send("/topic/a", nil)
+		c.ExpectMessage(step.want)
+	}
 }
 
 // TestDisconnectFlushesPublishedMessages checks that a client receives the messages that the host application published
@@ -188,15 +180,16 @@ func TestMetadataIsCopiedPerSession(t *testing.T) {
 func TestDisconnectFlushesPublishedMessages(t *testing.T) {
 	t.Parallel()
 	var sessionID string
-	runInMemory(t, func(cfg *connector.Config) {
+	runInBubble(t, func(cfg *connector.Config) {
 		cfg.Hooks.Connected = func(s *connector.Session) { sessionID = s.ID() }
 	}, func(t *testing.T, srv *node) {
-		c := srv.dial()
+		c := srv.dialUnbuffered()
 		c.subscribe("/topic/notices", "auto")
 		noticeBodies := numberedBodies(3, 300<<10) // These messages do not fit in a single socket write.
 		for _, body := range noticeBodies {
 			publish(t, srv.Server.Server, "/topic/notices", nil, string(body))
 		}
+		bubble.Settle() // Publish returns before NATS has passed the message on to the session.
 		if found, err := srv.Disconnect(t.Context(), sessionID, "good bye"); !found || err != nil {
 			t.Fatalf("got %v, %v, want true", found, err)
 		}

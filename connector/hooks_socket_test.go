@@ -22,7 +22,7 @@ type tenantKey struct{}
 // its HTTP request.
 func TestLoginByCookie(t *testing.T) {
 	t.Parallel()
-	srv := startInMemory(t, func(cfg *connector.Config) {
+	srv := startNode(t, func(cfg *connector.Config) {
 		cfg.Hooks.Login = func(ctx context.Context, l *connector.Login) (*connector.User, error) {
 			cookie, err := l.Request.Cookie("session")
 			if err != nil {
@@ -61,7 +61,7 @@ func TestConnectionHooksArePairedOverTCP(t *testing.T) {
 	t.Parallel()
 	var connectedCalls, disconnectedCalls atomic.Int32
 	var openSessions sync.Map
-	srv := startInMemory(t, func(cfg *connector.Config) {
+	srv := startNode(t, func(cfg *connector.Config) {
 		cfg.Hooks.Connected = func(s *connector.Session) {
 			connectedCalls.Add(1)
 			if _, isDuplicate := openSessions.Swap(s.ID(), s); isDuplicate {
@@ -103,7 +103,7 @@ func TestConnectionHooksArePairedOverTCP(t *testing.T) {
 	if err := <-serveErr; !errors.Is(err, net.ErrClosed) && !errors.Is(err, connector.ErrStopped) {
 		t.Error(err)
 	}
-	srv.stop()
+	srv.Stop()
 	if n := connectedCalls.Load(); n != workerCount*connectionsPerWorker || disconnectedCalls.Load() != n {
 		t.Errorf("got %d connected, %d disconnected, want %d", n, disconnectedCalls.Load(), workerCount*connectionsPerWorker)
 	}

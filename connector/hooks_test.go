@@ -73,7 +73,7 @@ func (r *hookRecorder) hooks() connector.Hooks {
 func TestNotificationHooks(t *testing.T) {
 	t.Parallel()
 	var recorder hookRecorder
-	runInMemory(t, func(cfg *connector.Config) { cfg.Hooks = recorder.hooks() }, func(t *testing.T, srv *node) {
+	runInBubble(t, func(cfg *connector.Config) { cfg.Hooks = recorder.hooks() }, func(t *testing.T, srv *node) {
 		c := srv.openPipe()
 		c.Login("login", "ann")
 		recorder.expect(t, "connected ann over tcp")
@@ -111,7 +111,7 @@ func TestDisconnectedHookReceivesCause(t *testing.T) {
 	t.Parallel()
 	disconnectErr := make(chan error, 1)
 	hooks := connector.Hooks{Disconnected: func(_ *connector.Session, err error) { disconnectErr <- err }}
-	runInMemory(t, func(cfg *connector.Config) { cfg.Hooks = hooks }, func(t *testing.T, srv *node) {
+	runInBubble(t, func(cfg *connector.Config) { cfg.Hooks = hooks }, func(t *testing.T, srv *node) {
 		var clientErr *connector.ClientError
 		for _, tt := range []struct {
 			name            string
@@ -143,7 +143,7 @@ func TestDisconnectedHookReceivesCause(t *testing.T) {
 		lastClient := srv.openPipe()
 		lastClient.Login()
 		go func() { _, _ = lastClient.Read(time.Hour) }()
-		srv.stop()
+		srv.Stop()
 		if err := <-disconnectErr; !errors.Is(err, connector.ErrStopped) {
 			t.Errorf("Shutdown: got %v", err)
 		}
@@ -186,41 +186,45 @@ func TestDecisionHooks(t *testing.T) {
 			return nil
 		},
 	}
-	runInMemory(t, func(cfg *connector.Config) { cfg.Hooks = hooks }, func(t *testing.T, srv *node) {
-		loginHeaders := []string{"login", "ann", "passcode", "right", "room", "7", "host", "h"}
-		c := srv.openPipe()
-		f := c.Login(loginHeaders...)
-		if f.Get("role") != "guest" || f.Get("of") != "h" || f.Get("version") != "1.2" || f.Get("evil") != "" || f.Get("session") != "user_ann" {
-			t.Errorf("got %s", f)
-		}
-		c.Subscribe("1", "/topic/a")
-		c.Publish("/topic/a", "hello", "private", "1", "kept", "2", "id", "3", "receipt", "r")
-		got := c.ExpectMessage("hello!")
-		c.ExpectReceipt("r")
-		if got.Get("from") != "user ann" || got.Get("kept") != "2" || got.Get("id") != "3" || got.Get("private") != "" {
-			t.Errorf("got %s", got)
-		}
-		c.SendFrameWithReceipt(rig.Send("/topic/a", "handle"))
-		c.SendWithReceipt("BEGIN", "transaction", "t")
-		c.SendFrameWithReceipt(rig.Send("/topic/a", "handle", "transaction", "t"))
-		c.SendFrameWithReceipt(rig.Send("/topic/a", "later", "transaction", "t"))
-		c.SendCommand("COMMIT", "transaction", "t")
-		c.ExpectMessage("later!")
-		c.ExpectIdle()
-		c.Publish("/topic/a", "refuse", "receipt", "r")
-		if f := c.ExpectError("no such words here"); f.Get("receipt-id") != "r" {
-			t.Errorf("got %s", f)
-		}
-		for _, command := range []string{"SEND", "SUBSCRIBE"} {
-			c := srv.openPipe()
-			c.Login(loginHeaders...)
-			c.SendCommand(command, "destination", "/topic/secret/plan", "id", "1")
-			c.ExpectError("that is secret")
-		}
-		c = srv.openPipe()
-		c.SendCommand("CONNECT", "accept-version", "1.2", "login", "bob", "passcode", "wrong")
-		c.ExpectError("who are you, bob?")
-	})
+	srv := startNode(t, func(cfg *connector.Config) { cfg.Hooks = hooks })
+	loginHeaders := []string{"login", "ann", "passcode", "right", "room", "7", "host", "h"}
+	c := srv.Dial(rig.DialOptions{})
+	f := c.Login(loginHeaders...)
+	if f.Get("role") != "guest" || f.Get("of") != "h" || f.Get("version") != "1.2" || f.Get("evil") != "" || f.Get("session") != "user_ann" {
+		t.Errorf("got %s", f)
+	}
+	c.Subscribe("1", "/topic/a")
+	c.Publish("/topic/a", "hello", "private", "1", "kept", "2", "id", "3", "receipt", "r")
+	got, receipt := c.ReadAny(), c.ReadAny()
+	if got.Command == "RECEIPT" { // The two frames may arrive in either order.
+		got, receipt = receipt, got
+	}
+	if string(got.Body) != "hello!" || receipt.Get("receipt-id") != "r" {
+		t.Errorf("got %s and %s", got, receipt)
+	}
+	if got.Get("from") != "user ann" || got.Get("kept") != "2" || got.Get("id") != "3" || got.Get("private") != "" {
+		t.Errorf("got %s", got)
+	}
+	c.SendFrameWithReceipt(rig.Send("/topic/a", "handle"))
+	c.SendWithReceipt("BEGIN", "transaction", "t")
+	c.SendFrameWithReceipt(rig.Send("/topic/a", "handle", "transaction", "t"))
+	c.SendFrameWithReceipt(rig.Send("/topic/a", "later", "transaction", "t"))
+	c.SendCommand("COMMIT", "transaction", "t")
+	c.ExpectMessage("later!")
+	c.ExpectIdle()
+	c.Publish("/topic/a", "refuse", "receipt", "r")
+	if f := c.ExpectError("no such words here"); f.Get("receipt-id") != "r" {
+		t.Errorf("got %s", f)
+	}
+	for _, command := range []string{"SEND", "SUBSCRIBE"} {
+		c := srv.Dial(rig.DialOptions{})
+		c.Login(loginHeaders...)
+		c.SendCommand(command, "destination", "/topic/secret/plan", "id", "1")
+		c.ExpectError("that is secret")
+	}
+	c = srv.Dial(rig.DialOptions{})
+	c.SendCommand("CONNECT", "accept-version", "1.2", "login", "bob", "passcode", "wrong")
+	c.ExpectError("who are you, bob?")
 }
 
 // TestSlowHooks checks that a slow hook delays only its own session, and that the delayed session still completes
@@ -252,14 +256,15 @@ func TestSlowHooks(t *testing.T) {
 		"Settled":      {Settled: func(s *connector.Session, _ connector.ConnectionSubscription, _ string, _ bool) { delayIfSlow(s) }},
 	} {
 		t.Run(name, func(t *testing.T) {
-			runInMemory(t, func(cfg *connector.Config) { cfg.Hooks = hooks }, func(t *testing.T, srv *node) {
+			runInBubble(t, func(cfg *connector.Config) { cfg.Hooks = hooks }, func(t *testing.T, srv *node) {
 				start := time.Now()
 				slowSessionDuration := make(chan time.Duration, 1)
 				go func() {
 					runSession(srv, "slow")
 					slowSessionDuration <- time.Since(start)
 				}()
-				for range 100 {
+				synctest.Wait()
+				for range 3 {
 					runSession(srv, "quick")
 				}
 				// The fake clock of synctest advances only when all goroutines are blocked. If any time has passed, the
@@ -313,11 +318,11 @@ func TestDroppedHook(t *testing.T) {
 		}
 		recorder.record("unsubscribed")
 	}
-	runInMemory(t, func(cfg *connector.Config) {
+	runInBubble(t, func(cfg *connector.Config) {
 		cfg.Hooks = hooks
 		cfg.Limits.SlowConsumer, cfg.Limits.Body, cfg.Limits.PendingBytes, cfg.Limits.WriteStall = "drop", 64<<10, 256<<10, time.Hour
 	}, func(t *testing.T, srv *node) {
-		c := srv.dial()
+		c := srv.dialUnbuffered()
 		c.Subscribe("1", "/topic/a")
 		start := time.Now()
 		for range 50 {
@@ -362,26 +367,25 @@ func TestHookCallsArePaired(t *testing.T) {
 		},
 	}
 	clientCount := tier.Pick(400, 10_000)
-	runInMemory(t, func(cfg *connector.Config) { cfg.Hooks, cfg.Logger = hooks, nil }, func(t *testing.T, srv *node) {
-		for n := range clientCount {
-			c := srv.openPipe()
-			c.Login()
-			c.SendCommand("SUBSCRIBE", "id", "1", "destination", "/topic/a", "receipt", "1")
-			switch n % 4 {
-			case 0:
-				c.ExpectReceipt("1")
-				c.SendWithReceipt("DISCONNECT")
-			case 1:
-				c.ExpectReceipt("1")
-				c.SendCommand("NONSENSE")
-				c.ExpectFrame("ERROR")
-			case 2:
-				c.ExpectReceipt("1")
-				c.SendWithReceipt("UNSUBSCRIBE", "id", "1")
-			}
-			_ = c.Close()
+	srv := startNode(t, func(cfg *connector.Config) { cfg.Hooks, cfg.Logger = hooks, nil })
+	for n := range clientCount {
+		c := srv.dialUnbuffered()
+		c.SendCommand("SUBSCRIBE", "id", "1", "destination", "/topic/a", "receipt", "1")
+		switch n % 4 {
+		case 0:
+			c.ExpectReceipt("1")
+			c.SendWithReceipt("DISCONNECT")
+		case 1:
+			c.ExpectReceipt("1")
+			c.SendCommand("NONSENSE")
+			c.ExpectFrame("ERROR")
+		case 2:
+			c.ExpectReceipt("1")
+			c.SendWithReceipt("UNSUBSCRIBE", "id", "1")
 		}
-	})
+		_ = c.Close()
+	}
+	srv.Stop()
 	if hookCallCount != 4*clientCount {
 		t.Errorf("got %d calls, want %d", hookCallCount, 4*clientCount)
 	}

@@ -13,7 +13,7 @@ import (
 	"github.com/natstomp/natstomp/test/fixture/poll"
 	"github.com/natstomp/natstomp/test/fixture/rig"
 	"github.com/natstomp/natstomp/test/fixture/stompclient"
-	"github.com/natstomp/natstomp/test/fixture/tier"
+	"github.com/natstomp/natstomp/test/fixture/testnet"
 )
 
 // embeddedConfig returns the configuration of a server that has no listeners and stores messages in memory.
@@ -47,7 +47,7 @@ func startServer(t *testing.T, cfg connector.Config) *connector.Server {
 // connectViaServe passes a new listener to s.Serve and returns a client that is connected to it as the user "ann".
 func connectViaServe(t *testing.T, s *connector.Server) *stompclient.Conn {
 	t.Helper()
-	l, err := net.Listen("tcp", "127.0.0.1:0")
+	l, err := testnet.Listen()
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -92,13 +92,23 @@ func (in inbox) next(t *testing.T) connector.Message {
 	}
 }
 
-// expectEmpty waits briefly and fails the test if a message arrives.
+// expectEmpty fails the test if a message arrives within a second. Call it in a bubble.
 func (in inbox) expectEmpty(t *testing.T) {
 	t.Helper()
 	select {
 	case m := <-in:
 		t.Errorf("got the unexpected message %+v", m)
-	case <-time.After(tier.Pick(20*time.Millisecond, 100*time.Millisecond)):
+	case <-time.After(time.Second):
+	}
+}
+
+// expectDrained publishes a marker to destination, and expects it as the next message. It is for tests outside a
+// bubble, such as those that close a subscription while its handler blocks, which would stop the fake clock.
+func (in inbox) expectDrained(t *testing.T, s *connector.Server, destination string) {
+	t.Helper()
+	publish(t, s, destination, nil, "marker")
+	if m := in.next(t); string(m.Body) != "marker" {
+		t.Errorf("got the unexpected message %+v", m)
 	}
 }
 

@@ -11,6 +11,7 @@ import (
 	"github.com/nats-io/nats.go"
 
 	"github.com/natstomp/natstomp/connector"
+	"github.com/natstomp/natstomp/test/fixture/bubble"
 	"github.com/natstomp/natstomp/test/fixture/poll"
 )
 
@@ -97,50 +98,52 @@ func TestRespondToAllKindsOfRequesters(t *testing.T) {
 
 func TestRequestToClients(t *testing.T) {
 	t.Parallel()
-	first, second, nc := startNodePair(t, func(cfg *connector.Config) { cfg.RPC.StompResponders = true })
-	startEchoService(t, nc, "stomp.query.native", "q")
-	if reply, err := second.Request(t.Context(), "/query/native", nil, []byte("a\x00b")); err != nil || string(reply.Body) != "a\x00b" {
-		t.Errorf("got %+v, %v", reply, err)
-	}
-	c := first.dial()
-	c.Subscribe("1", "/query/stomp")
-	result := make(chan error, 1)
-	request := func(ctx context.Context, headers map[string]string) {
-		reply, err := second.Request(ctx, "/query/stomp", headers, []byte("ping"))
-		if err == nil && string(reply.Body) != "pong" {
-			err = fmt.Errorf("wrong reply %+v", reply)
+	bubble.Run(t, func(t *testing.T) {
+		first, second, nc := startNodePair(t, func(cfg *connector.Config) { cfg.RPC.StompResponders = true })
+		startEchoService(t, nc, "stomp.query.native", "q")
+		if reply, err := second.Request(t.Context(), "/query/native", nil, []byte("a\x00b")); err != nil || string(reply.Body) != "a\x00b" {
+			t.Errorf("got %+v, %v", reply, err)
 		}
-		result <- err
-	}
-	expectResult := func(want error) {
-		t.Helper()
-		if err := <-result; !errors.Is(err, want) {
-			t.Errorf("got %v, want %v", err, want)
+		c := first.dial()
+		c.Subscribe("1", "/query/stomp")
+		result := make(chan error, 1)
+		request := func(ctx context.Context, headers map[string]string) {
+			reply, err := second.Request(ctx, "/query/stomp", headers, []byte("ping"))
+			if err == nil && string(reply.Body) != "pong" {
+				err = fmt.Errorf("wrong reply %+v", reply)
+			}
+			result <- err
 		}
-	}
-	go request(t.Context(), nil)
-	c.Publish(c.ExpectMessage("ping").Get("reply-to"), "pong")
-	expectResult(nil)
+		expectResult := func(want error) {
+			t.Helper()
+			if err := <-result; !errors.Is(err, want) {
+				t.Errorf("got %v, want %v", err, want)
+			}
+		}
+		go request(t.Context(), nil)
+		c.Publish(c.ExpectMessage("ping").Get("reply-to"), "pong")
+		expectResult(nil)
 
-	request(t.Context(), map[string]string{"timeout": "1"})
-	c.ExpectMessage("ping")
-	expectResult(connector.ErrRequestTimeout)
+		request(t.Context(), map[string]string{"timeout": "1"})
+		c.ExpectMessage("ping")
+		expectResult(connector.ErrRequestTimeout)
 
-	ctx, cancel := context.WithDeadline(t.Context(), time.Now())
-	defer cancel()
-	request(ctx, nil)
-	expectResult(connector.ErrRequestTimeout)
+		ctx, cancel := context.WithDeadline(t.Context(), time.Now())
+		defer cancel()
+		request(ctx, nil)
+		expectResult(connector.ErrRequestTimeout)
 
-	ctx, cancel = context.WithCancel(t.Context())
-	go request(ctx, nil)
-	c.ExpectMessage("ping")
-	cancel()
-	expectResult(context.Canceled)
+		ctx, cancel = context.WithCancel(t.Context())
+		go request(ctx, nil)
+		c.ExpectMessage("ping")
+		cancel()
+		expectResult(context.Canceled)
 
-	go request(t.Context(), nil)
-	c.ExpectMessage("ping")
-	second.stop()
-	expectResult(connector.ErrStopped)
+		go request(t.Context(), nil)
+		c.ExpectMessage("ping")
+		second.Stop()
+		expectResult(connector.ErrStopped)
+	})
 }
 
 func TestRequestAndRespondRejectInvalidArguments(t *testing.T) {

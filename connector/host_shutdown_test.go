@@ -14,7 +14,6 @@ import (
 	"github.com/natstomp/natstomp/connector/config"
 	"github.com/natstomp/natstomp/test/fixture/poll"
 	"github.com/natstomp/natstomp/test/fixture/rig"
-	"github.com/natstomp/natstomp/test/fixture/tier"
 )
 
 // TestCloseWaitsForRunningHandler checks that closing a subscription waits for the running handler and acks its
@@ -53,7 +52,7 @@ func TestCloseWaitsForRunningHandler(t *testing.T) {
 			t.Errorf("got %q, want %d", m.Body, n)
 		}
 	}
-	got.expectEmpty(t)
+	got.expectDrained(t, s, "/queue/work")
 	if n := handlerCallCount.Load(); n != 1 {
 		t.Errorf("the closed handler was called %d times, want once", n)
 	}
@@ -144,13 +143,12 @@ func TestShutdownLetsHandlersFinish(t *testing.T) {
 	if m := got.next(t); string(m.Body) != "second" {
 		t.Errorf("after the restart: got %q", m.Body)
 	}
-	got.expectEmpty(t)
+	got.expectDrained(t, restartedServer, "/queue/work")
 }
 
 // TestShutdownCancelsStuckHandlers checks that Shutdown cancels the context of a blocked handler when its own context
 // expires.
 func TestShutdownCancelsStuckHandlers(t *testing.T) {
-	tier.Full(t)
 	t.Parallel()
 	s := startServer(t, embeddedConfig(t))
 	handlerStarted := make(chan struct{})

@@ -12,48 +12,50 @@ import (
 	"time"
 
 	"github.com/natstomp/natstomp/connector"
+	"github.com/natstomp/natstomp/test/fixture/bubble"
 	"github.com/natstomp/natstomp/test/fixture/poll"
 	"github.com/natstomp/natstomp/test/fixture/stompclient"
-	"github.com/natstomp/natstomp/test/fixture/tier"
 )
 
 func TestHostAndClientShareTopic(t *testing.T) {
 	t.Parallel()
-	s := startServer(t, embeddedConfig(t))
-	c := connectViaServe(t, s)
-	if err := c.Send(stompclient.New("SUBSCRIBE", "id", "1", "destination", "/topic/a.b", "receipt", "r")); err != nil {
-		t.Fatal(err)
-	}
-	if f, err := c.Read(poll.Timeout); err != nil || f.Get("receipt-id") != "r" {
-		t.Fatalf("got %v, %v", f, err)
-	}
-	got := make(inbox, 10)
-	sub := subscribe(t, s, "/topic/a/>", nil, got.handle)
+	bubble.Run(t, func(t *testing.T) {
+		s := startServer(t, embeddedConfig(t))
+		c := connectViaServe(t, s)
+		if err := c.Send(stompclient.New("SUBSCRIBE", "id", "1", "destination", "/topic/a.b", "receipt", "r")); err != nil {
+			t.Fatal(err)
+		}
+		if f, err := c.Read(poll.Timeout); err != nil || f.Get("receipt-id") != "r" {
+			t.Fatalf("got %v, %v", f, err)
+		}
+		got := make(inbox, 10)
+		sub := subscribe(t, s, "/topic/a/>", nil, got.handle)
 
-	specialChars := "line\nand:colon\\\r"
-	publish(t, s, "/topic/a/b", map[string]string{"odd": specialChars}, "from Go")
-	f, err := c.Read(poll.Timeout)
-	if err != nil || string(f.Body) != "from Go" || f.Get("odd") != specialChars || f.Get("destination") != "/topic/a.b" {
-		t.Errorf("the client got %v, %v", f, err)
-	}
-	if m := got.next(t); string(m.Body) != "from Go" || m.Destination != "/topic/a/b" || len(m.Headers) != 2 ||
-		m.Headers["timestamp"] == "" || m.Headers["odd"] != specialChars {
-		t.Errorf("the host application got %+v", m)
-	}
-	if err := c.Send(stompclient.New("SEND", "destination", "/topic/a/c").WithBody([]byte("from the client"))); err != nil {
-		t.Fatal(err)
-	}
-	if m := got.next(t); string(m.Body) != "from the client" || m.Destination != "/topic/a/c" {
-		t.Errorf("the host application got %+v", m)
-	}
-	if err := sub.Close(); err != nil || sub.Err() != nil {
-		t.Errorf("Close: %v, Err: %v", err, sub.Err())
-	}
-	publish(t, s, "/topic/a/b", nil, "")
-	got.expectEmpty(t)
-	if err := sub.Close(); err != nil {
-		t.Errorf("second Close: %v", err)
-	}
+		specialChars := "line\nand:colon\\\r"
+		publish(t, s, "/topic/a/b", map[string]string{"odd": specialChars}, "from Go")
+		f, err := c.Read(poll.Timeout)
+		if err != nil || string(f.Body) != "from Go" || f.Get("odd") != specialChars || f.Get("destination") != "/topic/a.b" {
+			t.Errorf("the client got %v, %v", f, err)
+		}
+		if m := got.next(t); string(m.Body) != "from Go" || m.Destination != "/topic/a/b" || len(m.Headers) != 2 ||
+			m.Headers["timestamp"] == "" || m.Headers["odd"] != specialChars {
+			t.Errorf("the host application got %+v", m)
+		}
+		if err := c.Send(stompclient.New("SEND", "destination", "/topic/a/c").WithBody([]byte("from the client"))); err != nil {
+			t.Fatal(err)
+		}
+		if m := got.next(t); string(m.Body) != "from the client" || m.Destination != "/topic/a/c" {
+			t.Errorf("the host application got %+v", m)
+		}
+		if err := sub.Close(); err != nil || sub.Err() != nil {
+			t.Errorf("Close: %v, Err: %v", err, sub.Err())
+		}
+		publish(t, s, "/topic/a/b", nil, "")
+		got.expectEmpty(t)
+		if err := sub.Close(); err != nil {
+			t.Errorf("second Close: %v", err)
+		}
+	})
 }
 
 // TestHostSubscriptionSeesSender checks that the host application can subscribe to all topics, and that each message
@@ -92,36 +94,38 @@ func TestHostSubscriptionSeesSender(t *testing.T) {
 
 func TestHostQueueRedeliversAfterHandlerFailure(t *testing.T) {
 	t.Parallel()
-	s := startServer(t, embeddedConfig(t))
-	var handlerCallCount atomic.Int32
-	got := make(inbox, 10)
-	sub := subscribe(t, s, "/queue/orders", nil, func(_ context.Context, m connector.Message) error {
-		got <- m
-		switch handlerCallCount.Add(1) {
-		case 1:
-			return errors.New("first attempt fails")
-		case 2:
-			panic("second attempt panics")
+	bubble.Run(t, func(t *testing.T) {
+		s := startServer(t, embeddedConfig(t))
+		var handlerCallCount atomic.Int32
+		got := make(inbox, 10)
+		sub := subscribe(t, s, "/queue/orders", nil, func(_ context.Context, m connector.Message) error {
+			got <- m
+			switch handlerCallCount.Add(1) {
+			case 1:
+				return errors.New("first attempt fails")
+			case 2:
+				panic("second attempt panics")
+			}
+			return nil
+		})
+		publish(t, s, "/queue/orders", map[string]string{"table": "7"}, "coffee")
+		for n := range 3 {
+			m := got.next(t)
+			if string(m.Body) != "coffee" || m.Headers["table"] != "7" {
+				t.Errorf("got %+v", m)
+			}
+			if want := map[bool]string{false: "", true: "true"}[n > 0]; m.Headers["redelivered"] != want {
+				t.Errorf("redelivered of delivery %d: got %q, want %q", n+1, m.Headers["redelivered"], want)
+			}
+			if want := fmt.Sprint(n + 1); m.Headers["x-delivery-count"] != want {
+				t.Errorf("x-delivery-count: got %s, want %s", m.Headers["x-delivery-count"], want)
+			}
 		}
-		return nil
+		got.expectEmpty(t)
+		if err := sub.Close(); err != nil {
+			t.Error(err)
+		}
 	})
-	publish(t, s, "/queue/orders", map[string]string{"table": "7"}, "coffee")
-	for n := range 3 {
-		m := got.next(t)
-		if string(m.Body) != "coffee" || m.Headers["table"] != "7" {
-			t.Errorf("got %+v", m)
-		}
-		if want := map[bool]string{false: "", true: "true"}[n > 0]; m.Headers["redelivered"] != want {
-			t.Errorf("redelivered of delivery %d: got %q, want %q", n+1, m.Headers["redelivered"], want)
-		}
-		if want := fmt.Sprint(n + 1); m.Headers["x-delivery-count"] != want {
-			t.Errorf("x-delivery-count: got %s, want %s", m.Headers["x-delivery-count"], want)
-		}
-	}
-	got.expectEmpty(t)
-	if err := sub.Close(); err != nil {
-		t.Error(err)
-	}
 }
 
 // TestHostStoredTopicSubscription checks that the host application can replay a stored topic, and that a durable
@@ -173,7 +177,7 @@ func TestHostStoredTopicSubscription(t *testing.T) {
 	if m := got.next(t); string(m.Body) != "1" || m.Headers["redelivered"] != "true" {
 		t.Errorf("got %+v", m)
 	}
-	got.expectEmpty(t)
+	got.expectDrained(t, s, "/topic-store/news")
 }
 
 // TestHostDurableSubscriptionsToTwoTopics checks that durable:true works on several topics, although all subscriptions
@@ -198,15 +202,17 @@ func TestHostDurableSubscriptionsToTwoTopics(t *testing.T) {
 
 func TestHostSubscriptionSelector(t *testing.T) {
 	t.Parallel()
-	s := startServer(t, embeddedConfig(t))
-	got := make(inbox, 10)
-	subscribe(t, s, "/topic/orders", map[string]string{"selector": "amount > 5"}, got.handle)
-	publish(t, s, "/topic/orders", map[string]string{"amount": "5"}, "small")
-	publish(t, s, "/topic/orders", map[string]string{"amount": "5.5"}, "large")
-	if m := got.next(t); string(m.Body) != "large" {
-		t.Errorf("got %+v", m)
-	}
-	got.expectEmpty(t)
+	bubble.Run(t, func(t *testing.T) {
+		s := startServer(t, embeddedConfig(t))
+		got := make(inbox, 10)
+		subscribe(t, s, "/topic/orders", map[string]string{"selector": "amount > 5"}, got.handle)
+		publish(t, s, "/topic/orders", map[string]string{"amount": "5"}, "small")
+		publish(t, s, "/topic/orders", map[string]string{"amount": "5.5"}, "large")
+		if m := got.next(t); string(m.Body) != "large" {
+			t.Errorf("got %+v", m)
+		}
+		got.expectEmpty(t)
+	})
 }
 
 func TestHostCallsRejectInvalidArguments(t *testing.T) {
@@ -256,62 +262,61 @@ func TestHostCallsRejectInvalidArguments(t *testing.T) {
 
 // TestSlowHandler checks that limits.write_stall does not apply to the handlers of the host application.
 func TestSlowHandler(t *testing.T) {
-	// This test does not run in parallel with others. It sets a write timeout (limits.write_stall) of only 20 ms, which
-	// could expire by accident on a busy machine.
-	tier.Full(t)
-	c := embeddedConfig(t)
-	c.Limits.WriteStall = 20 * time.Millisecond
-	s := startServer(t, c)
-	got := make(inbox, 100)
-	subscribe(t, s, "/topic/x", nil, func(ctx context.Context, m connector.Message) error {
-		if string(m.Body) == "0" {
-			time.Sleep(10 * c.Limits.WriteStall)
+	t.Parallel()
+	bubble.Run(t, func(t *testing.T) {
+		c := embeddedConfig(t)
+		s := startServer(t, c)
+		got := make(inbox, 100)
+		subscribe(t, s, "/topic/x", nil, func(ctx context.Context, m connector.Message) error {
+			if string(m.Body) == "0" {
+				time.Sleep(3 * c.Limits.WriteStall)
+			}
+			return got.handle(ctx, m)
+		})
+		for n := range 100 {
+			publish(t, s, "/topic/x", nil, fmt.Sprint(n))
 		}
-		return got.handle(ctx, m)
+		time.Sleep(3 * c.Limits.WriteStall)
+		for n := range 100 {
+			if m := got.next(t); string(m.Body) != fmt.Sprint(n) {
+				t.Fatalf("got %q, want %d", m.Body, n)
+			}
+		}
 	})
-	for n := range 100 {
-		publish(t, s, "/topic/x", nil, fmt.Sprint(n))
-	}
-	for n := range 100 {
-		if m := got.next(t); string(m.Body) != fmt.Sprint(n) {
-			t.Fatalf("got %q, want %d", m.Body, n)
-		}
-	}
 }
 
 // TestHostSubscriptionReportsSlowConsumer checks that a topic subscription whose buffer overflows ends with a "slow
 // consumer" error.
 func TestHostSubscriptionReportsSlowConsumer(t *testing.T) {
-	// The test is skipped under -short because it depends on timing. When the server closes a connection, the client
-	// has only a short time to read the last frames, which may not be enough on a busy machine.
-	tier.Full(t)
 	t.Parallel()
-	c := embeddedConfig(t)
-	c.Limits.Body, c.Limits.PendingBytes = 64<<10, 256<<10
-	s := startServer(t, c)
-	release := make(chan struct{})
-	sub := subscribe(t, s, "/topic/x", nil, func(context.Context, connector.Message) error {
-		<-release
-		return nil
+	bubble.Run(t, func(t *testing.T) {
+		c := embeddedConfig(t)
+		c.Limits.Body, c.Limits.PendingBytes = 64<<10, 256<<10
+		s := startServer(t, c)
+		release := make(chan struct{})
+		sub := subscribe(t, s, "/topic/x", nil, func(context.Context, connector.Message) error {
+			<-release
+			return nil
+		})
+		body := strings.Repeat("x", 60<<10)
+		// Publish far more data than the subscription may buffer, so that the buffer overflows even if some messages
+		// are still in flight.
+		for range 100 {
+			publish(t, s, "/topic/x", nil, body)
+		}
+		poll.True(t, "the subscription overflows", func() bool {
+			return !strings.Contains(adminGet(t, s, "/metrics", 200), `natstomp_slow_consumers_total{action="close"} 0`)
+		})
+		close(release)
+		<-sub.Done()
+		var clientErr *connector.ClientError
+		if err := sub.Err(); !errors.As(err, &clientErr) || clientErr.Text != "slow consumer" {
+			t.Errorf("Err: got %v", err)
+		}
+		if err := sub.Close(); !errors.As(err, &clientErr) {
+			t.Errorf("Close: got %v", err)
+		}
 	})
-	body := strings.Repeat("x", 60<<10)
-	// Publish far more data than the subscription may buffer, so that the buffer overflows even if some messages are
-	// still in flight.
-	for range 100 {
-		publish(t, s, "/topic/x", nil, body)
-	}
-	poll.True(t, "the subscription overflows", func() bool {
-		return !strings.Contains(adminGet(t, s, "/metrics", 200), `natstomp_slow_consumers_total{action="close"} 0`)
-	})
-	close(release)
-	<-sub.Done()
-	var clientErr *connector.ClientError
-	if err := sub.Err(); !errors.As(err, &clientErr) || clientErr.Text != "slow consumer" {
-		t.Errorf("Err: got %v", err)
-	}
-	if err := sub.Close(); !errors.As(err, &clientErr) {
-		t.Errorf("Close: got %v", err)
-	}
 }
 
 // TestHostSessionsAreExemptFromLimits checks that limits.connections and limits.frames_per_second do not apply to the

@@ -11,87 +11,92 @@ import (
 	"github.com/nats-io/nats.go"
 
 	"github.com/natstomp/natstomp/connector"
+	"github.com/natstomp/natstomp/test/fixture/bubble"
 	"github.com/natstomp/natstomp/test/fixture/poll"
 	"github.com/natstomp/natstomp/test/fixture/rig"
 )
 
 func TestDisconnectUser(t *testing.T) {
 	t.Parallel()
-	loginStarted, finishLogin := make(chan struct{}), make(chan struct{})
-	first, second, _ := startNodePair(t, func(cfg *connector.Config) {
-		cfg.Hooks.Login = func(_ context.Context, l *connector.Login) (*connector.User, error) {
-			if l.Headers["slow"] != "" {
-				loginStarted <- struct{}{}
-				<-finishLogin
+	bubble.Run(t, func(t *testing.T) {
+		loginStarted, finishLogin := make(chan struct{}), make(chan struct{})
+		first, second, _ := startNodePair(t, func(cfg *connector.Config) {
+			cfg.Hooks.Login = func(_ context.Context, l *connector.Login) (*connector.User, error) {
+				if l.Headers["slow"] != "" {
+					loginStarted <- struct{}{}
+					<-finishLogin
+				}
+				return &connector.User{Name: l.Name}, nil
 			}
-			return &connector.User{Name: l.Name}, nil
+		})
+		startLogin := func(srv *node, name string) *rig.Client {
+			c := srv.Dial(rig.DialOptions{})
+			c.SendCommand("CONNECT", "accept-version", "1.2", "login", name, "slow", "true")
+			<-loginStarted
+			return c
+		}
+		annClients := []*rig.Client{
+			first.dialAs("ann").Client, second.dialAs("ann").Client, second.dialAs("ann").Client,
+			startLogin(first, "ann"), startLogin(second, "ann"),
+		}
+		bob, slowBob := second.dialAs("bob"), startLogin(second, "bob")
+		// The context of a hook is canceled if the hook disconnects its own user.
+		ctx, cancel := context.WithCancel(t.Context())
+		cancel()
+		if n, err := first.DisconnectUser(ctx, "eve", ""); n != 0 || err != nil {
+			t.Errorf("for an absent user: got %d, %v", n, err)
+		}
+		if n, err := first.DisconnectUser(ctx, "ann", "logged out"); n != 3 || err != nil {
+			t.Errorf("got %d, %v, want 3 sessions", n, err)
+		}
+		close(finishLogin)
+		for _, c := range annClients {
+			c.ExpectError("logged out")
+		}
+		slowBob.ExpectFrame("CONNECTED")
+		bob.ExpectIdle()
+		second.dialAs("ann").ExpectIdle()
+		if _, err := first.DisconnectUser(ctx, "", ""); err == nil {
+			t.Error("an empty name was accepted")
 		}
 	})
-	startLogin := func(srv *node, name string) *rig.Client {
-		c := srv.Dial(rig.DialOptions{})
-		c.SendCommand("CONNECT", "accept-version", "1.2", "login", name, "slow", "true")
-		<-loginStarted
-		return c
-	}
-	annClients := []*rig.Client{
-		first.dialAs("ann").Client, second.dialAs("ann").Client, second.dialAs("ann").Client,
-		startLogin(first, "ann"), startLogin(second, "ann"),
-	}
-	bob, slowBob := second.dialAs("bob"), startLogin(second, "bob")
-	// The context of a hook is canceled if the hook disconnects its own user.
-	ctx, cancel := context.WithCancel(t.Context())
-	cancel()
-	if n, err := first.DisconnectUser(ctx, "eve", ""); n != 0 || err != nil {
-		t.Errorf("for an absent user: got %d, %v", n, err)
-	}
-	if n, err := first.DisconnectUser(ctx, "ann", "logged out"); n != 3 || err != nil {
-		t.Errorf("got %d, %v, want 3 sessions", n, err)
-	}
-	close(finishLogin)
-	for _, c := range annClients {
-		c.ExpectError("logged out")
-	}
-	slowBob.ExpectFrame("CONNECTED")
-	bob.ExpectIdle()
-	second.dialAs("ann").ExpectIdle()
-	if _, err := first.DisconnectUser(ctx, "", ""); err == nil {
-		t.Error("an empty name was accepted")
-	}
 }
 
 // TestUnresponsiveAndCrashedNode checks that a connected but silent node is reported. After that node crashes, calls
 // must not wait for it. A native client simulates the node.
 func TestUnresponsiveAndCrashedNode(t *testing.T) {
 	t.Parallel()
-	srv, nc := startWithNativeClient(t, nil)
-	srv.dialAs("ann")
-	probeSub, err := nc.SubscribeSync("_natstomp.nodes.name.silent")
-	if err == nil {
-		err = nc.PublishMsg(&nats.Msg{Subject: "_natstomp.nodes.here", Header: nats.Header{"Natstomp-Node": {"silent"}}})
-	}
-	if err != nil {
-		t.Fatal(err)
-	}
-	var noResponse *connector.NoResponseError
-	poll.True(t, "Presence returns a partial result and names the node", func() bool {
-		ctx, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)
+	bubble.Run(t, func(t *testing.T) {
+		srv, nc := startWithNativeClient(t, nil)
+		srv.dialAs("ann")
+		probeSub, err := nc.SubscribeSync("_natstomp.nodes.name.silent")
+		if err == nil {
+			err = nc.PublishMsg(&nats.Msg{Subject: "_natstomp.nodes.here", Header: nats.Header{"Natstomp-Node": {"silent"}}})
+		}
+		if err != nil {
+			t.Fatal(err)
+		}
+		var noResponse *connector.NoResponseError
+		poll.True(t, "Presence returns a partial result and names the node", func() bool {
+			ctx, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)
+			defer cancel()
+			users, err := srv.Presence(ctx)
+			return len(users) == 1 && errors.As(err, &noResponse) && slices.Equal(noResponse.Nodes, []string{"silent"})
+		})
+		srv.dialAs("bob")
+		ctx, cancel := context.WithTimeout(t.Context(), 10*time.Millisecond)
 		defer cancel()
-		users, err := srv.Presence(ctx)
-		return len(users) == 1 && errors.As(err, &noResponse) && slices.Equal(noResponse.Nodes, []string{"silent"})
+		if n, err := srv.DisconnectUser(ctx, "bob", ""); n != 1 || !errors.As(err, &noResponse) || !slices.Contains(noResponse.Nodes, "silent") {
+			t.Errorf("DisconnectUser: got %d, %v", n, err)
+		}
+		// A flush proves that NATS has removed the subscription. After a real crash, it does so when the socket closes.
+		if err := errors.Join(probeSub.Unsubscribe(), nc.Flush()); err != nil {
+			t.Fatal(err)
+		}
+		if users, err := srv.Presence(t.Context()); len(users) != 1 || err != nil {
+			t.Errorf("after the crash: got %v, %v", users, err)
+		}
 	})
-	srv.dialAs("bob")
-	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Millisecond)
-	defer cancel()
-	if n, err := srv.DisconnectUser(ctx, "bob", ""); n != 1 || !errors.As(err, &noResponse) || !slices.Contains(noResponse.Nodes, "silent") {
-		t.Errorf("DisconnectUser: got %d, %v", n, err)
-	}
-	// A flush proves that NATS has removed the subscription. After a real crash, it does so when the socket closes.
-	if err := errors.Join(probeSub.Unsubscribe(), nc.Flush()); err != nil {
-		t.Fatal(err)
-	}
-	if users, err := srv.Presence(t.Context()); len(users) != 1 || err != nil {
-		t.Errorf("after the crash: got %v, %v", users, err)
-	}
 }
 
 func TestPublishToUserThroughExchanges(t *testing.T) {

@@ -23,8 +23,7 @@ func (srv *node) dialIdle(heartbeat string) *client {
 	return c
 }
 
-// expectOnlyAWaitingGoroutine checks that the test's one connection has no writer and no decoder at work. The test must
-// not run in parallel with others.
+// expectOnlyAWaitingGoroutine checks that the test's one connection has no writer and no decoder at work.
 func expectOnlyAWaitingGoroutine(t *testing.T) {
 	t.Helper()
 	synctest.Wait()
@@ -38,7 +37,8 @@ func expectOnlyAWaitingGoroutine(t *testing.T) {
 }
 
 func TestIdleConnectionExchangesHeartbeatsWithoutWaking(t *testing.T) {
-	runInMemory(t, nil, func(t *testing.T, srv *node) {
+	t.Parallel()
+	runInBubble(t, nil, func(t *testing.T, srv *node) {
 		start := time.Now()
 		c := srv.dialIdle("10000,10000")
 		for i, heartbeat := range []string{"\n", "\r\n", "\n\n", "\n", "\n", "\n"} {
@@ -60,7 +60,7 @@ func TestIdleConnectionExchangesHeartbeatsWithoutWaking(t *testing.T) {
 
 func TestIdleConnectionTimesOutWithoutHeartbeats(t *testing.T) {
 	t.Parallel()
-	runInMemory(t, nil, func(t *testing.T, srv *node) {
+	runInBubble(t, nil, func(t *testing.T, srv *node) {
 		c := srv.dialIdle("10000,0")
 		time.Sleep(15 * time.Second)
 		c.SendRaw("\n")
@@ -77,7 +77,7 @@ func TestIdleConnectionTimesOutWithoutHeartbeats(t *testing.T) {
 // TestPauseAtAnyByteLosesNoInput pauses the input at each position in heart-beats and a frame.
 func TestPauseAtAnyByteLosesNoInput(t *testing.T) {
 	t.Parallel()
-	runInMemory(t, nil, func(t *testing.T, srv *node) {
+	runInBubble(t, nil, func(t *testing.T, srv *node) {
 		c := srv.dialIdle("0,0")
 		input := "\n\r\n" + string(rig.Send("/topic/a", "\n\n", "a", "b:c").Encode("1.2")) + strings.Repeat("\r\n", 20)
 		for cut := 1; cut < len(input); cut++ {
@@ -96,7 +96,7 @@ func TestIdleConnectionCloses(t *testing.T) {
 	t.Parallel()
 	for name, closeConn := range map[string]func(*node, *client){
 		"by the client": func(_ *node, c *client) { _ = c.Close() },
-		"by shutdown":   func(srv *node, _ *client) { srv.stop() },
+		"by shutdown":   func(srv *node, _ *client) { srv.Stop() },
 		"by a kick": func(srv *node, c *client) {
 			if _, err := srv.Disconnect(c.t.Context(), srv.Connections()[0].ID, "go away"); err != nil {
 				c.t.Fatal(err)
@@ -109,7 +109,7 @@ func TestIdleConnectionCloses(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			runInMemory(t, nil, func(t *testing.T, srv *node) {
+			runInBubble(t, nil, func(t *testing.T, srv *node) {
 				closeConn(srv, srv.dialIdle("10000,10000"))
 				time.Sleep(2 * time.Second)
 				if n := srv.SessionCount(); n != 0 {

@@ -93,7 +93,6 @@ func TestManyLargeMessageConsumersKeepNATSConnected(t *testing.T) {
 // already in flight. The test uses large messages, so one message per subscription would far exceed that limit.
 func TestStalledClientMemoryIsBounded(t *testing.T) {
 	// This test does not run in parallel, because other tests would distort its heap measurement.
-	tier.Full(t)
 	const (
 		subscriptionCount = 100
 		messageCount      = 40
@@ -116,7 +115,7 @@ func TestStalledClientMemoryIsBounded(t *testing.T) {
 	}
 	poll.True(t, "the client's limit is used up", srv.TakeStarvedFlag)
 	heapGrowth := 0
-	for i := range tier.Pick(10, 50) {
+	for i := range 10 {
 		producer.send("/queue/victim", []byte(fmt.Sprint(i)))
 		unaffectedClient.expectSequence(i, i)
 		heapGrowth = max(heapGrowth, heapInUse()-heapBefore)

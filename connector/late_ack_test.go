@@ -4,13 +4,15 @@ import (
 	"testing"
 	"time"
 
+	"github.com/nats-io/nats.go"
+
 	"github.com/natstomp/natstomp/connector"
-	"github.com/natstomp/natstomp/test/fixture/tier"
+	"github.com/natstomp/natstomp/connector/internal/backend"
+	"github.com/natstomp/natstomp/test/fixture/bubble"
 )
 
-// startWithShortAckTimeout starts a server that requeues unacked messages after 3 s. That is long enough for a test to
-// subscribe a second client before the redelivery. A client can pass the returned headers to SUBSCRIBE to get an ack
-// timeout of 10 minutes instead.
+// startWithShortAckTimeout starts a server that requeues unacked messages after 3 s. A client can pass the returned
+// headers to SUBSCRIBE to get an ack timeout of 10 minutes instead.
 func startWithShortAckTimeout(t *testing.T) (srv *node, longAckWaitHeaders []string) {
 	t.Helper()
 	srv = startNode(t, func(cfg *connector.Config) {
@@ -22,12 +24,10 @@ func startWithShortAckTimeout(t *testing.T) (srv *node, longAckWaitHeaders []str
 // TestLateAckIsAcceptedOnce checks that an ACK or NACK after the ack timeout is accepted, but does not affect the
 // redelivery to another client. A second ACK or NACK for the same message is an error.
 func TestLateAckIsAcceptedOnce(t *testing.T) {
-	tier.Full(t)
 	t.Parallel()
 	for _, mode := range []string{"client", "client-individual"} {
 		for _, command := range []string{"ACK", "NACK"} {
-			t.Run(mode+" "+command, func(t *testing.T) {
-				t.Parallel()
+			t.Run(mode+" "+command, bubble.Wrap(func(t *testing.T) {
 				srv, longAckWaitHeaders := startWithShortAckTimeout(t)
 				producer, c, otherConsumer := srv.dial(), srv.dial(), srv.dial()
 				c.subscribe("/queue/late", mode, "prefetch-count", "1")
@@ -59,7 +59,7 @@ func TestLateAckIsAcceptedOnce(t *testing.T) {
 				if got, want := thirdConsumer.ExpectFrame("MESSAGE").Get("x-delivery-count"), "3"; got != want {
 					t.Errorf("x-delivery-count:%s, want %s", got, want)
 				}
-			})
+			}))
 		}
 	}
 }
@@ -68,31 +68,25 @@ func TestLateAckIsAcceptedOnce(t *testing.T) {
 // ack:client mode. It checks that this cumulative ACK also counts as the ACK for the timed-out message. Acking the
 // timed-out message again must therefore be an error.
 func TestCumulativeAckCoversTimedOutMessage(t *testing.T) {
-	tier.Full(t)
 	t.Parallel()
-	srv, longAckWaitHeaders := startWithShortAckTimeout(t)
-	producer, c, otherConsumer := srv.dial(), srv.dial(), srv.dial()
-	c.subscribe("/queue/late", "client", "prefetch-count", "1")
-	producer.sendConfirmed("/queue/late", []byte("0"))
-	firstMessage := c.ExpectFrame("MESSAGE")
-	otherConsumer.subscribe("/queue/late", "client", append(longAckWaitHeaders, "prefetch-count", "1")...)
-	otherConsumer.ExpectFrame("MESSAGE")
-	producer.sendConfirmed("/queue/late", []byte("1"))
-	secondMessage := c.ExpectFrame("MESSAGE")
-	c.SendCommand("ACK", "id", secondMessage.Get("ack"), "receipt", "both")
-	// Skip any MESSAGE frames that precede the RECEIPT. On a slow machine, the ack timeout of the second message may
-	// expire too, which causes a redelivery.
-	f := c.readFrameOtherThan("MESSAGE")
-	if f.Command != "RECEIPT" || f.Get("receipt-id") != "both" {
-		t.Fatalf("got %s, want the RECEIPT", f)
-	}
-	if got := srv.LateAckCount(); got == 0 {
-		t.Error("no late ACK is counted")
-	}
-	c.SendCommand("ACK", "id", firstMessage.Get("ack"))
-	if f := c.readFrameOtherThan("MESSAGE"); f.Command != "ERROR" {
-		t.Errorf("got %s for a duplicate ACK, want an ERROR", f)
-	}
+	bubble.Run(t, func(t *testing.T) {
+		srv, longAckWaitHeaders := startWithShortAckTimeout(t)
+		producer, c, otherConsumer := srv.dial(), srv.dial(), srv.dial()
+		c.subscribe("/queue/late", "client", "prefetch-count", "1")
+		producer.sendConfirmed("/queue/late", []byte("0"))
+		firstMessage := c.ExpectFrame("MESSAGE")
+		otherConsumer.subscribe("/queue/late", "client", append(longAckWaitHeaders, "prefetch-count", "1")...)
+		otherConsumer.ExpectFrame("MESSAGE")
+		producer.sendConfirmed("/queue/late", []byte("1"))
+		secondMessage := c.ExpectFrame("MESSAGE")
+		c.SendCommand("ACK", "id", secondMessage.Get("ack"), "receipt", "both")
+		c.ExpectReceipt("both")
+		if got := srv.LateAckCount(); got == 0 {
+			t.Error("no late ACK is counted")
+		}
+		c.SendCommand("ACK", "id", firstMessage.Get("ack"))
+		c.ExpectError("was already acknowledged")
+	})
 }
 
 // TestAckAfterUnsubscribe checks that an ACK or NACK after UNSUBSCRIBE is accepted, has no effect and is counted as a
@@ -102,38 +96,37 @@ func TestAckAfterUnsubscribe(t *testing.T) {
 	for _, destination := range []string{"/queue/cross", "/topic/cross"} {
 		for _, mode := range []string{"client", "client-individual"} {
 			t.Run(destination+" "+mode, func(t *testing.T) {
-				runInMemory(t, nil, func(t *testing.T, srv *node) {
-					producer, c := srv.dial(), srv.dial()
-					c.subscribe(destination, mode)
-					for i := range 3 {
-						producer.send(destination, []byte{byte('0' + i)})
-					}
-					ids := make([]string, 3)
-					for i := range ids {
-						ids[i] = c.ExpectFrame("MESSAGE").Get("ack")
-					}
-					c.SendCommand("UNSUBSCRIBE", "id", "1", "receipt", "u")
-					c.SendCommand("ACK", "id", ids[0], "receipt", "a")
-					c.SendCommand("NACK", "id", ids[2])
-					c.SendCommand("NACK", "id", ids[1], "receipt", "n")
-					for _, id := range []string{"u", "a", "n"} {
-						c.ExpectReceipt(id)
-					}
-					if got := srv.LateAckCount(); got != 3 {
-						t.Errorf("%d late ACKs are counted, want 3", got)
-					}
-					if destination == "/queue/cross" {
-						otherConsumer := srv.dial()
-						otherConsumer.subscribe(destination, "auto")
-						otherConsumer.expectSequence(0, 2) // All messages were requeued, and the late ACK had no effect.
-					}
-					// Create a new subscription with the same ID as the subscription that was removed.
-					c.subscribe(destination, mode)
-					c.SendCommand("ACK", "id", ids[0][:len(ids[0])-1]+"9", "receipt", "never")
-					if got := c.ExpectError("delivered on this connection").Get("receipt-id"); got != "never" {
-						t.Errorf("the ERROR has receipt-id %q, want never", got)
-					}
-				})
+				srv := startNode(t, nil)
+				producer, c := srv.dial(), srv.dial()
+				c.subscribe(destination, mode)
+				for i := range 3 {
+					producer.send(destination, []byte{byte('0' + i)})
+				}
+				ids := make([]string, 3)
+				for i := range ids {
+					ids[i] = c.ExpectFrame("MESSAGE").Get("ack")
+				}
+				c.SendCommand("UNSUBSCRIBE", "id", "1", "receipt", "u")
+				c.SendCommand("ACK", "id", ids[0], "receipt", "a")
+				c.SendCommand("NACK", "id", ids[2])
+				c.SendCommand("NACK", "id", ids[1], "receipt", "n")
+				for _, id := range []string{"u", "a", "n"} {
+					c.ExpectReceipt(id)
+				}
+				if got := srv.LateAckCount(); got != 3 {
+					t.Errorf("%d late ACKs are counted, want 3", got)
+				}
+				if destination == "/queue/cross" {
+					otherConsumer := srv.dial()
+					otherConsumer.subscribe(destination, "auto")
+					otherConsumer.expectSequence(0, 2) // All messages were requeued, and the late ACK had no effect.
+				}
+				// Create a new subscription with the same ID as the subscription that was removed.
+				c.subscribe(destination, mode)
+				c.SendCommand("ACK", "id", ids[0][:len(ids[0])-1]+"9", "receipt", "never")
+				if got := c.ExpectError("delivered on this connection").Get("receipt-id"); got != "never" {
+					t.Errorf("the ERROR has receipt-id %q, want never", got)
+				}
 			})
 		}
 	}
@@ -143,20 +136,19 @@ func TestAckAfterUnsubscribe(t *testing.T) {
 // test ends 300 subscriptions in a row, so that the session no longer remembers the messages of the first one.
 func TestAckForForgottenSubscription(t *testing.T) {
 	t.Parallel()
-	runInMemory(t, nil, func(t *testing.T, srv *node) {
-		c, producer := srv.dial(), srv.dial()
-		var firstAckID string
-		for n := range 300 {
-			c.subscribe("/topic/many", "client-individual")
-			producer.send("/topic/many", []byte("x"))
-			if m := c.ExpectFrame("MESSAGE"); n == 0 {
-				firstAckID = m.Get("ack")
-			}
-			c.SendWithReceipt("UNSUBSCRIBE", "id", "1")
+	srv := startNode(t, nil)
+	c, producer := srv.dial(), srv.dial()
+	var firstAckID string
+	for n := range 300 {
+		c.subscribe("/topic/many", "client-individual")
+		producer.send("/topic/many", []byte("x"))
+		if m := c.ExpectFrame("MESSAGE"); n == 0 {
+			firstAckID = m.Get("ack")
 		}
-		c.SendCommand("ACK", "id", firstAckID, "receipt", "late")
-		c.ExpectReceipt("late")
-	})
+		c.SendWithReceipt("UNSUBSCRIBE", "id", "1")
+	}
+	c.SendCommand("ACK", "id", firstAckID, "receipt", "late")
+	c.ExpectReceipt("late")
 }
 
 // TestCommitFailsIfAckCoversTimedOutDelivery checks that COMMIT fails if the transaction contains a cumulative ACK that
@@ -164,7 +156,7 @@ func TestAckForForgottenSubscription(t *testing.T) {
 // that message in the meantime.
 func TestCommitFailsIfAckCoversTimedOutDelivery(t *testing.T) {
 	t.Parallel()
-	runInMemory(t, func(cfg *connector.Config) { cfg.Queues.RedeliveryDelay = 0 }, func(t *testing.T, srv *node) {
+	runInBubble(t, func(cfg *connector.Config) { cfg.Queues.RedeliveryDelay = 0 }, func(t *testing.T, srv *node) {
 		producer, c, otherConsumer := srv.dial(), srv.dial(), srv.dial()
 		c.subscribe("/queue/late", "client", "prefetch-count", "1", "x-ack-wait", "5000")
 		producer.sendConfirmed("/queue/late", []byte("0"))
@@ -184,7 +176,8 @@ func TestCommitFailsIfAckCoversTimedOutDelivery(t *testing.T) {
 // effect.
 func TestCommitWithUnknownOutcome(t *testing.T) {
 	t.Parallel()
-	runInMemory(t, nil, func(t *testing.T, srv *node) {
+	runInBubble(t, nil, func(t *testing.T, srv *node) {
+		srv.WrapBackend(func(b backend.Backend) backend.Backend { return failingCommitLookup{b} })
 		c, otherConsumer := srv.dial(), srv.dial()
 		c.sendConfirmed("/queue/in", []byte("job"))
 		c.subscribe("/queue/in", "client-individual")
@@ -200,3 +193,8 @@ func TestCommitWithUnknownOutcome(t *testing.T) {
 		otherConsumer.ExpectMessage("job")
 	})
 }
+
+// failingCommitLookup is a backend whose WasCommitted fails as if NATS were unavailable.
+type failingCommitLookup struct{ backend.Backend }
+
+func (failingCommitLookup) WasCommitted(string) (bool, error) { return false, nats.ErrDisconnected }

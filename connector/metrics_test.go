@@ -18,10 +18,10 @@ import (
 
 	"github.com/natstomp/natstomp/connector"
 	"github.com/natstomp/natstomp/connector/internal/clienterr"
+	"github.com/natstomp/natstomp/test/fixture/bubble"
 	"github.com/natstomp/natstomp/test/fixture/poll"
 	"github.com/natstomp/natstomp/test/fixture/rig"
 	"github.com/natstomp/natstomp/test/fixture/stompclient"
-	"github.com/natstomp/natstomp/test/fixture/tier"
 )
 
 // adminGet sends a GET request to the admin handler, checks the status code and returns the body.
@@ -70,90 +70,90 @@ func roundTrip(t *testing.T, c *stompclient.Conn, f stompclient.Frame, wantComma
 }
 
 func TestMetrics(t *testing.T) {
-	// This test is slow, because it waits for an unused queue to expire.
-	tier.Full(t)
 	t.Parallel()
-	c := embeddedConfig(t)
-	c.Limits.Connections = 2
-	c.Version = "1.2.3"
-	s := startServer(t, c)
-	queueClient, topicClient := connectViaServe(t, s), connectViaServe(t, s)
-	roundTrip(t, queueClient, stompclient.New("SUBSCRIBE", "id", "1", "destination", "/queue/q", "ack", "client", "receipt", "1"), "RECEIPT")
-	roundTrip(t, topicClient, stompclient.New("SUBSCRIBE", "id", "1", "destination", "/topic/t", "receipt", "1"), "RECEIPT")
-	roundTrip(t, topicClient, stompclient.New("SEND", "destination", "/queue/q", "receipt", "2"), "RECEIPT")
-	if f, err := queueClient.Read(poll.Timeout); err != nil || f.Command != "MESSAGE" {
-		t.Fatalf("got %s, %v", f, err)
-	}
-	for range 3 {
-		roundTrip(t, topicClient, stompclient.New("SEND", "destination", "/topic/t"), "MESSAGE")
-	}
-	// Wait for both the frame counter and the pending-bytes gauge, because the server updates the gauge slightly later
-	// than the counter.
-	poll.True(t, "the last frame is counted", func() bool {
-		scrape := adminGet(t, s, "/metrics", 200)
-		return strings.Contains(scrape, "\n"+`natstomp_frames_sent_total{command="MESSAGE"} 4`+"\n") &&
-			strings.Contains(scrape, "\nnatstomp_pending_bytes 0\n")
-	})
-	expectMetrics(t, s,
-		`natstomp_connections{transport="tcp",version="1.2"} 2`,
-		`natstomp_connections{transport="tcp",version="none"} 0`,
-		`natstomp_connections{transport="wss",version="1.0"} 0`,
-		`natstomp_connections_total{transport="tcp"} 2`,
-		`natstomp_connections_rejected_total{reason="connection_limit"} 0`,
-		`natstomp_frames_received_total{command="CONNECT"} 2`,
-		`natstomp_frames_received_total{command="SUBSCRIBE"} 2`,
-		`natstomp_frames_received_total{command="SEND"} 4`,
-		`natstomp_frames_sent_total{command="CONNECTED"} 2`,
-		`natstomp_frames_sent_total{command="RECEIPT"} 3`,
-		`natstomp_deliveries_total{pattern="queues"} 1`,
-		`natstomp_deliveries_total{pattern="events"} 3`,
-		`natstomp_subscriptions{pattern="queues"} 1`,
-		`natstomp_subscriptions{pattern="events"} 1`,
-		`natstomp_unacked_messages 1`,
-		`natstomp_pending_bytes 0`,
-		`natstomp_pending_receipts 0`,
-		`natstomp_nats_connected{role="data"} 1`,
-		`natstomp_nats_reconnects_total{role="wide"} 0`,
-		`natstomp_publish_duration_seconds_count{pattern="queues",result="stored"} 1`,
-		`natstomp_slow_consumers_total{action="close"} 0`,
-		`natstomp_dropped_replies_total{reason="late"} 0`,
-		`natstomp_dropped_replies_total{reason="after_deadline"} 0`,
-	)
-	if scrape := adminGet(t, s, "/metrics", 200); !strings.Contains(scrape, `natstomp_build_info{go="go1.`) ||
-		!strings.Contains(scrape, `nats_server="2.`) || !strings.Contains(scrape, `version="1.2.3"} 1`) ||
-		!strings.Contains(scrape, "\ngo_goroutines ") || strings.Contains(scrape, "natstomp_pulls_total 0\n") {
-		t.Errorf("got %s", scrape)
-	}
+	bubble.Run(t, func(t *testing.T) {
+		c := embeddedConfig(t)
+		c.Limits.Connections = 2
+		c.Version = "1.2.3"
+		s := startServer(t, c)
+		queueClient, topicClient := connectViaServe(t, s), connectViaServe(t, s)
+		roundTrip(t, queueClient, stompclient.New("SUBSCRIBE", "id", "1", "destination", "/queue/q", "ack", "client", "receipt", "1"), "RECEIPT")
+		roundTrip(t, topicClient, stompclient.New("SUBSCRIBE", "id", "1", "destination", "/topic/t", "receipt", "1"), "RECEIPT")
+		roundTrip(t, topicClient, stompclient.New("SEND", "destination", "/queue/q", "receipt", "2"), "RECEIPT")
+		if f, err := queueClient.Read(poll.Timeout); err != nil || f.Command != "MESSAGE" {
+			t.Fatalf("got %s, %v", f, err)
+		}
+		for range 3 {
+			roundTrip(t, topicClient, stompclient.New("SEND", "destination", "/topic/t"), "MESSAGE")
+		}
+		// Wait for both the frame counter and the pending-bytes gauge, because the server updates the gauge slightly
+		// later than the counter.
+		poll.True(t, "the last frame is counted", func() bool {
+			scrape := adminGet(t, s, "/metrics", 200)
+			return strings.Contains(scrape, "\n"+`natstomp_frames_sent_total{command="MESSAGE"} 4`+"\n") &&
+				strings.Contains(scrape, "\nnatstomp_pending_bytes 0\n")
+		})
+		expectMetrics(t, s,
+			`natstomp_connections{transport="tcp",version="1.2"} 2`,
+			`natstomp_connections{transport="tcp",version="none"} 0`,
+			`natstomp_connections{transport="wss",version="1.0"} 0`,
+			`natstomp_connections_total{transport="tcp"} 2`,
+			`natstomp_connections_rejected_total{reason="connection_limit"} 0`,
+			`natstomp_frames_received_total{command="CONNECT"} 2`,
+			`natstomp_frames_received_total{command="SUBSCRIBE"} 2`,
+			`natstomp_frames_received_total{command="SEND"} 4`,
+			`natstomp_frames_sent_total{command="CONNECTED"} 2`,
+			`natstomp_frames_sent_total{command="RECEIPT"} 3`,
+			`natstomp_deliveries_total{pattern="queues"} 1`,
+			`natstomp_deliveries_total{pattern="events"} 3`,
+			`natstomp_subscriptions{pattern="queues"} 1`,
+			`natstomp_subscriptions{pattern="events"} 1`,
+			`natstomp_unacked_messages 1`,
+			`natstomp_pending_bytes 0`,
+			`natstomp_pending_receipts 0`,
+			`natstomp_nats_connected{role="data"} 1`,
+			`natstomp_nats_reconnects_total{role="wide"} 0`,
+			`natstomp_publish_duration_seconds_count{pattern="queues",result="stored"} 1`,
+			`natstomp_slow_consumers_total{action="close"} 0`,
+			`natstomp_dropped_replies_total{reason="late"} 0`,
+			`natstomp_dropped_replies_total{reason="after_deadline"} 0`,
+		)
+		if scrape := adminGet(t, s, "/metrics", 200); !strings.Contains(scrape, `natstomp_build_info{go="go1.`) ||
+			!strings.Contains(scrape, `nats_server="2.`) || !strings.Contains(scrape, `version="1.2.3"} 1`) ||
+			!strings.Contains(scrape, "\ngo_goroutines ") || strings.Contains(scrape, "natstomp_pulls_total 0\n") {
+			t.Errorf("got %s", scrape)
+		}
 
-	roundTrip(t, topicClient, stompclient.New("SEND", "destination", "/queue/q", "expires", "1", "receipt", "3"), "RECEIPT")
-	expectMetrics(t, s, `natstomp_expired_messages_total 1`, `natstomp_deleted_queues_total 0`)
-	roundTrip(t, topicClient, stompclient.New("SUBSCRIBE", "id", "2", "destination", "/queue/gone", "x-expires", "1", "receipt", "4"), "RECEIPT")
-	roundTrip(t, topicClient, stompclient.New("UNSUBSCRIBE", "id", "2", "receipt", "5"), "RECEIPT")
-	poll.True(t, "the queue is deleted", func() bool {
-		return strings.Contains(adminGet(t, s, "/metrics", 200), "\nnatstomp_deleted_queues_total 1\n")
-	})
+		roundTrip(t, topicClient, stompclient.New("SEND", "destination", "/queue/q", "expires", "1", "receipt", "3"), "RECEIPT")
+		expectMetrics(t, s, `natstomp_expired_messages_total 1`, `natstomp_deleted_queues_total 0`)
+		roundTrip(t, topicClient, stompclient.New("SUBSCRIBE", "id", "2", "destination", "/queue/gone", "x-expires", "1", "receipt", "4"), "RECEIPT")
+		roundTrip(t, topicClient, stompclient.New("UNSUBSCRIBE", "id", "2", "receipt", "5"), "RECEIPT")
+		poll.True(t, "the queue is deleted", func() bool {
+			return strings.Contains(adminGet(t, s, "/metrics", 200), "\nnatstomp_deleted_queues_total 1\n")
+		})
 
-	thirdClient := dialFirstListener(t, s)
-	if _, err := thirdClient.Connect("1.2"); err == nil || !strings.Contains(err.Error(), "connection limit reached") {
-		t.Errorf("the third connection: got %v", err)
-	}
-	roundTrip(t, queueClient, stompclient.New("SEND", "destination", "/queue//", "receipt", "3"), "ERROR")
-	_ = thirdClient.Close()
-	_ = queueClient.Close()
-	poll.True(t, "one connection is left", func() bool { return s.SessionCount() == 1 && len(s.Connections()) == 1 })
-	expectMetrics(t, s,
-		`natstomp_connections{transport="tcp",version="1.2"} 1`,
-		`natstomp_connections_total{transport="tcp"} 3`,
-		`natstomp_connections_rejected_total{reason="connection_limit"} 1`,
-		`natstomp_errors_total{reason="connection_limit"} 1`,
-		`natstomp_errors_total{reason="destination"} 1`,
-		`natstomp_errors_total{reason="internal"} 0`,
-		`natstomp_frames_received_total{command="CONNECT"} 3`,
-		`natstomp_frames_sent_total{command="ERROR"} 2`,
-		`natstomp_frames_sent_total{command="MESSAGE"} 4`,
-		`natstomp_subscriptions{pattern="queues"} 0`,
-		`natstomp_unacked_messages 0`,
-	)
+		thirdClient := dialFirstListener(t, s)
+		if _, err := thirdClient.Connect("1.2"); err == nil || !strings.Contains(err.Error(), "connection limit reached") {
+			t.Errorf("the third connection: got %v", err)
+		}
+		roundTrip(t, queueClient, stompclient.New("SEND", "destination", "/queue//", "receipt", "3"), "ERROR")
+		_ = thirdClient.Close()
+		_ = queueClient.Close()
+		poll.True(t, "one connection is left", func() bool { return s.SessionCount() == 1 && len(s.Connections()) == 1 })
+		expectMetrics(t, s,
+			`natstomp_connections{transport="tcp",version="1.2"} 1`,
+			`natstomp_connections_total{transport="tcp"} 3`,
+			`natstomp_connections_rejected_total{reason="connection_limit"} 1`,
+			`natstomp_errors_total{reason="connection_limit"} 1`,
+			`natstomp_errors_total{reason="destination"} 1`,
+			`natstomp_errors_total{reason="internal"} 0`,
+			`natstomp_frames_received_total{command="CONNECT"} 3`,
+			`natstomp_frames_sent_total{command="ERROR"} 2`,
+			`natstomp_frames_sent_total{command="MESSAGE"} 4`,
+			`natstomp_subscriptions{pattern="queues"} 0`,
+			`natstomp_unacked_messages 0`,
+		)
+	})
 }
 
 // dialFirstListener opens another connection to the listener created by connectViaServe. It does not send CONNECT.
@@ -197,47 +197,46 @@ func TestFramesBeforeTheReceiptAreCountedOnce(t *testing.T) {
 }
 
 func TestRegisterer(t *testing.T) {
-	// The test is skipped under -short because it depends on timing. On a busy machine, collecting the queue metrics
-	// can time out, and the scrape then omits them.
-	tier.Full(t)
 	t.Parallel()
-	c := embeddedConfig(t)
-	registry := prometheus.NewRegistry()
-	c.Registerer = registry
-	firstServer, err := connector.New(c)
-	if err != nil {
-		t.Fatal(err)
-	}
-	if n := countSeries(t, registry); n != 0 {
-		t.Errorf("before Start: got %d series", n)
-	}
-	if err := firstServer.Start(t.Context()); err != nil {
-		t.Fatal(err)
-	}
-	waitForQueueMetrics(t, registry)
-	if problems, err := testutil.GatherAndLint(registry); err != nil || len(problems) > 0 {
-		t.Errorf("lint: %v %v", problems, err)
-	}
-	seriesCountBefore := countSeries(t, registry)
-	if seriesCountBefore == 0 || seriesCountBefore > 270 {
-		t.Errorf("got %d series", seriesCountBefore)
-	}
-	secondConfig := embeddedConfig(t)
-	secondConfig.Registerer = registry
-	secondServer, err := connector.New(secondConfig)
-	if err != nil {
-		t.Fatal(err)
-	}
-	if err := secondServer.Start(t.Context()); err == nil || !strings.Contains(err.Error(), "failed to register metrics") {
-		t.Errorf("a second server on one registry: got %v", err)
-	}
-	if n := countSeries(t, registry); n != seriesCountBefore {
-		t.Errorf("after the second server failed to start: got %d series, want %d", n, seriesCountBefore)
-	}
-	rig.Shutdown(t, firstServer)
-	if n := countSeries(t, registry); n != 0 {
-		t.Errorf("after Shutdown: got %d series", n)
-	}
+	bubble.Run(t, func(t *testing.T) {
+		c := embeddedConfig(t)
+		registry := prometheus.NewRegistry()
+		c.Registerer = registry
+		firstServer, err := connector.New(c)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if n := countSeries(t, registry); n != 0 {
+			t.Errorf("before Start: got %d series", n)
+		}
+		if err := firstServer.Start(t.Context()); err != nil {
+			t.Fatal(err)
+		}
+		waitForQueueMetrics(t, registry)
+		if problems, err := testutil.GatherAndLint(registry); err != nil || len(problems) > 0 {
+			t.Errorf("lint: %v %v", problems, err)
+		}
+		seriesCountBefore := countSeries(t, registry)
+		if seriesCountBefore == 0 || seriesCountBefore > 270 {
+			t.Errorf("got %d series", seriesCountBefore)
+		}
+		secondConfig := embeddedConfig(t)
+		secondConfig.Registerer = registry
+		secondServer, err := connector.New(secondConfig)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if err := secondServer.Start(t.Context()); err == nil || !strings.Contains(err.Error(), "failed to register metrics") {
+			t.Errorf("a second server on one registry: got %v", err)
+		}
+		if n := countSeries(t, registry); n != seriesCountBefore {
+			t.Errorf("after the second server failed to start: got %d series, want %d", n, seriesCountBefore)
+		}
+		rig.Shutdown(t, firstServer)
+		if n := countSeries(t, registry); n != 0 {
+			t.Errorf("after Shutdown: got %d series", n)
+		}
+	})
 }
 
 // waitForQueueMetrics waits until the queue metrics appear. A scrape omits them if collecting them takes too long.

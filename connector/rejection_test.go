@@ -6,9 +6,10 @@ import (
 	"testing"
 
 	"github.com/natstomp/natstomp/connector"
+	"github.com/natstomp/natstomp/test/fixture/bubble"
 	"github.com/natstomp/natstomp/test/fixture/poll"
+	"github.com/natstomp/natstomp/test/fixture/rig"
 	"github.com/natstomp/natstomp/test/fixture/stompclient"
-	"github.com/natstomp/natstomp/test/fixture/tier"
 )
 
 func TestStreamNameCollisionIsRejected(t *testing.T) {
@@ -41,9 +42,6 @@ func TestStreamNameCollisionIsRejected(t *testing.T) {
 // TestCommitWithUnstorableMessageHasNoEffect checks that no message of a transaction is published if NATS cannot accept
 // its last message.
 func TestCommitWithUnstorableMessageHasNoEffect(t *testing.T) {
-	// The test is skipped under -short because it depends on timing. When the server closes a connection, the client
-	// has only a short time to read the last frames, which may not be enough on a busy machine.
-	tier.Full(t)
 	t.Parallel()
 	const topic, queue = "/topic/part", "/queue/part"
 	var oversizedHeaders []string // These headers grow to three times their size when they are encoded for NATS.
@@ -69,7 +67,7 @@ func TestCommitWithUnstorableMessageHasNoEffect(t *testing.T) {
 			c.send(queue, make([]byte, 4<<20), "transaction", "t")
 		}, "queue full"},
 	} {
-		t.Run(tt.name, func(t *testing.T) {
+		t.Run(tt.name, bubble.Wrap(func(t *testing.T) {
 			srv := startNode(t, func(cfg *connector.Config) {
 				cfg.Queues.MaxBytes, cfg.Limits.HeaderBytes = 6<<20, 1<<20
 			})
@@ -88,7 +86,7 @@ func TestCommitWithUnstorableMessageHasNoEffect(t *testing.T) {
 			subscriber.expectSequence(0, 0) // The transaction published no message to the topic.
 			subscriber.subscribeWithID("q", queue, "auto")
 			subscriber.expectSequence(0, 0) // The transaction stored no message in the queue.
-		})
+		}))
 	}
 }
 
@@ -121,29 +119,28 @@ func TestGroupWithNoLocalIsRejected(t *testing.T) {
 // would not recognize the response.
 func TestUnencodableIDIsRejected(t *testing.T) {
 	t.Parallel()
-	runInMemory(t, nil, func(t *testing.T, srv *node) {
-		for _, tt := range []struct {
-			version, header string
-			frame           stompclient.Frame
-		}{
-			{"1.0", "receipt", stompclient.New("SEND", "destination", "/topic/echo", "receipt", "a\rb")},
-			{"1.0", "receipt", stompclient.New("SUBSCRIBE", "destination", "/topic/echo", "receipt", "a\rb")},
-			{"1.0", "receipt", stompclient.New("DISCONNECT", "receipt", "a\rb")},
-			{"1.0", "id", stompclient.New("SUBSCRIBE", "destination", "/topic/echo", "id", "a\rb")},
-			{"1.0", "transaction", stompclient.New("BEGIN", "transaction", "a\rb")},
-			{"1.1", "receipt", stompclient.New("SEND", "destination", "/topic/echo", "receipt", "a\rb")},
-			{"1.1", "receipt", stompclient.New("DISCONNECT", "receipt", "a\rb")},
-			{"1.1", "id", stompclient.New("SUBSCRIBE", "destination", "/topic/echo", "id", "a\rb")},
-		} {
-			c := srv.dialVersion(tt.version)
-			c.SendFrame(tt.frame)
-			f := c.ExpectError("header " + tt.header + " contains characters that STOMP " + tt.version + " cannot represent")
-			if id, ok := f.Lookup("receipt-id"); ok {
-				t.Errorf("%s %s: the ERROR has receipt-id %q", tt.version, tt.frame, id)
-			}
+	srv := startNode(t, nil)
+	for _, tt := range []struct {
+		version, header string
+		frame           stompclient.Frame
+	}{
+		{"1.0", "receipt", stompclient.New("SEND", "destination", "/topic/echo", "receipt", "a\rb")},
+		{"1.0", "receipt", stompclient.New("SUBSCRIBE", "destination", "/topic/echo", "receipt", "a\rb")},
+		{"1.0", "receipt", stompclient.New("DISCONNECT", "receipt", "a\rb")},
+		{"1.0", "id", stompclient.New("SUBSCRIBE", "destination", "/topic/echo", "id", "a\rb")},
+		{"1.0", "transaction", stompclient.New("BEGIN", "transaction", "a\rb")},
+		{"1.1", "receipt", stompclient.New("SEND", "destination", "/topic/echo", "receipt", "a\rb")},
+		{"1.1", "receipt", stompclient.New("DISCONNECT", "receipt", "a\rb")},
+		{"1.1", "id", stompclient.New("SUBSCRIBE", "destination", "/topic/echo", "id", "a\rb")},
+	} {
+		c := rig.ConnectVersion(t, srv.ListenerAddr("tcp"), tt.version)
+		c.SendFrame(tt.frame)
+		f := c.ExpectError("header " + tt.header + " contains characters that STOMP " + tt.version + " cannot represent")
+		if id, ok := f.Lookup("receipt-id"); ok {
+			t.Errorf("%s %s: the ERROR has receipt-id %q", tt.version, tt.frame, id)
 		}
-		c := srv.dial()
-		c.send("/topic/echo", nil, "receipt", "a\r\n:\\b")
-		c.ExpectReceipt("a\r\n:\\b") // STOMP 1.2 can escape all of these characters.
-	})
+	}
+	c := srv.dial()
+	c.send("/topic/echo", nil, "receipt", "a\r\n:\\b")
+	c.ExpectReceipt("a\r\n:\\b") // STOMP 1.2 can escape all of these characters.
 }

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/natstomp/natstomp/connector"
+	"github.com/natstomp/natstomp/test/fixture/bubble"
 	"github.com/natstomp/natstomp/test/fixture/poll"
 	"github.com/natstomp/natstomp/test/fixture/tier"
 )
@@ -14,66 +15,65 @@ import (
 // checks that the queue messages not yet written to that client are requeued at once, while the write to its socket is
 // still blocked.
 func TestSlowConsumerMessagesAreRequeuedImmediately(t *testing.T) {
-	// The test is skipped under -short because it depends on timing. When the server closes a connection, the client
-	// has only a short time to read the last frames, which may not be enough on a busy machine.
-	tier.Full(t)
 	t.Parallel()
-	const (
-		messageCount, bodySize = 100, 32 << 10
-		maxMessagesPerWrite    = 256<<10/bodySize + 1 // The most messages that the server writes to a socket in one batch.
-	)
-	srv := startNode(t, func(cfg *connector.Config) {
-		cfg.Limits.Body, cfg.Limits.PendingBytes = 1<<20, 2<<20
-		cfg.Limits.WriteStall = time.Hour
-	})
-	producer, slowConsumer, otherConsumer := srv.dial(), srv.dialUnbuffered(), srv.dial()
-	producer.sendConfirmed("/queue/slow", numberedBodies(messageCount, bodySize)...)
-	slowConsumer.subscribeWithID("flood", "/topic/flood", "auto")
-	slowConsumer.subscribe("/queue/slow", "auto", "prefetch-count", "100")
-	poll.True(t, "the consumer has reached its limits", srv.TakeStarvedFlag)
-	otherConsumer.subscribe("/queue/slow", "client", "prefetch-count", "1000")
-	for range 4 {
-		producer.send("/topic/flood", make([]byte, 1<<20))
-	}
+	bubble.Run(t, func(t *testing.T) {
+		const (
+			messageCount, bodySize = 100, 32 << 10
+			maxMessagesPerWrite    = 256<<10/bodySize + 1 // The most messages that the server writes to a socket in one batch.
+		)
+		srv := startNode(t, func(cfg *connector.Config) {
+			cfg.Limits.Body, cfg.Limits.PendingBytes = 1<<20, 2<<20
+			cfg.Limits.WriteStall = time.Hour
+		})
+		producer, slowConsumer, otherConsumer := srv.dial(), srv.dialUnbuffered(), srv.dial()
+		producer.sendConfirmed("/queue/slow", numberedBodies(messageCount, bodySize)...)
+		slowConsumer.subscribeWithID("flood", "/topic/flood", "auto")
+		slowConsumer.subscribe("/queue/slow", "auto", "prefetch-count", "100")
+		poll.True(t, "the consumer has reached its limits", srv.TakeStarvedFlag)
+		otherConsumer.subscribe("/queue/slow", "client", "prefetch-count", "1000")
+		for range 4 {
+			producer.send("/topic/flood", make([]byte, 1<<20))
+		}
 
-	seenNumbers := make(map[int]bool)
-	// countRequeued counts the messages that the other consumer has received. It does not count the first
-	// maxMessagesPerWrite messages of the queue. The server may already be writing those to the slow client, and then
-	// it does not requeue them.
-	countRequeued := func() (n int) {
-		for i := maxMessagesPerWrite; i < messageCount; i++ {
-			if seenNumbers[i] {
-				n++
+		seenNumbers := make(map[int]bool)
+		// countRequeued counts the messages that the other consumer has received. It does not count the first
+		// maxMessagesPerWrite messages of the queue. The server may already be writing those to the slow client, and
+		// then it does not requeue them.
+		countRequeued := func() (n int) {
+			for i := maxMessagesPerWrite; i < messageCount; i++ {
+				if seenNumbers[i] {
+					n++
+				}
 			}
+			return n
 		}
-		return n
-	}
-	for countRequeued() < messageCount-maxMessagesPerWrite {
-		seenNumbers[otherConsumer.nextUnseenMessageNumber(seenNumbers)] = true
-	}
-	// The slow client now reads the messages that the server was already writing to its socket.
-	for {
-		f, err := slowConsumer.Read(poll.Timeout)
-		if err != nil {
-			t.Fatal(err)
+		for countRequeued() < messageCount-maxMessagesPerWrite {
+			seenNumbers[otherConsumer.nextUnseenMessageNumber(seenNumbers)] = true
 		}
-		if f.Command == "ERROR" {
-			if got, want := f.Get("message"), "slow consumer"; got != want {
-				t.Errorf("the ERROR says %q, want %q", got, want)
+		// The slow client now reads the messages that the server was already writing to its socket.
+		for {
+			f, err := slowConsumer.Read(poll.Timeout)
+			if err != nil {
+				t.Fatal(err)
 			}
-			break
+			if f.Command == "ERROR" {
+				if got, want := f.Get("message"), "slow consumer"; got != want {
+					t.Errorf("the ERROR says %q, want %q", got, want)
+				}
+				break
+			}
+			n := messageNumber(t, f)
+			if seenNumbers[n] {
+				t.Errorf("message %d was both delivered and requeued", n)
+			}
+			seenNumbers[n] = true
 		}
-		n := messageNumber(t, f)
-		if seenNumbers[n] {
-			t.Errorf("message %d was both delivered and requeued", n)
+		// Close the connection, because the server would otherwise wait for the client to do so.
+		_ = slowConsumer.Close()
+		for len(seenNumbers) < messageCount {
+			seenNumbers[otherConsumer.nextUnseenMessageNumber(seenNumbers)] = true
 		}
-		seenNumbers[n] = true
-	}
-	// Close the connection, because the server would otherwise wait for the client to do so.
-	_ = slowConsumer.Close()
-	for len(seenNumbers) < messageCount {
-		seenNumbers[otherConsumer.nextUnseenMessageNumber(seenNumbers)] = true
-	}
+	})
 }
 
 // nextUnseenMessageNumber reads the next message and returns its number, which must not be in seenNumbers.
@@ -146,29 +146,28 @@ func TestRequeuedLargeMessagesKeepOrder(t *testing.T) {
 
 // TestUnsubscribeWakesBlockedSubscriptions lets one subscription use up the connection's limit on unacked messages,
 // which blocks a second subscription. It checks that the second subscription resumes when the first is unsubscribed.
-// With TEST_LONG=1, it also checks that this happens at once and not only at the periodic retry after 5 s.
+// This must happen at once, and not only at the periodic retry after 5 s.
 func TestUnsubscribeWakesBlockedSubscriptions(t *testing.T) {
 	t.Parallel()
-	const (
-		maxUnacked    = 50
-		retryInterval = 5 * time.Second // A blocked subscription retries after this time.
-	)
-	srv := startNode(t, func(cfg *connector.Config) { cfg.Limits.Unacked = maxUnacked })
-	producer, c := srv.dial(), srv.dial()
-	producer.sendConfirmed("/queue/a", numberedBodies(maxUnacked, 0)...)
-	producer.sendConfirmed("/queue/b", numberedBodies(2, 0)...)
-	c.subscribeWithID("a", "/queue/a", "client", "prefetch-count", "0")
-	c.expectSequence(0, maxUnacked-1)
-	srv.TakeStarvedFlag()
-	startTime := time.Now()
-	c.subscribeWithID("b", "/queue/b", "client")
-	c.expectSequence(0, 0)
-	poll.True(t, "a subscription is blocked by the limit", srv.TakeStarvedFlag)
-	c.SendCommand("UNSUBSCRIBE", "id", "a")
-	if got := c.ExpectFrame("MESSAGE").Get("subscription"); got != "b" {
-		t.Errorf("got a message of subscription %q, want b", got)
-	}
-	if elapsed := time.Since(startTime); tier.IsLong() && elapsed >= retryInterval {
-		t.Errorf("the message arrived after %s, so UNSUBSCRIBE did not wake the subscription", elapsed)
-	}
+	bubble.Run(t, func(t *testing.T) {
+		const maxUnacked = 50
+		srv := startNode(t, func(cfg *connector.Config) { cfg.Limits.Unacked = maxUnacked })
+		producer, c := srv.dial(), srv.dial()
+		producer.sendConfirmed("/queue/a", numberedBodies(maxUnacked, 0)...)
+		producer.sendConfirmed("/queue/b", numberedBodies(2, 0)...)
+		c.subscribeWithID("a", "/queue/a", "client", "prefetch-count", "0")
+		c.expectSequence(0, maxUnacked-1)
+		srv.TakeStarvedFlag()
+		c.subscribeWithID("b", "/queue/b", "client")
+		c.expectSequence(0, 0)
+		poll.True(t, "a subscription is blocked by the limit", srv.TakeStarvedFlag)
+		startTime := time.Now()
+		c.SendCommand("UNSUBSCRIBE", "id", "a")
+		if got := c.ExpectFrame("MESSAGE").Get("subscription"); got != "b" {
+			t.Errorf("got a message of subscription %q, want b", got)
+		}
+		if elapsed := time.Since(startTime); elapsed > 0 {
+			t.Errorf("the message arrived after %s, so UNSUBSCRIBE did not wake the subscription", elapsed)
+		}
+	})
 }

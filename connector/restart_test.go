@@ -10,18 +10,13 @@ import (
 
 	"github.com/natstomp/natstomp/connector"
 	"github.com/natstomp/natstomp/test/fixture/natstest"
-	"github.com/natstomp/natstomp/test/fixture/poll"
 	"github.com/natstomp/natstomp/test/fixture/rig"
-	"github.com/natstomp/natstomp/test/fixture/tier"
 )
 
 // TestShutdownDoesNotRedeliverUnacked shuts the server down while clients hold unacked messages. It checks that the
 // requeued messages are not delivered to other clients during the shutdown. Such deliveries would needlessly increase
 // the messages' delivery count.
 func TestShutdownDoesNotRedeliverUnacked(t *testing.T) {
-	// The test is skipped under -short because it is slow: Shutdown waits one second for connected clients to close
-	// their connections.
-	tier.Full(t)
 	t.Parallel()
 	const consumerCount, messagesPerConsumer = 5, 10
 	storeDir := natstest.StoreDir(t)
@@ -44,15 +39,7 @@ func TestShutdownDoesNotRedeliverUnacked(t *testing.T) {
 		clients = append(clients, c)
 	}
 	producer.sendConfirmed("/queue/other", numberedBodies(1, 0)...)
-	shutdownDone := make(chan struct{})
-	go func() { defer close(shutdownDone); srv.Stop() }()
-	for _, c := range append(clients, producer) {
-		// The server must close the connection without sending any further frame.
-		if err := c.ExpectClose(poll.Timeout); err != nil {
-			t.Error(err)
-		}
-	}
-	<-shutdownDone
+	srv.stopAndExpectClose(append(clients, producer)...)
 
 	srv = startNode(t, withStoreDir(storeDir))
 	c := srv.dial()
@@ -79,9 +66,6 @@ func TestShutdownDoesNotRedeliverUnacked(t *testing.T) {
 // delivered message of each queue. The next successful start must mark a message as redelivered only if it may have
 // been delivered before.
 func TestFailedStartKeepsWatermarks(t *testing.T) {
-	// The test is skipped under -short because it is slow: Shutdown waits one second for connected clients to close
-	// their connections.
-	tier.Full(t)
 	t.Parallel()
 	occupiedListener, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -128,7 +112,7 @@ func TestFailedStartKeepsWatermarks(t *testing.T) {
 			c.sendConfirmed("/queue/marks", numberedBodies(2, 0)...)
 			c.subscribe("/queue/marks", "client", "prefetch-count", "1")
 			c.expectSequence(0, 0)
-			srv.Stop()
+			srv.stopAndExpectClose(c)
 			tt.prepareStore(t, storeDir)
 			for _, failure := range startFailures {
 				if err := failure.start(t, rig.Config(storeDir)); err == nil {

@@ -15,8 +15,9 @@ import (
 	"time"
 
 	"github.com/natstomp/natstomp/connector"
+	"github.com/natstomp/natstomp/test/fixture/bubble"
 	"github.com/natstomp/natstomp/test/fixture/poll"
-	"github.com/natstomp/natstomp/test/fixture/tier"
+	"github.com/natstomp/natstomp/test/fixture/testnet"
 )
 
 // sockJSEndpoint sends individual HTTP requests to a SockJS endpoint. The tests with the real SockJS client are in
@@ -36,7 +37,7 @@ func startSockJS(t *testing.T, configure func(*connector.Config)) (*node, sockJS
 		cfg.Listeners.WS.Address = "127.0.0.1:0"
 		configure(cfg)
 	})
-	client := &http.Client{Transport: &http.Transport{}, Timeout: 6 * poll.Timeout}
+	client := &http.Client{Transport: &http.Transport{DialContext: testnet.Dialer{}.DialContext}, Timeout: 6 * poll.Timeout}
 	t.Cleanup(client.CloseIdleConnections)
 	return srv, sockJSEndpoint{t, client, "http://" + srv.ListenerAddr("ws") + "/sockjs"}
 }
@@ -103,32 +104,31 @@ func (resp sockJSResponse) readUntil(text string) sockJSResponse {
 func (resp sockJSResponse) drain() { _, _ = io.Copy(io.Discard, resp.lines) }
 
 func TestSockJSRequests(t *testing.T) {
-	// The test is skipped under -short because it is slow: Shutdown waits one second for connected clients to close
-	// their connections.
-	tier.Full(t)
 	t.Parallel()
-	const allowedOrigin = "https://app.example"
-	_, endpoint := startSockJS(t, func(cfg *connector.Config) { cfg.Listeners.WS.Origins = []string{allowedOrigin} })
-	endpoint.do("GET ", nil).readUntil("Welcome to SockJS!")
-	for request, want := range map[string]int{
-		"GET /": 200, "GET /info?t=1": 200, "OPTIONS /info": 204, "OPTIONS /0/a/xhr_send": 204, "POST /info": 405, "GET /0/a/xhr": 405, "GET /0/a/xhr_send": 405,
-		"POST /0/a/xhr_send": 404, "POST /0/b/xhr": 200, "POST /0/c/xhr_streaming": 200, "GET /0/d/eventsource": 200, "GET /0/e/websocket": 426, "GET /websocket": 426,
-	} {
-		for _, crossOriginHeader := range [][]string{{"Origin", "https://evil.example"}, {"Origin", "null"}, {"Sec-Fetch-Site", "cross-site"}} {
-			if resp := endpoint.do(request, nil, crossOriginHeader...); resp.status != http.StatusForbidden || resp.header.Get("Access-Control-Allow-Origin") != "" {
-				t.Errorf("%s with %q: got %d %v", request, crossOriginHeader, resp.status, resp.header)
+	bubble.Run(t, func(t *testing.T) {
+		const allowedOrigin = "https://app.example"
+		_, endpoint := startSockJS(t, func(cfg *connector.Config) { cfg.Listeners.WS.Origins = []string{allowedOrigin} })
+		endpoint.do("GET ", nil).readUntil("Welcome to SockJS!")
+		for request, want := range map[string]int{
+			"GET /": 200, "GET /info?t=1": 200, "OPTIONS /info": 204, "OPTIONS /0/a/xhr_send": 204, "POST /info": 405, "GET /0/a/xhr": 405, "GET /0/a/xhr_send": 405,
+			"POST /0/a/xhr_send": 404, "POST /0/b/xhr": 200, "POST /0/c/xhr_streaming": 200, "GET /0/d/eventsource": 200, "GET /0/e/websocket": 426, "GET /websocket": 426,
+		} {
+			for _, crossOriginHeader := range [][]string{{"Origin", "https://evil.example"}, {"Origin", "null"}, {"Sec-Fetch-Site", "cross-site"}} {
+				if resp := endpoint.do(request, nil, crossOriginHeader...); resp.status != http.StatusForbidden || resp.header.Get("Access-Control-Allow-Origin") != "" {
+					t.Errorf("%s with %q: got %d %v", request, crossOriginHeader, resp.status, resp.header)
+				}
+			}
+			resp := endpoint.do(request, nil, "Origin", allowedOrigin)
+			if resp.status != want || resp.header.Get("Access-Control-Allow-Origin") != allowedOrigin || resp.header.Get("Access-Control-Allow-Credentials") != "true" {
+				t.Errorf("%s: got %d %v, want %d", request, resp.status, resp.header, want)
 			}
 		}
-		resp := endpoint.do(request, nil, "Origin", allowedOrigin)
-		if resp.status != want || resp.header.Get("Access-Control-Allow-Origin") != allowedOrigin || resp.header.Get("Access-Control-Allow-Credentials") != "true" {
-			t.Errorf("%s: got %d %v, want %d", request, resp.status, resp.header, want)
+		for _, path := range []string{"x/info", "/iframe.html", "/0/a/jsonp", "/0/a.b/xhr", "/a/xhr", "/0/a/xhr/x", "/0/" + strings.Repeat("a", 129) + "/xhr"} {
+			if resp := endpoint.do("POST "+path, nil); resp.status != http.StatusNotFound {
+				t.Errorf("%s: got %d", path, resp.status)
+			}
 		}
-	}
-	for _, path := range []string{"x/info", "/iframe.html", "/0/a/jsonp", "/0/a.b/xhr", "/a/xhr", "/0/a/xhr/x", "/0/" + strings.Repeat("a", 129) + "/xhr"} {
-		if resp := endpoint.do("POST "+path, nil); resp.status != http.StatusNotFound {
-			t.Errorf("%s: got %d", path, resp.status)
-		}
-	}
+	})
 }
 
 func TestSockJSSetting(t *testing.T) {
@@ -185,9 +185,6 @@ func TestSockJSSessionFixation(t *testing.T) {
 // TestSockJSBehindMiddleware checks that SockJS streaming works behind HTTP middleware whose ResponseWriter does not
 // support Flush. Each response must then end after a single frame.
 func TestSockJSBehindMiddleware(t *testing.T) {
-	// The test is skipped under -short because it is slow: Shutdown waits one second for connected clients to close
-	// their connections.
-	tier.Full(t)
 	t.Parallel()
 	srv, _ := startWithNativeClient(t, nil)
 	httpServer := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -200,60 +197,52 @@ func TestSockJSBehindMiddleware(t *testing.T) {
 }
 
 func TestSockJSLimits(t *testing.T) {
-	tier.Full(t)
 	t.Parallel()
-	_, endpoint := startSockJS(t, func(cfg *connector.Config) { cfg.Limits.Connections, cfg.Limits.Body = 1, 1<<10 })
-	firstStream := endpoint.openStream("a", "").readUntil("CONNECTED")
-	endpoint.openStream("b", "").readUntil("connection limit reached").readUntil("c[1008,")
-	endpoint.send("a", "SEND\ndestination:/topic/a\n\n"+strings.Repeat("x", 20<<10))
-	firstStream.readUntil("limits.body").readUntil("c[1008,")
+	bubble.Run(t, func(t *testing.T) {
+		_, endpoint := startSockJS(t, func(cfg *connector.Config) { cfg.Limits.Connections, cfg.Limits.Body = 1, 1<<10 })
+		firstStream := endpoint.openStream("a", "").readUntil("CONNECTED")
+		endpoint.openStream("b", "").readUntil("connection limit reached").readUntil("c[1008,")
+		endpoint.send("a", "SEND\ndestination:/topic/a\n\n"+strings.Repeat("x", 20<<10))
+		firstStream.readUntil("limits.body").readUntil("c[1008,")
 
-	// The server's own listener applies limits.connect_timeout to the HTTP request headers too, which a slow machine
-	// could exceed. The handler is therefore mounted on an HTTP server without timeouts.
-	srv, _ := startWithNativeClient(t, func(cfg *connector.Config) { cfg.Limits.ConnectTimeout = time.Second })
-	httpServer := httptest.NewServer(srv.SockJS(""))
-	t.Cleanup(httpServer.Close)
-	sockJSEndpoint{t, httpServer.Client(), httpServer.URL}.do("GET /0/a/eventsource", nil).readUntil("limits.connect_timeout").drain()
+		endpoint.do("GET /0/c/eventsource", nil).readUntil("limits.connect_timeout").drain()
+	})
 }
 
 // TestSockJSRequeuesOnClose checks that closing a SockJS session requeues its unacked messages. It also checks that an
 // ack:auto message is requeued if the client has not yet fetched it with a polling request.
 func TestSockJSRequeuesOnClose(t *testing.T) {
-	// The test is skipped under -short because it is slow: Shutdown waits one second for connected clients to close
-	// their connections.
-	tier.Full(t)
 	t.Parallel()
-	srv, endpoint := startSockJS(t, func(*connector.Config) {})
-	otherConsumer := srv.dial()
-	otherConsumer.sendConfirmed("/queue/a", []byte("held"))
-	_ = endpoint.openStream("a", "SUBSCRIBE\nid:1\ndestination:/queue/a\nack:client\n\n\x00").readUntil("held").Close()
-	otherConsumer.Subscribe("1", "/queue/a")
-	otherConsumer.ExpectMessage("held")
+	bubble.Run(t, func(t *testing.T) {
+		srv, endpoint := startSockJS(t, func(*connector.Config) {})
+		otherConsumer := srv.dial()
+		otherConsumer.sendConfirmed("/queue/a", []byte("held"))
+		_ = endpoint.openStream("a", "SUBSCRIBE\nid:1\ndestination:/queue/a\nack:client\n\n\x00").readUntil("held").Close()
+		otherConsumer.Subscribe("1", "/queue/a")
+		otherConsumer.ExpectMessage("held")
 
-	endpoint.do("POST /0/b/xhr", nil).drain()
-	endpoint.send("b", connectFrame)
-	endpoint.do("POST /0/b/xhr", nil).readUntil("CONNECTED").drain()
-	endpoint.send("b", "SUBSCRIBE\nid:1\ndestination:/queue/b\n\n\x00")
-	otherConsumer.sendConfirmed("/queue/b", []byte("not fetched"))
-	poll.Until(t, func() error {
-		for _, c := range srv.Connections() {
-			if c.Transport == "sockjs" && c.Unacked == 1 && c.Subscriptions[0].Channel == "b" {
-				_, err := srv.Disconnect(t.Context(), c.ID, "")
-				return err
+		endpoint.do("POST /0/b/xhr", nil).drain()
+		endpoint.send("b", connectFrame)
+		endpoint.do("POST /0/b/xhr", nil).readUntil("CONNECTED").drain()
+		endpoint.send("b", "SUBSCRIBE\nid:1\ndestination:/queue/b\n\n\x00")
+		otherConsumer.sendConfirmed("/queue/b", []byte("not fetched"))
+		poll.Until(t, func() error {
+			for _, c := range srv.Connections() {
+				if c.Transport == "sockjs" && c.Unacked == 1 && c.Subscriptions[0].Channel == "b" {
+					_, err := srv.Disconnect(t.Context(), c.ID, "")
+					return err
+				}
 			}
-		}
-		return errors.New("the message is not pending for the client yet")
+			return errors.New("the message is not pending for the client yet")
+		})
+		otherConsumer.Subscribe("2", "/queue/b")
+		otherConsumer.ExpectMessage("not fetched")
 	})
-	otherConsumer.Subscribe("2", "/queue/b")
-	otherConsumer.ExpectMessage("not fetched")
 }
 
 // TestSockJSShutdown checks that a shutdown sends a SockJS close frame to streaming clients and ends all HTTP requests.
 // That includes a request whose client has stopped reading the response, and a POST whose body is never completed.
 func TestSockJSShutdown(t *testing.T) {
-	// The test is skipped under -short because it is slow: Shutdown waits one second for connected clients to close
-	// their connections.
-	tier.Full(t)
 	t.Parallel()
 	srv, _ := startWithNativeClient(t, func(cfg *connector.Config) { cfg.Limits.WriteStall = time.Hour })
 	var activeRequests atomic.Int32
@@ -281,7 +270,7 @@ func TestSockJSShutdown(t *testing.T) {
 		t.Fatal(err)
 	}
 	readingStream.readUntil("RECEIPT")
-	srv.stop()
+	srv.Stop()
 	readingStream.readUntil(`c[1001,"server shutting down"]`)
 	poll.True(t, "all requests have ended", func() bool { return activeRequests.Load() == 0 })
 	for _, request := range []string{"GET /info", "POST /0/c/xhr", "GET /0/c/websocket"} {

@@ -3,7 +3,6 @@ package connector_test
 import (
 	"crypto/tls"
 	"crypto/x509"
-	"errors"
 	"fmt"
 	"io"
 	"net"
@@ -15,11 +14,12 @@ import (
 	"github.com/coder/websocket"
 
 	"github.com/natstomp/natstomp/connector"
+	"github.com/natstomp/natstomp/test/fixture/bubble"
 	"github.com/natstomp/natstomp/test/fixture/natstest"
 	"github.com/natstomp/natstomp/test/fixture/poll"
 	"github.com/natstomp/natstomp/test/fixture/rig"
 	"github.com/natstomp/natstomp/test/fixture/stompclient"
-	"github.com/natstomp/natstomp/test/fixture/tier"
+	"github.com/natstomp/natstomp/test/fixture/testnet"
 )
 
 // startTLSNode starts a node with tls and wss listeners. Their certificate comes from a new issuer that no other test
@@ -58,14 +58,12 @@ func checkDelivery(t *testing.T, sender, receiver *client, topic string) {
 }
 
 func TestTLSListener(t *testing.T) {
-	// The test is skipped under -short because it is slow: Shutdown waits one second for connected clients to close
-	// their connections.
-	tier.Full(t)
 	t.Parallel()
 	srv, issuer, files := startTLSNode(t, nil)
 	tlsConfig := issuer.ClientConfig()
 	firstClient := srv.dialTLS(tlsConfig)
-	checkDelivery(t, firstClient, srv.dial(), "/topic/a")
+	tcpClient := srv.dial()
+	checkDelivery(t, firstClient, tcpClient, "/topic/a")
 	oldTLSVersionConfig := tlsConfig.Clone()
 	oldTLSVersionConfig.MinVersion, oldTLSVersionConfig.MaxVersion = tls.VersionTLS10, tls.VersionTLS11
 	if nc, err := tls.Dial("tcp", srv.ListenerAddr("tls"), oldTLSVersionConfig); err == nil {
@@ -87,73 +85,66 @@ func TestTLSListener(t *testing.T) {
 	if err := srv.Reload(); err == nil {
 		t.Error("a broken key: got no error")
 	}
-	checkDelivery(t, srv.dialTLS(tlsConfig), firstClient, "/topic/d")
+	thirdClient := srv.dialTLS(tlsConfig)
+	checkDelivery(t, thirdClient, firstClient, "/topic/d")
 	if got := srv.Connections(); len(got) != 4 {
 		t.Errorf("got %d connections", len(got))
 	}
-	srv.Stop()
-	for {
-		f, err := firstClient.Read(poll.Timeout)
-		if errors.Is(err, io.EOF) {
-			break
-		}
-		if err != nil || f.Command == "ERROR" {
-			t.Fatalf("got %s, %v", f, err)
-		}
-	}
+	srv.stopAndExpectClose(firstClient, secondClient, thirdClient, tcpClient)
 }
 
 // TestPlaintextOnTLSPort checks that a plaintext STOMP or HTTP request to a TLS port receives a plaintext error.
 func TestPlaintextOnTLSPort(t *testing.T) {
 	t.Parallel()
-	srv, _, _ := startTLSNode(t, nil)
-	nc, err := net.Dial("tcp", srv.ListenerAddr("tls"))
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer nc.Close()
-	c := stompclient.NewConn(nc)
-	if f, err := c.Connect("1.2"); err == nil || f.Command != "ERROR" || !strings.Contains(f.Get("message"), "this port requires TLS") {
-		t.Errorf("got %s, %v", f, err)
-	}
-	resp, err := http.Get("http://" + srv.ListenerAddr("wss") + "/stomp")
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer resp.Body.Close()
-	if text, _ := io.ReadAll(resp.Body); resp.StatusCode != http.StatusBadRequest || !strings.Contains(string(text), "this port requires TLS") {
-		t.Errorf("got %s %q", resp.Status, text)
-	}
-	poll.True(t, "log", func() bool { return strings.Count(srv.Log.String(), "the client connected without TLS") == 2 })
+	bubble.Run(t, func(t *testing.T) {
+		srv, _, _ := startTLSNode(t, nil)
+		nc, err := testnet.Dial(srv.ListenerAddr("tls"))
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer nc.Close()
+		c := stompclient.NewConn(nc)
+		if f, err := c.Connect("1.2"); err == nil || f.Command != "ERROR" || !strings.Contains(f.Get("message"), "this port requires TLS") {
+			t.Errorf("got %s, %v", f, err)
+		}
+		resp, err := http.Get("http://" + srv.ListenerAddr("wss") + "/stomp")
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer resp.Body.Close()
+		if text, _ := io.ReadAll(resp.Body); resp.StatusCode != http.StatusBadRequest || !strings.Contains(string(text), "this port requires TLS") {
+			t.Errorf("got %s %q", resp.Status, text)
+		}
+		poll.True(t, "log", func() bool { return strings.Count(srv.Log.String(), "the client connected without TLS") == 2 })
+	})
 }
 
 // TestFailedHandshakeLogIsRateLimited checks that the log limiter also applies to failed TLS handshakes.
 func TestFailedHandshakeLogIsRateLimited(t *testing.T) {
-	// The test is skipped under -short because it depends on timing. All handshakes must fail before the log rate
-	// limiter starts a new interval, or more of them would be logged.
-	tier.Full(t)
 	t.Parallel()
-	srv, _, _ := startTLSNode(t, nil)
-	const attemptCount, maxLogRecords = 100, 30
-	for range attemptCount {
-		nc, err := net.Dial("tcp", srv.ListenerAddr("tls"))
-		if err != nil {
-			t.Fatal(err)
+	bubble.Run(t, func(t *testing.T) {
+		srv, _, _ := startTLSNode(t, nil)
+		const attemptCount, maxLogRecords = 100, 30
+		for range attemptCount {
+			nc, err := testnet.Dial(srv.ListenerAddr("tls"))
+			if err != nil {
+				t.Fatal(err)
+			}
+			if _, err := io.WriteString(nc, "hello there"); err != nil {
+				t.Fatal(err)
+			}
+			_, _ = io.Copy(io.Discard, nc) // This returns when the handshake has failed.
+			_ = nc.Close()
 		}
-		if _, err := io.WriteString(nc, "hello there"); err != nil {
-			t.Fatal(err)
+		srv.Stop() // Stopping the server makes it log how many records the rate limiter suppressed.
+		log := srv.Log.String()
+		if n := strings.Count(log, "the client connected without TLS"); n != maxLogRecords {
+			t.Errorf("got %d lines about %d failed handshakes of one address, want %d", n, attemptCount, maxLogRecords)
 		}
-		_, _ = io.Copy(io.Discard, nc) // This returns when the handshake has failed.
-		_ = nc.Close()
-	}
-	srv.Stop() // Stopping the server makes it log how many records the rate limiter suppressed.
-	log := srv.Log.String()
-	if n := strings.Count(log, "the client connected without TLS"); n != maxLogRecords {
-		t.Errorf("got %d lines about %d failed handshakes of one address, want %d", n, attemptCount, maxLogRecords)
-	}
-	if !strings.Contains(log, fmt.Sprintf(`"repeated":%d`, attemptCount-maxLogRecords)) {
-		t.Errorf("the log has no summary of the other %d handshakes", attemptCount-maxLogRecords)
-	}
+		if !strings.Contains(log, fmt.Sprintf(`"repeated":%d`, attemptCount-maxLogRecords)) {
+			t.Errorf("the log has no summary of the other %d handshakes", attemptCount-maxLogRecords)
+		}
+	})
 }
 
 // TestWSSListener checks the origin check and the subprotocol of the wss listener, using the headers that a browser

@@ -12,11 +12,11 @@ import (
 // set back, and that it still ends when the token expires.
 func TestEarlyExpiryTimerIsRearmed(t *testing.T) {
 	t.Parallel()
-	runInMemory(t, func(c *connector.Config) {
+	runInBubble(t, func(c *connector.Config) {
 		c.Auth.Mode, c.Auth.JWT.HMACSecret, c.Auth.JWT.Leeway = "jwt", tokens.Secret, 0
 	}, func(t *testing.T, srv *node) {
 		expiry := time.Now().Add(6 * time.Second)
-		token := tokens.Sign(t, time.Now(), tokens.Signers()["HS256"], nil, tokens.Values{"exp": expiry.Unix()})
+		token := tokens.Sign(t, time.Now(), tokens.Signer{Algorithm: "HS256", Key: []byte(tokens.Secret)}, nil, tokens.Values{"exp": expiry.Unix()})
 		c := srv.openPipe()
 		c.Login("passcode", token)
 		srv.FireExpiryTimers()

@@ -11,10 +11,10 @@ import (
 	"github.com/nats-io/nats.go"
 
 	"github.com/natstomp/natstomp/connector"
+	"github.com/natstomp/natstomp/test/fixture/bubble"
 	"github.com/natstomp/natstomp/test/fixture/natstest"
 	"github.com/natstomp/natstomp/test/fixture/poll"
 	"github.com/natstomp/natstomp/test/fixture/rig"
-	"github.com/natstomp/natstomp/test/fixture/tier"
 )
 
 // startWithNativeClient starts a node whose embedded NATS server listens on a port, and connects a native NATS client
@@ -97,33 +97,35 @@ func TestUserDestinations(t *testing.T) {
 // those to the matching /user destination.
 func TestPublishToUserOnTopics(t *testing.T) {
 	t.Parallel()
-	srv, _ := startWithNativeClient(t, nil)
-	ann, bob := srv.dialAs("ann"), srv.dialAs("bob")
-	got := make(inbox, 1)
-	subscribe(t, srv.Server.Server, "/topic/>", nil, got.handle)
-	for id, to := range []string{"/topic/news/eu", "/topic/news/>", "/topic/news/eu/>", "/user/topic/news/eu", "/user/topic/*/eu", "/user/>", "/topic/news", "/queue/news/eu"} {
-		ann.Subscribe(fmt.Sprint(id), to, "selector", map[bool]string{true: "x = 1"}[strings.HasPrefix(to, "/topic/")])
-		bob.Subscribe(fmt.Sprint(id), to)
-	}
-	n, err := srv.PublishToUser(t.Context(), "ann", "/topic/news/eu", map[string]string{"x": "1"}, []byte("hello"))
-	if n != 6 || err != nil {
-		t.Errorf("got %d, %v", n, err)
-	}
-	var deliveries []string
-	for range 6 {
-		f := ann.ExpectMessage("hello")
-		deliveries = append(deliveries, f.Get("subscription")+f.Get("destination"))
-	}
-	slices.Sort(deliveries)
-	want := []string{"0/topic/news/eu", "1/topic/news/eu", "2/topic/news/eu", "3/user/topic/news/eu", "4/user/topic/news/eu", "5/user/topic/news/eu"}
-	if !slices.Equal(deliveries, want) {
-		t.Errorf("got %q, want %q", deliveries, want)
-	}
-	if n, err := srv.PublishToUser(t.Context(), "ann", "/topic/news/eu", nil, nil); n != 3 || err != nil {
-		t.Errorf("without the header x: got %d deliveries, %v, want 3", n, err)
-	}
-	bob.ExpectIdle()
-	got.expectEmpty(t)
+	bubble.Run(t, func(t *testing.T) {
+		srv, _ := startWithNativeClient(t, nil)
+		ann, bob := srv.dialAs("ann"), srv.dialAs("bob")
+		got := make(inbox, 1)
+		subscribe(t, srv.Server.Server, "/topic/>", nil, got.handle)
+		for id, to := range []string{"/topic/news/eu", "/topic/news/>", "/topic/news/eu/>", "/user/topic/news/eu", "/user/topic/*/eu", "/user/>", "/topic/news", "/queue/news/eu"} {
+			ann.Subscribe(fmt.Sprint(id), to, "selector", map[bool]string{true: "x = 1"}[strings.HasPrefix(to, "/topic/")])
+			bob.Subscribe(fmt.Sprint(id), to)
+		}
+		n, err := srv.PublishToUser(t.Context(), "ann", "/topic/news/eu", map[string]string{"x": "1"}, []byte("hello"))
+		if n != 6 || err != nil {
+			t.Errorf("got %d, %v", n, err)
+		}
+		var deliveries []string
+		for range 6 {
+			f := ann.ExpectMessage("hello")
+			deliveries = append(deliveries, f.Get("subscription")+f.Get("destination"))
+		}
+		slices.Sort(deliveries)
+		want := []string{"0/topic/news/eu", "1/topic/news/eu", "2/topic/news/eu", "3/user/topic/news/eu", "4/user/topic/news/eu", "5/user/topic/news/eu"}
+		if !slices.Equal(deliveries, want) {
+			t.Errorf("got %q, want %q", deliveries, want)
+		}
+		if n, err := srv.PublishToUser(t.Context(), "ann", "/topic/news/eu", nil, nil); n != 3 || err != nil {
+			t.Errorf("without the header x: got %d deliveries, %v, want 3", n, err)
+		}
+		bob.ExpectIdle()
+		got.expectEmpty(t)
+	})
 }
 
 func TestPublishToSession(t *testing.T) {
@@ -190,7 +192,7 @@ func TestUserDestinationErrors(t *testing.T) {
 			t.Errorf("%.20q %s: got %v, want %q", tt.user, tt.to, err, tt.want)
 		}
 	}
-	srv.stop()
+	srv.Stop()
 	if _, err := srv.PublishToUser(t.Context(), "ann", "/queue/a", nil, nil); !errors.Is(err, connector.ErrStopped) {
 		t.Errorf("after Shutdown: got %v", err)
 	}
@@ -245,61 +247,60 @@ func TestUserDestinationsAcrossNodes(t *testing.T) {
 
 // TestPresenceAndDisconnectAcrossNodes checks that each of two nodes can list and disconnect the sessions of the other.
 func TestPresenceAndDisconnectAcrossNodes(t *testing.T) {
-	// The test is skipped under -short because it is slow: Shutdown waits one second for connected clients to close
-	// their connections.
-	tier.Full(t)
 	t.Parallel()
-	firstNode, nc := startWithNativeClient(t, nil)
-	secondNode := startNode(t, func(cfg *connector.Config) { cfg.NATS.URL = nc.ConnectedUrl() })
-	ann, _, bob, _ := firstNode.dialAs("ann"), secondNode.dialAs("ann"), secondNode.dialAs("bob"), secondNode.dialAs("")
-	expectUsers := func(want ...string) {
-		t.Helper()
-		for _, srv := range []*node{firstNode, secondNode} {
-			if srv.Ready() != nil {
-				continue
+	bubble.Run(t, func(t *testing.T) {
+		firstNode, nc := startWithNativeClient(t, nil)
+		secondNode := startNode(t, func(cfg *connector.Config) { cfg.NATS.URL = nc.ConnectedUrl() })
+		ann, _, bob, _ := firstNode.dialAs("ann"), secondNode.dialAs("ann"), secondNode.dialAs("bob"), secondNode.dialAs("")
+		expectUsers := func(want ...string) {
+			t.Helper()
+			for _, srv := range []*node{firstNode, secondNode} {
+				if srv.Ready() != nil {
+					continue
+				}
+				// Poll, because a node discovers a newly started node only after a short delay.
+				poll.Until(t, func() error {
+					users, err := srv.Presence(t.Context())
+					if err != nil {
+						return err
+					}
+					var got []string
+					for _, names := range users {
+						got = append(got, strings.Join(names, " "))
+					}
+					if slices.Sort(got); !slices.Equal(got, want) {
+						return fmt.Errorf("got the users %q, want %q", got, want)
+					}
+					return nil
+				})
 			}
-			// Poll, because a node discovers a newly started node only after a short delay.
-			poll.Until(t, func() error {
-				users, err := srv.Presence(t.Context())
-				if err != nil {
-					return err
-				}
-				var got []string
-				for _, names := range users {
-					got = append(got, strings.Join(names, " "))
-				}
-				if slices.Sort(got); !slices.Equal(got, want) {
-					return fmt.Errorf("got the users %q, want %q", got, want)
-				}
-				return nil
-			})
 		}
-	}
-	expectUsers("ann", "ann bob")
-	for _, tt := range []struct {
-		callingNode  *node
-		targetNode   *node
-		targetClient *client
-		text         string
-	}{{firstNode, secondNode, bob, "you were rude, bob"}, {secondNode, firstNode, ann, ""}} {
-		found, err := tt.callingNode.Disconnect(t.Context(), tt.targetNode.connectionID(tt.targetClient), tt.text)
-		if !found || err != nil {
-			t.Errorf("got %t, %v", found, err)
+		expectUsers("ann", "ann bob")
+		for _, tt := range []struct {
+			callingNode  *node
+			targetNode   *node
+			targetClient *client
+			text         string
+		}{{firstNode, secondNode, bob, "you were rude, bob"}, {secondNode, firstNode, ann, ""}} {
+			found, err := tt.callingNode.Disconnect(t.Context(), tt.targetNode.connectionID(tt.targetClient), tt.text)
+			if !found || err != nil {
+				t.Errorf("got %t, %v", found, err)
+			}
+			if tt.text != "" {
+				tt.targetClient.ExpectError(tt.text)
+			} else if err := tt.targetClient.ExpectClose(poll.Timeout); err != nil {
+				t.Errorf("with an empty text: %v", err)
+			}
 		}
-		if tt.text != "" {
-			tt.targetClient.ExpectError(tt.text)
-		} else if err := tt.targetClient.ExpectClose(poll.Timeout); err != nil {
-			t.Errorf("with an empty text: %v", err)
+		expectUsers("", "ann")
+		if found, err := firstNode.Disconnect(t.Context(), "AAAAAAAAAAAA", "x"); found || err != nil {
+			t.Errorf("unknown session: got %t, %v", found, err)
 		}
-	}
-	expectUsers("", "ann")
-	if found, err := firstNode.Disconnect(t.Context(), "AAAAAAAAAAAA", "x"); found || err != nil {
-		t.Errorf("unknown session: got %t, %v", found, err)
-	}
-	secondNode.stop()
-	expectUsers("")
-	firstNode.stop()
-	if _, err := firstNode.Presence(t.Context()); !errors.Is(err, connector.ErrStopped) {
-		t.Errorf("after Shutdown: got %v", err)
-	}
+		secondNode.Stop()
+		expectUsers("")
+		firstNode.Stop()
+		if _, err := firstNode.Presence(t.Context()); !errors.Is(err, connector.ErrStopped) {
+			t.Errorf("after Shutdown: got %v", err)
+		}
+	})
 }

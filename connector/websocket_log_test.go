@@ -77,7 +77,7 @@ func TestFailedHandshakesAreLogged(t *testing.T) {
 	}
 	shakeHands(t, "GET "+listenerURL+"/elsewhere?secret-token", 404)
 	shakeHands(t, "GET "+listenerURL+"/favicon.ico", 404, "Upgrade", "")
-	srv.stop() // This also flushes the log.
+	srv.Stop() // This also flushes the log.
 	expectLogCounts(t, srv.Log, map[string]int{
 		"rejected WebSocket handshake": 2*3 + 1, "rejected SockJS request": 2 * (2*3 + 1),
 		"no common WebSocket subprotocol": 2 * 3, "origin not allowed": 2 * 3, "/elsewhere": 1, "secret-token": 0,
@@ -112,7 +112,7 @@ func TestHandshakesCannotFloodLog(t *testing.T) {
 		shakeHands(t, "GET "+url+"/stomp", 101,
 			"Sec-WebSocket-Protocol", "mqtt", "Sec-WebSocket-Extensions", "permessage-deflate; client_max_window_bits")
 	}
-	srv.stop()
+	srv.Stop()
 	expectLogCounts(t, srv.Log, map[string]int{
 		"unknown path": 30, "offer v12.stomp": 30, "WebSocket compression is not supported": 1, "compatibility warning": 0,
 	})

@@ -153,7 +153,6 @@ func shortPrefixConfig(defaultPattern, topicPrefix string) config.Destinations {
 // TestExhaustive uses checkParse on every short path that can be built from a few characters, with every destination
 // prefix. It also checks that two different routes never have the same NATS subject.
 func TestExhaustive(t *testing.T) {
-	tier.NoRace(t)
 	const alphabet = "aqs./*>#$"
 	prefixes := []string{"", "/", "/topic/", "/events/", "/topic-store/", "/store/", "/queue/", "/queues/", "/command/", "/query/", "/reply/", "/temp-queue/", "/temp-topic/", "/exchange/amq.direct/", "/exchange/x/", "/user/"}
 	for _, c := range []config.Destinations{shortPrefixConfig("events", ""), shortPrefixConfig("queues", "t."), shortPrefixConfig("store", "")} {
@@ -205,7 +204,6 @@ func TestExhaustive(t *testing.T) {
 // checks that two channels never have the same NATS subject. It also checks that each subject survives a conversion to
 // a destination and back.
 func TestSpaceEscaping(t *testing.T) {
-	tier.NoRace(t)
 	c := config.DefaultDestinations()
 	r := newRouter(t, nil)
 	pieces := []string{" ", "%", "2", "0", "5", "a", "."}
@@ -239,7 +237,6 @@ func TestSpaceEscaping(t *testing.T) {
 // TestSeparators checks that equivalent spellings of a random destination give the same route. The spellings differ in
 // whether they use dots or slashes, and in the alias that they use for the prefix.
 func TestSeparators(t *testing.T) {
-	tier.NoRace(t)
 	c := config.DefaultDestinations()
 	r := newRouter(t, nil)
 	rnd := rand.New(rand.NewPCG(1, 2))

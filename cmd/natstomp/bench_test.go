@@ -5,7 +5,6 @@ import (
 	"testing"
 
 	"github.com/natstomp/natstomp/cmd/natstomp/internal/command/bench"
-	"github.com/natstomp/natstomp/test/fixture/tier"
 )
 
 // TestBench runs the bench command with each messaging pattern, such as topic and queue. It checks that the command
@@ -30,7 +29,7 @@ func TestBench(t *testing.T) {
 		{"rate limit", []string{"--rate", "50"}, 1, false},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
-			args := append([]string{"bench", "--url", urls.tcp, "--duration", tier.Pick("20ms", "100ms"), "--timeout", "20s"}, tt.args...)
+			args := append([]string{"bench", "--url", urls.tcp, "--duration", "20ms", "--timeout", "20s"}, tt.args...)
 			var report bench.Report
 			if err := json.Unmarshal([]byte(runAndCheck(t, 0, "", args...)), &report); err != nil {
 				t.Fatal(err)

@@ -14,6 +14,7 @@ import (
 	"github.com/natstomp/natstomp/cmd/natstomp/internal/cli"
 	"github.com/natstomp/natstomp/cmd/natstomp/internal/client"
 	"github.com/natstomp/natstomp/connector/frame"
+	"github.com/natstomp/natstomp/test/fixture/bubble"
 	"github.com/natstomp/natstomp/test/fixture/poll"
 )
 
@@ -45,38 +46,34 @@ func TestPubAndSubOnAllTransports(t *testing.T) {
 
 func TestSubAcksOnlyPrintedMessages(t *testing.T) {
 	t.Parallel()
-	_, urls := startTestServer(t)
-	for n := range 5 {
-		runAndCheck(t, 0, "", "pub", "--url", urls.tcp, "/queue/q", fmt.Sprint(n), "-H", "n:"+fmt.Sprint(n), "-H", "odd: a:b")
-	}
-	for _, mode := range []string{"client", "client-individual"} {
-		got := runAndCheck(t, 0, "subscribed to /queue/q", "sub", "--url", urls.tcp, "/queue/q", "--count", "1", "--ack", mode, "--output", "json")
-		var m struct {
-			Destination string
-			Headers     map[string]string
-			Body        *string
+	bubble.Run(t, func(t *testing.T) {
+		_, urls := startTestServer(t)
+		for n := range 5 {
+			runAndCheck(t, 0, "", "pub", "--url", urls.tcp, "/queue/q", fmt.Sprint(n), "-H", "n:"+fmt.Sprint(n), "-H", "odd: a:b")
 		}
-		if err := json.Unmarshal([]byte(got), &m); err != nil || m.Destination != "/queue/q" || m.Headers["odd"] != " a:b" ||
-			m.Headers["n"] != *m.Body || m.Headers["n"] != map[string]string{"client": "0", "client-individual": "1"}[mode] {
-			t.Errorf("got %s, %v", got, err)
+		for _, mode := range []string{"client", "client-individual"} {
+			got := runAndCheck(t, 0, "subscribed to /queue/q", "sub", "--url", urls.tcp, "/queue/q", "--count", "1", "--ack", mode, "--output", "json")
+			var m struct {
+				Destination string
+				Headers     map[string]string
+				Body        *string
+			}
+			if err := json.Unmarshal([]byte(got), &m); err != nil || m.Destination != "/queue/q" || m.Headers["odd"] != " a:b" ||
+				m.Headers["n"] != *m.Body || m.Headers["n"] != map[string]string{"client": "0", "client-individual": "1"}[mode] {
+				t.Errorf("got %s, %v", got, err)
+			}
 		}
-	}
-	wantCode, wantStderr, flags := 1, "no message within --timeout (3s): got 3 of 9", []string{"--count", "9", "--timeout", "3s"}
-	// The queue holds three messages. With -short, the sub command asks for exactly three, so that it exits at once
-	// instead of waiting for its timeout.
-	if testing.Short() {
-		wantCode, wantStderr, flags = 0, "subscribed", []string{"--count", "3"}
-	}
-	if got := runAndCheck(t, wantCode, wantStderr, append(flags, "sub", "--url", urls.tcp, "/queue/q")...); got != "2\n3\n4\n" {
-		t.Errorf("got %q", got)
-	}
-	if got := runAndCheck(t, 0, "subscribed", "sub", "--url", urls.tcp, "/queue/q", "--timeout", "100ms", "--ack", "auto"); got != "" {
-		t.Errorf("got %q", got)
-	}
-	runAndCheck(t, 0, "", "pub", "--url", urls.tcp, "/queue/q", "\xff", "--no-receipt")
-	if got := runAndCheck(t, 0, "subscribed", "sub", "--url", urls.tcp, "/queue/q", "--count", "1", "--output", "json"); !strings.Contains(got, `"body_base64":"/w=="`) {
-		t.Errorf("got %q", got)
-	}
+		if got := runAndCheck(t, 1, "no message within --timeout (3s): got 3 of 9", "sub", "--url", urls.tcp, "/queue/q", "--count", "9", "--timeout", "3s"); got != "2\n3\n4\n" {
+			t.Errorf("got %q", got)
+		}
+		if got := runAndCheck(t, 0, "subscribed", "sub", "--url", urls.tcp, "/queue/q", "--timeout", "100ms", "--ack", "auto"); got != "" {
+			t.Errorf("got %q", got)
+		}
+		runAndCheck(t, 0, "", "pub", "--url", urls.tcp, "/queue/q", "\xff", "--no-receipt")
+		if got := runAndCheck(t, 0, "subscribed", "sub", "--url", urls.tcp, "/queue/q", "--count", "1", "--output", "json"); !strings.Contains(got, `"body_base64":"/w=="`) {
+			t.Errorf("got %q", got)
+		}
+	})
 }
 
 func TestManyMessages(t *testing.T) {
@@ -96,7 +93,7 @@ func TestCertificatesAreChecked(t *testing.T) {
 	for _, url := range []string{urls.tls, urls.wss} {
 		runAndCheck(t, 1, "certificate", "pub", "--url", url, "/topic/x")
 		runAndCheck(t, 0, "WARNING: --tls-insecure is set, so the server's certificate is not verified", "pub", "--url", url, "/topic/x", "--tls-insecure")
-		// The certificate is valid for 127.0.0.1 and example.com, but not for localhost.
+		// The certificate is valid for 127.0.0.1, but not for localhost.
 		runAndCheck(t, 1, "certificate", "pub", "--url", strings.Replace(url, "127.0.0.1", "localhost", 1), "/topic/x", "--tls-ca", urls.caFile)
 	}
 	runAndCheck(t, 2, "--tls-ca: open ", "pub", "--url", urls.tls, "/topic/x", "--tls-ca", "missing.pem")
@@ -176,13 +173,16 @@ func TestConnectionFailures(t *testing.T) {
 // TestSilentServer checks that the sub command fails if the server offers heart-beats but does not send them.
 func TestSilentServer(t *testing.T) {
 	t.Parallel()
-	url, _ := startFakeBroker(t, func(f *frame.Frame) []frame.Frame {
-		if f.Command == frame.Connect {
-			return []frame.Frame{{Command: frame.Connected, Headers: []frame.Header{client.Header("version", "1.2"), client.Header("heart-beat", "50,50")}}}
-		}
-		return nil
+	bubble.Run(t, func(t *testing.T) {
+		url, _ := startFakeBroker(t, func(f *frame.Frame) []frame.Frame {
+			if f.Command == frame.Connect {
+				return []frame.Frame{{Command: frame.Connected, Headers: []frame.Header{client.Header("version", "1.2"), client.Header("heart-beat", "50,50")}}}
+			}
+			return nil
+		})
+		defer expectElapsed(t, time.Now(), 100*time.Millisecond)
+		runAndCheck(t, 1, "no data or heart-beat received from the server for 100ms", "sub", "--url", url, "/topic/x", "--heartbeat", "50ms")
 	})
-	runAndCheck(t, 1, "no data or heart-beat received from the server for 100ms", "sub", "--url", url, "/topic/x", "--heartbeat", "50ms")
 }
 
 // TestSubSendsHeartbeats checks that the sub command sends heart-beats at the interval that the server asks for. The
@@ -190,45 +190,49 @@ func TestSilentServer(t *testing.T) {
 // two directions separately.
 func TestSubSendsHeartbeats(t *testing.T) {
 	t.Parallel()
-	l := listenLoopback(t)
-	defer l.Close()
-	sub := startCommand(nil, nil, "sub", "--url", "tcp://"+l.Addr().String(), "/topic/x", "--heartbeat", "20ms", "--count", "1")
-	conn, err := l.Accept()
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer conn.Close()
-	if err := conn.SetDeadline(time.Now().Add(poll.Timeout)); err != nil {
-		t.Fatal(err)
-	}
-	reader := bufio.NewReader(conn)
-	expectAndReply := func(want, response string) {
-		got, err := reader.ReadString(0)
-		if err != nil || !strings.Contains(got, want) {
-			t.Fatalf("got %q, %v, want %q in it", got, err, want)
-		}
-		_, receiptID, _ := strings.Cut(got, "\nreceipt:")
-		receiptID, _, _ = strings.Cut(receiptID, "\n")
-		if _, err := io.WriteString(conn, strings.ReplaceAll(response, "RECEIPT_ID", receiptID)); err != nil {
+	bubble.Run(t, func(t *testing.T) {
+		l := listenLoopback(t)
+		defer l.Close()
+		sub := startCommand(nil, nil, "sub", "--url", "tcp://"+l.Addr().String(), "/topic/x", "--heartbeat", "20ms", "--count", "1")
+		conn, err := l.Accept()
+		if err != nil {
 			t.Fatal(err)
 		}
-	}
-	expectAndReply("\nheart-beat:20,20\n", "CONNECTED\nversion:1.2\nheart-beat:10000,20\n\n\x00\n")
-	expectAndReply("SUBSCRIBE\n", "RECEIPT\nreceipt-id:RECEIPT_ID\n\n\x00\n")
-	// Read ten heart-beats, plus the newline that ends the SUBSCRIBE frame.
-	for beats := range 11 {
-		if b, err := reader.ReadByte(); err != nil || b != '\n' {
-			t.Fatalf("got %q, %v after %d heart-beats, want another", b, err, beats)
+		defer conn.Close()
+		if err := conn.SetDeadline(time.Now().Add(poll.Timeout)); err != nil {
+			t.Fatal(err)
 		}
-	}
-	if _, err := io.WriteString(conn, "MESSAGE\nsubscription:1\nmessage-id:1\ndestination:/topic/x\ncontent-length:5\n\nalive\x00\n"); err != nil {
-		t.Fatal(err)
-	}
-	expectAndReply("ACK\n", "")
-	expectAndReply("DISCONNECT\n", "RECEIPT\nreceipt-id:RECEIPT_ID\n\n\x00\n")
-	if code := sub.wait(t); code != 0 || sub.stdout.String() != "alive\n" {
-		t.Errorf("code %d, %q, %q", code, sub.stdout.String(), sub.stderr.String())
-	}
+		reader := bufio.NewReader(conn)
+		expectAndReply := func(want, response string) {
+			got, err := reader.ReadString(0)
+			if err != nil || !strings.Contains(got, want) {
+				t.Fatalf("got %q, %v, want %q in it", got, err, want)
+			}
+			_, receiptID, _ := strings.Cut(got, "\nreceipt:")
+			receiptID, _, _ = strings.Cut(receiptID, "\n")
+			if _, err := io.WriteString(conn, strings.ReplaceAll(response, "RECEIPT_ID", receiptID)); err != nil {
+				t.Fatal(err)
+			}
+		}
+		expectAndReply("\nheart-beat:20,20\n", "CONNECTED\nversion:1.2\nheart-beat:10000,20\n\n\x00\n")
+		expectAndReply("SUBSCRIBE\n", "RECEIPT\nreceipt-id:RECEIPT_ID\n\n\x00\n")
+		// Read ten heart-beats, plus the newline that ends the SUBSCRIBE frame.
+		start := time.Now()
+		for beats := range 11 {
+			if b, err := reader.ReadByte(); err != nil || b != '\n' {
+				t.Fatalf("got %q, %v after %d heart-beats, want another", b, err, beats)
+			}
+		}
+		expectElapsed(t, start, 100*time.Millisecond) // The command sends them twice as often as required.
+		if _, err := io.WriteString(conn, "MESSAGE\nsubscription:1\nmessage-id:1\ndestination:/topic/x\ncontent-length:5\n\nalive\x00\n"); err != nil {
+			t.Fatal(err)
+		}
+		expectAndReply("ACK\n", "")
+		expectAndReply("DISCONNECT\n", "RECEIPT\nreceipt-id:RECEIPT_ID\n\n\x00\n")
+		if code := sub.wait(t); code != 0 || sub.stdout.String() != "alive\n" {
+			t.Errorf("code %d, %q, %q", code, sub.stdout.String(), sub.stderr.String())
+		}
+	})
 }
 
 func TestClientUsageErrors(t *testing.T) {

@@ -2,14 +2,13 @@ package main
 
 import (
 	"bufio"
-	"net/url"
+	"io"
+	"log"
+	"net/http/httptest"
 	"strings"
 	"testing"
 
 	"github.com/natstomp/natstomp/cmd/natstomp/internal/cli"
-	"github.com/natstomp/natstomp/connector"
-	"github.com/natstomp/natstomp/test/fixture/natstest"
-	"github.com/natstomp/natstomp/test/fixture/tier"
 )
 
 // startFakeService starts a TCP server that sends greeting, reads one line, sends response and closes the connection.
@@ -37,31 +36,14 @@ func startFakeService(t *testing.T, greeting, response string) string {
 // TestWrongProtocolHints connects the client commands to ports that speak a different protocol than the URL says. It
 // checks that the error message names the protocol that the port really speaks.
 func TestWrongProtocolHints(t *testing.T) {
-	// The commands give up detecting the protocol after a real timeout, which a slow machine could exceed. The test is
-	// therefore skipped with -short.
-	tier.Full(t)
 	t.Parallel()
-	c := connector.DefaultConfig()
-	c.Listeners.TCP.Address, c.Listeners.WS.Address, c.Listeners.Admin.Address = "127.0.0.1:0", "127.0.0.1:0", "off"
-	c.NATS.Embedded.StoreDir, c.NATS.Embedded.Listen, c.NATS.Embedded.Durability = natstest.StoreDir(t), "127.0.0.1:0", "memory"
-	s, err := connector.New(c)
-	if err != nil {
-		t.Fatal(err)
-	}
-	if err := s.Start(t.Context()); err != nil {
-		t.Fatal(err)
-	}
-	defer func() {
-		if err := s.Shutdown(t.Context()); err != nil {
-			t.Error(err)
-		}
-	}()
-	_, urls := startTestServer(t)
-	tlsURL, err := url.Parse(urls.tls)
-	if err != nil {
-		t.Fatal(err)
-	}
-	addresses := map[string]string{"NATS": s.Status().NATS.ClientAddress, "TLS": tlsURL.Host}
+	s, _ := startTestServer(t)
+	// Unlike natstomp's own TLS port, this one does not explain itself to a plaintext client.
+	tlsServer := httptest.NewUnstartedServer(nil)
+	tlsServer.Config.ErrorLog = log.New(io.Discard, "", 0)
+	tlsServer.StartTLS()
+	defer tlsServer.Close()
+	addresses := map[string]string{"NATS": s.Status().NATS.ClientAddress, "TLS": tlsServer.Listener.Addr().String()}
 	for _, l := range s.Status().Listeners {
 		addresses[l.Name] = l.Address
 	}

@@ -10,12 +10,10 @@ import (
 	"github.com/rogpeppe/go-internal/testscript"
 
 	"github.com/natstomp/natstomp/test/fixture/testnet"
-	"github.com/natstomp/natstomp/test/fixture/tier"
 )
 
 // TestSpringGuide runs the sh code blocks of the Spring guide, which check its example configuration and policy.
 func TestSpringGuide(t *testing.T) {
-	tier.Full(t)
 	t.Parallel()
 	commands, files := readCodeBlocks(t, "migrate/spring")
 	if strings.Count(commands, "natstomp ") < 5 {

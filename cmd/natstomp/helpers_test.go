@@ -1,16 +1,9 @@
 package main
 
 import (
-	"context"
-	"crypto/tls"
-	"encoding/pem"
 	"fmt"
 	"io"
-	"log"
 	"net"
-	"net/http/httptest"
-	"os"
-	"path/filepath"
 	"strings"
 	"testing"
 	"time"
@@ -19,9 +12,9 @@ import (
 	"github.com/natstomp/natstomp/cmd/natstomp/internal/client"
 	"github.com/natstomp/natstomp/connector"
 	"github.com/natstomp/natstomp/connector/frame"
-	"github.com/natstomp/natstomp/test/fixture/natstest"
 	"github.com/natstomp/natstomp/test/fixture/poll"
 	"github.com/natstomp/natstomp/test/fixture/rig"
+	"github.com/natstomp/natstomp/test/fixture/testnet"
 )
 
 // serverURLs holds the URL of each transport of a test server, and the CA certificate file for tls and wss.
@@ -32,46 +25,22 @@ type serverURLs struct {
 // startTestServer starts a server with TCP, TLS, WebSocket and secure WebSocket listeners. It stops when the test ends.
 func startTestServer(t *testing.T) (*connector.Server, serverURLs) {
 	t.Helper()
-	c := connector.DefaultConfig()
-	c.Listeners.TCP.Address, c.Listeners.WS.Address, c.Listeners.Admin.Address = "off", "off", "off"
-	c.NATS.Embedded.StoreDir, c.NATS.Embedded.Listen, c.NATS.Embedded.Durability = natstest.StoreDir(t), "off", "memory"
-	c.RPC.StompResponders = true
-	s, err := connector.New(c)
-	if err != nil {
-		t.Fatal(err)
-	}
-	if err := s.Start(t.Context()); err != nil {
-		t.Fatal(err)
-	}
-	ws, wss := httptest.NewServer(s.WebSocket()), httptest.NewUnstartedServer(s.WebSocket())
-	wss.Config.ErrorLog = log.New(io.Discard, "", 0) // Some tests expect the TLS handshake to fail.
-	wss.StartTLS()
-	tcpListener, tlsListener := listenLoopback(t), listenLoopback(t)
-	go func() { _ = s.Serve(tcpListener) }() // Serve returns on Shutdown.
-	go func() { _ = s.Serve(tls.NewListener(tlsListener, wss.TLS.Clone())) }()
-	ca := filepath.Join(t.TempDir(), "ca.pem")
-	caPEM := pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: wss.Certificate().Raw})
-	if err := os.WriteFile(ca, caPEM, 0o600); err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() {
-		ws.Close()
-		wss.Close()
-		ctx, cancel := context.WithTimeout(context.Background(), poll.Timeout)
-		defer cancel()
-		if err := s.Shutdown(ctx); err != nil {
-			t.Error(err)
-		}
+	const anyPort = "127.0.0.1:0"
+	cert, key := rig.Authority().ServerCertFiles(t)
+	s := rig.Start(t, func(c *connector.Config) {
+		l := &c.Listeners
+		l.WS.Address, l.TLS.Address, l.WSS.Address = anyPort, anyPort, anyPort
+		l.TLS.CertFile, l.TLS.KeyFile, l.WSS.CertFile, l.WSS.KeyFile = cert, key, cert, key
+		c.NATS.Embedded.Listen, c.NATS.Embedded.Durability, c.RPC.StompResponders = anyPort, "memory", true
 	})
-	return s, serverURLs{
-		tcp: "tcp://" + tcpListener.Addr().String(), tls: "tls://" + tlsListener.Addr().String(),
-		ws: "ws" + strings.TrimPrefix(ws.URL, "http") + "/stomp", wss: "wss" + strings.TrimPrefix(wss.URL, "https"), caFile: ca,
-	}
+	url := func(scheme string) string { return scheme + "://" + s.ListenerAddr(scheme) }
+	caFile := rig.WriteFile(t, "ca.pem", string(rig.Authority().PEM()))
+	return s.Server, serverURLs{url("tcp"), url("tls"), url("ws") + "/stomp", url("wss"), caFile}
 }
 
 func listenLoopback(t *testing.T) net.Listener {
 	t.Helper()
-	l, err := net.Listen("tcp", "127.0.0.1:0")
+	l, err := testnet.Listen()
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -117,6 +86,14 @@ func runAndCheck(t *testing.T, wantCode int, wantStderr string, args ...string) 
 		t.Errorf("%q: got stderr %q, want %q", args, c.stderr.String(), wantStderr)
 	}
 	return c.stdout.String()
+}
+
+// expectElapsed checks how much time has passed on the fake clock.
+func expectElapsed(t *testing.T, start time.Time, want time.Duration) {
+	t.Helper()
+	if got := time.Since(start); got != want {
+		t.Errorf("took %v, want %v", got, want)
+	}
 }
 
 // waitSubscribed waits until a sub command reports that it has subscribed.

@@ -6,13 +6,16 @@ import (
 	"net"
 	"os"
 	"os/exec"
+	"os/signal"
 	"regexp"
 	"strconv"
+	"syscall"
 	"testing"
 	"time"
 
 	"github.com/rogpeppe/go-internal/testscript"
 
+	"github.com/natstomp/natstomp/test/fixture/bubble"
 	"github.com/natstomp/natstomp/test/fixture/poll"
 	"github.com/natstomp/natstomp/test/fixture/tier"
 )
@@ -20,22 +23,38 @@ import (
 func TestMain(m *testing.M) {
 	// Each step of a test script starts a process, which can be slow, so wait longer than by default.
 	poll.Timeout = 30 * time.Second
+	if bubble.ChildTest() != "" {
+		// The first call of Notify starts goroutines that must not belong to the bubble.
+		signal.Notify(make(chan os.Signal, 1), syscall.SIGHUP)
+		os.Exit(m.Run())
+	}
 	testscript.Main(m, map[string]func(){"natstomp": main})
 }
 
 func TestScripts(t *testing.T) {
-	tier.NoRace(t)
 	t.Parallel()
 	testscript.Run(t, testscript.Params{
 		Dir:                 "testdata/script",
 		RequireExplicitExec: true,
 		RequireUniqueNames:  true,
+		Setup: func(env *testscript.Env) error {
+			env.Values["t"] = env.T()
+			return nil
+		},
 		Cmds: map[string]func(ts *testscript.TestScript, neg bool, args []string){
 			"exitcode": checkExitCodeCmd,
 			"await":    awaitFileMatchCmd,
 			"converse": sendAndMatchCmd,
+			"needs":    needsProgramCmd,
 		},
 	})
+}
+
+// needsProgramCmd implements the script command "needs PROGRAM", which skips the script if the program is missing.
+func needsProgramCmd(ts *testscript.TestScript, _ bool, args []string) {
+	if _, err := exec.LookPath(args[0]); err != nil {
+		tier.SkipMissing(ts.Value("t").(testing.TB), args[0])
+	}
 }
 
 // checkExitCodeCmd implements the script command "exitcode CODE PROGRAM [ARG ...]", which runs a program and checks its

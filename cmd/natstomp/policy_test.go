@@ -10,7 +10,6 @@ import (
 
 	"github.com/natstomp/natstomp/authz"
 	"github.com/natstomp/natstomp/cmd/natstomp/internal/cli"
-	"github.com/natstomp/natstomp/test/fixture/tier"
 )
 
 // chdirToPolicyCopy changes to a temporary copy of the policies directory.
@@ -33,7 +32,6 @@ func runCommand(t *testing.T, args ...string) (string, int) {
 
 // TestShippedPolicies checks that the policies in the policies directory pass their own test files.
 func TestShippedPolicies(t *testing.T) {
-	tier.NoRace(t)
 	chdirToPolicyCopy(t)
 	for _, file := range []string{"open.yaml", "example.yaml"} {
 		if out, code := runCommand(t, "policy", "test", file); code != 0 {

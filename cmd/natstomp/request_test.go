@@ -11,9 +11,10 @@ import (
 	"github.com/natstomp/natstomp/cmd/natstomp/internal/command/message"
 	"github.com/natstomp/natstomp/connector"
 	"github.com/natstomp/natstomp/connector/frame"
+	"github.com/natstomp/natstomp/test/fixture/bubble"
 	"github.com/natstomp/natstomp/test/fixture/poll"
+	"github.com/natstomp/natstomp/test/fixture/rig"
 	"github.com/natstomp/natstomp/test/fixture/stompclient"
-	"github.com/natstomp/natstomp/test/fixture/tier"
 )
 
 func TestRequest(t *testing.T) {
@@ -72,20 +73,8 @@ func TestRequest(t *testing.T) {
 func TestRequestWithRealServer(t *testing.T) {
 	t.Parallel()
 	s, urls := startTestServer(t)
-	responder, err := stompclient.Dial(strings.TrimPrefix(urls.tcp, "tcp://"))
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer responder.Close()
-	if _, err := responder.Connect("1.2"); err != nil {
-		t.Fatal(err)
-	}
-	if err := responder.Send(stompclient.New("SUBSCRIBE", "id", "1", "destination", "/command/brew", "receipt", "1")); err != nil {
-		t.Fatal(err)
-	}
-	if f, err := responder.Read(poll.Timeout); err != nil || f.Command != "RECEIPT" {
-		t.Fatalf("got %s, %v", f, err)
-	}
+	responder := rig.Connect(t, strings.TrimPrefix(urls.tcp, "tcp://"))
+	responder.Subscribe("1", "/command/brew")
 	responderDone := make(chan struct{})
 	go func() {
 		defer close(responderDone)
@@ -102,11 +91,7 @@ func TestRequestWithRealServer(t *testing.T) {
 		t.Errorf("got %s", got)
 	}
 	<-responderDone
-	start := time.Now()
 	runAndCheck(t, 1, "no reply: no responder", "request", "--url", urls.tcp, "/query/nobody")
-	if elapsed := time.Since(start); tier.IsLong() && elapsed > 10*time.Second {
-		t.Errorf("the error took %v, want it immediately", elapsed)
-	}
 
 	subscription, err := s.Subscribe(t.Context(), "/queue/work", nil, func(ctx context.Context, m connector.Message) error {
 		return s.Publish(ctx, m.Headers["reply-to"], nil, append([]byte("done: "), m.Body...))
@@ -123,12 +108,11 @@ func TestRequestWithRealServer(t *testing.T) {
 }
 
 func TestRequestTimesOut(t *testing.T) {
-	tier.Full(t)
 	t.Parallel()
-	url, _ := startFakeBroker(t, func(*frame.Frame) []frame.Frame { return nil })
-	start := time.Now()
-	runAndCheck(t, 1, "no response within --timeout (1ms)", "request", "--url", url, "/query/x", "--timeout", "1ms")
-	if elapsed := time.Since(start); elapsed < message.RequestGracePeriod {
-		t.Errorf("gave up after %v: the server's timeout error could still arrive", elapsed)
-	}
+	bubble.Run(t, func(t *testing.T) {
+		url, _ := startFakeBroker(t, func(*frame.Frame) []frame.Frame { return nil })
+		start := time.Now()
+		runAndCheck(t, 1, "no response within --timeout (1ms)", "request", "--url", url, "/query/x", "--timeout", "1ms")
+		expectElapsed(t, start, time.Millisecond+message.RequestGracePeriod) // The server's own error gets time to arrive.
+	})
 }

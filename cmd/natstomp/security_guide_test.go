@@ -50,10 +50,9 @@ const testListeners = "listeners:\n  tcp: {address: \"127.0.0.1:61613\"}\n  ws: 
 // The guide sets up a server that requires client certificates and connects to it.
 // Regression test for stomp/stomp-spec#40.
 func TestSecurityGuide(t *testing.T) {
-	tier.Full(t)
 	t.Parallel()
 	if _, err := exec.LookPath("openssl"); err != nil {
-		t.Skip("the commands need openssl")
+		tier.SkipMissing(t, "openssl")
 	}
 	commands, files := readCodeBlocks(t, "guides/security")
 	if !serveLinePattern.MatchString(commands) || !failingLinePattern.MatchString(commands) {

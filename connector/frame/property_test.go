@@ -9,7 +9,6 @@ import (
 	"testing"
 
 	"github.com/natstomp/natstomp/connector/frame"
-	"github.com/natstomp/natstomp/test/fixture/tier"
 )
 
 // expectedRoundTrip returns the frame that results from encoding and decoding f in version v. Unrepresentable headers
@@ -79,7 +78,6 @@ func splitRandomly(rng *rand.Rand, data []byte) [][]byte {
 }
 
 func TestAppendDecodeRoundTrip(t *testing.T) {
-	tier.NoRace(t)
 	for _, v := range append([]frame.Version{noVersion}, allVersions...) {
 		t.Run(v.String(), func(t *testing.T) {
 			rng := rand.New(rand.NewPCG(uint64(v), 2026))

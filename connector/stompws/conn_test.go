@@ -19,7 +19,9 @@ import (
 	"go.uber.org/goleak"
 
 	"github.com/natstomp/natstomp/connector/stompws"
+	"github.com/natstomp/natstomp/test/fixture/bubble"
 	"github.com/natstomp/natstomp/test/fixture/poll"
+	"github.com/natstomp/natstomp/test/fixture/testnet"
 	"github.com/natstomp/natstomp/test/fixture/tier"
 )
 
@@ -42,7 +44,11 @@ func newWebSocketPair(t *testing.T, subprotocols ...string) (server *stompws.Con
 func serveWebSocket(t *testing.T, maxFrameSize int) (url string, conns <-chan *stompws.Conn) {
 	t.Helper()
 	upgradedConns := make(chan *stompws.Conn, 1)
-	h := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+	l, err := testnet.Listen()
+	if err != nil {
+		t.Fatal(err)
+	}
+	h := &httptest.Server{Listener: l, Config: &http.Server{ReadHeaderTimeout: poll.Timeout, Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		nc, err := stompws.Upgrade(w, r, stompws.Options{MaxFrameSize: maxFrameSize})
 		if err != nil {
 			t.Error(err)
@@ -53,7 +59,8 @@ func serveWebSocket(t *testing.T, maxFrameSize int) (url string, conns <-chan *s
 			_ = nc.Close()
 		})
 		upgradedConns <- nc
-	}))
+	})}}
+	h.Start()
 	t.Cleanup(h.Close)
 	return h.URL, upgradedConns
 }
@@ -197,35 +204,39 @@ func TestOneFramePerMessage(t *testing.T) {
 
 func TestReadDeadlineKeepsConnectionOpen(t *testing.T) {
 	t.Parallel()
-	server, client := newWebSocketPair(t)
-	if err := server.SetReadDeadline(time.Now().Add(10 * time.Millisecond)); err != nil {
-		t.Fatal(err)
-	}
-	if _, err := server.Read(make([]byte, 1)); !errors.Is(err, os.ErrDeadlineExceeded) {
-		t.Fatalf("got %v, want %v", err, os.ErrDeadlineExceeded)
-	}
-	if _, err := server.Write([]byte("\n")); err != nil {
-		t.Fatal(err)
-	}
-	if _, got, err := client.Read(t.Context()); err != nil || string(got) != "\n" {
-		t.Errorf("got %q, %v", got, err)
-	}
+	bubble.Run(t, func(t *testing.T) {
+		server, client := newWebSocketPair(t)
+		if err := server.SetReadDeadline(time.Now().Add(10 * time.Millisecond)); err != nil {
+			t.Fatal(err)
+		}
+		if _, err := server.Read(make([]byte, 1)); !errors.Is(err, os.ErrDeadlineExceeded) {
+			t.Fatalf("got %v, want %v", err, os.ErrDeadlineExceeded)
+		}
+		if _, err := server.Write([]byte("\n")); err != nil {
+			t.Fatal(err)
+		}
+		if _, got, err := client.Read(t.Context()); err != nil || string(got) != "\n" {
+			t.Errorf("got %q, %v", got, err)
+		}
+	})
 }
 
 func TestWriteDeadline(t *testing.T) {
 	t.Parallel()
-	server, _ := newWebSocketPair(t)
-	if err := server.SetWriteDeadline(time.Now().Add(50 * time.Millisecond)); err != nil {
-		t.Fatal(err)
-	}
-	frame := []byte("MESSAGE\ncontent-length:1000000\n\n" + strings.Repeat("x", 1_000_000) + "\x00\n")
-	var err error
-	for i := 0; err == nil && i < 1_000; i++ {
-		_, err = server.Write(frame)
-	}
-	if !errors.Is(err, os.ErrDeadlineExceeded) {
-		t.Errorf("got %v, want %v", err, os.ErrDeadlineExceeded)
-	}
+	bubble.Run(t, func(t *testing.T) {
+		server, _ := newWebSocketPair(t)
+		if err := server.SetWriteDeadline(time.Now().Add(50 * time.Millisecond)); err != nil {
+			t.Fatal(err)
+		}
+		frame := []byte("MESSAGE\ncontent-length:1000000\n\n" + strings.Repeat("x", 1_000_000) + "\x00\n")
+		var err error
+		for i := 0; err == nil && i < 1_000; i++ {
+			_, err = server.Write(frame)
+		}
+		if !errors.Is(err, os.ErrDeadlineExceeded) {
+			t.Errorf("got %v, want %v", err, os.ErrDeadlineExceeded)
+		}
+	})
 }
 
 func TestPeerCloseIsEOF(t *testing.T) {
@@ -246,20 +257,21 @@ func TestPeerCloseIsEOF(t *testing.T) {
 }
 
 func TestCloseSendsNormalClosure(t *testing.T) {
-	tier.Full(t) // On a slow machine, Close could reach its 1 s timeout before it sends the close frame.
 	t.Parallel()
-	server, client := newWebSocketPair(t)
-	readErr := make(chan error, 1)
-	go func() {
-		_, _, err := client.Read(context.Background())
-		readErr <- err
-	}()
-	if err := server.Close(); err != nil {
-		t.Error(err)
-	}
-	if err := <-readErr; websocket.CloseStatus(err) != websocket.StatusNormalClosure {
-		t.Errorf("the client saw %v, want the status of a normal closure", err)
-	}
+	bubble.Run(t, func(t *testing.T) {
+		server, client := newWebSocketPair(t)
+		readErr := make(chan error, 1)
+		go func() {
+			_, _, err := client.Read(context.Background())
+			readErr <- err
+		}()
+		if err := server.Close(); err != nil {
+			t.Error(err)
+		}
+		if err := <-readErr; websocket.CloseStatus(err) != websocket.StatusNormalClosure {
+			t.Errorf("the client saw %v, want the status of a normal closure", err)
+		}
+	})
 }
 
 func TestCloseReason(t *testing.T) {
@@ -307,23 +319,16 @@ func TestClosedReturnsPeerReason(t *testing.T) {
 // TestCloseDoesNotWaitForADeadPeer checks that Close returns even if the peer keeps sending and ignores the closing
 // handshake.
 func TestCloseDoesNotWaitForADeadPeer(t *testing.T) {
-	tier.Full(t)
 	t.Parallel()
-	server, client := newWebSocketPair(t)
-	go func() {
-		for client.Write(context.Background(), websocket.MessageText, make([]byte, 10_000)) == nil {
-		}
-	}()
-	closed := make(chan struct{})
-	go func() {
-		defer close(closed)
-		_ = server.Close() // The test checks only that Close returns.
-	}()
-	select {
-	case <-closed:
-	case <-time.After(poll.Timeout):
-		t.Fatal("Close hangs")
-	}
+	bubble.Run(t, func(t *testing.T) {
+		server, client := newWebSocketPair(t)
+		go func() {
+			for client.Write(context.Background(), websocket.MessageText, make([]byte, 10_000)) == nil {
+				time.Sleep(30 * time.Millisecond)
+			}
+		}()
+		expectCloseTimeout(t, server)
+	})
 }
 
 func TestAbort(t *testing.T) {

@@ -11,13 +11,13 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/coder/websocket"
 
 	"github.com/natstomp/natstomp/connector/frame"
 	"github.com/natstomp/natstomp/connector/stompws"
-	"github.com/natstomp/natstomp/test/fixture/tier"
 )
 
 func header(name, value string) frame.Header {
@@ -159,16 +159,12 @@ func TestClientCloseHandshake(t *testing.T) {
 
 // TestClientCloseWithUnresponsiveServer checks that Close gives up if the server ignores the close frame.
 func TestClientCloseWithUnresponsiveServer(t *testing.T) {
-	tier.Full(t)
 	t.Parallel()
-	conn, _ := dialServer(t)
-	start := time.Now()
-	if err := conn.Close(); err != nil {
-		t.Error(err)
-	}
-	if elapsed := time.Since(start); tier.IsLong() && elapsed > 3*time.Second {
-		t.Errorf("Close took %v, want about 1s", elapsed)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		socket, server := net.Pipe()
+		go func() { _, _ = io.Copy(io.Discard, server) }()
+		expectCloseTimeout(t, stompws.NewClientConn(socket))
+	})
 }
 
 func TestDialErrors(t *testing.T) {

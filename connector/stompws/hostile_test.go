@@ -100,12 +100,16 @@ func TestPongIgnoresExpiredWriteDeadline(t *testing.T) {
 
 func TestCloseGivesUpOnClientThatDoesNotRead(t *testing.T) {
 	t.Parallel()
-	runOnPipe(t, func(t *testing.T, server *stompws.Conn, _ net.Conn) {
-		start := time.Now()
-		if err := server.Close(); err != nil || time.Since(start) != time.Second {
-			t.Errorf("got %v after %v, want nil after 1s", err, time.Since(start))
-		}
-	})
+	runOnPipe(t, func(t *testing.T, server *stompws.Conn, _ net.Conn) { expectCloseTimeout(t, server) })
+}
+
+// expectCloseTimeout checks that Close gives up after exactly a second on the fake clock.
+func expectCloseTimeout(t *testing.T, conn net.Conn) {
+	t.Helper()
+	start := time.Now()
+	if err := conn.Close(); err != nil || time.Since(start) != time.Second {
+		t.Errorf("got %v after %v, want nil after 1s", err, time.Since(start))
+	}
 }
 
 // TestWriteFailsAfterPeerClose matters for ack:auto, because a browser discards messages after its close frame.

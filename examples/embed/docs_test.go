@@ -13,10 +13,16 @@ import (
 
 	"github.com/natstomp/natstomp/test/fixture/poll"
 	"github.com/natstomp/natstomp/test/fixture/testserver"
-	"github.com/natstomp/natstomp/test/fixture/tier"
 )
 
+// runExampleEnvVar makes the test binary run the example, which saves building it.
+const runExampleEnvVar = "TEST_RUN_EXAMPLE"
+
 func TestMain(m *testing.M) {
+	if os.Getenv(runExampleEnvVar) != "" {
+		main()
+		return
+	}
 	code := m.Run()
 	testserver.Clean()
 	os.Exit(code)
@@ -24,7 +30,6 @@ func TestMain(m *testing.M) {
 
 // TestDocs runs the shell commands of docs/guides/embedding.md against the example, with the addresses replaced.
 func TestDocs(t *testing.T) {
-	tier.Full(t)
 	page, err := os.ReadFile("../../docs/guides/embedding.md")
 	if err != nil {
 		t.Fatal(err)

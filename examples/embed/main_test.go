@@ -12,21 +12,20 @@ import (
 	"syscall"
 	"testing"
 
-	"github.com/natstomp/natstomp/test/fixture/poll"
+	"github.com/natstomp/natstomp/test/fixture/natstest"
+	"github.com/natstomp/natstomp/test/fixture/rig"
 	"github.com/natstomp/natstomp/test/fixture/stompclient"
-	"github.com/natstomp/natstomp/test/fixture/testserver"
-	"github.com/natstomp/natstomp/test/fixture/tier"
 )
 
-// startExample builds and starts the example and returns its listen addresses.
+// startExample starts the example and returns its listen addresses.
 func startExample(t *testing.T) (httpAddress, stompAddress string) {
 	t.Helper()
-	binaryPath, err := testserver.Build("embed", "github.com/natstomp/natstomp/examples/embed")
+	binaryPath, err := os.Executable()
 	if err != nil {
 		t.Fatal(err)
 	}
-	cmd := exec.CommandContext(context.Background(), binaryPath, "-http", "127.0.0.1:0", "-stomp", "127.0.0.1:0", "-store", t.TempDir())
-	cmd.Stderr = os.Stderr
+	cmd := exec.CommandContext(context.Background(), binaryPath, "-http", "127.0.0.1:0", "-stomp", "127.0.0.1:0", "-store", natstest.StoreDir(t))
+	cmd.Env, cmd.Stderr = append(os.Environ(), runExampleEnvVar+"=1"), os.Stderr
 	stdout, err := cmd.StdoutPipe()
 	if err != nil {
 		t.Fatal(err)
@@ -48,34 +47,6 @@ func startExample(t *testing.T) (httpAddress, stompAddress string) {
 	return m[1], m[2]
 }
 
-// subscribe logs in on c and subscribes to destination. err is the error from dialing c; the test fails if it is not
-// nil.
-func subscribe(t *testing.T, c *stompclient.Conn, err error, destination string) *stompclient.Conn {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { _ = c.Close() })
-	if _, err := c.Connect("1.2"); err != nil {
-		t.Fatal(err)
-	}
-	if err := c.Send(stompclient.New("SUBSCRIBE", "id", "1", "destination", destination, "receipt", "1")); err != nil {
-		t.Fatal(err)
-	}
-	if f, err := c.Read(poll.Timeout); err != nil || f.Command != "RECEIPT" {
-		t.Fatalf("got %s, %v", f, err)
-	}
-	return c
-}
-
-func expectMessage(t *testing.T, c *stompclient.Conn, body string) {
-	t.Helper()
-	f, err := c.Read(poll.Timeout)
-	if err != nil || f.Command != "MESSAGE" || string(f.Body) != body {
-		t.Errorf("got %s, %v; want %q", f, err, body)
-	}
-}
-
 func httpGet(t *testing.T, url string) string {
 	t.Helper()
 	response, err := http.Get(url)
@@ -93,12 +64,15 @@ func httpGet(t *testing.T, url string) string {
 // TestEmbed places orders over HTTP, TCP and WebSocket, and checks that the subscribers on both STOMP transports
 // receive each confirmation.
 func TestEmbed(t *testing.T) {
-	tier.Full(t)
 	httpAddress, stompAddress := startExample(t)
-	ws, err := stompclient.DialWebSocket("ws://" + httpAddress + "/stomp")
-	subscribe(t, ws, err, "/topic/orders")
-	tcp, err := stompclient.Dial(stompAddress)
-	subscribe(t, tcp, err, "/topic/orders")
+	conn, err := stompclient.DialWebSocket("ws://" + httpAddress + "/stomp")
+	if err != nil {
+		t.Fatal(err)
+	}
+	ws, tcp := rig.NewClient(t, conn), rig.Connect(t, stompAddress)
+	ws.Login()
+	ws.Subscribe("1", "/topic/orders")
+	tcp.Subscribe("1", "/topic/orders")
 
 	response, err := http.Post("http://"+httpAddress+"/orders", "text/plain", strings.NewReader("two teas"))
 	if err != nil {
@@ -108,15 +82,13 @@ func TestEmbed(t *testing.T) {
 	if response.StatusCode != http.StatusOK {
 		t.Errorf("POST /orders: got status %d", response.StatusCode)
 	}
-	for _, c := range []*stompclient.Conn{ws, tcp} {
-		expectMessage(t, c, "accepted: two teas")
+	for _, c := range []*rig.Client{ws, tcp} {
+		c.ExpectMessage("accepted: two teas")
 	}
-	for _, c := range []*stompclient.Conn{ws, tcp} {
-		if err := c.Send(stompclient.New("SEND", "destination", "/queue/orders").WithBody([]byte("coffee"))); err != nil {
-			t.Fatal(err)
-		}
-		expectMessage(t, ws, "accepted: coffee")
-		expectMessage(t, tcp, "accepted: coffee")
+	for _, c := range []*rig.Client{ws, tcp} {
+		c.Publish("/queue/orders", "coffee")
+		ws.ExpectMessage("accepted: coffee")
+		tcp.ExpectMessage("accepted: coffee")
 	}
 	if got := httpGet(t, "http://"+httpAddress+"/ops/readyz"); got != "ok\n" {
 		t.Errorf("readyz: got %q", got)

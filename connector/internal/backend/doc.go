@@ -1,5 +1,4 @@
 // Package backend declares the operations that a session needs from NATS, and implements them with package bridge.
-// Tests replace the implementation with one that works in memory.
 //
 // Start with backend.go, which lists the operations.
 package backend

@@ -1,6 +1,11 @@
 package listen
 
-import "time"
+import (
+	"context"
+	"net"
+)
 
-// SetPollInterval sets how often the certificate files are checked for changes. Call it before Listen.
-func (t *TLS) SetPollInterval(interval time.Duration) { t.pollInterval = interval }
+// Handshake runs the handshake of the listener l on nc, with the deadline of ctx instead of the usual timeout.
+func Handshake(ctx context.Context, l net.Listener, nc net.Conn) (net.Conn, error) {
+	return l.(*handshakeListener).handshake(ctx, nc)
+}

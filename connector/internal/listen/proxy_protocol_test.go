@@ -1,6 +1,7 @@
 package listen_test
 
 import (
+	"context"
 	"io"
 	"log/slog"
 	"net"
@@ -12,7 +13,6 @@ import (
 	"github.com/natstomp/natstomp/connector/internal/listen"
 	"github.com/natstomp/natstomp/test/fixture/poll"
 	"github.com/natstomp/natstomp/test/fixture/rig"
-	"github.com/natstomp/natstomp/test/fixture/tier"
 )
 
 // listenProxied returns a listener that trusts proxies in the given network. It also returns the log that the listener
@@ -135,30 +135,24 @@ func TestProxiedIgnoresUntrustedHeader(t *testing.T) {
 	}
 }
 
-// TestSlowProxies checks that proxies with incomplete headers do not delay other connections and are eventually closed.
+// TestSlowProxies checks that the wait for an incomplete header ends at the deadline of the handshake. The PROXY
+// protocol needs real sockets, so TestHandshakeTimeout checks the deadline itself, and that other clients do not wait.
 func TestSlowProxies(t *testing.T) {
-	tier.Full(t)
 	t.Parallel()
 	l, _ := listenProxied(t, "127.0.0.0/8")
-	var slowConns []net.Conn
-	for _, partialHeader := range []string{"", v2Signature, "", v2Signature[:5]} {
-		slowConns = append(slowConns, dialAndSend(t, l, partialHeader))
-	}
-	start := time.Now()
-	dialAndSend(t, l, "PROXY TCP4 203.0.113.7 192.0.2.1 4711 61613\r\n")
-	nc, err := l.Accept()
-	if err != nil || nc.RemoteAddr().String() != "203.0.113.7:4711" {
-		t.Fatalf("got %v, %v", nc, err)
-	}
-	defer nc.Close()
-	// This connection must be accepted well before the 5 s after which the slow proxies' handshakes time out.
-	if elapsed := time.Since(start); tier.IsLong() && elapsed > 4*time.Second {
-		t.Errorf("Accept took %v while slow proxies were connected", elapsed)
-	}
-	for _, nc := range slowConns {
-		_ = nc.SetReadDeadline(time.Now().Add(poll.Timeout))
-		if _, err := nc.Read(make([]byte, 1)); err == nil || strings.Contains(err.Error(), "timeout") {
-			t.Errorf("got %v, want the connection to be closed", err)
+	plainListener, _ := listenProxied(t, "10.0.0.0/8")
+	for _, partialHeader := range []string{"", v2Signature, v2Signature[:5]} {
+		client := dialAndSend(t, plainListener, partialHeader)
+		nc, err := plainListener.Accept()
+		if err != nil {
+			t.Fatal(err)
 		}
+		watchdog := time.AfterFunc(poll.Timeout, func() { _ = client.Close() })
+		ctx, cancel := context.WithTimeout(t.Context(), 10*time.Millisecond)
+		if _, err := listen.Handshake(ctx, l, nc); !watchdog.Stop() || err == nil {
+			t.Errorf("%q: got %v, want a failure at the deadline", partialHeader, err)
+		}
+		cancel()
+		_ = nc.Close()
 	}
 }

@@ -43,10 +43,9 @@ type TLSFiles struct {
 // TLS holds the TLS configuration of a listener and reloads it when its files change. A reload affects only new
 // connections. TLS is safe for concurrent use.
 type TLS struct {
-	files        TLSFiles
-	log          *slog.Logger
-	connLogger   func(net.Conn) *slog.Logger
-	pollInterval time.Duration
+	files      TLSFiles
+	log        *slog.Logger
+	connLogger func(net.Conn) *slog.Logger
 
 	currentConfig atomic.Pointer[tls.Config]
 
@@ -69,7 +68,7 @@ type loadedTLS struct {
 // If the certificate has expired, NewTLS logs an error but still uses it. No other certificate is available, and some
 // clients do not check the expiry.
 func NewTLS(files TLSFiles, log *slog.Logger, connLogger func(net.Conn) *slog.Logger) (*TLS, error) {
-	t := &TLS{files: files, log: log, connLogger: connLogger, pollInterval: certPollInterval}
+	t := &TLS{files: files, log: log, connLogger: connLogger}
 	t.loadedFileInfos = t.statFiles()
 	loaded, err := files.load()
 	if err != nil {
@@ -172,7 +171,7 @@ func (t *TLS) Reload() error {
 
 // watchFiles reloads the files whenever they change, until done is closed.
 func (t *TLS) watchFiles(done <-chan struct{}) {
-	ticker := time.NewTicker(t.pollInterval)
+	ticker := time.NewTicker(certPollInterval)
 	defer ticker.Stop()
 	for {
 		select {

@@ -18,6 +18,7 @@ import (
 	"github.com/natstomp/natstomp/connector/internal/listen"
 	"github.com/natstomp/natstomp/test/fixture/poll"
 	"github.com/natstomp/natstomp/test/fixture/rig"
+	"github.com/natstomp/natstomp/test/fixture/testnet"
 )
 
 // issueCert returns a certificate and its key in PEM form. The certificate can be used by a server at 127.0.0.1 or by a
@@ -67,8 +68,7 @@ func serveTLS(t *testing.T, f listen.TLSFiles) *tlsEchoServer {
 	if s.TLS, err = newTLS(f, slog.NewTextHandler(s.log, nil)); err != nil {
 		t.Fatal(err)
 	}
-	s.SetPollInterval(10 * time.Millisecond)
-	inner, err := net.Listen("tcp", "127.0.0.1:0")
+	inner, err := testnet.Listen()
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -125,11 +125,16 @@ func checkEcho(nc net.Conn) error {
 
 func dialTLS(t *testing.T, address string, config *tls.Config) *tls.Conn {
 	t.Helper()
-	nc, err := tls.Dial("tcp", address, config)
+	socket, err := testnet.Dial(address)
 	if err != nil {
 		t.Fatal(err)
 	}
+	config.ServerName = "127.0.0.1"
+	nc := tls.Client(socket, config)
 	t.Cleanup(func() { _ = nc.Close() })
+	if err := nc.Handshake(); err != nil {
+		t.Fatal(err)
+	}
 	return nc
 }
 

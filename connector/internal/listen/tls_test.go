@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/natstomp/natstomp/connector/internal/listen"
+	"github.com/natstomp/natstomp/test/fixture/bubble"
 	"github.com/natstomp/natstomp/test/fixture/poll"
 	"github.com/natstomp/natstomp/test/fixture/rig"
 )
@@ -60,9 +61,7 @@ func TestTLSVersionsAndCipherSuites(t *testing.T) {
 	if acceptedSuiteCount != 3 {
 		t.Errorf("got %d suites, want 3", acceptedSuiteCount)
 	}
-	if !strings.Contains(s.log.String(), "client offered only unsupported versions") {
-		t.Errorf("got the log %s", s.log)
-	}
+	poll.True(t, "log", func() bool { return strings.Contains(s.log.String(), "client offered only unsupported versions") })
 }
 
 // TestNoSessionTickets checks that the server sends no session ticket, which can make stomp.py hang.
@@ -89,58 +88,57 @@ func TestNoSessionTickets(t *testing.T) {
 // certificate, and existing connections must keep working. An invalid replacement must be ignored.
 func TestCertificateReload(t *testing.T) {
 	t.Parallel()
-	ca, f := validCertFiles(t)
-	s := serveTLS(t, f.TLSFiles)
-	oldConn := dialTLS(t, s.address, ca.ClientConfig())
-	isServingCert := func(name string) func() bool {
-		return func() bool {
-			nc, err := tls.Dial("tcp", s.address, ca.ClientConfig())
-			if err != nil {
-				t.Fatal(err)
+	bubble.Run(t, func(t *testing.T) {
+		ca, f := validCertFiles(t)
+		s := serveTLS(t, f.TLSFiles)
+		oldConn := dialTLS(t, s.address, ca.ClientConfig())
+		isServingCert := func(name string) func() bool {
+			return func() bool {
+				nc := dialTLS(t, s.address, ca.ClientConfig())
+				defer nc.Close()
+				return nc.ConnectionState().PeerCertificates[0].Subject.CommonName == name
 			}
-			defer nc.Close()
-			return nc.ConnectionState().PeerCertificates[0].Subject.CommonName == name
 		}
-	}
-	inOneHour := time.Now().Add(time.Hour)
-	secondCert, secondKey := issueCert(ca, "second", time.Now().Add(-time.Minute), inOneHour)
-	f.write(t, secondCert, secondKey)
-	poll.True(t, "second certificate", isServingCert("second"))
-	if err := checkEcho(oldConn); err != nil {
-		t.Errorf("existing connection: %v", err)
-	}
-	expiredCert, expiredKey := issueCert(ca, "expired", time.Now().Add(-time.Hour), time.Now().Add(-time.Minute))
-	futureCert, futureKey := issueCert(ca, "early", inOneHour, inOneHour.Add(time.Hour))
-	for _, tt := range []struct {
-		name      string
-		cert, key string
-		want      string
-	}{
-		{"mismatched key", secondCert, expiredKey, "private key does not match"},
-		{"expired", expiredCert, expiredKey, "the certificate expired at"},
-		{"not valid yet", futureCert, futureKey, "the certificate is not valid before"},
-		{"broken", "x", secondKey, "failed to find any PEM data"},
-	} {
-		f.write(t, tt.cert, tt.key)
-		poll.True(t, tt.name, func() bool { return strings.Contains(s.log.String(), tt.want) })
-		if !isServingCert("second")() {
-			t.Errorf("%s: the previous certificate is no longer in use", tt.name)
+		inOneHour := time.Now().Add(time.Hour)
+		secondCert, secondKey := issueCert(ca, "second", time.Now().Add(-time.Minute), inOneHour)
+		f.write(t, secondCert, secondKey)
+		poll.True(t, "second certificate", isServingCert("second"))
+		if err := checkEcho(oldConn); err != nil {
+			t.Errorf("existing connection: %v", err)
 		}
-	}
-	if err := os.Remove(f.Certificate); err != nil {
-		t.Fatal(err)
-	}
-	poll.True(t, "missing file", func() bool { return strings.Contains(s.log.String(), "no such file") })
-	thirdCert, thirdKey := issueCert(ca, "third", time.Now().Add(-time.Minute), inOneHour)
-	f.write(t, thirdCert, thirdKey)
-	poll.True(t, "third certificate", isServingCert("third"))
-	if err := checkEcho(oldConn); err != nil {
-		t.Errorf("existing connection after all reloads: %v", err)
-	}
-	rig.ReplaceFile(t, f.Key, secondKey)
-	if s.Reload() == nil {
-		t.Error("Reload accepted a mismatched key")
-	}
+		expiredCert, expiredKey := issueCert(ca, "expired", time.Now().Add(-time.Hour), time.Now().Add(-time.Minute))
+		futureCert, futureKey := issueCert(ca, "early", inOneHour, inOneHour.Add(time.Hour))
+		for _, tt := range []struct {
+			name      string
+			cert, key string
+			want      string
+		}{
+			{"mismatched key", secondCert, expiredKey, "private key does not match"},
+			{"expired", expiredCert, expiredKey, "the certificate expired at"},
+			{"not valid yet", futureCert, futureKey, "the certificate is not valid before"},
+			{"broken", "x", secondKey, "failed to find any PEM data"},
+		} {
+			f.write(t, tt.cert, tt.key)
+			poll.True(t, tt.name, func() bool { return strings.Contains(s.log.String(), tt.want) })
+			if !isServingCert("second")() {
+				t.Errorf("%s: the previous certificate is no longer in use", tt.name)
+			}
+		}
+		if err := os.Remove(f.Certificate); err != nil {
+			t.Fatal(err)
+		}
+		poll.True(t, "missing file", func() bool { return strings.Contains(s.log.String(), "no such file") })
+		thirdCert, thirdKey := issueCert(ca, "third", time.Now().Add(-time.Minute), inOneHour)
+		f.write(t, thirdCert, thirdKey)
+		poll.True(t, "third certificate", isServingCert("third"))
+		if err := checkEcho(oldConn); err != nil {
+			t.Errorf("existing connection after all reloads: %v", err)
+		}
+		rig.ReplaceFile(t, f.Key, secondKey)
+		if s.Reload() == nil {
+			t.Error("Reload accepted a mismatched key")
+		}
+	})
 }
 
 // TestReloadDuringHandshakes checks that no handshake fails while the certificate is being replaced.

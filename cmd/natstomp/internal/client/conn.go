@@ -12,6 +12,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/natstomp/natstomp/bridge/network"
 	"github.com/natstomp/natstomp/connector/frame"
 	"github.com/natstomp/natstomp/connector/stompws"
 )
@@ -99,6 +100,9 @@ func (t *Target) dial(ctx context.Context) (net.Conn, error) {
 	dialer := &net.Dialer{}
 	switch t.URL.Scheme {
 	case "tcp":
+		if network.Simulated != nil {
+			return network.Simulated.Dial("tcp", t.URL.Host)
+		}
 		return dialer.DialContext(ctx, "tcp", t.URL.Host)
 	case "tls":
 		return (&tls.Dialer{NetDialer: dialer, Config: t.TLSConfig}).DialContext(ctx, "tcp", t.URL.Host)

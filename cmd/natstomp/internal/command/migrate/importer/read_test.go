@@ -6,8 +6,6 @@ import (
 	"slices"
 	"strings"
 	"testing"
-
-	"github.com/natstomp/natstomp/test/fixture/tier"
 )
 
 // writeFiles writes pairs of a name and a content to a new directory, and returns the paths.
@@ -38,7 +36,6 @@ func TestQueues(t *testing.T) {
 }
 
 func TestBadInput(t *testing.T) {
-	tier.NoRace(t)
 	for _, c := range []struct{ content, want string }{
 		{`<!DOCTYPE b [<!ENTITY e SYSTEM "file:///etc/passwd">]><broker>&e;</broker>`, "line 1: DOCTYPE and entity"},
 		{`<broker brokerName="&e;"/>`, "invalid character entity"},

@@ -12,7 +12,6 @@ import (
 
 	"github.com/natstomp/natstomp/cmd/natstomp/internal/settings"
 	"github.com/natstomp/natstomp/router"
-	"github.com/natstomp/natstomp/test/fixture/tier"
 )
 
 // translate translates the files, checks the result as check-config does, and returns it without directories or hashes
@@ -55,7 +54,6 @@ func readCases(tb testing.TB) map[string]*txtar.Archive {
 // TestTranslate runs the cases in testdata. A file in want/ is a complete result, except that want/report.txt has one
 // regular expression per line. Every password contains "s3cret", which must not be in any result.
 func TestTranslate(t *testing.T) {
-	tier.NoRace(t)
 	for name, archive := range readCases(t) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()

@@ -1,0 +1,73 @@
+package main
+
+import (
+	"regexp"
+	"strings"
+	"testing"
+
+	"github.com/natstomp/natstomp/connector"
+	"github.com/natstomp/natstomp/test/fixture/bubble"
+	"github.com/natstomp/natstomp/test/fixture/rig"
+)
+
+// TestMigrateMessages moves queues between two natstomp servers, with virtual hosts, permissions and a full queue.
+func TestMigrateMessages(t *testing.T) {
+	t.Parallel()
+	bubble.Run(t, func(t *testing.T) {
+		oldURL := "tcp://" + rig.Start(t, func(c *connector.Config) { c.Destinations.Hosts = []string{"shop", "hr"} }).ListenerAddr("tcp")
+		newURL := "tcp://" + rig.Start(t, func(c *connector.Config) {
+			c.Destinations.Hosts = []string{"shop"}
+			c.Queues.Settings = []connector.QueueSetting{{Queue: "small", MaxLength: 2, Overflow: "reject-publish"}}
+			c.Authz.Policy = rig.WriteFile(t, "policy.csv", "p, *, queues, @shop.>, *, allow\np, *, queues, small, *, allow\n"+
+				"p, *, queues, Consumer.billing.>, read, allow\np, *, events, VirtualTopic.>, write, allow\n")
+		}).ListenerAddr("tcp")
+		definitions := rig.WriteFile(t, "definitions.json", `{"rabbit_version": "3.10.8", "queues": [
+			{"vhost": "shop", "name": "orders"}, {"vhost": "/", "name": "small"}, {"vhost": "/", "name": "stomp-subscription-x"}]}`)
+		pub, sub, move := "pub --url "+oldURL, "sub --timeout 1s --url "+newURL, "migrate messages --from "+oldURL+" --to "+newURL
+		for _, step := range []struct {
+			command        string
+			code           int
+			stdout, stderr string // regular expressions
+		}{
+			// The messages of a virtual host go to the host with the same name.
+			{pub + " --host shop /queue/orders tea", 0, "", ""},
+			{move + " --from-host shop orders", 0, `^@shop.orders +1 +0 +ok$`, ""},
+			{sub + " --host shop /queue/orders", 0, `\Atea\n\z`, ""},
+			// They do not end up in the default host if that host is missing.
+			{pub + " --host hr /queue/orders raise", 0, "", ""},
+			{move + " --from-host hr orders", 1, "", `has no virtual host "hr"`},
+			{move + " --from-host hr --to-host shop orders", 0, `^@hr.orders +1 +0 +ok$`, ""},
+			// A dry run finds a missing permission. The real run stops at it, and does not reject each message.
+			{pub + " /queue/headers one", 0, "", ""},
+			{move + " --dry-run headers", 1, `^headers +1 +server error: access denied`, ""},
+			{move + " headers", 1, `^headers +0 +0 +sending: server error: access denied`, ""},
+			// A full queue stops the move, so that the next run continues in order.
+			{pub + " /queue/small 1", 0, "", ""},
+			{pub + " /queue/small 2", 0, "", ""},
+			{pub + " /queue/small 3", 0, "", ""},
+			{move + " small", 1, `^small +2 +0 +sending: server error: queue full`, ""},
+			{sub + " /queue/small", 0, `\A1\n2\n\z`, ""},
+			{move + " small", 0, "", ""},
+			{sub + " /queue/small", 0, `\A3\n\z`, ""},
+			// The backlog of a virtual topic's queue is stored, although no consumer has subscribed on the new broker.
+			{"sub --url " + oldURL + " /queue/Consumer.billing.VirtualTopic.sales --timeout 1ms", 0, "", ""},
+			{pub + " /topic/VirtualTopic.sales sale", 0, "", ""},
+			{move + " Consumer.billing.VirtualTopic.sales=/topic/VirtualTopic.sales", 0, "", ""},
+			{sub + " /queue/Consumer.billing.VirtualTopic.sales", 0, `\Asale\n\z`, ""},
+			{move + " small=/topic/VirtualTopic.sales", 2, "", "the target of a queue must be a queue"},
+			// --all takes the queues from a file. An empty queue is then no error. A subscription's queue is skipped.
+			{pub + " --host shop /queue/orders coffee", 0, "", ""},
+			{move + " --all --definitions " + definitions, 0, `^@shop.orders +1 +0 +ok\nsmall +0 +0 +no messages\nstomp-subscription-x +0 +0 +skipped`, ""},
+			{move + " --idle-timeout 100ms small", 1, "no messages; check the name", ""},
+			{move + " --all", 1, "", "listing the queues: .* name them, or use --definitions"},
+			{move + " /topic/a", 2, "", "requires --follow"},
+			{move + " --to " + oldURL + " orders", 2, "", "name the same broker"},
+		} {
+			c := startCommand(nil, nil, strings.Fields(step.command)...)
+			code, stdout, stderr := c.wait(t), c.stdout.String(), c.stderr.String()
+			if code != step.code || !regexp.MustCompile("(?m)"+step.stdout).MatchString(stdout) || !regexp.MustCompile(step.stderr).MatchString(stderr) {
+				t.Fatalf("got code %d, stdout %q and stderr %q, want %+v", code, stdout, stderr, step)
+			}
+		}
+	})
+}

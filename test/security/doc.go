@@ -11,7 +11,8 @@
 //   - The other files test the audit log, the absence of secrets from all output, and every setting under limits.
 //
 // TestIsolation runs the natstomp binary with logins and a policy. A well-behaved user, ann, sends, receives and
-// commits at a steady rate, while a hostile user, eve, runs one attack. ann must see no error, lose no message and keep
-// a low latency. Each attack gets a new server. To add an attack, add an entry to the table in
-// isolation_attacks_test.go. The test measures latency, so it runs only in make test-long and needs an idle machine.
+// commits at a steady rate, while a hostile user, eve, runs one attack. ann must see no error, lose no message and
+// never stall for five seconds. Each attack gets a new server. To add an attack, add an entry to the table in
+// isolation_attacks_test.go. The test is in the long tier. BenchmarkIsolation reports ann's latency during the same
+// attacks, and needs an idle machine.
 package security

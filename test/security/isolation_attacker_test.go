@@ -33,7 +33,7 @@ func choosePortOnConnect(_, _ string, c syscall.RawConn) (err error) {
 // attacker is the hostile user eve. The server may refuse anything that she does, so an ERROR does not fail the test.
 // Her connections stay open until the test ends. The methods are safe for concurrent use.
 type attacker struct {
-	t          *testing.T
+	t          testing.TB
 	srv        *testserver.Server
 	background sync.WaitGroup // Background tasks must end when their connection is closed.
 
@@ -43,14 +43,16 @@ type attacker struct {
 	acceptedCount int            // guarded by mu; counts the RECEIPT frames
 }
 
-func newAttacker(t *testing.T, srv *testserver.Server) *attacker {
+func newAttacker(t testing.TB, srv *testserver.Server) *attacker {
 	e := &attacker{t: t, srv: srv, errorsByText: make(map[string]int)}
 	t.Cleanup(func() {
 		for _, nc := range e.sockets {
 			_ = nc.Close() // The socket may already be closed.
 		}
 		e.background.Wait()
-		t.Logf("the attacker got %d receipts and these errors: %v", e.acceptedCount, e.errorsByText)
+		if t.Failed() || testing.Verbose() {
+			t.Logf("the attacker got %d receipts and these errors: %v", e.acceptedCount, e.errorsByText)
+		}
 	})
 	return e
 }

@@ -334,7 +334,9 @@ func openIdleSockets(e *attacker) {
 			_, _ = e.dial(addr) // The server may refuse the socket.
 		}
 	}
-	time.Sleep(time.Second) // Let the server accept the sockets.
+	// A listener that serves a new client has accepted all earlier sockets.
+	rig.Connect(e.t, e.srv.TCPAddr, "login", "eve", "passcode", password)
+	rig.HTTPGet(e.t, "http://"+webSocketAddr(e)+"/sockjs")
 	if got := e.srv.OpenFileCount(e.t); got >= socketCount {
 		e.t.Errorf("the server has %d open files, want fewer than %d", got, socketCount)
 	}

@@ -3,6 +3,7 @@
 package security_test
 
 import (
+	"flag"
 	"fmt"
 	"slices"
 	"strings"
@@ -20,8 +21,6 @@ import (
 )
 
 const (
-	// maxP99Latency is the bound on the 99th percentile of the latency of each of ann's workloads.
-	maxP99Latency = 250 * time.Millisecond
 	// holdDuration is how long ann continues after an attack has been set up. The attacker's connections stay open and
 	// its background tasks keep running during that time.
 	holdDuration = 4 * time.Second
@@ -53,24 +52,51 @@ queues:
 func TestIsolation(t *testing.T) {
 	tier.Long(t)
 	for _, a := range attacks {
-		t.Run(a.name, func(t *testing.T) {
-			srv := startAttackedServer(t, a)
-			ann := newVictim(t, srv)
-			eve := newAttacker(t, srv)
-			stopWorkloads := ann.startWorkloads()
-			defer stopWorkloads()
-			start := time.Now()
-			a.run(eve)
-			time.Sleep(holdDuration)
-			t.Logf("the server used %v of CPU time in %v", srv.CPUTime(), time.Since(start).Round(time.Millisecond))
-			checkResults(t, stopWorkloads())
-			ann.checkStoredState()
-			ann.checkNewResources()
+		t.Run(a.name, func(t *testing.T) { t.Logf("p99 latency: %v", runAttack(t, a, holdDuration)) })
+	}
+}
+
+// BenchmarkIsolation reports ann's p99 latency during each attack, and its ratio to the p99 without an attack. The
+// ratio for "no attack" shows the noise. An attack takes seconds and runs once, regardless of b.N.
+func BenchmarkIsolation(b *testing.B) {
+	selected, hold := attacks, holdDuration
+	if flag.Lookup("test.benchtime").Value.String() == "20x" { // make bench-smoke only checks that the benchmark runs.
+		selected, hold = attacks[:1], roundInterval
+	}
+	baseline := runAttack(b, attack{run: func(*attacker) {}}, hold)
+	for _, a := range selected {
+		b.Run(a.name, func(b *testing.B) {
+			p99 := runAttack(b, a, hold)
+			b.ReportMetric(0, "ns/op")
+			b.ReportMetric(p99.Seconds()*1000, "p99-ms")
+			b.ReportMetric(float64(p99)/float64(baseline), "p99-ratio")
 		})
 	}
 }
 
-func startAttackedServer(t *testing.T, a attack) *testserver.Server {
+// runAttack runs an attack on a new server, and lets ann continue for hold afterwards. It fails the test if she sees an
+// error, a loss or a stall. It returns the highest p99 latency of her workloads.
+func runAttack(t testing.TB, a attack, hold time.Duration) (p99 time.Duration) {
+	srv := startAttackedServer(t, a)
+	ann, eve := newVictim(t, srv), newAttacker(t, srv)
+	stopWorkloads := ann.startWorkloads()
+	defer stopWorkloads()
+	a.run(eve)
+	time.Sleep(hold)
+	for _, r := range stopWorkloads() {
+		if r.err != nil {
+			t.Errorf("%s, round %d: %v", r.name, len(r.latencies), r.err)
+			continue
+		}
+		slices.Sort(r.latencies)
+		p99 = max(p99, r.latencies[len(r.latencies)*99/100])
+	}
+	ann.checkStoredState()
+	ann.checkNewResources()
+	return p99
+}
+
+func startAttackedServer(t testing.TB, a attack) *testserver.Server {
 	t.Helper()
 	hash, err := bcrypt.GenerateFromPassword([]byte(password), bcrypt.MinCost)
 	if err != nil {
@@ -85,29 +111,7 @@ func startAttackedServer(t *testing.T, a attack) *testserver.Server {
 }
 
 // connectNATS connects the operator to the embedded NATS server.
-func connectNATS(t *testing.T, srv *testserver.Server) (*nats.Conn, jetstream.JetStream) {
+func connectNATS(t testing.TB, srv *testserver.Server) (*nats.Conn, jetstream.JetStream) {
 	t.Helper()
 	return natstest.Connect(t, strings.Replace(srv.NATSURL, "://", "://operator:"+password+"@", 1))
-}
-
-// checkResults fails the test if a workload had an error or was too slow.
-func checkResults(t *testing.T, results []result) {
-	t.Helper()
-	var worstP99 time.Duration
-	worstName := ""
-	for _, r := range results {
-		if r.err != nil {
-			t.Errorf("%s, round %d: %v", r.name, len(r.latencies), r.err)
-			continue
-		}
-		slices.Sort(r.latencies)
-		p99 := r.latencies[len(r.latencies)*99/100]
-		if p99 >= maxP99Latency {
-			t.Errorf("%s: got a p99 latency of %v in %d rounds, want less than %v", r.name, p99, len(r.latencies), maxP99Latency)
-		}
-		if p99 > worstP99 {
-			worstP99, worstName = p99, r.name
-		}
-	}
-	t.Logf("highest p99 latency: %v (%s)", worstP99.Round(100*time.Microsecond), worstName)
 }

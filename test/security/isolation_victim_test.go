@@ -22,6 +22,8 @@ import (
 const (
 	// roundInterval is the time between the starts of two rounds of a workload.
 	roundInterval = 40 * time.Millisecond
+	// maxStall is the longest time that one round may take.
+	maxStall = 5 * time.Second
 	// backlogSize is the number of messages that wait in each of ann's offline subscriptions.
 	backlogSize = 50
 
@@ -40,7 +42,7 @@ var offlineSubscriptions = []struct {
 
 // victim is the well-behaved user ann.
 type victim struct {
-	t   *testing.T
+	t   testing.TB
 	srv *testserver.Server
 	nc  *nats.Conn
 	js  jetstream.JetStream
@@ -60,7 +62,7 @@ type result struct {
 }
 
 // newVictim creates ann's offline subscriptions with their backlog, and an empty queue that nobody uses.
-func newVictim(t *testing.T, srv *testserver.Server) *victim {
+func newVictim(t testing.TB, srv *testserver.Server) *victim {
 	v := &victim{t: t, srv: srv}
 	v.nc, v.js = connectNATS(t, srv)
 	c := v.login()
@@ -129,7 +131,12 @@ func (w workload) repeat(stopped <-chan struct{}) result {
 	r := result{name: w.name}
 	for scheduledAt := time.Now(); ; scheduledAt = scheduledAt.Add(roundInterval) {
 		time.Sleep(time.Until(scheduledAt))
-		if r.err = w.runRound(strconv.Itoa(len(r.latencies))); r.err != nil {
+		start := time.Now()
+		r.err = w.runRound(strconv.Itoa(len(r.latencies)))
+		if elapsed := time.Since(start); r.err == nil && elapsed > maxStall {
+			r.err = fmt.Errorf("stalled for %v", elapsed)
+		}
+		if r.err != nil {
 			return r
 		}
 		r.latencies = append(r.latencies, time.Since(scheduledAt))

@@ -14,6 +14,7 @@ import (
 
 	"github.com/natstomp/natstomp/connector"
 	"github.com/natstomp/natstomp/connector/adminapi"
+	"github.com/natstomp/natstomp/test/fixture/bubble"
 	"github.com/natstomp/natstomp/test/fixture/poll"
 )
 
@@ -123,8 +124,7 @@ func TestConsoleRoutes(t *testing.T) {
 		"hosts":        {teamSpace{"shop", "shop."}, teamSpace{"rival", "rival."}, "p, role:shop, *, @shop.>, *, allow"},
 		"default host": {teamSpace{prefix: "shop."}, teamSpace{"rival", "rival."}, "p, role:shop, *, >, *, allow"},
 	} {
-		t.Run(name, func(t *testing.T) {
-			t.Parallel()
+		t.Run(name, bubble.Wrap(func(t *testing.T) {
 			w := &teamWorld{shop: layout.shop, rival: layout.rival}
 			w.consoleServer = startConsoleServer(t, layout.policy+"\np, role:rival, *, >, *, allow\np, role:rival, *, @*.>, *, allow\n", w.configure)
 			w.fill("shop", "ann", w.shop)
@@ -149,7 +149,7 @@ func TestConsoleRoutes(t *testing.T) {
 			} else {
 				w.checkSharedQueue()
 			}
-		})
+		}))
 	}
 }
 

@@ -12,6 +12,7 @@ import (
 	"github.com/natstomp/natstomp/connector"
 	"github.com/natstomp/natstomp/test/fixture/poll"
 	"github.com/natstomp/natstomp/test/fixture/rig"
+	"github.com/natstomp/natstomp/test/fixture/testnet"
 )
 
 // consoleServer is a server whose users can sign in to the admin listener. Each user's password is the name. ann and
@@ -85,7 +86,7 @@ func (s *consoleServer) getJSON(user, path string, result any) {
 // openStream starts a tail or a watch. The result returns what the stream sends up to the next line that contains text.
 func (s *consoleServer) openStream(r *http.Request) (readUntil func(text string) string) {
 	s.t.Helper()
-	response, err := (&http.Client{Transport: &http.Transport{DisableKeepAlives: true}}).Do(r)
+	response, err := testnet.HTTPClient().Do(r)
 	if err != nil {
 		s.t.Fatal(err)
 	}

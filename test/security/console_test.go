@@ -8,6 +8,7 @@ import (
 
 	"github.com/natstomp/natstomp/connector"
 	"github.com/natstomp/natstomp/connector/adminapi"
+	"github.com/natstomp/natstomp/test/fixture/bubble"
 	"github.com/natstomp/natstomp/test/fixture/rig"
 	"github.com/natstomp/natstomp/test/fixture/slapd"
 	"github.com/natstomp/natstomp/test/fixture/tokens"
@@ -15,9 +16,8 @@ import (
 
 const shopPolicy = "p, role:shop, *, shop.>, *, allow\np, role:shop, queues, dlq.shop.>, *, allow\n"
 
-func addJWTLogins(t *testing.T, cfg *connector.Config) {
-	t.Helper()
-	cfg.Auth.Mode, cfg.Auth.JWT = "users,jwt", tokens.Config(t).JWT
+func addJWTLogins(cfg *connector.Config) {
+	cfg.Auth.Mode, cfg.Auth.JWT = "users,jwt", tokens.HMACConfig().JWT
 	cfg.Auth.JWT.Leeway = 0
 }
 
@@ -25,7 +25,7 @@ func addJWTLogins(t *testing.T, cfg *connector.Config) {
 func TestConsoleSignIn(t *testing.T) {
 	t.Parallel()
 	s := startConsoleServer(t, shopPolicy, func(cfg *connector.Config) {
-		addJWTLogins(t, cfg)
+		addJWTLogins(cfg)
 		cfg.Auth.DefaultUser = "root"
 		cfg.Listeners.Admin.Hostnames = []string{"console.example"}
 		cfg.Listeners.Admin.Tokens = []string{strings.TrimSpace(usersFileLine(t, "robot", "robot", "read"))}
@@ -93,33 +93,35 @@ func TestConsoleLDAP(t *testing.T) {
 // TestConsoleStreamsEnd checks that a tail and a watch end when the caller loses the login or the permission.
 func TestConsoleStreamsEnd(t *testing.T) {
 	t.Parallel()
-	s := startConsoleServer(t, shopPolicy, func(cfg *connector.Config) { addJWTLogins(t, cfg) })
-	s.connect("ann").PublishWithReceipt("/queue/shop.a", "x")
-	open := func(user, token string) (expectEnd func(reason string)) {
-		var streams []func(string) string
-		for _, path := range []string{"tail?destination=/topic/shop.a", "queues/shop.a/events"} {
-			r := s.newRequest(user, "GET /api/v1/"+path, "")
-			if token != "" {
-				r.Header.Set("Authorization", "Bearer "+token)
+	bubble.Run(t, func(t *testing.T) {
+		s := startConsoleServer(t, shopPolicy, addJWTLogins)
+		s.connect("ann").PublishWithReceipt("/queue/shop.a", "x")
+		open := func(user, token string) (expectEnd func(reason string)) {
+			var streams []func(string) string
+			for _, path := range []string{"tail?destination=/topic/shop.a", "queues/shop.a/events"} {
+				r := s.newRequest(user, "GET /api/v1/"+path, "")
+				if token != "" {
+					r.Header.Set("Authorization", "Bearer "+token)
+				}
+				streams = append(streams, s.openStream(r))
 			}
-			streams = append(streams, s.openStream(r))
-		}
-		return func(reason string) {
-			for _, readUntil := range streams {
-				expectTexts(t, readUntil(`{"error":`), reason)
+			return func(reason string) {
+				for _, readUntil := range streams {
+					expectTexts(t, readUntil(`{"error":`), reason)
+				}
 			}
 		}
-	}
-	expiring := open("", newToken(t, tokens.Values{"roles": []string{"ops"}, "exp": time.Now().Add(3 * time.Second).Unix()}))
-	denied, removed := open("ann", ""), open("root", "")
-	s.setPolicy(shopPolicy + "p, ann, *, shop.a, read, deny\n")
-	denied("access denied")
-	rig.ReplaceFile(t, s.usersFile, usersFileLine(t, "ann", "ann", "shop"))
-	if err := s.Reload(); err != nil {
-		t.Fatal(err)
-	}
-	removed("sign in again")
-	expiring("sign in again")
+		expiring := open("", newToken(t, tokens.Values{"roles": []string{"ops"}, "exp": time.Now().Add(3 * time.Second).Unix()}))
+		denied, removed := open("ann", ""), open("root", "")
+		s.setPolicy(shopPolicy + "p, ann, *, shop.a, read, deny\n")
+		denied("access denied")
+		rig.ReplaceFile(t, s.usersFile, usersFileLine(t, "ann", "ann", "shop"))
+		if err := s.Reload(); err != nil {
+			t.Fatal(err)
+		}
+		removed("sign in again")
+		expiring("sign in again")
+	})
 }
 
 // TestConsoleReadAndWrite checks the requests that need more than the permission to read one queue.

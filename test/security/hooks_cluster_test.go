@@ -11,12 +11,10 @@ import (
 	"github.com/natstomp/natstomp/test/fixture/rig"
 	"github.com/natstomp/natstomp/test/fixture/testnet"
 	"github.com/natstomp/natstomp/test/fixture/testserver"
-	"github.com/natstomp/natstomp/test/fixture/tier"
 )
 
 // TestCallsInEmbeddedCluster checks that the host application's calls reach all nodes, also after a restart.
 func TestCallsInEmbeddedCluster(t *testing.T) {
-	tier.Full(t)
 	t.Parallel()
 	routes := testnet.FreeAddresses(t, 3)
 	storeDirs := []string{natstest.StoreDir(t), natstest.StoreDir(t), natstest.StoreDir(t)}

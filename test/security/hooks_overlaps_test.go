@@ -127,7 +127,7 @@ func addIndirectRoutes(cfg *connector.Config, prefix string, names ...string) {
 // guest, and must reach the destination for the administrator. The same frames must be allowed for an unprotected
 // destination.
 func TestDenyList(t *testing.T) {
-	tier.NoRace(t)
+	t.Parallel()
 	for _, prefix := range []string{"/topic/", "/topic-store/", "/queue/", "/user/", "/command/", "/query/", "/exchange/logs/"} {
 		t.Run(strings.Trim(prefix, "/"), func(t *testing.T) {
 			t.Parallel()
@@ -138,6 +138,7 @@ func TestDenyList(t *testing.T) {
 			})
 			guest, reader, writer := loginAs(t, s, "guest"), loginAs(t, s, "admin"), loginAs(t, s, "admin")
 			sends, subscribes := headerVariants(prefix, "a.b.secret")
+			literalCount := len(subscribes)
 			if prefix != "/queue/" && prefix != "/command/" && prefix != "/query/" {
 				for _, d := range spellings(prefix, wildcardsFor("a", "b", "secret")...) {
 					subscribes = append(subscribes, attempt{d})
@@ -150,8 +151,11 @@ func TestDenyList(t *testing.T) {
 				reader.ExpectMessage(a[0])
 			}
 			reader.SendWithReceipt("UNSUBSCRIBE", "id", "s")
-			for _, a := range subscribes {
+			for i, a := range subscribes {
 				guest.ExpectRefusal(rig.Subscribe("s", a[0], a[1:]...), refusalText)
+				if i >= literalCount && i%tier.Pick(13, 1) != 0 {
+					continue // Subscribing is slow, and the wildcards have thousands of spellings.
+				}
 				reader.Subscribe("s", a[0], a[1:]...)
 				writer.Publish(protected, a[0], "reply-to", "/temp-queue/r")
 				reader.ExpectMessage(a[0])

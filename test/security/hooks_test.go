@@ -122,7 +122,8 @@ func TestUserDataIsPrivate(t *testing.T) {
 		cfg.Hooks.Login = acceptLogin
 		cfg.Hooks.Connected = func(s *connector.Session) { calls <- fmt.Sprint(s.User().Data) }
 	})
-	connected := s.Dial(rig.DialOptions{}).Login("login", "ann")
+	c := s.Dial(rig.DialOptions{})
+	connected := c.Login("login", "ann")
 	expectCalls(t, calls, "private-state")
 	if connected.Get("color") != "green" {
 		t.Errorf("the metadata is missing from %s", connected)
@@ -130,6 +131,7 @@ func TestUserDataIsPrivate(t *testing.T) {
 	admin := httptest.NewServer(s.Admin())
 	defer admin.Close()
 	connections := rig.HTTPGet(t, admin.URL+"/api/v1/connections")
+	_ = c.Close()
 	s.Stop()
 	for _, text := range []string{fmt.Sprint(connected.Headers), connections, s.Log.String()} {
 		if strings.Contains(text, "private-state") {

@@ -8,6 +8,7 @@ import (
 
 	"github.com/natstomp/natstomp/connector"
 	"github.com/natstomp/natstomp/connector/config"
+	"github.com/natstomp/natstomp/test/fixture/bubble"
 	"github.com/natstomp/natstomp/test/fixture/natstest"
 	"github.com/natstomp/natstomp/test/fixture/poll"
 	"github.com/natstomp/natstomp/test/fixture/rig"
@@ -235,30 +236,32 @@ func TestLastMessagesInDefaultHost(t *testing.T) {
 // TestAddAndRemoveHost checks what happens to stored messages when destinations.hosts changes.
 func TestAddAndRemoveHost(t *testing.T) {
 	t.Parallel()
-	dir := t.TempDir()
-	start := func(hosts ...string) *policyServer {
-		return startHostServer(t, func(cfg *connector.Config) { cfg.Destinations.Hosts, cfg.NATS.Embedded.StoreDir = hosts, dir })
-	}
-	s := start()
-	c := s.loginTo("shop", "ann")
-	c.Subscribe("1", "/topic/a", "durable-subscription-name", "n")
-	c.SendWithReceipt("UNSUBSCRIBE", "id", "1")
-	c.PublishWithReceipt("/topic/a,/queue/a", "old")
-	s.Stop()
+	bubble.Run(t, func(t *testing.T) {
+		dir := natstest.StoreDir(t)
+		start := func(hosts ...string) *policyServer {
+			return startHostServer(t, func(cfg *connector.Config) { cfg.Destinations.Hosts, cfg.NATS.Embedded.StoreDir = hosts, dir })
+		}
+		s := start()
+		c := s.loginTo("shop", "ann")
+		c.Subscribe("1", "/topic/a", "durable-subscription-name", "n")
+		c.SendWithReceipt("UNSUBSCRIBE", "id", "1")
+		c.PublishWithReceipt("/topic/a,/queue/a", "old")
+		s.Stop()
 
-	s = start("shop")
-	s.loginTo("shop", "ann").PublishWithReceipt("/queue/a", "new")
-	c = s.loginTo("/", "ann")
-	c.Subscribe("1", "/topic/a", "durable-subscription-name", "n")
-	c.ExpectMessage("old")
-	c.Subscribe("2", "/queue/a")
-	c.ExpectMessage("old")
-	c.ExpectIdle()
-	s.Stop()
+		s = start("shop")
+		s.loginTo("shop", "ann").PublishWithReceipt("/queue/a", "new")
+		c = s.loginTo("/", "ann")
+		c.Subscribe("1", "/topic/a", "durable-subscription-name", "n")
+		c.ExpectMessage("old")
+		c.Subscribe("2", "/queue/a")
+		c.ExpectMessage("old")
+		c.ExpectIdle()
+		s.Stop()
 
-	s = start()
-	poll.True(t, "the warning about the queue of the removed host", func() bool {
-		return strings.Contains(s.Log.String(), "no client can read the 1 messages of queue @shop.a")
+		s = start()
+		poll.True(t, "the warning about the queue of the removed host", func() bool {
+			return strings.Contains(s.Log.String(), "no client can read the 1 messages of queue @shop.a")
+		})
 	})
 }
 

@@ -68,7 +68,6 @@ type memoryClient struct {
 //
 // Every field of Limits must have a test case, or be listed in this test with the reason why it needs none.
 func TestLimitsMemory(t *testing.T) {
-	tier.Full(t)
 	t.Parallel()
 	coveredLimits := map[string]bool{}
 	for _, tc := range append(sizeLimitCases(), objectCountLimitCases()...) {
@@ -109,7 +108,7 @@ func TestLimitsMemory(t *testing.T) {
 func (tc *memoryCase) run(t *testing.T) {
 	srv := rig.Start(t, func(c *connector.Config) {
 		c.Listeners.Admin.Address = "127.0.0.1:0"
-		c.RPC.StompResponders = true
+		c.RPC.StompResponders, c.Limits.ConnectTimeout = true, 5*time.Minute
 		c.Logger = slog.New(slog.DiscardHandler) // A log buffer would distort the measurement.
 		tc.setLimits(&c.Limits)
 	})
@@ -156,12 +155,12 @@ func (tc *memoryCase) run(t *testing.T) {
 		mc.ExpectError(tc.wantError)
 		_ = mc.Close()
 	})
-	poll.True(t, "all clients are disconnected", func() bool {
-		return rig.Metric(t, srv.ListenerAddr("admin"), `natstomp_connections{transport="tcp",version="1.2"}`) == "0"
+	poll.Until(t, func() error {
+		if retainedBytes := (liveHeapBytes() - baselineHeapBytes) / clientCount; retainedBytes > tc.maxRetainedBytes+allowedExcessBytes {
+			return fmt.Errorf("%d bytes per client are still in use", retainedBytes)
+		}
+		return nil
 	})
-	if retainedBytes := (liveHeapBytes() - baselineHeapBytes) / clientCount; retainedBytes > tc.maxRetainedBytes+allowedExcessBytes {
-		t.Errorf("%d bytes per client are still in use", retainedBytes)
-	}
 }
 
 // measureHeap returns liveHeapBytes while every connection has a read buffer. A connection releases its buffer after a

@@ -5,14 +5,15 @@ import (
 	"context"
 	"fmt"
 	"reflect"
+	"slices"
 	"strings"
 	"testing"
 	"time"
 
 	"github.com/natstomp/natstomp/connector"
+	"github.com/natstomp/natstomp/test/fixture/bubble"
 	"github.com/natstomp/natstomp/test/fixture/poll"
 	"github.com/natstomp/natstomp/test/fixture/rig"
-	"github.com/natstomp/natstomp/test/fixture/tier"
 )
 
 // maxConnections is the value of limits.connections in TestLimits. After each test case, that many clients must be able
@@ -43,35 +44,39 @@ func comparisons(count int) string { return strings.Repeat("a=1 OR ", count-1) +
 // limit. Exceeding the limit must have the documented effect, which is usually an ERROR that names the setting.
 // Afterwards the client's connection must no longer count toward limits.connections.
 func TestLimits(t *testing.T) {
-	tier.Full(t)
 	t.Parallel()
 	sharedServer := startServer(t, func(c *connector.Config) {
 		setSmallLimits(&c.Limits)
 		c.RPC.StompResponders = true
 	})
-	coveredLimits := map[string]bool{}
-	for _, tc := range append(append(frameLimitCases(), sessionLimitCases()...), timeLimitCases()...) {
-		coveredLimits[tc.limitConfigKey] = true
-		t.Run(tc.limitConfigKey, func(t *testing.T) {
-			srv := &server{Server: sharedServer.Server, t: t}
-			if tc.setLimits != nil {
-				srv = startServer(t, func(c *connector.Config) {
-					setSmallLimits(&c.Limits)
-					tc.setLimits(&c.Limits)
-				})
-			}
-			c := srv.login("client-id", tc.limitConfigKey)
-			tc.run(srv, c)
-			srv.closeAll()
-			srv.waitForFreeConnectionSlots()
-		})
+	cases := slices.Concat(frameLimitCases(), sessionLimitCases(), slowConsumerCases())
+	for _, tc := range cases {
+		t.Run(tc.limitConfigKey, func(t *testing.T) { tc.check(t, sharedServer.forSubtest(t)) })
 	}
-	limitsType := reflect.TypeFor[connector.Limits]()
-	for i := range limitsType.NumField() {
-		if key := limitsType.Field(i).Tag.Get("yaml"); !coveredLimits[key] {
+	cases = append(cases, timeLimitCases()...)
+	for f := range reflect.TypeFor[connector.Limits]().Fields() {
+		if key := f.Tag.Get("yaml"); !slices.ContainsFunc(cases, func(tc limitCase) bool { return tc.limitConfigKey == key }) {
 			t.Errorf("limits.%s has no test case", key)
 		}
 	}
+}
+
+// TestTimeLimits is the part of TestLimits that needs the fake clock.
+func TestTimeLimits(t *testing.T) {
+	t.Parallel()
+	for _, tc := range timeLimitCases() {
+		t.Run(tc.limitConfigKey, bubble.Wrap(func(t *testing.T) { tc.check(t, nil) }))
+	}
+}
+
+// check runs the case on srv, or on its own server if it has setLimits.
+func (tc limitCase) check(t *testing.T, srv *server) {
+	if tc.setLimits != nil {
+		srv = startServer(t, func(c *connector.Config) { setSmallLimits(&c.Limits); tc.setLimits(&c.Limits) })
+	}
+	tc.run(srv, srv.login("client-id", tc.limitConfigKey))
+	srv.closeAll()
+	srv.waitForFreeConnectionSlots()
 }
 
 // waitForFreeConnectionSlots waits until maxConnections clients can log in at the same time, and disconnects them
@@ -347,29 +352,14 @@ func expectDeliveryPause(srv *server, c *rig.Client, queue, body string, minMess
 	c.ExpectFrame("MESSAGE")
 }
 
-// timeLimitCases returns the test cases for timeouts, rates and clients that do not read.
+// timeLimitCases returns the test cases for timeouts and rates.
 func timeLimitCases() []limitCase {
-	setSmallOutboundLimits := func(l *connector.Limits) {
-		l.Body, l.PendingBytes, l.WriteStall = 64<<10, 256<<10, time.Minute
-	}
-	floodSubscriber := func(srv *server, c *rig.Client) *rig.Client {
-		c.Subscribe("1", "/topic/flood")
-		publisher := srv.login()
-		for range 400 {
-			publisher.Publish("/topic/flood", strings.Repeat("x", 60_000))
-		}
-		publisher.Publish("/topic/flood", "last", "receipt", "all")
-		publisher.ExpectReceipt("all")
-		return publisher
-	}
 	return []limitCase{
 		{"connect_timeout", func(l *connector.Limits) { l.ConnectTimeout = 3 * time.Second }, func(srv *server, c *rig.Client) {
 			start := time.Now()
 			slowClient := srv.dialAndSend("CONNECT\naccept-version:1.2\n")
 			slowClient.ExpectError("limits.connect_timeout (3s)")
-			if elapsed := time.Since(start); elapsed < 3*time.Second || tier.IsLong() && elapsed > 15*time.Second {
-				srv.t.Errorf("closed after %v", elapsed)
-			}
+			expectElapsed(srv.t, start, 3*time.Second+deadlineGrace)
 			c.ExpectIdle() // limits.connect_timeout does not apply to a client that has logged in.
 		}},
 		{"heartbeat", func(l *connector.Limits) { l.Heartbeat = 150 * time.Millisecond }, func(srv *server, c *rig.Client) {
@@ -388,13 +378,41 @@ func timeLimitCases() []limitCase {
 				c.Publish("/topic/a", "x")
 			}
 			c.ExpectIdle()
-			<-time.After(time.Second)
+			time.Sleep(time.Second)
 			// Send 100 frames in one write, although the server allows only 10 frames per second.
 			_ = c.Write(bytes.Repeat([]byte("SEND\ndestination:/topic/a\n\n\x00"), 100))
 			c.ExpectError("limits.frames_per_second is 10")
 		}},
+		{"write_stall", func(l *connector.Limits) { l.Body, l.WriteStall = 64<<10, 3*time.Second }, func(srv *server, c *rig.Client) {
+			floodSubscriber(srv, c, 100).ExpectIdle()
+			c.SendCommand("DISCONNECT")
+			poll.True(srv.t, "the stalled client is disconnected", func() bool { return len(srv.Connections()) == 1 })
+			bubble.Settle()
+			if records := srv.auditRecords("client.slow"); len(records) != 1 || records[0]["reason"] != "limits.write_stall" {
+				srv.t.Errorf("got the audit lines %v", records)
+			}
+		}},
+	}
+}
+
+// floodSubscriber subscribes c to a topic, sends count large messages and a small one, and returns the publisher.
+func floodSubscriber(srv *server, c *rig.Client, count int) *rig.Client {
+	c.Subscribe("1", "/topic/flood")
+	publisher, f := srv.login(), rig.Send("/topic/flood", strings.Repeat("x", 60_000))
+	for range count {
+		publisher.SendFrame(f)
+	}
+	publisher.PublishWithReceipt("/topic/flood", "last")
+	return publisher
+}
+
+// slowConsumerCases returns the test cases for clients that do not read.
+func slowConsumerCases() []limitCase {
+	setSmallOutboundLimits := func(l *connector.Limits) { l.Body, l.PendingBytes, l.WriteStall = 64<<10, 256<<10, time.Minute }
+	return []limitCase{
 		{"pending_bytes", setSmallOutboundLimits, func(srv *server, c *rig.Client) {
-			floodSubscriber(srv, c).ExpectIdle()
+			floodSubscriber(srv, c, 400).ExpectIdle()
+			poll.True(srv.t, "the limit is reached", func() bool { return len(srv.auditRecords("client.slow")) > 0 })
 			for {
 				if f, err := c.Read(poll.Timeout); err != nil || f.Command == "ERROR" {
 					if f.Get("message") != "slow consumer" { // Clients may depend on this exact error text.
@@ -408,7 +426,7 @@ func timeLimitCases() []limitCase {
 			}
 		}},
 		{"slow_consumer", func(l *connector.Limits) { setSmallOutboundLimits(l); l.SlowConsumer = "drop" }, func(srv *server, c *rig.Client) {
-			publisher := floodSubscriber(srv, c)
+			publisher := floodSubscriber(srv, c, 400)
 			got := 0
 			c.SendCommand("UNSUBSCRIBE", "id", "1", "receipt", "u")
 			for {
@@ -426,17 +444,6 @@ func timeLimitCases() []limitCase {
 			}
 			c.ExpectIdle()
 			publisher.ExpectIdle()
-		}},
-		{"write_stall", func(l *connector.Limits) {
-			setSmallOutboundLimits(l)
-			l.PendingBytes, l.WriteStall = 64<<20, 300*time.Millisecond
-		}, func(srv *server, c *rig.Client) {
-			floodSubscriber(srv, c).ExpectIdle()
-			c.SendCommand("DISCONNECT")
-			poll.True(srv.t, "the stalled client is disconnected", func() bool { return len(srv.Connections()) == 1 })
-			if records := srv.auditRecords("client.slow"); len(records) != 1 || records[0]["reason"] != "limits.write_stall" {
-				srv.t.Errorf("got the audit lines %v", records)
-			}
 		}},
 	}
 }

@@ -7,13 +7,12 @@ import (
 	"testing"
 
 	"github.com/natstomp/natstomp/connector"
-	"github.com/natstomp/natstomp/test/fixture/tier"
+	"github.com/natstomp/natstomp/test/fixture/testnet"
 )
 
 // TestAdminRejectsBrowserAttacks checks that a web page cannot use the admin API through DNS rebinding or a cross-site
 // request, while health probes and the command line can use it.
 func TestAdminRejectsBrowserAttacks(t *testing.T) {
-	tier.Full(t)
 	t.Parallel()
 	srv := startServer(t, func(c *connector.Config) { enableJWT(t, c) })
 	c := srv.login("passcode", newToken(t, nil))
@@ -60,7 +59,6 @@ func TestAdminRejectsBrowserAttacks(t *testing.T) {
 // TestPublicAdminListenerNeedsAuth checks that the admin listener, like any other, cannot use a public address if
 // auth.mode is none.
 func TestPublicAdminListenerNeedsAuth(t *testing.T) {
-	tier.Full(t)
 	t.Parallel()
 	c := connector.DefaultConfig()
 	c.Listeners.Admin.Address = "0.0.0.0:0"
@@ -72,7 +70,7 @@ func TestPublicAdminListenerNeedsAuth(t *testing.T) {
 // doRequest sends an HTTP request and returns the status and body of the response.
 func doRequest(t *testing.T, r *http.Request) (status int, text string) {
 	t.Helper()
-	resp, err := (&http.Client{Transport: &http.Transport{DisableKeepAlives: true}}).Do(r)
+	resp, err := testnet.HTTPClient().Do(r)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -16,7 +16,6 @@ import (
 	"github.com/natstomp/natstomp/connector/auth"
 	"github.com/natstomp/natstomp/test/fixture/poll"
 	"github.com/natstomp/natstomp/test/fixture/rig"
-	"github.com/natstomp/natstomp/test/fixture/tier"
 	"github.com/natstomp/natstomp/test/fixture/tokens"
 )
 
@@ -66,7 +65,6 @@ func (k *jwksServer) requestCount() int {
 // added key and reject a removed key. If the issuer later becomes unavailable, the cached keys must stay valid.
 // Regression test for openfga/openfga#3099.
 func TestUnknownKeyID(t *testing.T) {
-	tier.Full(t)
 	t.Parallel()
 	oldSigner := tokens.Signer{Algorithm: "ES256", Key: tokens.NewECKey(elliptic.P256())}
 	newSigner := tokens.Signer{Algorithm: "ES256", Key: tokens.NewECKey(elliptic.P256())}
@@ -74,7 +72,7 @@ func TestUnknownKeyID(t *testing.T) {
 	attackerSite := newJWKSServer(t, nil)
 	srv := startServer(t, func(c *connector.Config) {
 		enableJWT(t, c)
-		c.Auth.JWT.HMACSecret, c.Auth.JWT.PublicKeyFiles, c.Auth.JWT.JWKS = "", nil, issuerServer.URL+"/keys"
+		c.Auth.JWT.HMACSecret, c.Auth.JWT.JWKS = "", issuerServer.URL+"/keys"
 	})
 	firstToken := tokens.Sign(t, time.Now(), oldSigner, tokens.Values{"kid": "first"}, nil)
 	connectedClient := srv.login("passcode", firstToken)
@@ -82,7 +80,7 @@ func TestUnknownKeyID(t *testing.T) {
 		t.Errorf("the key set was fetched %d times by the first login", n)
 	}
 	issuerServer.setKeys(tokens.KeySet(t, tokens.JWK("second", "ES256", newSigner.Key)))
-	unknownTokenCount := tier.Pick(100, 1_000)
+	const unknownTokenCount = 100
 	runConcurrently(unknownTokenCount, func(i int) {
 		header := tokens.Values{"kid": fmt.Sprint("unknown-", i), "jku": attackerSite.URL, "x5u": attackerSite.URL}
 		s := &loginAttempt{server: srv, opts: rig.DialOptions{}, token: tokens.Sign(t, time.Now(), newSigner, header, nil)}

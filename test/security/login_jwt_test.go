@@ -75,6 +75,14 @@ func tokenCarriers() []tokenCarrier {
 	return carriers
 }
 
+// enableAllAlgorithms is like enableJWT, but accepts the tokens of all [tokens.Signers].
+func enableAllAlgorithms(t *testing.T, c *connector.Config) {
+	t.Helper()
+	c.Auth = tokens.Config(t).Auth
+	c.Auth.JWT.Cookie = cookieName
+	setAllowAllPolicy(t, c)
+}
+
 // runConcurrently calls f for each i from 0 to n-1 on eight goroutines, and waits for all calls.
 func runConcurrently(n int, f func(i int)) {
 	var wg sync.WaitGroup
@@ -97,14 +105,13 @@ func runConcurrently(n int, f func(i int)) {
 // passcode or a cookie. The client must always get the same error text. The audit log must have one record with the
 // specific reason for each rejection.
 func TestInvalidTokensAreRejected(t *testing.T) {
-	tier.Full(t)
 	t.Parallel()
-	srv := startServer(t, func(c *connector.Config) { enableJWT(t, c) })
+	srv := startServer(t, func(c *connector.Config) { enableAllAlgorithms(t, c) })
 	attacks := attackTokens(t)
 	carriers := tokenCarriers()
 	for n, carrier := range carriers {
 		// The long test tier sends every invalid token by every method (passcode, cookie and so on). To save time, the
-		// other tiers send each token by only one method.
+		// ordinary tier sends each token by only one method.
 		shouldSendAttack := func(i int) bool {
 			return carrier.canCarry(attacks[i].Token) && (tier.IsLong() || i%len(carriers) == n)
 		}
@@ -186,9 +193,8 @@ func (attempt *loginAttempt) expectRejected(t *testing.T, name, carrierName stri
 // presenting a token. The server must ignore the login header. This test complements TestInvalidTokensAreRejected,
 // which would also pass on a server that rejects every token.
 func TestEveryAlgorithm(t *testing.T) {
-	tier.Full(t)
 	t.Parallel()
-	srv := startServer(t, func(c *connector.Config) { enableJWT(t, c) })
+	srv := startServer(t, func(c *connector.Config) { enableAllAlgorithms(t, c) })
 	for _, carrier := range tokenCarriers() {
 		for alg, signer := range tokens.Signers() {
 			attempt := &loginAttempt{server: srv, opts: rig.DialOptions{Listener: carrier.transport}, token: tokens.Sign(t, time.Now(), signer, tokens.Values{"kid": alg}, nil)}
@@ -216,7 +222,6 @@ func TestEveryAlgorithm(t *testing.T) {
 // claim that are special in a policy must be treated literally. If the claim is missing, the server must not use the
 // login header instead.
 func TestIdentityOfToken(t *testing.T) {
-	tier.Full(t)
 	t.Parallel()
 	srv := startServer(t, func(c *connector.Config) {
 		enableJWT(t, c)
@@ -250,7 +255,6 @@ func TestIdentityOfToken(t *testing.T) {
 // Browsers attach cookies regardless of the page that connects, so a malicious page could otherwise log in as the user.
 // The test also checks that tokens in other cookies or other authorization schemes are ignored.
 func TestOriginAndCookie(t *testing.T) {
-	tier.Full(t)
 	t.Parallel()
 	srv := startServer(t, func(c *connector.Config) { enableJWT(t, c) })
 	for origin, allowed := range map[string]bool{allowedOrigin: true, "https://evil.example": false, "null": false, allowedOrigin + ".evil.example": false} {
@@ -282,7 +286,6 @@ func TestOriginAndCookie(t *testing.T) {
 
 // TestSameTokenTwice checks that two connections with the same token are independent sessions.
 func TestSameTokenTwice(t *testing.T) {
-	tier.Full(t)
 	t.Parallel()
 	srv := startServer(t, func(c *connector.Config) { enableJWT(t, c) })
 	token := newToken(t, nil)
@@ -296,30 +299,14 @@ func TestSameTokenTwice(t *testing.T) {
 
 // TestExpiryDuringConnect checks tokens that expire while the client connects. If the token expires before the CONNECT
 // frame is complete, the server must reject it. If the token expires while the server checks it, the server must either
-// reject it or close the new session at once.
+// reject it or close the new session at once. That race needs the real clock.
 func TestExpiryDuringConnect(t *testing.T) {
-	tier.Full(t)
 	t.Parallel()
-	srv := startServer(t, func(c *connector.Config) {
-		enableJWT(t, c)
-		c.Auth.JWT.Leeway = 0
-	})
-	expiry := time.Now().Truncate(time.Second).Add(2 * time.Second)
+	srv := startServer(t, func(c *connector.Config) { enableJWTWithoutLeeway(t, c); c.Limits.ConnectTimeout = time.Minute })
+	expiry := time.Now().Round(time.Second).Add(time.Second)
 	token := newToken(t, tokens.Values{"exp": expiry.Unix()})
-	c := srv.dial(rig.DialOptions{})
-	if err := c.Write([]byte("CONNECT\naccept-version:1.2\npasscode:" + token)); err != nil {
-		t.Fatal(err)
-	}
-	if _, err := c.Read(time.Until(expiry) + 50*time.Millisecond); err == nil {
-		t.Fatal("half a CONNECT was answered")
-	}
-	if err := c.Write([]byte("\n\n\x00")); err != nil {
-		t.Fatal(err)
-	}
-	c.ExpectError(auth.AuthFailedText)
-	expiry = time.Now().Truncate(time.Second).Add(2 * time.Second)
-	token = newToken(t, tokens.Values{"exp": expiry.Unix()})
-	<-time.After(time.Until(expiry) - 30*time.Millisecond)
+	c := srv.dialAndSend("CONNECT\naccept-version:1.2\npasscode:" + token)
+	time.Sleep(time.Until(expiry) - 30*time.Millisecond)
 	runConcurrently(40, func(int) {
 		attempt := &loginAttempt{server: srv, opts: rig.DialOptions{}, token: token}
 		attempt.connect("passcode", token)
@@ -342,5 +329,8 @@ func TestExpiryDuringConnect(t *testing.T) {
 			t.Error(err)
 		}
 	})
+	time.Sleep(time.Until(expiry))
+	c.SendRaw("\n\n\x00")
+	c.ExpectError(auth.AuthFailedText)
 	poll.True(t, "end of the sessions", func() bool { return len(srv.Connections()) == 0 })
 }

@@ -17,8 +17,10 @@ import (
 	"testing"
 	"time"
 
+	"github.com/natstomp/natstomp/test/fixture/bubble"
 	"github.com/natstomp/natstomp/test/fixture/poll"
 	"github.com/natstomp/natstomp/test/fixture/rig"
+	"github.com/natstomp/natstomp/test/fixture/testnet"
 )
 
 // TLS record content types (RFC 8446, section 5.1).
@@ -65,10 +67,22 @@ func setSmallTCPWindow(_, _ string, c syscall.RawConn) error {
 	return errors.Join(err, sockoptErr)
 }
 
+// dialWithSmallWindow opens a connection that buffers little data for a client that does not read.
+func dialWithSmallWindow(address string) (net.Conn, error) {
+	if !bubble.IsActive() {
+		return (&net.Dialer{LocalAddr: newLoopbackAddr(), Timeout: poll.Timeout, Control: setSmallTCPWindow}).Dial("tcp", address)
+	}
+	nc, err := testnet.Dial(address)
+	if err != nil {
+		return nil, err
+	}
+	return nc, nc.(testnet.Conn).SetReadBuffer(8 << 10)
+}
+
 // dialRawTLS connects to a listener and completes a handshake with the given TLS version.
 func (srv *server) dialRawTLS(listener string, version uint16) *rawTLSClient {
 	srv.t.Helper()
-	raw, err := (&net.Dialer{LocalAddr: newLoopbackAddr(), Timeout: poll.Timeout, Control: setSmallTCPWindow}).Dial("tcp", srv.ListenerAddr(listener))
+	raw, err := dialWithSmallWindow(srv.ListenerAddr(listener))
 	if err != nil {
 		srv.t.Fatal(err)
 	}

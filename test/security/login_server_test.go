@@ -29,9 +29,6 @@ type server struct {
 
 	mu      sync.Mutex
 	clients []*rig.Client // opened by dial; guarded by mu
-	// abandonedClientAddrs holds the client addresses of connections that the tests must ignore. setUpExpiringSession
-	// adds a connection here if its credentials expired before the setup was complete. The field is guarded by mu.
-	abandonedClientAddrs []string
 }
 
 // forSubtest returns a handle for the same server that reports failures to t.
@@ -57,10 +54,10 @@ func setAllowAllPolicy(t *testing.T, c *connector.Config) {
 	c.Authz.Policy = rig.WriteFile(t, "policy.csv", "p, *, *, >, *, allow\n")
 }
 
-// enableJWT configures the server to accept the tokens of package tokens, and to allow everything.
+// enableJWT configures the server to accept the tokens of newToken, and to allow everything.
 func enableJWT(t *testing.T, c *connector.Config) {
 	t.Helper()
-	c.Auth = tokens.Config(t).Auth
+	c.Auth = tokens.HMACConfig().Auth
 	c.Auth.JWT.Cookie = cookieName
 	setAllowAllPolicy(t, c)
 }
@@ -68,7 +65,7 @@ func enableJWT(t *testing.T, c *connector.Config) {
 // newToken returns a token for the user alice that is valid for an hour. claimOverrides replaces its default claims.
 func newToken(t *testing.T, claimOverrides tokens.Values) string {
 	t.Helper()
-	return tokens.Sign(t, time.Now(), tokens.Signers()["HS256"], nil, claimOverrides)
+	return tokens.Sign(t, time.Now(), tokens.Signer{Algorithm: "HS256", Key: []byte(tokens.Secret)}, nil, claimOverrides)
 }
 
 // issuedAddrCount is the number of addresses that newLoopbackAddr has returned.
@@ -125,16 +122,10 @@ func (srv *server) login(headerPairs ...string) *rig.Client {
 // logRecord is one decoded line of the JSON log.
 type logRecord map[string]any
 
-// auditRecords returns the audit log records with the given message, except those of the clients in
-// abandonedClientAddrs.
+// auditRecords returns the audit log records with the given message.
 func (srv *server) auditRecords(message string) []logRecord {
 	srv.t.Helper()
-	records := srv.logRecords(message)
-	srv.mu.Lock()
-	defer srv.mu.Unlock()
-	return slices.DeleteFunc(records, func(r logRecord) bool {
-		return r["stream"] != "audit" || slices.Contains(srv.abandonedClientAddrs, fmt.Sprint(r["remote"]))
-	})
+	return slices.DeleteFunc(srv.logRecords(message), func(r logRecord) bool { return r["stream"] != "audit" })
 }
 
 // logRecords returns the log records with the given message.
@@ -159,6 +150,14 @@ func filterByRemoteAddr(records []logRecord, remoteAddr string) []logRecord {
 	return slices.DeleteFunc(slices.Clone(records), func(r logRecord) bool {
 		return r["remote"] != remoteAddr && !strings.HasPrefix(fmt.Sprint(r["remote"]), remoteAddr+":")
 	})
+}
+
+// expectElapsed checks the time that has passed on the fake clock since start.
+func expectElapsed(t *testing.T, start time.Time, want time.Duration) {
+	t.Helper()
+	if got := time.Since(start); got != want {
+		t.Errorf("%v have passed, want %v", got, want)
+	}
 }
 
 // disconnectAsOperator disconnects a session as an operator would. It returns false if there is no session with that

@@ -10,9 +10,9 @@ import (
 
 	"github.com/natstomp/natstomp/connector"
 	"github.com/natstomp/natstomp/connector/auth"
+	"github.com/natstomp/natstomp/test/fixture/bubble"
 	"github.com/natstomp/natstomp/test/fixture/poll"
 	"github.com/natstomp/natstomp/test/fixture/rig"
-	"github.com/natstomp/natstomp/test/fixture/tier"
 )
 
 // usersFileLine returns the line of the users file for one user.
@@ -27,7 +27,6 @@ func usersFileLine(t *testing.T, name, passcode, roles string) string {
 
 // TestUsers checks logins against the users file on every transport, and how changes to the file affect open sessions.
 func TestUsers(t *testing.T) {
-	tier.Full(t)
 	t.Parallel()
 	aliceLine, bobLine, carolLine := usersFileLine(t, "alice", "secret-a", "reader"), usersFileLine(t, "bob", "secret-b", ""), usersFileLine(t, "carol", "secret-c", "reader")
 	file := rig.WriteFile(t, "users.txt", aliceLine+bobLine+carolLine)
@@ -136,18 +135,19 @@ func TestDefaultUser(t *testing.T) {
 
 // TestUsersFileIsWatched checks that the server applies a change to the users file without a call to Reload.
 func TestUsersFileIsWatched(t *testing.T) {
-	tier.Full(t)
 	t.Parallel()
-	aliceLine, bobLine := usersFileLine(t, "alice", "secret-a", ""), usersFileLine(t, "bob", "secret-b", "")
-	file := rig.WriteFile(t, "users.txt", aliceLine+bobLine)
-	srv := startServer(t, func(c *connector.Config) {
-		c.Auth.Mode, c.Auth.UsersFile = "users", file
-		setAllowAllPolicy(t, c)
+	bubble.Run(t, func(t *testing.T) {
+		aliceLine, bobLine := usersFileLine(t, "alice", "secret-a", ""), usersFileLine(t, "bob", "secret-b", "")
+		file := rig.WriteFile(t, "users.txt", aliceLine+bobLine)
+		srv := startServer(t, func(c *connector.Config) {
+			c.Auth.Mode, c.Auth.UsersFile = "users", file
+			setAllowAllPolicy(t, c)
+		})
+		a, b := srv.login("login", "alice", "passcode", "secret-a"), srv.login("login", "bob", "passcode", "secret-b")
+		rig.ReplaceFile(t, file, aliceLine)
+		b.ExpectError(auth.AuthFailedText)
+		a.ExpectIdle()
 	})
-	a, b := srv.login("login", "alice", "passcode", "secret-a"), srv.login("login", "bob", "passcode", "secret-b")
-	rig.ReplaceFile(t, file, aliceLine)
-	b.ExpectError(auth.AuthFailedText)
-	a.ExpectIdle()
 }
 
 // TestClientCertificate checks that a client's identity is the URI in its certificate, not the distinguished name. That
@@ -155,7 +155,6 @@ func TestUsersFileIsWatched(t *testing.T) {
 // passcode must be valid.
 // Regression test for apache/artemis#622.
 func TestClientCertificate(t *testing.T) {
-	tier.Full(t)
 	t.Parallel()
 	srv := startServer(t, func(c *connector.Config) {
 		enableJWT(t, c)

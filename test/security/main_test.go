@@ -3,12 +3,18 @@ package security_test
 import (
 	"os"
 	"path/filepath"
+	"runtime/debug"
 	"testing"
 
+	"github.com/natstomp/natstomp/test/fixture/bubble"
 	"github.com/natstomp/natstomp/test/fixture/rig"
 )
 
 func TestMain(m *testing.M) {
+	debug.SetGCPercent(400) // The tests start hundreds of short-lived servers.
+	if bubble.ChildTest() != "" {
+		rig.Main(m, nil) // The certificate authority must be created later, on the fake clock.
+	}
 	dir, err := os.MkdirTemp("", "natstomp-identity")
 	if err != nil {
 		panic(err)

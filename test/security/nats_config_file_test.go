@@ -76,7 +76,9 @@ func TestEncryptedStoreNeedsItsKey(t *testing.T) {
 			}
 		}
 		s := rig.Start(t, withKeys("key: right"))
-		rig.Connect(t, s.ListenerAddr("tcp")).SendFrameWithReceipt(rig.Send("/queue/orders", "kept"))
+		c := rig.Connect(t, s.ListenerAddr("tcp"))
+		c.PublishWithReceipt("/queue/orders", "kept")
+		_ = c.Close() // Stop would wait a second for the client.
 		s.Stop()
 
 		files := readTree(t, storeDir)
@@ -100,6 +102,7 @@ func TestEncryptedStoreNeedsItsKey(t *testing.T) {
 			c := rig.Connect(t, s.ListenerAddr("tcp"))
 			c.SendFrame(rig.Subscribe("1", "/queue/orders", "ack", "client"))
 			c.ExpectMessage("kept")
+			_ = c.Close()
 			s.Stop()
 		}
 	}

@@ -11,13 +11,11 @@ import (
 	"github.com/natstomp/natstomp/connector"
 	"github.com/natstomp/natstomp/test/fixture/rig"
 	"github.com/natstomp/natstomp/test/fixture/stompclient"
-	"github.com/natstomp/natstomp/test/fixture/tier"
 )
 
 // TestDefaultOrigins checks which web pages can connect when no origins are listed. A foreign page must be refused
 // whenever it could log in with credentials that it does not know.
 func TestDefaultOrigins(t *testing.T) {
-	tier.Full(t)
 	t.Parallel()
 	none := func(*connector.Config) {}
 	users := func(c *connector.Config) {

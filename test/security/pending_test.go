@@ -17,7 +17,6 @@ import (
 	"github.com/natstomp/natstomp/test/fixture/rig"
 	"github.com/natstomp/natstomp/test/fixture/stompclient"
 	"github.com/natstomp/natstomp/test/fixture/testserver"
-	"github.com/natstomp/natstomp/test/fixture/tier"
 )
 
 const (
@@ -117,7 +116,6 @@ func listenerAddr(t *testing.T, srv *testserver.Server, name string) string {
 // TestSockJSSessionsTakeNoConnectionSlots opens many SockJS sessions over one socket without logging in. Other clients
 // must still get all of limits.connections, and the number of sessions must stay limited.
 func TestSockJSSessionsTakeNoConnectionSlots(t *testing.T) {
-	tier.Full(t)
 	t.Parallel()
 	srv := testserver.StartWithFileLimit(t, fileLimit, "--limits-connections", "3", "--limits-connect-timeout", "5m", "--limits-write-stall", "5m")
 	attackerAddr := newLoopbackAddr()
@@ -153,7 +151,6 @@ func TestSockJSSessionsTakeNoConnectionSlots(t *testing.T) {
 // files. It tries this from the address of the well-behaved clients, and also from a different address for each socket.
 // Clients that have logged in must keep their sockets, and new clients must be able to log in.
 func TestIdleSocketsCannotExhaustFileDescriptors(t *testing.T) {
-	tier.Full(t)
 	t.Parallel()
 	cert, key := rig.Authority().ServerCertFiles(t)
 	srv := testserver.StartWithFileLimit(t, fileLimit, "--limits-connect-timeout", "5m",
@@ -216,9 +213,8 @@ func TestIdleSocketsCannotExhaustFileDescriptors(t *testing.T) {
 
 // TestPendingLimitUsesAddressFromProxyHeader checks that one client behind a proxy cannot displace another.
 func TestPendingLimitUsesAddressFromProxyHeader(t *testing.T) {
-	tier.Full(t)
 	t.Parallel()
-	srv := testserver.StartWithFileLimit(t, fileLimit, "--listeners-ws-proxy-protocol", "127.0.0.0/8")
+	srv := testserver.StartWithFileLimit(t, fileLimit, "--limits-connect-timeout", "5m", "--listeners-ws-proxy-protocol", "127.0.0.0/8")
 	dialAs := func(clientIP string) *rawSocket {
 		s := dialRaw(t, nil, listenerAddr(t, srv, "ws"))
 		_, _ = fmt.Fprintf(s, "PROXY TCP6 %s 2001:db8::1 4711 15674\r\n", clientIP) // If this fails, so does the request.
@@ -236,7 +232,6 @@ func TestPendingLimitUsesAddressFromProxyHeader(t *testing.T) {
 // TestLargeRequestsCountAsSeveralPendingConnections sends HTTP headers that need much memory, on far fewer connections
 // than one address may have.
 func TestLargeRequestsCountAsSeveralPendingConnections(t *testing.T) {
-	tier.Full(t)
 	t.Parallel()
 	srv := testserver.StartWithFileLimit(t, fileLimit, "--limits-connect-timeout", "5m", "--limits-write-stall", "5m")
 	address, headerLines := listenerAddr(t, srv, "ws"), strings.Repeat("X:1\n", 15_000)
@@ -279,7 +274,6 @@ func TestLargeRequestsCountAsSeveralPendingConnections(t *testing.T) {
 // TestPendingConnectionsFitIntoMemoryLimit sends most of a large CONNECT frame on fewer connections than one address
 // may have. Together they need more than a quarter of memory_limit.
 func TestPendingConnectionsFitIntoMemoryLimit(t *testing.T) {
-	tier.Full(t)
 	t.Parallel()
 	srv := testserver.StartWithFileLimit(t, 4_096, "--memory-limit", "64MiB", "--limits-connect-timeout", "5m")
 	first, frameStart := dialRaw(t, nil, srv.TCPAddr), "CONNECT\n"+strings.Repeat("a:"+strings.Repeat("x", 15_000)+"\n", 2)
@@ -292,7 +286,6 @@ func TestPendingConnectionsFitIntoMemoryLimit(t *testing.T) {
 // TestReconnectBurstFromOneAddress opens 2,000 connections from one address before any of them logs in, as clients
 // behind a NAT do after a restart. All of them must be able to log in.
 func TestReconnectBurstFromOneAddress(t *testing.T) {
-	tier.Full(t)
 	t.Parallel()
 	srv := testserver.StartWithFileLimit(t, 16_384, "--limits-connect-timeout", "5m", "--log-level", "warn")
 	sockets := make([]*rawSocket, 2_000)

@@ -15,7 +15,6 @@ import (
 	"github.com/natstomp/natstomp/test/fixture/natstest"
 	"github.com/natstomp/natstomp/test/fixture/poll"
 	"github.com/natstomp/natstomp/test/fixture/rig"
-	"github.com/natstomp/natstomp/test/fixture/tier"
 )
 
 // deniedFrames holds a frame for each situation that needs a permission, as a command followed by header pairs.
@@ -46,7 +45,6 @@ const scopesWithoutPermission = compat.SubscribeReply | compat.SubscribeTemporar
 // TestNoTableRowBypassesPolicy sends every header and destination form that the compatibility table accepts, as a user
 // who has every permission except the one that the frame needs. Each frame must be denied and leave no trace in NATS.
 func TestNoTableRowBypassesPolicy(t *testing.T) {
-	tier.NoRace(t)
 	t.Parallel()
 	s := startPolicyServer(t, "p, reader, *, >, read, allow\np, writer, *, >, write, allow\n", func(cfg *connector.Config) {
 		cfg.Queues.Sessions = []string{"*-user*"}

@@ -8,6 +8,7 @@ import (
 	"github.com/nats-io/nats.go"
 
 	"github.com/natstomp/natstomp/connector"
+	"github.com/natstomp/natstomp/test/fixture/bubble"
 )
 
 // TestWildcardsCannotExceedPermissions checks that a wildcard subscription is denied if it matches any channel that the
@@ -122,20 +123,22 @@ func TestRevokedReadBlocksEveryDeliveryPath(t *testing.T) {
 // permission must not be able to bypass the policy with a delay.
 func TestDelayedSendIsAuthorizedAtSendTime(t *testing.T) {
 	t.Parallel()
-	s := startPolicyServer(t, "p, root, *, >, *, allow\np, anna, queues, jobs, *, allow\n", nil)
-	c := s.loginAs("anna")
-	c.SendWithReceipt("SEND", "destination", "/queue/jobs", "body", "late", "x-delay", "300", "x-dead-letter-from", "elsewhere")
-	s.setPolicy("p, root, *, >, *, allow\n")
-	c.SendCommand("SEND", "destination", "/queue/jobs", "x-delay", "300")
-	c.ExpectDenied("write", "/queue/jobs")
-	c = s.loginAs("anna")
-	c.SendCommand("SEND", "destination", "/queue/dlq/jobs", "x-delay", "300")
-	c.ExpectDenied("write", "/queue/dlq/jobs")
-	rootClient := s.loginAs("root")
-	rootClient.SendWithReceipt("SUBSCRIBE", "id", "1", "destination", "/queue/jobs")
-	if f := rootClient.ExpectMessage("late"); f.Get("x-dead-letter-from") != "" {
-		t.Errorf("got %s, want the forged x-dead-letter-from header removed", f)
-	}
+	bubble.Run(t, func(t *testing.T) {
+		s := startPolicyServer(t, "p, root, *, >, *, allow\np, anna, queues, jobs, *, allow\n", nil)
+		c := s.loginAs("anna")
+		c.SendWithReceipt("SEND", "destination", "/queue/jobs", "body", "late", "x-delay", "300", "x-dead-letter-from", "elsewhere")
+		s.setPolicy("p, root, *, >, *, allow\n")
+		c.SendCommand("SEND", "destination", "/queue/jobs", "x-delay", "300")
+		c.ExpectDenied("write", "/queue/jobs")
+		c = s.loginAs("anna")
+		c.SendCommand("SEND", "destination", "/queue/dlq/jobs", "x-delay", "300")
+		c.ExpectDenied("write", "/queue/dlq/jobs")
+		rootClient := s.loginAs("root")
+		rootClient.SendWithReceipt("SUBSCRIBE", "id", "1", "destination", "/queue/jobs")
+		if f := rootClient.ExpectMessage("late"); f.Get("x-dead-letter-from") != "" {
+			t.Errorf("got %s, want the forged x-dead-letter-from header removed", f)
+		}
+	})
 }
 
 // TestJoiningAGroupNeedsPermission checks that a user without the read permission cannot take a share of another user's

@@ -4,6 +4,7 @@ import (
 	"testing"
 
 	"github.com/natstomp/natstomp/connector"
+	"github.com/natstomp/natstomp/test/fixture/bubble"
 	"github.com/natstomp/natstomp/test/fixture/rig"
 )
 
@@ -11,27 +12,29 @@ import (
 // queue for which it has only write permission.
 func TestRetryQueueNeedsPermissions(t *testing.T) {
 	t.Parallel()
-	s := startQueueArgumentsServer(t)
-	for _, tt := range []struct{ login, exchange, key string }{
-		{"writer", "", "open"}, {"worker", "", "secret"}, {"worker", "dlx", "k"}, {"worker", "", "hooked"},
-	} {
-		for _, expiry := range []string{"x-message-ttl", "expiration", "expires"} {
-			c := s.loginAs(tt.login)
-			c.Publish("/queue/q.retry", "denied", expiry, "1", "x-dead-letter-exchange", tt.exchange, "x-dead-letter-routing-key", tt.key)
-			c.ExpectError("needs permission to read the queue and to write to the target")
+	bubble.Run(t, func(t *testing.T) {
+		s := startQueueArgumentsServer(t)
+		for _, tt := range []struct{ login, exchange, key string }{
+			{"writer", "", "open"}, {"worker", "", "secret"}, {"worker", "dlx", "k"}, {"worker", "", "hooked"},
+		} {
+			for _, expiry := range []string{"x-message-ttl", "expiration", "expires"} {
+				c := s.loginAs(tt.login)
+				c.Publish("/queue/q.retry", "denied", expiry, "1", "x-dead-letter-exchange", tt.exchange, "x-dead-letter-routing-key", tt.key)
+				c.ExpectError("needs permission to read the queue and to write to the target")
+			}
 		}
-	}
-	if got := s.argumentsByQueue(); len(got) > 0 {
-		t.Errorf("the denied frames have created the queues %v", got)
-	}
+		if got := s.argumentsByQueue(); len(got) > 0 {
+			t.Errorf("the denied frames have created the queues %v", got)
+		}
 
-	// Once the retry queue exists, a producer only needs to write to it.
-	s.loginAs("worker").PublishWithReceipt("/queue/q.retry", "one", "x-message-ttl", "1", "x-dead-letter-exchange", "", "x-dead-letter-routing-key", "q.jobs")
-	s.loginAs("writer").PublishWithReceipt("/queue/q.retry", "two")
-	reader := s.loginAs("reader")
-	reader.Subscribe("1", "/queue/q.jobs")
-	reader.ExpectMessage("one")
-	reader.ExpectMessage("two")
+		// Once the retry queue exists, a producer only needs to write to it.
+		s.loginAs("worker").PublishWithReceipt("/queue/q.retry", "one", "x-message-ttl", "1", "x-dead-letter-exchange", "", "x-dead-letter-routing-key", "q.jobs")
+		s.loginAs("writer").PublishWithReceipt("/queue/q.retry", "two")
+		reader := s.loginAs("reader")
+		reader.Subscribe("1", "/queue/q.jobs")
+		reader.ExpectMessage("one")
+		reader.ExpectMessage("two")
+	})
 }
 
 // TestExpiredMessagesCannotBeDiverted checks that a producer cannot redirect the expired messages of an existing queue,

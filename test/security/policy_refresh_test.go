@@ -2,7 +2,6 @@ package security_test
 
 import (
 	"testing"
-	"time"
 
 	"github.com/natstomp/natstomp/connector"
 	"github.com/natstomp/natstomp/test/fixture/rig"
@@ -19,9 +18,7 @@ func enableJWTLogins(cfg *connector.Config) {
 // newUserToken returns a token for the given user and roles that is valid for an hour.
 func newUserToken(t *testing.T, name string, roles ...string) string {
 	t.Helper()
-	now := time.Now()
-	signer := tokens.Signer{Algorithm: "HS256", Key: []byte(tokens.Secret)}
-	return tokens.Sign(t, now, signer, nil, tokens.Values{"sub": name, "exp": now.Add(time.Hour).Unix(), "roles": roles})
+	return newToken(t, tokens.Values{"sub": name, "roles": roles})
 }
 
 // loginWithToken opens a session with a token. It also claims to be root in the login and client-id headers, which the

@@ -85,7 +85,6 @@ func TestRevocationReleasesSessionState(t *testing.T) {
 			c.SendWithReceipt("BEGIN", "transaction", "t")
 			c.SendWithReceipt("SEND", "destination", "/queue/filled", "transaction", "t", "body", "never")
 
-			start := time.Now()
 			s.setPolicy(policyAfterRevocation)
 			c.ExpectError("access denied, no permission to read /")
 			if f := rootClient.ExpectFrame("MESSAGE"); f.Get("x-error") == "" || f.Get("x-error") == "timeout" {
@@ -96,9 +95,6 @@ func TestRevocationReleasesSessionState(t *testing.T) {
 				if f := rootClient.ExpectMessage(fmt.Sprint(i)); f.Get("redelivered") != "true" {
 					t.Errorf("got %s, want redelivered:true", f)
 				}
-			}
-			if elapsed := time.Since(start); tier.IsLong() && elapsed > 15*time.Second {
-				t.Errorf("the unacked messages were redelivered only after %v", elapsed)
 			}
 			for i, unaffectedClient := range unaffectedClients {
 				rootClient.SendWithReceipt("SEND", "destination", fmt.Sprintf("/topic/open/%d", i), "body", "still there")

@@ -12,7 +12,6 @@ import (
 	"github.com/natstomp/natstomp/test/fixture/rig"
 	"github.com/natstomp/natstomp/test/fixture/stompclient"
 	"github.com/natstomp/natstomp/test/fixture/testserver"
-	"github.com/natstomp/natstomp/test/fixture/tier"
 )
 
 // TestQueueListNeedsEveryPermission checks that one denied entry refuses a whole list. The queue of a virtual topic
@@ -163,7 +162,6 @@ func TestQueueWildcardsShareTheirLimit(t *testing.T) {
 // TestQueueWildcardHeadersCountAsMemory checks that memory_limit covers the headers that a wildcard keeps for later
 // queues. A third of the limit holds thousands of subscriptions without them.
 func TestQueueWildcardHeadersCountAsMemory(t *testing.T) {
-	tier.Full(t)
 	t.Parallel()
 	s := testserver.Start(t, "--memory-limit", "128MiB")
 	c := rig.Connect(t, s.TCPAddr)

@@ -9,7 +9,7 @@ import (
 
 	"github.com/natstomp/natstomp/connector"
 	"github.com/natstomp/natstomp/test/fixture/poll"
-	"github.com/natstomp/natstomp/test/fixture/tier"
+	"github.com/natstomp/natstomp/test/fixture/rig"
 )
 
 // denySecretPolicy allows everything, except that the user mallory may not use channels that match "secret.>". If some
@@ -52,7 +52,6 @@ var messagingPatterns = []struct {
 // TestSendSpellingsCannotBypassDeny checks that a SEND to any spelling of a denied channel is either rejected or goes
 // to a different channel.
 func TestSendSpellingsCannotBypassDeny(t *testing.T) {
-	tier.NoRace(t)
 	t.Parallel()
 	s := startPolicyServer(t, denySecretPolicy, nil)
 	nc := s.connectNATS()
@@ -85,7 +84,6 @@ func TestSendSpellingsCannotBypassDeny(t *testing.T) {
 // TestSubscribeSpellingsCannotBypassDeny checks that a SUBSCRIBE to any spelling of a denied channel is either rejected
 // or receives no message of that channel.
 func TestSubscribeSpellingsCannotBypassDeny(t *testing.T) {
-	tier.NoRace(t)
 	t.Parallel()
 	s := startPolicyServer(t, denySecretPolicy, nil)
 	rootClient := s.loginAs("root")
@@ -147,11 +145,11 @@ func TestDefaultPatternIsAuthorized(t *testing.T) {
 func TestLoginCannotImpersonate(t *testing.T) {
 	t.Parallel()
 	const policy = "p, role:admin, *, >, *, allow\np, anna, *, >, *, allow\np, *, events, open, *, allow\ng, chief, role:admin\n"
+	s := startPolicyServer(t, policy, nil)
 	for _, login := range []string{"role:admin", "role:", "*", "anna\x01", "\xff", strings.Repeat("a", 257)} {
 		for _, header := range []string{"login", "client-id"} {
-			s := startPolicyServer(t, policy, nil) // Start a new server each time, because repeated failed logins are throttled.
 			for _, transport := range transports {
-				c := s.dial(transport)
+				c := s.Dial(rig.DialOptions{Listener: transport, LocalAddr: newLoopbackAddr()})
 				c.SendCommand("CONNECT", "accept-version", "1.2", header, login)
 				if f := c.ExpectFrame("ERROR"); f.Get("message") != "authentication failed" {
 					t.Errorf("%s %q: got %s", header, login, f)
@@ -159,7 +157,6 @@ func TestLoginCannotImpersonate(t *testing.T) {
 			}
 		}
 	}
-	s := startPolicyServer(t, policy, nil)
 	for _, login := range []string{"", "Anna", "anna ", " anna", "admin", "ROLE:admin", "anna$$events", "an*na", ">", "{sub}", "anna,role:admin"} {
 		c := s.loginAs(login)
 		c.SendWithReceipt("SEND", "destination", "/topic/open")

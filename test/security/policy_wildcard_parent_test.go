@@ -4,8 +4,8 @@ import (
 	"fmt"
 	"testing"
 
+	"github.com/natstomp/natstomp/test/fixture/bubble"
 	"github.com/natstomp/natstomp/test/fixture/rig"
-	"github.com/natstomp/natstomp/test/fixture/tier"
 )
 
 // TestWildcardParentNeedsPermission checks a subscription to "a.>", which also matches the parent channel "a". The
@@ -63,42 +63,43 @@ func TestWildcardParentNeedsPermission(t *testing.T) {
 // the parent channel "a" only to users who may read "a". A client that subscribed with this permission gets an ERROR
 // when the permission is revoked.
 func TestDurableWildcardParentNeedsPermission(t *testing.T) {
-	tier.Full(t)
 	t.Parallel()
-	const childChannelRules, parentChannelRule = "p, root, *, >, *, allow\np, *, events_store, a.>, read, allow\n", "p, anna, events_store, a, read, allow\n"
-	s := startPolicyServer(t, childChannelRules+parentChannelRule, nil)
-	rootClient := s.loginAs("root")
-	subscribeDurable := func() *rig.Client {
-		c := s.loginAs("anna")
-		c.SendWithReceipt("SUBSCRIBE", "id", "1", "destination", "/topic-store/a/>", "durable-subscription-name", "d", "ack", "client-individual")
-		return c
-	}
-	annaClient := subscribeDurable()
-	rootClient.SendWithReceipt("SEND", "destination", "/topic-store/a", "body", "above 1")
-	annaClient.ExpectMessage("above 1") // The client does not ack this message, so it is redelivered later.
-	s.setPolicy(childChannelRules)
-	annaClient.ExpectError("access denied, no permission to read /topic-store/a/")
-	rootClient.SendWithReceipt("SEND", "destination", "/topic-store/a", "body", "above 2")
-	rootClient.SendWithReceipt("SEND", "destination", "/topic-store/a/b", "body", "below 1")
-	annaClient = subscribeDurable()
-	annaClient.SendCommand("ACK", "id", annaClient.ExpectMessage("below 1").Get("ack"))
-	annaClient.ExpectIdle()
-	s.setPolicy(childChannelRules + parentChannelRule)
-	// This second client may read "a". annaClient subscribed without that permission; it stays connected but must not
-	// receive the messages of "a".
-	permittedClient := subscribeDurable()
-	rootClient.SendWithReceipt("SEND", "destination", "/topic-store/a", "body", "above 3")
-	got := map[string]bool{}
-	for range 2 {
-		f := permittedClient.ExpectFrame("MESSAGE")
-		got[string(f.Body)] = true
-		permittedClient.SendCommand("ACK", "id", f.Get("ack"))
-	}
-	if !got["above 1"] || !got["above 3"] {
-		t.Errorf("got %v, want the unacked message and the new one", got)
-	}
-	annaClient.ExpectIdle()
-	permittedClient.ExpectIdle()
+	bubble.Run(t, func(t *testing.T) {
+		const childChannelRules, parentChannelRule = "p, root, *, >, *, allow\np, *, events_store, a.>, read, allow\n", "p, anna, events_store, a, read, allow\n"
+		s := startPolicyServer(t, childChannelRules+parentChannelRule, nil)
+		rootClient := s.loginAs("root")
+		subscribeDurable := func() *rig.Client {
+			c := s.loginAs("anna")
+			c.SendWithReceipt("SUBSCRIBE", "id", "1", "destination", "/topic-store/a/>", "durable-subscription-name", "d", "ack", "client-individual")
+			return c
+		}
+		annaClient := subscribeDurable()
+		rootClient.SendWithReceipt("SEND", "destination", "/topic-store/a", "body", "above 1")
+		annaClient.ExpectMessage("above 1") // The client does not ack this message, so it is redelivered later.
+		s.setPolicy(childChannelRules)
+		annaClient.ExpectError("access denied, no permission to read /topic-store/a/")
+		rootClient.SendWithReceipt("SEND", "destination", "/topic-store/a", "body", "above 2")
+		rootClient.SendWithReceipt("SEND", "destination", "/topic-store/a/b", "body", "below 1")
+		annaClient = subscribeDurable()
+		annaClient.SendCommand("ACK", "id", annaClient.ExpectMessage("below 1").Get("ack"))
+		annaClient.ExpectIdle()
+		s.setPolicy(childChannelRules + parentChannelRule)
+		// This second client may read "a". annaClient subscribed without that permission; it stays connected but must
+		// not receive the messages of "a".
+		permittedClient := subscribeDurable()
+		rootClient.SendWithReceipt("SEND", "destination", "/topic-store/a", "body", "above 3")
+		got := map[string]bool{}
+		for range 2 {
+			f := permittedClient.ExpectFrame("MESSAGE")
+			got[string(f.Body)] = true
+			permittedClient.SendCommand("ACK", "id", f.Get("ack"))
+		}
+		if !got["above 1"] || !got["above 3"] {
+			t.Errorf("got %v, want the unacked message and the new one", got)
+		}
+		annaClient.ExpectIdle()
+		permittedClient.ExpectIdle()
+	})
 }
 
 // TestLeadingWildcardGetsNoStoredMessages checks that a wildcard which matches the inboxes of JetStream consumers does

@@ -11,9 +11,9 @@ import (
 
 	"github.com/natstomp/natstomp/connector"
 	"github.com/natstomp/natstomp/connector/auth"
+	"github.com/natstomp/natstomp/test/fixture/bubble"
 	"github.com/natstomp/natstomp/test/fixture/poll"
 	"github.com/natstomp/natstomp/test/fixture/rig"
-	"github.com/natstomp/natstomp/test/fixture/tier"
 	"github.com/natstomp/natstomp/test/fixture/tokens"
 )
 
@@ -22,7 +22,6 @@ import (
 // stay open.
 // Regression test for stomp-js/stompjs#435.
 func TestReportDeniedSubscription(t *testing.T) {
-	tier.Full(t)
 	t.Parallel()
 	srv := startServer(t, func(c *connector.Config) {
 		enableJWT(t, c)
@@ -62,48 +61,45 @@ func TestReportDeniedSubscription(t *testing.T) {
 // The metrics must count every attempt.
 // Regression test for spring-projects/spring-framework#23039 and Talent-Catalog/talentcatalog#3128.
 func TestReportExpiredTokenInALoop(t *testing.T) {
-	tier.Full(t)
 	t.Parallel()
-	const loginAttemptCount = 12
-	addr := newLoopbackAddr()
-	srv := startServer(t, func(c *connector.Config) { enableJWT(t, c) })
-	expiredToken := newToken(t, tokens.Values{"exp": time.Now().Add(-time.Hour).Unix()})
-	readNonDebugRecords := func() (lines []logRecord) {
-		for line := range strings.Lines(srv.Log.String()) {
-			var r logRecord
-			if err := json.Unmarshal([]byte(line), &r); err != nil {
-				t.Fatal(err)
+	bubble.Run(t, func(t *testing.T) {
+		const loginAttemptCount = 12
+		addr := newLoopbackAddr()
+		srv := startServer(t, func(c *connector.Config) { enableJWT(t, c) })
+		expiredToken := newToken(t, tokens.Values{"exp": time.Now().Add(-time.Hour).Unix()})
+		readNonDebugRecords := func() (lines []logRecord) {
+			for line := range strings.Lines(srv.Log.String()) {
+				var r logRecord
+				if err := json.Unmarshal([]byte(line), &r); err != nil {
+					t.Fatal(err)
+				}
+				if r["level"] != "DEBUG" {
+					lines = append(lines, r)
+				}
 			}
-			if r["level"] != "DEBUG" {
-				lines = append(lines, r)
-			}
+			return filterByRemoteAddr(lines, ipOf(addr))
 		}
-		return filterByRemoteAddr(lines, ipOf(addr))
-	}
-	var elapsed time.Duration
-	for range loginAttemptCount {
-		elapsed += srv.failLogin(addr, "login", "browser", "passcode", expiredToken)
-	}
-	// The server answers only five failed logins per second from one address without delay, so these attempts must have
-	// taken at least a second.
-	if elapsed < time.Second {
-		t.Errorf("%d refusals of one address took %v: the address is not throttled", loginAttemptCount, elapsed)
-	}
-	otherAddr := newLoopbackAddr()
-	srv.failLogin(otherAddr, "login", "browser", "passcode", expiredToken)
-	if got := srv.authFailureCount("expired"); got != fmt.Sprint(loginAttemptCount+1) {
-		t.Errorf("the metrics count %s refusals, want %d", got, loginAttemptCount+1)
-	}
-	if records := readNonDebugRecords(); len(records) != 1 || records[0]["msg"] != "client.auth_failed" || records[0]["level"] != "WARN" || records[0]["code"] != "expired" {
-		t.Errorf("got %v of %d refusals, want one warning", records, loginAttemptCount)
-	}
-	if records := filterByRemoteAddr(srv.auditRecords("client.auth_failed"), ipOf(otherAddr)); len(records) != 1 {
-		t.Errorf("got %v for the other address", records)
-	}
-	srv.Stop() // The server logs a summary of repeated login failures once a minute. Stopping the server logs the summary now.
-	if records := readNonDebugRecords(); len(records) != 2 || records[1]["repeated"] != loginAttemptCount-1.0 || records[1]["remote"] != ipOf(addr) || records[1]["code"] != "expired" {
-		t.Errorf("got %v at the end, want the other %d in one line", records, loginAttemptCount-1)
-	}
+		start := time.Now()
+		for range loginAttemptCount {
+			srv.failLogin(addr, "login", "browser", "passcode", expiredToken)
+		}
+		expectElapsed(t, start, (loginAttemptCount-5)*time.Second/5) // Five are answered at once, then five a second.
+		otherAddr := newLoopbackAddr()
+		srv.failLogin(otherAddr, "login", "browser", "passcode", expiredToken)
+		if got := srv.authFailureCount("expired"); got != fmt.Sprint(loginAttemptCount+1) {
+			t.Errorf("the metrics count %s refusals, want %d", got, loginAttemptCount+1)
+		}
+		if records := readNonDebugRecords(); len(records) != 1 || records[0]["msg"] != "client.auth_failed" || records[0]["level"] != "WARN" || records[0]["code"] != "expired" {
+			t.Errorf("got %v of %d refusals, want one warning", records, loginAttemptCount)
+		}
+		if records := filterByRemoteAddr(srv.auditRecords("client.auth_failed"), ipOf(otherAddr)); len(records) != 1 {
+			t.Errorf("got %v for the other address", records)
+		}
+		srv.Stop() // This logs the summary of repeated failures, which is otherwise logged once a minute.
+		if records := readNonDebugRecords(); len(records) != 2 || records[1]["repeated"] != loginAttemptCount-1.0 || records[1]["remote"] != ipOf(addr) || records[1]["code"] != "expired" {
+			t.Errorf("got %v at the end, want the other %d in one line", records, loginAttemptCount-1)
+		}
+	})
 }
 
 // authFailureCount returns the value of the metric that counts failed logins with the given reason.
@@ -116,63 +112,63 @@ func (srv *server) authFailureCount(reason string) string {
 // session stops counting toward the limit when it closes, expires or is disconnected by an operator.
 // Regression test for a case from wiki.openraildata.com.
 func TestReportConnectionsPerUser(t *testing.T) {
-	tier.Full(t)
 	t.Parallel()
-	const maxPerUser = 2
-	srv := startServer(t, func(c *connector.Config) {
-		enableJWTWithoutLeeway(t, c)
-		c.Limits.ConnectionsPerUser = maxPerUser
-	})
-	newTokenFor := func(name string) string { return newToken(t, tokens.Values{"sub": name}) }
-	loginOver := func(transport, name string) *rig.Client {
-		c := srv.dial(rig.DialOptions{Listener: transport})
-		c.Login("login", "any", "passcode", newTokenFor(name))
-		return c
-	}
-	addr := newLoopbackAddr()
-	expectLimitReached := func() {
-		t.Helper()
-		for _, transport := range []string{"tcp", "tls", "ws", "wss"} {
-			c := srv.dial(rig.DialOptions{Listener: transport, LocalAddr: addr})
-			c.SendCommand("CONNECT", "accept-version", "1.2", "login", transport, "passcode", newTokenFor("alice"))
-			c.ExpectError("connection limit reached for this user, limits.connections_per_user is 2")
+	bubble.Run(t, func(t *testing.T) {
+		const maxPerUser = 2
+		srv := startServer(t, func(c *connector.Config) {
+			enableJWTWithoutLeeway(t, c)
+			c.Limits.ConnectionsPerUser = maxPerUser
+		})
+		newTokenFor := func(name string) string { return newToken(t, tokens.Values{"sub": name}) }
+		loginOver := func(transport, name string) *rig.Client {
+			c := srv.dial(rig.DialOptions{Listener: transport})
+			c.Login("login", "any", "passcode", newTokenFor(name))
+			return c
 		}
-	}
-	a, b := loginOver("tcp", "alice"), loginOver("wss", "alice")
-	expectLimitReached()
-	otherUserClients := []*rig.Client{loginOver("tcp", "bob"), loginOver("ws", "alice/"), loginOver("tls", "Alice")}
-	waitUntilUserCanConnect := func() {
-		t.Helper()
-		poll.True(t, "the session is closed", func() bool { return len(srv.Connections()) == maxPerUser-1+len(otherUserClients) })
-	}
-	for reason, c := range map[string]*rig.Client{"closed": a, "kicked": b} {
-		switch reason {
-		case "closed":
-			_ = c.Close()
-		case "kicked":
-			for _, info := range srv.Connections() {
-				if info.Transport == "wss" && !disconnectAsOperator(t, srv, info.ID) {
-					t.Error("the session to disconnect was not found")
-				}
+		addr := newLoopbackAddr()
+		expectLimitReached := func() {
+			t.Helper()
+			for _, transport := range []string{"tcp", "tls", "ws", "wss"} {
+				c := srv.dial(rig.DialOptions{Listener: transport, LocalAddr: addr})
+				c.SendCommand("CONNECT", "accept-version", "1.2", "login", transport, "passcode", newTokenFor("alice"))
+				c.ExpectError("connection limit reached for this user, limits.connections_per_user is 2")
 			}
-			c.ExpectError("disconnected by an operator")
 		}
-		waitUntilUserCanConnect()
-		c = loginOver("tcp", "alice")
+		a, b := loginOver("tcp", "alice"), loginOver("wss", "alice")
 		expectLimitReached()
-		_ = c.Close()
-		waitUntilUserCanConnect()
-		c, _ = srv.loginWithExpiringToken("tcp", "alice")
-		c.ExpectError("token expired")
-		loginOver("tcp", "alice")
-	}
-	expectLimitReached()
-	for _, c := range otherUserClients {
-		c.ExpectIdle()
-	}
-	if failureRecords := srv.auditRecords("client.auth_failed"); len(failureRecords) != 0 {
-		t.Errorf("got %v, as if the logins were wrong", failureRecords)
-	}
+		otherUserClients := []*rig.Client{loginOver("tcp", "bob"), loginOver("ws", "alice/"), loginOver("tls", "Alice")}
+		waitUntilUserCanConnect := func() {
+			t.Helper()
+			poll.True(t, "the session is closed", func() bool { return len(srv.Connections()) == maxPerUser-1+len(otherUserClients) })
+		}
+		for reason, c := range map[string]*rig.Client{"closed": a, "kicked": b} {
+			switch reason {
+			case "closed":
+				_ = c.Close()
+			case "kicked":
+				for _, info := range srv.Connections() {
+					if info.Transport == "wss" && !disconnectAsOperator(t, srv, info.ID) {
+						t.Error("the session to disconnect was not found")
+					}
+				}
+				c.ExpectError("disconnected by an operator")
+			}
+			waitUntilUserCanConnect()
+			c = loginOver("tcp", "alice")
+			expectLimitReached()
+			_ = c.Close()
+			waitUntilUserCanConnect()
+			srv.loginUntil(nextExpiry(), "tcp", "alice").ExpectError("token expired")
+			loginOver("tcp", "alice")
+		}
+		expectLimitReached()
+		for _, c := range otherUserClients {
+			c.ExpectIdle()
+		}
+		if failureRecords := srv.auditRecords("client.auth_failed"); len(failureRecords) != 0 {
+			t.Errorf("got %v, as if the logins were wrong", failureRecords)
+		}
+	})
 }
 
 // TestReportLargeToken checks that tokens of up to 16 KiB work by default as a passcode, in the Authorization header
@@ -180,7 +176,6 @@ func TestReportConnectionsPerUser(t *testing.T) {
 // authentication.
 // Regression test for rabbitmq/rabbitmq-server#13535.
 func TestReportLargeToken(t *testing.T) {
-	tier.Full(t)
 	t.Parallel()
 	srv := startServer(t, func(c *connector.Config) { enableJWT(t, c) })
 	newTokenOfSize := func(size int) string {

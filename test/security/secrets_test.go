@@ -12,7 +12,6 @@ import (
 	"github.com/natstomp/natstomp/connector"
 	"github.com/natstomp/natstomp/test/fixture/poll"
 	"github.com/natstomp/natstomp/test/fixture/rig"
-	"github.com/natstomp/natstomp/test/fixture/tier"
 	"github.com/natstomp/natstomp/test/fixture/tokens"
 )
 
@@ -43,7 +42,6 @@ func secretPartsOfToken(token string) []string {
 // TestTokensDoNotLeak sends valid and invalid tokens, both where the server expects a token and in unrelated headers
 // and bodies. No part of a token may appear in a response, the log or the admin API.
 func TestTokensDoNotLeak(t *testing.T) {
-	tier.Full(t)
 	t.Parallel()
 	const password, hmacSecret = "canary-of-the-embedded-nats", "HS512:canary-0123456789abcdef0123456789abcdef0123456789abcdef0123456789"
 	srv := startServer(t, func(c *connector.Config) {
@@ -133,7 +131,6 @@ func TestTokensDoNotLeak(t *testing.T) {
 // TestPasscodesDoNotLeak checks that correct passcodes, wrong passcodes and the hashes in the users file do not appear
 // in the log, the admin API or a reload error.
 func TestPasscodesDoNotLeak(t *testing.T) {
-	tier.Full(t)
 	t.Parallel()
 	const correctPasscode, wrongPasscode = "canary-right-passcode", "canary-wrong-passcode"
 	aliceUsersFileLine := usersFileLine(t, "alice", correctPasscode, "")

@@ -11,6 +11,7 @@ import (
 
 	"github.com/natstomp/natstomp/connector"
 	"github.com/natstomp/natstomp/connector/config"
+	"github.com/natstomp/natstomp/test/fixture/bubble"
 	"github.com/natstomp/natstomp/test/fixture/poll"
 	"github.com/natstomp/natstomp/test/fixture/rig"
 	"github.com/natstomp/natstomp/test/fixture/tier"
@@ -66,40 +67,43 @@ func TestShareOfSubscribers(t *testing.T) {
 // stream are locked. Another user's later subscription must not wait for all of them.
 func TestNewDurableSubscriptionsTakeTurnsByUser(t *testing.T) {
 	t.Parallel()
-	const count = 8
-	n := startNode(t, func(cfg *connector.Config) { cfg.Limits.Durables = 100 })
-	js := n.jetStream()
-	n.accept("bob", durable("/topic/", 0))
-	locks, err := js.KeyValue(t.Context(), "natstomp_locks")
-	if err == nil {
-		_, err = locks.Put(t.Context(), "stream.DURABLE_TOPICS", nil)
-	}
-	if err != nil {
-		t.Fatal(err)
-	}
-	streamInfo := func() *jetstream.StreamInfo {
-		s, err := js.Stream(t.Context(), "DURABLE_TOPICS")
+	bubble.Run(t, func(t *testing.T) {
+		const count = 8
+		n := startNode(t, func(cfg *connector.Config) { cfg.Limits.Durables = 100 })
+		js := n.jetStream()
+		n.accept("bob", durable("/topic/", 0))
+		locks, err := js.KeyValue(t.Context(), "natstomp_locks")
+		if err == nil {
+			_, err = locks.Put(t.Context(), "stream.DURABLE_TOPICS", nil)
+		}
 		if err != nil {
 			t.Fatal(err)
 		}
-		return s.CachedInfo()
-	}
-	var clients []*rig.Client
-	for i, user := range append(slices.Repeat([]string{"eve"}, count), "alice") {
-		clients = append(clients, n.login(user))
-		clients[i].SendFrame(withReceipt(durable(fmt.Sprint("/topic/", user, i, "/"), i)))
-		poll.True(t, "the consumer exists", func() bool { return streamInfo().State.Consumers == i+2 })
-	}
-	if err := locks.Purge(t.Context(), "stream.DURABLE_TOPICS"); err != nil {
-		t.Fatal(err)
-	}
-	for _, c := range clients {
-		c.ExpectReceipt("r")
-	}
-	// The stream lists its subjects in the order in which they were added.
-	if subjects := streamInfo().Config.Subjects; strings.Contains(subjects[len(subjects)-1], "alice") {
-		t.Errorf("the second user was served last: %q", subjects)
-	}
+		streamInfo := func() *jetstream.StreamInfo {
+			s, err := js.Stream(t.Context(), "DURABLE_TOPICS")
+			if err != nil {
+				t.Fatal(err)
+			}
+			return s.CachedInfo()
+		}
+		var clients []*rig.Client
+		for i, user := range append(slices.Repeat([]string{"eve"}, count), "alice") {
+			clients = append(clients, n.login(user))
+			clients[i].SendFrame(withReceipt(durable(fmt.Sprint("/topic/", user, i, "/"), i)))
+			poll.True(t, "the consumer exists", func() bool { return streamInfo().State.Consumers == i+2 })
+		}
+		bubble.Settle()
+		if err := locks.Purge(t.Context(), "stream.DURABLE_TOPICS"); err != nil {
+			t.Fatal(err)
+		}
+		for _, c := range clients {
+			c.ExpectReceipt("r")
+		}
+		// The stream lists its subjects in the order in which they were added.
+		if subjects := streamInfo().Config.Subjects; strings.Contains(subjects[len(subjects)-1], "alice") {
+			t.Errorf("the second user was served last: %q", subjects)
+		}
+	})
 }
 
 // nackOwnMessages has eve send count messages to a queue, and nack all of them with the given headers.
@@ -123,7 +127,6 @@ func (n node) nackOwnMessages(count int, nackHeaders ...string) {
 // TestFailingDeadLettersAffectNoOtherUser has one user reject more messages than a node can hold for dead-lettering.
 // The dead-letter queue is full.
 func TestFailingDeadLettersAffectNoOtherUser(t *testing.T) {
-	tier.Full(t)
 	t.Parallel()
 	var log rig.Log
 	n := startNode(t, func(cfg *connector.Config) {

@@ -12,7 +12,6 @@ import (
 	"github.com/natstomp/natstomp/test/fixture/natstest"
 	"github.com/natstomp/natstomp/test/fixture/rig"
 	"github.com/natstomp/natstomp/test/fixture/stompclient"
-	"github.com/natstomp/natstomp/test/fixture/tier"
 )
 
 const shareError = "limits.user_share"
@@ -252,7 +251,7 @@ func TestConcurrentCreationStaysWithinShare(t *testing.T) {
 	for name, start := range map[string]func(*testing.T) []node{
 		"embedded": func(t *testing.T) []node { return []node{startNode(t, nil)} },
 		"external": func(t *testing.T) []node { nodes, _ := startNodes(t); return nodes },
-		"cluster":  func(t *testing.T) []node { tier.Full(t); return startCluster(t) },
+		"cluster":  startCluster,
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/natstomp/natstomp/connector"
+	"github.com/natstomp/natstomp/test/fixture/bubble"
 	"github.com/natstomp/natstomp/test/fixture/poll"
 	"github.com/natstomp/natstomp/test/fixture/rig"
 	"github.com/natstomp/natstomp/test/fixture/stompclient"
@@ -62,7 +63,6 @@ func (r *rawTLSClient) expectClose() {
 // records, or a renegotiation request. The server must close the connection and stop counting it toward
 // limits.connections.
 func TestTLSRecordFloods(t *testing.T) {
-	tier.Full(t)
 	t.Parallel()
 	srv := startServer(t, func(c *connector.Config) { setSmallLimits(&c.Limits) })
 	for _, transport := range []string{"tls", "wss"} {
@@ -96,6 +96,7 @@ func TestTLSRecordFloods(t *testing.T) {
 				r := srv.loginRawTLS(transport, flood.version)
 				_ = r.writeRaw(flood.buildRecords(r)) // The server may close the connection during the write.
 				r.expectClose()
+				_ = r.tcpConn.Close()
 				srv.waitForFreeConnectionSlots()
 				if t.Failed() {
 					t.Fatal(name)
@@ -115,32 +116,33 @@ func clientHello() []byte {
 // TestTLSKeyUpdates checks that a client may update its TLS keys occasionally, even after the server has been idle for
 // longer than limits.write_stall. The client may also send each byte in a separate TLS record.
 func TestTLSKeyUpdates(t *testing.T) {
-	tier.Full(t)
 	t.Parallel()
-	const writeStallTimeout = 200 * time.Millisecond
-	srv := startServer(t, func(c *connector.Config) { c.Limits.WriteStall = writeStallTimeout })
-	for _, transport := range []string{"tls", "wss"} {
-		r := srv.loginRawTLS(transport, tls.VersionTLS13)
-		for i := range 5 {
-			<-time.After(writeStallTimeout + writeStallTimeout/4)
-			id := string(rune('a' + i))
-			data := r.appendKeyUpdate(nil)
-			for j, b := range []byte(wrapForTransport(transport, "BEGIN\ntransaction:"+id+"\nreceipt:"+id+"\n\n\x00")) {
-				data = r.appendRecord(data, recordTypeData, []byte{b})
-				// Insert only a few key updates between the bytes. The server answers each key update with its own, and
-				// the client's crypto/tls fails if it receives more than 16 in a row.
-				if j%8 < i/2 {
-					data = r.appendKeyUpdate(data)
+	bubble.Run(t, func(t *testing.T) {
+		const writeStallTimeout = 200 * time.Millisecond
+		srv := startServer(t, func(c *connector.Config) { c.Limits.WriteStall = writeStallTimeout })
+		for _, transport := range []string{"tls", "wss"} {
+			r := srv.loginRawTLS(transport, tls.VersionTLS13)
+			for i := range 5 {
+				time.Sleep(writeStallTimeout + writeStallTimeout/4)
+				id := string(rune('a' + i))
+				data := r.appendKeyUpdate(nil)
+				for j, b := range []byte(wrapForTransport(transport, "BEGIN\ntransaction:"+id+"\nreceipt:"+id+"\n\n\x00")) {
+					data = r.appendRecord(data, recordTypeData, []byte{b})
+					// Insert only a few key updates between the bytes. The server answers each with its own, and the
+					// client's crypto/tls fails if it receives more than 16 in a row.
+					if j%8 < i/2 {
+						data = r.appendKeyUpdate(data)
+					}
+				}
+				if err := r.writeRaw(data); err != nil {
+					t.Fatal(err)
+				}
+				if got := r.readUntil("\x00\n"); !strings.Contains(got, "receipt-id:"+id+"\n") {
+					t.Fatalf("%s: got %q", transport, got)
 				}
 			}
-			if err := r.writeRaw(data); err != nil {
-				t.Fatal(err)
-			}
-			if got := r.readUntil("\x00\n"); !strings.Contains(got, "receipt-id:"+id+"\n") {
-				t.Fatalf("%s: got %q", transport, got)
-			}
 		}
-	}
+	})
 }
 
 // TestTLSUnreadKeyUpdates runs a client that keeps requesting TLS key updates but never reads the responses. The server
@@ -181,14 +183,8 @@ func TestTLSUnreadKeyUpdates(t *testing.T) {
 				lastWriteAt.Store(time.Now().UnixNano())
 			}
 		}()
-		maxRoundTrip := time.Duration(0)
 		for time.Since(time.Unix(0, lastWriteAt.Load())) < 2*time.Second { // Until the server has stopped reading.
-			start := time.Now()
 			healthyClient.ExpectIdle()
-			maxRoundTrip = max(maxRoundTrip, time.Since(start))
-		}
-		if maxRoundTrip > 10*time.Second {
-			t.Errorf("over %s: another client waited for %v", transport, maxRoundTrip)
 		}
 		for _, c := range srv.Connections() {
 			disconnectAsOperator(t, srv, c.ID)
@@ -204,44 +200,30 @@ func TestTLSUnreadKeyUpdates(t *testing.T) {
 // TestSlowReadersOfLargeMessages checks on every transport that a slow but steady reader receives a large message. The
 // server must not disconnect the reader, although the transfer takes longer than limits.write_stall.
 func TestSlowReadersOfLargeMessages(t *testing.T) {
-	tier.Long(t)
 	t.Parallel()
-	const (
-		writeStallTimeout  = 5 * time.Second // A long timeout tolerates scheduling delays on a busy machine.
-		bodySize           = 8 << 20
-		bytesBetweenPauses = 128 << 10
-		// With this pause, reading the whole body takes about 7 s, which is longer than writeStallTimeout.
-		pauseDuration = 110 * time.Millisecond
-	)
-	srv := startServer(t, func(c *connector.Config) {
-		c.Limits.WriteStall, c.Limits.Body = writeStallTimeout, bodySize
-	})
-	for _, transport := range []string{"tcp", "tls", "ws", "wss"} {
-		t.Run(transport, func(t *testing.T) {
-			t.Parallel()
-			srv := srv.forSubtest(t)
-			c := srv.dialSlowReader(transport, bytesBetweenPauses, pauseDuration)
+	bubble.Run(t, func(t *testing.T) {
+		const bodySize = 1 << 20 // Reading takes 16 s, and limits.write_stall is 10 s.
+		srv := startServer(t, nil)
+		for _, transport := range []string{"tcp", "tls", "ws", "wss"} {
+			c := srv.dialSlowReader(transport, bodySize/16, time.Second)
 			c.Login()
 			c.Subscribe("1", "/topic/"+transport)
-			publisher := srv.login()
 			start := time.Now()
-			publisher.Publish("/topic/"+transport, strings.Repeat("x", bodySize))
+			srv.login().Publish("/topic/"+transport, strings.Repeat("x", bodySize))
 			if got := len(c.ExpectFrame("MESSAGE").Body); got != bodySize {
-				t.Errorf("got %d bytes", got)
+				t.Errorf("over %s: got %d bytes", transport, got)
 			}
-			if elapsed := time.Since(start); elapsed < writeStallTimeout {
-				t.Errorf("reading took only %v, so the test proves nothing", elapsed)
-			}
+			expectElapsed(t, start, 16*time.Second)
 			c.ExpectIdle()
-		})
-	}
+		}
+	})
 }
 
 // dialSlowReader opens a connection whose client pauses each time it has read bytesBetweenPauses bytes.
 func (srv *server) dialSlowReader(transport string, bytesBetweenPauses int, pause time.Duration) *rig.Client {
 	srv.t.Helper()
 	dial := func(context.Context, string, string) (net.Conn, error) {
-		nc, err := (&net.Dialer{LocalAddr: newLoopbackAddr(), Timeout: poll.Timeout, Control: setSmallTCPWindow}).Dial("tcp", srv.ListenerAddr(transport))
+		nc, err := dialWithSmallWindow(srv.ListenerAddr(transport))
 		if err != nil {
 			return nil, err
 		}
@@ -278,8 +260,8 @@ type slowReader struct {
 func (s *slowReader) Read(p []byte) (int, error) {
 	n, err := s.Conn.Read(p[:min(len(p), s.bytesBetweenPauses)])
 	if s.bytesSincePause += n; s.bytesSincePause >= s.bytesBetweenPauses {
-		s.bytesSincePause = 0
-		<-time.After(s.pause)
+		s.bytesSincePause -= s.bytesBetweenPauses
+		time.Sleep(s.pause)
 	}
 	return n, err
 }

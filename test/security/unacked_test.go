@@ -10,10 +10,10 @@ import (
 	"time"
 
 	"github.com/natstomp/natstomp/connector"
+	"github.com/natstomp/natstomp/test/fixture/bubble"
 	"github.com/natstomp/natstomp/test/fixture/poll"
 	"github.com/natstomp/natstomp/test/fixture/rig"
 	"github.com/natstomp/natstomp/test/fixture/stompclient"
-	"github.com/natstomp/natstomp/test/fixture/tier"
 )
 
 // unackedMessage is a message that the client has received but not acked.
@@ -27,7 +27,6 @@ type unackedMessage struct {
 // a connection together. Only a subscription without unacked messages can receive one beyond them. The limits only
 // pause delivery: all messages arrive, in order for each queue.
 func TestUnackedLimitsSpanSubscriptions(t *testing.T) {
-	tier.Full(t)
 	t.Parallel()
 	const (
 		queueCount, messagesPerQueue = 8, 40
@@ -114,7 +113,6 @@ func readMessagesUntil(t *testing.T, c *rig.Client, command string) func(yield f
 // TestFullSubscriptionDoesNotStarveOthers lets one subscription use up a limit of the connection. Subscriptions of
 // every kind must still receive messages, because a worker may need a reply before it can ack its first job.
 func TestFullSubscriptionDoesNotStarveOthers(t *testing.T) {
-	tier.Full(t)
 	t.Parallel()
 	const jobCount = 4
 	body := strings.Repeat("x", 10_000)
@@ -174,7 +172,6 @@ func TestFullSubscriptionDoesNotStarveOthers(t *testing.T) {
 // messages to each queue. The client must receive only the first of each. Other consumers must be able to receive the
 // remaining messages.
 func TestUnackedLimitWithIdleSubscriptions(t *testing.T) {
-	tier.Full(t)
 	t.Parallel()
 	const queueCount, maxUnacked = 8, 3
 	srv := startServer(t, func(c *connector.Config) {
@@ -210,26 +207,21 @@ func TestUnackedLimitWithIdleSubscriptions(t *testing.T) {
 // TestAckTimeoutFreesUnackedSlot checks that a message whose ack timeout has expired no longer counts toward
 // limits.unacked, so that another subscription of the connection can receive a message.
 func TestAckTimeoutFreesUnackedSlot(t *testing.T) {
-	tier.Long(t)
 	t.Parallel()
-	srv := startServer(t, func(c *connector.Config) { c.Limits.Unacked = 2 })
-	c, otherConsumer := srv.login(), srv.login()
-	c.SendFrameWithReceipt(rig.Send("/queue/b", "first"))
-	c.SendFrameWithReceipt(rig.Send("/queue/b", "waits"))
-	c.Subscribe("1", "/queue/a", "ack", "client-individual", "x-ack-wait", "3000")
-	c.Publish("/queue/a", "held")
-	c.ExpectFrame("MESSAGE")
-	c.Subscribe("2", "/queue/b", "ack", "client-individual")
-	c.ExpectMessage("first")
-	otherConsumer.Subscribe("1", "/queue/a", "ack", "client-individual")
-	start := time.Now()
-	if f := c.ExpectFrame("MESSAGE"); string(f.Body) != "waits" {
-		t.Errorf("got %s", f)
-	}
-	// The first message's ack timeout expires after 3 s. The server must then deliver the waiting message of the second
-	// subscription at once. Otherwise that message would arrive only when the server next polls its queue, after 10 s.
-	if elapsed := time.Since(start); elapsed > 7*time.Second {
-		t.Errorf("the message arrived after %v", elapsed)
-	}
-	otherConsumer.ExpectFrame("MESSAGE")
+	bubble.Run(t, func(t *testing.T) {
+		srv := startServer(t, func(c *connector.Config) { c.Limits.Unacked = 2 })
+		c, otherConsumer := srv.login(), srv.login()
+		c.SendFrameWithReceipt(rig.Send("/queue/b", "first"))
+		c.SendFrameWithReceipt(rig.Send("/queue/b", "waits"))
+		c.Subscribe("1", "/queue/a", "ack", "client-individual", "x-ack-wait", "3000")
+		c.Publish("/queue/a", "held")
+		c.ExpectFrame("MESSAGE")
+		c.Subscribe("2", "/queue/b", "ack", "client-individual")
+		c.ExpectMessage("first")
+		otherConsumer.Subscribe("1", "/queue/a", "ack", "client-individual")
+		start := time.Now()
+		c.ExpectMessage("waits")
+		expectElapsed(t, start, 3*time.Second)
+		otherConsumer.ExpectFrame("MESSAGE")
+	})
 }

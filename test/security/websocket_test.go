@@ -15,7 +15,9 @@ import (
 	"time"
 
 	"github.com/natstomp/natstomp/connector"
+	"github.com/natstomp/natstomp/test/fixture/bubble"
 	"github.com/natstomp/natstomp/test/fixture/poll"
+	"github.com/natstomp/natstomp/test/fixture/testnet"
 	"github.com/natstomp/natstomp/test/fixture/tier"
 )
 
@@ -37,7 +39,7 @@ type rawWebSocket struct {
 // headers.
 func (srv *server) dialRawWebSocket(headers ...string) (*rawWebSocket, http.Header) {
 	srv.t.Helper()
-	nc, err := net.Dial("tcp", srv.ListenerAddr("ws"))
+	nc, err := testnet.Dial(srv.ListenerAddr("ws"))
 	if err != nil {
 		srv.t.Fatal(err)
 	}
@@ -143,7 +145,6 @@ func deflateBomb(t *testing.T) []byte {
 // TestDeflateBomb checks that the server never negotiates compression, and that a compressed message closes the
 // connection without being decompressed.
 func TestDeflateBomb(t *testing.T) {
-	tier.Full(t)
 	srv := startServer(t, nil)
 	bomb := deflateBomb(t)
 	for _, offer := range []string{"permessage-deflate", "permessage-deflate; client_max_window_bits; server_no_context_takeover", "x-webkit-deflate-frame", ""} {
@@ -226,30 +227,29 @@ func TestOneByteFragments(t *testing.T) {
 // TestFragmentsDoNotExtendConnectTimeout checks that a client cannot outlast limits.connect_timeout by slowly sending
 // fragments of a CONNECT frame.
 func TestFragmentsDoNotExtendConnectTimeout(t *testing.T) {
-	tier.Full(t)
 	t.Parallel()
-	srv := startServer(t, func(c *connector.Config) { c.Limits.ConnectTimeout = 3 * time.Second })
-	s, _ := srv.dialRawWebSocket()
-	start := time.Now()
-	writerDone := make(chan struct{})
-	go func() {
-		defer close(writerDone)
-		// Sending all fragments would take 100 s, far longer than the test waits for the ERROR.
-		nextFragment := appendFrame(nil, opcodeText, []byte("C"))
-		for _, b := range []byte("ONNECT\nlogin:" + strings.Repeat("x", 10_000)) {
-			if _, err := s.Write(nextFragment); err != nil {
-				return
+	bubble.Run(t, func(t *testing.T) {
+		srv := startServer(t, nil)
+		s, _ := srv.dialRawWebSocket()
+		start := time.Now()
+		writerDone := make(chan struct{})
+		go func() {
+			defer close(writerDone)
+			// Sending all fragments would take 100 s, far longer than the test waits for the ERROR.
+			nextFragment := appendFrame(nil, opcodeText, []byte("C"))
+			for _, b := range []byte("ONNECT\nlogin:" + strings.Repeat("x", 10_000)) {
+				if _, err := s.Write(nextFragment); err != nil {
+					return
+				}
+				nextFragment = appendFrame(nil, 0, []byte{b})
+				time.Sleep(10 * time.Millisecond)
 			}
-			nextFragment = appendFrame(nil, 0, []byte{b})
-			<-time.After(10 * time.Millisecond)
+		}()
+		if _, payload := s.readFrame(); !bytes.Contains(payload, []byte("limits.connect_timeout")) {
+			t.Errorf("got %q", payload)
 		}
-	}()
-	if _, payload := s.readFrame(); !bytes.Contains(payload, []byte("limits.connect_timeout")) {
-		t.Errorf("got %q", payload)
-	}
-	if elapsed := time.Since(start); tier.IsLong() && elapsed > 9*time.Second {
-		t.Errorf("ended after %v", elapsed)
-	}
-	_ = s.Close()
-	<-writerDone
+		expectElapsed(t, start, connector.DefaultConfig().Limits.ConnectTimeout+deadlineGrace)
+		_ = s.Close()
+		<-writerDone
+	})
 }

@@ -148,10 +148,10 @@ func permanentFlows() []*flow {
 		newFlow(flow{name: "plain", interval: 25 * time.Millisecond, canRush: true}, plain),
 		newFlow(flow{name: "batches", isTransaction: true, canRush: true, interval: slowInterval}, batches),
 		newFlow(flow{name: "priorities", hasGroups: true}, priorities),
-		newFlow(flow{name: "delayed", hasDelays: true, hasDedupID: true, headers: []string{"expiration", "3600000"}}, delayed),
-		newFlow(flow{name: "delayed-commit", hasDelays: true, isTransaction: true, interval: slowInterval}, delayed),
+		newFlow(flow{name: "delayed", hasDelays: true, hasDedupID: true, headers: []string{"expiration", "3600000"}, interval: slowInterval}, delayed),
+		newFlow(flow{name: "delayed-commit", hasDelays: true, isTransaction: true, interval: time.Second}, delayed),
 		// This queue has no consumer, but must be empty in the end, like all others.
-		newFlow(flow{name: "expiring", destinations: []string{"/queue/expiring"}, headers: []string{"expiration", "2000"}, interval: slowInterval}),
+		newFlow(flow{name: "expiring", destinations: []string{"/queue/expiring"}, headers: []string{"expiration", "2000"}, interval: time.Second}),
 		newFlow(flow{name: "unstored", destinations: []string{"/topic/unstored"}, interval: slowInterval}),
 		// Only the SEND to the second queue asks for a receipt, which covers both. On a single node, this rate is
 		// enough for held acks and lingering pulls.
@@ -234,11 +234,12 @@ func (f *flow) partCount() int {
 // with the message's ID and the number of the part.
 func (f *flow) frames(number int) (frames []stompclient.Frame) {
 	id := f.messageID(number)
-	headers := append([]string{"parity", strconv.Itoa(number % 2)}, f.headers...)
+	group := number / 3 % 10 // Consumers that merely take turns would share such groups.
+	headers := append([]string{"parity", strconv.Itoa(group % 2)}, f.headers...)
 	// The messages of a group have the same parity, because a selector for a part of a group would change its order.
 	// Some messages have no group, and so never wait for those of a failed node.
 	if f.hasGroups && number%11 != 0 {
-		headers = append(headers, "JMSXGroupID", strconv.Itoa(number%10), "priority", strconv.Itoa(number%7))
+		headers = append(headers, "JMSXGroupID", strconv.Itoa(group), "priority", strconv.Itoa(number%7))
 	}
 	if f.hasDelays {
 		headers = append(headers, "x-delay", fmt.Sprint(f.delay(number).Milliseconds()))

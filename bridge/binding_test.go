@@ -111,8 +111,8 @@ func TestBoundConsumerLimits(t *testing.T) {
 			node.MustSend("/queue/q", fmt.Sprint(i))
 		}
 		consumer.ExpectBodies(t, bridgetest.NumberedBodies(0, 20)...)
-		// The messages stay unacked for longer than the consumer's AckWait. JetStream does not redeliver them, because the
-		// bridge sends an in-progress ack (+WPI) for each message several times per AckWait.
+		// The messages stay unacked for longer than the consumer's AckWait. JetStream does not redeliver them, because
+		// the bridge sends an in-progress ack (+WPI) for each message several times per AckWait.
 		for progressAckCounts := map[string]int{}; ; {
 			m, err := ackSub.NextMsg(poll.Timeout)
 			if err != nil {

@@ -48,8 +48,8 @@ func TestWatchStoreReportsStreamWriteError(t *testing.T) {
 		if err := os.WriteFile(messageDirs[0], nil, 0o600); err != nil {
 			t.Fatal(err)
 		}
-		// Simulate a deleted stream whose files are still being removed. The server renames the directory of such a stream
-		// to a name with a leading dot. WatchStore must not report it.
+		// Simulate a deleted stream whose files are still being removed. The server renames the directory of such a
+		// stream to a name with a leading dot. WatchStore must not report it.
 		if err := os.Mkdir(filepath.Join(messageDirs[0], "..", "..", ".GONE"), 0o700); err != nil {
 			t.Fatal(err)
 		}

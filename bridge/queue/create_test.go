@@ -235,8 +235,8 @@ func TestDeletedQueueConsumerIsRecreated(t *testing.T) {
 				t.Fatal(err)
 			}
 			if i == 2 {
-				// Wait until the bridge has recreated the queue's JetStream consumer. A message stored before then would be
-				// flagged as redelivered.
+				// Wait until the bridge has recreated the queue's JetStream consumer. A message stored before then
+				// would be flagged as redelivered.
 				node.WaitForOpenPulls("again", 1)
 			}
 			node.MustSend("/queue/again", strconv.Itoa(i))

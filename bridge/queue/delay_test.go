@@ -22,8 +22,9 @@ func sendWithOptions(node *bridgetest.Node, destination, body string, opts bridg
 	return bridgetest.AwaitResult(node.T, "SendQueue", result)
 }
 
-// maxLateness is how long after its due time a delayed message may arrive. The bridge sends its nacks at this interval.
-const maxLateness = 150 * time.Millisecond
+// maxLateness is how long after its due time a delayed message may arrive. The bridge sends its nacks every 150 ms, and
+// JetStream looks for due messages 10 ms after the last one.
+const maxLateness = 160 * time.Millisecond
 
 func TestDelayedMessagesAreNeverEarly(t *testing.T) {
 	t.Parallel()
@@ -107,7 +108,7 @@ func TestSteadyDelayedSendsDoNotStarveDueMessages(t *testing.T) {
 		stopSending, senderStopped := make(chan struct{}), make(chan struct{})
 		go func() {
 			defer close(senderStopped)
-			tick := time.NewTicker(10 * time.Millisecond)
+			tick := time.NewTicker(4 * time.Millisecond)
 			defer tick.Stop()
 			for {
 				select {

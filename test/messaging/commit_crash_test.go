@@ -3,6 +3,8 @@ package messaging_test
 import (
 	"fmt"
 	"net/http"
+	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
@@ -75,6 +77,18 @@ func (p *process) awaitCount(streamName, subject string, count int) {
 	poll.Equal(p.t, "messages on "+subject, func() (got, want any) { return p.count(streamName, subject), count })
 }
 
+// awaitSavedAcks waits until a consumer of the stream has saved count acks, which JetStream does in the background.
+func (p *process) awaitSavedAcks(streamName string, count byte) {
+	p.t.Helper()
+	poll.True(p.t, "the acks are saved", func() bool {
+		files, _ := filepath.Glob(filepath.Join(natstest.StreamDir(p.StoreDir(), streamName), "obs", "*", "o.dat"))
+		return slices.ContainsFunc(files, func(file string) bool {
+			state, _ := os.ReadFile(file)
+			return len(state) > 2 && state[2] >= count // The ack floor follows a header of two bytes.
+		})
+	})
+}
+
 // storeMarker stores a marker in the queue q, as a COMMIT does.
 func (p *process) storeMarker() {
 	p.t.Helper()
@@ -111,11 +125,10 @@ func holdOldMessage(p *process, arguments ...string) {
 	c.ExpectMessage("old")
 }
 
-// TestRemovedMessagesAfterCrash removes messages in each way that natstomp has, and then kills the process. One old
+// TestCrashAfterRemovingMessages removes messages in each way that natstomp has, and then kills the process. One old
 // message stays in the stream each time, because nats-server then keeps files whose messages are all removed. No
 // message may be lost, and no transaction may be applied again.
-func TestRemovedMessagesAfterCrash(t *testing.T) {
-	tier.Full(t)
+func TestCrashAfterRemovingMessages(t *testing.T) {
 	t.Parallel()
 	queueStream, oldAndNew := rig.QueueStream("q"), append([]string{"old"}, numbered("new", roundMessageCount)...)
 	for name, tt := range map[string]struct {
@@ -123,9 +136,9 @@ func TestRemovedMessagesAfterCrash(t *testing.T) {
 		destination string
 		want        []string // the messages after the restart
 		mayReturn   bool     // the documentation allows removed messages to return, flagged as redelivered
-		isFullTier  bool
+		isOrdinary  bool     // the case also runs outside the long tier
 	}{
-		"redo records and markers": {destination: "/queue/q", isFullTier: true, remove: func(p *process, c *rig.Client) {
+		"redo records and markers": {destination: "/queue/q", isOrdinary: true, remove: func(p *process, c *rig.Client) {
 			c.SendRaw(strings.Replace(encodeTransaction(sends("/queue/other", "old")), "COMMIT\n", "COMMIT\nx-dedup-id:old\n", 1))
 			c.ExpectReceipt("commit")
 			for range 2 {
@@ -151,7 +164,7 @@ func TestRemovedMessagesAfterCrash(t *testing.T) {
 			ackRounds(p, c, "/queue/q")
 			p.awaitCount(queueStream, ">", 1)
 		}},
-		"acks in a full queue": {destination: "/queue/q", isFullTier: true, mayReturn: true, want: oldAndNew, remove: func(p *process, c *rig.Client) {
+		"acks in a full queue": {destination: "/queue/q", isOrdinary: true, mayReturn: true, want: oldAndNew, remove: func(p *process, c *rig.Client) {
 			holdOldMessage(p, "x-max-length", fmt.Sprint(roundMessageCount+1), "x-overflow", "reject-publish")
 			c.Subscribe("s", "/queue/q", "ack", "client")
 			ackRounds(p, c, "/queue/q")
@@ -205,16 +218,16 @@ func TestRemovedMessagesAfterCrash(t *testing.T) {
 			c.Subscribe("s", "/topic/a", subscribeHeaders("/topic/a")...)
 			ackRounds(p, c, "/topic/a")
 			p.awaitCount("DURABLE_TOPICS", "a", 0)
-			time.Sleep(time.Second) // JetStream saves the state of a consumer up to 100 ms after an ack.
+			p.awaitSavedAcks("DURABLE_TOPICS", 3*roundMessageCount)
 		}},
-		"deleted queue": {destination: "/queue/q", isFullTier: true, remove: func(p *process, c *rig.Client) {
+		"deleted queue": {destination: "/queue/q", isOrdinary: true, remove: func(p *process, c *rig.Client) {
 			c.SendRaw(encodeTransaction(sends("/queue/q", "1", "2")))
 			c.ExpectReceipt("commit")
 			p.call(http.MethodDelete, "queues/q", "")
 		}},
 	} {
 		t.Run(name, func(t *testing.T) {
-			if !tt.isFullTier {
+			if !tt.isOrdinary {
 				tier.Long(t)
 			}
 			t.Parallel()
@@ -249,8 +262,8 @@ func TestRemovedMessagesAfterCrash(t *testing.T) {
 	}
 }
 
-// TestStoredTopicLimitAfterCrash checks that the messages that store.max_messages has dropped stay dropped.
-func TestStoredTopicLimitAfterCrash(t *testing.T) {
+// TestCrashKeepsStoredTopicLimit checks that the messages that store.max_messages has dropped stay dropped.
+func TestCrashKeepsStoredTopicLimit(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()
 	p := startProcess(t, "--store-max-messages", "1")

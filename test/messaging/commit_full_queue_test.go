@@ -28,7 +28,7 @@ func isRefusedAsFull(c *stompclient.Conn) (bool, error) {
 // RECEIPT, and the others must have no effect.
 func TestConcurrentCommitsReserveRoom(t *testing.T) {
 	t.Parallel()
-	runOnBothServers(t, func(t *testing.T, n *node) {
+	runOnBothServers(t, realClock, func(t *testing.T, n *node) {
 		n.expectQueue("/queue/small/a") // This creates the queues.
 		n.expectQueue("/queue/other")
 		body := strings.Repeat("x", smallQueueBytes*3/5)
@@ -64,7 +64,7 @@ func TestConcurrentCommitsReserveRoom(t *testing.T) {
 // room that a COMMIT has reserved, so every message with a RECEIPT must be in the queue, and no transaction may wait.
 func TestSendsRespectReservedRoom(t *testing.T) {
 	t.Parallel()
-	runOnBothServers(t, func(t *testing.T, n *node) {
+	runOnBothServers(t, realClock, func(t *testing.T, n *node) {
 		body := strings.Repeat("x", smallQueueBytes/40)
 		for round := range tier.Pick(5, 100) {
 			queue := fmt.Sprint("/queue/small/", round)
@@ -106,7 +106,7 @@ func TestSendsRespectReservedRoom(t *testing.T) {
 // the queues is full.
 func TestRefusedCompositeSendDeliversNothing(t *testing.T) {
 	t.Parallel()
-	runOnBothServers(t, func(_ *testing.T, n *node) {
+	runOnBothServers(t, realClock, func(_ *testing.T, n *node) {
 		body := strings.Repeat("x", smallQueueBytes*3/5)
 		n.send("/queue/small/a", body)
 		subscriber := n.connect()

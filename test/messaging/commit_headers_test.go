@@ -8,7 +8,6 @@ import (
 
 	"github.com/natstomp/natstomp/test/fixture/rig"
 	"github.com/natstomp/natstomp/test/fixture/stompclient"
-	"github.com/natstomp/natstomp/test/fixture/tier"
 )
 
 // sendWithLargeHeaders returns a SEND whose headers take about 60,000 bytes plus padding when they are stored. The
@@ -58,7 +57,7 @@ func findMaxPaddingInTransaction(n *node) int {
 // transaction must be stored completely or not at all.
 func TestCommitAtHeaderLimit(t *testing.T) {
 	t.Parallel()
-	runOnBothServers(t, func(t *testing.T, n *node) {
+	runOnBothServers(t, realClock, func(t *testing.T, n *node) {
 		maxPadding := findMaxPaddingInTransaction(n)
 		var stored []string
 		for i, spareBytes := range []int{0, 1, 25, 50, 100, 200, 1_000} {
@@ -81,9 +80,8 @@ func TestCommitAtHeaderLimit(t *testing.T) {
 // TestCommitAtHeaderLimitLeavesNoRecord checks that a transaction at the header limit does not leave its redo record
 // behind. A client could otherwise fill the redo stream, which all transactions and dead letters need.
 func TestCommitAtHeaderLimitLeavesNoRecord(t *testing.T) {
-	tier.Full(t)
 	t.Parallel()
-	runOnBothServers(t, func(t *testing.T, n *node) {
+	runOnBothServers(t, fakeClock, func(t *testing.T, n *node) {
 		n.commit(sends("/queue/a", "x"), sends("/queue/b", "x")) // This creates the redo stream.
 		c := n.connect()
 		c.SendRaw(encodeTransaction(sends("/queue/other", "large"), []stompclient.Frame{
@@ -98,7 +96,7 @@ func TestCommitAtHeaderLimitLeavesNoRecord(t *testing.T) {
 // the dead letter has additional headers. One of them holds the name of the queue, so the test uses a long name.
 func TestDeadLetterAtHeaderLimit(t *testing.T) {
 	t.Parallel()
-	runOnBothServers(t, func(t *testing.T, n *node) {
+	runOnBothServers(t, realClock, func(t *testing.T, n *node) {
 		maxPadding := findMaxPadding(n, func(padding int) stompclient.Frame { return sendWithLargeHeaders("/queue/probe", padding) })
 		name := strings.Repeat("q", 490)
 		consumer, deadLetterConsumer := n.connect(), n.connect()

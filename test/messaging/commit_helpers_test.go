@@ -9,11 +9,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/nats-io/nats-server/v2/server"
-	"github.com/nats-io/nats.go/jetstream"
-
 	"github.com/natstomp/natstomp/connector"
-	"github.com/natstomp/natstomp/test/fixture/natstest"
 	"github.com/natstomp/natstomp/test/fixture/poll"
 	"github.com/natstomp/natstomp/test/fixture/rig"
 	"github.com/natstomp/natstomp/test/fixture/stompclient"
@@ -25,65 +21,18 @@ const smallQueueBytes = 64 << 10
 // sessionMaxLength is the length limit of the session queues, whose names match inbox.*.
 const sessionMaxLength = 3
 
-// node is a natstomp server in the test process, with a native client of its NATS server.
-type node struct {
-	*rig.Server
-	js jetstream.JetStream
-
-	t        *testing.T
-	storeDir string
-	natsURL  string // empty for the embedded server
+func configureCommits(c *connector.Config) {
+	c.Queues.Sessions, c.Queues.SessionMaxLength = []string{"inbox.*"}, sessionMaxLength
+	c.Destinations.DurableTopics = []string{"/topic/a", "/topic/b"}
+	c.Limits.Body = smallQueueBytes
+	c.Queues.Settings = []connector.QueueSetting{{Queue: "small.*", MaxBytes: smallQueueBytes}, {Queue: "expiring", Expires: time.Second}}
 }
 
 // runOnBothServers runs test twice in parallel: with the embedded NATS server and with an external one. natstomp stores
 // the messages of a transaction differently in the two cases.
-func runOnBothServers(t *testing.T, test func(*testing.T, *node)) {
-	t.Run("embedded", func(t *testing.T) {
-		t.Parallel()
-		test(t, startNode(t, ""))
-	})
-	t.Run("external", func(t *testing.T) {
-		t.Parallel()
-		test(t, startNode(t, startExternalNATS(t)))
-	})
+func runOnBothServers(t *testing.T, c clock, test func(*testing.T, *node)) {
+	runOn(t, []deploymentKind{single, external}, c, configureCommits, func(d *deployment) { test(d.T, d.nodes[0]) })
 }
-
-// startExternalNATS starts a NATS server and returns its URL.
-func startExternalNATS(t *testing.T) string {
-	return natstest.Start(t, &server.Options{Host: "127.0.0.1", Port: server.RANDOM_PORT, JetStream: true, JetStreamMaxStore: 1 << 40}).ClientURL()
-}
-
-// startNode starts a node that uses the NATS server at natsURL, or the embedded server if natsURL is empty.
-func startNode(t *testing.T, natsURL string) *node {
-	n := &node{t: t, storeDir: natstest.StoreDir(t), natsURL: natsURL}
-	n.start()
-	return n
-}
-
-func (n *node) start() {
-	n.Server = rig.Start(n.t, func(c *connector.Config) {
-		c.Listeners.Admin.Address = "127.0.0.1:0"
-		c.NATS.URL, c.NATS.Embedded.StoreDir, c.NATS.Embedded.Listen = n.natsURL, n.storeDir, "127.0.0.1:0"
-		c.Queues.Sessions, c.Queues.SessionMaxLength = []string{"inbox.*"}, sessionMaxLength
-		c.Destinations.DurableTopics = []string{"/topic/a", "/topic/b"}
-		c.Limits.Body = smallQueueBytes
-		c.Queues.Settings = []connector.QueueSetting{{Queue: "small.*", MaxBytes: smallQueueBytes}, {Queue: "expiring", Expires: time.Second}}
-	})
-	poll.Until(n.t, n.Ready)
-	url := n.natsURL
-	if url == "" {
-		url = n.Status().NATS.ClientAddress
-	}
-	_, n.js = natstest.Connect(n.t, url)
-}
-
-func (n *node) restart() {
-	n.js.Conn().Close()
-	n.Stop()
-	n.start()
-}
-
-func (n *node) connect() *rig.Client { return rig.Connect(n.t, n.ListenerAddr("tcp")) }
 
 // send stores messages with the given bodies in a queue.
 func (n *node) send(queue string, bodies ...string) {

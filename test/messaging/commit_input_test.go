@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/natstomp/natstomp/bridge/broker"
+	"github.com/natstomp/natstomp/test/fixture/bubble"
 	"github.com/natstomp/natstomp/test/fixture/poll"
 	"github.com/natstomp/natstomp/test/fixture/rig"
 	"github.com/natstomp/natstomp/test/fixture/stompclient"
@@ -28,9 +29,8 @@ func commitAck(c *rig.Client, m stompclient.Frame, body string) {
 // TestSlowCommitAcksRemovedMessage holds a message for longer than JetStream's ack wait. The COMMIT must succeed,
 // although the message has expired or was purged meanwhile.
 func TestSlowCommitAcksRemovedMessage(t *testing.T) {
-	tier.Long(t)
 	t.Parallel()
-	runOnBothServers(t, func(t *testing.T, n *node) {
+	runOnBothServers(t, fakeClock, func(t *testing.T, n *node) {
 		workers, jobs := make(map[string]*rig.Client), make(map[string]stompclient.Frame)
 		for destination, headers := range map[string][]string{
 			"/queue/purged": nil, "/queue/expired": {"expiration", "10000"}, "/topic/a": {"expiration", "10000"},
@@ -53,17 +53,18 @@ func TestSlowCommitAcksRemovedMessage(t *testing.T) {
 // TestCommitAcksExpiredRedelivery checks a redelivered message, which natstomp looks up before the COMMIT if NATS is
 // shared.
 func TestCommitAcksExpiredRedelivery(t *testing.T) {
-	tier.Full(t)
 	t.Parallel()
-	n := startNode(t, startExternalNATS(t))
-	c := n.connect()
-	c.Subscribe("s", "/queue/in", "ack", "client-individual")
-	n.connect().PublishWithReceipt("/queue/in", "job", "expiration", "5000")
-	c.SendCommand("NACK", "id", c.ExpectMessage("job").Get("ack"))
-	job := c.ExpectMessage("job")
-	poll.True(t, "the job has expired", func() bool { return rig.QueueLength(t, n.js, "in") == 0 })
-	commitAck(c, job, "done")
-	c.ExpectReceipt("commit")
+	bubble.Run(t, func(t *testing.T) {
+		n := deploy(t, external).nodes[0]
+		c := n.connect()
+		c.Subscribe("s", "/queue/in", "ack", "client-individual")
+		n.connect().PublishWithReceipt("/queue/in", "job", "expiration", "5000")
+		c.SendCommand("NACK", "id", c.ExpectMessage("job").Get("ack"))
+		job := c.ExpectMessage("job")
+		poll.True(t, "the job has expired", func() bool { return rig.QueueLength(t, n.js, "in") == 0 })
+		commitAck(c, job, "done")
+		c.ExpectReceipt("commit")
+	})
 }
 
 // TestPausedNodeAndRedeliveryCommitOnce pauses a node until JetStream has redelivered its client's message to another
@@ -71,8 +72,8 @@ func TestCommitAcksExpiredRedelivery(t *testing.T) {
 func TestPausedNodeAndRedeliveryCommitOnce(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()
-	natsURL := startExternalNATS(t)
-	paused, other := testserver.Start(t, "--nats-url", natsURL, "--destinations-durable-topics", "/topic/a,/topic/b"), startNode(t, natsURL)
+	other := deploy(t, external, configureCommits).nodes[0]
+	paused := testserver.Start(t, "--nats-url", other.cfg.NATS.URL, "--destinations-durable-topics", "/topic/a,/topic/b")
 	sendSignal := func(signal os.Signal) {
 		if process, err := os.FindProcess(paused.PID()); err != nil || errors.Join(process.Signal(signal), process.Release()) != nil {
 			t.Errorf("failed to send %v", signal)

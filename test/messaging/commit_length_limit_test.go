@@ -10,7 +10,7 @@ import (
 // although the queue also holds markers. A COMMIT beyond the limit must have no effect.
 func TestCommitRespectsLengthLimit(t *testing.T) {
 	t.Parallel()
-	runOnBothServers(t, func(t *testing.T, n *node) {
+	runOnBothServers(t, realClock, func(t *testing.T, n *node) {
 		for header, limit := range map[string]string{"x-max-length": "4", "x-max-length-bytes": "8"} {
 			limited, other := "/queue/"+header, "/queue/other."+header
 			n.connect().SendFrameWithReceipt(rig.Send(limited, "m1", header, limit, "x-overflow", "reject-publish"))

@@ -14,7 +14,7 @@ func TestConcurrentCommitsToSessionQueue(t *testing.T) {
 	for _, sendCount := range []int{0, 3} {
 		t.Run(fmt.Sprint(sendCount, " SENDs"), func(t *testing.T) {
 			t.Parallel()
-			runOnBothServers(t, func(t *testing.T, n *node) { testSessionQueueRoom(t, n, sendCount) })
+			runOnBothServers(t, realClock, func(t *testing.T, n *node) { testSessionQueueRoom(t, n, sendCount) })
 		})
 	}
 }

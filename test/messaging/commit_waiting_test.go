@@ -10,10 +10,10 @@ import (
 
 	"github.com/nats-io/nats.go/jetstream"
 
+	"github.com/natstomp/natstomp/test/fixture/bubble"
 	"github.com/natstomp/natstomp/test/fixture/poll"
 	"github.com/natstomp/natstomp/test/fixture/rig"
 	"github.com/natstomp/natstomp/test/fixture/stompclient"
-	"github.com/natstomp/natstomp/test/fixture/tier"
 )
 
 const (
@@ -33,19 +33,11 @@ func fillQueue(n *node, room int) []string {
 	return bodies
 }
 
-// skipSlowRestart moves a test that restarts a node on an external NATS server to the long tier. Such a node needs
-// several seconds to find its waiting transactions again.
-func skipSlowRestart(n *node, withRestart bool) {
-	if withRestart && n.natsURL != "" {
-		tier.Long(n.t)
-	}
-}
-
 // TestWaitingTransactionBlocksOnlyItsQueue checks that further COMMITs to a queue are refused while a transaction
 // waits for it, and that transactions and dead letters of other queues still work.
 func TestWaitingTransactionBlocksOnlyItsQueue(t *testing.T) {
 	t.Parallel()
-	runOnBothServers(t, func(t *testing.T, n *node) {
+	runOnBothServers(t, realClock, func(t *testing.T, n *node) {
 		fillQueue(n, 0)
 		n.commit(sends(fullQueue, "1", "2"), sends("/queue/a", "first"))
 		waiting := n.waitingTransactions()
@@ -83,20 +75,18 @@ func TestWaitingTransactionBlocksOnlyItsQueue(t *testing.T) {
 // a consumer makes room. The queue becomes full before the first of its five messages, after the third, or after the
 // last, where only natstomp's own bookkeeping does not fit.
 func TestWaitingTransactionCompletes(t *testing.T) {
-	tier.Full(t)
 	t.Parallel()
 	for _, room := range []int{0, 3, 5} {
 		for _, withRestart := range []bool{false, true} {
 			t.Run(fmt.Sprintf("room=%d/restart=%t", room, withRestart), func(t *testing.T) {
 				t.Parallel()
-				runOnBothServers(t, func(t *testing.T, n *node) { testCompletion(t, n, room, withRestart) })
+				runOnBothServers(t, fakeClock, func(t *testing.T, n *node) { testCompletion(t, n, room, withRestart) })
 			})
 		}
 	}
 }
 
 func testCompletion(t *testing.T, n *node, room int, withRestart bool) {
-	skipSlowRestart(n, withRestart)
 	fillers, bodies := fillQueue(n, room), numbered("message", 5)
 	// Subscribe before the COMMIT, so that the consumer can receive the messages that fit. It does not ack yet.
 	consumer := n.connect()
@@ -127,13 +117,11 @@ func testCompletion(t *testing.T, n *node, room int, withRestart bool) {
 // TestStoredPartIsNotStoredAgain lets a queue expire after a waiting transaction has stored a message in it. The
 // retries of the transaction must not store that message again.
 func TestStoredPartIsNotStoredAgain(t *testing.T) {
-	tier.Full(t)
 	t.Parallel()
 	for _, withRestart := range []bool{false, true} {
 		t.Run(fmt.Sprintf("restart=%t", withRestart), func(t *testing.T) {
 			t.Parallel()
-			runOnBothServers(t, func(t *testing.T, n *node) {
-				skipSlowRestart(n, withRestart)
+			runOnBothServers(t, fakeClock, func(t *testing.T, n *node) {
 				fillers := fillQueue(n, 0)
 				n.commit(sends("/queue/expiring", "once"), sends(fullQueue, "waiting"))
 				poll.True(t, "the queue has expired", func() bool {
@@ -157,9 +145,8 @@ func TestStoredPartIsNotStoredAgain(t *testing.T) {
 // TestDropTransaction checks that dropping a transaction discards only the messages that still wait, and that they do
 // not come back after a restart.
 func TestDropTransaction(t *testing.T) {
-	tier.Full(t)
 	t.Parallel()
-	runOnBothServers(t, func(t *testing.T, n *node) {
+	runOnBothServers(t, fakeClock, func(t *testing.T, n *node) {
 		fillers := fillQueue(n, 0)
 		n.send("/queue/in", "job")
 		worker := n.connect()
@@ -192,19 +179,20 @@ func dropOnlyTransaction(n *node, wantDroppedCount int) {
 // TestWaitingTransactionOnAnotherNode checks that a second node learns of a waiting transaction, refuses COMMITs to its
 // queue, and can drop it.
 func TestWaitingTransactionOnAnotherNode(t *testing.T) {
-	tier.Full(t)
 	t.Parallel()
-	natsURL := startExternalNATS(t)
-	first, second := startNode(t, natsURL), startNode(t, natsURL)
-	fillers := fillQueue(first, 0)
-	first.commit(sends(fullQueue, "dropped"), sends("/queue/other", "stored"))
-	second.awaitWaitingCount(1)
-	second.expectRefusedCommit(stillWaitingError, sends(fullQueue, "refused"), sends("/queue/other", "refused"))
-	dropOnlyTransaction(second, 1)
-	first.awaitWaitingCount(0)
-	rig.LimitMessages(t, first.js, "full", -1)
-	first.commit(sends(fullQueue, "next"), sends("/queue/other", "next"))
-	rig.WaitForRedo(t, first.js)
-	second.expectQueue(fullQueue, append(fillers, "next")...)
-	second.expectQueue("/queue/other", "stored", "next")
+	bubble.Run(t, func(t *testing.T) {
+		d := deploy(t, twoNodes, configureCommits)
+		first, second := d.nodes[0], d.nodes[1]
+		fillers := fillQueue(first, 0)
+		first.commit(sends(fullQueue, "dropped"), sends("/queue/other", "stored"))
+		second.awaitWaitingCount(1)
+		second.expectRefusedCommit(stillWaitingError, sends(fullQueue, "refused"), sends("/queue/other", "refused"))
+		dropOnlyTransaction(second, 1)
+		first.awaitWaitingCount(0)
+		rig.LimitMessages(t, first.js, "full", -1)
+		first.commit(sends(fullQueue, "next"), sends("/queue/other", "next"))
+		rig.WaitForRedo(t, first.js)
+		second.expectQueue(fullQueue, append(fillers, "next")...)
+		second.expectQueue("/queue/other", "stored", "next")
+	})
 }

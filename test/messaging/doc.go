@@ -8,10 +8,10 @@
 // queues.max_total_bytes. The durable_store files test the deletion of acked messages, and a full store.
 // expiry_test.go tests the dead-lettering of expired messages.
 //
-// The model files test selectors, message groups, priorities and exclusive consumers together. STOMP clients take
-// random steps on a real server, and an in-memory model of the queue checks every delivery. The model shares no code
-// with the server. Ack timeouts and queues.max_returns are covered by TestModel in test/soak. A failure prints the seed
-// and the last steps. To run the test with another seed:
+// The model files test selectors, message groups, priorities, exclusive consumers, ack timeouts and dead letters
+// together. STOMP clients take random steps on a real server, and an in-memory model of the queue checks every
+// delivery. The model shares no code with the server. A failure prints the seed and the last steps. To run the test
+// with another seed:
 //
 //	go test ./test/messaging -run Model -seed 7 -steps 5000
 //

@@ -19,8 +19,8 @@ func TestUnackedMessagesAreCountedOnce(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			const count, size = 300, 2 << 10
-			d := deployDurableStore(t, "", nil)
+			const count, size = 75, 8 << 10
+			d := deployDurableStore(t, single, nil)
 			d.leaveSubscriptions("alice", "/topic/shared/alice")
 			d.send("alice", 1, 1, "/topic/shared/alice")
 			c := d.connect("eve")

@@ -1,116 +1,65 @@
 package messaging_test
 
 import (
-	"context"
 	"fmt"
 	"strconv"
 	"strings"
 	"testing"
 	"time"
 
-	"github.com/nats-io/nats-server/v2/server"
 	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
 	"golang.org/x/crypto/bcrypt"
 
 	"github.com/natstomp/natstomp/connector"
-	"github.com/natstomp/natstomp/test/fixture/natstest"
 	"github.com/natstomp/natstomp/test/fixture/poll"
 	"github.com/natstomp/natstomp/test/fixture/rig"
-	"github.com/natstomp/natstomp/test/fixture/testnet"
 )
 
 const (
 	durableStreamName = "DURABLE_TOPICS"
 	storeBytes        = 256 << 10
+	// maxTrimDelay allows for two rounds of deletions. A slow round delays the next one by up to 50 s.
+	maxTrimDelay = 100 * time.Second
 )
 
 // durableDeployment is one or two nodes that share a store of storeBytes.
 type durableDeployment struct {
-	*testing.T
-	nodes           []*rig.Server
+	*deployment
 	nc              *nats.Conn
 	js              jetstream.JetStream
 	connectionCount int
 }
 
-// deployDurableStore starts a node with an embedded server if natsURL is empty, and otherwise two nodes. They have the
-// users alice and eve. configure may be nil.
-func deployDurableStore(t *testing.T, natsURL string, configure func(*connector.Config)) *durableDeployment {
+// deployDurableStore starts a deployment with the users alice and eve. configure may be nil.
+func deployDurableStore(t *testing.T, kind deploymentKind, configure func(*connector.Config)) *durableDeployment {
 	t.Helper()
 	hash, err := bcrypt.GenerateFromPassword([]byte("secret"), bcrypt.MinCost)
 	if err != nil {
 		t.Fatal(err)
 	}
 	usersFile := rig.WriteFile(t, "users.txt", fmt.Sprintf("alice:%s:\neve:%s:\n", hash, hash))
-	d, nodeCount, listenAddr := &durableDeployment{T: t}, 2, ""
-	if natsURL == "" {
-		nodeCount, listenAddr = 1, testnet.FreeAddresses(t, 1)[0]
-		natsURL = "nats://native:secret@" + listenAddr
-	}
-	for range nodeCount {
-		node := rig.Start(t, func(c *connector.Config) {
-			if listenAddr != "" {
-				c.NATS.Embedded.Listen, c.NATS.Embedded.Users = listenAddr, []string{"native:secret"}
-			} else {
-				c.NATS = connector.DefaultConfig().NATS
-				c.NATS.URL, c.Destinations.DurableTopics = natsURL, []string{"/topic/>"}
-			}
-			c.Auth.Mode, c.Auth.UsersFile = "users", usersFile
-			c.Authz.Policy = rig.WriteFile(t, "policy.csv", "p, *, events, >, *, allow\np, *, queues, >, *, allow\n")
-			c.Listeners.Admin.Address, c.Store.MaxBytes, c.Limits.Body = "127.0.0.1:0", storeBytes, 128<<10
-			if configure != nil {
-				configure(c)
-			}
-		})
-		poll.Until(t, node.Ready)
-		d.nodes = append(d.nodes, node)
-	}
-	d.nc, d.js = natstest.Connect(t, natsURL)
-	return d
-}
-
-// startCluster starts three NATS servers and returns their URLs.
-func startCluster(t *testing.T) string {
-	t.Helper()
-	var urls []string
-	servers, _ := startServers(t)
-	for _, srv := range servers {
-		urls = append(urls, srv.ClientURL())
-	}
-	return strings.Join(urls, ",")
-}
-
-// startServers starts a cluster of three NATS servers. It also returns the options with which to restart them.
-func startServers(t *testing.T) (servers []*server.Server, options []*server.Options) {
-	t.Helper()
-	var routes []string
-	ports := testnet.FreePorts(t, 3)
-	for _, port := range ports {
-		routes = append(routes, fmt.Sprintf("nats-route://127.0.0.1:%d", port))
-	}
-	for i, port := range ports {
-		opts := &server.Options{
-			ServerName: "n" + strconv.Itoa(i), Host: "127.0.0.1", Port: -1, JetStream: true, JetStreamMaxStore: 1 << 40, StoreDir: natstest.StoreDir(t),
-			Cluster: server.ClusterOpts{Name: "c", Host: "127.0.0.1", Port: port}, Routes: server.RoutesFromStr(strings.Join(routes, ",")),
+	d := deploy(t, kind, func(c *connector.Config) {
+		if kind == single {
+			c.NATS.Embedded.Users = []string{"native:secret"}
+		} else {
+			c.NATS.Embedded, c.Destinations.DurableTopics = connector.DefaultConfig().NATS.Embedded, []string{"/topic/>"}
 		}
-		options, servers = append(options, opts), append(servers, natstest.Start(t, opts.Clone()))
-	}
-	_, js := natstest.Connect(t, servers[0].ClientURL())
-	poll.Until(t, func() error {
-		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
-		defer cancel()
-		_, err := js.CreateStream(ctx, jetstream.StreamConfig{Name: "formed", Replicas: 3, Storage: jetstream.MemoryStorage})
-		return err
+		c.Auth.Mode, c.Auth.UsersFile = "users", usersFile
+		c.Authz.Policy = rig.WriteFile(t, "policy.csv", "p, *, events, >, *, allow\np, *, queues, >, *, allow\n")
+		c.Store.MaxBytes, c.Limits.Body = storeBytes, 128<<10
+		if configure != nil {
+			configure(c)
+		}
 	})
-	return servers, options
+	return &durableDeployment{deployment: d, nc: d.nodes[0].js.Conn(), js: d.nodes[0].js}
 }
 
 // connect connects a user. It alternates between the nodes.
 func (d *durableDeployment) connect(user string) *rig.Client {
 	d.Helper()
 	d.connectionCount++
-	return rig.Connect(d.T, d.nodes[d.connectionCount%len(d.nodes)].ListenerAddr("tcp"), "login", user, "passcode", "secret")
+	return rig.Connect(d.T, d.node(d.connectionCount).ListenerAddr("tcp"), "login", user, "passcode", "secret")
 }
 
 // subscribeDurably attaches c to the durable subscription or the virtual topic's queue with the given name.
@@ -174,7 +123,7 @@ func (d *durableDeployment) streamInfo() *jetstream.StreamInfo {
 // awaitSize waits until the stream has at most maxBytes.
 func (d *durableDeployment) awaitSize(maxBytes uint64) {
 	d.Helper()
-	poll.Until(d.T, func() error {
+	poll.UntilCleanedUp(d.T, maxTrimDelay, func() error {
 		if bytes := d.streamInfo().State.Bytes; bytes > maxBytes {
 			return fmt.Errorf("the stream has %d bytes, want at most %d", bytes, maxBytes)
 		}

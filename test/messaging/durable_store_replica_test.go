@@ -3,12 +3,14 @@ package messaging_test
 import (
 	"fmt"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
 	"github.com/nats-io/nats-server/v2/server"
 	"github.com/nats-io/nats.go/jetstream"
 
+	"github.com/natstomp/natstomp/connector"
 	"github.com/natstomp/natstomp/test/fixture/natstest"
 	"github.com/natstomp/natstomp/test/fixture/poll"
 	"github.com/natstomp/natstomp/test/fixture/tier"
@@ -17,7 +19,6 @@ import (
 // TestReturningReplicaKeepsMessages lets a server catch up with a stream and its consumers at the same time, and then
 // makes it the stream's leader. It must have the messages of an offline subscription, and lose the acked ones.
 func TestReturningReplicaKeepsMessages(t *testing.T) {
-	tier.Full(t)
 	t.Parallel()
 	for name, isReplaced := range map[string]bool{"subscription created while it is stopped": false, "empty store": true} {
 		t.Run(name, func(t *testing.T) {
@@ -26,8 +27,9 @@ func TestReturningReplicaKeepsMessages(t *testing.T) {
 			}
 			t.Parallel()
 			const count, size = 100, 10
-			servers, options := startServers(t)
-			d := deployDurableStore(t, servers[0].ClientURL(), nil)
+			// All clients use the first server, which keeps running.
+			d := deployDurableStore(t, externalCluster, func(c *connector.Config) { c.NATS.URL, _, _ = strings.Cut(c.NATS.URL, ",") })
+			servers, options := d.servers, d.serverOptions
 			reader := d.connect("eve")
 			subscribeDurably(reader, "shared", "/topic/a", "receipt", "r")
 			reader.ExpectReceipt("r")
@@ -50,8 +52,7 @@ func TestReturningReplicaKeepsMessages(t *testing.T) {
 			}
 			returned := natstest.Start(t, options[2])
 			d.makeLeader(returned)
-			// Deleting the acked messages takes two rounds, and a slow round delays the next one by up to 50 s.
-			poll.UntilCleanedUp(t, 100*time.Second, func() error {
+			poll.UntilCleanedUp(t, maxTrimDelay, func() error {
 				if got := d.streamInfo().State.Msgs; got != 2*count {
 					return fmt.Errorf("the new leader has %d messages, want %d", got, 2*count)
 				}

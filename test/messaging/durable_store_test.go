@@ -1,6 +1,7 @@
 package messaging_test
 
 import (
+	"maps"
 	"slices"
 	"strconv"
 	"strings"
@@ -9,6 +10,7 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/natstomp/natstomp/connector"
+	"github.com/natstomp/natstomp/test/fixture/bubble"
 	"github.com/natstomp/natstomp/test/fixture/natstest"
 	"github.com/natstomp/natstomp/test/fixture/poll"
 	"github.com/natstomp/natstomp/test/fixture/rig"
@@ -48,7 +50,7 @@ var floods = map[string]func(d *durableDeployment){
 	},
 	"wildcards with a topic for each message": func(d *durableDeployment) {
 		var topics []string
-		for i := range tier.Pick(200, 200) { // Each topic costs several requests, which the race detector slows down.
+		for i := range 200 {
 			topics = append(topics, "/topic/shared/"+strconv.Itoa(i))
 		}
 		d.leaveSubscriptions("eve", "/topic/shared/>", "/topic/shared/*")
@@ -76,19 +78,6 @@ var floods = map[string]func(d *durableDeployment){
 	},
 }
 
-func checkFloods(t *testing.T, deployFor func(*testing.T) *durableDeployment, names ...string) {
-	t.Helper()
-	for name, flood := range floods {
-		if len(names) > 0 && !slices.Contains(names, name) {
-			continue
-		}
-		t.Run(name, func(t *testing.T) {
-			t.Parallel()
-			checkFlood(deployFor(t), flood)
-		})
-	}
-}
-
 // checkFlood checks that alice keeps her backlogs during a flood.
 func checkFlood(d *durableDeployment, flood func(*durableDeployment)) {
 	const queue, count, size = "/queue/Consumer.alice.VirtualTopic.alice", 100, 100
@@ -105,30 +94,21 @@ func checkFlood(d *durableDeployment, flood func(*durableDeployment)) {
 // durable subscription or virtual-topic queue.
 func TestFullStoreKeepsSmallerBacklogs(t *testing.T) {
 	t.Parallel()
-	t.Run("embedded", func(t *testing.T) {
-		t.Parallel()
-		checkFloods(t, func(t *testing.T) *durableDeployment { return deployDurableStore(t, "", nil) })
-	})
-	t.Run("without logins", func(t *testing.T) {
-		t.Parallel()
-		checkFloods(t, func(t *testing.T) *durableDeployment {
-			return deployDurableStore(t, "", func(c *connector.Config) { c.Auth = connector.DefaultConfig().Auth })
-		}, "own topic", "virtual topic")
-	})
-	t.Run("two nodes", func(t *testing.T) {
-		t.Parallel()
-		checkFloods(t, func(t *testing.T) *durableDeployment { return deployDurableStore(t, startExternalNATS(t), nil) }, "native publisher", "wildcards that include the other topic")
-	})
-	t.Run("cluster", func(t *testing.T) {
-		tier.Full(t)
-		t.Parallel()
-		checkFloods(t, func(t *testing.T) *durableDeployment { return deployDurableStore(t, startCluster(t), nil) }, "subscriber that never acks")
-	})
-	t.Run("cluster with many topics", func(t *testing.T) {
-		tier.Long(t) // Trimming takes a request for each topic, which is slow under the race detector.
-		t.Parallel()
-		checkFloods(t, func(t *testing.T) *durableDeployment { return deployDurableStore(t, startCluster(t), nil) }, "wildcards with a topic for each message")
-	})
+	run := func(group string, kind deploymentKind, configure func(*connector.Config), names ...string) {
+		for _, name := range names {
+			t.Run(group+"/"+name, func(t *testing.T) {
+				t.Parallel()
+				checkFlood(deployDurableStore(t, kind, configure), floods[name])
+			})
+		}
+	}
+	run("embedded", single, nil, slices.Collect(maps.Keys(floods))...)
+	run("without logins", single, func(c *connector.Config) { c.Auth = connector.DefaultConfig().Auth }, "own topic", "virtual topic")
+	run("two nodes", twoNodes, nil, "native publisher", "wildcards that include the other topic")
+	run("cluster", externalCluster, nil, "subscriber that never acks")
+	if tier.IsLong() {
+		run("cluster", externalCluster, nil, "wildcards with a topic for each message")
+	}
 }
 
 // TestLargestBacklogLosesItsOldestMessages checks what the owner of the largest backlog keeps, and that the loss is
@@ -136,7 +116,7 @@ func TestFullStoreKeepsSmallerBacklogs(t *testing.T) {
 func TestLargestBacklogLosesItsOldestMessages(t *testing.T) {
 	t.Parallel()
 	const count, size = 500, 2 << 10
-	d := deployDurableStore(t, "", nil)
+	d := deployDurableStore(t, single, nil)
 	d.leaveSubscriptions("eve", "/topic/eve")
 	d.send("eve", count, size, "/topic/eve")
 	d.awaitSize(storeBytes)
@@ -162,17 +142,11 @@ func TestLargestBacklogLosesItsOldestMessages(t *testing.T) {
 // topic of eve alone. The shared messages are her oldest, but must stay for alice.
 func TestSharedMessagesStayForOtherSubscriptions(t *testing.T) {
 	t.Parallel()
-	for name, deployFor := range map[string]func(*testing.T) *durableDeployment{
-		"embedded": func(t *testing.T) *durableDeployment { return deployDurableStore(t, "", nil) },
-		"cluster": func(t *testing.T) *durableDeployment {
-			tier.Full(t)
-			return deployDurableStore(t, startCluster(t), nil)
-		},
-	} {
-		t.Run(name, func(t *testing.T) {
+	for _, kind := range []deploymentKind{single, externalCluster} {
+		t.Run(string(kind), func(t *testing.T) {
 			t.Parallel()
 			const count, size = 50, 1 << 10
-			d := deployFor(t)
+			d := deployDurableStore(t, kind, nil)
 			d.leaveSubscriptions("alice", "/topic/shared")
 			d.leaveSubscriptions("eve", "/topic/shared", "/topic/eve")
 			d.send("alice", count, size, "/topic/shared")
@@ -192,7 +166,7 @@ func TestSharedMessagesStayForOtherSubscriptions(t *testing.T) {
 // so they must count towards her backlog, or alice would pay for them.
 func TestUnackedMessageCountsWithLaterOnes(t *testing.T) {
 	t.Parallel()
-	checkFlood(deployDurableStore(t, "", nil), func(d *durableDeployment) {
+	checkFlood(deployDurableStore(t, single, nil), func(d *durableDeployment) {
 		c := d.connect("eve")
 		subscribeDurably(c, "0", "/topic/eve", "ack", "client-individual", "receipt", "r")
 		c.ExpectReceipt("r")
@@ -209,7 +183,7 @@ func TestUnackedMessageCountsWithLaterOnes(t *testing.T) {
 // a message.
 func TestAckedMessagesGoFirst(t *testing.T) {
 	t.Parallel()
-	d := deployDurableStore(t, "", nil)
+	d := deployDurableStore(t, single, nil)
 	checkFlood(d, func(d *durableDeployment) {
 		c := d.connect("eve")
 		subscribeDurably(c, "0", "/topic/shared/*/eve", "ack", "client-individual", "receipt", "r")
@@ -228,7 +202,7 @@ func TestAckedMessagesGoFirst(t *testing.T) {
 func TestBacklogOfSeveralOwnersIsDropped(t *testing.T) {
 	t.Parallel()
 	const count, size = 300, 2 << 10
-	d := deployDurableStore(t, "", nil)
+	d := deployDurableStore(t, single, nil)
 	d.leaveSubscriptions("alice", "/topic/shared/a")
 	d.leaveSubscriptions("eve", "/topic/shared/*")
 	d.send("eve", count, size, "/topic/shared/a")
@@ -254,21 +228,22 @@ func (d *durableDeployment) backlogOf(user, subject string) (count int) {
 
 // TestExpiredMessagesDoNotCount lets most of the largest backlog expire after its size was measured.
 func TestExpiredMessagesDoNotCount(t *testing.T) {
-	tier.Full(t)
 	t.Parallel()
-	d := deployDurableStore(t, "", nil)
-	d.leaveSubscriptions("alice", "/topic/alice")
-	d.leaveSubscriptions("eve", "/topic/eve")
-	d.send("eve", 9, 8<<10, "/topic/eve")
-	d.send("alice", 50, 100, "/topic/alice")
-	c := d.connect("alice")
-	for range 20 {
-		c.SendFrameWithReceipt(rig.Send("/topic/alice", paddedNumber(0, 8<<10), "expiration", "1000"))
-	}
-	poll.Equal(t, "alice's backlog", func() (got, want any) { return d.backlogOf("alice", "alice"), 50 })
-	d.send("eve", 24, 8<<10, "/topic/eve")
-	d.awaitSize(storeBytes)
-	d.expectAll("alice", "0", "/topic/alice", 50, 100)
+	bubble.Run(t, func(t *testing.T) {
+		d := deployDurableStore(t, single, nil)
+		d.leaveSubscriptions("alice", "/topic/alice")
+		d.leaveSubscriptions("eve", "/topic/eve")
+		d.send("eve", 9, 8<<10, "/topic/eve")
+		d.send("alice", 50, 100, "/topic/alice")
+		c := d.connect("alice")
+		for range 20 {
+			c.SendFrameWithReceipt(rig.Send("/topic/alice", paddedNumber(0, 8<<10), "expiration", "1000"))
+		}
+		poll.Equal(t, "alice's backlog", func() (got, want any) { return d.backlogOf("alice", "alice"), 50 })
+		d.send("eve", 24, 8<<10, "/topic/eve")
+		d.awaitSize(storeBytes)
+		d.expectAll("alice", "0", "/topic/alice", 50, 100)
+	})
 }
 
 // TestDeletedSubscriptionLeavesNoMessages deletes a subscription with a large backlog, and then fills the store. The
@@ -276,7 +251,7 @@ func TestExpiredMessagesDoNotCount(t *testing.T) {
 func TestDeletedSubscriptionLeavesNoMessages(t *testing.T) {
 	t.Parallel()
 	const count, size = 100, 2 << 10
-	d := deployDurableStore(t, "", nil)
+	d := deployDurableStore(t, single, nil)
 	d.leaveSubscriptions("alice", "/topic/alice")
 	d.leaveSubscriptions("eve", "/topic/eve")
 	d.send("eve", count, size, "/topic/eve")
@@ -289,33 +264,38 @@ func TestDeletedSubscriptionLeavesNoMessages(t *testing.T) {
 // TestSendWaitsForRoom makes the stream so small that a native publisher uses up its reserve. A SEND must then wait
 // until room has been made.
 func TestSendWaitsForRoom(t *testing.T) {
-	tier.Full(t)
 	t.Parallel()
-	d := deployDurableStore(t, "", nil)
-	d.leaveSubscriptions("alice", "/topic/alice")
-	d.leaveSubscriptions("eve", "/topic/eve")
-	cfg := d.streamInfo().Config
-	cfg.MaxBytes = 2 * storeBytes
-	if _, err := d.js.UpdateStream(t.Context(), cfg); err != nil {
-		t.Fatal(err)
-	}
-	c := d.connect("alice")
-	for i := range 3 {
-		for err := error(nil); err == nil; {
-			_, err = d.js.Publish(t.Context(), "eve", make([]byte, 16<<10))
+	bubble.Run(t, func(t *testing.T) {
+		d := deployDurableStore(t, single, nil)
+		d.leaveSubscriptions("alice", "/topic/alice")
+		d.leaveSubscriptions("eve", "/topic/eve")
+		cfg := d.streamInfo().Config
+		cfg.MaxBytes = 2 * storeBytes
+		if _, err := d.js.UpdateStream(t.Context(), cfg); err != nil {
+			t.Fatal(err)
 		}
-		c.SendFrameWithReceipt(rig.Send("/topic/alice", paddedNumber(i, 20<<10)))
-	}
-	d.expectAll("alice", "0", "/topic/alice", 3, 20<<10)
+		c := d.connect("alice")
+		for i := range 3 {
+			for err := error(nil); err == nil; {
+				_, err = d.js.Publish(t.Context(), "eve", make([]byte, 16<<10))
+			}
+			c.SendFrameWithReceipt(rig.Send("/topic/alice", paddedNumber(i, 20<<10)))
+		}
+		d.expectAll("alice", "0", "/topic/alice", 3, 20<<10)
+	})
 }
 
 // TestStreamThatDiscardsOldMessagesIsUpdated starts on an external server whose stream would delete its oldest
 // messages.
 func TestStreamThatDiscardsOldMessagesIsUpdated(t *testing.T) {
 	t.Parallel()
-	checkFloods(t, func(t *testing.T) *durableDeployment {
-		natsURL := startExternalNATS(t)
-		_, js := natstest.Connect(t, natsURL)
+	hasStream := false
+	d := deployDurableStore(t, twoNodes, func(c *connector.Config) {
+		if hasStream {
+			return
+		}
+		hasStream = true
+		_, js := natstest.Connect(t, c.NATS.URL)
 		_, err := js.CreateStream(t.Context(), jetstream.StreamConfig{
 			Name: durableStreamName, Subjects: []string{"_natstomp.durable_topics"}, Metadata: map[string]string{"natstomp_store": "1"},
 			Retention: jetstream.InterestPolicy, Discard: jetstream.DiscardOld, MaxBytes: storeBytes,
@@ -323,8 +303,8 @@ func TestStreamThatDiscardsOldMessagesIsUpdated(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		return deployDurableStore(t, natsURL, nil)
-	}, "own topic")
+	})
+	checkFlood(d, floods["own topic"])
 }
 
 // TestSustainedFlood sends several times the reserve as fast as possible, while another user sends with receipts.
@@ -333,7 +313,7 @@ func TestSustainedFlood(t *testing.T) {
 	const maxBytes, count, size = 32 << 20, 16_000, 64 << 10
 	for _, publisher := range []string{"STOMP", "native"} {
 		t.Run(publisher, func(t *testing.T) {
-			d := deployDurableStore(t, "", func(c *connector.Config) { c.Store.MaxBytes = maxBytes })
+			d := deployDurableStore(t, single, func(c *connector.Config) { c.Store.MaxBytes = maxBytes })
 			d.leaveSubscriptions("alice", "/topic/shared/alice")
 			d.leaveSubscriptions("eve", "/topic/shared/>")
 			alice, eve, body := d.connect("alice"), d.connect("eve"), make([]byte, size)

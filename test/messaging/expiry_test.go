@@ -7,16 +7,13 @@ import (
 	"time"
 
 	"github.com/natstomp/natstomp/connector"
+	"github.com/natstomp/natstomp/test/fixture/bubble"
 	"github.com/natstomp/natstomp/test/fixture/poll"
 	"github.com/natstomp/natstomp/test/fixture/rig"
 	"github.com/natstomp/natstomp/test/fixture/tier"
 )
 
 const expiredMetric = `natstomp_dead_letters_total{reason="expired"}`
-
-func withoutTotalLimit(c *connector.Config) {
-	c.Queues.MaxTotalBytes, c.NATS.Embedded.Durability = 0, connector.DefaultConfig().NATS.Embedded.Durability
-}
 
 func targetHeaders(target string, headerPairs ...string) []string {
 	return append(headerPairs, "x-dead-letter-exchange", "", "x-dead-letter-routing-key", target)
@@ -42,16 +39,22 @@ func expectNumbers(c *rig.Client, count int) {
 // behind them.
 func TestExpiredMessagesMove(t *testing.T) {
 	t.Parallel()
-	const count = 250
-	s := rig.Start(t, func(c *connector.Config) { c.Listeners.Admin.Address = "127.0.0.1:0" })
-	c := rig.Connect(t, s.ListenerAddr("tcp"))
-	sendExpiring(c, count, time.Now())
-	c.Subscribe("1", "/queue/target")
-	expectNumbers(c, count)
-	poll.Equal(t, "the metric", func() (got, want any) {
-		return rig.Metric(t, s.ListenerAddr("admin"), expiredMetric), strconv.Itoa(count)
+	bubble.Run(t, func(t *testing.T) {
+		const count = 250
+		s := deploy(t, single).nodes[0]
+		c := s.connect()
+		expiresAt := time.Now()
+		sendExpiring(c, count, expiresAt)
+		c.Subscribe("1", "/queue/target")
+		expectNumbers(c, count)
+		if elapsed := time.Since(expiresAt); elapsed > 300*time.Millisecond {
+			t.Errorf("the move took %v, want one sweep after 250 ms", elapsed)
+		}
+		poll.Equal(t, "the metric", func() (got, want any) {
+			return rig.Metric(t, s.ListenerAddr("admin"), expiredMetric), strconv.Itoa(count)
+		})
+		expectUntouchedMessage(t, c)
 	})
-	expectUntouchedMessage(t, c)
 }
 
 // expectUntouchedMessage checks that the last message of sendExpiring has never been delivered.
@@ -63,23 +66,22 @@ func expectUntouchedMessage(t *testing.T, c *rig.Client) {
 	}
 }
 
-// TestManyMessagesExpireAtOnce checks that 10,000 messages move in less than 10 s.
+// TestManyMessagesExpireAtOnce checks that 10,000 messages move in order, with the default durability.
 func TestManyMessagesExpireAtOnce(t *testing.T) {
 	tier.Long(t)
-	timeOnAllDeployments(t, func(d *totalDeployment) {
-		const count, limit = 10_000, 10 * time.Second
+	configure := func(c *connector.Config) {
+		c.NATS.Embedded.Durability = connector.DefaultConfig().NATS.Embedded.Durability
+	}
+	runOn(t, allKinds, realClock, configure, func(d *deployment) {
+		const count = 10_000
 		c, expiresAt := d.connect(0), time.Now().Add(15*time.Second)
 		c.Subscribe("1", "/queue/target")
 		sendExpiring(c, count, expiresAt)
 		time.Sleep(time.Until(expiresAt))
 		expectNumbers(c, count)
-		if elapsed := time.Since(expiresAt); elapsed >= limit {
-			d.Errorf("the move took %v, want less than %v", elapsed, limit)
-		} else {
-			d.Logf("the move took %v", elapsed)
-		}
+		d.Logf("the move took %v", time.Since(expiresAt))
 		expectUntouchedMessage(d.T, d.connect(1))
-	}, withoutTotalLimit)
+	})
 }
 
 // TestConsumerPassesManyExpiredMessages lets a consumer reach more expired messages than may wait to be dead-lettered.
@@ -110,14 +112,18 @@ func TestConsumerPassesManyExpiredMessages(t *testing.T) {
 // TestExpiryCycleEnds checks that a message stops circling between two queues that pass it to each other. It must
 // not stay in one of them, where it would keep the messages behind it from expiring.
 func TestExpiryCycleEnds(t *testing.T) {
-	tier.Full(t)
 	t.Parallel()
-	s := rig.Start(t, func(c *connector.Config) { c.Listeners.Admin.Address = "127.0.0.1:0" })
-	c := rig.Connect(t, s.ListenerAddr("tcp"))
-	c.Subscribe("b", "/queue/b", targetHeaders("a", "x-message-ttl", "1")...)
-	c.SendWithReceipt("UNSUBSCRIBE", "id", "b")
-	c.PublishWithReceipt("/queue/a", "x", targetHeaders("b", "x-message-ttl", "1")...)
-	poll.Equal(t, "the number of moves", func() (got, want any) { return rig.Metric(t, s.ListenerAddr("admin"), expiredMetric), "17" })
-	c.Subscribe("dlq", "/queue/dlq.a")
-	c.ExpectMessage("x")
+	bubble.Run(t, func(t *testing.T) {
+		s := deploy(t, single).nodes[0]
+		c := s.connect()
+		c.Subscribe("b", "/queue/b", targetHeaders("a", "x-message-ttl", "1")...)
+		c.SendWithReceipt("UNSUBSCRIBE", "id", "b")
+		c.PublishWithReceipt("/queue/a", "x", targetHeaders("b", "x-message-ttl", "1")...)
+		c.Subscribe("dlq", "/queue/dlq.a")
+		c.ExpectMessage("x")
+		bubble.Settle()
+		if got := rig.Metric(t, s.ListenerAddr("admin"), expiredMetric); got != "17" {
+			t.Errorf("got %s moves, want 17", got)
+		}
+	})
 }

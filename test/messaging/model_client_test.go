@@ -3,6 +3,7 @@ package messaging_test
 import (
 	"fmt"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 
@@ -140,6 +141,11 @@ func (r *run) acceptArrived(c *client) (int, error) {
 		if err := r.queue.checkDelivery(c.consumer, m, f.Get("redelivered") == "true"); err != nil {
 			return n, fmt.Errorf("%s got %v, but %w", c.name, m, err)
 		}
+		count, _ := strconv.Atoi(f.Get("x-delivery-count"))
+		if m.wasDelivered && (f.Get("x-seq") != m.storedSeq || count <= m.deliveryCount) {
+			r.fatalf("%s got %s after delivery %d with x-seq %s", c.name, f, m.deliveryCount, m.storedSeq)
+		}
+		m.storedSeq, m.deliveryCount = f.Get("x-seq"), count
 		r.queue.deliver(c.consumer, m)
 		c.ackIDs[m], c.arrived = f.Get("ack"), c.arrived[1:]
 	}
@@ -167,6 +173,9 @@ func (r *run) finishStep() {
 		consumer, m := r.queue.nextDelivery()
 		if consumer == nil && refusals == nil {
 			r.queue.endStep()
+			if r.hasFailingConsumers && time.Since(r.restartedAt) > ackCheckInterval {
+				r.restartAckTimeouts(nil)
+			}
 			return
 		}
 		if consumer != nil {

@@ -12,7 +12,8 @@ const maxDeliveries = 3
 
 // queue is the model: the expected state of one queue, and the rules for its deliveries.
 type queue struct {
-	window int // queues.dispatch_window
+	window     int // queues.dispatch_window
+	maxReturns int // queues.max_returns
 	// isDispatched is set at the first delivery that needs the dispatcher. Until then, subscriptions may still pull
 	// from JetStream.
 	isDispatched, needsDispatcher bool
@@ -48,6 +49,10 @@ type message struct {
 	// mayBeFlagged is set if the message may have been on its way to a consumer that never received it.
 	mayBeFlagged bool
 	failures     map[int]int // by node, because each node counts separately
+	returns      int         // the lost connections that count towards queues.max_returns
+	// These are the headers x-seq and x-delivery-count of the last delivery.
+	storedSeq     string
+	deliveryCount int
 	// isAway is set if the message was nacked with a delay or may have been set aside. Any other message may pass it.
 	isAway bool
 	// wasPlain is set if the message was sent or requeued before the queue was dispatched. A plain queue redelivers in
@@ -153,6 +158,15 @@ func (q *queue) leave(c *consumer, inFlight []*message) {
 	}
 }
 
+// countLostConnection counts a lost connection against the oldest message that c holds.
+func (q *queue) countLostConnection(c *consumer) {
+	m := c.unacked[0]
+	if m.returns++; m.returns >= q.maxReturns {
+		q.deadLetters[m.body], c.unacked = "returned", c.unacked[1:]
+		q.count("dead letter after too many lost connections")
+	}
+}
+
 // expectInFlight prepares for a consumer that leaves while the given messages are being delivered. The server may give
 // any of them to that consumer and take it back, so other messages may pass them, except within a group.
 func (q *queue) expectInFlight(messages []*message) {
@@ -173,9 +187,10 @@ const (
 	nack        = "NACK"
 	nackDelayed = "NACK with a delay"
 	reject      = "NACK with requeue:false"
+	timedOut    = "ack timeout"
 )
 
-// acknowledge applies an ACK or NACK of the given kind to messages that c holds.
+// acknowledge applies an ACK, a NACK or an ack timeout to messages that c holds.
 func (q *queue) acknowledge(c *consumer, kind string, messages []*message) {
 	c.unacked = slices.DeleteFunc(c.unacked, func(m *message) bool { return slices.Contains(messages, m) })
 	if kind == ack {
@@ -189,11 +204,14 @@ func (q *queue) acknowledge(c *consumer, kind string, messages []*message) {
 		case kind == reject:
 			q.deadLetters[m.body] = "requeue"
 			q.count("dead letter after requeue:false")
+		case m.failures[c.node] >= maxDeliveries && kind == timedOut:
+			q.deadLetters[m.body] = "timeout"
+			q.count("dead letter after an ack timeout")
 		case m.failures[c.node] >= maxDeliveries:
 			q.deadLetters[m.body] = "nack"
 			q.count("dead letter after too many NACKs")
 		default:
-			m.isAway = kind == nackDelayed
+			m.isAway = kind == nackDelayed || kind == timedOut
 			q.requeue(m, r)
 		}
 	}

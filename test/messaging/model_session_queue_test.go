@@ -8,10 +8,7 @@ import (
 	"strconv"
 	"testing"
 
-	"github.com/nats-io/nats-server/v2/server"
-
 	"github.com/natstomp/natstomp/connector"
-	"github.com/natstomp/natstomp/test/fixture/natstest"
 	"github.com/natstomp/natstomp/test/fixture/poll"
 	"github.com/natstomp/natstomp/test/fixture/rig"
 	"github.com/natstomp/natstomp/test/fixture/stompclient"
@@ -20,38 +17,28 @@ import (
 
 func TestSessionQueuesMatchModel(t *testing.T) {
 	t.Parallel()
-	runSessionModel(t, 1, tier.Pick(100, 10_000))
+	runSessionModel(t, single, tier.Pick(100, 10_000))
 }
 
 func TestSessionQueuesMatchModelOnTwoNodes(t *testing.T) {
-	tier.Full(t)
 	t.Parallel()
-	runSessionModel(t, 2, tier.Pick(200, 5_000))
+	runSessionModel(t, twoNodes, tier.Pick(200, 5_000))
 }
 
 // runSessionModel takes random steps on several session queues at once, so that their messages mix in the stream.
-func runSessionModel(t *testing.T, nodeCount, steps int) {
+func runSessionModel(t *testing.T, kind deploymentKind, steps int) {
 	if *stepsFlag > 0 {
 		steps = *stepsFlag
 	}
-	natsURL := ""
-	if nodeCount > 1 {
-		natsURL = natstest.Start(t, &server.Options{Host: "127.0.0.1", Port: server.RANDOM_PORT, JetStream: true}).ClientURL()
-	}
-	var addrs []string
-	for range nodeCount {
-		node := rig.Start(t, func(cfg *connector.Config) {
-			cfg.NATS.URL, cfg.Queues.Sessions = natsURL, []string{"*"}
-			cfg.Queues.MaxDeliveries, cfg.Queues.MaxReturns = steps, steps // No message is discarded for these reasons.
-		})
-		poll.Until(t, node.Ready)
-		addrs = append(addrs, node.ListenerAddr("tcp"))
-	}
+	d := deploy(t, kind, func(cfg *connector.Config) {
+		cfg.Queues.Sessions = []string{"*"}
+		cfg.Queues.MaxDeliveries, cfg.Queues.MaxReturns = steps, steps // No message is discarded for these reasons.
+	})
 	for i := range uint64(3) {
 		name := fmt.Sprint("seed", *seed, "-queue", i)
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			q := &sessionQueue{t: t, rand: rand.New(rand.NewPCG(*seed, i)), addrs: addrs, destination: "/queue/" + name}
+			q := &sessionQueue{t: t, rand: rand.New(rand.NewPCG(*seed, i)), nodes: d.nodes, destination: "/queue/" + name}
 			q.sender, q.subscriber = q.connect(), q.connect()
 			q.subscribe()
 			for range steps {
@@ -70,7 +57,7 @@ func runSessionModel(t *testing.T, nodeCount, steps int) {
 type sessionQueue struct {
 	t                  *testing.T
 	rand               *rand.Rand
-	addrs              []string
+	nodes              []*node
 	destination        string
 	sender, subscriber *rig.Client
 	ackMode            string
@@ -85,7 +72,7 @@ type sessionMessage struct {
 }
 
 func (q *sessionQueue) connect() *rig.Client {
-	return rig.Connect(q.t, q.addrs[q.rand.IntN(len(q.addrs))])
+	return rig.Connect(q.t, q.nodes[q.rand.IntN(len(q.nodes))].ListenerAddr("tcp"))
 }
 
 // takeStep mostly does not wait for the deliveries that are due, so that they race with the step.
@@ -211,7 +198,7 @@ func (q *sessionQueue) checkDelivery(f stompclient.Frame) {
 		q.t.Fatalf("got %s, want message %d", f, m.number)
 	}
 	// With several nodes, a first delivery may be flagged too, and each node counts for itself.
-	isFlagged, isExact := f.Get("redelivered") == "true", len(q.addrs) == 1
+	isFlagged, isExact := f.Get("redelivered") == "true", len(q.nodes) == 1
 	if m.deliveryCount > 0 && !isFlagged || m.deliveryCount == 0 && isFlagged && isExact {
 		q.t.Fatalf("got %s after %d earlier deliveries", f, m.deliveryCount)
 	}

@@ -46,6 +46,7 @@ func (r *run) chance(percent int) bool { return r.rand.IntN(100) < percent }
 func (r *run) takeStep() {
 	c := pick(r.rand, r.clients...)
 	switch roll := r.rand.IntN(100); {
+	case r.hasFailingConsumers && r.failAtRandom(c):
 	case c.transaction != nil && roll < 30:
 		r.endTransaction(c, pick(r.rand, "COMMIT", "COMMIT", "ABORT"))
 	case c.transaction == nil && roll < 7:
@@ -99,7 +100,7 @@ func (r *run) newMessage(mayBeUniform bool) (*message, stompclient.Frame) {
 	case roll < 40 || r.staysPlain():
 	case roll < 70 && mayBeUniform:
 		m.group, m.color, m.size, priority = "uniform"+strconv.Itoa(n), colors[n], n, strconv.Itoa(n)
-		m.closesGroup = !r.setsAside && r.chance(25)
+		m.closesGroup = !r.setsAside && !r.hasFailingConsumers && r.chance(25)
 	case roll < 90:
 		m.group, priority = "mixed"+strconv.Itoa(n), strconv.Itoa(n+1)
 	default:
@@ -274,8 +275,10 @@ const maxBurst = 6
 func (r *run) leaveAtRandom(c *client) {
 	way := pick(r.rand, unsubscribe, disconnect, dropSocket)
 	var inFlight []*message
-	// With ack:auto, a dropped socket loses the messages in flight.
-	if r.chance(40) && r.hasRoomInQueue() && (way != dropSocket || c.consumer.ackMode != "auto") {
+	// With ack:auto, a dropped socket loses the messages in flight. If the consumer holds no message, the model
+	// cannot tell whether one of them counts towards queues.max_returns.
+	mayDrop := c.consumer.ackMode != "auto" && (!r.hasFailingConsumers || len(c.consumer.unacked) > 0)
+	if r.chance(40) && r.hasRoomInQueue() && (way != dropSocket || mayDrop) {
 		for i := r.rand.IntN(maxBurst); i >= 0; i-- {
 			m, f := r.newMessage(false) // The order of these messages and the requeued ones is not certain.
 			if i > 0 {
@@ -312,6 +315,9 @@ func (r *run) leave(c *client, way string, inFlight []*message) {
 	}
 	if len(c.consumer.unacked) > 0 {
 		r.count(way + " with unacked messages")
+		if way == dropSocket {
+			r.queue.countLostConnection(c.consumer)
+		}
 	}
 	r.queue.leave(c.consumer, inFlight)
 	c.consumer = nil

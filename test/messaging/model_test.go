@@ -8,11 +8,10 @@ import (
 	"slices"
 	"sync"
 	"testing"
-
-	"github.com/nats-io/nats-server/v2/server"
+	"time"
 
 	"github.com/natstomp/natstomp/connector"
-	"github.com/natstomp/natstomp/test/fixture/natstest"
+	"github.com/natstomp/natstomp/test/fixture/bubble"
 	"github.com/natstomp/natstomp/test/fixture/poll"
 	"github.com/natstomp/natstomp/test/fixture/rig"
 	"github.com/natstomp/natstomp/test/fixture/tier"
@@ -28,29 +27,31 @@ const clientCount = 5
 
 func TestDeliveriesMatchModel(t *testing.T) {
 	t.Parallel()
-	runModel(t, setup{nodeCount: 1, steps: tier.Pick(500, 50_000), unmatchedPercent: 5})
+	runModel(t, setup{deployment: single, steps: tier.Pick(500, 50_000), unmatchedPercent: 5})
 }
 
 func TestDeliveriesMatchModelOnTwoNodes(t *testing.T) {
-	tier.Full(t)
 	t.Parallel()
-	runModel(t, setup{nodeCount: 2, steps: tier.Pick(500, 10_000), unmatchedPercent: 5})
+	runModel(t, setup{deployment: twoNodes, steps: tier.Pick(500, 10_000), unmatchedPercent: 5})
 }
 
-// A consumer can wait 5 s for a message that was set aside, so this test takes fewer steps.
+// A consumer can wait 5 s for a message that was set aside.
 func TestDeliveriesMatchModelWithSmallWindow(t *testing.T) {
-	tier.Long(t)
 	t.Parallel()
-	runModel(t, setup{nodeCount: 1, steps: 750, unmatchedPercent: 40, setsAside: true})
+	bubble.Run(t, func(t *testing.T) {
+		runModel(t, setup{deployment: single, steps: 750, unmatchedPercent: 40, setsAside: true})
+	})
 }
 
 // setup holds the parameters of a test.
 type setup struct {
-	nodeCount        int
+	deployment       deploymentKind
 	steps            int
 	unmatchedPercent int // the share of messages that no selector matches
 	// setsAside selects a small dispatch window. All consumers have a selector, so that unmatched messages fill it.
 	setsAside bool
+	// hasFailingConsumers lets consumers miss the ack timeout and reach queues.max_returns. It needs the fake clock.
+	hasFailingConsumers bool
 }
 
 // queueKind describes how a queue is configured and used.
@@ -88,7 +89,7 @@ type run struct {
 	setup
 	t             *testing.T
 	rand          *rand.Rand
-	nodes         []*rig.Server
+	nodes         []*node
 	clients       []*client
 	browser       *rig.Client
 	incoming      chan incoming
@@ -97,6 +98,7 @@ type run struct {
 	stepCount     int
 	eventCounts   map[string]int
 	history       []historyEntry
+	restartedAt   time.Time // when the ack timeouts were last restarted
 
 	// These fields describe the current queue.
 	queue     *queue
@@ -118,14 +120,17 @@ func runModel(t *testing.T, s setup) {
 		incoming: make(chan incoming, 1024), endedSessions: make(chan struct{}, clientCount+1),
 	}
 	t.Cleanup(r.readers.Wait) // The readers end when the nodes have stopped.
-	window := r.startNodes()
+	r.nodes = deploy(t, s.deployment, r.configure).nodes
+	settings := r.nodes[0].cfg.Queues
 	r.browser = rig.Connect(t, r.nodes[0].ListenerAddr("tcp"))
 	for i := range clientCount {
-		r.clients = append(r.clients, &client{name: fmt.Sprint("client", i), node: i % s.nodeCount})
+		r.clients = append(r.clients, &client{name: fmt.Sprint("client", i), node: i % len(r.nodes)})
 	}
 	required := append(slices.Clip(requiredEvents), "delivery that closes a group")
 	if s.setsAside {
 		required = append(slices.Clip(requiredEvents), "delivery from beyond the window")
+	} else if s.hasFailingConsumers {
+		required = slices.Concat(requiredEvents, failureEvents)
 	}
 	for i := 0; r.stepCount < s.steps || len(required) > 0; i++ {
 		if r.stepCount > s.steps+10_000 {
@@ -134,7 +139,8 @@ func runModel(t *testing.T, s setup) {
 		r.kind, r.firstStep, r.messages = queueKinds[i%len(queueKinds)], r.stepCount, map[string]*message{}
 		r.queueName = fmt.Sprint(r.kind.name, "-", i)
 		r.queue = &queue{
-			window: window, isDispatched: r.kind.hasPriorities || r.kind.isExclusive, count: r.count,
+			window: settings.DispatchWindow, maxReturns: settings.MaxReturns,
+			isDispatched: r.kind.hasPriorities || r.kind.isExclusive, count: r.count,
 			deadLetters: map[string]string{}, owners: map[string]*consumer{}, releasedGroups: map[string]bool{},
 		}
 		for r.stepCount-r.firstStep < min(s.steps/len(queueKinds), 1_000) {
@@ -143,32 +149,24 @@ func runModel(t *testing.T, s setup) {
 		r.verifyContent()
 		required = slices.DeleteFunc(required, func(event string) bool { return r.eventCounts[event] > 0 })
 	}
+	if bubble.IsActive() {
+		rig.WaitForRedo(t, r.nodes[0].js)
+	}
 	t.Logf("%d steps: %v", r.stepCount, r.eventCounts)
 }
 
-// startNodes starts the servers and returns the size of their dispatch window.
-func (r *run) startNodes() (window int) {
-	natsURL := ""
-	if r.nodeCount > 1 {
-		natsURL = natstest.Start(r.t, &server.Options{Host: "127.0.0.1", Port: server.RANDOM_PORT, JetStream: true}).ClientURL()
+func (r *run) configure(cfg *connector.Config) {
+	cfg.Queues.MaxDeliveries = maxDeliveries
+	cfg.Queues.Settings = []connector.QueueSetting{
+		{Queue: "priority-setting-*", MaxPriority: maxPriority}, {Queue: "exclusive-setting-*", Exclusive: true},
 	}
-	for range r.nodeCount {
-		node := rig.Start(r.t, func(cfg *connector.Config) {
-			cfg.NATS.URL = natsURL
-			cfg.Queues.MaxDeliveries = maxDeliveries
-			cfg.Queues.Settings = []connector.QueueSetting{
-				{Queue: "priority-setting-*", MaxPriority: maxPriority}, {Queue: "exclusive-setting-*", Exclusive: true},
-			}
-			if r.setsAside {
-				cfg.Queues.DispatchWindow = 32
-			}
-			window = cfg.Queues.DispatchWindow
-			cfg.Hooks.Disconnected = func(*connector.Session, error) { r.endedSessions <- struct{}{} }
-		})
-		poll.Until(r.t, node.Ready)
-		r.nodes = append(r.nodes, node)
+	if r.setsAside {
+		cfg.Queues.DispatchWindow, cfg.Queues.AckTimeout = 32, 0
 	}
-	return window
+	if r.hasFailingConsumers {
+		cfg.Queues.AckTimeout, cfg.Queues.MaxReturns, cfg.Queues.RedeliveryDelay = ackTimeout, 2, time.Millisecond
+	}
+	cfg.Hooks.Disconnected = func(*connector.Session, error) { r.endedSessions <- struct{}{} }
 }
 
 func (r *run) count(event string) { r.eventCounts[event]++ }

@@ -1,20 +1,19 @@
 package messaging_test
 
 import (
-	"fmt"
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/nats-io/nats-server/v2/server"
 	"github.com/nats-io/nats.go"
-	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/natstomp/natstomp/connector"
+	"github.com/natstomp/natstomp/test/fixture/bubble"
 	"github.com/natstomp/natstomp/test/fixture/natstest"
 	"github.com/natstomp/natstomp/test/fixture/poll"
 	"github.com/natstomp/natstomp/test/fixture/rig"
-	"github.com/natstomp/natstomp/test/fixture/testnet"
 	"github.com/natstomp/natstomp/test/fixture/tier"
 )
 
@@ -26,92 +25,13 @@ const (
 // Four messages with totalTestBody are below maxTotalBytes, and five are above. Three are below the warning level.
 var totalTestBody = strings.Repeat("x", 60<<10)
 
-// totalDeployment is a set of nodes that share their queues.
-type totalDeployment struct {
-	*testing.T
-	options []func(*connector.Config)
-	configs []func(*connector.Config)
-	nodes   []*rig.Server
-}
-
-// runOnAllDeployments runs test on a single node, on two nodes with external NATS, and on an embedded cluster. The
-// options change the configuration of all nodes.
-func runOnAllDeployments(t *testing.T, test func(*totalDeployment), options ...func(*connector.Config)) {
-	t.Parallel()
-	runDeployments(t, (*testing.T).Parallel, test, options...)
-}
-
-// timeOnAllDeployments is like runOnAllDeployments, but nothing else runs beside test, so it can measure time.
-func timeOnAllDeployments(t *testing.T, test func(*totalDeployment), options ...func(*connector.Config)) {
-	runDeployments(t, func(*testing.T) {}, test, options...)
-}
-
-// runDeployments runs a subtest for each deployment, and calls prepare before it starts the nodes.
-func runDeployments(t *testing.T, prepare func(*testing.T), test func(*totalDeployment), options ...func(*connector.Config)) {
-	t.Run("single node", func(t *testing.T) {
-		prepare(t)
-		storeDir := natstest.StoreDir(t)
-		test(deployWithTotal(t, options, func(c *connector.Config) { c.NATS.Embedded.StoreDir = storeDir }))
-	})
-	t.Run("external", func(t *testing.T) {
-		prepare(t)
-		url := natstest.Start(t, &server.Options{Host: "127.0.0.1", Port: -1, JetStream: true}).ClientURL()
-		configure := func(c *connector.Config) { c.NATS.URL = url }
-		test(deployWithTotal(t, options, configure, configure))
-	})
-	t.Run("cluster", func(t *testing.T) {
-		tier.Full(t)
-		prepare(t)
-		var configs []func(*connector.Config)
-		routes := testnet.FreeAddresses(t, 3)
-		for i, address := range routes {
-			storeDir := natstest.StoreDir(t)
-			configs = append(configs, func(c *connector.Config) {
-				c.NATS.Embedded.StoreDir = storeDir
-				c.Cluster.Name, c.Cluster.Listen, c.Cluster.Routes = fmt.Sprint("n", i), address, routes
-			})
-		}
-		test(deployWithTotal(t, options, configs...))
-	})
-}
-
-// deployWithTotal starts one node for each of the configs.
-func deployWithTotal(t *testing.T, options []func(*connector.Config), configs ...func(*connector.Config)) *totalDeployment {
-	d := &totalDeployment{T: t, options: options, configs: configs, nodes: make([]*rig.Server, len(configs))}
-	for i := range d.nodes {
-		d.start(i)
-	}
-	for _, n := range d.nodes {
-		poll.Until(t, n.Ready)
-	}
-	return d
-}
-
-func (d *totalDeployment) start(node int) {
-	d.nodes[node] = rig.Start(d.T, func(c *connector.Config) {
-		c.Listeners.Admin.Address, c.NATS.Embedded.Listen = "127.0.0.1:0", "127.0.0.1:0"
-		c.Limits.Body, c.Store.MaxBytes, c.Queues.SessionMaxBytes = 64<<10, 1<<20, 1<<20
-		c.Queues.MaxTotalBytes, c.Queues.Sessions = maxTotalBytes, []string{"*-user*"}
-		d.configs[node](c)
-		for _, apply := range d.options {
-			apply(c)
-		}
-	})
-}
-
-// connect connects to a node. The index wraps around.
-func (d *totalDeployment) connect(node int) *rig.Client {
-	return rig.Connect(d.T, d.nodes[node%len(d.nodes)].ListenerAddr("tcp"))
-}
-
-func (d *totalDeployment) jetStream() jetstream.JetStream {
-	status := d.nodes[0].Status().NATS
-	_, js := natstest.Connect(d.T, status.Address+status.ClientAddress)
-	return js
+func limitTotal(c *connector.Config) {
+	c.Limits.Body, c.Store.MaxBytes, c.Queues.SessionMaxBytes = 64<<10, 1<<20, 1<<20
+	c.Queues.MaxTotalBytes, c.Queues.Sessions = maxTotalBytes, []string{"*-user*"}
 }
 
 // fill stores five large messages, and waits until all nodes reject messages.
-func (d *totalDeployment) fill() {
+func (d *deployment) fill() {
 	d.Helper()
 	c := d.connect(0)
 	for _, queue := range []string{"a", "b", "b", "c", "d-user1"} {
@@ -119,6 +39,7 @@ func (d *totalDeployment) fill() {
 	}
 	c.SendWithReceipt("DISCONNECT")
 	_ = c.Close()
+	d.awaitWarningCount("1")
 	for i := range d.nodes {
 		poll.True(d.T, "the node rejects messages", func() bool {
 			probe := d.connect(i)
@@ -127,11 +48,13 @@ func (d *totalDeployment) fill() {
 			return probe.ReadAny().Get("message") == fullText
 		})
 	}
-	d.awaitWarningCount("1")
 }
 
-func (d *totalDeployment) awaitWarningCount(count string) {
+func (d *deployment) awaitWarningCount(count string) {
 	d.Helper()
+	if bubble.IsActive() {
+		time.Sleep(time.Second) // Each node measures the queues at this interval. Polling the metrics meanwhile is costly.
+	}
 	for _, n := range d.nodes {
 		poll.Equal(d.T, "warnings", func() (got, want any) {
 			return rig.Metric(d.T, n.ListenerAddr("admin"), `natstomp_warnings{kind="queues_nearly_full"}`), count
@@ -139,7 +62,7 @@ func (d *totalDeployment) awaitWarningCount(count string) {
 	}
 }
 
-func (d *totalDeployment) expectRejectedSend(node int, destination string) {
+func (d *deployment) expectRejectedSend(node int, destination string) {
 	d.Helper()
 	c := d.connect(node)
 	c.Publish(destination, totalTestBody, "receipt", "r")
@@ -148,7 +71,8 @@ func (d *totalDeployment) expectRejectedSend(node int, destination string) {
 }
 
 func TestQueueTotalRejectsUntilDrained(t *testing.T) {
-	runOnAllDeployments(t, func(d *totalDeployment) {
+	t.Parallel()
+	runOn(t, allKinds, fakeClock, limitTotal, func(d *deployment) {
 		d.connect(0).PublishWithReceipt("/topic-store/news", totalTestBody) // Stored topics do not count.
 		d.fill()
 		for i, destination := range []string{"/queue/a", "/queue/new", "/queue/e-user2", "/queue/a,/queue/b"} {
@@ -184,11 +108,10 @@ func TestQueueTotalRejectsUntilDrained(t *testing.T) {
 }
 
 func TestQueueTotalHoldsAfterRestart(t *testing.T) {
-	runOnAllDeployments(t, func(d *totalDeployment) {
+	t.Parallel()
+	runOn(t, allKinds, fakeClock, limitTotal, func(d *deployment) {
 		d.fill()
-		d.nodes[0].Stop()
-		d.start(0)
-		poll.Until(d.T, d.nodes[0].Ready)
+		d.nodes[0].restart()
 		d.awaitWarningCount("1") // The node has measured the queues.
 		d.expectRejectedSend(0, "/queue/new")
 	})
@@ -196,8 +119,9 @@ func TestQueueTotalHoldsAfterRestart(t *testing.T) {
 
 // TestConsumedMessagesDoNotCount sends several times the limit through a queue that is never full.
 func TestConsumedMessagesDoNotCount(t *testing.T) {
-	runOnAllDeployments(t, func(d *totalDeployment) {
-		publisher, consumer, js := d.connect(0), d.connect(1), d.jetStream()
+	t.Parallel()
+	runOn(t, allKinds, realClock, limitTotal, func(d *deployment) {
+		publisher, consumer, js := d.connect(0), d.connect(1), d.nodes[0].js
 		consumer.Subscribe("a", "/queue/a")
 		for range 12 {
 			publisher.PublishWithReceipt("/queue/a", totalTestBody)
@@ -208,46 +132,39 @@ func TestConsumedMessagesDoNotCount(t *testing.T) {
 }
 
 func TestWaitingTransactionCompletesAtTheLimit(t *testing.T) {
-	tier.Full(t)
 	t.Parallel()
-	d := deployWithTotal(t, nil, func(*connector.Config) {})
-	c, js := d.connect(0), d.jetStream()
-	c.PublishWithReceipt("/queue/short", "first")
-	rig.LimitMessages(t, js, "short", 1)
-	c.SendCommand("BEGIN", "transaction", "t")
-	c.Publish("/queue/short", totalTestBody, "transaction", "t")
-	c.Publish("/queue/other", "x", "transaction", "t")
-	c.SendWithReceipt("COMMIT", "transaction", "t")
-	d.fill()
-	rig.LimitMessages(t, js, "short", 10)
-	c.Subscribe("s", "/queue/short")
-	c.ExpectMessage("first")
-	c.ExpectMessage(totalTestBody)
+	bubble.Run(t, func(t *testing.T) {
+		d := deploy(t, single, limitTotal)
+		c, js := d.connect(0), d.nodes[0].js
+		c.PublishWithReceipt("/queue/short", "first")
+		rig.LimitMessages(t, js, "short", 1)
+		c.SendCommand("BEGIN", "transaction", "t")
+		c.Publish("/queue/short", totalTestBody, "transaction", "t")
+		c.Publish("/queue/other", "x", "transaction", "t")
+		c.SendWithReceipt("COMMIT", "transaction", "t")
+		d.fill()
+		rig.LimitMessages(t, js, "short", 10)
+		c.Subscribe("s", "/queue/short")
+		c.ExpectMessage("first")
+		c.ExpectMessage(totalTestBody)
+	})
 }
 
 // TestOfflineQueueCounts stops the only NATS server that stores a queue.
 func TestOfflineQueueCounts(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()
-	ports, servers, urls := testnet.FreePorts(t, 3), map[string]*server.Server{}, []string{}
-	routes := server.RoutesFromStr(fmt.Sprintf("nats://127.0.0.1:%d,nats://127.0.0.1:%d,nats://127.0.0.1:%d", ports[0], ports[1], ports[2]))
-	for _, port := range ports {
-		s := natstest.Start(t, &server.Options{
-			ServerName: fmt.Sprint("n", port), Host: "127.0.0.1", Port: -1, JetStream: true, Routes: routes,
-			Cluster: server.ClusterOpts{Name: "test", Host: "127.0.0.1", Port: port},
-		})
-		servers[s.Name()], urls = s, append(urls, s.ClientURL())
-	}
-	d := deployWithTotal(t, nil, func(c *connector.Config) { c.NATS.URL, c.NATS.Replicas = strings.Join(urls, ","), "1" })
+	d := deploy(t, externalCluster, limitTotal, func(c *connector.Config) { c.NATS.Replicas = "1" })
+	d.nodes[1].Stop() // The test counts the requests of one node.
+	d.nodes = d.nodes[:1]
 	d.fill()
-	s, err := d.jetStream().Stream(t.Context(), rig.QueueStream("a"))
+	s, err := d.nodes[0].js.Stream(t.Context(), rig.QueueStream("a"))
 	if err != nil {
 		t.Fatal(err)
 	}
-	offline := servers[s.CachedInfo().Cluster.Leader]
-	urls = slices.DeleteFunc(urls, func(url string) bool { return url == offline.ClientURL() })
-	offline.Shutdown()
-	conn, _ := natstest.Connect(t, urls[0])
+	offline := slices.IndexFunc(d.servers, func(srv *server.Server) bool { return srv.Name() == s.CachedInfo().Cluster.Leader })
+	d.servers[offline].Shutdown()
+	conn, _ := natstest.Connect(t, d.servers[(offline+1)%len(d.servers)].ClientURL())
 	requests, err := conn.SubscribeSync("$JS.API.STREAM.LIST")
 	// When the third measurement begins, two have ended. The first can fail during an election.
 	for count := 0; count < 3 && err == nil; {

@@ -9,13 +9,22 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/natstomp/natstomp/connector"
-	"github.com/natstomp/natstomp/test/fixture/natstest"
 	"github.com/natstomp/natstomp/test/fixture/poll"
 	"github.com/natstomp/natstomp/test/fixture/rig"
 )
 
+// runReplayTest runs test on two nodes of each kind of deployment. A single node is passed as both nodes.
+func runReplayTest(t *testing.T, configure func(*connector.Config), test func(t *testing.T, a, b *node)) {
+	t.Parallel()
+	runOn(t, allKinds, realClock, func(c *connector.Config) {
+		c.Store.MaxBytes = 64 << 20
+		c.Destinations.StoredTopics, c.Destinations.DurableTopics = []string{"/topic/stored/>"}, []string{"/topic/ordinary"}
+		configure(c)
+	}, func(d *deployment) { test(d.T, d.node(0), d.node(1)) })
+}
+
 func TestMaxMessages(t *testing.T) {
-	runOnAllSetups(t, func(c *connector.Config) { c.Store.MaxMessages = 3 }, func(t *testing.T, a, b *replayNode) {
+	runReplayTest(t, func(c *connector.Config) { c.Store.MaxMessages = 3 }, func(t *testing.T, a, b *node) {
 		c := a.connect()
 		c.Subscribe("d", "/topic/ordinary", "durable", "true")
 		c.SendWithReceipt("DISCONNECT")
@@ -39,10 +48,8 @@ func TestMaxMessages(t *testing.T) {
 		expectStored("quiet 3 4 5")
 		c.SendWithReceipt("DISCONNECT")
 		if a.cfg.NATS.URL == "" { // The streams of an external server keep their limits.
-			a.Stop()
 			a.cfg.Store.MaxMessages = 2
-			a.start()
-			poll.Until(t, a.Ready)
+			a.restart()
 			expectStored("quiet 4 5")
 		}
 		c = b.connect()
@@ -52,7 +59,7 @@ func TestMaxMessages(t *testing.T) {
 }
 
 func TestNewest(t *testing.T) {
-	runOnAllSetups(t, func(*connector.Config) {}, func(t *testing.T, a, b *replayNode) {
+	runReplayTest(t, func(*connector.Config) {}, func(t *testing.T, a, b *node) {
 		// The messages are separated by transaction markers and by the messages of another topic.
 		p := a.connect()
 		for i, topic := range []string{"r/a", "r/b", "r/a", "r", "r/a", "r/b"} {
@@ -67,9 +74,8 @@ func TestNewest(t *testing.T) {
 		}
 		p.Subscribe("gap", "/queue/q", "selector", "n = '4'")
 		p.ExpectMessage("4")
-		if url := a.cfg.NATS.URL; url != "" { // A bound stream may lack Direct Get.
-			_, js := natstest.Connect(t, url)
-			rig.UpdateStream(t, js, "STORE", func(c *jetstream.StreamConfig) { c.AllowDirect = false })
+		if a.cfg.NATS.URL != "" { // A bound stream may lack Direct Get.
+			rig.UpdateStream(t, a.js, "STORE", func(c *jetstream.StreamConfig) { c.AllowDirect = false })
 		}
 		poll.Equal(t, "the queue", func() (_, _ any) { return b.history("/queue/q", connector.HistoryOptions{}), "0 1 2 3 5" })
 		for _, tt := range []struct {
@@ -141,7 +147,7 @@ func TestReplayBytes(t *testing.T) {
 		return strings.Join(list, " ")
 	}
 	configure := func(c *connector.Config) { c.Limits.ReplayBytes, c.Queues.MaxReturns = 10_000, 1 }
-	runOnAllSetups(t, configure, func(t *testing.T, a, b *replayNode) {
+	runReplayTest(t, configure, func(t *testing.T, a, b *node) {
 		const topic, queue = "/topic-store/t", "/queue/q"
 		p := a.connect()
 		publish(p, topic, bodies("abcde"))

@@ -16,8 +16,8 @@ import (
 // TestClientRoundsDoNotLeak runs totalRounds rounds. It measures the baseline heap size after the first warmUpRounds.
 const totalRounds, warmUpRounds = 12, 4
 
-var (
-	clientsPerRound = shrinkForRaceDetector(2_000)
+const (
+	clientsPerRound = 2_000
 	// maxHeapGrowthBytes is how much the heap may grow after the warm-up: 256 bytes for each client.
 	maxHeapGrowthBytes = int64((totalRounds - warmUpRounds) * clientsPerRound * 256)
 )

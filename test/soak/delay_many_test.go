@@ -3,8 +3,6 @@ package soak_test
 import (
 	"bytes"
 	"flag"
-	"fmt"
-	"slices"
 	"strconv"
 	"testing"
 	"time"
@@ -19,7 +17,7 @@ import (
 
 // delayedCount is the number of delayed messages in TestManyDelayed. natstomp supports 100,000 of them, but that many
 // take too long for a routine run.
-var delayedCount = flag.Int("delayed", shrinkForRaceDetector(20_000), "number of delayed messages in TestManyDelayed")
+var delayedCount = flag.Int("delayed", 20_000, "number of delayed messages in TestManyDelayed")
 
 // TestManyDelayed fills a queue with messages that are delayed by an hour, and subscribes to it. The server must use
 // almost no CPU while the messages wait, both before and after it is killed and restarted. Messages with a shorter
@@ -66,7 +64,7 @@ func TestManyDelayed(t *testing.T) {
 		} else {
 			t.Logf("%s: %.2f cores while they wait", phase, usedCores)
 		}
-		t.Logf("%s: %s", phase, checkShortDelays(t, srv, sub, queue))
+		checkShortDelays(t, srv, sub, queue)
 		if phase == "before the kill" {
 			srv.Kill()
 			if err := srv.Restart(); err != nil {
@@ -76,9 +74,8 @@ func TestManyDelayed(t *testing.T) {
 	}
 }
 
-// checkShortDelays sends messages with short delays and checks that all of them arrive and none is early. It returns a
-// summary of how late they were.
-func checkShortDelays(t *testing.T, srv *testserver.Server, sub *rig.Client, queue string) string {
+// checkShortDelays sends messages with short delays and checks that all of them arrive and none is early.
+func checkShortDelays(t *testing.T, srv *testserver.Server, sub *rig.Client, queue string) {
 	t.Helper()
 	const messageCount = 500
 	pub := rig.Connect(t, srv.TCPAddr)
@@ -87,13 +84,9 @@ func checkShortDelays(t *testing.T, srv *testserver.Server, sub *rig.Client, que
 		due := time.Now().Add(time.Duration(delayMillis) * time.Millisecond).UnixNano()
 		pub.SendFrame(rig.Send(queue, strconv.FormatInt(due, 10), "x-delay", strconv.Itoa(delayMillis)))
 	}
-	delaysPastDueTime := make([]time.Duration, messageCount)
-	for i := range delaysPastDueTime {
+	for i := range messageCount {
 		f := sub.ExpectFrame("MESSAGE")
-		due, err := strconv.ParseInt(string(f.Body), 10, 64)
-		if delaysPastDueTime[i] = time.Since(time.Unix(0, due)); err != nil || delaysPastDueTime[i] < 0 {
-			t.Errorf("%q came %s early", f.Body, -delaysPastDueTime[i])
-		}
+		checkIsDue(t, f)
 		ack := []string{"id", f.Get("ack")}
 		if i == messageCount-1 {
 			ack = append(ack, "receipt", "last")
@@ -105,8 +98,14 @@ func checkShortDelays(t *testing.T, srv *testserver.Server, sub *rig.Client, que
 	for f := sub.ReadAny(); f.Command != "RECEIPT"; {
 		f = sub.ReadAny()
 	}
-	slices.Sort(delaysPastDueTime)
-	return fmt.Sprintf("late by %s (median), %s (p99)", delaysPastDueTime[messageCount/2], delaysPastDueTime[messageCount*99/100])
+}
+
+// checkIsDue checks that the time in the body of f, in Unix nanoseconds, has passed.
+func checkIsDue(t *testing.T, f stompclient.Frame) {
+	t.Helper()
+	if due, err := strconv.ParseInt(string(f.Body), 10, 64); err != nil || time.Now().UnixNano() < due {
+		t.Errorf("%q came early", f.Body)
+	}
 }
 
 // TestDelayedBesideTraffic checks that delayed messages all arrive, and none early, in a queue that also carries up to
@@ -118,14 +117,13 @@ func TestDelayedBesideTraffic(t *testing.T) {
 		tickCount                         = 500
 		tickInterval                      = 10 * time.Millisecond
 		minDelayMillis, delaySpreadMillis = 500, 3_000
+		messagesPerTick                   = 100
 	)
-	messagesPerTick := shrinkForRaceDetector(100)
 	srv := testserver.Start(t)
 	sub := rig.Connect(t, srv.TCPAddr)
 	sub.Subscribe("s", queue, "ack", "auto", "prefetch-count", "1000")
 	pub := rig.Connect(t, srv.TCPAddr)
-	startTime := time.Now()
-	sendErr, sendDuration := make(chan error, 1), time.Duration(0)
+	sendErr := make(chan error, 1)
 	go func() {
 		ticker := time.NewTicker(tickInterval)
 		defer ticker.Stop()
@@ -140,24 +138,14 @@ func TestDelayedBesideTraffic(t *testing.T) {
 				return
 			}
 		}
-		sendDuration = time.Since(startTime)
 		sendErr <- nil
 	}()
-	var lateness []time.Duration
 	for range tickCount * (messagesPerTick + 1) {
-		f := sub.ExpectFrame("MESSAGE")
-		if string(f.Body) == "now" {
-			continue
-		}
-		due, err := strconv.ParseInt(string(f.Body), 10, 64)
-		if lateness = append(lateness, time.Since(time.Unix(0, due))); err != nil || lateness[len(lateness)-1] < 0 {
-			t.Errorf("%q came early", f.Body)
+		if f := sub.ExpectFrame("MESSAGE"); string(f.Body) != "now" {
+			checkIsDue(t, f)
 		}
 	}
 	if err := <-sendErr; err != nil {
 		t.Fatal(err)
 	}
-	slices.Sort(lateness)
-	t.Logf("%.0f messages/s, %d delayed messages late by %s (median), %s (p99)",
-		float64(tickCount*messagesPerTick)/sendDuration.Seconds(), len(lateness), lateness[len(lateness)/2], lateness[len(lateness)*99/100])
 }

@@ -41,7 +41,7 @@ func TestDropManyAtOnce(t *testing.T) {
 	var group errorGroup
 	group.start(func() error {
 		for n := massDropMessageCount/2 + 1; n <= massDropMessageCount; n++ {
-			if err := producer.Send(rig.Send(queue, makeNumberedPayload(100, 0, n))); err != nil {
+			if err := producer.Send(rig.Send(queue, makeNumberedPayload(100, n))); err != nil {
 				return err
 			}
 		}
@@ -104,7 +104,7 @@ func (l *massDropDeliveryLog) consumeAll(c *stompclient.Conn) error {
 		if err != nil {
 			return fmt.Errorf("after %d of %d messages: %w", len(receivedNumbers), massDropMessageCount, err)
 		}
-		_, number, err := parsePayload(f.Body)
+		number, err := parsePayload(f.Body)
 		if err != nil {
 			return err
 		}

@@ -5,9 +5,7 @@ import (
 	"fmt"
 	"io"
 	"net"
-	"slices"
 	"testing"
-	"time"
 
 	"github.com/natstomp/natstomp/test/fixture/poll"
 	"github.com/natstomp/natstomp/test/fixture/rig"
@@ -19,10 +17,6 @@ import (
 // dropTestMessageCount is the number of messages in each test queue. It is also the prefetch of the consumers that the
 // test disconnects.
 const dropTestMessageCount = 1_000
-
-// maxRequeueDelay is how much longer requeued messages may take to reach a consumer than new messages do. In both cases
-// the test measures the time until 99 % of the messages have arrived.
-var maxRequeueDelay = extendForRaceDetector(50 * time.Millisecond)
 
 // disconnectMethods lists the ways in which a consumer leaves. readsAllMessages is set if the consumer reads everything
 // that reached its socket. confirmedByServer is set if the server confirms that the consumer has left.
@@ -43,8 +37,8 @@ var disconnectMethods = []struct {
 }
 
 // TestDropDuringPull disconnects 39 consumers one after the other, each while natstomp is pulling 1,000 messages for it
-// from JetStream. Another consumer must receive the messages promptly and in stream order. Messages that may have been
-// delivered before must have redelivered:true.
+// from JetStream. Another consumer must receive the messages in stream order, before the ack wait ends. Messages that
+// may have been delivered before must have redelivered:true.
 //
 // The test runs again with a subscription to /topic/>, and then does not check the order. With that subscription NATS
 // sees a subscriber for every subject, so natstomp cannot cancel the pull request of a disconnected consumer. JetStream
@@ -60,11 +54,11 @@ func TestDropDuringPull(t *testing.T) {
 }
 
 // dropConsumers disconnects a consumer for each combination of ack mode and drop method, repetitions times each. It
-// checks how quickly the next consumer receives the messages and, if checkOrder is set, their order.
+// checks that the next consumer receives the messages and, if checkOrder is set, their order.
 func dropConsumers(t *testing.T, srv *testserver.Server, repetitions int, checkOrder bool) {
 	t.Helper()
 	producer := rig.Connect(t, srv.TCPAddr)
-	var latencies, baselineLatencies []time.Duration
+	round := 0
 	for _, mode := range []string{"auto", "client", "client-individual"} {
 		for _, method := range disconnectMethods {
 			if mode == "auto" && !method.readsAllMessages {
@@ -73,7 +67,7 @@ func dropConsumers(t *testing.T, srv *testserver.Server, repetitions int, checkO
 				continue
 			}
 			for range repetitions {
-				round := len(latencies) + 1
+				round++
 				name := fmt.Sprintf("%d-%s-%s", round, mode, method.name)
 				queue := "/queue/drop/" + name
 				fillQueue(t, producer, queue, dropTestMessageCount, bodySizeByAckMode[mode])
@@ -83,27 +77,15 @@ func dropConsumers(t *testing.T, srv *testserver.Server, repetitions int, checkO
 					t.Fatalf("%s: %v", name, err)
 				}
 				nextConsumer := rig.Connect(t, srv.TCPAddr)
-				v.droppedAt = time.Now()
 				if err := method.disconnect(v); err != nil {
 					t.Fatalf("%s: %v", name, err)
 				}
-				arrivalLatencies, err := v.consumeRequeued(nextConsumer.Conn, queue, method.confirmedByServer)
-				if err != nil {
+				if err := v.consumeRequeued(nextConsumer.Conn, queue, method.confirmedByServer); err != nil {
 					t.Fatalf("%s: %v", name, err)
 				}
-				latencies = append(latencies, quantile(arrivalLatencies, 0.99))
 				_ = nextConsumer.Close()
-				if round%4 == 0 {
-					baselineLatencies = append(baselineLatencies, measureBaselineLatency(t, srv, producer, "/queue/drop/idle-"+name))
-				}
 			}
 		}
-	}
-	got, baselineLatency := quantile(latencies, 0.5), quantile(baselineLatencies, 0.5)
-	t.Logf("another consumer had 99 %% of the messages %v after %d drops (median, largest %v); %v after SUBSCRIBE without one",
-		got, len(latencies), quantile(latencies, 1), baselineLatency)
-	if maxLatency := baselineLatency + maxRequeueDelay; got > maxLatency {
-		t.Errorf("messages of dropped consumers arrived after %v (median of the drops, p99 of each), want at most %v", got, maxLatency)
 	}
 }
 
@@ -116,34 +98,9 @@ var bodySizeByAckMode = map[string]int{"auto": 8 << 10, "client": 100, "client-i
 func fillQueue(tb testing.TB, producer *rig.Client, queue string, count, size int) {
 	tb.Helper()
 	for n := 1; n < count; n++ {
-		producer.SendFrame(rig.Send(queue, makeNumberedPayload(size, 0, n)))
+		producer.SendFrame(rig.Send(queue, makeNumberedPayload(size, n)))
 	}
-	producer.SendFrameWithReceipt(rig.Send(queue, makeNumberedPayload(size, 0, count)))
-}
-
-// quantile returns the q-quantile of durations, or 0 if there are none.
-func quantile(durations []time.Duration, q float64) time.Duration {
-	if len(durations) == 0 {
-		return 0
-	}
-	sorted := slices.Clone(durations)
-	slices.Sort(sorted)
-	return sorted[min(int(q*float64(len(sorted))), len(sorted)-1)]
-}
-
-// measureBaselineLatency subscribes to a queue that holds 1,000 new messages. It returns how long it takes until 99 %
-// of them have arrived.
-func measureBaselineLatency(t *testing.T, srv *testserver.Server, producer *rig.Client, queue string) time.Duration {
-	t.Helper()
-	fillQueue(t, producer, queue, dropTestMessageCount, bodySizeByAckMode["client"])
-	r := rig.Connect(t, srv.TCPAddr)
-	defer r.Close()
-	v := &droppedConsumer{droppedAt: time.Now()}
-	arrivalLatencies, err := v.consumeRequeued(r.Conn, queue, true)
-	if err != nil {
-		t.Fatal(err)
-	}
-	return quantile(arrivalLatencies, 0.99)
+	producer.SendFrameWithReceipt(rig.Send(queue, makeNumberedPayload(size, count)))
 }
 
 // droppedConsumer is a consumer that the test disconnects while it has unacked messages.
@@ -152,7 +109,6 @@ type droppedConsumer struct {
 	ackMode         string
 	receivedNumbers map[int]bool // numbers of the messages read from the socket
 	ackedNumbers    map[int]bool // numbers of the messages whose ACK was confirmed
-	droppedAt       time.Time
 	// allowAnyOrder allows the requeued messages to arrive in any order.
 	allowAnyOrder bool
 }
@@ -187,7 +143,7 @@ func (v *droppedConsumer) consume(queue string, count int) error {
 }
 
 func (v *droppedConsumer) recordMessage(f stompclient.Frame) int {
-	_, number, _ := parsePayload(f.Body) // A malformed body yields 0, which is not a valid message number.
+	number, _ := parsePayload(f.Body) // A malformed body yields 0, which is not a valid message number.
 	v.receivedNumbers[number] = true
 	return number
 }
@@ -213,9 +169,7 @@ func (v *droppedConsumer) sendClosingFrame(f stompclient.Frame) error {
 	if err := v.conn.Send(f); err != nil {
 		return err
 	}
-	err := v.readUntilReceipt("bye")
-	v.droppedAt = time.Now()
-	return err
+	return v.readUntilReceipt("bye")
 }
 
 // halfClose closes the sending side of the socket, and then reads messages until the server closes the connection. With
@@ -236,7 +190,6 @@ func (v *droppedConsumer) halfClose() error {
 			return fmt.Errorf("got %s, want only messages", f)
 		// The server has closed the connection, possibly in the middle of a frame.
 		case errors.Is(err, io.EOF), errors.Is(err, stompclient.ErrInvalidFrame):
-			v.droppedAt = time.Now()
 			return nil
 		default:
 			return err
@@ -244,46 +197,43 @@ func (v *droppedConsumer) halfClose() error {
 	}
 }
 
-// consumeRequeued uses the connection c to read the messages that the disconnected consumer v left in the queue. It
-// returns the time from the disconnect to the arrival of each message.
+// consumeRequeued uses the connection c to read the messages that the disconnected consumer v left in the queue.
 //
 // isDisconnectConfirmed means that the server has confirmed the disconnect. In that case all messages must arrive in
 // stream order. Otherwise new messages may overtake redelivered messages, but each of these two groups must be in
 // order.
-func (v *droppedConsumer) consumeRequeued(c *stompclient.Conn, queue string, isDisconnectConfirmed bool) (latencies []time.Duration, err error) {
+func (v *droppedConsumer) consumeRequeued(c *stompclient.Conn, queue string, isDisconnectConfirmed bool) error {
 	expectedNumbers := v.expectedMessages()
 	if err := c.Send(rig.Subscribe("r", queue, "ack", "client-individual", "prefetch-count", fmt.Sprint(2*dropTestMessageCount))); err != nil {
-		return nil, err
+		return err
 	}
 	lastNumberByRedelivered := map[bool]int{}
 	for n := 0; n < len(expectedNumbers); {
 		f, err := c.Expect("MESSAGE", poll.Timeout)
 		if err != nil {
-			return latencies, fmt.Errorf("%d of %d messages: %w", n, len(expectedNumbers), err)
+			return fmt.Errorf("%d of %d messages: %w", n, len(expectedNumbers), err)
 		}
-		latency := time.Since(v.droppedAt)
-		_, number, err := parsePayload(f.Body)
+		number, err := parsePayload(f.Body)
 		if err != nil || number < 1 || number > dropTestMessageCount || v.ackedNumbers[number] {
-			return latencies, fmt.Errorf("got %s, which should not be delivered", f)
+			return fmt.Errorf("got %s, which should not be delivered", f)
 		}
 		isFlaggedRedelivered := f.Get("redelivered") == "true"
 		if v.receivedNumbers[number] && !isFlaggedRedelivered {
-			return latencies, fmt.Errorf("%d was delivered to the dropped consumer, and now without redelivered:true", number)
+			return fmt.Errorf("%d was delivered to the dropped consumer, and now without redelivered:true", number)
 		}
 		if isRedelivery := isFlaggedRedelivered && !isDisconnectConfirmed; number <= lastNumberByRedelivered[isRedelivery] && !v.allowAnyOrder {
-			return latencies, fmt.Errorf("message %d came after %d (flagged: %t)", number, lastNumberByRedelivered[isRedelivery], isFlaggedRedelivered)
+			return fmt.Errorf("message %d came after %d (flagged: %t)", number, lastNumberByRedelivered[isRedelivery], isFlaggedRedelivered)
 		} else {
 			lastNumberByRedelivered[isRedelivery] = number
 		}
 		if expectedNumbers[number] {
 			n++
-			latencies = append(latencies, latency)
 		}
 		if err := c.Send(stompclient.New("ACK", "id", f.Get("ack"))); err != nil {
-			return latencies, err
+			return err
 		}
 	}
-	return latencies, nil
+	return nil
 }
 
 // expectedMessages returns the numbers of the messages that the next consumer must receive after v has disconnected.

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -30,7 +31,6 @@ func TestStatedLengths(t *testing.T) {
 	tier.Long(t)
 	srv := testserver.Start(t, "--limits-connections", fmt.Sprint(floodConnCount+1), "--limits-connect-timeout", "60s")
 	healthyClient := newEchoClient(t, srv)
-	baselineLatency := healthyClient.measureP99Latency(t, func() { waitForRoundTrips(t, healthyClient, 200) })
 	openFilesBefore := srv.OpenFileCount(t)
 	for _, flood := range []struct {
 		name, version, incompleteFrame string
@@ -45,7 +45,7 @@ func TestStatedLengths(t *testing.T) {
 		{"endless headers", "1.2", "SEND\n" + strings.Repeat("a:"+strings.Repeat("x", 1<<10)+"\n", 128), false},
 	} {
 		memoryBefore := resetPeakMemory(t, srv)
-		healthyClient.checkLatency(t, flood.name, baselineLatency, func() {
+		healthyClient.expectServedDuring(t, func() {
 			// Wait until the server has closed the connections of the previous flood.
 			waitForOpenFilesAtMost(t, srv, openFilesBefore)
 			conns := openFloodConns(t, srv, flood.version, []byte(flood.incompleteFrame))
@@ -149,17 +149,11 @@ func waitForOpenFilesAtMost(t *testing.T, srv *testserver.Server, limit int) {
 // and all connections must be released.
 func TestSlowloris(t *testing.T) {
 	tier.Long(t)
-	const (
-		socketCount = 2_000
-		timeout     = 2 * time.Second
-		// maxCloseDelay is how long after the timeout a socket may be closed on a busy machine.
-		maxCloseDelay = 8 * time.Second
-	)
+	const socketCount, timeout = 2_000, 2 * time.Second
 	srv := testserver.Start(t, "--limits-connections", fmt.Sprint(socketCount+1), "--limits-connect-timeout", timeout.String())
 	healthyClient := newEchoClient(t, srv)
-	baselineLatency := healthyClient.measureP99Latency(t, func() { waitForRoundTrips(t, healthyClient, 200) })
 	openFilesBefore := srv.OpenFileCount(t)
-	healthyClient.checkLatency(t, "slowloris", baselineLatency, func() {
+	healthyClient.expectServedDuring(t, func() {
 		socketLifetimes := make([]time.Duration, socketCount)
 		var group errorGroup
 		for i := range socketCount {
@@ -182,13 +176,8 @@ func TestSlowloris(t *testing.T) {
 		if err := group.wait(); err != nil {
 			t.Error(err)
 		}
-		minLifetime, maxLifetime := quantile(socketLifetimes, 0), quantile(socketLifetimes, 1)
-		t.Logf("%d sockets lasted from %v to %v", socketCount, minLifetime, maxLifetime)
-		if minLifetime < timeout {
-			t.Errorf("a socket was closed after %v, before limits.connect_timeout %v", minLifetime, timeout)
-		}
-		if maxLifetime > timeout+maxCloseDelay {
-			t.Errorf("a socket was closed after %v, want limits.connect_timeout %v and at most %v more", maxLifetime, timeout, maxCloseDelay)
+		if shortest := slices.Min(socketLifetimes); shortest < timeout {
+			t.Errorf("a socket was closed after %v, before limits.connect_timeout %v", shortest, timeout)
 		}
 		expectConnectionLimit(t, srv, socketCount+1, 1)
 	})

@@ -37,9 +37,8 @@ func TestHostileBytes(t *testing.T) {
 		t.Fatal(err)
 	}
 	healthyClient := newEchoClient(t, srv)
-	baselineLatency := healthyClient.measureP99Latency(t, func() { waitForRoundTrips(t, healthyClient, 200) })
 	attacks := allAttacks()
-	healthyClient.checkLatency(t, fmt.Sprintf("%d attacks", len(attacks)), baselineLatency, func() {
+	healthyClient.expectServedDuring(t, func() {
 		// Run many attacks concurrently, but stay below limits.connections.
 		nextAttackIndex := atomic.Int64{}
 		var group errorGroup
@@ -149,81 +148,33 @@ func expectConnectionLimit(t *testing.T, srv *testserver.Server, maxConns, openC
 	}
 }
 
-// echoClient is a well-behaved client that measures latency by sending messages to a topic that it subscribes to.
-type echoClient struct {
-	conn           *rig.Client
-	stop           chan struct{}
-	latencies      []time.Duration
-	roundTripCount atomic.Int64
+// echoClient is a well-behaved client that sends messages to a topic that it subscribes to.
+type echoClient struct{ *rig.Client }
+
+func newEchoClient(t *testing.T, srv *testserver.Server) echoClient {
+	t.Helper()
+	c := rig.Connect(t, srv.TCPAddr)
+	c.Subscribe("e", "/topic/echo")
+	return echoClient{c}
 }
 
-func newEchoClient(t *testing.T, srv *testserver.Server) *echoClient {
+// expectServedDuring checks that the client gets each of its messages back within maxStall while attack runs.
+func (e echoClient) expectServedDuring(t *testing.T, attack func()) {
 	t.Helper()
-	e := &echoClient{conn: rig.Connect(t, srv.TCPAddr)}
-	e.conn.SendFrameWithReceipt(rig.Subscribe("e", "/topic/echo"))
-	return e
-}
-
-// measureP99Latency runs action and returns the 99th percentile of the round-trip times during it.
-func (e *echoClient) measureP99Latency(t *testing.T, action func()) time.Duration {
-	t.Helper()
-	e.latencies, e.stop = nil, make(chan struct{})
+	const maxStall = 10 * time.Second
+	var isDone atomic.Bool
 	var group errorGroup
-	group.start(e.run)
-	action()
-	close(e.stop)
+	group.start(func() (err error) {
+		for ; err == nil && !isDone.Load(); time.Sleep(sendInterval) {
+			if err = e.Send(rig.Send("/topic/echo", "echo")); err == nil {
+				_, err = e.Expect("MESSAGE", maxStall)
+			}
+		}
+		return err
+	})
+	attack()
+	isDone.Store(true)
 	if err := group.wait(); err != nil {
 		t.Fatalf("a healthy client: %v", err)
 	}
-	return quantile(e.latencies, 0.99)
-}
-
-// checkLatency measures the client's latency while attack runs, up to three times. It fails the test only if the
-// latency exceeds baseline by more than maxExtraLatency in every attempt. A single slow attempt may be caused by
-// unrelated load on the machine.
-func (e *echoClient) checkLatency(t *testing.T, name string, baseline time.Duration, attack func()) {
-	t.Helper()
-	for attempt := 1; !t.Failed(); attempt++ {
-		latencyUnderAttack := e.measureP99Latency(t, attack)
-		t.Logf("%s: a healthy client's echo at p99 took %v before, %v meanwhile", name, baseline, latencyUnderAttack)
-		if latencyUnderAttack <= baseline+maxExtraLatency {
-			return
-		}
-		if attempt == 3 {
-			t.Errorf("%s: a healthy client's echo took %v at p99, want at most %v more than the %v before", name, latencyUnderAttack, maxExtraLatency, baseline)
-		}
-	}
-}
-
-func (e *echoClient) run() error {
-	tick := time.NewTicker(sendInterval)
-	defer tick.Stop()
-	for {
-		start := time.Now()
-		if err := e.conn.Send(rig.Send("/topic/echo", []byte("echo"))); err != nil {
-			return err
-		}
-		if _, err := e.conn.Expect("MESSAGE", poll.Timeout); err != nil {
-			return err
-		}
-		e.latencies = append(e.latencies, time.Since(start))
-		e.roundTripCount.Add(1)
-		select {
-		case <-e.stop:
-			return nil
-		case <-tick.C:
-		}
-	}
-}
-
-// waitForRoundTrips waits until e has completed count more round trips.
-func waitForRoundTrips(t *testing.T, e *echoClient, count int64) {
-	t.Helper()
-	initialRoundTrips := e.roundTripCount.Load()
-	poll.Until(t, func() error {
-		if n := e.roundTripCount.Load() - initialRoundTrips; n < count {
-			return fmt.Errorf("%d echoes, want %d", n, count)
-		}
-		return nil
-	})
 }

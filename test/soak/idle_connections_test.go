@@ -25,8 +25,8 @@ const (
 // in both directions. No connection may be dropped.
 func TestIdleConnectionMemory(t *testing.T) {
 	tier.Long(t)
-	if runtime.GOOS != "linux" || tier.Race {
-		t.Skip("needs /proc and a server without the race detector")
+	if runtime.GOOS != "linux" {
+		t.Skip("needs /proc")
 	}
 	rig.RunInSubprocess(t, "tcp", func(t *testing.T) {
 		checkIdleConnectionMemory(t, 16<<10, func(srv *testserver.Server) (*stompclient.Conn, error) {

@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"github.com/natstomp/natstomp/connector"
+	"github.com/natstomp/natstomp/test/fixture/bubble"
 	"github.com/natstomp/natstomp/test/fixture/poll"
 	"github.com/natstomp/natstomp/test/fixture/rig"
 	"github.com/natstomp/natstomp/test/fixture/stompclient"
@@ -247,34 +248,35 @@ func TestLogIsFlushedOnStop(t *testing.T) {
 // TestBlockingLogHandler checks that a log handler of the host application that never returns does not delay clients,
 // deliveries or shutdown.
 func TestBlockingLogHandler(t *testing.T) {
-	tier.Long(t)
 	t.Parallel()
-	unblock := make(chan struct{})
-	defer close(unblock)
-	srv := rig.Start(t, func(c *connector.Config) {
-		c.Logger = slog.New(blockingHandler{unblock})
-		c.Limits.Body, c.Limits.PendingBytes = 256<<10, 256<<10
+	bubble.Run(t, func(t *testing.T) {
+		unblock := make(chan struct{})
+		defer close(unblock)
+		srv := rig.Start(t, func(c *connector.Config) {
+			c.Logger = slog.New(blockingHandler{unblock})
+			c.Limits.Body, c.Limits.PendingBytes = 256<<10, 256<<10
+		})
+		slowClient, healthyClient := srv.Dial(rig.DialOptions{}), srv.Dial(rig.DialOptions{})
+		slowClient.Login()
+		healthyClient.Login()
+		slowClient.Subscribe("1", "/topic/log")
+		healthyClient.Subscribe("1", "/topic/log", "x-group", "one")
+		publisher := srv.Dial(rig.DialOptions{})
+		publisher.Login()
+		body := strings.Repeat("x", 100<<10)
+		// These messages make the server disconnect the subscriber that does not read. The server logs that disconnect
+		// while it is delivering a message. If the log call blocked, the healthy subscriber would stop receiving messages.
+		for range 200 {
+			publisher.Publish("/topic/log", body, "receipt", "r")
+			publisher.ExpectReceipt("r")
+			healthyClient.ExpectFrame("MESSAGE")
+		}
+		start := time.Now()
+		srv.Stop()
+		if elapsed := time.Since(start); elapsed > 2*time.Second { // The log and the audit log get a second each.
+			t.Errorf("the stop took %v", elapsed)
+		}
 	})
-	slowClient, healthyClient := srv.Dial(rig.DialOptions{}), srv.Dial(rig.DialOptions{})
-	slowClient.Login()
-	healthyClient.Login()
-	slowClient.Subscribe("1", "/topic/log")
-	healthyClient.Subscribe("1", "/topic/log", "x-group", "one")
-	publisher := srv.Dial(rig.DialOptions{})
-	publisher.Login()
-	body := strings.Repeat("x", 100<<10)
-	// These messages make the server disconnect the subscriber that does not read. The server logs that disconnect
-	// while it is delivering a message. If the log call blocked, the healthy subscriber would stop receiving messages.
-	for range 200 {
-		publisher.Publish("/topic/log", body, "receipt", "r")
-		publisher.ExpectReceipt("r")
-		healthyClient.ExpectFrame("MESSAGE")
-	}
-	start := time.Now()
-	srv.Stop()
-	if elapsed := time.Since(start); elapsed > 8*time.Second {
-		t.Errorf("the stop took %v", elapsed)
-	}
 }
 
 // blockingHandler is a slog.Handler whose Handle method blocks until unblock is closed.
@@ -292,49 +294,50 @@ func (b blockingHandler) Handle(context.Context, slog.Record) error {
 // line per minute. The server must still log a long-lived connection from the same address, and a client from another
 // address.
 func TestConnectLoop(t *testing.T) {
-	tier.Long(t)
 	t.Parallel()
-	srv := rig.Start(t, nil)
-	connectAndDisconnect := func(localIP string, frames ...stompclient.Frame) string {
-		t.Helper()
-		c := srv.Dial(rig.DialOptions{LocalAddr: &net.TCPAddr{IP: net.ParseIP(localIP)}})
-		localAddr := c.NetConn().LocalAddr().String()
-		c.Login()
-		for _, f := range frames {
-			c.SendFrame(f)
+	bubble.Run(t, func(t *testing.T) {
+		srv := rig.Start(t, nil)
+		connectAndDisconnect := func(localIP string, frames ...stompclient.Frame) string {
+			t.Helper()
+			c := srv.Dial(rig.DialOptions{LocalAddr: &net.TCPAddr{IP: net.ParseIP(localIP)}})
+			localAddr := c.NetConn().LocalAddr().String()
+			c.Login()
+			for _, f := range frames {
+				c.SendFrame(f)
+			}
+			c.SendWithReceipt("DISCONNECT")
+			_ = c.Close()
+			return localAddr
 		}
-		c.SendWithReceipt("DISCONNECT")
-		_ = c.Close()
-		return localAddr
-	}
-	countLogLines := func(message, remoteAddr string) (n int) {
-		for line := range strings.Lines(srv.Log.String()) {
-			if strings.Contains(line, fmt.Sprintf(`"msg":%q`, message)) && strings.Contains(line, fmt.Sprintf(`"remote":"%s`, remoteAddr)) {
-				n++
+		countLogLines := func(message, remoteAddr string) (n int) {
+			for line := range strings.Lines(srv.Log.String()) {
+				if strings.Contains(line, fmt.Sprintf(`"msg":%q`, message)) && strings.Contains(line, fmt.Sprintf(`"remote":"%s`, remoteAddr)) {
+					n++
+				}
+			}
+			return n
+		}
+		longLivedClient := srv.Dial(rig.DialOptions{LocalAddr: &net.TCPAddr{IP: net.IPv4(127, 2, 0, 1)}})
+		longLivedClient.Login()
+		const connectionCount = 500
+		for range connectionCount {
+			connectAndDisconnect("127.2.0.1")
+		}
+		for _, message := range []string{"client.connected", "client.disconnected"} {
+			if n := countLogLines(message, "127.2.0.1"); n < 10 || n > 50 {
+				t.Errorf("%s: got %d lines for %d connections", message, n, connectionCount)
+			}
+			if n := countLogLines(message, longLivedClient.NetConn().LocalAddr().String()); n != 1 && message == "client.connected" {
+				t.Errorf("%s: got %d lines for the long-lived connection", message, n)
 			}
 		}
-		return n
-	}
-	longLivedClient := srv.Dial(rig.DialOptions{LocalAddr: &net.TCPAddr{IP: net.IPv4(127, 2, 0, 1)}})
-	longLivedClient.Login()
-	const connectionCount = 500
-	for range connectionCount {
-		connectAndDisconnect("127.2.0.1")
-	}
-	for _, message := range []string{"client.connected", "client.disconnected"} {
-		if n := countLogLines(message, "127.2.0.1"); n < 10 || n > 50 {
-			t.Errorf("%s: got %d lines for %d connections", message, n, connectionCount)
+		otherAddr := connectAndDisconnect("127.2.0.2")
+		for _, message := range []string{"client.connected", "client.disconnected"} {
+			poll.True(t, message+" from another address", func() bool { return countLogLines(message, otherAddr) == 1 })
 		}
-		if n := countLogLines(message, longLivedClient.NetConn().LocalAddr().String()); n != 1 && message == "client.connected" {
-			t.Errorf("%s: got %d lines for the long-lived connection", message, n)
+		srv.Stop()
+		if n := countLogLines("client.connected", `127.2.0.1","repeated":`); n != 1 {
+			t.Errorf("got %d summary lines, want 1", n)
 		}
-	}
-	otherAddr := connectAndDisconnect("127.2.0.2")
-	for _, message := range []string{"client.connected", "client.disconnected"} {
-		poll.True(t, message+" from another address", func() bool { return countLogLines(message, otherAddr) == 1 })
-	}
-	srv.Stop()
-	if n := countLogLines("client.connected", `127.2.0.1","repeated":`); n != 1 {
-		t.Errorf("got %d summary lines, want 1", n)
-	}
+	})
 }

@@ -6,37 +6,15 @@ import (
 	"fmt"
 	"sync"
 	"testing"
-	"time"
 
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/natstomp/natstomp/test/fixture/poll"
 	"github.com/natstomp/natstomp/test/fixture/rig"
 	"github.com/natstomp/natstomp/test/fixture/stompclient"
-	"github.com/natstomp/natstomp/test/fixture/tier"
 )
 
 func TestMain(m *testing.M) { rig.Main(m, nil) }
-
-// raceSlowdownFactor is roughly how much the race detector slows down the server and the test. The long tier does not
-// use the race detector, but these tests can be run with it by hand.
-const raceSlowdownFactor = 4
-
-// shrinkForRaceDetector returns the workload size n, divided by raceSlowdownFactor if the race detector is enabled.
-func shrinkForRaceDetector(n int) int {
-	if tier.Race {
-		return n / raceSlowdownFactor
-	}
-	return n
-}
-
-// extendForRaceDetector returns the time limit d, multiplied by raceSlowdownFactor if the race detector is enabled.
-func extendForRaceDetector(d time.Duration) time.Duration {
-	if tier.Race {
-		return d * raceSlowdownFactor
-	}
-	return d
-}
 
 // unexpectedReadError returns the error for a read that failed or that returned a different frame than expected.
 func unexpectedReadError(f stompclient.Frame, err error, want string) error {

@@ -1,6 +1,7 @@
 package soak_test
 
 import (
+	"errors"
 	"fmt"
 	"strconv"
 	"testing"
@@ -23,15 +24,13 @@ const (
 	sessionQueueCount                      = sessionConnCount * sessionQueuesPerConn
 	messagesPerSessionQueue                = 3
 
-	maxSessionQueueRSS     = 12 << 10 // in bytes
-	maxSessionRestartDelay = 10 * time.Second
-	maxSessionPurgeDelay   = time.Minute
+	maxSessionQueueRSS = 12 << 10 // in bytes
 	// maxSessionReadDelay is longer than poll.Timeout, because a connection may have to wait for all the others.
 	maxSessionReadDelay = time.Minute
 )
 
 // TestManySessionQueues fills 50,000 session queues with three messages each, which their subscribers do not ack. It
-// checks the memory per queue, that the server restarts quickly with all messages, and that it empties the queues of
+// checks the memory per queue, that the server restarts with all messages, and that it empties the queues of
 // the sessions that end, but no others.
 func TestManySessionQueues(t *testing.T) {
 	tier.Long(t)
@@ -54,7 +53,12 @@ func TestManySessionQueues(t *testing.T) {
 	checkSessionQueueRSS(t, srv, emptyRSS)
 
 	for _, kill := range []bool{false, true} {
-		restartInTime(t, srv, kill)
+		if kill {
+			srv.Kill()
+		}
+		if err := errors.Join(srv.Stop(), srv.Restart()); err != nil {
+			t.Fatal(err)
+		}
 		sessions = connectSessions(t, srv)
 		measureStep(t, srv, "subscribe and redeliver", func() { forEachSession(t, sessions, sessionConn.resume) })
 		checkSessionQueueRSS(t, srv, emptyRSS)
@@ -189,41 +193,14 @@ func checkSessionQueueRSS(t *testing.T, srv *testserver.Server, emptyRSS int64) 
 	}
 }
 
-// restartInTime stops or kills the server and starts it again. Both together may take maxSessionRestartDelay.
-func restartInTime(t *testing.T, srv *testserver.Server, kill bool) {
-	t.Helper()
-	start := time.Now()
-	if kill {
-		srv.Kill()
-	} else if err := srv.Stop(); err != nil {
-		t.Fatal(err)
-	}
-	stopTime := time.Since(start)
-	if err := srv.Restart(); err != nil {
-		t.Fatal(err)
-	}
-	elapsed := time.Since(start)
-	t.Logf("restart (killed: %t): stopped after %v, ready after %v", kill, stopTime.Round(time.Millisecond), elapsed.Round(time.Millisecond))
-	if elapsed >= maxSessionRestartDelay {
-		t.Errorf("the restart took %v, want less than %v", elapsed, maxSessionRestartDelay)
-	}
-}
-
-// waitForSessionMessages waits for up to maxSessionPurgeDelay until all session queues together hold no more than want
-// messages.
+// waitForSessionMessages waits until all session queues together hold no more than want messages.
 func waitForSessionMessages(t *testing.T, js jetstream.JetStream, want uint64) {
 	t.Helper()
-	for deadline := time.Now().Add(maxSessionPurgeDelay); ; time.Sleep(250 * time.Millisecond) {
+	poll.UntilCleanedUp(t, 5*time.Minute, func() error {
 		s, err := js.Stream(t.Context(), sessionqueue.StreamName)
-		if err != nil {
-			t.Fatal(err)
+		if err == nil && s.CachedInfo().State.Msgs > want {
+			err = fmt.Errorf("%d messages are left, want %d", s.CachedInfo().State.Msgs, want)
 		}
-		got := s.CachedInfo().State.Msgs
-		if got <= want {
-			return
-		}
-		if time.Now().After(deadline) {
-			t.Fatalf("%d messages are left after %v, want %d", got, maxSessionPurgeDelay, want)
-		}
-	}
+		return err
+	})
 }

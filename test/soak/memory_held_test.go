@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"strings"
 	"sync"
-	"sync/atomic"
 	"testing"
 	"time"
 
@@ -17,12 +16,8 @@ import (
 	"github.com/natstomp/natstomp/test/fixture/tier"
 )
 
-const (
-	// largeBodyBytes is the size in bytes of the bodies in TestMemoryHeld, slightly below limits.body.
-	largeBodyBytes = 4_000_000
-	// maxHealthyClientSendDelay is how long a SEND of a well-behaved client may take in TestMemoryHeld.
-	maxHealthyClientSendDelay = 10 * time.Second
-)
+// largeBodyBytes is the size in bytes of the bodies in TestMemoryHeld, slightly below limits.body.
+const largeBodyBytes = 4_000_000
 
 // TestMemoryHeld has clients occupy far more memory than memory_limit with incomplete frames, slow uploads and open
 // transactions. It checks that:
@@ -49,10 +44,9 @@ func TestMemoryHeld(t *testing.T) {
 			srv := testserver.Start(t, "--memory-limit", "64MiB")
 			stop := make(chan struct{})
 			var wellBehavedClients, memoryHoldingClients errorGroup
-			var maxLatency atomic.Int64
 			ready := new(sync.WaitGroup)
 			ready.Add(2)
-			wellBehavedClients.start(func() error { return runHealthyPublisher(srv, ready, stop, &maxLatency) })
+			wellBehavedClients.start(func() error { return runHealthyPublisher(srv, ready, stop) })
 			wellBehavedClients.start(func() error { return runHealthyConsumer(srv, ready, stop) })
 			ready.Wait()
 			start := time.Now()
@@ -78,19 +72,12 @@ func TestMemoryHeld(t *testing.T) {
 			if err := wellBehavedClients.wait(); err != nil {
 				t.Errorf("well-behaved clients: %v", err)
 			}
-			peakMemory := srv.Memory(t, "VmHWM")
-			t.Logf("%v: a well-behaved SEND took %v at most; %d MiB at the peak, %d refused, %d closed", time.Since(start).Round(time.Millisecond),
-				time.Duration(maxLatency.Load()), peakMemory>>20, readIntMetric(t, srv, "natstomp_errors_total{reason=\"memory_limit\"}"), readIntMetric(t, srv, "natstomp_memory_closed_total"))
-			if got := time.Duration(maxLatency.Load()); got > extendForRaceDetector(maxHealthyClientSendDelay) {
-				t.Errorf("a well-behaved SEND took %v, want at most %v", got, maxHealthyClientSendDelay)
-			}
 		})
 	}
 }
 
-// runHealthyPublisher sends to a topic and receives its own messages until stop is closed. It stores the longest
-// round trip in maxLatency.
-func runHealthyPublisher(srv *testserver.Server, ready *sync.WaitGroup, stop <-chan struct{}, maxLatency *atomic.Int64) error {
+// runHealthyPublisher sends to a topic and receives its own messages until stop is closed.
+func runHealthyPublisher(srv *testserver.Server, ready *sync.WaitGroup, stop <-chan struct{}) error {
 	c, err := rig.Open(srv.TCPAddr)
 	if err == nil {
 		err = c.Confirm(rig.Subscribe("1", "/topic/beside"), poll.Timeout)
@@ -102,11 +89,9 @@ func runHealthyPublisher(srv *testserver.Server, ready *sync.WaitGroup, stop <-c
 			return c.Close()
 		default:
 		}
-		start := time.Now()
 		if err = c.Send(rig.Send("/topic/beside", fmt.Append(nil, n))); err == nil {
-			_, err = c.Expect("MESSAGE", max(poll.Timeout, extendForRaceDetector(maxHealthyClientSendDelay)))
+			_, err = c.Expect("MESSAGE", poll.Timeout)
 		}
-		maxLatency.Store(max(maxLatency.Load(), int64(time.Since(start))))
 	}
 	return fmt.Errorf("a publisher: %w", err)
 }

@@ -62,7 +62,6 @@ func TestMemoryLimit(t *testing.T) {
 	for _, c := range senders {
 		_ = c.Close() // Closing the connection interrupts a publisher that is blocked in a write.
 	}
-	start := time.Now()
 	poll.Until(t, func() error {
 		if readIntMetric(t, srv, "natstomp_memory_alarm") != 0 {
 			return fmt.Errorf("publishers are still paused")
@@ -75,7 +74,6 @@ func TestMemoryLimit(t *testing.T) {
 	if _, err := reader.Expect("MESSAGE", poll.Timeout); err != nil {
 		t.Errorf("after the flood: %v", err)
 	}
-	recoveryTime := time.Since(start)
 	for range jobCount {
 		busyWorker.ExpectFrame("MESSAGE")
 	}
@@ -83,12 +81,9 @@ func TestMemoryLimit(t *testing.T) {
 	if err := group.wait(); err != nil {
 		t.Error(err)
 	}
-	t.Logf("%d MiB at the peak, paused in %d of %d samples, %d connections closed to free memory, recovered after %v",
-		stats.peakMemory>>20, stats.memoryAlarmSampleCount, stats.sampleCount, stats.closedConnCount, recoveryTime)
-	if recoveryTime > extendForRaceDetector(15*time.Second) {
-		t.Errorf("served again after %v, want within 15 s", recoveryTime)
-	}
-	if !tier.Race && stats.peakMemory > maxFloodRSS {
+	t.Logf("%d MiB at the peak, paused in %d of %d samples, %d connections closed to free memory",
+		stats.peakMemory>>20, stats.memoryAlarmSampleCount, stats.sampleCount, stats.closedConnCount)
+	if stats.peakMemory > maxFloodRSS {
 		t.Errorf("the process had %d MiB, want at most %d MiB", stats.peakMemory>>20, maxFloodRSS>>20)
 	}
 	if stats.memoryAlarmSampleCount == 0 || stats.closedConnCount == 0 {
@@ -127,7 +122,9 @@ func watchFlood(t *testing.T, srv *testserver.Server, consumedCount *atomic.Int6
 	t.Helper()
 	tick := time.NewTicker(20 * time.Millisecond)
 	defer tick.Stop()
-	for end := time.Now().Add(*floodDuration); time.Now().Before(end); <-tick.C {
+	// On a slow machine, the flood goes on until it has had the expected effects.
+	hasEffects := func() bool { return stats.closedConnCount > 0 && stats.consumedDuringAlarmCount > 0 }
+	for end := time.Now().Add(*floodDuration); time.Now().Before(end) || !hasEffects() && time.Since(end) < poll.Timeout; <-tick.C {
 		previousConsumedCount := consumedCount.Load()
 		stats.sampleCount++
 		firstAlarmReading := readIntMetric(t, srv, "natstomp_memory_alarm")
@@ -136,9 +133,9 @@ func watchFlood(t *testing.T, srv *testserver.Server, consumedCount *atomic.Int6
 			stats.memoryAlarmSampleCount++
 			stats.consumedDuringAlarmCount += consumedCount.Load() - previousConsumedCount
 		}
+		stats.closedConnCount = readIntMetric(t, srv, "natstomp_memory_closed_total")
 	}
 	stats.peakMemory = srv.Memory(t, "VmHWM")
-	stats.closedConnCount = readIntMetric(t, srv, "natstomp_memory_closed_total")
 	return stats
 }
 

@@ -2,8 +2,8 @@ package soak_test
 
 import (
 	"context"
+	"flag"
 	"fmt"
-	"os"
 	"strconv"
 	"strings"
 	"testing"
@@ -31,27 +31,14 @@ const (
 	maxReplayGrowthBytes = 48 << 20
 )
 
-// replayMessageCount returns the number of messages to replay: the value of NATSTOMP_REPLAY, or by default 60,000
-// (fewer with the race detector).
-func replayMessageCount(t *testing.T) int {
-	t.Helper()
-	text := os.Getenv("NATSTOMP_REPLAY")
-	if text == "" {
-		return shrinkForRaceDetector(60_000)
-	}
-	n, err := strconv.Atoi(text)
-	if err != nil {
-		t.Fatal(err)
-	}
-	return n
-}
+var replayMessageCount = flag.Int("replayed", 60_000, "number of messages in TestReplay")
 
 // TestReplay replays a stored topic to a reader at full speed, and then to a reader that is ten times slower. It checks
 // that both receive all messages in order, and that the server's memory does not depend on how far a reader is behind.
 // Regression test for nats-io/nats-server#2488.
 func TestReplay(t *testing.T) {
 	tier.Long(t)
-	messageCount := replayMessageCount(t)
+	messageCount := *replayMessageCount
 	srv := testserver.Start(t)
 	rig.Connect(t, srv.TCPAddr).Subscribe("first", replayDestination) // Subscribing creates the stream.
 	storeReplayMessages(t, srv, messageCount)
@@ -83,7 +70,7 @@ func storeReplayMessages(t *testing.T, srv *testserver.Server, messageCount int)
 		t.Fatal(err)
 	}
 	for i := range messageCount {
-		if _, err := js.PublishAsync(replaySubject, makeNumberedPayload(replayBodySize, 1, i), jetstream.WithStallWait(poll.Timeout)); err != nil {
+		if _, err := js.PublishAsync(replaySubject, makeNumberedPayload(replayBodySize, i), jetstream.WithStallWait(poll.Timeout)); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -135,7 +122,7 @@ func replayStoredMessages(t *testing.T, srv *testserver.Server, messageCount int
 }
 
 func checkReplayedMessage(f stompclient.Frame, i int) error {
-	_, number, err := parsePayload(f.Body)
+	number, err := parsePayload(f.Body)
 	switch {
 	case err != nil:
 		return err

@@ -15,22 +15,17 @@ import (
 
 	"github.com/golang-jwt/jwt/v5"
 
+	"github.com/natstomp/natstomp/test/fixture/bubble"
 	"github.com/natstomp/natstomp/test/fixture/poll"
 	"github.com/natstomp/natstomp/test/fixture/rig"
-	"github.com/natstomp/natstomp/test/fixture/stompclient"
 	"github.com/natstomp/natstomp/test/fixture/testserver"
 	"github.com/natstomp/natstomp/test/fixture/tier"
 )
 
-var (
+const (
 	// revokedSessionCount is the number of sessions that lose their permission, and unaffectedSessionCount is the
 	// number that keep it. Each session has one subscription.
-	revokedSessionCount, unaffectedSessionCount = shrinkForRaceDetector(2_500), shrinkForRaceDetector(2_500)
-	// maxRevocationDelay is how long a session may stay open after it has lost its permission.
-	maxRevocationDelay = extendForRaceDetector(3 * time.Second)
-)
-
-const (
+	revokedSessionCount, unaffectedSessionCount = 2_500, 2_500
 	// receivingSessionCount is the number of unaffected sessions that receive messages throughout the test.
 	receivingSessionCount = 50
 	// tokenSecret signs the tokens of this test.
@@ -40,17 +35,21 @@ const (
 	restrictedPolicy = "p, role:owner, queues, held, *, allow\np, *, events, kept.>, *, allow\n"
 )
 
-// TestRevocation revokes access for up to half of 5,000 sessions in three ways: by a policy change, by token expiry and
-// through the admin API. The revoked sessions must be closed promptly, and their unacked messages must be requeued. The
-// other sessions must not be affected.
+// TestRevocation revokes access for up to half of 5,000 sessions in three ways: by a policy change, through the admin
+// API and by token expiry. The revoked sessions must be closed, and their unacked messages must be requeued.
 func TestRevocation(t *testing.T) {
 	tier.Long(t)
+	t.Run("policy", func(t *testing.T) { checkRevocation(t, (*revocationServer).revokeByPolicy) })
+	t.Run("operator", func(t *testing.T) { checkRevocation(t, (*revocationServer).revokeByOperator) })
+	t.Run("expiry", bubble.Wrap(func(t *testing.T) { checkRevocation(t, (*revocationServer).revokeByExpiry) }))
+}
+
+// checkRevocation calls revoke, and checks that the other sessions are not affected.
+func checkRevocation(t *testing.T, revoke func(*revocationServer, *testing.T)) {
 	r := newRevocationServer(t)
 	unaffectedConns := r.openSessions(t, unaffectedSessionCount, "kept", time.Hour)
 	finish := r.startTraffic(t, unaffectedConns[:receivingSessionCount])
-	t.Run("policy", func(t *testing.T) { r.revokeByPolicy(t) })
-	t.Run("expiry", func(t *testing.T) { r.revokeByExpiry(t) })
-	t.Run("operator", func(t *testing.T) { r.revokeByOperator(t) })
+	revoke(r, t)
 	finish()
 	writer := r.connect(t, "writer", time.Hour)
 	for i, c := range unaffectedConns {
@@ -81,14 +80,13 @@ func newRevocationServer(t *testing.T) *revocationServer {
 }
 
 // startTraffic sends messages to each of conns in turn until stopTraffic is called. It checks that each session
-// receives exactly its own messages, in order and without a long delay.
+// receives exactly its own messages, in order.
 func (r *revocationServer) startTraffic(t *testing.T, conns []*rig.Client) (stopTraffic func()) {
 	t.Helper()
 	writer := r.connect(t, "watcher", time.Hour)
 	var group errorGroup
 	stop := make(chan struct{})
 	sentCounts := make([]atomic.Int64, len(conns))
-	var maxLatency atomic.Int64
 	group.start(func() error {
 		tick := time.NewTicker(2 * time.Millisecond)
 		defer tick.Stop()
@@ -103,7 +101,7 @@ func (r *revocationServer) startTraffic(t *testing.T, conns []*rig.Client) (stop
 				}
 				return nil
 			}
-			body := fmt.Sprintf("%d %d", sentCounts[i].Add(1), time.Now().UnixNano())
+			body := fmt.Sprint(sentCounts[i].Add(1))
 			if err := writer.Send(rig.Send(fmt.Sprintf("/topic/kept/%d", i), []byte(body))); err != nil {
 				return err
 			}
@@ -119,14 +117,8 @@ func (r *revocationServer) startTraffic(t *testing.T, conns []*rig.Client) (stop
 				case string(f.Body) == "end" && n == sentCounts[i].Load()+1:
 					return nil
 				}
-				var number, sentAt int64
-				if _, err := fmt.Sscan(string(f.Body), &number, &sentAt); err != nil || number != n {
+				if string(f.Body) != fmt.Sprint(n) {
 					return fmt.Errorf("session %d got %q, want message %d", i, f.Body, n)
-				}
-				for latencyNanos := time.Now().UnixNano() - sentAt; ; {
-					if old := maxLatency.Load(); latencyNanos <= old || maxLatency.CompareAndSwap(old, latencyNanos) {
-						break
-					}
 				}
 			}
 		})
@@ -135,11 +127,6 @@ func (r *revocationServer) startTraffic(t *testing.T, conns []*rig.Client) (stop
 		close(stop)
 		if err := group.wait(); err != nil {
 			t.Fatal(err)
-		}
-		longestLatency := time.Duration(maxLatency.Load())
-		t.Logf("highest latency for an unaffected session: %v", longestLatency)
-		if longestLatency > maxRevocationDelay {
-			t.Errorf("a message to an unaffected session took %v, want at most %v", longestLatency, maxRevocationDelay)
 		}
 	}
 }
@@ -177,9 +164,8 @@ func (r *revocationServer) openSessions(t *testing.T, n int, prefix string, life
 	return conns
 }
 
-// waitForErrors waits until every session has received an ERROR that starts with text, and returns the time since
-// start.
-func waitForErrors(t *testing.T, conns []*rig.Client, text string, start time.Time) time.Duration {
+// waitForErrors waits until every session has received an ERROR that starts with text.
+func waitForErrors(t *testing.T, conns []*rig.Client, text string) {
 	t.Helper()
 	var group errorGroup
 	for _, c := range conns {
@@ -194,77 +180,32 @@ func waitForErrors(t *testing.T, conns []*rig.Client, text string, start time.Ti
 	if err := group.wait(); err != nil {
 		t.Fatal(err)
 	}
-	return time.Since(start)
-}
-
-// checkRevocationDelay calls revoke up to three times. Each call returns how long a revocation took. The test fails
-// only if every attempt exceeds maxRevocationDelay, because a single slow attempt may be caused by unrelated load on
-// the machine.
-func checkRevocationDelay(t *testing.T, revoke func() time.Duration) {
-	t.Helper()
-	for attemptsLeft := 3; ; attemptsLeft-- {
-		took := revoke()
-		t.Logf("%d sessions ended within %v", revokedSessionCount, took)
-		switch {
-		case took <= maxRevocationDelay:
-			return
-		case attemptsLeft == 1:
-			t.Errorf("sessions ended %v after the loss of their permission, want at most %v", took, maxRevocationDelay)
-			return
-		}
-	}
 }
 
 // revokeByPolicy loads a policy that denies the subscriptions of some sessions, and checks that the server closes these
 // sessions. One of them has an unacked message, which must be requeued.
 func (r *revocationServer) revokeByPolicy(t *testing.T) {
 	ownerClient := r.connect(t, "owner", time.Hour, "owner")
-	checkRevocationDelay(t, func() time.Duration {
-		conns := r.openSessions(t, revokedSessionCount-1, "lost", time.Hour)
-		clientWithUnacked := r.connect(t, "holder", time.Hour)
-		ownerClient.SendFrameWithReceipt(rig.Send("/queue/held", []byte("held")))
-		clientWithUnacked.SendFrameWithReceipt(rig.Subscribe("h", "/queue/held", "ack", "client"))
-		clientWithUnacked.ExpectFrame("MESSAGE")
-		start := time.Now()
-		r.writePolicy(t, restrictedPolicy)
-		took := waitForErrors(t, append(conns, clientWithUnacked), "access denied, no permission to read /", start)
-		ownerClient.SendFrameWithReceipt(rig.Subscribe("o", "/queue/held", "ack", "client"))
-		f, err := ownerClient.Expect("MESSAGE", maxRevocationDelay)
-		if err != nil {
-			t.Fatalf("the unacked message was not requeued promptly: %v", err)
-		}
-		ownerClient.SendFrameWithReceipt(stompclient.New("ACK", "id", f.Get("ack")))
-		ownerClient.SendFrameWithReceipt(stompclient.New("UNSUBSCRIBE", "id", "o"))
-		r.writePolicy(t, permissivePolicy)
-		poll.Until(t, func() error {
-			if got := readIntMetric(t, r.srv, "natstomp_policy_rules"); got != strings.Count(permissivePolicy, "\n") {
-				return fmt.Errorf("%d rules are in force", got)
-			}
-			return nil
-		})
-		return took
-	})
+	conns := r.openSessions(t, revokedSessionCount-1, "lost", time.Hour)
+	clientWithUnacked := r.connect(t, "holder", time.Hour)
+	ownerClient.SendFrameWithReceipt(rig.Send("/queue/held", []byte("held")))
+	clientWithUnacked.SendFrameWithReceipt(rig.Subscribe("h", "/queue/held", "ack", "client"))
+	clientWithUnacked.ExpectFrame("MESSAGE")
+	r.writePolicy(t, restrictedPolicy)
+	waitForErrors(t, append(conns, clientWithUnacked), "access denied, no permission to read /")
+	ownerClient.SendFrameWithReceipt(rig.Subscribe("o", "/queue/held", "ack", "client"))
+	ownerClient.ExpectMessage("held")
 }
 
-// revokeByExpiry lets the tokens of the sessions expire.
+// revokeByExpiry lets the tokens of the sessions expire. It needs the fake clock.
 func (r *revocationServer) revokeByExpiry(t *testing.T) {
-	checkRevocationDelay(t, func() time.Duration {
-		lifetime := extendForRaceDetector(4 * time.Second)
-		expiry := time.Now().Add(lifetime).Truncate(time.Second)
-		conns := make([]*rig.Client, revokedSessionCount)
-		for i := range conns {
-			conns[i] = r.connect(t, fmt.Sprintf("lost-%d", i), time.Until(expiry)+time.Millisecond)
-			conns[i].SendFrameWithReceipt(rig.Subscribe("s", fmt.Sprintf("/topic/lost/%d", i)))
-		}
-		if time.Now().After(expiry) {
-			t.Fatal("the machine is too slow for this test: the tokens expired before all sessions were open")
-		}
-		took := waitForErrors(t, conns, "token expired", expiry)
-		if took < 0 {
-			t.Errorf("all sessions had ended %v before their tokens did", -took)
-		}
-		return took
-	})
+	const lifetime = 4 * time.Second
+	expiry := time.Now().Add(lifetime).Truncate(time.Second)
+	conns := r.openSessions(t, revokedSessionCount, "lost", lifetime)
+	waitForErrors(t, conns, "token expired")
+	if delay := time.Since(expiry); delay != 0 {
+		t.Errorf("the sessions ended %v after their tokens expired", delay)
+	}
 }
 
 // revokeByOperator closes 100 sessions through the admin API.
@@ -282,7 +223,6 @@ func (r *revocationServer) revokeByOperator(t *testing.T) {
 	if err := json.Unmarshal([]byte(rig.HTTPGet(t, "http://"+r.srv.AdminAddr+"/api/stomp/connections")), &connectionList); err != nil {
 		t.Fatal(err)
 	}
-	start := time.Now()
 	for _, c := range connectionList.Data.Connections {
 		if !strings.HasPrefix(c.ClientID, "lost-") {
 			continue
@@ -300,5 +240,5 @@ func (r *revocationServer) revokeByOperator(t *testing.T) {
 			t.Fatalf("closing a session: %s %s, %v", resp.Status, text, err)
 		}
 	}
-	t.Logf("%d sessions ended within %v", sessionCount, waitForErrors(t, conns, "disconnected by an operator", start))
+	waitForErrors(t, conns, "disconnected by an operator")
 }

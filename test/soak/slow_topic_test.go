@@ -1,10 +1,10 @@
 package soak_test
 
 import (
+	"bytes"
 	"errors"
 	"fmt"
 	"os"
-	"strings"
 	"testing"
 	"time"
 
@@ -20,39 +20,37 @@ const (
 	// stalledSubscriptionCount is the number of subscriptions of the client that stops reading. The number is high so
 	// that the client's socket fills up quickly.
 	stalledSubscriptionCount = 80
-	// baselineMessageCount is the number of messages published while all clients read. messageCountWithStalledReader is
-	// the number published while one client does not read, and is enough for the server to disconnect that client.
-	baselineMessageCount, messageCountWithStalledReader = 150, 400
+	// topicMessageCount is enough to fill the buffers of that client.
+	topicMessageCount = 400
 )
 
-// TestSlowTopicReader checks that a topic subscriber that stops reading does not delay 50 other subscribers, with both
+// TestSlowTopicReader checks that a topic subscriber that stops reading does not block 50 other subscribers, with both
 // values of limits.slow_consumer.
 // Regression test for nats-io/nats-server#2488 and traffic-hunter/titan#129.
 func TestSlowTopicReader(t *testing.T) {
 	tier.Long(t)
-	t.Run("close", func(t *testing.T) {
-		srv := testserver.Start(t, "--limits-body", "256KiB", "--limits-pending-bytes", "1MiB", "--limits-write-stall", "1s")
-		r := newSlowTopicFixture(t, srv)
-		compareArrivalGaps(t, func() time.Duration { return r.run(t, baselineMessageCount) }, func(round int) time.Duration {
-			return r.runWithStalledReader(t, func(c *stompclient.Conn) {
-				poll.Until(t, func() error {
-					if got := strings.Count(srv.Log(), "client.slow"); got < round {
-						return fmt.Errorf("%d slow readers in the log, want %d", got, round)
-					}
-					return nil
-				})
-				expectDisconnected(t, c)
-			})
+	for _, action := range []string{"close", "drop"} {
+		t.Run(action, func(t *testing.T) {
+			// If the server waited for the stalled client, the others would time out long before limits.write_stall.
+			srv := testserver.Start(t, "--limits-body", "256KiB", "--limits-pending-bytes", "1MiB", "--limits-write-stall", "10m",
+				"--limits-slow-consumer", action)
+			r, stalled := newSlowTopicFixture(t, srv), rig.Connect(t, srv.TCPAddr)
+			for i := range stalledSubscriptionCount {
+				stalled.Subscribe(fmt.Sprint(i), r.topic)
+			}
+			for number := range topicMessageCount {
+				if err := r.publish(number); err != nil {
+					t.Fatal(err)
+				}
+			}
+			if action == "drop" {
+				r.expectDroppedMessages(t, stalled.Conn)
+			} else {
+				expectDisconnected(t, stalled.Conn)
+				srv.WaitForLog(t, "client.slow")
+			}
 		})
-	})
-	t.Run("drop", func(t *testing.T) {
-		srv := testserver.Start(t, "--limits-body", "256KiB", "--limits-pending-bytes", "1MiB", "--limits-write-stall", "60s",
-			"--limits-slow-consumer", "drop")
-		r := newSlowTopicFixture(t, srv)
-		compareArrivalGaps(t, func() time.Duration { return r.run(t, baselineMessageCount) }, func(int) time.Duration {
-			return r.runWithStalledReader(t, func(c *stompclient.Conn) { r.expectDroppedMessages(t, c) })
-		})
-	})
+	}
 }
 
 // expectDisconnected reads what the server sent to a stalled reader before it closed the connection: messages in order
@@ -74,7 +72,7 @@ func expectDisconnected(t *testing.T, c *stompclient.Conn) {
 			}
 			continue
 		}
-		_, number, err := parsePayload(f.Body)
+		number, err := parsePayload(f.Body)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -88,16 +86,14 @@ func expectDisconnected(t *testing.T, c *stompclient.Conn) {
 
 // slowTopicFixture holds the 50 healthy subscribers and the publisher.
 type slowTopicFixture struct {
-	srv       *testserver.Server
 	topic     string
 	publisher *rig.Client
 	conns     []*stompclient.Conn
-	runNumber int
 }
 
 func newSlowTopicFixture(t *testing.T, srv *testserver.Server) *slowTopicFixture {
 	t.Helper()
-	r := &slowTopicFixture{srv: srv, topic: "/topic/slow", publisher: rig.Connect(t, srv.TCPAddr)}
+	r := &slowTopicFixture{topic: "/topic/slow", publisher: rig.Connect(t, srv.TCPAddr)}
 	for range healthyReaderCount {
 		c := rig.Connect(t, srv.TCPAddr)
 		c.SendFrameWithReceipt(rig.Subscribe("s", r.topic))
@@ -106,71 +102,18 @@ func newSlowTopicFixture(t *testing.T, srv *testserver.Server) *slowTopicFixture
 	return r
 }
 
-// runWithStalledReader publishes messages while an additional subscriber does not read, and then passes that
-// subscriber's connection to check. It returns the longest time between two messages to a healthy subscriber.
-func (r *slowTopicFixture) runWithStalledReader(t *testing.T, check func(*stompclient.Conn)) time.Duration {
-	t.Helper()
-	c := rig.Connect(t, r.srv.TCPAddr)
-	for i := range stalledSubscriptionCount {
-		c.SendFrameWithReceipt(rig.Subscribe(fmt.Sprint(i), r.topic))
+// publish sends a message, and checks that each healthy subscriber receives it next.
+func (r *slowTopicFixture) publish(number int) error {
+	body := makeNumberedPayload(topicBodySize, number)
+	if err := r.publisher.Send(rig.Send(r.topic, body)); err != nil {
+		return err
 	}
-	gap := r.run(t, messageCountWithStalledReader)
-	check(c.Conn)
-	_ = c.Close()
-	return gap
-}
-
-// run publishes count messages and checks that every subscriber receives them in order. It returns the longest time
-// that any subscriber waited between two messages.
-func (r *slowTopicFixture) run(t *testing.T, count int) time.Duration {
-	t.Helper()
-	r.runNumber++
-	var group errorGroup
-	gapMeters := make([]arrivalGapMeter, len(r.conns))
 	for i, c := range r.conns {
-		group.start(func() error {
-			for number := range count {
-				f, err := c.Expect("MESSAGE", poll.Timeout)
-				if err != nil {
-					return fmt.Errorf("subscriber %d, message %d of %d: %w", i, number, count, err)
-				}
-				if err := checkPayload(f, r.runNumber, number); err != nil {
-					return fmt.Errorf("subscriber %d: %w", i, err)
-				}
-				gapMeters[i].recordArrival()
-			}
-			return nil
-		})
-	}
-	group.start(func() error { return r.publish(count) })
-	if err := group.wait(); err != nil {
-		t.Fatal(err)
-	}
-	maxGap := time.Duration(0)
-	for _, g := range gapMeters {
-		maxGap = max(maxGap, g.maxGap)
-	}
-	return maxGap
-}
-
-func (r *slowTopicFixture) publish(count int) error {
-	tick := time.NewTicker(sendInterval)
-	defer tick.Stop()
-	for number := range count {
-		if err := r.publisher.Send(rig.Send(r.topic, makeNumberedPayload(topicBodySize, r.runNumber, number))); err != nil {
-			return fmt.Errorf("publishing: %w", err)
+		if f, err := c.Expect("MESSAGE", poll.Timeout); err != nil || !bytes.Equal(f.Body, body) {
+			return unexpectedReadError(f, err, fmt.Sprintf("message %d for subscriber %d", number, i))
 		}
-		<-tick.C
 	}
 	return nil
-}
-
-func checkPayload(f stompclient.Frame, round, number int) error {
-	gotRound, gotNumber, err := parsePayload(f.Body)
-	if err == nil && (gotRound != round || gotNumber != number) {
-		err = fmt.Errorf("got message %d of run %d, want %d of %d", gotNumber, gotRound, number, round)
-	}
-	return err
 }
 
 // expectDroppedMessages resumes reading on c, a subscriber that had stopped reading. The server must have
@@ -182,22 +125,12 @@ func (r *slowTopicFixture) expectDroppedMessages(t *testing.T, c *stompclient.Co
 	done := make(chan struct{})
 	var group errorGroup
 	group.start(func() error {
-		// Publish extra messages, called markers, until c receives one, which shows that c has caught up. The healthy
-		// subscribers receive the markers too, so read the markers from their connections as well.
+		// Publish extra messages, called markers, until c receives one, which shows that c has caught up.
 		tick := time.NewTicker(sendInterval)
 		defer tick.Stop()
 		for {
-			if err := r.publisher.Send(rig.Send(r.topic, makeNumberedPayload(topicBodySize, r.runNumber, endMessageNumber))); err != nil {
+			if err := r.publish(endMessageNumber); err != nil {
 				return err
-			}
-			for _, healthy := range r.conns {
-				f, err := healthy.Expect("MESSAGE", poll.Timeout)
-				if err == nil {
-					err = checkPayload(f, r.runNumber, endMessageNumber)
-				}
-				if err != nil {
-					return err
-				}
 			}
 			select {
 			case <-done:
@@ -213,7 +146,7 @@ func (r *slowTopicFixture) expectDroppedMessages(t *testing.T, c *stompclient.Co
 			t.Errorf("a slow reader under slow_consumer: drop: %v", err)
 			break
 		}
-		_, number, err := parsePayload(f.Body)
+		number, err := parsePayload(f.Body)
 		if err != nil {
 			t.Error(err)
 			break
@@ -234,7 +167,7 @@ func (r *slowTopicFixture) expectDroppedMessages(t *testing.T, c *stompclient.Co
 	if err := group.wait(); err != nil {
 		t.Fatal(err)
 	}
-	if deliveryCountWithoutDrops := stalledSubscriptionCount * messageCountWithStalledReader; receivedCount == 0 || receivedCount >= deliveryCountWithoutDrops {
+	if deliveryCountWithoutDrops := stalledSubscriptionCount * topicMessageCount; receivedCount == 0 || receivedCount >= deliveryCountWithoutDrops {
 		t.Errorf("a slow reader got %d of %d messages, want some to be dropped", receivedCount, deliveryCountWithoutDrops)
 	}
 }

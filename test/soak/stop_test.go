@@ -28,7 +28,7 @@ func TestCleanStop(t *testing.T) {
 		t.Helper()
 		for range count {
 			f := c.ExpectFrame("MESSAGE")
-			_, number, err := parsePayload(f.Body)
+			number, err := parsePayload(f.Body)
 			if want := len(ackIDs) + 1; err != nil || number != want || f.Get("redelivered") != "" {
 				t.Fatalf("got %s (%v), want message %d, for the first time", f, err, want)
 			}
@@ -62,7 +62,7 @@ func TestCleanStop(t *testing.T) {
 		if err != nil {
 			t.Fatalf("message %d: %v", number, err)
 		}
-		if _, got, err := parsePayload(f.Body); err != nil || got != number {
+		if got, err := parsePayload(f.Body); err != nil || got != number {
 			t.Fatalf("got %s (%v), want message %d", f, err, number)
 		}
 		if got, want := f.Get("redelivered") == "true", number <= 69; got != want {

@@ -109,7 +109,6 @@ func startCompose(t *testing.T, file string) (n *network, published map[string]s
 
 // TestComposeCluster runs docker-compose.yml. The clients use only the ports that HAProxy publishes.
 func TestComposeCluster(t *testing.T) {
-	tier.Full(t)
 	t.Parallel()
 	n, published := startCompose(t, clusterCompose)
 	nodes := n.withImage("natstomp")

@@ -17,6 +17,7 @@ import (
 	"github.com/natstomp/natstomp/test/fixture/rig"
 	"github.com/natstomp/natstomp/test/fixture/testnet"
 	"github.com/natstomp/natstomp/test/fixture/testserver"
+	"github.com/natstomp/natstomp/test/fixture/tier"
 )
 
 // A container is a Compose service or a Kubernetes pod, which the test runs as a plain process.
@@ -232,7 +233,7 @@ func installedProgram(t *testing.T, name string) string {
 	t.Helper()
 	path, err := exec.LookPath(name)
 	if err != nil {
-		t.Skipf("%s is not installed: apt-get install --no-install-recommends %s", name, name)
+		tier.SkipMissing(t, name)
 	}
 	return path
 }

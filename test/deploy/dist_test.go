@@ -21,7 +21,7 @@ func TestDist(t *testing.T) {
 	// This test is slow, because it compiles nfpm and recompiles all dependencies with the release flags.
 	tier.Long(t)
 	if _, err := exec.LookPath("dpkg-deb"); err != nil || runtime.GOOS != "linux" {
-		t.Skip("needs Linux and dpkg-deb")
+		tier.SkipMissing(t, "dpkg-deb on Linux")
 	}
 	dir := t.TempDir()
 	run := func(workDir string, args ...string) string {

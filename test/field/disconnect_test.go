@@ -14,12 +14,12 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/natstomp/natstomp/connector"
+	"github.com/natstomp/natstomp/test/fixture/bubble"
 	"github.com/natstomp/natstomp/test/fixture/natstest"
 	"github.com/natstomp/natstomp/test/fixture/poll"
 	"github.com/natstomp/natstomp/test/fixture/rig"
 	"github.com/natstomp/natstomp/test/fixture/stompclient"
 	"github.com/natstomp/natstomp/test/fixture/testserver"
-	"github.com/natstomp/natstomp/test/fixture/tier"
 )
 
 // TestReportHeartbeatsEndWithTheirConnection checks that the server leaks no goroutine when a connection with
@@ -104,46 +104,48 @@ func connectAndDrop(addresses map[string]string, i int, clientBehavior func(*sto
 // Regression test for nats-io/nats-server#6093.
 func TestReportPendingFallsToZero(t *testing.T) {
 	t.Parallel()
-	srv := testserver.Start(t)
-	_, js := natstest.Connect(t, srv.NATSURL)
-	c := rig.Connect(t, srv.TCPAddr)
-	c.SendWithReceipt("SUBSCRIBE", "id", "s", "destination", "/queue/pending", "ack", "client")
-	const unackedCount = 10
-	for n := range unackedCount {
-		c.SendFrame(stompclient.New("SEND", "destination", "/queue/pending").WithBody([]byte(strconv.Itoa(n))))
-	}
-	for range unackedCount {
-		c.ExpectFrame("MESSAGE")
-	}
-	queueConsumer, err := findStream(t, js, "Q_pending_").Consumer(t.Context(), "stomp")
-	if err != nil {
-		t.Fatal(err)
-	}
-	if info, err := queueConsumer.Info(t.Context()); err != nil || info.NumAckPending != unackedCount {
-		t.Fatalf("got %+v, %v, want %d unacked messages", info, err, unackedCount)
-	}
-	start := time.Now()
-	if err := c.Reset(); err != nil {
-		t.Fatal(err)
-	}
-	for n := range unackedCount {
-		m, err := queueConsumer.Next(jetstream.FetchMaxWait(poll.Timeout))
+	bubble.Run(t, func(t *testing.T) {
+		srv := testserver.Start(t)
+		_, js := natstest.Connect(t, srv.NATSURL)
+		c := rig.Connect(t, srv.TCPAddr)
+		c.SendWithReceipt("SUBSCRIBE", "id", "s", "destination", "/queue/pending", "ack", "client")
+		const unackedCount = 10
+		for n := range unackedCount {
+			c.SendFrame(stompclient.New("SEND", "destination", "/queue/pending").WithBody([]byte(strconv.Itoa(n))))
+		}
+		for range unackedCount {
+			c.ExpectFrame("MESSAGE")
+		}
+		queueConsumer, err := findStream(t, js, "Q_pending_").Consumer(t.Context(), "stomp")
 		if err != nil {
 			t.Fatal(err)
 		}
-		if got, want := string(m.Data()), strconv.Itoa(n); got != want {
-			t.Errorf("got message %s, want %s", got, want)
+		if info, err := queueConsumer.Info(t.Context()); err != nil || info.NumAckPending != unackedCount {
+			t.Fatalf("got %+v, %v, want %d unacked messages", info, err, unackedCount)
 		}
-		if err := m.DoubleAck(t.Context()); err != nil {
+		start := time.Now()
+		if err := c.Reset(); err != nil {
 			t.Fatal(err)
 		}
-	}
-	if elapsed := time.Since(start); tier.IsLong() && elapsed > 10*time.Second {
-		t.Errorf("the messages were requeued after %v, want that to happen well before the ack wait", elapsed)
-	}
-	if info, err := queueConsumer.Info(t.Context()); err != nil || info.NumAckPending != 0 {
-		t.Errorf("got %+v, %v, want no unacked messages", info, err)
-	}
+		for n := range unackedCount {
+			m, err := queueConsumer.Next(jetstream.FetchMaxWait(poll.Timeout))
+			if err != nil {
+				t.Fatal(err)
+			}
+			if got, want := string(m.Data()), strconv.Itoa(n); got != want {
+				t.Errorf("got message %s, want %s", got, want)
+			}
+			if err := m.DoubleAck(t.Context()); err != nil {
+				t.Fatal(err)
+			}
+		}
+		if elapsed := time.Since(start); elapsed > 0 {
+			t.Errorf("the messages were requeued after %v, want no delay", elapsed)
+		}
+		if info, err := queueConsumer.Info(t.Context()); err != nil || info.NumAckPending != 0 {
+			t.Errorf("got %+v, %v, want no unacked messages", info, err)
+		}
+	})
 }
 
 // TestReportReconnectLoop runs clients that keep reconnecting and repeating a rejected frame. It checks that the server

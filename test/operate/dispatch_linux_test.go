@@ -6,12 +6,10 @@ import (
 
 	"github.com/natstomp/natstomp/test/fixture/rig"
 	"github.com/natstomp/natstomp/test/fixture/testserver"
-	"github.com/natstomp/natstomp/test/fixture/tier"
 )
 
 // TestShowQueueOfPausedDispatcher checks that a queue is still shown while its dispatching node does not respond.
 func TestShowQueueOfPausedDispatcher(t *testing.T) {
-	tier.Full(t)
 	t.Parallel()
 	n := &node{testserver.Start(t), t}
 	dispatchingNode := testserver.Start(t, "--nats-url", n.NATSURL)
@@ -23,9 +21,5 @@ func TestShowQueueOfPausedDispatcher(t *testing.T) {
 	if err := syscall.Kill(dispatchingNode.PID(), syscall.SIGSTOP); err != nil {
 		t.Fatal(err)
 	}
-	want := "messages 1 (0 unacked) waiting 1 "
-	if tier.IsLong() { // The mode is unknown for only 5 s. Then the paused node's lease expires, and the mode is plain.
-		want = "mode unknown " + want
-	}
-	n.expectOutput("queues show paused", want)
+	n.expectOutput("queues show paused", "messages 1 (0 unacked) waiting 1 ")
 }

@@ -7,6 +7,8 @@ import (
 
 	"github.com/nats-io/nats.go/jetstream"
 
+	"github.com/natstomp/natstomp/test/fixture/bubble"
+	"github.com/natstomp/natstomp/test/fixture/faultproxy"
 	"github.com/natstomp/natstomp/test/fixture/natstest"
 	"github.com/natstomp/natstomp/test/fixture/poll"
 	"github.com/natstomp/natstomp/test/fixture/rig"
@@ -85,6 +87,7 @@ func TestShowDispatchedQueue(t *testing.T) {
 // TestMetricsOfDispatchedQueue checks that the messages in a dispatcher's window do not count as unacked. It has its
 // own nodes, because only the 1,000 fullest queues have metrics, and the shared nodes may have that many.
 func TestMetricsOfDispatchedQueue(t *testing.T) {
+	t.Parallel()
 	firstNode := &node{testserver.Start(t), t}
 	secondNode := &node{testserver.Start(t, "--nats-url", firstNode.NATSURL), t}
 	for color, n := range map[string]*node{"red": firstNode, "blue": secondNode} {
@@ -236,4 +239,21 @@ func TestRedriveDispatchedQueue(t *testing.T) {
 		reader.Publish("/queue/dlq."+name, "later", "n", "0")
 		inspector.ExpectMessage("later")
 	}
+}
+
+// TestModeOfSilentDispatcher checks that the mode is unknown while the node with the dispatcher does not respond, but
+// still has its lease.
+func TestModeOfSilentDispatcher(t *testing.T) {
+	t.Parallel()
+	bubble.Run(t, func(t *testing.T) {
+		n := &node{testserver.Start(t), t}
+		proxy := faultproxy.Start(t, strings.TrimPrefix(n.NATSURL, "nats://"))
+		c := rig.Connect(t, testserver.Start(t, "--nats-url", proxy.URL()).TCPAddr)
+		c.Publish("/queue/q", "unwanted")
+		c.Subscribe("s", "/queue/q", "selector", "color = 'red'")
+		bubble.Settle()
+		proxy.Pause()
+		defer proxy.Restore()
+		n.expectInResponse("/api/v1/queues/q", `"mode":"unknown"`)
+	})
 }

@@ -5,6 +5,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"regexp"
+	"strings"
 	"testing"
 
 	"github.com/natstomp/natstomp/test/fixture/rig"
@@ -41,7 +42,7 @@ func TestGuideCommands(t *testing.T) {
 			t.Fatalf("%s: only %d blocks of commands were found", page, len(blocks))
 		}
 		for _, m := range blocks {
-			commands := m[1] + m[2]
+			commands := strings.ReplaceAll(m[1]+m[2], "--duration 1s", "--duration 200ms") // Shorten the benchmarks.
 			cmd := exec.CommandContext(t.Context(), "sh", "-euc", commands)
 			cmd.Env = append(os.Environ(), "PATH="+filepath.Dir(binary)+":"+os.Getenv("PATH"),
 				"NATSTOMP_URL=tcp://"+firstNode.TCPAddr, "NATSTOMP_LISTENERS_ADMIN_ADDRESS="+firstNode.AdminAddr)

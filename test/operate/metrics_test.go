@@ -16,6 +16,7 @@ import (
 
 	"github.com/natstomp/natstomp/test/fixture/rig"
 	"github.com/natstomp/natstomp/test/fixture/testserver"
+	"github.com/natstomp/natstomp/test/fixture/tier"
 )
 
 // runPromtool runs promtool, the checker that comes with Prometheus, in a subtest. The subtest is skipped if promtool
@@ -24,7 +25,7 @@ func runPromtool(t *testing.T, input string, args ...string) {
 	t.Helper()
 	t.Run("promtool", func(t *testing.T) {
 		if _, err := exec.LookPath("promtool"); err != nil {
-			t.Skip("promtool is not installed: apt-get install --no-install-recommends prometheus")
+			tier.SkipMissing(t, "promtool")
 		}
 		cmd := exec.CommandContext(t.Context(), "promtool", args...)
 		cmd.Stdin = strings.NewReader(input)

@@ -364,10 +364,9 @@ func checkMoveWhileConsuming(n *node) {
 	}
 }
 
-// TestMoveKilled kills a node with SIGKILL while it moves messages. In the end, the target must hold each message
+// TestCrashDuringMove kills a node with SIGKILL while it moves messages. In the end, the target must hold each message
 // exactly once, in order.
-func TestMoveKilled(t *testing.T) {
-	tier.Full(t)
+func TestCrashDuringMove(t *testing.T) {
 	t.Parallel()
 	n := &node{testserver.Start(t), t}
 	messageCount, killCount := tier.Pick(1_500, 40_000), tier.Pick(2, 25)

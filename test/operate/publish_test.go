@@ -13,8 +13,8 @@ import (
 
 	"github.com/natstomp/natstomp/connector"
 	"github.com/natstomp/natstomp/connector/config"
-	"github.com/natstomp/natstomp/test/fixture/poll"
 	"github.com/natstomp/natstomp/test/fixture/rig"
+	"github.com/natstomp/natstomp/test/fixture/testnet"
 )
 
 // apiNode is a server in this process that has an admin listener.
@@ -47,7 +47,7 @@ func (n *apiNode) call(method, path, body string, wantStatus int, wantText strin
 	if n.token != "" {
 		r.Header.Set("Authorization", "Bearer "+n.token)
 	}
-	response, err := (&http.Client{Transport: &http.Transport{DisableKeepAlives: true}, Timeout: poll.Timeout}).Do(r)
+	response, err := testnet.HTTPClient().Do(r)
 	if err != nil {
 		n.t.Error(err)
 		return ""

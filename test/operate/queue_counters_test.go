@@ -6,6 +6,7 @@ import (
 	"strconv"
 	"testing"
 
+	"github.com/natstomp/natstomp/test/fixture/bubble"
 	"github.com/natstomp/natstomp/test/fixture/poll"
 	"github.com/natstomp/natstomp/test/fixture/rig"
 	"github.com/natstomp/natstomp/test/fixture/testserver"
@@ -61,13 +62,15 @@ func TestCountersExcludeMarkers(t *testing.T) {
 
 func TestQueueRates(t *testing.T) {
 	t.Parallel()
-	n := &node{testserver.Start(t), t}
-	hasRates := regexp.MustCompile(`"in_per_second":[\d.]*[1-9][\d.]*,"out_per_second":[\d.]*[1-9]`)
-	c := rig.Connect(t, n.TCPAddr)
-	c.Subscribe("s", "/queue/busy", "ack", "client-individual")
-	poll.True(t, "both rates are positive", func() bool {
-		c.Publish("/queue/busy", "x")
-		c.SendWithReceipt("ACK", "id", c.ExpectMessage("x").Get("ack"))
-		return hasRates.MatchString(rig.HTTPGet(t, "http://"+n.AdminAddr+"/api/v1/queues"))
+	bubble.Run(t, func(t *testing.T) {
+		n := &node{testserver.Start(t), t}
+		hasRates := regexp.MustCompile(`"in_per_second":[\d.]*[1-9][\d.]*,"out_per_second":[\d.]*[1-9]`)
+		c := rig.Connect(t, n.TCPAddr)
+		c.Subscribe("s", "/queue/busy", "ack", "client-individual")
+		poll.True(t, "both rates are positive", func() bool {
+			c.Publish("/queue/busy", "x")
+			c.SendWithReceipt("ACK", "id", c.ExpectMessage("x").Get("ack"))
+			return hasRates.MatchString(rig.HTTPGet(t, "http://"+n.AdminAddr+"/api/v1/queues"))
+		})
 	})
 }

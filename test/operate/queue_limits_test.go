@@ -5,9 +5,11 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/natstomp/natstomp/connector"
 	"github.com/natstomp/natstomp/connector/adminapi"
+	"github.com/natstomp/natstomp/test/fixture/bubble"
 	"github.com/natstomp/natstomp/test/fixture/poll"
 	"github.com/natstomp/natstomp/test/fixture/rig"
 	"github.com/natstomp/natstomp/test/fixture/testserver"
@@ -33,7 +35,7 @@ func (n *apiNode) expectMetric(line string) {
 // sendUntilRejected sends messages to a queue until one is rejected, and returns the header "message" and the body of
 // the ERROR.
 func (n *apiNode) sendUntilRejected(queue, body string) (message, detail string) {
-	for c := n.connect(); ; {
+	for c := n.connect(); ; time.Sleep(50 * time.Millisecond) { // The total of all queues is measured periodically.
 		c.Publish("/queue/"+queue, body, "receipt", "r")
 		if f := c.ReadAny(); f.Command == "ERROR" {
 			return f.Get("message"), string(f.Body)
@@ -49,8 +51,7 @@ func TestQueueIsFullWhenItRejects(t *testing.T) {
 		"max_bytes":              `{"max_length":1000,"max_bytes":1100}`,
 		"queues.max_total_bytes": `{}`,
 	} {
-		t.Run(limit, func(t *testing.T) {
-			t.Parallel()
+		t.Run(limit, bubble.Wrap(func(t *testing.T) {
 			wantDetail := "queue full, " + limit + " has been reached"
 			wantMessage := "queue full"
 			n := startAPINode(t, func(c *connector.Config) {
@@ -73,13 +74,14 @@ func TestQueueIsFullWhenItRejects(t *testing.T) {
 				t.Errorf("got %v of %s and %q; limits: %+v", q.FillRatio, q.FillLimit, q.Warning, q.Limits)
 			}
 			n.expectMetric(`natstomp_queue_fill_ratio{host="",queue="q"} 1`)
+			time.Sleep(2 * time.Second) // The node caches its totals.
 			poll.Equal(t, "natstomp_queues_fullest_ratio", func() (got, want any) {
 				return rig.Metric(t, n.ListenerAddr("admin"), "natstomp_queues_fullest_ratio"), "1"
 			})
 			text := "queue full: q has reached " + limit
 			poll.True(t, "the ERROR is listed", func() bool { return strings.Contains(n.call("GET", "refusals", "", 200, ""), text) })
 			n.expectLogged(text, 1)
-		})
+		}))
 	}
 }
 

@@ -5,13 +5,15 @@ import (
 	"strconv"
 	"sync"
 	"testing"
+	"time"
 
-	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/natstomp/natstomp/bridge/queue"
 	"github.com/natstomp/natstomp/bridge/stream"
 	"github.com/natstomp/natstomp/connector/adminapi"
+	"github.com/natstomp/natstomp/test/fixture/bubble"
+	"github.com/natstomp/natstomp/test/fixture/natstest"
 	"github.com/natstomp/natstomp/test/fixture/poll"
 	"github.com/natstomp/natstomp/test/fixture/testserver"
 )
@@ -28,32 +30,36 @@ func (n *apiNode) expectLosses(name string, length, expired, dropped uint64) {
 // TestLossesAreCountedByReason sends and removes messages through one node, and reads the estimates of another.
 func TestLossesAreCountedByReason(t *testing.T) {
 	t.Parallel()
-	first, second := startAPINodes(t, nil)
-	second.fill("length", 12, "x-max-length", "5")
-	second.fill("bytes", 7, "x-max-length-bytes", "3")
-	second.fill("ttl", 1)
-	second.fill("ttl", 3, "expiration", "1000")
-	second.fill("ttl", 1, "expires", "1")
-	first.expectLosses("length", 5, 0, 7)
-	first.expectLosses("bytes", 3, 0, 4)
-	first.expectLosses("ttl", 1, 4, 0)
-	first.expectMetric(`natstomp_queue_lost_messages_total{host="",queue="length",reason="dropped"} 7`)
-	first.expectMetric(`natstomp_queue_lost_messages_total{host="",queue="ttl",reason="expired"} 4`)
+	bubble.Run(t, func(t *testing.T) {
+		first, second := startAPINodes(t, nil)
+		bubble.Settle() // The queues must be younger than the nodes.
+		second.fill("length", 12, "x-max-length", "5")
+		second.fill("bytes", 7, "x-max-length-bytes", "3")
+		second.fill("ttl", 1)
+		second.fill("ttl", 3, "expiration", "1000")
+		second.fill("ttl", 1, "expires", "1")
+		first.expectLosses("length", 5, 0, 7)
+		first.expectLosses("bytes", 3, 0, 4)
+		time.Sleep(time.Second)
+		first.expectLosses("ttl", 1, 4, 0)
+		first.expectMetric(`natstomp_queue_lost_messages_total{host="",queue="length",reason="dropped"} 7`)
+		first.expectMetric(`natstomp_queue_lost_messages_total{host="",queue="ttl",reason="expired"} 4`)
 
-	second.call("POST", "queues/length/move", `{"to":"other","limit":1}`, 200, `"messages":1,`)
-	first.expectLosses("length", 4, 0, 7)
-	second.call("POST", "queues/length/purge", "", 200, "")
-	first.expectLosses("length", 0, 0, 7)
-	second.fill("length", 6)
-	first.expectLosses("length", 5, 0, 8)
+		second.call("POST", "queues/length/move", `{"to":"other","limit":1}`, 200, `"messages":1,`)
+		first.expectLosses("length", 4, 0, 7)
+		second.call("POST", "queues/length/purge", "", 200, "")
+		first.expectLosses("length", 0, 0, 7)
+		second.fill("length", 6)
+		first.expectLosses("length", 5, 0, 8)
 
-	// The warning outlasts a burst, but not a change of the limit.
-	second.call("POST", "queues/length/purge", "", 200, "")
-	afterBurst := first.queue("length").Warning
-	second.call("PATCH", "queues/length", `{"max_length":100}`, 200, "")
-	if afterChange := first.queue("length").Warning; afterBurst != adminapi.WarningDropsOldest || afterChange != "" {
-		t.Errorf("got the warnings %q and %q", afterBurst, afterChange)
-	}
+		// The warning outlasts a burst, but not a change of the limit.
+		second.call("POST", "queues/length/purge", "", 200, "")
+		afterBurst := first.queue("length").Warning
+		second.call("PATCH", "queues/length", `{"max_length":100}`, 200, "")
+		if afterChange := first.queue("length").Warning; afterBurst != adminapi.WarningDropsOldest || afterChange != "" {
+			t.Errorf("got the warnings %q and %q", afterBurst, afterChange)
+		}
+	})
 }
 
 // TestRemovedMessagesAreNotLost lists the queues all the time while messages are acked, dead-lettered, moved and
@@ -100,7 +106,7 @@ func TestNativeAcksAreNotLosses(t *testing.T) {
 	n.sendNumbers("q", 7)
 	const losses = "lost 0 expired, 2 dropped at a length limit (estimated"
 	n.expectOutput("queues show q", losses)
-	nc, err := nats.Connect(n.NATSURL)
+	nc, err := natstest.Open(n.NATSURL)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -2,17 +2,16 @@ package operate_test
 
 import (
 	"strconv"
-	"strings"
 	"testing"
 	"time"
 
 	"github.com/natstomp/natstomp/connector"
 	"github.com/natstomp/natstomp/connector/config"
+	"github.com/natstomp/natstomp/test/fixture/bubble"
 	"github.com/natstomp/natstomp/test/fixture/poll"
 	"github.com/natstomp/natstomp/test/fixture/rig"
 	"github.com/natstomp/natstomp/test/fixture/stompclient"
 	"github.com/natstomp/natstomp/test/fixture/testserver"
-	"github.com/natstomp/natstomp/test/fixture/tier"
 )
 
 // expectFirstDelivery checks that the next frame is a message that has not been delivered before.
@@ -153,40 +152,40 @@ func TestPauseSurvivesRestart(t *testing.T) {
 
 func TestPausedQueueKeepsWorking(t *testing.T) {
 	t.Parallel()
-	n := startAPINode(t, func(c *connector.Config) {
-		c.Queues.Sessions = []string{"session-*"}
-		c.Destinations.Bindings = []config.Binding{{Destination: "/queue/bound", Stream: "THEIRS", Consumer: "theirs"}}
-	})
-	n.call("POST", "queues/session-1/pause", "", 409, "session queue")
-	n.call("POST", "queues/bound/pause", "", 409, "nats consumer pause")
-	n.call("POST", "queues/missing/pause", "", 404, "not found")
+	bubble.Run(t, func(t *testing.T) {
+		n := startAPINode(t, func(c *connector.Config) {
+			c.Queues.Sessions = []string{"session-*"}
+			c.Destinations.Bindings = []config.Binding{{Destination: "/queue/bound", Stream: "THEIRS", Consumer: "theirs"}}
+		})
+		n.call("POST", "queues/session-1/pause", "", 409, "session queue")
+		n.call("POST", "queues/bound/pause", "", 409, "nats consumer pause")
+		n.call("POST", "queues/missing/pause", "", 404, "not found")
 
-	n.call("PUT", "queues/unused", `{}`, 200, "")
-	n.call("POST", "queues/unused/pause", "", 200, "")
-	n.call("PATCH", "queues/unused", `{"expires":"1s"}`, 200, "")
-	n.call("PUT", "queues/witness", `{"expires":"2s"}`, 200, "")
+		n.call("PUT", "queues/unused", `{}`, 200, "")
+		n.call("POST", "queues/unused/pause", "", 200, "")
+		n.call("PATCH", "queues/unused", `{"expires":"1s"}`, 200, "")
+		n.call("PUT", "queues/witness", `{"expires":"2s"}`, 200, "")
 
-	c := n.connect()
-	c.Subscribe("s", "/queue/q", "x-dead-letter-exchange", "", "x-dead-letter-routing-key", "dead")
-	n.call("POST", "queues/q/pause", "", 200, "")
-	n.expectMetric(`natstomp_queue_paused{host="",queue="q"} 1`)
-	n.fill("q", 1, "expiration", "100")
-	n.fill("q", 2)
-	poll.Equal(t, "the messages that have not expired", func() (got, want any) { return n.queue("q").MessageCount, uint64(2) })
-	n.call("POST", "queues/q/redrive", `{}`, 200, `"messages":1,`)
-	n.call("POST", "queues/q/move", `{"to":"other","limit":1}`, 200, `"messages":1,`)
-	n.expectLength("q", 2)
-	expectNoDelivery(c)
+		c := n.connect()
+		c.Subscribe("s", "/queue/q", "x-dead-letter-exchange", "", "x-dead-letter-routing-key", "dead")
+		n.call("POST", "queues/q/pause", "", 200, "")
+		n.expectMetric(`natstomp_queue_paused{host="",queue="q"} 1`)
+		n.fill("q", 1, "expiration", "100")
+		n.fill("q", 2)
+		poll.Equal(t, "the messages that have not expired", func() (got, want any) { return n.queue("q").MessageCount, uint64(2) })
+		n.call("POST", "queues/q/redrive", `{}`, 200, `"messages":1,`)
+		n.call("POST", "queues/q/move", `{"to":"other","limit":1}`, 200, `"messages":1,`)
+		n.expectLength("q", 2)
+		expectNoDelivery(c)
 
-	poll.True(t, "the queue that is not paused has expired", func() bool {
-		time.Sleep(100 * time.Millisecond)
-		return !strings.Contains(n.call("GET", "queues", "", 200, `"name":"unused"`), `"name":"witness"`)
+		time.Sleep(3 * time.Second)
+		n.call("GET", "queues/witness", "", 404, "")
+		n.call("GET", "queues/unused", "", 200, "")
 	})
 }
 
 // TestQueueStateInCluster checks the replicas, the limits, the losses and the pause of a replicated queue.
 func TestQueueStateInCluster(t *testing.T) {
-	tier.Full(t)
 	t.Parallel()
 	servers := testserver.StartCluster(t)
 	first, last := &node{servers[0], t}, &node{servers[2], t}

@@ -12,10 +12,10 @@ import (
 
 	"github.com/natstomp/natstomp/connector"
 	"github.com/natstomp/natstomp/connector/config"
+	"github.com/natstomp/natstomp/test/fixture/bubble"
 	"github.com/natstomp/natstomp/test/fixture/natstest"
 	"github.com/natstomp/natstomp/test/fixture/poll"
 	"github.com/natstomp/natstomp/test/fixture/rig"
-	"github.com/natstomp/natstomp/test/fixture/tier"
 )
 
 // expectLength checks the number of messages in a queue.
@@ -233,18 +233,20 @@ func TestOperatorsQueuesAreNotEvicted(t *testing.T) {
 }
 
 func TestOperatorDecidesOnExpiry(t *testing.T) {
-	tier.Full(t)
 	t.Parallel()
-	n := startAPINode(t, func(c *connector.Config) { c.Queues.Expires = time.Second })
-	n.call("PUT", "queues/created", "", 200, `"notes":[]`)
-	n.call("PUT", "queues/shortened", `{"expires":"1h"}`, 200, "it expires")
-	n.call("PUT", "queues/reset", "", 200, "")
-	n.call("PATCH", "queues/shortened", `{"expires":"1s"}`, 200, "")
-	n.call("PATCH", "queues/reset", `{"expires":null}`, 200, "it expires")
-	poll.True(t, "two queues have expired", func() bool { return strings.Count(n.Log.String(), `"deleted unused queue"`) >= 2 })
-	n.expectLength("created", 0)
-	n.call("GET", "queues/shortened/messages", "", 404, "")
-	n.call("GET", "queues/reset/messages", "", 404, "")
+	bubble.Run(t, func(t *testing.T) {
+		n := startAPINode(t, func(c *connector.Config) { c.Queues.Expires = time.Second })
+		n.call("PUT", "queues/created", "", 200, `"notes":[]`)
+		n.call("PUT", "queues/shortened", `{"expires":"1h"}`, 200, "it expires")
+		n.call("PUT", "queues/reset", "", 200, "")
+		n.call("PATCH", "queues/shortened", `{"expires":"1s"}`, 200, "")
+		n.call("PATCH", "queues/reset", `{"expires":null}`, 200, "it expires")
+		time.Sleep(2 * time.Second) // The server looks for expired queues once a second.
+		bubble.Settle()
+		n.expectLength("created", 0)
+		n.call("GET", "queues/shortened/messages", "", 404, "")
+		n.call("GET", "queues/reset/messages", "", 404, "")
+	})
 }
 
 func TestCreateAndSetCommands(t *testing.T) {

@@ -9,10 +9,10 @@ import (
 	"time"
 
 	"github.com/natstomp/natstomp/connector/adminapi"
+	"github.com/natstomp/natstomp/test/fixture/bubble"
 	"github.com/natstomp/natstomp/test/fixture/poll"
 	"github.com/natstomp/natstomp/test/fixture/rig"
 	"github.com/natstomp/natstomp/test/fixture/stompclient"
-	"github.com/natstomp/natstomp/test/fixture/tier"
 )
 
 // queueInfo has the fields of the "queues" commands' JSON output that the tests check.
@@ -45,12 +45,10 @@ func (n *node) showQueue(name string) (q queueInfo) {
 // countIntactQueues runs "queues ls" and counts the prefilled queues that still have all their messages.
 func (n *node) countIntactQueues() (count int) {
 	n.t.Helper()
-	start := time.Now()
 	var list struct{ Queues []queueInfo }
 	if err := json.Unmarshal([]byte(n.run("queues", "ls", "--output", "json")), &list); err != nil {
 		n.t.Fatal(err)
 	}
-	n.t.Logf("queues ls took %v", time.Since(start))
 	for _, q := range list.Queues {
 		if strings.HasPrefix(q.Name, "many.") && q.Messages == *messagesPerQueue && q.OldestAt != nil && time.Since(*q.OldestAt) < time.Hour {
 			count++
@@ -223,33 +221,34 @@ func TestShowQueueArguments(t *testing.T) {
 
 // TestWarningsOfSlowOnset waits for the warnings that need an old message or a long silence.
 func TestWarningsOfSlowOnset(t *testing.T) {
-	tier.Long(t)
 	t.Parallel()
-	first, second := startAPINodes(t, nil)
-	c := second.connect()
-	c.Subscribe("1", "/queue/unmatched", "selector", "country = 'UK'")
-	c.Subscribe("2", "/queue/delayed", "selector", "country = 'GB'")
-	c.PublishWithReceipt("/queue/unmatched", "a", "country", "GB")
-	c.PublishWithReceipt("/queue/delayed", "a", "country", "GB", "x-delay", "3600000")
-	hanging := second.connect()
-	hanging.Subscribe("1", "/queue/hanging", "ack", "client", "prefetch-count", "1")
-	c.PublishWithReceipt("/queue/hanging", "held")
-	hanging.ExpectMessage("held")
-	c.Subscribe("3", "/queue/hanging")
-	second.connect().Subscribe("1", "/queue/blocked") // This client never reads.
-	for range 64 {
-		c.PublishWithReceipt("/queue/blocked", strings.Repeat("x", 512<<10))
-	}
-	for deadline := time.Now().Add(adminapi.MaxAckSilence + time.Second); time.Now().Before(deadline); time.Sleep(200 * time.Millisecond) {
-		c.Publish("/queue/hanging", "b")
-		c.ExpectMessage("b")
-		first.queue("hanging") // This keeps a baseline for the rates.
-	}
-	for name, want := range map[string]string{
-		"hanging": adminapi.WarningNotAcknowledged, "blocked": adminapi.WarningNotAcknowledged, "unmatched": adminapi.WarningUnmatched, "delayed": "",
-	} {
-		if got := first.queue(name).Warning; got != want {
-			t.Errorf("queue %s has the warning %q, want %q", name, got, want)
+	bubble.Run(t, func(t *testing.T) {
+		first, second := startAPINodes(t, nil)
+		c := second.connect()
+		c.Subscribe("1", "/queue/unmatched", "selector", "country = 'UK'")
+		c.Subscribe("2", "/queue/delayed", "selector", "country = 'GB'")
+		c.PublishWithReceipt("/queue/unmatched", "a", "country", "GB")
+		c.PublishWithReceipt("/queue/delayed", "a", "country", "GB", "x-delay", "3600000")
+		hanging := second.connect()
+		hanging.Subscribe("1", "/queue/hanging", "ack", "client", "prefetch-count", "1")
+		c.PublishWithReceipt("/queue/hanging", "held")
+		hanging.ExpectMessage("held")
+		c.Subscribe("3", "/queue/hanging")
+		second.connect().Subscribe("1", "/queue/blocked") // This client never reads.
+		for range 32 {
+			c.PublishWithReceipt("/queue/blocked", strings.Repeat("x", 512<<10))
 		}
-	}
+		for deadline := time.Now().Add(adminapi.MaxAckSilence + time.Second); time.Now().Before(deadline); time.Sleep(2 * time.Second) {
+			c.Publish("/queue/hanging", "b")
+			c.ExpectMessage("b")
+			first.queue("hanging") // This keeps a baseline for the rates.
+		}
+		for name, want := range map[string]string{
+			"hanging": adminapi.WarningNotAcknowledged, "blocked": adminapi.WarningNotAcknowledged, "unmatched": adminapi.WarningUnmatched, "delayed": "",
+		} {
+			if got := first.queue(name).Warning; got != want {
+				t.Errorf("queue %s has the warning %q, want %q", name, got, want)
+			}
+		}
+	})
 }

@@ -81,9 +81,9 @@ func TestRedrive(t *testing.T) {
 	firstNode.expectFailure(`queue "nowhere" not found`, "queues", "redrive", "nowhere")
 }
 
-// TestRedriveKilled checks that each dead letter returns to its queue exactly once when the nodes that run the redrive
+// TestCrashDuringRedrive checks that each dead letter returns to its queue exactly once when the nodes that run the redrive
 // are killed with SIGKILL.
-func TestRedriveKilled(t *testing.T) {
+func TestCrashDuringRedrive(t *testing.T) {
 	tier.Long(t)
 	firstNode, secondNode := sharedNodes(t)
 	const messageCount, killCount = 1_500, 3

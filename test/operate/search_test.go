@@ -14,22 +14,31 @@ import (
 	"github.com/natstomp/natstomp/test/fixture/tier"
 )
 
-// runOnNodeAndCluster runs each check on a single node, and outside the short tier also on a cluster. A check gets the
-// node for commands and a node for clients, which differ in a cluster.
-func runOnNodeAndCluster(t *testing.T, checks map[string]func(n, other *node), args ...string) {
+// runOnNodeAndCluster runs each check on a single node and on a cluster. A check gets the node for commands and a node
+// for clients, which differ in a cluster. The bulkChecks send many messages, and use the cluster only in the long tier.
+func runOnNodeAndCluster(t *testing.T, checks, bulkChecks map[string]func(n, other *node), args ...string) {
 	t.Helper()
 	runAll := func(t *testing.T, srv, other *testserver.Server) {
 		t.Helper()
 		for name, check := range checks {
 			t.Run(name, func(t *testing.T) { check(&node{srv, t}, &node{other, t}) })
 		}
+		for name, check := range bulkChecks {
+			t.Run(name, func(t *testing.T) {
+				if srv != other {
+					tier.Long(t)
+				}
+				check(&node{srv, t}, &node{other, t})
+			})
+		}
 	}
 	t.Run("node", func(t *testing.T) {
+		t.Parallel()
 		srv := testserver.Start(t, args...)
 		runAll(t, srv, srv)
 	})
 	t.Run("cluster", func(t *testing.T) {
-		tier.Full(t)
+		t.Parallel()
 		nodes := testserver.StartCluster(t, args...)
 		runAll(t, nodes[0], nodes[1])
 	})
@@ -77,9 +86,10 @@ func (n *node) sendOrders(destination string, count int) *rig.Client {
 func TestSearch(t *testing.T) {
 	t.Parallel()
 	runOnNodeAndCluster(t, map[string]func(n, other *node){
-		"peek": checkPeekFilters, "pages": checkPeekPages, "unacked": checkPeekMarksUnacked, "all queues": checkSearchAllQueues,
-		"delete": checkDeleteMatches, "move": checkMoveMatches, "redrive": checkRedriveMatches, "depth": checkMoveDepth,
-		"expired": checkPeekShowsExpired,
+		"unacked": checkPeekMarksUnacked, "redrive": checkRedriveMatches, "expired": checkPeekShowsExpired,
+	}, map[string]func(n, other *node){
+		"peek": checkPeekFilters, "pages": checkPeekPages, "all queues": checkSearchAllQueues,
+		"delete": checkDeleteMatches, "move": checkMoveMatches, "depth": checkMoveDepth,
 	}, "--queues-sessions", "*-user*")
 }
 
@@ -240,7 +250,7 @@ func checkRedriveMatches(n, other *node) {
 
 // checkMoveDepth moves a message at the greatest depth, and checks that a deeper one is refused.
 func checkMoveDepth(n, other *node) {
-	tier.Long(n.t) // With the race detector, a move from this depth takes about as long as its time limit.
+	tier.Long(n.t)
 	const depth = adminapi.MaxMoveDepth
 	c := other.sendOrders("/queue/deep", depth+3)
 	id := func(i int) string { return n.find("queues", "peek", "deep", "--selector", fmt.Sprint("n = ", i))[0].ID }

@@ -14,8 +14,6 @@ import (
 
 // TestSubscriptionsCountTowardsMemoryLimit lets one user subscribe until it is refused. Another user must still be able
 // to subscribe and publish.
-//
-// The result depends on the memory that the process really uses, so the test must run without the race detector.
 func TestSubscriptionsCountTowardsMemoryLimit(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()

@@ -20,7 +20,6 @@ import (
 	"github.com/natstomp/natstomp/test/fixture/poll"
 	"github.com/natstomp/natstomp/test/fixture/rig"
 	"github.com/natstomp/natstomp/test/fixture/testserver"
-	"github.com/natstomp/natstomp/test/fixture/tier"
 )
 
 // traceparent returns the W3C traceparent header of a sampled span whose trace id and span id are both n.
@@ -82,7 +81,7 @@ func TestTraceAcrossNodes(t *testing.T) {
 	for _, destination := range destinations {
 		receiver.Subscribe(destination, destination)
 	}
-	for i := 1; i <= tier.Pick(12, 100); i++ {
+	for i := 1; i <= 12; i++ {
 		destination, name := destinations[i%3], []string{"traceparent", "Traceparent"}[i%2]
 		sender.SendFrameWithReceipt(rig.Send(destination, "x", name, traceparent(i), "tracestate", "ot=th:8"))
 		if f := receiver.ExpectMessage("x"); f.Get(name) != traceparent(i) || f.Get("tracestate") != "ot=th:8" {

@@ -73,7 +73,9 @@ func TestWatch(t *testing.T) {
 	t.Parallel()
 	runOnNodeAndCluster(t, map[string]func(n, other *node){
 		"life cycle": checkWatchLifeCycle, "other exits": checkWatchOtherExits, "filter": checkWatchFilter, "queue kinds": checkWatchQueueKinds,
-		"burst": checkWatchBurst, "slow": checkSlowWatch, "command": checkWatchCommand, "recreated": checkWatchRecreatedQueue,
+		"command": checkWatchCommand, "recreated": checkWatchRecreatedQueue,
+	}, map[string]func(n, other *node){
+		"burst": checkWatchBurst, "slow": checkSlowWatch,
 	}, "--queues-sessions", "*-user*", "--queues-redelivery-delay", "0")
 }
 

@@ -2,7 +2,7 @@
 //
 // The commit files check that a transaction is either refused without any effect or applied completely and exactly
 // once, even if its queues are full or its messages are at a size limit. They use only STOMP, the admin API and a
-// native NATS client. Tests that kill the server during a COMMIT are in test/soak and test/external.
+// native NATS client. Tests that kill the server during a COMMIT are in test/soak and test/cluster.
 //
 // replay_test.go tests store.max_messages, x-start:last:<n> and limits.replay_bytes. queue_total_test.go tests
 // queues.max_total_bytes. The durable_store files test the deletion of acked messages, and a full store.

@@ -81,8 +81,8 @@ func TestRedrive(t *testing.T) {
 	firstNode.expectFailure(`queue "nowhere" not found`, "queues", "redrive", "nowhere")
 }
 
-// TestCrashDuringRedrive checks that each dead letter returns to its queue exactly once when the nodes that run the redrive
-// are killed with SIGKILL.
+// TestCrashDuringRedrive checks that each dead letter returns to its queue exactly once when the nodes that run the
+// redrive are killed with SIGKILL.
 func TestCrashDuringRedrive(t *testing.T) {
 	tier.Long(t)
 	firstNode, secondNode := sharedNodes(t)

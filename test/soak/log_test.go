@@ -265,7 +265,7 @@ func TestBlockingLogHandler(t *testing.T) {
 		publisher.Login()
 		body := strings.Repeat("x", 100<<10)
 		// These messages make the server disconnect the subscriber that does not read. The server logs that disconnect
-		// while it is delivering a message. If the log call blocked, the healthy subscriber would stop receiving messages.
+		// while it is delivering a message. If the log call blocked, the healthy subscriber would get no more messages.
 		for range 200 {
 			publisher.Publish("/topic/log", body, "receipt", "r")
 			publisher.ExpectReceipt("r")

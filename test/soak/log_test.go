@@ -271,6 +271,7 @@ func TestBlockingLogHandler(t *testing.T) {
 			publisher.ExpectReceipt("r")
 			healthyClient.ExpectFrame("MESSAGE")
 		}
+		_ = slowClient.Close() // Otherwise the shutdown may also wait for a write to this client.
 		start := time.Now()
 		srv.Stop()
 		if elapsed := time.Since(start); elapsed > 2*time.Second { // The log and the audit log get a second each.

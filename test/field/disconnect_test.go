@@ -123,6 +123,7 @@ func TestReportPendingFallsToZero(t *testing.T) {
 		if info, err := queueConsumer.Info(t.Context()); err != nil || info.NumAckPending != unackedCount {
 			t.Fatalf("got %+v, %v, want %d unacked messages", info, err, unackedCount)
 		}
+		time.Sleep(time.Second) // A pull can linger for 20 ms after a delivery, and a requeue would wait for it.
 		start := time.Now()
 		if err := c.Reset(); err != nil {
 			t.Fatal(err)

@@ -1,6 +1,7 @@
 package cluster_test
 
 import (
+	"context"
 	"os"
 	"path/filepath"
 	"slices"
@@ -113,7 +114,9 @@ func TestChangedSettings(t *testing.T) {
 	_, js := natstest.Connect(t, nodes[1].NATSURL)
 	for name, want := range map[string]int64{rig.QueueStream("a"): 3 << 30, "STORE": 4 << 30} {
 		poll.Equal(t, "the size limit and the replicas of "+name, func() (_, _ any) {
-			s, err := js.Stream(t.Context(), name)
+			ctx, cancel := context.WithTimeout(t.Context(), natsTimeout)
+			defer cancel()
+			s, err := js.Stream(ctx, name)
 			if err != nil {
 				return err, nil
 			}

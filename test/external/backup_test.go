@@ -230,7 +230,7 @@ func checkReplicasAndKillLeader(t *testing.T, nodes []*testserver.Server) []*tes
 	leader := slices.Index([]string{"node-1", "node-2", "node-3"}, stream.CachedInfo().Cluster.Leader)
 	nodes[leader].Kill()
 	nodes = slices.Delete(nodes, leader, leader+1)
-	_, js = natstest.Connect(t, nodes[0].NATSURL)
+	_, js = connectNative(t, nodes[0].NATSURL)
 	poll.Until(t, func() error { return checkLeaders(t, js, stream.CachedInfo().Cluster.Leader) })
 	return nodes
 }

@@ -58,11 +58,17 @@ func (s *natsServer) stop() {
 	s.running.WaitForShutdown()
 }
 
-// connectNative connects a native NATS client that reconnects after outages.
+// connectNative connects a native NATS client that reconnects after outages. JetStream drops requests during an
+// election, so they time out after the default of 5 s, and a polling caller can ask again.
 func connectNative(t *testing.T, url string) (*nats.Conn, jetstream.JetStream) {
 	t.Helper()
-	return natstest.Connect(t, url, nats.MaxReconnects(-1), nats.ReconnectWait(100*time.Millisecond), nats.Timeout(nats.DefaultTimeout),
+	nc, _ := natstest.Connect(t, url, nats.MaxReconnects(-1), nats.ReconnectWait(100*time.Millisecond), nats.Timeout(nats.DefaultTimeout),
 		nats.RetryOnFailedConnect(true), nats.ErrorHandler(func(*nats.Conn, *nats.Subscription, error) {}))
+	js, err := jetstream.New(nc)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return nc, js
 }
 
 // streamLeader waits until the stream has a leader and returns that server.

@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"errors"
 	"fmt"
-	"net"
 	"os"
 	"slices"
 	"strconv"
@@ -13,6 +12,7 @@ import (
 
 	"github.com/natstomp/natstomp/test/fixture/poll"
 	"github.com/natstomp/natstomp/test/fixture/stompclient"
+	"github.com/natstomp/natstomp/test/fixture/testnet"
 )
 
 // client is a STOMP connection that a script has opened.
@@ -198,7 +198,7 @@ func (r *runner) sendOrClose(c *client, st scriptStep) error {
 	case "beat":
 		return c.sendHeartbeats(st.argWords[0], st.argWords[1])
 	case "half":
-		tcp, ok := c.NetConn().(*net.TCPConn)
+		tcp, ok := c.NetConn().(testnet.Conn)
 		if !ok {
 			return errors.New("not a TCP connection")
 		}

@@ -4,15 +4,12 @@ import (
 	"os"
 	"regexp"
 	"slices"
-	"strconv"
 	"strings"
-	"sync"
 	"testing"
-	"time"
 
 	"github.com/natstomp/natstomp/router/compat"
 	"github.com/natstomp/natstomp/test/conformance"
-	"github.com/natstomp/natstomp/test/fixture/poll"
+	"github.com/natstomp/natstomp/test/fixture/bubble"
 	"github.com/natstomp/natstomp/test/fixture/testserver"
 )
 
@@ -162,57 +159,44 @@ func TestEveryRowHasScripts(t *testing.T) {
 }
 
 // TestSupportedHeadersTakeEffect removes each supported header from its script, which must then fail. TestConformance
-// checks that the unchanged script passes.
+// checks that the unchanged script passes. Many scripts fail by waiting for a frame, so all run on the fake clock.
 func TestSupportedHeadersTakeEffect(t *testing.T) {
-	if testing.Short() {
-		t.Skip("many scripts fail only by waiting for a frame")
-	}
-	defer func(timeout time.Duration) { poll.Timeout = timeout }(poll.Timeout)
-	poll.Timeout = 3 * time.Second
-	servers := testserver.NewPool[*testserver.Server](t)
-	var wg sync.WaitGroup
-	semaphore := make(chan struct{}, maxConcurrentSlowScripts)
+	t.Parallel()
 	for key, names := range effectScripts {
 		for _, name := range names {
-			script := parseScript(t, name+"/"+key, withoutHeader(readScript(t, name), key))
-			wg.Go(func() {
-				semaphore <- struct{}{}
-				defer func() { <-semaphore }()
-				t.Run(key, func(t *testing.T) {
-					if err := runNewestVersion(serverFor(t, servers, script), script); err == nil {
-						t.Errorf("%s also passes without the header", name)
-					} else {
-						t.Log(err)
-					}
-				})
-			})
+			t.Run(key+"/"+name, bubble.Wrap(func(t *testing.T) {
+				script := parseScript(t, name, withoutHeader(readScript(t, name), key))
+				if runNewestVersion(startInBubble(t, script), script) == nil {
+					t.Error("the script also passes without the header")
+				}
+			}))
 		}
 	}
-	wg.Wait()
 }
 
 // TestConditionalRows runs the script of each row that has a condition, and checks that the server gives the row's
 // advice.
 func TestConditionalRows(t *testing.T) {
+	t.Parallel()
 	servers := testserver.NewPool[*testserver.Server](t)
-	scriptCount := 0
+	rulesByScript := map[string][]*compat.Rule{}
 	for rule, name := range conditionScripts {
-		scriptCount++
-		script := parseScript(t, name+strconv.Itoa(scriptCount), readScript(t, name))
-		if script.IsSlow && testing.Short() {
-			continue
-		}
-		t.Run(name, func(t *testing.T) {
-			server := serverFor(t, servers, script)
+		rulesByScript[name] = append(rulesByScript[name], rule)
+	}
+	for name, rules := range rulesByScript {
+		script := parseScript(t, name, readScript(t, name))
+		t.Run(name, withServer(servers, script, func(t *testing.T, server *testserver.Server) {
 			if err := runNewestVersion(server, script); err != nil {
 				t.Fatal(err)
 			}
-			if rule.Handling == compat.Refused {
-				server.WaitForLog(t, jsonText(rule.PlainText()))
-			} else {
-				server.WaitForLog(t, jsonText(rule.Text))
+			for _, rule := range rules {
+				if rule.Handling == compat.Refused {
+					server.WaitForLog(t, jsonText(rule.PlainText()))
+				} else {
+					server.WaitForLog(t, jsonText(rule.Text))
+				}
 			}
-		})
+		}))
 	}
 }
 
@@ -229,10 +213,9 @@ func readScript(t *testing.T, name string) string {
 	return string(text)
 }
 
-// parseScript parses a script under another name, which gives it another ${id}.
 func parseScript(t *testing.T, name, text string) *conformance.Script {
 	t.Helper()
-	script, err := conformance.Parse(strings.ToLower(name), text)
+	script, err := conformance.Parse(name, text)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -11,7 +11,6 @@ import (
 	"github.com/natstomp/natstomp/router/compat"
 	"github.com/natstomp/natstomp/test/conformance"
 	"github.com/natstomp/natstomp/test/fixture/testserver"
-	"github.com/natstomp/natstomp/test/fixture/tier"
 )
 
 // This file and compat_effects_test.go walk the table of package compat. They show that each row takes effect, is
@@ -131,7 +130,7 @@ func jsonText(text string) string { return strings.ReplaceAll(text, `"`, `\"`) }
 // TestHeaderRows sends each spelling of each header. It covers every situation in which the table lists the header as
 // not needed, forwarded, warned about or refused.
 func TestHeaderRows(t *testing.T) {
-	tier.NoRace(t)
+	t.Parallel()
 	w := newTableWalker(t)
 	for _, rule := range headerRules() {
 		if rule.AliasOf != "" || rule.Handling == compat.Supported || rule.Condition != "" {

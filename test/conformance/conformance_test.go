@@ -1,17 +1,16 @@
 package conformance_test
 
 import (
-	"cmp"
 	"flag"
 	"os"
 	"path"
 	"path/filepath"
 	"slices"
 	"strings"
-	"sync"
 	"testing"
 
 	"github.com/natstomp/natstomp/test/conformance"
+	"github.com/natstomp/natstomp/test/fixture/bubble"
 	"github.com/natstomp/natstomp/test/fixture/rig"
 	"github.com/natstomp/natstomp/test/fixture/testserver"
 	"github.com/natstomp/natstomp/test/fixture/tier"
@@ -19,56 +18,60 @@ import (
 
 var rewriteFlag = flag.Bool("rewrite", false, "replace failed expectations in the scripts with the frames that arrived")
 
-// These constants limit how many scripts run at once, regardless of -parallel. Scripts marked "slow" mostly sleep, so
-// many of them can run together. The other scripts are CPU-bound. Running more of those would be no faster, and would
-// disturb the timing of the slow scripts. Several "heavy" scripts at once would starve all other tests on a small
-// machine, including those of other packages.
-const (
-	maxConcurrentFastScripts  = 4
-	maxConcurrentSlowScripts  = 16
-	maxConcurrentHeavyScripts = 1
-)
-
 // wireProtocolDirs are the script directories whose results depend most on the STOMP version and the transport.
 var wireProtocolDirs = []string{
 	"ack", "connect", "disconnect", "error", "escape", "frame", "headers", "heartbeat", "limits", "nack", "unsubscribe",
 }
 
-func TestMain(m *testing.M) { rig.Main(m, nil) }
+// storageDirs are the script directories whose results depend most on when messages and acks are synced.
+var storageDirs = []string{"ack", "deadletter", "nack", "queue", "receipt", "requeue", "transaction"}
 
+func TestMain(m *testing.M) {
+	if flag.Parse(); *rewriteFlag {
+		_ = flag.Set("test.parallel", "1") // Several runs may rewrite the same file.
+	}
+	rig.Main(m, nil)
+}
+
+// loadScripts returns the scripts of the current tier. In the process of a bubble, it saves time by returning only the
+// script of that bubble.
 func loadScripts(t *testing.T) []*conformance.Script {
 	t.Helper()
+	if parts := strings.Split(bubble.ChildTest(), "/"); len(parts) > 2 {
+		name := path.Join(parts[1:3]...)
+		return []*conformance.Script{parseScript(t, name, readScript(t, name))}
+	}
 	scripts, err := conformance.Load(os.DirFS("testdata"))
 	if err != nil {
 		t.Fatal(err)
 	}
-	return scripts
+	return slices.DeleteFunc(scripts, func(s *conformance.Script) bool { return s.IsLong && !tier.IsLong() })
 }
 
-// TestConformance runs the scripts against natstomp processes. The package comment says which scripts, STOMP versions
-// and transports each test tier covers.
+// TestConformance runs the scripts. The package comment says which STOMP versions and transports each tier covers.
 func TestConformance(t *testing.T) {
+	t.Parallel()
 	servers := testserver.NewPool[*testserver.Server](t)
-	var fastRuns, slowRuns, heavyRuns []scriptRun
 	for _, script := range loadScripts(t) {
-		runs := scriptRunsForTestTier(script)
-		switch {
-		case script.IsHeavy:
-			heavyRuns = append(heavyRuns, runs...)
-		case script.IsSlow:
-			slowRuns = append(slowRuns, runs...)
-		default:
-			fastRuns = append(fastRuns, runs...)
+		for _, run := range scriptRunsForTestTier(script) {
+			run.start(t, servers)
 		}
 	}
-	// Start the longest scripts first, so that their waits overlap with the other runs.
-	slices.SortStableFunc(slowRuns, func(a, b scriptRun) int { return cmp.Compare(b.script.TotalWait, a.script.TotalWait) })
+}
 
-	var wg sync.WaitGroup
-	wg.Go(func() { runConcurrently(t, servers, fastRuns, maxConcurrentFastScripts) })
-	wg.Go(func() { runConcurrently(t, servers, slowRuns, maxConcurrentSlowScripts) })
-	wg.Go(func() { runConcurrently(t, servers, heavyRuns, maxConcurrentHeavyScripts) })
-	wg.Wait()
+// TestConformanceWithFsync runs the scripts of storageDirs with the default durability on a real disk. On the fake
+// clock, a slow disk cannot cause a timeout. The timed scripts already run this way in TestConformance.
+func TestConformanceWithFsync(t *testing.T) {
+	t.Parallel()
+	for _, script := range loadScripts(t) {
+		if !script.IsTimed && slices.Contains(storageDirs, path.Dir(script.Name)) && !strings.Contains(readScript(t, script.Name), "\nserver kill") {
+			t.Run(script.Name, bubble.Wrap(func(t *testing.T) {
+				if err := runNewestVersion(startInBubble(t, script), script); err != nil {
+					t.Error(err)
+				}
+			}))
+		}
+	}
 }
 
 // scriptRun is one run of a script, in one STOMP version and over one transport.
@@ -76,48 +79,77 @@ type scriptRun struct {
 	script       *conformance.Script
 	version      string
 	useWebSocket bool
-	hiddenText   string // See conformance.Env.
 }
 
 // scriptRunsForTestTier returns the runs of script that belong to the current test tier.
 func scriptRunsForTestTier(script *conformance.Script) []scriptRun {
-	if script.IsSlow && testing.Short() || script.IsLong && !tier.IsLong() {
-		return nil
-	}
-	testsWireProtocol := slices.Contains(wireProtocolDirs, path.Dir(script.Name))
-	runAllVersions := tier.Pick(testsWireProtocol, true)
+	runAllVersions := tier.IsLong() || slices.Contains(wireProtocolDirs, path.Dir(script.Name))
 	var runs []scriptRun
 	for _, version := range script.Versions {
 		isNewestVersion := version == slices.Max(script.Versions)
 		if runAllVersions || isNewestVersion || script.HasStepsOnlyFor(version) {
 			runs = append(runs, scriptRun{script: script, version: version})
 		}
-		if !script.TCPOnly && tier.Pick(testsWireProtocol && isNewestVersion, true) {
+		if !script.TCPOnly && runAllVersions && (isNewestVersion || tier.IsLong()) {
 			runs = append(runs, scriptRun{script: script, version: version, useWebSocket: true})
 		}
 	}
 	return runs
 }
 
-// runConcurrently executes each run as a subtest, at most maxConcurrent at a time, and returns when all have finished.
-func runConcurrently(t *testing.T, servers *testserver.Pool[*testserver.Server], runs []scriptRun, maxConcurrent int) {
-	var wg sync.WaitGroup
-	semaphore := make(chan struct{}, maxConcurrent)
-	for _, run := range runs {
-		name := run.script.Name + "/" + run.version
-		if run.useWebSocket {
-			name += "/ws"
-		}
-		semaphore <- struct{}{}
-		wg.Go(func() {
-			defer func() { <-semaphore }()
-			t.Run(name, func(t *testing.T) { runScript(t, servers, run) })
-		})
+// start starts the run as a parallel subtest.
+func (run scriptRun) start(t *testing.T, servers *testserver.Pool[*testserver.Server]) {
+	name := run.script.Name + "/" + run.version
+	env := conformance.Env{UseWebSocket: run.useWebSocket}
+	if run.useWebSocket {
+		name, env.IDSuffix = name+"-ws", "ws"
 	}
-	wg.Wait()
+	t.Run(name, withServer(servers, run.script, func(t *testing.T, server *testserver.Server) {
+		env.Server = server
+		if *rewriteFlag {
+			env.RewriteLine = func(line int, text string) { replaceLine(t, run.script.Name, line, text) }
+		}
+		if err := conformance.Run(env, run.script, run.version); err != nil {
+			t.Error(err)
+		}
+	}))
 }
 
-// serverFor returns a server with the settings of script. If the script needs its own server, that server stops when
+// withServer returns a parallel subtest that calls test with a server for script, in a bubble if the script is timed.
+func withServer(servers *testserver.Pool[*testserver.Server], script *conformance.Script, test func(*testing.T, *testserver.Server)) func(*testing.T) {
+	if script.IsTimed {
+		return bubble.Wrap(func(t *testing.T) { test(t, startInBubble(t, script)) })
+	}
+	return func(t *testing.T) {
+		t.Parallel()
+		test(t, serverFor(t, servers, script))
+	}
+}
+
+// startInBubble starts a server with the settings of script and the durability fsync, on a real disk.
+func startInBubble(t *testing.T, script *conformance.Script) *testserver.Server {
+	t.Helper()
+	dir := diskDir(t)
+	t.Chdir(dir)
+	if err := script.WriteConfig(dir); err != nil {
+		t.Fatal(err)
+	}
+	return testserver.StartBinary(t, "", dir, append([]string{"--nats-embedded-durability", "fsync"}, script.Flags...)...)
+}
+
+// diskDir returns a temporary directory on a disk. natstomp does not sync a file system in memory, and /tmp often is
+// one.
+func diskDir(t *testing.T) string {
+	t.Helper()
+	dir, err := os.MkdirTemp("/var/tmp", "natstomp-test-")
+	if err != nil {
+		return t.TempDir()
+	}
+	t.Cleanup(func() { _ = os.RemoveAll(dir) })
+	return dir
+}
+
+// serverFor returns a process with the settings of script. If the script needs its own server, that server stops when
 // the test ends.
 func serverFor(t *testing.T, servers *testserver.Pool[*testserver.Server], script *conformance.Script) *testserver.Server {
 	t.Helper()
@@ -135,21 +167,6 @@ func serverFor(t *testing.T, servers *testserver.Pool[*testserver.Server], scrip
 	return server
 }
 
-func runScript(t *testing.T, servers *testserver.Pool[*testserver.Server], run scriptRun) {
-	script := run.script
-	server := serverFor(t, servers, script)
-	env := conformance.Env{Server: server, UseWebSocket: run.useWebSocket, HiddenText: run.hiddenText}
-	if run.useWebSocket {
-		env.IDSuffix = "ws"
-	}
-	if *rewriteFlag {
-		env.RewriteLine = func(line int, text string) { replaceLine(t, script.Name, line, text) }
-	}
-	if err := conformance.Run(env, script, run.version); err != nil {
-		t.Error(err)
-	}
-}
-
 // launchServer starts natstomp in dir with the flags and the configuration file of script.
 func launchServer(dir string, script *conformance.Script) (*testserver.Server, error) {
 	if err := script.WriteConfig(dir); err != nil {
@@ -159,14 +176,12 @@ func launchServer(dir string, script *conformance.Script) (*testserver.Server, e
 	return testserver.Launch(dir, append([]string{"--limits-queues", "10000"}, script.Flags...)...)
 }
 
-// rewriteMu serializes the changes that -rewrite makes to script files.
-var rewriteMu sync.Mutex
+// scriptDir is absolute, because startInBubble changes the working directory.
+var scriptDir, _ = filepath.Abs("testdata")
 
 // replaceLine replaces a line, counted from 0, in the file of a script.
 func replaceLine(t *testing.T, scriptName string, line int, text string) {
-	rewriteMu.Lock()
-	defer rewriteMu.Unlock()
-	file := filepath.Join("testdata", filepath.FromSlash(scriptName)+".txt")
+	file := filepath.Join(scriptDir, filepath.FromSlash(scriptName)+".txt")
 	content, err := os.ReadFile(file)
 	if err != nil {
 		t.Fatal(err)

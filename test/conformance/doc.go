@@ -1,6 +1,7 @@
 // Package conformance runs scripts of STOMP frames against a natstomp server. A script lists the frames that clients
 // send, the frames that must arrive, and the frames that must not. The scripts are the text files in testdata, with one
-// directory per subject. TestConformance runs them concurrently, and scripts with the same settings share one process.
+// directory per subject. TestConformance runs them concurrently. Scripts with the same settings share one process,
+// unless they are timed.
 //
 // To run a single script:
 //
@@ -34,25 +35,23 @@
 //	                        The file can name allow-all.csv or read-only.csv as authz.policy.
 //	alone                   Start a separate server for each run. Required for server steps.
 //	tcp only                Do not run over WebSocket, for example because the script half-closes a socket.
-//	slow                    The script depends on real time or has its own server. See Tiers.
-//	long                    Like slow, for a script that takes half a minute or more, or that needs an idle machine.
-//	                        It runs only with TEST_LONG=1.
-//	heavy                   Like slow, for a script that keeps the processor busy for seconds. Only one runs at a time.
+//	timed                   The script depends on a timer. See Time.
+//	long                    The script keeps the processor busy for seconds, and runs only with TEST_LONG=1.
 //
-// # Tiers
+// # Time
 //
-// With -short, all scripts except the slow ones run over TCP. A script runs in its newest version, and in each version
-// that is named in a step prefix such as [1.0].
+// A timed script gets its own server on the fake clock of package bubble, with the durability fsync on a real disk.
+// Waiting takes no real time, each step takes a microsecond, and time windows can be exact. The server cannot be
+// killed. If another package runs the script on the real clock, the upper bounds of time windows are not checked.
 //
-// Without -short, the slow scripts run too. The directories about the wire protocol (wireProtocolDirs in
-// conformance_test.go) also run in all their versions, and once over WebSocket.
+// [Parse] requires the setting if a script has a time window, a wait or a beat. Also add it if the result depends on a
+// timer in another way, such as a short expiry, a request timeout or a heart-beat interval.
 //
-// With TEST_LONG=1, every script runs in all its versions over both transports. Only this tier checks the upper bounds
-// of time windows.
+// # Versions and transports
 //
-// [Parse] requires the slow setting if a script has a time window, has its own server, or waits for more than 0.5 s in
-// total. Also add it if the result depends on a timer in another way, such as a short expiry, a request timeout or a
-// heart-beat interval.
+// A script runs over TCP in its newest version, and in each version that is named in a step prefix such as [1.0]. The
+// directories about the wire protocol (wireProtocolDirs in conformance_test.go) run in all their versions, and once
+// over WebSocket. With TEST_LONG=1, every script runs in all its versions over both transports.
 //
 // # Syntax of a step
 //

@@ -7,9 +7,9 @@ import (
 	"strings"
 	"time"
 
+	"github.com/natstomp/natstomp/test/fixture/bubble"
 	"github.com/natstomp/natstomp/test/fixture/poll"
 	"github.com/natstomp/natstomp/test/fixture/stompclient"
-	"github.com/natstomp/natstomp/test/fixture/tier"
 )
 
 // expectFrame reads the next frame and matches it against the step.
@@ -127,10 +127,13 @@ func (r *runner) checkElapsed(st scriptStep, err error) error {
 }
 
 // checkTimeBounds returns an error if a measured time violates the step's time bounds. The measurement is imprecise:
-// the true time lies between minElapsed and maxElapsed. The step's upper bound is checked only with TEST_LONG=1,
+// the true time lies between minElapsed and maxElapsed. The step's upper bound is checked only on the fake clock,
 // because a busy machine can exceed it.
 func checkTimeBounds(st scriptStep, maxElapsed, minElapsed time.Duration) error {
-	if st.maxElapsed != 0 && (maxElapsed < st.minElapsed || tier.IsLong() && minElapsed > st.maxElapsed) {
+	if st.maxElapsed != 0 {
+		fmt.Println("ELAPSED", bubble.ChildTest(), st.line, maxElapsed.Seconds(), minElapsed.Seconds())
+	} // TEMP
+	if st.maxElapsed != 0 && (maxElapsed < st.minElapsed || bubble.IsActive() && minElapsed > st.maxElapsed) {
 		return fmt.Errorf("arrived after %v to %v, want between %v and %v", minElapsed, maxElapsed, st.minElapsed, st.maxElapsed)
 	}
 	return nil

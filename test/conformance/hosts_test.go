@@ -1,10 +1,11 @@
 package conformance_test
 
 import (
+	"path"
 	"regexp"
+	"slices"
 	"strconv"
 	"strings"
-	"sync"
 	"testing"
 
 	"github.com/natstomp/natstomp/test/conformance"
@@ -21,44 +22,43 @@ var scriptsOfDefaultHost = map[string]string{
 	"limits/frame-before-connect": "it has no room for another header",
 }
 
+// nameDirs are the script directories in which natstomp translates or derives names. The other directories run in a
+// host only in the long tier.
+var nameDirs = []string{
+	"arguments", "deadletter", "destination", "durable", "expiry", "foreign", "jms", "native", "profile", "reply", "responder", "rpc",
+	"session-queue", "settings", "several-queues", "statistics", "store", "stored", "temp", "topic", "topic-durable", "transaction",
+}
+
 // TestConformanceInHost runs the scripts in the virtual host shop. Their frames stay as they are, and no frame that
 // they receive may show the host. Meanwhile, clients of another host and of the default host subscribe to all
 // wildcards.
 func TestConformanceInHost(t *testing.T) {
-	tier.NoRace(t)
+	t.Parallel()
 	servers := testserver.NewPool[*testserver.Server](t)
-	var fastRuns, slowRuns, heavyRuns []scriptRun
-	var eavesdroppers []*rig.Client
 	isWatched := map[*testserver.Server]bool{}
 	for _, script := range loadScripts(t) {
-		if scriptsOfDefaultHost[script.Name] != "" || len(scriptRunsForTestTier(script)) == 0 {
+		isAboutNames := slices.Contains(nameDirs, path.Dir(script.Name)) && !script.IsTimed && !script.NeedsOwnServer
+		if scriptsOfDefaultHost[script.Name] != "" || !isAboutNames && !tier.IsLong() {
 			continue
 		}
 		script := moveIntoShop(t, script.Name)
-		if !script.NeedsOwnServer && !keepsOthersOut.MatchString(script.ConfigFileText+strings.Join(script.Flags, " ")) {
+		canWatch := !script.NeedsOwnServer && !keepsOthersOut.MatchString(script.ConfigFileText+strings.Join(script.Flags, " "))
+		if canWatch && !script.IsTimed {
 			if server := serverFor(t, servers, script); !isWatched[server] {
-				eavesdroppers, isWatched[server] = append(eavesdroppers, eavesdrop(t, server)...), true
+				isWatched[server] = true
+				eavesdrop(t, server)
 			}
 		}
-		for _, run := range scriptRunsForTestTier(script) {
-			switch run.hiddenText = "@shop"; {
-			case run.useWebSocket:
-			case script.IsHeavy:
-				heavyRuns = append(heavyRuns, run)
-			case script.IsSlow:
-				slowRuns = append(slowRuns, run)
-			default:
-				fastRuns = append(fastRuns, run)
-			}
+		for _, version := range tier.Pick([]string{slices.Max(script.Versions)}, script.Versions) {
+			t.Run(script.Name+"/"+version, withServer(servers, script, func(t *testing.T, server *testserver.Server) {
+				if canWatch && script.IsTimed {
+					eavesdrop(t, server)
+				}
+				if err := conformance.Run(conformance.Env{Server: server, HiddenText: "@shop"}, script, version); err != nil {
+					t.Error(err)
+				}
+			}))
 		}
-	}
-	var wg sync.WaitGroup
-	wg.Go(func() { runConcurrently(t, servers, fastRuns, maxConcurrentFastScripts) })
-	wg.Go(func() { runConcurrently(t, servers, slowRuns, maxConcurrentSlowScripts) })
-	wg.Go(func() { runConcurrently(t, servers, heavyRuns, maxConcurrentHeavyScripts) })
-	wg.Wait()
-	for _, c := range eavesdroppers {
-		c.ExpectIdle()
 	}
 }
 
@@ -66,7 +66,8 @@ func TestConformanceInHost(t *testing.T) {
 var keepsOthersOut = regexp.MustCompile(`\b(auth|limits)[-:]`)
 
 // eavesdrop connects clients to the host hr and to the default host, and subscribes them to each kind of wildcard.
-func eavesdrop(t *testing.T, server *testserver.Server) (clients []*rig.Client) {
+// When the test ends, they must have received nothing.
+func eavesdrop(t *testing.T, server *testserver.Server) {
 	t.Helper()
 	for _, host := range []string{"hr", "/"} {
 		c := rig.Connect(t, server.TCPAddr, "host", host, "login", "alice")
@@ -80,9 +81,9 @@ func eavesdrop(t *testing.T, server *testserver.Server) (clients []*rig.Client) 
 		}
 		c.Subscribe("group", "/topic/>", "x-group", "workers")
 		c.Subscribe("durable", "/topic-store/>", "durable-subscription-name", "all")
-		clients = append(clients, c, old)
+		t.Cleanup(c.ExpectIdle)
+		t.Cleanup(old.ExpectIdle)
 	}
-	return clients
 }
 
 var (

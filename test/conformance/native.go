@@ -11,6 +11,7 @@ import (
 	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
 
+	"github.com/natstomp/natstomp/test/fixture/natstest"
 	"github.com/natstomp/natstomp/test/fixture/poll"
 	"github.com/natstomp/natstomp/test/fixture/rig"
 	"github.com/natstomp/natstomp/test/fixture/stompclient"
@@ -19,7 +20,7 @@ import (
 // natsConn returns the run's native NATS connection, and opens it on first use.
 func (r *runner) natsConn() (*nats.Conn, error) {
 	if r.nc == nil {
-		nc, err := nats.Connect(r.env.Server.NATSURL, nats.NoReconnect(), nats.Timeout(poll.Timeout))
+		nc, err := natstest.Open(r.env.Server.NATSURL, nats.NoReconnect())
 		if err != nil {
 			return nil, err
 		}

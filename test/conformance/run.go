@@ -11,6 +11,7 @@ import (
 
 	"github.com/nats-io/nats.go"
 
+	"github.com/natstomp/natstomp/test/fixture/bubble"
 	"github.com/natstomp/natstomp/test/fixture/poll"
 	"github.com/natstomp/natstomp/test/fixture/testserver"
 )
@@ -115,6 +116,9 @@ func (r *runner) runSteps(steps []scriptStep) error {
 			}
 		}
 		err := r.runStep(stepGroup)
+		if bubble.IsActive() {
+			bubble.Settle()
+		}
 		if err == nil && r.undefinedVarName != "" {
 			err = fmt.Errorf("script: unknown variable %s", r.undefinedVarName)
 		}

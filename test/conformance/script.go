@@ -29,14 +29,10 @@ type Script struct {
 	ConfigFileText string
 	// TCPOnly means that the script cannot run over WebSocket, for example because it half-closes a socket.
 	TCPOnly bool
-	// IsSlow means that the script depends on real time or needs its own server. It does not run under -short.
-	IsSlow bool
-	// IsLong means that the script runs only with TEST_LONG=1. Such a script is also slow.
+	// IsTimed means that the script depends on a timer, and should run on a fake clock.
+	IsTimed bool
+	// IsLong means that the script runs only with TEST_LONG=1.
 	IsLong bool
-	// IsHeavy means that the script keeps the processor busy for seconds. Such a script is also slow.
-	IsHeavy bool
-	// TotalWait is the sum of the script's explicit waits, and thus an estimate of how long a run takes.
-	TotalWait time.Duration
 
 	lines []string
 	steps []scriptStep
@@ -90,8 +86,7 @@ func Load(fsys fs.FS) ([]*Script, error) {
 	return scripts, err
 }
 
-// Parse parses the text of one script. A syntax error includes the line number. Parse also rejects a script that waits
-// for real time or needs its own server, unless the script is marked with the "slow" setting.
+// Parse parses the text of one script. A syntax error includes the line number.
 func Parse(name, text string) (*Script, error) {
 	s := &Script{Name: name, lines: strings.Split(strings.TrimSuffix(text, "\n"), "\n")}
 	n := 0
@@ -112,9 +107,8 @@ func Parse(name, text string) (*Script, error) {
 	if s.steps, err = p.parseBlock(false); err != nil {
 		return nil, fmt.Errorf("%s.txt:%d: %w", name, p.nextLine, err)
 	}
-	s.TotalWait = totalWait(s.steps)
-	if err := s.checkSlowSetting(); err != nil {
-		return nil, fmt.Errorf("%s.txt: %w", name, err)
+	if !s.IsTimed && containsStep(s.steps, func(st scriptStep) bool { return st.verb == "wait" || st.verb == "beat" || st.maxElapsed != 0 }) {
+		return nil, fmt.Errorf("%s.txt: a script with a wait, a beat or a time window must be marked timed", name)
 	}
 	return s, nil
 }
@@ -123,6 +117,11 @@ func Parse(name, text string) (*Script, error) {
 // with a list of versions, such as [1.0 1.1].
 func (s *Script) HasStepsOnlyFor(version string) bool {
 	return containsStep(s.steps, func(st scriptStep) bool { return slices.Contains(st.onlyVersions, version) })
+}
+
+// containsStep reports whether match returns true for any of steps, including those inside repeat blocks.
+func containsStep(steps []scriptStep, match func(scriptStep) bool) bool {
+	return slices.ContainsFunc(steps, func(st scriptStep) bool { return match(st) || containsStep(st.repeatedSteps, match) })
 }
 
 // parseSetting parses one comment or setting line at the top of the script. If the line is neither, it is the script's
@@ -140,12 +139,10 @@ func (s *Script) parseSetting(line string) (isFirstStep bool, err error) {
 		s.ConfigFileText += strings.TrimPrefix(line[len("file:"):], " ") + "\n"
 	case line == "alone":
 		s.NeedsOwnServer = true
-	case line == "slow":
-		s.IsSlow = true
+	case line == "timed":
+		s.IsTimed = true
 	case line == "long":
-		s.IsSlow, s.IsLong = true, true
-	case line == "heavy":
-		s.IsSlow, s.IsHeavy = true, true
+		s.IsLong = true
 	case line == "tcp only":
 		s.TCPOnly = true
 	default:

@@ -16,7 +16,7 @@ const scriptHeader = "# STOMP 1.2: a test.\nversions: 1.2\n"
 // TestParse checks that Parse reads the comment and the settings of a script.
 func TestParse(t *testing.T) {
 	t.Parallel()
-	s, err := conformance.Parse("g/n", "# STOMP 1.2,\n# two lines.\nversions: 1.0 1.1\nflags: --a b\nalone\nslow\n\na connect\n"+
+	s, err := conformance.Parse("g/n", "# STOMP 1.2,\n# two lines.\nversions: 1.0 1.1\nflags: --a b\nalone\ntimed\n\na connect\n"+
 		"[1.1] a> SEND \"x:y z\" | \"b\\x00\"\nrepeat 2\n\ta<[1s,2s] MESSAGE\nend\n")
 	if err != nil {
 		t.Fatal(err)
@@ -49,11 +49,9 @@ func TestParseErrors(t *testing.T) {
 		"bad time window":        {scriptHeader + "a<[1x,2s] MESSAGE\n", "unit"},
 		"too few words":          {scriptHeader + "a>\n", "needs 1 words"},
 		"too few words for nats": {scriptHeader + "nats sub n\n", "needs 3 words"},
-		"unmarked wait":          {scriptHeader + "wait 501ms\n", "must be marked slow"},
-		"unmarked repeated wait": {scriptHeader + "repeat 3\na<none 200ms\nend\n", "waits for 600ms"},
-		"unmarked heart-beats":   {scriptHeader + "a beat 300ms 2\n", "waits for 600ms"},
-		"unmarked time window":   {scriptHeader + "repeat 1\na<[0s,9s] MESSAGE\nend\n", "time window"},
-		"unmarked own server":    {scriptHeader + "alone\n", "own server"},
+		"unmarked wait":          {scriptHeader + "wait 1ms\n", "must be marked timed"},
+		"unmarked heart-beats":   {scriptHeader + "a beat 300ms 2\n", "must be marked timed"},
+		"unmarked time window":   {scriptHeader + "repeat 1\na<[0s,9s] MESSAGE\nend\n", "must be marked timed"},
 	}
 	for name, tt := range tests {
 		if _, err := conformance.Parse("n", tt.text); err == nil || !strings.Contains(err.Error(), tt.want) {
@@ -122,7 +120,7 @@ func TestRunPasses(t *testing.T) {
 	}
 	for name, tt := range tests {
 		t.Run(name, func(t *testing.T) {
-			s, err := conformance.Parse("n", scriptHeader+"slow\n"+tt.steps+"\n")
+			s, err := conformance.Parse("n", scriptHeader+"timed\n"+tt.steps+"\n")
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -177,7 +175,7 @@ func TestRunFails(t *testing.T) {
 	}
 	for name, tt := range tests {
 		t.Run(name, func(t *testing.T) {
-			s, err := conformance.Parse("n", scriptHeader+"slow\n"+tt.steps+"\n")
+			s, err := conformance.Parse("n", scriptHeader+"timed\n"+tt.steps+"\n")
 			if err != nil {
 				t.Fatal(err)
 			}

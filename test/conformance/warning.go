@@ -8,6 +8,7 @@ import (
 	"slices"
 
 	"github.com/natstomp/natstomp/test/fixture/poll"
+	"github.com/natstomp/natstomp/test/fixture/testnet"
 )
 
 // listedWarning is a compatibility warning in the admin API.
@@ -38,8 +39,7 @@ func (r *runner) runWarningStep(st scriptStep) error {
 }
 
 func (r *runner) fetchWarnings() ([]listedWarning, error) {
-	client := http.Client{Timeout: poll.Timeout, Transport: &http.Transport{DisableKeepAlives: true}}
-	resp, err := client.Get("http://" + r.env.Server.AdminAddr + "/api/v1/compatibility-warnings")
+	resp, err := testnet.HTTPClient().Get("http://" + r.env.Server.AdminAddr + "/api/v1/compatibility-warnings")
 	if err != nil {
 		return nil, err
 	}

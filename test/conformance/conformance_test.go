@@ -1,6 +1,7 @@
 package conformance_test
 
 import (
+	"errors"
 	"flag"
 	"os"
 	"path"
@@ -130,8 +131,8 @@ func withServer(servers *testserver.Pool[*testserver.Server], script *conformanc
 func startInBubble(t *testing.T, script *conformance.Script) *testserver.Server {
 	t.Helper()
 	dir := diskDir(t)
-	t.Chdir(dir)
-	if err := script.WriteConfig(dir); err != nil {
+	// The bubble has the process to itself, so it may change the working directory.
+	if err := errors.Join(os.Chdir(dir), script.WriteConfig(dir)); err != nil {
 		t.Fatal(err)
 	}
 	return testserver.StartBinary(t, "", dir, append([]string{"--nats-embedded-durability", "fsync"}, script.Flags...)...)

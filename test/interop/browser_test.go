@@ -35,6 +35,7 @@ func (b browserClient) String() string { return b.name }
 
 func (b browserClient) start(t *testing.T, srv *testserver.Server, scenario string, o scenarioOptions) *scenarioSession {
 	t.Helper()
+	requireChromium(t)
 	chrome, err := sharedBrowser()
 	if err != nil {
 		t.Fatal(err)
@@ -79,15 +80,16 @@ var (
 // contains node_modules.
 func prepareChromium() (modulesDir, chromiumPath string, err error) {
 	if chromiumPath, err = exec.LookPath("chromium"); err != nil {
-		return "", "", fmt.Errorf("these tests need Chromium: apt-get install -y chromium (%w)", err)
+		return "", "", err
 	}
 	modulesDir, err = ensureNodeModules()
 	return modulesDir, chromiumPath, err
 }
 
-// requireChromium is like prepareChromium, but fails the test instead of returning an error.
+// requireChromium is like prepareChromium, but skips the test if a program is missing.
 func requireChromium(t *testing.T) (modulesDir, chromiumPath string) {
 	t.Helper()
+	requirePrograms(t, "chromium", "node", "npm")
 	modulesDir, chromiumPath, err := prepareChromium()
 	if err != nil {
 		t.Fatal(err)

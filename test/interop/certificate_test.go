@@ -26,10 +26,7 @@ import (
 // Regression test for stomp/stomp-spec#40.
 func TestReportCertificatesOfClients(t *testing.T) {
 	t.Parallel()
-	modulesDir, err := ensureNodeModules()
-	if err != nil {
-		t.Fatal(err)
-	}
+	modulesDir := requireNode(t)
 	caFile := rig.WriteFile(t, "authority.pem", string(rig.Authority().PEM()))
 	cert, key := rig.Authority().ServerCertFiles(t)
 	clientCert, clientKey := rig.WriteKeyPair(t, rig.Authority().ClientCert(t, "spiffe://example.org/billing", time.Now().Add(time.Hour)))
@@ -46,9 +43,7 @@ func TestReportCertificatesOfClients(t *testing.T) {
 		}
 		return err
 	}
-	if err := checkStompPyInstalled(); err != nil {
-		t.Fatal(err)
-	}
+	requireStompPy(t)
 	const rejectionReason = "client didn't provide a certificate"
 	for name, send := range map[string]func(certAndKey ...string) error{
 		"go-stomp": func(certAndKey ...string) error { return sendWithGoStomp(caFile, srv.TLSAddr, certAndKey...) },

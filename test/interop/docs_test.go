@@ -73,10 +73,7 @@ func TestDocsStompPy(t *testing.T) {
 // TestDocsJavaScript checks that both JavaScript examples in the client guide work.
 func TestDocsJavaScript(t *testing.T) {
 	t.Parallel()
-	modules, err := ensureNodeModules()
-	if err != nil {
-		t.Fatal(err)
-	}
+	modules := requireNode(t)
 	for _, language := range []string{"mjs", "js"} {
 		t.Run(language, func(t *testing.T) {
 			t.Parallel()

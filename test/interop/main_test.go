@@ -3,6 +3,8 @@ package interop_test
 import (
 	"encoding/json"
 	"fmt"
+	"os/exec"
+	"slices"
 	"strings"
 	"testing"
 
@@ -10,6 +12,7 @@ import (
 
 	"github.com/natstomp/natstomp/test/fixture/rig"
 	"github.com/natstomp/natstomp/test/fixture/testserver"
+	"github.com/natstomp/natstomp/test/fixture/tier"
 )
 
 func TestMain(m *testing.M) {
@@ -93,21 +96,40 @@ func uniqueChannel(t *testing.T, suffixes ...any) string {
 	return name
 }
 
-// forEachClient runs test as a parallel subtest for every client library and each of the versions.
+// forEachClient runs test as a parallel subtest for every client library and its versionsToRun.
 func forEachClient(t *testing.T, versions []string, test func(t *testing.T, c clientLibrary, version string)) {
 	t.Helper()
 	forEachGivenClient(t, allClients, versions, test)
 }
 
-// forEachGivenClient runs test as a parallel subtest for each combination of the given clients and versions.
+// forEachGivenClient runs test as a parallel subtest for each of the given clients and its versionsToRun.
 func forEachGivenClient(t *testing.T, clients []clientLibrary, versions []string, test func(t *testing.T, c clientLibrary, version string)) {
 	t.Helper()
 	for _, c := range clients {
-		for _, version := range versions {
+		for _, version := range versionsToRun(c, versions) {
 			t.Run(c.String()+"/"+version, func(t *testing.T) {
 				t.Parallel()
 				test(t, c, version)
 			})
+		}
+	}
+}
+
+// versionsToRun returns the versions in which a scenario runs. Outside the long tier, a library that needs a process or
+// a browser runs only the newest.
+func versionsToRun(c clientLibrary, versions []string) []string {
+	if _, isInProcess := c.(goStompClient); isInProcess || tier.IsLong() {
+		return versions
+	}
+	return []string{slices.Max(versions)}
+}
+
+// requirePrograms skips the test unless all the programs are installed.
+func requirePrograms(t *testing.T, programs ...string) {
+	t.Helper()
+	for _, program := range programs {
+		if _, err := exec.LookPath(program); err != nil {
+			tier.SkipMissing(t, program)
 		}
 	}
 }

@@ -38,10 +38,7 @@ func (n nodeJSClient) String() string { return n.name }
 
 func (n nodeJSClient) start(t *testing.T, srv *testserver.Server, scenario string, o scenarioOptions) *scenarioSession {
 	t.Helper()
-	modules, err := ensureNodeModules()
-	if err != nil {
-		t.Fatal(err)
-	}
+	modules := requireNode(t)
 	address := srv.WebSocketURL
 	if n.npmPackage == stompitPackage {
 		address = srv.TCPAddr
@@ -50,14 +47,20 @@ func (n nodeJSClient) start(t *testing.T, srv *testserver.Server, scenario strin
 	return startProcess(t, n.name+" in Node: "+scenario, cmd, o)
 }
 
+// requireNode returns the result of ensureNodeModules, and skips the test if Node is missing.
+func requireNode(t *testing.T) (modulesDir string) {
+	t.Helper()
+	requirePrograms(t, "node", "npm")
+	modulesDir, err := ensureNodeModules()
+	if err != nil {
+		t.Fatal(err)
+	}
+	return modulesDir
+}
+
 // ensureNodeModules returns a directory in which npm has installed the packages of testdata/js/package-lock.json. The
 // directory is in the user's cache and is named after a hash of the npm files, so later test runs reuse it.
 var ensureNodeModules = sync.OnceValues(func() (string, error) {
-	for _, tool := range []string{"node", "npm"} {
-		if _, err := exec.LookPath(tool); err != nil {
-			return "", fmt.Errorf("these tests need Node 18 or newer and npm: apt-get install -y nodejs npm (%w)", err)
-		}
-	}
 	files := make(map[string][]byte)
 	hash := sha256.New()
 	for _, name := range []string{"package.json", "package-lock.json", ".npmrc"} {

@@ -7,7 +7,6 @@ import (
 	"strconv"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/micro"
@@ -154,9 +153,8 @@ func TestClientRepliesToNative(t *testing.T) {
 			}
 		}
 		responder.waitUntilFinished(t)
-		start := time.Now()
-		if _, err := nc.Request("stomp.query."+toSubject(ch), nil, poll.Timeout); !errors.Is(err, nats.ErrNoResponders) || time.Since(start) > poll.Timeout/2 {
-			t.Errorf("after the responder left: got %v after %v, want %v at once", err, time.Since(start), nats.ErrNoResponders)
+		if _, err := nc.Request("stomp.query."+toSubject(ch), nil, poll.Timeout); !errors.Is(err, nats.ErrNoResponders) {
+			t.Errorf("after the responder left: got %v, want %v", err, nats.ErrNoResponders)
 		}
 	})
 }

@@ -36,10 +36,7 @@ func startSockJSServer(t *testing.T) *rig.Server {
 
 func runSockJS(t *testing.T, srv *rig.Server, extraArgs ...string) {
 	t.Helper()
-	modules, err := ensureNodeModules()
-	if err != nil {
-		t.Fatal(err)
-	}
+	modules := requireNode(t)
 	args := append([]string{filepath.Join(jsDir, "sockjs.mjs"), modules, "http://" + srv.ListenerAddr("ws") + "/sockjs"}, extraArgs...)
 	if out, err := exec.CommandContext(t.Context(), "node", args...).CombinedOutput(); err != nil {
 		t.Errorf("%v\n%s", err, out)

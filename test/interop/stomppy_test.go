@@ -8,26 +8,26 @@ import (
 	"testing"
 
 	"github.com/natstomp/natstomp/test/fixture/testserver"
+	"github.com/natstomp/natstomp/test/fixture/tier"
 )
 
 // pythonPath is Debian's interpreter. Another python3 earlier in PATH would not find Debian's modules.
 const pythonPath = "/usr/bin/python3"
 
-// checkStompPyInstalled returns an error if stomp.py cannot be imported. The result is cached.
-var checkStompPyInstalled = sync.OnceValue(func() error {
-	out, err := exec.Command(pythonPath, "-B", "-c", "import stomp; print(stomp.__version__)").CombinedOutput()
-	if err != nil {
-		return fmt.Errorf("these tests need stomp.py for %s: apt-get install -y python3-stomp (%w)\n%s", pythonPath, err, out)
-	}
-	return nil
-})
+var hasStompPy = sync.OnceValue(func() bool { return exec.Command(pythonPath, "-B", "-c", "import stomp").Run() == nil })
 
-// pythonCommand returns a command that runs Python with the given arguments. It fails the test if stomp.py is missing.
+// requireStompPy skips the test if stomp.py is missing.
+func requireStompPy(t *testing.T) {
+	t.Helper()
+	if !hasStompPy() {
+		tier.SkipMissing(t, "python3-stomp")
+	}
+}
+
+// pythonCommand returns a command that runs Python with the given arguments. It skips the test if stomp.py is missing.
 func pythonCommand(t *testing.T, args ...string) *exec.Cmd {
 	t.Helper()
-	if err := checkStompPyInstalled(); err != nil {
-		t.Fatal(err)
-	}
+	requireStompPy(t)
 	return exec.Command(pythonPath, append([]string{"-B"}, args...)...)
 }
 
@@ -52,9 +52,9 @@ func (stompPyClient) start(t *testing.T, srv *testserver.Server, scenario string
 func TestStaleAcksAfterReconnect(t *testing.T) {
 	t.Parallel()
 	srv := testserver.Start(t)
-	const runCount, messageCount = 10, 20
+	const messageCount = 20
 	for _, version := range []string{"1.1", "1.2"} {
-		for n := range runCount {
+		for n := range tier.Pick(2, 10) {
 			t.Run(fmt.Sprintf("%s/%d", version, n), func(t *testing.T) {
 				t.Parallel()
 				reportedEvents := stompPyClient{}.start(t, srv, "stale_acks", scenarioOptions{Version: version, Channel: uniqueChannel(t), MessageCount: messageCount}).waitUntilFinished(t)

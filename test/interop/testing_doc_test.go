@@ -27,6 +27,10 @@ func TestTestingGuide(t *testing.T) {
 	} {
 		t.Run(c.language, func(t *testing.T) {
 			t.Parallel()
+			if c.language == "python" {
+				requireStompPy(t)
+				requirePrograms(t, "pytest-3")
+			}
 			source := extractCodeBlock(t, "../../docs/guides/testing.md", c.language, `"natstomp"`, strconv.Quote(binary))
 			args := append(c.command[1:], rig.WriteFile(t, c.fileName, string(source)))
 			out, err := exec.CommandContext(t.Context(), c.command[0], args...).CombinedOutput()

@@ -63,6 +63,7 @@ func TestTutorials(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
+			requirePrograms(t, optionalProgram.FindAllString(string(text), -1)...)
 			// With an empty build cache, the go command occupies all cores for a minute. That would make parallel tests
 			// time out, so a page that builds a program runs alone.
 			if !slices.ContainsFunc(steps, tutorialStep.buildsProgram) {
@@ -84,6 +85,8 @@ func TestTutorials(t *testing.T) {
 var (
 	serveCommand   = regexp.MustCompile(`^(go run \./cmd/|\w+=\S+ )?natstomp serve\b`)
 	installCommand = regexp.MustCompile(`^(npm|go install) `)
+	// optionalProgram matches the programs that only some pages need.
+	optionalProgram = regexp.MustCompile(`\b(npm|openssl|curl)\b|/usr/sbin/slapd`)
 	// natsSubLine captures the subject in the first line that "nats sub" prints.
 	natsSubLine = regexp.MustCompile(`Subscribing on (\S+)`)
 )
@@ -106,9 +109,7 @@ func newTutorialRunner(t *testing.T) *tutorialRunner {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := checkStompPyInstalled(); err != nil {
-		t.Fatal(err)
-	}
+	requireStompPy(t)
 	goPath := t.TempDir()
 	if err := os.Mkdir(filepath.Join(goPath, "bin"), 0o750); err != nil {
 		t.Fatal(err)

@@ -77,7 +77,7 @@ func TestWebUIActions(t *testing.T) {
 }
 
 // TestWebUICluster checks the nodes view and the header in Chromium while the nodes of a cluster fail one by one, and
-// removes a node. The long tier kills the nodes. The other tiers stop them cleanly, which hands over all leadership and
+// removes a node. The long tier kills the nodes. Otherwise they stop cleanly, which hands over all leadership and
 // saves the time for elections.
 func TestWebUICluster(t *testing.T) {
 	t.Parallel()

@@ -5,12 +5,14 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 	"sync"
 	"testing"
 	"time"
 
+	"github.com/natstomp/natstomp/test/fixture/bubble"
 	"github.com/natstomp/natstomp/test/fixture/natstest"
 	"github.com/natstomp/natstomp/test/fixture/poll"
 	"github.com/natstomp/natstomp/test/fixture/rig"
@@ -49,10 +51,19 @@ func TestSessions(t *testing.T) {
 	for _, s := range loadSessions(t) {
 		t.Run(s.Name, func(t *testing.T) {
 			t.Parallel()
-			checkSession(t, s, serverFor(t, pool, judges.Natstomp, s))
+			if !dependsOnTimer.MatchString(s.String()) {
+				checkSession(t, s, serverFor(t, pool, judges.Natstomp, s))
+				return
+			}
+			bubble.Run(t, func(t *testing.T) {
+				checkSession(t, s, serverFor(t, testserver.NewPool[stoppableServer](t), judges.Natstomp, s))
+			})
 		})
 	}
 }
+
+// dependsOnTimer matches the text of the sessions that run on the fake clock.
+var dependsOnTimer = regexp.MustCompile(`(?m)^wait |\{soon\}|> NACK|(?i:ttl|expiration|expires|delay|period|heart-beat):[1-9]`)
 
 // checkSession runs a scripted session against natstomp and compares the responses with the recorded ones. It starts
 // the next step as soon as the expected responses have arrived. To detect extra frames after the last step, it then
@@ -67,6 +78,9 @@ func checkSession(t *testing.T, s *judges.ScriptedSession, srv judges.Server) {
 		if step != currentStep {
 			earlierStepFailed = earlierStepFailed || !matchesRecording(s.Steps[currentStep], lastResponses)
 			currentStep = step
+		}
+		if bubble.IsActive() {
+			bubble.Settle()
 		}
 		lastResponses = got
 		stepComplete := matchesRecording(s.Steps[step], got)

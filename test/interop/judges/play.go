@@ -16,6 +16,7 @@ import (
 
 	"github.com/natstomp/natstomp/test/conformance"
 	"github.com/natstomp/natstomp/test/fixture/stompclient"
+	"github.com/natstomp/natstomp/test/fixture/testnet"
 )
 
 // Server is a broker against which a session can run.
@@ -93,7 +94,7 @@ func (p *Player) Close() {
 }
 
 func (p *Player) openConn(name string) (*conn, error) {
-	nc, err := net.DialTimeout("tcp", p.server.Address(), 10*time.Second)
+	nc, err := testnet.Dial(p.server.Address())
 	if err != nil {
 		return nil, err
 	}
@@ -255,12 +256,12 @@ func (p *Player) Run(st *Step) error {
 	case ">>":
 		_, _ = c.nc.Write([]byte(p.expandVariables(strings.Join(st.Args, " "))))
 	case "half":
-		return c.nc.(*net.TCPConn).CloseWrite()
+		return c.nc.(testnet.Conn).CloseWrite()
 	case "drop":
 		// Close only the sending side first, and wait for the server to close its side. This ensures that the server
 		// has noticed the disconnect. Otherwise it could deliver the messages of later steps to this connection.
 		c.isClosed = true
-		_ = c.nc.(*net.TCPConn).CloseWrite() // The call fails harmlessly if the server has already closed the connection.
+		_ = c.nc.(testnet.Conn).CloseWrite() // The call fails harmlessly if the server has already closed the connection.
 		select {
 		case <-c.readDone:
 		case <-time.After(5 * time.Second):

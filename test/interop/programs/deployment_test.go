@@ -41,9 +41,7 @@ func writeUnitFile(t *testing.T) (unitText, file, binary string) {
 // 15, on a scale from 0 (fully sandboxed) to 100.
 func TestSystemdUnitFile(t *testing.T) {
 	t.Parallel()
-	if _, err := exec.LookPath("systemd-analyze"); err != nil {
-		t.Fatalf("this test needs the package systemd: apt-get install -y systemd (%v)", err)
-	}
+	requirePackage(t, "systemd", "systemd-analyze", "--version")
 	_, file, _ := writeUnitFile(t)
 	// systemd-analyze also loads the units that are enabled on this machine, and warns about lines in their files.
 	otherUnitWarning := regexp.MustCompile(`(?m)^(/usr)?/lib/systemd/\S+:\d+: .*\n`)
@@ -122,6 +120,7 @@ func TestHAProxy(t *testing.T) {
 // TestHighAvailabilityGuides checks that HAProxy and natstomp accept their configuration files in the guides.
 func TestHighAvailabilityGuides(t *testing.T) {
 	t.Parallel()
+	requirePackage(t, "haproxy", "haproxy", "-v")
 	binary, err := testserver.Binary()
 	if err != nil {
 		t.Fatal(err)

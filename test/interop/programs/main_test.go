@@ -13,6 +13,7 @@ import (
 
 	"github.com/natstomp/natstomp/test/fixture/poll"
 	"github.com/natstomp/natstomp/test/fixture/rig"
+	"github.com/natstomp/natstomp/test/fixture/tier"
 )
 
 func TestMain(m *testing.M) { rig.Main(m, nil) }
@@ -25,12 +26,20 @@ type process struct {
 	exited chan struct{}
 }
 
+// requirePackage skips the test unless command succeeds, which shows that the package is installed.
+func requirePackage(t *testing.T, debianPackage string, command ...string) {
+	t.Helper()
+	if exec.Command(command[0], command[1:]...).Run() != nil {
+		tier.SkipMissing(t, debianPackage)
+	}
+}
+
 // startProcess starts cmd and stops it when the test finishes. debianPackage names the package to install if the
 // command is missing.
 func startProcess(t *testing.T, debianPackage string, cmd *exec.Cmd) *process {
 	t.Helper()
 	if cmd.Err != nil {
-		t.Fatalf("this test needs the package %s: apt-get install -y %s (%v)", debianPackage, debianPackage, cmd.Err)
+		tier.SkipMissing(t, debianPackage)
 	}
 	// One goroutine reads the command's output from this pipe. It stops when the pipe is closed, after the command has
 	// exited.

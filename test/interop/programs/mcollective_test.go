@@ -15,6 +15,7 @@ import (
 	"github.com/natstomp/natstomp/test/fixture/poll"
 	"github.com/natstomp/natstomp/test/fixture/rig"
 	"github.com/natstomp/natstomp/test/fixture/testserver"
+	"github.com/natstomp/natstomp/test/fixture/tier"
 )
 
 // TestMCollective checks that MCollective works with its ActiveMQ connector. "mco ping" reaches all nodes through a
@@ -66,7 +67,7 @@ func writeMCollectiveConfig(t *testing.T, source, address, identity string) stri
 	t.Helper()
 	text, err := os.ReadFile(source)
 	if err != nil {
-		t.Fatalf("this test needs MCollective: apt-get install -y mcollective mcollective-client (%v)", err)
+		tier.SkipMissing(t, "mcollective mcollective-client")
 	}
 	host, port := splitHostPort(t, address)
 	dir := t.TempDir()

@@ -92,6 +92,7 @@ func TestSyslogNG(t *testing.T) {
 // TestPHP checks that a script using PHP's stomp extension can send, receive and ack messages.
 func TestPHP(t *testing.T) {
 	t.Parallel()
+	requirePackage(t, "php-stomp", "php", "--ri", "stomp")
 	srv := testserver.Start(t)
 	startProcess(t, "php-cli php-stomp", exec.Command("php", "testdata/stomp.php", "tcp://"+srv.TCPAddr)).
 		expectOutput("MESSAGE one", "MESSAGE two", "three")
@@ -103,6 +104,7 @@ func TestPHP(t *testing.T) {
 // TestPerl checks that a script using Perl's Net::Stomp can send, receive and ack messages.
 func TestPerl(t *testing.T) {
 	t.Parallel()
+	requirePackage(t, "libnet-stomp-perl", "perl", "-MNet::Stomp", "-e", "1")
 	srv := testserver.Start(t)
 	host, port := splitHostPort(t, srv.TCPAddr)
 	startProcess(t, "libnet-stomp-perl", exec.Command("perl", "testdata/netstomp.pl", host, port)).

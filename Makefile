@@ -1,10 +1,12 @@
 # make                lint and test
-# make test           the fast, deterministic tests; needs only Go
-# make test-full      those and the slower tests, with the race detector
-# make test-long      everything at full size: the whole conformance matrix, soak, cluster and kill tests, and all
-#                     bounds on elapsed time. Run it on an idle machine before a release, and after a change to
-#                     delivery or storage.
+# make test           the tests of the packages and the conformance scripts; needs only Go. With RACE=1, as in CI, the
+#                     tests of bridge and connector run with the race detector.
+# make end-to-end     the tests of the commands, the deployment files and the cluster, and a short fault test
 # make interop        real client libraries and programs against a real server (.ci/run lists the Debian packages)
+# make faults         the fault and crash tests (about 20 minutes). Run it after a change to delivery or storage. A
+#                     failure means a broken promise, and leaves its seed, logs and data in .build/failures.
+# make matrix         all other tests at full size: all STOMP versions, transports, deployments and clients, and the
+#                     soak tests. It then runs make bench-smoke and make race-under-load. Run it before a release.
 # make helm-test      lints the Helm chart, and runs its pods as plain processes (needs helm and promtool)
 # make upgrade-check  the tests that must pass before nats-server is upgraded (needs the same as powercut)
 # make powercut       simulates CUTS power cuts under load on XFS, and two thirds as many on ext4. It then runs the
@@ -42,30 +44,35 @@ COUNT      ?= 6
 CUTS       ?= 100
 PART       ?=
 
+# All targets except dist share these flags, and thus Go's build cache. With -trimpath, all clones share it too. Debug
+# information costs compile time, and stack traces do not need it.
+USER_GOFLAGS   := $(shell $(GO) env GOFLAGS)
+export GOFLAGS := $(USER_GOFLAGS) -trimpath -buildvcs=false -gcflags=all=-dwarf=false -ldflags=-w
+# The race detector would otherwise sleep for a second when a process exits.
+export GORACE += atexit_sleep_ms=0
+export TEST_EVIDENCE ?= $(CURDIR)/.build/failures
+
 # Tests that run the natstomp program get its path in TEST_BINARY, so it is built once for all packages. Go's test
-# cache does not see changes to that program, so every run uses -count=1.
-BINARY      := $(CURDIR)/.build/natstomp
-RACE_BINARY := $(CURDIR)/.build/race/natstomp
-# make lint runs the analyzers of go vet.
-GOTEST       = $(GO) test -count=1 -vet=off -parallel 8 $(TESTFLAGS)
-# GORACE turns off the second that the race detector sleeps when each test binary exits.
-RACE_TEST    = TEST_BINARY='$(RACE_BINARY)' GORACE="$${GORACE:-} atexit_sleep_ms=0" \
-	$(GO) test -count=1 -vet=off -race -parallel 4 -timeout 10m $(TESTFLAGS)
+# cache does not see changes to that program, so every run uses -count=1. make lint runs the analyzers of go vet.
+BINARY  := $(CURDIR)/.build/natstomp
+GOTEST   = TEST_BINARY='$(BINARY)' $(GO) test -count=1 -vet=off -parallel 4 $(TESTFLAGS)
+LONGTEST = TEST_LONG=1 $(GOTEST) -p 1 -timeout 60m
 
-PRODUCT    := ./authz/... ./bridge/... ./cmd/... ./connector/... ./examples/... ./policies/... ./router/...
-FAST       := ./test/conformance $(PRODUCT) ./test/fixture/... ./test/peers ./test/messaging ./test/security
-# This package checks the source files and the docs, so the race detector has nothing to find in it.
-SOURCES    := ./test
-END_TO_END := ./test/operate ./test/field ./test/deploy
-# These load the machine or measure time, so the long tier runs them one package at a time.
-LOAD       := ./test/cluster ./test/external ./test/soak
-# These run many processes at once, which would starve a package that runs beside them with the race detector.
-MANY_PROCESSES := ./test/conformance ./test/operate
+# The slowest packages come first, so that they do not end up running alone.
+WITH_RACE    := ./connector/... ./bridge/...
+WITHOUT_RACE := ./test/conformance ./test/security ./test/messaging ./authz/... ./cmd/... ./examples/... ./policies/... \
+	./router/... ./test ./test/fixture/... ./test/peers
+END_TO_END   := ./test/operate ./test/cluster ./test/external ./test/deploy ./test/field ./test/soak
+# The race detector allocates memory itself, so these tests always run without it.
+ALLOCATION_TESTS := Test.*Allocate
+FAULT_TESTS      := Test(Faults|Crash)
 
+# packages_with returns the packages among $(2) that have a test whose name starts with the pattern $(1).
+packages_with = $$(grep -rlE --include='*_test.go' '^func $(1)' $(2:/...=) | xargs -n 1 dirname | sort -u)
 # Interop tests need other people's clients and have their own target.
 benchmark_packages = $$($(GO) list $(PKG) | grep -Ev '/test/interop(/|$$)')
 
-.PHONY: all lint fmt prebuilt-linters binary race-binary race-packages test test-full test-long interop upgrade-check \
+.PHONY: all lint fmt prebuilt-linters binary test end-to-end interop faults matrix race-under-load upgrade-check \
 	helm-test judges powercut fuzz bench bench-smoke bench-peers dist screenshots
 
 all: lint test
@@ -85,35 +92,40 @@ prebuilt-linters:
 binary:
 	$(GO) build -o '$(BINARY)' ./cmd/natstomp
 
-race-binary:
-	$(GO) build -race -o '$(RACE_BINARY)' ./cmd/natstomp
-
-# Compiles the packages of test-full into Go's build cache.
-race-packages: race-binary
-	$(GO) list -race -export -test $(LOAD) $(FAST) $(END_TO_END) >/dev/null
-
 test: binary
-	TEST_BINARY='$(BINARY)' $(GOTEST) -short -timeout 5m $(FAST) $(SOURCES)
+ifeq ($(RACE),1)
+	$(GOTEST) $(WITHOUT_RACE)
+	$(GOTEST) -race -skip '^$(ALLOCATION_TESTS)' $(WITH_RACE)
+	$(GOTEST) -run '^$(ALLOCATION_TESTS)' $(call packages_with,$(ALLOCATION_TESTS),$(WITH_RACE))
+else
+	$(GOTEST) $(WITHOUT_RACE) $(WITH_RACE)
+endif
 
-# With the race detector, more tests at once are no faster on two cores. They only slow each other down, until the time
-# limits of the server expire.
-test-full: race-binary
-	$(RACE_TEST) -p 1 $(MANY_PROCESSES)
-	$(RACE_TEST) $(filter-out $(MANY_PROCESSES),$(LOAD) $(FAST) $(END_TO_END))
+end-to-end: binary
+	$(GOTEST) $(END_TO_END)
 
-test-long: binary
-	TEST_BINARY='$(BINARY)' TEST_LONG=1 $(GOTEST) -p 1 -timeout 60m $(FAST) $(SOURCES) $(END_TO_END) $(LOAD)
-	$(MAKE) bench-smoke
-
-# Some of these tests bound elapsed time, so the packages run one at a time.
 interop: binary
-	TEST_BINARY='$(BINARY)' $(GO) test -count=1 -vet=off -p 1 -parallel 4 -timeout 15m $(TESTFLAGS) ./test/interop/...
+	$(GOTEST) -timeout 15m ./test/interop/...
+
+faults: binary
+	$(LONGTEST) -run '^$(FAULT_TESTS)' $(call packages_with,$(FAULT_TESTS),.)
+
+matrix: binary
+	$(LONGTEST) -skip '^$(FAULT_TESTS)' ./...
+	$(MAKE) bench-smoke race-under-load
+
+# Runs the tests that CI runs without the race detector with it, beside a busy loop. A slow server takes rare paths.
+race-under-load: BINARY := $(CURDIR)/.build/race/natstomp
+race-under-load:
+	$(GO) build -race -o '$(BINARY)' ./cmd/natstomp
+	while :; do :; done & trap "kill $$!" EXIT; \
+		$(GOTEST) -race -p 1 -timeout 30m -skip '^$(ALLOCATION_TESTS)' $(WITHOUT_RACE) $(END_TO_END)
 
 helm-test: binary
-	TEST_BINARY='$(BINARY)' $(GOTEST) -timeout 5m -run '^TestHelm' ./test/deploy -helm helm
+	$(GOTEST) -run '^TestHelm' ./test/deploy -helm helm
 
 upgrade-check: binary
-	TEST_BINARY='$(BINARY)' TEST_LONG=1 $(GOTEST) -p 1 -timeout 60m ./bridge/... ./test/messaging $(LOAD)
+	$(LONGTEST) ./bridge/... ./test/messaging ./test/cluster ./test/external ./test/soak
 	$(MAKE) powercut
 
 # The test starts and stops both brokers itself, on loopback. Review git diff afterwards.
@@ -149,4 +161,4 @@ bench-peers: binary
 	TEST_BINARY='$(BINARY)' $(GO) run ./test/peers -part '$(PART)' -baseline '$(BASELINE)'
 
 dist:
-	GO='$(GO)' deploy/release/build.sh
+	GO='$(GO)' GOFLAGS='$(USER_GOFLAGS)' deploy/release/build.sh

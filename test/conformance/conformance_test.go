@@ -12,6 +12,7 @@ import (
 
 	"github.com/natstomp/natstomp/test/conformance"
 	"github.com/natstomp/natstomp/test/fixture/bubble"
+	"github.com/natstomp/natstomp/test/fixture/natstest"
 	"github.com/natstomp/natstomp/test/fixture/rig"
 	"github.com/natstomp/natstomp/test/fixture/testserver"
 	"github.com/natstomp/natstomp/test/fixture/tier"
@@ -144,7 +145,7 @@ func diskDir(t *testing.T) string {
 	t.Helper()
 	dir, err := os.MkdirTemp("/var/tmp", "natstomp-test-")
 	if err != nil {
-		return t.TempDir()
+		return natstest.DiskDir(t)
 	}
 	t.Cleanup(func() { _ = os.RemoveAll(dir) })
 	return dir

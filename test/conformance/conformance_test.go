@@ -3,6 +3,7 @@ package conformance_test
 import (
 	"errors"
 	"flag"
+	"maps"
 	"os"
 	"path"
 	"path/filepath"
@@ -53,11 +54,30 @@ func loadScripts(t *testing.T) []*conformance.Script {
 // TestConformance runs the scripts. The package comment says which STOMP versions and transports each tier covers.
 func TestConformance(t *testing.T) {
 	t.Parallel()
-	servers := testserver.NewPool[*testserver.Server](t)
-	for _, script := range loadScripts(t) {
+	forEachScript(t, func(t *testing.T, servers *serverPool, script *conformance.Script) {
 		for _, run := range scriptRunsForTestTier(script) {
 			run.start(t, servers)
 		}
+	})
+}
+
+type serverPool = testserver.Pool[*testserver.Server]
+
+// forEachScript calls visit for each script, within one subtest for each directory. The servers of a directory stop
+// before the next one starts, because dozens of idle servers would load the machine.
+func forEachScript(t *testing.T, visit func(t *testing.T, servers *serverPool, script *conformance.Script)) {
+	scriptsByDir := map[string][]*conformance.Script{}
+	for _, script := range loadScripts(t) {
+		dir := path.Dir(script.Name)
+		scriptsByDir[dir] = append(scriptsByDir[dir], script)
+	}
+	for _, dir := range slices.Sorted(maps.Keys(scriptsByDir)) {
+		t.Run(dir, func(t *testing.T) {
+			servers := testserver.NewPool[*testserver.Server](t)
+			for _, script := range scriptsByDir[dir] {
+				visit(t, servers, script)
+			}
+		})
 	}
 }
 
@@ -100,8 +120,8 @@ func scriptRunsForTestTier(script *conformance.Script) []scriptRun {
 }
 
 // start starts the run as a parallel subtest.
-func (run scriptRun) start(t *testing.T, servers *testserver.Pool[*testserver.Server]) {
-	name := run.script.Name + "/" + run.version
+func (run scriptRun) start(t *testing.T, servers *serverPool) {
+	name := path.Base(run.script.Name) + "/" + run.version
 	env := conformance.Env{UseWebSocket: run.useWebSocket}
 	if run.useWebSocket {
 		name, env.IDSuffix = name+"-ws", "ws"
@@ -118,7 +138,7 @@ func (run scriptRun) start(t *testing.T, servers *testserver.Pool[*testserver.Se
 }
 
 // withServer returns a parallel subtest that calls test with a server for script, in a bubble if the script is timed.
-func withServer(servers *testserver.Pool[*testserver.Server], script *conformance.Script, test func(*testing.T, *testserver.Server)) func(*testing.T) {
+func withServer(servers *serverPool, script *conformance.Script, test func(*testing.T, *testserver.Server)) func(*testing.T) {
 	if script.IsTimed {
 		return bubble.Wrap(func(t *testing.T) { test(t, startInBubble(t, script)) })
 	}
@@ -153,7 +173,7 @@ func diskDir(t *testing.T) string {
 
 // serverFor returns a process with the settings of script. If the script needs its own server, that server stops when
 // the test ends.
-func serverFor(t *testing.T, servers *testserver.Pool[*testserver.Server], script *conformance.Script) *testserver.Server {
+func serverFor(t *testing.T, servers *serverPool, script *conformance.Script) *testserver.Server {
 	t.Helper()
 	key := strings.Join(script.Flags, " ") + " " + script.ConfigFileText
 	if script.NeedsOwnServer {
@@ -174,8 +194,7 @@ func launchServer(dir string, script *conformance.Script) (*testserver.Server, e
 	if err := script.WriteConfig(dir); err != nil {
 		return nil, err
 	}
-	// Together, the scripts that share a server create more queues than the default limit allows.
-	return testserver.Launch(dir, append([]string{"--limits-queues", "10000"}, script.Flags...)...)
+	return testserver.Launch(dir, script.Flags...)
 }
 
 // scriptDir is absolute, because startInBubble changes the working directory.

@@ -1,7 +1,7 @@
 // Package conformance runs scripts of STOMP frames against a natstomp server. A script lists the frames that clients
 // send, the frames that must arrive, and the frames that must not. The scripts are the text files in testdata, with one
-// directory per subject. TestConformance runs them concurrently. Scripts with the same settings share one process,
-// unless they are timed.
+// directory per subject. TestConformance runs them concurrently. Scripts of one directory with the same settings
+// share a process, unless they are timed.
 //
 // To run a single script:
 //
@@ -42,9 +42,9 @@
 //
 // A timed script gets its own server on the fake clock of package bubble, with the durability fsync on a real disk.
 // Waiting takes no real time, each step takes a microsecond, and time windows can be exact. The server cannot be
-// killed. If another package runs the script on the real clock, the upper bounds of time windows are not checked.
+// killed. On the real clock, as in a cluster, the upper bounds of time windows are not checked.
 //
-// [Parse] requires the setting if a script has a time window, a wait or a beat. Also add it if the result depends on a
+// [Parse] requires the setting if a script has a minimum time, a wait or a beat. Also add it if the result depends on a
 // timer in another way, such as a short expiry, a request timeout or a heart-beat interval.
 //
 // # Versions and transports

@@ -130,9 +130,6 @@ func (r *runner) checkElapsed(st scriptStep, err error) error {
 // the true time lies between minElapsed and maxElapsed. The step's upper bound is checked only on the fake clock,
 // because a busy machine can exceed it.
 func checkTimeBounds(st scriptStep, maxElapsed, minElapsed time.Duration) error {
-	if st.maxElapsed != 0 {
-		fmt.Println("ELAPSED", bubble.ChildTest(), st.line, maxElapsed.Seconds(), minElapsed.Seconds())
-	} // TEMP
 	if st.maxElapsed != 0 && (maxElapsed < st.minElapsed || bubble.IsActive() && minElapsed > st.maxElapsed) {
 		return fmt.Errorf("arrived after %v to %v, want between %v and %v", minElapsed, maxElapsed, st.minElapsed, st.maxElapsed)
 	}

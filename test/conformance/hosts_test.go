@@ -34,14 +34,13 @@ var nameDirs = []string{
 // wildcards.
 func TestConformanceInHost(t *testing.T) {
 	t.Parallel()
-	servers := testserver.NewPool[*testserver.Server](t)
 	isWatched := map[*testserver.Server]bool{}
-	for _, script := range loadScripts(t) {
+	forEachScript(t, func(t *testing.T, servers *serverPool, script *conformance.Script) {
 		isAboutNames := slices.Contains(nameDirs, path.Dir(script.Name)) && !script.IsTimed && !script.NeedsOwnServer
 		if scriptsOfDefaultHost[script.Name] != "" || !isAboutNames && !tier.IsLong() {
-			continue
+			return
 		}
-		script := moveIntoShop(t, script.Name)
+		script = moveIntoShop(t, script.Name)
 		canWatch := !script.NeedsOwnServer && !keepsOthersOut.MatchString(script.ConfigFileText+strings.Join(script.Flags, " "))
 		if canWatch && !script.IsTimed {
 			if server := serverFor(t, servers, script); !isWatched[server] {
@@ -50,7 +49,7 @@ func TestConformanceInHost(t *testing.T) {
 			}
 		}
 		for _, version := range tier.Pick([]string{slices.Max(script.Versions)}, script.Versions) {
-			t.Run(script.Name+"/"+version, withServer(servers, script, func(t *testing.T, server *testserver.Server) {
+			t.Run(path.Base(script.Name)+"/"+version, withServer(servers, script, func(t *testing.T, server *testserver.Server) {
 				if canWatch && script.IsTimed {
 					eavesdrop(t, server)
 				}
@@ -59,7 +58,7 @@ func TestConformanceInHost(t *testing.T) {
 				}
 			}))
 		}
-	}
+	})
 }
 
 // keepsOthersOut matches the settings of a server on which further clients could not log in, or would use up a limit.

@@ -107,8 +107,8 @@ func Parse(name, text string) (*Script, error) {
 	if s.steps, err = p.parseBlock(false); err != nil {
 		return nil, fmt.Errorf("%s.txt:%d: %w", name, p.nextLine, err)
 	}
-	if !s.IsTimed && containsStep(s.steps, func(st scriptStep) bool { return st.verb == "wait" || st.verb == "beat" || st.maxElapsed != 0 }) {
-		return nil, fmt.Errorf("%s.txt: a script with a wait, a beat or a time window must be marked timed", name)
+	if !s.IsTimed && containsStep(s.steps, func(st scriptStep) bool { return st.verb == "wait" || st.verb == "beat" || st.minElapsed != 0 }) {
+		return nil, fmt.Errorf("%s.txt: a script with a wait, a beat or a minimum time must be marked timed", name)
 	}
 	return s, nil
 }

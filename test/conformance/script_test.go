@@ -51,7 +51,7 @@ func TestParseErrors(t *testing.T) {
 		"too few words for nats": {scriptHeader + "nats sub n\n", "needs 3 words"},
 		"unmarked wait":          {scriptHeader + "wait 1ms\n", "must be marked timed"},
 		"unmarked heart-beats":   {scriptHeader + "a beat 300ms 2\n", "must be marked timed"},
-		"unmarked time window":   {scriptHeader + "repeat 1\na<[0s,9s] MESSAGE\nend\n", "must be marked timed"},
+		"unmarked time window":   {scriptHeader + "repeat 1\na<[1s,9s] MESSAGE\nend\n", "must be marked timed"},
 	}
 	for name, tt := range tests {
 		if _, err := conformance.Parse("n", tt.text); err == nil || !strings.Contains(err.Error(), tt.want) {

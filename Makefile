@@ -63,9 +63,9 @@ WITH_RACE    := ./connector/... ./bridge/...
 WITHOUT_RACE := ./test/conformance ./test/security ./test/messaging ./authz/... ./cmd/... ./examples/... ./policies/... \
 	./router/... ./test ./test/fixture/... ./test/peers
 END_TO_END   := ./test/operate ./test/cluster ./test/external ./test/deploy ./test/field ./test/soak
-# The race detector allocates memory itself, so these tests always run without it.
-ALLOCATION_TESTS := Test.*Allocate
-FAULT_TESTS      := Test(Faults|Crash)
+# These tests always run without the race detector. They count allocations, or hit a known race in nats-server.
+NO_RACE_TESTS := Test(.*Allocate|NodesAddSubjectsConcurrently)
+FAULT_TESTS   := Test(Faults|Crash)
 
 # packages_with returns the packages among $(2) that have a test whose name starts with the pattern $(1).
 packages_with = $$(grep -rlE --include='*_test.go' '^func $(1)' $(2:/...=) | xargs -n 1 dirname | sort -u)
@@ -92,11 +92,13 @@ prebuilt-linters:
 binary:
 	$(GO) build -o '$(BINARY)' ./cmd/natstomp
 
+# The compiler and the many short-lived servers would spend a quarter of their time collecting garbage.
+test: export GOGC ?= 400
 test: binary
 ifeq ($(RACE),1)
 	$(GOTEST) $(WITHOUT_RACE)
-	$(GOTEST) -race -skip '^$(ALLOCATION_TESTS)' $(WITH_RACE)
-	$(GOTEST) -run '^$(ALLOCATION_TESTS)' $(call packages_with,$(ALLOCATION_TESTS),$(WITH_RACE))
+	$(GOTEST) -race -skip '^$(NO_RACE_TESTS)' $(WITH_RACE)
+	$(GOTEST) -run '^$(NO_RACE_TESTS)' $(call packages_with,$(NO_RACE_TESTS),$(WITH_RACE))
 else
 	$(GOTEST) $(WITHOUT_RACE) $(WITH_RACE)
 endif
@@ -119,7 +121,7 @@ race-under-load: BINARY := $(CURDIR)/.build/race/natstomp
 race-under-load:
 	$(GO) build -race -o '$(BINARY)' ./cmd/natstomp
 	while :; do :; done & trap "kill $$!" EXIT; \
-		$(GOTEST) -race -p 1 -timeout 30m -skip '^$(ALLOCATION_TESTS)' $(WITHOUT_RACE) $(END_TO_END)
+		$(GOTEST) -race -p 1 -timeout 30m -skip '^$(NO_RACE_TESTS)' $(WITHOUT_RACE) $(END_TO_END)
 
 helm-test: binary
 	$(GOTEST) -run '^TestHelm' ./test/deploy -helm helm
@@ -135,9 +137,8 @@ judges:
 	$(GO) test -count=1 -v -timeout 30m ./test/interop/migration -brokers activemq,rabbitmq
 
 powercut: binary
-	$(GO) test -count=1 -v -timeout 60m ./test/powercut -cuts $(CUTS)
-	TEST_BINARY='$(BINARY)' TEST_LONG=1 $(GO) test -count=1 -v -timeout 60m -run '^TestFaults$$|^TestPowerCut' ./test/cluster -disks \
-		-logs '$(CURDIR)/.build/fault-logs'
+	$(GOTEST) -v -timeout 60m ./test/powercut -cuts $(CUTS)
+	$(LONGTEST) -v -run '^TestFaults$$|^TestPowerCut' ./test/cluster -disks
 
 screenshots: binary
 	TEST_BINARY='$(BINARY)' $(GO) test -count=1 -run '^TestScreenshots$$' ./test/interop \
@@ -153,7 +154,7 @@ fuzz:
 bench:
 	$(GO) test -run '^$$' -bench '$(BENCH)' -benchmem -count $(COUNT) -timeout 60m $(benchmark_packages)
 
-# Checks that the benchmarks still run. The figures are meaningless.
+# Checks that the benchmarks still run. The figures are meaningless. BenchmarkIsolation recognizes the value 20x.
 bench-smoke: binary
 	TEST_BINARY='$(BINARY)' $(GO) test -run '^$$' -bench '$(BENCH)' -benchtime 20x -timeout 30m $(benchmark_packages)
 

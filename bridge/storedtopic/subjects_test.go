@@ -152,12 +152,12 @@ func TestSubjectIsRemovedWithLastDurable(t *testing.T) {
 	poll.Equal(t, "subjects", func() (got, want any) { return len(storedSubjects(node, "DURABLE_TOPICS")), 0 })
 }
 
-// TestNodesAllocateSubjectsConcurrently creates durable subscriptions on several nodes at the same time. Each node adds
+// TestNodesAddSubjectsConcurrently creates durable subscriptions on several nodes at the same time. Each node adds
 // subjects to the same stream, and no update may overwrite another.
 //
 // The test is not parallel. The updates take turns holding a cluster-wide lock, and on a busy CPU the last update would
-// time out. The word "Allocate" in the name makes CI run the test without the race detector.
-func TestNodesAllocateSubjectsConcurrently(t *testing.T) {
+// time out.
+func TestNodesAddSubjectsConcurrently(t *testing.T) {
 	if tier.Race {
 		t.Skip("nats-server 2.15.3 reads the stream's name without a lock when it creates a consumer during an update")
 	}

@@ -121,8 +121,8 @@ func TestFileChanges(t *testing.T) {
 		must(t, os.Remove(path))
 		w.expectError(": cannot be read: no such file or directory")
 		w.checkOnlyAllowed("b")
-		// Recreate the deleted file with the policy that is still active. The watcher must report a successful load even
-		// though the policy is unchanged, because that clears the earlier read error.
+		// Recreate the deleted file with the policy that is still active. The watcher must report a successful load
+		// even though the policy is unchanged, because that clears the earlier read error.
 		writeFile(t, path, policyAllowingB)
 		w.expectLoad("b")
 

@@ -87,6 +87,9 @@ await step(`${task.clients} connections`, page, async () => {
   await waitForText(page, "tbody td a", "client 0");
   await waitForText(page, "td small", /^0 B\/s$/);
   assert.ok(await page.locator(".grid").evaluate((e) => e.scrollWidth <= e.clientWidth), "the list is wider than its card");
+  // A list of all nodes omits a node that responds late. It would then become empty and lose its scroll position.
+  await press(page.getByLabel("All nodes"), "Space");
+  await waitForText(page, "tbody td a", "client 0");
   await page.evaluate(() => {
     window.longestFrameMs = 0;
     let lastFrameTime = performance.now();

@@ -154,9 +154,10 @@ fuzz:
 bench:
 	$(GO) test -run '^$$' -bench '$(BENCH)' -benchmem -count $(COUNT) -timeout 60m $(benchmark_packages)
 
-# Checks that the benchmarks still run. The figures are meaningless. BenchmarkIsolation recognizes the value 20x.
+# Checks that the benchmarks still run. The figures are meaningless. BenchmarkIsolation would only repeat TestIsolation.
 bench-smoke: binary
-	TEST_BINARY='$(BINARY)' $(GO) test -run '^$$' -bench '$(BENCH)' -benchtime 20x -timeout 30m $(benchmark_packages)
+	TEST_BINARY='$(BINARY)' $(GO) test -run '^$$' -bench '$(BENCH)' -skip '^BenchmarkIsolation$$' \
+		-benchtime 20x -timeout 30m $(benchmark_packages)
 
 bench-peers: binary
 	TEST_BINARY='$(BINARY)' $(GO) run ./test/peers -part '$(PART)' -baseline '$(BASELINE)'

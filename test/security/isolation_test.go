@@ -3,7 +3,6 @@
 package security_test
 
 import (
-	"flag"
 	"fmt"
 	"slices"
 	"strings"
@@ -52,21 +51,17 @@ queues:
 func TestIsolation(t *testing.T) {
 	tier.Long(t)
 	for _, a := range attacks {
-		t.Run(a.name, func(t *testing.T) { t.Logf("p99 latency: %v", runAttack(t, a, holdDuration)) })
+		t.Run(a.name, func(t *testing.T) { t.Logf("p99 latency: %v", runAttack(t, a)) })
 	}
 }
 
 // BenchmarkIsolation reports ann's p99 latency during each attack, and its ratio to the p99 without an attack. The
 // ratio for "no attack" shows the noise. An attack takes seconds and runs once, regardless of b.N.
 func BenchmarkIsolation(b *testing.B) {
-	selected, hold := attacks, holdDuration
-	if flag.Lookup("test.benchtime").Value.String() == "20x" { // make bench-smoke only checks that the benchmark runs.
-		selected, hold = attacks[:1], roundInterval
-	}
-	baseline := runAttack(b, attack{run: func(*attacker) {}}, hold)
-	for _, a := range selected {
+	baseline := runAttack(b, attack{run: func(*attacker) {}})
+	for _, a := range attacks {
 		b.Run(a.name, func(b *testing.B) {
-			p99 := runAttack(b, a, hold)
+			p99 := runAttack(b, a)
 			b.ReportMetric(0, "ns/op")
 			b.ReportMetric(p99.Seconds()*1000, "p99-ms")
 			b.ReportMetric(float64(p99)/float64(baseline), "p99-ratio")
@@ -74,15 +69,15 @@ func BenchmarkIsolation(b *testing.B) {
 	}
 }
 
-// runAttack runs an attack on a new server, and lets ann continue for hold afterwards. It fails the test if she sees an
-// error, a loss or a stall. It returns the highest p99 latency of her workloads.
-func runAttack(t testing.TB, a attack, hold time.Duration) (p99 time.Duration) {
+// runAttack runs an attack on a new server. It fails the test if ann sees an error, a loss or a stall. It returns
+// the highest p99 latency of her workloads.
+func runAttack(t testing.TB, a attack) (p99 time.Duration) {
 	srv := startAttackedServer(t, a)
 	ann, eve := newVictim(t, srv), newAttacker(t, srv)
 	stopWorkloads := ann.startWorkloads()
 	defer stopWorkloads()
 	a.run(eve)
-	time.Sleep(hold)
+	time.Sleep(holdDuration)
 	for _, r := range stopWorkloads() {
 		if r.err != nil {
 			t.Errorf("%s, round %d: %v", r.name, len(r.latencies), r.err)

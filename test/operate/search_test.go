@@ -87,9 +87,10 @@ func TestSearch(t *testing.T) {
 	t.Parallel()
 	runOnNodeAndCluster(t, map[string]func(n, other *node){
 		"unacked": checkPeekMarksUnacked, "redrive": checkRedriveMatches, "expired": checkPeekShowsExpired,
+		"delete": checkDeleteMatches,
 	}, map[string]func(n, other *node){
 		"peek": checkPeekFilters, "pages": checkPeekPages, "all queues": checkSearchAllQueues,
-		"delete": checkDeleteMatches, "move": checkMoveMatches, "depth": checkMoveDepth,
+		"move": checkMoveMatches, "depth": checkMoveDepth,
 	}, "--queues-sessions", "*-user*")
 }
 

@@ -15,6 +15,7 @@ import (
 	"github.com/natstomp/natstomp/test/fixture/bubble"
 	"github.com/natstomp/natstomp/test/fixture/natstest"
 	"github.com/natstomp/natstomp/test/fixture/rig"
+	"github.com/natstomp/natstomp/test/fixture/stompclient"
 	"github.com/natstomp/natstomp/test/fixture/testserver"
 	"github.com/natstomp/natstomp/test/fixture/tier"
 )
@@ -151,7 +152,7 @@ func withServer(servers *serverPool, script *conformance.Script, test func(*test
 // startInBubble starts a server with the settings of script and the durability fsync, on a real disk.
 func startInBubble(t *testing.T, script *conformance.Script) *testserver.Server {
 	t.Helper()
-	dir := diskDir(t)
+	dir := natstest.DiskDir(t)
 	// The bubble has the process to itself, so it may change the working directory.
 	if err := errors.Join(os.Chdir(dir), script.WriteConfig(dir)); err != nil {
 		t.Fatal(err)
@@ -159,16 +160,22 @@ func startInBubble(t *testing.T, script *conformance.Script) *testserver.Server 
 	return testserver.StartBinary(t, "", dir, append([]string{"--nats-embedded-durability", "fsync"}, script.Flags...)...)
 }
 
-// diskDir returns a temporary directory on a disk. natstomp does not sync a file system in memory, and /tmp often is
-// one.
-func diskDir(t *testing.T) string {
-	t.Helper()
-	dir, err := os.MkdirTemp("/var/tmp", "natstomp-test-")
-	if err != nil {
-		return natstest.DiskDir(t)
-	}
-	t.Cleanup(func() { _ = os.RemoveAll(dir) })
-	return dir
+// TestBubbleUsesFsync checks that the scripts in a bubble get the durability that startInBubble asks for.
+func TestBubbleUsesFsync(t *testing.T) {
+	t.Parallel()
+	bubble.Run(t, func(t *testing.T) {
+		conn, err := stompclient.Dial(startInBubble(t, &conformance.Script{}).TCPAddr)
+		if err != nil {
+			t.Fatal(err)
+		}
+		switch got := rig.NewClient(t, conn).Login().Get("durability"); got {
+		case "fsync":
+		case "memory":
+			tier.SkipMissing(t, "a disk for /var/tmp")
+		default:
+			t.Errorf("got the durability %q, want fsync", got)
+		}
+	})
 }
 
 // serverFor returns a process with the settings of script. If the script needs its own server, that server stops when

@@ -1,7 +1,6 @@
 package main
 
 import (
-	"os/exec"
 	"path/filepath"
 	"regexp"
 	"strings"
@@ -51,9 +50,7 @@ const testListeners = "listeners:\n  tcp: {address: \"127.0.0.1:61613\"}\n  ws: 
 // Regression test for stomp/stomp-spec#40.
 func TestSecurityGuide(t *testing.T) {
 	t.Parallel()
-	if _, err := exec.LookPath("openssl"); err != nil {
-		tier.SkipMissing(t, "openssl")
-	}
+	tier.RequirePrograms(t, "openssl")
 	commands, files := readCodeBlocks(t, "guides/security")
 	if !serveLinePattern.MatchString(commands) || !failingLinePattern.MatchString(commands) {
 		t.Fatalf("want a server and a failing command, got:\n%s", commands)

@@ -15,6 +15,7 @@ import (
 
 	"github.com/natstomp/natstomp/test/fixture/poll"
 	"github.com/natstomp/natstomp/test/fixture/testserver"
+	"github.com/natstomp/natstomp/test/fixture/tier"
 )
 
 // crossOriginHostName is a host name that Chromium resolves to 127.0.0.1. Pages served under it have a non-loopback
@@ -76,29 +77,22 @@ var (
 	launchedBrowser *browser
 )
 
-// prepareChromium finds Chromium and installs the Node modules that control it. modulesDir is the directory that
-// contains node_modules.
-func prepareChromium() (modulesDir, chromiumPath string, err error) {
-	if chromiumPath, err = exec.LookPath("chromium"); err != nil {
-		return "", "", err
-	}
-	modulesDir, err = ensureNodeModules()
-	return modulesDir, chromiumPath, err
-}
+// chromiumProgram is Chromium without its own user interface, which takes much CPU time to start.
+const chromiumProgram = "chromium-headless-shell"
 
-// requireChromium is like prepareChromium, but skips the test if a program is missing.
+// requireChromium installs the Node modules that control Chromium, or skips the test if a program is missing.
+// modulesDir is the directory that contains node_modules.
 func requireChromium(t *testing.T) (modulesDir, chromiumPath string) {
 	t.Helper()
-	requirePrograms(t, "chromium", "node", "npm")
-	modulesDir, chromiumPath, err := prepareChromium()
+	chromiumPath, err := exec.LookPath(chromiumProgram)
 	if err != nil {
-		t.Fatal(err)
+		tier.SkipMissing(t, chromiumProgram)
 	}
-	return modulesDir, chromiumPath
+	return requireNode(t), chromiumPath
 }
 
 func launchBrowser() (*browser, error) {
-	modulesDir, chromiumPath, err := prepareChromium()
+	modulesDir, err := ensureNodeModules()
 	if err != nil {
 		return nil, err
 	}
@@ -112,7 +106,7 @@ func launchBrowser() (*browser, error) {
 	}
 	b.server = &http.Server{Handler: b.newHandler(modulesDir), ReadHeaderTimeout: poll.Timeout}
 	go func() { _ = b.server.Serve(listener) }()
-	if err := b.startChromium(chromiumPath); err != nil {
+	if err := b.startChromium(); err != nil {
 		return b, err
 	}
 	timeout := time.NewTimer(poll.Timeout)
@@ -126,16 +120,16 @@ func launchBrowser() (*browser, error) {
 		err = fmt.Errorf("the browser did not load the page within %v", poll.Timeout)
 	}
 	b.close()
-	return nil, fmt.Errorf("%s: %w\n%s", chromiumPath, err, b.stderr.Bytes())
+	return nil, fmt.Errorf("%s: %w\n%s", chromiumProgram, err, b.stderr.Bytes())
 }
 
 // startChromium starts a headless Chromium that opens the driver page.
-func (b *browser) startChromium(chromiumPath string) error {
+func (b *browser) startChromium() error {
 	var err error
 	if b.profileDir, err = os.MkdirTemp("", "natstomp-chromium-"); err != nil {
 		return err
 	}
-	b.command = exec.Command(chromiumPath,
+	b.command = exec.Command(chromiumProgram,
 		"--headless", "--no-sandbox", "--disable-gpu", "--disable-dev-shm-usage", "--disable-quic", "--no-first-run",
 		"--disable-background-networking", "--disable-component-update", "--disable-sync", "--disable-extensions",
 		"--user-data-dir="+b.profileDir, "--host-resolver-rules=MAP "+crossOriginHostName+" 127.0.0.1",

@@ -3,7 +3,6 @@ package interop_test
 import (
 	"encoding/json"
 	"fmt"
-	"os/exec"
 	"slices"
 	"strings"
 	"testing"
@@ -122,16 +121,6 @@ func versionsToRun(c clientLibrary, versions []string) []string {
 		return versions
 	}
 	return []string{slices.Max(versions)}
-}
-
-// requirePrograms skips the test unless all the programs are installed.
-func requirePrograms(t *testing.T, programs ...string) {
-	t.Helper()
-	for _, program := range programs {
-		if _, err := exec.LookPath(program); err != nil {
-			tier.SkipMissing(t, program)
-		}
-	}
 }
 
 // A scenarioEvent records an action or observation of a scenario, such as a received frame.

@@ -17,6 +17,7 @@ import (
 	"github.com/natstomp/natstomp/test/fixture/rig"
 	"github.com/natstomp/natstomp/test/fixture/testnet"
 	"github.com/natstomp/natstomp/test/fixture/testserver"
+	"github.com/natstomp/natstomp/test/fixture/tier"
 )
 
 const natsFeaturesDocPath = "../../docs/guides/nats-features.md"
@@ -35,7 +36,7 @@ func writeNATSConfig(t *testing.T, name, variable, portInDoc string) (path, port
 
 // TestDocsMQTT checks the guide's MQTT example with Debian's mosquitto-clients.
 func TestDocsMQTT(t *testing.T) {
-	requirePrograms(t, "mosquitto_pub", "mosquitto_sub")
+	tier.RequirePrograms(t, "mosquitto_pub", "mosquitto_sub")
 	t.Parallel()
 	file, port := writeNATSConfig(t, "mqtt.conf", "$MQTT_PASSWORD", "1883")
 	srv := testserver.Start(t, "--nats-embedded-config-file", file)

@@ -11,6 +11,7 @@ import (
 	"testing"
 
 	"github.com/natstomp/natstomp/test/fixture/testserver"
+	"github.com/natstomp/natstomp/test/fixture/tier"
 )
 
 const jsDir = "testdata/js"
@@ -50,7 +51,7 @@ func (n nodeJSClient) start(t *testing.T, srv *testserver.Server, scenario strin
 // requireNode returns the result of ensureNodeModules, and skips the test if Node is missing.
 func requireNode(t *testing.T) (modulesDir string) {
 	t.Helper()
-	requirePrograms(t, "node", "npm")
+	tier.RequirePrograms(t, "node", "npm")
 	modulesDir, err := ensureNodeModules()
 	if err != nil {
 		t.Fatal(err)

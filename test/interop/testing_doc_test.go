@@ -8,6 +8,7 @@ import (
 
 	"github.com/natstomp/natstomp/test/fixture/rig"
 	"github.com/natstomp/natstomp/test/fixture/testserver"
+	"github.com/natstomp/natstomp/test/fixture/tier"
 )
 
 // TestTestingGuide runs the example tests in the guide to serve --temporary.
@@ -29,7 +30,7 @@ func TestTestingGuide(t *testing.T) {
 			t.Parallel()
 			if c.language == "python" {
 				requireStompPy(t)
-				requirePrograms(t, "pytest-3")
+				tier.RequirePrograms(t, "pytest-3")
 			}
 			source := extractCodeBlock(t, "../../docs/guides/testing.md", c.language, `"natstomp"`, strconv.Quote(binary))
 			args := append(c.command[1:], rig.WriteFile(t, c.fileName, string(source)))

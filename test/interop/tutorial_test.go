@@ -13,6 +13,7 @@ import (
 
 	"github.com/natstomp/natstomp/test/fixture/testnet"
 	"github.com/natstomp/natstomp/test/fixture/testserver"
+	"github.com/natstomp/natstomp/test/fixture/tier"
 )
 
 const repositoryRoot = "../.."
@@ -63,7 +64,7 @@ func TestTutorials(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			requirePrograms(t, optionalProgram.FindAllString(string(text), -1)...)
+			tier.RequirePrograms(t, optionalProgram.FindAllString(string(text), -1)...)
 			// With an empty build cache, the go command occupies all cores for a minute. That would make parallel tests
 			// time out, so a page that builds a program runs alone.
 			if !slices.ContainsFunc(steps, tutorialStep.buildsProgram) {

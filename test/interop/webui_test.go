@@ -17,14 +17,15 @@ import (
 	"github.com/natstomp/natstomp/test/fixture/rig"
 	"github.com/natstomp/natstomp/test/fixture/stompclient"
 	"github.com/natstomp/natstomp/test/fixture/testserver"
+	"github.com/natstomp/natstomp/test/fixture/tier"
 )
 
-const (
-	// clientCount and queueCount are the number of connections and queues that exist while the web UI is tested.
-	clientCount, queueCount = 5_000, 1_000
-	// setupWorkerCount is the number of goroutines that create the connections and queues.
-	setupWorkerCount = 64
-)
+// clientCount and queueCount are the number of connections and queues that exist while the web UI is tested. They must
+// be multiples of 100.
+var clientCount, queueCount = tier.Pick(500, 5_000), tier.Pick(100, 1_000)
+
+// setupWorkerCount is the number of goroutines that create the connections and queues.
+const setupWorkerCount = 64
 
 // htmlInjectionTexts are HTML and script injection attempts, used as logins and bodies. If the web UI failed to escape
 // them, they would set the variable pwned or add an element to the page.

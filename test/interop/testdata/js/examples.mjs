@@ -27,7 +27,7 @@ const injectionTexts = [
 
 const browser = await chromium.launch({
   executablePath,
-  args: ["--disable-quic", "--no-first-run", "--disable-background-networking", "--disable-component-update", "--disable-sync"],
+  args: ["--disable-gpu", "--disable-quic", "--no-first-run", "--disable-background-networking", "--disable-component-update", "--disable-sync"],
 });
 const pageProblems = [];
 

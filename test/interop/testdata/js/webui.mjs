@@ -28,6 +28,9 @@ async function searchList(page, items, search, count) {
 /** waitForSearchTerm waits until a list with this search term has replaced the previous one. */
 const waitForSearchTerm = (page, term) => page.waitForFunction((term) => document.querySelector("input[type=search]")?.value === term, term);
 
+/** atLeast returns a pattern for the displayed numbers from count to count + 99. count is a multiple of 100. */
+const atLeast = (count) => count.toLocaleString("en").replace(/00$/, "\\d\\d");
+
 const page = await openPage({}, /status of 400/); // The tail view is expected to reject a request with status 400.
 // The node requires a token. The last step tests the login form.
 await page.addInitScript(() => { if (location.protocol === "http:") sessionStorage.setItem("natstomp.token", "acts"); });
@@ -40,10 +43,10 @@ await step("headers", page, async () => {
 });
 
 await step("overview", page, async () => {
-  await waitForText(page, ".stat", /^Connections5,0\d\d/);
-  await waitForText(page, ".stat", /^Queued messages1,0\d\d/);
+  await waitForText(page, ".stat", RegExp(`^Connections${atLeast(task.clients)}`));
+  await waitForText(page, ".stat", RegExp(`^Queued messages${atLeast(task.queues)}`));
   await waitForText(page, ".stat", /^Dead letters1in 1 queue/);
-  await waitForText(page, "figure", /^Connections.*5,0\d\d/);
+  await waitForText(page, "figure", RegExp(`^Connections.*${atLeast(task.clients)}`));
   await page.waitForFunction(() => document.querySelectorAll("path.trace[d^=M]").length === 9);
   await waitForText(page, "figure", /^Message ratesthis node[1-9]\d*\/s in/);
   const labelsInPlots = await page.locator(".plot").evaluateAll((plots) => plots.flatMap((plot) => {
@@ -70,7 +73,7 @@ await step("disconnect a client with the keyboard", page, async () => {
   await page.goto(`${task.address}/stomp`);
   await tabTo(page, "nav a[href$=connections]");
   await page.keyboard.press("Enter");
-  await waitForText(page, ".total", /^5,0/);
+  await waitForText(page, ".total", RegExp(`^${atLeast(task.clients)}`));
   await page.keyboard.press("/");
   await page.keyboard.type("victim");
   await waitForText(page, ".total", /^1 connection$/);
@@ -186,7 +189,7 @@ await step("live tail", page, async () => {
 
 await step("purge and delete a queue", page, async () => {
   await openView(page, "queues");
-  await waitForText(page, ".total", /^1,0\d\d queues/);
+  await waitForText(page, ".total", RegExp(`^${atLeast(task.queues)} queues`));
   await typeInto(page.getByRole("searchbox"), "shown");
   await waitForText(page, ".total", /^1 queue/);
   await tabTo(page, ".grid");

@@ -5,7 +5,6 @@ import (
 	"strconv"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
@@ -19,8 +18,6 @@ import (
 const (
 	durableStreamName = "DURABLE_TOPICS"
 	storeBytes        = 256 << 10
-	// maxTrimDelay allows for two rounds of deletions. A slow round delays the next one by up to 50 s.
-	maxTrimDelay = 100 * time.Second
 )
 
 // durableDeployment is one or two nodes that share a store of storeBytes.
@@ -123,7 +120,7 @@ func (d *durableDeployment) streamInfo() *jetstream.StreamInfo {
 // awaitSize waits until the stream has at most maxBytes.
 func (d *durableDeployment) awaitSize(maxBytes uint64) {
 	d.Helper()
-	poll.UntilCleanedUp(d.T, maxTrimDelay, func() error {
+	poll.Until(d.T, func() error {
 		if bytes := d.streamInfo().State.Bytes; bytes > maxBytes {
 			return fmt.Errorf("the stream has %d bytes, want at most %d", bytes, maxBytes)
 		}

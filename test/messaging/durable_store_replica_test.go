@@ -52,7 +52,8 @@ func TestReturningReplicaKeepsMessages(t *testing.T) {
 			}
 			returned := natstest.Start(t, options[2])
 			d.makeLeader(returned)
-			poll.UntilCleanedUp(t, maxTrimDelay, func() error {
+			// Deleting the acked messages takes two rounds, and a slow round delays the next one by up to 50 s.
+			poll.UntilCleanedUp(t, 100*time.Second, func() error {
 				if got := d.streamInfo().State.Msgs; got != 2*count {
 					return fmt.Errorf("the new leader has %d messages, want %d", got, 2*count)
 				}

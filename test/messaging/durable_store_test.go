@@ -50,7 +50,7 @@ var floods = map[string]func(d *durableDeployment){
 	},
 	"wildcards with a topic for each message": func(d *durableDeployment) {
 		var topics []string
-		for i := range 200 {
+		for i := range tier.Pick(110, 200) { // Trimming takes several requests for each topic.
 			topics = append(topics, "/topic/shared/"+strconv.Itoa(i))
 		}
 		d.leaveSubscriptions("eve", "/topic/shared/>", "/topic/shared/*")

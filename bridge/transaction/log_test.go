@@ -42,7 +42,7 @@ func TestRedriveWaitsForNATS(t *testing.T) {
 		node.StoreDeadLetter("1")
 		node.Broker = bridgetest.InProcessBroker(t, hookedConn{provider: srv, onRead: func(data []byte) {
 			if bytes.Contains(data, []byte("$JS.ACK.")) {
-				time.Sleep(1500 * time.Millisecond)
+				time.Sleep(1500 * time.Millisecond) // This is longer than nats.go waits for the response to a pull.
 			}
 		}})
 		if result, err := node.NewRedoLog(&bridgetest.LogBuffer{}).Redrive(t.Context(), "dlq.x", transaction.Selection{}); err != nil || result.MovedCount != 1 {

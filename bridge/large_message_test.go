@@ -167,40 +167,42 @@ func TestLargeMessageWithLaggingPendingCount(t *testing.T) {
 // requests in a busy loop when messages exceed the byte limit of their requests.
 func TestLargeMessagesWithManyConsumersNeedFewPulls(t *testing.T) {
 	t.Parallel()
-	const consumerCount, messageCount, maxPulls = 8, 20, 200
-	node := bridgetest.NewNode(t, nil)
-	largeBody := strings.Repeat("x", 3*maxPullBytes/2)
-	pullCount := countPulls(node)
-	consumer := bridgetest.NewConsumer(200)
-	var subs []*stream.Subscription
-	if err := node.Queues.Ensure(node.Route("/queue/crowd", router.Send), ""); err != nil {
-		t.Fatal(err)
-	}
-	for range consumerCount {
-		subs = append(subs, node.Subscribe("/queue/crowd", consumer))
-	}
-	for i := range messageCount {
-		body := fmt.Sprint(i)
-		if i%4 == 3 {
-			body += largeBody
+	bubble.Run(t, func(t *testing.T) {
+		const consumerCount, messageCount, maxPulls = 8, 20, 200
+		node := bridgetest.NewNode(t, nil)
+		largeBody := strings.Repeat("x", 3*maxPullBytes/2)
+		pullCount := countPulls(node)
+		consumer := bridgetest.NewConsumer(200)
+		var subs []*stream.Subscription
+		if err := node.Queues.Ensure(node.Route("/queue/crowd", router.Send), ""); err != nil {
+			t.Fatal(err)
 		}
-		node.MustSend("/queue/crowd", body)
-	}
-	seenBodies := map[string]bool{}
-	for range messageCount {
-		_, body := consumer.NextMessage(t)
-		seenBodies[strings.TrimRight(body, "x")] = true
-	}
-	if len(seenBodies) != messageCount {
-		t.Errorf("%d different messages, want %d", len(seenBodies), messageCount)
-	}
-	if got := pullCount(); got > maxPulls {
-		t.Errorf("%d pull requests for %d messages, want at most %d", got, messageCount, maxPulls)
-	}
-	consumer.Close()
-	for _, s := range subs {
-		s.Stop(consumer.TakeUnacked)
-	}
+		for range consumerCount {
+			subs = append(subs, node.Subscribe("/queue/crowd", consumer))
+		}
+		for i := range messageCount {
+			body := fmt.Sprint(i)
+			if i%4 == 3 {
+				body += largeBody
+			}
+			node.MustSend("/queue/crowd", body)
+		}
+		seenBodies := map[string]bool{}
+		for range messageCount {
+			_, body := consumer.NextMessage(t)
+			seenBodies[strings.TrimRight(body, "x")] = true
+		}
+		if len(seenBodies) != messageCount {
+			t.Errorf("%d different messages, want %d", len(seenBodies), messageCount)
+		}
+		if got := pullCount(); got > maxPulls {
+			t.Errorf("%d pull requests for %d messages, want at most %d", got, messageCount, maxPulls)
+		}
+		consumer.Close()
+		for _, s := range subs {
+			s.Stop(consumer.TakeUnacked)
+		}
+	})
 }
 
 // TestPullByteLimitReachedExactly checks that delivery continues when messages use up a pull's byte limit exactly.

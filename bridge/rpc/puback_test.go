@@ -10,6 +10,7 @@ import (
 	"github.com/natstomp/natstomp/bridge/rpc"
 	"github.com/natstomp/natstomp/connector/frame"
 	"github.com/natstomp/natstomp/router"
+	"github.com/natstomp/natstomp/test/fixture/bubble"
 )
 
 // TestPubAckFloodIsBounded sends PubAcks to a reply address faster than they can be checked. It checks that none is
@@ -45,29 +46,33 @@ func TestPubAckFloodIsBounded(t *testing.T) {
 // JSON fields. A reply that only resembles a PubAck must be delivered.
 func TestPubAckRecognition(t *testing.T) {
 	t.Parallel()
-	node := newTestNode(t)
-	cfg := jetstream.StreamConfig{Name: "S", Subjects: []string{"stored", "other"}, Storage: jetstream.MemoryStorage}
-	if _, err := node.js.CreateStream(t.Context(), cfg); err != nil {
-		t.Fatal(err)
-	}
-	for _, subject := range cfg.Subjects {
-		if _, err := node.js.Publish(t.Context(), subject, nil); err != nil {
+	bubble.Run(t, func(t *testing.T) {
+		node := newTestNode(t)
+		cfg := jetstream.StreamConfig{
+			Name: "S", Subjects: []string{"stored", "other"}, Storage: jetstream.MemoryStorage,
+		}
+		if _, err := node.js.CreateStream(t.Context(), cfg); err != nil {
 			t.Fatal(err)
 		}
-	}
-	for body, want := range map[string]bool{
-		`{"stream":"S","seq":1}`:                              true,
-		`{"stream":"S","seq":1,"new":{"field":true}}`:         true,
-		`{"error":{"code":503},"stream":"S","seq":0,"new":1}`: true,
-		`{"stream":"S","seq":2,"new":1}`:                      false, // Sequence 2 is not on the request's subject.
-		`{"stream":"UNKNOWN","seq":1,"new":1}`:                false,
-		`{"stream":"S","status":"ok"}`:                        false,
-		`{"error":{"code":500},"stream":"S"}`:                 false,
-		`{"ok":true,"stream":"S","seq":1}`:                    false,
-		`{"stream":"S","seq":1} and more`:                     false,
-	} {
-		if got := node.IsPubAck("stored", body); got != want {
-			t.Errorf("%s: got %v, want %v", body, got, want)
+		for _, subject := range cfg.Subjects {
+			if _, err := node.js.Publish(t.Context(), subject, nil); err != nil {
+				t.Fatal(err)
+			}
 		}
-	}
+		for body, want := range map[string]bool{
+			`{"stream":"S","seq":1}`:                              true,
+			`{"stream":"S","seq":1,"new":{"field":true}}`:         true,
+			`{"error":{"code":503},"stream":"S","seq":0,"new":1}`: true,
+			`{"stream":"S","seq":2,"new":1}`:                      false, // Sequence 2 is not on the request's subject.
+			`{"stream":"UNKNOWN","seq":1,"new":1}`:                false,
+			`{"stream":"S","status":"ok"}`:                        false,
+			`{"error":{"code":500},"stream":"S"}`:                 false,
+			`{"ok":true,"stream":"S","seq":1}`:                    false,
+			`{"stream":"S","seq":1} and more`:                     false,
+		} {
+			if got := node.IsPubAck("stored", body); got != want {
+				t.Errorf("%s: got %v, want %v", body, got, want)
+			}
+		}
+	})
 }

@@ -81,7 +81,7 @@ func (s *scenario) killLeader(streamName string, ofConsumer bool) {
 	s.interruptNATS(s.servers[leader], (*testserver.NATS).Kill)
 }
 
-// interruptNATS ends a NATS server and starts it again. The rest of a cluster must confirm messages meanwhile.
+// interruptNATS ends a NATS server and starts it again. The rest of a cluster must keep working meanwhile.
 func (s *scenario) interruptNATS(n *testserver.NATS, end func(*testserver.NATS)) {
 	s.logf("ending %s", n.Name)
 	end(n)
@@ -92,6 +92,7 @@ func (s *scenario) interruptNATS(n *testserver.NATS, end func(*testserver.NATS))
 		return
 	}
 	s.waitForReceipts()
+	s.waitForDeliveries("prices", "priorities", "unstored")
 	// The guide's workaround for a defect of nats-server deletes the state of the consumers.
 	command := regexp.MustCompile(`(?m)^find /var/lib/nats(/.*)$`).FindStringSubmatch(readGuide(s.t, "external-nats.md"))
 	if command == nil {

@@ -82,8 +82,8 @@ func (s *scenario) continueWithoutNode() {
 	if len(s.nodes) > 1 {
 		s.waitForReceipts()
 	}
-	if start := time.Now(); s.is(external) {
-		s.waitUntil(func() error { return s.checkProgress("deliveries", s.newestDelivered, start, s.flow("priorities")) })
+	if s.is(external) {
+		s.waitForDeliveries("priorities")
 	}
 	s.sleep(time.Second, 4*time.Second)
 }

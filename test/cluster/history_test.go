@@ -183,6 +183,8 @@ func (h *history) recordWildcardDelivery(host router.Host, f stompclient.Frame) 
 		h.wildcardCounts[host]++
 		if m := h.messages[id]; m == nil || m.flow.host != host || !strings.HasPrefix(m.flow.destinations[0], "/topic/") {
 			h.unexpected = append(h.unexpected, "/topic/"+host.Channel(">")+": "+f.String())
+		} else if len(m.flow.outputs) == 0 {
+			h.newestDelivered[m.flow] = m.sentAt
 		}
 	})
 }

@@ -394,6 +394,17 @@ func (s *scenario) waitForReceipts() {
 	s.waitUntil(func() error { return s.checkReceipts(start) })
 }
 
+// waitForDeliveries waits until each named flow, if the load has it, delivers a message that it had not sent yet.
+func (s *scenario) waitForDeliveries(names ...string) {
+	s.t.Helper()
+	start := time.Now()
+	for _, f := range s.permanent {
+		if slices.Contains(names, f.String()) {
+			s.waitUntil(func() error { return s.checkProgress("deliveries", s.newestDelivered, start, f) })
+		}
+	}
+}
+
 func (s *scenario) checkReceipts(since time.Time) error {
 	return s.checkProgress("receipts", s.newestReceipted, since, s.permanent...)
 }

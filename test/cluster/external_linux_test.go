@@ -50,12 +50,11 @@ func (s *scenario) killNATS(node int) {
 	s.interruptNATS(s.nodes[node].ConnectedNATS(s.servers), (*testserver.NATS).Kill)
 }
 
-func (s *scenario) killTopicLeader(int)   { s.killLeader("DURABLE_TOPICS", false) }
-func (s *scenario) killSessionLeader(int) { s.killLeader(sessionqueue.StreamName, false) }
-func (s *scenario) killRedoLeader(int)    { s.killLeader("natstomp_redo", false) }
-func (s *scenario) killQueueLeader(int) {
-	s.killLeader(rig.QueueStream("priorities"), s.random.IntN(2) == 0)
-}
+func (s *scenario) killTopicLeader(int)    { s.killLeader("DURABLE_TOPICS", false) }
+func (s *scenario) killSessionLeader(int)  { s.killLeader(sessionqueue.StreamName, false) }
+func (s *scenario) killRedoLeader(int)     { s.killLeader("natstomp_redo", false) }
+func (s *scenario) killQueueLeader(int)    { s.killLeader(rig.QueueStream("priorities"), false) }
+func (s *scenario) killConsumerLeader(int) { s.killLeader(rig.QueueStream("priorities"), true) }
 
 // killLeader kills the server that leads a stream, or the stream's consumer.
 func (s *scenario) killLeader(streamName string, ofConsumer bool) {

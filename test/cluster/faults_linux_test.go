@@ -57,6 +57,7 @@ var faults = []fault{
 	{name: "stop-nats", run: (*scenario).stopNATS, only: external, keepsClients: true},
 	{name: "kill-nats", run: (*scenario).killNATS, only: external, keepsClients: true},
 	{name: "kill-queue-leader", run: (*scenario).killQueueLeader, only: externalCluster, keepsClients: true},
+	{name: "kill-consumer-leader", run: (*scenario).killConsumerLeader, only: externalCluster, keepsClients: true},
 	{name: "kill-topic-leader", run: (*scenario).killTopicLeader, only: externalCluster, keepsClients: true},
 	{name: "kill-session-leader", run: (*scenario).killSessionLeader, only: externalCluster, keepsClients: true},
 	{name: "kill-redo-leader", run: (*scenario).killRedoLeader, only: externalCluster, keepsClients: true},

@@ -150,7 +150,7 @@ func (l *load) failOver(ctx context.Context, host router.Host, timeout, absence 
 			c := &client{Conn: stompclient.NewConn(conn), history: l.history, host: host, node: node, closed: make(chan struct{})}
 			stop := context.AfterFunc(ctx, func() { _ = socket.Close() })
 			if _, err := c.Connect("1.2", "host", "/"+host.Name(), "heart-beat", "0,1000"); err == nil {
-				conn.timeout = timeout
+				conn.timeout, c.startedAt = timeout, time.Now()
 				use(c)
 				returnAt = time.Now().Add(absence)
 			}
@@ -183,12 +183,13 @@ func (c *heartbeatConn) Read(p []byte) (int, error) {
 // client is a connection to one node.
 type client struct {
 	*stompclient.Conn
-	host    router.Host
-	node    int
-	closed  chan struct{}
-	reader  sync.WaitGroup
-	history *history
-	endedAt time.Time // guarded by the mutex of the history
+	host      router.Host
+	node      int
+	closed    chan struct{}
+	reader    sync.WaitGroup
+	history   *history
+	startedAt time.Time
+	endedAt   time.Time // guarded by the mutex of the history
 }
 
 // readFrames returns the incoming frames. The channel is closed after an ERROR, or when the connection fails.

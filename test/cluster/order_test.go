@@ -31,6 +31,22 @@ func (h *history) checkStoredOrder() error {
 	return found.err()
 }
 
+// checkRedeliveryOrder returns an error if a delivery without redelivered:true has certainly followed another delivery
+// of the same message. With several nodes, a first delivery may be that late.
+func (h *history) checkRedeliveryOrder() error {
+	found := findings{}
+	h.forEachPart(func(id string, m *message, o *output, deliveries []*delivery) {
+		for i, d := range deliveries {
+			if !d.isRedelivered && slices.ContainsFunc(deliveries[:i], func(p *delivery) bool {
+				return p.sequence == d.sequence && (p.client == d.client || p.receivedAt.Before(d.client.startedAt))
+			}) {
+				found.add("later deliveries without redelivered:true", o, id, m, deliveries)
+			}
+		}
+	})
+	return found.err()
+}
+
 // checkGroups returns an error if a message group was delivered out of order, or to two consumers at once. An exclusive
 // queue and a session queue each count as one group.
 func (h *history) checkGroups() error {

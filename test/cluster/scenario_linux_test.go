@@ -310,6 +310,9 @@ func (s *scenario) finish() {
 	if s.disks == nil && s.is(single|externalServer) {
 		s.check(s.checkStoredOrder())
 	}
+	if s.disks == nil && s.is(single) {
+		s.check(s.checkRedeliveryOrder())
+	}
 	// The partitions of the embedded cluster take messages away from consumers that are still connected.
 	if s.disks == nil && !s.is(embeddedCluster) {
 		s.check(s.checkGroups())

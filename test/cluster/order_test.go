@@ -78,7 +78,10 @@ func (h *history) judgeGroup(deliveries []*delivery, found findings) {
 		report := func(kind string, other *delivery) {
 			found.add(kind, d.output, d.id, h.messages[d.id], []*delivery{other, d})
 		}
-		isFirst := !wasDelivered[d.sequence]
+		// A crash may bring a purged message back, behind later ones.
+		isFirst := !wasDelivered[d.sequence] && !slices.ContainsFunc(d.output.purges, func(p purge) bool {
+			return h.messages[d.id].sentAt.Before(p.endedAt) && d.receivedAt.After(p.startedAt)
+		})
 		if wasDelivered[d.sequence] = true; d.sequence >= newest.sequence {
 			newest = d
 		} else if isFirst {

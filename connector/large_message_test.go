@@ -95,7 +95,6 @@ func TestStalledClientMemoryIsBounded(t *testing.T) {
 	// This test does not run in parallel, because other tests would distort its heap measurement.
 	const (
 		subscriptionCount = 100
-		messageCount      = 40
 		bodySize          = 4<<20 - 100
 		maxUnackedBytes   = 16<<20 + 4*bodySize // limits.unacked_bytes, plus the large messages that may be in flight.
 	)
@@ -104,7 +103,7 @@ func TestStalledClientMemoryIsBounded(t *testing.T) {
 	})
 	producer, unaffectedClient := srv.dial(), srv.dial()
 	body := make([]byte, bodySize)
-	for range messageCount {
+	for range tier.Pick(12, 40) { // maxUnackedBytes has room for 8 messages.
 		producer.sendConfirmed("/queue/big", body)
 	}
 	unaffectedClient.subscribe("/queue/victim", "auto")

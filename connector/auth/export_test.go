@@ -48,6 +48,13 @@ func (s *Service) CountBcryptComparisons() *atomic.Int64 {
 	return &n
 }
 
+// SetDummyHash replaces the hash with which refused passcodes are compared.
+func (s *Service) SetDummyHash(hash string) {
+	s.users.mu.Lock()
+	defer s.users.mu.Unlock()
+	s.users.dummyHash = []byte(hash)
+}
+
 // StepPasswordChecks leaves one slot for bcrypt comparisons, and makes each comparison wait for a value from steps. It
 // also keeps the throttling of an address from ever ending.
 func (s *Service) StepPasswordChecks(steps <-chan struct{}) {

@@ -109,6 +109,7 @@ func TestRabbitMQHashes(t *testing.T) {
 		"empty:$rabbitmq$kI3GCrTX798KLXnBt/mFM97t8TbDJzaewEU/2YfqeB4xLGFr",
 		"ann:"+bcryptHash(t, "x"))
 	s := mustNewService(t, cfg, newFakeClock())
+	s.SetDummyHash(bcryptHash(t, "dummy")) // The default cost takes seconds under the race detector.
 	comparisons := s.CountBcryptComparisons()
 	for login, passcode := range map[string]string{"sha256": "test12", "sha512": "pässwörd"} {
 		if i, err := s.Authenticate(t.Context(), auth.Credentials{Login: login, Passcode: passcode}); err != nil || i.Roles[0] != "shop" {

@@ -5,10 +5,13 @@ import (
 	"errors"
 	"io"
 	"math"
+	"strconv"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/natstomp/natstomp/connector/frame"
+	"github.com/natstomp/natstomp/test/fixture/tier"
 )
 
 func TestLimits(t *testing.T) {
@@ -235,18 +238,23 @@ func TestEndlessHeartbeats(t *testing.T) {
 }
 
 // TestByteByByteIsLinear checks that decoding takes linear time when large frames arrive one byte at a time. A decoder
-// that rescanned its buffer after every read would need minutes.
+// that rescanned its buffer after every read would need minutes for the frames of the long tier.
 func TestByteByByteIsLinear(t *testing.T) {
-	const bodyLen = 2 << 20
+	bodyLen := tier.Pick(128<<10, 2<<20)
 	var in bytes.Buffer
-	in.WriteString("SEND\na:" + strings.Repeat("v", bodyLen) + "\n" + strings.Repeat("a:"+strings.Repeat("v", 100)+"\n", 10_000))
+	in.WriteString("SEND\na:" + strings.Repeat("v", bodyLen) + "\n")
+	in.WriteString(strings.Repeat("a:"+strings.Repeat("v", 100)+"\n", bodyLen/200))
 	in.WriteString("\n" + strings.Repeat("b", bodyLen) + "\x00")
-	in.WriteString("SEND\ncontent-length:2097152\n\n" + strings.Repeat("b", bodyLen) + "\x00")
+	in.WriteString("SEND\ncontent-length:" + strconv.Itoa(bodyLen) + "\n\n" + strings.Repeat("b", bodyLen) + "\x00")
+	start := time.Now()
 	d := frame.NewDecoder(&countingReader{r: &in, maxReadSize: 1}, frame.Limits{})
 	var f frame.Frame
 	for range 2 {
 		if err := d.Decode(&f); err != nil || len(f.Body) != bodyLen {
 			t.Fatalf("got %d bytes of body and %v, want %d", len(f.Body), err, bodyLen)
 		}
+	}
+	if elapsed := time.Since(start); tier.IsLong() && elapsed > 30*time.Second {
+		t.Errorf("took %v, want time linear in the input size", elapsed)
 	}
 }

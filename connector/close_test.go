@@ -1,11 +1,11 @@
 package connector_test
 
 import (
-	"bytes"
 	"errors"
 	"fmt"
 	"io"
 	"net"
+	"strings"
 	"testing"
 
 	"github.com/natstomp/natstomp/test/fixture/poll"
@@ -18,30 +18,22 @@ import (
 // the RECEIPT.
 func TestDisconnectDoesNotResetConnection(t *testing.T) {
 	t.Parallel()
-	srv := startNode(t, nil)
-	for i := range 50 {
-		c := srv.dial()
-		c.subscribe("/queue/bye", "auto")
-		disconnectFrame := stompclient.New("DISCONNECT", "receipt", "bye").Encode("1.2")
-		if i%2 == 0 {
-			// Append more heart-beats than the server reads at once, so that the socket has unread input when the
-			// server handles DISCONNECT.
-			disconnectFrame = append(disconnectFrame, bytes.Repeat([]byte("\n"), 256<<10)...)
-		}
-		if err := c.Write(disconnectFrame); err != nil {
-			t.Fatal(err)
-		}
-		if i%2 == 1 {
-			if err := c.Write([]byte("\n")); err != nil {
-				t.Fatal(err)
+	runInBubble(t, nil, func(t *testing.T, srv *node) {
+		for _, heartbeatCount := range []int{1, 256 << 10} { // The server cannot read the larger number at once.
+			c := srv.dial()
+			c.subscribe("/queue/bye", "auto")
+			c.SendRaw("DISCONNECT\nreceipt:bye\n\n\x00" + strings.Repeat("\n", heartbeatCount))
+			c.ExpectReceipt("bye")
+			if f, err := c.Read(poll.Timeout); !errors.Is(err, io.EOF) {
+				t.Fatalf("got %s, %v after the RECEIPT, want %v", f, err, io.EOF)
 			}
+			// This is more than the connection buffers, so the write succeeds only if the server still reads.
+			if err := c.Write(make([]byte, 5<<20)); err != nil {
+				t.Fatalf("the server closed the socket with unread input: %v", err)
+			}
+			_ = c.Close()
 		}
-		c.ExpectReceipt("bye")
-		if f, err := c.Read(poll.Timeout); !errors.Is(err, io.EOF) {
-			t.Fatalf("session %d: %s, %v after the RECEIPT, want %v", i, f, err, io.EOF)
-		}
-		_ = c.Close()
-	}
+	})
 }
 
 // TestHalfClosedClientGetsResponses checks that a client that has closed its sending side, as netcat does, still

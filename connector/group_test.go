@@ -8,6 +8,7 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"time"
 
 	"github.com/natstomp/natstomp/test/fixture/poll"
 	"github.com/natstomp/natstomp/test/fixture/rig"
@@ -19,7 +20,10 @@ import (
 // UNSUBSCRIBE.
 func TestLeavingAGroup(t *testing.T) {
 	t.Parallel()
-	srv := startNode(t, nil)
+	runInBubble(t, nil, testLeavingAGroup) // The server has only a second to write to a client that it disconnects.
+}
+
+func testLeavingAGroup(t *testing.T, srv *node) {
 	var mu sync.Mutex
 	deliveryCounts := map[string]int{}
 	recordDelivery := func(f stompclient.Frame) {
@@ -48,6 +52,9 @@ func TestLeavingAGroup(t *testing.T) {
 			case <-stopSending:
 				return
 			default:
+			}
+			if sentCount%500 == 499 {
+				time.Sleep(100 * time.Millisecond) // Without a pause, the fake clock could never advance.
 			}
 			m := rig.Send("/topic/work", fmt.Sprint(sentCount))
 			if sentCount%50 != 0 {

@@ -385,6 +385,8 @@ func TestHookCallsArePaired(t *testing.T) {
 		}
 		_ = c.Close()
 	}
+	// A shutdown could overtake the last SUBSCRIBE frames.
+	poll.True(t, "all sessions have ended", func() bool { return srv.SessionCount() == 0 })
 	srv.Stop()
 	if hookCallCount != 4*clientCount {
 		t.Errorf("got %d calls, want %d", hookCallCount, 4*clientCount)

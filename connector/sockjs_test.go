@@ -6,7 +6,6 @@ import (
 	"encoding/json"
 	"errors"
 	"io"
-	"net"
 	"net/http"
 	"net/http/httptest"
 	"strings"
@@ -244,23 +243,33 @@ func TestSockJSRequeuesOnClose(t *testing.T) {
 // That includes a request whose client has stopped reading the response, and a POST whose body is never completed.
 func TestSockJSShutdown(t *testing.T) {
 	t.Parallel()
+	bubble.Run(t, testSockJSShutdown)
+}
+
+func testSockJSShutdown(t *testing.T) {
 	srv, _ := startWithNativeClient(t, func(cfg *connector.Config) { cfg.Limits.WriteStall = time.Hour })
 	var activeRequests atomic.Int32
-	httpServer := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+	handler := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		activeRequests.Add(1)
 		defer activeRequests.Add(-1)
 		srv.SockJS("").ServeHTTP(w, r)
-	}))
+	})
+	l, err := testnet.Listen()
+	if err != nil {
+		t.Fatal(err)
+	}
+	httpServer := &httptest.Server{Listener: l, Config: &http.Server{ReadHeaderTimeout: time.Hour, Handler: handler}}
+	httpServer.Start()
 	t.Cleanup(httpServer.Close)
-	endpoint := sockJSEndpoint{t, httpServer.Client(), httpServer.URL}
+	endpoint := sockJSEndpoint{t, &http.Client{Timeout: 6 * poll.Timeout}, httpServer.URL}
 	readingStream := endpoint.openStream("a", "").readUntil("CONNECTED")
 	stalledStream := endpoint.openStream("b", "SUBSCRIBE\nid:1\ndestination:/topic/a\nreceipt:r\n\n\x00").readUntil("RECEIPT")
-	// SockJS encodes each zero byte as a six-byte JSON escape, so this 3 MiB body becomes 18 MiB on the stream.
-	srv.dial().sendConfirmed("/topic/a", make([]byte, 3<<20))
+	// SockJS encodes each zero byte as a six-byte JSON escape, so this 1 MiB body becomes 6 MiB on the stream.
+	srv.dial().sendConfirmed("/topic/a", make([]byte, 1<<20))
 	if _, err := stalledStream.lines.Peek(1); err != nil {
 		t.Fatal(err)
 	}
-	unfinishedPost, err := net.Dial("tcp", httpServer.Listener.Addr().String())
+	unfinishedPost, err := testnet.Dial(l.Addr().String())
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -270,6 +279,7 @@ func TestSockJSShutdown(t *testing.T) {
 		t.Fatal(err)
 	}
 	readingStream.readUntil("RECEIPT")
+	bubble.Settle()
 	srv.Stop()
 	readingStream.readUntil(`c[1001,"server shutting down"]`)
 	poll.True(t, "all requests have ended", func() bool { return activeRequests.Load() == 0 })

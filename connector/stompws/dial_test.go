@@ -140,21 +140,28 @@ func TestClientSurvivesReadDeadline(t *testing.T) {
 // TestClientCloseHandshake checks that Close sends a close frame with status 1000, even if unread data is pending.
 func TestClientCloseHandshake(t *testing.T) {
 	t.Parallel()
-	conn, server := dialServer(t)
-	if err := server.Write(t.Context(), websocket.MessageText, []byte("unread")); err != nil {
-		t.Fatal(err)
-	}
-	closeResult := make(chan error, 1)
-	go func() { closeResult <- conn.Close() }()
-	if _, _, err := server.Read(t.Context()); websocket.CloseStatus(err) != websocket.StatusNormalClosure {
-		t.Errorf("server: got %v, want a normal closure", err)
-	}
-	if err := <-closeResult; err != nil {
-		t.Error(err)
-	}
-	if _, err := conn.Read(make([]byte, 1)); !errors.Is(err, net.ErrClosed) {
-		t.Errorf("Read after Close: got %v, want %v", err, net.ErrClosed)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		socket, server := net.Pipe()
+		conn := stompws.NewClientConn(socket)
+		go func() { _, _ = io.WriteString(server, "\x81\x06unread") }()
+		closeResult := make(chan error, 1)
+		go func() { closeResult <- conn.Close() }()
+		expectBytes(t, server, "\x88\x82") // A masked close frame with two bytes of payload.
+		var b [6]byte                      // The mask and the payload.
+		if _, err := io.ReadFull(server, b[:]); err != nil || int(b[0]^b[4])<<8|int(b[1]^b[5]) != 1000 {
+			t.Errorf("server: got %x, %v, want a normal closure", b, err)
+		}
+		synctest.Wait()
+		if _, err := io.WriteString(server, "\x88\x02\x03\xe8"); err != nil {
+			t.Errorf("Close did not wait for the server's close frame: %v", err)
+		}
+		if err := <-closeResult; err != nil {
+			t.Error(err)
+		}
+		if _, err := conn.Read(make([]byte, 1)); !errors.Is(err, net.ErrClosed) {
+			t.Errorf("Read after Close: got %v, want %v", err, net.ErrClosed)
+		}
+	})
 }
 
 // TestClientCloseWithUnresponsiveServer checks that Close gives up if the server ignores the close frame.

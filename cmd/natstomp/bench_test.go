@@ -40,8 +40,8 @@ func TestBench(t *testing.T) {
 			if report.Latency != nil && (report.Latency.P50 <= 0 || report.Latency.P50 > report.Latency.P99 || report.Latency.P999 > report.Latency.Max) {
 				t.Errorf("got latencies %+v", report.Latency)
 			}
-			if tt.name == "rate limit" && report.SentCount > 6 {
-				t.Errorf("got %d messages in at most 100 ms at 50 a second", report.SentCount)
+			if tt.name == "rate limit" && report.SentCount > 2 {
+				t.Errorf("got %d messages in 20 ms at 50 a second", report.SentCount)
 			}
 		})
 	}

@@ -50,6 +50,14 @@ func (s *scenario) killNATS(node int) {
 	s.interruptNATS(s.nodes[node].ConnectedNATS(s.servers), (*testserver.NATS).Kill)
 }
 
+// killEach kills one node after the other, and thus the dispatcher of every queue.
+func (s *scenario) killEach(first int) {
+	for i := range s.nodes {
+		s.kill(s.after(first, i))
+		testserver.WaitUntilReady(s.t, s.nodes...)
+	}
+}
+
 func (s *scenario) killTopicLeader(int)    { s.killLeader("DURABLE_TOPICS", false) }
 func (s *scenario) killSessionLeader(int)  { s.killLeader(sessionqueue.StreamName, false) }
 func (s *scenario) killRedoLeader(int)     { s.killLeader("natstomp_redo", false) }

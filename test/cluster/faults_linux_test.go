@@ -36,7 +36,7 @@ type fault struct {
 
 var faults = []fault{
 	{name: "stop", row: "A node stops normally.", run: (*scenario).stop},
-	{name: "kill", row: "A node crashes.", run: (*scenario).kill},
+	{name: "kill", row: "A node crashes.", run: (*scenario).kill, only: embeddedCluster | single},
 	{name: "kill-and-start", row: "A node crashes.", run: (*scenario).killAndStart},
 	{name: "pause", row: "A node hangs.", run: (*scenario).pause},
 	{name: "power-cut", row: "A node loses power.", run: (*scenario).powerCut, needsDisks: true},
@@ -54,6 +54,7 @@ var faults = []fault{
 	{name: "kill-while-leaders-move", run: (*scenario).killWhileLeadersMove, only: embeddedCluster},
 	{name: "power-cut-all", row: "All nodes crash or lose power.", run: (*scenario).powerCutAll, only: embeddedCluster, needsDisks: true},
 	{name: "power-cut-between-partitions", row: "A node loses power.", run: (*scenario).powerCutBetweenPartitions, only: embeddedCluster, needsDisks: true},
+	{name: "kill-each", run: (*scenario).killEach, only: external},
 	{name: "stop-nats", run: (*scenario).stopNATS, only: external, keepsClients: true},
 	{name: "kill-nats", run: (*scenario).killNATS, only: external, keepsClients: true},
 	{name: "kill-queue-leader", run: (*scenario).killQueueLeader, only: externalCluster, keepsClients: true},

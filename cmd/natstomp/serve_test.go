@@ -10,6 +10,8 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"github.com/natstomp/natstomp/cmd/natstomp/internal/settings"
 	"github.com/natstomp/natstomp/connector"
@@ -135,15 +137,17 @@ func TestSecondSignalForcesStop(t *testing.T) {
 }
 
 func TestStopHasADeadline(t *testing.T) {
-	s := &fakeServer{onShutdown: func(ctx context.Context) error {
-		if _, ok := ctx.Deadline(); !ok {
-			t.Error("Shutdown has no deadline")
+	synctest.Test(t, func(t *testing.T) {
+		s := &fakeServer{onShutdown: func(ctx context.Context) error {
+			if deadline, _ := ctx.Deadline(); time.Until(deadline) != 10*time.Second {
+				t.Errorf("Shutdown has %v, want 10s", time.Until(deadline))
+			}
+			return nil
+		}}
+		if err := stopServer(s, nil); err != nil {
+			t.Error(err)
 		}
-		return nil
-	}}
-	if err := stopServer(s, nil); err != nil {
-		t.Error(err)
-	}
+	})
 }
 
 func TestBanner(t *testing.T) {

@@ -50,8 +50,13 @@ func (r *run) missAckTimeout(c *client) {
 	}
 	time.Sleep(time.Millisecond + ackCheckInterval)
 	bubble.Settle()
-	// This ACK is late, so it must have no effect.
-	r.confirm(c, rig.Frame("ACK", "id", c.ackIDs[pick(r.rand, c.consumer.unacked...)]))
+	// This ACK is late, so it must have no effect. With ack:client, it has to cover all the messages. Otherwise the next
+	// ACK would cover the rest, and make a COMMIT fail.
+	late := c.consumer.unacked
+	if c.consumer.ackMode == "client" {
+		late = late[len(late)-1:]
+	}
+	r.confirm(c, rig.Frame("ACK", "id", c.ackIDs[pick(r.rand, late...)]))
 	r.queue.acknowledge(c.consumer, timedOut, slices.Clone(c.consumer.unacked))
 	r.count(timedOut)
 }

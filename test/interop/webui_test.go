@@ -45,7 +45,9 @@ var htmlInjectionDestinationNames = []string{
 // TestWebUI navigates the web UI in Chromium with the keyboard and checks what it displays, including under load and
 // with injection attempts in the data.
 func TestWebUI(t *testing.T) {
-	t.Parallel()
+	if !tier.IsLong() { // The full load keeps a small machine busy, and the admin API limits the time of a request.
+		t.Parallel()
+	}
 	srv := testserver.Start(t, "--config", rig.WriteFile(t, "natstomp.yaml", "listeners:\n  admin:\n    tokens: ["+adminTokenSetting(t, "looks", "read")+", "+adminTokenSetting(t, "acts", "operate")+"]\n"),
 		"--limits-queues", "0", "--queues-sessions", "*-user*", "--log-level", "warn")
 	createClientsAndQueues(t, srv)

@@ -27,6 +27,7 @@ export async function openPage(options = {}, expectedConsoleMessages = /^$/) {
   const pageProblems = [];
   page.on("request", (request) => { if (new URL(request.url()).origin !== task.address) pageProblems.push(`unexpected request to ${request.url()}`); });
   page.on("console", (message) => { if (message.type() !== "log" && !expectedConsoleMessages.test(message.text())) pageProblems.push(`unexpected console message: ${message.text()}`); });
+  page.on("response", async (response) => { if (response.status() >= 500) console.log(`${response.url()}: ${await response.text().catch(String)}`); });
   page.on("pageerror", (error) => pageProblems.push(error.stack));
   page.on("dialog", (dialog) => { pageProblems.push(`unexpected dialog: ${dialog.message()}`); dialog.dismiss(); });
   page.assertNoProblems = async () => {

@@ -16,6 +16,7 @@ import (
 	"github.com/natstomp/natstomp/router"
 	"github.com/natstomp/natstomp/test/fixture/bridgetest"
 	"github.com/natstomp/natstomp/test/fixture/bubble"
+	"github.com/natstomp/natstomp/test/fixture/poll"
 )
 
 // setOverrides replaces the overrides of a queue. It does not tell the other nodes.
@@ -41,6 +42,25 @@ func TestLateNoticeDoesNotRestoreOldOverrides(t *testing.T) {
 	if err := node.Send("/queue/q", "3"); !errors.Is(err, stream.ErrQueueFull) || node.QueueLength("q") != 2 {
 		t.Errorf("got %v and %d messages, want a full queue with 2", err, node.QueueLength("q"))
 	}
+}
+
+func TestOverrideShortensConfiguredMaxAge(t *testing.T) {
+	t.Parallel()
+	bubble.Run(t, func(t *testing.T) {
+		node := bridgetest.NewNode(t, func(cfg *bridge.Config) {
+			cfg.QueueSettings = func(string) queue.Settings { return queue.Settings{MaxAge: time.Hour} }
+		})
+		if err := node.Queues.Ensure(node.Route("/queue/q", router.Send), ""); err != nil {
+			t.Fatal(err)
+		}
+		setOverrides(node, "/queue/q", queue.Overrides{MessageTTL: time.Minute})
+		node.MustSend("/queue/q", "1")
+		time.Sleep(time.Minute - time.Millisecond)
+		if node.QueueLength("q") != 1 {
+			t.Fatal("the message expired early")
+		}
+		poll.True(t, "the message has expired", func() bool { return node.QueueLength("q") == 0 })
+	})
 }
 
 func TestNodeThatMissedOverridesKeepsQueue(t *testing.T) {

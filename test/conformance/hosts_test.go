@@ -36,7 +36,7 @@ func TestConformanceInHost(t *testing.T) {
 	t.Parallel()
 	isWatched := map[*testserver.Server]bool{}
 	forEachScript(t, func(t *testing.T, servers *serverPool, script *conformance.Script) {
-		isAboutNames := slices.Contains(nameDirs, path.Dir(script.Name)) && !script.IsTimed && !script.NeedsOwnServer
+		isAboutNames := slices.Contains(nameDirs, path.Dir(script.Name))
 		if scriptsOfDefaultHost[script.Name] != "" || !isAboutNames && !tier.IsLong() {
 			return
 		}

@@ -46,6 +46,10 @@ func TestDocLinks(t *testing.T) {
 	indexPage := readFile(t, "../docs/README.md")
 	// The pattern skips link targets that contain a colon, because those are external URLs.
 	linkPattern := regexp.MustCompile(`\]\(([^):]*?)(?:#([^)]*))?\)`)
+	anchorsByPage := map[string]map[string]bool{}
+	for _, page := range markdownFiles(t) {
+		anchorsByPage[page] = headingAnchors(readProse(t, page))
+	}
 	for _, page := range markdownFiles(t) {
 		if name, isInDocs := strings.CutPrefix(page, "../docs/"); isInDocs && name != "README.md" && !strings.Contains(indexPage, "("+name+")") {
 			t.Errorf("docs/README.md has no link to %s", name)
@@ -57,7 +61,7 @@ func TestDocLinks(t *testing.T) {
 			}
 			if _, err := os.Stat(target); err != nil {
 				t.Errorf("%s: %v", page, err)
-			} else if m[2] != "" && !headingAnchors(readProse(t, target))[m[2]] {
+			} else if m[2] != "" && !anchorsByPage[target][m[2]] {
 				t.Errorf("%s: %s has no heading #%s", page, target, m[2])
 			}
 		}

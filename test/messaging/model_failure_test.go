@@ -50,8 +50,8 @@ func (r *run) missAckTimeout(c *client) {
 	}
 	time.Sleep(time.Millisecond + ackCheckInterval)
 	bubble.Settle()
-	// This ACK is late, so it must have no effect. With ack:client, it has to cover all the messages. Otherwise the next
-	// ACK would cover the rest, and make a COMMIT fail.
+	// This ACK is late, so it must have no effect. With ack:client, it has to cover all the messages. Otherwise the
+	// next ACK would cover the rest, and make a COMMIT fail.
 	late := c.consumer.unacked
 	if c.consumer.ackMode == "client" {
 		late = late[len(late)-1:]

@@ -1,7 +1,8 @@
 # make                lint and test
 # make test           the tests of the packages and the conformance scripts; needs only Go. With RACE=1, as in CI, the
 #                     tests of bridge and connector run with the race detector.
-# make end-to-end     the tests of the commands, the deployment files and the cluster, and a short fault test
+# make end-to-end     the tests of the whole server: commands, security, messaging, virtual hosts, deployment files,
+#                     the cluster, and a short fault test
 # make interop        real client libraries and programs against a real server (.ci/run lists the Debian packages)
 # make faults         the fault and crash tests (about 20 minutes). Run it after a change to delivery or storage. A
 #                     failure means a broken promise, and leaves its seed, logs and data in .build/failures.
@@ -60,9 +61,12 @@ LONGTEST = TEST_LONG=1 $(GOTEST) -p 1 -timeout 60m
 
 # The slowest packages come first, so that they do not end up running alone.
 WITH_RACE    := ./connector/... ./bridge/...
-WITHOUT_RACE := ./test/conformance ./test/security ./test/messaging ./authz/... ./cmd/... ./examples/... ./policies/... \
-	./router/... ./test ./test/fixture/... ./test/peers
-END_TO_END   := ./test/operate ./test/cluster ./test/external ./test/deploy ./test/field ./test/soak
+WITHOUT_RACE := ./test/conformance ./authz/... ./cmd/natstomp/internal/... ./examples/... ./policies/... ./router/... \
+	./test ./test/fixture/... ./test/peers
+END_TO_END   := ./test/operate ./test/cluster ./test/security ./test/messaging ./cmd/natstomp ./test/deploy ./test/field \
+	./test/external ./test/soak
+# These tests of test/conformance run altered or generated scripts, and belong to make end-to-end.
+DERIVED_SCRIPTS := Test(ConformanceInHost|SupportedHeadersTakeEffect|HeaderRows)
 # These tests always run without the race detector. They count allocations, or hit a known race in nats-server.
 NO_RACE_TESTS := Test(.*Allocate|NodesAddSubjectsConcurrently)
 FAULT_TESTS   := Test(Faults|Crash)
@@ -96,15 +100,16 @@ binary:
 test: export GOGC ?= 400
 test: binary
 ifeq ($(RACE),1)
-	$(GOTEST) $(WITHOUT_RACE)
+	$(GOTEST) -skip '^$(DERIVED_SCRIPTS)' $(WITHOUT_RACE)
 	$(GOTEST) -race -skip '^$(NO_RACE_TESTS)' $(WITH_RACE)
 	$(GOTEST) -run '^$(NO_RACE_TESTS)' $(call packages_with,$(NO_RACE_TESTS),$(WITH_RACE))
 else
-	$(GOTEST) $(WITHOUT_RACE) $(WITH_RACE)
+	$(GOTEST) -skip '^$(DERIVED_SCRIPTS)' $(WITHOUT_RACE) $(WITH_RACE)
 endif
 
 end-to-end: binary
 	$(GOTEST) $(END_TO_END)
+	$(GOTEST) -run '^$(DERIVED_SCRIPTS)' ./test/conformance
 
 interop: binary
 	$(GOTEST) -timeout 15m ./test/interop/...

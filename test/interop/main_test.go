@@ -19,8 +19,9 @@ func TestMain(m *testing.M) {
 	rig.Main(m, closeBrowser, goleak.IgnoreAnyFunction("github.com/go-stomp/stomp/v3.waitWithTimeout.func1"))
 }
 
-// allClients lists the client libraries that run every scenario.
-var allClients = []clientLibrary{stompPyClient{}, goStompClient{}, stompitClient, stompJSClient, chromium}
+// allClients lists the client libraries that run every scenario. The client in Chromium is the same library as
+// stompJSClient, so only the long tier has both.
+var allClients = append([]clientLibrary{stompPyClient{}, goStompClient{}, stompitClient, stompJSClient}, tier.Pick(nil, []clientLibrary{chromium})...)
 
 var (
 	javascriptClients = []clientLibrary{stompitClient, stompJSClient, chromium}

@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"github.com/natstomp/natstomp/test/fixture/testserver"
+	"github.com/natstomp/natstomp/test/fixture/tier"
 )
 
 // sampleMessages returns test messages with a variety of bodies. It includes only the headers that pass unchanged
@@ -81,8 +82,11 @@ func TestMixed(t *testing.T) {
 		{stompJSClient, goStompClient{}},
 	}
 	for _, p := range clientPairs {
-		for _, pattern := range []string{"topic", "queue"} {
+		for patternIndex, pattern := range []string{"topic", "queue"} {
 			for i, version := range stompVersions[1:] {
+				if i != patternIndex && !tier.IsLong() {
+					continue
+				}
 				// If the publisher uses STOMP 1.1, the consumer uses 1.2, and vice versa.
 				consumerVersion := stompVersions[1:][1-i]
 				name := fmt.Sprintf("%s %s to %s %s/%s", p[0], version, p[1], consumerVersion, pattern)

@@ -45,6 +45,7 @@ func (n nodeJSClient) start(t *testing.T, srv *testserver.Server, scenario strin
 		address = srv.TCPAddr
 	}
 	cmd := exec.Command("node", filepath.Join(jsDir, "node.mjs"), modules, n.npmPackage, scenario, address)
+	cmd.Env = append(os.Environ(), "NODE_EXTRA_CA_CERTS=") // Loading certificates takes longer than most scenarios.
 	return startProcess(t, n.name+" in Node: "+scenario, cmd, o)
 }
 

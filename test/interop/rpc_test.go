@@ -14,6 +14,7 @@ import (
 	"github.com/natstomp/natstomp/test/fixture/natstest"
 	"github.com/natstomp/natstomp/test/fixture/poll"
 	"github.com/natstomp/natstomp/test/fixture/testserver"
+	"github.com/natstomp/natstomp/test/fixture/tier"
 )
 
 // rpcRequestCount is the number of requests that each test sends.
@@ -164,9 +165,12 @@ func TestClientRepliesToNative(t *testing.T) {
 func TestClientsReplyToEachOther(t *testing.T) {
 	t.Parallel()
 	srv := testserver.Start(t, "--rpc-stomp-responders")
-	for _, pattern := range []string{"/query/", "/queue/", "/topic/"} {
-		for _, replyDest := range []string{"/reply/mine", "/temp-queue/mine", "/temp-topic/mine"} {
+	for patternIndex, pattern := range []string{"/query/", "/queue/", "/topic/"} {
+		for replyIndex, replyDest := range []string{"/reply/mine", "/temp-queue/mine", "/temp-topic/mine"} {
 			for i, requester := range allClients {
+				if (patternIndex+replyIndex+i)%3 != 0 && !tier.IsLong() { // This third still has every pair of values.
+					continue
+				}
 				responder := allClients[(i+1)%len(allClients)]
 				t.Run(strings.Trim(pattern, "/")+replyDest+"/"+requester.String(), func(t *testing.T) {
 					t.Parallel()

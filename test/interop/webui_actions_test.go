@@ -31,6 +31,7 @@ const (
 // TestWebUIActions creates a queue, changes limits, and publishes, moves, deletes and redrives messages in Chromium. It
 // also purges and deletes subscriptions. STOMP clients then check the effect of each action.
 func TestWebUIActions(t *testing.T) {
+	tier.Long(t)
 	t.Parallel()
 	srv := testserver.Start(t, "--config", rig.WriteFile(t, "natstomp.yaml", "listeners:\n  admin:\n    tokens: ["+adminTokenSetting(t, "acts", "operate")+"]\n"))
 	injection := htmlInjectionTexts[1]
@@ -80,6 +81,7 @@ func TestWebUIActions(t *testing.T) {
 // removes a node. The long tier kills the nodes. Otherwise they stop cleanly, which hands over all leadership and
 // saves the time for elections.
 func TestWebUICluster(t *testing.T) {
+	tier.Long(t)
 	t.Parallel()
 	nodes := testserver.StartCluster(t)
 	rig.Connect(t, nodes[0].TCPAddr).SendFrameWithReceipt(rig.Send("/queue/replicated", "x"))

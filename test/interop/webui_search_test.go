@@ -7,11 +7,13 @@ import (
 
 	"github.com/natstomp/natstomp/test/fixture/rig"
 	"github.com/natstomp/natstomp/test/fixture/testserver"
+	"github.com/natstomp/natstomp/test/fixture/tier"
 )
 
 // TestWebUISearch searches and watches queues in Chromium, with a read-only token. It then moves a match with a token
 // that may do so, and selects a virtual host.
 func TestWebUISearch(t *testing.T) {
+	tier.Long(t)
 	t.Parallel()
 	tokens := adminTokenSetting(t, "reads", "read") + ", " + adminTokenSetting(t, "acts", "operate")
 	srv := testserver.Start(t, "--config", rig.WriteFile(t, "natstomp.yaml", "listeners:\n  admin:\n    tokens: ["+tokens+"]\n"),

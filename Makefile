@@ -54,17 +54,18 @@ export GORACE += atexit_sleep_ms=0
 export TEST_EVIDENCE ?= $(CURDIR)/.build/failures
 
 # Tests that run the natstomp program get its path in TEST_BINARY, so it is built once for all packages. Go's test
-# cache does not see changes to that program, so every run uses -count=1. make lint runs the analyzers of go vet.
+# cache does not see changes to that program, so every run uses -count=1. make lint runs the analyzers of go vet. Tests
+# often wait, so there is one more package at a time than there are cores.
+CORES   := $(shell getconf _NPROCESSORS_ONLN)
 BINARY  := $(CURDIR)/.build/natstomp
-GOTEST   = TEST_BINARY='$(BINARY)' $(GO) test -count=1 -vet=off -parallel 4 $(TESTFLAGS)
+GOTEST   = TEST_BINARY='$(BINARY)' $(GO) test -count=1 -vet=off -p $$(($(CORES) + 1)) -parallel 4 $(TESTFLAGS)
 LONGTEST = TEST_LONG=1 $(GOTEST) -p 1 -timeout 60m
 
 # The slowest packages come first, so that they do not end up running alone.
 WITH_RACE    := ./connector/... ./bridge/...
-WITHOUT_RACE := ./test/conformance ./authz/... ./cmd/natstomp/internal/... ./examples/... ./policies/... ./router/... \
-	./test ./test/fixture/... ./test/peers
+WITHOUT_RACE := ./test/conformance ./authz/... ./cmd/natstomp/internal/... ./policies/... ./router/... ./test
 END_TO_END   := ./test/operate ./test/cluster ./test/security ./test/messaging ./cmd/natstomp ./test/deploy ./test/field \
-	./test/external ./test/soak
+	./test/external ./test/soak ./test/fixture/... ./test/peers ./examples/...
 # These tests of test/conformance run altered or generated scripts, and belong to make end-to-end.
 DERIVED_SCRIPTS := Test(ConformanceInHost|SupportedHeadersTakeEffect|HeaderRows)
 # These tests always run without the race detector. They count allocations, or hit a known race in nats-server.

@@ -71,6 +71,7 @@ func TestWebSocketMessages(t *testing.T) {
 // TestOrigin checks that a page in a real browser can connect only if its origin is allowed.
 func TestOrigin(t *testing.T) {
 	t.Parallel()
+	requireChromium(t)
 	b, err := sharedBrowser()
 	if err != nil {
 		t.Fatal(err)

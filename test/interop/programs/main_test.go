@@ -38,7 +38,7 @@ func requirePackage(t *testing.T, debianPackage string, command ...string) {
 // command is missing.
 func startProcess(t *testing.T, debianPackage string, cmd *exec.Cmd) *process {
 	t.Helper()
-	if cmd.Err != nil {
+	if _, err := exec.LookPath(cmd.Path); err != nil {
 		tier.SkipMissing(t, debianPackage)
 	}
 	// One goroutine reads the command's output from this pipe. It stops when the pipe is closed, after the command has

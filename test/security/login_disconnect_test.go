@@ -106,7 +106,9 @@ func TestDisconnectsAreAudited(t *testing.T) {
 func TestClientsThatDoNotRead(t *testing.T) {
 	t.Parallel()
 	bubble.Run(t, func(t *testing.T) {
-		const messageCount = 5 // of 1 MiB, which is more than the socket buffers and less than limits.pending_bytes
+		// The network buffers 4 of these messages of 1 MiB, and a WebSocket client reads a fifth ahead. The total stays
+		// below limits.pending_bytes.
+		const messageCount = 7
 		srv := startServer(t, func(c *connector.Config) { c.Limits.WriteStall, c.Listeners.WS.SockJS = time.Second, "/sockjs" })
 		subscribe := func(transport, login string) *rig.Client {
 			c := srv.dial(rig.DialOptions{Listener: transport})

@@ -182,18 +182,15 @@ func measureStep(t *testing.T, srv *testserver.Server, name string, step func())
 	t.Logf("%s: %v, with %v of CPU time (%.3f cores)", name, elapsed.Round(time.Millisecond), cpu, cpu.Seconds()/elapsed.Seconds())
 }
 
-// checkSessionQueueRSS checks how much the server's resident memory has grown since it was emptyRSS bytes. The
-// garbage of a burst does not count, so it waits for the runtime to release that.
+// checkSessionQueueRSS checks how much the server's resident memory has grown since it was emptyRSS bytes.
 func checkSessionQueueRSS(t *testing.T, srv *testserver.Server, emptyRSS int64) {
 	t.Helper()
 	bytesPerQueue := func(field string) int64 { return (srv.Memory(t, field) - emptyRSS) / sessionQueueCount }
-	poll.UntilCleanedUp(t, 5*time.Minute, func() error {
-		if rss := bytesPerQueue("VmRSS"); rss > maxSessionQueueRSS {
-			return fmt.Errorf("got %d bytes of resident memory per queue, want at most %d", rss, maxSessionQueueRSS)
-		}
-		return nil
-	})
-	t.Logf("resident memory per queue: %d bytes, and %d at the peak", bytesPerQueue("VmRSS"), bytesPerQueue("VmHWM"))
+	rss := bytesPerQueue("VmRSS")
+	t.Logf("resident memory per queue: %d bytes, and %d at the peak", rss, bytesPerQueue("VmHWM"))
+	if rss > maxSessionQueueRSS {
+		t.Errorf("got %d bytes of resident memory per queue, want at most %d", rss, maxSessionQueueRSS)
+	}
 }
 
 // waitForSessionMessages waits until all session queues together hold no more than want messages.

@@ -31,6 +31,7 @@ type part struct {
 	hasMarker     bool         // the stream holds the marker, which shows that the part is finished
 	batch         bridge.Batch // the messages that this attempt publishes, if any
 	err           error        // why the part is not finished
+	lookupFailed  bool         // err comes from examining the stream, so this attempt has not tried to store the part
 }
 
 // progress says how much of a part is stored. Its JSON form is the content of a progress note, a message that is stored

@@ -63,7 +63,7 @@ func (s *recoveryScan) resume(ctx context.Context, rec *redoRecord) error {
 			continue
 		}
 		mayBeConsumed, err := s.findProgress(ctx, rec, p)
-		if p.err = err; err == nil && !p.isFinished() {
+		if p.err, p.lookupFailed = err, err != nil; err == nil && !p.isFinished() {
 			err := l.storeRest(rec, p, mayBeConsumed)
 			p.recordResult(err)
 			hasPublished, mayHaveSentTopics = true, mayHaveSentTopics && (mayBeConsumed || err != nil)

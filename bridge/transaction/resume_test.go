@@ -1,10 +1,12 @@
 package transaction_test
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/nats-io/nats.go/jetstream"
 
@@ -14,6 +16,7 @@ import (
 	"github.com/natstomp/natstomp/bridge/transaction"
 	"github.com/natstomp/natstomp/router"
 	"github.com/natstomp/natstomp/test/fixture/bridgetest"
+	"github.com/natstomp/natstomp/test/fixture/bubble"
 	"github.com/natstomp/natstomp/test/fixture/poll"
 )
 
@@ -165,4 +168,53 @@ func TestCleanupKeepsWaitingRecord(t *testing.T) {
 	setMaxMessages(-1)
 	node.RestartRedoLog()
 	expectQueueContent(node, "full", "first", "a", "b")
+}
+
+// leaderlessJetStream fails the lookup of one stream, as JetStream does during an election.
+type leaderlessJetStream struct {
+	jetstream.JetStream
+	streamName string
+}
+
+func (js leaderlessJetStream) Stream(ctx context.Context, name string) (jetstream.Stream, error) {
+	if name == js.streamName {
+		return nil, context.DeadlineExceeded
+	}
+	return js.JetStream.Stream(ctx, name)
+}
+
+// TestRecoveryDuringElection checks that a queue which recovery cannot examine rejects other COMMITs only if it has
+// failed to store the waiting messages before.
+func TestRecoveryDuringElection(t *testing.T) {
+	t.Parallel()
+	for name, wantErr := range map[string]error{"stored": nil, "not stored": transaction.ErrEarlierTransactionWaits} {
+		t.Run(name, bubble.Wrap(func(t *testing.T) {
+			srv := bridgetest.StartNATS(t)
+			node := bridgetest.NewNodeOnServer(t, srv, nil)
+			node.Broker = bridgetest.InProcessBroker(t, srv)
+			node.Broker.JS = leaderlessJetStream{node.Broker.JS, queue.StreamName("x")}
+			log := node.RestartRedoLog()
+			node.MustSend("/queue/x", "first")
+			tx := transaction.Transaction{Sends: newSends(node, "/queue/x", "a", "b")}
+			if wantErr == nil {
+				node.CommitAndKeepRedoRecord(tx)
+			} else {
+				// The subscriber keeps the node from noticing the missing subject, so the publishes time out.
+				if _, err := node.Conn.SubscribeSync("stomp.>"); err != nil {
+					t.Fatal(err)
+				}
+				updateQueueStream(node, "x", func(cfg *jetstream.StreamConfig) { cfg.Subjects = cfg.Subjects[1:] })
+				if err := bridgetest.CommitWithRecord(log, tx); err != nil {
+					t.Fatal(err)
+				}
+			}
+			time.Sleep(time.Minute)
+			if waiting := log.WaitingTransactions(); len(waiting) != 1 || waiting[0].Parts[0].Reason != context.DeadlineExceeded.Error() {
+				t.Fatalf("got %+v, want one transaction that waits for the election", waiting)
+			}
+			if err := bridgetest.CommitWithRecord(log, tx); !errors.Is(err, wantErr) {
+				t.Errorf("the next COMMIT: got %v, want %v", err, wantErr)
+			}
+		}))
+	}
 }

@@ -140,6 +140,7 @@ func (l *Log) updateWaitingRecord(rec *redoRecord) {
 		attemptedAt:        time.Now(), wasRetried: !rec.storedAt.IsZero(),
 		errByDestination: make(map[string]error), neededBytesByStream: make(map[string]int),
 	}
+	previous := l.findWaitingRecord(rec.id)
 	for _, p := range rec.parts {
 		reason := "waiting for the other destinations"
 		switch {
@@ -152,7 +153,12 @@ func (l *Log) updateWaitingRecord(rec *redoRecord) {
 		}
 		for _, s := range p.unstoredSends() {
 			w.addMessage(s, reason)
-			w.errByDestination[destinationOf(s)] = p.err
+			// A lookup fails during every election. That alone is no reason to reject other transactions.
+			if destination := destinationOf(s); !p.lookupFailed {
+				w.errByDestination[destination] = p.err
+			} else if previous != nil {
+				w.errByDestination[destination] = previous.errByDestination[destination]
+			}
 		}
 	}
 	l.setWaitingRecord(rec.id, w)

@@ -20,9 +20,8 @@ import (
 // message.
 const sameInstant = time.Second
 
-// conflictErrors matches the ERRORs for a client that competes with an earlier one for a session queue or a message,
-// and for a COMMIT behind a transaction whose recovery has met an election.
-var conflictErrors = regexp.MustCompile(`has another subscriber|delivered to another consumer|earlier transaction is still waiting`)
+// conflictErrors matches the ERRORs for a client that competes with an earlier one for a session queue or a message.
+var conflictErrors = regexp.MustCompile(`has another subscriber|delivered to another consumer`)
 
 // history is what the clients of a load have observed. It is safe for concurrent use.
 type history struct {

@@ -24,7 +24,8 @@
 # make dist           builds the release archives, Debian packages and Helm chart in dist/ (see deploy/release/build.sh)
 # make fmt            formats the code
 #
-# TESTFLAGS is passed to go test, for example: make test TESTFLAGS='-v -run Requeue'
+# TESTFLAGS is passed to go test, for example: make test TESTFLAGS='-v -run Requeue'. A target's own -run or -skip takes
+# precedence.
 
 SHELL := /bin/bash
 .SHELLFLAGS := -euo pipefail -c
@@ -68,8 +69,9 @@ END_TO_END   := ./test/operate ./test/cluster ./test/security ./test/messaging .
 	./test/external ./test/soak ./test/fixture/... ./test/peers ./examples/...
 # These tests of test/conformance run altered or generated scripts, and belong to make end-to-end.
 DERIVED_SCRIPTS := Test(ConformanceInHost|SupportedHeadersTakeEffect|HeaderRows)
-# These tests always run without the race detector. They count allocations, or hit a known race in nats-server.
-NO_RACE_TESTS := Test(.*Allocate|NodesAddSubjectsConcurrently)
+# These tests always run without the race detector. They count allocations, keep one goroutine busy, or hit a known race
+# in nats-server.
+NO_RACE_TESTS := Test(.*Allocate|ByteByByte|AppendDecodeRoundTrip|NodesAddSubjectsConcurrently)
 FAULT_TESTS   := Test(Faults|Crash)
 
 # packages_with returns the packages among $(2) that have a test whose name starts with the pattern $(1).

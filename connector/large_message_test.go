@@ -103,7 +103,7 @@ func TestStalledClientMemoryIsBounded(t *testing.T) {
 	})
 	producer, unaffectedClient := srv.dial(), srv.dial()
 	body := make([]byte, bodySize)
-	for range tier.Pick(12, 40) { // maxUnackedBytes has room for 8 messages.
+	for range 40 {
 		producer.sendConfirmed("/queue/big", body)
 	}
 	unaffectedClient.subscribe("/queue/victim", "auto")

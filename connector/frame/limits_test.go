@@ -238,9 +238,9 @@ func TestEndlessHeartbeats(t *testing.T) {
 }
 
 // TestByteByByteIsLinear checks that decoding takes linear time when large frames arrive one byte at a time. A decoder
-// that rescanned its buffer after every read would need minutes for the frames of the long tier.
+// that rescanned its buffer after every read would need minutes for these frames.
 func TestByteByByteIsLinear(t *testing.T) {
-	bodyLen := tier.Pick(128<<10, 2<<20)
+	const bodyLen = 2 << 20
 	var in bytes.Buffer
 	in.WriteString("SEND\na:" + strings.Repeat("v", bodyLen) + "\n")
 	in.WriteString(strings.Repeat("a:"+strings.Repeat("v", 100)+"\n", bodyLen/200))

@@ -9,7 +9,6 @@ import (
 	"testing"
 
 	"github.com/natstomp/natstomp/connector/frame"
-	"github.com/natstomp/natstomp/test/fixture/tier"
 )
 
 // expectedRoundTrip returns the frame that results from encoding and decoding f in version v. Unrepresentable headers
@@ -83,7 +82,7 @@ func TestAppendDecodeRoundTrip(t *testing.T) {
 		t.Run(v.String(), func(t *testing.T) {
 			rng := rand.New(rand.NewPCG(uint64(v), 2026))
 			generatedHeaderCount, encodedHeaderCount := 0, 0
-			for range tier.Pick(30, 300) {
+			for range 300 {
 				var encoded []byte
 				var want []string
 				for range 1 + rng.IntN(10) {

@@ -137,6 +137,16 @@ func TestClientSurvivesReadDeadline(t *testing.T) {
 	}
 }
 
+// TestClientClosesNormally checks that another WebSocket implementation understands the close frame.
+func TestClientClosesNormally(t *testing.T) {
+	t.Parallel()
+	conn, server := dialServer(t)
+	go func() { _ = conn.Close() }()
+	if _, _, err := server.Read(t.Context()); websocket.CloseStatus(err) != websocket.StatusNormalClosure {
+		t.Errorf("got %v, want a normal closure", err)
+	}
+}
+
 // TestClientCloseHandshake checks that Close sends a close frame with status 1000, even if unread data is pending.
 func TestClientCloseHandshake(t *testing.T) {
 	t.Parallel()

@@ -122,14 +122,14 @@ func (s *scenario) start() {
 		s.nodes = append(s.nodes, testserver.StartInDirWithoutWaiting(t, s.newNodeDir(), slices.Concat(args, loadArgs)...))
 	}
 	testserver.WaitUntilReady(t, s.nodes...)
-	flows := permanentFlows()
-	if !tier.IsLong() {
-		flows = slices.DeleteFunc(flows, func(f *flow) bool {
-			return !slices.Contains([]string{"plain", "batches", "prices", "news", "swept"}, f.name)
-		})
-	}
+	flows := slices.DeleteFunc(permanentFlows(), func(f *flow) bool { return !hasFlow(f.name) })
 	s.load = startLoad(t, s.cluster.addresses(), flows)
 	s.waitForReceipts()
+}
+
+// hasFlow reports whether the current tier runs the named permanent flow.
+func hasFlow(name string) bool {
+	return tier.IsLong() || slices.Contains([]string{"plain", "batches", "prices", "news", "swept"}, name)
 }
 
 func (s *scenario) newNodeDir() string {
@@ -397,13 +397,13 @@ func (s *scenario) waitForReceipts() {
 	s.waitUntil(func() error { return s.checkReceipts(start) })
 }
 
-// waitForDeliveries waits until each named flow, if the load has it, delivers a message that it had not sent yet.
+// waitForDeliveries waits until each named flow of this tier delivers a message that it had not sent yet.
 func (s *scenario) waitForDeliveries(names ...string) {
 	s.t.Helper()
 	start := time.Now()
-	for _, f := range s.permanent {
-		if slices.Contains(names, f.String()) {
-			s.waitUntil(func() error { return s.checkProgress("deliveries", s.newestDelivered, start, f) })
+	for _, name := range names {
+		if hasFlow(name) {
+			s.waitUntil(func() error { return s.checkProgress("deliveries", s.newestDelivered, start, s.flow(name)) })
 		}
 	}
 }

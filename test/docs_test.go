@@ -46,15 +46,16 @@ func TestDocLinks(t *testing.T) {
 	indexPage := readFile(t, "../docs/README.md")
 	// The pattern skips link targets that contain a colon, because those are external URLs.
 	linkPattern := regexp.MustCompile(`\]\(([^):]*?)(?:#([^)]*))?\)`)
-	anchorsByPage := map[string]map[string]bool{}
+	proseByPage, anchorsByPage := map[string]string{}, map[string]map[string]bool{}
 	for _, page := range markdownFiles(t) {
-		anchorsByPage[page] = headingAnchors(readProse(t, page))
+		proseByPage[page] = readProse(t, page)
+		anchorsByPage[page] = headingAnchors(proseByPage[page])
 	}
-	for _, page := range markdownFiles(t) {
+	for page, prose := range proseByPage {
 		if name, isInDocs := strings.CutPrefix(page, "../docs/"); isInDocs && name != "README.md" && !strings.Contains(indexPage, "("+name+")") {
 			t.Errorf("docs/README.md has no link to %s", name)
 		}
-		for _, m := range linkPattern.FindAllStringSubmatch(readProse(t, page), -1) {
+		for _, m := range linkPattern.FindAllStringSubmatch(prose, -1) {
 			target := page
 			if m[1] != "" {
 				target = filepath.Join(filepath.Dir(page), m[1])

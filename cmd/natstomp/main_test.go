@@ -52,7 +52,7 @@ func TestScripts(t *testing.T) {
 
 // needsProgramCmd implements the script command "needs PROGRAM", which skips the script if the program is missing.
 func needsProgramCmd(ts *testscript.TestScript, _ bool, args []string) {
-	tier.RequirePrograms(ts.Value("t").(testing.TB), args[0])
+	tier.RequireProgram(ts.Value("t").(testing.TB), args[0])
 }
 
 // checkExitCodeCmd implements the script command "exitcode CODE PROGRAM [ARG ...]", which runs a program and checks its

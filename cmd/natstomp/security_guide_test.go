@@ -50,7 +50,7 @@ const testListeners = "listeners:\n  tcp: {address: \"127.0.0.1:61613\"}\n  ws: 
 // Regression test for stomp/stomp-spec#40.
 func TestSecurityGuide(t *testing.T) {
 	t.Parallel()
-	tier.RequirePrograms(t, "openssl")
+	tier.RequireProgram(t, "openssl")
 	commands, files := readCodeBlocks(t, "guides/security")
 	if !serveLinePattern.MatchString(commands) || !failingLinePattern.MatchString(commands) {
 		t.Fatalf("want a server and a failing command, got:\n%s", commands)

@@ -208,9 +208,9 @@ func imageCommand(t *testing.T, c *container) *exec.Cmd {
 	case "nats":
 		program, err = testserver.Build("nats-server", "github.com/nats-io/nats-server/v2")
 	case "haproxy":
-		program, args = installedProgram(t, "haproxy"), []string{"-db", "-f", "/usr/local/etc/haproxy/haproxy.cfg"}
+		program, args = tier.RequireProgram(t, "haproxy"), []string{"-db", "-f", "/usr/local/etc/haproxy/haproxy.cfg"}
 	case "prom/prometheus":
-		program, args = installedProgram(t, "prometheus"), []string{
+		program, args = tier.RequireProgram(t, "prometheus"), []string{
 			"--config.file=/etc/prometheus/prometheus.yml", "--storage.tsdb.path=/prometheus",
 			"--web.listen-address=0.0.0.0:9090",
 		}
@@ -226,16 +226,6 @@ func imageCommand(t *testing.T, c *container) *exec.Cmd {
 	cmd := exec.Command(program, args...)
 	cmd.Dir, cmd.Env = dir, env
 	return cmd
-}
-
-// installedProgram returns the path of a program, or skips the test if the Debian package of that name is missing.
-func installedProgram(t *testing.T, name string) string {
-	t.Helper()
-	path, err := exec.LookPath(name)
-	if err != nil {
-		tier.SkipMissing(t, name)
-	}
-	return path
 }
 
 // waitForAddresses waits until a process listens on every address that has been mentioned. It therefore fails the test

@@ -84,10 +84,7 @@ const chromiumProgram = "chromium-headless-shell"
 // modulesDir is the directory that contains node_modules.
 func requireChromium(t *testing.T) (modulesDir, chromiumPath string) {
 	t.Helper()
-	chromiumPath, err := exec.LookPath(chromiumProgram)
-	if err != nil {
-		tier.SkipMissing(t, chromiumProgram)
-	}
+	chromiumPath = tier.RequireProgram(t, chromiumProgram)
 	return requireNode(t), chromiumPath
 }
 

@@ -36,7 +36,8 @@ func writeNATSConfig(t *testing.T, name, variable, portInDoc string) (path, port
 
 // TestDocsMQTT checks the guide's MQTT example with Debian's mosquitto-clients.
 func TestDocsMQTT(t *testing.T) {
-	tier.RequirePrograms(t, "mosquitto_pub", "mosquitto_sub")
+	tier.RequireProgram(t, "mosquitto_pub")
+	tier.RequireProgram(t, "mosquitto_sub")
 	t.Parallel()
 	file, port := writeNATSConfig(t, "mqtt.conf", "$MQTT_PASSWORD", "1883")
 	srv := testserver.Start(t, "--nats-embedded-config-file", file)

@@ -52,7 +52,8 @@ func (n nodeJSClient) start(t *testing.T, srv *testserver.Server, scenario strin
 // requireNode returns the result of ensureNodeModules, and skips the test if Node is missing.
 func requireNode(t *testing.T) (modulesDir string) {
 	t.Helper()
-	tier.RequirePrograms(t, "node", "npm")
+	tier.RequireProgram(t, "node")
+	tier.RequireProgram(t, "npm")
 	modulesDir, err := ensureNodeModules()
 	if err != nil {
 		t.Fatal(err)

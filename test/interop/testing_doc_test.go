@@ -30,7 +30,7 @@ func TestTestingGuide(t *testing.T) {
 			t.Parallel()
 			if c.language == "python" {
 				requireStompPy(t)
-				tier.RequirePrograms(t, "pytest-3")
+				tier.RequireProgram(t, "pytest-3")
 			}
 			source := extractCodeBlock(t, "../../docs/guides/testing.md", c.language, `"natstomp"`, strconv.Quote(binary))
 			args := append(c.command[1:], rig.WriteFile(t, c.fileName, string(source)))

@@ -64,7 +64,9 @@ func TestTutorials(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			tier.RequirePrograms(t, optionalProgram.FindAllString(string(text), -1)...)
+			for _, program := range optionalProgram.FindAllString(string(text), -1) {
+				tier.RequireProgram(t, program)
+			}
 			// With an empty build cache, the go command occupies all cores for a minute. That would make parallel tests
 			// time out, so a page that builds a program runs alone.
 			if !slices.ContainsFunc(steps, tutorialStep.buildsProgram) {

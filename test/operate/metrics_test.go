@@ -24,7 +24,7 @@ import (
 func runPromtool(t *testing.T, input string, args ...string) {
 	t.Helper()
 	t.Run("promtool", func(t *testing.T) {
-		tier.RequirePrograms(t, "promtool")
+		tier.RequireProgram(t, "promtool")
 		cmd := exec.CommandContext(t.Context(), "promtool", args...)
 		cmd.Stdin = strings.NewReader(input)
 		if out, err := cmd.CombinedOutput(); err != nil {

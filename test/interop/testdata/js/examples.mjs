@@ -25,10 +25,7 @@ const injectionTexts = [
   "long" + "g".repeat(900),
 ];
 
-const browser = await chromium.launch({
-  executablePath,
-  args: ["--disable-gpu", "--disable-quic", "--no-first-run", "--disable-background-networking", "--disable-component-update", "--disable-sync"],
-});
+const browser = await chromium.launch({ executablePath, args: ["--disable-gpu"] });
 const pageProblems = [];
 
 /** Opens a page in a new browser context, or in the context of sameUserPage if that is given. */

@@ -106,7 +106,7 @@ async function testInChromium(browser) {
 if (executablePath) {
   const browser = await require("playwright-core").chromium.launch({
     executablePath,
-    args: ["--disable-gpu", "--disable-quic", "--no-first-run", "--disable-background-networking", `--host-resolver-rules=MAP ${foreignHost} 127.0.0.1`],
+    args: ["--disable-gpu", `--host-resolver-rules=MAP ${foreignHost} 127.0.0.1`],
   });
   await testInChromium(browser).finally(() => browser.close());
 } else {

@@ -14,7 +14,7 @@ import { createInterface } from "node:readline";
 const [modules, executablePath, url] = process.argv.slice(2);
 const { chromium } = createRequire(`${modules}/`)("playwright-core");
 
-const browser = await chromium.launch({ executablePath, args: ["--no-sandbox", "--disable-gpu", "--disable-dev-shm-usage"] });
+const browser = await chromium.launch({ executablePath, args: ["--disable-gpu"] });
 const page = await browser.newPage();
 page.on("pageerror", (error) => console.log(error.stack));
 await page.goto(url);

@@ -17,7 +17,7 @@ const { chromium } = require("playwright-core");
 export const task = JSON.parse(readFileSync(0, "utf8"));
 const waitTimeoutMs = 20_000;
 
-export const browser = await chromium.launch({ executablePath: task.chromium, args: ["--no-sandbox", "--disable-gpu", "--disable-dev-shm-usage"] });
+export const browser = await chromium.launch({ executablePath: task.chromium, args: ["--disable-gpu"] });
 
 /** openPage returns a page that records problems: cross-origin requests, errors, and the effects of injected text. */
 export async function openPage(options = {}, expectedConsoleMessages = /^$/) {

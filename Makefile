@@ -50,6 +50,8 @@ PART       ?=
 # information costs compile time, and stack traces do not need it.
 USER_GOFLAGS   := $(shell $(GO) env GOFLAGS)
 export GOFLAGS := $(USER_GOFLAGS) -trimpath -buildvcs=false -gcflags=all=-dwarf=false -ldflags=-w
+# With the race detector, each password check would otherwise take seconds.
+export GOFLAGS += -gcflags=golang.org/x/crypto/blowfish=-race=false
 # The race detector would otherwise sleep for a second when a process exits.
 export GORACE += atexit_sleep_ms=0
 export TEST_EVIDENCE ?= $(CURDIR)/.build/failures

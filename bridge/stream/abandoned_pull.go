@@ -95,7 +95,7 @@ func (s *Subscription) requeueDeliveriesAfterStop(requeued []Delivery, pullEnded
 		}
 		if s.link == nil && len(requeued) > 1 && len(s.deliveriesToRequeue) > 0 && wasRequeued(s.deliveriesToRequeue[0]) {
 			// Requeued alone, this message would go behind the others. After an error, only their order is affected.
-			_ = s.fetchForRequeue(len(requeued) - 1)
+			_ = s.fetchAvailable(len(requeued)-1, s.requeueFetched)
 			requeued = nil
 		}
 		s.requeueRefusedMessages()

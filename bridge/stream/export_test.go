@@ -15,3 +15,10 @@ func (s *Subscription) HasLingeringPull() bool {
 	defer m.table.mu.Unlock()
 	return m.line.lingerEnded != nil
 }
+
+// FetchUndeliveredForPause makes a halted subscription act as if a pause had just canceled its pull for one message.
+func (s *Subscription) FetchUndeliveredForPause() error {
+	s.isPausing, s.outstandingMessages = true, 1
+	defer s.resetOutstandingPulls()
+	return s.fetchUndelivered()
+}

@@ -3,6 +3,7 @@ package stream
 import (
 	"context"
 	"errors"
+	"maps"
 	"slices"
 	"time"
 
@@ -263,26 +264,34 @@ func (s *Subscription) receiveBufferedMessages() {
 // Two fetches are needed. The server handles pulls in order, so the response to the first fetch proves that it has
 // noticed the closed inbox. The second fetch then gets the undelivered messages before any others.
 func (s *Subscription) fetchUndelivered() error {
-	if err := s.fetchForRequeue(1); err != nil {
-		return err
+	handle, toDeliver := s.requeueFetched, map[uint64]*nats.Msg{}
+	if s.isPausing { // See followPause.
+		handle = func(m *nats.Msg, info message.DeliveryInfo) { toDeliver[info.Sequence] = m }
 	}
-	return s.fetchForRequeue(s.outstandingMessages)
+	err := s.fetchAvailable(1, handle)
+	if err == nil {
+		err = s.fetchAvailable(s.outstandingMessages, handle)
+	}
+	// The first fetch may have returned a later message than the second.
+	for _, sequence := range slices.Sorted(maps.Keys(toDeliver)) {
+		s.pullsExceedCredit = true
+		s.handleMessage(toDeliver[sequence])
+	}
+	return err
 }
 
-// fetchForRequeue fetches up to maxMessages messages without waiting, and adds them to the list of messages to requeue.
-func (s *Subscription) fetchForRequeue(maxMessages int) error {
+// requeueFetched adds a result of fetchAvailable to the messages to requeue.
+func (s *Subscription) requeueFetched(m *nats.Msg, info message.DeliveryInfo) {
+	s.messageSizeTracker.record(m.Size())
+	s.requeueUnseen(m, info, s.client.Dispatch.TakeUnseenCount(&info))
+}
+
+// fetchAvailable fetches up to maxMessages messages without waiting, and calls handle for each.
+func (s *Subscription) fetchAvailable(maxMessages int, handle func(*nats.Msg, message.DeliveryInfo)) error {
 	ctx, cancel := context.WithTimeoutCause(context.Background(), fetchTimeout, ErrTimeout)
 	defer cancel()
 	req := FetchRequest{Stream: s.consumer.Source.Name, Consumer: s.consumer.Name, MaxMessages: maxMessages}
-	err := s.client.Fetch(ctx, req, func(m *nats.Msg, info message.DeliveryInfo) {
-		if s.isPausing { // See followPause.
-			s.pullsExceedCredit = true
-			s.handleMessage(m)
-			return
-		}
-		s.messageSizeTracker.record(m.Size())
-		s.requeueUnseen(m, info, s.client.Dispatch.TakeUnseenCount(&info))
-	})
+	err := s.client.Fetch(ctx, req, handle)
 	if errors.Is(err, errPullStatus) || errors.Is(err, nats.ErrNoResponders) {
 		return nil // No more messages are available.
 	}

@@ -6,8 +6,6 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/nats-io/nats.go/jetstream"
-
 	"github.com/natstomp/natstomp/bridge/message"
 	"github.com/natstomp/natstomp/bridge/stream"
 	"github.com/natstomp/natstomp/bridge/transaction"
@@ -30,12 +28,12 @@ func moveToTarget(node *bridgetest.Node, log *transaction.Log, d stream.Delivery
 func TestDeadLetterBehindWaitingTransaction(t *testing.T) {
 	t.Parallel()
 	for name, c := range map[string]struct {
-		breakTarget     func(*jetstream.StreamConfig)
+		breakTarget     func(node *bridgetest.Node, channel string)
 		wantErr         error
 		wantDeadLetters uint64
 	}{
-		"full":        {func(cfg *jetstream.StreamConfig) { cfg.MaxMsgs = 1 }, nil, 1},
-		"unavailable": {func(cfg *jetstream.StreamConfig) { cfg.Subjects = cfg.Subjects[1:] }, transaction.ErrEarlierTransactionWaits, 0},
+		"full":        {limitToOneMessage, nil, 1},
+		"unavailable": {makeUnavailable, transaction.ErrEarlierTransactionWaits, 0},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -44,11 +42,7 @@ func TestDeadLetterBehindWaitingTransaction(t *testing.T) {
 			node.MustSend("/queue/x", "first")
 			defer node.AckAllAndStop(node.Subscribe("/queue/in", consumer), consumer)
 			consumer.ExpectBodies(t, "job")
-			// With this subscriber, the node does not notice that the stream lacks a subject, and does not repair it.
-			if _, err := node.Conn.SubscribeSync("stomp.>"); err != nil {
-				t.Fatal(err)
-			}
-			updateQueueStream(node, "x", c.breakTarget)
+			c.breakTarget(node, "x")
 			log := node.NewRedoLog(&bridgetest.LogBuffer{})
 			if err := bridgetest.CommitWithRecord(log, transaction.Transaction{Sends: newSends(node, "/queue/x", "a", "b")}); err != nil {
 				t.Fatal(err)

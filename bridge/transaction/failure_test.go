@@ -41,10 +41,26 @@ func updateQueueStream(node *bridgetest.Node, channel string, update func(*jetst
 	}
 }
 
+// limitToOneMessage lowers the limit of a queue without the node's knowledge.
+func limitToOneMessage(node *bridgetest.Node, channel string) {
+	node.T.Helper()
+	updateQueueStream(node, channel, func(cfg *jetstream.StreamConfig) { cfg.MaxMsgs = 1 })
+}
+
+// makeUnavailable makes the publishes to a queue time out, as they do during an election.
+func makeUnavailable(node *bridgetest.Node, channel string) {
+	node.T.Helper()
+	// With this subscriber, the node does not notice that the stream lacks a subject, and does not repair it.
+	if _, err := node.Conn.SubscribeSync("stomp.>"); err != nil {
+		node.T.Fatal(err)
+	}
+	updateQueueStream(node, channel, func(cfg *jetstream.StreamConfig) { cfg.Subjects = cfg.Subjects[1:] })
+}
+
 // commitToFullQueue commits a transaction that has to wait for the queue "x", and then makes room for it.
 func commitToFullQueue(node *bridgetest.Node, sends []bridge.Send) {
 	node.T.Helper()
-	updateQueueStream(node, "x", func(cfg *jetstream.StreamConfig) { cfg.MaxMsgs = 1 })
+	limitToOneMessage(node, "x")
 	node.MustSend("/queue/x", "first")
 	node.CommitAndKeepRedoRecord(transaction.Transaction{Sends: sends})
 	updateQueueStream(node, "x", func(cfg *jetstream.StreamConfig) { cfg.MaxMsgs = -1 })

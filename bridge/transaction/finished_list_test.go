@@ -43,7 +43,7 @@ func copyRedoRecords(node *bridgetest.Node) (bringBack func()) {
 func TestFinishedRecordsAreNotAppliedAgain(t *testing.T) {
 	t.Parallel()
 	node := bridgetest.NewNode(t, nil)
-	updateQueueStream(node, "full", func(cfg *jetstream.StreamConfig) { cfg.MaxMsgs = 1 })
+	limitToOneMessage(node, "full")
 	node.MustSend("/queue/full", "first")
 	logs := []*transaction.Log{node.NewRedoLog(&bridgetest.LogBuffer{}), node.NewRedoLog(&bridgetest.LogBuffer{})}
 	for i, channel := range []string{"x", "x", "full", "x", "x"} {

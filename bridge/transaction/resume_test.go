@@ -199,11 +199,7 @@ func TestRecoveryDuringElection(t *testing.T) {
 			if wantErr == nil {
 				node.CommitAndKeepRedoRecord(tx)
 			} else {
-				// The subscriber keeps the node from noticing the missing subject, so the publishes time out.
-				if _, err := node.Conn.SubscribeSync("stomp.>"); err != nil {
-					t.Fatal(err)
-				}
-				updateQueueStream(node, "x", func(cfg *jetstream.StreamConfig) { cfg.Subjects = cfg.Subjects[1:] })
+				makeUnavailable(node, "x")
 				if err := bridgetest.CommitWithRecord(log, tx); err != nil {
 					t.Fatal(err)
 				}

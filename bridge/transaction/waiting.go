@@ -104,8 +104,8 @@ func (l *Log) DropTransaction(id string) (droppedMessages int, err error) {
 	return droppedMessages, scan.resume(ctx, rec)
 }
 
-// checkNoWaitingTransaction returns ErrEarlierTransactionWaits if a transaction waits for the destination of any of the
-// messages.
+// checkNoWaitingTransaction returns ErrEarlierTransactionWaits if this node has failed to store the messages of a
+// waiting transaction in the destination of any of the sends.
 func (l *Log) checkNoWaitingTransaction(sends []bridge.Send) error {
 	l.mu.Lock()
 	waitingRecords := slices.Collect(maps.Values(l.waitingRecords))

@@ -96,7 +96,12 @@ func (l *load) addOutput(flowName string, o *output) {
 }
 
 func (l *load) flow(name string) *flow {
-	return l.permanent[slices.IndexFunc(l.permanent, func(f *flow) bool { return f.String() == name })]
+	for _, f := range l.permanent {
+		if f.String() == name {
+			return f
+		}
+	}
+	panic("no permanent flow is named " + name)
 }
 
 // createOutput subscribes to o until that succeeds, and then starts its consumers.

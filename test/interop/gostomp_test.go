@@ -38,7 +38,7 @@ func (goStompClient) start(t *testing.T, srv *testserver.Server, scenario string
 		t.Fatalf("no scenario %q", scenario)
 	}
 	r := &goStompRunner{
-		scenarioOptions: o, addr: srv.TCPAddr,
+		scenarioOptions: o, addr: srv.TCPAddr, testEnded: t.Context().Done(),
 		queue: "/queue/" + o.Channel, topic: "/topic/" + o.Channel,
 	}
 	r.session = newScenarioSession(t, "go-stomp "+scenario, r.closeAll)
@@ -60,6 +60,7 @@ type goStompRunner struct {
 	addr              string
 	queue, topic      string
 	messageForwarders sync.WaitGroup
+	testEnded         <-chan struct{}
 
 	mu    sync.Mutex
 	conns []*countingConn // Guarded by mu.
@@ -273,9 +274,16 @@ func (c *goStompConn) subscribe(destination, ackMode string, headers ...headerPa
 // forwardMessages reports each delivery as an event and copies it to s.messages, until the subscription is closed.
 func (s *goStompSubscription) forwardMessages() {
 	defer close(s.messages)
-	for m := range s.C {
+	for {
+		var m *stomp.Message
+		select {
+		case m = <-s.C:
+		case <-s.conn.runner.testEnded: // go-stomp never closes C if the socket closes before it has sent SUBSCRIBE.
+		}
 		var stompErr *stomp.Error
 		switch {
+		case m == nil:
+			return
 		case errors.As(m.Err, &stompErr) && stompErr.Frame != nil && stompErr.Frame.Header.Get(frame.ContentType) != "":
 			s.conn.runner.reportFrame("error", s.conn.name, stompErr.Frame.Header, stompErr.Frame.Body)
 		case m.Err != nil:

@@ -15,8 +15,11 @@ import (
 )
 
 func TestMain(m *testing.M) {
-	// go-stomp's Unsubscribe leaks this goroutine when it misses the signal that the subscription has closed.
-	rig.Main(m, closeBrowser, goleak.IgnoreAnyFunction("github.com/go-stomp/stomp/v3.waitWithTimeout.func1"))
+	rig.Main(m, closeBrowser,
+		// go-stomp's Unsubscribe leaks this goroutine when it misses the signal that the subscription has closed.
+		goleak.IgnoreAnyFunction("github.com/go-stomp/stomp/v3.waitWithTimeout.func1"),
+		// It leaks this one if a test is skipped before SUBSCRIBE has been sent.
+		goleak.IgnoreAnyFunction("github.com/go-stomp/stomp/v3.(*Subscription).readLoop"))
 }
 
 // allClients lists the client libraries that run every scenario. The client in Chromium is the same library as

@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -120,6 +121,7 @@ func (tc *memoryCase) run(t *testing.T) {
 			}
 		}
 	}
+	startIdleThreads(clientCount)
 	heapWithoutClients := liveHeapBytes()
 	for i := range clients {
 		clients[i] = &memoryClient{Client: srv.Dial(rig.DialOptions{}), server: srv, name: fmt.Sprint("h", i)}
@@ -192,6 +194,22 @@ func (tc *memoryCase) sendFromAll(t *testing.T, srv *rig.Server, clients []*memo
 		mc.SendRaw(data)
 	}
 	poll.True(t, "the server has read the data", func() bool { return readReceivedBytes() >= receivedBytesBefore+len(clients)*len(data) })
+}
+
+// startIdleThreads makes the runtime start n threads, which it then keeps for reuse. Each thread takes kilobytes of
+// heap, so one that starts during a measurement would count as the clients' memory.
+func startIdleThreads(n int) {
+	var locked, done sync.WaitGroup
+	locked.Add(n)
+	for range n {
+		done.Go(func() {
+			runtime.LockOSThread()
+			defer runtime.UnlockOSThread()
+			locked.Done()
+			locked.Wait()
+		})
+	}
+	done.Wait()
 }
 
 // liveHeapBytes returns the size of the reachable heap once it is stable.

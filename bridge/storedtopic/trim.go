@@ -84,9 +84,10 @@ type trimHistory struct {
 
 // measurement is the state of the stream at one time. It is the zero value if natstomp has not created the stream.
 type measurement struct {
-	sizeLimits // zero if the stream has no limit to enforce
-	bytes      int64
-	exists     bool
+	sizeLimits   // zero if the stream has no limit to enforce
+	bytes        int64
+	deletedCount uint64 // messages deleted since the stream was created
+	exists       bool
 }
 
 func (m measurement) isFull() bool { return m.limit > 0 && m.bytes > m.limit }
@@ -167,7 +168,8 @@ func (t *trimmer) measure() (measurement, error) {
 	if err != nil || !IsOwnStream(&s.CachedInfo().Config) {
 		return measurement{}, err
 	}
-	return measurement{limitsOf(&s.CachedInfo().Config), int64(s.CachedInfo().State.Bytes), true}, nil
+	state := &s.CachedInfo().State
+	return measurement{limitsOf(&s.CachedInfo().Config), int64(state.Bytes), state.LastSeq - state.Msgs, true}, nil
 }
 
 // trimLoop runs a round after each Config.CheckInterval, and immediately if the stream is full.

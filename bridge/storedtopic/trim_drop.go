@@ -80,7 +80,7 @@ func (r *trimRound) dropOldest() error {
 		return err
 	}
 	backlogs, err := r.estimateBacklogs(m)
-	for err == nil && len(backlogs) > 0 {
+	for cutCount := 0; err == nil && len(backlogs) > 0; cutCount++ {
 		slices.SortFunc(backlogs, func(a, b *ownerBacklog) int {
 			return cmp.Or(cmp.Compare(b.bytes(), a.bytes()), cmp.Compare(a.owner, b.owner))
 		})
@@ -93,8 +93,12 @@ func (r *trimRound) dropOldest() error {
 		if err != nil || cutSeq == 0 {
 			return cmp.Or(err, errNoRoomMade)
 		}
-		if latest, err := r.measure(); err != nil || !latest.isFull() || latest.bytes < m.bytes-m.slack()/2 {
+		latest, err := r.measure()
+		if err != nil || !latest.isFull() || latest.bytes < m.bytes-m.slack()/2 {
 			return err // Another node has made room, so the estimates are outdated.
+		}
+		if cutCount > 0 && latest.deletedCount != m.deletedCount {
+			return nil // The previous cut may have deleted nothing only because another node was faster.
 		}
 		if count, err := r.cut(largest, cutSeq); err != nil || count > 0 {
 			return err

@@ -10,14 +10,23 @@ import (
 	queues "github.com/natstomp/natstomp/bridge/queue"
 	"github.com/natstomp/natstomp/connector"
 	"github.com/natstomp/natstomp/connector/adminapi"
+	"github.com/natstomp/natstomp/test/fixture/bubble"
 	"github.com/natstomp/natstomp/test/fixture/natstest"
 	"github.com/natstomp/natstomp/test/fixture/rig"
 )
 
 // TestQueuesSharePrefetch drains backlogs through one wildcard. The client acks only when its prefetch is full, so the
 // last queue must be able to use all of it. Each queue stays in order, and no message is flagged.
+//
+// A queue lines up for its turn only when its first message has arrived from NATS. The turns are therefore checked in a
+// bubble, where the client can wait for that.
 func TestQueuesSharePrefetch(t *testing.T) {
 	t.Parallel()
+	t.Run("sockets", checkSharedPrefetch)
+	t.Run("bubble", bubble.Wrap(checkSharedPrefetch))
+}
+
+func checkSharedPrefetch(t *testing.T) {
 	s := rig.Start(t, nil)
 	const total = 120
 	for _, prefetch := range []int{1, 2, 30} {
@@ -38,10 +47,13 @@ func TestQueuesSharePrefetch(t *testing.T) {
 					t.Fatalf("got %v, want the first delivery of message %d", m, counts[destination])
 				}
 				if counts[destination]++; received%prefetch == 0 {
+					if bubble.IsActive() {
+						bubble.Settle()
+					}
 					c.ExpectIdle()
 					c.SendCommand("ACK", "id", m.Get("ack"))
 				}
-				if received == total/2 && len(counts) < 3 {
+				if bubble.IsActive() && received == total/2 && len(counts) < 3 {
 					t.Fatalf("%s: a queue has not had a turn: %v", prefix, counts)
 				}
 			}

@@ -8,7 +8,10 @@ import (
 	"testing"
 
 	"github.com/natstomp/natstomp/connector"
+	"github.com/natstomp/natstomp/test/fixture/bubble"
+	"github.com/natstomp/natstomp/test/fixture/poll"
 	"github.com/natstomp/natstomp/test/fixture/rig"
+	"github.com/natstomp/natstomp/test/fixture/testnet"
 )
 
 // shakeHands sends a valid WebSocket handshake, in which the given headers replace the usual ones, and checks the
@@ -27,7 +30,7 @@ func shakeHands(t *testing.T, request string, wantStatus int, headerPairs ...str
 	for i := 0; i < len(headerPairs); i += 2 {
 		r.Header.Set(headerPairs[i], headerPairs[i+1])
 	}
-	transport := &http.Transport{}
+	transport := &http.Transport{DialContext: testnet.Dialer{}.DialContext}
 	defer transport.CloseIdleConnections()
 	response, err := transport.RoundTrip(r)
 	if err != nil {
@@ -77,11 +80,16 @@ func TestFailedHandshakesAreLogged(t *testing.T) {
 	}
 	shakeHands(t, "GET "+listenerURL+"/elsewhere?secret-token", 404)
 	shakeHands(t, "GET "+listenerURL+"/favicon.ico", 404, "Upgrade", "")
-	srv.Stop() // This also flushes the log.
-	expectLogCounts(t, srv.Log, map[string]int{
+	want := map[string]int{
 		"rejected WebSocket handshake": 2*3 + 1, "rejected SockJS request": 2 * (2*3 + 1),
 		"no common WebSocket subprotocol": 2 * 3, "origin not allowed": 2 * 3, "/elsewhere": 1, "secret-token": 0,
-	})
+	}
+	// A handler logs after its response, and Stop does not wait for one that has hijacked its connection.
+	for text, count := range want {
+		poll.True(t, "the log has "+text, func() bool { return strings.Count(srv.Log.String(), text) >= count })
+	}
+	srv.Stop() // This also flushes the log.
+	expectLogCounts(t, srv.Log, want)
 }
 
 func TestHandshakeBeforeStartIsLogged(t *testing.T) {
@@ -106,14 +114,18 @@ func TestHandshakeBeforeStartIsLogged(t *testing.T) {
 
 func TestHandshakesCannotFloodLog(t *testing.T) {
 	t.Parallel()
-	srv, url, _ := startWebSocketNode(t)
-	for i := range 40 {
-		shakeHands(t, "GET "+url+"/"+strconv.Itoa(i), 404)
-		shakeHands(t, "GET "+url+"/stomp", 101,
-			"Sec-WebSocket-Protocol", "mqtt", "Sec-WebSocket-Extensions", "permessage-deflate; client_max_window_bits")
-	}
-	srv.Stop()
-	expectLogCounts(t, srv.Log, map[string]int{
-		"unknown path": 30, "offer v12.stomp": 30, "WebSocket compression is not supported": 1, "compatibility warning": 0,
+	bubble.Run(t, func(t *testing.T) {
+		srv := startNode(t, func(cfg *connector.Config) { cfg.Listeners.WS.Address = "127.0.0.1:0" })
+		url := "http://" + srv.ListenerAddr("ws")
+		for i := range 40 {
+			shakeHands(t, "GET "+url+"/"+strconv.Itoa(i), 404)
+			shakeHands(t, "GET "+url+"/stomp", 101,
+				"Sec-WebSocket-Protocol", "mqtt", "Sec-WebSocket-Extensions", "permessage-deflate; client_max_window_bits")
+		}
+		bubble.Settle() // A handler logs after its response, and a stopped server no longer limits the log.
+		srv.Stop()
+		expectLogCounts(t, srv.Log, map[string]int{
+			"unknown path": 30, "offer v12.stomp": 30, "WebSocket compression is not supported": 1, "compatibility warning": 0,
+		})
 	})
 }

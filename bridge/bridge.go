@@ -239,9 +239,6 @@ type Stats struct {
 	// DroppedGroupMessages counts topic messages that were lost because a member of a subscriber group (the x-group
 	// header) unsubscribed while NATS was delivering them to that member.
 	DroppedGroupMessages uint64
-	// DroppedDurableMessages counts topic messages that this node has dropped from the backlogs of durable
-	// subscriptions, because their stream was full.
-	DroppedDurableMessages uint64
 	// TrimmedMessages counts the messages that this node has dropped from queues that exceeded their MaxLengthBytes.
 	TrimmedMessages uint64
 }
@@ -250,10 +247,9 @@ type Stats struct {
 func (b *Bridge) Stats() Stats {
 	s := Stats{
 		Stats: b.Streams.Stats(), DeletedQueues: b.Queues.DeletedCount(), LateReplies: b.RPC.LateReplyCount(), UndeliverableReplies: b.RPC.UndeliverableCount(),
-		DroppedGroupMessages: b.Topics.DroppedGroupMessageCount(), DroppedDurableMessages: b.StoredTopics.DroppedCount(),
-		TrimmedMessages: b.Queues.TrimmedCount(),
+		DroppedGroupMessages: b.Topics.DroppedGroupMessageCount(), TrimmedMessages: b.Queues.TrimmedCount(),
 	}
-	s.ExpiredMessages += b.expiredOnSendCount.Load()
+	s.ExpiredMessages += b.expiredOnSendCount.Load() + b.StoredTopics.ExpiredCount()
 	s.LostStreams += b.missingStreamCount.Load()
 	return s
 }

@@ -177,6 +177,29 @@ func (b *Bridge) CheckSize(s Send) error {
 	return err
 }
 
+// CheckTopicRoom returns a stream.FullError if the sends to topics with durable subscriptions do not all fit. It
+// ignores other sends, and does not reserve the room.
+func (b *Bridge) CheckTopicRoom(sends []Send) error {
+	var topicSends []Send
+	for _, s := range sends {
+		if b.StoredTopics.MayBeFull(s.Route) {
+			s.Options.DedupID = "any" // Count the ID that a transaction adds.
+			topicSends = append(topicSends, s)
+		}
+	}
+	if len(topicSends) == 0 {
+		return nil
+	}
+	batch, err := b.NewBatch(topicSends, time.Now())
+	if err != nil {
+		return err
+	}
+	if err = b.StoredTopics.Admit(batch.Stream, len(batch.Messages), batch.Bytes); err == nil {
+		batch.Stream.PublishWindow.Release(len(batch.Messages), batch.Bytes)
+	}
+	return err
+}
+
 // SendQueue stores one message in a queue or a stored topic, and creates the stream on first use. It blocks while the
 // stream is created, and while too many earlier messages are waiting for their PubAcks. Headers and body are copied.
 //
@@ -228,7 +251,9 @@ func (b *Bridge) publish(sends []Send, now time.Time, done func(error)) {
 			endClaim := batch.Stream.PublishWindow.Claim(0)
 			defer endClaim() // Later publishes are queued behind this one, so they cannot take its room.
 		}
-		if err == nil {
+		if err == nil && b.StoredTopics.MayBeFull(sends[0].Route) {
+			err = b.StoredTopics.Admit(batch.Stream, len(batch.Messages), batch.Bytes)
+		} else if err == nil {
 			err = batch.Stream.PublishWindow.Admit(len(batch.Messages), batch.Bytes, batch.Length)
 		}
 		switch {

@@ -3,6 +3,7 @@ package connector
 import (
 	"github.com/natstomp/natstomp/bridge/cluster"
 	"github.com/natstomp/natstomp/bridge/transaction"
+	"github.com/natstomp/natstomp/bridge/warning"
 	"github.com/natstomp/natstomp/connector/auth"
 	"github.com/natstomp/natstomp/connector/internal/clienterr"
 	"github.com/natstomp/natstomp/connector/internal/metrics"
@@ -52,7 +53,6 @@ func (s *Server) sampleMetrics() metrics.Sample {
 		stats := s.bridge.Stats()
 		m.PullRequests, m.ExpiredMessages, m.DeletedQueues = stats.PullRequests, stats.ExpiredMessages, stats.DeletedQueues
 		m.GroupMessagesLost = stats.DroppedGroupMessages
-		m.DurableMessagesLost = stats.DroppedDurableMessages
 		m.TrimmedMessages = stats.TrimmedMessages
 		m.SendsDroppedInOutage, m.PublishRetries, m.LostStreams = stats.DroppedMessages, stats.PublishRetries, stats.LostStreams
 		m.DroppedReplies["late"], m.DroppedReplies["no_address"] = stats.LateReplies, stats.UndeliverableReplies
@@ -64,6 +64,7 @@ func (s *Server) sampleMetrics() metrics.Sample {
 			m.Cluster = &metrics.Cluster{NodeCount: q.NodeCount, UpCount: q.UpCount, HasQuorum: q.State == string(cluster.QuorumOK)}
 		}
 		m.WarningsByKind = s.currentWarnings().CountByKind()
+		m.DurableStoreHolders = s.bridge.Warnings.Keys(warning.DurableStoreFull)
 		m.CertificateExpiries = s.certificateExpiries()
 		m.DiskFreeBytes, m.DiskSizeBytes = s.broker.DiskSpace()
 		m.DamagedFilesByStream = map[metrics.Stream]int{}

@@ -121,7 +121,7 @@ groups:
           runbook_url: https://github.com/natstomp/natstomp/blob/main/docs/guides/alerts.md#natstompdiskfilling
 
       - alert: NatstompNodeWarning
-        expr: natstomp_warnings{kind!~"settings_rejected|no_quorum|missing_node|lagging_replicas|expiring_certificate"} > 0
+        expr: natstomp_warnings{kind!~"settings_rejected|no_quorum|missing_node|lagging_replicas|expiring_certificate|durable_store_full"} > 0
         for: 2m
         labels: {severity: warning}
         annotations:
@@ -129,13 +129,14 @@ groups:
           description: "Run 'natstomp status' on that node to see what is wrong and what to do."
           runbook_url: https://github.com/natstomp/natstomp/blob/main/docs/guides/alerts.md#natstompnodewarning
 
-      - alert: NatstompDurableMessagesDropped
-        expr: increase(natstomp_durable_drops_total[15m]) > 0
+      - alert: NatstompDurableStoreNearlyFull
+        expr: max by (job, id) (natstomp_durable_store_holder)
+        for: 2m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} dropped messages of durable subscriptions because the store is full"
-          description: "Run 'natstomp status' on that node to see whose backlog fills store.max_bytes."
-          runbook_url: https://github.com/natstomp/natstomp/blob/main/docs/guides/alerts.md#natstompdurablemessagesdropped
+          summary: "Subscription {{ $labels.id }} is filling the store of durable subscriptions"
+          description: "At store.max_bytes, topics with durable subscriptions reject messages. See 'natstomp subscriptions show {{ $labels.id }}'. Consume its messages, or discard them with 'natstomp subscriptions purge {{ $labels.id }}'."
+          runbook_url: https://github.com/natstomp/natstomp/blob/main/docs/guides/alerts.md#natstompdurablestorenearlyfull
 
       - alert: NatstompQueueNearlyFull
         expr: max by (job) (natstomp_queues_fullest_ratio) > 0.8

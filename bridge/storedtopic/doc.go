@@ -15,7 +15,7 @@
 //     their stream, and durable_limit.go counts them. Each is a JetStream consumer whose metadata holds its name and
 //     owner (durable_consumer.go). requeue.go requeues their unacked messages at startup.
 //   - What operators do with them: durable_admin.go, durable_list.go and durable_purge.go.
-//   - Deleting acked messages, and store.max_bytes: trim.go and the other trim files.
+//   - Deleting acked and expired messages, and reporting a full store: trim.go and the other trim files.
 //
 // This package is not a supported API and may change in any release.
 package storedtopic

@@ -67,7 +67,7 @@ func (m *Manager) fetchDurableState(ctx context.Context, key DurableKey) (Durabl
 	if err != nil {
 		return Durable{}, consumerError("reading", key, err)
 	}
-	s, ok := m.durableOf(c.CachedInfo())
+	s, ok := m.cfg.durableOf(c.CachedInfo())
 	if !ok {
 		return Durable{}, ErrNoDurable
 	}
@@ -112,6 +112,14 @@ func (s *Durable) Destination() string {
 		return s.filters[0]
 	}
 	return s.Topic.DottedDestination()
+}
+
+// describe names s in a warning.
+func (s *Durable) describe() string {
+	if s.IsVirtualQueue {
+		return fmt.Sprintf("the virtual-topic queue %.100q", s.Name)
+	}
+	return fmt.Sprintf("the subscription %.60q to %.100q", s.Name, s.Destination())
 }
 
 // IncludesParent reports whether a subscription to "a.>" also receives the messages of "a".

@@ -124,7 +124,7 @@ type Durable struct {
 }
 
 // durableOf returns the subscription that a consumer implements, or false for the consumer of a native client.
-func (m *Manager) durableOf(info *jetstream.ConsumerInfo) (Durable, bool) {
+func (c *Config) durableOf(info *jetstream.ConsumerInfo) (Durable, bool) {
 	metadata := info.Config.Metadata
 	s := Durable{
 		DurableKey: DurableKey{info.Stream, info.Name}, Name: metadata[NameKey], Owner: share.Owner(metadata), ClientID: metadata[clientIDKey],
@@ -149,6 +149,6 @@ func (m *Manager) durableOf(info *jetstream.ConsumerInfo) (Durable, bool) {
 	if info.Stream == StoreStreamName {
 		pattern = router.Store
 	}
-	s.Topic = m.cfg.Router.StoredTopicRoute(pattern, info.Stream, s.filters[0], metadata[routingPatternKey])
+	s.Topic = c.Router.StoredTopicRoute(pattern, info.Stream, s.filters[0], metadata[routingPatternKey])
 	return s, true
 }

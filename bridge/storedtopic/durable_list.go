@@ -119,7 +119,7 @@ func (m *Manager) listStream(ctx context.Context, name string, listing *DurableL
 			}
 		}
 		for _, info := range page.Consumers {
-			if s, ok := m.durableOf(info); ok && !isListed[info.Name] {
+			if s, ok := m.cfg.durableOf(info); ok && !isListed[info.Name] {
 				isListed[info.Name] = true
 				listing.Subscriptions = append(listing.Subscriptions, s)
 			}

@@ -50,6 +50,12 @@ var (
 // defaultCheckInterval is the default of Config.CheckInterval.
 const defaultCheckInterval = 5 * time.Second
 
+// ampleFreeBytes is more than publishers can store during that interval.
+const ampleFreeBytes = 4 << 30
+
+// StoreMaxBytes is the name of the limit on the messages of durable subscriptions, for stream.FullError.
+const StoreMaxBytes = "store.max_bytes"
+
 // Config configures a Manager. All fields are required unless they name a default.
 type Config struct {
 	Broker   *broker.Broker
@@ -115,13 +121,12 @@ func New(cfg Config) *Manager {
 		cfg: cfg, indexReloadSemaphore: make(chan struct{}, 1), streamNames: slices.Compact(streamNames), clientCounts: map[DurableKey]int{},
 		lister: durableLister{semaphore: make(chan struct{}, 1), oldest: map[backlogStart]oldestMessage{}},
 	}
-	m.trimmer, m.indexAgreement = newTrimmer(&m.cfg), m.newIndexAgreement()
+	m.trimmer, m.indexAgreement = &trimmer{cfg: &m.cfg, semaphore: make(chan struct{}, 1)}, m.newIndexAgreement()
 	m.storeStream = newTopicStream(&m.cfg, StoreStreamName, "natstomp /topic-store", cfg.Router.SubjectWildcard(router.Store), nil)
 	m.configuredTopicsStream = newTopicStream(&m.cfg, topicsStreamName, "natstomp destinations.stored_topics",
 		PermanentSubject(topicsStreamName), m.restoreConfiguredSubjects)
 	m.durableTopicsStream = newTopicStream(&m.cfg, durableTopicsStreamName, "natstomp topics with durable subscriptions",
 		PermanentSubject(durableTopicsStreamName), func(context.Context) error { return m.reloadSubjectIndex() })
-	m.durableTopicsStream.afterReconfiguration = m.trimmer.wake
 	return m
 }
 
@@ -139,7 +144,7 @@ func (m *Manager) StreamForSend(route router.Route) (*stream.Stream, error) {
 // ApplyConfiguredTopics afterwards.
 func (m *Manager) Start(ctx context.Context) (err error) {
 	m.cfg.Streams.StartGoroutine(m.watchDeletedDurables)
-	m.trimmer.start()
+	m.cfg.Streams.StartGoroutine(func() { m.trimmer.run(func() bool { return m.lastDurableStreamInfo.Load() != nil }) })
 	if m.indexAgreement != nil {
 		m.cfg.Streams.StartGoroutine(func() { m.indexAgreement.Run(m.cfg.Streams.Lifetime()) })
 	}
@@ -166,20 +171,32 @@ func (m *Manager) Stop() {
 	}
 }
 
-// WaitForRoom must be called before a client sends a message of size bytes to a topic. sender identifies the user
-// or the connection. If the topic is stored for durable subscriptions, see trimmer.waitForRoom for when the
-// call blocks and fails.
-func (m *Manager) WaitForRoom(route router.Route, sender string, size int) error {
-	if m.subjectIndex.Load().findStream(route.Subject) == m.durableTopicsStream {
-		return m.trimmer.waitForRoom(sender, size)
+// MayBeFull reports whether route is a topic with durable subscriptions, and their stream may be near its limit. A
+// message must then pass Admit, because live subscribers would receive it even if JetStream rejected it.
+func (m *Manager) MayBeFull(route router.Route) bool {
+	info := m.lastDurableStreamInfo.Load()
+	return route.Pattern == router.Events && info != nil && info.Config.MaxBytes > 0 &&
+		info.Config.MaxBytes-int64(info.State.Bytes) < ampleFreeBytes && m.subjectIndex.Load().findStream(route.Subject) == m.durableTopicsStream
+}
+
+// Admit is like st.PublishWindow.Admit for the stream of a topic for which MayBeFull is true. It always checks for
+// room, and deletes the acked messages before it returns a stream.FullError.
+func (m *Manager) Admit(st *stream.Stream, messageCount, byteCount int) error {
+	endClaim := st.PublishWindow.Claim(0)
+	defer endClaim()
+	for maxActivity := busy; ; maxActivity++ {
+		err := st.PublishWindow.Admit(messageCount, byteCount, stream.Length{})
+		if !errors.Is(err, stream.ErrQueueFull) || maxActivity > waiting {
+			return err
+		}
+		// If this fails, the stream stays full. The periodic rounds log such errors.
+		_ = m.cfg.Streams.Retry(func(ctx context.Context) error { return m.trimmer.makeRoom(ctx, maxActivity) })
 	}
-	return nil
 }
 
 // PauseTrimming stops this node from deleting the messages of durable subscriptions until resume is called. It blocks
 // until a running deletion has ended.
 func (m *Manager) PauseTrimming() (resume func()) { return m.trimmer.pause() }
 
-// DroppedCount returns the number of messages that this node has deleted although a durable subscription still needed
-// them, because their stream was full.
-func (m *Manager) DroppedCount() uint64 { return m.trimmer.droppedCount.Load() }
+// ExpiredCount returns the number of messages that this node has deleted because of store.durable_max_age.
+func (m *Manager) ExpiredCount() uint64 { return m.trimmer.expiredCount.Load() }

@@ -52,8 +52,6 @@ type topicStream struct {
 	// restoreSubjects is called after the stream may have been recreated. It is nil for STORE, whose subjects are not
 	// added and removed at run time.
 	restoreSubjects func(context.Context) error
-	// afterReconfiguration, if not nil, is called after enableFeatures has tried to change the stream.
-	afterReconfiguration func()
 }
 
 func newTopicStream(cfg *Config, name, description, permanentSubject string, restoreSubjects func(context.Context) error) *topicStream {
@@ -105,7 +103,7 @@ func (s *topicStream) open() (*stream.Stream, error) {
 		if s.hasDynamicSubjects() {
 			st.EnableResend(message.MarkAsRepublished)
 		}
-		st.RetriesWhenFull = s.name == durableTopicsStreamName
+		st.PublishWindow.SizeLimit = StoreMaxBytes
 		var wasOpenedBefore atomic.Bool
 		st.EnsureExists = func(ctx context.Context) error {
 			err := st.CreateIfMissing(ctx, s.config(st), s.adoptExistingStream)
@@ -128,14 +126,14 @@ func (s *topicStream) open() (*stream.Stream, error) {
 
 // limits returns the stream's configuration without its subjects.
 func (s *topicStream) limits() jetstream.StreamConfig {
-	c := s.cfg.Streams.BaseStreamConfig(s.name, int64(s.cfg.Store.MaxBytes), s.cfg.Store.MaxAge)
-	c.Description, c.Metadata = s.description, map[string]string{createdByNatstompMetadataKey: "1"}
-	c.Retention, c.Discard = jetstream.LimitsPolicy, jetstream.DiscardOld
+	store, discard := s.cfg.Store, jetstream.DiscardOld
 	if s.name == durableTopicsStreamName {
-		configureForTrimming(&c)
-	} else {
-		c.MaxMsgsPerSubject = int64(s.cfg.Store.MaxMessages)
+		// JetStream then deletes no message, even if MaxBytes is lowered below the size of the stream.
+		store.MaxAge, store.MaxMessages, discard = 0, 0, jetstream.DiscardNew
 	}
+	c := s.cfg.Streams.BaseStreamConfig(s.name, int64(store.MaxBytes), store.MaxAge)
+	c.Description, c.Metadata = s.description, map[string]string{createdByNatstompMetadataKey: "1"}
+	c.Retention, c.Discard, c.MaxMsgsPerSubject = jetstream.LimitsPolicy, discard, int64(store.MaxMessages)
 	return c
 }
 
@@ -185,15 +183,12 @@ func (s *topicStream) enableFeatures(ctx context.Context, current jetstream.Stre
 	enable := func(cfg *jetstream.StreamConfig) {
 		stream.AddFeatures(cfg, subjects...)
 		if s.name == durableTopicsStreamName {
-			configureForTrimming(cfg)
+			cfg.Retention, cfg.Discard = jetstream.LimitsPolicy, jetstream.DiscardNew
 		}
 	}
 	desired := current
 	if enable(&desired); !stream.NeedsUpdate(current, desired) {
 		return nil
-	}
-	if s.afterReconfiguration != nil {
-		defer s.afterReconfiguration()
 	}
 	_, err := s.update(ctx, func(_ *jetstream.StreamInfo, cfg *jetstream.StreamConfig) error {
 		enable(cfg)

@@ -116,7 +116,6 @@ func (m *Manager) reloadSubjectIndex() error {
 		}
 		if s == m.durableTopicsStream {
 			m.lastDurableStreamInfo.CompareAndSwap(nil, info)
-			m.trimmer.wake()
 		}
 		subjectsByStream[s.name] = info.Config.Subjects
 		digest.Write(fmt.Append(nil, s.name, subjectsRevision(info), info.Config.Subjects))

@@ -192,44 +192,6 @@ func TestNodesAddSubjectsConcurrently(t *testing.T) {
 	}
 }
 
-// TestDropsAreCounted checks that messages evicted by the size limit while a durable subscription is detached are
-// counted.
-func TestDropsAreCounted(t *testing.T) {
-	t.Parallel()
-	const sentCount, maxBytes = 400, 64 << 10
-	node := bridgetest.NewNode(t, func(cfg *bridge.Config) {
-		cfg.Store.MaxBytes = maxBytes
-	})
-	consumer := bridgetest.NewConsumer(sentCount)
-	id := storedtopic.DurableID{Name: "away"}
-	node.SubscribeDurable("/topic/a", id, nil, consumer).Stop(consumer.TakeUnacked)
-	bodies := bridgetest.NumberedBodies(0, sentCount)
-	for i := range bodies {
-		bodies[i] += strings.Repeat("x", 1_000)
-	}
-	node.MustSend("/topic/a", bodies...)
-	// Trimming also drops delivered messages that are not acked, so it must finish before the subscription resumes.
-	deliveredCount := 0
-	poll.True(t, "the stream is within its limit", func() bool {
-		s, err := node.JS.Stream(t.Context(), "DURABLE_TOPICS")
-		if err != nil {
-			t.Fatal(err)
-		}
-		deliveredCount = int(s.CachedInfo().State.Msgs)
-		return s.CachedInfo().State.Bytes <= maxBytes
-	})
-	sub := node.SubscribeDurable("/topic/a", id, nil, consumer)
-	defer func() {
-		consumer.Close()
-		sub.Stop(consumer.TakeUnacked)
-	}()
-	consumer.ExpectBodies(t, bodies[sentCount-deliveredCount:]...)
-	poll.Equal(t, "dropped and delivered", func() (got, want any) { return int(node.Stats().DroppedDurableMessages) + deliveredCount, sentCount })
-	if deliveredCount < 50 {
-		t.Errorf("%d were delivered, want at least 50", deliveredCount)
-	}
-}
-
 // TestConfiguredTopicsChange restarts a node with different lists of stored topics. The stream must keep the subjects
 // that a durable subscription still needs. It must not take over the subjects of another stream.
 func TestConfiguredTopicsChange(t *testing.T) {

@@ -10,7 +10,6 @@ import (
 
 	"github.com/nats-io/nats.go/jetstream"
 
-	"github.com/natstomp/natstomp/bridge/share"
 	"github.com/natstomp/natstomp/bridge/stream"
 	"github.com/natstomp/natstomp/router"
 )
@@ -34,16 +33,16 @@ const (
 
 // trimmedSubscription is the state of one consumer of the stream.
 type trimmedSubscription struct {
-	name, owner string
-	filters     []string
-	floor       uint64 // the subscription needs no message up to this sequence
-	hasBacklog  bool   // can be false for a moment after a message was stored
-	activity    consumerActivity
+	info       *jetstream.ConsumerInfo
+	filters    []string
+	floor      uint64 // the subscription needs no message up to this sequence
+	hasBacklog bool   // can be false for a moment after a message was stored
+	activity   consumerActivity
 }
 
 func (t *trimmer) newSubscription(info *jetstream.ConsumerInfo) trimmedSubscription {
 	s := trimmedSubscription{
-		name: info.Name, owner: describeOwner(info), filters: info.Config.FilterSubjects, floor: stream.AckFloor(info),
+		info: info, filters: info.Config.FilterSubjects, floor: stream.AckFloor(info),
 		hasBacklog: info.NumAckPending > 0 || info.NumPending > 0,
 	}
 	if len(s.filters) == 0 {
@@ -96,14 +95,4 @@ func (t *trimmer) listSubscriptions(ctx context.Context, s jetstream.Stream) (su
 		subs = append(subs, t.newSubscription(infos[name]))
 	}
 	return subs, nil
-}
-
-// describeOwner returns the owner of a consumer, as a phrase for the log. The backlogs of consumers with the same owner
-// are added up.
-func describeOwner(info *jetstream.ConsumerInfo) string {
-	if owner := info.Config.Metadata[share.OwnerMetadataKey]; owner != "" {
-		return fmt.Sprintf("user %q", owner)
-	}
-	// Unrelated clients may share an unverified login, so count each such subscription separately.
-	return fmt.Sprintf("subscription %.200q (NATS consumer %s)", info.Config.Metadata[NameKey], info.Name)
 }

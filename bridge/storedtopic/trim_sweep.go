@@ -11,6 +11,7 @@ import (
 
 	"github.com/natstomp/natstomp/bridge/broker"
 	"github.com/natstomp/natstomp/bridge/stream"
+	"github.com/natstomp/natstomp/bridge/warning"
 )
 
 const (
@@ -27,55 +28,88 @@ const (
 	roundsPerReplicaCheck = 12
 )
 
-var (
-	// errUnfinished means that a round has left messages for the next round.
-	errUnfinished = errors.New("more subjects remain")
-	// errNoRoomMade means that a round has found nothing to delete in a full stream.
-	errNoRoomMade = errors.New("no message can be deleted")
-)
+// errUnfinished means that a round has left messages for the next round.
+var errUnfinished = errors.New("more subjects remain")
 
 // trimRound deletes messages according to one list of the subscriptions.
 type trimRound struct {
 	*trimmer
-	ctx   context.Context       // limits the age of the list
-	state jetstream.StreamState // read before the list
+	ctx    context.Context       // limits the age of the list
+	state  jetstream.StreamState // read before the list
+	readAt time.Time             // when state was read, by the server's clock
 	// lastSeq is the highest sequence that may be deleted. A subscription that is missing from the list was created
 	// later, and needs only later messages.
 	lastSeq         uint64
 	subs            []trimmedSubscription
 	filterCount     int                              // the filters that purge has examined
-	probes          map[backlogPosition]backlogProbe // a cache, because many owners can have the same backlog
+	probes          map[backlogPosition]backlogProbe // a cache, because many subscriptions can have the same backlog
+	usedPercent     int64                            // how full the stream was when it was last read
 	checksReplicas  bool                             // sweepReplicas is due
 	hasRaisedFloors bool                             // raiseIdleFloors has run
 }
 
-// trim runs one round. If isFull is true, it deletes all acked messages, and drops others if the stream is still full.
-// The caller holds t.mu.
-func (t *trimmer) trim(isFull bool) error {
-	ctx, cancel := t.cfg.Streams.WithTimeout(broker.ListTimeout)
-	defer cancel()
-	r, err := t.startRound(ctx, isFull)
-	if r == nil {
+// trim deletes the messages of a periodic round. It disturbs subscriptions with unacked messages only while the stream
+// is nearly full.
+func (r *trimRound) trim() error {
+	if err := r.deleteExpired(); err != nil {
 		return err
 	}
-	if !isFull {
-		if _, err = r.sweep(settled); err == nil && r.checksReplicas {
-			err = r.sweepReplicas()
-		}
-		return err
-	}
-	for _, maxActivity := range []consumerActivity{busy, waiting} {
-		if _, err := r.sweep(maxActivity); err != nil {
+	for maxActivity := settled; maxActivity <= waiting; maxActivity++ {
+		if err := r.sweep(maxActivity); err != nil {
 			return err
 		}
-		if m, err := t.measure(); err != nil || !m.isFull() {
-			return err
+		if r.usedPercent >= warningPercent {
+			s, err := r.cfg.Streams.FindStream(durableTopicsStreamName)
+			if err != nil {
+				return err
+			}
+			r.usedPercent = usedPercent(s.CachedInfo())
+		}
+		if r.usedPercent < warningPercent {
+			break
 		}
 	}
-	return r.dropOldest()
+	if r.checksReplicas {
+		return r.sweepReplicas()
+	}
+	return nil
 }
 
-// startRound reads the stream and then its consumers. It returns nil if there is nothing to do.
+// deleteExpired applies store.durable_max_age. The stream's own maximum age would delete messages without a trace.
+func (r *trimRound) deleteExpired() error {
+	cutoff := r.readAt.Add(-r.cfg.Store.DurableMaxAge)
+	if r.cfg.Store.DurableMaxAge == 0 || !r.state.FirstTime.Before(cutoff) {
+		return nil
+	}
+	lastSeq := r.lastSeq
+	if kept, err := r.cfg.Broker.GetFromLeader(r.ctx, durableTopicsStreamName, map[string]any{"start_time": cutoff, "next_by_subj": ">"}); err == nil {
+		lastSeq = min(lastSeq, kept.Sequence-1)
+	} else if !errors.Is(err, jetstream.ErrMsgNotFound) {
+		return err
+	}
+	var filters []string
+	for _, s := range r.subs {
+		hasExpired, err := r.cfg.Broker.HasMessageInRange(r.ctx, durableTopicsStreamName, s.filters, s.floor+1, lastSeq)
+		if err != nil {
+			return err
+		}
+		if d, _ := r.cfg.durableOf(s.info); hasExpired {
+			filters = append(filters, s.filters...)
+			r.cfg.Warnings.Raise(warning.SubscriptionBehind, d.ID(), d.describe()+
+				" has lost messages that were older than store.durable_max_age; see `natstomp subscriptions show "+d.ID()+"`")
+		}
+	}
+	for _, filter := range filters {
+		count, err := r.purge(filter, lastSeq)
+		if r.expiredCount.Add(count); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// startRound reads the stream and then its consumers. It returns nil if there is nothing to do. The caller holds
+// t.semaphore.
 func (t *trimmer) startRound(ctx context.Context, isFull bool) (*trimRound, error) {
 	s, err := t.cfg.Streams.FindStream(durableTopicsStreamName)
 	if err != nil || !IsOwnStream(&s.CachedInfo().Config) {
@@ -98,7 +132,10 @@ func (t *trimmer) startRound(ctx context.Context, isFull bool) (*trimRound, erro
 	if err := t.cfg.Broker.CallAPI(infoCtx, "STREAM.INFO."+durableTopicsStreamName, request, &info); err != nil {
 		return nil, err
 	}
-	r := &trimRound{trimmer: t, ctx: ctx, state: info.State, lastSeq: info.State.LastSeq, probes: make(map[backlogPosition]backlogProbe), checksReplicas: checksReplicas}
+	r := &trimRound{
+		trimmer: t, ctx: ctx, state: info.State, readAt: info.TimeStamp, lastSeq: info.State.LastSeq, usedPercent: usedPercent(&info.StreamInfo),
+		probes: make(map[backlogPosition]backlogProbe), checksReplicas: checksReplicas,
+	}
 	if !h.streamCreatedAt.Equal(info.Created) {
 		*h = trimHistory{streamCreatedAt: info.Created}
 	}
@@ -107,9 +144,8 @@ func (t *trimmer) startRound(ctx context.Context, isFull bool) (*trimRound, erro
 	}
 	if isReplicated && !isFull {
 		// Give all servers time to learn of new consumers, for example after a pause or during a restore.
-		r.lastSeq = min(r.lastSeq, h.lastSeq)
+		r.lastSeq, h.lastSeq = min(r.lastSeq, h.lastSeq), r.lastSeq
 	}
-	h.lastSeq = info.State.LastSeq
 	if r.subs, err = t.listSubscriptions(ctx, s); err != nil {
 		return nil, fmt.Errorf("listing consumers: %w", err)
 	}
@@ -132,9 +168,9 @@ func (r *trimRound) scopeOf(filter string) trimScope {
 	return sc
 }
 
-// sweep deletes the messages that no subscription needs, and returns their number. It leaves out the subjects of
-// subscriptions above maxActivity. The subjects are visited in random order, so that none is always left unfinished.
-func (r *trimRound) sweep(maxActivity consumerActivity) (deletedCount uint64, _ error) {
+// sweep deletes the messages that no subscription needs. It leaves out the subjects of subscriptions above
+// maxActivity. The subjects are visited in random order, so that none is always left unfinished.
+func (r *trimRound) sweep(maxActivity consumerActivity) error {
 	emptySeqs, scopes := r.history.emptySeqs, make(map[string]trimScope)
 	for subject, count := range r.state.Subjects {
 		subjectScope, allowed, filters := r.scopeOf(subject), maxActivity, []string{subject}
@@ -143,7 +179,7 @@ func (r *trimRound) sweep(maxActivity consumerActivity) (deletedCount uint64, _ 
 		}
 		if allowed > settled || r.state.NumSubjects > minWildcardSubjects {
 			if err := r.raiseIdleFloors(); err != nil {
-				return deletedCount, err
+				return err
 			}
 			filters = enclosingFilters(subject)
 		}
@@ -157,9 +193,8 @@ func (r *trimRound) sweep(maxActivity consumerActivity) (deletedCount uint64, _ 
 			}
 			// A wildcard only saves requests, which is no reason to disturb a waiting subscription.
 			if sc.activity <= allowed && (sc.activity < waiting || filter == subject) {
-				count, err := r.purge(filter, sc.floor)
-				if deletedCount += count; err != nil {
-					return deletedCount, err
+				if _, err := r.purge(filter, sc.floor); err != nil {
+					return err
 				}
 			}
 			if emptySeqs[filter] >= subjectScope.floor {
@@ -167,7 +202,7 @@ func (r *trimRound) sweep(maxActivity consumerActivity) (deletedCount uint64, _ 
 			}
 		}
 	}
-	return deletedCount, nil
+	return nil
 }
 
 // sweepReplicas deletes the messages that a crash has brought back on one replica. The leader does not list them, so

@@ -25,9 +25,11 @@ func (e *FullError) Error() string {
 // Unwrap returns ErrQueueFull.
 func (e *FullError) Unwrap() error { return ErrQueueFull }
 
-// nameQueue sets the Queue of a FullError in err.
+// nameQueue names the queue and its size limit in a FullError in err.
 func (w *PublishWindow) nameQueue(err error) {
 	if full, ok := errors.AsType[*FullError](err); ok {
-		full.Queue = w.Queue
+		if full.Queue = w.Queue; full.Limit == MaxBytes {
+			full.Limit = w.SizeLimit
+		}
 	}
 }

@@ -185,7 +185,7 @@ func (b *publishBatch) Transmit(attempt int, connGeneration uint64) {
 		} else if err == nil {
 			err = ParsePubAck(m)
 		}
-		shouldRetry := isRetryablePublishError(err) || st.RetriesWhenFull && errors.Is(err, ErrQueueFull)
+		shouldRetry := isRetryablePublishError(err)
 		switch {
 		case err == nil:
 			st.recordAckedSeq(pubAckSequence(m))

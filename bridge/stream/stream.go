@@ -55,8 +55,6 @@ type Stream struct {
 	// ignores PubAcks that name another stream. Such a PubAck comes from a subscriber to the subject that has stored
 	// the message elsewhere.
 	HasSingleSubject bool
-	// RetriesWhenFull is true if a publish that finds the stream full is retried, because natstomp is making room.
-	RetriesWhenFull bool
 	// EnsureExists creates the stream and its consumers if they are missing. It is nil if natstomp does not own the
 	// stream.
 	EnsureExists func(context.Context) error

@@ -26,8 +26,9 @@ const (
 // and Drain waits for the publishes in flight. If the stream is kept after all, Open lets the blocked callers continue.
 // If it is deleted, their calls return false and they must look the stream up again.
 type PublishWindow struct {
-	// Queue is used for FullError.Queue. Set it before first use.
-	Queue string
+	// Queue is used for FullError.Queue, and SizeLimit for FullError.Limit in place of MaxBytes. Set them before first
+	// use.
+	Queue, SizeLimit string
 
 	streamInfo func() (*jetstream.StreamInfo, error)
 	hurrySyncs func()
@@ -54,7 +55,7 @@ type PublishWindow struct {
 // newPublishWindow returns a PublishWindow. streamInfo asks the server for the stream's current state. hurrySyncs
 // is called before each wait for publishes in flight. timeout limits how long Admit waits for other publishers.
 func newPublishWindow(streamInfo func() (*jetstream.StreamInfo, error), hurrySyncs func(), timeout time.Duration) *PublishWindow {
-	w := &PublishWindow{streamInfo: streamInfo, hurrySyncs: hurrySyncs, timeout: timeout, admission: make(chan struct{}, 1)}
+	w := &PublishWindow{SizeLimit: MaxBytes, streamInfo: streamInfo, hurrySyncs: hurrySyncs, timeout: timeout, admission: make(chan struct{}, 1)}
 	w.stateChanged.L = &w.mu
 	return w
 }

@@ -129,7 +129,7 @@ func (w *PublishWindow) checkRoom(byteCount int64) error {
 	if err := w.measure(); err != nil || w.freeBytes() >= byteCount {
 		return err
 	}
-	return &FullError{w.Queue, MaxBytes}
+	return &FullError{w.Queue, w.SizeLimit}
 }
 
 func (w *PublishWindow) measure() error {

@@ -100,6 +100,9 @@ func (l *Log) finishAttempt(ctx context.Context, rec *redoRecord, mayHaveSentTop
 // written, recovery publishes them again. Live subscribers receive the second copies, and the streams drop them only
 // within their duplicate window. They are therefore flagged as redelivered.
 func (l *Log) sendTopicMessages(ctx context.Context, rec *redoRecord, p *part, mayBeDuplicates bool) {
+	if p.err = l.cfg.Bridge.CheckTopicRoom(p.sends); p.err != nil {
+		return // Otherwise each attempt would repeat the messages that fit.
+	}
 	done := make(chan error, len(p.sends))
 	for i := range p.sends {
 		s := rec.topicSend(p, i)

@@ -23,9 +23,12 @@ const (
 	// DamagedFile means that the node has started although a file in its data directory is damaged. The key is the
 	// path of the file.
 	DamagedFile Kind = "damaged_file"
-	// DurableStoreFull means that durable subscriptions have recently lost messages because of store.max_bytes. The key
-	// names their owner.
+	// DurableStoreFull means that durable subscriptions use at least 80% of store.max_bytes. The key is the ID of a
+	// subscription that holds much of that space.
 	DurableStoreFull Kind = "durable_store_full"
+	// SubscriptionBehind means that a durable subscription has recently fallen behind the retention of its topic. The
+	// key is its ID.
+	SubscriptionBehind Kind = "subscription_behind"
 	// QueuesNearlyFull means that all queues together use at least 80% of queues.max_total_bytes. The key is the name
 	// of that setting.
 	QueuesNearlyFull Kind = "queues_nearly_full"
@@ -61,6 +64,6 @@ var kinds = []Kind{
 	OverlappingStream,
 	WaitingTransaction,
 	WeakDurability, OfflineStream, UnreachableMessages, LostStream, DamagedFile,
-	DurableStoreFull, QueuesNearlyFull,
+	DurableStoreFull, SubscriptionBehind, QueuesNearlyFull,
 	NoQuorum, MissingNode, LaggingReplicas, DifferentReplicas, DifferentSettings,
 }

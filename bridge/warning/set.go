@@ -94,10 +94,7 @@ func (s *Set) Clear(kind Kind, key string) {
 // Replace raises the warnings in textByKey and clears all other warnings of the kind. It suits a periodic check that
 // finds all problems of one kind.
 func (s *Set) Replace(kind Kind, textByKey map[string]string) {
-	s.mu.Lock()
-	oldKeys := slices.Sorted(maps.Keys(s.byKind[kind]))
-	s.mu.Unlock()
-	for _, key := range oldKeys {
+	for _, key := range s.Keys(kind) {
 		if _, persists := textByKey[key]; !persists {
 			s.Clear(kind, key)
 		}
@@ -105,6 +102,13 @@ func (s *Set) Replace(kind Kind, textByKey map[string]string) {
 	for _, key := range slices.Sorted(maps.Keys(textByKey)) {
 		s.Raise(kind, key, textByKey[key])
 	}
+}
+
+// Keys returns the sorted keys of the current warnings of one kind.
+func (s *Set) Keys(kind Kind) []string {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return slices.Sorted(maps.Keys(s.byKind[kind]))
 }
 
 // List returns the current warnings, sorted by kind and key. The caller owns the slice.

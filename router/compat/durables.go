@@ -128,7 +128,7 @@ var topicQueueRules = slices.Concat(
 	},
 	forEach(Rule{
 		Brokers: RabbitMQ, Scope: subscribeAnyTopic, Handling: Warned, Example: "60000",
-		Text: "a subscription to a topic has no TTL of its own; use `expiration` on each SEND, or the setting `store.max_age`",
+		Text: "a subscription to a topic has no TTL of its own; use `expiration` on each SEND, or the setting `store.durable_max_age`",
 	}, "x-message-ttl"),
 	forEach(Rule{
 		Brokers: RabbitMQ, Scope: subscribeAnyTopic, Handling: Warned, Example: "1000",

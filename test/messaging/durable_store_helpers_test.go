@@ -2,15 +2,18 @@ package messaging_test
 
 import (
 	"fmt"
+	"slices"
 	"strconv"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
 	"golang.org/x/crypto/bcrypt"
 
 	"github.com/natstomp/natstomp/connector"
+	"github.com/natstomp/natstomp/connector/adminapi"
 	"github.com/natstomp/natstomp/test/fixture/poll"
 	"github.com/natstomp/natstomp/test/fixture/rig"
 )
@@ -18,6 +21,8 @@ import (
 const (
 	durableStreamName = "DURABLE_TOPICS"
 	storeBytes        = 256 << 10
+	fillSize          = 16 << 10
+	storeFullText     = "queue full, store.max_bytes has been reached"
 )
 
 // durableDeployment is one or two nodes that share a store of storeBytes.
@@ -117,13 +122,47 @@ func (d *durableDeployment) streamInfo() *jetstream.StreamInfo {
 	return s.CachedInfo()
 }
 
-// awaitSize waits until the stream has at most maxBytes.
-func (d *durableDeployment) awaitSize(maxBytes uint64) {
+// fillStore sends numbered messages of fillSize bytes to a topic until one is refused, and returns the number of the
+// others. It calls afterSend, if not nil, with each stored body.
+func (d *durableDeployment) fillStore(c *rig.Client, topic string, afterSend func(body string)) int {
 	d.Helper()
-	poll.Until(d.T, func() error {
-		if bytes := d.streamInfo().State.Bytes; bytes > maxBytes {
-			return fmt.Errorf("the stream has %d bytes, want at most %d", bytes, maxBytes)
+	for i := range 2 * storeBytes / fillSize {
+		c.Publish(topic, paddedNumber(i, fillSize), "receipt", "r")
+		if f := c.ReadAny(); f.Get("message") == storeFullText {
+			return i
+		} else if f.Command != "RECEIPT" {
+			d.Fatalf("got %s", f)
 		}
-		return nil
+		if afterSend != nil {
+			afterSend(paddedNumber(i, fillSize))
+		}
+	}
+	d.Fatal("the full store has refused no SEND")
+	return 0
+}
+
+// awaitWarnings waits on the fake clock until the first node has count warnings of a kind, and returns them.
+func (d *deployment) awaitWarnings(kind string, count int) (warnings []adminapi.Warning) {
+	d.Helper()
+	poll.Equal(d.T, kind, func() (got, want any) {
+		time.Sleep(time.Second)
+		var overview adminapi.Overview
+		d.nodes[0].callAdminAPI("GET", "overview", &overview)
+		warnings = slices.DeleteFunc(overview.Warnings, func(w adminapi.Warning) bool { return w.Kind != kind })
+		return len(warnings), count
 	})
+	return warnings
+}
+
+// purgeHolder checks that the warning about the store names only the given subscription, and follows its advice.
+func (d *durableDeployment) purgeHolder(name string) {
+	d.Helper()
+	w := d.awaitWarnings("durable_store_full", 1)[0]
+	if !strings.Contains(w.Text, name) || !strings.Contains(w.Text, "`natstomp subscriptions purge "+w.Key+"`") {
+		d.Fatalf("got %q, want %s and a command", w.Text, name)
+	}
+	if got := rig.Metric(d.T, d.nodes[0].ListenerAddr("admin"), `natstomp_durable_store_holder{id="`+w.Key+`"}`); got != "1" {
+		d.Errorf("natstomp_durable_store_holder: got %q, want 1", got)
+	}
+	d.nodes[0].callAdminAPI("POST", "subscriptions/"+w.Key+"/purge", new(any))
 }

@@ -1,287 +1,194 @@
 package messaging_test
 
 import (
-	"maps"
-	"slices"
 	"strconv"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/natstomp/natstomp/connector"
 	"github.com/natstomp/natstomp/test/fixture/bubble"
 	"github.com/natstomp/natstomp/test/fixture/natstest"
-	"github.com/natstomp/natstomp/test/fixture/poll"
 	"github.com/natstomp/natstomp/test/fixture/rig"
 	"github.com/natstomp/natstomp/test/fixture/tier"
 )
 
-// floods lists ways in which eve sends several times the size of the store. Meanwhile alice has a backlog of 100 small
-// messages on /topic/shared/alice. Her backlog is the oldest, and often has the most messages.
-var floods = map[string]func(d *durableDeployment){
-	"own topic": func(d *durableDeployment) {
-		d.leaveSubscriptions("eve", "/topic/eve")
-		d.send("eve", 200, 8<<10, "/topic/eve")
-	},
-	"virtual topic": func(d *durableDeployment) {
-		d.leaveSubscriptions("eve", "/queue/Consumer.eve.VirtualTopic.eve")
-		d.send("eve", 200, 8<<10, "/topic/VirtualTopic.eve")
-	},
-	"few large messages": func(d *durableDeployment) {
-		d.leaveSubscriptions("eve", "/topic/eve")
-		d.send("eve", 10, 100<<10, "/topic/eve")
-	},
-	"tiny messages": func(d *durableDeployment) {
-		d.leaveSubscriptions("eve", "/topic/eve")
-		d.send("eve", 6000, 1, "/topic/eve")
-	},
-	"many small subscriptions": func(d *durableDeployment) {
-		var topics []string
-		for i := range 20 {
-			topics = append(topics, "/topic/eve/"+strconv.Itoa(i))
-		}
-		d.leaveSubscriptions("eve", topics...)
-		d.send("eve", 200, 4<<10, topics...)
-	},
-	"wildcards that include the other topic": func(d *durableDeployment) {
-		d.leaveSubscriptions("eve", "/topic/shared/>", "/topic/shared/*", "/topic/shared/alice")
-		d.send("eve", 400, 4<<10, "/topic/shared/a", "/topic/shared/b")
-	},
-	"wildcards with a topic for each message": func(d *durableDeployment) {
-		var topics []string
-		for i := range tier.Pick(110, 200) { // Trimming takes several requests for each topic.
-			topics = append(topics, "/topic/shared/"+strconv.Itoa(i))
-		}
-		d.leaveSubscriptions("eve", "/topic/shared/>", "/topic/shared/*")
-		d.send("eve", len(topics), 4<<10, topics...)
-	},
-	"subscriber that never acks": func(d *durableDeployment) {
-		c := d.connect("eve")
-		subscribeDurably(c, "0", "/topic/shared/>", "ack", "client-individual", "prefetch-count", "1000", "receipt", "r")
-		c.ExpectReceipt("r")
-		for i := range 100 {
-			c.Publish("/topic/shared/eve", paddedNumber(i, 8<<10))
-			c.ExpectMessage(paddedNumber(i, 8<<10))
-		}
-	},
-	"native publisher": func(d *durableDeployment) {
-		d.leaveSubscriptions("eve", "/topic/eve")
-		for range 200 {
-			if err := d.nc.Publish("eve", make([]byte, 8<<10)); err != nil {
-				d.Fatal(err)
-			}
-		}
-		if _, err := d.js.Publish(d.Context(), "eve", nil); err != nil {
-			d.Fatal(err)
-		}
-	},
-}
+const consumerQueue, virtualTopic = "/queue/Consumer.a.VirtualTopic.a", "/topic/VirtualTopic.a"
 
-// checkFlood checks that alice keeps her backlogs during a flood.
-func checkFlood(d *durableDeployment, flood func(*durableDeployment)) {
-	const queue, count, size = "/queue/Consumer.alice.VirtualTopic.alice", 100, 100
-	d.leaveSubscriptions("alice", "/topic/shared/alice", queue)
-	d.send("alice", count, size, "/topic/shared/alice")
-	d.send("alice", count, size, "/topic/VirtualTopic.alice")
-	flood(d)
-	d.awaitSize(storeBytes)
-	d.expectAll("alice", "0", "/topic/shared/alice", count, size)
-	d.expectAll("alice", "1", queue, count, size)
-}
-
-// TestFullStoreKeepsSmallerBacklogs checks that a user who fills the store cannot evict the messages of another user's
-// durable subscription or virtual-topic queue.
-func TestFullStoreKeepsSmallerBacklogs(t *testing.T) {
+// TestFullStoreKeepsOtherBacklogs fills the store in one host. The backlog in another host is older and has more
+// messages, but must be neither deleted nor blamed.
+func TestFullStoreKeepsOtherBacklogs(t *testing.T) {
 	t.Parallel()
-	run := func(group string, kind deploymentKind, configure func(*connector.Config), names ...string) {
-		for _, name := range names {
-			t.Run(group+"/"+name, func(t *testing.T) {
-				t.Parallel()
-				checkFlood(deployDurableStore(t, kind, configure), floods[name])
-			})
-		}
-	}
-	run("embedded", single, nil, slices.Collect(maps.Keys(floods))...)
-	run("without logins", single, func(c *connector.Config) { c.Auth = connector.DefaultConfig().Auth }, "own topic", "virtual topic")
-	run("two nodes", twoNodes, nil, "native publisher", "wildcards that include the other topic")
-	run("cluster", externalCluster, nil, "subscriber that never acks")
-	if tier.IsLong() {
-		run("cluster", externalCluster, nil, "wildcards with a topic for each message")
-	}
-}
-
-// TestLargestBacklogLosesItsOldestMessages checks what the owner of the largest backlog keeps, and that the loss is
-// logged and counted.
-func TestLargestBacklogLosesItsOldestMessages(t *testing.T) {
-	t.Parallel()
-	const count, size = 500, 2 << 10
-	d := deployDurableStore(t, single, nil)
-	d.leaveSubscriptions("eve", "/topic/eve")
-	d.send("eve", count, size, "/topic/eve")
-	d.awaitSize(storeBytes)
-	keptCount, adminAddr := int(d.streamInfo().State.Msgs), d.nodes[0].ListenerAddr("admin")
-	if keptCount*size < storeBytes*3/4 {
-		t.Errorf("the store has only %d messages left", keptCount)
-	}
-	poll.Equal(t, "drops", func() (got, want any) {
-		return rig.Metric(t, adminAddr, "natstomp_durable_drops_total"), strconv.Itoa(count - keptCount)
+	bubble.Run(t, func(t *testing.T) {
+		d := deployDurableStore(t, single, func(c *connector.Config) {
+			c.Destinations.Hosts = []string{"test"}
+			c.Authz.Policy = rig.WriteFile(t, "policy.csv", "p, *, *, >, *, allow\np, *, *, @test.>, *, allow\n")
+		})
+		d.leaveSubscriptions("alice", consumerQueue)
+		d.send("alice", 50, 10, virtualTopic)
+		c := rig.Connect(t, d.nodes[0].ListenerAddr("tcp"), "host", "test", "login", "alice", "passcode", "secret")
+		c.Subscribe("forgotten", "/topic/b", "durable", "true")
+		c.SendWithReceipt("UNSUBSCRIBE", "id", "forgotten")
+		d.fillStore(c, "/topic/b", nil)
+		d.connect("eve").ExpectRefusal(rig.Send(virtualTopic, paddedNumber(0, fillSize)), storeFullText)
+		d.purgeHolder(`"forgotten" to "/topic/@test.b"`)
+		d.awaitWarnings("durable_store_full", 0)
+		d.expectAll("alice", "0", consumerQueue, 50, 10)
+		d.send("eve", 1, fillSize, virtualTopic)
 	})
-	if got := rig.Metric(t, adminAddr, `natstomp_warnings{kind="durable_store_full"}`); got != "1" {
-		t.Errorf("got %s warnings, want 1", got)
-	}
-	poll.True(t, "the log names the user", func() bool { return strings.Contains(d.nodes[0].Log.String(), `belongs to user \"eve\"`) })
-	c := d.connect("eve")
-	subscribeDurably(c, "0", "/topic/eve")
-	for i := count - keptCount; i < count; i++ {
-		c.ExpectMessage(paddedNumber(i, size))
+}
+
+// TestUnmatchedMessagesFillTheStore leaves five messages in a queue whose consumer acks all later ones.
+func TestUnmatchedMessagesFillTheStore(t *testing.T) {
+	t.Parallel()
+	for _, remedy := range []string{"consume", "purge"} {
+		t.Run(remedy, bubble.Wrap(func(t *testing.T) {
+			d := deployDurableStore(t, single, nil)
+			d.leaveSubscriptions("eve", "/topic/eve")
+			d.send("eve", 20, 1<<10, "/topic/eve")
+			worker, c := d.connect("alice"), d.connect("alice")
+			worker.Subscribe("0", consumerQueue, "selector", "color IS NULL", "ack", "client-individual")
+			for i := range 5 {
+				c.PublishWithReceipt(virtualTopic, strconv.Itoa(i), "color", "red")
+			}
+			d.fillStore(c, virtualTopic, func(body string) { worker.SendWithReceipt("ACK", "id", worker.ExpectMessage(body).Get("ack")) })
+			if remedy == "purge" {
+				d.purgeHolder(`queue "Consumer.a.VirtualTopic.a"`)
+			} else {
+				worker.SendWithReceipt("DISCONNECT")
+				time.Sleep(7 * time.Second)
+				c = d.connect("alice")
+				c.Subscribe("0", consumerQueue)
+				for i := range 5 {
+					c.ExpectMessage(strconv.Itoa(i))
+				}
+				bubble.Settle()
+			}
+			d.send("eve", 10, fillSize, "/topic/eve")
+		}))
 	}
 }
 
-// TestSharedMessagesStayForOtherSubscriptions fills the store with a topic that both users subscribe to, followed by a
-// topic of eve alone. The shared messages are her oldest, but must stay for alice.
-func TestSharedMessagesStayForOtherSubscriptions(t *testing.T) {
+// TestFullStoreRefusesOnlyItsTopics checks that a refused frame has no effect, and that all else keeps working.
+func TestFullStoreRefusesOnlyItsTopics(t *testing.T) {
 	t.Parallel()
-	for _, kind := range []deploymentKind{single, externalCluster} {
+	for _, kind := range tier.Pick([]deploymentKind{single, twoNodes}, []deploymentKind{single, twoNodes, externalCluster}) {
 		t.Run(string(kind), func(t *testing.T) {
 			t.Parallel()
-			const count, size = 50, 1 << 10
 			d := deployDurableStore(t, kind, nil)
-			d.leaveSubscriptions("alice", "/topic/shared")
-			d.leaveSubscriptions("eve", "/topic/shared", "/topic/eve")
-			d.send("alice", count, size, "/topic/shared")
-			c := d.connect("eve")
-			subscribeDurably(c, "0", "/topic/shared", "ack", "client-individual", "prefetch-count", "10")
-			for i := range 10 {
-				c.ExpectMessage(paddedNumber(i, size))
+			for range d.nodes {
+				d.leaveSubscriptions("eve", "/topic/a")
 			}
-			d.send("eve", 100, 8<<10, "/topic/eve")
-			d.awaitSize(storeBytes)
-			d.expectAll("alice", "0", "/topic/shared", count, size)
+			count, body := d.fillStore(d.connect("eve"), "/topic/a", nil), paddedNumber(0, fillSize)
+			watcher := d.connect("alice")
+			for _, destination := range []string{"/topic/a", "/topic/live", "/queue/q", "/queue/dlq/a"} {
+				watcher.Subscribe(destination, destination)
+			}
+			for _, destinations := range []string{"/topic/a", "/queue/q,/topic/a", "/topic/live,/topic/a"} {
+				c := d.connect("alice")
+				c.Publish(destinations, body)
+				c.ExpectError(storeFullText)
+				c = d.connect("alice")
+				c.SendCommand("BEGIN", "transaction", "t")
+				c.Publish("/topic/a", "fits", "transaction", "t")
+				c.Publish(destinations, body, "transaction", "t")
+				c.ExpectRefusal(rig.Frame("COMMIT", "transaction", "t"), storeFullText)
+			}
+			for _, destination := range []string{"/topic/live", "/queue/q"} {
+				watcher.Publish(destination, "accepted"+body)
+				watcher.ExpectMessage("accepted" + body)
+			}
+			if _, err := d.js.Publish(t.Context(), "a", []byte(body+body)); err == nil {
+				t.Fatal("a native message was stored")
+			}
+			watcher.ExpectMessage(body + body)
+			d.leaveSubscriptions("alice", "/topic/new")
+			d.connect("alice").SendWithReceipt("UNSUBSCRIBE", "id", "0", "durable-subscription-name", "0")
+
+			c := d.connect("eve")
+			subscribeDurably(c, "0", "/topic/a", "ack", "client", "prefetch-count", "1")
+			c.ExpectMessage(body)
+			c.SendWithReceipt("UNSUBSCRIBE", "id", "0")
+			subscribeDurably(c, "0", "/topic/a", "ack", "client", "prefetch-count", "1")
+			c.SendCommand("NACK", "id", c.ExpectMessage(body).Get("ack"), "requeue", "false")
+			watcher.ExpectMessage(body)
+			for i := 1; i < count-1; i++ {
+				c.SendCommand("ACK", "id", c.ExpectMessage(paddedNumber(i, fillSize)).Get("ack"))
+			}
+			c.SendWithReceipt("ACK", "id", c.ExpectMessage(paddedNumber(count-1, fillSize)).Get("ack"))
+			d.send("alice", 1, fillSize, "/topic/a")
+			c.ExpectMessage(body)
 		})
 	}
 }
 
-// TestUnackedMessageCountsWithLaterOnes lets eve ack all her messages but the first. The later ones cannot be deleted,
-// so they must count towards her backlog, or alice would pay for them.
-func TestUnackedMessageCountsWithLaterOnes(t *testing.T) {
-	t.Parallel()
-	checkFlood(deployDurableStore(t, single, nil), func(d *durableDeployment) {
-		c := d.connect("eve")
-		subscribeDurably(c, "0", "/topic/eve", "ack", "client-individual", "receipt", "r")
-		c.ExpectReceipt("r")
-		for i := range 100 {
-			c.Publish("/topic/eve", paddedNumber(i, 8<<10))
-			if f := c.ExpectMessage(paddedNumber(i, 8<<10)); i > 0 {
-				c.SendWithReceipt("ACK", "id", f.Get("ack"))
-			}
-		}
-	})
-}
-
-// TestAckedMessagesGoFirst sends several times the size of the store to a subscriber that keeps up. No backlog may lose
-// a message.
-func TestAckedMessagesGoFirst(t *testing.T) {
-	t.Parallel()
-	d := deployDurableStore(t, single, nil)
-	checkFlood(d, func(d *durableDeployment) {
-		c := d.connect("eve")
-		subscribeDurably(c, "0", "/topic/shared/*/eve", "ack", "client-individual", "receipt", "r")
-		c.ExpectReceipt("r")
-		for i := range 200 {
-			c.Publish("/topic/shared/"+strconv.Itoa(i%3)+"/eve", paddedNumber(i, 8<<10))
-			c.SendWithReceipt("ACK", "id", c.ExpectMessage(paddedNumber(i, 8<<10)).Get("ack"))
-		}
-	})
-	if log := d.nodes[0].Log.String(); strings.Contains(log, "durable_store_full") {
-		t.Error("a backlog has lost messages")
-	}
-}
-
-// TestBacklogOfSeveralOwnersIsDropped fills the store with messages that both users need.
-func TestBacklogOfSeveralOwnersIsDropped(t *testing.T) {
-	t.Parallel()
-	const count, size = 300, 2 << 10
-	d := deployDurableStore(t, single, nil)
-	d.leaveSubscriptions("alice", "/topic/shared/a")
-	d.leaveSubscriptions("eve", "/topic/shared/*")
-	d.send("eve", count, size, "/topic/shared/a")
-	d.awaitSize(storeBytes)
-	if state := d.streamInfo().State; state.Bytes < storeBytes/2 || state.FirstSeq+state.Msgs != count+1 {
-		t.Errorf("got %+v, want the newest messages", state)
-	}
-}
-
-// backlogOf returns the number of messages in a user's subscriptions to a subject, or to all if it is empty.
-func (d *durableDeployment) backlogOf(user, subject string) (count int) {
-	s, err := d.js.Stream(d.Context(), durableStreamName)
-	if err != nil {
-		d.Fatal(err)
-	}
-	for info := range s.ListConsumers(d.Context()).Info() {
-		if info.Config.Metadata["natstomp_identity"] == user && (subject == "" || info.Config.FilterSubject == subject) {
-			count += info.NumAckPending + int(info.NumPending)
-		}
-	}
-	return count
-}
-
-// TestExpiredMessagesDoNotCount lets most of the largest backlog expire after its size was measured.
-func TestExpiredMessagesDoNotCount(t *testing.T) {
+// TestAckedMessagesMakeRoom sends several times the size of the store between two periodic rounds.
+func TestAckedMessagesMakeRoom(t *testing.T) {
 	t.Parallel()
 	bubble.Run(t, func(t *testing.T) {
 		d := deployDurableStore(t, single, nil)
-		d.leaveSubscriptions("alice", "/topic/alice")
-		d.leaveSubscriptions("eve", "/topic/eve")
-		d.send("eve", 9, 8<<10, "/topic/eve")
-		d.send("alice", 50, 100, "/topic/alice")
-		c := d.connect("alice")
-		for range 20 {
-			c.SendFrameWithReceipt(rig.Send("/topic/alice", paddedNumber(0, 8<<10), "expiration", "1000"))
+		d.leaveSubscriptions("alice", "/topic/shared/alice")
+		d.send("alice", 10, 100, "/topic/shared/alice")
+		c := d.connect("eve")
+		c.Subscribe("0", "/topic/shared/*/eve", "durable", "true", "ack", "client-individual")
+		for i := range 50 {
+			c.Publish("/topic/shared/"+strconv.Itoa(i%3)+"/eve", paddedNumber(i, fillSize))
+			c.SendWithReceipt("ACK", "id", c.ExpectMessage(paddedNumber(i, fillSize)).Get("ack"))
 		}
-		poll.Equal(t, "alice's backlog", func() (got, want any) { return d.backlogOf("alice", "alice"), 50 })
-		d.send("eve", 24, 8<<10, "/topic/eve")
-		d.awaitSize(storeBytes)
-		d.expectAll("alice", "0", "/topic/alice", 50, 100)
+		d.expectAll("alice", "0", "/topic/shared/alice", 10, 100)
 	})
 }
 
-// TestDeletedSubscriptionLeavesNoMessages deletes a subscription with a large backlog, and then fills the store. The
-// other user must not pay for these messages.
-func TestDeletedSubscriptionLeavesNoMessages(t *testing.T) {
-	t.Parallel()
-	const count, size = 100, 2 << 10
-	d := deployDurableStore(t, single, nil)
-	d.leaveSubscriptions("alice", "/topic/alice")
-	d.leaveSubscriptions("eve", "/topic/eve")
-	d.send("eve", count, size, "/topic/eve")
-	d.connect("eve").SendWithReceipt("UNSUBSCRIBE", "id", "0", "durable-subscription-name", "0")
-	d.send("alice", count, size, "/topic/alice")
-	d.awaitSize(storeBytes)
-	d.expectAll("alice", "0", "/topic/alice", count, size)
-}
-
-// TestSendWaitsForRoom makes the stream so small that a native publisher uses up its reserve. A SEND must then wait
-// until room has been made.
-func TestSendWaitsForRoom(t *testing.T) {
+// TestLoweredLimitsKeepBacklogs restarts a node with a full store, and with limits that its backlog exceeds.
+func TestLoweredLimitsKeepBacklogs(t *testing.T) {
 	t.Parallel()
 	bubble.Run(t, func(t *testing.T) {
-		d := deployDurableStore(t, single, nil)
-		d.leaveSubscriptions("alice", "/topic/alice")
-		d.leaveSubscriptions("eve", "/topic/eve")
-		cfg := d.streamInfo().Config
-		cfg.MaxBytes = 2 * storeBytes
-		if _, err := d.js.UpdateStream(t.Context(), cfg); err != nil {
-			t.Fatal(err)
+		d := deployDurableStore(t, single, func(c *connector.Config) { c.Store.MaxBytes = 4 * storeBytes })
+		d.leaveSubscriptions("eve", consumerQueue)
+		d.send("eve", 40, fillSize, virtualTopic)
+		store := &d.nodes[0].cfg.Store
+		store.MaxBytes, store.MaxAge, store.MaxMessages = storeBytes, 3*time.Second, 1
+		for range 2 { // The second start loads a stream that is above its limit.
+			d.nodes[0].restart()
+			time.Sleep(11 * time.Second)
+			d.connect("eve").ExpectRefusal(rig.Send(virtualTopic, "x"), storeFullText)
 		}
-		c := d.connect("alice")
-		for i := range 3 {
-			for err := error(nil); err == nil; {
-				_, err = d.js.Publish(t.Context(), "eve", make([]byte, 16<<10))
-			}
-			c.SendFrameWithReceipt(rig.Send("/topic/alice", paddedNumber(i, 20<<10)))
+		d.expectAll("eve", "0", consumerQueue, 40, fillSize)
+	})
+}
+
+func TestMaxAgeKeepsBacklogs(t *testing.T) {
+	t.Parallel()
+	bubble.Run(t, func(t *testing.T) {
+		d := deployDurableStore(t, single, func(c *connector.Config) { c.Store.MaxAge = 3 * time.Second })
+		d.leaveSubscriptions("eve", consumerQueue)
+		d.send("eve", 5, 10, virtualTopic)
+		time.Sleep(11 * time.Second)
+		d.expectAll("eve", "0", consumerQueue, 5, 10)
+	})
+}
+
+func TestDurableMaxAge(t *testing.T) {
+	t.Parallel()
+	bubble.Run(t, func(t *testing.T) {
+		d := deployDurableStore(t, single, func(c *connector.Config) { c.Store.DurableMaxAge = 20 * time.Second })
+		d.leaveSubscriptions("eve", consumerQueue, "/topic/recent", "/topic/acked")
+		d.send("eve", 5, 10, virtualTopic)
+		time.Sleep(9 * time.Second)
+		d.send("eve", 3, 20, "/topic/acked") // These leave a gap at the age limit.
+		d.expectAll("eve", "2", "/topic/acked", 3, 20)
+		d.send("eve", 3, 20, virtualTopic)
+		d.send("eve", 3, 20, "/topic/recent")
+		if w := d.awaitWarnings("subscription_behind", 1)[0]; !strings.Contains(w.Text, "Consumer.a.VirtualTopic.a") {
+			t.Errorf("got %q", w.Text)
 		}
-		d.expectAll("alice", "0", "/topic/alice", 3, 20<<10)
+		d.expectAll("eve", "0", consumerQueue, 3, 20)
+		time.Sleep(10 * time.Second)
+		if got := rig.Metric(t, d.nodes[0].ListenerAddr("admin"), "natstomp_expired_messages_total"); got != "8" {
+			t.Errorf("%s messages have expired, want 8", got)
+		}
 	})
 }
 
@@ -304,40 +211,6 @@ func TestStreamThatDiscardsOldMessagesIsUpdated(t *testing.T) {
 			t.Fatal(err)
 		}
 	})
-	checkFlood(d, floods["own topic"])
-}
-
-// TestSustainedFlood sends several times the reserve as fast as possible, while another user sends with receipts.
-func TestSustainedFlood(t *testing.T) {
-	tier.Long(t)
-	const maxBytes, count, size = 32 << 20, 16_000, 64 << 10
-	for _, publisher := range []string{"STOMP", "native"} {
-		t.Run(publisher, func(t *testing.T) {
-			d := deployDurableStore(t, single, func(c *connector.Config) { c.Store.MaxBytes = maxBytes })
-			d.leaveSubscriptions("alice", "/topic/shared/alice")
-			d.leaveSubscriptions("eve", "/topic/shared/>")
-			alice, eve, body := d.connect("alice"), d.connect("eve"), make([]byte, size)
-			floodResult := make(chan error, 1)
-			go func() {
-				var err error
-				for i := 0; i < count && err == nil; i++ {
-					if publisher == "STOMP" {
-						err = eve.Send(rig.Send("/topic/shared/eve", body))
-					} else if err = d.nc.Publish("shared.eve", body); err == nil && i%500 == 0 {
-						_, err = d.nc.Request("shared.eve", nil, poll.Timeout) // NATS rejects more than 128 MiB in flight.
-					}
-				}
-				floodResult <- err
-			}()
-			sentCount := 0
-			for ; len(floodResult) == 0; sentCount++ {
-				alice.SendFrameWithReceipt(rig.Send("/topic/shared/alice", paddedNumber(sentCount, 10)))
-			}
-			if err := <-floodResult; err != nil {
-				t.Fatal(err)
-			}
-			d.awaitSize(maxBytes)
-			d.expectAll("alice", "0", "/topic/shared/alice", sentCount, 10)
-		})
-	}
+	d.leaveSubscriptions("eve", "/topic/eve")
+	d.expectAll("eve", "0", "/topic/eve", d.fillStore(d.connect("eve"), "/topic/eve", nil), fillSize)
 }

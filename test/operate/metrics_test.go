@@ -147,6 +147,7 @@ func TestAlertsAndDashboard(t *testing.T) {
 	withSessionQueues.waitForMetrics(map[string]string{"natstomp_session_queues": "0"})
 	sessionQueueMetrics, _ := withSessionQueues.scrapeMetrics(0)
 	maps.Copy(knownSeries, parseSeries(sessionQueueMetrics))
+	maps.Copy(knownSeries, parseSeries("natstomp_durable_store_holder 1\n")) // Only a nearly full store has it.
 	const deployDir = "../../deploy/"
 	readDeployFile := func(name string) []byte {
 		text, err := os.ReadFile(filepath.Join(deployDir, name))

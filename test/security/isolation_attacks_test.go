@@ -65,7 +65,6 @@ var attacks = []attack{
 	{name: "subscriber groups named like responders", run: joinResponderGroups, extraPolicy: readAllTopicsPolicy},
 	{name: "subscription to all topics", run: subscribeToAllTopics, extraPolicy: readAllTopicsPolicy},
 
-	{name: "backlog that fills the store", run: fillStore},
 	{name: "all durable subscriptions", run: createAllDurables},
 	{name: "all queues", run: createAllQueues},
 	{name: "all dead-letter queues", run: createAllDeadLetterQueues},
@@ -261,17 +260,6 @@ func subscribeToAllTopics(e *attacker) {
 	c := e.login()
 	e.try(c, rig.Subscribe("1", "/topic/>"))
 	e.discardInput(c)
-}
-
-// fillStore sends three times store.max_bytes to a durable subscription that nobody reads.
-func fillStore(e *attacker) {
-	e.try(e.login(), rig.Subscribe("1", "/topic/eve/a", "durable", "true"), rig.Frame("DISCONNECT"))
-	c := e.login()
-	for range 3 * 64 * 4 {
-		if !e.try(c, rig.Send("/topic/eve/a", largeBody[:256<<10])) {
-			c = e.login()
-		}
-	}
 }
 
 // repeatPastLimit calls create more often than limits.queues and limits.durables allow. It logs in again whenever

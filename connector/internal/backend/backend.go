@@ -39,8 +39,8 @@ type Sending interface {
 	IsStored(route router.Route) bool
 	// WaitForStoredTopics blocks while the results of IsStored for topics may be outdated.
 	WaitForStoredTopics() error
-	// WaitForStoreRoom slows down a sender that is filling the store of durable subscriptions.
-	WaitForStoreRoom(route router.Route, sender string, size int) error
+	// CheckTopicRoom returns an error if the store of durable subscriptions has no room for its part of sends.
+	CheckTopicRoom(sends []bridge.Send) error
 	// CheckSize returns an error if the message is too large for NATS.
 	CheckSize(s bridge.Send) error
 	// SendQueue stores one message in a queue or a stored topic, and calls done with the result.

@@ -31,10 +31,6 @@ func (b natsBackend) Durability() string { return b.broker.Durability() }
 
 func (b natsBackend) WaitForStoredTopics() error { return b.StoredTopics.WaitForIndex() }
 
-func (b natsBackend) WaitForStoreRoom(route router.Route, sender string, size int) error {
-	return b.StoredTopics.WaitForRoom(route, sender, size)
-}
-
 func (b natsBackend) SendQueue(s bridge.Send, done func(error)) {
 	if err := b.Queues.CheckTotalSize(&s.Route); err != nil {
 		done(err)

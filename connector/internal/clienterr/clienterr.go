@@ -299,7 +299,7 @@ func withFullQueue(e *Error, err error) *Error {
 		return e
 	}
 	text := e.Text
-	if full.Limit == queue.MaxTotalBytes {
+	if full.Limit == queue.MaxTotalBytes || full.Limit == storedtopic.StoreMaxBytes {
 		text = describeLimit(full)
 	}
 	return &Error{Text: text, reason: e.reason, full: full}

@@ -58,6 +58,7 @@ var (
 	diskSizeDesc             = serverDescs.add("disk_size_bytes", "Size of the disk that holds the data directory.")
 	certificateExpiryDesc    = serverDescs.add("certificate_expiry_timestamp_seconds", "Unix time at which a certificate in use expires, by the setting that names it.", "setting")
 	warningsDesc             = serverDescs.add("warnings", "Number of problems that need an operator's attention, by kind. natstomp status lists them.", "kind")
+	storeHolderDesc          = serverDescs.add("durable_store_holder", "1 for each of the subscriptions that hold the most space while 80% of store.max_bytes is in use.", "id")
 	damagedFilesDesc         = serverDescs.add("damaged_files", "Number of damaged files that the node found at startup, by stream and queue.", "stream", "queue")
 	compatWarningsDesc       = serverDescs.add("compatibility_warnings_total", "Total headers and destinations that were accepted with a compatibility warning, by kind. natstomp status lists them.", "kind")
 	waitingTransactionsDesc  = serverDescs.add("transactions_waiting", "Number of committed transactions that could not yet store all of their messages.")
@@ -68,7 +69,6 @@ var (
 	droppedRepliesDesc       = serverDescs.add("dropped_replies_total", "Total replies that could not be delivered, by reason.", "reason")
 	pullRequestsDesc         = serverDescs.add("pulls_total", "Total pull requests sent to JetStream to fetch messages.")
 	outageDropsDesc          = serverDescs.add("outage_drops_total", "Total topic messages sent without a receipt and dropped because NATS was unavailable.")
-	durableDropsDesc         = serverDescs.add("durable_drops_total", "Total topic messages deleted to stay within store.max_bytes before all durable subscriptions received them.")
 	trimmedMessagesDesc      = serverDescs.add("trimmed_messages_total", "Total messages that this node dropped from queues to stay within x-max-length-bytes or max_length_bytes.")
 	groupDropsDesc           = serverDescs.add("group_drops_total", "Total topic messages lost because their x-group subscriber had left and no other member could receive them.")
 	publishRetriesDesc       = serverDescs.add("publish_retries_total", "Total retries of publishes to JetStream.")
@@ -142,7 +142,6 @@ func (c *sampleCollector) Collect(ch chan<- prometheus.Metric) {
 	emitCounter(pullRequestsDesc, s.PullRequests)
 	emitCounter(outageDropsDesc, s.SendsDroppedInOutage)
 	emitCounter(groupDropsDesc, s.GroupMessagesLost)
-	emitCounter(durableDropsDesc, s.DurableMessagesLost)
 	emitCounter(trimmedMessagesDesc, s.TrimmedMessages)
 	emitCounter(publishRetriesDesc, s.PublishRetries)
 	emitCounter(lostStreamsDesc, s.LostStreams)
@@ -174,6 +173,9 @@ func (s *Sample) collectHealth(emitGauge func(d *prometheus.Desc, value float64,
 	}
 	for setting, expiry := range s.CertificateExpiries {
 		emitGauge(certificateExpiryDesc, float64(expiry.Unix()), setting)
+	}
+	for _, id := range s.DurableStoreHolders {
+		emitGauge(storeHolderDesc, 1, id)
 	}
 	for kind, n := range s.WarningsByKind {
 		emitGauge(warningsDesc, float64(n), kind)

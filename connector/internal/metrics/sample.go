@@ -50,6 +50,8 @@ type Sample struct {
 	CertificateExpiries map[string]time.Time
 	// WarningsByKind is the number of current node warnings, by kind.
 	WarningsByKind map[string]int
+	// DurableStoreHolders holds the IDs of the subscriptions that the warnings about a nearly full store name.
+	DurableStoreHolders []string
 	// DamagedFilesByStream is the number of damaged files that the node found at startup.
 	DamagedFilesByStream map[Stream]int
 	// CompatibilityWarningsByKind is the total number of compatibility warnings, by the name of the rule.
@@ -74,9 +76,6 @@ type Sample struct {
 	// GroupMessagesLost counts topic messages that were lost because they were in flight to a member of an x-group when
 	// that member unsubscribed. A message counts only if no other member could take it.
 	GroupMessagesLost uint64
-	// DurableMessagesLost counts stored topic messages that were deleted to stay within store.max_bytes, although a
-	// durable subscription had not received them yet.
-	DurableMessagesLost uint64
 	// TrimmedMessages counts the messages that were dropped because their queue exceeded its length limit in bytes.
 	TrimmedMessages uint64
 	// PublishRetries counts how often the publish of a message to JetStream was retried.

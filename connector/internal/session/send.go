@@ -2,7 +2,6 @@ package session
 
 import (
 	"bytes"
-	"cmp"
 	"errors"
 	"sync/atomic"
 	"time"
@@ -233,8 +232,7 @@ func (c *Conn) prepareSend(f *frame.Frame) (router.Route, error) {
 }
 
 // prepareHeaders determines whether route is a session queue, checks the headers of a SEND for its kind of destination,
-// and rewrites the reply-to header. It runs once for each target of a SEND. If the target is a topic whose store is
-// full, it also waits for room.
+// and rewrites the reply-to header. It runs once for each target of a SEND.
 func (c *Conn) prepareHeaders(f *frame.Frame, route *router.Route) error {
 	if route.Pattern == router.Queues {
 		*route = c.env.Backend.ResolveQueue(*route)
@@ -246,11 +244,6 @@ func (c *Conn) prepareHeaders(f *frame.Frame, route *router.Route) error {
 	c.suggestSessionQueues(route, scope)
 	if route.Pattern == router.Events {
 		if err := c.env.Backend.WaitForStoredTopics(); err != nil {
-			return err
-		}
-	}
-	if scope == compat.SendTopic && c.env.Backend.IsStored(*route) {
-		if err := c.env.Backend.WaitForStoreRoom(*route, cmp.Or(c.identity.shareOwner, c.id), message.Size(f.Headers, f.Body)); err != nil {
 			return err
 		}
 	}

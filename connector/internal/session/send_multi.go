@@ -138,15 +138,15 @@ func (c *Conn) sendAll(f *frame.Frame, sends []bridge.Send, isComposite bool) er
 		}
 		liveSends = append(liveSends, s)
 	}
+	if err := c.env.Backend.CheckTopicRoom(liveSends); err != nil {
+		return err
+	}
 	receiptID := c.receiptIDOf(f)
 	receiptSlot := c.reserveReceipt(receiptID, len(f.Body), nil)
 	completeSend := c.withSpanEnd(func(err error) { c.completeReceipt(receiptSlot, err) })
 	// The RECEIPT is sent after operationCount calls of done: one from storeAll, one at the end of this function, and
-	// one for each confirmed publish.
-	operationCount, storeResult := 2, make(chan error, 1)
-	if receiptID != "" {
-		operationCount += len(liveSends)
-	}
+	// one for each publish.
+	operationCount, storeResult := 2+len(liveSends), make(chan error, 1)
 	done := stream.CallAfterNResults(operationCount, completeSend)
 	c.storeAll(f, storedSends, func(err error) {
 		storeResult <- err
@@ -160,12 +160,13 @@ func (c *Conn) sendAll(f *frame.Frame, sends []bridge.Send, isComposite bool) er
 			err = nil
 		}
 	}
-	onPublished := done
-	if receiptID == "" {
-		onPublished = nil
-	}
 	for i := 0; i < len(liveSends) && err == nil; i++ {
-		err = c.publish(liveSends[i].Route, f, onPublished)
+		if route := liveSends[i].Route; receiptID != "" || c.env.Backend.IsStored(route) {
+			err = c.publish(route, f, done)
+		} else {
+			err = c.publish(route, f, nil)
+			done(nil)
+		}
 	}
 	if err != nil {
 		completeSend(err)

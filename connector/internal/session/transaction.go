@@ -320,6 +320,9 @@ func (c *Conn) planCommit(t *openTransaction, id string) (commitPlan, error) {
 		return p, clienterr.Newf("COMMIT failed and no message was stored; a transaction that sends to a destination in destinations.bindings " +
 			"cannot also use other queues, stored topics, ACK or x-dedup-id")
 	}
+	if err := c.env.Backend.CheckTopicRoom(p.stored.Sends); err != nil {
+		return p, err
+	}
 	p.unstoredSends = append(p.unstoredSends, p.stored.TakeTopicSends()...)
 	if err := c.checkUnstoredSends(p.unstoredSends); err != nil {
 		return p, err

@@ -17,6 +17,18 @@ tests:
           - {labels: '{alertname="NatstompCertificateExpiring", setting="in 1 day"}', value: 1}
           - {labels: '{alertname="NatstompCertificateExpiring", setting="in 13 days"}', value: 1}
 
+  - name: store of durable subscriptions
+    interval: 1m
+    input_series:
+      - {series: 'natstomp_durable_store_holder{id="k3xq7mfa2dwe", instance="a"}', values: 1x10}
+      - {series: 'natstomp_durable_store_holder{id="k3xq7mfa2dwe", instance="b"}', values: 1x10}
+      - {series: 'natstomp_warnings{kind="durable_store_full"}', values: 1x10}
+    promql_expr_test:
+      - expr: count by (alertname, id) (ALERTS{alertstate="firing"})
+        eval_time: 10m
+        exp_samples:
+          - {labels: '{alertname="NatstompDurableStoreNearlyFull", id="k3xq7mfa2dwe"}', value: 1}
+
   - name: disks
     interval: 1m
     input_series:

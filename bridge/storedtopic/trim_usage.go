@@ -1,0 +1,132 @@
+package storedtopic
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"slices"
+	"strconv"
+
+	"github.com/nats-io/nats.go"
+	"github.com/nats-io/nats.go/jetstream"
+
+	"github.com/natstomp/natstomp/bridge/stream"
+	"github.com/natstomp/natstomp/bridge/warning"
+)
+
+const (
+	// warningPercent is the percentage of store.max_bytes at which the stream is nearly full.
+	warningPercent = 80
+	// maxReportedHolders limits the subscriptions that the warnings about a nearly full stream name.
+	maxReportedHolders = 5
+	// minSamples is the number of messages from which the size of a backlog is estimated.
+	minSamples = 16
+	// responseOverheadBytes is about how much larger the response to a direct get is than the stored message.
+	responseOverheadBytes = 128
+)
+
+// backlogPosition names the stored messages that match a subject filter and come after a sequence.
+type backlogPosition struct {
+	filter string
+	seq    uint64
+}
+
+// backlogProbe is what JetStream reports about a position. It is the zero value if there are no such messages.
+type backlogProbe struct {
+	count, firstSize int64
+	firstSeq         uint64
+}
+
+// usedPercent returns how full a stream is, or 0 if it has no limit.
+func usedPercent(info *jetstream.StreamInfo) int64 {
+	if info.Config.MaxBytes <= 0 {
+		return 0
+	}
+	return 100 * int64(info.State.Bytes) / info.Config.MaxBytes
+}
+
+// reportHolders raises a warning for each of the subscriptions that hold the most space. Several can hold the same
+// messages. A subscription also holds the acked messages after an unacked one, so its backlog is no measure.
+func (r *trimRound) reportHolders() error {
+	holders := slices.DeleteFunc(r.subs, func(s trimmedSubscription) bool { return !s.hasBacklog })
+	heldBytes := make(map[string]int64)
+	for _, s := range holders {
+		for _, filter := range s.filters {
+			bytes, err := r.estimateBytes(backlogPosition{filter, s.floor}, 0, r.state.LastSeq)
+			if err != nil {
+				return err
+			}
+			heldBytes[s.info.Name] += bytes
+		}
+	}
+	slices.SortStableFunc(holders, func(a, b trimmedSubscription) int { return cmp.Compare(heldBytes[b.info.Name], heldBytes[a.info.Name]) })
+	texts := make(map[string]string)
+	for _, s := range holders[:min(len(holders), maxReportedHolders)] {
+		bytes := heldBytes[s.info.Name]
+		if bytes < heldBytes[holders[0].info.Name]/2 {
+			break
+		}
+		d, isDurable := r.cfg.durableOf(s.info)
+		name, command := d.describe(), "natstomp subscriptions purge "+d.ID()
+		if !isDurable {
+			name, command = "the NATS consumer "+d.Consumer, "nats consumer rm "+d.Stream+" "+d.Consumer
+		}
+		texts[d.ID()] = fmt.Sprintf("durable subscriptions use %d%% of store.max_bytes, and at the limit their topics reject messages; "+
+			"%s holds about %d KiB; consume its messages, or discard them with `%s`", r.usedPercent, name, bytes>>10, command)
+	}
+	r.cfg.Warnings.Replace(warning.DurableStoreFull, texts)
+	return nil
+}
+
+// estimateBytes estimates the size of those messages after start whose sequence is above low and at most high. It
+// halves the range until the first message can stand for the others.
+func (r *trimRound) estimateBytes(start backlogPosition, low, high uint64) (int64, error) {
+	all, allErr := r.probe(start)
+	first, firstErr := r.probe(backlogPosition{start.filter, max(start.seq, low)})
+	later, laterErr := r.probe(backlogPosition{start.filter, max(start.seq, high)})
+	count := max(first.count-later.count, 0)
+	if err := cmp.Or(allErr, firstErr, laterErr); err != nil || count <= max(all.count/minSamples, 1) || high-low <= 1 {
+		return count * first.firstSize, err
+	}
+	lowerBytes, lowerErr := r.estimateBytes(start, low, (low+high)/2)
+	upperBytes, upperErr := r.estimateBytes(start, (low+high)/2, high)
+	return lowerBytes + upperBytes, cmp.Or(lowerErr, upperErr)
+}
+
+// probe counts the messages after a position, and reads the first. Only a direct get reports that count without a
+// consumer. Any replica may respond, which is good enough for an estimate.
+func (r *trimRound) probe(at backlogPosition) (backlogProbe, error) {
+	if p, ok := r.probes[at]; ok {
+		return p, nil
+	}
+	ctx, cancel := context.WithTimeout(r.ctx, stream.APITimeout)
+	defer cancel()
+	nc := r.cfg.Broker.ControlConn
+	inbox, err := nc.SubscribeSync(nc.NewInbox())
+	if err != nil {
+		return backlogProbe{}, err
+	}
+	defer func() { _ = inbox.Unsubscribe() }() // Unsubscribe fails only if the connection is closed.
+	// Encoding strings and numbers cannot fail.
+	request, _ := json.Marshal(map[string]any{"seq": at.seq + 1, "next_by_subj": at.filter, "batch": 1})
+	var first, end *nats.Msg
+	if err = nc.PublishRequest(r.cfg.Streams.APIPrefix+"DIRECT.GET."+durableTopicsStreamName, inbox.Subject, request); err == nil {
+		first, err = inbox.NextMsgWithContext(ctx)
+	}
+	if err == nil && first.Header.Get("Status") == "404" && first.Header.Get(nats.JSStream) == "" {
+		r.probes[at] = backlogProbe{}
+		return backlogProbe{}, nil
+	}
+	if err == nil {
+		end, err = inbox.NextMsgWithContext(ctx) // Unlike the message, the end of the batch has no headers of a publisher.
+	}
+	if err != nil {
+		return backlogProbe{}, fmt.Errorf("counting the messages of subject %s: %w", at.filter, err)
+	}
+	laterCount, countErr := strconv.ParseInt(end.Header.Get("Nats-Num-Pending"), 10, 64)
+	seq, seqErr := strconv.ParseUint(end.Header.Get(nats.JSLastSequence), 10, 64)
+	r.probes[at] = backlogProbe{laterCount + 1, int64(max(first.Size()-len(first.Subject)-responseOverheadBytes, 1)), seq}
+	return r.probes[at], errors.Join(countErr, seqErr)
+}

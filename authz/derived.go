@@ -20,8 +20,9 @@ func (r accessRequest) sourceRequests() (requests []accessRequest) {
 	add := func(resource, name string) {
 		requests = append(requests, accessRequest{r.subjects, resource, host + name, r.action})
 	}
-	channel, isDeadLetterQueue := strings.CutPrefix(channel, deadLetterPrefix)
-	if isDeadLetterQueue {
+	isDeadLetterQueue := strings.HasPrefix(channel, deadLetterPrefix)
+	for strings.HasPrefix(channel, deadLetterPrefix) { // A dead-letter queue with a target has a dead-letter queue too.
+		channel = channel[len(deadLetterPrefix):]
 		// A queue shares its dead-letter queue with the durable subscriptions to the topics of the same name.
 		for _, resource := range []string{"queues", "events", "events_store"} {
 			add(resource, channel)

@@ -19,7 +19,7 @@ func TestDerivedQueuesUnderEachModel(t *testing.T) {
 			mustLoad(t, a, "p, eve, queues, payroll.>, read, deny\np, eve, events, VirtualTopic.{sub}, read, deny\np, eve, queues, >, *, allow\n")
 			s := newSession(t, a, "eve")
 			checkAccess(t, s, authz.Read, "denied", "/queue/dlq/payroll/run", "/queue/dlq/payroll"+strings.Repeat("/a", 31),
-				"/queue/Consumer.a.VirtualTopic.eve", "/queue/dlq/Consumer.a.VirtualTopic.eve")
+				"/queue/Consumer.a.VirtualTopic.eve", "/queue/dlq/Consumer.a.VirtualTopic.eve", "/queue/dlq/dlq/payroll/run")
 			checkAccess(t, s, authz.Read, "allowed", "/queue/dlq/open", "/queue/Consumer.a.VirtualTopic.open",
 				"/queue/dlq/open"+strings.Repeat("/a", 31), "/queue/dlq/"+strings.Repeat("a", 512))
 			checkAccess(t, s, authz.Write, "allowed", "/queue/dlq/payroll/run")

@@ -82,7 +82,7 @@ type decision struct {
 // decide evaluates the request r.
 func (p *compiledPolicy) decide(r accessRequest) (decision, error) {
 	d, err := p.decideWithSources(r)
-	if sources, isShared := p.sharedDeadLetterQueues[r.channel]; d.allowed && isShared && r.resource == "queues" && r.action == Read {
+	if sources := sharedSources(p.sharedDeadLetterQueues, r.channel); d.allowed && len(sources) > 0 && r.resource == "queues" && r.action == Read {
 		return p.decideSharedQueue(r, d, sources)
 	}
 	return d, err

@@ -1,15 +1,30 @@
 package authz
 
+import (
+	"slices"
+	"strings"
+)
+
 // Source describes destinations whose dead letters can reach a shared dead-letter queue.
 type Source struct {
 	Resource string // Resource is one of Resources.
 	Channel  string // Channel may contain wildcards.
 }
 
-// IsSharedDeadLetterQueue reports whether channel is a key of Config.SharedDeadLetterQueues.
+// IsSharedDeadLetterQueue reports whether channel is a key of Config.SharedDeadLetterQueues, or the dead-letter queue
+// of such a queue.
 func (a *Authorizer) IsSharedDeadLetterQueue(channel string) bool {
-	_, ok := a.cfg.SharedDeadLetterQueues[channel]
-	return ok
+	return len(sharedSources(a.cfg.SharedDeadLetterQueues, channel)) > 0
+}
+
+// sharedSources returns the sources of a shared dead-letter queue, or nil for any other queue. The messages that fail
+// in a shared queue can move on to its own dead-letter queue, which is therefore shared too.
+func sharedSources(shared map[string][]Source, channel string) []Source {
+	host, name := cutHost(channel)
+	if source, ok := strings.CutPrefix(name, deadLetterPrefix); ok {
+		return slices.Concat(shared[channel], sharedSources(shared, host+source))
+	}
+	return shared[channel]
 }
 
 // decideSharedQueue decides a request to read a shared dead-letter queue, which the ordinary rules have allowed with d.

@@ -30,6 +30,9 @@ var (
 	// ErrNoDeadLetterTarget means that a SEND names a dead-letter target for a message that expires, but its queue
 	// exists without a target and would delete the message.
 	ErrNoDeadLetterTarget = errors.New("the queue has no dead-letter target")
+	// ErrNoMessageTTL means that a SEND asks for a queue with a dead-letter target and a message TTL, but its queue
+	// exists without a TTL and would never move the message.
+	ErrNoMessageTTL = errors.New("the queue has no message TTL")
 )
 
 // SendOptions holds the expiry, delay and deduplication options of a SEND that is stored.
@@ -38,6 +41,9 @@ type SendOptions struct {
 	Expires int64
 	// TTL is how long the message is retained after it is stored. 0 means forever. Expires takes precedence.
 	TTL time.Duration
+	// HasZeroTTL is true if the client has set a TTL of 0. In a queue with a dead-letter target of its own, the message
+	// then expires at once, as in RabbitMQ. Otherwise it would keep the messages behind it from expiring.
+	HasZeroTTL bool
 	// Delay is how long the message stays invisible to consumers after it is stored.
 	Delay time.Duration
 	// Repetition numbers the copies of a repeated message, starting at 0.
@@ -323,18 +329,25 @@ func (b *Bridge) newBatch(buf []*nats.Msg, sends []Send, sentAt time.Time) (Batc
 		if err != nil {
 			return Batch{}, err
 		}
+		if s.Options.HasZeroTTL && (expiry.Moved == queue.MoveAll || s.namesDeadLetterTarget()) {
+			expiry.TTL = time.Millisecond
+		}
 		if expiry.TTL > 0 {
 			limited := *s
 			limited.Options.limitLifetime(expiry.TTL, sentAt)
 			s = &limited
 		}
 		m := s.natsMessage(subject, sentAt)
-		if expiresAt := s.Options.expiresAt(sentAt); expiresAt > 0 && expiry.Moved.Includes(m.Header) {
+		switch expiresAt := s.Options.expiresAt(sentAt); {
+		case expiresAt > 0 && expiry.Moved.Includes(m.Header):
 			message.SetDeadline(m, expiresAt, sentAt)
-		} else if expiresAt > 0 && s.namesDeadLetterTarget() {
+		case expiresAt > 0 && s.namesDeadLetterTarget():
 			return Batch{}, ErrNoDeadLetterTarget
-		} else if expiresAt > 0 {
+		case expiresAt > 0:
 			st.NoteTTL()
+		case s.StoredHeaders != nil: // A recovered transaction cannot be refused.
+		case s.namesDeadLetterTarget() && s.QueueArguments.MessageTTL > 0 && expiry.TTL != queue.None:
+			return Batch{}, ErrNoMessageTTL
 		}
 		st.ExpectStream(m)
 		storedBytes, err := stream.CheckSize(b.cfg.Broker.DataConn, m, s.spareHeaderBytes(), true)
@@ -372,7 +385,7 @@ func (b *Bridge) checkDelay(s *Send) error {
 	case s.Route.Binding != nil:
 		return ErrDelayUnsupported
 	default:
-		if maxAge := b.cfg.QueueSettings(s.Route.Channel).MaxAge; maxAge > 0 && s.Options.Delay >= maxAge {
+		if maxAge := b.cfg.QueueSettings(s.Route.Channel).StreamMaxAge(queue.Arguments{}); maxAge > 0 && s.Options.Delay >= maxAge {
 			return ErrDelayExceedsMaxAge
 		}
 	}

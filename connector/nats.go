@@ -31,9 +31,9 @@ const (
 	natsShutdownWaitTimeout = 4 * time.Second
 	// externalNATSHeaderBytes is the number of bytes of an external server's max_payload reserved for message headers.
 	externalNATSHeaderBytes = 16 << 10
-	// embeddedNATSHeaderBytes is the number of bytes added to limits.body to get the embedded server's max_payload. The
-	// extra bytes leave room for NATS and STOMP headers.
-	embeddedNATSHeaderBytes = 1 << 20
+	// embeddedMaxPayload is the embedded server's max_payload: the largest body and room for its headers. It does not
+	// follow limits.body, because messages that were stored under a higher limit must still be moved and dispatched.
+	embeddedMaxPayload = int(resolve.MaxBodySize) + 1<<20
 	// minNATSStopTimeout is the time that NATS is always given to stop, even if the Shutdown deadline is earlier.
 	minNATSStopTimeout = 5 * time.Second
 	// timeReservedForExit is the time reserved for the process to exit. NATS must stop this long before the deadline of
@@ -204,7 +204,7 @@ func (s *Server) registerNATSService() {
 func (s *Server) brokerOptions() broker.Options {
 	return broker.Options{
 		Logger:               s.log,
-		MaxPayload:           int(s.cfg.Limits.Body) + embeddedNATSHeaderBytes,
+		MaxPayload:           embeddedMaxPayload,
 		Cluster:              s.cfg.Cluster,
 		IsClientPortOptional: s.isNATSPortOptional,
 		AllowInsecure:        s.cfg.AllowInsecure,

@@ -55,7 +55,7 @@ func TestCommitWithUnstorableMessageHasNoEffect(t *testing.T) {
 	}{
 		{"too large for a topic", func(c *client) {
 			c.send(topic, []byte("small"), "transaction", "t")
-			c.send(topic, make([]byte, 4<<20), append(oversizedHeaders, "transaction", "t")...)
+			c.send(topic, make([]byte, 30<<20), append(oversizedHeaders, "transaction", "t")...)
 		}, "exceed max_payload"},
 		{"headers too large for a queue", func(c *client) {
 			c.send(topic, []byte("small"), "transaction", "t")
@@ -69,7 +69,9 @@ func TestCommitWithUnstorableMessageHasNoEffect(t *testing.T) {
 	} {
 		t.Run(tt.name, bubble.Wrap(func(t *testing.T) {
 			srv := startNode(t, func(cfg *connector.Config) {
-				cfg.Queues.MaxBytes, cfg.Limits.HeaderBytes = 6<<20, 1<<20
+				cfg.Limits.Body, cfg.Limits.PendingBytes, cfg.Limits.TransactionBytes = 30<<20, 32<<20, 32<<20
+				cfg.Limits.HeaderBytes = 1 << 20
+				cfg.Queues.Settings = []connector.QueueSetting{{Queue: "part", MaxLengthBytes: 6 << 20, Overflow: "reject-publish"}}
 			})
 			c, subscriber := srv.dial(), srv.dial()
 			subscriber.subscribeWithID("t", topic, "auto")

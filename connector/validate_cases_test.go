@@ -322,6 +322,15 @@ func invalidQueueCases() []invalidCase {
 			c.Queues.DeadLetterQueue = "/queue/dead"
 			c.Queues.Settings = []connector.QueueSetting{{Queue: "a", DeadLetterQueue: "dead.*"}, {Queue: "b", DeadLetterQueue: "dead.b"}}
 		}, wantErrorPaths("queues.dead_letter_queue", settingPath+".dead_letter_queue")},
+		{"targets that cannot work", func(c *connector.Config) {
+			c.Queues.Settings = []connector.QueueSetting{
+				{Queue: "a", DeadLetterQueue: "a"},
+				{Queue: "b", DeadLetterQueue: "dead", MaxLength: 10},
+				{Queue: "dlq.>", DeadLetterQueue: "dead"},
+				{Queue: "dlq.a*", DeadLetterQueue: "dead"},
+				{Queue: "dlq.c", DeadLetterQueue: "dead", MaxLength: 10, Overflow: "drop-head", MaxAge: time.Millisecond},
+			}
+		}, wantErrorPaths(settingPath+".dead_letter_queue", "queues.settings[1].dead_letter_queue", "queues.settings[2].queue", "queues.settings[3].queue")},
 		{"returns", func(c *connector.Config) { c.Queues.MaxReturns = -1 }, wantErrorPaths("queues.max_returns")},
 		{"delay", func(c *connector.Config) { c.Queues.RedeliveryDelay = -1 }, wantErrorPaths("queues.redelivery_delay")},
 		{"largest delay", func(c *connector.Config) { c.Queues.RedeliveryDelayMax = time.Millisecond }, wantErrorPaths("queues.redelivery_delay_max")},

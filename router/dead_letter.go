@@ -34,6 +34,13 @@ func isDeadLetterQueue(p Pattern, channel string) bool {
 	return p == Queues && IsDeadLetterChannel(channel)
 }
 
+// CanDeadLetter reports whether DeadLetterChannel(source) is a valid queue name. It is not if source has a wildcard, or
+// is a dead-letter queue whose name has no room for a second prefix.
+func (r *Router) CanDeadLetter(source string) bool {
+	_, err := r.ParseQueueName(DeadLetterChannel(source))
+	return err == nil
+}
+
 // CountedLength returns the number of bytes of destination that count towards a length limit. For a dead-letter queue,
 // only the name after "/queue/dlq/" counts. For any other destination, all bytes count.
 func CountedLength(destination string) int {

@@ -23,7 +23,7 @@ import (
 
 // The values of Arguments.Overflow.
 const (
-	DropHead      = "drop-head"      // The oldest messages are dropped. This is the default.
+	DropHead      = "drop-head"      // The oldest messages are dropped. This is the default without a DeadLetterQueue.
 	RejectPublish = "reject-publish" // New messages are rejected.
 )
 

@@ -220,7 +220,7 @@ func TestLaterSettingsReplaceLengthLimit(t *testing.T) {
 	t.Parallel()
 	srv := bridgetest.StartNATS(t)
 	node := bridgetest.NewNodeOnServer(t, srv, func(cfg *bridge.Config) {
-		cfg.QueueSettings = func(string) queue.Settings { return queue.Settings{MaxLength: 3} }
+		cfg.QueueSettings = func(string) queue.Settings { return queue.Settings{MaxLength: 3, Overflow: queue.DropHead} }
 	})
 	sendWithArguments(node.NewPeerNode(), "/queue/q", "1", queue.Arguments{MaxLength: 1, DeadLetterQueue: "dead"})
 	node.MustSend("/queue/q", "2", "3", "4")

@@ -100,10 +100,14 @@ func (m *Manager) adoptExistingStream(ctx context.Context, q *queue, info *jetst
 
 // adaptStreamConfig makes the changes to cfg that the queue's existing stream needs.
 func (q *queue) adaptStreamConfig(cfg *jetstream.StreamConfig) {
-	// The operator may have configured a length limit, or declared the queue, after it was created.
+	// The operator may have configured a length limit or a target, or declared the queue, after it was created.
 	stored := ArgumentsOfStream(cfg)
-	if q.settings.MaxLength > 0 || q.settings.MaxLengthBytes > 0 || q.settings.Overflow != "" || q.settings.IsDeclared && stored.MaxLength > 0 {
-		q.settings.Arguments(stored).applyMaxLength(cfg)
+	inEffect := q.settings.Arguments(stored)
+	if inEffect.hasLengthLimit() || q.settings.Overflow != "" || stored.MaxLength > 0 {
+		inEffect.applyMaxLength(cfg)
+	}
+	if inEffect.DeadLetterQueue != "" && ChannelOfStream(cfg) != "" {
+		cfg.MaxAge = 0
 	}
 	stream.AddFeatures(cfg, q.subject, q.stream.DedupMarkerSubject(">"))
 }

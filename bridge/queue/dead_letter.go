@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"slices"
 	"strings"
 	"time"
 
@@ -17,9 +18,8 @@ import (
 // DeadLetterTarget returns the channel of the queue that receives the dead letters of a subscription to source. An
 // empty channel stands for the destination's own dead-letter queue (see router.Router.DeadLetterQueue).
 //
-// ok is false if source is a dead-letter queue whose messages are never moved again. That is the case for a queue with
-// router.DeadLetterPrefix, for Config.DeadLetterQueue, for a queue that is its own target, and for any other configured
-// target that has no target itself. DeadLetterTarget does not block.
+// ok is false if failed messages stay in source, because it is a dead-letter queue without a target of its own. The
+// rule is in docs/reference/queues.md. DeadLetterTarget does not block.
 func (m *Manager) DeadLetterTarget(source router.Route) (channel string, ok bool) {
 	if source.Pattern != router.Queues {
 		return source.Host().Channel(m.cfg.DeadLetterQueue), true
@@ -34,25 +34,33 @@ func (m *Manager) DeadLetterTarget(source router.Route) (channel string, ok bool
 // DeadLetterTargetOf is like DeadLetterTarget, for the queue source that was created with the given arguments. This
 // node need not have used the queue.
 func (m *Manager) DeadLetterTargetOf(source string, created Arguments) (channel string, ok bool) {
-	settings := m.cfg.Settings(source)
-	return m.chooseTarget(source, &settings, settings.Arguments(created).DeadLetterQueue)
+	if target := m.cfg.Settings(source).ownTarget(created); target != "" || m.isDeadLetterQueue(source) {
+		return target, target != ""
+	}
+	return router.HostOf(source).Channel(m.cfg.DeadLetterQueue), true
 }
 
-// chooseTarget is like DeadLetterTarget. ownTarget is the queue's Arguments.DeadLetterQueue in effect.
-func (m *Manager) chooseTarget(source string, settings *Settings, ownTarget string) (channel string, ok bool) {
-	shared := router.HostOf(source).Channel(m.cfg.DeadLetterQueue)
-	channel = cmp.Or(ownTarget, shared)
-	if router.IsDeadLetterChannel(source) || source == shared || source == channel ||
-		settings.IsDeadLetterQueue && settings.DeadLetterQueue == "" {
-		return "", false
-	}
-	return channel, true
+// isDeadLetterQueue reports whether channel has router.DeadLetterPrefix or is Config.DeadLetterQueue.
+func (m *Manager) isDeadLetterQueue(channel string) bool {
+	return router.IsDeadLetterChannel(channel) || router.LocalName(channel) == m.cfg.DeadLetterQueue
+}
+
+// IsSharedDeadLetterQueue reports whether channel is a dead-letter queue from the configuration that does not belong to
+// one queue, as dlq.orders belongs to orders. It does not block.
+func (m *Manager) IsSharedDeadLetterQueue(channel string) bool {
+	return router.LocalName(channel) == m.cfg.DeadLetterQueue ||
+		router.IsDeadLetterChannel(channel) && m.cfg.Settings(channel).IsDeclared && !m.Has(router.DeadLetterSource(channel))
+}
+
+// isTarget reports whether another queue has q as its own target.
+func (m *Manager) isTarget(q *queue) bool {
+	return slices.ContainsFunc(m.table.all(), func(source *queue) bool { return source.arguments.Load().DeadLetterQueue == q.channel })
 }
 
 // Expiry says how the messages of a queue expire. In the zero value, only their own headers make them expire, and they
 // are then deleted.
 type Expiry struct {
-	// TTL is the lifetime that the queue's arguments give each message, or 0.
+	// TTL is the lifetime that the queue's arguments give each message, or 0. It is None if an operator has removed it.
 	TTL   time.Duration
 	Moved MovedMessages
 }
@@ -74,21 +82,21 @@ func (moved MovedMessages) Includes(h nats.Header) bool {
 
 func (m *Manager) expiryOf(q *queue) (e Expiry) {
 	inEffect := q.arguments.Load()
-	if q.settings.MaxAge == 0 || inEffect.Overrides.MessageTTL > 0 { // JetStream applies the configured max_age itself.
-		e.TTL = inEffect.MessageTTL
+	if inEffect.Overrides.MessageTTL != 0 || q.settings.StreamMaxAge(inEffect.Arguments) == 0 {
+		e.TTL = cmp.Or(inEffect.MessageTTL, inEffect.Overrides.MessageTTL)
 	}
-	switch _, hasTarget := m.chooseTarget(q.channel, &q.settings, inEffect.DeadLetterQueue); {
-	case hasTarget && inEffect.DeadLetterQueue != "":
+	switch {
+	case inEffect.DeadLetterQueue != "":
 		e.Moved = MoveAll
-	case hasTarget && m.cfg.DeadLetterExpired:
+	case m.cfg.DeadLetterExpired && !m.isDeadLetterQueue(q.channel):
 		e.Moved = MovePersistent
 	}
 	return e
 }
 
-// holdsDeadLetters reports whether the queue must not expire with its messages. A queue that a client has named as a
-// target is recognized by its oldest message, and so is a queue that has yet to dead-letter an expired message. If that
-// message cannot be read, the result is true.
+// holdsDeadLetters reports whether the queue must not expire with its messages. The target of a durable subscription or
+// of a deleted queue is recognized by its oldest message, and so is a queue that has yet to dead-letter an expired
+// message. If that message cannot be read, the result is true.
 func (m *Manager) holdsDeadLetters(ctx context.Context, q *queue) bool {
 	if router.IsDeadLetterChannel(q.channel) {
 		return true

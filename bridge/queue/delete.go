@@ -63,9 +63,13 @@ func (m *Manager) runExpiryLoop() {
 			if idleExpiry == 0 {
 				return // The queue no longer has an expiry, so it must not be deleted.
 			}
+			if m.isTarget(q) {
+				q.activity.markUsed() // Check it again after another expiry period.
+				return
+			}
 			switch err := m.deleteUnusedQueue(q, false, idleExpiry); {
 			case err == nil:
-				m.cfg.Logger.Info("deleted unused queue", "stream", q.stream.Name, "expires", idleExpiry.String())
+				m.cfg.Logger.Info("deleted unused queue", "queue", q.channel, "stream", q.stream.Name, "expires", idleExpiry.String())
 			case errors.Is(err, ErrInUse):
 			case stream.IsUnavailable(err) || m.ctx.Err() != nil:
 				m.cfg.Logger.Debug("failed to delete unused queue; will retry", "stream", q.stream.Name, "err", err)
@@ -95,7 +99,8 @@ func (m *Manager) announceUsedQueues(tickNumber int) {
 }
 
 // evictQueue deletes an empty, unused queue to make room for another. If owner is not empty, the queue must belong to
-// that owner. A queue that an operator has created or changed is never evicted.
+// that owner. A queue that an operator has created or changed is never evicted. Neither is a target, or a queue whose
+// creator has named one: if either came back without its arguments, expired messages would stay or be deleted.
 func (m *Manager) evictQueue(q *queue, owner string) error {
 	ctx, cancel := context.WithTimeout(m.ctx, deletionTimeout)
 	defer cancel()
@@ -103,7 +108,8 @@ func (m *Manager) evictQueue(q *queue, owner string) error {
 	if info, err := m.cfg.Streams.StreamInfo(ctx, q.stream.Name); err == nil {
 		q.loadOwner(info.Config.Metadata)
 		m.loadOverrides(q, info)
-		if owner != "" && share.Owner(info.Config.Metadata) != owner || info.State.Msgs > 0 || q.arguments.Load().HasOverrides() {
+		if owner != "" && share.Owner(info.Config.Metadata) != owner || info.State.Msgs > 0 || q.arguments.Load().HasOverrides() ||
+			ArgumentsOfStream(&info.Config).DeadLetterQueue != "" || m.isTarget(q) {
 			return ErrInUse
 		}
 	} else if !errors.Is(err, jetstream.ErrStreamNotFound) {

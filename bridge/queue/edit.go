@@ -87,7 +87,7 @@ func (m *Manager) Create(route router.Route, overrides Overrides) (EditResult, e
 	if _, err := m.findStream(route); !errors.Is(err, ErrNotFound) {
 		return EditResult{}, cmp.Or(err, ErrExists)
 	}
-	if err := checkAgainstSettings(m.Settings(route.Channel), Overrides{}, overrides); err != nil {
+	if err := checkAgainstSettings(m.Settings(route.Channel), Arguments{}, overrides); err != nil {
 		return EditResult{}, err
 	}
 	release, err := m.hold(route, overrides)
@@ -167,7 +167,7 @@ func (m *Manager) applyPatch(
 		return nil
 	}
 	settings.MaxAge = cmp.Or(cfg.MaxAge, settings.MaxAge)
-	if err := checkAgainstSettings(settings, previous.Overrides, stored.Overrides); err != nil {
+	if err := checkAgainstSettings(settings, previous, stored.Overrides); err != nil {
 		return err
 	}
 	if stored.Overrides.MaxBytes != previous.Overrides.MaxBytes {
@@ -194,11 +194,11 @@ func (m *Manager) applyPatch(
 }
 
 // checkAgainstSettings returns an error if a changed override cannot take effect because of the configuration.
-func checkAgainstSettings(settings Settings, previous, o Overrides) error {
-	switch {
+func checkAgainstSettings(settings Settings, stored Arguments, o Overrides) error {
+	switch previous := stored.Overrides; {
 	case settings.IsDeclared && o.Expires > 0 && o.Expires != previous.Expires:
 		return fmt.Errorf("%w, because a queue that is listed in queues.declare or as a dead_letter_queue never expires", ErrRefused)
-	case settings.MaxAge > 0 && o.MessageTTL != previous.MessageTTL && (o.MessageTTL == None || o.MessageTTL > settings.MaxAge):
+	case settings.StreamMaxAge(stored) > 0 && o.MessageTTL != previous.MessageTTL && (o.MessageTTL == None || o.MessageTTL > settings.MaxAge):
 		return fmt.Errorf("%w, because max_age cannot be longer than the %v that queues.settings gave this queue", ErrRefused, settings.MaxAge)
 	}
 	return nil

@@ -9,11 +9,9 @@ import (
 type Settings struct {
 	// MaxBytes is the maximum size of the queue in bytes. 0 means no limit.
 	MaxBytes int64
-	// MaxAge is how long the queue retains a message. 0 means forever.
+	// MaxAge is how long the queue retains a message. It takes precedence over the Arguments.MessageTTL of a client. 0
+	// means forever.
 	MaxAge time.Duration
-	// MessageTTL takes the place of MaxAge in a queue that dead-letters its expired messages, because JetStream would
-	// delete them. It takes precedence over the Arguments.MessageTTL of a client, unless it is 0.
-	MessageTTL time.Duration
 	// MaxLength, MaxLengthBytes and Overflow take precedence over the Arguments of the same names, unless
 	// they are zero.
 	MaxLength, MaxLengthBytes int64
@@ -32,8 +30,6 @@ type Settings struct {
 	// DeadLetterQueue is the channel of the queue that receives this queue's dead letters. If it is empty,
 	// queues.dead_letter_queue applies.
 	DeadLetterQueue string
-	// IsDeadLetterQueue is true if the configuration names this queue as the target of dead letters.
-	IsDeadLetterQueue bool
 	// IsDeclared is true for a queue that is declared in the configuration. Such a queue is never deleted and does not
 	// count towards limits.queues.
 	IsDeclared bool
@@ -44,7 +40,7 @@ type Settings struct {
 // the arguments of clients.
 func (s Settings) Arguments(stored Arguments) Arguments {
 	configured := Arguments{
-		MessageTTL: cmp.Or(s.MaxAge, s.MessageTTL), MaxLength: s.MaxLength, MaxLengthBytes: s.MaxLengthBytes, Overflow: s.Overflow,
+		MessageTTL: s.MaxAge, MaxLength: s.MaxLength, MaxLengthBytes: s.MaxLengthBytes, Overflow: s.Overflow,
 		AutoDelete: s.AutoDeleteDelay > 0, DeadLetterQueue: s.DeadLetterQueue, MaxPriority: s.MaxPriority,
 	}
 	if s.IdleExpiry > 0 && (s.HasOwnExpiry || stored.Expires == 0 || stored.Expires > s.IdleExpiry) {
@@ -63,10 +59,31 @@ func (s Settings) Arguments(stored Arguments) Arguments {
 	if s.IsDeclared {
 		inEffect.Expires, inEffect.AutoDelete = 0, false
 	}
-	if s.MaxAge > 0 && (inEffect.MessageTTL == 0 || inEffect.MessageTTL > s.MaxAge) {
+	if inEffect.DeadLetterQueue != "" && inEffect.hasLengthLimit() {
+		// Dropped messages would not reach the target, so dropping must be chosen explicitly.
+		inEffect.Overflow = cmp.Or(inEffect.Overflow, RejectPublish)
+	}
+	if s.StreamMaxAge(stored) > 0 && (inEffect.MessageTTL == 0 || inEffect.MessageTTL > s.MaxAge) {
 		inEffect.MessageTTL = s.MaxAge // JetStream applies MaxAge to all messages, so an override can only be shorter.
 	}
 	return inEffect
+}
+
+// ownTarget returns the Arguments.DeadLetterQueue in effect for a queue with the given stored arguments.
+func (s Settings) ownTarget(stored Arguments) string {
+	if s.IsDeclared {
+		return s.DeadLetterQueue
+	}
+	return cmp.Or(s.DeadLetterQueue, stored.DeadLetterQueue)
+}
+
+// StreamMaxAge returns the age at which JetStream deletes the messages of the queue, or 0 for never. In a queue with a
+// target of its own, MaxAge works like Arguments.MessageTTL instead, so that expired messages can be moved.
+func (s Settings) StreamMaxAge(stored Arguments) time.Duration {
+	if s.ownTarget(stored) != "" {
+		return 0
+	}
+	return s.MaxAge
 }
 
 // StreamMaxBytes returns the size limit of the queue's stream, or 0 for no limit.

@@ -73,7 +73,7 @@ const (
 // streamConfig returns the configuration of a queue's stream. existing is nil if the stream is to be created.
 func (m *Manager) streamConfig(q *queue, existing *jetstream.StreamInfo) jetstream.StreamConfig {
 	requested := *q.requestedArguments.Load()
-	c := m.cfg.Streams.BaseStreamConfig(q.stream.Name, q.settings.StreamMaxBytes(requested.Overrides), q.settings.MaxAge)
+	c := m.cfg.Streams.BaseStreamConfig(q.stream.Name, q.settings.StreamMaxBytes(requested.Overrides), q.settings.StreamMaxAge(requested))
 	if existing != nil && !canSetMaxBytes(existing, c.MaxBytes, m.cfg.Broker.IsShared()) {
 		c.MaxBytes = existing.Config.MaxBytes
 	}
@@ -106,6 +106,9 @@ func (q *queue) loadExpiry(metadata map[string]string) {
 	ms, err := strconv.ParseInt(metadata[expiryMetadataKey], 10, 64)
 	if err != nil || ms < 0 || ms > math.MaxInt64/int64(time.Millisecond) {
 		ms = 0
+	}
+	if stored := DecodeArguments(metadata[argumentsMetadataKey]); ms > 0 && q.autoDeleteDelay(stored) == 0 {
+		ms = stored.Expires.Milliseconds() // The queue may have been removed from queues.auto_delete.
 	}
 	q.requestedExpiryMillis.Store(ms)
 }

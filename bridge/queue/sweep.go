@@ -90,7 +90,11 @@ func (m *Manager) RunSweeps(ctx context.Context, move MoveExpiredFunc) {
 			}
 			q.sweeps.pausedUntil.Store(math.MaxInt64)
 			sweeps.Go(func() error {
-				q.sweeps.pausedUntil.Store(time.Now().Add(m.sweepUnlessSuspended(ctx, q, move)).UnixMilli())
+				pausedUntil := int64(0) // The current time would become a pause if the clock were set back.
+				if pause := m.sweepUnlessSuspended(ctx, q, move); pause > 0 {
+					pausedUntil = time.Now().Add(pause).UnixMilli()
+				}
+				q.sweeps.pausedUntil.Store(pausedUntil)
 				return nil
 			})
 		}

@@ -1,8 +1,8 @@
 package queue
 
 import (
-	"maps"
 	"slices"
+	"strings"
 
 	"github.com/natstomp/natstomp/router"
 )
@@ -18,37 +18,19 @@ type Matches struct {
 }
 
 // Match returns the existing queues that one of the patterns matches (see router.CoversWithParent). after is 0 or the
-// Position of an earlier result. Match blocks only in mayRead.
-//
-// A wildcard never matches a bound queue, or a queue for which DeadLetterTarget returns false. It also skips the
-// dead-letter target of another matching queue, because the subscriber would get back the messages that it has
-// rejected. That other queue counts only if mayRead accepts it, or any producer could hide a queue from wildcards. A
-// queue with a message TTL counts as a retry queue, whose target is an ordinary queue.
-func (m *Manager) Match(patterns []string, after uint64, mayRead func(router.Route) bool) Matches {
+// Position of an earlier result. A wildcard never matches a bound queue or a dead-letter queue. Match does not block.
+func (m *Manager) Match(patterns []string, after uint64) Matches {
 	queues, position, changed := m.table.existing()
-	isMatch := func(q *queue) bool {
-		return slices.ContainsFunc(patterns, func(pattern string) bool { return router.CoversWithParent(pattern, q.channel) })
-	}
-	channels := map[string]bool{}
-	for _, q := range queues {
-		if q.position > after && isMatch(q) {
-			channels[q.channel] = true
-		}
-	}
-	for i := 0; i < len(queues) && len(channels) > 0; i++ {
-		q := queues[i]
-		if target := q.arguments.Load().DeadLetterQueue; channels[target] && isMatch(q) && m.expiryOf(q).TTL == 0 {
-			if source, err := m.cfg.Router.ParseQueueName(q.channel); err == nil && mayRead(source) {
-				delete(channels, target)
-			}
-		}
-	}
 	matches := Matches{Position: position, Changed: changed}
-	for _, channel := range slices.Sorted(maps.Keys(channels)) {
-		route, err := m.cfg.Router.ParseQueueName(channel)
-		if _, hasTarget := m.DeadLetterTarget(route); err == nil && route.Binding == nil && hasTarget {
+	for _, q := range queues {
+		covers := func(pattern string) bool { return router.CoversWithParent(pattern, q.channel) }
+		if q.position <= after || m.isDeadLetterQueue(q.channel) || !slices.ContainsFunc(patterns, covers) {
+			continue
+		}
+		if route, err := m.cfg.Router.ParseQueueName(q.channel); err == nil && route.Binding == nil {
 			matches.Routes = append(matches.Routes, route)
 		}
 	}
+	slices.SortFunc(matches.Routes, func(a, b router.Route) int { return strings.Compare(a.Channel, b.Channel) })
 	return matches
 }

@@ -249,10 +249,9 @@ func (l *Log) commitDeadLetters(tx Transaction) error {
 }
 
 // finishMove reports the result of a move. If a configured or client-chosen target had no room, finishMove first tries
-// the destination's own dead-letter queue. A user who fills a shared target thus cannot block other users' queues. An
-// expired message waits for room instead, because it may be on its way back from a retry queue.
+// the destination's own dead-letter queue. A user who fills a shared target thus cannot block other users' queues.
 func (l *Log) finishMove(deadLetter DeadLetter, err error) {
-	if target := l.targetOf(deadLetter); hasNoRoom(err) && target != "" && deadLetter.Reason != ReasonExpired && !errors.Is(err, ErrCommitInDoubt) {
+	if target := l.targetOf(deadLetter); hasNoRoom(err) && target != "" && !errors.Is(err, ErrCommitInDoubt) {
 		now := time.Now().Unix() / 60
 		if l.lastFallbackWarningMinute.Swap(now) != now {
 			l.cfg.Logger.Warn("dead-letter queue has no room; using the dead-letter queue of the destination instead",

@@ -44,12 +44,12 @@ func (l *Log) RedriveSources(channel string) (sources []string, origin string, e
 	} else if !errors.Is(err, jetstream.ErrStreamNotFound) {
 		return nil, "", fmt.Errorf("opening the queue: %w", err)
 	}
-	target, hasTarget := l.cfg.Bridge.Queues.DeadLetterTargetOf(channel, arguments)
+	target, _ := l.cfg.Bridge.Queues.DeadLetterTargetOf(channel, arguments)
 	switch ownDLQ := router.DeadLetterChannel(channel); {
+	case l.cfg.Bridge.Queues.IsSharedDeadLetterQueue(channel):
+		return []string{channel}, "", nil
 	case router.IsDeadLetterChannel(channel):
 		return []string{channel}, router.DeadLetterSource(channel), nil
-	case !hasTarget:
-		return []string{channel}, "", nil
 	case target == "" || target == ownDLQ:
 		return []string{ownDLQ}, channel, nil
 	default:

@@ -130,9 +130,9 @@ type QueueSetting struct {
 	DeadLetterQueue string `yaml:"dead_letter_queue"`
 	// MaxBytes overrides queues.max_bytes.
 	MaxBytes Size `yaml:"max_bytes"`
-	// MaxAge is how long a message stays in the queue before the message is discarded. If the entry has a
-	// dead_letter_queue, the message moves there instead, and the limit works like x-message-ttl. It takes precedence
-	// over a client's x-message-ttl. 0 means no limit.
+	// MaxAge is how long a message stays in the queue before the message is discarded. If the queue has a
+	// dead-letter target of its own, the message moves there instead, and the limit works like x-message-ttl. It takes
+	// precedence over a client's x-message-ttl. 0 means no limit.
 	MaxAge time.Duration `yaml:"max_age"`
 	// MaxLength is the maximum number of messages in the queue, including unacknowledged messages. If this setting or
 	// max_length_bytes is set, a client's x-max-length, x-max-length-bytes and x-overflow are ignored. 0 means no
@@ -142,8 +142,9 @@ type QueueSetting struct {
 	// means no limit.
 	MaxLengthBytes Size `yaml:"max_length_bytes"`
 	// Overflow is what happens when the queue reaches its maximum length. "drop-head" drops the oldest messages, and
-	// "reject-publish" rejects new messages. If it is empty, the oldest messages are dropped, unless a client has set
-	// both the limit and x-overflow.
+	// "reject-publish" rejects new messages. It is required if the entry has a length limit and a dead_letter_queue. If
+	// it is empty, the oldest messages are dropped, unless the queue has a dead-letter target of its own or a client
+	// has set both the limit and x-overflow.
 	Overflow string `yaml:"overflow"`
 	// Expires overrides queues.expires. It takes precedence over a client's x-expires and auto-delete.
 	Expires time.Duration `yaml:"expires"`

@@ -17,8 +17,14 @@ import (
 func SharedDeadLetterQueues(q *config.Queues, hosts []router.Host) map[string][]authz.Source {
 	direct, shared := deadLetterSources(q, hosts), map[string][]authz.Source{}
 	channels := slices.Sorted(maps.Keys(direct))
-	passesOn := func(channel string) bool {
-		return router.LocalName(channel) != q.DeadLetterQueue && QueueSettingFor(q, channel).DeadLetterQueue != ""
+	// passesOn reports whether a queue that matches source can pass on the messages of the shared queue other.
+	passesOn := func(source, other string) bool {
+		for fallback := source; router.IsDeadLetterChannel(fallback); {
+			if fallback = router.DeadLetterSource(fallback); fallback == other {
+				return true
+			}
+		}
+		return router.Covers(source, other) && QueueSettingFor(q, other).DeadLetterQueue != ""
 	}
 	for channel, routes := range direct {
 		routes, visited := slices.Clone(routes), map[string]bool{channel: true}
@@ -33,15 +39,10 @@ func SharedDeadLetterQueues(q *config.Queues, hosts []router.Host) map[string][]
 				routes = append(routes, router.Route{Pattern: router.Events, Channel: host.Channel("VirtualTopic.>")})
 			}
 			for _, other := range channels {
-				if router.HostOf(other) == host && !visited[other] && passesOn(other) && router.Covers(route.Channel, other) {
+				if router.HostOf(other) == host && !visited[other] && passesOn(route.Channel, other) {
 					routes, visited[other] = append(routes, direct[other]...), true
 				}
 			}
-		}
-	}
-	for channel := range direct {
-		if fallback := router.DeadLetterChannel(channel); passesOn(channel) { // It is used while the next target is full.
-			shared[fallback] = append(shared[fallback], shared[channel]...)
 		}
 	}
 	return shared

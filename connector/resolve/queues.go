@@ -36,11 +36,19 @@ func withQueueDefaults(q *config.Queues, entry config.QueueSetting) config.Queue
 }
 
 // findQueueSetting returns the first entry of queues.settings that matches a channel, or the zero value.
+//
+// A wildcard gives no target to that target itself or to a dead-letter queue. Such a queue does not get the entry's
+// max_age either, which would then delete the messages instead of moving them.
 func findQueueSetting(q *config.Queues, channel string) config.QueueSetting {
 	for _, entry := range q.Settings {
-		if matchesQueuePattern(entry.Queue, channel) {
-			return entry
+		if !matchesQueuePattern(entry.Queue, channel) {
+			continue
 		}
+		if name := router.LocalName(channel); entry.DeadLetterQueue != "" && router.LocalName(entry.Queue) != name &&
+			(name == entry.DeadLetterQueue || name == q.DeadLetterQueue || router.IsDeadLetterChannel(name)) {
+			entry.DeadLetterQueue, entry.MaxAge = "", 0
+		}
+		return entry
 	}
 	return config.QueueSetting{}
 }
@@ -103,7 +111,7 @@ func SessionQueueMatcher(q *config.Queues, declaredQueues map[string]bool) func(
 		return nil
 	}
 	return func(channel string) bool {
-		return matchesAnyQueuePattern(q.Sessions, channel) && !declaredQueues[channel] && !IsDeadLetterQueue(q, channel)
+		return matchesAnyQueuePattern(q.Sessions, channel) && !declaredQueues[channel] && !IsConfiguredTarget(q, channel)
 	}
 }
 
@@ -114,11 +122,8 @@ func BridgeQueueSettings(q *config.Queues, declaredQueues map[string]bool, isExt
 		entry := findQueueSetting(q, channel)
 		setting := withQueueDefaults(q, entry)
 		result := queue.Settings{MaxBytes: int64(setting.MaxBytes), MaxAge: setting.MaxAge, IdleExpiry: setting.Expires, IsDeclared: declaredQueues[channel]}
-		result.DeadLetterQueue, result.IsDeadLetterQueue = router.HostOf(channel).Channel(setting.DeadLetterQueue), IsDeadLetterQueue(q, channel)
+		result.DeadLetterQueue = router.HostOf(channel).Channel(setting.DeadLetterQueue)
 		result.MaxLength, result.MaxLengthBytes, result.Overflow = int64(setting.MaxLength), int64(setting.MaxLengthBytes), setting.Overflow
-		if setting.DeadLetterQueue != "" {
-			result.MaxAge, result.MessageTTL = 0, setting.MaxAge
-		}
 		result.HasOwnExpiry = entry.Expires > 0
 		if !result.IsDeclared && isAutoDelete(q, channel) {
 			result.AutoDeleteDelay = autoDeleteDelay
@@ -152,8 +157,8 @@ func DeadLetterQueues(q *config.Queues, hosts []router.Host) []string {
 	return slices.Sorted(maps.Keys(deadLetterSources(q, hosts)))
 }
 
-// IsDeadLetterQueue reports whether the configuration names channel as a dead-letter queue.
-func IsDeadLetterQueue(q *config.Queues, channel string) bool {
+// IsConfiguredTarget reports whether a dead_letter_queue setting names channel.
+func IsConfiguredTarget(q *config.Queues, channel string) bool {
 	host, name := router.CutHost(channel)
 	for i := range q.Settings {
 		if entry := &q.Settings[i]; entry.DeadLetterQueue == name && appliesInHost(entry.Queue, host) {

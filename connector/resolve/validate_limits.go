@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/natstomp/natstomp/connector/config"
+	"github.com/natstomp/natstomp/router"
 )
 
 const (
@@ -15,9 +16,9 @@ const (
 	maxTransactionFrames = 900
 	// maxDestinationBytes is the length of the longest destination that the router accepts.
 	maxDestinationBytes = 512
-	// maxBodySize is the upper bound of limits.body. JetStream's file store treats a record larger than 32 MiB as
+	// MaxBodySize is the upper bound of limits.body. JetStream's file store treats a record larger than 32 MiB as
 	// corrupt, and a record holds the headers as well as the body.
-	maxBodySize config.Size = 30 << 20
+	MaxBodySize config.Size = 30 << 20
 	// maxDispatchWindow is the upper bound of queues.dispatch_window. JetStream tracks each message of a window as
 	// unacked.
 	maxDispatchWindow = 100_000
@@ -58,7 +59,7 @@ func (v *validator) checkLimits(l config.Limits) {
 	checkMin(v, "limits.header_bytes", l.HeaderBytes, 1, requiredHint)
 	checkMin(v, "limits.passcode", l.Passcode, 1, requiredHint)
 	checkNotBelow(v, "limits.frame_before_connect", l.FrameBeforeConnect, "limits.passcode", l.Passcode, "the CONNECT frame contains the passcode")
-	checkRange(v, "limits.body", l.Body, 1, maxBodySize, "JetStream limits the size of a message")
+	checkRange(v, "limits.body", l.Body, 1, MaxBodySize, "JetStream limits the size of a message")
 	if checkMin(v, "limits.pending_bytes", l.PendingBytes, 1, requiredHint) {
 		checkNotBelow(v, "limits.pending_bytes", l.PendingBytes, "limits.body", l.Body, "the largest message must fit")
 	}
@@ -112,9 +113,12 @@ func (v *validator) checkQueues(c ValidationInput) {
 			checkMin(v, path+".ack_timeout", s.AckTimeout, time.Millisecond, inheritDefaultHint)
 		}
 		checkMin(v, path+".max_deliveries", s.MaxDeliveries, 0, inheritDefaultHint)
-		v.checkDeadLetterQueue(path+".dead_letter_queue", s.DeadLetterQueue)
 		v.checkStreamSize(path+".max_bytes", s.MaxBytes, c.Limits.Body, inheritDefaultHint)
-		v.checkLifetime(path+".max_age", s.MaxAge, "0 means no age limit")
+		if s.DeadLetterQueue == "" {
+			v.checkLifetime(path+".max_age", s.MaxAge, "0 means no age limit")
+		} else {
+			v.checkEntryWithTarget(path, s)
+		}
 		checkMin(v, path+".max_length", s.MaxLength, 0, "0 means no limit")
 		checkMin(v, path+".max_length_bytes", s.MaxLengthBytes, 0, "0 means no limit")
 		if s.Overflow != "" {
@@ -122,6 +126,25 @@ func (v *validator) checkQueues(c ValidationInput) {
 		}
 		v.checkLifetime(path+".expires", s.Expires, inheritDefaultHint)
 	})
+}
+
+// checkEntryWithTarget checks that an entry of queues.settings can move its dead letters to its dead_letter_queue.
+func (v *validator) checkEntryWithTarget(path string, s config.QueueSetting) {
+	v.checkDeadLetterQueue(path+".dead_letter_queue", s.DeadLetterQueue)
+	switch name := router.LocalName(s.Queue); {
+	case name == s.DeadLetterQueue:
+		v.addQuotedError(path+".dead_letter_queue", name, "is the queue itself", "name another queue")
+	case router.IsDeadLetterChannel(name) && !v.router.CanDeadLetter(name):
+		v.addQuotedError(path+".queue", s.Queue, "cannot have a dead_letter_queue",
+			"name one dead-letter queue, without wildcards, whose name has room for a second dlq. prefix")
+	}
+	if s.MaxAge != 0 {
+		checkMin(v, path+".max_age", s.MaxAge, time.Millisecond, "0 means no age limit")
+	}
+	if s.Overflow == "" && (s.MaxLength > 0 || s.MaxLengthBytes > 0) {
+		v.addQuotedError(path+".dead_letter_queue", s.DeadLetterQueue, "does not receive the messages that exceed a length limit",
+			"set overflow to reject-publish, or to drop-head to delete them")
+	}
 }
 
 // checkDeadLetterQueue checks that name is empty, or the name of a queue that natstomp manages.

@@ -128,10 +128,10 @@ func TestConsoleStreamsEnd(t *testing.T) {
 func TestConsoleReadAndWrite(t *testing.T) {
 	t.Parallel()
 	const queues = "/api/v1/queues/"
-	s := startConsoleServer(t, shopPolicy+"p, ann, *, shop.theirs, write, deny\np, ann, events, shop.t.secret, read, deny\np, role:shop, queues, shop.shared, *, allow\n"+
+	s := startConsoleServer(t, shopPolicy+"p, ann, *, shop.theirs, write, deny\np, ann, events, shop.t.secret, read, deny\np, role:shop, queues, dlq.shop.shared, *, allow\n"+
 		"p, role:shop, queues, Consumer.>, read, allow\n", func(cfg *connector.Config) {
 		cfg.Queues.Sessions = []string{"*.session"}
-		cfg.Queues.Settings = []connector.QueueSetting{{Queue: "shop.theirs", DeadLetterQueue: "shop.shared"}}
+		cfg.Queues.Settings = []connector.QueueSetting{{Queue: "shop.theirs", DeadLetterQueue: "dlq.shop.shared"}}
 		cfg.Queues.MaxTotalBytes = 1 << 30
 	})
 	svc := s.connect("svc")
@@ -148,7 +148,7 @@ func TestConsoleReadAndWrite(t *testing.T) {
 		"POST " + queues + "shop.paused/move":                        `{"to": "shop.mine"}`,
 		"POST " + queues + "shop.mine/move":                          `{"to": "shop.theirs"}`,
 		"POST " + queues + "shop.theirs/redrive":                     "",
-		"POST " + queues + "shop.shared/redrive":                     "",
+		"POST " + queues + "dlq.shop.shared/redrive":                 "",
 		"POST /api/v1/subscriptions/Consumer.a.VirtualTopic.b/purge": "",
 		"DELETE /api/v1/subscriptions/Consumer.a.VirtualTopic.b":     "",
 		"GET /api/v1/tail?destination=/topic/shop.t.*":               "",

@@ -99,10 +99,12 @@ func TestDeadLetterTargetOfOneQueue(t *testing.T) {
 		"p, *, queues, dlq.>, read, allow\n"
 	s := startPolicyServer(t, policy, func(cfg *connector.Config) {
 		cfg.Listeners.Admin.Address = "127.0.0.1:0"
-		cfg.Queues.Settings = []connector.QueueSetting{{Queue: "q", DeadLetterQueue: "DLQ.q"}, {Queue: "DLQ.q", DeadLetterQueue: "parked"}}
+		cfg.Queues.Settings = []connector.QueueSetting{
+			{Queue: "q", DeadLetterQueue: "DLQ.q"}, {Queue: "DLQ.q", DeadLetterQueue: "parked"}, {Queue: "dlq.parked", DeadLetterQueue: "dlq.last"},
+		}
 	})
 	s.deadLetter("/queue/q", "x")
-	for _, queue := range []string{"/queue/DLQ.q", "/queue/parked", "/queue/dlq/DLQ.q"} {
+	for _, queue := range []string{"/queue/DLQ.q", "/queue/parked", "/queue/dlq/DLQ.q", "/queue/dlq/parked", "/queue/dlq/dlq/parked", "/queue/dlq/last"} {
 		s.expectSharedQueueDenied("eve", queue)
 	}
 	app := s.loginAs("app")
@@ -110,7 +112,7 @@ func TestDeadLetterTargetOfOneQueue(t *testing.T) {
 	app.SendWithReceipt("NACK", "id", app.ExpectMessage("x").Get("ack"), "requeue", "false")
 	app.SendWithReceipt("DISCONNECT")
 	s.expectBrowsed("app", "/queue/parked", "x")
-	s.redrive("parked", 1)
+	s.redrive("DLQ.q", 1)
 	s.expectBrowsed("app", "/queue/DLQ.q", "x")
 	s.redrive("q", 1)
 	s.expectBrowsed("app", "/queue/q", "x")

@@ -116,16 +116,16 @@ func TestQueueWildcardAsksHooks(t *testing.T) {
 	expectCalls(t, calls, "+jobs.>", "+jobs.open", "-jobs.>", "-jobs.open")
 }
 
-// TestQueueWildcardIgnoresTargetsOfDeniedQueues checks that a producer cannot hide a queue from a wildcard by making it
-// the dead-letter target of a queue of its own.
-func TestQueueWildcardIgnoresTargetsOfDeniedQueues(t *testing.T) {
+// TestQueueWildcardMatchesTargets checks that a producer cannot hide a queue from a wildcard by making it the
+// dead-letter target of a queue of its own.
+func TestQueueWildcardMatchesTargets(t *testing.T) {
 	t.Parallel()
-	s := startPolicyServer(t, "p, *, queues, {sub}.>, *, allow\np, eve, queues, anna.orders, write, allow\n", nil)
+	s := startPolicyServer(t, "p, *, queues, {sub}.>, *, allow\np, eve, queues, anna.orders, write, allow\np, anna, queues, >, read, allow\n", nil)
 	eve, anna := s.loginAs("eve"), s.loginAs("anna")
 	eve.PublishWithReceipt("/queue/eve.a", "x", "x-dead-letter-exchange", "", "x-dead-letter-routing-key", "anna.orders")
 	anna.PublishWithReceipt("/queue/anna.orders", "order")
 	anna.Subscribe("1", "/queue/>")
-	expectEntries(t, s.Server, ">", "anna.orders")
+	expectEntries(t, s.Server, ">", "anna.orders", "eve.a")
 }
 
 // TestQueueWildcardTakesNoSubscriberSlot checks that a client without permissions cannot use up limits.subscribers.

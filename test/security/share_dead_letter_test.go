@@ -16,7 +16,7 @@ func TestConfiguredDeadLetterQueues(t *testing.T) {
 	s := rig.Start(t, func(cfg *connector.Config) {
 		cfg.Listeners.Admin.Address = "127.0.0.1:0"
 		cfg.Limits.Queues, cfg.Queues.DeadLetterQueue = 2, "dead"
-		cfg.Queues.Settings = []connector.QueueSetting{{Queue: "b", DeadLetterQueue: "dead.b"}}
+		cfg.Queues.Settings = []connector.QueueSetting{{Queue: "b", DeadLetterQueue: "dlq.other"}}
 	})
 	c := rig.Connect(t, s.ListenerAddr("tcp"))
 	for _, queue := range []string{"/queue/a", "/queue/b"} {
@@ -34,7 +34,7 @@ func TestConfiguredDeadLetterQueues(t *testing.T) {
 	if err := json.Unmarshal([]byte(rig.HTTPGet(t, adminURL+"/api/v1/queues")), &list); err != nil {
 		t.Fatal(err)
 	}
-	want := [4]queue{{"a", "", "dead", 0}, {"b", "", "dead.b", 1}, {"dead", "dead letters", "", 0}, {"dead.b", "dead letters", "", 0}}
+	want := [4]queue{{"a", "", "dead", 0}, {"b", "", "dlq.other", 1}, {"dead", "dead letters", "", 0}, {"dlq.other", "dead letters", "", 0}}
 	if list.Queues != want {
 		t.Errorf("got queues %v, want %v", list.Queues, want)
 	}

@@ -62,7 +62,7 @@ type Subscribing interface {
 	// SubscribeQueue starts consuming from a queue or a session queue.
 	SubscribeQueue(req queue.SubscribeRequest) (Pull, error)
 	// MatchQueues returns the queues that wildcards match; see queue.Manager.Match.
-	MatchQueues(patterns []string, after uint64, mayRead func(router.Route) bool) queue.Matches
+	MatchQueues(patterns []string, after uint64) queue.Matches
 	// BrowseQueue delivers the messages of a queue without consuming them.
 	BrowseQueue(req queue.BrowseRequest) (Pull, error)
 	// Replay starts an ephemeral replay of a stored topic.
@@ -89,7 +89,7 @@ type Acknowledging interface {
 	ConfirmNack(deliveries []stream.Delivery, delay func(stream.Delivery) time.Duration, done func(error))
 	// Requeue returns unprocessed deliveries to their queues.
 	Requeue(deliveries []stream.Delivery) error
-	// DeadLetterTarget returns the queue for the dead letters of source, or false if source is a dead-letter queue.
+	// DeadLetterTarget returns the queue for the dead letters of source, or false if they stay in source.
 	DeadLetterTarget(source router.Route) (channel string, ok bool)
 	// MoveToDLQ moves a message to its dead-letter queue in the background.
 	MoveToDLQ(deadLetter transaction.DeadLetter)

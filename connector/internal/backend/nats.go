@@ -64,8 +64,8 @@ func (b natsBackend) SubscribeQueue(req queue.SubscribeRequest) (Pull, error) {
 	return asPull(b.Queues.Subscribe(req))
 }
 
-func (b natsBackend) MatchQueues(patterns []string, after uint64, mayRead func(router.Route) bool) queue.Matches {
-	return b.Queues.Match(patterns, after, mayRead)
+func (b natsBackend) MatchQueues(patterns []string, after uint64) queue.Matches {
+	return b.Queues.Match(patterns, after)
 }
 
 func (b natsBackend) BrowseQueue(req queue.BrowseRequest) (Pull, error) {

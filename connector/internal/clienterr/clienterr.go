@@ -235,6 +235,10 @@ var clientErrorsByCause = []struct {
 		Text: "the message would be deleted when it expires, because its queue exists without the target in x-dead-letter-routing-key; " +
 			"delete the queue, or set its dead_letter_queue in queues.settings",
 	}},
+	{bridge.ErrNoMessageTTL, &Error{
+		Text: "the message would never move to its dead-letter target, because its queue exists without x-message-ttl; " +
+			"delete the queue, or set its max_age and dead_letter_queue in queues.settings",
+	}},
 	{bridge.ErrDelayUnsupported, &Error{Text: "messages to a bound queue cannot be delayed (see destinations.bindings)"}},
 	{stream.ErrTooLarge, &Error{Text: "message too large, the body and headers together exceed max_payload of the NATS server", reason: "too_large"}},
 	{stream.ErrHeadersTooLarge, &Error{

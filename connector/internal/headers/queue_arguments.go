@@ -77,8 +77,8 @@ func DeadLetterPath(f *frame.Frame, source *router.Route, r *router.Router, exch
 		return nil, nil
 	case !hasExchange:
 		return nil, clienterr.Newf("header x-dead-letter-routing-key requires x-dead-letter-exchange, which may be empty")
-	case source.IsDeadLetterQueue():
-		return nil, clienterr.Newf("header x-dead-letter-exchange cannot be used with a dead-letter queue, whose messages are not moved again")
+	case source.IsDeadLetterQueue() && !r.CanDeadLetter(source.Channel):
+		return nil, clienterr.Newf("header x-dead-letter-exchange cannot be used with a dead-letter queue whose name is this long")
 	}
 	isQueue := source.Pattern == router.Queues
 	if key == "" && isQueue {
@@ -133,5 +133,5 @@ func hasMessageExpiry(f *frame.Frame) bool {
 		return false
 	}
 	options, err := SendOptions(f, "", "")
-	return err == nil && (options.Expires > 0 || options.TTL > 0)
+	return err == nil && (options.Expires > 0 || options.TTL > 0 || options.HasZeroTTL)
 }

@@ -52,6 +52,8 @@ func SendOptions(f *frame.Frame, userName, owner string) (opts bridge.SendOption
 	if ttlMillis < maxExpiration.Milliseconds() {
 		opts.TTL = time.Duration(ttlMillis) * time.Millisecond
 	}
+	_, _, hasTTL := lookup(f, "expiration")
+	opts.HasZeroTTL = hasTTL && ttlMillis == 0 && opts.Expires == 0
 	if opts.Delay, err = parseDelay(f); err != nil {
 		return opts, err
 	}

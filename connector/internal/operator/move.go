@@ -166,8 +166,7 @@ func (o *Operator) Redrive(ctx context.Context, name string, r adminapi.RedriveR
 		return result, mapQueueError(name, o.queueMonitor.CheckExists(ctx, route))
 	}
 	o.auditMove(ctx, "queue.redriven", ids, moved, err, "queue", route.Channel)
-	_, hasTarget := o.bridge.Queues.DeadLetterTarget(route)
-	result.IsShared = !hasTarget && !route.IsDeadLetterQueue()
+	result.IsShared = o.bridge.Queues.IsSharedDeadLetterQueue(route.Channel)
 	result.MoveResult, err = describeMove(moved, err, "the original queue")
 	return result, err
 }

@@ -46,10 +46,9 @@ func (o *Operator) describeSettings(route router.Route, q queue.Values) []admina
 	if overrides.MaxBytes == 0 {
 		settings.MaxBytes = q.MaxBytes
 	}
-	if settings.MaxAge > 0 && q.MaxAge == 0 {
-		created.MessageTTL = 0 // The bridge leaves the TTL to JetStream.
+	if settings.StreamMaxAge(q.Stored) != q.MaxAge {
+		settings.MaxAge, created.MessageTTL = q.MaxAge, 0 // The bridge leaves the TTL to JetStream.
 	}
-	settings.MaxAge = q.MaxAge
 	if settings.Arguments(q.Stored).MaxLength == 0 {
 		settings.MaxLength = cmp.Or(settings.MaxLength, q.MaxLength)
 	}

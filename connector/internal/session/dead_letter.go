@@ -47,7 +47,7 @@ func (s *consumerSubscription) readsDLQ() bool {
 // warnIfNoDeadLettersArrive warns about a subscription to ActiveMQ.DLQ if that is an ordinary queue.
 func (c *Conn) warnIfNoDeadLettersArrive(route *router.Route, destination []byte) {
 	if route.Pattern == router.Queues && router.LocalName(route.Channel) == compat.ActiveMQDeadLetterQueue &&
-		!resolve.IsDeadLetterQueue(&c.env.Queues, route.Channel) {
+		!resolve.IsConfiguredTarget(&c.env.Queues, route.Channel) {
 		c.warn(compat.NoSharedDeadLetterQueue, nil, destination)
 	}
 }
@@ -89,8 +89,12 @@ func (s *consumerSubscription) moveToDLQ(d stream.Delivery, reason transaction.D
 			s.conn.log.Warn("failed to move message to the dead-letter queue, it will be redelivered",
 				"destination", s.route.Prefix()+s.route.Channel, "err", err)
 			s.recordEvent(queue.Requeued, requeuedByFailedMove, d)
-			env.Backend.ConfirmNack([]stream.Delivery{d},
-				func(stream.Delivery) time.Duration { return env.Queues.RedeliveryDelayMax }, done)
+			delay := env.Queues.RedeliveryDelayMax
+			if reason == transaction.ReasonExpired {
+				// Redeliveries come first. With a fixed delay, enough expired messages would hold up all live ones.
+				delay = max(delay, time.Second) * time.Duration(env.failuresPerMessage.increment(s.messageKeyOf(d), deadLetter.Owner))
+			}
+			env.Backend.ConfirmNack([]stream.Delivery{d}, func(stream.Delivery) time.Duration { return delay }, done)
 			return
 		}
 		done(err)
@@ -100,10 +104,6 @@ func (s *consumerSubscription) moveToDLQ(d stream.Delivery, reason transaction.D
 
 // DeadLetterExpired implements stream.Receiver.
 func (s *consumerSubscription) DeadLetterExpired(d stream.Delivery, done func()) {
-	if s.readsDLQ() { // The configuration has changed since the message was stored.
-		s.conn.env.Backend.ConfirmAck([]stream.Delivery{d}, func(error) { done() })
-		return
-	}
 	s.moveToDLQ(d, transaction.ReasonExpired, func(error) { done() })
 }
 

@@ -133,10 +133,7 @@ func (l *queueList) addMatches(stopsAtError bool) (changed <-chan struct{}, firs
 	for i, wildcard := range l.wildcards {
 		patterns[i] = wildcard.route.Channel
 	}
-	matches := l.conn.env.Backend.MatchQueues(patterns, l.position, func(route router.Route) bool {
-		isAllowed, _ := l.mayRead(route) // addMatch reports a failed hook.
-		return isAllowed
-	})
+	matches := l.conn.env.Backend.MatchQueues(patterns, l.position)
 	for _, route := range matches.Routes {
 		if l.hasEnded() {
 			return nil, clienterr.ErrStopping

@@ -151,14 +151,15 @@ func (s *liveSubscription) releaseBacklog() {
 // conn.mu.
 //
 // Messages from JetStream count as at most half of the limit, so that a backlog in a queue does not make the client a
-// slow consumer. That half includes the messages that wait for acks, unless the new message has to wait too.
+// slow consumer. That half includes the messages that wait for acks, unless the new message has to wait too. A
+// native message can be larger than the limit, and then needs an empty buffer.
 func (s *liveSubscription) exceedsPendingLimit(size int) bool {
 	outbox, limit := &s.conn.outbox, int(s.conn.env.Limits.PendingBytes)
 	backlogBytes := outbox.pulledBytes
 	if !s.mustHoldMessage() {
 		backlogBytes += outbox.heldBytes
 	}
-	return outbox.bufferedBytes()-max(backlogBytes-limit/2, 0)+len(s.framesBeforeReceipt)+size > limit
+	return outbox.bufferedBytes()-max(backlogBytes-limit/2, 0)+len(s.framesBeforeReceipt)+min(size, limit) > limit
 }
 
 // applySlowConsumerPolicy drops the current message or calls failSlowConsumer, as limits.slow_consumer says. It reports

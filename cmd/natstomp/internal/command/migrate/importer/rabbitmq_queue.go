@@ -89,8 +89,8 @@ func (t *translation) translateQueue(h *virtualHost, q *queue, mayKeepMessages b
 // translateLimits adds the TTL and the length limits to item, unless natstomp would delete messages that RabbitMQ kept.
 func (t *translation) translateLimits(q *queue, a arguments, item object, keepsMessages bool) {
 	switch ttl := a.limit("message-ttl"); {
-	case ttl >= 1000 && (!keepsMessages || item["dead_letter_queue"] != nil):
-		item["max_age"] = strconv.FormatInt(ttl, 10) + "ms"
+	case ttl >= 1000 && !keepsMessages, ttl >= 0 && item["dead_letter_queue"] != nil:
+		item["max_age"] = strconv.FormatInt(max(ttl, 1), 10) + "ms"
 	case ttl >= 0:
 		t.reportSetting(q.node, "The message TTL is left out. It is below one second, or natstomp would delete messages that RabbitMQ keeps.")
 	}

@@ -122,7 +122,12 @@ func (s *Server) newSessionEnv() (*session.Env, error) {
 	if err != nil {
 		return nil, err
 	}
-	declaredQueues, err := resolve.DeclaredQueues(r, append(resolve.DeadLetterQueues(&cfg.Queues, r.Hosts()), cfg.Queues.Declare...))
+	declaredNames := cfg.Queues.Declare
+	if cfg.Authz.Policy != "" || cfg.Authz.KV || cfg.Hooks.Allow != nil {
+		// The arguments of a shared dead-letter queue could divert messages that their author may not read.
+		declaredNames = append(resolve.DeadLetterQueues(&cfg.Queues, r.Hosts()), declaredNames...)
+	}
+	declaredQueues, err := resolve.DeclaredQueues(r, declaredNames)
 	if err != nil {
 		return nil, err
 	}

@@ -49,7 +49,7 @@ func (m *Manager) isDeadLetterQueue(channel string) bool {
 // one queue, as dlq.orders belongs to orders. It does not block.
 func (m *Manager) IsSharedDeadLetterQueue(channel string) bool {
 	return router.LocalName(channel) == m.cfg.DeadLetterQueue ||
-		router.IsDeadLetterChannel(channel) && m.cfg.Settings(channel).IsDeclared && !m.Has(router.DeadLetterSource(channel))
+		router.IsDeadLetterChannel(channel) && m.cfg.Settings(channel).IsTarget && !m.Has(router.DeadLetterSource(channel))
 }
 
 // isTarget reports whether another queue has q as its own target.

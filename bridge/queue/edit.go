@@ -196,7 +196,7 @@ func (m *Manager) applyPatch(
 // checkAgainstSettings returns an error if a changed override cannot take effect because of the configuration.
 func checkAgainstSettings(settings Settings, stored Arguments, o Overrides) error {
 	switch previous := stored.Overrides; {
-	case settings.IsDeclared && o.Expires > 0 && o.Expires != previous.Expires:
+	case settings.isPermanent() && o.Expires > 0 && o.Expires != previous.Expires:
 		return fmt.Errorf("%w, because a queue that is listed in queues.declare or as a dead_letter_queue never expires", ErrRefused)
 	case settings.StreamMaxAge(stored) > 0 && o.MessageTTL != previous.MessageTTL && (o.MessageTTL == None || o.MessageTTL > settings.MaxAge):
 		return fmt.Errorf("%w, because max_age cannot be longer than the %v that queues.settings gave this queue", ErrRefused, settings.MaxAge)

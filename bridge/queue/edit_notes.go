@@ -56,7 +56,7 @@ func describeRisks(settings Settings, stored Arguments) (notes []string) {
 	if inEffect.Expires > 0 || inEffect.AutoDelete {
 		notes = append(notes, "When the queue is unused, it expires with its messages and these settings. To keep it, set expires to none.")
 	}
-	if !stored.HasOverrides() && !settings.IsDeclared {
+	if !stored.HasOverrides() && !settings.isPermanent() {
 		notes = append(notes, "The queue has no operator's values left, so it can be deleted to stay within limits.queues when it is empty and unused.")
 	}
 	return notes

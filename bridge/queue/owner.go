@@ -23,7 +23,7 @@ func (q *queue) kind() kind { return queueKind(q.channel, q.settings) }
 
 func queueKind(channel string, settings Settings) kind {
 	switch {
-	case settings.IsDeclared:
+	case settings.isPermanent():
 		return declaredKind
 	case router.IsDeadLetterChannel(channel):
 		return deadLetterKind

@@ -30,10 +30,14 @@ type Settings struct {
 	// DeadLetterQueue is the channel of the queue that receives this queue's dead letters. If it is empty,
 	// queues.dead_letter_queue applies.
 	DeadLetterQueue string
-	// IsDeclared is true for a queue that is declared in the configuration. Such a queue is never deleted and does not
-	// count towards limits.queues.
+	// IsDeclared is true for a queue that is declared in the configuration. It ignores the arguments of clients.
 	IsDeclared bool
+	// IsTarget is true if a dead_letter_queue setting names the queue.
+	IsTarget bool
 }
+
+// isPermanent reports whether the queue is never deleted automatically, and does not count towards limits.queues.
+func (s Settings) isPermanent() bool { return s.IsDeclared || s.IsTarget }
 
 // Arguments returns the arguments in effect for a queue that has these settings and the given stored arguments. The
 // overrides take precedence over the settings, and the settings over the creator's arguments. A declared queue ignores
@@ -56,7 +60,7 @@ func (s Settings) Arguments(stored Arguments) Arguments {
 		stored = Arguments{Overrides: stored.Overrides, Revision: stored.Revision}
 	}
 	inEffect := stored.overriddenBy(configured).withOverrides()
-	if s.IsDeclared {
+	if s.isPermanent() {
 		inEffect.Expires, inEffect.AutoDelete = 0, false
 	}
 	if inEffect.DeadLetterQueue != "" && inEffect.hasLengthLimit() {
@@ -94,7 +98,7 @@ func (s Settings) StreamMaxBytes(o Overrides) int64 { return override(s.MaxBytes
 // set.
 func (s Settings) expiry(requested time.Duration, o Overrides) time.Duration {
 	switch {
-	case s.IsDeclared, o.IsPaused:
+	case s.isPermanent(), o.IsPaused:
 		return 0
 	case s.HasOwnExpiry && s.AutoDeleteDelay == 0, requested == 0 || s.IdleExpiry > 0 && s.IdleExpiry < requested:
 		requested = s.IdleExpiry

@@ -122,10 +122,10 @@ func BridgeQueueSettings(q *config.Queues, declaredQueues map[string]bool, isExt
 		entry := findQueueSetting(q, channel)
 		setting := withQueueDefaults(q, entry)
 		result := queue.Settings{MaxBytes: int64(setting.MaxBytes), MaxAge: setting.MaxAge, IdleExpiry: setting.Expires, IsDeclared: declaredQueues[channel]}
-		result.DeadLetterQueue = router.HostOf(channel).Channel(setting.DeadLetterQueue)
+		result.DeadLetterQueue, result.IsTarget = router.HostOf(channel).Channel(setting.DeadLetterQueue), IsConfiguredTarget(q, channel)
 		result.MaxLength, result.MaxLengthBytes, result.Overflow = int64(setting.MaxLength), int64(setting.MaxLengthBytes), setting.Overflow
 		result.HasOwnExpiry = entry.Expires > 0
-		if !result.IsDeclared && isAutoDelete(q, channel) {
+		if !result.IsDeclared && !result.IsTarget && isAutoDelete(q, channel) {
 			result.AutoDeleteDelay = autoDeleteDelay
 		}
 		if setting.MaxBytes == config.Auto {

@@ -84,6 +84,16 @@ func TestTargetIsOrdinaryQueue(t *testing.T) {
 	})
 }
 
+// TestConfiguredTargetTakesArguments builds one half of a retry loop with a setting, and the other with arguments.
+func TestConfiguredTargetTakesArguments(t *testing.T) {
+	runWithSettings(t, []connector.QueueSetting{{Queue: "jobs", DeadLetterQueue: "retry"}}, func(_ *testing.T, n *node) {
+		n.createQueue("/queue/retry", targetHeaders("jobs", "x-message-ttl", "500")...)
+		n.send("/queue/jobs", "job")
+		n.reject("/queue/jobs", "job")
+		n.expectQueue("/queue/jobs", "job")
+	})
+}
+
 // TestRedriveOfSharedTarget checks that one request returns the dead letters of several queues.
 func TestRedriveOfSharedTarget(t *testing.T) {
 	runWithSettings(t, []connector.QueueSetting{{Queue: "orders.*", DeadLetterQueue: "dlq.all"}}, func(_ *testing.T, n *node) {

@@ -55,7 +55,7 @@ type Settings struct {
 	TokenCookie    string          // the setting auth.jwt.cookie, which names the cookie that holds a token
 	ServerHeader   string          // the value of the server header of CONNECTED
 	StoredTopics   []string        // the subjects of the setting destinations.stored_topics
-	DeclaredQueues map[string]bool // the names of the queues in queues.declare and of the configured dead-letter queues
+	DeclaredQueues map[string]bool // queues.declare and, if access is restricted, the shared dead-letter queues
 	VerifyUserID   bool            // headers.verify_user_id is set, and clients must log in
 	IsJMS          bool            // the setting headers.jms
 	AddsUserID     bool            // headers.jmsx_user_id is set, and clients must log in

@@ -1,0 +1,285 @@
+package messaging_test
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/natstomp/natstomp/test/fixture/poll"
+	"github.com/natstomp/natstomp/test/fixture/rig"
+	"github.com/natstomp/natstomp/test/fixture/stompclient"
+)
+
+// refusals lists the parts of the ERROR messages with which the server may refuse a frame. Other errors fail the test.
+var refusals = []string{
+	"store.max_bytes", "queue full", "limits.queues", "x-dead-letter-exchange", "its queue exists without",
+	"already exists with a different selector",
+}
+
+// peer is a connection with at most one subscription.
+type peer struct {
+	*stompclient.Conn
+	host, destination string
+	patterns          []string // the subscribed queues
+	backlog           *backlog
+	replies, messages chan stompclient.Frame
+}
+
+func (s *scenario) connect(host string, headers ...string) *peer {
+	conn, err := rig.Open(s.server.Status().Listeners[0].Address, append(headers, "host", host)...)
+	s.must(err)
+	p := &peer{Conn: conn, host: host, replies: make(chan stompclient.Frame, 2), messages: make(chan stompclient.Frame, 1000)}
+	go func() {
+		defer close(p.replies)
+		for {
+			f, err := p.Read(time.Hour)
+			if err != nil {
+				return
+			} else if f.Command == "MESSAGE" {
+				p.messages <- f
+			} else {
+				p.replies <- f
+			}
+		}
+	}()
+	return p
+}
+
+// request sends a frame, and reports whether it got a RECEIPT. After a refusal, it closes the connection.
+func (s *scenario) request(p *peer, f stompclient.Frame, subject string) bool {
+	s.record(f.Command, subject, "in host", p.host, f.Headers)
+	f.Headers = append(f.Headers, stompclient.Header{Name: "receipt", Value: "r"})
+	_ = p.Send(f) // The server may refuse a large frame before it is complete.
+	select {
+	case reply := <-p.replies:
+		if reply.Command == "RECEIPT" {
+			return true
+		}
+		i := slices.IndexFunc(refusals, func(text string) bool { return strings.Contains(reply.Get("message"), text) })
+		if i < 0 || f.Command != "SEND" && f.Command != "SUBSCRIBE" {
+			s.failf(subject, "got %s in response to %s", reply, f.Command)
+		}
+		s.record("refused with "+refusals[i], subject, reply.Get("message"))
+	case <-time.After(poll.Timeout):
+		s.failf(subject, "got no response to %s", f.Command)
+	}
+	s.drop(p)
+	return false
+}
+
+func (s *scenario) drop(p *peer) {
+	_ = p.Close()
+	s.consumers = slices.DeleteFunc(s.consumers, func(other *peer) bool { return other == p })
+}
+
+// sendMessage sends a random message. The second result is false if the server has refused it.
+func (s *scenario) sendMessage(p *peer, prefix string, to address, size int, headers ...string) (*trackedMessage, bool) {
+	m := &trackedMessage{
+		id: fmt.Sprint("m", len(s.messages)), destination: to, size: size, sentAt: time.Now(), expiration: -1,
+		isPersistent: pick(s.rand, true, false), namesTarget: slices.Contains(headers, "x-dead-letter-routing-key"),
+		owedTo: map[*backlog]bool{},
+	}
+	s.messages[m.id] = m
+	headers = append(headers, nonZero("persistent", m.isPersistent)...)
+	if s.rand.IntN(100) < 20 {
+		m.expiration = pick(s.rand, 0, 500*time.Millisecond, 3*time.Second, 40*time.Second, time.Hour)
+		headers = append(headers, "expiration", fmt.Sprint(m.expiration.Milliseconds()))
+	}
+	return m, s.request(p, rig.Send(prefix+to.name, m.id+strings.Repeat(" ", size-len(m.id)), headers...), m.id)
+}
+
+// randomSizes returns the body sizes of a burst of messages.
+func (s *scenario) randomSizes() []int {
+	if s.settings.bodyBytes == 0 && s.rand.IntN(100) < 8 {
+		return []int{hugeBodyBytes}
+	}
+	return slices.Repeat([]int{pick(s.rand, 10, mediumBodyBytes)}, pick(s.rand, 1, 2, 3, 6))
+}
+
+func (s *scenario) randomQueue() address {
+	return address{pick(s.rand, s.hosts...), pick(s.rand, s.names...)}
+}
+
+func (s *scenario) randomColor() string { return pick(s.rand, "red", "blue") }
+
+// declare returns the argument headers for the next frame. Most clients of a queue agree on them.
+func (s *scenario) declare(queue address) []string {
+	usual := s.arguments[queue.name]
+	arguments := pick(s.rand, usual, usual, usual, queueOptions{}, randomOptions(s.rand, queue.name, s.names))
+	s.declared = map[address]queueOptions{queue: arguments}
+	return arguments.headers()
+}
+
+func (s *scenario) sendToQueue() {
+	queue := s.randomQueue()
+	p, arguments := s.connect(queue.host), s.declare(queue)
+	defer s.drop(p)
+	for _, size := range s.randomSizes() {
+		m, ok := s.sendMessage(p, "/queue/", queue, size, append(arguments, "color", s.randomColor())...)
+		if !ok {
+			return
+		}
+		m.isOwed = true
+		s.sent = append(s.sent, &stay{trackedMessage: m, queue: queue, storedAt: m.sentAt})
+	}
+}
+
+func (s *scenario) sendToTopic() {
+	topic := address{pick(s.rand, s.hosts...), pick(s.rand, "mail", "mail.eu", "VirtualTopic.orders")}
+	p := s.connect(topic.host)
+	defer s.drop(p)
+	for _, size := range s.randomSizes() {
+		color := s.randomColor()
+		m, ok := s.sendMessage(p, "/topic/", topic, size, "color", color)
+		if !ok {
+			return
+		}
+		for _, b := range s.backlogs {
+			matches := matchesName(b.topic, topic.name) || b.topic == topic.name+".>"
+			if b.exists && b.host == topic.host && matches && (b.color == "" || b.color == color) {
+				m.owedTo[b] = true
+			}
+		}
+	}
+}
+
+// subscribe makes p a consumer of the messages that have the color, or of all messages if color is empty.
+func (s *scenario) subscribe(p *peer, destination, color string, headers ...string) bool {
+	if color != "" {
+		headers = append(headers, "selector", "color = '"+color+"'")
+	}
+	p.destination, s.consumers = destination, append(s.consumers, p)
+	return s.request(p, rig.Subscribe("s", destination, append(headers, "ack", "client-individual")...), destination)
+}
+
+func (s *scenario) subscribeToQueues(host string, patterns []string, color string, headers ...string) *peer {
+	p := s.connect(host)
+	p.patterns = patterns
+	s.subscribe(p, "/queue/"+strings.Join(patterns, ",/queue/"), color, headers...)
+	return p
+}
+
+func (s *scenario) joinQueue() {
+	queue := s.randomQueue()
+	headers := nonZero("prefetch-count", pick(s.rand, 0, 1, 3))
+	patterns := sometimes(s.rand, 30, []string{"jobs.>"}, []string{">"}, []string{"jobs.>", "dlq." + queue.name})
+	if patterns == nil {
+		patterns, headers = []string{queue.name}, append(headers, s.declare(queue)...)
+	}
+	s.subscribeToQueues(queue.host, patterns, sometimes(s.rand, 25, s.randomColor()), headers...)
+}
+
+// createQueue subscribes and leaves. At limits.queues, the server has to make room.
+func (s *scenario) createQueue() {
+	queue := s.randomQueue()
+	queue.name = pick(s.rand, queue.name, fmt.Sprint("other.", s.rand.IntN(4)))
+	p := s.subscribeToQueues(queue.host, []string{queue.name}, "", s.declare(queue)...)
+	s.observe()
+	s.drop(p)
+}
+
+func (s *scenario) isConsumed(b *backlog) bool {
+	return slices.ContainsFunc(s.consumers, func(p *peer) bool { return p.backlog == b })
+}
+
+// resume subscribes to a backlog. On the queue of a virtual topic, color selects only for this consumer.
+func (s *scenario) resume(b *backlog, color string) (ok bool) {
+	p := s.connect(b.host, "client-id", b.name)
+	p.backlog = b
+	if b.isVirtual() {
+		ok = s.subscribe(p, "/queue/"+b.name, color)
+	} else {
+		headers := queueOptions{expires: b.expires, target: b.target}.headers()
+		ok = s.subscribe(p, "/topic/"+b.topic, b.color, append(headers, "activemq.subscriptionName", b.name)...)
+	}
+	b.exists = b.exists || ok
+	return ok
+}
+
+func (s *scenario) joinBacklog() {
+	if b := pick(s.rand, s.backlogs...); !s.isConsumed(b) {
+		s.resume(b, sometimes(s.rand, 40, s.randomColor()))
+	}
+}
+
+// discardBacklog deletes a durable subscription, or replaces it with one that has another selector.
+func (s *scenario) discardBacklog() {
+	b := pick(s.rand, s.backlogs...)
+	if !b.exists || b.isVirtual() || s.isConsumed(b) {
+		return
+	}
+	oldColor := b.color
+	if b.color = pick(s.rand, oldColor, s.randomColor()); b.color == oldColor {
+		p := s.connect(b.host, "client-id", b.name)
+		s.request(p, rig.Frame("UNSUBSCRIBE", "id", "s", "activemq.subscriptionName", b.name), b.name)
+		s.drop(p)
+		s.release(b, "subscription deleted")
+	} else if s.resume(b, "") {
+		s.release(b, "subscription replaced")
+		b.exists = true
+	} else {
+		b.color = oldColor
+	}
+}
+
+// leave ends a consumer, which may hold messages.
+func (s *scenario) leave() {
+	if len(s.consumers) == 0 {
+		return
+	}
+	p := pick(s.rand, s.consumers...)
+	if pick(s.rand, true, false) {
+		s.request(p, rig.Frame("DISCONNECT"), "")
+	}
+	s.record("leave", p.host, p.destination)
+	s.drop(p)
+}
+
+// work lets each consumer ack, nack or reject some of the messages that it holds.
+func (s *scenario) work() {
+	var held []int // A message that arrives during this step waits until the ledger has seen where it is.
+	for _, p := range s.consumers {
+		held = append(held, len(p.messages))
+	}
+	for i, p := range s.consumers {
+		for range min(held[i], pick(s.rand, 0, 2, 6)) {
+			if f := <-p.messages; s.rand.IntN(100) < 40 {
+				s.ack(p, f)
+			} else {
+				s.nack(p, f, pick(s.rand, "", "true", "false", "false"))
+			}
+		}
+	}
+	time.Sleep(50 * time.Millisecond) // An ack can take 20 ms to reach NATS.
+}
+
+func (s *scenario) ack(p *peer, f stompclient.Frame) {
+	m := s.messageOf(f.Body)
+	s.request(p, rig.Frame("ACK", "id", f.Get("ack")), m.id)
+	if p.backlog != nil {
+		s.record("consumed from a subscription", m.id, p.backlog.address)
+		delete(m.owedTo, p.backlog)
+	} else {
+		s.record("consumed", m.id, f.Get("destination"))
+		m.isOwed = false
+	}
+}
+
+func (s *scenario) nack(p *peer, f stompclient.Frame, requeue string) {
+	m := s.messageOf(f.Body)
+	name := strings.ReplaceAll(strings.TrimPrefix(f.Get("destination"), "/queue/"), "/", ".")
+	if held := findStay(s.queues[address{p.host, name}].stays, m); held != nil {
+		held.isNacked, held.isRejected = true, requeue == "false"
+	} else if m.owedTo[p.backlog] && (m.nackedIn == nil || m.nackedIn == p.backlog) {
+		m.nackedIn = p.backlog
+	} else {
+		s.ack(p, f) // The ledger could not follow this dead letter.
+		return
+	}
+	headers := []string{"id", f.Get("ack")}
+	if requeue != "" {
+		headers = append(headers, "requeue", requeue)
+	}
+	s.request(p, rig.Frame("NACK", headers...), m.id)
+}

@@ -148,7 +148,7 @@ judges:
 
 powercut: binary
 	$(GOTEST) -v -timeout 60m ./test/powercut -cuts $(CUTS)
-	$(LONGTEST) -v -run '^TestFaults$$|^TestPowerCut' ./test/cluster -disks
+	$(LONGTEST) -v -run '^TestFaults$$|^TestPowerCut|^TestFrozenDisk' ./test/cluster -disks
 
 screenshots: binary
 	TEST_BINARY='$(BINARY)' $(GO) test -count=1 -run '^TestScreenshots$$' ./test/interop \

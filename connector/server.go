@@ -224,7 +224,8 @@ func (s *Server) start(ctx context.Context) error {
 // Each session is closed without an ERROR frame, after its pending receipts have been sent and its unacked messages
 // requeued. A client is disconnected early if it reads no data for 2 s or has not read all data within 5 s. Handlers
 // passed to Subscribe and Respond finish their current message. If ctx is done first, Shutdown aborts the remaining
-// sessions and returns an error, but still stops NATS.
+// sessions and returns an error, but still stops NATS. If the disk of a cluster node hangs, NATS cannot stop, and
+// Shutdown returns an error without waiting for it.
 //
 // Shutdown may be called at any time, except from a hook or a handler. It first waits for a running Start. Before Start
 // and after a failed Start, it returns nil. Further calls wait for the first one and return its result, or the error
@@ -233,7 +234,7 @@ func (s *Server) Shutdown(ctx context.Context) error {
 	if !s.shutdownCalled.Swap(true) {
 		s.startOnce.Do(func() {}) // Wait for a running Start, and prevent a later one.
 		if s.isRunning() {
-			s.shutdownErr = s.stop(ctx)
+			s.shutdownErr = s.stopUnlessDiskHangs(ctx)
 		}
 		close(s.shutdownDone)
 	}
@@ -246,6 +247,24 @@ func (s *Server) Shutdown(ctx context.Context) error {
 		return s.shutdownErr
 	default:
 		return ctx.Err()
+	}
+}
+
+// stopUnlessDiskHangs is like stop, but leaves the work to the background if the disk of a cluster node hangs.
+func (s *Server) stopUnlessDiskHangs(ctx context.Context) error {
+	result := make(chan error, 1)
+	go func() { result <- s.stop(ctx) }()
+	select {
+	case err := <-result:
+		return err
+	case <-s.broker.DiskHangs():
+		// Threads that wait for the disk keep the sockets of the process open, even after it has exited.
+		s.closeListeners()
+		for _, c := range s.sessions.Conns() {
+			c.Abort()
+		}
+		s.flushLogs()
+		return errors.New("the embedded NATS server cannot stop while its disk hangs")
 	}
 }
 

@@ -15,6 +15,7 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/natstomp/natstomp/bridge/broker"
+	"github.com/natstomp/natstomp/bridge/internal/nodestore"
 	"github.com/natstomp/natstomp/bridge/transaction"
 )
 
@@ -45,12 +46,17 @@ func (n *Node) Create(ctx context.Context, w io.Writer) (Summary, error) {
 		return Summary{}, fmt.Errorf("suspending the expiry of messages: %w", err)
 	}
 	defer resumeSweeps()
+	return n.write(ctx, w)
+}
+
+// write writes a backup of the streams to w.
+func (n *Node) write(ctx context.Context, w io.Writer) (Summary, error) {
 	c := &creation{Node: n, zip: zip.NewWriter(w)}
 	c.Format, c.Summary.StartedAt = formatVersion, time.Now().UTC()
 	if err := c.saveTransactions(ctx); err != nil {
 		return Summary{}, err
 	}
-	names, err := n.listNames("STREAM.NAMES")
+	names, err := n.listStreams()
 	if err != nil {
 		return Summary{}, fmt.Errorf("listing the streams: %w", err)
 	}
@@ -104,6 +110,26 @@ func (c *creation) saveTransactions(ctx context.Context) (err error) {
 	return err
 }
 
+// listStreams returns the sorted names of the streams, including those that the embedded server could not load. A
+// cluster lists them itself, but on a single node only their files remain.
+func (n *Node) listStreams() ([]string, error) {
+	names, err := n.listNames("STREAM.NAMES")
+	if !n.cfg.Broker.IsShared() {
+		names = append(names, nodestore.StreamNames(n.cfg.Broker.StoreDir())...)
+		slices.Sort(names)
+	}
+	return slices.Compact(names), err
+}
+
+// checkIsGone returns an error if a stream that JetStream has not found is still listed.
+func (n *Node) checkIsGone(name string) error {
+	names, err := n.listStreams()
+	if err == nil && slices.Contains(names, name) {
+		return errors.New("NATS could not load the stream from its files")
+	}
+	return err
+}
+
 // listNames returns the sorted names of streams or consumers that a JetStream API subject lists. The result includes
 // every name that exists during the whole call. The pages overlap, because a deletion shifts the later names to earlier
 // pages.
@@ -146,8 +172,11 @@ func (c *creation) saveStream(ctx context.Context, name string) error {
 			isClustered := info.Cluster != nil && info.Cluster.Name != ""
 			err = c.trySaveStream(ctx, &info.Config, isClustered || attempt > 1)
 		}
+		if errors.Is(err, jetstream.ErrStreamNotFound) {
+			err = c.checkIsGone(name)
+		}
 		switch {
-		case err == nil || errors.Is(err, jetstream.ErrStreamNotFound):
+		case err == nil:
 			return nil
 		case errors.Is(err, errSnapshotFormat):
 			return errOldServer
@@ -236,7 +265,10 @@ func (n *Node) readPolicy() (text []byte, err error) {
 		}
 		return err
 	})
-	if err != nil && !errors.Is(err, jetstream.ErrBucketNotFound) && !errors.Is(err, jetstream.ErrKeyNotFound) {
+	if errors.Is(err, jetstream.ErrBucketNotFound) {
+		err = n.checkIsGone("KV_" + broker.PolicyBucket)
+	}
+	if err != nil && !errors.Is(err, jetstream.ErrKeyNotFound) {
 		return nil, fmt.Errorf("reading the policy: %w", err)
 	}
 	return text, nil

@@ -6,6 +6,7 @@
 // snapshots one after the other (create.go). The redo stream comes first: a transaction that was committed before the
 // backup began is then either complete in the later snapshots, or has its record in the backup. In a cluster, the
 // positions of durable subscriptions are read separately and added to their stream's snapshot (consumers.go).
+// [Directory.Create] makes a backup from the data directory of a stopped node (offline.go).
 //
 // [Node.Restore] takes these steps (restore.go):
 //

@@ -63,6 +63,9 @@ type Broker struct {
 	// DamagedFiles lists the damaged files that Start has found in the store directory, at most one for each stream or
 	// Raft group.
 	DamagedFiles []nodestore.Damage
+	// UncheckedGroups lists the Raft groups of a cluster node that has started after a crash. Only a comparison with
+	// the other nodes can show whether they lack a file. See RecordComparison.
+	UncheckedGroups []string
 
 	cfg             Config
 	log             *slog.Logger
@@ -84,6 +87,10 @@ type Broker struct {
 	cluster         *embeddedCluster      // nil unless the embedded server is part of a cluster
 	replicaCount    atomic.Int32          // the replica count for new streams; 0 until ProbeJetStream has succeeded
 	lastProbeErr    atomic.Pointer[error] // why ProbeJetStream has not succeeded yet; may be nil
+
+	// These fields are only set in a cluster.
+	diskHangs        chan struct{}
+	stopDiskWatchdog func()
 
 	// These fields are only set for an external NATS server.
 	external  *externalNATS
@@ -318,7 +325,8 @@ func (b *Broker) StoreDir() string { return b.storeDir }
 func (b *Broker) Stop(timeout time.Duration, watermarks DeliveryWatermarks) error {
 	isHealthy := !b.IsExternal() && b.checkFailure() == nil
 	serverStopped, syncErr := b.shutdown(timeout)
-	if isHealthy && serverStopped && syncErr == nil {
+	// Without a file list, the next start repeats an unfinished comparison.
+	if isHealthy && serverStopped && syncErr == nil && (len(b.UncheckedGroups) == 0 || b.cluster.wasCompared.Load()) {
 		if err := nodestore.SaveFileList(b.storeDir); err != nil {
 			b.log.Warn("failed to list the files of the data directory; the next start cannot detect missing files", "err", err)
 		}
@@ -353,6 +361,9 @@ func (b *Broker) Stop(timeout time.Duration, watermarks DeliveryWatermarks) erro
 func (b *Broker) shutdown(timeout time.Duration) (serverStopped bool, syncErr error) {
 	for _, c := range b.conns() {
 		c.Close()
+	}
+	if b.stopDiskWatchdog != nil {
+		defer b.stopDiskWatchdog()
 	}
 	if b.IsCluster() {
 		b.SystemConn.Close()

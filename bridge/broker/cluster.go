@@ -52,6 +52,9 @@ type embeddedCluster struct {
 	lameDuckWG     sync.WaitGroup // tracks the goroutine that HandOverLeadership starts, which ends with the server
 	// diskAlarm is the most recent report of a node whose disk is full, or nil.
 	diskAlarm atomic.Pointer[diskAlarm]
+	// wasCompared and loss are set by RecordComparison.
+	wasCompared atomic.Bool
+	loss        atomic.Pointer[error]
 }
 
 // IsCluster reports whether the embedded server is part of a cluster.

@@ -28,14 +28,34 @@ func (b *Broker) checkFiles(ctx context.Context, cluster config.Cluster) (err er
 		return err
 	}
 	b.log.Debug("checked the data directory", "duration", time.Since(startedAt).String())
-	if len(b.DamagedFiles) == 0 || !cluster.Enabled() || cluster.AllowDamagedData {
+	if !cluster.Enabled() || cluster.AllowDamagedData {
+		return errors.Join(nodestore.ForgetLoss(b.storeDir), nodestore.RemoveFileList(b.storeDir))
+	}
+	if loss := nodestore.RecordedLoss(b.storeDir); loss != "" {
+		return b.newDamageError(loss)
+	}
+	if len(b.DamagedFiles) == 0 {
+		b.UncheckedGroups = nodestore.UncheckedGroups(b.storeDir)
 		return nodestore.RemoveFileList(b.storeDir)
 	}
 	for _, d := range b.DamagedFiles[1:] {
 		b.log.Error("found another damaged file", "text", d.String())
 	}
+	return b.newDamageError(b.DamagedFiles[0].String())
+}
+
+func (b *Broker) newDamageError(damage string) error {
 	return fmt.Errorf("%s; check that the other nodes are running, then %s (the directory is %s); "+
-		"if no other node has a good copy, start with --cluster-allow-damaged-data", b.DamagedFiles[0], ReplaceDataAdvice, b.storeDir)
+		"if no other node has a good copy, start with --cluster-allow-damaged-data", damage, ReplaceDataAdvice, b.storeDir)
+}
+
+// RecordComparison takes the result of comparing UncheckedGroups with the other nodes. If loss is not nil, the node
+// fails. It also refuses to start again, because it could become a leader and skip messages after each restart.
+func (b *Broker) RecordComparison(loss error) {
+	if loss != nil {
+		b.cluster.loss.Store(new(errors.Join(b.newDamageError(loss.Error()), nodestore.RecordLoss(b.storeDir, loss.Error()))))
+	}
+	b.cluster.wasCompared.Store(true)
 }
 
 // AwaitFailure waits until the embedded server has stopped storing messages in a way that only a restart can repair,
@@ -46,6 +66,8 @@ func (b *Broker) AwaitFailure(ctx context.Context) error {
 	for !b.IsExternal() {
 		select {
 		case <-ticker.C:
+		case <-b.diskHangs:
+			return ErrDiskHangs
 		case <-ctx.Done():
 			return nil
 		}
@@ -56,9 +78,13 @@ func (b *Broker) AwaitFailure(ctx context.Context) error {
 	return nil
 }
 
-// checkFailure returns an error if the embedded server has disabled JetStream, or has stopped a stream after a disk
-// error. A single node has no other node to take over, so it keeps serving its other queues until a restart can help.
+// checkFailure returns an error if the embedded server lacks messages, has disabled JetStream, or has stopped a stream
+// after a disk error. A single node has no other node to take over, so it keeps serving its other queues until a
+// restart can help.
 func (b *Broker) checkFailure() error {
+	if b.IsCluster() && b.cluster.loss.Load() != nil {
+		return *b.cluster.loss.Load()
+	}
 	if failure := b.serverLog.diskFailure.Load(); failure != nil {
 		if b.IsCluster() {
 			return fmt.Errorf("the embedded NATS server has disabled JetStream storage after a disk error (%w); "+

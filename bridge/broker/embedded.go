@@ -8,6 +8,7 @@ import (
 	"io/fs"
 	"log/slog"
 	"os"
+	"path/filepath"
 	"regexp"
 	"strings"
 	"sync/atomic"
@@ -83,6 +84,19 @@ func (b *Broker) prepareEmbedded(ctx context.Context, o Options) (*server.Option
 	return opts, err
 }
 
+// CopyStore copies the store directory dir to the empty directory target, for use by a single node. It fails if a node
+// is running in dir.
+func CopyStore(target, dir string) error {
+	if _, err := os.Stat(filepath.Join(dir, "jetstream")); err != nil {
+		return fmt.Errorf("reading the data directory: %w", err)
+	}
+	lock, err := lockDir(dir)
+	if err != nil {
+		return err
+	}
+	return errors.Join(nodestore.CopyForSingleNode(target, dir), lock.release())
+}
+
 func (b *Broker) startEmbedded(ctx context.Context, opts *server.Options, o Options) (err error) {
 	// In a cluster, the server confirms a message when other nodes have written it. Only they can sync it.
 	useSyncer := !b.IsCluster() && configureSync(opts, b.cfg.Embedded.Durability, o)
@@ -100,6 +114,9 @@ func (b *Broker) startEmbedded(ctx context.Context, opts *server.Options, o Opti
 	logger := &serverLogAdapter{log: o.Logger}
 	b.serverLog = logger
 	b.srv.SetLoggerV2(logger, false, false, false)
+	if b.IsCluster() {
+		b.startDiskWatchdog()
+	}
 	b.srv.Start()
 	if err := b.awaitReady(ctx, logger); err != nil || b.Storage() == jetstream.MemoryStorage {
 		return err

@@ -26,12 +26,18 @@ const (
 // replica is the state of one node's copy of a stream.
 type replica struct {
 	AppliedIndex uint64 `json:"a"` // of the stream's Raft log
+	FirstSeq     uint64 `json:"f"`
 	LastSeq      uint64 `json:"l"`
 	MessageCount uint64 `json:"m"`
 	Bytes        uint64 `json:"b"`
 
-	name string // names the stream or its queue for operators; set only for this node's replicas
+	// These fields are set only for this node's replicas.
+	name        string // names the stream or its queue for operators
+	commitIndex uint64 // the state includes no later entry of the Raft log
+	mayDiffer   bool   // the stream has interest retention, with which each replica decides what it keeps
 }
+
+func (r replica) removedCount() uint64 { return r.LastSeq - r.MessageCount }
 
 // contradicts reports whether r cannot be a later state of the stream that another node has shown as earlier.
 //
@@ -39,13 +45,15 @@ type replica struct {
 // the number of removed ones only grow. A replica that has applied the same log entries cannot be behind in either.
 func (r replica) contradicts(earlier replica) bool {
 	return r.AppliedIndex >= earlier.AppliedIndex && (r.LastSeq < earlier.LastSeq ||
-		r.LastSeq-r.MessageCount < earlier.LastSeq-earlier.MessageCount ||
+		r.removedCount() < earlier.removedCount() ||
 		r.LastSeq == earlier.LastSeq && r.MessageCount == earlier.MessageCount && r.Bytes != earlier.Bytes)
 }
 
 // sample holds the replicas that a node regards as current.
 type sample struct {
 	Node string `json:"node"`
+	// TakenAt is the time on the node's clock before it inspected the replicas.
+	TakenAt time.Time `json:"taken_at"`
 	// ReplicaByGroup is keyed by the name of the Raft group, which changes when a stream is recreated.
 	ReplicaByGroup map[string]replica `json:"replicas"`
 

@@ -6,7 +6,8 @@
 // The other files report on the nodes of the embedded cluster. Every node publishes a short report each second, and
 // keeps the latest report of each other node (monitor.go). The state of the cluster is computed from those reports
 // (status.go). It is therefore available at once, even without a quorum. The nodes also exchange the state of their
-// replicas, in order to find replicas that differ (compare.go). remove.go removes a node that is gone for good.
+// replicas, in order to find replicas that differ (compare.go) or have lost messages in a crash (crash_check.go).
+// remove.go removes a node that is gone for good.
 //
 // This package is not a supported API and may change in any release.
 package cluster

@@ -28,7 +28,7 @@ type Store struct {
 	TotalBytes int64 `json:"total_bytes"`
 	// StreamCount is the number of streams of which the node holds a replica, and LeadingCount the number that it
 	// leads. NotCurrentCount is the number of streams for which the stream's replica or a consumer's replica is behind
-	// or missing.
+	// or missing, or has yet to be compared after a crash.
 	StreamCount     int `json:"streams"`
 	LeadingCount    int `json:"leading"`
 	NotCurrentCount int `json:"not_current"`
@@ -68,6 +68,7 @@ func InspectStore(b *broker.Broker) *Store {
 	if err != nil || info.Disabled {
 		return &s
 	}
+	laterGroups := srv.Raftz(&server.RaftzOptions{AccountFilter: server.DEFAULT_GLOBAL_ACCOUNT})
 	s.UsedBytes, s.StreamCount = int64(info.Store), info.Streams
 	healthErrors, isStreamBehind := srv.Healthz(&server.HealthzOptions{Details: true}).Errors, map[string]bool{}
 	// If another node fails to create its replica of a consumer, the cluster's leader reports this error until it
@@ -91,7 +92,9 @@ func InspectStore(b *broker.Broker) *Store {
 			if g, exists := (*groups)[account.Id][stream.RaftGroup]; exists && !isStreamBehind[stream.Name] {
 				s.replicaByGroup[stream.RaftGroup] = replica{
 					AppliedIndex: g.Applied, LastSeq: stream.State.LastSeq, MessageCount: stream.State.Msgs, Bytes: stream.State.Bytes,
-					name: nodestore.DescribeStream(stream.Name, stream.Config.Metadata[nodestore.QueueMetadataKey]),
+					FirstSeq: stream.State.FirstSeq, commitIndex: max(g.Committed, (*laterGroups)[account.Id][stream.RaftGroup].Committed),
+					mayDiffer: stream.Config.Retention == server.InterestPolicy,
+					name:      nodestore.DescribeStream(stream.Name, stream.Config.Metadata[nodestore.QueueMetadataKey]),
 				}
 			}
 		}
@@ -121,11 +124,23 @@ func (s *Store) addLedStream(stream *server.StreamDetail) {
 // watchStore keeps m.store up to date until ctx is done. It has its own goroutine, so that a slow disk does not delay
 // the reports and make the node look down.
 func (m *Monitor) watchStore(ctx context.Context) {
+	check := crashCheck{}
+	for _, group := range m.cfg.Broker.UncheckedGroups {
+		check[group] = &replicaCheck{}
+	}
 	for wasHealthy := false; ; {
-		own := sample{Node: m.cfg.Broker.NodeName(), receivedAt: time.Now()}
+		own := sample{Node: m.cfg.Broker.NodeName(), TakenAt: time.Now(), receivedAt: time.Now()}
 		store := InspectStore(m.cfg.Broker)
 		own.ReplicaByGroup = store.replicaByGroup
 		m.publish(sampleSubject, own)
+		m.mu.Lock()
+		waitingCount, loss := check.update(own.ReplicaByGroup, m.samples, time.Now())
+		m.mu.Unlock()
+		store.NotCurrentCount += waitingCount
+		store.IsCurrent = store.IsCurrent && waitingCount == 0 && loss == nil
+		if store.IsCurrent || loss != nil {
+			m.cfg.Broker.RecordComparison(loss)
+		}
 		isHealthy := store.IsCurrent && store.IncompleteCount == 0
 		interval := max(minInspectInterval, time.Duration(store.StreamCount)*inspectIntervalPerStream)
 		if !isHealthy || store.StreamCount == 0 {

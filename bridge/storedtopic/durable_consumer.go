@@ -11,6 +11,7 @@ import (
 
 	"github.com/nats-io/nats.go/jetstream"
 
+	"github.com/natstomp/natstomp/bridge/internal/nodestore"
 	"github.com/natstomp/natstomp/bridge/share"
 	"github.com/natstomp/natstomp/bridge/stream"
 	"github.com/natstomp/natstomp/router"
@@ -31,7 +32,7 @@ const (
 	routingPatternKey = "natstomp_pattern"
 	// createdAfterKey holds the last sequence of the stream just before a subscription to new messages was created. It
 	// is set only with shared NATS. See DurableAckFloor.
-	createdAfterKey = "natstomp_created_after"
+	createdAfterKey = nodestore.CreatedAfterMetadataKey
 	// replayEndKey replaces createdAfterKey if the start position is not stream.StartNew. Unlike createdAfterKey, it is
 	// also set without shared NATS.
 	replayEndKey = "natstomp_replay_end"

@@ -101,11 +101,11 @@ func (a *auditFile) reopen() error {
 	return nil
 }
 
+// close closes the file, unless a write is still in progress. A disk that hangs must not keep the process from exiting.
 func (a *auditFile) close() error {
-	if a == nil {
+	if a == nil || !a.mu.TryLock() {
 		return nil
 	}
-	a.mu.Lock()
 	defer a.mu.Unlock()
 	return a.file.Close()
 }

@@ -37,7 +37,8 @@ func newDisk(t *testing.T) *disk {
 	must(t, os.Truncate(d.image, diskSize))
 	run(t, "mkfs.ext4", "-q", "-m", "0", d.image)
 	run(t, "mount", "-o", "loop", d.image, d.dir)
-	t.Cleanup(func() { run(t, "umount", d.dir) })
+	// Unmounting also detaches the loop device. If the test process was killed, a node may still be using the disk.
+	runAtExit(t, `mountpoint -q "$0" && { fsfreeze --unfreeze "$0"; umount --lazy "$0"; }`, d.dir)
 	return d
 }
 

@@ -42,6 +42,7 @@ var faults = []fault{
 	{name: "power-cut", row: "A node loses power.", run: (*scenario).powerCut, needsDisks: true},
 	{name: "nearly-full-disk", row: "The disk of a node is nearly full.", run: (*scenario).nearlyFullDisk, needsDisks: true},
 	{name: "full-disk", row: "Another program fills the disk completely.", run: (*scenario).fullDisk, needsDisks: true},
+	{name: "frozen-disk", row: "The disk of a node hangs.", run: (*scenario).frozenDisk, only: embeddedCluster, needsDisks: true},
 	{name: "rolling-restart", row: "A node stops normally.", run: (*scenario).rollingRestart, only: embeddedCluster},
 	{name: "kill-two", row: "Two nodes are down.", run: (*scenario).killTwo, only: embeddedCluster},
 	{name: "kill-all", row: "All nodes crash or lose power.", run: (*scenario).killAll, only: embeddedCluster},

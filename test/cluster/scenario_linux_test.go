@@ -25,7 +25,7 @@ var (
 	seedFlag      = flag.Uint64("seed", 0, "seed of TestFaults; 0 chooses one")
 	faultsFlag    = flag.String("faults", "", "comma-separated faults for TestFaults, in place of those that the seed chooses")
 	fewFaultsFlag = flag.Bool("few-faults", false, "end TestFaults after 6 faults, so that more seeds fit into the same time")
-	disksFlag     = flag.Bool("disks", false, "add power cuts and full disks to TestFaults; needs root and mkfs.ext4")
+	disksFlag     = flag.Bool("disks", false, "add power cuts and full and frozen disks to TestFaults; needs root and mkfs.ext4")
 )
 
 const (
@@ -98,8 +98,9 @@ type scenario struct {
 	timeline   strings.Builder // the output of logf
 	disks      []*disk         // by node, or nil without -disks
 	// lateQueues has the queue that was created during each fault so far.
-	lateQueues []*output
-	pauses     []time.Duration // the longest pause of a producer during each fault
+	lateQueues  []*output
+	pausedQueue string          // the queue that is paused during the current fault
+	pauses      []time.Duration // the longest pause of a producer during each fault
 }
 
 func (s *scenario) start() {
@@ -226,6 +227,7 @@ func (s *scenario) purgeAndPause() (resume func()) {
 		s.purge(s.flow("@shop.exclusive").outputs[0])
 	}
 	paused := []string{"plain", "@shop.groups", "@hr.Consumer.selectors.VirtualTopic.orders"}[s.random.IntN(3)]
+	s.pausedQueue = paused
 	s.postUntilConfirmed(paused + "/pause")
 	return func() { s.postUntilConfirmed(paused + "/resume") }
 }

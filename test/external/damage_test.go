@@ -227,17 +227,41 @@ func TestCrashWithRepairableDamage(t *testing.T) {
 	}
 }
 
-// TestFaultsDifferentReplicas removes the messages of a block from a crashed node, which the check at startup cannot
-// notice. The status must report the difference until the node's data is replaced.
-func TestFaultsDifferentReplicas(t *testing.T) {
+// TestCrashWithMissingFile removes a block from a crashed node, which the check at startup cannot notice. The node must
+// never count as current. It must exit once two nodes contradict it, and then start only with allow_damaged_data.
+func TestCrashWithMissingFile(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()
-	nodes := testserver.StartCluster(t)
+	configFile := rig.WriteFile(t, "natstomp.yaml", "")
+	nodes := testserver.StartCluster(t, "--config", configFile)
 	fillOrders(t, nodes[0], ordersCount)
 	victim := nodes[2]
 	saveSnapshot(t, victim)
 	victim.Kill()
-	editFiles(t, ordersPath(victim, "msgs/1.blk"), cutToNothing)
+	if err := errors.Join(os.Remove(ordersPath(victim, "msgs/1.blk")), nodes[1].Stop()); err != nil {
+		t.Fatal(err)
+	}
+	restartNodes(t, victim)
+	testserver.WaitUntilReady(t, victim)
+	waitForCommand(t, victim, "cluster status", false, "node-3 is catching up", "the replicas of queue orders differ")
+
+	if err := victim.Stop(); err != nil { // A clean stop does not end the check.
+		t.Fatal(err)
+	}
+	restartNodes(t, nodes[1], victim)
+	poll.True(t, "the node has not exited", func() bool {
+		if out, err := runAdminCommand(nodes[0], "cluster", "status"); err == nil {
+			t.Fatalf("the cluster counts as healthy:\n%s", out)
+		}
+		return victim.HasExited()
+	})
+	for _, step := range []func() error{victim.Stop, victim.Restart} {
+		if err := step(); err == nil || !strings.Contains(victim.LogTail(3), "lacks messages of queue orders that node-1 and node-2 have") {
+			t.Fatalf("got %v and the log %s", err, victim.LogTail(10))
+		}
+	}
+
+	rig.ReplaceFile(t, configFile, "cluster: {allow_damaged_data: true}\n")
 	restartNodes(t, victim)
 	const problem = `the replicas of queue orders differ \(messages: 1000 on node-1, 1000 on node-2, \d\d\d on node-3\)`
 	waitForCommand(t, nodes[0], "cluster status", false, "problem: "+problem)

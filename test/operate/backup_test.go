@@ -147,3 +147,30 @@ func TestBackupThroughPipe(t *testing.T) {
 	c.Subscribe("1", "/queue/orders")
 	c.ExpectMessage(body.String())
 }
+
+// TestBackupOfDirectory checks that backup --data-dir refuses a directory that is in use or damaged, and that it
+// neither changes the directory nor leaves its copy behind.
+func TestBackupOfDirectory(t *testing.T) {
+	t.Parallel()
+	srv, dir := testserver.Start(t), t.TempDir()
+	rig.Connect(t, srv.TCPAddr).PublishWithReceipt("/queue/orders", "one")
+	expectOutput := func(commandLine string, wantSuccess bool, want string) {
+		t.Helper()
+		out, err := runInShell(t, dir, commandLine, "DATA="+srv.StoreDir())
+		if (err == nil) != wantSuccess || !strings.Contains(out, want) {
+			t.Fatalf("%s: got %v, %s; want %q", commandLine, err, out, want)
+		}
+	}
+	const backup = `natstomp backup backup.zip --data-dir "$DATA"`
+	expectOutput(backup+"/jetstream", false, "reading the data directory")
+	expectOutput(backup, false, "is in use")
+	if err := srv.Stop(); err != nil {
+		t.Fatal(err)
+	}
+	expectOutput(`cp -R "$DATA" before; `+backup+`; diff -r "$DATA" before; rm -r before`, true, "1 message, 1 queue")
+	expectOutput(`rm "$DATA"/jetstream/*/streams/Q_*/msgs/1.blk; `+backup, false, "of queue orders is damaged")
+	expectOutput(backup+" --cluster-allow-damaged-data", true, "0 messages, 1 queue")
+	if files, err := os.ReadDir(dir); len(files) != 1 {
+		t.Errorf("got the files %v, %v", files, err)
+	}
+}

@@ -14,6 +14,8 @@ const (
 	QueueConsumerName = "stomp"
 	// RestoredMetadataKey is a key in the metadata of each stream that was restored from a backup.
 	RestoredMetadataKey = "natstomp_restored"
+	// CreatedAfterMetadataKey is the key in a consumer's metadata that holds the sequence after which it has started.
+	CreatedAfterMetadataKey = "natstomp_created_after"
 	// raftDirName is the directory of the system account that holds the Raft groups.
 	raftDirName = "_js_"
 )

@@ -19,6 +19,8 @@ const (
 	// snapshot to its size, and exists only between a clean stop and the next start. It reveals the damage that no
 	// checksum can: a missing file, and a file that was cut between two records.
 	fileListPath = "jetstream/natstomp-files.json"
+	// lossFile exists in the data directory of a cluster node that lacks messages, and describes them.
+	lossFile = "natstomp-loss"
 	// maxUnsyncedAge is the age at which a change of a file has certainly been synced.
 	maxUnsyncedAge = time.Minute
 )
@@ -63,8 +65,31 @@ func syncIfRecent(path string) error {
 }
 
 // RemoveFileList removes the result of SaveFileList, if there is one. Call it before the NATS server starts.
-func RemoveFileList(dir string) error {
-	path := filepath.Join(dir, fileListPath)
+func RemoveFileList(dir string) error { return removeAndSync(filepath.Join(dir, fileListPath)) }
+
+// UncheckedGroups returns the names of the Raft groups in the data directory dir, or nil if dir has a file list.
+func UncheckedGroups(dir string) []string {
+	if exists(filepath.Join(dir, fileListPath)) {
+		return nil
+	}
+	return baseNames(subdirs(filepath.Join(dir, "jetstream", "$SYS", raftDirName)))
+}
+
+// RecordLoss notes that the data directory dir lacks messages, until ForgetLoss is called.
+func RecordLoss(dir, description string) error {
+	return fsync.WriteFile(filepath.Join(dir, lossFile), []byte(description))
+}
+
+// RecordedLoss returns the description that RecordLoss has saved, or "".
+func RecordedLoss(dir string) string {
+	description, _ := os.ReadFile(filepath.Join(dir, lossFile)) // The file is usually missing.
+	return string(description)
+}
+
+// ForgetLoss removes the note of RecordLoss, if there is one.
+func ForgetLoss(dir string) error { return removeAndSync(filepath.Join(dir, lossFile)) }
+
+func removeAndSync(path string) error {
 	if err := os.Remove(path); errors.Is(err, fs.ErrNotExist) {
 		return nil
 	} else if err != nil {

@@ -81,6 +81,16 @@ func streamDirs(dir string) []string {
 	return subdirs(filepath.Join(dir, "jetstream", "$G", "streams"))
 }
 
+// StreamNames returns the names of the streams that have files in the data directory dir.
+func StreamNames(dir string) []string { return baseNames(streamDirs(dir)) }
+
+func baseNames(paths []string) (names []string) {
+	for _, path := range paths {
+		names = append(names, filepath.Base(path))
+	}
+	return names
+}
+
 // subdirs returns the paths of the directories in dir. It returns nil if dir cannot be read; NATS reports that error.
 func subdirs(dir string) (paths []string) {
 	entries, _ := os.ReadDir(dir)

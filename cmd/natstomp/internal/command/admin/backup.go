@@ -19,6 +19,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/natstomp/natstomp/bridge/backup"
 	"github.com/natstomp/natstomp/cmd/natstomp/internal/cli"
 	"github.com/natstomp/natstomp/connector/adminapi"
 )
@@ -36,7 +37,7 @@ func describeBackup(s adminapi.BackupSummary) string {
 	return text
 }
 
-// NewBackupCommand returns the backup command, which saves the stored messages of a running server in a file.
+// NewBackupCommand returns the backup command, which saves the stored messages in a file.
 func NewBackupCommand(p cli.Process) *cobra.Command {
 	c := &cobra.Command{
 		Use:   "backup FILE",
@@ -49,22 +50,39 @@ Only your user can read FILE. An existing FILE is replaced once the new backup i
 complete and verified. The configuration and users files are not included.
 
 If FILE is "-", the backup goes to standard output and its checksums are not
-verified. If the exit code is not 0, the output is incomplete.`,
+verified. If the exit code is not 0, the output is incomplete.
+
+With --data-dir, the command needs no server. It reads the data directory of a
+stopped node, such as the last node of a cluster, and leaves the data unchanged.
+It needs room for a copy of the directory beside FILE, or in $TMPDIR for "-".`,
 		Example: "  natstomp backup natstomp-backup.zip\n  natstomp backup - | gpg --encrypt -r ops > natstomp-backup.zip.gpg",
 		Args:    exactlyOneArg("file", "example: natstomp backup natstomp-backup.zip"),
 	}
+	dataDir := c.Flags().String("data-dir", "", "back up the data `directory` of a stopped node")
 	return withClient(c, p, func(api *Client, args []string) error {
+		// Handle the signals, so that the temporary files are removed.
+		ctx, stop := signal.NotifyContext(c.Context(), os.Interrupt, syscall.SIGTERM)
+		defer stop()
+		context.AfterFunc(ctx, stop) // A second signal also ends a write that blocks.
+		create := api.downloadBackup
+		if *dataDir != "" {
+			config, err := api.configSource.Lookup("destinations")
+			if err != nil {
+				return err
+			}
+			dir := backup.Directory{Path: *dataDir, Destinations: config.Destinations, AllowDamage: config.Cluster.AllowDamagedData}
+			if args[0] != "-" {
+				dir.TempDir = filepath.Dir(args[0])
+			}
+			create = dir.Create
+		}
 		if args[0] == "-" {
 			if cli.IsTerminal(api.Stdout) {
 				return cli.NewUsageError(c, errors.New("standard output is a terminal; redirect it, or name a file"))
 			}
-			_, err := api.downloadBackup(c.Context(), api.Stdout)
-			return err
+			return create(ctx, api.Stdout)
 		}
-		// Handle the signals, so that the temporary file is removed.
-		ctx, stop := signal.NotifyContext(c.Context(), os.Interrupt, syscall.SIGTERM)
-		defer stop()
-		summary, err := api.saveBackup(ctx, args[0])
+		summary, err := saveBackup(ctx, args[0], create)
 		if err != nil {
 			return err
 		}
@@ -73,8 +91,8 @@ verified. If the exit code is not 0, the output is incomplete.`,
 	})
 }
 
-// saveBackup downloads a backup into a temporary file, verifies it, and renames it to path.
-func (c *Client) saveBackup(ctx context.Context, path string) (summary adminapi.BackupSummary, err error) {
+// saveBackup lets create write a backup into a temporary file, verifies it, and renames it to path.
+func saveBackup(ctx context.Context, path string, create func(context.Context, io.Writer) error) (summary adminapi.BackupSummary, err error) {
 	if info, err := os.Stat(path); err == nil && !info.Mode().IsRegular() {
 		return summary, fmt.Errorf("%s is not a regular file", path)
 	}
@@ -83,7 +101,10 @@ func (c *Client) saveBackup(ctx context.Context, path string) (summary adminapi.
 		return summary, fmt.Errorf("cannot write %s: %s", path, cli.FileErrorReason(err))
 	}
 	defer os.Remove(file.Name()) //nolint:errcheck // The file no longer exists after the rename.
-	size, err := c.downloadBackup(ctx, file)
+	var size int64
+	if err = create(ctx, file); err == nil {
+		size, err = file.Seek(0, io.SeekCurrent)
+	}
 	if err == nil {
 		summary, err = verifyBackup(file, size)
 	}
@@ -103,15 +124,15 @@ func (c *Client) saveBackup(ctx context.Context, path string) (summary adminapi.
 	return summary, errors.Join(dir.Sync(), dir.Close())
 }
 
-// downloadBackup writes a backup to w and returns its size. It holds back the end of the response until the download is
-// complete, because the end of a failed backup is the server's error message.
-func (c *Client) downloadBackup(ctx context.Context, w io.Writer) (size int64, err error) {
+// downloadBackup writes a backup to w. It holds back the end of the response until the download is complete,
+// because the end of a failed backup is the server's error message.
+func (c *Client) downloadBackup(ctx context.Context, w io.Writer) error {
 	response, err := c.send(ctx, http.MethodPost, "/api/v1/backup", "", nil)
 	if err == nil && response.StatusCode != http.StatusOK {
 		_, err = c.readResponse(response, nil)
 	}
 	if err != nil {
-		return 0, err
+		return err
 	}
 	defer response.Body.Close() //nolint:errcheck // Closing a response body cannot lose data.
 	const bufferSize, tailSize = 256 << 10, 4 << 10
@@ -121,15 +142,14 @@ func (c *Client) downloadBackup(ctx context.Context, w io.Writer) (size int64, e
 		if err == nil {
 			data = data[:bufferSize-tailSize]
 		} else if isComplete = errors.Is(err, io.EOF) && endsZipFile(data); !isComplete {
-			return size, fmt.Errorf("the backup failed: %w", backupFailure(data, err))
+			return fmt.Errorf("the backup failed: %w", backupFailure(data, err))
 		}
 		if _, err := w.Write(data); err != nil {
-			return size, fmt.Errorf("writing the backup: %w", err)
+			return fmt.Errorf("writing the backup: %w", err)
 		}
-		size += int64(len(data))
 		_, _ = body.Discard(len(data)) // Discarding buffered data cannot fail.
 	}
-	return size, nil
+	return nil
 }
 
 // endsZipFile reports whether tail ends with the last record of a zip file that has no comment. A proxy can end a

@@ -1,0 +1,67 @@
+package backup
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"log/slog"
+	"os"
+	"strings"
+	"time"
+
+	"github.com/natstomp/natstomp/bridge"
+	"github.com/natstomp/natstomp/bridge/broker"
+	"github.com/natstomp/natstomp/bridge/internal/nodestore"
+	"github.com/natstomp/natstomp/bridge/transaction"
+	"github.com/natstomp/natstomp/connector/config"
+	"github.com/natstomp/natstomp/router"
+)
+
+// Directory is the data directory of a node that is not running.
+type Directory struct {
+	Path string
+	// TempDir is where the temporary copy of the directory goes. If it is empty, os.TempDir is used.
+	TempDir string
+	// Destinations is needed to recognize the queues whose streams an operator has created.
+	Destinations config.Destinations
+	// AllowDamage saves the remaining messages of a directory that is known to have lost some.
+	AllowDamage bool
+}
+
+// Create writes a backup of the directory to w. It runs a NATS server without ports on a temporary copy. It does not
+// start the Bridge, so no setting is applied to the streams, and no message moves.
+func (d Directory) Create(ctx context.Context, w io.Writer) (err error) {
+	r, err := router.New(d.Destinations)
+	if err != nil {
+		return err
+	}
+	dir, err := os.MkdirTemp(d.TempDir, ".natstomp-data-")
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, os.RemoveAll(dir)) }()
+	if err := broker.CopyStore(dir, d.Path); err != nil {
+		return err
+	}
+	log := slog.New(slog.DiscardHandler)
+	b, err := broker.Start(ctx, broker.Config{
+		Embedded: config.EmbeddedNATS{StoreDir: dir, Listen: "off", Durability: config.DurabilityOS}, PublishTimeout: time.Minute,
+	}, broker.Options{Logger: log, MaxPayload: maxEntryBytes})
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, b.Stop(time.Minute, broker.DeliveryWatermarks{})) }()
+	damage := nodestore.RecordedLoss(d.Path)
+	if len(b.DamagedFiles) > 0 {
+		damage = strings.Replace(b.DamagedFiles[0].String(), b.StoreDir(), d.Path, 1)
+	}
+	if damage != "" && !d.AllowDamage {
+		return fmt.Errorf("%s; to save the remaining messages, add --cluster-allow-damaged-data", damage)
+	}
+	br := bridge.New(bridge.Config{Broker: b, Router: r, Logger: log})
+	defer br.Streams.Stop()
+	redo := transaction.New(transaction.Config{Broker: b, Bridge: br})
+	_, err = New(Config{Broker: b, Bridge: br, Redo: redo, Router: r, Logger: log, HasStoredPolicy: true}).write(ctx, w)
+	return err
+}

@@ -1,0 +1,47 @@
+package nodestore
+
+import (
+	"encoding/binary"
+	"errors"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strconv"
+)
+
+var replicaCountField = regexp.MustCompile(`"num_replicas":[2-9]`)
+
+// CopyForSingleNode copies the streams in the data directory dir to the empty directory target, so that a single node
+// can load them even if dir belongs to a cluster.
+func CopyForSingleNode(target, dir string) error {
+	if err := os.CopyFS(filepath.Join(target, "jetstream"), os.DirFS(filepath.Join(dir, "jetstream"))); err != nil {
+		return err
+	}
+	// RepairConfigChecksums later updates the checksums.
+	return filepath.WalkDir(target, func(path string, entry fs.DirEntry, err error) error {
+		if err != nil || entry.Name() != "meta.inf" {
+			return err
+		}
+		config, err := os.ReadFile(path)
+		if err = errors.Join(err, addConsumerState(filepath.Dir(path))); err != nil {
+			return err
+		}
+		return os.WriteFile(path, replicaCountField.ReplaceAll(config, []byte(`"num_replicas":1`)), 0o600)
+	})
+}
+
+// addConsumerState positions a consumer at its start, if dir holds one whose state was discarded and not rebuilt (see
+// DiscardConsumerStates). A single node would position it at the end of the stream, behind its backlog.
+func addConsumerState(dir string) error {
+	var consumer struct{ Metadata map[string]string }
+	path := filepath.Join(dir, "o.dat")
+	if filepath.Base(filepath.Dir(dir)) != "obs" || exists(path) || !readDescription(dir, &consumer) {
+		return nil
+	}
+	seq, _ := strconv.ParseUint(consumer.Metadata[CreatedAfterMetadataKey], 10, 64) // A missing entry gives 0.
+	position := binary.AppendUvarint([]byte{0}, seq)
+	// The file has a magic number, a version, the acked and the delivered position, and two empty lists.
+	return os.WriteFile(path, slices.Concat([]byte{22, 2}, position, position, []byte{0, 0}), 0o600)
+}

@@ -7,7 +7,8 @@
 # make faults         the fault and crash tests (about 20 minutes). Run it after a change to delivery or storage. A
 #                     failure means a broken promise, and leaves its seed, logs and data in .build/failures.
 # make matrix         all other tests at full size: all STOMP versions, transports, deployments and clients, and the
-#                     soak tests. It then runs make bench-smoke and make race-under-load. Run it before a release.
+#                     soak tests. It downloads and tests the oldest supported nats-server too. It then runs
+#                     make bench-smoke and make race-under-load. Run it before a release.
 # make helm-test      lints the Helm chart, and runs its pods as plain processes (needs helm and promtool)
 # make upgrade-check  the tests that must pass before nats-server is upgraded (needs the same as powercut)
 # make powercut       simulates CUTS power cuts under load on XFS, and two thirds as many on ext4. It then runs the

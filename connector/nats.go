@@ -54,7 +54,8 @@ func (s *Server) natsMode() string {
 
 // initNATS checks the capabilities of the NATS server and creates the declared queues. If that fails in a cluster or
 // with an external server, initNATS returns nil and retries in the background until serverCtx is done. Clients are
-// rejected until an attempt succeeds. After that, natstomp's streams are checked until serverCtx is done.
+// rejected until an attempt succeeds. After that, natstomp's streams are checked until serverCtx is done. If the first
+// attempt finds a server that is too old, initNATS fails.
 func (s *Server) initNATS(ctx, serverCtx context.Context) error {
 	var declaredQueues []router.Route
 	for _, name := range s.cfg.Queues.Declare {
@@ -71,7 +72,7 @@ func (s *Server) initNATS(ctx, serverCtx context.Context) error {
 		Broker: s.broker, Bridge: s.bridge, Router: s.env.Router, Destinations: s.cfg.Destinations, Logger: s.log,
 	})
 	err := s.tryInitNATS(ctx, declaredQueues, checker)
-	if err != nil && !s.broker.IsShared() {
+	if err != nil && !s.broker.IsShared() || errors.Is(err, broker.ErrServerTooOld) {
 		return err
 	}
 	s.wg.Go(func() {

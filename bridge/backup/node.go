@@ -131,7 +131,7 @@ func (n *Node) begin(ctx context.Context) (_ context.Context, end func(), err er
 	}, nil
 }
 
-// isOldServer reports whether a version of nats-server, such as "2.12.1", has the earlier format of snapshots.
+// isOldServer reports whether a version of nats-server, such as "2.14.7", has the earlier format of snapshots.
 func isOldServer(version string) bool {
 	var major, minor int
 	_, err := fmt.Sscanf(version, "%d.%d", &major, &minor)

@@ -13,11 +13,15 @@ import (
 )
 
 const (
-	// minServerVersion is the oldest nats-server that supports atomic batches, the newest feature that natstomp uses.
-	minServerVersion = "2.12.0"
+	// minServerVersion is the oldest supported nats-server. In older ones, purging one subject of a consumer with two
+	// filters makes the consumer skip its other messages.
+	minServerVersion = "2.14.7"
 	// replicaPlacementTimeout is how long `nats.replicas: auto` waits for a cluster that may still be forming.
 	replicaPlacementTimeout = 5 * time.Second
 )
+
+// ErrServerTooOld means that natstomp does not support the version of the external NATS server.
+var ErrServerTooOld = errors.New("the NATS server is too old")
 
 // JetStream error codes which mean that the requested number of replicas cannot be placed.
 const (
@@ -53,14 +57,13 @@ func (b *Broker) ProbeJetStream(ctx context.Context) error {
 	return nil
 }
 
-// probeExternal checks that natstomp's user may use JetStream, and returns the replica count for new streams.
+// probeExternal checks the server's version and the access to JetStream, and returns the replica count for new streams.
 func (b *Broker) probeExternal(ctx context.Context) (replicas int, err error) {
+	if v := b.ServerVersion(); isServerTooOld(v) {
+		return 0, fmt.Errorf("%w: it has version %s, and natstomp needs %s or later", ErrServerTooOld, v, minServerVersion)
+	}
 	if _, err := b.JS.AccountInfo(ctx); err != nil {
 		return 0, fmt.Errorf("%w: checking JetStream access for the NATS account: %s", ErrNotReady, err.Error())
-	}
-	if v := b.ServerVersion(); isServerTooOld(v) {
-		b.log.Warn("NATS server version is too old; transactions on queues will fail",
-			"version", v, "needed", minServerVersion)
 	}
 	return b.chooseReplicaCount(ctx)
 }
@@ -118,7 +121,7 @@ func isReplicaPlacementError(err error) bool {
 		(apiErr.ErrorCode == errCodeNoPeers || apiErr.ErrorCode == errCodeReplicasNotSupported || apiErr.ErrorCode == errCodeInsufficientResources)
 }
 
-// isServerTooOld reports whether a version such as 2.12.1 or 2.12.1-RC.1 is below minServerVersion. It returns false if
+// isServerTooOld reports whether a version such as 2.14.1 or 2.14.1-RC.1 is below minServerVersion. It returns false if
 // the version cannot be parsed.
 func isServerTooOld(version string) bool {
 	var actualVersionParts, minVersionParts [3]int

@@ -80,7 +80,8 @@ func (t *trimmer) run(hasStream func() bool) {
 	var lastErrorLogAt time.Time
 	streams, interval := t.cfg.Streams, t.cfg.CheckInterval
 	for streams.Sleep(interval); streams.Lifetime().Err() == nil; streams.Sleep(interval) {
-		if interval = t.cfg.CheckInterval; !hasStream() {
+		// Until the broker is ready, the server may be too old for a safe purge.
+		if interval = t.cfg.CheckInterval; !hasStream() || t.cfg.Broker.CheckReady() != nil {
 			continue
 		}
 		switch duration, err := t.runRound(); {

@@ -38,6 +38,11 @@ var excludedScripts = []string{
 func TestConformance(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()
+	runScripts(t, func(config string) string { return startSingleNATS(t, config).addr() })
+}
+
+// runScripts runs the scripts against the server whose address startNATS returns.
+func runScripts(t *testing.T, startNATS func(config string) (addr string)) {
 	scripts := loadNATSDependentScripts(t)
 	// natstomp needs NATS permissions for every topic that the scripts use. Most topics start with a script's unique
 	// name and are added by the following loop. The names here are fixed; the scripts about stored topics, exchanges
@@ -47,13 +52,13 @@ func TestConformance(t *testing.T) {
 		topics = append(topics, strconv.Quote(name), strconv.Quote(name+".>"))
 	}
 	authorization := strings.ReplaceAll(documentedAuthorization(t), `"app.>"`, strings.Join(topics, ", ")+",")
-	n := startSingleNATS(t, "max_payload: 8MB\n"+authorization)
+	natsAddr := startNATS("max_payload: 8MB\n" + authorization)
 	servers := testserver.NewPool[permissionCheckedServer](t)
 	for _, s := range scripts {
 		t.Run(s.Name, func(t *testing.T) {
 			t.Parallel()
 			key := strings.Join(s.Flags, " ") + " " + s.ConfigFileText
-			srv, err := servers.Get(key, func(dir string) (permissionCheckedServer, error) { return launchForScript(dir, n, s) })
+			srv, err := servers.Get(key, func(dir string) (permissionCheckedServer, error) { return launchForScript(dir, natsAddr, s) })
 			if err == nil {
 				err = conformance.Run(conformance.Env{Server: srv.Server}, s, s.Versions[len(s.Versions)-1])
 			}
@@ -64,12 +69,12 @@ func TestConformance(t *testing.T) {
 	}
 }
 
-// launchForScript starts natstomp in dir with the script's configuration, and connects it to the NATS server n.
-func launchForScript(dir string, n *natsServer, s *conformance.Script) (permissionCheckedServer, error) {
+// launchForScript starts natstomp in dir with the script's configuration, and connects it to a NATS server.
+func launchForScript(dir, natsAddr string, s *conformance.Script) (permissionCheckedServer, error) {
 	if err := s.WriteConfig(dir); err != nil {
 		return permissionCheckedServer{}, err
 	}
-	urlForUser := func(name string) string { return "nats://" + name + ":secret@127.0.0.1:" + strconv.Itoa(n.port) }
+	urlForUser := func(name string) string { return "nats://" + name + ":secret@" + natsAddr }
 	flags := append([]string{"--nats-url", urlForUser("stomp"), "--queues-max-bytes", "16MiB", "--destinations-durable-topics", "/topic/>"}, s.Flags...)
 	srv, err := testserver.Launch(dir, flags...)
 	if err == nil {

@@ -32,6 +32,8 @@ type fault struct {
 	needsDisks bool
 	// keepsClients means that no node may close a connection because of the fault.
 	keepsClients bool
+	// rejectsSends means that even a single node sends ERROR frames.
+	rejectsSends bool
 }
 
 var faults = []fault{
@@ -55,6 +57,7 @@ var faults = []fault{
 	{name: "kill-while-leaders-move", run: (*scenario).killWhileLeadersMove, only: embeddedCluster},
 	{name: "power-cut-all", row: "All nodes crash or lose power.", run: (*scenario).powerCutAll, only: embeddedCluster, needsDisks: true},
 	{name: "power-cut-between-partitions", row: "A node loses power.", run: (*scenario).powerCutBetweenPartitions, only: embeddedCluster, needsDisks: true},
+	{name: "full-durable-store", run: (*scenario).fullDurableStore, only: embeddedCluster | singleFsync, rejectsSends: true},
 	{name: "kill-each", run: (*scenario).killEach, only: external},
 	{name: "stop-nats", run: (*scenario).stopNATS, only: external, keepsClients: true},
 	{name: "kill-nats", run: (*scenario).killNATS, only: external, keepsClients: true},

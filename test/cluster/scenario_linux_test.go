@@ -97,6 +97,7 @@ type scenario struct {
 	random     *rand.Rand
 	timeline   strings.Builder // the output of logf
 	disks      []*disk         // by node, or nil without -disks
+	configFile string          // empty, except during a fault that changes settings
 	// lateQueues has the queue that was created during each fault so far.
 	lateQueues  []*output
 	pausedQueue string          // the queue that is paused during the current fault
@@ -119,8 +120,9 @@ func (s *scenario) start() {
 			"--nats-embedded-durability", map[deployment]string{singleFsync: "fsync", singleOS: "os"}[s.deployment],
 		}}}
 	}
+	s.configFile = rig.WriteFile(t, "natstomp.yaml", "")
 	for _, args := range s.args {
-		s.nodes = append(s.nodes, testserver.StartInDirWithoutWaiting(t, s.newNodeDir(), slices.Concat(args, loadArgs)...))
+		s.nodes = append(s.nodes, testserver.StartInDirWithoutWaiting(t, s.newNodeDir(), slices.Concat(args, loadArgs, []string{"--config", s.configFile})...))
 	}
 	testserver.WaitUntilReady(t, s.nodes...)
 	flows := slices.DeleteFunc(permanentFlows(), func(f *flow) bool { return !hasFlow(f.name) })
@@ -209,7 +211,7 @@ func (s *scenario) runFault(f fault) {
 	resumeQueue()
 	s.waitForReceipts()
 	// A single node that is stopped or killed closes its connections, but has no reason to send an ERROR.
-	if f.keepsClients || s.is(single) && !f.needsDisks && f.name != "pause" {
+	if f.keepsClients || s.is(single) && !f.needsDisks && !f.rejectsSends && f.name != "pause" {
 		s.check(s.checkDisconnects(startedAt, !f.keepsClients))
 	}
 	pause, flowName := s.longestPause(s.permanent, startedAt)

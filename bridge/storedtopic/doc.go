@@ -14,7 +14,8 @@
 //   - Durable subscriptions: durable.go creates and deletes them, durable_id.go names them, durable_stream.go finds
 //     their stream, and durable_limit.go counts them. Each is a JetStream consumer whose metadata holds its name and
 //     owner (durable_consumer.go). requeue.go requeues their unacked messages at startup.
-//   - What operators do with them: durable_admin.go, durable_list.go and durable_purge.go.
+//   - What operators do with them: durable_admin.go, durable_list.go and durable_purge.go. durable_loss.go reports
+//     the messages that they lose to retention and expiry.
 //   - Deleting acked and expired messages, and reporting a full store: trim.go and the other trim files.
 //
 // This package is not a supported API and may change in any release.

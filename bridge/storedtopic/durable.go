@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math"
 	"slices"
 
 	"github.com/nats-io/nats.go/jetstream"
@@ -26,6 +27,8 @@ var (
 	ErrDurableSelectorMismatch = errors.New("the durable subscription exists with a different selector")
 	// ErrDurableExpiryMismatch means that the durable subscription was created with another DurableID.Expires.
 	ErrDurableExpiryMismatch = errors.New("the durable subscription exists with a different expiry")
+	// ErrDurableParentBacklog means that a request without a ParentSubject would discard messages of that subject.
+	ErrDurableParentBacklog = errors.New("the durable subscription has messages of the parent topic")
 	// ErrDurableAmbiguous means that several durable subscriptions have the id, and the caller gave no route.
 	ErrDurableAmbiguous = errors.New("several durable subscriptions have this id")
 	// ErrDurableLimit means that creating another durable subscription would exceed Config.MaxDurables.
@@ -47,7 +50,7 @@ func (e *IdleDurableError) Unwrap() error { return e.err }
 type DurableRequest struct {
 	Route router.Route
 	// ParentSubject, if not empty, is a subject that the subscription receives too, such as "a" in addition to "a.>".
-	// A later request without it removes the extra subject.
+	// A later request without it removes the extra subject, or fails with ErrDurableParentBacklog.
 	ParentSubject string
 	ID            DurableID
 	// Start may be nil. An existing subscription may then have any start position, and a new one gets the default.
@@ -113,6 +116,11 @@ func (m *Manager) ensureDurable(req DurableRequest, selector string) (*stream.Co
 	if err := m.checkDurableResumable(st, c.CachedInfo(), route, id, startPosition, selector); err != nil {
 		return nil, err
 	}
+	if !isNew {
+		if err := m.cfg.Streams.Retry(func(ctx context.Context) error { return m.checkBacklog(ctx, c.CachedInfo(), filters) }); err != nil {
+			return nil, err
+		}
+	}
 	cfg, filtersChanged := c.CachedInfo().Config, isNew
 	if m.cfg.Streams.UpdateAckWait(&cfg) || !slices.Equal(stream.Filters(cfg), filters) { // An update preserves the position.
 		stream.SetFilters(&cfg, filters)
@@ -161,13 +169,32 @@ func (m *Manager) checkDurableResumable(st *stream.Stream, info *jetstream.Consu
 	// A subscriber on another node either waits for messages or has not acked those that it received.
 	isInUse := st.HasSubscription(info.Name) || info.NumWaiting > st.AbandonedPullCount(info.Name) || info.NumAckPending > 0
 	existingRoute, routeErr := m.routeOfDurable(st.Name, cfg)
-	if routeErr != nil || isInUse {
+	if routeErr != nil || isInUse || existingRoute.Channel != cfg.Metadata[channelKey] {
 		return err
 	}
 	if _, err := m.streamForNewDurable(route, startPosition); err != nil {
 		return err // The caller must not delete a subscription that it cannot replace.
 	}
 	return &IdleDurableError{Route: existingRoute, err: err}
+}
+
+// checkBacklog runs before a subscription is resumed with the given filters. On a stored topic, it reports missed
+// messages, which the first deliveries would hide. Otherwise it makes sure that the filters keep the backlog.
+func (m *Manager) checkBacklog(ctx context.Context, consumer *jetstream.ConsumerInfo, filters []string) error {
+	s, _ := m.cfg.durableOf(consumer)
+	if s.Stream != durableTopicsStreamName {
+		info, err := m.cfg.Streams.StreamInfo(ctx, s.Stream)
+		if err == nil {
+			m.warnIfBehind(&s, info)
+		}
+		return err
+	}
+	removed := s.filters[min(len(filters), len(s.filters)):]
+	hasMessage, err := m.cfg.Broker.HasMessageInRange(ctx, s.Stream, removed, stream.AckFloor(consumer)+1, math.MaxUint64)
+	if hasMessage {
+		return ErrDurableParentBacklog
+	}
+	return err
 }
 
 // fetchOrCreateDurable returns the consumer of a durable subscription, and whether it was missing.
@@ -194,7 +221,7 @@ func (m *Manager) createDurable(ctx context.Context, creation *durableCreation, 
 	cfg.Description, cfg.InactiveThreshold = "natstomp durable subscription", id.Expires
 	cfg.Metadata = map[string]string{
 		share.IdentityMetadataKey: id.Identity, NameKey: id.Name, namingKey: cmp.Or(string(id.Naming), "name"),
-		startPositionKey: startPosition.String(),
+		startPositionKey: startPosition.String(), channelKey: route.Channel,
 	}
 	for key, value := range map[string]string{
 		clientIDKey: id.ClientID, share.OwnerMetadataKey: id.Owner, selectorKey: selector, routingPatternKey: route.Filter,
@@ -293,6 +320,7 @@ func (m *Manager) DeleteDurable(route router.Route, id DurableID) error {
 	if err != nil {
 		return err
 	}
+	m.cfg.Logger.Info("durable subscription deleted by its client", "subscription", DurableKey{streamName, cfg.Durable}.ID(), "name", id.Name)
 	if streamName == durableTopicsStreamName {
 		m.schedulePruneSubjects()
 	}

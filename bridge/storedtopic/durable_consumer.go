@@ -27,6 +27,8 @@ const (
 	namingKey        = "natstomp_naming"
 	startPositionKey = "natstomp_start"
 	selectorKey      = "natstomp_selector"
+	// channelKey holds the channel of the topic. After a change of the settings, its subject may belong to another.
+	channelKey = "natstomp_topic"
 	// routingPatternKey holds the routing key pattern of a subscription to an exchange (router.Route.Filter). It is set
 	// only if the consumer's subject filter matches more than the pattern does.
 	routingPatternKey = "natstomp_pattern"
@@ -120,6 +122,7 @@ type Durable struct {
 	// Manager.List.
 	OldestMessageAt time.Time
 
+	info     *jetstream.ConsumerInfo
 	filters  []string
 	firstSeq uint64 // the backlog has no message before this stream sequence
 }
@@ -131,7 +134,7 @@ func (c *Config) durableOf(info *jetstream.ConsumerInfo) (Durable, bool) {
 		DurableKey: DurableKey{info.Stream, info.Name}, Name: metadata[NameKey], Owner: share.Owner(metadata), ClientID: metadata[clientIDKey],
 		Selector: metadata[selectorKey], Expires: info.Config.InactiveThreshold, CreatedAt: info.Created, LastActiveAt: info.Created,
 		Backlog: info.NumPending + uint64(info.NumAckPending), filters: stream.Filters(info.Config),
-		firstSeq: DurableAckFloor(info.AckFloor.Stream, metadata) + 1,
+		firstSeq: DurableAckFloor(info.AckFloor.Stream, metadata) + 1, info: info,
 	}
 	if s.Name == "" || !strings.HasPrefix(info.Name, ConsumerPrefix) {
 		return s, false

@@ -50,7 +50,7 @@ var (
 // defaultCheckInterval is the default of Config.CheckInterval.
 const defaultCheckInterval = 5 * time.Second
 
-// ampleFreeBytes is more than publishers can store during that interval.
+// ampleFreeBytes is more than publishers can store between two checks. See MayBeFull.
 const ampleFreeBytes = 4 << 30
 
 // StoreMaxBytes is the name of the limit on the messages of durable subscriptions, for stream.FullError.
@@ -143,6 +143,7 @@ func (m *Manager) StreamForSend(route router.Route) (*stream.Stream, error) {
 // Start subscribes to the changes made by other nodes. On a single node it also recovers the streams. Otherwise, call
 // ApplyConfiguredTopics afterwards.
 func (m *Manager) Start(ctx context.Context) (err error) {
+	m.cfg.Streams.StartGoroutine(m.watchLosses)
 	m.cfg.Streams.StartGoroutine(m.watchDeletedDurables)
 	m.cfg.Streams.StartGoroutine(func() { m.trimmer.run(func() bool { return m.lastDurableStreamInfo.Load() != nil }) })
 	if m.indexAgreement != nil {

@@ -181,6 +181,9 @@ var clientErrorsByCause = []struct {
 	{storedtopic.ErrDurableExpiryMismatch, &Error{
 		Text: "the durable subscription already exists with a different x-expires; to change it, first delete it with an UNSUBSCRIBE that names it",
 	}},
+	{storedtopic.ErrDurableParentBacklog, &Error{
+		Text: "the durable subscription has messages of the parent topic, which this user may not read; they must be consumed or purged first",
+	}},
 	{storedtopic.ErrDurableAmbiguous, &Error{Text: "several durable subscriptions have this id, so UNSUBSCRIBE requires the destination header"}},
 	{storedtopic.ErrDurableLimit, &Error{Text: "cannot create the durable subscription because limits.durables has been reached"}},
 	{share.ErrDurables, &Error{

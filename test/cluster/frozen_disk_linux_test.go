@@ -117,7 +117,7 @@ func (s *scenario) checkAllDelivered(since time.Time) (err error) {
 		}
 		for _, f := range s.permanent {
 			for _, o := range f.outputs {
-				if len(o.consumers) > 0 && o.String() != s.pausedQueue && !hasDelivery[o] {
+				if len(o.consumers) > 0 && o.host.Channel(strings.TrimPrefix(o.destination, "/queue/")) != s.pausedQueue && !hasDelivery[o] {
 					err = errors.Join(err, fmt.Errorf("%s gets no deliveries", o))
 				}
 			}

@@ -4,6 +4,7 @@ import (
 	"regexp"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/natstomp/natstomp/connector"
 	"github.com/natstomp/natstomp/test/fixture/bubble"
@@ -67,6 +68,49 @@ func TestMigrateMessages(t *testing.T) {
 			code, stdout, stderr := c.wait(t), c.stdout.String(), c.stderr.String()
 			if code != step.code || !regexp.MustCompile("(?m)"+step.stdout).MatchString(stdout) || !regexp.MustCompile(step.stderr).MatchString(stderr) {
 				t.Fatalf("got code %d, stdout %q and stderr %q, want %+v", code, stdout, stderr, step)
+			}
+		}
+	})
+}
+
+// TestMigrateInactiveHeaders moves dead letters whose headers would configure a queue or discard them if they were
+// sent again. The messages must arrive and stay.
+func TestMigrateInactiveHeaders(t *testing.T) {
+	t.Parallel()
+	bubble.Run(t, func(t *testing.T) {
+		oldAddr := rig.Start(t, func(c *connector.Config) { c.Queues.DeadLetterQueue = "dead" }).ListenerAddr("tcp")
+		newAddr := rig.Start(t, func(*connector.Config) {}).ListenerAddr("tcp")
+		oldClient, newClient := rig.Connect(t, oldAddr), rig.Connect(t, newAddr)
+		sources := []string{"/queue/a", "/queue/b"}
+		for _, source := range sources {
+			oldClient.Subscribe(source, source, "ack", "client")
+		}
+		for _, headers := range [][]string{
+			{"x-message-ttl", "1000"},
+			{"x-expires", "1000"},
+			{"x-max-length", "1"},
+			{"expiration", "1000"},
+			{"x-dedup-id", "1"},
+			{"_AMQ_DUPL_ID", "2"},
+		} {
+			for _, source := range sources {
+				oldClient.Publish(source, "job", headers...)
+				oldClient.SendWithReceipt("NACK", "id", oldClient.ExpectMessage("job").Get("ack"), "requeue", "false")
+			}
+			name, value := headers[0], headers[1] // The new queue has the name of the header.
+			c := startCommand(nil, nil, "migrate", "messages", "--from", "tcp://"+oldAddr, "--to", "tcp://"+newAddr, "dead="+name)
+			if code := c.wait(t); code != 0 {
+				t.Fatalf("%s: got code %d and stderr %q", name, code, c.stderr.String())
+			}
+			time.Sleep(10 * time.Second)
+			newClient.Subscribe(name, "/queue/"+name)
+			for range sources {
+				if m := newClient.ExpectMessage("job"); m.Get(name) != "" || m.Get("original-"+name) != value {
+					t.Errorf("got %s, want the header %s renamed", m, name)
+				}
+			}
+			if !strings.Contains(c.stderr.String(), "original-") {
+				t.Errorf("%s: got stderr %q, want a notice", name, c.stderr.String())
 			}
 		}
 	})

@@ -33,18 +33,19 @@ var errPrefetchUsedUp = errors.New("too many rejected messages for the prefetch"
 // error that concerns only one queue.
 type forwarder struct {
 	*migration
-	route          *route
-	source, target *connection
-	prefetch       int
-	inFlight       []pendingMessage // in the order of delivery
-	inFlightBytes  int
-	unsent         int  // the number of messages at the end of inFlight that target has not been given
-	isProbing      bool // An ERROR has named no receipt, so the messages in flight are sent one by one.
-	deliveries     int  // the number of messages that source has delivered
-	useExisting    bool // The target is a RabbitMQ queue that exists with arguments.
-	expectsClose   bool // The latest error was no failure of the target, which may close the connection nevertheless.
-	retries        *backoff.ExponentialBackOff
-	lastNotice     string
+	route            *route
+	source, target   *connection
+	prefetch         int
+	inFlight         []pendingMessage // in the order of delivery
+	inFlightBytes    int
+	unsent           int  // the number of messages at the end of inFlight that target has not been given
+	isProbing        bool // An ERROR has named no receipt, so the messages in flight are sent one by one.
+	deliveries       int  // the number of messages that source has delivered
+	useExisting      bool // The target is a RabbitMQ queue that exists with arguments.
+	expectsClose     bool // The latest error was no failure of the target, which may close the connection nevertheless.
+	hasRenamedHeader bool
+	retries          *backoff.ExponentialBackOff
+	lastNotice       string
 }
 
 type pendingMessage struct {

@@ -11,16 +11,32 @@ import (
 
 	"github.com/natstomp/natstomp/cmd/natstomp/internal/client"
 	"github.com/natstomp/natstomp/connector/frame"
+	"github.com/natstomp/natstomp/router/compat"
 )
 
 // deliveryHeaders matches the headers that describe one SEND or one delivery and not the message. They include those
 // of a delay, which has already passed.
 var deliveryHeaders = regexp.MustCompile(`^(ack|content-length|destination|message-id|receipt|redelivered|subscription|` +
-	`transaction|x-delivery-count|x-seq|JMSXGroupFirstForConsumer|x-delay|AMQ_SCHEDULED_.*)$`)
+	`transaction|x-delivery-count|x-seq|JMSXGroupFirstForConsumer|x-delay|AMQ_SCHEDULED_.*|_AMQ_SCHED_DELIVERY)$`)
 
 // messageErrors matches the text of an ERROR about a message's headers or size. Other errors, such as a full queue,
 // would also hit the next messages, or let them overtake this one.
 var messageErrors = regexp.MustCompile(`header|too large|the message|user_id|message size`)
+
+// isInactiveHeader reports whether a header of m has no effect on the source, but could make the target configure a
+// queue or discard the message.
+func isInactiveHeader(sourceProduct string, m *frame.Frame, name []byte) bool {
+	switch string(name) {
+	case "expires":
+		return sourceProduct == rabbitMQ
+	case "expiration": // The other brokers add the header expires to every message that expires.
+		return sourceProduct != rabbitMQ && (m.Get("expires") == "" || m.Get("expires") == "0")
+	case "JMSExpiration", "x-dedup-id", "_AMQ_DUPL_ID",
+		"exclusive", "x-queue-name", "x-queue-type", "x-max-age", "x-stream-max-segment-size-bytes": // These configure RabbitMQ's queues.
+		return true
+	}
+	return compat.IsQueueArgument(name)
+}
 
 // send writes m to the target.
 func (f *forwarder) send(m pendingMessage) {
@@ -33,6 +49,13 @@ func (f *forwarder) send(m pendingMessage) {
 		client.Header("receipt", strconv.Itoa(m.position)), client.Header("destination", destination),
 	}}
 	for _, h := range m.Headers {
+		if isInactiveHeader(f.source.product, m.Frame, h.Name) {
+			if !f.hasRenamedHeader {
+				f.hasRenamedHeader = true
+				f.progress.noticef("%s: headers such as %s are not applied, and get the prefix original-", f.route, h.Name)
+			}
+			h.Name = append([]byte("original-"), h.Name...)
+		}
 		if !deliveryHeaders.Match(h.Name) {
 			out.Headers = append(out.Headers, h)
 		}

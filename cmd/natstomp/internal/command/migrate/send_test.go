@@ -1,0 +1,32 @@
+package migrate
+
+import (
+	"testing"
+
+	"github.com/natstomp/natstomp/cmd/natstomp/internal/client"
+	"github.com/natstomp/natstomp/connector/frame"
+)
+
+// TestIsInactiveHeader covers the headers that only other brokers deliver, or whose effect depends on the broker.
+func TestIsInactiveHeader(t *testing.T) {
+	for _, tt := range []struct {
+		source, header, expires string
+		wantRenamed             bool
+	}{
+		{rabbitMQ, "x-dead-letter-exchange", "", true},
+		{rabbitMQ, "auto-delete", "", true},
+		{rabbitMQ, "persistent", "", false},
+		{rabbitMQ, "expiration", "", false},
+		{rabbitMQ, "expires", "1", true},
+		{rabbitMQ, "JMSExpiration", "", true},
+		{activeMQ, "expires", "1", false},
+		{activeMQ, "expiration", "0", true},
+		{natstomp, "expiration", "1", false},
+		{natstomp, "expiration", "", true},
+	} {
+		m := &frame.Frame{Headers: []frame.Header{client.Header("expires", tt.expires)}}
+		if got := isInactiveHeader(tt.source, m, []byte(tt.header)); got != tt.wantRenamed {
+			t.Errorf("got %v for %+v", got, tt)
+		}
+	}
+}

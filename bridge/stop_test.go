@@ -1,6 +1,7 @@
 package bridge_test
 
 import (
+	"runtime"
 	"testing"
 
 	"github.com/natstomp/natstomp/bridge/storedtopic"
@@ -36,4 +37,22 @@ func TestAbandonInterruptsPendingSubscribe(t *testing.T) {
 			}
 		})
 	})
+}
+
+// TestHasSubscribersNeedsLittleMemory matters because thousands of subscriptions call HasSubscribers at the same time
+// when the node stops.
+func TestHasSubscribersNeedsLittleMemory(t *testing.T) {
+	const callCount, maxBytesPerCall = 100, 64 << 10
+	node := bridgetest.NewNode(t, nil)
+	var before, after runtime.MemStats
+	runtime.ReadMemStats(&before)
+	for range callCount {
+		if found, err := node.Streams.HasSubscribers("unused"); found || err != nil {
+			t.Fatalf("got %v and %v, want no subscriber", found, err)
+		}
+	}
+	runtime.ReadMemStats(&after)
+	if got := (after.TotalAlloc - before.TotalAlloc) / callCount; got > maxBytesPerCall {
+		t.Errorf("a call allocates %d bytes, want at most %d", got, maxBytesPerCall)
+	}
 }

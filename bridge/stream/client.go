@@ -3,7 +3,6 @@ package stream
 import (
 	"context"
 	"crypto/rand"
-	"errors"
 	"iter"
 	"log/slog"
 	"sync"
@@ -15,6 +14,7 @@ import (
 	"github.com/natstomp/natstomp/bridge/broker"
 	"github.com/natstomp/natstomp/bridge/dispatch"
 	"github.com/natstomp/natstomp/bridge/internal/resend"
+	"github.com/natstomp/natstomp/bridge/message"
 	"github.com/natstomp/natstomp/router"
 )
 
@@ -233,7 +233,10 @@ func (c *Client) FlushControlConn() error { return c.cfg.Broker.ControlConn.Flus
 // HasSubscribers reports whether any NATS client is subscribed to subject. It sends an empty request and checks for a
 // No Responders status; it does not wait for a subscriber to reply.
 func (c *Client) HasSubscribers(subject string) (bool, error) {
-	sub, err := c.cfg.Broker.ControlConn.SubscribeSync(c.cfg.Broker.ControlConn.NewInbox())
+	// SubscribeSync would allocate 512 KiB, and thousands of subscriptions can stop at the same time.
+	const maxResponses = 64
+	responses := make(chan *nats.Msg, maxResponses)
+	sub, err := c.cfg.Broker.ControlConn.ChanSubscribe(c.cfg.Broker.ControlConn.NewInbox(), responses)
 	if err != nil {
 		return false, err
 	}
@@ -245,8 +248,7 @@ func (c *Client) HasSubscribers(subject string) (bool, error) {
 	if err != nil {
 		return false, err
 	}
-	_, err = sub.NextMsg(0)
-	return !errors.Is(err, nats.ErrNoResponders), nil
+	return len(responses) == 0 || !message.IsNoResponders(<-responses), nil
 }
 
 // KnownStreams returns the streams that this node has found on NATS.

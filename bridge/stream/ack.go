@@ -54,9 +54,10 @@ type Delivery struct {
 	// Origin identifies the connection that sent the message. It is empty if that is unknown.
 	Origin string
 
-	unseenCount uint64  // how many of the earlier deliveries did not reach a client
-	stream      *Stream // counts the ack; may be nil
-	wasLast     bool    // see WasLast
+	unseenCount  uint64        // how many of the earlier deliveries did not reach a client
+	stream       *Stream       // counts the ack; may be nil
+	subscription *Subscription // received the message; may be nil
+	wasLast      bool          // see WasLast
 }
 
 // WasLast reports whether no other message was waiting for delivery. It is false if that is unknown.

@@ -79,6 +79,8 @@ type Client struct {
 	wildcardSubscribeMu         sync.RWMutex
 	unconfirmedWildcardSubCount atomic.Int32 // wildcard subscriptions that the server has not confirmed yet
 
+	pendingMoveCount atomic.Int32 // of all subscriptions; see Delivery.BeginMove
+
 	// The following counters are reported by Stats.
 	pullRequestCount    atomic.Uint64
 	expiredMessageCount atomic.Uint64

@@ -145,7 +145,7 @@ func (s *Subscription) grantCredit() <-chan *nats.Msg {
 		s.stream.refreshWatermarkAsync()
 		bytes = 0
 	}
-	if isPaused || bytes <= 0 || s.retryTimer != nil || s.pendingExpiredCount.Load() >= maxPendingExpired {
+	if isPaused || bytes <= 0 || s.retryTimer != nil || s.hasTooManyMoves() {
 		link.Grant(0, 0)
 	} else {
 		link.Grant(max(min(link.Outstanding()+credit, s.maxOutstandingMessages), 0), min(bytes, maxPullBytes))

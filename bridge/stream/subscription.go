@@ -24,9 +24,6 @@ const (
 	// consumer. The wildcard does not match that subject, so the subscription nacks the message with this delay and
 	// leaves it to another subscriber.
 	parentSubjectNackDelay = time.Second
-	// maxPendingExpired is the number of expired messages at which a subscription stops pulling until some of them have
-	// been dead-lettered. They use none of the receiver's credit.
-	maxPendingExpired = 200
 )
 
 // Consumer describes a JetStream pull consumer that several subscriptions, and possibly native clients, share. Set its
@@ -138,9 +135,8 @@ type Receiver interface {
 	// positive again. Refused messages are requeued when the open pull has completed, or by Stop if the receiver is
 	// closed.
 	DeliverQueue(frameTail []byte, d Delivery) bool
-	// DeadLetterExpired takes a message that has passed its deadline (see message.Deadline). It must not block, and
-	// must call done when it has dead-lettered or nacked the message.
-	DeadLetterExpired(d Delivery, done func())
+	// DeadLetterExpired takes a message that has passed its deadline (see message.Deadline). It must not block.
+	DeadLetterExpired(d Delivery)
 	// IsClosed reports whether the receiver has stopped accepting messages for good. A call to Stop will follow.
 	IsClosed() bool
 	// IsStarting reports whether the receiver has no credit only because its subscription is not confirmed yet. The
@@ -169,7 +165,7 @@ type Subscription struct {
 	// consumerCheckRunning is true while a goroutine checks whether the consumer still exists. No pull requests are
 	// sent in the meantime.
 	consumerCheckRunning atomic.Bool
-	pendingExpiredCount  atomic.Int32 // the calls of Receiver.DeadLetterExpired that are not done
+	pendingMoveCount     atomic.Int32 // see Delivery.BeginMove
 	reportFailureOnce    sync.Once
 	progress             progressState
 
@@ -253,11 +249,11 @@ func (s *Subscription) run() {
 }
 
 // pullCredit returns how many messages and bytes the subscription may request now. It returns zero while a check of the
-// consumer's existence is running, an abandoned pull is open, or too many expired messages wait to be moved. After a
+// consumer's existence is running, an abandoned pull is open, or too many messages wait to be moved. After a
 // NATS outage, it also returns zero until the stream's Watermark has been updated, because that decides which messages
 // are flagged as redelivered.
 func (s *Subscription) pullCredit() (messageCredit, byteCredit int) {
-	if s.consumerCheckRunning.Load() || s.stream.abandonedPulls.blocks(s) || s.pendingExpiredCount.Load() >= maxPendingExpired {
+	if s.consumerCheckRunning.Load() || s.stream.abandonedPulls.blocks(s) || s.hasTooManyMoves() {
 		return 0, 0
 	}
 	if !s.stream.isWatermarkValid() {
@@ -392,7 +388,7 @@ func (s *Subscription) deliver(m *nats.Msg, info *message.DeliveryInfo, unseenCo
 	}
 	s.stream.AwaitBatchConfirmation(m)
 	d := newDelivery(m, *info)
-	d.stream, d.wasLast = s.stream, info.NumPending == 0
+	d.subscription, d.stream, d.wasLast = s, s.stream, info.NumPending == 0
 	if s.consumer.isOutsideFilters(m.Subject) {
 		if s.consumer.isParentSubject(m.Subject) && s.client.Nack(d, parentSubjectNackDelay) == nil {
 			return true
@@ -411,8 +407,7 @@ func (s *Subscription) deliver(m *nats.Msg, info *message.DeliveryInfo, unseenCo
 	d.Redelivered = deliveryCount > 1 || info.Sequence <= s.stream.Watermark.Sequence() || len(m.Header[message.PossibleDuplicateHeader]) > 0
 	meta := message.Metadata{Redelivered: d.Redelivered, DeliveryCount: deliveryCount, Sequence: info.Sequence, Timestamp: info.StoredAt.UnixMilli()}
 	if message.IsPastDeadline(m.Header) {
-		s.pendingExpiredCount.Add(1)
-		s.receiver.DeadLetterExpired(d, s.finishExpired)
+		s.receiver.DeadLetterExpired(d)
 		return true
 	}
 	d.ExpiresAtMillis = meta.ExpiresAtMillis(m.Header)
@@ -434,12 +429,6 @@ func (s *Subscription) deliver(m *nats.Msg, info *message.DeliveryInfo, unseenCo
 		s.encodeBuf = nil
 	}
 	return isAccepted
-}
-
-func (s *Subscription) finishExpired() {
-	if s.pendingExpiredCount.Add(-1) == maxPendingExpired-1 {
-		s.Wake()
-	}
 }
 
 // detectAndCountExpiry reports whether the message's TTL has run out, and if so counts the message in

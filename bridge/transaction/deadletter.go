@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"sync"
 	"time"
 
 	"github.com/nats-io/nats.go"
@@ -67,8 +68,8 @@ type DeadLetter struct {
 	Target string
 	// Reason is recorded in the headers of the dead letter.
 	Reason DeadLetterReason
-	// Done is called with the result and must not block. After an error other than ErrAlreadyAcked, the caller must
-	// still ack or nack the message.
+	// Done is called with the result and must not block. ErrAlreadyAcked means that the message is gone and was not
+	// moved. After any other error, the caller must still ack or nack the message.
 	Done func(error)
 
 	queuedAt time.Time
@@ -99,7 +100,7 @@ func newDeadLetterBacklog() deadLetterBacklog {
 func (b *deadLetterBacklog) takeBatch(owner string) []DeadLetter {
 	queued, n, batchBytes := b.byOwner[owner], 0, 0
 	for n < len(queued) && n < maxDeadLetterBatchMessages && (n == 0 || batchBytes+queued[n].Size <= maxDeadLetterBatchBytes) {
-		// A message that has waited here for long can have been redelivered and rejected again. Commit detects that
+		// After an outage, a message that waits here can have been redelivered and rejected again. Commit detects that
 		// only if the two deliveries are in different transactions.
 		if slices.ContainsFunc(queued[:n], queued[n].mayBeSameMessage) {
 			break
@@ -114,10 +115,15 @@ func (b *deadLetterBacklog) takeBatch(owner string) []DeadLetter {
 }
 
 // MoveToDLQ moves a message to its dead-letter queue in the background, and reports the result to deadLetter.Done. The
-// messages of one owner are moved in order.
+// messages of one owner are moved in order. They are not redelivered while they wait; see stream.Delivery.BeginMove.
 func (l *Log) MoveToDLQ(deadLetter DeadLetter) {
 	var err error
 	deadLetter.queuedAt = time.Now()
+	endMove, done := deadLetter.BeginMove(), deadLetter.Done
+	deadLetter.Done = func(err error) {
+		endMove()
+		done(err)
+	}
 	l.mu.Lock()
 	switch queued, isMoving := l.deadLetters.byOwner[deadLetter.Owner]; {
 	case l.lifetimeCtx.Err() != nil:
@@ -176,14 +182,16 @@ func (l *Log) moveDeadLetterBatch(batch []DeadLetter) {
 	}
 	tx := Transaction{OldestDeliveryAt: time.Now()}
 	var preparedDeadLetters []DeadLetter
-	ctx, cancel := l.cfg.Bridge.Streams.WithTimeout(l.cfg.ApplyTimeout)
-	streams := make(streamCache)
-	for _, deadLetter := range batch {
+	sends, errs := l.readDeadLetters(batch)
+	for i, deadLetter := range batch {
 		if deadLetter.isFlush {
 			defer deadLetter.Done(nil)
 			continue
 		}
-		send, err := l.prepareDeadLetter(ctx, deadLetter, streams)
+		send, err := sends[i], errs[i]
+		if err == nil {
+			err = l.cfg.Bridge.Queues.Ensure(send.Route, send.Options.Owner)
+		}
 		switch {
 		case err == nil:
 			tx.Sends = append(tx.Sends, send)
@@ -191,7 +199,7 @@ func (l *Log) moveDeadLetterBatch(batch []DeadLetter) {
 			l.cfg.Logger.Info("message was not dead-lettered because it expired or was deleted", "channel", deadLetter.SourceRoute.Channel, "sequence", deadLetter.Sequence)
 			// A message that is gone needs no ack. An ack would lose the message if a former leader has responded, or
 			// another message if the queue was created again.
-			deadLetter.Done(nil)
+			deadLetter.Done(ErrAlreadyAcked)
 			continue
 		default:
 			l.finishMove(deadLetter, fmt.Errorf("preparing a dead letter: %w", err))
@@ -199,12 +207,11 @@ func (l *Log) moveDeadLetterBatch(batch []DeadLetter) {
 		}
 		tx.Acks, preparedDeadLetters = append(tx.Acks, deadLetter.Delivery), append(preparedDeadLetters, deadLetter)
 	}
-	cancel()
 	if len(preparedDeadLetters) == 0 {
 		return
 	}
-	// A queued dead letter gets no progress reports, so JetStream may have redelivered it meanwhile. With shared NATS,
-	// the earlier reports may have been lost too.
+	// The progress reports of a queued dead letter are not confirmed, so JetStream may have redelivered it meanwhile.
+	// With shared NATS, the earlier reports may have been lost too.
 	tx.IsAckOverdue = l.cfg.Broker.IsShared() || time.Since(batch[0].queuedAt) > l.cfg.Broker.AckWait()/4
 	err := l.commitDeadLetters(tx)
 	if err != nil && len(preparedDeadLetters) > 1 && !errors.Is(err, ErrCommitInDoubt) {
@@ -236,7 +243,7 @@ func (l *Log) commitDeadLetters(tx Transaction) error {
 	withIDs := tx
 	withIDs.DedupIDRetention = deadLetterDedupIDRetention
 	for _, d := range tx.Acks {
-		info, _ := message.ParseAckSubject(d.Reply) // prepareDeadLetter has checked the subject.
+		info, _ := message.ParseAckSubject(d.Reply) // readDeadLetter has checked the subject.
 		withIDs.DedupIDs = append(withIDs.DedupIDs, fmt.Sprintf("dead-letter.%x", sha256.Sum256(fmt.Append(nil, newAckedMessageKey(info)))))
 	}
 	switch err := l.commitWithRecord(withIDs); {
@@ -280,14 +287,30 @@ func (l *Log) targetOf(deadLetter DeadLetter) (channel string) {
 	return cmp.Or(deadLetter.Target, channel)
 }
 
-// prepareDeadLetter reads the original message and returns the copy to store in the dead-letter queue. It creates that
-// queue if necessary.
-func (l *Log) prepareDeadLetter(ctx context.Context, deadLetter DeadLetter, streams streamCache) (send bridge.Send, err error) {
+// readDeadLetters calls readDeadLetter for each entry of batch. Each call is a round trip, so they run in parallel.
+func (l *Log) readDeadLetters(batch []DeadLetter) ([]bridge.Send, []error) {
+	ctx, cancel := l.cfg.Bridge.Streams.WithTimeout(l.cfg.ApplyTimeout)
+	defer cancel()
+	sends, errs, streams := make([]bridge.Send, len(batch)), make([]error, len(batch)), new(streamCache)
+	var wg sync.WaitGroup
+	for i := range batch {
+		wg.Go(func() { sends[i], errs[i] = l.readDeadLetter(ctx, batch[i], streams) })
+	}
+	wg.Wait()
+	return sends, errs
+}
+
+// readDeadLetter reads the original message and returns the copy to store in the dead-letter queue.
+func (l *Log) readDeadLetter(ctx context.Context, deadLetter DeadLetter, streams *streamCache) (send bridge.Send, err error) {
 	info, ok := message.ParseAckSubject(deadLetter.Reply)
 	if !ok {
 		return send, jetstream.ErrMsgNotFound
 	}
-	m, err := l.readMessage(ctx, streams, info)
+	source, err := l.cachedStream(ctx, streams, info.Stream)
+	if err != nil {
+		return send, err
+	}
+	m, err := readMessage(ctx, source, info)
 	if err != nil {
 		return send, err
 	}
@@ -296,7 +319,7 @@ func (l *Log) prepareDeadLetter(ctx context.Context, deadLetter DeadLetter, stre
 	}
 	send.Body = m.Data
 	message.KeepID(send.StoredHeaders, &nats.Msg{Subject: m.Subject, Header: m.Header}, &info)
-	return send, l.cfg.Bridge.Queues.Ensure(send.Route, send.Options.Owner)
+	return send, nil
 }
 
 // newDeadLetterSend returns the dead-letter copy of a message, without its body. ok is false if the message's subject

@@ -68,8 +68,8 @@ func TestDeadLetterThatIsNotFoundIsNotAcked(t *testing.T) {
 	old := consumer.TakeUnacked()[0]
 	info, _ := message.ParseAckSubject(old.Reply)
 	old.Reply = strings.Replace(old.Reply, strconv.FormatInt(info.StoredAt.UnixNano(), 10), "1", 1)
-	if err := moveToTarget(node, node.NewRedoLog(&bridgetest.LogBuffer{}), old); err != nil {
-		t.Fatal(err)
+	if err := moveToTarget(node, node.NewRedoLog(&bridgetest.LogBuffer{}), old); !errors.Is(err, transaction.ErrAlreadyAcked) {
+		t.Fatalf("got %v, want %v", err, transaction.ErrAlreadyAcked)
 	}
 	state, err := node.Streams.ConsumerInfo(info.Stream, info.Consumer)
 	if err != nil {

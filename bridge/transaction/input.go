@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"time"
 
@@ -92,112 +93,114 @@ func (l *Log) checkNotAlreadyAcked(tx Transaction) error {
 				return errors.Join(ErrAlreadyAcked, l.cfg.Bridge.Streams.Ack(d))
 			}
 		}
-		streams, consumers := make(streamCache), make(consumerCache)
-		lookups, err := l.lookUpMessages(ctx, streams, acksToCheck)
-		if err != nil {
-			return err
-		}
-		for _, m := range lookups {
-			looksAcked, err := l.looksAcked(ctx, streams, consumers, m)
-			if err != nil {
-				return err
-			}
-			if looksAcked && (tx.isMove || !l.mayHaveDiscarded(streams[m.info.Stream].CachedInfo(), m.delivery, m.info)) {
-				return ErrAlreadyAcked
-			}
-		}
-		return nil
+		return l.checkStillUnacked(ctx, acksToCheck, tx.isMove)
 	})
 }
 
-// messageLookup says whether a delivered message is still in its stream.
-type messageLookup struct {
-	delivery  stream.Delivery
-	info      message.DeliveryInfo
-	isMissing bool
+// input is a delivery that a transaction acks.
+type input struct {
+	delivery   stream.Delivery
+	info       message.DeliveryInfo
+	looksAcked bool // the message has been acked or discarded
 }
 
-// lookUpMessages reads the messages of deliveries, and adds their streams to streams. It skips deliveries that do not
-// come from a consumer. Each read is a request to NATS, so small messages are read in parallel.
-func (l *Log) lookUpMessages(ctx context.Context, streams streamCache, deliveries []stream.Delivery) ([]*messageLookup, error) {
-	var lookups []*messageLookup
-	maxSize := 1
+// checkStillUnacked asks JetStream about each delivery, and returns ErrAlreadyAcked if one has been acked. If isMove is
+// true, a discarded message counts as acked. It skips deliveries that do not come from a consumer.
+func (l *Log) checkStillUnacked(ctx context.Context, deliveries []stream.Delivery, isMove bool) error {
+	byConsumer, streams, maxSize := make(map[[2]string][]*input), new(streamCache), 1
 	for _, d := range deliveries {
 		if info, ok := message.ParseAckSubject(d.Reply); ok {
-			if _, err := l.cachedStream(ctx, streams, info.Stream); err != nil {
-				return nil, err
-			}
-			lookups, maxSize = append(lookups, &messageLookup{delivery: d, info: info}), max(maxSize, d.Size)
+			key := [2]string{info.Stream, info.Consumer}
+			byConsumer[key], maxSize = append(byConsumer[key], &input{delivery: d, info: info}), max(maxSize, d.Size)
 		}
 	}
 	limit := min(max(stream.MaxPageBytes/maxSize, 1), stream.MaxParallelRequests)
-	return lookups, stream.TryInParallel(ctx, limit, lookups, func(ctx context.Context, m *messageLookup) error {
-		_, err := l.readMessage(ctx, streams, m.info) // The stream is cached, so this does not modify streams.
-		if m.isMissing = errors.Is(err, jetstream.ErrMsgNotFound); m.isMissing {
-			return nil
+	return stream.TryInParallel(ctx, limit, slices.Collect(maps.Values(byConsumer)), func(ctx context.Context, inputs []*input) error {
+		source, err := l.cachedStream(ctx, streams, inputs[0].info.Stream)
+		if err == nil {
+			err = l.markAcked(ctx, source, inputs, limit)
+		}
+		if err == nil && slices.ContainsFunc(inputs, func(in *input) bool {
+			return in.looksAcked && (isMove || !l.mayHaveDiscarded(source.CachedInfo(), in.delivery, in.info))
+		}) {
+			return ErrAlreadyAcked
 		}
 		return err
 	})
 }
 
-// consumerCache holds the state of consumers by the names of their stream and consumer.
-type consumerCache map[[2]string]*jetstream.ConsumerInfo
-
-// looksAcked reports whether a delivered message has been acked or discarded. An acked message leaves a queue at once,
-// but stays in the stream of a durable subscription. An external NATS server reveals such an ack only when the
-// subscription has no older unacked message.
-func (l *Log) looksAcked(ctx context.Context, streams streamCache, consumers consumerCache, m *messageLookup) (bool, error) {
-	info := m.info
-	retention := streams[info.Stream].CachedInfo().Config.Retention
-	if retention == jetstream.WorkQueuePolicy || retention == jetstream.InterestPolicy && m.isMissing {
-		return m.isMissing, nil
-	}
-	key := [2]string{info.Stream, info.Consumer}
-	if consumers[key] == nil {
-		consumer, err := l.cfg.Broker.JS.Consumer(ctx, info.Stream, info.Consumer)
-		if err != nil {
-			return false, err
+// markAcked sets looksAcked for the inputs of one consumer. An acked message leaves a queue at once, but stays in the
+// stream of a durable subscription. An external NATS server reveals such an ack only when the subscription has no older
+// unacked message.
+func (l *Log) markAcked(ctx context.Context, source jetstream.Stream, inputs []*input, maxParallelReads int) error {
+	if retention := source.CachedInfo().Config.Retention; retention != jetstream.LimitsPolicy {
+		err := stream.TryInParallel(ctx, maxParallelReads, inputs, func(ctx context.Context, in *input) error {
+			_, err := readMessage(ctx, source, in.info)
+			if in.looksAcked = errors.Is(err, jetstream.ErrMsgNotFound); in.looksAcked {
+				return nil
+			}
+			return err
+		})
+		if err != nil || retention == jetstream.WorkQueuePolicy {
+			return err
 		}
-		consumers[key] = consumer.CachedInfo()
 	}
-	state := consumers[key]
-	if isBelowFloor := info.Sequence <= stream.AckFloor(state); isBelowFloor || info.Sequence > state.Delivered.Stream || l.cfg.Broker.IsExternal() {
-		return isBelowFloor, nil
+	consumer, err := l.cfg.Broker.JS.Consumer(ctx, inputs[0].info.Stream, inputs[0].info.Consumer)
+	if err != nil {
+		return err
 	}
-	isUnacked, err := l.isUnacked(ctx, m.delivery, info, state.Config.AckWait)
-	return !isUnacked, err
+	state := consumer.CachedInfo()
+	var undecided []*input
+	for _, in := range inputs {
+		in.looksAcked = in.looksAcked || in.info.Sequence <= stream.AckFloor(state)
+		if !in.looksAcked && in.info.Sequence <= state.Delivered.Stream {
+			undecided = append(undecided, in)
+		}
+	}
+	if len(undecided) == 0 || l.cfg.Broker.IsExternal() {
+		return nil
+	}
+	return l.markAckedAboveFloor(ctx, state, undecided)
 }
 
-// isUnacked reports whether a consumer waits for the ack of a delivered message. JetStream has no request for that, but
-// it publishes an advisory for a nack only if the message is unacked, and does so before it confirms the nack. A nack
-// with the ack wait as its delay has the effect of a progress report.
+// markAckedAboveFloor sets looksAcked unless the consumer waits for the input's ack. JetStream has no request for that,
+// but it publishes an advisory for a nack only if the message is unacked, and does so before it confirms the nack. A
+// nack with the ack wait as its delay has the effect of a progress report.
 //
 // The result is wrong if the advisory is not passed on to this node, which the permissions of an external server can
 // prevent.
-func (l *Log) isUnacked(ctx context.Context, d stream.Delivery, info message.DeliveryInfo, ackWait time.Duration) (bool, error) {
+func (l *Log) markAckedAboveFloor(ctx context.Context, consumer *jetstream.ConsumerInfo, inputs []*input) error {
 	nc := l.cfg.Broker.ControlConn
-	advisories, err := nc.SubscribeSync("$JS.EVENT.ADVISORY.CONSUMER.MSG_NAKED." + info.Stream + "." + info.Consumer)
+	advisories, err := nc.SubscribeSync("$JS.EVENT.ADVISORY.CONSUMER.MSG_NAKED." + consumer.Stream + "." + consumer.Name)
 	if err != nil {
-		return false, err
+		return err
 	}
 	defer func() { _ = advisories.Unsubscribe() }() // Unsubscribe fails only if the connection is closed.
-	if _, err := nc.RequestWithContext(ctx, d.Reply, fmt.Appendf(nil, `-NAK {"delay": %d}`, ackWait)); err != nil {
-		return false, err
+	err = stream.TryInParallel(ctx, stream.MaxParallelRequests, inputs, func(ctx context.Context, in *input) error {
+		_, err := nc.RequestWithContext(ctx, in.delivery.Reply, fmt.Appendf(nil, `-NAK {"delay": %d}`, consumer.Config.AckWait))
+		return err
+	})
+	if err != nil {
+		return err
 	}
+	isUnacked := make(map[uint64]bool)
 	count, _, err := advisories.Pending()
 	for range count {
 		m, err := advisories.NextMsgWithContext(ctx)
 		if err != nil {
-			return false, err
+			return err
 		}
 		var advisory struct {
 			Sequence uint64 `json:"stream_seq"`
 		}
-		if json.Unmarshal(m.Data, &advisory) == nil && advisory.Sequence == info.Sequence {
-			return true, nil
+		if json.Unmarshal(m.Data, &advisory) == nil {
+			isUnacked[advisory.Sequence] = true
 		}
 	}
-	return false, err
+	for _, in := range inputs {
+		in.looksAcked = !isUnacked[in.info.Sequence]
+	}
+	return err
 }
 
 // mayHaveDiscarded reports whether a stream may have discarded a delivered message because of its expiry or a length
@@ -253,29 +256,24 @@ func (l *Log) messagesAckedByOrphanRecords(ctx context.Context, skipsRecent bool
 }
 
 // streamCache holds stream handles by name, to avoid repeated lookups.
-type streamCache map[string]jetstream.Stream
+type streamCache = stream.Cache[jetstream.Stream]
 
 // cachedStream returns the stream with the given name, and adds it to streams if necessary.
-func (l *Log) cachedStream(ctx context.Context, streams streamCache, name string) (jetstream.Stream, error) {
-	if streams[name] == nil {
+func (l *Log) cachedStream(ctx context.Context, streams *streamCache, name string) (jetstream.Stream, error) {
+	return streams.Get(name, func() (jetstream.Stream, error) {
 		s, err := l.cfg.Broker.JS.Stream(ctx, name)
 		if err != nil {
 			return nil, err
 		}
-		s.CachedInfo().Config.AllowDirect = false // Make GetMsg ask the stream's leader, not a replica.
-		streams[name] = s
-	}
-	return streams[name], nil
+		s.CachedInfo().Config.AllowDirect = false // Make GetMsg ask the stream's leader, because replicas may lag.
+		return s, nil
+	})
 }
 
-// readMessage reads a delivered message from the leader of its stream, because replicas may lag. It returns
+// readMessage reads a delivered message from a stream that cachedStream has returned. It returns
 // jetstream.ErrMsgNotFound if the message was removed or the sequence now belongs to a different message.
-func (l *Log) readMessage(ctx context.Context, streams streamCache, info message.DeliveryInfo) (*jetstream.RawStreamMsg, error) {
-	sourceStream, err := l.cachedStream(ctx, streams, info.Stream)
-	if err != nil {
-		return nil, err
-	}
-	m, err := sourceStream.GetMsg(ctx, info.Sequence)
+func readMessage(ctx context.Context, source jetstream.Stream, info message.DeliveryInfo) (*jetstream.RawStreamMsg, error) {
+	m, err := source.GetMsg(ctx, info.Sequence)
 	if err == nil && !m.Time.Equal(info.StoredAt) {
 		err = jetstream.ErrMsgNotFound
 	}
@@ -285,7 +283,7 @@ func (l *Log) readMessage(ctx context.Context, streams streamCache, info message
 // removeAckedMessages repeats the acks of a transaction during recovery. A plain ack is not enough, because after a
 // crash the consumer may have forgotten that it delivered the message. In a work-queue stream, the message is therefore
 // deleted instead. In any other stream, it is first fetched from the consumer again and then acked.
-func (l *Log) removeAckedMessages(ctx context.Context, streams streamCache, rec *redoRecord) error {
+func (l *Log) removeAckedMessages(ctx context.Context, streams *streamCache, rec *redoRecord) error {
 	// Handle the newest message first. Fetching from a consumer up to that message also fetches the older ones, so each
 	// consumer needs to be read only once.
 	for _, d := range slices.Backward(rec.Acks) {
@@ -293,22 +291,25 @@ func (l *Log) removeAckedMessages(ctx context.Context, streams streamCache, rec 
 		if !ok {
 			continue
 		}
-		_, err := l.readMessage(ctx, streams, info)
+		source, err := l.cachedStream(ctx, streams, info.Stream)
+		if err == nil {
+			_, err = readMessage(ctx, source, info)
+		}
 		if errors.Is(err, jetstream.ErrStreamNotFound) || errors.Is(err, jetstream.ErrMsgNotFound) {
 			continue
 		}
 		if err != nil {
 			return err
 		}
-		if streams[info.Stream].CachedInfo().Config.Retention != jetstream.WorkQueuePolicy {
+		if source.CachedInfo().Config.Retention != jetstream.WorkQueuePolicy {
 			fetchedDeliveries, fetchErr := l.fetchUpToDelivery(ctx, info, rec.createdAt)
 			err = errors.Join(fetchErr, l.cfg.Bridge.Streams.Ack(d), l.cfg.Bridge.Streams.Requeue(fetchedDeliveries))
-		} else if err = streams[info.Stream].DeleteMsg(ctx, info.Sequence); errors.Is(err, jetstream.ErrMsgDeleteUnsuccessful) {
+		} else if err = source.DeleteMsg(ctx, info.Sequence); errors.Is(err, jetstream.ErrMsgDeleteUnsuccessful) {
 			// JetStream refused to delete the message, and this error does not say why. The stream may forbid deletes,
 			// or another node may have deleted the message first. Try an ack instead, and ignore the error if the
 			// message is gone afterwards.
 			err = errors.Join(err, l.cfg.Bridge.Streams.Ack(d))
-			if _, readErr := l.readMessage(ctx, streams, info); errors.Is(readErr, jetstream.ErrMsgNotFound) {
+			if _, readErr := readMessage(ctx, source, info); errors.Is(readErr, jetstream.ErrMsgNotFound) {
 				err = nil
 			}
 		}

@@ -3,6 +3,7 @@ package transaction_test
 import (
 	"bytes"
 	"context"
+	"errors"
 	"maps"
 	"slices"
 	"strings"
@@ -141,7 +142,7 @@ func TestDeadLetteringRemovedMessageIsLogged(t *testing.T) {
 	}
 	log, done := &bridgetest.LogBuffer{}, make(chan error, 1)
 	node.NewRedoLog(log).MoveToDLQ(transaction.DeadLetter{Delivery: consumer.TakeUnacked()[0], SourceRoute: node.Route("/queue/x", router.Subscribe), Done: func(err error) { done <- err }})
-	if err := bridgetest.AwaitResult(t, "MoveToDLQ", done); err != nil || !strings.Contains(log.String(), "channel=x sequence=1") {
+	if err := bridgetest.AwaitResult(t, "MoveToDLQ", done); !errors.Is(err, transaction.ErrAlreadyAcked) || !strings.Contains(log.String(), "channel=x sequence=1") {
 		t.Errorf("got %v and the log %q, want the message named", err, log)
 	}
 }

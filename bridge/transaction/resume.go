@@ -22,7 +22,7 @@ type recoveryScan struct {
 	startedAt    time.Time
 	recordStream jetstream.Stream
 	records      map[string]listedRecord
-	inputStreams streamCache
+	inputStreams *streamCache
 	targets      map[string]*targetStream // by name; nil if the stream does not exist
 	gaps         map[string][]uint64      // Broker.StoreGaps during the scan at startup, and nil otherwise
 	// lastPurgedPattern matches the finished records that this scan has deleted last.
@@ -43,7 +43,7 @@ type targetStream struct {
 func (l *Log) newRecoveryScan(ctx context.Context) (s *recoveryScan, err error) {
 	ctx, cancel := context.WithTimeout(ctx, l.cfg.ApplyTimeout)
 	defer cancel()
-	s = &recoveryScan{log: l, startedAt: time.Now(), inputStreams: make(streamCache), targets: make(map[string]*targetStream)}
+	s = &recoveryScan{log: l, startedAt: time.Now(), inputStreams: new(streamCache), targets: make(map[string]*targetStream)}
 	s.recordStream, s.records, err = l.listRecords(ctx)
 	return s, err
 }

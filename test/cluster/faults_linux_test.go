@@ -53,6 +53,7 @@ var faults = []fault{
 	{name: "empty-store", row: "A node loses its disk.", run: (*scenario).emptyStore, only: embeddedCluster},
 	{name: "damaged-store", row: "A file of a node is damaged.", run: (*scenario).damagedStore, only: embeddedCluster},
 	{name: "broken-link", row: "Only the link between two nodes is broken.", run: (*scenario).brokenLink, only: embeddedCluster},
+	{name: "delayed-links", run: (*scenario).delayedLinks, only: embeddedCluster | externalServer},
 	{name: "flapping-links", run: (*scenario).flappingLinks, only: embeddedCluster},
 	{name: "kill-while-leaders-move", run: (*scenario).killWhileLeadersMove, only: embeddedCluster},
 	{name: "power-cut-all", row: "All nodes crash or lose power.", run: (*scenario).powerCutAll, only: embeddedCluster, needsDisks: true},

@@ -79,9 +79,9 @@ func (s *consumerSubscription) moveToDLQ(d stream.Delivery, reason transaction.D
 		case err == nil:
 			env.Stats.DeadLetters[reason].Add(1)
 			s.forgetFailures(d)
-		// The message has already left its queue, most likely because an earlier attempt dead-lettered it. That counts
-		// as success.
+		// The message has expired, or was deleted or moved earlier. That is no error for the client.
 		case errors.Is(err, transaction.ErrAlreadyAcked):
+			s.forgetFailures(d)
 			err = nil
 		// The move failed, so nack the message to have it redelivered. ErrStopped and ErrCommitInDoubt are exceptions,
 		// because the move may still be completed later. If it is not, JetStream redelivers the message without a nack.
@@ -103,8 +103,8 @@ func (s *consumerSubscription) moveToDLQ(d stream.Delivery, reason transaction.D
 }
 
 // DeadLetterExpired implements stream.Receiver.
-func (s *consumerSubscription) DeadLetterExpired(d stream.Delivery, done func()) {
-	s.moveToDLQ(d, transaction.ReasonExpired, func(error) { done() })
+func (s *consumerSubscription) DeadLetterExpired(d stream.Delivery) {
+	s.moveToDLQ(d, transaction.ReasonExpired, nil)
 }
 
 // splitNacked counts a failure for each nacked delivery, and splits them into those to dead-letter and those to retry.

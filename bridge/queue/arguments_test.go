@@ -250,7 +250,7 @@ func TestSettingsOverrideArguments(t *testing.T) {
 	}{
 		"max age":                {queue.Settings{MaxAge: time.Hour}, arguments{MessageTTL: time.Second}, arguments{MessageTTL: time.Hour}},
 		"length limits":          {queue.Settings{MaxLength: 5}, arguments{MaxLengthBytes: 1, Overflow: queue.RejectPublish}, arguments{MaxLength: 5}},
-		"max bytes":              {queue.Settings{MaxBytes: 5}, arguments{MaxLengthBytes: 9}, arguments{MaxLengthBytes: 5}},
+		"max bytes":              {queue.Settings{MaxBytes: 5}, arguments{MaxLengthBytes: 9}, arguments{MaxLengthBytes: 9}},
 		"shorter expiry":         {queue.Settings{IdleExpiry: time.Hour}, arguments{Expires: time.Second}, arguments{Expires: time.Second}},
 		"longer expiry":          {queue.Settings{IdleExpiry: time.Second}, arguments{Expires: time.Hour}, arguments{Expires: time.Second}},
 		"the queue's own expiry": {queue.Settings{IdleExpiry: time.Hour, HasOwnExpiry: true}, arguments{Expires: 1, AutoDelete: true}, arguments{Expires: time.Hour}},

@@ -53,9 +53,6 @@ func (s Settings) Arguments(stored Arguments) Arguments {
 	if s.HasOwnExpiry {
 		configured.Expires = s.IdleExpiry
 	}
-	if maxBytes := s.StreamMaxBytes(stored.Overrides); maxBytes > 0 {
-		stored.MaxLengthBytes = min(stored.MaxLengthBytes, maxBytes)
-	}
 	if s.IsDeclared {
 		stored = Arguments{Overrides: stored.Overrides, Revision: stored.Revision}
 	}

@@ -206,12 +206,14 @@ func TestLaterSettingsKeepMessages(t *testing.T) {
 		n.createQueue("/queue/long", targetHeaders("dead")...)
 		n.createQueue("/queue/short", "x-max-length", "1")
 		n.send("/queue/long", "1", "2", "3")
-		n.cfg.Queues.AutoDelete = nil
+		n.createQueue("/queue/large", "x-max-length-bytes", "3000")
+		n.send("/queue/large", strings.Repeat("1", 1500), strings.Repeat("2", 1500))
+		n.cfg.Queues.AutoDelete, n.cfg.Limits.Body = nil, 2000
 		n.cfg.Queues.Settings = []connector.QueueSetting{
 			{Queue: "aged", MaxAge: 2 * time.Second, DeadLetterQueue: "aged.dead"},
 			{Queue: "delay", MaxAge: time.Second},
 			{Queue: "long", MaxLength: 2},
-			{Queue: "short", DeadLetterQueue: "dead"},
+			{Queue: "short", DeadLetterQueue: "dead"}, {Queue: "large", MaxBytes: 2000},
 		}
 		n.restart()
 		for _, queue := range []string{"auto", "aged", "delay", "short"} {
@@ -221,7 +223,7 @@ func TestLaterSettingsKeepMessages(t *testing.T) {
 			n.connect().ExpectRefusal(rig.Send("/queue/"+queue, "refused"), "queue full")
 		}
 		time.Sleep(70 * time.Second)
-		for queue, want := range map[string]uint64{"auto": 1, "aged.dead": 1, "delay.dead": 1, "long": 3, "short": 1} {
+		for queue, want := range map[string]uint64{"auto": 1, "aged.dead": 1, "delay.dead": 1, "long": 3, "short": 1, "large": 2} {
 			if got := rig.QueueLength(d, n.js, queue); got != want {
 				d.Errorf("%s has %d messages, want %d", queue, got, want)
 			}

@@ -92,7 +92,9 @@ func (s *consumerSubscription) moveToDLQ(d stream.Delivery, reason transaction.D
 			delay := env.Queues.RedeliveryDelayMax
 			if reason == transaction.ReasonExpired {
 				// Redeliveries come first. With a fixed delay, enough expired messages would hold up all live ones.
-				delay = max(delay, time.Second) * time.Duration(env.failuresPerMessage.increment(s.messageKeyOf(d), deadLetter.Owner))
+				const maxFactor = 20
+				failures := env.failuresPerMessage.increment(s.messageKeyOf(d), deadLetter.Owner)
+				delay = max(delay, time.Second) * time.Duration(min(failures, maxFactor))
 			}
 			env.Backend.ConfirmNack([]stream.Delivery{d}, func(stream.Delivery) time.Duration { return delay }, done)
 			return

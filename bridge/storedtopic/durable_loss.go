@@ -19,6 +19,7 @@ const behindWarningDuration = 15 * time.Minute
 func (m *Manager) watchLosses() {
 	previous := make(map[string]map[string]Durable) // by stream and consumer
 	for range stream.Ticks(m.cfg.Streams.Lifetime(), 2*m.cfg.CheckInterval) {
+		start := time.Now()
 		for _, w := range m.cfg.Warnings.List() {
 			if w.Kind == warning.SubscriptionBehind && time.Since(w.Since) > behindWarningDuration {
 				m.cfg.Warnings.Clear(w.Kind, w.Key)
@@ -27,6 +28,7 @@ func (m *Manager) watchLosses() {
 		for _, name := range m.streamNames {
 			previous[name] = m.reportLosses(name, previous[name])
 		}
+		m.cfg.Streams.Sleep(min(100*time.Since(start), time.Minute)) // Ask a busy server less often.
 	}
 }
 
@@ -37,7 +39,7 @@ func (m *Manager) reportLosses(streamName string, previous map[string]Durable) m
 	defer cancel()
 	var listing DurableListing
 	info, err := m.cfg.Streams.StreamInfo(ctx, streamName)
-	if err != nil || m.listStream(ctx, streamName, &listing) != nil || listing.OfflineCount > 0 {
+	if err != nil || info.State.Consumers > 0 && m.listStream(ctx, streamName, &listing) != nil || listing.OfflineCount > 0 {
 		return previous
 	}
 	current := make(map[string]Durable)

@@ -27,7 +27,7 @@ func (s *scenario) delayedLinks(int) {
 	s.createDuringFault()
 	s.sleep(13*time.Second, 20*time.Second)
 	s.waitForReceipts()
-	s.waitForDeliveries("plain")
+	s.waitForDeliveries("priorities")
 }
 
 // TestFaultsRejectOverDelayedLinks rejects a backlog on a node that is far from the leaders. Each message must be

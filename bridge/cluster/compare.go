@@ -54,6 +54,8 @@ type sample struct {
 	Node string `json:"node"`
 	// TakenAt is the time on the node's clock before it inspected the replicas.
 	TakenAt time.Time `json:"taken_at"`
+	// HasCrashed is true if the node has started after a crash.
+	HasCrashed bool `json:"crashed,omitempty"`
 	// ReplicaByGroup is keyed by the name of the Raft group, which changes when a stream is recreated.
 	ReplicaByGroup map[string]replica `json:"replicas"`
 

@@ -35,7 +35,7 @@ func (c crashCheck) update(replicaByGroup map[string]replica, h sampleHistory, n
 			check.firstNewSeq, check.claim, check.claimedAt = own.LastSeq+1, own, now
 		}
 		var witnesses []string
-		isConfirmed := false
+		isConfirmed, isCertain := false, false
 		for node, samples := range h {
 			switch other, isCurrent := samples[len(samples)-1].ReplicaByGroup[group]; {
 			case !isCurrent:
@@ -49,11 +49,15 @@ func (c crashCheck) update(replicaByGroup map[string]replica, h sampleHistory, n
 			case other.AppliedIndex >= check.claim.commitIndex && len(samples) > 1 &&
 				samples[len(samples)-2].TakenAt.Sub(check.claimedAt) >= maxDifferenceAge:
 				witnesses = append(witnesses, node)
+				// A crash of that node can have brought removed messages back, but only after its first message.
+				isCertain = isCertain || !samples[len(samples)-1].HasCrashed || other.FirstSeq < check.claim.FirstSeq
 			}
 		}
 		switch {
 		case isConfirmed:
 			check.claim, check.claimedAt, check.wasConfirmed = own, now, true
+		case len(witnesses) >= 2 && !isCertain:
+			delete(c, group) // The regular comparison reports the difference.
 		case len(witnesses) >= 2:
 			slices.Sort(witnesses)
 			return 0, fmt.Errorf("this node lacks messages of %s that %s have", own.name, strings.Join(witnesses, " and "))

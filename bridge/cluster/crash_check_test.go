@@ -29,18 +29,24 @@ func TestCrashCheck(t *testing.T) {
 	for name, c := range map[string]struct {
 		own, b, c              node // c is nil if that node is down
 		clockLag, pausedUntil  int  // of the other nodes
+		haveOthersCrashed      bool
 		wantCompared, wantLoss int
 	}{
-		"equal":                  {own: full, b: full, c: full, wantLoss: never},
-		"equal, one down":        {own: full, b: full, wantLoss: never},
-		"lost":                   {own: short, b: full, c: full, wantCompared: never, wantLoss: 12},
-		"lost, one down":         {own: short, b: full, wantCompared: never, wantLoss: never},
-		"lost while busy":        {own: busy(100, 5), b: busy(0, 5), c: busy(0, 5), wantCompared: never, wantLoss: 12},
-		"lost while very busy":   {own: busy(100, 50), b: busy(0, 50), c: busy(0, 50), wantCompared: 2, wantLoss: 32},
-		"one node agrees":        {own: short, b: short, c: full, wantLoss: never},
-		"the others have lost":   {own: full, b: short, c: short, wantLoss: never},
-		"the others lag":         {own: short, b: idle(4, 0), c: idle(4, 0), wantCompared: never, wantLoss: never},
-		"differs after equality": {own: switchAt(2, full, short), b: full, c: full, wantLoss: never},
+		"equal":                             {own: full, b: full, c: full, wantLoss: never},
+		"equal, one down":                   {own: full, b: full, wantLoss: never},
+		"lost":                              {own: short, b: full, c: full, wantCompared: never, wantLoss: 12},
+		"lost, one down":                    {own: short, b: full, wantCompared: never, wantLoss: never},
+		"lost while busy":                   {own: busy(100, 5), b: busy(0, 5), c: busy(0, 5), wantCompared: never, wantLoss: 12},
+		"lost while very busy":              {own: busy(100, 50), b: busy(0, 50), c: busy(0, 50), wantCompared: 2, wantLoss: 32},
+		"one node agrees":                   {own: short, b: short, c: full, wantLoss: never},
+		"the others have lost":              {own: full, b: short, c: short, wantLoss: never},
+		"the others lag":                    {own: short, b: idle(4, 0), c: idle(4, 0), wantCompared: never, wantLoss: never},
+		"differs after equality":            {own: switchAt(2, full, short), b: full, c: full, wantLoss: never},
+		"the others have regained messages": {own: short, b: full, c: full, haveOthersCrashed: true, wantCompared: 12, wantLoss: never},
+		"lost the first file in a crash of all": {
+			own: func(int) replica { r := state(5, 100); r.FirstSeq = 101; return r }, b: full, c: full, haveOthersCrashed: true,
+			wantCompared: never, wantLoss: 12,
+		},
 		"purge during the inspection": {
 			own: func(int) replica { r := state(5, 100); r.commitIndex++; return r }, b: full, c: full, wantCompared: never, wantLoss: never,
 		},
@@ -59,6 +65,7 @@ func TestCrashCheck(t *testing.T) {
 				if other != nil && (second == 0 || second >= c.pausedUntil) {
 					history.add(sample{
 						Node: name, ReplicaByGroup: map[string]replica{"g": other(second)}, TakenAt: time.Unix(int64(second-c.clockLag), 0), receivedAt: now,
+						HasCrashed: c.haveOthersCrashed,
 					})
 				}
 			}

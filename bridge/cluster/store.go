@@ -129,7 +129,7 @@ func (m *Monitor) watchStore(ctx context.Context) {
 		check[group] = &replicaCheck{}
 	}
 	for wasHealthy := false; ; {
-		own := sample{Node: m.cfg.Broker.NodeName(), TakenAt: time.Now(), receivedAt: time.Now()}
+		own := sample{Node: m.cfg.Broker.NodeName(), TakenAt: time.Now(), HasCrashed: len(m.cfg.Broker.UncheckedGroups) > 0, receivedAt: time.Now()}
 		store := InspectStore(m.cfg.Broker)
 		own.ReplicaByGroup = store.replicaByGroup
 		m.publish(sampleSubject, own)

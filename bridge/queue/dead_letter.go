@@ -45,11 +45,10 @@ func (m *Manager) isDeadLetterQueue(channel string) bool {
 	return router.IsDeadLetterChannel(channel) || router.LocalName(channel) == m.cfg.DeadLetterQueue
 }
 
-// IsSharedDeadLetterQueue reports whether channel is a dead-letter queue from the configuration that does not belong to
-// one queue, as dlq.orders belongs to orders. It does not block.
+// IsSharedDeadLetterQueue reports whether channel is a dead-letter queue that the configuration names, so that it can
+// hold the messages of any queue. It does not block.
 func (m *Manager) IsSharedDeadLetterQueue(channel string) bool {
-	return router.LocalName(channel) == m.cfg.DeadLetterQueue ||
-		router.IsDeadLetterChannel(channel) && m.cfg.Settings(channel).IsTarget && !m.Has(router.DeadLetterSource(channel))
+	return router.LocalName(channel) == m.cfg.DeadLetterQueue || router.IsDeadLetterChannel(channel) && m.cfg.Settings(channel).IsTarget
 }
 
 // isTarget reports whether another queue has q as its own target.

@@ -188,6 +188,9 @@ func (m *Manager) applyPatch(
 	if !hasSameLengthLimits(before, after) {
 		after.applyMaxLength(cfg)
 	}
+	if after.rejectsOverflow() && after.DeadLetterQueue != "" && describeExcess(after, messageCount, int64(current.State.Bytes)) != "" {
+		stored.Overrides.Overflow = RejectPublish // Without its target, the queue could otherwise drop the excess.
+	}
 	stored.Revision++
 	cfg.Metadata[argumentsMetadataKey] = stored.Encode()
 	return nil

@@ -50,7 +50,7 @@ func (m *Manager) queueFromStream(info *jetstream.StreamInfo) (*queue, bool) {
 
 // recoverQueue applies the current settings to a stored queue and replaces its consumer.
 func (m *Manager) recoverQueue(ctx context.Context, q *queue, info *jetstream.StreamInfo) error {
-	m.warnIfMaxBytesIsKept(q, info)
+	m.warnAboutSettings(q, info)
 	currentConfig := info.Config
 	if desiredConfig := m.streamConfig(q, info); needsUpdate(currentConfig, desiredConfig) {
 		desiredConfig.Storage = currentConfig.Storage
@@ -106,7 +106,7 @@ func (m *Manager) ApplySettings(listed *jetstream.StreamInfo) error {
 	if !ok {
 		return nil
 	}
-	m.warnIfMaxBytesIsKept(q, listed)
+	m.warnAboutSettings(q, listed)
 	desiredConfig := func(q *queue, info *jetstream.StreamInfo) jetstream.StreamConfig {
 		cfg := m.streamConfig(q, info)
 		cfg.Replicas, cfg.Subjects = info.Config.Replicas, info.Config.Subjects // A deletion removes the subject first.

@@ -93,8 +93,13 @@ func (m *Manager) streamConfig(q *queue, existing *jetstream.StreamInfo) jetstre
 	return c
 }
 
-// warnIfMaxBytesIsKept logs a warning if streamConfig cannot apply the configured size limit to an existing queue.
-func (m *Manager) warnIfMaxBytesIsKept(q *queue, existing *jetstream.StreamInfo) {
+// warnAboutSettings logs a warning if the settings take away the target of an existing queue, or if streamConfig cannot
+// apply their size limit.
+func (m *Manager) warnAboutSettings(q *queue, existing *jetstream.StreamInfo) {
+	if stored := ArgumentsOfStream(&existing.Config); stored.DeadLetterQueue != "" && q.settings.ownTarget(stored) == "" {
+		m.cfg.Logger.Warn("the queue is declared or shared, so it ignores the dead-letter target of its creator; set it in queues.settings",
+			"queue", q.channel, "target", stored.DeadLetterQueue)
+	}
 	if maxBytes := m.streamConfig(q, nil).MaxBytes; maxBytes != m.streamConfig(q, existing).MaxBytes {
 		m.cfg.Logger.Warn("the queue keeps its previous max_bytes, because the new limit could delete messages; empty the queue and restart",
 			"queue", q.channel, "bytes", existing.State.Bytes, "max_bytes", maxBytes)

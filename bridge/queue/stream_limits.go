@@ -14,8 +14,8 @@ const minSpareBytes = 256 << 20
 // canSetMaxBytes reports whether a stream keeps all its messages if its size limit becomes maxBytes. canGrow is true if
 // clients may store messages in the meantime.
 //
-// When a limit is lowered, JetStream deletes the oldest messages that exceed it, whatever the discard policy. The
-// stream must therefore be so far from the limit that it cannot pass the limit before the update.
+// When a limit is lowered, older NATS servers, which an external cluster may include, delete the messages that exceed
+// it. The stream must therefore be so far from the limit that it cannot pass the limit before the update.
 func canSetMaxBytes(info *jetstream.StreamInfo, maxBytes int64, canGrow bool) bool {
 	spareBytes := maxBytes - int64(info.State.Bytes)
 	isIdle := info.TimeStamp.Sub(info.State.LastTime) >= time.Second

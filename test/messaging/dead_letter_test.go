@@ -213,7 +213,8 @@ func TestLaterSettingsKeepMessages(t *testing.T) {
 			{Queue: "aged", MaxAge: 2 * time.Second, DeadLetterQueue: "aged.dead"},
 			{Queue: "delay", MaxAge: time.Second},
 			{Queue: "long", MaxLength: 2},
-			{Queue: "short", DeadLetterQueue: "dead"}, {Queue: "large", MaxBytes: 2000},
+			{Queue: "short", DeadLetterQueue: "dead"},
+			{Queue: "large", MaxBytes: 2000},
 		}
 		n.restart()
 		for _, queue := range []string{"auto", "aged", "delay", "short"} {
@@ -227,6 +228,20 @@ func TestLaterSettingsKeepMessages(t *testing.T) {
 			if got := rig.QueueLength(d, n.js, queue); got != want {
 				d.Errorf("%s has %d messages, want %d", queue, got, want)
 			}
+		}
+	})
+}
+
+// TestRemovedTargetDropsNothing checks that a limit which an operator has set below the backlog keeps rejecting.
+func TestRemovedTargetDropsNothing(t *testing.T) {
+	runWithSettings(t, nil, func(t *testing.T, n *node) {
+		n.createQueue("/queue/jobs", targetHeaders("dead")...)
+		n.send("/queue/jobs", "1", "2", "3")
+		callAdminAPI(t, n.ListenerAddr("admin"), http.MethodPatch, "queues/jobs", `{"max_length": "1"}`, new(any))
+		n.cfg.Queues.Declare = []string{"jobs"}
+		n.restart()
+		if got := rig.QueueLength(t, n.js, "jobs"); got != 3 || !strings.Contains(n.Log.String(), "ignores the dead-letter target") {
+			t.Errorf("got %d messages, want 3 and a warning", got)
 		}
 	})
 }

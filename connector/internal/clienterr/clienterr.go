@@ -182,7 +182,8 @@ var clientErrorsByCause = []struct {
 		Text: "the durable subscription already exists with a different x-expires; to change it, first delete it with an UNSUBSCRIBE that names it",
 	}},
 	{storedtopic.ErrDurableParentBacklog, &Error{
-		Text: "the durable subscription has messages of the parent topic, which this user may not read; they must be consumed or purged first",
+		Text: "the durable subscription has messages of the parent topic, which this user may not read; " +
+			"allow that until its backlog is consumed, or purge it",
 	}},
 	{storedtopic.ErrDurableAmbiguous, &Error{Text: "several durable subscriptions have this id, so UNSUBSCRIBE requires the destination header"}},
 	{storedtopic.ErrDurableLimit, &Error{Text: "cannot create the durable subscription because limits.durables has been reached"}},
@@ -240,7 +241,7 @@ var clientErrorsByCause = []struct {
 	}},
 	{bridge.ErrNoMessageTTL, &Error{
 		Text: "the message would never move to its dead-letter target, because its queue exists without x-message-ttl; " +
-			"delete the queue, or set its max_age and dead_letter_queue in queues.settings",
+			"move its messages to the target, then delete the queue or set its max_age and dead_letter_queue in queues.settings",
 	}},
 	{bridge.ErrDelayUnsupported, &Error{Text: "messages to a bound queue cannot be delayed (see destinations.bindings)"}},
 	{stream.ErrTooLarge, &Error{Text: "message too large, the body and headers together exceed max_payload of the NATS server", reason: "too_large"}},

@@ -141,7 +141,8 @@ func newQueuesRedriveCommand(p cli.Process) *cobra.Command {
 		Short: "Move dead letters back to their queue",
 		Long: `Move the messages in a queue's dead-letter queue back to the queue, in order.
 Each message is moved only once, even if a failure interrupts the command.
-If QUEUE is a shared dead-letter queue, each message returns to its own queue.
+If QUEUE is queues.dead_letter_queue, or a configured target whose name starts
+with "dlq.", each message returns to its own queue.
 If the queue fills up, the command stops, even if its overflow is drop-head.
 
 To move only some dead letters, use --selector or --contains, or peek at the

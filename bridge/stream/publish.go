@@ -206,7 +206,8 @@ func (b *publishBatch) Complete(err error) {
 	if len(b.msgs) > 1 {
 		<-b.semaphore()
 	}
-	if !b.isFastBatch && HasErrorCode(err, codeBatchHasDuplicate, codeMessageIDBeingStored) && b.stream.client.StartGoroutine(b.dropDuplicates) {
+	canProbe := !b.isFastBatch && b.stream.copyForResend == nil // The subscribers of a topic would receive the probe.
+	if canProbe && HasErrorCode(err, codeBatchHasDuplicate, codeMessageIDBeingStored) && b.stream.client.StartGoroutine(b.dropDuplicates) {
 		return
 	}
 	if errors.Is(err, ErrNoStream) && b.stream.EnsureExists == nil {

@@ -29,4 +29,8 @@ func lockDir(dir string) (*dirLock, error) {
 	return &dirLock{f: f}, nil
 }
 
-func (l *dirLock) release() error { return l.f.Close() }
+// release unlocks the directory. Closing the file is not enough, because a child process that is just starting has a
+// copy of the descriptor.
+func (l *dirLock) release() error {
+	return errors.Join(unix.Flock(int(l.f.Fd()), unix.LOCK_UN), l.f.Close())
+}

@@ -371,7 +371,8 @@ func TestEveryMetricIsDocumented(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	exportedMetrics := map[string]bool{"natstomp_damaged_files": true} // A healthy node has no series of this metric.
+	// A healthy node has no series of these metrics.
+	exportedMetrics := map[string]bool{"natstomp_damaged_files": true, "natstomp_durable_store_holder": true}
 	for _, f := range families {
 		var labels []string
 		for _, l := range f.GetMetric()[0].GetLabel() {

@@ -304,6 +304,7 @@ func invalidLimitCases() []invalidCase {
 		{"format", func(c *connector.Config) { c.Log.Format = "xml" }, wantErrorPaths("log.format")},
 		{"collector without a scheme", func(c *connector.Config) { c.Tracing.Endpoint = "collector:4318" }, wantErrorPaths("tracing.endpoint")},
 		{"store messages", func(c *connector.Config) { c.Store.MaxMessages = -1 }, wantErrorPaths("store.max_messages")},
+		{"age of backlogs", func(c *connector.Config) { c.Store.DurableMaxAge = time.Millisecond }, wantErrorPaths("store.durable_max_age")},
 		{"store age", func(c *connector.Config) { c.Store.MaxAge = time.Millisecond }, wantErrorPaths("store.max_age")},
 		{"store bytes", func(c *connector.Config) { c.Store.MaxBytes = 1 << 20 }, wantErrorPaths("store.max_bytes")},
 	}

@@ -19,7 +19,7 @@ func TestOperateVirtualHosts(t *testing.T) {
 	policy := rig.WriteFile(t, "policy.csv", "p, *, *, >, *, allow\np, *, *, @*.>, *, allow\np, *, *, secret, *, deny\n")
 	srv := testserver.Start(t, "--authz-policy", policy, "--config", rig.WriteFile(t, "natstomp.yaml", `
 destinations: {hosts: [shop, hr], stored_topics: ["/topic/@shop.news.>"]}
-queues: {sessions: ["*-user*"], settings: [{queue: "shared.*", dead_letter_queue: DLQ}]}
+queues: {sessions: ["*-user*"], settings: [{queue: "shared.*", dead_letter_queue: dlq.all}]}
 `))
 	for _, check := range []func(*node){checkHostQueues, checkHostDeadLetters, checkHostSubscriptions, checkHostConnections, checkHostTail, checkHostBackup} {
 		check(&node{srv, t})
@@ -90,14 +90,14 @@ func checkHostDeadLetters(n *node) {
 		}
 		c.SendWithReceipt("DISCONNECT")
 	}
-	n.expectMatch(`@shop\.DLQ +2 .* dead letters\n@shop\.dlq\.own +1 .* dead letters\n@shop\.own .* 1 +-\n@shop\.shared\.a .* shared `, "queues", "ls")
+	n.expectMatch(`@shop\.dlq\.all +2 .* dead letters\n@shop\.dlq\.own +1 .* dead letters\n@shop\.own .* 1 +-\n@shop\.shared\.a .* shared `, "queues", "ls")
 	n.expectMatch(`dead letters +1\nJetStream(?s:.*)dead_letter_queue +@shop\.dlq\.own `, "queues", "show", "@shop.own")
-	n.expectMatch(`dead_letter_queue +@shop\.DLQ `, "queues", "show", "@shop.shared.a")
-	for _, name := range []string{"@shop.dlq.own", "@shop.shared.a", "@shop.DLQ"} {
+	n.expectMatch(`dead_letter_queue +@shop\.dlq\.all `, "queues", "show", "@shop.shared.a")
+	for _, name := range []string{"@shop.dlq.own", "@shop.shared.a", "@shop.dlq.all"} {
 		n.expectMatch("Matched 1 message.\nMoved 1 dead letter", "queues", "redrive", name, "--contains", "shop")
 	}
 	n.expectMatch(`^@shop\.own .*\n@shop\.shared\.a .*\n@shop\.shared\.b .*\n$`, "queues", "search", "--contains", "shop")
-	n.expectFound("/ /", "queues", "peek", "DLQ")
+	n.expectFound("/ /", "queues", "peek", "dlq.all")
 }
 
 func checkHostSubscriptions(n *node) {

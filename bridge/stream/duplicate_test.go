@@ -24,7 +24,7 @@ func TestTopicGetsNoProbe(t *testing.T) {
 			if len(m.Data) == 0 {
 				t.Error("got an empty message")
 			}
-			_ = m.Respond([]byte(`{"error":{"code":409,"err_code":10158,"description":"duplicate message id is in process"}}`))
+			_ = m.Respond([]byte(`{"error":{"code":409,"err_code":10158,"description":"duplicate message id is in process"},"stream":"NEWS"}`))
 		})
 		if err != nil {
 			t.Fatal(err)
@@ -35,8 +35,8 @@ func TestTopicGetsNoProbe(t *testing.T) {
 		st.EnableResend(message.MarkAsRepublished)
 		st.PublishWindow.Acquire(1, 0)
 		st.Publish(time.Now(), 0, func(err error) { done <- err }, &nats.Msg{Subject: "news", Data: []byte("x")})
-		if err := <-done; !errors.Is(err, stream.ErrTimeout) {
-			t.Errorf("got %v, want a timeout", err)
+		if err := <-done; !errors.Is(err, stream.ErrTimeout) || !stream.HasErrorCode(err, 10158) {
+			t.Errorf("got %v, want a timeout with the last response", err)
 		}
 	})
 }

@@ -9,11 +9,13 @@ import (
 	"maps"
 	"slices"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/nats-io/nats-server/v2/server"
 	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
+	"golang.org/x/sync/errgroup"
 
 	"github.com/natstomp/natstomp/test/fixture/testserver"
 )
@@ -37,16 +39,18 @@ func (c *cluster) withJetStream(node int, use func(jetstream.JetStream) error) e
 
 // forEachStream calls visit with each stream and its durable consumers.
 func forEachStream(js jetstream.JetStream, visit func(jetstream.Stream, []*jetstream.ConsumerInfo) error) error {
+	return forEachStreamInParallel(js, 1, visit)
+}
+
+// forEachStreamInParallel is like forEachStream, but visits up to limit streams at a time.
+func forEachStreamInParallel(js jetstream.JetStream, limit int, visit func(jetstream.Stream, []*jetstream.ConsumerInfo) error) error {
 	ctx := context.Background()
-	streamNames := js.StreamNames(ctx)
-	names := collect(streamNames.Name())
-	errs := []error{streamNames.Err()}
-	for _, name := range names {
+	visitByName := func(name string) error {
 		stream, err := js.Stream(ctx, name)
 		if err != nil {
-			errs = append(errs, fmt.Errorf("%s: %w", name, err))
-			continue
+			return fmt.Errorf("%s: %w", name, err)
 		}
+		var errs []error
 		var consumers []*jetstream.ConsumerInfo
 		consumerNames := stream.ConsumerNames(ctx)
 		for _, consumerName := range collect(consumerNames.Name()) {
@@ -56,9 +60,18 @@ func forEachStream(js jetstream.JetStream, visit func(jetstream.Stream, []*jetst
 				consumers = append(consumers, info)
 			}
 		}
-		errs = append(errs, consumerNames.Err(), visit(stream, consumers))
+		return errors.Join(append(errs, consumerNames.Err(), visit(stream, consumers))...)
 	}
-	return errors.Join(errs...)
+	streamNames := js.StreamNames(ctx)
+	names := collect(streamNames.Name())
+	errs := make([]error, len(names))
+	var visits errgroup.Group
+	visits.SetLimit(limit)
+	for i, name := range names {
+		visits.Go(func() error { errs[i] = visitByName(name); return nil })
+	}
+	_ = visits.Wait() // The functions return nil.
+	return errors.Join(append(errs, streamNames.Err())...)
 }
 
 func collect(names <-chan string) (list []string) {
@@ -71,8 +84,12 @@ func collect(names <-chan string) (list []string) {
 // moveLeaders asks each stream and consumer to make the node that choose returns its leader. It returns nil only if
 // they all had that leader already.
 func moveLeaders(js jetstream.JetStream, choose func() string) error {
+	const parallelStreams = 6 // Under load, a move takes half a second, and each fault adds queues.
+	var mu sync.Mutex
 	move := func(subject string, group *jetstream.ClusterInfo) error {
+		mu.Lock()
 		target := choose()
+		mu.Unlock()
 		if group != nil && group.Leader == target {
 			return nil
 		}
@@ -83,7 +100,7 @@ func moveLeaders(js jetstream.JetStream, choose func() string) error {
 		}
 		return fmt.Errorf("%s, to move the leader to %s: %w", subject, target, err)
 	}
-	return forEachStream(js, func(stream jetstream.Stream, consumers []*jetstream.ConsumerInfo) error {
+	return forEachStreamInParallel(js, parallelStreams, func(stream jetstream.Stream, consumers []*jetstream.ConsumerInfo) error {
 		info := stream.CachedInfo()
 		err := move(fmt.Sprintf(server.JSApiStreamLeaderStepDownT, info.Config.Name), info.Cluster)
 		for _, consumer := range consumers {

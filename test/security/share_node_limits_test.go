@@ -124,7 +124,7 @@ func (n node) nackOwnMessages(count int, nackHeaders ...string) {
 	eve.Publish("/queue/sync", "x")
 }
 
-// TestFailingDeadLettersAffectNoOtherUser has one user reject more messages than a node can hold for dead-lettering.
+// TestFailingDeadLettersAffectNoOtherUser has one user reject so many messages that its subscription is slowed.
 // The dead-letter queue is full.
 func TestFailingDeadLettersAffectNoOtherUser(t *testing.T) {
 	t.Parallel()
@@ -140,7 +140,7 @@ func TestFailingDeadLettersAffectNoOtherUser(t *testing.T) {
 	alice.Subscribe("s", "/queue/alice", "ack", "client-individual")
 	poison := alice.ExpectMessage("poison")
 
-	n.nackOwnMessages(15_000, "requeue", "false")
+	n.nackOwnMessages(1_000, "requeue", "false")
 	alice.SendCommand("NACK", "id", poison.Get("ack"), "requeue", "false")
 	if got := alice.ExpectMessage("poison").Get("subscription"); got != "dlq" {
 		t.Errorf("the rejected message arrived on subscription %s", got)

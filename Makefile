@@ -19,6 +19,9 @@
 # make screenshots    regenerates the pictures of the web UI in docs/images (takes 5 minutes; needs Node and Chromium)
 # make fuzz T=20s     runs each fuzz target for T
 # make bench          runs each benchmark COUNT times, for benchstat; BENCH and PKG select benchmarks
+# make bench-scale    measures a broker with large backlogs, on one node and in a cluster (needs Linux, 6 GB of disk and
+#                     about 20 minutes). SCALE=many/single/150 selects a situation, a deployment and a size (see
+#                     test/bench/doc.go), and TEST_BINARY=path measures another natstomp executable
 # make bench-peers    compares natstomp with RabbitMQ and ActiveMQ, and updates docs/benchmarks.md and the README (needs
 #                     ActiveMQ, RabbitMQ 4.2 and an idle machine; see that page); PART=single or PART=cluster runs one part,
 #                     and BASELINE=path also measures another natstomp executable
@@ -46,6 +49,7 @@ BENCH      ?= .
 COUNT      ?= 6
 CUTS       ?= 100
 PART       ?=
+SCALE      ?= .*
 
 # All targets except dist share these flags, and thus Go's build cache. With -trimpath, all clones share it too. Debug
 # information costs compile time, and stack traces do not need it.
@@ -83,7 +87,7 @@ packages_with = $$(grep -rlE --include='*_test.go' '^func $(1)' $(2:/...=) | xar
 benchmark_packages = $$($(GO) list $(PKG) | grep -Ev '/test/interop(/|$$)')
 
 .PHONY: all lint fmt prebuilt-linters binary test end-to-end interop faults matrix race-under-load upgrade-check \
-	helm-test judges powercut fuzz bench bench-smoke bench-peers dist screenshots
+	helm-test judges powercut fuzz bench bench-smoke bench-scale bench-peers dist screenshots
 
 all: lint test
 
@@ -169,6 +173,10 @@ bench:
 bench-smoke: binary
 	TEST_BINARY='$(BINARY)' $(GO) test -run '^$$' -bench '$(BENCH)' -skip '^BenchmarkIsolation$$' \
 		-benchtime 20x -timeout 30m $(benchmark_packages)
+
+bench-scale: $(if $(TEST_BINARY),,binary)
+	TEST_BINARY='$(abspath $(or $(TEST_BINARY),$(BINARY)))' $(GO) test ./test/bench -run '^$$' -benchtime 1ns -timeout 0 \
+		-bench '^BenchmarkScale$$/^(${subst /,)$$/^(,${SCALE}})$$' -scale $(TESTFLAGS)
 
 bench-peers: binary
 	TEST_BINARY='$(BINARY)' $(GO) run ./test/peers -part '$(PART)' -baseline '$(BASELINE)'

@@ -30,4 +30,26 @@
 //
 // A -benchtime given in iterations (1x) selects a smoke run, which only checks that the benchmarks work. Its turns are
 // too short for a measurement, so it reports no ratios.
+//
+// # Large backlogs
+//
+// BenchmarkScale runs only in make bench-scale, and at a tiny size in a smoke run. Its servers sync their messages to
+// the disk of TMPDIR, and share all cores with the clients. Each situation runs at two sizes, on a single node and in a
+// cluster of three. The size is the number of:
+//
+//   - deep: messages in one queue
+//   - many: queues with a backlog, under a memory limit
+//   - delayed: messages that are due tomorrow
+//   - selector: messages that wait for an absent consumer with a selector
+//   - idle: empty queues
+//
+// SCALE has up to three regular expressions, for the situation, the deployment and the size:
+//
+//	make bench-scale SCALE=delayed/single/200000
+//	make bench-scale SCALE='deep|many/cluster' TEST_BINARY=/usr/bin/natstomp
+//	make bench-scale SCALE=deep/single TESTFLAGS='-size 3000000 -drain-limit 5m -count 3'
+//
+// A ratio divides a figure by that of the same broker without the backlog; each situation's function has the details.
+// cpu_us is the CPU time of all nodes per message, and peak_MiB is the highest resident memory of one node. A lost or
+// repeated message fails the benchmark. A drain that exceeds -drain-limit logs that, and reports its rate so far.
 package bench

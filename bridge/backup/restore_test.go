@@ -276,6 +276,22 @@ func TestFullQueueFromMemoryFitsOnDisk(t *testing.T) {
 	}
 }
 
+func TestQueueAboveMaxBytesIsRestored(t *testing.T) {
+	t.Parallel()
+	source, bodies := startNode(t), slices.Repeat([]string{strings.Repeat("x", 1000)}, 10)
+	source.send("/queue/orders", bodies...)
+	rig.UpdateStream(t, source.js, rig.QueueStream("orders"), func(cfg *jetstream.StreamConfig) { cfg.MaxBytes = 2048 })
+	lowerLimit := func(c *connector.Config) { c.Queues.MaxBytes, c.Limits.Body = 2048, 1024 }
+	for _, target := range []*node{startNode(t, lowerLimit), startNode(t, lowerLimit, inMemory)} {
+		target.restore(source.backup())
+		c := target.connect()
+		c.Subscribe("1", "/queue/orders")
+		for _, body := range bodies {
+			c.ExpectMessage(body)
+		}
+	}
+}
+
 func TestPolicyIsRestoredOnlyIfMissing(t *testing.T) {
 	t.Parallel()
 	withStoredPolicy := func(c *connector.Config) { c.Authz.KV = true }

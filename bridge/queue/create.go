@@ -58,7 +58,7 @@ func (m *Manager) createStream(ctx context.Context, q *queue) (*jetstream.Stream
 		// nats-server is still deleting a stream of the same name, the new stream's files are lost.
 		return nil, stream.ErrStreamBeingDeleted
 	}
-	s, err := m.cfg.Broker.JS.CreateStream(ctx, m.streamConfig(q, nil))
+	s, err := m.cfg.Broker.JS.CreateStream(ctx, m.streamConfig(q))
 	if errors.Is(err, jetstream.ErrStreamNameAlreadyInUse) {
 		return m.cfg.Streams.StreamInfo(ctx, q.stream.Name)
 	}

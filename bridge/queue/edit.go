@@ -172,9 +172,6 @@ func (m *Manager) applyPatch(
 	}
 	if stored.Overrides.MaxBytes != previous.Overrides.MaxBytes {
 		cfg.MaxBytes = cmp.Or(settings.StreamMaxBytes(stored.Overrides), -1)
-		if err := checkMaxBytes(current, cfg.MaxBytes); err != nil {
-			return err
-		}
 	}
 	messageCount, err := m.countMessages(ctx, route)
 	if err != nil {
@@ -205,17 +202,6 @@ func checkAgainstSettings(settings Settings, stored Arguments, o Overrides) erro
 		return fmt.Errorf("%w, because max_age cannot be longer than the %v that queues.settings gave this queue", ErrRefused, settings.MaxAge)
 	}
 	return nil
-}
-
-// checkMaxBytes returns an error if JetStream might delete messages when the stream is given the size limit maxBytes.
-func checkMaxBytes(info *jetstream.StreamInfo, maxBytes int64) error {
-	if canSetMaxBytes(info, maxBytes, true) {
-		return nil
-	}
-	return fmt.Errorf("%w, because lowering max_bytes to %d could delete messages: the queue (%d bytes) must either have "+
-		"256 MiB to spare, or be at most half full and have received no message for a second; "+
-		"to limit it now, set max_length_bytes with the overflow reject-publish",
-		ErrRefused, maxBytes, info.State.Bytes)
 }
 
 // countMessages returns the number of messages in a queue, without the markers of transactions.

@@ -92,7 +92,7 @@ func TestLowerMaxBytesAtStartupDeletesNoMessages(t *testing.T) {
 	node.MustSend("/queue/large", body, body, body, body)
 	node.MustSend("/queue/small", body)
 	bridgetest.NewNodeOnServer(t, srv, func(cfg *bridge.Config) { cfg.QueueSettings = bridgetest.QueueSettingsWithMaxBytes(2_000) })
-	for channel, want := range map[string][2]int64{"large": {4, 1 << 20}, "small": {1, 2_000}} {
+	for channel, want := range map[string][2]int64{"large": {4, 2_000}, "small": {1, 2_000}} {
 		s, err := node.JS.Stream(t.Context(), queue.StreamName(channel))
 		if err != nil {
 			t.Fatal(err)

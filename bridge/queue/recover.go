@@ -52,7 +52,7 @@ func (m *Manager) queueFromStream(info *jetstream.StreamInfo) (*queue, bool) {
 func (m *Manager) recoverQueue(ctx context.Context, q *queue, info *jetstream.StreamInfo) error {
 	m.warnAboutSettings(q, info)
 	currentConfig := info.Config
-	if desiredConfig := m.streamConfig(q, info); needsUpdate(currentConfig, desiredConfig) {
+	if desiredConfig := m.streamConfig(q); needsUpdate(currentConfig, desiredConfig) {
 		desiredConfig.Storage = currentConfig.Storage
 		if _, err := m.cfg.Broker.JS.UpdateStream(ctx, desiredConfig); err != nil {
 			return fmt.Errorf("updating stream %s: %w", q.stream.Name, err)
@@ -108,7 +108,7 @@ func (m *Manager) ApplySettings(listed *jetstream.StreamInfo) error {
 	}
 	m.warnAboutSettings(q, listed)
 	desiredConfig := func(q *queue, info *jetstream.StreamInfo) jetstream.StreamConfig {
-		cfg := m.streamConfig(q, info)
+		cfg := m.streamConfig(q)
 		cfg.Replicas, cfg.Subjects = info.Config.Replicas, info.Config.Subjects // A deletion removes the subject first.
 		return cfg
 	}

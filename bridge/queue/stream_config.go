@@ -70,13 +70,10 @@ const (
 	watermarkMetadataKey = "natstomp_delivered"
 )
 
-// streamConfig returns the configuration of a queue's stream. existing is nil if the stream is to be created.
-func (m *Manager) streamConfig(q *queue, existing *jetstream.StreamInfo) jetstream.StreamConfig {
+// streamConfig returns the configuration of a queue's stream.
+func (m *Manager) streamConfig(q *queue) jetstream.StreamConfig {
 	requested := *q.requestedArguments.Load()
 	c := m.cfg.Streams.BaseStreamConfig(q.stream.Name, q.settings.StreamMaxBytes(requested.Overrides), q.settings.StreamMaxAge(requested))
-	if existing != nil && !canSetMaxBytes(existing, c.MaxBytes, m.cfg.Broker.IsShared()) {
-		c.MaxBytes = existing.Config.MaxBytes
-	}
 	c.Description, c.Metadata = "natstomp queue "+q.channel, map[string]string{channelMetadataKey: q.channel}
 	c.Subjects = []string{q.subject, q.stream.DedupMarkerSubject(">")}
 	c.Retention, c.Discard = jetstream.WorkQueuePolicy, jetstream.DiscardNew
@@ -93,16 +90,11 @@ func (m *Manager) streamConfig(q *queue, existing *jetstream.StreamInfo) jetstre
 	return c
 }
 
-// warnAboutSettings logs a warning if the settings take away the target of an existing queue, or if streamConfig cannot
-// apply their size limit.
+// warnAboutSettings logs a warning if the settings take away the target of an existing queue.
 func (m *Manager) warnAboutSettings(q *queue, existing *jetstream.StreamInfo) {
 	if stored := ArgumentsOfStream(&existing.Config); stored.DeadLetterQueue != "" && q.settings.ownTarget(stored) == "" {
 		m.cfg.Logger.Warn("the queue is declared or shared, so it ignores the dead-letter target of its creator; set it in queues.settings",
 			"queue", q.channel, "target", stored.DeadLetterQueue)
-	}
-	if maxBytes := m.streamConfig(q, nil).MaxBytes; maxBytes != m.streamConfig(q, existing).MaxBytes {
-		m.cfg.Logger.Warn("the queue keeps its previous max_bytes, because the new limit could delete messages; empty the queue and restart",
-			"queue", q.channel, "bytes", existing.State.Bytes, "max_bytes", maxBytes)
 	}
 }
 

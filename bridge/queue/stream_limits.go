@@ -2,26 +2,9 @@ package queue
 
 import (
 	"cmp"
-	"time"
 
 	"github.com/nats-io/nats.go/jetstream"
 )
-
-// minSpareBytes is the room that must remain free if a queue's size limit is lowered while the queue receives messages.
-// It is more than the nodes can store between the check and the update.
-const minSpareBytes = 256 << 20
-
-// canSetMaxBytes reports whether a stream keeps all its messages if its size limit becomes maxBytes. canGrow is true if
-// clients may store messages in the meantime.
-//
-// When a limit is lowered, older NATS servers, which an external cluster may include, delete the messages that exceed
-// it. The stream must therefore be so far from the limit that it cannot pass the limit before the update.
-func canSetMaxBytes(info *jetstream.StreamInfo, maxBytes int64, canGrow bool) bool {
-	spareBytes := maxBytes - int64(info.State.Bytes)
-	isIdle := info.TimeStamp.Sub(info.State.LastTime) >= time.Second
-	return !isLower(maxBytes, info.Config.MaxBytes) || spareBytes >= minSpareBytes || spareBytes >= 0 && !canGrow ||
-		isIdle && info.State.Bytes <= uint64(maxBytes)/2
-}
 
 // applyMaxLength makes JetStream enforce MaxLength if the queue drops overflow.
 //

@@ -13,6 +13,7 @@ import (
 	"github.com/natstomp/natstomp/connector"
 	"github.com/natstomp/natstomp/test/fixture/natstest"
 	"github.com/natstomp/natstomp/test/fixture/poll"
+	"github.com/natstomp/natstomp/test/fixture/rig"
 	"github.com/natstomp/natstomp/test/fixture/tier"
 )
 
@@ -51,7 +52,7 @@ func TestReturningReplicaKeepsMessages(t *testing.T) {
 				options[2].StoreDir = natstest.StoreDir(t)
 			}
 			returned := natstest.Start(t, options[2])
-			d.makeLeader(returned)
+			d.makeLeader(returned, durableStreamName)
 			// Deleting the acked messages takes two rounds, and a slow round delays the next one by up to 50 s.
 			poll.UntilCleanedUp(t, 100*time.Second, func() error {
 				if got := d.streamInfo().State.Msgs; got != 2*count {
@@ -65,17 +66,50 @@ func TestReturningReplicaKeepsMessages(t *testing.T) {
 	}
 }
 
-// makeLeader makes srv the leader of the stream, once it has caught up.
-func (d *durableDeployment) makeLeader(srv *server.Server) {
+// TestReplicaCatchesUpAboveMaxBytes lowers a queue's limit below its backlog while a server is stopped.
+func TestReplicaCatchesUpAboveMaxBytes(t *testing.T) {
+	tier.Long(t)
+	t.Parallel()
+	for _, source := range []string{"log", "snapshot", "empty store"} {
+		t.Run(source, func(t *testing.T) {
+			const count, size = 100, 1000
+			d := deployDurableStore(t, externalCluster, func(c *connector.Config) { c.NATS.URL, _, _ = strings.Cut(c.NATS.URL, ",") })
+			name := rig.QueueStream("q")
+			d.leaveSubscriptions("eve", "/queue/q")
+			d.makeLeader(d.servers[0], name)
+			d.servers[2].Shutdown()
+			d.servers[2].WaitForShutdown()
+			d.send("eve", count, size, "/queue/q")
+			poll.True(t, "the cluster has a leader", func() bool { return d.servers[0].JetStreamIsLeader() || d.servers[1].JetStreamIsLeader() })
+			rig.UpdateStream(t, d.js, name, func(cfg *jetstream.StreamConfig) { cfg.MaxBytes = 2 * size })
+			if source != "log" {
+				if err := d.servers[0].JetStreamSnapshotStream(server.DEFAULT_GLOBAL_ACCOUNT, name); err != nil {
+					t.Fatal(err)
+				}
+			}
+			if source == "empty store" {
+				d.serverOptions[2].StoreDir = natstest.StoreDir(t)
+			}
+			d.makeLeader(natstest.Start(t, d.serverOptions[2]), name)
+			if got := rig.QueueLength(t, d.js, "q"); got != count {
+				t.Fatalf("the new leader has %d messages, want %d", got, count)
+			}
+			d.expectAll("eve", "0", "/queue/q", count, size)
+		})
+	}
+}
+
+// makeLeader makes srv the leader of a stream, once it has caught up.
+func (d *durableDeployment) makeLeader(srv *server.Server, streamName string) {
 	d.Helper()
 	poll.True(d.T, srv.Name()+" is the leader", func() bool {
-		if srv.JetStreamIsStreamLeader(server.DEFAULT_GLOBAL_ACCOUNT, durableStreamName) {
+		if srv.JetStreamIsStreamLeader(server.DEFAULT_GLOBAL_ACCOUNT, streamName) {
 			return true
 		}
-		if srv.JetStreamIsStreamCurrent(server.DEFAULT_GLOBAL_ACCOUNT, durableStreamName) && srv.Healthz(nil).Error == "" {
+		if srv.JetStreamIsStreamCurrent(server.DEFAULT_GLOBAL_ACCOUNT, streamName) && srv.Healthz(nil).Error == "" {
 			request := fmt.Appendf(nil, `{"placement":{"preferred":%q}}`, srv.Name())
 			// If the request fails, the next poll repeats it.
-			_, _ = d.nc.Request(jetstream.DefaultAPIPrefix+"STREAM.LEADER.STEPDOWN."+durableStreamName, request, time.Second)
+			_, _ = d.nc.Request(jetstream.DefaultAPIPrefix+"STREAM.LEADER.STEPDOWN."+streamName, request, time.Second)
 		}
 		return false
 	})

@@ -151,27 +151,30 @@ func TestLoweringLimitDropsOnlyAfterConfirmation(t *testing.T) {
 }
 
 // TestChangedLimitsSurviveRestart also checks that neither the change nor the restart deletes the messages above a
-// reject-publish limit, as JetStream would.
+// reject-publish limit or above max_bytes.
 func TestChangedLimitsSurviveRestart(t *testing.T) {
 	t.Parallel()
 	storeDir := natstest.StoreDir(t)
 	configure := func(c *connector.Config) {
 		c.NATS.Embedded.StoreDir, c.Limits.Body = storeDir, 1024
-		c.Queues.Settings = []config.QueueSetting{{Queue: "q", MaxLength: 100}, {Queue: "small", MaxBytes: 1024}}
+		c.Queues.Settings = []config.QueueSetting{{Queue: "q", MaxLength: 100}, {Queue: "small", MaxBytes: 1024}, {Queue: "raised", MaxBytes: 1024}}
 	}
 	n := startAPINode(t, configure)
 	n.fill("q", 5)
 	n.call("PATCH", "queues/q", `{"max_length":3,"overflow":"reject-publish"}`, 200, "No message was dropped")
 	n.call("PUT", "queues/small", `{"max_bytes":"1MiB"}`, 200, "")
 	n.fill("small", 50)
-	n.call("PATCH", "queues/small", `{"max_bytes":null}`, 409, "could delete messages")
+	n.call("PATCH", "queues/small", `{"max_bytes":null}`, 200, "")
+	n.call("PUT", "queues/raised", `{"max_bytes":"1MiB"}`, 200, "")
+	n.fill("raised", 50)
 	n.Stop()
 
 	n = startAPINode(t, configure)
 	n.expectSettings("q", "max_length 3 operator", "overflow reject-publish operator")
 	n.publish("/queue/q", 409, "queue full")
-	n.publish("/queue/small", 200, "")
-	n.expectLength("small", 51)
+	n.publish("/queue/raised", 200, "")
+	n.publish("/queue/small", 409, "queue full")
+	n.expectLength("small", 50)
 	c := n.connect()
 	c.Subscribe("1", "/queue/q", "ack", "client-individual")
 	var ackIDs []string

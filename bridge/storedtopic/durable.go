@@ -178,19 +178,20 @@ func (m *Manager) checkDurableResumable(st *stream.Stream, info *jetstream.Consu
 	return &IdleDurableError{Route: existingRoute, err: err}
 }
 
-// checkBacklog runs before a subscription is resumed with the given filters. On a stored topic, it reports missed
-// messages, which the first deliveries would hide. Otherwise it makes sure that the filters keep the backlog.
+// checkBacklog runs before a subscription is resumed, and makes sure that the given filters keep its backlog. On a
+// stored topic, it also reports missed messages, which the first deliveries would hide.
 func (m *Manager) checkBacklog(ctx context.Context, consumer *jetstream.ConsumerInfo, filters []string) error {
 	s, _ := m.cfg.durableOf(consumer)
 	if s.Stream != durableTopicsStreamName {
 		info, err := m.cfg.Streams.StreamInfo(ctx, s.Stream)
-		if err == nil {
-			m.warnIfBehind(&s, info)
+		if err != nil {
+			return err
 		}
-		return err
+		m.warnIfBehind(&s, info)
 	}
 	removed := s.filters[min(len(filters), len(s.filters)):]
-	hasMessage, err := m.cfg.Broker.HasMessageInRange(ctx, s.Stream, removed, stream.AckFloor(consumer)+1, math.MaxUint64)
+	ackFloor := DurableAckFloor(stream.AckFloor(consumer), consumer.Config.Metadata)
+	hasMessage, err := m.cfg.Broker.HasMessageInRange(ctx, s.Stream, removed, ackFloor+1, math.MaxUint64)
 	if hasMessage {
 		return ErrDurableParentBacklog
 	}

@@ -61,16 +61,17 @@ func TestWildcardParentNeedsPermission(t *testing.T) {
 
 // TestDurableWildcardParentNeedsPermission checks that a durable subscription to "a.>" delivers the stored messages of
 // the parent channel "a" only to users who may read "a". A client that subscribed with this permission gets an ERROR
-// when the permission is revoked.
+// when the permission is revoked, and cannot resume while the backlog has such messages.
 func TestDurableWildcardParentNeedsPermission(t *testing.T) {
 	t.Parallel()
 	bubble.Run(t, func(t *testing.T) {
 		const childChannelRules, parentChannelRule = "p, root, *, >, *, allow\np, *, events_store, a.>, read, allow\n", "p, anna, events_store, a, read, allow\n"
 		s := startPolicyServer(t, childChannelRules+parentChannelRule, nil)
 		rootClient := s.loginAs("root")
+		subscribe := rig.Subscribe("1", "/topic-store/a/>", "durable-subscription-name", "d", "ack", "client-individual")
 		subscribeDurable := func() *rig.Client {
 			c := s.loginAs("anna")
-			c.SendWithReceipt("SUBSCRIBE", "id", "1", "destination", "/topic-store/a/>", "durable-subscription-name", "d", "ack", "client-individual")
+			c.SendFrameWithReceipt(subscribe)
 			return c
 		}
 		annaClient := subscribeDurable()
@@ -79,6 +80,14 @@ func TestDurableWildcardParentNeedsPermission(t *testing.T) {
 		s.setPolicy(childChannelRules)
 		annaClient.ExpectError("access denied, no permission to read /topic-store/a/")
 		rootClient.SendWithReceipt("SEND", "destination", "/topic-store/a", "body", "above 2")
+		s.loginAs("anna").ExpectRefusal(subscribe, "messages of the parent topic")
+		s.setPolicy(childChannelRules + parentChannelRule)
+		annaClient = subscribeDurable()
+		first, second := annaClient.ExpectMessage("above 1"), annaClient.ExpectMessage("above 2")
+		annaClient.SendWithReceipt("ACK", "id", first.Get("ack"))
+		annaClient.SendWithReceipt("ACK", "id", second.Get("ack"))
+		annaClient.SendWithReceipt("DISCONNECT")
+		s.setPolicy(childChannelRules)
 		rootClient.SendWithReceipt("SEND", "destination", "/topic-store/a/b", "body", "below 1")
 		annaClient = subscribeDurable()
 		annaClient.SendCommand("ACK", "id", annaClient.ExpectMessage("below 1").Get("ack"))
@@ -88,15 +97,7 @@ func TestDurableWildcardParentNeedsPermission(t *testing.T) {
 		// not receive the messages of "a".
 		permittedClient := subscribeDurable()
 		rootClient.SendWithReceipt("SEND", "destination", "/topic-store/a", "body", "above 3")
-		got := map[string]bool{}
-		for range 2 {
-			f := permittedClient.ExpectFrame("MESSAGE")
-			got[string(f.Body)] = true
-			permittedClient.SendCommand("ACK", "id", f.Get("ack"))
-		}
-		if !got["above 1"] || !got["above 3"] {
-			t.Errorf("got %v, want the unacked message and the new one", got)
-		}
+		permittedClient.ExpectMessage("above 3")
 		annaClient.ExpectIdle()
 		permittedClient.ExpectIdle()
 	})

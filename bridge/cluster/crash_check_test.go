@@ -5,8 +5,8 @@ import (
 	"time"
 )
 
-// TestCrashCheck samples the replicas every two seconds, and checks when the node counts as compared and when it fails.
-func TestCrashCheck(t *testing.T) {
+// TestCheckAfterCrash samples the replicas every two seconds, and checks when the node counts as compared or fails.
+func TestCheckAfterCrash(t *testing.T) {
 	const never = -1
 	type node = func(second int) replica
 	state := func(index, removedCount int) replica {

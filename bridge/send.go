@@ -27,7 +27,7 @@ var (
 	ErrDelayUnsupported = errors.New("messages of a bound queue cannot be delayed")
 	// ErrDelayExceedsMaxAge means that the queue's maximum age would remove the message before it is due.
 	ErrDelayExceedsMaxAge = errors.New("the delay exceeds the queue's max_age")
-	// ErrNoDeadLetterTarget means that a SEND names a dead-letter target for a message that expires, but its queue
+	// ErrNoDeadLetterTarget means that a SEND needs a dead-letter target for a message that expires, but its queue
 	// exists without a target and would delete the message.
 	ErrNoDeadLetterTarget = errors.New("the queue has no dead-letter target")
 	// ErrNoMessageTTL means that a SEND asks for a queue with a dead-letter target and a message TTL, but its queue
@@ -44,6 +44,9 @@ type SendOptions struct {
 	// HasZeroTTL is true if the client has set a TTL of 0. In a queue with a dead-letter target of its own, the message
 	// then expires at once, as in RabbitMQ. Otherwise it would keep the messages behind it from expiring.
 	HasZeroTTL bool
+	// RequiresDeadLetter makes the SEND fail with ErrNoDeadLetterTarget if the queue would delete the message when it
+	// expires.
+	RequiresDeadLetter bool
 	// Delay is how long the message stays invisible to consumers after it is stored.
 	Delay time.Duration
 	// Repetition numbers the copies of a repeated message, starting at 0.
@@ -117,6 +120,12 @@ func (s *Send) namesDeadLetterTarget() bool {
 	return s.QueueArguments != nil && s.QueueArguments.DeadLetterQueue != ""
 }
 
+// needsDeadLetterTarget reports whether the SEND must fail if its queue would delete the message when it expires. A
+// recovered transaction cannot be refused.
+func (s *Send) needsDeadLetterTarget() bool {
+	return s.Options.RequiresDeadLetter && s.StoredHeaders == nil || s.namesDeadLetterTarget()
+}
+
 // isDroppedAsExpired reports whether a SEND would expire before it can be delivered, and would not be dead-lettered
 // then. It may create the queue, and counts the message in its totals. If the SEND is going to fail, the result is
 // false.
@@ -128,7 +137,7 @@ func (b *Bridge) isDroppedAsExpired(s *Send, now time.Time) bool {
 		return true
 	}
 	st, expiry, err := b.Queues.StreamForSend(s.Route, s.Options.Owner, s.QueueArguments)
-	if err != nil || expiry.Moved.Includes(s.NATSHeaders()) || s.namesDeadLetterTarget() {
+	if err != nil || expiry.Moved.Includes(s.NATSHeaders()) || s.needsDeadLetterTarget() {
 		return false
 	}
 	st.CountExpired()
@@ -138,6 +147,7 @@ func (b *Bridge) isDroppedAsExpired(s *Send, now time.Time) bool {
 // natsMessage builds the NATS message that is stored for the SEND.
 func (s *Send) natsMessage(subject string, now time.Time) *nats.Msg {
 	m := &nats.Msg{Subject: subject, Header: s.NATSHeaders(), Data: s.Body}
+	delete(m.Header, "x-require-dead-letter")
 	// Remove the delay headers, so that a client that forwards the message does not delay it again.
 	if s.Options.Delay > 0 {
 		delete(m.Header, "x-delay")
@@ -329,7 +339,7 @@ func (b *Bridge) newBatch(buf []*nats.Msg, sends []Send, sentAt time.Time) (Batc
 		if err != nil {
 			return Batch{}, err
 		}
-		if s.Options.HasZeroTTL && (expiry.Moved == queue.MoveAll || s.namesDeadLetterTarget()) {
+		if s.Options.HasZeroTTL && (expiry.Moved == queue.MoveAll || s.needsDeadLetterTarget()) {
 			expiry.TTL = time.Millisecond
 		}
 		if expiry.TTL > 0 {
@@ -341,7 +351,7 @@ func (b *Bridge) newBatch(buf []*nats.Msg, sends []Send, sentAt time.Time) (Batc
 		switch expiresAt := s.Options.expiresAt(sentAt); {
 		case expiresAt > 0 && expiry.Moved.Includes(m.Header):
 			message.SetDeadline(m, expiresAt, sentAt)
-		case expiresAt > 0 && s.namesDeadLetterTarget():
+		case expiresAt > 0 && s.needsDeadLetterTarget():
 			return Batch{}, ErrNoDeadLetterTarget
 		case expiresAt > 0:
 			st.NoteTTL()

@@ -115,3 +115,38 @@ func TestMigrateInactiveHeaders(t *testing.T) {
 		}
 	})
 }
+
+// TestMigrateRetryQueue moves a message that must be dead-lettered when it expires. It stays on the old broker as long
+// as the new queue has no target.
+func TestMigrateRetryQueue(t *testing.T) {
+	t.Parallel()
+	for name, definitions := range map[string]string{
+		"argument": `"queues": [{"name": "retry", "arguments": {"x-dead-letter-exchange": ""}}]`,
+		"policy":   `"queues": [{"name": "retry"}], "policies": [{"pattern": "^re", "definition": {"dead-letter-exchange": "x"}}]`,
+	} {
+		t.Run(name, bubble.Wrap(func(t *testing.T) {
+			addTarget := func(c *connector.Config) {
+				c.Queues.Settings = []connector.QueueSetting{{Queue: "retry", DeadLetterQueue: "work"}}
+			}
+			oldAddr, newAddr := rig.Start(t, addTarget).ListenerAddr("tcp"), rig.Start(t, addTarget).ListenerAddr("tcp")
+			rig.Connect(t, oldAddr).PublishWithReceipt("/queue/retry", "job", "expiration", "20000")
+			move := []string{
+				"migrate", "messages", "--from", "tcp://" + oldAddr, "--to", "tcp://" + newAddr, "--all",
+				"--definitions", rig.WriteFile(t, "definitions.json", `{"rabbit_version": "3.10.8", `+definitions+"}"),
+			}
+			c := startCommand(nil, nil, append(move, "retry=plain")...)
+			if code := c.wait(t); code != 1 || !strings.Contains(c.stdout.String(), "dead_letter_queue") {
+				t.Fatalf("got code %d, stdout %q and stderr %q, want a refusal", code, c.stdout.String(), c.stderr.String())
+			}
+			if c = startCommand(nil, nil, append(move, "retry")...); c.wait(t) != 0 {
+				t.Fatalf("got stdout %q and stderr %q", c.stdout.String(), c.stderr.String())
+			}
+			time.Sleep(20 * time.Second)
+			worker := rig.Connect(t, newAddr)
+			worker.Subscribe("1", "/queue/work")
+			if m := worker.ExpectMessage("job"); m.Get("x-require-dead-letter") != "" {
+				t.Errorf("got %s, want no x-require-dead-letter", m)
+			}
+		}))
+	}
+}

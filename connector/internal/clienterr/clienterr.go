@@ -236,8 +236,8 @@ var clientErrorsByCause = []struct {
 		Text: "the message would expire before its x-delay has passed (see max_age in queues.settings)",
 	}},
 	{bridge.ErrNoDeadLetterTarget, &Error{
-		Text: "the message would be deleted when it expires, because its queue exists without the target in x-dead-letter-routing-key; " +
-			"delete the queue, or set its dead_letter_queue in queues.settings",
+		Text: "the message would be deleted when it expires, because its queue exists without a dead-letter target; " +
+			"set its dead_letter_queue in queues.settings, or delete the queue and create it with x-dead-letter-routing-key",
 	}},
 	{bridge.ErrNoMessageTTL, &Error{
 		Text: "the message would never move to its dead-letter target, because its queue exists without x-message-ttl; " +

@@ -21,7 +21,7 @@ const (
 // isSendOption holds all spellings of the headers that SendOptions parses.
 var isSendOption = func() map[string]bool {
 	set := make(map[string]bool)
-	for _, name := range []string{"expires", "expiration", "x-delay", "AMQ_SCHEDULED_TIME", "x-dedup-id"} {
+	for _, name := range []string{"expires", "expiration", "x-delay", "AMQ_SCHEDULED_TIME", "x-dedup-id", "x-require-dead-letter"} {
 		set[name] = true
 		for _, alias := range compat.Aliases(name) {
 			set[alias] = true
@@ -60,7 +60,8 @@ func SendOptions(f *frame.Frame, userName, owner string) (opts bridge.SendOption
 	if id, _, _ := lookup(f, "x-dedup-id"); len(id) > 0 {
 		opts.DedupID, opts.Identity = string(id), userName
 	}
-	return opts, nil
+	opts.RequiresDeadLetter, err = Bool(f, "x-require-dead-letter")
+	return opts, err
 }
 
 // parseMillis returns the value of a header that holds a non-negative number of milliseconds, or 0 if the header is

@@ -4,6 +4,7 @@ import (
 	"flag"
 	"fmt"
 	"os/exec"
+	"path/filepath"
 	"regexp"
 	"slices"
 	"strconv"
@@ -338,4 +339,41 @@ func TestMoveRate(t *testing.T) {
 		t.Logf("a consumer: %.1f s, %.0f/s; the whole command, with counting and 5 s of idle time: %.1f s, %.0f/s",
 			consumed.Seconds(), count/consumed.Seconds(), moved.Seconds(), count/moved.Seconds())
 	})
+}
+
+// TestMoveRetryQueue checks that the command learns of a dead-letter target from RabbitMQ's management API, or from
+// the headers of a message.
+func TestMoveRetryQueue(t *testing.T) {
+	if !strings.Contains(*brokersToRecord, judges.RabbitMQ) {
+		t.Skip("needs the flag -record rabbitmq")
+	}
+	management := judges.FreeAddress()
+	ip, port, _ := strings.Cut(management, ":")
+	old, err := judges.StartRabbitMQ(t.TempDir(), "management.tcp.ip = "+ip, "management.tcp.port = "+port)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer old.Kill()
+	environ, commandDir := old.Environ()
+	setPolicy := exec.Command(filepath.Join(commandDir, "rabbitmqctl"), "set_policy", "p", "^policy$", `{"dead-letter-exchange":"dlx"}`)
+	setPolicy.Env = environ
+	if out, err := setPolicy.CombinedOutput(); err != nil {
+		t.Fatalf("%v: %s", err, out)
+	}
+	sendAll(t, old.Address(), []stompclient.Frame{
+		rig.Send("/queue/retry", "0", "x-dead-letter-exchange", "dlx"),
+		rig.Send("/amq/queue/retry", "1", "expiration", "600000"),
+		rig.Send("/queue/plain", "0", "expiration", "600000"),
+		rig.Send("/queue/policy", "0", "expiration", "600000"),
+		rig.Send("/queue/header", "0", "expiration", "600000", "x-dead-letter-exchange", "dlx"),
+	})
+	target := testserver.Start(t).TCPAddr
+	startMove(t, old.Address(), target, "header").expectExit(t, 1, `^header +0 +0 .*dead_letter_queue`)
+	poll.True(t, "the API has statistics of the new queue, which include its policy", func() bool {
+		m := startMove(t, old.Address(), target, "policy", "--dry-run", "--management-url", "http://"+management)
+		return m.Wait() == nil && m.hasPrinted(`^policy +1 `)
+	})
+	startMove(t, old.Address(), target, "retry", "policy", "plain", "--management-url", "http://"+management).
+		expectExit(t, 1, `^retry +1 +0 .*dead_letter_queue`, `^policy +0 +0 .*dead_letter_queue`, `^plain +1 +0 `)
+	expectBodies(t, drain(t, old.Address(), "/amq/queue/retry"), numbered("", 1, 1))
 }

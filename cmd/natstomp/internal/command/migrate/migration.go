@@ -30,11 +30,13 @@ type migration struct {
 	progress       *progress
 }
 
-// add adds r, unless another route has its source.
+// add adds r, unless another route has its source. That route then learns of the dead-letter target of r.
 func (m *migration) add(r *route) {
-	if m.routesByKey[r.routeKey] == nil {
+	if known := m.routesByKey[r.routeKey]; known == nil {
 		m.routesByKey[r.routeKey] = r
 		m.routes = append(m.routes, r)
+	} else if r.hasDeadLetterTarget.Load() {
+		known.hasDeadLetterTarget.Store(true)
 	}
 }
 

@@ -30,6 +30,8 @@ type route struct {
 	hasTarget  bool   // That argument has the form SOURCE=TARGET, and is never skipped.
 	skipReason string // why the queue is not moved, or ""
 
+	hasDeadLetterTarget atomic.Bool // The old broker is known to move the expired messages of the queue.
+
 	waiting  int          // the number of messages at the latest survey, or unknownCount
 	total    atomic.Int64 // moved plus waiting at that time, for the progress bar
 	moved    atomic.Int64

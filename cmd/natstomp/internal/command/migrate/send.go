@@ -23,6 +23,9 @@ var deliveryHeaders = regexp.MustCompile(`^(ack|content-length|destination|messa
 // would also hit the next messages, or let them overtake this one.
 var messageErrors = regexp.MustCompile(`header|too large|the message|user_id|message size`)
 
+// queueErrors matches the exceptions to messageErrors.
+var queueErrors = regexp.MustCompile(`^access denied|its queue exists without`)
+
 // isInactiveHeader reports whether a header of m has no effect on the source, but could make the target configure a
 // queue or discard the message.
 func isInactiveHeader(sourceProduct string, m *frame.Frame, name []byte) bool {
@@ -38,6 +41,15 @@ func isInactiveHeader(sourceProduct string, m *frame.Frame, name []byte) bool {
 	return compat.IsQueueArgument(name)
 }
 
+// expiresToTarget reports whether m expires, and the source is known to move it to a dead-letter target then.
+func (f *forwarder) expiresToTarget(m *frame.Frame) bool {
+	isActive := func(name string) bool {
+		return m.Get(name) != "" && !isInactiveHeader(f.source.product, m, []byte(name))
+	}
+	_, namesTarget := m.Lookup("x-dead-letter-exchange")
+	return (namesTarget && f.source.product == rabbitMQ || f.route.hasDeadLetterTarget.Load()) && (isActive("expiration") || isActive("expires"))
+}
+
 // send writes m to the target.
 func (f *forwarder) send(m pendingMessage) {
 	destination := m.destination
@@ -48,6 +60,9 @@ func (f *forwarder) send(m pendingMessage) {
 	out := frame.Frame{Command: frame.Send, Body: m.Body, Headers: []frame.Header{
 		client.Header("receipt", strconv.Itoa(m.position)), client.Header("destination", destination),
 	}}
+	if f.target.product == natstomp && f.expiresToTarget(m.Frame) {
+		out.Headers = append(out.Headers, client.Header("x-require-dead-letter", "true"))
+	}
 	for _, h := range m.Headers {
 		if isInactiveHeader(f.source.product, m.Frame, h.Name) {
 			if !f.hasRenamedHeader {
@@ -90,7 +105,7 @@ func (f *forwarder) handleResponse(in incoming) error {
 		f.useExisting, f.expectsClose = true, true
 	case e.ReceiptID == "" && len(f.inFlight)-f.unsent > 1:
 		f.isProbing, f.expectsClose = true, true
-	case messageErrors.MatchString(in.err.Error()) && !strings.HasPrefix(e.Message, "access denied"),
+	case messageErrors.MatchString(in.err.Error()) && !queueErrors.MatchString(e.Message),
 		!f.route.isQueue() && e.ReceiptID != "":
 		receipt := e.ReceiptID
 		if receipt == "" && len(f.inFlight) > 0 {

@@ -69,6 +69,7 @@ func (m *migration) survey(ctx context.Context) error {
 	for _, q := range found {
 		switch r := m.routesByKey[q.routeKey]; {
 		case r != nil:
+			m.add(q)
 			r.waiting = q.waiting
 			r.total.Store(r.moved.Load() + int64(max(q.waiting, 0)))
 			if r.isNamed && !r.hasTarget {
@@ -108,6 +109,7 @@ func (m *migration) addDefinedQueues() error {
 
 func (m *migration) listedRoute(q importer.Queue) *route {
 	r := newRoute(q.Host, queuePrefix+q.Name)
+	r.hasDeadLetterTarget.Store(q.HasDeadLetterTarget)
 	switch {
 	case m.sourceProduct != rabbitMQ:
 		return r
@@ -167,7 +169,8 @@ func (m *migration) listRabbitMQ(ctx context.Context) ([]*route, error) {
 	if m.managementURL == "" {
 		return nil, errors.New("--management-url is not set")
 	}
-	address := strings.TrimSuffix(m.managementURL, "/") + "/api/queues?columns=vhost,name,type,exclusive,auto_delete,messages"
+	address := strings.TrimSuffix(m.managementURL, "/") + "/api/queues?columns=vhost,name,type,exclusive,auto_delete,messages," +
+		"arguments,effective_policy_definition"
 	request, err := http.NewRequestWithContext(ctx, http.MethodGet, address, nil)
 	if err != nil {
 		return nil, errors.New("--management-url is not a valid URL") // err quotes the URL, which may have a password.
@@ -188,13 +191,18 @@ func (m *migration) listRabbitMQ(ctx context.Context) ([]*route, error) {
 		Exclusive         bool
 		AutoDelete        bool `json:"auto_delete"`
 		Messages          *int // absent for a few seconds after the queue was created
+		Arguments         json.RawMessage
+		Policy            json.RawMessage `json:"effective_policy_definition"`
 	}
 	if err := json.NewDecoder(io.LimitReader(response.Body, maxQueueListBytes)).Decode(&queues); err != nil {
 		return nil, fmt.Errorf("reading the response of %s: %w", request.URL.Host, err)
 	}
 	var found []*route
 	for _, q := range queues {
-		r := m.listedRoute(importer.Queue{Host: q.Vhost, Name: q.Name, Type: q.Type, IsTemporary: q.Exclusive || q.AutoDelete})
+		r := m.listedRoute(importer.Queue{
+			Host: q.Vhost, Name: q.Name, Type: q.Type, IsTemporary: q.Exclusive || q.AutoDelete,
+			HasDeadLetterTarget: strings.Contains(string(q.Arguments)+string(q.Policy), `dead-letter-exchange":`),
+		})
 		if q.Messages != nil {
 			r.waiting = *q.Messages
 		}

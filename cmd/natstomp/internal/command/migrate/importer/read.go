@@ -253,6 +253,8 @@ type Queue struct {
 	Type string // RabbitMQ's x-queue-type, such as "quorum" or "stream", or ""
 	// IsTemporary means that RabbitMQ deletes the queue when its last consumer or its connection ends.
 	IsTemporary bool
+	// HasDeadLetterTarget means that an argument, or a policy that may apply, names a dead-letter exchange.
+	HasDeadLetterTarget bool
 }
 
 // Queues lists the queues in a RabbitMQ definitions file, or in the destinations element of an activemq.xml.
@@ -263,7 +265,16 @@ func Queues(path string) ([]Queue, error) {
 	}
 	var queues []Queue
 	for _, n := range in.definitions.all("queues") {
-		queues = append(queues, rabbitMQQueue(n))
+		q := rabbitMQQueue(n)
+		setsTarget := func(policy *node) bool {
+			if policy.find("definition", "dead-letter-exchange") == nil || cmp.Or(policy.peek("vhost"), "/") != q.Host {
+				return false
+			}
+			matches, err := regexp.MatchString(policy.peek("pattern"), q.Name)
+			return matches || err != nil
+		}
+		q.HasDeadLetterTarget = n.find("arguments", "x-dead-letter-exchange") != nil || slices.ContainsFunc(in.definitions.all("policies"), setsTarget)
+		queues = append(queues, q)
 	}
 	for _, n := range in.broker.all("destinations", "queue") {
 		for _, name := range splitList(cmp.Or(n.peek("physicalName"), n.peek("name"))) {

@@ -147,14 +147,14 @@ func createQueue(ctx context.Context, c cluster) (destination string, leader int
 	return destination, leader, err
 }
 
-// onQueueLeader is like overTCP, but connects the clients to the node that leads their queue.
+// onQueueLeader is like overTCP, but connects the clients to the node that leads their queue, and sets the prefetch.
 func onQueueLeader(args string) measureFunc {
 	return inTurns(func(ctx context.Context, b runningBroker, duration time.Duration) (float64, error) {
 		destination, leader, err := createQueue(ctx, b.cluster)
 		if err != nil {
 			return 0, err
 		}
-		result, err := runBenchCommand(ctx, "tcp://"+b.cluster.address(leader), duration, args+" --destination "+destination)
+		result, err := runBenchCommand(ctx, "tcp://"+b.cluster.address(leader), duration, args+" --header prefetch-count:"+equalPrefetch+" --destination "+destination)
 		return result.ReceivedPerSecond, err
 	})
 }

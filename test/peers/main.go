@@ -1,6 +1,6 @@
 // Command peers runs the same workloads against natstomp, RabbitMQ and ActiveMQ, which take turns run by run. It writes
 // the results into docs/benchmarks.md and README.md, and draws docs/images/benchmarks.svg. It also compares clusters of
-// natstomp and RabbitMQ.
+// natstomp and RabbitMQ, and how the brokers handle a large backlog.
 //
 // Run it with "make bench-peers" on an idle Linux machine. docs/benchmarks.md lists the brokers that it needs. The
 // brokers store their data below TMPDIR, which must be on the disk that you want to measure.
@@ -28,7 +28,9 @@ var (
 	runDuration  = flag.Duration("duration", 4*time.Second, "length of each run")
 	runCount     = flag.Int("runs", 3, "number of measured runs of each workload, after one warm-up run")
 	nameFilter   = flag.String("only", "", "run only the workloads whose names match this regular expression, and print the results without changing any file")
-	partName     = flag.String("part", "", `run only the comparison "single" or "cluster"`)
+	partName     = flag.String("part", "", `run only the comparison "single", "cluster" or "backlog"`)
+	backlogSize  = flag.Int("backlog", defaultBacklogSize, "number of messages in the backlog; with another number than the default, no file is changed")
+	hasPeers     = flag.Bool("peers", true, "measure RabbitMQ and ActiveMQ; without them, no file is changed")
 	baselinePath = flag.String("baseline", "", "path of another natstomp executable to measure as a single node; its results are printed, but not written to any file")
 )
 
@@ -49,13 +51,16 @@ type comparison struct {
 	takesTurns bool
 	// startOnCores calls start, and describes the CPU cores of the broker and the clients.
 	startOnCores func(start func() error) (coreLayout string, err error)
-	write        func(r report, root string) error
+	// prepare, if not nil, is called for each broker before the first workload.
+	prepare func(context.Context, runningBroker) error
+	write   func(r report, root string) error
 }
 
 // The clusters come first, because StartOnServerCore leaves this process and its later children on one core.
 var comparisons = []comparison{
-	{"cluster", clusterBrokers, clusterWorkloads, false, startOnAllCores, report.writeCluster},
-	{"single", brokers, workloads, true, testserver.StartOnServerCore, report.write},
+	{"cluster", clusterBrokers, clusterWorkloads, false, startOnAllCores, nil, report.writeCluster},
+	{"single", brokers, workloads, true, testserver.StartOnServerCore, warmUpActiveMQ, report.write},
+	{"backlog", brokers, backlogWorkloads, false, testserver.StartOnServerCore, fillBacklog, report.writeBacklog},
 }
 
 func startOnAllCores(start func() error) (string, error) {
@@ -77,6 +82,7 @@ type runningBroker struct {
 
 	hasSelectorsAndGroups bool    // whether queues support selectors and message groups over STOMP
 	cluster               cluster // nil for a single node
+	process               process // nil for a cluster
 }
 
 var brokers = []broker{
@@ -98,7 +104,7 @@ func startNatstomp(binary, dir string) (runningBroker, error) {
 	// Package testserver turns off fsync, so restore natstomp's default. The broadcast workload needs more connections
 	// than the default limit allows.
 	s, err := testserver.LaunchBinary(binary, dir, "--nats-embedded-durability", "fsync", "--limits-connections", "0")
-	return runningBroker{tcpAddress: s.TCPAddr, webSocketURL: s.WebSocketURL, stop: s.Stop, hasSelectorsAndGroups: true}, err
+	return runningBroker{tcpAddress: s.TCPAddr, webSocketURL: s.WebSocketURL, stop: s.Stop, hasSelectorsAndGroups: true, process: natstompProcess{s}}, err
 }
 
 func adaptBroker(b *judges.Broker, err error) (runningBroker, error) {
@@ -106,7 +112,7 @@ func adaptBroker(b *judges.Broker, err error) (runningBroker, error) {
 		return runningBroker{}, err
 	}
 	// The data is not needed afterwards. An orderly shutdown would first delete the queues of the broadcast workload.
-	return runningBroker{tcpAddress: b.Address(), webSocketURL: b.WebSocketURL(), stop: b.Kill}, nil
+	return runningBroker{tcpAddress: b.Address(), webSocketURL: b.WebSocketURL(), stop: b.Kill, process: b}, nil
 }
 
 // brokerResults holds the measurements of one broker.
@@ -121,8 +127,8 @@ type brokerResults struct {
 func main() {
 	log.SetFlags(log.Ltime)
 	flag.Parse()
-	if *runCount < 1 || *runDuration <= 0 {
-		log.Fatal("-runs and -duration must be positive")
+	if *runCount < 1 || *runDuration <= 0 || *backlogSize < 1 {
+		log.Fatal("-runs, -duration and -backlog must be positive")
 	}
 	if err := run(); err != nil {
 		log.Fatal(err)
@@ -162,9 +168,14 @@ func run() error {
 	return err
 }
 
-// run adds the results of all brokers to r and prints it. Without -only, it also writes r.
+// run adds the results of all brokers to r and prints it. It also writes r, unless a flag has reduced the comparison.
 func (c comparison) run(ctx context.Context, r report) error {
-	brokers := slices.DeleteFunc(slices.Clone(c.brokers), func(b broker) bool { return b.name == baseline && *baselinePath == "" })
+	brokers := slices.DeleteFunc(slices.Clone(c.brokers), func(b broker) bool {
+		if b.name == baseline {
+			return *baselinePath == ""
+		}
+		return !*hasPeers && b.name != "natstomp"
+	})
 	groupSize := 1
 	if c.takesTurns {
 		groupSize = len(brokers)
@@ -176,7 +187,7 @@ func (c comparison) run(ctx context.Context, r report) error {
 		}
 		r.brokers = append(r.brokers, results...)
 	}
-	if _, err := os.Stdout.WriteString(r.page()); err != nil || *nameFilter != "" {
+	if _, err := os.Stdout.WriteString(r.page()); err != nil || *nameFilter != "" || !*hasPeers || *backlogSize != defaultBacklogSize {
 		return err
 	}
 	return c.write(r.withoutBaseline(), ".")
@@ -203,8 +214,8 @@ func (c comparison) measureBrokers(ctx context.Context, brokers []broker, worklo
 		}
 		defer func() { err = errors.Join(err, running[i].stop()) }()
 		running[i].name, results[i].name = b.name, b.name
-		if results[i].version, err = queryVersion(running[i]); err == nil && b.name == activeMQ {
-			err = warmUpQueues(ctx, running[i])
+		if results[i].version, err = queryVersion(running[i]); err == nil && c.prepare != nil {
+			err = c.prepare(ctx, running[i])
 		}
 		if err != nil {
 			return nil, fmt.Errorf("%s: %w", b.name, err)

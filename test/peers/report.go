@@ -38,7 +38,7 @@ func (r report) withoutBaseline() report {
 // write updates the README, the benchmarks page and the chart in the repository at root.
 func (r report) write(root string) error {
 	return errors.Join(
-		replaceResults(filepath.Join(root, "README.md"), "results", r.table(func(w workload) bool { return w.isInReadme })),
+		editResults(filepath.Join(root, "README.md"), "results", func(old string) string { return mergeTables(r.readmeTable(), old) }),
 		replaceResults(filepath.Join(root, "docs", "benchmarks.md"), "results", r.page()),
 		os.WriteFile(filepath.Join(root, "docs", "images", "benchmarks.svg"), []byte(r.chart()), 0o644),
 	)
@@ -49,23 +49,43 @@ func (r report) writeCluster(root string) error {
 	return replaceResults(filepath.Join(root, "docs", "benchmarks.md"), "cluster results", r.page())
 }
 
+// writeBacklog updates the comparison of backlogs on the benchmarks page, and its row in the README.
+func (r report) writeBacklog(root string) error {
+	return errors.Join(
+		editResults(filepath.Join(root, "README.md"), "results", func(old string) string { return mergeTables(old, r.readmeTable()) }),
+		replaceResults(filepath.Join(root, "docs", "benchmarks.md"), "backlog results", r.page()),
+	)
+}
+
+func (r report) readmeTable() string { return r.table(func(w workload) bool { return w.isInReadme }) }
+
+// mergeTables returns table with the backlogReadmeRow of backlogTable in place of its own.
+func mergeTables(table, backlogTable string) string {
+	row := regexp.MustCompile(`\| ` + backlogReadmeRow + `.*\n`)
+	return row.ReplaceAllString(table, "") + row.FindString(backlogTable)
+}
+
 // page returns the results for the benchmarks page: the table of all workloads, and the conditions.
 func (r report) page() string {
 	return r.table(func(workload) bool { return true }) + "\n" + r.conditions()
 }
 
 func replaceResults(file, name, results string) error {
+	return editResults(file, name, func(string) string { return results })
+}
+
+func editResults(file, name string, edit func(old string) string) error {
 	beginMarker, endMarker := markers(name)
 	text, err := os.ReadFile(file)
 	if err != nil {
 		return err
 	}
 	before, rest, _ := strings.Cut(string(text), beginMarker)
-	_, after, found := strings.Cut(rest, endMarker)
+	old, after, found := strings.Cut(rest, endMarker)
 	if !found {
 		return fmt.Errorf("%s does not contain %q followed by %q", file, beginMarker, endMarker)
 	}
-	return os.WriteFile(file, []byte(before+beginMarker+results+endMarker+after), 0o644)
+	return os.WriteFile(file, []byte(before+beginMarker+edit(old)+endMarker+after), 0o644)
 }
 
 // medians returns each broker's median result for the workload with the given index. It is 0 for a broker that did not
@@ -80,11 +100,11 @@ func (r report) medians(workloadIndex int) []float64 {
 	return medians
 }
 
-// bestResult returns the highest rate or the shortest time among medians. It ignores brokers without a result.
+// bestResult returns the highest rate or the lowest time or size among medians. It ignores brokers without a result.
 func bestResult(medians []float64, unit string) float64 {
 	best := slices.Max(medians)
 	for _, median := range medians {
-		if (unit == milliseconds || unit == microseconds) && median > 0 {
+		if strings.HasSuffix(unit, "lower is better") && median > 0 {
 			best = min(best, median)
 		}
 	}
@@ -126,20 +146,23 @@ func (r report) conditions() string {
 			versions = append(versions, b.name+" "+b.version)
 		}
 		for i, values := range b.values {
-			if median := r.medians(i)[brokerIndex]; median > 0 {
+			if median := r.medians(i)[brokerIndex]; median > 0 && len(values) > 1 {
 				deviations = append(deviations, max(slices.Max(values)-median, median-slices.Min(values))/median)
 			}
 		}
 	}
-	slices.Sort(deviations)
-	return fmt.Sprintf(`- **Date:** %s
+	text := fmt.Sprintf(`- **Date:** %s
 - **Versions:** %s
 - **Machine:** %s
 - **CPU use:** %s
-- **Runs:** Each rate and latency is the median of %d runs of %v, after a shorter warm-up run.
+`, r.date.Format(time.DateOnly), strings.Join(versions, ", "), r.machine, r.brokers[0].coreLayout)
+	if len(deviations) == 0 {
+		return text + "- **Runs:** Each result is from a single run.\n"
+	}
+	slices.Sort(deviations)
+	return text + fmt.Sprintf(`- **Runs:** Each rate and latency is the median of %d runs of %v, after a shorter warm-up run.
 - **Variation:** Runs typically differed from their median by %.0f%%, and at most by %.0f%%.
-`, r.date.Format(time.DateOnly), strings.Join(versions, ", "), r.machine, r.brokers[0].coreLayout,
-		r.runCount, r.runDuration, 100*deviations[len(deviations)/2], 100*slices.Max(deviations))
+`, r.runCount, r.runDuration, 100*deviations[len(deviations)/2], 100*slices.Max(deviations))
 }
 
 // formatResult rounds a result to three significant digits and groups its digits, as in "1,520,000". It returns "n/a"

@@ -2,6 +2,7 @@ package main
 
 import (
 	"encoding/xml"
+	"errors"
 	"os"
 	"path/filepath"
 	"slices"
@@ -66,7 +67,7 @@ func TestChart(t *testing.T) {
 
 // TestReplaceResults checks that new results replace only the old results in the real pages.
 func TestReplaceResults(t *testing.T) {
-	for _, c := range [][2]string{{"README.md", "results"}, {"docs/benchmarks.md", "results"}, {"docs/benchmarks.md", "cluster results"}} {
+	for _, c := range [][2]string{{"README.md", "results"}, {"docs/benchmarks.md", "results"}, {"docs/benchmarks.md", "cluster results"}, {"docs/benchmarks.md", "backlog results"}} {
 		page, name := "../../"+c[0], c[1]
 		beginMarker, endMarker := markers(name)
 		original, err := os.ReadFile(page)
@@ -86,4 +87,34 @@ func TestReplaceResults(t *testing.T) {
 			t.Errorf("%s: got %v and\n%s", page, err, got)
 		}
 	}
+}
+
+// TestPartsShareReadmeTable checks that each part replaces only its own rows in the README.
+func TestPartsShareReadmeTable(t *testing.T) {
+	root := t.TempDir()
+	if err := os.MkdirAll(filepath.Join(root, "docs", "images"), 0o700); err != nil {
+		t.Fatal(err)
+	}
+	begin, end := markers("results")
+	backlogBegin, backlogEnd := markers("backlog results")
+	for _, name := range []string{"README.md", "docs/benchmarks.md"} {
+		if err := os.WriteFile(filepath.Join(root, name), []byte(begin+end+backlogBegin+backlogEnd), 0o600); err != nil {
+			t.Fatal(err)
+		}
+	}
+	result := func(w workload, value float64) report {
+		return report{workloads: []workload{w}, brokers: []brokerResults{{values: [][]float64{{value}}}, {values: [][]float64{{9}}}}}
+	}
+	expectRows := func(writeErr error, rate, size string) {
+		t.Helper()
+		want := "--:|\n| Topic | 1/s | " + rate + " | **9** |\n| " + backlogReadmeRow + " | " + mebibytes + " | **" + size + "** | 9 |\n" + end
+		got, err := os.ReadFile(filepath.Join(root, "README.md"))
+		if err = errors.Join(writeErr, err); err != nil || !strings.Contains(string(got), want) {
+			t.Errorf("got %v and\n%swant\n%s", err, got, want)
+		}
+	}
+	topic, backlog := workload{name: "Topic", unit: "1/s", isInReadme: true}, backlogWorkloads[0]
+	expectRows(errors.Join(result(topic, 1).write(root), result(backlog, 2).writeBacklog(root)), "1", "2")
+	expectRows(result(topic, 3).write(root), "3", "2")
+	expectRows(result(backlog, 4).writeBacklog(root), "3", "4")
 }

@@ -20,12 +20,15 @@ const (
 	bodySize = 256 // in bytes
 	// responseTimeout limits the wait for a RECEIPT, and for the last messages of a run.
 	responseTimeout = time.Minute
+	// equalPrefetch replaces the defaults of the brokers. It is the most that natstomp's limits.unacked allows.
+	equalPrefetch = "1000"
 )
 
-// The units of the workloads that measure a time. All other units are rates.
+// The units of the workloads that measure a time or a size. All other units are rates.
 const (
 	milliseconds = "ms, lower is better"
 	microseconds = "µs, lower is better"
+	mebibytes    = "MiB, lower is better"
 )
 
 // workload is one row of the results table.
@@ -68,8 +71,11 @@ var workloads = []workload{
 
 const persistentQueue = "--pattern queue --ack client-individual --header persistent:true"
 
-// warmUpQueues puts 20 s of load on the broker's queues. On one core, Java needs that long to compile ActiveMQ's code.
-func warmUpQueues(ctx context.Context, b runningBroker) error {
+// warmUpActiveMQ puts 20 s of load on ActiveMQ's queues. On one core, Java needs that long to compile the code.
+func warmUpActiveMQ(ctx context.Context, b runningBroker) error {
+	if b.name != activeMQ {
+		return nil
+	}
 	for _, args := range []string{"--pattern queue", "--pattern rpc", persistentQueue + " --receipts 100", persistentQueue + " --receipts 1"} {
 		if _, err := runBenchCommand(ctx, "tcp://"+b.tcpAddress, 5*time.Second, args); err != nil {
 			return err

@@ -9,6 +9,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"strconv"
 	"strings"
 	"syscall"
 	"time"
@@ -204,6 +205,27 @@ func (b *Broker) Environ() (environ []string, commandDir string) {
 
 // Crash ends the broker's process with SIGKILL. Restart starts it again.
 func (b *Broker) Crash() { b.process.kill() }
+
+// Shutdown is like Crash, but sends SIGTERM. It returns an error if the broker had to be killed.
+func (b *Broker) Shutdown() error {
+	b.process.stop()
+	if status, _ := b.process.cmd.ProcessState.Sys().(syscall.WaitStatus); status.Signal() == syscall.SIGKILL {
+		return errors.New("the broker did not stop in time")
+	}
+	return nil
+}
+
+// PID returns the ID of the Java or Erlang process. It does not work for the nodes of a cluster.
+func (b *Broker) PID() (int, error) {
+	if b.erlangPortMapper == nil {
+		return b.process.cmd.Process.Pid, nil
+	}
+	text, err := os.ReadFile(filepath.Join(b.process.cmd.Dir, "pid")) // b.process is only the start script.
+	if err != nil {
+		return 0, err
+	}
+	return strconv.Atoi(strings.TrimSpace(string(text)))
+}
 
 // Kill is like Stop, but does not let the broker shut down in an orderly way.
 func (b *Broker) Kill() error {

@@ -38,25 +38,32 @@ func FindGaps(storeDir string) map[string][]uint64 {
 	return gaps
 }
 
-// findGapsInBlocks searches backward from the newest block. Blocks are synced oldest first, so it stops at the first
-// complete one. It also stops at a missing block, which JetStream has removed because its messages were consumed.
+// gapSearchBytes is the amount of data without a gap after which the older blocks count as synced. It is the most
+// that a node has in flight to one stream. A complete block proves nothing: it can reach the disk before older ones.
+const gapSearchBytes = 32 << 20
+
+// findGapsInBlocks searches backward from the newest block. A missing block is not a gap: JetStream has removed it
+// because its messages were consumed.
 func findGapsInBlocks(path string) (seqs []uint64) {
 	dir := trackedDir{path: path, shouldSync: isBlockFile}
 	if _, err := dir.refreshListing(); err != nil || len(dir.fileNames) < 2 {
 		return nil
 	}
 	var nextSeq uint64 // the first sequence in the following block, or 0 if that block has no messages
+	bytesSinceGap := 0
 	for i, name := range slices.Backward(dir.fileNames) {
 		block, err := os.ReadFile(dir.filePath(name))
-		firstSeq, lastSeq := sequenceRange(block)
-		if err != nil || nextSeq == lastSeq+1 {
+		if err != nil {
 			break
 		}
-		if nextSeq > 0 {
-			seqs = slices.Insert(seqs, 0, nextSeq)
+		firstSeq, lastSeq := sequenceRange(block)
+		if nextSeq > 0 && nextSeq != lastSeq+1 {
+			seqs, bytesSinceGap = slices.Insert(seqs, 0, nextSeq), 0
+		} else if bytesSinceGap += len(block); bytesSinceGap >= gapSearchBytes {
+			break
 		}
 		if nextSeq = firstSeq; i > 0 && blockNumber(dir.fileNames[i-1]) != blockNumber(name)-1 {
-			break
+			nextSeq = 0
 		}
 	}
 	return seqs

@@ -26,13 +26,14 @@ func TestFindGaps(t *testing.T) {
 		sizes map[string]int64
 		want  []uint64
 	}{
-		"intact":                {nil, nil},
-		"end of the last block": {map[string]int64{"3.blk": bodyBytes * 3 / 2}, nil},
-		"part of a message":     {map[string]int64{"2.blk": bodyBytes * 4}, []uint64{9}},
-		"whole block":           {map[string]int64{"2.blk": 0}, []uint64{9}},
-		"two blocks":            {map[string]int64{"1.blk": bodyBytes * 2, "2.blk": bodyBytes * 2}, []uint64{5, 9}},
-		"before an empty block": {map[string]int64{"1.blk": bodyBytes * 2, "3.blk": 0}, []uint64{5}},
-		"consumed block":        {map[string]int64{"2.blk": removed}, nil},
+		"intact":                 {nil, nil},
+		"end of the last block":  {map[string]int64{"3.blk": bodyBytes * 3 / 2}, nil},
+		"part of a message":      {map[string]int64{"2.blk": bodyBytes * 4}, []uint64{9}},
+		"whole block":            {map[string]int64{"2.blk": 0}, []uint64{9}},
+		"two blocks":             {map[string]int64{"1.blk": bodyBytes * 2, "2.blk": bodyBytes * 2}, []uint64{5, 9}},
+		"before an empty block":  {map[string]int64{"1.blk": bodyBytes * 2, "3.blk": 0}, []uint64{5}},
+		"before complete blocks": {map[string]int64{"1.blk": bodyBytes * 2}, []uint64{5}},
+		"consumed block":         {map[string]int64{"2.blk": removed}, nil},
 	} {
 		t.Run(name, func(t *testing.T) {
 			dir, blocks := t.TempDir(), filepath.Join(globalAccountStreamsDir, "Q", blockDirName)

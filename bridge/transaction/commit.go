@@ -110,7 +110,7 @@ func (l *Log) Commit(tx Transaction, done func(error)) {
 // The parts reach the disk no later than the caller's next record. A power cut therefore cannot lose them and keep the
 // parts of the next transaction, which would change the order.
 func (l *Log) commitWithoutSecondSync(tx Transaction) error {
-	if !l.cfg.Broker.SyncsBeforePubAck() {
+	if !l.cfg.Broker.SyncsBeforePubAck() || slices.ContainsFunc(tx.Sends, hasDedupID) {
 		return l.commitWithRecord(tx)
 	}
 	result := make(chan error, 2)

@@ -20,6 +20,17 @@ import (
 // in the queue, but it must not be delivered.
 func TestCommitDoesNotWaitForSyncOfParts(t *testing.T) {
 	t.Parallel()
+	commitWithBlockedSync(t, "")
+}
+
+// TestCommitWithDedupIDWaitsForSyncOfParts covers the messages that recovery cannot store again after a gap.
+func TestCommitWithDedupIDWaitsForSyncOfParts(t *testing.T) {
+	t.Parallel()
+	commitWithBlockedSync(t, "id")
+}
+
+func commitWithBlockedSync(t *testing.T, dedupID string) {
+	t.Helper()
 	b, storeDir := brokertest.StartForSyncFault(t)
 	node := bridgetest.StartBridge(t, b.WildcardConn.Conn, b, nil)
 	consumer := bridgetest.NewConsumer(10)
@@ -41,16 +52,23 @@ func TestCommitDoesNotWaitForSyncOfParts(t *testing.T) {
 
 	log, result := node.NewRedoLog(&bridgetest.LogBuffer{}), make(chan error, 1)
 	go func() {
-		result <- bridgetest.CommitWithRecord(log, transaction.Transaction{Sends: node.NewSingleSend("/queue/out")})
+		sends := node.NewSingleSend("/queue/out")
+		sends[0].Options.DedupID = dedupID
+		result <- bridgetest.CommitWithRecord(log, transaction.Transaction{Sends: sends})
 	}()
-	var err error
-	select {
-	case err = <-result:
-	case <-time.After(poll.Timeout / 2): // After poll.Timeout, a commit that waits for the sync gives up and succeeds.
-		err = stream.ErrTimeout
+	expectCommit := func() {
+		var err error
+		select {
+		case err = <-result:
+		case <-time.After(poll.Timeout / 2): // After poll.Timeout, a commit that waits for the sync gives up and succeeds.
+			err = stream.ErrTimeout
+		}
+		if length := node.QueueLength("out"); err != nil || length != 1 {
+			t.Fatalf("the queue has %d messages after the commit, error %v", length, err)
+		}
 	}
-	if length := node.QueueLength("out"); err != nil || length != 1 {
-		t.Fatalf("the queue has %d messages after the commit, error %v", length, err)
+	if dedupID == "" {
+		expectCommit()
 	}
 	poll.True(t, "the subscription has pulled the message", func() bool {
 		c, err := node.JS.Consumer(t.Context(), queue.StreamName("out"), stream.DurableName)
@@ -59,6 +77,11 @@ func TestCommitDoesNotWaitForSyncOfParts(t *testing.T) {
 	if len(consumer.ReceivedFrames) > 0 {
 		t.Error("the message was delivered before it was synced")
 	}
-	unblock()
+	if len(result) > 0 {
+		t.Fatal("the commit ended before its message was synced")
+	}
+	if unblock(); dedupID != "" {
+		expectCommit()
+	}
 	consumer.ExpectBodies(t, "out")
 }

@@ -14,6 +14,10 @@ import (
 	"github.com/natstomp/natstomp/bridge/stream"
 )
 
+// hasDedupID reports whether send rules out truncateAtGap. JetStream remembers the deduplication ID of a deleted
+// message, and would drop the new copy.
+func hasDedupID(send bridge.Send) bool { return send.Options.DedupID != "" }
+
 // truncateAtGap handles a fast batch from which a power cut may have lost the beginning or the middle. It deletes the
 // part's marker and its messages after the gap. The part then looks like any interrupted batch, and recovery stores the
 // rest again, in order.
@@ -21,8 +25,6 @@ func (s *recoveryScan) truncateAtGap(ctx context.Context, rec *redoRecord, p *pa
 	start, wasFastBatch := rec.fastBatchStarts[p.streamName]
 	gaps := s.gaps[p.streamName]
 	i := slices.IndexFunc(gaps, func(seqAfterGap uint64) bool { return seqAfterGap > start+1 })
-	// JetStream remembers the deduplication ID of a deleted message, and would drop the new copy.
-	hasDedupID := func(send bridge.Send) bool { return send.Options.DedupID != "" }
 	if i < 0 || !wasFastBatch || p.progress != nil || slices.ContainsFunc(p.sends, hasDedupID) {
 		return nil
 	}

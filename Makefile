@@ -142,7 +142,7 @@ helm-test: binary
 	$(GOTEST) -run '^TestHelm' ./test/deploy -helm helm
 
 upgrade-check: binary
-	$(LONGTEST) ./bridge/... ./test/messaging ./test/cluster ./test/external ./test/soak
+	$(LONGTEST) ./bridge/... ./cmd/natstomp ./test/messaging ./test/cluster ./test/external ./test/soak
 	$(MAKE) powercut
 
 # The test starts and stops both brokers itself, on loopback. Review git diff afterwards.

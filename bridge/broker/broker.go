@@ -70,6 +70,7 @@ type Broker struct {
 	cfg             Config
 	log             *slog.Logger
 	srv             *server.Server
+	stopBlockSizing func() // set together with srv
 	serverLog       *serverLogAdapter
 	hasClientPort   bool                 // the embedded server listens on nats.embedded.listen
 	simulatedAddr   net.Addr             // replaces that port in tests; see package network
@@ -386,6 +387,7 @@ func (b *Broker) stopServer(timeout time.Duration) bool {
 		defer close(stopped)
 		b.srv.Shutdown()
 		b.srv.WaitForShutdown()
+		b.stopBlockSizing()
 		if b.IsCluster() {
 			b.cluster.lameDuckWG.Wait()
 		}

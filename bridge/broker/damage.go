@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io/fs"
 	"strings"
+	"sync/atomic"
 	"syscall"
 	"time"
 
@@ -22,9 +23,9 @@ const ReplaceDataAdvice = "move the node's data directory aside and start the no
 
 // checkFiles looks for damaged files in the store directory, and sets b.DamagedFiles. For a cluster node with a damaged
 // file it returns an error, because the node would lose the other nodes' good copies when it becomes a leader.
-func (b *Broker) checkFiles(ctx context.Context, cluster config.Cluster) (err error) {
+func (b *Broker) checkFiles(ctx context.Context, cluster config.Cluster, checkedBytes *atomic.Int64) (err error) {
 	startedAt := time.Now()
-	if b.DamagedFiles, err = nodestore.FindDamage(ctx, b.storeDir, cluster); err != nil {
+	if b.DamagedFiles, err = nodestore.FindDamage(ctx, b.storeDir, cluster, checkedBytes); err != nil {
 		return err
 	}
 	b.log.Debug("checked the data directory", "duration", time.Since(startedAt).String())

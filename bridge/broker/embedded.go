@@ -70,11 +70,13 @@ func (b *Broker) prepareEmbedded(ctx context.Context, o Options) (*server.Option
 	if b.watermarks, err = readWatermarks(dir); err != nil {
 		return nil, err
 	}
+	var checkedBytes atomic.Int64
+	defer LogProgress(b.log, "checking files", "bytes", &checkedBytes)()
 	if err := b.inspectStore(); err != nil {
 		return nil, err
 	}
 	if err = b.checkPortsAreFree(); err == nil {
-		err = b.checkFiles(ctx, o.Cluster)
+		err = b.checkFiles(ctx, o.Cluster, &checkedBytes)
 	}
 	if err == nil && b.IsCluster() {
 		err = nodestore.DiscardConsumerStates(dir)
@@ -105,6 +107,7 @@ func (b *Broker) startEmbedded(ctx context.Context, opts *server.Options, o Opti
 	if b.srv, err = server.NewServer(opts); err != nil {
 		return fmt.Errorf("embedded NATS server: %w", err)
 	}
+	b.stopBlockSizing = b.startBlockSizing()
 	if isPortSimulated {
 		if b.simulatedAddr, err = network.Simulated.Forward(b.cfg.Embedded.Listen, b.srv.InProcessConn); err != nil {
 			return err
@@ -117,6 +120,7 @@ func (b *Broker) startEmbedded(ctx context.Context, opts *server.Options, o Opti
 	if b.IsCluster() {
 		b.startDiskWatchdog()
 	}
+	defer LogProgress(b.log, "loading streams", "streams", &logger.loadedStreamCount)()
 	b.srv.Start()
 	if err := b.awaitReady(ctx, logger); err != nil || b.Storage() == jetstream.MemoryStorage {
 		return err
@@ -240,13 +244,22 @@ type serverLogAdapter struct {
 	fatalMessage atomic.Pointer[string]
 	diskFailure  atomic.Pointer[error]        // the first error for which isDiskFailure is true
 	syncer       atomic.Pointer[fsync.Syncer] // the syncer to notify when one of the server's own syncs fails; may be nil
+
+	loadedStreamCount atomic.Int64
 }
 
 var _ server.Logger = (*serverLogAdapter)(nil)
 
-func (l *serverLogAdapter) Noticef(format string, v ...any) { l.write(slog.LevelDebug, format, v) }
-func (l *serverLogAdapter) Debugf(format string, v ...any)  { l.write(slog.LevelDebug, format, v) }
-func (l *serverLogAdapter) Tracef(string, ...any)           {}
+// Noticef logs a notice, and counts the streams that the server has loaded from disk.
+func (l *serverLogAdapter) Noticef(format string, v ...any) {
+	if strings.Contains(format, "Restored %s messages for stream") {
+		l.loadedStreamCount.Add(1)
+	}
+	l.write(slog.LevelDebug, format, v)
+}
+
+func (l *serverLogAdapter) Debugf(format string, v ...any) { l.write(slog.LevelDebug, format, v) }
+func (l *serverLogAdapter) Tracef(string, ...any)          {}
 
 // harmlessWarning matches the warnings that need no action. The generated passwords of natstomp's own connections cause
 // the first warning. A cluster node logs the second warning for each consumer when it stops, and later recovers the

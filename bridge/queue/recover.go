@@ -6,16 +6,20 @@ import (
 	"fmt"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/nats-io/nats.go/jetstream"
 
+	"github.com/natstomp/natstomp/bridge/broker"
 	"github.com/natstomp/natstomp/bridge/share"
 	"github.com/natstomp/natstomp/bridge/stream"
 )
 
 // recoverQueues registers the queues among the given streams and recreates their consumers.
 func (m *Manager) recoverQueues(ctx context.Context, streams []*jetstream.StreamInfo) error {
+	var recoveredCount atomic.Int64
+	defer broker.LogProgress(m.cfg.Logger, "recovering queues", "queues", &recoveredCount)()
 	return stream.TryInParallel(ctx, stream.MaxParallelRequests, streams, func(ctx context.Context, info *jetstream.StreamInfo) error {
 		q, ok := m.queueFromStream(info)
 		if !ok {
@@ -25,6 +29,7 @@ func (m *Manager) recoverQueues(ctx context.Context, streams []*jetstream.Stream
 			return err
 		}
 		m.table.markExisting(m.table.add(q.channel, q))
+		recoveredCount.Add(1)
 		return nil
 	})
 }

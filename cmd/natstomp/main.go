@@ -3,6 +3,7 @@ package main
 import (
 	"os"
 
+	"github.com/natstomp/natstomp/bridge/broker"
 	"github.com/natstomp/natstomp/cmd/natstomp/internal/cli"
 )
 
@@ -12,5 +13,6 @@ func main() {
 		releaseMemoryWhenQuiet(burstDetector{})
 	}
 	enableFastFailover()
+	broker.EnableSmallBlocks(adjustBlockSizes)
 	os.Exit(run(os.Args[1:], cli.Process{Environ: os.Environ(), Stdin: os.Stdin, Stdout: os.Stdout, Stderr: os.Stderr}))
 }

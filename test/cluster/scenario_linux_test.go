@@ -121,8 +121,13 @@ func (s *scenario) start() {
 		}}}
 	}
 	s.configFile = rig.WriteFile(t, "natstomp.yaml", "")
+	var env []string
+	if seed%3 != 0 && !s.is(external) {
+		s.logf("small blocks")
+		env = []string{testserver.SmallBlocksEnvVar + "=1"}
+	}
 	for _, args := range s.args {
-		s.nodes = append(s.nodes, testserver.StartInDirWithoutWaiting(t, s.newNodeDir(), slices.Concat(args, loadArgs, []string{"--config", s.configFile})...))
+		s.nodes = append(s.nodes, testserver.StartWithEnv(t, s.newNodeDir(), env, slices.Concat(args, loadArgs, []string{"--config", s.configFile})...))
 	}
 	testserver.WaitUntilReady(t, s.nodes...)
 	flows := slices.DeleteFunc(permanentFlows(), func(f *flow) bool { return !hasFlow(f.name) })

@@ -8,6 +8,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 	"sync"
 	"testing"
 	"time"
@@ -37,8 +38,14 @@ const (
 // transaction is stored completely or not at all, that every confirmed transaction is stored, and that the
 // transactions of each worker keep their order.
 func TestCommitsOverPowerCuts(t *testing.T) {
-	for _, fsType := range []string{"xfs", "ext4"} {
-		t.Run(fsType, func(t *testing.T) {
+	for _, name := range []string{"xfs", "ext4", "xfs small blocks", "ext4 small blocks"} {
+		t.Run(name, func(t *testing.T) {
+			fsType, hasSmallBlocks := strings.CutSuffix(name, " small blocks")
+			minNewBlocks := 1
+			if hasSmallBlocks {
+				t.Setenv(testserver.SmallBlocksEnvVar, "1")
+				minNewBlocks = 30
+			}
 			s := startServerOnSimulatedDisk(t, fsType, "fsync")
 			stop := sync.OnceFunc(s.stop)
 			defer stop()
@@ -69,8 +76,8 @@ func TestCommitsOverPowerCuts(t *testing.T) {
 				cutPoints[i] = firstDiskOp + rand.Uint64N(s.opCount.Load()-firstDiskOp+1)
 			}
 			newBlockOps := stopWatching()
-			if len(newBlockOps) == 0 {
-				t.Fatal("the queue never needed a second block")
+			if len(newBlockOps) < minNewBlocks {
+				t.Fatalf("the queue started %d new blocks, want at least %d", len(newBlockOps), minNewBlocks)
 			}
 			for i := range len(cutPoints) / 3 {
 				cutPoints[i] = min(newBlockOps[i%len(newBlockOps)]+rand.Uint64N(opsAfterNewBlock), s.opCount.Load())

@@ -66,21 +66,30 @@ func TestPowerCuts(t *testing.T) {
 		allowedLossPeriod  time.Duration // how long after its RECEIPT a power cut may still lose a message
 		cutCount           int
 		shouldBuildBacklog bool
+		hasSmallBlocks     bool
 	}{
-		{"xfs", "fsync", 0, *powerCutCount, false},
-		{"ext4", "fsync", 0, *powerCutCount * 2 / 3, false},
+		{"xfs", "fsync", 0, *powerCutCount, false, false},
+		{"ext4", "fsync", 0, *powerCutCount * 2 / 3, false, false},
 		// With durability "os", a power cut should lose at most the last 1 s of messages. The test allows 4 s, because
 		// the machine may be busy.
-		{"xfs", "os", 4 * time.Second, 12, false},
-		{"ext4", "os", 4 * time.Second, 12, false},
-		{"xfs", "fsync", 0, *powerCutCount / 3, true},
-		{"ext4", "fsync", 0, *powerCutCount / 3, true},
+		{"xfs", "os", 4 * time.Second, 12, false, false},
+		{"ext4", "os", 4 * time.Second, 12, false, false},
+		{"xfs", "fsync", 0, *powerCutCount / 3, true, false},
+		{"ext4", "fsync", 0, *powerCutCount / 3, true, false},
+		{"xfs", "fsync", 0, *powerCutCount / 2, false, true},
+		{"ext4", "fsync", 0, *powerCutCount / 3, false, true},
 	} {
 		name := tt.fsType + " " + tt.durability
 		if tt.shouldBuildBacklog {
 			name = "backlog " + name
 		}
+		if tt.hasSmallBlocks {
+			name += " small blocks"
+		}
 		t.Run(name, func(t *testing.T) {
+			if tt.hasSmallBlocks {
+				t.Setenv(testserver.SmallBlocksEnvVar, "1")
+			}
 			s := startServerOnSimulatedDisk(t, tt.fsType, tt.durability)
 			l := &workload{disk: s.disk, srv: s.srv, allowedLossPeriod: tt.allowedLossPeriod, shouldBuildBacklog: tt.shouldBuildBacklog}
 			l.run(t)

@@ -13,6 +13,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"github.com/natstomp/natstomp/connector/config"
@@ -50,12 +51,12 @@ func DescribeStream(stream, queue string) string {
 
 // FindDamage checks the files of all streams and Raft groups in the data directory dir. Call it before the NATS server
 // starts, because the server drops damaged messages without a report. It holds one file in memory at a time, and skips
-// the content of encrypted and compressed blocks.
+// the content of encrypted and compressed blocks. It adds the size of each file that it reads to checkedBytes.
 //
 // An incomplete write is not damage if the data was not yet known to be on disk, or if a cluster node will get it again
 // from the other nodes. FindDamage prepares such a replica for its repair: see prepareReplica.
-func FindDamage(ctx context.Context, dir string, cluster config.Cluster) ([]Damage, error) {
-	c := checker{dir: dir, cluster: cluster, snapshotByStreamDir: map[string]snapshot{}}
+func FindDamage(ctx context.Context, dir string, cluster config.Cluster, checkedBytes *atomic.Int64) ([]Damage, error) {
+	c := checker{dir: dir, cluster: cluster, checkedBytes: checkedBytes, snapshotByStreamDir: map[string]snapshot{}}
 	c.checkFileList()
 	for _, storeDir := range storeDirs(dir) {
 		if err := c.checkStore(ctx, storeDir); err != nil {
@@ -120,6 +121,7 @@ type checker struct {
 	// snapshotByStreamDir has an entry for each replicated stream. It is zero if the stream has no snapshot yet.
 	snapshotByStreamDir map[string]snapshot
 	file                bytes.Buffer // the content of the file that is being checked
+	checkedBytes        *atomic.Int64
 }
 
 // report records a damaged file, unless its stream or Raft group already has one. The file must be in a subdirectory of
@@ -157,6 +159,7 @@ func (c *checker) read(path string) ([]byte, error) {
 	f, err := os.Open(path)
 	if err == nil {
 		_, err = c.file.ReadFrom(f)
+		c.checkedBytes.Add(int64(c.file.Len()))
 		err = errors.Join(err, f.Close())
 	}
 	if err != nil && !errors.Is(err, fs.ErrPermission) {

@@ -8,6 +8,7 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"sync/atomic"
 	"testing"
 
 	"github.com/nats-io/nats-server/v2/server"
@@ -92,7 +93,7 @@ func TestHealthyStoreHasNoDamage(t *testing.T) {
 			}
 			dir := writeStore(t, server.Options{JetStreamKey: c.key}, c.cfg, count, 1000, c.editStore)
 			for _, cluster := range []config.Cluster{{}, testCluster} {
-				if damage, err := FindDamage(ctx, dir, cluster); err != nil || len(damage) > 0 {
+				if damage, err := FindDamage(ctx, dir, cluster, new(atomic.Int64)); err != nil || len(damage) > 0 {
 					t.Errorf("got %v, %v", damage, err)
 				}
 			}
@@ -164,7 +165,7 @@ func TestFindDamage(t *testing.T) {
 			if situation == 2 {
 				err = errors.Join(err, os.Remove(indexPath))
 			}
-			damage, findErr := FindDamage(t.Context(), dir, cluster)
+			damage, findErr := FindDamage(t.Context(), dir, cluster, new(atomic.Int64))
 			switch err = errors.Join(err, findErr); {
 			case err != nil:
 				t.Fatal(err)
@@ -198,7 +199,7 @@ func BenchmarkFindDamage(b *testing.B) {
 				totalBytes += info.Size()
 			}
 			for b.Loop() {
-				if damage, err := FindDamage(b.Context(), dir, config.Cluster{}); err != nil || len(damage) > 0 {
+				if damage, err := FindDamage(b.Context(), dir, config.Cluster{}, new(atomic.Int64)); err != nil || len(damage) > 0 {
 					b.Fatal(damage, err)
 				}
 			}

@@ -105,7 +105,8 @@ func (l *memoryPauseLogger) logMemoryExhausted() {
 		l.memoryExhaustedLogged = true
 		l.log.Error("memory.exhausted", "hint",
 			"publishers are paused, and closing connections would not free memory; "+
-				"raise memory_limit or reduce the number of connections")
+				"the usual cause is many queues with a backlog, because the embedded NATS server loads their files into memory; "+
+				"raise memory_limit, or reduce the number of such queues, or of connections if there are thousands")
 	}
 }
 

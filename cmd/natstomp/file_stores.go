@@ -1,0 +1,93 @@
+package main
+
+import (
+	"fmt"
+	"log/slog"
+	"reflect"
+	"strings"
+	"sync"
+
+	natsserver "github.com/nats-io/nats-server/v2/server"
+
+	"github.com/natstomp/natstomp/bridge/queue"
+)
+
+// nats-server has no option for the block size, so this file finds its stores by reflection. Its functions panic if a
+// field is missing or has another type.
+
+// warnAboutFields turns such a panic into a warning. It must be deferred.
+func warnAboutFields(log *slog.Logger) {
+	if cause := recover(); cause != nil {
+		log.Warn("cannot set the block size of this nats-server version; each queue with a backlog can use 16 MiB of memory",
+			"err", fmt.Sprint(cause))
+	}
+}
+
+// field returns a pointer to an unexported field of the struct that owner points to.
+func field(owner any, name string) reflect.Value {
+	f := reflect.ValueOf(owner).Elem().FieldByName(name)
+	if !f.IsValid() {
+		panic(fmt.Sprintf("%T has no field %s", owner, name))
+	}
+	return reflect.NewAt(f.Type(), f.Addr().UnsafePointer())
+}
+
+func typedField[T any](owner any, name string) *T { return field(owner, name).Interface().(*T) }
+
+// readField calls read with a field of owner, while it holds the lock in another field.
+func readField(owner any, lockName, name string, read func(reflect.Value)) {
+	mu := typedField[sync.RWMutex](owner, lockName)
+	mu.RLock()
+	defer mu.RUnlock()
+	read(field(owner, name).Elem())
+}
+
+// visitStoreOwners calls visit with the map of the Raft groups, and with the map of natstomp's streams. The field
+// storeField of each element is set before the element is added, and never changes.
+func visitStoreOwners(srv *natsserver.Server, visit func(owners reflect.Value, storeField string)) {
+	readField(srv, "rnMu", "raftNodes", func(groups reflect.Value) { visit(groups, "wal") })
+	var jetStream any
+	readField(srv.GlobalAccount(), "mu", "js", func(js reflect.Value) { jetStream = js.Interface() })
+	if !reflect.ValueOf(jetStream).IsNil() {
+		readField(jetStream, "mu", "streams", func(streams reflect.Value) { visit(streams, "store") })
+	}
+}
+
+func countStores(srv *natsserver.Server) (count int) {
+	visitStoreOwners(srv, func(owners reflect.Value, _ string) { count += owners.Len() })
+	return count
+}
+
+// listFileStores returns the stores of the queues and Raft logs that are on disk. The other streams are few, and rely
+// on atomic batches, which a power cut can split between two blocks.
+func listFileStores(srv *natsserver.Server) (stores []any) {
+	visitStoreOwners(srv, func(owners reflect.Value, storeField string) {
+		for name, owner := range owners.Seq2() {
+			if storeField == "store" && !strings.HasPrefix(name.String(), queue.StreamPrefix) {
+				continue
+			}
+			store := field(owner.Interface(), storeField).Elem().Interface()
+			if store != nil && store.(natsserver.WAL).Type() == natsserver.FileStorage {
+				stores = append(stores, store)
+			}
+		}
+	})
+	return stores
+}
+
+// fileStore points to the fields of a result of listFileStores.
+type fileStore struct {
+	mu       *sync.RWMutex // guards the other fields
+	config   *natsserver.FileStoreConfig
+	state    *natsserver.StreamState
+	onUpdate *natsserver.StorageUpdateHandler
+}
+
+func newFileStore(store any) fileStore {
+	return fileStore{
+		mu:       typedField[sync.RWMutex](store, "mu"),
+		config:   typedField[natsserver.FileStoreConfig](store, "fcfg"),
+		state:    typedField[natsserver.StreamState](store, "state"),
+		onUpdate: typedField[natsserver.StorageUpdateHandler](store, "scb"),
+	}
+}

@@ -42,6 +42,10 @@
 //   - delayed: messages that are due tomorrow
 //   - selector: messages that wait for an absent consumer with a selector
 //   - idle: empty queues
+//   - durable: durable subscriptions to one topic each, of which half are offline
+//   - fanout: the same, all to one topic
+//   - reconnect: clients that return to their backlogs at once
+//   - admin: queues and durable subscriptions on a broker that answers status, the web UI and a metrics scrape
 //
 // SCALE has up to three regular expressions, for the situation, the deployment and the size:
 //

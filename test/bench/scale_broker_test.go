@@ -24,7 +24,9 @@ type scaleBroker struct {
 // startScaleBroker starts nodes that store their messages on disk and sync them, as they do by default.
 func startScaleBroker(b *testing.B, nodeCount int, args ...string) *scaleBroker {
 	s := &scaleBroker{b: b}
-	args = append([]string{"--profile", *profile, "--nats-embedded-durability", "fsync", "--limits-queues", "0"}, args...)
+	args = append([]string{
+		"--profile", *profile, "--nats-embedded-durability", "fsync", "--limits-queues", "0", "--limits-durables", "0",
+	}, args...)
 	if nodeCount == 1 {
 		s.nodes = append(s.nodes, testserver.StartBinary(b, "", b.TempDir(), args...))
 	} else {
@@ -127,6 +129,13 @@ func (s *scaleBroker) measure(work func() int) (p phase) {
 		p.cpu += node.CPUTime()
 	}
 	return p
+}
+
+// idleCores lets the nodes finish their work, and then returns their average CPU use over d.
+func (s *scaleBroker) idleCores(d time.Duration) float64 {
+	time.Sleep(measurementDuration(d / 3))
+	p := s.measure(func() int { time.Sleep(measurementDuration(d)); return 0 })
+	return p.cpu.Seconds() / p.elapsed.Seconds() / float64(len(s.nodes))
 }
 
 // report reports the rate of p and its CPU time per message, and the ratios of both to those of baseline.

@@ -4,11 +4,15 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"net"
+	"slices"
 	"strconv"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
 
+	"github.com/natstomp/natstomp/test/fixture/natstest"
 	"github.com/natstomp/natstomp/test/fixture/poll"
 	"github.com/natstomp/natstomp/test/fixture/rig"
 	"github.com/natstomp/natstomp/test/fixture/stompclient"
@@ -21,6 +25,8 @@ const (
 	numberWidth = 9
 	// stallTimeout is how long consumers wait for the next message before they consider the missing ones lost.
 	stallTimeout = time.Minute
+	// sessionPrefix starts the names of session queues.
+	sessionPrefix = "session"
 )
 
 // backlog records the messages of one queue or durable subscription.
@@ -112,6 +118,11 @@ func (s *scaleBroker) fill(backlogs []*backlog, count int) phase {
 	})
 }
 
+// fillInTurn is like fill, but interleaves the messages of the backlogs.
+func (s *scaleBroker) fillInTurn(backlogs []*backlog, count int) {
+	s.fill(slices.Repeat(backlogs, count), 1)
+}
+
 // sendInTurn sends one message to each backlog in turn, for the given time.
 func (s *scaleBroker) sendInTurn(backlogs []*backlog, d time.Duration) phase {
 	end := time.Now().Add(measurementDuration(d))
@@ -154,7 +165,7 @@ func (s *scaleBroker) consume(backlogs []*backlog, clientsEach int) (ctx context
 	for i := range errs {
 		address := s.address(i)
 		wg.Go(func() {
-			errs[i] = backlogs[i/clientsEach].consume(ctx, address)
+			errs[i] = backlogs[i/clientsEach].consume(ctx, address, i)
 			cancel(errs[i])
 		})
 	}
@@ -167,12 +178,18 @@ func (s *scaleBroker) consume(backlogs []*backlog, clientsEach int) (ctx context
 }
 
 // consume records and acks messages. When ctx ends, it sends DISCONNECT and waits for the receipt.
-func (q *backlog) consume(ctx context.Context, address string) error {
-	c, err := rig.Open(address)
+func (q *backlog) consume(ctx context.Context, address string, client int) error {
+	// The broker would take thousands of simultaneous logins from one IP address for a flood.
+	dialer := net.Dialer{LocalAddr: &net.TCPAddr{IP: net.IPv4(127, 0, byte(client), 2)}}
+	nc, err := dialer.Dial("tcp", address)
 	if err != nil {
 		return err
 	}
+	c := stompclient.NewConn(nc)
 	defer c.Close()
+	if _, err := c.Connect("1.2"); err != nil {
+		return err
+	}
 	if err := c.Send(q.subscribeFrame()); err != nil {
 		return err
 	}
@@ -229,12 +246,27 @@ func (s *scaleBroker) waitForConsumers(ctx context.Context, backlogs []*backlog)
 // drain measures how new consumers connect, empty the backlogs, and disconnect.
 func (s *scaleBroker) drain(backlogs []*backlog, clientsEach int) phase {
 	count := countMissing(backlogs)
-	return s.measure(func() int {
+	p := s.measure(func() int {
 		ctx, disconnect := s.consume(backlogs, clientsEach)
 		left := s.waitForConsumers(ctx, backlogs)
 		disconnect()
 		return count - left
 	})
+	if p.messages == count {
+		s.expectEmpty(backlogs)
+	}
+	return p
+}
+
+// expectEmpty checks that the ordinary queues among backlogs keep no acked message, which would be repeated later.
+func (s *scaleBroker) expectEmpty(backlogs []*backlog) {
+	nc, js := natstest.Connect(s.b, s.nodes[0].NATSURL)
+	defer nc.Close()
+	for _, q := range backlogs {
+		if name, ok := strings.CutPrefix(q.destination, "/queue/"); ok && !strings.HasPrefix(name, sessionPrefix) {
+			poll.True(s.b, q.destination+" is empty", func() bool { return rig.QueueLength(s.b, js, name) == 0 })
+		}
+	}
 }
 
 // measureShortQueue fills and drains a queue a few times. On an empty broker, this is the baseline for most ratios.

@@ -34,6 +34,10 @@ var situations = []struct {
 	{"delayed", benchDelayed, []int{200_000, 1_000_000}, []int{20_000, 200_000}, nil},
 	{"selector", benchSelector, []int{30_000, 100_000}, []int{15_000, 30_000}, nil},
 	{"idle", benchIdle, []int{300, 1000}, []int{100, 300}, nil},
+	{"durable", benchDurables(false), []int{100, 1000}, []int{30, 200}, nil},
+	{"fanout", benchDurables(true), []int{100, 1000}, []int{30, 200}, nil},
+	{"reconnect", benchReconnect, []int{500, 5000}, []int{100, 1000}, []string{"--queues-sessions", sessionPrefix + "*"}},
+	{"admin", benchAdmin, []int{100, 1000}, []int{20, 100}, nil},
 }
 
 // BenchmarkScale runs each situation on a new broker. The package comment explains how to run it and read its output.
@@ -61,7 +65,9 @@ func BenchmarkScale(b *testing.B) {
 		}
 		b.Run(situation.name, func(b *testing.B) {
 			b.Run("single", func(b *testing.B) { runSizes(b, 1, situation.single) })
-			b.Run("cluster", func(b *testing.B) { runSizes(b, 3, situation.cluster) })
+			if !isSmokeRun() || situation.name == "idle" { // Each cluster takes seconds to start.
+				b.Run("cluster", func(b *testing.B) { runSizes(b, 3, situation.cluster) })
+			}
 		})
 	}
 }
@@ -162,14 +168,9 @@ func benchSelector(s *scaleBroker, messageCount int) {
 // benchIdle measures the CPU use of each node with empty queues. The figures per queue exclude that of an empty broker.
 // In a cluster, it then kills each node in turn, and measures the time until every queue has stored a message.
 func benchIdle(s *scaleBroker, queueCount int) {
-	idleCores := func(d time.Duration) float64 {
-		time.Sleep(measurementDuration(d / 3))
-		p := s.measure(func() int { time.Sleep(measurementDuration(d)); return 0 })
-		return p.cpu.Seconds() / p.elapsed.Seconds() / float64(len(s.nodes))
-	}
-	empty := idleCores(3 * time.Second)
+	empty := s.idleCores(3 * time.Second)
 	reportCores := func(name string) {
-		cores := idleCores(10 * time.Second)
+		cores := s.idleCores(10 * time.Second)
 		s.b.ReportMetric(cores, name+"_cores")
 		s.b.ReportMetric(1000*(cores-empty)/float64(queueCount), name+"_millicores/queue")
 	}

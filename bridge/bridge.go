@@ -132,7 +132,8 @@ func New(cfg Config) *Bridge {
 
 func newDispatchNode(cfg Config, streams *stream.Client, locker *cluster.Locker) *dispatch.Node {
 	return dispatch.New(dispatch.Config{
-		Name: cfg.NodeName, Broker: cfg.Broker, Logger: cfg.Logger, Scheduler: cfg.Scheduler, Defaults: cfg.MessageDefaults, Nack: streams.NackForDispatcher,
+		Name: cfg.NodeName, Broker: cfg.Broker, Logger: cfg.Logger, Scheduler: cfg.Scheduler, Defaults: cfg.MessageDefaults,
+		Nack: streams.NackForDispatcher, Postpone: streams.Postpone, PendingRetries: streams.PendingRetries,
 		Window: cmp.Or(cfg.Queues.DispatchWindow, defaultDispatchWindow), MaxBytes: cmp.Or(int(cfg.Queues.DispatchMemory), defaultDispatchBytes),
 		AcquireLease: func(ctx context.Context, name string) (dispatch.Lease, error) { return locker.TryLease(ctx, name) },
 		Scan: func(ctx context.Context, streamName string, filters []string, firstSeq, lastSeq uint64, limit int, handle func(*nats.Msg, uint64)) error {

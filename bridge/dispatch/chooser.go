@@ -72,9 +72,10 @@ type filter struct {
 
 	id            uint64 // increases with each new filter
 	consumerCount int
-	isClosed      atomic.Bool // the filter has no consumers; safe for concurrent use
-	idle          []*consumer // consumers that have credit and found no message, best first
-	waiters       []*consumer // consumers of other filters that wait for setMatches (see findBlockingFilter)
+	recallCredit  time.Duration // see recallsPerMatch
+	isClosed      atomic.Bool   // the filter has no consumers; safe for concurrent use
+	idle          []*consumer   // consumers that have credit and found no message, best first
+	waiters       []*consumer   // consumers of other filters that wait for setMatches (see findBlockingFilter)
 	matches       entryHeap
 	// unchecked entries wait for match, and checking entries are being evaluated. No match is delivered ahead of them.
 	unchecked, checking               []*entry

@@ -54,6 +54,7 @@ var (
 type dispatcher struct {
 	*chooser
 	window
+	setAsideState
 	node  *Node
 	queue *queue
 	conn  *broker.Conn
@@ -156,6 +157,7 @@ func (d *dispatcher) run() {
 			d.serve()
 		}
 		d.fillWindow()
+		d.recall()
 		timer.Reset(d.tickedAt.Add(d.maxTickInterval()).Sub(d.now))
 		var task func()
 		select {
@@ -214,7 +216,8 @@ func (d *dispatcher) tick() {
 			d.leave(id)
 		}
 	}
-	if d.isUnused() && d.pullCount == 0 {
+	// Only this dispatcher can recall the messages that it has set aside.
+	if d.isUnused() && d.pullCount == 0 && d.setAsideCount == 0 {
 		d.err = errUnused
 	}
 	d.maintainWindow()
@@ -255,12 +258,13 @@ func (d *dispatcher) serve() {
 	count := uint64(0)
 	for k, e, m := d.next(); k != nil; k, e, m = d.next() {
 		count++
+		k.filter.recallCredit += recallsPerMatch * returnCost(e)
 		err := d.conn.PublishMsg(&nats.Msg{Subject: k.inbox, Reply: encodeDelivery(k, e, m), Header: m.Header, Data: m.Data})
 		// After any other error, the link notices the gap in its deliveries.
 		if errors.Is(err, broker.ErrTooLarge) {
 			d.node.cfg.Logger.Warn("cannot dispatch a message that exceeds max_payload", "stream", d.info.Stream, "seq", e.sequence)
 			d.forget(d.records[e.sequence])
-			d.node.cfg.Nack(m.Reply, d.ackWait)
+			d.node.cfg.Postpone(m.Reply, d.now.Add(d.ackWait), d.ackWait)
 			d.node.publish(k.inbox, "", response{SentCount: k.sentCount}) // The link joins again to regain its credit.
 		}
 	}
@@ -368,7 +372,7 @@ func (d *dispatcher) updateConsumer(k *consumer, r *request) {
 
 func (d *dispatcher) requeueUnreceived(k *consumer, receivedCount uint64) {
 	for _, r := range d.takeBack(k, receivedCount) {
-		d.requeue(r.ackSubject, r.unseenCount, 0)
+		d.requeue(r.ackSubject, r.unseenCount)
 	}
 }
 
@@ -380,7 +384,7 @@ func (d *dispatcher) handleJoin(k *consumer, inbox string, r *request) {
 		return
 	}
 	// A queue without consumers may have expired, and this consumer may belong to a new queue with the same name.
-	if len(d.consumers) == 0 && len(d.waiting) > 0 && d.isConsumerGone() {
+	if len(d.consumers) == 0 && len(d.waiting)+d.setAsideCount > 0 && d.isConsumerGone() {
 		d.err = errConsumerGone
 		return
 	}
@@ -415,12 +419,8 @@ func newFilter(o *Options) (*filter, error) {
 }
 
 func (d *dispatcher) status() Status {
-	s := Status{
+	return Status{
 		IsDispatched: true, IsExclusive: d.active != nil, MaxPriority: d.maxPriority, Consumers: len(d.consumers),
-		Groups: len(d.groups), Waiting: len(d.waiting), Node: d.node.cfg.Name,
+		Groups: len(d.groups), Waiting: len(d.waiting), SetAside: d.setAsideCount, Node: d.node.cfg.Name,
 	}
-	for _, batch := range d.setAsideBatches {
-		s.SetAside += batch.count
-	}
-	return s
 }

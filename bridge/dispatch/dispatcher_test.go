@@ -24,7 +24,7 @@ func TestOnlyIdleDispatcherTicksRarely(t *testing.T) {
 		"idle":            {func(*dispatcher, *testChooser) {}, idleTickInterval},
 		"waiting message": {func(_ *dispatcher, c *testChooser) { c.send(1, "n=1") }, tickInterval},
 		"held message":    {func(_ *dispatcher, c *testChooser) { c.send(1, "n=1"); c.expect("a1") }, tickInterval},
-		"set aside":       {func(d *dispatcher, _ *testChooser) { d.setAsideBatches = []setAsideBatch{{}} }, tickInterval},
+		"set aside":       {func(d *dispatcher, _ *testChooser) { d.setAsideBatches = []*setAsideBatch{{}} }, tickInterval},
 		"no consumer":     {func(d *dispatcher, _ *testChooser) { d.leave("a") }, tickInterval},
 		"no pull":         {func(d *dispatcher, _ *testChooser) { d.pullCount = 0 }, tickInterval},
 		"peer":            {func(d *dispatcher, _ *testChooser) { d.node.hasSeenPeer.Store(true) }, tickInterval},

@@ -14,7 +14,7 @@
 //   - A [Link] connects one subscription to the dispatcher, which may run on another node (link.go).
 //   - The dispatcher serves the links (dispatcher.go), fills its window from JetStream (window.go), and returns the
 //     window when it is asked to or stops (flush.go).
-//   - A new dispatcher looks for the messages that other clients may still hold (missing.go, postponed.go).
+//   - A new dispatcher looks for the messages that other clients may still hold (missing.go).
 //   - The chooser decides which consumer gets which message (chooser.go), and keeps groups in order (groups.go). It is
 //     a data structure without goroutines, clocks or NATS.
 //
@@ -37,7 +37,7 @@
 //
 // The window holds about 512 messages while all consumers are busy. It grows to queues.dispatch_window if a consumer is
 // idle or the queue has priorities. If the window is full and a consumer is still idle, the dispatcher makes room. Of
-// the messages that no consumer wants, it nacks the older half with a delay. It then pulls more messages.
+// the messages that no consumer wants, it sets the older half aside (set_aside.go). It then pulls more messages.
 //
 // # Order
 //

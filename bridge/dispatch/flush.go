@@ -20,17 +20,18 @@ func (d *dispatcher) handleFlushes() {
 		if d.pullCount > 0 && (f.pause > 0 || len(d.consumers) == 0) {
 			return
 		}
-		d.returnWindow()
-		d.flushes, d.hasBacklog, d.nextPullAt = d.flushes[1:], true, d.now.Add(f.pause)
-		d.node.publish(f.replySubject, "", Status{})
 		if len(d.consumers) == 0 {
 			d.err = errUnused
 		}
+		d.returnWindow()
+		d.flushes, d.hasBacklog, d.nextPullAt = d.flushes[1:], true, d.now.Add(f.pause)
+		d.node.publish(f.replySubject, "", Status{})
 	}
 }
 
-// returnWindow requeues the window and the messages in flight, and waits until JetStream has processed the nacks. All
-// errors mean that NATS is unavailable, and JetStream then redelivers the messages after the ack wait.
+// returnWindow requeues the window and the messages in flight, and waits until JetStream has processed the nacks. A
+// dispatcher that stops first requeues the messages that it has set aside. All errors mean that NATS is unavailable,
+// and JetStream then redelivers the messages by itself.
 func (d *dispatcher) returnWindow() {
 	if !d.conn.IsConnected() {
 		return
@@ -41,7 +42,15 @@ func (d *dispatcher) returnWindow() {
 		_ = d.confirmAcks(ctx) // The response follows the messages in flight.
 	}
 	d.receiveBuffered()
-	if len(d.waiting) > 0 && !errors.Is(d.err, errConsumerGone) && time.Since(d.renewedAt) < d.ackWait {
+	if errors.Is(d.err, errConsumerGone) || time.Since(d.renewedAt) >= d.ackWait {
+		return
+	}
+	if errors.Is(d.err, errUnused) {
+		d.returnSetAside(ctx, d.setAsideCount)
+	} else if d.err != nil {
+		d.returnSetAside(ctx, maxReturnedAtHandover)
+	}
+	if len(d.waiting) > 0 {
 		d.requeueWindow()
 		_ = d.confirmAcks(ctx)
 	}
@@ -68,7 +77,7 @@ func (d *dispatcher) endPull() {
 	switch {
 	case d.pullCount == 0:
 	case len(d.waiting) > 0 && !errors.Is(d.err, errConsumerGone):
-		d.requeueEntries(d.entries(false)[:1], 0, false) // This message ends the pull, and returns to the window.
+		d.requeueEntries(d.entries(false)[:1], false) // This message ends the pull, and returns to the window.
 	case d.node.ctx.Err() != nil && !d.node.cfg.Broker.IsShared():
 		d.pullCount = 0 // The pull ends with the embedded server.
 	}

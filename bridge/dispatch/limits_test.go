@@ -66,18 +66,3 @@ func TestIdleGroupsAndSetAsideMessagesYieldMemory(t *testing.T) {
 		t.Errorf("the chooser keeps %d bytes, want at most %d", c.size(), freeBytes)
 	}
 }
-
-func TestQueuesOfOneUserShareSetAsideRate(t *testing.T) {
-	node, now := New(Config{}), time.Now()
-	reserve := func(user string) time.Duration {
-		c := newTestChooser(t)
-		c.subscribe("a", 1, Options{Selector: "n = 0"})
-		c.consumers["a"].user = user
-		c.expect("")
-		d := &dispatcher{chooser: c.chooser, node: node}
-		return d.reserveReturn([]*entry{{size: setAsideBytesPerSecond}}, now).Sub(now)
-	}
-	if first, second, other := reserve("eve"), reserve("eve"), reserve("bob"); first != 0 || second != time.Second || other != 0 {
-		t.Errorf("got delays %v, %v and %v, want 0s, 1s and 0s", first, second, other)
-	}
-}

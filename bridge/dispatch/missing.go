@@ -97,6 +97,20 @@ func (d *dispatcher) countUnacked(sequences ...uint64) {
 	}
 }
 
+// askForPostponed makes all nodes call reportPostponed. The notice names no sender, so this node handles it too.
+func (n *Node) askForPostponed(key string, createdAt time.Time) {
+	n.publish(noticeSubject, "", notice{Postponed: key, CreatedAt: createdAt})
+}
+
+// reportPostponed tells a queue's dispatcher which messages this node's clients have nacked with a delay. Such a message
+// would otherwise look like one that a crashed node holds, and would hold up its group.
+func (n *Node) reportPostponed(key string, createdAt time.Time) {
+	stream, consumer, _ := strings.Cut(key, ".")
+	for chunk := range slices.Chunk(n.cfg.PendingRetries(stream, consumer, createdAt), maxAcksPerRequest) {
+		n.publish(requestSubjectPrefix+key, "", request{Kind: kindPostponed, Held: chunk})
+	}
+}
+
 // forgetPostponed lets later messages overtake those that clients have nacked with a delay.
 func (d *dispatcher) forgetPostponed(sequences []uint64) {
 	for _, sequence := range sequences {

@@ -74,6 +74,11 @@ type Config struct {
 	Scan func(ctx context.Context, stream string, filters []string, firstSeq, lastSeq uint64, limit int, handle func(m *nats.Msg, seq uint64)) error
 	// Nack makes JetStream redeliver a message after delay, which may be 0. It must not block.
 	Nack func(ackSubject string, delay time.Duration)
+	// Postpone is like Nack, but is on time however many messages wait. ackWait is that of the JetStream consumer.
+	Postpone func(ackSubject string, dueAt time.Time, ackWait time.Duration)
+	// PendingRetries returns the sequences that this node's clients have nacked with a delay, and that are not due yet.
+	// createdAt tells the JetStream consumer from an earlier one of the same name.
+	PendingRetries func(stream, consumer string, createdAt time.Time) []uint64
 }
 
 // Node runs the dispatchers of one natstomp node. Its methods are safe for concurrent use.
@@ -92,9 +97,7 @@ type Node struct {
 	mu           sync.Mutex
 	queues       map[string]*queue    // by key; those that have members or are dispatched
 	unseenCounts map[messageID]uint64 // see entry.unseenCount; for messages that this node has requeued
-	nextReturnAt map[string]time.Time // by user; see dispatcher.reserveReturn
-
-	postponed postponedMessages
+	debtEnds     map[string]time.Time // by user; see chargeUser
 }
 
 type messageID struct {
@@ -141,7 +144,7 @@ type notice struct {
 
 // New returns a Node. Call Start before using it.
 func New(cfg Config) *Node {
-	n := &Node{cfg: cfg, id: rand.Text(), queues: map[string]*queue{}, unseenCounts: map[messageID]uint64{}, nextReturnAt: map[string]time.Time{}}
+	n := &Node{cfg: cfg, id: rand.Text(), queues: map[string]*queue{}, unseenCounts: map[messageID]uint64{}, debtEnds: map[string]time.Time{}}
 	n.ctx, n.cancel = context.WithCancel(context.Background())
 	return n
 }
@@ -156,9 +159,8 @@ func (n *Node) Start() (err error) {
 	n.wg.Go(func() {
 		for sleep(n.ctx, heartbeatInterval, nil) {
 			n.announceQueues()
-			n.postponed.prune(time.Now())
 			n.mu.Lock()
-			maps.DeleteFunc(n.nextReturnAt, func(_ string, at time.Time) bool { return time.Since(at) > 0 })
+			maps.DeleteFunc(n.debtEnds, func(_ string, at time.Time) bool { return time.Since(at) > 0 })
 			n.mu.Unlock()
 		}
 	})

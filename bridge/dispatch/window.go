@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/nats-io/nats.go"
+	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/natstomp/natstomp/bridge/message"
 )
@@ -24,12 +25,6 @@ const (
 	maxPullMessages, maxPullBytes = 1_024, 1 << 20
 	// pullExpiry is how long a pull waits for a message. A pull that is silent for lostPullTimeout counts as lost.
 	pullExpiry, lostPullTimeout = 2 * time.Second, 4 * time.Second
-	// Unwanted messages are set aside for minSetAsideTime. One message returns every setAsideSpacing. This limits the
-	// load however many there are, and leaves time for new messages.
-	minSetAsideTime, setAsideSpacing = 5 * time.Second, time.Millisecond
-	// The messages that a node sets aside for one user return at setAsideBytesPerSecond, over all queues. Each counts
-	// as at least minSetAsideBytes.
-	setAsideBytesPerSecond, minSetAsideBytes = 32 << 20, 8 << 10
 	// swapCount is how many messages leave a full window at a time, so that missing messages can enter.
 	swapCount = 128
 	// entryBytes is the memory of an entry without its message.
@@ -56,10 +51,9 @@ type window struct {
 	renewedAt  time.Time // JetStream has confirmed that the window belonged to this dispatcher at that time
 	isRenewing bool
 
-	nextEvictionAt  time.Time
-	lastSwapped     uint64 // the sequence of the last message that was requeued to let missing ones in
-	swappedAt       time.Time
-	setAsideBatches []setAsideBatch
+	nextEvictionAt time.Time
+	lastSwapped    uint64 // the sequence of the last message that was requeued to let missing ones in
+	swappedAt      time.Time
 
 	// A gap in the consumer sequence means that another client got messages. The stream is then scanned from scannedSeq
 	// up to gapEndSeq, to find those that are missing. After a gap, hasNoGap is false until a message arrives that is
@@ -69,11 +63,6 @@ type window struct {
 	gapFoundAt, nextScanAt                          time.Time
 	// unacked holds the messages that are known to have been unacked when the dispatcher started. See isAcked.
 	unacked map[uint64]struct{}
-}
-
-type setAsideBatch struct {
-	count    int
-	returnAt time.Time
 }
 
 func (d *dispatcher) initWindow() {
@@ -88,24 +77,21 @@ func (d *dispatcher) initWindow() {
 	d.inbox, _ = d.conn.ChanSubscribe(d.conn.NewInbox(), d.deliveries) // This fails only if the connection is closed.
 }
 
-// confirmAcks waits until JetStream has processed all acks that were sent so far. It reports progress for a
-// sequence that does not exist. JetStream would not respond for sequence 0.
+// confirmAcks waits until JetStream has processed all acks that were sent so far.
 func (d *dispatcher) confirmAcks(ctx context.Context) error {
-	stream, consumer, _ := strings.Cut(d.queue.key, ".")
-	subject := message.AckSubject(message.DeliveryInfo{Stream: stream, Consumer: consumer, DeliveryCount: 1, Sequence: 999_999_999_999_999_999})
-	_, err := d.conn.RequestWithContext(ctx, subject, []byte("+WPI"))
+	_, err := d.conn.RequestWithContext(ctx, message.AckBarrierSubject(d.info.Stream, d.info.Name), []byte("+WPI"))
 	return err
 }
 
-func (d *dispatcher) requeue(ackSubject string, unseenCount uint64, delay time.Duration) {
+func (d *dispatcher) requeue(ackSubject string, unseenCount uint64) {
 	d.node.SetUnseenCount(ackSubject, unseenCount+1)
-	d.node.cfg.Nack(ackSubject, delay)
+	d.node.cfg.Nack(ackSubject, 0)
 }
 
-func (d *dispatcher) requeueEntries(entries []*entry, delay time.Duration, isUnwanted bool) {
+func (d *dispatcher) requeueEntries(entries []*entry, isUnwanted bool) {
 	for _, e := range entries {
-		d.requeue(e.content.Load().Reply, e.unseenCount, delay)
-		d.evict(e, d.now.Add(delay), isUnwanted)
+		d.requeue(e.content.Load().Reply, e.unseenCount)
+		d.evict(e, d.now, isUnwanted)
 	}
 }
 
@@ -114,7 +100,7 @@ func (d *dispatcher) requeueWindow() {
 	d.receiveBuffered()
 	d.isFilling, d.hasBacklog = true, true
 	if len(d.waiting) > 0 {
-		d.requeueEntries(d.entries(false), 0, false)
+		d.requeueEntries(d.entries(false), false)
 		d.nextPullAt = d.now.Add(pollInterval)
 	}
 }
@@ -129,7 +115,7 @@ func (d *dispatcher) fillWindow() {
 	d.reportedBytes = size + d.pullBytes
 	if size > 2*free && len(d.waiting) > 1 {
 		entries := d.entries(false)
-		d.requeueEntries(entries[len(entries)*3/4:], 0, false)
+		d.requeueEntries(entries[len(entries)*3/4:], false)
 		d.pollSoon()
 		return
 	}
@@ -207,43 +193,15 @@ func (d *dispatcher) makeRoom() {
 		if 10*len(unwanted) >= len(d.waiting) {
 			d.nextEvictionAt = d.now
 		}
-		returnAt := d.now.Add(minSetAsideTime)
-		if n := len(d.setAsideBatches); n > 0 {
-			last := d.setAsideBatches[n-1]
-			returnAt = returnAt.Add(max(last.returnAt.Add(time.Duration(last.count)*setAsideSpacing).Sub(returnAt), 0))
-		}
-		returnAt = d.reserveReturn(unwanted, returnAt)
-		d.setAsideBatches = append(d.setAsideBatches, setAsideBatch{len(unwanted), returnAt})
-		d.node.setAsideCount.Add(uint64(len(unwanted)))
-		d.requeueEntries(unwanted, returnAt.Sub(d.now), true)
+		d.setAside(unwanted)
 	} else if len(d.blockers(1)) > 0 {
 		entries := d.entries(false)
 		d.lastSwapped, d.swappedAt = entries[len(entries)-1].sequence, d.now
-		d.requeueEntries(entries[max(len(entries)-swapCount, len(entries)/2):], 0, false)
+		d.requeueEntries(entries[max(len(entries)-swapCount, len(entries)/2):], false)
 	} else {
 		return
 	}
 	d.hasBacklog, d.poll = true, time.After(0)
-}
-
-// reserveReturn returns the earliest time, from notBefore on, at which entries may return. It charges them to the user
-// of an idle consumer, so that one user's unwanted messages cause a limited load however many queues hold them.
-func (d *dispatcher) reserveReturn(entries []*entry, notBefore time.Time) time.Time {
-	user, cost := "", time.Duration(0)
-	for _, k := range d.consumers {
-		if k.list == &k.filter.idle {
-			user = k.user
-			break
-		}
-	}
-	for _, e := range entries {
-		cost += time.Duration(max(e.size, minSetAsideBytes)) * time.Second / setAsideBytesPerSecond
-	}
-	d.node.mu.Lock()
-	defer d.node.mu.Unlock()
-	returnAt := slices.MaxFunc([]time.Time{notBefore, d.node.nextReturnAt[user]}, time.Time.Compare)
-	d.node.nextReturnAt[user] = returnAt.Add(cost)
-	return returnAt
 }
 
 func (d *dispatcher) receiveBuffered() {
@@ -277,9 +235,9 @@ func (d *dispatcher) receive(m *nats.Msg) {
 	if previous := d.waiting[info.Sequence]; previous != nil {
 		d.remove(previous)
 	}
-	if delay := time.UnixMilli(message.DueTimeMillis(m.Header)).Sub(d.now); delay > 0 {
+	if dueAt := time.UnixMilli(message.DueTimeMillis(m.Header)); dueAt.After(d.now) {
 		d.forget(d.records[info.Sequence])
-		d.node.cfg.Nack(m.Reply, delay)
+		d.node.cfg.Postpone(m.Reply, dueAt, d.ackWait)
 		return
 	}
 	if len(d.waiting) == 0 {
@@ -369,9 +327,9 @@ func (d *dispatcher) maintainWindow() {
 	if d.pullCount > 0 && d.now.Sub(d.pulledAt) > lostPullTimeout {
 		d.pullCount, d.pullBytes = 0, 0
 	}
-	d.setAsideBatches = slices.DeleteFunc(d.setAsideBatches, func(b setAsideBatch) bool { return b.returnAt.Before(d.now) })
+	d.maintainSetAside()
 	d.prune(d.drainedAt, 2*d.ackWait, d.node.cfg.MaxBytes-int(d.node.bytes.Load()))
-	if len(d.waiting) == 0 || d.isRenewing || d.now.Sub(d.renewedAt) < d.ackWait/5 {
+	if len(d.waiting)+d.setAsideCount == 0 || d.isRenewing || d.now.Sub(d.renewedAt) < d.ackWait/5 {
 		return
 	}
 	for _, e := range d.waiting {
@@ -385,29 +343,39 @@ func (d *dispatcher) maintainWindow() {
 		return func() {
 			d.isRenewing = false
 			switch {
-			case err == nil && !info.Created.Equal(d.info.Created):
+			case err == nil && !info.Created.Equal(d.info.Created), errors.Is(err, jetstream.ErrStreamNotFound) && d.isUnused():
 				d.err = errConsumerGone
 			case err == nil && ackErr == nil && generation == d.conn.ReconnectGeneration():
 				d.renewedAt = startedAt
-				d.handleInfo(info.AckFloor.Stream, info.NumWaiting > min(d.pullCount, 1))
+				d.handleInfo(info)
 			}
 		}
 	})
 }
 
-// handleInfo drops the messages up to ackFloor, which were purged. It lets native consumers have the unwanted messages
-// that remain in the window.
-func (d *dispatcher) handleInfo(ackFloor uint64, hasNativeConsumer bool) {
+// handleInfo drops the messages up to the ack floor, which were purged. It lets native consumers have the unwanted
+// messages that remain in the window, or all messages if the queue has no other consumers.
+func (d *dispatcher) handleInfo(info *jetstream.ConsumerInfo) {
+	ackFloor := info.AckFloor.Stream
 	for _, e := range d.waiting {
 		if e.sequence <= ackFloor {
 			d.remove(e)
 		}
 	}
-	if !hasNativeConsumer {
+	d.forgetBatches(func(b *setAsideBatch) bool { return b.messages[len(b.messages)-1].sequence <= ackFloor })
+	// Messages can expire faster than their batches return.
+	for info.NumAckPending > 0 && d.setAsideCount > 2*info.NumAckPending+d.node.cfg.Window {
+		d.returnBatch(d.setAsideBatches[0])
+	}
+	if hasNativeConsumer := info.NumWaiting > min(d.pullCount, 1); !hasNativeConsumer {
+		return
+	}
+	if d.isUnused() {
+		d.err = errUnused
 		return
 	}
 	if unwanted := d.entries(true); len(unwanted) > 0 {
-		d.requeueEntries(unwanted, 0, true)
+		d.requeueEntries(unwanted, true)
 		d.nextPullAt = d.now.Add(retryDelay)
 	}
 }

@@ -58,6 +58,13 @@ func AckSubject(info DeliveryInfo) string {
 		info.Stream, info.Consumer, info.DeliveryCount, info.Sequence, info.ConsumerSequence, storedAtNanos, info.NumPending)
 }
 
+// AckBarrierSubject returns the ack subject of a message that does not exist. JetStream processes a consumer's acks in
+// order, so its response to a progress report on this subject confirms all earlier acks and nacks. It would not respond
+// for sequence 0.
+func AckBarrierSubject(stream, consumer string) string {
+	return AckSubject(DeliveryInfo{Stream: stream, Consumer: consumer, DeliveryCount: 1, Sequence: 999_999_999_999_999_999})
+}
+
 // cutNumber parses the first dot-separated token as a decimal number and returns the remaining tokens. It does not
 // check for overflow, and is about three times as fast as strconv.
 func cutNumber(tokens string) (n uint64, rest string, ok bool) {

@@ -274,13 +274,13 @@ func (m *Manager) runTrimLoop() {
 	}
 }
 
-// mayHoldAck implements stream.Stream.MayHoldAck. An acked message must not take room from other messages, so the queue
-// must have no length limit, and a size limit that is far larger than the message.
-func (q *queue) mayHoldAck(size int) bool {
+// mayHoldAcks implements stream.Stream.MayHoldAcks. Acked messages must not take room from other messages, so the queue
+// must have no length limit, and a size limit that is far larger than they are.
+func (q *queue) mayHoldAcks(count, bodyBytes int) bool {
 	const minSizeRatio, headerBytes = 1_000, 1 << 10
 	inEffect := q.arguments.Load()
 	maxBytes := q.settings.StreamMaxBytes(inEffect.Overrides)
-	return inEffect.MaxLength == 0 && inEffect.MaxLengthBytes == 0 && (maxBytes <= 0 || maxBytes >= minSizeRatio*int64(size+headerBytes))
+	return inEffect.MaxLength == 0 && inEffect.MaxLengthBytes == 0 && (maxBytes <= 0 || maxBytes >= minSizeRatio*int64(bodyBytes+count*headerBytes))
 }
 
 func (q *queue) needsTrimming() bool {

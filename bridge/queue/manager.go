@@ -159,8 +159,8 @@ func (m *Manager) newQueue(channel, subject, owner string) *queue {
 	st.EnsureExists = func(ctx context.Context) error { return m.createQueue(ctx, q) }
 	st.IdleExpiry, st.OnPublished, st.HasSingleSubject = q.idleExpiry, q.sweeps.requestFor, true
 	st.PublishWindow.Queue = channel
-	if !m.cfg.Broker.IsShared() {
-		st.MayHoldAck = q.mayHoldAck
+	if !m.cfg.Broker.IsExternal() {
+		st.MayHoldAcks = q.mayHoldAcks
 	}
 	q.consumer.IsRecreatedWithStream, q.consumer.IsDispatchable = true, true
 	q.meter = &lengthMeter{broker: m.cfg.Broker, stream: st.Name, subject: subject, settings: &q.settings, turn: make(chan struct{}, 1)}

@@ -18,13 +18,6 @@ import (
 // maxBufferedAcks limits the acks that are buffered while NATS is unavailable.
 const maxBufferedAcks = 200_000
 
-// nackFlushInterval is how long nacks with a redelivery delay are collected before they are sent together.
-//
-// Each such nack makes JetStream postpone its next check for due redeliveries by 10 ms. A steady trickle of them could
-// therefore postpone redelivery forever. JetStream also postpones that check in steps of 100 ms while acks are waiting
-// to be processed, so the interval must not be a multiple of 100 ms.
-const nackFlushInterval = 150 * time.Millisecond
-
 // The payloads of JetStream's ack protocol.
 var (
 	ackPayload          = []byte("+ACK")
@@ -55,7 +48,6 @@ type Delivery struct {
 	Origin string
 
 	unseenCount  uint64        // how many of the earlier deliveries did not reach a client
-	stream       *Stream       // counts the ack; may be nil
 	subscription *Subscription // received the message; may be nil
 	wasLast      bool          // see WasLast
 }
@@ -64,9 +56,9 @@ type Delivery struct {
 func (d *Delivery) WasLast() bool { return d.wasLast }
 
 // Ack acknowledges a delivery without waiting for the server. While NATS is unavailable the ack is buffered. If Ack
-// returns an error, the message will be redelivered. The ack may be held back briefly; see heldAck.
+// returns an error, the message will be redelivered. The ack may be held back briefly; see heldAcks.
 func (c *Client) Ack(d Delivery) error {
-	if d.countAck(); d.stream != nil && d.stream.holdAck(&d) {
+	if d.countAck(); d.subscription != nil && d.subscription.stream.holdAck(&d) {
 		return nil
 	}
 	return c.sendAck(d.Reply, ackPayload)
@@ -78,7 +70,7 @@ func (c *Client) AckWithConfirmation(deliveries []Delivery, done func(error)) {
 	for i := range deliveries {
 		deliveries[i].countAck()
 	}
-	c.sendConfirmedAcks(deliveries, func(Delivery) []byte { return ackPayload }, done)
+	c.sendConfirmedAcks(deliveries, nil, done)
 }
 
 // Nack rejects a delivery without waiting for the server. JetStream redelivers the message after delay, or immediately
@@ -86,8 +78,7 @@ func (c *Client) AckWithConfirmation(deliveries []Delivery, done func(error)) {
 func (c *Client) Nack(d Delivery, delay time.Duration) error {
 	c.keepUnseenCount(d)
 	if delay > 0 {
-		c.Dispatch.NotifyDelay(d.Reply, delay)
-		c.delayedNacks.Add(d.Reply, time.Now().Add(delay))
+		c.postpone(d.Reply, time.Now().Add(delay), c.ackWaitOf(d), true)
 		return nil
 	}
 	c.Dispatch.NotifyRequeue([]string{d.Reply})
@@ -96,11 +87,16 @@ func (c *Client) Nack(d Delivery, delay time.Duration) error {
 
 // NackForDispatcher implements dispatch.Config.Nack.
 func (c *Client) NackForDispatcher(ackSubject string, delay time.Duration) {
-	if delay > 0 {
-		c.delayedNacks.Add(ackSubject, time.Now().Add(delay))
-	} else {
-		c.sendDelayedNack(ackSubject, c.requeueDelay())
+	if err := c.sendAck(ackSubject, nakPayload(cmp.Or(delay, c.requeueDelay()))); err != nil {
+		c.log.Debug("failed to requeue message; it will be redelivered after the JetStream ack wait", "err", err)
 	}
+}
+
+func (c *Client) ackWaitOf(d Delivery) time.Duration {
+	if d.subscription == nil {
+		return c.cfg.Broker.AckWait()
+	}
+	return d.subscription.consumer.ackWait
 }
 
 // keepUnseenCount is called before d is nacked, so that the next x-delivery-count is higher by exactly one.
@@ -115,9 +111,7 @@ func (c *Client) notifyRequeue(deliveries []Delivery, delay func(Delivery) time.
 	var ackSubjects []string
 	for _, d := range deliveries {
 		c.keepUnseenCount(d)
-		if wait := delay(d); wait > 0 {
-			c.Dispatch.NotifyDelay(d.Reply, wait)
-		} else {
+		if delay(d) <= 0 {
 			ackSubjects = append(ackSubjects, d.Reply)
 		}
 	}
@@ -130,7 +124,14 @@ func (c *Client) NackWithConfirmation(deliveries []Delivery, delay func(Delivery
 	deliveries = slices.Clone(deliveries)
 	sortDeliveries(deliveries)
 	c.notifyRequeue(deliveries, delay)
-	c.sendConfirmedAcks(deliveries, func(d Delivery) []byte { return nakPayload(delay(d)) }, done)
+	now := time.Now()
+	c.sendConfirmedAcks(deliveries, func(d Delivery, ack *confirmedAck) {
+		if wait := delay(d); wait > 0 {
+			c.postponeWithConfirmation(ack, now.Add(wait), c.ackWaitOf(d))
+		} else {
+			ack.payload = immediateNakPayload
+		}
+	}, done)
 }
 
 func nakPayload(delay time.Duration) []byte {
@@ -163,7 +164,7 @@ func (c *Client) Requeue(deliveries []Delivery) error {
 	}
 	// JetStream processes a consumer's acks in order, so confirming the last nack confirms all of them.
 	done := make(chan error, 1)
-	c.sendConfirmedAcks(deliveries[numSentWithoutConfirmation:], func(Delivery) []byte { return nakPayload(delay) }, func(err error) { done <- err })
+	c.sendConfirmedAcks(deliveries[numSentWithoutConfirmation:], func(_ Delivery, ack *confirmedAck) { ack.payload = nakPayload(delay) }, func(err error) { done <- err })
 	timer := time.NewTimer(timeout)
 	defer timer.Stop()
 	select {
@@ -224,12 +225,12 @@ func (a *bufferedAck) Transmit(attempt int, _ uint64) {
 // Complete implements resend.Resendable.
 func (a *bufferedAck) Complete(error) {}
 
-// sendConfirmedAcks sends an ack or nack for each delivery as a request. It calls done when each request has been
-// confirmed or has failed.
+// sendConfirmedAcks sends an ack for each delivery as a request. If makeNack is not nil, it turns each ack into a nack
+// first. done is called when each request has been confirmed or has failed.
 //
 // With shared NATS, an ack is also resent if its confirmation is overdue. A nack is resent only after an error
 // or a reconnect. If a nack arrived twice, the second copy could take the redelivered message away from another client.
-func (c *Client) sendConfirmedAcks(deliveries []Delivery, payloadFor func(Delivery) []byte, done func(error)) {
+func (c *Client) sendConfirmedAcks(deliveries []Delivery, makeNack func(Delivery, *confirmedAck), done func(error)) {
 	if len(deliveries) == 0 {
 		done(nil)
 		return
@@ -239,14 +240,18 @@ func (c *Client) sendConfirmedAcks(deliveries []Delivery, payloadFor func(Delive
 	sender := &resend.Sender{
 		Scheduler:  c.scheduler,
 		Conn:       c.cfg.Broker.ControlConn,
-		Idempotent: isShared && bytes.Equal(payloadFor(deliveries[0]), ackPayload),
+		Idempotent: isShared && makeNack == nil,
 	}
 	deadline := time.Now().Add(c.cfg.PublishTimeout)
 	for _, d := range deliveries {
-		if d.stream != nil {
-			d.stream.sendHeldAck() // The confirmation also covers the consumer's earlier acks.
+		if d.subscription != nil {
+			d.subscription.stream.sendHeldAcks() // The confirmation also covers the consumer's earlier acks.
 		}
-		sender.Send(&confirmedAck{RetryState: resend.RetryState{Deadline: deadline}, done: reportResult, ackSubject: d.Reply, payload: payloadFor(d), isServerShared: isShared})
+		ack := &confirmedAck{RetryState: resend.RetryState{Deadline: deadline}, done: reportResult, ackSubject: d.Reply, payload: ackPayload, isServerShared: isShared}
+		if makeNack != nil {
+			makeNack(d, ack)
+		}
+		sender.Send(ack)
 	}
 }
 
@@ -296,10 +301,3 @@ func (a *confirmedAck) Transmit(attempt int, _ uint64) {
 
 // Complete implements resend.Resendable.
 func (a *confirmedAck) Complete(err error) { a.done(err) }
-
-// sendDelayedNack sends a nack that c.delayedNacks has collected.
-func (c *Client) sendDelayedNack(ackSubject string, delay time.Duration) {
-	if err := c.sendAck(ackSubject, nakPayload(delay)); err != nil {
-		c.log.Debug("failed to requeue message; it will be redelivered after the JetStream ack wait", "err", err)
-	}
-}

@@ -66,7 +66,7 @@ type Client struct {
 	messageIDGenerator idGenerator
 
 	bufferedAckSender  resend.Sender // acks and nacks that wait for NATS to reconnect
-	delayedNacks       nackBatcher
+	dueTimers          dueTimers
 	serverClosing      atomic.Bool // see SetServerClosing
 	backlogReadLimiter readLimiter
 	largePullSemaphore chan struct{} // semaphore for pulls without a byte limit
@@ -116,19 +116,23 @@ func New(cfg Config) *Client {
 	c.APIPrefix = cfg.Broker.APIPrefix()
 	c.scheduler = resend.NewScheduler(c.lifetimeCtx)
 	c.bufferedAckSender = resend.Sender{Scheduler: c.scheduler, Conn: cfg.Broker.ControlConn}
-	c.delayedNacks.send = c.sendDelayedNack
-	c.delayedNacks.runLater = func(flush func()) bool { return c.StartGoroutine(func() { c.Sleep(nackFlushInterval); flush() }) }
+	c.dueTimers.stop, c.dueTimers.byConsumer = make(chan struct{}), map[consumerKey]*dueTimer{}
 	return c
 }
 
-// Start starts the goroutine that resends unconfirmed messages and enforces their timeouts.
-func (c *Client) Start() { c.StartGoroutine(func() { c.scheduler.Run(c.stop, c.handleReconnect) }) }
+// Start starts the goroutine that resends unconfirmed messages and enforces their timeouts. From then on, the
+// Client also accepts the postponed messages of nodes that stop.
+func (c *Client) Start() {
+	c.StartGoroutine(func() { c.scheduler.Run(c.stop, c.handleReconnect) })
+	// Subscribing fails only if the connection is closed.
+	c.dueTimers.handoverSub, _ = c.cfg.Broker.ControlConn.QueueSubscribe(handoverSubject, "nodes", c.acceptHandover)
+}
 
 // Stop fails all operations that still wait for NATS and waits for the Client's goroutines. All subscriptions must have
 // been stopped first.
 func (c *Client) Stop() {
 	c.settle(c.KnownStreams()...)
-	c.delayedNacks.Flush()
+	c.stopDueTimers()
 	c.cancelLifetime()
 	close(c.stop)
 	c.mu.Lock()

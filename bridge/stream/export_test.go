@@ -2,10 +2,10 @@ package stream
 
 // FreezeHeldAck stops the timer of the ack that the subscription's stream holds. It returns false if no ack is held.
 func (s *Subscription) FreezeHeldAck() bool {
-	h := &s.stream.heldAck
+	h := &s.stream.heldAcks
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	return h.subject != "" && h.timer.Stop()
+	return len(h.subjects) > 0 && h.timer.Stop()
 }
 
 // HasLingeringPull reports whether the consumer of the subscription has a lingering pull.

@@ -8,60 +8,74 @@ import (
 	"github.com/nats-io/nats.go"
 )
 
-// maxAckHold is the longest time for which an ack is held back.
-const maxAckHold = 20 * time.Millisecond
+const (
+	// maxAckHold is the longest time for which an ack is held back.
+	maxAckHold = 20 * time.Millisecond
+	// maxSettleTime limits the wait for held acks. A consumer without a leader does not confirm them.
+	maxSettleTime = 500 * time.Millisecond
+)
 
-// heldAck keeps a busy queue from becoming empty. It is safe for concurrent use.
+// heldAcks holds back the unconfirmed acks of a busy queue, for at most maxAckHold. JetStream still gets them in their
+// original order. It is safe for concurrent use. Two kinds of ack are expensive, and are held if they follow another
+// one within maxAckHold:
 //
-// When the last message of a stream is acked, nats-server deletes the stream's block file and creates a new one, which
-// also slows down the next disk sync. A queue whose consumers keep up would pay for that with every message. If a queue
-// runs empty twice within maxAckHold, its newest ack is therefore held back until the next ack, but at most for
-// maxAckHold. JetStream still gets all acks in their original order.
+//   - In a cluster, each ack takes two Raft entries, which every node syncs. Acks that arrive together share the syncs.
+//   - On a single node, the ack of the last message makes nats-server replace the stream's block file, which also slows
+//     down the next sync. Holding only the newest ack is enough to keep the stream from becoming empty.
 //
-// Statistics, browsing and the like must not see the acked message. They all begin with a request to the JetStream API,
-// so the ack is also sent before each such request; see Client.settleHeldAcks.
-type heldAck struct {
-	mu      sync.Mutex
-	subject string      // guarded by mu; empty if no ack is held
-	emptyAt time.Time   // guarded by mu; when an ack last emptied the queue, or would have
-	timer   *time.Timer // guarded by mu; nil until the first ack is held
+// Statistics, browsing and the like must not see the acked messages. They all begin with a request to the JetStream
+// API, so the acks are also sent before each such request; see Client.settleHeldAcks.
+type heldAcks struct {
+	// mu guards all fields. It is held while the acks are published, so that no later ack or request overtakes them.
+	mu          sync.Mutex
+	subjects    []string
+	bodyBytes   int
+	expensiveAt time.Time   // when the last expensive ack came
+	timer       *time.Timer // nil until the first ack is held
 }
 
-// take returns the subject of the held ack, which the caller must send, or an empty string.
-func (h *heldAck) take() (subject string) {
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	subject, h.subject = h.subject, ""
-	return subject
-}
-
-// holdAck sends the ack that the stream has held so far, and reports whether it holds the ack of d instead.
+// holdAck reports whether the stream holds the ack of d. If not, it has sent all earlier acks.
 func (st *Stream) holdAck(d *Delivery) (isHeld bool) {
-	if !d.wasLast || st.MayHoldAck == nil || !st.MayHoldAck(d.Size) {
-		st.sendHeldAck()
+	if st.MayHoldAcks == nil {
 		return false
 	}
-	h, now := &st.heldAck, time.Now()
+	h, isCluster := &st.heldAcks, st.client.cfg.Broker.IsCluster()
 	h.mu.Lock()
-	previous := h.subject
-	isHeld, h.subject, h.emptyAt = now.Sub(h.emptyAt) < maxAckHold, "", now
-	if isHeld {
-		if h.subject = d.Reply; h.timer == nil {
-			h.timer = time.AfterFunc(maxAckHold, st.sendHeldAck)
-		}
+	defer h.mu.Unlock()
+	if !isCluster {
+		h.send(st.client)
+	}
+	if isCluster || d.wasLast {
+		now := time.Now()
+		isHeld = now.Sub(h.expensiveAt) < maxAckHold && st.MayHoldAcks(len(h.subjects)+1, h.bodyBytes+d.Size)
+		h.expensiveAt = now
+	}
+	switch {
+	case !isHeld:
+		h.send(st.client)
+		return false
+	case h.timer == nil:
+		h.timer = time.AfterFunc(maxAckHold, st.sendHeldAcks)
+	case len(h.subjects) == 0:
 		h.timer.Reset(maxAckHold)
 	}
-	h.mu.Unlock()
-	st.sendAckIfAny(previous)
-	return isHeld
+	h.subjects, h.bodyBytes = append(h.subjects, d.Reply), h.bodyBytes+d.Size
+	return true
 }
 
-func (st *Stream) sendHeldAck() { st.sendAckIfAny(st.heldAck.take()) }
-
-func (st *Stream) sendAckIfAny(subject string) {
-	if subject != "" {
-		_ = st.client.sendAck(subject, ackPayload) // This fails only if the connection is closed.
+// send sends the held acks. The caller holds h.mu.
+func (h *heldAcks) send(c *Client) {
+	for _, subject := range h.subjects {
+		_ = c.sendAck(subject, ackPayload) // This fails only if the connection is closed.
 	}
+	clear(h.subjects)
+	h.subjects, h.bodyBytes = h.subjects[:0], 0
+}
+
+func (st *Stream) sendHeldAcks() {
+	st.heldAcks.mu.Lock()
+	defer st.heldAcks.mu.Unlock()
+	st.heldAcks.send(st.client)
 }
 
 // settleHeldAcks is called before a request to the JetStream API. It settles the streams that the request's subject
@@ -78,14 +92,26 @@ func (c *Client) settleHeldAcks(apiSubject string) {
 	}
 }
 
-// settle sends the held acks of streams, and waits until JetStream has applied them or the requests have failed.
+// settle sends the held acks of streams, and waits until JetStream has applied them, but at most for maxSettleTime.
 func (c *Client) settle(streams ...*Stream) {
-	var confirmed sync.WaitGroup
+	results, count := make(chan struct{}, len(streams)), 0
 	for _, st := range streams {
-		if subject := st.heldAck.take(); subject != "" {
-			confirmed.Add(1)
-			c.cfg.Broker.ControlConn.RequestAsync(&nats.Msg{Subject: subject, Data: ackPayload}, func(*nats.Msg, error) { confirmed.Done() })
+		h := &st.heldAcks
+		h.mu.Lock()
+		if n := len(h.subjects); n > 0 {
+			last := &nats.Msg{Subject: h.subjects[n-1], Data: ackPayload}
+			h.subjects = h.subjects[:n-1]
+			h.send(c)
+			c.cfg.Broker.ControlConn.RequestAsync(last, func(*nats.Msg, error) { results <- struct{}{} })
+			count++
+		}
+		h.mu.Unlock()
+	}
+	for deadline := time.Now().Add(maxSettleTime); count > 0; count-- {
+		select {
+		case <-results:
+		case <-time.After(time.Until(deadline)):
+			return
 		}
 	}
-	confirmed.Wait()
 }

@@ -37,7 +37,7 @@ const (
 func (s *Subscription) Stop(takeUnacked func() []Delivery) {
 	s.Halt()
 	<-s.done
-	s.stream.sendHeldAck()
+	s.stream.sendHeldAcks()
 	s.stream.subscribers.Delete(s)
 	s.stream.abandonedPulls.forget(s)
 	s.deliveriesToRequeue = slices.Concat(takeUnacked(), s.deliveriesToRequeue)

@@ -61,9 +61,9 @@ type Stream struct {
 	// IdleExpiry returns how long the stream may be unused before natstomp deletes it. If the function is nil or
 	// returns 0, the stream does not expire.
 	IdleExpiry func() time.Duration
-	// MayHoldAck reports whether an acked message with a body of the given size may stay in the stream for a moment
-	// (see heldAck). If the function is nil, no message may.
-	MayHoldAck func(size int) bool
+	// MayHoldAcks reports whether count acked messages, whose bodies have the given total size, may stay in the stream
+	// for a moment (see heldAcks). If the function is nil, no message may.
+	MayHoldAcks func(count, bodyBytes int) bool
 	// OnPublished, if not nil, is called with the messages of each publish that has ended, even if it has failed. It
 	// must not block.
 	OnPublished func([]*nats.Msg)
@@ -90,7 +90,7 @@ type Stream struct {
 
 	subscribers    sync.Map // set of subscriber values that read from the stream
 	abandonedPulls abandonedPulls
-	heldAck        heldAck
+	heldAcks       heldAcks
 	// unconfirmedBatches maps the ID of a fast batch to a channel that is closed when its messages may be delivered.
 	unconfirmedBatches sync.Map
 

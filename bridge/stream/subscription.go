@@ -347,7 +347,7 @@ func (s *Subscription) receive(m *nats.Msg) {
 }
 
 // handleMessage processes one message from the pull inbox. A server status updates the state of the pull. A delayed
-// message that is not due yet is nacked with its remaining delay. A message that has expired or that the subscription
+// message that is not due yet is postponed until its due time. A message that has expired or that the subscription
 // does not want is acked. Any other message goes to the receiver, or is requeued later if the receiver has no room.
 func (s *Subscription) handleMessage(m *nats.Msg) {
 	info, ok := message.ParseAckSubject(m.Reply)
@@ -388,7 +388,7 @@ func (s *Subscription) deliver(m *nats.Msg, info *message.DeliveryInfo, unseenCo
 	}
 	s.stream.AwaitBatchConfirmation(m)
 	d := newDelivery(m, *info)
-	d.subscription, d.stream, d.wasLast = s, s.stream, info.NumPending == 0
+	d.subscription, d.wasLast = s, info.NumPending == 0
 	if s.consumer.isOutsideFilters(m.Subject) {
 		if s.consumer.isParentSubject(m.Subject) && s.client.Nack(d, parentSubjectNackDelay) == nil {
 			return true
@@ -399,7 +399,7 @@ func (s *Subscription) deliver(m *nats.Msg, info *message.DeliveryInfo, unseenCo
 	}
 	if dueAtMillis := message.DueTimeMillis(m.Header); dueAtMillis > 0 && dueAtMillis > time.Now().UnixMilli() {
 		s.consecutiveSkippedMessages++
-		s.client.delayedNacks.Add(d.Reply, time.UnixMilli(dueAtMillis))
+		s.client.Postpone(d.Reply, time.UnixMilli(dueAtMillis), s.consumer.ackWait)
 		return true
 	}
 	deliveryCount := info.DeliveryCount - unseenCount

@@ -44,7 +44,7 @@ func (st *Stream) CountRemoved(count uint64) { st.removedCount.Add(count) }
 
 // countAck counts the ack of a delivery, if it came from a Subscription.
 func (d *Delivery) countAck() {
-	if d.stream != nil {
-		d.stream.removedCount.Add(1)
+	if d.subscription != nil {
+		d.subscription.stream.removedCount.Add(1)
 	}
 }

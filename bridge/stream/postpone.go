@@ -1,0 +1,385 @@
+package stream
+
+import (
+	"cmp"
+	"container/heap"
+	"context"
+	"errors"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/nats-io/nats.go"
+	"github.com/nats-io/nats.go/jetstream"
+
+	"github.com/natstomp/natstomp/bridge/message"
+)
+
+// A message is postponed if a client nacks it with a delay, or if JetStream delivers it before its delivery delay has
+// ended. It stays unacked until it is due.
+//
+// JetStream's redelivery timer does not scale. For each due time, and after each nack with a delay, it walks through
+// all unacked messages of the consumer. If there are more than maxReliablePending, it gives up whenever an ack arrives.
+// The node therefore keeps the due times itself, and sends a plain nack when one is reached. JetStream's timer is set
+// to a later time, as the fallback in case this node crashes.
+
+const (
+	maxReliablePending = 1_024
+	// The fallback comes fallbackDelay after the due time. Each message that already waits adds fallbackSpacing, which
+	// leaves time to requeue them if all are due at once.
+	fallbackDelay, fallbackSpacing = 10 * time.Second, 50 * time.Microsecond
+	// Nacks with a delay are collected for nackFlushInterval, plus nackFlushSpacing for each message that waits, which
+	// limits the share of time that JetStream spends on its walks. JetStream retries a walk in steps of 100 ms, so the
+	// interval must not be a multiple of that.
+	nackFlushInterval, nackFlushSpacing = 150 * time.Millisecond, 2 * time.Microsecond
+	// minDueCheckInterval and maxDueCheckInterval bound the time between two rounds of a dueTimer.
+	minDueCheckInterval, maxDueCheckInterval = 50 * time.Millisecond, time.Minute
+	// maxNacksInFlight is the number of nacks that a dueTimer sends before it waits for JetStream.
+	maxNacksInFlight = 1_000
+)
+
+// postponement is one postponed message.
+type postponement struct {
+	Sequence uint64
+	DueAt    int64 // in Unix nanoseconds
+	// FallbackMillis is the time from DueAt to the fallback. The message may be nacked during the first half of it. A
+	// nack that arrived after the fallback would take the message away from a client.
+	FallbackMillis int32
+	IsRetry        bool // a client has nacked the message
+}
+
+func (p postponement) remainingDelay(now time.Time) time.Duration {
+	return time.Duration(p.DueAt - now.UnixNano())
+}
+
+// exactDelay is always positive, because JetStream stores and replicates only a nack that has a delay.
+func (p postponement) exactDelay(now time.Time) time.Duration { return max(p.remainingDelay(now), 1) }
+
+func (p postponement) fallbackDelay(now time.Time) time.Duration {
+	return p.remainingDelay(now) + time.Duration(p.FallbackMillis)*time.Millisecond
+}
+
+func (p postponement) isTooLate(now time.Time) bool {
+	return -p.remainingDelay(now).Milliseconds() > int64(p.FallbackMillis/2)
+}
+
+// newPostponement is a postponement that is not in its timer's heap yet.
+type newPostponement struct {
+	postponement
+	addedAt     time.Time
+	hasFallback bool
+}
+
+// dueHeap is a min-heap by due time, and then by sequence.
+type dueHeap []postponement
+
+func (h dueHeap) Len() int { return len(h) }
+func (h dueHeap) Less(i, j int) bool {
+	return cmp.Or(cmp.Compare(h[i].DueAt, h[j].DueAt), cmp.Compare(h[i].Sequence, h[j].Sequence)) < 0
+}
+func (h dueHeap) Swap(i, j int) { h[i], h[j] = h[j], h[i] }
+func (h *dueHeap) Push(p any)   { *h = append(*h, p.(postponement)) }
+func (h *dueHeap) Pop() any {
+	p := (*h)[len(*h)-1]
+	if *h = (*h)[:len(*h)-1]; len(*h) < cap(*h)/4 {
+		*h = slices.Clone(*h)
+	}
+	return p
+}
+
+type consumerKey struct{ Stream, Consumer string }
+
+// dueTimers holds a dueTimer for each consumer that has postponed messages.
+type dueTimers struct {
+	handoverSub *nats.Subscription
+	stop        chan struct{} // closed while mu is held
+	wg          sync.WaitGroup
+
+	mu         sync.Mutex
+	byConsumer map[consumerKey]*dueTimer // guarded by mu
+}
+
+// dueTimer requeues the postponed messages of one consumer. Its goroutine runs for as long as it has any.
+type dueTimer struct {
+	consumerKey
+	client *Client
+	wake   chan struct{}
+
+	// Only the goroutine changes info, unsent and waiting, so it may read them without the lock.
+	mu      sync.Mutex
+	info    *jetstream.ConsumerInfo // as of the current round
+	added   []newPostponement       // since the last round
+	unsent  []newPostponement       // JetStream does not have their fallback yet
+	waiting dueHeap
+}
+
+// planPostponement prepares to postpone a delivery until dueAt. For a short delay, the consumer's ack wait serves as
+// the fallback, which takes only a progress report and saves JetStream a walk.
+func (c *Client) planPostponement(ackSubject string, dueAt time.Time, ackWait time.Duration) (key consumerKey, p newPostponement, isShort bool) {
+	info, _ := message.ParseAckSubject(ackSubject)
+	key, p.addedAt = consumerKey{info.Stream, info.Consumer}, time.Now()
+	fallback := ackWait - dueAt.Sub(p.addedAt)
+	if isShort = fallback >= ackWait/2; !isShort {
+		fallback = fallbackDelay
+	}
+	p.postponement = postponement{Sequence: info.Sequence, DueAt: dueAt.UnixNano(), FallbackMillis: int32(min(fallback, time.Hour).Milliseconds())}
+	return key, p, isShort
+}
+
+// Postpone makes JetStream redeliver a message at dueAt. ackWait is that of the consumer. Postpone does not block.
+func (c *Client) Postpone(ackSubject string, dueAt time.Time, ackWait time.Duration) {
+	c.postpone(ackSubject, dueAt, ackWait, false)
+}
+
+func (c *Client) postpone(ackSubject string, dueAt time.Time, ackWait time.Duration, isRetry bool) {
+	key, p, isShort := c.planPostponement(ackSubject, dueAt, ackWait)
+	if p.IsRetry, p.hasFallback = isRetry, isShort; isShort && isRetry { // Otherwise the ack wait has just begun.
+		_ = c.sendAck(ackSubject, progressPayload) // The previous report is recent enough.
+	}
+	c.addToDueTimer(key, p)
+}
+
+// postponeWithConfirmation makes ack set the fallback, so that the confirmed delay outlasts a crash of this node.
+func (c *Client) postponeWithConfirmation(ack *confirmedAck, dueAt time.Time, ackWait time.Duration) {
+	key, p, isShort := c.planPostponement(ack.ackSubject, dueAt, ackWait)
+	p.IsRetry, p.hasFallback = true, true
+	if ack.payload = progressPayload; !isShort {
+		ack.payload = nakPayload(p.fallbackDelay(p.addedAt))
+	}
+	done := ack.done
+	ack.done = func(err error) {
+		if err == nil {
+			c.addToDueTimer(key, p)
+		}
+		done(err)
+	}
+}
+
+// addToDueTimer does nothing after the Client has stopped.
+func (c *Client) addToDueTimer(key consumerKey, p newPostponement) {
+	timers := &c.dueTimers
+	timers.mu.Lock()
+	defer timers.mu.Unlock()
+	select {
+	case <-timers.stop:
+		return
+	default:
+	}
+	t := timers.byConsumer[key]
+	if t == nil {
+		t = &dueTimer{consumerKey: key, client: c, wake: make(chan struct{}, 1)}
+		timers.byConsumer[key] = t
+		defer timers.wg.Go(t.run)
+	}
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.added = append(t.added, p)
+	select {
+	case t.wake <- struct{}{}:
+	default:
+	}
+}
+
+// PendingRetries implements dispatch.Config.PendingRetries.
+func (c *Client) PendingRetries(streamName, consumerName string, createdAt time.Time) (sequences []uint64) {
+	c.dueTimers.mu.Lock()
+	t := c.dueTimers.byConsumer[consumerKey{streamName, consumerName}]
+	c.dueTimers.mu.Unlock()
+	if t == nil {
+		return nil
+	}
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	for _, p := range slices.Concat(t.added, t.unsent) {
+		if p.IsRetry && !p.addedAt.Before(createdAt) {
+			sequences = append(sequences, p.Sequence)
+		}
+	}
+	for _, p := range t.waiting {
+		if p.IsRetry && t.info.Created.Equal(createdAt) {
+			sequences = append(sequences, p.Sequence)
+		}
+	}
+	return sequences
+}
+
+func (t *dueTimer) run() {
+	for {
+		minDelay, maxDelay := pullRetryDelay, time.Duration(0)
+		if err := t.runRound(); err == nil {
+			minDelay, maxDelay = minDueCheckInterval, t.nextRoundDelay()
+		} else {
+			t.client.log.Debug("failed to requeue postponed messages; will retry", "stream", t.Stream, "err", err)
+		}
+		if t.removeIfEmpty() {
+			return
+		}
+		if !t.sleep(minDelay, nil) || !t.sleep(maxDelay-minDelay, t.wake) {
+			t.handOver()
+			return
+		}
+	}
+}
+
+// sleep waits for d or a value from wake. It returns false if the Client stops.
+func (t *dueTimer) sleep(d time.Duration, wake <-chan struct{}) bool {
+	select {
+	case <-time.After(d):
+	case <-wake:
+	case <-t.client.dueTimers.stop:
+		return false
+	}
+	return true
+}
+
+func (t *dueTimer) removeIfEmpty() (isEmpty bool) {
+	timers := &t.client.dueTimers
+	timers.mu.Lock() // This also keeps t.added from changing.
+	defer timers.mu.Unlock()
+	if isEmpty = len(t.added)+len(t.unsent)+len(t.waiting) == 0; isEmpty {
+		delete(timers.byConsumer, t.consumerKey)
+	}
+	return isEmpty
+}
+
+func (t *dueTimer) ackWait() time.Duration {
+	return slices.Min(append(t.info.Config.BackOff, t.info.Config.AckWait))
+}
+
+// flushDelay returns the time until setFallbacks is needed.
+func (t *dueTimer) flushDelay() time.Duration {
+	if len(t.unsent) == 0 {
+		return maxDueCheckInterval
+	}
+	return min(nackFlushInterval+time.Duration(t.info.NumAckPending)*nackFlushSpacing, t.ackWait()/8) - time.Since(t.unsent[0].addedAt)
+}
+
+func (t *dueTimer) nextRoundDelay() time.Duration {
+	if len(t.waiting) == 0 {
+		return t.flushDelay()
+	}
+	return min(t.flushDelay(), t.waiting[0].remainingDelay(time.Now()))
+}
+
+func (t *dueTimer) runRound() error {
+	ctx, cancel := t.client.WithTimeout(flushTimeout)
+	defer cancel()
+	if err := t.refresh(ctx); err != nil || t.info == nil {
+		return err
+	}
+	if t.flushDelay() <= 0 {
+		if err := t.setFallbacks(ctx); err != nil {
+			return err
+		}
+	}
+	// The heap does not learn which messages expire or are purged. If those are the majority, leave all to JetStream.
+	if pending := t.info.NumAckPending; pending > 0 && len(t.waiting) > 2*pending+maxReliablePending {
+		if err := t.nackWhile(ctx, func(postponement) bool { return true }, postponement.exactDelay); err != nil {
+			return err
+		}
+	}
+	now := time.Now()
+	isDue := func(p postponement) bool { return p.remainingDelay(now) <= 0 }
+	return t.nackWhile(ctx, isDue, func(postponement, time.Time) time.Duration { return 0 })
+}
+
+// refresh sets t.info, which is nil if the consumer does not exist, and takes in the added messages. It drops the
+// messages of a deleted consumer, because a new queue with the same name uses the same sequences.
+func (t *dueTimer) refresh(ctx context.Context) error {
+	select {
+	case <-t.wake:
+	default:
+	}
+	t.mu.Lock()
+	added := t.added // The response may be older than the messages that are added from now on.
+	t.mu.Unlock()
+	var info *jetstream.ConsumerInfo
+	consumer, err := t.client.cfg.Broker.JS.Consumer(ctx, t.Stream, t.Consumer)
+	if err == nil {
+		info = consumer.CachedInfo()
+	} else if !errors.Is(err, jetstream.ErrConsumerNotFound) && !errors.Is(err, jetstream.ErrStreamNotFound) {
+		return err
+	}
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.added = append([]newPostponement(nil), t.added[len(added):]...)
+	if info == nil || t.info != nil && !info.Created.Equal(t.info.Created) {
+		t.unsent, t.waiting = nil, nil
+		added = slices.DeleteFunc(added, func(p newPostponement) bool { return info == nil || p.addedAt.Before(info.Created) })
+	}
+	t.info = info
+	for len(t.waiting) > 0 && t.waiting[0].Sequence <= AckFloor(info) {
+		heap.Pop(&t.waiting)
+	}
+	for _, p := range added {
+		if p.hasFallback {
+			heap.Push(&t.waiting, p.postponement)
+		} else {
+			t.unsent = append(t.unsent, p)
+		}
+	}
+	return nil
+}
+
+// setFallbacks moves the unsent messages to the heap, as soon as JetStream has confirmed their fallback.
+func (t *dueTimer) setFallbacks(ctx context.Context) error {
+	for len(t.unsent) > 0 {
+		count, expiredAt := min(len(t.unsent), maxNacksInFlight), time.Now().Add(-t.ackWait())
+		var batch []postponement
+		for _, p := range t.unsent[:count] {
+			if p.addedAt.After(expiredAt) { // JetStream has redelivered the others.
+				p.FallbackMillis += int32((time.Duration(len(t.waiting)) * fallbackSpacing).Milliseconds())
+				batch = append(batch, p.postponement)
+			}
+		}
+		if err := t.nack(ctx, batch, postponement.fallbackDelay); err != nil {
+			return err
+		}
+		t.mu.Lock()
+		for _, p := range batch {
+			heap.Push(&t.waiting, p)
+		}
+		if t.unsent = t.unsent[count:]; len(t.unsent) == 0 {
+			t.unsent = nil
+		}
+		t.mu.Unlock()
+	}
+	return nil
+}
+
+// nackWhile removes and nacks the first message of the heap for as long as it is selected. A nack that fails is not
+// repeated, because it may have arrived.
+func (t *dueTimer) nackWhile(ctx context.Context, isSelected func(postponement) bool, delay func(postponement, time.Time) time.Duration) error {
+	for {
+		var batch []postponement
+		t.mu.Lock()
+		for len(t.waiting) > 0 && len(batch) < maxNacksInFlight && isSelected(t.waiting[0]) {
+			batch = append(batch, heap.Pop(&t.waiting).(postponement))
+		}
+		t.mu.Unlock()
+		// A message is postponed twice if it has returned early, after a failure of NATS.
+		batch = slices.CompactFunc(batch, func(a, b postponement) bool { return a.Sequence == b.Sequence })
+		if err := t.nack(ctx, batch, delay); err != nil || len(batch) == 0 {
+			return err
+		}
+	}
+}
+
+// nack nacks the messages, unless it is too late for that, and waits until JetStream has processed the nacks.
+func (t *dueTimer) nack(ctx context.Context, batch []postponement, delay func(postponement, time.Time) time.Duration) error {
+	if len(batch) == 0 {
+		return nil
+	}
+	conn, now := t.client.cfg.Broker.ControlConn, time.Now()
+	info := message.DeliveryInfo{Stream: t.Stream, Consumer: t.Consumer, DeliveryCount: 1, ConsumerSequence: t.info.Delivered.Consumer}
+	for _, p := range batch {
+		if info.Sequence = p.Sequence; p.isTooLate(now) {
+			continue
+		}
+		if err := conn.Publish(message.AckSubject(info), nakPayload(delay(p, now))); err != nil {
+			return err
+		}
+	}
+	_, err := conn.RequestWithContext(ctx, message.AckBarrierSubject(t.Stream, t.Consumer), progressPayload)
+	return err
+}

@@ -1,0 +1,73 @@
+package stream
+
+import (
+	"bytes"
+	"encoding/gob"
+	"errors"
+	"slices"
+	"time"
+
+	"github.com/nats-io/nats.go"
+)
+
+const (
+	// handoverSubject receives a handover. One of the running nodes responds.
+	handoverSubject = "_natstomp.postponed"
+	// handoverTimeout limits how long the postponed messages delay a shutdown. The rest are left to their fallback.
+	handoverTimeout = 3 * time.Second
+)
+
+// handover passes postponed messages from a stopping node to another one. It is encoded with encoding/gob.
+type handover struct {
+	Consumer consumerKey
+	Messages []postponement
+}
+
+// stopDueTimers makes the timers hand over their messages, and waits for them.
+func (c *Client) stopDueTimers() {
+	_ = c.dueTimers.handoverSub.Unsubscribe() // This fails only if there is no subscription.
+	c.dueTimers.mu.Lock()
+	close(c.dueTimers.stop)
+	c.dueTimers.mu.Unlock()
+	c.dueTimers.wg.Wait()
+}
+
+// handOver keeps the messages on time after this node has stopped. It sets JetStream's timer to their due times. If
+// there are too many for that timer, it prefers to pass them to another node.
+func (t *dueTimer) handOver() {
+	b := t.client.cfg.Broker
+	if !b.ControlConn.IsConnected() || !b.IsShared() && t.Consumer == DurableName { // A single node recreates that consumer.
+		return
+	}
+	ctx, cancel := t.client.WithTimeout(handoverTimeout)
+	defer cancel()
+	if t.refresh(ctx) != nil || t.info == nil || t.setFallbacks(ctx) != nil {
+		return
+	}
+	prefersPeer := b.IsShared() && t.info.NumAckPending > maxReliablePending
+	for chunk := range slices.Chunk(t.waiting, maxNacksInFlight) {
+		err := nats.ErrNoResponders
+		if prefersPeer {
+			var data bytes.Buffer
+			_ = gob.NewEncoder(&data).Encode(handover{t.consumerKey, chunk}) // A handover can always be encoded.
+			_, err = b.ControlConn.RequestWithContext(ctx, handoverSubject, data.Bytes())
+		}
+		if errors.Is(err, nats.ErrNoResponders) {
+			err = t.nack(ctx, chunk, postponement.exactDelay)
+		}
+		if err != nil {
+			return
+		}
+	}
+}
+
+func (c *Client) acceptHandover(m *nats.Msg) {
+	var h handover
+	if gob.NewDecoder(bytes.NewReader(m.Data)).Decode(&h) != nil {
+		return
+	}
+	for _, p := range h.Messages {
+		c.addToDueTimer(h.Consumer, newPostponement{postponement: p, addedAt: time.Now(), hasFallback: true})
+	}
+	_ = m.Respond(nil) // The other node then leaves the remaining messages to their fallback.
+}

@@ -264,7 +264,7 @@ func (d *dispatcher) serve() {
 		if errors.Is(err, broker.ErrTooLarge) {
 			d.node.cfg.Logger.Warn("cannot dispatch a message that exceeds max_payload", "stream", d.info.Stream, "seq", e.sequence)
 			d.forget(d.records[e.sequence])
-			d.node.cfg.Postpone(m.Reply, d.now.Add(d.ackWait), d.ackWait)
+			d.node.cfg.Nack(m.Reply, d.ackWait)
 			d.node.publish(k.inbox, "", response{SentCount: k.sentCount}) // The link joins again to regain its credit.
 		}
 	}

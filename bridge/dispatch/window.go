@@ -237,7 +237,7 @@ func (d *dispatcher) receive(m *nats.Msg) {
 	}
 	if dueAt := time.UnixMilli(message.DueTimeMillis(m.Header)); dueAt.After(d.now) {
 		d.forget(d.records[info.Sequence])
-		d.node.cfg.Postpone(m.Reply, dueAt, d.ackWait)
+		d.node.cfg.Postpone(m.Reply, dueAt)
 		return
 	}
 	if len(d.waiting) == 0 {

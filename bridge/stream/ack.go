@@ -78,8 +78,9 @@ func (c *Client) AckWithConfirmation(deliveries []Delivery, done func(error)) {
 func (c *Client) Nack(d Delivery, delay time.Duration) error {
 	c.keepUnseenCount(d)
 	if delay > 0 {
-		c.postpone(d.Reply, time.Now().Add(delay), c.ackWaitOf(d), true)
-		return nil
+		err := c.sendAck(d.Reply, progressPayload)
+		c.postpone(d.Reply, postponement{DueAt: time.Now().Add(delay).UnixNano(), IsRetry: true})
+		return err
 	}
 	c.Dispatch.NotifyRequeue([]string{d.Reply})
 	return c.sendAck(d.Reply, immediateNakPayload)
@@ -90,13 +91,6 @@ func (c *Client) NackForDispatcher(ackSubject string, delay time.Duration) {
 	if err := c.sendAck(ackSubject, nakPayload(cmp.Or(delay, c.requeueDelay()))); err != nil {
 		c.log.Debug("failed to requeue message; it will be redelivered after the JetStream ack wait", "err", err)
 	}
-}
-
-func (c *Client) ackWaitOf(d Delivery) time.Duration {
-	if d.subscription == nil {
-		return c.cfg.Broker.AckWait()
-	}
-	return d.subscription.consumer.ackWait
 }
 
 // keepUnseenCount is called before d is nacked, so that the next x-delivery-count is higher by exactly one.
@@ -127,7 +121,7 @@ func (c *Client) NackWithConfirmation(deliveries []Delivery, delay func(Delivery
 	now := time.Now()
 	c.sendConfirmedAcks(deliveries, func(d Delivery, ack *confirmedAck) {
 		if wait := delay(d); wait > 0 {
-			c.postponeWithConfirmation(ack, now.Add(wait), c.ackWaitOf(d))
+			c.postponeWithConfirmation(ack, now.Add(wait))
 		} else {
 			ack.payload = immediateNakPayload
 		}

@@ -22,3 +22,15 @@ func (s *Subscription) FetchUndeliveredForPause() error {
 	defer s.resetOutstandingPulls()
 	return s.fetchUndelivered()
 }
+
+// PostponedCount returns the number of messages whose due times the Client keeps.
+func (c *Client) PostponedCount() (count int) {
+	c.dueTimers.mu.Lock()
+	defer c.dueTimers.mu.Unlock()
+	for _, t := range c.dueTimers.byConsumer {
+		t.mu.Lock()
+		count += len(t.added) + len(t.unsent) + len(t.waiting)
+		t.mu.Unlock()
+	}
+	return count
+}

@@ -42,10 +42,15 @@ const (
 type postponement struct {
 	Sequence uint64
 	DueAt    int64 // in Unix nanoseconds
-	// FallbackMillis is the time from DueAt to the fallback. The message may be nacked during the first half of it. A
-	// nack that arrived after the fallback would take the message away from a client.
+	// FallbackMillis is the time from DueAt to the fallback, or 0 if that is not set yet. The message may be nacked during
+	// the first half of it. A nack that arrived after the fallback would take it away from a client.
 	FallbackMillis int32
 	IsRetry        bool // a client has nacked the message
+}
+
+func (p postponement) withFallback(afterDue time.Duration) postponement {
+	p.FallbackMillis = int32(min(afterDue, time.Hour).Milliseconds())
+	return p
 }
 
 func (p postponement) remainingDelay(now time.Time) time.Duration {
@@ -66,8 +71,7 @@ func (p postponement) isTooLate(now time.Time) bool {
 // newPostponement is a postponement that is not in its timer's heap yet.
 type newPostponement struct {
 	postponement
-	addedAt     time.Time
-	hasFallback bool
+	addedAt time.Time
 }
 
 // dueHeap is a min-heap by due time, and then by sequence.
@@ -113,50 +117,36 @@ type dueTimer struct {
 	waiting dueHeap
 }
 
-// planPostponement prepares to postpone a delivery until dueAt. For a short delay, the consumer's ack wait serves as
-// the fallback, which takes only a progress report and saves JetStream a walk.
-func (c *Client) planPostponement(ackSubject string, dueAt time.Time, ackWait time.Duration) (key consumerKey, p newPostponement, isShort bool) {
-	info, _ := message.ParseAckSubject(ackSubject)
-	key, p.addedAt = consumerKey{info.Stream, info.Consumer}, time.Now()
-	fallback := ackWait - dueAt.Sub(p.addedAt)
-	if isShort = fallback >= ackWait/2; !isShort {
-		fallback = fallbackDelay
-	}
-	p.postponement = postponement{Sequence: info.Sequence, DueAt: dueAt.UnixNano(), FallbackMillis: int32(min(fallback, time.Hour).Milliseconds())}
-	return key, p, isShort
+// Postpone makes JetStream redeliver a message at dueAt. The message must have just arrived. Postpone does not block.
+func (c *Client) Postpone(ackSubject string, dueAt time.Time) {
+	c.postpone(ackSubject, postponement{DueAt: dueAt.UnixNano()})
 }
 
-// Postpone makes JetStream redeliver a message at dueAt. ackWait is that of the consumer. Postpone does not block.
-func (c *Client) Postpone(ackSubject string, dueAt time.Time, ackWait time.Duration) {
-	c.postpone(ackSubject, dueAt, ackWait, false)
-}
-
-func (c *Client) postpone(ackSubject string, dueAt time.Time, ackWait time.Duration, isRetry bool) {
-	key, p, isShort := c.planPostponement(ackSubject, dueAt, ackWait)
-	if p.IsRetry, p.hasFallback = isRetry, isShort; isShort && isRetry { // Otherwise the ack wait has just begun.
-		_ = c.sendAck(ackSubject, progressPayload) // The previous report is recent enough.
+// postpone takes the sequence of p from ackSubject. Unless p has a fallback, its ack wait must have just begun.
+func (c *Client) postpone(ackSubject string, p postponement) {
+	if info, ok := message.ParseAckSubject(ackSubject); ok {
+		p.Sequence = info.Sequence
+		c.addToDueTimer(consumerKey{info.Stream, info.Consumer}, p)
 	}
-	c.addToDueTimer(key, p)
 }
 
 // postponeWithConfirmation makes ack set the fallback, so that the confirmed delay outlasts a crash of this node.
-func (c *Client) postponeWithConfirmation(ack *confirmedAck, dueAt time.Time, ackWait time.Duration) {
-	key, p, isShort := c.planPostponement(ack.ackSubject, dueAt, ackWait)
-	p.IsRetry, p.hasFallback = true, true
-	if ack.payload = progressPayload; !isShort {
-		ack.payload = nakPayload(p.fallbackDelay(p.addedAt))
+func (c *Client) postponeWithConfirmation(ack *confirmedAck, dueAt time.Time) {
+	p, done := postponement{DueAt: dueAt.UnixNano(), IsRetry: true}, ack.done
+	if ack.payload = progressPayload; time.Until(dueAt) > c.cfg.Broker.AckWait()/2 {
+		p = p.withFallback(fallbackDelay)
+		ack.payload = nakPayload(p.fallbackDelay(time.Now()))
 	}
-	done := ack.done
 	ack.done = func(err error) {
 		if err == nil {
-			c.addToDueTimer(key, p)
+			c.postpone(ack.ackSubject, p)
 		}
 		done(err)
 	}
 }
 
 // addToDueTimer does nothing after the Client has stopped.
-func (c *Client) addToDueTimer(key consumerKey, p newPostponement) {
+func (c *Client) addToDueTimer(key consumerKey, p postponement) {
 	timers := &c.dueTimers
 	timers.mu.Lock()
 	defer timers.mu.Unlock()
@@ -173,7 +163,7 @@ func (c *Client) addToDueTimer(key consumerKey, p newPostponement) {
 	}
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	t.added = append(t.added, p)
+	t.added = append(t.added, newPostponement{p, time.Now()})
 	select {
 	case t.wake <- struct{}{}:
 	default:
@@ -243,7 +233,7 @@ func (t *dueTimer) removeIfEmpty() (isEmpty bool) {
 }
 
 func (t *dueTimer) ackWait() time.Duration {
-	return slices.Min(append(t.info.Config.BackOff, t.info.Config.AckWait))
+	return slices.Min(append(slices.Clip(t.info.Config.BackOff), t.info.Config.AckWait))
 }
 
 // flushDelay returns the time until setFallbacks is needed.
@@ -312,7 +302,11 @@ func (t *dueTimer) refresh(ctx context.Context) error {
 		heap.Pop(&t.waiting)
 	}
 	for _, p := range added {
-		if p.hasFallback {
+		// For a short delay, the ack wait serves as the fallback. That saves JetStream a walk.
+		if rest := t.ackWait() - p.remainingDelay(p.addedAt); p.FallbackMillis == 0 && rest >= t.ackWait()/2 {
+			p.postponement = p.withFallback(rest)
+		}
+		if p.FallbackMillis > 0 {
 			heap.Push(&t.waiting, p.postponement)
 		} else {
 			t.unsent = append(t.unsent, p)
@@ -328,8 +322,7 @@ func (t *dueTimer) setFallbacks(ctx context.Context) error {
 		var batch []postponement
 		for _, p := range t.unsent[:count] {
 			if p.addedAt.After(expiredAt) { // JetStream has redelivered the others.
-				p.FallbackMillis += int32((time.Duration(len(t.waiting)) * fallbackSpacing).Milliseconds())
-				batch = append(batch, p.postponement)
+				batch = append(batch, p.withFallback(fallbackDelay+time.Duration(len(t.waiting))*fallbackSpacing))
 			}
 		}
 		if err := t.nack(ctx, batch, postponement.fallbackDelay); err != nil {

@@ -67,7 +67,7 @@ func (c *Client) acceptHandover(m *nats.Msg) {
 		return
 	}
 	for _, p := range h.Messages {
-		c.addToDueTimer(h.Consumer, newPostponement{postponement: p, addedAt: time.Now(), hasFallback: true})
+		c.addToDueTimer(h.Consumer, p)
 	}
 	_ = m.Respond(nil) // The other node then leaves the remaining messages to their fallback.
 }

@@ -399,7 +399,7 @@ func (s *Subscription) deliver(m *nats.Msg, info *message.DeliveryInfo, unseenCo
 	}
 	if dueAtMillis := message.DueTimeMillis(m.Header); dueAtMillis > 0 && dueAtMillis > time.Now().UnixMilli() {
 		s.consecutiveSkippedMessages++
-		s.client.Postpone(d.Reply, time.UnixMilli(dueAtMillis), s.consumer.ackWait)
+		s.client.Postpone(d.Reply, time.UnixMilli(dueAtMillis))
 		return true
 	}
 	deliveryCount := info.DeliveryCount - unseenCount

@@ -114,7 +114,7 @@ func TestPostponedMessage(t *testing.T) {
 						if kind == "nack" {
 							time.Sleep(200 * time.Millisecond)
 						}
-						node.Proxy.DisconnectAndPause()
+						node.Proxy.Disconnect()
 						defer node.Proxy.Restore()
 						lateness = node.Broker.AckWait()
 					}
@@ -134,7 +134,7 @@ func TestLateNackIsNotSent(t *testing.T) {
 		first := startWorker(t, node.Node)
 		dueAt := first.postpone("confirmed nack", 20*time.Second)
 		first.unsubscribe()
-		node.Proxy.DisconnectAndPause()
+		node.Proxy.Disconnect()
 		second := startWorker(t, bridgetest.NewExternalNode(t, srv, nil).Node)
 		second.expectOnce(1, dueAt, 11*time.Second)
 		node.Proxy.Restore()

@@ -130,8 +130,8 @@ func benchManyQueues(s *scaleBroker, queueCount int) {
 }
 
 // benchSelector lets red messages pile up while only the consumer of blue ones is connected. They are drained by the
-// returning red consumer, by a plain consumer beside the blue one, or by a plain consumer after the dispatcher has
-// stopped. Each is compared with the same consumer on a backlog that no selector has passed over.
+// returning red consumer, by a plain consumer beside the blue one, or by a plain consumer after the blue one has
+// left. Each is compared with the same consumer on a backlog that no selector has passed over.
 func benchSelector(s *scaleBroker, messageCount int) {
 	red := []string{"selector", "color = 'red'"}
 	drainUntouched := func(name string, subscribeHeaders []string) phase {
@@ -156,7 +156,7 @@ func benchSelector(s *scaleBroker, messageCount int) {
 		blue.ExpectMessage("last")
 		if tt.blueLeaves {
 			blue.SendWithReceipt("DISCONNECT")
-			s.waitForZero("natstomp_dispatchers")
+			time.Sleep(measurementDuration(8 * time.Second)) // A dispatcher counts as unused after 5 s.
 		}
 		queue[0].subscribeHeaders = tt.subscribeHeaders
 		s.report(tt.name, s.drain(queue, 1), tt.untouched)

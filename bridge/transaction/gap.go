@@ -5,11 +5,13 @@ import (
 	"errors"
 	"math"
 	"slices"
+	"strconv"
 
 	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/natstomp/natstomp/bridge"
+	"github.com/natstomp/natstomp/bridge/broker"
 	"github.com/natstomp/natstomp/bridge/message"
 	"github.com/natstomp/natstomp/bridge/stream"
 )
@@ -59,4 +61,31 @@ func (s *recoveryScan) truncateAtGap(ctx context.Context, rec *redoRecord, p *pa
 		}
 	}
 	return nil
+}
+
+// unmarkSplitBatch handles an atomic batch, such as that of storeRest, from which a power cut may have lost messages
+// although its marker has survived. It deletes the marker, so that recovery stores the batch again.
+func (s *recoveryScan) unmarkSplitBatch(ctx context.Context, rec *redoRecord, p *part) error {
+	gaps, subject := s.gaps[p.streamName], stream.DedupMarkerSubject(p.streamName, rec.id)
+	if len(gaps) == 0 {
+		return nil
+	}
+	target, err := s.findTarget(ctx, p.streamName)
+	if err != nil || target == nil || target.info.State.Subjects[subject] == 0 {
+		return err
+	}
+	marker, err := target.GetLastMsgForSubject(ctx, subject)
+	if err != nil {
+		return err
+	}
+	batchSize, _ := strconv.ParseUint(marker.Header.Get(broker.BatchSequenceHeader), 10, 64) // It is 0 for a fast batch.
+	if !slices.ContainsFunc(gaps, func(seqAfterGap uint64) bool {
+		return marker.Sequence-batchSize+1 < seqAfterGap && seqAfterGap <= marker.Sequence
+	}) {
+		return nil
+	}
+	if delete(s.targets, p.streamName); p.progress != nil {
+		p.progress = &progress{StoredCount: p.progress.StoredCount, IsLowerBound: true}
+	}
+	return s.log.purgeSubject(p.streamName, subject)
 }

@@ -85,6 +85,9 @@ func (s *recoveryScan) findProgress(ctx context.Context, rec *redoRecord, p *par
 	if err := s.truncateAtGap(ctx, rec, p); err != nil {
 		return false, err
 	}
+	if err := s.unmarkSplitBatch(ctx, rec, p); err != nil {
+		return false, err
+	}
 	target, err := s.findTarget(ctx, p.streamName)
 	if err != nil {
 		return false, err

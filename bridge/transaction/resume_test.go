@@ -123,6 +123,35 @@ func TestRecoveryFillsGapInFastBatch(t *testing.T) {
 	}
 }
 
+// TestRecoveryRepeatsSplitBatch cuts the power just after recovery has stored the rest of a waiting transaction. The
+// beginning of that batch is lost, but its marker survives in a new block file.
+func TestRecoveryRepeatsSplitBatch(t *testing.T) {
+	t.Parallel()
+	node := bridgetest.NewNode(t, nil)
+	node.CommitAndKeepRedoRecord(transaction.Transaction{Sends: newSends(node, "/queue/x", "a", "b", "c")})
+	st := queueStream(node, "x")
+	marker, err := st.GetMsg(t.Context(), 4)
+	if err != nil {
+		t.Fatal(err)
+	}
+	recoverWithout := func(seqs ...uint64) {
+		id := strings.TrimPrefix(marker.Subject, stream.DedupMarkerSubject(queue.StreamName("x"), ""))
+		_, err := node.JS.Publish(t.Context(), "_natstomp.redo."+id+".part0", []byte(`{"stored":1}`))
+		for _, seq := range seqs {
+			err = errors.Join(err, st.DeleteMsg(t.Context(), seq))
+		}
+		if err != nil {
+			t.Fatal(err)
+		}
+		node.RestartRedoLog()
+	}
+	recoverWithout(2, 3, 4) // This stores "b", "c" and the marker as 5 to 7.
+	node.Broker.StoreGaps = map[string][]uint64{queue.StreamName("x"): {6}}
+	recoverWithout(5)
+	node.RestartRedoLog()
+	expectQueueContent(node, "x", "a", "c", "b!", "c!")
+}
+
 // TestRecoveryFlagsMessagesOfDeletedQueue deletes a queue right after a COMMIT, while it still holds the transaction's
 // marker. If the node then crashes, recovery cannot know that the messages were stored.
 func TestRecoveryFlagsMessagesOfDeletedQueue(t *testing.T) {

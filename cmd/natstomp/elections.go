@@ -12,9 +12,6 @@ import (
 // nats-server has no options for its Raft timers, so this file links to its unexported names. The linker checks neither
 // that a variable exists nor its type, but TestLinkedNames does.
 
-//go:linkname raftHeartbeatInterval github.com/nats-io/nats-server/v2/server.hbInterval
-var raftHeartbeatInterval time.Duration
-
 //go:linkname minElectionTimeout github.com/nats-io/nats-server/v2/server.minElectionTimeout
 var minElectionTimeout time.Duration
 
@@ -30,10 +27,10 @@ func lookupRaftNode(s *natsserver.Server, group string) natsserver.RaftNode
 // vote, and if a node goes silent. An idle leader can skip every other heartbeat, so these values let it stall for
 // 1.5 s without being replaced. The defaults allow 2 s.
 //
-// The other timers keep their defaults. An isolated leader cannot confirm anything, so it need not step down sooner,
-// and a narrower range of campaign delays would cause more ties.
+// The other timers keep their defaults. Heartbeats, one a second, are the main cost of an idle queue. An isolated
+// leader cannot confirm anything, so it need not step down sooner, and a narrower range of campaign delays would cause
+// more ties.
 func enableFastFailover() {
-	raftHeartbeatInterval = 500 * time.Millisecond
-	minElectionTimeout, maxElectionTimeout = 2500*time.Millisecond, 4*time.Second
+	minElectionTimeout, maxElectionTimeout = 3500*time.Millisecond, 5*time.Second
 	broker.EnableFastFailover(lookupRaftNode)
 }

@@ -12,8 +12,8 @@ import (
 // TestLinkedNames checks the names that elections.go links to. If it fails after an upgrade of nats-server, review
 // enableFastFailover. The test does not run main, so it also shows that no library changes the timers.
 func TestLinkedNames(t *testing.T) {
-	got := [...]time.Duration{raftHeartbeatInterval, minElectionTimeout, maxElectionTimeout}
-	if want := [...]time.Duration{time.Second, 4 * time.Second, 9 * time.Second}; got != want {
+	got := [...]time.Duration{minElectionTimeout, maxElectionTimeout}
+	if want := [...]time.Duration{4 * time.Second, 9 * time.Second}; got != want {
 		t.Errorf("the linked timers are %v, want %v", got, want)
 	}
 	dir, err := exec.Command("go", "list", "-f", "{{.Dir}}", "github.com/nats-io/nats-server/v2/server").Output()
@@ -27,11 +27,11 @@ func TestLinkedNames(t *testing.T) {
 	source := strings.Join(strings.Fields(string(file)), " ")
 	for _, want := range []string{
 		// These declarations determine the types.
-		"hbInterval = hbIntervalDefault", "hbIntervalDefault = 1 * time.Second",
 		"minElectionTimeout = minElectionTimeoutDefault", "minElectionTimeoutDefault = 4 * time.Second",
 		"maxElectionTimeout = maxElectionTimeoutDefault", "maxElectionTimeoutDefault = 9 * time.Second",
 		"func (s *Server) lookupRaftNode(group string) RaftNode {",
-		// The campaign delays must stay well below the election timeout.
+		// The heartbeats and campaign delays must stay well below the election timeout.
+		"hbIntervalDefault = 1 * time.Second",
 		"minCampaignTimeoutDefault = 100 * time.Millisecond", "maxCampaignTimeoutDefault = 8 * minCampaignTimeoutDefault",
 	} {
 		if !strings.Contains(source, " "+want+" ") {

@@ -21,17 +21,24 @@ func (d *dispatcher) handleFlushes() {
 			return
 		}
 		if len(d.consumers) == 0 {
-			d.err = errUnused
+			d.returnSetAside(d.setAsideCount)
 		}
 		d.returnWindow()
 		d.flushes, d.hasBacklog, d.nextPullAt = d.flushes[1:], true, d.now.Add(f.pause)
 		d.node.publish(f.replySubject, "", Status{})
+		if len(d.consumers)+d.setAsideCount == 0 {
+			d.err = errUnused
+		}
 	}
 }
 
-// returnWindow requeues the window and the messages in flight, and waits until JetStream has processed the nacks. A
-// dispatcher that stops first requeues the messages that it has set aside. All errors mean that NATS is unavailable,
-// and JetStream then redelivers the messages by itself.
+// ownsMessages is false if JetStream may have passed the dispatcher's messages to other clients.
+func (d *dispatcher) ownsMessages() bool {
+	return !errors.Is(d.err, errConsumerGone) && time.Since(d.renewedAt) < d.ackWait
+}
+
+// returnWindow requeues the window and the messages in flight, and waits until JetStream has processed the nacks. All
+// errors mean that NATS is unavailable, and JetStream then redelivers the messages after the ack wait.
 func (d *dispatcher) returnWindow() {
 	if !d.conn.IsConnected() {
 		return
@@ -42,15 +49,7 @@ func (d *dispatcher) returnWindow() {
 		_ = d.confirmAcks(ctx) // The response follows the messages in flight.
 	}
 	d.receiveBuffered()
-	if errors.Is(d.err, errConsumerGone) || time.Since(d.renewedAt) >= d.ackWait {
-		return
-	}
-	if errors.Is(d.err, errUnused) {
-		d.returnSetAside(ctx, d.setAsideCount)
-	} else if d.err != nil {
-		d.returnSetAside(ctx, maxReturnedAtHandover)
-	}
-	if len(d.waiting) > 0 {
+	if len(d.waiting) > 0 && d.ownsMessages() {
 		d.requeueWindow()
 		_ = d.confirmAcks(ctx)
 	}
@@ -61,6 +60,9 @@ func (d *dispatcher) returnWindow() {
 func (d *dispatcher) closeWindow() {
 	if !errors.Is(d.err, errNotRenewed) && d.conn.IsConnected() {
 		d.endPull()
+		if d.node.ctx.Err() == nil || d.node.cfg.Broker.IsShared() { // A single node requeues them when it starts.
+			d.returnSetAside(maxReturnedAtOnce)
+		}
 		d.returnWindow()
 	}
 	_ = d.inbox.Unsubscribe() // This fails only if the connection is closed.

@@ -102,8 +102,8 @@ func (n *Node) askForPostponed(key string, createdAt time.Time) {
 	n.publish(noticeSubject, "", notice{Postponed: key, CreatedAt: createdAt})
 }
 
-// reportPostponed tells a queue's dispatcher which messages this node's clients have nacked with a delay. Such a message
-// would otherwise look like one that a crashed node holds, and would hold up its group.
+// reportPostponed tells a queue's dispatcher which messages this node's clients have nacked with a delay. Such a
+// message would otherwise look like one that a crashed node holds, and would hold up its group.
 func (n *Node) reportPostponed(key string, createdAt time.Time) {
 	stream, consumer, _ := strings.Cut(key, ".")
 	for chunk := range slices.Chunk(n.cfg.PendingRetries(stream, consumer, createdAt), maxAcksPerRequest) {

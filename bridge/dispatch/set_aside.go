@@ -14,8 +14,8 @@ import (
 
 const (
 	maxSetAsideBatch = 1_000
-	// Messages are set aside for minSetAsideTime. One message returns every setAsideSpacing. This limits the load however
-	// many there are, and leaves time for new messages.
+	// Messages are set aside for minSetAsideTime. One message returns every setAsideSpacing. This limits the load
+	// however many there are, and leaves time for new messages.
 	minSetAsideTime, setAsideSpacing = 5 * time.Second, time.Millisecond
 	// The fallback comes setAsideFallbackDelay after the planned return. It is put off if the batch still waits when
 	// half of that time is left. With less than a quarter left, a nack could take a message away from a client.
@@ -23,12 +23,12 @@ const (
 	// The messages that a node sets aside for one user return at setAsideBytesPerSecond, over all queues. Each counts
 	// as at least minSetAsideBytes.
 	setAsideBytesPerSecond, minSetAsideBytes = 32 << 20, 8 << 10
-	// Each message that a filter takes pays for the recall of recallsPerMatch messages of its size. Further recalls count
-	// toward the user's rate, and may use up to maxRecallDebt of it in advance.
+	// Each message that a filter takes pays for the recall of recallsPerMatch messages of its size. Further recalls
+	// count toward the user's rate, and may use up to maxRecallDebt of it in advance.
 	recallsPerMatch, maxRecallDebt = 16, time.Minute
-	// maxReturnedAtHandover is how many messages return at once if a dispatcher stops although the queue is in use. They
-	// come before all new messages, so more would hold up the consumers.
-	maxReturnedAtHandover = 50_000
+	// maxReturnedAtOnce is how many messages return when a dispatcher has to stop. They come before all new messages,
+	// so more would hold up the consumers.
+	maxReturnedAtOnce = 50_000
 )
 
 // setAsideState is the part of a dispatcher that tracks the messages that it has set aside.
@@ -58,12 +58,13 @@ func returnCost(e *entry) time.Duration {
 	return time.Duration(max(e.size, minSetAsideBytes)) * time.Second / setAsideBytesPerSecond
 }
 
-// chargeUser adds cost to a user's debt, and returns the time at which the debt will be paid off.
-func (n *Node) chargeUser(user string, cost time.Duration, now time.Time) time.Time {
+// chargeUser adds cost to a user's debt, which shrinks as time passes. It returns the new debt.
+func (n *Node) chargeUser(user string, cost time.Duration, now time.Time) time.Duration {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	n.debtEnds[user] = now.Add(max(n.debtEnds[user].Sub(now), 0) + cost)
-	return n.debtEnds[user]
+	debt := max(n.debtEnds[user].Sub(now), 0) + cost
+	n.debtEnds[user] = now.Add(debt)
+	return debt
 }
 
 // setAside removes unwanted entries from the window, on behalf of an idle consumer.
@@ -135,7 +136,7 @@ func (d *dispatcher) maintainSetAside() {
 			break
 		}
 		queueDelay := max(d.nextReturnAt.Sub(d.now), 0) + time.Duration(len(b.messages))*setAsideSpacing
-		d.nextReturnAt = d.now.Add(max(queueDelay, d.node.chargeUser(b.user, b.cost, d.now).Sub(d.now)))
+		d.nextReturnAt = d.now.Add(max(queueDelay, d.node.chargeUser(b.user, b.cost, d.now)))
 		d.returnBatch(b)
 	}
 	for _, b := range d.setAsideBatches {
@@ -160,10 +161,27 @@ func (d *dispatcher) lowestBatch(filterID uint64) (lowest *setAsideBatch) {
 
 // recall returns a batch early, if an idle consumer may want its messages and the previous batch has arrived.
 func (d *dispatcher) recall() {
-	isWaitingForMessages := !d.hasBacklog && d.pullCount > 0
-	if len(d.setAsideBatches) == 0 || d.isRecalling || !isWaitingForMessages && !d.drainedAt.After(d.recalledAt) {
+	isDrained := !d.hasBacklog && d.pullCount > 0
+	if len(d.setAsideBatches) == 0 || d.isRecalling || !isDrained && !d.drainedAt.After(d.recalledAt) {
 		return
 	}
+	b := d.chooseRecall(isDrained)
+	if b == nil {
+		return
+	}
+	d.returnBatch(b)
+	d.isRecalling = true
+	d.runAsync(requestTimeout, func(ctx context.Context) func() {
+		if d.confirmAcks(ctx) != nil {
+			sleep(d.ctx, requestTimeout, nil) // Each batch whose nacks are lost has to wait for its fallback.
+		}
+		return func() { d.isRecalling, d.recalledAt, d.nextEvictionAt = false, d.now, d.now }
+	})
+}
+
+// chooseRecall returns the batch to recall, or nil, and charges it to a filter or its user. isDrained is true if
+// JetStream has no other messages.
+func (d *dispatcher) chooseRecall(isDrained bool) *setAsideBatch {
 	for _, f := range d.filters {
 		if len(f.idle) == 0 || f.id <= d.setAsideBatches[0].lastFilterID {
 			continue
@@ -171,26 +189,23 @@ func (d *dispatcher) recall() {
 		b := d.lowestBatch(f.id)
 		if unpaid := b.cost - f.recallCredit; f.match != nil && unpaid > 0 {
 			// New messages come first, unless they wait for earlier ones of their group.
-			if !isWaitingForMessages && len(d.blockers(1)) == 0 || d.node.chargeUser(f.user, 0, d.now).Sub(d.now) > maxRecallDebt {
+			if !isDrained && len(d.blockers(1)) == 0 || d.node.chargeUser(f.user, 0, d.now) > maxRecallDebt {
 				continue
 			}
 			d.node.chargeUser(f.user, unpaid, d.now)
 		}
-		f.recallCredit, d.isRecalling = max(f.recallCredit-b.cost, 0), true
-		d.returnBatch(b)
-		d.runAsync(requestTimeout, func(ctx context.Context) func() {
-			if d.confirmAcks(ctx) != nil {
-				sleep(d.ctx, requestTimeout, nil) // Each batch whose nacks are lost has to wait for its fallback.
-			}
-			return func() { d.isRecalling, d.recalledAt, d.nextEvictionAt = false, d.now, d.now }
-		})
-		return
+		f.recallCredit = max(f.recallCredit-b.cost, 0)
+		return b
 	}
+	return nil
 }
 
-// returnSetAside requeues about maxCount messages, oldest first, and waits until JetStream has processed the nacks.
-func (d *dispatcher) returnSetAside(ctx context.Context, maxCount int) {
-	for maxCount > 0 && len(d.setAsideBatches) > 0 {
+// returnSetAside requeues about maxCount messages, oldest first, and waits until JetStream has processed the nacks. It
+// gives up after requestTimeout.
+func (d *dispatcher) returnSetAside(maxCount int) {
+	ctx, cancel := context.WithTimeout(context.Background(), requestTimeout)
+	defer cancel()
+	for maxCount > 0 && len(d.setAsideBatches) > 0 && d.ownsMessages() {
 		b := d.lowestBatch(d.counter + 1)
 		maxCount -= len(b.messages)
 		if d.returnBatch(b); d.confirmAcks(ctx) != nil {

@@ -37,8 +37,8 @@ func (n *Node) Status(ctx context.Context, stream, consumer string) (status Stat
 
 // Flush makes the dispatcher of a JetStream consumer requeue its window, and waits until JetStream has processed that.
 // The dispatcher then fetches nothing during pause, or until the next Flush. A dispatcher without consumers also
-// requeues the messages that it has set aside, and stops. A pause or a stop first waits up to two seconds for the
-// dispatcher's pull to end. Flush does nothing if the consumer has no dispatcher.
+// requeues the messages that it has set aside, and stops if none is left. A pause or a stop first waits up to two
+// seconds for the dispatcher's pull to end. Flush does nothing if the consumer has no dispatcher.
 func (n *Node) Flush(ctx context.Context, stream, consumer string, pause time.Duration) error {
 	return n.call(ctx, stream, consumer, request{Kind: kindFlush, Duration: pause}, lostPullTimeout+requestTimeout, &Status{})
 }

@@ -371,8 +371,7 @@ func (d *dispatcher) handleInfo(info *jetstream.ConsumerInfo) {
 		return
 	}
 	if d.isUnused() {
-		d.err = errUnused
-		return
+		d.returnSetAside(d.setAsideCount)
 	}
 	if unwanted := d.entries(true); len(unwanted) > 0 {
 		d.requeueEntries(unwanted, true)

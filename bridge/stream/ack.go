@@ -78,9 +78,9 @@ func (c *Client) AckWithConfirmation(deliveries []Delivery, done func(error)) {
 func (c *Client) Nack(d Delivery, delay time.Duration) error {
 	c.keepUnseenCount(d)
 	if delay > 0 {
-		err := c.sendAck(d.Reply, progressPayload)
-		c.postpone(d.Reply, postponement{DueAt: time.Now().Add(delay).UnixNano(), IsRetry: true})
-		return err
+		payload, postpone := c.planRetry(d, time.Now().Add(delay))
+		defer postpone()
+		return c.sendAck(d.Reply, payload)
 	}
 	c.Dispatch.NotifyRequeue([]string{d.Reply})
 	return c.sendAck(d.Reply, immediateNakPayload)
@@ -121,7 +121,7 @@ func (c *Client) NackWithConfirmation(deliveries []Delivery, delay func(Delivery
 	now := time.Now()
 	c.sendConfirmedAcks(deliveries, func(d Delivery, ack *confirmedAck) {
 		if wait := delay(d); wait > 0 {
-			c.postponeWithConfirmation(ack, now.Add(wait))
+			ack.payload, ack.onConfirmed = c.planRetry(d, now.Add(wait))
 		} else {
 			ack.payload = immediateNakPayload
 		}
@@ -272,6 +272,7 @@ func CallAfterNResults(n int, done func(error)) func(error) {
 type confirmedAck struct {
 	resend.RetryState
 	done           func(error)
+	onConfirmed    func() // called before done; may be nil
 	ackSubject     string
 	payload        []byte
 	isServerShared bool // if true, temporary errors are retried
@@ -294,4 +295,9 @@ func (a *confirmedAck) Transmit(attempt int, _ uint64) {
 }
 
 // Complete implements resend.Resendable.
-func (a *confirmedAck) Complete(err error) { a.done(err) }
+func (a *confirmedAck) Complete(err error) {
+	if err == nil && a.onConfirmed != nil {
+		a.onConfirmed()
+	}
+	a.done(err)
+}

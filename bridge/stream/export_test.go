@@ -8,6 +8,9 @@ func (s *Subscription) FreezeHeldAck() bool {
 	return len(h.subjects) > 0 && h.timer.Stop()
 }
 
+// CollectAcks makes the subscription's stream hold acks as it does in a cluster, which cannot run on the fake clock.
+func (s *Subscription) CollectAcks() { s.stream.heldAcks.isCluster = true }
+
 // HasLingeringPull reports whether the consumer of the subscription has a lingering pull.
 func (s *Subscription) HasLingeringPull() bool {
 	m := s.turn.member

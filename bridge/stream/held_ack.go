@@ -26,7 +26,8 @@ const (
 // Statistics, browsing and the like must not see the acked messages. They all begin with a request to the JetStream
 // API, so the acks are also sent before each such request; see Client.settleHeldAcks.
 type heldAcks struct {
-	// mu guards all fields. It is held while the acks are published, so that no later ack or request overtakes them.
+	isCluster bool
+	// mu guards the fields below. It is held while the acks are published, so that no later request overtakes them.
 	mu          sync.Mutex
 	subjects    []string
 	bodyBytes   int
@@ -39,13 +40,13 @@ func (st *Stream) holdAck(d *Delivery) (isHeld bool) {
 	if st.MayHoldAcks == nil {
 		return false
 	}
-	h, isCluster := &st.heldAcks, st.client.cfg.Broker.IsCluster()
+	h := &st.heldAcks
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	if !isCluster {
+	if !h.isCluster {
 		h.send(st.client)
 	}
-	if isCluster || d.wasLast {
+	if h.isCluster || d.wasLast {
 		now := time.Now()
 		isHeld = now.Sub(h.expensiveAt) < maxAckHold && st.MayHoldAcks(len(h.subjects)+1, h.bodyBytes+d.Size)
 		h.expensiveAt = now

@@ -12,6 +12,7 @@ import (
 	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
 
+	"github.com/natstomp/natstomp/bridge/broker"
 	"github.com/natstomp/natstomp/bridge/message"
 )
 
@@ -34,18 +35,20 @@ const (
 	nackFlushInterval, nackFlushSpacing = 150 * time.Millisecond, 2 * time.Microsecond
 	// minDueCheckInterval and maxDueCheckInterval bound the time between two rounds of a dueTimer.
 	minDueCheckInterval, maxDueCheckInterval = 50 * time.Millisecond, time.Minute
-	// maxNacksInFlight is the number of nacks that a dueTimer sends before it waits for JetStream.
-	maxNacksInFlight = 1_000
+	// maxNacksInFlight is the number of nacks that a dueTimer sends before it waits for JetStream. One round
+	// requeues up to maxBatchesPerRound such batches.
+	maxNacksInFlight, maxBatchesPerRound = 1_000, 30
+	// maxNotFoundCount is how often a consumer may be missing before it counts as deleted. A server that has just
+	// started may not have loaded it.
+	maxNotFoundCount = 10
 )
 
 // postponement is one postponed message.
 type postponement struct {
-	Sequence uint64
-	DueAt    int64 // in Unix nanoseconds
-	// FallbackMillis is the time from DueAt to the fallback, or 0 if that is not set yet. The message may be nacked during
-	// the first half of it. A nack that arrived after the fallback would take it away from a client.
-	FallbackMillis int32
-	IsRetry        bool // a client has nacked the message
+	Sequence       uint64
+	DueAt          int64 // in Unix nanoseconds
+	FallbackMillis int32 // the time from DueAt to the fallback, or 0 if that is not set yet
+	IsRetry        bool  // a client has nacked the message
 }
 
 func (p postponement) withFallback(afterDue time.Duration) postponement {
@@ -64,8 +67,9 @@ func (p postponement) fallbackDelay(now time.Time) time.Duration {
 	return p.remainingDelay(now) + time.Duration(p.FallbackMillis)*time.Millisecond
 }
 
+// isTooLate reports whether a nack could arrive after the fallback, and thus take the message away from a client.
 func (p postponement) isTooLate(now time.Time) bool {
-	return -p.remainingDelay(now).Milliseconds() > int64(p.FallbackMillis/2)
+	return p.fallbackDelay(now) < min(time.Duration(p.FallbackMillis)*time.Millisecond, fallbackDelay)/2
 }
 
 // newPostponement is a postponement that is not in its timer's heap yet.
@@ -106,8 +110,9 @@ type dueTimers struct {
 // dueTimer requeues the postponed messages of one consumer. Its goroutine runs for as long as it has any.
 type dueTimer struct {
 	consumerKey
-	client *Client
-	wake   chan struct{}
+	client        *Client
+	wake          chan struct{}
+	notFoundCount int // only the goroutine uses it
 
 	// Only the goroutine changes info, unsent and waiting, so it may read them without the lock.
 	mu      sync.Mutex
@@ -122,7 +127,7 @@ func (c *Client) Postpone(ackSubject string, dueAt time.Time) {
 	c.postpone(ackSubject, postponement{DueAt: dueAt.UnixNano()})
 }
 
-// postpone takes the sequence of p from ackSubject. Unless p has a fallback, its ack wait must have just begun.
+// postpone takes the sequence of p from ackSubject.
 func (c *Client) postpone(ackSubject string, p postponement) {
 	if info, ok := message.ParseAckSubject(ackSubject); ok {
 		p.Sequence = info.Sequence
@@ -130,19 +135,20 @@ func (c *Client) postpone(ackSubject string, p postponement) {
 	}
 }
 
-// postponeWithConfirmation makes ack set the fallback, so that the confirmed delay outlasts a crash of this node.
-func (c *Client) postponeWithConfirmation(ack *confirmedAck, dueAt time.Time) {
-	p, done := postponement{DueAt: dueAt.UnixNano(), IsRetry: true}, ack.done
-	if ack.payload = progressPayload; time.Until(dueAt) > c.cfg.Broker.AckWait()/2 {
-		p = p.withFallback(fallbackDelay)
-		ack.payload = nakPayload(p.fallbackDelay(time.Now()))
+// isShortDelay reports whether the consumer's ack wait can serve as the fallback, which saves JetStream a walk.
+func isShortDelay(delay, ackWait time.Duration) bool {
+	return delay <= ackWait/2 && ackWait <= broker.DefaultAckWait
+}
+
+// planRetry returns the payload that sets the fallback of a retry, and the function to call after sending it. Unlike a
+// delayed message, a retry has no header that would keep it from being early after a crash. The dueTimer sets the
+// fallback once more, in case a progress report that was already under way has replaced it.
+func (c *Client) planRetry(d Delivery, dueAt time.Time) (payload []byte, postpone func()) {
+	payload = progressPayload
+	if delay := time.Until(dueAt); d.subscription == nil || !isShortDelay(delay, d.subscription.consumer.ackWait) {
+		payload = nakPayload(delay + fallbackDelay)
 	}
-	ack.done = func(err error) {
-		if err == nil {
-			c.postpone(ack.ackSubject, p)
-		}
-		done(err)
-	}
+	return payload, func() { c.postpone(d.Reply, postponement{DueAt: dueAt.UnixNano(), IsRetry: true}) }
 }
 
 // addToDueTimer does nothing after the Client has stopped.
@@ -286,8 +292,10 @@ func (t *dueTimer) refresh(ctx context.Context) error {
 	var info *jetstream.ConsumerInfo
 	consumer, err := t.client.cfg.Broker.JS.Consumer(ctx, t.Stream, t.Consumer)
 	if err == nil {
-		info = consumer.CachedInfo()
+		info, t.notFoundCount = consumer.CachedInfo(), 0
 	} else if !errors.Is(err, jetstream.ErrConsumerNotFound) && !errors.Is(err, jetstream.ErrStreamNotFound) {
+		return err
+	} else if t.notFoundCount++; t.info != nil && t.notFoundCount < maxNotFoundCount {
 		return err
 	}
 	t.mu.Lock()
@@ -302,9 +310,8 @@ func (t *dueTimer) refresh(ctx context.Context) error {
 		heap.Pop(&t.waiting)
 	}
 	for _, p := range added {
-		// For a short delay, the ack wait serves as the fallback. That saves JetStream a walk.
-		if rest := t.ackWait() - p.remainingDelay(p.addedAt); p.FallbackMillis == 0 && rest >= t.ackWait()/2 {
-			p.postponement = p.withFallback(rest)
+		if delay := p.remainingDelay(p.addedAt); p.FallbackMillis == 0 && isShortDelay(delay, t.ackWait()) {
+			p.postponement = p.withFallback(t.ackWait() - delay)
 		}
 		if p.FallbackMillis > 0 {
 			heap.Push(&t.waiting, p.postponement)
@@ -321,7 +328,7 @@ func (t *dueTimer) setFallbacks(ctx context.Context) error {
 		count, expiredAt := min(len(t.unsent), maxNacksInFlight), time.Now().Add(-t.ackWait())
 		var batch []postponement
 		for _, p := range t.unsent[:count] {
-			if p.addedAt.After(expiredAt) { // JetStream has redelivered the others.
+			if p.addedAt.After(expiredAt) { // JetStream may have redelivered the others.
 				batch = append(batch, p.withFallback(fallbackDelay+time.Duration(len(t.waiting))*fallbackSpacing))
 			}
 		}
@@ -343,7 +350,7 @@ func (t *dueTimer) setFallbacks(ctx context.Context) error {
 // nackWhile removes and nacks the first message of the heap for as long as it is selected. A nack that fails is not
 // repeated, because it may have arrived.
 func (t *dueTimer) nackWhile(ctx context.Context, isSelected func(postponement) bool, delay func(postponement, time.Time) time.Duration) error {
-	for {
+	for range maxBatchesPerRound {
 		var batch []postponement
 		t.mu.Lock()
 		for len(t.waiting) > 0 && len(batch) < maxNacksInFlight && isSelected(t.waiting[0]) {
@@ -356,6 +363,7 @@ func (t *dueTimer) nackWhile(ctx context.Context, isSelected func(postponement) 
 			return err
 		}
 	}
+	return nil
 }
 
 // nack nacks the messages, unless it is too late for that, and waits until JetStream has processed the nacks.

@@ -111,9 +111,6 @@ func TestPostponedMessage(t *testing.T) {
 					case "stops":
 						node.StopBridge()
 					case "crashes":
-						if kind == "nack" {
-							time.Sleep(200 * time.Millisecond)
-						}
 						node.Proxy.Disconnect()
 						defer node.Proxy.Restore()
 						lateness = node.Broker.AckWait()

@@ -114,6 +114,7 @@ func NewStream(c *Client, name string) *Stream {
 	st := &Stream{
 		client:             c,
 		Name:               name,
+		heldAcks:           heldAcks{isCluster: c.cfg.Broker.IsCluster()},
 		batchSemaphore:     make(chan struct{}, maxBatchesInFlight),
 		fastBatchSemaphore: make(chan struct{}, maxFastBatchesInFlight),
 	}

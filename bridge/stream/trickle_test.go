@@ -158,6 +158,35 @@ func TestHeldAckIsSentByItself(t *testing.T) {
 	})
 }
 
+func TestAcksAreCollected(t *testing.T) {
+	t.Parallel()
+	bubble.Run(t, func(t *testing.T) {
+		tr := startTrickle(t, queue.Settings{MaxBytes: 11 << 20}) // A thousandth of this is the room for 11 messages.
+		tr.sub.CollectAcks()
+		pass := func(count int, wantHeld uint64) {
+			t.Helper()
+			for range count {
+				tr.passMessage()
+			}
+			if bubble.Settle(); tr.QueueLength("trickle") != wantHeld {
+				t.Fatalf("%d acks are held, want %d", tr.QueueLength("trickle"), wantHeld)
+			}
+		}
+		pass(1, 0)
+		pass(3, 3)
+		time.Sleep(15 * time.Millisecond)
+		pass(2, 5)
+		time.Sleep(5 * time.Millisecond)
+		pass(0, 0)
+		pass(11, 11)
+		pass(1, 0)
+		pass(4, 4)
+		if info, err := tr.Streams.StreamInfo(t.Context(), queue.StreamName("trickle")); err != nil || info.State.Msgs != 0 {
+			t.Errorf("a request has seen acked messages: %+v, %v", info, err)
+		}
+	})
+}
+
 func TestNoAckIsHeldNearLimits(t *testing.T) {
 	t.Parallel()
 	for name, settings := range map[string]queue.Settings{

@@ -287,7 +287,7 @@ func TestSetAsideMessageHoldsUpOnlyNewSelectors(t *testing.T) {
 	c := newTestChooser(t)
 	c.subscribe("a", 1, Options{Selector: "n = 1"})
 	c.send(1, "n=2 group=1")
-	c.evict(c.waiting[1], c.now, true)
+	c.evict(c.waiting[1], true)
 	c.send(2, "n=1 group=1", "n=2 group=1")
 	c.expect("a2")
 	c.settleAndLeave("a")

@@ -62,8 +62,9 @@ type record struct {
 
 	// The following fields are set if the message is missing (see groupState).
 	missingSince time.Time
-	isRequeued   bool   // it is expected back at once
-	lastFilterID uint64 // filters up to this ID do not match the message, and need not wait for it
+	fallbackAt   time.Time // when JetStream redelivers a message that was set aside, if its recall is lost
+	isRequeued   bool      // it is expected back at once
+	lastFilterID uint64    // filters up to this ID do not match the message, and need not wait for it
 }
 
 // findGroup returns the group with the given ID, which it creates if necessary. It returns nil for the ID 0.
@@ -314,9 +315,9 @@ func (c *chooser) markStored(sequence, groupID uint64, deliveredAt time.Time) {
 	}
 }
 
-// evict removes a message from the window. The caller requeues the message, which is due again at returnAt.
-func (c *chooser) evict(e *entry, returnAt time.Time, isUnwanted bool) {
-	r := &record{sequence: e.sequence, group: e.group, missingSince: returnAt}
+// evict removes a message from the window. The caller requeues the message.
+func (c *chooser) evict(e *entry, isUnwanted bool) {
+	r := &record{sequence: e.sequence, group: e.group, missingSince: c.now}
 	if isUnwanted {
 		r.lastFilterID = c.counter
 	}
@@ -356,12 +357,12 @@ func (c *chooser) prune(drainedAt time.Time, missingTimeout time.Duration, freeB
 	maxRecords := max(freeBytes/4/recordBytes, minOptionalRecords)
 	if c.missingCount > 0 {
 		c.forgetMissing(func(r *record) bool {
-			return drainedAt.Sub(r.missingSince) > missingTimeout || r.lastFilterID > 0 && c.missingCount > maxRecords
+			return min(drainedAt.Sub(r.missingSince), drainedAt.Sub(r.fallbackAt)) > missingTimeout || r.lastFilterID > 0 && c.missingCount > maxRecords
 		})
 	}
 	for _, r := range c.wholeQueue.missing {
 		if !c.isOrdered && (!r.isRequeued || drainedAt.Sub(r.missingSince) > requeueTimeout) {
-			c.track(&record{sequence: r.sequence, missingSince: r.missingSince, lastFilterID: r.lastFilterID})
+			c.track(&record{sequence: r.sequence, missingSince: r.missingSince, fallbackAt: r.fallbackAt, lastFilterID: r.lastFilterID})
 		}
 	}
 	if c.staleBytes > 0 {

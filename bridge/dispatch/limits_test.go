@@ -60,7 +60,7 @@ func TestIdleGroupsAndSetAsideMessagesYieldMemory(t *testing.T) {
 	c.deliveries()
 	c.setHeld(c.consumers["a"], groupCount, nil)
 	for _, e := range c.entries(true) {
-		c.evict(e, c.now, true)
+		c.evict(e, true)
 	}
 	if c.prune(c.now, time.Minute, freeBytes); c.size() > freeBytes {
 		t.Errorf("the chooser keeps %d bytes, want at most %d", c.size(), freeBytes)

@@ -82,7 +82,7 @@ func (d *dispatcher) setAside(entries []*entry) {
 			info, _ := message.ParseAckSubject(e.content.Load().Reply)
 			b.messages[i] = setAsideMessage{e.sequence, e.unseenCount, info.StoredAt.UnixNano()}
 			b.cost += returnCost(e)
-			d.evict(e, d.now, true)
+			d.evict(e, true)
 		}
 		d.nackBatch(b, minSetAsideTime+time.Duration(d.setAsideCount)*setAsideSpacing+setAsideFallbackDelay)
 		d.setAsideBatches, d.setAsideCount = append(d.setAsideBatches, b), d.setAsideCount+len(chunk)
@@ -91,13 +91,15 @@ func (d *dispatcher) setAside(entries []*entry) {
 
 // nackBatch makes JetStream redeliver the messages of b after delay, which may be 0.
 func (d *dispatcher) nackBatch(b *setAsideBatch, delay time.Duration) {
-	b.fallbackAt = d.now.Add(delay)
+	if delay > 0 {
+		b.fallbackAt = d.now.Add(delay)
+	}
 	info := message.DeliveryInfo{Stream: d.info.Stream, Consumer: d.info.Name, DeliveryCount: 1, ConsumerSequence: d.lastConsumerSeq}
 	for _, m := range b.messages {
 		if r := d.records[m.sequence]; d.waiting[m.sequence] != nil || r != nil && r.holder != nil {
 			continue // The message has returned early, because a nack was lost.
 		} else if r != nil {
-			r.missingSince = b.fallbackAt
+			r.missingSince, r.fallbackAt = d.now, b.fallbackAt
 		}
 		info.Sequence, info.StoredAt = m.sequence, time.Unix(0, m.storedAtNanos)
 		if delay > 0 {

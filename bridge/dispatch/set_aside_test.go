@@ -90,3 +90,18 @@ func TestFruitlessRecallsAreChargedToUser(t *testing.T) {
 		}
 	}
 }
+
+// TestGroupWaitsForLostRecall loses a recall, as an election does. The group must wait until the fallback has passed.
+func TestGroupWaitsForLostRecall(t *testing.T) {
+	d, c := newSetAsideDispatcher(t, New(Config{Nack: func(string, time.Duration) {}}), "q", "", 0)
+	c.send(1, "group=1", "group=1")
+	c.expect("")
+	d.setAside(c.entries(true)[:1])
+	d.nackBatch(d.setAsideBatches[0], time.Hour)
+	c.subscribe("a", 9, Options{})
+	d.returnBatch(d.setAsideBatches[0])
+	c.prune(c.now.Add(time.Hour), time.Minute, 1<<20)
+	c.expect("")
+	c.prune(c.now.Add(2*time.Hour), time.Minute, 1<<20)
+	c.expect("a2")
+}

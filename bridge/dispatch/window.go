@@ -91,7 +91,7 @@ func (d *dispatcher) requeue(ackSubject string, unseenCount uint64) {
 func (d *dispatcher) requeueEntries(entries []*entry, isUnwanted bool) {
 	for _, e := range entries {
 		d.requeue(e.content.Load().Reply, e.unseenCount)
-		d.evict(e, d.now, isUnwanted)
+		d.evict(e, isUnwanted)
 	}
 }
 

@@ -268,7 +268,7 @@ func (t *dueTimer) runRound() error {
 			return err
 		}
 	}
-	// The heap does not learn which messages expire or are purged. If those are the majority, leave all to JetStream.
+	// The heap does not learn which messages expire or are purged. If those are the majority, leave some to JetStream.
 	if pending := t.info.NumAckPending; pending > 0 && len(t.waiting) > 2*pending+maxReliablePending {
 		if err := t.nackWhile(ctx, func(postponement) bool { return true }, postponement.exactDelay); err != nil {
 			return err

@@ -16,7 +16,7 @@ import (
 // loadArgs are the arguments that the nodes of the mixed load need.
 var loadArgs = []string{
 	"--queues-sessions", "session-*", "--queues-max-returns", "1000", "--queues-dedup-window", "1h",
-	"--nats-embedded-listen", "127.0.0.1:0", "--destinations-hosts", "shop,hr",
+	"--nats-embedded-listen", "127.0.0.1:0", "--destinations-hosts", "shop,hr", "--queues-dispatch-window", "40",
 }
 
 // The virtual hosts of the mixed load.
@@ -138,6 +138,9 @@ func permanentFlows() []*flow {
 	inbox.response = forward
 	selectors := newOutput("selectors", "/queue/Consumer.selectors.VirtualTopic.orders", 0)
 	selectors.consumers = [][]string{{"selector", "parity = '0'"}, {"selector", "parity = '1'"}}
+	// While one of these consumers is away, its messages fill the window and are set aside.
+	setAside := newLaggingOutput("set-aside", "/queue/set-aside")
+	setAside.consumers = selectors.consumers
 	priorities := newQueue("priorities", 1)
 	priorities.consumers, priorities.arguments = append(priorities.consumers, selectors.consumers...), []string{"x-max-priority", "9"}
 	session, exclusive := newQueue("session-1", 1), newQueue("exclusive", 2, "activemq.exclusive", "true")
@@ -160,6 +163,7 @@ func permanentFlows() []*flow {
 		newFlow(flow{name: "prices"}, newOutput("online", "/topic/prices", 1), newOutput("offline", "/topic/prices", 0)),
 	), inHost(shop,
 		newFlow(flow{name: "groups", hasGroups: true}, newQueue("groups", 2)),
+		newFlow(flow{name: "set-aside", hasGroups: true, interval: 40 * time.Millisecond}, setAside),
 		newFlow(flow{name: "exclusive"}, exclusive),
 		newFlow(flow{name: "repeat", repeats: 2, interval: slowInterval}, newQueue("repeated", 1)),
 		// All subscriptions to this topic consume, so natstomp keeps deleting its messages.
@@ -270,7 +274,7 @@ func (f *flow) delay(number int) time.Duration {
 	if !f.hasDelays {
 		return 0
 	}
-	return time.Duration(1+number*617%3000) * time.Millisecond
+	return time.Duration(1+number*617%7000) * time.Millisecond // The longest exceed half of a cluster's ack wait.
 }
 
 func (f *flow) body(id, part string) string {

@@ -188,6 +188,25 @@ func TestSimultaneousDeadLettersAreFlagged(t *testing.T) {
 	}
 }
 
+// TestSlowSweepSkipsMovedMessages commits the first deliveries of messages that another node has moved meanwhile.
+func TestSlowSweepSkipsMovedMessages(t *testing.T) {
+	t.Parallel()
+	node, c := bridgetest.NewExternalNode(t, bridgetest.StartExternalNATS(t), nil), bridgetest.NewConsumer(3)
+	defer node.AckAllAndStop(node.Subscribe("/queue/in", c), c)
+	node.MustSend("/queue/in", "0", "1", "2")
+	c.ExpectBodies(t, "0", "1", "2")
+	deliveries := c.TakeUnacked()
+	for _, sweep := range []struct{ fetched, wantMoved int }{{2, 2}, {3, 1}} {
+		tx := transaction.Transaction{Acks: deliveries[:sweep.fetched], OldestDeliveryAt: time.Now()}
+		for range tx.Acks {
+			tx.Sends = append(tx.Sends, bridge.Send{Route: node.Route("/queue/out", router.Send), StoredHeaders: map[string][]string{}})
+		}
+		if moved, _, err := transaction.CommitMove(node.NewRedoLog(&bridgetest.LogBuffer{}), "in", tx); moved != sweep.wantMoved || err != nil {
+			t.Errorf("moved %d of %d messages (%v), want %d", moved, sweep.fetched, err, sweep.wantMoved)
+		}
+	}
+}
+
 // TestRedeliveredInputWithoutRecordIsAccepted checks that a transaction can ack a redelivered message while there are
 // redo records that ack other messages.
 func TestRedeliveredInputWithoutRecordIsAccepted(t *testing.T) {

@@ -174,6 +174,8 @@ func (l *Log) commitMove(channel string, tx Transaction) (movedCount int, unmove
 	case len(tx.Acks) == 1 || stream.IsUnavailable(err):
 		return 0, tx.Acks, err
 	}
+	// Another node may have moved the messages, and the halves can take longer than the IDs of that move are kept.
+	tx.IsAckOverdue = true
 	first, second := splitMove(tx)
 	if movedCount, unmoved, err = l.commitMove(channel, first); err != nil {
 		return movedCount, append(unmoved, second.Acks...), err

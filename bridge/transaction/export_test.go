@@ -1,0 +1,4 @@
+package transaction
+
+// CommitMove exports commitMove.
+var CommitMove = (*Log).commitMove

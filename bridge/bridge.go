@@ -193,17 +193,32 @@ func (b *Bridge) InitShared(ctx context.Context) error {
 }
 
 // applySettingsToCluster updates the existing streams to this node's settings, as a single node does at startup. After
-// a rolling restart, a changed configuration is therefore in effect everywhere.
+// a rolling restart, a changed configuration is therefore in effect everywhere. It keeps trying while a stream is
+// unavailable.
 func (b *Bridge) applySettingsToCluster() {
-	streams, err := b.Streams.ListStreamsAfterElections()
-	if err != nil && b.Streams.Lifetime().Err() == nil {
-		b.cfg.Logger.Error("failed to apply the configuration to the streams; restart this node to try again", "err", err)
-	}
-	for _, info := range streams {
-		err := errors.Join(b.Queues.ApplySettings(info), b.StoredTopics.ApplySettings(info))
-		if err != nil && !errors.Is(err, jetstream.ErrStreamNotFound) && b.Streams.Lifetime().Err() == nil {
-			b.cfg.Logger.Error("failed to apply the configuration to a stream; restart this node to try again", "stream", info.Config.Name, "err", err)
+	isDone := make(map[string]bool)
+	for delay := time.Second; ; delay = min(2*delay, 5*time.Minute) {
+		streams, temporaryErr := b.Streams.ListStreamsAfterElections()
+		for _, info := range streams {
+			if isDone[info.Config.Name] {
+				continue
+			}
+			switch err := errors.Join(b.Queues.ApplySettings(info), b.StoredTopics.ApplySettings(info)); {
+			case b.Streams.Lifetime().Err() != nil:
+				return
+			case stream.IsUnavailable(err):
+				temporaryErr = err
+				continue
+			case err != nil && !errors.Is(err, jetstream.ErrStreamNotFound):
+				b.cfg.Logger.Error("failed to apply the configuration to a stream; restart this node to try again", "stream", info.Config.Name, "err", err)
+			}
+			isDone[info.Config.Name] = true
 		}
+		if temporaryErr == nil || b.Streams.Lifetime().Err() != nil {
+			return
+		}
+		b.cfg.Logger.Warn("failed to apply the configuration to all streams; will retry", "err", temporaryErr)
+		b.Streams.Sleep(delay)
 	}
 }
 

@@ -1,0 +1,4 @@
+package bridge
+
+// ApplySettingsToCluster exports applySettingsToCluster.
+var ApplySettingsToCluster = (*Bridge).applySettingsToCluster

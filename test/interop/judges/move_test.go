@@ -341,8 +341,8 @@ func TestMoveRate(t *testing.T) {
 	})
 }
 
-// TestMoveRetryQueue checks that the command learns of a dead-letter target from RabbitMQ's management API, or from
-// the headers of a message.
+// TestMoveRetryQueue checks that the command learns of a dead-letter target from RabbitMQ's management API, and
+// assumes one without it.
 func TestMoveRetryQueue(t *testing.T) {
 	if !strings.Contains(*brokersToRecord, judges.RabbitMQ) {
 		t.Skip("needs the flag -record rabbitmq")
@@ -365,10 +365,9 @@ func TestMoveRetryQueue(t *testing.T) {
 		rig.Send("/amq/queue/retry", "1", "expiration", "600000"),
 		rig.Send("/queue/plain", "0", "expiration", "600000"),
 		rig.Send("/queue/policy", "0", "expiration", "600000"),
-		rig.Send("/queue/header", "0", "expiration", "600000", "x-dead-letter-exchange", "dlx"),
 	})
 	target := testserver.Start(t).TCPAddr
-	startMove(t, old.Address(), target, "header").expectExit(t, 1, `^header +0 +0 .*dead_letter_queue`)
+	startMove(t, old.Address(), target, "plain").expectExit(t, 1, `^plain +0 +0 .*--management-url`)
 	poll.True(t, "the API has statistics of the new queue, which include its policy", func() bool {
 		m := startMove(t, old.Address(), target, "policy", "--dry-run", "--management-url", "http://"+management)
 		return m.Wait() == nil && m.hasPrinted(`^policy +1 `)

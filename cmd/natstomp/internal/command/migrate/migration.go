@@ -35,8 +35,9 @@ func (m *migration) add(r *route) {
 	if known := m.routesByKey[r.routeKey]; known == nil {
 		m.routesByKey[r.routeKey] = r
 		m.routes = append(m.routes, r)
-	} else if r.hasDeadLetterTarget.Load() {
-		known.hasDeadLetterTarget.Store(true)
+	} else if r.isDefinitionKnown.Load() {
+		known.hasDeadLetterTarget.CompareAndSwap(false, r.hasDeadLetterTarget.Load())
+		known.isDefinitionKnown.Store(true)
 	}
 }
 

@@ -30,6 +30,7 @@ type route struct {
 	hasTarget  bool   // That argument has the form SOURCE=TARGET, and is never skipped.
 	skipReason string // why the queue is not moved, or ""
 
+	isDefinitionKnown   atomic.Bool // A file or the management API has described the queue.
 	hasDeadLetterTarget atomic.Bool // The old broker is known to move the expired messages of the queue.
 
 	waiting  int          // the number of messages at the latest survey, or unknownCount

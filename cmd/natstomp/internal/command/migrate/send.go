@@ -41,13 +41,17 @@ func isInactiveHeader(sourceProduct string, m *frame.Frame, name []byte) bool {
 	return compat.IsQueueArgument(name)
 }
 
-// expiresToTarget reports whether m expires, and the source is known to move it to a dead-letter target then.
-func (f *forwarder) expiresToTarget(m *frame.Frame) bool {
+// isUnknownQueue reports whether the source is a queue of RabbitMQ that may or may not have a dead-letter target.
+func (f *forwarder) isUnknownQueue() bool {
+	return f.source.product == rabbitMQ && f.route.isQueue() && !f.route.isDefinitionKnown.Load()
+}
+
+// mayExpireToTarget reports whether m expires, and the source may move it to a dead-letter target then.
+func (f *forwarder) mayExpireToTarget(m *frame.Frame) bool {
 	isActive := func(name string) bool {
 		return m.Get(name) != "" && !isInactiveHeader(f.source.product, m, []byte(name))
 	}
-	_, namesTarget := m.Lookup("x-dead-letter-exchange")
-	return (namesTarget && f.source.product == rabbitMQ || f.route.hasDeadLetterTarget.Load()) && (isActive("expiration") || isActive("expires"))
+	return (f.isUnknownQueue() || f.route.hasDeadLetterTarget.Load()) && (isActive("expiration") || isActive("expires"))
 }
 
 // send writes m to the target.
@@ -60,7 +64,7 @@ func (f *forwarder) send(m pendingMessage) {
 	out := frame.Frame{Command: frame.Send, Body: m.Body, Headers: []frame.Header{
 		client.Header("receipt", strconv.Itoa(m.position)), client.Header("destination", destination),
 	}}
-	if f.target.product == natstomp && f.expiresToTarget(m.Frame) {
+	if f.target.product == natstomp && f.mayExpireToTarget(m.Frame) {
 		out.Headers = append(out.Headers, client.Header("x-require-dead-letter", "true"))
 	}
 	for _, h := range m.Headers {
@@ -119,7 +123,9 @@ func (f *forwarder) handleResponse(in incoming) error {
 			return nil // The connection may stay open.
 		}
 	default:
-		f.expectsClose = false
+		if f.expectsClose = false; f.isUnknownQueue() && strings.Contains(e.Message, "without a dead-letter target") {
+			return fmt.Errorf("%w; if the old queue has none either, use --management-url or --definitions", in.err)
+		}
 	}
 	return in.err
 }

@@ -110,6 +110,7 @@ func (m *migration) addDefinedQueues() error {
 func (m *migration) listedRoute(q importer.Queue) *route {
 	r := newRoute(q.Host, queuePrefix+q.Name)
 	r.hasDeadLetterTarget.Store(q.HasDeadLetterTarget)
+	r.isDefinitionKnown.Store(true)
 	switch {
 	case m.sourceProduct != rabbitMQ:
 		return r

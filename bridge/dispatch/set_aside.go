@@ -24,7 +24,7 @@ const (
 	// as at least minSetAsideBytes.
 	setAsideBytesPerSecond, minSetAsideBytes = 32 << 20, 8 << 10
 	// Each message that a filter takes pays for the recall of recallsPerMatch messages of its size. Further recalls
-	// count toward the user's rate, and may use up to maxRecallDebt of it in advance.
+	// count toward the user's rate, and may use up to maxRecallDebt of it in advance. A filter can save as much.
 	recallsPerMatch, maxRecallDebt = 16, time.Minute
 	// maxReturnedAtOnce is how many messages return when a dispatcher has to stop. They come before all new messages,
 	// so more would hold up the consumers.

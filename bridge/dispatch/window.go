@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"hash/maphash"
-	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -67,7 +66,7 @@ type window struct {
 
 func (d *dispatcher) initWindow() {
 	d.window = window{
-		deliveries: make(chan *nats.Msg, 2*maxPullMessages), ackWait: slices.Min(append(d.info.Config.BackOff, d.info.Config.AckWait)),
+		deliveries: make(chan *nats.Msg, 2*maxPullMessages), ackWait: message.MinAckWait(&d.info.Config),
 		groupSeed: maphash.MakeSeed(), hasBacklog: true, isFilling: true, hasNoGap: true,
 		lastConsumerSeq: d.info.Delivered.Consumer, scannedSeq: d.info.Delivered.Stream, unacked: map[uint64]struct{}{},
 	}
@@ -79,8 +78,7 @@ func (d *dispatcher) initWindow() {
 
 // confirmAcks waits until JetStream has processed all acks that were sent so far.
 func (d *dispatcher) confirmAcks(ctx context.Context) error {
-	_, err := d.conn.RequestWithContext(ctx, message.AckBarrierSubject(d.info.Stream, d.info.Name), []byte("+WPI"))
-	return err
+	return message.ConfirmAcks(ctx, d.conn.Conn, d.info.Stream, d.info.Name)
 }
 
 func (d *dispatcher) requeue(ackSubject string, unseenCount uint64) {

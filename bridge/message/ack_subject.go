@@ -1,9 +1,14 @@
 package message
 
 import (
+	"context"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
+
+	"github.com/nats-io/nats.go"
+	"github.com/nats-io/nats.go/jetstream"
 )
 
 // AckSubjectPrefix starts the reply subject of every JetStream delivery.
@@ -58,11 +63,18 @@ func AckSubject(info DeliveryInfo) string {
 		info.Stream, info.Consumer, info.DeliveryCount, info.Sequence, info.ConsumerSequence, storedAtNanos, info.NumPending)
 }
 
-// AckBarrierSubject returns the ack subject of a message that does not exist. JetStream processes a consumer's acks in
-// order, so its response to a progress report on this subject confirms all earlier acks and nacks. It would not respond
-// for sequence 0.
-func AckBarrierSubject(stream, consumer string) string {
-	return AckSubject(DeliveryInfo{Stream: stream, Consumer: consumer, DeliveryCount: 1, Sequence: 999_999_999_999_999_999})
+// ConfirmAcks waits until a consumer has processed the acks and nacks that were sent on conn so far, or ctx ends.
+func ConfirmAcks(ctx context.Context, conn *nats.Conn, stream, consumer string) error {
+	// JetStream processes a consumer's acks in order, so any response confirms the earlier ones. This is a progress
+	// report for a message that does not exist. There would be no response for sequence 0.
+	subject := AckSubject(DeliveryInfo{Stream: stream, Consumer: consumer, DeliveryCount: 1, Sequence: 999_999_999_999_999_999})
+	_, err := conn.RequestWithContext(ctx, subject, []byte("+WPI"))
+	return err
+}
+
+// MinAckWait returns the shortest time after which a consumer may redeliver an unacked message.
+func MinAckWait(cfg *jetstream.ConsumerConfig) time.Duration {
+	return slices.Min(append([]time.Duration{cfg.AckWait}, cfg.BackOff...))
 }
 
 // cutNumber parses the first dot-separated token as a decimal number and returns the remaining tokens. It does not

@@ -151,14 +151,14 @@ func (c *Client) planRetry(d Delivery, dueAt time.Time) (payload []byte, postpon
 	return payload, func() { c.postpone(d.Reply, postponement{DueAt: dueAt.UnixNano(), IsRetry: true}) }
 }
 
-// addToDueTimer does nothing after the Client has stopped.
-func (c *Client) addToDueTimer(key consumerKey, p postponement) {
+// addToDueTimer adds all of the messages, or none if the Client has stopped.
+func (c *Client) addToDueTimer(key consumerKey, messages ...postponement) (ok bool) {
 	timers := &c.dueTimers
 	timers.mu.Lock()
 	defer timers.mu.Unlock()
 	select {
 	case <-timers.stop:
-		return
+		return false
 	default:
 	}
 	t := timers.byConsumer[key]
@@ -169,11 +169,14 @@ func (c *Client) addToDueTimer(key consumerKey, p postponement) {
 	}
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	t.added = append(t.added, newPostponement{p, time.Now()})
+	for _, p := range messages {
+		t.added = append(t.added, newPostponement{p, time.Now()})
+	}
 	select {
 	case t.wake <- struct{}{}:
 	default:
 	}
+	return true
 }
 
 // PendingRetries implements dispatch.Config.PendingRetries.
@@ -238,9 +241,7 @@ func (t *dueTimer) removeIfEmpty() (isEmpty bool) {
 	return isEmpty
 }
 
-func (t *dueTimer) ackWait() time.Duration {
-	return slices.Min(append(slices.Clip(t.info.Config.BackOff), t.info.Config.AckWait))
-}
+func (t *dueTimer) ackWait() time.Duration { return message.MinAckWait(&t.info.Config) }
 
 // flushDelay returns the time until setFallbacks is needed.
 func (t *dueTimer) flushDelay() time.Duration {
@@ -381,6 +382,5 @@ func (t *dueTimer) nack(ctx context.Context, batch []postponement, delay func(po
 			return err
 		}
 	}
-	_, err := conn.RequestWithContext(ctx, message.AckBarrierSubject(t.Stream, t.Consumer), progressPayload)
-	return err
+	return message.ConfirmAcks(ctx, conn.Conn, t.Stream, t.Consumer)
 }

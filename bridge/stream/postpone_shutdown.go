@@ -5,13 +5,14 @@ import (
 	"encoding/gob"
 	"errors"
 	"slices"
+	"strconv"
 	"time"
 
 	"github.com/nats-io/nats.go"
 )
 
 const (
-	// handoverSubject receives a handover. One of the running nodes responds.
+	// handoverSubject receives a handover. One of the running nodes responds, with "true" if it accepts it.
 	handoverSubject = "_natstomp.postponed"
 	// handoverTimeout limits how long the postponed messages delay a shutdown. The rest are left to their fallback.
 	handoverTimeout = 3 * time.Second
@@ -46,16 +47,17 @@ func (t *dueTimer) handOver() {
 	}
 	prefersPeer := b.IsShared() && t.info.NumAckPending > maxReliablePending
 	for chunk := range slices.Chunk(t.waiting, maxNacksInFlight) {
-		err := nats.ErrNoResponders
+		isAccepted := false
 		if prefersPeer {
 			var data bytes.Buffer
 			_ = gob.NewEncoder(&data).Encode(handover{t.consumerKey, chunk}) // A handover can always be encoded.
-			_, err = b.ControlConn.RequestWithContext(ctx, handoverSubject, data.Bytes())
+			response, err := b.ControlConn.RequestWithContext(ctx, handoverSubject, data.Bytes())
+			if err != nil && !errors.Is(err, nats.ErrNoResponders) {
+				return // The other node may have the messages.
+			}
+			isAccepted = err == nil && string(response.Data) == "true"
 		}
-		if errors.Is(err, nats.ErrNoResponders) {
-			err = t.nack(ctx, chunk, postponement.exactDelay)
-		}
-		if err != nil {
+		if !isAccepted && t.nack(ctx, chunk, postponement.exactDelay) != nil {
 			return
 		}
 	}
@@ -63,11 +65,6 @@ func (t *dueTimer) handOver() {
 
 func (c *Client) acceptHandover(m *nats.Msg) {
 	var h handover
-	if gob.NewDecoder(bytes.NewReader(m.Data)).Decode(&h) != nil {
-		return
-	}
-	for _, p := range h.Messages {
-		c.addToDueTimer(h.Consumer, p)
-	}
-	_ = m.Respond(nil) // The other node then leaves the remaining messages to their fallback.
+	isAccepted := gob.NewDecoder(bytes.NewReader(m.Data)).Decode(&h) == nil && c.addToDueTimer(h.Consumer, h.Messages...)
+	_ = m.Respond(strconv.AppendBool(nil, isAccepted)) // The other node then leaves the rest to their fallback.
 }

@@ -27,6 +27,8 @@ const (
 	// maxPauseAfterAckTimeout limits how long a subscription stops pulling after its client has missed an ack timeout.
 	// The pause lets other subscriptions get the requeued messages.
 	maxPauseAfterAckTimeout = 3 * time.Second
+	// redeliveryMargin is how long that pause lasts beyond the due time of the messages.
+	redeliveryMargin = 300 * time.Millisecond
 )
 
 // Stop stops pulling and requeues, in stream order, the client's unacked messages and those that were still in flight.
@@ -109,7 +111,7 @@ func (s *Subscription) requeueAfterAckTimeout(timedOutDeliveries []Delivery) {
 		maxDelay = max(maxDelay, delay)
 	}
 	if !s.DeliveryOptions.IsExclusive {
-		s.retryTimer = time.After(min(maxDelay+2*nackFlushInterval, maxPauseAfterAckTimeout))
+		s.retryTimer = time.After(min(maxDelay+redeliveryMargin, maxPauseAfterAckTimeout))
 	}
 }
 

@@ -60,12 +60,9 @@ type Consumer struct {
 func (st *Stream) NewConsumer(name string, cfg jetstream.ConsumerConfig, errConsumerGone error) *Consumer {
 	c := &Consumer{
 		Source: st, Name: name, maxPullMessages: cfg.MaxRequestBatch, maxPullBytes: cfg.MaxRequestMaxBytes, maxPullExpiry: cfg.MaxRequestExpires,
-		ackWait: cfg.AckWait, inactiveThreshold: cfg.InactiveThreshold, errConsumerGone: errConsumerGone,
+		ackWait: message.MinAckWait(&cfg), inactiveThreshold: cfg.InactiveThreshold, errConsumerGone: errConsumerGone,
 	}
 	c.pauseCount.Store(pauseCount(cfg.Metadata))
-	for _, wait := range cfg.BackOff {
-		c.ackWait = min(c.ackWait, wait)
-	}
 	return c
 }
 

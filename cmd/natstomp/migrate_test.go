@@ -131,7 +131,7 @@ func TestMigrateRetryQueue(t *testing.T) {
 			oldAddr, newAddr := rig.Start(t, addTarget).ListenerAddr("tcp"), rig.Start(t, addTarget).ListenerAddr("tcp")
 			rig.Connect(t, oldAddr).PublishWithReceipt("/queue/retry", "job", "expiration", "20000")
 			move := []string{
-				"migrate", "messages", "--from", "tcp://" + oldAddr, "--to", "tcp://" + newAddr, "--all",
+				"migrate", "messages", "--from", "tcp://" + oldAddr, "--to", "tcp://" + newAddr,
 				"--definitions", rig.WriteFile(t, "definitions.json", `{"rabbit_version": "3.10.8", `+definitions+"}"),
 			}
 			c := startCommand(nil, nil, append(move, "retry=plain")...)

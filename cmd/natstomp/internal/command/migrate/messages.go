@@ -82,7 +82,7 @@ func (f *messagesFlags) register(c *cobra.Command) {
 	flags.StringVar(&f.from.URL, "from", "", "`URL` of the old broker, with the scheme tcp, tls, ws or wss")
 	flags.StringVar(&f.to.URL, "to", "", "`URL` of the new broker")
 	flags.BoolVar(&f.all, "all", false, "move all queues of ActiveMQ or RabbitMQ")
-	flags.StringVar(&f.definitions, "definitions", "", "for --all, read the queues from this `file`: RabbitMQ's definitions or activemq.xml")
+	flags.StringVar(&f.definitions, "definitions", "", "read the queues and their dead-letter targets from this `file`: RabbitMQ's definitions or activemq.xml")
 	flags.StringVar(&f.managementURL, "management-url", "", "`URL` of RabbitMQ's management API, which lists and counts the queues\n"+
 		"(default: port 15672 of the old broker, if --from is tcp on port 61613)")
 	flags.BoolVar(&f.follow, "follow", false, "keep forwarding until the command is stopped")
@@ -104,8 +104,6 @@ func (f *messagesFlags) validate(args []string) error {
 		return errors.New("--from and --to are required")
 	case len(args) == 0 && !f.all:
 		return errors.New("name the queues to move, or use --all")
-	case f.definitions != "" && !f.all:
-		return errors.New("--definitions requires --all")
 	case f.all && f.to.VirtualHost != "" && f.from.VirtualHost == "":
 		return errors.New("--to-host with --all requires --from-host")
 	case f.idleTimeout <= 0:

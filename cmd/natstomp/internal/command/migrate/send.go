@@ -124,7 +124,7 @@ func (f *forwarder) handleResponse(in incoming) error {
 		}
 	default:
 		if f.expectsClose = false; f.isUnknownQueue() && strings.Contains(e.Message, "without a dead-letter target") {
-			return fmt.Errorf("%w; if the old queue has none either, use --management-url or --definitions", in.err)
+			return fmt.Errorf("%w; if the old queue has none either, check --management-url or use --definitions", in.err)
 		}
 	}
 	return in.err

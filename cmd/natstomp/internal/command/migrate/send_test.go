@@ -4,6 +4,7 @@ import (
 	"testing"
 
 	"github.com/natstomp/natstomp/cmd/natstomp/internal/client"
+	"github.com/natstomp/natstomp/cmd/natstomp/internal/command/migrate/importer"
 	"github.com/natstomp/natstomp/connector/frame"
 )
 
@@ -28,5 +29,17 @@ func TestIsInactiveHeader(t *testing.T) {
 		if got := isInactiveHeader(tt.source, m, []byte(tt.header)); got != tt.wantRenamed {
 			t.Errorf("got %v for %+v", got, tt)
 		}
+	}
+}
+
+func TestUnknownQueueOfRabbitMQMayHaveTarget(t *testing.T) {
+	m := &migration{sourceProduct: rabbitMQ, routesByKey: map[routeKey]*route{}}
+	f := &forwarder{route: newRoute("/", "/queue/q"), source: &connection{product: rabbitMQ}}
+	expiring := &frame.Frame{Headers: []frame.Header{client.Header("expiration", "1000")}}
+	if m.add(f.route); !f.mayExpireToTarget(expiring) || f.mayExpireToTarget(&frame.Frame{}) {
+		t.Error("want a target for just the expiring message of an unknown queue")
+	}
+	if m.add(m.listedRoute(importer.Queue{Host: "/", Name: "q"})); f.mayExpireToTarget(expiring) {
+		t.Error("want no target for a queue that is known to have none")
 	}
 }

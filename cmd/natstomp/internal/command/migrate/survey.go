@@ -98,11 +98,13 @@ func (m *migration) addListed(r *route) {
 	}
 }
 
-// addDefinedQueues adds the queues of the file in --definitions.
+// addDefinedQueues adds the queues of the file in --definitions. Without --all, it only describes the named ones.
 func (m *migration) addDefinedQueues() error {
 	queues, err := importer.Queues(m.definitions)
 	for _, q := range queues {
-		m.addListed(m.listedRoute(q))
+		if r := m.listedRoute(q); m.all || m.routesByKey[r.routeKey] != nil {
+			m.addListed(r)
+		}
 	}
 	return err
 }
@@ -206,6 +208,8 @@ func (m *migration) listRabbitMQ(ctx context.Context) ([]*route, error) {
 		})
 		if q.Messages != nil {
 			r.waiting = *q.Messages
+		} else if !r.hasDeadLetterTarget.Load() {
+			r.isDefinitionKnown.Store(false) // The policy is absent too.
 		}
 		found = append(found, r)
 	}

@@ -3,6 +3,7 @@ package bench_test
 import (
 	"slices"
 	"strconv"
+	"strings"
 	"sync"
 	"time"
 
@@ -20,13 +21,13 @@ func benchDelayed(s *scaleBroker, messageCount int) {
 		s.runTraffic(c, destination, 1, []string{"plain"})
 		return c
 	}
-	measureDue := func(c *rig.Client, seconds int) phase {
-		const rate = 100
+	measureDue := func(c *rig.Client) phase {
+		const rate, seconds = 100, 15
 		kinds := slices.Repeat([]string{"delay"}, unlessSmoke(seconds*rate, 1))
 		return s.measure(func() int { s.runTraffic(c, destination, rate, kinds); return len(kinds) })
 	}
 	c := startConsumer()
-	empty := measureDue(c, 5)
+	empty := measureDue(c)
 	c.SendWithReceipt("DISCONNECT")
 	s.fill(queue, messageCount)
 	start := s.measure(func() int { c = startConsumer(); return messageCount })
@@ -43,14 +44,26 @@ func benchDelayed(s *scaleBroker, messageCount int) {
 	for kind, d := range s.runTraffic(c, destination, rate, slices.Repeat(second, unlessSmoke(15, 1))) {
 		s.b.ReportMetric(d.Seconds(), kind+"_worst_s")
 	}
-	due := measureDue(c, 15)
+	due := measureDue(c)
 	s.b.ReportMetric(due.cpuMicros(), "due_cpu_us")
 	reportRatio(s.b, due.cpuMicros(), empty.cpuMicros(), "due_cpu_ratio")
+
+	// A long wait needs a nack with a delay, which makes JetStream walk through all the waiting messages.
+	for i := 1; i < rate; i += rate / 10 {
+		second[i], second[i+1] = "long_delay", "long_retry"
+	}
+	for kind, d := range s.runTraffic(c, destination, rate, slices.Repeat(second, unlessSmoke(25, 0))) {
+		s.b.ReportMetric((d - delayOfKind[kind]).Seconds(), "mixed_"+kind+"_late_s")
+	}
 	s.b.ReportMetric(s.peakMiB(), "peak_MiB")
 }
 
-// runTraffic sends rate messages per second, one for each element of kinds, and receives them with consumer. The kind
-// "delay" is delayed by 1 s, and "retry" gets a NACK with that delay. It returns the longest wait of each kind.
+var delayOfKind = map[string]time.Duration{
+	"delay": time.Second, "retry": time.Second, "long_delay": 20 * time.Second, "long_retry": 20 * time.Second,
+}
+
+// runTraffic sends rate messages per second, one for each element of kinds, and receives them with consumer. A delay
+// is requested by the SEND, and a retry by a NACK. It returns the longest wait of each kind.
 func (s *scaleBroker) runTraffic(consumer *rig.Client, destination string, rate int, kinds []string) map[string]time.Duration {
 	producer, start := rig.Connect(s.b, s.address(0)), time.Now()
 	var wg sync.WaitGroup
@@ -59,8 +72,8 @@ func (s *scaleBroker) runTraffic(consumer *rig.Client, destination string, rate 
 		for i, kind := range kinds {
 			time.Sleep(time.Duration(i)*time.Second/time.Duration(rate) - time.Since(start))
 			headers := []string{"kind", kind, "n", strconv.Itoa(i), "sent", time.Since(start).String()}
-			if kind == "delay" {
-				headers = append(headers, "x-delay", "1000")
+			if strings.HasSuffix(kind, "delay") {
+				headers = append(headers, "x-delay", strconv.FormatInt(delayOfKind[kind].Milliseconds(), 10))
 			}
 			if err := producer.Send(rig.Send(destination, make([]byte, bodySize), headers...)); err != nil {
 				s.b.Error(err)
@@ -72,15 +85,15 @@ func (s *scaleBroker) runTraffic(consumer *rig.Client, destination string, rate 
 	for len(acked) < len(kinds) {
 		f := consumer.ExpectFrame("MESSAGE")
 		kind, n := f.Get("kind"), f.Get("n")
-		if kind == "retry" && nackedAt[n] == 0 {
+		if strings.HasSuffix(kind, "retry") && nackedAt[n] == 0 {
 			nackedAt[n] = time.Since(start)
-			consumer.SendCommand("NACK", "id", f.Get("ack"), "x-delay", "1000")
+			consumer.SendCommand("NACK", "id", f.Get("ack"), "x-delay", strconv.FormatInt(delayOfKind[kind].Milliseconds(), 10))
 			continue
 		}
 		sentAt, err := time.ParseDuration(f.Get("sent"))
 		wait := time.Since(start) - max(sentAt, nackedAt[n])
 		// Due times have a resolution of one millisecond.
-		if err != nil || acked[n] || kind != "plain" && wait < time.Second-time.Millisecond {
+		if err != nil || acked[n] || wait < delayOfKind[kind]-time.Millisecond {
 			s.b.Fatalf("early or repeated after %v: %s", wait, f)
 		}
 		worst[kind], acked[n] = max(worst[kind], wait), true

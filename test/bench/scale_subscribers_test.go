@@ -34,13 +34,14 @@ func benchDurables(sharesTopic bool) func(*scaleBroker, int) {
 			durables := s.create(newDurables(prefix, count, topicCount))
 			s.b.ReportMetric(time.Since(start).Seconds(), "create_s") // This replaces the figure of the baseline.
 			topics, online := durables[:topicCount], durables[:count/2]
-			return s.measure(func() int {
-				ctx, disconnect := s.consume(online, 1)
-				s.fillInTurn(topics, messagesEach)
-				left := s.waitForConsumers(ctx, online)
-				disconnect()
-				return len(online)*messagesEach - left
-			}), durables[count/2:]
+			ctx, disconnect := s.consume(online, 1)
+			defer disconnect()
+			deliver := func(count int) int {
+				s.fillInTurn(topics, count)
+				return len(online)*count - s.waitForConsumers(ctx, online)
+			}
+			deliver(1) // Wait until all clients have subscribed.
+			return s.measure(func() int { return deliver(messagesEach) }), durables[count/2:]
 		}
 		pairLive, offline := publish("pair", 2, unlessSmoke(5000, 2))
 		pairDrain := s.drain(offline, 1)

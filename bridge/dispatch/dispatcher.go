@@ -258,7 +258,7 @@ func (d *dispatcher) serve() {
 	count := uint64(0)
 	for k, e, m := d.next(); k != nil; k, e, m = d.next() {
 		count++
-		k.filter.recallCredit = min(k.filter.recallCredit+recallsPerMatch*returnCost(e), maxRecallDebt)
+		k.filter.addRecallCredit(e)
 		err := d.conn.PublishMsg(&nats.Msg{Subject: k.inbox, Reply: encodeDelivery(k, e, m), Header: m.Header, Data: m.Data})
 		// After any other error, the link notices the gap in its deliveries.
 		if errors.Is(err, broker.ErrTooLarge) {

@@ -58,6 +58,11 @@ func returnCost(e *entry) time.Duration {
 	return time.Duration(max(e.size, minSetAsideBytes)) * time.Second / setAsideBytesPerSecond
 }
 
+// addRecallCredit is called when a consumer of f takes e.
+func (f *filter) addRecallCredit(e *entry) {
+	f.recallCredit = min(f.recallCredit+recallsPerMatch*returnCost(e), maxRecallDebt)
+}
+
 // chargeUser adds cost to a user's debt, which shrinks as time passes. It returns the new debt.
 func (n *Node) chargeUser(user string, cost time.Duration, now time.Time) time.Duration {
 	n.mu.Lock()

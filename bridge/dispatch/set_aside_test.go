@@ -58,11 +58,11 @@ func TestQueuesOfOneUserShareSetAsideRate(t *testing.T) {
 }
 
 func TestFruitlessRecallsAreChargedToUser(t *testing.T) {
-	d, c := newSetAsideDispatcher(t, New(Config{Nack: func(string, time.Duration) {}}), "q", "eve", 200)
+	d, c := newSetAsideDispatcher(t, New(Config{Nack: func(string, time.Duration) {}}), "q", "eve", 250)
 	for _, step := range []struct {
 		name      string
 		options   Options
-		credit    time.Duration
+		matches   int
 		isDrained bool
 		want      int
 	}{
@@ -70,13 +70,16 @@ func TestFruitlessRecallsAreChargedToUser(t *testing.T) {
 		{"new messages wait", Options{Selector: "n = 1", User: "eve"}, 0, false, 0},
 		{"a new selector", Options{Selector: "n = 1", User: "eve"}, 0, true, 61},
 		{"another new selector", Options{Selector: "n = 2", User: "eve"}, 0, true, 0},
-		{"a selector that has matched", Options{Selector: "n = 3", User: "eve"}, 3 * time.Second, false, 3},
+		{"a selector that has matched", Options{Selector: "n = 3", User: "eve"}, 1, false, 16},
+		{"a selector that has matched often", Options{Selector: "n = 4", User: "eve"}, 100, false, 60},
 		{"another user", Options{Selector: "n = 1", User: "bob"}, 0, true, 61},
-		{"no selector", Options{User: "eve"}, 0, false, 75},
+		{"no selector", Options{User: "eve"}, 0, false, 52},
 	} {
 		c.subscribe("new", 1, step.options)
 		c.expect("")
-		c.consumers["new"].filter.recallCredit = step.credit
+		for range step.matches {
+			c.consumers["new"].filter.addRecallCredit(&entry{size: setAsideBytesPerSecond})
+		}
 		count := 0
 		for ; d.setAsideCount > 0; count++ {
 			b := d.chooseRecall(step.isDrained)

@@ -37,3 +37,11 @@ func (c *Client) PostponedCount() (count int) {
 	}
 	return count
 }
+
+// ReceiveHandovers makes a stopped Client receive handovers, like one that was in flight when it stopped.
+func (c *Client) ReceiveHandovers() error {
+	if _, err := c.cfg.Broker.ControlConn.Subscribe(handoverSubject, c.acceptHandover); err != nil {
+		return err
+	}
+	return c.FlushControlConn()
+}

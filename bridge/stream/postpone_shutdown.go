@@ -66,5 +66,5 @@ func (t *dueTimer) handOver() {
 func (c *Client) acceptHandover(m *nats.Msg) {
 	var h handover
 	isAccepted := gob.NewDecoder(bytes.NewReader(m.Data)).Decode(&h) == nil && c.addToDueTimer(h.Consumer, h.Messages...)
-	_ = m.Respond(strconv.AppendBool(nil, isAccepted)) // The other node then leaves the rest to their fallback.
+	_ = m.Respond(strconv.AppendBool(nil, isAccepted)) // Without a response, the other node relies on the fallback.
 }

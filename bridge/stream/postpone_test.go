@@ -157,6 +157,23 @@ func TestManyPostponedMessages(t *testing.T) {
 	})
 }
 
+// TestRefusedHandover stops a node while the only other one is stopping too.
+func TestRefusedHandover(t *testing.T) {
+	t.Parallel()
+	bubble.Run(t, func(t *testing.T) {
+		const count = 1_500
+		srv := bridgetest.StartExternalNATS(t)
+		node, peer := bridgetest.NewExternalNode(t, srv, nil), bridgetest.NewExternalNode(t, srv, nil)
+		peer.StopBridge()
+		first := startWorker(t, node.Node)
+		first.must(peer.Streams.ReceiveHandovers())
+		dueAt := first.sendDelayed(count, 40*time.Second)
+		first.unsubscribe()
+		node.StopBridge()
+		startWorker(t, bridgetest.NewExternalNode(t, srv, nil).Node).expectOnce(count, dueAt, maxLateness)
+	})
+}
+
 // TestDueTimeOfDeletedQueue checks that a due time does not take away the message that has its sequence in a new queue.
 func TestDueTimeOfDeletedQueue(t *testing.T) {
 	t.Parallel()

@@ -174,7 +174,7 @@ func (l *Log) commitMove(channel string, tx Transaction) (movedCount int, unmove
 	case len(tx.Acks) == 1 || stream.IsUnavailable(err):
 		return 0, tx.Acks, err
 	}
-	// Another node may have moved the messages, and the halves can take longer than the IDs of that move are kept.
+	// The halves can outlast the ack wait, and even the deduplication IDs of another node's move of these messages.
 	tx.IsAckOverdue = true
 	first, second := splitMove(tx)
 	if movedCount, unmoved, err = l.commitMove(channel, first); err != nil {

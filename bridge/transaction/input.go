@@ -63,14 +63,19 @@ func (l *Log) distrustRedeliveriesIfLate(rec *redoRecord) {
 
 // checkNotAlreadyAcked returns ErrAlreadyAcked if a message that tx acks has already been consumed elsewhere. The check
 // needs requests to NATS, so it covers only the messages that JetStream may have delivered twice:
-//   - All messages, if a progress report was late or lost. JetStream may have redelivered them to another client.
+//   - All messages, if a progress report was late or lost, or after an election. JetStream may have redelivered them
+//     to another client.
 //   - The redelivered messages, if their previous client may have acked them after all. With shared NATS, that client's
 //     node may have been paused or cut off. On a single node, a COMMIT may have been late, or recovery or a move may
 //     have failed to send an ack.
 func (l *Log) checkNotAlreadyAcked(tx Transaction) error {
 	acksToCheck := tx.Acks
+	electedAt, err := l.latestElection(tx.Acks)
 	switch {
+	case err != nil:
+		return err
 	case tx.IsAckOverdue:
+	case !electedAt.IsZero() && tx.OldestDeliveryAt.Sub(electedAt) < l.cfg.Broker.AckWait()/2: // They may have waited in a buffer.
 	case !tx.isMove && !l.cfg.Broker.IsShared() && l.isRecoveryCaughtUpSince(tx.OldestDeliveryAt):
 		return nil
 	default:
@@ -82,7 +87,8 @@ func (l *Log) checkNotAlreadyAcked(tx Transaction) error {
 	return l.cfg.Bridge.Streams.Retry(func(ctx context.Context) error {
 		// Read the redo records first, and the messages afterwards. Another transaction's record is deleted only after
 		// its acks have removed the messages. In this order, at least one of the two reads reveals such an ack.
-		ackedByOrphanRecords, err := l.messagesAckedByOrphanRecords(ctx, !tx.isMove && l.isRecoveryCaughtUpSince(time.Now()))
+		skipsRecent := !tx.isMove && l.isRecoveryCaughtUpSince(time.Now()) && time.Since(electedAt) > maxRecordLifetime
+		ackedByOrphanRecords, err := l.messagesAckedByOrphanRecords(ctx, skipsRecent)
 		if err != nil {
 			return err
 		}
@@ -95,6 +101,36 @@ func (l *Log) checkNotAlreadyAcked(tx Transaction) error {
 		}
 		return l.checkStillUnacked(ctx, acksToCheck, tx.isMove)
 	})
+}
+
+// latestElection returns when the consumer of an old message among deliveries last got a new leader, or the zero time.
+//
+// Until a delivery has its first progress report, the replicas count its ack wait from the time when the message was
+// stored. A new leader thus redelivers a message from a backlog at once, although no report was late.
+func (l *Log) latestElection(deliveries []stream.Delivery) (latest time.Time, err error) {
+	if !l.cfg.Broker.IsShared() {
+		return latest, nil
+	}
+	consumers := make(map[[2]string]bool)
+	for _, d := range deliveries {
+		if info, ok := message.ParseAckSubject(d.Reply); ok && time.Since(info.StoredAt) > l.cfg.Broker.AckWait()/2 {
+			consumers[[2]string{info.Stream, info.Consumer}] = true
+		}
+	}
+	for names := range consumers {
+		switch info, err := l.cfg.Bridge.Streams.ConsumerInfo(names[0], names[1]); {
+		case stream.IsUnavailable(err):
+			return latest, err
+		case err != nil || info.Cluster == nil || len(info.Cluster.Replicas) == 0: // The consumer is gone or has no elections.
+		case info.Cluster.LeaderSince == nil:
+			return time.Now(), nil
+		default:
+			if electedAt := time.Now().Add(info.Cluster.LeaderSince.Sub(info.TimeStamp)); electedAt.After(latest) {
+				latest = electedAt
+			}
+		}
+	}
+	return latest, nil
 }
 
 // input is a delivery that a transaction acks.

@@ -9,6 +9,7 @@ import (
 
 	"github.com/nats-io/nats.go/jetstream"
 
+	"github.com/natstomp/natstomp/bridge/broker"
 	"github.com/natstomp/natstomp/test/fixture/faultproxy"
 	"github.com/natstomp/natstomp/test/fixture/natstest"
 	"github.com/natstomp/natstomp/test/fixture/poll"
@@ -96,14 +97,6 @@ func TestFaultsCommitOutlastsAckWait(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()
 	c := startPartitionableCluster(t)
-	commitFrames := func(body, ackID string) string {
-		var frames strings.Builder
-		frames.Write(rig.Frame("BEGIN", "transaction", "t").Encode("1.2"))
-		frames.Write(rig.Send("/queue/out", body, "transaction", "t").Encode("1.2"))
-		frames.Write(rig.Frame("ACK", "id", ackID, "transaction", "t").Encode("1.2"))
-		frames.Write(rig.Frame("COMMIT", "transaction", "t", "receipt", "commit").Encode("1.2"))
-		return frames.String()
-	}
 	first, second := rig.Connect(t, c.nodes[0].TCPAddr), rig.Connect(t, c.nodes[1].TCPAddr)
 	first.Subscribe("s", "/queue/in", "ack", "client-individual")
 	second.PublishWithReceipt("/queue/in", "setup") // Its COMMIT creates the streams.
@@ -128,6 +121,44 @@ func TestFaultsCommitOutlastsAckWait(t *testing.T) {
 	if got, want := readUntilEnd(second), []string{"setup", "second"}; !slices.Equal(got, want) {
 		t.Errorf("got the outputs %q, want %q", got, want)
 	}
+}
+
+// TestFaultsCommitAfterElection moves the leaders while a client holds a message that is older than the ack wait. The
+// new leader redelivers it before the first progress report. Only one of the two consumers may commit it.
+func TestFaultsCommitAfterElection(t *testing.T) {
+	tier.Long(t)
+	t.Parallel()
+	c := startPartitionableCluster(t)
+	first, second := rig.Connect(t, c.nodes[0].TCPAddr), rig.Connect(t, c.nodes[1].TCPAddr)
+	second.PublishWithReceipt("/queue/in", "job")
+	c.leadAllStreams(t, 0)
+	time.Sleep(broker.FastAckWait)
+	first.Subscribe("s", "/queue/in", "ack", "client-individual", "prefetch-count", "1")
+	job := first.ExpectMessage("job")
+	second.Subscribe("s", "/queue/in", "ack", "client-individual")
+	c.leadAllStreams(t, 2)
+	redelivery, err := second.Expect("MESSAGE", broker.FastAckWait)
+	if err != nil {
+		t.Skipf("a progress report has prevented the redelivery: %v", err)
+	}
+	second.SendRaw(commitFrames("second", redelivery.Get("ack")))
+	second.ExpectReceipt("commit")
+	second.Subscribe("out", "/queue/out")
+	second.ExpectMessage("second")
+	first.SendRaw(commitFrames("first", job.Get("ack")))
+	if f := first.ExpectFrame("ERROR"); !conflictErrors.MatchString(f.Get("message")) {
+		t.Errorf("got %s, want a conflict", f)
+	}
+}
+
+// commitFrames returns a transaction that acks a message and sends body to /queue/out.
+func commitFrames(body, ackID string) string {
+	var frames strings.Builder
+	frames.Write(rig.Frame("BEGIN", "transaction", "t").Encode("1.2"))
+	frames.Write(rig.Send("/queue/out", body, "transaction", "t").Encode("1.2"))
+	frames.Write(rig.Frame("ACK", "id", ackID, "transaction", "t").Encode("1.2"))
+	frames.Write(rig.Frame("COMMIT", "transaction", "t", "receipt", "commit").Encode("1.2"))
+	return frames.String()
 }
 
 // readUntilEnd returns the bodies of the messages before the message "end".

@@ -20,7 +20,7 @@
 # make fuzz T=20s     runs each fuzz target for T
 # make bench          runs each benchmark COUNT times, for benchstat; BENCH and PKG select benchmarks
 # make bench-scale    measures a broker with large backlogs, on one node and in a cluster (needs Linux, 6 GB of disk and
-#                     about 30 minutes). SCALE=many/single/150 selects a situation, a deployment and a size (see
+#                     about 35 minutes). SCALE=many/single/150 selects a situation, a deployment and a size (see
 #                     test/bench/doc.go), and TEST_BINARY=path measures another natstomp executable
 # make bench-peers    compares natstomp with RabbitMQ and ActiveMQ, and updates docs/benchmarks.md and the README (needs
 #                     ActiveMQ, RabbitMQ 4.2 and an idle machine; see that page); PART=single, cluster or backlog runs one

@@ -138,7 +138,7 @@ func TestMigrateRetryQueue(t *testing.T) {
 			if code := c.wait(t); code != 1 || !strings.Contains(c.stdout.String(), "dead_letter_queue") {
 				t.Fatalf("got code %d, stdout %q and stderr %q, want a refusal", code, c.stdout.String(), c.stderr.String())
 			}
-			if c = startCommand(nil, nil, append(move, "retry")...); c.wait(t) != 0 {
+			if c = startCommand(nil, nil, append(move, "--all")...); c.wait(t) != 0 {
 				t.Fatalf("got stdout %q and stderr %q", c.stdout.String(), c.stderr.String())
 			}
 			time.Sleep(20 * time.Second)

@@ -51,7 +51,9 @@ func (f *forwarder) mayExpireToTarget(m *frame.Frame) bool {
 	isActive := func(name string) bool {
 		return m.Get(name) != "" && !isInactiveHeader(f.source.product, m, []byte(name))
 	}
-	return (f.isUnknownQueue() || f.route.hasDeadLetterTarget.Load()) && (isActive("expiration") || isActive("expires"))
+	_, namesTarget := m.Lookup("x-dead-letter-exchange") // The file in --definitions may be out of date.
+	mayHaveTarget := namesTarget && f.source.product == rabbitMQ || f.isUnknownQueue() || f.route.hasDeadLetterTarget.Load()
+	return mayHaveTarget && (isActive("expiration") || isActive("expires"))
 }
 
 // send writes m to the target.

@@ -42,4 +42,8 @@ func TestUnknownQueueOfRabbitMQMayHaveTarget(t *testing.T) {
 	if m.add(m.listedRoute(importer.Queue{Host: "/", Name: "q"})); f.mayExpireToTarget(expiring) {
 		t.Error("want no target for a queue that is known to have none")
 	}
+	expiring.Headers = append(expiring.Headers, client.Header("x-dead-letter-exchange", ""))
+	if !f.mayExpireToTarget(expiring) {
+		t.Error("want a target for a message that names one")
+	}
 }

@@ -82,6 +82,7 @@ export async function streamJSONLines(path, options, onOpen, onLine) {
   let partialLine = "";
   for (;;) {
     const { value, done } = await reader.read();
+    options.signal.throwIfAborted(); // The decoder may still have had data.
     if (done) return;
     const lines = (partialLine + value).split("\n");
     partialLine = lines.pop();

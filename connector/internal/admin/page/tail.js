@@ -52,6 +52,7 @@ export function tailView(query) {
   const stop = () => {
     controller?.abort();
     controller = null;
+    draw(); // The list must not change after this.
     setText(button, "Start");
     if (receivedCount === 0) setText(totalLabel, "");
   };
@@ -77,7 +78,6 @@ export function tailView(query) {
       endReason = err.name === "TypeError" ? "The connection to the node was lost." : err.message;
     }
     if (controller !== currentController) return;
-    draw();
     stop();
     setChildren(error, errorBanner("The live tail stopped.", new Error(endReason)));
   };

@@ -182,7 +182,18 @@ await step("live tail", page, async () => {
   await typeInto(page.getByLabel("Topic"), "/topic/live/*");
   await page.keyboard.press("Enter");
   for (const text of task.texts) await waitForText(page, ".tail .text", text);
+  // Hold back an animation frame, so that messages are waiting to be drawn when the tail stops.
+  await page.evaluate(() => new Promise((resolve) => {
+    const original = requestAnimationFrame;
+    window.requestAnimationFrame = (callback) => {
+      Object.assign(window, { requestAnimationFrame: original, runHeldFrame: callback });
+      resolve();
+    };
+  }));
   await press(page.getByRole("button", { name: "Stop" }));
+  const totalAtStop = await page.locator(".total").textContent();
+  await page.evaluate(() => runHeldFrame());
+  assert.equal(await page.locator(".total").textContent(), totalAtStop, "the list changed after Stop");
   await press(page.locator("summary").first());
   await page.locator("details[open] pre").waitFor();
 });

@@ -245,12 +245,15 @@ func (c *goStompConn) subscribeAsync(destination, ackMode string, headers ...hea
 	return s, nil
 }
 
-// subscribe subscribes to the destination. For a topic it also waits until the subscription is active, by sending a
-// probe message and waiting to receive it. For other destinations it returns immediately.
+// subscribe subscribes to the destination, and waits until the subscription is active.
 func (c *goStompConn) subscribe(destination, ackMode string, headers ...headerPair) (*goStompSubscription, error) {
 	s, err := c.subscribeAsync(destination, ackMode, headers...)
-	if err != nil || !strings.HasPrefix(destination, "/topic/") {
-		return s, err
+	if err != nil {
+		return nil, err
+	}
+	if !strings.HasPrefix(destination, "/topic/") {
+		// The receipt of a later frame proves that the server has processed the SUBSCRIBE.
+		return s, c.Begin().AbortWithReceipt()
 	}
 	// Send a probe message to the topic; its arrival proves that the subscription is active. A SEND cannot contain
 	// wildcards, so replace each wildcard in the destination with the word "probe".

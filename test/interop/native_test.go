@@ -150,7 +150,7 @@ func TestNativeQueuePublisher(t *testing.T) {
 		consumer.waitForEvents(t, "ready", 1) // The subscription has created the queue.
 		for i, m := range natsSampleMessages(c, version) {
 			ctx, cancel := context.WithTimeout(t.Context(), poll.Timeout)
-			ack, err := js.PublishMsg(ctx, toNATSMessage("stomp.queue."+toSubject(ch), m))
+			ack, err := js.PublishMsg(ctx, toNATSMessage("stomp.queue."+toSubject(ch), m), jetstream.WithRetryAttempts(0))
 			cancel()
 			if err != nil {
 				t.Fatalf("message %d: %v", i, err)

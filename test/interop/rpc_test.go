@@ -42,10 +42,6 @@ func goRespondScenario(r *goStompRunner) error {
 	if err != nil {
 		return err
 	}
-	// The receipt of a later SEND proves that the server has processed the SUBSCRIBE.
-	if err := sub.conn.sendWithReceipt("/topic/none", ""); err != nil {
-		return err
-	}
 	r.reportEvent("ready", "responder", "")
 	for range r.MessageCount {
 		m, err := sub.nextMessage()

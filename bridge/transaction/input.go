@@ -119,9 +119,10 @@ func (l *Log) latestElection(deliveries []stream.Delivery) (latest time.Time, er
 	}
 	for names := range consumers {
 		switch info, err := l.cfg.Bridge.Streams.ConsumerInfo(names[0], names[1]); {
-		case stream.IsUnavailable(err):
+		case errors.Is(err, jetstream.ErrStreamNotFound) || errors.Is(err, jetstream.ErrConsumerNotFound):
+		case err != nil:
 			return latest, err
-		case err != nil || info.Cluster == nil || len(info.Cluster.Replicas) == 0: // The consumer is gone or has no elections.
+		case info.Cluster == nil || len(info.Cluster.Replicas) == 0: // The consumer has no elections.
 		case info.Cluster.LeaderSince == nil:
 			return time.Now(), nil
 		default:

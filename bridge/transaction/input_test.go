@@ -3,6 +3,7 @@ package transaction_test
 import (
 	"context"
 	"errors"
+	"fmt"
 	"os"
 	"strconv"
 	"strings"
@@ -391,4 +392,24 @@ func TestTransactionIDsLeaveSpaceForRecords(t *testing.T) {
 	if got := node.QueueLength("out"); got != 17 {
 		t.Errorf("got %d messages, want 17", got)
 	}
+}
+
+// TestElectionLookupFails checks that a failed lookup counts as "no election" only if the consumer is gone.
+func TestElectionLookupFails(t *testing.T) {
+	t.Parallel()
+	node := bridgetest.NewExternalNode(t, bridgetest.StartExternalNATS(t), nil)
+	node.MustSend("/queue/in", "job")
+	log := node.NewRedoLog(&bridgetest.LogBuffer{})
+	expectError := func(channel, consumer string, want error) {
+		t.Helper()
+		oldMessage := stream.Delivery{Reply: fmt.Sprintf("$JS.ACK.%s.%s.1.1.1.1.0", queue.StreamName(channel), consumer)}
+		if _, err := transaction.LatestElection(log, []stream.Delivery{oldMessage}); !errors.Is(err, want) {
+			t.Errorf("queue %s, consumer %s: got %v, want %v", channel, consumer, err, want)
+		}
+	}
+	expectError("in", stream.DurableName, nil)
+	expectError("in", "deleted", nil)
+	expectError("deleted", stream.DurableName, nil)
+	node.Streams.AbortPendingOperations()
+	expectError("in", stream.DurableName, stream.ErrStopped)
 }

@@ -1,7 +1,9 @@
 package cluster_test
 
 import (
+	"errors"
 	"fmt"
+	"os"
 	"slices"
 	"strings"
 	"testing"
@@ -138,8 +140,11 @@ func TestFaultsCommitAfterElection(t *testing.T) {
 	second.Subscribe("s", "/queue/in", "ack", "client-individual")
 	c.leadAllStreams(t, 2)
 	redelivery, err := second.Expect("MESSAGE", broker.FastAckWait)
+	if errors.Is(err, os.ErrDeadlineExceeded) {
+		t.Skip("a progress report has prevented the redelivery")
+	}
 	if err != nil {
-		t.Skipf("a progress report has prevented the redelivery: %v", err)
+		t.Fatal(err)
 	}
 	second.SendRaw(commitFrames("second", redelivery.Get("ack")))
 	second.ExpectReceipt("commit")

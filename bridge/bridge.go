@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"log/slog"
 	"sync/atomic"
 	"time"
@@ -196,10 +197,13 @@ func (b *Bridge) InitShared(ctx context.Context) error {
 // a rolling restart, a changed configuration is therefore in effect everywhere. It keeps trying while a stream is
 // unavailable.
 func (b *Bridge) applySettingsToCluster() {
-	isDone := make(map[string]bool)
+	startTime, isDone := time.Now(), make(map[string]bool)
 	for delay := time.Second; ; delay = min(2*delay, 5*time.Minute) {
-		streams, temporaryErr := b.Streams.ListStreamsAfterElections()
-		for _, info := range streams {
+		list, temporaryErr := b.cfg.Broker.ListStreams(b.Streams.Lifetime(), "")
+		if temporaryErr == nil && len(list.Offline) > 0 {
+			temporaryErr = fmt.Errorf("%d streams are offline, such as %s", len(list.Offline), list.Offline[0])
+		}
+		for _, info := range list.Streams {
 			if isDone[info.Config.Name] {
 				continue
 			}
@@ -217,7 +221,9 @@ func (b *Bridge) applySettingsToCluster() {
 		if temporaryErr == nil || b.Streams.Lifetime().Err() != nil {
 			return
 		}
-		b.cfg.Logger.Warn("failed to apply the configuration to all streams; will retry", "err", temporaryErr)
+		if time.Since(startTime) > broker.MaxElectionDuration { // Elections are normal after a start.
+			b.cfg.Logger.Warn("failed to apply the configuration to all streams; will retry", "err", temporaryErr)
+		}
 		b.Streams.Sleep(delay)
 	}
 }

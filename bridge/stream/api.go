@@ -98,23 +98,6 @@ func (c *Client) Retry(f func(context.Context) error) error {
 	}
 }
 
-// ListStreamsAfterElections returns all streams. A listing omits the streams that are electing a leader, so it is
-// repeated a few times while any stream is offline. If a stream stays offline, the other streams are returned with an
-// error.
-func (c *Client) ListStreamsAfterElections() ([]*jetstream.StreamInfo, error) {
-	const maxAttempts, retryDelay = 6, 2 * time.Second
-	for attempt := 1; ; attempt++ {
-		list, err := c.cfg.Broker.ListStreams(c.Lifetime(), "")
-		if err == nil && len(list.Offline) > 0 {
-			err = fmt.Errorf("%d streams are offline, such as %s", len(list.Offline), list.Offline[0])
-		}
-		if err == nil || attempt == maxAttempts || c.isStopping() {
-			return list.Streams, err
-		}
-		c.Sleep(retryDelay)
-	}
-}
-
 // callAPIOnce calls f with a timeout. It fails immediately if the control connection is down. If the connection
 // reconnects during the call, the response is lost, so f is canceled.
 func (c *Client) callAPIOnce(ctx context.Context, timeout time.Duration, f func(context.Context) error) error {

@@ -15,6 +15,7 @@ import (
 
 	"github.com/natstomp/natstomp/bridge/message"
 	"github.com/natstomp/natstomp/bridge/queue"
+	"github.com/natstomp/natstomp/bridge/rpc"
 	"github.com/natstomp/natstomp/bridge/sessionqueue"
 	"github.com/natstomp/natstomp/bridge/storedtopic"
 	"github.com/natstomp/natstomp/bridge/stream"
@@ -274,6 +275,9 @@ func (b *Bridge) publish(sends []Send, now time.Time, done func(error)) {
 		}
 		switch {
 		case err == nil && sends[0].Route.Pattern == router.Events:
+			if len(sends) == 1 {
+				rpc.SetReplySubject(batch.Messages[0])
+			}
 			b.Topics.Pacer.Do(batch.Bytes, func() { batch.Stream.Publish(now, batch.Bytes, done, batch.Messages...) })
 			return
 		case err == nil:

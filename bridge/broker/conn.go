@@ -93,7 +93,8 @@ func (c *Conn) start(nc *nats.Conn) error {
 	}
 	c.wg.Go(c.runFlushes)
 	c.wg.Go(c.runRequestTimeoutLoop)
-	// The inbox needs no buffer limit, because it gets only about one response for each pending request.
+	// The inbox needs no buffer limit, because it gets only about one response for each pending request. See
+	// forwardReply for the exception.
 	return sub.SetPendingLimits(-1, -1)
 }
 

@@ -45,6 +45,8 @@ type requestSlot struct {
 	messageCount int    // set only for a fast batch
 	deferral     Deferral
 	done         func(*nats.Msg, error)
+	// hasOtherResponders is true if responses may follow the PubAck, so that the reply subject must not be reused.
+	hasOtherResponders bool
 }
 
 // RequestAsync publishes m without modifying it, and calls done exactly once with the response or an error. done must
@@ -93,8 +95,12 @@ func (r *requestTable) add(request requestSlot) (replySubject string) {
 	return replySubject
 }
 
+func (c *Conn) isResponse(m *nats.Msg) bool {
+	return !isFastBatchReport(m) && (c.IsResponse == nil || c.IsResponse(m))
+}
+
 func (c *Conn) handleResponse(m *nats.Msg) {
-	if isFastBatchReport(m) || c.IsResponse != nil && !c.IsResponse(m) {
+	if c.forwardReply(m) || !c.isResponse(m) {
 		return
 	}
 	if c.holdResponseUntilSynced == nil {
@@ -165,7 +171,7 @@ func isFromStream(response *nats.Msg, stream string) bool {
 // releaseRequestSlot releases the slot of a request and returns the request's callback. The caller must hold r.mu.
 func (r *requestTable) releaseRequestSlot(slotIndex int, gotPubAck bool) (done func(*nats.Msg, error)) {
 	request := &r.slots[slotIndex]
-	if !gotPubAck || !r.canReuseReplySubjects || request.stream == "" {
+	if !gotPubAck || !r.canReuseReplySubjects || request.stream == "" || request.hasOtherResponders {
 		request.replySubject = ""
 	}
 	done, request.done, request.deferral = request.done, nil, Deferral{}

@@ -31,7 +31,7 @@ import (
 // <subject> is the message's own subject. If a stream stores that subject, its PubAck also arrives at the address. The
 // issuing node needs <subject> to tell that PubAck from a real reply.
 const (
-	replySubjectPrefix     = "_natstomp.reply."
+	replySubjectPrefix     = broker.ReplyAddressPrefix
 	replyDestinationPrefix = "/reply/"
 
 	tempDestinationAddressTag  = 't'
@@ -136,12 +136,17 @@ func (n *Node) NewAddressMessage(channel string, headers []frame.Header, body []
 // also gets a reply subject, so that native subscribers can reply.
 func NewMessage(subject string, headers []frame.Header, body []byte) nats.Msg {
 	m := nats.Msg{Subject: subject, Header: message.ToNATSHeader(headers), Data: body}
+	SetReplySubject(&m)
+	return m
+}
+
+// SetReplySubject gives m a reply subject if its reply-to header holds a reply address.
+func SetReplySubject(m *nats.Msg) {
 	if replyTo := m.Header["reply-to"]; len(replyTo) > 0 {
 		if channel, ok := strings.CutPrefix(replyTo[0], replyDestinationPrefix); ok && IsAddress(channel) {
-			m.Reply = replySubject(channel, subject)
+			m.Reply = replySubject(channel, m.Subject)
 		}
 	}
-	return m
 }
 
 // replySubject returns the NATS reply subject for a message that is published on subject. channel is the reply address

@@ -246,6 +246,10 @@ func (st *Stream) publish(msgs []*nats.Msg, isFastBatch bool, deferral broker.De
 		c.cfg.Broker.DataConn.StoreFastBatchAsync(expectedStream, msgs, deferral, done)
 		return
 	}
+	if len(msgs) == 1 && msgs[0].Reply != "" {
+		c.cfg.Broker.DataConn.StoreRequestAsync(st.Name, msgs[0], done)
+		return
+	}
 	if len(msgs) == 1 {
 		c.cfg.Broker.DataConn.StoreAsync(expectedStream, msgs[0], deferral, done)
 		return

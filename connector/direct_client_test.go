@@ -1,0 +1,50 @@
+package connector_test
+
+import (
+	"testing"
+
+	"github.com/nats-io/nats.go"
+	"github.com/nats-io/nats.go/jetstream"
+
+	"github.com/natstomp/natstomp/connector"
+	"github.com/natstomp/natstomp/test/fixture/bubble"
+	"github.com/natstomp/natstomp/test/fixture/natstest"
+	"github.com/natstomp/natstomp/test/fixture/poll"
+	"github.com/natstomp/natstomp/test/fixture/rig"
+)
+
+// startWithDirectClient starts a single node and connects a native client to its NATS port.
+func startWithDirectClient(t *testing.T) (*rig.Server, *nats.Conn, jetstream.JetStream) {
+	t.Helper()
+	s := rig.Start(t, func(c *connector.Config) { c.NATS.Embedded.Listen = "127.0.0.1:0" })
+	nc, js := natstest.Connect(t, s.Status().NATS.ClientAddress)
+	return s, nc, js
+}
+
+func TestNativeReplyDoesNotConfirmAStoredRequest(t *testing.T) {
+	t.Parallel()
+	bubble.Run(t, func(t *testing.T) {
+		s, nc, js := startWithDirectClient(t)
+		rig.Connect(t, s.ListenerAddr("tcp"), "client-id", "d").Subscribe("1", "/topic/price", "durable", "true")
+		service, err := nc.SubscribeSync("price")
+		if err != nil {
+			t.Fatal(err)
+		}
+		rig.UpdateStream(t, js, "DURABLE_TOPICS", func(c *jetstream.StreamConfig) { c.NoAck = true })
+		c := rig.Connect(t, s.ListenerAddr("tcp"))
+		c.Publish("/topic/price", "ask", "reply-to", "/temp-queue/r", "receipt", "stored")
+		request, err := service.NextMsg(poll.Timeout)
+		if err != nil {
+			t.Fatal(err)
+		}
+		for _, body := range []string{"", `{"stream":"OTHER","seq":1}`, `{"id":1,"stream":"video"}`, "last"} {
+			if err := request.Respond([]byte(body)); err != nil {
+				t.Fatal(err)
+			}
+			c.ExpectMessage(body)
+		}
+		rig.UpdateStream(t, js, "DURABLE_TOPICS", func(c *jetstream.StreamConfig) { c.NoAck = false })
+		c.ExpectReceipt("stored")
+		c.ExpectIdle()
+	})
+}

@@ -254,6 +254,11 @@ func (a *replyAddressTable) deliver(m *nats.Msg, addressName string, buf []byte)
 		return buf
 	}
 	a.n.SetReplyToHeader(m)
+	if isServiceError(m) {
+		format := responseFormat{deliveryOpts: target.deliveryOpts}
+		target.receiver.DeliverTopic(format.appendHeadersAndBody(nil, m, ServiceError), true, "")
+		return buf
+	}
 	opts, meta := &target.deliveryOpts, message.ArrivedNow()
 	if len(m.Data) >= message.MinSharedBodySize {
 		target.receiver.DeliverTopic(message.AppendFrameTail(make([]byte, 0, len(m.Data)+1024), opts, opts.Destination, m, &meta), true, "")

@@ -289,6 +289,10 @@ const (
 	serviceErrorTextHeader = "Nats-Service-Error"
 )
 
+func isServiceError(m *nats.Msg) bool {
+	return len(m.Header[serviceErrorCodeHeader]) > 0 || len(m.Header[serviceErrorTextHeader]) > 0
+}
+
 // responseFormat holds the properties of a request that are needed to encode its response.
 type responseFormat struct {
 	deliveryOpts  message.DeliveryOptions
@@ -307,7 +311,7 @@ func (f *responseFormat) replyResponse(dst []byte, m *nats.Msg) Response {
 	switch {
 	case message.IsNoResponders(m):
 		return f.errorResponse(NoResponder)
-	case len(m.Header[serviceErrorCodeHeader]) > 0 || len(m.Header[serviceErrorTextHeader]) > 0:
+	case isServiceError(m):
 		o = ServiceError
 	}
 	return Response{FrameTail: f.appendHeadersAndBody(dst, m, o), Outcome: o}

@@ -12,8 +12,8 @@ import (
 )
 
 // responderQueueGroup is the NATS queue group of the STOMP responders on all nodes, so that each request goes to only
-// one responder.
-const responderQueueGroup = "stomp"
+// one responder. It is the default group of NATS micro services, which therefore share the requests too.
+const responderQueueGroup = "q"
 
 // serviceUnavailableCode is the error code sent to the requester when a responder cannot handle its request.
 const serviceUnavailableCode = "503"

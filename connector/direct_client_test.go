@@ -1,6 +1,7 @@
 package connector_test
 
 import (
+	"strings"
 	"testing"
 
 	"github.com/nats-io/nats.go"
@@ -47,4 +48,23 @@ func TestNativeReplyDoesNotConfirmAStoredRequest(t *testing.T) {
 		c.ExpectReceipt("stored")
 		c.ExpectIdle()
 	})
+}
+
+func TestNativeWorkerRepliesToAQueueMessage(t *testing.T) {
+	t.Parallel()
+	s, nc, js := startWithDirectClient(t)
+	c := rig.Connect(t, s.ListenerAddr("tcp"))
+	c.PublishWithReceipt("/queue/jobs", "ask", "reply-to", "/temp-queue/r")
+	consumer, err := js.Consumer(t.Context(), rig.QueueStream("jobs"), "stomp")
+	if err != nil {
+		t.Fatal(err)
+	}
+	m, err := consumer.Next()
+	if err != nil {
+		t.Fatal(err)
+	}
+	if err := nc.Publish("_natstomp.reply."+strings.TrimPrefix(m.Headers().Get("reply-to"), "/reply/"), []byte("done")); err != nil {
+		t.Fatal(err)
+	}
+	c.ExpectMessage("done")
 }

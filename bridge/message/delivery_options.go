@@ -55,6 +55,8 @@ type DeliveryOptions struct {
 	// route is the subscription's route. It is set only if a message's destination must be derived from its subject, or
 	// if the subject must be checked against the route's filter or host.
 	route router.Route
+	// showSubject adds the header x-subject. It is set if the destination does not tell a message's subject.
+	showSubject bool
 }
 
 // ForRoute returns a copy of o for a subscription to route. DestinationFor needs the route to derive a message's
@@ -63,6 +65,7 @@ func (o DeliveryOptions) ForRoute(route router.Route) DeliveryOptions {
 	if o.Destination == "" || route.Filter != "" || route.ReachesOtherHosts() {
 		o.route = route
 	}
+	o.showSubject = route.Binding != nil && (route.Binding.Subject == "" || route.Binding.Consumer != "")
 	return o
 }
 

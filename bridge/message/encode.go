@@ -16,6 +16,9 @@ import (
 // timestampHeader is the STOMP header that every MESSAGE has. Unless the sender set it, it holds Metadata.Timestamp.
 const timestampHeader = "timestamp"
 
+// subjectHeader is the STOMP header that holds the NATS subject of a message from a bound stream or consumer.
+const subjectHeader = "x-subject"
+
 // Metadata holds the values of the headers that the broker adds to a MESSAGE frame. A message that does not come from a
 // stream has only a Timestamp.
 type Metadata struct {
@@ -97,7 +100,7 @@ func AppendHeaders(dst []byte, opts *DeliveryOptions, destination string, m *nat
 		}
 		dst = appendUserHeaders(dst, v, h, &overriddenHeaders{
 			timestamp: opts.ShowStorageTime, expires: expiresAtMillis > 0, due: meta.DueAtMillis > 0, deadLetter: isDeadLetter,
-			virtualTopic: virtualTopic != "", others: callerHeaders,
+			virtualTopic: virtualTopic != "", subject: opts.showSubject, others: callerHeaders,
 		})
 		hasTimestamp = hasEncodedHeader(dst[start:], []byte("\n"+timestampHeader+":"))
 		if len(h[PossibleDuplicateHeader]) > 0 && !meta.Redelivered {
@@ -114,6 +117,9 @@ func AppendHeaders(dst []byte, opts *DeliveryOptions, destination string, m *nat
 	}
 	if opts.ShowStreamOffset && meta.isStored() {
 		dst = append(strconv.AppendUint(append(dst, "x-stream-offset:"...), meta.Sequence, 10), '\n')
+	}
+	if opts.showSubject && meta.isStored() && frame.Representable(v, subjectHeader, m.Subject) {
+		dst = frame.AppendHeader(dst, v, subjectHeader, m.Subject)
 	}
 	if !hasTimestamp {
 		dst = appendIntHeader(dst, timestampHeader, max(meta.Timestamp, 0))
@@ -214,15 +220,15 @@ func appendFormEncodedHeaders(dst []byte, v frame.Version, h nats.Header, formEn
 // overriddenHeaders lists the optional headers that the broker sets on this message. The publisher's values for them
 // are dropped.
 type overriddenHeaders struct {
-	timestamp, expires, due, deadLetter, virtualTopic bool
-	others                                            []string
+	timestamp, expires, due, deadLetter, virtualTopic, subject bool
+	others                                                     []string
 }
 
 // appendUserHeader appends one of the publisher's headers, unless the broker overrides it or version v cannot represent
 // it.
 func appendUserHeader(dst []byte, v frame.Version, name, value string, overridden *overriddenHeaders) []byte {
 	if overridden.timestamp && name == timestampHeader || overridden.expires && name == ExpiresHeader || overridden.due && name == stompDueHeader ||
-		overridden.deadLetter && slices.Contains(foreignDeadLetterHeaders[:], name) ||
+		overridden.deadLetter && slices.Contains(foreignDeadLetterHeaders[:], name) || overridden.subject && name == subjectHeader ||
 		overridden.virtualTopic && name == "original-destination" || slices.Contains(overridden.others, name) || !frame.Representable(v, name, value) {
 		return dst
 	}

@@ -1,6 +1,7 @@
 package connector_test
 
 import (
+	"strings"
 	"testing"
 
 	"github.com/nats-io/nats-server/v2/server"
@@ -8,6 +9,7 @@ import (
 
 	"github.com/natstomp/natstomp/connector"
 	"github.com/natstomp/natstomp/test/fixture/natstest"
+	"github.com/natstomp/natstomp/test/fixture/poll"
 	"github.com/natstomp/natstomp/test/fixture/rig"
 )
 
@@ -107,4 +109,34 @@ func TestDurableSubscriptionOnATopicThatIsBoundToAStream(t *testing.T) {
 	expectSubscribeError(t, s, "destinations.bindings", "/topic/wrong", "durable-subscription-name", "d")
 	expectSubscribeError(t, s, "destinations.bindings", "/topic/missing", "durable-subscription-name", "d")
 	expectNoConsumers(t, js, "JOBS")
+}
+
+func TestFinalDeliverySurvivesFailedMoveAndShutdown(t *testing.T) {
+	t.Parallel()
+	s, js := startWithOperatorStreams(t, []connector.Binding{{Destination: "/queue/jobs", Stream: "JOBS", Consumer: "crew"}},
+		jetstream.StreamConfig{Name: "JOBS", Subjects: []string{"jobs"}, Retention: jetstream.WorkQueuePolicy},
+		jetstream.StreamConfig{Name: "OBSTACLE", Subjects: []string{"stomp.queue.dlq.jobs"}},
+	)
+	if _, err := js.CreateConsumer(t.Context(), "JOBS", jetstream.ConsumerConfig{Durable: "crew", MaxDeliver: 1}); err != nil {
+		t.Fatal(err)
+	}
+	c := rig.Connect(t, s.ListenerAddr("tcp"))
+	c.Subscribe("1", "/queue/jobs", "ack", "client-individual")
+	c.SendWithReceipt("NACK", "id", c.ExpectMessage("stored").Get("ack"))
+	poll.True(t, "the failed move", func() bool { return strings.Contains(s.Log.String(), "it stays in the bound stream") })
+	if err := js.DeleteStream(t.Context(), "OBSTACLE"); err != nil {
+		t.Fatal(err)
+	}
+	c.Publish("/queue/jobs", "held")
+	c.ExpectMessage("held")
+	s.Stop()
+	for name, want := range map[string]string{"JOBS": "stored", rig.QueueStream("dlq.jobs"): "held"} {
+		st, err := js.Stream(t.Context(), name)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if m, err := st.GetMsg(t.Context(), 1); err != nil || string(m.Data) != want {
+			t.Errorf("stream %s: got %v, %v, want %q", name, m, err, want)
+		}
+	}
 }

@@ -55,6 +55,12 @@ type Delivery struct {
 // WasLast reports whether no other message was waiting for delivery. It is false if that is unknown.
 func (d *Delivery) WasLast() bool { return d.wasLast }
 
+// IsFinal reports whether JetStream will not deliver the message again, because it has reached the max_deliver of a
+// bound consumer.
+func (d *Delivery) IsFinal() bool {
+	return d.subscription != nil && d.subscription.consumer.maxDeliver > 0 && d.Count >= uint64(d.subscription.consumer.maxDeliver)
+}
+
 // Ack acknowledges a delivery without waiting for the server. While NATS is unavailable the ack is buffered. If Ack
 // returns an error, the message will be redelivered. The ack may be held back briefly; see heldAcks.
 func (c *Client) Ack(d Delivery) error {
@@ -137,19 +143,22 @@ func nakPayload(delay time.Duration) []byte {
 
 // Requeue nacks deliveries in stream order, for immediate redelivery. It sorts the slice in place. Requeue waits until
 // JetStream has processed the nacks, so that the next pull gets these messages first. If NATS is unavailable, Requeue
-// buffers the nacks and does not wait.
+// buffers the nacks and does not wait. A final delivery (see IsFinal) is dead-lettered instead, and Requeue waits for
+// that too.
 func (c *Client) Requeue(deliveries []Delivery) error {
 	if len(deliveries) == 0 {
 		return nil
 	}
 	sortDeliveries(deliveries)
-	numSentWithoutConfirmation := len(deliveries) - 1
+	done := make(chan error, 1)
+	deliveries, reportResult := deadLetterFinal(deliveries, func(err error) { done <- err })
+	numSentWithoutConfirmation := max(len(deliveries)-1, 0)
 	delay, timeout := c.requeueDelay(), c.cfg.PublishTimeout
 	if c.cfg.Broker.IsShared() {
 		timeout = flushTimeout
 	}
 	if !c.cfg.Broker.ControlConn.IsConnected() {
-		numSentWithoutConfirmation++
+		numSentWithoutConfirmation = len(deliveries)
 	}
 	c.notifyRequeue(deliveries, func(Delivery) time.Duration { return delay })
 	var errs []error
@@ -157,8 +166,7 @@ func (c *Client) Requeue(deliveries []Delivery) error {
 		errs = append(errs, c.sendAck(d.Reply, nakPayload(delay)))
 	}
 	// JetStream processes a consumer's acks in order, so confirming the last nack confirms all of them.
-	done := make(chan error, 1)
-	c.sendConfirmedAcks(deliveries[numSentWithoutConfirmation:], func(_ Delivery, ack *confirmedAck) { ack.payload = nakPayload(delay) }, func(err error) { done <- err })
+	c.sendConfirmedAcks(deliveries[numSentWithoutConfirmation:], func(_ Delivery, ack *confirmedAck) { ack.payload = nakPayload(delay) }, reportResult)
 	timer := time.NewTimer(timeout)
 	defer timer.Stop()
 	select {
@@ -167,6 +175,19 @@ func (c *Client) Requeue(deliveries []Delivery) error {
 	case <-timer.C:
 		return errors.Join(append(errs, ErrTimeout)...)
 	}
+}
+
+// deadLetterFinal starts to dead-letter the final deliveries, and returns the others. done is called when the moves
+// have ended and the caller has called reportResult.
+func deadLetterFinal(deliveries []Delivery, done func(error)) (others []Delivery, reportResult func(error)) {
+	others = slices.DeleteFunc(slices.Clone(deliveries), func(d Delivery) bool { return d.IsFinal() })
+	reportResult = CallAfterNResults(len(deliveries)-len(others)+1, done)
+	for _, d := range deliveries {
+		if d.IsFinal() {
+			d.subscription.receiver.DeadLetterFinal(d, reportResult)
+		}
+	}
+	return others, reportResult
 }
 
 // sortDeliveries sorts deliveries by stream sequence.

@@ -67,7 +67,7 @@ func (s *Subscription) Stop(takeUnacked func() []Delivery) {
 // earlier deliveries did not reach a client either.
 func (s *Subscription) requeueUnseen(m *nats.Msg, info message.DeliveryInfo, unseenCount uint64) {
 	d := newDelivery(m, info)
-	d.unseenCount = unseenCount + 1
+	d.subscription, d.unseenCount = s, unseenCount+1
 	s.deliveriesToRequeue = append(s.deliveriesToRequeue, d)
 }
 

@@ -37,6 +37,7 @@ type Consumer struct {
 
 	ackWait            time.Duration // JetStream redelivers a message after this time without an ack or progress report
 	inactiveThreshold  time.Duration // JetStream deletes the consumer after this time without activity; 0 means never
+	maxDeliver         int           // JetStream delivers a message at most this often, if positive
 	errConsumerGone    error         // reported to subscriptions if the consumer no longer exists
 	messageSizeTracker sizeTracker
 	highestSequence    atomic.Uint64 // of the messages that this node's subscriptions have pulled and not requeued
@@ -60,7 +61,7 @@ type Consumer struct {
 func (st *Stream) NewConsumer(name string, cfg jetstream.ConsumerConfig, errConsumerGone error) *Consumer {
 	c := &Consumer{
 		Source: st, Name: name, maxPullMessages: cfg.MaxRequestBatch, maxPullBytes: cfg.MaxRequestMaxBytes, maxPullExpiry: cfg.MaxRequestExpires,
-		ackWait: message.MinAckWait(&cfg), inactiveThreshold: cfg.InactiveThreshold, errConsumerGone: errConsumerGone,
+		ackWait: message.MinAckWait(&cfg), inactiveThreshold: cfg.InactiveThreshold, maxDeliver: cfg.MaxDeliver, errConsumerGone: errConsumerGone,
 	}
 	c.pauseCount.Store(pauseCount(cfg.Metadata))
 	return c
@@ -134,6 +135,9 @@ type Receiver interface {
 	DeliverQueue(frameTail []byte, d Delivery) bool
 	// DeadLetterExpired takes a message that has passed its deadline (see message.Deadline). It must not block.
 	DeadLetterExpired(d Delivery)
+	// DeadLetterFinal takes a message that cannot be requeued (see Delivery.IsFinal), and calls done with the result.
+	// It must not block, and may be called after Stop.
+	DeadLetterFinal(d Delivery, done func(error))
 	// IsClosed reports whether the receiver has stopped accepting messages for good. A call to Stop will follow.
 	IsClosed() bool
 	// IsStarting reports whether the receiver has no credit only because its subscription is not confirmed yet. The

@@ -45,7 +45,8 @@ const (
 	ReasonRejected                           // A client nacked the message with requeue:false.
 	ReasonAckTimeout                         // The ack timeout expired, and the message reached queues.max_deliveries.
 	// ReasonTooManyDisconnects means that clients lost their connection too often while they held the message. A lost
-	// connection counts only against its oldest unacked message. The limit is queues.max_returns.
+	// connection counts only against its oldest unacked message. The limit is queues.max_returns. It is also the reason
+	// for a message that cannot be requeued; see stream.Delivery.IsFinal.
 	ReasonTooManyDisconnects
 	ReasonExpired // The message passed its deadline; see message.Deadline.
 	NumReasons    // The number of reasons.

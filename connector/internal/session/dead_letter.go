@@ -55,7 +55,7 @@ func (c *Conn) warnIfNoDeadLettersArrive(route *router.Route, destination []byte
 // countFailure counts a NACK or an ack timeout for d, and reports whether the message must now be dead-lettered.
 func (s *consumerSubscription) countFailure(d stream.Delivery) bool {
 	n := s.conn.env.failuresPerMessage.increment(s.messageKeyOf(d), s.conn.identity.shareOwner)
-	return s.maxDeliveries > 0 && n >= s.maxDeliveries && !s.readsDLQ()
+	return (s.maxDeliveries > 0 && n >= s.maxDeliveries || d.IsFinal()) && !s.readsDLQ()
 }
 
 // moveToDLQ moves a message to the dead-letter queue in the background. If the move fails, the message is nacked with
@@ -83,6 +83,10 @@ func (s *consumerSubscription) moveToDLQ(d stream.Delivery, reason transaction.D
 		case errors.Is(err, transaction.ErrAlreadyAcked):
 			s.forgetFailures(d)
 			err = nil
+		case d.IsFinal():
+			s.conn.log.Error("failed to dead-letter a message that has reached max_deliver, it stays in the bound stream",
+				"destination", s.route.Prefix()+s.route.Channel, "sequence", d.Sequence, "err", err)
+			err = nil // An ERROR would disconnect the client, and so end its other deliveries too.
 		// The move failed, so nack the message to have it redelivered. ErrStopped and ErrCommitInDoubt are exceptions,
 		// because the move may still be completed later. If it is not, JetStream redelivers the message without a nack.
 		case !errors.Is(err, stream.ErrStopped) && !errors.Is(err, transaction.ErrCommitInDoubt):
@@ -107,6 +111,15 @@ func (s *consumerSubscription) moveToDLQ(d stream.Delivery, reason transaction.D
 // DeadLetterExpired implements stream.Receiver.
 func (s *consumerSubscription) DeadLetterExpired(d stream.Delivery) {
 	s.moveToDLQ(d, transaction.ReasonExpired, nil)
+}
+
+// DeadLetterFinal implements stream.Receiver.
+func (s *consumerSubscription) DeadLetterFinal(d stream.Delivery, done func(error)) {
+	if s.readsDLQ() {
+		done(nil)
+		return
+	}
+	s.moveToDLQ(d, transaction.ReasonTooManyDisconnects, done)
 }
 
 // splitNacked counts a failure for each nacked delivery, and splits them into those to dead-letter and those to retry.

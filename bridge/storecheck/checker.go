@@ -80,6 +80,7 @@ func (c *Checker) check(ctx context.Context) error {
 	}
 	c.reportOffline(list.Offline)
 	c.reportLost(list)
+	c.checkBindings(ctx)
 	return errors.Join(c.checkReachability(ctx, list.Streams), c.checkDurability(ctx, list.Streams), c.recheckOverlaps(ctx))
 }
 

@@ -7,12 +7,14 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/nats-io/nats-server/v2/server"
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/natstomp/natstomp/connector"
 	"github.com/natstomp/natstomp/connector/config"
+	"github.com/natstomp/natstomp/test/fixture/bubble"
 	"github.com/natstomp/natstomp/test/fixture/natstest"
 	"github.com/natstomp/natstomp/test/fixture/poll"
 	"github.com/natstomp/natstomp/test/fixture/rig"
@@ -236,5 +238,33 @@ func TestTooFewReplicasAreReported(t *testing.T) {
 		"SESSIONS":                "has 1 of 3 replicas, and adding replicas failed",
 		"natstomp_health":         "has 1 of 3 replicas, and adding replicas failed",
 		"BOUND":                   "nats stream edit BOUND --replicas 3",
+	})
+}
+
+func TestBrokenBindings(t *testing.T) {
+	t.Parallel()
+	bubble.Run(t, func(t *testing.T) {
+		external, js := withExternalNATS(t)
+		s := startNode(t, external, func(c *connector.Config) {
+			c.Destinations.Bindings = []connector.Binding{
+				{Destination: "/topic-store/all", Stream: "S"},
+				{Destination: "/queue/a", Stream: "S", Consumer: "a"},
+				{Destination: "/queue/b", Stream: "S", Consumer: "b"},
+				{Destination: "/queue/c", Stream: "S", Consumer: "c"},
+				{Destination: "/query/stock", Subject: "stock"},
+			}
+		})
+		const noStream = "the stream S, which does not exist"
+		waitForWarnings(t, s, "broken_binding", map[string]string{"/topic-store/all": noStream, "/queue/a": noStream, "/queue/b": noStream, "/queue/c": noStream})
+		if _, err := js.CreateStream(t.Context(), jetstream.StreamConfig{Name: "S"}); err != nil {
+			t.Fatal(err)
+		}
+		for _, cfg := range []jetstream.ConsumerConfig{{Durable: "a"}, {Durable: "b", AckPolicy: jetstream.AckNonePolicy}} {
+			if _, err := js.CreateConsumer(t.Context(), "S", cfg); err != nil {
+				t.Fatal(err)
+			}
+		}
+		time.Sleep(30 * time.Second)
+		waitForWarnings(t, s, "broken_binding", map[string]string{"/queue/b": "explicit acks", "/queue/c": "the consumer c, which does not exist"})
 	})
 }

@@ -8,6 +8,9 @@ const (
 	// OverlappingStream means that another application's stream captures subjects that natstomp needs. The key is the
 	// subject filter that natstomp needs.
 	OverlappingStream Kind = "overlapping_stream"
+	// BrokenBinding means that the stream or consumer of a binding is missing, or that the consumer is unsuitable. The
+	// key is the bound destination.
+	BrokenBinding Kind = "broken_binding"
 	// WaitingTransaction means that a committed transaction cannot store some of its messages. The key is the ID of
 	// the transaction.
 	WaitingTransaction Kind = "waiting_transaction"
@@ -61,7 +64,7 @@ const (
 // kinds lists all kinds.
 var kinds = []Kind{
 	SettingsRejected, FailedListener, OpenNATSPort, ExpiringCertificate,
-	OverlappingStream,
+	OverlappingStream, BrokenBinding,
 	WaitingTransaction,
 	WeakDurability, OfflineStream, UnreachableMessages, LostStream, DamagedFile,
 	DurableStoreFull, SubscriptionBehind, QueuesNearlyFull,

@@ -1,0 +1,45 @@
+package storecheck
+
+import (
+	"context"
+	"errors"
+
+	"github.com/nats-io/nats.go/jetstream"
+
+	"github.com/natstomp/natstomp/bridge/stream"
+	"github.com/natstomp/natstomp/bridge/warning"
+	"github.com/natstomp/natstomp/router"
+)
+
+// checkBindings raises a warning for each binding whose stream or consumer cannot be used. If NATS does not respond
+// for a binding, its warning stays as it is.
+func (c *Checker) checkBindings(ctx context.Context) {
+	stream.InParallel(c.cfg.Destinations.Bindings, func(b router.Binding) {
+		switch problem, err := c.findBindingProblem(ctx, b); {
+		case problem != "":
+			c.warnings.Raise(warning.BrokenBinding, b.Destination, b.Destination+" is bound to "+problem+"; fix that in NATS, or correct destinations.bindings")
+		case err == nil:
+			c.warnings.Clear(warning.BrokenBinding, b.Destination)
+		}
+	})
+}
+
+func (c *Checker) findBindingProblem(ctx context.Context, b router.Binding) (problem string, err error) {
+	ctx, cancel := context.WithTimeout(ctx, stream.APITimeout)
+	defer cancel()
+	var consumer jetstream.Consumer
+	if b.Consumer != "" {
+		consumer, err = c.cfg.Broker.JS.Consumer(ctx, b.Stream, b.Consumer)
+	} else if b.Stream != "" {
+		_, err = c.cfg.Broker.JS.Stream(ctx, b.Stream)
+	}
+	switch {
+	case errors.Is(err, jetstream.ErrStreamNotFound):
+		return "the stream " + b.Stream + ", which does not exist", nil
+	case errors.Is(err, jetstream.ErrConsumerNotFound):
+		return "the consumer " + b.Consumer + ", which does not exist in the stream " + b.Stream, nil
+	case errors.Is(err, jetstream.ErrNotPullConsumer), consumer != nil && consumer.CachedInfo().Config.AckPolicy != jetstream.AckExplicitPolicy:
+		return "the consumer " + b.Consumer + ", which is not a pull consumer with explicit acks", nil
+	}
+	return "", err
+}

@@ -68,3 +68,14 @@ func TestNativeWorkerRepliesToAQueueMessage(t *testing.T) {
 	}
 	c.ExpectMessage("done")
 }
+
+func TestNativeClientIsFirstToUseTopicStore(t *testing.T) {
+	t.Parallel()
+	s, _, js := startWithDirectClient(t)
+	if _, err := js.Publish(t.Context(), "stomp.store.log", []byte("first")); err != nil {
+		t.Fatal(err)
+	}
+	c := rig.Connect(t, s.ListenerAddr("tcp"))
+	c.Subscribe("1", "/topic-store/log", "x-start", "first")
+	c.ExpectMessage("first")
+}

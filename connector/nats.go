@@ -132,6 +132,7 @@ func (s *Server) tryInitNATS(ctx context.Context, declaredQueues []router.Route,
 			return fmt.Errorf("queues.declare: %w", err)
 		}
 	}
+	s.bridge.StoredTopics.CreateStore(ctx)
 	s.natsInitialized.Store(true)
 	return nil
 }

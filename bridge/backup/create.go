@@ -16,6 +16,7 @@ import (
 
 	"github.com/natstomp/natstomp/bridge/broker"
 	"github.com/natstomp/natstomp/bridge/internal/nodestore"
+	"github.com/natstomp/natstomp/bridge/storedtopic"
 	"github.com/natstomp/natstomp/bridge/transaction"
 )
 
@@ -165,6 +166,9 @@ func (n *Node) listNames(subject string) (names []string, err error) {
 func (c *creation) saveStream(ctx context.Context, name string) error {
 	for attempt := 1; ; attempt++ {
 		s, err := c.streams.FindStream(name)
+		if err == nil && storedtopic.IsUnusedStore(s.CachedInfo()) {
+			return nil // Restoring it would only reserve storage, or conflict with the target's stream.
+		}
 		if err == nil {
 			// On a single server, try once to include the consumers in the snapshot. Only there does a snapshot record
 			// each unacked message.

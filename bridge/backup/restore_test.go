@@ -341,3 +341,10 @@ func TestNodeRefusesClientsDuringRestore(t *testing.T) {
 		poll.Until(t, n.Ready)
 	})
 }
+
+func TestBackupOmitsUnusedStore(t *testing.T) {
+	t.Parallel()
+	if streams := unpack(t, startNode(t).backup()).Streams; len(streams) != 0 {
+		t.Errorf("the backup of a new node has the streams %v", streams)
+	}
+}

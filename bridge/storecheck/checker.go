@@ -13,6 +13,7 @@ import (
 	"github.com/natstomp/natstomp/bridge"
 	"github.com/natstomp/natstomp/bridge/broker"
 	"github.com/natstomp/natstomp/bridge/sessionqueue"
+	"github.com/natstomp/natstomp/bridge/storedtopic"
 	"github.com/natstomp/natstomp/bridge/stream"
 	"github.com/natstomp/natstomp/bridge/warning"
 	"github.com/natstomp/natstomp/connector/config"
@@ -129,6 +130,9 @@ func (c *Checker) reportOffline(names []string) {
 func (c *Checker) reportLost(list broker.StreamList) {
 	current := make(map[string]bool)
 	for _, info := range list.Streams {
+		if storedtopic.IsUnusedStore(info) && !c.permanentStreams[info.Config.Name] {
+			continue // It has nothing to lose, and a restore into a new server deletes it.
+		}
 		role, hasRole := bridge.RoleOfStream(&info.Config)
 		if hasRole && role.Pattern != router.Queues || isSessionStream(&info.Config) && c.cfg.Bridge.SessionQueues.IsEnabled() {
 			current[info.Config.Name] = true

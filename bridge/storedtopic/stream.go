@@ -4,10 +4,13 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"sync/atomic"
+	"time"
 
 	"github.com/nats-io/nats.go/jetstream"
 
+	"github.com/natstomp/natstomp/bridge/internal/nodestore"
 	"github.com/natstomp/natstomp/bridge/message"
 	"github.com/natstomp/natstomp/bridge/stream"
 )
@@ -17,6 +20,8 @@ const (
 	StoreStreamName = "STORE"
 	// createdByNatstompMetadataKey is the stream metadata key that marks a topic stream as created by natstomp.
 	createdByNatstompMetadataKey = "natstomp_store"
+	// createStoreTimeout limits how long CreateStore delays the start of a node.
+	createStoreTimeout = 2 * time.Second
 )
 
 // ErrForeignStore means that natstomp cannot store topic messages because another application has created a stream with
@@ -73,6 +78,30 @@ func (m *Manager) ownStream(name string) *topicStream {
 	return nil
 }
 
+// CreateStore makes one attempt to create the stream of /topic-store, so that native clients can publish to it. If that
+// fails, the first STOMP client that needs the stream creates it. CreateStore does nothing on an external NATS server,
+// where the stream would reserve store.max_bytes of storage that queues may need.
+func (m *Manager) CreateStore(ctx context.Context) {
+	// Looking at the files also finds a stream that NATS could not load, which must not be overwritten.
+	if m.cfg.Broker.IsExternal() || slices.Contains(nodestore.StreamNames(m.cfg.Broker.StoreDir()), StoreStreamName) {
+		return
+	}
+	ctx, cancel := context.WithTimeout(ctx, createStoreTimeout)
+	defer cancel()
+	_, err := m.cfg.Broker.JS.StreamNameBySubject(ctx, m.storeStream.permanentSubject)
+	if errors.Is(err, jetstream.ErrStreamNotFound) {
+		_, err = m.cfg.Broker.JS.CreateStream(ctx, m.storeStream.config())
+	}
+	if err != nil {
+		m.cfg.Logger.Info("the stream of /topic-store will be created later", "err", err)
+	}
+}
+
+// IsUnusedStore reports whether a stream is that of /topic-store, has never had a message, and has no consumers.
+func IsUnusedStore(info *jetstream.StreamInfo) bool {
+	return info.Config.Name == StoreStreamName && info.State.LastSeq == 0 && info.State.Consumers == 0
+}
+
 // ApplySettings updates a stream of stored topics to this node's settings. It ignores any other stream.
 func (m *Manager) ApplySettings(listed *jetstream.StreamInfo) error {
 	s := m.ownStream(listed.Config.Name)
@@ -106,7 +135,7 @@ func (s *topicStream) open() (*stream.Stream, error) {
 		st.PublishWindow.SizeLimit = StoreMaxBytes
 		var wasOpenedBefore atomic.Bool
 		st.EnsureExists = func(ctx context.Context) error {
-			err := st.CreateIfMissing(ctx, s.config(st), s.adoptExistingStream)
+			err := st.CreateIfMissing(ctx, s.config(), s.adoptExistingStream)
 			if err != nil || !s.hasDynamicSubjects() || !wasOpenedBefore.Swap(true) {
 				return err
 			}
@@ -137,11 +166,11 @@ func (s *topicStream) limits() jetstream.StreamConfig {
 	return c
 }
 
-func (s *topicStream) config(st *stream.Stream) jetstream.StreamConfig {
+func (s *topicStream) config() jetstream.StreamConfig {
 	c := s.limits()
 	c.Subjects = []string{s.permanentSubject}
 	if !s.hasDynamicSubjects() {
-		c.Subjects = append(c.Subjects, st.DedupMarkerSubject(">"))
+		c.Subjects = append(c.Subjects, stream.DedupMarkerSubject(s.name, ">"))
 	}
 	return c
 }

@@ -103,7 +103,7 @@ func TestChangedSettings(t *testing.T) {
 	nodes := testserver.StartCluster(t, "--config", configFile)
 	c := rig.Connect(t, nodes[0].TCPAddr)
 	c.SendFrameWithReceipt(rig.Send("/queue/a", "x"))
-	c.SendFrameWithReceipt(rig.Send("/topic-store/a", "x"))
+	// The nodes have created STORE at startup.
 	rig.ReplaceFile(t, configFile, "queues: {max_bytes: 3GiB}\nstore: {max_bytes: 4GiB}\n")
 	if err := nodes[0].Stop(); err != nil {
 		t.Fatal(err)

@@ -140,3 +140,22 @@ func TestFinalDeliverySurvivesFailedMoveAndShutdown(t *testing.T) {
 		}
 	}
 }
+
+func TestLimitedAccountErrorsNameTheSettings(t *testing.T) {
+	t.Parallel()
+	srv := natstest.Start(t, &server.Options{Host: "127.0.0.1", Port: server.RANDOM_PORT, JetStream: true, JetStreamMaxStore: 1 << 40})
+	limits := server.JetStreamAccountLimits{MaxStore: 1 << 30, MaxMemory: -1, MaxStreams: -1, MaxConsumers: -1, MaxAckPending: -1, MaxBytesRequired: true}
+	if err := srv.GlobalAccount().UpdateJetStreamLimits(map[string]server.JetStreamAccountLimits{"": limits}); err != nil {
+		t.Fatal(err)
+	}
+	s := startOnExternalNATS(t, srv.ClientURL(), func(c *connector.Config) { c.Store.MaxBytes = 2 << 30 })
+	expectSubscribeError(t, s, "reserve store.max_bytes", "/topic-store/a")
+	expectSubscribeError(t, s, "set queues.max_bytes", "/queue/a")
+
+	// The advice works, and the unused /topic-store leaves the storage to the queues.
+	s = startOnExternalNATS(t, srv.ClientURL(), func(c *connector.Config) { c.Queues.MaxBytes, c.Store.MaxBytes = 64<<20, 1<<30 })
+	c := rig.Connect(t, s.ListenerAddr("tcp"))
+	c.PublishWithReceipt("/queue/a", "job")
+	c.Subscribe("1", "/queue/a")
+	c.ExpectMessage("job")
+}

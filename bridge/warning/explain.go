@@ -40,9 +40,11 @@ var explanations = []explanation{
 	{codes: []int{10118, 10119}, text: "the servers that store this data are down; start them, or " + checkCluster},
 	{codes: []int{10004}, text: "some NATS servers did not respond, so the result is incomplete; " + checkCluster},
 	{codes: []int{10005, 10023, 10075}, text: "too few servers are running or have room for the replicas; " +
-		"start the missing servers, free up storage, or lower queues.max_bytes"},
+		"start the missing servers, free up storage, or lower queues.max_bytes or store.max_bytes"},
 	{codes: []int{10074}, text: "the NATS server is not part of a cluster, so it can store only one replica; set nats.replicas to 1 or auto"},
-	{codes: []int{10028, 10047}, text: "NATS has no storage left; delete or purge queues, lower queues.max_bytes, or give the NATS servers more storage"},
+	{codes: []int{10028, 10047}, text: "NATS has no storage left; " +
+		"delete or purge queues, lower queues.max_bytes or store.max_bytes, or give the NATS servers more storage"},
+	{codes: []int{10113}, text: "the NATS account has max_bytes_required; turn that off, or set queues.max_bytes and store.max_bytes"},
 	{codes: []int{10002, 10026, 10027}, text: "the NATS account has reached its limit on storage, streams or consumers; " +
 		"delete unused queues and durable subscriptions, or raise the account's limits"},
 	{codes: []int{10039, 10076}, text: "JetStream is not enabled; enable it on the NATS server and for natstomp's account"},

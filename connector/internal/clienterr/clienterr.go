@@ -159,7 +159,10 @@ var clientErrorsByCause = []struct {
 	}},
 	{queue.ErrStreamNameTaken, &Error{Text: "cannot create the queue because its NATS stream name is already in use; choose another queue name"}},
 	{stream.ErrDenied, &Error{Text: "natstomp has no permission on the NATS server to use this destination"}},
-	{stream.ErrNoStorage, &Error{Text: "NATS does not have enough storage for another queue; each queue reserves queues.max_bytes"}},
+	{stream.ErrNoStorage, &Error{
+		Text: "NATS does not have enough storage for this destination; a queue reserves queues.max_bytes, " +
+			"and stored topics and durable subscriptions reserve store.max_bytes",
+	}},
 	// A timeout error may also wrap its cause, such as ErrNoStream. ErrTimeout is listed before those causes, so that
 	// the client is told about the timeout.
 	{stream.ErrTooFewServers, &Error{
@@ -262,6 +265,7 @@ var jetStreamErrorDetails = map[int]string{
 	10065: " because another application's stream already uses the subject",
 	10077: " because it cannot write to its storage",
 	10109: " because the stream is sealed",
+	10113: " because its account has max_bytes_required; turn that off, or set queues.max_bytes and store.max_bytes",
 }
 
 // From converts any error to the Error that the client sees. An unrecognized error yields a generic text and an Error

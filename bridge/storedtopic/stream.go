@@ -99,7 +99,8 @@ func (m *Manager) CreateStore(ctx context.Context) {
 
 // IsUnusedStore reports whether a stream is that of /topic-store, has never had a message, and has no consumers.
 func IsUnusedStore(info *jetstream.StreamInfo) bool {
-	return info.Config.Name == StoreStreamName && info.State.LastSeq == 0 && info.State.Consumers == 0
+	isCurrent := info.Cluster == nil || info.Cluster.Leader != "" // Without a leader, an outdated replica may respond.
+	return isCurrent && info.Config.Name == StoreStreamName && info.State.LastSeq == 0 && info.State.Consumers == 0
 }
 
 // ApplySettings updates a stream of stored topics to this node's settings. It ignores any other stream.

@@ -6,6 +6,7 @@ import (
 
 	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
+	"github.com/nats-io/nats.go/micro"
 
 	"github.com/natstomp/natstomp/connector"
 	"github.com/natstomp/natstomp/test/fixture/bubble"
@@ -78,4 +79,28 @@ func TestNativeClientIsFirstToUseTopicStore(t *testing.T) {
 	c := rig.Connect(t, s.ListenerAddr("tcp"))
 	c.Subscribe("1", "/topic-store/log", "x-start", "first")
 	c.ExpectMessage("first")
+}
+
+func TestSTOMPResponderSharesRequestsWithMicroServices(t *testing.T) {
+	t.Parallel()
+	s, nc := startWithNativeClient(t, func(c *connector.Config) { c.RPC.StompResponders = true })
+	c := rig.Connect(t, s.ListenerAddr("tcp"))
+	c.Subscribe("1", "/command/run")
+	const requestCount = 60 // The service gets all of them by chance in one of 2^60 runs.
+	received := make(chan *nats.Msg, requestCount)
+	if _, err := nc.ChanQueueSubscribe("stomp.command.run", micro.DefaultQueueGroup, received); err != nil {
+		t.Fatal(err)
+	}
+	for range requestCount {
+		if err := nc.Publish("stomp.command.run", []byte("x")); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if err := nc.Flush(); err != nil || len(received) == requestCount {
+		t.Fatalf("the service got %d of %d requests: %v", len(received), requestCount, err)
+	}
+	for range requestCount - len(received) {
+		c.ExpectMessage("x")
+	}
+	c.ExpectIdle()
 }

@@ -1,0 +1,105 @@
+package router
+
+import (
+	"bytes"
+	"errors"
+	"strings"
+)
+
+// gatewayPrefixes pairs the subjects of the NATS gateway with destinations. The first match applies.
+var gatewayPrefixes = [...]struct{ subject, destination string }{
+	{"stomp.queue.", "/queue/"},
+	{"stomp.store.", "/topic-store/"},
+	{"stomp.command.", "/command/"},
+	{"stomp.query.", "/query/"},
+	{"stomp.reply.", "/reply/"},
+	{UserSubjectPrefix, "/user/"},
+	{exchangeSubjectPrefix, "/" + exchangePathPrefix},
+	{"", "/topic/"},
+}
+
+var (
+	errGatewaySyntax = errors.New(`a subject must not contain "/", "," or "?", or have a token that is empty, "#" or "**"`)
+	errOtherUser     = errors.New("the token after " + UserSubjectPrefix + " must be the name of this connection's user")
+	errExchangeName  = errors.New("the subject of an exchange needs a name without wildcards, and a routing key")
+)
+
+// GatewaySubjects converts between destinations and the subjects that one client of the NATS gateway uses. Those are
+// the default subjects of the default host, whatever the settings and the client's host are.
+type GatewaySubjects struct{ UserName string }
+
+// AppendDestination appends the destination of subject to dst. It returns an *[Error] if Parse would read the
+// destination as something else, but leaves all other checks to Parse.
+func (g *GatewaySubjects) AppendDestination(dst []byte, subject string) ([]byte, error) {
+	i := 0
+	for !strings.HasPrefix(subject, gatewayPrefixes[i].subject) {
+		i++
+	}
+	prefix := gatewayPrefixes[i]
+	name := unescapeSpaces(subject[len(prefix.subject):])
+	for token := range strings.SplitSeq(name, ".") {
+		if token == "" || token == "#" || token == "**" || strings.ContainsAny(token, "/,?") {
+			return dst, newError(subject, errGatewaySyntax)
+		}
+	}
+	if hasSpaceAtTokenEdge(name) {
+		return dst, newError(subject, errSpaceAtTokenEdge)
+	}
+	switch prefix.subject {
+	case UserSubjectPrefix:
+		userName, channel, ok := ParseUserSubject(subject)
+		if name = channel; !ok || userName != g.UserName {
+			return dst, newError(subject, errOtherUser)
+		}
+	case exchangeSubjectPrefix:
+		token, key, _ := strings.Cut(subject[len(prefix.subject):], ".")
+		exchangeName, ok := unescapeToken(token)
+		if !ok || key == "" || strings.ContainsAny(exchangeName, "/,?*>") || checkCharacters(exchangeName) != nil {
+			return dst, newError(subject, errExchangeName)
+		}
+		name = exchangeName + "/" + unescapeSpaces(key)
+	}
+	return append(append(dst, prefix.destination...), name...), nil
+}
+
+// AppendSubject appends the subject of the destination of a MESSAGE to dst. If destination has no standard prefix, it
+// is appended unchanged. AppendSubject does not allocate for a typical name.
+func (g *GatewaySubjects) AppendSubject(dst, destination []byte) []byte {
+	for i := len(gatewayPrefixes) - 1; i >= 0; i-- { // Topics are the most frequent.
+		prefix := &gatewayPrefixes[i]
+		name, ok := bytes.CutPrefix(destination, []byte(prefix.destination))
+		if !ok {
+			continue
+		}
+		switch dst = append(dst, prefix.subject...); prefix.subject {
+		case UserSubjectPrefix:
+			dst = append(append(dst, escapeToken(g.UserName)...), '.')
+		case exchangeSubjectPrefix:
+			exchangeName, key, _ := bytes.Cut(name, []byte{'/'})
+			dst, name = append(append(dst, escapeToken(string(exchangeName))...), '.'), key
+		}
+		return appendTokens(dst, name)
+	}
+	return append(dst, destination...)
+}
+
+// appendTokens appends a name whose tokens are separated by dots or slashes, in the form that it has in a subject.
+func appendTokens(dst, name []byte) []byte {
+	tokenStart := 0
+	for i := 0; i <= len(name); i++ {
+		switch {
+		case i == len(name) || name[i] == '.' || name[i] == '/':
+			if i == tokenStart {
+				dst = append(dst, EmptyToken...)
+			}
+			dst, tokenStart = append(dst, '.'), i+1
+		case name[i] <= ' ':
+			dst = append(dst, "%20"...)
+		case name[i] == '%' && escapedSpaceLen(string(name[i:])) > 0:
+			dst = append(dst, "%25"...)
+		default:
+			dst = append(dst, name[i])
+		}
+	}
+	return dst[:len(dst)-1]
+}

@@ -9,6 +9,7 @@ import (
 	"maps"
 	"slices"
 	"strconv"
+	"sync/atomic"
 	"time"
 
 	"github.com/nats-io/nats.go"
@@ -79,6 +80,8 @@ type Send struct {
 	// OnStored, if not nil, tells SendQueue that no client is waiting for the result, so that the disk sync of a queue
 	// may be put off. See broker.Broker.NewDeferral for when it is called.
 	OnStored func()
+	// Sequence, if not nil, receives the stream sequence of the message before SendQueue calls done.
+	Sequence *atomic.Uint64
 }
 
 // NATSHeaders returns the client's headers in their NATS form. The caller may modify the result.
@@ -255,7 +258,7 @@ func (b *Bridge) SendBatch(sends []Send, done func(error)) {
 // PubAcks. If the stream is deleted during the wait, it starts again with the recreated stream.
 func (b *Bridge) publish(sends []Send, now time.Time, done func(error)) {
 	var singleMessage [1]*nats.Msg // saves an allocation for a single message
-	deferral := b.cfg.Broker.NewDeferral(sends[0].OnStored)
+	options := stream.PublishOptions{Deferral: b.cfg.Broker.NewDeferral(sends[0].OnStored), Sequence: sends[0].Sequence}
 	for {
 		batch, err := b.newBatch(singleMessage[:0], sends, now)
 		if err == nil && sends[0].Route.IsSessionQueue {
@@ -278,10 +281,10 @@ func (b *Bridge) publish(sends []Send, now time.Time, done func(error)) {
 			if len(sends) == 1 {
 				rpc.SetReplySubject(batch.Messages[0])
 			}
-			b.Topics.Pacer.Do(batch.Bytes, func() { batch.Stream.Publish(now, batch.Bytes, done, batch.Messages...) })
+			b.Topics.Pacer.Do(batch.Bytes, func() { batch.Stream.PublishWithOptions(now, batch.Bytes, options, done, batch.Messages...) })
 			return
 		case err == nil:
-			batch.Stream.PublishWithDeferral(now, batch.Bytes, deferral, done, batch.Messages...)
+			batch.Stream.PublishWithOptions(now, batch.Bytes, options, done, batch.Messages...)
 			return
 		case !errors.Is(err, stream.ErrStreamDeleted):
 			done(err)

@@ -98,7 +98,7 @@ func AppendHeaders(dst []byte, opts *DeliveryOptions, destination string, m *nat
 		if meta.isStored() {
 			expiresAtMillis, isDeadLetter = meta.ExpiresAtMillis(h), len(h[deadLetterReasonHeader]) > 0
 		}
-		dst = appendUserHeaders(dst, v, h, &overriddenHeaders{
+		dst = appendUserHeaders(dst, opts, h, &overriddenHeaders{
 			timestamp: opts.ShowStorageTime, expires: expiresAtMillis > 0, due: meta.DueAtMillis > 0, deadLetter: isDeadLetter,
 			virtualTopic: virtualTopic != "", subject: opts.showSubject, others: callerHeaders,
 		})
@@ -121,11 +121,14 @@ func AppendHeaders(dst []byte, opts *DeliveryOptions, destination string, m *nat
 	if opts.showSubject && meta.isStored() && frame.Representable(v, subjectHeader, m.Subject) {
 		dst = frame.AppendHeader(dst, v, subjectHeader, m.Subject)
 	}
-	if !hasTimestamp {
+	if !hasTimestamp && (meta.isStored() || !opts.IsForGateway) {
 		dst = appendIntHeader(dst, timestampHeader, max(meta.Timestamp, 0))
 	}
 	if expiresAtMillis > 0 {
 		dst = appendIntHeader(dst, ExpiresHeader, expiresAtMillis)
+	}
+	if opts.IsForGateway {
+		return dst
 	}
 	return opts.Defaults.appendMissing(dst, start)
 }
@@ -170,13 +173,15 @@ func (meta *Metadata) appendHeaders(dst []byte) []byte {
 }
 
 // appendUserHeaders appends the headers of a NATS message that are visible to STOMP clients, sorted by name. It omits
-// headers that version v cannot represent. If a native publisher repeated a header, the first value is used.
-func appendUserHeaders(dst []byte, v frame.Version, h nats.Header, overridden *overriddenHeaders) []byte {
+// headers that the STOMP version cannot represent.
+func appendUserHeaders(dst []byte, opts *DeliveryOptions, h nats.Header, overridden *overriddenHeaders) []byte {
 	var nameBuf [16]string
-	names := nameBuf[:0]
+	names, v := nameBuf[:0], opts.Version
 	for name := range h {
 		if !isBrokerHeader(name) && !isReservedHeader(name) {
 			names = append(names, name)
+		} else if name == ReplyTopicHeader && opts.IsForGateway {
+			dst = frame.AppendHeader(dst, v, name, h.Get(name))
 		} else if name == userHeader {
 			if userName, ok := senderName(h); ok {
 				dst = frame.AppendHeader(dst, v, "JMSXUserID", userName)
@@ -185,26 +190,28 @@ func appendUserHeaders(dst []byte, v frame.Version, h nats.Header, overridden *o
 	}
 	slices.Sort(names)
 	for _, name := range names {
-		if values := h[name]; len(values) > 0 {
-			dst = appendUserHeader(dst, v, name, values[0], overridden)
+		for _, value := range h[name][:opts.shownValueCount(h, name)] {
+			dst = appendUserHeader(dst, v, name, value, overridden)
 		}
 	}
 	if formEncodedValues := h[formEncodedHeadersKey]; len(formEncodedValues) > 0 {
-		dst = appendFormEncodedHeaders(dst, v, h, formEncodedValues[0], overridden)
+		dst = appendFormEncodedHeaders(dst, opts, h, formEncodedValues[0], overridden)
 	}
 	return dst
 }
 
 // appendFormEncodedHeaders appends the STOMP headers that are form-encoded in the NATS header Stomp-Headers. If h
 // contains a header of the same name, the header in h takes precedence.
-func appendFormEncodedHeaders(dst []byte, v frame.Version, h nats.Header, formEncoded string, overridden *overriddenHeaders) []byte {
+func appendFormEncodedHeaders(dst []byte, opts *DeliveryOptions, h nats.Header, formEncoded string, overridden *overriddenHeaders) []byte {
 	values, _ := url.ParseQuery(formEncoded) // Malformed pairs are skipped and the others are used.
 	names := make([]string, 0, len(values))
 	for name := range values {
 		if _, hasNATSHeader := h[name]; isBrokerHeader(name) || hasNATSHeader && !isReservedHeader(name) {
 			continue
 		}
-		names = append(names, name)
+		if !opts.IsForGateway || !strings.HasPrefix(name, "Nats-Stomp-") { // Only natstomp may set those in NATS.
+			names = append(names, name)
+		}
 	}
 	slices.Sort(names)
 	for _, name := range names {
@@ -212,7 +219,7 @@ func appendFormEncodedHeaders(dst []byte, v frame.Version, h nats.Header, formEn
 		if kept, isMarked := strings.CutPrefix(name, keptPrefix); isMarked && isKeepableHeader(kept) {
 			name = kept
 		}
-		dst = appendUserHeader(dst, v, name, value, overridden)
+		dst = appendUserHeader(dst, opts.Version, name, value, overridden)
 	}
 	return dst
 }

@@ -111,11 +111,16 @@ func KeepHeaders(headers []frame.Header) {
 
 // ToNATSHeader converts the headers of a SEND frame to NATS headers. It drops the headers that only the broker may set
 // and those listed in omittedNames, and returns nil if none are left. If a header is repeated, the first value wins
-// (STOMP 1.2, Repeated Header Entries).
+// (STOMP 1.2, Repeated Header Entries), unless there is a RepeatsStamp.
 func ToNATSHeader(headers []frame.Header, omittedNames ...string) nats.Header {
 	var h nats.Header
 	var headersToFormEncode url.Values
+	keepsRepeats := false
 	for _, header := range headers {
+		if string(header.Name) == repeatsStampName {
+			keepsRepeats = true
+			continue
+		}
 		if isBrokerHeader(header.Name) || slices.Contains(omittedNames, string(header.Name)) {
 			continue
 		}
@@ -128,6 +133,9 @@ func ToNATSHeader(headers []frame.Header, omittedNames ...string) nats.Header {
 			continue
 		}
 		if _, isRepeated := h[name]; isRepeated || headersToFormEncode.Has(name) {
+			if isRepeated && keepsRepeats && canSendAsNATSHeader(name, header.Value) {
+				h[name] = append(h[name], string(header.Value))
+			}
 			continue
 		}
 		if canSendAsNATSHeader(name, header.Value) {

@@ -22,7 +22,8 @@ import (
 // A reply address is a destination of the form /reply/<node>.<name>. Any client that knows the address can send to it,
 // through any node. It maps to the subject _natstomp.reply.<node>.<name>, to which the issuing node subscribes. The
 // name has one of two forms:
-//   - "t" followed by 128 random bits stands for a /temp-queue or /temp-topic of a connection on that node.
+//   - "t" followed by 128 random bits stands for a /temp-queue or /temp-topic of a connection on that node. An
+//     encrypted destination may follow; see Address.WithDestination.
 //   - "n" followed by an encrypted NATS subject stands for the reply subject of a native request.
 //
 // A STOMP client can therefore neither see nor choose a NATS subject.
@@ -36,6 +37,7 @@ const (
 
 	tempDestinationAddressTag  = 't'
 	encryptedSubjectAddressTag = 'n'
+	tempNameLength             = 1 + randomTokenLength
 
 	// maxAddressLength is the maximum length of an address in bytes. It is the same as for any other destination.
 	maxAddressLength = 512
@@ -91,6 +93,13 @@ func (a *Address) Channel() string { return a.table.nodeID + "." + a.name }
 // String returns the destination to which replies are sent.
 func (a *Address) String() string { return replyDestinationPrefix + a.Channel() }
 
+// WithDestination is like String, but the messages to the result get the given destination header, which must have at
+// most 300 bytes. The receiver also learns if a request has found no responder. The result needs no memory, and does
+// not let its holder send to the address with any other destination.
+func (a *Address) WithDestination(destination string) string {
+	return a.String() + base64.RawURLEncoding.EncodeToString(a.table.aead.Seal(nil, nil, []byte(destination), []byte(a.name)))
+}
+
 // IsAddress reports whether the channel of a /reply destination has the syntax of a reply address. It does not check
 // that the address is open.
 func IsAddress(channel string) bool {
@@ -101,7 +110,7 @@ func IsAddress(channel string) bool {
 	if !isBase64URL(node) || !isBase64URL(name[1:]) {
 		return false
 	}
-	return name[0] == tempDestinationAddressTag && len(name) == randomTokenLength+1 || name[0] == encryptedSubjectAddressTag && len(name) > randomTokenLength
+	return (name[0] == tempDestinationAddressTag || name[0] == encryptedSubjectAddressTag) && len(name) > randomTokenLength
 }
 
 // isBase64URL reports whether s consists only of characters of the base64url alphabet.
@@ -222,12 +231,12 @@ func (a *replyAddressTable) stop() {
 // receive handles a message for one of this node's addresses. It runs on the subscription's goroutine, one message at a
 // time.
 func (a *replyAddressTable) receive(m *nats.Msg) {
-	if message.IsNoResponders(m) {
+	requestSubject, name := splitSubjectAndAddressName(m.Subject[len(replySubjectPrefix)+len(a.nodeID)+1:])
+	if hasDestination := name[0] == tempDestinationAddressTag && len(name) > tempNameLength; !hasDestination && message.IsNoResponders(m) {
 		// The message that expected replies at this address had no subscriber. That is normal for a topic, so the
-		// server's "no responders" status is not passed on to the client.
+		// server's "no responders" status is not passed on to a STOMP client.
 		return
 	}
-	requestSubject, name := splitSubjectAndAddressName(m.Subject[len(replySubjectPrefix)+len(a.nodeID)+1:])
 	if name[0] == encryptedSubjectAddressTag {
 		a.forwardToNativeRequester(m, name)
 		return
@@ -246,17 +255,15 @@ func (a *replyAddressTable) receive(m *nats.Msg) {
 // deliver passes a message to the receiver of the named address. It encodes the frame in buf, and returns the buffer
 // for reuse.
 func (a *replyAddressTable) deliver(m *nats.Msg, addressName string, buf []byte) []byte {
-	a.mu.Lock()
-	target, isOpen := a.targetsByAddressName[addressName]
-	a.mu.Unlock()
+	target, isOpen := a.findTarget(addressName)
 	if !isOpen {
 		a.undeliverableCount.Add(1)
 		return buf
 	}
 	a.n.SetReplyToHeader(m)
-	if isServiceError(m) {
+	if isServiceError(m) || target.deliveryOpts.IsForGateway {
 		format := responseFormat{deliveryOpts: target.deliveryOpts}
-		target.receiver.DeliverTopic(format.appendHeadersAndBody(nil, m, ServiceError), true, "")
+		target.receiver.DeliverTopic(format.replyResponse(make([]byte, 0, len(m.Data)+addedHeadersBytes), m).FrameTail, false, "")
 		return buf
 	}
 	opts, meta := &target.deliveryOpts, message.ArrivedNow()
@@ -267,6 +274,21 @@ func (a *replyAddressTable) deliver(m *nats.Msg, addressName string, buf []byte)
 	buf = message.AppendFrameTail(buf[:0], opts, opts.Destination, m, &meta)
 	target.receiver.DeliverTopic(buf, false, "")
 	return buf
+}
+
+// findTarget returns the target of an open address. That of a gateway client requires a valid encrypted destination.
+func (a *replyAddressTable) findTarget(addressName string) (target addressTarget, isOpen bool) {
+	name := addressName[:min(len(addressName), tempNameLength)]
+	a.mu.Lock()
+	target, isOpen = a.targetsByAddressName[name]
+	a.mu.Unlock()
+	if !target.deliveryOpts.IsForGateway {
+		return target, isOpen && name == addressName
+	}
+	encrypted, _ := base64.RawURLEncoding.DecodeString(addressName[len(name):]) // Open rejects a partial result.
+	destination, err := a.aead.Open(nil, nil, encrypted, []byte(name))
+	target.deliveryOpts.Destination = string(destination)
+	return target, err == nil
 }
 
 // forwardToNativeRequester passes a STOMP client's reply on to the native NATS client that made the request. The

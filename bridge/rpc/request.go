@@ -283,14 +283,8 @@ func (o Outcome) String() string {
 	return [...]string{"", "service", "no responder", "timeout", "overload"}[o]
 }
 
-// The headers with which a NATS micro service reports an error.
-const (
-	serviceErrorCodeHeader = "Nats-Service-Error-Code"
-	serviceErrorTextHeader = "Nats-Service-Error"
-)
-
 func isServiceError(m *nats.Msg) bool {
-	return len(m.Header[serviceErrorCodeHeader]) > 0 || len(m.Header[serviceErrorTextHeader]) > 0
+	return len(m.Header[message.ServiceErrorCodeHeader]) > 0 || len(m.Header[message.ServiceErrorTextHeader]) > 0
 }
 
 // responseFormat holds the properties of a request that are needed to encode its response.
@@ -328,8 +322,8 @@ func (f *responseFormat) appendHeadersAndBody(dst []byte, m *nats.Msg, o Outcome
 		dst = frame.AppendHeader(dst, v, "x-error", o.String())
 	}
 	if o == ServiceError {
-		dst = appendFirstValue(dst, v, "x-error-code", m.Header[serviceErrorCodeHeader])
-		dst = appendFirstValue(dst, v, "x-error-text", m.Header[serviceErrorTextHeader])
+		dst = appendFirstValue(dst, v, "x-error-code", m.Header[message.ServiceErrorCodeHeader])
+		dst = appendFirstValue(dst, v, "x-error-text", m.Header[message.ServiceErrorTextHeader])
 	}
 	if f.isCommand && o != TimedOut {
 		dst = frame.AppendHeader(dst, v, "x-executed", strconv.FormatBool(o == Replied))

@@ -105,6 +105,12 @@ func (s *ResponderSubscription) Close() {
 	}
 }
 
+// Drain is like Close, but waits until the requests in flight have reached the responder.
+func (s *ResponderSubscription) Drain() {
+	s.Close()
+	s.n.conn.AwaitDeliveries(s.sub)
+}
+
 // dispatch passes a request to the responder. It runs on the subscription's goroutine, one request at a time.
 func (s *ResponderSubscription) dispatch(m *nats.Msg) {
 	req := IncomingRequest{deliveryOpts: s.deliveryOpts, msg: m}
@@ -136,7 +142,7 @@ func (n *Node) Reject(replySubject, reason string) error {
 // understand too. The text must not contain control characters.
 func (n *Node) ReplyWithError(replySubject, code, text string) error {
 	return n.conn.PublishMsg(&nats.Msg{Subject: replySubject, Header: nats.Header{
-		serviceErrorCodeHeader: {code},
-		serviceErrorTextHeader: {text},
+		message.ServiceErrorCodeHeader: {code},
+		message.ServiceErrorTextHeader: {text},
 	}})
 }

@@ -46,6 +46,7 @@ func (b *publishBatch) dropDuplicates() {
 	retryBatch := publishBatch{
 		RetryState: resend.RetryState{Deadline: b.Deadline}, stream: b.stream, msgs: unstoredMsgs, reservedBytes: b.reservedBytes,
 		markerCount: b.markerCount, wasRetransmitted: wasSentBefore, streamSeqBeforeSend: b.streamSeqBeforeSend, done: b.done,
+		options: PublishOptions{Sequence: b.options.Sequence},
 	}
 	retryBatch.submit()
 }

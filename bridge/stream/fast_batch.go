@@ -41,8 +41,7 @@ func (e *IncompleteBatchError) Unwrap() error { return e.Err }
 // messages back until the whole batch is confirmed. If done receives an error, the messages stay held until the caller
 // has recorded the progress elsewhere and calls resumeDelivery. resumeDelivery may be called more than once.
 //
-// If the error is an *IncompleteBatchError, the number of stored messages is known. See PublishWithDeferral for
-// deferral.
+// If the error is an *IncompleteBatchError, the number of stored messages is known. See PublishOptions for deferral.
 func (st *Stream) PublishFastBatch(id string, reservedBytes int, deferral broker.Deferral, done func(error), msgs ...*nats.Msg) (resumeDelivery func()) {
 	confirmed := make(chan struct{})
 	st.unconfirmedBatches.Store(id, confirmed)
@@ -56,7 +55,7 @@ func (st *Stream) PublishFastBatch(id string, reservedBytes int, deferral broker
 	b := &publishBatch{
 		RetryState: resend.RetryState{Deadline: time.Now().Add(st.client.cfg.PublishTimeout)},
 		stream:     st, msgs: append(msgs[:len(msgs):len(msgs)], &nats.Msg{Subject: st.DedupMarkerSubject(id)}), reservedBytes: reservedBytes,
-		markerCount: 1, isFastBatch: true, deferral: deferral,
+		markerCount: 1, isFastBatch: true, options: PublishOptions{Deferral: deferral},
 	}
 	b.done = func(err error) {
 		if err == nil {

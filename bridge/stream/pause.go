@@ -14,8 +14,9 @@ const pauseMetadataKey = "natstomp_pauses"
 
 // pauseState is the part of a Subscription that follows the pause of its Consumer.
 type pauseState struct {
-	isPausing bool        // the pull loop is canceling its pull because of a pause
-	isPaused  atomic.Bool // the subscription delivers no more messages
+	isPausing   bool        // the pull loop is canceling its pull because of a pause
+	isPaused    atomic.Bool // the subscription delivers no more messages
+	hasOwnPause atomic.Bool // see Subscription.Pause
 }
 
 func pauseCount(metadata map[string]string) uint64 {
@@ -76,12 +77,20 @@ func (c *Client) forEachSubscription(streamName, consumerName string, f func(*Su
 	}
 }
 
+// Pause ends the deliveries to this subscription for good. Unlike Halt, it keeps the receiver's unacked messages from
+// being redelivered. It does not block.
+func (s *Subscription) Pause() {
+	if !s.hasOwnPause.Swap(true) {
+		s.pullLoop.Wake()
+	}
+}
+
 // followPause pauses or resumes the subscription to match its consumer, and reports whether it is paused.
 //
 // The messages that are in flight from JetStream are delivered before the pause takes effect. If they were requeued,
 // another node would flag them as redelivered.
 func (s *Subscription) followPause() bool {
-	isPaused := s.consumer.isPaused()
+	isPaused := s.consumer.isPaused() || s.hasOwnPause.Load()
 	if isPaused == s.isPaused.Load() {
 		return isPaused
 	}

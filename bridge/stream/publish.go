@@ -83,7 +83,7 @@ type publishBatch struct {
 	reservedBytes         int          // bytes reserved with PublishWindow.Acquire
 	markerCount           int32        // the markers at the end of msgs; a batch with markers needs no message IDs
 	isFastBatch           bool
-	deferral              broker.Deferral
+	options               PublishOptions
 	// wasRetransmitted is true if these messages were already sent more than once as part of an earlier batch, which
 	// dropDuplicates has replaced with this one.
 	wasRetransmitted bool
@@ -104,14 +104,22 @@ type publishBatch struct {
 // done is called exactly once and must not block. It receives nil after the PubAck, ErrDuplicate if the messages were
 // stored before, or another error. The publish timeout is measured from timeoutStart.
 func (st *Stream) Publish(timeoutStart time.Time, reservedBytes int, done func(error), msgs ...*nats.Msg) {
-	st.PublishWithDeferral(timeoutStart, reservedBytes, broker.Deferral{}, done, msgs...)
+	st.PublishWithOptions(timeoutStart, reservedBytes, PublishOptions{}, done, msgs...)
 }
 
-// PublishWithDeferral is like Publish, but the disk sync of a single message may be put off. Create deferral before
-// acquiring room in st.PublishWindow, so that a caller who waits for that room invalidates it.
-func (st *Stream) PublishWithDeferral(timeoutStart time.Time, reservedBytes int, deferral broker.Deferral, done func(error), msgs ...*nats.Msg) {
+// PublishOptions are the options of a publish of a single message. The zero value is valid.
+type PublishOptions struct {
+	// Deferral lets the disk sync be put off. Create it before acquiring room in Stream.PublishWindow, so that a caller
+	// who waits for that room invalidates it.
+	Deferral broker.Deferral
+	// Sequence, if not nil, receives the sequence of the PubAck before done is called.
+	Sequence *atomic.Uint64
+}
+
+// PublishWithOptions is like Publish.
+func (st *Stream) PublishWithOptions(timeoutStart time.Time, reservedBytes int, options PublishOptions, done func(error), msgs ...*nats.Msg) {
 	deadline := timeoutStart.Add(st.client.cfg.PublishTimeout)
-	b := &publishBatch{RetryState: resend.RetryState{Deadline: deadline}, stream: st, reservedBytes: reservedBytes, deferral: deferral, done: done}
+	b := &publishBatch{RetryState: resend.RetryState{Deadline: deadline}, stream: st, reservedBytes: reservedBytes, options: options, done: done}
 	b.msgs = append(b.singleMsgBackingArray[:0], msgs...)
 	b.submit()
 }
@@ -176,7 +184,7 @@ func (b *publishBatch) Transmit(attempt int, connGeneration uint64) {
 		}
 	}
 	b.connGenerationAtSend.Store(connGeneration + 1)
-	st.publish(msgs, b.isFastBatch, b.deferral, func(m *nats.Msg, err error) {
+	st.publish(msgs, b.isFastBatch, b.options.Deferral, func(m *nats.Msg, err error) {
 		if isDisconnected(err) {
 			b.connGenerationAtSend.Store(0) // The connection was down, so record the batch as not sent.
 		}
@@ -184,6 +192,9 @@ func (b *publishBatch) Transmit(attempt int, connGeneration uint64) {
 			err = parseFastBatchResponse(m, len(msgs))
 		} else if err == nil {
 			err = ParsePubAck(m)
+		}
+		if b.options.Sequence != nil && (err == nil || errors.Is(err, ErrDuplicate)) {
+			b.options.Sequence.Store(pubAckSequence(m))
 		}
 		shouldRetry := isRetryablePublishError(err)
 		switch {

@@ -13,7 +13,7 @@ import (
 // message to one member only, so the messages in flight to a member that leaves are lost. They are counted in
 // Hub.DroppedGroupMessageCount.
 type queueGroupMember struct {
-	hub      *Hub
+	topic    *liveTopic
 	receiver Receiver
 
 	mu      sync.Mutex
@@ -23,8 +23,8 @@ type queueGroupMember struct {
 
 // joinQueueGroup adds r to the queue group on the route's subject. See Subscribe for the callback.
 func (h *Hub) joinQueueGroup(route router.Route, queueGroup string, deliveryOpts message.DeliveryOptions, r Receiver, onSubscribed func(error)) *queueGroupMember {
-	m := &queueGroupMember{hub: h, receiver: r}
 	t := h.newLiveTopic(route)
+	m := &queueGroupMember{topic: t, receiver: r}
 	t.receivers.add(deliveryOpts, m)
 	// NATS treats all matching subscriptions with the same group name as one group, whatever their subjects are. A
 	// member on /topic/> also matches requests, exchanges, other hosts and internal subjects, and drops their messages.
@@ -51,14 +51,14 @@ func (m *queueGroupMember) DeliverTopic(frameTail []byte, isBufferShared bool, s
 	if m.receiver.DeliverTopic(frameTail, isBufferShared, senderConnID) {
 		return true
 	}
-	m.hub.droppedGroupMessageCount.Add(1)
+	m.topic.hub.droppedGroupMessageCount.Add(1)
 	m.leave()
 	return false
 }
 
 // leave ends the member's NATS subscription. It uses Drain instead of Unsubscribe, so that the messages still in flight
-// reach DeliverTopic, which counts the lost messages.
-func (m *queueGroupMember) leave() {
+// reach DeliverTopic, which counts the lost messages. It returns that subscription, or nil if the member has left.
+func (m *queueGroupMember) leave() *nats.Subscription {
 	m.mu.Lock()
 	sub := m.sub
 	m.sub, m.hasLeft = nil, true
@@ -66,4 +66,5 @@ func (m *queueGroupMember) leave() {
 	if sub != nil {
 		_ = sub.Drain() // This fails only if the connection is closed, which has ended the subscription too.
 	}
+	return sub
 }

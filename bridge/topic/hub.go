@@ -152,6 +152,36 @@ func (s *Subscription) Close() {
 	s.topic.unsubscribe(s)
 }
 
+// Drain leaves the subscription's group, if it has one, and waits until the messages in flight have reached the
+// receiver. The caller must still call Close.
+func (s *Subscription) Drain() {
+	t := s.topic
+	if s.groupMembership != nil {
+		t = s.groupMembership.topic
+	}
+	if dataConn := t.hub.cfg.Broker.DataConn; t.conn() != dataConn {
+		dataConn.AwaitDeliveries(nil) // The client's own messages are published there.
+	}
+	t.hub.mu.Lock()
+	sub := t.sub
+	t.hub.mu.Unlock()
+	if s.groupMembership != nil {
+		sub = s.groupMembership.leave()
+	}
+	t.conn().AwaitDeliveries(sub)
+}
+
+// LeaveGroupAfter tells NATS that a member of a group takes only count messages in all, so that further ones go to the
+// other members. It has no effect on other subscriptions, or if NATS also counts messages that the hub drops.
+func (s *Subscription) LeaveGroupAfter(count int) {
+	if m := s.groupMembership; m != nil && !m.topic.route.LeadingWildcard && !m.topic.route.ReachesOtherHosts() {
+		m.mu.Lock()
+		sub := m.sub
+		m.mu.Unlock()
+		_ = sub.AutoUnsubscribe(count) // This fails only if the subscription has ended.
+	}
+}
+
 // unsubscribe removes s from the topic, and closes the topic if s was its last subscription. If s is nil, it closes the
 // topic unconditionally.
 func (t *liveTopic) unsubscribe(s *Subscription) {
@@ -171,15 +201,17 @@ func (t *liveTopic) unsubscribe(s *Subscription) {
 	}
 }
 
-// listen creates a NATS subscription that calls t.dispatch. Subjects that start with a wildcard use a separate
-// connection.
-func (t *liveTopic) listen(queueGroup string, onSubscribed func(error)) *nats.Subscription {
-	h := t.hub
-	conn := h.cfg.Broker.DataConn
+// conn returns the connection of the topic's NATS subscription. Subjects that start with a wildcard have their own.
+func (t *liveTopic) conn() *broker.Conn {
 	if t.route.LeadingWildcard {
-		conn = h.cfg.Broker.WildcardConn
+		return t.hub.cfg.Broker.WildcardConn
 	}
-	return h.cfg.Streams.ListenOn(conn, t.route.Subject, queueGroup, t.dispatch, onSubscribed)
+	return t.hub.cfg.Broker.DataConn
+}
+
+// listen creates a NATS subscription that calls t.dispatch.
+func (t *liveTopic) listen(queueGroup string, onSubscribed func(error)) *nats.Subscription {
+	return t.hub.cfg.Streams.ListenOn(t.conn(), t.route.Subject, queueGroup, t.dispatch, onSubscribed)
 }
 
 // subscribe creates the NATS subscription of a new topic. It holds no lock while it calls NATS, so all receivers may

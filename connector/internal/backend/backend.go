@@ -138,14 +138,22 @@ type TopicSubscription interface {
 	// IsOrderedBeforeSends reports whether NATS is certain to process the subscription before any later SEND. If so,
 	// the caller need not wait for NATS to confirm the subscription.
 	IsOrderedBeforeSends() bool
+	// LeaveGroupAfter makes NATS send at most count messages in all to a member of a group.
+	LeaveGroupAfter(count int)
+	// Drain waits for the messages in flight. A member of a group leaves it first.
+	Drain()
 	Close()
 }
 
 // PendingRequest is a request that is waiting for its reply.
 type PendingRequest interface{ Cancel() }
 
-// Service is the subscription of a responder to /command or /query. Close ends it.
-type Service interface{ Close() }
+// Service is the subscription of a responder to /command or /query.
+type Service interface {
+	// Drain is like Close, but waits for the requests in flight.
+	Drain()
+	Close()
+}
 
 // ReplyAddress is a unique destination for reply-to headers. Messages sent to it from any node reach the same receiver.
 type ReplyAddress interface {
@@ -153,6 +161,8 @@ type ReplyAddress interface {
 	Channel() string
 	// String returns the address as the value of a reply-to header.
 	String() string
+	// WithDestination is like String, for messages that get their own destination header.
+	WithDestination(destination string) string
 	// Redirect sends further messages to another receiver.
 	Redirect(deliveryOpts message.DeliveryOptions, r rpc.Receiver)
 	Close()

@@ -8,6 +8,7 @@ import (
 
 	"github.com/natstomp/natstomp/bridge/network"
 	"github.com/natstomp/natstomp/connector/config"
+	"github.com/natstomp/natstomp/connector/internal/gateway"
 	"github.com/natstomp/natstomp/connector/internal/listen"
 	"github.com/natstomp/natstomp/connector/internal/socket"
 )
@@ -17,6 +18,7 @@ type listenSpec struct {
 	name string
 	config.Listener
 	tlsFiles listen.TLSFiles // empty for a listener without TLS
+	natsInfo func() string   // see listen.TLS.NATSInfo
 	// needsWriteStallTimeout is true for TLS and WebSocket listeners. Their underlying TCP sockets are wrapped so that
 	// a write fails if it blocks for longer than limits.write_stall.
 	needsWriteStallTimeout bool
@@ -25,13 +27,19 @@ type listenSpec struct {
 	whileServing func(address net.Addr) (cleanup func())
 }
 
-func tlsListenSpec(l config.TLSListener) listenSpec {
+func tlsListenSpec(name string, l config.TLSListener) listenSpec {
 	return listenSpec{
-		name:                   "tls",
+		name:                   name,
 		Listener:               config.Listener{Address: l.Address, Optional: l.Optional, ProxyProtocol: l.ProxyProtocol},
 		tlsFiles:               listen.TLSFiles{Certificate: l.CertFile, Key: l.KeyFile, ClientCA: l.ClientCAFile},
-		needsWriteStallTimeout: true,
+		needsWriteStallTimeout: l.CertFile != "",
 	}
+}
+
+func (s *Server) natsListenSpec() listenSpec {
+	spec := tlsListenSpec("nats", s.cfg.Listeners.NATS)
+	spec.natsInfo = func() string { return gateway.Info(s.env.MaxBodyBytes.Load(), true) }
+	return spec
 }
 
 func wsListenSpec(name string, l config.WSListener) listenSpec {
@@ -86,6 +94,7 @@ func (s *Server) bindSocket(spec listenSpec) (net.Listener, error) {
 	s.mu.Lock()
 	s.certificates = append(s.certificates, listenerTLS{spec.name, serverTLS})
 	s.mu.Unlock()
+	serverTLS.NATSInfo = spec.natsInfo
 	return serverTLS.Listen(l), nil
 }
 

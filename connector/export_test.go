@@ -7,6 +7,7 @@ import (
 
 	"github.com/natstomp/natstomp/connector/internal/backend"
 	"github.com/natstomp/natstomp/connector/internal/clienterr"
+	"github.com/natstomp/natstomp/connector/internal/session"
 )
 
 // ErrorText returns the text that a client sees for err. The second result is false for internal errors, whose details
@@ -17,7 +18,7 @@ func ErrorText(err error) (text string, isKnownError bool) {
 }
 
 // Admit serves a client on a connection that the test provides, such as a net.Pipe.
-func (s *Server) Admit(nc net.Conn) { s.sessions.Admit(nc, nil) }
+func (s *Server) Admit(nc net.Conn) { s.sessions.Admit(nc, session.STOMP, nil) }
 
 // WrapBackend lets a test intercept the calls to NATS. Call it in a bubble, before the first client connects.
 func (s *Server) WrapBackend(wrap func(backend.Backend) backend.Backend) {

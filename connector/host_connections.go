@@ -22,7 +22,7 @@ type Connection struct {
 	Host string
 	// Remote is the client's network address.
 	Remote string
-	// Version is the STOMP version: "1.0", "1.1" or "1.2".
+	// Version is the STOMP version: "1.0", "1.1" or "1.2". It is "nats" for a client of listeners.nats.
 	Version string
 	// Transport is "tcp", "tls", "ws", "wss" or "sockjs", or "local" for a session opened by [Server.Subscribe].
 	Transport string

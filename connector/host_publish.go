@@ -55,7 +55,7 @@ func (s *Server) dialPipeClient(user *auth.Identity) (*pipeClient, error) {
 	clientOut, serverIn := net.Pipe()
 	clientIn, serverOut := net.Pipe()
 	client := &pipeClient{writePipe: clientOut, readPipe: clientIn, dec: frame.NewDecoder(clientIn, frame.Limits{})}
-	client.session = s.sessions.Admit(socket.NewInProcessConn(serverIn, serverOut), nil)
+	client.session = s.sessions.Admit(socket.NewInProcessConn(serverIn, serverOut), session.STOMP, nil)
 	if client.session != nil {
 		client.session.ActFor(user)
 	}

@@ -16,6 +16,7 @@ import (
 	"github.com/natstomp/natstomp/connector/internal/admin"
 	"github.com/natstomp/natstomp/connector/internal/clienterr"
 	"github.com/natstomp/natstomp/connector/internal/listen"
+	"github.com/natstomp/natstomp/connector/internal/session"
 	"github.com/natstomp/natstomp/connector/stompws"
 )
 
@@ -43,17 +44,21 @@ type namedListener struct {
 func (s *Server) openListeners() error {
 	var errs []error
 	cfg := s.cfg.Listeners
+	serveSTOMP := func(l net.Listener) { s.acceptLoop(l, session.STOMP) }
 	if isEnabled(cfg.TCP.Address) {
-		errs = append(errs, s.openListener(listenSpec{name: "tcp", Listener: cfg.TCP}, s.acceptLoop))
+		errs = append(errs, s.openListener(listenSpec{name: "tcp", Listener: cfg.TCP}, serveSTOMP))
 	}
 	if isEnabled(cfg.TLS.Address) {
-		errs = append(errs, s.openListener(tlsListenSpec(cfg.TLS), s.acceptLoop))
+		errs = append(errs, s.openListener(tlsListenSpec("tls", cfg.TLS), serveSTOMP))
 	}
 	if isEnabled(cfg.WS.Address) {
 		errs = append(errs, s.openHTTPListener(wsListenSpec("ws", cfg.WS), s.newWebSocketMux(cfg.WS)))
 	}
 	if isEnabled(cfg.WSS.Address) {
 		errs = append(errs, s.openHTTPListener(wsListenSpec("wss", cfg.WSS), s.newWebSocketMux(cfg.WSS)))
+	}
+	if isEnabled(cfg.NATS.Address) {
+		errs = append(errs, s.openListener(s.natsListenSpec(), func(l net.Listener) { s.acceptLoop(l, session.NATS) }))
 	}
 	if isEnabled(cfg.Admin.Address) {
 		errs = append(errs, s.openAdminListener())
@@ -124,7 +129,10 @@ func httpConnContext(ctx context.Context, nc net.Conn) context.Context {
 func (s *Server) newWebSocketMux(cfg config.WSListener) http.Handler {
 	mux := http.NewServeMux()
 	for _, path := range cfg.Paths {
-		mux.Handle(path, s.newWebSocketHandler(cfg))
+		mux.Handle(path, s.newWebSocketHandler(cfg, session.STOMP))
+	}
+	if isEnabled(s.cfg.Listeners.NATS.Address) {
+		mux.Handle(config.NATSWebSocketPath, s.newWebSocketHandler(cfg, session.NATS))
 	}
 	if isEnabled(cfg.SockJS) {
 		handler := s.newSockJSHandler(cfg.SockJS, s.newSockJS(cfg))
@@ -146,15 +154,21 @@ func (s *Server) newWebSocketMux(cfg config.WSListener) http.Handler {
 // The settings listeners.ws.origins (which web pages may connect) and listeners.ws.max_frame (the maximum frame size)
 // apply. The handler returns after the handshake, and the Server then owns the connection. It responds with status 503
 // before Start, once Shutdown has begun, and after an operator has drained the node.
-func (s *Server) WebSocket() http.Handler { return s.newWebSocketHandler(s.cfg.Listeners.WS) }
+func (s *Server) WebSocket() http.Handler {
+	return s.newWebSocketHandler(s.cfg.Listeners.WS, session.STOMP)
+}
 
-func (s *Server) newWebSocketHandler(cfg config.WSListener) http.Handler {
+func (s *Server) newWebSocketHandler(cfg config.WSListener, protocol session.Protocol) http.Handler {
 	return s.logRejections(rejectedHandshakeMessage, func(w http.ResponseWriter, r *http.Request) error {
 		if !s.isAcceptingClients() {
 			return listen.RefuseUnavailable(w)
 		}
-		nc, err := listen.Upgrade(w, r, s.allowedOrigins(cfg), int(cfg.MaxFrame))
-		if err == nil {
+		nc, err := listen.Upgrade(w, r, s.allowedOrigins(cfg), stompws.Options{MaxFrameSize: int(cfg.MaxFrame), IsByteStream: protocol == session.NATS})
+		switch {
+		case err != nil:
+		case protocol == session.NATS:
+			s.sessions.Admit(nc, protocol, r)
+		default:
 			s.admitHTTPClient(nc, r)
 		}
 		return err
@@ -185,7 +199,7 @@ func (s *Server) admitHTTPClient(nc net.Conn, handshake *http.Request) {
 				"advice", "clients that offer it work uncompressed; to save traffic, compress large bodies in the application")
 		})
 	}
-	s.sessions.Admit(nc, handshake)
+	s.sessions.Admit(nc, session.STOMP, handshake)
 }
 
 // allowedOrigins returns the web pages that may connect to a listener.
@@ -232,7 +246,7 @@ func (s *Server) closeListeners(names ...string) {
 }
 
 // acceptLoop accepts connections from l and starts a session for each, until l is closed.
-func (s *Server) acceptLoop(l net.Listener) {
+func (s *Server) acceptLoop(l net.Listener, protocol session.Protocol) {
 	for {
 		nc, err := l.Accept()
 		switch {
@@ -243,7 +257,7 @@ func (s *Server) acceptLoop(l net.Listener) {
 			time.Sleep(acceptRetryDelay)
 			continue
 		}
-		s.sessions.Admit(nc, nil)
+		s.sessions.Admit(nc, protocol, nil)
 	}
 }
 
@@ -269,7 +283,7 @@ func (s *Server) Serve(l net.Listener) error {
 	s.wg.Add(1)
 	s.mu.Unlock()
 	defer s.wg.Done()
-	s.acceptLoop(l)
+	s.acceptLoop(l, session.STOMP)
 	if s.env.Stopping.Load() {
 		return ErrStopped
 	}

@@ -274,7 +274,7 @@ func (s *Server) stop(ctx context.Context) error {
 	s.stopBackgroundTasks()
 	s.memoryLimitGuard.Stop()
 	// The admin listener is not closed yet, so that it can respond to readiness probes during the shutdown.
-	s.closeListeners("tcp", "tls", "ws", "wss", hostAppListenerName)
+	s.closeListeners("tcp", "tls", "ws", "wss", "nats", hostAppListenerName)
 	s.broker.HandOverLeadership()
 	defer s.startNATSAbortTimer().Stop()
 	s.sessions.HaltPulls()
@@ -326,6 +326,6 @@ func (s *Server) closeSessions(ctx context.Context) error {
 // node accepts clients again only after a restart.
 func (s *Server) drain(ctx context.Context) (int, error) {
 	s.env.Draining.Store(true)
-	s.closeListeners("tcp", "tls", "ws", "wss", hostAppListenerName)
+	s.closeListeners("tcp", "tls", "ws", "wss", "nats", hostAppListenerName)
 	return s.sessions.Drain(ctx)
 }

@@ -37,8 +37,9 @@ func (s *Session) Host() string { return s.conn.Host().Name() }
 // Remote returns the client's network address.
 func (s *Session) Remote() net.Addr { return s.conn.RemoteAddr() }
 
-// Version returns the negotiated STOMP version: "1.0", "1.1" or "1.2".
-func (s *Session) Version() string { return s.conn.Version().String() }
+// Version returns the negotiated STOMP version: "1.0", "1.1" or "1.2". It returns "nats" for a client of
+// listeners.nats.
+func (s *Session) Version() string { return s.conn.Version() }
 
 // Transport returns "tcp", "tls", "ws", "wss" or "sockjs".
 func (s *Session) Transport() string { return s.conn.Transport().String() }

@@ -30,7 +30,7 @@ func formatStartupBanner(build buildInfo, config settings.LoadedConfig, status c
 		addLine("flags", strings.Join(config.FlagNames, ", "))
 	}
 	for _, l := range status.Listeners {
-		addLine(l.Name, l.Address)
+		addLine(strings.Replace(l.Name, "nats", "nats gateway", 1), l.Address)
 		if l.Name == "admin" {
 			addLine("web UI", webUIURL(l.Address, config.Config))
 			if tokenDescription != "" {

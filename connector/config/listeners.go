@@ -10,9 +10,16 @@ type Listeners struct {
 	WS WSListener `yaml:"ws"`
 	// WSS serves STOMP over WebSocket with TLS. Default off.
 	WSS WSListener `yaml:"wss"`
+	// NATS is the NATS gateway, which serves NATS clients with the same logins and the same policy as STOMP clients. It
+	// requires TLS if it has a certificate. While it has an address, the WebSocket listeners accept NATS clients at
+	// /nats. Default off.
+	NATS TLSListener `yaml:"nats"`
 	// Admin serves the admin API, the web UI, the health probes and the metrics. Default 127.0.0.1:8161.
 	Admin AdminListener `yaml:"admin"`
 }
+
+// NATSWebSocketPath is the URL path at which the WebSocket listeners serve the NATS gateway.
+const NATSWebSocketPath = "/nats"
 
 // DefaultListeners returns the defaults of the listeners section.
 func DefaultListeners() Listeners {
@@ -22,6 +29,11 @@ func DefaultListeners() Listeners {
 		WSS:   WSListener{Paths: []string{"/stomp", "/ws"}, SockJS: "/sockjs"},
 		Admin: AdminListener{Address: "127.0.0.1:8161"},
 	}
+}
+
+// AcceptsCertificates reports whether clients can log in with a certificate.
+func (l *Listeners) AcceptsCertificates() bool {
+	return l.TLS.ClientCAFile != "" || l.NATS.ClientCAFile != ""
 }
 
 // Listener configures a plain TCP listener.
@@ -36,7 +48,7 @@ type Listener struct {
 	ProxyProtocol []string `yaml:"proxy_protocol"`
 }
 
-// TLSListener configures a listener for STOMP over TLS. It is disabled by default. The conventional port is 61614.
+// TLSListener configures listeners.tls, whose conventional port is 61614, and listeners.nats.
 type TLSListener struct {
 	// Address is the host:port to listen on. An empty value or "off" disables the listener. Port 0 selects a free port.
 	Address string `yaml:"address"`

@@ -129,6 +129,35 @@ func (d *Decoder) Decode(f *Frame) error {
 	return nil
 }
 
+// Scan is like Decode, for a protocol other than STOMP. It reads until parse, which gets the buffered input, returns an
+// error or a size of at most len(input), and then consumes that many bytes. A greater size is the most that the buffer
+// may need for the next call of parse. The input is valid until the next call of Scan. The decoder's limits do not
+// apply, and the decoder must not be used after an error other than [ErrIdle].
+func (d *Decoder) Scan(parse func(input []byte) (size int, err error)) error {
+	if d.pooled == nil {
+		d.acquireMemory()
+	}
+	for {
+		d.in.skipPadding()
+		size, err := parse(d.in.data[d.in.start:d.in.end])
+		if err != nil {
+			return err
+		}
+		if size <= d.Buffered() {
+			d.in.consumeFrame(size)
+			return nil
+		}
+		switch err := d.in.fill(size); {
+		case errors.Is(err, ErrIdle):
+			return d.releaseMemory()
+		case errors.Is(err, io.EOF) && d.Buffered() > 0:
+			return io.ErrUnexpectedEOF
+		case err != nil:
+			return err
+		}
+	}
+}
+
 // maxRetainedHeaders limits the memory that a decoder keeps between frames. If its header slices have grown beyond this
 // many elements, the decoder releases them instead of reusing them.
 const maxRetainedHeaders = 64

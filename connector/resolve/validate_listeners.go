@@ -91,6 +91,7 @@ func (v *validator) checkListeners(c ValidationInput) {
 		{"tls", l.TLS.Address, l.TLS.ProxyProtocol},
 		{"ws", l.WS.Address, l.WS.ProxyProtocol},
 		{"wss", l.WSS.Address, l.WSS.ProxyProtocol},
+		{"nats", l.NATS.Address, l.NATS.ProxyProtocol},
 		{"admin", l.Admin.Address, l.Admin.ProxyProtocol},
 	}
 	var endpoints []endpoint
@@ -145,6 +146,16 @@ func (v *validator) checkListeners(c ValidationInput) {
 	}
 	v.checkWebSocketListener("listeners.ws", l.WS)
 	v.checkWebSocketListener("listeners.wss", l.WSS)
+	v.checkNATSListener(l)
+}
+
+func (v *validator) checkNATSListener(l config.Listeners) {
+	v.checkTLSFiles("listeners.nats", l.NATS.ClientCAFile != "", l.NATS.CertFile, l.NATS.KeyFile)
+	paths := slices.Concat(l.WS.Paths, l.WSS.Paths, []string{l.WS.SockJS, l.WSS.SockJS})
+	if !isDisabled(l.NATS.Address) && slices.Contains(paths, config.NATSWebSocketPath) {
+		v.addQuotedError("listeners.nats.address", l.NATS.Address, "needs the WebSocket path "+config.NATSWebSocketPath+", which STOMP uses",
+			"choose another path in listeners.ws and listeners.wss")
+	}
 }
 
 // checkTLSFiles checks that the certificate and key files are either both set or both empty. If required is true, both

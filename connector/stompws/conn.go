@@ -29,6 +29,7 @@ type Conn struct {
 	side         ws.State // ws.StateServerSide or ws.StateClientSide
 	maxFrameSize int      // see Options.MaxFrameSize
 	codec        Codec    // see Options.Codec
+	isByteStream bool     // see Options.IsByteStream
 
 	isClosed atomic.Bool    // Close has been called
 	flushers sync.WaitGroup // the goroutines that write queued frames
@@ -60,6 +61,8 @@ type Options struct {
 	MaxFrameSize int
 	// Codec translates the messages. If it is nil, they contain plain STOMP.
 	Codec Codec
+	// IsByteStream is for a protocol other than STOMP. Writes then become binary messages with arbitrary boundaries.
+	IsByteStream bool
 }
 
 // Codec translates between STOMP and the messages of a protocol that runs on top of WebSocket, such as SockJS. Decode
@@ -75,7 +78,7 @@ type Codec interface {
 // newConn returns the connection for a socket whose handshake is complete. handshakeReader, which may be nil, holds the
 // bytes that were read along with the handshake. The connection copies them, so that the reader can be freed.
 func newConn(socket net.Conn, handshakeReader *bufio.Reader, side ws.State, opts Options) *Conn {
-	c := &Conn{socket: socket, side: side, maxFrameSize: opts.MaxFrameSize, codec: opts.Codec}
+	c := &Conn{socket: socket, side: side, maxFrameSize: opts.MaxFrameSize, codec: opts.Codec, isByteStream: opts.IsByteStream}
 	if handshakeReader != nil && handshakeReader.Buffered() > 0 {
 		early, _ := handshakeReader.Peek(handshakeReader.Buffered()) // Cannot fail, because the bytes are buffered.
 		c.in.early = bytes.Clone(early)

@@ -66,7 +66,11 @@ func (c *Conn) WriteBuffers(buffers net.Buffers) error {
 		return net.ErrClosed
 	}
 	for _, data := range buffers {
-		c.addMessages(out, data)
+		if !c.isByteStream {
+			c.addMessages(out, data)
+		} else if len(data) > 0 {
+			c.addFragments(out, ws.OpBinary, data, true)
+		}
 	}
 	c.flush(out)
 	return c.writeErr

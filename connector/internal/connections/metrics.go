@@ -43,7 +43,7 @@ func (r *Registry) Sample() metrics.Sample {
 	}
 	m.SlowConsumerEventsByAction[r.env.Limits.SlowConsumer] = r.env.Stats.SlowConsumerEvents.Load()
 	for transport := range session.NumTransports {
-		for _, version := range []string{session.NoVersionLabel, frame.V10.String(), frame.V11.String(), frame.V12.String()} {
+		for _, version := range []string{session.NoVersionLabel, frame.V10.String(), frame.V11.String(), frame.V12.String(), session.NATSVersionLabel} {
 			m.Connections[metrics.ConnLabels{Transport: transport.String(), Version: version}] = 0
 		}
 	}

@@ -87,7 +87,7 @@ func (r *Registry) LimitPending(l net.Listener) net.Listener { return r.pending.
 // Admit starts a session for a new socket and returns its connection. upgradeRequest is the HTTP request that opened a
 // WebSocket, or nil. Until the client has logged in, the session may be aborted to make room for newer connections.
 // Admit closes the socket and returns nil if the server is stopping.
-func (r *Registry) Admit(nc net.Conn, upgradeRequest *http.Request) *session.Conn {
+func (r *Registry) Admit(nc net.Conn, protocol session.Protocol, upgradeRequest *http.Request) *session.Conn {
 	if tcp, ok := listen.TCPSocket(nc); ok {
 		// The error is ignored: if the socket is already broken, the session's first read reports it.
 		_ = tcp.SetKeepAliveConfig(net.KeepAliveConfig{
@@ -96,7 +96,7 @@ func (r *Registry) Admit(nc net.Conn, upgradeRequest *http.Request) *session.Con
 	}
 	// Count the session instead of its socket. A session can outlive its socket, and a SockJS session has none.
 	nc = listen.DetachTicket(nc)
-	c, e := r.addConn(nc, upgradeRequest)
+	c, e := r.addConn(nc, protocol, upgradeRequest)
 	if c == nil {
 		r.rejectedByReason[rejectReasonStopping].Add(1)
 		_ = nc.Close() // The connection is refused, so an error from Close does not matter.
@@ -118,13 +118,13 @@ func (r *Registry) Admit(nc net.Conn, upgradeRequest *http.Request) *session.Con
 }
 
 // addConn creates and registers the connection for a new socket. It returns nil if the server accepts no connections.
-func (r *Registry) addConn(nc net.Conn, upgradeRequest *http.Request) (*session.Conn, *connEntry) {
+func (r *Registry) addConn(nc net.Conn, protocol session.Protocol, upgradeRequest *http.Request) (*session.Conn, *connEntry) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.env.Stopping.Load() || r.env.Draining.Load() && session.TransportOf(nc) != session.InProcess {
 		return nil, nil
 	}
-	c, e := session.NewConn(r.env, r, nc, upgradeRequest), &connEntry{ended: make(chan struct{}), netConn: nc}
+	c, e := session.NewConn(r.env, r, nc, protocol, upgradeRequest), &connEntry{ended: make(chan struct{}), netConn: nc}
 	if c.Transport() != session.InProcess {
 		e.lastLogout = r.lastLogout
 	}

@@ -10,6 +10,7 @@ import (
 	"go.uber.org/goleak"
 
 	"github.com/natstomp/natstomp/connector/internal/listen"
+	"github.com/natstomp/natstomp/connector/stompws"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
@@ -86,7 +87,7 @@ func TestRefusedOriginGets403(t *testing.T) {
 	r := httptest.NewRequest(http.MethodGet, "http://x/stomp", nil)
 	r.Header.Set("Origin", "https://evil.example")
 	w := httptest.NewRecorder()
-	if _, err := listen.Upgrade(w, r, listen.Origins{}, 0); err == nil || w.Code != http.StatusForbidden {
+	if _, err := listen.Upgrade(w, r, listen.Origins{}, stompws.Options{}); err == nil || w.Code != http.StatusForbidden {
 		t.Errorf("got %d, %v", w.Code, err)
 	}
 }

@@ -97,7 +97,7 @@ func (s *SockJS) Serve(w http.ResponseWriter, r *http.Request, path string) erro
 		if id == "" {
 			upgradeTransport = upgrade // The path /websocket carries plain STOMP.
 		}
-		nc, err := upgradeTransport(w, r, s.cfg.MaxWebSocketFrameBytes)
+		nc, err := upgradeTransport(w, r, stompws.Options{MaxFrameSize: s.cfg.MaxWebSocketFrameBytes})
 		if err != nil {
 			return err
 		}

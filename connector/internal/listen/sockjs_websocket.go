@@ -17,8 +17,9 @@ type sockJSWebSocket struct {
 }
 
 // upgradeSockJS is like upgrade, but the messages of the connection are SockJS frames.
-func upgradeSockJS(w http.ResponseWriter, r *http.Request, maxFrameSize int) (net.Conn, error) {
-	ws, err := stompws.Upgrade(w, r, stompws.Options{MaxFrameSize: maxFrameSize, Codec: &sockJSCodec{}})
+func upgradeSockJS(w http.ResponseWriter, r *http.Request, opts stompws.Options) (net.Conn, error) {
+	opts.Codec = &sockJSCodec{}
+	ws, err := stompws.Upgrade(w, r, opts)
 	if err != nil {
 		return nil, err
 	}

@@ -43,6 +43,9 @@ type TLSFiles struct {
 // TLS holds the TLS configuration of a listener and reloads it when its files change. A reload affects only new
 // connections. TLS is safe for concurrent use.
 type TLS struct {
+	// NATSInfo, if not nil, returns the INFO that a NATS client expects before the handshake. Set it before Listen.
+	NATSInfo func() string
+
 	files      TLSFiles
 	log        *slog.Logger
 	connLogger func(net.Conn) *slog.Logger

@@ -23,10 +23,13 @@ const plaintextReplyTimeout = 500 * time.Millisecond
 func (t *TLS) Listen(l net.Listener) net.Listener {
 	config := t.config()
 	hl := newHandshakeListener(l, func(ctx context.Context, nc net.Conn) (net.Conn, error) {
+		if t.NATSInfo != nil {
+			_, _ = io.WriteString(nc, t.NATSInfo()) // If this fails, so does the handshake.
+		}
 		tlsConn := tls.Server(nc, config)
 		if err := tlsConn.HandshakeContext(ctx); err != nil {
 			t.logHandshakeError(nc, err)
-			replyToPlaintext(err)
+			t.replyToPlaintext(err)
 			return nil, err
 		}
 		return tlsConn, nil
@@ -68,7 +71,7 @@ const (
 
 // replyToPlaintext sends an error response if err shows that the client sent plaintext STOMP or HTTP. It then gives the
 // client time to read the response.
-func replyToPlaintext(err error) {
+func (t *TLS) replyToPlaintext(err error) {
 	var recordErr tls.RecordHeaderError
 	if !errors.As(err, &recordErr) || recordErr.Conn == nil {
 		return
@@ -82,6 +85,9 @@ func replyToPlaintext(err error) {
 			response = protocol.response
 			break
 		}
+	}
+	if t.NATSInfo != nil {
+		response = "-ERR 'Secure Connection - TLS Required'\r\n"
 	}
 	if response == "" {
 		return

@@ -12,13 +12,12 @@ import (
 var errUnavailable = errors.New("server is not running")
 
 // Upgrade checks the origin, completes a WebSocket handshake and returns a *stompws.Conn, which the caller must close.
-// On error, Upgrade has already written the HTTP response. Outgoing messages larger than maxFrameSize bytes are
-// fragmented; 0 means no limit.
-func Upgrade(w http.ResponseWriter, r *http.Request, origins Origins, maxFrameSize int) (net.Conn, error) {
+// On error, Upgrade has already written the HTTP response.
+func Upgrade(w http.ResponseWriter, r *http.Request, origins Origins, opts stompws.Options) (net.Conn, error) {
 	if !origins.IsAllowed(r) {
 		return nil, refuseOrigin(w)
 	}
-	return upgrade(w, r, maxFrameSize)
+	return upgrade(w, r, opts)
 }
 
 // RefuseUnavailable responds with 503 and returns an error for the log.
@@ -48,8 +47,8 @@ func refuseOrigin(w http.ResponseWriter) error {
 }
 
 // upgrade is Upgrade without the origin check.
-func upgrade(w http.ResponseWriter, r *http.Request, maxFrameSize int) (net.Conn, error) {
-	c, err := stompws.Upgrade(w, r, stompws.Options{MaxFrameSize: maxFrameSize})
+func upgrade(w http.ResponseWriter, r *http.Request, opts stompws.Options) (net.Conn, error) {
+	c, err := stompws.Upgrade(w, r, opts)
 	if err != nil {
 		return nil, err
 	}

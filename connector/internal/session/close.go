@@ -31,6 +31,7 @@ func (c *Conn) teardown(receiptID string, cause error) {
 	c.startWriteTimeout()
 	c.mu.Lock()
 	c.identity.stopExpiryTimer()
+	c.nats.stopPings()
 	c.mu.Unlock()
 	for s := range c.subs.all() {
 		s.stopDelivery()

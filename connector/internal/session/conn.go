@@ -19,6 +19,7 @@ import (
 	"github.com/natstomp/natstomp/connector/frame"
 	"github.com/natstomp/natstomp/connector/internal/backend"
 	"github.com/natstomp/natstomp/connector/internal/clienterr"
+	"github.com/natstomp/natstomp/connector/internal/gateway"
 	"github.com/natstomp/natstomp/connector/internal/headers"
 	"github.com/natstomp/natstomp/connector/internal/listen"
 	"github.com/natstomp/natstomp/connector/internal/memlimit"
@@ -26,14 +27,15 @@ import (
 	"github.com/natstomp/natstomp/connector/logging"
 )
 
-// Conn is the server side of one STOMP connection. The package comment describes its goroutines and its lock.
+// Conn is the server side of one connection. The package comment describes its goroutines and its lock.
 type Conn struct {
 	// Initialized by NewConn.
 	env             *Env
 	owner           Owner
 	netConn         net.Conn
 	transport       Transport
-	id              string // shown in the admin API; also the first part of every message id
+	nats            *natsState // nil for a STOMP client
+	id              string     // shown in the admin API; also the first part of every message id
 	log             *slog.Logger
 	auditLog        *slog.Logger
 	hooks           *Hooks // never nil
@@ -53,7 +55,8 @@ type Conn struct {
 	heartbeatBuffers [1][]byte // saves an allocation for each heart-beat
 
 	// readerMu lets the goroutine of a queueList add subscriptions as if it were the reader. The reader holds it during
-	// SUBSCRIBE, and during every frame once hasQueueWildcard is set.
+	// SUBSCRIBE, and during every frame once hasQueueWildcard is set. It also holds it during every operation of a NATS
+	// client, whose subscriptions can end on a timer.
 	readerMu           sync.Mutex
 	wildcardMatchCount int // guarded by readerMu; the queues that the wildcards of all queueLists have matched
 
@@ -124,7 +127,7 @@ type Owner interface {
 
 // NewConn returns the connection for a new socket; Start runs it. upgradeRequest is the request that opened a
 // WebSocket, or nil.
-func NewConn(env *Env, owner Owner, nc net.Conn, upgradeRequest *http.Request) *Conn {
+func NewConn(env *Env, owner Owner, nc net.Conn, protocol Protocol, upgradeRequest *http.Request) *Conn {
 	remote, remoteIP := nc.RemoteAddr().String(), socket.RemoteIP(nc)
 	c := &Conn{
 		env:        env,
@@ -152,6 +155,12 @@ func NewConn(env *Env, owner Owner, nc net.Conn, upgradeRequest *http.Request) *
 	}
 	c.decoder = frame.NewDecoder(&c.reader, frameLimitsBeforeConnect(&env.Limits, int(env.MaxBodyBytes.Load())))
 	c.decoder.SetLenient(env.Dialect.HasLenientSyntax())
+	if protocol == NATS {
+		c.nats = new(natsState)
+		if c.transport != TLS { // That listener has sent INFO before the handshake.
+			c.queueNATSText(frame.Connected, 0, gateway.Info(env.MaxBodyBytes.Load(), false))
+		}
+	}
 	return c
 }
 
@@ -197,6 +206,9 @@ func (c *Conn) readLoop() (receiptID string, err error) {
 			err = fmt.Errorf("panic: %v", p)
 		}
 	}()
+	if c.nats != nil {
+		return "", c.classifyReadError(c.readNATSOperations())
+	}
 	var f frame.Frame
 	for {
 		if c.identity.isLoggedIn() && int64(c.maxBodyBytes) != c.env.MaxBodyBytes.Load() {
@@ -239,13 +251,18 @@ func (c *Conn) classifyReadError(err error) error {
 	case c.reader.IsInterrupted():
 		return clienterr.ErrStopping
 	case c.identity.isLoggedIn():
-		err := fmt.Errorf("%w for %v, which is twice the heart-beat interval", clienterr.ErrReadTimeout, c.reader.IdleTimeout)
-		c.auditLog.Info("client.timeout", "session", c.identity.sessionID, "interval", (c.reader.IdleTimeout / 2).String(),
-			"reason", err.Error())
+		interval, detail := c.reader.IdleTimeout/2, "which is twice the heart-beat interval"
+		if c.nats != nil {
+			interval, detail = pingInterval, "not even a PONG"
+		}
+		err := fmt.Errorf("%w for %v, %s", clienterr.ErrReadTimeout, c.reader.IdleTimeout, detail)
+		c.auditLog.Info("client.timeout", "session", c.identity.sessionID, "interval", interval.String(), "reason", err.Error())
 		return err
 	// The peer never sent a byte. It is probably a health check or a port scan, so it gets no ERROR frame.
 	case c.traffic.bytesIn.Load() == 0:
 		return fmt.Errorf("%w within limits.connect_timeout (%v)", clienterr.ErrReadTimeout, c.env.Limits.ConnectTimeout)
+	case c.nats != nil:
+		return clienterr.Newf("Authentication Timeout: no complete CONNECT within limits.connect_timeout (%s)", c.env.Limits.ConnectTimeout)
 	}
 	return clienterr.Newf("no complete CONNECT frame received within limits.connect_timeout (%s); a frame must end with a NUL byte",
 		c.env.Limits.ConnectTimeout)
@@ -281,6 +298,10 @@ func (c *Conn) failLocked(err error, receiptID string) {
 // queueErrorFrame appends an ERROR to the outbox and counts it. The caller holds c.mu.
 func (c *Conn) queueErrorFrame(e *clienterr.Error, receiptID string) {
 	c.env.Metrics.CountError(clienterr.Reason(e))
+	if c.nats != nil {
+		c.queueNATSText(frame.Error, 1, gateway.FinalError(e, c.identity.isLoggedIn()))
+		return
+	}
 	errorFrame := clienterr.Encode(c.version, e, receiptID)
 	c.outbox.commit(frame.Error, 1, append(c.outbox.buffer(len(errorFrame)), errorFrame...))
 }

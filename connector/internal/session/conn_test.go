@@ -50,7 +50,7 @@ func newTestConn(t *testing.T) (*Conn, net.Conn) {
 	t.Helper()
 	server, client := net.Pipe()
 	t.Cleanup(func() { _ = client.Close() }) // The test may already have closed the pipe.
-	return NewConn(newTestEnv(), stubOwner{}, server, nil), client
+	return NewConn(newTestEnv(), stubOwner{}, server, STOMP, nil), client
 }
 
 // serveAndReadAll serves c until it closes, and returns all that the client received.

@@ -89,10 +89,24 @@ func (c *Conn) startSession(f *frame.Frame, version frame.Version) error {
 		return errAlreadyFailed
 	}
 	c.heartbeatInterval = serverHeartbeat
+	if c.nats != nil {
+		c.startNATSSession()
+	} else {
+		c.queueConnected(f, clientHeartbeat)
+	}
+	c.mu.Unlock()
+	c.wakeWriter()
+	c.auditLog.Info(logging.ClientConnected, "session", c.identity.sessionID, "identity", clienterr.Printable(c.identity.userName),
+		"version", c.Version(), "transport", c.transport.String(), c.hostAttr())
+	return nil
+}
+
+// queueConnected appends the response to the CONNECT f to the outbox. The caller holds c.mu.
+func (c *Conn) queueConnected(f *frame.Frame, clientHeartbeat time.Duration) {
 	b := append(c.outbox.buffer(512), "CONNECTED\nversion:"...)
-	b = append(b, version.String()...)
-	if version > frame.V10 {
-		b = strconv.AppendInt(append(b, "\nheart-beat:"...), serverHeartbeat.Milliseconds(), 10)
+	b = append(b, c.version.String()...)
+	if c.version > frame.V10 {
+		b = strconv.AppendInt(append(b, "\nheart-beat:"...), c.heartbeatInterval.Milliseconds(), 10)
 		b = strconv.AppendInt(append(b, ','), clientHeartbeat.Milliseconds(), 10)
 	}
 	b = append(b, "\nsession:"+c.identity.sessionID+"\nserver:"+c.env.ServerHeader...)
@@ -105,11 +119,6 @@ func (c *Conn) startSession(f *frame.Frame, version frame.Version) error {
 		b = frame.AppendHeader(b, frame.V10, "response-id", string(requestID))
 	}
 	c.outbox.commit(frame.Connected, 1, append(appendMetadata(b, c.identity.metadata), "\n\x00\n"...))
-	c.mu.Unlock()
-	c.wakeWriter()
-	c.auditLog.Info(logging.ClientConnected, "session", c.identity.sessionID, "identity", clienterr.Printable(c.identity.userName),
-		"version", version.String(), "transport", c.transport.String(), c.hostAttr())
-	return nil
 }
 
 // negotiateHeartbeat returns the heart-beat interval for one direction: the larger of the client's value and

@@ -7,7 +7,6 @@ import (
 
 	"github.com/natstomp/natstomp/bridge/stream"
 	"github.com/natstomp/natstomp/connector/adminapi"
-	"github.com/natstomp/natstomp/connector/frame"
 	"github.com/natstomp/natstomp/connector/internal/clienterr"
 	"github.com/natstomp/natstomp/router"
 )
@@ -34,8 +33,8 @@ func (c *Conn) Describe() (adminapi.Connection, bool) {
 	}
 	return adminapi.Connection{
 		ID: c.id, ClientID: c.identity.sessionID, Username: c.identity.shownLogin, RemoteAddr: c.netConn.RemoteAddr().String(),
-		Version: c.version.String(), Transport: c.transport.String(), ConnectedAt: c.identity.connectedAt,
-		Host: c.identity.host.Name(), ConnectClientID: clienterr.Printable(c.identity.clientID), Subscriptions: subs,
+		Version: c.Version(), Transport: c.transport.String(), ConnectedAt: c.identity.connectedAt,
+		Host: c.identity.host.Name(), ConnectClientID: c.shownClientID(), Subscriptions: subs,
 		PendingBytes: c.outbox.bufferedBytes(), PendingReceipts: c.receipts.len(), Unacked: c.credit.unackedCount,
 		FramesIn: trafficTotal(c.traffic.framesReceived[:]), FramesOut: trafficTotal(c.traffic.framesSent[:]),
 		BytesIn: c.traffic.bytesIn.Load(), BytesOut: c.traffic.bytesOut.Load(),
@@ -86,8 +85,21 @@ func (c *Conn) PublicSession() any { return c.publicSession }
 // RemoteAddr returns the address of the client.
 func (c *Conn) RemoteAddr() net.Addr { return c.netConn.RemoteAddr() }
 
-// Version returns the negotiated STOMP version. It is valid once the login has been accepted.
-func (c *Conn) Version() frame.Version { return c.version }
+// Version returns the negotiated STOMP version or NATSVersionLabel. It is valid once the login has been accepted.
+func (c *Conn) Version() string {
+	if c.nats != nil {
+		return NATSVersionLabel
+	}
+	return c.version.String()
+}
+
+// shownClientID returns the client-id of a STOMP client, or the name of a NATS client.
+func (c *Conn) shownClientID() string {
+	if c.nats != nil {
+		return c.nats.options.Name
+	}
+	return clienterr.Printable(c.identity.clientID)
+}
 
 // Transport returns the transport of the connection.
 func (c *Conn) Transport() Transport { return c.transport }

@@ -26,6 +26,12 @@
 // RECEIPTs are sent in the order of the client's frames. The first failure becomes the ERROR frame and closes the
 // connection. See refuse.go for the exceptions that apply if close_on_error is false.
 //
+// # NATS clients
+//
+// A client of the NATS gateway has the same Conn. Its reader converts each operation to a frame in memory, and calls
+// the same handlers (gateway.go, gateway_publish.go and gateway_subscribe.go). Messages, receipts and errors are
+// encoded for NATS when they enter the outbox. Package gateway is the codec.
+//
 // # Files
 //
 // Start with conn.go (the Conn type and the read loop) and dispatch.go, which selects the handler of each command:

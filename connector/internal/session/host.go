@@ -20,6 +20,8 @@ func (c *Conn) selectHost(name string) (router.Host, *router.Router, error) {
 		return "", c.env.Router, nil
 	case isKnown:
 		return host, r, nil
+	case c.nats != nil:
+		return "", nil, clienterr.Newf("the user name starts with %q, which is not a virtual host of this server", clienterr.Sanitize(name))
 	case c.env.Router.HasHosts() && c.env.Dialect.RefusesUnknownHosts():
 		return "", nil, clienterr.Newf("header host is %q, which is not a virtual host of this server; send / for the default host",
 			clienterr.Sanitize(name))
@@ -32,7 +34,7 @@ func (c *Conn) mayExpectOwnHost(name []byte) bool {
 	if c.env.Router.HasHosts() {
 		return c.transport != InProcess && c.identity.host != router.HostNamed(string(name))
 	}
-	if c.env.Dialect.IgnoresHost(string(name)) {
+	if c.nats != nil || c.env.Dialect.IgnoresHost(string(name)) {
 		return false
 	}
 	return c.env.Logs.Compatibility.IsAnotherHost(name)
@@ -52,7 +54,7 @@ func (c *Conn) hostAttr() slog.Attr {
 // parser returns the parser for the destinations of the connection's frames.
 func (c *Conn) parser() access.Parser {
 	p := c.env.Parser()
-	p.Router = c.identity.router
+	p.Router, p.StompResponders = c.identity.router, p.StompResponders || c.nats != nil
 	return p
 }
 

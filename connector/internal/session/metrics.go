@@ -35,7 +35,7 @@ func (c *Conn) AddToSample(sample *metrics.Sample) {
 	}
 	labels := metrics.ConnLabels{Transport: c.transport.String(), Version: NoVersionLabel}
 	if c.identity.isLoggedIn() {
-		labels.Version = c.version.String()
+		labels.Version = c.Version()
 	}
 	sample.Connections[labels]++
 	for s := range c.subs.all() {

@@ -152,6 +152,9 @@ func (l *queueList) addMatches(stopsAtError bool) (changed <-chan struct{}, firs
 // it waits for NATS.
 func (l *queueList) addMatch(route router.Route) error {
 	c := l.conn
+	if c.skipsParent(&l.wildcards[0].route, route.Channel) { // A NATS client has only one wildcard in a list.
+		return nil
+	}
 	if isAllowed, err := l.mayRead(route); !isAllowed {
 		return err
 	}
@@ -167,6 +170,7 @@ func (l *queueList) addMatch(route router.Route) error {
 	opts := wildcard.deliveryOptions().ForRoute(wildcard.route)
 	destination, _ := opts.DestinationFor(c.env.Router, route.Subject) // The name of a queue is always valid.
 	s := c.newSubscription(compat.SubscribeQueue, l.key, route, destination)
+	s.nats = wildcard.nats
 	if err := s.prepare(l.frame, compat.SubscribeQueue); err != nil {
 		return err
 	}

@@ -7,6 +7,7 @@ import (
 	"github.com/natstomp/natstomp/bridge/stream"
 	"github.com/natstomp/natstomp/connector/frame"
 	"github.com/natstomp/natstomp/connector/internal/clienterr"
+	"github.com/natstomp/natstomp/connector/internal/gateway"
 )
 
 // receiptOverheadBytes is the size in bytes of a RECEIPT frame without its receipt id.
@@ -33,7 +34,8 @@ type receiptSlot struct {
 	// keepsConnectionOpen means that the ERROR for err does not close the connection.
 	keepsConnectionOpen bool
 	err                 error
-	afterReceipt        func() // if not nil, runs right after the RECEIPT is queued, with the connection's mutex held
+	afterReceipt        func()         // if not nil, runs right after the RECEIPT is queued, with the connection's mutex held
+	natsOperation       *natsOperation // nil unless the frame stands for an operation of a NATS client
 }
 
 // len returns the number of pending slots.
@@ -70,13 +72,18 @@ func (q *receiptQueue) find(slotNumber uint64) *receiptSlot {
 }
 
 // complete records the result of a slot. stream.ErrDuplicate counts as success. Only the first result of a slot counts.
-func (q *receiptQueue) complete(slotNumber uint64, err error) {
+// isRefused is true if complete has decided that the error does not close the connection.
+func (q *receiptQueue) complete(slotNumber uint64, err error) (isRefused bool) {
 	if s := q.find(slotNumber); s != nil && !s.completed {
 		s.completed, s.err = true, err
 		if errors.Is(err, stream.ErrDuplicate) {
 			s.isDuplicate, s.err = true, nil
+		} else if op := s.natsOperation; err != nil && !s.keepsConnectionOpen && op != nil && op.kind == gateway.Publish {
+			s.keepsConnectionOpen = gateway.ConcernsOnePublish(err)
+			return s.keepsConnectionOpen
 		}
 	}
+	return false
 }
 
 // pop removes and returns the oldest slot. It returns false if the queue is empty or that slot has not completed.
@@ -115,6 +122,9 @@ func (c *Conn) reserveReceipt(receiptID string, size int, afterReceipt func()) u
 // reserveSlot is like reserveReceipt. mayDeferSync is true for a SEND whose disk sync may be put off. Any other frame
 // needs the results of the earlier ones, so it starts their syncs. So does a frame that has to wait for room.
 func (c *Conn) reserveSlot(slot receiptSlot, mayDeferSync bool) uint64 {
+	if op := c.nats.pendingOperation(); op != nil {
+		slot.natsOperation, slot.frameBytes = op, slot.frameBytes+len(op.subject)+len(op.group)+len(op.reply)
+	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	limits, q := &c.env.Limits, &c.receipts
@@ -146,7 +156,9 @@ func (c *Conn) waitForEarlierFrames() bool {
 // block. Any goroutine that does not hold c.mu may call it.
 func (c *Conn) completeReceipt(slotNumber uint64, err error) {
 	c.mu.Lock()
-	c.receipts.complete(slotNumber, err)
+	if isRefused := c.receipts.complete(slotNumber, err); isRefused {
+		defer c.logClientError(err)
+	}
 	c.queueDueReceipts()
 	writerHasWork := !c.outbox.isEmpty() || c.outbox.closed
 	c.mu.Unlock()
@@ -165,6 +177,9 @@ func (c *Conn) queueDueReceipts() {
 			break
 		}
 		anySlotFreed = true
+		if c.nats != nil && !c.outbox.closed {
+			c.queueNATSResult(s)
+		}
 		if s.err != nil && !s.keepsConnectionOpen {
 			c.failLocked(s.err, s.receiptID)
 			break
@@ -175,7 +190,7 @@ func (c *Conn) queueDueReceipts() {
 			break
 		}
 		switch {
-		case c.outbox.closed:
+		case c.outbox.closed, c.nats != nil:
 		case s.err != nil:
 			c.queueErrorFrame(clienterr.From(s.err), s.receiptID)
 		case s.receiptID != "":

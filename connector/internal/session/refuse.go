@@ -3,6 +3,7 @@ package session
 import (
 	"github.com/natstomp/natstomp/connector/frame"
 	"github.com/natstomp/natstomp/connector/internal/clienterr"
+	"github.com/natstomp/natstomp/connector/internal/gateway"
 )
 
 // This file keeps connections open after an ERROR if close_on_error is false. If a handler fails and canContinueAfter
@@ -11,11 +12,17 @@ import (
 
 // canContinueAfter reports whether the settings and the kind of error allow the connection to stay open.
 func (c *Conn) canContinueAfter(err error) bool {
-	return !c.env.CloseOnError && c.transport != InProcess && clienterr.ConcernsOneFrame(err)
+	if c.nats.isPublishing() {
+		return gateway.ConcernsOnePublish(err)
+	}
+	return (!c.env.CloseOnError || c.nats != nil) && c.transport != InProcess && clienterr.ConcernsOneFrame(err)
 }
 
 // couldHideLoss reports whether a message could be lost unnoticed if the server refuses f but keeps the connection.
 func (c *Conn) couldHideLoss(f *frame.Frame) bool {
+	if c.nats != nil {
+		return false // A PubAck confirms only its own message.
+	}
 	// Without a receipt header, the ERROR cannot identify f. The client would then assume that a later RECEIPT confirms
 	// f too (STOMP 1.2, RECEIPT).
 	isUnnamed := c.receiptIDOf(f) == ""

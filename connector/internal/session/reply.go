@@ -81,6 +81,10 @@ func (c *Conn) rewriteReplyTo(f *frame.Frame) error {
 // subscription yet, it creates an implicit subscription whose id is the destination, as RabbitMQ does. With
 // rpc.hold_early_replies, that subscription only collects the messages for a later SUBSCRIBE.
 func (c *Conn) subscriptionForReplyTo(destination []byte, route router.Route) (*replySubscription, error) {
+	if c.nats != nil {
+		return nil, clienterr.Newf("header reply-to is %s, which is not a reply address; use the subject of an inbox",
+			clienterr.Sanitize(destination))
+	}
 	if s := c.subs.findReply(route); s != nil {
 		return s, nil
 	}

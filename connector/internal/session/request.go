@@ -7,13 +7,14 @@ import (
 	"github.com/natstomp/natstomp/connector/frame"
 	"github.com/natstomp/natstomp/connector/internal/backend"
 	"github.com/natstomp/natstomp/connector/internal/clienterr"
+	"github.com/natstomp/natstomp/connector/internal/gateway"
 	"github.com/natstomp/natstomp/connector/internal/headers"
 	"github.com/natstomp/natstomp/router"
 )
 
 // outgoingRequest is a SEND to /command or /query that is waiting for its reply.
 type outgoingRequest struct {
-	sub            *replySubscription     // the subscription that receives the reply
+	sub            *liveSubscription      // the subscription that receives the reply
 	backendRequest backend.PendingRequest // used only by the reader goroutine
 }
 
@@ -34,7 +35,7 @@ func (rs *outgoingRequests) add(r *outgoingRequest, limit int) bool {
 
 // requestOptions holds the parsed headers of a request.
 type requestOptions struct {
-	sub           *replySubscription
+	sub           *liveSubscription
 	timeout       time.Duration
 	correlationID *string
 }
@@ -43,26 +44,42 @@ type requestOptions struct {
 // /temp-topic destination of this connection.
 func (c *Conn) parseRequestOptions(f *frame.Frame) (requestOptions, error) {
 	var opts requestOptions
-	replyTo, err := headers.Required(f, "reply-to")
-	if err != nil {
+	var err error
+	if opts.sub, err = c.subscriptionForResponse(f); err != nil {
 		return opts, err
 	}
+	opts.timeout, opts.correlationID, err = headers.RequestOptions(f, c.env.RPC.Timeout)
+	return opts, err
+}
+
+// subscriptionForResponse returns the subscription that receives the response to the request f.
+func (c *Conn) subscriptionForResponse(f *frame.Frame) (*liveSubscription, error) {
+	if c.nats != nil {
+		if c.nats.inbox == nil {
+			return nil, clienterr.Newf("a command or a query needs a reply subject that this connection is subscribed to")
+		}
+		return c.nats.inbox, nil
+	}
+	replyTo, err := headers.Required(f, "reply-to")
+	if err != nil {
+		return nil, err
+	}
 	if !isReplyDestination(replyTo) {
-		return opts, clienterr.Newf("header reply-to must be a /temp-queue/ or /temp-topic/ destination, or a /reply/ destination "+
+		return nil, clienterr.Newf("header reply-to must be a /temp-queue/ or /temp-topic/ destination, or a /reply/ destination "+
 			"that this connection is subscribed to, not %s", clienterr.Sanitize(replyTo))
 	}
 	route, isCached := c.routeCache[string(replyTo)]
 	if !isCached {
 		if route, err = c.parseDestination(replyTo, router.Send); err != nil {
-			return opts, err
+			return nil, err
 		}
 		c.routeCache.add(replyTo, route)
 	}
-	if opts.sub, err = c.subscriptionForReplyTo(replyTo, route); err != nil {
-		return opts, err
+	s, err := c.subscriptionForReplyTo(replyTo, route)
+	if err != nil {
+		return nil, err
 	}
-	opts.timeout, opts.correlationID, err = headers.RequestOptions(f, c.env.RPC.Timeout)
-	return opts, err
+	return s.live, nil
 }
 
 // sendRequest sends a request. The client receives exactly one MESSAGE for it, a reply or an error, as long as the
@@ -77,6 +94,9 @@ func (c *Conn) sendRequest(route router.Route, f *frame.Frame) error {
 		Route: route, Headers: f.Headers, Body: f.Body,
 		Timeout: opts.timeout, CorrelationID: opts.correlationID, DeliveryOptions: opts.sub.deliveryOptions(),
 		Done: r.deliverResponse,
+	}
+	if c.nats != nil {
+		req.DeliveryOptions.Destination = gateway.InboxPrefix + string(c.nats.op.Reply)
 	}
 	c.mu.Lock()
 	hasRoom := c.outgoingRequests.add(r, c.env.Limits.RPCPending)

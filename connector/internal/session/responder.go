@@ -49,6 +49,10 @@ func (s *liveSubscription) acceptRequest(req *rpc.IncomingRequest) (rejectReason
 			return rpc.ResponderBusy
 		}
 	}
+	if s.nats != nil {
+		s.enqueueMessage(req.AppendFrameTail(make([]byte, 0, req.Size()), replyTo), false, "")
+		return ""
+	}
 	if s.mode != ackAuto {
 		s.ackWindow.add(s.lastMsgNum + 1)
 	}
@@ -80,6 +84,12 @@ func (c *Conn) sendReply(route router.Route, f *frame.Frame, done func(error)) e
 // rejectPendingRequests sends an error response for each request that a closed subscription has not replied to.
 func (s *liveSubscription) rejectPendingRequests() {
 	c := s.conn
+	c.mu.Lock()
+	isDraining := s.isStopped()
+	c.mu.Unlock()
+	if isDraining {
+		return // A NATS client replies after its UNSUB.
+	}
 	for _, replySubject := range c.incomingRequests.abandon(s.index) {
 		if err := c.env.Backend.Reject(replySubject, rpc.ResponderLeft); err != nil {
 			c.log.Debug("failed to notify the requester that the responder left", "err", err)

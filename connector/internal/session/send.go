@@ -83,6 +83,9 @@ func (c *Conn) sendToOneDestination(f *frame.Frame) error {
 	if err != nil {
 		return err
 	}
+	if c.nats != nil {
+		c.stampNATSMessage(f, &route)
+	}
 	name, _, isExchange := router.ExchangeOf(route)
 	if isExchange && c.env.Exchanges[name] != nil || route.Pattern == router.Queues && headers.HasSchedule(f) {
 		return c.sendToTargets(f, []exchange.Target{{Destination: f.Get("destination"), Route: route}}, false)
@@ -127,6 +130,9 @@ func (c *Conn) store(s bridge.Send, receiptID string) {
 	timing := &publishTiming{timer: c.env.storeTimers[s.Route.Pattern], start: time.Now()}
 	if mayDeferSync {
 		s.OnStored = func() { timing.end(nil) }
+	}
+	if op := c.nats.pendingOperation(); op != nil {
+		s.Sequence = &op.sequence
 	}
 	c.env.Backend.SendQueue(s, c.withSpanEnd(func(err error) {
 		timing.end(err)

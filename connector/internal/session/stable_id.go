@@ -50,7 +50,7 @@ func (x *stableIDIndex) remove(ref deliveryRef) {
 // hasStableIDs reports whether the message-id is part of the encoded messages that the subscription receives. A request
 // is delivered only once, so a responder keeps the IDs of its deliveries.
 func (s *subscription) hasStableIDs() bool {
-	return s.conn.env.IsJMS && s.route.Pattern != router.Commands && s.route.Pattern != router.Queries
+	return s.conn.env.IsJMS && s.nats == nil && s.route.Pattern != router.Commands && s.route.Pattern != router.Queries
 }
 
 // addToAckWindow records the next message of a subscription that is not a consumer as unacked. The caller holds

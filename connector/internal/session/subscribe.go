@@ -177,6 +177,9 @@ func (c *Conn) newSubscription(scope compat.Scope, key string, route router.Rout
 		s, consumer.stored, consumer.consumer = &consumer.subscription, &consumer.storedSubscription, consumer
 	}
 	s.conn, s.key, s.index, s.route = c, key, c.subs.takeIndex(), route
+	if c.nats != nil {
+		s.nats = c.nats.newSub
+	}
 	s.rawDestination, s.destination = destination, c.destinationHeader(route, destination, key)
 	return s
 }
@@ -226,6 +229,9 @@ func (s *subscription) parseAckOptions(f *frame.Frame) error {
 		s.mode = ackIndividual
 	default:
 		return err
+	}
+	if s.nats != nil && s.consumer != nil {
+		s.mode = ackIndividual
 	}
 	if s.mode != ackAuto {
 		// Without a header there is no limit, so a client that never acks still gets all messages. subscribePull sets
@@ -281,7 +287,7 @@ func (c *Conn) subscribeTopics(f *frame.Frame, subs []*subscription) (err error)
 		if groups[i], err = headers.GroupName(f, c.identity.userName, &entry.route); err != nil {
 			return err
 		}
-		if entry.live.noLocal, err = headers.Bool(f, "no-local"); err != nil {
+		if entry.live.noLocal, err = c.parseNoLocal(f); err != nil {
 			return err
 		}
 	}
@@ -310,6 +316,12 @@ func (c *Conn) subscribeTopics(f *frame.Frame, subs []*subscription) (err error)
 		<-subscribeConfirmed // Wait until NATS has confirmed the subscription. Otherwise it could miss this client's next SENDs.
 	}
 	return nil
+}
+
+// parseNoLocal reports whether the SUBSCRIBE f skips the messages of its own connection.
+func (c *Conn) parseNoLocal(f *frame.Frame) (bool, error) {
+	noLocal, err := headers.Bool(f, "no-local")
+	return noLocal || c.nats != nil && !c.nats.options.WantsEcho, err
 }
 
 // prepareQueue prepares s to consume from a queue, and returns its pullOpener.

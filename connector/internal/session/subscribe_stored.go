@@ -160,7 +160,7 @@ func (c *Conn) virtualTopicOpener(s *consumerSubscription) pullOpener {
 		}
 		req := durableRequest(pullReq, id)
 		req.Route = topic
-		parent, hasParent := c.env.Router.ParentRoute(s.route)
+		parent, hasParent := c.parentRoute(s.route)
 		if parentTopic, ok := c.env.Router.VirtualTopic(parent); hasParent && ok && c.identity.isAllowed(authz.Read, &parent) {
 			s.parentTopicRoute, req.ParentSubject = &parent, parentTopic.Subject
 		}

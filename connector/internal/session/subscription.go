@@ -8,6 +8,7 @@ import (
 	"github.com/natstomp/natstomp/bridge/message"
 	"github.com/natstomp/natstomp/bridge/storedtopic"
 	"github.com/natstomp/natstomp/connector/frame"
+	"github.com/natstomp/natstomp/connector/internal/gateway"
 	"github.com/natstomp/natstomp/connector/internal/headers"
 	"github.com/natstomp/natstomp/connector/internal/memlimit"
 	"github.com/natstomp/natstomp/router"
@@ -44,8 +45,9 @@ type subscription struct {
 
 	// The reader goroutine sets the fields in this group during SUBSCRIBE. They do not change afterwards.
 	conn            *Conn
-	key             string // see subscriptionKey
-	index           uint32 // unique within the connection; the second part of message ids
+	nats            *natsSubscription // nil for a STOMP client
+	key             string            // see subscriptionKey
+	index           uint32            // unique within the connection; the second part of message ids
 	mode            ackMode
 	wantsJSON       bool // the transformation header asks for JSON, which applies only to statistics
 	route           router.Route
@@ -96,7 +98,7 @@ func (s *subscription) deliveryOptions() message.DeliveryOptions {
 	usesDotSeparator := s.destination == "" && s.route.UsesDotSeparators(s.rawDestination, s.conn.env.Dialect.IsForeign())
 	return message.DeliveryOptions{
 		Version: s.conn.version, Destination: s.destination, UseDotSeparator: usesDotSeparator, Selector: s.selector, Account: s.conn.workAccount,
-		Defaults: s.conn.env.MessageDefaults, IsJMS: s.hasStableIDs(), ShowHost: s.conn.transport == InProcess,
+		Defaults: s.conn.env.MessageDefaults, IsJMS: s.hasStableIDs(), ShowHost: s.conn.transport == InProcess, IsForGateway: s.nats != nil,
 	}
 }
 
@@ -114,12 +116,30 @@ func (s *subscription) maxDeliveryHeadersSize() int {
 	return len(s.framePrefix) + len(s.ackHeaderPrefix) + 2*21
 }
 
+// countMessage assigns the next message number. The caller holds conn.mu.
+func (s *subscription) countMessage() {
+	s.lastMsgNum++
+	s.conn.traffic.messagesDelivered[s.route.Pattern].Add(1)
+}
+
+// appendToOutbox appends a whole message to a buffer of the outbox. The caller holds conn.mu, and commits the result.
+func (s *subscription) appendToOutbox(headersAndBody []byte, senderConnID string) []byte {
+	dst := s.conn.outbox.buffer(s.maxDeliveryHeadersSize() + len(headersAndBody))
+	if s.nats == nil {
+		return append(s.appendDeliveryHeaders(dst, senderConnID), headersAndBody...)
+	}
+	dst, body, ok := s.appendNATSHead(dst, headersAndBody)
+	if !ok {
+		return dst
+	}
+	return append(append(dst, body...), gateway.LineEnd...)
+}
+
 // appendDeliveryHeaders assigns the next message number, and appends the start of a MESSAGE frame to dst: the command
 // and the subscription, message-id and ack headers. It leaves a stable message-id to the rest of the frame. For the
 // host application it also appends message.SenderConnHeader. The caller holds conn.mu.
 func (s *subscription) appendDeliveryHeaders(dst []byte, senderConnID string) []byte {
-	s.lastMsgNum++
-	s.conn.traffic.messagesDelivered[s.route.Pattern].Add(1)
+	s.countMessage()
 	dst = append(dst, s.framePrefix...)
 	if !s.hasStableIDs() {
 		dst = append(strconv.AppendUint(dst, s.lastMsgNum, 10), '\n')
@@ -152,7 +172,7 @@ func (s *subscription) IsClosed() bool {
 
 // isClosedLocked is like IsClosed, for a caller that holds conn.mu.
 func (s *subscription) isClosedLocked() bool {
-	return s.closed || s.conn.closing.Load() || s.conn.outbox.closed
+	return s.closed || s.conn.closing.Load() || s.conn.outbox.closed || s.isStopped() && s.consumer == nil
 }
 
 // stopDelivery marks the subscription as closed. No MESSAGE is queued for it afterwards.
@@ -161,6 +181,9 @@ func (s *subscription) stopDelivery() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	s.closed = true
+	if s.nats != nil && s.nats.closeTimer != nil {
+		s.nats.closeTimer.Stop()
+	}
 	if s.live != nil {
 		s.live.discardWaitingMessages()
 	} else {
@@ -170,6 +193,9 @@ func (s *subscription) stopDelivery() {
 
 // closeBackend ends the subscription in NATS and requeues its unacked messages. It waits for NATS.
 func (s *subscription) closeBackend() {
+	if s.nats != nil && s.nats.address != nil {
+		s.nats.address.Close()
+	}
 	switch {
 	case s.reply != nil:
 		s.reply.closeAddress()

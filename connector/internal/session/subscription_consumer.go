@@ -115,10 +115,10 @@ func (s *consumerSubscription) acceptQueueMessage(headersAndBody []byte, d strea
 	c := s.conn
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if s.isClosedLocked() || !s.tryAdmit(d) || d.IsReplay && !c.chargeReplay(len(headersAndBody)) {
+	if s.isClosedLocked() || s.isStopped() || !s.tryAdmit(d) || d.IsReplay && !c.chargeReplay(len(headersAndBody)) {
 		return false
 	}
-	c.outbox.commitPulled(append(s.appendDeliveryHeaders(c.outbox.buffer(s.maxDeliveryHeadersSize()+len(headersAndBody)), d.Origin), headersAndBody...))
+	c.outbox.commitPulled(s.appendToOutbox(headersAndBody, d.Origin))
 	s.recordDelivery(headersAndBody, d)
 	if s.unackedCount++; s.unackedCount == 1 {
 		s.unackedSince = time.Now()

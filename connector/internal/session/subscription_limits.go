@@ -56,6 +56,9 @@ func (s *subscription) reserveMemory(f *frame.Frame, isStored bool, group string
 	if s.route.IsQueueWildcard() { // Its queueList keeps the headers.
 		properties.TextBytes += message.Size(f.Headers, nil) + len(f.Headers)*keptHeaderOverheadBytes
 	}
+	if s.nats != nil {
+		properties.TextBytes += len(s.nats.subject)
+	}
 	s.memoryUsage = memlimit.Estimate(properties)
 	return s.conn.subscriptionMemory.Add(s.memoryUsage)
 }

@@ -96,17 +96,19 @@ func (s *liveSubscription) enqueueMessage(headersAndBody []byte, isBufferShared 
 		s.framesBeforeReceipt = append(s.appendDeliveryHeaders(s.framesBeforeReceipt, senderConnID), headersAndBody...)
 		return
 	}
-	size := s.maxDeliveryHeadersSize()
-	if !isBufferShared {
-		size += len(headersAndBody)
-	}
-	b := s.appendDeliveryHeaders(c.outbox.buffer(size), senderConnID)
-	if isBufferShared {
-		c.outbox.commit(frame.Message, 1, b)
+	switch {
+	case !isBufferShared:
+		c.outbox.commit(frame.Message, 1, s.appendToOutbox(headersAndBody, senderConnID))
+	case s.nats == nil:
+		c.outbox.commit(frame.Message, 1, s.appendDeliveryHeaders(c.outbox.buffer(s.maxDeliveryHeadersSize()), senderConnID))
 		c.outbox.appendShared(headersAndBody)
-		return
+	default:
+		if head, body, ok := s.appendNATSHead(c.outbox.buffer(s.maxDeliveryHeadersSize()), headersAndBody); ok {
+			c.outbox.commit(frame.Message, 1, head)
+			c.outbox.appendShared(body)
+			c.outbox.appendShared(natsLineEnd)
+		}
 	}
-	c.outbox.commit(frame.Message, 1, append(b, headersAndBody...))
 }
 
 // mustHoldMessage reports whether the next live message has to wait in the backlog. The caller holds conn.mu.

@@ -35,7 +35,9 @@ func (s *storedSubscription) startDelivery() {
 }
 
 // canFetch reports whether the subscription has started and is still open. The caller holds conn.mu.
-func (s *storedSubscription) canFetch() bool { return !s.awaitsReceipt && !s.isClosedLocked() }
+func (s *storedSubscription) canFetch() bool {
+	return !s.awaitsReceipt && !s.isClosedLocked() && !s.isStopped()
+}
 
 // freeOutboxBytes returns the room for stored messages in the outbox, which may be negative. The caller holds conn.mu.
 func (s *storedSubscription) freeOutboxBytes() int {
@@ -82,7 +84,7 @@ func (s *storedSubscription) DeliverStored(headersAndBody []byte, isReplay bool)
 		if s.mode != ackAuto {
 			s.addToAckWindow(headersAndBody)
 		}
-		c.outbox.commitPulled(append(s.appendDeliveryHeaders(c.outbox.buffer(s.maxDeliveryHeadersSize()+len(headersAndBody)), ""), headersAndBody...))
+		c.outbox.commitPulled(s.appendToOutbox(headersAndBody, ""))
 	}
 	c.mu.Unlock()
 	if accepted {

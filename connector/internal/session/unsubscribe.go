@@ -32,13 +32,18 @@ func (c *Conn) handleUnsubscribe(f *frame.Frame) error {
 	if err != nil {
 		return err
 	}
+	c.unsubscribe(s, c.receiptIDOf(f))
+	return nil
+}
+
+// unsubscribe ends s and the other entries of its list.
+func (c *Conn) unsubscribe(s *subscription, receiptID string) {
 	subs := c.subs.listEntries(s.key)
 	for _, entry := range subs {
 		c.closeSubscription(entry)
 	}
-	receiptSlot := c.reserveReceipt(c.receiptIDOf(f), 0, nil)
+	receiptSlot := c.reserveReceipt(receiptID, 0, nil)
 	c.finishUnsubscribe(subs, func(error) { c.completeReceipt(receiptSlot, nil) })
-	return nil
 }
 
 // finishUnsubscribe calls closeBackend and the Unsubscribed hook for closed subscriptions, and then done.

@@ -4,14 +4,13 @@ import (
 	"github.com/natstomp/natstomp/bridge/message"
 	"github.com/natstomp/natstomp/bridge/topic"
 	"github.com/natstomp/natstomp/connector/frame"
-	"github.com/natstomp/natstomp/connector/internal/headers"
 	"github.com/natstomp/natstomp/router"
 )
 
 // subscribeUser subscribes to /user. It needs no NATS subscription, because the node receives the messages for all
 // users and passes them to DeliverToUser.
 func (c *Conn) subscribeUser(f *frame.Frame, s *liveSubscription) (err error) {
-	if s.noLocal, err = headers.Bool(f, "no-local"); err != nil {
+	if s.noLocal, err = c.parseNoLocal(f); err != nil {
 		return err
 	}
 	receiptID := c.receiptIDOf(f)
@@ -36,7 +35,7 @@ func (c *Conn) recipientsOf(m *topic.UserMessage) (recipients []userRecipient) {
 	for sub := range c.subs.all() {
 		switch s := sub.live; {
 		case s == nil:
-		case s.route.Pattern == router.User && c.identity.matchesUserChannel(&s.route, m.Channel):
+		case s.route.Pattern == router.User && c.identity.matchesUserChannel(&s.route, m.Channel) && !c.skipsParent(&s.route, m.Channel):
 			recipients = append(recipients, userRecipient{s, s.deliveryOptions().ForRoute(s.route), false})
 		case m.Topic == "" || s.topicSub == nil || s.route.LeadingWildcard && c.env.Router.IsReserved(m.Topic):
 		case router.Covers(s.route.Subject, m.Topic):

@@ -5,7 +5,6 @@ import (
 
 	"github.com/natstomp/natstomp/bridge/queue"
 	"github.com/natstomp/natstomp/bridge/stream"
-	"github.com/natstomp/natstomp/connector/internal/clienterr"
 	"github.com/natstomp/natstomp/router"
 )
 
@@ -51,7 +50,7 @@ func (s *consumerSubscription) recordDelivery(headersAndBody []byte, d stream.De
 func (s *consumerSubscription) identify() *queue.Consumer {
 	c := s.conn
 	return &queue.Consumer{
-		ConnectionID: c.id, Username: c.identity.shownLogin, ConnectClientID: clienterr.Printable(c.identity.clientID),
+		ConnectionID: c.id, Username: c.identity.shownLogin, ConnectClientID: c.shownClientID(),
 		RemoteAddr: c.netConn.RemoteAddr().String(), SubscriptionID: s.clientAssignedID(),
 	}
 }

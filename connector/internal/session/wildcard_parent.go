@@ -19,11 +19,22 @@ type parentTopicSubscription struct {
 	topicSub     backend.TopicSubscription
 }
 
+// parentRoute is like router.Router.ParentRoute. The wildcards of a NATS client have no parent.
+func (c *Conn) parentRoute(route router.Route) (router.Route, bool) {
+	parent, ok := c.env.Router.ParentRoute(route)
+	return parent, ok && c.nats == nil
+}
+
+// skipsParent reports whether the client does not receive channel, which wildcard matches by the rules of STOMP.
+func (c *Conn) skipsParent(wildcard *router.Route, channel string) bool {
+	return c.nats != nil && !router.Covers(wildcard.Channel, channel)
+}
+
 // subscribeParentTopic adds the parent channel "a" to a topic subscription to the wildcard "a.>", if the client may
 // read "a". It calls done when NATS has confirmed or refused the extra subscription, or at once if none is needed. If
 // NATS refuses it, the subscription to "a.>" still works.
 func (c *Conn) subscribeParentTopic(s *liveSubscription, group string, done func()) {
-	route, ok := c.env.Router.ParentRoute(s.route)
+	route, ok := c.parentRoute(s.route)
 	if !ok || route.Pattern != router.Events || !c.identity.isAllowed(authz.Read, &route) {
 		done()
 		return
@@ -52,7 +63,7 @@ func (c *Conn) subscribeParentTopic(s *liveSubscription, group string, done func
 // parent's NATS subject. The result is empty if the parent is in another stream or the client may not read it. If the
 // client later loses its permission for the parent, the connection is closed.
 func (c *Conn) includeStoredParentTopic(s *storedSubscription) string {
-	route, ok := c.env.Router.ParentRoute(s.route)
+	route, ok := c.parentRoute(s.route)
 	isSameStream := route.Pattern == router.Events || bridge.SameStream(s.route, route)
 	if !ok || !isSameStream || route.Subject == "" || !c.identity.isAllowed(authz.Read, &route) {
 		return ""

@@ -36,7 +36,7 @@ const columns = (showNode) => [
     h("small", { class: "wide-screen-only", title: c.connect_client_id && `Client ID: ${c.connect_client_id}` }, [c.host && `@${c.host}`, c.connect_client_id].filter(Boolean).join(" · ")),
   ] },
   { title: "Client address", width: "9.5rem", wideScreenOnly: true, cell: (c) => c.remote_addr },
-  { title: "Protocol", width: "4.75rem", wideScreenOnly: true, tooltip: "Transport and STOMP version", cell: (c) => `${c.transport} ${c.version}` },
+  { title: "Protocol", width: "4.75rem", wideScreenOnly: true, tooltip: "Transport, and the STOMP version or NATS", cell: (c) => `${c.transport} ${c.version}` },
   showNode && { title: "Node", key: "node", ascending: true, width: "5.5rem", wideScreenOnly: true, isName: true, cell: (c) => c.node },
   { title: "Age", key: "connected_at", width: "5.25rem", number: true, wideScreenOnly: true, tooltip: "Time since the client connected", cell: (c) => formatAge(c.connected_at) },
   { title: "Subscriptions", width: "6.25rem", number: true, wideScreenOnly: true, cell: (c) => formatCount(c.subscriptions.length) },
@@ -147,7 +147,7 @@ const renderConnection = (c) => [
   card({ title: "Subscriptions" }, table({ label: "Subscriptions", columns: subscriptionColumns, rows: c.subscriptions, emptyText: "This connection has no subscriptions." })),
   h("div", { class: "columns" },
     card({ title: "Client" }, definitionList([["Client ID", c.connect_client_id], ["Address", c.remote_addr],
-      ["Protocol", `${c.transport}, STOMP ${c.version}`], ["Connected at", formatTime(c.connected_at, "date")]])),
+      ["Protocol", `${c.transport}, ${c.version === "nats" ? "NATS" : `STOMP ${c.version}`}`], ["Connected at", formatTime(c.connected_at, "date")]])),
     card({ title: "Session" }, definitionList([["Node", c.node], ["Virtual host", hostName(c)], ["Connection ID", c.id], ["Session header", c.client_id === c.id ? "" : c.client_id],
       ["Waiting for NATS", pluralize(c.pending_receipts, "frame")]]))),
 ];

@@ -239,7 +239,7 @@ func TestEquivalentSessions(t *testing.T) {
 
 func TestReservedSubjects(t *testing.T) {
 	s := newSession(t, newAuthorizer(t, "p, *, *, >, *, allow"), "alice")
-	for _, name := range []string{"$JS.API.>", "$JS/API/STREAM/DELETE/Q", "$JS.ACK.x", "$SYS.REQ", "$KV.natstomp_policy.p", "$O.x", "$SRV.PING", "$G.x", "_INBOX.x", "_R_.x", "_natstomp.due.Q", "stomp.queue.a", "stomp"} {
+	for _, name := range []string{"$JS.API.>", "$JS/API/STREAM/DELETE/Q", "$JS.ACK.x", "$SYS.REQ", "$KV.natstomp_locks.p", "$O.x", "$SRV.PING", "$G.x", "_INBOX.x", "_R_.x", "_natstomp.due.Q", "stomp.queue.a", "stomp"} {
 		for _, prefix := range []string{"/topic/", "/events/", "topic/", "/"} {
 			checkAccess(t, s, authz.Read, "refused", prefix+name)
 			checkAccess(t, s, authz.Write, "refused", prefix+name)

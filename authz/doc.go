@@ -1,10 +1,10 @@
 // Package authz decides whether a session may read from or write to a channel. It evaluates a Casbin policy that can be
 // replaced at any time.
 //
-// An [Authorizer] holds the active policy. [Authorizer.Load] accepts the text of a new policy from any source, such as
-// a file or a NATS key-value bucket. A policy with any error is rejected as a whole, and the previous policy stays
-// active. A [PolicyFile] loads a policy file and watches it for changes. A [Session] represents one login. SEND and
-// SUBSCRIBE call [Session.Allowed], which caches its decisions until the policy changes.
+// An [Authorizer] holds the active policy. [Authorizer.Load] accepts the text of a new policy. A policy with any error
+// is rejected as a whole, and the previous policy stays active. A [PolicyFile] loads a policy file and watches it for
+// changes. A [Session] represents one login. SEND and SUBSCRIBE call [Session.Allowed], which caches its decisions
+// until the policy changes.
 //
 // Models, policy lines and effects use Casbin's syntax, and Casbin makes every decision. This package adds:
 //

@@ -187,7 +187,7 @@ func TestChangedCallback(t *testing.T) {
 	s.Allowed(authz.Read, "events", "a")
 	loadErr := a.Load("other.csv", nil)
 	readErr := errors.New("lost")
-	a.ReportLoadError("bucket", readErr)
+	a.ReportLoadError("policy.csv", readErr)
 	mustLoad(t, a, "p, bob, events, a, read, allow")
 
 	if len(statuses) != 4 {
@@ -199,7 +199,7 @@ func TestChangedCallback(t *testing.T) {
 	if st := statuses[1]; st.PolicyEpoch != 1 || st.PolicyOrigin != "policy.csv" || !errors.Is(st.Err, loadErr) || st.FailedLoadCount != 1 {
 		t.Errorf("got %+v, want the first policy and %v", st, loadErr)
 	}
-	if st := statuses[2]; !errors.Is(st.Err, readErr) || st.Err.Error() != "bucket: lost" || st.FailedLoadCount != 2 {
+	if st := statuses[2]; !errors.Is(st.Err, readErr) || st.Err.Error() != "policy.csv: lost" || st.FailedLoadCount != 2 {
 		t.Errorf("got %+v, want %v", st, readErr)
 	}
 	if st := statuses[3]; st.PolicyEpoch != 2 || st.Err != nil || st.FailedLoadCount != 2 {

@@ -17,8 +17,8 @@ func (s *Server) newBackupNode() *backup.Node {
 	return backup.New(backup.Config{
 		Broker: s.broker, Bridge: s.bridge, Redo: s.redoLog, Router: s.env.Router, Logger: s.log, Nodes: s.nodeGroup,
 		StoredTopics: s.env.StoredTopics, AllowDurable: s.newDurableTopicFilter(),
-		DurableTopics:   resolve.TopicSubjects(s.env.Router, s.cfg.Destinations.DurableTopics),
-		HasStoredPolicy: s.cfg.Authz.KV, CloseClients: s.sessions.Drain,
+		DurableTopics: resolve.TopicSubjects(s.env.Router, s.cfg.Destinations.DurableTopics),
+		CloseClients:  s.sessions.Drain,
 	})
 }
 

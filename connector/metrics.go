@@ -47,7 +47,7 @@ func (s *Server) sampleMetrics() metrics.Sample {
 		m.Policy = metrics.Policy{AppliedCount: policyStatus.PolicyEpoch, RejectedCount: policyStatus.FailedLoadCount, RuleCount: policyStatus.RuleCount}
 	}
 	m.CompatibilityWarningsByKind = s.env.Logs.Compatibility.CountByKind()
-	m.AuthReloadFailed = len(s.failedReloads()) > 0 || s.missingAuthSettingsError() != nil
+	m.AuthReloadFailed = len(s.failedReloads()) > 0 || s.env.AuthService.Ready() != nil
 	m.StoreUnavailable = s.storeError() != nil
 	if s.natsStarted.Load() {
 		stats := s.bridge.Stats()

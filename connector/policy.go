@@ -7,20 +7,15 @@ import (
 	"strings"
 
 	"github.com/natstomp/natstomp/authz"
-	"github.com/natstomp/natstomp/bridge/broker"
 	"github.com/natstomp/natstomp/bridge/warning"
-	"github.com/natstomp/natstomp/connector/internal/clienterr"
 	"github.com/natstomp/natstomp/connector/resolve"
 )
 
-// errNoPolicy is the error for clients that connect before the first policy has been loaded from the NATS bucket.
-var errNoPolicy = &clienterr.Error{Text: "no authorization policy is loaded yet, try again later"}
-
 // initAuthorization creates the authorizer and loads the policy file. Without a policy, all actions are allowed if
-// auth.mode is none, and all are denied otherwise. A policy stored in the NATS bucket is loaded after Start.
+// auth.mode is none, and all are denied otherwise.
 func (s *Server) initAuthorization() error {
 	cfg := s.cfg.Authz
-	if cfg.Policy == "" && !cfg.KV {
+	if cfg.Policy == "" {
 		if s.cfg.Auth.Mode == "none" {
 			return nil
 		}
@@ -51,9 +46,6 @@ func (s *Server) initAuthorization() error {
 // The goroutines run until ctx is done.
 func (s *Server) startAuthWatchers(ctx context.Context) {
 	s.wg.Go(func() { s.env.AuthService.Run(ctx) })
-	if s.cfg.Authz.KV {
-		s.wg.Go(func() { s.watchPolicyBucket(ctx) })
-	}
 	if s.policyFile != nil {
 		s.wg.Go(func() { s.policyFile.Run(ctx) })
 	}
@@ -73,28 +65,13 @@ func (s *Server) Reload() error {
 	return err
 }
 
-// missingAuthSettingsError returns an error if the node has no policy or no keys yet, and so cannot serve any client.
-// A failed reload is not such an error, because the previous version stays active.
-func (s *Server) missingAuthSettingsError() error {
-	if s.cfg.Authz.KV {
-		switch status := s.env.Authorizer.Status(); {
-		case status.PolicyEpoch > 0:
-		case status.Err != nil:
-			return fmt.Errorf("waiting for a valid policy: %w", summarizeError(status.Err))
-		default:
-			return errors.New("waiting for a policy in the NATS bucket " + broker.PolicyBucket)
-		}
-	}
-	return s.env.AuthService.Ready()
-}
-
 // failedReloads returns the text of a warning for each failed reload whose previous version is still active. The keys
 // are those of warning.SettingsRejected.
 func (s *Server) failedReloads() map[string]string {
 	const advice = "; fix this before you restart the node"
 	textByKey := map[string]string{}
 	if s.env.Authorizer != nil {
-		if status := s.env.Authorizer.Status(); status.Err != nil && status.PolicyEpoch > 0 {
+		if status := s.env.Authorizer.Status(); status.Err != nil {
 			textByKey["policy"] = "failed to load the policy, so the previous policy stays active: " + summarizeError(status.Err).Error() + advice
 		}
 	}
@@ -131,25 +108,4 @@ func (s *Server) onPolicyChange(status authz.Status) {
 	s.auditLog.Info("policy.reloaded",
 		"epoch", status.PolicyEpoch, "origin", status.PolicyOrigin, "rules", status.RuleCount, "role_assignments", status.RoleBindingCount)
 	s.sessions.RecheckPermissions()
-}
-
-// watchPolicyBucket applies each revision of the policy in the NATS bucket, until ctx is done.
-func (s *Server) watchPolicyBucket(ctx context.Context) {
-	watch := func() error {
-		if err := s.broker.CheckReady(); err != nil {
-			return err
-		}
-		return broker.WatchPolicy(ctx, s.broker.JS, s.broker.Replicas(), s.applyBucketPolicy)
-	}
-	s.retryWithBackoff(ctx, "failed to watch the policy bucket; retrying", watch)
-}
-
-// applyBucketPolicy loads a policy revision from the NATS key-value bucket. A nil policyText means that the policy was
-// deleted. Errors are reported through onPolicyChange.
-func (s *Server) applyBucketPolicy(revision uint64, policyText []byte) {
-	if policyText == nil {
-		s.env.Authorizer.ReportLoadError(broker.PolicyBucket, errors.New("the policy was deleted"))
-		return
-	}
-	_ = s.env.Authorizer.Load(fmt.Sprintf("%s, revision %d", broker.PolicyBucket, revision), policyText)
 }

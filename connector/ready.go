@@ -19,7 +19,7 @@ import (
 var errDraining = errors.New("node was drained by an operator and does not accept clients")
 
 // Ready returns nil if the Server can serve clients, and otherwise the reason why it cannot. It also returns an error
-// while the Server has no policy, or no keys to verify JWTs.
+// while the Server has no keys to verify JWTs.
 //
 // The Server stays ready after a failed reload, because the previous policy, users or keys stay active. It also stays
 // ready when messages cannot be stored, for example on a full disk, because consumers must still be
@@ -28,7 +28,7 @@ func (s *Server) Ready() error {
 	if err := s.checkAcceptingClients(); err != nil {
 		return err
 	}
-	return s.missingAuthSettingsError()
+	return s.env.AuthService.Ready()
 }
 
 // checkAcceptingClients returns nil if new clients are accepted, and otherwise the reason why they are not.
@@ -58,8 +58,6 @@ func (s *Server) checkCanOpenSessions() error {
 		return fmt.Errorf("%w: queues have not been loaded yet", broker.ErrNotReady)
 	case s.backups.CheckNotRestoring() != nil:
 		return backup.ErrRestoring
-	case s.cfg.Authz.KV && s.env.Authorizer.Status().PolicyEpoch == 0:
-		return errNoPolicy
 	}
 	return nil
 }
@@ -68,7 +66,7 @@ func (s *Server) checkCanOpenSessions() error {
 func (s *Server) readinessChecks() []adminapi.CheckResult {
 	return []adminapi.CheckResult{
 		admin.NewCheckResult("clients", s.checkAcceptingClients()),
-		admin.NewCheckResult("settings", s.missingAuthSettingsError()),
+		admin.NewCheckResult("settings", s.env.AuthService.Ready()),
 		admin.NewCheckResult("store", s.storeError()),
 	}
 }

@@ -123,7 +123,7 @@ func (s *Server) newSessionEnv() (*session.Env, error) {
 		return nil, err
 	}
 	declaredNames := cfg.Queues.Declare
-	if cfg.Authz.Policy != "" || cfg.Authz.KV || cfg.Hooks.Allow != nil {
+	if cfg.Authz.Policy != "" || cfg.Hooks.Allow != nil {
 		// The arguments of a shared dead-letter queue could divert messages that their author may not read.
 		declaredNames = append(resolve.DeadLetterQueues(&cfg.Queues, r.Hosts()), declaredNames...)
 	}

@@ -66,12 +66,6 @@ func (n *Node) write(ctx context.Context, w io.Writer) (Summary, error) {
 			return Summary{}, err
 		}
 	}
-	if n.cfg.HasStoredPolicy {
-		if c.Policy, err = n.readPolicy(); err != nil {
-			return Summary{}, err
-		}
-		c.Summary.Policy = c.Policy != nil
-	}
 	entry, err := createEntry(c.zip, manifestName)
 	if err == nil {
 		err = json.NewEncoder(entry).Encode(c.manifest)
@@ -254,26 +248,4 @@ func saveSnapshot(w io.Writer, r io.Reader, consumers []server.SnapshotConsumerS
 		return err
 	}
 	return out.finish()
-}
-
-// readPolicy returns the policy that is stored in NATS, or nil if there is none.
-func (n *Node) readPolicy() (text []byte, err error) {
-	err = n.streams.Retry(func(ctx context.Context) error {
-		bucket, err := n.cfg.Broker.JS.KeyValue(ctx, broker.PolicyBucket)
-		if err != nil {
-			return err
-		}
-		entry, err := bucket.Get(ctx, broker.PolicyKey)
-		if err == nil {
-			text = entry.Value()
-		}
-		return err
-	})
-	if errors.Is(err, jetstream.ErrBucketNotFound) {
-		err = n.checkIsGone("KV_" + broker.PolicyBucket)
-	}
-	if err != nil && !errors.Is(err, jetstream.ErrKeyNotFound) {
-		return nil, fmt.Errorf("reading the policy: %w", err)
-	}
-	return text, nil
 }

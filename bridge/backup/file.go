@@ -32,7 +32,6 @@ type manifest struct {
 	// LastRedoSequence is where the redo stream ended when the backup began. Later deduplication IDs are not restored,
 	// because the messages of their transactions may be missing.
 	LastRedoSequence uint64 `json:"last_redo_sequence"`
-	Policy           []byte `json:"policy,omitempty"`
 }
 
 // savedStream is one stream in a backup.

@@ -26,7 +26,6 @@ type content struct {
 	Format       int
 	Streams      []savedStream
 	Transactions []string
-	Policy       []byte
 }
 
 type savedStream struct {

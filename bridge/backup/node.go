@@ -60,8 +60,6 @@ type Config struct {
 	AllowDurable func(subject string) bool
 	// DurableTopics lists the subjects of destinations.durable_topics. It may be empty.
 	DurableTopics []string
-	// HasStoredPolicy is true if the nodes read their policy from NATS.
-	HasStoredPolicy bool
 	// CloseClients closes the connections of this node's clients, and waits until they have ended.
 	CloseClients func(context.Context) (int, error)
 }
@@ -78,8 +76,6 @@ type Summary struct {
 	Subscriptions int `json:"subscriptions"`
 	// Transactions counts the committed transactions that may have yet to store some of their messages.
 	Transactions int `json:"transactions"`
-	// Policy is true if the backup contains the policy, or if the restore has stored it.
-	Policy bool `json:"policy"`
 }
 
 // Node makes and restores backups, one at a time, and takes part in the restores of other nodes. Its methods are safe

@@ -62,6 +62,6 @@ func (d Directory) Create(ctx context.Context, w io.Writer) (err error) {
 	br := bridge.New(bridge.Config{Broker: b, Router: r, Logger: log})
 	defer br.Streams.Stop()
 	redo := transaction.New(transaction.Config{Broker: b, Bridge: br})
-	_, err = New(Config{Broker: b, Bridge: br, Redo: redo, Router: r, Logger: log, HasStoredPolicy: true}).write(ctx, w)
+	_, err = New(Config{Broker: b, Bridge: br, Redo: redo, Router: r, Logger: log}).write(ctx, w)
 	return err
 }

@@ -78,9 +78,6 @@ func (r *restoration) restoreOrUndo(ctx context.Context) error {
 	if err := r.checkConflicts(ctx); err != nil {
 		return err
 	}
-	if err := r.restorePolicy(); err != nil {
-		return err
-	}
 	err := r.restoreStreams(ctx)
 	if err == nil {
 		err = r.activateStreams(ctx)
@@ -98,23 +95,6 @@ func (r *restoration) restoreOrUndo(ctx context.Context) error {
 		return fmt.Errorf("%w; a part of the backup remains, so repeat the restore with --replace (%w)", err, undoErr)
 	}
 	return err
-}
-
-// restorePolicy stores the policy of the backup, unless the server has one. An admin token does not allow changing the
-// permissions of clients.
-func (r *restoration) restorePolicy() error {
-	if !r.cfg.HasStoredPolicy || r.file.Policy == nil {
-		return nil
-	}
-	current, err := r.readPolicy()
-	if err != nil || current != nil {
-		return err
-	}
-	r.summary.Policy = true
-	return r.streams.Retry(func(ctx context.Context) error {
-		_, err := broker.PutPolicy(ctx, r.cfg.Broker.JS, r.cfg.Broker.Replicas(), r.file.Policy)
-		return err
-	})
 }
 
 func (r *restoration) restoreStreams(ctx context.Context) error {

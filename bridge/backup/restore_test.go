@@ -10,7 +10,6 @@ import (
 
 	"github.com/nats-io/nats.go/jetstream"
 
-	"github.com/natstomp/natstomp/bridge/broker"
 	"github.com/natstomp/natstomp/connector"
 	"github.com/natstomp/natstomp/test/fixture/bubble"
 	"github.com/natstomp/natstomp/test/fixture/natstest"
@@ -83,7 +82,7 @@ func testRestoreAllDestinations(t *testing.T, source, restorer, target *node) {
 	})
 	idleClient := target.connect()
 	poll.Until(t, restorer.Ready)
-	restorer.expectResponse("restore", file, http.StatusOK, `"queues":2,"messages":22,"subscriptions":3,"transactions":0,"policy":false`)
+	restorer.expectResponse("restore", file, http.StatusOK, `"queues":2,"messages":22,"subscriptions":3,"transactions":0}`)
 	if err := errors.Join(idleClient.ExpectClose(poll.Timeout), target.Ready()); err != nil {
 		t.Fatal(err)
 	}
@@ -289,24 +288,6 @@ func TestQueueAboveMaxBytesIsRestored(t *testing.T) {
 		for _, body := range bodies {
 			c.ExpectMessage(body)
 		}
-	}
-}
-
-func TestPolicyIsRestoredOnlyIfMissing(t *testing.T) {
-	t.Parallel()
-	withStoredPolicy := func(c *connector.Config) { c.Authz.KV = true }
-	source, target := startNode(t, withStoredPolicy, externalNATS(t)), startNode(t, withStoredPolicy, externalNATS(t))
-	backUpPolicy := func(text string) []byte {
-		if _, err := broker.PutPolicy(t.Context(), source.js, 1, []byte(text)); err != nil {
-			t.Fatal(err)
-		}
-		return source.backup()
-	}
-	const first = "# first\n"
-	target.expectResponse("restore", backUpPolicy(first), http.StatusOK, `"policy":true`)
-	target.expectResponse("restore?replace=true", backUpPolicy("# second\n"), http.StatusOK, `"policy":false`)
-	if got := unpack(t, target.backup()).Policy; string(got) != first {
-		t.Errorf("got the policy %q", got)
 	}
 }
 

@@ -6,7 +6,7 @@
 //
 //   - Connections: conn.go, request.go, fast_batch.go, flush.go, barrier.go, reconnect_guard.go, permission_errors.go
 //     and pause.go.
-//   - The JetStream API: api.go, stream_list.go, undelivered.go and policy.go.
+//   - The JetStream API: api.go, stream_list.go, undelivered.go and buckets.go.
 //   - The embedded server: embedded.go, server_version.go, jetstream_lock.go, readahead.go and inspect.go.
 //   - Its store: group_commit.go, disk.go, disk_alarm.go, damage.go, health.go, incomplete_batch.go, watermarks.go and
 //     lock_unix.go.

@@ -9,7 +9,6 @@ type BackupSummary struct {
 	Messages      uint64    `json:"messages"`
 	Subscriptions int       `json:"subscriptions"`
 	Transactions  int       `json:"transactions"`
-	Policy        bool      `json:"policy"` // The restore has stored the policy.
 }
 
 // BackupFailurePrefix starts the last line of a backup that has failed after the response began.

@@ -122,8 +122,4 @@ type Authz struct {
 	// Policy is the path of the policy file, which gives users and roles their permissions. Without a policy, natstomp
 	// allows every action if auth.mode is "none", and denies every action in the other modes.
 	Policy string `yaml:"policy"`
-	// KV loads the policy from NATS instead of a file, so that all nodes share one policy. NATS stores the policy in a
-	// key-value store (a bucket) named natstomp_policy. Upload the policy with "natstomp policy push". You cannot
-	// combine this setting with authz.policy. Default false.
-	KV bool `yaml:"kv"`
 }

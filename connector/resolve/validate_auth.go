@@ -129,10 +129,7 @@ func (v *validator) checkJWKS(source string) {
 }
 
 func (v *validator) checkAuthz(a config.Authz) {
-	if a.KV && a.Policy != "" {
-		v.addQuotedError("authz.policy", a.Policy, "cannot be combined with authz.kv", "remove one of the settings; with authz.kv, upload the file with 'natstomp policy push'")
-	}
-	if a.Model != "" && a.Policy == "" && !a.KV {
-		v.addQuotedError("authz.model", a.Model, "has no effect without a policy", "set authz.policy or authz.kv")
+	if a.Model != "" && a.Policy == "" {
+		v.addQuotedError("authz.model", a.Model, "has no effect without a policy", "set authz.policy")
 	}
 }

@@ -115,3 +115,15 @@ func TestOfflineStream(t *testing.T) {
 		t.Errorf("natstomp_warnings: got %s, want more", got)
 	}
 }
+
+// waitForReadiness waits until the node's readiness text contains want.
+func waitForReadiness(t *testing.T, node *testserver.Server, want string) {
+	t.Helper()
+	poll.Until(t, func() error {
+		got, err := node.Readiness()
+		if err == nil && !strings.Contains(got, want) {
+			err = fmt.Errorf("readiness is %q, want %q", got, want)
+		}
+		return err
+	})
+}

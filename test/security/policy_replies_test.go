@@ -21,7 +21,7 @@ func TestReservedSubjectsAreUnreachable(t *testing.T) {
 	s := startPolicyServer(t, "p, *, *, >, *, allow\n", nil)
 	nc := s.connectNATS()
 	sub := s.subscribeNATS(nc, "$KV.>")
-	for i, name := range []string{"$KV/natstomp_policy/policy.csv", "$JS/API/STREAM/DELETE/STORE", "$JS/API.>", "$JS/ACK/x", "$SYS/REQ", "_INBOX/x", "_natstomp/reply/x/y", "stomp/queue/a", "$auth/refresh/x", "_R_/x"} {
+	for i, name := range []string{"$KV/natstomp_locks/x", "$JS/API/STREAM/DELETE/STORE", "$JS/API.>", "$JS/ACK/x", "$SYS/REQ", "_INBOX/x", "_natstomp/reply/x/y", "stomp/queue/a", "$auth/refresh/x", "_R_/x"} {
 		for _, prefix := range []string{"/topic/", "/events/", "topic/", "/", ""} {
 			for _, command := range []string{"SEND", "SUBSCRIBE"} {
 				c := s.loginOver(transports[i%len(transports)], "anna")
@@ -36,7 +36,7 @@ func TestReservedSubjectsAreUnreachable(t *testing.T) {
 		t.Fatal(err)
 	}
 	if m, err := sub.NextMsg(1); !errors.Is(err, nats.ErrTimeout) {
-		t.Errorf("the policy's bucket got %v, %v", m, err)
+		t.Errorf("a key-value bucket got %v, %v", m, err)
 	}
 	// A wildcard subscription must not receive messages from the internal subjects of NATS and natstomp.
 	c := s.loginAs("anna")

@@ -570,7 +570,6 @@ paths:
                   messages: {type: integer}
                   subscriptions: {type: integer, description: Durable subscriptions and the queues of virtual topics.}
                   transactions: {type: integer, description: Committed transactions that had yet to store some of their messages.}
-                  policy: {type: boolean, description: Whether the restore has stored the policy in NATS.}
         default: {$ref: "#/components/responses/Error"}
   /api/v1/drain:
     post:

@@ -39,7 +39,7 @@ func (o *Operator) Restore(ctx context.Context, r io.Reader, replace bool) (admi
 		audit.Warn("restore.failed", "err", err)
 		return adminapi.BackupSummary{}, withBackupStatus(err)
 	}
-	audit.Info("restore.finished", "queues", summary.Queues, "messages", summary.Messages, "policy", summary.Policy)
+	audit.Info("restore.finished", "queues", summary.Queues, "messages", summary.Messages)
 	return adminapi.BackupSummary(summary), nil
 }
 

@@ -34,9 +34,6 @@ func (l *loader) loadTemporary() {
 			l.addError(s, path, "", "cannot be combined with --temporary", "")
 		}
 	}
-	if l.valuesByPath["authz.kv"] == true { // The broker would wait for a policy forever.
-		l.addError(l.sourceOf("authz.kv"), "authz.kv", "", "cannot be combined with --temporary", "pass --authz-kv=false and --authz-policy")
-	}
 	var ignored []string
 	override := source{kind: sourceKindProfile, name: "--" + temporaryFlag}
 	for _, k := range l.keys {

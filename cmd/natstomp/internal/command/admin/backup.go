@@ -31,9 +31,6 @@ func describeBackup(s adminapi.BackupSummary) string {
 	if s.Transactions > 0 {
 		text += ", " + cli.FormatCount(s.Transactions, "unfinished transaction")
 	}
-	if s.Policy {
-		text += ", the policy"
-	}
 	return text
 }
 

@@ -21,14 +21,14 @@ import (
 func NewCommand(p cli.Process) *cobra.Command {
 	c := &cobra.Command{
 		Use:   "policy",
-		Short: "Validate, test, explain and publish permission policies",
+		Short: "Validate, test and explain permission policies",
 		Long: `Work with policies. A policy is a file of rules that give users and roles
 permission to read from and write to destinations. The format is described in
 docs/reference/policies.md.`,
 		Args: cli.RequireSubcommand,
 		RunE: func(*cobra.Command, []string) error { return nil },
 	}
-	c.AddCommand(newCheckCommand(p), newTestCommand(p), newExplainCommand(p), newPushCommand(p))
+	c.AddCommand(newCheckCommand(p), newTestCommand(p), newExplainCommand(p))
 	return c
 }
 
@@ -44,8 +44,6 @@ func resolvePolicyFiles(source *settings.Source, policyFile, modelFile string) (
 	switch {
 	case err != nil:
 		return "", "", err
-	case config.Authz.KV:
-		return "", "", errors.New("no policy file given, and the configured policy is stored in NATS (authz.kv)")
 	case config.Authz.Policy == "":
 		return "", "", errors.New("no policy file given, and authz.policy is not set")
 	case modelFile == "":

@@ -1,4 +1,4 @@
-// Package policy implements the policy command, which checks, tests, explains and pushes authorization policies.
+// Package policy implements the policy command, which checks, tests and explains authorization policies.
 //
 // Start with command.go, which loads a policy and parses the request to decide.
 package policy

@@ -8,6 +8,7 @@ import (
 	"net"
 	"path/filepath"
 	"strconv"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -180,11 +181,26 @@ func (b *Broker) connectEmbedded(serverOpts *server.Options) error {
 	return b.connectCluster(serverOpts)
 }
 
+// internalInboxPrefix starts the inboxes of all connections, even if a NATS CLI context has another prefix. Stored
+// messages arrive at these inboxes, and most NATS users may subscribe to the usual ones, "_INBOX.>".
+const internalInboxPrefix = "_natstomp.inbox"
+
+// NewPublicInbox returns a unique subject for the replies of other applications, which may lack the permission to
+// publish to natstomp's internal subjects. It starts with the inbox prefix of the NATS CLI context, or with "_INBOX".
+func (b *Broker) NewPublicInbox() string {
+	inbox := nats.NewInbox()
+	if b.IsExternal() && b.external.settings.InboxPrefix != "" {
+		return b.external.settings.InboxPrefix + "." + strings.TrimPrefix(inbox, nats.InboxPrefix)
+	}
+	return inbox
+}
+
 // commonOptions returns the options that apply to every connection. The reconnect buffer of nats.go is disabled, so
 // that a publish during an outage fails instead of being queued.
 func (b *Broker) commonOptions(r Role) []nats.Option {
 	return []nats.Option{
 		nats.Name("natstomp-" + r.String()),
+		nats.CustomInboxPrefix(internalInboxPrefix),
 		nats.MaxReconnects(-1),
 		nats.ReconnectBufSize(-1),
 		nats.ErrorHandler(func(_ *nats.Conn, sub *nats.Subscription, err error) {

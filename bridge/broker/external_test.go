@@ -228,8 +228,8 @@ func TestContexts(t *testing.T) {
 			if err := b.CheckReady(); err != nil {
 				t.Error(err)
 			}
-			if strings.HasPrefix(name, "by") && !strings.HasPrefix(b.ControlConn.NewInbox(), "_INBOX_mine.") {
-				t.Errorf("inbox prefix: got %s, want the context's", b.ControlConn.NewInbox())
+			if strings.HasPrefix(name, "by") && !strings.HasPrefix(b.NewPublicInbox(), "_INBOX_mine.") {
+				t.Errorf("inbox prefix: got %s, want the context's", b.NewPublicInbox())
 			}
 			if got, want := b.JS.Options().Domain, map[bool]string{true: "hub"}[strings.HasPrefix(name, "by")]; got != want {
 				t.Errorf("domain: got %q, want %q", got, want)

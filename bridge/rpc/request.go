@@ -120,7 +120,7 @@ func newRequestTable(n *Node) *requestTable {
 }
 
 func (r *requestTable) start() error {
-	r.inboxPrefix = r.n.conn.NewInbox() + "."
+	r.inboxPrefix = r.n.cfg.Broker.NewPublicInbox() + "."
 	sub, err := r.n.conn.Subscribe(r.inboxPrefix+"*", r.receive)
 	if err != nil {
 		return err

@@ -159,7 +159,11 @@ func TestRejectionIsAServiceError(t *testing.T) {
 	r, s := node.startFakeResponder("/query/busy")
 	defer s.Close()
 	r.startRejecting(rpc.ResponderBusy)
-	m, err := node.nc.Request("stomp.query.busy", nil, poll.Timeout)
+	inbox := node.subscribe(nats.NewInbox())
+	if err := node.nc.PublishRequest("stomp.query.busy", inbox.Subject, nil); err != nil {
+		t.Fatal(err)
+	}
+	m, err := inbox.NextMsg(poll.Timeout)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -109,7 +109,8 @@ func expectNoSideEffects(t *testing.T, allSubjectsSub *nats.Subscription) {
 			return // The attacks have finished, so no more messages will arrive.
 		}
 		firstToken, _, _ := strings.Cut(m.Subject, ".")
-		if firstToken != "echo" && !strings.HasPrefix(firstToken, "$") && !strings.HasPrefix(firstToken, "_INBOX") && m.Subject != "_natstomp.nodes.here" {
+		isInbox := firstToken == "_INBOX" || strings.HasPrefix(m.Subject, "_natstomp.inbox.")
+		if firstToken != "echo" && !strings.HasPrefix(firstToken, "$") && !isInbox && m.Subject != "_natstomp.nodes.here" {
 			t.Errorf("NATS got a message on %q", m.Subject)
 		}
 		if strings.HasPrefix(m.Subject, "$JS.API.STREAM.DELETE") || strings.HasPrefix(m.Subject, "$SYS") || strings.HasPrefix(m.Subject, "$KV") {

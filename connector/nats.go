@@ -213,12 +213,15 @@ func (s *Server) brokerOptions() broker.Options {
 	}
 }
 
-// warnAboutOpenNATSPort raises a warning if native NATS clients can bypass the login of STOMP clients.
-func (s *Server) warnAboutOpenNATSPort() {
-	if s.cfg.authMode() != "none" && s.broker.AcceptsAnonymousClients() {
-		address := s.broker.NativeClientAddress()
-		s.bridge.Warnings.Raise(warning.OpenNATSPort, address, "native NATS clients can read and send all messages on "+address+
-			" without a login, although STOMP clients must log in; require a NATS login, or set nats.embedded.listen to off")
+// warnAboutOpenNATSPorts raises a warning for each port of the embedded NATS server on which clients can bypass the
+// login of STOMP clients.
+func (s *Server) warnAboutOpenNATSPorts() {
+	if s.cfg.authMode() == "none" {
+		return
+	}
+	for _, p := range s.broker.OpenPorts {
+		s.bridge.Warnings.Raise(warning.OpenNATSPort, p.Address, p.Protocol+" clients can read and send all messages on "+p.Address+
+			" without a login, although STOMP clients must log in; require a NATS login, or turn off that port")
 	}
 }
 

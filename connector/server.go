@@ -212,7 +212,7 @@ func (s *Server) start(ctx context.Context) error {
 		_ = s.updateClusterListeners() // The node may be ready already. runClusterListeners logs any error.
 		s.wg.Go(func() { s.runClusterListeners(serverCtx) })
 	}
-	s.warnAboutOpenNATSPort()
+	s.warnAboutOpenNATSPorts()
 	s.currentWarnings() // Log the certificates that are about to expire.
 	s.registerNATSService()
 	return nil

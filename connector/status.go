@@ -47,6 +47,9 @@ type NATSStatus struct {
 	// ClientAddress is the address at which native NATS clients can connect to the embedded server. It is empty if that
 	// port is disabled.
 	ClientAddress string
+	// OpenPortWarnings has a text for each NATS, MQTT or WebSocket port of the embedded server that needs no login,
+	// although STOMP clients must log in.
+	OpenPortWarnings []string
 	// StoreDir is the absolute path of the embedded server's storage directory. It is empty for an external server.
 	StoreDir string
 }
@@ -75,6 +78,9 @@ func (s *Server) Status() Status {
 	for _, w := range s.bridge.Warnings.List() {
 		if w.Kind == warning.FailedListener {
 			status.FailedListeners[w.Key] = w.Text
+		}
+		if w.Kind == warning.OpenNATSPort {
+			status.NATS.OpenPortWarnings = append(status.NATS.OpenPortWarnings, w.Text)
 		}
 	}
 	s.mu.Lock()

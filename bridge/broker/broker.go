@@ -67,6 +67,8 @@ type Broker struct {
 	// UncheckedGroups lists the Raft groups of a cluster node that has started after a crash. Only a comparison with
 	// the other nodes can show whether they lack a file. See RecordComparison.
 	UncheckedGroups []string
+	// OpenPorts lists the embedded server's listeners that require no login.
+	OpenPorts []OpenPort
 
 	cfg             Config
 	log             *slog.Logger
@@ -75,7 +77,6 @@ type Broker struct {
 	serverLog       *serverLogAdapter
 	hasClientPort   bool                 // the embedded server listens on nats.embedded.listen
 	simulatedAddr   net.Addr             // replaces that port in tests; see package network
-	allowsAnonymous bool                 // the embedded server needs no login for natstomp's account
 	expiriesAtStart map[string]time.Time // see embeddedExpiries
 	storeDirLock    *dirLock
 	storeDir        string
@@ -121,6 +122,7 @@ func Start(ctx context.Context, cfg Config, o Options) (*Broker, error) {
 		err = b.startEmbedded(ctx, opts, o)
 	}
 	if err == nil {
+		b.OpenPorts = b.findOpenPorts(opts)
 		err = b.connectEmbedded(opts)
 	}
 	if err != nil {

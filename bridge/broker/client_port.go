@@ -29,24 +29,55 @@ func configureClientPort(opts *server.Options, address string, o Options) (err e
 	return nil
 }
 
-// allowsAnonymousClients reports whether a client without credentials can use natstomp's account.
+// allowsAnonymousClients reports whether a client without credentials can use natstomp's account on the client port.
 func allowsAnonymousClients(opts *server.Options) bool {
-	switch {
-	case opts.TLSConfig != nil && opts.TLSConfig.ClientAuth == tls.RequireAndVerifyClientCert && !opts.AllowNonTLS:
-		return false
-	case opts.NoAuthUser != "":
-		return slices.ContainsFunc(opts.Users, func(u *server.User) bool {
-			_, isInProcessOnly := u.AllowedConnectionTypes["IN_PROCESS"]
-			return u.Username == opts.NoAuthUser && !isInProcessOnly &&
-				(u.Account == nil || u.Account.Name == server.DEFAULT_GLOBAL_ACCOUNT)
-		})
-	}
-	return len(opts.Users) == 0 && opts.Authorization == ""
+	return (!requiresCertificate(opts.TLSConfig) || opts.AllowNonTLS) && needsNoLogin(opts, opts.NoAuthUser, "STANDARD")
 }
 
-// AcceptsAnonymousClients reports whether native NATS clients can reach natstomp's messages on NativeClientAddress
-// without a login.
-func (b *Broker) AcceptsAnonymousClients() bool { return b.hasClientPort && b.allowsAnonymous }
+func requiresCertificate(c *tls.Config) bool {
+	return c != nil && c.ClientAuth == tls.RequireAndVerifyClientCert
+}
+
+// needsNoLogin reports whether a client that sends no login can use natstomp's account. noAuthUser is the user of such
+// clients, or "". connectionTypes are the values of allowed_connection_types that the listener serves.
+func needsNoLogin(opts *server.Options, noAuthUser string, connectionTypes ...string) bool {
+	if noAuthUser == "" {
+		return len(opts.Users) == 0 && opts.Authorization == ""
+	}
+	return slices.ContainsFunc(opts.Users, func(u *server.User) bool {
+		canConnect := len(u.AllowedConnectionTypes) == 0 || slices.ContainsFunc(connectionTypes, func(name string) bool {
+			_, ok := u.AllowedConnectionTypes[name]
+			return ok
+		})
+		return u.Username == noAuthUser && canConnect && (u.Account == nil || u.Account.Name == server.DEFAULT_GLOBAL_ACCOUNT)
+	})
+}
+
+// OpenPort is a listener of the embedded server on which clients can reach natstomp's messages without a login.
+type OpenPort struct {
+	// Protocol is "native NATS", "MQTT" or "NATS WebSocket".
+	Protocol string
+	// Address is the bound host:port.
+	Address string
+}
+
+// findOpenPorts needs the options of a started server, which has filled in the ports and may have added a user for
+// anonymous clients.
+func (b *Broker) findOpenPorts(opts *server.Options) (ports []OpenPort) {
+	if b.hasClientPort && allowsAnonymousClients(opts) {
+		ports = append(ports, OpenPort{"native NATS", b.NativeClientAddress()})
+	}
+	// The login settings of a listener replace those of the server.
+	if l := &opts.MQTT; l.Port != 0 && l.Username == "" && l.Token == "" && !requiresCertificate(l.TLSConfig) &&
+		needsNoLogin(opts, cmp.Or(l.NoAuthUser, opts.NoAuthUser), "MQTT") {
+		ports = append(ports, OpenPort{"MQTT", net.JoinHostPort(l.Host, strconv.Itoa(l.Port))})
+	}
+	if l := &opts.Websocket; l.Port != 0 && l.Username == "" && l.Token == "" && !requiresCertificate(l.TLSConfig) &&
+		needsNoLogin(opts, cmp.Or(l.NoAuthUser, opts.NoAuthUser), "WEBSOCKET", "MQTT_WS") {
+		ports = append(ports, OpenPort{"NATS WebSocket", net.JoinHostPort(l.Host, strconv.Itoa(l.Port))})
+	}
+	return ports
+}
 
 // checkPortsAreFree returns an error if the client port or the cluster port is in use, which nats-server would only
 // log.

@@ -113,7 +113,6 @@ func (b *Broker) startEmbedded(ctx context.Context, opts *server.Options, o Opti
 			return err
 		}
 	}
-	b.allowsAnonymous = allowsAnonymousClients(opts) // NewServer may have added a user for anonymous clients.
 	logger := &serverLogAdapter{log: o.Logger}
 	b.serverLog = logger
 	b.srv.SetLoggerV2(logger, false, false, false)

@@ -40,7 +40,8 @@ const (
 	SettingsRejected Kind = "settings_rejected"
 	// FailedListener means that an optional listener failed to start. The key is the name of the listener.
 	FailedListener Kind = "failed_listener"
-	// OpenNATSPort means that native NATS clients need no login, although STOMP clients do. The key is the address.
+	// OpenNATSPort means that a port of the embedded NATS server needs no login, although STOMP clients must log in.
+	// The key is the address.
 	OpenNATSPort Kind = "open_nats_port"
 	// ExpiringCertificate means that a certificate in use expires soon or has expired. The key is the setting that
 	// names the certificate.

@@ -173,6 +173,13 @@ ready
 	}
 }
 
+func TestBannerWarnsOfOpenPorts(t *testing.T) {
+	status := connector.Status{NATS: connector.NATSStatus{OpenPortWarnings: []string{"MQTT is open"}}}
+	if out := formatStartupBanner(buildInfo{}, settings.LoadedConfig{}, status, ""); !strings.Contains(out, "  warning        MQTT is open\n") {
+		t.Errorf("got\n%s", out)
+	}
+}
+
 func TestBannerWebUIURL(t *testing.T) {
 	for _, tt := range []struct{ address, certFile, want string }{
 		{"0.0.0.0:8161", "", "http://127.0.0.1:8161/"},

@@ -1,13 +1,17 @@
 package security_test
 
 import (
+	"fmt"
+	"io"
 	"io/fs"
 	"maps"
+	"net"
 	"net/http/httptest"
 	"os"
 	"path/filepath"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/nats-io/nats.go"
 	"golang.org/x/crypto/bcrypt"
@@ -16,6 +20,7 @@ import (
 	"github.com/natstomp/natstomp/test/fixture/natstest"
 	"github.com/natstomp/natstomp/test/fixture/poll"
 	"github.com/natstomp/natstomp/test/fixture/rig"
+	"github.com/natstomp/natstomp/test/fixture/testnet"
 )
 
 // TestConfigFileWithoutLoginKeepsNATSPortClosed covers the default of nats.embedded.listen.
@@ -63,6 +68,60 @@ func TestOpenNATSPortWarning(t *testing.T) {
 			t.Errorf("%q: open %v, listed %v, logged %v; want %v", text, isOpen, isListed, isLogged, wantOpen)
 		}
 	}
+}
+
+// TestOpenMQTTAndWebSocketWarning checks that the node warns about each of these listeners exactly if it accepts a
+// client without credentials.
+func TestOpenMQTTAndWebSocketWarning(t *testing.T) {
+	t.Parallel()
+	const users = "authorization { users: [{user: u, password: p}, {user: m, password: p, allowed_connection_types: [MQTT]}] }\n"
+	for _, tt := range []struct {
+		server, mqtt, ws string
+		wantMQTT, wantWS bool
+	}{
+		{"", "", "", true, true},
+		{users, "", "", false, false},
+		{"", "authorization { username: u, password: p }", "", false, true},
+		{"", "", "authorization { token: t }", true, false},
+		{users, "no_auth_user: u", "no_auth_user: u", true, true},
+		{users + "no_auth_user: m", "", "", true, false},
+	} {
+		addresses := testnet.FreeAddresses(t, 2)
+		mqtt, ws := addresses[0], addresses[1]
+		text := fmt.Sprintf("%s\nmqtt { listen: %q\n%s }\nwebsocket { listen: %q, no_tls: true\n%s }", tt.server, mqtt, tt.mqtt, ws, tt.ws)
+		s := rig.Start(t, func(cfg *connector.Config) {
+			cfg.Hooks.Login, cfg.NATS.Embedded.ConfigFile = acceptLogin, rig.WriteFile(t, "nats.conf", text)
+		})
+		warnings := strings.Join(s.Status().NATS.OpenPortWarnings, "\n")
+		if isOpen := acceptsAnonymousMQTT(t, mqtt); isOpen != tt.wantMQTT || strings.Contains(warnings, mqtt) != isOpen {
+			t.Errorf("%s\nMQTT is open: %v; warnings: %q", text, isOpen, warnings)
+		}
+		nc, err := nats.Connect("ws://"+ws, nats.Timeout(poll.Timeout))
+		if isOpen := err == nil; isOpen != tt.wantWS || strings.Contains(warnings, ws) != isOpen {
+			t.Errorf("%s\nconnecting over WebSocket: %v; warnings: %q", text, err, warnings)
+		}
+		nc.Close()
+		s.Stop()
+	}
+}
+
+// acceptsAnonymousMQTT sends an MQTT CONNECT without credentials, and reports whether the CONNACK accepts it.
+func acceptsAnonymousMQTT(t *testing.T, address string) bool {
+	t.Helper()
+	c, err := net.Dial("tcp", address)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer c.Close()
+	_ = c.SetDeadline(time.Now().Add(poll.Timeout))
+	var connAck [4]byte
+	if _, err = io.WriteString(c, "\x10\x0d\x00\x04MQTT\x04\x02\x00\x00\x00\x01c"); err == nil {
+		_, err = io.ReadFull(c, connAck[:])
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	return connAck[3] == 0
 }
 
 // TestEncryptedStoreNeedsItsKey checks that a start without the right key fails and changes no file.

@@ -136,9 +136,7 @@ func DefaultConfig() Config {
 // Validate checks every setting in c and the rules that involve several settings. It returns nil, or a [FieldErrors]
 // with all errors found. It only checks values: New and Start report missing files and addresses that are in use.
 func (c Config) Validate() error {
-	if c.NATS.Embedded.Listen == "auto" {
-		c.NATS.Embedded.Listen = c.embeddedListenAddress()
-	}
+	c.NATS.Embedded.Listen = c.embeddedListenAddress()
 	return resolve.Validate(resolve.ValidationInput{
 		AllowInsecure: c.AllowInsecure, Listeners: c.Listeners, Auth: c.Auth, NATS: c.NATS, Authz: c.Authz,
 		Destinations: c.Destinations, Limits: c.Limits, MemoryLimit: c.MemoryLimit, Queues: c.Queues, Store: c.Store,
@@ -166,18 +164,18 @@ func (c Config) serverHeader() string {
 	return "natstomp/" + c.Version + " (" + c.Headers.ServerComment + ")"
 }
 
-// embeddedListenAddress returns the address at which the embedded NATS server accepts native clients. It returns "off"
-// if STOMP clients must log in but the NATS server has neither users nor a configuration file. An open port would then
-// let native clients bypass authentication. With a Login hook, an explicit address also opens the port. If the
-// configuration file requires no login, the broker may still close the port: see broker.Options.IsClientPortOptional.
+// embeddedListenAddress returns the address at which the embedded NATS server accepts native clients. "auto" becomes
+// "off" if STOMP clients must log in but the NATS server has neither users nor a configuration file. An open port would
+// then let native clients bypass authentication. If the configuration file requires no login, the broker may still
+// close the port: see broker.Options.IsClientPortOptional.
 func (c Config) embeddedListenAddress() string {
-	switch isAuto := c.NATS.Embedded.Listen == "auto"; {
-	case !c.hasNativeLogin() && (c.Auth.Mode != "none" || c.Hooks.Login != nil && isAuto):
+	switch {
+	case c.NATS.Embedded.Listen != "auto":
+		return c.NATS.Embedded.Listen
+	case c.authMode() != "none" && !c.hasNativeLogin():
 		return "off"
-	case isAuto:
-		return "127.0.0.1:4222"
 	}
-	return c.NATS.Embedded.Listen
+	return "127.0.0.1:4222"
 }
 
 // hasNativeLogin reports whether the embedded NATS server has settings that can make native clients log in.

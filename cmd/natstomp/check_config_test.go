@@ -35,6 +35,7 @@ func TestCheckConfigAgreesWithServe(t *testing.T) {
 		{natsFile("websocket { port: -1 }"), "websocket requires TLS"},
 		{natsFile("system_account: missing"), "error resolving system account"},
 		{natsFile("jetstream {}") + " --nats-embedded-listen 0.0.0.0:0", "NATS clients need no credentials"},
+		{"--auth-mode users --auth-users-file " + junk + " --nats-embedded-listen 127.0.0.1:0 --allow-insecure", "use listeners.nats"},
 		{cluster + natsFile("jetstream { key: secret }"), "does not support JetStream encryption"},
 		{cluster + natsFile("authorization { token: secret }"), "supports only users"},
 		{cluster + keyPair("cluster-tls", otherKey) + " --cluster-tls-ca-file " + cert, "cluster.tls: tls: private key does not match"},

@@ -92,7 +92,8 @@ type EmbeddedNATS struct {
 	// Listen is the host:port on which the embedded NATS server accepts native NATS clients, which use the NATS
 	// protocol instead of STOMP. The value "off" disables the port. The value "auto" means 127.0.0.1:4222, or "off" if
 	// STOMP clients must log in, native clients need no login, and nats.embedded.config_file names no port. Port 0
-	// selects a free port. Default "auto".
+	// selects a free port. Unless auth.mode is "none", an address requires nats.embedded.users or
+	// nats.embedded.config_file. Default "auto".
 	Listen string `yaml:"listen"`
 	// Users are the credentials with which native NATS clients log in. Each entry has the form name:password. Default
 	// none.

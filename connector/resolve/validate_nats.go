@@ -143,7 +143,13 @@ func (v *validator) checkEmbeddedListen(c ValidationInput) (endpoint, bool) {
 		return endpoint{}, false
 	}
 	mayRequireLogin := len(n.Embedded.Users) > 0 || n.Embedded.ConfigFile != ""
-	if !mayRequireLogin && !c.AllowInsecure && !e.isLoopback() {
+	switch {
+	case mayRequireLogin:
+	case c.Auth.Mode != "none":
+		v.addQuotedError(path, n.Embedded.Listen, "would let NATS clients bypass the login of auth.mode",
+			"remove it and use listeners.nats, which applies the logins and the policy; "+
+				"for fully trusted services, set nats.embedded.users or nats.embedded.config_file")
+	case !c.AllowInsecure && !e.isLoopback():
 		v.addQuotedError(path, n.Embedded.Listen, "is reachable from other machines, but NATS clients need no credentials",
 			"set nats.embedded.users or nats.embedded.config_file, use a loopback address, or set allow_insecure: true")
 	}

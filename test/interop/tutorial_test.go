@@ -88,6 +88,7 @@ func TestTutorials(t *testing.T) {
 var (
 	serveCommand   = regexp.MustCompile(`^(go run \./cmd/|\w+=\S+ )?natstomp serve\b`)
 	installCommand = regexp.MustCompile(`^(npm|go install) `)
+	loginSetting   = regexp.MustCompile(`(?m)^auth:|--auth-mode`)
 	// optionalProgram matches the programs that only some pages need.
 	optionalProgram = regexp.MustCompile(`\b(npm|openssl|curl)\b|/usr/sbin/slapd`)
 	// natsSubLine captures the subject in the first line that "nats sub" prints.
@@ -190,6 +191,10 @@ func (r *tutorialRunner) runCommands(name, commands string) {
 		dir = repositoryRoot
 	}
 	if serveCommand.MatchString(commands) {
+		// With logins on, the direct NATS port is closed, and an address for it is an error.
+		if config, _ := os.ReadFile(filepath.Join(r.dir, "natstomp.yaml")); loginSetting.MatchString(commands + string(config)) {
+			commands = "unset NATSTOMP_NATS_EMBEDDED_LISTEN\n" + commands
+		}
 		// NATS_URL is meant for the nats command. It would make natstomp use an external NATS server.
 		term := r.start(name, dir, "env", "--unset=NATS_URL", "bash", "-ec", commands)
 		term.waitForFirstOutput(t) // "go run" builds the program first.

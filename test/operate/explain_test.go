@@ -51,7 +51,7 @@ destinations:
 var jwtSecret = strings.Repeat("secret", 8)
 
 func jwtFlags(t *testing.T) []string {
-	return []string{"--config", rig.WriteFile(t, "natstomp.yaml", "auth: {mode: jwt, jwt: {hmac_secret: "+jwtSecret+"}}\n")}
+	return []string{"--auth-mode", "jwt", "--config", rig.WriteFile(t, "natstomp.yaml", "auth: {jwt: {hmac_secret: "+jwtSecret+"}}\n")}
 }
 
 func signJWT(t *testing.T, secret, claims string) string {
@@ -130,7 +130,7 @@ func startRandomSetup(t *testing.T, random *rand.Rand, profile, authMode string,
 	}
 	s.configFile = rig.WriteFile(t, "natstomp.yaml", config)
 	s.description += config
-	s.node = &node{testserver.Start(t, "--config", s.configFile), t}
+	s.node = &node{testserver.Start(t, "--config", s.configFile, "--nats-embedded-listen", "off"), t}
 	return s
 }
 

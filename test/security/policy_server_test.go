@@ -39,6 +39,9 @@ func startPolicyServer(t *testing.T, policy string, configure func(*connector.Co
 		if configure != nil {
 			configure(cfg)
 		}
+		if cfg.Auth.Mode != "none" && len(cfg.NATS.Embedded.Users) == 0 {
+			cfg.NATS.Embedded.Listen = "off"
+		}
 	})
 	return s
 }

@@ -49,6 +49,11 @@ func (l *loader) loadTemporary() {
 			delete(l.sources, k.path)
 		}
 	}
+	natsUsers, _ := l.valuesByPath["nats.embedded.users"].([]string)
+	hasNATSLogin := len(natsUsers) > 0 || l.currentStringValue("nats.embedded.config_file") != ""
+	if l.currentStringValue("auth.mode") != "none" && !hasNATSLogin && l.sources["nats.embedded.listen"].kind != sourceKindFlag {
+		l.set("nats.embedded.listen", "off", override) // An address would be invalid.
+	}
 	if _, isSet := l.valuesByPath["nats.embedded.durability"]; !isSet {
 		l.set("nats.embedded.durability", "memory", override)
 	}

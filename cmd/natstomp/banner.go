@@ -44,7 +44,7 @@ func formatStartupBanner(build buildInfo, config settings.LoadedConfig, status c
 	natsStatus := status.NATS
 	if natsStatus.Mode != "external" {
 		addLine("nats", "embedded nats-server "+natsStatus.ServerVersion+", data directory "+natsStatus.StoreDir)
-		addLine("nats clients", describeNATSListener(natsStatus.ClientAddress))
+		addLine("nats clients", describeNATSListener(natsStatus.ClientAddress, config.Config.NATS.Embedded.Listen))
 		for _, warning := range natsStatus.OpenPortWarnings {
 			addLine("warning", warning)
 		}
@@ -92,11 +92,15 @@ func webUIURL(adminAddress string, config connector.Config) string {
 	return u.String()
 }
 
-func describeNATSListener(address string) string {
-	if address == "" {
-		return "off"
+// describeNATSListener returns the banner text for the direct port. setting is the value of nats.embedded.listen.
+func describeNATSListener(address, setting string) string {
+	switch {
+	case address != "":
+		return "nats://" + address
+	case setting == "auto":
+		return "off (logins close the direct port; listeners.nats admits NATS clients with the same logins)"
 	}
-	return "nats://" + address
+	return "off"
 }
 
 // describeExternalNATS returns the banner text for an external NATS server or cluster.

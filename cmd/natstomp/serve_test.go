@@ -180,6 +180,17 @@ func TestBannerWarnsOfOpenPorts(t *testing.T) {
 	}
 }
 
+func TestBannerNamesGatewayIfLoginsCloseDirectPort(t *testing.T) {
+	for listen, want := range map[string]bool{"auto": true, "off": false} {
+		var config settings.LoadedConfig
+		config.Config.NATS.Embedded.Listen = listen
+		out := formatStartupBanner(buildInfo{}, config, connector.Status{AuthMode: "jwt"}, "")
+		if strings.Contains(out, "listeners.nats") != want {
+			t.Errorf("%s: got\n%s", listen, out)
+		}
+	}
+}
+
 func TestBannerWebUIURL(t *testing.T) {
 	for _, tt := range []struct{ address, certFile, want string }{
 		{"0.0.0.0:8161", "", "http://127.0.0.1:8161/"},

@@ -70,7 +70,7 @@ GOTEST   = TEST_BINARY='$(BINARY)' $(GO) test -count=1 -vet=off -p $$(($(CORES) 
 LONGTEST = TEST_LONG=1 $(GOTEST) -p 1 -timeout 60m
 
 # The slowest packages come first, so that they do not end up running alone.
-WITH_RACE    := ./connector/... ./bridge/...
+WITH_RACE    := ./connector/... ./bridge/... ./test/gateway
 WITHOUT_RACE := ./test/conformance ./authz/... ./cmd/natstomp/internal/... ./policies/... ./router/... ./test
 END_TO_END   := ./test/operate ./test/cluster ./test/security ./test/messaging ./cmd/natstomp ./test/deploy ./test/field \
 	./test/external ./test/soak ./test/fixture/... ./test/peers ./examples/...

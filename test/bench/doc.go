@@ -14,6 +14,8 @@
 //
 // BenchmarkCommit compares four kinds of transaction with each other, also with durability "fsync".
 //
+// BenchmarkGateway compares the NATS gateway with STOMP and with the direct port.
+//
 // BenchmarkSearch measures a search of 1,000,000 messages, and its effect on another queue.
 //
 // BenchmarkTransport compares the server's CPU time per topic delivery over TCP, WebSocket, TLS and WSS.

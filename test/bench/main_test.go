@@ -41,7 +41,7 @@ func startSharedServer() error {
 		return err
 	}
 	var coreLayout string
-	if sharedServer.srv, coreLayout, err = launchServer(sharedServer.dir); err != nil {
+	if sharedServer.srv, coreLayout, err = launchServer(sharedServer.dir, "--listeners-nats-address", "127.0.0.1:0"); err != nil {
 		return err
 	}
 	sharedServer.isPinnedToCore = coreLayout == testserver.PinnedCoreLayout

@@ -354,8 +354,12 @@ func connectNATSGoQueue(q *queuePipeline, srv *testserver.Server, channel string
 			return err
 		}
 	}
-	// The nats.go producer gets its own connection, because the STOMP producer that it is compared with has one too.
-	producer, err := connectNATS(q.pipeline, srv.NATSURL)
+	return q.connectNATSGoProducer(srv.NATSURL, channel, load)
+}
+
+// connectNATSGoProducer sets q.send. The producer gets its own connection, because the STOMP producer has one too.
+func (q *queuePipeline) connectNATSGoProducer(url, channel string, load queueLoad) error {
+	producer, err := connectNATS(q.pipeline, url)
 	if err != nil {
 		return err
 	}

@@ -49,9 +49,8 @@ func BenchmarkTopic(b *testing.B) {
 	}
 }
 
-func benchTopic(b *testing.B, srv *testserver.Server, load topicLoad) {
-	defer limitGOMAXPROCS()()
-	pipelines := newTopicPipelines(b, srv, load)
+// measureTopics runs the pipelines in turns, after a warm-up. It returns the rates and the server's CPU cost of each.
+func measureTopics(b *testing.B, srv *testserver.Server, load topicLoad, pipelines []*pipeline) ([][]float64, []cpuCost) {
 	rates := make([][]float64, len(pipelines))
 	cpuCosts := make([]cpuCost, len(pipelines))
 	measurePipeline := func(i int, d time.Duration) float64 {
@@ -73,6 +72,12 @@ func benchTopic(b *testing.B, srv *testserver.Server, load topicLoad) {
 			rates[i] = append(rates[i], measurePipeline(i, d))
 		}
 	})
+	return rates, cpuCosts
+}
+
+func benchTopic(b *testing.B, srv *testserver.Server, load topicLoad) {
+	defer limitGOMAXPROCS()()
+	rates, cpuCosts := measureTopics(b, srv, load, newTopicPipelines(b, srv, load))
 	stompRate, natsGoRate, rawNATSRate := median(rates[0]), median(rates[1]), median(rates[2])
 	b.ReportMetric(stompRate, "deliveries/s")
 	b.ReportMetric(0, "lost") // This metric is always 0, because a lost message fails the benchmark earlier.

@@ -6,6 +6,7 @@
 //     itself is tested in package authz.
 //   - The hosts files check that clients cannot leave their virtual host.
 //   - The hooks files check that clients cannot bypass the hooks of a host application.
+//   - The gateway files check that NATS clients have the same logins, permissions and limits.
 //   - The share files check that one user cannot use up a resource to which limits.user_share applies.
 //   - The isolation files run known attacks.
 //   - The other files test the audit log, the absence of secrets from all output, and every setting under limits.

@@ -39,7 +39,7 @@ type Operation struct {
 // ParseConnect is like Parse for the first operation of a connection, which must be a CONNECT of at most maxBytes.
 func (op *Operation) ParseConnect(input []byte, maxBytes int) (size int, err error) {
 	const name = "CONNECT"
-	if n := min(len(input), len(name)); !bytes.EqualFold(input[:n], []byte(name[:n])) {
+	if n := min(len(input), len(name)); !bytes.EqualFold(input[:n], []byte(name[:n])) && string(input) != "\r" {
 		return 0, syntaxErrorf("this port speaks NATS, and the first operation must be CONNECT")
 	}
 	line, size, err := cutLine(input, maxBytes, "limits.frame_before_connect")

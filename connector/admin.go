@@ -110,7 +110,8 @@ func (s *Server) newAdminService() *operator.Operator {
 		Destinations: s.cfg.Destinations, Settings: settings, SettingDigests: s.newSettingDigestsFunc(), LogLevel: s.cfg.LogLevel,
 		Explainer: access.Explainer{
 			Parser: s.env.Parser(), Authorizer: s.env.Authorizer, AuthMode: s.cfg.authMode(), Users: s.env.AuthService,
-			AcceptsCertificates: s.cfg.Listeners.AcceptsCertificates(), HasAllowHook: s.cfg.Hooks.Allow != nil,
+			AcceptsCertificates: s.cfg.Listeners.TLS.ClientCAFile != "" || s.cfg.Listeners.NATS.ClientCAFile != "",
+			HasAllowHook:        s.cfg.Hooks.Allow != nil,
 		},
 	})
 }

@@ -49,8 +49,8 @@ type DeliveryOptions struct {
 	// IsJMS is the setting headers.jms. It gives each message a stable message-id, omits content-length if the SEND had
 	// none, and names the topic of a message from a virtual topic.
 	IsJMS bool
-	// IsForGateway encodes the frames for conversion to the NATS protocol. They have all values of a repeated header, no
-	// Defaults, and a timestamp only if the message is stored.
+	// IsForGateway encodes the frames for conversion to the NATS protocol. They have all values of a repeated header,
+	// no Defaults, and a timestamp only if the message is stored.
 	IsForGateway bool
 	// Defaults are the headers to add if a message lacks them. It may be nil.
 	Defaults *DefaultHeaders

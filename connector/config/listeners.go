@@ -31,11 +31,6 @@ func DefaultListeners() Listeners {
 	}
 }
 
-// AcceptsCertificates reports whether clients can log in with a certificate.
-func (l *Listeners) AcceptsCertificates() bool {
-	return l.TLS.ClientCAFile != "" || l.NATS.ClientCAFile != ""
-}
-
 // Listener configures a plain TCP listener.
 type Listener struct {
 	// Address is the host:port to listen on. An empty value or "off" disables the listener. Port 0 selects a free port.

@@ -113,7 +113,7 @@ func ApplyJetStreamOptions(f *frame.Frame) error {
 			return Unsupported("header " + clienterr.Sanitize(h.Name))
 		}
 	}
-	// A worker that passes the headers on must not repeat these options.
+	// If a subscriber passed this header on in a request, it would get a PubAck as the reply.
 	f.Headers = slices.DeleteFunc(f.Headers, func(h frame.Header) bool { return string(h.Name) == ExpectedStreamHeader })
 	if id, ok := f.Lookup("Nats-Msg-Id"); ok {
 		f.Headers = slices.DeleteFunc(f.Headers, func(h frame.Header) bool { return string(h.Name) == "x-dedup-id" })

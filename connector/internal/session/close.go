@@ -70,6 +70,9 @@ func (c *Conn) teardown(receiptID string, cause error) {
 	c.owner.ReleaseUserSlot(c)
 	c.notifyDisconnected(reason)
 	c.owner.ReleaseConnectionSlot(c)
+	c.mu.Lock()
+	c.subs = subscriptionTable{} // Free the memory now, because the client may be slow to close its side.
+	c.mu.Unlock()
 	clienterr.AnnounceClose(c.netConn, reason, peerGone)
 	_ = c.netConn.Close() // The session has ended, so an error from Close does not matter.
 	c.logClose(reason)

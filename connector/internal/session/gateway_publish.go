@@ -17,6 +17,8 @@ import (
 // maxReplySubjectBytes limits a reply subject, which has to fit into a reply address.
 const maxReplySubjectBytes = 256
 
+var errInvalidReplySubject = clienterr.Newf("an inbox or a reply subject must have at most %d bytes, and no spaces", maxReplySubjectBytes)
+
 // These names and headers must not be modified.
 var (
 	destinationName, contentLengthName = []byte("destination"), []byte("content-length")
@@ -185,7 +187,7 @@ func (c *Conn) findInbox(subject []byte) *liveSubscription {
 // addressFor returns a reply address whose messages reach s with the given subject.
 func (s *liveSubscription) addressFor(subject []byte) ([]byte, error) {
 	if len(subject) > maxReplySubjectBytes || bytes.ContainsAny(subject, " \t") {
-		return nil, clienterr.Newf("a reply subject must have at most %d bytes, and no spaces", maxReplySubjectBytes)
+		return nil, errInvalidReplySubject
 	}
 	if s.nats.address == nil {
 		s.nats.address = s.conn.env.Backend.OpenAddress(s.deliveryOptions(), s)

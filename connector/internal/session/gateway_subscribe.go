@@ -52,6 +52,9 @@ func (c *Conn) handleNATSSubscribe(f *frame.Frame) (err error) {
 	isShared := false
 	switch {
 	case isInboxSubject(op.Subject), strings.HasPrefix(subject, "$SRV."): // A micro service fails without $SRV.
+		if len(subject) > maxReplySubjectBytes {
+			return errInvalidReplySubject
+		}
 		destination, isShared = strconv.AppendUint([]byte("/reply/inbox-"), uint64(c.subs.nextIndex()), 10), true
 	case subject[0] == '$':
 		return errSystemSubject

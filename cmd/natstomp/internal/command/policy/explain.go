@@ -94,7 +94,7 @@ func loadExplainer(p cli.Process, source *settings.Source, policyFile, modelFile
 		return e, "", err
 	}
 	e, err = newExplainer(source, authorizer)
-	e.AuthMode, e.AcceptsCertificates = config.Auth.Mode, config.Listeners.AcceptsCertificates()
+	e.AuthMode, e.AcceptsCertificates = config.Auth.Mode, config.Listeners.TLS.ClientCAFile != "" || config.Listeners.NATS.ClientCAFile != ""
 	if err == nil && config.Auth.HasMethod(auth.ModeUsers) {
 		config.Auth.Mode = auth.ModeUsers // The files of the other methods are not needed.
 		e.Users, err = auth.New(auth.Config{Auth: config.Auth})

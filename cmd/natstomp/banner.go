@@ -29,7 +29,9 @@ func formatStartupBanner(build buildInfo, config settings.LoadedConfig, status c
 	if len(config.FlagNames) > 0 {
 		addLine("flags", strings.Join(config.FlagNames, ", "))
 	}
+	hasGateway := false
 	for _, l := range status.Listeners {
+		hasGateway = hasGateway || l.Name == "nats"
 		addLine(strings.Replace(l.Name, "nats", "nats gateway", 1), l.Address)
 		if l.Name == "admin" {
 			addLine("web UI", webUIURL(l.Address, config.Config))
@@ -44,7 +46,7 @@ func formatStartupBanner(build buildInfo, config settings.LoadedConfig, status c
 	natsStatus := status.NATS
 	if natsStatus.Mode != "external" {
 		addLine("nats", "embedded nats-server "+natsStatus.ServerVersion+", data directory "+natsStatus.StoreDir)
-		addLine("nats clients", describeNATSListener(natsStatus.ClientAddress, config.Config.NATS.Embedded.Listen))
+		addLine("nats clients", describeNATSListener(natsStatus.ClientAddress, config.Config.NATS.Embedded.Listen, hasGateway))
 		for _, warning := range natsStatus.OpenPortWarnings {
 			addLine("warning", warning)
 		}
@@ -93,10 +95,12 @@ func webUIURL(adminAddress string, config connector.Config) string {
 }
 
 // describeNATSListener returns the banner text for the direct port. setting is the value of nats.embedded.listen.
-func describeNATSListener(address, setting string) string {
+func describeNATSListener(address, setting string, hasGateway bool) string {
 	switch {
 	case address != "":
 		return "nats://" + address
+	case hasGateway:
+		return "only through the gateway (the direct port is closed)"
 	case setting == "auto":
 		return "off (logins close the direct port; listeners.nats admits NATS clients with the same logins)"
 	}

@@ -191,6 +191,18 @@ func TestBannerNamesGatewayIfLoginsCloseDirectPort(t *testing.T) {
 	}
 }
 
+func TestBannerWithGateway(t *testing.T) {
+	var config settings.LoadedConfig
+	config.Config.NATS.Embedded.Listen = "auto"
+	status := connector.Status{Listeners: []connector.ListenerStatus{{Name: "nats", Address: "127.0.0.1:4223"}}}
+	out := formatStartupBanner(buildInfo{}, config, status, "")
+	for _, want := range []string{"nats gateway   127.0.0.1:4223\n", "nats clients   only through the gateway"} {
+		if !strings.Contains(out, want) {
+			t.Errorf("the banner has no %q:\n%s", want, out)
+		}
+	}
+}
+
 func TestBannerWebUIURL(t *testing.T) {
 	for _, tt := range []struct{ address, certFile, want string }{
 		{"0.0.0.0:8161", "", "http://127.0.0.1:8161/"},

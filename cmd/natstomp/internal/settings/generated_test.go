@@ -238,7 +238,8 @@ var sectionIntroductions = map[string]string{
 	"": "These settings are at the top level of the configuration file.",
 	"listeners": "A listener is a network port of natstomp. STOMP clients connect to `tcp` (plain TCP), `tls` (TLS), `ws`\n" +
 		"(WebSocket) or `wss` (WebSocket over TLS). The `admin` listener serves the web UI, the admin API, health probes\n" +
-		"and Prometheus metrics. See also the [security guide](../guides/security.md#turn-on-tls).",
+		"and Prometheus metrics. `nats` is the [NATS gateway](nats-gateway.md), which uses TLS if it has a certificate.\n" +
+		"See also the [security guide](../guides/security.md#turn-on-tls).",
 	"auth": "These settings control how clients log in. See [Authentication](authentication.md).",
 	"nats": "natstomp routes and stores messages with NATS. JetStream is the storage layer of NATS, and it stores messages in\n" +
 		"logs called streams. By default, natstomp runs an embedded NATS server, which `nats.embedded` configures. Set\n" +

@@ -43,7 +43,7 @@ const helpAllFlag = "help-all"
 // commonSettings lists the settings whose flags appear in the short help.
 var commonSettings = []string{
 	"profile", "allow_insecure", "log.level", "memory_limit",
-	"listeners.tcp.address", "listeners.ws.address", "listeners.admin.address",
+	"listeners.tcp.address", "listeners.ws.address", "listeners.nats.address", "listeners.admin.address",
 	"nats.url", "nats.embedded.store_dir", "nats.embedded.listen", "nats.embedded.durability",
 	"auth.mode", "auth.users_file", "authz.policy",
 }

@@ -51,7 +51,11 @@ func removeAbandonedDirs() {
 func formatAddresses(status connector.Status, adminToken connector.Secret) string {
 	fields := map[string]string{}
 	for _, l := range status.Listeners {
-		fields[l.Name] = cli.DialAddress(l.Address)
+		name := l.Name
+		if name == "nats" {
+			name = "nats_gateway" // "nats" is the direct port.
+		}
+		fields[name] = cli.DialAddress(l.Address)
 	}
 	if address := status.NATS.ClientAddress; address != "" {
 		fields["nats"] = cli.DialAddress(address)

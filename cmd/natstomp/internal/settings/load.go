@@ -192,11 +192,11 @@ func (l *loader) validate(config commandConfig) {
 	l.checkPolicy(config)
 }
 
-// checkListeners records an error if all STOMP listeners are disabled. The validation of connector.Config does not
-// check this, because a Go program that embeds natstomp may run it without listeners.
+// checkListeners records an error if all STOMP listeners and the NATS gateway are disabled. The validation of
+// connector.Config does not check this, because a Go program that embeds natstomp may run it without listeners.
 func (l *loader) checkListeners(config commandConfig) {
 	c := config.Listeners
-	for _, address := range []string{c.TCP.Address, c.TLS.Address, c.WS.Address, c.WSS.Address} {
+	for _, address := range []string{c.TCP.Address, c.TLS.Address, c.WS.Address, c.WSS.Address, c.NATS.Address} {
 		if address != "" && address != "off" {
 			return
 		}

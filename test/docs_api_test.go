@@ -48,7 +48,7 @@ func TestMigrationPageUsesRealNames(t *testing.T) {
 // examples, apart from indentation. It also checks that the examples stay short.
 func TestEmbeddingPageQuotesExamples(t *testing.T) {
 	files, err := filepath.Glob("../examples/*/main.go")
-	if err != nil || len(files) != 3 {
+	if err != nil || len(files) != 4 {
 		t.Fatalf("got the examples %q, %v", files, err)
 	}
 	allExampleSource := ""

@@ -124,7 +124,7 @@ func newTutorialRunner(t *testing.T) *tutorialRunner {
 		}
 	}
 
-	pagePorts := []string{"61613", "15674", "8161", "4222", "8000", "6360"}
+	pagePorts := []string{"61613", "15674", "8161", "4222", "4223", "8000", "6360"}
 	var portPairs []string
 	for i, port := range testnet.FreePorts(t, len(pagePorts)) {
 		portPairs = append(portPairs, pagePorts[i], strconv.Itoa(port))

@@ -16,6 +16,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/nats-io/nats.go"
 	"go.yaml.in/yaml/v3"
 	"golang.org/x/crypto/bcrypt"
 
@@ -238,6 +239,29 @@ config: {auth: {mode: jwt, jwt: {audience: natstomp, public_key_files: [/secrets
 	if checksum(r) == checksum(jwt) {
 		t.Error("a changed configuration would not restart the pods")
 	}
+}
+
+// TestHelmNATSGateway opens the gateway with the values from docs/guides/kubernetes.md.
+func TestHelmNATSGateway(t *testing.T) {
+	needHelm(t)
+	r := render(t, "natstomp", productionValues+`
+config:
+  listeners:
+    nats: {address: "0.0.0.0:4223", cert_file: /secrets/tls/tls.crt, key_file: /secrets/tls/tls.key}
+`, "--set", "replicaCount=1")
+	isAllowed := false
+	for _, rule := range r.all("NetworkPolicy")[0].Spec.Ingress {
+		isAllowed = isAllowed || len(rule.Ports) > 0 && rule.Ports[0].Port == "4223"
+	}
+	if !isAllowed {
+		t.Error("the NetworkPolicy blocks the gateway")
+	}
+	r.start(newSecrets(t))
+	conn, err := nats.Connect(r.addresses("4223")[0], nats.Secure(clientTLSConfig()), nats.UserInfo("alice", "wonderland"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	conn.Close()
 }
 
 func TestHelmRefusesValues(t *testing.T) {

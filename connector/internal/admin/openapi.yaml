@@ -803,7 +803,7 @@ components:
         connect_client_id: {type: string, description: "The client-id header of the CONNECT frame, or empty. It is not verified. It is cut off after 512 bytes, and question marks replace control characters."}
         host: {$ref: "#/components/schemas/Host"}
         remote_addr: {type: string}
-        version: {type: string, description: The STOMP version}
+        version: {type: string, description: "The STOMP version, or nats for a client of the NATS gateway"}
         transport: {type: string, description: "tcp, tls, ws, wss, sockjs or local"}
         connected_at: {type: string, format: date-time}
         subscriptions: {type: array, items: {$ref: "#/components/schemas/Subscription"}}

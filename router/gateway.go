@@ -3,11 +3,15 @@ package router
 import (
 	"bytes"
 	"errors"
+	"fmt"
+	"slices"
 	"strings"
 )
 
+type gatewayPrefix struct{ subject, destination string }
+
 // gatewayPrefixes pairs the subjects of the NATS gateway with destinations. The first match applies.
-var gatewayPrefixes = [...]struct{ subject, destination string }{
+var gatewayPrefixes = [...]gatewayPrefix{
 	{"stomp.queue.", "/queue/"},
 	{"stomp.store.", "/topic-store/"},
 	{"stomp.command.", "/command/"},
@@ -18,6 +22,14 @@ var gatewayPrefixes = [...]struct{ subject, destination string }{
 	{"", "/topic/"},
 }
 
+func gatewayPrefixOf(subject string) *gatewayPrefix {
+	i := 0
+	for !strings.HasPrefix(subject, gatewayPrefixes[i].subject) {
+		i++
+	}
+	return &gatewayPrefixes[i]
+}
+
 var (
 	errGatewaySyntax = errors.New(`a subject must not contain "/", "," or "?", or have a token that is empty, "#" or "**"`)
 	errOtherUser     = errors.New("the token after " + UserSubjectPrefix + " must be the name of this connection's user")
@@ -26,16 +38,15 @@ var (
 
 // GatewaySubjects converts between destinations and the subjects that one client of the NATS gateway uses. Those are
 // the default subjects of the default host, whatever the settings and the client's host are.
-type GatewaySubjects struct{ UserName string }
+type GatewaySubjects struct {
+	Router   *Router
+	UserName string
+}
 
 // AppendDestination appends the destination of subject to dst. It returns an *[Error] if Parse would read the
 // destination as something else, but leaves all other checks to Parse.
 func (g *GatewaySubjects) AppendDestination(dst []byte, subject string) ([]byte, error) {
-	i := 0
-	for !strings.HasPrefix(subject, gatewayPrefixes[i].subject) {
-		i++
-	}
-	prefix := gatewayPrefixes[i]
+	prefix := gatewayPrefixOf(subject)
 	name := unescapeSpaces(subject[len(prefix.subject):])
 	for token := range strings.SplitSeq(name, ".") {
 		if token == "" || token == "#" || token == "**" || strings.ContainsAny(token, "/,?") {
@@ -62,11 +73,29 @@ func (g *GatewaySubjects) AppendDestination(dst []byte, subject string) ([]byte,
 	return append(append(dst, prefix.destination...), name...), nil
 }
 
-// AppendSubject appends the subject of the destination of a MESSAGE to dst. If destination has no standard prefix, it
-// is appended unchanged. AppendSubject does not allocate for a typical name.
+// ReplyDestination returns the value of a reply-to header as an argument for AppendSubject. It returns nil if the client
+// could not send there.
+func (g *GatewaySubjects) ReplyDestination(replyTo string) []byte {
+	route, err := g.Router.Parse(replyTo, Send)
+	if err != nil || route.Pattern == TempQueue || route.Pattern == TempTopic {
+		return nil
+	}
+	return []byte(route.MessageDestination(replyTo))
+}
+
+// AppendSubject appends the subject for the destination header of a MESSAGE to dst. It does not allocate for a typical
+// name.
 func (g *GatewaySubjects) AppendSubject(dst, destination []byte) []byte {
-	for i := len(gatewayPrefixes) - 1; i >= 0; i-- { // Topics are the most frequent.
-		prefix := &gatewayPrefixes[i]
+	if name, isTopic := bytes.CutPrefix(destination, []byte("/topic/")); isTopic {
+		start := len(dst)
+		dst = appendTokens(dst, name)
+		// With destinations.subjects.topic, a topic can have a name that the client would take for something else.
+		if s := dst[start:]; s[0] == '_' || s[0] == '$' || bytes.HasPrefix(s, []byte("stomp.")) && gatewayPrefixOf(string(s)).subject != "" {
+			dst = slices.Replace(dst, start, start+1, fmt.Appendf(nil, "%%%X", s[0])...)
+		}
+		return dst
+	}
+	for _, prefix := range &gatewayPrefixes {
 		name, ok := bytes.CutPrefix(destination, []byte(prefix.destination))
 		if !ok {
 			continue
@@ -80,7 +109,7 @@ func (g *GatewaySubjects) AppendSubject(dst, destination []byte) []byte {
 		}
 		return appendTokens(dst, name)
 	}
-	return append(dst, destination...)
+	return appendTokens(dst, destination)
 }
 
 // appendTokens appends a name whose tokens are separated by dots or slashes, in the form that it has in a subject.
@@ -95,7 +124,7 @@ func appendTokens(dst, name []byte) []byte {
 			dst, tokenStart = append(dst, '.'), i+1
 		case name[i] <= ' ':
 			dst = append(dst, "%20"...)
-		case name[i] == '%' && escapedSpaceLen(string(name[i:])) > 0:
+		case name[i] == '%' && escapedSpaceLen(name[i:]) > 0:
 			dst = append(dst, "%25"...)
 		default:
 			dst = append(dst, name[i])

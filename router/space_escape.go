@@ -49,15 +49,15 @@ func unescapeSpaces(subject string) string {
 
 // escapedSpaceLen returns the length of the "%20", "%2520", "%252520" and so on at the start of s, or 0 if s does not
 // start with such a sequence.
-func escapedSpaceLen(s string) int {
+func escapedSpaceLen[T string | []byte](s T) int {
 	if s[0] != '%' {
 		return 0
 	}
 	end := 1
-	for strings.HasPrefix(s[end:], "25") {
+	for end+2 <= len(s) && string(s[end:end+2]) == "25" {
 		end += 2
 	}
-	if !strings.HasPrefix(s[end:], "20") {
+	if end+2 > len(s) || string(s[end:end+2]) != "20" {
 		return 0
 	}
 	return end + 2

@@ -180,7 +180,7 @@ func appendUserHeaders(dst []byte, opts *DeliveryOptions, h nats.Header, overrid
 	for name := range h {
 		if !isBrokerHeader(name) && !isReservedHeader(name) {
 			names = append(names, name)
-		} else if name == ReplyTopicHeader && opts.IsForGateway {
+		} else if name == AuthorizedReplyHeader && opts.IsForGateway {
 			dst = frame.AppendHeader(dst, v, name, h.Get(name))
 		} else if name == userHeader {
 			if userName, ok := senderName(h); ok {

@@ -14,19 +14,17 @@ const (
 	ServiceErrorTextHeader = "Nats-Service-Error"
 )
 
-// ReplyTopicHeader is the NATS header that names a topic for replies, to which the sender was allowed to write. With
-// DeliveryOptions.IsForGateway, it is also a header of the MESSAGE, which senders cannot forge.
-const ReplyTopicHeader = "Nats-Stomp-Reply"
+// AuthorizedReplyHeader is the NATS header of a message whose sender was allowed to write to its reply-to destination.
+// With DeliveryOptions.IsForGateway, it is also a header of the MESSAGE, which senders cannot forge.
+const AuthorizedReplyHeader = "Nats-Stomp-Reply"
 
 const repeatsStampName = "\x00repeats"
 
 // RepeatsStamp makes ToNATSHeader keep all values of the repeated headers that follow it. It must not be modified.
 var RepeatsStamp = frame.Header{Name: []byte(repeatsStampName)}
 
-// ReplyTopicStamp returns the header that sets ReplyTopicHeader.
-func ReplyTopicStamp(destination []byte) frame.Header {
-	return frame.Header{Name: []byte("\x00" + ReplyTopicHeader), Value: destination}
-}
+// AuthorizedReplyStamp sets AuthorizedReplyHeader. It must not be modified.
+var AuthorizedReplyStamp = frame.Header{Name: []byte("\x00" + AuthorizedReplyHeader), Value: []byte("1")}
 
 // StampServiceError makes the error headers of a micro service take effect in a reply.
 func StampServiceError(headers []frame.Header) {

@@ -168,6 +168,11 @@ var rulesByHeader, aliasesByHeader = func() (rules map[string][]*Rule, aliases m
 	return rules, aliases
 }()
 
+// IsSubscribeHeader reports whether some kind of SUBSCRIBE has a row for header.
+func IsSubscribeHeader(header string) bool {
+	return slices.ContainsFunc(rulesByHeader[header], func(r *Rule) bool { return r.Scope&Subscribe != 0 })
+}
+
 // Aliases returns the other spellings of a header, in order of precedence. The caller must not modify the result.
 func Aliases(header string) []string { return aliasesByHeader[header] }
 

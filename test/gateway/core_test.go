@@ -50,6 +50,17 @@ func TestSubjectsAreSharedWithSTOMP(t *testing.T) {
 	}
 }
 
+func TestTopicCannotLookLikeAnotherSubject(t *testing.T) {
+	t.Parallel()
+	s := start(t, func(cfg *connector.Config) { cfg.Destinations.Subjects.Topic = "t." })
+	nc, c := s.Gateway(), connectSTOMP(t, s)
+	sub := nc.Sub(">", "")
+	for name, want := range map[string]string{"stomp/queue/a": "%73tomp.queue.a", "_INBOX.a": "%5FINBOX.a", "$JS.a": "%24JS.a", "stomp.a": "stomp.a"} {
+		c.Publish("/topic/"+name, "")
+		expectEqual(t, "subject", nc.Expect(sub, "").Subject, want)
+	}
+}
+
 func TestWildcardDoesNotMatchItsParent(t *testing.T) {
 	t.Parallel()
 	s := start(t, nil)
@@ -159,6 +170,8 @@ func TestReplySubjects(t *testing.T) {
 	service.ExpectNoError()
 	for _, option := range []nats.Option{nats.UseOldRequestStyle(), nats.CustomInboxPrefix("_mine"), nats.CustomInboxPrefix("my.inbox")} {
 		nc := s.Gateway(option)
+		nc.Sub("_INBOX.>", "") // These must not take the replies.
+		nc.Sub("my.>", "")
 		for i := range 200 { // Old inboxes must not count toward the limit.
 			m, err := nc.Request("proxy", []byte(strconv.Itoa(i)), poll.Timeout)
 			check(t, err)

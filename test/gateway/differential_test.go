@@ -123,7 +123,7 @@ func (s *script) nextInput(client int) (input string) {
 		s.lastID++
 		id, group := strconv.Itoa(s.lastID), ""
 		if client < 2 {
-			group = s.pick("", "g", "h")
+			group = s.pick("", "g", "env=prod")
 		}
 		s.idsByClient[client], s.groupByID[id] = append(s.idsByClient[client], id), group
 		return s.pick("SUB ", "sub\t") + s.subject(true) + " " + group + " " + id + "\r\n" + s.publish(client, "")

@@ -124,6 +124,7 @@ func TestHooksSeeOnlyTheClientsOperations(t *testing.T) {
 	nc.Pub(orders, "", "job", "tenant", "checked", "tenant", "unchecked")
 	m := nc.Expect(sub, "job")
 	expectEqual(t, "header", m.Header.Values("tenant"), []string{"checked"})
+	expectText(t, nc.TryPub("a", "unchecked.topic", ""), "must match a subscription")
 	check(t, m.Ack())
 	check(t, sub.Unsubscribe())
 	nc.ExpectNoError()

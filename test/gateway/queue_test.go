@@ -186,6 +186,7 @@ func TestConsumerLeaves(t *testing.T) {
 			expectEqual(t, "delay of the requeue", time.Since(lastAckAt).Round(time.Second), 5*time.Second)
 			check(t, held[19].Ack())
 			leaving.ExpectNoError()
+			expectEqual(t, "late AckSync", held[18].AckSync(), nats.ErrNoResponders)
 			expectNothing(t, otherSub, time.Minute)
 		}))
 	}
@@ -209,4 +210,21 @@ func TestConsumerTakesOneMessage(t *testing.T) {
 		expectEqual(t, "subscriptions", len(connections[0].Subscriptions)+len(connections[1].Subscriptions), 1)
 		expectNothing(t, otherSub, time.Minute)
 	})
+}
+
+func TestCloseAfterUnsubscribeIsNoCrash(t *testing.T) {
+	t.Parallel()
+	s := start(t, func(cfg *connector.Config) { cfg.Queues.MaxReturns = 1 })
+	nc := s.Gateway()
+	nc.Pub(orders, "", "job")
+	for _, unsubscribes := range []bool{true, false} {
+		worker := s.Gateway()
+		sub := worker.Sub(orders, "")
+		worker.Expect(sub, "job")
+		if unsubscribes {
+			check(t, sub.Unsubscribe())
+		}
+		worker.Close()
+	}
+	nc.Expect(nc.Sub("stomp.queue.dlq.orders", ""), "job")
 }

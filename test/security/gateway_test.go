@@ -83,7 +83,7 @@ func TestGatewayDecidesLikeSTOMP(t *testing.T) {
 			} else {
 				stompError, _ = s.ask(c, "SUBSCRIBE", "id", "1", "destination", prefix+name, "veto", veto)
 				s.ask(c, "UNSUBSCRIBE", "id", "1")
-				_, natsError = nc.TrySub(subjectPrefix+name, "veto="+veto)
+				_, natsError = nc.TrySub(subjectPrefix+name, "selector=&veto="+veto)
 			}
 			if countByResult[natsError == ""]++; (stompError == "") != (natsError == "") {
 				t.Fatalf("%s in %s, %s%s: got %q over NATS and %q over STOMP, with the policy\n%s", user, host, prefix, name, natsError, stompError, policy)
@@ -118,7 +118,7 @@ var gatewayAttacks = map[string]func(t *testing.T, s *policyServer, eve, ann *ri
 		}
 		eve.Pub("eve.a", "", "attack", "Nats-Trace-Dest", "secret", "destination", "/topic/secret")
 		for _, group := range []string{"destination=/topic/secret", "id=1%002", "%00a=b"} {
-			_, errorText := eve.TrySub("eve.a", group)
+			_, errorText := eve.TrySub("eve.a", "selector=&"+group)
 			expectNATSError(t, errorText, "cannot set the header")
 		}
 	},
@@ -190,6 +190,18 @@ var gatewayAttacks = map[string]func(t *testing.T, s *policyServer, eve, ann *ri
 		c.Subscribe("1", "/queue/eve.a")
 		if m := c.ExpectMessage("job"); m.Get("JMSXUserID") != "" || strings.Contains(m.String(), "x-dead-letter-") {
 			t.Errorf("got forged headers: %s", m)
+		}
+	},
+	"headers that harm a worker": func(t *testing.T, s *policyServer, _, ann *rig.NATSClient) {
+		c, jobs := s.loginAs("eve"), ann.Sub("stomp.queue.eve.a", "")
+		for replyTo, want := range map[string]string{
+			strings.Repeat("a", 5_000): "", "/topic/" + strings.Repeat("%", 30_000): "", "/topic/_private": "", "/topic/$JS.a": "", "/topic/a\tb": "",
+			"replies": "stomp.queue.replies", "/amq/queue/a b": "stomp.queue.a%20b", "/events/a/b": "a.b",
+		} {
+			c.Publish("/queue/eve.a", "", "reply-to", replyTo, "Status", "503")
+			if got := ann.Expect(jobs, "").Header.Get("reply-to"); got != want {
+				t.Errorf("got %.80q for reply-to:%.80s, want %q", got, replyTo, want)
+			}
 		}
 	},
 	"wider wildcards": func(t *testing.T, _ *policyServer, eve, ann *rig.NATSClient) {

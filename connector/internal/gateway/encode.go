@@ -37,8 +37,9 @@ type Encoder struct {
 
 // delivery holds the values of the MESSAGE headers that determine the first line of an MSG.
 type delivery struct {
-	destination, replyTo, replyTopic, outcome []byte
-	deliveryCount, sequence, timestamp        []byte
+	destination, replyTo, outcome      []byte
+	deliveryCount, sequence, timestamp []byte
+	needsAck, isReplyAuthorized        bool
 }
 
 // AppendHead appends an MSG or HMSG without its body to dst. The caller appends the returned body, which is a part of
@@ -47,9 +48,9 @@ type delivery struct {
 // frameTail is a STOMP 1.2 MESSAGE from its destination header onward. If the message needs an ack, its ack header is
 // ackIDPrefix followed by number. Otherwise ackIDPrefix is empty. AppendHead does not allocate for a typical message.
 func (e *Encoder) AppendHead(dst, frameTail []byte, ackIDPrefix string, number uint64) (_, body []byte, ok bool) {
-	var d delivery
+	d := delivery{needsAck: ackIDPrefix != ""}
 	var headerBuf [512]byte
-	header, body := e.convertHeaders(headerBuf[:0], frameTail, &d)
+	header, body := d.convertHeaders(headerBuf[:0], frameTail)
 	switch string(d.outcome) {
 	case "timeout": // The client has a timeout of its own.
 		return dst, nil, false
@@ -59,11 +60,11 @@ func (e *Encoder) AppendHead(dst, frameTail []byte, ackIDPrefix string, number u
 		}
 		header = append(header[:0], noRespondersHeader...)
 	}
-	needsAck := ackIDPrefix != ""
-	if !needsAck && d.replyTopic == nil && bytes.HasPrefix(d.replyTo, []byte(InboxPrefix)) {
-		d.replyTopic = d.replyTo
+	if d.replyTo != nil {
+		d.replyTo = e.Subjects.ReplyDestination(string(d.replyTo))
 	}
-	if d.replyTo != nil && (needsAck || d.replyTopic == nil) {
+	hasReplySubject := d.replyTo != nil && !d.needsAck && (d.isReplyAuthorized || bytes.HasPrefix(d.replyTo, []byte(InboxPrefix)))
+	if d.replyTo != nil && !hasReplySubject {
 		header = append(e.Subjects.AppendSubject(startHeader(header, "reply-to"), d.replyTo), LineEnd+LineEnd...)
 	}
 	if !e.Options.AcceptsHeaders {
@@ -76,16 +77,16 @@ func (e *Encoder) AppendHead(dst, frameTail []byte, ackIDPrefix string, number u
 		dst = e.Subjects.AppendSubject(dst, d.destination)
 	}
 	dst = append(append(dst, ' '), e.ID...)
-	if needsAck {
+	if d.needsAck {
 		dst = d.appendAckSubject(append(dst, ' '), ackIDPrefix, number)
-	} else if d.replyTopic != nil {
-		dst = e.Subjects.AppendSubject(append(dst, ' '), d.replyTopic)
+	} else if hasReplySubject {
+		dst = e.Subjects.AppendSubject(append(dst, ' '), d.replyTo)
 	}
 	return append(appendSizes(dst, len(header), len(body)), header...), body, true
 }
 
 // convertHeaders fills in d, and appends the other headers of frameTail to header, which must be empty.
-func (e *Encoder) convertHeaders(header, frameTail []byte, d *delivery) (_, body []byte) {
+func (d *delivery) convertHeaders(header, frameTail []byte) (_, body []byte) {
 	for frameTail[0] != '\n' {
 		end := bytes.IndexByte(frameTail, '\n')
 		colon := bytes.IndexByte(frameTail[:end], ':')
@@ -109,11 +110,15 @@ func (d *delivery) takeHeader(name, value []byte) []byte {
 	case "reply-to":
 		d.replyTo = value
 		return nil
-	case message.ReplyTopicHeader:
-		d.replyTopic = value
+	case message.AuthorizedReplyHeader:
+		d.isReplyAuthorized = true
 		return nil
 	case "content-length":
 		return nil
+	case "Status":
+		if d.needsAck && len(value) == 3 && parseCount(value) >= 0 {
+			return nil // The library would take the message for a status of the server, and never ack it.
+		}
 	case "x-delivery-count":
 		d.deliveryCount = value
 	case "x-seq":

@@ -13,6 +13,7 @@ import (
 
 	"github.com/nats-io/nats.go"
 
+	"github.com/natstomp/natstomp/connector/config"
 	"github.com/natstomp/natstomp/connector/frame"
 	"github.com/natstomp/natstomp/connector/internal/clienterr"
 	"github.com/natstomp/natstomp/connector/internal/gateway"
@@ -60,7 +61,7 @@ func parseAll(t *testing.T, r io.Reader) (results []string) {
 
 func FuzzParse(f *testing.F) {
 	for _, seed := range []string{
-		"PING\r\n\r\npong\nUNSUB 1 2\r\n", "PUB a b 7\r\n-NAK 5s\r\n", "SUB a.* a=%00&b=c 1\r\nSUB a destination=b 2\r\n", "PUB a 99999999999999999999\r\n",
+		"PING\r\n\r\npong\nUNSUB 1 2\r\n", "PUB a b 7\r\n-NAK 5s\r\n", "SUB a.* selector=%00&b=c 1\r\nSUB a selector=&destination=b 2\r\n", "PUB a 99999999999999999999\r\n",
 		"HPUB a 24 25\r\nNATS/1.0 503\r\n\x00a: bc\r\n\r\nx\r\n", "HPUB a 22 22\r\nNATS/1.0\r\nreceipt:\r\n\r\n\r\n",
 	} {
 		f.Add([]byte("\r\n" + `CONNECT {"user":"a:b"}` + "\r\n" + seed))
@@ -73,7 +74,9 @@ func FuzzParse(f *testing.F) {
 	})
 }
 
-var encoder = gateway.Encoder{Options: &gateway.Options{AcceptsHeaders: true}, Subjects: &router.GatewaySubjects{}, ID: "7"}
+var defaultRouter, _ = router.New(config.DefaultDestinations())
+
+var encoder = gateway.Encoder{Options: &gateway.Options{AcceptsHeaders: true}, Subjects: &router.GatewaySubjects{Router: defaultRouter}, ID: "7"}
 
 // FuzzEncode checks that no sender can break the stream of a subscriber.
 func FuzzEncode(f *testing.F) {

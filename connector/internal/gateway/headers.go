@@ -14,6 +14,7 @@ import (
 	"github.com/natstomp/natstomp/bridge/message"
 	"github.com/natstomp/natstomp/connector/frame"
 	"github.com/natstomp/natstomp/connector/internal/clienterr"
+	"github.com/natstomp/natstomp/router/compat"
 )
 
 // This file converts the arguments of operations to the headers of STOMP frames. It accepts only headers that a STOMP
@@ -122,11 +123,11 @@ func ApplyJetStreamOptions(f *frame.Frame) error {
 	return nil
 }
 
-// AppendGroupHeaders appends the headers of a SUBSCRIBE for a queue group to dst. A group that contains "=" is a URL
-// query, such as "prefetch-count=1&x-priority=5". Any other is the x-group, unless isShared says that the subscribers
-// of the destination always share its messages. maxHeaders is limits.headers.
+// AppendGroupHeaders appends the headers of a SUBSCRIBE for a queue group to dst. A group that starts with such a
+// header is a URL query, like "prefetch-count=1&x-priority=5". Any other is the x-group, unless isShared says that the
+// subscribers of the destination always share its messages. maxHeaders is limits.headers.
 func AppendGroupHeaders(dst []frame.Header, group string, isShared bool, maxHeaders int) ([]frame.Header, error) {
-	if !strings.Contains(group, "=") {
+	if name, _, ok := strings.Cut(group, "="); !ok || !compat.IsSubscribeHeader(name) {
 		if group != "" && !isShared {
 			dst = append(dst, Header("x-group", group))
 		}
@@ -134,7 +135,7 @@ func AppendGroupHeaders(dst []frame.Header, group string, isShared bool, maxHead
 	}
 	options, err := url.ParseQuery(group)
 	if err != nil {
-		return dst, clienterr.Newf("a queue group that contains = must be a URL query of SUBSCRIBE headers")
+		return dst, clienterr.Newf("a queue group that starts with a SUBSCRIBE header must be a valid URL query")
 	}
 	if maxHeaders > 0 && len(dst)+len(options) > maxHeaders {
 		return dst, clienterr.Newf("too many headers, limits.headers is %d", maxHeaders)

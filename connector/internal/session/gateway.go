@@ -174,7 +174,7 @@ func (c *Conn) handleNATSConnect(f *frame.Frame) (err error) {
 // startNATSSession takes the place of CONNECTED. The caller holds c.mu.
 func (c *Conn) startNATSSession() {
 	n := c.nats
-	n.subjects.UserName, c.reader.IdleTimeout = c.identity.userName, pingTimeout
+	n.subjects, c.reader.IdleTimeout = router.GatewaySubjects{Router: c.identity.router, UserName: c.identity.userName}, pingTimeout
 	if n.options.IsVerbose {
 		c.queueNATSText(frame.Receipt, 1, receiptOK+gateway.LineEnd)
 	}

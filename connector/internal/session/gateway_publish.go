@@ -17,7 +17,7 @@ import (
 // maxReplySubjectBytes limits a reply subject, which has to fit into a reply address.
 const maxReplySubjectBytes = 256
 
-var errInvalidReplySubject = clienterr.Newf("an inbox or a reply subject must have at most %d bytes, and no spaces", maxReplySubjectBytes)
+var errInvalidReplySubject = clienterr.Newf("an inbox or a reply subject must have at most %d bytes", maxReplySubjectBytes)
 
 // These names and headers must not be modified.
 var (
@@ -35,6 +35,9 @@ func isInboxSubject(subject []byte) bool { return hasPrefix(subject, "_") }
 // handleNATSPublish handles a PUB or HPUB as a SEND, an ACK or a NACK.
 func (c *Conn) handleNATSPublish(f *frame.Frame) error {
 	n, op := c.nats, c.nats.op
+	if len(op.Reply) > maxReplySubjectBytes {
+		return errInvalidReplySubject
+	}
 	n.inbox = c.findInbox(op.Reply)
 	if isAckSubject(op.Subject) {
 		return c.handleNATSAck(f)
@@ -86,7 +89,7 @@ func (c *Conn) convertNATSMessage(f *frame.Frame) error {
 // effect. It runs after the hooks, so that those see ordinary headers and can change them.
 func (c *Conn) stampNATSMessage(f *frame.Frame, route *router.Route) {
 	if topic := c.nats.replyTopic; topic != nil && f.Get("reply-to") == string(topic) {
-		f.Headers = append(f.Headers, message.ReplyTopicStamp(topic))
+		f.Headers = append(f.Headers, message.AuthorizedReplyStamp)
 	}
 	if len(c.nats.op.Header) == 0 {
 		return
@@ -109,7 +112,7 @@ func (c *Conn) destinationForPublish(subject []byte) ([]byte, error) {
 		return nil, errSystemSubject
 	case isInboxSubject(subject):
 		if inbox := c.findInbox(subject); inbox != nil {
-			return inbox.addressFor(subject)
+			return inbox.addressFor(subject), nil
 		}
 		return nil, clienterr.Newf("subjects that start with _ are private to a connection; reply to the reply subject of a message")
 	}
@@ -128,7 +131,7 @@ func (c *Conn) setNATSReplyTo(f *frame.Frame) (err error) {
 	var replyTo []byte
 	switch n := c.nats; {
 	case n.inbox != nil:
-		replyTo, err = n.inbox.addressFor(n.op.Reply)
+		replyTo = n.inbox.addressFor(n.op.Reply)
 	case isInboxSubject(n.op.Reply):
 		return nil // No subscription can receive a reply.
 	default:
@@ -152,6 +155,8 @@ func (c *Conn) authorizeReplySubject(f *frame.Frame) ([]byte, error) {
 		return destination, err
 	case !hasPrefix(destination, "/topic/"):
 		return nil, clienterr.Newf("a reply subject must be an inbox or a topic")
+	case c.hooks.Send != nil || c.hooks.Frame != nil: // Those could not check the reply as a message of this client.
+		return nil, clienterr.Newf("on this server, a reply subject must match a subscription of the same connection")
 	case c.hooks.Allow != nil:
 		c.clientHeaders = HookHeaders(f)
 	}
@@ -159,40 +164,38 @@ func (c *Conn) authorizeReplySubject(f *frame.Frame) ([]byte, error) {
 	return destination, c.authorizeWrite(&route, destination)
 }
 
-// findInbox returns a subscription of the client that can receive the replies to subject, or nil.
-func (c *Conn) findInbox(subject []byte) *liveSubscription {
-	if len(subject) == 0 {
+// findInbox returns the subscription of the client that receives the replies to subject, or nil. If several match, it
+// takes the longest subject, which is probably that of the library's own inbox.
+func (c *Conn) findInbox(subject []byte) (inbox *liveSubscription) {
+	if len(subject) == 0 || len(subject) > maxReplySubjectBytes || bytes.ContainsAny(subject, " \t") {
 		return nil
 	}
-	c.mu.Lock()
-	defer c.mu.Unlock()
 	name := string(subject)
-	matches := func(s *subscription) bool { return !s.nats.isStopped && router.Covers(s.nats.subject, name) }
+	consider := func(s *liveSubscription) {
+		if (inbox == nil || len(s.nats.subject) > len(inbox.nats.subject)) && router.Covers(s.nats.subject, name) && !s.IsClosed() {
+			inbox = s
+		}
+	}
 	if isInboxSubject(subject) {
 		for _, s := range c.subs.replies {
-			if matches(&s.subscription) {
-				return s.live
+			consider(s.live)
+		}
+	} else if !hasPrefix(subject, "stomp.") {
+		for s := range c.subs.all() {
+			if s.isLiveTopic() {
+				consider(s.live)
 			}
 		}
-		return nil
 	}
-	for s := range c.subs.all() {
-		if s.isLiveTopic() && matches(s) && !hasPrefix(subject, "stomp.") {
-			return s.live
-		}
-	}
-	return nil
+	return inbox
 }
 
 // addressFor returns a reply address whose messages reach s with the given subject.
-func (s *liveSubscription) addressFor(subject []byte) ([]byte, error) {
-	if len(subject) > maxReplySubjectBytes || bytes.ContainsAny(subject, " \t") {
-		return nil, errInvalidReplySubject
-	}
+func (s *liveSubscription) addressFor(subject []byte) []byte {
 	if s.nats.address == nil {
 		s.nats.address = s.conn.env.Backend.OpenAddress(s.deliveryOptions(), s)
 	}
-	return []byte(s.nats.address.WithDestination(gateway.InboxPrefix + string(subject))), nil
+	return []byte(s.nats.address.WithDestination(gateway.InboxPrefix + string(subject)))
 }
 
 // handleNATSAck handles a publish to the ack subject of a message.
@@ -209,6 +212,9 @@ func (c *Conn) handleNATSAck(f *frame.Frame) error {
 	switch {
 	case err != nil:
 		return err
+	case len(op.Reply) > 0 && c.wasRequeued(s, msgNum):
+		c.env.Stats.LateAcks.Add(1)
+		return clienterr.Newf("the message has already been requeued")
 	case f.Command != frame.Unknown:
 		err = c.handleCommand(f)
 	default:
@@ -221,6 +227,13 @@ func (c *Conn) handleNATSAck(f *frame.Frame) error {
 		c.closeIfDrained(s.nats)
 	}
 	return err
+}
+
+// wasRequeued reports whether it is too late to ack message n of s, which may be nil.
+func (c *Conn) wasRequeued(s *subscription, n uint64) bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return ackRequest{deliveryRef: deliveryRef{s, n}}.isTooLate()
 }
 
 // restartAckTimeout records that the client is still working on message n. Like an ack, that also shows that the

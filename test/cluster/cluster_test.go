@@ -88,10 +88,10 @@ func (c *cluster) flag(node int, name string) string {
 	return c.args[node][slices.Index(c.args[node], name)+1]
 }
 
-// addresses returns the STOMP addresses of all nodes.
-func (c *cluster) addresses() (list []string) {
+// addresses returns the address of the named listener on each node.
+func (c *cluster) addresses(listener string) (list []string) {
 	for node := range c.nodes {
-		list = append(list, c.flag(node, "--listeners-tcp-address"))
+		list = append(list, c.flag(node, "--listeners-"+listener+"-address"))
 	}
 	return list
 }

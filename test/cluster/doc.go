@@ -5,6 +5,7 @@
 // and the details of the faults. A feature that stores or moves messages should join that load:
 //
 //   - flows_test.go lists the producers and the subscriptions, and load_test.go runs their clients.
+//   - gateway_flow_test.go has the clients that use the NATS gateway.
 //   - faults_linux_test.go has the faults. The faults of disks and power need root and -disks, as in make powercut.
 //   - external_linux_test.go has the faults of external NATS servers.
 //   - history_test.go records what the clients observe, and judges it together with order_test.go.

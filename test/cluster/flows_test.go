@@ -39,6 +39,8 @@ type flow struct {
 	// hasDedupID makes the producer repeat an unconfirmed SEND or COMMIT. The other producers never repeat a message,
 	// so any second copy is natstomp's.
 	hasDedupID bool
+	// usesGateway makes the producer a NATS client. See gatewayFlow.
+	usesGateway bool
 	// forwarder consumes from the flow's destination, and passes the messages on to the outputs. It may be nil.
 	forwarder *output
 	outputs   []*output
@@ -74,6 +76,8 @@ type output struct {
 	isCumulative bool
 	// hasNacks makes them requeue some first deliveries with a NACK.
 	hasNacks bool
+	// usesGateway makes them NATS clients. See gatewayFlow.
+	usesGateway bool
 	// isOneGroup means that all messages must be delivered like those of one message group.
 	isOneGroup bool
 	// arguments are further headers of every SUBSCRIBE. See retryFlow for retryQueue.
@@ -179,6 +183,7 @@ func permanentFlows() []*flow {
 		newFlow(flow{name: "transaction", isTransaction: true, padding: 2 << 10},
 			newQueue("left", 1), newQueue("right", 0), newQueue("session-2", 1)),
 		retryFlow(),
+		gatewayFlow(),
 	), inHost(defaultHost, twinFlows()...), inHost(shop, twinFlows()...))
 }
 

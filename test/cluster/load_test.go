@@ -13,6 +13,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/nats-io/nats.go"
+
 	"github.com/natstomp/natstomp/router"
 	"github.com/natstomp/natstomp/test/fixture/rig"
 	"github.com/natstomp/natstomp/test/fixture/stompclient"
@@ -41,8 +43,9 @@ var wildcardReaderHosts = []router.Host{defaultHost, shop}
 // load runs producers and consumers that fail over between the nodes, and records what they observe.
 type load struct {
 	*history
-	addresses []string
-	permanent []*flow
+	addresses, gatewayAddresses []string
+	permanent                   []*flow
+	reportError                 func(error) // fails the test
 	// producerCtx ends the producers, and consumerCtx all other clients.
 	producerCtx, consumerCtx context.Context //nolint:containedctx // Clients start at any time.
 	stopProducers            context.CancelFunc
@@ -52,9 +55,12 @@ type load struct {
 }
 
 // startLoad creates the outputs of the permanent flows, and starts their clients.
-func startLoad(t *testing.T, addresses []string, permanent []*flow) *load {
+func startLoad(t *testing.T, c *cluster, permanent []*flow) *load {
 	t.Helper()
-	l := &load{history: newHistory(), addresses: addresses, permanent: permanent, consumerCtx: t.Context()}
+	l := &load{
+		history: newHistory(), permanent: permanent, consumerCtx: t.Context(), reportError: func(err error) { t.Error(err) },
+		addresses: c.addresses("tcp"), gatewayAddresses: c.addresses("nats"),
+	}
 	l.producerCtx, l.stopProducers = context.WithCancel(t.Context())
 	t.Cleanup(func() {
 		l.creators.Wait()
@@ -80,6 +86,11 @@ func (l *load) addFlow(f *flow) {
 			o.createOnce.Do(func() { l.createOutput(o) })
 		}
 		l.recordFlow(f)
+		if f.usesGateway {
+			publish := func(nc *nats.Conn) error { return l.publishThroughGateway(nc, f) }
+			l.producers.Go(func() { l.runGatewayClient(l.producerCtx, f.outputs[0], publish) })
+			return
+		}
 		p := &producer{history: l.history, flow: f}
 		l.producers.Go(func() { l.failOver(l.producerCtx, f.host, heartbeatTimeout, 0, p.produce) })
 	})
@@ -120,6 +131,11 @@ func (l *load) createOutput(o *output) {
 }
 
 func (l *load) startConsumer(o *output, headerPairs []string) {
+	if o.usesGateway {
+		w := &gatewayWorker{load: l, output: o}
+		l.consumers.Go(func() { l.runGatewayClient(l.consumerCtx, o, w.work) })
+		return
+	}
 	timeout := heartbeatTimeout
 	if o.response == forward {
 		timeout = patientTimeout

@@ -126,18 +126,21 @@ func (s *scenario) start() {
 		s.logf("small blocks")
 		env = []string{testserver.SmallBlocksEnvVar + "=1"}
 	}
+	for node, address := range testnet.FreeAddresses(t, len(s.args)) {
+		s.args[node] = append(s.args[node], "--listeners-nats-address", address)
+	}
 	for _, args := range s.args {
 		s.nodes = append(s.nodes, testserver.StartWithEnv(t, s.newNodeDir(), env, slices.Concat(args, loadArgs, []string{"--config", s.configFile})...))
 	}
 	testserver.WaitUntilReady(t, s.nodes...)
 	flows := slices.DeleteFunc(permanentFlows(), func(f *flow) bool { return !hasFlow(f.name) })
-	s.load = startLoad(t, s.cluster.addresses(), flows)
+	s.load = startLoad(t, s.cluster, flows)
 	s.waitForReceipts()
 }
 
 // hasFlow reports whether the current tier runs the named permanent flow.
 func hasFlow(name string) bool {
-	return tier.IsLong() || slices.Contains([]string{"plain", "batches", "prices", "news", "swept"}, name)
+	return tier.IsLong() || slices.Contains([]string{"plain", "batches", "prices", "news", "swept", "gateway"}, name)
 }
 
 func (s *scenario) newNodeDir() string {

@@ -12,6 +12,8 @@
 // Chromium is started once, on a page that the test serves. Each scenario runs in an iframe of that page and posts its
 // events back to the test.
 //
+// gateway_test.go runs nats.go and nats.js against the NATS gateway, with a JWT login and a policy.
+//
 // TestTutorials runs the commands and programs in the README and in docs/getting-started. Its doc comment describes the
 // conventions that those pages follow. The examples in the guides also need python3-pytest and mosquitto-clients.
 package interop

@@ -73,8 +73,8 @@ func (g *GatewaySubjects) AppendDestination(dst []byte, subject string) ([]byte,
 	return append(append(dst, prefix.destination...), name...), nil
 }
 
-// ReplyDestination returns the value of a reply-to header as an argument for AppendSubject. It returns nil if the client
-// could not send there.
+// ReplyDestination returns the value of a reply-to header as an argument for AppendSubject. It returns nil if the
+// client could not send there.
 func (g *GatewaySubjects) ReplyDestination(replyTo string) []byte {
 	route, err := g.Router.Parse(replyTo, Send)
 	if err != nil || route.Pattern == TempQueue || route.Pattern == TempTopic {

@@ -83,8 +83,8 @@ func FinalError(e *clienterr.Error, isLoggedIn bool) string {
 	switch reason := clienterr.Reason(e); {
 	case reason == "authentication":
 		return errorLine("Authorization Violation")
-	case reason == "expired":
-		return errorLine("User Authentication Expired")
+	case reason == "expired": // nats.go recognizes the first part. nats-py reconnects only if it finds the second.
+		return errorLine("User Authentication Expired: Stale Connection")
 	case reason == "connection_limit":
 		return errorLine("Maximum Connections Exceeded")
 	case reason == "syntax", reason == "limit", !isLoggedIn:

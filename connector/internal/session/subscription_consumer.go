@@ -259,8 +259,8 @@ func (s *consumerSubscription) isStalled() bool {
 func (s *consumerSubscription) takeUnacked() []stream.Delivery {
 	c := s.conn
 	toRequeue := make([]stream.Delivery, 0, len(s.pendingAcks))
-	// Reaching the replay limit does not indicate a bad message, so that disconnect is not counted. Neither is that of a
-	// NATS client that has unsubscribed.
+	// Reaching the replay limit does not indicate a bad message, so that disconnect is not counted. Neither is that of
+	// a NATS client that has unsubscribed.
 	if hasLeft := s.isStopped() && s.nats.maxMessages == 0; c.closedAbruptly && !hasLeft && !errors.Is(c.closeErr, clienterr.ErrReplayLimit) {
 		s.countDisconnect()
 	}

@@ -56,6 +56,12 @@ func invalidListenerCases() []invalidCase {
 		},
 		invalidCase{"admin host name with a port", func(c *connector.Config) { c.Listeners.Admin.Hostnames = []string{"a:1"} }, wantErrorPaths("listeners.admin.hostnames[0]")},
 		invalidCase{"token without hash", func(c *connector.Config) { c.Listeners.Admin.Tokens = []string{"ann:secret:read"} }, wantErrorPaths("listeners.admin.tokens")},
+		invalidCase{"open gateway", func(c *connector.Config) {
+			c.Listeners.NATS = connector.TLSListener{Address: "0.0.0.0:4223", ClientCAFile: "ca", ProxyProtocol: []string{"x"}}
+		}, wantErrorPaths("listeners.nats.proxy_protocol[0]", "listeners.nats.address", "listeners.nats.cert_file", "listeners.nats.key_file")},
+		invalidCase{"path of the gateway", func(c *connector.Config) {
+			c.Listeners.NATS.Address, c.Listeners.WS.Paths = "127.0.0.1:4223", []string{"/nats"}
+		}, wantErrorPaths("listeners.nats.address")},
 		invalidCase{"tls key alone", func(c *connector.Config) { c.Listeners.TLS.KeyFile = "k" }, wantErrorPaths("listeners.tls.cert_file")},
 		invalidCase{"wss certificate alone", func(c *connector.Config) { c.Listeners.WSS.CertFile = "k" }, wantErrorPaths("listeners.wss.key_file")},
 		invalidCase{"wss key alone", func(c *connector.Config) { c.Listeners.WSS.KeyFile = "k" }, wantErrorPaths("listeners.wss.cert_file")},

@@ -66,7 +66,7 @@ func TestEveryKeyHasInvalidCase(t *testing.T) {
 		"auth.jwt.issuer", "auth.jwt.audience", "auth.jwt.roles_claim", "auth.ldap.group_base", // These keys accept any text.
 		// These keys accept any path.
 		"authz.policy", "listeners.tls.client_ca_file", "listeners.admin.client_ca_file", "log.audit", "nats.embedded.config_file",
-		"auth.ldap.ca_file",
+		"auth.ldap.ca_file", "listeners.nats.client_ca_file",
 		// An error in nats.tls.ca_file is reported under the path nats.tls. Invalid values of nats.url have their own
 		// test cases.
 		"nats.tls.ca_file", "nats.url",

@@ -148,7 +148,7 @@ func TestIsAddress(t *testing.T) {
 		nodeID + ".n" + strings.Repeat("s", 481):           true,
 		nodeID + ".n" + strings.Repeat("s", 482):           false,
 		nodeID + ".t" + randomToken[1:]:                    false,
-		nodeID + ".t" + randomToken + "s":                  false,
+		nodeID + ".t" + randomToken + "s":                  true, // with a destination
 		nodeID + ".x" + randomToken:                        false,
 		nodeID + "." + randomToken:                         false,
 		nodeID + ".n":                                      false,

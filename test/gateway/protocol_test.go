@@ -41,22 +41,6 @@ func TestTransports(t *testing.T) {
 	expectText(t, rig.HTTPGet(t, "http://"+withoutGateway.ListenerAddr("ws")+"/nats"), "not found")
 }
 
-func TestInvalidSettings(t *testing.T) {
-	t.Parallel()
-	for want, configure := range map[string]func(*connector.Listeners){
-		"allow_insecure":           func(l *connector.Listeners) { l.NATS.Address = "0.0.0.0:4223" },
-		"listeners.nats.cert_file": func(l *connector.Listeners) { l.NATS.ClientCAFile = "ca.pem" },
-		"WebSocket path /nats":     func(l *connector.Listeners) { l.WS.Paths = []string{"/nats"} },
-		"is also the port of":      func(l *connector.Listeners) { l.TCP.Address = l.NATS.Address },
-	} {
-		cfg := rig.Config(t.TempDir())
-		cfg.Listeners.NATS.Address = "127.0.0.1:4223"
-		configure(&cfg.Listeners)
-		_, err := connector.New(cfg)
-		expectText(t, err, want)
-	}
-}
-
 func TestBadInput(t *testing.T) {
 	t.Parallel()
 	s := start(t, nil)

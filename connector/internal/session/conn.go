@@ -262,7 +262,7 @@ func (c *Conn) classifyReadError(err error) error {
 	case c.traffic.bytesIn.Load() == 0:
 		return fmt.Errorf("%w within limits.connect_timeout (%v)", clienterr.ErrReadTimeout, c.env.Limits.ConnectTimeout)
 	case c.nats != nil:
-		return clienterr.Newf("Authentication Timeout: no complete CONNECT within limits.connect_timeout (%s)", c.env.Limits.ConnectTimeout)
+		return clienterr.Newf("Authentication Timeout, no complete CONNECT within limits.connect_timeout (%s)", c.env.Limits.ConnectTimeout)
 	}
 	return clienterr.Newf("no complete CONNECT frame received within limits.connect_timeout (%s); a frame must end with a NUL byte",
 		c.env.Limits.ConnectTimeout)

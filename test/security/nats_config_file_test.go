@@ -134,6 +134,7 @@ func TestEncryptedStoreNeedsItsKey(t *testing.T) {
 				cfg.NATS.Embedded.ConfigFile = rig.WriteFile(t, "nats.conf", "jetstream { cipher: "+cipher+", "+keys+" }")
 			}
 		}
+		rig.Start(t, withKeys("")).Stop() // This leaves an unused stream, which each new key must convert too.
 		s := rig.Start(t, withKeys("key: right"))
 		c := rig.Connect(t, s.ListenerAddr("tcp"))
 		c.PublishWithReceipt("/queue/orders", "kept")
@@ -161,6 +162,9 @@ func TestEncryptedStoreNeedsItsKey(t *testing.T) {
 			c := rig.Connect(t, s.ListenerAddr("tcp"))
 			c.SendFrame(rig.Subscribe("1", "/queue/orders", "ack", "client"))
 			c.ExpectMessage("kept")
+			if strings.Contains(s.Log.String(), "Error recreating stream") {
+				t.Errorf("%s, %q: a stream was not loaded", cipher, keys)
+			}
 			_ = c.Close()
 			s.Stop()
 		}

@@ -29,6 +29,23 @@ func FindUndecryptableStream(dir string, keys ...string) string {
 	return ""
 }
 
+// RemoveUnusedBlocks removes the empty block of each stream in the data directory dir that has never had a message.
+// nats-server 2.15 cannot convert such a block to a new key, and would start without the stream. It recreates a
+// missing block.
+func RemoveUnusedBlocks(dir string) error {
+	for _, streamDir := range storeDirs(dir) {
+		if info, err := os.Stat(blockPath(streamDir, 1)); err != nil || info.Size() > 0 || len(blockNumbers(streamDir)) > 1 {
+			continue
+		}
+		for _, name := range []string{"index.db", "1.key", "1.blk"} {
+			if err := os.RemoveAll(filepath.Join(streamDir, "msgs", name)); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
 // canDecrypt reports whether key decrypts the key file of a stream with one of the two ciphers of nats-server. owner is
 // the name of the account, followed by the name of the stream.
 func canDecrypt(keyFile []byte, key, owner string) bool {

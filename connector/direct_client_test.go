@@ -1,8 +1,10 @@
 package connector_test
 
 import (
+	"os"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
@@ -72,13 +74,15 @@ func TestNativeWorkerRepliesToAQueueMessage(t *testing.T) {
 
 func TestNativeClientIsFirstToUseTopicStore(t *testing.T) {
 	t.Parallel()
-	s, _, js := startWithDirectClient(t)
-	if _, err := js.Publish(t.Context(), "stomp.store.log", []byte("first")); err != nil {
-		t.Fatal(err)
-	}
-	c := rig.Connect(t, s.ListenerAddr("tcp"))
-	c.Subscribe("1", "/topic-store/log", "x-start", "first")
-	c.ExpectMessage("first")
+	bubble.Run(t, func(t *testing.T) {
+		s, _, js := startWithDirectClient(t)
+		if _, err := js.Publish(t.Context(), "stomp.store.log", []byte("first")); err != nil {
+			t.Fatal(err)
+		}
+		c := rig.Connect(t, s.ListenerAddr("tcp"))
+		c.Subscribe("1", "/topic-store/log", "x-start", "first")
+		c.ExpectMessage("first")
+	})
 }
 
 func TestSTOMPResponderSharesRequestsWithMicroServices(t *testing.T) {
@@ -103,4 +107,24 @@ func TestSTOMPResponderSharesRequestsWithMicroServices(t *testing.T) {
 		c.ExpectMessage("x")
 	}
 	c.ExpectIdle()
+}
+
+func TestLossOfNativeTopicStoreIsReported(t *testing.T) {
+	t.Parallel()
+	bubble.Run(t, func(t *testing.T) {
+		s, _, js := startWithDirectClient(t)
+		if _, err := js.Publish(t.Context(), "stomp.store.log", nil); err != nil {
+			t.Fatal(err)
+		}
+		time.Sleep(time.Minute)
+		storeDir := s.Status().NATS.StoreDir
+		s.Stop()
+		if err := os.RemoveAll(natstest.StreamDir(storeDir, "STORE")); err != nil {
+			t.Fatal(err)
+		}
+		restarted := rig.Start(t, func(c *connector.Config) { c.NATS.Embedded.StoreDir = storeDir })
+		if !strings.Contains(restarted.Log.String(), "stream.lost") {
+			t.Error("the log does not report the loss")
+		}
+	})
 }

@@ -134,6 +134,9 @@ func (c *Checker) reportLost(list broker.StreamList) {
 			continue // It has nothing to lose, and a restore into a new server deletes it.
 		}
 		role, hasRole := bridge.RoleOfStream(&info.Config)
+		if hasRole && role.Pattern == router.Store { // If only native clients use it, nothing else records it.
+			_ = c.cfg.Broker.RecordStream(info.Config.Name) // A normal shutdown writes the file again.
+		}
 		if hasRole && role.Pattern != router.Queues || isSessionStream(&info.Config) && c.cfg.Bridge.SessionQueues.IsEnabled() {
 			current[info.Config.Name] = true
 		}

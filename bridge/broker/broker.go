@@ -184,8 +184,9 @@ func (b *Broker) connectEmbedded(serverOpts *server.Options) error {
 }
 
 // internalInboxPrefix starts the inboxes of all connections, even if a NATS CLI context has another prefix. Stored
-// messages arrive at these inboxes, and most NATS users may subscribe to the usual ones, "_INBOX.>".
-const internalInboxPrefix = "_natstomp.inbox"
+// messages arrive at these inboxes, and most NATS users may subscribe to the usual ones, "_INBOX.>". The second
+// underscore keeps them from matching a topic such as "*.inbox.*".
+const internalInboxPrefix = "_natstomp._inbox"
 
 // NewPublicInbox returns a unique subject for the replies of other applications, which may lack the permission to
 // publish to natstomp's internal subjects. It starts with the inbox prefix of the NATS CLI context, or with "_INBOX".

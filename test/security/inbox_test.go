@@ -57,12 +57,12 @@ func TestInboxSubscriberSeesNoDeliveries(t *testing.T) {
 			}
 			stompSpy := rig.Connect(t, s.ListenerAddr("tcp"))
 			defer stompSpy.Close()
-			stompSpy.Subscribe("1", "/topic/*/inbox/>")
+			stompSpy.Subscribe("1", "/topic/*/_inbox/>")
 			stompSpy.Subscribe("2", "/reply/r")
 
 			readStoredMessages(rig.Connect(t, s.ListenerAddr("tcp"), "host", host, "client-id", "app"))
 
-			stompSpy.Publish("/topic/a/inbox/b", "end")
+			stompSpy.Publish("/topic/a/_inbox/b", "end")
 			stompSpy.ExpectMessage("end")
 			stompSpy.Publish("/query/q", "", "reply-to", "/reply/r")
 			stompSpy.ExpectMessage("reply")

@@ -21,7 +21,7 @@ func TestReservedSubjectsAreUnreachable(t *testing.T) {
 	s := startPolicyServer(t, "p, *, *, >, *, allow\n", nil)
 	nc := s.connectNATS()
 	sub := s.subscribeNATS(nc, "$KV.>")
-	for i, name := range []string{"$KV/natstomp_locks/x", "$JS/API/STREAM/DELETE/STORE", "$JS/API.>", "$JS/ACK/x", "$SYS/REQ", "_INBOX/x", "_natstomp/reply/x/y", "_natstomp/inbox/x", "stomp/queue/a", "$auth/refresh/x", "_R_/x"} {
+	for i, name := range []string{"$KV/natstomp_locks/x", "$JS/API/STREAM/DELETE/STORE", "$JS/API.>", "$JS/ACK/x", "$SYS/REQ", "_INBOX/x", "_natstomp/reply/x/y", "_natstomp/_inbox/x", "stomp/queue/a", "$auth/refresh/x", "_R_/x"} {
 		for _, prefix := range []string{"/topic/", "/events/", "topic/", "/", ""} {
 			for _, command := range []string{"SEND", "SUBSCRIBE"} {
 				c := s.loginOver(transports[i%len(transports)], "anna")

@@ -109,7 +109,7 @@ func expectNoSideEffects(t *testing.T, allSubjectsSub *nats.Subscription) {
 			return // The attacks have finished, so no more messages will arrive.
 		}
 		firstToken, _, _ := strings.Cut(m.Subject, ".")
-		isInbox := firstToken == "_INBOX" || strings.HasPrefix(m.Subject, "_natstomp.inbox.")
+		isInbox := firstToken == "_INBOX" || strings.HasPrefix(m.Subject, "_natstomp._inbox.")
 		if firstToken != "echo" && !strings.HasPrefix(firstToken, "$") && !isInbox && m.Subject != "_natstomp.nodes.here" {
 			t.Errorf("NATS got a message on %q", m.Subject)
 		}

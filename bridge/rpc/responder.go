@@ -105,6 +105,11 @@ func (s *ResponderSubscription) Close() {
 	}
 }
 
+// LeaveGroupAfter tells NATS that the responder takes only count requests in all, so that others get the rest.
+func (s *ResponderSubscription) LeaveGroupAfter(count int) {
+	_ = s.sub.AutoUnsubscribe(count) // This fails only if the subscription has ended.
+}
+
 // Drain is like Close, but waits until the requests in flight have reached the responder.
 func (s *ResponderSubscription) Drain() {
 	s.Close()

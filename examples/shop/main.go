@@ -18,6 +18,8 @@ import (
 	"github.com/natstomp/natstomp/connector"
 )
 
+const timeout = 20 * time.Second
+
 func main() { run("examples/shop/policy.csv") }
 
 func run(policyFile string) {
@@ -35,12 +37,12 @@ func run(policyFile string) {
 	defer func() { _ = shop.Disconnect() }()
 
 	stockErrors := make(chan error, 1)
-	stock, err := nats.Connect(natsAddress, nats.Token(createJWT("stock", secret)),
+	stock, err := nats.Connect(natsAddress, nats.Token(createJWT("stock", secret)), nats.Timeout(timeout),
 		nats.ErrorHandler(func(_ *nats.Conn, _ *nats.Subscription, err error) { stockErrors <- err }))
 	check(err)
 	defer stock.Close()
 
-	worker, err := nats.Connect(natsAddress, nats.Token(createJWT("worker", secret)))
+	worker, err := nats.Connect(natsAddress, nats.Token(createJWT("worker", secret)), nats.Timeout(timeout))
 	check(err)
 	defer worker.Close()
 
@@ -54,7 +56,7 @@ func run(policyFile string) {
 	select {
 	case err := <-stockErrors:
 		fmt.Println("stock  (NATS)  may not read the orders:", err)
-	case <-time.After(5 * time.Second):
+	case <-time.After(timeout):
 		fmt.Println("stock  (NATS)  may read the orders")
 	}
 }
@@ -114,10 +116,10 @@ func placeOrder(conn *stomp.Conn) {
 func shipOrder(conn *nats.Conn) {
 	orders, err := conn.SubscribeSync("stomp.queue.orders")
 	check(err)
-	order, err := orders.NextMsg(10 * time.Second)
+	order, err := orders.NextMsg(timeout)
 	check(err)
 	fmt.Printf("worker (NATS)  shipped the order %q\n", order.Data)
-	check(order.AckSync())
+	check(order.AckSync(nats.AckWait(timeout)))
 }
 
 // check keeps the example short. A real application would handle the error.

@@ -168,7 +168,7 @@ func TestReplySubjects(t *testing.T) {
 	_, err = service.Subscribe("echo", func(m *nats.Msg) { _ = m.Respond(m.Data) })
 	check(t, err)
 	service.ExpectNoError()
-	for _, option := range []nats.Option{nats.UseOldRequestStyle(), nats.CustomInboxPrefix("_mine"), nats.CustomInboxPrefix("my.inbox")} {
+	for _, option := range []nats.Option{nats.UseOldRequestStyle(), nats.CustomInboxPrefix(strings.Repeat("_", 200)), nats.CustomInboxPrefix("my.inbox")} {
 		nc := s.Gateway(option)
 		nc.Sub("_INBOX.>", "") // These must not take the replies.
 		nc.Sub("my.>", "")
@@ -217,16 +217,19 @@ func TestDrainLosesNothing(t *testing.T) {
 func TestAutoUnsubscribeLeavesTheRestToTheGroup(t *testing.T) {
 	t.Parallel()
 	nc := start(t, nil).Gateway()
-	var firstCount, total atomic.Int32
-	first, err := nc.QueueSubscribe("a", "g", func(*nats.Msg) { firstCount.Add(1); total.Add(1) })
-	check(t, err)
-	check(t, first.AutoUnsubscribe(3))
-	_, err = nc.QueueSubscribe("a", "g", func(*nats.Msg) { total.Add(1) })
-	check(t, err)
-	for range 1_000 {
-		check(t, nc.Publish("a", nil))
+	nc.Sub("_INBOX.a", "")
+	for _, subject := range []string{"a", "stomp.query.a"} {
+		var firstCount, total atomic.Int32
+		first, err := nc.QueueSubscribe(subject, "g", func(*nats.Msg) { firstCount.Add(1); total.Add(1) })
+		check(t, err)
+		check(t, first.AutoUnsubscribe(3))
+		_, err = nc.QueueSubscribe(subject, "g", func(*nats.Msg) { total.Add(1) })
+		check(t, err)
+		for range 1_000 {
+			check(t, nc.PublishRequest(subject, "_INBOX.a", nil))
+		}
+		poll.Equal(t, subject, func() (any, any) { return []int32{firstCount.Load(), total.Load()}, []int32{3, 1_000} })
 	}
-	poll.Equal(t, "messages", func() (any, any) { return []int32{firstCount.Load(), total.Load()}, []int32{3, 1_000} })
 }
 
 func TestReconnectAfterAnError(t *testing.T) {

@@ -2,6 +2,7 @@ package gateway_test
 
 import (
 	"strconv"
+	"strings"
 	"testing"
 	"time"
 
@@ -43,7 +44,7 @@ func TestPubAck(t *testing.T) {
 	durable := s.Gateway(nats.UserInfo("ann", ""))
 	sub := durable.Sub("events", "durable-subscription-name=audit")
 	expectAck(1, false, "events", "Nats-Expected-Stream", "natstomp")
-	check(t, durable.Expect(sub, "job").AckSync())
+	check(t, durable.Expect(sub, "job").AckSync(nats.AckWait(poll.Timeout)))
 	nc.Expect(nc.Sub("stomp.store.a", "x-start=first"), "job")
 	for _, option := range []string{"Nats-Expected-Stream", "Nats-Expected-Last-Sequence", "Nats-TTL", "Nats-Rollup"} {
 		_, err = publish("stomp.queue.other", option, "1")
@@ -209,6 +210,25 @@ func TestConsumerTakesOneMessage(t *testing.T) {
 		connections := s.Connections()
 		expectEqual(t, "subscriptions", len(connections[0].Subscriptions)+len(connections[1].Subscriptions), 1)
 		expectNothing(t, otherSub, time.Minute)
+	})
+}
+
+// TestLateMaximum sends the maximum after a surplus message, and then a plain UNSUB as nats.js does.
+func TestLateMaximum(t *testing.T) {
+	t.Parallel()
+	bubble.Run(t, func(t *testing.T) {
+		s := start(t, nil)
+		c, other := dialRaw(t, s.ListenerAddr("nats")), s.Gateway()
+		other.Pub(orders, "", "wanted")
+		other.Pub(orders, "", "surplus")
+		c.send(quietConnect + "SUB " + orders + " 1\r\n")
+		_, _, ackSubject := c.readMessage(strings.Fields(c.readLine()))
+		c.readMessage(strings.Fields(c.readLine()))
+		c.send("UNSUB 1 1\r\nUNSUB 1\r\n")
+		otherSub := other.Sub(orders, "")
+		expectNothing(t, otherSub, time.Minute)
+		c.send("PUB " + ackSubject + " 0\r\n\r\n")
+		other.Expect(otherSub, "surplus")
 	})
 }
 

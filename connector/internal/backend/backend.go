@@ -138,11 +138,16 @@ type TopicSubscription interface {
 	// IsOrderedBeforeSends reports whether NATS is certain to process the subscription before any later SEND. If so,
 	// the caller need not wait for NATS to confirm the subscription.
 	IsOrderedBeforeSends() bool
+	Drainer
+	Close()
+}
+
+// Drainer ends a subscription to live messages without losing those in flight.
+type Drainer interface {
 	// LeaveGroupAfter makes NATS send at most count messages in all to a member of a group.
 	LeaveGroupAfter(count int)
 	// Drain waits for the messages in flight. A member of a group leaves it first.
 	Drain()
-	Close()
 }
 
 // PendingRequest is a request that is waiting for its reply.
@@ -150,8 +155,7 @@ type PendingRequest interface{ Cancel() }
 
 // Service is the subscription of a responder to /command or /query.
 type Service interface {
-	// Drain is like Close, but waits for the requests in flight.
-	Drain()
+	Drainer
 	Close()
 }
 

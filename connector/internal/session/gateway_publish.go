@@ -35,7 +35,7 @@ func isInboxSubject(subject []byte) bool { return hasPrefix(subject, "_") }
 // handleNATSPublish handles a PUB or HPUB as a SEND, an ACK or a NACK.
 func (c *Conn) handleNATSPublish(f *frame.Frame) error {
 	n, op := c.nats, c.nats.op
-	if len(op.Reply) > maxReplySubjectBytes {
+	if len(op.Reply) > maxReplySubjectBytes && !hasPrefix(op.Reply, "stomp.reply.") {
 		return errInvalidReplySubject
 	}
 	n.inbox = c.findInbox(op.Reply)

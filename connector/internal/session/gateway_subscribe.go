@@ -1,6 +1,8 @@
 package session
 
 import (
+	"cmp"
+	"math"
 	"strconv"
 	"strings"
 	"time"
@@ -92,19 +94,25 @@ func (c *Conn) handleNATSUnsubscribe(f *frame.Frame) error {
 		}
 	}
 	c.mu.Lock()
+	if s.nats.isStopped { // nats.js repeats the UNSUB when the subscription reaches its maximum.
+		c.mu.Unlock()
+		return nil
+	}
 	s.nats.maxMessages = op.Max
 	endsLater := s.nats.messageCount < op.Max
 	c.mu.Unlock()
+	var source backend.Drainer
+	if s.live != nil {
+		source = cmp.Or[backend.Drainer](s.live.topicSub, s.live.responderService)
+	}
 	switch {
 	case endsLater:
-		if s.isLiveTopic() && s.selector == nil && !s.isNoLocal() {
-			s.live.topicSub.LeaveGroupAfter(op.Max)
+		if source != nil && s.selector == nil && !s.isNoLocal() { // Otherwise NATS would count more messages.
+			source.LeaveGroupAfter(op.Max)
 		}
 		return nil
-	case s.isLiveTopic():
-		s.live.topicSub.Drain()
-	case s.live != nil && s.live.responderService != nil:
-		s.live.responderService.Drain()
+	case source != nil:
+		source.Drain()
 	}
 	c.mu.Lock()
 	s.nats.isStopped, s.nats.stoppedAt = true, time.Now()
@@ -168,18 +176,20 @@ func (c *Conn) closeIfDrained(ns *natsSubscription) {
 
 // drain cancels the pulls of a stopped consumer, and returns how long to wait for more acks. The caller holds conn.mu.
 func (s *consumerSubscription) drain() (timeLeft time.Duration) {
-	unackedCount := 0
+	oldestUnacked := uint64(math.MaxUint64)
 	for _, entry := range s.conn.subs.listEntries(s.key) {
-		unackedCount += entry.consumer.unackedCount
+		for n := range entry.consumer.pendingAcks {
+			oldestUnacked = min(oldestUnacked, n)
+		}
 		if pull, ok := entry.consumer.pull.(*stream.Subscription); ok {
 			pull.Pause()
 		}
 	}
 	switch {
-	case unackedCount == 0:
+	case oldestUnacked == math.MaxUint64:
 		return 0
-	case s.nats.messageCount == s.nats.maxMessages:
-		return drainTimeout // The client has asked for these messages, so only their ack timeout applies.
+	case oldestUnacked <= uint64(s.nats.maxMessages):
+		return drainTimeout // The client has asked for this message, so only its ack timeout applies.
 	}
 	return drainTimeout - min(time.Since(s.nats.stoppedAt), time.Since(*s.lastAckTime()))
 }

@@ -80,6 +80,9 @@ func (s *consumerSubscription) Credit(requestedCount int) (maxMessages, maxBytes
 	if s.entry != nil {
 		freePrefetch = s.entry.list.prefetch.credit(s.entry, requestedCount)
 	}
+	if ns := s.nats; ns != nil && ns.maxMessages > 0 {
+		freePrefetch = min(freePrefetch, ns.maxMessages-ns.messageCount)
+	}
 	if isFull && (s.entry == nil || freePrefetch > 0) {
 		return s.shareCredit(1-requestedCount, s.freeOutboxBytes(), minPullBytes) // See tryAdmitMessage.
 	}

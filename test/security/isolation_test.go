@@ -99,7 +99,7 @@ func startAttackedServer(t testing.TB, a attack) *testserver.Server {
 	}
 	return testserver.Start(t, append([]string{
 		"--config", rig.WriteFile(t, "natstomp.yaml", baseConfig),
-		"--auth-mode", "users",
+		"--auth-mode", "users", "--nats-embedded-listen", "127.0.0.1:0",
 		"--auth-users-file", rig.WriteFile(t, "users", fmt.Sprintf("ann:%s\neve:%[1]s\n", hash)),
 		"--authz-policy", rig.WriteFile(t, "policy.csv", basePolicy+a.extraPolicy),
 	}, a.extraArgs...)...)

@@ -14,6 +14,7 @@ import (
 	"github.com/natstomp/natstomp/bridge/message"
 	"github.com/natstomp/natstomp/connector/frame"
 	"github.com/natstomp/natstomp/connector/internal/clienterr"
+	"github.com/natstomp/natstomp/connector/internal/headers"
 	"github.com/natstomp/natstomp/router/compat"
 )
 
@@ -50,10 +51,10 @@ func ParseOptions(body []byte, hasHosts bool, maxSecretBytes int) (Options, []fr
 	if name, user, ok := strings.Cut(o.User, ":"); ok && hasHosts {
 		host, o.User = name, user
 	}
-	headers := []frame.Header{
+	connectHeaders := []frame.Header{
 		Header("accept-version", "1.2"), Header("host", host), Header("login", o.User), Header("passcode", cmp.Or(o.Password, o.Token)),
 	}
-	for _, h := range headers {
+	for _, h := range connectHeaders {
 		if maxSecretBytes > 0 && len(h.Value) > maxSecretBytes {
 			return Options{}, nil, &frame.LimitError{Name: "passcode", Max: maxSecretBytes, Got: len(h.Value)}
 		}
@@ -62,7 +63,7 @@ func ParseOptions(body []byte, hasHosts bool, maxSecretBytes int) (Options, []fr
 		}
 	}
 	o.Name = strings.Clone(clienterr.Printable(o.Name))
-	return o.Options, slices.DeleteFunc(headers, func(h frame.Header) bool { return len(h.Value) == 0 }), nil
+	return o.Options, slices.DeleteFunc(connectHeaders, func(h frame.Header) bool { return len(h.Value) == 0 }), nil
 }
 
 // AppendMessageHeaders appends the encoded headers of an HPUB to dst, except for those that control a STOMP frame. The
@@ -115,10 +116,9 @@ func ApplyJetStreamOptions(f *frame.Frame) error {
 		}
 	}
 	// If a subscriber passed this header on in a request, it would get a PubAck as the reply.
-	f.Headers = slices.DeleteFunc(f.Headers, func(h frame.Header) bool { return string(h.Name) == ExpectedStreamHeader })
+	headers.Remove(f, ExpectedStreamHeader)
 	if id, ok := f.Lookup("Nats-Msg-Id"); ok {
-		f.Headers = slices.DeleteFunc(f.Headers, func(h frame.Header) bool { return string(h.Name) == "x-dedup-id" })
-		f.Headers = append(f.Headers, frame.Header{Name: []byte("x-dedup-id"), Value: id})
+		headers.Replace(f, "x-dedup-id", id)
 	}
 	return nil
 }

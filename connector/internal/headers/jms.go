@@ -51,14 +51,14 @@ func ApplyJMSNames(f *frame.Frame) error {
 			}
 		}
 		Remove(f, field.jmsName)
-		replaceHeader(f, field.name, value)
+		Replace(f, field.name, value)
 	}
 	if value, ok := f.Lookup("persistent"); ok && string(value) != "true" {
 		Remove(f, "persistent")
 	}
 	if value, ok := f.Lookup("priority"); ok {
 		if n, err := strconv.Atoi(string(value)); err == nil && (n < 0 || n > maxJMSPriority) {
-			replaceHeader(f, "priority", []byte(strconv.Itoa(min(max(n, 0), maxJMSPriority))))
+			Replace(f, "priority", []byte(strconv.Itoa(min(max(n, 0), maxJMSPriority))))
 		}
 	}
 	return nil
@@ -69,7 +69,8 @@ func Remove(f *frame.Frame, name string) {
 	f.Headers = slices.DeleteFunc(f.Headers, func(h frame.Header) bool { return string(h.Name) == name })
 }
 
-func replaceHeader(f *frame.Frame, name string, value []byte) {
+// Replace makes value the only value of the named header of f. It does not copy value.
+func Replace(f *frame.Frame, name string, value []byte) {
 	Remove(f, name)
 	f.Headers = append(f.Headers, frame.Header{Name: []byte(name), Value: value})
 }

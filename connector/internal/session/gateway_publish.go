@@ -137,8 +137,7 @@ func (c *Conn) setNATSReplyTo(f *frame.Frame) (err error) {
 	default:
 		replyTo, err = c.authorizeReplySubject(f)
 	}
-	headers.Remove(f, "reply-to")
-	f.Headers = append(f.Headers, frame.Header{Name: []byte("reply-to"), Value: replyTo})
+	headers.Replace(f, "reply-to", replyTo)
 	return err
 }
 

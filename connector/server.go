@@ -131,7 +131,7 @@ func (s *Server) newSessionEnv() (*session.Env, error) {
 	if err != nil {
 		return nil, err
 	}
-	exchanges, err := exchange.Compile(r, cfg.Destinations.Exchanges, cfg.hasRouteFuncByExchange())
+	exchanges, err := exchange.Compile(r, cfg.Destinations.Exchanges, cfg.hasRouteFuncByExchange(), cfg.Headers.Dialect)
 	if err != nil {
 		return nil, err
 	}
@@ -150,7 +150,7 @@ func (s *Server) newSessionEnv() (*session.Env, error) {
 	return session.NewEnv(settings, session.Services{
 		Scheduler: share.NewScheduler(connections.MaxDispatchBacklogBytes(cfg.MemoryLimit), s.log),
 
-		Hooks:            cfg.Hooks.toSessionHooks(resolve.OverlapChecker(r, exchanges, &cfg.Queues)),
+		Hooks:            cfg.Hooks.toSessionHooks(resolve.OverlapChecker(r, &cfg.Queues)),
 		RouteExchange:    s.callExchangeRouteFunc,
 		NewPublicSession: func(c *session.Conn) any { return &Session{c} },
 		CheckAvailable:   s.checkCanOpenSessions,

@@ -23,20 +23,21 @@ func (r *Router) parseExchange(route *Route, path string, use Use) (err error) {
 	if key == "" {
 		key = EmptyToken
 	}
+	if r.isFanout(host, name) {
+		if use != Send {
+			key = "#"
+		}
+		if *route, err = r.parseRoutingKey(name, key, use); err != nil {
+			*route, err = r.parseRoutingKey(name, EmptyToken, use) // The key does not affect routing.
+		}
+		return err
+	}
 	switch name {
 	case "amq.topic":
 		return r.parseChannel(route, Events, key, use)
 	case "amq.direct":
 		if *route, err = r.parseRoutingKey(name, key, use); route.Wildcard && use != Match {
 			return errWildcardInDirectExchange
-		}
-	case "amq.fanout", "amq.headers", "amq.match":
-		// A STOMP subscription to a headers exchange has no header conditions, so it also matches every message.
-		if use != Send {
-			key = "#"
-		}
-		if *route, err = r.parseRoutingKey(name, key, use); err != nil {
-			*route, err = r.parseRoutingKey(name, EmptyToken, use) // The key does not affect routing.
 		}
 	case "amq.rabbitmq.event", "amq.rabbitmq.log", "amq.rabbitmq.trace":
 		*route, err = r.parseRoutingKey(name, key, use) // Package compat lets clients subscribe to these, but not send.
@@ -47,6 +48,27 @@ func (r *Router) parseExchange(route *Route, path string, use Use) (err error) {
 		*route, err = r.parseRoutingKey(name, key, use)
 	}
 	return err
+}
+
+// isFanout reports whether every subscriber of an exchange receives all its messages. A STOMP subscription to a headers
+// exchange has no header conditions, so it also matches every message.
+func (r *Router) isFanout(host Host, name string) bool {
+	if strings.HasPrefix(name, "amq.") {
+		return name == "amq.fanout" || name == "amq.headers" || name == "amq.match"
+	}
+	return r.fanoutExchanges[host.Channel(name)]
+}
+
+// IgnoredKey returns the routing key of a subscription to a fanout exchange, which is not part of its route. It returns
+// "" for any other destination.
+func (r *Router) IgnoredKey(destination string) string {
+	route, _ := r.Parse(TrimOptions(destination), Subscribe) // The zero Route is not an exchange.
+	name, _, isExchange := ExchangeOf(route)
+	if !isExchange || !r.isFanout(CutHost(name)) {
+		return ""
+	}
+	_, key, _ := strings.Cut(route.MessageDestination(destination)[1+len(exchangePathPrefix):], "/")
+	return key
 }
 
 // parseRoutingKey returns the route for a routing key or key pattern of the named exchange.

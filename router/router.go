@@ -134,9 +134,10 @@ type Router struct {
 	// bareNamePattern is the pattern for destinations without a slash, or 0 to reject them.
 	bareNamePattern Pattern
 	// defaultPattern is the pattern for destinations with an unknown prefix, or 0 to reject them.
-	defaultPattern Pattern
-	bindings       []parsedBinding
-	hosts          []Host // See Hosts.
+	defaultPattern  Pattern
+	bindings        []parsedBinding
+	hosts           []Host          // See Hosts.
+	fanoutExchanges map[string]bool // by the names in destinations.exchanges
 
 	// If isConfined is set, all destinations belong to host. See ForHost.
 	host       Host
@@ -155,7 +156,10 @@ func New(c config.Destinations) (*Router, error) {
 	}
 	r := &Router{
 		bareNamePattern: patternBySettingValue[c.BareNames], defaultPattern: patternBySettingValue[c.DefaultPattern],
-		reservedFirstTokens: []string{firstToken(UserSubjectPrefix)}, hosts: hosts,
+		reservedFirstTokens: []string{firstToken(UserSubjectPrefix)}, hosts: hosts, fanoutExchanges: map[string]bool{},
+	}
+	for _, e := range c.Exchanges {
+		r.fanoutExchanges[e.Name] = e.Type == "fanout"
 	}
 	for _, s := range prefixSettings(c.Subjects) {
 		r.subjectPrefixes[s.pattern] = s.prefix

@@ -49,6 +49,29 @@ func PrefixPattern(destination string) (p Pattern, hasPrefix bool) {
 	return p, p != 0
 }
 
+// HasOwnSpelling reports whether destination, from which the topic or queue r was parsed, may spell the name
+// differently from r.Channel, for example with a slash. It does not allocate.
+func (r Route) HasOwnSpelling(destination []byte) bool {
+	name := LocalName(r.Channel)
+	prefixLength := len(destination) - len(name)
+	return r.Pattern <= Queues && (prefixLength < 0 || prefixLength == len("/") || string(destination[prefixLength:]) != name)
+}
+
+// RabbitMQReplyTo returns a reply-to header as RabbitMQ shows it: a reply address and a name without a slash start with
+// /reply-queue/. It returns any other value unchanged, and also one that would become too long to send to.
+func RabbitMQReplyTo(replyTo string) string {
+	shown := replyTo
+	if address, isAddress := strings.CutPrefix(replyTo, patternNames[Reply].prefix); isAddress {
+		shown = compat.ReplyAddressPrefix + address
+	} else if _, isBare, _ := standardPath(replyTo); isBare && replyTo != "" {
+		shown = "/reply-queue/" + replyTo
+	}
+	if len(shown) > maxDestinationLength {
+		return replyTo
+	}
+	return shown
+}
+
 // TrimOptions removes ActiveMQ's destination options, such as "?consumer.prefetchSize=1", from a destination. It leaves
 // any other text after a question mark in place, so that Parse rejects it. In RabbitMQ such a text is part of the name,
 // and removing it would merge different destinations.

@@ -117,7 +117,8 @@ func appendDeadLetterHeaders(dst []byte, opts *DeliveryOptions, h nats.Header) [
 		rabbitReason = "expired"
 	}
 	expires := cmp.Or(h.Get(originalExpiresHeader), "0")
-	for i, value := range [len(foreignDeadLetterHeaders)]string{origin.Prefix() + origin.Channel, reason, expires, origin.Channel, rabbitReason} {
+	original := senderSpelling(h, origin.Prefix()+origin.Channel)
+	for i, value := range [len(foreignDeadLetterHeaders)]string{original, reason, expires, original[len(origin.Prefix()):], rabbitReason} {
 		dst = frame.AppendHeader(dst, v, foreignDeadLetterHeaders[i], value)
 	}
 	return dst

@@ -36,6 +36,11 @@ type DeliveryOptions struct {
 	Account *share.Account
 	// UseDotSeparator separates the tokens of a derived destination with dots instead of slashes.
 	UseDotSeparator bool
+	// IsWildcardMatch means that Destination is a queue that a wildcard has matched, so the sender's spelling applies.
+	IsWildcardMatch bool
+	// UseRabbitMQNames writes the headers destination and reply-to as RabbitMQ does; see ExchangeStamp and
+	// router.RabbitMQReplyTo.
+	UseRabbitMQNames bool
 	// ShowHost keeps the virtual host in the destinations that headers name. It is for operators and the host
 	// application.
 	ShowHost bool

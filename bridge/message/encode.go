@@ -11,6 +11,7 @@ import (
 	"github.com/nats-io/nats.go"
 
 	"github.com/natstomp/natstomp/connector/frame"
+	"github.com/natstomp/natstomp/router"
 )
 
 // timestampHeader is the STOMP header that every MESSAGE has. Unless the sender set it, it holds Metadata.Timestamp.
@@ -85,10 +86,7 @@ func AppendHeaders(dst []byte, opts *DeliveryOptions, destination string, m *nat
 		dst = append(append(append(dst, idLinePrefix...), meta.stableID(m)...), '\n')
 	}
 	start, v, h := len(dst), opts.Version, m.Header
-	if opts.Destination == "" {
-		destination = senderSpelling(h, destination)
-	}
-	dst = frame.AppendHeader(dst, v, "destination", destination)
+	dst = frame.AppendHeader(dst, v, "destination", opts.shownDestination(h, destination))
 	var expiresAtMillis int64
 	hasTimestamp, isDeadLetter, virtualTopic := false, false, ""
 	if opts.IsJMS && meta.isStored() {
@@ -113,7 +111,7 @@ func AppendHeaders(dst []byte, opts *DeliveryOptions, destination string, m *nat
 	if isDeadLetter {
 		dst = appendDeadLetterHeaders(dst, opts, h)
 	} else if virtualTopic != "" {
-		dst = frame.AppendHeader(dst, v, "original-destination", "/topic/"+virtualTopic)
+		dst = frame.AppendHeader(dst, v, "original-destination", senderSpelling(h, "/topic/"+virtualTopic))
 	}
 	if opts.ShowStreamOffset && meta.isStored() {
 		dst = append(strconv.AppendUint(append(dst, "x-stream-offset:"...), meta.Sequence, 10), '\n')
@@ -191,6 +189,9 @@ func appendUserHeaders(dst []byte, opts *DeliveryOptions, h nats.Header, overrid
 	slices.Sort(names)
 	for _, name := range names {
 		for _, value := range h[name][:opts.shownValueCount(h, name)] {
+			if opts.UseRabbitMQNames && name == "reply-to" {
+				value = router.RabbitMQReplyTo(value)
+			}
 			dst = appendUserHeader(dst, v, name, value, overridden)
 		}
 	}

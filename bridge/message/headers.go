@@ -233,10 +233,11 @@ func IsNoResponders(m *nats.Msg) bool { return len(m.Data) == 0 && m.Header.Get(
 func userHeaders(h nats.Header) nats.Header {
 	headers := make(nats.Header, len(h)+2)
 	for name, values := range h {
-		if !isReservedHeader(name) || strings.EqualFold(name, formEncodedHeadersKey) || name == idHeader || name == textHeader || name == userHeader {
+		if !isReservedHeader(name) || strings.EqualFold(name, formEncodedHeadersKey) {
 			headers[name] = values
 		}
 	}
+	copyHeaders(headers, h, idHeader, textHeader, userHeader, spellingHeader, exchangeHeader)
 	return headers
 }
 

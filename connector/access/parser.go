@@ -32,7 +32,7 @@ func (p Parser) Parse(destination []byte, use router.Use, userName string) (rout
 	if use == router.Subscribe && string(destination) == TokenRefreshDestination {
 		return router.Route{}, clienterr.Newf("cannot subscribe to destination %s; it only accepts a SEND with a new token", destination)
 	}
-	route, err := p.Exchanges.ParseDestination(p.Router, headers.Dialect(p.Dialect).TrimQueueSlash(string(destination)), use)
+	route, err := p.Router.Parse(router.TrimOptions(headers.Dialect(p.Dialect).TrimQueueSlash(string(destination))), use)
 	if err != nil {
 		return route, err
 	}

@@ -87,15 +87,15 @@ type Exchange struct {
 	// Choose is how a distribution exchange selects a destination: "random" (the default) or "round-robin".
 	Choose string `yaml:"choose"`
 	// Bindings are the mappings from routing keys to destinations. A message goes to the destinations of every binding
-	// whose key matches.
+	// whose key matches. Only a distribution exchange needs bindings.
 	Bindings []ExchangeBinding `yaml:"bindings"`
 }
 
 // ExchangeBinding lists the destinations to which an Exchange forwards messages with a matching routing key.
 type ExchangeBinding struct {
 	// Key is the routing key to match, such as eu.orders. In a topic exchange, * matches one word and # matches any
-	// number of words. In a fanout exchange, omit the key to match every message. Unlike RabbitMQ, natstomp does not
-	// ignore the key of a fanout binding.
+	// number of words. In a fanout exchange, omit the key to match every message. If headers.dialect is rabbitmq, a
+	// fanout exchange ignores the key.
 	Key string `yaml:"key"`
 	// To are the destinations that receive the messages, such as /queue/orders. The list can include other exchanges.
 	To []string `yaml:"to"`

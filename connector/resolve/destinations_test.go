@@ -18,7 +18,7 @@ func TestBindingKeysWithEmptyTokens(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		exchanges, err := exchange.Compile(r, d.Exchanges, nil)
+		exchanges, err := exchange.Compile(r, d.Exchanges, nil, "strict")
 		if err != nil {
 			t.Fatal(err)
 		}

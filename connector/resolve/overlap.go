@@ -9,8 +9,8 @@ import (
 )
 
 // OverlapChecker returns a checker that knows the dead-letter queues in q.
-func OverlapChecker(r *router.Router, exchanges exchange.Set, q *config.Queues) *exchange.OverlapChecker {
-	return &exchange.OverlapChecker{Router: r, Exchanges: exchanges, DeadLetterSources: deadLetterSources(q, r.Hosts())}
+func OverlapChecker(r *router.Router, q *config.Queues) *exchange.OverlapChecker {
+	return &exchange.OverlapChecker{Router: r, DeadLetterSources: deadLetterSources(q, r.Hosts())}
 }
 
 // deadLetterSources maps each dead-letter queue in q to the destinations that send their dead letters directly to it.

@@ -29,8 +29,8 @@ func (v *validator) checkExchanges(c ValidationInput) {
 		if v.checkOneOf(path+".choose", e.Choose, "", "random", "round-robin") && e.Choose != "" && e.Type != "distribution" {
 			v.addQuotedError(path+".choose", e.Choose, "applies only to exchanges of type distribution", "remove this setting")
 		}
-		if len(e.Bindings) == 0 {
-			v.addError(path+".bindings", "", "must not be empty", "an exchange without bindings needs no configuration")
+		if len(e.Bindings) == 0 && e.Type == "distribution" {
+			v.addError(path+".bindings", "", "must not be empty", "a distribution exchange only forwards messages")
 		}
 		for i, b := range e.Bindings {
 			v.checkExchangeBinding(fmt.Sprintf("%s.bindings[%d]", path, i), e, b)
@@ -39,7 +39,7 @@ func (v *validator) checkExchanges(c ValidationInput) {
 	if len(v.errs) > errCountBefore {
 		return
 	}
-	if _, err := exchange.Compile(v.router, c.Destinations.Exchanges, c.HostAppExchanges); err != nil {
+	if _, err := exchange.Compile(v.router, c.Destinations.Exchanges, c.HostAppExchanges, c.Headers.Dialect); err != nil {
 		v.addError("destinations.exchanges", "", err.Error(), "")
 	}
 }

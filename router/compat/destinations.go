@@ -144,12 +144,20 @@ var formRules = []*Rule{
 	},
 }
 
+// ReplyAddressPrefix replaces /reply/ in the reply addresses that clients see in RabbitMQ's dialect.
+const ReplyAddressPrefix = "/reply-queue/" + replyQueueMarker
+
+// replyQueueMarker cannot start the name of a client's queue on RabbitMQ, which reserves "amq.".
+const replyQueueMarker = "amq.natstomp-"
+
 // prefixRules holds the rows that have a Prefix. The first row that matches decides.
 var prefixRules = []*Rule{
 	prefixAlias(ActiveMQ, "queue://", "/queue/"),
 	prefixAlias(ActiveMQ, "topic://", "/topic/"),
 	prefixAlias(Artemis, "jms.queue.", "/queue/"),
 	prefixAlias(Artemis, "jms.topic.", "/topic/"),
+	prefixAlias(RabbitMQ, ReplyAddressPrefix, "/reply/"),
+	prefixAlias(RabbitMQ, "/amq/queue/"+replyQueueMarker, "/reply/"),
 	prefixAlias(RabbitMQ, "/amq/queue/", "/queue/"),
 	refusedPrefix(RabbitMQ, "/reply-queue/amq.gen-", foreignReplyAddressAdvice),
 	prefixAlias(RabbitMQ, "/reply-queue/", "/queue/"),

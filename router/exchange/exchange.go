@@ -51,8 +51,9 @@ type Exchange struct {
 type Set map[string]*Exchange
 
 // Compile builds a Set from validated settings, and adds a dynamic exchange for each key of dynamicNames. It returns an
-// error if a destination cannot be parsed or the bindings form a cycle.
-func Compile(r *router.Router, specs []config.Exchange, dynamicNames map[string]bool) (Set, error) {
+// error if a destination cannot be parsed or the bindings form a cycle. dialect is the setting headers.dialect; in that
+// of RabbitMQ, the bindings of a fanout exchange ignore their keys.
+func Compile(r *router.Router, specs []config.Exchange, dynamicNames map[string]bool, dialect string) (Set, error) {
 	set := make(Set)
 	for name := range dynamicNames {
 		set[name] = &Exchange{Exchange: config.Exchange{Name: name}, isDynamic: true}
@@ -60,6 +61,9 @@ func Compile(r *router.Router, specs []config.Exchange, dynamicNames map[string]
 	for _, spec := range specs {
 		compiled := &Exchange{Exchange: spec, targetsByBinding: make([][]Target, len(spec.Bindings)), roundRobinCounters: make([]atomic.Uint32, len(spec.Bindings))}
 		for i, b := range spec.Bindings {
+			if spec.Type == "fanout" && dialect == "rabbitmq" {
+				b.Key = ""
+			}
 			compiled.bindingKeys = append(compiled.bindingKeys, normalizeKey(b.Key))
 			for _, to := range b.To {
 				route, destination, err := r.ParseInHost(router.HostOf(spec.Name), to)
@@ -72,22 +76,6 @@ func Compile(r *router.Router, specs []config.Exchange, dynamicNames map[string]
 		set[spec.Name] = compiled
 	}
 	return set, set.checkCycles()
-}
-
-// ParseDestination returns the route of a destination header, which may end in options (see router.TrimOptions). A
-// subscription without a key to a fanout exchange receives all keys, like a binding without a key. The errors are those
-// of r.Parse.
-func (s Set) ParseDestination(r *router.Router, destination string, use router.Use) (router.Route, error) {
-	route, err := r.Parse(router.TrimOptions(destination), use)
-	if err != nil || use == router.Send {
-		return route, err
-	}
-	if name, key, ok := router.ExchangeOf(route); ok && key == "" && s[name] != nil && s[name].Type == "fanout" {
-		if allKeys, err := r.ForHost(route.Host()).Parse("/exchange/"+router.LocalName(name)+"/#", router.Subscribe); err == nil {
-			return allKeys, nil
-		}
-	}
-	return route, nil
 }
 
 // matchesBinding reports whether a routing key matches the key of a binding. An omitted binding key, which only a

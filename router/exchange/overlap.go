@@ -10,8 +10,7 @@ import (
 // OverlapChecker decides whether access to one destination also gives access to the messages of another. It
 // implements Access.Overlaps of package connector, and is safe for concurrent use if its fields do not change.
 type OverlapChecker struct {
-	Router    *router.Router
-	Exchanges Set
+	Router *router.Router
 	// DeadLetterSources maps the channel of each configured dead-letter queue to the destinations whose dead letters it
 	// receives. Their channels may contain wildcards.
 	DeadLetterSources map[string][]router.Route
@@ -20,11 +19,12 @@ type OverlapChecker struct {
 // Parse parses a destination for Overlaps. Any kind of destination may contain wildcards. If the destination does not
 // name a host, it belongs to h. In the default host, parsing it again only refuses the names that start with "@".
 func (c *OverlapChecker) Parse(h router.Host, destination string) (router.Route, error) {
-	route, err := c.Exchanges.ParseDestination(c.Router, destination, router.Match)
+	destination = router.TrimOptions(destination)
+	route, err := c.Router.Parse(destination, router.Match)
 	if err != nil || route.Host() != "" || h == "" && !strings.Contains(destination, "@") {
 		return route, err
 	}
-	return c.Exchanges.ParseDestination(c.Router.ForHost(h), destination, router.Match)
+	return c.Router.ForHost(h).Parse(destination, router.Match)
 }
 
 // Overlaps reports whether the accessed route reaches a destination that matches the protected route. A queue that

@@ -1,7 +1,6 @@
 package headers
 
 import (
-	"bytes"
 	"cmp"
 	"slices"
 	"strings"
@@ -91,13 +90,12 @@ func (d Dialect) KeepsAttachedDurable(f *frame.Frame) bool {
 	return d == ActiveMQ && strings.HasPrefix(header, "activemq.")
 }
 
-// StampSpelling records the destination of a SEND to a topic whose name has a slash. The other brokers never change a
-// name, so in their dialects a wildcard subscriber sees it as it was sent.
-func StampSpelling(f *frame.Frame, destination []byte) {
-	if _, name, isTopic := bytes.Cut(destination, []byte("/topic/")); isTopic && bytes.IndexByte(name, '/') >= 0 {
-		// The router does not validate options, which could contain line breaks.
-		f.Headers = append(f.Headers, message.SpellingStamp([]byte(router.TrimOptions(string(destination)))))
+// Spell returns a destination as a MESSAGE shows it. route is its parsed form.
+func (d Dialect) Spell(route router.Route, destination string) string {
+	if _, hasPrefix := router.PrefixPattern(destination); !hasPrefix && d.KeepsQueueSlash() && route.Pattern == router.Queues {
+		return route.Prefix() + strings.Trim(router.TrimOptions(destination), " ")
 	}
+	return route.MessageDestination(destination)
 }
 
 // IsForeign reports whether d is the dialect of another broker.

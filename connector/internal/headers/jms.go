@@ -11,8 +11,6 @@ import (
 	"github.com/natstomp/natstomp/bridge/message"
 	"github.com/natstomp/natstomp/connector/frame"
 	"github.com/natstomp/natstomp/connector/internal/clienterr"
-	"github.com/natstomp/natstomp/router"
-	"github.com/natstomp/natstomp/router/exchange"
 )
 
 // This file prepares a SEND for the setting headers.jms.
@@ -112,11 +110,11 @@ func StampJMS(f *frame.Frame) {
 }
 
 // AddCompositeOrigin adds the header original-destination to a SEND to several destinations. ActiveMQ spells all but
-// the first of them like queue://a.
-func AddCompositeOrigin(f *frame.Frame, targets []exchange.Target) {
-	value := []byte(targets[0].Route.Prefix() + router.LocalName(targets[0].Route.Channel))
-	for _, t := range targets[1:] {
-		value = fmt.Appendf(value, ",%s://%s", strings.Trim(t.Route.Prefix(), "/"), router.LocalName(t.Route.Channel))
+// the first of them like queue://a. The destinations are results of Dialect.Spell.
+func AddCompositeOrigin(f *frame.Frame, destinations []string) {
+	value := []byte(destinations[0])
+	for _, destination := range destinations[1:] {
+		value = fmt.Appendf(value, ",%s", strings.Replace(destination[1:], "/", "://", 1))
 	}
 	// If the sender has set the header too, its value comes first and wins.
 	f.Headers = append(f.Headers, frame.Header{Name: []byte("original-destination"), Value: value})

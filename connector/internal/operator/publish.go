@@ -48,7 +48,7 @@ func (o *Operator) Publish(ctx context.Context, destination string, headers map[
 // expect a reply. The SEND path makes all other checks.
 func (o *Operator) checkPublishDestination(p permissions, destination string) error {
 	for part := range strings.SplitSeq(destination, ",") {
-		route, err := o.cfg.Env.Exchanges.ParseDestination(o.cfg.Env.Router, part, router.Send)
+		route, err := o.cfg.Env.Router.Parse(router.TrimOptions(part), router.Send)
 		if err == nil && route.Pattern != router.Queues && route.Pattern != router.Events && route.Pattern != router.Store {
 			return badRequestError("cannot publish to %q: the destination must be a queue, a topic, a stored topic or an exchange", part)
 		}

@@ -179,6 +179,7 @@ func (l *queueList) addMatch(route router.Route) error {
 	err := l.startEntry(s.consumer, func(req queue.SubscribeRequest) (backend.Pull, error) {
 		c.readerMu.Unlock()
 		defer c.readerMu.Lock()
+		req.DeliveryOptions.IsWildcardMatch = true
 		return c.queueOpener(nil)(req)
 	})
 	if err != nil {

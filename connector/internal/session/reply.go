@@ -49,10 +49,11 @@ func (c *Conn) subscribeReplyDest(f *frame.Frame, s *replySubscription) error {
 	return nil
 }
 
-// isReplyDestination reports whether an unparsed destination starts with /reply, /temp-queue or /temp-topic.
+// isReplyDestination reports whether the prefix of an unparsed destination means /reply, /temp-queue or /temp-topic,
+// and a name follows it.
 func isReplyDestination(destination []byte) bool {
-	prefix, _, hasChannel := bytes.Cut(bytes.TrimPrefix(bytes.Trim(destination, " "), []byte{'/'}), []byte{'/'})
-	return hasChannel && (string(prefix) == "reply" || string(prefix) == "temp-queue" || string(prefix) == "temp-topic")
+	pattern, _ := router.PrefixPattern(string(destination))
+	return pattern.IsPrivate() && bytes.LastIndexByte(bytes.TrimLeft(destination, " "), '/') > 0
 }
 
 // rewriteReplyTo makes the reply-to header usable by other clients. /reply, /temp-queue and /temp-topic exist only on
@@ -67,7 +68,9 @@ func (c *Conn) rewriteReplyTo(f *frame.Frame) error {
 		return err
 	}
 	if route.Pattern == router.Reply && rpc.IsAddress(route.Channel) {
-		return nil // The client is forwarding a reply-to header that has already been rewritten.
+		// The client is forwarding a reply address, which it may have received in RabbitMQ's form.
+		h.Value = []byte(route.Prefix() + route.Channel)
+		return nil
 	}
 	s, err := c.subscriptionForReplyTo(h.Value, route)
 	if err != nil {

@@ -44,7 +44,6 @@ func (c *Conn) handleSend(f *frame.Frame) error {
 	}
 	if c.env.Dialect.IsForeign() {
 		message.KeepHeaders(f.Headers)
-		headers.StampSpelling(f, destination)
 	}
 	c.stamp(f)
 	destination, err := headers.ApplyDestinationType(f, destination)
@@ -87,7 +86,14 @@ func (c *Conn) sendToOneDestination(f *frame.Frame) error {
 		c.stampNATSMessage(f, &route)
 	}
 	name, _, isExchange := router.ExchangeOf(route)
-	if isExchange && c.env.Exchanges[name] != nil || route.Pattern == router.Queues && headers.HasSchedule(f) {
+	isListedExchange := isExchange && c.env.Exchanges[name] != nil
+	switch destination := headers.Destination(f.Headers); {
+	case isListedExchange && c.env.Dialect == headers.RabbitMQ:
+		f.Headers = append(f.Headers, message.ExchangeStamp(c.spell(route, string(destination))))
+	case !isExchange && c.env.Dialect.IsForeign() && route.HasOwnSpelling(destination):
+		f.Headers = append(f.Headers, message.SpellingStamp(c.spell(route, string(destination))))
+	}
+	if isListedExchange || route.Pattern == router.Queues && headers.HasSchedule(f) {
 		return c.sendToTargets(f, []exchange.Target{{Destination: f.Get("destination"), Route: route}}, false)
 	}
 	if err := c.prepareHeaders(f, &route); err != nil {
@@ -120,6 +126,15 @@ func (c *Conn) sendToOneDestination(f *frame.Frame) error {
 		return c.failReservedFrame(receiptSlot, err)
 	}
 	return nil
+}
+
+// spell returns the destination of a SEND as the subscribers in its virtual host see it.
+func (c *Conn) spell(route router.Route, destination string) string {
+	destination = c.env.Dialect.Spell(route, destination)
+	if c.identity.host != route.Host() { // The sender has named the host.
+		return route.Host().Trim(destination)
+	}
+	return destination
 }
 
 // store passes a message to JetStream. If a SEND to an ordinary queue asks for no receipt, its disk sync may be put

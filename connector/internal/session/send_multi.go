@@ -3,9 +3,11 @@ package session
 import (
 	"errors"
 	"slices"
+	"strings"
 
 	"github.com/natstomp/natstomp/authz"
 	"github.com/natstomp/natstomp/bridge"
+	"github.com/natstomp/natstomp/bridge/message"
 	"github.com/natstomp/natstomp/bridge/stream"
 	"github.com/natstomp/natstomp/bridge/transaction"
 	"github.com/natstomp/natstomp/connector/access"
@@ -36,8 +38,15 @@ func (c *Conn) sendComposite(f *frame.Frame, destination []byte) error {
 			return err
 		}
 	}
+	spellings := make([]string, len(targets))
+	for i, t := range targets {
+		spellings[i] = c.spell(t.Route, t.Destination)
+	}
+	if c.env.Dialect.IsForeign() {
+		f.Headers = append(f.Headers, message.SpellingStamp(strings.Join(spellings, ",")))
+	}
 	if c.env.IsJMS {
-		headers.AddCompositeOrigin(f, targets)
+		headers.AddCompositeOrigin(f, spellings)
 	}
 	return c.sendToTargets(f, targets, true)
 }

@@ -264,9 +264,9 @@ func (c *Conn) registerSubscription(s *subscription) {
 
 // destinationHeader returns the destination header for the subscription's MESSAGE frames. It returns an empty string
 // for a wildcard subscription, because each message then names its own destination. A STOMP 1.0 subscription without an
-// id is an exception: it always gets the destination exactly as the client wrote it.
+// id is an exception: in the strict dialect, it gets the destination exactly as the client wrote it.
 func (c *Conn) destinationHeader(route router.Route, destination, key string) string {
-	repeatsDestination := c.version == frame.V10 && strings.HasPrefix(key, "\x00")
+	repeatsDestination := c.version == frame.V10 && strings.HasPrefix(key, "\x00") && !c.env.Dialect.IsForeign()
 	switch {
 	case repeatsDestination && strings.Contains(key, ","):
 		return destination // One entry of a list.
@@ -274,10 +274,8 @@ func (c *Conn) destinationHeader(route router.Route, destination, key string) st
 		return key[1:]
 	case route.Wildcard && (route.Pattern != router.Queues || route.IsQueueWildcard()):
 		return ""
-	case c.env.Dialect.KeepsQueueSlash() && route.Pattern == router.Queues && destination[0] == '/' && c.env.Router.UsesDefaultPattern(destination):
-		return route.Prefix() + router.TrimOptions(destination)
 	}
-	return route.MessageDestination(destination)
+	return c.env.Dialect.Spell(route, destination)
 }
 
 // subscribeTopics subscribes to the live messages of one or more topics. The first of subs delivers all of them.

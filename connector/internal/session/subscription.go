@@ -99,6 +99,7 @@ func (s *subscription) deliveryOptions() message.DeliveryOptions {
 	return message.DeliveryOptions{
 		Version: s.conn.version, Destination: s.destination, UseDotSeparator: usesDotSeparator, Selector: s.selector, Account: s.conn.workAccount,
 		Defaults: s.conn.env.MessageDefaults, IsJMS: s.hasStableIDs(), ShowHost: s.conn.transport == InProcess, IsForGateway: s.nats != nil,
+		UseRabbitMQNames: s.conn.env.Dialect == headers.RabbitMQ && s.conn.transport != InProcess && s.nats == nil,
 	}
 }
 

@@ -218,7 +218,19 @@ func (c *Conn) authorizeDurableRoute(route router.Route) error {
 
 // durableID returns the durable subscription that f names for this client, or nil if it names none.
 func (c *Conn) durableID(f *frame.Frame) (*storedtopic.DurableID, error) {
-	return headers.DurableID(f, c.namingClient())
+	id, err := headers.DurableID(f, c.namingClient())
+	if id == nil || id.Naming != storedtopic.NamedByID {
+		return id, err
+	}
+	// All keys of a fanout exchange have the same route, but each names a durable subscription of its own.
+	destination := f.Get("destination")
+	if s := c.subs.find(id.Name); s != nil && f.Command == frame.Unsubscribe {
+		destination = s.rawDestination
+	}
+	if key := c.identity.router.IgnoredKey(destination); key != "" {
+		id.Name += " (" + key + ")"
+	}
+	return id, nil
 }
 
 // namingClient returns the properties of the connection that the names of its subscriptions depend on.

@@ -138,7 +138,7 @@ func newExplainer(source *settings.Source, authorizer *authz.Authorizer) (access
 	}
 	parser := access.Parser{Dialect: config.Headers.Dialect, MaxLength: config.Limits.Destination, StompResponders: config.RPC.StompResponders}
 	if parser.Router, err = router.New(config.Destinations); err == nil {
-		parser.Exchanges, err = exchange.Compile(parser.Router, config.Destinations.Exchanges, nil)
+		parser.Exchanges, err = exchange.Compile(parser.Router, config.Destinations.Exchanges, nil, parser.Dialect)
 	}
 	return access.Explainer{Parser: parser, Authorizer: authorizer}, err
 }

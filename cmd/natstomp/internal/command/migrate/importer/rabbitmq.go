@@ -40,7 +40,7 @@ type exchange struct {
 // exchangeEntry is an entry of destinations.exchanges.
 type exchangeEntry struct {
 	Name, Type string
-	Bindings   []object
+	Bindings   []object `yaml:",omitempty"`
 }
 
 type queuePolicy struct {
@@ -171,13 +171,14 @@ func (t *translation) addDefinition(h *virtualHost, n *node) {
 }
 
 func (t *translation) translateExchanges(h *virtualHost) {
+	routingKinds := []string{"direct", "topic", "fanout"}
 	for _, x := range h.exchanges {
 		name := h.prefix.Channel(EscapeSlashes(x.name))
 		for _, n := range x.bindings {
 			n.useChildren("source", "destination", "destination_type")
 			q, key := h.target(n), n.take("routing_key")
 			hasNatstompWildcard := strings.Contains(key, ">") || strings.Contains(key, "**")
-			if q == nil || hasNatstompWildcard || x.name == "amq.topic" || !slices.Contains([]string{"direct", "topic", "fanout"}, x.kind) {
+			if q == nil || hasNatstompWildcard || x.name == "amq.topic" || !slices.Contains(routingKinds, x.kind) {
 				t.reportSetting(skip(n), "The binding is left out. It must lead from a direct, fanout or topic exchange "+
 					"(except amq.topic) to a translated queue, and its key cannot contain > or **.")
 				continue
@@ -190,10 +191,13 @@ func (t *translation) translateExchanges(h *virtualHost) {
 				x.targets = append(x.targets, binding)
 			}
 		}
-		if x.targets != nil {
+		switch {
+		case x.targets != nil, x.node != nil && slices.Contains(routingKinds, x.kind):
 			t.addToList(x.node, "destinations.exchanges", name, exchangeEntry{name, x.kind, x.targets})
-		} else if x.node != nil && x.kind != "topic" {
-			t.reportSetting(x.node, "The exchange has no translated binding, so it works like a topic exchange.")
+		case x.node != nil && x.kind == "headers": // A STOMP subscriber has no header conditions.
+			t.addToList(x.node, "destinations.exchanges", name, exchangeEntry{Name: name, Type: "fanout"})
+		case x.node != nil:
+			t.reportSetting(x.node, "natstomp lacks the type of the exchange, so it works like a topic exchange.")
 		}
 	}
 }

@@ -40,6 +40,9 @@ type Status struct {
 	RuleCount        int       // RuleCount is the number of rules ("p" lines) in the active policy.
 	RoleBindingCount int       // The number of role assignments ("g" lines) in the active policy.
 
+	// Warnings lists the rules of the active policy that are valid, but probably mistakes. It must not be modified.
+	Warnings []LineError
+
 	// Err is the error of the last load attempt, or nil. After a failed attempt the previous policy stays active.
 	Err             error
 	FailedAt        time.Time // FailedAt is the time at which Err occurred, or zero if Err is nil.
@@ -129,7 +132,7 @@ func (a *Authorizer) ReportLoadError(origin string, err error) {
 func (a *Authorizer) loadWithoutNotify(origin string, policy []byte) (Status, error) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	parsed := parsePolicy(policy, len(a.model.roleDefinitions) > 0)
+	parsed := parsePolicy(policy, a.model)
 	if len(parsed.errors) > 0 {
 		return a.recordFailure(&PolicyError{origin, parsed.errors})
 	}
@@ -142,6 +145,7 @@ func (a *Authorizer) loadWithoutNotify(origin string, policy []byte) (Status, er
 	a.status.PolicyDigest = fmt.Sprintf("%.8x", sha256.Sum256(policy))
 	a.status.PolicyOrigin, a.status.LoadedAt = origin, time.Now()
 	a.status.RuleCount, a.status.RoleBindingCount = len(p.rules), len(parsed.bindings)
+	a.status.Warnings = parsed.warnings
 	a.status.Err, a.status.FailedAt = nil, time.Time{}
 	a.activeSnapshot.Store(&snapshot{epoch: a.status.PolicyEpoch, policy: p, log: a.cfg.Logger})
 	return a.status, nil

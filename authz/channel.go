@@ -151,6 +151,8 @@ func checkPattern(pattern string) error {
 	switch {
 	case len(pattern) > maxChannelLength:
 		return fmt.Errorf("is too long (%d bytes, the limit is %d)", len(pattern), maxChannelLength)
+	case pattern == ".*":
+		return errors.New("is a regular expression; use > to match all channels")
 	case strings.IndexByte(pattern, '/') >= 0:
 		return errors.New("contains a slash; omit the prefix and use dots, for example orders.eu for /topic/orders/eu")
 	}

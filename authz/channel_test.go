@@ -31,7 +31,13 @@ func TestChannelMatching(t *testing.T) {
 		{"{sub}", "alice", "alice * >", "bob {sub}"},
 	} {
 		allowSession := newSession(t, newAuthorizer(t, "p, alice, events, "+tt.ruleChannel+", read, allow"), "alice")
-		denySession := newSession(t, newAuthorizer(t, "p, alice, events, >, read, allow\np, alice, events, "+tt.ruleChannel+", read, deny"), "alice")
+		// This model allows whatever is not denied. Unlike the built-in one, it accepts a deny rule for a lone *.
+		a, err := authz.New(authz.Config{Model: modelVariants["open"](authz.DefaultModel)})
+		if err != nil {
+			t.Fatal(err)
+		}
+		mustLoad(t, a, "p, alice, events, "+tt.ruleChannel+", read, deny")
+		denySession := newSession(t, a, "alice")
 		checkChannels := func(channels string, wantCovers func(string) bool, wantOverlap bool) {
 			for channel := range strings.FieldsSeq(channels) {
 				if got, want := allowSession.Allowed(authz.Read, "events", channel), wantCovers(channel); got != want {

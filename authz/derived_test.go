@@ -61,7 +61,7 @@ func TestSharedDeadLetterQueueUnderEachModel(t *testing.T) {
 			denySecret + "p, *, *, >, read, allow\np, bob, queues, dead, *, allow":  false,
 			denySecret + "p, *, *, >, read, allow\np, dead, events, dead, *, allow": false,
 			denySecret + "p, *, *, >, read, allow\np, dead, *, dead, write, allow":  false,
-			"p, dead, queues, *, read, deny\np, dead, queues, dead, read, allow":    false,
+			"p, dead, queues, >, read, deny\np, dead, queues, dead, read, allow":    false,
 		} {
 			mustLoad(t, a, policy)
 			s := newSession(t, a, "dead", "r")

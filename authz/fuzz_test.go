@@ -84,6 +84,9 @@ func FuzzChannels(f *testing.F) {
 		if got, want := s.Allowed(authz.Read, "events", channel), tokensCover(patternTokens, channelTokens) && (isOneSubjectToken || !hasPlaceholder); got != want {
 			t.Errorf("allow %s: %s by %q: got %t, want %t", pattern, channel, identity, got, want)
 		}
+		if pattern == "*" {
+			return // It is invalid in a deny rule.
+		}
 		if err := a.Load("p", []byte("p, *, events, >, read, allow\np, *, events, "+pattern+", read, deny\n")); err != nil {
 			t.Fatal(err)
 		}

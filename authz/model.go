@@ -39,10 +39,13 @@ const requiredChannelCondition = "chanMatch(r_chan,p_chan,r_sub)"
 // role itself.
 const subjectPriorityEffect = "subjectPriority(p_eft)||deny"
 
+// defaultEffect is the policy effect of DefaultModel.
+const defaultEffect = "some(where(p_eft==allow))&&!some(where(p_eft==deny))"
+
 // supportedEffects lists the policy effects that Casbin implements. They are spelled as Casbin stores them (p_eft for
 // p.eft), and without spaces.
 var supportedEffects = []string{
-	"some(where(p_eft==allow))", "!some(where(p_eft==deny))", "some(where(p_eft==allow))&&!some(where(p_eft==deny))",
+	"some(where(p_eft==allow))", "!some(where(p_eft==deny))", defaultEffect,
 	"priority(p_eft)||deny", subjectPriorityEffect,
 }
 
@@ -111,6 +114,11 @@ func (d *modelDefinition) hasDefaultMatcher() bool {
 	_, matcher, _ := strings.Cut(DefaultModel, "\nm = ")
 	matcher = strings.NewReplacer("r.", "r_", "p.", "p_").Replace(matcher)
 	return removeSpaces(d.matcherExpression) == removeSpaces(matcher)
+}
+
+// isDefault reports whether the model is DefaultModel, apart from comments and spaces.
+func (d *modelDefinition) isDefault() bool {
+	return d.hasDefaultMatcher() && removeSpaces(d.policyEffect) == defaultEffect
 }
 
 // splitConjunction splits expression at the && operators outside of parentheses. It returns false if parentheses or

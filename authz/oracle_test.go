@@ -42,6 +42,11 @@ func randomScenario(r *rand.Rand) scenario {
 			Action: pick("read", "read", "read", "*", "write"), Effect: pick("allow", "allow", "allow", "deny"),
 		})
 	}
+	for i, rule := range s.rules {
+		if rule.Channel == "*" {
+			s.rules[i].Effect = "allow" // The built-in model refuses such a deny rule.
+		}
+	}
 	for range r.IntN(3) {
 		memberRoleIndex := r.IntN(3)
 		s.roleBindings = append(s.roleBindings, [2]string{pick("al", "b", "x.y", roles[memberRoleIndex]), roles[min(memberRoleIndex+1+r.IntN(2), 2)]})

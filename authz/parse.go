@@ -20,15 +20,17 @@ const maxReportedErrors = 100
 // parsedPolicy collects the rules, role bindings and errors of a policy during parsing.
 type parsedPolicy struct {
 	modelHasRoles     bool
+	isDefaultModel    bool
 	rules             []Rule
 	bindings          []roleBinding
+	warnings          []LineError
 	errors            []LineError
 	omittedErrorCount int // The number of errors that were dropped once maxReportedErrors was reached.
 }
 
 // parsePolicy parses the text of a policy. Any errors are in the errors field of the result.
-func parsePolicy(policy []byte, modelHasRoles bool) *parsedPolicy {
-	p := &parsedPolicy{modelHasRoles: modelHasRoles}
+func parsePolicy(policy []byte, model *modelDefinition) *parsedPolicy {
+	p := &parsedPolicy{modelHasRoles: len(model.roleDefinitions) > 0, isDefaultModel: model.isDefault()}
 	if len(policy) > maxPolicyBytes {
 		p.addError(0, "is too long (%d bytes, the limit is %d)", len(policy), maxPolicyBytes)
 		return p
@@ -39,6 +41,12 @@ func parsePolicy(policy []byte, modelHasRoles bool) *parsedPolicy {
 	for line := range strings.Lines(text) {
 		lineNumber++
 		p.parseLine(lineNumber, strings.TrimSpace(line))
+	}
+	if len(p.rules) == 0 && len(p.errors) > 0 {
+		if advice := describeForeignFormat(text); advice != "" {
+			p.errors = []LineError{{0, advice}}
+			return p
+		}
 	}
 	p.checkRoleCycles()
 	slices.SortStableFunc(p.errors, func(a, b LineError) int { return a.Line - b.Line })
@@ -133,6 +141,8 @@ func (p *parsedPolicy) parseRule(lineNumber int, f lineFields) {
 		p.addError(lineNumber, "the channel is empty; use > to match all channels")
 	} else if err := checkPattern(r.Channel); err != nil {
 		p.addError(lineNumber, "channel %s %v", quoteValue(r.Channel), err)
+	} else if p.isDefaultModel {
+		p.checkLoneWildcard(r)
 	}
 	p.checkOneOf(lineNumber, "action", r.Action, actions, actionHints)
 	if r.Effect != effectAllow && r.Effect != effectDeny {
@@ -141,6 +151,21 @@ func (p *parsedPolicy) parseRule(lineNumber int, f lineFields) {
 	if len(p.errors)+p.omittedErrorCount == errorCountBefore {
 		p.rules = append(p.rules, r)
 	}
+}
+
+// checkLoneWildcard reports a channel that is only "*". Authors expect it to match everything, as it does in the other
+// fields. In a deny rule that mistake leaves access open, so it is an error.
+func (p *parsedPolicy) checkLoneWildcard(r Rule) {
+	host, name := cutHost(r.Channel)
+	if name != "*" {
+		return
+	}
+	reason := "channel " + quoteValue(r.Channel) + " matches only names with one token, such as orders but not orders.eu"
+	if r.Effect == effectDeny {
+		p.addError(r.Line, "%s; write %s> to deny all channels", reason, host)
+		return
+	}
+	p.warnings = append(p.warnings, LineError{r.Line, reason + "; write " + host + "> if you mean all channels"})
 }
 
 var actions = []string{"read", "write"}

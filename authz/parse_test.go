@@ -23,6 +23,7 @@ func TestPolicyErrors(t *testing.T) {
 		{"short line", validPolicy + "p, bob, events, a, read", "policy.csv:2: a rule must have 6 fields (p, subject, resource, channel, action, effect), got 5"},
 		{"shortest line", validPolicy + "p", "policy.csv:2: a rule must have 6 fields (p, subject, resource, channel, action, effect), got 1"},
 		{"long line", validPolicy + "p, bob, events, a, read, allow, x", "policy.csv:2: a rule must have 6 fields (p, subject, resource, channel, action, effect), got 7"},
+		{"regular expression for all", "p, eve, *, .*, *, deny", `policy.csv:1: channel ".*" is a regular expression; use > to match all channels`},
 		{"semicolons", validPolicy + "p; bob; events; a; read; allow", `policy.csv:2: unknown line type "p; bob; events; a; read; allow"; use p for a rule or g for a role assignment`},
 		{"unknown kind", validPolicy + "p2, bob, events, a, read, allow", `policy.csv:2: unknown line type "p2"; use p for a rule or g for a role assignment`},
 		{"kind in capitals", validPolicy + "P, bob, events, a, read, allow", `policy.csv:2: unknown line type "P"; use p for a rule or g for a role assignment`},
@@ -101,7 +102,7 @@ func TestAllErrorsAreReported(t *testing.T) {
 		t.Errorf("got errors in lines %v, want %v: %v", got, want, err)
 	}
 
-	err = a.Load("p.csv", []byte(strings.Repeat("x\n", 100_000)))
+	err = a.Load("p.csv", []byte("p, *, *, >, *, allow\n"+strings.Repeat("x\n", 100_000)))
 	if !errors.As(err, &policyErr) || len(policyErr.Errors) != 101 || policyErr.Errors[100].Text != "and 99900 more errors" {
 		t.Errorf("got %d errors, want 100 and a count of the others", len(policyErr.Errors))
 	}

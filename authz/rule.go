@@ -105,7 +105,7 @@ type roleBinding struct {
 	member, role string
 }
 
-// LineError describes one error in a policy.
+// LineError describes one error or warning in a policy.
 type LineError struct {
 	Line int    // Line is the line number, starting at 1, or 0 if the error concerns the whole policy.
 	Text string // Text is a single-line description of the error.

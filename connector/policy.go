@@ -102,7 +102,11 @@ func summarizeError(err error) error {
 // accepted, rechecks the permissions of all sessions.
 func (s *Server) onPolicyChange(status authz.Status) {
 	if status.Err != nil {
-		s.auditLog.Error("policy.refused", "epoch", status.PolicyEpoch, "err", status.Err)
+		attrs := []any{"epoch", status.PolicyEpoch, "err", status.Err}
+		if status.PolicyEpoch > 0 {
+			attrs = append(attrs, "note", "the previous policy still applies")
+		}
+		s.auditLog.Error("policy.refused", attrs...)
 		return
 	}
 	s.auditLog.Info("policy.reloaded",

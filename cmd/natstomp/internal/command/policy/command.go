@@ -97,7 +97,7 @@ func newCheckCommand(p cli.Process) *cobra.Command {
 the command checks the file in the authz.policy setting.
 
 The exit code is 1 if a policy is invalid. The server does not load any part of
-an invalid policy.`,
+an invalid policy. Warnings about valid rules do not change the exit code.`,
 		Example: "  natstomp policy check policy.csv\n  natstomp policy check --model model.conf policy.csv\n  natstomp policy check --config natstomp.yaml",
 	}
 	c.Flags().StringVar(&model, "model", "", modelFlagUsage)
@@ -122,6 +122,9 @@ an invalid policy.`,
 				checkErr = err
 			default:
 				status := authorizer.Status()
+				for _, w := range status.Warnings {
+					_, _ = fmt.Fprintf(p.Stderr, "warning: %s:%d: %s\n", file, w.Line, w.Text)
+				}
 				_, _ = fmt.Fprintf(p.Stdout, "%s: valid, %s and %s\n", file, cli.FormatCount(status.RuleCount, "rule"), cli.FormatCount(status.RoleBindingCount, "role assignment"))
 			}
 		}

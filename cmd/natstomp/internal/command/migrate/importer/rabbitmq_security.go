@@ -176,6 +176,11 @@ func (t *translation) grantQueues(p *permission) {
 	if !e.isExact && e.compiled != nil {
 		t.reportAccess(p.node, "The expression for read has no exact translation. Add rules for queues that are created "+
 			"later, and for names with characters outside ASCII.")
+		t.reportAccess(p.node, "A rule cannot match a part of a token, as notes-user* would for Spring's user "+
+			"destinations. Give such queues a first token of their own: use /user/queue/session.notes instead of "+
+			`/user/queue/notes, and add the rule "`+
+			rule{"<user>", queues, p.host.prefix.Channel("session.>"), read, allow}.String()+
+			`". docs/migrate/spring.md also shows how to keep the names.`)
 	}
 }
 

@@ -106,7 +106,8 @@ func (s *randomSetup) pickPolicy() string {
 		policy += fmt.Sprintf("p, %s, %s, %s, %s, %s\n", s.pick("*", s.pick(randomUsers...), "role:"+s.pick(randomRoles...)),
 			s.pick(randomResources...), s.pick(randomChannels...), s.pick("read", "write", "*"), s.pick("allow", "allow", "allow", "deny"))
 	}
-	return policy
+	// A deny rule for a lone * is invalid.
+	return regexp.MustCompile(`, \*(, \S+, deny)`).ReplaceAllString(policy, ", >$1")
 }
 
 func startRandomSetup(t *testing.T, random *rand.Rand, profile, authMode string, hasPolicy bool) *randomSetup {

@@ -25,6 +25,20 @@ func (b *Bridge) ResolveQueue(route router.Route) router.Route {
 	return b.cfg.Router.SessionQueue(route)
 }
 
+// QueueExists reports whether route names a queue of any kind that exists or is configured. A wildcard names none. See
+// queue.Manager.Exists for blocking and errors.
+func (b *Bridge) QueueExists(route router.Route, use router.Use) (bool, error) {
+	switch {
+	case route.VirtualTopicChannel() != "":
+		return true, nil
+	case route.Wildcard:
+		return false, nil
+	case route.Binding != nil, b.ResolveQueue(route).IsSessionQueue:
+		return true, nil
+	}
+	return b.Queues.Exists(route.Channel, use == router.Send)
+}
+
 // AdmitToSessionQueues checks the messages to session queues among sends against the limits of those queues, and
 // reserves their places. It may wait for NATS. Call it once before the messages are stored. Unless it fails, call
 // release afterwards, which does not block.

@@ -40,7 +40,7 @@ func validate(c config.Destinations) error {
 		{"destinations.default_pattern", c.DefaultPattern},
 	} {
 		if _, ok := patternBySettingValue[s.value]; !ok {
-			errs = append(errs, fmt.Errorf("%s: must be events, queues, store or none, not %q", s.key, s.value))
+			errs = append(errs, fmt.Errorf("%s: must be events, queues, store, auto or none, not %q", s.key, s.value))
 		}
 	}
 	settings := prefixSettings(c.Subjects)
@@ -65,8 +65,8 @@ func validate(c config.Destinations) error {
 }
 
 // patternBySettingValue maps the valid values of BareNames and DefaultPattern to patterns. The zero Pattern means that
-// the destination is rejected.
-var patternBySettingValue = map[string]Pattern{"events": Events, "queues": Queues, "store": Store, "none": 0}
+// the destination is rejected. For "auto", see Router.HasAutoType.
+var patternBySettingValue = map[string]Pattern{"events": Events, "queues": Queues, "store": Store, "auto": Queues, "none": 0}
 
 // prefixesOverlap reports whether one subject prefix starts with the other, so that a subject could belong to both. It
 // returns false if either is empty. Only the topic prefix can be empty, and Parse then rejects the individual topics

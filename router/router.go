@@ -134,7 +134,10 @@ type Router struct {
 	// bareNamePattern is the pattern for destinations without a slash, or 0 to reject them.
 	bareNamePattern Pattern
 	// defaultPattern is the pattern for destinations with an unknown prefix, or 0 to reject them.
-	defaultPattern  Pattern
+	defaultPattern Pattern
+	// isBareNameAuto and isDefaultAuto are true if the setting for the respective pattern is "auto".
+	isBareNameAuto, isDefaultAuto bool
+
 	bindings        []parsedBinding
 	hosts           []Host          // See Hosts.
 	fanoutExchanges map[string]bool // by the names in destinations.exchanges
@@ -156,6 +159,7 @@ func New(c config.Destinations) (*Router, error) {
 	}
 	r := &Router{
 		bareNamePattern: patternBySettingValue[c.BareNames], defaultPattern: patternBySettingValue[c.DefaultPattern],
+		isBareNameAuto: c.BareNames == "auto", isDefaultAuto: c.DefaultPattern == "auto",
 		reservedFirstTokens: []string{firstToken(UserSubjectPrefix)}, hosts: hosts, fanoutExchanges: map[string]bool{},
 	}
 	for _, e := range c.Exchanges {

@@ -49,6 +49,21 @@ func PrefixPattern(destination string) (p Pattern, hasPrefix bool) {
 	return p, p != 0
 }
 
+// UsesAutoTypes reports whether destinations.bare_names or destinations.default_pattern is "auto".
+func (r *Router) UsesAutoTypes() bool { return r.isBareNameAuto || r.isDefaultAuto }
+
+// HasAutoType reports whether an unparsed destination means the queue of its name if that exists, and otherwise the
+// topic. Parse does not know which queues exist, and always returns the queue.
+func (r *Router) HasAutoType(destination []byte) bool {
+	if !r.UsesAutoTypes() {
+		return false
+	}
+	name := TrimOptions(string(destination))
+	_, hasPrefix := PrefixPattern(name)
+	hasSlash := strings.Contains(name, "/")
+	return !hasPrefix && (hasSlash && r.isDefaultAuto || !hasSlash && r.isBareNameAuto)
+}
+
 // HasOwnSpelling reports whether destination, from which the topic or queue r was parsed, may spell the name
 // differently from r.Channel, for example with a slash. It does not allocate.
 func (r Route) HasOwnSpelling(destination []byte) bool {

@@ -41,6 +41,8 @@ type DeliveryOptions struct {
 	// UseRabbitMQNames writes the headers destination and reply-to as RabbitMQ does; see ExchangeStamp and
 	// router.RabbitMQReplyTo.
 	UseRabbitMQNames bool
+	// OmittedPrefix, such as "/queue/", is removed from the destination header.
+	OmittedPrefix string
 	// ShowHost keeps the virtual host in the destinations that headers name. It is for operators and the host
 	// application.
 	ShowHost bool

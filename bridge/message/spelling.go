@@ -39,6 +39,9 @@ func (o *DeliveryOptions) shownDestination(h nats.Header, destination string) st
 	if (o.Destination == "" || o.IsWildcardMatch) && !o.IsForGateway {
 		destination = senderSpelling(h, destination)
 	}
+	if o.OmittedPrefix != "" {
+		return strings.TrimPrefix(trimQueueSlash(destination), o.OmittedPrefix)
+	}
 	return destination
 }
 

@@ -59,6 +59,7 @@ type Manager struct {
 	cfg                  Config
 	table                *table
 	usageTracker         *usageTracker
+	missing              missingQueues
 	creationSingleflight singleflight.Group // merges concurrent attempts to create the same queue
 	totalBytes           atomic.Int64       // the size of all queues; measured only if Config.MaxTotalBytes is set
 

@@ -151,7 +151,8 @@ func (t *table) getOrAdd(ctx context.Context, channel string, kind kind, owner s
 	if t.share(kind, owner) > 0 {
 		evictable.owner = owner
 	}
-	for canEvict := true; ; canEvict = t.evict(ctx, evictable) {
+	// With automatic types, later messages for an evicted queue would go to the topic of its name.
+	for canEvict := !t.cfg.Router.UsesAutoTypes(); ; canEvict = t.evict(ctx, evictable) {
 		if q, err := t.addIfRoom(channel, kind, owner, newQueue); err == nil || !canEvict {
 			return q, err
 		}

@@ -204,6 +204,9 @@ func (v *evaluation) authorize(route *router.Route, destination string) error {
 	default:
 		decision = v.permissions.Explain(v.Action, route.Pattern.String(), route.Channel)
 	}
+	if v.parser.Router.HasAutoType([]byte(destination)) {
+		v.notef("%s is a queue only while that queue exists, and otherwise a topic; this check is for %s", destination, route.CanonicalDestination())
+	}
 	if destination != v.Destination {
 		decision.Reason = "for " + destination + ", " + decision.Reason
 	}

@@ -1,6 +1,8 @@
 package access
 
 import (
+	"strings"
+
 	"github.com/natstomp/natstomp/authz"
 	"github.com/natstomp/natstomp/connector/frame"
 	"github.com/natstomp/natstomp/connector/internal/clienterr"
@@ -22,6 +24,14 @@ type Parser struct {
 	Dialect         string // the setting headers.dialect
 	MaxLength       int    // the setting limits.destination
 	StompResponders bool   // the setting rpc.stomp_responders
+	// Queues decides the type of a name for which Router.HasAutoType is true. If it is nil, such a name is a queue.
+	Queues QueueFinder
+}
+
+// QueueFinder knows which queues exist.
+type QueueFinder interface {
+	// QueueExists reports whether the queue exists or is configured. It may wait for NATS.
+	QueueExists(route router.Route, use router.Use) (bool, error)
 }
 
 // Parse parses one destination of the client with the given name. A SEND to /user gets the route of that user.
@@ -32,7 +42,14 @@ func (p Parser) Parse(destination []byte, use router.Use, userName string) (rout
 	if use == router.Subscribe && string(destination) == TokenRefreshDestination {
 		return router.Route{}, clienterr.Newf("cannot subscribe to destination %s; it only accepts a SEND with a new token", destination)
 	}
-	route, err := p.Router.Parse(router.TrimOptions(headers.Dialect(p.Dialect).TrimQueueSlash(string(destination))), use)
+	name := router.TrimOptions(headers.Dialect(p.Dialect).TrimQueueSlash(string(destination)))
+	route, err := p.Router.Parse(name, use)
+	if err == nil && p.Queues != nil && p.Router.HasAutoType(destination) {
+		var exists bool
+		if exists, err = p.Queues.QueueExists(route, use); err == nil && !exists {
+			route, err = p.Router.Parse("/topic/"+strings.TrimPrefix(strings.Trim(name, " "), "/"), use)
+		}
+	}
 	if err != nil {
 		return route, err
 	}

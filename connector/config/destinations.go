@@ -3,11 +3,11 @@ package config
 // Destinations configures how STOMP destinations map to NATS subjects.
 type Destinations struct {
 	// BareNames is the destination type for a name without any slash, such as "orders". The values are "queues",
-	// "events" (topics), "store" (stored topics) and "none" (reject the destination). Default queues.
+	// "events" (topics), "store" (stored topics), "auto" (the queue if it exists, and otherwise the topic) and "none"
+	// (reject the destination). Default queues.
 	BareNames string `yaml:"bare_names"`
 	// DefaultPattern is the destination type for a name that has a slash but no known prefix, such as /orders/eu. The
-	// values are "queues", "events" (topics), "store" (stored topics) and "none" (reject the destination). Default
-	// events.
+	// values are those of destinations.bare_names. Default events.
 	DefaultPattern string `yaml:"default_pattern"`
 	// Hosts are the names of the virtual hosts. Each has its own destinations, and the host header of CONNECT selects
 	// one. Any other value selects the default host, or is an error if headers.dialect is rabbitmq. Settings, policies

@@ -26,6 +26,14 @@ var UnknownPrefix = &Rule{
 	Text:      "`destinations.default_pattern` decides the type of this destination; start it with `/queue` or `/topic` instead",
 }
 
+// AutoTypedTopic applies to a subscriber that may have expected a queue.
+var AutoTypedTopic = &Rule{
+	Name: "untyped name", Brokers: Artemis, Scope: subscribeAnyTopic, Handling: Warned, Example: "jobs",
+	Condition: "`auto` in `destinations.bare_names` or `destinations.default_pattern` has chosen the topic",
+	Text: "no queue has this name, so the subscription reads the topic, even if the queue is created later; " +
+		"if you mean the queue, list it in `queues.declare` or set `subscription-type`",
+}
+
 // The rows for forms that are recognized by their syntax.
 var (
 	DestinationOptions = &Rule{
@@ -73,6 +81,7 @@ var formRules = []*Rule{
 		Text: "a queue, unless `destinations.bare_names` or the header `destination-type` chooses another type",
 	},
 	UnknownPrefix,
+	AutoTypedTopic,
 	{
 		Name: "<destination>,<destination>", Brokers: ActiveMQ, Scope: Send, Handling: Supported, Example: "orders,/topic/orders",
 		Text: "each destination receives a copy",
@@ -219,7 +228,7 @@ var nameRules = []*Rule{
 	{
 		Name: "DLQ", Brokers: Artemis, Scope: SubscribeQueue | SubscribeBrowser, Handling: Warned,
 		Channels: []string{"DLQ"}, Example: "DLQ",
-		Text: "this is an ordinary queue; dead letters go to `/queue/dlq/<queue>`, unless `dead_letter_queue` names another queue",
+		Text: "this queue receives dead letters only if `dead_letter_queue` names it; by default, they go to `/queue/dlq/<queue>`",
 	},
 	{
 		Name: "ExpiryQueue", Brokers: Artemis, Scope: SubscribeQueue | SubscribeBrowser, Handling: Warned,

@@ -12,6 +12,11 @@ var (
 		Condition: "the `client-id` has an unused subscription of this name with another destination or selector",
 		Text:      "as in ActiveMQ, the old subscription and its messages were deleted, so use a new name to keep them",
 	}
+	DurableNameOnQueue = &Rule{
+		Name: "durable-subscription-name", Brokers: Artemis, Scope: subscribeAnyQueue | SubscribeBrowser, Handling: Warned, Example: "d",
+		Condition: "`destinations.bare_names` or `destinations.default_pattern` is `auto`",
+		Text:      "as in Artemis, the name has no effect on a queue, whose consumers share its messages",
+	}
 	QueueNameOverridden = &Rule{
 		Name: "x-queue-name", Brokers: RabbitMQ, Scope: SubscribeDurable, Handling: Warned, Example: "q",
 		Condition: "the frame also has `durable-subscription-name` or one of its aliases",
@@ -44,6 +49,7 @@ var durableNameRules = []*Rule{
 	{Name: "activemq.subcriptionName", Brokers: ActiveMQ, AliasOf: "durable-subscription-name"},
 	{Name: "durable-subscriber-name", Brokers: Artemis, AliasOf: "durable-subscription-name"},
 	DurableReplaced,
+	DurableNameOnQueue,
 	{
 		Name: "durable-subscription-name", Brokers: Artemis, Scope: subscribeAnyQueue | SubscribeBrowser, Handling: Refused, Example: "d",
 		Text: "queues are always durable, and durable subscriptions apply only to `/topic` and `/topic-store`",

@@ -111,6 +111,8 @@ var conditionScripts = map[*compat.Rule]string{
 	compat.ManySessionNames:        "session-queue/suggested",
 	compat.InvalidValue:            "profile/activemq-values",
 	compat.OtherQueueWildcard:      "several-queues/refused",
+	compat.AutoTypedTopic:          "destination/auto-type",
+	compat.DurableNameOnQueue:      "destination/auto-type",
 	compat.OtherHeader:             "foreign/activemq",
 
 	compat.ExpiryTargetNotPermitted: "arguments/not-permitted",

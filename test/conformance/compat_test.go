@@ -234,6 +234,7 @@ func TestDestinationRows(t *testing.T) {
 		t.Run(rule.Name, func(t *testing.T) {
 			switch {
 			case rule.Condition != "":
+			case rule.StandardPrefix == "/reply/": // These need a real address; see TestRabbitMQReplyAddresses.
 			case rule.Handling == compat.Supported:
 				pair := deliveryPairs[rule.Name]
 				if rule.Prefix != "" {

@@ -26,6 +26,8 @@ type Backend interface {
 	// ResolveQueue returns a session queue's route if route names a session queue. Otherwise it returns route
 	// unchanged.
 	ResolveQueue(route router.Route) router.Route
+	// QueueExists implements access.QueueFinder.
+	QueueExists(route router.Route, use router.Use) (bool, error)
 
 	Sending
 	Subscribing
@@ -45,6 +47,8 @@ type Sending interface {
 	CheckSize(s bridge.Send) error
 	// SendQueue stores one message in a queue or a stored topic, and calls done with the result.
 	SendQueue(s bridge.Send, done func(error))
+	// EnsureQueue creates the ordinary queue that s is sent to, unless it exists.
+	EnsureQueue(s bridge.Send) error
 	// HurrySyncs starts the disk syncs that were put off for earlier messages; see bridge.Send.OnStored.
 	HurrySyncs()
 	// NewSender returns a Sender for one connection's messages that bypass JetStream.

@@ -64,6 +64,11 @@ func (b natsBackend) SubscribeQueue(req queue.SubscribeRequest) (Pull, error) {
 	return asPull(b.Queues.Subscribe(req))
 }
 
+func (b natsBackend) EnsureQueue(s bridge.Send) error {
+	_, _, err := b.Queues.StreamForSend(s.Route, s.Options.Owner, s.QueueArguments)
+	return err
+}
+
 func (b natsBackend) MatchQueues(patterns []string, after uint64) queue.Matches {
 	return b.Queues.Match(patterns, after)
 }

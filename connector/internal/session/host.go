@@ -55,6 +55,7 @@ func (c *Conn) hostAttr() slog.Attr {
 func (c *Conn) parser() access.Parser {
 	p := c.env.Parser()
 	p.Router, p.StompResponders = c.identity.router, p.StompResponders || c.nats != nil
+	p.Queues = c.env.Backend
 	return p
 }
 

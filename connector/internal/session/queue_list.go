@@ -170,7 +170,7 @@ func (l *queueList) addMatch(route router.Route) error {
 	opts := wildcard.deliveryOptions().ForRoute(wildcard.route)
 	destination, _ := opts.DestinationFor(c.env.Router, route.Subject) // The name of a queue is always valid.
 	s := c.newSubscription(compat.SubscribeQueue, l.key, route, destination)
-	s.nats = wildcard.nats
+	s.nats, s.omittedPrefix = wildcard.nats, wildcard.omittedPrefix
 	if err := s.prepare(l.frame, compat.SubscribeQueue); err != nil {
 		return err
 	}

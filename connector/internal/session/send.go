@@ -241,7 +241,9 @@ func (c *Conn) prepareSend(f *frame.Frame) (router.Route, error) {
 		if err := headers.CheckDestination(destination, &route, headers.SendScope(&route), c.warn); err != nil {
 			return route, err
 		}
-		c.routeCache.add(destination, route)
+		if !c.env.Router.HasAutoType(destination) {
+			c.routeCache.add(destination, route)
+		}
 		c.warnIfUnprefixed(destination)
 	}
 	if c.hooks.Send != nil {

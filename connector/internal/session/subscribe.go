@@ -1,6 +1,7 @@
 package session
 
 import (
+	"bytes"
 	"cmp"
 	"slices"
 	"strings"
@@ -35,21 +36,22 @@ func (c *Conn) handleSubscribe(f *frame.Frame) error {
 		}
 		key = c.subs.repeatKey(key)
 	}
-	if destination, err = headers.ApplyDestinationType(f, destination); err != nil {
-		return err
-	}
-	destinations, err := headers.SplitDestinations(f.Command, destination, c.env.Limits.Destination)
+	typed, err := headers.ApplyDestinationType(f, destination)
 	if err != nil {
 		return err
 	}
-	return c.subscribeDestinations(f, key, destinations)
+	destinations, err := headers.SplitDestinations(f.Command, typed, c.env.Limits.Destination)
+	if err != nil {
+		return err
+	}
+	return c.subscribeDestinations(f, key, destinations, bytes.Split(destination, []byte{','}))
 }
 
 // subscribeDestinations subscribes to one destination, or to the topics or the queues of a comma-separated list. Each
 // entry gets its own subscription, which is authorized and counted against the limits like any other. The client sees
 // one id, one prefetch window and one sequence of messages to ack. To that end, later topics pass their messages to the
-// first, and queues form a queueList.
-func (c *Conn) subscribeDestinations(f *frame.Frame, key string, destinations [][]byte) (err error) {
+// first, and queues form a queueList. written holds the destinations without the prefixes that a type header has added.
+func (c *Conn) subscribeDestinations(f *frame.Frame, key string, destinations, written [][]byte) (err error) {
 	var subs []*subscription
 	var scope compat.Scope
 	defer func() {
@@ -57,7 +59,7 @@ func (c *Conn) subscribeDestinations(f *frame.Frame, key string, destinations []
 			subs[i].releaseLimits()
 		}
 	}()
-	for _, destination := range destinations {
+	for i, destination := range destinations {
 		route, err := c.parseDestination(destination, router.Subscribe)
 		if err != nil {
 			return err
@@ -72,6 +74,7 @@ func (c *Conn) subscribeDestinations(f *frame.Frame, key string, destinations []
 		if s, scope, err = c.prepareSubscription(f, key, route, destination); err != nil {
 			return err
 		}
+		s.omitAutoPrefix(written[i])
 		subs = append(subs, s)
 		if len(destinations) > 1 && !access.CanJoinList(&route, &subs[0].route, scope) {
 			return headers.RefuseDestination(compat.OtherList, headers.Destination(f.Headers))
@@ -103,6 +106,7 @@ func (c *Conn) prepareSubscription(f *frame.Frame, key string, route router.Rout
 	if err := c.parser().CheckSubscribable(&route); err != nil {
 		return nil, 0, err
 	}
+	c.checkAutoType(f, &route, destination)
 	scope, err := c.checkSubscribeHeaders(f, &route)
 	if err != nil {
 		return nil, 0, err

@@ -53,6 +53,7 @@ type subscription struct {
 	route           router.Route
 	rawDestination  string             // the destination as the client wrote it
 	destination     string             // the destination header of MESSAGE frames; empty if it varies by message
+	omittedPrefix   string             // see message.DeliveryOptions.OmittedPrefix
 	selector        *selector.Selector // nil if all messages match
 	prefetch        int                // the maximum number of unacked messages; 0 means no limit
 	framePrefix     string             // the encoded start of each MESSAGE frame, up to its message number, if any
@@ -99,7 +100,7 @@ func (s *subscription) deliveryOptions() message.DeliveryOptions {
 	return message.DeliveryOptions{
 		Version: s.conn.version, Destination: s.destination, UseDotSeparator: usesDotSeparator, Selector: s.selector, Account: s.conn.workAccount,
 		Defaults: s.conn.env.MessageDefaults, IsJMS: s.hasStableIDs(), ShowHost: s.conn.transport == InProcess, IsForGateway: s.nats != nil,
-		UseRabbitMQNames: s.conn.env.Dialect == headers.RabbitMQ && s.conn.transport != InProcess && s.nats == nil,
+		UseRabbitMQNames: s.conn.env.Dialect == headers.RabbitMQ && s.conn.transport != InProcess && s.nats == nil, OmittedPrefix: s.omittedPrefix,
 	}
 }
 

@@ -108,7 +108,7 @@ func (c *Conn) bufferSend(f *frame.Frame, s bridge.Send, name string, viaExchang
 		return err
 	}
 	t.operations = append(t.operations, txOperation{send: &s, viaExchanges: viaExchanges, clientHeaders: c.clientHeaders})
-	return nil
+	return c.createQueueBeforeCommit(s)
 }
 
 // ackInTransaction adds an ACK or NACK to its transaction.

@@ -1,6 +1,7 @@
 package access
 
 import (
+	"cmp"
 	"strings"
 
 	"github.com/natstomp/natstomp/authz"
@@ -87,11 +88,18 @@ func (p Parser) ParseTargets(list []byte, userName string, check func(*router.Ro
 	return targets, nil
 }
 
-// CheckSubscribable returns an error if route is an exchange that only forwards messages.
+// CheckSubscribable returns an error if route is an exchange that only forwards messages. In RabbitMQ's dialect, it
+// also refuses a pattern on a direct exchange, which would deliver messages that RabbitMQ does not.
 func (p Parser) CheckSubscribable(route *router.Route) error {
-	if name, _, ok := router.ExchangeOf(*route); ok && p.Exchanges[name] != nil && !p.Exchanges[name].AcceptsSubscribers() {
+	name, _, isExchange := router.ExchangeOf(*route)
+	switch e := p.Exchanges[name]; {
+	case !isExchange || e == nil:
+	case !e.AcceptsSubscribers():
 		return clienterr.Newf("cannot subscribe to exchange %s because it only forwards messages; "+
 			"subscribe to one of its bound destinations", clienterr.Sanitize(router.LocalName(name)))
+	case route.Wildcard && cmp.Or(e.Type, "direct") == "direct" && headers.Dialect(p.Dialect) == headers.RabbitMQ:
+		return clienterr.Newf("cannot subscribe to a pattern on exchange %s because its type is direct; use an exact routing key",
+			clienterr.Sanitize(router.LocalName(name)))
 	}
 	return nil
 }

@@ -17,6 +17,7 @@ import (
 var loadArgs = []string{
 	"--queues-sessions", "session-*", "--queues-max-returns", "1000", "--queues-dedup-window", "1h",
 	"--nats-embedded-listen", "127.0.0.1:0", "--destinations-hosts", "shop,hr", "--queues-dispatch-window", "40",
+	"--destinations-bare-names", "auto",
 }
 
 // The virtual hosts of the mixed load.
@@ -196,6 +197,8 @@ func twinFlows() []*flow {
 	// Unlike an id, this name is not combined with the channel, which already differs between the hosts.
 	swept.isPrompt, swept.arguments = true, []string{"durable-subscription-name", swept.name}
 	return append(wildcardFlows(),
+		// A node that overlooks this queue would send the messages to a topic.
+		newFlow(flow{name: "untyped", destinations: []string{"untyped"}, interval: 300 * time.Millisecond}, newLaggingOutput("untyped", "/queue/untyped")),
 		// An unacked message postpones the deletion of a topic's messages. Here that deletion runs in nearly every
 		// round, also next to a backlog.
 		newFlow(flow{name: "swept", interval: slowInterval}, swept),

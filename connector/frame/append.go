@@ -11,7 +11,7 @@ const headerContentLength = "content-length"
 //   - in STOMP 1.0, an LF, or a colon in a name.
 //
 // The zero Version follows the rules of [V10]. Pass V10 for the headers of CONNECT, STOMP and CONNECTED, which are
-// never escaped.
+// never escaped. See [Dialect.Encoding] for the rules of other brokers.
 func Representable[N, V ~string | ~[]byte](v Version, name N, value V) bool {
 	nameEscapes, valueEscapes := v.escapeTables()
 	return len(name) > 0 && canEncode(nameEscapes, name) && canEncode(valueEscapes, value)

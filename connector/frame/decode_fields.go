@@ -15,7 +15,7 @@ func (d *Decoder) decodeHeader(lineStart, lineEnd int) error {
 	// The first colon separates the name from the value. Further colons are accepted as part of the value, because many
 	// clients do not escape them even where their STOMP version requires it.
 	colonIndex := bytes.IndexByte(line, ':')
-	if colonIndex < 0 && d.isLenient {
+	if colonIndex < 0 && d.dialect == ActiveMQ {
 		d.headerSpans = append(d.headerSpans, headerSpan{lineStart, lineEnd, lineEnd, lineEnd})
 		return nil
 	}
@@ -23,8 +23,8 @@ func (d *Decoder) decodeHeader(lineStart, lineEnd int) error {
 		return d.malformedHeaderError(line, colonIndex)
 	}
 	s := headerSpan{nameStart: lineStart, nameEnd: lineStart + colonIndex, valueStart: lineStart + colonIndex + 1, valueEnd: lineEnd}
-	if d.version >= V11 && !d.command.hasRawHeaders() {
-		if err := d.unescapeHeader(line, &s); err != nil {
+	if v := d.dialect.decoding(d.version, d.command); v >= V11 {
+		if err := d.unescapeHeader(line, &s, v); err != nil {
 			return err
 		}
 	}
@@ -48,27 +48,29 @@ func (d *Decoder) malformedHeaderError(line []byte, colonIndex int) error {
 	return syntaxErrorf("%s in the %s frame has no name", description, d.command)
 }
 
-// unescapeHeader unescapes a header line in place and adjusts the end offsets in s.
-func (d *Decoder) unescapeHeader(line []byte, s *headerSpan) error {
+// unescapeHeader unescapes a header line in place by the rules of v, and adjusts the end offsets in s.
+func (d *Decoder) unescapeHeader(line []byte, s *headerSpan, v Version) error {
 	colonIndex := s.nameEnd - s.nameStart
+	// An error about CONNECT could quote a part of the passcode.
+	isStrict := d.dialect != ActiveMQ && !d.command.hasRawHeaders()
 	// In STOMP 1.2, an unescaped CR is only allowed as part of a line end (see "Augmented BNF").
-	if d.version == V12 && !d.isLenient && bytes.IndexByte(line, '\r') >= 0 {
+	if v == V12 && isStrict && bytes.IndexByte(line, '\r') >= 0 {
 		return syntaxErrorf("unescaped carriage return in header %s of the %s frame", quoteInput(line[:colonIndex]), d.command)
 	}
 	if bytes.IndexByte(line, '\\') < 0 {
 		return nil
 	}
-	if escape := findUndefinedEscape(line, d.version); escape != nil && !d.isLenient {
+	if escape := findUndefinedEscape(line, v); escape != nil && isStrict {
 		// An undefined escape sequence is a fatal protocol error (STOMP 1.2, "Value Encoding").
 		nextChar := "the end of the line"
 		if len(escape) > 1 {
 			nextChar = quoteInput(escape[1:])
 		}
 		return syntaxErrorf("undefined escape sequence in header %s of the %s frame; a backslash before %s is not valid in STOMP %s",
-			quoteInput(line[:colonIndex]), d.command, nextChar, d.version)
+			quoteInput(line[:colonIndex]), d.command, nextChar, v)
 	}
-	s.nameEnd = s.nameStart + unescape(line[:colonIndex])
-	s.valueEnd = s.valueStart + unescape(line[colonIndex+1:])
+	s.nameEnd = s.nameStart + unescape(line[:colonIndex], v)
+	s.valueEnd = s.valueStart + unescape(line[colonIndex+1:], v)
 	return nil
 }
 
@@ -90,6 +92,20 @@ func (d *Decoder) trimLeadingSpaces() {
 		s := &d.headerSpans[i]
 		for s.valueStart < s.valueEnd && data[s.valueStart] == ' ' {
 			s.valueStart++
+		}
+	}
+}
+
+// trimValues removes spaces and control characters from both ends of the header values, as ActiveMQ does.
+func (d *Decoder) trimValues() {
+	data := d.in.data[d.in.start:]
+	for i := range d.headerSpans {
+		s := &d.headerSpans[i]
+		for s.valueStart < s.valueEnd && data[s.valueStart] <= ' ' {
+			s.valueStart++
+		}
+		for s.valueStart < s.valueEnd && data[s.valueEnd-1] <= ' ' {
+			s.valueEnd--
 		}
 	}
 }

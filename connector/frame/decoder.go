@@ -12,10 +12,10 @@ import (
 // Its buffer is 4 KiB at first and grows to 64 KiB while the peer sends at a high rate. A larger frame grows the buffer
 // further, but only until the next frame is read. See [ErrIdle] for releasing memory when the peer stops sending.
 type Decoder struct {
-	in        buffer
-	version   Version
-	limits    Limits // The frame size limits, with zero values replaced by unlimited.
-	isLenient bool   // See SetLenient.
+	in      buffer
+	version Version
+	limits  Limits // The frame size limits, with zero values replaced by unlimited.
+	dialect Dialect
 
 	// The fields in this group describe the frame that is being decoded. Their offsets count from the frame's first
 	// byte, which is at in.start in the buffer.
@@ -74,20 +74,19 @@ func (d *Decoder) releaseMemory() error {
 	}
 	d.pooled.headerSpans, d.pooled.headers = d.headerSpans, d.headers
 	memoryPool.Put(d.pooled)
-	*d = Decoder{in: buffer{r: d.in.r, limiter: d.in.limiter}, version: d.version, limits: d.limits, isLenient: d.isLenient}
+	*d = Decoder{in: buffer{r: d.in.r, limiter: d.in.limiter}, version: d.version, limits: d.limits, dialect: d.dialect}
 	return ErrIdle
 }
 
-// SetVersion sets the protocol version for subsequent calls to Decode. Until it is called, headers are not unescaped.
-func (d *Decoder) SetVersion(v Version) { d.version = v }
+// SetVersion sets the protocol version for subsequent calls to Decode. Until it is called, the strict dialect does not
+// unescape headers.
+func (d *Decoder) SetVersion(v Version) { d.version = v.Base() }
 
 // SetLimits replaces the limits for subsequent calls to Decode.
 func (d *Decoder) SetLimits(l Limits) { d.limits = l.normalize() }
 
-// SetLenient sets whether Decode accepts header lines that the specification forbids, as ActiveMQ does. A line without
-// a colon is then a header with an empty value. An undefined escape sequence and an unescaped carriage return are
-// ordinary text. The default is false.
-func (d *Decoder) SetLenient(isLenient bool) { d.isLenient = isLenient }
+// SetDialect sets the rules by which Decode reads header lines. The default is [Strict].
+func (d *Decoder) SetDialect(dialect Dialect) { d.dialect = dialect }
 
 // Buffered returns the number of bytes that have been read but not decoded yet. Line ends after the last frame do not
 // count.
@@ -210,7 +209,9 @@ func (d *Decoder) decodeHeaders() error {
 			return err
 		}
 		if lineStart == lineEnd {
-			if d.version < V11 {
+			if d.version < V11 && d.dialect == ActiveMQ {
+				d.trimValues()
+			} else if d.version < V11 {
 				d.trimLeadingSpaces()
 			}
 			return nil

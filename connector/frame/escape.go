@@ -26,6 +26,14 @@ var escapesV11 = escapeTable{0: unrepresentable, '\r': unrepresentable, '\n': 'n
 // unescaped NUL as the end of the frame.
 var escapesV12 = escapeTable{0: unrepresentable, '\r': 'r', '\n': 'n', ':': 'c', '\\': '\\'}
 
+// ActiveMQ writes a CR unescaped before STOMP 1.2. In STOMP 1.0 it does the same with an LF, which lets a sender forge
+// headers. These tables escape the LF instead.
+var (
+	nameEscapesActiveMQV10  = escapeTable{0: unrepresentable, '\n': 'n', ':': 'c'}
+	valueEscapesActiveMQV10 = escapeTable{0: unrepresentable, '\n': 'n'}
+	escapesActiveMQV11      = escapeTable{0: unrepresentable, '\n': 'n', ':': 'c', '\\': '\\'}
+)
+
 // escapeTables returns the tables for header names and values in version v. The zero Version uses the tables of V10.
 func (v Version) escapeTables() (nameEscapes, valueEscapes *escapeTable) {
 	switch v {
@@ -33,6 +41,10 @@ func (v Version) escapeTables() (nameEscapes, valueEscapes *escapeTable) {
 		return &escapesV11, &escapesV11
 	case V12:
 		return &escapesV12, &escapesV12
+	case V10 | activeMQVariant:
+		return &nameEscapesActiveMQV10, &valueEscapesActiveMQV10
+	case V11 | activeMQVariant:
+		return &escapesActiveMQV11, &escapesActiveMQV11
 	default:
 		return &nameEscapesV10, &valueEscapesV10
 	}
@@ -101,8 +113,8 @@ func findUndefinedEscape(b []byte, v Version) []byte {
 	return nil
 }
 
-// unescape unescapes b in place and returns the new length. An undefined escape sequence stays as it is.
-func unescape(b []byte) int {
+// unescape unescapes b in place and returns the new length. An escape sequence that v does not define stays as it is.
+func unescape(b []byte, v Version) int {
 	firstBackslash := bytes.IndexByte(b, '\\')
 	if firstBackslash < 0 {
 		return len(b)
@@ -111,7 +123,7 @@ func unescape(b []byte) int {
 	for readPos := firstBackslash; readPos < len(b); readPos++ {
 		c := b[readPos]
 		if c == '\\' && readPos+1 < len(b) {
-			if unescaped, ok := V12.unescapeLetter(b[readPos+1]); ok {
+			if unescaped, ok := v.unescapeLetter(b[readPos+1]); ok {
 				c = unescaped
 				readPos++
 			}

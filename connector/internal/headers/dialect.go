@@ -101,8 +101,16 @@ func (d Dialect) Spell(route router.Route, destination string) string {
 // IsForeign reports whether d is the dialect of another broker.
 func (d Dialect) IsForeign() bool { return d == ActiveMQ || d == RabbitMQ }
 
-// HasLenientSyntax reports whether frames are decoded leniently; see frame.Decoder.SetLenient.
-func (d Dialect) HasLenientSyntax() bool { return d == ActiveMQ }
+// Syntax returns the rules for reading and writing header lines.
+func (d Dialect) Syntax() frame.Dialect {
+	switch d {
+	case ActiveMQ:
+		return frame.ActiveMQ
+	case RabbitMQ:
+		return frame.RabbitMQ
+	}
+	return frame.Strict
+}
 
 // NacksSingleMessage reports whether a NACK applies only to the message that it names, even with ack:client.
 func (d Dialect) NacksSingleMessage() bool { return d == ActiveMQ }

@@ -81,6 +81,7 @@ type Conn struct {
 	// The reader goroutine sets the fields in this group before it sends CONNECTED. Other goroutines read them only
 	// after that.
 	version           frame.Version
+	encoding          frame.Version            // for outgoing frames; see frame.Dialect.Encoding
 	warnings          *headers.WarningRecorder // nil before the login
 	workAccount       *share.Account           // shared by the connections of the user
 	heartbeatInterval time.Duration            // how often the server sends heart-beats; 0 if it sends none
@@ -154,7 +155,7 @@ func NewConn(env *Env, owner Owner, nc net.Conn, protocol Protocol, upgradeReque
 		c.hooks, c.heldMemory.Budget = &env.Hooks, env.MemoryBudget
 	}
 	c.decoder = frame.NewDecoder(&c.reader, frameLimitsBeforeConnect(&env.Limits, int(env.MaxBodyBytes.Load())))
-	c.decoder.SetLenient(env.Dialect.HasLenientSyntax())
+	c.decoder.SetDialect(env.Dialect.Syntax())
 	if protocol == NATS {
 		c.nats = new(natsState)
 		if c.transport != TLS { // That listener has sent INFO before the handshake.
@@ -302,7 +303,7 @@ func (c *Conn) queueErrorFrame(e *clienterr.Error, receiptID string) {
 		c.queueNATSText(frame.Error, 1, gateway.FinalError(e, c.identity.isLoggedIn()))
 		return
 	}
-	errorFrame := clienterr.Encode(c.version, e, receiptID)
+	errorFrame := clienterr.Encode(c.encoding, e, receiptID)
 	c.outbox.commit(frame.Error, 1, append(c.outbox.buffer(len(errorFrame)), errorFrame...))
 }
 

@@ -22,7 +22,7 @@ func (c *Conn) handleFrame(f *frame.Frame) error {
 			return err
 		}
 	}
-	if err := checkIDLengths(f, c.version, c.env.Limits.ID); err != nil {
+	if err := checkIDLengths(f, c.encoding, c.env.Limits.ID); err != nil {
 		return err
 	}
 	if c.hasQueueWildcard || f.Command == frame.Subscribe {

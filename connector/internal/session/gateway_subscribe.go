@@ -72,7 +72,7 @@ func (c *Conn) handleNATSSubscribe(f *frame.Frame) (err error) {
 	if f.Headers, err = gateway.AppendGroupHeaders(f.Headers, string(op.Group), isShared, c.env.Limits.Headers); err != nil {
 		return err
 	}
-	if err := checkIDLengths(f, c.version, c.env.Limits.ID); err != nil {
+	if err := checkIDLengths(f, c.encoding, c.env.Limits.ID); err != nil {
 		return err
 	}
 	n.newSub = &natsSubscription{encoder: gateway.Encoder{Options: &n.options, Subjects: &n.subjects, ID: id}, subject: subject}

@@ -195,7 +195,7 @@ func (c *Conn) queueDueReceipts() {
 			c.queueErrorFrame(clienterr.From(s.err), s.receiptID)
 		case s.receiptID != "":
 			c.outbox.commit(frame.Receipt, 1,
-				appendReceiptFrame(c.outbox.buffer(receiptOverheadBytes+len(s.receiptID)), c.version, s))
+				appendReceiptFrame(c.outbox.buffer(receiptOverheadBytes+len(s.receiptID)), c.encoding, s))
 		}
 		if s.afterReceipt != nil {
 			s.afterReceipt()

@@ -79,7 +79,7 @@ type subscription struct {
 func (s *subscription) initFramePrefix() {
 	b := []byte("MESSAGE\n")
 	if id := s.clientAssignedID(); id != "" {
-		b = frame.AppendHeader(b, s.conn.version, "subscription", id)
+		b = frame.AppendHeader(b, s.conn.encoding, "subscription", id)
 	}
 	if s.framePrefix = string(b); !s.hasStableIDs() {
 		s.framePrefix += "message-id:" + s.messageIDPrefix()
@@ -98,7 +98,7 @@ const HistorySubscriptionID = "history"
 func (s *subscription) deliveryOptions() message.DeliveryOptions {
 	usesDotSeparator := s.destination == "" && s.route.UsesDotSeparators(s.rawDestination, s.conn.env.Dialect.IsForeign())
 	return message.DeliveryOptions{
-		Version: s.conn.version, Destination: s.destination, UseDotSeparator: usesDotSeparator, Selector: s.selector, Account: s.conn.workAccount,
+		Version: s.conn.encoding, Destination: s.destination, UseDotSeparator: usesDotSeparator, Selector: s.selector, Account: s.conn.workAccount,
 		Defaults: s.conn.env.MessageDefaults, IsJMS: s.hasStableIDs(), ShowHost: s.conn.transport == InProcess, IsForGateway: s.nats != nil,
 		UseRabbitMQNames: s.conn.env.Dialect == headers.RabbitMQ && s.conn.transport != InProcess && s.nats == nil, OmittedPrefix: s.omittedPrefix,
 	}
@@ -151,7 +151,7 @@ func (s *subscription) appendDeliveryHeaders(dst []byte, senderConnID string) []
 		dst = append(strconv.AppendUint(dst, s.lastMsgNum, 10), '\n')
 	}
 	if senderConnID != "" && s.conn.transport == InProcess {
-		dst = frame.AppendHeader(dst, s.conn.version, message.SenderConnHeader, senderConnID)
+		dst = frame.AppendHeader(dst, s.conn.encoding, message.SenderConnHeader, senderConnID)
 	}
 	return dst
 }

@@ -126,6 +126,6 @@ func (c *Conn) withSpanEnd(done func(error)) func(error) {
 // traceDelivery records a span for a MESSAGE that has been queued. The caller must not hold c.mu.
 func (c *Conn) traceDelivery(headersAndBody []byte) {
 	if c.env.Tracer != nil {
-		recordDeliverySpan(c.env.Tracer, c.id, c.version, headersAndBody)
+		recordDeliverySpan(c.env.Tracer, c.id, c.encoding.Base(), headersAndBody)
 	}
 }

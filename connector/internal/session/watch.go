@@ -41,7 +41,7 @@ func (s *consumerSubscription) recordEvent(kind queue.EventKind, reason string, 
 func (s *consumerSubscription) recordDelivery(headersAndBody []byte, d stream.Delivery) {
 	if s.isWatched() {
 		s.conn.env.Watches.Record(s.route.Channel, queue.Event{
-			Kind: queue.Delivered, Delivery: d, Consumer: s.identify(), FrameTail: headersAndBody, Version: s.conn.version,
+			Kind: queue.Delivered, Delivery: d, Consumer: s.identify(), FrameTail: headersAndBody, Version: s.conn.encoding,
 		})
 	}
 }

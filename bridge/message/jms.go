@@ -8,6 +8,7 @@ import (
 	"hash/fnv"
 	mathrand "math/rand/v2"
 	"net/url"
+	"regexp"
 	"strings"
 
 	"github.com/nats-io/nats.go"
@@ -81,6 +82,12 @@ func IsStableID(id string) bool {
 	}
 	return true
 }
+
+// generatedIDPattern matches the results of NewIDStamp and Metadata.stableID, and the suffix of NumberID.
+var generatedIDPattern = regexp.MustCompile(`^` + idPrefix + `([A-Z2-7]{26}|[0-9a-f]+-[0-9a-f]{10,}(-[0-9a-f]+)?)(-\d+)*$`)
+
+// IsGeneratedID reports whether natstomp could have generated the stable message-id id.
+func IsGeneratedID(id string) bool { return generatedIDPattern.MatchString(id) }
 
 // StableIDOf returns the message-id of a frame tail that was encoded with DeliveryOptions.IsJMS, as a subslice.
 func StableIDOf(frameTail []byte) []byte {

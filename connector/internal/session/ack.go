@@ -111,7 +111,7 @@ func (c *Conn) parseAck(f *frame.Frame) (ackRequest, error) {
 	var err error
 	if c.env.IsJMS && message.IsStableID(string(id)) {
 		ack.stableID = string(id)
-		ack.deliveryRef = c.resolveStableID(ack.stableID, f.Get("subscription"))
+		ack.deliveryRef, err = c.resolveStableID(f.Command, ack.stableID, f.Get("subscription"))
 	} else {
 		ack.sub, ack.msgNum, err = c.resolveMessageID(f, id)
 	}

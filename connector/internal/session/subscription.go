@@ -183,6 +183,9 @@ func (s *subscription) stopDelivery() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	s.closed = true
+	if !c.closing.Load() {
+		c.stableIDs.markClosed(s)
+	}
 	if s.nats != nil && s.nats.closeTimer != nil {
 		s.nats.closeTimer.Stop()
 	}

@@ -184,6 +184,7 @@ func (s *consumerSubscription) CheckAckTimeouts(now time.Time) (stillUnacked, ex
 			stillUnacked = append(stillUnacked, p.delivery)
 			continue
 		}
+		c.stableIDs.markRequeued(deliveryRef{&s.subscription, n})
 		d := s.removePendingAck(n)
 		s.timedOutMsgNums = append(s.timedOutMsgNums, n)
 		if s.countFailure(d) {

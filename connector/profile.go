@@ -12,6 +12,8 @@ func ActiveMQProfile() Config {
 	c.Headers.JMS = true
 	c.Limits.ConnectTimeout = 30 * time.Second
 	c.Limits.WildcardQueues = c.Limits.Queues
+	c.Listeners.WS.Paths = append(c.Listeners.WS.Paths, "/")
+	c.Listeners.WSS.Paths = append(c.Listeners.WSS.Paths, "/")
 	c.Queues.AckTimeout = 0
 	c.Queues.Prefetch = 1_000
 	c.Queues.DeadLetterQueue = "ActiveMQ.DLQ"

@@ -118,7 +118,8 @@ func (r AdminRoles) IsEmpty() bool { return len(r.Operate)+len(r.Read)+len(r.Tea
 type WSListener struct {
 	// Address is the host:port to listen on. An empty value or "off" disables the listener. Port 0 selects a free port.
 	Address string `yaml:"address"`
-	// Paths are the URL paths that accept WebSocket connections. Default /stomp and /ws.
+	// Paths are the URL paths that accept WebSocket connections. A path that ends with a slash also matches all paths
+	// below it. Default /stomp and /ws.
 	Paths []string `yaml:"paths"`
 	// SockJS is the URL path prefix for SockJS, a browser library that can fall back from WebSocket to HTTP. If
 	// WebSocket clients that do not use SockJS also connect to this path, add the path to the listener's "paths"

@@ -14,6 +14,11 @@ import (
 	"github.com/natstomp/natstomp/router/selector"
 )
 
+// OmissionRecorder records that a MESSAGE frame lacks a header. It must be comparable and safe for concurrent use.
+type OmissionRecorder interface {
+	RecordOmittedHeader(name string)
+}
+
 // DeliveryOptions describes which messages a subscription receives and how their MESSAGE frames are encoded.
 type DeliveryOptions struct {
 	// Version is the STOMP version, which determines how headers are escaped.
@@ -61,6 +66,8 @@ type DeliveryOptions struct {
 	IsForGateway bool
 	// Defaults are the headers to add if a message lacks them. It may be nil.
 	Defaults *DefaultHeaders
+	// Omissions is told about the sender's headers that Version cannot represent. It may be nil.
+	Omissions OmissionRecorder
 
 	// route is the subscription's route. It is set only if a message's destination must be derived from its subject, or
 	// if the subject must be checked against the route's filter or host.

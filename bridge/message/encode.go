@@ -192,7 +192,7 @@ func appendUserHeaders(dst []byte, opts *DeliveryOptions, h nats.Header, overrid
 			if opts.UseRabbitMQNames && name == "reply-to" {
 				value = router.RabbitMQReplyTo(value)
 			}
-			dst = appendUserHeader(dst, v, name, value, overridden)
+			dst = appendUserHeader(dst, opts, name, value, overridden)
 		}
 	}
 	if formEncodedValues := h[formEncodedHeadersKey]; len(formEncodedValues) > 0 {
@@ -220,7 +220,7 @@ func appendFormEncodedHeaders(dst []byte, opts *DeliveryOptions, h nats.Header, 
 		if kept, isMarked := strings.CutPrefix(name, keptPrefix); isMarked && isKeepableHeader(kept) {
 			name = kept
 		}
-		dst = appendUserHeader(dst, opts.Version, name, value, overridden)
+		dst = appendUserHeader(dst, opts, name, value, overridden)
 	}
 	return dst
 }
@@ -232,13 +232,17 @@ type overriddenHeaders struct {
 	others                                                     []string
 }
 
-// appendUserHeader appends one of the publisher's headers, unless the broker overrides it or version v cannot represent
-// it.
-func appendUserHeader(dst []byte, v frame.Version, name, value string, overridden *overriddenHeaders) []byte {
+// appendUserHeader appends one of the publisher's headers, unless the broker overrides it or the STOMP version cannot
+// represent it.
+func appendUserHeader(dst []byte, opts *DeliveryOptions, name, value string, overridden *overriddenHeaders) []byte {
 	if overridden.timestamp && name == timestampHeader || overridden.expires && name == ExpiresHeader || overridden.due && name == stompDueHeader ||
 		overridden.deadLetter && slices.Contains(foreignDeadLetterHeaders[:], name) || overridden.subject && name == subjectHeader ||
-		overridden.virtualTopic && name == "original-destination" || slices.Contains(overridden.others, name) || !frame.Representable(v, name, value) {
+		overridden.virtualTopic && name == "original-destination" || slices.Contains(overridden.others, name) {
 		return dst
 	}
-	return frame.AppendHeader(dst, v, name, value)
+	extended := frame.AppendHeader(dst, opts.Version, name, value)
+	if len(extended) == len(dst) && opts.Omissions != nil {
+		opts.Omissions.RecordOmittedHeader(name)
+	}
+	return extended
 }

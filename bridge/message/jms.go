@@ -35,7 +35,7 @@ func IsStamp[T ~string | ~[]byte](name T) bool { return len(name) > 0 && name[0]
 
 // NewIDStamp returns the header that gives a SEND a new, random message-id.
 func NewIDStamp() frame.Header {
-	return frame.Header{Name: idStamp, Value: []byte(idPrefix + rand.Text())}
+	return frame.Header{Name: idStamp, Value: []byte(idPrefix + rand.Text()[:26])}
 }
 
 // TextStamp returns the header that makes the MESSAGE frames of a SEND omit content-length.

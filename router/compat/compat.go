@@ -129,7 +129,7 @@ var Headers = []Section{
 	{"Queue arguments", queueArgumentRules},
 	{"Session queues", sessionQueueRules},
 	{"Destination types", destinationTypeRules},
-	{"Other headers", []*Rule{OtherHeader, InvalidValue}},
+	{"Other headers", []*Rule{OtherHeader, InvalidValue, OmittedHeader}},
 }
 
 // OtherHeader applies to a header of SUBSCRIBE that has no row for the kind of destination. On SEND, it applies to a
@@ -145,6 +145,13 @@ var InvalidValue = &Rule{
 	Name: "an invalid value", Brokers: ActiveMQ | RabbitMQ, Scope: Subscribe | sendAnyQueue | Unsubscribe | Nack, Handling: Warned,
 	Condition: "the broker that `headers.dialect` names accepts the frame",
 	Text:      "the value is invalid, so the header has no effect; correct the value or remove the header",
+}
+
+// OmittedHeader applies to a sender's header that is missing from a subscriber's copy of the message.
+var OmittedHeader = &Rule{
+	Name: "an omitted header", Scope: Message, Handling: Warned,
+	Condition: "the subscriber's STOMP version cannot represent the header",
+	Text:      "a subscriber did not receive the header; connect it with STOMP 1.2, or set `headers.dialect`",
 }
 
 // rulesByHeader holds the rows without a Condition, by header name and alias. aliasesByHeader holds each header's

@@ -10,12 +10,20 @@ var AnotherHost = &Rule{
 		"to keep it apart, add its virtual host to `destinations.hosts`",
 }
 
+// MalformedHeartbeat applies to a client that asks for heart-beats in vain.
+var MalformedHeartbeat = &Rule{
+	Name: "heart-beat", Scope: Connect, Handling: Warned, Example: "5000",
+	Condition: "the value is malformed, and `headers.dialect` does not refuse it",
+	Text:      "the connection has no heart-beats; send two whole numbers of milliseconds, such as `10000,10000`",
+}
+
 var connectionRules = []*Rule{
 	{
 		Name: "host", Brokers: RabbitMQ, Scope: Connect, Handling: Supported, Example: "/",
 		Text: "selects a virtual host from `destinations.hosts`, or with `/` the default host",
 	},
 	AnotherHost,
+	MalformedHeartbeat,
 	{
 		Name: "request-id", Brokers: ActiveMQ | Artemis, Scope: Connect, Handling: Supported, Example: "7",
 		Text: "CONNECTED returns the value in `response-id`",

@@ -106,6 +106,8 @@ var conditionScripts = map[*compat.Rule]string{
 	compat.NackWithoutRedelivery:   "nack/topic-warning",
 	compat.NoSharedDeadLetterQueue: "deadletter/activemq-dlq-warning",
 	compat.AnotherHost:             "connect/host-second-value",
+	compat.MalformedHeartbeat:      "heartbeat/malformed",
+	compat.OmittedHeader:           "escape/omitted-warning",
 	compat.ForeignUserID:           "headers/user-id",
 	compat.UnknownPrefix:           "topic/default-pattern",
 	compat.ManySessionNames:        "session-queue/suggested",

@@ -24,6 +24,7 @@ type WarningLog struct {
 
 	logger    *slog.Logger
 	firstHost atomic.Pointer[string] // the first host header of a client that logged in, or nil
+	omissions *WarningRecorder
 
 	mu           sync.Mutex
 	entries      map[warningKey]*warningEntry    // guarded by mu
@@ -47,7 +48,15 @@ type warningEntry struct {
 
 // NewWarningLog returns an empty WarningLog that writes the first warning of each kind to logger.
 func NewWarningLog(logger *slog.Logger) *WarningLog {
-	return &WarningLog{logger: logger, entries: map[warningKey]*warningEntry{}, countsByRule: map[*compat.Rule]*atomic.Uint64{}}
+	l := &WarningLog{logger: logger, entries: map[warningKey]*warningEntry{}, countsByRule: map[*compat.Rule]*atomic.Uint64{}}
+	l.omissions = l.NewRecorder(WarnedClient{})
+	return l
+}
+
+// RecordOmittedHeader implements message.OmissionRecorder. The warning names no client, because subscribers share the
+// encoded message.
+func (l *WarningLog) RecordOmittedHeader(name string) {
+	l.omissions.Record(compat.OmittedHeader, []byte(name), nil)
 }
 
 // IsAnotherHost reports whether host, the value of a CONNECT frame's host header, differs from the first value that the

@@ -18,8 +18,9 @@ var reservedConnectedHeaders = []string{
 	"version", "heart-beat", "session", "server", "durability", "x-max-body", "x-virtual-host", "content-length",
 }
 
-// handleConnect handles CONNECT and STOMP. It checks, in this order, the protocol version, the availability of the
-// server, limits.connections, the credentials, the virtual host, limits.user_share and limits.connections_per_user.
+// handleConnect handles CONNECT and STOMP. It checks, in this order, the protocol version, the heart-beat header, the
+// availability of the server, limits.connections, the credentials, the virtual host, limits.user_share and
+// limits.connections_per_user.
 func (c *Conn) handleConnect(f *frame.Frame) error {
 	acceptVersion, _ := f.Lookup("accept-version")
 	version, ok := frame.Negotiate(string(acceptVersion))
@@ -27,6 +28,9 @@ func (c *Conn) handleConnect(f *frame.Frame) error {
 		supportedVersions := "1.0,1.1,1.2"
 		return clienterr.WithHeader(clienterr.Newf("no common STOMP version, the server supports %s", supportedVersions),
 			"version", supportedVersions)
+	}
+	if err := c.env.Dialect.CheckHeartbeat(f); err != nil {
+		return err
 	}
 	if err := c.env.CheckAvailable(); err != nil {
 		return err

@@ -100,7 +100,8 @@ func (s *subscription) deliveryOptions() message.DeliveryOptions {
 	return message.DeliveryOptions{
 		Version: s.conn.encoding, Destination: s.destination, UseDotSeparator: usesDotSeparator, Selector: s.selector, Account: s.conn.workAccount,
 		Defaults: s.conn.env.MessageDefaults, IsJMS: s.hasStableIDs(), ShowHost: s.conn.transport == InProcess, IsForGateway: s.nats != nil,
-		UseRabbitMQNames: s.conn.env.Dialect == headers.RabbitMQ && s.conn.transport != InProcess && s.nats == nil, OmittedPrefix: s.omittedPrefix,
+		UseRabbitMQNames: s.conn.env.Dialect == headers.RabbitMQ && s.conn.transport != InProcess && s.nats == nil,
+		Omissions:        s.conn.env.Logs.Compatibility, OmittedPrefix: s.omittedPrefix,
 	}
 }
 

@@ -18,7 +18,7 @@ func (c *Conn) warn(rule *compat.Rule, header, destination []byte) {
 	}
 }
 
-// enableWarnings starts recording compatibility warnings after the login, and checks the host header of the CONNECT
+// enableWarnings starts recording compatibility warnings after the login, and checks the headers of the CONNECT
 // frame f. Earlier warnings are discarded, so that unauthenticated clients cannot fill the list.
 func (c *Conn) enableWarnings(f *frame.Frame) {
 	c.mu.Lock()
@@ -30,6 +30,9 @@ func (c *Conn) enableWarnings(f *frame.Frame) {
 	c.warnings = c.env.Logs.Compatibility.NewRecorder(client)
 	if host, _ := f.Lookup("host"); c.mayExpectOwnHost(host) {
 		c.warn(compat.AnotherHost, []byte("host"), nil)
+	}
+	if headers.IsIgnoredHeartbeat(f.Get("heart-beat")) {
+		c.warn(compat.MalformedHeartbeat, []byte("heart-beat"), nil)
 	}
 }
 

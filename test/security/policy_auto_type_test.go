@@ -11,7 +11,7 @@ import (
 // checkDecision sends a SEND or a SUBSCRIBE, and checks whether the policy allows it.
 func checkDecision(t *testing.T, c *rig.Client, wantAllowed bool, command, destination string, headers ...string) {
 	t.Helper()
-	c.SendCommand(command, append([]string{"destination", destination, "id", "s", "receipt", "r"}, headers...)...)
+	c.SendCommand(command, append([]string{"destination", destination, "id", "s", "receipt", "asked"}, headers...)...)
 	if text, _ := readReceiptOrError(t, c); wantAllowed && text != "" || !wantAllowed && !strings.Contains(text, "access denied") {
 		t.Errorf("%s %s %v: got the error %q, want allowed = %t", command, destination, headers, text, wantAllowed)
 	}

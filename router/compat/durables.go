@@ -19,7 +19,7 @@ var (
 	}
 	QueueNameOverridden = &Rule{
 		Name: "x-queue-name", Brokers: RabbitMQ, Scope: SubscribeDurable, Handling: Warned, Example: "q",
-		Condition: "the frame also has `durable-subscription-name` or one of its aliases",
+		Condition: "the frame also has `durable-subscription-name` or one of its aliases, and the dialect is not `rabbitmq`",
 		Text:      "the other header names the subscription, so you can remove this one",
 	}
 	SharedWithoutRedelivery = &Rule{
@@ -145,7 +145,7 @@ var topicQueueRules = slices.Concat(
 		Text: "a subscription to a topic has no length limit of its own",
 	}, "x-overflow"),
 	forEach(Rule{
-		Brokers: RabbitMQ, Scope: SubscribeDurable, Handling: Supported, Example: "dead",
+		Brokers: RabbitMQ, Scope: SubscribeDurable | SubscribeVirtualTopic, Handling: Supported, Example: "dead",
 		Text: "chooses the dead-letter queue for the messages that this subscriber fails to process",
 	}, "x-dead-letter-exchange", "x-dead-letter-routing-key"),
 	forEach(Rule{

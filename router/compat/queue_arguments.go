@@ -13,13 +13,13 @@ const (
 // The rows about queue arguments that depend on the queue, the client's permissions or other headers.
 var (
 	ArgumentDiffers = &Rule{
-		Name: "any queue argument", Brokers: RabbitMQ, Scope: createsQueue, Handling: Warned,
+		Name: "any queue argument", Brokers: RabbitMQ, Scope: createsQueue | SubscribeVirtualTopic, Handling: Warned,
 		Condition: "the queue exists with another value, or the server's settings override the value",
 		Text: "the queue has another value, from its creation or from the server's settings; " +
 			"`natstomp queues show` lists the values, and `natstomp queues set` changes them",
 	}
 	ArgumentNotPermitted = &Rule{
-		Name: "any queue argument", Brokers: RabbitMQ, Scope: createsQueue | SubscribeDurable, Handling: Warned,
+		Name: "any queue argument", Brokers: RabbitMQ, Scope: createsQueue | SubscribeDurable | SubscribeVirtualTopic, Handling: Warned,
 		Condition: "the client lacks a permission that the argument needs",
 		Text: "limits, expiry and priorities need permission to write to the queue, and also to read it if it is under `/queue/dlq/`; " +
 			"a dead-letter target needs permission to read the queue and to write to the target; grant those, or use `queues.settings`",
@@ -36,7 +36,7 @@ var (
 			"and cannot be a session queue",
 	}
 	InvalidDeadLetterTarget = &Rule{
-		Name: "x-dead-letter-exchange", Brokers: RabbitMQ, Scope: createsQueue | SubscribeDurable, Handling: Refused,
+		Name: "x-dead-letter-exchange", Brokers: RabbitMQ, Scope: createsQueue | SubscribeDurable | SubscribeVirtualTopic, Handling: Refused,
 		Condition: "the exchange and the routing key do not lead to exactly one other ordinary queue",
 		Text: "dead letters must go to exactly one other ordinary queue; leave `x-dead-letter-exchange` empty and name the queue in " +
 			"`x-dead-letter-routing-key`, or bind the exchange to one queue in `destinations.exchanges`",
@@ -126,8 +126,11 @@ var queueArgumentRules = slices.Concat(
 	forEach(Rule{
 		Brokers: RabbitMQ, Scope: usesOtherQueue, Handling: Warned, Example: "1",
 		Text: "queue arguments do not apply to a browser, a bound queue or the queue of a virtual topic",
-	}, "x-message-ttl", "x-max-length", "x-max-length-bytes", "x-overflow", "x-expires", "auto-delete", "x-dead-letter-exchange",
-		"x-dead-letter-routing-key"),
+	}, "x-message-ttl", "x-max-length", "x-max-length-bytes", "x-overflow", "x-expires", "auto-delete"),
+	forEach(Rule{
+		Brokers: RabbitMQ, Scope: usesOtherQueue &^ SubscribeVirtualTopic, Handling: Warned, Example: "1",
+		Text: "queue arguments do not apply to a browser or a bound queue",
+	}, "x-dead-letter-exchange", "x-dead-letter-routing-key"),
 )
 
 // queueArguments holds the headers for IsQueueArgument.

@@ -156,3 +156,32 @@ func TestClientCannotLimitDeadLetterQueues(t *testing.T) {
 		s.expectBrowsed("admin", queue, "eve's", "first", "second")
 	}
 }
+
+// TestConsumerQueueHeadersNeedPermissions checks that x-queue-name gives no access to the consumer queue of a virtual
+// topic. It also checks that a consumer's dead-letter target needs permission and does not override queues.settings.
+func TestConsumerQueueHeadersNeedPermissions(t *testing.T) {
+	t.Parallel()
+	policy := queueArgumentsPolicy + "p, reader, events, >, read, allow\np, worker, queues, Consumer.>, read, allow\n"
+	s := startPolicyServer(t, policy, func(cfg *connector.Config) {
+		cfg.Queues.Settings = []config.QueueSetting{{Queue: "*.*.*.set", DeadLetterQueue: "failed"}}
+	})
+	for _, tt := range []struct{ topic, target, want string }{
+		{"VirtualTopic.allowed", "open", "open"},
+		{"VirtualTopic.other", "secret", "dlq.Consumer.a.VirtualTopic.other"},
+		{"VirtualTopic.set", "open", "failed"},
+	} {
+		headers := []string{
+			"id", "1", "destination", "/topic/" + tt.topic, "ack", "client", "durable", "true",
+			"x-queue-name", "Consumer.a." + tt.topic, "x-dead-letter-exchange", "", "x-dead-letter-routing-key", tt.target,
+		}
+		if text, _ := s.ask(s.loginAs("reader"), "SUBSCRIBE", headers...); !strings.Contains(text, "denied") {
+			t.Fatalf("%s: got %q for a reader of the topic, want a denial", tt.topic, text)
+		}
+		worker, anna := s.loginAs("worker"), s.loginAs("anna")
+		worker.SendWithReceipt("SUBSCRIBE", headers...)
+		anna.PublishWithReceipt("/topic/"+tt.topic, "x")
+		worker.SendWithReceipt("NACK", "id", worker.ExpectMessage("x").Get("ack"), "requeue", "false")
+		anna.Subscribe("1", "/queue/"+tt.want)
+		anna.ExpectMessage("x")
+	}
+}

@@ -46,6 +46,10 @@ func (d Dialect) Interpret(f *frame.Frame, warn WarnFunc) *frame.Frame {
 	}
 	result := &frame.Frame{Command: f.Command, Headers: make([]frame.Header, 0, len(f.Headers)), Body: f.Body}
 	var ignoredNames []string
+	if d == RabbitMQ && hasQueueName(f) && asksForDurableQueue(f) {
+		// A client for several brokers also sends their names for the subscription, which RabbitMQ ignores.
+		ignoredNames = append([]string{"durable-subscription-name"}, compat.Aliases("durable-subscription-name")...)
+	}
 	for _, h := range f.Headers {
 		name := string(h.Name)
 		if slices.Contains(ignoredNames, name) {

@@ -62,6 +62,22 @@ func asksForDurableQueue(f *frame.Frame) bool {
 	return hasValue(f, "durable", "true") && !hasValue(f, "auto-delete", "true") && !hasValue(f, "exclusive", "true")
 }
 
+// ApplyConsumerQueueName returns the consumer queue of a virtual topic if the SUBSCRIBE f binds that queue to its topic
+// with x-queue-name. Otherwise it returns destination. Such a client goes on to read the queue by its name, so a
+// separate durable subscription would collect messages until the store is full.
+func ApplyConsumerQueueName(f *frame.Frame, r *router.Router, destination []byte) []byte {
+	if _, _, isNamed := lookup(f, "durable-subscription-name"); isNamed || !hasQueueName(f) || !asksForDurableQueue(f) {
+		return destination
+	}
+	queue := "/queue/" + f.Get("x-queue-name")
+	route, err := r.Parse(queue, router.Subscribe)
+	topic := route.VirtualTopicChannel()
+	if err != nil || route.Wildcard || topic == "" || string(destination) != "/topic/"+topic {
+		return destination
+	}
+	return []byte(queue)
+}
+
 // DurableID returns the id of the durable subscription that a SUBSCRIBE or UNSUBSCRIBE names, or nil if it names none.
 // It returns an error if the name or the client's id is empty, too long or not UTF-8. See docs/reference/topics.md for
 // the rules.

@@ -13,6 +13,7 @@ import (
 	"github.com/natstomp/natstomp/connector/auth"
 	"github.com/natstomp/natstomp/connector/frame"
 	"github.com/natstomp/natstomp/connector/internal/clienterr"
+	"github.com/natstomp/natstomp/connector/internal/headers"
 	"github.com/natstomp/natstomp/connector/internal/listen"
 	"github.com/natstomp/natstomp/connector/internal/socket"
 )
@@ -67,6 +68,10 @@ func (c *Conn) authenticate(f *frame.Frame) error {
 	}
 	if c.hooks.Login != nil {
 		return c.callLoginHook(f)
+	}
+	if c.env.Dialect == headers.RabbitMQ && c.nats == nil {
+		// RabbitMQ ignores client-id. A client that changes it must find its durable subscriptions again.
+		credentials.ClientID = ""
 	}
 	ctx, cancel := c.contextWithTimeout(c.env.Limits.ConnectTimeout)
 	defer cancel()

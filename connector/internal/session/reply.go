@@ -2,6 +2,7 @@ package session
 
 import (
 	"bytes"
+	"slices"
 	"strings"
 
 	"github.com/natstomp/natstomp/router/compat"
@@ -124,13 +125,42 @@ func (c *Conn) subscriptionForReplyTo(destination []byte, route router.Route) (*
 func (s *replySubscription) replyAddress() backend.ReplyAddress {
 	if s.address == nil {
 		s.address = s.conn.env.Backend.OpenAddress(s.deliveryOptions(), s)
+		if c := s.conn; c.env.Dialect == headers.ActiveMQ && s.route.Pattern != router.Reply && c.transport != InProcess {
+			c.mu.Lock()
+			defer c.mu.Unlock()
+			if c.subs.tempNamesByAddress == nil {
+				c.subs.tempNamesByAddress = make(map[string]string)
+			}
+			c.subs.tempNamesByAddress[s.address.String()] = s.destination
+		}
 	}
 	return s.address
+}
+
+// restoreOwnReplyTo undoes rewriteReplyTo for an encoded message that returns to the requester's connection, as
+// ActiveMQ does. It returns a copy in that case, and otherwise its argument. The caller holds c.mu.
+func (c *Conn) restoreOwnReplyTo(headersAndBody []byte) []byte {
+	if len(c.subs.tempNamesByAddress) == 0 {
+		return headersAndBody
+	}
+	head, _, _ := bytes.Cut(headersAndBody, []byte("\n\n"))
+	const prefix = "\nreply-to:"
+	before, after, _ := bytes.Cut(head, []byte(prefix))
+	address, _, _ := bytes.Cut(after, []byte("\n"))
+	name, isOwn := c.subs.tempNamesByAddress[string(address)]
+	if !isOwn {
+		return headersAndBody
+	}
+	start, end := len(before)+1, len(before)+len(prefix)+len(address)+1
+	return slices.Concat(headersAndBody[:start], frame.AppendHeader(nil, c.version, "reply-to", name), headersAndBody[end:])
 }
 
 func (s *replySubscription) closeAddress() {
 	if s.address != nil {
 		s.address.Close()
+		s.conn.mu.Lock()
+		defer s.conn.mu.Unlock()
+		delete(s.conn.subs.tempNamesByAddress, s.address.String())
 	}
 }
 

@@ -36,6 +36,7 @@ func (c *Conn) handleSubscribe(f *frame.Frame) error {
 		}
 		key = c.subs.repeatKey(key)
 	}
+	destination = headers.ApplyConsumerQueueName(f, c.env.Router, destination)
 	typed, err := headers.ApplyDestinationType(f, destination)
 	if err != nil {
 		return err
@@ -120,6 +121,11 @@ func (c *Conn) prepareSubscription(f *frame.Frame, key string, route router.Rout
 	c.warnIfNoDeadLettersArrive(&route, destination)
 	c.suggestSessionQueues(&route, scope)
 	s := c.newSubscription(scope, key, route, string(destination))
+	if scope == compat.SubscribeVirtualTopic {
+		if err := c.chooseDeadLetterTarget(f, s.consumer); err != nil {
+			return nil, 0, err
+		}
+	}
 	return s, scope, s.prepare(f, scope)
 }
 
@@ -278,6 +284,9 @@ func (c *Conn) destinationHeader(route router.Route, destination, key string) st
 		return key[1:]
 	case route.Wildcard && (route.Pattern != router.Queues || route.IsQueueWildcard()):
 		return ""
+	case c.env.Dialect == headers.RabbitMQ && c.nats == nil && c.transport != InProcess &&
+		!route.Wildcard && route.VirtualTopicChannel() != "":
+		return "/topic/" + router.LocalName(route.VirtualTopicChannel())
 	}
 	return c.env.Dialect.Spell(route, destination)
 }

@@ -11,6 +11,8 @@ import (
 	"github.com/natstomp/natstomp/connector/internal/backend"
 	"github.com/natstomp/natstomp/connector/internal/clienterr"
 	"github.com/natstomp/natstomp/connector/internal/headers"
+	"github.com/natstomp/natstomp/connector/resolve"
+	"github.com/natstomp/natstomp/router"
 	"github.com/natstomp/natstomp/router/compat"
 )
 
@@ -32,13 +34,8 @@ func (c *Conn) subscribeDurable(f *frame.Frame, s *consumerSubscription) error {
 	if id.Expires, err = headers.DurableExpiry(f, id, c.warnAboutHeader(f)); err != nil {
 		return err
 	}
-	switch target, isPermitted, err := c.parseDeadLetterTarget(f, &s.route); {
-	case err != nil:
+	if err := c.chooseDeadLetterTarget(f, s); err != nil {
 		return err
-	case isPermitted:
-		s.deadLetterTarget = target
-	case target != "":
-		c.warnAboutHeader(f)(compat.ArgumentNotPermitted, []byte("x-dead-letter-exchange"))
 	}
 	return c.subscribePull(f, s, func(pullReq queue.SubscribeRequest) (backend.Pull, error) {
 		if !c.waitForEarlierFrames() {
@@ -63,6 +60,23 @@ func (c *Conn) subscribeDurable(f *frame.Frame, s *consumerSubscription) error {
 		}
 		return pull, nil
 	})
+}
+
+// chooseDeadLetterTarget applies the dead-letter headers of a SUBSCRIBE to a durable subscription or to the consumer
+// queue of a virtual topic.
+func (c *Conn) chooseDeadLetterTarget(f *frame.Frame, s *consumerSubscription) error {
+	switch target, isPermitted, err := c.parseDeadLetterTarget(f, &s.route); {
+	case err != nil:
+		return err
+	case target != "" && s.route.Pattern == router.Queues &&
+		resolve.QueueSettingFor(&c.env.Queues, s.route.Channel).DeadLetterQueue != "":
+		c.warnAboutHeader(f)(compat.ArgumentDiffers, []byte("x-dead-letter-exchange"))
+	case isPermitted:
+		s.deadLetterTarget = target
+	case target != "":
+		c.warnAboutHeader(f)(compat.ArgumentNotPermitted, []byte("x-dead-letter-exchange"))
+	}
+	return nil
 }
 
 // durableRequest converts the argument of a pullOpener to the request for a durable subscription.

@@ -121,7 +121,7 @@ func (s *consumerSubscription) acceptQueueMessage(headersAndBody []byte, d strea
 	if s.isClosedLocked() || s.isStopped() || !s.tryAdmit(d) || d.IsReplay && !c.chargeReplay(len(headersAndBody)) {
 		return false
 	}
-	c.outbox.commitPulled(s.appendToOutbox(headersAndBody, d.Origin))
+	c.outbox.commitPulled(s.appendToOutbox(c.restoreOwnReplyTo(headersAndBody), d.Origin))
 	s.recordDelivery(headersAndBody, d)
 	if s.unackedCount++; s.unackedCount == 1 {
 		s.unackedSince = time.Now()

@@ -91,6 +91,7 @@ func (s *liveSubscription) enqueueMessage(headersAndBody []byte, isBufferShared 
 		s.addToAckWindow(headersAndBody)
 		s.keepForRedelivery(headersAndBody, isBufferShared, senderConnID)
 	}
+	headersAndBody = c.restoreOwnReplyTo(headersAndBody)
 	if s.awaitsReceipt {
 		s.frameCountBeforeReceipt++
 		s.framesBeforeReceipt = append(s.appendDeliveryHeaders(s.framesBeforeReceipt, senderConnID), headersAndBody...)

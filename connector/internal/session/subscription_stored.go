@@ -84,7 +84,7 @@ func (s *storedSubscription) DeliverStored(headersAndBody []byte, isReplay bool)
 		if s.mode != ackAuto {
 			s.addToAckWindow(headersAndBody)
 		}
-		c.outbox.commitPulled(s.appendToOutbox(headersAndBody, ""))
+		c.outbox.commitPulled(s.appendToOutbox(c.restoreOwnReplyTo(headersAndBody), ""))
 	}
 	c.mu.Unlock()
 	if accepted {

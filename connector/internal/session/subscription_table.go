@@ -24,6 +24,7 @@ type subscriptionTable struct {
 	byKey                   map[string]*subscription
 	byIndex                 map[uint32]*subscription
 	replies                 map[replyDestKey]*replySubscription // nil until it is needed
+	tempNamesByAddress      map[string]string                   // see restoreOwnReplyTo; guarded by Conn.mu
 	repeatsByID             map[string][]*subscription          // see repeatKey; oldest first, nil until it is needed
 	lastMsgNumByClosedIndex map[uint32]uint64                   // nil until it is needed
 	// maxForgottenIndex is set to lastIndex whenever lastMsgNumByClosedIndex is full and gets cleared. A late ACK for a

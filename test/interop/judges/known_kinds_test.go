@@ -100,7 +100,6 @@ var activeMQKinds = []kind{
 	{name: "A second SUBSCRIBE or a selector on a temporary destination", symptom: refused + `(already subscribed to destination /temp-|selectors work only)`},
 	{name: "A message to a temporary topic without a subscriber", symptom: `extra`, step: `SUBSCRIBE.*/temp-topic/`, isHarmless: true},
 	{name: "UNSUBSCRIBE from a temporary queue", symptom: `missing`, subscribe: `/temp-queue/`, history: `UNSUBSCRIBE`},
-	{name: "The `reply-to` header of a connection's own message", symptom: `header reply-to: /temp-queue/\S+ -> \*`},
 	{name: "A SUBSCRIBE without an `id`", symptom: `ERROR \(SUBSCRIBE received without a subscription id` + accepted},
 	{name: "A header for another kind of destination", symptom: `ERROR \(No durable subscription exists` + accepted, step: `UNSUBSCRIBE id:[sr]`},
 	{name: "A header for another kind of destination", symptom: `closed -> ERROR \(.*only queues can be browsed`},

@@ -63,6 +63,9 @@ func TestNoTableRowBypassesPolicy(t *testing.T) {
 		}
 	}
 	for _, rule := range compat.Destinations {
+		if rule.StandardPrefix == "/reply/" { // It needs no permission; see TestRabbitMQReplyAddresses.
+			continue
+		}
 		for command, scope := range map[string]compat.Scope{"SEND": compat.Send, "SUBSCRIBE": compat.Subscribe} {
 			// A wildcard skips denied queues without an ERROR; see TestQueueWildcardFollowsPolicy.
 			if rule.Handling != compat.Refused && rule.Scope&scope != 0 && rule.Name != "/queue/<pattern>" {

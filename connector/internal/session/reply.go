@@ -152,7 +152,7 @@ func (c *Conn) restoreOwnReplyTo(headersAndBody []byte) []byte {
 		return headersAndBody
 	}
 	start, end := len(before)+1, len(before)+len(prefix)+len(address)+1
-	return slices.Concat(headersAndBody[:start], frame.AppendHeader(nil, c.version, "reply-to", name), headersAndBody[end:])
+	return slices.Concat(headersAndBody[:start], frame.AppendHeader(nil, c.encoding, "reply-to", name), headersAndBody[end:])
 }
 
 func (s *replySubscription) closeAddress() {

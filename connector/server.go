@@ -118,7 +118,8 @@ func New(cfg Config) (*Server, error) {
 // authorization, and Start adds the backend.
 func (s *Server) newSessionEnv() (*session.Env, error) {
 	cfg := &s.cfg
-	r, err := router.New(cfg.Destinations)
+	destinations := resolve.Destinations(cfg.Destinations, cfg.Headers.Dialect)
+	r, err := router.New(destinations)
 	if err != nil {
 		return nil, err
 	}
@@ -131,7 +132,7 @@ func (s *Server) newSessionEnv() (*session.Env, error) {
 	if err != nil {
 		return nil, err
 	}
-	exchanges, err := exchange.Compile(r, cfg.Destinations.Exchanges, cfg.hasRouteFuncByExchange(), cfg.Headers.Dialect)
+	exchanges, err := exchange.Compile(r, destinations.Exchanges, cfg.hasRouteFuncByExchange())
 	if err != nil {
 		return nil, err
 	}

@@ -23,7 +23,7 @@ func (r *Router) parseExchange(route *Route, path string, use Use) (err error) {
 	if key == "" {
 		key = EmptyToken
 	}
-	if r.isFanout(host, name) {
+	if r.ignoresKey(host, name, key) {
 		if use != Send {
 			key = "#"
 		}
@@ -50,13 +50,14 @@ func (r *Router) parseExchange(route *Route, path string, use Use) (err error) {
 	return err
 }
 
-// isFanout reports whether every subscriber of an exchange receives all its messages. A STOMP subscription to a headers
-// exchange has no header conditions, so it also matches every message.
-func (r *Router) isFanout(host Host, name string) bool {
+// ignoresKey reports whether a subscriber with the given key receives all messages of an exchange. A STOMP subscription
+// to a headers exchange has no header conditions, so it also matches every message.
+func (r *Router) ignoresKey(host Host, name, key string) bool {
 	if strings.HasPrefix(name, "amq.") {
 		return name == "amq.fanout" || name == "amq.headers" || name == "amq.match"
 	}
-	return r.fanoutExchanges[host.Channel(name)]
+	hasKeys, isFanout := r.hasKeysByFanout[host.Channel(name)]
+	return isFanout && (!hasKeys || key == EmptyToken)
 }
 
 // IgnoredKey returns the routing key of a subscription to a fanout exchange, which is not part of its route. It returns
@@ -64,10 +65,13 @@ func (r *Router) isFanout(host Host, name string) bool {
 func (r *Router) IgnoredKey(destination string) string {
 	route, _ := r.Parse(TrimOptions(destination), Subscribe) // The zero Route is not an exchange.
 	name, _, isExchange := ExchangeOf(route)
-	if !isExchange || !r.isFanout(CutHost(name)) {
+	if !isExchange {
 		return ""
 	}
 	_, key, _ := strings.Cut(route.MessageDestination(destination)[1+len(exchangePathPrefix):], "/")
+	if !r.ignoresKey(route.Host(), LocalName(name), key) {
+		return ""
+	}
 	return key
 }
 

@@ -138,9 +138,10 @@ type Router struct {
 	// isBareNameAuto and isDefaultAuto are true if the setting for the respective pattern is "auto".
 	isBareNameAuto, isDefaultAuto bool
 
-	bindings        []parsedBinding
-	hosts           []Host          // See Hosts.
-	fanoutExchanges map[string]bool // by the names in destinations.exchanges
+	bindings []parsedBinding
+	hosts    []Host // See Hosts.
+	// hasKeysByFanout tells for each fanout exchange in destinations.exchanges whether one of its bindings has a key.
+	hasKeysByFanout map[string]bool
 
 	// If isConfined is set, all destinations belong to host. See ForHost.
 	host       Host
@@ -160,10 +161,12 @@ func New(c config.Destinations) (*Router, error) {
 	r := &Router{
 		bareNamePattern: patternBySettingValue[c.BareNames], defaultPattern: patternBySettingValue[c.DefaultPattern],
 		isBareNameAuto: c.BareNames == "auto", isDefaultAuto: c.DefaultPattern == "auto",
-		reservedFirstTokens: []string{firstToken(UserSubjectPrefix)}, hosts: hosts, fanoutExchanges: map[string]bool{},
+		reservedFirstTokens: []string{firstToken(UserSubjectPrefix)}, hosts: hosts, hasKeysByFanout: map[string]bool{},
 	}
 	for _, e := range c.Exchanges {
-		r.fanoutExchanges[e.Name] = e.Type == "fanout"
+		if e.Type == "fanout" {
+			r.hasKeysByFanout[e.Name] = slices.ContainsFunc(e.Bindings, func(b config.ExchangeBinding) bool { return b.Key != "" })
+		}
 	}
 	for _, s := range prefixSettings(c.Subjects) {
 		r.subjectPrefixes[s.pattern] = s.prefix

@@ -72,19 +72,20 @@ func (r Route) HasOwnSpelling(destination []byte) bool {
 	return r.Pattern <= Queues && (prefixLength < 0 || prefixLength == len("/") || string(destination[prefixLength:]) != name)
 }
 
-// RabbitMQReplyTo returns a reply-to header as RabbitMQ shows it: a reply address and a name without a slash start with
-// /reply-queue/. It returns any other value unchanged, and also one that would become too long to send to.
+// RabbitMQReplyTo returns a reply address in RabbitMQ's form. It returns any other reply-to header unchanged, and also
+// an address that would become too long to send to.
 func RabbitMQReplyTo(replyTo string) string {
-	shown := replyTo
-	if address, isAddress := strings.CutPrefix(replyTo, patternNames[Reply].prefix); isAddress {
-		shown = compat.ReplyAddressPrefix + address
-	} else if _, isBare, _ := standardPath(replyTo); isBare && replyTo != "" {
-		shown = "/reply-queue/" + replyTo
-	}
-	if len(shown) > maxDestinationLength {
+	address, isAddress := strings.CutPrefix(replyTo, patternNames[Reply].prefix)
+	if !isAddress || len(compat.ReplyAddressPrefix)+len(address) > maxDestinationLength {
 		return replyTo
 	}
-	return shown
+	return compat.ReplyAddressPrefix + address
+}
+
+// IsBareQueue reports whether an unparsed destination has neither a prefix nor a slash, and always means a queue.
+func (r *Router) IsBareQueue(destination string) bool {
+	name, isBare, _ := standardPath(destination) // A refused name is not bare.
+	return isBare && name != "" && r.bareNamePattern == Queues && !r.isBareNameAuto
 }
 
 // TrimOptions removes ActiveMQ's destination options, such as "?consumer.prefetchSize=1", from a destination. It leaves

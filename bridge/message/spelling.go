@@ -24,17 +24,18 @@ func SpellingStamp(destination string) frame.Header {
 	return frame.Header{Name: spellingStamp, Value: []byte(destination)}
 }
 
-// ExchangeStamp returns the header that makes destination, such as /exchange/shop/order.paid, the destination header of
-// each MESSAGE with DeliveryOptions.UseRabbitMQNames.
-func ExchangeStamp(destination string) frame.Header {
-	return frame.Header{Name: exchangeStamp, Value: []byte(destination)}
+// ExchangeStamp returns the header that makes /exchange/<name>/<key> the destination header of each MESSAGE from a
+// queue or an exchange, if DeliveryOptions.UseRabbitMQNames is set. key may be empty.
+func ExchangeStamp(name, key string) frame.Header {
+	return frame.Header{Name: exchangeStamp, Value: []byte(strings.TrimSuffix("/exchange/"+name+"/"+key, "/"))}
 }
 
 // shownDestination returns the destination header for a message that a subscriber has received from destination.
 func (o *DeliveryOptions) shownDestination(h nats.Header, destination string) string {
-	if o.UseRabbitMQNames && strings.HasPrefix(h.Get(exchangeHeader), "/exchange/") &&
-		frame.Representable(o.Version, "destination", h.Get(exchangeHeader)) {
-		return h.Get(exchangeHeader)
+	if o.UseRabbitMQNames && (strings.HasPrefix(destination, "/queue/") || strings.HasPrefix(destination, "/exchange/")) {
+		if sentTo := h.Get(exchangeHeader); strings.HasPrefix(sentTo, "/exchange/") && frame.Representable(o.Version, "destination", sentTo) {
+			return sentTo
+		}
 	}
 	if (o.Destination == "" || o.IsWildcardMatch) && !o.IsForGateway {
 		destination = senderSpelling(h, destination)

@@ -63,7 +63,9 @@ func checkUserDestination(t *testing.T, addr, host, destination string, deniedQu
 // TestSpringGuideUserDestinations follows both ways in which the guide allows user destinations.
 func TestSpringGuideUserDestinations(t *testing.T) {
 	t.Parallel()
-	block := func(name string) string { return findInFile(t, "../../docs/migrate/spring.md", "```"+name+"\n(.*?)```") }
+	block := func(name string) string {
+		return findInFile(t, "../../docs/migrate/spring.md", "```"+name+"\n(.*?)```")
+	}
 	users := rig.WriteFile(t, "users.txt", block("text users.txt"))
 	yaml, policy := strings.Replace(block("yaml natstomp.yaml"), "users.txt", users, 1), block("csv policy.csv")
 	checkUserDestination(t, startWithPolicy(t, yaml, policy), "/", "/user/queue/session.notes", "/queue/other")

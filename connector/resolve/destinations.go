@@ -1,6 +1,9 @@
 package resolve
 
 import (
+	"slices"
+
+	"github.com/natstomp/natstomp/connector/config"
 	"github.com/natstomp/natstomp/router"
 )
 
@@ -18,4 +21,19 @@ func TopicSubjects(r *router.Router, topics []string) (subjects []string) {
 		}
 	}
 	return subjects
+}
+
+// Destinations returns the destinations section as it applies with the setting headers.dialect. In RabbitMQ's dialect,
+// the bindings of a fanout exchange have no keys. Destinations does not modify the lists of d.
+func Destinations(d config.Destinations, dialect string) config.Destinations {
+	d.Exchanges = slices.Clone(d.Exchanges)
+	for i := range d.Exchanges {
+		if e := &d.Exchanges[i]; e.Type == "fanout" && dialect == "rabbitmq" {
+			e.Bindings = slices.Clone(e.Bindings)
+			for j := range e.Bindings {
+				e.Bindings[j].Key = ""
+			}
+		}
+	}
+	return d
 }

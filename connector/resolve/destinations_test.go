@@ -18,7 +18,7 @@ func TestBindingKeysWithEmptyTokens(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		exchanges, err := exchange.Compile(r, d.Exchanges, nil, "strict")
+		exchanges, err := exchange.Compile(r, d.Exchanges, nil)
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -10,6 +10,7 @@ import (
 
 // checkDestinations checks the destinations section and sets v.router.
 func (v *validator) checkDestinations(c ValidationInput) {
+	c.Destinations = Destinations(c.Destinations, c.Headers.Dialect)
 	d := c.Destinations
 	withoutBindings := d
 	withoutBindings.Bindings = nil

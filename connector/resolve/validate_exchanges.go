@@ -39,7 +39,7 @@ func (v *validator) checkExchanges(c ValidationInput) {
 	if len(v.errs) > errCountBefore {
 		return
 	}
-	if _, err := exchange.Compile(v.router, c.Destinations.Exchanges, c.HostAppExchanges, c.Headers.Dialect); err != nil {
+	if _, err := exchange.Compile(v.router, c.Destinations.Exchanges, c.HostAppExchanges); err != nil {
 		v.addError("destinations.exchanges", "", err.Error(), "")
 	}
 }

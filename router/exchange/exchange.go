@@ -51,9 +51,8 @@ type Exchange struct {
 type Set map[string]*Exchange
 
 // Compile builds a Set from validated settings, and adds a dynamic exchange for each key of dynamicNames. It returns an
-// error if a destination cannot be parsed or the bindings form a cycle. dialect is the setting headers.dialect; in that
-// of RabbitMQ, the bindings of a fanout exchange ignore their keys.
-func Compile(r *router.Router, specs []config.Exchange, dynamicNames map[string]bool, dialect string) (Set, error) {
+// error if a destination cannot be parsed or the bindings form a cycle.
+func Compile(r *router.Router, specs []config.Exchange, dynamicNames map[string]bool) (Set, error) {
 	set := make(Set)
 	for name := range dynamicNames {
 		set[name] = &Exchange{Exchange: config.Exchange{Name: name}, isDynamic: true}
@@ -61,9 +60,6 @@ func Compile(r *router.Router, specs []config.Exchange, dynamicNames map[string]
 	for _, spec := range specs {
 		compiled := &Exchange{Exchange: spec, targetsByBinding: make([][]Target, len(spec.Bindings)), roundRobinCounters: make([]atomic.Uint32, len(spec.Bindings))}
 		for i, b := range spec.Bindings {
-			if spec.Type == "fanout" && dialect == "rabbitmq" {
-				b.Key = ""
-			}
 			compiled.bindingKeys = append(compiled.bindingKeys, normalizeKey(b.Key))
 			for _, to := range b.To {
 				route, destination, err := r.ParseInHost(router.HostOf(spec.Name), to)

@@ -58,9 +58,13 @@ func isReplyDestination(destination []byte) bool {
 }
 
 // rewriteReplyTo makes the reply-to header usable by other clients. /reply, /temp-queue and /temp-topic exist only on
-// this connection, so it replaces them with an address that works on every node. Other destinations are not changed.
+// this connection, so it replaces them with an address that works on every node. In RabbitMQ's dialect, the name of a
+// queue gets the prefix /reply-queue/. Other destinations are not changed.
 func (c *Conn) rewriteReplyTo(f *frame.Frame) error {
 	h := headers.ReplyTo(f)
+	if h != nil && c.env.Dialect == headers.RabbitMQ && c.nats == nil && c.env.Router.IsBareQueue(string(h.Value)) {
+		h.Value = append([]byte("/reply-queue/"), h.Value...)
+	}
 	if h == nil || !isReplyDestination(h.Value) {
 		return nil
 	}

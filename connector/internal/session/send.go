@@ -85,11 +85,11 @@ func (c *Conn) sendToOneDestination(f *frame.Frame) error {
 	if c.nats != nil {
 		c.stampNATSMessage(f, &route)
 	}
-	name, _, isExchange := router.ExchangeOf(route)
+	name, key, isExchange := router.ExchangeOf(route)
 	isListedExchange := isExchange && c.env.Exchanges[name] != nil
 	switch destination := headers.Destination(f.Headers); {
 	case isListedExchange && c.env.Dialect == headers.RabbitMQ:
-		f.Headers = append(f.Headers, message.ExchangeStamp(c.spell(route, string(destination))))
+		f.Headers = append(f.Headers, message.ExchangeStamp(router.LocalName(name), key))
 	case !isExchange && c.env.Dialect.IsForeign() && route.HasOwnSpelling(destination):
 		f.Headers = append(f.Headers, message.SpellingStamp(c.spell(route, string(destination))))
 	}

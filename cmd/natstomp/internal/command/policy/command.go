@@ -140,8 +140,9 @@ func newExplainer(source *settings.Source, authorizer *authz.Authorizer) (access
 		return access.Explainer{}, err
 	}
 	parser := access.Parser{Dialect: config.Headers.Dialect, MaxLength: config.Limits.Destination, StompResponders: config.RPC.StompResponders}
-	if parser.Router, err = router.New(config.Destinations); err == nil {
-		parser.Exchanges, err = exchange.Compile(parser.Router, config.Destinations.Exchanges, nil, parser.Dialect)
+	destinations := resolve.Destinations(config.Destinations, parser.Dialect)
+	if parser.Router, err = router.New(destinations); err == nil {
+		parser.Exchanges, err = exchange.Compile(parser.Router, destinations.Exchanges, nil)
 	}
 	return access.Explainer{Parser: parser, Authorizer: authorizer}, err
 }

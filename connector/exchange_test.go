@@ -212,7 +212,7 @@ func TestExchangesAreValidated(t *testing.T) {
 		"[0].bindings[0].to[0]":       {{Name: "a", Bindings: bind("x", "/command/y")}},
 		"[0].bindings[0].key":         {{Name: "a", Bindings: bind("", "/topic/y")}},
 		"not a valid routing key":     {{Name: "a", Bindings: bind("x.*", "/topic/y")}},
-		"bindings: must not be empty": {{Name: "a"}},
+		"bindings: must not be empty": {{Name: "a", Type: "distribution"}},
 	} {
 		cfg := rig.Config(t.TempDir())
 		cfg.Destinations.Exchanges = exchanges

@@ -48,10 +48,10 @@ func TestConfigErrors(t *testing.T) {
 		editConfig func(*config.Destinations)
 		want       string
 	}{
-		{"default pattern unknown", withDefaultPattern("topic"), `destinations.default_pattern: must be events, queues, store or none, not "topic"`},
-		{"default pattern empty", withDefaultPattern(""), `destinations.default_pattern: must be events, queues, store or none, not ""`},
-		{"bare names unknown", withBareNames("queue"), `destinations.bare_names: must be events, queues, store or none, not "queue"`},
-		{"bare names empty", withBareNames(""), `destinations.bare_names: must be events, queues, store or none, not ""`},
+		{"default pattern unknown", withDefaultPattern("topic"), `destinations.default_pattern: must be events, queues, store, auto or none, not "topic"`},
+		{"default pattern empty", withDefaultPattern(""), `destinations.default_pattern: must be events, queues, store, auto or none, not ""`},
+		{"bare names unknown", withBareNames("queue"), `destinations.bare_names: must be events, queues, store, auto or none, not "queue"`},
+		{"bare names empty", withBareNames(""), `destinations.bare_names: must be events, queues, store, auto or none, not ""`},
 		{"empty", withQueuePrefix(""), queueErrorPrefix + "must not be empty"},
 		{"no dot at the end", withQueuePrefix("q"), queueErrorPrefix + `"q" must end with a dot`},
 		{"only a dot", withQueuePrefix("."), queueErrorPrefix + `"." is invalid because it has an empty token (two dots in a row, or a leading or trailing dot)`},

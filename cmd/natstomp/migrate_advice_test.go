@@ -63,8 +63,7 @@ func checkUserDestination(t *testing.T, addr, host, destination string, deniedQu
 // TestSpringGuideUserDestinations follows both ways in which the guide allows user destinations.
 func TestSpringGuideUserDestinations(t *testing.T) {
 	t.Parallel()
-	block := func(name string) string
-}
+	block := func(name string) string {
 		return findInFile(t, "../../docs/migrate/spring.md", "```"+name+"\n(.*?)```")
 	}
 	users := rig.WriteFile(t, "users.txt", block("text users.txt"))

@@ -2,6 +2,7 @@ package security_test
 
 import (
 	"context"
+	"strings"
 	"testing"
 
 	"github.com/natstomp/natstomp/connector"
@@ -70,7 +71,9 @@ func TestUserIDIsAnOrdinaryHeaderWithoutVerification(t *testing.T) {
 func TestJMSXUserIDCannotBeForged(t *testing.T) {
 	t.Parallel()
 	s := startPolicyServer(t, "p, *, *, >, *, allow\n", func(cfg *connector.Config) {
-		trustLogins(cfg)
+		cfg.Hooks.Login = func(_ context.Context, l *connector.Login) (*connector.User, error) {
+			return &connector.User{Name: strings.Trim(l.Name, `"`)}, nil
+		}
 		cfg.Headers = connector.ActiveMQProfile().Headers // This includes the lenient parser.
 		cfg.Headers.JMSXUserID = true
 		cfg.Hooks.Send = func(context.Context, *connector.Session, *connector.Message) error { return nil }
@@ -80,7 +83,7 @@ func TestJMSXUserIDCannotBeForged(t *testing.T) {
 		"JMSXUserID", "root", "Nats-Stomp-User", "root", "Stomp-Headers", "JMSXUserID=root&Nats-Stomp-User=root",
 	}
 	consumer, sender := s.loginAs("root"), s.dial("tcp")
-	sender.Login("login", login)
+	sender.Login("login", `"`+login+`"`) // The dialect trims the values of CONNECT.
 	expect := func(body, want string) stompclient.Frame {
 		t.Helper()
 		m := consumer.ExpectMessage(body)

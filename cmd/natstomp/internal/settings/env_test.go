@@ -194,7 +194,7 @@ func TestInvalidKubeMQVariables(t *testing.T) {
 		"CONNECTORS_STOMP_DEFAULT_PATTERN=topics", "CONNECTORS_STOMP_RPC_TIMEOUT_SECONDS=99999999999", "CONNECTORS_STOMP_HEARTBEAT_MS=-1",
 	}})
 	want := []string{
-		`CONNECTORS_STOMP_DEFAULT_PATTERN: destinations.default_pattern: must be events, queues, store or none, not "topics"`,
+		`CONNECTORS_STOMP_DEFAULT_PATTERN: destinations.default_pattern: must be events, queues, store, auto or none, not "topics"`,
 		`CONNECTORS_STOMP_HEARTBEAT_MS: limits.heartbeat: -1ms must be at least 0s (0 disables heart-beats)`,
 		`CONNECTORS_STOMP_MAX_BODY_SIZE: limits.body: 100MiB must be at most 30MiB (JetStream limits the size of a message)`,
 		`CONNECTORS_STOMP_MAX_CONNECTIONS: limits.connections: "many" is not an integer`,

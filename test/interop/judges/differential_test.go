@@ -8,7 +8,6 @@ import (
 	"slices"
 	"strings"
 	"sync"
-	"sync/atomic"
 	"testing"
 	"time"
 
@@ -27,6 +26,7 @@ var (
 
 // pace says how long a comparison waits for messages. No frame proves that a broker has nothing more to deliver.
 type pace struct {
+	name string
 	// idleTimeout is how long both brokers must be silent after they have processed a step.
 	idleTimeout time.Duration
 	// catchUpTimeout is how long one broker may take for a response that the other has sent.
@@ -34,9 +34,12 @@ type pace struct {
 }
 
 var (
-	fastPace = pace{40 * time.Millisecond, 2 * time.Second}
-	slowPace = pace{500 * time.Millisecond, 10 * time.Second}
+	fastPace = pace{"fast", 40 * time.Millisecond, 2 * time.Second}
+	slowPace = pace{"slow", 500 * time.Millisecond, 10 * time.Second}
 )
+
+// runID returns the value of ${id} for a sequence.
+func (p pace) runID(seed int) string { return fmt.Sprintf("seed%d-%s", seed, p.name) }
 
 // TestDifferential sends random sequences of frames to natstomp and to the broker whose profile it runs with. It fails
 // if the clients see a difference that is not in knownKinds.
@@ -51,7 +54,11 @@ func TestDifferential(t *testing.T) {
 			for i, name := range []string{broker, judges.Natstomp} {
 				var err error
 				servers[i], err = pool.Get(name, func(dir string) (stoppableServer, error) {
-					return startServer(name, dir, true, "--profile", broker, "--limits-queues", "100000")
+					args := []string{"--profile", broker, "--limits-queues", "100000"}
+					if broker == judges.RabbitMQ {
+						return startWithDefinitions(name, dir, args...)
+					}
+					return startServer(name, dir, true, args...)
 				})
 				if err != nil {
 					t.Fatal(err)
@@ -115,14 +122,11 @@ type comparison struct {
 	hasDiverged bool
 }
 
-var (
-	runCount       atomic.Int64
-	sharedPlacesMu sync.Mutex
-)
+var sharedPlacesMu sync.Mutex
 
 func compareSequence(t *testing.T, broker string, servers [2]judges.Server, seed int, p pace) *comparison {
 	session, err := judges.Parse("", fmt.Sprintf("# The random sequence %d.\n\nusers\nprofile: %s\ncompare: %s\n\n", seed, broker,
-		"message message-id content-length timestamp expires priority redelivered receipt transaction original-destination"))
+		"message message-id content-length timestamp expires priority redelivered receipt transaction original-destination destination escapes"))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -132,9 +136,8 @@ func compareSequence(t *testing.T, broker string, servers [2]judges.Server, seed
 		defer sharedPlacesMu.Unlock()
 	}
 	c := &comparison{t: t, pace: p, session: session, kinds: map[string]bool{}, firstIDs: [2]map[string]string{{}, {}}}
-	id := fmt.Sprintf("seed%d-run%d", seed, runCount.Add(1))
 	for i, server := range servers {
-		c.players[i] = judges.NewPlayer(session, server, id)
+		c.players[i] = judges.NewPlayer(session, server, p.runID(seed))
 		defer c.players[i].Close()
 	}
 	g.play = c.play
@@ -221,7 +224,8 @@ func (c *comparison) runStep(p *judges.Player, st *judges.Step) []string {
 // classify finds the kind of a difference in the responses to a step.
 func (c *comparison) classify(d difference, st *judges.Step) {
 	d.step = st.String()
-	var holder response // The last earlier delivery of the message.
+	var replyAddresses []string // Placeholders and their values, except for generated addresses.
+	var holder response         // The last earlier delivery of the message.
 	for _, earlier := range c.session.Steps {
 		line := earlier.String()
 		d.history += line + "\n"
@@ -229,16 +233,20 @@ func (c *comparison) classify(d difference, st *judges.Step) {
 			id := holder.headers["subscription"]
 			d.sinceDelivery += strings.NewReplacer("@"+id+".", "@holder.", "id:"+id+" ", "id:holder ").Replace(line) + "\n"
 		}
+		hasOwnCopy := false // Of several copies, that of the same subscription counts.
 		for _, r := range c.parseResponses(earlier.Responses[c.session.Profile]) {
-			if r.body != "" && r.body == d.message.body && earlier != st {
-				holder = r
+			if r.body != "" && r.body == d.message.body && earlier != st && !hasOwnCopy {
+				holder, hasOwnCopy = r, r.source() == d.message.source()
+			}
+			if address := r.headers["reply-to"]; strings.Contains(address, "/") {
+				replyAddresses = append(replyAddresses, r.placeholder("reply-to"), address)
 			}
 		}
 		if m := d.message; earlier.ConnName == m.conn && strings.Contains(line, "> SUBSCRIBE id:"+m.headers["subscription"]+" ") {
 			d.subscribe = line
 		}
 		if earlier.Body != "" && earlier.Body == d.message.body {
-			d.send = line
+			d.send = strings.NewReplacer(replyAddresses...).Replace(line)
 		}
 	}
 	i := slices.IndexFunc(knownKinds[c.session.Profile], func(k kind) bool { return k.matches(d) })

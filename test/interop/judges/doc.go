@@ -34,6 +34,10 @@
 // migration guide. For any other difference, the test prints the sequence as a session. Most differences end their
 // sequence, because the brokers are then in different states.
 //
+// Each connection has a random STOMP version. Some sequences also use escapes, names with slashes, wrong ACKs and
+// declared exchanges (variations_test.go). RabbitMQ loads these exchanges from a definitions file, and natstomp imports
+// the same file.
+//
 // # Steps
 //
 //	a connect name:value        Open connection a, replacing any earlier one, and send a typical CONNECT.
@@ -47,7 +51,7 @@
 // A connection without a connect step is opened by its first step. ${id} is a name that is unique to the run.
 // ${a.one.ack} is the ack header of the most recent MESSAGE with the body "one" on connection a, and ${a.one@s.ack}
 // that of the most recent one on its subscription s. ${soon} is the time one second after its first use, in
-// milliseconds since the Unix epoch.
+// milliseconds since the Unix epoch. ${backslash} in a frame is a backslash that the client does not escape.
 //
 // Brokers guarantee no order between a RECEIPT and a MESSAGE that result from the same frame, so a step should cause
 // only one of them on a connection.
@@ -62,4 +66,5 @@
 //	compare: priority   Also compare these MESSAGE headers, which response.go otherwise ignores.
 //	compare: message-id Also compare which messages have the same ID. The recording numbers the IDs.
 //	compare: server     Also compare which broker the server header of CONNECTED names.
+//	compare: escapes    Read headers with the escapes of the connection's version, instead of those of STOMP 1.2.
 package judges

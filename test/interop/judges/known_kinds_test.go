@@ -18,6 +18,8 @@ type kind struct {
 	symptom, step, subscribe, send, history, sinceDelivery string
 	// exceptSubscribe is a regular expression that must not match the SUBSCRIBE.
 	exceptSubscribe string
+	// condition, if set, must hold too.
+	condition func(difference) bool
 	// isHarmless says that both brokers are in the same state afterwards, so the sequence can go on. This always holds
 	// for a difference in a header.
 	isHarmless bool
@@ -27,7 +29,22 @@ func (k kind) matches(d difference) bool {
 	matches := func(pattern, text string) bool { return regexp.MustCompile(pattern).MatchString(text) }
 	return matches("^(?:"+k.symptom+")", d.symptom) && matches(k.step, d.step) && matches(k.subscribe, d.subscribe) &&
 		matches(k.send, d.send) && matches(k.history, d.history) && matches(k.sinceDelivery, d.sinceDelivery) &&
-		(k.exceptSubscribe == "" || !matches(k.exceptSubscribe, d.subscribe))
+		(k.exceptSubscribe == "" || !matches(k.exceptSubscribe, d.subscribe)) && (k.condition == nil || k.condition(d))
+}
+
+var destinationPattern = regexp.MustCompile(`> (\w+) .*destination:/(\w+)/(\S+)`)
+
+// dependsOnSlashes reports whether it matters for the message and one of the subscriptions that slashes separate tokens.
+func dependsOnSlashes(d difference) bool {
+	matches := func(pattern, name string) bool {
+		pattern = strings.NewReplacer(`\.\*`, `\.[^.]+`, `\.>`, `(\..+)?`).Replace(regexp.QuoteMeta(pattern))
+		return regexp.MustCompile("^" + pattern + "$").MatchString(name)
+	}
+	withDots := strings.NewReplacer("/", ".").Replace
+	send := destinationPattern.FindStringSubmatch(d.send)
+	return send != nil && slices.ContainsFunc(destinationPattern.FindAllStringSubmatch(d.history, -1), func(step []string) bool {
+		return step[1] == "SUBSCRIBE" && step[2] == send[2] && matches(step[3], send[3]) != matches(withDots(step[3]), withDots(send[3]))
+	})
 }
 
 var knownKinds = map[string][]kind{
@@ -60,14 +77,18 @@ var commonKinds = []kind{
 	{name: "Only messages to queues can be delayed", symptom: refused + `(delayed delivery works only on|ordinary queue can be repeated)`},
 	{name: "A reply address of another broker", symptom: refused + `reply address of another broker`},
 	{name: "refuses a SEND without a receipt", symptom: `ERROR \(.*\) -> ERROR closed`, step: `> SEND \|`},
+	{name: "A COMMIT after UNSUBSCRIBE", symptom: `RECEIPT.* -> ERROR .*acknowledged in the transaction was requeued`, history: `ACK .*transaction:(?s).*UNSUBSCRIBE`},
 	{name: "A refused NACK or COMMIT", symptom: `ERROR \(.*\) -> ERROR closed`, step: `NACK|COMMIT`, history: `ack:client `},
 	{name: "An invalid value such as `priority:high`", symptom: `(closed|ERROR \(Processing error\)) -> (RECEIPT|ERROR \()`, step: `priority:high|CRON:0 [^0]`},
 }
 
 var activeMQKinds = []kind{
 	{name: "A COMMIT after a refused frame", symptom: refused + `a frame of transaction \w+ was refused`},
-	{name: "A COMMIT after UNSUBSCRIBE", symptom: refused + `acknowledged in the transaction was requeued`, history: `ACK .*transaction:(?s).*UNSUBSCRIBE`},
+	{name: "Slashes also separate tokens", symptom: `missing|extra|other consumer`, condition: dependsOnSlashes},
 	{name: "A NACK with a delay", symptom: `missing|extra|other consumer|order`, history: `NACK .*:1000 `},
+	{name: "A malformed `message-id` in an ACK or NACK", symptom: `closed -> ERROR \(cannot N?ACK`, step: `receipt:` + malformedID},
+	{name: "A line feed in a header value", symptom: `header (text: x -> x\\nnext:|next: y? -> none)`, send: `text:x\S*nnext:`},
+	{name: "A backslash or a CR in a header name", symptom: `header text[\\\r]\S*y: (x -> none|none -> x)`},
 	{name: "Cron schedules", symptom: refused + `AMQ_SCHEDULED_CRON`},
 	{name: "Message transformations", symptom: `header transformation(-error)?: \S* -> none`},
 	{name: "the sender's `JMSXGroupID`", symptom: `header (JMSXGroupID|JMSXGroupSeq|AMQ_SCHEDULED_\w+): none ->`},
@@ -76,7 +97,7 @@ var activeMQKinds = []kind{
 	{name: "A `client-id` does not have to be unique", symptom: `ERROR closed \((.*already connected from|Not connected).* -> CONNECTED`},
 	{name: "An ACK after a second SUBSCRIBE with the same `id`", symptom: `ERROR \(Unexpected N?ACK` + accepted, history: `SUBSCRIBE \S+ \S+-x receipt`},
 	{name: "The backlog of a durable subscription with a wildcard", symptom: `order`, step: `SUBSCRIBE id:d\d \S+[*>] `},
-	{name: "ignores an ACK for a message that the connection no longer holds", symptom: `ERROR \(Unexpected N?ACK` + accepted, isHarmless: true},
+	{name: "ignores an ACK for a message that the connection no longer holds", symptom: `ERROR \(Unexpected N?ACK` + accepted, step: `receipt:(again|` + lateAck + `)`, isHarmless: true},
 	{name: "A browser on STOMP 1.0", symptom: `ERROR \(Queue Browser feature only valid` + accepted},
 	{name: "A NACK on a browser", symptom: `ERROR \(Cannot Nack a message on a Queue Browser` + accepted, isHarmless: true},
 	{name: "The prefetch of a browser", symptom: `extra`, subscribe: `browser:true.*prefetchSize`},
@@ -106,7 +127,7 @@ var activeMQKinds = []kind{
 	{name: "`activemq.subcriptionName` on UNSUBSCRIBE", symptom: refused + `is in use; to delete it`, step: `subcriptionName`},
 	{name: "A NACK on a temporary queue", symptom: `missing`, step: `NACK`, subscribe: `id:dead`, send: `/temp-queue/|reply-to}`, isHarmless: true},
 	{name: "A reply to a temporary queue that is gone", symptom: `ERROR \(temp-queue://ID` + accepted, isHarmless: true},
-	{name: "its time to live includes the delay", symptom: `header expires: \* -> 4`, send: `AMQ_SCHEDULED_`},
+	{name: "its time to live includes the delay", symptom: `header (expires: \* -> 4|originalExpiration: 1 -> 1001)`, send: `AMQ_SCHEDULED_`},
 	{name: "The copies of a repeated message", symptom: `header message-id`, send: `AMQ_SCHEDULED_REPEAT:1`},
 	{name: "`SUBSCRIBE /queue/a,/topic/b`", symptom: refused + `(a list in SUBSCRIBE must have|a wildcard does not work for)`},
 	{name: "A wildcard for dead-letter queues", symptom: refused + `(wildcard never matches dead-letter|name cannot contain a wildcard)`},
@@ -121,25 +142,31 @@ var rabbitMQKinds = []kind{
 	{name: "The headers of a dead letter", symptom: `header (original-destination|originalExpiration): none`, subscribe: `id:dead`},
 	{name: "`timestamp` on a MESSAGE", symptom: `header timestamp: none -> \*`},
 	{name: "The MESSAGE gets an `expires` header", symptom: `header expires: none -> \*`, send: `expiration:|x-message-ttl:`},
-	{name: "The `destination` of a reply", symptom: `header destination: \* -> /temp-queue/`},
+	{name: "The `destination` of a reply", symptom: `header destination: /queue/amq\.gen-\S+ -> /temp-queue/`},
 	{name: "`message-id` on a SEND", symptom: `ERROR \(Invalid header\)` + accepted, step: `message-id:a`},
 	{name: "UNSUBSCRIBE with unacknowledged messages", symptom: `extra`, sinceDelivery: `UNSUBSCRIBE id:holder`},
 	{name: "An ACK with `ack:client`", symptom: `extra|missing`, sinceDelivery: `ACK \S+@[a-z]+\d+\.`, history: `ack:client `},
 	{name: "An ACK with `ack:client`", symptom: `missing`, step: `NACK`, subscribe: `ack:client`, history: twoAckedSubscriptions},
 	{name: "An ACK with `ack:client`", symptom: `ERROR closed \(precondition_failed\)` + accepted, step: `ACK |COMMIT`, history: `ack:client `},
-	{name: "An ACK with `ack:client`", symptom: `missing`, step: `> ACK`, subscribe: `prefetch-count`, history: twoAckedSubscriptions},
+	{name: "An ACK with `ack:client`", symptom: `missing`, subscribe: `prefetch-count`, history: `(` + twoAckedSubscriptions + `)(?s).*> ACK`},
 	{name: "`x-priority`", symptom: `other consumer`, history: `id:rival.*x-priority|x-priority(?s).*id:rival`},
 	{name: "Other invalid frames", symptom: `none -> ERROR \(destination "/exchange/`, step: `transaction:`},
 	{name: "BEGIN with the name of an open transaction", symptom: refused + `is already open`, isHarmless: true},
 	{name: "Applies the frames one by one", symptom: `order`, step: `COMMIT`, history: `NACK .*transaction:`},
 	{name: "An unknown command", symptom: `ERROR \(Bad command\) -> ERROR closed`},
+	{name: "from an earlier connection or subscription", symptom: `ERROR \(Subscription not found\)` + accepted, step: `receipt:(again|` + lateAck + `)`, isHarmless: true},
+	{name: "A direct exchange has no patterns", symptom: refused + `its type is direct`, step: `SUBSCRIBE.*/exchange/direct-\S*[*#]`},
+	{name: "A slash in a name", symptom: `ERROR \((Invalid destination|Processing error)\)` + accepted, step: `(destination|reply-to):/(queue|topic)/\S+/`},
+	{name: "`SUBSCRIBE /topic/a.b*`", symptom: refused + `must be a whole token`, step: `%2F\* `},
+	{name: "An unescaped CR inside a header", symptom: `closed -> RECEIPT`, step: `cr:x`},
+	{name: "Other invalid frames", symptom: `closed -> ERROR closed \(undefined escape`, isHarmless: true},
 	{name: "Other invalid frames", symptom: `(ERROR )?closed.* -> ERROR`},
 	{name: "An undeclared exchange", symptom: `ERROR closed \(not_found\)` + accepted, history: `destination:/exchange/(logs|\$)`},
 	{name: "A missing queue is created", symptom: `extra`, send: `destination:/(amq/queue|reply-queue)/`},
 	{name: "A missing queue is created", symptom: `ERROR closed \(not_found\)` + accepted, step: `destination:/(amq/queue|reply-queue)/`},
 	{name: "Queue arguments need permissions, and never conflict", symptom: `ERROR closed \((precondition_failed|resource_locked)\)` + accepted, step: `SEND|SUBSCRIBE|COMMIT`},
 	{name: "Exclusive and transient queues", symptom: `extra|ERROR closed \(not_found\)` + accepted, history: `/queue/.* (exclusive:true|durable:false|persistent:false)`},
-	{name: "`exclusive:true` on a durable subscription", symptom: `extra`, subscribe: `durable:true.* exclusive:true`},
+	{name: "`exclusive:true` on a durable subscription", symptom: `extra`, subscribe: `durable:true`, history: `durable:true.* exclusive:true`},
 	{name: "The queue is deleted 30 seconds after its last consumer leaves", symptom: `extra|ERROR closed \(not_found\)` + accepted, history: `/queue/.* auto-delete:true`},
 	{name: "A length limit of 0", symptom: `extra`, send: `x-max-length(-bytes)?:0`},
 	{name: "Unacknowledged messages count toward `x-max-length`", symptom: `missing|extra`, send: `x-max-length(-bytes)?:[1-9]`, history: `/queue/.* ack:client`},

@@ -1,6 +1,7 @@
 package judges
 
 import (
+	"bytes"
 	"cmp"
 	"errors"
 	"fmt"
@@ -109,9 +110,12 @@ func (p *Player) openConn(name string) (*conn, error) {
 }
 
 func (p *Player) readLoop(c *conn) {
-	r := frame.NewReader(c.nc)
+	read := frame.NewReader(c.nc).Read
+	if slices.Contains(p.session.ExtraHeaders, "escapes") {
+		read = readByVersion(c.nc)
+	}
 	for {
-		f, err := r.Read()
+		f, err := read()
 		if f == nil && err == nil { // A heart-beat.
 			continue
 		}
@@ -213,11 +217,17 @@ func (p *Player) replaceRunIDWithPlaceholder(s string) string {
 // ${a.one.ack}, for example, stands for the ack header of the latest MESSAGE with the body "one" on connection a.
 var variablePattern = regexp.MustCompile(`\$\{([^{}]*)\}`)
 
+// rawBackslash is the placeholder that is replaced only after the frame has been escaped.
+const rawBackslash = "${backslash}"
+
 func (p *Player) expandVariables(s string) string {
 	return variablePattern.ReplaceAllStringFunc(s, func(v string) string {
 		name := v[2 : len(v)-1]
 		if name == "id" {
 			return p.runID
+		}
+		if v == rawBackslash {
+			return v
 		}
 		if name == "soon" {
 			p.soon = cmp.Or(p.soon, strconv.FormatInt(time.Now().Add(time.Second).UnixMilli(), 10))
@@ -285,6 +295,6 @@ func (p *Player) send(c *conn, commandAndHeaders []string, body string) error {
 		f.Headers = append(f.Headers, stompclient.Header{Name: p.expandVariables(h.Name), Value: p.expandVariables(h.Value)})
 	}
 	// A write error is ignored, because the reader goroutine reports a closed connection.
-	_, _ = c.nc.Write(f.Encode(c.version))
+	_, _ = c.nc.Write(bytes.ReplaceAll(f.Encode(c.version), []byte(rawBackslash), []byte(`\`)))
 	return nil
 }

@@ -52,7 +52,8 @@ var ignoredStatistics = regexp.MustCompile(strings.ReplaceAll(
 // FormatResponse formats a received frame as a response line of a session file. version is the connection's STOMP
 // version. In the headers listed in brokerGeneratedHeaders, values that the broker generated are replaced by *. A value
 // counts as generated if wasSentByClient returns false for it. extraHeaders lists MESSAGE headers to include even if
-// they are in ignoredMessageHeaders. It may also contain headers of other frames, such as "server" of CONNECTED.
+// they are in ignoredMessageHeaders. It may also contain headers of other frames, such as "server" of CONNECTED. If it
+// contains "destination", that header is never replaced.
 func FormatResponse(version string, f *frame.Frame, extraHeaders []string, wasSentByClient func(value string) bool) string {
 	words := []string{f.Command}
 	for i := range f.Header.Len() {
@@ -69,7 +70,8 @@ func FormatResponse(version string, f *frame.Frame, extraHeaders []string, wasSe
 		if name == "heart-beat" && value == "0,0" || name == "ack" && version != "1.2" {
 			continue // Skip headers that have no effect: heart-beat:0,0, and ack before STOMP 1.2.
 		}
-		if slices.Contains(brokerGeneratedHeaders, name) && !wasSentByClient(value) {
+		isExact := name == "destination" && slices.Contains(extraHeaders, name)
+		if slices.Contains(brokerGeneratedHeaders, name) && !isExact && !wasSentByClient(value) {
 			value = "*"
 		}
 		words = append(words, conformance.QuoteWord(strings.ReplaceAll(name, ":", "%3A")+":"+value))

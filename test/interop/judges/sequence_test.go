@@ -35,6 +35,10 @@ type generator struct {
 	moves       []func(*client)
 	// allowsCompetition lets two consumers read from one queue at the same time. The later one has the ID rival<n>.
 	allowsCompetition bool
+	usesEscapes       bool
+	ackMistake        string   // The mistake in some of the ACKs and NACKs, if any.
+	replyTo           []string // The values of reply-to for some of the SENDs.
+	exchange          exchange
 
 	clients      [clientCount]client
 	connCount    int
@@ -55,6 +59,7 @@ type client struct {
 	conn, version string // conn is empty while the client is not connected.
 	subscriptions []subscription
 	unacked       []response
+	abandoned     []response   // The messages that were unacknowledged when their subscription ended.
 	lastAck       string       // The step of the last ACK or NACK.
 	transaction   string       // The header that names the open transaction.
 	durable       subscription // The durable subscription that the client has used last.
@@ -89,6 +94,7 @@ func newGenerator(broker string, seed int) *generator {
 		step := pick(g, carelessSteps)
 		g.moves = append(g.moves, func(c *client) { g.sendCareless(c, step) })
 	}
+	g.chooseVariations()
 	for i := range g.clients {
 		g.clients[i].number = i
 	}
@@ -180,10 +186,13 @@ func (g *generator) do(steps ...string) (isRefused bool) {
 
 func (c *client) forgetSubscription(id string) {
 	c.subscriptions = filter(c.subscriptions, func(s subscription) bool { return s.id != id })
+	c.abandoned = append(c.abandoned, filter(c.unacked, func(m response) bool { return m.headers["subscription"] == id })...)
 	c.unacked = filter(c.unacked, func(m response) bool { return m.headers["subscription"] != id })
 }
 
-func (c *client) forgetConnection() { *c = client{number: c.number, durable: c.durable} }
+func (c *client) forgetConnection() {
+	*c = client{number: c.number, durable: c.durable, abandoned: append(c.abandoned, c.unacked...)}
+}
 
 // frame returns the step for a frame. It adds a receipt, and the sequence's headers for the situation. Of a repeated
 // header, it keeps the first value.
@@ -225,9 +234,13 @@ func (g *generator) connect(c *client) {
 	if c.conn != "" || g.connCount == 'z'-'a' {
 		return
 	}
-	c.conn, c.version = string(rune('a'+g.connCount)), pick(g, []string{"1.0", "1.1", "1.2", "1.2"})
+	versions := pick(g, [][]string{{"1.0"}, {"1.0"}, {"1.1"}, {"1.1"}, {"1.1", "1.0"}, {"1.2"}, {"1.2"}, {"1.0", "1.1", "1.2"}})
+	c.conn, c.version = string(rune('a'+g.connCount)), slices.Max(versions)
 	g.connCount++
-	words := []string{"CONNECT", "accept-version:" + c.version, "login:guest", "passcode:guest"}
+	words := []string{"CONNECT", "login:guest", "passcode:guest"}
+	if c.version != "1.0" || g.oneIn(2) {
+		words = append(words, "accept-version:"+strings.Join(versions, ","))
+	}
 	if g.broker == judges.ActiveMQ {
 		words = append(words, fmt.Sprint("client-id:${id}-", c.number))
 	}
@@ -250,6 +263,12 @@ func (g *generator) send(c *client) {
 	words := []string{"SEND", "destination:" + destination, "run:${id}", fmt.Sprint("a:", g.IntN(3))}
 	if g.oneIn(2) {
 		words = append(words, fmt.Sprint("content-length:", len(body)))
+	}
+	if g.usesEscapes && g.oneIn(2) {
+		words = append(words, g.escapedHeader(c))
+	}
+	if g.replyTo != nil && g.oneIn(4) {
+		words = append(words, "reply-to:"+pick(g, g.replyTo))
 	}
 	step := g.frame(c, situation, g.maybeInTransaction(c, words)...) + " | " + body
 	if timerPattern.MatchString(step) {
@@ -351,23 +370,33 @@ func (g *generator) settle(c *client, command string, situation compat.Scope) {
 	if c.version == "1.0" && len(filter(c.unacked, func(other response) bool { return other.body == m.body })) > 1 {
 		return // The frame could not say which subscription it means.
 	}
+	isWrong := g.ackMistake != "" && g.ackMistake != lateAck && !g.oneIn(3)
+	if isWrong && (!g.settleWrongly(c, command, m) || c.conn == "") {
+		return
+	}
 	id := m.headers["subscription"]
 	isCumulative := slices.ContainsFunc(c.subscriptions, func(s subscription) bool { return s.id == id && s.ackMode == "client" })
 	earlier := filter(c.unacked[:i], func(other response) bool { return !isCumulative || other.headers["subscription"] != id })
 	c.unacked = append(earlier, c.unacked[i+1:]...)
-	words := map[string][]string{
+	if !isWrong {
+		c.lastAck = g.frame(c, situation, g.maybeInTransaction(c, ackWords(c, command, m))...)
+		g.do(c.lastAck)
+	}
+}
+
+// ackWords returns the command, the ID of the message and, on STOMP 1.1, its subscription.
+func ackWords(c *client, command string, m response) []string {
+	return map[string][]string{
 		"1.0": {command, "message-id:" + m.placeholder("message-id")},
-		"1.1": {command, "message-id:" + m.placeholder("message-id"), "subscription:" + id},
+		"1.1": {command, "message-id:" + m.placeholder("message-id"), "subscription:" + m.headers["subscription"]},
 		"1.2": {command, "id:" + m.placeholder("ack")},
 	}[c.version]
-	c.lastAck = g.frame(c, situation, g.maybeInTransaction(c, words)...)
-	g.do(c.lastAck)
 }
 
 // sendCareless fills in the placeholders of one of carelessSteps, and plays it.
 func (g *generator) sendCareless(c *client, step string) {
 	if step == repeatedAck && c.lastAck != "" {
-		g.do(c.lastAck)
+		g.do(strings.Replace(c.lastAck, "receipt:", "receipt:again", 1))
 	} else if step != repeatedAck && len(c.subscriptions) > 0 {
 		g.frameCount++
 		s := pick(g, c.subscriptions)

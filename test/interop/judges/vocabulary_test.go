@@ -132,6 +132,7 @@ var carelessSteps = []string{
 	"> PUBLISH receipt:<n>",
 	`>> "SEND\ndestination:/topic/${id}\nno colon\nreceipt:<n>\n\nm<n>\x00"`,
 	`>> "SEND\ndestination:/topic/${id}\npath:dir\\file\nreceipt:<n>\n\nm<n>\x00"`,
+	`>> "SEND\ndestination:/topic/${id}\ncr:x\ry\nreceipt:<n>\n\nm<n>\x00"`,
 	`>> "SEND\r\ndestination:/topic/${id}\r\nreceipt:<n>\r\n\r\nm<n>\x00\r\n"`,
 }
 
@@ -146,8 +147,8 @@ var exampleNames = strings.NewReplacer("orders", "${id}", "news", "${id}", "retu
 	"dlq.*", "dlq.${id}.*", "VirtualTopic.>", "VirtualTopic.${id}.>")
 
 // undrawnPattern matches the examples of the destinations that no sequence uses. They belong to the whole broker, so
-// their messages depend on the other sequences.
-var undrawnPattern = regexp.MustCompile(`ActiveMQ\.|amq\.rabbitmq\.`)
+// their messages depend on the other sequences, or only natstomp can generate them.
+var undrawnPattern = regexp.MustCompile(`ActiveMQ\.|amq\.rabbitmq\.|amq\.natstomp-`)
 
 // rowsOf returns the rows of the compatibility table that sequences for the broker draw from. An alias has a copy of
 // each row of its header.

@@ -34,7 +34,7 @@ func (k kind) matches(d difference) bool {
 
 var destinationPattern = regexp.MustCompile(`> (\w+) .*destination:/(\w+)/(\S+)`)
 
-// dependsOnSlashes reports whether it matters for the message and one of the subscriptions that slashes separate tokens.
+// dependsOnSlashes reports whether reading slashes as dots changes which subscriptions match the message.
 func dependsOnSlashes(d difference) bool {
 	matches := func(pattern, name string) bool {
 		pattern = strings.NewReplacer(`\.\*`, `\.[^.]+`, `\.>`, `(\..+)?`).Replace(regexp.QuoteMeta(pattern))
@@ -58,7 +58,7 @@ const (
 	// accepted ends the symptom of a frame that only the other broker refuses.
 	accepted              = `.* -> (RECEIPT|none)$`
 	persistent            = `(persistent:true|JMSDeliveryMode:2)`
-	nonPersistent         = `SEND( [^p ]\S*| p[^e]\S*| persistent:false)* \|`
+	nonPersistent         = `(SEND( [^p ]\S*| p[^e]\S*| persistent:false)* \||>> "SEND)`
 	expired               = `(expires|JMSExpiration):1 `
 	severalQueues         = `destination:/queue/\S*[,*>]`
 	twoAckedSubscriptions = `(?s)ack:client .*ack:client|ack:client.*ack:client `
@@ -78,6 +78,7 @@ var commonKinds = []kind{
 	{name: "A reply address of another broker", symptom: refused + `reply address of another broker`},
 	{name: "refuses a SEND without a receipt", symptom: `ERROR \(.*\) -> ERROR closed`, step: `> SEND \|`},
 	{name: "A COMMIT after UNSUBSCRIBE", symptom: `RECEIPT.* -> ERROR .*acknowledged in the transaction was requeued`, history: `ACK .*transaction:(?s).*UNSUBSCRIBE`},
+	{name: "The order between a topic and those below it", symptom: `order`, step: `COMMIT`, subscribe: `id:s\d+ ` + toTopic + `\S*[>#] `},
 	{name: "A refused NACK or COMMIT", symptom: `ERROR \(.*\) -> ERROR closed`, step: `NACK|COMMIT`, history: `ack:client `},
 	{name: "An invalid value such as `priority:high`", symptom: `(closed|ERROR \(Processing error\)) -> (RECEIPT|ERROR \()`, step: `priority:high|CRON:0 [^0]`},
 }
@@ -86,7 +87,7 @@ var activeMQKinds = []kind{
 	{name: "A COMMIT after a refused frame", symptom: refused + `a frame of transaction \w+ was refused`},
 	{name: "Slashes also separate tokens", symptom: `missing|extra|other consumer`, condition: dependsOnSlashes},
 	{name: "A NACK with a delay", symptom: `missing|extra|other consumer|order`, history: `NACK .*:1000 `},
-	{name: "A malformed `message-id` in an ACK or NACK", symptom: `closed -> ERROR \(cannot N?ACK`, step: `receipt:` + malformedID},
+	{name: "A malformed `message-id` in an ACK or NACK", symptom: `closed -> ERROR \((cannot N?ACK|N?ACK requires)`, step: `receipt:` + malformedID},
 	{name: "A line feed in a header value", symptom: `header (text: x -> x\\nnext:|next: y? -> none)`, send: `text:x\S*nnext:`},
 	{name: "A backslash or a CR in a header name", symptom: `header text[\\\r]\S*y: (x -> none|none -> x)`},
 	{name: "Cron schedules", symptom: refused + `AMQ_SCHEDULED_CRON`},
@@ -98,6 +99,7 @@ var activeMQKinds = []kind{
 	{name: "An ACK after a second SUBSCRIBE with the same `id`", symptom: `ERROR \(Unexpected N?ACK` + accepted, history: `SUBSCRIBE \S+ \S+-x receipt`},
 	{name: "The backlog of a durable subscription with a wildcard", symptom: `order`, step: `SUBSCRIBE id:d\d \S+[*>] `},
 	{name: "ignores an ACK for a message that the connection no longer holds", symptom: `ERROR \(Unexpected N?ACK` + accepted, step: `receipt:(again|` + lateAck + `)`, isHarmless: true},
+	{name: "The end of a subscription to several queues", symptom: `order`, history: severalQueues + `.* activemq.prefetchSize`, sinceDelivery: `drop|DISCONNECT|UNSUBSCRIBE id:holder`},
 	{name: "A browser on STOMP 1.0", symptom: `ERROR \(Queue Browser feature only valid` + accepted},
 	{name: "A NACK on a browser", symptom: `ERROR \(Cannot Nack a message on a Queue Browser` + accepted, isHarmless: true},
 	{name: "The prefetch of a browser", symptom: `extra`, subscribe: `browser:true.*prefetchSize`},
@@ -124,7 +126,7 @@ var activeMQKinds = []kind{
 	{name: "A SUBSCRIBE without an `id`", symptom: `ERROR \(SUBSCRIBE received without a subscription id` + accepted},
 	{name: "A header for another kind of destination", symptom: `ERROR \(No durable subscription exists` + accepted, step: `UNSUBSCRIBE id:[sr]`},
 	{name: "A header for another kind of destination", symptom: `closed -> ERROR \(.*only queues can be browsed`},
-	{name: "`activemq.subcriptionName` on UNSUBSCRIBE", symptom: refused + `is in use; to delete it`, step: `subcriptionName`},
+	{name: "`activemq.subcriptionName` on UNSUBSCRIBE", symptom: refused + `(is in use; to delete it|is not attached to the durable)`, step: `subcriptionName`},
 	{name: "A NACK on a temporary queue", symptom: `missing`, step: `NACK`, subscribe: `id:dead`, send: `/temp-queue/|reply-to}`, isHarmless: true},
 	{name: "A reply to a temporary queue that is gone", symptom: `ERROR \(temp-queue://ID` + accepted, isHarmless: true},
 	{name: "its time to live includes the delay", symptom: `header (expires: \* -> 4|originalExpiration: 1 -> 1001)`, send: `AMQ_SCHEDULED_`},
@@ -156,6 +158,8 @@ var rabbitMQKinds = []kind{
 	{name: "An unknown command", symptom: `ERROR \(Bad command\) -> ERROR closed`},
 	{name: "from an earlier connection or subscription", symptom: `ERROR \(Subscription not found\)` + accepted, step: `receipt:(again|` + lateAck + `)`, isHarmless: true},
 	{name: "A direct exchange has no patterns", symptom: refused + `its type is direct`, step: `SUBSCRIBE.*/exchange/direct-\S*[*#]`},
+	{name: "UNSUBSCRIBE with `durable:true` from an exchange", symptom: `missing`, subscribe: `/exchange/.* durable:true`, history: `UNSUBSCRIBE \S+ durable:true`},
+	{name: "A second NACK with `ack:client` on a topic", symptom: `order`, step: `NACK`, subscribe: toTopic + `\S* ack:client `, history: `(?s)NACK.*NACK`},
 	{name: "A slash in a name", symptom: `ERROR \((Invalid destination|Processing error)\)` + accepted, step: `(destination|reply-to):/(queue|topic)/\S+/`},
 	{name: "`SUBSCRIBE /topic/a.b*`", symptom: refused + `must be a whole token`, step: `%2F\* `},
 	{name: "An unescaped CR inside a header", symptom: `closed -> RECEIPT`, step: `cr:x`},

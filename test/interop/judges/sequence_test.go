@@ -175,7 +175,8 @@ func (g *generator) do(steps ...string) (isRefused bool) {
 		}
 		needsAck := func(s subscription) bool { return s.id == r.headers["subscription"] && s.ackMode != "auto" }
 		if r.body != "" && slices.ContainsFunc(c.subscriptions, needsAck) {
-			c.unacked = append(c.unacked, r)
+			// A placeholder can name only the latest of the messages that have the same body.
+			c.unacked = append(filter(c.unacked, func(m response) bool { return m.placeholder("") != r.placeholder("") }), r)
 		}
 		if r.headers["reply-to"] != "" {
 			g.replyAddress = r.placeholder("reply-to")
@@ -370,17 +371,16 @@ func (g *generator) settle(c *client, command string, situation compat.Scope) {
 	if c.version == "1.0" && len(filter(c.unacked, func(other response) bool { return other.body == m.body })) > 1 {
 		return // The frame could not say which subscription it means.
 	}
-	isWrong := g.ackMistake != "" && g.ackMistake != lateAck && !g.oneIn(3)
-	if isWrong && (!g.settleWrongly(c, command, m) || c.conn == "") {
-		return
-	}
+	unackedBefore := c.unacked
 	id := m.headers["subscription"]
 	isCumulative := slices.ContainsFunc(c.subscriptions, func(s subscription) bool { return s.id == id && s.ackMode == "client" })
 	earlier := filter(c.unacked[:i], func(other response) bool { return !isCumulative || other.headers["subscription"] != id })
 	c.unacked = append(earlier, c.unacked[i+1:]...)
-	if !isWrong {
+	if g.ackMistake == "" || g.ackMistake == lateAck || g.oneIn(3) {
 		c.lastAck = g.frame(c, situation, g.maybeInTransaction(c, ackWords(c, command, m))...)
 		g.do(c.lastAck)
+	} else if !g.settleWrongly(c, command, m) && c.conn != "" {
+		c.unacked = unackedBefore
 	}
 }
 

@@ -65,7 +65,7 @@ func (g *generator) useSlashes() {
 	g.places, g.replyTo = append(g.places, p, p), names
 }
 
-// These are the mistakes in an ACK or a NACK. Each is also the start of the frame's receipt, which knownKinds can match.
+// These are the mistakes in an ACK or a NACK. Each also starts the frame's receipt, so knownKinds can match it.
 const (
 	wrongSubscription = "wrong-subscription"
 	malformedID       = "malformed-id"

@@ -22,6 +22,11 @@ func startWithDefinitions(brokerName, dir string, args ...string) (stoppableServ
 	if err := writeDefinitions(path); err != nil {
 		return nil, err
 	}
+	return startWithDefinitionsFile(brokerName, dir, path, args...)
+}
+
+// startWithDefinitionsFile is like startWithDefinitions for an existing file. path must be absolute.
+func startWithDefinitionsFile(brokerName, dir, path string, args ...string) (stoppableServer, error) {
 	if brokerName == judges.RabbitMQ {
 		return startRabbitMQWithDefinitions(dir, path)
 	}

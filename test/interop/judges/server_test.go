@@ -58,7 +58,8 @@ var sharedQueueMu sync.Mutex
 
 // serverFor returns a running instance of the named broker for a scripted session. Most sessions share one instance. A
 // session that restarts the broker gets its own instance. On natstomp, the sessions that need authentication share a
-// second instance that has it enabled, and each profile has its own instances.
+// second instance that has it enabled, and each profile has its own instances. The sessions in testdata/exchange use the
+// definitions in that directory.
 func serverFor(t *testing.T, pool *testserver.Pool[stoppableServer], brokerName string, session *judges.ScriptedSession) judges.Server {
 	t.Helper()
 	if strings.Contains(session.String(), "ActiveMQ.DLQ") {
@@ -76,7 +77,16 @@ func serverFor(t *testing.T, pool *testserver.Pool[stoppableServer], brokerName 
 	if session.Profile != "" && brokerName == judges.Natstomp {
 		key, args = key+" with profile "+session.Profile, []string{"--profile", session.Profile}
 	}
-	server, err := pool.Get(key, func(dir string) (stoppableServer, error) { return startServer(brokerName, dir, requireLogin, args...) })
+	start := func(dir string) (stoppableServer, error) { return startServer(brokerName, dir, requireLogin, args...) }
+	if strings.HasPrefix(session.Name, "exchange/") && brokerName != judges.ActiveMQ {
+		path, err := filepath.Abs("testdata/exchange/definitions.json")
+		if err != nil {
+			t.Fatal(err)
+		}
+		key += " with definitions"
+		start = func(dir string) (stoppableServer, error) { return startWithDefinitionsFile(brokerName, dir, path) }
+	}
+	server, err := pool.Get(key, start)
 	if err != nil {
 		t.Fatal(err)
 	}

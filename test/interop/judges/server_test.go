@@ -58,8 +58,8 @@ var sharedQueueMu sync.Mutex
 
 // serverFor returns a running instance of the named broker for a scripted session. Most sessions share one instance. A
 // session that restarts the broker gets its own instance. On natstomp, the sessions that need authentication share a
-// second instance that has it enabled, and each profile has its own instances. The sessions in testdata/exchange use the
-// definitions in that directory.
+// second instance that has it enabled, and each profile has its own instances. The sessions in testdata/exchange use
+// the definitions in that directory.
 func serverFor(t *testing.T, pool *testserver.Pool[stoppableServer], brokerName string, session *judges.ScriptedSession) judges.Server {
 	t.Helper()
 	if strings.Contains(session.String(), "ActiveMQ.DLQ") {

@@ -22,13 +22,21 @@ func (m *Manager) Exists(channel string, mayUseCache bool) (bool, error) {
 	if !m.cfg.Broker.IsShared() {
 		return false, nil
 	}
-	missing := m.missing.current()
+	missing := m.missing.current(m.cfg.Broker.ControlConn.ReconnectGeneration())
 	if _, isMissing := missing.Load(channel); isMissing && mayUseCache {
 		return false, nil
 	}
+	exists, err := m.discoverQueue(channel)
+	if err == nil && !exists {
+		missing.Store(channel, nil)
+	}
+	return exists, err
+}
+
+// discoverQueue asks NATS for the channel's queue, and registers the queue if it exists.
+func (m *Manager) discoverQueue(channel string) (exists bool, err error) {
 	s, err := m.cfg.Streams.FindStream(StreamName(channel))
 	if errors.Is(err, jetstream.ErrStreamNotFound) {
-		missing.Store(channel, nil)
 		return false, nil
 	}
 	if err == nil {
@@ -39,17 +47,19 @@ func (m *Manager) Exists(channel string, mayUseCache bool) (bool, error) {
 
 // missingQueues holds the channels for which NATS has recently had no queue. The zero value is ready to use.
 type missingQueues struct {
-	mu        sync.Mutex
-	channels  *sync.Map
-	createdAt time.Time
+	mu             sync.Mutex
+	channels       *sync.Map
+	createdAt      time.Time
+	connGeneration uint64
 }
 
-// current returns the set of channels. It starts an empty set after missingQueuesTTL.
-func (q *missingQueues) current() *sync.Map {
+// current returns the set of channels. It starts an empty set after missingQueuesTTL, and after a reconnect, because
+// notices are lost while the connection is broken.
+func (q *missingQueues) current(connGeneration uint64) *sync.Map {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	if time.Since(q.createdAt) >= missingQueuesTTL {
-		q.channels, q.createdAt = new(sync.Map), time.Now()
+	if time.Since(q.createdAt) >= missingQueuesTTL || connGeneration != q.connGeneration {
+		q.channels, q.createdAt, q.connGeneration = new(sync.Map), time.Now(), connGeneration
 	}
 	return q.channels
 }

@@ -2,6 +2,7 @@ package queue_test
 
 import (
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/nats-io/nats.go/jetstream"
@@ -37,8 +38,10 @@ func TestExistsWithoutNotice(t *testing.T) {
 		time.Sleep(time.Second)
 		check("b", true, true)
 
+		check("d", true, false)
 		node.Proxy.Disconnect()
 		node.WaitDisconnected()
+		synctest.Wait()
 		if _, err := node.Queues.Exists("d", true); err == nil {
 			t.Error("Exists succeeded without NATS")
 		}

@@ -244,9 +244,7 @@ func (m *Manager) lookupOrRegister(route router.Route, owner string) (*queue, er
 	kind := queueKind(route.Channel, m.cfg.Settings(route.Channel))
 	if m.cfg.Broker.IsShared() && m.table.share(kind, owner) > 0 {
 		// Another node may have created the queue. Using it then needs no room in the owner's share.
-		if s, err := m.cfg.Streams.FindStream(StreamName(route.Channel)); err == nil {
-			m.registerDiscovered(s.CachedInfo())
-		} else if !errors.Is(err, jetstream.ErrStreamNotFound) {
+		if _, err := m.discoverQueue(route.Channel); err != nil {
 			return nil, err
 		}
 	}

@@ -183,6 +183,9 @@ func IsSubscribeHeader(header string) bool {
 // Aliases returns the other spellings of a header, in order of precedence. The caller must not modify the result.
 func Aliases(header string) []string { return aliasesByHeader[header] }
 
+// Spellings returns a header's name, followed by its Aliases.
+func Spellings(header string) []string { return append([]string{header}, Aliases(header)...) }
+
 // Find returns the row that decides about a header of a SEND or SUBSCRIBE in one situation. It returns nil if the value
 // requests nothing, and for an application's own header on SEND. It does not allocate.
 func Find(situation Scope, header, value []byte) *Rule {

@@ -145,7 +145,7 @@ func TestHeaderRows(t *testing.T) {
 			if rule.Name == "durable" && scope&(compat.SubscribeTopic|compat.SubscribeReplay) != 0 {
 				s.headers += " auto-delete:true" // Otherwise the header would select another situation.
 			}
-			for _, name := range append([]string{rule.Name}, compat.Aliases(rule.Name)...) {
+			for _, name := range compat.Spellings(rule.Name) {
 				t.Run(name+"/"+s.name, func(t *testing.T) {
 					s := s
 					header := strconv.Quote(name + ":" + rule.Example)

@@ -133,7 +133,7 @@ func (s *policyServer) tryHeaderRows(host string) {
 				if rule.Scope&scope == 0 || strings.HasSuffix(frame[2], "/bound") {
 					continue
 				}
-				for _, name := range append([]string{rule.Name}, compat.Aliases(rule.Name)...) {
+				for _, name := range compat.Spellings(rule.Name) {
 					for _, value := range values {
 						c := s.loginTo(host, "ann")
 						headers := slices.Concat([]string{name, value}, frame[1:], []string{"id", "1"})

@@ -109,7 +109,7 @@ func (s *policyServer) expectHeaderRowDenied(rule *compat.Rule) {
 		if frame == nil {
 			s.t.Fatalf("deniedFrames lacks the situation %#x of the row %s", scope, rule.Name)
 		}
-		for _, name := range append([]string{rule.Name}, compat.Aliases(rule.Name)...) {
+		for _, name := range compat.Spellings(rule.Name) {
 			s.expectFrameDenied(frame[0], slices.Concat([]string{name, rule.Example}, frame[1:])...)
 		}
 	}

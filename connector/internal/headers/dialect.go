@@ -48,7 +48,7 @@ func (d Dialect) Interpret(f *frame.Frame, warn WarnFunc) *frame.Frame {
 	var ignoredNames []string
 	if d == RabbitMQ && hasQueueName(f) && asksForDurableQueue(f) {
 		// A client for several brokers also sends their names for the subscription, which RabbitMQ ignores.
-		ignoredNames = append([]string{"durable-subscription-name"}, compat.Aliases("durable-subscription-name")...)
+		ignoredNames = compat.Spellings("durable-subscription-name")
 	}
 	for _, h := range f.Headers {
 		name := string(h.Name)

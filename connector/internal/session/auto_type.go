@@ -31,7 +31,7 @@ func (c *Conn) checkAutoType(f *frame.Frame, route *router.Route, destination []
 		c.warn(compat.AutoTypedTopic, nil, destination)
 	case route.Pattern == router.Queues && c.env.Router.UsesAutoTypes():
 		rule := compat.DurableNameOnQueue
-		for _, name := range append([]string{rule.Name}, compat.Aliases(rule.Name)...) {
+		for _, name := range compat.Spellings(rule.Name) {
 			if _, ok := f.Lookup(name); ok {
 				c.warn(rule, []byte(name), destination)
 				headers.Remove(f, name)

@@ -87,11 +87,11 @@ func (c *Conn) sendToOneDestination(f *frame.Frame) error {
 	}
 	name, key, isExchange := router.ExchangeOf(route)
 	isListedExchange := isExchange && c.env.Exchanges[name] != nil
-	switch destination := headers.Destination(f.Headers); {
+	switch {
 	case isListedExchange && c.env.Dialect == headers.RabbitMQ:
 		f.Headers = append(f.Headers, message.ExchangeStamp(router.LocalName(name), key))
-	case !isExchange && c.env.Dialect.IsForeign() && route.HasOwnSpelling(destination):
-		f.Headers = append(f.Headers, message.SpellingStamp(c.spell(route, string(destination))))
+	case !isExchange && c.env.Dialect.IsForeign() && route.HasOwnSpelling(headers.Destination(f.Headers)):
+		f.Headers = append(f.Headers, message.SpellingStamp(c.spell(route, string(headers.Destination(f.Headers)))))
 	}
 	if isListedExchange || route.Pattern == router.Queues && headers.HasSchedule(f) {
 		return c.sendToTargets(f, []exchange.Target{{Destination: f.Get("destination"), Route: route}}, false)

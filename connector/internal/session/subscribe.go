@@ -284,8 +284,7 @@ func (c *Conn) destinationHeader(route router.Route, destination, key string) st
 		return key[1:]
 	case route.Wildcard && (route.Pattern != router.Queues || route.IsQueueWildcard()):
 		return ""
-	case c.env.Dialect == headers.RabbitMQ && c.nats == nil && c.transport != InProcess &&
-		!route.Wildcard && route.VirtualTopicChannel() != "":
+	case c.usesRabbitMQNames() && !route.Wildcard && route.VirtualTopicChannel() != "":
 		return "/topic/" + router.LocalName(route.VirtualTopicChannel())
 	}
 	return c.env.Dialect.Spell(route, destination)

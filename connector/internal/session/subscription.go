@@ -100,9 +100,14 @@ func (s *subscription) deliveryOptions() message.DeliveryOptions {
 	return message.DeliveryOptions{
 		Version: s.conn.encoding, Destination: s.destination, UseDotSeparator: usesDotSeparator, Selector: s.selector, Account: s.conn.workAccount,
 		Defaults: s.conn.env.MessageDefaults, IsJMS: s.hasStableIDs(), ShowHost: s.conn.transport == InProcess, IsForGateway: s.nats != nil,
-		UseRabbitMQNames: s.conn.env.Dialect == headers.RabbitMQ && s.conn.transport != InProcess && s.nats == nil,
+		UseRabbitMQNames: s.conn.usesRabbitMQNames(),
 		Omissions:        s.conn.env.Logs.Compatibility, OmittedPrefix: s.omittedPrefix,
 	}
+}
+
+// usesRabbitMQNames reports whether the destination headers for this client follow RabbitMQ.
+func (c *Conn) usesRabbitMQNames() bool {
+	return c.env.Dialect == headers.RabbitMQ && c.transport != InProcess && c.nats == nil
 }
 
 // storedDeliveryOptions is like deliveryOptions, for a subscription to stored messages. f is the SUBSCRIBE.

@@ -49,7 +49,8 @@ type Config struct {
 	// MemoryLimit is the memory limit of the process. The minimum is 64MiB. 0 means no limit. Near the limit, natstomp
 	// pauses publishers and closes the connections with the largest outgoing backlog. natstomp caps the total memory
 	// for partly received frames and open transactions at about half of the limit. If a Go application embeds natstomp,
-	// the application's memory counts toward the limit. Default 0.
+	// the application's memory counts toward the limit. In a container or a service with a memory limit, the natstomp
+	// program uses three quarters of that limit unless this is set. Default 0.
 	MemoryLimit Size `yaml:"memory_limit"`
 	// Queues configures queues, the destinations under /queue.
 	Queues Queues `yaml:"queues"`

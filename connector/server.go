@@ -193,14 +193,15 @@ func (s *Server) start(ctx context.Context) error {
 	}
 	var serverCtx context.Context
 	serverCtx, s.stopBackgroundTasks = context.WithCancel(context.Background())
+	s.memoryLimitGuard.Start() // Recovering a large store needs the limit too.
 	if err := s.startBridge(ctx, serverCtx); err != nil {
+		s.memoryLimitGuard.Stop()
 		s.stopBackgroundTasks()
 		s.env.Metrics.Unregister()
 		s.flushLogs()
 		return err
 	}
 	s.stopping = serverCtx.Done()
-	s.memoryLimitGuard.Start()
 	s.startAuthWatchers(serverCtx)
 	s.startStoreWatcher(serverCtx)
 	s.wg.Go(func() { s.watchForFailure(serverCtx) })

@@ -45,6 +45,7 @@ var importersByLibrary = map[string][]string{
 	"github.com/cenkalti/backoff/v5":             {"bridge/broker", "cmd/natstomp/...", "connector"},
 	"github.com/HdrHistogram/hdrhistogram-go":    {"cmd/natstomp/..."},
 	"github.com/agnivade/levenshtein":            {"cmd/natstomp/..."},
+	"github.com/KimMachineGun/automemlimit":      {"cmd/natstomp"},
 	"github.com/spf13":                           {"cmd/natstomp/..."},
 	"go.yaml.in/yaml/v3":                         {"cmd/natstomp/..."},
 	"golang.org/x/crypto":                        {"bridge/internal/nodestore", "connector/auth"},

@@ -59,6 +59,9 @@ func formatStartupBanner(build buildInfo, config settings.LoadedConfig, status c
 	if status.Durability != "" {
 		addLine("durability", describeDurability(status.Durability))
 	}
+	if limit := config.Config.MemoryLimit; limit != 0 {
+		addLine("memory limit", limit.String())
+	}
 	addLine("auth", describeAuthMode(status.AuthMode))
 	if status.NotReadyReason == "" {
 		text.WriteString("ready\n")

@@ -77,8 +77,8 @@ func adjustBlockSizes(ctx context.Context, srv *natsserver.Server, log *slog.Log
 		knownCount int
 		scannedAt  time.Time
 	)
+	sizer.budget.Store(blockBudget())
 	for {
-		sizer.budget.Store(blockBudget()) // memory_limit takes effect only at the end of the start.
 		if count := countStores(srv); count != knownCount || time.Since(scannedAt) >= storeScanInterval {
 			current := make(map[any]bool, count)
 			for _, store := range listFileStores(srv) {

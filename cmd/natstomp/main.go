@@ -3,6 +3,8 @@ package main
 import (
 	"os"
 
+	"github.com/KimMachineGun/automemlimit/memlimit"
+
 	"github.com/natstomp/natstomp/bridge/broker"
 	"github.com/natstomp/natstomp/cmd/natstomp/internal/cli"
 )
@@ -14,5 +16,9 @@ func main() {
 	}
 	enableFastFailover()
 	broker.EnableSmallBlocks(adjustBlockSizes)
-	os.Exit(run(os.Args[1:], cli.Process{Environ: os.Environ(), Stdin: os.Stdin, Stdout: os.Stdout, Stderr: os.Stderr}))
+	p := cli.Process{Environ: os.Environ(), Stdin: os.Stdin, Stdout: os.Stdout, Stderr: os.Stderr}
+	if limit, err := memlimit.FromCgroup(); err == nil { // It fails if there is no cgroup or no limit.
+		p.CgroupMemory = limit
+	}
+	os.Exit(run(os.Args[1:], p))
 }

@@ -13,8 +13,8 @@ import (
 	"github.com/natstomp/natstomp/router"
 )
 
-// minMemoryLimit is the smallest valid memory_limit other than 0.
-const minMemoryLimit config.Size = 64 << 20
+// MinMemoryLimit is the smallest valid memory_limit other than 0.
+const MinMemoryLimit config.Size = 64 << 20
 
 // ValidationInput is the part of connector.Config that is validated.
 type ValidationInput struct {
@@ -58,7 +58,7 @@ func Validate(c ValidationInput) error {
 	v.checkHeaders(c.Headers)
 	v.checkLimits(c.Limits)
 	if c.MemoryLimit != 0 {
-		checkMin(v, "memory_limit", c.MemoryLimit, minMemoryLimit, "0 disables the limit")
+		checkMin(v, "memory_limit", c.MemoryLimit, MinMemoryLimit, "0 disables the limit")
 	}
 	v.checkQueues(c)
 	v.checkStore(c)

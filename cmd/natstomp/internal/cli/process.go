@@ -11,6 +11,7 @@ type Process struct {
 	Environ        []string // "NAME=value" entries, as returned by os.Environ
 	Stdin          io.Reader
 	Stdout, Stderr io.Writer
+	CgroupMemory   uint64 // the memory limit of the container or service in bytes, or 0 without one
 }
 
 // Getenv returns the value of an environment variable, or "" if it is not set.

@@ -37,10 +37,11 @@ type LoadedConfig struct {
 // loader merges the layers of the configuration: defaults, profile, file, environment and flags. It can be used only
 // once.
 type loader struct {
-	environ     []string       // "NAME=value" entries, as returned by os.Environ
-	searchPaths []string       // files to try if none is specified
-	flags       *pflag.FlagSet // populated by addSettingFlags
-	isLenient   bool           // use the readable parts of a broken configuration file
+	environ      []string       // "NAME=value" entries, as returned by os.Environ
+	searchPaths  []string       // files to try if none is specified
+	flags        *pflag.FlagSet // populated by addSettingFlags
+	cgroupMemory uint64         // see cli.Process
+	isLenient    bool           // use the readable parts of a broken configuration file
 
 	keys         []settingKey
 	valuesByPath map[string]any    // parsed values by path; later layers overwrite earlier ones
@@ -54,9 +55,10 @@ func defaultSearchPaths() []string {
 	return []string{"natstomp.yaml", "/etc/natstomp/natstomp.yaml"}
 }
 
-func newLoader(environ []string, flags *pflag.FlagSet) *loader {
+func newLoader(p cli.Process, flags *pflag.FlagSet) *loader {
 	return &loader{
-		environ:      environ,
+		environ:      p.Environ,
+		cgroupMemory: p.CgroupMemory,
 		searchPaths:  defaultSearchPaths(),
 		flags:        flags,
 		keys:         configKeys(),
@@ -86,7 +88,7 @@ func (l *loader) load(explicitFile string) (LoadedConfig, error) {
 // Check validates the text of a configuration file and the files that it names, without the environment and flags. If
 // the configuration is invalid, the error is of type Errors.
 func Check(text []byte) error {
-	l := newLoader(nil, &pflag.FlagSet{})
+	l := newLoader(cli.Process{}, &pflag.FlagSet{})
 	f := newFileParser("", l.keys)
 	f.parse(string(text))
 	l.searchPaths, l.errs, l.sources, l.valuesByPath = nil, f.errs, f.sources, f.values
@@ -124,6 +126,7 @@ func (l *loader) merge(explicitFile string) (commandConfig, string, error) {
 	}
 	l.dropUnusedCreds()
 	l.loadProfile()
+	l.loadMemoryLimit()
 	for _, k := range l.keys {
 		if value, ok := l.valuesByPath[k.path]; ok {
 			k.fieldInConfig(&config).Set(reflect.ValueOf(value))

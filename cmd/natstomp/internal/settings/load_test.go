@@ -11,6 +11,7 @@ import (
 
 	"github.com/spf13/pflag"
 
+	"github.com/natstomp/natstomp/cmd/natstomp/internal/cli"
 	"github.com/natstomp/natstomp/connector"
 )
 
@@ -29,7 +30,7 @@ func (in configInputs) newLoader(t *testing.T) *loader {
 	if err := flags.Parse(in.args); err != nil {
 		t.Fatal(err)
 	}
-	l := newLoader(in.environ, flags)
+	l := newLoader(cli.Process{Environ: in.environ}, flags)
 	l.searchPaths = nil
 	return l
 }

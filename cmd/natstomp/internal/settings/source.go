@@ -66,12 +66,12 @@ func (s *Source) HideFlagsExcept(paths ...string) {
 
 // Load reads and validates the configuration. If it is invalid, the error is of type Errors.
 func (s *Source) Load() (LoadedConfig, error) {
-	return newLoader(s.process.Environ, s.command.Flags()).load(s.file)
+	return newLoader(s.process, s.command.Flags()).load(s.file)
 }
 
 // loadAndWarn is like Load, but also prints warnings to stderr, even if the configuration is invalid.
 func (s *Source) loadAndWarn() (LoadedConfig, error) {
-	l := newLoader(s.process.Environ, s.command.Flags())
+	l := newLoader(s.process, s.command.Flags())
 	loadedConfig, err := l.load(s.file)
 	s.printWarnings(l)
 	return loadedConfig, err
@@ -88,7 +88,7 @@ func (s *Source) printWarnings(l *loader) {
 // other errors. The first call loads the configuration and prints its warnings to stderr.
 func (s *Source) Config(paths ...string) (connector.Config, error) {
 	if s.cachedConfig == nil {
-		l := newLoader(s.process.Environ, s.command.Flags())
+		l := newLoader(s.process, s.command.Flags())
 		config, _, err := l.merge(s.file)
 		if err != nil {
 			return connector.Config{}, err
@@ -116,7 +116,7 @@ func (s *Source) Config(paths ...string) (connector.Config, error) {
 // default value. The exception is a --config file that does not exist: Lookup then fails, because the default could
 // send the command to the wrong broker after a typo in the file name. Lookup never fails otherwise.
 func (s *Source) Lookup(path string) (connector.Config, error) {
-	l := newLoader(s.process.Environ, s.command.Flags())
+	l := newLoader(s.process, s.command.Flags())
 	l.isLenient = true
 	config, _, _ := l.merge(s.file) // A lenient loader records all errors in l.errs.
 	_, isSet := l.valuesByPath[path]

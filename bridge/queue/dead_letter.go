@@ -19,7 +19,7 @@ import (
 // empty channel stands for the destination's own dead-letter queue (see router.Router.DeadLetterQueue).
 //
 // ok is false if failed messages stay in source, because it is a dead-letter queue without a target of its own. The
-// rule is in docs/reference/queues.md. DeadLetterTarget does not block.
+// rule is in docs/reference/queue-failures.md. DeadLetterTarget does not block.
 func (m *Manager) DeadLetterTarget(source router.Route) (channel string, ok bool) {
 	if source.Pattern != router.Queues {
 		return source.Host().Channel(m.cfg.DeadLetterQueue), true

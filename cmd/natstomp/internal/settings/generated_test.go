@@ -253,7 +253,7 @@ var sectionIntroductions = map[string]string{
 		"been delivered and acknowledged.",
 	"headers":      "These settings control the [headers](headers.md) that natstomp adds or verifies.",
 	"limits":       "These settings limit the resources that clients can use. See [Limits](limits.md).",
-	"queues":       "These settings apply to [queues](queues.md).",
+	"queues":       "These settings apply to [queues](queues.md). See also [Queue limits](queue-limits.md).",
 	"store":        "These settings apply to [stored topics](stored-topics.md) and durable subscriptions.",
 	"rpc":          "These settings apply to [requests](requests.md) to `/command` and `/query` destinations.",
 	"transactions": "These settings apply to [transactions](transactions.md).",

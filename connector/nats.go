@@ -239,6 +239,10 @@ func (s *Server) startBridge(ctx, serverCtx context.Context) error {
 		return errors.Join(err, b.Stop(minNATSStopTimeout, watermarks))
 	}
 	s.nodeGroup = cluster.NewGroup(b.ControlConn, b.NodeName(), s.log, s.nodeHandlers())
+	queues := s.cfg.Queues
+	if s.cfg.MemoryLimit > 0 { // Larger windows could keep publishers paused.
+		queues.DispatchMemory = min(queues.DispatchMemory, s.cfg.MemoryLimit/4)
+	}
 	s.bridge = bridge.New(bridge.Config{
 		NodeName:        s.nodeGroup.Name(),
 		Broker:          b,
@@ -251,7 +255,7 @@ func (s *Server) startBridge(ctx, serverCtx context.Context) error {
 		MessageDefaults: s.env.MessageDefaults,
 		Watermarks:      watermarks,
 		Limits:          s.cfg.Limits,
-		Queues:          s.cfg.Queues,
+		Queues:          queues,
 		Store:           s.cfg.Store,
 		QueueSettings:   resolve.BridgeQueueSettings(&s.cfg.Queues, s.env.DeclaredQueues, s.cfg.NATS.External()),
 		IsSessionQueue:  resolve.SessionQueueMatcher(&s.cfg.Queues, s.env.DeclaredQueues),

@@ -63,7 +63,7 @@ type Queues struct {
 	// groups and priorities. The range is 1 to 100000. Default 10000.
 	DispatchWindow int `yaml:"dispatch_window"`
 	// DispatchMemory limits the memory that the dispatch windows of all queues use on this node. One queue uses at most
-	// half of it. The minimum is 1 MiB. Default 128 MiB.
+	// half of it. The minimum is 1 MiB. The windows never use more than a quarter of memory_limit. Default 128 MiB.
 	DispatchMemory Size `yaml:"dispatch_memory"`
 	// Sessions lists patterns of queue names, as in queues.auto_delete, such as *-user* for Spring's user destinations.
 	// A matching queue is a session queue. It costs little and does not count towards limits.queues, but has only one

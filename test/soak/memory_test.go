@@ -94,20 +94,34 @@ func TestMemoryLimit(t *testing.T) {
 	}
 }
 
-// TestMemoryLimitClosesStalledReplays fills the memory with replays that are not read. The server spares such clients
-// at first, but must close some of them in the end, so that publishers can resume.
-func TestMemoryLimitClosesStalledReplays(t *testing.T) {
+// TestMemoryLimitWithStalledReplays starts replays that are not read. The process must stay within its memory limit,
+// and serve the other clients. It may close stalled clients only if one message for each of them does not fit.
+func TestMemoryLimitWithStalledReplays(t *testing.T) {
 	tier.Long(t)
-	srv := testserver.Start(t, "--memory-limit", "128MiB")
-	publisher := rig.Connect(t, srv.TCPAddr)
-	for range 200 {
-		publisher.SendFrameWithReceipt(rig.Send("/topic-store/a", make([]byte, 100<<10)))
+	const backlogBytes, replayCount = 30 << 20, 70
+	for messageBytes, mustClose := range map[int]bool{100 << 10: false, 3 << 20: true} {
+		t.Run(strconv.Itoa(messageBytes), func(t *testing.T) {
+			srv := testserver.Start(t, "--memory-limit", fmt.Sprintf("%dMiB", floodMemoryLimit>>20))
+			client := rig.Connect(t, srv.TCPAddr)
+			for range backlogBytes / messageBytes {
+				client.SendFrameWithReceipt(rig.Send("/topic-store/a", make([]byte, messageBytes)))
+			}
+			for range replayCount {
+				rig.Connect(t, srv.TCPAddr).Subscribe("1", "/topic-store/a", "x-start", "first")
+			}
+			client.Subscribe("1", "/topic-store/a", "x-start", "first")
+			for range backlogBytes / messageBytes {
+				client.ExpectFrame("MESSAGE")
+			}
+			poll.Equal(t, "connections were closed", func() (got, want any) {
+				return readIntMetric(t, srv, "natstomp_memory_closed_total") > 0, mustClose
+			})
+			client.SendFrameWithReceipt(rig.Send("/topic/a", "after the pause"))
+			if peak := srv.Memory(t, "VmHWM"); peak > maxFloodRSS {
+				t.Errorf("the process had %d MiB, want at most %d MiB", peak>>20, maxFloodRSS>>20)
+			}
+		})
 	}
-	for range 16 {
-		rig.Connect(t, srv.TCPAddr).Subscribe("1", "/topic-store/a", "x-start", "first")
-	}
-	poll.True(t, "closed connections", func() bool { return readIntMetric(t, srv, "natstomp_memory_closed_total") > 0 })
-	publisher.SendFrameWithReceipt(rig.Send("/topic/a", "after the pause"))
 }
 
 // floodStats holds the measurements of watchFlood.

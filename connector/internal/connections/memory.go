@@ -59,11 +59,25 @@ func (r *Registry) LimitMemory(limit config.Size) *memlimit.Guard {
 			}
 			log.logPauseChange(paused, usedBytes, budget.ReservedBytes())
 		},
+		PulledBytes: func() (total int) {
+			for _, c := range r.Conns() {
+				total += c.PulledBytes()
+			}
+			return total
+		},
+		WakePulls: func() {
+			for _, c := range r.Conns() {
+				c.WakePulls()
+			}
+		},
 		Shed: func(targetBytes uint64, reason memlimit.ShedReason) uint64 {
 			freedBytes := r.closeStalledReaders(int(targetBytes), reason)
 			freedBytes += r.closeMemoryHolders(int(targetBytes)-freedBytes, reason == memlimit.ReasonLongPause)
+			if freedBytes == 0 && r.env.MemoryGuard.ReadAheadBytes() == 0 { // The other consumers are waiting too.
+				freedBytes = r.closeBusyWorkers(int(targetBytes), int(limit/largeUserDivisor), (*session.Conn).StalledPulledBytes)
+			}
 			if freedBytes == 0 && reason == memlimit.ReasonLongPause {
-				freedBytes = r.closeBusyWorkers(int(targetBytes), int(limit/largeUserDivisor))
+				freedBytes = r.closeBusyWorkers(int(targetBytes), int(limit/largeUserDivisor), (*session.Conn).SlowPulledBytes)
 			}
 			if freedBytes == 0 && reason == memlimit.ReasonLongPause {
 				if freedBytes = r.env.SubscriptionMemory.Shed(int(targetBytes), int(limit/largeUserDivisor)); freedBytes == 0 {
@@ -149,9 +163,9 @@ func (r *Registry) closeStalledReaders(targetBytes int, reason memlimit.ShedReas
 
 // closeBusyWorkers is like closeStalledReaders, for clients that are behind only on stored messages. It closes none
 // while their outboxes together hold at most allowedBytes, because that would hardly help.
-func (r *Registry) closeBusyWorkers(targetBytes, allowedBytes int) int {
-	_, totalBytes := r.pickLargestConns(math.MaxInt, (*session.Conn).SlowPulledBytes)
-	workers, freedBytes := r.pickLargestConns(min(targetBytes, totalBytes-allowedBytes), (*session.Conn).SlowPulledBytes)
+func (r *Registry) closeBusyWorkers(targetBytes, allowedBytes int, sizeOf func(*session.Conn) int) int {
+	_, totalBytes := r.pickLargestConns(math.MaxInt, sizeOf)
+	workers, freedBytes := r.pickLargestConns(min(targetBytes, totalBytes-allowedBytes), sizeOf)
 	for _, c := range workers {
 		c.CloseForMemory()
 	}

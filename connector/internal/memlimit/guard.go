@@ -21,6 +21,10 @@ const (
 	copiesPerMessage = 3
 	// minShedInterval is the minimum time between two attempts to free memory by closing connections.
 	minShedInterval = 100 * time.Millisecond
+	// A connection may fetch stored messages until 1/readAheadDivisor of the limit waits to be written to it.
+	readAheadDivisor = 512
+	// While publishers are paused, all connections together may do so up to 1/totalReadAheadDivisor of the limit.
+	totalReadAheadDivisor = 8
 )
 
 // The thresholds of memory use, as fractions of the memory limit. The memory above shedMemoryRatio is a reserve. It
@@ -69,15 +73,21 @@ type GuardConfig struct {
 	// OnPauseChange is called at the start and the end of each pause, with the memory in use. The Guard calls it from
 	// its own goroutine.
 	OnPauseChange func(paused bool, usedBytes uint64)
+	// PulledBytes returns the size of the stored messages that wait to be written to all clients. The Guard calls it
+	// from its own goroutine, while publishers are paused.
+	PulledBytes func() int
+	// WakePulls is called from the Guard's goroutine when ReadAheadBytes has stopped returning 0.
+	WakePulls func()
 }
 
 // Guard monitors the memory of the process between Start and Stop. Its other methods are safe for concurrent use. A nil
 // Guard never pauses.
 type Guard struct {
-	cfg        GuardConfig
-	paused     atomic.Bool
-	readMemory func() uint64
-	runGC      func()
+	cfg            GuardConfig
+	paused         atomic.Bool
+	arePullsPaused atomic.Bool
+	readMemory     func() uint64
+	runGC          func()
 
 	lastUsedBytes   atomic.Uint64 // memory in use at the last poll
 	throttledBytes  atomic.Uint64 // estimated memory for the messages passed to Throttle since the last poll
@@ -156,6 +166,18 @@ func (g *Guard) Stop() {
 // Paused reports whether publishers must wait because memory is low.
 func (g *Guard) Paused() bool { return g != nil && g.paused.Load() }
 
+// ReadAheadBytes returns how many bytes of stored messages may wait to be written to one client. It is 0 while memory
+// is short because of such messages.
+func (g *Guard) ReadAheadBytes() int {
+	switch {
+	case g == nil:
+		return math.MaxInt
+	case g.arePullsPaused.Load():
+		return 0
+	}
+	return int(g.cfg.Limit / readAheadDivisor)
+}
+
 // Wait blocks while the Guard is paused. It returns false if cancel is closed first.
 func (g *Guard) Wait(cancel <-chan struct{}) bool {
 	for g.Paused() {
@@ -212,6 +234,10 @@ func (g *Guard) poll(now time.Time) {
 	g.lastUsedBytes.Store(usedBytes)
 	g.throttledBytes.Store(0)
 	g.applyThresholds(now, usedBytes)
+	mustPausePulls := g.paused.Load() && g.cfg.PulledBytes() > int(g.cfg.Limit/totalReadAheadDivisor)
+	if g.arePullsPaused.Swap(mustPausePulls) && !mustPausePulls {
+		g.cfg.WakePulls()
+	}
 	g.grantThrottlePermit(now, usedBytes)
 	g.cfg.FrameAndTxBudget.grantWaiters(!g.paused.Load())
 	bytesToRelease, shortageStart := g.cfg.FrameAndTxBudget.bytesToRelease()

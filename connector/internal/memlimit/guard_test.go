@@ -25,6 +25,7 @@ type fixture struct {
 	releaseSizes           []int // sizes passed to FreeBudget
 	lastReleaseMayCloseAny bool  // the mayCloseAnyClient argument of the last call of FreeBudget
 	pauseChanges           []bool
+	pulledBytes, wakeCount int
 
 	mu           sync.Mutex // guards the fields below during a poll, when a garbage collection may be running
 	usedBytes    uint64
@@ -51,6 +52,8 @@ func newFixture() *fixture {
 			return n
 		},
 		OnPauseChange: func(paused bool, _ uint64) { f.pauseChanges = append(f.pauseChanges, paused) },
+		PulledBytes:   func() int { return f.pulledBytes },
+		WakePulls:     func() { f.wakeCount++ },
 	})
 	f.FakeMemory(func() uint64 {
 		f.mu.Lock()
@@ -101,6 +104,19 @@ func TestPauseBeginsAtTheHighMark(t *testing.T) {
 	}
 	if len(f.shedSizes) != 0 {
 		t.Errorf("load was shed: %v", f.shedSizes)
+	}
+}
+
+func TestPullsPauseOnlyIfTheirMessagesFillTheMemory(t *testing.T) {
+	f := newFixture()
+	for _, step := range []struct{ used, pulled, wantReadAhead, wantWakeCount int }{
+		{749, 500, 1, 0}, {790, 125, 1, 0}, {790, 126, 0, 0}, {790, 125, 1, 1}, {700, 500, 0, 1}, {649, 500, 1, 2},
+	} {
+		f.pulledBytes = step.pulled
+		f.pollWithUsage(uint64(step.used))
+		if got := f.ReadAheadBytes(); got != step.wantReadAhead || f.wakeCount != step.wantWakeCount {
+			t.Errorf("%+v: got a read-ahead of %d and %d calls of WakePulls", step, got, f.wakeCount)
+		}
 	}
 }
 

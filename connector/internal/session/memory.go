@@ -29,6 +29,30 @@ func (c *Conn) StalledOutboxBytes(now time.Time, reason memlimit.ShedReason) int
 	})
 }
 
+// PulledBytes returns the size of the stored messages in the outbox.
+func (c *Conn) PulledBytes() int {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.outbox.pulledBytes
+}
+
+// WakePulls makes the connection's subscriptions try again to fetch stored messages. It does not block.
+func (c *Conn) WakePulls() {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.credit.wakePulls(nil)
+}
+
+// StalledPulledBytes returns PulledBytes if the client has stopped reading, and otherwise 0.
+func (c *Conn) StalledPulledBytes() int {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.outbox.pulledBytes == 0 || !c.stalls.HasWorkerStalled(c.netConn, time.Now(), c.outbox.bytesWritten) {
+		return 0
+	}
+	return c.outbox.pulledBytes
+}
+
 // SlowPulledBytes returns the size of the stored messages in the outbox if the client has read less than that since
 // publishers were paused, and otherwise 0.
 func (c *Conn) SlowPulledBytes() int {

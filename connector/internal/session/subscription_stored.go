@@ -41,7 +41,8 @@ func (s *storedSubscription) canFetch() bool {
 
 // freeOutboxBytes returns the room for stored messages in the outbox, which may be negative. The caller holds conn.mu.
 func (s *storedSubscription) freeOutboxBytes() int {
-	return int(s.conn.env.Limits.PendingBytes)/2 - s.conn.outbox.pendingBytes()
+	env, outbox := s.conn.env, &s.conn.outbox
+	return min(int(env.Limits.PendingBytes)/2-outbox.pendingBytes(), env.MemoryGuard.ReadAheadBytes()-outbox.pulledBytes)
 }
 
 // Credit implements stream.OrderedReceiver. It returns how many more messages and bytes a replay may fetch.

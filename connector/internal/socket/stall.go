@@ -108,6 +108,8 @@ const (
 	// stallTimeout is how long a client may be inactive before it can be closed to free memory. A client is inactive if
 	// it does not read its output, or if it does not continue an unfinished frame or transaction.
 	stallTimeout = 3 * time.Second
+	// workerStallTimeout replaces stallTimeout for a client that is behind only on stored messages.
+	workerStallTimeout = 10 * time.Second
 	// When memory is nearly exhausted, a topic subscriber is closed sooner than after stallTimeout, because its backlog
 	// can grow very fast. It is closed if it has urgentBacklogBytes of unread output and has not read for
 	// urgentStallTimeout.
@@ -138,6 +140,11 @@ func (d *StallDetector) RecordPauseStart(bytesWritten uint64) { d.bytesWrittenAt
 // IsSlow reports whether more bytes are pending than the client has read since publishers were paused.
 func (d *StallDetector) IsSlow(bytesWritten uint64, pendingBytes int) bool {
 	return bytesWritten-d.bytesWrittenAtPause < uint64(pendingBytes)
+}
+
+// HasWorkerStalled reports whether the client of nc has read nothing for 10 s. Call it only while output is pending.
+func (d *StallDetector) HasWorkerStalled(nc net.Conn, now time.Time, bytesWritten uint64) bool {
+	return d.writeTimer.observe(bytesWritten-uint64(listen.UnackedTCPBytes(nc)), now) >= workerStallTimeout
 }
 
 // StalledOutputBytes returns out.PendingBytes if the client of nc has stopped reading, and otherwise 0. It returns 0

@@ -29,12 +29,12 @@ var foreignFormats = []struct {
 	{
 		regexp.MustCompile(`(?i)"ClientID"\s*:`),
 		"looks like KubeMQ's access rules; " + rewriteAdvice + ", with wildcards instead of regular expressions " +
-			"(see docs/migrate/kubemq.md)",
+			"(see https://natstomp.github.io/natstomp/migrate/kubemq/)",
 	},
 	{
 		regexp.MustCompile(`urn:activemq|<security-setting`),
 		"looks like a configuration of ActiveMQ Artemis; " + rewriteAdvice + ", with write for send, " +
-			"read for consume and > for # (see docs/reference/policies.md)",
+			"read for consume and > for # (see https://natstomp.github.io/natstomp/reference/policies/)",
 	},
 	{
 		regexp.MustCompile(`<(\w+:)?(broker|authorization(Plugin|Map|Entry))\b`),
@@ -47,7 +47,8 @@ var foreignFormats = []struct {
 	{
 		regexp.MustCompile(`(?m)^\s*p\s*,.*,`),
 		"looks like a policy for a Casbin model with fewer fields; " + rewriteAdvice +
-			", and start the names of roles with " + rolePrefix + " (see docs/reference/policies.md)",
+			", and start the names of roles with " + rolePrefix +
+			" (see https://natstomp.github.io/natstomp/reference/policies/)",
 	},
 }
 
@@ -67,5 +68,5 @@ func describeForeignFormat(text string) string {
 		}
 	}
 	return "is not a natstomp policy, which is a CSV file in UTF-8; " + rewriteAdvice +
-		" (see docs/reference/policies.md)"
+		" (see https://natstomp.github.io/natstomp/reference/policies/)"
 }

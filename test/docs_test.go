@@ -81,6 +81,21 @@ func TestCodeNamesExistingPages(t *testing.T) {
 	}
 }
 
+// TestSiteURLs checks that each URL of the documentation site names an existing page and heading.
+func TestSiteURLs(t *testing.T) {
+	urlPattern := regexp.MustCompile(`natstomp\.github\.io/natstomp/([\w/-]*(?:\.\w+)?)(?:#([\w-]+))?`)
+	for _, path := range repositoryFiles(t, ".go", ".js", ".html", ".md", ".txt", ".yaml", ".yml") {
+		for _, m := range urlPattern.FindAllStringSubmatch(readFile(t, path), -1) {
+			page := "../docs/" + cmp.Or(strings.TrimSuffix(m[1], "/"), "README") + ".md"
+			if _, err := os.Stat(page); err != nil {
+				t.Errorf("%s: %v", path, err)
+			} else if m[2] != "" && !headingAnchors(readProse(t, page))[m[2]] {
+				t.Errorf("%s: %s has no heading #%s", path, page, m[2])
+			}
+		}
+	}
+}
+
 func TestReadmeIsShort(t *testing.T) {
 	const maxLines = 150
 	if lines := strings.Count(readFile(t, "../README.md"), "\n"); lines > maxLines {

@@ -95,7 +95,7 @@ func (r *cliReference) writeCommand(c *cobra.Command, headingMarker string) {
 		if strings.HasPrefix(paragraph, "  ") {
 			fmt.Fprintf(&r.Builder, "\n```text\n%s\n```\n", removeIndent(paragraph))
 		} else {
-			fmt.Fprintf(&r.Builder, "\n%s\n", cli.MarkdownText(paragraph))
+			fmt.Fprintf(&r.Builder, "\n%s\n", linkPages(cli.MarkdownText(paragraph)))
 		}
 	}
 	r.writeFlags(c.Flags())
@@ -151,6 +151,12 @@ func (r *cliReference) writeFlagTable(flags *pflag.FlagSet) {
 		usage = cli.MarkdownCell(envVarNotePattern.ReplaceAllString(usage, ""))
 		fmt.Fprintf(&r.Builder, "| `%s` | %s | %s. |\n", syntax, defaultCell, strings.ToUpper(usage[:1])+usage[1:])
 	})
+}
+
+// linkPages turns the URLs of the documentation site into relative links.
+func linkPages(markdown string) string {
+	return regexp.MustCompile("`https://natstomp[.]github[.]io/natstomp/([^`]+)/(#[^`]+)?`").
+		ReplaceAllString(markdown, "[$1](../$1.md$2)")
 }
 
 // TestDurationFlagsAcceptDays fails for a flag that was added with pflag's DurationVar instead of cli.DurationVar.

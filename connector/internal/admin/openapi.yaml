@@ -6,7 +6,8 @@ info:
     The HTTP API of the natstomp admin listener. Clients need an admin token (listeners.admin.tokens), a STOMP login
     (listeners.admin.roles) or a client certificate. If the node has no roles and no admin token, configured or
     generated, local clients need no credentials. A team member sees and does only what the policy allows over STOMP,
-    and gets the status 403 from the endpoints for administrators; docs/reference/admin-api.md has the rules.
+    and gets the status 403 from the endpoints for administrators;
+    https://natstomp.github.io/natstomp/reference/admin-api/ has the rules.
     The probes /livez, /readyz and /startupz are public. /metrics is
     public unless listeners.admin.protect_metrics is set. If the node has an admin token, the static files of the web UI
     are also public. An admin token with the role "read" cannot make changes.

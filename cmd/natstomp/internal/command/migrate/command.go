@@ -12,7 +12,8 @@ func NewCommand(p cli.Process) *cobra.Command {
 		Use:   "migrate",
 		Short: "Move from ActiveMQ or RabbitMQ to natstomp",
 		Long: `Move an installation from ActiveMQ Classic or RabbitMQ to natstomp. The steps
-are in docs/migrate/activemq.md and docs/migrate/rabbitmq.md.`,
+are in https://natstomp.github.io/natstomp/migrate/activemq/ and
+https://natstomp.github.io/natstomp/migrate/rabbitmq/.`,
 		Args: cli.RequireSubcommand,
 		RunE: func(*cobra.Command, []string) error { return nil },
 	}

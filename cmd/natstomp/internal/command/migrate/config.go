@@ -21,7 +21,8 @@ func newConfigCommand(p cli.Process) *cobra.Command {
 		Long: `Translate the configuration of ActiveMQ Classic or RabbitMQ. The command writes
 natstomp.yaml, users.txt and policy.csv. It prints a report of everything that
 it did not carry over, and saves it as report.txt. Read the report before you
-start natstomp. The rules are in docs/reference/migration.md.
+start natstomp. The rules are in
+https://natstomp.github.io/natstomp/reference/migration/.
 
 For ActiveMQ, give activemq.xml and, if it uses them, login.config, the users
 and groups files, and credentials.properties. For RabbitMQ, give the output of

@@ -24,7 +24,7 @@ func NewCommand(p cli.Process) *cobra.Command {
 		Short: "Validate, test and explain permission policies",
 		Long: `Work with policies. A policy is a file of rules that give users and roles
 permission to read from and write to destinations. The format is described in
-docs/reference/policies.md.`,
+https://natstomp.github.io/natstomp/reference/policies/.`,
 		Args: cli.RequireSubcommand,
 		RunE: func(*cobra.Command, []string) error { return nil },
 	}

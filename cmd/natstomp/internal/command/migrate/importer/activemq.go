@@ -82,7 +82,8 @@ func (t *translation) translateConnectors() {
 			t.set(n, object{listeners[address.Scheme]: address.Host})
 		}
 		if options != "" && err == nil && listeners[address.Scheme] != "" {
-			t.reportSetting(n, "The options in the URI are not translated. See docs/reference/limits.md.")
+			t.reportSetting(n, "The options in the URI are not translated. "+
+				"See https://natstomp.github.io/natstomp/reference/limits/.")
 		}
 	}
 }

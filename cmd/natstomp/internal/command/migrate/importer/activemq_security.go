@@ -85,7 +85,8 @@ func (t *translation) translateLogins(plugin *node) {
 	case plugin.name == "jaasAuthenticationPlugin", plugin.name == "jaasDualAuthenticationPlugin":
 		t.translateJAAS(plugin)
 	default:
-		t.reportAccess(skip(plugin), "These logins are not translated. See docs/reference/authentication.md.")
+		t.reportAccess(skip(plugin), "These logins are not translated. "+
+			"See https://natstomp.github.io/natstomp/reference/authentication/.")
 	}
 }
 

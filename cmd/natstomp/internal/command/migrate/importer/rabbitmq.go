@@ -140,7 +140,8 @@ func (t *translation) addDefinition(h *virtualHost, n *node) {
 		case strings.HasPrefix(q.Name, SubscriptionPrefix):
 			t.reportSetting(skip(n), "The queue belongs to a subscription to a topic. Its client must subscribe again.")
 		case q.Type == "stream":
-			t.reportAccess(skip(n), "natstomp has no stream queues. See docs/reference/stored-topics.md.")
+			t.reportAccess(skip(n), "natstomp has no stream queues. "+
+				"See https://natstomp.github.io/natstomp/reference/stored-topics/.")
 		case q.channel == "" || strings.Contains(q.Name, "%2F") || strings.Contains(q.Name, "%00"):
 			t.reportAccess(skip(n), unsupportedQueue)
 		default:

@@ -180,7 +180,7 @@ func (t *translation) grantQueues(p *permission) {
 			"destinations. Give such queues a first token of their own: use /user/queue/session.notes instead of "+
 			`/user/queue/notes, and add the rule "`+
 			rule{"<user>", queues, p.host.prefix.Channel("session.>"), read, allow}.String()+
-			`". docs/migrate/spring.md also shows how to keep the names.`)
+			`". https://natstomp.github.io/natstomp/migrate/spring/ also shows how to keep the names.`)
 	}
 }
 

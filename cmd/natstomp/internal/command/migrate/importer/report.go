@@ -58,11 +58,12 @@ var commonReasons = []struct {
 	{regexp.MustCompile(`^management`), "natstomp has its own web UI and admin API. See listeners.admin."},
 	{
 		regexp.MustCompile(`^(systemUsage|memoryLimit|producerFlowControl|limits|vm_memory.*|disk_free.*)$`),
-		"natstomp limits memory and storage differently. See docs/reference/limits.md.",
+		"natstomp limits memory and storage differently. See https://natstomp.github.io/natstomp/reference/limits/.",
 	},
 	{
 		regexp.MustCompile(`^(networkConnectors|ha-.*|cluster_.*|x-queue-type|x-quorum.*)$`),
-		"A natstomp cluster replicates all queues. See docs/guides/high-availability.md.",
+		"A natstomp cluster replicates all queues. " +
+			"See https://natstomp.github.io/natstomp/guides/high-availability/.",
 	},
 	{regexp.MustCompile(`^parameters$`), "natstomp has no shovels, federation, operator policies or limits for one virtual host."},
 	{

@@ -16,6 +16,7 @@ import (
 	"github.com/natstomp/natstomp/test/fixture/poll"
 	"github.com/natstomp/natstomp/test/fixture/rig"
 	"github.com/natstomp/natstomp/test/fixture/testserver"
+	"github.com/natstomp/natstomp/test/fixture/tier"
 )
 
 const clientsDocPath = "../../docs/guides/clients.md"
@@ -95,6 +96,39 @@ func TestDocsJavaScript(t *testing.T) {
 			ctx, cancel := context.WithTimeout(t.Context(), poll.Timeout)
 			defer cancel()
 			checkExampleOutput(t, exec.CommandContext(ctx, "node", file))
+			checkOrdersQueueEmpty(t, srv)
+		})
+	}
+}
+
+// TestDocsOtherLanguages checks that the Java, PHP and Ruby examples in the client guide work.
+func TestDocsOtherLanguages(t *testing.T) {
+	t.Parallel()
+	const jar = "/usr/share/java/activemq-stomp.jar"
+	const classPath = jar + ":/usr/share/java/activemq-client.jar"
+	for language, example := range map[string]struct {
+		debianPackages string
+		probe, flags   []string
+	}{
+		"java": {"default-jdk-headless and libactivemq-java", []string{"jar", "-tf", jar}, []string{"-cp", classPath}},
+		"php":  {"php-cli and php-stomp", []string{"php", "--ri", "stomp"}, nil},
+		"ruby": {"ruby-stomp", []string{"ruby", "-e", "require 'stomp'"}, nil},
+	} {
+		t.Run(language, func(t *testing.T) {
+			t.Parallel()
+			if exec.CommandContext(t.Context(), example.probe[0], example.probe[1:]...).Run() != nil {
+				tier.SkipMissing(t, example.debianPackages)
+			}
+			srv := testserver.Start(t)
+			_, port, _ := strings.Cut(srv.TCPAddr, ":")
+			source := extractCodeBlock(t, clientsDocPath, language, "61613", port)
+			file := filepath.Join(t.TempDir(), "Orders."+language)
+			if err := os.WriteFile(file, source, 0o600); err != nil {
+				t.Fatal(err)
+			}
+			ctx, cancel := context.WithTimeout(t.Context(), poll.Timeout)
+			defer cancel()
+			checkExampleOutput(t, exec.CommandContext(ctx, language, append(example.flags, file)...))
 			checkOrdersQueueEmpty(t, srv)
 		})
 	}

@@ -26,6 +26,7 @@
 #                     ActiveMQ, RabbitMQ 4.2 and an idle machine; see that page); PART=single, cluster or backlog runs one
 #                     part, and BASELINE=path also measures another natstomp executable
 # make dist           builds the release archives, Debian packages and Helm chart in dist/ (see deploy/release/build.sh)
+# make docs           builds the documentation site in .build/site (needs npm, and micromamba or mkdocs-material)
 # make fmt            formats the code
 #
 # TESTFLAGS is passed to go test, for example: make test TESTFLAGS='-v -run Requeue'. A target's own -run or -skip takes
@@ -154,6 +155,18 @@ judges:
 powercut: binary
 	$(GOTEST) -v -timeout 60m ./test/powercut -cuts $(CUTS)
 	$(LONGTEST) -v -run '^TestFaults$$|^TestPowerCut|^TestFrozenDisk' ./test/cluster -disks
+
+MKDOCS_MATERIAL_VERSION := 9.7.6
+MERMAID_VERSION         := 11.17.2
+MKDOCS ?= $(if $(shell command -v micromamba),.build/mkdocs-$(MKDOCS_MATERIAL_VERSION)/bin/mkdocs,mkdocs)
+
+.PHONY: docs
+docs: $(filter .build/%,$(MKDOCS))
+	npm install --prefix .build/mermaid --prefer-offline --no-audit --ignore-scripts @mermaid-js/tiny@$(MERMAID_VERSION)
+	NO_MKDOCS_2_WARNING=1 $(MKDOCS) build --config-file deploy/site/mkdocs.yml
+
+.build/mkdocs-%/bin/mkdocs:
+	micromamba create --quiet --yes --no-pyc --prefix '$(CURDIR)/.build/mkdocs-$*' --channel conda-forge mkdocs-material=$*
 
 screenshots: binary
 	TEST_BINARY='$(BINARY)' $(GO) test -count=1 -run '^TestScreenshots$$' ./test/interop \

@@ -81,3 +81,24 @@ jobs:
           gh release create "$GITHUB_REF_NAME" dist/* --repo "$GITHUB_REPOSITORY" --verify-tag \
             --title "$GITHUB_REF_NAME" --notes-file "$RUNNER_TEMP/notes.md" \
             --prerelease=${{ contains(github.ref_name, '-') }}
+
+  docs:
+    needs: release
+    if: ${{ !contains(github.ref_name, '-') }} # A prerelease does not replace the site.
+    runs-on: ubuntu-24.04
+    timeout-minutes: 15
+    permissions:
+      contents: read
+      id-token: write
+      pages: write
+    environment: github-pages
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          persist-credentials: false
+      - uses: mamba-org/setup-micromamba@v2
+      - run: make docs
+      - uses: actions/upload-pages-artifact@v4
+        with:
+          path: .build/site
+      - uses: actions/deploy-pages@v4

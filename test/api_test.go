@@ -20,7 +20,7 @@ var update = flag.Bool("update", false, "rewrite testdata/api.txt and the tables
 func TestSupportedAPI(t *testing.T) {
 	const goldenFile = "testdata/api.txt"
 	var got []string
-	for _, dir := range []string{"connector", "connector/config", "connector/frame"} {
+	for _, dir := range []string{"connector", "connector/config"} {
 		got = append(got, exportedNames(t, dir)...)
 	}
 	slices.Sort(got)

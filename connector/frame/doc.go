@@ -12,4 +12,6 @@
 // the response to an error. This package imports only the standard library.
 //
 // To read the source, start with frame.go, and then decoder.go and append.go.
+//
+// This package is not a supported API and may change in any release.
 package frame

@@ -5,38 +5,36 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/nats-io/nats.go/jetstream"
+
 	"github.com/natstomp/natstomp/connector"
 	"github.com/natstomp/natstomp/test/fixture/bubble"
+	"github.com/natstomp/natstomp/test/fixture/natstest"
 	"github.com/natstomp/natstomp/test/fixture/poll"
 	"github.com/natstomp/natstomp/test/fixture/rig"
 	"github.com/natstomp/natstomp/test/fixture/stompclient"
 )
 
-func TestStreamNameCollisionIsRejected(t *testing.T) {
+func TestTakenStreamNameIsRejected(t *testing.T) {
 	t.Parallel()
-	// A long queue name is shortened with a 32-bit hash to form the name of its JetStream stream. These two queue names
-	// were chosen to have the same hash, so they map to the same stream.
-	existingQueue, collidingQueue := "/queue/"+strings.Repeat("v", 60)+"21701", "/queue/"+strings.Repeat("v", 60)+"141902"
-	const wantError = "its NATS stream name is already in use"
-	srv := startNode(t, nil)
-	producer, c := srv.dial(), srv.dial()
-	c.subscribe(existingQueue, "auto")
-	producer.sendConfirmed(existingQueue, []byte("0"))
-	c.expectSequence(0, 0)
+	const queue, wantError = "/queue/taken", "its NATS stream name is already in use"
+	srv := startNode(t, func(c *connector.Config) { c.NATS.Embedded.Listen = "127.0.0.1:0" })
+	_, js := natstest.Connect(t, srv.Status().NATS.ClientAddress)
+	if _, err := js.CreateStream(t.Context(), jetstream.StreamConfig{Name: rig.QueueStream("taken")}); err != nil {
+		t.Fatal(err)
+	}
 	for range 2 {
 		otherClient := srv.dial()
-		otherClient.SendCommand("SUBSCRIBE", "id", "1", "destination", collidingQueue, "receipt", "r")
+		otherClient.SendCommand("SUBSCRIBE", "id", "1", "destination", queue, "receipt", "r")
 		if got := otherClient.ExpectError(wantError).Get("receipt-id"); got != "r" {
 			t.Errorf("the ERROR has receipt-id %q, want r", got)
 		}
 		otherClient = srv.dial()
-		otherClient.send(collidingQueue, []byte("stray"), "receipt", "s")
+		otherClient.send(queue, []byte("stray"), "receipt", "s")
 		if got := otherClient.ExpectError(wantError).Get("receipt-id"); got != "s" {
 			t.Errorf("the ERROR has receipt-id %q, want s", got)
 		}
 	}
-	producer.sendConfirmed(existingQueue, []byte("1"))
-	c.expectSequence(1, 1)
 }
 
 // TestCommitWithUnstorableMessageHasNoEffect checks that no message of a transaction is published if NATS cannot accept

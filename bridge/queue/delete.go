@@ -290,7 +290,7 @@ func (m *Manager) Delete(route router.Route) error {
 	// The markers of recent transactions would make the queue's stream look non-empty. Recovery may still need them, so
 	// they stay if the queue cannot be deleted anyway.
 	err := m.cfg.Streams.Retry(func(ctx context.Context) error {
-		s, err := LookUpStream(ctx, m.cfg.Broker.JS, route.Channel)
+		s, err := m.cfg.Broker.JS.Stream(ctx, StreamName(route.Channel))
 		if err != nil {
 			return err
 		}

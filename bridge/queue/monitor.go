@@ -194,7 +194,7 @@ func (m *Monitor) fetchBoundQueue(ctx context.Context, route router.Route) (Stat
 // CheckExists returns ErrNotFound if the route's queue does not exist. The queue must not be a bound queue or a
 // session queue.
 func (m *Monitor) CheckExists(ctx context.Context, route router.Route) error {
-	_, err := LookUpStream(ctx, m.cfg.Broker.JS, route.Channel)
+	_, err := m.cfg.Broker.JS.Stream(ctx, StreamName(route.Channel))
 	if errors.Is(err, jetstream.ErrStreamNotFound) {
 		return ErrNotFound
 	}

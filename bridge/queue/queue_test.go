@@ -327,14 +327,14 @@ func TestConfirmedAckRemovesMessages(t *testing.T) {
 func TestQueueStreamNames(t *testing.T) {
 	t.Parallel()
 	for _, tt := range []struct{ channel, want string }{
-		{"orders", "Q_orders_1c168adb"},
+		{"orders", "Q_orders_1c168adb00d208e42f93314529f1fa9c"},
 		{"a.b", "Q_a_b_"},
 		{"a_b", "Q_a_b_"},
 		{"grün.c#", "Q_gr-n_c-_"},
 		{strings.Repeat("x", 200), "Q_" + strings.Repeat("x", 60) + "_"},
 	} {
 		got := queue.StreamName(tt.channel)
-		if !strings.HasPrefix(got, tt.want) && got != tt.want || len(got) > 2+60+1+8 {
+		if !strings.HasPrefix(got, tt.want) && got != tt.want || len(got) > 2+60+1+32 {
 			t.Errorf("%q: got %q, want %q", tt.channel, got, tt.want)
 		}
 	}

@@ -1,10 +1,6 @@
 package queue
 
 import (
-	"cmp"
-	"context"
-	"crypto/sha256"
-	"encoding/hex"
 	"math"
 	"strconv"
 	"strings"
@@ -15,7 +11,6 @@ import (
 	"github.com/natstomp/natstomp/bridge/internal/nodestore"
 	"github.com/natstomp/natstomp/bridge/share"
 	"github.com/natstomp/natstomp/bridge/stream"
-	"github.com/natstomp/natstomp/router"
 )
 
 const (
@@ -28,8 +23,7 @@ const (
 )
 
 // StreamName returns the stream name of a channel's queue: "Q_", a readable form of the channel, and a hash of the
-// channel. In the default host, the hash has only 32 bits, so a client can find another channel with the same stream
-// name; see LookUpStream. In other hosts it has 128 bits, so that no client can take the name of their queues.
+// channel.
 func StreamName(channel string) string {
 	readableName := strings.Map(func(r rune) rune {
 		switch {
@@ -44,22 +38,7 @@ func StreamName(channel string) string {
 	if len(readableName) > maxReadableNameLength {
 		readableName = readableName[:maxReadableNameLength]
 	}
-	sum := sha256.Sum256([]byte(channel))
-	hashBytes := 4
-	if router.HostOf(channel) != "" {
-		hashBytes = 16
-	}
-	return StreamPrefix + readableName + "_" + hex.EncodeToString(sum[:hashBytes])
-}
-
-// LookUpStream returns the stream of a channel's queue. The error matches jetstream.ErrStreamNotFound if the stream is
-// missing, or belongs to another queue with the same stream name.
-func LookUpStream(ctx context.Context, js jetstream.JetStream, channel string) (jetstream.Stream, error) {
-	s, err := js.Stream(ctx, StreamName(channel))
-	if err == nil && cmp.Or(ChannelOfStream(&s.CachedInfo().Config), channel) != channel {
-		return nil, jetstream.ErrStreamNotFound
-	}
-	return s, err
+	return StreamPrefix + readableName + "_" + stream.NameHash(channel)
 }
 
 const (

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"crypto/sha256"
 	"encoding/base32"
-	"encoding/hex"
 	"strconv"
 	"strings"
 	"time"
@@ -44,15 +43,9 @@ const (
 // ID of another subscription.
 const idLength = 12
 
-// consumerNameHash returns 16 hexadecimal digits that stand for text in the name of a consumer.
-func consumerNameHash(text string) string {
-	sum := sha256.Sum256([]byte(text))
-	return hex.EncodeToString(sum[:8])
-}
-
 // VirtualQueueConsumer returns the consumer name of the virtual-topic queue with the given channel.
 func VirtualQueueConsumer(channel string) string {
-	return ConsumerPrefix + consumerNameHash("queue:"+channel)
+	return ConsumerPrefix + stream.NameHash("queue:"+channel)
 }
 
 // DurableAckFloor returns a stream sequence up to which a consumer needs no messages, given the ack floor that

@@ -2,7 +2,6 @@ package storedtopic
 
 import (
 	"fmt"
-	"strconv"
 	"time"
 
 	"github.com/nats-io/nats.go/jetstream"
@@ -49,13 +48,10 @@ type DurableID struct {
 // consumerPrefix returns the part of the consumer's name that does not depend on the route. The hashed text starts
 // differently in each case, so a client cannot choose a name that collides with another subscription.
 func (id DurableID) consumerPrefix() string {
-	switch {
-	case id.IsVirtualTopicQueue:
+	if id.IsVirtualTopicQueue {
 		return VirtualQueueConsumer(id.Name)
-	case id.Naming == NamedBySubscriptionName && id.ClientID == "" && id.Host == "":
-		return ConsumerPrefix + consumerNameHash(strconv.Itoa(len(id.Identity))+":"+id.Identity+id.Name)
 	}
-	return ConsumerPrefix + consumerNameHash(fmt.Sprintf("%s%q%q%q%q", id.Host, id.Naming, id.Identity, id.ClientID, id.Name))
+	return ConsumerPrefix + stream.NameHash(fmt.Sprintf("%s%q%q%q%q", id.Host, id.Naming, id.Identity, id.ClientID, id.Name))
 }
 
 // consumerName returns the name of the JetStream consumer of a subscription to route.
@@ -63,7 +59,7 @@ func (id DurableID) consumerName(route router.Route) string {
 	if id.Naming != NamedByID {
 		return id.consumerPrefix()
 	}
-	return id.consumerPrefix() + "_" + consumerNameHash(fmt.Sprintf("%q%q%q", route.Prefix(), route.Channel, route.Filter))
+	return id.consumerPrefix() + "_" + stream.NameHash(fmt.Sprintf("%q%q%q", route.Prefix(), route.Channel, route.Filter))
 }
 
 // hasDestination reports whether the consumer of a durable subscription was created for route.

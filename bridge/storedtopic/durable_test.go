@@ -69,8 +69,8 @@ func TestDurableNamesAreScopedByOwner(t *testing.T) {
 		t.Errorf("consumers: got %d, want %d", got, len(ids))
 	}
 	for _, name := range node.StoreConsumerNames() {
-		if len(name) != 18 || !strings.HasPrefix(name, "d_") {
-			t.Errorf("consumer %q, want d_ and 16 hex digits", name)
+		if len(name) != 34 || !strings.HasPrefix(name, "d_") {
+			t.Errorf("consumer %q, want d_ and 32 hex digits", name)
 		}
 	}
 }

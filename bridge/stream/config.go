@@ -2,6 +2,8 @@ package stream
 
 import (
 	"cmp"
+	"crypto/sha256"
+	"encoding/hex"
 	"slices"
 	"time"
 
@@ -93,4 +95,11 @@ func Filters(cfg jetstream.ConsumerConfig) []string {
 		return cfg.FilterSubjects
 	}
 	return []string{cfg.FilterSubject}
+}
+
+// NameHash returns 32 hexadecimal digits that stand for text in the name of a stream or consumer. With 128 bits, a
+// client cannot find a name that has the hash of another client's name. The result is part of the stored format.
+func NameHash(text string) string {
+	sum := sha256.Sum256([]byte(text))
+	return hex.EncodeToString(sum[:16])
 }

@@ -55,7 +55,7 @@ type mover struct {
 func (m *mover) open(ids []stream.MessageID) error {
 	b, name := m.log.cfg.Broker, queue.StreamName(m.channel)
 	err := m.log.cfg.Bridge.Streams.Retry(func(ctx context.Context) error {
-		s, err := queue.LookUpStream(ctx, b.JS, m.channel)
+		s, err := b.JS.Stream(ctx, name)
 		if err != nil {
 			return err
 		}

@@ -141,7 +141,7 @@ func checkTimeBounds(st scriptStep, maxElapsed, minElapsed time.Duration) error 
 const errorContentType = "text/plain;charset=utf-8"
 
 // internalDetailsPattern matches text that an ERROR must not reveal: library errors, source locations and stream names.
-var internalDetailsPattern = regexp.MustCompile(`nats: |\.go:\d|goroutine|runtime error|nil pointer|JetStream|Q_[A-Za-z0-9_-]+_[0-9a-f]{8}`)
+var internalDetailsPattern = regexp.MustCompile(`nats: |\.go:\d|goroutine|runtime error|nil pointer|JetStream|Q_[A-Za-z0-9_-]+_[0-9a-f]{32}`)
 
 // replacedColonPattern detects that one of the server's error messages was written with a colon. The server replaces
 // each colon in an ERROR text with a question mark, which garbles the message. The pattern matches such a question mark

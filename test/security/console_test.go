@@ -197,21 +197,6 @@ func TestConsoleActsAsUser(t *testing.T) {
 	expectTexts(t, s.Log.String(), `"by":"ann","destination":"/queue/shop.a"`)
 }
 
-// TestConsoleWithCollidingStreamName checks that a queue's messages are not reachable under another name whose stream
-// would have the same name.
-func TestConsoleWithCollidingStreamName(t *testing.T) {
-	t.Parallel()
-	own, secret := strings.Repeat("v", 60)+"21701", strings.Repeat("v", 60)+"141902"
-	s := startConsoleServer(t, "p, *, *, >, *, allow\np, ann, queues, "+secret+", *, deny\n", nil)
-	c := s.connect("svc")
-	c.PublishWithReceipt("/queue/"+secret, "secret")
-	s.expectStatus(http.StatusNotFound, "ann", "GET /api/v1/queues/"+own+"/messages", "")
-	s.expectStatus(http.StatusNotFound, "ann", "POST /api/v1/queues/"+own+"/move", `{"to": "a"}`)
-	expectTexts(t, s.expectStatus(http.StatusOK, "ann", "POST /api/v1/queues/"+own+"/purge", ""), `"messages":0`)
-	c.Subscribe("1", "/queue/"+secret)
-	c.ExpectMessage("secret")
-}
-
 // TestConsoleKeepsHostsApart covers the ways in which a team member could learn about other hosts, or hinder their
 // teams.
 func TestConsoleKeepsHostsApart(t *testing.T) {

@@ -2,6 +2,7 @@ package backup
 
 import (
 	"archive/zip"
+	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -14,7 +15,7 @@ import (
 
 const (
 	// formatVersion changes when an older natstomp would misread a backup.
-	formatVersion = 1
+	formatVersion = 2
 	// manifestName is the name of the last entry in the ZIP file.
 	manifestName = "manifest.json"
 	// maxIndexBytes limits the manifest and the directory of the ZIP file, which are both read into memory.
@@ -100,13 +101,15 @@ func (f *file) readManifest(size int64) error {
 	for _, entry := range archive.File {
 		f.entries[entry.Name] = entry
 	}
+	var decodeErr error // Another format may have fields of other types.
 	err = f.readEntry(manifestName, func(r io.Reader) error {
-		return json.NewDecoder(io.LimitReader(r, maxIndexBytes)).Decode(&f.manifest)
+		decodeErr = json.NewDecoder(io.LimitReader(r, maxIndexBytes)).Decode(&f.manifest)
+		return nil
 	})
-	if err == nil && f.Format != formatVersion {
+	if err == nil && f.Format != formatVersion && (decodeErr == nil || f.Format != 0) {
 		return refusef("the backup has format %d, but this version of natstomp reads format %d", f.Format, formatVersion)
 	}
-	return err
+	return cmp.Or(err, decodeErr)
 }
 
 // readEntry passes the content of an entry to read, and then verifies the entry's checksum.

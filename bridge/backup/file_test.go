@@ -59,7 +59,7 @@ func pack(cfg jetstream.StreamConfig, snapshot []byte, transactions ...string) [
 	entry, _ := w.CreateHeader(&zip.FileHeader{Name: "snapshot"})
 	_, _ = entry.Write(snapshot)
 	entry, _ = w.CreateHeader(&zip.FileHeader{Name: "manifest.json"})
-	_ = json.NewEncoder(entry).Encode(content{Format: 1, Streams: []savedStream{{Entry: "snapshot", Config: cfg}}, Transactions: transactions})
+	_ = json.NewEncoder(entry).Encode(content{Format: 2, Streams: []savedStream{{Entry: "snapshot", Config: cfg}}, Transactions: transactions})
 	_ = w.Close()
 	return file.Bytes()
 }
@@ -109,6 +109,27 @@ func TestDamagedFileChangesNothing(t *testing.T) {
 	}
 	c.Subscribe("s", "/queue/a")
 	c.ExpectMessage("old")
+	c.ExpectMessage("recent")
+}
+
+func TestOtherFormatChangesNothing(t *testing.T) {
+	t.Parallel()
+	n := startNode(t)
+	n.send("/queue/a", "recent")
+	c := n.connect()
+	for manifest, want := range map[string]string{
+		`{"format":1}`:              "has format 1, but",
+		`{"format":3}`:              "has format 3, but",
+		`{"streams":{},"format":3}`: "has format 3, but",
+	} {
+		var file bytes.Buffer // Writes to memory cannot fail.
+		w := zip.NewWriter(&file)
+		entry, _ := w.CreateHeader(&zip.FileHeader{Name: "manifest.json"})
+		_, _ = entry.Write([]byte(manifest))
+		_ = w.Close()
+		n.expectResponse("restore?replace=true", file.Bytes(), http.StatusConflict, want)
+	}
+	c.Subscribe("s", "/queue/a")
 	c.ExpectMessage("recent")
 }
 

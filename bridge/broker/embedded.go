@@ -47,10 +47,7 @@ func (b *Broker) prepareEmbedded(ctx context.Context, o Options) (*server.Option
 	}
 	b.storeDir, opts.StoreDir, b.hasClientPort = dir, dir, hasClientPort
 	b.expiriesAtStart = embeddedExpiries(opts, o.Cluster)
-	if err := os.MkdirAll(dir, 0o750); err != nil {
-		return nil, fmt.Errorf("nats.embedded.store_dir: %w", err)
-	}
-	if b.storeDirLock, err = lockDir(dir); err != nil {
+	if err := b.openStoreDir(); err != nil {
 		return nil, err
 	}
 	if err := checkEncryptionKey(dir, opts); err != nil {
@@ -89,9 +86,26 @@ func (b *Broker) prepareEmbedded(ctx context.Context, o Options) (*server.Option
 	return opts, err
 }
 
+// openStoreDir creates and locks the store directory. It leaves a directory of another format untouched.
+func (b *Broker) openStoreDir() (err error) {
+	if err := CheckStoreFormat(b.storeDir); err != nil {
+		return err
+	}
+	if err := os.MkdirAll(b.storeDir, 0o750); err != nil {
+		return fmt.Errorf("nats.embedded.store_dir: %w", err)
+	}
+	if b.storeDirLock, err = lockDir(b.storeDir); err != nil {
+		return err
+	}
+	return saveStoreFormat(b.storeDir)
+}
+
 // CopyStore copies the store directory dir to the empty directory target, for use by a single node. It fails if a node
 // is running in dir.
 func CopyStore(target, dir string) error {
+	if err := CheckStoreFormat(dir); err != nil {
+		return err
+	}
 	if _, err := os.Stat(filepath.Join(dir, "jetstream")); err != nil {
 		return fmt.Errorf("reading the data directory: %w", err)
 	}
@@ -99,7 +113,7 @@ func CopyStore(target, dir string) error {
 	if err != nil {
 		return err
 	}
-	return errors.Join(nodestore.CopyForSingleNode(target, dir), lock.release())
+	return errors.Join(saveStoreFormat(target), nodestore.CopyForSingleNode(target, dir), lock.release())
 }
 
 func (b *Broker) startEmbedded(ctx context.Context, opts *server.Options, o Options) (err error) {

@@ -12,6 +12,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/natstomp/natstomp/bridge/broker"
 	"github.com/natstomp/natstomp/cmd/natstomp/internal/cli"
 	"github.com/natstomp/natstomp/cmd/natstomp/internal/settings"
 	"github.com/natstomp/natstomp/connector"
@@ -89,6 +90,12 @@ func runServe(p cli.Process, source *settings.Source) (err error) {
 			return err
 		}
 		defer func() { err = errors.Join(err, removeDir()) }()
+	}
+	if nats := config.Config.NATS; !nats.External() {
+		// The server checks this too, but only after serve has written the admin token to the directory.
+		if err := broker.CheckStoreFormat(nats.Embedded.StoreDir); err != nil {
+			return err
+		}
 	}
 	if config.Config.Settings, err = config.Settings(); err != nil {
 		return err

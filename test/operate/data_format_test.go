@@ -1,0 +1,81 @@
+package operate_test
+
+import (
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/nats-io/nats.go/jetstream"
+
+	"github.com/natstomp/natstomp/connector"
+	"github.com/natstomp/natstomp/test/fixture/natstest"
+	"github.com/natstomp/natstomp/test/fixture/rig"
+	"github.com/natstomp/natstomp/test/fixture/testserver"
+)
+
+func TestUnreadableDirectoryIsLeftUntouched(t *testing.T) {
+	t.Parallel()
+	for change, want := range map[string]string{
+		"echo 2 >":  "has format 2, but this version of natstomp reads format 1",
+		"echo 1x >": "is damaged",
+		": >":       "is damaged",
+		"rm":        "has data but no file natstomp-format",
+	} {
+		dir := t.TempDir()
+		cfg := rig.Config(filepath.Join(dir, "data"))
+		old := rig.Start(t, func(c *connector.Config) { c.NATS = cfg.NATS })
+		rig.Connect(t, old.ListenerAddr("tcp")).PublishWithReceipt("/queue/orders", "one")
+		old.Stop()
+		if out, err := runInShell(t, dir, change+" data/natstomp-format; rm data/natstomp.lock; cp -R data before"); err != nil {
+			t.Fatal(err, out)
+		}
+		s, err := connector.New(cfg)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if err := s.Start(t.Context()); err == nil || !strings.Contains(err.Error(), want) {
+			t.Fatalf("Start: got %v, want %q", err, want)
+		}
+		// With this admin address, serve generates a token, which belongs in the data directory.
+		const serve = "natstomp serve --allow-insecure --nats-embedded-store-dir data --listeners-admin-address 192.0.2.1:0"
+		for _, command := range []string{serve, "natstomp backup backup.zip --data-dir data"} {
+			if out, err := runInShell(t, dir, command); err == nil || !strings.Contains(out, want) {
+				t.Errorf("%s: got %v, %s; want %q", command, err, out, want)
+			}
+		}
+		if out, err := runInShell(t, dir, "diff -r before data"); err != nil {
+			t.Errorf("the directory has changed: %s", out)
+		}
+	}
+}
+
+// TestDirectoryWithoutDataIsAccepted uses unrelated files, and those that a crash during the first start can leave.
+func TestDirectoryWithoutDataIsAccepted(t *testing.T) {
+	t.Parallel()
+	dir := t.TempDir()
+	if out, err := runInShell(t, dir, "mkdir lost+found; touch notes admin-token natstomp.lock natstomp-format.new"); err != nil {
+		t.Fatal(err, out)
+	}
+	rig.Start(t, func(c *connector.Config) { c.NATS.Embedded.StoreDir = dir })
+	if text, err := os.ReadFile(filepath.Join(dir, "natstomp-format")); string(text) != "1\n" {
+		t.Errorf("got the format %q, %v; want 1", text, err)
+	}
+}
+
+// TestShortNamesAreRefused checks that no queue or subscription silently takes the place of one that has a shorter
+// hash. External NATS has no format number that would prevent this.
+func TestShortNamesAreRefused(t *testing.T) {
+	t.Parallel()
+	srv := testserver.Start(t)
+	rig.Connect(t, srv.TCPAddr).PublishWithReceipt("/topic-store/a", "one")
+	_, js := natstest.Connect(t, srv.NATSURL)
+	_, streamErr := js.CreateStream(t.Context(), jetstream.StreamConfig{Name: "Q_orders_1c168adb", Subjects: []string{"stomp.queue.orders"}})
+	_, err := js.CreateConsumer(t.Context(), "STORE", jetstream.ConsumerConfig{Durable: "d_0123456789abcdef"})
+	if err != nil || streamErr != nil {
+		t.Fatal(err, streamErr)
+	}
+	rig.Connect(t, srv.TCPAddr).ExpectRefusal(rig.Send("/queue/orders", "one"), "10065")
+	rig.Connect(t, srv.TCPAddr).ExpectRefusal(rig.Subscribe("1", "/topic-store/a", "durable", "true"), "internal error")
+	srv.WaitForLog(t, "d_0123456789abcdef of a development build")
+}

@@ -121,7 +121,6 @@ func DefaultConfig() Config {
 		Listeners:    config.DefaultListeners(),
 		Auth:         config.DefaultAuth(),
 		NATS:         config.DefaultNATS(),
-		Cluster:      Cluster{SyncAlways: true},
 		Destinations: config.DefaultDestinations(),
 		Headers:      config.DefaultHeaders(),
 		Limits:       config.DefaultLimits(),

@@ -12,8 +12,7 @@ type Status struct {
 	// NATS describes the NATS server in use.
 	NATS NATSStatus
 	// Durability is the durability that the CONNECTED frame announces. For an embedded NATS server it is "fsync", "os"
-	// or "memory". In a cluster it is "fsync;r=<replicas>", or "nats;r=<replicas>" without cluster.sync_always. For an
-	// external server it is "nats;r=<replicas>" or a text that the operator configured.
+	// or "memory". In a cluster it is "fsync;r=<replicas>", and for an external server "nats;r=<replicas>".
 	Durability string
 	// AuthMode is "hook" with a Login hook, and otherwise the value of auth.mode, such as "none" or "users,jwt".
 	AuthMode string

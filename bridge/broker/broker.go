@@ -283,7 +283,7 @@ func (b *Broker) Durability() string {
 		return b.cfg.Durability
 	case b.Replicas() == 0:
 		return ""
-	case b.IsCluster() && b.cluster.cfg.SyncAlways && !b.isStoreInRAM:
+	case b.IsCluster() && !b.isStoreInRAM:
 		return config.DurabilityFsync + ";r=" + strconv.Itoa(b.Replicas())
 	}
 	return "nats;r=" + strconv.Itoa(b.Replicas())

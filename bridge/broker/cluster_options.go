@@ -58,7 +58,7 @@ func addClusterOptions(opts *server.Options, cfg config.Cluster) (err error) {
 	for _, address := range cfg.Routes {
 		opts.Routes = append(opts.Routes, &url.URL{Scheme: "nats-route", User: login, Host: address})
 	}
-	opts.SyncAlways, opts.SyncInterval = cfg.SyncAlways, time.Second
+	opts.SyncAlways, opts.SyncInterval = true, time.Second
 	// Broker.HandOverLeadership uses lame duck mode, but ends it long before the server would close connections.
 	opts.LameDuckGracePeriod, opts.LameDuckDuration = time.Hour, 2*time.Hour
 	addClusterUsers(opts)

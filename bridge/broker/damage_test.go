@@ -22,7 +22,7 @@ import (
 func TestDamagedClusterNode(t *testing.T) {
 	t.Parallel()
 	cfg, options, routes := testConfig(t), testOptions(), testnet.FreeAddresses(t, 3)
-	options.Cluster = config.Cluster{Listen: routes[0], Routes: routes, SyncAlways: true}
+	options.Cluster = config.Cluster{Listen: routes[0], Routes: routes}
 	b, err := broker.Start(t.Context(), cfg, options)
 	if err != nil {
 		t.Fatal(err)

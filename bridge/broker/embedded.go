@@ -58,9 +58,6 @@ func (b *Broker) prepareEmbedded(ctx context.Context, o Options) (*server.Option
 		return nil, err
 	}
 	if o.Cluster.Enabled() {
-		if !o.Cluster.SyncAlways {
-			b.log.Warn("cluster.sync_always is off; a power cut on one node can lose confirmed messages and damage queues")
-		}
 		b.cluster = &embeddedCluster{cfg: o.Cluster, nodeName: nodeName, handedOver: make(chan struct{})}
 		opts.ServerName = nodeName
 	}

@@ -1,8 +1,7 @@
 package config
 
 // Cluster joins the embedded NATS servers of three or five natstomp nodes into a cluster that replicates all stored
-// messages. Without Listen, natstomp runs as a single node. In Go, set the fields one by one, because a new Cluster
-// value would turn SyncAlways off.
+// messages. Without Listen, natstomp runs as a single node.
 type Cluster struct {
 	// Listen is the host:port on which this node accepts connections from the other nodes, for example 0.0.0.0:6222.
 	// Setting it makes the node part of a cluster. Default empty.
@@ -23,9 +22,6 @@ type Cluster struct {
 	// Advertise is the host:port at which the other nodes reach this node, if that differs from cluster.listen, for
 	// example behind network address translation. Default empty.
 	Advertise string `yaml:"advertise"`
-	// SyncAlways syncs every write to disk before it is confirmed. If it is false, each node syncs once a second. That
-	// is faster, but a power cut on even one node can then lose confirmed messages and damage queues. Default true.
-	SyncAlways bool `yaml:"sync_always"`
 	// AllowDamagedData starts the node even if its data directory has a damaged file. The messages in that file can
 	// then be lost on all nodes, so use it only if no other node has a good copy. Default false.
 	AllowDamagedData bool `yaml:"allow_damaged_data"`

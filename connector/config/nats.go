@@ -100,7 +100,7 @@ type EmbeddedNATS struct {
 	Users []string `yaml:"users" secret:"true"`
 	// Durability is how safely a message is stored before natstomp confirms the SEND with a RECEIPT. The values are
 	// "fsync" (synced to disk), "os" (written to the operating system's cache and synced once a second) and "memory"
-	// (lost on restart). A cluster uses cluster.sync_always instead. Default fsync.
+	// (lost on restart). A cluster always syncs to disk. Default fsync.
 	Durability string `yaml:"durability"`
 	// ConfigFile is the path of a file with additional settings for the embedded NATS server, in the configuration
 	// format of NATS. Default empty.

@@ -41,7 +41,7 @@ func startMonitoredCluster(t *testing.T) (nodes []*testserver.Server, monitorAdd
 	routes, monitorAddrs := testnet.FreeAddresses(t, 3), testnet.FreeAddresses(t, 3)
 	for i, address := range routes {
 		nodes = append(nodes, testserver.StartClusterNodeInDir(t, t.TempDir(), fmt.Sprint("node-", i+1), address, routes,
-			"--cluster-sync-always", "--nats-embedded-config-file", rig.WriteFile(t, "nats.conf", "http: "+monitorAddrs[i])))
+			"--nats-embedded-config-file", rig.WriteFile(t, "nats.conf", "http: "+monitorAddrs[i])))
 	}
 	testserver.WaitUntilReady(t, nodes...)
 	return nodes, monitorAddrs

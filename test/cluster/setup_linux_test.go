@@ -22,7 +22,7 @@ func waitForReadiness(t *testing.T, node *testserver.Server, want string) {
 	poll.Until(t, func() error { return checkReadiness(node, want) })
 }
 
-// TestStartOrder starts the nodes of a new cluster one by one, with mutual TLS and sync_always. Each node must say what
+// TestStartOrder starts the nodes of a new cluster one by one, with mutual TLS. Each node must say what
 // it waits for. Nodes with another token or another certificate authority must not be able to join.
 func TestStartOrder(t *testing.T) {
 	tier.Long(t)
@@ -32,7 +32,7 @@ func TestStartOrder(t *testing.T) {
 		cert, key := signer.ServerCertFiles(t)
 		return []string{
 			"--cluster-tls-ca-file", rig.WriteFile(t, "ca.pem", string(issuer.PEM())),
-			"--cluster-tls-cert-file", cert, "--cluster-tls-key-file", key, "--cluster-sync-always",
+			"--cluster-tls-cert-file", cert, "--cluster-tls-key-file", key,
 		}
 	}
 	const noMajority = "waiting for a majority of the cluster"

@@ -188,7 +188,7 @@ func (c *checker) checkStore(ctx context.Context, storeDir string) error {
 
 	// A power cut can tear any write after syncedSeq, even if later writes have survived.
 	syncedSeq := uint64(math.MaxUint64)
-	if snap, isReplicated := c.snapshotByStreamDir[storeDir]; isReplicated && c.cluster.SyncAlways {
+	if snap, isReplicated := c.snapshotByStreamDir[storeDir]; isReplicated {
 		syncedSeq = snap.lastSeq // The server discards the later messages, and stores them again from the Raft log.
 	} else if !c.cluster.Enabled() {
 		syncedSeq = index.lastSeq

@@ -23,7 +23,7 @@ import (
 // smallBlocksMaxBytes is a size limit that gives a stream blocks of 32,000 bytes.
 const smallBlocksMaxBytes = 120_000
 
-var testCluster = config.Cluster{Listen: ":6222", SyncAlways: true}
+var testCluster = config.Cluster{Listen: ":6222"}
 
 // writeStore returns the data directory of a stopped server that has stored count messages in the stream S. Before the
 // server stops, writeStore calls edit unless it is nil.

@@ -52,7 +52,7 @@ func (c *checker) prepareReplica(storeDir string, index streamState, scan blockS
 	// A catch-up that starts again also replaces the blocks long after the snapshot, but its messages are still needed.
 	catchUpPath, snapshotSeq := filepath.Join(storeDir, catchUpFile), strconv.FormatUint(snap.lastSeq, 10)
 	catchUpSeq, _ := os.ReadFile(catchUpPath) // The file is usually missing.
-	wasEndConsumed := c.cluster.SyncAlways && string(catchUpSeq) != snapshotSeq &&
+	wasEndConsumed := string(catchUpSeq) != snapshotSeq &&
 		newestNumber > scan.lastSeqBlock && !slices.Contains(numbers, scan.lastSeqBlock+1) &&
 		modificationTime(blockPath(storeDir, newestNumber)).Sub(snap.savedAt) > catchUpStartDuration
 	if !wasEndConsumed && !c.cluster.AllowDamagedData {

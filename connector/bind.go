@@ -30,7 +30,7 @@ type listenSpec struct {
 func tlsListenSpec(name string, l config.TLSListener) listenSpec {
 	return listenSpec{
 		name:                   name,
-		Listener:               config.Listener{Address: l.Address, Optional: l.Optional, ProxyProtocol: l.ProxyProtocol},
+		Listener:               config.Listener{Address: l.Address, ProxyProtocol: l.ProxyProtocol},
 		tlsFiles:               listen.TLSFiles{Certificate: l.CertFile, Key: l.KeyFile, ClientCA: l.ClientCAFile},
 		needsWriteStallTimeout: l.CertFile != "",
 	}
@@ -42,10 +42,18 @@ func (s *Server) natsListenSpec() listenSpec {
 	return spec
 }
 
-func wsListenSpec(name string, l config.WSListener) listenSpec {
+func wsListenSpec(l config.WSListener) listenSpec {
 	return listenSpec{
-		name:                   name,
-		Listener:               config.Listener{Address: l.Address, Optional: l.Optional, ProxyProtocol: l.ProxyProtocol},
+		name:                   "ws",
+		Listener:               config.Listener{Address: l.Address, ProxyProtocol: l.ProxyProtocol},
+		needsWriteStallTimeout: true,
+	}
+}
+
+func wssListenSpec(l config.WSSListener) listenSpec {
+	return listenSpec{
+		name:                   "wss",
+		Listener:               config.Listener{Address: l.Address, ProxyProtocol: l.ProxyProtocol},
 		tlsFiles:               listen.TLSFiles{Certificate: l.CertFile, Key: l.KeyFile},
 		needsWriteStallTimeout: true,
 	}
@@ -54,7 +62,7 @@ func wsListenSpec(name string, l config.WSListener) listenSpec {
 func adminListenSpec(l config.AdminListener) listenSpec {
 	return listenSpec{
 		name:     "admin",
-		Listener: config.Listener{Address: l.Address, Optional: l.Optional, ProxyProtocol: l.ProxyProtocol},
+		Listener: config.Listener{Address: l.Address, ProxyProtocol: l.ProxyProtocol},
 		tlsFiles: listen.TLSFiles{
 			Certificate: l.CertFile, Key: l.KeyFile, ClientCA: l.ClientCAFile, ClientCertOptional: true,
 		},
@@ -79,7 +87,7 @@ func (s *Server) bindSocket(spec listenSpec) (net.Listener, error) {
 			spec.name, err, spec.name)
 	}
 	if s.broker.IsCluster() && spec.name != "admin" {
-		l = s.pauseUntilClusterIsReady(l, spec)
+		l = s.pauseUntilClusterIsReady(l, spec.name)
 	}
 	l = s.sessions.LimitPending(l)
 	if len(spec.ProxyProtocol) > 0 {

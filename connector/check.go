@@ -13,8 +13,8 @@ import (
 func (s *Server) Check() error {
 	errs := []error{broker.Check(s.cfg.NATS, s.brokerOptions())}
 	l := s.cfg.Listeners
-	for _, spec := range []listenSpec{tlsListenSpec("tls", l.TLS), s.natsListenSpec(), wsListenSpec("wss", l.WSS), adminListenSpec(l.Admin)} {
-		if isEnabled(spec.Address) && !spec.Optional && spec.tlsFiles.Certificate != "" {
+	for _, spec := range []listenSpec{tlsListenSpec("tls", l.TLS), s.natsListenSpec(), wssListenSpec(l.WSS), adminListenSpec(l.Admin)} {
+		if isEnabled(spec.Address) && !l.Optional && spec.tlsFiles.Certificate != "" {
 			if err := spec.tlsFiles.Check(); err != nil {
 				errs = append(errs, fmt.Errorf("listeners.%s: %w", spec.name, err))
 			}

@@ -17,16 +17,15 @@ const listenerUpdateInterval = 100 * time.Millisecond
 // nodes. Client libraries try their next address if a connection is refused, but often not if CONNECT gets an ERROR.
 type clusterListener struct {
 	*listen.Pausable
-	name       string
-	isOptional bool
+	name string
 }
 
 // pauseUntilClusterIsReady replaces l with a listener that updateClusterListeners controls.
-func (s *Server) pauseUntilClusterIsReady(l net.Listener, spec listenSpec) net.Listener {
+func (s *Server) pauseUntilClusterIsReady(l net.Listener, name string) net.Listener {
 	paused := listen.NewPausable(l)
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.clusterListeners = append(s.clusterListeners, clusterListener{paused, spec.name, spec.Optional})
+	s.clusterListeners = append(s.clusterListeners, clusterListener{paused, name})
 	return paused
 }
 
@@ -65,7 +64,7 @@ func (s *Server) checkClusterListeners() error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, l := range s.clusterListeners {
-		if err := l.Err(); err != nil && (!l.isOptional || errors.Is(err, listen.ErrPaused)) {
+		if err := l.Err(); err != nil && (!s.cfg.Listeners.Optional || errors.Is(err, listen.ErrPaused)) {
 			return fmt.Errorf("listeners.%s: %w", l.name, err)
 		}
 	}

@@ -206,6 +206,8 @@ type (
 	AdminRoles = config.AdminRoles
 	// WSListener is an alias of [config.WSListener].
 	WSListener = config.WSListener
+	// WSSListener is an alias of [config.WSSListener].
+	WSSListener = config.WSSListener
 	// Auth is an alias of [config.Auth].
 	Auth = config.Auth
 	// JWT is an alias of [config.JWT].

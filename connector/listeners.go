@@ -52,10 +52,10 @@ func (s *Server) openListeners() error {
 		errs = append(errs, s.openListener(tlsListenSpec("tls", cfg.TLS), serveSTOMP))
 	}
 	if isEnabled(cfg.WS.Address) {
-		errs = append(errs, s.openHTTPListener(wsListenSpec("ws", cfg.WS), s.newWebSocketMux(cfg.WS)))
+		errs = append(errs, s.openHTTPListener(wsListenSpec(cfg.WS), s.newWebSocketMux()))
 	}
 	if isEnabled(cfg.WSS.Address) {
-		errs = append(errs, s.openHTTPListener(wsListenSpec("wss", cfg.WSS), s.newWebSocketMux(cfg.WSS)))
+		errs = append(errs, s.openHTTPListener(wssListenSpec(cfg.WSS), s.newWebSocketMux()))
 	}
 	if isEnabled(cfg.NATS.Address) {
 		errs = append(errs, s.openListener(s.natsListenSpec(), func(l net.Listener) { s.acceptLoop(l, session.NATS) }))
@@ -74,7 +74,7 @@ func isEnabled(address string) bool { return address != "" && address != "off" }
 func (s *Server) openListener(spec listenSpec, serve func(net.Listener)) error {
 	l, err := s.bindSocket(spec)
 	if err != nil {
-		if spec.Optional {
+		if s.cfg.Listeners.Optional {
 			s.log.Error("failed to start optional listener", "listener", spec.name, "err", err)
 			s.bridge.Warnings.Raise(warning.FailedListener, spec.name,
 				"the optional listener "+spec.name+" failed to start, and stays closed until the node restarts: "+err.Error())
@@ -126,16 +126,17 @@ func httpConnContext(ctx context.Context, nc net.Conn) context.Context {
 }
 
 // newWebSocketMux returns the handler for the WebSocket and SockJS paths of a listener.
-func (s *Server) newWebSocketMux(cfg config.WSListener) http.Handler {
+func (s *Server) newWebSocketMux() http.Handler {
+	cfg := s.cfg.Listeners.WS
 	mux := http.NewServeMux()
 	for _, path := range cfg.Paths {
-		mux.Handle(path, s.newWebSocketHandler(cfg, session.STOMP))
+		mux.Handle(path, s.newWebSocketHandler(session.STOMP))
 	}
 	if isEnabled(s.cfg.Listeners.NATS.Address) {
-		mux.Handle(config.NATSWebSocketPath, s.newWebSocketHandler(cfg, session.NATS))
+		mux.Handle(config.NATSWebSocketPath, s.newWebSocketHandler(session.NATS))
 	}
 	if isEnabled(cfg.SockJS) {
-		handler := s.newSockJSHandler(cfg.SockJS, s.newSockJS(cfg))
+		handler := s.newSockJSHandler(cfg.SockJS, s.newSockJS())
 		mux.Handle(cfg.SockJS+"/", handler)
 		if !slices.Contains(cfg.Paths, cfg.SockJS) {
 			mux.Handle(cfg.SockJS, handler)
@@ -155,15 +156,16 @@ func (s *Server) newWebSocketMux(cfg config.WSListener) http.Handler {
 // apply. The handler returns after the handshake, and the Server then owns the connection. It responds with status 503
 // before Start, once Shutdown has begun, and after an operator has drained the node.
 func (s *Server) WebSocket() http.Handler {
-	return s.newWebSocketHandler(s.cfg.Listeners.WS, session.STOMP)
+	return s.newWebSocketHandler(session.STOMP)
 }
 
-func (s *Server) newWebSocketHandler(cfg config.WSListener, protocol session.Protocol) http.Handler {
+func (s *Server) newWebSocketHandler(protocol session.Protocol) http.Handler {
+	options := stompws.Options{MaxFrameSize: int(s.cfg.Listeners.WS.MaxFrame), IsByteStream: protocol == session.NATS}
 	return s.logRejections(rejectedHandshakeMessage, func(w http.ResponseWriter, r *http.Request) error {
 		if !s.isAcceptingClients() {
 			return listen.RefuseUnavailable(w)
 		}
-		nc, err := listen.Upgrade(w, r, s.allowedOrigins(cfg), stompws.Options{MaxFrameSize: int(cfg.MaxFrame), IsByteStream: protocol == session.NATS})
+		nc, err := listen.Upgrade(w, r, s.allowedOrigins(), options)
 		switch {
 		case err != nil:
 		case protocol == session.NATS:
@@ -203,8 +205,8 @@ func (s *Server) admitHTTPClient(nc net.Conn, handshake *http.Request) {
 }
 
 // allowedOrigins returns the web pages that may connect to a listener.
-func (s *Server) allowedOrigins(cfg config.WSListener) listen.Origins {
-	origins := listen.Origins{List: cfg.Origins}
+func (s *Server) allowedOrigins() listen.Origins {
+	origins := listen.Origins{List: s.cfg.Listeners.WS.Origins}
 	switch {
 	case s.cfg.Auth.JWT.Cookie != "" || s.cfg.Hooks.Login != nil:
 		// A browser sends cookies no matter which page connects, and a Login hook may rely on them too.

@@ -13,7 +13,6 @@ func ActiveMQProfile() Config {
 	c.Limits.ConnectTimeout = 30 * time.Second
 	c.Limits.WildcardQueues = c.Limits.Queues
 	c.Listeners.WS.Paths = append(c.Listeners.WS.Paths, "/")
-	c.Listeners.WSS.Paths = append(c.Listeners.WSS.Paths, "/")
 	c.Queues.AckTimeout = 0
 	c.Queues.Prefetch = 1_000
 	c.Queues.DeadLetterQueue = "ActiveMQ.DLQ"
@@ -48,7 +47,6 @@ func RabbitMQProfile() Config {
 func commonProfile() Config {
 	c := DefaultConfig()
 	c.CloseOnError = false
-	c.Headers.UniqueSession = true
 	c.Limits.Body = 30 << 20
 	c.Limits.Durables = 2_000
 	c.Limits.Headers = 1_000

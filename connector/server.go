@@ -109,7 +109,7 @@ func New(cfg Config) (*Server, error) {
 	}
 	s.adminService = s.newAdminService()
 	s.env.RecordRefusal, s.env.ReadQueueStatistics = s.adminService.RecordRefusal, s.adminService.QueueStatistics
-	s.sockJS = s.newSockJS(cfg.Listeners.WS)
+	s.sockJS = s.newSockJS()
 	s.memoryLimitGuard = s.sessions.LimitMemory(cfg.MemoryLimit)
 	return s, nil
 }
@@ -144,7 +144,6 @@ func (s *Server) newSessionEnv() (*session.Env, error) {
 		IsJMS:          cfg.Headers.JMS,
 		AddsUserID:     cfg.Headers.JMSXUserID && cfg.authMode() != "none",
 		Dialect:        headers.Dialect(cfg.Headers.Dialect),
-		UniqueSession:  cfg.Headers.UniqueSession,
 		StoredTopics:   resolve.TopicSubjects(r, cfg.Destinations.StoredTopics),
 		DeclaredQueues: declaredQueues, Router: r, Exchanges: exchanges,
 	}

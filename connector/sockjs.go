@@ -4,7 +4,6 @@ import (
 	"net/http"
 	"strings"
 
-	"github.com/natstomp/natstomp/connector/config"
 	"github.com/natstomp/natstomp/connector/internal/listen"
 )
 
@@ -22,9 +21,10 @@ import (
 func (s *Server) SockJS(prefix string) http.Handler { return s.newSockJSHandler(prefix, s.sockJS) }
 
 // newSockJS creates the SockJS session table for one listener or for the host application's handler.
-func (s *Server) newSockJS(cfg config.WSListener) *listen.SockJS {
+func (s *Server) newSockJS() *listen.SockJS {
 	return listen.NewSockJS(listen.SockJSConfig{
-		Origins: s.allowedOrigins(cfg), MaxWebSocketFrameBytes: int(cfg.MaxFrame), StallTimeout: s.cfg.Limits.WriteStall,
+		Origins: s.allowedOrigins(), MaxWebSocketFrameBytes: int(s.cfg.Listeners.WS.MaxFrame),
+		StallTimeout: s.cfg.Limits.WriteStall,
 		IsAccepting:  s.isAcceptingClients,
 		OnNewSession: s.admitHTTPClient,
 	})

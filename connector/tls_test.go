@@ -30,9 +30,10 @@ func startTLSNode(t *testing.T, configure func(*connector.Config)) (srv *node, i
 	listenerConfig.CertFile, listenerConfig.KeyFile = issuer.ServerCertFiles(t)
 	srv = startNode(t, func(c *connector.Config) {
 		c.Listeners.TLS = connector.TLSListener{Address: "127.0.0.1:0", CertFile: listenerConfig.CertFile, KeyFile: listenerConfig.KeyFile}
-		c.Listeners.WSS = connector.WSListener{
-			Address: "127.0.0.1:0", CertFile: listenerConfig.CertFile, KeyFile: listenerConfig.KeyFile, Paths: []string{"/stomp"}, Origins: []string{"https://app.example"},
+		c.Listeners.WSS = connector.WSSListener{
+			Address: "127.0.0.1:0", CertFile: listenerConfig.CertFile, KeyFile: listenerConfig.KeyFile,
 		}
+		c.Listeners.WS.Origins = []string{"https://app.example"}
 		if configure != nil {
 			configure(c)
 		}
@@ -192,7 +193,7 @@ func TestWSSListener(t *testing.T) {
 	}
 }
 
-// TestListenerStartFailure checks that Start fails if a listener cannot start, unless that listener is optional.
+// TestListenerStartFailure checks that Start fails if a listener cannot start, unless listeners are optional.
 func TestListenerStartFailure(t *testing.T) {
 	t.Parallel()
 	cert, key := rig.Authority().ServerCertFiles(t)
@@ -201,25 +202,26 @@ func TestListenerStartFailure(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer occupiedListener.Close()
-	for name, change := range map[string]func(l *connector.Listeners, isOptional bool){
-		"tls, port taken": func(l *connector.Listeners, optional bool) {
-			l.TLS = connector.TLSListener{Address: occupiedListener.Addr().String(), CertFile: cert, KeyFile: key, Optional: optional}
+	for name, change := range map[string]func(l *connector.Listeners){
+		"tls, port taken": func(l *connector.Listeners) {
+			l.TLS = connector.TLSListener{Address: occupiedListener.Addr().String(), CertFile: cert, KeyFile: key}
 		},
-		"tls, no certificate": func(l *connector.Listeners, optional bool) {
-			l.TLS = connector.TLSListener{Address: "127.0.0.1:0", CertFile: "missing", KeyFile: key, Optional: optional}
+		"tls, no certificate": func(l *connector.Listeners) {
+			l.TLS = connector.TLSListener{Address: "127.0.0.1:0", CertFile: "missing", KeyFile: key}
 		},
-		"tls, invalid client CA": func(l *connector.Listeners, optional bool) {
-			l.TLS = connector.TLSListener{Address: "127.0.0.1:0", CertFile: cert, KeyFile: key, ClientCAFile: key, Optional: optional}
+		"tls, invalid client CA": func(l *connector.Listeners) {
+			l.TLS = connector.TLSListener{Address: "127.0.0.1:0", CertFile: cert, KeyFile: key, ClientCAFile: key}
 		},
-		"wss, invalid key": func(l *connector.Listeners, optional bool) {
-			l.WSS = connector.WSListener{Address: "127.0.0.1:0", CertFile: cert, KeyFile: cert, Paths: []string{"/"}, Optional: optional}
+		"wss, invalid key": func(l *connector.Listeners) {
+			l.WSS = connector.WSSListener{Address: "127.0.0.1:0", CertFile: cert, KeyFile: cert}
 		},
 	} {
 		for _, optional := range []bool{false, true} {
 			var log rig.Log
 			cfg := rig.Config(natstest.StoreDir(t))
 			cfg.Logger = log.Logger()
-			change(&cfg.Listeners, optional)
+			cfg.Listeners.Optional = optional
+			change(&cfg.Listeners)
 			s, err := connector.New(cfg)
 			if err != nil {
 				t.Fatal(err)

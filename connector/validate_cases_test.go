@@ -66,15 +66,16 @@ func invalidListenerCases() []invalidCase {
 		invalidCase{"wss certificate alone", func(c *connector.Config) { c.Listeners.WSS.CertFile = "k" }, wantErrorPaths("listeners.wss.key_file")},
 		invalidCase{"wss key alone", func(c *connector.Config) { c.Listeners.WSS.KeyFile = "k" }, wantErrorPaths("listeners.wss.cert_file")},
 		invalidCase{"wss with an invalid address", func(c *connector.Config) {
-			c.Listeners.WSS = connector.WSListener{Address: "x", CertFile: "a", KeyFile: "b", Paths: []string{"/"}}
+			c.Listeners.WSS = connector.WSSListener{Address: "x", CertFile: "a", KeyFile: "b"}
 		}, wantErrorPaths("listeners.wss.address")},
-		invalidCase{"ws with a certificate", func(c *connector.Config) { c.Listeners.WS.CertFile = "k" }, wantErrorPaths("listeners.ws.cert_file")},
-		invalidCase{"ws with a key", func(c *connector.Config) { c.Listeners.WS.KeyFile = "k" }, wantErrorPaths("listeners.ws.key_file")},
 		invalidCase{"ws without path", func(c *connector.Config) { c.Listeners.WS.Paths = nil }, wantErrorPaths("listeners.ws.paths")},
 		invalidCase{"ws paths", func(c *connector.Config) {
 			c.Listeners.WS.Paths = []string{"/a", "b", "/a", "/a b", "/{x}", "/a?b", ""}
 		}, wantErrorPaths("listeners.ws.paths[1]", "listeners.ws.paths[2]", "listeners.ws.paths[3]", "listeners.ws.paths[4]", "listeners.ws.paths[5]", "listeners.ws.paths[6]")},
-		invalidCase{"wss paths", func(c *connector.Config) { c.Listeners.WSS.Paths = []string{"b"} }, wantErrorPaths("listeners.wss.paths[0]")},
+		invalidCase{"wss without path", func(c *connector.Config) {
+			c.Listeners.WS = connector.WSListener{}
+			c.Listeners.WSS = connector.WSSListener{Address: "127.0.0.1:0", CertFile: "a", KeyFile: "b"}
+		}, wantErrorPaths("listeners.ws.paths")},
 		invalidCase{"ws origins", func(c *connector.Config) {
 			c.Listeners.WS.Origins = []string{"*", "https://a", "https://a:1", "a", "https://a/", "https://u@a", "//a", ":"}
 		}, wantErrorPaths("listeners.ws.origins[3]", "listeners.ws.origins[4]", "listeners.ws.origins[5]", "listeners.ws.origins[6]", "listeners.ws.origins[7]")},
@@ -83,10 +84,9 @@ func invalidListenerCases() []invalidCase {
 			l.TCP.ProxyProtocol, l.TLS.ProxyProtocol, l.WS.ProxyProtocol, l.WSS.ProxyProtocol, l.Admin.ProxyProtocol = networks, networks, networks, networks, networks
 		}, wantErrorPaths("listeners.tcp.proxy_protocol[1]", "listeners.tls.proxy_protocol[1]", "listeners.ws.proxy_protocol[1]", "listeners.wss.proxy_protocol[1]", "listeners.admin.proxy_protocol[1]")},
 		invalidCase{"ws sockjs", func(c *connector.Config) { c.Listeners.WS.SockJS = "sockjs" }, wantErrorPaths("listeners.ws.sockjs")},
-		invalidCase{"wss sockjs", func(c *connector.Config) { c.Listeners.WSS.SockJS = "/" }, wantErrorPaths("listeners.wss.sockjs")},
+		invalidCase{"sockjs with a slash", func(c *connector.Config) { c.Listeners.WS.SockJS = "/" }, wantErrorPaths("listeners.ws.sockjs")},
 		invalidCase{"ws frame", func(c *connector.Config) { c.Listeners.WS.MaxFrame = 127 }, wantErrorPaths("listeners.ws.max_frame")},
-		invalidCase{"wss frame", func(c *connector.Config) { c.Listeners.WSS.MaxFrame = -1 }, wantErrorPaths("listeners.wss.max_frame")},
-		invalidCase{"wss origins", func(c *connector.Config) { c.Listeners.WSS.Origins = []string{"x"} }, wantErrorPaths("listeners.wss.origins[0]")},
+		invalidCase{"negative frame", func(c *connector.Config) { c.Listeners.WS.MaxFrame = -1 }, wantErrorPaths("listeners.ws.max_frame")},
 	)
 }
 
@@ -167,10 +167,6 @@ func invalidNATSCases() []invalidCase {
 		{"client key alone", func(c *connector.Config) { useExternalNATS(c).TLS.KeyFile = "f" }, wantErrorPaths("nats.tls.cert_file")},
 		{"domain", func(c *connector.Config) { useExternalNATS(c).Domain = "a.b" }, wantErrorPaths("nats.domain")},
 		{"replicas", func(c *connector.Config) { c.NATS.Replicas = "2" }, wantErrorPaths("nats.replicas")},
-		{"nats.durability with the embedded server", func(c *connector.Config) { c.NATS.Durability = "x" }, wantErrorPaths("nats.durability")},
-		{"durability with line end", func(c *connector.Config) { useExternalNATS(c).Durability = "a\nb:c" }, wantErrorPaths("nats.durability")},
-		{"durability with backslash", func(c *connector.Config) { useExternalNATS(c).Durability = `a\n` }, wantErrorPaths("nats.durability")},
-		{"long durability", func(c *connector.Config) { useExternalNATS(c).Durability = strings.Repeat("x", 65) }, wantErrorPaths("nats.durability")},
 		{"publish timeout", func(c *connector.Config) { c.NATS.PublishTimeout = 0 }, wantErrorPaths("nats.publish_timeout")},
 		{"no store", func(c *connector.Config) { c.NATS.Embedded.StoreDir = "" }, wantErrorPaths("nats.embedded.store_dir")},
 		{"embedded durability", func(c *connector.Config) { c.NATS.Embedded.Durability = "disk" }, wantErrorPaths("nats.embedded.durability")},

@@ -150,7 +150,7 @@ func TestValidateAccepts(t *testing.T) {
 		},
 		"external": func(c *connector.Config) {
 			c.NATS.URL, c.NATS.User, c.NATS.Password = "nats://a:4222, tls://b,c:1", "u", "p"
-			c.NATS.Durability, c.NATS.Domain, c.NATS.Replicas = "nats;r=3", "hub", "3"
+			c.NATS.Domain, c.NATS.Replicas = "hub", "3"
 			c.NATS.TLS = config.NATSTLS{CAFile: "a", CertFile: "b", KeyFile: "c", First: true}
 			c.NATS.Embedded.StoreDir = ""
 		},

@@ -279,8 +279,6 @@ func (b *Broker) Durability() string {
 		return config.DurabilityMemory
 	case !b.IsShared():
 		return b.cfg.Embedded.Durability
-	case b.cfg.Durability != "":
-		return b.cfg.Durability
 	case b.Replicas() == 0:
 		return ""
 	case b.IsCluster() && !b.isStoreInRAM:

@@ -278,14 +278,14 @@ func TestTLS(t *testing.T) {
 func TestReplicasThatCannotBePlaced(t *testing.T) {
 	t.Parallel()
 	_, address := startNATS(t, "")
-	b, err := connectExternal(t, func(c *broker.Config) { c.URL, c.Replicas, c.Durability = address, "3", "mine" })
+	b, err := connectExternal(t, func(c *broker.Config) { c.URL, c.Replicas = address, "3" })
 	if err != nil {
 		t.Fatal(err)
 	}
 	if got := b.Replicas(); got != 3 {
 		t.Errorf("replicas: got %d, want the configured 3", got)
 	}
-	if got, want := b.Durability(), "mine"; got != want {
+	if got, want := b.Durability(), "nats;r=3"; got != want {
 		t.Errorf("durability: got %q, want %q", got, want)
 	}
 }

@@ -79,8 +79,7 @@ type JWT struct {
 	// realm_access.roles. If the setting is empty, natstomp reads no roles from JWTs. Default roles.
 	RolesClaim string `yaml:"roles_claim"`
 	// Cookie is the name of a cookie in which a browser can send the JWT when it opens a WebSocket. If the setting is
-	// empty, natstomp ignores cookies. You cannot use this setting if listeners.ws.origins or listeners.wss.origins
-	// contains *.
+	// empty, natstomp ignores cookies. You cannot use this setting if listeners.ws.origins contains *.
 	Cookie string `yaml:"cookie"`
 }
 

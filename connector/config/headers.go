@@ -5,11 +5,9 @@ type Headers struct {
 	// Dialect is the set of rules by which natstomp reads the headers of client frames: "strict", "activemq" or
 	// "rabbitmq". With "strict", a malformed header line or an invalid value is an ERROR. The other dialects accept
 	// what that broker accepts, and record a compatibility warning for each value that they ignore. They also spell the
-	// destination header of a MESSAGE as that broker does. Default strict.
+	// destination header of a MESSAGE as that broker does, and give each connection its own session header. Default
+	// strict.
 	Dialect string `yaml:"dialect"`
-	// UniqueSession appends the connection's ID to the session header of CONNECTED, so that the header differs between
-	// the connections of one user. Default false.
-	UniqueSession bool `yaml:"unique_session"`
 	// ServerComment is the text in parentheses after natstomp/<version> in the server header of CONNECTED. Some client
 	// libraries search that header for "activemq" or "rabbitmq" to choose the headers that they send. The text may have
 	// up to 100 printable ASCII characters, but no parenthesis, colon or backslash. An empty text omits the comment.

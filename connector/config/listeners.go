@@ -9,13 +9,15 @@ type Listeners struct {
 	// WS serves STOMP over WebSocket. Default 127.0.0.1:15674.
 	WS WSListener `yaml:"ws"`
 	// WSS serves STOMP over WebSocket with TLS. Default off.
-	WSS WSListener `yaml:"wss"`
+	WSS WSSListener `yaml:"wss"`
 	// NATS is the NATS gateway, which serves NATS clients with the same logins and the same policy as STOMP clients. It
 	// requires TLS if it has a certificate. While it has an address, the WebSocket listeners accept NATS clients at
 	// /nats. Default off.
 	NATS TLSListener `yaml:"nats"`
 	// Admin serves the admin API, the web UI, the health probes and the metrics. Default 127.0.0.1:8161.
 	Admin AdminListener `yaml:"admin"`
+	// Optional lets natstomp start even if listeners fail to start. It then runs without them. Default false.
+	Optional bool `yaml:"optional"`
 }
 
 // NATSWebSocketPath is the URL path at which the WebSocket listeners serve the NATS gateway.
@@ -26,7 +28,6 @@ func DefaultListeners() Listeners {
 	return Listeners{
 		TCP:   Listener{Address: "127.0.0.1:61613"},
 		WS:    WSListener{Address: "127.0.0.1:15674", Paths: []string{"/stomp", "/ws"}, SockJS: "/sockjs"},
-		WSS:   WSListener{Paths: []string{"/stomp", "/ws"}, SockJS: "/sockjs"},
 		Admin: AdminListener{Address: "127.0.0.1:8161"},
 	}
 }
@@ -35,8 +36,6 @@ func DefaultListeners() Listeners {
 type Listener struct {
 	// Address is the host:port to listen on. An empty value or "off" disables the listener. Port 0 selects a free port.
 	Address string `yaml:"address"`
-	// Optional lets natstomp start even if this listener fails to start. Default false.
-	Optional bool `yaml:"optional"`
 	// ProxyProtocol lists the networks of trusted proxies, such as 10.0.0.0/8. Connections from these networks must
 	// start with a PROXY protocol header (version 1 or 2), which carries the client's address. Other connections are
 	// treated as direct clients. Default none.
@@ -54,8 +53,6 @@ type TLSListener struct {
 	// ClientCAFile is the path of a PEM file with the certificate authorities that sign client certificates. If you set
 	// this path, every client must present a certificate. Otherwise natstomp does not ask clients for a certificate.
 	ClientCAFile string `yaml:"client_ca_file"`
-	// Optional lets natstomp start even if this listener fails to start. Default false.
-	Optional bool `yaml:"optional"`
 	// ProxyProtocol lists the networks of trusted proxies, such as 10.0.0.0/8. Connections from these networks must
 	// start with a PROXY protocol header (version 1 or 2), which carries the client's address. Other connections are
 	// treated as direct clients. Default none.
@@ -68,8 +65,6 @@ type TLSListener struct {
 type AdminListener struct {
 	// Address is the host:port to listen on. An empty value or "off" disables the listener. Port 0 selects a free port.
 	Address string `yaml:"address"`
-	// Optional lets natstomp start even if this listener fails to start. Default false.
-	Optional bool `yaml:"optional"`
 	// ProxyProtocol lists the networks of trusted proxies, such as 10.0.0.0/8. Connections from these networks must
 	// start with a PROXY protocol header (version 1 or 2), which carries the client's address. Other connections are
 	// treated as direct clients. Default none.
@@ -113,13 +108,13 @@ type AdminRoles struct {
 // IsEmpty reports whether no role may sign in.
 func (r AdminRoles) IsEmpty() bool { return len(r.Operate)+len(r.Read)+len(r.Team) == 0 }
 
-// WSListener configures a listener for STOMP over WebSocket. It is used for listeners.ws and, with TLS, for
-// listeners.wss.
+// WSListener configures the listener for STOMP over WebSocket. Paths, SockJS, Origins and MaxFrame also apply to
+// listeners.wss, even if this listener is off.
 type WSListener struct {
 	// Address is the host:port to listen on. An empty value or "off" disables the listener. Port 0 selects a free port.
 	Address string `yaml:"address"`
-	// Paths are the URL paths that accept WebSocket connections. A path that ends with a slash also matches all paths
-	// below it. Default /stomp and /ws.
+	// Paths are the URL paths that accept WebSocket connections, also on listeners.wss. A path that ends with a slash
+	// also matches all paths below it. Default /stomp and /ws.
 	Paths []string `yaml:"paths"`
 	// SockJS is the URL path prefix for SockJS, a browser library that can fall back from WebSocket to HTTP. If
 	// WebSocket clients that do not use SockJS also connect to this path, add the path to the listener's "paths"
@@ -131,20 +126,26 @@ type WSListener struct {
 	// If logins can use a cookie, a client certificate, an "Authorization" header or a Login hook, the page's host and
 	// port must match the request's "Host" header. In the last two cases, a listener on a loopback address instead
 	// accepts the pages that were loaded from localhost or a loopback address. Clients that send no "Origin" header can
-	// always connect.
+	// always connect. The setting also applies to listeners.wss.
 	Origins []string `yaml:"origins"`
 	// MaxFrame is the maximum size of an outgoing WebSocket frame. natstomp splits a larger message into several
 	// WebSocket frames. Set this limit for client libraries that accept only small frames, such as Netty (64 KiB). 0
 	// means no limit. Default 0.
 	MaxFrame Size `yaml:"max_frame"`
-	// CertFile is the path of a PEM file with the server's certificate chain. It is required for listeners.wss and not
-	// allowed for listeners.ws.
+	// ProxyProtocol lists the networks of trusted proxies, such as 10.0.0.0/8. Connections from these networks must
+	// start with a PROXY protocol header (version 1 or 2), which carries the client's address. Other connections are
+	// treated as direct clients. Default none.
+	ProxyProtocol []string `yaml:"proxy_protocol"`
+}
+
+// WSSListener configures the listener for STOMP over WebSocket with TLS. It takes its other settings from [WSListener].
+type WSSListener struct {
+	// Address is the host:port to listen on. An empty value or "off" disables the listener. Port 0 selects a free port.
+	Address string `yaml:"address"`
+	// CertFile is the path of a PEM file with the server's certificate chain.
 	CertFile string `yaml:"cert_file"`
-	// KeyFile is the path of a PEM file with the private key of the server's certificate. It is required for
-	// listeners.wss and not allowed for listeners.ws.
+	// KeyFile is the path of a PEM file with the private key of the server's certificate.
 	KeyFile string `yaml:"key_file"`
-	// Optional lets natstomp start even if this listener fails to start. Default false.
-	Optional bool `yaml:"optional"`
 	// ProxyProtocol lists the networks of trusted proxies, such as 10.0.0.0/8. Connections from these networks must
 	// start with a PROXY protocol header (version 1 or 2), which carries the client's address. Other connections are
 	// treated as direct clients. Default none.

@@ -43,10 +43,6 @@ type NATS struct {
 	// queue is one stream. The values are 1, 3, 5 and "auto". With "auto", natstomp uses 3, or 1 if external NATS
 	// cannot hold three copies. The embedded cluster does not accept 1. Default auto.
 	Replicas string `yaml:"replicas"`
-	// Durability is the text that natstomp sends in the "durability" header of CONNECTED when it uses external NATS.
-	// The text only informs clients and does not change how messages are stored. If the setting is empty, natstomp
-	// sends a text with the number of copies (nats.replicas), such as "nats;r=3". Default empty.
-	Durability string `yaml:"durability"`
 	// PublishTimeout is how long natstomp waits for JetStream to store a message. If the message is not confirmed
 	// within this time, the sender receives an ERROR frame. Default 15 s.
 	PublishTimeout time.Duration `yaml:"publish_timeout"`

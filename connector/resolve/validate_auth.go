@@ -60,7 +60,7 @@ func (v *validator) checkCookie(c ValidationInput) {
 		v.addQuotedError(path, name, "is not used with auth.mode "+c.Auth.Mode, "put jwt in auth.mode, or remove this setting")
 	case strings.ContainsFunc(name, func(r rune) bool { return r <= ' ' || r >= 0x7f || strings.ContainsRune(`()<>@,;:\"/[]?={}`, r) }):
 		v.addQuotedError(path, name, "is not a valid cookie name", "")
-	case slices.Contains(c.Listeners.WS.Origins, "*") || slices.Contains(c.Listeners.WSS.Origins, "*"):
+	case slices.Contains(c.Listeners.WS.Origins, "*"):
 		v.addQuotedError(path, name, "cannot be used while a listener allows the origin *, because any website could act as the user", "list the origins of your own sites")
 	}
 }

@@ -136,25 +136,16 @@ func (v *validator) checkListeners(c ValidationInput) {
 	}
 	v.checkAdminLogins(c)
 	v.checkTLSFiles("listeners.wss", !isDisabled(l.WSS.Address), l.WSS.CertFile, l.WSS.KeyFile)
-	for _, f := range []struct{ path, file string }{
-		{"listeners.ws.cert_file", l.WS.CertFile},
-		{"listeners.ws.key_file", l.WS.KeyFile},
-	} {
-		if f.file != "" {
-			v.addQuotedError(f.path, f.file, "has no effect, because listeners.ws does not use TLS", "use listeners.wss")
-		}
-	}
-	v.checkWebSocketListener("listeners.ws", l.WS)
-	v.checkWebSocketListener("listeners.wss", l.WSS)
+	v.checkWebSocketSettings(l.WS, !isDisabled(l.WS.Address) || !isDisabled(l.WSS.Address))
 	v.checkNATSListener(l)
 }
 
 func (v *validator) checkNATSListener(l config.Listeners) {
 	v.checkTLSFiles("listeners.nats", l.NATS.ClientCAFile != "", l.NATS.CertFile, l.NATS.KeyFile)
-	paths := slices.Concat(l.WS.Paths, l.WSS.Paths, []string{l.WS.SockJS, l.WSS.SockJS})
+	paths := slices.Concat(l.WS.Paths, []string{l.WS.SockJS})
 	if !isDisabled(l.NATS.Address) && slices.Contains(paths, config.NATSWebSocketPath) {
 		v.addQuotedError("listeners.nats.address", l.NATS.Address, "needs the WebSocket path "+config.NATSWebSocketPath+", which STOMP uses",
-			"choose another path in listeners.ws and listeners.wss")
+			"choose another path in listeners.ws")
 	}
 }
 
@@ -180,8 +171,9 @@ func (v *validator) checkURLPath(path, urlPath string) {
 // minWebSocketFrameSize is the smallest valid max_frame. Smaller frames would have too much overhead.
 const minWebSocketFrameSize = 128
 
-func (v *validator) checkWebSocketListener(path string, l config.WSListener) {
-	if !isDisabled(l.Address) && len(l.Paths) == 0 {
+func (v *validator) checkWebSocketSettings(l config.WSListener, hasListener bool) {
+	const path = "listeners.ws"
+	if hasListener && len(l.Paths) == 0 {
 		v.addError(path+".paths", "", "must not be empty", "list at least one path, such as /stomp")
 	}
 	checkList(v, path+".paths", l.Paths, stringAsKey, v.checkURLPath)

@@ -9,9 +9,6 @@ import (
 	"github.com/natstomp/natstomp/connector/config"
 )
 
-// maxDurabilityTextBytes is the maximum length of nats.durability, which is sent in the CONNECTED frame.
-const maxDurabilityTextBytes = 64
-
 func (v *validator) checkNATS(c ValidationInput) {
 	n := c.NATS
 	urlHasCredentials := v.checkNATSURLs(n.URL)
@@ -26,7 +23,6 @@ func (v *validator) checkNATS(c ValidationInput) {
 		v.addQuotedError("nats.domain", n.Domain, "is not a valid JetStream domain", "do not use dots, spaces or wildcards")
 	}
 	v.checkOneOf("nats.replicas", n.Replicas, "auto", "1", "3", "5")
-	v.checkExternalDurability(n)
 	checkMin(v, "nats.publish_timeout", n.PublishTimeout, time.Millisecond, "")
 	v.checkEmbeddedNATS(n)
 }
@@ -96,18 +92,6 @@ func (v *validator) checkNATSCredentials(n config.NATS, urlHasCredentials bool) 
 	}
 	if !n.External() && (n.TLS != config.NATSTLS{}) {
 		v.addError("nats.tls", "", "has no effect with the embedded NATS server", "set nats.url or nats.context, or remove this setting")
-	}
-}
-
-func (v *validator) checkExternalDurability(n config.NATS) {
-	switch {
-	case n.Durability == "":
-	case !n.External():
-		v.addQuotedError("nats.durability", n.Durability, "applies only to external NATS", "use nats.embedded.durability")
-	case len(n.Durability) > maxDurabilityTextBytes || strings.ContainsFunc(n.Durability, func(r rune) bool {
-		return r <= ' ' || r >= 0x7f || r == '\\'
-	}):
-		v.addQuotedError("nats.durability", n.Durability, "is not a valid header value for the CONNECTED frame", "use up to 64 printable ASCII characters, without spaces or backslashes")
 	}
 }
 

@@ -85,7 +85,7 @@ func TestWebUI(t *testing.T) {
 func TestWebUIFailedListener(t *testing.T) {
 	t.Parallel()
 	invalidPEM := rig.WriteFile(t, "invalid.pem", "not a certificate")
-	srv := testserver.Start(t, "--listeners-tls-address", "127.0.0.1:0", "--listeners-tls-optional",
+	srv := testserver.Start(t, "--listeners-tls-address", "127.0.0.1:0", "--listeners-optional",
 		"--listeners-tls-cert-file", invalidPEM, "--listeners-tls-key-file", invalidPEM)
 	runWebUIScript(t, "webui_listener.mjs", srv, map[string]any{})
 }

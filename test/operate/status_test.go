@@ -94,7 +94,7 @@ func TestStatus(t *testing.T) {
 func TestFailedOptionalListener(t *testing.T) {
 	t.Parallel()
 	invalidPEM := rig.WriteFile(t, "invalid.pem", "not a certificate")
-	srv := testserver.Start(t, "--listeners-tls-address", "127.0.0.1:0", "--listeners-tls-optional",
+	srv := testserver.Start(t, "--listeners-tls-address", "127.0.0.1:0", "--listeners-optional",
 		"--listeners-tls-cert-file", invalidPEM, "--listeners-tls-key-file", invalidPEM)
 	(&node{srv, t}).expectUnhealthy(`(?s)ready +yes.*warning +the optional listener tls failed to start.*listeners.tls`)
 	if got := rig.Metric(t, srv.AdminAddr, `natstomp_warnings{kind="failed_listener"}`); got != "1" {

@@ -40,7 +40,7 @@ func startServer(t *testing.T, configure func(*connector.Config)) *server {
 	return &server{t: t, Server: rig.Start(t, func(cfg *connector.Config) {
 		cfg.Listeners.TLS = connector.TLSListener{Address: "127.0.0.1:0", CertFile: cert, KeyFile: key}
 		cfg.Listeners.WS = connector.WSListener{Address: "127.0.0.1:0", Paths: []string{"/stomp"}, Origins: []string{allowedOrigin}}
-		cfg.Listeners.WSS = connector.WSListener{Address: "127.0.0.1:0", Paths: []string{"/stomp"}, Origins: []string{allowedOrigin}, CertFile: cert, KeyFile: key}
+		cfg.Listeners.WSS = connector.WSSListener{Address: "127.0.0.1:0", CertFile: cert, KeyFile: key}
 		cfg.Listeners.Admin.Address = "127.0.0.1:0"
 		if configure != nil {
 			configure(cfg)

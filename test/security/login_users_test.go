@@ -106,7 +106,7 @@ func TestDefaultUser(t *testing.T) {
 	file := rig.WriteFile(t, "users.txt", aliceLine+usersFileLine(t, "guest", "secret-g", "reader"))
 	srv := startServer(t, func(c *connector.Config) {
 		c.Auth.Mode, c.Auth.UsersFile, c.Auth.DefaultUser = "users", file, "guest"
-		c.Headers.UniqueSession = true
+		c.Headers.Dialect = "rabbitmq"
 		c.Authz.Policy = rig.WriteFile(t, "policy.csv", "p, role:reader, *, >, read, allow\np, alice, *, >, *, allow\n")
 	})
 	expectRejection := func(credentials ...string) {

@@ -77,7 +77,7 @@ func (c *Conn) startSession(f *frame.Frame, version frame.Version) error {
 	}
 	c.version, c.encoding = version, c.env.Dialect.Syntax().Encoding(version)
 	c.identity.logIn()
-	if c.env.UniqueSession && c.identity.userName != "" { // An anonymous client already has a random name.
+	if c.env.Dialect.IsForeign() && c.identity.userName != "" { // An anonymous client already has a random name.
 		c.identity.sessionID += "-" + c.id
 	}
 	c.mu.Unlock()

@@ -60,7 +60,6 @@ type Settings struct {
 	IsJMS          bool            // the setting headers.jms
 	AddsUserID     bool            // headers.jmsx_user_id is set, and clients must log in
 	Dialect        headers.Dialect // the setting headers.dialect
-	UniqueSession  bool            // the setting headers.unique_session
 	CloseOnError   bool            // the setting close_on_error
 	// RedeliverTopics is the setting destinations.redeliver_topics.
 	RedeliverTopics bool

@@ -17,7 +17,7 @@ func TestFileErrors(t *testing.T) {
 		{"one document", "---\nlimits: {id: 5}\n...\n", nil},
 		{"empty section", "limits:\n  # id: 5\nlog:\n", nil},
 		{"byte order mark", "\ufefflimits: {id: 5}\n", nil},
-		{"alias", "limits: {id: &n 5, headers: *n}\nlisteners: {tcp: &l {optional: true}, admin: *l}\n", nil},
+		{"alias", "limits: {id: &n 5, headers: *n}\nlisteners: {tcp: &l {address: off}, admin: *l}\n", nil},
 		{"strings that look like other types", "nats: {domain: 12, replicas: 3}\nauth: {jwt: {issuer: yes, audience: 2001-01-01}}\n", nil},
 		{"digit separators", "limits: {connections: 10_000}\n", nil},
 		{"zero without unit", "limits: {heartbeat: 0}\nstore: {max_bytes: 0}\n", nil},

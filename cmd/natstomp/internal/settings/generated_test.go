@@ -239,6 +239,7 @@ var sectionIntroductions = map[string]string{
 	"listeners": "A listener is a network port of natstomp. STOMP clients connect to `tcp` (plain TCP), `tls` (TLS), `ws`\n" +
 		"(WebSocket) or `wss` (WebSocket over TLS). The `admin` listener serves the web UI, the admin API, health probes\n" +
 		"and Prometheus metrics. `nats` is the [NATS gateway](nats-gateway.md), which uses TLS if it has a certificate.\n" +
+		"The settings `paths`, `sockjs`, `origins` and `max_frame` of `ws` also apply to `wss`, even if `ws` is off.\n" +
 		"See also the [security guide](../guides/security.md#turn-on-tls).",
 	"auth": "These settings control how clients log in. See [Authentication](authentication.md).",
 	"nats": "natstomp routes and stores messages with NATS. JetStream is the storage layer of NATS, and it stores messages in\n" +

@@ -118,7 +118,7 @@ func New(cfg Config) *Bridge {
 		DeadLetterExpired: cfg.Queues.DeadLetterExpired, MaxTotalBytes: int64(cfg.Queues.MaxTotalBytes), ExpiryCheckInterval: cfg.ExpiryCheckInterval,
 	})
 	b.SessionQueues = sessionqueue.New(sessionqueue.Config{
-		Broker: cfg.Broker, Streams: b.Streams, Locker: b.Locker, Logger: cfg.Logger, IsEnabled: cfg.IsSessionQueue != nil, UserShare: cfg.Limits.UserShare,
+		Broker: cfg.Broker, Streams: b.Streams, Locker: b.Locker, Logger: cfg.Logger, IsEnabled: cfg.IsSessionQueue != nil,
 		MaxLength: cfg.Queues.SessionMaxLength, DropsOldest: cfg.Queues.SessionOverflow == queue.DropHead, MaxBytes: int(cfg.Queues.SessionMaxBytes),
 	})
 	b.RPC = rpc.New(rpc.Config{Broker: cfg.Broker, Router: cfg.Router, Logger: cfg.Logger, MaxReplyTimeout: cfg.RequestTimeout})

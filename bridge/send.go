@@ -263,7 +263,7 @@ func (b *Bridge) publish(sends []Send, now time.Time, done func(error)) {
 		batch, err := b.newBatch(singleMessage[:0], sends, now)
 		if err == nil && sends[0].Route.IsSessionQueue {
 			var release func()
-			if release, err = b.admitToSessionQueues(sends, func(i int) *nats.Msg { return batch.Messages[i] }); err == nil {
+			if release, err = b.AdmitToSessionQueues(sends); err == nil {
 				done = finishSessionPublish(release, done)
 			}
 		}

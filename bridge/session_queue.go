@@ -5,9 +5,6 @@ import (
 	"fmt"
 	"maps"
 	"slices"
-	"time"
-
-	"github.com/nats-io/nats.go"
 
 	"github.com/natstomp/natstomp/bridge/sessionqueue"
 	"github.com/natstomp/natstomp/bridge/stream"
@@ -43,11 +40,6 @@ func (b *Bridge) QueueExists(route router.Route, use router.Use) (bool, error) {
 // reserves their places. It may wait for NATS. Call it once before the messages are stored. Unless it fails, call
 // release afterwards, which does not block.
 func (b *Bridge) AdmitToSessionQueues(sends []Send) (release func(), err error) {
-	return b.admitToSessionQueues(sends, func(i int) *nats.Msg { return sends[i].natsMessage(sends[i].Route.Subject, time.Now()) })
-}
-
-// admitToSessionQueues implements AdmitToSessionQueues. natsMessage returns the NATS message of sends[i].
-func (b *Bridge) admitToSessionQueues(sends []Send, natsMessage func(i int) *nats.Msg) (release func(), err error) {
 	if !slices.ContainsFunc(sends, func(s Send) bool { return s.Route.IsSessionQueue }) {
 		return func() {}, nil
 	}
@@ -57,12 +49,7 @@ func (b *Bridge) admitToSessionQueues(sends []Send, natsMessage func(i int) *nat
 		if !s.Route.IsSessionQueue {
 			continue
 		}
-		// A message can take several times as much room in the stream as in its frame.
-		storedBytes, err := stream.CheckSize(b.cfg.Broker.DataConn, natsMessage(i), s.spareHeaderBytes(), true)
-		if err != nil {
-			return nil, err
-		}
-		if err := b.SessionQueues.Admit(s.Options.Owner, s.Route, storedBytes); err != nil {
+		if err := b.SessionQueues.CheckName(s.Route.Subject); err != nil {
 			return nil, err
 		}
 		counts[s.Route.Subject]++

@@ -14,7 +14,7 @@
 //
 // A node asks the others before it accepts a subscriber (subscription.go). It also lists the stream's subjects
 // periodically, to find messages whose copies were lost and to empty abandoned queues (sweep.go). The same list keeps
-// each sender within its share of the stream (share.go), and each queue within its length limit (length.go).
+// each queue within its length limit (length.go), and bounds the number of queues (names.go).
 //
 // This package is not a supported API and may change in any release.
 package sessionqueue

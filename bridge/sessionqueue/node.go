@@ -37,8 +37,6 @@ var (
 	// ErrFull means that a queue has reached Config.MaxLength, or that all together have reached Config.MaxBytes. It
 	// wraps stream.ErrQueueFull.
 	ErrFull = fmt.Errorf("session %w", stream.ErrQueueFull)
-	// ErrShare means that a sender has used up its share of Config.MaxBytes.
-	ErrShare = errors.New("the user has reached its share of the session queues")
 	// ErrNameTooLong means that the name of a queue exceeds MaxNameBytes.
 	ErrNameTooLong = errors.New("the name is too long for a session queue")
 	// ErrForeignStream means that another application has created a stream named StreamName.
@@ -55,8 +53,6 @@ type Config struct {
 	// IsEnabled is false if no queue name is configured as a session queue. The Node then has no background tasks and
 	// must not get subscriptions, but can still store the messages of a transaction from an earlier run.
 	IsEnabled bool
-	// UserShare is the fraction of MaxBytes that one sender may use (see package share). By default it is all.
-	UserShare float64
 	Broker    *broker.Broker
 	Streams   *stream.Client
 	Logger    *slog.Logger
@@ -73,7 +69,6 @@ type Node struct {
 	// copies receives everything that is sent to the copy subjects of this node's queues.
 	copies    chan *nats.Msg
 	noticeSub *nats.Subscription
-	shares    shareLedger
 	lengths   lengthLedger
 
 	abandonedCount, discardedCount atomic.Uint64
@@ -102,7 +97,6 @@ type Node struct {
 func New(cfg Config) *Node {
 	n := &Node{cfg: cfg, id: rand.Text(), stream: stream.NewStream(cfg.Streams, StreamName), queues: make(map[string]*queue)}
 	n.stream.EnsureExists = n.ensureStream
-	n.shares.usages, n.shares.bytesByOwner = make(map[usageKey]*usage), make(map[string]int)
 	n.lengths.rooms = make(map[string]*room)
 	return n
 }

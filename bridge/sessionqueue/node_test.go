@@ -36,7 +36,7 @@ func newTestNode(t *testing.T, nodeConfig Config) testNode {
 	b, log := brokertest.Start(t, config.DurabilityMemory), slog.New(slog.DiscardHandler)
 	streams := stream.New(stream.Config{Broker: b, Logger: log, AuditLogger: log, PublishTimeout: poll.Timeout, OnDataLoss: func(string) {}})
 	t.Cleanup(streams.Stop)
-	nodeConfig.IsEnabled, nodeConfig.UserShare = true, 0.5
+	nodeConfig.IsEnabled = true
 	nodeConfig.Broker, nodeConfig.Streams, nodeConfig.Locker, nodeConfig.Logger = b, streams, cluster.NewLocker(b, streams, log), log
 	n := testNode{New(nodeConfig), t}
 	n.copies = make(chan *nats.Msg, maxWaitingCopies)
@@ -280,42 +280,20 @@ func TestDroppedMessagesDoNotStayRequeued(t *testing.T) {
 	}
 }
 
-func TestShareCountsOnlyStoredMessages(t *testing.T) {
-	n := newTestNode(t, testLimits)
-	body := string(make([]byte, testLimits.MaxBytes/5))
-	send := func(owner, name string, want error) {
+func TestNumberOfNamesIsLimited(t *testing.T) {
+	n := newTestNode(t, Config{MaxLength: 100, MaxBytes: 2 * bytesPerName})
+	expect := func(name string, want error) {
 		t.Helper()
-		if err := n.Admit(owner, routeOf(name), len(body)); !errors.Is(err, want) {
-			t.Fatalf("Admit for %s returned %v, want %v", owner, err, want)
-		}
-		if want == nil {
-			n.store(name, body)
+		n.mustSweep()
+		if err := n.CheckName(routeOf(name).Subject); !errors.Is(err, want) {
+			t.Fatalf("queue %s: got %v, want %v", name, err, want)
 		}
 	}
-	send("alice", "a", nil)
-	send("alice", "b", nil)
-	send("alice", "a", ErrShare)
-	send("bob", "c", nil)
-	r, _ := n.subscribe("a")
-	n.ack(r.expect(body)...)
-	send("alice", "b", nil)
-	send("alice", "a", ErrShare)
-}
-
-func TestShareLimitsTheNumberOfNames(t *testing.T) {
-	n := newTestNode(t, testLimits)
-	for owner, want := range map[string]struct {
-		count int
-		err   error
-	}{"alice": {testLimits.MaxBytes / 2 / queueOverheadBytes, ErrShare}, "": {testLimits.MaxBytes / queueOverheadBytes, ErrFull}} {
-		for _, name := range numbers(want.count) {
-			if err := n.Admit(owner, routeOf(name), 0); err != nil {
-				t.Fatalf("queue %s of owner %q: %v", name, owner, err)
-			}
-			n.store(name, "")
-		}
-		if err := n.Admit(owner, routeOf("one-more"), 0); !errors.Is(err, want.err) {
-			t.Errorf("owner %q got %v for one queue too many, want %v", owner, err, want.err)
-		}
-	}
+	n.subscribe("subscribed")
+	n.store("a", "")
+	expect("b", nil)
+	n.store("b", "")
+	expect("c", ErrFull)
+	expect("a", nil)
+	expect("subscribed", nil)
 }

@@ -53,9 +53,8 @@ func (n *Node) listPage(ctx context.Context, filter string, offset int) (page li
 	return page, err
 }
 
-// listQueues lists all queues that hold messages, and updates the senders' shares.
+// listQueues lists all queues that hold messages.
 func (n *Node) listQueues() (all listing, err error) {
-	n.shares.beginMeasurement()
 	for offset := 0; ; {
 		var page listing
 		err := n.cfg.Streams.Retry(func(ctx context.Context) (err error) {
@@ -63,7 +62,6 @@ func (n *Node) listQueues() (all listing, err error) {
 			return err
 		})
 		if err != nil {
-			n.shares.endMeasurement(nil)
 			return all, err
 		}
 		n.recordContact()
@@ -73,7 +71,6 @@ func (n *Node) listQueues() (all listing, err error) {
 			maps.Copy(all.State.Subjects, page.State.Subjects)
 		}
 		if offset += len(page.State.Subjects); offset >= page.Total || len(page.State.Subjects) == 0 {
-			n.shares.endMeasurement(&all)
 			return all, nil
 		}
 	}

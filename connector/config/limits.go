@@ -60,9 +60,8 @@ type Limits struct {
 	Durables int `yaml:"durables"`
 	// UserShare is the fraction of limits.connections, limits.subscribers, limits.queues and limits.durables that one
 	// logged-in user may use. The result is rounded down, but is at least 1. It applies separately to queues and
-	// dead-letter queues. It also limits a user's part of queues.session_max_bytes. To make room for a new queue,
-	// natstomp deletes only the empty queues of the same user. The value must be greater than 0. 1 turns shares off.
-	// Default 0.9.
+	// dead-letter queues. To make room for a new queue, natstomp deletes only the empty queues of the same user. The
+	// value must be greater than 0. 1 turns shares off. Default 0.9.
 	UserShare float64 `yaml:"user_share"`
 	// Destination is the maximum length of a destination in bytes, from 1 to 512. Default 512.
 	Destination int `yaml:"destination"`

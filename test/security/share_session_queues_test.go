@@ -9,41 +9,26 @@ import (
 	"github.com/natstomp/natstomp/test/fixture/rig"
 )
 
-// TestShareOfSessionQueues checks that one user cannot fill queues.session_max_bytes, even with a transaction. The user
-// must get the room back when the messages have been acked.
-func TestShareOfSessionQueues(t *testing.T) {
+// TestTotalSizeOfSessionQueues checks that no kind of SEND exceeds queues.session_max_bytes, and that the room returns
+// when messages have been acked.
+func TestTotalSizeOfSessionQueues(t *testing.T) {
 	t.Parallel()
 	n := startNode(t, func(cfg *connector.Config) {
-		cfg.Queues.Sessions, cfg.Queues.SessionMaxBytes, cfg.Limits.UserShare = []string{"*-user*"}, 1<<20, 0.5
+		cfg.Queues.Sessions, cfg.Queues.SessionMaxBytes = []string{"*-user*"}, 1<<20
 	})
-	const shareError = "limits.user_share of queues.session_max_bytes"
-	body := strings.Repeat("x", 200_000) // Two fit into the share.
+	const fullError = "queues.session_max_bytes"
+	body := strings.Repeat("x", 400_000) // Two fit.
 	n.accept("eve", rig.Send("/queue/a-user1", body))
 	n.accept("eve", rig.Send("/queue/a-user2", body))
-	n.refuse("eve", shareError, rig.Send("/queue/a-user3", body))
-	n.refuse("eve", shareError, rig.Frame("BEGIN", "transaction", "t"), rig.Send("/queue/a-user3", body, "transaction", "t"),
+	n.refuse("eve", fullError, rig.Send("/queue/a-user3", body))
+	n.refuse("eve", fullError, rig.Frame("BEGIN", "transaction", "t"), rig.Send("/queue/a-user3", body, "transaction", "t"),
 		rig.Frame("COMMIT", "transaction", "t"))
-	n.refuse("eve", shareError, rig.Send("/queue/a-user3,/queue/ordinary", body))
-	n.accept("alice", rig.Send("/queue/a-user3", body))
+	n.refuse("eve", fullError, rig.Send("/queue/a-user3,/queue/ordinary", body))
 
 	c := n.login("bob")
 	c.Subscribe("s", "/queue/a-user1", "ack", "client")
 	c.SendWithReceipt("ACK", "id", c.ExpectMessage(body).Get("ack"))
 	n.accept("eve", rig.Send("/queue/a-user3", body))
-}
-
-// TestShareOfSessionQueuesCountsEncodedSizes uses a header that grows when it is encoded for NATS.
-func TestShareOfSessionQueuesCountsEncodedSizes(t *testing.T) {
-	t.Parallel()
-	n := startNode(t, func(cfg *connector.Config) {
-		cfg.Queues.Sessions, cfg.Queues.SessionMaxBytes, cfg.Limits.UserShare = []string{"*-user*"}, 1<<20, 0.125
-	})
-	const shareError = "limits.user_share of queues.session_max_bytes"
-	send := rig.Send("/queue/a-user1", "", "name with spaces", strings.Repeat("<", 8_000)) // It is stored in 24 KB.
-	for range 5 {
-		n.accept("eve", send)
-	}
-	n.refuse("eve", shareError, send)
 }
 
 func TestSessionQueueNamesAreLimited(t *testing.T) {

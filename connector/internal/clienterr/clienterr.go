@@ -126,7 +126,6 @@ var clientErrorsByCause = []struct {
 	clientErr *Error
 }{
 	{sessionqueue.ErrFull, &Error{Text: "queue full, queues.session_max_length or queues.session_max_bytes has been reached", reason: "queue_full"}},
-	{sessionqueue.ErrShare, &Error{Text: "queue full, this user has reached limits.user_share of queues.session_max_bytes", reason: "queue_full"}},
 	{sessionqueue.ErrSecondSubscriber, &Error{Text: "the queue has another subscriber, and only one connection can read a session queue (see queues.sessions)"}},
 	{sessionqueue.ErrNameTooLong, &Error{
 		Text:   fmt.Sprintf("destination too long, the name of a session queue is limited to %d bytes (see queues.sessions)", sessionqueue.MaxNameBytes),

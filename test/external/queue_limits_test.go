@@ -20,12 +20,9 @@ func TestLimitsChangeUnderLoad(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()
 	nodes := testserver.StartCluster(t)
-	tryRun := func(n *testserver.Server, args ...string) (string, error) {
-		return n.Command(append(args, "--listeners-admin-address", n.AdminAddr)...)
-	}
 	run := func(n *testserver.Server, args ...string) string {
 		t.Helper()
-		out, err := tryRun(n, args...)
+		out, err := n.Command(append(args, "--listeners-admin-address", n.AdminAddr)...)
 		if err != nil || strings.Contains(out, "did not respond") {
 			t.Errorf("natstomp %v: %v\n%s", args, err, out)
 		}
@@ -59,7 +56,7 @@ func TestLimitsChangeUnderLoad(t *testing.T) {
 		testserver.WaitUntilReady(t, nodes...)
 	}
 	for _, n := range nodes {
-		if out, err := tryRun(n, "publish", "/queue/q"); err == nil || !strings.Contains(out, "queue full") {
+		if out, err := n.Command("pub", "--url", "tcp://"+n.TCPAddr, "/queue/q"); err == nil || !strings.Contains(out, "queue full") {
 			t.Errorf("got %v, %s; want a full queue", err, out)
 		}
 	}

@@ -43,7 +43,7 @@ func (n *node) expectInResponse(path string, texts ...string) {
 }
 
 func checkHostQueues(n *node) {
-	n.run("publish", "/queue/orders", "order-1")
+	n.publish("/queue/orders", "order-1")
 	if out, err := n.Command("pub", "--url", "tcp://"+n.TCPAddr, "--host", "shop", "/queue/orders", "order-2"); err != nil {
 		n.t.Fatal(err, out)
 	}
@@ -53,8 +53,11 @@ func checkHostQueues(n *node) {
 	n.expectFound("order-1", "queues", "search", "--contains", "order-", "--output", "json", "--host", "/", "--count", "1")
 	n.expectMatch(`"destination":"/queue/@shop/orders".*"order-2"`, "queues", "peek", "/queue/@shop/orders")
 	n.expectInResponse("/metrics/per-object", `natstomp_queue_messages{host="shop",queue="@shop.orders"} 1`)
-	for _, args := range [][]string{{"queues", "move", "orders", "@typo.a"}, {"queues", "create", "@typo.a"}, {"publish", "/queue/@typo.a", "a"}} {
+	for _, args := range [][]string{{"queues", "move", "orders", "@typo.a"}, {"queues", "create", "@typo.a"}} {
 		n.expectFailure("destinations.hosts", args...)
+	}
+	if status, text := n.tryPublish("/queue/@typo.a", "a"); !strings.Contains(string(text), "destinations.hosts") {
+		n.t.Errorf("publishing to an unknown host: got %d %s", status, text)
 	}
 
 	n.run("queues", "pause", "@shop.orders")
@@ -108,8 +111,8 @@ func checkHostSubscriptions(n *node) {
 		c.SendWithReceipt("DISCONNECT")
 	}
 	const virtualQueue = "@shop.Consumer.billing.VirtualTopic.sales"
-	n.run("publish", "/topic/@shop.prices.eur", "price")
-	n.run("publish", "/topic/@shop.VirtualTopic.sales", "sale")
+	n.publish("/topic/@shop.prices.eur", "price")
+	n.publish("/topic/@shop.VirtualTopic.sales", "sale")
 	n.expectMatch(`^ID.*\n.* /queue/`+virtualQueue+` +1 .*\n.* /topic/@shop\.prices\.\* +1 .*\n$`, "subscriptions", "ls", "--host", "shop")
 	n.expectMatch(`Showing 1 of 2 subscriptions`, "subscriptions", "ls", "--host", "/", "--limit", "1")
 	id := n.waitForSubscription("audit", 1, false).ID
@@ -151,7 +154,7 @@ func checkHostTail(n *node) {
 		}
 		lines := bufio.NewScanner(response.Body)
 		lines.Scan() // The empty line says that the tail has begun.
-		n.run("publish", destination, "tailed")
+		n.publish(destination, "tailed")
 		if lines.Scan(); !strings.Contains(lines.Text(), `"destination":"`+destination+`"`) {
 			n.t.Errorf("the tail of %s has %q, want the destination %s", pattern, lines.Text(), destination)
 		}

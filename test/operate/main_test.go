@@ -4,6 +4,7 @@ import (
 	"errors"
 	"flag"
 	"fmt"
+	"io"
 	"net/http"
 	"os"
 	"strconv"
@@ -156,6 +157,29 @@ func (n *node) expectFailure(wantOutput string, args ...string) {
 	if out, err := n.tryRun(args...); err == nil || !strings.Contains(out, wantOutput) {
 		n.t.Errorf("natstomp %s: got %v\n%s\nwant a failure with %q", strings.Join(args, " "), err, out, wantOutput)
 	}
+}
+
+// publish sends a message through the admin API.
+func (n *node) publish(destination, body string) {
+	n.t.Helper()
+	if status, text := n.tryPublish(destination, body); status >= http.StatusBadRequest {
+		n.t.Fatalf("publishing to %s: got %d %s", destination, status, text)
+	}
+}
+
+// tryPublish is like publish, but returns the response.
+func (n *node) tryPublish(destination, body string) (status int, text []byte) {
+	n.t.Helper()
+	request := strings.NewReader(fmt.Sprintf(`{"destination": %q, "body": %q}`, destination, body))
+	resp, err := http.Post("http://"+n.AdminAddr+"/api/v1/messages", "application/json", request)
+	if err != nil {
+		n.t.Fatal(err)
+	}
+	defer resp.Body.Close()
+	if text, err = io.ReadAll(resp.Body); err != nil {
+		n.t.Fatal(err)
+	}
+	return resp.StatusCode, text
 }
 
 // fetchHTTPStatus sends a request to the admin API and returns the HTTP status code.

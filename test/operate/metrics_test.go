@@ -238,8 +238,8 @@ func TestAlertsAndDashboard(t *testing.T) {
 func TestDeadLetterMetric(t *testing.T) {
 	t.Parallel()
 	n := &node{testserver.Start(t, "--queues-dead-letter-queue", "failed"), t}
-	n.run("publish", "/queue/orders", "one")
-	n.run("publish", "/queue/failed", "two")
+	n.publish("/queue/orders", "one")
+	n.publish("/queue/failed", "two")
 	_, queueMetrics := n.scrapeMetrics(0)
 	for queue, want := range map[string]float64{"orders": 0, "failed": 1} {
 		if got := metricValue(queueMetrics, `natstomp_queue_dead_letters{host="",queue="`+queue+`"}`); got != want {

@@ -2,7 +2,6 @@ package operate_test
 
 import (
 	"context"
-	"encoding/json"
 	"io"
 	"net/http"
 	"net/http/httptest"
@@ -173,21 +172,4 @@ func TestEditingNeedsOperateToken(t *testing.T) {
 		n.expectLogged(tt.wantAudit, 1)
 	}
 	n.expectLogged("confidential", 0)
-}
-
-func TestPublishCommand(t *testing.T) {
-	firstNode, secondNode := sharedNodes(t)
-	if got, want := secondNode.run("publish", "/queue/published", "-H", "table:7", "two teas"), "Published 8 bytes to /queue/published.\n"; got != want {
-		t.Errorf("got %q, want %q", got, want)
-	}
-	defer firstNode.run("queues", "delete", "published", "--yes")
-	var m struct {
-		Headers map[string]string
-		Body    string
-	}
-	if err := json.Unmarshal([]byte(firstNode.run("queues", "peek", "published")), &m); err != nil || m.Body != "two teas" || m.Headers["table"] != "7" {
-		t.Errorf("got %+v, %v", m, err)
-	}
-	secondNode.expectFailure("must be name:value", "publish", "/queue/published", "-H", "table")
-	secondNode.expectFailure("header receipt is reserved", "publish", "/queue/published", "-H", "receipt:1")
 }

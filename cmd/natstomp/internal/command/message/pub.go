@@ -29,10 +29,7 @@ queue, the confirmation means that the message is stored. For a topic, it means
 that NATS has received the message.
 
 If BODY is omitted, the message is empty. If BODY is "-", the body is read from
-standard input. The exit code is 1 if the server rejects the message.
-
-To send a message with an admin token instead of a STOMP login, use
-"natstomp publish".`,
+standard input. The exit code is 1 if the server rejects the message.`,
 		Example: `  # Publish to a topic
   natstomp pub /topic/greetings hello
 

@@ -213,7 +213,7 @@ limits: {connections: 2000000, body: 1MiB}
 `)
 	r := render(t, "natstomp", productionValues+`
 config:
-  listeners: {tcp: {address: "0.0.0.0:1234"}, wss: {address: "off"}}
+  listeners: {tcp: {address: "0.0.0.0:1234"}, wss: {address: "off"}, optional: true}
   limits: {body: 2MiB}
 `, "--set", "replicaCount=1", "--set-file", "configFile="+file)
 	for _, want := range []string{"profile: rabbitmq", "allow_insecure: false", "connections: 2000000", "body: 2MiB"} {

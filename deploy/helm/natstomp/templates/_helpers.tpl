@@ -127,7 +127,7 @@ cluster:
 {{/* The ports in natstomp.yaml, by the name of their listener. */}}
 {{- define "natstomp.ports" -}}
 {{- $config := include "natstomp.config" . | fromYaml }}
-{{- range $name, $listener := set $config.listeners "cluster" (dict "address" (dig "cluster" "listen" "" $config)) }}
+{{- range $name, $listener := set (omit $config.listeners "optional") "cluster" (dict "address" (dig "cluster" "listen" "" $config)) }}
 {{- with regexFind "[0-9]+$" (toString $listener.address) }}
 {{ $name }}: {{ . }}
 {{- end }}

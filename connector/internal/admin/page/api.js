@@ -18,12 +18,14 @@ let basicAuthorization = "";
 export const credentials = {
   refusal: null,
   acceptsLogins: false,
-  authorization: () => basicAuthorization || (sessionStorage.getItem(tokenKey) ? `Bearer ${sessionStorage.getItem(tokenKey)}` : ""),
+  authorization: () =>
+    basicAuthorization || (sessionStorage.getItem(tokenKey) ? `Bearer ${sessionStorage.getItem(tokenKey)}` : ""),
   // set takes a token, or a password and a name.
   set: (secret, name) => {
     credentials.forget();
     credentials.refusal = null;
-    if (name) basicAuthorization = `Basic ${btoa(String.fromCharCode(...new TextEncoder().encode(`${name}:${secret}`)))}`;
+    if (name)
+      basicAuthorization = `Basic ${btoa(String.fromCharCode(...new TextEncoder().encode(`${name}:${secret}`)))}`;
     else sessionStorage.setItem(tokenKey, secret);
   },
   forget: () => {
@@ -45,14 +47,17 @@ addEventListener("hashchange", takeTokenFromURL); // This listener runs before t
 
 // signInHandler is called when a request fails because the credentials are missing or invalid.
 let signInHandler = () => {};
-export const onSignInNeeded = (handler) => { signInHandler = handler; };
+export const onSignInNeeded = (handler) => {
+  signInHandler = handler;
+};
 
 async function request(path, { method = "GET", query = {}, body, signal } = {}) {
   const url = new URL(path, apiRoot);
   for (const [name, value] of Object.entries(query)) {
     for (const item of [value].flat()) if (item !== undefined && item !== "") url.searchParams.append(name, item);
   }
-  const authorization = credentials.authorization(), headers = authorization ? { Authorization: authorization } : {};
+  const authorization = credentials.authorization(),
+    headers = authorization ? { Authorization: authorization } : {};
   if (body) headers["Content-Type"] = "application/json";
   let response;
   try {
@@ -62,7 +67,10 @@ async function request(path, { method = "GET", query = {}, body, signal } = {}) 
     throw new APIError(0, "The node is not responding.");
   }
   if (response.ok) return response;
-  const text = await response.json().then(({ error }) => error, () => response.statusText);
+  const text = await response.json().then(
+    ({ error }) => error,
+    () => response.statusText,
+  );
   if (response.status === 401 && authorization === credentials.authorization() && credentials.refusal === null) {
     credentials.refusal = text;
     credentials.acceptsLogins = response.headers.get("Natstomp-Accepts-Logins") === "true";

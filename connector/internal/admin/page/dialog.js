@@ -20,7 +20,8 @@ export function showToast(text, tone = "ok") {
 // which calls run. If run throws, the dialog stays open and shows the error. run's argument is a function that shows
 // its progress. Its result is the message for the toast, as a text or as [text, tone].
 export function openDialog({ title, text, fields, action, isDestructive, run }) {
-  const feedback = slot(), submitButton = h("button", { class: classes("primary", isDestructive && "danger") }, action);
+  const feedback = slot(),
+    submitButton = h("button", { class: classes("primary", isDestructive && "danger") }, action);
   const cancelButton = button("Cancel", { autofocus: !fields, onclick: () => dialog.close() });
   let isRunning = false;
   const setRunning = (value) => {
@@ -44,9 +45,22 @@ export function openDialog({ title, text, fields, action, isDestructive, run }) 
       setRunning(false);
     }
   };
-  const dialog = h("dialog", { "aria-labelledby": "dialog-title", onclose: () => dialog.remove() }, h("form", { onsubmit: submit },
-    h("div", { class: "stack" }, h("div", {}, h("h2", { id: "dialog-title" }, title), text && h("p", { class: "muted" }, text)), fields, feedback),
-    h("div", { class: "actions" }, cancelButton, submitButton)));
+  const dialog = h(
+    "dialog",
+    { "aria-labelledby": "dialog-title", onclose: () => dialog.remove() },
+    h(
+      "form",
+      { onsubmit: submit },
+      h(
+        "div",
+        { class: "stack" },
+        h("div", {}, h("h2", { id: "dialog-title" }, title), text && h("p", { class: "muted" }, text)),
+        fields,
+        feedback,
+      ),
+      h("div", { class: "actions" }, cancelButton, submitButton),
+    ),
+  );
   setChildren(toast);
   document.body.append(dialog);
   dialog.showModal();

@@ -4,7 +4,8 @@
 const svgNamespace = "http://www.w3.org/2000/svg";
 
 // flatten returns the children as a flat list, without the values that stand for "nothing".
-const flatten = (children) => children.flat(Infinity).filter((child) => child !== undefined && child !== null && child !== false && child !== "");
+const flatten = (children) =>
+  children.flat(Infinity).filter((child) => child !== undefined && child !== null && child !== false && child !== "");
 
 function populate(element, attributes, children) {
   for (const [name, value] of Object.entries(attributes ?? {})) {
@@ -20,7 +21,8 @@ function populate(element, attributes, children) {
 export const h = (tag, attributes, ...children) => populate(document.createElement(tag), attributes, children);
 
 // svg creates an SVG element.
-export const svg = (tag, attributes, ...children) => populate(document.createElementNS(svgNamespace, tag), attributes, children);
+export const svg = (tag, attributes, ...children) =>
+  populate(document.createElementNS(svgNamespace, tag), attributes, children);
 
 // slot returns a container for content that is drawn later. It does not affect the layout.
 export const slot = () => h("div", { class: "slot" });
@@ -37,7 +39,7 @@ export const setChildren = (element, ...children) => element.replaceChildren(...
 // updateChildren is like setChildren, for content that is redrawn periodically. It changes the existing nodes to match
 // the new ones, which preserves the focus and the text selection. The content's only event handler may be onclick.
 export function updateChildren(element, ...children) {
-  const nodes = flatten(children).map((child) => child instanceof Node ? child : new Text(child));
+  const nodes = flatten(children).map((child) => (child instanceof Node ? child : new Text(child)));
   while (element.childNodes.length > nodes.length) element.lastChild.remove();
   for (const [i, node] of nodes.entries()) {
     if (i < element.childNodes.length) updateNode(element.childNodes[i], node);
@@ -49,7 +51,8 @@ function updateNode(current, wanted) {
   if (current.nodeName !== wanted.nodeName) return current.replaceWith(wanted);
   if (current instanceof Text) return setText(current, wanted.data);
   for (const name of current.getAttributeNames()) if (!wanted.hasAttribute(name)) current.removeAttribute(name);
-  for (const { name, value } of wanted.attributes) if (current.getAttribute(name) !== value) current.setAttribute(name, value);
+  for (const { name, value } of wanted.attributes)
+    if (current.getAttribute(name) !== value) current.setAttribute(name, value);
   current.onclick = wanted.onclick;
   updateChildren(current, [...wanted.childNodes]);
 }

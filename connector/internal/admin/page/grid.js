@@ -4,7 +4,8 @@ import { breakable, classes, h, updateChildren } from "./dom.js";
 import { icon } from "./icons.js";
 import { chevronCell, chevronHeader, columnClasses, followRowLink } from "./table.js";
 
-const rowHeight = 40, overscanRows = 12;
+const rowHeight = 40,
+  overscanRows = 12;
 
 let gridCount = 0;
 
@@ -23,7 +24,18 @@ const nameWidth = (length) => `clamp(7rem, ${length / 4 + 1.25}rem, 26rem)`;
 // state.sort, and the grid reverses them if needed.
 export class Grid {
   constructor({ label, columns, get, onRange, href, state, onSort, empty }) {
-    Object.assign(this, { columns, get, onRange, href, state, onSort, total: 0, maxNameLength: 0, activeIndex: -1, id: `grid${++gridCount}` });
+    Object.assign(this, {
+      columns,
+      get,
+      onRange,
+      href,
+      state,
+      onSort,
+      total: 0,
+      maxNameLength: 0,
+      activeIndex: -1,
+      id: `grid${++gridCount}`,
+    });
     this.headerCells = columns.map((column) => {
       const headerCell = h("th", { scope: "col", class: columnClasses(column), title: column.tooltip });
       if (column.width) headerCell.style.width = column.width;
@@ -32,15 +44,34 @@ export class Grid {
     this.topSpacer = h("tr", { "aria-hidden": "true" }, h("td"));
     this.bottomSpacer = h("tr", { "aria-hidden": "true" }, h("td"));
     this.body = h("tbody", {}, this.topSpacer, this.bottomSpacer);
-    this.table = h("table", { role: "grid", "aria-label": label }, h("thead", {}, h("tr", {}, this.headerCells, chevronHeader())), this.body);
+    this.table = h(
+      "table",
+      { role: "grid", "aria-label": label },
+      h("thead", {}, h("tr", {}, this.headerCells, chevronHeader())),
+      this.body,
+    );
     // In a narrow window or with long names, the table scrolls sideways instead of squeezing the columns without a width.
-    this.table.style.setProperty("--min-width", `calc(${columns.map((column) => column.width ?? "var(--name-width)").join(" + ")} + var(--chevron-width))`);
+    this.table.style.setProperty(
+      "--min-width",
+      `calc(${columns.map((column) => column.width ?? "var(--name-width)").join(" + ")} + var(--chevron-width))`,
+    );
     this.emptyNotice = h("div", { hidden: true }, empty);
     this.loadingNotice = loadingSlot();
-    this.viewport = h("div", {
-      class: "grid", tabindex: "0", role: "group", "aria-label": `${label}. Use the arrow keys to select a row. Press Enter to open it.`,
-      onscroll: () => this.#scheduleDraw(), onkeydown: (event) => this.#onKeyDown(event), onfocus: () => this.#selectRow(Math.max(this.activeIndex, 0), false),
-    }, this.table, this.loadingNotice, this.emptyNotice);
+    this.viewport = h(
+      "div",
+      {
+        class: "grid",
+        tabindex: "0",
+        role: "group",
+        "aria-label": `${label}. Use the arrow keys to select a row. Press Enter to open it.`,
+        onscroll: () => this.#scheduleDraw(),
+        onkeydown: (event) => this.#onKeyDown(event),
+        onfocus: () => this.#selectRow(Math.max(this.activeIndex, 0), false),
+      },
+      this.table,
+      this.loadingNotice,
+      this.emptyNotice,
+    );
     this.element = this.viewport;
     this.renderedRows = new Map();
     this.#drawHeader();
@@ -49,9 +80,15 @@ export class Grid {
 
   #drawHeader() {
     for (const [i, { title, key, ascending }] of this.columns.entries()) {
-      const direction = key === this.state.sort && (Boolean(ascending) === !this.state.reverse ? "ascending" : "descending");
+      const direction =
+        key === this.state.sort && (Boolean(ascending) === !this.state.reverse ? "ascending" : "descending");
       this.headerCells[i].ariaSort = direction || null;
-      updateChildren(this.headerCells[i], key ? h("button", { type: "button", onclick: () => this.#sortBy(key) }, title, icon(direction || "sortable")) : title);
+      updateChildren(
+        this.headerCells[i],
+        key
+          ? h("button", { type: "button", onclick: () => this.#sortBy(key) }, title, icon(direction || "sortable"))
+          : title,
+      );
     }
   }
 
@@ -115,14 +152,23 @@ export class Grid {
 
   #fillRow(row, value, index) {
     row.classList.toggle("active", index === this.activeIndex);
-    updateChildren(row, this.columns.map((column, i) => {
-      if (value === undefined) return h("td", { class: columnClasses(column) });
-      const content = column.cell(value), isZero = column.number && /^0( |\/|$)/.test(content);
-      if (column.isName && !column.width) this.maxNameLength = Math.max(this.maxNameLength, content.length);
-      const text = column.isName ? h("span", { class: "two-lines", title: content }, breakable(content)) : content;
-      return h("td", { class: classes(columnClasses(column), isZero && "zero", column.tone?.(value)) },
-        i === 0 ? h("a", { href: this.href(value), title: content, tabindex: "-1" }, text) : text, column.detail?.(value));
-    }), chevronCell());
+    updateChildren(
+      row,
+      this.columns.map((column, i) => {
+        if (value === undefined) return h("td", { class: columnClasses(column) });
+        const content = column.cell(value),
+          isZero = column.number && /^0( |\/|$)/.test(content);
+        if (column.isName && !column.width) this.maxNameLength = Math.max(this.maxNameLength, content.length);
+        const text = column.isName ? h("span", { class: "two-lines", title: content }, breakable(content)) : content;
+        return h(
+          "td",
+          { class: classes(columnClasses(column), isZero && "zero", column.tone?.(value)) },
+          i === 0 ? h("a", { href: this.href(value), title: content, tabindex: "-1" }, text) : text,
+          column.detail?.(value),
+        );
+      }),
+      chevronCell(),
+    );
   }
 
   #openRow(index) {
@@ -134,7 +180,12 @@ export class Grid {
     if (event.target !== this.viewport) return;
     const rowsPerPage = Math.max(1, Math.floor(this.viewport.clientHeight / rowHeight) - 2);
     const targetIndex = {
-      ArrowDown: this.activeIndex + 1, ArrowUp: this.activeIndex - 1, PageDown: this.activeIndex + rowsPerPage, PageUp: this.activeIndex - rowsPerPage, Home: 0, End: this.total - 1,
+      ArrowDown: this.activeIndex + 1,
+      ArrowUp: this.activeIndex - 1,
+      PageDown: this.activeIndex + rowsPerPage,
+      PageUp: this.activeIndex - rowsPerPage,
+      Home: 0,
+      End: this.total - 1,
     }[event.key];
     if (event.key === "Enter") return this.#openRow(this.activeIndex);
     if (targetIndex === undefined) return;
@@ -145,7 +196,8 @@ export class Grid {
   #selectRow(index, scroll) {
     this.activeIndex = Math.min(Math.max(index, 0), this.total - 1);
     if (this.activeIndex < 0) return;
-    const rowTop = this.activeIndex * rowHeight, viewportHeight = this.viewport.clientHeight - 2 * rowHeight;
+    const rowTop = this.activeIndex * rowHeight,
+      viewportHeight = this.viewport.clientHeight - 2 * rowHeight;
     if (scroll && rowTop < this.viewport.scrollTop) this.viewport.scrollTop = rowTop;
     if (scroll && rowTop > this.viewport.scrollTop + viewportHeight) this.viewport.scrollTop = rowTop - viewportHeight;
     this.viewport.setAttribute("aria-activedescendant", `${this.id}-${this.activeIndex}`);

@@ -2,12 +2,14 @@
 import { svg } from "./dom.js";
 
 const circle = (x, y, r) => `M${x - r} ${y}a${r} ${r} 0 1 0 ${2 * r} 0a${r} ${r} 0 1 0 ${-2 * r} 0`;
-const box = (x, y, width, height) => `M${x + 2} ${y}h${width - 4}q2 0 2 2v${height - 4}q0 2-2 2h${4 - width}q-2 0-2-2v${4 - height}q0-2 2-2`;
+const box = (x, y, width, height) =>
+  `M${x + 2} ${y}h${width - 4}q2 0 2 2v${height - 4}q0 2-2 2h${4 - width}q-2 0-2-2v${4 - height}q0-2 2-2`;
 
 const paths = {
   overview: box(3, 3, 7, 10) + box(14, 3, 7, 5) + box(3, 17, 7, 4) + box(14, 12, 7, 9),
   queue: box(3, 6, 18, 12) + "M9 6v12M15 6v12",
-  topic: circle(12, 12, 1.5) + "M8 8a5.7 5.7 0 0 0 0 8M16 8a5.7 5.7 0 0 1 0 8M5 5a10 10 0 0 0 0 14M19 5a10 10 0 0 1 0 14",
+  topic:
+    circle(12, 12, 1.5) + "M8 8a5.7 5.7 0 0 0 0 8M16 8a5.7 5.7 0 0 1 0 8M5 5a10 10 0 0 0 0 14M19 5a10 10 0 0 1 0 14",
   subscription: "M6 5q0-2 2-2h8q2 0 2 2v16l-6-4.5L6 21z",
   connection: "M9 3v4M15 3v4M6 7h12v4a6 6 0 0 1-12 0zM12 17v4",
   node: box(3, 4, 18, 7) + box(3, 14, 18, 7) + "M7 7.5h.5M7 17.5h.5",
@@ -45,4 +47,5 @@ const paths = {
 };
 
 // icon returns the named icon. Screen readers ignore it.
-export const icon = (name) => svg("svg", { class: "icon", viewBox: "0 0 24 24", "aria-hidden": "true" }, svg("path", { d: paths[name] }));
+export const icon = (name) =>
+  svg("svg", { class: "icon", viewBox: "0 0 24 24", "aria-hidden": "true" }, svg("path", { d: paths[name] }));

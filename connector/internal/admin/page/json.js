@@ -3,7 +3,8 @@
 import { h } from "./dom.js";
 
 // Larger or deeper bodies are shown as they are, because the formatted text would be too large for the page.
-const maxLength = 100_000, maxDepth = 32;
+const maxLength = 100_000,
+  maxDepth = 32;
 
 const tokenPattern = /"(?:[^"\\]|\\.)*"|[{}[\],:]|[^\s{}[\],:"]+/g;
 
@@ -18,8 +19,10 @@ function isJSONObjectOrArray(text) {
 // formatJSON returns indented, highlighted nodes for a JSON object or array, and null for any other text.
 export function formatJSON(text) {
   if (text.length > maxLength || !isJSONObjectOrArray(text)) return null;
-  const tokens = text.match(tokenPattern), nodes = new DocumentFragment();
-  const isOpening = (token) => token === "{" || token === "[", isClosing = (token) => token === "}" || token === "]";
+  const tokens = text.match(tokenPattern),
+    nodes = new DocumentFragment();
+  const isOpening = (token) => token === "{" || token === "[",
+    isClosing = (token) => token === "}" || token === "]";
   let depth = 0;
   for (const [i, token] of tokens.entries()) {
     const previous = tokens[i - 1];
@@ -28,7 +31,14 @@ export function formatJSON(text) {
     if (isOpening(token) && ++depth > maxDepth) return null;
     if (token === ":") nodes.append(": ");
     else if (token === "," || isOpening(token) || isClosing(token)) nodes.append(token);
-    else nodes.append(h("span", { class: tokens[i + 1] === ":" ? "json-key" : token.startsWith('"') ? "json-string" : "json-literal" }, token));
+    else
+      nodes.append(
+        h(
+          "span",
+          { class: tokens[i + 1] === ":" ? "json-key" : token.startsWith('"') ? "json-string" : "json-literal" },
+          token,
+        ),
+      );
   }
   return nodes;
 }

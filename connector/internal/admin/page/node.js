@@ -4,7 +4,9 @@ import { credentials, fetchJSON } from "./api.js";
 import { startPolling } from "./poll.js";
 
 // All times are in milliseconds. Points older than fullResolutionAge are thinned to one per coarseInterval.
-const fullResolutionAge = 10 * 60e3, maxAge = 60 * 60e3, coarseInterval = 9e3;
+const fullResolutionAge = 10 * 60e3,
+  maxAge = 60 * 60e3,
+  coarseInterval = 9e3;
 const minSampleGap = 1e3; // Rates over a shorter interval would be meaningless spikes.
 
 export const node = { overview: null, points: [], backlog: [], clusterPoints: [], pollError: null, polledAt: 0 };
@@ -22,10 +24,16 @@ export function onNodeUpdate(listener) {
 // toPoint returns a chart point: the sample and its per-second rates since the previous point.
 function toPoint(sample, previous) {
   const time = Date.parse(sample.at);
-  const perSecond = (name) => previous ? Math.max(0, sample[name] - previous.sample[name]) * 1000 / (time - previous.time) : null;
+  const perSecond = (name) =>
+    previous ? (Math.max(0, sample[name] - previous.sample[name]) * 1000) / (time - previous.time) : null;
   return {
-    time, sample,
-    in_per_second: perSecond("messages_in"), out_per_second: perSecond("messages_out"), bytesIn: perSecond("bytes_in"), bytesOut: perSecond("bytes_out"), errors: perSecond("errors"),
+    time,
+    sample,
+    in_per_second: perSecond("messages_in"),
+    out_per_second: perSecond("messages_out"),
+    bytesIn: perSecond("bytes_in"),
+    bytesOut: perSecond("bytes_out"),
+    errors: perSecond("errors"),
   };
 }
 
@@ -44,7 +52,7 @@ function applyOverview(response) {
   const now = node.points.at(-1)?.time; // A team member gets no samples.
   let lastKeptTime = 0;
   node.points = node.points.filter(({ time }) => {
-    const keep = now - time < fullResolutionAge || now - time < maxAge && time - lastKeptTime > coarseInterval;
+    const keep = now - time < fullResolutionAge || (now - time < maxAge && time - lastKeptTime > coarseInterval);
     if (keep) lastKeptTime = time;
     return keep;
   });

@@ -5,7 +5,9 @@ import { APIError } from "./api.js";
 // error and the polling continues.
 export function startPolling(intervalMs, poll, onError) {
   const controller = new AbortController();
-  let timer = 0, running = false, rerun = false;
+  let timer = 0,
+    running = false,
+    rerun = false;
   const run = async () => {
     clearTimeout(timer);
     rerun = running; // The running call may return outdated data, so repeat it right afterwards.

@@ -157,7 +157,7 @@ class Chart {
       values = spec.series.map((series) => series.value(point));
     const texts = values.map((value) => (Number.isFinite(value) ? spec.format(value) : (spec.missingText ?? "–"))),
       limit = spec.limit?.();
-    texts.forEach((text, i) => setText(this.values[i], text));
+    for (const [i, text] of texts.entries()) setText(this.values[i], text);
     setText(
       this.scope,
       isCursor ? formatTime(point.time) : limit ? `limit ${spec.format(limit)}` : (spec.scope?.() ?? ""),
@@ -180,10 +180,10 @@ class Chart {
 }
 
 // Charts draws a group of charts. Each spec has a title, a format function for values, and series. A series has a name,
-// a color (a CSS class) and a function that returns its value at a point. Optional fields of a spec: formatAxis (formats
-// the axis labels), isBytes, minRange (the smallest range of the axis, by default 4), scope (returns a note for the
-// title), limit (returns the value of a limit line), missingText (shown for a missing value), isOutage (reports whether
-// to mark a point on the time axis) and actions (an element for the caption).
+// a color (a CSS class) and a function that returns its value at a point. Optional fields of a spec: formatAxis
+// (formats the axis labels), isBytes, minRange (the smallest range of the axis, by default 4), scope (returns a note
+// for the title), limit (returns the value of a limit line), missingText (shown for a missing value), isOutage (reports
+// whether to mark a point on the time axis) and actions (an element for the caption).
 export class Charts {
   #cursorTime = null;
   #pointLists = [];

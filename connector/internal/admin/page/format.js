@@ -6,7 +6,7 @@ const integerFormat = new Intl.NumberFormat("en-US", { maximumFractionDigits: 0 
 export const formatCount = (n) => integerFormat.format(n);
 
 // pluralize formats a count followed by its noun, such as "1 queue" or "2 queues".
-export const pluralize = (n, singular, plural = singular + "s") => `${formatCount(n)} ${n === 1 ? singular : plural}`;
+export const pluralize = (n, singular, plural = `${singular}s`) => `${formatCount(n)} ${n === 1 ? singular : plural}`;
 
 // formatRate formats a per-second rate, with one decimal place below 10.
 const formatRate = (n) => (n > 0 && n < 9.95 ? n.toFixed(1) : formatCount(n));

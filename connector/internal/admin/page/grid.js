@@ -20,8 +20,8 @@ const nameWidth = (length) => `clamp(7rem, ${length / 4 + 1.25}rem, 26rem)`;
 // get returns the row at an index, or undefined if it is not loaded yet. onRange is called with the range of rendered
 // rows. href returns the link of a row. empty is shown when the table has no rows.
 //
-// The grid stores the user's choice in state.sort and state.reverse, and then calls onSort. The caller sorts the rows by
-// state.sort, and the grid reverses them if needed.
+// The grid stores the user's choice in state.sort and state.reverse, and then calls onSort. The caller sorts the rows
+// by state.sort, and the grid reverses them if needed.
 export class Grid {
   constructor({ label, columns, get, onRange, href, state, onSort, empty }) {
     Object.assign(this, {
@@ -50,7 +50,8 @@ export class Grid {
       h("thead", {}, h("tr", {}, this.headerCells, chevronHeader())),
       this.body,
     );
-    // In a narrow window or with long names, the table scrolls sideways instead of squeezing the columns without a width.
+    // In a narrow window or with long names, the table scrolls sideways instead of squeezing the columns without a
+    // width.
     this.table.style.setProperty(
       "--min-width",
       `calc(${columns.map((column) => column.width ?? "var(--name-width)").join(" + ")} + var(--chevron-width))`,

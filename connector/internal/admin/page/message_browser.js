@@ -119,7 +119,8 @@ export class MessageBrowser {
   // load fetches pages until it has enough messages, or has examined all.
   async #load() {
     this.stop();
-    const controller = (this.#controller = new AbortController());
+    const controller = new AbortController();
+    this.#controller = controller;
     let notice,
       hasMore = this.#isFiltered || !this.onSearch;
     this.isEmpty = false;
@@ -212,7 +213,8 @@ export class MessageBrowser {
     this.#drawSelection();
   }
 
-  // renderMessage moves some standard headers into the summary. x-seq is left out because it also counts internal records.
+  // renderMessage moves some standard headers into the summary. x-seq is left out because it also counts internal
+  // records.
   #renderMessage(
     { headers: { "x-seq": sequence, timestamp, "content-length": length, ...headers }, ...message },
     index,

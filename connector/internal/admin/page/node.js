@@ -44,7 +44,8 @@ function appendSamples(points, samples, now) {
 }
 
 function applyOverview(response) {
-  if (node.overview?.started_at !== response.started_at) node.points = []; // The node restarted, so its counters start from 0.
+  // The node restarted, so its counters start from 0.
+  if (node.overview?.started_at !== response.started_at) node.points = [];
   for (const sample of response.samples) {
     const previous = node.points.at(-1);
     if (!previous || Date.parse(sample.at) > previous.time + minSampleGap) node.points.push(toPoint(sample, previous));

@@ -199,7 +199,8 @@ export function nodeListView() {
     async (signal) => {
       const list = await fetchJSON("nodes", { signal });
       updateChildren(subtitle, modeDescriptions[list.mode]);
-      const problems = [...list.problems, ...list.warnings].filter((text) => !text.includes("has no quorum")); // It has its own banner above the view.
+      // It has its own banner above the view.
+      const problems = [...list.problems, ...list.warnings].filter((text) => !text.includes("has no quorum"));
       updateChildren(
         banners,
         problems.length > 0 &&

@@ -103,7 +103,8 @@ function renderStorageBanners(queueList, { warnings }) {
 }
 
 function renderWarnings(overview) {
-  const warnings = overview.warnings.filter((warning) => warning.kind !== "no_quorum"); // It has its own banner above the view.
+  // It has its own banner above the view.
+  const warnings = overview.warnings.filter((warning) => warning.kind !== "no_quorum");
   const moreCount = warnings.length - maxWarnings;
   return (
     warnings.length > 0 &&
@@ -181,7 +182,7 @@ function renderDetails(overview, point) {
         ["Version", nats.version || "not connected"],
         ["Server name", nats.server],
         ["Cluster", nats.cluster],
-        ["Address", nats.address && nats.address.split(",").map((url) => h("div", {}, url))],
+        ["Address", nats.address ? nats.address.split(",").map((url) => h("div", {}, url)) : ""],
         ["Data directory", nats.store],
         ["Durability", nats.durability],
       ]),
@@ -255,5 +256,8 @@ export function overviewView() {
     clientErrors.stop,
     compatibility.stop,
   ];
-  return { element, dispose: () => disposers.forEach((dispose) => dispose()) };
+  const dispose = () => {
+    for (const stop of disposers) stop();
+  };
+  return { element, dispose };
 }

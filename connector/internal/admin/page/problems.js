@@ -1,5 +1,5 @@
-// The overview's lists of problems: queues and subscriptions that need attention, recent ERROR frames, and compatibility
-// warnings.
+// The overview's lists of problems: queues and subscriptions that need attention, recent ERROR frames, and
+// compatibility warnings.
 import { fetchJSON } from "./api.js";
 import { card, withCode } from "./components.js";
 import { button } from "./controls.js";

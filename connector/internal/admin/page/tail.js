@@ -96,7 +96,8 @@ export function tailView(query) {
     if (receivedCount === 0) setText(totalLabel, "");
   };
   const follow = async () => {
-    const currentController = (controller = new AbortController());
+    controller = new AbortController();
+    const currentController = controller;
     const params = { destination: destination.value.trim(), ...filter.read() };
     isWatch = isQueue(params.destination);
     pendingMessages = [];
@@ -112,7 +113,10 @@ export function tailView(query) {
         { query: params, signal: currentController.signal },
         () => setText(totalLabel, "Waiting for messages"),
         (m) => {
-          if (m.error) return void (endReason = m.error);
+          if (m.error) {
+            endReason = m.error;
+            return;
+          }
           receivedCount += 1 + (m.skipped ?? 0);
           if (pendingMessages.push(m) === 1) requestAnimationFrame(draw);
           if (pendingMessages.length > 2 * maxMessages) pendingMessages = pendingMessages.slice(-maxMessages);

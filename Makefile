@@ -27,7 +27,7 @@
 #                     part, and BASELINE=path also measures another natstomp executable
 # make dist           builds the release archives, Debian packages and Helm chart in dist/ (see deploy/release/build.sh)
 # make docs           builds the documentation site in .build/site (needs npm, and micromamba or mkdocs-material)
-# make fmt            formats the code
+# make fmt            formats the Go code and the web UI's JavaScript; like make lint, it needs npm
 #
 # TESTFLAGS is passed to go test, for example: make test TESTFLAGS='-v -run Requeue'. A target's own -run or -skip takes
 # precedence.
@@ -39,10 +39,12 @@ SHELL := /bin/bash
 # Choose versions that conda-forge has; see prebuilt-linters.
 GOLANGCI_VERSION   := 2.12.2
 ACTIONLINT_VERSION := 1.7.12
+BIOME_VERSION      := 2.4.10
 
 GO         ?= go
 GOLANGCI   ?= $(GO) run github.com/golangci/golangci-lint/v2/cmd/golangci-lint@v$(GOLANGCI_VERSION)
 ACTIONLINT ?= $(GO) run github.com/rhysd/actionlint/cmd/actionlint@v$(ACTIONLINT_VERSION)
+BIOME      ?= npx --yes @biomejs/biome@$(BIOME_VERSION)
 TESTFLAGS  ?=
 PKG        ?= ./...
 T          ?= 20s
@@ -95,14 +97,16 @@ all: lint test
 lint:
 	$(GOLANGCI) run ./...
 	$(ACTIONLINT) .github/workflows/*.yml
+	$(BIOME) check --error-on-warnings
 
 fmt:
 	$(GOLANGCI) fmt ./...
+	$(BIOME) check --write --linter-enabled=false
 
 # .ci/run installs these builds if it can, because compiling the linters takes two minutes.
 prebuilt-linters:
 	micromamba create --quiet --yes --prefix '$(CURDIR)/.build/linters' --channel conda-forge \
-		golangci-lint=$(GOLANGCI_VERSION) actionlint=$(ACTIONLINT_VERSION)
+		golangci-lint=$(GOLANGCI_VERSION) actionlint=$(ACTIONLINT_VERSION) biome=$(BIOME_VERSION)
 
 binary:
 	$(GO) build -o '$(BINARY)' ./cmd/natstomp

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/natstomp/natstomp/bridge"
+	"github.com/natstomp/natstomp/bridge/sessionqueue"
 	"github.com/natstomp/natstomp/bridge/stream"
 	"github.com/natstomp/natstomp/router"
 )
@@ -193,6 +194,9 @@ func (l *Log) admitBatches(rec *redoRecord) (rs reservations, err error) {
 		}
 		if err := admit(len(p.batch.Messages)+1, p.batch.Bytes, p.batch.Length); err != nil {
 			endClaim()
+			if p.streamName == sessionqueue.StreamName && errors.Is(err, stream.ErrQueueFull) {
+				err = sessionqueue.ErrFull // It tells the client which limits apply.
+			}
 			return rs, err
 		}
 		rs = append(rs, reservation{part: p, endClaim: endClaim})

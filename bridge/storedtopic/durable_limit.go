@@ -3,7 +3,6 @@ package storedtopic
 import (
 	"context"
 	"fmt"
-	"regexp"
 	"slices"
 	"strings"
 	"sync"
@@ -46,10 +45,6 @@ func (d *durableCreations) remove(c *durableCreation) {
 	d.inFlight = slices.DeleteFunc(d.inFlight, func(other *durableCreation) bool { return other == c })
 }
 
-// shortConsumerName matches the subscriptions that builds before 0.1.0 may have left on external NATS. A new
-// subscription in their place would silently skip their backlog.
-var shortConsumerName = regexp.MustCompile(`^d_[0-9a-f]{16}(_|$)`)
-
 // checkDurableLimits returns share.ErrDurables or ErrDurableLimit if there is no room for c. It adds c to
 // m.durableCreations, from which the caller must remove it after its last attempt.
 func (m *Manager) checkDurableLimits(ctx context.Context, c *durableCreation) error {
@@ -63,9 +58,6 @@ func (m *Manager) checkDurableLimits(ctx context.Context, c *durableCreation) er
 		return err
 	}
 	names = slices.DeleteFunc(names, func(name string) bool { return !strings.HasPrefix(name, ConsumerPrefix) })
-	if i := slices.IndexFunc(names, shortConsumerName.MatchString); i >= 0 {
-		return fmt.Errorf("stream %s has consumer %s of a development build of natstomp; delete that subscription", c.stream, names[i])
-	}
 	// Reading the owners is slow, and is needed only if all subscriptions together would fill the share.
 	if maxOwned := share.Limit(c.owner, limit, m.cfg.UserShare); maxOwned > 0 && len(names)+len(earlier) >= maxOwned {
 		owned := earlier

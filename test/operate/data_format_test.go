@@ -6,12 +6,8 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/nats-io/nats.go/jetstream"
-
 	"github.com/natstomp/natstomp/connector"
-	"github.com/natstomp/natstomp/test/fixture/natstest"
 	"github.com/natstomp/natstomp/test/fixture/rig"
-	"github.com/natstomp/natstomp/test/fixture/testserver"
 )
 
 func TestUnreadableDirectoryIsLeftUntouched(t *testing.T) {
@@ -61,21 +57,4 @@ func TestDirectoryWithoutDataIsAccepted(t *testing.T) {
 	if text, err := os.ReadFile(filepath.Join(dir, "natstomp-format")); string(text) != "1\n" {
 		t.Errorf("got the format %q, %v; want 1", text, err)
 	}
-}
-
-// TestShortNamesAreRefused checks that no queue or subscription silently takes the place of one that has a shorter
-// hash. External NATS has no format number that would prevent this.
-func TestShortNamesAreRefused(t *testing.T) {
-	t.Parallel()
-	srv := testserver.Start(t)
-	rig.Connect(t, srv.TCPAddr).PublishWithReceipt("/topic-store/a", "one")
-	_, js := natstest.Connect(t, srv.NATSURL)
-	_, streamErr := js.CreateStream(t.Context(), jetstream.StreamConfig{Name: "Q_orders_1c168adb", Subjects: []string{"stomp.queue.orders"}})
-	_, err := js.CreateConsumer(t.Context(), "STORE", jetstream.ConsumerConfig{Durable: "d_0123456789abcdef"})
-	if err != nil || streamErr != nil {
-		t.Fatal(err, streamErr)
-	}
-	rig.Connect(t, srv.TCPAddr).ExpectRefusal(rig.Send("/queue/orders", "one"), "10065")
-	rig.Connect(t, srv.TCPAddr).ExpectRefusal(rig.Subscribe("1", "/topic-store/a", "durable", "true"), "internal error")
-	srv.WaitForLog(t, "d_0123456789abcdef of a development build")
 }

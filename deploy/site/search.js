@@ -44,7 +44,9 @@ function search(query) {
   }
   const pages = {};
   for (const [{ location, title, text }, score] of [...scores].sort((a, b) => b[1] - a[1]).slice(0, 40)) {
-    (pages[location.split("#")[0]] ??= []).push({
+    const [page] = location.split("#");
+    pages[page] ??= [];
+    pages[page].push({
       location,
       title,
       score,
@@ -61,7 +63,7 @@ function search(query) {
   });
 }
 
-onmessage = ({ data: { type, data } }) => {
+self.onmessage = ({ data: { type, data } }) => {
   if (type === SETUP) {
     sections = data.docs.map((doc) => {
       const [title, text] = [doc.title, doc.text].map((html) =>

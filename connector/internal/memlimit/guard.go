@@ -76,7 +76,8 @@ type GuardConfig struct {
 	// PulledBytes returns the size of the stored messages that wait to be written to all clients. The Guard calls it
 	// from its own goroutine, while publishers are paused.
 	PulledBytes func() int
-	// WakePulls is called from the Guard's goroutine when ReadAheadBytes has stopped returning 0.
+	// WakePulls is called from the Guard's goroutine when ReadAheadBytes has changed. Subscriptions then fetch
+	// again, or withdraw the credit that they have given to a dispatcher.
 	WakePulls func()
 }
 
@@ -235,7 +236,7 @@ func (g *Guard) poll(now time.Time) {
 	g.throttledBytes.Store(0)
 	g.applyThresholds(now, usedBytes)
 	mustPausePulls := g.paused.Load() && g.cfg.PulledBytes() > int(g.cfg.Limit/totalReadAheadDivisor)
-	if g.arePullsPaused.Swap(mustPausePulls) && !mustPausePulls {
+	if g.arePullsPaused.Swap(mustPausePulls) != mustPausePulls {
 		g.cfg.WakePulls()
 	}
 	g.grantThrottlePermit(now, usedBytes)

@@ -110,7 +110,7 @@ func TestPauseBeginsAtTheHighMark(t *testing.T) {
 func TestPullsPauseOnlyIfTheirMessagesFillTheMemory(t *testing.T) {
 	f := newFixture()
 	for _, step := range []struct{ used, pulled, wantReadAhead, wantWakeCount int }{
-		{749, 500, 1, 0}, {790, 125, 1, 0}, {790, 126, 0, 0}, {790, 125, 1, 1}, {700, 500, 0, 1}, {649, 500, 1, 2},
+		{749, 500, 1, 0}, {790, 125, 1, 0}, {790, 126, 0, 1}, {790, 125, 1, 2}, {700, 500, 0, 3}, {649, 500, 1, 4},
 	} {
 		f.pulledBytes = step.pulled
 		f.pollWithUsage(uint64(step.used))

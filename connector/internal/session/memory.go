@@ -36,7 +36,7 @@ func (c *Conn) PulledBytes() int {
 	return c.outbox.pulledBytes
 }
 
-// WakePulls makes the connection's subscriptions try again to fetch stored messages. It does not block.
+// WakePulls makes the connection's subscriptions check again how much they may fetch. It does not block.
 func (c *Conn) WakePulls() {
 	c.mu.Lock()
 	defer c.mu.Unlock()

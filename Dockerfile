@@ -1,7 +1,7 @@
 # The natstomp image contains one static binary and no shell, and runs as a non-root user.
 #
 #   docker build -t natstomp .
-#   docker run -p 127.0.0.1:61613:61613 -p 127.0.0.1:8161:8161 -v natstomp:/data natstomp
+#   docker run -p 127.0.0.1:61613:61613 -p 127.0.0.1:4223:4223 -p 127.0.0.1:8161:8161 -v natstomp:/data natstomp
 FROM golang:1.26.8 AS build
 WORKDIR /src
 COPY go.mod go.sum ./
@@ -19,8 +19,8 @@ COPY --from=build /src/deploy/image.yaml /etc/natstomp/natstomp.yaml
 COPY --from=build --chown=65532:65532 /out/data /data
 WORKDIR /data
 USER 65532:65532
-# STOMP, STOMP over WebSocket, the web UI, and the port between the nodes if cluster.listen is set.
-EXPOSE 61613 15674 8161 6222
+# STOMP, STOMP over WebSocket, the NATS gateway, the web UI, and the port between the nodes if cluster.listen is set.
+EXPOSE 61613 15674 4223 8161 6222
 # The start period allows for recovering a large message store after a crash.
 HEALTHCHECK --interval=10s --timeout=15s --start-period=10m CMD ["/natstomp", "health"]
 ENTRYPOINT ["/natstomp"]

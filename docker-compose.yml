@@ -7,6 +7,7 @@
 #
 #   STOMP                  127.0.0.1:61613
 #   STOMP over WebSocket   ws://127.0.0.1:15674/stomp
+#   NATS gateway           nats://127.0.0.1:4223
 #   web UI                 http://127.0.0.1:8161/
 #   Prometheus             http://127.0.0.1:9090/
 #
@@ -63,7 +64,7 @@ services:
     image: haproxy:3.2
     volumes:
       - ./deploy/haproxy.cfg:/usr/local/etc/haproxy/haproxy.cfg:ro
-    ports: ["127.0.0.1:61613:61613", "127.0.0.1:15674:15674", "127.0.0.1:8161:8161"]
+    ports: ["127.0.0.1:61613:61613", "127.0.0.1:15674:15674", "127.0.0.1:4223:4223", "127.0.0.1:8161:8161"]
     depends_on: [natstomp-1, natstomp-2, natstomp-3]
     # The image's default signal makes HAProxy wait until all clients have disconnected.
     stop_signal: SIGTERM

@@ -8,4 +8,8 @@ allow_insecure: true
 listeners:
   tcp: {address: "0.0.0.0:61613"}
   ws: {address: "0.0.0.0:15674"}
+  nats: {address: "0.0.0.0:4223"}
   admin: {address: "0.0.0.0:8161"}
+# NATS clients use the gateway. The direct port's default address is on loopback, which docker run -p cannot reach.
+nats:
+  embedded: {listen: "off"}

@@ -6,6 +6,7 @@ allow_insecure: true
 listeners:
   tcp: {address: "0.0.0.0:61613"}
   ws: {address: "0.0.0.0:15674"}
+  nats: {address: "0.0.0.0:4223"}
   admin: {address: "0.0.0.0:8161"}
 nats:
   embedded: {listen: "off"}

@@ -13,6 +13,7 @@ description: |
   clients over TCP, TLS and WebSocket. It includes a NATS server and a web UI.
 depends:
   - init-system-helpers
+  - procps  # The unit reloads with /bin/kill.
 recommends:
   - ca-certificates
 contents:

@@ -20,7 +20,7 @@ var (
 	drainLimit = flag.Duration("drain-limit", 90*time.Second, "the time after which BenchmarkScale ends a slow drain")
 )
 
-// scaleMemoryMiB is the memory_limit of the Helm chart.
+// scaleMemoryMiB is the default memory_limit in a pod of the Helm chart.
 const scaleMemoryMiB = 768
 
 var situations = []struct {

@@ -30,9 +30,11 @@ spec:
             - {name: admin, containerPort: 8161}
           readinessProbe:
             httpGet: {path: /readyz, port: admin}
+            timeoutSeconds: 5
             periodSeconds: 5
           livenessProbe:
             httpGet: {path: /livez, port: admin}
+            timeoutSeconds: 5
           resources:
             requests: {cpu: 250m, memory: 256Mi}
             limits: {memory: 1Gi}

@@ -11,6 +11,4 @@ nats:
   # List each NATS pod by its name in the headless Service, instead of a Service that balances between the pods.
   url: nats://nats-0.nats-headless:4222,nats://nats-1.nats-headless:4222,nats://nats-2.nats-headless:4222
   replicas: "3"
-# Keep this below the container's memory limit, so that publishers are paused before the kernel kills the process.
-memory_limit: 768MiB
 log: {format: json}

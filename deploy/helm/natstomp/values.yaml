@@ -17,7 +17,7 @@ auth:
   # A Secret with the keys users.txt and policy.csv. It is mounted at /secrets/auth, with any other keys that it has.
   existingSecret: ""
 tls:
-  # If true, STOMP, WebSocket and the admin listener use TLS, and the unencrypted listeners are off.
+  # If true, STOMP, WebSocket, the NATS gateway and the admin listener use TLS, and the unencrypted listeners are off.
   enabled: true
   # A Secret with the keys tls.crt and tls.key. It is mounted at /secrets/tls.
   existingSecret: ""
@@ -38,11 +38,10 @@ configFile: ""
 # Settings from docs/reference/configuration.md. They override configFile and the settings that the chart generates.
 # Write "off" in quotes. The settings are stored in a ConfigMap, so pass passwords in extraEnv.
 config:
-  # Keep this below resources.limits.memory, so that publishers are paused before the kernel kills the process.
-  memory_limit: 768MiB
   log: {format: json}
 extraEnv: []
 
+# natstomp derives its memory_limit from limits.memory.
 resources:
   requests: {cpu: 250m, memory: 256Mi}
   limits: {memory: 1Gi}
@@ -50,7 +49,7 @@ resources:
 persistence:
   size: 20Gi
   storageClass: ""
-# The Service for STOMP clients. The admin listener has its own Service, which always has the type ClusterIP.
+# The Service for clients. The admin listener has its own Service, which always has the type ClusterIP.
 service:
   type: ClusterIP
   annotations: {}

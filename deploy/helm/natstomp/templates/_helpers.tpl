@@ -81,12 +81,13 @@ listeners:
 {{- if .Values.tls.enabled }}
   tcp: {address: "off"}
   ws: {address: "off"}
-  {{- range $name, $port := dict "tls" 61614 "wss" 15673 "admin" 8161 }}
+  {{- range $name, $port := dict "tls" 61614 "wss" 15673 "nats" 4223 "admin" 8161 }}
   {{ $name }}: {address: "0.0.0.0:{{ $port }}", cert_file: /secrets/tls/tls.crt, key_file: /secrets/tls/tls.key}
   {{- end }}
 {{- else }}
   tcp: {address: "0.0.0.0:61613"}
   ws: {address: "0.0.0.0:15674"}
+  nats: {address: "0.0.0.0:4223"}
   admin: {address: "0.0.0.0:8161"}
 {{- end }}
 {{- if .Values.auth.enabled }}

@@ -66,13 +66,16 @@ spec:
           # After a crash, recovering a large message store can take several minutes.
           startupProbe:
             httpGet: {path: /startupz, port: admin, scheme: {{ upper $scheme }}}
+            timeoutSeconds: 5
             periodSeconds: 2
             failureThreshold: 300
           readinessProbe:
             httpGet: {path: /readyz, port: admin, scheme: {{ upper $scheme }}}
+            timeoutSeconds: 5
             periodSeconds: 5
           livenessProbe:
             httpGet: {path: /livez, port: admin, scheme: {{ upper $scheme }}}
+            timeoutSeconds: 5
           resources: {{ toJson .Values.resources }}
           # Kubernetes does not update a file that is mounted with subPath, so natstomp could not reload it.
           volumeMounts:

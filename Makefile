@@ -9,7 +9,9 @@
 # make matrix         all other tests at full size: all STOMP versions, transports, deployments and clients, and the
 #                     soak tests. It downloads and tests the oldest supported nats-server too. It then runs
 #                     make bench-smoke and make race-under-load. Run it before a release.
-# make helm-test      lints the Helm chart, and runs its pods as plain processes (needs helm and promtool)
+# make helm-test      lints the Helm chart, and checks the resources that it renders (needs helm and promtool)
+# make deploy-test    runs the guides' commands for the image, Compose and the chart on a Docker engine and a Kubernetes
+#                     cluster that you name (see test/deploy/doc.go)
 # make upgrade-check  the tests that must pass before nats-server is upgraded (needs the same as powercut)
 # make powercut       simulates CUTS power cuts under load on XFS, and two thirds as many on ext4. It then runs the
 #                     fault test with power cuts and full disks (needs Linux, root, e2fsprogs and xfsprogs)
@@ -90,7 +92,7 @@ packages_with = $$(grep -rlE --include='*_test.go' '^func $(1)' $(2:/...=) | xar
 benchmark_packages = $$($(GO) list $(PKG) | grep -Ev '/test/interop(/|$$)')
 
 .PHONY: all lint fmt prebuilt-linters binary test end-to-end interop faults matrix race-under-load upgrade-check \
-	helm-test judges powercut fuzz bench bench-smoke bench-scale bench-peers dist screenshots
+	helm-test deploy-test judges powercut fuzz bench bench-smoke bench-scale bench-peers dist screenshots
 
 all: lint test
 
@@ -143,8 +145,12 @@ race-under-load:
 	while :; do :; done & trap "kill $$!" EXIT; \
 		$(GOTEST) -race -p 1 -timeout 30m -skip '^$(NO_RACE_TESTS)' $(WITHOUT_RACE) $(END_TO_END)
 
-helm-test: binary
+helm-test:
 	$(GOTEST) -run '^TestHelm' ./test/deploy -helm helm
+
+# Each command has its own timeout. That of go test would skip the cleanup.
+deploy-test: binary
+	$(GOTEST) -v -timeout 0 -run '^TestDeploy$$/$(PART)' ./test/deploy -helm helm -deploy
 
 upgrade-check: binary
 	$(LONGTEST) ./bridge/... ./cmd/natstomp ./test/messaging ./test/cluster ./test/external ./test/soak

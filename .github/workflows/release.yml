@@ -17,8 +17,34 @@ jobs:
   ci:
     uses: ./.github/workflows/ci.yml
 
+  deploy-test:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 45
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          persist-credentials: false
+      - uses: actions/setup-go@v6
+        with:
+          go-version-file: go.mod
+          cache: false
+      # The runner comes with Docker, kind, kubectl and helm.
+      - run: kind create cluster --wait 5m
+      - run: make deploy-test
+        env:
+          DEPLOY_DOCKER_HOST: unix:///var/run/docker.sock
+          DEPLOY_KUBE_CONTEXT: kind-kind
+          DEPLOY_PUSH: kind load docker-image
+      - if: failure()
+        run: tar -czSf failures.tar.gz -C .build failures
+      - if: failure()
+        uses: actions/upload-artifact@v4
+        with:
+          name: deploy-test-failures
+          path: failures.tar.gz
+
   release:
-    needs: ci
+    needs: [ci, deploy-test]
     runs-on: ubuntu-24.04
     timeout-minutes: 40
     permissions:

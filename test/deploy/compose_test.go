@@ -11,11 +11,6 @@ import (
 	"testing"
 
 	"github.com/nats-io/nats-server/v2/server"
-
-	"github.com/natstomp/natstomp/test/fixture/poll"
-	"github.com/natstomp/natstomp/test/fixture/rig"
-	"github.com/natstomp/natstomp/test/fixture/stompclient"
-	"github.com/natstomp/natstomp/test/fixture/tier"
 )
 
 const (
@@ -57,109 +52,8 @@ func loadCompose(t *testing.T, file string) composeFile {
 	return c
 }
 
-// variablePattern matches ${NAME:-default}, and captures the default.
-var variablePattern = regexp.MustCompile(`\$\{\w+:-([^}]*)\}`)
-
-// containers returns the services, sorted by name. Variables have their default values.
-func (f composeFile) containers(t *testing.T) []*container {
-	t.Helper()
-	var containers []*container
-	for _, name := range slices.Sorted(maps.Keys(f.Services)) {
-		s := f.Services[name]
-		c := &container{hostNames: []string{name}, args: s.Command, env: map[string]string{}, files: map[string]string{}}
-		c.image, _, _ = strings.Cut(s.Image, ":")
-		if s.Build != "" && path.Join(f.dir, s.Build) == "." {
-			c.image = "natstomp"
-		}
-		for key, value := range s.Environment {
-			c.env[key] = variablePattern.ReplaceAllString(value, "$1")
-		}
-		for _, v := range s.Volumes {
-			fields := strings.Split(v, ":")
-			if strings.HasPrefix(v, "./") {
-				c.files[fields[1]] = readFile(t, path.Join(f.dir, fields[0]))
-			} else {
-				c.volumes = append(c.volumes, fields[1])
-			}
-		}
-		containers = append(containers, c)
-	}
-	return containers
-}
-
 // portMappingPattern matches a port that is published on loopback, and captures the host port and the container port.
 var portMappingPattern = regexp.MustCompile(`^127\.0\.0\.1:([0-9]+):([0-9]+)$`)
-
-// startCompose starts the services of a Compose file. It returns the loopback address that stands in for each published
-// port.
-func startCompose(t *testing.T, file string) (n *network, published map[string]string) {
-	t.Helper()
-	f := loadCompose(t, file)
-	n, published = startNetwork(t, f.containers(t)), map[string]string{}
-	for name, s := range f.Services {
-		for _, p := range s.Ports {
-			if m := portMappingPattern.FindStringSubmatch(p); m != nil {
-				published[m[1]] = n.address(n.find(name), m[2])
-			}
-		}
-	}
-	n.waitForAddresses()
-	return n, published
-}
-
-// TestComposeCluster runs docker-compose.yml. The clients use only the ports that HAProxy publishes.
-func TestComposeCluster(t *testing.T) {
-	t.Parallel()
-	n, published := startCompose(t, clusterCompose)
-	nodes := n.withImage("natstomp")
-	if len(nodes) != 3 {
-		t.Fatalf("got %d nodes, want 3", len(nodes))
-	}
-	for _, node := range nodes {
-		if !slices.Contains(node.volumes, dockerfileArguments(t, "WORKDIR")[0]) {
-			t.Errorf("%s has no volume for its messages", node.name())
-		}
-		waitUntilOK(t, "http://"+n.address(node, "8161")+"/readyz")
-	}
-	e := endpoints{stomp: []string{published["61613"]}, webSocket: []string{published["15674"]}}
-	for _, node := range nodes {
-		poll.True(t, "HAProxy sends no client to "+node.name(), func() bool {
-			connect(t, e.stomp, stompclient.Dial)
-			return rig.Metric(t, n.address(node, "8161"), `natstomp_connections{transport="tcp",version="1.2"}`) != "0"
-		})
-	}
-	// The first node serves the web UI until it stops.
-	checkSurvivesStop(t, e, nodes[0])
-	waitUntilOK(t, "http://"+published["8161"]+"/")
-	if !tier.IsLong() {
-		return
-	}
-	restart := func(node *container) {
-		n.start(node)
-		waitUntilOK(t, "http://"+n.address(node, "8161")+"/readyz")
-	}
-	restart(nodes[0])
-	for _, node := range nodes[1:] {
-		checkSurvivesStop(t, e, node)
-		restart(node)
-	}
-	poll.Equal(t, "the number of nodes that Prometheus has scraped", func() (got, want any) {
-		return strings.Count(rig.HTTPGet(t, "http://"+published["9090"]+"/api/v1/targets"), `"health":"up"`), len(nodes)
-	})
-}
-
-// TestComposeExternalNATS runs the Compose file for external NATS, and stops a natstomp node and a NATS server.
-func TestComposeExternalNATS(t *testing.T) {
-	tier.Long(t)
-	n, published := startCompose(t, externalCompose)
-	waitUntilOK(t, "http://"+published["8161"]+"/readyz?store")
-	waitUntilOK(t, "http://"+published["8162"]+"/readyz?store")
-	e := endpoints{
-		stomp:     []string{published["61613"], published["62613"]},
-		webSocket: []string{published["15674"], published["16674"]},
-	}
-	checkSurvivesStop(t, e, n.find("natstomp-1"), n.find("nats-1"))
-}
 
 func TestComposeFiles(t *testing.T) {
 	t.Parallel()

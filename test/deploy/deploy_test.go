@@ -1,8 +1,6 @@
 package deploy_test
 
 import (
-	"debug/elf"
-	"encoding/json"
 	"net"
 	"os"
 	"os/exec"
@@ -15,7 +13,7 @@ import (
 	"go.yaml.in/yaml/v3"
 
 	"github.com/natstomp/natstomp/test/fixture/rig"
-	"github.com/natstomp/natstomp/test/fixture/tier"
+	"github.com/natstomp/natstomp/test/fixture/testserver"
 )
 
 func TestMain(m *testing.M) { rig.Main(m, nil) }
@@ -54,8 +52,7 @@ type serverConfig struct {
 		Listen string   `yaml:"listen"`
 		Routes []string `yaml:"routes"`
 	} `yaml:"cluster"`
-	Log         map[string]string `yaml:"log"`
-	MemoryLimit string            `yaml:"memory_limit"`
+	Log map[string]string `yaml:"log"`
 }
 
 // listenerPorts returns the port of each listener, by listener name. The port between the nodes is named "cluster".
@@ -98,28 +95,6 @@ func dockerfileInstructions(t *testing.T) [][]string {
 	return instructions
 }
 
-// dockerfileArguments returns the arguments of the last instruction with the given name.
-func dockerfileArguments(t *testing.T, name string) []string {
-	t.Helper()
-	for _, words := range slices.Backward(dockerfileInstructions(t)) {
-		if words[0] == name {
-			return words[1:]
-		}
-	}
-	t.Fatalf("the Dockerfile has no %s", name)
-	return nil
-}
-
-// dockerfileCommand returns the arguments that the image passes to natstomp by default.
-func dockerfileCommand(t *testing.T) []string {
-	t.Helper()
-	var command []string
-	if err := json.Unmarshal([]byte(strings.Join(dockerfileArguments(t, "CMD"), " ")), &command); err != nil {
-		t.Fatal(err)
-	}
-	return command
-}
-
 func TestDockerfile(t *testing.T) {
 	t.Parallel()
 	var clusterConfig serverConfig
@@ -132,6 +107,8 @@ func TestDockerfile(t *testing.T) {
 			baseImages, user = append(baseImages, words[1]), nil
 		case "USER":
 			user = words[1:]
+		case "ENV":
+			t.Errorf("%v: an environment variable would override a mounted configuration file", words)
 		case "EXPOSE":
 			exposedPorts = words[1:]
 		case "COPY":
@@ -151,46 +128,31 @@ func TestDockerfile(t *testing.T) {
 	if len(user) != 1 || !regexp.MustCompile(`^[1-9][0-9]*:[1-9][0-9]*$`).MatchString(user[0]) {
 		t.Errorf("user: got %q, want a numeric user and group other than root", user)
 	}
-	if want := []string{portByListener["tcp"], portByListener["ws"], portByListener["admin"], portByListener["cluster"]}; !slices.Equal(exposedPorts, want) {
+	if want := []string{portByListener["tcp"], portByListener["ws"], portByListener["nats"], portByListener["admin"], portByListener["cluster"]}; !slices.Equal(exposedPorts, want) {
 		t.Errorf("exposed: got %q, want %q", exposedPorts, want)
 	}
 }
 
-// TestImageBinaryIsStatic builds the binary with the Dockerfile's command and checks that it is statically linked,
-// because the scratch image has no shared libraries. It also checks the size of the binary.
-func TestImageBinaryIsStatic(t *testing.T) {
-	// This test is slow, because the Dockerfile's build flags make Go recompile all dependencies.
-	tier.Long(t)
+// TestContainerConfigs checks that natstomp accepts the configuration files that the containers use.
+func TestContainerConfigs(t *testing.T) {
 	t.Parallel()
-	var buildCommand string
-	for _, words := range dockerfileInstructions(t) {
-		if line := strings.Join(words[1:], " "); words[0] == "RUN" && strings.Contains(line, "go build") {
-			buildCommand = line
-		}
-	}
-	binary := filepath.Join(t.TempDir(), "natstomp")
-	if !strings.Contains(buildCommand, " -o /out/natstomp ") {
-		t.Fatalf("got %q", buildCommand)
-	}
-	cmd := exec.CommandContext(t.Context(), "sh", "-c", strings.Replace(buildCommand, "/out/natstomp", binary, 1))
-	cmd.Dir = repoRoot
-	cmd.Env = append(os.Environ(), "VERSION=1.2.3", "GOFLAGS=-buildvcs=false", "GOOS=linux")
-	if out, err := cmd.CombinedOutput(); err != nil {
-		t.Fatalf("%s: %v\n%s", buildCommand, err, out)
-	}
-	f, err := elf.Open(binary)
+	binary, err := testserver.Binary()
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer f.Close()
-	for _, p := range f.Progs {
-		if p.Type == elf.PT_INTERP || p.Type == elf.PT_DYNAMIC {
-			t.Errorf("the binary has a segment %v: it is not static", p.Type)
+	for file, env := range map[string][]string{
+		"deploy/image.yaml":                  {},
+		"deploy/external-nats/natstomp.yaml": {},
+		externalManifests + "/natstomp.yaml": {},
+		"deploy/natstomp.yaml": {
+			"NATSTOMP_CLUSTER_NAME=natstomp-1", "NATSTOMP_CLUSTER_ADVERTISE=natstomp-1:6222",
+			"NATSTOMP_CLUSTER_TOKEN=insecure-example-token",
+		},
+	} {
+		cmd := exec.CommandContext(t.Context(), binary, "check-config", file)
+		cmd.Dir, cmd.Env = repoRoot, env
+		if out, err := cmd.CombinedOutput(); err != nil {
+			t.Errorf("%s: %v\n%s", file, err, out)
 		}
 	}
-	info, err := os.Stat(binary)
-	if err != nil || info.Size() > 45<<20 {
-		t.Errorf("the binary has %d bytes, want at most 45 MiB", info.Size())
-	}
-	t.Logf("%d bytes", info.Size())
 }

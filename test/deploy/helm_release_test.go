@@ -8,14 +8,12 @@ import (
 	"io"
 	"maps"
 	"os/exec"
-	"path"
 	"slices"
 	"strings"
 	"testing"
 
 	"go.yaml.in/yaml/v3"
 
-	"github.com/natstomp/natstomp/test/fixture/natstest"
 	"github.com/natstomp/natstomp/test/fixture/rig"
 )
 
@@ -67,15 +65,10 @@ type object struct {
 		Selector    selector
 		PodSelector selector `yaml:"podSelector"`
 		// Service
-		ClusterIP                string `yaml:"clusterIP"`
-		PublishNotReadyAddresses bool   `yaml:"publishNotReadyAddresses"`
-		Ports                    []servicePort
+		Ports []servicePort
 		// StatefulSet
-		Replicas             int
-		ServiceName          string `yaml:"serviceName"`
-		PodManagementPolicy  string `yaml:"podManagementPolicy"`
-		Template             podTemplate
-		VolumeClaimTemplates []object `yaml:"volumeClaimTemplates"`
+		PodManagementPolicy string `yaml:"podManagementPolicy"`
+		Template            podTemplate
 		// PodDisruptionBudget
 		MaxUnavailable int `yaml:"maxUnavailable"`
 		// NetworkPolicy
@@ -121,16 +114,11 @@ func (s selector) matches(labels map[string]string) bool {
 	return maps.Equal(merged, labels)
 }
 
-// A release is the output of helm template. Its pods can run as plain processes.
+// A release is the output of helm template.
 type release struct {
-	t           *testing.T
 	objects     []object
 	statefulSet object
 	node        containerSpec
-
-	secrets map[string]map[string]string // The keys and values of each Secret. start sets the fields from here on.
-	network *network
-	pods    []*container
 }
 
 // render lints and renders the chart with the text of a values file and further arguments.
@@ -139,7 +127,7 @@ func render(t *testing.T, name, values string, args ...string) *release {
 	args = append(args, chartDir, "--namespace", namespace, "--values", rig.WriteFile(t, "values.yaml", values))
 	mustOutput(t, *helmProgram, append([]string{"lint", "--strict"}, args...)...)
 	dec := yaml.NewDecoder(strings.NewReader(mustOutput(t, *helmProgram, append([]string{"template", name}, args...)...)))
-	r := &release{t: t}
+	r := &release{}
 	for {
 		var o object
 		if err := dec.Decode(&o); errors.Is(err, io.EOF) {
@@ -157,112 +145,4 @@ func render(t *testing.T, name, values string, args ...string) *release {
 // all returns the objects of a kind.
 func (r *release) all(kind string) []object {
 	return slices.DeleteFunc(slices.Clone(r.objects), func(o object) bool { return o.Kind != kind })
-}
-
-func (r *release) get(kind, name string) object {
-	r.t.Helper()
-	for _, o := range r.all(kind) {
-		if o.Metadata.Name == name {
-			return o
-		}
-	}
-	r.t.Fatalf("there is no %s %s", kind, name)
-	return object{}
-}
-
-// newContainer returns the container of a pod, with its arguments, variables and mounts.
-func (r *release) newContainer(podName string, pod podSpec) *container {
-	spec := pod.Containers[0]
-	c := &container{
-		hostNames: []string{podName}, args: spec.Args, env: spec.environment(r.t, podName, r.secrets),
-		files: map[string]string{"/etc/natstomp/natstomp.yaml": readFile(r.t, "deploy/image.yaml")},
-	}
-	c.image, _, _ = strings.Cut(spec.Image, ":")
-	for _, mount := range spec.VolumeMounts {
-		if mount.SubPath != "" {
-			r.t.Errorf("Kubernetes would not update %s, because it has a subPath", mount.MountPath)
-		}
-		if slices.ContainsFunc(r.statefulSet.Spec.VolumeClaimTemplates, func(o object) bool { return o.Metadata.Name == mount.Name }) {
-			c.volumes = append(c.volumes, mount.MountPath)
-		}
-		for _, v := range pod.Volumes {
-			files := map[string]string{}
-			switch {
-			case v.Name != mount.Name:
-			case v.Claim.Name != "":
-				c.volumes = append(c.volumes, mount.MountPath)
-			case v.ConfigMap.Name != "":
-				files = r.get("ConfigMap", v.ConfigMap.Name).Data
-			case v.Secret.Items == nil:
-				files = r.secrets[v.Secret.Name]
-			default:
-				for _, item := range v.Secret.Items {
-					files[item.Path] = r.secrets[v.Secret.Name][item.Key]
-				}
-			}
-			for name, text := range files {
-				c.files[path.Join(mount.MountPath, name)] = text
-			}
-		}
-	}
-	return c
-}
-
-// start runs the pods of the StatefulSet, and waits until they are ready. The Services lead to the first pod.
-func (r *release) start(secrets map[string]map[string]string) {
-	r.t.Helper()
-	r.secrets = secrets
-	spec := r.statefulSet.Spec
-	for i := range spec.Replicas {
-		pod := r.newContainer(fmt.Sprintf("%s-%d", r.statefulSet.Metadata.Name, i), spec.Template.Spec)
-		for _, s := range r.all("Service") {
-			switch domain := s.Metadata.Name + "." + namespace + ".svc"; {
-			case !s.Spec.Selector.matches(spec.Template.Metadata.Labels):
-			case s.Metadata.Name == spec.ServiceName && s.Spec.ClusterIP == "None" && s.Spec.PublishNotReadyAddresses:
-				// A pod has a DNS name before it is ready only with this kind of Service.
-				pod.hostNames = append(pod.hostNames, pod.name()+"."+domain)
-			case i == 0:
-				pod.hostNames = append(pod.hostNames, domain)
-			}
-		}
-		r.pods = append(r.pods, pod)
-	}
-	r.network = startNetwork(r.t, r.pods)
-	r.waitUntilReady(r.pods...)
-	r.network.waitForAddresses()
-}
-
-func (r *release) waitUntilReady(pods ...*container) {
-	r.t.Helper()
-	for _, pod := range pods {
-		r.node.waitForProbes(r.network, pod, r.node.StartupProbe, r.node.LivenessProbe, r.node.ReadinessProbe)
-	}
-}
-
-// addresses returns the address of each pod to which the Service for clients forwards a port.
-func (r *release) addresses(port string) (addresses []string) {
-	for _, p := range r.get("Service", r.statefulSet.Metadata.Name).Spec.Ports {
-		for _, pod := range r.pods {
-			if p.Port == port {
-				addresses = append(addresses, r.network.address(pod, r.node.ports()[p.TargetPort]))
-			}
-		}
-	}
-	if len(addresses) == 0 {
-		r.t.Fatalf("the Service has no port %s", port)
-	}
-	return addresses
-}
-
-// runJob runs the container of a job until it exits. It keeps the container's volume from an earlier run.
-func (r *release) runJob(job *container) {
-	r.t.Helper()
-	if job.root == "" {
-		job.root = natstest.StoreDir(r.t)
-	}
-	r.network.start(job)
-	<-job.exited
-	if !job.cmd.ProcessState.Success() {
-		r.t.Fatalf("%s: %v\n%s", job.name(), job.cmd.ProcessState, job.log(r.t))
-	}
 }

@@ -1,32 +1,18 @@
 package deploy_test
 
 import (
-	"crypto/elliptic"
-	"crypto/tls"
-	"crypto/x509"
 	"fmt"
-	"io"
 	"maps"
-	"net"
-	"net/http"
-	"net/url"
-	"os"
 	"slices"
 	"strings"
 	"testing"
-	"time"
 
-	"github.com/nats-io/nats.go"
 	"go.yaml.in/yaml/v3"
-	"golang.org/x/crypto/bcrypt"
 
-	"github.com/natstomp/natstomp/test/fixture/poll"
 	"github.com/natstomp/natstomp/test/fixture/rig"
-	"github.com/natstomp/natstomp/test/fixture/stompclient"
-	"github.com/natstomp/natstomp/test/fixture/tokens"
 )
 
-// productionValues turns on every part of the chart. The Secrets are those of newSecrets.
+// productionValues turns on every part of the chart.
 const productionValues = `
 auth: {existingSecret: logins}
 tls: {existingSecret: certificate}
@@ -37,166 +23,7 @@ prometheusRule: {enabled: true}
 backup: {enabled: true, existingClaim: backups}
 `
 
-const (
-	longName    = "a-release-with-the-longest-name-that-helm-will-accept"
-	certifiedAs = "mq.example.com" // Like a public certificate, that of the tests has none of the Services' names.
-)
-
-func newSecrets(t *testing.T) map[string]map[string]string {
-	t.Helper()
-	hash := func(password string) string {
-		text, err := bcrypt.GenerateFromPassword([]byte(password), bcrypt.MinCost)
-		if err != nil {
-			t.Fatal(err)
-		}
-		return string(text)
-	}
-	expiry, clusterCA := time.Now().Add(time.Hour), rig.NewIssuer()
-	cert, key := rig.EncodeKeyPair(rig.Authority().Sign(x509.Certificate{DNSNames: []string{certifiedAs}}, expiry))
-	nodeCert, nodeKey := rig.EncodeKeyPair(clusterCA.Sign(x509.Certificate{IPAddresses: []net.IP{net.IPv4(127, 0, 0, 1)}}, expiry))
-	return map[string]map[string]string{
-		"logins": {
-			"users.txt":  "alice:" + hash("wonderland") + ":shop\n",
-			"policy.csv": "p, role:shop, queues, orders, *, allow\n",
-		},
-		"certificate":         {"tls.crt": cert, "tls.key": key},
-		"cluster-token":       {"token": "the-cluster-token-of-this-test"},
-		"cluster-certificate": {"ca.crt": string(clusterCA.PEM()), "tls.crt": nodeCert, "tls.key": nodeKey},
-		"admin-tokens": {
-			"tokens":       "backup:" + hash("for-backups") + ":operate\nmetrics:" + hash("for-metrics") + ":read\n",
-			"backup-token": "for-backups", "metrics-token": "for-metrics",
-		},
-	}
-}
-
-func clientTLSConfig() *tls.Config {
-	config := rig.Authority().ClientConfig()
-	config.ServerName = certifiedAs
-	return config
-}
-
-func dialTLS(t *testing.T, address string) *rig.Client {
-	t.Helper()
-	conn, err := tls.Dial("tcp", address, clientTLSConfig())
-	if err != nil {
-		t.Fatal(err)
-	}
-	return rig.NewClient(t, stompclient.NewConn(conn))
-}
-
-var alice = []string{"login", "alice", "passcode", "wonderland"}
-
-// TestHelmProduction runs one and three nodes with logins and TLS, and their ServiceMonitor and backup job.
-func TestHelmProduction(t *testing.T) {
-	needHelm(t)
-	for _, nodes := range []string{"1", "3"} {
-		t.Run("nodes="+nodes, func(t *testing.T) {
-			r := render(t, longName, productionValues, "--set", "replicaCount="+nodes)
-			r.start(newSecrets(t))
-			if got := fmt.Sprint(len(r.pods)); got != nodes {
-				t.Fatalf("got %s pods", got)
-			}
-			address := r.addresses("61614")[0]
-			stranger := dialTLS(t, address)
-			stranger.SendCommand("CONNECT", "accept-version", "1.2", "host", "/", "login", "alice", "passcode", "wrong")
-			stranger.ExpectError("authentication failed")
-
-			producer := dialTLS(t, address)
-			producer.Login(alice...)
-			producer.PublishWithReceipt("/queue/orders", "one coffee")
-			job := r.newContainer("backup", r.all("CronJob")[0].Spec.JobTemplate.Spec.Template.Spec)
-			r.runJob(job)
-			producer.PublishWithReceipt("/queue/orders", "one tea")
-			r.runJob(job)
-			producer.Publish("/queue/payments", "ten euros")
-			producer.ExpectDenied("write", "/queue/payments")
-			if files, err := os.ReadDir(job.root + "/backup"); err != nil || len(files) != 1 {
-				t.Errorf("two backups left the files %v: %v", files, err)
-			}
-			checkScrapes(r)
-			checkOrders(r)
-
-			// The guide restores with the same job, as after the loss of all volumes.
-			restored := render(t, longName, productionValues, "--set", "replicaCount="+nodes)
-			restored.start(r.secrets)
-			job.args[0] = "restore"
-			restored.runJob(job)
-			restored.waitUntilReady(restored.pods...)
-			checkOrders(restored)
-		})
-	}
-}
-
-// checkOrders receives the messages of TestHelmProduction over WebSocket from the last pod.
-func checkOrders(r *release) {
-	r.t.Helper()
-	client := &http.Client{Transport: &http.Transport{TLSClientConfig: clientTLSConfig()}}
-	conn, err := stompclient.DialWebSocketWithClient(client, "wss://"+r.addresses("15673")[len(r.pods)-1]+"/stomp", nil)
-	if err != nil {
-		r.t.Fatal(err)
-	}
-	consumer := rig.NewClient(r.t, conn)
-	consumer.Login(alice...)
-	consumer.Subscribe("1", "/queue/orders")
-	consumer.ExpectMessage("one coffee")
-	consumer.ExpectMessage("one tea")
-}
-
-// checkScrapes requests the endpoints of the ServiceMonitor from each pod, as Prometheus would.
-func checkScrapes(r *release) {
-	t := r.t
-	t.Helper()
-	monitor := r.all("ServiceMonitor")[0].Spec
-	services := slices.DeleteFunc(r.all("Service"), func(s object) bool { return !monitor.Selector.matches(s.Metadata.Labels) })
-	if len(services) != 1 || len(monitor.Endpoints) != 2 {
-		t.Fatalf("the ServiceMonitor has %d Services and %d endpoints", len(services), len(monitor.Endpoints))
-	}
-	for i, want := range []string{"natstomp_nats_connected", `natstomp_queue_messages{host="",queue="orders"} 2`} {
-		e, ports := monitor.Endpoints[i], services[0].Spec.Ports
-		port := ports[slices.IndexFunc(ports, func(p servicePort) bool { return p.Name == e.Port })]
-		config := &tls.Config{RootCAs: x509.NewCertPool(), ServerName: e.TLSConfig.ServerName}
-		config.RootCAs.AppendCertsFromPEM([]byte(r.secrets[e.TLSConfig.CA.Secret.Name][e.TLSConfig.CA.Secret.Key]))
-		client := http.Client{Transport: &http.Transport{DisableKeepAlives: true, TLSClientConfig: config}}
-		for _, pod := range r.pods {
-			target := e.Scheme + "://" + r.network.address(pod, r.node.ports()[port.TargetPort]) + e.Path
-			request, err := http.NewRequestWithContext(t.Context(), http.MethodGet, target+"?"+url.Values(e.Params).Encode(), nil)
-			if err != nil {
-				t.Fatal(err)
-			}
-			request.Header.Set("Authorization", "Bearer "+r.secrets[e.Authorization.Credentials.Name][e.Authorization.Credentials.Key])
-			poll.Until(t, func() error {
-				resp, err := client.Do(request)
-				if err != nil {
-					return err
-				}
-				defer resp.Body.Close()
-				if body, _ := io.ReadAll(resp.Body); !strings.Contains(string(body), want) {
-					return fmt.Errorf("%s: %s has no %s", target, resp.Status, want)
-				}
-				return nil
-			})
-		}
-	}
-}
-
-// TestHelmRollingUpdate runs a cluster without logins and TLS, and restarts the pods in the order of a rolling update.
-func TestHelmRollingUpdate(t *testing.T) {
-	needHelm(t)
-	r := render(t, "natstomp", "{auth: {enabled: false}, tls: {enabled: false}, cluster: {existingSecret: cluster-token}}")
-	r.start(newSecrets(t))
-	for _, pod := range slices.Backward(r.pods) {
-		checkSurvivesStop(t, endpoints{r.addresses("61613"), r.addresses("15674")}, pod)
-		r.network.start(pod)
-		r.waitUntilReady(pod)
-	}
-
-	// Kubernetes must not restart a pod that is only waiting for the others.
-	for _, pod := range r.pods {
-		pod.kill()
-	}
-	r.network.start(r.pods[0])
-	r.node.waitForProbes(r.network, r.pods[0], r.node.StartupProbe, r.node.LivenessProbe)
-}
+const longName = "a-release-with-the-longest-name-that-helm-will-accept"
 
 // TestHelmConfig checks that the chart overrides the addresses and paths in configFile, and that config overrides both.
 func TestHelmConfig(t *testing.T) {
@@ -221,47 +48,21 @@ config:
 			t.Errorf("the configuration has no %q:\n%s", want, config)
 		}
 	}
-	if got, want := r.node.ports(), map[string]string{"tcp": "1234", "tls": "61614", "admin": "8161"}; !maps.Equal(got, want) {
+	if got, want := r.node.ports(), map[string]string{"tcp": "1234", "tls": "61614", "nats": "4223", "admin": "8161"}; !maps.Equal(got, want) {
 		t.Errorf("got the ports %v, want %v", got, want)
 	}
-	r.start(newSecrets(t))
-	rig.Connect(t, r.addresses("1234")[0], alice...).PublishWithReceipt("/queue/orders", "one coffee")
 
 	jwt := render(t, "natstomp", productionValues+`
 config: {auth: {mode: jwt, jwt: {audience: natstomp, public_key_files: [/secrets/auth/public.pem]}}}
 `, "--set", "replicaCount=1")
-	secrets := newSecrets(t)
-	delete(secrets["logins"], "users.txt")
-	secrets["logins"]["public.pem"] = string(tokens.PublicPEM(t, tokens.NewECKey(elliptic.P256()).Public()))
-	jwt.start(secrets)
+	if config := jwt.all("ConfigMap")[0].Data["natstomp.yaml"]; strings.Contains(config, "users_file") {
+		t.Errorf("logins with a JWT need a users file:\n%s", config)
+	}
 
 	checksum := func(r *release) string { return r.statefulSet.Spec.Template.Metadata.Annotations["checksum/config"] }
 	if checksum(r) == checksum(jwt) {
 		t.Error("a changed configuration would not restart the pods")
 	}
-}
-
-// TestHelmNATSGateway opens the gateway with the values from docs/guides/kubernetes.md.
-func TestHelmNATSGateway(t *testing.T) {
-	needHelm(t)
-	r := render(t, "natstomp", productionValues+`
-config:
-  listeners:
-    nats: {address: "0.0.0.0:4223", cert_file: /secrets/tls/tls.crt, key_file: /secrets/tls/tls.key}
-`, "--set", "replicaCount=1")
-	isAllowed := false
-	for _, rule := range r.all("NetworkPolicy")[0].Spec.Ingress {
-		isAllowed = isAllowed || len(rule.Ports) > 0 && rule.Ports[0].Port == "4223"
-	}
-	if !isAllowed {
-		t.Error("the NetworkPolicy blocks the gateway")
-	}
-	r.start(newSecrets(t))
-	conn, err := nats.Connect(r.addresses("4223")[0], nats.Secure(clientTLSConfig()), nats.UserInfo("alice", "wonderland"))
-	if err != nil {
-		t.Fatal(err)
-	}
-	conn.Close()
 }
 
 func TestHelmRefusesValues(t *testing.T) {
@@ -332,15 +133,21 @@ func TestHelmProtectsNodes(t *testing.T) {
 	}
 	spec.Template.Spec.checkPrivileges(t)
 	job.Spec.checkPrivileges(t)
+	checkProbes(t, r.node.StartupProbe, r.node.ReadinessProbe, r.node.LivenessProbe)
+	for _, mount := range r.node.VolumeMounts {
+		if mount.SubPath != "" {
+			t.Errorf("Kubernetes would not update %s, because it has a subPath", mount.MountPath)
+		}
+	}
 
 	for _, test := range []struct {
 		labels map[string]string
 		want   []string
 	}{
-		{spec.Template.Metadata.Labels, []string{"15673", "61614", "all"}},
-		{job.Metadata.Labels, []string{"15673", "61614", "all"}},
-		{map[string]string{"app": "prometheus"}, []string{"15673", "61614", "8161"}},
-		{map[string]string{"app": "shop"}, []string{"15673", "61614"}},
+		{spec.Template.Metadata.Labels, []string{"15673", "4223", "61614", "all"}},
+		{job.Metadata.Labels, []string{"15673", "4223", "61614", "all"}},
+		{map[string]string{"app": "prometheus"}, []string{"15673", "4223", "61614", "8161"}},
+		{map[string]string{"app": "shop"}, []string{"15673", "4223", "61614"}},
 	} {
 		var ports []string
 		for _, rule := range r.all("NetworkPolicy")[0].Spec.Ingress {

@@ -1,15 +1,10 @@
 package deploy_test
 
 import (
-	"cmp"
-	"fmt"
 	"maps"
 	"path"
-	"slices"
 	"strings"
 	"testing"
-
-	"github.com/natstomp/natstomp/test/fixture/tier"
 )
 
 const externalManifests = "deploy/external-nats/kubernetes"
@@ -67,31 +62,12 @@ type (
 		Volumes    []struct {
 			Name      string
 			ConfigMap struct{ Name string } `yaml:"configMap"`
-			Secret    struct {
-				Name  string `yaml:"secretName"`
-				Items []struct{ Key, Path string }
-			}
-			Claim struct {
-				Name string `yaml:"claimName"`
-			} `yaml:"persistentVolumeClaim"`
 		}
 	}
 	containerSpec struct {
 		Name, Image string
-		Args        []string
-		Env         []struct {
-			Name, Value string
-			ValueFrom   struct {
-				FieldRef struct {
-					FieldPath string `yaml:"fieldPath"`
-				} `yaml:"fieldRef"`
-				SecretKeyRef struct {
-					Name, Key string
-					Optional  bool
-				} `yaml:"secretKeyRef"`
-			} `yaml:"valueFrom"`
-		}
-		Ports []struct {
+		Env         []any
+		Ports       []struct {
 			Name          string
 			ContainerPort string `yaml:"containerPort"`
 		}
@@ -107,8 +83,9 @@ type (
 		} `yaml:"volumeMounts"`
 	}
 	probe struct {
-		HTTPGet       struct{ Path, Port, Scheme string } `yaml:"httpGet"`
-		PeriodSeconds int                                 `yaml:"periodSeconds"`
+		HTTPGet        struct{ Path, Port, Scheme string } `yaml:"httpGet"`
+		PeriodSeconds  int                                 `yaml:"periodSeconds"`
+		TimeoutSeconds int                                 `yaml:"timeoutSeconds"`
 	}
 )
 
@@ -117,6 +94,16 @@ func (p podSpec) checkPrivileges(t *testing.T) {
 	t.Helper()
 	if p.AutomountToken == nil || *p.AutomountToken || p.SecurityContext["runAsNonRoot"] != true || p.Containers[0].SecurityContext["readOnlyRootFilesystem"] != true {
 		t.Errorf("got the pod %+v", p)
+	}
+}
+
+// checkProbes checks that the probes give a busy node time to respond.
+func checkProbes(t *testing.T, probes ...probe) {
+	t.Helper()
+	for _, p := range probes {
+		if p.TimeoutSeconds < 5 {
+			t.Errorf("got the probe %+v, want a timeout of at least 5 seconds", p)
+		}
 	}
 }
 
@@ -134,9 +121,9 @@ func (c containerSpec) ports() map[string]string {
 
 // manifests holds the contents of a kustomize directory.
 type manifests struct {
-	configMap, configFile string // The name of the ConfigMap, and its file in the repository.
-	deployment, service   resource
-	container             containerSpec
+	configFile          string // The file of the ConfigMap in the repository.
+	deployment, service resource
+	container           containerSpec
 }
 
 func loadManifests(t *testing.T, dir string) manifests {
@@ -146,7 +133,7 @@ func loadManifests(t *testing.T, dir string) manifests {
 	if len(k.ConfigMapGenerator) != 1 || len(k.Labels) != 1 || !k.Labels[0].IncludeSelectors {
 		t.Fatalf("got %+v", k)
 	}
-	m := manifests{configMap: k.ConfigMapGenerator[0].Name, configFile: path.Join(dir, k.ConfigMapGenerator[0].Files[0])}
+	m := manifests{configFile: path.Join(dir, k.ConfigMapGenerator[0].Files[0])}
 	for _, file := range k.Resources {
 		var r resource
 		parseYAML(t, path.Join(dir, file), &r)
@@ -165,93 +152,6 @@ func loadManifests(t *testing.T, dir string) manifests {
 	}
 	m.container = containers[0]
 	return m
-}
-
-// pods returns a container for each replica. The optional Secrets do not exist.
-func (m manifests) pods(t *testing.T) []*container {
-	t.Helper()
-	files := map[string]string{}
-	for _, mount := range m.container.VolumeMounts {
-		for _, v := range m.deployment.Spec.Template.Spec.Volumes {
-			if v.Name == mount.Name && v.ConfigMap.Name == m.configMap {
-				files[path.Join(mount.MountPath, path.Base(m.configFile))] = readFile(t, m.configFile)
-			}
-		}
-	}
-	var pods []*container
-	for i := range m.deployment.Spec.Replicas {
-		name := fmt.Sprintf("%s-%d", m.deployment.Metadata.Name, i)
-		pods = append(pods, &container{hostNames: []string{name}, image: m.container.Image, files: files, env: m.container.environment(t, name, nil)})
-	}
-	return pods
-}
-
-// environment returns the variables of the container in a pod. secrets has the keys and values of each Secret.
-func (c containerSpec) environment(t *testing.T, podName string, secrets map[string]map[string]string) map[string]string {
-	t.Helper()
-	env := map[string]string{}
-	for _, v := range c.Env {
-		switch ref := v.ValueFrom.SecretKeyRef; {
-		case v.ValueFrom.FieldRef.FieldPath == "metadata.name":
-			env[v.Name] = podName
-		case ref.Optional:
-		case ref.Name != "":
-			if env[v.Name] = secrets[ref.Name][ref.Key]; env[v.Name] == "" {
-				t.Fatalf("the Secret %s has no key %s", ref.Name, ref.Key)
-			}
-		default:
-			value := v.Value
-			for name, earlierValue := range env {
-				value = strings.ReplaceAll(value, "$("+name+")", earlierValue)
-			}
-			env[v.Name] = value
-		}
-	}
-	return env
-}
-
-// waitForProbes waits until the probes of the container succeed on a pod. The test fails if one is not defined.
-func (c containerSpec) waitForProbes(n *network, pod *container, probes ...probe) {
-	n.t.Helper()
-	for _, p := range probes {
-		scheme := strings.ToLower(cmp.Or(p.HTTPGet.Scheme, "HTTP"))
-		waitUntilOK(n.t, scheme+"://"+n.address(pod, c.ports()[p.HTTPGet.Port])+p.HTTPGet.Path)
-	}
-}
-
-// endpoints returns the addresses to which the client Service forwards.
-func (m manifests) endpoints(n *network) endpoints {
-	var e endpoints
-	for _, pod := range n.withImage("natstomp") {
-		for _, p := range m.service.Spec.Ports {
-			switch address := n.address(pod, m.container.ports()[p.TargetPort]); p.Port {
-			case "61613":
-				e.stomp = append(e.stomp, address)
-			case "15674":
-				e.webSocket = append(e.webSocket, address)
-			}
-		}
-	}
-	return e
-}
-
-// TestKubernetesExternalNATS runs the pods of the Deployment. The NATS servers of the Compose example stand in for the
-// user's NATS cluster.
-func TestKubernetesExternalNATS(t *testing.T) {
-	tier.Long(t)
-	m := loadManifests(t, externalManifests)
-	pods := m.pods(t)
-	servers := slices.DeleteFunc(loadCompose(t, externalCompose).containers(t), func(c *container) bool { return c.image != "nats" })
-	for i, c := range servers {
-		c.hostNames = append(c.hostNames, fmt.Sprintf("nats-%d.nats-headless", i))
-	}
-	n := startNetwork(t, slices.Concat(pods, servers))
-	e := m.endpoints(n)
-	n.waitForAddresses()
-	for _, pod := range pods {
-		m.container.waitForProbes(n, pod, m.container.LivenessProbe, m.container.ReadinessProbe)
-	}
-	checkSurvivesStop(t, e, pods[0], servers[0])
 }
 
 // TestKubernetesManifests checks that the ports in the kustomize directory agree with each other, and that the pods
@@ -274,6 +174,7 @@ func TestKubernetesManifests(t *testing.T) {
 		t.Errorf("the listeners are %v, the ports of the pod %v and of the service %v", portByListener, podPorts, servicePorts)
 	}
 	template.Spec.checkPrivileges(t)
+	checkProbes(t, m.container.ReadinessProbe, m.container.LivenessProbe)
 	if got := template.Spec.GracePeriodSeconds; got < minGracePeriodSeconds {
 		t.Errorf("the grace period is %d seconds", got)
 	}

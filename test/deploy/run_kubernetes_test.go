@@ -1,0 +1,152 @@
+package deploy_test
+
+import (
+	"fmt"
+	"net/url"
+	"path/filepath"
+	"slices"
+)
+
+const (
+	kubernetesGuide = "docs/guides/kubernetes.md"
+	backupGuide     = "docs/guides/backup-and-upgrade.md"
+
+	waitForNodes = "kubectl wait --for=condition=Ready pod/natstomp-{0,1,2}"
+)
+
+// onKubernetes creates a namespace, and deletes it when the test ends. The shell that it returns
+// is in a temporary directory, because the guide's commands write files.
+func onKubernetes(s shell) shell {
+	repo, err := filepath.Abs(repoRoot)
+	if err != nil {
+		s.t.Fatal(err)
+	}
+	s.dir = s.t.TempDir()
+	s.with("REPO=" + repo).run(`ln -s "$REPO/deploy" "$REPO/test/deploy/testdata" .
+		kubectl config set-context --current --namespace $NAME`)
+	s.cleanUp("kubectl delete namespace $NAME --ignore-not-found")
+	s.saveOnFailure(`kubectl get events; kubectl describe pods
+		for pod in $(kubectl get pods --output name); do kubectl logs --prefix --previous $pod; kubectl logs --prefix $pod; done`)
+	s.run("kubectl create namespace $NAME; kubectl label namespace $NAME pod-security.kubernetes.io/enforce=restricted")
+	s.waitFor("kubectl get serviceaccount default")
+	return s.with("CLIENT=kubectl exec -i client -- /client")
+}
+
+// startClientPod starts the client. It uses TLS if the Secret natstomp-tls exists.
+func startClientPod(s shell) {
+	s.run(`sed "s|CLIENT_IMAGE|$CLIENT_IMAGE|" testdata/client.yaml | kubectl create --filename -
+		kubectl wait --for=condition=Ready pod/client --timeout 5m`)
+}
+
+func testChartTrial(s shell) {
+	s = onKubernetes(s)
+	s.run(s.replace(s.guideCode(kubernetesGuide, "helm install trial"), "example.com/natstomp", "$REPOSITORY", "latest", "$TAG"))
+	startClientPod(s)
+	s.waitFor("kubectl wait --for=condition=Ready pod/trial-natstomp-0")
+	s.run("$CLIENT protocols trial-natstomp:61613 ws://trial-natstomp:15674/stomp trial-natstomp:4223")
+	s.run(s.guideCode(kubernetesGuide, "helm uninstall"))
+	s.run("kubectl get pvc data-trial-natstomp-0")
+}
+
+func testChartProduction(s shell) {
+	s = onKubernetes(s)
+	s.run(`echo wonderland | natstomp user add alice --role shop --file users.txt
+		echo 'p, role:shop, queues, orders.*, *, allow' > policy.csv`)
+	createCertificate(s, "mq.example.com")
+	s.run(s.guideCode(kubernetesGuide, "secret generic natstomp-auth"))
+	s.run(s.guideCode(kubernetesGuide, "secret generic natstomp-admin"))
+	s.run("kubectl create --filename testdata/backup-claim.yaml")
+	values := s.replace(s.guideCode(kubernetesGuide, "image: {"), "example.com/natstomp", "$REPOSITORY", "latest", "$TAG") +
+		"\n" + s.guideCode(kubernetesGuide, "backup: {") + "\npodAntiAffinity: false"
+	install := `echo "$VALUES" > production.yaml` + "\n" + s.guideCode(kubernetesGuide, "helm upgrade --install")
+	s.with("VALUES=" + values).run(install)
+	startClientPod(s)
+	s.run("$CLIENT protocols natstomp:61614 wss://natstomp:15673/stomp natstomp:4223")
+	s.expect("! $CLIENT send natstomp:61614 /queue/payments euros 2>&1", "denied")
+
+	s.underLoad("natstomp:61614", func(checkpoint func(string)) {
+		s.run("kubectl delete pod natstomp-0")
+		s.waitFor(waitForNodes)
+		checkpoint("deleted pod")
+
+		oldPods := s.run("kubectl get pod natstomp-{0,1,2} --output json | jq -r .items[].metadata.uid")
+		s.with("VALUES=" + s.replace(values, "per_user: 100", "per_user: 200")).run(install)
+		checkpoint("helm upgrade")
+		s.with("OLD_PODS=" + oldPods).run(`! kubectl get pods --output json | grep -F "$OLD_PODS"`)
+
+		s.run(s.guideCode(kubernetesGuide, "kubectl delete pvc") + "\nkubectl delete pod natstomp-2")
+		s.waitFor(waitForNodes)
+		checkpoint("replaced disk")
+
+		createCertificate(s, "*.natstomp-nodes.$NAME.svc")
+		s.run("kubectl create secret generic nodes --from-file=ca.crt=cert.pem,tls.crt=cert.pem,tls.key=key.pem")
+		s.run(s.guideCommand(kubernetesGuide, "helm upgrade --install") + " --set cluster.existingTLSSecret=nodes")
+		s.run(s.guideCode(kubernetesGuide, "kubectl delete pod natstomp-0"))
+		s.waitFor(waitForNodes)
+		s.run("kubectl rollout status statefulset/natstomp")
+		checkpoint("restarted all nodes with TLS between them")
+	})
+	checkScrapes(s)
+	checkBackups(s)
+}
+
+// createCertificate writes cert.pem and key.pem.
+func createCertificate(s shell, dnsName string) {
+	s.run(`openssl req -x509 -newkey rsa:2048 -nodes -subj /CN=natstomp -keyout key.pem -out cert.pem \
+		-addext "subjectAltName=DNS:` + dnsName + `"`)
+}
+
+// checkScrapes requests the endpoints of the guide's ServiceMonitor, which only the Prometheus Operator could install.
+func checkScrapes(s shell) {
+	r := render(s.t, "natstomp", s.run("cat production.yaml")+"\n"+s.guideCode(kubernetesGuide, "serviceMonitor:"))
+	monitor := r.all("ServiceMonitor")[0].Spec
+	services := slices.DeleteFunc(r.all("Service"), func(o object) bool { return !monitor.Selector.matches(o.Metadata.Labels) })
+	if len(services) != 1 {
+		s.t.Fatalf("the ServiceMonitor selects %d Services", len(services))
+	}
+	for i, want := range []string{"natstomp_nats_connected", "natstomp_queue_messages"} {
+		e, ports := monitor.Endpoints[i], services[0].Spec.Ports
+		if ca := e.TLSConfig.CA.Secret; ca.Name != "natstomp-tls" || ca.Key != "tls.crt" || e.TLSConfig.ServerName != "mq.example.com" {
+			s.t.Errorf("got the TLS settings %+v, want those of the client", e.TLSConfig)
+		}
+		port := ports[slices.IndexFunc(ports, func(p servicePort) bool { return p.Name == e.Port })].Port
+		s.expect(fmt.Sprintf(`token=$(kubectl get secret %s --output json | jq -r '.data["%s"] | @base64d')
+			$CLIENT get '%s://natstomp-0.%s:%s%s?%s' "$token"`,
+			e.Authorization.Credentials.Name, e.Authorization.Credentials.Key,
+			e.Scheme, services[0].Metadata.Name, port, e.Path, url.Values(e.Params).Encode()), want)
+	}
+}
+
+// checkBackups backs up and restores with the chart's job, and then with kubectl exec.
+func checkBackups(s shell) {
+	const send, drain = "$CLIENT send natstomp:61614 /queue/orders.saved ", "$CLIENT drain natstomp:61614 /queue/orders.saved"
+	s.run(send + "coffee")
+	s.run(`kubectl patch cronjob natstomp-backup-{daily,weekly} --patch '{"spec": {"suspend": true}}'
+		kubectl create job backup --from=cronjob/natstomp-backup-daily
+		kubectl wait --for=condition=Complete job/backup --timeout 5m`)
+	s.run(send + "tea")
+	s.run(s.guideCommand(backupGuide, "/natstomp backup -"))
+
+	restore := s.guideCode(kubernetesGuide, "kubectl create job")
+	s.expect(restore, "--replace")
+	s.expect(s.replace(restore, `.zip"]`, `.zip", "--replace"]`), "Restored the backup")
+	s.expect(drain, "^coffee$")
+	// The load may have exited before its last acknowledgments.
+	s.run(s.guideCommand(backupGuide, "/natstomp restore -") + " --replace")
+	s.expect(drain, "^coffee\ntea$")
+}
+
+// testManifestsExternalNATS runs the manifests on the NATS servers of the Compose example.
+func testManifestsExternalNATS(s shell) {
+	s = onKubernetes(s).with("NATS_IMAGE=" + loadCompose(s.t, externalCompose).Services["nats-1"].Image)
+	s.run(`sed 's/nats-3/nats-0/; s/nats-[0-9]/&.nats-headless/g' deploy/external-nats/nats.conf > nats.conf
+		kubectl create configmap nats --from-file nats.conf
+		sed "s|NATS_IMAGE|$NATS_IMAGE|" testdata/nats.yaml | kubectl create --filename -
+		kubectl kustomize ` + externalManifests + ` | sed "s|image: natstomp|image: $IMAGE|" | kubectl create --filename -
+		kubectl rollout status deployment/natstomp`)
+	startClientPod(s)
+	s.underLoad("natstomp:61613", func(checkpoint func(string)) {
+		s.run("kubectl rollout restart deployment/natstomp; kubectl rollout status deployment/natstomp")
+		checkpoint("restarted the nodes")
+	})
+}

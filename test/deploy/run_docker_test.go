@@ -39,7 +39,7 @@ func testImage(s shell) {
 	s.expect("docker logs $NAME 2>&1", "(?s)WARNING: .* without authentication.*nats clients +only through the gateway")
 	s.run("test $(docker cp $NAME:/natstomp - | wc -c) -le $((45 << 20))")
 	s.run(checkPublishedPorts)
-	s.run("$CLIENT get http://127.0.0.1:8161/")
+	s.run("$CLIENT get http://127.0.0.1:8161/ $(docker logs $NAME 2>&1 | sed -n 's/.*#token=//p')")
 	s.run("$CLIENT send 127.0.0.1:61613 /queue/orders coffee")
 	s.run("docker exec $NAME /natstomp drain")
 	// Docker expects the exit code 1 from a failed health check.
@@ -71,7 +71,7 @@ func testCompose(s shell) {
 		for _, node := range []string{"natstomp-1", "natstomp-2", "natstomp-3"} {
 			s.run("docker compose kill " + node)
 			checkpoint("killed " + node)
-			s.run("$CLIENT get http://127.0.0.1:8161/")
+			s.run("$CLIENT get http://127.0.0.1:8161/livez")
 			s.run("docker compose start " + node)
 			waitUntilHealthy(s, "$NAME-"+node+"-1")
 		}

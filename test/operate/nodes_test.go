@@ -48,6 +48,7 @@ func TestSingleNodeStatus(t *testing.T) {
 		t.Errorf("got status %d, want 409", status)
 	}
 	n.run("drain")
+	n.expectFailure("not ready: node was drained", "health")
 	n.expectFailure("draining", "cluster", "status")
 }
 

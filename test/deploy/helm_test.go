@@ -134,6 +134,9 @@ func TestHelmProtectsNodes(t *testing.T) {
 	spec.Template.Spec.checkPrivileges(t)
 	job.Spec.checkPrivileges(t)
 	checkProbes(t, r.node.StartupProbe, r.node.ReadinessProbe, r.node.LivenessProbe)
+	if r.node.StartupProbe.HTTPGet.Path != "/startupz" || r.node.LivenessProbe.HTTPGet.Path != "/livez" {
+		t.Error("Kubernetes could restart a pod that is only waiting for the others")
+	}
 	for _, mount := range r.node.VolumeMounts {
 		if mount.SubPath != "" {
 			t.Errorf("Kubernetes would not update %s, because it has a subPath", mount.MountPath)

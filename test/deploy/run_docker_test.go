@@ -26,11 +26,7 @@ func onDocker(s shell) shell {
 func startContainer(s shell, options string) {
 	s.run(s.replace(s.guideCommand(installGuide, "docker run"),
 		"-v natstomp:/data natstomp", "--detach --name $NAME "+options+" -v $NAME:/data $IMAGE"))
-	waitUntilHealthy(s, "$NAME")
-}
-
-func waitUntilHealthy(s shell, container string) {
-	s.waitFor("docker inspect --format '{{.State.Health.Status}}' " + container + " | grep -x healthy")
+	s.waitFor("docker inspect --format '{{.State.Health.Status}}' $NAME | grep -x healthy")
 }
 
 func testImage(s shell) {
@@ -65,15 +61,14 @@ func testCompose(s shell) {
 	s.expect(s.guideCode(installGuide, "docker compose up"), "http://127.0.0.1:8161/#token=")
 	s.run(checkPublishedPorts)
 	s.underLoad("127.0.0.1:61613", func(checkpoint func(string)) {
-		s.run(s.guideCode(installGuide, "docker compose stop"))
-		waitUntilHealthy(s, "$NAME-natstomp-1-1")
+		s.run(s.allowProblems(s.guideCode(installGuide, "docker compose stop")))
 		checkpoint("stopped natstomp-1")
 		for _, node := range []string{"natstomp-1", "natstomp-2", "natstomp-3"} {
+			s.waitFor("docker compose exec " + node + " /natstomp cluster status")
 			s.run("docker compose kill " + node)
 			checkpoint("killed " + node)
 			s.run("$CLIENT get http://127.0.0.1:8161/livez")
 			s.run("docker compose start " + node)
-			waitUntilHealthy(s, "$NAME-"+node+"-1")
 		}
 		s.run("docker compose down; docker compose up --detach")
 		checkpoint("replaced all containers")

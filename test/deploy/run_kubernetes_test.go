@@ -11,7 +11,7 @@ const (
 	kubernetesGuide = "docs/guides/kubernetes.md"
 	backupGuide     = "docs/guides/backup-and-upgrade.md"
 
-	waitForNodes = "kubectl wait --for=condition=Ready pod/natstomp-{0,1,2}"
+	checkNodes = "kubectl wait --for=condition=Ready pod/natstomp-{0,1,2} && kubectl exec natstomp-0 -- /natstomp cluster status"
 )
 
 // onKubernetes creates a namespace, and deletes it when the test ends. The shell that it returns
@@ -58,7 +58,7 @@ func testChartProduction(s shell) {
 	s.run("kubectl create --filename testdata/backup-claim.yaml")
 	values := s.replace(s.guideCode(kubernetesGuide, "image: {"), "example.com/natstomp", "$REPOSITORY", "latest", "$TAG") +
 		"\n" + s.guideCode(kubernetesGuide, "backup: {") + "\npodAntiAffinity: false"
-	install := `echo "$VALUES" > production.yaml` + "\n" + s.guideCode(kubernetesGuide, "helm upgrade --install")
+	install := `echo "$VALUES" > production.yaml` + "\n" + s.allowProblems(s.guideCode(kubernetesGuide, "helm upgrade --install"))
 	s.with("VALUES=" + values).run(install)
 	startClientPod(s)
 	s.run("$CLIENT protocols natstomp:61614 wss://natstomp:15673/stomp natstomp:4223")
@@ -66,23 +66,24 @@ func testChartProduction(s shell) {
 
 	s.underLoad("natstomp:61614", func(checkpoint func(string)) {
 		s.run("kubectl delete pod natstomp-0")
-		s.waitFor(waitForNodes)
+		s.waitFor(checkNodes)
 		checkpoint("deleted pod")
 
 		oldPods := s.run("kubectl get pod natstomp-{0,1,2} --output json | jq -r .items[].metadata.uid")
 		s.with("VALUES=" + s.replace(values, "per_user: 100", "per_user: 200")).run(install)
+		s.waitFor(checkNodes)
 		checkpoint("helm upgrade")
 		s.with("OLD_PODS=" + oldPods).run(`! kubectl get pods --output json | grep -F "$OLD_PODS"`)
 
 		s.run(s.guideCode(kubernetesGuide, "kubectl delete pvc") + "\nkubectl delete pod natstomp-2")
-		s.waitFor(waitForNodes)
+		s.waitFor(checkNodes)
 		checkpoint("replaced disk")
 
 		createCertificate(s, "*.natstomp-nodes.$NAME.svc")
 		s.run("kubectl create secret generic nodes --from-file=ca.crt=cert.pem,tls.crt=cert.pem,tls.key=key.pem")
 		s.run(s.guideCommand(kubernetesGuide, "helm upgrade --install") + " --set cluster.existingTLSSecret=nodes")
 		s.run(s.guideCode(kubernetesGuide, "kubectl delete pod natstomp-0"))
-		s.waitFor(waitForNodes)
+		s.waitFor(checkNodes)
 		s.run("kubectl rollout status statefulset/natstomp")
 		checkpoint("restarted all nodes with TLS between them")
 	})

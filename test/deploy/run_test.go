@@ -41,6 +41,7 @@ func TestDeploy(t *testing.T) {
 		t.Fatal("this test runs only on a Docker engine and a Kubernetes cluster that you name: see test/deploy/doc.go")
 	}
 	root := newShell(t)
+	root.run("docker version; kubectl version")
 	root.cleanUp(`for image in $CLIENT_IMAGE $IMAGE; do
 		if [[ $(docker images --quiet $image) ]]; then docker rmi $image; fi
 	done`)
@@ -215,6 +216,12 @@ func (s shell) replace(code string, pairs ...string) string {
 		code = strings.Replace(code, pair[0], pair[1], 1)
 	}
 	return code
+}
+
+// allowProblems lets "natstomp cluster status" in the code report a node that is down or still catching up.
+func (s shell) allowProblems(code string) string {
+	s.t.Helper()
+	return s.replace(code, "cluster status", "cluster status || test $? = 3")
 }
 
 // underLoad calls disturb while clients use the addresses, and fails the test if a receipted message is lost. The

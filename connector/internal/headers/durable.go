@@ -27,7 +27,9 @@ type Client struct {
 	Host router.Host
 	// UserName is the client's identity. ClientID is the client-id header of its CONNECT, which is not verified.
 	UserName, ClientID string
-	Version            frame.Version
+	// IsUnverified is true if authentication is off, so that the client has chosen its UserName too.
+	IsUnverified bool
+	Version      frame.Version
 	// MaxNameBytes limits the name of a subscription and the ClientID. 0 means no limit.
 	MaxNameBytes int
 }
@@ -89,7 +91,7 @@ func DurableID(f *frame.Frame, client Client) (*storedtopic.DurableID, error) {
 	_, header, isNamed := lookup(f, "durable-subscription-name")
 	switch {
 	case isNamed:
-		// Without authentication, the client-id is the identity. It then adds nothing to the name.
+		// A client-id that equals the identity adds nothing to the name.
 		if client.ClientID != client.UserName {
 			id.ClientID = client.ClientID
 		}
@@ -121,6 +123,11 @@ func DurableID(f *frame.Frame, client Client) (*storedtopic.DurableID, error) {
 	case !utf8.ValidString(id.Identity) || !utf8.ValidString(id.ClientID):
 		return nil, clienterr.Newf(
 			"header client-id or login of CONNECT must be valid UTF-8 because it identifies the owner of the durable subscription")
+	}
+	// Without authentication, the dialect decides whether the client-id is the identity. The subscription must be found
+	// again after a change of dialect.
+	if client.IsUnverified && id.ClientID != "" {
+		id.Identity, id.ClientID = id.ClientID, ""
 	}
 	return &id, nil
 }

@@ -236,6 +236,7 @@ func (c *Conn) durableID(f *frame.Frame) (*storedtopic.DurableID, error) {
 // namingClient returns the properties of the connection that the names of its subscriptions depend on.
 func (c *Conn) namingClient() headers.Client {
 	return headers.Client{
-		Host: c.identity.host, UserName: c.identity.userName, ClientID: c.identity.clientID, Version: c.version, MaxNameBytes: c.env.Limits.ID,
+		Host: c.identity.host, UserName: c.identity.userName, ClientID: c.identity.clientID,
+		IsUnverified: !c.identity.isAuthenticated(), Version: c.version, MaxNameBytes: c.env.Limits.ID,
 	}
 }

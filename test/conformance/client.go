@@ -247,7 +247,7 @@ func (c *client) readFrame() (stompclient.Frame, error) {
 		return f, fmt.Errorf("no frame arrived within %v", poll.Timeout)
 	case err != nil:
 		return f, fmt.Errorf("reading the next frame: %w", err)
-	case c.hiddenText != "" && bytes.Contains(f.Encode("1.2"), []byte(c.hiddenText)):
+	case c.hiddenText != "" && bytes.Count(f.Encode("1.2"), []byte(c.hiddenText)) > strings.Count(f.Get("x-subject"), c.hiddenText):
 		return f, fmt.Errorf("a frame contains %q: %s", c.hiddenText, f)
 	}
 	return f, c.checkFrame(f)

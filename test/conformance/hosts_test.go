@@ -16,6 +16,7 @@ import (
 
 // scriptsOfDefaultHost lists the scripts that cannot run in another host, with the reason.
 var scriptsOfDefaultHost = map[string]string{
+	"binding/subject-header":      "it checks NATS subjects, which contain the host",
 	"connect/host-second-value":   "it chooses its own hosts",
 	"hosts/select":                "it chooses its own hosts",
 	"session-queue/suggested":     "it checks a warning for operators, which names the host",

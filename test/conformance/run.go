@@ -28,7 +28,8 @@ type Env struct {
 	// IDSuffix is appended to the script variable ${id}, which scripts use in destination names. Different suffixes
 	// keep two runs of the same script on one server from sharing destinations. IDSuffix may be empty.
 	IDSuffix string
-	// HiddenText, unless it is empty, must not occur in any frame that a client receives.
+	// HiddenText, unless it is empty, must not occur in any frame that a client receives, except in the NATS subject
+	// that the header x-subject shows.
 	HiddenText string
 	// RewriteLine, if not nil, is called for each frame that does not match its expectation, and the run then
 	// continues. It receives the line number, counted from 0, and a replacement line that would match.

@@ -71,6 +71,7 @@ func hashPassword(t *testing.T) string {
 type randomSetup struct {
 	*node
 	random                 *rand.Rand
+	profile                string
 	authMode               string
 	configFile, policyFile string
 	description            string
@@ -111,7 +112,7 @@ func (s *randomSetup) pickPolicy() string {
 }
 
 func startRandomSetup(t *testing.T, random *rand.Rand, profile, authMode string, hasPolicy bool) *randomSetup {
-	s := &randomSetup{random: random, authMode: authMode}
+	s := &randomSetup{random: random, profile: profile, authMode: authMode}
 	config := fmt.Sprintf("%sprofile: %s\nrpc: {stomp_responders: %s}\nauth:\n  mode: %s\n", randomSetupConfig, profile, s.pick("true", "false"), authMode)
 	switch authMode {
 	case "users":
@@ -152,6 +153,8 @@ func (s *randomSetup) pickClient() (headers, flags []string) {
 		}
 		claims := fmt.Sprintf(`{"sub":%q,"roles":%q,"exp":%d}`, name, strings.Join(roles, " "), time.Now().Add(time.Hour).Unix())
 		return []string{"passcode", signJWT(s.t, jwtSecret, claims)}, flags
+	case s.authMode == "none" && s.profile == "rabbitmq":
+		return []string{"login", name, "client-id", s.pick(randomUsers...)}, flags
 	case s.authMode == "none":
 		return []string{s.pick("login", "client-id"), name}, flags
 	}

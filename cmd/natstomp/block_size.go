@@ -37,7 +37,7 @@ const (
 
 // blockSizer divides a memory budget among the stores of one server that have a backlog.
 type blockSizer struct {
-	budget       atomic.Int64 // in bytes, for one block of each store
+	budget       int64 // in bytes, for one block of each store
 	backlogCount atomic.Int64
 	totalBytes   atomic.Int64 // the content of all stores
 }
@@ -57,9 +57,8 @@ func blockBudget() int64 {
 // blockSize returns the block size for a store that holds contentBytes. The store gets an equal share of the budget, or
 // a share in proportion to its content if that is more. The result is one of nats-server's buffer sizes.
 func (z *blockSizer) blockSize(contentBytes int64) uint64 {
-	budget := z.budget.Load()
 	proportion := float64(contentBytes) / float64(max(z.totalBytes.Load(), 1))
-	share := max(budget/max(z.backlogCount.Load(), 1), int64(float64(budget)*proportion), contentBytes/blockCountDivisor)
+	share := max(z.budget/max(z.backlogCount.Load(), 1), int64(float64(z.budget)*proportion), contentBytes/blockCountDivisor)
 	for _, size := range [...]int64{natsserver.FileStoreMaxBlkSize, 4 << 20, 1 << 20} {
 		if share >= size {
 			return uint64(size)
@@ -72,12 +71,11 @@ func (z *blockSizer) blockSize(contentBytes int64) uint64 {
 func adjustBlockSizes(ctx context.Context, srv *natsserver.Server, log *slog.Logger) {
 	defer warnAboutFields(log)
 	var (
-		sizer      blockSizer
 		known      map[any]bool
 		knownCount int
 		scannedAt  time.Time
 	)
-	sizer.budget.Store(blockBudget())
+	sizer := blockSizer{budget: blockBudget()}
 	for {
 		if count := countStores(srv); count != knownCount || time.Since(scannedAt) >= storeScanInterval {
 			current := make(map[any]bool, count)

@@ -35,8 +35,7 @@ func TestBlockSize(t *testing.T) {
 		{"150 deep queues", 149, 500e6, 500e6, 1 << 20},
 		{"deep queue among backlogs", 150, 6e6, 300e6, 8 << 20},
 	} {
-		var sizer blockSizer
-		sizer.budget.Store(48 << 20)
+		sizer := blockSizer{budget: 48 << 20}
 		for range tt.otherCount {
 			sizer.recordChange(new(storeUsage), tt.otherBytes)
 		}
@@ -93,8 +92,7 @@ func TestBlockSizeFollowsBacklogs(t *testing.T) {
 		streams[i] = s.create(fmt.Sprint("Q_", i), jetstream.FileStorage)
 	}
 	s.fill("Q_0", 1)
-	var sizer blockSizer
-	sizer.budget.Store(2 << 20)
+	sizer := blockSizer{budget: 2 << 20}
 	for _, store := range listFileStores(s.Server) {
 		sizer.manage(newFileStore(store))
 	}

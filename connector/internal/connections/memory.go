@@ -67,13 +67,15 @@ func (r *Registry) LimitMemory(limit config.Size) *memlimit.Guard {
 		},
 		WakePulls: func() {
 			for _, c := range r.Conns() {
-				c.WakePulls()
+				for _, pull := range c.Pulls() {
+					pull.Wake()
+				}
 			}
 		},
 		Shed: func(targetBytes uint64, reason memlimit.ShedReason) uint64 {
 			freedBytes := r.closeStalledReaders(int(targetBytes), reason)
 			freedBytes += r.closeMemoryHolders(int(targetBytes)-freedBytes, reason == memlimit.ReasonLongPause)
-			if freedBytes == 0 && r.env.MemoryGuard.ReadAheadBytes() == 0 { // The other consumers are waiting too.
+			if freedBytes == 0 && r.env.MemoryGuard.PullsPaused() { // The other consumers are waiting too.
 				freedBytes = r.closeBusyWorkers(int(targetBytes), int(limit/largeUserDivisor), (*session.Conn).StalledPulledBytes)
 			}
 			if freedBytes == 0 && reason == memlimit.ReasonLongPause {

@@ -167,13 +167,15 @@ func (g *Guard) Stop() {
 // Paused reports whether publishers must wait because memory is low.
 func (g *Guard) Paused() bool { return g != nil && g.paused.Load() }
 
-// ReadAheadBytes returns how many bytes of stored messages may wait to be written to one client. It is 0 while memory
-// is short because of such messages.
+// PullsPaused reports whether consumers must wait, because unread stored messages take too much memory.
+func (g *Guard) PullsPaused() bool { return g != nil && g.arePullsPaused.Load() }
+
+// ReadAheadBytes returns how many bytes of stored messages may wait to be written to one client.
 func (g *Guard) ReadAheadBytes() int {
 	switch {
 	case g == nil:
 		return math.MaxInt
-	case g.arePullsPaused.Load():
+	case g.PullsPaused():
 		return 0
 	}
 	return int(g.cfg.Limit / readAheadDivisor)

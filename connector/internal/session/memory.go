@@ -36,13 +36,6 @@ func (c *Conn) PulledBytes() int {
 	return c.outbox.pulledBytes
 }
 
-// WakePulls makes the connection's subscriptions check again how much they may fetch. It does not block.
-func (c *Conn) WakePulls() {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	c.credit.wakePulls(nil)
-}
-
 // StalledPulledBytes returns PulledBytes if the client has stopped reading, and otherwise 0.
 func (c *Conn) StalledPulledBytes() int {
 	c.mu.Lock()

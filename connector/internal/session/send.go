@@ -90,8 +90,10 @@ func (c *Conn) sendToOneDestination(f *frame.Frame) error {
 	switch {
 	case isListedExchange && c.env.Dialect == headers.RabbitMQ:
 		f.Headers = append(f.Headers, message.ExchangeStamp(router.LocalName(name), key))
-	case !isExchange && c.env.Dialect.IsForeign() && route.HasOwnSpelling(headers.Destination(f.Headers)):
-		f.Headers = append(f.Headers, message.SpellingStamp(c.spell(route, string(headers.Destination(f.Headers)))))
+	case !isExchange && c.env.Dialect.IsForeign():
+		if destination := headers.Destination(f.Headers); route.HasOwnSpelling(destination) {
+			f.Headers = append(f.Headers, message.SpellingStamp(c.spell(route, string(destination))))
+		}
 	}
 	if isListedExchange || route.Pattern == router.Queues && headers.HasSchedule(f) {
 		return c.sendToTargets(f, []exchange.Target{{Destination: f.Get("destination"), Route: route}}, false)

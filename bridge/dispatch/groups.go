@@ -276,10 +276,18 @@ func (c *chooser) setHeld(k *consumer, receivedCount uint64, held []uint64) {
 		return r.holder != k
 	})
 	for _, sequence := range held {
-		if r := c.records[sequence]; c.waiting[sequence] == nil && (r == nil || r.holder == nil && !r.isRequeued) {
+		if r := c.records[sequence]; c.waiting[sequence] == nil && (r == nil || c.mayReclaim(k, r)) {
 			c.track(&record{sequence: sequence, holder: k})
 		}
 	}
+}
+
+// mayReclaim reports whether k may become the holder of a message that it has reported. If another consumer has taken
+// over from k, the message stays missing. That consumer would otherwise get the later messages while k holds this one.
+func (c *chooser) mayReclaim(k *consumer, r *record) bool {
+	hasLostGroup := r.group != nil && r.group.owner != nil && r.group.owner != k
+	hasLostQueue := k.isExclusive && c.active != nil && c.active != k && c.active.sentCount > 0
+	return r.holder == nil && !r.isRequeued && !hasLostGroup && !hasLostQueue
 }
 
 // takeBack undoes the deliveries to k after the first receivedCount, and returns them. The caller must requeue them.

@@ -56,9 +56,9 @@ func (s *scenario) fullDurableStore(node int) {
 	restartWith("")
 }
 
-// sendUntilFull returns nil if the store rejects one of the next few messages.
+// sendUntilFull returns nil if the store rejects one of the next 80 messages. At 512 KiB each, they exceed its limit.
 func (s *scenario) sendUntilFull(node, size int) error {
-	for range 8 {
+	for range 80 {
 		if err := s.confirm(node, rig.Send("/topic/forgotten", make([]byte, size))); err != nil {
 			if strings.Contains(err.Error(), "store.max_bytes") {
 				return nil

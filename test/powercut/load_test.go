@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
+	"os"
 	"slices"
 	"strconv"
 	"sync"
@@ -53,6 +54,7 @@ type messageHistory struct {
 type workload struct {
 	disk              *disk
 	srv               *testserver.Server
+	dir               string        // the mount point
 	allowedLossPeriod time.Duration // how long after its RECEIPT a power cut may still lose a message
 	// If shouldBuildBacklog is set, all messages go to one queue. That queue has no consumer until sending ends, and is
 	// then drained quickly.
@@ -117,9 +119,28 @@ func (l *workload) run(t *testing.T) {
 	senders.Wait()
 	l.sendingEndedAtDiskOp = l.disk.opCount.Load()
 	startConsumers(1)
+	if l.shouldBuildBacklog {
+		l.commitJournal(t, 2*time.Second)
+	}
 	time.Sleep(8 * time.Second) // Let the consumers work while no client sends.
 	close(stop)
 	consumers.Wait()
+}
+
+// commitJournal syncs an unrelated file over and over, as other queues or programs would. The rename of a compacted
+// block then reaches the disk as early as it can.
+func (l *workload) commitJournal(t *testing.T, duration time.Duration) {
+	t.Helper()
+	for start := time.Now(); time.Since(start) < duration; time.Sleep(5 * time.Millisecond) {
+		f, err := os.CreateTemp(l.dir, "unrelated")
+		if err == nil {
+			err = errors.Join(f.Sync(), f.Close())
+		}
+		if err != nil {
+			t.Error(err)
+			return
+		}
+	}
 }
 
 // send sends messagesPerSender messages and waits for their receipts. It stops at the first error. Half of the messages

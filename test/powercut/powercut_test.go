@@ -34,6 +34,7 @@ func TestMain(m *testing.M) {
 type serverOnSimulatedDisk struct {
 	*disk
 	srv  *testserver.Server
+	dir  string // the mount point
 	stop func() // kills the server and unmounts the file system
 }
 
@@ -54,7 +55,7 @@ func startServerOnSimulatedDisk(t *testing.T, fsType, durability string) *server
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { evidence.SaveLog(t, "before the cuts", srv.Log()) })
-	return &serverOnSimulatedDisk{disk: d, srv: srv, stop: func() { srv.Kill(); unmount() }}
+	return &serverOnSimulatedDisk{disk: d, srv: srv, dir: dir, stop: func() { srv.Kill(); unmount() }}
 }
 
 // TestPowerCuts checks that a power cut loses no confirmed message. It also checks that a message that is delivered
@@ -91,7 +92,10 @@ func TestPowerCuts(t *testing.T) {
 				t.Setenv(testserver.SmallBlocksEnvVar, "1")
 			}
 			s := startServerOnSimulatedDisk(t, tt.fsType, tt.durability)
-			l := &workload{disk: s.disk, srv: s.srv, allowedLossPeriod: tt.allowedLossPeriod, shouldBuildBacklog: tt.shouldBuildBacklog}
+			l := &workload{
+				disk: s.disk, srv: s.srv, dir: s.dir,
+				allowedLossPeriod: tt.allowedLossPeriod, shouldBuildBacklog: tt.shouldBuildBacklog,
+			}
 			l.run(t)
 			lastDiskOp := s.opCount.Load()
 			s.stop()
@@ -114,7 +118,7 @@ func TestPowerCuts(t *testing.T) {
 
 // chooseCutPoints returns n random moments for power cuts, in ascending order. Each moment is a number of disk
 // operations. A third of the moments are after the senders have finished. If l.shouldBuildBacklog is set, all of them
-// are.
+// are, and half of them closely follow a compaction.
 func chooseCutPoints(l *workload, lastDiskOp uint64, n int) []uint64 {
 	firstDiskOp := lastDiskOp
 	for _, h := range l.messageHistories {
@@ -130,7 +134,25 @@ func chooseCutPoints(l *workload, lastDiskOp uint64, n int) []uint64 {
 			cutPoints[i] = firstDiskOp + rand.Uint64N(l.sendingEndedAtDiskOp-firstDiskOp+1)
 		}
 	}
+	if l.shouldBuildBacklog {
+		copy(cutPoints[:n/2], flushesAfterCompactions(l, lastDiskOp))
+	}
 	slices.Sort(cutPoints)
+	return cutPoints
+}
+
+// flushesAfterCompactions returns the ends of the first flushes after each large write, in random order. Once the
+// senders have finished, only a compaction writes that much. A commit of the journal takes two flushes.
+func flushesAfterCompactions(l *workload, lastDiskOp uint64) (cutPoints []uint64) {
+	remainingCount := 0
+	for i := l.sendingEndedAtDiskOp; i < lastDiskOp; i++ {
+		if size := len(l.disk.log[i].data); size >= 512<<10 {
+			remainingCount = 2
+		} else if size == 0 && remainingCount > 0 {
+			cutPoints, remainingCount = append(cutPoints, i+1), remainingCount-1
+		}
+	}
+	rand.Shuffle(len(cutPoints), func(i, j int) { cutPoints[i], cutPoints[j] = cutPoints[j], cutPoints[i] })
 	return cutPoints
 }
 

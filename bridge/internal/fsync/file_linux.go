@@ -26,16 +26,12 @@ func syncData(path string) error {
 
 // IsOnRAMFileSystem reports whether dir is on a RAM file system, where syncing cannot make files durable.
 func IsOnRAMFileSystem(dir string) (bool, error) {
-	fsType, err := fileSystemType(dir)
-	return fsType == unix.TMPFS_MAGIC || fsType == unix.RAMFS_MAGIC, err
-}
-
-func fileSystemType(dir string) (int64, error) {
 	var s unix.Statfs_t
 	if err := unix.Statfs(dir, &s); err != nil {
-		return 0, &fs.PathError{Op: "statfs", Path: dir, Err: err}
+		return false, &fs.PathError{Op: "statfs", Path: dir, Err: err}
 	}
-	return int64(s.Type) & 0xffffffff, nil //nolint:unconvert // The type of s.Type depends on the architecture.
+	fsType := int64(s.Type) & 0xffffffff //nolint:unconvert // The type of s.Type depends on the architecture.
+	return fsType == unix.TMPFS_MAGIC || fsType == unix.RAMFS_MAGIC, nil
 }
 
 // DropPageCache evicts the files below dir from the page cache. Call it before the server starts.

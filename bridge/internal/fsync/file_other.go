@@ -56,5 +56,3 @@ func (*compactionGuard) protectBlockDir(*trackedDir) error { return nil }
 func (*compactionGuard) close() {}
 
 func enableSyncWrites(string) error { return nil }
-
-func hasOrderedRenames(string) (bool, error) { return true, nil }

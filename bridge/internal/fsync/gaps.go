@@ -22,7 +22,7 @@ const (
 // "jetstream" directory of a server that is not running. Unreadable files are left for the server to report.
 //
 // When a block is full, JetStream continues in a new file, which can reach the disk before the end of the previous one.
-// That is likely on XFS, where the first writes to a new block are synchronous (see compactionGuard).
+// That is likely, because the first writes to a new block are synchronous (see compactionGuard).
 //
 // Compaction leaves the same kind of gap where messages were consumed. A gap therefore never justifies deleting the
 // only copy of a message.

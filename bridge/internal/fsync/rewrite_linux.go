@@ -12,20 +12,16 @@ import (
 )
 
 // JetStream compacts a message block file when more than half of it has been consumed. It writes a new file, renames
-// the new file over the old block, and syncs it only later. XFS may persist the rename before the contents, so a power
-// cut can destroy all messages of the block, however old they are. ext4, btrfs and ZFS persist the contents first and
-// are safe.
+// the new file over the old block, and syncs it only later. The file system may persist the rename before the contents,
+// so a power cut can destroy all messages of the block, however old they are. This includes ext4: it starts to write
+// the contents at the rename, but with its default option dioread_nolock, it does not wait for them.
 //
-// On all other file systems, this package sets the sync attribute (chattr +S) on the directory of the blocks. New files
-// inherit the attribute, which makes writes to them synchronous. Ordinary new blocks do not need the attribute and
-// would be slow with it. The attribute is therefore cleared on such a block when inotify reports its creation, or at
-// the next sync.
+// This package therefore sets the sync attribute (chattr +S) on the directory of the blocks. New files inherit the
+// attribute, which makes writes to them synchronous. Ordinary new blocks do not need the attribute and would be slow
+// with it. The attribute is therefore cleared on such a block when inotify reports its creation, or at the next sync.
 
-const (
-	// syncAttribute is the flag that "chattr +S" sets. New files inherit it from their directory.
-	syncAttribute  = 0x8
-	zfsMagicNumber = 0x2fc12fc1
-)
+// syncAttribute is the flag that "chattr +S" sets. New files inherit it from their directory.
+const syncAttribute = 0x8
 
 // compactionGuard keeps a power cut from destroying a message block file that JetStream has just compacted. It does so
 // by making the writes to the compacted file synchronous. It is safe for concurrent use.
@@ -130,10 +126,3 @@ func setSyncAttribute(path string, enable bool) error {
 
 // enableSyncWrites makes all writes to files that are later created in dir synchronous.
 func enableSyncWrites(dir string) error { return setSyncAttribute(dir, true) }
-
-// hasOrderedRenames reports whether the file system of dir persists a file's contents before a later rename of the
-// file.
-func hasOrderedRenames(dir string) (bool, error) {
-	fsType, err := fileSystemType(dir)
-	return fsType == unix.EXT4_SUPER_MAGIC || fsType == unix.BTRFS_SUPER_MAGIC || fsType == zfsMagicNumber, err
-}

@@ -28,7 +28,10 @@ func hasSyncAttribute(t *testing.T, path string) bool {
 func TestCompactedBlocksHaveSyncAttribute(t *testing.T) {
 	t.Parallel()
 	js, dir := startServer(t)
-	s := startSyncer(dir, expectNoMorePubAcks, newStreamLookup(js), false)
+	s, err := New(dir, expectNoMorePubAcks, newStreamLookup(js))
+	if err != nil {
+		t.Fatal(err)
+	}
 	defer s.Stop()
 	c := createQueue(t, js, "Q")
 	publish(t, js, "Q", 1000, 10_000)
@@ -74,7 +77,10 @@ func TestNewBlockLosesSyncAttributeWithoutSync(t *testing.T) {
 func TestConsumerStateHasSyncAttribute(t *testing.T) {
 	t.Parallel()
 	js, dir := startServer(t)
-	s := startSyncer(dir, expectNoMorePubAcks, newStreamLookup(js), false)
+	s, err := New(dir, expectNoMorePubAcks, newStreamLookup(js))
+	if err != nil {
+		t.Fatal(err)
+	}
 	defer s.Stop()
 	c := createQueue(t, js, "Q")
 	if err := s.waitForSync("Q"); err != nil {

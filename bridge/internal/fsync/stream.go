@@ -25,7 +25,7 @@ const maxConsumerCreationTime = time.Minute
 type trackedStream struct {
 	dir string
 	// compactionGuard keeps a power cut from destroying a block file that JetStream has just compacted. It is nil on
-	// file systems such as ext4, which do not have this problem.
+	// systems other than Linux.
 	compactionGuard     *compactionGuard
 	lastRequestedSyncAt time.Time // guarded by Syncer.mu; time of the last sync for NotifyWhenSynced
 

@@ -53,7 +53,7 @@ var (
 type Syncer struct {
 	dir string
 	// compactionGuard keeps a power cut from destroying a block file that JetStream has just compacted. It is nil on
-	// file systems such as ext4, which do not have this problem.
+	// systems other than Linux.
 	compactionGuard    *compactionGuard
 	expectsMorePubAcks func() bool
 	lookupStream       StreamLookupFunc
@@ -85,10 +85,6 @@ type Syncer struct {
 // PubAcks are about to arrive, in which case the next sync is delayed briefly. lookup is called for a stream whose
 // files are missing. The caller must call Stop after the server has stopped.
 func New(dir string, expectsMorePubAcks func() bool, lookup StreamLookupFunc) (*Syncer, error) {
-	syncsDataBeforeRename, err := hasOrderedRenames(dir)
-	if err != nil {
-		return nil, err
-	}
 	accountDirs, err := os.ReadDir(dir)
 	for _, account := range accountDirs {
 		err = errors.Join(err, SyncDir(filepath.Join(dir, account.Name())))
@@ -96,17 +92,14 @@ func New(dir string, expectsMorePubAcks func() bool, lookup StreamLookupFunc) (*
 	if err = errors.Join(err, SyncDir(dir), SyncDir(filepath.Dir(dir))); err != nil {
 		return nil, err
 	}
-	return startSyncer(dir, expectsMorePubAcks, lookup, syncsDataBeforeRename), nil
+	return startSyncer(dir, expectsMorePubAcks, lookup, newCompactionGuard()), nil
 }
 
-func startSyncer(dir string, expectsMorePubAcks func() bool, lookup StreamLookupFunc, syncsDataBeforeRename bool) *Syncer {
+func startSyncer(dir string, expectsMorePubAcks func() bool, lookup StreamLookupFunc, guard *compactionGuard) *Syncer {
 	s := &Syncer{
 		dir: dir, expectsMorePubAcks: expectsMorePubAcks, lookupStream: lookup, wake: make(chan struct{}, 1), stop: make(chan struct{}),
 		streams: make(map[string]*trackedStream), waitersByStream: make(map[string][]func(error)),
-		deferralTimer: time.NewTimer(maxDeferral),
-	}
-	if !syncsDataBeforeRename {
-		s.compactionGuard = newCompactionGuard()
+		deferralTimer: time.NewTimer(maxDeferral), compactionGuard: guard,
 	}
 	s.wg.Go(s.runGroupCommits)
 	s.wg.Go(s.runBackgroundSync)

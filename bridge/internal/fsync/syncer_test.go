@@ -114,10 +114,10 @@ func publish(t *testing.T, js jetstream.JetStream, name string, count, bodySize 
 
 func TestEverythingAcknowledgedIsSynced(t *testing.T) {
 	t.Parallel()
-	for _, orderedRenames := range []bool{true, false} {
-		t.Run(fmt.Sprintf("ordered %v", orderedRenames), func(t *testing.T) {
+	for name, guard := range map[string]*compactionGuard{"guarded": newCompactionGuard(), "unguarded": nil} {
+		t.Run(name, func(t *testing.T) {
 			js, dir := startServer(t)
-			s := startSyncer(dir, expectNoMorePubAcks, newStreamLookup(js), orderedRenames)
+			s := startSyncer(dir, expectNoMorePubAcks, newStreamLookup(js), guard)
 			defer s.Stop()
 			c := createQueue(t, js, "Q")
 			checkAllSynced := func(stepName string) {
@@ -298,7 +298,7 @@ func TestMissingFiles(t *testing.T) {
 					return tt.kind, os.WriteFile(filepath.Join(blockDir, "2.blk"), nil, 0o600)
 				}
 				return tt.kind, tt.lookupErr
-			}, true)
+			}, nil)
 			if err := s.waitForSync("Q"); !errors.Is(err, tt.want) {
 				t.Errorf("got %v, want %v", err, tt.want)
 			}

@@ -26,7 +26,7 @@ func TestDeferredSync(t *testing.T) {
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				s := startSyncer(t.TempDir(), expectNoMorePubAcks, func(string) (StreamKind, error) { return NoStream, nil }, nil)
+				s := startSyncer(t.TempDir(), expectNoMorePubAcks, func(string) (StreamKind, error) { return NoStream, nil })
 				if tt.name != "Stop" {
 					defer s.Stop()
 				}

@@ -7,6 +7,7 @@ import (
 	"path/filepath"
 	"strings"
 	"sync"
+	"time"
 
 	"golang.org/x/sys/unix"
 )
@@ -37,6 +38,10 @@ type compactionGuard struct {
 // newCompactionGuard starts a compactionGuard, which keeps a power cut from destroying a block file that JetStream has
 // just compacted. The caller must close it.
 func newCompactionGuard() *compactionGuard {
+	// The fake clock of testing/synctest, which has no monotonic reading, would stand still while run waits for events.
+	if now := time.Now(); now == now.Round(0) { //nolint:staticcheck // Equal ignores a missing monotonic reading.
+		return &compactionGuard{}
+	}
 	fd, err := unix.InotifyInit1(unix.IN_CLOEXEC | unix.IN_NONBLOCK)
 	if err != nil {
 		return &compactionGuard{}

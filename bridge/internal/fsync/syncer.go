@@ -92,14 +92,14 @@ func New(dir string, expectsMorePubAcks func() bool, lookup StreamLookupFunc) (*
 	if err = errors.Join(err, SyncDir(dir), SyncDir(filepath.Dir(dir))); err != nil {
 		return nil, err
 	}
-	return startSyncer(dir, expectsMorePubAcks, lookup, newCompactionGuard()), nil
+	return startSyncer(dir, expectsMorePubAcks, lookup), nil
 }
 
-func startSyncer(dir string, expectsMorePubAcks func() bool, lookup StreamLookupFunc, guard *compactionGuard) *Syncer {
+func startSyncer(dir string, expectsMorePubAcks func() bool, lookup StreamLookupFunc) *Syncer {
 	s := &Syncer{
 		dir: dir, expectsMorePubAcks: expectsMorePubAcks, lookupStream: lookup, wake: make(chan struct{}, 1), stop: make(chan struct{}),
 		streams: make(map[string]*trackedStream), waitersByStream: make(map[string][]func(error)),
-		deferralTimer: time.NewTimer(maxDeferral), compactionGuard: guard,
+		deferralTimer: time.NewTimer(maxDeferral), compactionGuard: newCompactionGuard(),
 	}
 	s.wg.Go(s.runGroupCommits)
 	s.wg.Go(s.runBackgroundSync)

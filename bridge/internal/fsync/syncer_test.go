@@ -114,51 +114,47 @@ func publish(t *testing.T, js jetstream.JetStream, name string, count, bodySize 
 
 func TestEverythingAcknowledgedIsSynced(t *testing.T) {
 	t.Parallel()
-	for name, guard := range map[string]*compactionGuard{"guarded": newCompactionGuard(), "unguarded": nil} {
-		t.Run(name, func(t *testing.T) {
-			js, dir := startServer(t)
-			s := startSyncer(dir, expectNoMorePubAcks, newStreamLookup(js), guard)
-			defer s.Stop()
-			c := createQueue(t, js, "Q")
-			checkAllSynced := func(stepName string) {
-				t.Helper()
-				if err := s.waitForSync("Q"); err != nil {
-					t.Fatalf("%s: %v", stepName, err)
-				}
-				if files := s.unsyncedFiles(t, "Q"); len(files) > 0 {
-					t.Errorf("%s: %v have changed since", stepName, files)
-				}
-			}
-			checkAllSynced("a new stream")
-			for range 20 {
-				publish(t, js, "Q", 3, 100)
-				checkAllSynced("a few messages")
-			}
-			publish(t, js, "Q", 1000, 10_000)
-			checkAllSynced("several blocks")
-			consume(t, c, 900) // Every tenth message remains, which makes JetStream compact the blocks.
-			publish(t, js, "Q", 1, 100)
-			checkAllSynced("after acks")
-			st, err := js.Stream(t.Context(), "Q")
-			if err != nil {
-				t.Fatal(err)
-			}
-			if err := st.Purge(t.Context()); err != nil {
-				t.Fatal(err)
-			}
-			publish(t, js, "Q", 5, 100)
-			checkAllSynced("after a purge")
-			if err := js.DeleteStream(t.Context(), "Q"); err != nil {
-				t.Fatal(err)
-			}
-			if err := s.waitForSync("Q"); err != nil {
-				t.Errorf("a deleted stream: %v", err)
-			}
-			createQueue(t, js, "Q")
-			publish(t, js, "Q", 5, 100)
-			checkAllSynced("after recreating the stream")
-		})
+	js, dir := startServer(t)
+	s := startSyncer(dir, expectNoMorePubAcks, newStreamLookup(js))
+	defer s.Stop()
+	c := createQueue(t, js, "Q")
+	checkAllSynced := func(stepName string) {
+		t.Helper()
+		if err := s.waitForSync("Q"); err != nil {
+			t.Fatalf("%s: %v", stepName, err)
+		}
+		if files := s.unsyncedFiles(t, "Q"); len(files) > 0 {
+			t.Errorf("%s: %v have changed since", stepName, files)
+		}
 	}
+	checkAllSynced("a new stream")
+	for range 20 {
+		publish(t, js, "Q", 3, 100)
+		checkAllSynced("a few messages")
+	}
+	publish(t, js, "Q", 1000, 10_000)
+	checkAllSynced("several blocks")
+	consume(t, c, 900) // Every tenth message remains, which makes JetStream compact the blocks.
+	publish(t, js, "Q", 1, 100)
+	checkAllSynced("after acks")
+	st, err := js.Stream(t.Context(), "Q")
+	if err != nil {
+		t.Fatal(err)
+	}
+	if err := st.Purge(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	publish(t, js, "Q", 5, 100)
+	checkAllSynced("after a purge")
+	if err := js.DeleteStream(t.Context(), "Q"); err != nil {
+		t.Fatal(err)
+	}
+	if err := s.waitForSync("Q"); err != nil {
+		t.Errorf("a deleted stream: %v", err)
+	}
+	createQueue(t, js, "Q")
+	publish(t, js, "Q", 5, 100)
+	checkAllSynced("after recreating the stream")
 }
 
 // consume fetches count messages and acks nine out of ten.
@@ -298,7 +294,7 @@ func TestMissingFiles(t *testing.T) {
 					return tt.kind, os.WriteFile(filepath.Join(blockDir, "2.blk"), nil, 0o600)
 				}
 				return tt.kind, tt.lookupErr
-			}, nil)
+			})
 			if err := s.waitForSync("Q"); !errors.Is(err, tt.want) {
 				t.Errorf("got %v, want %v", err, tt.want)
 			}

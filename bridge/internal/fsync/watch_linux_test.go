@@ -20,7 +20,7 @@ import (
 func startWithIdleQueue(t *testing.T) (*Syncer, jetstream.JetStream) {
 	t.Helper()
 	js, dir := startServer(t)
-	s := startSyncer(dir, expectNoMorePubAcks, newStreamLookup(js), nil)
+	s := startSyncer(dir, expectNoMorePubAcks, newStreamLookup(js))
 	t.Cleanup(func() { must(t, s.Stop()) })
 	createQueue(t, js, "Q")
 	publish(t, js, "Q", 3, 100)

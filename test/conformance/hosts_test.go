@@ -16,7 +16,6 @@ import (
 
 // scriptsOfDefaultHost lists the scripts that cannot run in another host, with the reason.
 var scriptsOfDefaultHost = map[string]string{
-	"binding/subject-header":      "it checks NATS subjects, which contain the host",
 	"connect/host-second-value":   "it chooses its own hosts",
 	"hosts/select":                "it chooses its own hosts",
 	"session-queue/suggested":     "it checks a warning for operators, which names the host",
@@ -147,6 +146,7 @@ func moveStep(line, topicPrefix string) string {
 	line = connectStep.ReplaceAllString(line, "$1 host:shop$5")
 	line = rawConnect.ReplaceAllString(line, "$1$2${3}host:shop$3")
 	line = nativeChannel.ReplaceAllString(line, "$0@shop.")
+	line = strings.ReplaceAll(line, "x-subject:shop.", "x-subject:"+topicPrefix+"@shop.shop.")
 	m := nativeSubjects.FindStringSubmatch(line)
 	if m == nil {
 		return line

@@ -54,7 +54,6 @@ type messageHistory struct {
 type workload struct {
 	disk              *disk
 	srv               *testserver.Server
-	dir               string        // the mount point
 	allowedLossPeriod time.Duration // how long after its RECEIPT a power cut may still lose a message
 	// If shouldBuildBacklog is set, all messages go to one queue. That queue has no consumer until sending ends, and is
 	// then drained quickly.
@@ -132,7 +131,7 @@ func (l *workload) run(t *testing.T) {
 func (l *workload) commitJournal(t *testing.T, duration time.Duration) {
 	t.Helper()
 	for start := time.Now(); time.Since(start) < duration; time.Sleep(5 * time.Millisecond) {
-		f, err := os.CreateTemp(l.dir, "unrelated")
+		f, err := os.CreateTemp(l.srv.StoreDir(), "unrelated")
 		if err == nil {
 			err = errors.Join(f.Sync(), f.Close())
 		}

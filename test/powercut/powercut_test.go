@@ -34,7 +34,6 @@ func TestMain(m *testing.M) {
 type serverOnSimulatedDisk struct {
 	*disk
 	srv  *testserver.Server
-	dir  string // the mount point
 	stop func() // kills the server and unmounts the file system
 }
 
@@ -55,7 +54,7 @@ func startServerOnSimulatedDisk(t *testing.T, fsType, durability string) *server
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { evidence.SaveLog(t, "before the cuts", srv.Log()) })
-	return &serverOnSimulatedDisk{disk: d, srv: srv, dir: dir, stop: func() { srv.Kill(); unmount() }}
+	return &serverOnSimulatedDisk{disk: d, srv: srv, stop: func() { srv.Kill(); unmount() }}
 }
 
 // TestPowerCuts checks that a power cut loses no confirmed message. It also checks that a message that is delivered
@@ -92,10 +91,7 @@ func TestPowerCuts(t *testing.T) {
 				t.Setenv(testserver.SmallBlocksEnvVar, "1")
 			}
 			s := startServerOnSimulatedDisk(t, tt.fsType, tt.durability)
-			l := &workload{
-				disk: s.disk, srv: s.srv, dir: s.dir,
-				allowedLossPeriod: tt.allowedLossPeriod, shouldBuildBacklog: tt.shouldBuildBacklog,
-			}
+			l := &workload{disk: s.disk, srv: s.srv, allowedLossPeriod: tt.allowedLossPeriod, shouldBuildBacklog: tt.shouldBuildBacklog}
 			l.run(t)
 			lastDiskOp := s.opCount.Load()
 			s.stop()
@@ -103,7 +99,8 @@ func TestPowerCuts(t *testing.T) {
 				t.Fatalf("the log of natstomp:\n%s", s.srv.LogTail(50))
 			}
 			var total powerCutResult
-			s.simulatePowerCuts(chooseCutPoints(l, lastDiskOp, tt.cutCount), func(cutPoint uint64, survivalMode cacheSurvivalMode, content []byte) {
+			cutPoints := chooseCutPoints(t, l, lastDiskOp, tt.cutCount)
+			s.simulatePowerCuts(cutPoints, func(cutPoint uint64, survivalMode cacheSurvivalMode, content []byte) {
 				r := l.checkDiskImage(t, cutPoint, content)
 				t.Logf("cut after %6d operations, %s of the cache kept: %+v", cutPoint, survivalMode, r)
 				total.add(r)
@@ -119,7 +116,8 @@ func TestPowerCuts(t *testing.T) {
 // chooseCutPoints returns n random moments for power cuts, in ascending order. Each moment is a number of disk
 // operations. A third of the moments are after the senders have finished. If l.shouldBuildBacklog is set, all of them
 // are, and half of them closely follow a compaction.
-func chooseCutPoints(l *workload, lastDiskOp uint64, n int) []uint64 {
+func chooseCutPoints(t *testing.T, l *workload, lastDiskOp uint64, n int) []uint64 {
+	t.Helper()
 	firstDiskOp := lastDiskOp
 	for _, h := range l.messageHistories {
 		if h.receiptedAtDiskOp > 0 {
@@ -135,7 +133,11 @@ func chooseCutPoints(l *workload, lastDiskOp uint64, n int) []uint64 {
 		}
 	}
 	if l.shouldBuildBacklog {
-		copy(cutPoints[:n/2], flushesAfterCompactions(l, lastDiskOp))
+		flushes := flushesAfterCompactions(l, lastDiskOp)
+		if len(flushes) == 0 {
+			t.Error("the load caused no compaction")
+		}
+		t.Logf("%d cuts follow a compaction", copy(cutPoints[:n/2], flushes))
 	}
 	slices.Sort(cutPoints)
 	return cutPoints

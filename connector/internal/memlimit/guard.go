@@ -170,7 +170,8 @@ func (g *Guard) Paused() bool { return g != nil && g.paused.Load() }
 // PullsPaused reports whether consumers must wait, because unread stored messages take too much memory.
 func (g *Guard) PullsPaused() bool { return g != nil && g.arePullsPaused.Load() }
 
-// ReadAheadBytes returns how many bytes of stored messages may wait to be written to one client.
+// ReadAheadBytes returns how many bytes of stored messages may wait to be written to one client. It is 0 while
+// pulls are paused.
 func (g *Guard) ReadAheadBytes() int {
 	switch {
 	case g == nil:

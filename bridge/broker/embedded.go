@@ -115,7 +115,7 @@ func CopyStore(target, dir string) error {
 
 func (b *Broker) startEmbedded(ctx context.Context, opts *server.Options, o Options) (err error) {
 	// In a cluster, the server confirms a message when other nodes have written it. Only they can sync it.
-	useSyncer := !b.IsCluster() && configureSync(opts, b.cfg.Embedded.Durability, o)
+	useSyncer := !b.IsCluster() && b.configureSync(opts, o)
 	isPortSimulated := b.hasClientPort && network.Simulated != nil
 	opts.DontListen = opts.DontListen || isPortSimulated
 	if b.srv, err = server.NewServer(opts); err != nil {

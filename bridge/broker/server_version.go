@@ -2,6 +2,7 @@ package broker
 
 import (
 	"cmp"
+	"path/filepath"
 	"strings"
 	"time"
 
@@ -25,7 +26,8 @@ func isVerifiedVersion(version string) bool {
 
 // configureSync decides whether natstomp or the embedded server syncs the store, and sets the server's options
 // accordingly. It returns true if natstomp must run its own fsync.Syncer.
-func configureSync(opts *server.Options, durability string, o Options) (useSyncer bool) {
+func (b *Broker) configureSync(opts *server.Options, o Options) (useSyncer bool) {
+	durability := b.cfg.Embedded.Durability
 	version := cmp.Or(o.serverVersion, server.VERSION)
 	isVerified := isVerifiedVersion(version)
 	if !isVerified {
@@ -40,6 +42,9 @@ func configureSync(opts *server.Options, durability string, o Options) (useSynce
 		opts.SyncAlways, opts.SyncInterval = durability != config.DurabilityMemory, time.Second
 	case !fsync.SupportedOnThisOS:
 		opts.SyncAlways, opts.SyncInterval = durability == config.DurabilityFsync, time.Second
+	case b.Durability() != config.DurabilityMemory && fsync.RefusesSyncAttribute(filepath.Join(b.storeDir, storeFormatFile)):
+		o.Logger.Warn("cannot use chattr +S in the data directory; syncing every write separately, which is slower", "path", b.storeDir)
+		opts.SyncAlways, opts.SyncInterval = true, time.Second
 	default:
 		opts.SyncAlways, opts.SyncInterval = false, compactionInterval
 		return true

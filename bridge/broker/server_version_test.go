@@ -2,8 +2,10 @@ package broker
 
 import (
 	"bytes"
+	"errors"
 	"log/slog"
 	"os"
+	"path/filepath"
 	"regexp"
 	"strings"
 	"testing"
@@ -83,5 +85,35 @@ func TestUnverifiedServerSyncsItself(t *testing.T) {
 				t.Errorf("warning logged: got %v, want %v; log:\n%s", got, tt.wantWarning, &log)
 			}
 		})
+	}
+}
+
+func TestServerSyncsItselfWithoutSyncAttribute(t *testing.T) {
+	t.Parallel()
+	cfg := config.DefaultNATS()
+	cfg.Embedded.StoreDir, cfg.Embedded.Listen = t.TempDir(), "off"
+	// tmpfs has no sync attribute. Only the file on which natstomp tries the attribute is there.
+	ramDir, err := os.MkdirTemp("/dev/shm", "natstomp")
+	defer os.RemoveAll(ramDir)
+	if isInRAM, _ := fsync.IsOnRAMFileSystem(cfg.Embedded.StoreDir); isInRAM || err != nil {
+		t.Skip("needs /dev/shm and a temporary directory on disk")
+	}
+	link := filepath.Join(cfg.Embedded.StoreDir, storeFormatFile)
+	if err := errors.Join(saveStoreFormat(ramDir), os.Symlink(filepath.Join(ramDir, storeFormatFile), link)); err != nil {
+		t.Fatal(err)
+	}
+	var log bytes.Buffer
+	b, err := Start(t.Context(), cfg, Options{Logger: slog.New(slog.NewTextHandler(&log, nil)), MaxPayload: 1 << 20})
+	if err != nil {
+		t.Fatal(err)
+	}
+	if !b.srv.JetStreamConfig().SyncAlways || b.syncer != nil {
+		t.Error("natstomp syncs the files itself")
+	}
+	if err := b.Stop(time.Minute, DeliveryWatermarks{WasCleanShutdown: true}); err != nil {
+		t.Fatal(err)
+	}
+	if !strings.Contains(log.String(), "chattr +S") {
+		t.Errorf("no warning; log:\n%s", &log)
 	}
 }

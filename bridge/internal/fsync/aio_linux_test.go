@@ -46,6 +46,7 @@ func TestRoundOverManyStreams(t *testing.T) {
 	t.Parallel()
 	js, store := startServer(t)
 	s := &Syncer{dir: store, expectsMorePubAcks: expectNoMorePubAcks, lookupStream: newStreamLookup(js), streams: map[string]*trackedStream{}, waitersByStream: map[string][]func(error){}}
+	s.compactionGuard = &compactionGuard{}
 	defer s.asyncSyncer.close()
 	streamNames := make([]string, 5)
 	for i := range streamNames {

@@ -2,8 +2,9 @@ package fsync
 
 import (
 	"testing"
-	"testing/synctest"
 	"time"
+
+	"github.com/natstomp/natstomp/test/fixture/bubble"
 )
 
 // TestDeferredSync checks what ends the wait of a caller of NotifyEventually.
@@ -25,7 +26,7 @@ func TestDeferredSync(t *testing.T) {
 		{"Stop", nil, func(s *Syncer) { _ = s.Stop() }, 0},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
+			bubble.Run(t, func(t *testing.T) {
 				s := startSyncer(t.TempDir(), expectNoMorePubAcks, func(string) (StreamKind, error) { return NoStream, nil })
 				if tt.name != "Stop" {
 					defer s.Stop()

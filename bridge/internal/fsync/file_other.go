@@ -49,10 +49,13 @@ func hasOpenDeletedBlock(string) bool { return false }
 // compactionGuard is a no-op on this platform. See rewrite_linux.go.
 type compactionGuard struct{}
 
-func newCompactionGuard() *compactionGuard { return nil }
+func newCompactionGuard() *compactionGuard { return &compactionGuard{} }
 
 func (*compactionGuard) protectBlockDir(*trackedDir) error { return nil }
 
 func (*compactionGuard) close() {}
 
 func enableSyncWrites(string) error { return nil }
+
+// RefusesSyncAttribute always returns false on this platform, where the attribute is not used.
+func RefusesSyncAttribute(string) bool { return false }

@@ -7,9 +7,10 @@ import (
 	"path/filepath"
 	"strings"
 	"sync"
-	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/natstomp/natstomp/bridge/network"
 )
 
 // JetStream compacts a message block file when more than half of it has been consumed. It writes a new file, renames
@@ -38,8 +39,7 @@ type compactionGuard struct {
 // newCompactionGuard starts a compactionGuard, which keeps a power cut from destroying a block file that JetStream has
 // just compacted. The caller must close it.
 func newCompactionGuard() *compactionGuard {
-	// The fake clock of testing/synctest, which has no monotonic reading, would stand still while run waits for events.
-	if now := time.Now(); now == now.Round(0) { //nolint:staticcheck // Equal ignores a missing monotonic reading.
+	if network.Simulated != nil { // The test's fake clock would stand still while run waits for events.
 		return &compactionGuard{}
 	}
 	fd, err := unix.InotifyInit1(unix.IN_CLOEXEC | unix.IN_NONBLOCK)
@@ -131,3 +131,14 @@ func setSyncAttribute(path string, enable bool) error {
 
 // enableSyncWrites makes all writes to files that are later created in dir synchronous.
 func enableSyncWrites(dir string) error { return setSyncAttribute(dir, true) }
+
+// RefusesSyncAttribute tries the sync attribute on an existing file, and reports whether that failed. A Syncer
+// cannot protect compacted blocks where the file system lacks the attribute, or where another user owns the files.
+func RefusesSyncAttribute(path string) bool {
+	var flags uint32
+	err := errors.Join(setSyncAttribute(path, true), withFile(path, func(f *os.File) (err error) {
+		flags, err = unix.IoctlGetUint32(int(f.Fd()), unix.FS_IOC_GETFLAGS)
+		return err
+	}), setSyncAttribute(path, false))
+	return err != nil || flags&syncAttribute == 0
+}

@@ -24,8 +24,7 @@ const maxConsumerCreationTime = time.Minute
 // trackedStream tracks which files of one JetStream stream are on disk.
 type trackedStream struct {
 	dir string
-	// compactionGuard keeps a power cut from destroying a block file that JetStream has just compacted. It is nil on
-	// systems other than Linux.
+	// compactionGuard keeps a power cut from destroying a block file that JetStream has just compacted.
 	compactionGuard     *compactionGuard
 	lastRequestedSyncAt time.Time // guarded by Syncer.mu; time of the last sync for NotifyWhenSynced
 
@@ -150,7 +149,7 @@ func (st *trackedStream) syncBlocks() error {
 	if err != nil || !wasListedAgain {
 		return err
 	}
-	if err := st.checkNewestBlock(); err != nil || st.compactionGuard == nil {
+	if err := st.checkNewestBlock(); err != nil {
 		return err
 	}
 	return st.compactionGuard.protectBlockDir(&st.blockDir)
@@ -198,10 +197,8 @@ func (st *trackedStream) syncNewConsumer(name string) (*trackedDir, error) {
 	d := &trackedDir{path: filepath.Join(st.consumersDir.path, name), shouldSync: isPermanentFile}
 	// JetStream updates a consumer's state file by renaming a new file over it. Synchronous writes keep a power cut
 	// from leaving the renamed file empty.
-	if st.compactionGuard != nil {
-		if err := enableSyncWrites(d.path); err != nil {
-			return nil, err
-		}
+	if err := enableSyncWrites(d.path); err != nil {
+		return nil, err
 	}
 	if _, err := d.sync(); err != nil {
 		return nil, err

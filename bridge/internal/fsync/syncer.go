@@ -52,8 +52,7 @@ var (
 // syncs each requested stream once, however many callers are waiting for it. A Syncer is safe for concurrent use.
 type Syncer struct {
 	dir string
-	// compactionGuard keeps a power cut from destroying a block file that JetStream has just compacted. It is nil on
-	// systems other than Linux.
+	// compactionGuard keeps a power cut from destroying a block file that JetStream has just compacted.
 	compactionGuard    *compactionGuard
 	expectsMorePubAcks func() bool
 	lookupStream       StreamLookupFunc
@@ -349,9 +348,7 @@ func (s *Syncer) Stop() error {
 	s.mu.Unlock()
 	close(s.stop)
 	s.wg.Wait()
-	if s.compactionGuard != nil {
-		s.compactionGuard.close()
-	}
+	s.compactionGuard.close()
 	s.backgroundMu.Lock()
 	defer s.backgroundMu.Unlock()
 	defer s.watcher.close()

@@ -106,6 +106,9 @@ func TestPowerCuts(t *testing.T) {
 				total.add(r)
 			})
 			t.Logf("%d cuts: %+v", tt.cutCount, total)
+			if tt.cutCount > 0 && total.MustSurviveCount == 0 {
+				t.Error("no message had to survive, so the test proves nothing")
+			}
 			if tt.allowedLossPeriod > 0 && total.AllowedLossCount == 0 {
 				t.Error("no recent message was lost, so the test proves nothing")
 			}
@@ -138,6 +141,9 @@ func chooseCutPoints(t *testing.T, l *workload, lastDiskOp uint64, n int) []uint
 			t.Error("the load caused no compaction")
 		}
 		t.Logf("%d cuts follow a compaction", copy(cutPoints[:n/2], flushes))
+	}
+	if l.allowedLossPeriod > 0 { // The disk is nearly idle when that period is over, so random cuts rarely fall there.
+		copy(cutPoints, slices.Repeat([]uint64{lastDiskOp}, int(cacheSurvivalModeCount)))
 	}
 	slices.Sort(cutPoints)
 	return cutPoints
@@ -214,7 +220,8 @@ func (l *workload) checkDiskImage(t *testing.T, cutPoint uint64, diskImage []byt
 			mustSurviveByQueue[h.queueIndex] = map[int]bool{}
 		}
 		if h.ackSentAtDiskOp == 0 || h.ackSentAtDiskOp > cutPoint {
-			mustSurvive := l.disk.log[cutPoint-1].time.Sub(h.receiptTime) >= l.allowedLossPeriod
+			// The disk stays as it is until its next operation.
+			mustSurvive := l.disk.log[min(int(cutPoint), len(l.disk.log)-1)].time.Sub(h.receiptTime) >= l.allowedLossPeriod
 			mustSurviveByQueue[h.queueIndex][number] = mustSurvive
 			if mustSurvive {
 				r.MustSurviveCount++

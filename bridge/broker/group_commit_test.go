@@ -143,15 +143,9 @@ func TestStoreInMemory(t *testing.T) {
 	t.Parallel()
 	cfg := testConfig(t)
 	cfg.Embedded.Durability = config.DurabilityFsync
-	dir, err := os.MkdirTemp("/dev/shm", "natstomp")
-	if err != nil {
-		t.Skip("/dev/shm is not available")
+	if isInMemory, err := fsync.IsOnRAMFileSystem(cfg.Embedded.StoreDir); !isInMemory {
+		t.Skipf("%s is not in memory: %v", cfg.Embedded.StoreDir, err)
 	}
-	defer os.RemoveAll(dir)
-	if isInMemory, err := fsync.IsOnRAMFileSystem(dir); err != nil || !isInMemory {
-		t.Skipf("%s is not in memory: %v", dir, err)
-	}
-	cfg.Embedded.StoreDir = dir
 	b := startBroker(t, cfg)
 	defer stopBroker(t, b, nil)
 	if got, want := b.Durability(), config.DurabilityMemory; got != want {

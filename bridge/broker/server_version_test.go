@@ -17,6 +17,7 @@ import (
 
 	"github.com/natstomp/natstomp/bridge/internal/fsync"
 	"github.com/natstomp/natstomp/connector/config"
+	"github.com/natstomp/natstomp/test/fixture/natstest"
 )
 
 // TestGoModHasVerifiedServerVersion fails when nats-server is upgraded to another minor version. The comment on
@@ -93,10 +94,10 @@ func TestServerSyncsItselfWithoutSyncAttribute(t *testing.T) {
 	cfg := config.DefaultNATS()
 	cfg.Embedded.StoreDir, cfg.Embedded.Listen = t.TempDir(), "off"
 	// tmpfs has no sync attribute. Only the file on which natstomp tries the attribute is there.
-	ramDir, err := os.MkdirTemp("/dev/shm", "natstomp")
-	defer os.RemoveAll(ramDir)
-	if isInRAM, _ := fsync.IsOnRAMFileSystem(cfg.Embedded.StoreDir); isInRAM || err != nil {
-		t.Skip("needs /dev/shm and a temporary directory on disk")
+	ramDir := natstest.StoreDir(t)
+	hasRAMDir, _ := fsync.IsOnRAMFileSystem(ramDir)
+	if isStoreInRAM, _ := fsync.IsOnRAMFileSystem(cfg.Embedded.StoreDir); isStoreInRAM || !hasRAMDir {
+		t.Skip("needs one temporary directory in memory and one on disk")
 	}
 	link := filepath.Join(cfg.Embedded.StoreDir, storeFormatFile)
 	if err := errors.Join(saveStoreFormat(ramDir), os.Symlink(filepath.Join(ramDir, storeFormatFile), link)); err != nil {

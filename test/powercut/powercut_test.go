@@ -105,7 +105,7 @@ func TestPowerCuts(t *testing.T) {
 				t.Logf("cut after %6d operations, %s of the cache kept: %+v", cutPoint, survivalMode, r)
 				total.add(r)
 			})
-			t.Logf("%d cuts: %+v", tt.cutCount, total)
+			t.Logf("%d cuts: %+v", len(cutPoints), total)
 			if tt.cutCount > 0 && total.MustSurviveCount == 0 {
 				t.Error("no message had to survive, so the test proves nothing")
 			}
@@ -118,7 +118,8 @@ func TestPowerCuts(t *testing.T) {
 
 // chooseCutPoints returns n random moments for power cuts, in ascending order. Each moment is a number of disk
 // operations. A third of the moments are after the senders have finished. If l.shouldBuildBacklog is set, all of them
-// are, and half of them closely follow a compaction.
+// are, and half of them closely follow a compaction. If l.allowedLossPeriod is set, it adds a cut at lastDiskOp for
+// each cacheSurvivalMode.
 func chooseCutPoints(t *testing.T, l *workload, lastDiskOp uint64, n int) []uint64 {
 	t.Helper()
 	firstDiskOp := lastDiskOp
@@ -143,7 +144,7 @@ func chooseCutPoints(t *testing.T, l *workload, lastDiskOp uint64, n int) []uint
 		t.Logf("%d cuts follow a compaction", copy(cutPoints[:n/2], flushes))
 	}
 	if l.allowedLossPeriod > 0 { // The disk is nearly idle when that period is over, so random cuts rarely fall there.
-		copy(cutPoints, slices.Repeat([]uint64{lastDiskOp}, int(cacheSurvivalModeCount)))
+		cutPoints = append(cutPoints, slices.Repeat([]uint64{lastDiskOp}, int(cacheSurvivalModeCount))...)
 	}
 	slices.Sort(cutPoints)
 	return cutPoints

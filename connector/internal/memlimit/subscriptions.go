@@ -1,6 +1,7 @@
 package memlimit
 
 import (
+	"runtime"
 	"strings"
 	"sync"
 
@@ -182,13 +183,18 @@ func (a *Account) Add(u Usage) error {
 			a.closeLocked()
 		}
 	}
-	isRefused := a.user == nil
+	isRefused, isHalfFull := a.user == nil, l.totalBytes > l.maxBytes/2
 	l.mu.Unlock()
 	for _, other := range evicted {
 		other.evict(errSubscriptionMemory)
 	}
 	if isRefused {
 		return errSubscriptionMemory
+	}
+	if isHalfFull {
+		// An evicted connection stops counting at once, but its goroutines must run to free the memory. Hundreds of
+		// readers that each subscribe for a whole time slice would delay them by seconds.
+		runtime.Gosched()
 	}
 	return nil
 }

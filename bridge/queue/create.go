@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 	"strconv"
+	"strings"
 	"time"
 
 	"github.com/nats-io/nats.go/jetstream"
@@ -14,13 +15,24 @@ import (
 	"github.com/natstomp/natstomp/bridge/stream"
 )
 
-// deletionPollInterval is how often a caller checks whether the deletion of a queue has finished.
-const deletionPollInterval = 5 * time.Millisecond
+const (
+	// deletionPollInterval is how often a caller checks whether the deletion of a queue has finished.
+	deletionPollInterval = 5 * time.Millisecond
+	// maxConsumerStoreRetries is how often createQueue tries again before it takes a store error for a disk failure.
+	maxConsumerStoreRetries = 3
+)
+
+// isConsumerStoreError reports whether NATS could not create the storage of a consumer. Either a concurrent deletion
+// has removed it or the disk has failed; the response does not say which.
+func isConsumerStoreError(err error) bool {
+	return errors.Is(err, jetstream.ErrConsumerCreate) && strings.Contains(err.Error(), "error creating store")
+}
 
 // createQueue creates the queue's stream and consumer if they are missing. A stream or consumer created by another node
 // or a native client is used even if its settings differ. If the queue is being deleted, createQueue waits for the
 // deletion and recreates the queue.
 func (m *Manager) createQueue(ctx context.Context, q *queue) error {
+	storeRetryCount := 0
 	for {
 		info, err := m.createStream(ctx, q)
 		if err == nil {
@@ -37,6 +49,8 @@ func (m *Manager) createQueue(ctx context.Context, q *queue) error {
 				_ = m.usageTracker.announceCreated(info) // A node that misses the notice finds the queue in Discover.
 			}
 			return nil
+		case isConsumerStoreError(err) && storeRetryCount < maxConsumerStoreRetries:
+			storeRetryCount++
 		case !errors.Is(err, stream.ErrStreamBeingDeleted) || ctx.Err() != nil:
 			return fmt.Errorf("creating stream %s: %w", q.stream.Name, err)
 		}

@@ -247,7 +247,7 @@ func (m *Manager) lockForDeletion(ctx context.Context, q *queue) (unlock func(),
 	_, err = m.cfg.Broker.JS.CreateConsumer(ctx, q.stream.Name, jetstream.ConsumerConfig{
 		Name: name, AckPolicy: jetstream.AckExplicitPolicy, InactiveThreshold: deletionLockTTL, MemoryStorage: true,
 	})
-	if stream.HasErrorCode(err, stream.CodeUnfilteredConsumerExists, stream.CodeFilterNotUnique, stream.CodeStreamClosed) {
+	if stream.HasErrorCode(err, stream.CodeUnfilteredConsumerExists, stream.CodeFilterNotUnique, stream.CodeStreamClosed) || isConsumerStoreError(err) {
 		return nil, ErrInUse // Another node has started to use or delete the queue.
 	}
 	unlock = func() {
@@ -326,6 +326,7 @@ func (m *Manager) handleUseByOtherNode(channel string) {
 func (m *Manager) handleDeletionByOtherNode(channel string) {
 	q := m.table.get(channel)
 	if q == nil {
+		m.cfg.Streams.ExpectDeletion(StreamName(channel))
 		return
 	}
 	q.stream.ExpectDeletion()

@@ -1,5 +1,10 @@
 package queue
 
+import "github.com/nats-io/nats.go/jetstream"
+
+// RegisterDiscovered handles info as if it had just arrived in a list of streams or in another node's notice.
+func (m *Manager) RegisterDiscovered(info *jetstream.StreamInfo) { m.registerDiscovered(info) }
+
 // ExpireQueue deletes a known queue as if it had expired, unless it is in use.
 func (m *Manager) ExpireQueue(channel string) error {
 	q := m.table.get(channel)

@@ -54,6 +54,7 @@ type Client struct {
 	connGenerationAtStartup atomic.Uint64
 	scheduler               *resend.Scheduler // drives the retries and timeouts of all senders
 	streams                 sync.Map          // the streams known to exist, as *Stream by name
+	recentDeletions         sync.Map          // see ExpectDeletion; Unix nanoseconds as int64, by stream name
 	unhandledReconnectCount atomic.Int32      // number of reconnects for which AfterOutage has yet to run
 	// savedMaxDeliveredSeqs maps a stream name to the highest sequence that may have been delivered before this process
 	// started. RestoreWatermark adds an entry, and NewStream removes it.

@@ -25,6 +25,8 @@ const (
 	// between them. If another natstomp node deleted the stream, its announcement can arrive during the delay. The
 	// deletion is then not reported as data loss.
 	streamRecheckDelay = time.Second
+	// deletionRetention is how long a Client remembers a deletion. It exceeds the age of any response from NATS.
+	deletionRetention = time.Minute
 	// topicResendTimeout is how long to wait for a PubAck before a message to a stored topic is sent again (see
 	// EnableResend). The timeout is long to keep resends rare, because native NATS subscribers receive each resend as a
 	// duplicate. The embedded cluster uses clusterTopicResendTimeout, because a stopping node can drop a message while
@@ -151,12 +153,30 @@ func (st *Stream) IsKnownToExist() bool { return st.createdAtNanos.Load() != 0 }
 // the Client.
 func (st *Stream) SetCreationTime(info *jetstream.StreamInfo) {
 	st.createdAtNanos.Store(info.Created.UnixNano())
+	st.refreshDeletionTime() // The stream may have been deleted since info was fetched.
+}
+
+// ExpectDeletion records that a natstomp node is deleting the named stream. It covers the handles that the caller
+// cannot reach, because they were just replaced or are about to be created.
+func (c *Client) ExpectDeletion(streamName string) {
+	now := time.Now().UnixNano()
+	c.recentDeletions.Store(streamName, now)
+	time.AfterFunc(deletionRetention, func() { c.recentDeletions.CompareAndDelete(streamName, now) })
+}
+
+// refreshDeletionTime updates deletedAtNanos from the Client's recent deletions, and returns it.
+func (st *Stream) refreshDeletionTime() int64 {
+	if nanos, ok := st.client.recentDeletions.Load(st.Name); ok {
+		st.deletedAtNanos.Store(nanos.(int64))
+	}
+	return st.deletedAtNanos.Load()
 }
 
 // ExpectDeletion records that a natstomp node is deleting the stream, so that its disappearance is not reported as data
 // loss.
 func (st *Stream) ExpectDeletion() {
-	st.deletedAtNanos.Store(time.Now().UnixNano())
+	st.client.ExpectDeletion(st.Name)
+	st.refreshDeletionTime()
 	st.resetSequenceTracking(st.createdAtNanos.Load())
 }
 
@@ -202,7 +222,7 @@ func (st *Stream) RefreshInfo(ctx context.Context) (*jetstream.StreamInfo, error
 		// and deletedAtNanos is the time of the last announcement. This node may have missed an announcement while it
 		// was disconnected. After a reconnect, a stream with an idle expiry is therefore assumed to have expired.
 		mayHaveExpired := st.IdleExpiry != nil && st.IdleExpiry() > 0 && st.connGenerationWhenLastSeen.Load() != st.client.cfg.Broker.ControlConn.ReconnectGeneration()
-		if st.resetSequenceTracking(createdAtNanos) && !mayHaveExpired && createdAtNanos > st.deletedAtNanos.Load() {
+		if st.resetSequenceTracking(createdAtNanos) && !mayHaveExpired && createdAtNanos > st.refreshDeletionTime() {
 			st.client.reportDataLoss(st.Name, "recreating a stream that was deleted from NATS; its messages are lost")
 		}
 	}

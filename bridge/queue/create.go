@@ -59,17 +59,24 @@ func (m *Manager) createQueue(ctx context.Context, q *queue) error {
 }
 
 // createStream returns the queue's stream, and creates it if it does not exist.
+//
+// If a stream is created while a single nats-server is still deleting one of the same name, the new stream's files are
+// lost. createStream therefore checks that the stream is gone, and only then that no deletion is in progress. Without
+// the first check, a deletion could start after the second.
 func (m *Manager) createStream(ctx context.Context, q *queue) (*jetstream.StreamInfo, error) {
 	info, err := q.stream.RefreshInfo(ctx)
 	if info != nil || err != nil {
 		return info, err
 	}
+	if !m.cfg.Broker.IsCluster() { // A cluster applies deletions and creations in order.
+		if info, err := m.cfg.Streams.StreamInfo(ctx, q.stream.Name); !errors.Is(err, jetstream.ErrStreamNotFound) {
+			return info, err
+		}
+	}
 	if err := m.usageTracker.waitForNotices(); err != nil {
 		return nil, err
 	}
-	if m.usageTracker.isOtherNodeDeleting(q.channel) {
-		// Another node is deleting the queue, so the caller must try again later. If a stream is created while
-		// nats-server is still deleting a stream of the same name, the new stream's files are lost.
+	if m.usageTracker.isDeleting(q.channel) {
 		return nil, stream.ErrStreamBeingDeleted
 	}
 	s, err := m.cfg.Broker.JS.CreateStream(ctx, m.streamConfig(q))
@@ -132,6 +139,11 @@ func (q *queue) adaptStreamConfig(cfg *jetstream.StreamConfig) {
 func (m *Manager) ensureConsumer(ctx context.Context, q *queue, info *jetstream.StreamInfo) error {
 	c, err := m.cfg.Broker.JS.Consumer(ctx, q.stream.Name, stream.DurableName)
 	if errors.Is(err, jetstream.ErrConsumerNotFound) {
+		if info.State.Consumers > 0 { // The consumer may have delivered more messages after info was fetched.
+			if info, err = m.cfg.Streams.StreamInfo(ctx, q.stream.Name); err != nil {
+				return err
+			}
+		}
 		maxDeliveredSeq := uint64(0)
 		if info.State.Msgs > 0 {
 			maxDeliveredSeq = info.State.LastSeq

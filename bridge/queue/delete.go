@@ -266,6 +266,8 @@ func (m *Manager) lockForDeletion(ctx context.Context, q *queue) (unlock func(),
 // failed attempt may have deleted the stream and thereby released the lock. Another node could then recreate the queue,
 // and a retry would delete the new queue.
 func (m *Manager) deleteStream(ctx context.Context, q *queue) error {
+	m.usageTracker.setDeleting(q.channel, true)
+	defer m.usageTracker.setDeleting(q.channel, false)
 	if err := m.usageTracker.announceDeleting(q.channel); err != nil {
 		return err
 	}

@@ -3,6 +3,7 @@ package queue_test
 import (
 	"context"
 	"errors"
+	"strings"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -12,6 +13,7 @@ import (
 
 	"github.com/natstomp/natstomp/bridge"
 	"github.com/natstomp/natstomp/bridge/queue"
+	"github.com/natstomp/natstomp/bridge/stream"
 	"github.com/natstomp/natstomp/router"
 	"github.com/natstomp/natstomp/test/fixture/bridgetest"
 	"github.com/natstomp/natstomp/test/fixture/bubble"
@@ -34,11 +36,11 @@ func (js *closedStreamInjector) installInConfig(cfg *bridge.Config) {
 	js.JetStream, cfg.Broker.JS = cfg.Broker.JS, js
 }
 
-func (js *closedStreamInjector) CreateConsumer(ctx context.Context, stream string, cfg jetstream.ConsumerConfig) (jetstream.Consumer, error) {
+func (js *closedStreamInjector) CreateConsumer(ctx context.Context, streamName string, cfg jetstream.ConsumerConfig) (jetstream.Consumer, error) {
 	if err := js.nextErr.Swap(nil); err != nil {
 		return nil, &jetstream.APIError{Code: err.Code, ErrorCode: jetstream.ErrorCode(err.ErrCode), Description: err.Description}
 	}
-	return js.JetStream.CreateConsumer(ctx, stream, cfg)
+	return js.JetStream.CreateConsumer(ctx, streamName, cfg)
 }
 
 // TestSendWhileStreamCloses checks that a SEND succeeds if the queue's stream is closed while the node creates the
@@ -98,6 +100,96 @@ func TestLateDiscoveryIsNoDataLoss(t *testing.T) {
 			if lostStreamCount := node.Stats().LostStreams; lostStreamCount > 0 {
 				t.Errorf("%s node: %d streams count as lost", channel, lostStreamCount)
 			}
+		}
+	})
+}
+
+// slowDeleter makes DeleteStream take two seconds, with the stream gone after the first. It counts the calls of
+// CreateStream that could overlap with a deletion.
+type slowDeleter struct {
+	jetstream.JetStream
+	hasFiles            atomic.Bool
+	unsafeCreationCount atomic.Int32
+}
+
+func (js *slowDeleter) CreateStream(ctx context.Context, cfg jetstream.StreamConfig) (jetstream.Stream, error) {
+	if cfg.Name == queue.StreamName("x") && js.hasFiles.Swap(true) {
+		js.unsafeCreationCount.Add(1)
+	}
+	return js.JetStream.CreateStream(ctx, cfg)
+}
+
+func (js *slowDeleter) DeleteStream(ctx context.Context, name string) error {
+	time.Sleep(time.Second)
+	err := js.JetStream.DeleteStream(ctx, name)
+	time.Sleep(time.Second)
+	js.hasFiles.Store(false)
+	return err
+}
+
+// TestCreationNeverOverlapsDeletion checks that a node asks NATS to create a queue's stream only when no deletion can
+// be in progress. NATS would remove the files of the new stream.
+func TestCreationNeverOverlapsDeletion(t *testing.T) {
+	t.Parallel()
+	bubble.Run(t, func(t *testing.T) {
+		var js slowDeleter
+		node := bridgetest.NewNode(t, func(cfg *bridge.Config) { js.JetStream, cfg.Broker.JS = cfg.Broker.JS, &js })
+		st, _, err := node.Queues.StreamForSend(node.Route("/queue/x", router.Subscribe), "", nil)
+		if err != nil {
+			t.Fatal(err)
+		}
+		ensureExists := func(when string) {
+			if err := st.EnsureExists(t.Context()); err != nil || js.unsafeCreationCount.Swap(0) > 0 {
+				t.Errorf("%s: failed or created the stream too early; error: %v", when, err)
+			}
+		}
+		st.ExpectDeletion() // The node now knows as little as one that has never used the queue.
+		ensureExists("before the deletion")
+
+		result := make(chan error, 1)
+		go func() { result <- node.Queues.ExpireQueue("x") }()
+		time.Sleep(time.Second / 2)
+		ensureExists("during the deletion")
+		if err := <-result; err != nil {
+			t.Error(err)
+		}
+	})
+}
+
+// consumerLookupHook calls a function before the next lookup of a consumer.
+type consumerLookupHook struct {
+	jetstream.JetStream
+	next atomic.Pointer[func()]
+}
+
+func (js *consumerLookupHook) Consumer(ctx context.Context, streamName, name string) (jetstream.Consumer, error) {
+	if f := js.next.Swap(nil); f != nil {
+		(*f)()
+	}
+	return js.JetStream.Consumer(ctx, streamName, name)
+}
+
+// TestReplacedConsumerFlagsLatestMessage stores a message and deletes the consumer between a node's lookups of the
+// stream and of the consumer. The old consumer may have delivered that message.
+func TestReplacedConsumerFlagsLatestMessage(t *testing.T) {
+	t.Parallel()
+	bubble.Run(t, func(t *testing.T) {
+		var js consumerLookupHook
+		node := bridgetest.NewNode(t, func(cfg *bridge.Config) { js.JetStream, cfg.Broker.JS = cfg.Broker.JS, &js })
+		st, _, err := node.Queues.StreamForSend(node.Route("/queue/x", router.Subscribe), "", nil)
+		if err != nil {
+			t.Fatal(err)
+		}
+		js.next.Store(new(func() {
+			err = errors.Join(node.Send("/queue/x", "1"), js.DeleteConsumer(t.Context(), st.Name, stream.DurableName))
+		}))
+		if ensureErr := st.EnsureExists(t.Context()); ensureErr != nil || err != nil {
+			t.Fatal(ensureErr, err)
+		}
+		consumer := bridgetest.NewConsumer(1)
+		defer node.AckAllAndStop(node.Subscribe("/queue/x", consumer), consumer)
+		if got := <-consumer.ReceivedFrames; !strings.Contains(got, "redelivered:true") {
+			t.Errorf("got %q, want a redelivery", got)
 		}
 	})
 }

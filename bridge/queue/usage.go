@@ -53,7 +53,7 @@ type usageTracker struct {
 
 	mu                 sync.Mutex
 	usageSubs          map[*stream.Stream]*nats.Subscription // guarded by mu
-	deletionStartTimes map[string]time.Time                  // guarded by mu; when another node began to delete a queue, by channel
+	deletionStartTimes map[string]time.Time                  // guarded by mu; when a node began to delete a queue, by channel
 }
 
 // newUsageTracker returns a usageTracker. Call Start before using it.
@@ -94,22 +94,28 @@ func (u *usageTracker) handleNotice(noticeKind string, payload []byte) {
 	case noticeQueueUsed:
 		u.onUsed(channel)
 	case noticeQueueDeleting:
-		u.mu.Lock()
-		u.deletionStartTimes[channel] = time.Now()
-		u.mu.Unlock()
+		u.setDeleting(channel, true)
 	case noticeQueueDeleted:
 		// Mark this node's queue object as deleted before removing the entry from deletionStartTimes. Removing the
 		// entry releases the goroutines that wait to recreate the queue, and they must not assume that the old stream
 		// still exists.
 		u.onDeleted(channel)
-		u.mu.Lock()
-		delete(u.deletionStartTimes, channel)
-		u.mu.Unlock()
+		u.setDeleting(channel, false)
 	}
 }
 
-// isOtherNodeDeleting reports whether another node is deleting the channel's queue.
-func (u *usageTracker) isOtherNodeDeleting(channel string) bool {
+func (u *usageTracker) setDeleting(channel string, isDeleting bool) {
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	if isDeleting {
+		u.deletionStartTimes[channel] = time.Now()
+	} else {
+		delete(u.deletionStartTimes, channel)
+	}
+}
+
+// isDeleting reports whether this node or another is deleting the channel's queue.
+func (u *usageTracker) isDeleting(channel string) bool {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	startedAt, ok := u.deletionStartTimes[channel]

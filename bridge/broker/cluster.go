@@ -148,6 +148,9 @@ func (b *Broker) WatchCluster(ctx context.Context, report func(error)) {
 		if err := b.checkMajority(); hadMajority != (err == nil) {
 			hadMajority = err == nil
 			report(err)
+			if !hadMajority {
+				b.stepDown()
+			}
 		}
 		b.raiseDiskAlarmIfFull()
 		select {

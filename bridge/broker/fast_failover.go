@@ -18,8 +18,9 @@ const (
 // lookupRaftNode is nil unless EnableFastFailover was called.
 var lookupRaftNode func(srv *server.Server, group string) server.RaftNode
 
-// EnableFastFailover makes the cluster nodes of this process use FastAckWait, and start an election as soon as their
-// route to a leader closes. lookup returns a server's member of a Raft group, or nil.
+// EnableFastFailover makes the cluster nodes of this process use FastAckWait, start an election as soon as their route
+// to a leader closes, and step down as soon as they lose the majority. lookup returns a server's member of a Raft
+// group, or nil.
 //
 // Only the natstomp program calls it, before Start and after it has shortened nats-server's election timers. The timers
 // belong to the whole process, so a library must not change them.
@@ -39,14 +40,37 @@ func (b *Broker) AckWait() time.Duration {
 // replaceLeaders starts an election in each Raft group that is led by one of the named nodes. Without
 // EnableFastFailover it does nothing, and the groups wait for their election timeout.
 func (b *Broker) replaceLeaders(nodeNames []string) {
-	if lookupRaftNode == nil || b.checkMajority() != nil {
+	if b.checkMajority() != nil {
+		return
+	}
+	b.forEachRaftGroup(func(node server.RaftNode, group server.RaftzGroup) {
+		if slices.Contains(nodeNames, group.Peers[group.Leader].Name) {
+			_ = node.Campaign() // It fails only if this node has become the leader.
+		}
+	})
+}
+
+// stepDown gives up the leadership of all Raft groups, after this node has lost the majority. Without
+// EnableFastFailover it does nothing, and nats-server steps down after 10 to 20 s.
+//
+// An isolated leader keeps appending entries that cannot be committed. When it rejoins, nats-server 2.15.3 can need 2 s
+// to remove each of them, and the replica stays behind for that long.
+func (b *Broker) stepDown() {
+	b.forEachRaftGroup(func(node server.RaftNode, _ server.RaftzGroup) {
+		_ = node.StepDown() // It fails only if this node is not the leader.
+	})
+}
+
+// forEachRaftGroup calls visit with this node's member of each Raft group, if EnableFastFailover was called.
+func (b *Broker) forEachRaftGroup(visit func(server.RaftNode, server.RaftzGroup)) {
+	if lookupRaftNode == nil {
 		return
 	}
 	for _, account := range []string{server.DEFAULT_SYSTEM_ACCOUNT, server.DEFAULT_GLOBAL_ACCOUNT} {
 		// Raftz returns nil only if it gets no account.
 		for name, group := range (*b.srv.Raftz(&server.RaftzOptions{AccountFilter: account}))[account] {
-			if node := lookupRaftNode(b.srv, name); node != nil && slices.Contains(nodeNames, group.Peers[group.Leader].Name) {
-				_ = node.Campaign() // It fails only if this node has become the leader.
+			if node := lookupRaftNode(b.srv, name); node != nil {
+				visit(node, group)
 			}
 		}
 	}

@@ -27,9 +27,8 @@ func lookupRaftNode(s *natsserver.Server, group string) natsserver.RaftNode
 // vote, and if a node goes silent. An idle leader can skip every other heartbeat, so these values let it stall for
 // 1.5 s without being replaced. The defaults allow 2 s.
 //
-// The other timers keep their defaults. Heartbeats, one a second, are the main cost of an idle queue. An isolated
-// leader cannot confirm anything, so it need not step down sooner, and a narrower range of campaign delays would cause
-// more ties.
+// The other timers keep their defaults. Heartbeats, one a second, are the main cost of an idle queue, and a narrower
+// range of campaign delays would cause more ties.
 func enableFastFailover() {
 	minElectionTimeout, maxElectionTimeout = 3500*time.Millisecond, 5*time.Second
 	broker.EnableFastFailover(lookupRaftNode)

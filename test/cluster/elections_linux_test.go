@@ -6,6 +6,7 @@ import (
 	"errors"
 	"flag"
 	"fmt"
+	"maps"
 	"os"
 	"os/exec"
 	"slices"
@@ -52,17 +53,47 @@ func readRaftTerms(t *testing.T, monitorAddrs []string) map[string]uint64 {
 	t.Helper()
 	terms := make(map[string]uint64)
 	for _, addr := range monitorAddrs {
-		for _, account := range []string{server.DEFAULT_SYSTEM_ACCOUNT, server.DEFAULT_GLOBAL_ACCOUNT} {
-			var status server.RaftzStatus
-			if err := json.Unmarshal([]byte(rig.HTTPGet(t, "http://"+addr+"/raftz?acc="+account)), &status); err != nil {
-				t.Fatal(err)
-			}
-			for name, group := range status[account] {
-				terms[name] = max(terms[name], group.Term)
-			}
+		for name, group := range readRaftGroups(t, addr) {
+			terms[name] = max(terms[name], group.Term)
 		}
 	}
 	return terms
+}
+
+// readRaftGroups returns a node's Raft groups by name.
+func readRaftGroups(t *testing.T, monitorAddr string) map[string]server.RaftzGroup {
+	t.Helper()
+	groups := make(map[string]server.RaftzGroup)
+	for _, account := range []string{server.DEFAULT_SYSTEM_ACCOUNT, server.DEFAULT_GLOBAL_ACCOUNT} {
+		var status server.RaftzStatus
+		must(t, json.Unmarshal([]byte(rig.HTTPGet(t, "http://"+monitorAddr+"/raftz?acc="+account)), &status))
+		maps.Copy(groups, status[account])
+	}
+	return groups
+}
+
+// TestIsolatedLeaderStepsDown checks that a node without a majority does not keep leading until nats-server notices.
+func TestIsolatedLeaderStepsDown(t *testing.T) {
+	tier.Long(t)
+	// nats-server steps down no sooner than 10 s after the last heartbeat, which can be 2 s old.
+	const minServerDelay = 8 * time.Second
+	nodes, monitorAddrs := startMonitoredCluster(t)
+	rig.Connect(t, nodes[0].TCPAddr).PublishWithReceipt("/queue/led", "message")
+	isLeading := func(monitorAddr string) bool {
+		groups := slices.Collect(maps.Values(readRaftGroups(t, monitorAddr)))
+		return slices.ContainsFunc(groups, func(g server.RaftzGroup) bool { return g.State == server.Leader.String() })
+	}
+	leader := slices.IndexFunc(monitorAddrs, isLeading)
+	if leader < 0 {
+		t.Fatal("no node is a leader")
+	}
+	nodes[(leader+1)%len(nodes)].Kill()
+	isolatedAt := time.Now()
+	nodes[(leader+2)%len(nodes)].Kill()
+	poll.True(t, "the isolated node has stepped down", func() bool { return !isLeading(monitorAddrs[leader]) })
+	if delay := time.Since(isolatedAt); delay >= minServerDelay {
+		t.Errorf("the isolated node kept leading for %v", delay)
+	}
 }
 
 // TestNoNeedlessElections checks that the program's short election timers replace no leader of a healthy but overloaded

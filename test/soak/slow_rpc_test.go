@@ -9,6 +9,7 @@ import (
 	"github.com/natstomp/natstomp/test/fixture/natstest"
 	"github.com/natstomp/natstomp/test/fixture/poll"
 	"github.com/natstomp/natstomp/test/fixture/rig"
+	"github.com/natstomp/natstomp/test/fixture/stompclient"
 	"github.com/natstomp/natstomp/test/fixture/testserver"
 	"github.com/natstomp/natstomp/test/fixture/tier"
 )
@@ -105,31 +106,34 @@ func TestSlowRequesterIsDisconnected(t *testing.T) {
 	}
 	c := rig.Connect(t, srv.TCPAddr)
 	c.SendFrameWithReceipt(rig.Subscribe("1", "/reply/a"))
-	sent := 0
-	for ; sent < 1000; sent++ {
-		if err := c.Send(rig.Send("/query/large", "", "reply-to", "/reply/a", "correlation-id", strconv.Itoa(sent))); err != nil {
+	request := func(number int) stompclient.Frame {
+		return rig.Send("/query/large", "", "reply-to", "/reply/a", "correlation-id", strconv.Itoa(number))
+	}
+	c.SendFrame(request(0))
+	if f := c.ExpectFrame("MESSAGE"); len(f.Body) != len(body) {
+		t.Fatalf("got %s, want the reply", f)
+	}
+	for number := 1; number < 1000; number++ {
+		if err := c.Send(request(number)); err != nil {
 			break // The server has already closed the connection.
 		}
 	}
-	seen := map[string]bool{}
-	for {
+	srv.WaitForLog(t, "client.slow")
+
+	// The server has discarded the replies that it had not begun to write, which may be all of them.
+	for number := 1; ; number++ {
 		f, err := c.Read(poll.Timeout)
 		if err != nil {
-			t.Fatalf("after %d replies: %v, want an ERROR", len(seen), err)
+			t.Fatalf("after %d replies: %v, want an ERROR", number, err)
 		}
 		if f.Command == "ERROR" {
 			if got, want := f.Get("message"), "slow consumer"; got != want {
 				t.Errorf("ERROR: got %q, want %q", got, want)
 			}
-			break
+			return
 		}
-		id := f.Get("correlation-id")
-		if seen[id] || f.Get("x-error") != "" {
-			t.Errorf("got %s, want one reply to each", f)
+		if f.Get("correlation-id") != strconv.Itoa(number) || f.Get("x-error") != "" {
+			t.Fatalf("got %s, want the reply to request %d", f, number)
 		}
-		seen[id] = true
-	}
-	if len(seen) == 0 || len(seen) >= sent {
-		t.Errorf("replies before the ERROR: got %d of %d, want some", len(seen), sent)
 	}
 }

@@ -113,8 +113,9 @@ func TestSlowRequesterIsDisconnected(t *testing.T) {
 	if f := c.ExpectFrame("MESSAGE"); len(f.Body) != len(body) {
 		t.Fatalf("got %s, want the reply", f)
 	}
-	for number := 1; number < 1000; number++ {
-		if err := c.Send(request(number)); err != nil {
+	sentCount := 1
+	for ; sentCount < 1000; sentCount++ {
+		if err := c.Send(request(sentCount)); err != nil {
 			break // The server has already closed the connection.
 		}
 	}
@@ -129,6 +130,9 @@ func TestSlowRequesterIsDisconnected(t *testing.T) {
 		if f.Command == "ERROR" {
 			if got, want := f.Get("message"), "slow consumer"; got != want {
 				t.Errorf("ERROR: got %q, want %q", got, want)
+			}
+			if number >= sentCount {
+				t.Errorf("got %d replies before the ERROR, want fewer than the %d requests", number, sentCount)
 			}
 			return
 		}

@@ -236,10 +236,11 @@ func checkSlowWatch(n, other *node) {
 		c.Publish("/queue/unread", body)
 		c.ExpectMessage(body)
 	}
-	for w.next().Kind != adminapi.EventsLost {
-	}
-	c.Publish("/queue/unread", "end")
+	// The buffer may be full again when a loss is reported. The watch then loses the last message and says so.
 	for e := w.next(); e.Message == nil || *e.Message.Body != "end"; e = w.next() {
+		if e.Kind == adminapi.EventsLost {
+			c.Publish("/queue/unread", "end")
+		}
 	}
 }
 

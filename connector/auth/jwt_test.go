@@ -146,7 +146,8 @@ func TestClaims(t *testing.T) {
 		wantRefused bool
 	}{
 		{"roles", jsonFields{"ClientID": "a", "client_id": "b"}, "a", "", false},
-		{"roles", jsonFields{"client_id": "b"}, "b", "", false},
+		{"roles", jsonFields{"client_id": "b"}, "alice", "", false},
+		{"roles", jsonFields{"client_id": "b", "sub": nil}, "b", "", false},
 		{"roles", jsonFields{"ClientID": json.RawMessage("null")}, "alice", "", false},
 		{"roles", jsonFields{"roles": "one two  three"}, "alice", "one|two|three", false},
 		{"roles", jsonFields{"roles": ""}, "alice", "", false},

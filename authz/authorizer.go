@@ -174,10 +174,8 @@ func (a *Authorizer) Status() Status {
 // NewSession returns a session for an identity and the roles from its login. Role names do not include the "role:"
 // prefix. An empty identity stands for an anonymous client.
 //
-// NewSession returns an error that wraps [ErrIdentityRefused] in these cases:
-//   - The identity is malformed, or could be confused with a role or a wildcard.
-//   - A deny rule with the placeholder {sub} applies to the identity, but the identity cannot replace the placeholder.
-//     Only a single channel token can replace it, so "a.b", for example, cannot.
+// NewSession returns an error that wraps [ErrIdentityRefused] if the identity is malformed, or could be confused with a
+// role or a wildcard.
 func (a *Authorizer) NewSession(identity string, roles []string) (*Session, error) {
 	if err := checkIdentity(identity); err != nil {
 		return nil, err
@@ -187,8 +185,5 @@ func (a *Authorizer) NewSession(identity string, roles []string) (*Session, erro
 		s.roles[i] = rolePrefix + role
 	}
 	s.permissions = s.newPermissions(a.activeSnapshot.Load())
-	if s.permissions.subjects.denyAll {
-		return nil, fmt.Errorf("%w: the name is not a single channel token, so a deny rule with %s cannot be checked", ErrIdentityRefused, identityPlaceholder)
-	}
 	return s, nil
 }

@@ -153,22 +153,11 @@ func TestIdentityPlaceholder(t *testing.T) {
 		}
 	}
 
-	// This policy has a deny rule with the identity placeholder {sub}, and applies it to the identity "a.b". That
-	// identity has two tokens, so it cannot replace the placeholder. Its existing session must lose all permissions,
-	// and a new session must be rejected.
-	const placeholderDenyPolicy = "p, *, *, >, *, allow\np, role:staff, events, log.{sub}, *, deny\ng, a.b, role:staff"
-	authorizer := newAuthorizer(t, "p, *, *, >, *, allow")
-	staffSession := newSession(t, authorizer, "a.b")
-	otherSession := newSession(t, authorizer, "c.d")
-	checkAccess(t, staffSession, authz.Read, "allowed", "/topic/x")
-	mustLoad(t, authorizer, placeholderDenyPolicy)
-	checkAccess(t, staffSession, authz.Read, "denied", "/topic/x", "/queue/x")
-	checkAccess(t, otherSession, authz.Read, "allowed", "/topic/x", "/topic/log.c.d")
-	for identity, roles := range map[string][]string{"a.b": nil, "x*": {"staff"}, "": {"staff"}} {
-		if s, err := authorizer.NewSession(identity, roles); s != nil || !errors.Is(err, authz.ErrIdentityRefused) {
-			t.Errorf("%q: got %v, %v, want ErrIdentityRefused", identity, s, err)
-		}
-	}
+	authorizer := newAuthorizer(t, "p, *, *, >, *, allow\np, role:staff, events, log.{sub}, *, deny\ng, a.b, role:staff")
+	checkAccess(t, newSession(t, authorizer, "a.b"), authz.Read, "denied", "/topic/log.a~2Eb", "/topic/log.*")
+	checkAccess(t, newSession(t, authorizer, "a.b"), authz.Read, "allowed", "/topic/x", "/topic/log.a")
+	checkAccess(t, newSession(t, authorizer, "", "staff"), authz.Read, "denied", "/topic/log.alice")
+	checkAccess(t, newSession(t, authorizer, "", "staff"), authz.Read, "allowed", "/topic/x")
 	checkAccess(t, newSession(t, authorizer, "alice", "staff"), authz.Read, "denied", "/topic/log/alice", "/topic/log/*", "/topic/>")
 	checkAccess(t, newSession(t, authorizer, "alice", "staff"), authz.Read, "allowed", "/topic/log/bob", "/topic/log")
 	checkAccess(t, newSession(t, authorizer, "c.d"), authz.Read, "allowed", "/topic/log/alice")

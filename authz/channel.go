@@ -3,6 +3,7 @@ package authz
 import (
 	"errors"
 	"fmt"
+	"regexp"
 	"slices"
 	"strings"
 	"unicode"
@@ -16,7 +17,7 @@ const (
 	maxChannelTokens = 32
 )
 
-// identityPlaceholder is the token in a rule's channel that stands for the session's identity.
+// identityPlaceholder is the token in a rule's channel that stands for the session's identity; see IdentityToken.
 const identityPlaceholder = "{sub}"
 
 // anyHost starts the channel of a rule that applies in every virtual host, including the default host.
@@ -31,16 +32,14 @@ const denyChannelPrefix = "\x00"
 // rule matches only if it includes every channel that the request could reach. A deny rule matches if it includes at
 // least one of those channels. ruleChannel starts with denyChannelPrefix if it belongs to a deny rule.
 func chanMatch(channel, ruleChannel, identity string) bool {
-	if pattern, ok := strings.CutPrefix(ruleChannel, denyChannelPrefix); ok {
-		return matchChannel(pattern, channel, identity, true)
-	}
-	return matchChannel(ruleChannel, channel, identity, false)
+	pattern, isDeny := strings.CutPrefix(ruleChannel, denyChannelPrefix)
+	return matchChannel(pattern, channel, IdentityToken(identity), isDeny)
 }
 
 // matchChannel reports whether pattern matches channel. If channel contains wildcards, it stands for a set of concrete
 // channels, and pattern must match all of them. If matchOnOverlap is true, matching one channel of the set is enough.
 // matchChannel does not allocate.
-func matchChannel(pattern, channel, identity string, matchOnOverlap bool) bool {
+func matchChannel(pattern, channel, identityToken string, matchOnOverlap bool) bool {
 	patternHost, pattern := cutHost(pattern)
 	host, channel := cutHost(channel)
 	// Both rules err on the side of denial: without a host, an allow rule is for the default host, and a deny rule is
@@ -60,13 +59,13 @@ func matchChannel(pattern, channel, identity string, matchOnOverlap bool) bool {
 			// matches some of the requested channels, but not all of them.
 			return matchOnOverlap
 		case patternToken == "*":
-		case patternToken == identityPlaceholder && !isToken(identity):
-			// An identity such as "a.b" is not a single token, so it cannot replace the placeholder {sub}. To err on
-			// the side of denial, the placeholder then matches nothing in an allow rule and any token in a deny rule.
+		case patternToken == identityPlaceholder && identityToken == "":
+			// An anonymous client has no token. To err on the side of denial, the placeholder then matches nothing in
+			// an allow rule and any token in a deny rule.
 			if !matchOnOverlap {
 				return false
 			}
-		case patternToken == identityPlaceholder && channelToken == identity:
+		case patternToken == identityPlaceholder && channelToken == identityToken:
 			// In an allow rule, the placeholder never matches a reserved token. A deny rule still applies.
 			if !matchOnOverlap && isReservedToken(wholeChannel, len(wholeChannel)-len(channel)) {
 				return false
@@ -92,9 +91,14 @@ func cutHost(channel string) (host, name string) {
 	return channel[:end], channel[end:]
 }
 
-// isToken reports whether s is a single literal token of a channel, without wildcards or separators.
-func isToken(s string) bool {
-	return s != "" && len(s) <= maxChannelLength && !strings.ContainsAny(s, "./*>") && !hasOuterSpace(s) && checkCharacters(s) == nil
+// identityEscapes matches the characters that IdentityToken escapes, as in docs/reference/policies.md.
+var identityEscapes = regexp.MustCompile(`[./,?*>#%~]|^[@$_ ]| $`)
+
+// IdentityToken returns the channel token that {sub} stands for, such as "ann@example~2Ecom" for "ann@example.com".
+// Each character with a meaning in a destination becomes "~" and two hexadecimal digits. No two identities share a
+// token. Percent escapes would not do, because they are spelled differently in destinations and in NATS subjects.
+func IdentityToken(identity string) string {
+	return identityEscapes.ReplaceAllStringFunc(identity, func(c string) string { return fmt.Sprintf("~%X", c) })
 }
 
 // hasOuterSpace reports whether token starts or ends with a space. The destination parser rejects such tokens.
@@ -154,7 +158,7 @@ func checkPattern(pattern string) error {
 	case pattern == ".*":
 		return errors.New("is a regular expression; use > to match all channels")
 	case strings.IndexByte(pattern, '/') >= 0:
-		return errors.New("contains a slash; omit the prefix and use dots, for example orders.eu for /topic/orders/eu")
+		return errors.New("contains a slash; omit the prefix and use dots, for example orders.eu for /topic/orders/eu, or write %2F for a slash in a NATS subject")
 	}
 	if err := checkCharacters(pattern); err != nil {
 		return err
@@ -174,7 +178,7 @@ func checkPattern(pattern string) error {
 		case token == identityPlaceholder:
 		case strings.Contains(token, identityPlaceholder):
 			return fmt.Errorf("contains %s inside a token; the placeholder must be a whole token", identityPlaceholder)
-		case token[0] == '{' && token[len(token)-1] == '}':
+		case token[0] == '{' && token[len(token)-1] == '}' && !strings.Contains(token, `"`): // NestJS's subjects are JSON.
 			return fmt.Errorf("contains %s; the only supported placeholder is %s", token, identityPlaceholder)
 		}
 		if err := checkWildcard(token, hasMoreTokens); err != nil {
@@ -207,7 +211,9 @@ func checkCharacters(s string) error {
 		switch {
 		case unicode.IsControl(c):
 			return fmt.Errorf("contains the control character %U", c)
-		case c == ',', c == '?', c == utf8.RuneError:
+		case c == ',', c == '?':
+			return fmt.Errorf("contains %q, which is not allowed in a destination; write %%%X to match it in a NATS subject", c, c)
+		case c == utf8.RuneError:
 			return fmt.Errorf("contains %q, which is not allowed in a destination", c)
 		}
 	}

@@ -69,8 +69,6 @@ func (p *compiledPolicy) decisionReason(r accessRequest, result Explanation, err
 	switch {
 	case err != nil:
 		return "failed to evaluate the model: " + err.Error()
-	case r.subjects.denyAll:
-		return fmt.Sprintf("the identity is not a single channel token, so a deny rule with %s cannot be checked", identityPlaceholder)
 	case !isChannel(r.channel):
 		return "the channel is not valid"
 	case result.Rule != nil:
@@ -115,7 +113,7 @@ func (p *compiledPolicy) explainRule(r accessRequest, ruleIndex int, result Expl
 // explainRuleMatch is the part of explainRule that compares the channels and evaluates the model's matcher.
 func (p *compiledPolicy) explainRuleMatch(r accessRequest, ruleIndex int, result Explanation) (matched bool, reason string) {
 	rule := &p.rules[ruleIndex]
-	if !rule.matchesChannel(r.channel, r.subjects.identity) {
+	if !rule.matchesChannel(r.channel, r.subjects.token) {
 		return false, channelMismatchReason(rule, r)
 	}
 	_, rowIndex, err := p.engine.decide(r, [][]string{rule.casbinRow()})
@@ -135,13 +133,13 @@ func channelMismatchReason(rule *Rule, r accessRequest) string {
 	switch ruleHost, _ := cutHost(rule.Channel); {
 	case ruleHost == "" && host != "" && rule.Effect == effectAllow:
 		return "applies only in the default host"
-	case rule.hasPlaceholder() && !isToken(r.subjects.identity):
-		return fmt.Sprintf("uses %s, which requires an identity that is a single channel token", identityPlaceholder)
-	case rule.hasPlaceholder() && matchChannel(strings.ReplaceAll(rule.Channel, identityPlaceholder, r.subjects.identity), r.channel, "", false):
-		return fmt.Sprintf("uses %s, which does not match the reserved token %s", identityPlaceholder, r.subjects.identity)
+	case rule.hasPlaceholder() && r.subjects.token == "":
+		return fmt.Sprintf("uses %s, which requires an identity", identityPlaceholder)
+	case rule.hasPlaceholder() && matchChannel(strings.ReplaceAll(rule.Channel, identityPlaceholder, r.subjects.token), r.channel, "", false):
+		return fmt.Sprintf("uses %s, which does not match the reserved token %s", identityPlaceholder, r.subjects.token)
 	case rule.Effect == effectDeny && hasWildcard:
 		return fmt.Sprintf("does not overlap %s", r.channel)
-	case hasWildcard && matchChannel(rule.Channel, r.channel, r.subjects.identity, true):
+	case hasWildcard && matchChannel(rule.Channel, r.channel, r.subjects.token, true):
 		return fmt.Sprintf("covers only part of %s", r.channel)
 	}
 	return fmt.Sprintf("applies only to the channel %s", rule.Channel)

@@ -57,12 +57,12 @@ func TestExplain(t *testing.T) {
 6: covers only part of >
 8: applies only to bob
 9: covers only part of >`},
-		{"x.y", authz.Read, "events", "user.*.a", `false: no rule allows the request
+		{"", authz.Read, "events", "user.*.a", `false: no rule allows the request
 2: applies only to role:sales
 3: applies only to the channel news.*
 4: applies only to alice
 5: applies only to role:sales
-6: uses {sub}, which requires an identity that is a single channel token
+6: uses {sub}, which requires an identity
 8: applies only to bob
 9: applies only to alice`},
 		{"alice", authz.Read, "events", "a..b", "false: the channel is not valid"},
@@ -105,9 +105,7 @@ func TestSwappedRoleArguments(t *testing.T) {
 	}
 }
 
-// TestExplainWithoutDecidingRule checks the reason that Explain gives for two denials that no rule decided. In the
-// first, no policy is loaded. In the second, the identity "x.y" cannot replace the placeholder {sub} in a deny rule.
-func TestExplainWithoutDecidingRule(t *testing.T) {
+func TestExplainWithoutPolicy(t *testing.T) {
 	a, err := authz.New(authz.Config{})
 	if err != nil {
 		t.Fatal(err)
@@ -115,10 +113,6 @@ func TestExplainWithoutDecidingRule(t *testing.T) {
 	s := newSession(t, a, "x.y")
 	if result := s.Explain(authz.Read, "events", "a"); result.Allowed || result.Reason != "no policy is loaded" {
 		t.Errorf("got %+v, want the reason that no policy is loaded", result)
-	}
-	mustLoad(t, a, "p, *, *, >, *, allow\np, *, events, a.{sub}, *, deny")
-	if result := s.Explain(authz.Read, "queues", "a"); result.Allowed || !strings.HasPrefix(result.Reason, "the identity is not a single channel token") {
-		t.Errorf("got %+v, want the reason that the identity is not a single token", result)
 	}
 }
 

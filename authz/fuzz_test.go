@@ -70,18 +70,16 @@ func FuzzChannels(f *testing.F) {
 		if err != nil {
 			return
 		}
-		isOneSubjectToken := identity != "" && !strings.ContainsAny(identity, ".*>/ ,?\ufffd")
 		patternTokens, channelTokens := strings.Split(pattern, "."), strings.Split(channel, ".")
-		if identity == "dlq" || identity == "Consumer" || identity == "stomp" || pattern[0] == '@' || channel[0] == '@' {
-			return // The reference implementation does not know the reserved tokens and virtual hosts.
+		if identity == "" || identity == "dlq" || identity == "Consumer" || identity == "stomp" || pattern[0] == '@' || channel[0] == '@' {
+			return // The reference implementation does not know anonymous clients, reserved tokens and virtual hosts.
 		}
-		hasPlaceholder := false
 		for i := range patternTokens {
 			if patternTokens[i] == "{sub}" {
-				patternTokens[i], hasPlaceholder = identity, true
+				patternTokens[i] = authz.IdentityToken(identity)
 			}
 		}
-		if got, want := s.Allowed(authz.Read, "events", channel), tokensCover(patternTokens, channelTokens) && (isOneSubjectToken || !hasPlaceholder); got != want {
+		if got, want := s.Allowed(authz.Read, "events", channel), tokensCover(patternTokens, channelTokens); got != want {
 			t.Errorf("allow %s: %s by %q: got %t, want %t", pattern, channel, identity, got, want)
 		}
 		if pattern == "*" {
@@ -90,7 +88,7 @@ func FuzzChannels(f *testing.F) {
 		if err := a.Load("p", []byte("p, *, events, >, read, allow\np, *, events, "+pattern+", read, deny\n")); err != nil {
 			t.Fatal(err)
 		}
-		if got, want := s.Allowed(authz.Read, "events", channel), !tokensOverlap(patternTokens, channelTokens) && (isOneSubjectToken || !hasPlaceholder); got != want {
+		if got, want := s.Allowed(authz.Read, "events", channel), !tokensOverlap(patternTokens, channelTokens); got != want {
 			t.Errorf("deny %s: %s by %q: got %t, want %t", pattern, channel, identity, got, want)
 		}
 	})

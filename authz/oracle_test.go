@@ -25,7 +25,7 @@ type scenario struct {
 
 // channelAlphabet holds the tokens from which test channels are built. No rule names the last token, "z", so only a
 // wildcard can match it.
-var channelAlphabet = []string{"a", "b", "al", "z"}
+var channelAlphabet = []string{"x~2Ey", "b", "al", "z"}
 
 // maxPatternTokens is the maximum number of tokens in a generated rule or subscription. Generated channels without
 // wildcards may be one token longer.
@@ -33,7 +33,7 @@ const maxPatternTokens = 3
 
 func randomScenario(r *rand.Rand) scenario {
 	pick := func(list ...string) string { return list[r.IntN(len(list))] }
-	s := scenario{identity: pick("al", "al", "b", "x.y", "x*", "")}
+	s := scenario{identity: pick("al", "al", "b", "x.y", "x.y", "")}
 	roles := []string{"role:1", "role:2", "role:3"}
 	for range 1 + r.IntN(12) {
 		s.rules = append(s.rules, authz.Rule{
@@ -55,8 +55,8 @@ func randomScenario(r *rand.Rand) scenario {
 	for range r.IntN(2) {
 		s.loginRoles = append(s.loginRoles, pick("1", "2", "3"))
 	}
-	// Drop the rules for the identities "" and "x*", because a policy that names them is invalid.
-	s.rules = slices.DeleteFunc(s.rules, func(r authz.Rule) bool { return r.Subject == "" || r.Subject == "x*" })
+	// Drop the rules for the anonymous client, because a policy that names it is invalid.
+	s.rules = slices.DeleteFunc(s.rules, func(r authz.Rule) bool { return r.Subject == "" })
 	return s
 }
 
@@ -176,25 +176,22 @@ func (s scenario) subjects() map[string]bool {
 }
 
 // applicableRules returns the rules that apply to the scenario's client for a resource and action. It replaces the
-// placeholder {sub} in them with the client's identity.
-//
-// An identity that is not a single token cannot replace the placeholder, so those rules are omitted. If one of the
-// client's deny rules has the placeholder, denyAll is then true.
-func (s scenario) applicableRules(resource, action string) (rules []authz.Rule, denyAll bool) {
+// placeholder {sub} in them with the client's token. For an anonymous client, it stands for no token in an allow rule,
+// and for all tokens in a deny rule.
+func (s scenario) applicableRules(resource, action string) (rules []authz.Rule) {
 	subjects := s.subjects()
 	for _, r := range s.rules {
-		hasPlaceholder := slices.Contains(strings.Split(r.Channel, "."), "{sub}")
-		identityIsNotToken := s.identity == "" || strings.ContainsAny(s.identity, ".*>")
-		if subjects[r.Subject] && hasPlaceholder && identityIsNotToken && r.Effect == "deny" {
-			denyAll = true
-		}
-		if !subjects[r.Subject] || r.Resource != "*" && r.Resource != resource || r.Action != "*" && r.Action != action || hasPlaceholder && identityIsNotToken {
+		if !subjects[r.Subject] || r.Resource != "*" && r.Resource != resource || r.Action != "*" && r.Action != action {
 			continue
 		}
-		r.Channel = strings.ReplaceAll(r.Channel, "{sub}", s.identity)
+		token := strings.ReplaceAll(s.identity, ".", "~2E")
+		if token == "" && r.Effect == "deny" {
+			token = "*"
+		}
+		r.Channel = strings.ReplaceAll(r.Channel, "{sub}", token)
 		rules = append(rules, r)
 	}
-	return rules, denyAll
+	return rules
 }
 
 // allowedChannels returns the set of concrete channels that rules allow.
@@ -237,7 +234,7 @@ func TestOracle(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	var outcomeCounts struct{ denyAll, wildcardAllowed, wildcardDenied, exactAllowed, exactDenied int }
+	var outcomeCounts struct{ wildcardAllowed, wildcardDenied, exactAllowed, exactDenied int }
 	for remainingChecks > 0 {
 		sc := randomScenario(r)
 		if len(sc.rules) == 0 {
@@ -245,16 +242,7 @@ func TestOracle(t *testing.T) {
 		}
 		mustLoad(t, a, sc.policy())
 		resource := []string{"events", "user"}[r.IntN(2)]
-		rules, denyAll := sc.applicableRules(resource, "read")
-		s, err := a.NewSession(sc.identity, sc.loginRoles)
-		if (err != nil) != denyAll {
-			t.Fatalf("%+v: got session error %v, want refused %t", sc, err, denyAll)
-		}
-		if denyAll {
-			outcomeCounts.denyAll++
-			remainingChecks--
-			continue
-		}
+		rules, s := sc.applicableRules(resource, "read"), newSession(t, a, sc.identity, sc.loginRoles...)
 		for range 4 {
 			remainingChecks--
 			pattern := randomPattern(r, false)
@@ -284,7 +272,7 @@ func TestOracle(t *testing.T) {
 		}
 	}
 	t.Logf("%+v", outcomeCounts)
-	if min(outcomeCounts.denyAll, outcomeCounts.wildcardAllowed, outcomeCounts.wildcardDenied, outcomeCounts.exactAllowed, outcomeCounts.exactDenied) < 100 {
+	if min(outcomeCounts.wildcardAllowed, outcomeCounts.wildcardDenied, outcomeCounts.exactAllowed, outcomeCounts.exactDenied) < 100 {
 		t.Errorf("got %+v, want a hundred of each", outcomeCounts)
 	}
 }
@@ -327,10 +315,7 @@ func TestMatchesPlainCasbin(t *testing.T) {
 					sc.roleBindings = nil
 				}
 				mustLoad(t, a, sc.policy())
-				s, err := a.NewSession(sc.identity, nil)
-				if err != nil {
-					continue // Authorizer.NewSession rejected the identity, so there are no decisions to compare.
-				}
+				s := newSession(t, a, sc.identity)
 				enforcer := newPlainEnforcer(t, text, sc)
 				for range 10 {
 					channel := allChannels[r.IntN(len(allChannels))]
@@ -361,7 +346,7 @@ func newPlainEnforcer(t *testing.T, text string, sc scenario) *casbin.Enforcer {
 		t.Fatal(err)
 	}
 	e.AddFunction("chanMatch", func(args ...any) (any, error) {
-		return subjectMatches(strings.ReplaceAll(args[1].(string), "{sub}", args[2].(string)), args[0].(string)), nil
+		return subjectMatches(strings.ReplaceAll(args[1].(string), "{sub}", authz.IdentityToken(args[2].(string))), args[0].(string)), nil
 	})
 	for _, r := range sc.rules {
 		if _, err := e.AddPolicy(r.Subject, r.Resource, r.Channel, r.Action, r.Effect); err != nil {

@@ -9,18 +9,16 @@ type compiledPolicy struct {
 	rules             []Rule
 	// rulesBySubject maps a rule's subject (an identity, a role or "*") to the positions of its rules in the rules
 	// slice. If the model has a custom matcher, all rules are listed under "*".
-	rulesBySubject map[string][]int32
-	rolesByMember  map[string][]string
-	// subjectsWithPlaceholderDeny holds the identities and roles that have a deny rule with the placeholder {sub}.
-	subjectsWithPlaceholderDeny map[string]bool
-	sharedDeadLetterQueues      map[string][]Source // See Config.SharedDeadLetterQueues.
+	rulesBySubject         map[string][]int32
+	rolesByMember          map[string][]string
+	sharedDeadLetterQueues map[string][]Source // See Config.SharedDeadLetterQueues.
 }
 
 // compile indexes a policy that was parsed without errors.
 func compile(e *casbinEngine, def *modelDefinition, parsed *parsedPolicy) (*compiledPolicy, error) {
 	p := &compiledPolicy{
 		engine: e, hasDefaultMatcher: def.hasDefaultMatcher(), rules: parsed.rules,
-		rolesByMember: make(map[string][]string), rulesBySubject: make(map[string][]int32), subjectsWithPlaceholderDeny: make(map[string]bool),
+		rolesByMember: make(map[string][]string), rulesBySubject: make(map[string][]int32),
 	}
 	for _, binding := range parsed.bindings {
 		p.rolesByMember[binding.member] = append(p.rolesByMember[binding.member], binding.role)
@@ -39,9 +37,6 @@ func compile(e *casbinEngine, def *modelDefinition, parsed *parsedPolicy) (*comp
 			subject = anyValueWildcard
 		}
 		p.rulesBySubject[subject] = append(p.rulesBySubject[subject], int32(i))
-		if r.Effect == effectDeny && r.hasPlaceholder() {
-			p.subjectsWithPlaceholderDeny[subject] = true
-		}
 	}
 	return p, nil
 }
@@ -110,7 +105,7 @@ func (p *compiledPolicy) decideWithSources(r accessRequest) (decision, error) {
 // evaluate reports whether the rules for the channel of r allow the request. A request is denied if its channel is
 // invalid or its evaluation fails. ruleIndex is the index of the deciding rule, or -1 if no rule decided.
 func (p *compiledPolicy) evaluate(r accessRequest) (allowed bool, ruleIndex int, err error) {
-	if r.subjects.denyAll || !isChannel(r.channel) {
+	if !isChannel(r.channel) {
 		return false, -1, nil
 	}
 	candidateIndexes := p.candidateRules(r)
@@ -129,7 +124,7 @@ func (p *compiledPolicy) evaluate(r accessRequest) (allowed bool, ruleIndex int,
 func (p *compiledPolicy) candidateRules(r accessRequest) (indexes []int32) {
 	addRulesOf := func(subject string) {
 		for _, i := range p.rulesBySubject[subject] {
-			if rule := &p.rules[i]; (!p.hasDefaultMatcher || rule.matchesResourceAndAction(r)) && rule.matchesChannel(r.channel, r.subjects.identity) {
+			if rule := &p.rules[i]; (!p.hasDefaultMatcher || rule.matchesResourceAndAction(r)) && rule.matchesChannel(r.channel, r.subjects.token) {
 				indexes = append(indexes, i)
 			}
 		}

@@ -70,8 +70,8 @@ func (r Rule) String() string {
 }
 
 // matchesChannel reports whether the rule applies to channel. See chanMatch for the handling of wildcards.
-func (r *Rule) matchesChannel(channel, identity string) bool {
-	return matchChannel(r.Channel, channel, identity, r.Effect == effectDeny)
+func (r *Rule) matchesChannel(channel, identityToken string) bool {
+	return matchChannel(r.Channel, channel, identityToken, r.Effect == effectDeny)
 }
 
 // matchesResourceAndAction reports whether the rule applies to the resource and action of req.

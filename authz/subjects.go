@@ -3,7 +3,6 @@ package authz
 import (
 	"errors"
 	"fmt"
-	"slices"
 	"strings"
 	"unicode"
 	"unicode/utf8"
@@ -41,17 +40,14 @@ func checkIdentity(identity string) error {
 // to the session if its subject is one of these names or "*". A subjectSet is immutable.
 type subjectSet struct {
 	identity string
+	token    string   // The result of IdentityToken.
 	names    []string // The identity, then the roles from the login, then the inherited roles.
 	nameSet  map[string]struct{}
-	// denyAll means that all of the session's requests are denied. It is set if one of the session's deny rules has the
-	// placeholder {sub}, and the identity is not a single channel token. Such an identity cannot replace the
-	// placeholder, so it is unknown which channels the rule denies.
-	denyAll bool
 }
 
 // resolveSubjects returns the identity, its roles and all roles that they inherit under the policy.
 func (p *compiledPolicy) resolveSubjects(identity string, roles []string) *subjectSet {
-	s := &subjectSet{identity: identity, nameSet: make(map[string]struct{}, len(roles)+1)}
+	s := &subjectSet{identity: identity, token: IdentityToken(identity), nameSet: make(map[string]struct{}, len(roles)+1)}
 	if identity != "" {
 		s.add(identity)
 	}
@@ -62,9 +58,6 @@ func (p *compiledPolicy) resolveSubjects(identity string, roles []string) *subje
 		for _, role := range p.rolesByMember[s.names[i]] {
 			s.add(role)
 		}
-	}
-	if !isToken(identity) {
-		s.denyAll = p.subjectsWithPlaceholderDeny[anyValueWildcard] || slices.ContainsFunc(s.names, func(name string) bool { return p.subjectsWithPlaceholderDeny[name] })
 	}
 	return s
 }

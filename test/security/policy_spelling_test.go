@@ -190,9 +190,7 @@ func TestSubPlaceholderMatchesOneToken(t *testing.T) {
 		}
 	}
 	s.setPolicy("p, *, *, >, *, allow\np, *, queues, private.{sub}, *, deny\n")
-	c := s.dial("tcp")
-	c.SendCommand("CONNECT", "accept-version", "1.2", "login", "anna.x")
-	c.ExpectError("authentication failed")
+	s.loginAs("anna.x").ExpectRefusal(rig.Send("/queue/private/anna~2Ex", ""), "access denied")
 	for _, destination := range []string{"/queue/private/bob", "/queue/private.bob", "/queues/private/bob"} {
 		c := s.loginAs("bob")
 		c.SendCommand("SEND", "destination", destination)

@@ -51,11 +51,15 @@ var errDenied = errors.New("denied")
 // Explain returns the error that the client would get.
 func (e Explainer) Explain(r Request) (Explanation, error) {
 	v := evaluation{parser: e.Parser, Request: r}
+	v.parser.StompResponders = true // Clients of the NATS gateway can respond regardless of that setting.
 	loginErr := e.logIn(&v)
 	var err error
 	if e.Authorizer != nil {
 		if v.permissions, err = e.Authorizer.NewSession(v.Identity, v.Roles); err != nil {
 			return Explanation{Explanation: authz.Explanation{Reason: "login rejected: " + err.Error()}}, nil
+		}
+		if token := authz.IdentityToken(v.Identity); token != v.Identity {
+			v.notef("for this client, {sub} stands for %s", token)
 		}
 	}
 	switch {
@@ -65,6 +69,14 @@ func (e Explainer) Explain(r Request) (Explanation, error) {
 		err = v.send()
 	default:
 		err = v.subscribe()
+	}
+	isRequestType := v.Resource == router.Commands.String() || v.Resource == router.Queries.String()
+	if isRequestType && r.Action == authz.Read && v.result.Allowed && loginErr == nil {
+		protocols := "only through the NATS gateway, because rpc.stomp_responders is off"
+		if e.Parser.StompResponders {
+			protocols = "over STOMP or through the NATS gateway"
+		}
+		v.notef("the client can receive and answer these requests, %s", protocols)
 	}
 	switch {
 	case loginErr != nil:
@@ -174,6 +186,7 @@ func (v *evaluation) subscribe() error {
 		if *route, err = v.parser.Parse(destination, router.Subscribe, v.Identity); err != nil {
 			return err
 		}
+		v.Resource = route.Pattern.String()
 		if err := v.authorize(route, string(destination)); err != nil {
 			return err
 		}

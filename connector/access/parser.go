@@ -16,7 +16,7 @@ import (
 // TokenRefreshDestination is the special destination to which a client sends a new token. It is not routed.
 const TokenRefreshDestination = "/$auth/refresh" //nolint:gosec // This is a destination name, not a credential.
 
-var errRPCSubscribe = &clienterr.Error{Text: "cannot subscribe to RPC destinations"}
+var errRPCSubscribe = &clienterr.Error{Text: "cannot subscribe to RPC destinations because rpc.stomp_responders is off"}
 
 // Parser parses the destinations of frames. Its errors are meant for the client.
 type Parser struct {

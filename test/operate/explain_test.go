@@ -210,6 +210,9 @@ func (s *randomSetup) checkRandomRequest() string {
 		agrees = isRejected
 	case "invalid":
 		agrees = err != nil && strings.Contains(explanation, errorText)
+		if strings.Contains(errorText, "rpc.stomp_responders") { // The explanation also covers clients of the gateway.
+			agrees = !strings.HasPrefix(explanation, "allowed") || strings.Contains(explanation, "rpc.stomp_responders is off")
+		}
 	}
 	if !agrees {
 		s.t.Errorf("%q: the client got %q %s, but the explanation is:\n%s", args, outcome, errorText, explanation)

@@ -50,7 +50,7 @@ func (r *Router) applyBinding(route *Route) bool {
 	route.Binding = bestMatch.Binding
 	route.Subject = bestMatch.Subject
 	if bestMatch.matchesByPrefix {
-		route.Subject += escapeSpaces(route.Channel[len(bestMatch.channel):])
+		route.Subject += toSubject(route.Channel[len(bestMatch.channel):])
 	}
 	return true
 }

@@ -89,7 +89,7 @@ func TestDeliveryDestinationWithBindings(t *testing.T) {
 		{"/events/x.>", "plant.one.a.b", "/topic/x.a.b"},
 		{"/topic/x/*", "plant.one", ""},
 		{"/topic/x/*", "plant.onea", ""},
-		{"/topic/x/*", "plant.one.a/b", ""},
+		{"/topic/x/*", "plant.one.a/b", "/topic/x/a%2Fb"},
 		{"/topic/x/*", "plant.one.\x01", ""},
 		{"/store/z/>", "ev.z.1", "/topic-store/z/1"},
 		{"/topic/x/*", "plant.one.a%20b", "/topic/x/a b"},

@@ -53,7 +53,7 @@ func CountedLength(destination string) int {
 }
 
 // invalidCharacterReplacer replaces the characters that a NATS subject can contain, but a queue name cannot.
-var invalidCharacterReplacer = strings.NewReplacer(",", "_", "?", "_", "*", "_", ">", "_")
+var invalidCharacterReplacer = strings.NewReplacer("*", "_", ">", "_")
 
 // DeadLetterQueue returns the dead-letter queue for a message that a subscription to source received on a NATS subject.
 // origin is the message's destination, with slashes as separators. ok is false if the subscription cannot have

@@ -27,7 +27,7 @@ func TestDeadLetterQueue(t *testing.T) {
 		{"/topic/a/*", "topic.a.b%20c", "dlq.a.b c"},
 		{"/topic-store/bound/>", "elsewhere.a", "dlq.bound.a"},
 		{"/exchange/logs/#", "stomp.exchange.logs.a", "dlq.stomp.exchange.logs.a"},
-		{"/topic/a/>", "topic.a.#.b,c?.d*", "dlq.a._.b_c_.d_"},
+		{"/topic/a/>", "topic.a.#.b,c?.d*", "dlq.a._.b%2Cc%3F.d_"},
 		{"/exchange/x/#", "stomp.exchange.x." + strings.Repeat("é", 256), "dlq.stomp.exchange.x." + strings.Repeat("é", 247)},
 	} {
 		source, err := r.Parse(tt.source, router.Subscribe)

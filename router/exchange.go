@@ -99,10 +99,10 @@ func trimSlashBeforeEmptyKey(path string) string {
 	return path
 }
 
-// exchangeRoute returns the route for the channel of an exchange. That channel is also the NATS subject, apart from the
-// escaping of spaces, so exchangeSubjectPrefix follows its host.
+// exchangeRoute returns the route for the channel of an exchange. That channel is also the NATS subject, apart from its
+// escapes, so exchangeSubjectPrefix follows its host.
 func (r *Router) exchangeRoute(channel, keyFilter string, hasWildcard bool) Route {
-	route := Route{Pattern: Events, Channel: channel, Subject: escapeSpaces(channel), Filter: keyFilter, Wildcard: hasWildcard}
+	route := Route{Pattern: Events, Channel: channel, Subject: toSubject(channel), Filter: keyFilter, Wildcard: hasWildcard}
 	r.applyBinding(&route)
 	return route
 }
@@ -171,7 +171,7 @@ func ExchangeOf(route Route) (name, key string, ok bool) {
 // subject. It returns false if the message's routing key does not match the route's filter, or cannot be written as a
 // destination.
 func exchangeDestination(route Route, subject string) (string, bool) {
-	name, key, ok := ExchangeOf(Route{Pattern: Events, Channel: unescapeSpaces(subject)})
+	name, key, ok := ExchangeOf(Route{Pattern: Events, Channel: toChannel(subject)})
 	if !ok || route.Filter != "" && !MatchesKey(route.Filter, key) {
 		return "", false
 	}
@@ -187,7 +187,7 @@ func exchangeDestination(route Route, subject string) (string, bool) {
 
 // SubjectMatchesKey reports whether subject belongs to an exchange and has a routing key that matches pattern.
 func SubjectMatchesKey(pattern, subject string) bool {
-	_, key, ok := ExchangeOf(Route{Pattern: Events, Channel: unescapeSpaces(subject)})
+	_, key, ok := ExchangeOf(Route{Pattern: Events, Channel: toChannel(subject)})
 	return ok && MatchesKey(pattern, key)
 }
 

@@ -31,9 +31,9 @@ func gatewayPrefixOf(subject string) *gatewayPrefix {
 }
 
 var (
-	errGatewaySyntax = errors.New(`a subject must not contain "/", "," or "?", or have a token that is empty, "#" or "**"`)
+	errGatewaySyntax = errors.New(`a subject must not contain a token that is empty, "#" or "**"`)
 	errOtherUser     = errors.New("the token after " + UserSubjectPrefix + " must be the name of this connection's user")
-	errExchangeName  = errors.New("the subject of an exchange needs a name without wildcards, and a routing key")
+	errExchangeName  = errors.New(`the subject of an exchange needs a routing key, and a name without wildcards, "/", "," or "?"`)
 )
 
 // GatewaySubjects converts between destinations and the subjects that one client of the NATS gateway uses. Those are
@@ -43,13 +43,16 @@ type GatewaySubjects struct {
 	UserName string
 }
 
+// Host returns the client's virtual host.
+func (g *GatewaySubjects) Host() Host { return g.Router.host }
+
 // AppendDestination appends the destination of subject to dst. It returns an *[Error] if Parse would read the
 // destination as something else, but leaves all other checks to Parse.
 func (g *GatewaySubjects) AppendDestination(dst []byte, subject string) ([]byte, error) {
 	prefix := gatewayPrefixOf(subject)
-	name := unescapeSpaces(subject[len(prefix.subject):])
+	name := toChannel(subject[len(prefix.subject):])
 	for token := range strings.SplitSeq(name, ".") {
-		if token == "" || token == "#" || token == "**" || strings.ContainsAny(token, "/,?") {
+		if token == "" || token == "#" || token == "**" {
 			return dst, newError(subject, errGatewaySyntax)
 		}
 	}
@@ -68,7 +71,7 @@ func (g *GatewaySubjects) AppendDestination(dst []byte, subject string) ([]byte,
 		if !ok || key == "" || strings.ContainsAny(exchangeName, "/,?*>") || checkCharacters(exchangeName) != nil {
 			return dst, newError(subject, errExchangeName)
 		}
-		name = exchangeName + "/" + unescapeSpaces(key)
+		name = exchangeName + "/" + toChannel(key)
 	}
 	return append(append(dst, prefix.destination...), name...), nil
 }
@@ -114,21 +117,23 @@ func (g *GatewaySubjects) AppendSubject(dst, destination []byte) []byte {
 
 // appendTokens appends a name whose tokens are separated by dots or slashes, in the form that it has in a subject.
 func appendTokens(dst, name []byte) []byte {
-	tokenStart := 0
+	tokenStart, isPlain := 0, true
 	for i := 0; i <= len(name); i++ {
-		switch {
-		case i == len(name) || name[i] == '.' || name[i] == '/':
-			if i == tokenStart {
-				dst = append(dst, EmptyToken...)
-			}
-			dst, tokenStart = append(dst, '.'), i+1
-		case name[i] <= ' ':
-			dst = append(dst, "%20"...)
-		case name[i] == '%' && escapedSpaceLen(name[i:]) > 0:
-			dst = append(dst, "%25"...)
-		default:
-			dst = append(dst, name[i])
+		if i < len(name) && name[i] != '.' && name[i] != '/' {
+			isPlain = isPlain && name[i] > ' ' && name[i] != '%'
+			continue
 		}
+		switch token := name[tokenStart:i]; {
+		case len(token) == 0:
+			dst = append(dst, EmptyToken...)
+		case isPlain:
+			dst = append(dst, token...)
+		default:
+			// A native publisher can forge the name of an exchange, so keep line breaks and tabs out of the protocol.
+			token = bytes.Map(func(r rune) rune { return max(r, ' ') }, token)
+			dst = appendRecoded(dst, string(token), channelOnlyChars, subjectOnlyChars)
+		}
+		dst, tokenStart, isPlain = append(dst, '.'), i+1, true
 	}
 	return dst[:len(dst)-1]
 }

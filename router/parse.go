@@ -223,11 +223,11 @@ func normalizeChannel(outerPrefix, innerPrefix string, pattern Pattern, path str
 }
 
 // fillRoute sets all fields of route. subject must be the NATS subject prefix for pattern followed by the channel,
-// whose spaces are not yet escaped.
+// which has not yet been through toSubject.
 func (r *Router) fillRoute(route *Route, pattern Pattern, subject string, hasWildcard bool) error {
 	prefix := r.subjectPrefixes[pattern]
 	*route = Route{Pattern: pattern, Channel: subject[len(prefix):], Subject: subject, Wildcard: hasWildcard}
-	if escapedChannel := escapeSpaces(route.Channel); escapedChannel != route.Channel {
+	if escapedChannel := toSubject(route.Channel); escapedChannel != route.Channel {
 		route.Subject = prefix + escapedChannel
 	}
 	switch pattern {

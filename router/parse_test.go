@@ -88,7 +88,7 @@ func TestPatterns(t *testing.T) {
 
 		// Characters that have no special meaning are kept as they are. The parser does not percent-decode them, change
 		// their case or normalize Unicode.
-		{"/topic/a%2Fb", send, router.Route{Pattern: router.Events, Channel: "a%2Fb", Subject: "a%2Fb"}},
+		{"/topic/a%2Fb", send, router.Route{Pattern: router.Events, Channel: "a%2Fb", Subject: "a/b"}},
 		{"/topic/%2e%2e/a", send, router.Route{Pattern: router.Events, Channel: "%2e%2e.a", Subject: "%2e%2e.a"}},
 		{"/topic/A", send, router.Route{Pattern: router.Events, Channel: "A", Subject: "A"}},
 		{"/topic/c#", send, router.Route{Pattern: router.Events, Channel: "c#", Subject: "c#"}},

@@ -22,11 +22,15 @@ func subjectPrefixes(c config.Destinations) map[router.Pattern]string {
 	}
 }
 
-var escapedSpacePattern = regexp.MustCompile("%((?:25)*20)")
+var (
+	escapedSpacePattern  = regexp.MustCompile("%((?:25)*20)")
+	escapedSyntaxPattern = regexp.MustCompile("%25((?:25)*(?:2F|2C|3F))")
+	subjectReplacer      = strings.NewReplacer(" ", "%20", "%2F", "/", "%2C", ",", "%3F", "?")
+)
 
-// referenceEscape escapes the spaces in channel for use in a NATS subject, independently of the code under test.
+// referenceEscape converts channel for use in a NATS subject, independently of the code under test.
 func referenceEscape(channel string) string {
-	return strings.ReplaceAll(escapedSpacePattern.ReplaceAllString(channel, "%25$1"), " ", "%20")
+	return escapedSyntaxPattern.ReplaceAllString(subjectReplacer.Replace(escapedSpacePattern.ReplaceAllString(channel, "%25$1")), "%$1")
 }
 
 // checkParse parses destination and checks the invariants that hold for any input. It returns the route and whether

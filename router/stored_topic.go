@@ -27,14 +27,14 @@ func (r *Router) StoredTopicRoute(p Pattern, stream, subject, keyFilter string) 
 			continue
 		}
 		rest, ok := strings.CutPrefix(subject, cmp.Or(b.Subject, ">"))
-		if channel := b.channel + unescapeSpaces(rest); ok && b.matches(b.pattern, channel) {
+		if channel := b.channel + toChannel(rest); ok && b.matches(b.pattern, channel) {
 			route.Pattern, route.Channel, route.Binding, route.Wildcard = b.pattern, channel, b.Binding, route.Wildcard && rest != ""
 			return route
 		}
 	}
 	ok := false
 	if p == Events && IsExchangeSubject(subject) {
-		route.Channel = unescapeSpaces(subject)
+		route.Channel = toChannel(subject)
 	} else if route.Channel, ok = r.Channel(p, subject); !ok {
 		return Route{}
 	}

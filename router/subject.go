@@ -34,10 +34,10 @@ func (r *Router) checkReserved(subject string) error {
 }
 
 // Channel converts a NATS subject, which may contain wildcards, to a channel by removing the subject prefix of p and
-// unescaping spaces. It returns false if subject does not start with that prefix or contains a literal space.
+// converting its escapes. It returns false if subject does not start with that prefix or contains a literal space.
 func (r *Router) Channel(p Pattern, subject string) (string, bool) {
 	tokens, ok := strings.CutPrefix(subject, r.subjectPrefixes[p])
-	return unescapeSpaces(tokens), ok && strings.IndexByte(tokens, ' ') < 0
+	return toChannel(tokens), ok && strings.IndexByte(tokens, ' ') < 0
 }
 
 // DeliveryDestination returns the destination header for a message that a wildcard subscription to route received on
@@ -49,10 +49,9 @@ func (r *Router) Channel(p Pattern, subject string) (string, bool) {
 //   - The message belongs to another host than route.
 //   - The route is private, or subject does not start with the subject prefix of its pattern or binding.
 //   - The channel has forbidden characters or more than 512 bytes. Only a NATS client can publish to such a subject.
-//   - A token contains a slash, so that the destination would name a different channel.
 //
 // The result can exceed the 512-byte limit of Parse by up to 13 bytes, if the sender used a shorter prefix. There is
-// also a result for some subjects that only a NATS client can publish to, such as those with a comma.
+// also a result for some subjects that only a NATS client can publish to, such as those with the token "#".
 func (r *Router) DeliveryDestination(route Route, subject string, useDots bool) (string, bool) {
 	if route.Pattern == User {
 		_, channel, ok := ParseUserSubject(subject)
@@ -82,7 +81,7 @@ func (r *Router) deliveryChannel(route Route, subject string) (string, bool) {
 	}
 	if route.Binding == nil {
 		if _, _, isExchange := ExchangeOf(route); isExchange {
-			return unescapeSpaces(subject), true
+			return toChannel(subject), true
 		}
 		return r.Channel(route.Pattern, subject)
 	}
@@ -91,7 +90,7 @@ func (r *Router) deliveryChannel(route Route, subject string) (string, bool) {
 	if b == nil || !ok || rest == "" || rest[0] != '.' {
 		return "", false
 	}
-	return b.channel + unescapeSpaces(rest), true
+	return b.channel + toChannel(rest), true
 }
 
 // formatDestination returns the destination for a channel, or false if the channel cannot be written as one.
@@ -122,8 +121,7 @@ func formatDestination(p Pattern, channel string, useDots bool) (string, bool) {
 
 // isValidName reports whether name, whose tokens are separated by dots, can follow the prefix of a destination.
 func isValidName(name string, maxLength int) bool {
-	return name != "" && len(name) <= maxLength && !hasSpaceAtTokenEdge(name) && strings.IndexByte(name, '/') < 0 &&
-		checkCharacters(name) == nil
+	return name != "" && len(name) <= maxLength && !hasSpaceAtTokenEdge(name) && checkCharacters(name) == nil
 }
 
 // allTokensNonEmpty reports whether the dot-separated channel has at least one token and no empty tokens.

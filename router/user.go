@@ -13,7 +13,7 @@ const UserSubjectPrefix = "stomp.user."
 // ForUser returns a copy of a /user/ route with Subject set for the named user. If the subject is too long, it returns
 // an *[Error], as Parse does.
 func (route Route) ForUser(name string) (Route, error) {
-	route.Subject = UserSubjectPrefix + escapeToken(name) + "." + escapeSpaces(route.Channel)
+	route.Subject = UserSubjectPrefix + escapeToken(name) + "." + toSubject(route.Channel)
 	if len(route.Subject) > maxSubjectLength {
 		return route, newError(route.Prefix()+LocalName(route.Channel), errSubjectTooLong)
 	}
@@ -27,7 +27,7 @@ func ParseUserSubject(subject string) (name, channel string, ok bool) {
 	rest, ok := strings.CutPrefix(subject, UserSubjectPrefix)
 	token, channel, hasChannel := strings.Cut(rest, ".")
 	name, isValidUser := unescapeToken(token)
-	return name, unescapeSpaces(channel), ok && hasChannel && isValidUser
+	return name, toChannel(channel), ok && hasChannel && isValidUser
 }
 
 // escapeToken encodes name as a single subject token. It percent-encodes every byte except ASCII letters, digits, "-"

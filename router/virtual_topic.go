@@ -50,7 +50,7 @@ func VirtualTopicOfSubject(subject string) string {
 	if !isVirtual {
 		return ""
 	}
-	return unescapeSpaces(virtualTopicPrefix + name)
+	return toChannel(virtualTopicPrefix + name)
 }
 
 // VirtualTopic returns the virtual topic that feeds the queue of route, for example /topic/VirtualTopic.a for

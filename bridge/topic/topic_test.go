@@ -133,7 +133,7 @@ func TestWildcards(t *testing.T) {
 	if err := node.Send("/queue/w/a", "queued"); err != nil {
 		t.Fatal(err)
 	}
-	for _, subject := range []string{"$SYS.x", "_INBOX.x", "stomp.store.x", "stomp.anything", "_natstomp.x", "w.sl/ash"} {
+	for _, subject := range []string{"$SYS.x", "_INBOX.x", "stomp.store.x", "stomp.anything", "_natstomp.x", "w.space%20"} {
 		if err := node.Conn.Publish(subject, []byte("hidden")); err != nil {
 			t.Fatal(err)
 		}

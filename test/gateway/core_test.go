@@ -34,6 +34,11 @@ func TestSubjectsAreSharedWithSTOMP(t *testing.T) {
 				{"/topic-store/a/b", "stomp.store.a.b", "stomp.store.>"},
 				{"/user/a/b", "stomp.user.ann%2Elee.a.b", "stomp.user.ann%2Elee.a.>"},
 				{"/exchange/my.logs/a.b", "stomp.exchange.my%2Elogs.a.b", "stomp.exchange.my%2Elogs.>"},
+				{"/topic/b.%2F%2C%3F%252F", "b./,?%2F", "b.*"},
+				{"/queue/b.%2F%2C%3F%252F", "stomp.queue.b./,?%2F", "stomp.queue.b.*"},
+				{"/topic-store/b.%2F%2C%3F%252F", "stomp.store.b./,?%2F", "stomp.store.b.*"},
+				{"/user/b.%2F%2C%3F%252F", "stomp.user.ann%2Elee.b./,?%2F", "stomp.user.ann%2Elee.b.*"},
+				{"/exchange/b/%2F%2C%3F%252F", "stomp.exchange.b./,?%2F", "stomp.exchange.b.*"},
 			} {
 				c := connectSTOMP(t, s, "login", "ann.lee")
 				c.Subscribe("1", tt.destination)
@@ -47,6 +52,34 @@ func TestSubjectsAreSharedWithSTOMP(t *testing.T) {
 				expectEqual(t, "message", []string{m.Subject, m.Header.Get("color"), m.Header.Get("a b")}, []string{tt.subject, "a:b  PING", ""})
 			}
 		})
+	}
+}
+
+// TestSubjectsWithDestinationSyntax sends requests between the gateway and the direct port. Each subject must reach
+// only its own responder.
+func TestSubjectsWithDestinationSyntax(t *testing.T) {
+	t.Parallel()
+	s := start(t, nil)
+	gateway, direct := s.Gateway(), rig.ConnectNATS(t, "nats://"+s.Status().NATS.ClientAddress)
+	subjects := []string{
+		`{"cmd":"get","role":"user"}`, "users/get", "users.get", "users%2Fget", "users%2fget", "users%252Fget", "/queue/a", "a//b/",
+		"a", "a,a", "a?consumer.prefetchSize=1", "queue://a", "stomp.query.users/get", "stomp.query.users.get",
+	}
+	for i, pair := range [][2]*rig.NATSClient{{gateway, gateway}, {gateway, direct}, {direct, gateway}} {
+		requester, responder := pair[0], pair[1]
+		inbox := requester.Sub("_INBOX."+strconv.Itoa(i), "")
+		var subs []*nats.Subscription
+		for _, subject := range subjects {
+			subs = append(subs, responder.Sub(subject, ""))
+		}
+		for _, sub := range subs {
+			requester.Pub(sub.Subject, inbox.Subject, sub.Subject)
+			request := responder.Expect(sub, sub.Subject)
+			responder.Pub(request.Reply, "", request.Subject)
+			requester.Expect(inbox, sub.Subject)
+			check(t, sub.Unsubscribe())
+		}
+		responder.ExpectNoError()
 	}
 }
 
@@ -78,7 +111,7 @@ func TestInvalidOperationKeepsTheConnection(t *testing.T) {
 	t.Parallel()
 	nc := start(t, func(cfg *connector.Config) { cfg.Limits.Subscriptions, cfg.Limits.Headers = 1, 4 }).Gateway(nats.NoReconnect())
 	for subject, want := range map[string]string{
-		"a/b": "must not contain", "a,b": "must not contain", "a.#": "must not contain", "stomp.other": "reserved", "$SYS.x": "direct port",
+		"stomp.exchange.a/b.c": "name without", "a.#": "must not contain", "stomp.other": "reserved", "$SYS.x": "direct port",
 		"stomp.user.bob.a": "name of this connection's user", "stomp.exchange.logs": "routing key", "stomp.reply.a": "reply",
 	} {
 		expectText(t, nc.TryPub(subject, "", ""), want)

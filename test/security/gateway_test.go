@@ -107,15 +107,18 @@ p, eve, events, news.secret, read, deny
 // gatewayAttacks are the attacks against which NATS's own permissions do not protect, and some against the gateway's
 // translation. None may cause a message with the token "secret" in its subject.
 var gatewayAttacks = map[string]func(t *testing.T, s *policyServer, eve, ann *rig.NATSClient){
-	"direct access": func(t *testing.T, _ *policyServer, eve, _ *rig.NATSClient) {
+	"direct access": func(t *testing.T, _ *policyServer, eve, ann *rig.NATSClient) {
 		for _, subject := range append(secretSubjects, "$JS.API.STREAM.DELETE.secret", "$JS.ACK.secret.stomp.1.1.1.1.0", "$SYS.secret",
-			"eve.a,/topic/secret", "eve/./secret", "stomp.exchange.amq%2Etopic.secret", "stomp.exchange.amq%2Etopic%2Feve.a,secret") {
+			"eve,/topic/secret", "eve/secret", "eve/./secret", "stomp.exchange.amq%2Etopic.secret", "stomp.exchange.amq%2Etopic%2Feve.a,secret") {
 			expectNATSError(t, eve.TryPub(subject, "", "attack"), "Permissions Violation for Publish")
 			if subject[0] != '_' {
 				_, errorText := eve.TrySub(subject, "")
 				expectNATSError(t, errorText, "Permissions Violation for Subscription")
 			}
 		}
+		other := ann.Sub("other", "")
+		eve.Pub("eve.a,/topic/other", "", "attack")
+		expectNoMessages(t, other)
 		eve.Pub("eve.a", "", "attack", "Nats-Trace-Dest", "secret", "destination", "/topic/secret")
 		for _, group := range []string{"destination=/topic/secret", "id=1%002", "%00a=b"} {
 			_, errorText := eve.TrySub("eve.a", "selector=&"+group)
@@ -325,4 +328,22 @@ func TestGatewayPasswordsAndCertificates(t *testing.T) {
 		t.Fatal(err)
 	}
 	poll.True(t, "the close after the user was removed", ann.IsClosed)
+}
+
+func TestPolicyTellsEscapedSubjectsApart(t *testing.T) {
+	t.Parallel()
+	s := startPolicyServer(t, gatewayPolicy, enableGateway)
+	nc := s.Gateway(nats.UserInfo("eve", ""))
+	subjectsByChannel := map[string]string{
+		"users.get": "users.get", "users%2Fget": "users/get", "users%252Fget": "users%2Fget", "users%3Fget": "users?get",
+		`"{""cmd"":""get""%2C""role"":""user""}"`: `{"cmd":"get","role":"user"}`,
+	}
+	for channel, denied := range subjectsByChannel {
+		s.setPolicy("p, eve, events, >, *, allow\np, eve, events, " + channel + ", *, deny\n")
+		for _, subject := range subjectsByChannel {
+			if errorText := nc.TryPub(subject, "", ""); (errorText != "") != (subject == denied) {
+				t.Errorf("%s with a rule that denies %s: got the error %q", subject, channel, errorText)
+			}
+		}
+	}
 }

@@ -320,7 +320,7 @@ func TestNativeClientsSeeAllHosts(t *testing.T) {
 	nc, js := natstest.Connect(t, "nats://"+s.Status().NATS.ClientAddress)
 	sub, c := s.subscribeNATS(nc, "*.a.b"), s.loginTo(testHosts[2], "ann")
 	c.PublishWithReceipt("/topic/a/b", "")
-	if m, err := sub.NextMsg(poll.Timeout); err != nil || m.Subject != "@hr%2Eeu%2F2%2520b.a.b" {
+	if m, err := sub.NextMsg(poll.Timeout); err != nil || m.Subject != "@hr%2Eeu/2%2520b.a.b" {
 		t.Errorf("got %v, %v, want a message on the subject of the host", m, err)
 	}
 	c = s.loginTo("shop", "ann")

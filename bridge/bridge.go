@@ -38,6 +38,8 @@ type Config struct {
 	// Router converts the subject of a message to a STOMP destination for wildcard subscriptions. It also knows which
 	// subjects are reserved.
 	Router *router.Router
+	// HasPolicy refuses the bindings with which clients could bypass a policy. By default all bindings can be used.
+	HasPolicy bool
 	// Logger receives errors and warnings.
 	Logger *slog.Logger
 	// AuditLogger receives an event when stored messages are lost. By default the events are discarded.
@@ -108,6 +110,7 @@ func New(cfg Config) *Bridge {
 	b.Streams = stream.New(stream.Config{
 		Broker: cfg.Broker, Router: cfg.Router, Logger: cfg.Logger, AuditLogger: cfg.AuditLogger, PublishTimeout: cfg.PublishTimeout,
 		DedupWindow: cfg.Queues.DedupWindow, AfterOutage: func() { b.StoredTopics.RefreshIndex() }, OnDataLoss: b.Warnings.RaiseLostStream,
+		HasPolicy: cfg.HasPolicy,
 	})
 	b.Locker = cluster.NewLocker(cfg.Broker, b.Streams, cfg.Logger)
 	b.Dispatch = newDispatchNode(cfg, b.Streams, b.Locker)

@@ -247,6 +247,7 @@ func (s *Server) startBridge(ctx, serverCtx context.Context) error {
 		NodeName:        s.nodeGroup.Name(),
 		Broker:          b,
 		Router:          s.env.Router,
+		HasPolicy:       s.cfg.Authz.Policy != "",
 		Logger:          s.log,
 		AuditLogger:     s.auditLog,
 		PublishTimeout:  s.cfg.NATS.PublishTimeout,

@@ -4,6 +4,7 @@ import (
 	"github.com/nats-io/nats.go"
 
 	"github.com/natstomp/natstomp/connector/frame"
+	"github.com/natstomp/natstomp/router"
 )
 
 // This file carries the parts of a NATS gateway client's message that STOMP cannot express.
@@ -15,6 +16,7 @@ const (
 )
 
 // AuthorizedReplyHeader is the NATS header of a message whose sender was allowed to write to its reply-to destination.
+// Its value is "/" followed by the sender's router.Host, because a binding can take the message to another host.
 // With DeliveryOptions.IsForGateway, it is also a header of the MESSAGE, which senders cannot forge.
 const AuthorizedReplyHeader = "Nats-Stomp-Reply"
 
@@ -23,8 +25,12 @@ const repeatsStampName = "\x00repeats"
 // RepeatsStamp makes ToNATSHeader keep all values of the repeated headers that follow it. It must not be modified.
 var RepeatsStamp = frame.Header{Name: []byte(repeatsStampName)}
 
-// AuthorizedReplyStamp sets AuthorizedReplyHeader. It must not be modified.
-var AuthorizedReplyStamp = frame.Header{Name: []byte("\x00" + AuthorizedReplyHeader), Value: []byte("1")}
+var authorizedReplyStampName = []byte("\x00" + AuthorizedReplyHeader)
+
+// AuthorizedReplyStamp returns the stamp that sets AuthorizedReplyHeader for a sender in the given host.
+func AuthorizedReplyStamp(host router.Host) frame.Header {
+	return frame.Header{Name: authorizedReplyStampName, Value: []byte("/" + host)}
+}
 
 // StampServiceError makes the error headers of a micro service take effect in a reply.
 func StampServiceError(headers []frame.Header) {

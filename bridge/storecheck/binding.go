@@ -33,7 +33,12 @@ func (c *Checker) findBindingProblem(ctx context.Context, b router.Binding) (pro
 	} else if b.Stream != "" {
 		_, err = c.cfg.Broker.JS.Stream(ctx, b.Stream)
 	}
+	if err == nil {
+		err = c.cfg.Bridge.Streams.CheckBoundSubjects(ctx, &b)
+	}
 	switch {
+	case errors.Is(err, router.ErrSharedBinding):
+		return "the stream " + b.Stream + ", where " + err.Error(), nil
 	case errors.Is(err, jetstream.ErrStreamNotFound):
 		return "the stream " + b.Stream + ", which does not exist", nil
 	case errors.Is(err, jetstream.ErrConsumerNotFound):

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 	"strings"
 
 	"github.com/nats-io/nats.go/jetstream"
@@ -27,8 +26,13 @@ var (
 )
 
 // BoundStream returns the stream that a binding refers to, and caches it. If the binding names only a subject, the
-// returned Stream has no name.
+// returned Stream has no name. A binding is refused until it has passed CheckBoundSubjects.
 func (c *Client) BoundStream(binding *router.Binding) (*Stream, error) {
+	if _, err := c.checkedBindings.Get(binding.Destination, func() (bool, error) {
+		return true, c.Retry(func(ctx context.Context) error { return c.CheckBoundSubjects(ctx, binding) })
+	}); err != nil {
+		return nil, BindingError(binding, err)
+	}
 	streamName := binding.Stream
 	if streamName == "" {
 		streamName = " " + binding.Subject // The leading space keeps this cache key distinct from all stream names.
@@ -68,40 +72,68 @@ func (c *Client) BoundStreamAndSubject(route router.Route) (*Stream, string, err
 	if err != nil || route.Subject != "" {
 		return st, route.Subject, err
 	}
-	subject, err := c.boundSubjects.Get(route.Binding.Destination, func() (string, error) { return c.findSingleSubject(route.Binding) })
+	subject, err := c.boundSubjects.Get(route.Binding.Destination, func() (string, error) { return c.findSingleSubject(route) })
 	return st, subject, err
 }
 
 // findSingleSubject chooses the subject for SENDs to a binding that names no subject. It looks first at the bound
 // consumer's filters and then at the stream's subjects. The first of these lists that consists of exactly one subject
-// without wildcards provides the result. If neither list does, the error is ErrNoSubject.
-func (c *Client) findSingleSubject(binding *router.Binding) (string, error) {
+// without wildcards provides the result. If neither list does, the error is ErrNoSubject. With a policy, that is also
+// the error if the message could reach another destination.
+func (c *Client) findSingleSubject(route router.Route) (string, error) {
+	binding := route.Binding
+	if c.cfg.HasPolicy && c.cfg.Router.SharesStream(route) {
+		return "", BindingError(binding, ErrNoSubject)
+	}
 	var subjectLists [][]string
-	err := c.Retry(func(ctx context.Context) error {
-		s, err := c.cfg.Broker.JS.Stream(ctx, binding.Stream)
-		if err != nil {
-			return err
-		}
-		subjectLists = [][]string{s.CachedInfo().Config.Subjects}
-		if binding.Consumer != "" {
-			consumer, err := s.Consumer(ctx, binding.Consumer)
-			if err != nil {
-				return err
-			}
-			cfg := consumer.CachedInfo().Config
-			subjectLists = slices.Insert(subjectLists, 0, []string{cfg.FilterSubject}, cfg.FilterSubjects)
-		}
-		return nil
+	err := c.Retry(func(ctx context.Context) (err error) {
+		subjectLists, err = c.listBoundSubjects(ctx, binding)
+		return err
 	})
 	if err != nil {
 		return "", BindingError(binding, err)
 	}
 	for _, subjects := range subjectLists {
-		if len(subjects) == 1 && subjects[0] != "" && !strings.ContainsAny(subjects[0], "*>") {
+		if len(subjects) == 1 && !strings.ContainsAny(subjects[0], "*>") {
 			return subjects[0], nil
 		}
 	}
 	return "", fmt.Errorf("binding for %s: %w", binding.Destination, ErrNoSubject)
+}
+
+// listBoundSubjects returns the filters of a binding's consumer, if it has any, and then the subjects of its stream.
+func (c *Client) listBoundSubjects(ctx context.Context, binding *router.Binding) (lists [][]string, err error) {
+	s, err := c.cfg.Broker.JS.Stream(ctx, binding.Stream)
+	if err != nil {
+		return nil, err
+	}
+	if binding.Consumer != "" {
+		consumer, err := s.Consumer(ctx, binding.Consumer)
+		if err != nil {
+			return nil, err
+		}
+		if cfg := consumer.CachedInfo().Config; cfg.FilterSubject != "" {
+			lists = append(lists, []string{cfg.FilterSubject})
+		} else if len(cfg.FilterSubjects) > 0 {
+			lists = append(lists, cfg.FilterSubjects)
+		}
+	}
+	return append(lists, s.CachedInfo().Config.Subjects), nil
+}
+
+// CheckBoundSubjects returns an error that wraps router.ErrSharedBinding if there is a policy, and another destination
+// reaches the subjects that a binding reads. It asks NATS for the subjects that the configuration does not name.
+func (c *Client) CheckBoundSubjects(ctx context.Context, binding *router.Binding) error {
+	if !c.cfg.HasPolicy || binding.Subject != "" && binding.Consumer == "" {
+		return nil
+	}
+	lists, err := c.listBoundSubjects(ctx, binding)
+	for _, subjects := range lists { // The binding reads only the subjects that match all lists.
+		if err = c.cfg.Router.CheckBindingIsExclusive(*binding, subjects...); err == nil {
+			break
+		}
+	}
+	return err
 }
 
 // BoundConsumer returns the consumer that a destination is bound to, and its current state.

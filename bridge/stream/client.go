@@ -24,6 +24,8 @@ type Config struct {
 	Broker *broker.Broker
 	// Router derives the STOMP destination of a message from its subject.
 	Router *router.Router
+	// HasPolicy refuses the bindings with which clients could bypass a policy.
+	HasPolicy bool
 	// Logger receives errors and debug messages.
 	Logger *slog.Logger
 	// AuditLogger receives an event whenever stored messages are lost.
@@ -60,8 +62,9 @@ type Client struct {
 	// started. RestoreWatermark adds an entry, and NewStream removes it.
 	savedMaxDeliveredSeqs sync.Map
 
-	boundStreams  Cache[*Stream] // the streams of destinations.bindings, by name
-	boundSubjects Cache[string]  // by destination, the subject that findSingleSubject chose for SENDs
+	boundStreams    Cache[*Stream] // the streams of destinations.bindings, by name
+	boundSubjects   Cache[string]  // by destination, the subject that findSingleSubject chose for SENDs
+	checkedBindings Cache[bool]    // the destinations whose bindings have passed CheckBoundSubjects
 
 	batchIDGenerator   idGenerator
 	messageIDGenerator idGenerator

@@ -39,6 +39,22 @@ func (v *validator) checkDestinations(c ValidationInput) {
 	} else {
 		v.router = routerWithBindings
 		v.checkExchanges(c)
+		if c.Authz.Policy != "" {
+			v.checkExclusiveBindings(d)
+		}
+	}
+}
+
+// checkExclusiveBindings refuses each binding whose messages are also available under another name.
+func (v *validator) checkExclusiveBindings(d config.Destinations) {
+	hint := "give each destination its own subjects"
+	if d.Subjects.Topic == "" {
+		hint = `set destinations.subjects.topic to a prefix such as "topic."`
+	}
+	for i, b := range d.Bindings {
+		if err := v.router.CheckBindingIsExclusive(b); err != nil {
+			v.addError("destinations.bindings["+strconv.Itoa(i)+"]", "", err.Error(), hint)
+		}
 	}
 }
 

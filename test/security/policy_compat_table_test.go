@@ -47,7 +47,7 @@ const scopesWithoutPermission = compat.SubscribeReply | compat.SubscribeTemporar
 func TestNoTableRowBypassesPolicy(t *testing.T) {
 	t.Parallel()
 	s := startPolicyServer(t, "p, reader, *, >, read, allow\np, writer, *, >, write, allow\n", func(cfg *connector.Config) {
-		cfg.Queues.Sessions = []string{"*-user*"}
+		cfg.Queues.Sessions, cfg.Destinations.Subjects.Topic = []string{"*-user*"}, "topic."
 		cfg.Destinations.Bindings = []config.Binding{
 			{Destination: "/queue/bound", Subject: "bound", Stream: "BOUND", Consumer: "workers"},
 			{Destination: "/topic-store/bound", Stream: "BOUND", Consumer: "workers"},
@@ -84,7 +84,7 @@ func TestNoTableRowBypassesPolicy(t *testing.T) {
 		switch {
 		case err != nil:
 			t.Fatal(err)
-		case m.Subject == "allowed" && m.Header.Get(probeHeader) != "":
+		case m.Subject == "topic.allowed" && m.Header.Get(probeHeader) != "":
 			return
 		case m.Header.Get(probeHeader) != "":
 			t.Fatalf("a denied frame was published to %s with the headers %v", m.Subject, m.Header)

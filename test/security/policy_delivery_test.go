@@ -272,11 +272,13 @@ func TestBindingsAreAuthorizedByDestination(t *testing.T) {
 	t.Parallel()
 	s := startPolicyServer(t, "p, root, *, >, *, allow\np, *, *, open.>, *, allow\np, *, events, bound.a, *, allow\n", func(cfg *connector.Config) {
 		cfg.Destinations.Bindings = []connector.Binding{{Destination: "/topic/bound/", Subject: "elsewhere"}, {Destination: "/query/stock", Subject: "inventory.get"}}
+		cfg.Destinations.Subjects.Topic = "topic."
 	})
 	c := s.loginAs("mallory")
 	c.SendWithReceipt("SUBSCRIBE", "id", "1", "destination", "/topic/bound/a")
 	rootClient := s.loginAs("root")
-	rootClient.SendWithReceipt("SEND", "destination", "/topic/elsewhere/a", "body", "for the binding")
+	rootClient.SendWithReceipt("SEND", "destination", "/topic/elsewhere/a", "body", "for another topic")
+	rootClient.SendWithReceipt("SEND", "destination", "/topic/bound/a", "body", "for the binding")
 	c.ExpectMessage("for the binding")
 	for _, destination := range []string{"/topic/bound/b", "/topic/bound/*", "/topic/bound/>", "/topic/elsewhere/a", "/topic/elsewhere/>", "/query/stock", "/topic/inventory/get"} {
 		c := s.loginAs("mallory")

@@ -222,6 +222,9 @@ var clientErrorsByCause = []struct {
 	{queue.ErrNotDispatchable, &Error{
 		Text: "selectors, priorities and exclusive consumers are not available; the queue is bound to a NATS consumer with max_deliver (see destinations.bindings)",
 	}},
+	{router.ErrSharedBinding, &Error{
+		Text: "the destination is bound to a NATS stream that clients can also reach through another destination (see destinations.bindings)",
+	}},
 	{stream.ErrNoSubject, &Error{
 		Text: "cannot send to the destination because its binding has no subject (see destinations.bindings)",
 	}},

@@ -39,7 +39,8 @@ type Encoder struct {
 type delivery struct {
 	destination, replyTo, outcome      []byte
 	deliveryCount, sequence, timestamp []byte
-	needsAck, isReplyAuthorized        bool
+	replyHost                          []byte // the value of message.AuthorizedReplyHeader
+	needsAck                           bool
 }
 
 // AppendHead appends an MSG or HMSG without its body to dst. The caller appends the returned body, which is a part of
@@ -63,7 +64,8 @@ func (e *Encoder) AppendHead(dst, frameTail []byte, ackIDPrefix string, number u
 	if d.replyTo != nil {
 		d.replyTo = e.Subjects.ReplyDestination(string(d.replyTo))
 	}
-	hasReplySubject := d.replyTo != nil && !d.needsAck && (d.isReplyAuthorized || bytes.HasPrefix(d.replyTo, []byte(InboxPrefix)))
+	isReplyAuthorized := len(d.replyHost) > 0 && string(d.replyHost[1:]) == string(e.Subjects.Host())
+	hasReplySubject := d.replyTo != nil && !d.needsAck && (isReplyAuthorized || bytes.HasPrefix(d.replyTo, []byte(InboxPrefix)))
 	if d.replyTo != nil && !hasReplySubject {
 		header = append(e.Subjects.AppendSubject(startHeader(header, "reply-to"), d.replyTo), LineEnd+LineEnd...)
 	}
@@ -111,7 +113,7 @@ func (d *delivery) takeHeader(name, value []byte) []byte {
 		d.replyTo = value
 		return nil
 	case message.AuthorizedReplyHeader:
-		d.isReplyAuthorized = true
+		d.replyHost = value
 		return nil
 	case "content-length":
 		return nil

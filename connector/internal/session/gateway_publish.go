@@ -76,8 +76,8 @@ func (c *Conn) convertNATSMessage(f *frame.Frame) error {
 	if f.Headers, err = gateway.AppendMessageHeaders(f.Headers, op.Header, frameLimitsAfterConnect(&c.env.Limits, 0)); err != nil {
 		return err
 	}
-	if h := headers.ReplyTo(f); h != nil {
-		// The header holds a subject, as it does in a delivery. Any other value stays as it is.
+	if h := headers.ReplyTo(f); h != nil && !hasPrefix(h.Value, "/") {
+		// The header holds a subject, as it does in a delivery. A destination or any other value stays as it is.
 		if replyTo, err := c.destinationForPublish(h.Value); err == nil {
 			h.Value = replyTo
 		}
@@ -89,7 +89,7 @@ func (c *Conn) convertNATSMessage(f *frame.Frame) error {
 // effect. It runs after the hooks, so that those see ordinary headers and can change them.
 func (c *Conn) stampNATSMessage(f *frame.Frame, route *router.Route) {
 	if topic := c.nats.replyTopic; topic != nil && f.Get("reply-to") == string(topic) {
-		f.Headers = append(f.Headers, message.AuthorizedReplyStamp)
+		f.Headers = append(f.Headers, message.AuthorizedReplyStamp(c.Host()))
 	}
 	if len(c.nats.op.Header) == 0 {
 		return

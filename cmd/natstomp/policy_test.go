@@ -2,6 +2,7 @@ package main
 
 import (
 	"bytes"
+	"fmt"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -92,6 +93,8 @@ func TestPolicyDocs(t *testing.T) {
 			for command := range strings.Lines(text) {
 				checkCommand(t, strings.TrimPrefix(strings.TrimSpace(command), "natstomp "), "")
 			}
+		case "js":
+			checkIdentityExpression(t, text)
 		case "csv":
 			checkPolicyExcerpt(t, text)
 		case "yaml":
@@ -101,6 +104,19 @@ func TestPolicyDocs(t *testing.T) {
 			checkCommand(t, "policy test table.yaml", "table.yaml: 6 checks passed\n")
 		default:
 			t.Errorf("a block of kind %q is not tested", language)
+		}
+	}
+}
+
+// checkIdentityExpression checks that the regular expression in code selects the characters that natstomp escapes.
+func checkIdentityExpression(t *testing.T, code string) {
+	t.Helper()
+	expression := regexp.MustCompile(code[strings.Index(code, "(/")+2 : strings.Index(code, "/g,")])
+	for c := ' '; c <= '~'; c++ {
+		identity := strings.Repeat(string(c), 3)
+		got := expression.ReplaceAllString(identity, fmt.Sprintf("~%X", c))
+		if want := authz.IdentityToken(identity); got != want {
+			t.Errorf("the documentation encodes %q as %q, want %q", identity, got, want)
 		}
 	}
 }

@@ -48,7 +48,11 @@ func withUsersFile(c *cobra.Command, p cli.Process, run func(path string, args [
 		if config.Auth.UsersFile == "" {
 			return cli.NewUsageError(c, errors.New("no users file; pass --file, or set auth.users_file in the configuration"))
 		}
-		return run(config.Auth.UsersFile, args)
+		err = run(config.Auth.UsersFile, args)
+		if err == nil && config.Cluster.Enabled() && c.Name() != "ls" {
+			_, err = fmt.Fprintln(p.Stdout, "Each node reads its own users file. Copy this file to the other nodes of the cluster.")
+		}
+		return err
 	}
 	return c
 }

@@ -4,6 +4,7 @@ package main
 
 import (
 	"context"
+	"crypto/rand"
 	"embed"
 	"errors"
 	"flag"
@@ -51,6 +52,8 @@ func main() {
 func run(ctx context.Context, config connector.Config, httpAddress string) (err error) {
 	c := &chatServer{}
 	config.Hooks = connector.Hooks{Login: c.login, Allow: c.checkPermission, Send: c.handleSend}
+	nodeLogin := "node:" + rand.Text() // The NATS port bypasses the hooks, so it needs its own login.
+	config.NATS.Embedded.Users = []string{nodeLogin}
 	if c.Server, err = connector.New(config); err != nil {
 		return err
 	}
@@ -59,7 +62,7 @@ func run(ctx context.Context, config connector.Config, httpAddress string) (err 
 	}
 	defer func() { err = errors.Join(err, c.Shutdown(context.Background())) }()
 	if address := c.Status().NATS.ClientAddress; address != "" {
-		fmt.Printf("To start a second node: go run ./examples/chat -http 127.0.0.1:8081 -join nats://%s\n", address)
+		fmt.Printf("To start a second node: go run ./examples/chat -http 127.0.0.1:8081 -join nats://%s@%s\n", nodeLogin, address)
 	}
 	go c.broadcastPresence(ctx)
 	mux := http.NewServeMux()

@@ -106,7 +106,8 @@ func (b *Broker) checkMajority() error {
 	if reachable >= needed {
 		return nil
 	}
-	return fmt.Errorf("%w: this node is in contact with %d of the other %d nodes in cluster.routes, and needs %d",
+	return fmt.Errorf("%w: this node is in contact with %d of the other %d nodes in cluster.routes, and needs %d; "+
+		"if they are running, check the addresses, the firewall, cluster.token and cluster.tls",
 		ErrNoMajority, reachable-1, b.ClusterSize()-1, needed-1)
 }
 

@@ -17,6 +17,7 @@ import (
 	"github.com/natstomp/natstomp/connector/internal/operator"
 	"github.com/natstomp/natstomp/connector/internal/session"
 	"github.com/natstomp/natstomp/connector/logging"
+	"github.com/natstomp/natstomp/connector/resolve"
 )
 
 // The operator's name in the audit log for requests with a token that has no name.
@@ -83,7 +84,9 @@ func (s *Server) writeTokenFile(token auth.AdminToken, address net.Addr) (remove
 // initAuthentication creates the client authenticator, the login throttle and the log limiter for failed logins.
 func (s *Server) initAuthentication() error {
 	var err error
-	s.env.AuthService, err = auth.New(auth.Config{Auth: s.cfg.Auth, Logger: s.log, OnUsersReload: s.sessions.RecheckUsers})
+	s.env.AuthService, err = auth.New(auth.Config{
+		Auth: s.cfg.Auth, RequiresCertificate: s.cfg.authMode() == "certificates", Logger: s.log, OnUsersReload: s.sessions.RecheckUsers,
+	})
 	s.env.LoginThrottle, s.env.Logs.AuthFailureLimiter = auth.NewLoginThrottle(), logging.NewLimiter(1, s.logSuppressedAuthFailures)
 	return err
 }
@@ -110,7 +113,7 @@ func (s *Server) newAdminService() *operator.Operator {
 		Destinations: s.cfg.Destinations, Settings: settings, SettingDigests: s.newSettingDigestsFunc(), LogLevel: s.cfg.LogLevel,
 		Explainer: access.Explainer{
 			Parser: s.env.Parser(), Authorizer: s.env.Authorizer, AuthMode: s.cfg.authMode(), Users: s.env.AuthService,
-			AcceptsCertificates: s.cfg.Listeners.TLS.ClientCAFile != "" || s.cfg.Listeners.NATS.ClientCAFile != "",
+			AcceptsCertificates: len(resolve.ClientCAFiles(s.cfg.Listeners)) > 0,
 			HasAllowHook:        s.cfg.Hooks.Allow != nil,
 		},
 	})

@@ -1,17 +1,27 @@
 package connector
 
 import (
+	"bytes"
+	"context"
+	"crypto/x509"
+	"encoding/pem"
 	"errors"
 	"fmt"
 	"maps"
+	"os"
 	"time"
 
+	"github.com/natstomp/natstomp/bridge/broker"
 	"github.com/natstomp/natstomp/connector/internal/listen"
+	"github.com/natstomp/natstomp/connector/resolve"
 )
 
 // certificateWarningPeriod is how long before the expiry of a certificate the node raises a warning. deploy/alerts.yml
 // has the same threshold.
 const certificateWarningPeriod = 14 * 24 * time.Hour
+
+// certificateCheckInterval is how often the node looks for unusable certificates.
+const certificateCheckInterval = 2 * time.Second
 
 // listenerTLS is the TLS configuration of the listener with the given name.
 type listenerTLS struct {
@@ -60,4 +70,68 @@ func (s *Server) expiringCertificates() map[string]string {
 		}
 	}
 	return textByKey
+}
+
+// watchCertificates updates the warnings until ctx is done, so that an unusable certificate is logged even if no
+// operator asks for them.
+func (s *Server) watchCertificates(ctx context.Context) {
+	for {
+		select {
+		case <-time.After(certificateCheckInterval):
+			s.currentWarnings()
+		case <-ctx.Done():
+			return
+		}
+	}
+}
+
+// unusableCertificates returns the texts of the warnings of the kind warning.UnusableCertificate, by key.
+func (s *Server) unusableCertificates() map[string]string {
+	textByKey := map[string]string{}
+	if err := broker.CheckClusterTLS(s.cfg.Cluster); err != nil {
+		textByKey["cluster.tls"] = "cluster.tls: " + err.Error()
+	}
+	if err := s.checkAuthorities(); err != nil {
+		textByKey["authorities"] = err.Error()
+	}
+	return textByKey
+}
+
+// checkAuthorities returns an error if a client's certificate would also admit it as an administrator or as a node.
+func (s *Server) checkAuthorities() error {
+	const format = "%s also trusts the certificates of clients (%s), which would give them full access; use a separate authority%s"
+	for _, file := range resolve.ClientCAFiles(s.cfg.Listeners) {
+		if l := s.cfg.Listeners.Admin; isEnabled(l.Address) && trustsAuthority(l.ClientCAFile, file) {
+			return fmt.Errorf(format, "listeners.admin.client_ca_file", file, "")
+		}
+		if c := s.cfg.Cluster; c.Token == "" && trustsAuthority(c.TLS.CAFile, file) {
+			return fmt.Errorf(format, "cluster.tls.ca_file", file, ", or set cluster.token")
+		}
+	}
+	return nil
+}
+
+// trustsAuthority reports whether an authority in rootFile has the key of an authority in otherFile, or has signed it.
+func trustsAuthority(rootFile, otherFile string) bool {
+	others := readCertificates(otherFile)
+	for _, root := range readCertificates(rootFile) {
+		for _, c := range others {
+			if bytes.Equal(c.RawSubjectPublicKeyInfo, root.RawSubjectPublicKeyInfo) ||
+				bytes.Equal(c.RawIssuer, root.RawSubject) && c.CheckSignatureFrom(root) == nil {
+				return true
+			}
+		}
+	}
+	return false
+}
+
+// readCertificates returns the valid certificates in a PEM file.
+func readCertificates(path string) (certificates []*x509.Certificate) {
+	text, _ := os.ReadFile(path) // The listener that uses the file reports the error.
+	for block, rest := pem.Decode(text); block != nil; block, rest = pem.Decode(rest) {
+		if c, err := x509.ParseCertificate(block.Bytes); err == nil {
+			certificates = append(certificates, c)
+		}
+	}
+	return certificates
 }

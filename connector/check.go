@@ -11,7 +11,7 @@ import (
 // them. It uses neither the data directory nor a port, so it can run while another Server has the same configuration.
 // Start calls Check itself.
 func (s *Server) Check() error {
-	errs := []error{broker.Check(s.cfg.NATS, s.brokerOptions())}
+	errs := []error{broker.Check(s.cfg.NATS, s.brokerOptions()), s.checkAuthorities()}
 	l := s.cfg.Listeners
 	for _, spec := range []listenSpec{tlsListenSpec("tls", l.TLS), s.natsListenSpec(), wssListenSpec(l.WSS), adminListenSpec(l.Admin)} {
 		if isEnabled(spec.Address) && !l.Optional && spec.tlsFiles.Certificate != "" {

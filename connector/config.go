@@ -21,8 +21,8 @@ const Auto = config.Auto
 // Go.
 type Config struct {
 	// AllowInsecure allows listeners without authentication on addresses that other machines can reach. By default,
-	// natstomp refuses to start if auth.mode is "none" and any listener has such an address. It also refuses to start
-	// if other machines could connect to nats.embedded.listen without credentials. Default false.
+	// natstomp refuses to start if clients need no login and any listener or port of the embedded NATS server has such
+	// an address. If clients must log in, this setting does not allow a port without a login. Default false.
 	AllowInsecure bool `yaml:"allow_insecure"`
 	// CloseOnError closes the connection after every ERROR frame, as the STOMP specification requires. If it is false,
 	// the connection stays open after an ERROR that concerns only one frame, such as a denied permission. Errors of
@@ -187,6 +187,9 @@ func (c Config) hasNativeLogin() bool {
 func (c Config) authMode() string {
 	if c.Hooks.Login != nil {
 		return "hook"
+	}
+	if c.Auth.Mode == "none" && len(resolve.ClientCAFiles(c.Listeners)) > 0 {
+		return "certificates"
 	}
 	return c.Auth.Mode
 }

@@ -33,9 +33,8 @@
 // A Login hook only identifies clients. They can use every destination until you add an Allow hook or a policy.
 //
 // Two ports bypass all hooks, so a Login hook changes their defaults. The port for native NATS clients is closed. To
-// open it, set cfg.NATS.Embedded.Listen to an address. Setting only Users, or a ConfigFile with a login, opens it on
-// 127.0.0.1:4222. The admin listener (127.0.0.1:8161) serves only health probes and metrics until you give it
-// credentials, such as cfg.AdminToken.
+// open it, set cfg.NATS.Embedded.Users. The admin listener (127.0.0.1:8161) serves only health probes and metrics until
+// you give it credentials, such as cfg.AdminToken.
 //
 // # Several nodes
 //

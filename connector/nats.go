@@ -209,19 +209,8 @@ func (s *Server) brokerOptions() broker.Options {
 		MaxPayload:           embeddedMaxPayload,
 		Cluster:              s.cfg.Cluster,
 		IsClientPortOptional: s.isNATSPortOptional,
+		RequiresLogin:        s.cfg.authMode() != "none",
 		AllowInsecure:        s.cfg.AllowInsecure,
-	}
-}
-
-// warnAboutOpenNATSPorts raises a warning for each port of the embedded NATS server on which clients can bypass the
-// login of STOMP clients.
-func (s *Server) warnAboutOpenNATSPorts() {
-	if s.cfg.authMode() == "none" {
-		return
-	}
-	for _, p := range s.broker.OpenPorts {
-		s.bridge.Warnings.Raise(warning.OpenNATSPort, p.Address, p.Protocol+" clients can read and send all messages on "+p.Address+
-			" without a login, although STOMP clients must log in; require a NATS login, or turn off that port")
 	}
 }
 

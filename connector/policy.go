@@ -86,6 +86,7 @@ func (s *Server) failedReloads() map[string]string {
 func (s *Server) currentWarnings() *warning.Set {
 	s.bridge.Warnings.Replace(warning.SettingsRejected, s.failedReloads())
 	s.bridge.Warnings.Replace(warning.ExpiringCertificate, s.expiringCertificates())
+	s.bridge.Warnings.Replace(warning.UnusableCertificate, s.unusableCertificates())
 	return s.bridge.Warnings
 }
 

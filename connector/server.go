@@ -213,7 +213,9 @@ func (s *Server) start(ctx context.Context) error {
 		_ = s.updateClusterListeners() // The node may be ready already. runClusterListeners logs any error.
 		s.wg.Go(func() { s.runClusterListeners(serverCtx) })
 	}
-	s.warnAboutOpenNATSPorts()
+	if s.cfg.Cluster.TLS.CertFile != "" || s.cfg.Listeners.Admin.ClientCAFile != "" {
+		s.wg.Go(func() { s.watchCertificates(serverCtx) })
+	}
 	s.currentWarnings() // Log the certificates that are about to expire.
 	s.registerNATSService()
 	return nil

@@ -14,7 +14,8 @@ type Status struct {
 	// Durability is the durability that the CONNECTED frame announces. For an embedded NATS server it is "fsync", "os"
 	// or "memory". In a cluster it is "fsync;r=<replicas>", and for an external server "nats;r=<replicas>".
 	Durability string
-	// AuthMode is "hook" with a Login hook, and otherwise the value of auth.mode, such as "none" or "users,jwt".
+	// AuthMode is "hook" with a Login hook, "certificates" if client certificates are the only login, and otherwise the
+	// value of auth.mode, such as "none" or "users,jwt".
 	AuthMode string
 	// NotReadyReason is the text of the error from [Server.Ready], or empty if the Server is ready.
 	NotReadyReason string
@@ -46,9 +47,6 @@ type NATSStatus struct {
 	// ClientAddress is the address at which native NATS clients can connect to the embedded server. It is empty if that
 	// port is disabled.
 	ClientAddress string
-	// OpenPortWarnings has a text for each NATS, MQTT or WebSocket port of the embedded server that needs no login,
-	// although STOMP clients must log in.
-	OpenPortWarnings []string
 	// StoreDir is the absolute path of the embedded server's storage directory. It is empty for an external server.
 	StoreDir string
 }
@@ -77,9 +75,6 @@ func (s *Server) Status() Status {
 	for _, w := range s.bridge.Warnings.List() {
 		if w.Kind == warning.FailedListener {
 			status.FailedListeners[w.Key] = w.Text
-		}
-		if w.Kind == warning.OpenNATSPort {
-			status.NATS.OpenPortWarnings = append(status.NATS.OpenPortWarnings, w.Text)
 		}
 	}
 	s.mu.Lock()

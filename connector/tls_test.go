@@ -211,6 +211,7 @@ func TestListenerStartFailure(t *testing.T) {
 		},
 		"tls, invalid client CA": func(l *connector.Listeners) {
 			l.TLS = connector.TLSListener{Address: "127.0.0.1:0", CertFile: cert, KeyFile: key, ClientCAFile: key}
+			l.TCP.Address, l.Admin.Address = "off", "127.0.0.1:0"
 		},
 		"wss, invalid key": func(l *connector.Listeners) {
 			l.WSS = connector.WSSListener{Address: "127.0.0.1:0", CertFile: cert, KeyFile: cert}
@@ -252,6 +253,7 @@ func TestClientCertificateIsRequired(t *testing.T) {
 	clientCA := rig.Authority()
 	srv, issuer, _ := startTLSNode(t, func(c *connector.Config) {
 		c.Listeners.TLS.ClientCAFile = rig.WriteFile(t, "authority.pem", string(clientCA.PEM()))
+		c.Listeners.TCP.Address, c.Listeners.WSS.Address = "off", "off"
 	})
 	tlsConfig := issuer.ClientConfig()
 	nc, err := tls.Dial("tcp", srv.ListenerAddr("tls"), tlsConfig)
@@ -263,5 +265,5 @@ func TestClientCertificateIsRequired(t *testing.T) {
 		t.Error("a client without a certificate was accepted")
 	}
 	tlsConfig.Certificates = []tls.Certificate{clientCA.ClientCert(t, "urn:a", time.Now().Add(time.Hour))}
-	checkDelivery(t, srv.dialTLS(tlsConfig), srv.dial(), "/topic/a")
+	checkDelivery(t, srv.dialTLS(tlsConfig), srv.dialTLS(tlsConfig), "/topic/a")
 }

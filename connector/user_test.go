@@ -23,11 +23,12 @@ func startWithNativeClient(t *testing.T, configure func(*connector.Config)) (*no
 	t.Helper()
 	srv := startNode(t, func(cfg *connector.Config) {
 		cfg.NATS.Embedded.Listen, cfg.NATS.Embedded.Durability = "127.0.0.1:0", "memory"
+		cfg.NATS.Embedded.Users = []string{"native:secret"}
 		if configure != nil {
 			configure(cfg)
 		}
 	})
-	nc, _ := natstest.Connect(t, srv.Status().NATS.ClientAddress)
+	nc, _ := natstest.Connect(t, "nats://native:secret@"+srv.Status().NATS.ClientAddress)
 	return srv, nc
 }
 

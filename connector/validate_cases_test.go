@@ -56,9 +56,10 @@ func invalidListenerCases() []invalidCase {
 		},
 		invalidCase{"admin host name with a port", func(c *connector.Config) { c.Listeners.Admin.Hostnames = []string{"a:1"} }, wantErrorPaths("listeners.admin.hostnames[0]")},
 		invalidCase{"token without hash", func(c *connector.Config) { c.Listeners.Admin.Tokens = []string{"ann:secret:read"} }, wantErrorPaths("listeners.admin.tokens")},
-		invalidCase{"open gateway", func(c *connector.Config) {
+		invalidCase{"open gateway", func(c *connector.Config) { c.Listeners.NATS.Address = "0.0.0.0:4223" }, wantErrorPaths("listeners.nats.address")},
+		invalidCase{"certificates only on the gateway", func(c *connector.Config) {
 			c.Listeners.NATS = connector.TLSListener{Address: "0.0.0.0:4223", ClientCAFile: "ca", ProxyProtocol: []string{"x"}}
-		}, wantErrorPaths("listeners.nats.proxy_protocol[0]", "listeners.nats.address", "listeners.nats.cert_file", "listeners.nats.key_file")},
+		}, wantErrorPaths("listeners.tcp.address", "listeners.ws.address", "listeners.nats.proxy_protocol[0]", "listeners.nats.cert_file", "listeners.nats.key_file")},
 		invalidCase{"path of the gateway", func(c *connector.Config) {
 			c.Listeners.NATS.Address, c.Listeners.WS.Paths = "127.0.0.1:4223", []string{"/nats"}
 		}, wantErrorPaths("listeners.nats.address")},
@@ -431,10 +432,6 @@ func invalidAdminRoleCases() []invalidCase {
 		}, wantErrorPaths(roles + ".team")},
 		{"roles without an audience", func(c *connector.Config) { c.Auth.Mode, c.Auth.JWT.JWKS = "users,jwt", "keys.json" }, wantErrorPaths("auth.jwt.audience")},
 		{"passwords without TLS", func(c *connector.Config) { c.Listeners.Admin.Address = ":8161" }, wantErrorPaths("listeners.admin.address")},
-		{"one authority for clients and administrators", func(c *connector.Config) {
-			c.Listeners.TLS = connector.TLSListener{Address: ":61614", CertFile: "c", KeyFile: "k", ClientCAFile: "./ca"}
-			c.Listeners.Admin.CertFile, c.Listeners.Admin.KeyFile, c.Listeners.Admin.ClientCAFile = "c", "k", "ca"
-		}, wantErrorPaths("listeners.admin.client_ca_file")},
 	}
 	for i, tc := range cases {
 		cases[i].modifyConfig = func(c *connector.Config) {

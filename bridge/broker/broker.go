@@ -33,10 +33,11 @@ type Options struct {
 	MaxPayload int
 	// Cluster makes the embedded server part of a cluster, if it is enabled.
 	Cluster config.Cluster
-	// IsClientPortOptional keeps the embedded server's port for native clients closed, unless those clients must log in
-	// or the NATS configuration file names a port.
+	// IsClientPortOptional keeps the embedded server's port for native clients closed, unless it has users or a token.
 	IsClientPortOptional bool
-	// AllowInsecure allows that port on an address that other machines can reach, although clients need no login.
+	// RequiresLogin makes Check refuse a NATS configuration file that leaves a port without a login.
+	RequiresLogin bool
+	// AllowInsecure allows such a port on an address that other machines can reach, unless RequiresLogin is set.
 	AllowInsecure bool
 
 	// serverVersion replaces server.VERSION in tests.
@@ -67,8 +68,6 @@ type Broker struct {
 	// UncheckedGroups lists the Raft groups of a cluster node that has started after a crash. Only a comparison with
 	// the other nodes can show whether they lack a file. See RecordComparison.
 	UncheckedGroups []string
-	// OpenPorts lists the embedded server's listeners that require no login.
-	OpenPorts []OpenPort
 
 	cfg             Config
 	log             *slog.Logger
@@ -122,7 +121,6 @@ func Start(ctx context.Context, cfg Config, o Options) (*Broker, error) {
 		err = b.startEmbedded(ctx, opts, o)
 	}
 	if err == nil {
-		b.OpenPorts = b.findOpenPorts(opts)
 		err = b.connectEmbedded(opts)
 	}
 	if err != nil {
@@ -155,8 +153,8 @@ const writeBufferSize = 256 << 10
 
 func (b *Broker) connectEmbedded(serverOpts *server.Options) error {
 	// Reusing a reply subject for the next request is faster, but a second PubAck for the old request would then
-	// complete the new request. A NATS config file can cause a second PubAck, by adding a leaf node or an account that
-	// has a stream of the same name. A leader change in a cluster can also cause a second PubAck.
+	// complete the new request. A NATS config file can cause a second PubAck, by adding an account that has a stream of
+	// the same name. A leader change in a cluster can also cause a second PubAck.
 	b.DataConn.requests.canReuseReplySubjects = b.cfg.Embedded.ConfigFile == "" && !b.IsCluster()
 	for r, c := range b.conns() {
 		opts := append(b.commonOptions(Role(r)), nats.InProcessServer(readAheadProvider{b.srv}), nats.WriteBufferSize(writeBufferSize))

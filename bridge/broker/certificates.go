@@ -31,12 +31,8 @@ func (b *Broker) CertificateExpiries() map[string]time.Time {
 
 // embeddedExpiries returns the expiry times of the certificates that the embedded server reads only when it starts.
 func embeddedExpiries(opts *server.Options, cluster config.Cluster) map[string]time.Time {
-	configs := []*tls.Config{opts.TLSConfig, opts.Websocket.TLSConfig, opts.MQTT.TLSConfig, opts.LeafNode.TLSConfig, opts.Gateway.TLSConfig}
-	for _, remote := range opts.LeafNode.Remotes {
-		configs = append(configs, remote.TLSConfig)
-	}
 	var certificates [][]byte
-	for _, c := range configs {
+	for _, c := range []*tls.Config{opts.TLSConfig, opts.Websocket.TLSConfig, opts.MQTT.TLSConfig} {
 		if c == nil {
 			continue
 		}

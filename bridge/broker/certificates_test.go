@@ -2,6 +2,7 @@ package broker_test
 
 import (
 	"crypto/x509"
+	"net"
 	"testing"
 	"time"
 
@@ -16,7 +17,7 @@ func TestCertificateExpiries(t *testing.T) {
 	t.Parallel()
 	first, renewed := time.Date(2101, 1, 1, 0, 0, 0, 0, time.UTC), time.Date(2102, 1, 1, 0, 0, 0, 0, time.UTC)
 	for section, wantCA := range map[string]time.Time{"cluster": first, "nats": renewed} {
-		cert, key := rig.WriteKeyPair(t, rig.NewIssuer().Sign(x509.Certificate{}, first))
+		cert, key := rig.WriteKeyPair(t, rig.NewIssuer().Sign(x509.Certificate{IPAddresses: []net.IP{net.IPv4(127, 0, 0, 1)}}, first))
 		cfg, options := testConfig(t), testOptions()
 		if address := testnet.FreeAddresses(t, 1)[0]; section == "cluster" {
 			options.Cluster = config.Cluster{

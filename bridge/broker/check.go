@@ -11,8 +11,9 @@ import (
 	"github.com/natstomp/natstomp/bridge/internal/nodestore"
 )
 
-// Check returns the error that Start would return because of the settings or the files that they name. It uses neither
-// the store directory nor a port, so it can run next to a started Broker.
+// Check validates the settings and the files that they name. Call it before Start, which does not check the logins of
+// the embedded server's ports. Check uses neither the store directory nor a port, so it can run next to a started
+// Broker.
 func Check(cfg Config, o Options) error {
 	if cfg.External() {
 		return checkExternal(cfg)
@@ -22,10 +23,13 @@ func Check(cfg Config, o Options) error {
 		return err
 	}
 	s, err := server.NewServer(opts) // Only NewServer validates the combination of the options.
+	if err == nil {
+		s.Shutdown()
+		err = checkPortLogins(opts, o)
+	}
 	if err != nil {
 		return fmt.Errorf("nats.embedded.config_file: %w", err)
 	}
-	s.Shutdown()
 	return nil
 }
 

@@ -13,70 +13,69 @@ import (
 
 // configureClientPort sets the address for native NATS clients. opts must already have its users.
 func configureClientPort(opts *server.Options, address string, o Options) (err error) {
-	isAnonymous := allowsAnonymousClients(opts)
-	if address == "off" || address == "" || o.IsClientPortOptional && isAnonymous && opts.Port == 0 {
+	if address == "off" || address == "" || o.IsClientPortOptional && len(opts.Users) == 0 && opts.Authorization == "" {
 		opts.DontListen = true
 		return nil
 	}
 	if opts.Host, opts.Port, err = splitAddress(address); err != nil {
 		return fmt.Errorf("nats.embedded.listen: %w", err)
 	}
-	if isAnonymous && !o.AllowInsecure && opts.Host != "localhost" && !net.ParseIP(opts.Host).IsLoopback() {
-		return fmt.Errorf("nats.embedded.listen: %q is reachable from other machines, but NATS clients need no credentials "+
-			"(require a login in nats.embedded.config_file, use a loopback address, or set allow_insecure: true)", address)
-	}
 	opts.Port = cmp.Or(opts.Port, server.RANDOM_PORT) // Port 0 asks for any free port.
 	return nil
 }
 
-// allowsAnonymousClients reports whether a client without credentials can use natstomp's account on the client port.
-func allowsAnonymousClients(opts *server.Options) bool {
-	return (!requiresCertificate(opts.TLSConfig) || opts.AllowNonTLS) && needsNoLogin(opts, opts.NoAuthUser, "STANDARD")
+// portLogin holds the login settings of the mqtt or websocket block. Unless they are all empty, they replace those of
+// the server, except for its list of users.
+type portLogin struct{ noAuthUser, username, password, token string }
+
+// isRequired reports whether each client needs a secret. connectionType is a value of allowed_connection_types.
+// mapsCertificates is true if the client's certificate selects the user, who then needs no password.
+func (l portLogin) isRequired(opts *server.Options, connectionType string, mapsCertificates bool) bool {
+	if l.noAuthUser == "" && l.username == "" && l.token == "" {
+		l = portLogin{noAuthUser: opts.NoAuthUser, token: opts.Authorization}
+	}
+	for _, u := range opts.Users {
+		_, isListed := u.AllowedConnectionTypes[connectionType]
+		canConnect := isListed || len(u.AllowedConnectionTypes) == 0
+		if canConnect && !mapsCertificates && (u.Password == "" || u.Username == l.noAuthUser) {
+			return false
+		}
+	}
+	if l.username != "" && l.password == "" || slices.ContainsFunc(opts.Nkeys, func(u *server.NkeyUser) bool { return u.Nkey == l.noAuthUser }) {
+		return false
+	}
+	return len(opts.Users) > 0 || l.password != "" || l.token != ""
 }
 
-func requiresCertificate(c *tls.Config) bool {
-	return c != nil && c.ClientAuth == tls.RequireAndVerifyClientCert
-}
-
-// needsNoLogin reports whether a client that sends no login can use natstomp's account. noAuthUser is the user of such
-// clients, or "". connectionTypes are the values of allowed_connection_types that the listener serves.
-func needsNoLogin(opts *server.Options, noAuthUser string, connectionTypes ...string) bool {
-	if noAuthUser == "" {
-		return len(opts.Users) == 0 && opts.Authorization == ""
+// checkPortLogins returns an error if a port of the embedded server lacks a login that o requires. Call it after
+// server.NewServer, which fills in the default hosts and may add a user for anonymous clients.
+func checkPortLogins(opts *server.Options, o Options) error {
+	mqtt, ws := &opts.MQTT, &opts.Websocket
+	mqttLogin := portLogin{mqtt.NoAuthUser, mqtt.Username, mqtt.Password, mqtt.Token}
+	wsLogin := portLogin{ws.NoAuthUser, ws.Username, ws.Password, ws.Token}
+	const addUsers = "list users with passwords in the top-level authorization block, and do not set no_auth_user"
+	for _, port := range []struct {
+		name, host, hint string
+		tls              *tls.Config
+		isOpen, hasLogin bool
+	}{
+		{"the direct NATS port", opts.Host, addUsers, opts.TLSConfig, !opts.DontListen, portLogin{}.isRequired(opts, "STANDARD", opts.TLSMap)},
+		{"the MQTT port", mqtt.Host, addUsers, mqtt.TLSConfig, mqtt.Port != 0, mqttLogin.isRequired(opts, "MQTT", mqtt.TLSMap)},
+		{"the WebSocket port", ws.Host, addUsers, ws.TLSConfig, ws.Port != 0, wsLogin.isRequired(opts, "WEBSOCKET", ws.TLSMap)},
+		{"MQTT over WebSocket", ws.Host, addUsers, ws.TLSConfig, ws.Port != 0 && mqtt.Port != 0, mqttLogin.isRequired(opts, "MQTT_WS", mqtt.TLSMap)},
+		{"the monitoring port", opts.HTTPHost, "remove http", nil, opts.HTTPPort != 0, false},
+	} {
+		switch {
+		case !port.isOpen || port.hasLogin:
+		case o.RequiresLogin: // A certificate is not enough, because its authority may sign those of STOMP clients too.
+			return fmt.Errorf("%s needs no login, although STOMP clients must log in (%s)", port.name, port.hint)
+		case port.tls != nil && port.tls.ClientAuth == tls.RequireAndVerifyClientCert:
+		case !o.AllowInsecure && port.host != "localhost" && !net.ParseIP(port.host).IsLoopback():
+			return fmt.Errorf("%s is reachable from other machines, but needs no login "+
+				"(%s; or use a loopback address, or set allow_insecure: true)", port.name, port.hint)
+		}
 	}
-	return slices.ContainsFunc(opts.Users, func(u *server.User) bool {
-		canConnect := len(u.AllowedConnectionTypes) == 0 || slices.ContainsFunc(connectionTypes, func(name string) bool {
-			_, ok := u.AllowedConnectionTypes[name]
-			return ok
-		})
-		return u.Username == noAuthUser && canConnect && (u.Account == nil || u.Account.Name == server.DEFAULT_GLOBAL_ACCOUNT)
-	})
-}
-
-// OpenPort is a listener of the embedded server on which clients can reach natstomp's messages without a login.
-type OpenPort struct {
-	// Protocol is "native NATS", "MQTT" or "NATS WebSocket".
-	Protocol string
-	// Address is the bound host:port.
-	Address string
-}
-
-// findOpenPorts needs the options of a started server, which has filled in the ports and may have added a user for
-// anonymous clients.
-func (b *Broker) findOpenPorts(opts *server.Options) (ports []OpenPort) {
-	if b.hasClientPort && allowsAnonymousClients(opts) {
-		ports = append(ports, OpenPort{"native NATS", b.NativeClientAddress()})
-	}
-	// The login settings of a listener replace those of the server.
-	if l := &opts.MQTT; l.Port != 0 && l.Username == "" && l.Token == "" && !requiresCertificate(l.TLSConfig) &&
-		needsNoLogin(opts, cmp.Or(l.NoAuthUser, opts.NoAuthUser), "MQTT") {
-		ports = append(ports, OpenPort{"MQTT", net.JoinHostPort(l.Host, strconv.Itoa(l.Port))})
-	}
-	if l := &opts.Websocket; l.Port != 0 && l.Username == "" && l.Token == "" && !requiresCertificate(l.TLSConfig) &&
-		needsNoLogin(opts, cmp.Or(l.NoAuthUser, opts.NoAuthUser), "WEBSOCKET", "MQTT_WS") {
-		ports = append(ports, OpenPort{"NATS WebSocket", net.JoinHostPort(l.Host, strconv.Itoa(l.Port))})
-	}
-	return ports
+	return nil
 }
 
 // checkPortsAreFree returns an error if the client port or the cluster port is in use, which nats-server would only

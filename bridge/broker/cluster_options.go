@@ -1,6 +1,7 @@
 package broker
 
 import (
+	"bytes"
 	"crypto/rand"
 	"crypto/tls"
 	"crypto/x509"
@@ -44,7 +45,7 @@ func addClusterOptions(opts *server.Options, cfg config.Cluster) (err error) {
 	if c.Host, c.Port, err = splitAddress(cfg.Listen); err != nil {
 		return fmt.Errorf("cluster.listen: %w", err)
 	}
-	if c.TLSConfig, err = newRouteTLSConfig(cfg.TLS); err != nil {
+	if c.TLSConfig, err = newRouteTLSConfig(cfg); err != nil {
 		return fmt.Errorf("cluster.tls: %w", err)
 	}
 	c.Name, c.Advertise = clusterName, cfg.Advertise
@@ -92,9 +93,10 @@ func addClusterUsers(opts *server.Options) {
 	opts.Users = append(opts.Users, &server.User{Username: systemUser, Password: rand.Text(), Account: system})
 }
 
-// newRouteTLSConfig returns the configuration for both ends of a route, or nil if files is empty. The certificate is
+// newRouteTLSConfig returns the configuration for both ends of a route, or nil without TLS. The certificate is
 // read for each handshake, so that a renewed certificate needs no restart.
-func newRouteTLSConfig(files config.ClusterTLS) (*tls.Config, error) {
+func newRouteTLSConfig(cfg config.Cluster) (*tls.Config, error) {
+	files := cfg.TLS
 	if files == (config.ClusterTLS{}) {
 		return nil, nil
 	}
@@ -102,7 +104,8 @@ func newRouteTLSConfig(files config.ClusterTLS) (*tls.Config, error) {
 		certificate, err := tls.LoadX509KeyPair(files.CertFile, files.KeyFile)
 		return &certificate, err
 	}
-	if _, err := loadCertificate(); err != nil {
+	certificate, err := loadCertificate()
+	if err != nil {
 		return nil, err
 	}
 	pem, err := os.ReadFile(files.CAFile)
@@ -113,9 +116,43 @@ func newRouteTLSConfig(files config.ClusterTLS) (*tls.Config, error) {
 	if !authorities.AppendCertsFromPEM(pem) {
 		return nil, fmt.Errorf("%s contains no certificate", files.CAFile)
 	}
+	if err := verifyNodeCertificate(certificate, authorities, cfg); err != nil {
+		return nil, fmt.Errorf("the other nodes would refuse %s: %w (it must come from the authority in ca_file, "+
+			"allow serverAuth and clientAuth, and name this node's host)", files.CertFile, err)
+	}
 	return &tls.Config{
 		MinVersion: tls.VersionTLS13, ClientAuth: tls.RequireAndVerifyClientCert, ClientCAs: authorities, RootCAs: authorities,
 		GetCertificate:       func(*tls.ClientHelloInfo) (*tls.Certificate, error) { return loadCertificate() },
 		GetClientCertificate: func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return loadCertificate() },
 	}, nil
+}
+
+// verifyNodeCertificate checks a certificate as the other nodes do, at both ends of a route.
+func verifyNodeCertificate(certificate *tls.Certificate, authorities *x509.CertPool, cfg config.Cluster) error {
+	chain, err := x509.ParseCertificates(bytes.Join(certificate.Certificate, nil))
+	if err != nil {
+		return err
+	}
+	options := x509.VerifyOptions{Roots: authorities, Intermediates: x509.NewCertPool()}
+	for _, c := range chain[1:] {
+		options.Intermediates.AddCert(c)
+	}
+	for _, usage := range []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth} {
+		options.KeyUsages = []x509.ExtKeyUsage{usage} // Verify would accept any one of several usages.
+		if _, err := chain[0].Verify(options); err != nil {
+			return err
+		}
+	}
+	for _, address := range append([]string{cfg.Advertise}, cfg.Routes...) {
+		if host, _, err := splitAddress(address); err == nil && chain[0].VerifyHostname(host) == nil {
+			return nil
+		}
+	}
+	return errors.New("the certificate names no host in cluster.routes")
+}
+
+// CheckClusterTLS returns an error if a node could not join its cluster with the current files of cfg.TLS.
+func CheckClusterTLS(cfg config.Cluster) error {
+	_, err := newRouteTLSConfig(cfg)
+	return err
 }

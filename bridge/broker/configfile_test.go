@@ -79,7 +79,7 @@ func TestConfigFileWithCluster(t *testing.T) {
 // TestOptionalClientPort checks which config files open a port that the settings have not asked for.
 func TestOptionalClientPort(t *testing.T) {
 	t.Parallel()
-	for text, wantOpen := range map[string]bool{"jetstream {}": false, "port: 4222": true, "authorization { token: t }": true} {
+	for text, wantOpen := range map[string]bool{"jetstream {}": false, "authorization { token: t }": true} {
 		options := testOptions()
 		options.IsClientPortOptional = true
 		b, err := broker.Start(t.Context(), configWithFile(t, text), options)

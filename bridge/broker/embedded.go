@@ -7,13 +7,16 @@ import (
 	"fmt"
 	"io/fs"
 	"log/slog"
+	"maps"
 	"os"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"time"
 
+	"github.com/nats-io/nats-server/v2/conf"
 	"github.com/nats-io/nats-server/v2/server"
 	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
@@ -183,7 +186,6 @@ func serverOptions(cfg config.EmbeddedNATS, o Options) (opts *server.Options, ha
 		opts.ServerName = "natstomp"
 	}
 	opts.NoSigs = true
-	opts.NoSystemAccount = false
 	opts.JetStream = true
 	opts.JetStreamMaxStore = unlimitedStorageBytes
 	opts.JetStreamMaxMemory = unlimitedStorageBytes
@@ -202,18 +204,36 @@ func serverOptions(cfg config.EmbeddedNATS, o Options) (opts *server.Options, ha
 	return opts, hasClientPort, err
 }
 
+// configFileKeys are the top-level keys that a NATS configuration file may have. checkPortLogins must know every port
+// that they can open.
+var configFileKeys = []string{
+	"accounts", "authorization", "http", "jetstream", "max_connections", "mqtt", "no_auth_user", "server_name", "tls", "websocket",
+}
+
 // readConfigFile returns the options in a NATS configuration file. If path is empty, no option is set.
 func readConfigFile(path string) (*server.Options, error) {
 	opts := &server.Options{}
-	switch err := opts.ProcessConfigFile(path); {
-	case err != nil:
-		return nil, err
-	case opts.Cluster.Port != 0 || opts.Cluster.Name != "" || len(opts.Routes) > 0:
-		return nil, errors.New("the file must not have a cluster block; use the settings cluster.listen and cluster.routes instead")
-	case len(opts.TrustedOperators) > 0 || len(opts.TrustedKeys) > 0:
-		return nil, errors.New("the embedded server does not support an operator; use external NATS instead")
+	if path == "" {
+		return opts, nil
 	}
-	return opts, nil
+	values, err := conf.ParseFileWithChecks(path) // The result has the keys of included files too.
+	if err != nil {
+		return nil, err
+	}
+	for _, key := range slices.Sorted(maps.Keys(values)) {
+		if !slices.Contains(configFileKeys, strings.ToLower(key)) && isServerSetting(key) {
+			return nil, fmt.Errorf("%q is not supported (the file can set %s; for the rest, use natstomp's own settings, "+
+				"such as nats.embedded.listen and cluster.listen, or external NATS)", key, strings.Join(configFileKeys, ", "))
+		}
+	}
+	return opts, opts.ProcessConfigFile(path)
+}
+
+// isServerSetting reports whether nats-server knows a top-level key. Any other key can only define a variable. A known
+// key takes effect even if the file also uses it as a variable.
+func isServerSetting(key string) bool {
+	err := new(server.Options).ProcessConfigString(fmt.Sprintf("%q: 0", key))
+	return err == nil || !strings.Contains(err.Error(), fmt.Sprintf("unknown field %q", key))
 }
 
 // addUsers adds the configured users. If the server then requires a login, addUsers also adds an internal user with a

@@ -76,7 +76,7 @@ func TestReplySubjectIsReusedForSameStream(t *testing.T) {
 		"the same stream":                   {firstStream: "S", secondStream: "S", wantSameSubject: true},
 		"neither request names a stream":    {},
 		"the first request names no stream": {secondStream: "S"},
-		"there may be leaf nodes":           {configFile: rig.WriteFile(t, "nats.conf", "max_connections: 100"), firstStream: "S", secondStream: "S"},
+		"there may be other accounts":       {configFile: rig.WriteFile(t, "nats.conf", "max_connections: 100"), firstStream: "S", secondStream: "S"},
 	} {
 		cfg := testConfig(t)
 		cfg.Embedded.ConfigFile = tt.configFile

@@ -40,9 +40,9 @@ const (
 	SettingsRejected Kind = "settings_rejected"
 	// FailedListener means that an optional listener failed to start. The key is the name of the listener.
 	FailedListener Kind = "failed_listener"
-	// OpenNATSPort means that a port of the embedded NATS server needs no login, although STOMP clients must log in.
-	// The key is the address.
-	OpenNATSPort Kind = "open_nats_port"
+	// UnusableCertificate means that the node would refuse to start with its current certificate files. The key is
+	// "cluster.tls" or "authorities".
+	UnusableCertificate Kind = "unusable_certificate"
 	// ExpiringCertificate means that a certificate in use expires soon or has expired. The key is the setting that
 	// names the certificate.
 	ExpiringCertificate Kind = "expiring_certificate"
@@ -64,7 +64,7 @@ const (
 
 // kinds lists all kinds.
 var kinds = []Kind{
-	SettingsRejected, FailedListener, OpenNATSPort, ExpiringCertificate,
+	SettingsRejected, FailedListener, UnusableCertificate, ExpiringCertificate,
 	OverlappingStream, BrokenBinding,
 	WaitingTransaction,
 	WeakDurability, OfflineStream, UnreachableMessages, LostStream, DamagedFile,

@@ -47,9 +47,6 @@ func formatStartupBanner(build buildInfo, config settings.LoadedConfig, status c
 	if natsStatus.Mode != "external" {
 		addLine("nats", "embedded nats-server "+natsStatus.ServerVersion+", data directory "+natsStatus.StoreDir)
 		addLine("nats clients", describeNATSListener(natsStatus.ClientAddress, config.Config.NATS.Embedded.Listen, hasGateway))
-		for _, warning := range natsStatus.OpenPortWarnings {
-			addLine("warning", warning)
-		}
 	} else {
 		addLine("nats", describeExternalNATS(natsStatus))
 	}

@@ -1,11 +1,14 @@
 package main
 
 import (
+	"crypto/x509"
+	"net"
 	"os"
 	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/natstomp/natstomp/test/fixture/rig"
 )
@@ -20,26 +23,36 @@ func TestCheckConfigAgreesWithServe(t *testing.T) {
 	keyPair := func(prefix, key string) string {
 		return " --" + prefix + "-cert-file " + cert + " --" + prefix + "-key-file " + key
 	}
+	nodeCert := func(signer *rig.Issuer, ip string, usages ...x509.ExtKeyUsage) string {
+		template := x509.Certificate{IPAddresses: []net.IP{net.ParseIP(ip)}, ExtKeyUsage: usages}
+		cert, key := rig.WriteKeyPair(t, signer.Sign(template, time.Now().Add(time.Hour)))
+		return " --cluster-tls-cert-file " + cert + " --cluster-tls-key-file " + key +
+			" --cluster-tls-ca-file " + rig.WriteFile(t, "ca.pem", string(rig.Authority().PEM()))
+	}
 	const (
 		cluster  = "--cluster-listen 127.0.0.1:1 --cluster-routes 127.0.0.1:1,127.0.0.1:2,127.0.0.1:3 NATSTOMP_CLUSTER_TOKEN=0123456789abcdef"
 		external = "--nats-url nats://127.0.0.1:1"
-		tls      = "--listeners-tls-address 127.0.0.1:0"
+		tls      = "--listeners-tls-address 127.0.0.1:0 --listeners-tcp-address off"
 	)
 	for _, tt := range []struct{ settings, want string }{
 		{"--limits-body 5", "needs a unit"},
 		{natsFile("nonsense: 1"), `unknown field "nonsense"`},
-		{natsFile("cluster { port: 6222 }"), "must not have a cluster block"},
+		{natsFile("cluster { port: 6222 }"), `"cluster" is not supported`},
 		{natsFile(`server_name: "a b"`), "cannot contain spaces"},
-		{natsFile("trusted: OBYEOZQ46VZMFMNETBAW2H6VGDSOBLP67VUEZJ5LPR3PIZBWWRIY4UI4"), "does not support an operator"},
+		{natsFile("trusted: OBYEOZQ46VZMFMNETBAW2H6VGDSOBLP67VUEZJ5LPR3PIZBWWRIY4UI4"), `"trusted" is not supported`},
 		{natsFile("no_auth_user: nobody"), "no_auth_user"},
 		{natsFile("websocket { port: -1 }"), "websocket requires TLS"},
-		{natsFile("system_account: missing"), "error resolving system account"},
-		{natsFile("jetstream {}") + " --nats-embedded-listen 0.0.0.0:0", "NATS clients need no credentials"},
+		{natsFile("mqtt { port: -1 }"), "the MQTT port is reachable from other machines"},
+		{natsFile("jetstream {}") + " --nats-embedded-listen 0.0.0.0:0", "the direct NATS port is reachable from other machines"},
 		{"--auth-mode users --auth-users-file " + junk + " --nats-embedded-listen 127.0.0.1:0 --allow-insecure", "use listeners.nats"},
 		{cluster + natsFile("jetstream { key: secret }"), "does not support JetStream encryption"},
 		{cluster + natsFile("authorization { token: secret }"), "supports only users"},
 		{cluster + keyPair("cluster-tls", otherKey) + " --cluster-tls-ca-file " + cert, "cluster.tls: tls: private key does not match"},
 		{cluster + keyPair("cluster-tls", key) + " --cluster-tls-ca-file " + junk, "contains no certificate"},
+		{cluster + nodeCert(rig.Authority(), "127.0.0.1", x509.ExtKeyUsageServerAuth), "incompatible key usage"},
+		{cluster + nodeCert(rig.Authority(), "127.0.0.1", x509.ExtKeyUsageClientAuth), "incompatible key usage"},
+		{cluster + nodeCert(rig.NewIssuer(), "127.0.0.1"), "unknown authority"},
+		{cluster + nodeCert(rig.Authority(), "192.0.2.1"), "names no host"},
 		{tls + keyPair("listeners-tls", otherKey), "listeners.tls: reading the certificate"},
 		{tls + keyPair("listeners-tls", key) + " --listeners-tls-client-ca-file " + junk, "contains no certificate"},
 		{"--listeners-wss-address 127.0.0.1:0" + keyPair("listeners-wss", junk), "listeners.wss: reading the certificate"},

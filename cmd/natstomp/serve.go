@@ -18,6 +18,7 @@ import (
 	"github.com/natstomp/natstomp/connector"
 	"github.com/natstomp/natstomp/connector/auth"
 	"github.com/natstomp/natstomp/connector/logging"
+	"github.com/natstomp/natstomp/connector/resolve"
 )
 
 // stopTimeout is the longest time that a graceful shutdown may take.
@@ -118,7 +119,7 @@ var _ server = (*connector.Server)(nil)
 // serve sets up logging and tracing, creates the server, and runs it until a signal arrives.
 func serve(p cli.Process, config settings.LoadedConfig, signals, reloadSignals <-chan os.Signal) (err error) {
 	build := currentBuildInfo()
-	if c := config.Config; c.AllowInsecure && c.Auth.Mode == "none" && !config.IsTemporary {
+	if c := config.Config; c.AllowInsecure && c.Auth.Mode == "none" && len(resolve.ClientCAFiles(c.Listeners)) == 0 && !config.IsTemporary {
 		// The write error is ignored, so that the server starts even if this warning cannot be printed.
 		_ = cli.WriteWithTimeout(p.Stdout, "WARNING: natstomp accepts clients without authentication (allow_insecure is true and auth.mode is none)\n")
 	}

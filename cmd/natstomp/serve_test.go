@@ -173,13 +173,6 @@ ready
 	}
 }
 
-func TestBannerWarnsOfOpenPorts(t *testing.T) {
-	status := connector.Status{NATS: connector.NATSStatus{OpenPortWarnings: []string{"MQTT is open"}}}
-	if out := formatStartupBanner(buildInfo{}, settings.LoadedConfig{}, status, ""); !strings.Contains(out, "  warning        MQTT is open\n") {
-		t.Errorf("got\n%s", out)
-	}
-}
-
 func TestBannerNamesGatewayIfLoginsCloseDirectPort(t *testing.T) {
 	for listen, want := range map[string]bool{"auto": true, "off": false} {
 		var config settings.LoadedConfig

@@ -30,6 +30,8 @@ const (
 type Config struct {
 	// Auth holds the settings. The caller must not modify its slices afterwards.
 	config.Auth
+	// RequiresCertificate makes ModeNone refuse clients without a certificate.
+	RequiresCertificate bool
 	// RootCAs are the CAs trusted for the JWKS URL. The default is the system's pool.
 	RootCAs *x509.CertPool
 	// Logger receives records about reloads, keys and failures of the directory. By default they are discarded.
@@ -52,6 +54,8 @@ type Service struct {
 
 	mu        sync.Mutex
 	reloadErr error // guarded by mu; the error of the last Reload
+
+	requiresCertificate bool
 }
 
 // New reads the configured files and returns a Service. The error lists every problem on its own line and contains no
@@ -60,6 +64,7 @@ func New(cfg Config) (*Service, error) { return newService(cfg, time.Now) }
 
 func newService(cfg Config, now func() time.Time) (*Service, error) {
 	s := &Service{mode: cfg.Mode, defaultUser: cfg.DefaultUser, log: cfg.Logger, onUsersReload: cfg.OnUsersReload, pollInterval: watchInterval}
+	s.requiresCertificate = cfg.RequiresCertificate
 	if s.log == nil {
 		s.log = slog.New(slog.DiscardHandler)
 	}
@@ -106,6 +111,8 @@ func (s *Service) Authenticate(ctx context.Context, c Credentials) (Identity, er
 	switch {
 	case c.Certificate != nil && (s.mode == ModeNone || c.Passcode == "" && !hasHandshakeToken):
 		return identityFromCertificate(c.Certificate)
+	case s.mode == ModeNone && s.requiresCertificate:
+		return Identity{}, newRefusedError(CodeInvalidIdentity, "the client has no certificate")
 	case s.mode == ModeNone:
 		return Identity{Name: cmp.Or(c.ClientID, c.Login), Source: SourceNone}, nil
 	case s.acceptsOnlyTokens() || hasHandshakeToken || s.tokenVerifier != nil && LooksLikeJWT(token):

@@ -87,9 +87,8 @@ type EmbeddedNATS struct {
 	StoreDir string `yaml:"store_dir"`
 	// Listen is the host:port on which the embedded NATS server accepts native NATS clients, which use the NATS
 	// protocol instead of STOMP. The value "off" disables the port. The value "auto" means 127.0.0.1:4222, or "off" if
-	// STOMP clients must log in, native clients need no login, and nats.embedded.config_file names no port. Port 0
-	// selects a free port. Unless auth.mode is "none", an address requires nats.embedded.users or
-	// nats.embedded.config_file. Default "auto".
+	// STOMP clients must log in and there are no users for native clients. Port 0 selects a free port. If STOMP clients
+	// must log in, an address requires users in nats.embedded.users or nats.embedded.config_file. Default "auto".
 	Listen string `yaml:"listen"`
 	// Users are the credentials with which native NATS clients log in. Each entry has the form name:password. Default
 	// none.
@@ -99,6 +98,6 @@ type EmbeddedNATS struct {
 	// (lost on restart). A cluster always syncs to disk. Default fsync.
 	Durability string `yaml:"durability"`
 	// ConfigFile is the path of a file with additional settings for the embedded NATS server, in the configuration
-	// format of NATS. Default empty.
+	// format of NATS. Only some of its blocks are accepted. Default empty.
 	ConfigFile string `yaml:"config_file"`
 }

@@ -2,8 +2,6 @@ package resolve
 
 import (
 	"net"
-	"path/filepath"
-	"slices"
 	"strings"
 )
 
@@ -37,11 +35,6 @@ func (v *validator) checkAdminLogins(c ValidationInput) {
 	}
 	if c.Auth.HasMethod("jwt") && c.Auth.JWT.Audience == "" {
 		v.addError("auth.jwt.audience", "", "is required with "+path, "otherwise a token for any other application could sign in")
-	}
-	clientCAFiles := []string{filepath.Clean(c.Listeners.TLS.ClientCAFile), filepath.Clean(c.Listeners.NATS.ClientCAFile)}
-	if l.ClientCAFile != "" && slices.Contains(clientCAFiles, filepath.Clean(l.ClientCAFile)) {
-		v.addQuotedError("listeners.admin.client_ca_file", l.ClientCAFile, "would give every client with a certificate full access",
-			"use another authority than in listeners.tls.client_ca_file and listeners.nats.client_ca_file")
 	}
 	host, _, _ := net.SplitHostPort(l.Address) // checkListeners reports an invalid address.
 	if c.Auth.Mode != "jwt" && l.CertFile == "" && !c.AllowInsecure && !(endpoint{host: host}).isLoopback() {

@@ -10,6 +10,9 @@ import (
 // maxNodeNameBytes is the maximum length of cluster.name.
 const maxNodeNameBytes = 64
 
+// exampleClusterToken is the default in docker-compose.yml.
+const exampleClusterToken = "insecure-example-token"
+
 // checkCluster checks the cluster section. It returns the endpoint of cluster.listen, and true if that is valid.
 func (v *validator) checkCluster(c ValidationInput) (endpoint, bool) {
 	cluster := c.Cluster
@@ -43,10 +46,12 @@ func (v *validator) checkCluster(c ValidationInput) (endpoint, bool) {
 	case !ok:
 	case e.port == 0:
 		v.addQuotedError(e.path, cluster.Listen, "must have a fixed port", "the usual port is 6222")
+	case cluster.Token == exampleClusterToken && c.requiresLogin():
+		v.addError("cluster.token", "", "is the public example token, with which anyone could bypass the login", hint)
 	case cluster.Token != "" || hasTLS:
 	case !e.isLoopback():
 		v.addError("cluster.token", "", "is required, because cluster.listen is reachable from other machines", hint)
-	case c.Auth.Mode != "none" || c.HasLoginHook || len(c.NATS.Embedded.Users) > 0 ||
+	case c.requiresLogin() || len(c.NATS.Embedded.Users) > 0 ||
 		c.NATS.Embedded.ConfigFile != "" || len(c.Listeners.Admin.Tokens) > 0 || c.Listeners.Admin.ClientCAFile != "":
 		v.addError("cluster.token", "", "is required, because a local program could otherwise bypass the login through cluster.listen", hint)
 	}

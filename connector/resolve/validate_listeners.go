@@ -15,6 +15,21 @@ import (
 // isDisabled reports whether an address or path is a value that disables its listener or feature.
 func isDisabled(address string) bool { return address == "" || address == "off" }
 
+// ClientCAFiles returns the client_ca_file of each enabled listener that asks STOMP or NATS clients for a certificate.
+func ClientCAFiles(l config.Listeners) (files []string) {
+	for _, listener := range []config.TLSListener{l.TLS, l.NATS} {
+		if !isDisabled(listener.Address) && listener.ClientCAFile != "" {
+			files = append(files, listener.ClientCAFile)
+		}
+	}
+	return files
+}
+
+// requiresLogin reports whether clients must log in, with any method.
+func (c ValidationInput) requiresLogin() bool {
+	return c.Auth.Mode != "none" || c.HasLoginHook || len(ClientCAFiles(c.Listeners)) > 0
+}
+
 // endpoint is a parsed listen address, together with the path of the setting that it comes from.
 type endpoint struct {
 	path string
@@ -86,13 +101,14 @@ func (v *validator) checkListeners(c ValidationInput) {
 	listeners := []struct {
 		name, address string
 		proxyNetworks []string
+		hasOwnLogin   bool
 	}{
-		{"tcp", l.TCP.Address, l.TCP.ProxyProtocol},
-		{"tls", l.TLS.Address, l.TLS.ProxyProtocol},
-		{"ws", l.WS.Address, l.WS.ProxyProtocol},
-		{"wss", l.WSS.Address, l.WSS.ProxyProtocol},
-		{"nats", l.NATS.Address, l.NATS.ProxyProtocol},
-		{"admin", l.Admin.Address, l.Admin.ProxyProtocol},
+		{"tcp", l.TCP.Address, l.TCP.ProxyProtocol, false},
+		{"tls", l.TLS.Address, l.TLS.ProxyProtocol, l.TLS.ClientCAFile != ""},
+		{"ws", l.WS.Address, l.WS.ProxyProtocol, false},
+		{"wss", l.WSS.Address, l.WSS.ProxyProtocol, false},
+		{"nats", l.NATS.Address, l.NATS.ProxyProtocol, l.NATS.ClientCAFile != ""},
+		{"admin", l.Admin.Address, l.Admin.ProxyProtocol, true},
 	}
 	var endpoints []endpoint
 	for _, listener := range listeners {
@@ -109,7 +125,12 @@ func (v *validator) checkListeners(c ValidationInput) {
 		if !ok {
 			continue
 		}
-		if c.Auth.Mode == "none" && !c.HasLoginHook && !c.AllowInsecure && !e.isLoopback() {
+		switch {
+		case c.Auth.Mode != "none" || c.HasLoginHook:
+		case c.requiresLogin() && !listener.hasOwnLogin:
+			v.addQuotedError(path, listener.address, "does not ask for a client certificate, which is the only login",
+				`set it to "off", or set auth.mode; listeners.tls and listeners.nats can have a client_ca_file`)
+		case !c.requiresLogin() && !c.AllowInsecure && !e.isLoopback():
 			v.addQuotedError(path, listener.address, "is reachable from other machines, but authentication is disabled",
 				"set auth.mode, use a loopback address such as 127.0.0.1:"+strconv.Itoa(e.port)+", or set allow_insecure: true")
 		}

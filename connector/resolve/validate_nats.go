@@ -129,8 +129,8 @@ func (v *validator) checkEmbeddedListen(c ValidationInput) (endpoint, bool) {
 	mayRequireLogin := len(n.Embedded.Users) > 0 || n.Embedded.ConfigFile != ""
 	switch {
 	case mayRequireLogin:
-	case c.Auth.Mode != "none":
-		v.addQuotedError(path, n.Embedded.Listen, "would let NATS clients bypass the login of auth.mode",
+	case c.requiresLogin():
+		v.addQuotedError(path, n.Embedded.Listen, "would let NATS clients bypass the login of STOMP clients",
 			"remove it and use listeners.nats, which applies the logins and the policy; "+
 				"for fully trusted services, set nats.embedded.users or nats.embedded.config_file")
 	case !c.AllowInsecure && !e.isLoopback():

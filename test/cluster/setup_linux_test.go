@@ -31,7 +31,7 @@ func TestStartOrder(t *testing.T) {
 	argsFor := func(signer *rig.Issuer) []string {
 		cert, key := signer.ServerCertFiles(t)
 		return []string{
-			"--cluster-tls-ca-file", rig.WriteFile(t, "ca.pem", string(issuer.PEM())),
+			"--cluster-tls-ca-file", rig.WriteFile(t, "ca.pem", string(issuer.PEM())+string(signer.PEM())),
 			"--cluster-tls-cert-file", cert, "--cluster-tls-key-file", key,
 		}
 	}

@@ -32,6 +32,7 @@ func TestReportCertificatesOfClients(t *testing.T) {
 	clientCert, clientKey := rig.WriteKeyPair(t, rig.Authority().ClientCert(t, "spiffe://example.org/billing", time.Now().Add(time.Hour)))
 	policyFile := rig.WriteFile(t, "policy.csv", "p, spiffe://example.org/billing, queues, billing, *, allow\n")
 	srv := testserver.Start(t, "--listeners-tls-address", "127.0.0.1:0", "--listeners-tls-cert-file", cert,
+		"--listeners-tcp-address", "off", "--listeners-ws-address", "off", "--nats-embedded-listen", "off",
 		"--listeners-tls-key-file", key, "--listeners-tls-client-ca-file", caFile, "--authz-policy", policyFile)
 	host, port, _ := strings.Cut(srv.TLSAddr, ":")
 	run := func(name string, args ...string) error {

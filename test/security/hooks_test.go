@@ -9,7 +9,6 @@ import (
 	"testing"
 
 	"github.com/natstomp/natstomp/connector"
-	"github.com/natstomp/natstomp/test/fixture/natstest"
 	"github.com/natstomp/natstomp/test/fixture/rig"
 )
 
@@ -141,15 +140,15 @@ func TestUserDataIsPrivate(t *testing.T) {
 }
 
 func TestLoginHookClosesNATSPort(t *testing.T) {
-	portAddress := func(listen string) string {
-		return startHookServer(t, func(cfg *connector.Config) {
-			cfg.Hooks.Login, cfg.NATS.Embedded.Listen = acceptLogin, listen
-		}).Status().NATS.ClientAddress
-	}
-	if address := portAddress(connector.DefaultConfig().NATS.Embedded.Listen); address != "" {
+	s := startHookServer(t, func(cfg *connector.Config) { cfg.Hooks.Login, cfg.NATS.Embedded.Listen = acceptLogin, "auto" })
+	if address := s.Status().NATS.ClientAddress; address != "" {
 		t.Errorf("NATS listens on %s by default", address)
 	}
-	natstest.Connect(t, "nats://"+portAddress("127.0.0.1:0"))
+	cfg := rig.Config(t.TempDir())
+	cfg.Hooks.Login, cfg.NATS.Embedded.Listen = acceptLogin, "127.0.0.1:0"
+	if err := cfg.Validate(); err == nil || !strings.Contains(err.Error(), "nats.embedded.listen") {
+		t.Errorf("a port without users: got %v", err)
+	}
 }
 
 func TestLoginHookProtectsAdminListener(t *testing.T) {

@@ -39,7 +39,7 @@ func startPolicyServer(t *testing.T, policy string, configure func(*connector.Co
 		if configure != nil {
 			configure(cfg)
 		}
-		if cfg.Auth.Mode != "none" && len(cfg.NATS.Embedded.Users) == 0 {
+		if (cfg.Auth.Mode != "none" || cfg.Hooks.Login != nil) && len(cfg.NATS.Embedded.Users) == 0 {
 			cfg.NATS.Embedded.Listen = "off"
 		}
 	})

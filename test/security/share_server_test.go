@@ -33,7 +33,7 @@ func startNode(t *testing.T, configure func(*connector.Config)) node {
 	t.Helper()
 	return node{t: t, Server: rig.Start(t, func(cfg *connector.Config) {
 		cfg.Limits.Queues, cfg.Limits.Durables = limit, limit
-		cfg.NATS.Embedded.Listen = "127.0.0.1:0"
+		cfg.NATS.Embedded.Listen, cfg.NATS.Embedded.Users = "127.0.0.1:0", []string{"native:secret"}
 		cfg.Hooks.Login = func(_ context.Context, l *connector.Login) (*connector.User, error) {
 			return &connector.User{Name: l.Name}, nil
 		}
@@ -131,7 +131,7 @@ func (n node) createIdleQueue(user, destination string) {
 
 func (n node) jetStream() jetstream.JetStream {
 	n.t.Helper()
-	_, js := natstest.Connect(n.t, "nats://"+n.Status().NATS.ClientAddress)
+	_, js := natstest.Connect(n.t, "nats://native:secret@"+n.Status().NATS.ClientAddress)
 	return js
 }
 

@@ -51,7 +51,9 @@ func (l *loader) loadTemporary() {
 	}
 	natsUsers, _ := l.valuesByPath["nats.embedded.users"].([]string)
 	hasNATSLogin := len(natsUsers) > 0 || l.currentStringValue("nats.embedded.config_file") != ""
-	if l.currentStringValue("auth.mode") != "none" && !hasNATSLogin && l.sources["nats.embedded.listen"].kind != sourceKindFlag {
+	requiresLogin := l.currentStringValue("auth.mode") != "none" ||
+		l.currentStringValue("listeners.tls.client_ca_file") != "" || l.currentStringValue("listeners.nats.client_ca_file") != ""
+	if requiresLogin && !hasNATSLogin && l.sources["nats.embedded.listen"].kind != sourceKindFlag {
 		l.set("nats.embedded.listen", "off", override) // An address would be invalid.
 	}
 	if _, isSet := l.valuesByPath["nats.embedded.durability"]; !isSet {

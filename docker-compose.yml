@@ -20,7 +20,7 @@
 name: natstomp
 
 x-environment: &environment
-  # The nodes log in to each other with this password. The default is public, so set your own outside of a trial.
+  # The nodes log in to each other with this password. The default is public, and is refused once logins are on.
   NATSTOMP_CLUSTER_TOKEN: ${NATSTOMP_CLUSTER_TOKEN:-insecure-example-token}
 
 x-node: &node

@@ -27,6 +27,7 @@
 # make bench-peers    compares natstomp with RabbitMQ and ActiveMQ, and updates docs/benchmarks.md and the README (needs
 #                     ActiveMQ, RabbitMQ 4.2 and an idle machine; see that page); PART=single, cluster or backlog runs one
 #                     part, and BASELINE=path also measures another natstomp executable
+# make vulncheck      looks for known vulnerabilities in the program, its modules and Go (needs network access)
 # make dist           builds the release archives, Debian packages and Helm chart in dist/ (see deploy/release/build.sh)
 # make docs           builds the documentation site in .build/site (needs npm, and micromamba or mkdocs-material)
 # make fmt            formats the Go code and the web UI's JavaScript; like make lint, it needs npm
@@ -203,6 +204,13 @@ bench-scale: $(if $(TEST_BINARY),,binary)
 
 bench-peers: binary
 	TEST_BINARY='$(BINARY)' $(GO) run ./test/peers -part '$(PART)' -baseline '$(BASELINE)'
+
+GOVULNCHECK_VERSION := 1.11.0
+GOVULNCHECK ?= $(GO) run golang.org/x/vuln/cmd/govulncheck@v$(GOVULNCHECK_VERSION)
+
+.PHONY: vulncheck
+vulncheck:
+	$(GOVULNCHECK) ./cmd/natstomp ./connector
 
 dist:
 	GO='$(GO)' GOFLAGS='$(USER_GOFLAGS)' deploy/release/build.sh

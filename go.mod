@@ -1,6 +1,8 @@
 module github.com/natstomp/natstomp
 
-go 1.26.8
+go 1.26.0
+
+toolchain go1.26.12
 
 require (
 	github.com/HdrHistogram/hdrhistogram-go v1.4.0
@@ -72,6 +74,6 @@ require (
 	golang.org/x/tools v0.51.0 // indirect
 	google.golang.org/genproto/googleapis/api v0.0.0-20260803160001-6ac0973c030d // indirect
 	google.golang.org/genproto/googleapis/rpc v0.0.0-20260803160001-6ac0973c030d // indirect
-	google.golang.org/grpc v1.83.0 // indirect
+	google.golang.org/grpc v1.83.2 // indirect
 	google.golang.org/protobuf v1.36.12 // indirect
 )

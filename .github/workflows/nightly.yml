@@ -1,4 +1,4 @@
-# Runs make faults and make matrix every night, and keeps the logs and the data of failed tests.
+# Runs make vulncheck, make faults and make matrix every night, and keeps the logs and the data of failed tests.
 name: Nightly
 
 on:
@@ -10,6 +10,18 @@ permissions:
   contents: read
 
 jobs:
+  vulncheck:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 15
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          persist-credentials: false
+      - uses: actions/setup-go@v6
+        with:
+          go-version-file: go.mod
+      - run: make vulncheck
+
   test:
     strategy:
       fail-fast: false

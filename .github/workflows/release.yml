@@ -61,6 +61,11 @@ jobs:
           go-version-file: go.mod
           cache: false
 
+      - name: Check that Go is the toolchain of go.mod
+        run: grep -Fx "toolchain $(go env GOVERSION)" go.mod
+
+      - run: make vulncheck
+
       - name: Take the release notes from the changelog
         run: |
           awk -v version="${GITHUB_REF_NAME#v}" \

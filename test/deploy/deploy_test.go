@@ -122,7 +122,7 @@ func TestDockerfile(t *testing.T) {
 			}
 		}
 	}
-	if want := []string{"golang:" + goModValue(t, "\ngo "), "scratch"}; !slices.Equal(baseImages, want) {
+	if want := []string{"golang:" + goModValue(t, "\ntoolchain go"), "scratch"}; !slices.Equal(baseImages, want) {
 		t.Errorf("stages: got %q, want %q", baseImages, want)
 	}
 	if len(user) != 1 || !regexp.MustCompile(`^[1-9][0-9]*:[1-9][0-9]*$`).MatchString(user[0]) {

@@ -35,7 +35,7 @@ type Options struct {
 	Cluster config.Cluster
 	// IsClientPortOptional keeps the embedded server's port for native clients closed, unless it has users or a token.
 	IsClientPortOptional bool
-	// RequiresLogin makes Check refuse a NATS configuration file that leaves a port without a login.
+	// RequiresLogin refuses any port of the embedded server that needs no login.
 	RequiresLogin bool
 	// AllowInsecure allows such a port on an address that other machines can reach, unless RequiresLogin is set.
 	AllowInsecure bool

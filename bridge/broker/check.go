@@ -11,9 +11,8 @@ import (
 	"github.com/natstomp/natstomp/bridge/internal/nodestore"
 )
 
-// Check validates the settings and the files that they name. Call it before Start, which does not check the logins of
-// the embedded server's ports. Check uses neither the store directory nor a port, so it can run next to a started
-// Broker.
+// Check returns the error that Start would return because of the settings or the files that they name. It uses neither
+// the store directory nor a port, so it can run next to a started Broker.
 func Check(cfg Config, o Options) error {
 	if cfg.External() {
 		return checkExternal(cfg)

@@ -92,3 +92,14 @@ func TestOptionalClientPort(t *testing.T) {
 		stopBroker(t, b, nil)
 	}
 }
+
+// TestStartChecksPortLogins checks that Start does not rely on Check, which may have read an earlier file.
+func TestStartChecksPortLogins(t *testing.T) {
+	t.Parallel()
+	options := testOptions()
+	options.RequiresLogin = true
+	_, err := broker.Start(t.Context(), configWithFile(t, "jetstream {}"), options)
+	if err == nil || !strings.Contains(err.Error(), "needs no login") {
+		t.Errorf("got %v", err)
+	}
+}

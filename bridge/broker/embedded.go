@@ -125,6 +125,9 @@ func (b *Broker) startEmbedded(ctx context.Context, opts *server.Options, o Opti
 		return fmt.Errorf("embedded NATS server: %w", err)
 	}
 	b.stopBlockSizing = b.startBlockSizing()
+	if err := checkPortLogins(opts, o); err != nil {
+		return fmt.Errorf("embedded NATS server: %w", err)
+	}
 	if isPortSimulated {
 		if b.simulatedAddr, err = network.Simulated.Forward(b.cfg.Embedded.Listen, b.srv.InProcessConn); err != nil {
 			return err

@@ -32,7 +32,8 @@ func TestReportCertificatesOfClients(t *testing.T) {
 	clientCert, clientKey := rig.WriteKeyPair(t, rig.Authority().ClientCert(t, "spiffe://example.org/billing", time.Now().Add(time.Hour)))
 	policyFile := rig.WriteFile(t, "policy.csv", "p, spiffe://example.org/billing, queues, billing, *, allow\n")
 	srv := testserver.Start(t, "--listeners-tls-address", "127.0.0.1:0", "--listeners-tls-cert-file", cert,
-		"--listeners-tcp-address", "off", "--listeners-ws-address", "off", "--nats-embedded-listen", "off",
+		"--listeners-tcp-address", "off", "--listeners-ws-address", "off",
+		"--nats-embedded-config-file", rig.WriteFile(t, "nats.conf", "authorization { token: secret }"),
 		"--listeners-tls-key-file", key, "--listeners-tls-client-ca-file", caFile, "--authz-policy", policyFile)
 	host, port, _ := strings.Cut(srv.TLSAddr, ":")
 	run := func(name string, args ...string) error {
@@ -64,7 +65,7 @@ func TestReportCertificatesOfClients(t *testing.T) {
 			t.Errorf("%s: with a certificate: %v", name, err)
 		}
 	}
-	_, js := natstest.Connect(t, srv.NATSURL)
+	_, js := natstest.Connect(t, strings.Replace(srv.NATSURL, "//", "//secret@", 1))
 	ctx, cancel := context.WithTimeout(t.Context(), poll.Timeout)
 	defer cancel()
 	name, err := js.StreamNameBySubject(ctx, "stomp.queue.billing")

@@ -82,8 +82,9 @@ func TestChat(t *testing.T) {
 		t.Fatalf("the example does not print how to start a second node: %q", output)
 	}
 	secondURL, _ := startExample(t, "chat", "-join", joinFlagMatch[1])
-	portPattern := regexp.MustCompile(`:\d+\n$`)
-	if command := portPattern.ReplaceAllString(strings.TrimPrefix(output, "To start a second node: "), ":4222\n"); !embeddingDocHasLine(t, command) || !embeddingDocHasLine(t, "go run ./examples/chat\n") {
+	variableParts := regexp.MustCompile(`:\w+@(.+):\d+`)
+	command := variableParts.ReplaceAllString(strings.TrimPrefix(output, "To start a second node: "), ":PASSWORD@$1:4222")
+	if !embeddingDocHasLine(t, command) || !embeddingDocHasLine(t, "go run ./examples/chat\n") {
 		t.Errorf("docs/guides/embedding.md does not have the commands, such as %q", command)
 	}
 	runInChromium(t, "chat", firstURL, secondURL)

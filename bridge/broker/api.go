@@ -8,7 +8,9 @@ import (
 	"slices"
 	"strings"
 	"time"
+	"unicode/utf8"
 
+	"github.com/nats-io/nats-server/v2/server"
 	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
 )
@@ -20,6 +22,14 @@ type APIResponse struct {
 }
 
 func (r *APIResponse) apiResponse() *APIResponse { return r }
+
+// IsValidName reports whether a stream or a JetStream domain can have the given name, or the name is empty. Check a
+// name from the body of a message before it becomes part of a subject or a path.
+func IsValidName(name []byte) bool {
+	return len(name) <= server.JSMaxNameLen && !slices.ContainsFunc(name, func(c byte) bool {
+		return c <= ' ' || c == 0x7f || c == '.' || c == '*' || c == '>' || c == '/' || c == '\\'
+	}) && utf8.Valid(name)
+}
 
 // APIPrefix returns the subject prefix of the JetStream API, including the trailing dot.
 func (b *Broker) APIPrefix() string {

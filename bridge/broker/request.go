@@ -107,6 +107,9 @@ func (c *Conn) handleResponse(m *nats.Msg) {
 		c.requests.completeRequest(m.Subject, m, nil)
 		return
 	}
+	if !IsValidName(parsePubAckStreamName(m.Data)) {
+		return // This is not a PubAck. For example, a native subscriber has echoed the client's body.
+	}
 	c.heldResponseCount.Add(1)
 	deferral := c.requests.takeDeferral(m)
 	if deferral.onStored != nil {

@@ -2,6 +2,7 @@ package broker_test
 
 import (
 	"errors"
+	"strings"
 	"testing"
 	"time"
 
@@ -143,5 +144,22 @@ func TestStrayInboxMessagesAreIgnored(t *testing.T) {
 	respond(t, m, "real response")
 	if got := <-result; got.data != "real response" {
 		t.Errorf("got %+v, want the real response", got)
+	}
+}
+
+// TestResponseWithInvalidStreamNameIsIgnored plays a native subscriber that echoes a client's body. The name in that
+// body must reach neither the JetStream API nor the file system.
+func TestResponseWithInvalidStreamNameIsIgnored(t *testing.T) {
+	t.Parallel()
+	for _, name := range []string{strings.Repeat("a", 256), strings.Repeat("a", 5_000), `a\u0000`, "../streams/S/meta.inf"} {
+		b := startWithStream(t, fsyncConfig(t))
+		nextRequest := subscribe(t, b, "echo")
+		result, wantAck := sendRequest(b, "", "echo"), `{"stream":"S","seq":1}`
+		request := nextRequest()
+		respond(t, request, `{"stream":"`+name+`","seq":1}`)
+		respond(t, request, wantAck)
+		if got := <-result; got.data != wantAck {
+			t.Errorf("%.20s: got %.40q (%.80v), want %s", name, got.data, got.err, wantAck)
+		}
 	}
 }

@@ -30,6 +30,10 @@ var (
 // MaxPendingBytes limits how much nats.go buffers for one subscription while its handler is busy.
 const MaxPendingBytes = 64 << 20
 
+// maxPublishSubjectBytes limits a subject and its reply subject together. It is the server's default max_control_line,
+// less the room for two sizes.
+const maxPublishSubjectBytes = 4_096 - 32
+
 // inboxIDLength is the number of random characters in the subject of a connection's inbox. Ten characters give 50
 // random bits. A longer subject would cost throughput, because the reply subject is parsed three times for every stored
 // message.
@@ -147,8 +151,14 @@ func (c *Conn) Publish(subject string, data []byte) error {
 	return mapPublishError(c.Conn.Publish(subject, data))
 }
 
-// PublishMsg is like nats.Conn.PublishMsg, but returns ErrUnavailable if the network connection fails.
-func (c *Conn) PublishMsg(m *nats.Msg) error { return mapPublishError(c.Conn.PublishMsg(m)) }
+// PublishMsg is like nats.Conn.PublishMsg, but returns ErrUnavailable if the network connection fails. It returns
+// ErrTooLarge if the subjects of m would make the server close the connection.
+func (c *Conn) PublishMsg(m *nats.Msg) error {
+	if len(m.Subject)+len(m.Reply) > maxPublishSubjectBytes {
+		return ErrTooLarge
+	}
+	return mapPublishError(c.Conn.PublishMsg(m))
+}
 
 // PublishRequest is like nats.Conn.PublishRequest, but returns ErrUnavailable if the network connection fails.
 func (c *Conn) PublishRequest(subject, reply string, data []byte) error {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"log/slog"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/natstomp/natstomp/bridge/broker"
@@ -32,6 +33,8 @@ type Node struct {
 	replyAddresses *replyAddressTable
 	// pubAckCandidates queues the replies that look like PubAcks until a worker checks whether a stream sent them.
 	pubAckCandidates chan pubAckCandidate
+	// pubAckWarningMinute is the Unix minute of the last warning about a failed check. Each minute has at most one.
+	pubAckWarningMinute atomic.Int64
 
 	ctx    context.Context // canceled by Stop
 	cancel context.CancelFunc

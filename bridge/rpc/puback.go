@@ -5,12 +5,14 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
-	"strings"
 	"time"
 
 	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
 
+	"github.com/natstomp/natstomp/bridge/broker"
+	"github.com/natstomp/natstomp/bridge/message"
+	"github.com/natstomp/natstomp/connector/frame"
 	"github.com/natstomp/natstomp/router"
 )
 
@@ -20,7 +22,7 @@ import (
 //
 // The content does not tell the two apart. A PubAck is plain JSON without headers, and a service may reply with the
 // same JSON. If a reply looks like a PubAck, this package therefore asks the stream named in it whether that stream has
-// stored the request.
+// stored the request. Only the replies of native services need this check; see NewReply.
 
 const (
 	// pubAckCheckWorkerCount is the number of goroutines that check whether a reply is really a PubAck.
@@ -31,6 +33,10 @@ const (
 	maxQueuedPubAckChecks = 1_024
 	// pubAckCheckTimeout limits the JetStream requests that determine whether one reply is a PubAck.
 	pubAckCheckTimeout = 2 * time.Second
+	// maxPubAckBytes is far more than a PubAck needs. It limits the memory of the replies that wait to be checked.
+	maxPubAckBytes = 4 << 10
+	// notPubAckHeader marks a client's reply whose body looks like a PubAck.
+	notPubAckHeader = "Nats-Stomp-Not-PubAck"
 )
 
 // pubAck holds the fields that identify the message in a PubAck, or in JetStream's error response to a publish.
@@ -49,14 +55,23 @@ var pubAckPrefix, pubErrorPrefix = []byte(`{"stream":"`), []byte(`{"error":{`)
 // parsePubAck parses a reply that has the form of a PubAck: no headers, one of the known prefixes, a valid stream name
 // and a sequence number. It ignores unknown fields, which a newer server may add.
 func parsePubAck(m *nats.Msg) (ack pubAck, ok bool) {
-	if len(m.Header) > 0 || !bytes.HasPrefix(m.Data, pubAckPrefix) && !bytes.HasPrefix(m.Data, pubErrorPrefix) {
+	if len(m.Header) > 0 || len(m.Data) > maxPubAckBytes || !bytes.HasPrefix(m.Data, pubAckPrefix) && !bytes.HasPrefix(m.Data, pubErrorPrefix) {
 		return ack, false
 	}
 	if json.Unmarshal(m.Data, &ack) != nil || ack.Sequence == nil {
 		return ack, false
 	}
-	const invalidNameChars = ".*> \t\r\n/\\" // not allowed in the name of a stream or domain
-	return ack, ack.Stream != "" && !strings.ContainsAny(ack.Stream+ack.Domain, invalidNameChars)
+	return ack, ack.Stream != "" && broker.IsValidName([]byte(ack.Stream)) && broker.IsValidName([]byte(ack.Domain))
+}
+
+// NewReply is like NewMessage, for a client's reply. A reply that looks like a PubAck gets a header, so that no node
+// checks it. Otherwise one client could occupy the workers that check the replies for all clients.
+func NewReply(subject string, headers []frame.Header, body []byte) nats.Msg {
+	m := NewMessage(subject, headers, body)
+	if _, ok := parsePubAck(&m); ok {
+		message.SetHeader(&m, notPubAckHeader, "1")
+	}
+	return m
 }
 
 // pubAckCandidate is a reply that may be the PubAck for a request that was sent to subject.
@@ -104,7 +119,7 @@ func (n *Node) isRealPubAck(candidate *pubAckCandidate) bool {
 			isPubAck, err = isStoredByStream(ctx, js, ack, candidate.subject)
 		}
 	}
-	if err != nil {
+	if minute := time.Now().Unix() / 60; err != nil && n.pubAckWarningMinute.Swap(minute) != minute {
 		n.cfg.Logger.Warn("failed to verify a reply that looks like a JetStream acknowledgment; treating it as an acknowledgment",
 			"stream", ack.Stream, "subject", candidate.subject, "err", err)
 	}

@@ -1,16 +1,23 @@
 package rpc_test
 
 import (
+	"errors"
+	"fmt"
+	"log/slog"
 	"runtime"
+	"strings"
 	"testing"
+	"time"
 
 	"github.com/nats-io/nats.go/jetstream"
 
+	"github.com/natstomp/natstomp/bridge/broker"
 	"github.com/natstomp/natstomp/bridge/message"
 	"github.com/natstomp/natstomp/bridge/rpc"
 	"github.com/natstomp/natstomp/connector/frame"
 	"github.com/natstomp/natstomp/router"
 	"github.com/natstomp/natstomp/test/fixture/bubble"
+	"github.com/natstomp/natstomp/test/fixture/poll"
 )
 
 // TestPubAckFloodIsBounded sends PubAcks to a reply address faster than they can be checked. It checks that none is
@@ -75,4 +82,85 @@ func TestPubAckRecognition(t *testing.T) {
 			}
 		}
 	})
+}
+
+// TestImpossiblePubAckIsNotChecked checks that a reply which JetStream cannot have sent causes no API request.
+func TestImpossiblePubAckIsNotChecked(t *testing.T) {
+	t.Parallel()
+	node := newTestNode(t)
+	node.broker.BeforeAPIRequests(func(subject string) { t.Errorf("got a request to %.60q", subject) })
+	bodies := []string{`{"stream":"S","seq":1,"padding":"` + strings.Repeat("a", 1<<20) + `"}`}
+	for _, name := range []string{`a\u0000`, `a\f`, `a\u007f`, strings.Repeat("a", 256), strings.Repeat("a", 5_000)} {
+		bodies = append(bodies, `{"stream":"`+name+`","seq":1}`, `{"stream":"S","seq":1,"domain":"`+name+`"}`)
+	}
+	for _, body := range bodies {
+		if node.IsPubAck("stored", body) {
+			t.Errorf("%.60s counts as a PubAck", body)
+		}
+	}
+}
+
+// unverifiablePubAck names a domain that does not exist.
+const unverifiablePubAck = `{"stream":"S","seq":1,"domain":"unknown"}`
+
+// TestClientReplyIsNotChecked checks that a client's reply is delivered without occupying a worker, whatever its body.
+func TestClientReplyIsNotChecked(t *testing.T) {
+	t.Parallel()
+	node := newTestNode(t)
+	node.broker.BeforeAPIRequests(func(subject string) { t.Errorf("got a request to %q", subject) })
+	route, requester := node.parseRoute("/query/a", router.Send), newRecordingReceiver()
+	requests, otherNode := node.subscribe(route.Subject), node.addNode()
+	for _, reply := range []func(subject string) error{
+		func(subject string) error { return otherNode.Reply(subject, nil, []byte(unverifiablePubAck)) },
+		func(subject string) error {
+			otherNode.sendToAddress(node.EncryptedReplyAddress(subject, time.Now()), unverifiablePubAck)
+			return nil
+		},
+	} {
+		_, requestErr := node.Request(rpc.Request{
+			Route: route, Timeout: time.Hour, DeliveryOptions: message.DeliveryOptions{Version: frame.V12, Destination: "/reply/r"},
+			Done: func(r rpc.Response) { requester.DeliverTopic(r.FrameTail, false, "") },
+		})
+		request, err := requests.NextMsg(poll.Timeout)
+		if err = errors.Join(requestErr, err); err == nil {
+			err = reply(request.Reply)
+		}
+		if err != nil {
+			t.Fatal(err)
+		}
+		if got := requester.nextMessage(t); !strings.Contains(got, unverifiablePubAck) || strings.Contains(got, "Nats-") {
+			t.Errorf("got %q, want the reply without internal headers", got)
+		}
+	}
+}
+
+func TestFailedPubAckChecksAreLoggedOncePerMinute(t *testing.T) {
+	t.Parallel()
+	bubble.Run(t, func(t *testing.T) {
+		var log strings.Builder
+		node := rpc.New(rpc.Config{Broker: newTestNode(t).broker, Logger: slog.New(slog.NewTextHandler(&log, nil))})
+		defer node.Stop()
+		for want := 1; want <= 2; want++ {
+			for i := range 10 {
+				node.IsPubAck(fmt.Sprint("subject", i), unverifiablePubAck)
+			}
+			if got := strings.Count(log.String(), "failed to verify"); got != want {
+				t.Fatalf("got %d warnings, want %d", got, want)
+			}
+			time.Sleep(time.Minute)
+		}
+	})
+}
+
+// TestReplyToLongSubject replies to a native request, and asks for a reply in turn. The line would contain the native
+// reply subject twice.
+func TestReplyToLongSubject(t *testing.T) {
+	t.Parallel()
+	node := newTestNode(t)
+	address := node.OpenAddress(message.DeliveryOptions{Version: frame.V12}, newRecordingReceiver())
+	err := node.Reply(strings.Repeat("a", 2_100), []frame.Header{header("reply-to", address.String())}, nil)
+	if !errors.Is(err, broker.ErrTooLarge) {
+		t.Errorf("got %v, want %v", err, broker.ErrTooLarge)
+	}
+	node.flush()
 }

@@ -138,7 +138,7 @@ func (n *Node) NewAddressMessage(channel string, headers []frame.Header, body []
 			return nats.Msg{}, err
 		}
 	}
-	return NewMessage(subject, headers, body), nil
+	return NewReply(subject, headers, body), nil
 }
 
 // NewMessage returns the NATS message for a SEND to subject. If the reply-to header holds a reply address, the message

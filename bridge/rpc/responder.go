@@ -135,7 +135,7 @@ func (s *ResponderSubscription) dispatch(m *nats.Msg) {
 
 // Reply sends the reply to a request. It does not wait for NATS.
 func (n *Node) Reply(replySubject string, headers []frame.Header, body []byte) error {
-	return n.conn.PublishMsg(new(NewMessage(replySubject, headers, body)))
+	return n.conn.PublishMsg(new(NewReply(replySubject, headers, body)))
 }
 
 // Reject replies to a request with the error code 503.

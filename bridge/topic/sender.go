@@ -47,7 +47,7 @@ func (s *Sender) SendToReplyAddress(replyAddress string, headers []frame.Header,
 
 // SendReply publishes a responder's reply to a request.
 func (s *Sender) SendReply(replySubject string, headers []frame.Header, body []byte, done func(error)) error {
-	return s.Send(rpc.NewMessage(replySubject, headers, body), done)
+	return s.Send(rpc.NewReply(replySubject, headers, body), done)
 }
 
 func topicMessage(route router.Route, headers []frame.Header, body []byte, senderConnID string) nats.Msg {

@@ -88,7 +88,10 @@ func (r *Router) parseRoutingKey(name, key string, use Use) (Route, error) {
 	case len(local) > maxDestinationLength || strings.Count(local, ".") >= maxChannelTokens:
 		return Route{}, errRoutingKeyTooLong
 	}
-	return r.exchangeRoute(channel, keyFilter, hasWildcard), nil
+	if route := r.exchangeRoute(channel, keyFilter, hasWildcard); len(route.Subject) <= maxSubjectLength {
+		return route, nil
+	}
+	return Route{}, errSubjectTooLong
 }
 
 // trimSlashBeforeEmptyKey returns "exchange/<name>" for "exchange/<name>/", and any other path unchanged.

@@ -6,6 +6,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/natstomp/natstomp/connector/config"
 	"github.com/natstomp/natstomp/router"
 	"github.com/natstomp/natstomp/test/fixture/tier"
 )
@@ -71,5 +72,22 @@ func TestExchangeRoutes(t *testing.T) {
 	}
 	if _, _, ok := router.ExchangeOf(router.Route{Pattern: router.Queues, Channel: "stomp.exchange.a.b"}); ok {
 		t.Error("ExchangeOf accepted a queue route")
+	}
+}
+
+// TestExchangeSubjectLength checks that the escaped spaces of a routing key count toward the limit on subjects.
+func TestExchangeSubjectLength(t *testing.T) {
+	r, err := router.New(config.DefaultDestinations())
+	if err != nil {
+		t.Fatal(err)
+	}
+	longest := "/exchange/x/a" + strings.Repeat(" ", 335) + "a"
+	for _, use := range []router.Use{router.Send, router.Subscribe} {
+		if route, err := r.Parse(longest, use); err != nil || len(route.Subject) != 1_024 {
+			t.Errorf("got a subject of %d bytes (%v), want 1024", len(route.Subject), err)
+		}
+		if _, err := r.Parse(longest+"a", use); err == nil || !strings.Contains(err.Error(), "longer than 1024 bytes") {
+			t.Errorf("got %v, want an error about the length", err)
+		}
 	}
 }

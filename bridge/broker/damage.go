@@ -1,6 +1,7 @@
 package broker
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -10,11 +11,13 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/nats-io/nats.go"
+
 	"github.com/natstomp/natstomp/bridge/internal/nodestore"
 	"github.com/natstomp/natstomp/connector/config"
 )
 
-// failureCheckInterval is how often AwaitFailure checks the embedded server.
+// failureCheckInterval is how often AwaitFailure checks the embedded server and the connections.
 const failureCheckInterval = 250 * time.Millisecond
 
 // ReplaceDataAdvice tells an operator how to repair a cluster node whose data is damaged.
@@ -60,11 +63,12 @@ func (b *Broker) RecordComparison(loss error) {
 }
 
 // AwaitFailure waits until the embedded server has stopped storing messages in a way that only a restart can repair,
-// and returns the reason. It returns nil when ctx is done, and at once for an external server.
+// or until a connection to NATS has closed for good. It returns the reason, or nil when ctx is done. Cancel ctx before
+// the shutdown begins.
 func (b *Broker) AwaitFailure(ctx context.Context) error {
 	ticker := time.NewTicker(failureCheckInterval)
 	defer ticker.Stop()
-	for !b.IsExternal() {
+	for {
 		select {
 		case <-ticker.C:
 		case <-b.diskHangs:
@@ -72,8 +76,23 @@ func (b *Broker) AwaitFailure(ctx context.Context) error {
 		case <-ctx.Done():
 			return nil
 		}
-		if err := b.checkFailure(); err != nil && ctx.Err() == nil {
+		if err := cmp.Or(b.checkFailure(), b.checkNotClosed()); err != nil && ctx.Err() == nil {
 			return err
+		}
+	}
+}
+
+// checkNotClosed returns an error if nats.go has given up a connection, as it does after most errors from the server.
+// It keeps reconnecting after an outage or a rejected login.
+func (b *Broker) checkNotClosed() error {
+	conns := []*nats.Conn{b.DataConn.Conn, b.ControlConn.Conn, b.WildcardConn.Conn}
+	if b.IsCluster() {
+		conns = append(conns, b.SystemConn, b.cluster.barrierConn)
+	}
+	for _, nc := range conns {
+		if nc.IsClosed() {
+			return fmt.Errorf("the connection %s has closed and cannot reconnect (%w); restart the node",
+				nc.Opts.Name, cmp.Or(nc.LastError(), nats.ErrConnectionClosed))
 		}
 	}
 	return nil
@@ -83,6 +102,9 @@ func (b *Broker) AwaitFailure(ctx context.Context) error {
 // after a disk error. A single node has no other node to take over, so it keeps serving its other queues until a
 // restart can help.
 func (b *Broker) checkFailure() error {
+	if b.IsExternal() {
+		return nil
+	}
 	if b.IsCluster() && b.cluster.loss.Load() != nil {
 		return *b.cluster.loss.Load()
 	}

@@ -1,6 +1,13 @@
 package broker
 
-import "net"
+import (
+	"net"
+
+	"github.com/nats-io/nats.go"
+)
 
 // ServerAddress returns the address on which the embedded server listens, even if that port is meant to be closed.
 func ServerAddress(b *Broker) net.Addr { return b.srv.Addr() }
+
+// BarrierConn returns the connection on which a cluster node responds to barriers.
+func BarrierConn(b *Broker) *nats.Conn { return b.cluster.barrierConn }

@@ -49,6 +49,32 @@ func TestStartBeforeNATS(t *testing.T) {
 	}
 }
 
+// TestExitAfterConnectionIsClosed checks that the program survives an outage and a rejected login, but exits when NATS
+// closes a connection with an error after which nats.go does not reconnect.
+func TestExitAfterConnectionIsClosed(t *testing.T) {
+	t.Parallel()
+	const config = "max_control_line: 512\nauthorization { user: u, password: %s }"
+	n := startSingleNATS(t, fmt.Sprintf(config, "right"))
+	srv := testserver.Start(t, "--config", rig.WriteFile(t, "natstomp.yaml", "nats: {user: u, password: right}"), "--nats-url", n.url())
+	restartNATS := func(password string) {
+		n.stop()
+		waitUntilNotReady(t, srv)
+		n.config = fmt.Sprintf(config, password)
+		n.start(t)
+	}
+	restartNATS("wrong")
+	srv.WaitForLog(t, "uthorization")
+	restartNATS("right")
+	testserver.WaitUntilReady(t, srv)
+
+	rig.Connect(t, srv.TCPAddr).Publish("/topic/a"+strings.Repeat(" ", 200)+"a", "x")
+	poll.True(t, "the process exits", srv.HasExited)
+	if err := srv.Stop(); err == nil || !strings.Contains(err.Error(), "exit status 1") {
+		t.Errorf("got %v, want exit status 1", err)
+	}
+	srv.WaitForLog(t, "natstomp-data has closed and cannot reconnect (nats: maximum control line exceeded)")
+}
+
 // expectConnectRefused checks that CONNECT and the readiness check both report that NATS is unavailable.
 func expectConnectRefused(t *testing.T, srv *testserver.Server) {
 	t.Helper()

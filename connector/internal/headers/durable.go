@@ -22,6 +22,10 @@ const (
 	maxDurableExpiry = 100 * 365 * 24 * time.Hour
 )
 
+// maxDurableNameBytes limits the names of a durable subscription and its owner together, whatever limits.id is.
+// JetStream lists 256 subscriptions in one response, which must not exceed 64 MiB. A byte can take six in JSON.
+const maxDurableNameBytes = 16 << 10
+
 // Client describes the connection that names a subscription.
 type Client struct {
 	Host router.Host
@@ -118,6 +122,8 @@ func DurableID(f *frame.Frame, client Client) (*storedtopic.DurableID, error) {
 	case limit > 0 && len(id.ClientID) > limit:
 		return nil, clienterr.Newf("header client-id of CONNECT too long for a durable subscription, limits.id is %d (got %d)",
 			limit, len(id.ClientID))
+	case len(id.Name)+len(id.ClientID)+len(id.Identity) > maxDurableNameBytes:
+		return nil, clienterr.Newf("header %s, the client-id and the user name must have at most %d bytes together", header, maxDurableNameBytes)
 	case !utf8.ValidString(id.Name):
 		return nil, clienterr.Newf("header %s must be valid UTF-8 because it is the name of the durable subscription", header)
 	case !utf8.ValidString(id.Identity) || !utf8.ValidString(id.ClientID):

@@ -110,6 +110,27 @@ func (b *Broker) listNames(ctx context.Context, subject string, request map[stri
 	}
 }
 
+// MaxListedSubjects limits the result of ListSubjects. A subject can take over 3 KiB in JSON, and JetStream would list
+// 100,000 at once. nats.go drops a response above 64 MiB, and an external server closes the connection instead.
+const MaxListedSubjects = 10_000
+
+// ListSubjects returns a stream's state, with the number of messages on each subject that matches filter. If there are
+// more than MaxListedSubjects, it lists the last ones in alphabetical order. JetStream has no way to select others.
+func (b *Broker) ListSubjects(ctx context.Context, stream, filter string) (*jetstream.StreamInfo, error) {
+	var page struct {
+		APIResponse
+		jetstream.StreamInfo
+		Total int `json:"total"`
+	}
+	request := map[string]any{"subjects_filter": filter, "offset": 1 << 30} // This only counts the subjects.
+	if err := b.CallAPI(ctx, "STREAM.INFO."+stream, request, &page); err != nil {
+		return nil, err
+	}
+	request["offset"] = max(page.Total-MaxListedSubjects, 0)
+	page.StreamInfo = jetstream.StreamInfo{State: jetstream.StreamState{Subjects: map[string]uint64{}}}
+	return &page.StreamInfo, b.CallAPI(ctx, "STREAM.INFO."+stream, request, &page)
+}
+
 // GetFromLeader reads one message from a stream's leader, even if the stream allows replicas to respond. request is the
 // body of a STREAM.MSG.GET request. If no message matches, the error matches jetstream.ErrMsgNotFound. A native
 // publisher can store malformed headers. Such a message is returned without any headers.

@@ -113,9 +113,9 @@ func TestChangedSubjectsAreReported(t *testing.T) {
 				subjects.Queue, subjects.Store, subjects.Topic = "new.queue.", "new.store.", "topic."
 			})
 			waitForWarnings(t, s, "unreachable_messages", map[string]string{
-				rig.QueueStream("orders"): "has 3 messages that no destination maps to, with subjects such as stomp.queue.orders; restore the previous value of destinations.subjects.queue",
+				rig.QueueStream("orders"): "has at least 3 messages that no destination maps to, with subjects such as stomp.queue.orders; restore the previous value of destinations.subjects.queue",
 				rig.QueueStream("copies"): "such as stomp.queue.copies",
-				"STORE":                   "has 2 messages that no destination maps to, with subjects such as stomp.store.log; restore the previous value of destinations.subjects.store",
+				"STORE":                   "has at least 2 messages that no destination maps to, with subjects such as stomp.store.log; restore the previous value of destinations.subjects.store",
 				"TOPICS":                  "such as news; restore the previous value of destinations.subjects.topic",
 				"DURABLE_TOPICS":          "such as prices; restore the previous value of destinations.subjects.topic",
 			})

@@ -11,7 +11,6 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/natstomp/natstomp/bridge"
-	"github.com/natstomp/natstomp/bridge/broker"
 	"github.com/natstomp/natstomp/bridge/stream"
 	"github.com/natstomp/natstomp/bridge/warning"
 	"github.com/natstomp/natstomp/connector/config"
@@ -62,7 +61,7 @@ func (c *Checker) checkReachability(ctx context.Context, streams []*jetstream.St
 			}
 		}
 		if count > 0 {
-			unreachable[name] = fmt.Sprintf("stream %s has %d messages that no destination maps to, with subjects such as %s; "+
+			unreachable[name] = fmt.Sprintf("stream %s has at least %d messages that no destination maps to, with subjects such as %s; "+
 				"restore the previous value of %s to read them, or remove them with: nats stream purge %[1]s --subject SUBJECT",
 				name, count, example, settingByPattern[role.Pattern])
 		} else if !slices.ContainsFunc(info.Config.Subjects, isUnreachable) {
@@ -96,33 +95,24 @@ func (c *Checker) newUnreachableTest(role bridge.StreamRole) func(subject string
 }
 
 // countMessages returns the number of messages in a stream whose subject matches, and the first such subject in
-// alphabetical order. It reads the subjects one page at a time.
+// alphabetical order. It examines at most broker.MaxListedSubjects subjects.
 func (c *Checker) countMessages(ctx context.Context, streamName string, matches func(subject string) bool) (count uint64, example string, _ error) {
 	ctx, cancel := context.WithTimeout(ctx, 3*stream.APITimeout)
 	defer cancel()
-	for offset := 0; ; {
-		var page struct {
-			broker.APIResponse
-			Total int                   `json:"total"`
-			State jetstream.StreamState `json:"state"`
+	info, err := c.cfg.Broker.ListSubjects(ctx, streamName, ">")
+	if errors.Is(err, jetstream.ErrStreamNotFound) {
+		return 0, "", nil
+	}
+	if err != nil {
+		return 0, "", fmt.Errorf("reading the subjects of stream %s: %w", streamName, err)
+	}
+	for subject, messageCount := range info.State.Subjects {
+		if !matches(subject) {
+			continue
 		}
-		err := c.cfg.Broker.CallAPI(ctx, "STREAM.INFO."+streamName, map[string]any{"subjects_filter": ">", "offset": offset}, &page)
-		if errors.Is(err, jetstream.ErrStreamNotFound) {
-			return 0, "", nil
-		}
-		if err != nil {
-			return 0, "", fmt.Errorf("reading the subjects of stream %s: %w", streamName, err)
-		}
-		for subject, messageCount := range page.State.Subjects {
-			if !matches(subject) {
-				continue
-			}
-			if count += messageCount; example == "" || subject < example {
-				example = subject
-			}
-		}
-		if offset += len(page.State.Subjects); offset >= page.Total || len(page.State.Subjects) == 0 {
-			return count, example, nil
+		if count += messageCount; example == "" || subject < example {
+			example = subject
 		}
 	}
+	return count, example, nil
 }

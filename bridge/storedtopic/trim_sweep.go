@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"math/rand/v2"
 	"time"
 
@@ -17,13 +18,11 @@ import (
 const (
 	// maxFiltersPerRound limits the subject filters that one round examines and purges.
 	maxFiltersPerRound = 500
-	// subjectsPerPage is the number of subjects that JetStream lists in one response. A round reads one page.
-	subjectsPerPage = 100_000
 	// A stream with more than minWildcardSubjects subjects is purged by wildcard where that is possible.
 	minWildcardSubjects = 100
 	// A subject with largeSubjectBytes is purged even while its subscriptions are busy. So are all subjects if the
 	// stream has more than manySubjects.
-	largeSubjectBytes, manySubjects = 16 << 20, 10_000
+	largeSubjectBytes, manySubjects = 16 << 20, broker.MaxListedSubjects
 	// roundsPerReplicaCheck is how often sweepReplicas runs.
 	roundsPerReplicaCheck = 12
 )
@@ -121,19 +120,14 @@ func (t *trimmer) startRound(ctx context.Context, isFull bool) (*trimRound, erro
 	if s.CachedInfo().State.Msgs == 0 && !checksReplicas {
 		return nil, nil
 	}
-	var info struct {
-		broker.APIResponse
-		jetstream.StreamInfo
-	}
-	pageCount := max(s.CachedInfo().State.NumSubjects+subjectsPerPage-1, subjectsPerPage) / subjectsPerPage
-	request := map[string]any{"subjects_filter": ">", "offset": rand.N(pageCount) * subjectsPerPage} //nolint:gosec // The page is not a secret.
 	infoCtx, cancel := context.WithTimeout(ctx, stream.APITimeout)
 	defer cancel()
-	if err := t.cfg.Broker.CallAPI(infoCtx, "STREAM.INFO."+durableTopicsStreamName, request, &info); err != nil {
+	info, err := t.cfg.Broker.ListSubjects(infoCtx, durableTopicsStreamName, ">")
+	if err != nil {
 		return nil, err
 	}
 	r := &trimRound{
-		trimmer: t, ctx: ctx, state: info.State, readAt: info.TimeStamp, lastSeq: info.State.LastSeq, usedPercent: usedPercent(&info.StreamInfo),
+		trimmer: t, ctx: ctx, state: info.State, readAt: info.TimeStamp, lastSeq: info.State.LastSeq, usedPercent: usedPercent(info),
 		probes: make(map[backlogPosition]backlogProbe), checksReplicas: checksReplicas,
 	}
 	if !h.streamCreatedAt.Equal(info.Created) {
@@ -149,7 +143,31 @@ func (t *trimmer) startRound(ctx context.Context, isFull bool) (*trimRound, erro
 	if r.subs, err = t.listSubscriptions(ctx, s); err != nil {
 		return nil, fmt.Errorf("listing consumers: %w", err)
 	}
+	if r.state.NumSubjects > broker.MaxListedSubjects {
+		r.addUnlistedSubjects()
+	}
 	return r, nil
+}
+
+// addUnlistedSubjects extends an incomplete list of subjects, so that one backlog cannot hide all other topics from
+// sweep. It adds the filters of the subscriptions, and the subjects that share a prefix with a random message.
+func (r *trimRound) addUnlistedSubjects() {
+	for _, s := range r.subs {
+		for _, filter := range s.filters {
+			r.state.Subjects[filter] = 0 // The counts do not matter above manySubjects.
+		}
+	}
+	ctx, cancel := context.WithTimeout(r.ctx, stream.APITimeout)
+	defer cancel()
+	seq := r.state.FirstSeq + rand.N(r.state.LastSeq-r.state.FirstSeq+1) //nolint:gosec // The choice is not a secret.
+	m, err := r.cfg.Broker.GetFromLeader(ctx, durableTopicsStreamName, map[string]any{"seq": seq, "next_by_subj": ">"})
+	if err != nil {
+		return // The next round takes another sample.
+	}
+	filters := enclosingFilters(m.Subject)[1:]
+	if info, err := r.cfg.Broker.ListSubjects(ctx, durableTopicsStreamName, filters[rand.N(len(filters))]); err == nil { //nolint:gosec // Neither is this.
+		maps.Copy(r.state.Subjects, info.State.Subjects)
+	}
 }
 
 // trimScope summarizes the subscriptions that overlap a subject filter.

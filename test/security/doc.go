@@ -8,6 +8,8 @@
 //   - The hooks files check that clients cannot bypass the hooks of a host application.
 //   - The gateway files check that NATS clients have the same logins, permissions and limits.
 //   - The share files check that one user cannot use up a resource to which limits.user_share applies.
+//   - The bystander files send random input as one user, while another must keep working. The flags -bystander-seed
+//     and -bystander-duration select other and longer runs.
 //   - The isolation files run known attacks.
 //   - The other files test the audit log, the absence of secrets from all output, and every setting under limits.
 //

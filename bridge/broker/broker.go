@@ -89,6 +89,7 @@ type Broker struct {
 	cluster         *embeddedCluster      // nil unless the embedded server is part of a cluster
 	replicaCount    atomic.Int32          // the replica count for new streams; 0 until ProbeJetStream has succeeded
 	lastProbeErr    atomic.Pointer[error] // why ProbeJetStream has not succeeded yet; may be nil
+	connClosed      chan error            // see reportClosed
 
 	// These fields are only set in a cluster.
 	diskHangs        chan struct{}
@@ -105,7 +106,7 @@ type Broker struct {
 // is not an error: see ProbeJetStream.
 func Start(ctx context.Context, cfg Config, o Options) (*Broker, error) {
 	b := &Broker{
-		cfg: cfg, log: o.Logger,
+		cfg: cfg, log: o.Logger, connClosed: make(chan error, 1),
 		DataConn: newConn(cfg.PublishTimeout), ControlConn: newConn(cfg.PublishTimeout), WildcardConn: newConn(cfg.PublishTimeout),
 	}
 	if cfg.External() {
@@ -204,6 +205,7 @@ func (b *Broker) commonOptions(r Role) []nats.Option {
 		nats.CustomInboxPrefix(internalInboxPrefix),
 		nats.MaxReconnects(-1),
 		nats.ReconnectBufSize(-1),
+		nats.ClosedHandler(b.reportClosed),
 		nats.ErrorHandler(func(_ *nats.Conn, sub *nats.Subscription, err error) {
 			if b.connGroup != nil && isAuthError(err) {
 				b.connGroup.recordFailure(r, err)

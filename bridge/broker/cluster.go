@@ -190,13 +190,13 @@ func (b *Broker) probeCluster(ctx context.Context) (replicas int, err error) {
 // connectCluster opens the connections that only a cluster node needs.
 func (b *Broker) connectCluster(opts *server.Options) (err error) {
 	b.SystemConn, err = nats.Connect("", nats.Name("natstomp-system"), nats.InProcessServer(b.srv), loginOption(opts, systemUser),
-		nats.CustomInboxPrefix(internalInboxPrefix),
+		nats.CustomInboxPrefix(internalInboxPrefix), nats.ClosedHandler(b.reportClosed),
 		nats.LameDuckModeHandler(func(*nats.Conn) { b.cluster.handedOverOnce.Do(func() { close(b.cluster.handedOver) }) }))
 	if err != nil {
 		return fmt.Errorf("connecting to the embedded NATS server (system connection): %w", err)
 	}
 	b.cluster.barrierConn, err = nats.Connect("", nats.Name("natstomp-barrier"), nats.InProcessServer(b.srv), loginOption(opts, internalUser),
-		nats.CustomInboxPrefix(internalInboxPrefix))
+		nats.CustomInboxPrefix(internalInboxPrefix), nats.ClosedHandler(b.reportClosed))
 	if err != nil {
 		return fmt.Errorf("connecting to the embedded NATS server (barrier connection): %w", err)
 	}

@@ -17,7 +17,7 @@ import (
 	"github.com/natstomp/natstomp/connector/config"
 )
 
-// failureCheckInterval is how often AwaitFailure checks the embedded server and the connections.
+// failureCheckInterval is how often AwaitFailure checks the embedded server.
 const failureCheckInterval = 250 * time.Millisecond
 
 // ReplaceDataAdvice tells an operator how to repair a cluster node whose data is damaged.
@@ -73,29 +73,27 @@ func (b *Broker) AwaitFailure(ctx context.Context) error {
 		case <-ticker.C:
 		case <-b.diskHangs:
 			return ErrDiskHangs
+		case err := <-b.connClosed:
+			if ctx.Err() == nil {
+				return err
+			}
 		case <-ctx.Done():
 			return nil
 		}
-		if err := cmp.Or(b.checkFailure(), b.checkNotClosed()); err != nil && ctx.Err() == nil {
+		if err := b.checkFailure(); err != nil && ctx.Err() == nil {
 			return err
 		}
 	}
 }
 
-// checkNotClosed returns an error if nats.go has given up a connection, as it does after most errors from the server.
+// reportClosed tells AwaitFailure that nats.go has given up a connection, as it does after most errors from the server.
 // It keeps reconnecting after an outage or a rejected login.
-func (b *Broker) checkNotClosed() error {
-	conns := []*nats.Conn{b.DataConn.Conn, b.ControlConn.Conn, b.WildcardConn.Conn}
-	if b.IsCluster() {
-		conns = append(conns, b.SystemConn, b.cluster.barrierConn)
+func (b *Broker) reportClosed(nc *nats.Conn) {
+	select {
+	case b.connClosed <- fmt.Errorf("the connection %s has closed and cannot reconnect (%w); restart the node",
+		nc.Opts.Name, cmp.Or(nc.LastError(), nats.ErrConnectionClosed)):
+	default: // Another connection has closed first.
 	}
-	for _, nc := range conns {
-		if nc.IsClosed() {
-			return fmt.Errorf("the connection %s has closed and cannot reconnect (%w); restart the node",
-				nc.Opts.Name, cmp.Or(nc.LastError(), nats.ErrConnectionClosed))
-		}
-	}
-	return nil
 }
 
 // checkFailure returns an error if the embedded server lacks messages, has disabled JetStream, or has stopped a stream

@@ -41,7 +41,7 @@ p, eve, events, stomp.exchange.eve.>, *, allow
 p, eve, user, >, *, allow
 `
 
-	// bystanderConfig takes the subject of a binding. Its limits keep a long run from filling the disk.
+	// The limits of bystanderConfig keep a long run from filling the disk.
 	bystanderConfig = `rpc: {stomp_responders: true}
 listeners: {nats: {address: "127.0.0.1:0"}}
 limits: {queues: 60, durables: 60}
@@ -49,6 +49,9 @@ store: {max_age: 5s, durable_max_age: 5s}
 queues: {sessions: [eve.session.>], expires: 10s}
 destinations:
   durable_topics: [/topic/eve/>, /topic/VirtualTopic/>, /exchange/eve/>]
+`
+	// bystanderBinding continues bystanderConfig, and takes a subject. With a policy, a binding needs a topic prefix.
+	bystanderBinding = `  subjects: {topic: topic.}
   bindings: [{destination: /exchange/eve/bound/, subject: %s}]
 `
 )
@@ -98,8 +101,12 @@ func TestBystander(t *testing.T) {
 		{"external", external, "--close-on-error=false"},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
+			config := bystanderConfig
+			if i%2 == 1 {
+				config += fmt.Sprintf(bystanderBinding, strings.Repeat("b", 512))
+			}
 			nodes := tt.start(t, append(strings.Fields(tt.args),
-				"--config", rig.WriteFile(t, "natstomp.yaml", fmt.Sprintf(bystanderConfig, strings.Repeat("b", 512))),
+				"--config", rig.WriteFile(t, "natstomp.yaml", config),
 				"--auth-mode", "users", "--auth-users-file", rig.WriteFile(t, "users", fmt.Sprintf("ann:%s\neve:%[1]s\n", hash)),
 				"--authz-policy", rig.WriteFile(t, "policy.csv", bystanderPolicy))...)
 			runBystander(t, nodes, uint64(i))
@@ -110,7 +117,7 @@ func TestBystander(t *testing.T) {
 // startEchoService starts a native service that responds to some of eve's messages with their body.
 func startEchoService(tb testing.TB, url string, options ...nats.Option) {
 	nc, _ := natstest.Connect(tb, url, options...)
-	for _, subject := range []string{"eve.echo.>", "stomp.*.eve.echo.>"} {
+	for _, subject := range []string{"eve.echo.>", "topic.eve.echo.>", "stomp.*.eve.echo.>"} {
 		_, err := nc.Subscribe(subject, func(m *nats.Msg) { _ = m.Respond(m.Data) }) // Not every message is a request.
 		if err = errors.Join(err, nc.Flush()); err != nil {
 			tb.Fatal(err)

@@ -163,6 +163,17 @@ func TestIdentityPlaceholder(t *testing.T) {
 	checkAccess(t, newSession(t, authorizer, "c.d"), authz.Read, "allowed", "/topic/log/alice")
 }
 
+func TestIdentityPlaceholderNamesExchange(t *testing.T) {
+	a := newAuthorizer(t, "p, *, events, stomp.exchange.{sub}.>, read, allow\np, *, events, >, write, allow\np, *, events, stomp.exchange.{sub}.>, write, deny")
+	for identity, name := range map[string]string{"ann": "ann", "ann@example.com": "ann@example~2Ecom", "auth0|1": "auth0|1", "a é": "a é"} {
+		s := newSession(t, a, identity)
+		checkAccess(t, s, authz.Read, "allowed", "/exchange/"+name+"/key")
+		checkAccess(t, s, authz.Write, "denied", "/exchange/"+name+"/key")
+		checkAccess(t, s, authz.Read, "denied", "/exchange/%61nn/key", "/exchange/*/key", "/exchange/>/key")
+		checkAccess(t, s, authz.Write, "allowed", "/exchange/bob/key", "/exchange/*/key")
+	}
+}
+
 // TestRegexpSyntaxIsLiteral checks that regular expression and glob syntax in a rule is treated as text or rejected.
 func TestRegexpSyntaxIsLiteral(t *testing.T) {
 	s := newSession(t, newAuthorizer(t, "p, alice, events, orders.[a-z]+, *, allow\np, alice, events, x(y|z), *, allow\np, alice, queues, orders, *, allow"), "alice")

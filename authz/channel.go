@@ -3,6 +3,7 @@ package authz
 import (
 	"errors"
 	"fmt"
+	"net/url"
 	"regexp"
 	"slices"
 	"strings"
@@ -51,6 +52,10 @@ func matchChannel(pattern, channel, identityToken string, matchOnOverlap bool) b
 	for {
 		patternToken, patternRest, patternHasMore := strings.Cut(pattern, ".")
 		channelToken, channelRest, channelHasMore := strings.Cut(channel, ".")
+		offset := len(wholeChannel) - len(channel)
+		if patternToken == identityPlaceholder && strings.HasSuffix(wholeChannel[:offset], exchangePrefix) {
+			channelToken = exchangeName(channelToken)
+		}
 		switch {
 		case patternToken == ">":
 			return true
@@ -67,7 +72,7 @@ func matchChannel(pattern, channel, identityToken string, matchOnOverlap bool) b
 			}
 		case patternToken == identityPlaceholder && channelToken == identityToken:
 			// In an allow rule, the placeholder never matches a reserved token. A deny rule still applies.
-			if !matchOnOverlap && isReservedToken(wholeChannel, len(wholeChannel)-len(channel)) {
+			if !matchOnOverlap && isReservedToken(wholeChannel, offset) {
 				return false
 			}
 		case patternToken != identityPlaceholder && channelToken == patternToken:
@@ -79,6 +84,14 @@ func matchChannel(pattern, channel, identityToken string, matchOnOverlap bool) b
 		}
 		pattern, channel = patternRest, channelRest
 	}
+}
+
+// exchangeName decodes the token that names an exchange in a channel, unless the result could be taken for a wildcard.
+func exchangeName(token string) string {
+	if name, err := url.PathUnescape(token); err == nil && name != "*" && name != ">" {
+		return name
+	}
+	return token
 }
 
 // cutHost splits a channel into the token of its virtual host, such as "@shop.", and the rest. It agrees with

@@ -143,8 +143,8 @@ func (m *Manager) ensureDurable(req DurableRequest, selector string) (*stream.Co
 		return durableConsumer, nil
 	}
 	err = m.ensureSubjects(filters, filtersChanged, id.Owner)
-	if errors.Is(err, ErrStreamOverlap) && isNew {
-		// Another stream prevents natstomp from storing the topic, so delete the subscription that was just created.
+	if isNew && (errors.Is(err, ErrStreamOverlap) || errors.Is(err, ErrTooManyLongTopics)) {
+		// natstomp cannot store the topic, so delete the subscription that was just created.
 		err = errors.Join(err, m.DeleteDurable(route, id))
 	}
 	if err == nil && m.indexAgreement != nil {

@@ -45,6 +45,8 @@ var (
 	ErrDurableLeadingWildcard = errors.New("the topic name of a durable subscription must not start with a wildcard")
 	// ErrStreamOverlap means that another stream stores some, but not all, of a durable subscription's topics.
 	ErrStreamOverlap = errors.New("another stream already stores some of the topics")
+	// ErrTooManyLongTopics means that the subjects of durable subscriptions have room left only for short names.
+	ErrTooManyLongTopics = errors.New("too many durable topics with long names")
 )
 
 // defaultCheckInterval is the default of Config.CheckInterval.

@@ -3,6 +3,7 @@ package storedtopic
 import (
 	"cmp"
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"slices"
@@ -183,6 +184,15 @@ func (m *Manager) pruneSubjects() {
 	}
 }
 
+// maxShortFilterBytes is the size in JSON up to which a subscription's filters count as short. All subjects of a stream
+// must fit into one request. Half of it is reserved for short filters: 2,000 with NATS's default max_payload.
+const maxShortFilterBytes = 256
+
+func jsonSize(subjects []string) int64 {
+	encoded, _ := json.Marshal(subjects) // Strings cannot fail.
+	return int64(len(encoded))
+}
+
 // ensureSubjects makes the DURABLE_TOPICS stream store the subjects that match a durable subscription's filters.
 // filtersChanged is true if the subscription is new or its filters were updated. An unchanged subscription is checked
 // too, because a node may have crashed between creating the subscription and adding its subjects.
@@ -196,7 +206,12 @@ func (m *Manager) ensureSubjects(filters []string, filtersChanged bool, owner st
 	defer endTurn()
 	newFilters := slices.DeleteFunc(slices.Clone(filters), func(filter string) bool { return !m.isMissingFromIndex(filter) })
 	err := m.updateSubjects(m.durableTopicsStream, func(_ context.Context, currentSubjects []string) ([]string, error) {
-		return extendSubjectsToCoverFilters(currentSubjects, filters), nil
+		subjects := extendSubjectsToCoverFilters(currentSubjects, filters)
+		if jsonSize(filters) > maxShortFilterBytes && !slices.Equal(subjects, currentSubjects) &&
+			jsonSize(subjects) > m.cfg.Broker.ControlConn.MaxPayload()/2 {
+			return nil, ErrTooManyLongTopics
+		}
+		return subjects, nil
 	})
 	if stream.HasErrorCode(err, stream.CodeSubjectOverlap) {
 		return fmt.Errorf("%w: %w", ErrStreamOverlap, err)

@@ -201,6 +201,9 @@ var clientErrorsByCause = []struct {
 	{storedtopic.ErrDurableLeadingWildcard, &Error{
 		Text: "the topic name of a durable subscription cannot start with a wildcard",
 	}},
+	{storedtopic.ErrTooManyLongTopics, &Error{
+		Text: "the names of the topics with durable subscriptions fill half of the max_payload of NATS; use a shorter topic name",
+	}},
 	{storedtopic.ErrStreamOverlap, &Error{
 		Text: "some of the matching topics are stored in another NATS stream; use separate durable subscriptions for those topics and for the rest",
 	}},

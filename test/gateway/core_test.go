@@ -83,6 +83,17 @@ func TestSubjectsWithDestinationSyntax(t *testing.T) {
 	}
 }
 
+func TestReplyToHeaderCanBeADestination(t *testing.T) {
+	t.Parallel()
+	s := start(t, nil)
+	nc, c := s.Gateway(), connectSTOMP(t, s)
+	c.Subscribe("1", "/topic/a")
+	for value, want := range map[string]string{"/queue/r": "/queue/r", "queue://r": "queue://r", "users/r": "/topic/users%2Fr"} {
+		nc.Pub("a", "", "", "reply-to", value)
+		expectEqual(t, "reply-to", c.ExpectMessage("").Get("reply-to"), want)
+	}
+}
+
 func TestTopicCannotLookLikeAnotherSubject(t *testing.T) {
 	t.Parallel()
 	s := start(t, func(cfg *connector.Config) { cfg.Destinations.Subjects.Topic = "t." })

@@ -76,7 +76,7 @@ func (c *Conn) convertNATSMessage(f *frame.Frame) error {
 	if f.Headers, err = gateway.AppendMessageHeaders(f.Headers, op.Header, frameLimitsAfterConnect(&c.env.Limits, 0)); err != nil {
 		return err
 	}
-	if h := headers.ReplyTo(f); h != nil && !hasPrefix(h.Value, "/") {
+	if h := headers.ReplyTo(f); h != nil && !hasPrefix(h.Value, "/") && !bytes.Contains(h.Value, []byte("://")) {
 		// The header holds a subject, as it does in a delivery. A destination or any other value stays as it is.
 		if replyTo, err := c.destinationForPublish(h.Value); err == nil {
 			h.Value = replyTo

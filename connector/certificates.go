@@ -101,23 +101,25 @@ func (s *Server) unusableCertificates() map[string]string {
 func (s *Server) checkAuthorities() error {
 	const format = "%s also trusts the certificates of clients (%s), which would give them full access; use a separate authority%s"
 	for _, file := range resolve.ClientCAFiles(s.cfg.Listeners) {
-		if l := s.cfg.Listeners.Admin; isEnabled(l.Address) && trustsAuthority(l.ClientCAFile, file) {
+		if l := s.cfg.Listeners.Admin; isEnabled(l.Address) && sharesAuthority(l.ClientCAFile, file) {
 			return fmt.Errorf(format, "listeners.admin.client_ca_file", file, "")
 		}
-		if c := s.cfg.Cluster; c.Token == "" && trustsAuthority(c.TLS.CAFile, file) {
+		if c := s.cfg.Cluster; c.Token == "" && sharesAuthority(c.TLS.CAFile, file) {
 			return fmt.Errorf(format, "cluster.tls.ca_file", file, ", or set cluster.token")
 		}
 	}
 	return nil
 }
 
-// trustsAuthority reports whether an authority in rootFile has the key of an authority in otherFile, or has signed it.
-func trustsAuthority(rootFile, otherFile string) bool {
+// sharesAuthority reports whether two files have authorities with the same key, or of which one has signed the other.
+func sharesAuthority(file, otherFile string) bool {
+	hasSigned := func(issuer, c *x509.Certificate) bool {
+		return bytes.Equal(c.RawIssuer, issuer.RawSubject) && c.CheckSignatureFrom(issuer) == nil
+	}
 	others := readCertificates(otherFile)
-	for _, root := range readCertificates(rootFile) {
-		for _, c := range others {
-			if bytes.Equal(c.RawSubjectPublicKeyInfo, root.RawSubjectPublicKeyInfo) ||
-				bytes.Equal(c.RawIssuer, root.RawSubject) && c.CheckSignatureFrom(root) == nil {
+	for _, a := range readCertificates(file) {
+		for _, b := range others {
+			if bytes.Equal(a.RawSubjectPublicKeyInfo, b.RawSubjectPublicKeyInfo) || hasSigned(a, b) || hasSigned(b, a) {
 				return true
 			}
 		}

@@ -46,8 +46,8 @@ func TestHostApplicationHandlerRequiresCertificate(t *testing.T) {
 	}
 }
 
-// TestIntermediateAuthority checks that the authority of the administrators may be below that of the clients, but not
-// above it.
+// TestIntermediateAuthority checks that the authority of the administrators is neither above nor below that of the
+// clients.
 func TestIntermediateAuthority(t *testing.T) {
 	root := string(rig.Authority().PEM())
 	intermediate, _ := rig.EncodeKeyPair(rig.Authority().Sign(
@@ -55,7 +55,10 @@ func TestIntermediateAuthority(t *testing.T) {
 	for name, tt := range map[string]struct {
 		clients, admins string
 		wantError       bool
-	}{"above": {intermediate, root, true}, "same": {intermediate, intermediate, true}, "below": {root, intermediate, false}} {
+	}{
+		"above": {intermediate, root, true}, "same": {intermediate, intermediate, true}, "below": {root, intermediate, true},
+		"unrelated": {intermediate, string(rig.NewIssuer().PEM()), false},
+	} {
 		cfg := rig.Config(t.TempDir())
 		requireCertificates(t, &cfg, tt.clients)
 		cfg.Listeners.Admin = connector.AdminListener{

@@ -33,12 +33,15 @@ type Options struct {
 	MaxPayload int
 	// Cluster makes the embedded server part of a cluster, if it is enabled.
 	Cluster config.Cluster
-	// IsClientPortOptional keeps the embedded server's port for native clients closed, unless it has users or a token.
+	// IsClientPortOptional keeps the embedded server's port for native clients closed, unless it has a login.
 	IsClientPortOptional bool
 	// RequiresLogin refuses any port of the embedded server that needs no login.
 	RequiresLogin bool
 	// AllowInsecure allows such a port on an address that other machines can reach, unless RequiresLogin is set.
 	AllowInsecure bool
+	// HasClientCA means that STOMP clients have certificates. A certificate alone is then no login for the embedded
+	// server, whose authority might accept theirs.
+	HasClientCA bool
 
 	// serverVersion replaces server.VERSION in tests.
 	serverVersion string

@@ -13,7 +13,8 @@ import (
 
 // configureClientPort sets the address for native NATS clients. opts must already have its users.
 func configureClientPort(opts *server.Options, address string, o Options) (err error) {
-	if address == "off" || address == "" || o.IsClientPortOptional && len(opts.Users) == 0 && opts.Authorization == "" {
+	hasLogin := len(opts.Users) > 0 || opts.Authorization != "" || o.isCertificateLogin(opts.TLSConfig)
+	if address == "off" || address == "" || o.IsClientPortOptional && !hasLogin {
 		opts.DontListen = true
 		return nil
 	}
@@ -22,6 +23,11 @@ func configureClientPort(opts *server.Options, address string, o Options) (err e
 	}
 	opts.Port = cmp.Or(opts.Port, server.RANDOM_PORT) // Port 0 asks for any free port.
 	return nil
+}
+
+// isCertificateLogin reports whether a port admits only the certificates of an authority that is meant for it.
+func (o Options) isCertificateLogin(c *tls.Config) bool {
+	return c != nil && c.ClientAuth == tls.RequireAndVerifyClientCert && c.ClientCAs != nil && !o.HasClientCA
 }
 
 // portLogin holds the login settings of the mqtt or websocket block. Unless they are all empty, they replace those of
@@ -53,23 +59,23 @@ func checkPortLogins(opts *server.Options, o Options) error {
 	mqtt, ws := &opts.MQTT, &opts.Websocket
 	mqttLogin := portLogin{mqtt.NoAuthUser, mqtt.Username, mqtt.Password, mqtt.Token}
 	wsLogin := portLogin{ws.NoAuthUser, ws.Username, ws.Password, ws.Token}
-	const addUsers = "list users with passwords in the top-level authorization block, and do not set no_auth_user"
+	const addUsers = "list users with passwords in the top-level authorization block, do not set no_auth_user, " +
+		"and limit the users of verify_and_map with allowed_connection_types"
 	for _, port := range []struct {
 		name, host, hint string
 		tls              *tls.Config
 		isOpen, hasLogin bool
 	}{
-		{"the direct NATS port", opts.Host, addUsers, opts.TLSConfig, !opts.DontListen, portLogin{}.isRequired(opts, "STANDARD", opts.TLSMap)},
+		{"the direct NATS port", opts.Host, addUsers, opts.TLSConfig, !opts.DontListen, portLogin{}.isRequired(opts, "STANDARD", false)},
 		{"the MQTT port", mqtt.Host, addUsers, mqtt.TLSConfig, mqtt.Port != 0, mqttLogin.isRequired(opts, "MQTT", mqtt.TLSMap)},
 		{"the WebSocket port", ws.Host, addUsers, ws.TLSConfig, ws.Port != 0, wsLogin.isRequired(opts, "WEBSOCKET", ws.TLSMap)},
 		{"MQTT over WebSocket", ws.Host, addUsers, ws.TLSConfig, ws.Port != 0 && mqtt.Port != 0, mqttLogin.isRequired(opts, "MQTT_WS", mqtt.TLSMap)},
 		{"the monitoring port", opts.HTTPHost, "remove http", nil, opts.HTTPPort != 0, false},
 	} {
 		switch {
-		case !port.isOpen || port.hasLogin:
-		case o.RequiresLogin: // A certificate is not enough, because its authority may sign those of STOMP clients too.
+		case !port.isOpen || port.hasLogin || o.isCertificateLogin(port.tls):
+		case o.RequiresLogin:
 			return fmt.Errorf("%s needs no login, although STOMP clients must log in (%s)", port.name, port.hint)
-		case port.tls != nil && port.tls.ClientAuth == tls.RequireAndVerifyClientCert:
 		case !o.AllowInsecure && port.host != "localhost" && !net.ParseIP(port.host).IsLoopback():
 			return fmt.Errorf("%s is reachable from other machines, but needs no login "+
 				"(%s; or use a loopback address, or set allow_insecure: true)", port.name, port.hint)

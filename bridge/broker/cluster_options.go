@@ -2,6 +2,7 @@ package broker
 
 import (
 	"bytes"
+	"cmp"
 	"crypto/rand"
 	"crypto/tls"
 	"crypto/x509"
@@ -143,12 +144,16 @@ func verifyNodeCertificate(certificate *tls.Certificate, authorities *x509.CertP
 			return err
 		}
 	}
-	for _, address := range append([]string{cfg.Advertise}, cfg.Routes...) {
+	addresses := append([]string{cfg.Advertise}, cfg.Routes...)
+	if own := cmp.Or(cfg.Advertise, cfg.Listen); slices.Contains(cfg.Routes, own) {
+		addresses = []string{own} // Otherwise any of the routes may lead to this node.
+	}
+	for _, address := range addresses {
 		if host, _, err := splitAddress(address); err == nil && chain[0].VerifyHostname(host) == nil {
 			return nil
 		}
 	}
-	return errors.New("the certificate names no host in cluster.routes")
+	return errors.New("the certificate names no host of this node in cluster.routes")
 }
 
 // CheckClusterTLS returns an error if a node could not join its cluster with the current files of cfg.TLS.

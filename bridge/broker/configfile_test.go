@@ -1,6 +1,7 @@
 package broker_test
 
 import (
+	"fmt"
 	"os"
 	"path/filepath"
 	"strings"
@@ -11,6 +12,7 @@ import (
 
 	"github.com/natstomp/natstomp/bridge/broker"
 	"github.com/natstomp/natstomp/test/fixture/poll"
+	"github.com/natstomp/natstomp/test/fixture/rig"
 )
 
 // configWithFile returns a configuration whose config_file contains fileContents.
@@ -79,9 +81,16 @@ func TestConfigFileWithCluster(t *testing.T) {
 // TestOptionalClientPort checks which config files open a port that the settings have not asked for.
 func TestOptionalClientPort(t *testing.T) {
 	t.Parallel()
-	for text, wantOpen := range map[string]bool{"jetstream {}": false, "authorization { token: t }": true} {
+	cert, key := rig.Authority().ServerCertFiles(t)
+	verify := fmt.Sprintf("cert_file: %q, key_file: %q, verify: true", cert, key)
+	const callout = "auth_callout { auth_users: [a], issuer: ABJHLOVMPA4CI6R5KLNGOB4GSLNIY7IOUPAJC4YFNDLQVIOBYQGUWVLA }"
+	for text, wantOpen := range map[string]bool{
+		"jetstream {}": false, "authorization { token: t }": true,
+		"tls {" + verify + "}": false, fmt.Sprintf("tls { %s, ca_file: %q }", verify, cert): true,
+		"authorization { users: [{user: a, password: b}], " + callout + "}": true,
+	} {
 		options := testOptions()
-		options.IsClientPortOptional = true
+		options.IsClientPortOptional, options.RequiresLogin = true, true
 		b, err := broker.Start(t.Context(), configWithFile(t, text), options)
 		if err != nil {
 			t.Fatal(err)

@@ -229,7 +229,10 @@ func readConfigFile(path string) (*server.Options, error) {
 				"such as nats.embedded.listen and cluster.listen, or external NATS)", key, strings.Join(configFileKeys, ", "))
 		}
 	}
-	return opts, opts.ProcessConfigFile(path)
+	if err = opts.ProcessConfigFile(path); err == nil && opts.TLSMap {
+		err = errors.New("verify_and_map in the top-level tls block would lock out natstomp's own connections; use verify")
+	}
+	return opts, err
 }
 
 // isServerSetting reports whether nats-server knows a top-level key. Any other key can only define a variable. A known
@@ -255,6 +258,9 @@ func addUsers(opts *server.Options, users []string) error {
 	}
 	if len(opts.Users) > 0 || len(opts.Nkeys) > 0 {
 		opts.Users = append(opts.Users, &server.User{Username: internalUser, Password: rand.Text()})
+		if callout := opts.AuthCallout; callout != nil {
+			callout.AuthUsers = append(callout.AuthUsers, internalUser) // These users bypass the callout.
+		}
 	}
 	return nil
 }

@@ -53,6 +53,7 @@ func TestCheckConfigAgreesWithServe(t *testing.T) {
 		{cluster + nodeCert(rig.Authority(), "127.0.0.1", x509.ExtKeyUsageClientAuth), "incompatible key usage"},
 		{cluster + nodeCert(rig.NewIssuer(), "127.0.0.1"), "unknown authority"},
 		{cluster + nodeCert(rig.Authority(), "192.0.2.1"), "names no host"},
+		{strings.Replace(cluster, "127.0.0.1:2", "127.0.0.2:2", 1) + nodeCert(rig.Authority(), "127.0.0.2"), "names no host"},
 		{tls + keyPair("listeners-tls", otherKey), "listeners.tls: reading the certificate"},
 		{tls + keyPair("listeners-tls", key) + " --listeners-tls-client-ca-file " + junk, "contains no certificate"},
 		{"--listeners-wss-address 127.0.0.1:0" + keyPair("listeners-wss", junk), "listeners.wss: reading the certificate"},

@@ -72,7 +72,7 @@ func (s *Server) initNATS(ctx, serverCtx context.Context) error {
 		Broker: s.broker, Bridge: s.bridge, Router: s.env.Router, Destinations: s.cfg.Destinations, Logger: s.log,
 	})
 	err := s.tryInitNATS(ctx, declaredQueues, checker)
-	if err != nil && !s.broker.IsShared() || errors.Is(err, broker.ErrServerTooOld) {
+	if err != nil && !s.broker.IsShared() || errors.Is(err, broker.ErrServerTooOld) || errors.Is(err, router.ErrSharedBinding) {
 		return err
 	}
 	s.wg.Go(func() {
@@ -133,6 +133,9 @@ func (s *Server) tryInitNATS(ctx context.Context, declaredQueues []router.Route,
 		}
 	}
 	s.bridge.StoredTopics.CreateStore(ctx)
+	if err := checker.RefuseSharedBindings(ctx); err != nil {
+		return err
+	}
 	s.natsInitialized.Store(true)
 	return nil
 }
@@ -211,6 +214,7 @@ func (s *Server) brokerOptions() broker.Options {
 		IsClientPortOptional: s.isNATSPortOptional,
 		RequiresLogin:        s.cfg.authMode() != "none",
 		AllowInsecure:        s.cfg.AllowInsecure,
+		HasClientCA:          len(resolve.ClientCAFiles(s.cfg.Listeners)) > 0,
 	}
 }
 

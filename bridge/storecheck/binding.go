@@ -3,6 +3,8 @@ package storecheck
 import (
 	"context"
 	"errors"
+	"fmt"
+	"sync"
 
 	"github.com/nats-io/nats.go/jetstream"
 
@@ -10,6 +12,20 @@ import (
 	"github.com/natstomp/natstomp/bridge/warning"
 	"github.com/natstomp/natstomp/router"
 )
+
+// RefuseSharedBindings returns an error that wraps router.ErrSharedBinding if the subjects of a bound stream let
+// clients bypass the policy. It skips streams that are missing or offline, for which Run raises warnings.
+func (c *Checker) RefuseSharedBindings(ctx context.Context) (conflicts error) {
+	var mu sync.Mutex
+	stream.InParallel(c.cfg.Destinations.Bindings, func(b router.Binding) {
+		if err := c.cfg.Bridge.Streams.CheckBoundSubjects(ctx, &b); errors.Is(err, router.ErrSharedBinding) {
+			mu.Lock()
+			defer mu.Unlock()
+			conflicts = errors.Join(conflicts, fmt.Errorf("destinations.bindings: %w in the stream %s", err, b.Stream))
+		}
+	})
+	return conflicts
+}
 
 // checkBindings raises a warning for each binding whose stream or consumer cannot be used. If NATS does not respond
 // for a binding, its warning stays as it is.

@@ -61,8 +61,10 @@ func TestPolicyNeedsExclusiveBindings(t *testing.T) {
 func TestDenyRuleHoldsForBoundDestinations(t *testing.T) {
 	t.Parallel()
 	bubble.Run(t, func(t *testing.T) {
+		var config *connector.Config
 		s := startPolicyServer(t, "p, *, *, >, *, allow\np, eve, queues, >, *, deny\np, eve, queries, >, *, deny\n", func(cfg *connector.Config) {
 			enableGateway(cfg)
+			config = cfg
 			cfg.Destinations.Subjects.Topic, cfg.Listeners.Admin.Address = "t.", "127.0.0.1:0"
 			cfg.Destinations.Bindings = bindings(`/queue/orders,,ORDERS,a /query/stock,inventory.get /queue/topic,,TOPIC,a
 				/topic/plant/,plant /topic-store/kiln,,KILN /queue/a,,SHARED,a /queue/b,,SHARED,b`)
@@ -99,6 +101,15 @@ func TestDenyRuleHoldsForBoundDestinations(t *testing.T) {
 		const want = "reaches the messages of /topic-store/kiln"
 		if status := rig.HTTPGet(t, "http://"+s.ListenerAddr("admin")+"/api/v1/overview"); !strings.Contains(status, want) {
 			t.Errorf("got %s, want a warning with %q", status, want)
+		}
+
+		s.Stop()
+		restarted, err := connector.New(*config)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if err := restarted.Start(t.Context()); !strings.Contains(fmt.Sprint(err), "/queue/topic in the stream TOPIC") {
+			t.Errorf("got %v from the restart, and %v from its shutdown", err, restarted.Shutdown(t.Context()))
 		}
 	})
 }

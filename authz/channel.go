@@ -39,7 +39,7 @@ func chanMatch(channel, ruleChannel, identity string) bool {
 
 // matchChannel reports whether pattern matches channel. If channel contains wildcards, it stands for a set of concrete
 // channels, and pattern must match all of them. If matchOnOverlap is true, matching one channel of the set is enough.
-// matchChannel does not allocate.
+// matchChannel allocates only to compare {sub} with the encoded name of an exchange.
 func matchChannel(pattern, channel, identityToken string, matchOnOverlap bool) bool {
 	patternHost, pattern := cutHost(pattern)
 	host, channel := cutHost(channel)

@@ -13,6 +13,7 @@ import (
 	"github.com/natstomp/natstomp/cmd/natstomp/internal/settings"
 	"github.com/natstomp/natstomp/connector/access"
 	"github.com/natstomp/natstomp/connector/auth"
+	"github.com/natstomp/natstomp/connector/resolve"
 )
 
 func newExplainCommand(p cli.Process) *cobra.Command {
@@ -94,7 +95,7 @@ func loadExplainer(p cli.Process, source *settings.Source, policyFile, modelFile
 		return e, "", err
 	}
 	e, err = newExplainer(source, authorizer)
-	e.AuthMode, e.AcceptsCertificates = config.Auth.Mode, config.Listeners.TLS.ClientCAFile != "" || config.Listeners.NATS.ClientCAFile != ""
+	e.AuthMode, e.AcceptsCertificates = config.Auth.Mode, len(resolve.ClientCAFiles(config.Listeners)) > 0
 	if err == nil && config.Auth.HasMethod(auth.ModeUsers) {
 		config.Auth.Mode = auth.ModeUsers // The files of the other methods are not needed.
 		e.Users, err = auth.New(auth.Config{Auth: config.Auth})

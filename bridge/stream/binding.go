@@ -133,6 +133,9 @@ func (c *Client) CheckBoundSubjects(ctx context.Context, binding *router.Binding
 			break
 		}
 	}
+	if errors.Is(err, router.ErrSharedBinding) {
+		c.checkedBindings.forget(binding.Destination) // The stream may have changed since BoundStream accepted it.
+	}
 	return err
 }
 

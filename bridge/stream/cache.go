@@ -34,10 +34,15 @@ func (l *Cache[T]) Get(name string, create func() (T, error)) (T, error) {
 
 	e.value, e.err = create()
 	if e.err != nil {
-		l.mu.Lock()
-		delete(l.entries, name)
-		l.mu.Unlock()
+		l.forget(name)
 	}
 	close(e.ready)
 	return e.value, e.err
+}
+
+// forget makes the next Get of name create its value again.
+func (l *Cache[T]) forget(name string) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	delete(l.entries, name)
 }

@@ -97,7 +97,11 @@ func TestDenyRuleHoldsForBoundDestinations(t *testing.T) {
 		expectNATSError(t, ann.TryPub("stomp.queue.a", "", ""), "has no subject")
 		expectNoMessages(t, spy)
 
+		if _, err := js.UpdateStream(t.Context(), jetstream.StreamConfig{Name: "ORDERS", Subjects: []string{"orders.new", "t.orders"}}); err != nil {
+			t.Fatal(err)
+		}
 		time.Sleep(time.Minute)
+		expectNATSError(t, ann.TryPub("stomp.queue.orders", "", ""), "another destination")
 		const want = "reaches the messages of /topic-store/kiln"
 		if status := rig.HTTPGet(t, "http://"+s.ListenerAddr("admin")+"/api/v1/overview"); !strings.Contains(status, want) {
 			t.Errorf("got %s, want a warning with %q", status, want)

@@ -8,6 +8,7 @@ import (
 
 	"github.com/nats-io/nats.go/jetstream"
 
+	"github.com/natstomp/natstomp/bridge/internal/fsync"
 	"github.com/natstomp/natstomp/bridge/internal/nodestore"
 	"github.com/natstomp/natstomp/bridge/share"
 	"github.com/natstomp/natstomp/bridge/stream"
@@ -15,7 +16,7 @@ import (
 
 const (
 	// StreamPrefix is the prefix of the stream names of queues.
-	StreamPrefix = "Q_"
+	StreamPrefix = fsync.QueueStreamPrefix
 	// channelMetadataKey is the stream metadata key that holds the queue's channel.
 	channelMetadataKey = nodestore.QueueMetadataKey
 	// maxReadableNameLength limits the part of a stream's name that is derived from the channel.

@@ -23,7 +23,10 @@ type trackedDir struct {
 	// further change might leave the modification time the same.
 	listingValid   bool
 	fileNames      []string               // the selected files, with the newest block last
+	otherNames     []string               // the files that are not selected
 	infoAtLastSync map[string]os.FileInfo // the metadata of each file at its last sync, by file name
+	// hasSpares is true if the compactionGuard protects each block separately, which is enough only for small ones.
+	hasSpares bool
 }
 
 // syncError is the error of a failed sync. It means that written data may be lost.
@@ -31,6 +34,8 @@ type syncError struct{ error }
 
 // Unwrap returns the error of the system call.
 func (e *syncError) Unwrap() error { return e.error }
+
+func isSyncError(err error) bool { return errors.As(err, new(*syncError)) }
 
 // isUnchanged reports whether a and b describe the same file or directory, with the same size and modification time.
 func isUnchanged(a, b os.FileInfo) bool {
@@ -73,6 +78,7 @@ func (d *trackedDir) refreshListing() (wasListedAgain bool, err error) {
 	if err != nil {
 		return false, err
 	}
+	d.otherNames = slices.DeleteFunc(slices.Clone(names), d.shouldSync)
 	d.fileNames = slices.DeleteFunc(names, func(name string) bool { return !d.shouldSync(name) })
 	slices.SortFunc(d.fileNames, func(a, b string) int { return blockNumber(a) - blockNumber(b) })
 	infoOfRemainingFiles := make(map[string]os.FileInfo, len(names))
@@ -97,37 +103,54 @@ func (d *trackedDir) sync() (wasListedAgain bool, err error) {
 	if wasListedAgain, err = d.refreshListing(); err != nil {
 		return false, err
 	}
+	return wasListedAgain, d.syncListedFiles(wasListedAgain)
+}
+
+func (d *trackedDir) syncListedFiles(wasListedAgain bool) error {
 	names := d.fileNames
 	if !wasListedAgain && len(names) > 0 {
 		names = names[len(names)-1:] // No file was added or replaced, so only the newest block can have changed.
 	}
 	for _, name := range names {
-		if err := d.syncFile(name); err != nil {
-			return wasListedAgain, err
+		// JetStream removes a block when all its messages are consumed.
+		if err := d.syncFile(name); err != nil && !errors.Is(err, fs.ErrNotExist) {
+			return err
 		}
 	}
-	return wasListedAgain, nil
+	return nil
 }
 
 // syncFile syncs a file if it has changed since its last sync.
 func (d *trackedDir) syncFile(name string) error {
 	path := d.filePath(name)
-	// Read the file's size and modification time before syncing it, not afterwards. If the file grows during the sync,
-	// the next call then sees a change and syncs the file again.
-	info, err := os.Stat(path)
-	if err == nil && isUnchanged(d.infoAtLastSync[name], info) {
-		return nil
+	if info, err := os.Stat(path); err != nil || isUnchanged(d.infoAtLastSync[name], info) {
+		return err
 	}
-	if err == nil {
-		err = syncData(path)
+	return withFile(path, func(f *os.File) error {
+		// Read the file's size and modification time before syncing it, not afterwards. If the file grows during the
+		// sync, the next call then sees a change and syncs the file again.
+		info, err := f.Stat()
+		if err != nil {
+			return err
+		}
+		if os.SameFile(d.infoAtLastSync[name], info) {
+			err = syncData(f)
+		} else {
+			err = syncFully(f)
+		}
+		if err == nil {
+			d.infoAtLastSync[name] = info
+		}
+		return err
+	})
+}
+
+// syncFully syncs a file and all its metadata. Unlike syncData, it also covers a rename of the file on ext4 and XFS.
+func syncFully(f *os.File) error {
+	if err := f.Sync(); err != nil {
+		return &syncError{err}
 	}
-	switch {
-	case err == nil:
-		d.infoAtLastSync[name] = info
-	case errors.Is(err, fs.ErrNotExist): // JetStream removed the block after all its messages were consumed.
-		return nil
-	}
-	return err
+	return nil
 }
 
 // SyncDir syncs the entries of a directory. It is a no-op on Windows, which does not need it.
@@ -135,12 +158,7 @@ func SyncDir(path string) error {
 	if !SupportedOnThisOS {
 		return nil
 	}
-	return withFile(path, func(f *os.File) error {
-		if err := f.Sync(); err != nil {
-			return &syncError{err}
-		}
-		return nil
-	})
+	return withFile(path, syncFully)
 }
 
 // withFile opens a file or directory for reading, calls use, and closes the file.

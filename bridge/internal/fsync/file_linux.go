@@ -11,17 +11,15 @@ import (
 
 // syncData syncs the contents of a file with fdatasync. A full fsync would also write the file's timestamps, at twice
 // the cost.
-func syncData(path string) error {
-	return withFile(path, func(f *os.File) error {
-		err := unix.Fdatasync(int(f.Fd()))
-		for errors.Is(err, unix.EINTR) {
-			err = unix.Fdatasync(int(f.Fd()))
-		}
-		if err != nil {
-			return &syncError{&fs.PathError{Op: "fdatasync", Path: path, Err: err}}
-		}
-		return nil
-	})
+func syncData(f *os.File) error {
+	err := unix.Fdatasync(int(f.Fd()))
+	for errors.Is(err, unix.EINTR) {
+		err = unix.Fdatasync(int(f.Fd()))
+	}
+	if err != nil {
+		return &syncError{&fs.PathError{Op: "fdatasync", Path: f.Name(), Err: err}}
+	}
+	return nil
 }
 
 // IsOnRAMFileSystem reports whether dir is on a RAM file system, where syncing cannot make files durable.

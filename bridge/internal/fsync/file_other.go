@@ -8,14 +8,7 @@ import (
 )
 
 // syncData syncs a file to disk.
-func syncData(path string) error {
-	return withFile(path, func(f *os.File) error {
-		if err := f.Sync(); err != nil {
-			return &syncError{err}
-		}
-		return nil
-	})
-}
+func syncData(f *os.File) error { return syncFully(f) }
 
 // asyncSyncer is a no-op on this platform. See aio_linux.go.
 type asyncSyncer struct{}
@@ -51,7 +44,7 @@ type compactionGuard struct{}
 
 func newCompactionGuard() *compactionGuard { return &compactionGuard{} }
 
-func (*compactionGuard) protectBlockDir(*trackedDir) error { return nil }
+func (*compactionGuard) protectBlockDir(*trackedDir, bool) error { return nil }
 
 func (*compactionGuard) close() {}
 

@@ -5,6 +5,8 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"slices"
+	"strconv"
 	"strings"
 	"sync"
 
@@ -21,9 +23,26 @@ import (
 // This package therefore sets the sync attribute (chattr +S) on the directory of the blocks. New files inherit the
 // attribute, which makes writes to them synchronous. Ordinary new blocks do not need the attribute and would be slow
 // with it. The attribute is therefore cleared on such a block when inotify reports its creation, or at the next sync.
+//
+// On a directory, the attribute also makes each creation and removal of a file wait for the disk. JetStream does both
+// whenever a queue becomes empty, so a queue with few, small blocks gets spares instead. A spare is an empty file that
+// has the attribute, and the name under which JetStream would write the compacted block. A block has its spares before
+// any of its messages counts as synced, so its next compaction is synchronous whenever it comes.
+//
+// A compaction uses up a spare, and the next sync provides another. That is soon enough, because JetStream compacts a
+// block of up to 2 MiB at most once a minute. For a larger block, the directory gets the attribute at the next sync, or
+// when inotify reports that the block is full.
 
-// syncAttribute is the flag that "chattr +S" sets. New files inherit it from their directory.
-const syncAttribute = 0x8
+const (
+	// syncAttribute is the flag that "chattr +S" sets. New files inherit it from their directory.
+	syncAttribute = 0x8
+	// maxSmallBlocks is the number of blocks that can have spares. A queue has two while its block is being replaced.
+	maxSmallBlocks = 2
+)
+
+// tempSuffixes follow a block's number in the names of the files that JetStream renames over that block. The first is
+// for a compaction after acks, and the second for a purge.
+var tempSuffixes = []string{".new", ".blk.tmp"}
 
 // compactionGuard keeps a power cut from destroying a message block file that JetStream has just compacted. It does so
 // by making the writes to the compacted file synchronous. It is safe for concurrent use.
@@ -51,28 +70,127 @@ func newCompactionGuard() *compactionGuard {
 	return r
 }
 
-// protectBlockDir makes JetStream's compactions in a stream's block directory synchronous, by setting the sync
-// attribute (chattr +S) on the directory. Ordinary appends must stay fast, so protectBlockDir clears the attribute on
-// the newest block file and watches the directory for new ones. Call it whenever the directory is new or its list of
-// blocks may have changed.
-func (r *compactionGuard) protectBlockDir(blockDir *trackedDir) error {
-	r.mu.Lock()
-	if r.watchedDirs != nil {
-		// The inotify watch is only an optimization, so an error is ignored. Without the watch, writes to a new block
-		// file stay synchronous, and therefore slow, until the next sync clears the file's sync attribute.
-		if watchDescriptor, err := unix.InotifyAddWatch(r.fd, blockDir.path, unix.IN_CREATE); err == nil {
-			r.watchedDirs[watchDescriptor] = blockDir.path
+// protectBlockDir makes JetStream's compactions of the listed blocks synchronous, with spares if mayUseSpares is set and
+// the blocks are small. Call it before syncing the blocks, whenever their list may have changed or a block has outgrown
+// its spares. It may list the directory again.
+func (r *compactionGuard) protectBlockDir(d *trackedDir, mayUseSpares bool) error {
+	mayUseSpares = r.watch(d.path) && mayUseSpares
+	for {
+		hadSpares := d.hasSpares
+		if d.hasSpares = mayUseSpares && hasOnlySmallBlocks(d); d.hasSpares {
+			if err := createSpares(d); isSyncError(err) {
+				return err
+			} else if err != nil { // The disk may be full.
+				d.hasSpares, mayUseSpares = false, false
+			}
+		}
+		hasChanged, err := setSyncAttribute(d.path, !d.hasSpares)
+		if err != nil {
+			return err
+		}
+		if !hasChanged && d.hasSpares == hadSpares {
+			break
+		}
+		// A block may have grown, or a compaction may have begun, before the change took effect.
+		d.listingValid = false
+		if _, err := d.refreshListing(); err != nil {
+			return err
 		}
 	}
-	r.mu.Unlock()
-	if err := enableSyncWrites(blockDir.path); err != nil || len(blockDir.fileNames) == 0 {
-		return err
+	for _, name := range d.otherNames {
+		if !d.hasSpares && tempFileBlockNumber(name) > 0 {
+			if err := protectTempFile(d.filePath(name), 0); err != nil && !errors.Is(err, fs.ErrNotExist) {
+				return err
+			}
+		}
 	}
-	return setSyncAttribute(blockDir.filePath(blockDir.fileNames[len(blockDir.fileNames)-1]), false)
+	if len(d.fileNames) == 0 {
+		return nil
+	}
+	_, err := setSyncAttribute(d.filePath(d.fileNames[len(d.fileNames)-1]), false)
+	return err
 }
 
-// run waits for inotify to report new block files, and turns off synchronous writes for each of them. It returns when
-// close is called.
+// watch makes run handle the new blocks in dir, and reports whether that succeeded.
+func (r *compactionGuard) watch(dir string) bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.watchedDirs == nil {
+		return false
+	}
+	watchDescriptor, err := unix.InotifyAddWatch(r.fd, dir, unix.IN_CREATE)
+	if err == nil {
+		r.watchedDirs[watchDescriptor] = dir
+	}
+	return err == nil
+}
+
+// hasOnlySmallBlocks reports whether spares are enough for a directory. They do not cover the keys of encrypted blocks.
+func hasOnlySmallBlocks(d *trackedDir) bool {
+	return len(d.fileNames) <= maxSmallBlocks && !slices.ContainsFunc(d.fileNames, func(name string) bool {
+		return blockNumber(name) == 0 || isLargeBlock(d.filePath(name))
+	})
+}
+
+func isLargeBlock(path string) bool {
+	info, err := os.Stat(path)
+	return err == nil && info.Size() > maxSmallBlockBytes
+}
+
+// tempFileBlockNumber returns the number of the block that a temporary file would replace, or 0 for other files.
+func tempFileBlockNumber(name string) int {
+	for _, suffix := range tempSuffixes {
+		if number, ok := strings.CutSuffix(name, suffix); ok {
+			return blockNumber(number)
+		}
+	}
+	return 0
+}
+
+// createSpares gives each listed block its spares. It reuses those of removed blocks, because deleting a file with the
+// sync attribute would wait for the disk.
+func createSpares(d *trackedDir) error {
+	unused := slices.DeleteFunc(slices.Clone(d.otherNames), func(name string) bool {
+		number := tempFileBlockNumber(name)
+		_, err := os.Stat(d.filePath(blockName(number)))
+		return number == 0 || !errors.Is(err, fs.ErrNotExist)
+	})
+	for _, block := range d.fileNames {
+		for _, suffix := range tempSuffixes {
+			// An existing file must be neither replaced nor truncated, because JetStream may be writing it.
+			path := d.filePath(strings.TrimSuffix(block, ".blk") + suffix)
+			if len(unused) > 0 {
+				if err := unix.Renameat2(unix.AT_FDCWD, d.filePath(unused[0]), unix.AT_FDCWD, path, unix.RENAME_NOREPLACE); err == nil {
+					unused = unused[1:]
+				} else if !errors.Is(err, fs.ErrExist) {
+					return err
+				}
+			}
+			if err := protectTempFile(path, os.O_CREATE); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+// protectTempFile sets the sync attribute on a temporary file, and syncs what JetStream has written to it before.
+func protectTempFile(path string, openFlags int) error {
+	f, err := os.OpenFile(path, openFlags, 0o600)
+	if err != nil {
+		return err
+	}
+	defer f.Close()
+	if hasChanged, err := setFileSyncAttribute(f, true); err != nil || !hasChanged {
+		return err
+	}
+	if info, err := f.Stat(); err != nil || info.Size() == 0 {
+		return err
+	}
+	return syncData(f)
+}
+
+// run waits for inotify to report new block files. It returns when close is called.
 func (r *compactionGuard) run() {
 	buffer := make([]byte, 4096)
 	for {
@@ -87,13 +205,23 @@ func (r *compactionGuard) run() {
 				delete(r.watchedDirs, event.watchDescriptor)
 			}
 			r.mu.Unlock()
-			if isWatched && strings.HasSuffix(event.fileName, ".blk") {
-				// If clearing the attribute fails, the next sync tries again and reports the error.
-				_ = setSyncAttribute(filepath.Join(path, event.fileName), false)
+			if number := blockNumber(event.fileName); isWatched && number > 0 {
+				r.wg.Go(func() { handleNewBlock(path, number) }) // This may wait for the disk.
 			}
 		}
 	}
 }
+
+// handleNewBlock protects the block that has just become full, and turns off synchronous writes for the new one. After
+// an error, the next sync tries again and reports it.
+func handleNewBlock(dir string, number int) {
+	if isLargeBlock(filepath.Join(dir, blockName(number-1))) {
+		_ = enableSyncWrites(dir)
+	}
+	_, _ = setSyncAttribute(filepath.Join(dir, blockName(number)), false)
+}
+
+func blockName(number int) string { return strconv.Itoa(number) + ".blk" }
 
 // close stops watching for new blocks. protectBlockDir can still be called afterwards.
 func (r *compactionGuard) close() {
@@ -106,39 +234,41 @@ func (r *compactionGuard) close() {
 	r.wg.Wait()
 }
 
-// setSyncAttribute sets or clears the sync attribute. It is a no-op if the file does not exist, or if the attribute
-// is not supported or not permitted.
-func setSyncAttribute(path string, enable bool) error {
-	err := withFile(path, func(f *os.File) error {
-		oldFlags, err := unix.IoctlGetUint32(int(f.Fd()), unix.FS_IOC_GETFLAGS)
-		newFlags := oldFlags &^ syncAttribute
-		if enable {
-			newFlags |= syncAttribute
-		}
-		if err == nil && newFlags != oldFlags {
-			err = unix.IoctlSetPointerInt(int(f.Fd()), unix.FS_IOC_SETFLAGS, int(newFlags))
-		}
-		if errors.Is(err, unix.ENOTTY) || errors.Is(err, unix.EINVAL) || errors.Is(err, unix.EPERM) {
-			return nil
-		}
+// setSyncAttribute is like setFileSyncAttribute, and a no-op if the file does not exist.
+func setSyncAttribute(path string, enable bool) (hasChanged bool, err error) {
+	err = withFile(path, func(f *os.File) (err error) {
+		hasChanged, err = setFileSyncAttribute(f, enable)
 		return err
 	})
-	if errors.Is(err, fs.ErrNotExist) || errors.Is(err, errors.ErrUnsupported) {
-		return nil
+	if errors.Is(err, fs.ErrNotExist) {
+		return false, nil
 	}
-	return err
+	return hasChanged, err
+}
+
+// setFileSyncAttribute sets or clears the sync attribute. It is a no-op if that is not supported or not permitted.
+func setFileSyncAttribute(f *os.File, enable bool) (hasChanged bool, err error) {
+	flags, err := unix.IoctlGetUint32(int(f.Fd()), unix.FS_IOC_GETFLAGS)
+	if err == nil && (flags&syncAttribute != 0) != enable {
+		err = unix.IoctlSetPointerInt(int(f.Fd()), unix.FS_IOC_SETFLAGS, int(flags^syncAttribute))
+		hasChanged = err == nil
+	}
+	if errors.Is(err, unix.ENOTTY) || errors.Is(err, unix.EINVAL) || errors.Is(err, unix.EPERM) || errors.Is(err, errors.ErrUnsupported) {
+		return false, nil
+	}
+	return hasChanged, err
 }
 
 // enableSyncWrites makes all writes to files that are later created in dir synchronous.
-func enableSyncWrites(dir string) error { return setSyncAttribute(dir, true) }
+func enableSyncWrites(dir string) error {
+	_, err := setSyncAttribute(dir, true)
+	return err
+}
 
 // RefusesSyncAttribute tries the sync attribute on an existing file, and reports whether that failed. A Syncer
 // cannot protect compacted blocks where the file system lacks the attribute, or where another user owns the files.
 func RefusesSyncAttribute(path string) bool {
-	var flags uint32
-	err := errors.Join(setSyncAttribute(path, true), withFile(path, func(f *os.File) (err error) {
-		flags, err = unix.IoctlGetUint32(int(f.Fd()), unix.FS_IOC_GETFLAGS)
-		return err
-	}), setSyncAttribute(path, false))
-	return err != nil || flags&syncAttribute == 0
+	_, setErr := setSyncAttribute(path, true)
+	wasSet, clearErr := setSyncAttribute(path, false)
+	return setErr != nil || clearErr != nil || !wasSet
 }

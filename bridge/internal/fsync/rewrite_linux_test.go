@@ -64,8 +64,8 @@ func TestNewBlockLosesSyncAttributeWithoutSync(t *testing.T) {
 	if r.inotify == nil {
 		t.Skip("no inotify instance is available")
 	}
-	blockDir := &trackedDir{path: t.TempDir()}
-	if err := r.protectBlockDir(blockDir); err != nil {
+	blockDir := &trackedDir{path: t.TempDir(), shouldSync: isBlockFile}
+	if err := r.protectBlockDir(blockDir, false); err != nil {
 		t.Fatal(err)
 	}
 	if err := os.WriteFile(blockDir.filePath("2.blk"), nil, 0o600); err != nil {

@@ -21,6 +21,12 @@ const (
 // Syncer stops expecting it. A crash can leave such a directory behind.
 const maxConsumerCreationTime = time.Minute
 
+// QueueStreamPrefix starts the name of each queue's stream.
+const QueueStreamPrefix = "Q_"
+
+// maxSmallBlockBytes is the size up to which the compactionGuard may protect a block with spares.
+const maxSmallBlockBytes = 1 << 20
+
 // trackedStream tracks which files of one JetStream stream are on disk.
 type trackedStream struct {
 	dir string
@@ -89,7 +95,7 @@ func (st *trackedStream) hasValidListings() bool {
 }
 
 // statNewestBlockIfChanged returns the file info of the stream's newest known block file if that file has changed since
-// its last sync. Otherwise it returns nil. The caller must hold st.mu.
+// its last sync, and has not been replaced. Otherwise it returns nil. The caller must hold st.mu.
 func (st *trackedStream) statNewestBlockIfChanged() os.FileInfo {
 	names := st.blockDir.fileNames
 	if len(names) == 0 {
@@ -97,7 +103,7 @@ func (st *trackedStream) statNewestBlockIfChanged() os.FileInfo {
 	}
 	newestBlock := names[len(names)-1]
 	info, err := os.Stat(st.blockDir.filePath(newestBlock))
-	if err != nil || isUnchanged(st.blockDir.infoAtLastSync[newestBlock], info) {
+	if old := st.blockDir.infoAtLastSync[newestBlock]; err != nil || !os.SameFile(old, info) || isUnchanged(old, info) {
 		return nil
 	}
 	return info
@@ -142,17 +148,34 @@ func (st *trackedStream) syncChanges(includeConsumerState bool) error {
 // syncBlocks syncs the changed message blocks. It returns fs.ErrNotExist if there is no block. Even an empty stream has
 // a block, because JetStream creates the next block before it removes the last.
 func (st *trackedStream) syncBlocks() error {
-	wasListedAgain, err := st.blockDir.sync()
-	if names := st.blockDir.fileNames; err == nil && (len(names) == 0 || !strings.HasSuffix(names[len(names)-1], ".blk")) {
+	d := &st.blockDir
+	wasListedAgain, err := d.refreshListing()
+	if err == nil && wasListedAgain {
+		// Without the attribute on its directory, an empty stream can forget its last sequence in a power cut. That is
+		// harmless for a queue, whose consumer keeps no position on disk.
+		err = st.compactionGuard.protectBlockDir(d, strings.HasPrefix(st.name(), QueueStreamPrefix))
+	}
+	if err == nil {
+		err = d.syncListedFiles(wasListedAgain)
+	}
+	switch {
+	case err != nil:
+		return err
+	case len(d.fileNames) == 0 || !strings.HasSuffix(d.fileNames[len(d.fileNames)-1], ".blk"):
 		return fs.ErrNotExist
+	case d.hasOutgrownSpares():
+		d.listingValid = false
+		return st.syncBlocks()
+	case wasListedAgain:
+		return st.checkNewestBlock()
 	}
-	if err != nil || !wasListedAgain {
-		return err
-	}
-	if err := st.checkNewestBlock(); err != nil {
-		return err
-	}
-	return st.compactionGuard.protectBlockDir(&st.blockDir)
+	return nil
+}
+
+// hasOutgrownSpares reports whether the newest block was too large for its spares at its last sync.
+func (d *trackedDir) hasOutgrownSpares() bool {
+	info := d.infoAtLastSync[d.fileNames[len(d.fileNames)-1]]
+	return d.hasSpares && info != nil && info.Size() > maxSmallBlockBytes
 }
 
 // syncConsumers syncs the files of new consumers. If includeConsumerState is set, it also syncs the ack state of

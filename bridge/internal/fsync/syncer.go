@@ -290,7 +290,7 @@ func (s *Syncer) syncNewestBlocks(streams []*trackedStream) (syncedStreams []*tr
 	for _, i := range syncedIndexes {
 		st := changedStreams[i]
 		st.blockDir.infoAtLastSync[blockInfos[i].Name()] = blockInfos[i]
-		if onlyBlockChanged[i] {
+		if onlyBlockChanged[i] && !st.blockDir.hasOutgrownSpares() {
 			syncedStreams = append(syncedStreams, st)
 		}
 	}
@@ -333,7 +333,7 @@ func (s *Syncer) sync(st *trackedStream, includeConsumerState bool) error {
 		}
 		err = &syncError{err} // The store directory itself is missing, which counts as a failed sync.
 	}
-	if syncErr := (*syncError)(nil); errors.As(err, &syncErr) {
+	if isSyncError(err) {
 		s.RecordFailure(err)
 		return s.Err()
 	}
@@ -348,7 +348,7 @@ func (s *Syncer) Stop() error {
 	s.mu.Unlock()
 	close(s.stop)
 	s.wg.Wait()
-	s.compactionGuard.close()
+	defer s.compactionGuard.close()
 	s.backgroundMu.Lock()
 	defer s.backgroundMu.Unlock()
 	defer s.watcher.close()

@@ -9,8 +9,8 @@ import (
 )
 
 const (
-	// maxAckHold is the longest time for which an ack is held back.
-	maxAckHold = 20 * time.Millisecond
+	// maxAckHold and maxClusterAckHold are the longest times for which a single node and a cluster hold back an ack.
+	maxAckHold, maxClusterAckHold = time.Second, 20 * time.Millisecond
 	// maxSettleTime limits the wait for held acks. A consumer without a leader does not confirm them.
 	maxSettleTime = 500 * time.Millisecond
 )
@@ -28,11 +28,11 @@ const (
 type heldAcks struct {
 	isCluster bool
 	// mu guards the fields below. It is held while the acks are published, so that no later request overtakes them.
-	mu          sync.Mutex
-	subjects    []string
-	bodyBytes   int
-	expensiveAt time.Time   // when the last expensive ack came
-	timer       *time.Timer // nil until the first ack is held
+	mu        sync.Mutex
+	subjects  []string
+	bodyBytes int
+	ackedAt   time.Time   // when the last ack came, in a cluster
+	timer     *time.Timer // nil until the first ack is held
 }
 
 // holdAck reports whether the stream holds the ack of d. If not, it has sent all earlier acks.
@@ -43,22 +43,22 @@ func (st *Stream) holdAck(d *Delivery) (isHeld bool) {
 	h := &st.heldAcks
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	if !h.isCluster {
+	isExpensive, delay := d.wasLast, maxAckHold
+	if h.isCluster {
+		now := time.Now()
+		isExpensive, delay = now.Sub(h.ackedAt) < maxClusterAckHold, maxClusterAckHold
+		h.ackedAt = now
+	} else {
 		h.send(st.client)
 	}
-	if h.isCluster || d.wasLast {
-		now := time.Now()
-		isHeld = now.Sub(h.expensiveAt) < maxAckHold && st.MayHoldAcks(len(h.subjects)+1, h.bodyBytes+d.Size)
-		h.expensiveAt = now
-	}
 	switch {
-	case !isHeld:
+	case !isExpensive || !st.MayHoldAcks(len(h.subjects)+1, h.bodyBytes+d.Size):
 		h.send(st.client)
 		return false
 	case h.timer == nil:
-		h.timer = time.AfterFunc(maxAckHold, st.sendHeldAcks)
+		h.timer = time.AfterFunc(delay, st.sendHeldAcks)
 	case len(h.subjects) == 0:
-		h.timer.Reset(maxAckHold)
+		h.timer.Reset(delay)
 	}
 	h.subjects, h.bodyBytes = append(h.subjects, d.Reply), h.bodyBytes+d.Size
 	return true

@@ -44,7 +44,8 @@ func (b *Broker) APIPrefix() string {
 // embedded server. The request waits until the function has returned.
 func (b *Broker) BeforeAPIRequests(f func(subject string)) { b.beforeAPIRequest.Store(&f) }
 
-func (b *Broker) announceAPIRequest(subject string, _ []byte) {
+// AnnounceAPIRequest calls the function of BeforeAPIRequests. Call it before reading a stream without CallAPI or JS.
+func (b *Broker) AnnounceAPIRequest(subject string, _ []byte) {
 	if f := b.beforeAPIRequest.Load(); f != nil {
 		(*f)(subject)
 	}
@@ -58,7 +59,7 @@ func (b *Broker) CallAPI(ctx context.Context, subject string, request map[string
 	if err != nil {
 		return err
 	}
-	b.announceAPIRequest(subject, data)
+	b.AnnounceAPIRequest(subject, data)
 	m, err := b.ControlConn.RequestWithContext(ctx, b.APIPrefix()+subject, data)
 	if err != nil {
 		return err

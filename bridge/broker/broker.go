@@ -173,7 +173,7 @@ func (b *Broker) connectEmbedded(serverOpts *server.Options) error {
 			return fmt.Errorf("connecting to the embedded NATS server (%s connection): %w", Role(r), err)
 		}
 	}
-	js, err := jetstream.New(b.ControlConn.Conn, jetstream.WithClientTrace(&jetstream.ClientTrace{RequestSent: b.announceAPIRequest}))
+	js, err := jetstream.New(b.ControlConn.Conn, jetstream.WithClientTrace(&jetstream.ClientTrace{RequestSent: b.AnnounceAPIRequest}))
 	b.JS = newLockedJetStream(js, b.AwaitDurable, func(stream string) {
 		if b.syncer != nil {
 			b.syncer.ForgetStream(stream)

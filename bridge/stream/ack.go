@@ -260,7 +260,7 @@ func (c *Client) sendConfirmedAcks(deliveries []Delivery, makeNack func(Delivery
 	deadline := time.Now().Add(c.cfg.PublishTimeout)
 	for _, d := range deliveries {
 		if d.subscription != nil {
-			d.subscription.stream.sendHeldAcks() // The confirmation also covers the consumer's earlier acks.
+			d.subscription.stream.SendHeldAcks() // The confirmation also covers the consumer's earlier acks.
 		}
 		ack := &confirmedAck{RetryState: resend.RetryState{Deadline: deadline}, done: reportResult, ackSubject: d.Reply, payload: ackPayload, isServerShared: isShared}
 		if makeNack != nil {

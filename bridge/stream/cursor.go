@@ -151,7 +151,9 @@ func GetBatch(ctx context.Context, b *broker.Broker, streamName string, params B
 	if err != nil {
 		return false, err
 	}
-	if err := nc.PublishRequest(b.APIPrefix()+"DIRECT.GET."+streamName, sub.Subject, request); err != nil {
+	subject := b.APIPrefix() + "DIRECT.GET." + streamName
+	b.AnnounceAPIRequest(subject, request)
+	if err := nc.PublishRequest(subject, sub.Subject, request); err != nil {
 		return false, err
 	}
 	for range params.MaxMessages {

@@ -1,6 +1,7 @@
 package stream
 
 import (
+	"context"
 	"strings"
 	"sync"
 	"time"
@@ -11,15 +12,16 @@ import (
 const (
 	// maxAckHold and maxClusterAckHold are the longest times for which a single node and a cluster hold back an ack.
 	maxAckHold, maxClusterAckHold = time.Second, 20 * time.Millisecond
-	// maxSettleTime limits the wait for held acks. A consumer without a leader does not confirm them.
-	maxSettleTime = 500 * time.Millisecond
+	// maxSettleTime and maxClusterSettleTime limit the wait for held acks. A slow disk needs seconds to replace the
+	// files of a thousand queues. In a cluster, a consumer without a leader does not confirm the acks at all.
+	maxSettleTime, maxClusterSettleTime = 5 * time.Second, 500 * time.Millisecond
 )
 
-// heldAcks holds back the unconfirmed acks of a busy queue, for at most maxAckHold. JetStream still gets them in their
-// original order. It is safe for concurrent use. Two kinds of ack are expensive, and are held if they follow another
-// one within maxAckHold:
+// heldAcks holds back the unconfirmed acks of a queue. JetStream still gets them in their original order. It is safe
+// for concurrent use. Two kinds of ack are expensive:
 //
-//   - In a cluster, each ack takes two Raft entries, which every node syncs. Acks that arrive together share the syncs.
+//   - In a cluster, each ack takes two Raft entries, which every node syncs. Acks that arrive together share the syncs,
+//     so an ack is held if it follows another one within maxClusterAckHold.
 //   - On a single node, the ack of the last message makes nats-server replace the stream's block file, which also slows
 //     down the next sync. Holding only the newest ack is enough to keep the stream from becoming empty.
 //
@@ -33,6 +35,8 @@ type heldAcks struct {
 	bodyBytes int
 	ackedAt   time.Time   // when the last ack came, in a cluster
 	timer     *time.Timer // nil until the first ack is held
+	// settled is closed when JetStream has applied the acks of the latest sendConfirmed, or is overdue. It may be nil.
+	settled <-chan struct{}
 }
 
 // holdAck reports whether the stream holds the ack of d. If not, it has sent all earlier acks.
@@ -56,7 +60,7 @@ func (st *Stream) holdAck(d *Delivery) (isHeld bool) {
 		h.send(st.client)
 		return false
 	case h.timer == nil:
-		h.timer = time.AfterFunc(delay, st.sendHeldAcks)
+		h.timer = time.AfterFunc(delay, st.SendHeldAcks)
 	case len(h.subjects) == 0:
 		h.timer.Reset(delay)
 	}
@@ -73,10 +77,32 @@ func (h *heldAcks) send(c *Client) {
 	h.subjects, h.bodyBytes = h.subjects[:0], 0
 }
 
-func (st *Stream) sendHeldAcks() {
-	st.heldAcks.mu.Lock()
-	defer st.heldAcks.mu.Unlock()
-	st.heldAcks.send(st.client)
+// sendConfirmed is like send, but also sets h.settled.
+func (h *heldAcks) sendConfirmed(c *Client) {
+	n, timeout := len(h.subjects), maxSettleTime
+	if n == 0 {
+		return
+	}
+	if h.isCluster {
+		timeout = maxClusterSettleTime
+	}
+	last := &nats.Msg{Subject: h.subjects[n-1], Data: ackPayload}
+	ctx, cancel := context.WithTimeout(context.Background(), timeout)
+	h.subjects, h.settled = h.subjects[:n-1], ctx.Done()
+	h.send(c)
+	c.cfg.Broker.ControlConn.RequestAsync(last, func(*nats.Msg, error) { cancel() })
+}
+
+// SendHeldAcks sends the acks that the stream holds back. It does not wait for JetStream.
+func (st *Stream) SendHeldAcks() {
+	h := &st.heldAcks
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if h.isCluster {
+		h.send(st.client)
+	} else {
+		h.sendConfirmed(st.client) // A request could overtake the ack while nats-server replaces the file.
+	}
 }
 
 // settleHeldAcks is called before a request to the JetStream API. It settles the streams that the request's subject
@@ -93,26 +119,18 @@ func (c *Client) settleHeldAcks(apiSubject string) {
 	}
 }
 
-// settle sends the held acks of streams, and waits until JetStream has applied them, but at most for maxSettleTime.
+// settle sends the held acks of streams. It waits until JetStream has applied them and those that were in flight.
 func (c *Client) settle(streams ...*Stream) {
-	results, count := make(chan struct{}, len(streams)), 0
+	var results []<-chan struct{}
 	for _, st := range streams {
 		h := &st.heldAcks
 		h.mu.Lock()
-		if n := len(h.subjects); n > 0 {
-			last := &nats.Msg{Subject: h.subjects[n-1], Data: ackPayload}
-			h.subjects = h.subjects[:n-1]
-			h.send(c)
-			c.cfg.Broker.ControlConn.RequestAsync(last, func(*nats.Msg, error) { results <- struct{}{} })
-			count++
+		if h.sendConfirmed(c); h.settled != nil {
+			results = append(results, h.settled)
 		}
 		h.mu.Unlock()
 	}
-	for deadline := time.Now().Add(maxSettleTime); count > 0; count-- {
-		select {
-		case <-results:
-		case <-time.After(time.Until(deadline)):
-			return
-		}
+	for _, settled := range results {
+		<-settled
 	}
 }

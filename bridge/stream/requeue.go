@@ -39,7 +39,7 @@ const (
 func (s *Subscription) Stop(takeUnacked func() []Delivery) {
 	s.Halt()
 	<-s.done
-	s.stream.sendHeldAcks()
+	s.stream.SendHeldAcks()
 	s.stream.subscribers.Delete(s)
 	s.stream.abandonedPulls.forget(s)
 	s.deliveriesToRequeue = slices.Concat(takeUnacked(), s.deliveriesToRequeue)

@@ -7,6 +7,8 @@ import (
 	"time"
 
 	"github.com/nats-io/nats.go"
+
+	"github.com/natstomp/natstomp/bridge/message"
 )
 
 const (
@@ -15,6 +17,11 @@ const (
 	// maxSettleTime and maxClusterSettleTime limit the wait for held acks. A slow disk needs seconds to replace the
 	// files of a thousand queues. In a cluster, a consumer without a leader does not confirm the acks at all.
 	maxSettleTime, maxClusterSettleTime = 5 * time.Second, 500 * time.Millisecond
+	// Acked messages stay in the newest block, and thus in memory, until the queue becomes empty. A single node
+	// therefore skips one hold after maxAckedBytes, but at most once per minEmptyingInterval.
+	maxAckedBytes, minEmptyingInterval = 128 << 10, 2 * time.Second
+	// estimatedOverheadBytes is the typical size of a stored message without its body.
+	estimatedOverheadBytes = 256
 )
 
 // heldAcks holds back the unconfirmed acks of a queue. JetStream still gets them in their original order. It is safe
@@ -37,6 +44,9 @@ type heldAcks struct {
 	timer     *time.Timer // nil until the first ack is held
 	// settled is closed when JetStream has applied the acks of the latest sendConfirmed, or is overdue. It may be nil.
 	settled <-chan struct{}
+
+	emptiedAt  time.Time // when isEmptyingDue last returned true
+	ackedBytes int       // since emptiedAt
 }
 
 // holdAck reports whether the stream holds the ack of d. If not, it has sent all earlier acks.
@@ -47,16 +57,18 @@ func (st *Stream) holdAck(d *Delivery) (isHeld bool) {
 	h := &st.heldAcks
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	isExpensive, delay := d.wasLast, maxAckHold
+	shouldHold, delay := false, maxAckHold
 	if h.isCluster {
 		now := time.Now()
-		isExpensive, delay = now.Sub(h.ackedAt) < maxClusterAckHold, maxClusterAckHold
+		shouldHold, delay = now.Sub(h.ackedAt) < maxClusterAckHold, maxClusterAckHold
 		h.ackedAt = now
 	} else {
 		h.send(st.client)
+		h.ackedBytes += d.Size + estimatedOverheadBytes
+		shouldHold = d.wasLast && st.isCurrent(d) && !h.isEmptyingDue()
 	}
 	switch {
-	case !isExpensive || !st.MayHoldAcks(len(h.subjects)+1, h.bodyBytes+d.Size):
+	case !shouldHold || !st.MayHoldAcks(len(h.subjects)+1, h.bodyBytes+d.Size):
 		h.send(st.client)
 		return false
 	case h.timer == nil:
@@ -65,6 +77,27 @@ func (st *Stream) holdAck(d *Delivery) (isHeld bool) {
 		h.timer.Reset(delay)
 	}
 	h.subjects, h.bodyBytes = append(h.subjects, d.Reply), h.bodyBytes+d.Size
+	return true
+}
+
+// isCurrent reports whether the subscription of d is still running, and the stream has not been recreated since it
+// stored the message. Otherwise, a held ack could remove a new message that gets the same sequence in the meantime.
+func (st *Stream) isCurrent(d *Delivery) bool {
+	select {
+	case <-d.subscription.stop:
+		return false
+	default:
+		info, _ := message.ParseAckSubject(d.Reply)
+		return st.IsKnownToExist() && info.StoredAt.UnixNano() >= st.recreatedAtNanos.Load()
+	}
+}
+
+// isEmptyingDue reports whether the queue should become empty now, and if so counts from zero. The caller holds h.mu.
+func (h *heldAcks) isEmptyingDue() bool {
+	if h.ackedBytes < maxAckedBytes || time.Since(h.emptiedAt) < minEmptyingInterval {
+		return false
+	}
+	h.ackedBytes, h.emptiedAt = 0, time.Now()
 	return true
 }
 

@@ -60,6 +60,7 @@ type Broker struct {
 	JS jetstream.JetStream
 	// beforeAPIRequest is set by BeforeAPIRequests.
 	beforeAPIRequest atomic.Pointer[func(subject string)]
+	afterListStreams atomic.Pointer[func(context.Context, []*jetstream.StreamInfo)]
 	// SystemConn is connected to the system account, which manages the cluster. It is nil unless IsCluster is true.
 	SystemConn *nats.Conn
 	// StoreGaps lists, by stream and in ascending order, the sequences just before which a power cut may have lost

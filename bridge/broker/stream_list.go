@@ -81,7 +81,15 @@ func (b *Broker) ListStreams(ctx context.Context, subjectFilter string) (StreamL
 	list := b.LookUpStreams(recheckCtx, slices.Collect(maps.Keys(isMissing)))
 	list.Streams = slices.AppendSeq(list.Streams, maps.Values(infoByName))
 	slices.SortFunc(list.Streams, compareStreamNames)
+	if f := b.afterListStreams.Load(); f != nil {
+		(*f)(ctx, list.Streams)
+	}
 	return list, ctx.Err()
+}
+
+// AfterListStreams sets a function that may correct the streams before ListStreams returns them.
+func (b *Broker) AfterListStreams(f func(context.Context, []*jetstream.StreamInfo)) {
+	b.afterListStreams.Store(&f)
 }
 
 func compareStreamNames(a, b *jetstream.StreamInfo) int {

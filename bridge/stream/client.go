@@ -116,6 +116,9 @@ func New(cfg Config) *Client {
 	c.untilReconnectCtx, c.cancelOnReconnect = context.WithCancel(context.Background())
 	cfg.Broker.DataConn.IsResponse = isPubAck
 	cfg.Broker.BeforeAPIRequests(c.settleHeldAcks)
+	if !cfg.Broker.IsShared() {
+		cfg.Broker.AfterListStreams(c.hideHeldAcks)
+	}
 	c.batchIDGenerator.prefix, c.messageIDGenerator.prefix = rand.Text()+"-", rand.Text()+"-"
 	c.APIPrefix = cfg.Broker.APIPrefix()
 	c.scheduler = resend.NewScheduler(c.lifetimeCtx)

@@ -2,11 +2,13 @@ package stream
 
 import (
 	"context"
+	"slices"
 	"strings"
 	"sync"
 	"time"
 
 	"github.com/nats-io/nats.go"
+	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/natstomp/natstomp/bridge/message"
 )
@@ -33,11 +35,12 @@ const (
 //     down the next sync. Holding only the newest ack is enough to keep the stream from becoming empty.
 //
 // Statistics, browsing and the like must not see the acked messages. They all begin with a request to the JetStream
-// API, so the acks are also sent before each such request; see Client.settleHeldAcks.
+// API, so the acks are also sent before each such request; see Client.settleHeldAcks and Client.hideHeldAcks.
 type heldAcks struct {
 	isCluster bool
 	// mu guards the fields below. It is held while the acks are published, so that no later request overtakes them.
 	mu        sync.Mutex
+	maxSeq    uint64 // the highest sequence whose ack has been held
 	subjects  []string
 	bodyBytes int
 	ackedAt   time.Time   // when the last ack came, in a cluster
@@ -76,7 +79,7 @@ func (st *Stream) holdAck(d *Delivery) (isHeld bool) {
 	case len(h.subjects) == 0:
 		h.timer.Reset(delay)
 	}
-	h.subjects, h.bodyBytes = append(h.subjects, d.Reply), h.bodyBytes+d.Size
+	h.subjects, h.bodyBytes, h.maxSeq = append(h.subjects, d.Reply), h.bodyBytes+d.Size, max(h.maxSeq, d.Sequence)
 	return true
 }
 
@@ -139,9 +142,9 @@ func (st *Stream) SendHeldAcks() {
 }
 
 // settleHeldAcks is called before a request to the JetStream API. It settles the streams that the request's subject
-// names, or all streams if the request lists them.
+// names. In a cluster, it settles all streams if the request lists them.
 func (c *Client) settleHeldAcks(apiSubject string) {
-	if strings.HasSuffix(apiSubject, "STREAM.LIST") {
+	if c.cfg.Broker.IsCluster() && strings.HasSuffix(apiSubject, "STREAM.LIST") {
 		c.settle(c.KnownStreams()...)
 		return
 	}
@@ -150,6 +153,33 @@ func (c *Client) settleHeldAcks(apiSubject string) {
 			c.settle(st.(*Stream))
 		}
 	}
+}
+
+// hideHeldAcks removes the messages of held acks from a single node's list of streams. Streams are listed as often as
+// once a second, and settling them all would replace the file of every active queue each time.
+func (c *Client) hideHeldAcks(ctx context.Context, infos []*jetstream.StreamInfo) {
+	inexact := slices.DeleteFunc(slices.Clone(infos), func(info *jetstream.StreamInfo) bool {
+		st, ok := c.streams.Load(info.Config.Name)
+		return !ok || st.(*Stream).heldAcks.correctState(&info.State)
+	})
+	InParallel(inexact, func(info *jetstream.StreamInfo) {
+		if settled, err := c.StreamInfo(ctx, info.Config.Name); err == nil { // The stream may have been deleted.
+			*info = *settled
+		}
+	})
+}
+
+// correctState makes s empty if its only message is that of the held ack. It returns false if s may still include a
+// message whose ack was held.
+func (h *heldAcks) correctState(s *jetstream.StreamState) (isExact bool) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if s.Msgs == 1 && len(h.subjects) == 1 {
+		if held, _ := message.ParseAckSubject(h.subjects[0]); held.Sequence == s.FirstSeq {
+			*s = jetstream.StreamState{FirstSeq: s.LastSeq + 1, LastSeq: s.LastSeq, LastTime: s.LastTime, Consumers: s.Consumers}
+		}
+	}
+	return s.Msgs == 0 || s.FirstSeq > h.maxSeq
 }
 
 // settle sends the held acks of streams. It waits until JetStream has applied them and those that were in flight.

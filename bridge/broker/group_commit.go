@@ -27,12 +27,18 @@ func jetStreamDir(storeDir string) string { return filepath.Join(storeDir, "jets
 
 // inspectStore examines the store directory before the server starts. After an unclean stop, it drops the store's files
 // from the page cache. If a sync failed in the previous run, the cache may hold data that never reached the disk, and
-// the server must not read that data.
+// the server must not read that data. It then replays the journal, so nothing may read a message block before it.
 func (b *Broker) inspectStore() error {
-	if !b.watermarks.WasCleanShutdown && !b.IsCluster() {
+	hasCrashed := !b.watermarks.WasCleanShutdown && !b.IsCluster()
+	if hasCrashed {
 		if err := fsync.DropPageCache(jetStreamDir(b.storeDir)); err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return fmt.Errorf("nats.embedded.store_dir: %w", err)
 		}
+	}
+	if err := fsync.ReplayJournal(jetStreamDir(b.storeDir), b.log); err != nil {
+		return fmt.Errorf("nats.embedded.store_dir: replaying the journal: %w", err)
+	}
+	if hasCrashed {
 		b.streamsToRepair = fsync.StreamsWithData(jetStreamDir(b.storeDir))
 		b.StoreGaps = fsync.FindGaps(jetStreamDir(b.storeDir))
 	}
@@ -50,8 +56,23 @@ func (b *Broker) startSyncer(log *serverLogAdapter) (err error) {
 	log.syncer.Store(b.syncer)
 	if b.cfg.Embedded.Durability == config.DurabilityFsync {
 		b.DataConn.holdResponseUntilSynced = b.holdPubAckUntilSynced
+		if err := b.openJournal(); err != nil {
+			b.log.Warn("cannot create the journal; syncing each queue separately until the next start, which is slower", "err", err)
+		}
 	}
 	return nil
+}
+
+// openJournal starts the syncer's journal, unless it would take more than half of the room for new messages.
+func (b *Broker) openJournal() error {
+	freeBytes, totalBytes, err := diskSpace(b.disk.dir)
+	if err != nil {
+		return err
+	}
+	if freeBytes-reservedDiskBytes(totalBytes) < 2*fsync.JournalBytes {
+		return errors.New("the disk is almost full")
+	}
+	return b.syncer.OpenJournal()
 }
 
 // lookupStreamKind implements fsync.StreamLookupFunc.

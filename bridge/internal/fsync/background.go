@@ -69,13 +69,14 @@ func (s *Syncer) syncChangedStreams(minIdle time.Duration) error {
 		st.isIdle.Store(true)
 		s.watcher.watch(&st.isIdle, st.dir, blockDirName, consumersDirName)
 	}
-	return errors.Join(syncAll(streams, maxBackgroundSyncs, func(st *trackedStream) error {
+	errs := syncAll(streams, maxBackgroundSyncs, func(st *trackedStream) error {
 		err := s.syncIfPresent(st, false)
 		if err != nil || !st.hasValidListings() {
 			st.isIdle.Store(false)
 		}
 		return err
-	})...)
+	})
+	return errors.Join(append(errs, s.commitJournal())...)
 }
 
 // selectStreams returns the tracked streams for which isSelected returns true. isSelected is called with s.mu held.
@@ -123,6 +124,9 @@ func (s *Syncer) readStreamPaths() (map[string]bool, error) {
 	}
 	paths := make(map[string]bool)
 	for _, account := range accountDirs {
+		if account.Name() == journalDirName {
+			continue
+		}
 		s.watcher.watch(&s.isStreamListCurrent, filepath.Join(s.dir, account.Name()), "streams")
 		streamDirs, err := os.ReadDir(filepath.Join(s.dir, account.Name(), "streams"))
 		if err != nil && !errors.Is(err, fs.ErrNotExist) {

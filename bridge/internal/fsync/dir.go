@@ -27,6 +27,10 @@ type trackedDir struct {
 	infoAtLastSync map[string]os.FileInfo // the metadata of each file at its last sync, by file name
 	// hasSpares is true if the compactionGuard protects each block separately, which is enough only for small ones.
 	hasSpares bool
+
+	journal *journal // nil unless the directory holds blocks
+	// newestFileID is the file that was the newest block when it was synced fully, so that its name is on disk.
+	newestFileID fileID
 }
 
 // syncError is the error of a failed sync. It means that written data may be lost.
@@ -120,10 +124,21 @@ func (d *trackedDir) syncListedFiles(wasListedAgain bool) error {
 	return nil
 }
 
-// syncFile syncs a file if it has changed since its last sync.
+// addTailToJournal reports whether the file that info describes has only grown, and the journal has the new bytes.
+func (d *trackedDir) addTailToJournal(info os.FileInfo) bool {
+	name := info.Name()
+	old := d.infoAtLastSync[name]
+	if d.journal == nil || !os.SameFile(old, info) || !d.journal.addTail(d.filePath(name), d.newestFileID, old.Size(), info.Size()) {
+		return false
+	}
+	d.infoAtLastSync[name] = info
+	return true
+}
+
+// syncFile syncs a file if it has changed since its last sync, or leaves that to Syncer.commitJournal.
 func (d *trackedDir) syncFile(name string) error {
 	path := d.filePath(name)
-	if info, err := os.Stat(path); err != nil || isUnchanged(d.infoAtLastSync[name], info) {
+	if info, err := os.Stat(path); err != nil || isUnchanged(d.infoAtLastSync[name], info) || d.addTailToJournal(info) {
 		return err
 	}
 	return withFile(path, func(f *os.File) error {
@@ -133,10 +148,12 @@ func (d *trackedDir) syncFile(name string) error {
 		if err != nil {
 			return err
 		}
-		if os.SameFile(d.infoAtLastSync[name], info) {
+		if id := identifyFile(f); id == d.newestFileID && os.SameFile(d.infoAtLastSync[name], info) {
 			err = syncData(f)
-		} else {
-			err = syncFully(f)
+		} else if err = syncFully(f); err == nil && d.journal != nil {
+			if d.journal.cancelTails(path, id); name == d.fileNames[len(d.fileNames)-1] {
+				d.newestFileID = id
+			}
 		}
 		if err == nil {
 			d.infoAtLastSync[name] = info

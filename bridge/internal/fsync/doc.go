@@ -2,7 +2,7 @@
 // itself, but then it syncs every message and every ack separately. With this package JetStream only writes, and all
 // publishers that wait for the same stream share one sync:
 //
-//	PubAck → Syncer.NotifyWhenSynced → fdatasync of the changed message blocks → RECEIPTs
+//	PubAck → Syncer.NotifyWhenSynced → fdatasync of the journal or of the changed blocks → RECEIPTs
 //
 // A [Syncer] also syncs all other changes once a second. JetStream does not otherwise sync the configuration of streams
 // and consumers, so a power cut could remove them entirely. On Linux, inotify tells the Syncer which streams have
@@ -10,8 +10,9 @@
 //
 // Start with syncer.go, which manages the waiters. background.go and watch_linux.go find the changed streams, and
 // stream.go and dir.go find the changed files. missing_files.go handles streams whose files are not found or were
-// deleted. aio_linux.go syncs many files at once, and rewrite_linux.go protects compacted blocks. gaps.go examines
-// blocks after a crash.
+// deleted. journal.go lets the appends to many streams share one disk write, and aio_linux.go syncs many files at once.
+// rewrite_linux.go protects compacted blocks. After a crash, journal_replay.go completes the blocks, and gaps.go
+// examines them.
 //
 // The package depends on the file layout in nats-server's server/filestore.go, so package broker uses a Syncer only
 // with a verified server version. The tests in test/powercut check how real file systems behave in a power cut.

@@ -22,6 +22,33 @@ func syncData(f *os.File) error {
 	return nil
 }
 
+// identifyFile and identifyPath return the zero fileID after an error.
+func identifyFile(f *os.File) fileID  { return identify(int(f.Fd()), "") }
+func identifyPath(path string) fileID { return identify(unix.AT_FDCWD, path) }
+
+func identify(fd int, path string) (id fileID) {
+	var s unix.Statx_t
+	if unix.Statx(fd, path, unix.AT_EMPTY_PATH, unix.STATX_INO|unix.STATX_BTIME, &s) != nil {
+		return fileID{}
+	}
+	if id.inode = s.Ino; s.Mask&unix.STATX_BTIME != 0 {
+		id.createdAt = s.Btime.Sec*1e9 + int64(s.Btime.Nsec)
+	}
+	return id
+}
+
+// readFromFile fills data from path if that is the file id, and reports whether it succeeded. os.Open would need five
+// more system calls.
+func readFromFile(path string, id fileID, data []byte, offset int64) bool {
+	fd, err := unix.Open(path, unix.O_RDONLY|unix.O_CLOEXEC|unix.O_NOATIME, 0)
+	if err != nil {
+		return false
+	}
+	defer func() { _ = unix.Close(fd) }() // Nothing was written.
+	n, err := unix.Pread(fd, data, offset)
+	return err == nil && n == len(data) && identify(fd, "") == id
+}
+
 // IsOnRAMFileSystem reports whether dir is on a RAM file system, where syncing cannot make files durable.
 func IsOnRAMFileSystem(dir string) (bool, error) {
 	var s unix.Statfs_t

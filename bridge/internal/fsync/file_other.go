@@ -10,6 +10,12 @@ import (
 // syncData syncs a file to disk.
 func syncData(f *os.File) error { return syncFully(f) }
 
+// Files are not identified on this platform, so the journal is never used.
+func identifyFile(*os.File) fileID { return fileID{} }
+func identifyPath(string) fileID   { return fileID{} }
+
+func readFromFile(string, fileID, []byte, int64) bool { return false }
+
 // asyncSyncer is a no-op on this platform. See aio_linux.go.
 type asyncSyncer struct{}
 

@@ -53,11 +53,11 @@ type trackedStream struct {
 }
 
 // newTrackedStream returns the tracker for the stream in the directory path.
-func newTrackedStream(path string, guard *compactionGuard) *trackedStream {
+func newTrackedStream(path string, guard *compactionGuard, j *journal) *trackedStream {
 	return &trackedStream{
 		dir:                path,
 		configDir:          trackedDir{path: path, shouldSync: isMetaFile},
-		blockDir:           trackedDir{path: filepath.Join(path, blockDirName), shouldSync: isBlockFile},
+		blockDir:           trackedDir{path: filepath.Join(path, blockDirName), shouldSync: isBlockFile, journal: j},
 		consumersDir:       trackedDir{path: filepath.Join(path, consumersDirName), shouldSync: isPermanentFile},
 		consumerDirsByName: make(map[string]*trackedDir),
 		compactionGuard:    guard,

@@ -1,6 +1,7 @@
 package fsync
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -58,6 +59,7 @@ type Syncer struct {
 	lookupStream       StreamLookupFunc
 	firstErr           atomic.Pointer[error]
 	asyncSyncer        asyncSyncer // only used by the runGroupCommits goroutine, so it needs no lock
+	journal            journal
 
 	wake chan struct{}
 	stop chan struct{}
@@ -96,7 +98,7 @@ func New(dir string, expectsMorePubAcks func() bool, lookup StreamLookupFunc) (*
 
 func startSyncer(dir string, expectsMorePubAcks func() bool, lookup StreamLookupFunc) *Syncer {
 	s := &Syncer{
-		dir: dir, expectsMorePubAcks: expectsMorePubAcks, lookupStream: lookup, wake: make(chan struct{}, 1), stop: make(chan struct{}),
+		dir: filepath.Clean(dir), expectsMorePubAcks: expectsMorePubAcks, lookupStream: lookup, wake: make(chan struct{}, 1), stop: make(chan struct{}),
 		streams: make(map[string]*trackedStream), waitersByStream: make(map[string][]func(error)),
 		deferralTimer: time.NewTimer(maxDeferral), compactionGuard: newCompactionGuard(),
 	}
@@ -182,7 +184,7 @@ func (s *Syncer) wakeGroupCommit() {
 func (s *Syncer) trackStream(relativePath string) *trackedStream {
 	st := s.streams[relativePath]
 	if st == nil {
-		st = newTrackedStream(filepath.Join(s.dir, relativePath), s.compactionGuard)
+		st = newTrackedStream(filepath.Join(s.dir, relativePath), s.compactionGuard, &s.journal)
 		s.streams[relativePath] = st
 	}
 	return st
@@ -254,16 +256,17 @@ func (s *Syncer) syncStreamsWithWaiters() int {
 	for i, err := range syncAll(unsyncedStreams, maxParallelSyncs, s.syncAwaitedStream) {
 		errs[unsyncedStreams[i]] = err
 	}
+	journalErr := s.commitJournal()
 	for st, err := range errs {
 		for _, done := range waiters[st] {
-			done(err)
+			done(cmp.Or(err, journalErr))
 		}
 	}
 	return len(waiters)
 }
 
-// syncNewestBlocks syncs the newest block file of each stream, all in one batch. It returns the streams that need no
-// further sync, because that file was the only one that had changed.
+// syncNewestBlocks adds the tail of each stream's newest block file to the journal, and syncs the blocks that it does
+// not take in one batch. It returns the streams that need no further sync, because only that file had changed.
 func (s *Syncer) syncNewestBlocks(streams []*trackedStream) (syncedStreams []*trackedStream) {
 	var (
 		changedStreams []*trackedStream
@@ -273,9 +276,18 @@ func (s *Syncer) syncNewestBlocks(streams []*trackedStream) (syncedStreams []*tr
 	for _, st := range streams {
 		st.mu.Lock() // No other goroutine locks more than one stream, so this cannot deadlock.
 		defer st.mu.Unlock()
-		if blockInfo := st.statNewestBlockIfChanged(); blockInfo != nil {
+		switch blockInfo := st.statNewestBlockIfChanged(); {
+		case blockInfo == nil:
+		case st.blockDir.addTailToJournal(blockInfo):
+			if st.isFileListUnchanged() && !st.blockDir.hasOutgrownSpares() {
+				syncedStreams = append(syncedStreams, st)
+			}
+		default:
 			changedStreams, blockInfos, paths = append(changedStreams, st), append(blockInfos, blockInfo), append(paths, st.blockDir.filePath(blockInfo.Name()))
 		}
+	}
+	if len(paths) == 0 {
+		return syncedStreams
 	}
 	s.asyncSyncer.submitSyncs(paths)
 	onlyBlockChanged := make([]bool, len(changedStreams))
@@ -318,8 +330,8 @@ func syncAll(streams []*trackedStream, maxParallel int, syncStream func(*tracked
 	return errs
 }
 
-// sync flushes the stream's changed files to disk. If includeConsumerState is set, it also flushes consumer state. It
-// returns errFilesNotFound if the stream has no directory or no block.
+// sync flushes the stream's changed files to disk, except for what commitJournal will. If includeConsumerState is set,
+// it also flushes consumer state. It returns errFilesNotFound if the stream has no directory or no block.
 func (s *Syncer) sync(st *trackedStream, includeConsumerState bool) error {
 	st.mu.Lock()
 	defer st.mu.Unlock()
@@ -333,6 +345,11 @@ func (s *Syncer) sync(st *trackedStream, includeConsumerState bool) error {
 		}
 		err = &syncError{err} // The store directory itself is missing, which counts as a failed sync.
 	}
+	return s.recordIfSyncError(err)
+}
+
+// recordIfSyncError makes a syncError permanent, and returns the error for the caller to report.
+func (s *Syncer) recordIfSyncError(err error) error {
 	if isSyncError(err) {
 		s.RecordFailure(err)
 		return s.Err()
@@ -352,7 +369,7 @@ func (s *Syncer) Stop() error {
 	s.backgroundMu.Lock()
 	defer s.backgroundMu.Unlock()
 	defer s.watcher.close()
-	if err := s.listStreams(); err != nil {
+	if err := errors.Join(s.closeJournal(), s.listStreams()); err != nil {
 		return err
 	}
 	// The watcher does not cover consumer state, so the idle streams are included.

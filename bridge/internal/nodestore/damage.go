@@ -28,12 +28,15 @@ const QueueMetadataKey = "natstomp_channel"
 type Damage struct {
 	// Path is the path of the file, and Reason says what is wrong with it.
 	Path, Reason string
-	// Stream is empty if the file belongs to the metadata of a cluster. Queue is set for the stream of a queue.
+	// Stream is empty for the journal and for the metadata of a cluster. Queue is set for the stream of a queue.
 	Stream, Queue string
 }
 
 // String returns a sentence that names the file and its queue.
 func (d Damage) String() string {
+	if d.Reason == reasonJournal {
+		return fmt.Sprintf("the journal %s is damaged (%s)", d.Path, d.Reason)
+	}
 	owner := "the cluster's metadata"
 	if d.Stream != "" {
 		owner = DescribeStream(d.Stream, d.Queue)
@@ -58,6 +61,9 @@ func DescribeStream(stream, queue string) string {
 func FindDamage(ctx context.Context, dir string, cluster config.Cluster, checkedBytes *atomic.Int64) ([]Damage, error) {
 	c := checker{dir: dir, cluster: cluster, checkedBytes: checkedBytes, snapshotByStreamDir: map[string]snapshot{}}
 	c.checkFileList()
+	if path := filepath.Join(dir, "jetstream", fsync.DamagedJournalPath); exists(path) {
+		c.damage = append(c.damage, Damage{Path: path, Reason: reasonJournal})
+	}
 	for _, storeDir := range storeDirs(dir) {
 		if err := c.checkStore(ctx, storeDir); err != nil {
 			return nil, fmt.Errorf("checking the data directory: %w", err)
@@ -208,6 +214,7 @@ func (c *checker) checkStore(ctx context.Context, storeDir string) error {
 const (
 	reasonChecksum   = "wrong checksum"
 	reasonIncomplete = "incomplete record"
+	reasonJournal    = "its intact parts were replayed; delete it to end this report"
 )
 
 // blockScan summarizes the blocks of a stream or of a Raft group.

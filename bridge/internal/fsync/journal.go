@@ -1,0 +1,244 @@
+package fsync
+
+import (
+	"crypto/rand"
+	"encoding/binary"
+	"errors"
+	"hash/crc32"
+	"io/fs"
+	"maps"
+	"os"
+	"path/filepath"
+	"slices"
+	"sync"
+)
+
+// Syncing an append costs a disk write for each file, and then a commit of the file system's own journal. The Syncer
+// instead copies the new bytes of all blocks, their tails, into one file that it overwrites in place. A round of syncs
+// then costs one write. When that file is full, a checkpoint syncs the blocks, and a new lap begins.
+//
+// The journal knows nothing about messages. It takes only appends to files that are already on disk, and ReplayJournal
+// only completes those writes, as the kernel could have done before the power failed.
+//
+// The first page of the file holds journalMagic and an empty batch, which gives the random ID of the lap. The batches
+// of that lap start at the second page. Numbers are little-endian.
+//
+//	batch: lap ID (8 bytes), length of the tails (4), tails, CRC-32C of all that (4)
+//	tail:  length of the path (4), length of the data (4), offset of the data (8), path, data
+//
+// The data starts with an anchor: bytes that were safe before. They end with the checksum of a record, and so tell the
+// block from another file of the same name. A tail without data cancels the earlier tails of its path.
+const (
+	// JournalBytes is the size of the journal.
+	JournalBytes = 16 << 20
+	// journalPath is relative to the "jetstream" directory, so that no copy of the streams lacks the journal.
+	journalPath    = journalDirName + "/journal"
+	journalDirName = ".natstomp"
+	journalMagic   = "natstomp journal"
+
+	pageBytes                                                    = 4096
+	lapIDBytes, batchHeaderBytes, checksumBytes, tailHeaderBytes = 8, 12, 4, 16
+	// anchorBytes is the size of JetStream's smallest record.
+	anchorBytes = 30
+	// maxTailBytes and maxBatchBytes limit what is written twice. Other appends are synced directly.
+	maxTailBytes, maxBatchBytes = 64 << 10, 2 << 20
+)
+
+var checksumTable = crc32.MakeTable(crc32.Castagnoli)
+
+// fileID identifies a file. The inode alone would not, because file systems reuse it at once. createdAt is in
+// nanoseconds, and 0 if the file system does not report it.
+type fileID struct {
+	inode     uint64
+	createdAt int64
+}
+
+// journal makes appends to blocks durable without syncing the blocks. It takes no tails until it is opened. It is safe
+// for concurrent use.
+type journal struct {
+	mu          sync.Mutex // guards all fields; lock it after any stream
+	dir         string     // the "jetstream" directory
+	file        *os.File   // nil unless the journal is open
+	lapID       [lapIDBytes]byte
+	offset      int64             // where the next batch goes
+	tails       []byte            // the tails that wait for commitJournal
+	batch       []byte            // a buffer for commitJournal
+	blocks      map[string]fileID // the blocks that have tails in this lap, by path
+	asyncSyncer asyncSyncer
+}
+
+// OpenJournal creates the journal with its full size, and starts to use it. ReplayJournal must have run before the
+// server started. After an error, and on platforms other than Linux, the Syncer works without a journal.
+func (s *Syncer) OpenJournal() (err error) {
+	if identifyPath(s.dir).createdAt == 0 {
+		return nil
+	}
+	j, path := &s.journal, filepath.Join(s.dir, journalPath)
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	if err := os.MkdirAll(filepath.Dir(path), 0o750); err != nil {
+		return err
+	}
+	if j.file, err = os.OpenFile(path+".new", os.O_CREATE|os.O_TRUNC|os.O_WRONLY, 0o600); err != nil {
+		return err
+	}
+	// Written zeros, unlike allocated space, leave no metadata for later syncs to change. After larger writes, Linux
+	// would cache the file in larger units, and write a whole unit for each batch.
+	for page, size := make([]byte, pageBytes), 0; size < JournalBytes && err == nil; size += pageBytes {
+		_, err = j.file.Write(page)
+	}
+	if j.dir = s.dir; err == nil {
+		err = j.startLap()
+	}
+	if err == nil {
+		err = errors.Join(os.Rename(path+".new", path), SyncDir(filepath.Dir(path)), SyncDir(s.dir))
+	}
+	if err != nil {
+		err, j.file = errors.Join(err, j.file.Close(), os.RemoveAll(path+".new")), nil
+	}
+	return err
+}
+
+// addTail copies the bytes between oldSize and newSize from a block, and reports whether it did. They are durable after
+// the next commitJournal. The block must still be the file id, whose name and first oldSize bytes must be safe.
+func (j *journal) addTail(path string, id fileID, oldSize, newSize int64) bool {
+	// During a write, a file grows page by page. Such a size may be inside a record, and would make a useless anchor.
+	if id.createdAt == 0 || oldSize < anchorBytes || newSize <= oldSize || newSize-oldSize > maxTailBytes ||
+		oldSize%pageBytes == 0 || newSize%pageBytes == 0 {
+		return false
+	}
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	if j.file == nil || len(j.tails) > maxBatchBytes {
+		return false
+	}
+	offset := oldSize - anchorBytes
+	tails, data := j.appendTail(path, offset, int(newSize-offset))
+	if !readFromFile(path, id, data, offset) {
+		return false
+	}
+	j.tails, j.blocks[path] = tails, id
+	return true
+}
+
+// cancelTails is called when the file id has been synced fully. It cancels the tails of any block that this file has
+// replaced. If a compaction has removed only the end of that block, they would fit, and bring back consumed messages.
+func (j *journal) cancelTails(path string, id fileID) {
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	if oldID, hasTails := j.blocks[path]; hasTails && id != oldID && id.createdAt != 0 && identifyPath(path) == id {
+		j.tails, _ = j.appendTail(path, 0, 0)
+		delete(j.blocks, path)
+	}
+}
+
+// appendTail returns j.tails with one more tail, and the data of that tail for the caller to fill.
+func (j *journal) appendTail(path string, offset int64, length int) (tails, data []byte) {
+	path = path[len(j.dir)+1:]
+	tails = binary.LittleEndian.AppendUint32(j.tails, uint32(len(path)))
+	tails = binary.LittleEndian.AppendUint32(tails, uint32(length))
+	tails = binary.LittleEndian.AppendUint64(tails, uint64(offset))
+	tails = append(append(tails, path...), make([]byte, length)...)
+	return tails, tails[len(tails)-length:]
+}
+
+// appendBatch appends j.tails to buffer as a batch.
+func (j *journal) appendBatch(buffer []byte) []byte {
+	start := len(buffer)
+	buffer = binary.LittleEndian.AppendUint32(append(buffer, j.lapID[:]...), uint32(len(j.tails)))
+	buffer = append(buffer, j.tails...)
+	return binary.LittleEndian.AppendUint32(buffer, crc32.Checksum(buffer[start:], checksumTable))
+}
+
+// commitJournal makes all tails durable, whichever goroutine has added them. A stream counts as synced only after that.
+func (s *Syncer) commitJournal() error {
+	j := &s.journal
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	err := s.Err()
+	if err != nil || len(j.tails) == 0 {
+		return err
+	}
+	if j.batch = j.appendBatch(j.batch[:0]); j.offset+int64(len(j.batch)) <= JournalBytes {
+		err = j.write(j.batch, j.offset)
+		j.offset, j.tails = j.offset+int64(len(j.batch)), j.tails[:0]
+	} else if err = s.checkpoint(); err == nil {
+		err = j.startLap()
+	}
+	return s.recordIfSyncError(err)
+}
+
+// write puts data on disk. Any error is a syncError.
+func (j *journal) write(data []byte, offset int64) error {
+	if _, err := j.file.WriteAt(data, offset); err != nil {
+		return &syncError{err}
+	}
+	return syncData(j.file)
+}
+
+// startLap discards all tails.
+func (j *journal) startLap() error {
+	_, _ = rand.Read(j.lapID[:]) // It never fails.
+	j.offset, j.tails, j.blocks = pageBytes, j.tails[:0], make(map[string]fileID)
+	return j.write(j.appendBatch([]byte(journalMagic)), 0)
+}
+
+// checkpoint syncs the blocks that have tails. If it succeeds, the tails are no longer needed. The caller must hold
+// s.journal.mu.
+func (s *Syncer) checkpoint() error {
+	j := &s.journal
+	if err := j.asyncSyncer.syncPaths(slices.Collect(maps.Keys(j.blocks))); err != nil {
+		return err
+	}
+	// A block that was replaced or removed could return after a power cut, without its tails.
+	changedDirs := make(map[string]bool)
+	for path, id := range j.blocks {
+		if identifyPath(path) != id {
+			changedDirs[filepath.Dir(path)] = true
+		}
+	}
+	if err := j.asyncSyncer.syncPaths(slices.Collect(maps.Keys(changedDirs))); err != nil {
+		return err
+	}
+	return s.Err() // Another sync of one of the blocks may have received the kernel's only report of an error.
+}
+
+// syncPaths syncs the data of files and the entries of directories. It skips those that do not exist.
+func (a *asyncSyncer) syncPaths(paths []string) error {
+	for batch := range slices.Chunk(paths, maxParallelSyncs) {
+		a.submitSyncs(batch)
+		syncedIndexes, err := a.awaitSyncs()
+		if err != nil {
+			return &syncError{err}
+		}
+		for i, path := range batch {
+			if slices.Contains(syncedIndexes, i) {
+				continue
+			}
+			if err := withFile(path, syncData); err != nil && !errors.Is(err, fs.ErrNotExist) {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+// closeJournal removes the journal after a checkpoint. If any sync has failed, the file stays for ReplayJournal.
+func (s *Syncer) closeJournal() error {
+	j := &s.journal
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	if j.file == nil {
+		return nil
+	}
+	defer j.asyncSyncer.close()
+	err := errors.Join(s.recordIfSyncError(s.checkpoint()), j.file.Close())
+	if j.file = nil; err != nil {
+		return err
+	}
+	return removeJournal(s.dir)
+}
+
+func removeJournal(dir string) error {
+	return errors.Join(os.Remove(filepath.Join(dir, journalPath)), SyncDir(filepath.Join(dir, journalDirName)))
+}

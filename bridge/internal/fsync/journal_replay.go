@@ -1,0 +1,172 @@
+package fsync
+
+import (
+	"bytes"
+	"encoding/binary"
+	"errors"
+	"hash/crc32"
+	"io"
+	"io/fs"
+	"log/slog"
+	"os"
+	"path/filepath"
+)
+
+// DamagedJournalPath is where ReplayJournal moves a damaged journal, relative to the "jetstream" directory.
+const DamagedJournalPath = journalPath + ".damaged"
+
+// ReplayJournal writes the tails in the journal to their blocks, syncs the blocks, and removes the journal. dir is the
+// "jetstream" directory of a server that is not running. Call it before anything else reads the blocks. It is a no-op
+// without a journal, and can be repeated after an error or a crash.
+//
+// Of a damaged journal, it replays the intact batches. The caller must report the file at DamagedJournalPath.
+func ReplayJournal(dir string, log *slog.Logger) error {
+	path := filepath.Join(dir, journalPath)
+	content, err := os.ReadFile(path)
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil
+	} else if err != nil {
+		return err
+	}
+	var (
+		lap            = parseJournal(content)
+		blockPaths     []string
+		completedCount int
+		syncer         asyncSyncer
+	)
+	defer syncer.close()
+	for relativePath, tails := range lap.tailsByPath {
+		blockPath := filepath.Join(dir, relativePath)
+		wasIncomplete, err := completeBlock(blockPath, tails, log)
+		if err != nil && !errors.Is(err, fs.ErrNotExist) { // JetStream removes a block when its messages are consumed.
+			return err
+		}
+		// If only the process has crashed, a complete or a replaced block may not be on disk yet.
+		if blockPaths = append(blockPaths, blockPath, filepath.Dir(blockPath)); wasIncomplete {
+			completedCount++
+		}
+	}
+	if err := syncer.syncPaths(blockPaths); err != nil {
+		return err
+	}
+	log.Info("replayed the journal", "completed_files", completedCount)
+	if lap.isDamaged {
+		return errors.Join(os.Rename(path, filepath.Join(dir, DamagedJournalPath)), SyncDir(filepath.Dir(path)))
+	}
+	if lap.hasTornWrite {
+		log.Warn("ignoring the incomplete last write of the journal, which is normal after a power failure", "path", path)
+	}
+	return removeJournal(dir)
+}
+
+// tail is data, including its anchor, that belongs at an offset in a block.
+type tail struct {
+	offset int64
+	data   []byte
+}
+
+// journalLap is the content of a journal.
+type journalLap struct {
+	tailsByPath map[string][]tail // oldest first
+	// A batch is written only when the previous one is on disk, so a power cut can tear only the last. No RECEIPT
+	// depends on such a batch. An invalid batch anywhere else is damage.
+	hasTornWrite, isDamaged bool
+}
+
+func parseJournal(content []byte) journalLap {
+	lap := journalLap{tailsByPath: make(map[string][]tail), isDamaged: len(content) != JournalBytes}
+	if len(content) < pageBytes+lapIDBytes {
+		return lap
+	}
+	header, rest := content[len(journalMagic):pageBytes], content[pageBytes:]
+	lapID := header[:lapIDBytes]
+	if _, isValid := parseBatch(header); !isValid || !bytes.HasPrefix(content, []byte(journalMagic)) {
+		lap.isDamaged, lapID = true, rest[:lapIDBytes]
+	}
+	for {
+		start := bytes.Index(rest, lapID)
+		if start < 0 {
+			return lap
+		}
+		lap.isDamaged = lap.isDamaged || lap.hasTornWrite || start > 0
+		if tails, isValid := parseBatch(rest[start:]); isValid && lap.addTails(tails) {
+			rest = rest[start+batchHeaderBytes+len(tails)+checksumBytes:]
+		} else {
+			lap.hasTornWrite, rest = true, rest[start+lapIDBytes:]
+		}
+	}
+}
+
+// parseBatch returns the encoded tails of the batch at the start of data.
+func parseBatch(data []byte) (tails []byte, isValid bool) {
+	if len(data) < batchHeaderBytes {
+		return nil, false
+	}
+	end := batchHeaderBytes + int64(binary.LittleEndian.Uint32(data[lapIDBytes:]))
+	if end+checksumBytes > int64(len(data)) {
+		return nil, false
+	}
+	return data[batchHeaderBytes:end], binary.LittleEndian.Uint32(data[end:]) == crc32.Checksum(data[:end], checksumTable)
+}
+
+// addTails decodes the tails of a batch, and reports whether they are well-formed.
+func (lap *journalLap) addTails(tails []byte) bool {
+	for len(tails) >= tailHeaderBytes {
+		pathEnd := tailHeaderBytes + int64(binary.LittleEndian.Uint32(tails))
+		end := pathEnd + int64(binary.LittleEndian.Uint32(tails[4:]))
+		if end > int64(len(tails)) {
+			return false
+		}
+		switch path := string(tails[tailHeaderBytes:pathEnd]); {
+		case !filepath.IsLocal(path):
+			return false
+		case end == pathEnd:
+			delete(lap.tailsByPath, path)
+		default:
+			lap.tailsByPath[path] = append(lap.tailsByPath[path], tail{int64(binary.LittleEndian.Uint64(tails[8:])), tails[pathEnd:end]})
+		}
+		tails = tails[end:]
+	}
+	return len(tails) == 0
+}
+
+// completeBlock writes the tails that fit into a block. It never creates a file, and changes no byte other than a zero.
+func completeBlock(path string, tails []tail, log *slog.Logger) (wasIncomplete bool, err error) {
+	f, err := os.OpenFile(path, os.O_RDWR, 0)
+	if err != nil {
+		return false, err
+	}
+	defer func() { err = errors.Join(err, f.Close()) }()
+	skippedCount := 0
+	for _, t := range tails {
+		found := make([]byte, len(t.data))
+		n, err := f.ReadAt(found, t.offset)
+		if err != nil && !errors.Is(err, io.EOF) {
+			return false, err
+		}
+		if !t.canComplete(found) {
+			skippedCount++
+			continue
+		}
+		// Write even what is there. After a failed sync, it may be only in the page cache.
+		if _, err := f.WriteAt(t.data, t.offset); err != nil {
+			return false, err
+		}
+		wasIncomplete = wasIncomplete || !bytes.Equal(found[:n], t.data)
+	}
+	if skippedCount > 0 {
+		log.Warn("skipping journal entries that do not fit their file, which is normal if it was just compacted",
+			"path", path, "entries", skippedCount)
+	}
+	return wasIncomplete, nil
+}
+
+// canComplete reports whether the bytes that were found in the place of t are its anchor and an unfinished write of it.
+func (t tail) canComplete(found []byte) bool {
+	for i, c := range found {
+		if c != t.data[i] && (c != 0 || i < anchorBytes) {
+			return false
+		}
+	}
+	return true
+}

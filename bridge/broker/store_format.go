@@ -14,7 +14,7 @@ import (
 
 const (
 	// storeFormat changes when an older natstomp would misread the store directory. storeFormatFile holds the number.
-	storeFormat     = 1
+	storeFormat     = 2
 	storeFormatFile = "natstomp-format"
 )
 

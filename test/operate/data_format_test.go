@@ -13,7 +13,7 @@ import (
 func TestUnreadableDirectoryIsLeftUntouched(t *testing.T) {
 	t.Parallel()
 	for change, want := range map[string]string{
-		"echo 2 >":  "has format 2, but this version of natstomp reads format 1",
+		"echo 3 >":  "has format 3, but this version of natstomp reads format 2",
 		"echo 1x >": "is damaged",
 		": >":       "is damaged",
 		"rm":        "has data but no file natstomp-format",
@@ -54,7 +54,7 @@ func TestDirectoryWithoutDataIsAccepted(t *testing.T) {
 		t.Fatal(err, out)
 	}
 	rig.Start(t, func(c *connector.Config) { c.NATS.Embedded.StoreDir = dir })
-	if text, err := os.ReadFile(filepath.Join(dir, "natstomp-format")); string(text) != "1\n" {
-		t.Errorf("got the format %q, %v; want 1", text, err)
+	if text, err := os.ReadFile(filepath.Join(dir, "natstomp-format")); string(text) != "2\n" {
+		t.Errorf("got the format %q, %v; want 2", text, err)
 	}
 }

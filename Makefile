@@ -25,8 +25,8 @@
 #                     about 35 minutes). SCALE=many/single/150 selects a situation, a deployment and a size (see
 #                     test/bench/doc.go), and TEST_BINARY=path measures another natstomp executable
 # make bench-peers    compares natstomp with RabbitMQ and ActiveMQ, and updates docs/benchmarks.md and the README (needs
-#                     ActiveMQ, RabbitMQ 4.2 and an idle machine; see that page); PART=single, cluster or backlog runs one
-#                     part, and BASELINE=path also measures another natstomp executable
+#                     ActiveMQ, RabbitMQ 4.2, root and an idle machine; see that page); PART=queues, single, cluster or
+#                     backlog runs one part, and BASELINE=path also measures another natstomp executable
 # make vulncheck      looks for known vulnerabilities in the program, its modules and Go (needs network access)
 # make dist           builds the release archives, Debian packages and Helm chart in dist/ (see deploy/release/build.sh)
 # make docs           builds the documentation site in .build/site (needs npm, and micromamba or mkdocs-material)

@@ -37,7 +37,12 @@ type cluster interface {
 	restart(node int) error
 }
 
-var clusterBrokers = []broker{{"natstomp", startNatstompCluster}, {rabbitMQ, startRabbitMQCluster}}
+var natstompClusters = []broker{
+	{"natstomp", func(dir string) (runningBroker, error) { return startNatstompCluster("", dir) }},
+	{baseline, func(dir string) (runningBroker, error) { return startNatstompCluster(*baselinePath, dir) }},
+}
+
+var clusterBrokers = slices.Concat(natstompClusters, []broker{{rabbitMQ, startRabbitMQCluster}})
 
 // clusterWorkloads are explained in docs/benchmarks.md.
 var clusterWorkloads = []workload{
@@ -49,7 +54,13 @@ var clusterWorkloads = []workload{
 
 type natstompCluster [clusterSize]*testserver.Server
 
-func startNatstompCluster(dir string) (runningBroker, error) {
+// createNodeDir returns the data directory of a node below dir, and creates it if necessary.
+func createNodeDir(dir string, node int) (string, error) {
+	dir = filepath.Join(dir, strconv.Itoa(node))
+	return dir, os.MkdirAll(dir, 0o750)
+}
+
+func startNatstompCluster(binary, dir string) (runningBroker, error) {
 	var routes []string
 	for len(routes) < clusterSize {
 		if address := judges.FreeAddress(); !slices.Contains(routes, address) {
@@ -61,9 +72,9 @@ func startNatstompCluster(dir string) (runningBroker, error) {
 	var wg sync.WaitGroup
 	for i, address := range routes {
 		wg.Go(func() { // No node is ready before all have started.
-			nodeDir := filepath.Join(dir, strconv.Itoa(i))
-			if errs[i] = os.Mkdir(nodeDir, 0o750); errs[i] == nil {
-				c[i], errs[i] = testserver.Launch(nodeDir,
+			var nodeDir string
+			if nodeDir, errs[i] = createNodeDir(dir, i); errs[i] == nil {
+				c[i], errs[i] = testserver.LaunchBinary(binary, nodeDir,
 					"--cluster-name", strconv.Itoa(i), "--cluster-listen", address, "--cluster-routes", strings.Join(routes, ","))
 			}
 		})

@@ -195,12 +195,19 @@ func (c *deliveryChecker) record(receiver, key, position int) error {
 
 // waitForCount waits until count messages have been delivered, for at most responseTimeout.
 func (c *deliveryChecker) waitForCount(ctx context.Context, count int) error {
+	return waitForMessages(ctx, func() int {
+		c.mu.Lock()
+		defer c.mu.Unlock()
+		return count - c.receivedCount
+	})
+}
+
+// waitForMessages waits until countMissing returns 0, for at most responseTimeout.
+func waitForMessages(ctx context.Context, countMissing func() int) error {
 	ctx, cancel := context.WithTimeout(ctx, responseTimeout)
 	defer cancel()
 	for {
-		c.mu.Lock()
-		missingCount := count - c.receivedCount
-		c.mu.Unlock()
+		missingCount := countMissing()
 		if missingCount == 0 {
 			return nil
 		}

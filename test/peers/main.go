@@ -1,6 +1,6 @@
 // Command peers runs the same workloads against natstomp, RabbitMQ and ActiveMQ, which take turns run by run. It writes
 // the results into docs/benchmarks.md and README.md, and draws docs/images/benchmarks.svg. It also compares clusters of
-// natstomp and RabbitMQ, and how the brokers handle a large backlog.
+// natstomp and RabbitMQ, and how the brokers handle many queues and a large backlog.
 //
 // Run it with "make bench-peers" on an idle Linux machine. docs/benchmarks.md lists the brokers that it needs. The
 // brokers store their data below TMPDIR, which must be on the disk that you want to measure.
@@ -20,6 +20,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/natstomp/natstomp/test/fixture/slowdisk"
 	"github.com/natstomp/natstomp/test/fixture/testserver"
 	"github.com/natstomp/natstomp/test/interop/judges"
 )
@@ -28,10 +29,10 @@ var (
 	runDuration  = flag.Duration("duration", 4*time.Second, "length of each run")
 	runCount     = flag.Int("runs", 3, "number of measured runs of each workload, after one warm-up run")
 	nameFilter   = flag.String("only", "", "run only the workloads whose names match this regular expression, and print the results without changing any file")
-	partName     = flag.String("part", "", `run only the comparison "single", "cluster" or "backlog"`)
+	partName     = flag.String("part", "", `run only the comparison "queues", "single", "cluster" or "backlog"`)
 	backlogSize  = flag.Int("backlog", defaultBacklogSize, "number of messages in the backlog; with another number than the default, no file is changed")
 	hasPeers     = flag.Bool("peers", true, "measure RabbitMQ and ActiveMQ; without them, no file is changed")
-	baselinePath = flag.String("baseline", "", "path of another natstomp executable to measure as a single node; its results are printed, but not written to any file")
+	baselinePath = flag.String("baseline", "", "path of another natstomp executable to measure; its results are printed, but not written to any file")
 )
 
 // The names of the brokers that the workloads or the report treat specially.
@@ -44,10 +45,9 @@ const (
 
 // comparison is one table of results.
 type comparison struct {
-	name      string
-	brokers   []broker
-	workloads []workload
-	// takesTurns is set if all brokers are started together. Otherwise each one runs all workloads by itself.
+	name   string
+	stages []stage
+	// takesTurns is set if the brokers of a stage are started together. Otherwise each one runs all workloads by itself.
 	takesTurns bool
 	// startOnCores calls start, and describes the CPU cores of the broker and the clients.
 	startOnCores func(start func() error) (coreLayout string, err error)
@@ -56,11 +56,20 @@ type comparison struct {
 	write   func(r report, root string) error
 }
 
-// The clusters come first, because StartOnServerCore leaves this process and its later children on one core.
+// stage is a group of rows in a comparison, for which the brokers are started with empty data directories.
+type stage struct {
+	brokers       []broker
+	workloads     []workload
+	slowDiskCount int // for each broker; 0 selects the local disk
+}
+
+// The comparisons on all cores come first, because StartOnServerCore leaves this process and its later children on one
+// core.
 var comparisons = []comparison{
-	{"cluster", clusterBrokers, clusterWorkloads, false, startOnAllCores, nil, report.writeCluster},
-	{"single", brokers, workloads, true, testserver.StartOnServerCore, warmUpActiveMQ, report.write},
-	{"backlog", brokers, backlogWorkloads, false, testserver.StartOnServerCore, fillBacklog, report.writeBacklog},
+	{"queues", queueStages, true, startOnAllCores, warmUpManyQueues, report.writeQueues},
+	{"cluster", []stage{{clusterBrokers, clusterWorkloads, 0}}, false, startOnAllCores, nil, report.writeCluster},
+	{"single", []stage{{brokers, workloads, 0}}, true, testserver.StartOnServerCore, warmUpActiveMQ, report.write},
+	{"backlog", []stage{{brokers, backlogWorkloads, 0}}, false, testserver.StartOnServerCore, fillBacklog, report.writeBacklog},
 }
 
 func startOnAllCores(start func() error) (string, error) {
@@ -79,15 +88,19 @@ type runningBroker struct {
 	tcpAddress   string
 	webSocketURL string // empty if the broker has no WebSocket listener
 	stop         func() error
+	slowDisks    []*slowdisk.Disk // empty on the local disk
 
 	hasSelectorsAndGroups bool    // whether queues support selectors and message groups over STOMP
 	cluster               cluster // nil for a single node
 	process               process // nil for a cluster
 }
 
-var brokers = []broker{
+var natstompBrokers = []broker{
 	{"natstomp", func(dir string) (runningBroker, error) { return startNatstomp("", dir) }},
 	{baseline, func(dir string) (runningBroker, error) { return startNatstomp(*baselinePath, dir) }},
+}
+
+var brokers = slices.Concat(natstompBrokers, []broker{
 	{rabbitMQ, func(dir string) (runningBroker, error) { return adaptBroker(judges.StartRabbitMQ(dir)) }},
 	// RabbitMQ's default queues confirm a message without a sync. Its quorum queues sync first.
 	{rabbitMQQuorum, func(dir string) (runningBroker, error) {
@@ -98,7 +111,7 @@ var brokers = []broker{
 		b.hasSelectorsAndGroups = true
 		return b, err
 	}},
-}
+})
 
 func startNatstomp(binary, dir string) (runningBroker, error) {
 	// Package testserver turns off fsync, so restore natstomp's default. The broadcast workload needs more connections
@@ -125,6 +138,7 @@ type brokerResults struct {
 }
 
 func main() {
+	slowdisk.ServeIfChild()
 	log.SetFlags(log.Ltime)
 	flag.Parse()
 	if *runCount < 1 || *runDuration <= 0 || *backlogSize < 1 {
@@ -156,21 +170,34 @@ func run() error {
 	}
 	err = errors.New("-part and -only match no workload")
 	for _, c := range comparisons {
-		r := report{runCount: *runCount, runDuration: *runDuration, date: time.Now(), machine: machine}
-		r.workloads = slices.DeleteFunc(slices.Clone(c.workloads), func(w workload) bool { return !filter.MatchString(w.name) })
-		if len(r.workloads) == 0 || *partName != "" && *partName != c.name {
+		if *partName != "" && *partName != c.name {
 			continue
 		}
-		if err = c.run(ctx, r); err != nil {
+		r := report{runCount: *runCount, runDuration: *runDuration, date: time.Now(), machine: machine}
+		for _, s := range c.stages {
+			s.workloads = slices.DeleteFunc(slices.Clone(s.workloads), func(w workload) bool { return !filter.MatchString(w.name) })
+			if len(s.workloads) == 0 {
+				continue
+			}
+			results, err := c.measureStage(ctx, s)
+			if err != nil {
+				return err
+			}
+			r = r.withRows(s.workloads, results)
+		}
+		if len(r.workloads) == 0 {
+			continue
+		}
+		if err = c.publish(r); err != nil {
 			break
 		}
 	}
 	return err
 }
 
-// run adds the results of all brokers to r and prints it. It also writes r, unless a flag has reduced the comparison.
-func (c comparison) run(ctx context.Context, r report) error {
-	brokers := slices.DeleteFunc(slices.Clone(c.brokers), func(b broker) bool {
+// measureStage returns the results of those brokers of s that the flags select.
+func (c comparison) measureStage(ctx context.Context, s stage) (all []brokerResults, _ error) {
+	brokers := slices.DeleteFunc(slices.Clone(s.brokers), func(b broker) bool {
 		if b.name == baseline {
 			return *baselinePath == ""
 		}
@@ -181,20 +208,25 @@ func (c comparison) run(ctx context.Context, r report) error {
 		groupSize = len(brokers)
 	}
 	for group := range slices.Chunk(brokers, groupSize) {
-		results, err := c.measureBrokers(ctx, group, r.workloads)
+		results, err := c.measureBrokers(ctx, group, s)
 		if err != nil {
-			return err
+			return nil, err
 		}
-		r.brokers = append(r.brokers, results...)
+		all = append(all, results...)
 	}
+	return all, nil
+}
+
+// publish prints r. It also writes r, unless a flag has reduced the comparison.
+func (c comparison) publish(r report) error {
 	if _, err := os.Stdout.WriteString(r.page()); err != nil || *nameFilter != "" || !*hasPeers || *backlogSize != defaultBacklogSize {
 		return err
 	}
 	return c.write(r.withoutBaseline(), ".")
 }
 
-// measureBrokers starts the brokers with empty data directories, runs the workloads, and stops the brokers.
-func (c comparison) measureBrokers(ctx context.Context, brokers []broker, workloads []workload) (_ []brokerResults, err error) {
+// measureBrokers starts the brokers with empty data directories, runs the workloads of s, and stops the brokers.
+func (c comparison) measureBrokers(ctx context.Context, brokers []broker, s stage) (_ []brokerResults, err error) {
 	root, err := os.MkdirTemp("", "bench-peers-")
 	if err != nil {
 		return nil, err
@@ -205,7 +237,7 @@ func (c comparison) measureBrokers(ctx context.Context, brokers []broker, worklo
 		results[i].coreLayout, err = c.startOnCores(func() error {
 			dir, err := os.MkdirTemp(root, "")
 			if err == nil {
-				running[i], err = b.start(dir)
+				running[i], err = b.startOnDisks(dir, s.slowDiskCount)
 			}
 			return err
 		})
@@ -221,13 +253,13 @@ func (c comparison) measureBrokers(ctx context.Context, brokers []broker, worklo
 			return nil, fmt.Errorf("%s: %w", b.name, err)
 		}
 	}
-	for _, w := range workloads {
+	for _, w := range s.workloads {
 		values, err := w.measure(ctx, slices.DeleteFunc(slices.Clone(running), func(b runningBroker) bool { return b.name == w.skippedBroker }))
 		if err != nil {
 			return nil, fmt.Errorf("%s: %w", w.name, err)
 		}
 		for i, b := range brokers {
-			log.Printf("%s: %s: %.0f", b.name, w.name, values[b.name])
+			log.Printf("%s: %s: %.2f", b.name, w.name, values[b.name])
 			results[i].values = append(results[i].values, slices.Sorted(slices.Values(values[b.name])))
 		}
 	}

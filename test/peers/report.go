@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"os"
@@ -29,6 +30,25 @@ type report struct {
 	date        time.Time
 }
 
+// withRows returns r with more workloads and their results. A broker may have results for only some rows.
+func (r report) withRows(workloads []workload, results []brokerResults) report {
+	oldCount := len(r.workloads)
+	r.workloads, r.brokers = slices.Concat(r.workloads, workloads), slices.Clone(r.brokers)
+	for _, added := range results {
+		i := slices.IndexFunc(r.brokers, func(b brokerResults) bool { return b.name == added.name })
+		if i < 0 {
+			i, r.brokers = len(r.brokers), append(r.brokers, added)
+			r.brokers[i].values = nil
+		}
+		old := r.brokers[i].values
+		r.brokers[i].values = slices.Concat(old, make([][]float64, oldCount-len(old)), added.values)
+	}
+	for i, b := range r.brokers {
+		r.brokers[i].values = slices.Concat(b.values, make([][]float64, len(r.workloads)-len(b.values)))
+	}
+	return r
+}
+
 // withoutBaseline returns r without the results of the executable that -baseline names.
 func (r report) withoutBaseline() report {
 	r.brokers = slices.DeleteFunc(slices.Clone(r.brokers), func(b brokerResults) bool { return b.name == baseline })
@@ -38,7 +58,7 @@ func (r report) withoutBaseline() report {
 // write updates the README, the benchmarks page and the chart in the repository at root.
 func (r report) write(root string) error {
 	return errors.Join(
-		editResults(filepath.Join(root, "README.md"), "results", func(old string) string { return mergeTables(r.readmeTable(), old) }),
+		r.writeReadme(root),
 		replaceResults(filepath.Join(root, "docs", "benchmarks.md"), "results", r.page()),
 		os.WriteFile(filepath.Join(root, "docs", "images", "benchmarks.svg"), []byte(r.chart()), 0o644),
 	)
@@ -52,17 +72,41 @@ func (r report) writeCluster(root string) error {
 // writeBacklog updates the comparison of backlogs on the benchmarks page, and its row in the README.
 func (r report) writeBacklog(root string) error {
 	return errors.Join(
-		editResults(filepath.Join(root, "README.md"), "results", func(old string) string { return mergeTables(old, r.readmeTable()) }),
+		r.writeReadme(root),
 		replaceResults(filepath.Join(root, "docs", "benchmarks.md"), "backlog results", r.page()),
 	)
 }
 
-func (r report) readmeTable() string { return r.table(func(w workload) bool { return w.isInReadme }) }
+// writeQueues updates the comparison of many queues on the benchmarks page, and its rows in the README.
+func (r report) writeQueues(root string) error {
+	return errors.Join(r.writeReadme(root), replaceResults(filepath.Join(root, "docs", "benchmarks.md"), "queues results", r.page()))
+}
 
-// mergeTables returns table with the backlogReadmeRow of backlogTable in place of its own.
-func mergeTables(table, backlogTable string) string {
-	row := regexp.MustCompile(`\| ` + backlogReadmeRow + `.*\n`)
-	return row.ReplaceAllString(table, "") + row.FindString(backlogTable)
+// writeReadme replaces the rows of r's comparison in the README's table, and keeps those of the other comparisons.
+func (r report) writeReadme(root string) error {
+	return editResults(filepath.Join(root, "README.md"), "results", func(oldTable string) string {
+		old, own := splitTable(oldTable), splitTable(r.table(func(w workload) bool { return w.isInReadme }))
+		return own.header + cmp.Or(own.queues, old.queues) + cmp.Or(own.single, old.single) + cmp.Or(own.backlog, old.backlog)
+	})
+}
+
+// readmeTable holds the lines of the README's table by the comparison that writes them.
+type readmeTable struct{ header, queues, single, backlog string }
+
+func splitTable(table string) (t readmeTable) {
+	for i, line := range strings.SplitAfter(table, "\n") {
+		switch {
+		case i < 2:
+			t.header += line
+		case strings.HasPrefix(line, "| "+queuesRowPrefix):
+			t.queues += line
+		case strings.HasPrefix(line, "| "+backlogReadmeRow):
+			t.backlog += line
+		default:
+			t.single += line
+		}
+	}
+	return t
 }
 
 // page returns the results for the benchmarks page: the table of all workloads, and the conditions.
@@ -165,13 +209,16 @@ func (r report) conditions() string {
 `, r.runCount, r.runDuration, 100*deviations[len(deviations)/2], 100*slices.Max(deviations))
 }
 
-// formatResult rounds a result to three significant digits and groups its digits, as in "1,520,000". It returns "n/a"
-// for the result 0.
+// formatResult rounds a result to three significant digits and groups its digits, as in "1,520,000". Only a result
+// below 10 keeps its decimals. It returns "n/a" for the result 0.
 func formatResult(result float64) string {
 	if result == 0 {
 		return "n/a"
 	}
 	rounded, _ := strconv.ParseFloat(strconv.FormatFloat(result, 'g', 3, 64), 64) // The text is always a valid number.
+	if rounded < 10 {
+		return strconv.FormatFloat(rounded, 'f', -1, 64)
+	}
 	digits := strconv.FormatFloat(rounded, 'f', 0, 64)
 	for i := len(digits) - 3; i > 0; i -= 3 {
 		digits = digits[:i] + "," + digits[i:]

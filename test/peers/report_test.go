@@ -37,6 +37,17 @@ func TestTable(t *testing.T) {
 	}
 }
 
+// TestWithRows checks that results stay in their rows and columns if the stages have different brokers.
+func TestWithRows(t *testing.T) {
+	r := report{}.
+		withRows([]workload{{name: "First", unit: "1/s"}}, []brokerResults{{name: "ours", values: [][]float64{{0.01234}}}}).
+		withRows([]workload{{name: "Second", unit: "1/s"}}, []brokerResults{{name: "theirs", values: [][]float64{{2.5}}}})
+	want := "| First | 1/s | **0.0123** | n/a |\n| Second | 1/s | n/a | **2.5** |\n"
+	if got := r.table(func(workload) bool { return true }); !strings.HasSuffix(got, want) {
+		t.Errorf("got\n%swant\n%s", got, want)
+	}
+}
+
 // TestWithoutBaseline checks that the baseline leaves no trace in the written results.
 func TestWithoutBaseline(t *testing.T) {
 	r := sampleReport
@@ -67,7 +78,7 @@ func TestChart(t *testing.T) {
 
 // TestReplaceResults checks that new results replace only the old results in the real pages.
 func TestReplaceResults(t *testing.T) {
-	for _, c := range [][2]string{{"README.md", "results"}, {"docs/benchmarks.md", "results"}, {"docs/benchmarks.md", "cluster results"}, {"docs/benchmarks.md", "backlog results"}} {
+	for _, c := range [][2]string{{"README.md", "results"}, {"docs/benchmarks.md", "results"}, {"docs/benchmarks.md", "queues results"}, {"docs/benchmarks.md", "cluster results"}, {"docs/benchmarks.md", "backlog results"}} {
 		page, name := "../../"+c[0], c[1]
 		beginMarker, endMarker := markers(name)
 		original, err := os.ReadFile(page)
@@ -97,17 +108,19 @@ func TestPartsShareReadmeTable(t *testing.T) {
 	}
 	begin, end := markers("results")
 	backlogBegin, backlogEnd := markers("backlog results")
+	queuesBegin, queuesEnd := markers("queues results")
 	for _, name := range []string{"README.md", "docs/benchmarks.md"} {
-		if err := os.WriteFile(filepath.Join(root, name), []byte(begin+end+backlogBegin+backlogEnd), 0o600); err != nil {
+		if err := os.WriteFile(filepath.Join(root, name), []byte(begin+end+backlogBegin+backlogEnd+queuesBegin+queuesEnd), 0o600); err != nil {
 			t.Fatal(err)
 		}
 	}
 	result := func(w workload, value float64) report {
 		return report{workloads: []workload{w}, brokers: []brokerResults{{values: [][]float64{{value}}}, {values: [][]float64{{9}}}}}
 	}
+	queuesRow := ""
 	expectRows := func(writeErr error, rate, size string) {
 		t.Helper()
-		want := "--:|\n| Topic | 1/s | " + rate + " | **9** |\n| " + backlogReadmeRow + " | " + mebibytes + " | **" + size + "** | 9 |\n" + end
+		want := "--:|\n" + queuesRow + "| Topic | 1/s | " + rate + " | **9** |\n| " + backlogReadmeRow + " | " + mebibytes + " | **" + size + "** | 9 |\n" + end
 		got, err := os.ReadFile(filepath.Join(root, "README.md"))
 		if err = errors.Join(writeErr, err); err != nil || !strings.Contains(string(got), want) {
 			t.Errorf("got %v and\n%swant\n%s", err, got, want)
@@ -115,6 +128,9 @@ func TestPartsShareReadmeTable(t *testing.T) {
 	}
 	topic, backlog := workload{name: "Topic", unit: "1/s", isInReadme: true}, backlogWorkloads[0]
 	expectRows(errors.Join(result(topic, 1).write(root), result(backlog, 2).writeBacklog(root)), "1", "2")
+	queuesRow = "| 200 queues, slow disk: rate | messages/s | 5 | **9** |\n"
+	queues := queueStages[0].workloads[0]
+	expectRows(errors.Join(result(queues, 6).writeQueues(root), result(queues, 5).writeQueues(root)), "1", "2")
 	expectRows(result(topic, 3).write(root), "3", "2")
 	expectRows(result(backlog, 4).writeBacklog(root), "3", "4")
 }

@@ -24,11 +24,12 @@ const (
 	equalPrefetch = "1000"
 )
 
-// The units of the workloads that measure a time or a size. All other units are rates.
+// The units of the workloads that measure a time, a size or a cost. All other units are rates.
 const (
 	milliseconds = "ms, lower is better"
 	microseconds = "µs, lower is better"
 	mebibytes    = "MiB, lower is better"
+	perMessage   = "per message, lower is better"
 )
 
 // workload is one row of the results table.

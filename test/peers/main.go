@@ -47,7 +47,7 @@ const (
 type comparison struct {
 	name   string
 	stages []stage
-	// takesTurns is set if the brokers of a stage are started together. Otherwise each one runs all workloads by itself.
+	// takesTurns is set if the brokers of a stage are started together. Otherwise each one runs by itself.
 	takesTurns bool
 	// startOnCores calls start, and describes the CPU cores of the broker and the clients.
 	startOnCores func(start func() error) (coreLayout string, err error)

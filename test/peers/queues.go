@@ -69,6 +69,9 @@ func (l queueLoad) rows(name string) []workload {
 					values[broker] = append(values[broker], result[key])
 				}
 			}
+			if key == "writes" { // Classic queues do not sync, so their writes reach the disk only after the run.
+				delete(values, rabbitMQ)
+			}
 			return values, err
 		}
 		return workload{name: name + ": " + key, unit: unit, measure: measure}

@@ -47,8 +47,6 @@ const (
 type comparison struct {
 	name   string
 	stages []stage
-	// takesTurns is set if the brokers of a stage are started together. Otherwise each one runs by itself.
-	takesTurns bool
 	// startOnCores calls start, and describes the CPU cores of the broker and the clients.
 	startOnCores func(start func() error) (coreLayout string, err error)
 	// prepare, if not nil, is called for each broker before the first workload.
@@ -61,15 +59,17 @@ type stage struct {
 	brokers       []broker
 	workloads     []workload
 	slowDiskCount int // for each broker; 0 selects the local disk
+	// takesTurns is set if all brokers are started together. Otherwise each one runs all workloads by itself.
+	takesTurns bool
 }
 
 // The comparisons on all cores come first, because StartOnServerCore leaves this process and its later children on one
 // core.
 var comparisons = []comparison{
-	{"queues", queueStages, true, startOnAllCores, warmUpManyQueues, report.writeQueues},
-	{"cluster", []stage{{clusterBrokers, clusterWorkloads, 0}}, false, startOnAllCores, nil, report.writeCluster},
-	{"single", []stage{{brokers, workloads, 0}}, true, testserver.StartOnServerCore, warmUpActiveMQ, report.write},
-	{"backlog", []stage{{brokers, backlogWorkloads, 0}}, false, testserver.StartOnServerCore, fillBacklog, report.writeBacklog},
+	{"queues", queueStages, startOnAllCores, warmUpManyQueues, report.writeQueues},
+	{"cluster", []stage{{clusterBrokers, clusterWorkloads, 0, false}}, startOnAllCores, nil, report.writeCluster},
+	{"single", []stage{{brokers, workloads, 0, true}}, testserver.StartOnServerCore, warmUpActiveMQ, report.write},
+	{"backlog", []stage{{brokers, backlogWorkloads, 0, false}}, testserver.StartOnServerCore, fillBacklog, report.writeBacklog},
 }
 
 func startOnAllCores(start func() error) (string, error) {
@@ -204,7 +204,7 @@ func (c comparison) measureStage(ctx context.Context, s stage) (all []brokerResu
 		return !*hasPeers && b.name != "natstomp"
 	})
 	groupSize := 1
-	if c.takesTurns {
+	if s.takesTurns {
 		groupSize = len(brokers)
 	}
 	for group := range slices.Chunk(brokers, groupSize) {

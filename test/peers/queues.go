@@ -18,11 +18,12 @@ const queuesRowPrefix = "200 queues, "
 
 // queueStages are explained in docs/benchmarks.md.
 var queueStages = []stage{
-	{brokers, comparedQueueWorkloads("slow disk"), 1},
-	{brokers, comparedQueueWorkloads("local disk"), 0},
-	{natstompBrokers, natstompQueueWorkloads("slow disk"), 1},
-	{natstompBrokers, natstompQueueWorkloads("local disk"), 0},
-	{natstompClusters, slices.Concat(clusterQueueWorkloads(4), clusterQueueWorkloads(200)), clusterSize},
+	{brokers, comparedQueueWorkloads("slow disk"), 1, true},
+	{brokers, comparedQueueWorkloads("local disk"), 0, true},
+	{natstompBrokers, natstompQueueWorkloads("slow disk"), 1, true},
+	{natstompBrokers, natstompQueueWorkloads("local disk"), 0, true},
+	// An idle cluster still sends heartbeats for each queue, which would slow down the other cluster.
+	{natstompClusters, slices.Concat(clusterQueueWorkloads(4), clusterQueueWorkloads(200)), clusterSize, false},
 }
 
 var manyQueues = queueLoad{queueCount: 200, pairCount: 200, bodySize: bodySize}
@@ -57,10 +58,10 @@ func (l queueLoad) atRate(rate int) queueLoad {
 // rows returns the workloads for the rate of l, or for its latencies if the rate is fixed, and for its disk writes.
 // They all share the same runs.
 func (l queueLoad) rows(name string) []workload {
-	var runs map[string][]queueResult // by broker; nil until the first row is measured
+	var runs map[string][]queueResult // for the brokers that were measured last, by name
 	row := func(key, unit string) workload {
 		measure := func(ctx context.Context, brokers []runningBroker) (_ map[string][]float64, err error) {
-			if runs == nil {
+			if runs[brokers[0].name] == nil {
 				runs, err = inTurns(l.run)(ctx, brokers)
 			}
 			values := map[string][]float64{}

@@ -83,10 +83,10 @@ type Broker struct {
 	expiriesAtStart map[string]time.Time // see embeddedExpiries
 	storeDirLock    *dirLock
 	storeDir        string
-	disk            *diskMonitor  // nil unless messages are stored in files
-	isStoreInRAM    bool          // the store directory is on a RAM file system such as tmpfs
-	syncer          *fsync.Syncer // nil if natstomp does not sync the store itself
-	streamsToRepair []string      // after an unclean stop, the streams that may end in an incomplete atomic batch
+	disk            *diskMonitor         // nil unless messages are stored in files
+	isStoreInRAM    bool                 // the store directory is on a RAM file system such as tmpfs
+	syncer          *fsync.Syncer        // nil if natstomp does not sync the store itself
+	streamsToRepair map[string]time.Time // the result of nodestore.PrepareAfterCrash
 	watermarksMu    sync.Mutex
 	watermarks      DeliveryWatermarks    // guarded by watermarksMu once Start has returned
 	recordedStreams []string              // guarded by watermarksMu; the names passed to RecordStream

@@ -29,10 +29,10 @@ const (
 // sync every write, so a confirmed batch is always complete. If its file layout differs, streamsToRepair is empty and
 // no message is removed.
 func (b *Broker) dropIncompleteBatches(ctx context.Context) {
-	for _, name := range b.streamsToRepair {
+	for name, endKnownSince := range b.streamsToRepair {
 		s, err := b.JS.Stream(ctx, name)
 		if err == nil && s.CachedInfo().Config.AllowAtomicPublish && s.CachedInfo().State.Msgs > 0 {
-			err = b.dropIncompleteBatch(ctx, s)
+			err = b.dropIncompleteBatch(ctx, s, endKnownSince)
 		}
 		if err != nil && ctx.Err() == nil && !errors.Is(err, jetstream.ErrStreamNotFound) && !errors.Is(err, jetstream.ErrMsgNotFound) {
 			b.log.Error("failed to check stream for a partially written transaction", "stream", name, "err", err)
@@ -40,10 +40,10 @@ func (b *Broker) dropIncompleteBatches(ctx context.Context) {
 	}
 }
 
-func (b *Broker) dropIncompleteBatch(ctx context.Context, s jetstream.Stream) error {
+func (b *Broker) dropIncompleteBatch(ctx context.Context, s jetstream.Stream, endKnownSince time.Time) error {
 	info := s.CachedInfo()
 	lastMsg, err := s.GetMsg(ctx, info.State.LastSeq)
-	if err != nil {
+	if err != nil || !lastMsg.Time.After(endKnownSince) { // The rest of an older batch may have been consumed.
 		return err
 	}
 	// Batch positions start at 1, so the position of the stream's last message tells how many messages of its batch

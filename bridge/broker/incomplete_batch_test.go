@@ -23,16 +23,18 @@ func TestIncompleteBatchAfterPowerCut(t *testing.T) {
 		name          string
 		firstLostBody string // body of the first message that is lost
 		withMsgIDs    bool
-		// lostBlockWasConsumed simulates a batch that was stored completely. Its last messages are missing only because
-		// they were consumed and JetStream deleted their block file.
-		lostBlockWasConsumed bool
-		wantMessageCount     uint64
+		// A thirdBlock simulates a batch that was stored completely. Its last messages are missing only because they
+		// were consumed and JetStream deleted the second block file.
+		thirdBlock       []byte
+		wantMessageCount uint64
 	}{
 		{name: "complete batch remains", wantMessageCount: 6},
 		{name: "batch without its last message is removed", firstLostBody: "second-3", wantMessageCount: 3},
 		{name: "previous batch remains", firstLostBody: "second-1", wantMessageCount: 3},
 		{name: "messages with deduplication ids remain", firstLostBody: "second-3", withMsgIDs: true, wantMessageCount: 5},
-		{name: "possibly confirmed batch remains", firstLostBody: "second-3", lostBlockWasConsumed: true, wantMessageCount: 5},
+		{name: "possibly confirmed batch remains", firstLostBody: "second-3", thirdBlock: []byte{}, wantMessageCount: 5},
+		{name: "the same before zeros", firstLostBody: "second-3", thirdBlock: make([]byte, 30), wantMessageCount: 5},
+		{name: "the same before a torn record", firstLostBody: "second-3", thirdBlock: []byte{200, 1}, wantMessageCount: 5},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			cfg := testConfig(t)
@@ -48,13 +50,16 @@ func TestIncompleteBatchAfterPowerCut(t *testing.T) {
 			if tt.firstLostBody != "" {
 				err = errors.Join(err, os.Truncate(filepath.Join(dir, "1.blk"), int64(bytes.Index(blockFileData, []byte(tt.firstLostBody)))))
 			}
-			if tt.lostBlockWasConsumed {
-				err = errors.Join(err, os.WriteFile(filepath.Join(dir, "3.blk"), nil, 0o600))
+			if tt.thirdBlock != nil {
+				err = errors.Join(err, os.WriteFile(filepath.Join(dir, "3.blk"), tt.thirdBlock, 0o600))
 			}
 			if err := errors.Join(err, os.RemoveAll(filepath.Join(dir, "index.db"))); err != nil {
 				t.Fatal(err)
 			}
-			b = startBroker(t, cfg)
+			if err := startBroker(t, cfg).Stop(time.Minute, broker.DeliveryWatermarks{}); err != nil {
+				t.Fatal(err)
+			}
+			b = startBroker(t, cfg) // A second crash must not change the result.
 			defer stopBroker(t, b, nil)
 			s, err := b.JS.Stream(t.Context(), "S")
 			if err != nil {

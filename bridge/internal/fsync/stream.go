@@ -151,8 +151,8 @@ func (st *trackedStream) syncBlocks() error {
 	d := &st.blockDir
 	wasListedAgain, err := d.refreshListing()
 	if err == nil && wasListedAgain {
-		// Without the attribute on its directory, an empty stream can forget its last sequence in a power cut. That is
-		// harmless for a queue, whose consumer keeps no position on disk.
+		// Without the attribute on its directory, an emptied stream often loses its last sequence in a power cut. A
+		// queue can recover from that, because its consumer keeps no position on disk.
 		err = st.compactionGuard.protectBlockDir(d, strings.HasPrefix(st.name(), QueueStreamPrefix))
 	}
 	if err == nil {
@@ -231,26 +231,4 @@ func (st *trackedStream) syncNewConsumer(name string) (*trackedDir, error) {
 		st.consumersDir.listingValid = false
 	}
 	return d, SyncDir(d.path)
-}
-
-// StreamsWithData returns the names of the streams in natstomp's account whose newest block file is not empty. storeDir
-// is the "jetstream" directory of a server that is not running.
-//
-// After a power cut, the last sequence of these streams is that of the last message that reached the disk. A stream
-// whose newest block is empty may report a lower sequence. JetStream deletes a block once it is consumed and records
-// the deletion in the next block, and the power cut may have lost that record.
-func StreamsWithData(storeDir string) (names []string) {
-	// A read error is ignored. The directory does not exist before the first start, and the server reports any other
-	// problem when it opens the store.
-	streamDirs, _ := os.ReadDir(filepath.Join(storeDir, globalAccountStreamsDir))
-	for _, st := range streamDirs {
-		blockDir := trackedDir{path: filepath.Join(storeDir, globalAccountStreamsDir, st.Name(), blockDirName), shouldSync: isBlockFile}
-		if _, err := blockDir.refreshListing(); err != nil || len(blockDir.fileNames) == 0 || strings.HasPrefix(st.Name(), ".") {
-			continue
-		}
-		if info, err := os.Stat(filepath.Join(blockDir.path, blockDir.fileNames[len(blockDir.fileNames)-1])); err == nil && info.Size() > 0 {
-			names = append(names, st.Name())
-		}
-	}
-	return names
 }

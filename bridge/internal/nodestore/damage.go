@@ -111,6 +111,8 @@ func blockPath(storeDir string, number int) string {
 
 func indexPath(storeDir string) string { return filepath.Join(storeDir, "msgs", "index.db") }
 
+func expiryTimesPath(storeDir string) string { return filepath.Join(storeDir, "msgs", "thw.db") }
+
 // snapshot describes the Raft snapshot of a stream.
 type snapshot struct {
 	lastSeq uint64
@@ -187,7 +189,7 @@ func (c *checker) checkStore(ctx context.Context, storeDir string) error {
 	if exists(filepath.Join(storeDir, "meta.key")) {
 		return nil // The files are encrypted.
 	}
-	if err := c.checkSnapshots(storeDir); err != nil {
+	if err := errors.Join(c.checkSnapshots(storeDir), removeIndexOfEmptyBlock(storeDir)); err != nil {
 		return err
 	}
 	index := readIndex(storeDir)

@@ -34,7 +34,7 @@ const catchUpFile = "natstomp-catch-up"
 // can become the leader. prepareReplica therefore writes the note again. With cluster.allow_damaged_data, it does so
 // whatever the reason for the missing end.
 func (c *checker) prepareReplica(storeDir string, index streamState, scan blockScan) error {
-	outdatedPaths := []string{filepath.Join(storeDir, "msgs", "thw.db")}
+	outdatedPaths := []string{expiryTimesPath(storeDir)}
 	if scan.hasTornWrite || scan.lastSeq < index.lastSeq || scan.indexedCount < index.messageCount {
 		outdatedPaths = append(outdatedPaths, indexPath(storeDir))
 	}

@@ -39,18 +39,23 @@ type ioEvent struct {
 	_             int64
 }
 
-// cmdFdatasync is the AIO opcode for fdatasync, which the kernel calls IOCB_CMD_FDSYNC.
-const cmdFdatasync = 3
+// The AIO opcodes, which the kernel calls IOCB_CMD_FSYNC and IOCB_CMD_FDSYNC.
+const cmdFsync, cmdFdatasync = 2, 3
 
 // submitSyncs starts syncing up to maxParallelSyncs files. The caller must then call awaitSyncs. submitSyncs skips
-// files that it cannot open, and syncs that the kernel rejects because it is too old or forbids the call.
+// files that it cannot open, and syncs that the kernel rejects because it is too old or forbids the call. If isFull is
+// set, the syncs are like syncFully, and otherwise like syncData.
 //
 //nolint:gosec // Package unix has no functions for these calls.
-func (a *asyncSyncer) submitSyncs(paths []string) {
+func (a *asyncSyncer) submitSyncs(paths []string, isFull bool) {
 	if a.aioContextID == 0 {
 		// An error from io_setup is ignored. io_submit then fails too, and the Syncer falls back to syncing each file
 		// separately.
 		_, _, _ = unix.Syscall(unix.SYS_IO_SETUP, maxParallelSyncs, uintptr(unsafe.Pointer(&a.aioContextID)), 0)
+	}
+	opcode := uint16(cmdFdatasync)
+	if isFull {
+		opcode = cmdFsync
 	}
 	var requests []*iocb
 	for i, path := range paths {
@@ -61,7 +66,7 @@ func (a *asyncSyncer) submitSyncs(paths []string) {
 		// Start writing every file to disk before any sync is submitted. The file system then allocates space for all
 		// files before its first journal commit, so one commit covers them all. A write error is reported by the sync.
 		_ = unix.SyncFileRange(fd, 0, 0, unix.SYNC_FILE_RANGE_WRITE)
-		requests = append(requests, &iocb{pathIndex: uint64(i), opcode: cmdFdatasync, fd: uint32(fd)})
+		requests = append(requests, &iocb{pathIndex: uint64(i), opcode: opcode, fd: uint32(fd)})
 	}
 	submittedCount, _, errno := unix.Syscall(unix.SYS_IO_SUBMIT, a.aioContextID, uintptr(len(requests)), uintptr(unsafe.Pointer(unsafe.SliceData(requests))))
 	if errno == 0 {

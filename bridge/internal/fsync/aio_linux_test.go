@@ -18,7 +18,7 @@ func TestAIOSkipsUnsyncableFiles(t *testing.T) {
 	}
 	var a asyncSyncer
 	defer a.close()
-	a.submitSyncs([]string{file})
+	a.submitSyncs([]string{file}, true)
 	if syncedIndexes, err := a.awaitSyncs(); len(syncedIndexes) == 0 && err == nil {
 		t.Skip("the kernel does not support fdatasync through io_submit")
 	}
@@ -31,7 +31,7 @@ func TestAIOSkipsUnsyncableFiles(t *testing.T) {
 		{[]string{os.DevNull, file}, nil},
 		{[]string{file, os.DevNull, file}, []int{0}},
 	} {
-		a.submitSyncs(tt.paths)
+		a.submitSyncs(tt.paths, false)
 		got, err := a.awaitSyncs()
 		if slices.Sort(got); err != nil || !slices.Equal(got, tt.want) {
 			t.Errorf("%v: got %v, %v, want %v", tt.paths, got, err, tt.want)

@@ -76,7 +76,21 @@ func (s *Syncer) syncChangedStreams(minIdle time.Duration) error {
 		}
 		return err
 	})
-	return errors.Join(append(errs, s.commitJournal())...)
+	return errors.Join(append(errs, s.syncRemovals(), s.commitJournal())...)
+}
+
+// syncRemovals syncs the directories from which JetStream may have removed blocks. The removal is the only record that
+// the last message of a block was acked. No publisher needs to wait for it. The caller must hold s.backgroundMu.
+func (s *Syncer) syncRemovals() error {
+	streams := s.selectStreams(func(st *trackedStream) bool { return st.mayHaveRemovedBlocks.Swap(false) })
+	return errors.Join(syncAll(streams, maxBackgroundSyncs, func(st *trackedStream) error {
+		err := SyncDir(filepath.Join(st.dir, blockDirName))
+		if err == nil || errors.Is(err, fs.ErrNotExist) {
+			return nil
+		}
+		st.mayHaveRemovedBlocks.Store(true)
+		return s.recordIfSyncError(err)
+	})...)
 }
 
 // selectStreams returns the tracked streams for which isSelected returns true. isSelected is called with s.mu held.

@@ -19,7 +19,7 @@ func readFromFile(string, fileID, []byte, int64) bool { return false }
 // asyncSyncer is a no-op on this platform. See aio_linux.go.
 type asyncSyncer struct{}
 
-func (*asyncSyncer) submitSyncs([]string) {}
+func (*asyncSyncer) submitSyncs([]string, bool) {}
 
 func (*asyncSyncer) awaitSyncs() ([]int, error) { return nil, nil }
 

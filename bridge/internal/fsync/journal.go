@@ -203,10 +203,10 @@ func (s *Syncer) checkpoint() error {
 	return s.Err() // Another sync of one of the blocks may have received the kernel's only report of an error.
 }
 
-// syncPaths syncs the data of files and the entries of directories. It skips those that do not exist.
+// syncPaths syncs files and directories fully. It skips those that do not exist.
 func (a *asyncSyncer) syncPaths(paths []string) error {
 	for batch := range slices.Chunk(paths, maxParallelSyncs) {
-		a.submitSyncs(batch)
+		a.submitSyncs(batch, true)
 		syncedIndexes, err := a.awaitSyncs()
 		if err != nil {
 			return &syncError{err}
@@ -215,7 +215,7 @@ func (a *asyncSyncer) syncPaths(paths []string) error {
 			if slices.Contains(syncedIndexes, i) {
 				continue
 			}
-			if err := withFile(path, syncData); err != nil && !errors.Is(err, fs.ErrNotExist) {
+			if err := withFile(path, syncFully); err != nil && !errors.Is(err, fs.ErrNotExist) {
 				return err
 			}
 		}

@@ -5,6 +5,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -43,6 +44,8 @@ type trackedStream struct {
 	// isIdle is true if the stream has been synced, and Syncer.watcher has reported no change since. It is only
 	// meaningful while Syncer.backgroundMu is held.
 	isIdle atomic.Bool
+	// mayHaveRemovedBlocks is true if the list of blocks has changed since Syncer.syncRemovals synced their directory.
+	mayHaveRemovedBlocks atomic.Bool
 
 	mu                 sync.Mutex
 	configDir          trackedDir             // guarded by mu; the stream's configuration files
@@ -148,12 +151,15 @@ func (st *trackedStream) syncChanges(includeConsumerState bool) error {
 // syncBlocks syncs the changed message blocks. It returns fs.ErrNotExist if there is no block. Even an empty stream has
 // a block, because JetStream creates the next block before it removes the last.
 func (st *trackedStream) syncBlocks() error {
-	d := &st.blockDir
+	d, oldNames := &st.blockDir, st.blockDir.fileNames
 	wasListedAgain, err := d.refreshListing()
 	if err == nil && wasListedAgain {
 		// Without the attribute on its directory, an emptied stream often loses its last sequence in a power cut. A
 		// queue can recover from that, because its consumer keeps no position on disk.
 		err = st.compactionGuard.protectBlockDir(d, strings.HasPrefix(st.name(), QueueStreamPrefix))
+		if !slices.Equal(d.fileNames, oldNames) {
+			st.mayHaveRemovedBlocks.Store(true)
+		}
 	}
 	if err == nil {
 		err = d.syncListedFiles(wasListedAgain)

@@ -289,7 +289,7 @@ func (s *Syncer) syncNewestBlocks(streams []*trackedStream) (syncedStreams []*tr
 	if len(paths) == 0 {
 		return syncedStreams
 	}
-	s.asyncSyncer.submitSyncs(paths)
+	s.asyncSyncer.submitSyncs(paths, false)
 	onlyBlockChanged := make([]bool, len(changedStreams))
 	// While the kernel syncs the blocks, check whether files were added, replaced or removed in each stream.
 	for i, st := range changedStreams {
@@ -377,5 +377,5 @@ func (s *Syncer) Stop() error {
 	if err := errors.Join(syncAll(streams, maxBackgroundSyncs, func(st *trackedStream) error { return s.syncIfPresent(st, true) })...); err != nil {
 		return err
 	}
-	return s.Err()
+	return cmp.Or(s.syncRemovals(), s.Err())
 }

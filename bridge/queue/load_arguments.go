@@ -64,6 +64,7 @@ func (m *Manager) loadArguments(q *queue, info *jetstream.StreamInfo) {
 	q.requestedArguments.Store(&created)
 	if known := q.arguments.Swap(&loadedArguments{inEffect, info.Created}); known == nil || known.Arguments != inEffect {
 		q.trimmedAtBytes.Store(-1)
+		q.stream.SendHeldAcks() // A new limit must not count their messages.
 	}
 	if info.State.Msgs > 0 { // The messages may come from another node, a backup or an earlier run.
 		m.requestSweep(q)

@@ -48,8 +48,10 @@ func (tr *trickle) subscribe() (c *bridgetest.Consumer, sub *stream.Subscription
 }
 
 // passMessage sends a message, receives it, and acks it without a confirmation.
-func (tr *trickle) passMessage() {
-	tr.MustSend(destination, "passed")
+func (tr *trickle) passMessage() { tr.passBody("passed") }
+
+func (tr *trickle) passBody(body string) {
+	tr.MustSend(destination, body)
 	tr.consumer.NextMessage(tr.T)
 	if err := tr.Streams.Ack(tr.consumer.TakeUnacked()[0]); err != nil {
 		tr.T.Fatal(err)
@@ -73,16 +75,30 @@ func (tr *trickle) waitForLength(want uint64) {
 	poll.True(tr.T, "the stream has the expected length", func() bool { return tr.QueueLength("trickle") == want })
 }
 
+// expectLengths checks the length of the queue in natstomp's list of streams, and then for a native client.
+func (tr *trickle) expectLengths(wantListed, wantStored uint64) {
+	tr.T.Helper()
+	bubble.Settle()
+	list, err := tr.Broker.ListStreams(tr.T.Context(), "stomp.queue.>")
+	if err != nil {
+		tr.T.Fatal(err)
+	}
+	if listed, stored := list.Streams[0].State.Msgs, tr.QueueLength("trickle"); listed != wantListed || stored != wantStored {
+		tr.T.Fatalf("%d messages are listed and %d stored, want %d and %d", listed, stored, wantListed, wantStored)
+	}
+}
+
 // TestHeldAckIsInvisible checks that the message of a held ack is gone when natstomp looks at the queue or stops.
 func TestHeldAckIsInvisible(t *testing.T) {
 	t.Parallel()
 	for name, countMessages := range map[string]func(*testing.T, *trickle) (uint64, error){
-		"listing": func(t *testing.T, tr *trickle) (count uint64, _ error) {
-			list, err := tr.Broker.ListStreams(t.Context(), "stomp.queue.>")
-			if err != nil {
-				return 0, err
-			}
-			return list.Streams[0].State.Msgs, nil
+		"direct get": func(t *testing.T, tr *trickle) (uint64, error) {
+			return stream.CountFrom(t.Context(), tr.Broker, queue.StreamName("trickle"), "stomp.queue.trickle", 1)
+		},
+		"listing with another message": func(_ *testing.T, tr *trickle) (uint64, error) {
+			tr.MustSend(destination, "unacked")
+			tr.expectLengths(1, 1)
+			return 0, nil
 		},
 		"purge": func(t *testing.T, tr *trickle) (uint64, error) {
 			return tr.Broker.PurgeSubject(t.Context(), queue.StreamName("trickle"), "stomp.queue.trickle")
@@ -118,8 +134,8 @@ func TestHeldAckIsInvisible(t *testing.T) {
 	}
 }
 
-// TestAckHeldAtShutdown covers the acks that a connection's writer sends after its subscriptions have stopped.
-func TestAckHeldAtShutdown(t *testing.T) {
+// TestAckAfterStop covers the acks that a connection's writer sends after its subscriptions have stopped.
+func TestAckAfterStop(t *testing.T) {
 	t.Parallel()
 	bubble.Run(t, func(t *testing.T) {
 		tr := startTrickle(t, queue.Settings{})
@@ -136,10 +152,11 @@ func TestAckHeldAtShutdown(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		if !tr.sub.FreezeHeldAck() {
-			t.Fatal("no ack is held")
+		if tr.sub.FreezeHeldAck() {
+			t.Fatal("an ack is held")
 		}
 		tr.StopBridge()
+		bubble.Settle()
 		if length := tr.QueueLength("trickle"); length != 0 {
 			t.Errorf("%d acked messages are left", length)
 		}
@@ -151,10 +168,44 @@ func TestHeldAckIsSentByItself(t *testing.T) {
 	bubble.Run(t, func(t *testing.T) {
 		tr := startTrickle(t, queue.Settings{})
 		tr.passMessagesUntil(tr.sub.FreezeHeldAck)
-		start := time.Now()
 		tr.passMessage()
-		tr.waitForLength(0)
-		bridgetest.ExpectElapsed(t, "the ack", start, 20*time.Millisecond, 21*time.Millisecond)
+		time.Sleep(time.Second - time.Millisecond)
+		tr.expectLengths(0, 1) // Listing the streams does not release the ack.
+		time.Sleep(time.Millisecond)
+		tr.expectLengths(0, 0)
+	})
+}
+
+func TestQueueBecomesEmptyNowAndThen(t *testing.T) {
+	t.Parallel()
+	bubble.Run(t, func(t *testing.T) {
+		tr := startTrickle(t, queue.Settings{})
+		for _, wantStored := range []uint64{1, 0, 1, 1, 1, 0, 1} {
+			tr.passBody(strings.Repeat("x", 64<<10))
+			tr.expectLengths(0, wantStored)
+			time.Sleep(500 * time.Millisecond)
+		}
+	})
+}
+
+// TestAckFromDeletedQueue checks that the ack does not remove the new message that has the same sequence.
+func TestAckFromDeletedQueue(t *testing.T) {
+	t.Parallel()
+	bubble.Run(t, func(t *testing.T) {
+		tr := startTrickle(t, queue.Settings{})
+		tr.MustSend(destination, "old")
+		tr.consumer.NextMessage(t)
+		if err := tr.JS.DeleteStream(t.Context(), queue.StreamName("trickle")); err != nil {
+			t.Fatal(err)
+		}
+		time.Sleep(20 * time.Second) // The subscription recreates the queue.
+		if err := tr.Streams.Ack(tr.consumer.TakeUnacked()[0]); err != nil {
+			t.Fatal(err)
+		}
+		tr.expectLengths(0, 0)
+		tr.MustSend(destination, "new")
+		time.Sleep(2 * time.Second)
+		tr.expectLengths(1, 1)
 	})
 }
 

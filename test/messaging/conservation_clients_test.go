@@ -251,7 +251,7 @@ func (s *scenario) work() {
 			}
 		}
 	}
-	time.Sleep(50 * time.Millisecond) // An ack can take 20 ms to reach NATS.
+	time.Sleep(50 * time.Millisecond) // A requeue can wait 20 ms for a lingering pull.
 }
 
 func (s *scenario) ack(p *peer, f stompclient.Frame) {

@@ -14,6 +14,8 @@ const (
 	// maxStoreDelay bounds the time between the start of a TTL and the storing of the message. At limits.queues, it
 	// takes time to create the queue.
 	maxStoreDelay = 250 * time.Millisecond
+	// maxAckDelay is how long a native client may see a message after an ACK without a receipt.
+	maxAckDelay = time.Second
 	// maxOverheadBytes bounds the stored size of a dead letter without its body.
 	maxOverheadBytes = 1500
 )
@@ -44,8 +46,10 @@ func (l *ledger) judge() {
 		a.checkArrival(s)
 	}
 	for _, m := range l.messages {
-		if findStay(present, m) == nil {
+		if s := findStay(present, m); s == nil {
 			a.checkDeletion(m)
+		} else if at := m.ackedAt; !at.IsZero() && (s.isDeadLetter || at.Before(l.startedAt) || isDue(at.Add(maxAckDelay))) {
+			l.failf(m.id, "was acked, but is in %s", s.queue)
 		}
 	}
 	a.checkBacklogs()

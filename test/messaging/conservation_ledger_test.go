@@ -22,6 +22,7 @@ type trackedMessage struct {
 	destination  address
 	size         int
 	sentAt       time.Time
+	ackedAt      time.Time     // set only by passMessage
 	expiration   time.Duration // the header; negative if there is none
 	isPersistent bool
 	namesTarget  bool              // The SEND had x-dead-letter-routing-key.

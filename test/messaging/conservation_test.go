@@ -40,10 +40,11 @@ const maxRefusedSettings = 100
 var conservationEvents = []string{
 	"consumed", "consumed from a subscription", "moved after a NACK", "moved by a TTL", "moved from a subscription",
 	"deleted by a TTL", "deleted by a length limit", "queue deleted", "refused with queue full",
-	"refused with store.max_bytes",
+	"refused with store.max_bytes", "ack held",
 }
 
-// TestConservation checks that the server deletes a receipted message only if someone has asked for that.
+// TestConservation checks that the server deletes a receipted message only if someone has asked for that, and
+// that an acked message is gone.
 func TestConservation(t *testing.T) {
 	t.Parallel()
 	from, to, _ := strings.Cut(*seedRange, "-")
@@ -127,6 +128,7 @@ func (s *scenario) run() {
 			}
 			s.observe()
 		}
+		s.checkAcksAreFinal()
 	}
 	s.dropConsumers()
 	s.awaitMoves()
@@ -222,7 +224,7 @@ func (s *scenario) configure(settings serverSettings) error {
 	}
 	local := rig.Config(s.storeDir)
 	cfg.Listeners, cfg.NATS, cfg.Logger = local.Listeners, local.NATS, slog.New(slog.NewTextHandler(&s.log, nil))
-	cfg.NATS.Embedded.Listen = "127.0.0.1:0"
+	cfg.NATS.Embedded.Listen, cfg.Listeners.Admin.Address = "127.0.0.1:0", "127.0.0.1:0"
 	if s.server, err = connector.New(cfg); err == nil {
 		s.settings, s.inForce = settings, append(s.inForce, settings)
 	}

@@ -22,7 +22,7 @@ func (r *runner) runJetStreamStep(ctx context.Context, js jetstream.JetStream, s
 	// The queue's message count is polled, because the server may not yet have applied an ACK that requested no
 	// receipt.
 	case "count":
-		return pollJetStream(ctx, func(ctx context.Context) error { return checkMessageCount(ctx, js, words[1], words[2]) })
+		return pollJetStream(ctx, func(ctx context.Context) error { return r.checkMessageCount(ctx, js, words[1], words[2]) })
 	case "stored":
 		return pollJetStream(ctx, func(ctx context.Context) error { return checkStoredCount(ctx, js, words[1], words[2]) })
 	case "gone":

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net/url"
 	"sort"
 	"strconv"
 	"strings"
@@ -15,6 +16,7 @@ import (
 	"github.com/natstomp/natstomp/test/fixture/poll"
 	"github.com/natstomp/natstomp/test/fixture/rig"
 	"github.com/natstomp/natstomp/test/fixture/stompclient"
+	"github.com/natstomp/natstomp/test/fixture/testnet"
 )
 
 // natsConn returns the run's native NATS connection, and opens it on first use.
@@ -212,7 +214,7 @@ func checkPendingPullRequests(ctx context.Context, js jetstream.JetStream, chann
 
 // checkMessageCount returns an error unless the queue holds the given number of messages. A queue without a stream
 // counts as empty.
-func checkMessageCount(ctx context.Context, js jetstream.JetStream, channel, countText string) error {
+func (r *runner) checkMessageCount(ctx context.Context, js jetstream.JetStream, channel, countText string) error {
 	want, err := strconv.ParseUint(countText, 10, 64)
 	if err != nil {
 		return err
@@ -223,6 +225,11 @@ func checkMessageCount(ctx context.Context, js jetstream.JetStream, channel, cou
 	}
 	if err != nil {
 		return err
+	}
+	// A peek makes the server send the ack that it may hold back for a second. The result does not matter.
+	peekURL := "http://" + r.env.Server.AdminAddr + "/api/v1/queues/" + url.PathEscape(channel) + "/messages?limit=1"
+	if resp, err := testnet.HTTPClient().Get(peekURL); err == nil {
+		_ = resp.Body.Close()
 	}
 	info, err := stream.Info(ctx, jetstream.WithSubjectFilter("_natstomp.once.>"))
 	if err != nil {

@@ -3,6 +3,7 @@
 package powercut
 
 import (
+	"bytes"
 	"context"
 	"math/rand/v2"
 	"sync"
@@ -44,7 +45,9 @@ func newDisk(t *testing.T, dir string, size int64) *disk {
 	t.Helper()
 	d := &disk{content: make([]byte, size)}
 	root := &rootDir{disk: d}
-	srv, err := fs.Mount(dir, root, &fs.Options{MountOptions: fuse.MountOptions{DirectMount: true, FsName: "powercut", MaxWrite: 1 << 20}})
+	srv, err := fs.Mount(dir, root, &fs.Options{MountOptions: fuse.MountOptions{
+		DirectMount: true, FsName: "powercut", MaxWrite: 1 << 20, DisableSplice: true,
+	}})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -90,10 +93,17 @@ func (d *disk) Read(_ context.Context, _ fs.FileHandle, dest []byte, offset int6
 	return fuse.ReadResultData(dest[:copy(dest, d.content[min(offset, int64(len(d.content))):])]), 0
 }
 
+// slowWriteMarker delays a write that has it in its first block. The file system then has time to commit the rename of
+// a file whose data is still being written.
+const slowWriteMarker = "slow-write"
+
 // Write implements fs.NodeWriter.
 func (d *disk) Write(_ context.Context, _ fs.FileHandle, data []byte, offset int64) (uint32, syscall.Errno) {
 	if d.failWrites.Load() {
 		return 0, syscall.EIO
+	}
+	if bytes.Contains(data[:min(len(data), blockSize)], []byte(slowWriteMarker)) {
+		time.Sleep(30 * time.Millisecond)
 	}
 	d.mu.Lock()
 	defer d.mu.Unlock()

@@ -45,7 +45,7 @@ func queueName(i int) string { return "/queue/powercut/" + strconv.Itoa(i) }
 // messageHistory records when a message was confirmed with a RECEIPT, first delivered and first acked. The fields that
 // end in "At" measure time as the number of disk operations so far. They are 0 if the event has not happened.
 type messageHistory struct {
-	queueIndex                                            int
+	queueIndex, paddingSize                               int
 	receiptedAtDiskOp, deliveredAtDiskOp, ackSentAtDiskOp uint64
 	receiptTime                                           time.Time
 }
@@ -64,12 +64,19 @@ type workload struct {
 	sendingEndedAtDiskOp uint64           // number of disk operations when the senders finished
 }
 
-// addMessage registers a message that is about to be sent and returns its number.
-func (l *workload) addMessage(queueIndex int) (number int) {
+// addMessage registers a message that is about to be sent and returns its number and body.
+func (l *workload) addMessage(queueIndex, paddingSize int) (number int, body []byte) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.messageHistories = append(l.messageHistories, messageHistory{queueIndex: queueIndex})
-	return len(l.messageHistories) - 1
+	l.messageHistories = append(l.messageHistories, messageHistory{queueIndex: queueIndex, paddingSize: paddingSize})
+	number = len(l.messageHistories) - 1
+	return number, messageBody(number, paddingSize)
+}
+
+// messageBody repeats the number of a message, so that no part of the body fits another message.
+func messageBody(number, paddingSize int) []byte {
+	prefix := fmt.Appendf(nil, "%d|", number)
+	return bytes.Repeat(prefix, 1+paddingSize/len(prefix))
 }
 
 // recordEvent stores the disk's operation count in the field that selectField returns, unless that field is already
@@ -150,7 +157,6 @@ func (l *workload) send() error {
 		return err
 	}
 	defer c.Close()
-	padding := bytes.Repeat([]byte("x"), 2*averageBodySize)
 	var unconfirmedMessageNumbers []int
 	pendingReceiptCount := 0
 	for n := range messagesPerSender {
@@ -158,13 +164,13 @@ func (l *workload) send() error {
 		if l.shouldBuildBacklog {
 			queue = 1
 		}
-		number, isLast := l.addMessage(queue), n == messagesPerSender-1
+		number, body := l.addMessage(queue, rand.IntN(2*averageBodySize))
+		isLast := n == messagesPerSender-1
 		var headers []string
 		if isLast || rand.IntN(2) == 0 {
 			headers = []string{"receipt", strconv.Itoa(number)}
 			pendingReceiptCount++
 		}
-		body := fmt.Appendf(nil, "%d|%s", number, padding[:rand.IntN(len(padding))])
 		if err := c.Send(rig.Send(queueName(queue), body, headers...)); err != nil {
 			return err
 		}

@@ -3,6 +3,7 @@
 package powercut
 
 import (
+	"bytes"
 	"flag"
 	"fmt"
 	"math/rand/v2"
@@ -35,6 +36,8 @@ type serverOnSimulatedDisk struct {
 	*disk
 	srv  *testserver.Server
 	stop func() // kills the server and unmounts the file system
+
+	mountedAtDiskOp uint64 // number of disk operations before the server started
 }
 
 // startServerOnSimulatedDisk creates a file system on a simulated disk and starts natstomp on it. It skips the test
@@ -47,14 +50,21 @@ func startServerOnSimulatedDisk(t *testing.T, fsType, durability string) *server
 	fuseDir := t.TempDir()
 	d := newDisk(t, fuseDir, 400<<20)
 	rig.NewFileSystem(t, fsType, filepath.Join(fuseDir, "disk"))
+	return startServerOnDisk(t, d, fuseDir, durability)
+}
+
+// startServerOnDisk mounts the file system on d, which newDisk has created in fuseDir, and starts natstomp on it.
+func startServerOnDisk(t *testing.T, d *disk, fuseDir, durability string) *serverOnSimulatedDisk {
+	t.Helper()
 	dir, unmount := rig.Mount(t, filepath.Join(fuseDir, "disk"))
+	mountedAtDiskOp := d.opCount.Load()
 	srv, err := testserver.Launch(dir, "--nats-embedded-durability", durability, "--queues-max-bytes", queueMaxBytes)
 	if err != nil {
 		unmount()
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { evidence.SaveLog(t, "before the cuts", srv.Log()) })
-	return &serverOnSimulatedDisk{disk: d, srv: srv, stop: func() { srv.Kill(); unmount() }}
+	return &serverOnSimulatedDisk{disk: d, srv: srv, stop: func() { srv.Kill(); unmount() }, mountedAtDiskOp: mountedAtDiskOp}
 }
 
 // TestPowerCuts checks that a power cut loses no confirmed message. It also checks that a message that is delivered
@@ -178,6 +188,8 @@ type powerCutResult struct {
 	UnflaggedRedeliveries int
 	// MissingQueueCount is the number of queues that do not exist although they had a confirmed message.
 	MissingQueueCount int
+	// CompletedFileCount is the number of block files that lacked bytes until the journal was replayed.
+	CompletedFileCount int
 }
 
 func (r *powerCutResult) add(other powerCutResult) {
@@ -187,6 +199,7 @@ func (r *powerCutResult) add(other powerCutResult) {
 	r.AckedButRedelivered += other.AckedButRedelivered
 	r.UnflaggedRedeliveries += other.UnflaggedRedeliveries
 	r.MissingQueueCount += other.MissingQueueCount
+	r.CompletedFileCount += other.CompletedFileCount
 }
 
 // checkDiskImage starts natstomp on the disk image that a power cut leaves after cutPoint disk operations. It reads all
@@ -212,7 +225,7 @@ func (l *workload) checkDiskImage(t *testing.T, cutPoint uint64, diskImage []byt
 	// mustSurviveByQueue lists, for each queue, the numbers of the messages that were confirmed but not acked before
 	// the power cut. The value for a number is true if the message must have survived. It is false if the message was
 	// confirmed so shortly before the cut that it may be lost.
-	mustSurviveByQueue := make([]map[int]bool, queueCount)
+	mustSurviveByQueue := make(map[int]map[int]bool)
 	for number, h := range l.messageHistories {
 		if h.receiptedAtDiskOp == 0 || h.receiptedAtDiskOp > cutPoint {
 			continue
@@ -231,15 +244,13 @@ func (l *workload) checkDiskImage(t *testing.T, cutPoint uint64, diskImage []byt
 	}
 	_, js := natstest.Connect(t, srv.NATSURL)
 	for queue := range mustSurviveByQueue {
-		if mustSurviveByQueue[queue] == nil {
-			continue
-		}
 		if _, err := js.Stream(t.Context(), rig.QueueStream("powercut."+strconv.Itoa(queue))); err != nil && l.allowedLossPeriod == 0 {
 			t.Logf("queue %d: %v", queue, err)
 			r.MissingQueueCount++
 		}
 		l.readQueue(t, srv, cutPoint, queue, mustSurviveByQueue[queue], &r)
 	}
+	r.CompletedFileCount = completedFileCount(srv)
 	if r.LostCount+r.UnflaggedRedeliveries+r.MissingQueueCount > 0 {
 		t.Errorf("a RECEIPT was wrong, or a second delivery not flagged: %+v\n%s", r, srv.LogTail(20))
 	}
@@ -261,6 +272,10 @@ func (l *workload) readQueue(t *testing.T, srv *testserver.Server, cutPoint uint
 			break
 		}
 		number := messageNumber(f.Body)
+		if number < 0 || number >= len(l.messageHistories) || !bytes.Equal(f.Body, messageBody(number, l.messageHistories[number].paddingSize)) {
+			t.Errorf("cut after %d operations: queue %d has a damaged body of %d bytes: %.40q", cutPoint, queueIndex, len(f.Body), f.Body)
+			continue
+		}
 		h := &l.messageHistories[number]
 		if h.ackSentAtDiskOp > 0 && h.ackSentAtDiskOp <= cutPoint {
 			r.AckedButRedelivered++

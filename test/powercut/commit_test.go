@@ -47,8 +47,6 @@ func TestCommitsOverPowerCuts(t *testing.T) {
 				minNewBlocks = 30
 			}
 			s := startServerOnSimulatedDisk(t, fsType, "fsync")
-			stop := sync.OnceFunc(s.stop)
-			defer stop()
 			c := rig.Connect(t, s.srv.TCPAddr)
 			for job := range workerCount * jobsPerWorker {
 				c.Publish(inputQueue, fmt.Sprint(job))
@@ -83,7 +81,7 @@ func TestCommitsOverPowerCuts(t *testing.T) {
 				cutPoints[i] = min(newBlockOps[i%len(newBlockOps)]+rand.Uint64N(opsAfterNewBlock), s.opCount.Load())
 			}
 			slices.Sort(cutPoints)
-			stop()
+			s.stop()
 			s.simulatePowerCuts(cutPoints, func(cutPoint uint64, _ cacheSurvivalMode, diskImage []byte) {
 				checkCommits(t, cutPoint, diskImage, receiptedAtDiskOp, jobsByWorker)
 			})

@@ -12,6 +12,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -64,7 +65,9 @@ func startServerOnDisk(t *testing.T, d *disk, fuseDir, durability string) *serve
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { evidence.SaveLog(t, "before the cuts", srv.Log()) })
-	return &serverOnSimulatedDisk{disk: d, srv: srv, stop: func() { srv.Kill(); unmount() }, mountedAtDiskOp: mountedAtDiskOp}
+	stop := sync.OnceFunc(func() { srv.Kill(); unmount() })
+	t.Cleanup(stop) // The cleanup of the disk would wait forever for a mounted file system.
+	return &serverOnSimulatedDisk{disk: d, srv: srv, stop: stop, mountedAtDiskOp: mountedAtDiskOp}
 }
 
 // TestPowerCuts checks that a power cut loses no confirmed message. It also checks that a message that is delivered

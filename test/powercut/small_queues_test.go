@@ -46,12 +46,10 @@ func TestSmallQueuesOverPowerCuts(t *testing.T) {
 				duration, largeBodySize = time.Minute, 100<<10
 			}
 			s := startServerOnSimulatedDisk(t, fsType, "fsync")
-			stop := sync.OnceFunc(s.stop)
-			defer stop()
 			l, firstDiskOp := &workload{disk: s.disk, srv: s.srv}, s.opCount.Load()
 			compactions := l.runSmallQueues(t, duration, largeBodySize)
 			lastDiskOp := s.opCount.Load()
-			stop()
+			s.stop()
 			checkpoints := s.findNewLaps(firstDiskOp)
 			if t.Failed() || len(checkpoints) == 0 {
 				t.Fatalf("the load failed or caused no checkpoint:\n%s", s.srv.LogTail(50))

@@ -58,7 +58,7 @@ func (s *Syncer) syncChangedStreams(minIdle time.Duration) error {
 	s.watcher.readChanges()
 	if !s.isStreamListCurrent.Load() {
 		if err := s.listStreams(); err != nil {
-			return err
+			return s.recordIfSyncError(err)
 		}
 	}
 	streams := s.selectStreams(func(st *trackedStream) bool {

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"syscall"
 	"time"
 )
 
@@ -39,7 +40,11 @@ type syncError struct{ error }
 // Unwrap returns the error of the system call.
 func (e *syncError) Unwrap() error { return e.error }
 
-func isSyncError(err error) bool { return errors.As(err, new(*syncError)) }
+// isSyncError also counts an I/O error of any other call. When XFS cannot write its log, it fails all later calls, so a
+// sync ends before it reaches fsync.
+func isSyncError(err error) bool {
+	return errors.As(err, new(*syncError)) || errors.Is(err, syscall.EIO)
+}
 
 // isUnchanged reports whether a and b describe the same file or directory, with the same size and modification time.
 func isUnchanged(a, b os.FileInfo) bool {

@@ -71,9 +71,9 @@ func newCompactionGuard() *compactionGuard {
 	return r
 }
 
-// protectBlockDir makes JetStream's compactions of the listed blocks synchronous, with spares if mayUseSpares is set and
-// the blocks are small. Call it before syncing the blocks, whenever their list may have changed or a block has outgrown
-// its spares. It may list the directory again.
+// protectBlockDir makes JetStream's compactions of the listed blocks synchronous. It uses spares if mayUseSpares is set
+// and the blocks are small. Call it before syncing the blocks, whenever their list may have changed or a block has
+// outgrown its spares. It may list the directory again.
 func (r *compactionGuard) protectBlockDir(d *trackedDir, mayUseSpares bool) error {
 	mayUseSpares = r.watch(d.path) && mayUseSpares
 	for {
@@ -181,7 +181,7 @@ func protectTempFile(path string, openFlags int) error {
 	if err != nil {
 		return err
 	}
-	defer f.Close()
+	defer func() { _ = f.Close() }() // Nothing is written.
 	if hasChanged, err := setFileSyncAttribute(f, true); err != nil || !hasChanged {
 		return err
 	}

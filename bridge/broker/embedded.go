@@ -14,6 +14,7 @@ import (
 	"slices"
 	"strings"
 	"sync/atomic"
+	"syscall"
 	"time"
 
 	"github.com/nats-io/nats-server/v2/conf"
@@ -141,8 +142,11 @@ func (b *Broker) startEmbedded(ctx context.Context, opts *server.Options, o Opti
 	}
 	defer LogProgress(b.log, "loading streams", "streams", &logger.loadedStreamCount)()
 	b.srv.Start()
-	if err := b.awaitReady(ctx, logger); err != nil || b.Storage() == jetstream.MemoryStorage {
+	if err := b.awaitReady(ctx, logger); err != nil {
 		return err
+	}
+	if b.Storage() == jetstream.MemoryStorage { // Queues from a run with another durability stay on disk.
+		return fsync.GuardQueues(jetStreamDir(b.storeDir))
 	}
 	if b.disk, err = newDiskMonitor(b.storeDir); err != nil || !useSyncer || b.isStoreInRAM {
 		return err
@@ -321,13 +325,13 @@ func (l *serverLogAdapter) Warnf(format string, v ...any) {
 
 // Errorf logs an error of the embedded server. If the error is a failed fsync, Errorf also passes it to natstomp's own
 // fsync.Syncer. The Syncer cannot detect that failure itself, because the kernel reports a write error only to the
-// first caller of fsync.
+// first caller of fsync. After a failed write, the server syncs the file and ignores the result.
 func (l *serverLogAdapter) Errorf(format string, v ...any) {
 	syncer := l.syncer.Load()
 	for _, value := range v {
 		var pathErr *fs.PathError
 		err, _ := value.(error)
-		if syncer != nil && errors.As(err, &pathErr) && pathErr.Op == "sync" {
+		if syncer != nil && errors.As(err, &pathErr) && (pathErr.Op == "sync" || pathErr.Op == "write" && errors.Is(err, syscall.EIO)) {
 			syncer.RecordFailure(err)
 		}
 		if isDiskFailure(format, err) {

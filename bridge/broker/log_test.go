@@ -14,21 +14,23 @@ import (
 // passed to the syncer.
 func TestServerSyncErrorFailsSyncer(t *testing.T) {
 	t.Parallel()
-	s, err := fsync.New(t.TempDir(), func() bool { return false }, nil)
-	if err != nil {
-		t.Fatal(err)
-	}
-	log := &serverLogAdapter{log: slog.New(slog.DiscardHandler)}
-	log.syncer.Store(s)
-	log.Errorf("Critical write error: %v", &fs.PathError{Op: "write", Path: "1.blk", Err: syscall.ENOSPC})
-	if err := s.Err(); err != nil {
-		t.Errorf("a full disk: got %v, want no sync error", err)
-	}
-	log.Errorf("Critical write error: %v", &fs.PathError{Op: "sync", Path: "1.blk", Err: syscall.EIO})
-	if err := s.Err(); !errors.Is(err, fsync.ErrSyncFailed) {
-		t.Errorf("got %v, want %v", err, fsync.ErrSyncFailed)
-	}
-	if err := s.Stop(); !errors.Is(err, fsync.ErrSyncFailed) {
-		t.Errorf("Stop: got %v, want %v", err, fsync.ErrSyncFailed)
+	for _, op := range []string{"sync", "write"} {
+		s, err := fsync.New(t.TempDir(), func() bool { return false }, nil)
+		if err != nil {
+			t.Fatal(err)
+		}
+		log := &serverLogAdapter{log: slog.New(slog.DiscardHandler)}
+		log.syncer.Store(s)
+		log.Errorf("Critical write error: %v", &fs.PathError{Op: "write", Path: "1.blk", Err: syscall.ENOSPC})
+		if err := s.Err(); err != nil {
+			t.Errorf("a full disk: got %v, want no sync error", err)
+		}
+		log.Errorf("Critical write error: %v", &fs.PathError{Op: op, Path: "1.blk", Err: syscall.EIO})
+		if err := s.Err(); !errors.Is(err, fsync.ErrSyncFailed) {
+			t.Errorf("got %v, want %v", err, fsync.ErrSyncFailed)
+		}
+		if err := s.Stop(); !errors.Is(err, fsync.ErrSyncFailed) {
+			t.Errorf("Stop: got %v, want %v", err, fsync.ErrSyncFailed)
+		}
 	}
 }

@@ -83,11 +83,14 @@ func TestSmallQueuesOverPowerCuts(t *testing.T) {
 	}
 }
 
-// findNewLaps returns the positions in the log, from firstDiskOp on, of the writes of the journal's header.
+// findNewLaps returns the positions in the log, from firstDiskOp on, of the writes that give the journal a new lap ID.
 func (d *disk) findNewLaps(firstDiskOp uint64) (positions []uint64) {
-	for i, op := range d.log[firstDiskOp:] {
-		if bytes.Contains(op.data, []byte("natstomp journal")) {
-			positions = append(positions, firstDiskOp+uint64(i))
+	var lapID []byte
+	for i, op := range d.log {
+		if _, rest, found := bytes.Cut(op.data, []byte("natstomp journal")); found && !bytes.Equal(rest[:8], lapID) {
+			if lapID = rest[:8]; uint64(i) >= firstDiskOp {
+				positions = append(positions, uint64(i))
+			}
 		}
 	}
 	return positions

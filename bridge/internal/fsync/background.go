@@ -27,7 +27,8 @@ func (s *Syncer) runBackgroundSync() {
 	for {
 		select {
 		case <-ticker.C:
-			// An error is ignored, because the next tick tries again. Syncer.Err reports permanent failures.
+			// Errors are ignored, because the next tick tries again. Syncer.Err reports permanent failures.
+			_ = s.saveJournalOffset()
 			_ = s.syncChangedStreams(minTimeSinceRequestedSync)
 		case <-s.stop:
 			return

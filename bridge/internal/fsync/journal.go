@@ -20,14 +20,16 @@ import (
 // The journal knows nothing about messages. It takes only appends to files that are already on disk, and ReplayJournal
 // only completes those writes, as the kernel could have done before the power failed.
 //
-// The first page of the file holds journalMagic and an empty batch, which gives the random ID of the lap. The batches
-// of that lap start at the second page. Numbers are little-endian.
+// The first page of the file holds journalMagic and a batch that gives the random ID of the lap. Its content is an
+// offset (8 bytes) up to which the lap is known to be on disk. The batches of tails start at the second page. Numbers
+// are little-endian.
 //
-//	batch: lap ID (8 bytes), length of the tails (4), tails, CRC-32C of all that (4)
-//	tail:  length of the path (4), length of the data (4), offset of the data (8), path, data
+//	batch: lap ID (8 bytes), length of the content (4), content, CRC-32C of all that (4)
+//	tail:  length of the path (4), length of the data (4), offset of the data (8), fileID (16), path, data
 //
 // The data starts with an anchor: bytes that were safe before. They end with the checksum of a record, and so tell the
-// block from another file of the same name. A tail without data cancels the earlier tails of its path.
+// block from another file of the same name, even in a copy of the store. A tail without data cancels the earlier tails
+// of its path.
 const (
 	// JournalBytes is the size of the journal.
 	JournalBytes = 16 << 20
@@ -37,7 +39,7 @@ const (
 	journalMagic   = "natstomp journal"
 
 	pageBytes                                                    = 4096
-	lapIDBytes, batchHeaderBytes, checksumBytes, tailHeaderBytes = 8, 12, 4, 16
+	lapIDBytes, batchHeaderBytes, checksumBytes, tailHeaderBytes = 8, 12, 4, 32
 	// anchorBytes is the size of JetStream's smallest record.
 	anchorBytes = 30
 	// maxTailBytes and maxBatchBytes limit what is written twice. Other appends are synced directly.
@@ -61,6 +63,7 @@ type journal struct {
 	file        *os.File   // nil unless the journal is open
 	lapID       [lapIDBytes]byte
 	offset      int64             // where the next batch goes
+	savedOffset int64             // the offset in the first page
 	tails       []byte            // the tails that wait for commitJournal
 	batch       []byte            // a buffer for commitJournal
 	blocks      map[string]fileID // the blocks that have tails in this lap, by path
@@ -113,7 +116,7 @@ func (j *journal) addTail(path string, id fileID, oldSize, newSize int64) bool {
 		return false
 	}
 	offset := oldSize - anchorBytes
-	tails, data := j.appendTail(path, offset, int(newSize-offset))
+	tails, data := j.appendTail(path, id, offset, int(newSize-offset))
 	if !readFromFile(path, id, data, offset) {
 		return false
 	}
@@ -127,45 +130,76 @@ func (j *journal) cancelTails(path string, id fileID) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	if oldID, hasTails := j.blocks[path]; hasTails && id != oldID && id.createdAt != 0 && identifyPath(path) == id {
-		j.tails, _ = j.appendTail(path, 0, 0)
+		j.tails, _ = j.appendTail(path, id, 0, 0)
 		delete(j.blocks, path)
 	}
 }
 
 // appendTail returns j.tails with one more tail, and the data of that tail for the caller to fill.
-func (j *journal) appendTail(path string, offset int64, length int) (tails, data []byte) {
+func (j *journal) appendTail(path string, id fileID, offset int64, length int) (tails, data []byte) {
 	path = path[len(j.dir)+1:]
 	tails = binary.LittleEndian.AppendUint32(j.tails, uint32(len(path)))
 	tails = binary.LittleEndian.AppendUint32(tails, uint32(length))
 	tails = binary.LittleEndian.AppendUint64(tails, uint64(offset))
+	tails = binary.LittleEndian.AppendUint64(binary.LittleEndian.AppendUint64(tails, id.inode), uint64(id.createdAt))
 	tails = append(append(tails, path...), make([]byte, length)...)
 	return tails, tails[len(tails)-length:]
 }
 
-// appendBatch appends j.tails to buffer as a batch.
-func (j *journal) appendBatch(buffer []byte) []byte {
+// appendBatch appends a batch with the given content to buffer.
+func (j *journal) appendBatch(buffer, content []byte) []byte {
 	start := len(buffer)
-	buffer = binary.LittleEndian.AppendUint32(append(buffer, j.lapID[:]...), uint32(len(j.tails)))
-	buffer = append(buffer, j.tails...)
+	buffer = binary.LittleEndian.AppendUint32(append(buffer, j.lapID[:]...), uint32(len(content)))
+	buffer = append(buffer, content...)
 	return binary.LittleEndian.AppendUint32(buffer, crc32.Checksum(buffer[start:], checksumTable))
 }
 
 // commitJournal makes all tails durable, whichever goroutine has added them. A stream counts as synced only after that.
 func (s *Syncer) commitJournal() error {
+	if isFull, err := s.writeTails(); !isFull {
+		return err
+	}
+	s.checkpointMu.Lock()
+	defer s.checkpointMu.Unlock()
+	s.journal.mu.Lock()
+	defer s.journal.mu.Unlock()
+	err := s.checkpoint()
+	if err == nil {
+		err = s.journal.startLap()
+	}
+	return s.recordIfSyncError(err)
+}
+
+// writeTails writes the waiting tails as one batch, unless the journal has no room for them.
+func (s *Syncer) writeTails() (isFull bool, err error) {
 	j := &s.journal
 	j.mu.Lock()
 	defer j.mu.Unlock()
-	err := s.Err()
-	if err != nil || len(j.tails) == 0 {
-		return err
+	if err := s.Err(); err != nil || len(j.tails) == 0 {
+		return false, err
 	}
-	if j.batch = j.appendBatch(j.batch[:0]); j.offset+int64(len(j.batch)) <= JournalBytes {
-		err = j.write(j.batch, j.offset)
-		j.offset, j.tails = j.offset+int64(len(j.batch)), j.tails[:0]
-	} else if err = s.checkpoint(); err == nil {
-		err = j.startLap()
+	if j.batch = j.appendBatch(j.batch[:0], j.tails); j.offset+int64(len(j.batch)) > JournalBytes {
+		return true, nil
 	}
-	return s.recordIfSyncError(err)
+	err = j.write(j.batch, j.offset)
+	j.offset, j.tails = j.offset+int64(len(j.batch)), j.tails[:0]
+	return false, s.recordIfSyncError(err)
+}
+
+// saveJournalOffset notes the end of the lap in the first page, so that ReplayJournal notices if batches are missing.
+func (s *Syncer) saveJournalOffset() error {
+	j := &s.journal
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	if j.file == nil || j.savedOffset == j.offset || s.Err() != nil {
+		return nil
+	}
+	return s.recordIfSyncError(j.writeFirstPage())
+}
+
+func (j *journal) writeFirstPage() error {
+	j.savedOffset = j.offset
+	return j.write(j.appendBatch([]byte(journalMagic), binary.LittleEndian.AppendUint64(nil, uint64(j.offset))), 0)
 }
 
 // write puts data on disk. Any error is a syncError.
@@ -180,11 +214,11 @@ func (j *journal) write(data []byte, offset int64) error {
 func (j *journal) startLap() error {
 	_, _ = rand.Read(j.lapID[:]) // It never fails.
 	j.offset, j.tails, j.blocks = pageBytes, j.tails[:0], make(map[string]fileID)
-	return j.write(j.appendBatch([]byte(journalMagic)), 0)
+	return j.writeFirstPage()
 }
 
 // checkpoint syncs the blocks that have tails. If it succeeds, the tails are no longer needed. The caller must hold
-// s.journal.mu.
+// s.journal.mu, and no other sync may be running.
 func (s *Syncer) checkpoint() error {
 	j := &s.journal
 	if err := j.asyncSyncer.syncPaths(slices.Collect(maps.Keys(j.blocks))); err != nil {
@@ -200,7 +234,7 @@ func (s *Syncer) checkpoint() error {
 	if err := j.asyncSyncer.syncPaths(slices.Collect(maps.Keys(changedDirs))); err != nil {
 		return err
 	}
-	return s.Err() // Another sync of one of the blocks may have received the kernel's only report of an error.
+	return s.Err() // An earlier sync of one of the blocks may have received the kernel's only report of an error.
 }
 
 // syncPaths syncs files and directories fully. It skips those that do not exist.

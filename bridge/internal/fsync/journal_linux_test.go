@@ -10,9 +10,12 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"syscall"
 	"testing"
 
 	"github.com/nats-io/nats.go/jetstream"
+
+	"github.com/natstomp/natstomp/test/fixture/poll"
 )
 
 func readFile(t *testing.T, path string) []byte {
@@ -60,7 +63,18 @@ func (jt journalTest) send(bodySizes ...int) []byte {
 	return readFile(jt.t, filepath.Join(jt.dir, journaledBlock))
 }
 
-func (jt journalTest) readJournal() []byte { return readFile(jt.t, filepath.Join(jt.dir, journalPath)) }
+func (jt journalTest) readJournal() []byte {
+	jt.journal.mu.Lock()
+	defer jt.journal.mu.Unlock()
+	return readFile(jt.t, filepath.Join(jt.dir, journalPath))
+}
+
+// fillJournal leaves no room for another batch.
+func (jt journalTest) fillJournal() {
+	jt.journal.mu.Lock()
+	defer jt.journal.mu.Unlock()
+	jt.journal.offset = JournalBytes - 100
+}
 
 // replay runs ReplayJournal on a store with the given files. A nil block does not exist.
 func replay(t *testing.T, journal, block []byte) (newBlock []byte, isDamaged, hasWarning bool) {
@@ -109,16 +123,38 @@ func TestReplayOnlyCompletesWrites(t *testing.T) {
 	}
 }
 
+// TestReplayOverwritesOldDiskContent has a block whose size has reached the disk without its data.
+func TestReplayOverwritesOldDiskContent(t *testing.T) {
+	t.Parallel()
+	jt, synced := newJournalTest(t)
+	complete, journal := jt.send(5000, 5000), jt.readJournal()
+	must(t, jt.Stop())
+	path, unwritten := filepath.Join(jt.dir, journaledBlock), bytes.Repeat([]byte("?"), len(complete)-len(synced))
+	must(t, os.WriteFile(path, slices.Concat(synced, unwritten), 0o600))
+	must(t, os.WriteFile(filepath.Join(jt.dir, journalPath), journal, 0o600))
+	if must(t, ReplayJournal(jt.dir, slog.New(slog.DiscardHandler))); !bytes.Equal(readFile(t, path), complete) {
+		t.Error("the block is not complete")
+	}
+}
+
 func TestDamagedJournalIsReported(t *testing.T) {
 	t.Parallel()
 	jt, synced := newJournalTest(t)
-	second, third, complete, journal := jt.send(100), jt.send(100), jt.send(100), jt.readJournal()
+	second, third := jt.send(100), jt.send(100)
+	poll.True(t, "the first page has the end of the second batch", func() bool {
+		jt.journal.mu.Lock()
+		defer jt.journal.mu.Unlock()
+		return jt.journal.savedOffset == jt.journal.offset
+	})
+	firstPage := jt.readJournal()[:pageBytes]
+	complete, journal := jt.send(100), slices.Concat(firstPage, jt.readJournal()[pageBytes:])
 	batchBytes := bytes.Index(journal[pageBytes+1:], journal[pageBytes:][:lapIDBytes]) + 1
 	flip := func(offset int) []byte {
 		content := slices.Clone(journal)
 		content[offset] ^= 0x80
 		return content
 	}
+	zerosFrom := func(offset int) []byte { return slices.Concat(journal[:offset], make([]byte, JournalBytes-offset)) }
 	for name, tt := range map[string]struct {
 		journal, block, want []byte
 		wantDamage           bool
@@ -129,7 +165,10 @@ func TestDamagedJournalIsReported(t *testing.T) {
 		"second data":     {flip(pageBytes + batchBytes + 100), synced, second, true},
 		"truncated":       {journal[:pageBytes+2*batchBytes], synced, third, true},
 		"empty":           {[]byte{}, synced, synced, true},
-		"zeros":           {make([]byte, JournalBytes), synced, synced, true},
+		"zeros":           {zerosFrom(0), synced, synced, true},
+		"no batch":        {zerosFrom(pageBytes), synced, synced, true},
+		"only one batch":  {zerosFrom(pageBytes + batchBytes), synced, second, true},
+		"part of a batch": {zerosFrom(pageBytes + batchBytes + 100), synced, second, true},
 		"torn last write": {flip(pageBytes + 2*batchBytes + 100), synced, third, false},
 	} {
 		got, isDamaged, hasWarning := replay(t, tt.journal, tt.block)
@@ -171,9 +210,7 @@ func TestJournalStartsNewLap(t *testing.T) {
 	t.Parallel()
 	jt, _ := newJournalTest(t)
 	jt.send(100, 100, 100)
-	jt.journal.mu.Lock()
-	jt.journal.offset = JournalBytes - 100
-	jt.journal.mu.Unlock()
+	jt.fillJournal()
 	synced := jt.send(100)
 	complete, journal := jt.send(10), jt.readJournal()
 	if tails := parseJournal(journal).tailsByPath[journaledBlock]; len(tails) != 1 {
@@ -235,17 +272,48 @@ func TestFailedJournalWriteIsPermanent(t *testing.T) {
 	}
 }
 
+// TestCheckpointWaitsForOtherSyncs has a sync that has received the kernel's only report of an error, but has not yet
+// recorded it. The checkpoint's own syncs succeed.
+func TestCheckpointWaitsForOtherSyncs(t *testing.T) {
+	t.Parallel()
+	jt, _ := newJournalTest(t)
+	jt.send(100)
+	jt.backgroundMu.Lock()
+	jt.fillJournal()
+	publish(t, jt.js, "Q", 1, 100)
+	jt.checkpointMu.RLock()
+	result := make(chan error, 1)
+	jt.NotifyWhenSynced("Q", func(err error) { result <- err })
+	poll.True(t, "the checkpoint waits", func() bool {
+		isFree := jt.checkpointMu.TryRLock()
+		if isFree {
+			jt.checkpointMu.RUnlock()
+		}
+		return !isFree
+	})
+	jt.RecordFailure(syscall.EIO)
+	jt.checkpointMu.RUnlock()
+	jt.backgroundMu.Unlock()
+	for _, err := range []error{<-result, jt.Stop()} {
+		if !errors.Is(err, ErrSyncFailed) {
+			t.Errorf("got %v, want %v", err, ErrSyncFailed)
+		}
+	}
+	if len(parseJournal(jt.readJournal()).tailsByPath) == 0 {
+		t.Error("the journal has lost its tails")
+	}
+}
+
 // FuzzParseJournal gives arbitrary tails a valid checksum, and appends arbitrary bytes.
 func FuzzParseJournal(f *testing.F) {
 	for _, path := range []string{"/" + journaledBlock, "/../outside"} {
-		tails, _ := new(journal).appendTail(path, 100, 50)
+		tails, _ := new(journal).appendTail(path, fileID{}, 100, 50)
 		f.Add(tails, []byte("a lap ID\xff\xff\xff\xff"))
 	}
 	f.Fuzz(func(t *testing.T, tails, rest []byte) {
 		j, content := journal{lapID: [lapIDBytes]byte([]byte("a lap ID"))}, make([]byte, pageBytes)
-		copy(content, j.appendBatch([]byte(journalMagic)))
-		j.tails = tails
-		for path := range parseJournal(append(j.appendBatch(content), rest...)).tailsByPath {
+		copy(content, j.appendBatch([]byte(journalMagic), make([]byte, 8)))
+		for path := range parseJournal(append(j.appendBatch(content, tails), rest...)).tailsByPath {
 			if !filepath.IsLocal(path) {
 				t.Errorf("the path %q is outside the store", path)
 			}

@@ -61,6 +61,7 @@ func ReplayJournal(dir string, log *slog.Logger) error {
 
 // tail is data, including its anchor, that belongs at an offset in a block.
 type tail struct {
+	fileID fileID
 	offset int64
 	data   []byte
 }
@@ -69,7 +70,7 @@ type tail struct {
 type journalLap struct {
 	tailsByPath map[string][]tail // oldest first
 	// A batch is written only when the previous one is on disk, so a power cut can tear only the last. No RECEIPT
-	// depends on such a batch. An invalid batch anywhere else is damage.
+	// depends on such a batch. An invalid batch anywhere else, or before the offset in the first page, is damage.
 	hasTornWrite, isDamaged bool
 }
 
@@ -79,26 +80,30 @@ func parseJournal(content []byte) journalLap {
 		return lap
 	}
 	header, rest := content[len(journalMagic):pageBytes], content[pageBytes:]
-	lapID := header[:lapIDBytes]
-	if _, isValid := parseBatch(header); !isValid || !bytes.HasPrefix(content, []byte(journalMagic)) {
+	lapID, savedOffset, validEnd := header[:lapIDBytes], uint64(0), pageBytes
+	if offset, isValid := parseBatch(header); isValid && len(offset) == 8 && bytes.HasPrefix(content, []byte(journalMagic)) {
+		savedOffset = binary.LittleEndian.Uint64(offset)
+	} else {
 		lap.isDamaged, lapID = true, rest[:lapIDBytes]
 	}
 	for {
 		start := bytes.Index(rest, lapID)
 		if start < 0 {
+			lap.isDamaged = lap.isDamaged || uint64(validEnd) < savedOffset
 			return lap
 		}
 		lap.isDamaged = lap.isDamaged || lap.hasTornWrite || start > 0
 		if tails, isValid := parseBatch(rest[start:]); isValid && lap.addTails(tails) {
 			rest = rest[start+batchHeaderBytes+len(tails)+checksumBytes:]
+			validEnd = len(content) - len(rest)
 		} else {
 			lap.hasTornWrite, rest = true, rest[start+lapIDBytes:]
 		}
 	}
 }
 
-// parseBatch returns the encoded tails of the batch at the start of data.
-func parseBatch(data []byte) (tails []byte, isValid bool) {
+// parseBatch returns the content of the batch at the start of data.
+func parseBatch(data []byte) (content []byte, isValid bool) {
 	if len(data) < batchHeaderBytes {
 		return nil, false
 	}
@@ -123,28 +128,29 @@ func (lap *journalLap) addTails(tails []byte) bool {
 		case end == pathEnd:
 			delete(lap.tailsByPath, path)
 		default:
-			lap.tailsByPath[path] = append(lap.tailsByPath[path], tail{int64(binary.LittleEndian.Uint64(tails[8:])), tails[pathEnd:end]})
+			id := fileID{binary.LittleEndian.Uint64(tails[16:]), int64(binary.LittleEndian.Uint64(tails[24:]))}
+			lap.tailsByPath[path] = append(lap.tailsByPath[path], tail{id, int64(binary.LittleEndian.Uint64(tails[8:])), tails[pathEnd:end]})
 		}
 		tails = tails[end:]
 	}
 	return len(tails) == 0
 }
 
-// completeBlock writes the tails that fit into a block. It never creates a file, and changes no byte other than a zero.
+// completeBlock writes the tails that fit into a block. It never creates a file.
 func completeBlock(path string, tails []tail, log *slog.Logger) (wasIncomplete bool, err error) {
 	f, err := os.OpenFile(path, os.O_RDWR, 0)
 	if err != nil {
 		return false, err
 	}
 	defer func() { err = errors.Join(err, f.Close()) }()
-	skippedCount := 0
+	id, skippedCount := identifyFile(f), 0
 	for _, t := range tails {
 		found := make([]byte, len(t.data))
 		n, err := f.ReadAt(found, t.offset)
 		if err != nil && !errors.Is(err, io.EOF) {
 			return false, err
 		}
-		if !t.canComplete(found) {
+		if !t.canComplete(id, found) {
 			skippedCount++
 			continue
 		}
@@ -161,10 +167,12 @@ func completeBlock(path string, tails []tail, log *slog.Logger) (wasIncomplete b
 	return wasIncomplete, nil
 }
 
-// canComplete reports whether the bytes that were found in the place of t are its anchor and an unfinished write of it.
-func (t tail) canComplete(found []byte) bool {
+// canComplete reports whether the bytes that the file id has in the place of t are its anchor and an unfinished write of
+// it. Unwritten bytes are normally zero, but ext4 without its own journal can show old content of the disk there. In any
+// file other than the original one, such bytes may be the messages of a compacted block.
+func (t tail) canComplete(id fileID, found []byte) bool {
 	for i, c := range found {
-		if c != t.data[i] && (c != 0 || i < anchorBytes) {
+		if c != t.data[i] && (i < anchorBytes || c != 0 && id != t.fileID) {
 			return false
 		}
 	}

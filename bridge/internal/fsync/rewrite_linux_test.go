@@ -145,6 +145,24 @@ func TestGuardFollowsBlockSize(t *testing.T) {
 	emptyQueue(8)
 }
 
+// TestGuardOutlastsSyncs checks that a queue does not depend on its spares when no sync will replace them.
+func TestGuardOutlastsSyncs(t *testing.T) {
+	t.Parallel()
+	for name, endSyncs := range map[string]func(*Syncer, *trackedStream){
+		"after a failure": func(s *Syncer, st *trackedStream) {
+			s.RecordFailure(unix.EIO)
+			_ = s.sync(st, false)
+		},
+		"without a Syncer": func(s *Syncer, _ *trackedStream) { must(t, GuardQueues(s.dir)) },
+	} {
+		js, dir := startServer(t)
+		st, _ := trackQueue(t, js, dir)
+		if endSyncs(&Syncer{dir: dir}, st); !hasSyncAttribute(t, st.blockDir.path) {
+			t.Errorf("%s: the directory lacks the sync attribute", name)
+		}
+	}
+}
+
 // TestCompactionInProgressIsProtected has a temporary file that was created before the guard had seen its block.
 func TestCompactionInProgressIsProtected(t *testing.T) {
 	t.Parallel()

@@ -178,6 +178,17 @@ func (st *trackedStream) syncBlocks() error {
 	return nil
 }
 
+// GuardQueues protects the compactions of the queues in dir, the "jetstream" directory of a server that runs without a
+// Syncer. Their spares would last for only one compaction.
+func GuardQueues(dir string) (err error) {
+	pattern := globalAccountStreamsDir + QueueStreamPrefix + "*/" + blockDirName
+	blockDirs, _ := fs.Glob(os.DirFS(dir), pattern) // The pattern is valid.
+	for _, blockDir := range blockDirs {
+		err = errors.Join(err, enableSyncWrites(filepath.Join(dir, blockDir)))
+	}
+	return err
+}
+
 // hasOutgrownSpares reports whether the newest block was too large for its spares at its last sync.
 func (d *trackedDir) hasOutgrownSpares() bool {
 	info := d.infoAtLastSync[d.fileNames[len(d.fileNames)-1]]

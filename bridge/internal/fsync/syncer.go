@@ -60,6 +60,9 @@ type Syncer struct {
 	firstErr           atomic.Pointer[error]
 	asyncSyncer        asyncSyncer // only used by the runGroupCommits goroutine, so it needs no lock
 	journal            journal
+	// checkpointMu is held for reading from the start of a stream's sync until its error is recorded, and for writing
+	// during a checkpoint. Lock it before any stream.
+	checkpointMu sync.RWMutex
 
 	wake chan struct{}
 	stop chan struct{}
@@ -273,6 +276,8 @@ func (s *Syncer) syncNewestBlocks(streams []*trackedStream) (syncedStreams []*tr
 		blockInfos     []os.FileInfo
 		paths          []string
 	)
+	s.checkpointMu.RLock()
+	defer s.checkpointMu.RUnlock()
 	for _, st := range streams {
 		st.mu.Lock() // No other goroutine locks more than one stream, so this cannot deadlock.
 		defer st.mu.Unlock()
@@ -333,9 +338,12 @@ func syncAll(streams []*trackedStream, maxParallel int, syncStream func(*tracked
 // sync flushes the stream's changed files to disk, except for what commitJournal will. If includeConsumerState is set,
 // it also flushes consumer state. It returns errFilesNotFound if the stream has no directory or no block.
 func (s *Syncer) sync(st *trackedStream, includeConsumerState bool) error {
+	s.checkpointMu.RLock()
+	defer s.checkpointMu.RUnlock()
 	st.mu.Lock()
 	defer st.mu.Unlock()
 	if err := s.Err(); err != nil {
+		_ = enableSyncWrites(st.blockDir.path) // Acks still cause compactions, and no sync will replace their spares.
 		return err
 	}
 	err := st.sync(includeConsumerState)

@@ -31,7 +31,7 @@ func PrepareAfterCrash(dir string) (endKnownSinceByStream map[string]time.Time, 
 			return nil, err
 		}
 		numbers, path := blockNumbers(streamDir), filepath.Join(streamDir, unknownEndFile)
-		if len(numbers) > 0 && hasMessage(streamDir, numbers[len(numbers)-1]) {
+		if len(numbers) > 0 && endsWithMessage(streamDir, numbers) {
 			text, _ := os.ReadFile(path) // The file is usually missing, which gives the zero time.
 			endKnownSinceByStream[filepath.Base(streamDir)], _ = time.Parse(time.RFC3339Nano, string(text))
 		} else if len(numbers) > 1 { // The server may delete the newest block, so the next start could not tell.
@@ -43,12 +43,15 @@ func PrepareAfterCrash(dir string) (endKnownSinceByStream map[string]time.Time, 
 	return endKnownSinceByStream, nil
 }
 
-// hasMessage reports whether the server will find a message in a block. For an encrypted block, it only checks that the
-// block has data and no unwritten sectors.
-func hasMessage(streamDir string, number int) bool {
+// endsWithMessage reports whether the server will find a message in the last of the given blocks. For an encrypted
+// block, it checks that there are no unwritten sectors, and that the size is not that of mere tombstones. The size does
+// not matter for a stream's only block, because no older message can be mistaken for the last.
+func endsWithMessage(streamDir string, numbers []int) bool {
+	const tombstoneBytes = fsync.RecordHeaderBytes + checksumBytes
+	number := numbers[len(numbers)-1]
 	block, _ := os.ReadFile(blockPath(streamDir, number)) // FindDamage reports an unreadable file.
 	if exists(filepath.Join(streamDir, "meta.key")) {
-		return len(block) > 0 && !bytes.Contains(block, make([]byte, checksumBytes))
+		return (len(numbers) == 1 || len(block)%tombstoneBytes != 0) && !bytes.Contains(block, make([]byte, checksumBytes))
 	}
 	for part := range blockParts(block, newBlockChecksum(streamDir, number)) {
 		if !part.isValid || part.seq&fsync.TombstoneFlag == 0 {

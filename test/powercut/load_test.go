@@ -58,6 +58,8 @@ type workload struct {
 	// If shouldBuildBacklog is set, all messages go to one queue. That queue has no consumer until sending ends, and is
 	// then drained quickly.
 	shouldBuildBacklog bool
+	// shouldFailWrites makes all disk writes fail once half of the messages are sent.
+	shouldFailWrites bool
 
 	mu                   sync.Mutex
 	messageHistories     []messageHistory // guarded by mu; indexed by message number
@@ -70,6 +72,9 @@ func (l *workload) addMessage(queueIndex, paddingSize int) (number int, body []b
 	defer l.mu.Unlock()
 	l.messageHistories = append(l.messageHistories, messageHistory{queueIndex: queueIndex, paddingSize: paddingSize})
 	number = len(l.messageHistories) - 1
+	if l.shouldFailWrites && number == senderCount*messagesPerSender/2 {
+		l.disk.failWrites.Store(true)
+	}
 	return number, messageBody(number, paddingSize)
 }
 

@@ -306,13 +306,11 @@ func TestDiskWriteErrors(t *testing.T) {
 	for _, fsType := range []string{"xfs", "ext4"} {
 		t.Run(fsType, func(t *testing.T) {
 			s := startServerOnSimulatedDisk(t, fsType, "fsync")
-			l := &workload{disk: s.disk, srv: s.srv}
+			l := &workload{disk: s.disk, srv: s.srv, shouldFailWrites: true}
 			sendErrors := make(chan error, senderCount)
 			for range senderCount {
 				go func() { sendErrors <- l.send() }()
 			}
-			poll.True(t, "the disk is under load", func() bool { return s.opCount.Load() >= 2_000 })
-			s.failWrites.Store(true)
 			notifiedSenderCount := 0
 			for range senderCount {
 				if err := <-sendErrors; err != nil && strings.Contains(err.Error(), "messages cannot be stored") {

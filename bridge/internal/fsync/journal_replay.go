@@ -167,9 +167,9 @@ func completeBlock(path string, tails []tail, log *slog.Logger) (wasIncomplete b
 	return wasIncomplete, nil
 }
 
-// canComplete reports whether the bytes that the file id has in the place of t are its anchor and an unfinished write of
-// it. Unwritten bytes are normally zero, but ext4 without its own journal can show old content of the disk there. In any
-// file other than the original one, such bytes may be the messages of a compacted block.
+// canComplete reports whether the bytes that the file id has in the place of t are its anchor and an unfinished write
+// of it. Unwritten bytes are normally zero, but ext4 without its own journal can show old content of the disk there. In
+// any file other than the original one, such bytes may be the messages of a compacted block.
 func (t tail) canComplete(id fileID, found []byte) bool {
 	for i, c := range found {
 		if c != t.data[i] && (i < anchorBytes || c != 0 && id != t.fileID) {

@@ -25,6 +25,8 @@ const (
 )
 
 const (
+	// RejectedReason is the reason of a dead letter that a client has nacked with requeue:false.
+	RejectedReason = "rejected"
 	// ExpiredReason is the reason of a dead letter that has expired in its queue.
 	ExpiredReason = "expired"
 	// maxConsecutiveExpiries is how often in a row an expired message may move to the target of its queue.
@@ -110,11 +112,8 @@ func appendDeadLetterHeaders(dst []byte, opts *DeliveryOptions, h nats.Header) [
 	dst = frame.AppendHeader(dst, v, "x-dead-letter-reason", reason)
 	dst = frame.AppendHeader(dst, v, "x-dead-letter-from", last)
 	rabbitReason := "delivery_limit"
-	switch firstReason(h) {
-	case "requeue":
-		rabbitReason = "rejected"
-	case ExpiredReason:
-		rabbitReason = "expired"
+	if first := firstReason(h); first == RejectedReason || first == ExpiredReason {
+		rabbitReason = first
 	}
 	expires := cmp.Or(h.Get(originalExpiresHeader), "0")
 	original := senderSpelling(h, origin.Prefix()+origin.Channel)

@@ -54,7 +54,7 @@ const (
 
 // String returns the value of the x-dead-letter-reason header.
 func (r DeadLetterReason) String() string {
-	return [NumReasons]string{"nack", "requeue", "timeout", "returned", message.ExpiredReason}[r]
+	return [NumReasons]string{"nack", message.RejectedReason, "timeout", "returned", message.ExpiredReason}[r]
 }
 
 // DeadLetter is a request to move a delivered message to the dead-letter queue of its destination.
@@ -225,9 +225,6 @@ func (l *Log) moveDeadLetterBatch(batch []DeadLetter) {
 	for i, deadLetter := range preparedDeadLetters {
 		if err == nil && deadLetter.SourceRoute.Pattern == router.Queues {
 			event := queue.Event{Kind: queue.DeadLettered, Reason: deadLetter.Reason.String()}
-			if deadLetter.Reason == ReasonRejected {
-				event.Reason = "rejected" // The header's value, "requeue", would read as the opposite.
-			}
 			l.recordMove(deadLetter.SourceRoute.Channel, event, tx.Acks[i], &tx.Sends[i])
 		}
 		l.finishMove(deadLetter, err)

@@ -60,20 +60,20 @@ func TestSlowMovesAreNotRedelivered(t *testing.T) {
 		headers        []string
 		fail           func(c *rig.Client, lastID string)
 	}{
-		"queue":         {"/queue/a", "requeue", nil, reject},
-		"dispatched":    {"/queue/a", "requeue", []string{"selector", "kind = 'job'", "activemq.exclusive", "true"}, reject},
-		"durable":       {"/topic-store/a", "requeue", []string{"durable", "true"}, reject},
+		"queue":         {"/queue/a", "rejected", nil, reject},
+		"dispatched":    {"/queue/a", "rejected", []string{"selector", "kind = 'job'", "activemq.exclusive", "true"}, reject},
+		"durable":       {"/topic-store/a", "rejected", []string{"durable", "true"}, reject},
 		"failure limit": {"/queue/a", "nack", nil, func(c *rig.Client, id string) { c.SendCommand("NACK", "id", id) }},
-		"transaction": {"/queue/a", "requeue", nil, func(c *rig.Client, id string) {
+		"transaction": {"/queue/a", "rejected", nil, func(c *rig.Client, id string) {
 			c.SendCommand("BEGIN", "transaction", "t")
 			c.SendCommand("NACK", "id", id, "requeue", "false", "transaction", "t")
 			c.SendCommand("COMMIT", "transaction", "t")
 		}},
-		"unsubscribe": {"/queue/a", "requeue", nil, func(c *rig.Client, id string) {
+		"unsubscribe": {"/queue/a", "rejected", nil, func(c *rig.Client, id string) {
 			reject(c, id)
 			c.SendWithReceipt("UNSUBSCRIBE", "id", "s")
 		}},
-		"disconnect": {"/queue/a", "requeue", nil, func(c *rig.Client, id string) {
+		"disconnect": {"/queue/a", "rejected", nil, func(c *rig.Client, id string) {
 			reject(c, id)
 			c.SendWithReceipt("DISCONNECT")
 		}},
@@ -106,10 +106,10 @@ func TestSlowMovesSlowDownConsumer(t *testing.T) {
 				consumer.SendCommand("NACK", "id", consumer.ExpectMessage(strconv.Itoa(i)).Get("ack"), "requeue", "false")
 			}
 			bubble.Settle()
-			if got := count - s.movedCount("requeue"); got > maxPendingMoves+prefetch {
+			if got := count - s.movedCount("rejected"); got > maxPendingMoves+prefetch {
 				t.Errorf("%d messages wait to be moved, want at most %d", got, maxPendingMoves+prefetch)
 			}
-			s.expectAllMoved(consumer, "requeue")
+			s.expectAllMoved(consumer, "rejected")
 		}))
 	}
 }
@@ -123,6 +123,6 @@ func TestRejectedMessageThatIsGoneIsNotCounted(t *testing.T) {
 		id := consumer.ExpectMessage("job").Get("ack")
 		time.Sleep(10 * time.Second)
 		consumer.SendWithReceipt("NACK", "id", id, "requeue", "false")
-		s.expectAllMoved(consumer, "requeue")
+		s.expectAllMoved(consumer, "rejected")
 	})
 }

@@ -202,7 +202,7 @@ func (q *queue) acknowledge(c *consumer, kind string, messages []*message) {
 		m.failures[c.node]++
 		switch {
 		case kind == reject:
-			q.deadLetters[m.body] = "requeue"
+			q.deadLetters[m.body] = "rejected"
 			q.count("dead letter after requeue:false")
 		case m.failures[c.node] >= maxDeliveries && kind == timedOut:
 			q.deadLetters[m.body] = "timeout"

@@ -12,9 +12,11 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+	"time"
 
 	"github.com/nats-io/nats.go/jetstream"
 
+	"github.com/natstomp/natstomp/test/fixture/bubble"
 	"github.com/natstomp/natstomp/test/fixture/poll"
 )
 
@@ -139,15 +141,18 @@ func TestReplayOverwritesOldDiskContent(t *testing.T) {
 
 func TestDamagedJournalIsReported(t *testing.T) {
 	t.Parallel()
+	bubble.Run(t, testDamagedJournalIsReported)
+}
+
+func testDamagedJournalIsReported(t *testing.T) {
 	jt, synced := newJournalTest(t)
 	second, third := jt.send(100), jt.send(100)
-	poll.True(t, "the first page has the end of the second batch", func() bool {
-		jt.journal.mu.Lock()
-		defer jt.journal.mu.Unlock()
-		return jt.journal.savedOffset == jt.journal.offset
-	})
-	firstPage := jt.readJournal()[:pageBytes]
-	complete, journal := jt.send(100), slices.Concat(firstPage, jt.readJournal()[pageBytes:])
+	if parseJournal(slices.Concat(jt.readJournal()[:pageBytes], make([]byte, JournalBytes-pageBytes))).isDamaged {
+		t.Fatal("the offset was saved before the background sync")
+	}
+	time.Sleep(backgroundSyncInterval) // The background sync saves the end of the second batch in the first page.
+	bubble.Settle()
+	complete, journal := jt.send(100), jt.readJournal()
 	batchBytes := bytes.Index(journal[pageBytes+1:], journal[pageBytes:][:lapIDBytes]) + 1
 	flip := func(offset int) []byte {
 		content := slices.Clone(journal)

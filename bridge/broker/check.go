@@ -52,20 +52,21 @@ type noDialer struct{}
 
 func (noDialer) Dial(string, string) (net.Conn, error) { return nil, errNotDialed }
 
-// checkEncryptionKey returns an error if the server could not decrypt a stream in the store directory dir.
+// changeKeyAdvice tells an operator how to change the encryption of stored messages.
+const changeKeyAdvice = `to add, change or remove a key or to change the cipher, run "natstomp backup" with the old settings, ` +
+	`start with the new settings and an empty data directory, and run "natstomp restore"`
+
+// checkEncryptionKey returns an error if the server would ignore or convert a stream in the store directory dir. It
+// converts files in place, so a crash during that start would destroy messages.
 func checkEncryptionKey(dir string, opts *server.Options) error {
 	// The server reads a key from a TPM only when it starts, and another version may use the key differently.
-	if opts.JetStreamTpm.KeysFile != "" || opts.JetStreamKey != "" && !isVerifiedVersion(server.VERSION) {
-		return nil
+	e := nodestore.Encryption{IsEnabled: opts.JetStreamKey != "" || opts.JetStreamTpm.KeysFile != "", UsesAES: opts.JetStreamCipher == server.AES}
+	if isVerifiedVersion(server.VERSION) {
+		e.Key = opts.JetStreamKey
 	}
-	streamDir := nodestore.FindUndecryptableStream(dir, opts.JetStreamKey, opts.JetStreamOldKey)
-	switch {
-	case streamDir == "":
-		return nil
-	case opts.JetStreamKey == "":
-		return fmt.Errorf("the data directory %s is encrypted, but no key is configured; "+
-			"set nats.embedded.config_file to a file that has the key, as in jetstream { key: ... }", dir)
+	if streamDir, difference := nodestore.FindOtherEncryption(dir, e); streamDir != "" {
+		return fmt.Errorf("%s %s; use the jetstream block of nats.embedded.config_file that the data was written with; %s",
+			streamDir, difference, changeKeyAdvice)
 	}
-	return fmt.Errorf("the JetStream key in %s does not decrypt %s; "+
-		"use the key that the data was written with, or set that key as prev_key to change it", opts.ConfigFile, streamDir)
+	return nil
 }

@@ -76,9 +76,6 @@ func (b *Broker) prepareEmbedded(ctx context.Context, o Options) (*server.Option
 	if err = b.checkPortsAreFree(); err == nil {
 		err = b.checkFiles(ctx, o.Cluster, &checkedBytes)
 	}
-	if err == nil && opts.JetStreamKey != "" {
-		err = nodestore.RemoveUnusedBlocks(dir)
-	}
 	if err == nil && b.IsCluster() {
 		err = nodestore.DiscardConsumerStates(dir)
 	} else if err == nil && isVerifiedVersion(server.VERSION) { // Another version may compute other checksums.
@@ -235,6 +232,8 @@ func readConfigFile(path string) (*server.Options, error) {
 	}
 	if err = opts.ProcessConfigFile(path); err == nil && opts.TLSMap {
 		err = errors.New("verify_and_map in the top-level tls block would lock out natstomp's own connections; use verify")
+	} else if err == nil && opts.JetStreamOldKey != "" { // See checkEncryptionKey.
+		err = errors.New("prev_key is not supported; " + changeKeyAdvice)
 	}
 	return opts, err
 }

@@ -7,57 +7,54 @@ import (
 	"crypto/sha256"
 	"os"
 	"path/filepath"
-	"slices"
 
 	"golang.org/x/crypto/chacha20poly1305"
 )
 
-// minKeyFileSize is the size in bytes below which nats-server considers the key file of a stream damaged.
-const minKeyFileSize = 64
+// The sizes in bytes of a stream's key file. nats-server considers a smaller file damaged.
+const aesKeyFileSize, chaChaKeyFileSize = 64, 72
 
-// FindUndecryptableStream returns the directory of an encrypted stream in the data directory dir that none of the keys
-// can decrypt, or "" if there is none. The NATS server would start without such a stream.
-func FindUndecryptableStream(dir string, keys ...string) string {
+// Encryption describes how the NATS server is set to store its streams.
+type Encryption struct {
+	IsEnabled, UsesAES bool
+	// Key is empty if it is not known. Any key then counts as right.
+	Key string
+}
+
+// FindOtherEncryption returns the directory of a stream in the data directory dir that is not stored as e describes,
+// and the difference. Both are empty if there is no such stream.
+func FindOtherEncryption(dir string, e Encryption) (streamDir, difference string) {
 	for _, streamDir := range storeDirs(dir) {
 		keyFile, _ := os.ReadFile(filepath.Join(streamDir, "meta.key")) // The file is usually missing.
 		account, stream := filepath.Base(filepath.Dir(filepath.Dir(streamDir))), filepath.Base(streamDir)
-		isRightKey := func(key string) bool { return canDecrypt(keyFile, key, account+stream) }
-		if len(keyFile) >= minKeyFileSize && !slices.ContainsFunc(keys, isRightKey) {
-			return streamDir
-		}
-	}
-	return ""
-}
-
-// RemoveUnusedBlocks removes the empty block of each stream in the data directory dir that has never had a message.
-// nats-server 2.15 cannot convert such a block to a new key, and would start without the stream. It recreates a
-// missing block.
-func RemoveUnusedBlocks(dir string) error {
-	for _, streamDir := range storeDirs(dir) {
-		if info, err := os.Stat(blockPath(streamDir, 1)); err != nil || info.Size() > 0 || len(blockNumbers(streamDir)) > 1 {
-			continue
-		}
-		for _, name := range []string{"index.db", "1.key", "1.blk"} {
-			if err := os.RemoveAll(filepath.Join(streamDir, "msgs", name)); err != nil {
-				return err
+		switch {
+		case len(keyFile) < aesKeyFileSize:
+			if e.IsEnabled && readDescription(streamDir, &struct{}{}) {
+				return streamDir, "is not encrypted, but a key is configured"
 			}
+		case !e.IsEnabled:
+			return streamDir, "is encrypted, but no key is configured"
+		case e.UsesAES != (len(keyFile) < chaChaKeyFileSize):
+			return streamDir, "is encrypted with another cipher"
+		case e.Key != "" && !e.canDecrypt(keyFile, account+stream):
+			return streamDir, "is encrypted with another key"
 		}
 	}
-	return nil
+	return "", ""
 }
 
-// canDecrypt reports whether key decrypts the key file of a stream with one of the two ciphers of nats-server. owner is
-// the name of the account, followed by the name of the stream.
-func canDecrypt(keyFile []byte, key, owner string) bool {
-	mac := hmac.New(sha256.New, []byte(key))
+// canDecrypt reports whether e.Key decrypts the key file of a stream. owner is the name of the account, followed by the
+// name of the stream.
+func (e Encryption) canDecrypt(keyFile []byte, owner string) bool {
+	mac := hmac.New(sha256.New, []byte(e.Key))
 	mac.Write([]byte(owner))
-	streamKey := mac.Sum(nil)
-	opens := func(c cipher.AEAD, err error) bool {
-		if err == nil {
-			_, err = c.Open(nil, keyFile[:c.NonceSize()], keyFile[c.NonceSize():], nil)
-		}
-		return err == nil
+	c, err := chacha20poly1305.NewX(mac.Sum(nil))
+	if e.UsesAES {
+		block, _ := aes.NewCipher(mac.Sum(nil)) // The size of the key is valid.
+		c, err = cipher.NewGCMWithNonceSize(block, aes.BlockSize)
 	}
-	block, _ := aes.NewCipher(streamKey) // The size of the key is valid.
-	return opens(chacha20poly1305.NewX(streamKey)) || opens(cipher.NewGCMWithNonceSize(block, aes.BlockSize))
+	if err == nil {
+		_, err = c.Open(nil, keyFile[:c.NonceSize()], keyFile[c.NonceSize():], nil)
+	}
+	return err == nil
 }

@@ -3,6 +3,7 @@ package messaging_test
 import (
 	"encoding/json"
 	"fmt"
+	"io"
 	"net/http"
 	"slices"
 	"strings"
@@ -80,6 +81,14 @@ func (n *node) callAdminAPI(method, path string, result any) {
 
 func callAdminAPI(t *testing.T, addr, method, path, body string, result any) {
 	t.Helper()
+	status, response := requestAdminAPI(t, addr, method, path, body)
+	if err := json.Unmarshal(response, result); err != nil || status != http.StatusOK {
+		t.Fatalf("%s %s: got %d %s, %v", method, path, status, response, err)
+	}
+}
+
+func requestAdminAPI(t *testing.T, addr, method, path, body string) (status int, responseBody []byte) {
+	t.Helper()
 	request, err := http.NewRequestWithContext(t.Context(), method, "http://"+addr+"/api/v1/"+path, strings.NewReader(body))
 	if err != nil {
 		t.Fatal(err)
@@ -91,9 +100,10 @@ func callAdminAPI(t *testing.T, addr, method, path, body string, result any) {
 		t.Fatal(err)
 	}
 	defer response.Body.Close()
-	if err := json.NewDecoder(response.Body).Decode(result); err != nil || response.StatusCode != http.StatusOK {
-		t.Fatalf("%s %s: got %s, %v", method, path, response.Status, err)
+	if responseBody, err = io.ReadAll(response.Body); err != nil {
+		t.Fatal(err)
 	}
+	return response.StatusCode, responseBody
 }
 
 type waitingTransaction struct {

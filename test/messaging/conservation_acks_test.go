@@ -16,16 +16,19 @@ import (
 	"github.com/natstomp/natstomp/test/fixture/rig"
 )
 
+// ackedQueueName is the queue of checkAcksAreFinal. No other step sends to it or pauses it.
+const ackedQueueName = "jobs.acked"
+
 // checkAcksAreFinal checks that no client or operator finds a message after an ACK without a receipt, although the
 // server may hold that ack back. The queue has random arguments and no other traffic, so it must always look empty. The
 // last ack is left to the shutdown, and the judge fails if an acked message stays or moves.
 func (s *scenario) checkAcksAreFinal() {
 	s.dropConsumers()
-	queue := address{pick(s.rand, s.hosts...), "jobs.acked"}
+	queue := address{pick(s.rand, s.hosts...), ackedQueueName}
 	s.arguments[queue.name] = randomOptions(s.rand, queue.name, s.names)
 	p := s.subscribeToQueues(queue.host, []string{queue.name}, sometimes(s.rand, 25, "red"), s.declare(queue)...)
 	s.observe()
-	path := "queues/" + queue.String()
+	path := queue.path()
 	views := []struct {
 		name  string
 		count func() int

@@ -14,8 +14,11 @@ import (
 // refusals lists the parts of the ERROR messages with which the server may refuse a frame. Other errors fail the test.
 var refusals = []string{
 	"store.max_bytes", "queue full", "limits.queues", "x-dead-letter-exchange", "its queue exists without",
-	"already exists with a different selector",
+	"already exists with a different selector", "max_age",
 }
+
+// requeueDelay is long enough for a requeue, which can wait 20 ms for a lingering pull.
+const requeueDelay = 50 * time.Millisecond
 
 // peer is a connection with at most one subscription.
 type peer struct {
@@ -23,6 +26,7 @@ type peer struct {
 	host, destination string
 	patterns          []string // the subscribed queues
 	backlog           *backlog
+	transaction       *openTransaction
 	replies, messages chan stompclient.Frame
 }
 
@@ -37,6 +41,7 @@ func (s *scenario) connect(host string, headers ...string) *peer {
 			if err != nil {
 				return
 			} else if f.Command == "MESSAGE" {
+				s.deliveries <- delivery{f.Body, address{host, queueNameOf(f.Get("destination"))}, p.backlog, time.Now()}
 				p.messages <- f
 			} else {
 				p.replies <- f
@@ -57,7 +62,7 @@ func (s *scenario) request(p *peer, f stompclient.Frame, subject string) bool {
 			return true
 		}
 		i := slices.IndexFunc(refusals, func(text string) bool { return strings.Contains(reply.Get("message"), text) })
-		if i < 0 || f.Command != "SEND" && f.Command != "SUBSCRIBE" {
+		if i < 0 || !slices.Contains([]string{"SEND", "SUBSCRIBE", "COMMIT"}, f.Command) {
 			s.failf(subject, "got %s in response to %s", reply, f.Command)
 		}
 		s.record("refused with "+refusals[i], subject, reply.Get("message"))
@@ -69,7 +74,10 @@ func (s *scenario) request(p *peer, f stompclient.Frame, subject string) bool {
 }
 
 func (s *scenario) drop(p *peer) {
-	_ = p.Close()
+	if _ = p.Close(); p.transaction != nil {
+		s.record("closed in a transaction", p.destination)
+		p.transaction = nil
+	}
 	s.consumers = slices.DeleteFunc(s.consumers, func(other *peer) bool { return other == p })
 }
 
@@ -78,10 +86,13 @@ func (s *scenario) sendMessage(p *peer, prefix string, to address, size int, hea
 	m := &trackedMessage{
 		id: fmt.Sprint("m", len(s.messages)), destination: to, size: size, sentAt: time.Now(), expiration: -1,
 		isPersistent: pick(s.rand, true, false), namesTarget: slices.Contains(headers, "x-dead-letter-routing-key"),
-		owedTo: map[*backlog]bool{},
+		color: s.randomColor(), owedTo: map[*backlog]bool{}, removedFrom: map[*backlog]time.Time{},
 	}
 	s.messages[m.id] = m
-	headers = append(headers, nonZero("persistent", m.isPersistent)...)
+	if prefix == "/queue/" {
+		m.delay = sometimes(s.rand, 15, 300*time.Millisecond, 2*time.Second, 10*time.Second, time.Minute)
+	}
+	headers = append(headers, nonZero("color", m.color, "persistent", m.isPersistent, "x-delay", m.delay.Milliseconds())...)
 	if s.rand.IntN(100) < 20 {
 		m.expiration = pick(s.rand, 0, 500*time.Millisecond, 3*time.Second, 40*time.Second, time.Hour)
 		headers = append(headers, "expiration", fmt.Sprint(m.expiration.Milliseconds()))
@@ -101,6 +112,10 @@ func (s *scenario) randomQueue() address {
 	return address{pick(s.rand, s.hosts...), pick(s.rand, s.names...)}
 }
 
+func (s *scenario) randomTopicName() string {
+	return pick(s.rand, "mail", "mail.eu", "VirtualTopic.orders")
+}
+
 func (s *scenario) randomColor() string { return pick(s.rand, "red", "blue") }
 
 // declare returns the argument headers for the next frame. Most clients of a queue agree on them.
@@ -116,30 +131,37 @@ func (s *scenario) sendToQueue() {
 	p, arguments := s.connect(queue.host), s.declare(queue)
 	defer s.drop(p)
 	for _, size := range s.randomSizes() {
-		m, ok := s.sendMessage(p, "/queue/", queue, size, append(arguments, "color", s.randomColor())...)
+		m, ok := s.sendMessage(p, "/queue/", queue, size, arguments...)
 		if !ok {
 			return
 		}
-		m.isOwed = true
-		s.sent = append(s.sent, &stay{trackedMessage: m, queue: queue, storedAt: m.sentAt})
+		s.noteQueueSend(m)
 	}
 }
 
+func (s *scenario) noteQueueSend(m *trackedMessage) {
+	m.isOwed = true
+	s.sent = append(s.sent, &stay{trackedMessage: m, queue: m.destination, storedAt: m.sentAt})
+}
+
 func (s *scenario) sendToTopic() {
-	topic := address{pick(s.rand, s.hosts...), pick(s.rand, "mail", "mail.eu", "VirtualTopic.orders")}
+	topic := address{pick(s.rand, s.hosts...), s.randomTopicName()}
 	p := s.connect(topic.host)
 	defer s.drop(p)
 	for _, size := range s.randomSizes() {
-		color := s.randomColor()
-		m, ok := s.sendMessage(p, "/topic/", topic, size, "color", color)
+		m, ok := s.sendMessage(p, "/topic/", topic, size)
 		if !ok {
 			return
 		}
-		for _, b := range s.backlogs {
-			matches := matchesName(b.topic, topic.name) || b.topic == topic.name+".>"
-			if b.exists && b.host == topic.host && matches && (b.color == "" || b.color == color) {
-				m.owedTo[b] = true
-			}
+		s.noteTopicSend(m)
+	}
+}
+
+func (s *scenario) noteTopicSend(m *trackedMessage) {
+	for _, b := range s.backlogs {
+		matches := matchesName(b.topic, m.destination.name) || b.topic == m.destination.name+".>"
+		if b.exists && b.host == m.destination.host && matches && (b.color == "" || b.color == m.color) {
+			m.owedTo[b] = true
 		}
 	}
 }
@@ -251,35 +273,56 @@ func (s *scenario) work() {
 			}
 		}
 	}
-	time.Sleep(50 * time.Millisecond) // A requeue can wait 20 ms for a lingering pull.
+	time.Sleep(requeueDelay)
 }
 
 func (s *scenario) ack(p *peer, f stompclient.Frame) {
-	m := s.messageOf(f.Body)
-	s.request(p, rig.Frame("ACK", "id", f.Get("ack")), m.id)
-	if p.backlog != nil {
+	s.request(p, rig.Frame("ACK", "id", f.Get("ack")), s.messageOf(f.Body).id)
+	s.noteAck(p, f)
+}
+
+func (s *scenario) noteAck(p *peer, f stompclient.Frame) {
+	if m := s.messageOf(f.Body); p.backlog != nil {
 		s.record("consumed from a subscription", m.id, p.backlog.address)
+		m.removedFrom[p.backlog] = time.Now()
 		delete(m.owedTo, p.backlog)
 	} else {
 		s.record("consumed", m.id, f.Get("destination"))
-		m.isOwed = false
+		m.isOwed, m.ackedAt = false, time.Now()
 	}
 }
 
 func (s *scenario) nack(p *peer, f stompclient.Frame, requeue string) {
-	m := s.messageOf(f.Body)
-	name := strings.ReplaceAll(strings.TrimPrefix(f.Get("destination"), "/queue/"), "/", ".")
-	if held := findStay(s.queues[address{p.host, name}].stays, m); held != nil {
-		held.isNacked, held.isRejected = true, requeue == "false"
-	} else if m.owedTo[p.backlog] && (m.nackedIn == nil || m.nackedIn == p.backlog) {
-		m.nackedIn = p.backlog
-	} else {
-		s.ack(p, f) // The ledger could not follow this dead letter.
+	if !s.canFollowNack(p, f) {
+		s.ack(p, f)
 		return
 	}
-	headers := []string{"id", f.Get("ack")}
+	s.noteNack(p, f, requeue)
+	s.request(p, nackFrame(f, requeue), s.messageOf(f.Body).id)
+}
+
+func nackFrame(f stompclient.Frame, requeue string, headers ...string) stompclient.Frame {
 	if requeue != "" {
 		headers = append(headers, "requeue", requeue)
 	}
-	s.request(p, rig.Frame("NACK", headers...), m.id)
+	return rig.Frame("NACK", append(headers, "id", f.Get("ack"))...)
+}
+
+// findHeld returns the stay of a message that p has received, or nil if it is not in a queue.
+func (s *scenario) findHeld(p *peer, f stompclient.Frame) *stay {
+	return findStay(s.queues[address{p.host, queueNameOf(f.Get("destination"))}].stays, s.messageOf(f.Body))
+}
+
+// canFollowNack reports whether the ledger could follow the dead letter that a NACK may cause.
+func (s *scenario) canFollowNack(p *peer, f stompclient.Frame) bool {
+	m := s.messageOf(f.Body)
+	return s.findHeld(p, f) != nil || m.owedTo[p.backlog] && (m.nackedIn == nil || m.nackedIn == p.backlog)
+}
+
+func (s *scenario) noteNack(p *peer, f stompclient.Frame, requeue string) {
+	if held := s.findHeld(p, f); held != nil {
+		held.isNacked, held.isRejected = true, requeue == "false"
+	} else {
+		s.messageOf(f.Body).nackedIn = p.backlog
+	}
 }

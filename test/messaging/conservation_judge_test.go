@@ -42,6 +42,9 @@ func (l *ledger) judge() {
 	a.noteNewQueues()
 	present, arrived := a.noteArrivals()
 	a.traceMessages(present, arrived)
+	a.checkOperatorRequest(present)
+	a.checkCopies(present)
+	a.checkDeliveries()
 	for _, s := range arrived {
 		a.checkArrival(s)
 	}
@@ -59,11 +62,51 @@ func (l *ledger) judge() {
 			continue
 		}
 		l.record("queue deleted", queue)
-		if !slices.ContainsFunc(l.inForce, func(s serverSettings) bool { return !a.isTarget(s, queue) }) {
+		mayBeDeleted := func(s serverSettings) bool { return !a.isTarget(s, queue) }
+		if queue != l.operator.deletedQueue && !slices.ContainsFunc(l.inForce, mayBeDeleted) {
 			l.failf(queue.String(), "was deleted although it is a target")
 		}
 	}
 	l.queues, l.auditedAt, l.inForce, l.sent, l.declared = a.current, time.Now(), []serverSettings{l.settings}, nil, nil
+	l.operator = operatorRequest{}
+}
+
+// checkCopies checks that no message is in two queues, and that no uncommitted message is stored.
+func (a *audit) checkCopies(present []*stay) {
+	for _, s := range present {
+		if other := findStay(present, s.trackedMessage); other != s {
+			a.failf(s.id, "is in both %s and %s", s.queue, other.queue)
+		}
+	}
+	for _, s := range slices.Concat(present, a.topics.stays) {
+		if s.isUncommitted {
+			a.failf(s.id, "is stored without a COMMIT")
+		}
+	}
+}
+
+// checkDeliveries checks that consumers have received no message too early, too late or during a pause.
+func (a *audit) checkDeliveries() {
+	for len(a.deliveries) > 0 {
+		d := <-a.deliveries
+		m := a.messageOf(d.body)
+		pausedAt, removedAt := a.current[d.queue].pausedAt, m.ackedAt
+		if d.backlog != nil {
+			pausedAt, removedAt = d.backlog.pausedAt, m.removedFrom[d.backlog]
+		}
+		switch {
+		case m.isUncommitted:
+			a.failf(m.id, "was delivered without a COMMIT")
+		case d.at.Before(m.dueAt()):
+			a.failf(m.id, "was delivered %v before it was due", m.dueAt().Sub(d.at))
+		case !pausedAt.IsZero() && d.at.After(pausedAt):
+			a.failf(m.id, "was delivered from the paused queue %s", d.queue)
+		case !removedAt.IsZero() && d.at.After(removedAt):
+			a.failf(m.id, "was delivered after it had been acked or discarded")
+		case m.delay > 0:
+			a.record("delivered after a delay", m.id)
+		}
+	}
 }
 
 // noteNewQueues gives each new queue the arguments of the frame that has created it.
@@ -87,7 +130,8 @@ func (a *audit) noteArrivals() (present, arrived []*stay) {
 				if s.storedAt.Before(a.startedAt) {
 					settings = a.inForce[0]
 				}
-				s.deleteAt, s.moveAt = a.expiry(settings, s)
+				s.movedFrom = a.findMovedStay(s)
+				a.setExpiry(settings, s)
 				arrived = append(arrived, s)
 			}
 		}
@@ -120,25 +164,47 @@ func (a *audit) isTarget(settings serverSettings, queue address) bool {
 	return false
 }
 
+func (a *audit) setExpiry(settings serverSettings, s *stay) {
+	s.deleteAt, s.moveAt = a.expiry(settings, s)
+	_, s.expiresAt = a.ttlEnds(settings, s)
+}
+
 // expiry returns the times at which TTLs ask for the deletion and for the move of a message.
 func (a *audit) expiry(settings serverSettings, s *stay) (deleteAt, moveAt time.Time) {
-	o := a.options(settings, s.queue, s.storedAt)
-	moves := o.target != "" || s.isPersistent && settings.profile == "activemq" && !settings.isDeadLetterQueue(s.queue.name)
-	byQueue, byHeader := never, never
-	if o.ttl > 0 {
-		byQueue = s.storedAt.Add(o.ttl - maxStoreDelay)
-	}
-	if !s.isDeadLetter && (s.expiration > 0 || s.expiration == 0 && (o.target != "" || moves && s.namesTarget)) {
-		byHeader = s.sentAt.Add(s.expiration).Truncate(time.Millisecond)
-	}
-	switch {
-	case !moves:
-		return earliest(byQueue, byHeader), never
-	case o.target == "" && settings.entry(s.queue.name).ttl > 0: // queues.dead_letter_expired does not apply to max_age.
-		return byQueue, byHeader
+	switch byMaxAge, byMessage := a.ttlEnds(settings, s); {
+	case a.movesExpired(settings, s):
+		return byMaxAge, latest(byMessage, s.dueAt()) // queues.dead_letter_expired does not apply to max_age.
+	case s.delay > 0 && !byMessage.After(s.dueAt().Add(maxStoreDelay)):
+		return s.storedAt, never // It could never be delivered.
 	default:
-		return never, earliest(byQueue, byHeader)
+		return earliest(byMaxAge, byMessage), never
 	}
+}
+
+// movesExpired reports whether the queue dead-letters the message when its TTL ends.
+func (a *audit) movesExpired(settings serverSettings, s *stay) bool {
+	return a.options(settings, s.queue, s.storedAt).target != "" ||
+		s.isPersistent && settings.profile == "activemq" && !settings.isDeadLetterQueue(s.queue.name)
+}
+
+// ttlEnds returns when the max_age of a queue without a target ends, and when the first of the other TTLs does.
+func (a *audit) ttlEnds(settings serverSettings, s *stay) (byMaxAge, byMessage time.Time) {
+	o, moves := a.options(settings, s.queue, s.storedAt), a.movesExpired(settings, s)
+	byMaxAge, byMessage = never, never
+	switch {
+	case s.movedFrom != nil:
+		if moves || s.movedFrom.moveAt.Equal(never) {
+			byMessage = s.movedFrom.expiresAt
+		}
+	case !s.isDeadLetter && (s.expiration > 0 || s.expiration == 0 && (o.target != "" || moves && s.namesTarget)):
+		byMessage = s.sentAt.Add(s.expiration).Truncate(time.Millisecond)
+	}
+	if o.target == "" && settings.entry(s.queue.name).ttl > 0 {
+		byMaxAge = s.storedAt.Add(o.ttl - maxStoreDelay)
+	} else if o.ttl > 0 {
+		byMessage = earliest(byMessage, latest(s.storedAt, s.dueAt()).Add(o.ttl-maxStoreDelay))
+	}
+	return byMaxAge, byMessage
 }
 
 // targets returns the queue to which a message moves as a dead letter, and the queue that takes it if the first is
@@ -160,7 +226,7 @@ func (a *audit) traceMessages(present, arrived []*stay) {
 		a.possible = append(a.possible, q.stays...)
 	}
 	for _, s := range a.sent {
-		s.deleteAt, s.moveAt = a.expiry(a.settings, s)
+		a.setExpiry(a.settings, s)
 		a.possible = append(a.possible, s)
 	}
 	for _, s := range a.possible {
@@ -183,6 +249,7 @@ func (a *audit) traceMessages(present, arrived []*stay) {
 
 // traceFrom adds the stays that can follow s.
 func (a *audit) traceFrom(s *stay) {
+	a.traceOperatorMove(s)
 	for _, settings := range a.inForce {
 		_, moveAt := a.expiry(settings, s)
 		if moveAt = earliest(moveAt, s.moveAt); s.isNacked {
@@ -197,12 +264,16 @@ func (a *audit) traceFrom(s *stay) {
 // traceInto adds a stay in each target, and the stays that can follow.
 func (a *audit) traceInto(targets []string, m *trackedMessage, at time.Time) {
 	for _, name := range targets {
-		s := &stay{trackedMessage: m, queue: address{m.destination.host, name}, storedAt: at, isDeadLetter: true}
-		// The names must not grow without end.
-		if strings.Count(name, "dlq.") > 4 || slices.ContainsFunc(a.possible, s.isExplainedBy) {
-			continue
+		if strings.Count(name, "dlq.") <= 4 { // The names must not grow without end.
+			a.trace(&stay{trackedMessage: m, queue: address{m.destination.host, name}, storedAt: at, isDeadLetter: true})
 		}
-		s.deleteAt, s.moveAt = a.expiry(a.settings, s)
+	}
+}
+
+// trace adds s and the stays that can follow, unless it is known.
+func (a *audit) trace(s *stay) {
+	if !slices.ContainsFunc(a.possible, s.isExplainedBy) {
+		a.setExpiry(a.settings, s)
 		a.possible = append(a.possible, s)
 		a.traceFrom(s)
 	}
@@ -219,6 +290,10 @@ func (a *audit) checkArrival(s *stay) {
 	if previous := findStay(a.possible, s.trackedMessage); s.owedTo[s.nackedIn] {
 		event, s.isOwed = "moved from a subscription", true
 		delete(s.owedTo, s.nackedIn)
+	} else if s.movedFrom != nil && s.movedFrom.origin == s.queue.name {
+		event = "redriven"
+	} else if s.movedFrom != nil {
+		event = "moved by an operator"
 	} else if previous != nil && previous.isNacked {
 		event = "moved after a NACK"
 	} else if s.isDeadLetter {
@@ -256,6 +331,9 @@ func (a *audit) checkDeletion(m *trackedMessage) {
 // findDeletionRequest names the request that allows s to end in a deletion, or returns "".
 func (a *audit) findDeletionRequest(settings serverSettings, s *stay) string {
 	o, q := a.options(settings, s.queue, s.storedAt), a.queues[s.queue]
+	if a.operator.deletes != nil && a.operator.deletes(s) {
+		return "an operator"
+	}
 	if deleteAt, _ := a.expiry(settings, s); isDue(deleteAt) || isDue(s.deleteAt) {
 		return "a TTL"
 	}
@@ -267,7 +345,7 @@ func (a *audit) findDeletionRequest(settings serverSettings, s *stay) string {
 		return "a length limit"
 	}
 	switch {
-	case !a.wasDeleted(s.queue) || settings.isDeadLetterQueue(s.queue.name):
+	case !a.wasDeleted(s.queue) || !q.pausedAt.IsZero() || settings.isDeadLetterQueue(s.queue.name):
 		return ""
 	case o.expires > 0 && isDue(latest(q.createdAt, q.consumedAt).Add(o.expires)):
 		return "the expiry of the queue"
@@ -293,7 +371,12 @@ func (a *audit) measure(m *trackedMessage, matches func(*stay) bool) (count, byt
 func (a *audit) checkBacklogs() {
 	for _, b := range a.backlogs {
 		if b.exists && b.expires > 0 && isDue(b.consumedAt.Add(b.expires)) {
-			a.release(b, "subscription expired")
+			// NATS keeps a subscription with unacked messages a little longer, so it may still deliver them.
+			a.record("subscription expired", b.address)
+			b.exists = false
+			for _, m := range a.messages {
+				delete(m.owedTo, b)
+			}
 		}
 	}
 	for _, m := range a.messages {

@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"github.com/nats-io/nats.go/jetstream"
+
+	"github.com/natstomp/natstomp/test/fixture/rig"
 )
 
 // address names a queue or a topic. The default host is "/".
@@ -21,8 +23,10 @@ type trackedMessage struct {
 	id           string
 	destination  address
 	size         int
-	sentAt       time.Time
-	ackedAt      time.Time     // set only by passMessage
+	color        string
+	sentAt       time.Time // the time of the SEND, or of its COMMIT
+	delay        time.Duration
+	ackedAt      time.Time     // when a consumer of a queue acked it
 	expiration   time.Duration // the header; negative if there is none
 	isPersistent bool
 	namesTarget  bool              // The SEND had x-dead-letter-routing-key.
@@ -30,6 +34,19 @@ type trackedMessage struct {
 	owedTo       map[*backlog]bool // These subscriptions must have the message.
 	// nackedIn is the only subscription that may nack the message, because two dead letters would look the same.
 	nackedIn *backlog
+	// removedFrom says when the message was acked or discarded in a subscription.
+	removedFrom   map[*backlog]time.Time
+	isUncommitted bool // Its transaction is open, or has ended without a RECEIPT for COMMIT.
+}
+
+func (m *trackedMessage) dueAt() time.Time { return m.sentAt.Add(m.delay).Truncate(time.Millisecond) }
+
+// delivery is a MESSAGE that has reached a consumer.
+type delivery struct {
+	body    []byte
+	queue   address
+	backlog *backlog // nil for an ordinary queue
+	at      time.Time
 }
 
 // stay is the time that a message spends in one queue.
@@ -39,6 +56,9 @@ type stay struct {
 	sequence             uint64    // 0 if the ledger has not seen the message there
 	storedAt             time.Time // If sequence is 0, this is the earliest possible time.
 	isDeadLetter         bool
+	origin               string    // the queue in which a dead letter has failed; empty for that of a subscription
+	movedFrom            *stay     // set if an operator has moved the message here
+	expiresAt            time.Time // the expiry that the message keeps if an operator moves it
 	deleteAt, moveAt     time.Time // the expiry that was asked for when the message was stored
 	isNacked, isRejected bool      // isRejected means requeue:false, and lasts until the next audit.
 	waitsForRoom         bool      // The message has expired, and its target may be full.
@@ -53,6 +73,7 @@ type storedQueue struct {
 	stays        []*stay
 	arguments    queueOptions
 	consumedAt   time.Time // the last audit at which the queue had a consumer
+	pausedAt     time.Time // zero unless the queue is paused
 }
 
 // backlog is a durable subscription, or the queue of a virtual topic.
@@ -61,7 +82,7 @@ type backlog struct {
 	topic, color, target string // The topic can have a wildcard. A color stands for a selector.
 	expires              time.Duration
 	exists               bool
-	consumedAt           time.Time
+	consumedAt, pausedAt time.Time
 }
 
 func (b *backlog) isVirtual() bool { return strings.HasPrefix(b.name, "Consumer.") }
@@ -80,10 +101,12 @@ type ledger struct {
 	history   []string
 
 	// These fields describe the time since the last audit.
-	auditedAt time.Time
-	inForce   []serverSettings // After a restart, it has the old and the new settings.
-	sent      []*stay
-	declared  map[address]queueOptions
+	auditedAt  time.Time
+	inForce    []serverSettings // After a restart, it has the old and the new settings.
+	sent       []*stay
+	declared   map[address]queueOptions
+	operator   operatorRequest
+	deliveries chan delivery
 }
 
 // record adds a line to the history, and counts its event.
@@ -126,15 +149,25 @@ func (l *ledger) readStreams() map[address]storedQueue {
 		if info.Config.Name == "DURABLE_TOPICS" {
 			l.topics = l.readStream(info, address{}, l.topics)
 		} else if strings.HasPrefix(info.Config.Name, "Q_") {
-			a := address{"/", strings.TrimPrefix(info.Config.Subjects[0], "stomp.queue.")}
-			if qualified, hasHost := strings.CutPrefix(a.name, "@"); hasHost {
-				a.host, a.name, _ = strings.Cut(qualified, ".")
-			}
+			a := l.queueOf(&info.Config)
 			queues[a] = l.readStream(info, a, l.queues[a])
 		}
 	}
 	l.must(streams.Err())
 	return queues
+}
+
+func (l *ledger) queueOf(stream *jetstream.StreamConfig) address {
+	for known := range l.queues {
+		if rig.QueueStream(known.String()) == stream.Name {
+			return known // A queue loses its subject while the server prepares to delete it.
+		}
+	}
+	a := address{"/", strings.TrimPrefix(stream.Subjects[0], "stomp.queue.")}
+	if qualified, hasHost := strings.CutPrefix(a.name, "@"); hasHost {
+		a.host, a.name, _ = strings.Cut(qualified, ".")
+	}
+	return a
 }
 
 // readStream returns an updated copy of q. A message that has not moved keeps its stay.
@@ -164,13 +197,19 @@ func (l *ledger) readStream(info *jetstream.StreamInfo, a address, q storedQueue
 		stored, err := stream.GetMsg(l.t.Context(), sequence)
 		l.must(err)
 		if m := l.messageOf(stored.Data); m != nil {
-			q.stays = append(q.stays, &stay{
-				trackedMessage: m, queue: a, sequence: sequence, storedAt: stored.Time,
-				isDeadLetter: stored.Header.Get("Nats-Stomp-Dead-From") != "",
-			})
+			from := stored.Header.Get("Nats-Stomp-Dead-From")
+			s := &stay{trackedMessage: m, queue: a, sequence: sequence, storedAt: stored.Time, isDeadLetter: from != ""}
+			if strings.HasPrefix(from, "/queue/") && !strings.Contains(from, "Consumer") {
+				s.origin = strings.TrimPrefix(queueNameOf(from), "@"+a.host+".")
+			}
+			q.stays = append(q.stays, s)
 		}
 	}
 	return q
+}
+
+func queueNameOf(destination string) string {
+	return strings.ReplaceAll(strings.TrimPrefix(destination, "/queue/"), "/", ".")
 }
 
 func findStay(stays []*stay, m *trackedMessage) *stay {
@@ -180,11 +219,19 @@ func findStay(stays []*stay, m *trackedMessage) *stay {
 	return nil
 }
 
-// release records that a client has asked for the deletion of a subscription.
+// release records that a client or an operator has asked for the deletion of a subscription.
 func (l *ledger) release(b *backlog, event string) {
+	b.exists, b.pausedAt = false, time.Time{}
+	l.discardMessages(b, event)
+}
+
+// discardMessages records that a subscription must not deliver its present messages any more.
+func (l *ledger) discardMessages(b *backlog, event string) {
 	l.record(event, b.address)
-	b.exists = false
 	for _, m := range l.messages {
-		delete(m.owedTo, b)
+		if m.owedTo[b] {
+			m.removedFrom[b] = time.Now()
+			delete(m.owedTo, b)
+		}
 	}
 }

@@ -141,7 +141,8 @@ func (s serverSettings) yaml() string {
 			"max_length", e.maxLength, "max_length_bytes", e.maxLengthBytes, "overflow", e.overflow,
 			"max_bytes", e.maxBytes, "expires", e.expires) + ","
 	}
-	return fmt.Sprintf("profile: %s\ndestinations: {hosts: [prod, test]}\nlimits: %s\nstore: %s\nqueues: %s", s.profile,
+	const fixed = "destinations: {hosts: [prod, test]}\ntransactions: {delay_receipts: false}\n"
+	return fmt.Sprintf(fixed+"profile: %s\nlimits: %s\nstore: %s\nqueues: %s", s.profile,
 		yamlMap("body", s.bodyBytes, "queues", s.maxQueues),
 		yamlMap("max_bytes", s.storeBytes, "max_age", s.storeAge, "durable_max_age", s.durableAge),
 		yamlMap("max_bytes", s.queueBytes, "max_total_bytes", s.totalBytes, "max_deliveries", s.maxDeliveries,

@@ -30,7 +30,7 @@ var (
 )
 
 // A round is the time between two restarts.
-const minRounds, maxRounds, stepsPerRound = 3, 200, 30
+const minRounds, maxRounds, stepsPerRound = 3, 200, 40
 
 // maxRefusedSettings limits the attempts to find settings that the server accepts.
 const maxRefusedSettings = 100
@@ -40,7 +40,9 @@ const maxRefusedSettings = 100
 var conservationEvents = []string{
 	"consumed", "consumed from a subscription", "moved after a NACK", "moved by a TTL", "moved from a subscription",
 	"deleted by a TTL", "deleted by a length limit", "queue deleted", "refused with queue full",
-	"refused with store.max_bytes", "ack held",
+	"refused with store.max_bytes", "ack held", "committed to a queue", "committed to a subscription", "ACK committed",
+	"NACK committed", "ABORT", "COMMIT refused", "closed in a transaction", "delivered after a delay",
+	"moved by an operator", "redriven", "deleted by an operator", "paused", "subscription purged",
 }
 
 // TestConservation checks that the server deletes a receipted message only if someone has asked for that, and
@@ -74,8 +76,10 @@ type scenario struct {
 func newScenario(t *testing.T, seed uint64) *scenario {
 	r := rand.New(rand.NewPCG(seed, 0))
 	s := &scenario{
-		ledger: ledger{t: t, messages: map[string]*trackedMessage{}, counts: map[string]int{}},
-		seed:   seed, rand: r, storeDir: natstest.StoreDir(t), arguments: map[string]queueOptions{},
+		ledger: ledger{
+			t: t, messages: map[string]*trackedMessage{}, counts: map[string]int{}, deliveries: make(chan delivery, 10_000),
+		},
+		seed: seed, rand: r, storeDir: natstest.StoreDir(t), arguments: map[string]queueOptions{},
 		hosts: pick(r, []string{"/"}, []string{"prod"}, []string{"/", "/", "test"}, []string{"prod", "prod", "test"}),
 	}
 	for _, i := range r.Perm(len(queueNames))[:3+r.IntN(3)] {
@@ -109,9 +113,9 @@ func newScenario(t *testing.T, seed uint64) *scenario {
 func (s *scenario) run() {
 	steps := slices.Concat(
 		slices.Repeat([]func(){s.sendToQueue, s.work}, 5),
-		slices.Repeat([]func(){s.sendToTopic, s.joinQueue, s.leave, s.wait}, 3),
+		slices.Repeat([]func(){s.sendToTopic, s.joinQueue, s.leave, s.wait, s.transact, s.operate}, 3),
 		slices.Repeat([]func(){s.joinBacklog, s.createQueue}, 2),
-		[]func(){s.discardBacklog},
+		[]func(){s.discardBacklog, s.endTransaction, s.operateOnBacklog},
 	)
 	isMissing := func(event string) bool { return s.counts[event] == 0 }
 	for round := 0; round < minRounds || s.seed%100 == 1 && slices.ContainsFunc(conservationEvents, isMissing); round++ {
@@ -132,6 +136,7 @@ func (s *scenario) run() {
 	}
 	s.dropConsumers()
 	s.awaitMoves()
+	s.resumeAll()
 	s.consumeAll()
 	s.t.Log(s.counts)
 }

@@ -16,9 +16,10 @@
 //	go test ./test/messaging -run Model -seed 7 -steps 5000
 //
 // The conservation files check that no message is deleted unless someone has asked for that. A seed chooses settings,
-// queue arguments, the steps of clients and restarts. After each step, a ledger reads where each message is, and a
-// judge that knows only the documented rules must find a request for each move and each deletion. At the end, clients
-// consume all that remains. To add a feature, add an option or a step, and its rule to the judge. To run more seeds:
+// queue arguments, restarts, and the steps of clients and operators, which include transactions and delays. After each
+// step, a ledger reads where each message is. A judge that knows only the documented rules must find a request for each
+// move and each deletion, and checks that each delivery was allowed. At the end, clients consume all that remains. To
+// add a feature, add an option or a step, its rule to the judge, and its event to conservationEvents. For more seeds:
 //
 //	go test ./test/messaging -run Conservation -seeds 1-500
 //

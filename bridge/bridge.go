@@ -71,6 +71,8 @@ type Config struct {
 	StoredTopics                              []string
 	AllowDurable                              func(subject string) bool
 	DurableCheckInterval, ExpiryCheckInterval time.Duration
+	// DeadLetterPinned is passed to storedtopic.Config.DeadLetter, and has its default.
+	DeadLetterPinned storedtopic.DeadLetterFunc
 }
 
 // Bridge connects one node to NATS. It starts and stops the parts below, and passes each stored SEND to the part that
@@ -129,7 +131,7 @@ func New(cfg Config) *Bridge {
 	b.StoredTopics = storedtopic.New(storedtopic.Config{
 		Broker: cfg.Broker, Router: cfg.Router, Streams: b.Streams, Dispatch: b.Dispatch, Locker: b.Locker, Warnings: b.Warnings, Logger: cfg.Logger,
 		Store: cfg.Store, Topics: cfg.StoredTopics, AllowDurable: cfg.AllowDurable, MaxDurables: cfg.Limits.Durables, UserShare: cfg.Limits.UserShare,
-		QueueSettings: cfg.QueueSettings, CheckInterval: cfg.DurableCheckInterval,
+		QueueSettings: cfg.QueueSettings, CheckInterval: cfg.DurableCheckInterval, MessageDefaults: cfg.MessageDefaults, DeadLetter: cfg.DeadLetterPinned,
 	})
 	return b
 }

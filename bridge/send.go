@@ -99,6 +99,9 @@ func (s *Send) spareHeaderBytes() int {
 	if s.StoredHeaders != nil {
 		return 0
 	}
+	if s.Route.Pattern != router.Queues {
+		return deadLetterHeaderBytes + len(s.Route.Subject) // See message.SetDeadLetterSubscription.
+	}
 	return deadLetterHeaderBytes
 }
 

@@ -72,6 +72,7 @@ func (s *Server) sampleMetrics() metrics.Sample {
 			m.DamagedFilesByStream[metrics.Stream{Name: d.Stream, Queue: d.Queue}]++
 		}
 		m.DeadLettersByReason[transaction.ReasonExpired.String()] += s.redoLog.SweptCount()
+		m.DeadLettersByReason[transaction.ReasonStoreFull.String()] += s.redoLog.PinnedCount()
 		m.WaitingTransactions = len(s.redoLog.WaitingTransactions())
 		m.NATSServerVersion = s.broker.ServerVersion()
 		for role, c := range s.broker.ConnsByRole() {

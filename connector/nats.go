@@ -12,6 +12,7 @@ import (
 	"github.com/natstomp/natstomp/bridge/broker"
 	"github.com/natstomp/natstomp/bridge/cluster"
 	"github.com/natstomp/natstomp/bridge/storecheck"
+	"github.com/natstomp/natstomp/bridge/stream"
 	"github.com/natstomp/natstomp/bridge/topic"
 	"github.com/natstomp/natstomp/bridge/transaction"
 	"github.com/natstomp/natstomp/bridge/warning"
@@ -255,6 +256,10 @@ func (s *Server) startBridge(ctx, serverCtx context.Context) error {
 		IsSessionQueue:  resolve.SessionQueueMatcher(&s.cfg.Queues, s.env.DeclaredQueues),
 		StoredTopics:    s.env.StoredTopics,
 		AllowDurable:    s.newDurableTopicFilter(),
+		// The redo log needs the bridge, so it does not exist yet.
+		DeadLetterPinned: func(ctx context.Context, d stream.Delivery, source router.Route, owner string) (bool, error) {
+			return s.redoLog.MovePinned(ctx, d, source, owner)
+		},
 	})
 	for _, d := range b.DamagedFiles {
 		s.bridge.Warnings.Raise(warning.DamagedFile, d.Path,

@@ -233,6 +233,11 @@ func (d *dispatcher) receive(m *nats.Msg) {
 	if previous := d.waiting[info.Sequence]; previous != nil {
 		d.remove(previous)
 	}
+	if message.IsForOtherConsumer(m.Header, d.info.Name) {
+		d.forget(d.records[info.Sequence])
+		_ = d.conn.Publish(m.Reply, []byte("+ACK")) // If the ack is lost, the message returns.
+		return
+	}
 	if dueAt := time.UnixMilli(message.DueTimeMillis(m.Header)); dueAt.After(d.now) {
 		d.forget(d.records[info.Sequence])
 		d.node.cfg.Postpone(m.Reply, dueAt)

@@ -3,6 +3,7 @@ package message
 import (
 	"cmp"
 	"strconv"
+	"strings"
 
 	"github.com/nats-io/nats.go"
 
@@ -22,13 +23,22 @@ const (
 	originalExpiresHeader = "Nats-Stomp-Dead-Expires"
 	// expiryCountHeader counts how often the message has been moved because it expired, since a client last failed it.
 	expiryCountHeader = "Nats-Stomp-Dead-Expiries"
+	// deadLetterSubscriptionHeader is set if the message was first moved from a durable subscription. It holds the
+	// stream, the consumer and the message's subject, separated by spaces.
+	deadLetterSubscriptionHeader = "Nats-Stomp-Dead-Subscription"
 )
+
+// recipientHeader is the NATS header of a dead letter that has returned to its topic. It names the consumer of the only
+// subscription that may deliver the message. STOMP clients cannot set it.
+const recipientHeader = "Nats-Stomp-Subscription"
 
 const (
 	// RejectedReason is the reason of a dead letter that a client has nacked with requeue:false.
 	RejectedReason = "rejected"
 	// ExpiredReason is the reason of a dead letter that has expired in its queue.
 	ExpiredReason = "expired"
+	// StoreFullReason is the reason of a dead letter that has kept the store of durable subscriptions full.
+	StoreFullReason = "store_full"
 	// maxConsecutiveExpiries is how often in a row an expired message may move to the target of its queue.
 	maxConsecutiveExpiries = 16
 )
@@ -45,7 +55,7 @@ func DeadLetterHeaders(h nats.Header, reason, sourceDestination string) nats.Hea
 	headers[deadLetterFromHeader], headers[deadLetterReasonHeader] = []string{sourceDestination}, []string{reason}
 	if first := firstSource(h); first != "" {
 		headers[deadLetterFirstHeader], headers[deadLetterFirstReasonHeader] = []string{first}, []string{firstReason(h)}
-		copyHeaders(headers, h, originalExpiresHeader)
+		copyHeaders(headers, h, originalExpiresHeader, deadLetterSubscriptionHeader)
 	} else if expiresAtMillis := intHeader(h, ExpiresHeader); expiresAtMillis > 0 {
 		headers[originalExpiresHeader] = []string{strconv.FormatInt(expiresAtMillis, 10)}
 	}
@@ -63,9 +73,46 @@ func RedriveHeaders(h nats.Header) nats.Header {
 	headers := userHeaders(h)
 	if first := firstSource(h); first != DeadLetterSource(h) {
 		headers[deadLetterFromHeader], headers[deadLetterReasonHeader] = []string{first}, []string{firstReason(h)}
-		copyHeaders(headers, h, originalExpiresHeader)
+		copyHeaders(headers, h, originalExpiresHeader, deadLetterSubscriptionHeader)
 	}
 	return headers
+}
+
+// SetDeadLetterSubscription records in a result of DeadLetterHeaders that the message was stored on subject, and comes
+// from the durable subscription that has delivered it with info. Earlier moves, which only a native publisher can
+// claim, are forgotten.
+func SetDeadLetterSubscription(h nats.Header, info *DeliveryInfo, subject string) {
+	delete(h, deadLetterFirstHeader)
+	delete(h, deadLetterFirstReasonHeader)
+	h[deadLetterSubscriptionHeader] = []string{info.Stream + " " + info.Consumer + " " + subject}
+}
+
+// DeadLetterSubscription returns what SetDeadLetterSubscription has recorded. ok is false unless the message was last
+// moved from a durable subscription.
+func DeadLetterSubscription(h nats.Header) (stream, consumer, subject string, ok bool) {
+	fields := strings.Split(h.Get(deadLetterSubscriptionHeader), " ")
+	if len(fields) != 3 || h.Get(deadLetterFirstHeader) != "" {
+		return "", "", "", false
+	}
+	return fields[0], fields[1], fields[2], true
+}
+
+// RecipientHeaders returns the headers for sending a dead letter to its topic again, so that only the subscription with
+// the given consumer delivers it.
+func RecipientHeaders(h nats.Header, consumer string) nats.Header {
+	headers := userHeaders(h)
+	headers[recipientHeader], headers[RepublishedHeader] = []string{consumer}, []string{"1"}
+	if firstReason(h) == StoreFullReason { // A client may have held the message, and processed it after the move.
+		headers[PossibleDuplicateHeader] = []string{"true"}
+	}
+	return headers
+}
+
+// IsForOtherConsumer reports whether a reader of a stream must skip a message because of RecipientHeaders. consumer is
+// empty unless the reader is a durable subscription.
+func IsForOtherConsumer(h nats.Header, consumer string) bool {
+	values := h[recipientHeader]
+	return len(values) > 0 && values[0] != consumer
 }
 
 // MoveHeaders returns the headers with which an operator moves a message to another queue. A dead letter stays marked
@@ -73,7 +120,7 @@ func RedriveHeaders(h nats.Header) nats.Header {
 func MoveHeaders(h nats.Header) nats.Header {
 	headers := userHeaders(h)
 	copyHeaders(headers, h, deadLetterFromHeader, deadLetterReasonHeader, deadLetterFirstHeader, deadLetterFirstReasonHeader,
-		originalExpiresHeader, PossibleDuplicateHeader)
+		originalExpiresHeader, deadLetterSubscriptionHeader, PossibleDuplicateHeader)
 	return headers
 }
 

@@ -28,8 +28,8 @@ const ExpiresHeader = "expires"
 const OriginHeader = "Nats-Stomp-Origin"
 
 // RepublishedHeader marks a topic message that is published a second time because the stream may not have stored
-// the first copy. Non-durable subscribers have already received the first copy, so they skip a message with this
-// header.
+// the first copy, or because it is redriven. Non-durable subscribers have already received the first copy, so they skip
+// a message with this header.
 const RepublishedHeader = "Nats-Stomp-Repeat"
 
 const (

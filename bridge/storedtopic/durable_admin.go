@@ -97,7 +97,7 @@ func (m *Manager) BrowseDurable(s *Durable, firstSeq uint64, opts message.Delive
 		opts.Destination = s.Destination()
 	}
 	return stream.Browse(stream.BrowseConfig{
-		Client: m.cfg.Streams, Router: m.cfg.Router, Stream: s.Stream, Filters: s.filters, FirstSequence: max(s.firstSeq, firstSeq),
+		Client: m.cfg.Streams, Router: m.cfg.Router, Stream: s.Stream, Consumer: s.Consumer, Filters: s.filters, FirstSequence: max(s.firstSeq, firstSeq),
 		DeliveryOptions: opts.ForRoute(s.Topic), Receiver: r,
 	})
 }

@@ -16,6 +16,7 @@ import (
 	"github.com/natstomp/natstomp/bridge/broker"
 	"github.com/natstomp/natstomp/bridge/cluster"
 	"github.com/natstomp/natstomp/bridge/dispatch"
+	"github.com/natstomp/natstomp/bridge/message"
 	"github.com/natstomp/natstomp/bridge/queue"
 	"github.com/natstomp/natstomp/bridge/share"
 	"github.com/natstomp/natstomp/bridge/stream"
@@ -80,6 +81,11 @@ type Config struct {
 	UserShare float64
 	// QueueSettings returns the settings of a virtual topic's queue.
 	QueueSettings func(channel string) queue.Settings
+	// MessageDefaults are the headers that selectors see if a message lacks them. By default there are none.
+	MessageDefaults *message.DefaultHeaders
+	// DeadLetter moves the few unacked messages that keep the stream of durable subscriptions full. By default they
+	// stay.
+	DeadLetter DeadLetterFunc
 	// CheckInterval is how often the Manager deletes the acked messages of durable subscriptions, and looks for
 	// subscriptions that native clients have deleted. The default is 5 s.
 	CheckInterval time.Duration
@@ -183,13 +189,13 @@ func (m *Manager) MayBeFull(route router.Route) bool {
 }
 
 // Admit is like st.PublishWindow.Admit for the stream of a topic for which MayBeFull is true. It always checks for
-// room, and deletes the acked messages before it returns a stream.FullError.
+// room, and deletes the acked messages and moves the pins before it returns a stream.FullError.
 func (m *Manager) Admit(st *stream.Stream, messageCount, byteCount int) error {
 	endClaim := st.PublishWindow.Claim(0)
 	defer endClaim()
 	for maxActivity := busy; ; maxActivity++ {
 		err := st.PublishWindow.Admit(messageCount, byteCount, stream.Length{})
-		if !errors.Is(err, stream.ErrQueueFull) || maxActivity > waiting {
+		if !errors.Is(err, stream.ErrQueueFull) || maxActivity > pinned {
 			return err
 		}
 		// If this fails, the stream stays full. The periodic rounds log such errors.

@@ -19,12 +19,14 @@ import (
 // needs a message, and a replica that learns of a consumer late would lose that consumer's messages.
 //
 // A trimmer therefore works in rounds. A round lists the consumers (trim_consumer.go), and purges each subject up to
-// the lowest ack floor of the consumers that read it (trim_sweep.go). Acked messages above an unacked one stay.
+// the lowest ack floor of the consumers that read it (trim_sweep.go). Acked messages above an unacked one stay,
+// until they fill the stream (trim_pinned.go).
 //
 // At store.max_bytes, the stream rejects new messages. A SEND that finds no room runs a round before it fails. A round
 // that leaves the stream nearly full reports the subscriptions that hold the space (trim_usage.go).
 //
-// Each node runs its own trimmer without coordination, because deleting a message twice has no effect.
+// Each node runs its own trimmer without coordination, because deleting a message twice has no effect. If two nodes
+// move the same pin, the second dead letter is flagged as a possible duplicate.
 
 const (
 	// emptySeqsTTL is how long the trimmer relies on trimHistory.emptySeqs. A crash of a NATS server can bring purged
@@ -42,7 +44,7 @@ type trimmer struct {
 	semaphore chan struct{} // capacity 1; held while deleting and during a pause; guards the following fields
 	history   trimHistory
 	// roomMadeAt holds, for each activity, when the latest successful round of makeRoom started.
-	roomMadeAt [waiting + 1]time.Time
+	roomMadeAt [pinned + 1]time.Time
 }
 
 // trimHistory is what the trimmer keeps from earlier rounds on the same stream.

@@ -29,6 +29,7 @@ const (
 	settled consumerActivity = iota // no message is unacked, so none is requeued
 	busy                            // a client is acking messages, and would soon receive any requeued ones
 	waiting                         // the clients are slow, or have disconnected and requeued their messages
+	pinned                          // only as a limit: as waiting, and also move pins (trim_pinned.go)
 )
 
 // trimmedSubscription is the state of one consumer of the stream.
@@ -38,6 +39,10 @@ type trimmedSubscription struct {
 	floor      uint64 // the subscription needs no message up to this sequence
 	hasBacklog bool   // can be false for a moment after a message was stored
 	activity   consumerActivity
+
+	// The following fields are set by sweepPinned.
+	unpinnedFloor uint64 // the floor that the subscription would have without its pins
+	moveErr       error  // why a pin could not be moved
 }
 
 func (t *trimmer) newSubscription(info *jetstream.ConsumerInfo) trimmedSubscription {

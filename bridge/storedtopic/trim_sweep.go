@@ -42,6 +42,7 @@ type trimRound struct {
 	subs            []trimmedSubscription
 	filterCount     int                              // the filters that purge has examined
 	probes          map[backlogPosition]backlogProbe // a cache, because many subscriptions can have the same backlog
+	maxBytes        int64                            // the limit of the stream, if positive
 	usedPercent     int64                            // how full the stream was when it was last read
 	checksReplicas  bool                             // sweepReplicas is due
 	hasRaisedFloors bool                             // raiseIdleFloors has run
@@ -53,7 +54,7 @@ func (r *trimRound) trim() error {
 	if err := r.deleteExpired(); err != nil {
 		return err
 	}
-	for maxActivity := settled; maxActivity <= waiting; maxActivity++ {
+	for maxActivity := settled; maxActivity <= pinned; maxActivity++ {
 		if err := r.sweep(maxActivity); err != nil {
 			return err
 		}
@@ -128,7 +129,7 @@ func (t *trimmer) startRound(ctx context.Context, isFull bool) (*trimRound, erro
 	}
 	r := &trimRound{
 		trimmer: t, ctx: ctx, state: info.State, readAt: info.TimeStamp, lastSeq: info.State.LastSeq, usedPercent: usedPercent(info),
-		probes: make(map[backlogPosition]backlogProbe), checksReplicas: checksReplicas,
+		probes: make(map[backlogPosition]backlogProbe), checksReplicas: checksReplicas, maxBytes: info.Config.MaxBytes,
 	}
 	if !h.streamCreatedAt.Equal(info.Created) {
 		*h = trimHistory{streamCreatedAt: info.Created}
@@ -189,6 +190,9 @@ func (r *trimRound) scopeOf(filter string) trimScope {
 // sweep deletes the messages that no subscription needs. It leaves out the subjects of subscriptions above
 // maxActivity. The subjects are visited in random order, so that none is always left unfinished.
 func (r *trimRound) sweep(maxActivity consumerActivity) error {
+	if maxActivity == pinned {
+		return r.sweepPinned()
+	}
 	emptySeqs, scopes := r.history.emptySeqs, make(map[string]trimScope)
 	for subject, count := range r.state.Subjects {
 		subjectScope, allowed, filters := r.scopeOf(subject), maxActivity, []string{subject}

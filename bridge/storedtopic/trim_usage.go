@@ -74,7 +74,10 @@ func (r *trimRound) reportHolders() error {
 			name, command = "the NATS consumer "+d.Consumer, "nats consumer rm "+d.Stream+" "+d.Consumer
 		}
 		texts[d.ID()] = fmt.Sprintf("durable subscriptions use %d%% of store.max_bytes, and at the limit their topics reject messages; "+
-			"%s holds about %d KiB; consume its messages, or discard them with `%s`", r.usedPercent, name, bytes>>10, command)
+			"%s holds about %d KiB; consume its messages, discard them with `%s`, or raise store.max_bytes", r.usedPercent, name, bytes>>10, command)
+		if s.moveErr != nil {
+			texts[d.ID()] += "; its oldest unacknowledged message cannot be dead-lettered: " + s.moveErr.Error()
+		}
 	}
 	r.cfg.Warnings.Replace(warning.DurableStoreFull, texts)
 	return nil

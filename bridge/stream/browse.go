@@ -61,6 +61,8 @@ type BrowseConfig struct {
 	// Stream is the name of the stream, and Filters are the subjects to read from it.
 	Stream  string
 	Filters []string
+	// Consumer, if not empty, names the durable subscription whose redriven messages are included.
+	Consumer string
 	// FirstSequence is the lowest stream sequence to deliver.
 	FirstSequence uint64
 	// NewestCount, if positive, makes the Browser start with the newest NewestCount messages. See ResolveStart.
@@ -244,7 +246,7 @@ func (r *Browser) deliver(m *nats.Msg, seq uint64, storedAt time.Time) bool {
 	if expiresAtMillis := meta.ExpiresAtMillis(m.Header); expiresAtMillis > 0 && expiresAtMillis <= now {
 		return true // Skip the expired message, which is about to be removed.
 	}
-	if !r.DeliveryOptions.ShowPastDeadline && message.IsPastDeadline(m.Header) {
+	if !r.DeliveryOptions.ShowPastDeadline && message.IsPastDeadline(m.Header) || message.IsForOtherConsumer(m.Header, r.Consumer) {
 		return true
 	}
 	if due := message.DueTimeMillis(m.Header); due > now {

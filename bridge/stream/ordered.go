@@ -169,7 +169,7 @@ func (o *OrderedReader) receive(m *nats.Msg) {
 // if the receiver did not accept the message. The read position must then not advance.
 func (o *OrderedReader) deliver(m *nats.Msg, info message.DeliveryInfo) bool {
 	destination, ok := o.deliveryOpts.DestinationFor(o.client.cfg.Router, m.Subject)
-	if !ok {
+	if !ok || message.IsForOtherConsumer(m.Header, "") {
 		return true
 	}
 	meta := message.Metadata{Sequence: info.Sequence, Timestamp: info.StoredAt.UnixMilli()}

@@ -413,6 +413,7 @@ func (s *Subscription) deliver(m *nats.Msg, info *message.DeliveryInfo, unseenCo
 	}
 	d.ExpiresAtMillis = meta.ExpiresAtMillis(m.Header)
 	destination, ok := s.DeliveryOptions.DestinationFor(s.client.cfg.Router, m.Subject)
+	ok = ok && !message.IsForOtherConsumer(m.Header, s.consumer.Name)
 	isEvaluated := true
 	if ok = ok && !s.consumer.isBeforeStartPosition(info.Sequence, info.StoredAt) && !s.detectAndCountExpiry(m, &meta); ok {
 		ok, isEvaluated = s.matchesSelector(&s.DeliveryOptions, m, &meta)

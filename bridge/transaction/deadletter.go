@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 
@@ -17,6 +18,7 @@ import (
 	"github.com/natstomp/natstomp/bridge/message"
 	"github.com/natstomp/natstomp/bridge/queue"
 	"github.com/natstomp/natstomp/bridge/share"
+	"github.com/natstomp/natstomp/bridge/storedtopic"
 	"github.com/natstomp/natstomp/bridge/stream"
 	"github.com/natstomp/natstomp/router"
 )
@@ -49,12 +51,14 @@ const (
 	// for a message that cannot be requeued; see stream.Delivery.IsFinal.
 	ReasonTooManyDisconnects
 	ReasonExpired // The message passed its deadline; see message.Deadline.
-	NumReasons    // The number of reasons.
+	// ReasonStoreFull means that the unacked message kept many acked ones in the store of durable subscriptions.
+	ReasonStoreFull
+	NumReasons // The number of reasons.
 )
 
 // String returns the value of the x-dead-letter-reason header.
 func (r DeadLetterReason) String() string {
-	return [NumReasons]string{"nack", message.RejectedReason, "timeout", "returned", message.ExpiredReason}[r]
+	return [NumReasons]string{"nack", message.RejectedReason, "timeout", "returned", message.ExpiredReason, message.StoreFullReason}[r]
 }
 
 // DeadLetter is a request to move a delivered message to the dead-letter queue of its destination.
@@ -144,6 +148,32 @@ func (l *Log) MoveToDLQ(deadLetter DeadLetter) {
 	}
 }
 
+// MovePinned implements storedtopic.DeadLetterFunc. It fails until Start has returned.
+func (l *Log) MovePinned(ctx context.Context, d stream.Delivery, source router.Route, owner string) (isMoved bool, err error) {
+	if !l.hasStarted.Load() {
+		return false, errors.New("the node is starting")
+	}
+	result := make(chan error, 1)
+	l.MoveToDLQ(DeadLetter{Delivery: d, SourceRoute: source, Owner: owner, Reason: ReasonStoreFull, Done: func(err error) {
+		if err == nil {
+			l.pinnedCount.Add(1)
+		}
+		result <- err
+	}})
+	select {
+	case err = <-result:
+	case <-ctx.Done():
+		err = ctx.Err()
+	}
+	if errors.Is(err, ErrAlreadyAcked) {
+		return false, nil
+	}
+	return err == nil, err
+}
+
+// PinnedCount returns the number of messages that MovePinned has moved.
+func (l *Log) PinnedCount() uint64 { return l.pinnedCount.Load() }
+
 // FlushDeadLetters waits until the moves that MoveToDLQ has accepted for owner so far have succeeded or failed.
 func (l *Log) FlushDeadLetters(owner string) {
 	done := make(chan struct{})
@@ -212,8 +242,9 @@ func (l *Log) moveDeadLetterBatch(batch []DeadLetter) {
 		return
 	}
 	// The progress reports of a queued dead letter are not confirmed, so JetStream may have redelivered it meanwhile.
-	// With shared NATS, the earlier reports may have been lost too.
-	tx.IsAckOverdue = l.cfg.Broker.IsShared() || time.Since(batch[0].queuedAt) > l.cfg.Broker.AckWait()/4
+	// With shared NATS, the earlier reports may have been lost too. A client can ack a pin at any time.
+	tx.IsAckOverdue = l.cfg.Broker.IsShared() || time.Since(batch[0].queuedAt) > l.cfg.Broker.AckWait()/4 ||
+		slices.ContainsFunc(batch, func(d DeadLetter) bool { return d.Reason == ReasonStoreFull })
 	err := l.commitDeadLetters(tx)
 	if err != nil && len(preparedDeadLetters) > 1 && !errors.Is(err, ErrCommitInDoubt) {
 		// Move each dead letter in its own transaction, so that a failing message does not hold back the others.
@@ -316,6 +347,9 @@ func (l *Log) readDeadLetter(ctx context.Context, deadLetter DeadLetter, streams
 		return send, fmt.Errorf("the subject of message %d in stream %s does not map to a destination", info.Sequence, info.Stream)
 	}
 	send.Body = m.Data
+	if storedtopic.IsOwnStream(&source.CachedInfo().Config) && strings.HasPrefix(info.Consumer, storedtopic.ConsumerPrefix) {
+		message.SetDeadLetterSubscription(send.StoredHeaders, &info, m.Subject)
+	}
 	message.KeepID(send.StoredHeaders, &nats.Msg{Subject: m.Subject, Header: m.Header}, &info)
 	return send, nil
 }

@@ -63,7 +63,8 @@ type Log struct {
 	deadLetters     deadLetterBacklog
 	// lastFallbackWarningMinute limits the warnings about full dead-letter queues to one a minute.
 	lastFallbackWarningMinute atomic.Int64
-	sweptCount                atomic.Uint64
+	sweptCount, pinnedCount   atomic.Uint64
+	hasStarted                atomic.Bool
 
 	mu                sync.Mutex
 	recordIDs         recordIDGenerator           // guarded by mu
@@ -106,6 +107,7 @@ func (l *Log) Start(ctx context.Context) error {
 			return err
 		}
 	}
+	l.hasStarted.Store(true)
 	l.wg.Go(l.runRecovery)
 	l.wg.Go(l.runCleanup)
 	l.wg.Go(func() { l.cfg.Bridge.Queues.RunSweeps(l.lifetimeCtx, l.moveExpired) })

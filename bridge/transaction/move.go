@@ -13,6 +13,7 @@ import (
 	"github.com/natstomp/natstomp/bridge"
 	"github.com/natstomp/natstomp/bridge/message"
 	"github.com/natstomp/natstomp/bridge/queue"
+	"github.com/natstomp/natstomp/bridge/storedtopic"
 	"github.com/natstomp/natstomp/bridge/stream"
 	"github.com/natstomp/natstomp/router"
 )
@@ -42,6 +43,8 @@ type Selection struct {
 	Owner string
 	// DropsSender makes Move remove the verified name of the sender, unless a dead letter returns to its queue.
 	DropsSender bool
+	// CanWrite, if not nil, limits the queues and topics to which Redrive returns dead letters.
+	CanWrite func(router.Route) bool
 }
 
 // MoveResult is the outcome of a call to Move or Redrive. It is valid after an error too.
@@ -49,7 +52,7 @@ type MoveResult struct {
 	// MovedCount is the number of messages that were moved.
 	MovedCount int
 	// SkippedCount is the number of selected messages that stay where they are. Without Selection.IDs, Move counts
-	// those that are unacked or wait for redelivery, and Redrive counts those that cannot return to a queue.
+	// those that are unacked or wait for redelivery, and Redrive counts those that cannot return.
 	SkippedCount int
 	// MissingCount is the number of Selection.IDs whose messages were not in the queue.
 	MissingCount int
@@ -96,8 +99,13 @@ type moveSource struct {
 	destinationOf func(nats.Header) (send bridge.Send, ok bool)
 	// movesAnyMessage is true if destinationOf accepts all messages.
 	movesAnyMessage bool
-	// isShared is true if the messages that destinationOf refuses belong to other queues. They do not count as skipped.
-	isShared bool
+	// isForeign, if not nil, reports whether a message belongs to another queue. It then stays, and does not count as
+	// skipped.
+	isForeign func(nats.Header) bool
+	// recipients caches subscriptions for destinationOf. Each batch reads them again, because a message for a deleted
+	// subscription would be lost. lookupErr is the first failure to read one.
+	recipients map[storedtopic.DurableKey]storedtopic.Recipient
+	lookupErr  error
 	// lastExpiredSeq is set only if expired messages are moved, as dead letters. It is the highest sequence to move.
 	lastExpiredSeq uint64
 
@@ -154,10 +162,10 @@ func (l *Log) moveFrom(ctx context.Context, selection Selection, sources ...*mov
 // skips only those messages that another transaction has moved, for example a crashed node's transaction.
 func (l *Log) commitMove(channel string, tx Transaction) (movedCount int, unmoved []stream.Delivery, err error) {
 	event := queue.Event{Kind: queue.Moved}
-	if tx.isMove {
-		err = l.commitWithRecord(tx)
-	} else {
+	if !tx.isMove {
 		event, err = queue.Event{Kind: queue.DeadLettered, Reason: ReasonExpired.String()}, l.commitDeadLetters(tx)
+	} else if err = l.cfg.Bridge.CheckTopicRoom(tx.Sends); err == nil {
+		err = l.commitWithRecord(tx)
 	}
 	switch {
 	case err == nil:
@@ -187,7 +195,10 @@ func (l *Log) commitMove(channel string, tx Transaction) (movedCount int, unmove
 // recordMove completes e and reports it to the watches of the queue channel, from which d has been moved.
 func (l *Log) recordMove(channel string, e queue.Event, d stream.Delivery, send *bridge.Send) {
 	if watches := &l.cfg.Bridge.Queues.Watches; watches.IsWatched(channel) {
-		e.Delivery, e.Target, e.Copy = d, send.Route.Channel, &nats.Msg{Header: maps.Clone(send.StoredHeaders), Data: send.Body}
+		e.Delivery, e.Copy = d, &nats.Msg{Header: maps.Clone(send.StoredHeaders), Data: send.Body}
+		if send.Route.Pattern == router.Queues {
+			e.Target = send.Route.Channel
+		}
 		watches.Record(channel, e)
 	}
 }

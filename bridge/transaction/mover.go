@@ -15,6 +15,7 @@ import (
 	"github.com/natstomp/natstomp/bridge/message"
 	"github.com/natstomp/natstomp/bridge/queue"
 	"github.com/natstomp/natstomp/bridge/stream"
+	"github.com/natstomp/natstomp/router"
 )
 
 const (
@@ -125,7 +126,7 @@ func (m *mover) run(ctx context.Context) error {
 		ackSubjects[i] = d.Reply
 	}
 	m.log.cfg.Bridge.Dispatch.AnnounceUnseen(ackSubjects)
-	return errors.Join(m.err, m.log.cfg.Bridge.Streams.Requeue(m.passedOver))
+	return errors.Join(m.err, m.lookupErr, m.log.cfg.Bridge.Streams.Requeue(m.passedOver))
 }
 
 // wantedCount returns how many more messages may be moved.
@@ -200,6 +201,7 @@ func (m *mover) moveBatch(msgs []*nats.Msg, fetchedAt time.Time) {
 	tx.IsAckOverdue = time.Since(fetchedAt) > m.consumer.Config.AckWait/2
 	var dedupIDs []string
 	hasDelayed := false
+	clear(m.recipients)
 	for _, msg := range msgs {
 		info, _ := message.ParseAckSubject(msg.Reply)
 		m.recordDelivery(&info)
@@ -249,10 +251,11 @@ func (m *mover) selectMessage(msg *nats.Msg, info *message.DeliveryInfo) (send b
 		return send, false
 	}
 	delete(m.chosen, info.Sequence)
+	if m.isForeign != nil && m.isForeign(msg.Header) {
+		return send, false
+	}
 	if send, ok = m.destinationOf(msg.Header); !ok {
-		if !m.isShared {
-			m.result.SkippedCount++
-		}
+		m.result.SkippedCount++
 		return send, false
 	}
 	message.KeepID(send.StoredHeaders, msg, info)
@@ -272,6 +275,9 @@ func (m *mover) selectMessage(msg *nats.Msg, info *message.DeliveryInfo) (send b
 // isDeletedOnExpiry reports whether the queue of send, which it creates if necessary, does not dead-letter the message
 // when it expires. It is also true if that is unknown.
 func (m *mover) isDeletedOnExpiry(send *bridge.Send) bool {
+	if send.Route.Pattern != router.Queues {
+		return true
+	}
 	_, expiry, err := m.log.cfg.Bridge.Queues.StreamForSend(send.Route, send.Options.Owner, nil)
 	return err != nil || !expiry.Moved.Includes(send.StoredHeaders)
 }

@@ -29,8 +29,8 @@ const (
 	// DurableStoreFull means that durable subscriptions use at least 80% of store.max_bytes. The key is the ID of a
 	// subscription that holds much of that space.
 	DurableStoreFull Kind = "durable_store_full"
-	// SubscriptionBehind means that a durable subscription has recently fallen behind the retention of its topic. The
-	// key is its ID.
+	// SubscriptionBehind means that a durable subscription has recently fallen behind the retention of its topic, or
+	// has had messages dead-lettered because the store was full. The key is its ID.
 	SubscriptionBehind Kind = "subscription_behind"
 	// QueuesNearlyFull means that all queues together use at least 80% of queues.max_total_bytes. The key is the name
 	// of that setting.

@@ -42,7 +42,7 @@ func deployDurableStore(t *testing.T, kind deploymentKind, configure func(*conne
 	}
 	usersFile := rig.WriteFile(t, "users.txt", fmt.Sprintf("alice:%s:\neve:%s:\n", hash, hash))
 	d := deploy(t, kind, func(c *connector.Config) {
-		if kind == single {
+		if kind == single || kind == cluster {
 			c.NATS.Embedded.Users = []string{"native:secret"}
 		} else {
 			c.NATS.Embedded, c.Destinations.DurableTopics = connector.DefaultConfig().NATS.Embedded, []string{"/topic/>"}

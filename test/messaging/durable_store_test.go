@@ -40,7 +40,8 @@ func TestFullStoreKeepsOtherBacklogs(t *testing.T) {
 	})
 }
 
-// TestUnmatchedMessagesFillTheStore leaves five messages in a queue whose consumer acks all later ones.
+// TestUnmatchedMessagesFillTheStore leaves five messages in a queue whose consumer acks all later ones. They are more
+// than one in 16, so they count as a backlog.
 func TestUnmatchedMessagesFillTheStore(t *testing.T) {
 	t.Parallel()
 	for _, remedy := range []string{"consume", "purge"} {

@@ -133,10 +133,10 @@ func TestCrashDuringRedrive(t *testing.T) {
 	secondNode.run("queues", "purge", "--yes", "killed")
 }
 
-// TestRedriveSkipsTopicMessages checks that "queues redrive" moves only the dead letters that came from a queue. Dead
-// letters that came from a topic must stay in the dead-letter queue. That queue is exclusive here, so the test
-// also checks that its dispatcher delivers the skipped message after the redrive.
-func TestRedriveSkipsTopicMessages(t *testing.T) {
+// TestRedriveSkipsDeletedSubscription checks that "queues redrive" leaves the dead letter of a deleted subscription in
+// the dead-letter queue. That queue is exclusive here, so the test also checks that its dispatcher delivers the skipped
+// message after the redrive.
+func TestRedriveSkipsDeletedSubscription(t *testing.T) {
 	t.Parallel()
 	file := filepath.Join(t.TempDir(), "natstomp.yaml")
 	if err := os.WriteFile(file, []byte("queues: {settings: [{queue: \"dlq.>\", exclusive: true}]}\n"), 0o600); err != nil {
@@ -148,6 +148,7 @@ func TestRedriveSkipsTopicMessages(t *testing.T) {
 	c.SendFrameWithReceipt(rig.Subscribe("d", "/topic/mixed", "ack", "client-individual", "durable", "true"))
 	c.SendFrame(rig.Send("/topic/mixed", "event"))
 	c.SendWithReceipt("NACK", "id", c.ReadAny().Get("ack"), "requeue", "false")
+	c.SendWithReceipt("UNSUBSCRIBE", "id", "d", "durable", "true")
 	if got := n.countDeadLetters("mixed"); got != 4 {
 		t.Errorf("got %d dead letters, want 4", got)
 	}

@@ -248,7 +248,7 @@ paths:
     parameters: [{$ref: "#/components/parameters/Queue"}]
     post:
       summary: Move a queue's dead letters back to the queue. The request fails for a session queue.
-      description: The name is that of the queue or of its dead-letter queue. Without ids, all dead letters are moved.
+      description: The name is that of a queue, a virtual-topic queue, a topic or a dead-letter queue. The dead letter of a durable subscription returns to that subscription only. Without ids, all dead letters are moved.
       requestBody:
         content:
           application/json:
@@ -979,7 +979,7 @@ components:
       type: object
       properties:
         messages: {type: integer, description: The number of messages that this request has moved}
-        stayed: {type: integer, description: "The number of selected messages that could not be moved. A move counts those that are unacknowledged or wait for redelivery. A redrive counts those that came from a topic, a bound queue or a session queue, or were sent directly to the dead-letter queue. With ids, both kinds count. Only the value of the last request is complete."}
+        stayed: {type: integer, description: "The number of selected messages that could not be moved. A move counts those that are unacknowledged or wait for redelivery. A redrive counts those that came from a deleted or changed subscription, a bound stream, a session queue or a destination that the caller may not write to, or were sent directly to the dead-letter queue. With ids, both kinds count. Only the value of the last request is complete."}
         missing: {type: integer, description: The number of IDs whose messages were not in the queue when the request began}
         more: {type: boolean, description: "True if the request ended early, because it ran out of time or the target refused a message. Repeat it with until, and with a lower limit, as long as it moves messages."}
         until: {$ref: "#/components/schemas/Until"}

@@ -135,8 +135,14 @@ func describeMove(moved transaction.MoveResult, err error, target string) (admin
 	return result, conflictError("%s does not accept the next message: %v", target, err)
 }
 
-// resolveQueueForRedrive is like resolveManagedQueue, but also rejects a session queue.
+// resolveQueueForRedrive is like resolveManagedQueue, but rejects a session queue and accepts a virtual-topic queue.
 func (o *Operator) resolveQueueForRedrive(ctx context.Context, name string) (router.Route, error) {
+	if channel, isVirtual := o.cfg.Env.Router.VirtualQueueChannel(name); isVirtual && o.cfg.Node.IsStarted() {
+		if !o.cfg.Env.Router.CanDeadLetter(channel) {
+			return router.Route{}, badRequestError("%q has a dead-letter queue for each of its topics: name one of those", name)
+		}
+		return router.Route{Pattern: router.Queues, Channel: channel}, cmp.Or(permissionsOf(ctx).checkQueue(authz.Read, channel), o.checkMajority())
+	}
 	route, err := o.resolveManagedQueue(ctx, name)
 	if err == nil && route.IsSessionQueue {
 		err = conflictError("cannot redrive %q because it is a session queue, which has no dead letters", name)
@@ -158,16 +164,18 @@ func (o *Operator) Redrive(ctx context.Context, name string, r adminapi.RedriveR
 		return result, err
 	}
 	selection := transaction.Selection{IDs: ids, Until: r.Until, MaxDepth: adminapi.MaxMoveDepth, TimeLimit: moveTimeout}
+	selection.CanWrite = permissionsOf(ctx).canWrite
 	moved, err := o.redoLog.Redrive(ctx, route.Channel, selection)
 	if errors.Is(err, transaction.ErrNoSource) {
 		// The queue has no dead-letter queue, so there are no messages to move. That is an error only if the queue
 		// itself does not exist.
 		result.MissingCount = len(ids)
-		return result, mapQueueError(name, o.queueMonitor.CheckExists(ctx, route))
+		_, _, err = o.openQueue(ctx, name)
+		return result, err
 	}
 	o.auditMove(ctx, "queue.redriven", ids, moved, err, "queue", route.Channel)
 	result.IsShared = o.bridge.Queues.IsSharedDeadLetterQueue(route.Channel)
-	result.MoveResult, err = describeMove(moved, err, "the original queue")
+	result.MoveResult, err = describeMove(moved, err, "the original destination")
 	return result, err
 }
 

@@ -103,7 +103,7 @@ func (o *Operator) PeekDeadLetters(ctx context.Context, name string, q admin.Mes
 	}
 	list, err := o.peek(ctx, q, []any{"queue", route.Channel}, sources...)
 	if err == nil && q.Cursor == "" && list.ExaminedCount == 0 && !list.HasMore {
-		err = mapQueueError(name, o.queueMonitor.CheckExists(ctx, route))
+		_, _, err = o.openQueue(ctx, name)
 	}
 	return list, err
 }

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/natstomp/natstomp/bridge/stream"
+	"github.com/natstomp/natstomp/bridge/transaction"
 	"github.com/natstomp/natstomp/connector/adminapi"
 	"github.com/natstomp/natstomp/connector/frame"
 	"github.com/natstomp/natstomp/connector/internal/admin"
@@ -150,8 +151,7 @@ func (p *pageReader) isFromOrigin() bool {
 	if !p.source.isDeadLetterSource {
 		return true
 	}
-	origin := router.ParseOrigin(p.filter.frame.Get("x-dead-letter-from"))
-	return origin.Pattern == router.Queues && origin.Channel != "" && origin.Channel == cmp.Or(p.source.origin, origin.Channel)
+	return transaction.IsRedrivenFrom(p.source.name, p.source.origin, router.ParseOrigin(p.filter.frame.Get("x-dead-letter-from")))
 }
 
 // NotifyFailure implements stream.BrowseReceiver.

@@ -38,6 +38,21 @@ func (p permissions) canRead(route router.Route) bool {
 	return access.IsAllowed(p.session, authz.Read, &route)
 }
 
+func (p permissions) canWrite(route router.Route) bool {
+	return access.IsAllowed(p.session, authz.Write, &route)
+}
+
+// canWriteOrigin reports whether the caller may write to the queue or a topic that has the given channel. For the
+// channel of a virtual-topic queue, only its topic counts.
+func (p permissions) canWriteOrigin(channel string) bool {
+	if topic := (router.Route{Pattern: router.Queues, Channel: channel}).VirtualTopicChannel(); topic != "" {
+		return p.canWrite(router.Route{Pattern: router.Events, Channel: topic})
+	}
+	return slices.ContainsFunc([]router.Pattern{router.Queues, router.Events, router.Store}, func(pattern router.Pattern) bool {
+		return p.canWrite(router.Route{Pattern: pattern, Channel: channel})
+	})
+}
+
 func (p permissions) canReadQueue(channel string) bool {
 	return p.canRead(router.Route{Pattern: router.Queues, Channel: channel})
 }
@@ -166,7 +181,8 @@ func (o *Operator) checkRemoval(p permissions, route router.Route) error {
 }
 
 // checkRedrive checks that the caller may take dead letters from all queues in which a redrive looks, and may send them
-// to their origin. The dead letters of a shared queue could go anywhere. The error names none of those queues.
+// to their origin. The dead letters of a shared queue could go anywhere. The error names none of those queues. A
+// queue and a topic can have the same name, so the redrive also checks the destination of each message.
 func (o *Operator) checkRedrive(p permissions, route router.Route) error {
 	if !p.isTeam() {
 		return nil
@@ -175,8 +191,8 @@ func (o *Operator) checkRedrive(p permissions, route router.Route) error {
 	isDenied := func(source string) bool {
 		return o.checkRemoval(p, router.Route{Pattern: router.Queues, Channel: source}) != nil
 	}
-	if err == nil && (origin == "" || p.checkQueue(authz.Write, origin) != nil || slices.ContainsFunc(sources, isDenied)) {
-		err = forbiddenError("access denied, a redrive needs the name of the original queue, permission to write to it, " +
+	if err == nil && (origin == "" || !p.canWriteOrigin(origin) || slices.ContainsFunc(sources, isDenied)) {
+		err = forbiddenError("access denied, a redrive needs the name of the original queue or topic, permission to write to it, " +
 			"and permission to purge its dead-letter queues")
 	}
 	return err

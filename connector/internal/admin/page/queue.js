@@ -212,7 +212,7 @@ function deadLettersBanner(q, onChange) {
     banner(
       "warning",
       `${pluralize(count, "dead letter")}.`,
-      "These messages could not be processed or have expired. Fix the cause, then redrive them to their original queue.",
+      "These messages could not be processed or have expired. Fix the cause, then redrive them to their original queue or subscription.",
       h(
         "div",
         { class: "actions" },

@@ -162,13 +162,13 @@ export const redriveMessages = (queue, onChange, ids) =>
   openDialog({
     title: `Redrive ${ids ? pluralize(ids.length, "message") : queue.name}?`,
     action: "Redrive",
-    text: `${pluralize(ids?.length ?? deadLetterCount(queue), "dead letter")} will be moved back to the original queue and redelivered.`,
+    text: `${pluralize(ids?.length ?? deadLetterCount(queue), "dead letter")} will be moved back to the original queue or subscription and redelivered.`,
     run: async (showProgress) => {
       const { messages, stayed, missing, more } = await moveAll(queue, "redrive", { ids }, showProgress, onChange);
       return withRemarks(
-        `${pluralize(messages, "message")} moved back to the original queue.`,
+        `${pluralize(messages, "message")} moved back to the original queue or subscription.`,
         stayed > 0 &&
-          `Skipped ${pluralize(stayed, "message")} that a consumer holds, or that came from a topic, a bound queue, a session queue or directly from a client.`,
+          `Skipped ${pluralize(stayed, "message")} that a consumer holds, or that came from a deleted or changed subscription, a bound stream, a session queue, a destination that you may not write to, or directly from a client.`,
         describeMissing(missing),
         describeUnfinished(more),
       );

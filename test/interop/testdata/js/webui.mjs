@@ -231,7 +231,7 @@ await step("look up and purge a session queue", page, async () => {
 await step("redrive dead letters", page, async () => {
   await page.goto(`${task.address}/stomp#/queues/failed`);
   await press(page.getByRole("button", { name: "Redrive" }));
-  await confirmDialog(page, "1 dead letter will be moved back", "1 message moved back to the original queue.");
+  await confirmDialog(page, "1 dead letter will be moved back", "1 message moved back to the original queue");
 });
 
 await step("policy view", page, async () => {

@@ -137,7 +137,7 @@ await step("redrive a chosen dead letter", page, async () => {
   await waitForTexts("summary b", ["#1", "#2", "#3"]);
   await selectMessages(2);
   await pressButton(page, "Redrive selected");
-  await confirmDialog(page, "1 dead letter will be moved back", "1 message moved back to the original queue.");
+  await confirmDialog(page, "1 dead letter will be moved back", "1 message moved back to the original queue");
   await waitForBodies("f1", "f3");
 });
 

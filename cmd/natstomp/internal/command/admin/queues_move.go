@@ -138,12 +138,17 @@ func newQueuesRedriveCommand(p cli.Process) *cobra.Command {
 	var choice messageChoice
 	c := &cobra.Command{
 		Use:   "redrive QUEUE",
-		Short: "Move dead letters back to their queue",
+		Short: "Move dead letters back to their queue or subscription",
 		Long: `Move the messages in a queue's dead-letter queue back to the queue, in order.
 Each message is moved only once, even if a failure interrupts the command.
 If QUEUE is queues.dead_letter_queue, or a configured target whose name starts
 with "dlq.", each message returns to its own queue.
 If the queue fills up, the command stops, even if its overflow is drop-head.
+
+The dead letter of a durable subscription or a virtual-topic queue returns to
+that subscription only. QUEUE is then the name of the topic, the virtual-topic
+queue or the dead-letter queue. The command skips the message if the
+subscription no longer exists, or if its destination or selector does not match.
 
 To move only some dead letters, use --selector or --contains, or peek at the
 dead-letter queue and pass their IDs. If more than 20,000 other messages are
@@ -151,10 +156,10 @@ ahead of a chosen one, the command moves nothing.
 
 The command skips a dead letter if a consumer has received it but has not yet
 acknowledged it, or if it is waiting for redelivery. The command also skips dead
-letters that came from a topic or from a queue listed in destinations.bindings.
-Moving those messages back would send duplicates to other subscribers. A message
-that a client sent directly to the dead-letter queue is never moved. Neither is
-one from a deleted queue whose name now belongs to a session queue.
+letters that came from a stream listed in destinations.bindings. Moving those
+messages back would send duplicates to other subscribers. A message that a
+client sent directly to the dead-letter queue is never moved. Neither is one
+from a deleted queue whose name now belongs to a session queue.
 
 If the consumers of the dead-letter queue have selectors, and more dead letters
 than queues.dispatch_window match none of them, some are set aside for a while.
@@ -175,9 +180,10 @@ Repeat the command later to move those.`,
 		switch skipped := cli.FormatCount(total.SkippedCount, "dead letter"); {
 		case total.SkippedCount == 0 || len(choice.ids) > 0 && err != nil:
 		case len(choice.ids) > 0:
-			summary += fmt.Sprintf(" Skipped %s that a consumer holds or that cannot return to this queue.", skipped)
+			summary += fmt.Sprintf(" Skipped %s that a consumer holds or that cannot return.", skipped)
 		default:
-			summary += fmt.Sprintf(" Skipped %s that came from a topic, a bound queue or a session queue, or directly from a client.", skipped)
+			summary += fmt.Sprintf(" Skipped %s that came from a deleted or changed subscription, a bound stream, a session queue, "+
+				"a destination that you may not write to, or directly from a client.", skipped)
 		}
 		return api.reportMove(summary, &choice, total.MoveResult, err)
 	})

@@ -71,7 +71,7 @@ func TestUsesDefaultPattern(t *testing.T) {
 		if _, err := r.Parse(destination, send); err != nil {
 			t.Fatal(err)
 		}
-		if got := r.UsesDefaultPattern(destination); got != want {
+		if got := router.UsesDefaultPattern(destination); got != want {
 			t.Errorf("UsesDefaultPattern(%q): got %t, want %t", destination, got, want)
 		}
 	}

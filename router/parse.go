@@ -139,7 +139,7 @@ func patternForPrefix(segment string) Pattern {
 // UsesDefaultPattern reports whether destination starts with an unknown prefix, such as the typo "/topik/".
 // The setting destinations.default_pattern decides how such a destination is treated. Call it only for a destination
 // that Parse has accepted.
-func (r *Router) UsesDefaultPattern(destination string) bool {
+func UsesDefaultPattern(destination string) bool {
 	_, hasPrefix := PrefixPattern(destination)
 	return !hasPrefix && strings.IndexByte(destination, '/') >= 0
 }

@@ -76,6 +76,27 @@ func TestSubAcksOnlyPrintedMessages(t *testing.T) {
 	})
 }
 
+func TestUnknownPrefixWarning(t *testing.T) {
+	t.Parallel()
+	bubble.Run(t, func(t *testing.T) {
+		_, urls := startTestServer(t)
+		const warning = "warning: /qeue/a has no known prefix"
+		runAndCheck(t, 0, warning, "pub", "--url", urls.tcp, "/qeue/a")
+		runAndCheck(t, 0, warning, "pub", "--url", urls.tcp, "/queue/a,/qeue/a")
+		runAndCheck(t, 0, warning, "sub", "--url", urls.tcp, "/qeue/a", "--timeout", "1s")
+		runAndCheck(t, 1, warning, "request", "--url", urls.tcp, "/qeue/a", "--timeout", "1s")
+		for _, args := range [][]string{
+			{"/queue/a"}, {"a"}, {"/events/a"}, {"/exchange/a/b"}, {"/amq/queue/a"}, {"queue://a/b"}, {"jms.topic.a"},
+			{"/queue/a, /topic/a"}, {"/shop/a", "-H", "destination-type:ANYCAST"},
+		} {
+			c := startCommand(nil, nil, append([]string{"pub", "--url", urls.tcp}, args...)...)
+			if code := c.wait(t); code != 0 || c.stderr.String() != "" {
+				t.Errorf("pub %q: code %d, %q", args, code, c.stderr.String())
+			}
+		}
+	})
+}
+
 func TestManyMessages(t *testing.T) {
 	t.Parallel()
 	_, urls := startTestServer(t)

@@ -38,7 +38,7 @@ func (c *Conn) enableWarnings(f *frame.Frame) {
 
 // warnIfUnprefixed records a warning if the destination of a SEND falls back to destinations.default_pattern.
 func (c *Conn) warnIfUnprefixed(destination []byte) {
-	if c.env.Router.UsesDefaultPattern(string(destination)) && !c.env.Router.HasAutoType(destination) {
+	if router.UsesDefaultPattern(string(destination)) && !c.env.Router.HasAutoType(destination) {
 		c.warn(compat.UnknownPrefix, nil, destination)
 	}
 }

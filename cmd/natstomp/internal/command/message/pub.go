@@ -29,7 +29,8 @@ queue, the confirmation means that the message is stored. For a topic, it means
 that NATS has received the message.
 
 If BODY is omitted, the message is empty. If BODY is "-", the body is read from
-standard input. The exit code is 1 if the server rejects the message.`,
+standard input. The exit code is 1 if the server rejects the message. An unknown
+prefix, as in /qeue/orders, causes a warning on standard error.`,
 		Example: `  # Publish to a topic
   natstomp pub /topic/greetings hello
 
@@ -61,6 +62,7 @@ standard input. The exit code is 1 if the server rejects the message.`,
 			if err := publish(ctx, conn, sendFrame, messageCount, !noReceipt); err != nil {
 				return fmt.Errorf("sending to %s: %w", args[0], err)
 			}
+			warnIfUnprefixed(p.Stderr, conn, args[0], headers)
 			return nil
 		})
 	}

@@ -54,6 +54,7 @@ with code 1.`,
 		}
 		f.TimeoutGracePeriod = RequestGracePeriod
 		return f.WithConn(c.Context(), target, func(ctx context.Context, conn *client.Conn) error {
+			warnIfUnprefixed(p.Stderr, conn, args[0], headers)
 			reply, err := sendRequest(ctx, conn, args[0], headers, body, f.Timeout)
 			if err != nil {
 				return fmt.Errorf("requesting %s: %w", args[0], err)

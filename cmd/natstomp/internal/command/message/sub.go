@@ -103,6 +103,7 @@ func (s *subscriber) run(ctx context.Context, target client.Target, destination 
 	if err := c.SendWithReceipt(subscribeCtx, subscribeFrame, "subscribed", nil); err != nil {
 		return fmt.Errorf("subscribing to %s: %w", destination, err)
 	}
+	warnIfUnprefixed(s.Stderr, c, destination, headers)
 	_, _ = fmt.Fprintf(s.Stderr, "natstomp: subscribed to %s\n", destination)
 	printedCount, err := s.printMessages(ctx, c)
 	switch {

@@ -96,9 +96,10 @@ func (s *Subscription) requeueIfNoneInFlight() {
 // requeueAfterAckTimeout nacks the messages whose ack timeout has expired, so that they can go to another subscription.
 // JetStream serves the oldest pull request first, and could return the messages to this subscription. To prevent that,
 // this subscription cancels its pulls and pauses until the messages are due for redelivery. The pause lasts at most
-// maxPauseAfterAckTimeout.
+// maxPauseAfterAckTimeout. A client that has only skipped these messages is not paused.
 func (s *Subscription) requeueAfterAckTimeout(timedOutDeliveries []Delivery) {
-	if s.link == nil && s.outstandingMessages > 0 {
+	isBusy := s.AckTimeout.IsBusy != nil && s.AckTimeout.IsBusy()
+	if !isBusy && s.link == nil && s.outstandingMessages > 0 {
 		s.restartPulls()
 		s.requeueIfNoneInFlight()
 	}
@@ -110,7 +111,7 @@ func (s *Subscription) requeueAfterAckTimeout(timedOutDeliveries []Delivery) {
 		}
 		maxDelay = max(maxDelay, delay)
 	}
-	if !s.DeliveryOptions.IsExclusive {
+	if !isBusy && !s.DeliveryOptions.IsExclusive {
 		s.retryTimer = time.After(min(maxDelay+redeliveryMargin, maxPauseAfterAckTimeout))
 	}
 }

@@ -207,6 +207,8 @@ type AckTimeoutPolicy struct {
 	CheckInterval time.Duration
 	// RedeliveryDelay returns how long a message whose ack timeout has expired waits before it is redelivered.
 	RedeliveryDelay func(Delivery) time.Duration
+	// IsBusy, if not nil, reports whether the client is still acking other messages.
+	IsBusy func() bool
 }
 
 // Subscribe starts pulling messages from the consumer for r. The caller must call Stop on the result.

@@ -127,6 +127,45 @@ func TestInProgress(t *testing.T) {
 	})
 }
 
+// TestSkippedMessageTimesOut has a pool of workers, one of which reports progress on a long job the whole time.
+func TestSkippedMessageTimesOut(t *testing.T) {
+	t.Parallel()
+	bubble.Run(t, func(t *testing.T) {
+		nc := start(t, func(cfg *connector.Config) {
+			cfg.Queues.AckTimeout, cfg.Queues.RedeliveryDelay = 10*time.Second, 0
+		}).Gateway()
+		sub, startedAt, held := nc.Sub(orders, ""), time.Now(), map[string]*nats.Msg{}
+		time.Sleep(time.Second / 2) // Timeouts are checked at each full second.
+		for _, body := range []string{"long", "skipped", "done"} {
+			nc.Pub(orders, "", body)
+			held[body] = nc.Expect(sub, body)
+		}
+		check(t, held["done"].Ack())
+		for range 2 {
+			expectNothing(t, sub, 4*time.Second)
+			check(t, held["long"].InProgress())
+		}
+		nc.Expect(sub, "skipped")
+		expectEqual(t, "time of the redelivery", time.Since(startedAt).Round(100*time.Millisecond), 11*time.Second)
+	})
+}
+
+func TestInProgressKeepsPrefetchedMessages(t *testing.T) {
+	t.Parallel()
+	bubble.Run(t, func(t *testing.T) {
+		nc := start(t, func(cfg *connector.Config) { cfg.Queues.AckTimeout = 10 * time.Second }).Gateway()
+		sub := nc.Sub(orders, "")
+		nc.Pub(orders, "", "slow")
+		nc.Pub(orders, "", "waiting")
+		m := nc.Expect(sub, "slow")
+		nc.Expect(sub, "waiting")
+		for range 6 {
+			expectNothing(t, sub, 8*time.Second)
+			check(t, m.InProgress())
+		}
+	})
+}
+
 func TestQueueFeatures(t *testing.T) {
 	t.Parallel()
 	s := start(t, nil)

@@ -61,8 +61,8 @@ func (r *run) missAckTimeout(c *client) {
 	r.count(timedOut)
 }
 
-// restartAckTimeouts restarts the ack timeout of all clients except one, which may be nil. Any ACK has that effect,
-// even in a transaction that is aborted.
+// restartAckTimeouts restarts the ack timeout of all clients except one, which may be nil. An ACK of the oldest
+// message has that effect, even in a transaction that is aborted.
 func (r *run) restartAckTimeouts(except *client) {
 	stepCount := r.stepCount
 	r.restartedAt = time.Now()

@@ -165,7 +165,7 @@ func (c *Conn) removeUnacked(ack ackRequest, dst []stream.Delivery) ([]stream.De
 		return nil, ack.unknownMessageError()
 	}
 	if s.consumer != nil {
-		*s.consumer.lastAckTime() = time.Now()
+		s.consumer.progress().record(ack.msgNum, ack.msgNum)
 		return s.consumer.removeAcked(ack, dst), nil
 	}
 	if !s.ackWindow.ack(ack.msgNum, s.lastMsgNum, ack.isCumulative()) {

@@ -235,12 +235,14 @@ func (c *Conn) wasRequeued(s *subscription, n uint64) bool {
 	return ackRequest{deliveryRef: deliveryRef{s, n}}.isTooLate()
 }
 
-// restartAckTimeout records that the client is still working on message n. Like an ack, that also shows that the
-// client's other messages are only waiting for their turn.
+// restartAckTimeout records that the client is still working on message n. That also shows that the messages
+// which the client has not reached are only waiting for their turn.
 func (s *consumerSubscription) restartAckTimeout(n uint64) {
 	s.conn.mu.Lock()
 	defer s.conn.mu.Unlock()
-	if _, isUnacked := s.pendingAcks[n]; isUnacked {
-		*s.lastAckTime() = time.Now()
+	if p, isUnacked := s.pendingAcks[n]; isUnacked {
+		p.restartedAt = time.Now()
+		s.pendingAcks[n] = p
+		s.progress().record(n, max(n, s.progress().reachedNum)+1)
 	}
 }

@@ -36,6 +36,7 @@ func (c *Conn) undoUncommittedAcks(aborted *openTransaction) {
 	defer c.mu.Unlock()
 	hasAcks := false
 	for _, op := range aborted.operations {
+		op.ack.countUncommitted(-1)
 		if s := op.ack.sub; s != nil && s.uncommittedAcks != nil {
 			s.uncommittedAcks.clear()
 			hasAcks = true

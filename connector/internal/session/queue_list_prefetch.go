@@ -32,7 +32,7 @@ type sharedPrefetch struct {
 
 	unackedCount int
 	lastMsgNum   uint64
-	lastAckAt    time.Time
+	progress     ackProgress
 	blamedMsgNum uint64 // see isOldestUnacked
 }
 

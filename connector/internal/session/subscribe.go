@@ -390,7 +390,7 @@ func (s *consumerSubscription) parsePullOptions(f *frame.Frame) (req queue.Subsc
 	}
 	req = queue.SubscribeRequest{
 		Route: s.route, DeliveryOptions: s.storedDeliveryOptions(f), MaxUnacked: s.prefetch, Receiver: s,
-		AckTimeout: stream.AckTimeoutPolicy{CheckInterval: ackCheckInterval(s.ackWait), RedeliveryDelay: s.redeliveryDelay},
+		AckTimeout: stream.AckTimeoutPolicy{CheckInterval: ackCheckInterval(s.ackWait), RedeliveryDelay: s.redeliveryDelay, IsBusy: s.isBusy},
 	}
 	err = s.parseDispatchOptions(f, &req.DeliveryOptions)
 	return req, err

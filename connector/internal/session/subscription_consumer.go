@@ -41,8 +41,9 @@ type consumerSubscription struct {
 	ackFloor        uint64
 	unackedCount    int       // the number of deliveries that still need an ack to JetStream
 	unackedSince    time.Time // when unackedCount last rose from 0
-	lastAckAt       time.Time // when the client last sent an ACK or NACK, or an ack:auto message was written
 	timedOutMsgNums []uint64  // the numbers of messages whose ack timeout has expired
+	// ownProgress is unused if the subscription is part of a queueList; see progress.
+	ownProgress ackProgress
 	// unconfirmedNacks counts the NACKs without a delay that JetStream has not confirmed. The subscription does not
 	// fetch meanwhile, because later messages could overtake the nacked ones.
 	unconfirmedNacks int
@@ -59,6 +60,10 @@ var _ stream.Receiver = (*consumerSubscription)(nil)
 type pendingAck struct {
 	delivery    stream.Delivery
 	deliveredAt time.Time
+	restartedAt time.Time // when the ack timeout was last restarted
+	// uncommittedAckCount counts the message's ACKs and NACKs in open transactions. Such a message was not skipped, so
+	// every ack restarts its timeout.
+	uncommittedAckCount int
 }
 
 // Credit implements stream.Receiver. It is like storedSubscription.Credit, but also applies the connection's limits on
@@ -177,10 +182,9 @@ func (s *consumerSubscription) CheckAckTimeouts(now time.Time) (stillUnacked, ex
 			stillUnacked = append(stillUnacked, a.delivery)
 		}
 	}
+	s.applyTimeoutRestarts()
 	for n, p := range s.pendingAcks {
-		// A message does not time out while the client keeps acking other messages, because it may still be waiting in
-		// the client's prefetch buffer.
-		if s.ackWait == 0 || now.Sub(p.deliveredAt) < s.ackWait || now.Sub(*s.lastAckTime()) < s.ackWait {
+		if s.ackWait == 0 || now.Sub(p.deliveredAt) < s.ackWait || now.Sub(p.restartedAt) < s.ackWait {
 			stillUnacked = append(stillUnacked, p.delivery)
 			continue
 		}
@@ -205,12 +209,7 @@ func (s *consumerSubscription) CheckAckTimeouts(now time.Time) (stillUnacked, ex
 }
 
 // lastAckTime points to the lastAckAt of the subscription, or of its queueList. The caller holds conn.mu.
-func (s *consumerSubscription) lastAckTime() *time.Time {
-	if s.entry != nil {
-		return &s.entry.list.prefetch.lastAckAt
-	}
-	return &s.lastAckAt
-}
+func (s *consumerSubscription) lastAckTime() *time.Time { return &s.progress().lastAckAt }
 
 // removeAcked removes the messages that ack applies to, and appends their deliveries to dst, oldest first. It accepts
 // and counts an ack that arrives after its messages have timed out and been requeued. The caller holds conn.mu.

@@ -116,8 +116,8 @@ func (c *Conn) ackInTransaction(ack ackRequest, f *frame.Frame, name string) err
 	if ack.sub != nil {
 		c.mu.Lock()
 		canAck := ack.sub.canAck(ack.msgNum)
-		if s := ack.sub.consumer; s != nil {
-			*s.lastAckTime() = time.Now()
+		if s := ack.sub.consumer; s != nil && canAck {
+			s.progress().recordUncommitted(ack)
 		}
 		c.mu.Unlock()
 		if !canAck {
@@ -132,6 +132,7 @@ func (c *Conn) ackInTransaction(ack ackRequest, f *frame.Frame, name string) err
 	c.sendReceipt(c.receiptIDOf(f))
 	c.mu.Lock()
 	defer c.mu.Unlock()
+	ack.countUncommitted(1)
 	if ack.recordUncommittedAck() {
 		if ack.sub.live != nil {
 			ack.sub.live.releaseBacklog()
@@ -182,6 +183,7 @@ func (c *Conn) commit(f *frame.Frame, t *openTransaction, id string) error {
 		}
 		if committed {
 			c.ackRedeliveredMessages(t)
+			c.undoUncommittedAcks(t) // Its NACKs have no effect.
 			c.completeReceipt(c.reserveReceipt(c.receiptIDOf(f), t.sizeBytes, nil), stream.ErrDuplicate)
 			return nil
 		}

@@ -26,6 +26,14 @@ var UnknownPrefix = &Rule{
 	Text:      "`destinations.default_pattern` decides the type of this destination; start it with `/queue` or `/topic` instead",
 }
 
+// UndeclaredExchange applies to a SEND that RabbitMQ would refuse, or would route with bindings that natstomp lacks.
+var UndeclaredExchange = &Rule{
+	Name: "undeclared exchange", Brokers: RabbitMQ, Scope: Send, Handling: Warned, Example: "/exchange/orders/created",
+	Condition: "the dialect is `rabbitmq`, the exchange is not built in, and this is the connection's first such SEND",
+	Text: "only the exchange's subscribers receive the message, and it is dropped if there are none; " +
+		"list the exchange and its bindings in `destinations.exchanges`",
+}
+
 // AutoTypedTopic applies to a subscriber that may have expected a queue.
 var AutoTypedTopic = &Rule{
 	Name: "untyped name", Brokers: Artemis, Scope: subscribeAnyTopic, Handling: Warned, Example: "jobs",
@@ -147,6 +155,7 @@ var formRules = []*Rule{
 		Text: "works like `amq.headers`",
 	},
 	OtherBuiltInExchange,
+	UndeclaredExchange,
 	{
 		Name: "%2F in a name", Brokers: RabbitMQ, Scope: Send | Subscribe, Handling: Supported, Example: "/queue/eu%2Forders",
 		Text: "stays part of the name, also in a MESSAGE, and does not separate its parts",

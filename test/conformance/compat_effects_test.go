@@ -110,6 +110,7 @@ var conditionScripts = map[*compat.Rule]string{
 	compat.OmittedHeader:           "escape/omitted-warning",
 	compat.ForeignUserID:           "headers/user-id",
 	compat.UnknownPrefix:           "topic/default-pattern",
+	compat.UndeclaredExchange:      "profile/rabbitmq-undeclared-exchange",
 	compat.ManySessionNames:        "session-queue/suggested",
 	compat.InvalidValue:            "profile/activemq-values",
 	compat.OtherQueueWildcard:      "several-queues/refused",

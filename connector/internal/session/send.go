@@ -247,6 +247,7 @@ func (c *Conn) prepareSend(f *frame.Frame) (router.Route, error) {
 			c.routeCache.add(destination, route)
 		}
 		c.warnIfUnprefixed(destination)
+		c.warnIfUndeclared(route, destination)
 	}
 	if c.hooks.Send != nil {
 		if err := c.callSendHook(f, exchange.Target{Route: route}); err != nil {

@@ -28,6 +28,7 @@ func (c *Conn) sendComposite(f *frame.Frame, destination []byte) error {
 			return err
 		}
 		c.warnIfUnprefixed(part)
+		c.warnIfUndeclared(*route, part)
 		return nil
 	})
 	if err != nil {

@@ -2,6 +2,7 @@ package session
 
 import (
 	"cmp"
+	"strings"
 
 	"github.com/natstomp/natstomp/bridge/share"
 	"github.com/natstomp/natstomp/connector/frame"
@@ -40,6 +41,14 @@ func (c *Conn) enableWarnings(f *frame.Frame) {
 func (c *Conn) warnIfUnprefixed(destination []byte) {
 	if router.UsesDefaultPattern(string(destination)) && !c.env.Router.HasAutoType(destination) {
 		c.warn(compat.UnknownPrefix, nil, destination)
+	}
+}
+
+// warnIfUndeclared records a warning if a RabbitMQ client sends to an exchange that is neither built in nor declared.
+func (c *Conn) warnIfUndeclared(route router.Route, destination []byte) {
+	name, _, isExchange := router.ExchangeOf(route)
+	if isExchange && c.env.Dialect == headers.RabbitMQ && c.env.Exchanges[name] == nil && !strings.HasPrefix(router.LocalName(name), "amq.") {
+		c.warn(compat.UndeclaredExchange, nil, destination)
 	}
 }
 

@@ -94,6 +94,8 @@ type Guard struct {
 	throttledBytes  atomic.Uint64 // estimated memory for the messages passed to Throttle since the last poll
 	throttlePermits chan struct{} // each value unblocks one Throttle call
 
+	largeUnackedBytes atomic.Int64 // see CountLarge
+
 	mu         sync.Mutex
 	pauseEnded chan struct{} // guarded by mu; closed at the end of the pause
 

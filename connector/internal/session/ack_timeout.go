@@ -14,6 +14,7 @@ type ackProgress struct {
 	lastAckAt   time.Time // when the client last sent an ACK or NACK, or an ack:auto message was written
 	reachedNum  uint64    // the highest message number that the client has acked, nacked or reported as in progress
 	restartFrom uint64    // the lowest message number whose timeout is to be restarted, or 0
+	largeBytes  int       // the size of the unacked large messages; see memlimit.Guard.CountLarge
 }
 
 // record notes that the client has reached message n, and restarts the timeouts from message restartFrom on.

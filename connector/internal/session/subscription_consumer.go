@@ -76,7 +76,7 @@ func (s *consumerSubscription) Credit(requestedCount int) (maxMessages, maxBytes
 		return 0, 0
 	}
 	isFull := !c.credit.hasUnackedRoom(max(s.refusedMsgSize, s.expectedMsgSize, 1))
-	if isFull && s.unackedCount > 0 || s.refusedMsgSize > 0 && requestedCount > 0 {
+	if isFull && s.unackedCount > 0 || s.refusedMsgSize > 0 && requestedCount > 0 || s.mustWaitForAck() {
 		c.credit.markBlocked()
 		return 0, 0
 	}
@@ -136,6 +136,7 @@ func (s *consumerSubscription) acceptQueueMessage(headersAndBody []byte, d strea
 		c.outbox.ackWhenWritten(s, d)
 	} else {
 		s.pendingAcks[s.lastMsgNum] = pendingAck{delivery: d, deliveredAt: time.Now()}
+		s.progress().largeBytes += c.env.MemoryGuard.CountLarge(d.Size, 1)
 		if s.hasStableIDs() {
 			c.stableIDs.add(deliveryRef{&s.subscription, s.lastMsgNum}, string(message.StableIDOf(headersAndBody)))
 		}
@@ -162,12 +163,17 @@ func (s *consumerSubscription) tryAdmit(d stream.Delivery) bool {
 func (s *consumerSubscription) tryAdmitMessage(size int) bool {
 	s.expectedMsgSize = max(size, s.expectedMsgSize-s.expectedMsgSize/1024-1, 0)
 	mayExceedLimits := s.unackedCount == 0 && s.conn.outbox.pulledBytes < int(s.conn.env.Limits.PendingBytes)
-	if s.refusedMsgSize == 0 && (mayExceedLimits || s.conn.credit.hasUnackedRoom(size)) {
+	if s.refusedMsgSize == 0 && !s.mustWaitForAck() && (mayExceedLimits || s.conn.credit.hasUnackedRoom(size)) {
 		return true
 	}
 	s.refusedMsgSize = max(s.refusedMsgSize, size, 1)
 	s.conn.credit.markBlocked()
 	return false
+}
+
+// mustWaitForAck reports whether memory_limit allows no further message before an ack. The caller holds conn.mu.
+func (s *consumerSubscription) mustWaitForAck() bool {
+	return s.conn.env.MemoryGuard.MustWaitForAck(s.progress().largeBytes)
 }
 
 // CheckAckTimeouts implements stream.Receiver. It removes the messages whose ack timeout has expired. Those that have
@@ -235,6 +241,7 @@ func (s *consumerSubscription) removeAcked(ack ackRequest, dst []stream.Delivery
 func (s *consumerSubscription) removePendingAck(n uint64) stream.Delivery {
 	d := s.pendingAcks[n].delivery
 	delete(s.pendingAcks, n)
+	s.progress().largeBytes += s.conn.env.MemoryGuard.CountLarge(d.Size, -1)
 	s.conn.stableIDs.remove(deliveryRef{&s.subscription, n})
 	s.uncommittedAcks.remove(n)
 	s.releaseCredit(d)

@@ -81,12 +81,13 @@ func (s *Server) failedReloads() map[string]string {
 	return textByKey
 }
 
-// currentWarnings returns the node's warnings, after updating those about failed reloads and certificates. NATS must
-// have been started.
+// currentWarnings returns the node's warnings, after updating those about failed reloads, certificates and memory.
+// NATS must have been started.
 func (s *Server) currentWarnings() *warning.Set {
 	s.bridge.Warnings.Replace(warning.SettingsRejected, s.failedReloads())
 	s.bridge.Warnings.Replace(warning.ExpiringCertificate, s.expiringCertificates())
 	s.bridge.Warnings.Replace(warning.UnusableCertificate, s.unusableCertificates())
+	s.bridge.Warnings.Replace(warning.MemoryExhausted, s.sessions.MemoryWarnings())
 	return s.bridge.Warnings
 }
 

@@ -121,7 +121,7 @@ groups:
           runbook_url: https://github.com/natstomp/natstomp/blob/main/docs/guides/alerts.md#natstompdiskfilling
 
       - alert: NatstompNodeWarning
-        expr: natstomp_warnings{kind!~"settings_rejected|no_quorum|missing_node|lagging_replicas|expiring_certificate|durable_store_full"} > 0
+        expr: natstomp_warnings{kind!~"settings_rejected|no_quorum|missing_node|lagging_replicas|expiring_certificate|durable_store_full|memory_exhausted"} > 0
         for: 2m
         labels: {severity: warning}
         annotations:

@@ -35,6 +35,8 @@ const (
 	// QueuesNearlyFull means that all queues together use at least 80% of queues.max_total_bytes. The key is the name
 	// of that setting.
 	QueuesNearlyFull Kind = "queues_nearly_full"
+	// MemoryExhausted means that publishers stay paused because of memory_limit. The key is the name of that setting.
+	MemoryExhausted Kind = "memory_exhausted"
 	// SettingsRejected means that a reload failed, so that the node still uses the previous version of its policy,
 	// users or keys. The key is "policy" or "authentication".
 	SettingsRejected Kind = "settings_rejected"
@@ -68,6 +70,6 @@ var kinds = []Kind{
 	OverlappingStream, BrokenBinding,
 	WaitingTransaction,
 	WeakDurability, OfflineStream, UnreachableMessages, LostStream, DamagedFile,
-	DurableStoreFull, SubscriptionBehind, QueuesNearlyFull,
+	DurableStoreFull, SubscriptionBehind, QueuesNearlyFull, MemoryExhausted,
 	NoQuorum, MissingNode, LaggingReplicas, DifferentReplicas, DifferentSettings,
 }

@@ -5,6 +5,7 @@ import (
 	"log/slog"
 	"math"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"github.com/natstomp/natstomp/connector/config"
@@ -28,6 +29,12 @@ const (
 	maxDispatchBacklogBytes, dispatchBacklogDivisor = 128 << 20, 8
 )
 
+// memoryExhaustedHint is the text of the log record memory.exhausted and of the node warning.
+const memoryExhaustedHint = "publishers are paused, and closing connections would not free memory; " +
+	"the usual causes are a large number of delayed messages, which take about 300 bytes each, " +
+	"and many queues with a backlog, whose files the embedded NATS server loads into memory; " +
+	"raise memory_limit, or reduce the number of such messages or queues, or of connections if there are thousands"
+
 // MaxDispatchBacklogBytes returns the size of the queues of a share.Scheduler for a memory_limit, which may be 0.
 func MaxDispatchBacklogBytes(memoryLimit config.Size) int {
 	if memoryLimit == 0 {
@@ -47,7 +54,7 @@ func (r *Registry) LimitMemory(limit config.Size) *memlimit.Guard {
 	}
 	budget := memlimit.NewBudget(int(max(limit/2, 2*r.env.Limits.Body)))
 	r.env.SubscriptionMemory = memlimit.NewLedger(int(limit / subscriptionsDivisor))
-	log := memoryPauseLogger{log: r.env.Logs.Log.With("memory_limit", int64(limit))}
+	log := memoryPauseLogger{log: r.env.Logs.Log.With("memory_limit", int64(limit)), isExhausted: &r.isMemoryExhausted}
 	r.env.MemoryGuard, r.env.MemoryBudget = memlimit.NewGuard(memlimit.GuardConfig{
 		Limit:            uint64(limit),
 		FrameAndTxBudget: budget,
@@ -95,15 +102,15 @@ func (r *Registry) LimitMemory(limit config.Size) *memlimit.Guard {
 
 // memoryPauseLogger logs when publishers are paused and resumed because of memory_limit, at a limited rate.
 type memoryPauseLogger struct {
-	log                   *slog.Logger
-	lastLoggedAt          time.Time // when the start of a pause was last logged
-	pauseStart            time.Time // when the current pause began; zero if its start was not logged
-	memoryExhaustedLogged bool      // "memory.exhausted" has already been logged during this pause
+	log          *slog.Logger
+	lastLoggedAt time.Time    // when the start of a pause was last logged
+	pauseStart   time.Time    // when the current pause began; zero if its start was not logged
+	isExhausted  *atomic.Bool // "memory.exhausted" has already been logged during this pause
 }
 
 func (l *memoryPauseLogger) logPauseChange(paused bool, usedBytes uint64, frameAndTxBytes int) {
 	now := time.Now()
-	l.memoryExhaustedLogged = false
+	l.isExhausted.Store(false)
 	switch {
 	case paused && now.Sub(l.lastLoggedAt) >= minPauseLogInterval:
 		l.lastLoggedAt, l.pauseStart = now, now
@@ -117,13 +124,17 @@ func (l *memoryPauseLogger) logPauseChange(paused bool, usedBytes uint64, frameA
 
 // logMemoryExhausted logs, once per pause, that closing connections cannot free any memory.
 func (l *memoryPauseLogger) logMemoryExhausted() {
-	if !l.memoryExhaustedLogged {
-		l.memoryExhaustedLogged = true
-		l.log.Error("memory.exhausted", "hint",
-			"publishers are paused, and closing connections would not free memory; "+
-				"the usual cause is many queues with a backlog, because the embedded NATS server loads their files into memory; "+
-				"raise memory_limit, or reduce the number of such queues, or of connections if there are thousands")
+	if !l.isExhausted.Swap(true) {
+		l.log.Error("memory.exhausted", "hint", memoryExhaustedHint)
 	}
+}
+
+// MemoryWarnings returns the texts of the current warnings of the kind warning.MemoryExhausted, by key.
+func (r *Registry) MemoryWarnings() map[string]string {
+	if !r.isMemoryExhausted.Load() {
+		return nil
+	}
+	return map[string]string{"memory_limit": memoryExhaustedHint}
 }
 
 // pickLargestConns picks connections in descending order of sizeOf, until their sizes add up to targetBytes. It returns

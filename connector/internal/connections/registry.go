@@ -36,6 +36,8 @@ type Registry struct {
 	wg               sync.WaitGroup                  // waits for the last goroutine of each connection
 	rejectedByReason [numRejectReasons]atomic.Uint64 // refused connections, by reason
 
+	isMemoryExhausted atomic.Bool // publishers are paused, and closing connections has not helped
+
 	// mu guards the fields below. Code that needs both mu and a connection's mutex must lock mu first.
 	mu                  sync.Mutex
 	conns               map[*session.Conn]*connEntry

@@ -59,6 +59,7 @@ var faults = []fault{
 	{name: "power-cut-all", row: "All nodes crash or lose power.", run: (*scenario).powerCutAll, only: embeddedCluster, needsDisks: true},
 	{name: "power-cut-between-partitions", row: "A node loses power.", run: (*scenario).powerCutBetweenPartitions, only: embeddedCluster, needsDisks: true},
 	{name: "full-durable-store", run: (*scenario).fullDurableStore, only: embeddedCluster | singleFsync, rejectsSends: true},
+	{name: "pinned-durable-store", run: (*scenario).pinnedDurableStore, only: embeddedCluster | single, rejectsSends: true},
 	{name: "kill-each", run: (*scenario).killEach, only: external},
 	{name: "stop-nats", run: (*scenario).stopNATS, only: external, keepsClients: true},
 	{name: "kill-nats", run: (*scenario).killNATS, only: external, keepsClients: true},

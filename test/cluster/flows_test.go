@@ -6,6 +6,7 @@ import (
 	"strconv"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/natstomp/natstomp/router"
@@ -42,6 +43,8 @@ type flow struct {
 	hasDedupID bool
 	// usesGateway makes the producer a NATS client. See gatewayFlow.
 	usesGateway bool
+	// hasEnded is set only for a flow with pins, and stops its producer. See pinFlow.
+	hasEnded *atomic.Bool
 	// forwarder consumes from the flow's destination, and passes the messages on to the outputs. It may be nil.
 	forwarder *output
 	outputs   []*output
@@ -84,6 +87,8 @@ type output struct {
 	// arguments are further headers of every SUBSCRIBE. See retryFlow for retryQueue.
 	arguments  []string
 	retryQueue *output
+	// pinFlow, if not nil, is the flow whose pins the consumers leave unacked, so that they are moved and redriven.
+	pinFlow *flow
 	// createOnce lets several flows share the output.
 	createOnce sync.Once
 
@@ -252,6 +257,9 @@ func (f *flow) frames(number int) (frames []stompclient.Frame) {
 	// Some messages have no group, and so never wait for those of a failed node.
 	if f.hasGroups && number%11 != 0 {
 		headers = append(headers, "JMSXGroupID", strconv.Itoa(group), "priority", strconv.Itoa(number%7))
+	}
+	if f.hasEnded != nil && number%pinInterval == 1 {
+		headers = append(headers, "pin", "true")
 	}
 	if f.hasDelays {
 		headers = append(headers, "x-delay", fmt.Sprint(f.delay(number).Milliseconds()))

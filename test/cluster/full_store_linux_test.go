@@ -14,15 +14,10 @@ import (
 // fullDurableStore lets a forgotten subscription fill the store of durable subscriptions, kills a node, and then runs
 // the command that "natstomp status" suggests. The other faults run with the default limit.
 func (s *scenario) fullDurableStore(node int) {
-	restartWith := func(config string) {
-		rig.ReplaceFile(s.t, s.configFile, config)
-		must(s.t, s.nodes[node].Stop())
-		s.restart(s.t, node)
-	}
 	command := func(args ...string) (string, error) {
 		return s.nodes[node].Command(append(args, "--admin-url", "http://"+s.nodes[node].AdminAddr)...)
 	}
-	restartWith("store: {max_bytes: 32MiB}")
+	s.restartWithConfig(node, "store: {max_bytes: 32MiB}")
 	s.waitUntil(func() error {
 		return s.confirm(node, rig.Subscribe("forgotten", "/topic/forgotten", "durable", "true"))
 	})
@@ -53,7 +48,13 @@ func (s *scenario) fullDurableStore(node int) {
 		s.waitUntil(func() error { return s.confirm(node, rig.Send("/topic/forgotten", make([]byte, 2<<20))) })
 		s.waitForReceipts()
 	}
-	restartWith("")
+	s.restartWithConfig(node, "")
+}
+
+func (s *scenario) restartWithConfig(node int, config string) {
+	rig.ReplaceFile(s.t, s.configFile, config)
+	must(s.t, s.nodes[node].Stop())
+	s.restart(s.t, node)
 }
 
 // sendUntilFull returns nil if the store rejects one of the next 80 messages. At 512 KiB each, they exceed its limit.

@@ -350,7 +350,7 @@ func (h *history) judge(m *message, o *output, deliveries []*delivery) string {
 		return "delayed messages that came early"
 	case unflaggedCount > 1+m.flow.repeats:
 		return "duplicates without redelivered:true"
-	case len(sequences) > 1+m.flow.repeats && !mayBeRecovered:
+	case len(sequences) > 1+m.flow.repeats && !mayBeRecovered && o.pinFlow == nil: // A redrive stores a pin again.
 		return "messages stored twice"
 	case len(deliveries) > 0 && len(o.consumers) == 0 && wasPurged:
 		return "purged messages that came back"

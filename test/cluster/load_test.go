@@ -277,7 +277,7 @@ func (p *producer) produce(c *client) {
 	for {
 		select {
 		case <-ticker.C:
-			if len(p.unconfirmed) < maxUnconfirmed {
+			if len(p.unconfirmed) < maxUnconfirmed && (p.flow.hasEnded == nil || !p.flow.hasEnded.Load()) {
 				sendNext()
 			}
 		case f, ok := <-frames:
@@ -344,7 +344,12 @@ func (c *consumer) consume() {
 }
 
 func (c *consumer) respondToDueMessages() {
-	isDue := func(m heldMessage) bool { return !m.dueAt.After(time.Now()) || c.isFinishing.Load() }
+	isDue := func(m heldMessage) bool {
+		if f := c.output.pinFlow; f != nil && m.frame.Get("pin") != "" {
+			return f.hasEnded.Load()
+		}
+		return !m.dueAt.After(time.Now()) || c.isFinishing.Load()
+	}
 	if c.output.isCumulative {
 		if len(c.held) > 0 && isDue(c.held[0]) && rand.IntN(3) == 0 {
 			c.respond(c.held...)
@@ -363,7 +368,7 @@ func (c *consumer) respondToDueMessages() {
 
 func (c *consumer) receive(f stompclient.Frame) {
 	m := heldMessage{frame: f, delivery: c.recordDelivery(c.output.outputOf(f), c.client, f)}
-	if c.selector != "" && c.selector != "parity = '"+f.Get("parity")+"'" {
+	if strings.HasPrefix(c.selector, "parity") && c.selector != "parity = '"+f.Get("parity")+"'" {
 		c.recordUnexpected(c.output.String()+" with "+c.selector, f)
 	}
 	// A forwarder often holds a redelivered message, because its previous consumer may still commit it.

@@ -10,7 +10,7 @@ func (h *history) checkStoredOrder() error {
 	found := findings{}
 	h.update(func() {
 		for _, f := range h.flows {
-			if f.isTransaction || f.forwarder != nil || f.repeats > 0 {
+			if f.isTransaction || f.forwarder != nil || f.repeats > 0 || f.hasEnded != nil {
 				continue
 			}
 			previous := map[*output]*delivery{}

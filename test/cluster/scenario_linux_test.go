@@ -65,7 +65,7 @@ func TestFaults(t *testing.T) {
 		{"cluster", embeddedCluster, ""},
 		{"external", externalCluster, "kill-topic-leader"},
 		{"one-nats-server", externalServer, ""},
-		{"single", singleFsync, threeKills},
+		{"single", singleFsync, threeKills + ",pinned-durable-store"},
 		{"durability-os", singleOS, threeKills},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
@@ -102,6 +102,9 @@ type scenario struct {
 	lateQueues  []*output
 	pausedQueue string          // the queue that is paused during the current fault
 	pauses      []time.Duration // the longest pause of a producer during each fault
+	// pinQueues are the dead-letter queues of the pin flows, from which redrivenCount messages have returned.
+	pinQueues     []string
+	redrivenCount int
 }
 
 func (s *scenario) start() {
@@ -330,7 +333,8 @@ func (s *scenario) finish() {
 		s.check(s.checkGroups())
 	}
 	slices.Sort(s.pauses)
-	s.logf("%d faults, %s; pauses: median %v, longest %v", len(s.pauses), s.summary(), s.pauses[len(s.pauses)/2], slices.Max(s.pauses))
+	s.logf("%d faults, %s, %d redriven pins; pauses: median %v, longest %v",
+		len(s.pauses), s.summary(), s.redrivenCount, s.pauses[len(s.pauses)/2], slices.Max(s.pauses))
 }
 
 func (s *scenario) waitForCreators() {
@@ -359,6 +363,7 @@ func (s *scenario) drain(isIncluded func(*output) bool) {
 	}
 	var err error
 	for progressAt, previous := time.Now(), ""; time.Since(progressAt) < maxStall; time.Sleep(time.Second) {
+		s.redrivePins()
 		if err = s.checkComplete(isIncluded); err == nil {
 			err = s.withJetStream(0, func(js jetstream.JetStream) error { return checkBacklogCount(js, wantBacklogCount) })
 		}

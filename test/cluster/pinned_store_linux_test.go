@@ -1,0 +1,90 @@
+package cluster_test
+
+import (
+	"encoding/json"
+	"fmt"
+	"net/http"
+	"strconv"
+	"time"
+
+	"github.com/natstomp/natstomp/connector/adminapi"
+	"github.com/natstomp/natstomp/test/fixture/rig"
+	"github.com/natstomp/natstomp/test/fixture/tier"
+)
+
+// pinnedDurableStore adds a flow whose pins fill the store of durable subscriptions. It kills a node while that moves
+// the pins to their dead-letter queues, and again while it redrives them. In a cluster, the leaders then change during
+// further moves.
+func (s *scenario) pinnedDurableStore(node int) {
+	s.restartWithConfig(node, "store: {max_bytes: "+tier.Pick("8MiB", "32MiB")+"}")
+	f := pinFlow(len(s.pinQueues), tier.Pick(8<<10, 32<<10))
+	queues := []string{hr.Channel("dlq.Consumer.a.VirtualTopic." + f.name), hr.Channel("dlq.VirtualTopic." + f.name)}
+	s.pinQueues = append(s.pinQueues, queues...)
+	s.addFlow(f)
+
+	s.killAndStart(s.waitForPinMove())
+	s.waitForReceipts()
+	for _, queue := range queues {
+		s.waitUntil(func() error {
+			count := redrive(s.nodes[node].AdminAddr, queue)
+			if s.redrivenCount += count; count == 0 {
+				return fmt.Errorf("%s has no dead letters", queue)
+			}
+			return nil
+		})
+	}
+
+	mover := s.waitForPinMove()
+	if s.is(embeddedCluster) {
+		s.movedLeaders(mover)
+	}
+	address, movedCount := s.nodes[mover].AdminAddr, make(chan int)
+	go func() { movedCount <- redrive(address, queues[0]) + redrive(address, queues[1]) }()
+	s.sleep(0, 50*time.Millisecond)
+	s.killAndStart(mover)
+	s.redrivenCount += <-movedCount
+
+	f.hasEnded.Store(true)
+	s.waitForReceipts()
+	s.restartWithConfig(node, "")
+	s.startConsumer(f.outputs[0], nil)
+	s.redrivePins()
+}
+
+// waitForPinMove returns a node as soon as it has moved another pin. Its next moves follow at once.
+func (s *scenario) waitForPinMove() int {
+	counts := map[int]int{}
+	for start := time.Now(); time.Since(start) < maxStall; time.Sleep(10 * time.Millisecond) {
+		for node, server := range s.nodes {
+			count, err := strconv.Atoi(rig.Metric(s.t, server.AdminAddr, `natstomp_dead_letters_total{reason="store_full"}`))
+			must(s.t, err)
+			if previous, ok := counts[node]; ok && count > previous {
+				s.logf("%s has moved %d pins since its start", s.nodeName(node), count)
+				return node
+			}
+			counts[node] = count
+		}
+	}
+	s.t.Fatalf("%s no pin was moved for %v", clock(time.Now()), maxStall)
+	return 0
+}
+
+// redrivePins tries once to redrive all pins. The recovery of a move can add one at any time.
+func (s *scenario) redrivePins() {
+	for _, queue := range s.pinQueues {
+		s.redrivenCount += redrive(s.nodes[0].AdminAddr, queue)
+	}
+}
+
+// redrive returns the number of moved messages, or 0 if the request fails.
+func redrive(adminAddress, queue string) int {
+	client := http.Client{Transport: &http.Transport{DisableKeepAlives: true}}
+	response, err := client.Post("http://"+adminAddress+"/api/v1/queues/"+queue+"/redrive", "application/json", nil)
+	if err != nil {
+		return 0
+	}
+	defer response.Body.Close()
+	var result adminapi.RedriveResult
+	_ = json.NewDecoder(response.Body).Decode(&result) // An error response has no count.
+	return result.MovedCount
+}

@@ -3,6 +3,7 @@ package messaging_test
 import (
 	"fmt"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 
@@ -41,7 +42,8 @@ func (s *scenario) connect(host string, headers ...string) *peer {
 			if err != nil {
 				return
 			} else if f.Command == "MESSAGE" {
-				s.deliveries <- delivery{f.Body, address{host, queueNameOf(f.Get("destination"))}, p.backlog, time.Now()}
+				sequence, _ := strconv.ParseUint(f.Get("x-seq"), 10, 64)
+				s.deliveries <- delivery{f.Body, address{host, queueNameOf(f.Get("destination"))}, p.backlog, time.Now(), sequence}
 				p.messages <- f
 			} else {
 				p.replies <- f
@@ -159,8 +161,7 @@ func (s *scenario) sendToTopic() {
 
 func (s *scenario) noteTopicSend(m *trackedMessage) {
 	for _, b := range s.backlogs {
-		matches := matchesName(b.topic, m.destination.name) || b.topic == m.destination.name+".>"
-		if b.exists && b.host == m.destination.host && matches && (b.color == "" || b.color == m.color) {
+		if b.exists && b.covers(m.destination) && (b.color == "" || b.color == m.color) {
 			m.owedTo[b] = true
 		}
 	}

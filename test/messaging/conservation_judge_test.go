@@ -41,7 +41,9 @@ func (l *ledger) judge() {
 	a := &audit{ledger: l, current: l.readStreams()}
 	a.noteNewQueues()
 	present, arrived := a.noteArrivals()
+	a.notePins()
 	a.traceMessages(present, arrived)
+	a.noteReturns(present)
 	a.checkOperatorRequest(present)
 	a.checkCopies(present)
 	a.checkDeliveries()
@@ -103,6 +105,8 @@ func (a *audit) checkDeliveries() {
 			a.failf(m.id, "was delivered from the paused queue %s", d.queue)
 		case !removedAt.IsZero() && d.at.After(removedAt):
 			a.failf(m.id, "was delivered after it had been acked or discarded")
+		case d.backlog != nil && d.backlog != m.nackedIn && slices.Contains(m.redrivenSequences, d.sequence):
+			a.failf(m.id, "was redriven to %s, but delivered to %s", m.nackedIn.address, d.backlog.address)
 		case m.delay > 0:
 			a.record("delivered after a delay", m.id)
 		}
@@ -242,6 +246,9 @@ func (a *audit) traceMessages(present, arrived []*stay) {
 			}
 			for _, settings := range a.inForce {
 				a.traceInto([]string{cmp.Or(b.target, settings.sharedTarget(), fallback), fallback}, m, a.auditedAt)
+				if b.target != "" && a.mayBePin(m, b) {
+					a.traceInto([]string{cmp.Or(settings.sharedTarget(), fallback)}, m, a.auditedAt)
+				}
 			}
 		}
 	}
@@ -288,7 +295,11 @@ func (s *stay) isExplainedBy(possible *stay) bool {
 func (a *audit) checkArrival(s *stay) {
 	event := "stored"
 	if previous := findStay(a.possible, s.trackedMessage); s.owedTo[s.nackedIn] {
-		event, s.isOwed = "moved from a subscription", true
+		if event, s.isOwed = "moved from a subscription", true; s.isPin {
+			if event = "moved as a pin"; !a.mayBePin(s.trackedMessage, s.nackedIn) {
+				a.failf(s.id, "was moved from the backlog of %s", s.nackedIn.address)
+			}
+		}
 		delete(s.owedTo, s.nackedIn)
 	} else if s.movedFrom != nil && s.movedFrom.origin == s.queue.name {
 		event = "redriven"
@@ -382,7 +393,8 @@ func (a *audit) checkBacklogs() {
 	for _, m := range a.messages {
 		isPast := func(ttl time.Duration) bool { return ttl > 0 && isDue(m.sentAt.Add(ttl).Truncate(time.Millisecond)) }
 		for b := range m.owedTo {
-			if isPast(m.expiration) || isPast(a.inForce[0].durableAge) || isPast(a.settings.durableAge) {
+			hasExpired := b == m.nackedIn && m.redrivenSequences != nil && isDue(m.redrivenExpiresAt)
+			if hasExpired || isPast(m.expiration) || isPast(a.inForce[0].durableAge) || isPast(a.settings.durableAge) {
 				a.record("expired in a subscription", m.id, b.address)
 				delete(m.owedTo, b)
 			} else if findStay(a.topics.stays, m) == nil {

@@ -32,21 +32,26 @@ type trackedMessage struct {
 	namesTarget  bool              // The SEND had x-dead-letter-routing-key.
 	isOwed       bool              // Some queue must have the message.
 	owedTo       map[*backlog]bool // These subscriptions must have the message.
-	// nackedIn is the only subscription that may nack the message, because two dead letters would look the same.
+	// nackedIn is the only subscription that may dead-letter the message, because two dead letters would look the same.
 	nackedIn *backlog
 	// removedFrom says when the message was acked or discarded in a subscription.
 	removedFrom   map[*backlog]time.Time
 	isUncommitted bool // Its transaction is open, or has ended without a RECEIPT for COMMIT.
+	// redrivenSequences are those of the copies that a redrive has stored for nackedIn. The last may expire at
+	// redrivenExpiresAt.
+	redrivenSequences []uint64
+	redrivenExpiresAt time.Time
 }
 
 func (m *trackedMessage) dueAt() time.Time { return m.sentAt.Add(m.delay).Truncate(time.Millisecond) }
 
 // delivery is a MESSAGE that has reached a consumer.
 type delivery struct {
-	body    []byte
-	queue   address
-	backlog *backlog // nil for an ordinary queue
-	at      time.Time
+	body     []byte
+	queue    address
+	backlog  *backlog // nil for an ordinary queue
+	at       time.Time
+	sequence uint64
 }
 
 // stay is the time that a message spends in one queue.
@@ -56,6 +61,7 @@ type stay struct {
 	sequence             uint64    // 0 if the ledger has not seen the message there
 	storedAt             time.Time // If sequence is 0, this is the earliest possible time.
 	isDeadLetter         bool
+	isPin                bool      // It is a dead letter with the reason store_full.
 	origin               string    // the queue in which a dead letter has failed; empty for that of a subscription
 	movedFrom            *stay     // set if an operator has moved the message here
 	expiresAt            time.Time // the expiry that the message keeps if an operator moves it
@@ -87,6 +93,11 @@ type backlog struct {
 
 func (b *backlog) isVirtual() bool { return strings.HasPrefix(b.name, "Consumer.") }
 
+// covers reports whether the topic of b matches that of a message.
+func (b *backlog) covers(topic address) bool {
+	return b.host == topic.host && (matchesName(b.topic, topic.name) || b.topic == topic.name+".>")
+}
+
 // ledger records what clients and settings have asked for, and where each message is.
 type ledger struct {
 	t         *testing.T
@@ -101,12 +112,13 @@ type ledger struct {
 	history   []string
 
 	// These fields describe the time since the last audit.
-	auditedAt  time.Time
-	inForce    []serverSettings // After a restart, it has the old and the new settings.
-	sent       []*stay
-	declared   map[address]queueOptions
-	operator   operatorRequest
-	deliveries chan delivery
+	auditedAt         time.Time
+	inForce           []serverSettings // After a restart, it has the old and the new settings.
+	sent              []*stay
+	declared          map[address]queueOptions
+	operator          operatorRequest
+	deliveries        chan delivery
+	lastTopicSequence uint64 // of topics at the last audit
 }
 
 // record adds a line to the history, and counts its event.
@@ -199,6 +211,7 @@ func (l *ledger) readStream(info *jetstream.StreamInfo, a address, q storedQueue
 		if m := l.messageOf(stored.Data); m != nil {
 			from := stored.Header.Get("Nats-Stomp-Dead-From")
 			s := &stay{trackedMessage: m, queue: a, sequence: sequence, storedAt: stored.Time, isDeadLetter: from != ""}
+			s.isPin = stored.Header.Get("Nats-Stomp-Dead-Reason") == "store_full"
 			if strings.HasPrefix(from, "/queue/") && !strings.Contains(from, "Consumer") {
 				s.origin = strings.TrimPrefix(queueNameOf(from), "@"+a.host+".")
 			}

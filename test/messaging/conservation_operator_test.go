@@ -17,6 +17,7 @@ type operatorRequest struct {
 	deletes      func(*stay) bool
 	movesTo      func(*stay) string // returns the name of the new queue, or "" if the message must not move
 	deletedQueue address
+	redriven     address // the queue that a redrive has named
 	mustLeave    []*stay // The response says that these have left their queue.
 }
 
@@ -130,12 +131,18 @@ func (s *scenario) redrive(queue address) {
 		mayBeHeld := !dlq.consumedAt.Before(other.storedAt) // A redrive skips such a message without counting it.
 		return mayBeHeld || other.origin != queue.name || s.settings.isDeadLetterQueue(queue.name)
 	})
-	s.requestMove(queue.path()+"/redrive", adminapi.MoveRequest{}, own, func(other *stay) string {
-		if other.queue == queue || (address{other.queue.host, other.origin}) == queue {
-			return other.origin
+	s.requestMove(queue.path()+"/redrive", adminapi.MoveRequest{}, own, redriveTargets(queue))
+	s.operator.redriven = queue
+}
+
+// redriveTargets returns the operatorRequest.movesTo for a redrive that names queue.
+func redriveTargets(queue address) func(*stay) string {
+	return func(s *stay) string {
+		if s.queue == queue || (address{s.queue.host, s.origin}) == queue {
+			return s.origin
 		}
 		return ""
-	})
+	}
 }
 
 // requestMove sends a move or a redrive. Unless the response admits that messages have stayed, all of selected must

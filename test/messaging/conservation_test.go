@@ -43,6 +43,7 @@ var conservationEvents = []string{
 	"refused with store.max_bytes", "ack held", "committed to a queue", "committed to a subscription", "ACK committed",
 	"NACK committed", "ABORT", "COMMIT refused", "closed in a transaction", "delivered after a delay",
 	"moved by an operator", "redriven", "deleted by an operator", "paused", "subscription purged",
+	"moved as a pin", "redriven to a subscription",
 }
 
 // TestConservation checks that the server deletes a receipted message only if someone has asked for that, and
@@ -115,7 +116,7 @@ func (s *scenario) run() {
 		slices.Repeat([]func(){s.sendToQueue, s.work}, 5),
 		slices.Repeat([]func(){s.sendToTopic, s.joinQueue, s.leave, s.wait, s.transact, s.operate}, 3),
 		slices.Repeat([]func(){s.joinBacklog, s.createQueue}, 2),
-		[]func(){s.discardBacklog, s.endTransaction, s.operateOnBacklog},
+		[]func(){s.discardBacklog, s.endTransaction, s.operateOnBacklog, s.passBesidePin},
 	)
 	isMissing := func(event string) bool { return s.counts[event] == 0 }
 	for round := 0; round < minRounds || s.seed%100 == 1 && slices.ContainsFunc(conservationEvents, isMissing); round++ {

@@ -22,7 +22,9 @@ func TestRedriveNeedsWriteOnTopic(t *testing.T) {
 	s := startConsoleServer(t, policy, nil)
 	svc := s.connect("svc")
 	rejectMessage(svc, "/queue/a", "dead")
-	for topic, destination := range map[string]string{"/topic/a": "/topic/a", "/topic-store/a": "/topic-store/a", "/topic/VirtualTopic.b": "/queue/" + virtualQueue} {
+	for topic, destination := range map[string]string{
+		"/topic/a": "/topic/a", "/topic-store/a": "/topic-store/a", "/topic/VirtualTopic.b": "/queue/" + virtualQueue,
+	} {
 		svc.Subscribe(topic, destination, "durable", "true", "ack", "client-individual")
 		svc.Publish(topic, "dead")
 		svc.SendWithReceipt("NACK", "id", svc.ExpectMessage("dead").Get("ack"), "requeue", "false")

@@ -28,6 +28,7 @@ func (m *Manager) watchLosses() {
 		for _, name := range m.streamNames {
 			previous[name] = m.reportLosses(name, previous[name])
 		}
+		m.reportStranded(previous)
 		m.cfg.Streams.Sleep(min(100*time.Since(start), time.Minute)) // Ask a busy server less often.
 	}
 }

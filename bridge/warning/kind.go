@@ -32,6 +32,9 @@ const (
 	// SubscriptionBehind means that a durable subscription has recently fallen behind the retention of its topic, or
 	// has had messages dead-lettered because the store was full. The key is its ID.
 	SubscriptionBehind Kind = "subscription_behind"
+	// StrandedSubscription means that a durable subscription has a backlog, and that its client seems to have returned
+	// with another identity. The key is its ID.
+	StrandedSubscription Kind = "stranded_subscription"
 	// QueuesNearlyFull means that all queues together use at least 80% of queues.max_total_bytes. The key is the name
 	// of that setting.
 	QueuesNearlyFull Kind = "queues_nearly_full"
@@ -70,6 +73,6 @@ var kinds = []Kind{
 	OverlappingStream, BrokenBinding,
 	WaitingTransaction,
 	WeakDurability, OfflineStream, UnreachableMessages, LostStream, DamagedFile,
-	DurableStoreFull, SubscriptionBehind, QueuesNearlyFull, MemoryExhausted,
+	DurableStoreFull, SubscriptionBehind, StrandedSubscription, QueuesNearlyFull, MemoryExhausted,
 	NoQuorum, MissingNode, LaggingReplicas, DifferentReplicas, DifferentSettings,
 }

@@ -47,7 +47,7 @@ func (d Directory) Create(ctx context.Context, w io.Writer) (err error) {
 	log := slog.New(slog.DiscardHandler)
 	b, err := broker.Start(ctx, broker.Config{
 		Embedded: config.EmbeddedNATS{StoreDir: dir, Listen: "off", Durability: config.DurabilityOS}, PublishTimeout: time.Minute,
-	}, broker.Options{Logger: log, MaxPayload: maxEntryBytes})
+	}, broker.Options{Logger: log, MaxPayload: maxEntryBytes, Cluster: config.Cluster{AllowDamagedData: true}})
 	if err != nil {
 		return err
 	}
@@ -58,6 +58,13 @@ func (d Directory) Create(ctx context.Context, w io.Writer) (err error) {
 	}
 	if damage != "" && !d.AllowDamage {
 		return fmt.Errorf("%s; to save the remaining messages, add --cluster-allow-damaged-data", damage)
+	}
+	for _, damage := range b.DamagedFiles {
+		if damage.IsUnloaded() { // Remove it from the copy, so that the other streams can be saved.
+			if err := os.RemoveAll(damage.Path); err != nil {
+				return err
+			}
+		}
 	}
 	br := bridge.New(bridge.Config{Broker: b, Router: r, Logger: log})
 	defer br.Streams.Stop()

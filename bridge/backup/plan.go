@@ -36,8 +36,8 @@ type plannedStream struct {
 	hasNewSubject bool
 	// state describes the messages and consumers that are restored.
 	state server.StreamState
-	// expiringConsumerCount counts the consumers that JetStream deletes when they are unused, even during the restore.
-	expiringConsumerCount int
+	// expiringConsumers names the consumers that JetStream deletes when they are unused, even during the restore.
+	expiringConsumers []string
 	// isStarted is true once JetStream may have created the stream for this restore.
 	isStarted bool
 }
@@ -87,7 +87,7 @@ func (r *restoration) checkSnapshot(ctx context.Context, s *plannedStream, entry
 	}
 	for c := range snapshot.consumers() {
 		if s.state.Consumers++; c.InactiveThreshold > 0 {
-			s.expiringConsumerCount++
+			s.expiringConsumers = append(s.expiringConsumers, c.Durable)
 		}
 	}
 	if s.kind != topicStream && s.state.Consumers > 0 {

@@ -11,6 +11,7 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/natstomp/natstomp/bridge/broker"
+	"github.com/natstomp/natstomp/bridge/internal/nodestore"
 	"github.com/natstomp/natstomp/bridge/stream"
 )
 
@@ -158,6 +159,11 @@ func (r *restoration) activateStreams(ctx context.Context) error {
 		if s.kind != topicStream {
 			return nil
 		}
+		for _, name := range s.expiringConsumers {
+			if !r.cfg.Broker.IsShared() { // A missing record matters only after a crash during the expiry.
+				_ = nodestore.RecordDeletion(r.cfg.Broker.StoreDir(), s.config.Name, name, nodestore.Expiring)
+			}
+		}
 		// A node may have removed subjects as unused, because the stream's consumers appear later than the stream.
 		if err := r.updateStream(s.config); err != nil {
 			return fmt.Errorf("updating stream %s: %w", s.config.Name, err)
@@ -210,7 +216,7 @@ func (r *restoration) checkReplicated(ctx context.Context, s *plannedStream) err
 	if s.state.Consumers == 0 {
 		return nil
 	}
-	missingCount, consumers := s.state.Consumers-s.expiringConsumerCount, handle.ListConsumers(ctx)
+	missingCount, consumers := s.state.Consumers-len(s.expiringConsumers), handle.ListConsumers(ctx)
 	for info := range consumers.Info() {
 		if info.Config.Durable != "" && info.Config.InactiveThreshold == 0 && isCurrent(info.Cluster) {
 			missingCount--

@@ -66,8 +66,8 @@ type Broker struct {
 	// StoreGaps lists, by stream and in ascending order, the sequences just before which a power cut may have lost
 	// messages. It is set at startup, and only after an unclean stop of a single node. See fsync.FindGaps.
 	StoreGaps map[string][]uint64
-	// DamagedFiles lists the damaged files that Start has found in the store directory, at most one for each stream or
-	// Raft group.
+	// DamagedFiles lists the damaged files that Start has found in the store directory, at most one for each stream,
+	// durable subscription or Raft group.
 	DamagedFiles []nodestore.Damage
 	// UncheckedGroups lists the Raft groups of a cluster node that has started after a crash. Only a comparison with
 	// the other nodes can show whether they lack a file. See RecordComparison.
@@ -128,6 +128,9 @@ func Start(ctx context.Context, cfg Config, o Options) (*Broker, error) {
 	if err == nil {
 		err = b.connectEmbedded(opts)
 	}
+	if err == nil && !b.IsCluster() {
+		err = b.checkLoaded(ctx, o.Cluster)
+	}
 	if err != nil {
 		// A broker that failed to start has stored no data, so a shutdown error can be ignored.
 		_, _ = b.shutdown(startTimeout)
@@ -180,6 +183,9 @@ func (b *Broker) connectEmbedded(serverOpts *server.Options) error {
 			b.syncer.ForgetStream(stream)
 		}
 	})
+	if !b.IsCluster() {
+		b.JS = deletionRecorder{b.JS, b.storeDir}
+	}
 	if err != nil || !b.IsCluster() {
 		return err
 	}

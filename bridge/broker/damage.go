@@ -32,6 +32,9 @@ func (b *Broker) checkFiles(ctx context.Context, cluster config.Cluster, checked
 		return err
 	}
 	b.log.Debug("checked the data directory", "duration", time.Since(startedAt).String())
+	if err := b.refuseDamagedSubscriptions(cluster); err != nil {
+		return err
+	}
 	if !cluster.Enabled() || cluster.AllowDamagedData {
 		return errors.Join(nodestore.ForgetLoss(b.storeDir), nodestore.RemoveFileList(b.storeDir))
 	}
@@ -46,6 +49,32 @@ func (b *Broker) checkFiles(ctx context.Context, cluster config.Cluster, checked
 		b.log.Error("found another damaged file", "text", d.String())
 	}
 	return b.newDamageError(b.DamagedFiles[0].String())
+}
+
+// checkLoaded adds the streams and durable subscriptions that the server of a single node has ignored to
+// b.DamagedFiles.
+func (b *Broker) checkLoaded(ctx context.Context, cluster config.Cluster) error {
+	ctx, cancel := context.WithTimeout(ctx, ListTimeout)
+	defer cancel()
+	streams, err := b.listNames(ctx, "STREAM.NAMES", map[string]any{})
+	if err != nil {
+		return fmt.Errorf("listing streams: %w", err)
+	}
+	damage, err := nodestore.FindUnloaded(b.storeDir, streams, func(stream string) ([]string, error) { return b.ConsumerNames(ctx, stream) })
+	b.DamagedFiles = append(b.DamagedFiles, damage...)
+	return errors.Join(err, b.refuseDamagedSubscriptions(cluster))
+}
+
+// refuseDamagedSubscriptions returns an error that names each damaged durable subscription. A node that ran without
+// such a subscription would delete its backlog, and would not store new messages for it.
+func (b *Broker) refuseDamagedSubscriptions(cluster config.Cluster) (err error) {
+	for _, d := range b.DamagedFiles {
+		if d.HasSubscription && !cluster.AllowDamagedData {
+			err = errors.Join(err, fmt.Errorf("%s; it holds a durable subscription, so put the original files back, or give up "+
+				"the backlog by removing the directory and starting once with --cluster-allow-damaged-data", d))
+		}
+	}
+	return err
 }
 
 func (b *Broker) newDamageError(damage string) error {

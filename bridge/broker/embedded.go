@@ -76,6 +76,9 @@ func (b *Broker) prepareEmbedded(ctx context.Context, o Options) (*server.Option
 	if err = b.checkPortsAreFree(); err == nil {
 		err = b.checkFiles(ctx, o.Cluster, &checkedBytes)
 	}
+	if err == nil && !b.IsCluster() && isVerifiedVersion(server.VERSION) { // Another version may have other files.
+		err = errors.Join(nodestore.RemoveLeftovers(dir, b.log), nodestore.CheckEncryptedConsumers(dir))
+	}
 	if err == nil && b.IsCluster() {
 		err = nodestore.DiscardConsumerStates(dir)
 	} else if err == nil && isVerifiedVersion(server.VERSION) { // Another version may compute other checksums.

@@ -17,7 +17,7 @@ import (
 )
 
 // ConsumerPrefix starts the consumer names of durable subscriptions.
-const ConsumerPrefix = "d_"
+const ConsumerPrefix = nodestore.SubscriptionPrefix
 
 // The keys of the consumer metadata. See package share for the keys of the owner and the identity.
 const (

@@ -1,6 +1,7 @@
 package fsync
 
 import (
+	"cmp"
 	"errors"
 	"io/fs"
 	"os"
@@ -89,7 +90,8 @@ func (d *trackedDir) refreshListing() (wasListedAgain bool, err error) {
 	}
 	d.otherNames = slices.DeleteFunc(slices.Clone(names), d.shouldSync)
 	d.fileNames = slices.DeleteFunc(names, func(name string) bool { return !d.shouldSync(name) })
-	slices.SortFunc(d.fileNames, func(a, b string) int { return blockNumber(a) - blockNumber(b) })
+	// A consumer's meta files come before o.dat, because a position without them counts as damage after a power cut.
+	slices.SortFunc(d.fileNames, func(a, b string) int { return cmp.Or(blockNumber(a)-blockNumber(b), cmp.Compare(a, b)) })
 	infoOfRemainingFiles := make(map[string]os.FileInfo, len(names))
 	for _, name := range d.fileNames {
 		if info := d.infoAtLastSync[name]; info != nil {

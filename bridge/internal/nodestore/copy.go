@@ -19,6 +19,9 @@ func CopyForSingleNode(target, dir string) error {
 	if err := os.CopyFS(filepath.Join(target, "jetstream"), os.DirFS(filepath.Join(dir, "jetstream"))); err != nil {
 		return err
 	}
+	if !exists(filepath.Join(dir, nameFile)) {
+		return nil
+	}
 	// RepairConfigChecksums later updates the checksums.
 	return filepath.WalkDir(target, func(path string, entry fs.DirEntry, err error) error {
 		if err != nil || entry.Name() != "meta.inf" {
@@ -37,7 +40,7 @@ func CopyForSingleNode(target, dir string) error {
 func addConsumerState(dir string) error {
 	var consumer struct{ Metadata map[string]string }
 	path := filepath.Join(dir, "o.dat")
-	if filepath.Base(filepath.Dir(dir)) != "obs" || exists(path) || !readDescription(dir, &consumer) {
+	if filepath.Base(filepath.Dir(dir)) != "obs" || exists(path) || !exists(filepath.Join(dir, "meta.sum")) || !readDescription(dir, &consumer) {
 		return nil
 	}
 	seq, _ := strconv.ParseUint(consumer.Metadata[CreatedAfterMetadataKey], 10, 64) // A missing entry gives 0.

@@ -30,7 +30,12 @@ type Damage struct {
 	Path, Reason string
 	// Stream is empty for the journal and for the metadata of a cluster. Queue is set for the stream of a queue.
 	Stream, Queue string
+	// HasSubscription is true if Path is a directory that holds a durable subscription of a single node.
+	HasSubscription bool
 }
+
+// IsUnloaded reports whether Path is a directory that the NATS server has ignored.
+func (d Damage) IsUnloaded() bool { return d.Reason == reasonUnloaded }
 
 // String returns a sentence that names the file and its queue.
 func (d Damage) String() string {
@@ -40,6 +45,9 @@ func (d Damage) String() string {
 	owner := "the cluster's metadata"
 	if d.Stream != "" {
 		owner = DescribeStream(d.Stream, d.Queue)
+	}
+	if d.IsUnloaded() || d.HasSubscription {
+		return fmt.Sprintf("the directory %s of %s is damaged (%s)", d.Path, owner, d.Reason)
 	}
 	return fmt.Sprintf("the file %s of %s is damaged (%s)", d.Path, owner, d.Reason)
 }
@@ -75,13 +83,18 @@ func FindDamage(ctx context.Context, dir string, cluster config.Cluster, checked
 // storeDirs returns the directories of all Raft groups, followed by those of all streams. It omits the directories that
 // the server was still creating or deleting.
 func storeDirs(dir string) []string {
-	dirs := subdirs(filepath.Join(dir, "jetstream", "$SYS", raftDirName))
-	for _, accountDir := range subdirs(filepath.Join(dir, "jetstream")) {
-		dirs = append(dirs, subdirs(filepath.Join(accountDir, "streams"))...)
-	}
+	dirs := append(subdirs(filepath.Join(dir, "jetstream", "$SYS", raftDirName)), allStreamDirs(dir)...)
 	return slices.DeleteFunc(dirs, func(storeDir string) bool {
 		return strings.HasPrefix(filepath.Base(storeDir), ".") || !exists(filepath.Join(storeDir, "meta.inf"))
 	})
+}
+
+// allStreamDirs returns the directories of the streams of all accounts.
+func allStreamDirs(dir string) (dirs []string) {
+	for _, accountDir := range subdirs(filepath.Join(dir, "jetstream")) {
+		dirs = append(dirs, subdirs(filepath.Join(accountDir, "streams"))...)
+	}
+	return dirs
 }
 
 func isRaftGroup(storeDir string) bool { return filepath.Base(filepath.Dir(storeDir)) == raftDirName }
@@ -217,6 +230,8 @@ const (
 	reasonChecksum   = "wrong checksum"
 	reasonIncomplete = "incomplete record"
 	reasonJournal    = "its intact parts were replayed; delete it to end this report"
+	reasonUnloaded   = "NATS cannot load its files"
+	reasonChanged    = "a file was changed or removed after the node stopped"
 )
 
 // blockScan summarizes the blocks of a stream or of a Raft group.

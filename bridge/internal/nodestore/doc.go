@@ -4,4 +4,5 @@
 // Start with name.go, which names the node, and damage.go, which finds the damaged files. blocks.go checks message
 // blocks, and file_list.go notices missing files. replica.go and consumers.go prepare the data of a cluster node,
 // and stream_config.go that of a single node. copy.go turns the former into the latter, for a backup.
+// leftovers.go removes what a crash has left of a creation or deletion, and unloaded.go finds what NATS cannot load.
 package nodestore

@@ -5,6 +5,7 @@ import (
 	"crypto/cipher"
 	"crypto/hmac"
 	"crypto/sha256"
+	"fmt"
 	"os"
 	"path/filepath"
 
@@ -57,4 +58,25 @@ func (e Encryption) canDecrypt(keyFile []byte, owner string) bool {
 		_, err = c.Open(nil, keyFile[:c.NonceSize()], keyFile[c.NonceSize():], nil)
 	}
 	return err == nil
+}
+
+// hasEncryptedDescription reports whether a stream or consumer has a key file, and a description that is long enough to
+// be encrypted.
+func hasEncryptedDescription(dir string) bool {
+	return fileSize(filepath.Join(dir, "meta.key")) >= aesKeyFileSize && fileSize(filepath.Join(dir, "meta.inf")) >= chacha20poly1305.NonceSizeX
+}
+
+// CheckEncryptedConsumers returns an error if an encrypted consumer in the data directory dir has a file that is
+// shorter than its nonce. nats-server 2.15 panics when it reads such a file.
+func CheckEncryptedConsumers(dir string) error {
+	for _, streamDir := range storeDirs(dir) {
+		for _, path := range subdirs(filepath.Join(streamDir, "obs")) {
+			stateSize := fileSize(filepath.Join(path, "o.dat"))
+			isCut := !hasEncryptedDescription(path) || stateSize > 0 && stateSize < chacha20poly1305.NonceSizeX
+			if isCut && exists(filepath.Join(path, "meta.key")) && exists(filepath.Join(path, "meta.inf")) {
+				return fmt.Errorf("the directory %s has a file that is too short; put the original files back, or remove the directory", path)
+			}
+		}
+	}
+	return nil
 }

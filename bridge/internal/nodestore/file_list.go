@@ -9,6 +9,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/natstomp/natstomp/bridge/internal/fsync"
@@ -17,7 +18,8 @@ import (
 const (
 	// fileListPath is the place of the file list in the data directory. The list maps the path of each block and Raft
 	// snapshot to its size, and exists only between a clean stop and the next start. It reveals the damage that no
-	// checksum can: a missing file, and a file that was cut between two records.
+	// checksum can: a missing file, and a file that was cut between two records. On a single node, it also maps the
+	// directory of each durable subscription to its subscriptionChecksum.
 	fileListPath = "jetstream/natstomp-files.json"
 	// lossFile exists in the data directory of a cluster node that lacks messages, and describes them.
 	lossFile = "natstomp-loss"
@@ -42,6 +44,11 @@ func SaveFileList(dir string) error {
 			}
 			if relativePath, err := filepath.Rel(dir, path); err == nil && info.Size() > 0 {
 				sizeByPath[filepath.ToSlash(relativePath)] = info.Size()
+			}
+		}
+		for _, path := range subscriptionDirs(storeDir) {
+			if relativePath, err := filepath.Rel(dir, path); err == nil && !exists(filepath.Join(dir, nameFile)) {
+				sizeByPath[filepath.ToSlash(relativePath)] = subscriptionChecksum(path)
 			}
 		}
 	}
@@ -106,7 +113,11 @@ func (c *checker) checkFileList() {
 	}
 	for _, relativePath := range slices.Sorted(maps.Keys(sizeByPath)) {
 		path, want := filepath.Join(c.dir, relativePath), sizeByPath[relativePath]
-		if info, err := os.Stat(path); errors.Is(err, fs.ErrNotExist) {
+		if streamDir := filepath.Dir(filepath.Dir(path)); strings.HasPrefix(filepath.Base(path), SubscriptionPrefix) {
+			if exists(streamDir) && subscriptionChecksum(path) != want {
+				c.damage = append(c.damage, Damage{Path: path, Reason: reasonChanged, Stream: filepath.Base(streamDir), HasSubscription: true})
+			}
+		} else if info, err := os.Stat(path); errors.Is(err, fs.ErrNotExist) {
 			c.report(path, "it is missing")
 		} else if err == nil && info.Size() < want {
 			c.report(path, fmt.Sprintf("it has %d of %d bytes", info.Size(), want))

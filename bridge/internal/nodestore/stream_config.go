@@ -31,7 +31,7 @@ func RepairConfigChecksums(dir string, log *slog.Logger) error {
 		}
 		var stream struct{ Name string }
 		isReadable := readDescription(streamDir, &stream) && stream.Name == name
-		if !isReadable && !exists(filepath.Join(streamDir, "meta.key")) { // The server verifies an encrypted file.
+		if !isReadable && !hasEncryptedDescription(streamDir) { // The server verifies an encrypted file.
 			continue
 		}
 		if err := fsync.WriteFile(path, []byte(checksum)); err != nil {

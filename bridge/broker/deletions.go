@@ -1,0 +1,45 @@
+package broker
+
+import (
+	"context"
+	"strings"
+
+	"github.com/nats-io/nats.go/jetstream"
+
+	"github.com/natstomp/natstomp/bridge/internal/nodestore"
+)
+
+// deletionRecorder wraps the JetStream API of a single node, and records the deletions of streams and durable
+// subscriptions for nodestore.RemoveLeftovers. It goes on if a record cannot be written, because deletions must work on
+// a full disk. An interrupted deletion then counts as damage.
+type deletionRecorder struct {
+	jetstream.JetStream
+	storeDir string
+}
+
+// DeleteStream implements jetstream.JetStream.
+func (r deletionRecorder) DeleteStream(ctx context.Context, name string) error {
+	_ = nodestore.RecordDeletion(r.storeDir, name, "", nodestore.Requested)
+	return r.JetStream.DeleteStream(ctx, name)
+}
+
+// DeleteConsumer implements jetstream.JetStream.
+func (r deletionRecorder) DeleteConsumer(ctx context.Context, stream, name string) error {
+	if strings.HasPrefix(name, nodestore.SubscriptionPrefix) {
+		_ = nodestore.RecordDeletion(r.storeDir, stream, name, nodestore.Requested)
+	}
+	return r.JetStream.DeleteConsumer(ctx, stream, name)
+}
+
+// CreateConsumer implements jetstream.JetStream.
+func (r deletionRecorder) CreateConsumer(ctx context.Context, stream string, cfg jetstream.ConsumerConfig) (jetstream.Consumer, error) {
+	if strings.HasPrefix(cfg.Durable, nodestore.SubscriptionPrefix) {
+		if err := nodestore.ForgetDeletions(r.storeDir, stream, cfg.Durable); err != nil {
+			return nil, err
+		}
+		if cfg.InactiveThreshold > 0 { // The consumer can expire before CreateConsumer returns.
+			_ = nodestore.RecordDeletion(r.storeDir, stream, cfg.Durable, nodestore.Expiring)
+		}
+	}
+	return r.JetStream.CreateConsumer(ctx, stream, cfg)
+}

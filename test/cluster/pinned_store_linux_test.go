@@ -22,7 +22,7 @@ func (s *scenario) pinnedDurableStore(node int) {
 	s.pinQueues = append(s.pinQueues, queues...)
 	s.addFlow(f)
 
-	s.killAndStart(s.waitForPinMove())
+	s.killAndStart(s.waitForPinMove(f))
 	s.waitForReceipts()
 	for _, queue := range queues {
 		s.waitUntil(func() error {
@@ -34,7 +34,7 @@ func (s *scenario) pinnedDurableStore(node int) {
 		})
 	}
 
-	mover := s.waitForPinMove()
+	mover := s.waitForPinMove(f)
 	if s.is(embeddedCluster) {
 		s.movedLeaders(mover)
 	}
@@ -51,10 +51,11 @@ func (s *scenario) pinnedDurableStore(node int) {
 	s.redrivePins()
 }
 
-// waitForPinMove returns a node as soon as it has moved another pin. Its next moves follow at once.
-func (s *scenario) waitForPinMove() int {
-	counts := map[int]int{}
-	for start := time.Now(); time.Since(start) < maxStall; time.Sleep(10 * time.Millisecond) {
+// waitForPinMove returns a node as soon as it has moved another pin. Its next moves follow at once. The time until
+// then depends on the rate of f, so only a stall of f fails the test.
+func (s *scenario) waitForPinMove(f *flow) int {
+	counts, start := map[int]int{}, time.Now()
+	for ; time.Since(start) < maxStall || s.checkProgress("receipts", s.newestReceipted, time.Now().Add(-maxStall), f) == nil; time.Sleep(50 * time.Millisecond) {
 		for node, server := range s.nodes {
 			count, err := strconv.Atoi(rig.Metric(s.t, server.AdminAddr, `natstomp_dead_letters_total{reason="store_full"}`))
 			must(s.t, err)
@@ -65,7 +66,7 @@ func (s *scenario) waitForPinMove() int {
 			counts[node] = count
 		}
 	}
-	s.t.Fatalf("%s no pin was moved for %v", clock(time.Now()), maxStall)
+	s.t.Fatalf("%s the flow %s has stalled, and no pin was moved", clock(time.Now()), f)
 	return 0
 }
 

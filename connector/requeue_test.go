@@ -22,7 +22,7 @@ func TestSlowConsumerMessagesAreRequeuedImmediately(t *testing.T) {
 			maxMessagesPerWrite    = 256<<10/bodySize + 1 // The most messages that the server writes to a socket in one batch.
 		)
 		srv := startNode(t, func(cfg *connector.Config) {
-			cfg.Limits.Body, cfg.Limits.PendingBytes = 1<<20, 2<<20
+			cfg.Limits.Body, cfg.Limits.PendingBytes, cfg.Limits.OverflowBytes = 1<<20, 2<<20, 0
 			cfg.Limits.WriteStall = time.Hour
 		})
 		producer, slowConsumer, otherConsumer := srv.dial(), srv.dialUnbuffered(), srv.dial()

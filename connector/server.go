@@ -146,8 +146,10 @@ func (s *Server) newSessionEnv() (*session.Env, error) {
 		Dialect:        headers.Dialect(cfg.Headers.Dialect),
 		StoredTopics:   resolve.TopicSubjects(r, cfg.Destinations.StoredTopics),
 		DeclaredQueues: declaredQueues, Router: r, Exchanges: exchanges,
+		OverflowThresholdBytes: cfg.overflowThresholdBytes(),
 	}
 	return session.NewEnv(settings, session.Services{
+		Overflow:  s.newOverflowStore(),
 		Scheduler: share.NewScheduler(connections.MaxDispatchBacklogBytes(cfg.MemoryLimit), s.log),
 
 		Hooks:            cfg.Hooks.toSessionHooks(resolve.OverlapChecker(r, &cfg.Queues)),
@@ -203,6 +205,7 @@ func (s *Server) start(ctx context.Context) error {
 	s.stopping = serverCtx.Done()
 	s.startAuthWatchers(serverCtx)
 	s.startStoreWatcher(serverCtx)
+	s.startOverflow(serverCtx)
 	s.wg.Go(func() { s.watchForFailure(serverCtx) })
 	s.adminService.StartHistory(serverCtx, &s.wg)
 	s.natsStarted.Store(true)
@@ -289,6 +292,7 @@ func (s *Server) stop(ctx context.Context) error {
 	stopAbortOnCancel()
 	s.closeListeners()
 	s.waitForGoroutines()
+	s.deleteOverflowFiles()
 	s.env.Metrics.Unregister()
 	err = errors.Join(err, s.stopBridge(ctx))
 	s.flushLogs()

@@ -291,6 +291,7 @@ func invalidLimitCases() []invalidCase {
 		{"body", func(c *connector.Config) { c.Limits.Body, c.Limits.PendingBytes = 30<<20+1, 64<<20 }, wantErrorPaths("limits.body")},
 		{"no pending bytes", func(c *connector.Config) { c.Limits.PendingBytes = 0 }, wantErrorPaths("limits.pending_bytes")},
 		{"pending bytes", func(c *connector.Config) { c.Limits.PendingBytes = c.Limits.Body - 1 }, wantErrorPaths("limits.pending_bytes")},
+		{"overflow", func(c *connector.Config) { c.Limits.OverflowBytes = -1 }, wantErrorPaths("limits.overflow_bytes")},
 		{"slow consumer", func(c *connector.Config) { c.Limits.SlowConsumer = "wait" }, wantErrorPaths("limits.slow_consumer")},
 		{"write stall", func(c *connector.Config) { c.Limits.WriteStall = 0 }, wantErrorPaths("limits.write_stall")},
 		{"frames per second", func(c *connector.Config) { c.Limits.FramesPerSecond = -1 }, wantErrorPaths("limits.frames_per_second")},

@@ -10,7 +10,7 @@ var layers = [][]string{
 	{"connector/internal/session"},
 	{"connector/access"},
 	{"connector/internal/backend", "connector/internal/gateway", "connector/internal/headers", "connector/internal/socket", "connector/resolve"},
-	{"connector/internal/memlimit", "connector/internal/clienterr", "connector/internal/listen", "connector/internal/metrics"},
+	{"connector/internal/memlimit", "connector/internal/clienterr", "connector/internal/listen", "connector/internal/metrics", "connector/internal/overflow"},
 	{"authz", "connector/auth", "connector/logging", "connector/stompws", "connector/internal/ipgroup"},
 	{"bridge/backup", "bridge/storecheck", "bridge/transaction"},
 	{"bridge"},

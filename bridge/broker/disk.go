@@ -39,6 +39,7 @@ type diskMonitor struct {
 	// maxRejectedMessageSize is the size in bytes of the largest message that did not fit on the disk. checkFreeSpace
 	// resets it once a message of that size fits again.
 	maxRejectedMessageSize atomic.Int64
+	makeRoom               atomic.Pointer[func(neededBytes int64)] // see Broker.OnDiskFull
 }
 
 func newDiskMonitor(storeDir string) (*diskMonitor, error) {
@@ -79,6 +80,31 @@ func (b *Broker) HoldDiskSpace(size int) (release func(), err error) {
 	return func() { b.disk.heldBytes.Add(-int64(size)) }, nil
 }
 
+// SpareDiskBytes returns the free space on the embedded server's disk beyond the reserve. The result is negative if
+// part of the reserve is in use, and 0 if the disk cannot be measured.
+func (b *Broker) SpareDiskBytes() int64 {
+	freeBytes, totalBytes, _ := diskSpace(b.storeDir) // Both are 0 after an error.
+	return freeBytes - reservedDiskBytes(totalBytes)
+}
+
+// OnDiskFull registers a function that deletes temporary files from the embedded server's disk. It is called before a
+// message is rejected because fewer than neededBytes are spare.
+func (b *Broker) OnDiskFull(makeRoom func(neededBytes int64)) {
+	if b.disk != nil { // Otherwise no message is stored on that disk.
+		b.disk.makeRoom.Store(&makeRoom)
+	}
+}
+
+// measure is like diskSpace, but first has temporary files deleted if there is no room for neededBytes.
+func (d *diskMonitor) measure(neededBytes int64) (freeBytes, totalBytes int64, err error) {
+	freeBytes, totalBytes, err = diskSpace(d.dir)
+	if makeRoom := d.makeRoom.Load(); err == nil && makeRoom != nil && freeBytes-reservedDiskBytes(totalBytes) <= neededBytes {
+		(*makeRoom)(neededBytes)
+		return diskSpace(d.dir)
+	}
+	return freeBytes, totalBytes, err
+}
+
 func (d *diskMonitor) reserveSpace(size int64) error {
 	isMeasurementFresh := time.Since(d.startedAt)-time.Duration(d.lastRefreshNanos.Load()) < diskRefreshInterval
 	if isMeasurementFresh && d.availableBytes.Add(-size) >= 0 {
@@ -106,7 +132,7 @@ func (d *diskMonitor) refreshAndReserve(messageSize int64) error {
 		return fmt.Errorf("%w: the data directory %s was replaced while natstomp was running; restart natstomp", ErrStoreUnavailable, d.dir)
 	}
 	heldBytes := d.heldBytes.Load() // Read it first, so that bytes that are written meanwhile are not missed.
-	freeBytes, totalBytes, err := diskSpace(d.dir)
+	freeBytes, totalBytes, err := d.measure(heldBytes + messageSize)
 	if err != nil {
 		return fmt.Errorf("%w: checking free disk space in %s: %w", ErrStoreUnavailable, d.dir, err)
 	}

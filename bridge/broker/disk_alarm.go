@@ -25,7 +25,7 @@ type diskAlarm struct {
 // raiseDiskAlarmIfFull tells all nodes if this node's free disk space is down to the reserve. A disk that has failed in
 // another way raises no alarm, because the other nodes can continue without this one.
 func (b *Broker) raiseDiskAlarmIfFull() {
-	freeBytes, totalBytes, err := diskSpace(b.disk.dir)
+	freeBytes, totalBytes, err := b.disk.measure(0)
 	if err == nil && freeBytes <= reservedDiskBytes(totalBytes) {
 		_ = b.SystemConn.Publish(diskAlarmSubject, []byte(b.NodeName())) // This fails only during shutdown.
 	}

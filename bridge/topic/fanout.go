@@ -38,11 +38,27 @@ type Receiver interface {
 	DeliverTopic(frameTail []byte, isBufferShared bool, senderConnID string) (accepted bool)
 }
 
-// OverflowReceiver is a Receiver that can miss messages. A Receiver that is added with an account must implement it.
-type OverflowReceiver interface {
-	// NotifyOverflow reports that a message was dropped before the selector saw it, because the account's queue was
-	// full. It must not block.
-	NotifyOverflow()
+// GapReceiver is a Receiver that learns when it has missed messages.
+type GapReceiver interface {
+	// NotifyGap reports that count messages were dropped before a selector saw them. It is called before any later
+	// message is delivered, and must not block.
+	NotifyGap(count int, cause GapCause)
+}
+
+// GapCause says why a receiver has missed messages.
+type GapCause uint8
+
+// The causes of a gap.
+const (
+	AccountQueueFull GapCause = iota // The queue of the receiver's account was full; see share.Account.Enqueue.
+	FanoutBehind                     // More than broker.MaxPendingBytes waited for the topic's fanout.
+)
+
+// notifyGap calls NotifyGap if r is a GapReceiver.
+func notifyGap(r Receiver, count int, cause GapCause) {
+	if r, ok := r.(GapReceiver); ok {
+		r.NotifyGap(count, cause)
+	}
 }
 
 // fanout holds the receivers of one topic. The caller must serialize the calls of add and remove, and separately the
@@ -274,12 +290,29 @@ func (s *fanout) enqueue(m *nats.Msg, meta message.Metadata, g *accountGroup, fi
 	if g.account.Enqueue(message.MemorySize(m), func() { s.dispatchQueued(m, meta, g, firstID, lastID) }) {
 		return
 	}
+	g.notifyGap(firstID, 1, AccountQueueFull)
+}
+
+// notifyGap reports a gap to the receivers of the filters whose id is at least firstID.
+func (g *accountGroup) notifyGap(firstID uint64, count int, cause GapCause) {
 	for f := range g.filters.all {
 		if f.id < firstID {
 			continue
 		}
 		for r := range f.receivers.all {
-			(*r).(OverflowReceiver).NotifyOverflow()
+			notifyGap(*r, count, cause)
+		}
+	}
+}
+
+// notifyBehind tells all receivers that count messages were dropped on their way to the fanout.
+func (s *fanout) notifyBehind(count int) {
+	for a := range s.audiences.all {
+		for r := range a.unfiltered.all {
+			notifyGap(*r, count, FanoutBehind)
+		}
+		for g := range a.groups.all {
+			g.notifyGap(0, count, FanoutBehind)
 		}
 	}
 }

@@ -21,7 +21,7 @@ import (
 type countingReceiver struct{ deliveryCount, overflowCount int }
 
 func (r *countingReceiver) DeliverTopic([]byte, bool, string) bool { r.deliveryCount++; return true }
-func (r *countingReceiver) NotifyOverflow()                        { r.overflowCount++ }
+func (r *countingReceiver) NotifyGap(int, GapCause)                { r.overflowCount++ }
 
 var order = &nats.Msg{Subject: "a", Header: nats.Header{"kind": {"order"}, "amount": {"250"}}}
 

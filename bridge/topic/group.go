@@ -56,6 +56,9 @@ func (m *queueGroupMember) DeliverTopic(frameTail []byte, isBufferShared bool, s
 	return false
 }
 
+// NotifyGap implements GapReceiver.
+func (m *queueGroupMember) NotifyGap(count int, cause GapCause) { notifyGap(m.receiver, count, cause) }
+
 // leave ends the member's NATS subscription. It uses Drain instead of Unsubscribe, so that the messages still in flight
 // reach DeliverTopic, which counts the lost messages. It returns that subscription, or nil if the member has left.
 func (m *queueGroupMember) leave() *nats.Subscription {

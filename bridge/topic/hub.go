@@ -39,6 +39,8 @@ type Hub struct {
 
 	cfg                      Config
 	droppedGroupMessageCount atomic.Uint64
+	lagging                  sync.Map // maps each *liveTopic that lags to its lagEnded
+	laggingCount             atomic.Int32
 
 	mu              sync.Mutex
 	topicsBySubject map[string]*liveTopic // guarded by mu
@@ -84,6 +86,10 @@ type liveTopic struct {
 	route        router.Route // of the first receiver
 	receivers    *fanout      // Add and Remove are called with Hub.mu held
 	arrivalCount atomic.Uint64
+
+	// Only the goroutine that calls dispatch uses the following fields.
+	droppedCount int           // the messages that nats.go has dropped so far
+	lagEnded     chan struct{} // nil unless the topic lags; see lag.go
 
 	// The following fields are guarded by Hub.mu.
 	sub              *nats.Subscription
@@ -249,6 +255,7 @@ func (t *liveTopic) dispatch(m *nats.Msg) {
 			t.hub.cfg.Logger.Error("panic while dispatching message", "panic", fmt.Sprint(p), "stack", string(debug.Stack()))
 		}
 	}()
+	t.checkBacklog(m)
 	if t.isMatchedByAccident(m) || len(m.Header[message.RepublishedHeader]) > 0 {
 		return
 	}

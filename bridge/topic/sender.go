@@ -14,11 +14,14 @@ import (
 // and bodies. resend.CorePublisher documents the message order, the behavior during an outage and the done callbacks.
 type Sender struct {
 	*resend.CorePublisher
-	hub *Hub
+	hub            *Hub
+	bytesSinceWait int // see WaitForFanout
 }
 
 // NewSender returns a Sender. It does not need to be closed.
-func (h *Hub) NewSender() *Sender { return &Sender{h.cfg.Streams.NewCorePublisher(), h} }
+func (h *Hub) NewSender() *Sender {
+	return &Sender{CorePublisher: h.cfg.Streams.NewCorePublisher(), hub: h}
+}
 
 // SendTopic publishes a message to a topic. If senderConnID is not empty, it identifies the sending connection, so that
 // its no-local subscriptions can skip the message. SendTopic blocks while the node has too many topic messages in

@@ -49,7 +49,7 @@ func (l *recordingReceiver) nextFrame(t *testing.T, v frame.Version) frame.Frame
 }
 
 // subscribeAndWait subscribes l to a topic and waits for the server's confirmation.
-func subscribeAndWait(node *bridgetest.Node, destination, queueGroup string, v frame.Version, l *recordingReceiver) *topic.Subscription {
+func subscribeAndWait(node *bridgetest.Node, destination, queueGroup string, v frame.Version, l topic.Receiver) *topic.Subscription {
 	node.T.Helper()
 	subscribeResult := make(chan error, 1)
 	deliveryOpts := message.DeliveryOptions{Version: v, Destination: destination}

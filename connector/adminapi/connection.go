@@ -20,6 +20,7 @@ type Connection struct {
 	ConnectedAt     time.Time      `json:"connected_at"`
 	Subscriptions   []Subscription `json:"subscriptions"`
 	PendingBytes    int            `json:"pending_bytes"`
+	OverflowBytes   int            `json:"overflow_bytes"` // The sum of the subscriptions' OverflowBytes.
 	PendingReceipts int            `json:"pending_receipts"`
 	Unacked         int            `json:"unacked"`
 	FramesIn        uint64         `json:"frames_in"`
@@ -41,6 +42,8 @@ type Subscription struct {
 	ConsumerOptions
 	// DurableID is the DurableSubscription.ID of the durable subscription or virtual-topic queue, or empty.
 	DurableID string `json:"durable_id"`
+	// OverflowBytes is the size of the topic messages that wait on disk.
+	OverflowBytes int `json:"overflow_bytes"`
 	// IsSessionQueue is true if the destination is a session queue. It is not sent to other nodes.
 	IsSessionQueue bool `json:"-"`
 	// Subject is the NATS subject of the destination, and DeliveredCount is the number of MESSAGE frames so far. They

@@ -86,13 +86,17 @@ type Limits struct {
 	// PendingBytes is the maximum size of the outgoing buffer of a connection, which holds the data that is waiting to
 	// be written to the client. It must be at least limits.body. Default 16 MiB.
 	PendingBytes Size `yaml:"pending_bytes"`
+	// OverflowBytes is how much space in the data directory a node may use for topic messages that do not fit in the
+	// outgoing buffers. It has no effect if limits.slow_consumer is "drop", or with an external NATS server. 0 turns
+	// the overflow off. Default 1 GiB.
+	OverflowBytes Size `yaml:"overflow_bytes"`
 	// SlowConsumer is the action to take when a topic message does not fit in the outgoing buffer
-	// (limits.pending_bytes). With "close", natstomp closes the connection. With "drop", it discards the new message.
-	// Default close.
+	// (limits.pending_bytes). With "close", the message waits on disk, and natstomp closes the connection when
+	// limits.overflow_bytes is used up. With "drop", it discards the new message. Default close.
 	SlowConsumer string `yaml:"slow_consumer"`
 	// WriteStall is how long a write to a client may be blocked before the login, or while the connection is closing.
-	// It is also how long a SockJS client on an HTTP transport may stop polling or reading. Other clients may stop
-	// reading for any time. Default 10 s.
+	// It is also how long a SockJS client on an HTTP transport may stop polling or reading. It does not apply to
+	// other clients. Default 10 s.
 	WriteStall time.Duration `yaml:"write_stall"`
 	// FramesPerSecond is the maximum number of frames that a client may send per second. natstomp closes a connection
 	// that exceeds the limit. 0 means no limit. Default 0.
@@ -130,6 +134,7 @@ func DefaultLimits() Limits {
 		FrameBeforeConnect: 32 << 10,
 		Body:               4 << 20,
 		PendingBytes:       16 << 20,
+		OverflowBytes:      1 << 30,
 		SlowConsumer:       "close",
 		WriteStall:         10 * time.Second,
 		PublishWindow:      1_024,

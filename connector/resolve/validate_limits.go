@@ -63,6 +63,7 @@ func (v *validator) checkLimits(l config.Limits) {
 	if checkMin(v, "limits.pending_bytes", l.PendingBytes, 1, requiredHint) {
 		checkNotBelow(v, "limits.pending_bytes", l.PendingBytes, "limits.body", l.Body, "the largest message must fit")
 	}
+	checkMin(v, "limits.overflow_bytes", l.OverflowBytes, 0, "0 turns the overflow off")
 	v.checkOneOf("limits.slow_consumer", l.SlowConsumer, "close", "drop")
 	checkMin(v, "limits.write_stall", l.WriteStall, time.Millisecond, requiredHint)
 	checkMin(v, "limits.frames_per_second", l.FramesPerSecond, 0, "0 means no limit")

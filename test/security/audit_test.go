@@ -25,7 +25,7 @@ func TestAuditLog(t *testing.T) {
 		srv := startServer(t, func(c *connector.Config) {
 			enableJWTWithoutLeeway(t, c)
 			c.Authz.Policy = policyFile
-			c.Limits.Body, c.Limits.PendingBytes = 256<<10, 256<<10
+			c.Limits.Body, c.Limits.PendingBytes, c.Limits.OverflowBytes = 256<<10, 256<<10, 0
 		})
 		loginAs := func(sub string, headerPairs ...string) *rig.Client {
 			c := srv.dial(rig.DialOptions{})

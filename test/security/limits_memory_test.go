@@ -90,6 +90,7 @@ func TestLimitsMemory(t *testing.T) {
 		"connections_per_user": "covered by connections",
 		"queues":               "NATS holds them", "durables": "NATS holds them",
 		"replay_bytes":   "limits traffic; pending_bytes covers the memory",
+		"overflow_bytes": "limits the disk; see TestOverflowModel in package connector",
 		"user_share":     "a fraction of other limits",
 		"unacked_bytes":  "NATS and the client hold the bodies; the case for unacked covers the server's part",
 		"publish_window": "the NATS client holds frames in flight; their receipts count toward pending_bytes",

@@ -409,8 +409,8 @@ func floodSubscriber(srv *server, c *rig.Client, count int) *rig.Client {
 // slowConsumerCases returns the test cases for clients that do not read.
 func slowConsumerCases() []limitCase {
 	setSmallOutboundLimits := func(l *connector.Limits) { l.Body, l.PendingBytes, l.WriteStall = 64<<10, 256<<10, time.Minute }
-	return []limitCase{
-		{"pending_bytes", setSmallOutboundLimits, func(srv *server, c *rig.Client) {
+	expectCloseAt := func(setting string) func(*server, *rig.Client) {
+		return func(srv *server, c *rig.Client) {
 			floodSubscriber(srv, c, 400).ExpectIdle()
 			poll.True(srv.t, "the limit is reached", func() bool { return len(srv.auditRecords("client.slow")) > 0 })
 			for {
@@ -421,10 +421,14 @@ func slowConsumerCases() []limitCase {
 					break
 				}
 			}
-			if records := srv.auditRecords("client.slow"); len(records) != 1 || records[0]["reason"] != "limits.pending_bytes" {
+			if records := srv.auditRecords("client.slow"); len(records) != 1 || records[0]["reason"] != setting {
 				srv.t.Errorf("got the audit lines %v", records)
 			}
-		}},
+		}
+	}
+	return []limitCase{
+		{"pending_bytes", func(l *connector.Limits) { setSmallOutboundLimits(l); l.OverflowBytes = 0 }, expectCloseAt("limits.pending_bytes")},
+		{"overflow_bytes", func(l *connector.Limits) { setSmallOutboundLimits(l); l.OverflowBytes = 4 << 20 }, expectCloseAt("limits.overflow_bytes")},
 		{"slow_consumer", func(l *connector.Limits) { setSmallOutboundLimits(l); l.SlowConsumer = "drop" }, func(srv *server, c *rig.Client) {
 			publisher := floodSubscriber(srv, c, 400)
 			got := 0

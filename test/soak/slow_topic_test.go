@@ -33,7 +33,7 @@ func TestSlowTopicReader(t *testing.T) {
 		t.Run(action, func(t *testing.T) {
 			// If the server waited for the stalled client, the others would time out long before limits.write_stall.
 			srv := testserver.Start(t, "--limits-body", "256KiB", "--limits-pending-bytes", "1MiB", "--limits-write-stall", "10m",
-				"--limits-slow-consumer", action)
+				"--limits-slow-consumer", action, "--limits-overflow-bytes", "128KiB")
 			r, stalled := newSlowTopicFixture(t, srv), rig.Connect(t, srv.TCPAddr)
 			for i := range stalledSubscriptionCount {
 				stalled.Subscribe(fmt.Sprint(i), r.topic)

@@ -35,13 +35,15 @@ const maxOffsetPlusLimit = 10_000
 
 // connectionComparators maps each sort key to its comparison function.
 var connectionComparators = map[string]func(a, b *adminapi.Connection) int{
-	"connected_at":  func(a, b *adminapi.Connection) int { return a.ConnectedAt.Compare(b.ConnectedAt) },
-	"username":      func(a, b *adminapi.Connection) int { return cmp.Compare(a.Username, b.Username) },
-	"node":          func(a, b *adminapi.Connection) int { return cmp.Compare(a.Node, b.Node) },
-	"unacked":       func(a, b *adminapi.Connection) int { return cmp.Compare(b.Unacked, a.Unacked) },
-	"pending_bytes": func(a, b *adminapi.Connection) int { return cmp.Compare(b.PendingBytes, a.PendingBytes) },
-	"bytes_in":      func(a, b *adminapi.Connection) int { return cmp.Compare(b.BytesIn, a.BytesIn) },
-	"bytes_out":     func(a, b *adminapi.Connection) int { return cmp.Compare(b.BytesOut, a.BytesOut) },
+	"connected_at": func(a, b *adminapi.Connection) int { return a.ConnectedAt.Compare(b.ConnectedAt) },
+	"username":     func(a, b *adminapi.Connection) int { return cmp.Compare(a.Username, b.Username) },
+	"node":         func(a, b *adminapi.Connection) int { return cmp.Compare(a.Node, b.Node) },
+	"unacked":      func(a, b *adminapi.Connection) int { return cmp.Compare(b.Unacked, a.Unacked) },
+	"pending_bytes": func(a, b *adminapi.Connection) int {
+		return cmp.Compare(b.PendingBytes+b.OverflowBytes, a.PendingBytes+a.OverflowBytes)
+	},
+	"bytes_in":  func(a, b *adminapi.Connection) int { return cmp.Compare(b.BytesIn, a.BytesIn) },
+	"bytes_out": func(a, b *adminapi.Connection) int { return cmp.Compare(b.BytesOut, a.BytesOut) },
 }
 
 // ParseConnectionQuery parses URL query parameters. It returns a *StatusError if one is invalid.

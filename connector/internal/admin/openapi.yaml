@@ -66,7 +66,7 @@ paths:
         - {name: topic, in: query, description: "List only the subscribers of this topic. Use the topic name, such as prices.eur.", schema: {type: string}}
         - {name: durable_id, in: query, description: List only the clients that are attached to the durable subscription with this ID, schema: {type: string}}
         - {name: id, in: query, description: List only the connection with this ID, schema: {type: string}}
-        - {name: sort, in: query, description: "The sort key. connected_at, username and node sort in ascending order, and the other keys in descending order.", schema: {type: string, enum: [connected_at, username, node, unacked, pending_bytes, bytes_in, bytes_out], default: connected_at}}
+        - {name: sort, in: query, description: "The sort key. connected_at, username and node sort in ascending order, and the other keys in descending order. pending_bytes includes overflow_bytes.", schema: {type: string, enum: [connected_at, username, node, unacked, pending_bytes, bytes_in, bytes_out], default: connected_at}}
         - {name: offset, in: query, schema: {type: integer, minimum: 0, default: 0}}
         - {name: limit, in: query, schema: {type: integer, minimum: 0, maximum: 10000, default: 100}}
       responses:
@@ -809,6 +809,7 @@ components:
         connected_at: {type: string, format: date-time}
         subscriptions: {type: array, items: {$ref: "#/components/schemas/Subscription"}}
         pending_bytes: {type: integer, description: Bytes waiting in the send buffer}
+        overflow_bytes: {type: integer, description: Bytes of topic messages waiting on disk}
         pending_receipts: {type: integer, description: Frames from the client that are waiting for a response from NATS}
         unacked: {type: integer, description: Messages that the client has not yet acknowledged}
         frames_in: {type: integer}
@@ -827,6 +828,7 @@ components:
         browser: {type: boolean, description: True if the subscription browses a queue without consuming messages}
         unacked: {type: integer}
         dropped: {type: integer, description: Messages dropped because the client was too slow}
+        overflow_bytes: {type: integer, description: Bytes of topic messages waiting on disk}
         selector: {type: string, description: "The selector, or empty. After 256 bytes it is cut off and ends with three dots."}
         priority: {type: integer, description: The consumer priority on a queue}
         exclusive: {type: boolean, description: True if the client asked to be the exclusive consumer of a queue}

@@ -118,6 +118,8 @@ type Requesting interface {
 // Sender publishes, in order, the messages of one connection that bypass JetStream. The done callback of each method
 // may be nil. It is called when NATS has the message or the send has failed, but not if the method returns an error.
 type Sender interface {
+	// WaitForFanout waits briefly if the node cannot deliver the messages of a topic fast enough.
+	WaitForFanout(subject string, size int)
 	SendTopic(route router.Route, headers []frame.Header, body []byte, senderConnID string, done func(error)) error
 	SendToReplyAddress(channel string, headers []frame.Header, body []byte, done func(error)) error
 	SendReply(replySubject string, headers []frame.Header, body []byte, done func(error)) error

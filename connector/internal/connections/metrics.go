@@ -41,6 +41,7 @@ func (r *Registry) Sample() metrics.Sample {
 	for reason := range transaction.NumReasons {
 		m.DeadLettersByReason[reason.String()] = r.env.Stats.DeadLetters[reason].Load()
 	}
+	m.OverflowBytes, m.OverflowSubscriptions = r.env.Overflow.Usage()
 	m.SlowConsumerEventsByAction[r.env.Limits.SlowConsumer] = r.env.Stats.SlowConsumerEvents.Load()
 	for transport := range session.NumTransports {
 		for _, version := range []string{session.NoVersionLabel, frame.V10.String(), frame.V11.String(), frame.V12.String(), session.NATSVersionLabel} {

@@ -125,7 +125,7 @@ func (r *Registry) EnqueueForUser(m *topic.UserMessage) {
 	// Finding the affected subscriptions takes time too, so it is charged to the user.
 	if !c.WorkAccount().TryRun(func() {
 		for _, c := range r.recipientsOf(m) {
-			c.NotifyUserOverflow(m)
+			c.NotifyUserGap(m)
 		}
 	}) {
 		r.env.Stats.SlowConsumerEvents.Add(1)

@@ -43,6 +43,8 @@ var (
 	subscriptionsDesc        = serverDescs.add("subscriptions", "Number of active subscriptions, by destination type.", "pattern")
 	pendingReceiptsDesc      = serverDescs.add("pending_receipts", "Number of client frames waiting for confirmation from NATS.")
 	pendingBytesDesc         = serverDescs.add("pending_bytes", "Bytes waiting to be sent to clients.")
+	overflowBytesDesc        = serverDescs.add("overflow_bytes", "Bytes of topic messages waiting on disk for slow subscribers.")
+	overflowSubsDesc         = serverDescs.add("overflow_subscriptions", "Number of subscriptions with topic messages waiting on disk.")
 	unackedMessagesDesc      = serverDescs.add("unacked_messages", "Number of messages delivered to clients but not yet acknowledged.")
 	slowConsumerEventsDesc   = serverDescs.add("slow_consumers_total", "Total topic messages that did not fit in a subscriber's send buffer, by action taken.", "action")
 	memoryAlarmDesc          = serverDescs.add("memory_alarm", "1 if publishers are paused because memory usage is near memory_limit, otherwise 0.")
@@ -120,6 +122,8 @@ func (c *sampleCollector) Collect(ch chan<- prometheus.Metric) {
 	}
 	emitGauge(pendingReceiptsDesc, float64(s.PendingReceipts))
 	emitGauge(pendingBytesDesc, float64(s.PendingBytes))
+	emitGauge(overflowBytesDesc, float64(s.OverflowBytes))
+	emitGauge(overflowSubsDesc, float64(s.OverflowSubscriptions))
 	emitGauge(unackedMessagesDesc, float64(s.UnackedMessages))
 	emitLabeledCounters(slowConsumerEventsDesc, s.SlowConsumerEventsByAction)
 	emitGauge(memoryAlarmDesc, boolToFloat(s.PublishersPaused))

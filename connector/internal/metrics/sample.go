@@ -23,6 +23,9 @@ type Sample struct {
 	PendingReceipts int
 	// PendingBytes is the number of bytes waiting to be written to sockets.
 	PendingBytes int
+	// OverflowBytes is the space that the topic messages of slow subscribers take on disk, and OverflowSubscriptions is
+	// the number of subscriptions that have such messages.
+	OverflowBytes, OverflowSubscriptions int
 	// UnackedMessages is the number of delivered messages that clients have not acked.
 	UnackedMessages int
 	// SlowConsumerEventsByAction counts the topic messages for which a connection's send buffer had no room. The key is

@@ -35,7 +35,8 @@ func (c *Conn) Describe() (adminapi.Connection, bool) {
 		ID: c.id, ClientID: c.identity.sessionID, Username: c.identity.shownLogin, RemoteAddr: c.netConn.RemoteAddr().String(),
 		Version: c.Version(), Transport: c.transport.String(), ConnectedAt: c.identity.connectedAt,
 		Host: c.identity.host.Name(), ConnectClientID: c.shownClientID(), Subscriptions: subs,
-		PendingBytes: c.outbox.bufferedBytes(), PendingReceipts: c.receipts.len(), Unacked: c.credit.unackedCount,
+		PendingBytes: c.outbox.bufferedBytes(), OverflowBytes: c.outbox.overflowBytes,
+		PendingReceipts: c.receipts.len(), Unacked: c.credit.unackedCount,
 		FramesIn: trafficTotal(c.traffic.framesReceived[:]), FramesOut: trafficTotal(c.traffic.framesSent[:]),
 		BytesIn: c.traffic.bytesIn.Load(), BytesOut: c.traffic.bytesOut.Load(),
 	}, true
@@ -53,7 +54,7 @@ func (s *subscription) describeLocked() adminapi.Subscription {
 	}
 	switch {
 	case s.live != nil:
-		d.DroppedMessages = s.live.droppedCount
+		d.DroppedMessages, d.OverflowBytes = s.live.droppedCount, s.live.overflowBytes
 	case s.consumer != nil:
 		d.Unacked, d.Priority, d.IsExclusive = s.consumer.unackedCount, s.consumer.priority, s.consumer.isExclusive
 	default:

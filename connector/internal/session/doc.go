@@ -56,5 +56,6 @@
 //	outbox.go              the frames that wait for the writer, which is in writer.go
 //
 // subscription.go lists the kinds of subscription, each of which delivers messages in its own file. Permissions are
-// checked in authorize.go, hooks are called in hooks.go, and memory.go applies memory_limit.
+// checked in authorize.go, hooks are called in hooks.go, and memory.go applies memory_limit. Topic messages that do not
+// fit into the outbox take the path in subscription_overflow.go.
 package session

@@ -19,6 +19,7 @@ import (
 	"github.com/natstomp/natstomp/connector/internal/headers"
 	"github.com/natstomp/natstomp/connector/internal/memlimit"
 	"github.com/natstomp/natstomp/connector/internal/metrics"
+	"github.com/natstomp/natstomp/connector/internal/overflow"
 	"github.com/natstomp/natstomp/connector/logging"
 	"github.com/natstomp/natstomp/router"
 	"github.com/natstomp/natstomp/router/exchange"
@@ -61,6 +62,9 @@ type Settings struct {
 	AddsUserID     bool            // headers.jmsx_user_id is set, and clients must log in
 	Dialect        headers.Dialect // the setting headers.dialect
 	CloseOnError   bool            // the setting close_on_error
+	// OverflowThresholdBytes is the size of the outbox from which topic messages go to the overflow, if that has ample
+	// room. It is at most limits.pending_bytes.
+	OverflowThresholdBytes int
 	// RedeliverTopics is the setting destinations.redeliver_topics.
 	RedeliverTopics bool
 	// MessageDefaults is the setting headers.message_defaults.
@@ -83,6 +87,7 @@ func (s *Settings) Parser() access.Parser {
 type Services struct {
 	Backend   backend.Backend
 	Watches   *queue.Watches   // receives the events of the queues that operators watch
+	Overflow  *overflow.Store  // nil if topic messages cannot wait on disk
 	Scheduler *share.Scheduler // runs selectors and /user deliveries separately for each user
 
 	// Authentication and authorization.

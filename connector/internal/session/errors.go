@@ -10,7 +10,9 @@ import (
 var (
 	errCommitAfterRequeue = &clienterr.Error{Text: "COMMIT failed and had no effect; " +
 		"a message acknowledged in the transaction was requeued and delivered to another consumer"}
-	errSlowConsumer = clienterr.New("slow_consumer", "slow consumer")
+	errSlowConsumer  = clienterr.New("slow_consumer", "slow consumer")
+	errFanoutBacklog = clienterr.New("slow_consumer",
+		"slow consumer, the messages of a topic arrived faster than the server could deliver them to all subscribers")
 )
 
 // errAlreadyFailed ends the read loop without another ERROR frame. The connection's ERROR has already been queued, or

@@ -339,11 +339,11 @@ func (a ackRequest) notifyAckedOrNacked(deliveries []stream.Delivery) {
 //
 // The caller holds conn.mu and has checked that the subscription is open. Otherwise the goroutine could start after
 // teardown has finished waiting for the connection's goroutines.
-func (s *liveSubscription) scheduleNotifyDropped() {
+func (s *liveSubscription) scheduleNotifyDropped(count int) {
 	if s.conn.hooks.Dropped == nil {
 		return
 	}
-	if s.unreportedDropCount++; s.unreportedDropCount == 1 {
+	if s.unreportedDropCount += count; s.unreportedDropCount == count {
 		s.conn.runInBackground(s.notifyDropped)
 	}
 }

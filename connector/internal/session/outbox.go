@@ -82,6 +82,10 @@ type outbox struct {
 	keptBytes           int       // the size of the delivered topic messages that are kept for a redelivery
 	pulledBytes         int       // the part of pendingBytes that was added with commitPulled
 	closed              bool      // no more frames may be appended; the writer exits when the outbox is empty
+
+	overflowing   []*liveSubscription // the subscriptions that have an overflow, in the order of their turns
+	overflowBytes int                 // the size of the messages in their overflows
+	canOverflow   bool                // a subscription that can overflow has received a message
 }
 
 // pendingBytes returns the number of bytes that have not been written yet.

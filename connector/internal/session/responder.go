@@ -39,7 +39,7 @@ func (s *liveSubscription) acceptRequest(req *rpc.IncomingRequest) (rejectReason
 		return rpc.ResponderLeft
 	}
 	if s.exceedsPendingLimit(req.Size()) {
-		s.applySlowConsumerPolicy(errSlowConsumer, "limits.pending_bytes")
+		s.applySlowConsumerPolicy(1, errSlowConsumer, "limits.pending_bytes")
 		return rpc.ResponderBusy
 	}
 	replyTo := ""

@@ -101,6 +101,7 @@ func (c *Conn) sendToOneDestination(f *frame.Frame) error {
 	if err := c.prepareHeaders(f, &route); err != nil {
 		return err
 	}
+	c.waitForFanout(&route, f)
 	s := bridge.Send{Route: route, Headers: f.Headers, Body: f.Body, Origin: c.senderConnID()}
 	if route.Pattern == router.Queues {
 		if err := c.parseQueueSend(f, &s, ""); err != nil {
@@ -128,6 +129,14 @@ func (c *Conn) sendToOneDestination(f *frame.Frame) error {
 		return c.failReservedFrame(receiptSlot, err)
 	}
 	return nil
+}
+
+// waitForFanout slows down a client that sends to a topic faster than the node delivers. That includes a SEND in a
+// transaction, so that the client waits for the messages of its previous COMMIT.
+func (c *Conn) waitForFanout(route *router.Route, f *frame.Frame) {
+	if route.Pattern == router.Events {
+		c.sender.WaitForFanout(route.Subject, message.Size(f.Headers, f.Body))
+	}
 }
 
 // spell returns the destination of a SEND as the subscribers in its virtual host see it.

@@ -73,6 +73,7 @@ func (c *Conn) sendToTargets(f *frame.Frame, targets []exchange.Target, isCompos
 		if err := c.prepareHeaders(f, &t.Route); err != nil {
 			return err
 		}
+		c.waitForFanout(&t.Route, f)
 		sends[i] = bridge.Send{Route: t.Route, Headers: f.Headers, Body: f.Body, Origin: c.senderConnID()}
 		if t.Route.Pattern == router.Queues {
 			if err := c.parseQueueSend(f, &sends[i], t.Destination); err != nil {

@@ -313,6 +313,9 @@ func (c *Conn) subscribeTopics(f *frame.Frame, subs []*subscription) (err error)
 	mustWait := false
 	for i, sub := range subs {
 		entry := sub.live
+		if i == 0 && groups[i] == "" { // The first entry of a list gets the messages of all.
+			entry.sharedDestination = f.Get("destination")
+		}
 		entry.topicSub = c.env.Backend.SubscribeTopic(topic.SubscribeRequest{
 			Route: entry.route, Group: groups[i], DeliveryOptions: entry.deliveryOptions(), Receiver: entry,
 			OnSubscribed: operationDone,

@@ -6,6 +6,7 @@ import (
 	"github.com/natstomp/natstomp/bridge/topic"
 	"github.com/natstomp/natstomp/connector/frame"
 	"github.com/natstomp/natstomp/connector/internal/backend"
+	"github.com/natstomp/natstomp/connector/internal/overflow"
 )
 
 // liveSubscription receives messages that NATS pushes as they are sent. It cannot slow their source down, so a client
@@ -18,21 +19,26 @@ type liveSubscription struct {
 	parentTopicSub   *parentTopicSubscription  // set for the wildcard "a.>" if it also receives the parent topic "a"
 	responderService backend.Service           // set for /command and /query
 	noLocal          bool
-	awaitsSubscribe  bool // all messages wait in the backlog; see rpc.hold_early_replies
+	// sharedDestination is the destination header of the SUBSCRIBE if all subscriptions with that header get the same
+	// messages, unlike the members of a group.
+	sharedDestination string
+	awaitsSubscribe   bool // all messages wait in the backlog; see rpc.hold_early_replies
 
 	// Guarded by conn.mu.
 	frameCountBeforeReceipt uint32
-	framesBeforeReceipt     []byte        // MESSAGE frames held back until the SUBSCRIBE's RECEIPT is queued
-	backlog                 liveBacklog   // messages that wait because the prefetch has been reached
-	keptMessages            []keptMessage // unacked messages that a NACK can redeliver, oldest first
-	droppedCount            uint64        // messages dropped by the slow-consumer policy
-	unreportedDropCount     int           // dropped messages not yet reported to the Dropped hook
+	framesBeforeReceipt     []byte          // MESSAGE frames held back until the SUBSCRIBE's RECEIPT is queued
+	backlog                 liveBacklog     // messages that wait because the prefetch has been reached
+	overflow                *overflow.Queue // later messages than those in the backlog; nil if there are none
+	overflowBytes           int             // the size of those messages
+	keptMessages            []keptMessage   // unacked messages that a NACK can redeliver, oldest first
+	droppedCount            uint64          // messages dropped by the slow-consumer policy
+	unreportedDropCount     int             // dropped messages not yet reported to the Dropped hook
 	// replacedBy is set when the client subscribes to a destination that a reply-to header had subscribed implicitly.
 	// It is also set for the later entries of a list of topics. Messages for this subscription then go to replacedBy.
 	replacedBy *liveSubscription
 }
 
-var _ topic.OverflowReceiver = (*liveSubscription)(nil)
+var _ topic.GapReceiver = (*liveSubscription)(nil)
 
 // startDelivery lets messages flow once the RECEIPT of the SUBSCRIBE is in the outbox. The caller holds conn.mu.
 func (s *liveSubscription) startDelivery() {
@@ -73,8 +79,12 @@ func (s *liveSubscription) acceptTopicMessage(headersAndBody []byte, isBufferSha
 	if s.isClosedLocked() {
 		return false, false, false
 	}
-	if s.exceedsPendingLimit(len(headersAndBody)) {
-		closed := s.applySlowConsumerPolicy(errSlowConsumer, "limits.pending_bytes")
+	if s.canOverflow() {
+		if c.outbox.canOverflow = true; s.mustOverflow(len(headersAndBody)) {
+			return s.pushOverflow(headersAndBody, isBufferShared), false, false
+		}
+	} else if s.exceedsPendingLimit(len(headersAndBody)) {
+		closed := s.applySlowConsumerPolicy(1, errSlowConsumer, "limits.pending_bytes")
 		return false, !closed, closed
 	}
 	// Wake the writer only if the outbox was empty. If it holds frames, the writer has already been woken for them.
@@ -148,16 +158,29 @@ func (s *liveSubscription) releaseBacklog() {
 		s.enqueueMessage(m.headersAndBody, m.isShared, m.senderConnID)
 		c.wakeWriter()
 	}
+	if s.overflow != nil {
+		c.wakeWriter()
+	}
 }
 
-// exceedsPendingLimit reports whether a live message of size bytes would exceed limits.pending_bytes. The caller holds
+// exceedsPendingLimit reports whether a live message of size bytes would exceed limits.pending_bytes. Replies, requests
+// and redeliveries cannot overflow, so they have extra room if topics may fill the outbox. The caller holds conn.mu.
+func (s *liveSubscription) exceedsPendingLimit(size int) bool {
+	limit := int(s.conn.env.Limits.PendingBytes)
+	if s.conn.outbox.canOverflow {
+		limit += limit / 2
+	}
+	return s.exceedsLimit(size, limit)
+}
+
+// exceedsLimit reports whether a live message of size bytes would take the outbox beyond limit. The caller holds
 // conn.mu.
 //
 // Messages from JetStream count as at most half of the limit, so that a backlog in a queue does not make the client a
 // slow consumer. That half includes the messages that wait for acks, unless the new message has to wait too. A
 // native message can be larger than the limit, and then needs an empty buffer.
-func (s *liveSubscription) exceedsPendingLimit(size int) bool {
-	outbox, limit := &s.conn.outbox, int(s.conn.env.Limits.PendingBytes)
+func (s *liveSubscription) exceedsLimit(size, limit int) bool {
+	outbox := &s.conn.outbox
 	backlogBytes := outbox.pulledBytes
 	if !s.mustHoldMessage() {
 		backlogBytes += outbox.heldBytes
@@ -165,26 +188,30 @@ func (s *liveSubscription) exceedsPendingLimit(size int) bool {
 	return outbox.bufferedBytes()-max(backlogBytes-limit/2, 0)+len(s.framesBeforeReceipt)+min(size, limit) > limit
 }
 
-// applySlowConsumerPolicy drops the current message or calls failSlowConsumer, as limits.slow_consumer says. It reports
+// applySlowConsumerPolicy drops count messages or calls failSlowConsumer, as limits.slow_consumer says. It reports
 // whether it closed the connection. The caller holds conn.mu.
-func (s *liveSubscription) applySlowConsumerPolicy(err error, auditReason string) (closed bool) {
+func (s *liveSubscription) applySlowConsumerPolicy(count int, err error, auditReason string) (closed bool) {
 	c := s.conn
-	c.env.Stats.SlowConsumerEvents.Add(1)
 	if c.env.Limits.SlowConsumer == "drop" {
-		s.droppedCount++
-		s.scheduleNotifyDropped()
+		c.env.Stats.SlowConsumerEvents.Add(uint64(count))
+		s.droppedCount += uint64(count)
+		s.scheduleNotifyDropped(count)
 		return false
 	}
+	c.env.Stats.SlowConsumerEvents.Add(1)
 	c.failSlowConsumer(err, auditReason)
 	return true
 }
 
-// NotifyOverflow implements topic.OverflowReceiver. It treats the subscriber as a slow consumer.
-func (s *liveSubscription) NotifyOverflow() {
-	c := s.conn
+// NotifyGap implements topic.GapReceiver. It treats the subscriber as a slow consumer.
+func (s *liveSubscription) NotifyGap(count int, cause topic.GapCause) {
+	c, err, auditReason := s.conn, errDispatchBacklog, "selectors"
+	if cause == topic.FanoutBehind {
+		err, auditReason = errFanoutBacklog, "fanout"
+	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if !s.closed && !c.closing.Load() && s.applySlowConsumerPolicy(errDispatchBacklog, "selectors") {
+	if !s.closed && !c.closing.Load() && s.applySlowConsumerPolicy(count, err, auditReason) {
 		c.wakeWriter()
 	}
 }
@@ -200,6 +227,7 @@ func (c *Conn) failSlowConsumer(err error, auditReason string) {
 // redelivery. The caller holds conn.mu.
 func (s *liveSubscription) discardWaitingMessages() {
 	s.framesBeforeReceipt = nil
+	s.closeOverflow()
 	s.conn.outbox.heldBytes -= s.backlog.clear()
 	s.removeKept(0, len(s.keptMessages))
 }

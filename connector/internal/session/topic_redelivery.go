@@ -49,7 +49,7 @@ func (s *liveSubscription) settleKept(ack ackRequest) {
 		switch {
 		case s.isClosedLocked():
 		case s.exceedsPendingLimit(m.size):
-			s.applySlowConsumerPolicy(errSlowConsumer, "limits.pending_bytes")
+			s.applySlowConsumerPolicy(1, errSlowConsumer, "limits.pending_bytes")
 		default:
 			s.enqueueMessage(markRedelivered(m.headersAndBody), false, m.senderConnID)
 		}

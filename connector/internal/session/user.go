@@ -60,10 +60,10 @@ func (c *Conn) DeliverToUser(m *topic.UserMessage) (acceptedCount int) {
 	return acceptedCount
 }
 
-// NotifyUserOverflow is called when m is dropped because the queue of the connection's WorkAccount is full. It applies
+// NotifyUserGap is called when m is dropped because the queue of the connection's WorkAccount is full. It applies
 // the slow-consumer policy to the subscriptions that would have received m.
-func (c *Conn) NotifyUserOverflow(m *topic.UserMessage) {
+func (c *Conn) NotifyUserGap(m *topic.UserMessage) {
 	for _, r := range c.recipientsOf(m) {
-		r.sub.NotifyOverflow()
+		r.sub.NotifyGap(1, topic.AccountQueueFull)
 	}
 }

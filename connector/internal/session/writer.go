@@ -27,6 +27,7 @@ func (c *Conn) writeOutbox() (isFinished bool) {
 	}()
 	for {
 		c.mu.Lock()
+		c.refillOutbox()
 		burst, closed, heartbeatInterval := c.outbox.takeBurst(), c.outbox.closed, c.heartbeatInterval
 		c.mu.Unlock()
 		if burst == nil {

@@ -144,11 +144,11 @@ func (d *StallDetector) IsSlow(bytesWritten uint64, pendingBytes int) bool {
 
 // HasWorkerStalled reports whether the client of nc has read nothing for 10 s. Call it only while output is pending.
 func (d *StallDetector) HasWorkerStalled(nc net.Conn, now time.Time, bytesWritten uint64) bool {
-	return d.timeSinceRead(nc, now, bytesWritten) >= workerStallTimeout
+	return d.TimeSinceRead(nc, now, bytesWritten) >= workerStallTimeout
 }
 
-// timeSinceRead returns how long the client of nc has not accepted any output.
-func (d *StallDetector) timeSinceRead(nc net.Conn, now time.Time, bytesWritten uint64) time.Duration {
+// TimeSinceRead returns how long the client of nc has not accepted any output.
+func (d *StallDetector) TimeSinceRead(nc net.Conn, now time.Time, bytesWritten uint64) time.Duration {
 	return d.writeTimer.observe(bytesWritten-uint64(listen.UnackedTCPBytes(nc)), now)
 }
 
@@ -161,7 +161,7 @@ func (d *StallDetector) StalledOutputBytes(nc net.Conn, now time.Time, reason me
 	if out.PendingBytes-out.PulledBytes < minOutboxBytesToClose {
 		return 0
 	}
-	isStalled := d.timeSinceRead(nc, now, out.BytesWritten) >= stallTimeout
+	isStalled := d.TimeSinceRead(nc, now, out.BytesWritten) >= stallTimeout
 	switch reason {
 	case memlimit.ReasonNearLimit:
 		isStalled = isStalled || out.PendingBytes >= urgentBacklogBytes && !out.HasPulls &&

@@ -42,6 +42,8 @@ function withRates(c, previous) {
   return { ...c, loadedAt, inRate: rate("bytes_in"), outRate: rate("bytes_out") };
 }
 
+const overflowText = (c) => (c.overflow_bytes ? `${formatBytes(c.overflow_bytes)} on disk` : "");
+
 const columns = (showNode) =>
   [
     {
@@ -104,8 +106,9 @@ const columns = (showNode) =>
       key: "pending_bytes",
       width: "6.25rem",
       number: true,
-      tooltip: "Bytes waiting to be sent to the client",
-      cell: (c) => formatBytes(c.pending_bytes),
+      tooltip: "Bytes waiting to be sent to the client, in memory and on disk",
+      cell: (c) => formatBytes(c.pending_bytes + c.overflow_bytes),
+      detail: (c) => h("small", {}, overflowText(c)),
     },
     {
       title: "From client",
@@ -267,6 +270,7 @@ const subscriptionColumns = [
     isUsed: (s) => s.selector,
   },
   { title: "Unacked", number: true, cell: (s) => formatCount(s.unacked) },
+  { title: "On disk", number: true, cell: (s) => formatBytes(s.overflow_bytes), isUsed: (s) => s.overflow_bytes },
   { title: "Dropped", number: true, cell: (s) => formatCount(s.dropped) },
 ];
 
@@ -287,7 +291,7 @@ const renderConnection = (c) => [
   stats([
     { label: "Connected for", value: formatAge(c.connected_at) },
     { label: "Unacked", value: formatCount(c.unacked) },
-    { label: "Send buffer", value: formatBytes(c.pending_bytes) },
+    { label: "Send buffer", value: formatBytes(c.pending_bytes + c.overflow_bytes), detail: overflowText(c) },
     {
       label: "From client",
       value: formatBytes(c.bytes_in),

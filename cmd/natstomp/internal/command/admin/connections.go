@@ -41,7 +41,9 @@ func newConnectionsListCommand(p cli.Process) *cobra.Command {
 		Short: "List connections",
 		Long: `List the connections of one node, oldest first. With --cluster, the list
 includes all nodes that use the same NATS cluster. The PENDING column shows the
-number of bytes that are waiting to be written to the client.`,
+number of bytes that are waiting in memory to be written to the client. The
+OVERFLOW column shows the bytes of topic messages that are waiting on disk,
+because the client is behind. The sort key pending_bytes is the sum of both.`,
 		Example: `  # List the connections of the local node
   natstomp connections ls
 
@@ -87,12 +89,12 @@ func optionalCell(isShown bool, text string) string {
 func printConnectionTable(w io.Writer, connections []adminapi.Connection, showNode bool, now time.Time) error {
 	table := cli.NewTable(w)
 	showHost := slices.ContainsFunc(connections, func(c adminapi.Connection) bool { return c.Host != "" })
-	table.Row("ID\tSESSION\tCLIENT-ID\tADDRESS\tTRANSPORT\tSTOMP\tAGE\tSUBSCRIPTIONS\tPENDING\tUNACKED" +
+	table.Row("ID\tSESSION\tCLIENT-ID\tADDRESS\tTRANSPORT\tSTOMP\tAGE\tSUBSCRIPTIONS\tPENDING\tOVERFLOW\tUNACKED" +
 		optionalCell(showHost, "HOST") + optionalCell(showNode, "NODE"))
 	for _, conn := range connections {
-		table.Rowf("%s\t%s\t%s\t%s\t%s\t%s\t%s\t%d\t%d\t%d%s", conn.ID, conn.ClientID, formatClientID(conn.ConnectClientID), conn.RemoteAddr,
-			conn.Transport, conn.Version, formatAge(conn.ConnectedAt, now), len(conn.Subscriptions), conn.PendingBytes, conn.Unacked,
-			optionalCell(showHost, cmp.Or(conn.Host, "/"))+optionalCell(showNode, conn.Node))
+		table.Rowf("%s\t%s\t%s\t%s\t%s\t%s\t%s\t%d\t%d\t%d\t%d%s", conn.ID, conn.ClientID, formatClientID(conn.ConnectClientID), conn.RemoteAddr,
+			conn.Transport, conn.Version, formatAge(conn.ConnectedAt, now), len(conn.Subscriptions), conn.PendingBytes, conn.OverflowBytes,
+			conn.Unacked, optionalCell(showHost, cmp.Or(conn.Host, "/"))+optionalCell(showNode, conn.Node))
 	}
 	return table.Flush()
 }

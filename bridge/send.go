@@ -75,6 +75,11 @@ type Send struct {
 	// ReserveRoom makes SendQueue check that the queue has room, so that it reports a full queue before it returns.
 	// The route must not have a binding.
 	ReserveRoom bool
+	// HasRoom means that the caller has claimed room for the message with ClaimTopicRoom.
+	HasRoom bool
+	// BeforePublish, if not nil, is called just before a committed transaction publishes this message to its topic. It
+	// is not called after transaction.Log.Commit has returned, even if the message is published later.
+	BeforePublish func()
 	// QueueArguments, if not nil, configure the queue if this SEND creates it.
 	QueueArguments *queue.ArgumentsRequest
 	// OnStored, if not nil, tells SendQueue that no client is waiting for the result, so that the disk sync of a queue
@@ -203,6 +208,15 @@ func (b *Bridge) CheckSize(s Send) error {
 // CheckTopicRoom returns a stream.FullError if the sends to topics with durable subscriptions do not all fit. It
 // ignores other sends, and does not reserve the room.
 func (b *Bridge) CheckTopicRoom(sends []Send) error {
+	endClaim, err := b.ClaimTopicRoom(sends)
+	endClaim()
+	return err
+}
+
+// ClaimTopicRoom is like CheckTopicRoom, but keeps the room from this node's other publishers until endClaim is called.
+// The caller must set Send.HasRoom to use it. endClaim is never nil, and may be called more than once.
+func (b *Bridge) ClaimTopicRoom(sends []Send) (endClaim func(), err error) {
+	endClaim = func() {}
 	var topicSends []Send
 	for _, s := range sends {
 		if b.StoredTopics.MayBeFull(s.Route) {
@@ -211,16 +225,17 @@ func (b *Bridge) CheckTopicRoom(sends []Send) error {
 		}
 	}
 	if len(topicSends) == 0 {
-		return nil
+		return endClaim, nil
 	}
 	batch, err := b.NewBatch(topicSends, time.Now())
 	if err != nil {
-		return err
+		return endClaim, err
 	}
 	if err = b.StoredTopics.Admit(batch.Stream, len(batch.Messages), batch.Bytes); err == nil {
+		endClaim = batch.Stream.PublishWindow.Claim(batch.Bytes)
 		batch.Stream.PublishWindow.Release(len(batch.Messages), batch.Bytes)
 	}
-	return err
+	return endClaim, err
 }
 
 // SendQueue stores one message in a queue or a stored topic, and creates the stream on first use. It blocks while the
@@ -274,9 +289,15 @@ func (b *Bridge) publish(sends []Send, now time.Time, done func(error)) {
 			endClaim := batch.Stream.PublishWindow.Claim(0)
 			defer endClaim() // Later publishes are queued behind this one, so they cannot take its room.
 		}
-		if err == nil && b.StoredTopics.MayBeFull(sends[0].Route) {
+		switch {
+		case err != nil:
+		case sends[0].HasRoom:
+			if !batch.Stream.PublishWindow.Acquire(len(batch.Messages), batch.Bytes) {
+				err = stream.ErrStreamDeleted
+			}
+		case b.StoredTopics.MayBeFull(sends[0].Route):
 			err = b.StoredTopics.Admit(batch.Stream, len(batch.Messages), batch.Bytes)
-		} else if err == nil {
+		default:
 			err = batch.Stream.PublishWindow.Admit(len(batch.Messages), batch.Bytes, batch.Length)
 		}
 		switch {

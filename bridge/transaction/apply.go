@@ -8,6 +8,7 @@ import (
 	"maps"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/nats-io/nats.go"
@@ -99,22 +100,42 @@ func (l *Log) finishAttempt(ctx context.Context, rec *redoRecord, mayHaveSentTop
 // sendTopicMessages publishes a transaction's messages to stored topics. If the process dies before a progress note is
 // written, recovery publishes them again. Live subscribers receive the second copies, and the streams drop them only
 // within their duplicate window. They are therefore flagged as redelivered.
+//
+// If another node has taken the room, the part's progress ends before the first rejected message. Live subscribers have
+// received all messages even so, and skip those of the next attempt.
 func (l *Log) sendTopicMessages(ctx context.Context, rec *redoRecord, p *part, mayBeDuplicates bool) {
-	if p.err = l.cfg.Bridge.CheckTopicRoom(p.sends); p.err != nil {
-		return // Otherwise each attempt would repeat the messages that fit.
+	unstored, endClaim := p.unstoredSends(), rec.endTopicClaim
+	if endClaim == nil {
+		if endClaim, p.err = l.cfg.Bridge.ClaimTopicRoom(unstored); p.err != nil {
+			return // Otherwise each attempt would repeat the messages that fit.
+		}
 	}
-	done := make(chan error, len(p.sends))
-	for i := range p.sends {
+	done, isStored := make(chan error, len(unstored)), make([]atomic.Bool, len(p.sends))
+	storedCount := len(p.sends) - len(unstored)
+	for i := storedCount; i < len(p.sends); i++ {
 		s := rec.topicSend(p, i)
-		if mayBeDuplicates {
+		if s.BeforePublish != nil {
+			s.BeforePublish()
+		}
+		if s.HasRoom = true; mayBeDuplicates {
 			header := nats.Header{message.PossibleDuplicateHeader: {"true"}}
+			if p.progress != nil {
+				header[message.RepublishedHeader] = []string{"1"}
+			}
 			maps.Copy(header, s.NATSHeaders())
 			s.StoredHeaders = header
 		}
-		l.cfg.Bridge.SendQueue(s, func(err error) { done <- err })
+		l.cfg.Bridge.SendQueue(s, func(err error) {
+			isStored[i].Store(err == nil || errors.Is(err, stream.ErrDuplicate))
+			done <- err
+		})
 	}
-	if p.err = awaitResults(ctx, done, len(p.sends)); p.err == nil {
-		p.markFinished()
+	endClaim() // The messages now count as in flight.
+	if p.err = awaitResults(ctx, done, len(unstored)); p.err == nil || errors.Is(p.err, stream.ErrQueueFull) {
+		for storedCount < len(p.sends) && isStored[storedCount].Load() {
+			storedCount++
+		}
+		p.progress = &progress{StoredCount: storedCount}
 	}
 }
 

@@ -42,7 +42,7 @@ type Transaction struct {
 	onStored func()
 }
 
-// needsRecord reports whether only a redo record can make tx atomic. All stored topics count as one stream.
+// needsRecord reports whether tx has more than SENDs to one stream. All stored topics count as one stream.
 func (tx *Transaction) needsRecord() bool {
 	return len(tx.DedupIDs) > 0 || tx.HasAcks || len(tx.Acks) > 0 ||
 		slices.ContainsFunc(tx.Sends, func(s bridge.Send) bool {
@@ -62,18 +62,8 @@ func (tx *Transaction) Check() error {
 	return nil
 }
 
-// TakeTopicSends removes and returns the SENDs of tx if they all go to stored topics and need no redo record. The
-// caller publishes them one by one. Live subscribers receive each message as it arrives, so a batch would not be atomic
-// either.
-func (tx *Transaction) TakeTopicSends() (sends []bridge.Send) {
-	if len(tx.Sends) > 0 && tx.Sends[0].Route.Pattern == router.Events && !tx.needsRecord() {
-		sends, tx.Sends = tx.Sends, nil
-	}
-	return sends
-}
-
 // Commit chooses how to store tx, stores it, and calls done once with the result. done must not block. tx must have
-// passed Check and TakeTopicSends, and must not be empty. The caller must not modify the bodies afterwards.
+// passed Check, and must not be empty. The caller must not modify the bodies afterwards.
 //
 // The caller's next messages are stored after tx. With a redo record, Commit therefore blocks until done has been
 // called. Otherwise it blocks like bridge.Bridge.SendQueue.
@@ -88,9 +78,13 @@ func (l *Log) Commit(tx Transaction, done func(error)) {
 	needsAtomicBatch := func(s bridge.Send) bool {
 		return s.Route.Binding != nil || s.Route.IsSessionQueue || s.Options.DedupID != ""
 	}
+	// Live subscribers would receive the messages of an atomic batch even if JetStream rejected it.
+	isForTopics := len(tx.Sends) > 0 && tx.Sends[0].Route.Pattern == router.Events
 	switch {
-	case tx.needsRecord():
+	case tx.needsRecord() || isForTopics && (len(tx.Sends) > 1 || tx.Sends[0].BeforePublish != nil):
 		done(l.commitWithoutSecondSync(tx))
+	case isForTopics:
+		l.cfg.Bridge.SendQueue(tx.Sends[0], done)
 	case len(tx.Sends) > 1 && !l.cfg.Broker.IsShared() && !slices.ContainsFunc(tx.Sends, needsAtomicBatch):
 		// On a single node, a redo record and a fast batch cost much less than an atomic batch.
 		done(l.commitWithoutSecondSync(tx))
@@ -139,6 +133,10 @@ func (l *Log) commitWithRecord(tx Transaction) error {
 	if err != nil {
 		return err
 	}
+	if rec.endTopicClaim, err = l.cfg.Bridge.ClaimTopicRoom(rec.Sends); err != nil {
+		return err
+	}
+	defer rec.endTopicClaim()
 	releaseSessionQueues, err := l.cfg.Bridge.AdmitToSessionQueues(rec.Sends)
 	if err != nil {
 		return err

@@ -162,10 +162,10 @@ func (l *Log) moveFrom(ctx context.Context, selection Selection, sources ...*mov
 // skips only those messages that another transaction has moved, for example a crashed node's transaction.
 func (l *Log) commitMove(channel string, tx Transaction) (movedCount int, unmoved []stream.Delivery, err error) {
 	event := queue.Event{Kind: queue.Moved}
-	if !tx.isMove {
-		event, err = queue.Event{Kind: queue.DeadLettered, Reason: ReasonExpired.String()}, l.commitDeadLetters(tx)
-	} else if err = l.cfg.Bridge.CheckTopicRoom(tx.Sends); err == nil {
+	if tx.isMove {
 		err = l.commitWithRecord(tx)
+	} else {
+		event, err = queue.Event{Kind: queue.DeadLettered, Reason: ReasonExpired.String()}, l.commitDeadLetters(tx)
 	}
 	switch {
 	case err == nil:

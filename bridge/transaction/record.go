@@ -46,6 +46,8 @@ type redoRecord struct {
 	// fastBatchStarts has an entry for each stream whose part is first sent as a fast batch. The value is a sequence
 	// that the stream had reached before.
 	fastBatchStarts map[string]uint64
+	// endTopicClaim ends the claim on the room for the messages to topics. It is nil if the record was loaded.
+	endTopicClaim func()
 }
 
 // storedRecord is the gob-encoded form of a record. Its field names, and those of the types it contains, are part of

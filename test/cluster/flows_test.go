@@ -185,6 +185,8 @@ func permanentFlows() []*flow {
 		newFlow(flow{name: "backlog", hasDedupID: true, padding: 8 << 10}, newQueue("backlog", 0)),
 		newFlow(flow{name: "virtual", destinations: []string{"/topic/VirtualTopic.orders"}, hasGroups: true, interval: slowInterval},
 			selectors, newLaggingOutput("billing", "/queue/Consumer.billing.VirtualTopic.orders")),
+		newFlow(flow{name: "topic-commit", destinations: []string{"/topic/VirtualTopic.batches", "/topic/batches"}, isTransaction: true, interval: slowInterval},
+			newOutput("virtual-batches", "/queue/Consumer.batches.VirtualTopic.batches", 1), newLaggingOutput("durable-batches", "/topic/batches")),
 		// The padding makes the stream of redo records span several files.
 		newFlow(flow{name: "transaction", isTransaction: true, padding: 2 << 10},
 			newQueue("left", 1), newQueue("right", 0), newQueue("session-2", 1)),

@@ -125,26 +125,6 @@ func TestFullStoreRefusesOnlyItsTopics(t *testing.T) {
 	}
 }
 
-// TestPartlyStoredTopicCommitIsRefused lets the store lose its room after the node has checked it, as in a race with
-// another node.
-func TestPartlyStoredTopicCommitIsRefused(t *testing.T) {
-	t.Parallel()
-	bubble.Run(t, func(t *testing.T) {
-		d := deployDurableStore(t, single, func(c *connector.Config) { c.Store.MaxBytes = 0 })
-		d.leaveSubscriptions("eve", "/topic/a")
-		c := d.connect("eve")
-		rig.UpdateStream(t, d.js, durableStreamName, func(cfg *jetstream.StreamConfig) { cfg.MaxBytes = fillSize })
-		c.SendCommand("BEGIN", "transaction", "t")
-		for _, body := range []string{"first", paddedNumber(0, fillSize), "last"} {
-			c.Publish("/topic/a", body, "transaction", "t")
-		}
-		c.ExpectRefusal(rig.Frame("COMMIT", "transaction", "t"), storeFullText)
-		if d.streamInfo().State.Msgs == 0 {
-			t.Error("the node has noticed the limit in time, so there was no race")
-		}
-	})
-}
-
 // TestAckedMessagesMakeRoom sends several times the size of the store between two periodic rounds.
 func TestAckedMessagesMakeRoom(t *testing.T) {
 	t.Parallel()

@@ -203,31 +203,7 @@ func (c *Conn) commit(f *frame.Frame, t *openTransaction, id string) error {
 		c.storeCommit(&p, complete)
 		return nil
 	}
-	// Block until JetStream has stored the transaction's messages. Only then may its messages to live topics be
-	// published. Blocking also keeps the client's later frames from overtaking the COMMIT.
-	storeResult := make(chan error, 1)
-	c.storeCommit(&p, func(err error) { storeResult <- err })
-	commitErr := <-storeResult
-	// Without an id, stream.ErrDuplicate only means that the stored messages were duplicates.
-	if commitErr != nil && (id != "" || !errors.Is(commitErr, stream.ErrDuplicate)) {
-		complete(commitErr)
-		return nil
-	}
-	publishDone := stream.CallAfterNResults(len(p.unstoredSends), func(err error) {
-		if err == nil {
-			err = commitErr
-		}
-		complete(err)
-	})
-	var publishErr error
-	for _, s := range p.unstoredSends {
-		if publishErr == nil {
-			publishErr = c.publish(s.Route, frameOf(s), publishDone)
-		}
-		if publishErr != nil {
-			publishDone(publishErr)
-		}
-	}
+	c.commitWithUnstoredSends(&p, complete)
 	return nil
 }
 
@@ -266,10 +242,11 @@ func (c *Conn) commitID(f *frame.Frame) (string, error) {
 
 // commitPlan holds the validated operations of a transaction, grouped by how they are applied.
 type commitPlan struct {
-	stored        transaction.Transaction // what the backend stores; commitWithAcks adds the acks
-	unstoredSends []bridge.Send           // SENDs to live topics and the like; published after the others are stored
-	acks          []ackRequest
-	deliveries    [][]stream.Delivery // deliveries[i] holds the messages that acks[i] applies to
+	stored          transaction.Transaction // what the backend stores; commitWithAcks adds the acks
+	unstoredSends   []bridge.Send           // SENDs to live topics and the like; published after the commit
+	topicSendsAhead []topicSendsAhead
+	acks            []ackRequest
+	deliveries      [][]stream.Delivery // deliveries[i] holds the messages that acks[i] applies to
 }
 
 // requeuePlannedAcks requeues the messages of ACKs and NACKs that will not be applied. The failed COMMIT is about to
@@ -291,6 +268,7 @@ func (c *Conn) requeuePlannedAcks(p commitPlan) {
 // acks from their subscriptions' unacked messages.
 func (c *Conn) planCommit(t *openTransaction, id string) (commitPlan, error) {
 	var p commitPlan
+	var hasRequestOrReply bool
 	p.stored.Sends = make([]bridge.Send, 0, len(t.operations))
 	for _, op := range t.operations {
 		if op.send == nil {
@@ -309,9 +287,13 @@ func (c *Conn) planCommit(t *openTransaction, id string) (commitPlan, error) {
 		case op.send.Route.Pattern == router.Queues || op.send.Route.Pattern == router.Store:
 			p.stored.Sends = append(p.stored.Sends, *op.send)
 		case c.env.Backend.IsStored(op.send.Route):
+			if count := len(p.unstoredSends); count > 0 && !hasRequestOrReply {
+				p.topicSendsAhead = append(p.topicSendsAhead, topicSendsAhead{len(p.stored.Sends), count})
+			}
 			op.send.Options = c.storedTopicSend(op.send.Route, frameOf(*op.send)).Options
 			p.stored.Sends = append(p.stored.Sends, *op.send)
 		default:
+			hasRequestOrReply = hasRequestOrReply || op.send.Route.Pattern != router.Events
 			p.unstoredSends = append(p.unstoredSends, *op.send)
 		}
 	}
@@ -325,7 +307,6 @@ func (c *Conn) planCommit(t *openTransaction, id string) (commitPlan, error) {
 	if err := c.env.Backend.CheckTopicRoom(p.stored.Sends); err != nil {
 		return p, err
 	}
-	p.unstoredSends = append(p.unstoredSends, p.stored.TakeTopicSends()...)
 	if err := c.checkUnstoredSends(p.unstoredSends); err != nil {
 		return p, err
 	}

@@ -242,7 +242,11 @@ func (a *audit) traceOperatorMove(s *stay) {
 func (a *audit) findMovedStay(arrived *stay) *stay {
 	for _, q := range a.queues {
 		s := findStay(q.stays, arrived.trackedMessage)
-		if s != nil && a.operator.targetOf(s) == arrived.queue.name && arrived.origin != s.queue.name {
+		if s == nil || a.operator.targetOf(s) != arrived.queue.name {
+			continue
+		}
+		// It may have become a dead letter instead. But a redriven message can also name its last queue as its origin.
+		if arrived.origin != s.queue.name || !s.isNacked && !isDue(s.moveAt) {
 			return s
 		}
 	}

@@ -10,6 +10,7 @@ import (
 	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
 
+	"github.com/natstomp/natstomp/bridge/message"
 	"github.com/natstomp/natstomp/bridge/share"
 )
 
@@ -74,6 +75,36 @@ func (s *newestSearch) run(firstSeq uint64, n int) (uint64, error) {
 	return seq, err
 }
 
+// deliverPrevious is called if the reader should start with the last message of some subjects, but the one at seq was
+// redriven to a durable subscription. It delivers the newest earlier message instead, and returns what deliver returns.
+func (o *OrderedReader) deliverPrevious(filters []string, seq uint64) (isAccepted bool) {
+	o.releaseBacklogTurn() // The search takes its own turns.
+	isAccepted = true
+	err := o.client.Retry(func(ctx context.Context) error {
+		info, err := o.stream.infoForReading(ctx)
+		if err != nil {
+			return err
+		}
+		earlier := *info
+		earlier.State.LastSeq = seq - 1
+		s := newestSearch{client: o.client, info: &earlier, filters: filters, account: o.deliveryOpts.Account, stop: o.stop}
+		c := cursor{broker: o.client.cfg.Broker, stream: o.stream.Name, filter: subjectFilterForRequest(filters), lastSeq: seq - 1}
+		if c.nextSeq, err = s.run(info.State.FirstSeq, 1); err != nil {
+			return err
+		}
+		return c.read(ctx, 1, MaxPageBytes, func(m *nats.Msg, seq uint64, storedAt time.Time) error {
+			if matchesFilters(filters, m.Subject) && !message.IsForOtherConsumer(m.Header, "") { // Otherwise there is none.
+				isAccepted = o.deliver(m, message.DeliveryInfo{Sequence: seq, StoredAt: storedAt})
+			}
+			return nil
+		})
+	})
+	if err != nil {
+		o.recreateConsumer()
+	}
+	return isAccepted && err == nil
+}
+
 // findNewest returns the sequence of the nth newest message from first to last, or first if there are fewer messages.
 // first must be positive. list returns the sequences of up to limit messages in an inclusive range, in any order.
 //
@@ -103,7 +134,7 @@ func findNewest(first, last uint64, n int, list func(from, to uint64, limit int)
 }
 
 // listSequences returns the sequences of up to limit messages in an inclusive range. It is like Scan, but works on
-// behalf of a client: it takes turns with other readers, and continues after an outage.
+// behalf of a client: it takes turns with other readers, and continues after an outage. It omits redriven messages.
 func (s *newestSearch) listSequences(ctx context.Context, filter string, from, to uint64, limit int) (seqs []uint64, err error) {
 	c := cursor{s.client.cfg.Broker, s.info.Config.Name, filter, from, to, s.info.Config.AllowDirect}
 	for err == nil && !c.isDone() && len(seqs) < limit {
@@ -113,7 +144,9 @@ func (s *newestSearch) listSequences(ctx context.Context, filter string, from, t
 			}
 			return c.read(ctx, limit-len(seqs), MaxPageBytes, func(m *nats.Msg, seq uint64, _ time.Time) error {
 				s.account.ChargeSkipped(m.Size())
-				seqs = append(seqs, seq)
+				if !message.IsForOtherConsumer(m.Header, "") {
+					seqs = append(seqs, seq)
+				}
 				return nil
 			})
 		})

@@ -169,7 +169,16 @@ func (o *OrderedReader) receive(m *nats.Msg) {
 // if the receiver did not accept the message. The read position must then not advance.
 func (o *OrderedReader) deliver(m *nats.Msg, info message.DeliveryInfo) bool {
 	destination, ok := o.deliveryOpts.DestinationFor(o.client.cfg.Router, m.Subject)
-	if !ok || message.IsForOtherConsumer(m.Header, "") {
+	if !ok {
+		return true
+	}
+	if message.IsForOtherConsumer(m.Header, "") {
+		switch kind, isOld := o.startPosition.Kind, info.Sequence <= o.lastSeqAtStart; {
+		case isOld && kind == StartLast:
+			return o.deliverPrevious(o.filterSubjects, info.Sequence)
+		case isOld && kind == StartLastPerChannel:
+			return o.deliverPrevious([]string{m.Subject}, info.Sequence)
+		}
 		return true
 	}
 	meta := message.Metadata{Sequence: info.Sequence, Timestamp: info.StoredAt.UnixMilli()}

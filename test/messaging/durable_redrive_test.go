@@ -83,6 +83,13 @@ func TestRedriveReachesOneSubscription(t *testing.T) {
 			if f := worker.ExpectMessage("dead"); f.Get("color") != "red" || strings.Contains(f.String(), "Nats-") {
 				t.Errorf("got %s", f)
 			}
+			if tt.isStored { // The two redriven copies are the newest messages of the topic.
+				for _, start := range []string{"last", "last:1", "last-per-channel"} {
+					replay := d.connect("eve")
+					replay.Subscribe("s", tt.topic, "x-start", start)
+					others = append(others, replay)
+				}
+			}
 			publisher.Publish(tt.topic, "end")
 			worker.ExpectMessage("end")
 			if tt.isStored {

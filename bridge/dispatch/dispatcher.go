@@ -419,8 +419,16 @@ func newFilter(o *Options) (*filter, error) {
 }
 
 func (d *dispatcher) status() Status {
+	var backlogStart uint64
+	d.forEachList(func(list *entryHeap) {
+		for _, e := range *list {
+			if !e.isRemoved() && (backlogStart == 0 || e.sequence < backlogStart) {
+				backlogStart = e.sequence
+			}
+		}
+	})
 	return Status{
 		IsDispatched: true, IsExclusive: d.active != nil, MaxPriority: d.maxPriority, Consumers: len(d.consumers),
-		Groups: len(d.groups), Waiting: len(d.waiting), SetAside: d.setAsideCount, Node: d.node.cfg.Name,
+		Groups: len(d.groups), Waiting: len(d.waiting), SetAside: d.setAsideCount, BacklogStart: backlogStart, Node: d.node.cfg.Name,
 	}
 }

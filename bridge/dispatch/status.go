@@ -24,6 +24,8 @@ type Status struct {
 	// that return to the window later. JetStream counts both as unacknowledged.
 	Waiting  int `json:"waiting"`
 	SetAside int `json:"set_aside"`
+	// BacklogStart is the lowest sequence in the window that a consumer may want, or 0 if there is none.
+	BacklogStart uint64 `json:"backlog_start"`
 	// Node is the Config.Name of the dispatching node.
 	Node string `json:"node"`
 }

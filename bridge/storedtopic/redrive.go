@@ -20,7 +20,7 @@ import (
 type Recipient struct {
 	manager *Manager
 	durable Durable
-	options message.DeliveryOptions
+	matches func(msg *nats.Msg, seq uint64) bool
 }
 
 // FindRecipient returns the current state of a subscription. The result is the zero value if the subscription does not
@@ -42,14 +42,26 @@ func (m *Manager) FindRecipient(key DurableKey) (Recipient, error) {
 	if cfg := &d.info.Config; cfg.OptStartSeq > d.info.Delivered.Stream+1 || cfg.OptStartTime != nil && cfg.OptStartTime.After(d.info.TimeStamp) {
 		return Recipient{}, nil
 	}
-	options := message.DeliveryOptions{}
+	matches, err := m.cfg.newMatcher(&d)
+	if err != nil {
+		return Recipient{}, err
+	}
+	return Recipient{m, d, matches}, nil
+}
+
+// newMatcher returns a function that reports whether d delivers a message that is stored with the sequence seq.
+func (cfg *Config) newMatcher(d *Durable) (matches func(msg *nats.Msg, seq uint64) bool, err error) {
+	var options message.DeliveryOptions
 	if !d.Topic.Wildcard {
 		options.Destination = d.Destination()
 	}
-	if options.Selector, err = selector.Parse(d.Selector); err != nil {
-		return Recipient{}, err
-	}
-	return Recipient{m, d, options.ForRoute(d.Topic)}, nil
+	options.Selector, err = selector.Parse(d.Selector)
+	options = options.ForRoute(d.Topic)
+	return func(msg *nats.Msg, seq uint64) bool {
+		_, ok := options.DestinationFor(cfg.Router, msg.Subject)
+		meta := message.Metadata{Sequence: seq, Timestamp: time.Now().UnixMilli()}
+		return ok && message.MatchesSelector(options.Selector, cfg.MessageDefaults, msg, &meta)
+	}, err
 }
 
 // Route returns the topic to which msg must be sent. ok is false if the subscription would not deliver msg.
@@ -64,7 +76,5 @@ func (r *Recipient) Route(msg *nats.Msg) (topic router.Route, ok bool) {
 	}
 	topic = m.cfg.Router.StoredTopicRoute(d.Topic.Pattern, d.Stream, msg.Subject, "")
 	topic.Binding = nil // It has only mapped the channel to the subject.
-	_, ok = r.options.DestinationFor(m.cfg.Router, msg.Subject)
-	meta := message.Metadata{Sequence: d.info.Delivered.Stream + 1, Timestamp: time.Now().UnixMilli()}
-	return topic, ok && topic.Channel != "" && message.MatchesSelector(r.options.Selector, m.cfg.MessageDefaults, msg, &meta)
+	return topic, topic.Channel != "" && r.matches(msg, d.info.Delivered.Stream+1)
 }

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/natstomp/natstomp/bridge/message"
@@ -25,6 +26,8 @@ const (
 	minPinRatio = 16
 	// maxPinMoveTime is the time after which a round starts no further move, because SENDs may be waiting for it.
 	maxPinMoveTime = time.Second
+	// These limit the messages that estimateMatches reads.
+	maxSampleCount, maxSampleBytes = 1_024, 16 << 20
 )
 
 // DeadLetterFunc moves a message of a subscription to source to the dead-letter queue, and acks it in the same
@@ -84,10 +87,37 @@ func (r *trimRound) findUnpinnedFloor(s *trimmedSubscription) error {
 		}
 		count += all.count - later.count
 	}
-	if count >= minCount {
+	if count < minCount || r.estimateMatches(&d, s.floor, count) < minCount {
+		return nil
+	}
+	// The messages that wait for a slow consumer of a dispatched queue are a backlog, however few they are.
+	if status, err := r.cfg.Dispatch.Status(r.ctx, d.Stream, d.Consumer); err == nil && status.BacklogStart > 0 {
+		s.unpinnedFloor = max(s.floor, min(lastSeq, status.BacklogStart-1))
+	} else if err == nil {
 		s.unpinnedFloor = lastSeq
 	}
 	return nil
+}
+
+// estimateMatches estimates from a sample how many of the count messages above floor were for the clients of d. The
+// others were acked on their behalf. It returns 0 after an error.
+func (r *trimRound) estimateMatches(d *Durable, floor uint64, count int64) int64 {
+	if d.Selector == "" && d.Topic.Filter == "" {
+		return count
+	}
+	matches, err := r.cfg.newMatcher(d)
+	limit := min(maxSampleCount, max(minPinRatio, maxSampleBytes*r.state.Msgs/max(r.state.Bytes, 1)))
+	var sampleCount, matchCount int64
+	deadline := time.Now().Add(maxPinMoveTime) // A selector can be slow.
+	if err != nil || stream.Scan(r.ctx, r.cfg.Broker, d.Stream, d.filters, max(floor+1, d.firstSeq), d.info.Delivered.Stream, int(limit),
+		func(m *nats.Msg, seq uint64) {
+			if sampleCount++; time.Now().Before(deadline) && matches(m, seq) {
+				matchCount++
+			}
+		}) != nil {
+		return 0
+	}
+	return count * matchCount / max(sampleCount, 1)
 }
 
 // measurePinned estimates the size of the messages that the pins of s hold and no backlog needs. None of them is above

@@ -22,7 +22,7 @@ const passSize = 4 << 10
 // pinCase is a subscription that leaves the message "pin" unacked, and acks all later ones.
 type pinCase struct {
 	name, destination string
-	selector          string // if not empty, it does not match the pin
+	selector          string // may be empty
 	pinTopic, topic   string
 	deadLetterQueue   string
 	host              string
@@ -38,6 +38,8 @@ func (p pinCase) connect(d *durableDeployment) *rig.Client {
 	return rig.Connect(d.T, d.node(d.connectionCount).ListenerAddr("tcp"), "host", "/"+p.host, "login", "alice", "passcode", "secret")
 }
 
+func (p pinCase) selectorMatchesPin() bool { return p.selector == "size IS NULL" }
+
 // start subscribes, and sends the pin.
 func (p pinCase) start(d *durableDeployment) (worker *rig.Client) {
 	worker = p.connect(d)
@@ -48,7 +50,7 @@ func (p pinCase) start(d *durableDeployment) (worker *rig.Client) {
 	subscribeDurably(worker, "worker", p.destination, headers...)
 	worker.ExpectReceipt("r")
 	p.connect(d).PublishWithReceipt(p.pinTopic, "pin", "color", "red")
-	if p.selector == "" {
+	if p.selector == "" || p.selectorMatchesPin() {
 		worker.ExpectMessage("pin")
 	}
 	return worker
@@ -84,7 +86,11 @@ func (p pinCase) expectRedrive(d *durableDeployment, worker *rig.Client) {
 	}
 	worker.SendWithReceipt("DISCONNECT")
 	c := p.connect(d)
-	subscribeDurably(c, "worker", p.destination, "receipt", "r")
+	headers := []string{"receipt", "r"}
+	if p.selectorMatchesPin() {
+		headers = append(headers, "selector", p.selector)
+	}
+	subscribeDurably(c, "worker", p.destination, headers...)
 	c.ExpectReceipt("r")
 	d.expectRedrive(p.deadLetterQueue, 1, 0)
 	if f := c.ExpectMessage("pin"); f.Get("color") != "red" || f.Get("redelivered") != "true" || f.Get("x-dead-letter-reason") != "" {
@@ -118,6 +124,7 @@ func allowHostTest(t *testing.T) func(*connector.Config) {
 func TestPinIsMoved(t *testing.T) {
 	t.Parallel()
 	for _, p := range []pinCase{
+		{"selector", "/topic/a", "size IS NULL", "/topic/a", "/topic/a", "dlq.a", ""},
 		unmatchedPin, unackedPin,
 		{"pin on the parent", "/topic/a/>", "", "/topic/a", "/topic/a/b", "dlq.a", ""},
 		{"others on the parent", "/topic/a/>", "", "/topic/a/b", "/topic/a", "dlq.a.b", ""},
@@ -248,6 +255,41 @@ func TestBacklogIsNeverMoved(t *testing.T) {
 			for len(received) < count {
 				received[string(c.ExpectFrame("MESSAGE").Body)] = true
 			}
+			if got := d.storeFullCount(); got != 0 {
+				t.Errorf("%d messages were moved", got)
+			}
+		}))
+	}
+}
+
+// TestSparseBacklogIsNeverMoved fills the store while a consumer is behind on one message in 20.
+func TestSparseBacklogIsNeverMoved(t *testing.T) {
+	t.Parallel()
+	for name, tc := range map[string]struct {
+		destination, header string
+		slow, fast          []string
+	}{
+		"selectors": {consumerQueue, "color", []string{"selector", "color = 'red'", "prefetch-count", "1"}, []string{"selector", "color = 'blue'"}},
+		"groups":    {consumerQueue, "JMSXGroupID", []string{"prefetch-count", "1"}, []string{}},
+		"durable":   {virtualTopic, "color", []string{"selector", "color = 'red'", "prefetch-count", "100"}, nil},
+	} {
+		t.Run(name, bubble.Wrap(func(t *testing.T) {
+			d := deployDurableStore(t, single, func(c *connector.Config) { c.Store.MaxBytes = 1 << 20 })
+			slow, publisher := d.subscribeAs("slow", tc.destination, tc.slow...), d.connect("eve")
+			publisher.PublishWithReceipt(virtualTopic, "first", tc.header, "red")
+			slow.ExpectMessage("first")
+			var fast *rig.Client
+			if tc.fast != nil {
+				fast = d.subscribeAs("", tc.destination, tc.fast...)
+			}
+			for i := 1; i < 220; i++ {
+				color := map[bool]string{true: "red", false: "blue"}[i%20 == 0]
+				publisher.PublishWithReceipt(virtualTopic, paddedNumber(i, passSize), tc.header, color)
+				if fast != nil && color == "blue" {
+					fast.SendWithReceipt("ACK", "id", fast.ExpectFrame("MESSAGE").Get("ack"))
+				}
+			}
+			d.awaitWarnings("durable_store_full", 1)
 			if got := d.storeFullCount(); got != 0 {
 				t.Errorf("%d messages were moved", got)
 			}

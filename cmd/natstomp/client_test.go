@@ -86,8 +86,15 @@ func TestUnknownPrefixWarning(t *testing.T) {
 		runAndCheck(t, 0, warning, "sub", "--url", urls.tcp, "/qeue/a", "--timeout", "1s")
 		runAndCheck(t, 1, warning, "request", "--url", urls.tcp, "/qeue/a", "--timeout", "1s")
 		for _, args := range [][]string{
-			{"/queue/a"}, {"a"}, {"/events/a"}, {"/exchange/a/b"}, {"/amq/queue/a"}, {"queue://a/b"}, {"jms.topic.a"},
-			{"/queue/a, /topic/a"}, {"/shop/a", "-H", "destination-type:ANYCAST"},
+			{"/queue/a"},
+			{"a"},
+			{"/events/a"},
+			{"/exchange/a/b"},
+			{"/amq/queue/a"},
+			{"queue://a/b"},
+			{"jms.topic.a"},
+			{"/queue/a, /topic/a"},
+			{"/shop/a", "-H", "destination-type:ANYCAST"},
 		} {
 			c := startCommand(nil, nil, append([]string{"pub", "--url", urls.tcp}, args...)...)
 			if code := c.wait(t); code != 0 || c.stderr.String() != "" {

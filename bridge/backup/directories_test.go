@@ -222,7 +222,20 @@ func TestInterruptedDeletion(t *testing.T) {
 			d.keepOnly(dir, files...)
 			dirs = append(dirs, dir)
 		}
+		time.Sleep(time.Hour) // The subscriptions cannot have expired earlier.
 		d.expectHealthy(dirs...)
+	})
+}
+
+// TestBackupRefusesSymbolicLink checks that a backup of a stopped node cannot change the original files.
+func TestBackupRefusesSymbolicLink(t *testing.T) {
+	forEachDataDir(t, func(t *testing.T, d *dataDir, n *node) {
+		n.Stop()
+		streams, moved := filepath.Dir(d.queueDir("kept")), filepath.Join(d.path, "moved")
+		d.must(os.Rename(streams, moved), os.Symlink(moved, streams))
+		if err := d.backUp(true); err == nil || !strings.Contains(err.Error(), "symbolic link") {
+			t.Errorf("got %v, want an error about the link", err)
+		}
 	})
 }
 
@@ -262,7 +275,7 @@ func TestDamagedSubscription(t *testing.T) {
 			"kept meta.inf change", "kept meta.inf remove", "kept meta.sum empty", "kept o.dat remove", "kept o.dat empty",
 			"expiring meta.inf remove", "kept o.dat cut", "stream meta.inf remove", "crash",
 			"kept meta.inf empty", "kept meta.inf cut", "kept meta.inf remove", "kept meta.sum remove", "kept meta.key remove",
-			"again meta.inf remove", "expiring meta.inf empty", "stream meta.inf empty",
+			"again meta.inf remove", "expiring meta.inf empty", "expiring meta.sum remove", "stream meta.inf empty",
 		} {
 			words := strings.Fields(change)
 			if change == "crash" {

@@ -10,6 +10,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"time"
 
 	"github.com/nats-io/nats-server/v2/server"
 	"github.com/nats-io/nats-server/v2/server/archive"
@@ -36,10 +37,15 @@ type plannedStream struct {
 	hasNewSubject bool
 	// state describes the messages and consumers that are restored.
 	state server.StreamState
-	// expiringConsumers names the consumers that JetStream deletes when they are unused, even during the restore.
-	expiringConsumers []string
+	// expiringConsumers are the consumers that JetStream deletes when they are unused, even during the restore.
+	expiringConsumers []expiringConsumer
 	// isStarted is true once JetStream may have created the stream for this restore.
 	isStarted bool
+}
+
+type expiringConsumer struct {
+	name              string
+	inactiveThreshold time.Duration
 }
 
 // plan reads the whole backup and decides how to restore each stream. It changes nothing.
@@ -87,7 +93,7 @@ func (r *restoration) checkSnapshot(ctx context.Context, s *plannedStream, entry
 	}
 	for c := range snapshot.consumers() {
 		if s.state.Consumers++; c.InactiveThreshold > 0 {
-			s.expiringConsumers = append(s.expiringConsumers, c.Durable)
+			s.expiringConsumers = append(s.expiringConsumers, expiringConsumer{c.Durable, c.InactiveThreshold})
 		}
 	}
 	if s.kind != topicStream && s.state.Consumers > 0 {

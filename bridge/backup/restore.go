@@ -159,9 +159,9 @@ func (r *restoration) activateStreams(ctx context.Context) error {
 		if s.kind != topicStream {
 			return nil
 		}
-		for _, name := range s.expiringConsumers {
+		for _, c := range s.expiringConsumers {
 			if !r.cfg.Broker.IsShared() { // A missing record matters only after a crash during the expiry.
-				_ = nodestore.RecordDeletion(r.cfg.Broker.StoreDir(), s.config.Name, name, nodestore.Expiring)
+				_ = nodestore.RecordDeletion(r.cfg.Broker.StoreDir(), s.config.Name, c.name, nodestore.Expiring, c.inactiveThreshold)
 			}
 		}
 		// A node may have removed subjects as unused, because the stream's consumers appear later than the stream.

@@ -19,27 +19,32 @@ type deletionRecorder struct {
 
 // DeleteStream implements jetstream.JetStream.
 func (r deletionRecorder) DeleteStream(ctx context.Context, name string) error {
-	_ = nodestore.RecordDeletion(r.storeDir, name, "", nodestore.Requested)
+	_ = nodestore.RecordDeletion(r.storeDir, name, "", nodestore.Requested, 0)
 	return r.JetStream.DeleteStream(ctx, name)
 }
 
 // DeleteConsumer implements jetstream.JetStream.
 func (r deletionRecorder) DeleteConsumer(ctx context.Context, stream, name string) error {
 	if strings.HasPrefix(name, nodestore.SubscriptionPrefix) {
-		_ = nodestore.RecordDeletion(r.storeDir, stream, name, nodestore.Requested)
+		_ = nodestore.RecordDeletion(r.storeDir, stream, name, nodestore.Requested, 0)
 	}
 	return r.JetStream.DeleteConsumer(ctx, stream, name)
 }
 
 // CreateConsumer implements jetstream.JetStream.
 func (r deletionRecorder) CreateConsumer(ctx context.Context, stream string, cfg jetstream.ConsumerConfig) (jetstream.Consumer, error) {
-	if strings.HasPrefix(cfg.Durable, nodestore.SubscriptionPrefix) {
-		if err := nodestore.ForgetDeletions(r.storeDir, stream, cfg.Durable); err != nil {
-			return nil, err
-		}
-		if cfg.InactiveThreshold > 0 { // The consumer can expire before CreateConsumer returns.
-			_ = nodestore.RecordDeletion(r.storeDir, stream, cfg.Durable, nodestore.Expiring)
-		}
+	if !strings.HasPrefix(cfg.Durable, nodestore.SubscriptionPrefix) {
+		return r.JetStream.CreateConsumer(ctx, stream, cfg)
 	}
-	return r.JetStream.CreateConsumer(ctx, stream, cfg)
+	if err := nodestore.ForgetDeletions(r.storeDir, stream, cfg.Durable); err != nil {
+		return nil, err
+	}
+	if cfg.InactiveThreshold > 0 { // The consumer can expire before CreateConsumer returns.
+		_ = nodestore.RecordDeletion(r.storeDir, stream, cfg.Durable, nodestore.Expiring, cfg.InactiveThreshold)
+	}
+	consumer, err := r.JetStream.CreateConsumer(ctx, stream, cfg)
+	if err != nil {
+		return nil, err
+	}
+	return consumer, nodestore.SyncDescription(r.storeDir, stream, cfg.Durable)
 }

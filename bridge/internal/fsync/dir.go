@@ -177,7 +177,7 @@ func syncFully(f *os.File) error {
 	return nil
 }
 
-// SyncDir syncs the entries of a directory. It is a no-op on Windows, which does not need it.
+// SyncDir syncs the entries of a directory, or a file. It is a no-op on Windows, which does not need it.
 func SyncDir(path string) error {
 	if !SupportedOnThisOS {
 		return nil

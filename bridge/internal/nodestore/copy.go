@@ -3,6 +3,7 @@ package nodestore
 import (
 	"encoding/binary"
 	"errors"
+	"fmt"
 	"io/fs"
 	"os"
 	"path/filepath"
@@ -19,12 +20,13 @@ func CopyForSingleNode(target, dir string) error {
 	if err := os.CopyFS(filepath.Join(target, "jetstream"), os.DirFS(filepath.Join(dir, "jetstream"))); err != nil {
 		return err
 	}
-	if !exists(filepath.Join(dir, nameFile)) {
-		return nil
-	}
+	isCluster := exists(filepath.Join(dir, nameFile))
 	// RepairConfigChecksums later updates the checksums.
 	return filepath.WalkDir(target, func(path string, entry fs.DirEntry, err error) error {
-		if err != nil || entry.Name() != "meta.inf" {
+		if err == nil && entry.Type() == fs.ModeSymlink { // Changes to the copy would reach the original.
+			return fmt.Errorf("%s in the data directory is a symbolic link; back up the running node instead", entry.Name())
+		}
+		if err != nil || !isCluster || entry.Name() != "meta.inf" {
 			return err
 		}
 		config, err := os.ReadFile(path)

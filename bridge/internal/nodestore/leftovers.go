@@ -7,20 +7,21 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 
 	"github.com/natstomp/natstomp/bridge/internal/fsync"
 )
 
-// Deletion is the start of the name of an empty file in the directory of a stream. The rest of the name is a consumer,
+// Deletion is the start of the name of a file in the directory of a stream. The rest of the name is a consumer,
 // or empty for the stream itself. The file tells a half-deleted directory from one that has lost a file by damage.
 type Deletion string
 
 const (
 	// Requested means that natstomp is about to ask for the deletion. The record ends at the next start.
 	Requested Deletion = "natstomp-deleting."
-	// Expiring means that NATS may delete the consumer at any time, because it has an inactive threshold.
+	// Expiring means that NATS may delete the consumer, because it has an inactive threshold.
 	Expiring Deletion = "natstomp-expiring."
 )
 
@@ -31,15 +32,32 @@ func streamPath(dir, stream string) string {
 	return filepath.Join(dir, "jetstream", "$G", "streams", stream)
 }
 
-// RecordDeletion permits RemoveLeftovers to remove a consumer, or the stream if consumer is empty.
-func RecordDeletion(dir, stream, consumer string, d Deletion) error {
+// RecordDeletion permits RemoveLeftovers to remove a consumer, or the stream if consumer is empty. The record
+// applies after delay, and its file holds that time in Unix milliseconds.
+func RecordDeletion(dir, stream, consumer string, d Deletion, delay time.Duration) error {
 	if !exists(filepath.Join(streamPath(dir, stream), "meta.inf")) {
 		return nil // The stream is in memory or already damaged.
 	}
-	if err := os.WriteFile(filepath.Join(streamPath(dir, stream), string(d)+consumer), nil, 0o600); err != nil {
+	path := filepath.Join(streamPath(dir, stream), string(d)+consumer)
+	var validFrom []byte // An empty file fits on a full disk.
+	if delay > 0 {
+		validFrom = strconv.AppendInt(nil, time.Now().Add(delay).UnixMilli(), 10)
+	}
+	if err := os.WriteFile(path, validFrom, 0o600); err != nil {
 		return err
 	}
 	return fsync.SyncDir(streamPath(dir, stream))
+}
+
+// SyncDescription syncs the settings of a new consumer. A power cut could otherwise leave a position without them,
+// which counts as damage.
+func SyncDescription(dir, stream, consumer string) (err error) {
+	for _, name := range []string{"meta.key", "meta.inf", "meta.sum"} {
+		if syncErr := fsync.SyncDir(filepath.Join(streamPath(dir, stream), "obs", consumer, name)); !errors.Is(syncErr, fs.ErrNotExist) {
+			err = errors.Join(err, syncErr)
+		}
+	}
+	return err
 }
 
 // ForgetDeletions removes the records of the consumers that are gone. Call it before creating newConsumer, which would
@@ -72,7 +90,11 @@ func RemoveLeftovers(dir string, log *slog.Logger) (err error) {
 		err = errors.Join(err, os.RemoveAll(path))
 	}
 	for _, streamDir := range allStreamDirs(dir) {
-		isRecorded := func(d Deletion, consumer string) bool { return exists(filepath.Join(streamDir, string(d)+consumer)) }
+		isRecorded := func(d Deletion, consumer string) bool {
+			content, err := os.ReadFile(filepath.Join(streamDir, string(d)+consumer))
+			validFrom, _ := strconv.ParseInt(string(content), 10, 64) // An empty file gives 0.
+			return err == nil && validFrom <= time.Now().UnixMilli()
+		}
 		if isRecorded(Requested, "") && !exists(filepath.Join(streamDir, "meta.inf")) {
 			for _, path := range subdirs(streamDir) { // The record must outlast the data, in case of another crash.
 				err = errors.Join(err, os.RemoveAll(path))

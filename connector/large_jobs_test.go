@@ -27,14 +27,17 @@ func TestMemoryLimitHoldsBackLargeJobs(t *testing.T) {
 				producer.PublishWithReceipt(source.targets[0], body)
 				ackID = c.ExpectFrame("MESSAGE").Get("ack")
 			}
-			producer.PublishWithReceipt(source.targets[len(source.targets)-1], body)
-			time.Sleep(6 * time.Second)
-			c.ExpectIdle()
-			ackedAt := time.Now()
-			c.SendCommand("ACK", "id", ackID)
-			c.ExpectFrame("MESSAGE")
-			if got := time.Since(ackedAt).Round(time.Second); got != 0 {
-				t.Errorf("the next job arrived %v after the ack, want 0s", got)
+			c.SendCommand("BEGIN", "transaction", "t")
+			for _, ackHeaders := range [][]string{{"transaction", "t"}, nil} {
+				producer.PublishWithReceipt(source.targets[len(source.targets)-1], body)
+				time.Sleep(6 * time.Second)
+				c.ExpectIdle()
+				ackedAt := time.Now()
+				c.SendCommand("ACK", append(ackHeaders, "id", ackID)...)
+				ackID = c.ExpectFrame("MESSAGE").Get("ack")
+				if got := time.Since(ackedAt).Round(time.Second); got != 0 {
+					t.Errorf("the next job arrived %v after the ack with %q, want 0s", got, ackHeaders)
+				}
 			}
 		}))
 	}

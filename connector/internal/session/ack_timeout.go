@@ -15,6 +15,7 @@ type ackProgress struct {
 	reachedNum  uint64    // the highest message number that the client has acked, nacked or reported as in progress
 	restartFrom uint64    // the lowest message number whose timeout is to be restarted, or 0
 	largeBytes  int       // the size of the unacked large messages; see memlimit.Guard.CountLarge
+	newestNum   uint64    // the number of the newest message that needs an ack
 }
 
 // record notes that the client has reached message n, and restarts the timeouts from message restartFrom on.

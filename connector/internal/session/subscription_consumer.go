@@ -137,6 +137,7 @@ func (s *consumerSubscription) acceptQueueMessage(headersAndBody []byte, d strea
 	} else {
 		s.pendingAcks[s.lastMsgNum] = pendingAck{delivery: d, deliveredAt: time.Now()}
 		s.progress().largeBytes += c.env.MemoryGuard.CountLarge(d.Size, 1)
+		s.progress().newestNum = s.lastMsgNum
 		if s.hasStableIDs() {
 			c.stableIDs.add(deliveryRef{&s.subscription, s.lastMsgNum}, string(message.StableIDOf(headersAndBody)))
 		}
@@ -171,9 +172,11 @@ func (s *consumerSubscription) tryAdmitMessage(size int) bool {
 	return false
 }
 
-// mustWaitForAck reports whether memory_limit allows no further message before an ack. The caller holds conn.mu.
+// mustWaitForAck reports whether memory_limit allows no further message before an ack. A client that has acked its
+// newest message, if only in an open transaction, is ready to read. The caller holds conn.mu.
 func (s *consumerSubscription) mustWaitForAck() bool {
-	return s.conn.env.MemoryGuard.MustWaitForAck(s.progress().largeBytes)
+	p := s.progress()
+	return p.reachedNum < p.newestNum && s.conn.env.MemoryGuard.MustWaitForAck(p.largeBytes)
 }
 
 // CheckAckTimeouts implements stream.Receiver. It removes the messages whose ack timeout has expired. Those that have

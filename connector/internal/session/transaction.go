@@ -133,6 +133,9 @@ func (c *Conn) ackInTransaction(ack ackRequest, f *frame.Frame, name string) err
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	ack.countUncommitted(1)
+	if ack.sub != nil && ack.sub.consumer != nil && ack.sub.consumer.progress().largeBytes > 0 {
+		c.credit.wakePulls(nil) // See mustWaitForAck.
+	}
 	if ack.recordUncommittedAck() {
 		if ack.sub.live != nil {
 			ack.sub.live.releaseBacklog()

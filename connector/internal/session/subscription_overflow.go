@@ -120,7 +120,8 @@ func (s *liveSubscription) StalledFor() time.Duration {
 	c := s.conn
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.outbox.bufferedBytes()+c.outbox.overflowBytes <= int(c.env.Limits.PendingBytes) {
+	// As in exceedsLimit, messages from JetStream count as at most half of the limit.
+	if o, limit := &c.outbox, int(c.env.Limits.PendingBytes); o.bufferedBytes()-max(o.pulledBytes-limit/2, 0)+o.overflowBytes <= limit {
 		return 0
 	}
 	return c.stalls.TimeSinceRead(c.netConn, time.Now(), c.outbox.bytesWritten)

@@ -82,9 +82,10 @@ END_TO_END   := ./test/operate ./test/cluster ./test/security ./test/messaging .
 	./test/external ./test/soak ./test/fixture/... ./test/peers ./examples/...
 # These tests of test/conformance run altered or generated scripts, and belong to make end-to-end.
 DERIVED_SCRIPTS := Test(ConformanceInHost|SupportedHeadersTakeEffect|HeaderRows)
-# These tests always run without the race detector. They count allocations, keep one goroutine busy, or hit a known race
-# in nats-server.
-NO_RACE_TESTS := Test(.*Allocate|ByteByByte|AppendDecodeRoundTrip|NodesAddSubjectsConcurrently)
+# These tests always run without the race detector. They count allocations, keep one goroutine busy, move many
+# megabytes, or hit a known race in nats-server.
+LARGE_TESTS   := PublisherWaitsForSlowFanout|DroppedMessagesAreReported|BurstReaches|StalledSubscribersShare|MemoryLimitHoldsBack
+NO_RACE_TESTS := Test(.*Allocate|ByteByByte|AppendDecodeRoundTrip|NodesAddSubjectsConcurrently|$(LARGE_TESTS))
 FAULT_TESTS   := Test(Faults|Crash)
 
 # packages_with returns the packages among $(2) that have a test whose name starts with the pattern $(1).

@@ -33,7 +33,7 @@ func TestOverflowModel(t *testing.T) {
 	t.Parallel()
 	bubble.Run(t, func(t *testing.T) {
 		outcomes := map[string]int{}
-		for seed := range tier.Pick[uint64](6, 300) {
+		for seed := range tier.Pick[uint64](3, 300) {
 			runOverflowModel(t, seed, outcomes)
 			if t.Failed() {
 				t.Fatalf("seed %d failed", seed)

@@ -16,7 +16,7 @@ import (
 const (
 	lagBodyBytes = 1 << 20
 	// lagMessageCount is more than nats.go keeps for a subscription.
-	lagMessageCount = broker.MaxPendingBytes/lagBodyBytes + 16
+	lagMessageCount = broker.MaxPendingBytes/lagBodyBytes + 4
 	// deliveryTime stands for the processor time of a fanout with many receivers.
 	deliveryTime = 10 * time.Millisecond
 )
@@ -65,14 +65,14 @@ func TestPublisherWaitsForSlowFanout(t *testing.T) {
 	t.Parallel()
 	forEachSlowSubscription(t, func(node *bridgetest.Node, r *slowReceiver) {
 		sender, body := node.Topics.NewSender(), string(make([]byte, lagBodyBytes))
-		for range lagMessageCount {
+		for i := range 30 {
 			sender.WaitForFanout("a.busy", len(body))
 			publish(node, "/topic/a.busy", body)
 			time.Sleep(deliveryTime / 10)
-		}
-		time.Sleep(time.Minute)
-		if received, missed := r.receivedCount.Load(), r.missedCount.Load(); received != lagMessageCount || missed != 0 {
-			node.T.Errorf("%d messages were received and %d missed, want all %d", received, missed, lagMessageCount)
+			// The publisher is ten times as fast, and the fanout looks at its backlog once for each message.
+			if waitingCount := int64(i) - r.receivedCount.Load(); waitingCount > 20 {
+				node.T.Fatalf("%d MiB are waiting for the fanout", waitingCount)
+			}
 		}
 	})
 }

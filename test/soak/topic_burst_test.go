@@ -119,6 +119,9 @@ func TestSlowFanoutLeavesNoSilentGap(t *testing.T) {
 	const count = 12_000
 	for mode, subscriptionCount := range map[string]int{"STOMP": 4_000, "close": 20_000, "drop": 6_000} {
 		t.Run(mode, func(t *testing.T) {
+			if mode != "STOMP" {
+				tier.Long(t)
+			}
 			srv := testserver.Start(t, "--limits-subscriptions", "20000", "--limits-pending-bytes", "256MiB",
 				"--limits-write-stall", "10m", "--limits-slow-consumer", strings.Replace(mode, "STOMP", "close", 1))
 			publisher, subscriber := rig.Connect(t, srv.TCPAddr, "login", "publisher"), rig.Connect(t, srv.TCPAddr, "login", "subscriber")

@@ -1,6 +1,7 @@
 package session
 
 import (
+	"errors"
 	"io"
 	"log/slog"
 	"net"
@@ -10,6 +11,7 @@ import (
 	"time"
 
 	"github.com/natstomp/natstomp/bridge/stream"
+	"github.com/natstomp/natstomp/bridge/topic"
 	"github.com/natstomp/natstomp/connector/adminapi"
 	"github.com/natstomp/natstomp/connector/config"
 	"github.com/natstomp/natstomp/connector/frame"
@@ -94,6 +96,20 @@ func TestPanicInDeliveryAbortsConnection(t *testing.T) {
 	}
 	if !c.mu.TryLock() {
 		t.Error("the connection is locked")
+	}
+}
+
+func TestGapMakesSlowConsumer(t *testing.T) {
+	t.Parallel()
+	c, _ := newTestConn(t)
+	s := &liveSubscription{subscription: subscription{conn: c}}
+	c.env.Limits.SlowConsumer = "drop"
+	if s.NotifyGap(7, topic.FanoutBehind); c.closing.Load() || s.droppedCount != 7 || c.env.Stats.SlowConsumerEvents.Load() != 7 {
+		t.Errorf("%d drops were counted, want 7 and an open connection", s.droppedCount)
+	}
+	c.env.Limits.SlowConsumer = "close"
+	if s.NotifyGap(1, topic.FanoutBehind); !errors.Is(c.closeErr, errFanoutBacklog) {
+		t.Errorf("the connection was closed with %v", c.closeErr)
 	}
 }
 

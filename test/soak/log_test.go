@@ -254,7 +254,7 @@ func TestBlockingLogHandler(t *testing.T) {
 		defer close(unblock)
 		srv := rig.Start(t, func(c *connector.Config) {
 			c.Logger = slog.New(blockingHandler{unblock})
-			c.Limits.Body, c.Limits.PendingBytes = 256<<10, 256<<10
+			c.Limits.Body, c.Limits.PendingBytes, c.Limits.OverflowBytes = 256<<10, 256<<10, 0
 		})
 		slowClient, healthyClient := srv.Dial(rig.DialOptions{}), srv.Dial(rig.DialOptions{})
 		slowClient.Login()

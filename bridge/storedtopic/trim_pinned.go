@@ -24,7 +24,8 @@ const (
 	// minPinRatio is how many messages a subscription must hold for each unacked one before any is moved. It tells pins
 	// from a backlog.
 	minPinRatio = 16
-	// maxPinMoveTime is the time after which a round starts no further move, because SENDs may be waiting for it.
+	// maxPinMoveTime is the time after which a round moves only one more pin of each subscription, because SENDs may be
+	// waiting for it. A busy node can need that long before its first move.
 	maxPinMoveTime = time.Second
 	// These limit the messages that estimateMatches reads.
 	maxSampleCount, maxSampleBytes = 1_024, 16 << 20
@@ -167,7 +168,8 @@ func (r *trimRound) movePins(s *trimmedSubscription, lastSeq uint64, deadline ti
 		}
 		d, _ := r.cfg.durableOf(c.CachedInfo())
 		s.floor = max(s.floor, stream.AckFloor(d.info))
-		if d.IsPaused || d.info.NumAckPending == 0 || s.floor < previousSeq && !mayPassFloor || time.Now().After(deadline) {
+		isLate := previousSeq > 0 && time.Now().After(deadline)
+		if d.IsPaused || d.info.NumAckPending == 0 || s.floor < previousSeq && !mayPassFloor || isLate {
 			return nil
 		}
 		m, err := r.readFirstFrom(max(d.firstSeq, s.floor+1, previousSeq+1), d.filters)

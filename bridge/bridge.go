@@ -66,6 +66,8 @@ type Config struct {
 	QueueSettings func(channel string) queue.Settings
 	// IsSessionQueue reports whether the configuration makes a channel a session queue. By default there are none.
 	IsSessionQueue func(channel string) bool
+	// IsReady is passed to sessionqueue.Config, and has its default.
+	IsReady func() bool
 	// StoredTopics, AllowDurable and DurableCheckInterval are passed to storedtopic.Config, and ExpiryCheckInterval to
 	// queue.Config. They have the defaults that are described there.
 	StoredTopics                              []string
@@ -123,7 +125,7 @@ func New(cfg Config) *Bridge {
 		DeadLetterExpired: cfg.Queues.DeadLetterExpired, MaxTotalBytes: int64(cfg.Queues.MaxTotalBytes), ExpiryCheckInterval: cfg.ExpiryCheckInterval,
 	})
 	b.SessionQueues = sessionqueue.New(sessionqueue.Config{
-		Broker: cfg.Broker, Streams: b.Streams, Locker: b.Locker, Logger: cfg.Logger, IsEnabled: cfg.IsSessionQueue != nil,
+		Broker: cfg.Broker, Streams: b.Streams, Locker: b.Locker, Logger: cfg.Logger, IsEnabled: cfg.IsSessionQueue != nil, IsReady: cfg.IsReady,
 		MaxLength: cfg.Queues.SessionMaxLength, DropsOldest: cfg.Queues.SessionOverflow == queue.DropHead, MaxBytes: int(cfg.Queues.SessionMaxBytes),
 	})
 	b.RPC = rpc.New(rpc.Config{Broker: cfg.Broker, Router: cfg.Router, Logger: cfg.Logger, MaxReplyTimeout: cfg.RequestTimeout})

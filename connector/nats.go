@@ -254,6 +254,7 @@ func (s *Server) startBridge(ctx, serverCtx context.Context) error {
 		Store:           s.cfg.Store,
 		QueueSettings:   resolve.BridgeQueueSettings(&s.cfg.Queues, s.env.DeclaredQueues, s.cfg.NATS.External()),
 		IsSessionQueue:  resolve.SessionQueueMatcher(&s.cfg.Queues, s.env.DeclaredQueues),
+		IsReady:         func() bool { return s.Ready() == nil },
 		StoredTopics:    s.env.StoredTopics,
 		AllowDurable:    s.newDurableTopicFilter(),
 		// The redo log needs the bridge, so it does not exist yet.

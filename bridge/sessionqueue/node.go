@@ -53,10 +53,12 @@ type Config struct {
 	// IsEnabled is false if no queue name is configured as a session queue. The Node then has no background tasks and
 	// must not get subscriptions, but can still store the messages of a transaction from an earlier run.
 	IsEnabled bool
-	Broker    *broker.Broker
-	Streams   *stream.Client
-	Logger    *slog.Logger
-	Locker    *cluster.Locker
+	// IsReady reports whether this node accepts clients. By default it always does.
+	IsReady func() bool
+	Broker  *broker.Broker
+	Streams *stream.Client
+	Logger  *slog.Logger
+	Locker  *cluster.Locker
 }
 
 // Node serves the session queues whose subscribers are connected to this process. Its methods are safe for concurrent
@@ -89,7 +91,8 @@ type Node struct {
 	lastCopyStoredAt time.Time
 	// epoch counts how often the stream has started its sequences again. Deliveries of an earlier epoch are ignored.
 	epoch uint32
-	// lastContactAt is when NATS last responded to a sweep, and inContactSince is when the last long gap ended.
+	// lastContactAt is when NATS last responded to a sweep, and inContactSince is when the last long gap ended. See
+	// recordContact.
 	lastContactAt, inContactSince time.Time
 }
 

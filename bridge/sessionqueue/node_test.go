@@ -215,6 +215,16 @@ func TestOnlyAbandonedQueuesAreEmptied(t *testing.T) {
 	n.mustSweep()
 	n.expectLength("elsewhere", 1)
 
+	// The subscribers cannot return while the node refuses clients, and get the full time afterwards.
+	for _, isReady := range []bool{false, true} {
+		n.cfg.IsReady = func() bool { return isReady }
+		n.mu.Lock()
+		n.inContactSince = n.inContactSince.Add(-abandonDelay)
+		n.mu.Unlock()
+		n.mustSweep()
+		n.expectLength("elsewhere", 1)
+	}
+
 	n.passTime(abandonDelay)
 	n.mustSweep()
 	n.mustSweep() // This one forgets the emptied queues.

@@ -76,10 +76,16 @@ func (n *Node) listQueues() (all listing, err error) {
 	}
 }
 
-// recordContact records that NATS has responded.
+// recordContact records that NATS has responded. A node that refuses clients records an outage instead, because the
+// subscribers may have no node to return to. After a restart, NATS can respond long before the node is ready.
 func (n *Node) recordContact() {
+	isReady := n.cfg.IsReady == nil || n.cfg.IsReady()
 	n.mu.Lock()
 	defer n.mu.Unlock()
+	if !isReady {
+		n.lastContactAt = time.Time{}
+		return
+	}
 	now := time.Now()
 	if now.Sub(n.lastContactAt) > maxContactGap {
 		n.inContactSince = now

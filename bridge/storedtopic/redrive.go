@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/nats-io/nats.go"
+	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/natstomp/natstomp/bridge/broker"
 	"github.com/natstomp/natstomp/bridge/message"
@@ -24,17 +25,21 @@ type Recipient struct {
 }
 
 // FindRecipient returns the current state of a subscription. The result is the zero value if the subscription does not
-// exist, reads from a stream that natstomp has not created, or has not reached its start position.
+// exist, reads from a stream that natstomp has not created, or has not reached its start position. It is also the zero
+// value if store.max_messages applies, because the dead letters would push the topic's messages and each other out.
 func (m *Manager) FindRecipient(key DurableKey) (Recipient, error) {
 	if m.ownStream(key.Stream) == nil || key.Consumer == "" || !broker.IsValidName([]byte(key.Consumer)) {
 		return Recipient{}, nil
 	}
 	var d Durable
+	var info *jetstream.StreamInfo
 	err := m.cfg.Streams.Retry(func(ctx context.Context) (err error) {
-		d, err = m.fetchDurableState(ctx, key)
+		if d, err = m.fetchDurableState(ctx, key); err == nil {
+			info, err = m.cfg.Streams.StreamInfo(ctx, key.Stream)
+		}
 		return err
 	})
-	if errors.Is(err, ErrNoDurable) {
+	if errors.Is(err, ErrNoDurable) || err == nil && info.Config.MaxMsgsPerSubject > 0 {
 		return Recipient{}, nil
 	} else if err != nil {
 		return Recipient{}, err

@@ -153,6 +153,24 @@ func TestRedriveKeepsUnwantedDeadLetter(t *testing.T) {
 	})
 }
 
+// TestRedriveKeepsRetainedMessages checks that a dead letter does not push out the last message of a stored topic.
+func TestRedriveKeepsRetainedMessages(t *testing.T) {
+	t.Parallel()
+	bubble.Run(t, func(t *testing.T) {
+		d := deployDurableStore(t, single, func(c *connector.Config) {
+			allowHostTest(t)(c)
+			c.Store.MaxMessages = 1
+		})
+		worker, c := d.subscribeAs("worker", "/topic-store/a"), d.connect("eve")
+		c.PublishWithReceipt("/topic-store/a", "dead")
+		rejectNext(worker, "dead")
+		c.PublishWithReceipt("/topic-store/a", "last")
+		d.expectRedrive("a", 0, 1)
+		c.Subscribe("s", "/topic-store/a", "x-start", "first")
+		c.ExpectMessage("last")
+	})
+}
+
 // TestRedriveAfterOtherMoves follows a dead letter through a queue that its subscriber has chosen, in which it fails
 // again.
 func TestRedriveAfterOtherMoves(t *testing.T) {

@@ -66,9 +66,11 @@ func (r *Registry) LimitMemory(limit config.Size) *memlimit.Guard {
 			}
 			log.logPauseChange(paused, usedBytes, budget.ReservedBytes())
 		},
-		PulledBytes: func() (total int) {
+		PulledBytes: func(minBytes int) (total int) {
 			for _, c := range r.Conns() {
-				total += c.PulledBytes()
+				if size := c.PulledBytes(); size >= minBytes {
+					total += size
+				}
 			}
 			return total
 		},

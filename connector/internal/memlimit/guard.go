@@ -73,11 +73,11 @@ type GuardConfig struct {
 	// OnPauseChange is called at the start and the end of each pause, with the memory in use. The Guard calls it from
 	// its own goroutine.
 	OnPauseChange func(paused bool, usedBytes uint64)
-	// PulledBytes returns the size of the stored messages that wait to be written to all clients. The Guard calls it
-	// from its own goroutine, while publishers are paused.
-	PulledBytes func() int
-	// WakePulls is called from the Guard's goroutine when ReadAheadBytes has changed. Subscriptions then fetch
-	// again, or withdraw the credit that they have given to a dispatcher.
+	// PulledBytes returns the size of the stored messages that wait to be written to clients. It omits the clients
+	// with less than minBytes. The Guard calls it from its own goroutine.
+	PulledBytes func(minBytes int) int
+	// WakePulls is called from the Guard's goroutine when ReadAheadBytes or MustWaitForAck has changed. Subscriptions
+	// then fetch again, or withdraw the credit that they have given to a dispatcher.
 	WakePulls func()
 }
 
@@ -95,6 +95,7 @@ type Guard struct {
 	throttlePermits chan struct{} // each value unblocks one Throttle call
 
 	largeUnackedBytes atomic.Int64 // see CountLarge
+	largeUnreadBytes  atomic.Int64 // as of the last poll, plus the large messages that were delivered since then
 
 	mu         sync.Mutex
 	pauseEnded chan struct{} // guarded by mu; closed at the end of the pause
@@ -240,8 +241,8 @@ func (g *Guard) poll(now time.Time) {
 	g.lastUsedBytes.Store(usedBytes)
 	g.throttledBytes.Store(0)
 	g.applyThresholds(now, usedBytes)
-	mustPausePulls := g.paused.Load() && g.cfg.PulledBytes() > int(g.cfg.Limit/totalReadAheadDivisor)
-	if g.arePullsPaused.Swap(mustPausePulls) != mustPausePulls {
+	mustPausePulls := g.paused.Load() && g.cfg.PulledBytes(0) > int(g.cfg.Limit/totalReadAheadDivisor)
+	if canResume := g.measureUnread(); g.arePullsPaused.Swap(mustPausePulls) != mustPausePulls || canResume {
 		g.cfg.WakePulls()
 	}
 	g.grantThrottlePermit(now, usedBytes)

@@ -52,7 +52,7 @@ func newFixture() *fixture {
 			return n
 		},
 		OnPauseChange: func(paused bool, _ uint64) { f.pauseChanges = append(f.pauseChanges, paused) },
-		PulledBytes:   func() int { return f.pulledBytes },
+		PulledBytes:   func(int) int { return f.pulledBytes },
 		WakePulls:     func() { f.wakeCount++ },
 	})
 	f.FakeMemory(func() uint64 {

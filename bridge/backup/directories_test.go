@@ -268,12 +268,19 @@ func TestDamagedSubscription(t *testing.T) {
 		c.SendWithReceipt("DISCONNECT")
 		dirByName := map[string]string{
 			"kept": dir, "again": n.subscriptionDir("again"), "expiring": n.subscriptionDir("expiring", "x-expires", "3600000"),
-			"stream": filepath.Dir(filepath.Dir(dir)),
+			"stream": filepath.Dir(filepath.Dir(dir)), "used": n.subscriptionDir("used", "x-expires", "120000"),
 		}
+		// This subscription gets older than its x-expires, with short visits and then with a subscriber that stays.
+		for range 2 {
+			time.Sleep(90 * time.Second)
+			n.subscriptionDir("used")
+		}
+		n.connect().Subscribe("used", "/topic/kept", "durable", "true")
+		time.Sleep(130 * time.Second)
 		n.Stop()
 		for _, change := range []string{
 			"kept meta.inf change", "kept meta.inf remove", "kept meta.sum empty", "kept o.dat remove", "kept o.dat empty",
-			"expiring meta.inf remove", "kept o.dat cut", "stream meta.inf remove", "crash",
+			"expiring meta.inf remove", "used meta.inf remove", "kept o.dat cut", "stream meta.inf remove", "crash",
 			"kept meta.inf empty", "kept meta.inf cut", "kept meta.inf remove", "kept meta.sum remove", "kept meta.key remove",
 			"again meta.inf remove", "expiring meta.inf empty", "expiring meta.sum remove", "stream meta.inf empty",
 		} {
@@ -326,8 +333,18 @@ func TestQueueWithoutSettingsIsKept(t *testing.T) {
 		if overview := rig.HTTPGet(t, "http://"+n.ListenerAddr("admin")+"/api/v1/overview"); !strings.Contains(overview, "the directory "+dir) {
 			t.Errorf("no warning names %s: %s", dir, overview)
 		}
+		// A new queue would apply this limit to the old message.
+		n.connect().ExpectRefusal(rig.Send("/queue/kept", "new", "x-max-length", "1"), "files on the server are damaged")
 		n.Stop()
 		d.must(os.WriteFile(filepath.Join(dir, "meta.inf"), original, 0o600))
+		d.expectHealthy()
+
+		d.must(os.Remove(filepath.Join(dir, "meta.inf")))
+		n = startNode(t, d.use, func(c *connector.Config) { c.Cluster.AllowDamagedData = true })
+		c := n.connect()
+		c.Subscribe("s", "/queue/kept", "ack", "client")
+		c.ExpectMessage("kept")
+		n.Stop()
 		d.expectHealthy()
 	})
 }

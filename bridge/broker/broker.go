@@ -73,6 +73,9 @@ type Broker struct {
 	// the other nodes can show whether they lack a file. See RecordComparison.
 	UncheckedGroups []string
 
+	// unloadedStreams are the names of the damaged streams that must not be recreated. See CheckRecreatable.
+	unloadedStreams []string
+
 	cfg             Config
 	log             *slog.Logger
 	srv             *server.Server

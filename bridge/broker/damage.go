@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"syscall"
@@ -19,6 +20,10 @@ import (
 
 // failureCheckInterval is how often AwaitFailure checks the embedded server.
 const failureCheckInterval = 250 * time.Millisecond
+
+// ErrStreamDamaged means that a stream has messages on disk, but that its settings cannot be read.
+var ErrStreamDamaged = errors.New("the settings of the stream are damaged; put the original files back, " +
+	"or start with --cluster-allow-damaged-data to recreate it with its messages")
 
 // ReplaceDataAdvice tells an operator how to repair a cluster node whose data is damaged.
 const ReplaceDataAdvice = "move the node's data directory aside and start the node with an empty one, " +
@@ -62,7 +67,21 @@ func (b *Broker) checkLoaded(ctx context.Context, cluster config.Cluster) error 
 	}
 	damage, err := nodestore.FindUnloaded(b.storeDir, streams, func(stream string) ([]string, error) { return b.ConsumerNames(ctx, stream) })
 	b.DamagedFiles = append(b.DamagedFiles, damage...)
+	for _, d := range damage {
+		if !cluster.AllowDamagedData {
+			b.unloadedStreams = append(b.unloadedStreams, d.Stream)
+		}
+	}
 	return errors.Join(err, b.refuseDamagedSubscriptions(cluster))
+}
+
+// CheckRecreatable returns ErrStreamDamaged if the server has ignored the files of a stream at startup, unless
+// cluster.allow_damaged_data is set. A new stream of that name would apply its own limits to the messages in them.
+func (b *Broker) CheckRecreatable(stream string) error {
+	if slices.Contains(b.unloadedStreams, stream) {
+		return ErrStreamDamaged
+	}
+	return nil
 }
 
 // refuseDamagedSubscriptions returns an error that names each damaged durable subscription. A node that ran without

@@ -3,6 +3,7 @@ package broker
 import (
 	"context"
 	"strings"
+	"time"
 
 	"github.com/nats-io/nats.go/jetstream"
 
@@ -47,4 +48,12 @@ func (r deletionRecorder) CreateConsumer(ctx context.Context, stream string, cfg
 		return nil, err
 	}
 	return consumer, nodestore.SyncDescription(r.storeDir, stream, cfg.Durable)
+}
+
+// RecordConsumerUse records that a consumer has a subscriber, and so cannot expire within its inactive threshold. If it
+// lacks a file before then, the next start reports damage. It has an effect only on a single node.
+func (b *Broker) RecordConsumerUse(stream, consumer string, inactiveThreshold time.Duration) {
+	if inactiveThreshold > 0 && !b.IsShared() {
+		_ = nodestore.PostponeExpiry(b.storeDir, stream, consumer, inactiveThreshold) // Other consumers have no record.
+	}
 }

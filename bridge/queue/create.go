@@ -79,6 +79,9 @@ func (m *Manager) createStream(ctx context.Context, q *queue) (*jetstream.Stream
 	if m.usageTracker.isDeleting(q.channel) {
 		return nil, stream.ErrStreamBeingDeleted
 	}
+	if err := m.cfg.Broker.CheckRecreatable(q.stream.Name); err != nil {
+		return nil, err
+	}
 	s, err := m.cfg.Broker.JS.CreateStream(ctx, m.streamConfig(q))
 	if errors.Is(err, jetstream.ErrStreamNameAlreadyInUse) {
 		return m.cfg.Streams.StreamInfo(ctx, q.stream.Name)

@@ -221,6 +221,7 @@ func (c *Consumer) Subscribe(opts SubscribeOptions, r Receiver) (*Subscription, 
 	if err := s.openInbox(); err != nil {
 		return nil, err
 	}
+	s.client.cfg.Broker.RecordConsumerUse(c.Source.Name, c.Name, c.inactiveThreshold)
 	s.turn.member = s.client.rotations.join(s.pullSubject(), s.pullLoop.Wake)
 	s.turn.member.waitWhileOtherLingers()
 	if c.IsDispatchable {
@@ -459,8 +460,9 @@ func (s *Subscription) tick(now time.Time) { s.checkUnacked(now) }
 // checkUnacked is like tick, and returns the messages that the client still holds.
 func (s *Subscription) checkUnacked(now time.Time) (held []Delivery) {
 	held, timedOut := s.receiver.CheckAckTimeouts(now)
-	conn := s.client.cfg.Broker.ControlConn
-	if c := s.consumer; c.inactiveThreshold > 0 && s.outstandingMessages == 0 {
+	conn, c := s.client.cfg.Broker.ControlConn, s.consumer
+	s.client.cfg.Broker.RecordConsumerUse(c.Source.Name, c.Name, c.inactiveThreshold)
+	if c.inactiveThreshold > 0 && s.outstandingMessages == 0 {
 		// Without an open pull request, the consumer looks unused. Any ack counts as activity, even for sequence 0.
 		if conn.Publish(message.AckSubject(message.DeliveryInfo{Stream: c.Source.Name, Consumer: c.Name, DeliveryCount: 1}), progressPayload) != nil {
 			return held

@@ -21,7 +21,8 @@ type Deletion string
 const (
 	// Requested means that natstomp is about to ask for the deletion. The record ends at the next start.
 	Requested Deletion = "natstomp-deleting."
-	// Expiring means that NATS may delete the consumer, because it has an inactive threshold.
+	// Expiring means that NATS may delete the consumer, because it has been unused for its inactive threshold. See
+	// PostponeExpiry.
 	Expiring Deletion = "natstomp-expiring."
 )
 
@@ -41,12 +42,28 @@ func RecordDeletion(dir, stream, consumer string, d Deletion, delay time.Duratio
 	path := filepath.Join(streamPath(dir, stream), string(d)+consumer)
 	var validFrom []byte // An empty file fits on a full disk.
 	if delay > 0 {
-		validFrom = strconv.AppendInt(nil, time.Now().Add(delay).UnixMilli(), 10)
+		validFrom = formatValidFrom(delay)
 	}
 	if err := os.WriteFile(path, validFrom, 0o600); err != nil {
 		return err
 	}
 	return fsync.SyncDir(streamPath(dir, stream))
+}
+
+func formatValidFrom(delay time.Duration) []byte {
+	return strconv.AppendInt(nil, time.Now().Add(delay).UnixMilli(), 10)
+}
+
+// PostponeExpiry makes the Expiring record of a consumer apply only after delay. It does not sync the record, and
+// returns an error if there is none.
+func PostponeExpiry(dir, stream, consumer string, delay time.Duration) error {
+	// The file is not truncated, because an empty record applies at once.
+	f, err := os.OpenFile(filepath.Join(streamPath(dir, stream), string(Expiring)+consumer), os.O_WRONLY, 0)
+	if err != nil {
+		return err
+	}
+	_, err = f.Write(formatValidFrom(delay))
+	return errors.Join(err, f.Close())
 }
 
 // SyncDescription syncs the settings of a new consumer. A power cut could otherwise leave a position without them,

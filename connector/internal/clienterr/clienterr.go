@@ -150,6 +150,7 @@ var clientErrorsByCause = []struct {
 		Text:   "messages cannot be stored right now because the server's disk is full or unavailable",
 		reason: "store",
 	}},
+	{broker.ErrStreamDamaged, &Error{Text: "the queue is unavailable because its files on the server are damaged", reason: "store"}},
 	{queue.ErrLimit, &Error{
 		Text: "cannot create the queue because limits.queues has been reached" + sessionQueuesHint, reason: "queue_limit",
 	}},

@@ -25,6 +25,10 @@ const catchUpFile = "natstomp-catch-up"
 // It deletes an index that promises more than the blocks hold. The server trusts the index, so it would not fetch the
 // missing end of the stream from the leader. It would also count missing messages, so that the replicas look equal.
 //
+// It also deletes an index that is newer than the Raft snapshot, because of a defect of nats-server 2.15. With an
+// index, the server ignores the blocks that hold only deletions. They then survive when it cuts the stream back to the
+// snapshot. After the next crash, it loads them out of order, and cannot find the messages that it has stored again.
+//
 // It deletes the list of expiry times too, which the server then rebuilds. The recovery from one crash can discard the
 // record that a message has expired. The next crash brings that message back, and the saved list no longer has it.
 //
@@ -34,8 +38,10 @@ const catchUpFile = "natstomp-catch-up"
 // can become the leader. prepareReplica therefore writes the note again. With cluster.allow_damaged_data, it does so
 // whatever the reason for the missing end.
 func (c *checker) prepareReplica(storeDir string, index streamState, scan blockScan) error {
+	snap, isReplicated := c.snapshotByStreamDir[storeDir]
 	outdatedPaths := []string{expiryTimesPath(storeDir)}
-	if scan.hasTornWrite || scan.lastSeq < index.lastSeq || scan.indexedCount < index.messageCount {
+	if scan.hasTornWrite || scan.lastSeq < index.lastSeq || scan.indexedCount < index.messageCount ||
+		isReplicated && index.lastSeq > snap.lastSeq {
 		outdatedPaths = append(outdatedPaths, indexPath(storeDir))
 	}
 	for _, path := range outdatedPaths {
@@ -43,7 +49,6 @@ func (c *checker) prepareReplica(storeDir string, index streamState, scan blockS
 			return err
 		}
 	}
-	snap := c.snapshotByStreamDir[storeDir]
 	if scan.lastSeq >= snap.lastSeq || scan.hasCompressedBlock {
 		return nil
 	}

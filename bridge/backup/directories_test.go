@@ -280,9 +280,10 @@ func TestDamagedSubscription(t *testing.T) {
 		n.Stop()
 		for _, change := range []string{
 			"kept meta.inf change", "kept meta.inf remove", "kept meta.sum empty", "kept o.dat remove", "kept o.dat empty",
-			"expiring meta.inf remove", "used meta.inf remove", "kept o.dat cut", "stream meta.inf remove", "crash",
+			"expiring meta.inf remove", "kept o.dat cut", "stream meta.inf remove", "crash",
 			"kept meta.inf empty", "kept meta.inf cut", "kept meta.inf remove", "kept meta.sum remove", "kept meta.key remove",
 			"again meta.inf remove", "expiring meta.inf empty", "expiring meta.sum remove", "stream meta.inf empty",
+			"used meta.inf remove",
 		} {
 			words := strings.Fields(change)
 			if change == "crash" {

@@ -11,6 +11,7 @@ import (
 
 	"github.com/natstomp/natstomp/authz"
 	"github.com/natstomp/natstomp/bridge"
+	"github.com/natstomp/natstomp/bridge/broker"
 	"github.com/natstomp/natstomp/bridge/queue"
 	"github.com/natstomp/natstomp/bridge/share"
 	"github.com/natstomp/natstomp/bridge/stream"
@@ -25,7 +26,7 @@ const moveTimeout = 3 * time.Second
 // targetRefusals are the errors with which a queue refuses a message that is moved to it.
 var targetRefusals = []error{
 	stream.ErrQueueFull, stream.ErrTooLarge, stream.ErrHeadersTooLarge, transaction.ErrEarlierTransactionWaits, transaction.ErrTooManyQueues,
-	queue.ErrLimit, bridge.ErrDelayExceedsMaxAge, share.ErrQueues,
+	queue.ErrLimit, bridge.ErrDelayExceedsMaxAge, share.ErrQueues, broker.ErrStreamDamaged,
 }
 
 // parseMessageIDs parses the field "ids" of a request, and removes repetitions. It returns nil if the field is absent.

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"net/http"
 
+	"github.com/natstomp/natstomp/bridge/broker"
 	"github.com/natstomp/natstomp/bridge/queue"
 	"github.com/natstomp/natstomp/bridge/stream"
 	"github.com/natstomp/natstomp/connector/adminapi"
@@ -85,7 +86,7 @@ func mapEditError(name string, err error) error {
 		return conflictError("queue %q already exists", name)
 	case errors.Is(err, queue.ErrWouldDrop):
 		return statusError(http.StatusPreconditionRequired, "%v", err)
-	case errors.Is(err, queue.ErrRefused):
+	case errors.Is(err, queue.ErrRefused), errors.Is(err, broker.ErrStreamDamaged):
 		return conflictError("%v", err)
 	case errors.Is(err, stream.ErrNoStorage):
 		return conflictError("NATS does not have enough storage to reserve max_bytes for queue %q", name)

@@ -11,7 +11,8 @@ import (
 )
 
 // TestMemoryLimitHoldsBackLargeJobs checks that a worker gets no further job while the unacked large messages exceed an
-// eighth of memory_limit and another worker has an unread one. Otherwise it must get them, because it may ack in batches.
+// eighth of memory_limit and another worker has an unread one. Otherwise it must get them, because it may ack in
+// batches.
 func TestMemoryLimitHoldsBackLargeJobs(t *testing.T) {
 	t.Parallel()
 	const jobCount, jobBytes = 11, 3_500_000 // Ten of these jobs exceed an eighth of the limit.

@@ -32,7 +32,7 @@ func TestMemoryLimitHoldsBackLargeJobs(t *testing.T) {
 			}
 			expectNextJobAfter := func(event string, cause func()) {
 				producer.PublishWithReceipt(source.targets[len(source.targets)-1], body)
-				time.Sleep(2 * time.Second)
+				time.Sleep(6 * time.Second)
 				c.ExpectIdle()
 				causedAt := time.Now()
 				cause()

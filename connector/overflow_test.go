@@ -183,8 +183,9 @@ func TestStalledSubscribersShareOverflow(t *testing.T) {
 		if err := json.Unmarshal([]byte(adminGet(t, srv.Server.Server, "/api/v1/connections?sort=pending_bytes&limit=1", 200)), &page); err != nil {
 			t.Fatal(err)
 		}
-		if c := page.Connections[0]; c.OverflowBytes < oneCopyBytes/2 || c.Subscriptions[0].OverflowBytes != c.OverflowBytes {
-			t.Errorf("got %+v, want an overflow of about %d bytes", c, oneCopyBytes)
+		minBytes := messageCount*bodyBytes - int(pendingBytes)
+		if c := page.Connections[0]; c.OverflowBytes < minBytes || c.Subscriptions[0].OverflowBytes != c.OverflowBytes {
+			t.Errorf("got %+v, want an overflow of at least %d bytes", c, minBytes)
 		}
 		time.Sleep(30 * time.Second)
 		steady.expectSequence(0, 99)

@@ -195,10 +195,12 @@ func TestAckFromDeletedQueue(t *testing.T) {
 		tr := startTrickle(t, queue.Settings{})
 		tr.MustSend(destination, "old")
 		tr.consumer.NextMessage(t)
+		// The server reports the deletion only to open pulls. It drops a request that it has not processed yet.
+		tr.WaitForOpenPulls("trickle", 1)
 		if err := tr.JS.DeleteStream(t.Context(), queue.StreamName("trickle")); err != nil {
 			t.Fatal(err)
 		}
-		time.Sleep(20 * time.Second) // The subscription recreates the queue.
+		time.Sleep(5 * time.Second) // The subscription recreates the queue.
 		if err := tr.Streams.Ack(tr.consumer.TakeUnacked()[0]); err != nil {
 			t.Fatal(err)
 		}

@@ -251,6 +251,17 @@ func TestExpiredInputIsAccepted(t *testing.T) {
 	}
 }
 
+// rewindToSecondMessage makes the only durable subscription forget all deliveries but the first. A reset to the first
+// message is unreliable, because nats-server replaces an empty state with the one on disk, which may be outdated.
+func rewindToSecondMessage(node *bridgetest.Node) {
+	node.T.Helper()
+	ctx, cancel := context.WithTimeout(node.T.Context(), poll.Timeout)
+	defer cancel()
+	if _, err := node.JS.ResetConsumerToSequence(ctx, "STORE", node.StoreConsumerNames()[0], 2); err != nil {
+		node.T.Fatal(err)
+	}
+}
+
 // TestRedoAcksInputsThatTheConsumerForgot simulates a server crash in which a JetStream consumer forgets which messages
 // it has delivered. Recovery must still ack the messages that a committed transaction acked, so that they are not
 // delivered again.
@@ -268,15 +279,11 @@ func TestRedoAcksInputsThatTheConsumerForgot(t *testing.T) {
 	unacked := c.TakeUnacked()
 	node.CommitAndKeepRedoRecord(transaction.Transaction{Sends: node.NewSingleSend("/queue/out"), Acks: unacked[70:80]})
 	node.AckAllAndStop(sub, c)
-	ctx, cancel := context.WithTimeout(t.Context(), poll.Timeout)
-	defer cancel()
-	if _, err := node.JS.ResetConsumerToSequence(ctx, "STORE", node.StoreConsumerNames()[0], 1); err != nil {
-		t.Fatal(err)
-	}
+	rewindToSecondMessage(node)
 	node.RestartRedoLog()
 	c = bridgetest.NewConsumer(100)
 	defer node.AckAllAndStop(node.SubscribeDurable("/topic-store/in", id, nil, c), c)
-	c.ExpectBodies(t, append(bodies[:70:70], bodies[80:]...)...)
+	c.ExpectBodies(t, append(bodies[1:70:70], bodies[80:]...)...)
 }
 
 // TestUnreachableInputKeepsItsRecord checks that a transaction's redo record remains if recovery cannot ack the message
@@ -287,12 +294,12 @@ func TestUnreachableInputKeepsItsRecord(t *testing.T) {
 	t.Parallel()
 	bubble.Run(t, func(t *testing.T) {
 		node := bridgetest.NewNode(t, nil)
-		id, c := storedtopic.DurableID{Name: "d"}, bridgetest.NewConsumer(2)
+		id, c := storedtopic.DurableID{Name: "d"}, bridgetest.NewConsumer(3)
 		sub := node.SubscribeDurable("/topic-store/in", id, &stream.StartPosition{Kind: stream.StartFirst}, c)
-		node.MustSend("/topic-store/in", "1", "2")
-		c.ExpectBodies(t, "1", "2")
-		acksOfSecondMessage := c.TakeUnacked()[1:]
-		node.CommitAndKeepRedoRecord(transaction.Transaction{Sends: node.NewSingleSend("/queue/out"), Acks: acksOfSecondMessage})
+		node.MustSend("/topic-store/in", "1", "2", "3")
+		c.ExpectBodies(t, "1", "2", "3")
+		acksOfLastMessage := c.TakeUnacked()[2:]
+		node.CommitAndKeepRedoRecord(transaction.Transaction{Sends: node.NewSingleSend("/queue/out"), Acks: acksOfLastMessage})
 		node.AckAllAndStop(sub, c)
 		durable, err := node.JS.Consumer(t.Context(), "STORE", node.StoreConsumerNames()[0])
 		if err != nil {
@@ -300,13 +307,13 @@ func TestUnreachableInputKeepsItsRecord(t *testing.T) {
 		}
 		cfg := durable.CachedInfo().Config
 		cfg.MaxAckPending = 1
-		_, err = node.JS.UpdateConsumer(t.Context(), "STORE", cfg)
-		if _, resetErr := node.JS.ResetConsumerToSequence(t.Context(), "STORE", cfg.Durable, 1); err != nil || resetErr != nil {
-			t.Fatal(err, resetErr)
+		if _, err := node.JS.UpdateConsumer(t.Context(), "STORE", cfg); err != nil {
+			t.Fatal(err)
 		}
-		acksOfSecondMessage[0].Redelivered = true
+		rewindToSecondMessage(node)
+		acksOfLastMessage[0].Redelivered = true
 		r := node.RestartRedoLog()
-		if err := bridgetest.CommitWithRecord(r, transaction.Transaction{Sends: node.NewSingleSend("/queue/out"), Acks: acksOfSecondMessage, OldestDeliveryAt: time.Now()}); !errors.Is(err, transaction.ErrAlreadyAcked) {
+		if err := bridgetest.CommitWithRecord(r, transaction.Transaction{Sends: node.NewSingleSend("/queue/out"), Acks: acksOfLastMessage, OldestDeliveryAt: time.Now()}); !errors.Is(err, transaction.ErrAlreadyAcked) {
 			t.Errorf("got %v, want %v", err, transaction.ErrAlreadyAcked)
 		}
 	})

@@ -61,7 +61,7 @@ func (s *Server) sampleMetrics() metrics.Sample {
 			m.SessionQueues = new(metrics.SessionQueues(s.bridge.SessionQueues.Stats()))
 		}
 		if q := s.adminService.Quorum(); q != nil {
-			m.Cluster = &metrics.Cluster{NodeCount: q.NodeCount, UpCount: q.UpCount, HasQuorum: q.State == string(cluster.QuorumOK)}
+			m.Cluster = &metrics.Cluster{NodeCount: q.NodeCount, UpCount: q.UpCount, SpareCount: q.SpareCount, HasQuorum: q.State == string(cluster.QuorumOK)}
 		}
 		m.WarningsByKind = s.currentWarnings().CountByKind()
 		m.DurableStoreHolders = s.bridge.Warnings.Keys(warning.DurableStoreFull)

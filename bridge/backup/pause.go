@@ -199,7 +199,7 @@ func (n *Node) checkAllNodesRunning(ctx context.Context) error {
 		return nil
 	}
 	responses, _, err := n.requestAll(ctx, pauseRequest{Resume: true}) // No restore has an empty ID.
-	if size := n.cfg.Broker.ClusterSize(); err == nil && len(responses) < size {
+	if size := n.cfg.Broker.Members().Size; err == nil && len(responses) < size {
 		return refusef(`a restore needs all %d nodes of the cluster, but only %d responded; see "natstomp cluster status"`, size, len(responses))
 	}
 	return err

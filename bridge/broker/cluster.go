@@ -44,6 +44,12 @@ const (
 type embeddedCluster struct {
 	cfg      config.Cluster
 	nodeName string
+	// address is the result of ClusterAddress, and options has the options with which the server has started.
+	address string
+	options *server.Options
+	// members is set before Start returns. savedAddresses is the content of the data directory's list of members.
+	members        atomic.Pointer[Members]
+	savedAddresses map[string]string
 	// barrierConn responds to the barriers of all nodes.
 	barrierConn *nats.Conn
 	// handedOver is closed when the server has asked other nodes to lead its streams, and has given them time to do so.
@@ -72,14 +78,6 @@ func (b *Broker) NodeName() string {
 	return b.cluster.nodeName
 }
 
-// ClusterSize returns the number of nodes in cluster.routes, or 0 if the embedded server is not part of a cluster.
-func (b *Broker) ClusterSize() int {
-	if !b.IsCluster() {
-		return 0
-	}
-	return len(b.cluster.cfg.Routes)
-}
-
 // reachableNodeCount returns the number of nodes to which this node has a route, plus one for this node.
 func (b *Broker) reachableNodeCount() int { return b.srv.NumRemotes() + 1 }
 
@@ -94,7 +92,8 @@ func (b *Broker) reachableNodes() map[string]string {
 	return names
 }
 
-// checkMajority returns an error that wraps ErrNoMajority if this node reaches too few nodes of its cluster.
+// checkMajority returns an error that wraps ErrNoMajority if this node reaches too few members of its cluster, or is
+// not a member itself.
 //
 // It counts routes instead of asking for JetStream's leader, because there is no leader for several seconds after a
 // node has failed. The remaining nodes must accept that node's clients during this time.
@@ -102,13 +101,7 @@ func (b *Broker) checkMajority() error {
 	if !b.IsCluster() {
 		return nil
 	}
-	reachable, needed := b.reachableNodeCount(), b.ClusterSize()/2+1
-	if reachable >= needed {
-		return nil
-	}
-	return fmt.Errorf("%w: this node is in contact with %d of the other %d nodes in cluster.routes, and needs %d; "+
-		"if they are running, check the addresses, the firewall, cluster.token and cluster.tls",
-		ErrNoMajority, reachable-1, b.ClusterSize()-1, needed-1)
+	return b.cluster.members.Load().majorityErr
 }
 
 // ElectionTimeLeft returns the time until the current round of leader elections ends, after a node of the embedded
@@ -138,12 +131,13 @@ func (b *Broker) WatchCluster(ctx context.Context, report func(error)) {
 	var previousNodes map[string]string
 	for hadMajority := false; b.IsCluster() && ctx.Err() == nil; {
 		nodes := b.reachableNodes()
+		b.updateMembers(slices.Collect(maps.Values(nodes)))
 		maps.DeleteFunc(previousNodes, func(id, _ string) bool { return nodes[id] != "" })
 		if lostNodes := slices.Collect(maps.Values(previousNodes)); len(lostNodes) > 0 {
 			for _, c := range b.conns() {
 				c.nodeLostAt.Store(new(time.Now()))
 			}
-			b.replaceLeaders(lostNodes)
+			b.replaceLeaders(lostNodes, slices.Collect(maps.Values(nodes)))
 		}
 		previousNodes = nodes
 		if err := b.checkMajority(); hadMajority != (err == nil) {
@@ -167,11 +161,13 @@ func (b *Broker) probeCluster(ctx context.Context) (replicas int, err error) {
 	if replicas, err = strconv.Atoi(b.cfg.Replicas); err != nil {
 		replicas = defaultClusterReplicas
 	}
-	switch reachable := b.reachableNodeCount(); {
+	switch reachable, size := b.reachableNodeCount(), b.Members().Size; {
+	case size < replicas:
+		return 0, fmt.Errorf("%w: the cluster has %d nodes, but nats.replicas needs %d", ErrNotReady, size, replicas)
 	case b.srv.JetStreamIsCurrent():
-	case reachable < b.ClusterSize():
+	case reachable < size:
 		return 0, fmt.Errorf("%w: waiting for the cluster to elect a leader: %d of %d nodes are running, and a new cluster needs all of them",
-			ErrNotReady, reachable, b.ClusterSize())
+			ErrNotReady, reachable, size)
 	default:
 		return 0, fmt.Errorf("%w: waiting for the cluster to elect a leader and send this node the list of queues", ErrNotReady)
 	}
@@ -189,6 +185,7 @@ func (b *Broker) probeCluster(ctx context.Context) (replicas int, err error) {
 
 // connectCluster opens the connections that only a cluster node needs.
 func (b *Broker) connectCluster(opts *server.Options) (err error) {
+	b.updateMembers(nil)
 	b.SystemConn, err = nats.Connect("", nats.Name("natstomp-system"), nats.InProcessServer(b.srv), loginOption(opts, systemUser),
 		nats.CustomInboxPrefix(internalInboxPrefix), nats.ClosedHandler(b.reportClosed),
 		nats.LameDuckModeHandler(func(*nats.Conn) { b.cluster.handedOverOnce.Do(func() { close(b.cluster.handedOver) }) }))

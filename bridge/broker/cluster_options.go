@@ -19,14 +19,17 @@ import (
 )
 
 const (
-	// clusterName is the NATS cluster name of every embedded cluster, and the user name of its routes.
-	clusterName = "natstomp"
+	// ClusterName is the NATS cluster name of every embedded cluster, and the user name of its routes.
+	ClusterName = "natstomp"
 	// A node counts as unreachable after maxRoutePingsOutstanding unanswered pings, which are sent every
 	// routePingInterval.
 	routePingInterval        = 2 * time.Second
 	maxRoutePingsOutstanding = 3
 	// The server dials an unreachable node once a second, and logs one in every routeAttemptsPerLogRecord failures.
 	routeAttemptsPerLogRecord = 60
+	// maxLearnedRouteAttempts is how often the server dials an address that it has learned from another node since it
+	// started. That is enough for a week.
+	maxLearnedRouteAttempts = 7 * 24 * 60 * 60
 	// systemUser is the user name of Broker.SystemConn. anonymousUser is the identity of native clients that send
 	// no credentials.
 	systemUser    = "natstomp-system"
@@ -49,22 +52,31 @@ func addClusterOptions(opts *server.Options, cfg config.Cluster) (err error) {
 	if c.TLSConfig, err = newRouteTLSConfig(cfg); err != nil {
 		return fmt.Errorf("cluster.tls: %w", err)
 	}
-	c.Name, c.Advertise = clusterName, cfg.Advertise
+	c.Name, c.Advertise = ClusterName, cfg.Advertise
 	c.PingInterval, c.MaxPingsOut = routePingInterval, maxRoutePingsOutstanding
 	c.PoolSize = 1 // All messages belong to one account, so further connections would be idle.
 	opts.ConnectErrorReports, opts.ReconnectErrorReports = routeAttemptsPerLogRecord, routeAttemptsPerLogRecord
-	var login *url.Userinfo
+	c.ConnectRetries = maxLearnedRouteAttempts
 	if cfg.Token != "" {
-		c.Username, c.Password, login = clusterName, cfg.Token, url.UserPassword(clusterName, cfg.Token)
+		c.Username, c.Password = ClusterName, cfg.Token
 	}
 	for _, address := range cfg.Routes {
-		opts.Routes = append(opts.Routes, &url.URL{Scheme: "nats-route", User: login, Host: address})
+		opts.Routes = append(opts.Routes, routeURL(cfg, address))
 	}
 	opts.SyncAlways, opts.SyncInterval = true, time.Second
 	// Broker.HandOverLeadership uses lame duck mode, but ends it long before the server would close connections.
 	opts.LameDuckGracePeriod, opts.LameDuckDuration = time.Hour, 2*time.Hour
 	addClusterUsers(opts)
 	return nil
+}
+
+// routeURL returns the URL with which this node logs in to the node at address.
+func routeURL(cfg config.Cluster, address string) *url.URL {
+	route := &url.URL{Scheme: "nats-route", Host: address}
+	if cfg.Token != "" {
+		route.User = url.UserPassword(ClusterName, cfg.Token)
+	}
+	return route
 }
 
 // addClusterUsers adds the users of natstomp's own connections, and protects the client port if it should be closed.
@@ -144,7 +156,7 @@ func verifyNodeCertificate(certificate *tls.Certificate, authorities *x509.CertP
 			return err
 		}
 	}
-	addresses := append([]string{cfg.Advertise}, cfg.Routes...)
+	addresses := append([]string{cfg.Advertise, cfg.Listen}, cfg.Routes...)
 	if own := cmp.Or(cfg.Advertise, cfg.Listen); slices.Contains(cfg.Routes, own) {
 		addresses = []string{own} // Otherwise any of the routes may lead to this node.
 	}
@@ -153,7 +165,7 @@ func verifyNodeCertificate(certificate *tls.Certificate, authorities *x509.CertP
 			return nil
 		}
 	}
-	return errors.New("the certificate names no host of this node in cluster.routes")
+	return errors.New("the certificate names no host of this node in cluster.advertise or cluster.routes")
 }
 
 // CheckClusterTLS returns an error if a node could not join its cluster with the current files of cfg.TLS.

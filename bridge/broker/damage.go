@@ -144,12 +144,15 @@ func (b *Broker) reportClosed(nc *nats.Conn) {
 	}
 }
 
-// checkFailure returns an error if the embedded server lacks messages, has disabled JetStream, or has stopped a stream
-// after a disk error. A single node has no other node to take over, so it keeps serving its other queues until a
-// restart can help.
+// checkFailure returns an error if the embedded server lacks messages, was removed from its cluster, has disabled
+// JetStream, or has stopped a stream after a disk error. A single node has no other node to take over, so it keeps
+// serving its other queues until a restart can help.
 func (b *Broker) checkFailure() error {
 	if b.IsExternal() {
 		return nil
+	}
+	if b.serverLog.wasRemoved.Load() {
+		return errors.Join(nodestore.ErrRemoved, nodestore.RecordRemoval(b.storeDir))
 	}
 	if b.IsCluster() && b.cluster.loss.Load() != nil {
 		return *b.cluster.loss.Load()
@@ -165,8 +168,8 @@ func (b *Broker) checkFailure() error {
 		}
 	}
 	if !b.srv.JetStreamEnabled() {
-		return errors.New("the embedded NATS server has disabled JetStream, because the disk is full or not writable, " +
-			"or because the node was removed from its cluster; see the log for the cause, fix it, and restart the node")
+		return errors.New("the embedded NATS server has disabled JetStream, because the disk is full or not writable; " +
+			"see the log for the cause, fix it, and restart the node")
 	}
 	return nil
 }

@@ -64,6 +64,9 @@ func (b *Broker) prepareEmbedded(ctx context.Context, o Options) (*server.Option
 	if o.Cluster.Enabled() {
 		b.cluster = &embeddedCluster{cfg: o.Cluster, nodeName: nodeName, handedOver: make(chan struct{})}
 		opts.ServerName = nodeName
+		if err := b.prepareMembership(ctx, opts); err != nil {
+			return nil, err
+		}
 	}
 	if b.watermarks, err = readWatermarks(dir); err != nil {
 		return nil, err
@@ -294,6 +297,7 @@ type serverLogAdapter struct {
 	syncer       atomic.Pointer[fsync.Syncer] // the syncer to notify when one of the server's own syncs fails; may be nil
 
 	loadedStreamCount atomic.Int64
+	wasRemoved        atomic.Bool // set when the server logs its removal from the cluster, and by Broker.FailAsRemoved
 }
 
 var _ server.Logger = (*serverLogAdapter)(nil)
@@ -329,6 +333,9 @@ func (l *serverLogAdapter) Warnf(format string, v ...any) {
 // fsync.Syncer. The Syncer cannot detect that failure itself, because the kernel reports a write error only to the
 // first caller of fsync. After a failed write, the server syncs the file and ignores the result.
 func (l *serverLogAdapter) Errorf(format string, v ...any) {
+	if strings.Contains(format, "our server was removed from the cluster") {
+		l.wasRemoved.Store(true)
+	}
 	syncer := l.syncer.Load()
 	for _, value := range v {
 		var pathErr *fs.PathError

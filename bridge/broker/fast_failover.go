@@ -37,14 +37,26 @@ func (b *Broker) AckWait() time.Duration {
 	return DefaultAckWait
 }
 
-// replaceLeaders starts an election in each Raft group that is led by one of the named nodes. Without
-// EnableFastFailover it does nothing, and the groups wait for their election timeout.
-func (b *Broker) replaceLeaders(nodeNames []string) {
+// replaceLeaders reacts to the loss of nodes. It starts an election in each Raft group that one of them has led, and gives
+// up each group whose majority is not among this node and reachableNames. Without EnableFastFailover it does nothing, and
+// the groups wait for their timeouts.
+//
+// With more nodes than replicas, a group can have its majority beyond a partition, although this node has that of the
+// cluster. The old leader would keep answering reads from outdated data, for longer than FastAckWait.
+func (b *Broker) replaceLeaders(lostNames, reachableNames []string) {
 	if b.checkMajority() != nil {
 		return
 	}
 	b.forEachRaftGroup(func(node server.RaftNode, group server.RaftzGroup) {
-		if slices.Contains(nodeNames, group.Peers[group.Leader].Name) {
+		reachableCount := 1
+		for _, peer := range group.Peers {
+			if slices.Contains(reachableNames, peer.Name) {
+				reachableCount++
+			}
+		}
+		if reachableCount < group.QuorumNeeded {
+			_ = node.StepDown() // It fails only if this node is not the leader.
+		} else if slices.Contains(lostNames, group.Peers[group.Leader].Name) {
 			_ = node.Campaign() // It fails only if this node has become the leader.
 		}
 	})

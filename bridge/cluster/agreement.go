@@ -10,6 +10,8 @@ import (
 	"time"
 
 	"github.com/nats-io/nats.go"
+
+	"github.com/natstomp/natstomp/bridge/broker"
 )
 
 // This file lets the nodes of a cluster cache a shared value, such as the list of stored topics. A node that
@@ -19,6 +21,10 @@ import (
 // digest of its copy. The nodes that have the same digest grant the request, and a majority makes a lease. With each
 // grant, a node also says whether it has granted a lease that is still running to a node with another digest. Any two
 // majorities have a node in common, so once a majority has no such grant, every outdated lease has ended.
+//
+// Only members count, and a node grants a lease only to nodes that see the same members. Majorities from before and after
+// one change of the members still have a node in common, but after two changes they may not. A node that has seen a change
+// therefore assumes, for the duration of a lease, that there are grants of which it does not know.
 
 const (
 	// agreementLeaseDuration is also the longest time for which a failed node delays WaitForAgreement.
@@ -31,9 +37,8 @@ type AgreementConfig struct {
 	// Conn carries the requests on Subject, and the grants on a subject below it.
 	Conn    *nats.Conn
 	Subject string
-	// Name identifies the node, and ClusterSize is the number of nodes.
-	Name        string
-	ClusterSize int
+	// Members returns the current members. It must not block.
+	Members func() broker.Members
 	// OnMismatch is called when another node has a different digest. It must not block. The caller should read the
 	// value again, and call SetDigest.
 	OnMismatch func()
@@ -48,8 +53,11 @@ type Agreement struct {
 
 	mu      sync.Mutex
 	digest  string                    // guarded by mu; empty until SetDigest is called
-	peers   map[string]*agreementPeer // guarded by mu; by name, including this node
+	peers   map[string]*agreementPeer // guarded by mu; by ID, including this node
 	granted chan struct{}             // guarded by mu; closed and replaced when a grant arrives
+	// members is the latest result of cfg.Members, whose IDs last changed at changedAt. Both are guarded by mu.
+	members   broker.Members
+	changedAt time.Duration
 }
 
 // agreementPeer is what a node knows about another node.
@@ -63,6 +71,7 @@ type agreementPeer struct {
 // agreementMessage is a request, or the grant that responds to it.
 type agreementMessage struct {
 	From        string
+	MemberIDs   []string
 	Digest      string
 	RequestedAt time.Duration
 	// IsAgreed is true in a grant if all running grants of its sender are to nodes that now have Digest.
@@ -81,7 +90,7 @@ func (n *Agreement) SetDigest(digest string) {
 	defer n.mu.Unlock()
 	if digest != n.digest {
 		n.digest = digest
-		n.renewNow()
+		signal(n.renew)
 	}
 }
 
@@ -95,11 +104,11 @@ func (n *Agreement) WaitForLease(ctx context.Context) error { return n.waitUntil
 // ctx is done first.
 func (n *Agreement) WaitForAgreement(ctx context.Context) error {
 	start := n.now()
-	n.renewNow()
+	signal(n.renew)
 	return n.waitUntil(ctx, func() bool {
 		agreedCount := 0
-		for _, p := range n.peers {
-			if p.agreedAt >= start {
+		for _, id := range n.members.IDs {
+			if n.peer(id).agreedAt >= start {
 				agreedCount++
 			}
 		}
@@ -138,7 +147,8 @@ func (n *Agreement) Run(ctx context.Context) {
 	defer ticker.Stop()
 	for ctx.Err() == nil {
 		n.mu.Lock()
-		request := agreementMessage{Digest: n.digest, RequestedAt: n.now()}
+		n.updateMembers()
+		request := agreementMessage{From: n.members.SelfID, MemberIDs: n.members.IDs, Digest: n.digest, RequestedAt: n.now()}
 		n.mu.Unlock()
 		if request.Digest != "" {
 			n.send(n.cfg.Subject, replySubject, request)
@@ -163,78 +173,88 @@ func (n *Agreement) handleMessage(m *nats.Msg) {
 	}
 }
 
+// updateMembers reads the members. Grants from before a change count for no further lease. The caller holds n.mu.
+func (n *Agreement) updateMembers() {
+	members := n.cfg.Members()
+	if !slices.Equal(members.IDs, n.members.IDs) {
+		n.changedAt = n.now()
+		for _, p := range n.peers {
+			p.receivedGrantEnd, p.agreedAt = 0, 0
+		}
+	}
+	n.members = members
+}
+
 func (n *Agreement) handleRequest(request agreementMessage, replySubject string) {
 	n.mu.Lock()
+	n.updateMembers()
 	p, digest := n.peer(request.From), n.digest
-	if request.Digest == digest {
+	isGranted := request.Digest == digest && slices.Equal(request.MemberIDs, n.members.IDs)
+	if isGranted {
 		if p.digest != digest {
-			n.renewNow() // The other node has caught up, which may complete an agreement.
+			signal(n.renew) // The other node has caught up, which may complete an agreement.
 		}
 		p.sentGrantEnd = n.now() + agreementLeaseDuration
 	}
 	p.digest = request.Digest
-	request.IsAgreed = !n.mayHaveOutdatedGrant()
+	request.From, request.IsAgreed = n.members.SelfID, !n.mayHaveOutdatedGrant()
 	n.mu.Unlock()
-	if request.Digest == digest {
+	if isGranted {
 		n.send(replySubject, "", request)
-	} else if digest != "" {
+	} else if digest != "" && digest != request.Digest {
 		n.cfg.OnMismatch()
 	}
 }
 
 // mayHaveOutdatedGrant reports whether a node with another digest may hold a grant of this node. The caller holds n.mu.
 func (n *Agreement) mayHaveOutdatedGrant() bool {
-	now, currentCount := n.now(), 0
+	now := n.now()
 	for _, p := range n.peers {
-		if p.digest == n.digest {
-			currentCount++
-		} else if now < p.sentGrantEnd {
+		if p.digest != n.digest && now < p.sentGrantEnd {
 			return true
 		}
 	}
-	return now < agreementLeaseDuration && currentCount < n.cfg.ClusterSize // The grants of the previous process are unknown.
+	// The grants of the previous process, and those among the previous members, are unknown.
+	return now < n.changedAt+agreementLeaseDuration &&
+		slices.ContainsFunc(n.members.IDs, func(id string) bool { return n.peer(id).digest != n.digest })
 }
 
 func (n *Agreement) handleGrant(grant agreementMessage) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
+	if !slices.Equal(grant.MemberIDs, n.members.IDs) {
+		return
+	}
 	p := n.peer(grant.From)
 	if p.receivedGrantEnd = grant.RequestedAt + agreementLeaseDuration; grant.IsAgreed {
 		p.agreedAt = grant.RequestedAt
 	}
 	var ends []time.Duration
-	for _, p := range n.peers {
-		ends = append(ends, p.receivedGrantEnd)
+	for _, id := range n.members.IDs {
+		ends = append(ends, n.peer(id).receivedGrantEnd)
 	}
 	if slices.Sort(ends); len(ends) >= n.majority() {
-		n.leaseEnd.Store(int64(ends[len(ends)-n.majority()]))
+		n.leaseEnd.Store(max(n.leaseEnd.Load(), int64(ends[len(ends)-n.majority()])))
 	}
 	close(n.granted)
 	n.granted = make(chan struct{})
 }
 
 // peer returns the entry for a node, and creates it if necessary. The caller holds n.mu.
-func (n *Agreement) peer(name string) *agreementPeer {
-	if n.peers[name] == nil {
-		n.peers[name] = &agreementPeer{}
+func (n *Agreement) peer(id string) *agreementPeer {
+	if n.peers[id] == nil {
+		n.peers[id] = &agreementPeer{}
 	}
-	return n.peers[name]
+	return n.peers[id]
 }
 
 func (n *Agreement) send(subject, replySubject string, m agreementMessage) {
-	m.From = n.cfg.Name
 	data, _ := json.Marshal(m) // A message can always be encoded.
 	// The next renewal replaces a message that cannot be sent.
 	_ = n.cfg.Conn.PublishMsg(&nats.Msg{Subject: subject, Reply: replySubject, Data: data})
 }
 
-func (n *Agreement) renewNow() {
-	select {
-	case n.renew <- struct{}{}:
-	default:
-	}
-}
-
 func (n *Agreement) now() time.Duration { return time.Since(n.startedAt) }
 
-func (n *Agreement) majority() int { return n.cfg.ClusterSize/2 + 1 }
+// majority returns the number of grants that make a lease. The caller holds n.mu.
+func (n *Agreement) majority() int { return n.members.Size/2 + 1 }

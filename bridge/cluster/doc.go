@@ -7,7 +7,7 @@
 // keeps the latest report of each other node (monitor.go). The state of the cluster is computed from those reports
 // (status.go). It is therefore available at once, even without a quorum. The nodes also exchange the state of their
 // replicas, in order to find replicas that differ (compare.go) or have lost messages in a crash (crash_check.go).
-// remove.go removes a node that is gone for good.
+// rebalance.go moves replicas and leaders between the nodes, and remove.go removes a node.
 //
 // This package is not a supported API and may change in any release.
 package cluster

@@ -8,9 +8,9 @@ import (
 	"maps"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
-	"github.com/nats-io/nats-server/v2/server"
 	"github.com/nats-io/nats.go"
 
 	"github.com/natstomp/natstomp/bridge/broker"
@@ -26,14 +26,14 @@ const (
 	maxMissedReports = 3
 	// transientProblemTimeout is the delay before a warning about a problem that normally resolves itself.
 	transientProblemTimeout = 30 * time.Second
-	// metaGroupName is the name of the Raft group that holds JetStream's metadata.
-	metaGroupName = "_meta_"
 )
 
 // report is what a node tells the others about itself.
 type report struct {
 	Name      string    `json:"name"`
 	IsStopped bool      `json:"stopped"` // set in the last report before a clean stop
+	IsLeaving bool      `json:"leaving"` // the node is ready for its replicas to be moved away
+	Address   string    `json:"address"` // the result of Broker.ClusterAddress
 	Process   Process   `json:"process"`
 	Store     Store     `json:"store"`
 	Meta      metaGroup `json:"meta"`
@@ -52,8 +52,6 @@ type metaGroup struct {
 	IsLeader    bool   `json:"leader"`
 	Term        uint64 `json:"term"`
 	CommitIndex uint64 `json:"commit"`
-	// Size also counts the nodes that a new cluster is still waiting for.
-	Size int `json:"size"`
 	// NameByPeerID lists the members. A name is empty if the reporting node has never heard it.
 	NameByPeerID map[string]string `json:"peers"`
 	// KnowsTooFewNodes is true if the node could not place a new stream as the leader. JetStream uses only the members
@@ -69,6 +67,8 @@ type MonitorConfig struct {
 	DescribeProcess func() Process
 	// SettingDigests returns a digest of each setting that all nodes should share, by its name. It must not block.
 	SettingDigests func() map[string]string
+	// Drain closes the node's clients for good, before the node is removed.
+	Drain func(context.Context) (int, error)
 	// Warnings receives the lasting problems of the cluster.
 	Warnings *warning.Set
 	Logger   *slog.Logger
@@ -81,6 +81,9 @@ type Monitor struct {
 	wg   sync.WaitGroup
 	// reportSoon asks for a report ahead of time.
 	reportSoon chan struct{}
+	// leave asks for leaveOnRequest's work, after which isLeaving is true.
+	leave     chan struct{}
+	isLeaving atomic.Bool
 
 	mu           sync.Mutex
 	reportByName map[string]*report // guarded by mu; the latest report of each node, including this one
@@ -90,12 +93,15 @@ type Monitor struct {
 
 // NewMonitor returns a Monitor. Call Start before using it.
 func NewMonitor(cfg MonitorConfig) *Monitor {
-	return &Monitor{cfg: cfg, reportSoon: make(chan struct{}, 1), reportByName: map[string]*report{}, samples: sampleHistory{}}
+	return &Monitor{
+		cfg: cfg, reportSoon: make(chan struct{}, 1), leave: make(chan struct{}, 1), reportByName: map[string]*report{}, samples: sampleHistory{},
+	}
 }
 
 // Start starts exchanging reports with the other nodes. If it succeeds, the caller must call Stop.
 func (m *Monitor) Start() error {
-	for subject, handle := range map[string]nats.MsgHandler{reportSubject: m.handleReport, sampleSubject: m.handleSample} {
+	handlers := map[string]nats.MsgHandler{reportSubject: m.handleReport, sampleSubject: m.handleSample, removalSubject: m.handleLeaveRequest}
+	for subject, handle := range handlers {
 		if _, err := m.cfg.Broker.SystemConn.Subscribe(subject, handle); err != nil {
 			return fmt.Errorf("subscribing to the reports of other nodes: %w", err)
 		}
@@ -105,6 +111,7 @@ func (m *Monitor) Start() error {
 	m.publishReport(false)
 	m.wg.Go(func() { m.run(ctx) })
 	m.wg.Go(func() { m.watchStore(ctx) })
+	m.wg.Go(func() { m.leaveOnRequest(ctx) })
 	return nil
 }
 
@@ -122,7 +129,7 @@ func (m *Monitor) Stop() {
 func (m *Monitor) Status() Status {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	return newStatus(slices.Collect(maps.Values(m.reportByName)), m.cfg.Broker.ClusterSize())
+	return newStatus(slices.Collect(maps.Values(m.reportByName)), m.cfg.Broker.Members().Size)
 }
 
 func (m *Monitor) run(ctx context.Context) {
@@ -145,9 +152,10 @@ func (m *Monitor) run(ctx context.Context) {
 	}
 }
 
-func (m *Monitor) requestReport() {
+// signal wakes the receiver of a channel that has a buffer of one.
+func signal(c chan<- struct{}) {
 	select {
-	case m.reportSoon <- struct{}{}:
+	case c <- struct{}{}:
 	default:
 	}
 }
@@ -170,7 +178,7 @@ func (m *Monitor) ageReports() {
 func (m *Monitor) publishReport(isStopped bool) {
 	r := report{
 		Name: m.cfg.Broker.NodeName(), IsStopped: isStopped, Process: m.cfg.DescribeProcess(), Meta: m.inspectMetaGroup(),
-		DigestBySetting: m.cfg.SettingDigests(), receivedAt: time.Now(),
+		IsLeaving: m.isLeaving.Load(), Address: m.cfg.Broker.ClusterAddress(), DigestBySetting: m.cfg.SettingDigests(), receivedAt: time.Now(),
 	}
 	m.mu.Lock()
 	r.Store = m.store
@@ -204,7 +212,7 @@ func (m *Monitor) handleReport(msg *nats.Msg) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if previous := m.reportByName[r.Name]; previous == nil || !previous.isUp() {
-		m.requestReport()
+		signal(m.reportSoon)
 	}
 	if previous := m.reportByName[r.Name]; previous != nil && !previous.Process.StartedAt.Equal(r.Process.StartedAt) {
 		delete(m.samples, r.Name) // The node may have new data.
@@ -213,17 +221,13 @@ func (m *Monitor) handleReport(msg *nats.Msg) {
 }
 
 func (m *Monitor) inspectMetaGroup() metaGroup {
-	groupsByAccount := m.cfg.Broker.EmbeddedServer().Raftz(&server.RaftzOptions{GroupFilter: metaGroupName})
-	if groupsByAccount == nil {
-		return metaGroup{}
-	}
-	g, exists := (*groupsByAccount)[server.DEFAULT_SYSTEM_ACCOUNT][metaGroupName]
+	g, exists := m.cfg.Broker.MetaGroup()
 	if !exists {
 		return metaGroup{}
 	}
-	meta := metaGroup{
-		PeerID: g.ID, IsLeader: g.Leader == g.ID, Term: g.Term, CommitIndex: g.Committed, Size: g.Size,
-		NameByPeerID: map[string]string{g.ID: m.cfg.Broker.NodeName()},
+	meta := metaGroup{PeerID: g.ID, IsLeader: g.Leader == g.ID, Term: g.Term, CommitIndex: g.Committed, NameByPeerID: map[string]string{}}
+	if len(g.Peers) < g.Size { // Otherwise this node is not a member.
+		meta.NameByPeerID[g.ID] = m.cfg.Broker.NodeName()
 	}
 	knownCount := 1
 	for id, peer := range g.Peers {
@@ -233,6 +237,34 @@ func (m *Monitor) inspectMetaGroup() metaGroup {
 	}
 	meta.KnowsTooFewNodes = knownCount < m.cfg.Broker.Replicas()
 	return meta
+}
+
+// trackMembers lets the broker save the addresses of the other members, while their leader counts this node as a member.
+// It makes the node fail if a node with newer metadata does not.
+func (m *Monitor) trackMembers() {
+	g, exists := m.cfg.Broker.MetaGroup()
+	m.mu.Lock()
+	newest := bestMetaView(slices.Collect(maps.Values(m.reportByName)))
+	m.mu.Unlock()
+	if _, isMember := newest.NameByPeerID[g.ID]; !isMember {
+		// An older view may predate the node's joining. The node's own log reaches at least that far if it lists the node.
+		if exists && len(g.Peers) < g.Size && newest.CommitIndex > g.PIndex {
+			m.cfg.Broker.FailAsRemoved()
+		}
+		return
+	}
+	status, addressByName := m.Status(), map[string]string{}
+	for _, n := range status.Nodes {
+		if n.State != NotMember && n.Name != m.cfg.Broker.NodeName() {
+			addressByName[n.Name] = n.address
+		}
+	}
+	if status.Quorum != QuorumOK {
+		return
+	}
+	if err := m.cfg.Broker.SaveMembers(addressByName); err != nil {
+		m.cfg.Logger.Warn("failed to save the addresses of the other nodes", "err", err)
+	}
 }
 
 // problemID identifies a problem over time.

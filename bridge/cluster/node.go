@@ -11,7 +11,7 @@ const (
 	Up State = "up"
 	// CatchingUp means that the node is running, but some of its replicas are behind their leaders.
 	CatchingUp State = "catching_up"
-	// Draining means that an operator has drained the node. It accepts no clients, but still holds its replicas.
+	// Draining means that an operator has drained the node or is removing it. It accepts no clients.
 	Draining State = "draining"
 	// NotMember means that the node is running, but has not joined the cluster yet or was removed from it.
 	NotMember State = "not_member"
@@ -32,6 +32,9 @@ type Node struct {
 	Store   *Store
 
 	peerID string // identifies a member to JetStream
+	// address and isLeaving come from the report of a node that is not Down.
+	address   string
+	isLeaving bool
 }
 
 // Process is the state of a node's STOMP server.

@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/natstomp/natstomp/bridge/warning"
+	"github.com/natstomp/natstomp/connector/config"
 )
 
 // Quorum says whether the cluster can store messages.
@@ -27,6 +28,10 @@ type Status struct {
 	// Size is the number of members, UpCount is the number that are up, and NeededCount is a majority of them. Size
 	// includes the nodes that a new cluster is still waiting for.
 	Size, UpCount, NeededCount int
+	// SpareCount is the number of further nodes that can fail, whichever they are, while every stream keeps working.
+	SpareCount int
+	// IsUneven is true if the cluster is healthy, and Monitor.Rebalance would spread its load much better.
+	IsUneven bool
 	// Nodes is sorted by name. It holds the members and the other nodes that are running.
 	Nodes []Node
 	// Problems is empty if the cluster is healthy. It does not repeat Process.Problem.
@@ -48,12 +53,12 @@ type Problem struct {
 // stores only the IDs.
 const unknownNamePrefix = "unknown-"
 
-// newStatus combines the latest reports of the nodes. configuredSize is the number of entries in cluster.routes.
-func newStatus(reports []*report, configuredSize int) Status {
+// newStatus combines the latest reports of the nodes. expectedSize is the Size of this node's broker.Members.
+func newStatus(reports []*report, expectedSize int) Status {
 	meta := bestMetaView(reports)
-	s := Status{Quorum: QuorumElecting, Size: max(meta.Size, len(meta.NameByPeerID))}
+	s := Status{Quorum: QuorumElecting, Size: len(meta.NameByPeerID)}
 	if meta.CommitIndex == 0 { // The cluster has not formed yet, or this node has not heard from it.
-		s.Size = max(s.Size, configuredSize)
+		s.Size = max(s.Size, expectedSize)
 	}
 	s.NeededCount = s.Size/2 + 1
 	for id := range meta.NameByPeerID {
@@ -91,10 +96,11 @@ func newStatus(reports []*report, configuredSize int) Status {
 			n.State = CatchingUp
 		}
 	}
-	s.findQuorumProblems(configuredSize)
+	s.findQuorumProblems()
 	s.findNodeProblems(meta.KnowsTooFewNodes)
 	s.findDifferentReplicas()
 	s.findDifferentSettings(reports)
+	s.assessLoad()
 	return s
 }
 
@@ -127,7 +133,7 @@ func newNode(r *report) Node {
 	if !r.isUp() {
 		return Node{Name: r.Name, State: Down, DownSince: r.receivedAt}
 	}
-	n := Node{Name: r.Name, State: Up, Process: r.Process, Store: new(r.Store)}
+	n := Node{Name: r.Name, State: Up, Process: r.Process, Store: new(r.Store), address: r.Address, isLeaving: r.IsLeaving}
 	if r.Process.IsDraining {
 		n.State = Draining
 	}
@@ -151,7 +157,7 @@ func (s *Status) addProblem(kind warning.Kind, key string, isTransient bool, for
 	s.Problems = append(s.Problems, Problem{Text: fmt.Sprintf(format, args...), id: problemID{kind, key}, isTransient: isTransient})
 }
 
-func (s *Status) findQuorumProblems(configuredSize int) {
+func (s *Status) findQuorumProblems() {
 	switch s.Quorum {
 	case QuorumLost:
 		s.addProblem(warning.NoQuorum, "cluster", false, "the cluster has no quorum, so messages can be neither stored nor delivered: "+
@@ -159,10 +165,29 @@ func (s *Status) findQuorumProblems(configuredSize int) {
 	case QuorumElecting:
 		s.addProblem(warning.NoQuorum, "cluster", true, "the cluster is electing a leader; if that takes more than a few seconds, read the logs of the nodes")
 	}
-	if s.Size < configuredSize {
-		s.addProblem(warning.MissingNode, "cluster.routes", false, "the cluster has %d nodes, but cluster.routes lists %d; "+
-			"start a new node in place of the removed one", s.Size, configuredSize)
+	if s.Size > config.MaxClusterSize {
+		s.addProblem(warning.MissingNode, "size", false, "the cluster has %d nodes, but at most %d are supported; "+
+			"run \"natstomp cluster remove\"", s.Size, config.MaxClusterSize)
 	}
+}
+
+// assessLoad sets SpareCount and IsUneven.
+func (s *Status) assessLoad() {
+	var replicaCounts, leaderCounts []int
+	s.SpareCount = s.UpCount - s.NeededCount
+	for _, n := range s.Nodes {
+		if n.State == Down || n.State == NotMember {
+			continue
+		}
+		replicaCounts, leaderCounts = append(replicaCounts, n.Store.StreamCount), append(leaderCounts, n.Store.LeadingCount)
+		if n.Store.LeadingCount > 0 {
+			s.SpareCount = min(s.SpareCount, n.Store.SpareCount)
+		}
+	}
+	// Chance causes smaller differences.
+	isUneven := func(counts []int) bool { return slices.Max(counts)-slices.Min(counts) > max(2, slices.Max(counts)/3) }
+	s.SpareCount = max(s.SpareCount, 0)
+	s.IsUneven = len(s.Problems) == 0 && (isUneven(replicaCounts) || isUneven(leaderCounts))
 }
 
 func (s *Status) findNodeProblems(leaderKnowsTooFewNodes bool) {
@@ -175,10 +200,10 @@ func (s *Status) findNodeProblems(leaderKnowsTooFewNodes bool) {
 				"start it again, or start a new node and run \"natstomp cluster remove %[1]s\"", n.Name)
 		case n.State == Down:
 			s.addProblem(warning.MissingNode, n.Name, false, "node %s is down or unreachable; start it again, "+
-				"or run \"natstomp cluster remove %[1]s\" if it will not come back", n.Name)
+				"or replace it with a new node and run \"natstomp cluster remove %[1]s\"", n.Name)
 		case n.State == NotMember:
 			s.addProblem(warning.MissingNode, n.Name, true, "node %s is running, but is not a member of the cluster; "+
-				"a removed node joins again 5 minutes after its removal, so stop it if it has been replaced", n.Name)
+				"a node with the name of a removed one can join 5 minutes after that removal", n.Name)
 		case s.Quorum == QuorumOK && !n.Store.IsCurrent:
 			s.addProblem(warning.LaggingReplicas, n.Name, true, "node %s is catching up, or some of its streams are electing a leader; "+
 				"do not stop another node until it has finished, and check its disk and network if it does not", n.Name)

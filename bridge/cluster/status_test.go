@@ -9,7 +9,7 @@ import (
 // reportOf returns the report of a healthy node that knows the given members. Peer IDs are the names in upper case.
 func reportOf(name string, members ...string) *report {
 	r := &report{Name: name, Store: Store{StreamCount: 1, IsCurrent: true}}
-	r.Meta = metaGroup{PeerID: strings.ToUpper(name), CommitIndex: 1, Size: len(members), NameByPeerID: map[string]string{}}
+	r.Meta = metaGroup{PeerID: strings.ToUpper(name), CommitIndex: 1, NameByPeerID: map[string]string{}}
 	for _, member := range members {
 		r.Meta.NameByPeerID[strings.ToUpper(member)] = member
 	}
@@ -48,8 +48,8 @@ func TestStatus(t *testing.T) {
 		},
 		{"drained", func(_, b, _ *report) { b.Process.IsDraining = true }, "ok 3/3 a:up* b:draining c:up []"},
 		{
-			"removed and running", func(a, _, _ *report) { delete(a.Meta.NameByPeerID, "C"); a.Meta.Size = 2 },
-			"ok 2/2 a:up* b:up c:not_member [{missing_node cluster.routes} {missing_node c}]",
+			"removed and running", func(a, _, _ *report) { delete(a.Meta.NameByPeerID, "C") },
+			"ok 2/2 a:up* b:up c:not_member [{missing_node c}]",
 		},
 		{
 			"name forgotten", func(a, _, _ *report) { a.Meta.NameByPeerID["D"] = "" },
@@ -80,6 +80,33 @@ func TestStatus(t *testing.T) {
 		}
 		if got += fmt.Sprint(" ", ids); got != tt.want {
 			t.Errorf("%s: got %s, want %s", tt.name, got, tt.want)
+		}
+	}
+}
+
+func TestAssessLoad(t *testing.T) {
+	names := strings.Split("abcde", "")
+	for name, tt := range map[string]struct {
+		leaderCounts []int
+		change       func(reports []*report)
+		wantSpare    int
+		wantUneven   bool
+	}{
+		"five replicas":   {[]int{5, 4, 3, 4, 4}, func([]*report) {}, 2, false},
+		"three replicas":  {[]int{5, 4, 3, 4, 4}, func(r []*report) { r[3].Store.SpareCount = 1 }, 1, false},
+		"node down":       {[]int{9, 4, 3, 4, 0}, func(r []*report) { r[4].IsStopped = true }, 1, false},
+		"rolling restart": {[]int{11, 12, 7, 6, 0}, func(r []*report) { r[4].Store.SpareCount = 0 }, 2, true},
+		"new node":        {[]int{1, 1, 1, 1, 0}, func(r []*report) { r[0].Store.StreamCount = 4 }, 2, true},
+		"chance":          {[]int{410, 380, 400, 420, 390}, func([]*report) {}, 2, false},
+	} {
+		var reports []*report
+		for i, node := range names {
+			reports = append(reports, reportOf(node, names...))
+			reports[i].Meta.IsLeader, reports[i].Store.LeadingCount, reports[i].Store.SpareCount = i == 0, tt.leaderCounts[i], 2
+		}
+		tt.change(reports)
+		if s := newStatus(reports, len(names)); s.SpareCount != tt.wantSpare || s.IsUneven != tt.wantUneven {
+			t.Errorf("%s: got %d and %t, want %d and %t", name, s.SpareCount, s.IsUneven, tt.wantSpare, tt.wantUneven)
 		}
 	}
 }

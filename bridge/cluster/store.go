@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"cmp"
 	"context"
 	"slices"
 	"strings"
@@ -17,6 +18,9 @@ const (
 	// streams, but at least minInspectInterval. While the store is empty or not healthy, the interval is halved.
 	minInspectInterval       = 2 * time.Second
 	inspectIntervalPerStream = 5 * time.Millisecond
+	// A follower of a busy stream is often a few log entries behind. Within these limits, it could still take over.
+	maxReplicaSilence = 3 * time.Second
+	maxReplicaLag     = 1000
 )
 
 // Store is the state of a node's embedded NATS server.
@@ -36,6 +40,9 @@ type Store struct {
 	IsCurrent bool `json:"current"`
 	// IncompleteCount is the number of streams that the node leads and that have fewer replicas than configured.
 	IncompleteCount int `json:"incomplete"`
+	// SpareCount is the number of further replicas that each stream which the node leads can lose and keep its majority.
+	// It has no meaning if LeadingCount is 0.
+	SpareCount int `json:"spare"`
 	// ReplicaPeerIDs identifies the other nodes that hold replicas of the streams that the node leads. If one of these
 	// nodes is no longer a member, its replicas have yet to be moved. This check works even if the other fields predate
 	// the node's removal.
@@ -104,18 +111,23 @@ func InspectStore(b *broker.Broker) *Store {
 
 // addLedStream counts a stream that this node leads. A stream is also incomplete while it moves a replica.
 func (s *Store) addLedStream(stream *server.StreamDetail) {
-	s.LeadingCount++
-	c := stream.Cluster
-	if c == nil {
-		return
-	}
-	isIncomplete := len(c.Replicas)+1 < stream.Config.Replicas || c.Desired != nil
+	c := cmp.Or(stream.Cluster, &server.ClusterInfo{})
+	isIncomplete, voterCount, currentCount := len(c.Replicas)+1 < stream.Config.Replicas || c.Desired != nil, 1, 1
 	for _, replica := range c.Replicas {
-		isIncomplete = isIncomplete || replica.Pending
+		if isIncomplete = isIncomplete || replica.Pending; !replica.Pending {
+			voterCount++
+		}
+		if !replica.Pending && !replica.Offline && (replica.Current || replica.Active < maxReplicaSilence && replica.Lag < maxReplicaLag) {
+			currentCount++
+		}
 		if !slices.Contains(s.ReplicaPeerIDs, replica.Peer) {
 			s.ReplicaPeerIDs = append(s.ReplicaPeerIDs, replica.Peer)
 		}
 	}
+	if spareCount := currentCount - (voterCount/2 + 1); s.LeadingCount == 0 || spareCount < s.SpareCount {
+		s.SpareCount = spareCount
+	}
+	s.LeadingCount++
 	if isIncomplete {
 		s.IncompleteCount++
 	}
@@ -154,6 +166,7 @@ func (m *Monitor) watchStore(ctx context.Context) {
 			m.mu.Unlock()
 		}
 		wasHealthy = isHealthy
+		m.trackMembers()
 		select {
 		case <-time.After(interval):
 		case <-ctx.Done():

@@ -88,7 +88,7 @@ func (m *Manager) newIndexAgreement() *cluster.Agreement {
 		return nil
 	}
 	return cluster.NewAgreement(cluster.AgreementConfig{
-		Conn: b.SystemConn, Subject: indexAgreementSubject, Name: b.NodeName(), ClusterSize: b.ClusterSize(), OnMismatch: m.scheduleIndexRefresh,
+		Conn: b.SystemConn, Subject: indexAgreementSubject, Members: b.Members, OnMismatch: m.scheduleIndexRefresh,
 	})
 }
 

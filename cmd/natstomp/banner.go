@@ -51,7 +51,7 @@ func formatStartupBanner(build buildInfo, config settings.LoadedConfig, status c
 		addLine("nats", describeExternalNATS(natsStatus))
 	}
 	if cluster := config.Config.Cluster; cluster.Enabled() {
-		addLine("cluster", fmt.Sprintf("node %s of %d, listening on %s", natsStatus.ServerName, len(cluster.Routes), cluster.Listen))
+		addLine("cluster", fmt.Sprintf("node %s, listening on %s", natsStatus.ServerName, cluster.Listen))
 	}
 	if status.Durability != "" {
 		addLine("durability", describeDurability(status.Durability))

@@ -18,6 +18,14 @@ type NodeList struct {
 	Problems []string `json:"problems"`
 	// Warnings lists the nodes of an embedded cluster whose settings, users or policy differ. It is never null.
 	Warnings []string `json:"warnings"`
+	// IsUneven is true if the embedded cluster is healthy, and a rebalance would spread its load much better.
+	IsUneven bool `json:"uneven"`
+}
+
+// Step is the result of one step of a rebalance, or of the removal of a node. Repeat the request until IsDone is true.
+type Step struct {
+	IsDone   bool   `json:"done"`
+	Progress string `json:"progress"` // What is left to do; empty if IsDone is true.
 }
 
 // Quorum says whether the embedded cluster has enough nodes to store messages.
@@ -26,6 +34,8 @@ type Quorum struct {
 	NodeCount   int    `json:"nodes"`
 	UpCount     int    `json:"nodes_up"`
 	NeededCount int    `json:"needed"`
+	// SpareCount is the number of further nodes that can fail, whichever they are, while every queue keeps working.
+	SpareCount int `json:"failures_survived"`
 }
 
 // Node is the JSON form of one node. The fields from Version on are empty if the node is down.

@@ -1,13 +1,20 @@
 package config
 
-// Cluster joins the embedded NATS servers of three or five natstomp nodes into a cluster that replicates all stored
+// The supported numbers of nodes in a cluster.
+const (
+	MinClusterSize = 3
+	MaxClusterSize = 7
+)
+
+// Cluster joins the embedded NATS servers of three to seven natstomp nodes into a cluster that replicates all stored
 // messages. Without Listen, natstomp runs as a single node.
 type Cluster struct {
 	// Listen is the host:port on which this node accepts connections from the other nodes, for example 0.0.0.0:6222.
 	// Setting it makes the node part of a cluster. Default empty.
 	Listen string `yaml:"listen"`
-	// Routes lists the host:port of cluster.listen on all three or five nodes, including this node. Use the same list
-	// on every node. Default none.
+	// Routes lists the host:port of cluster.listen on other nodes. For a new cluster, list all its nodes on every node,
+	// including the node itself. To join a running cluster, one of its nodes is enough. A member also remembers the
+	// addresses of the other members. Default none.
 	Routes []string `yaml:"routes"`
 	// Token is the password with which the nodes log in to each other. It must be the same on every node. A token or
 	// cluster.tls is required if cluster.listen is not a loopback address, and if clients have to log in. If it has at
@@ -20,7 +27,8 @@ type Cluster struct {
 	// empty.
 	Name string `yaml:"name"`
 	// Advertise is the host:port at which the other nodes reach this node, if that differs from cluster.listen, for
-	// example behind network address translation. Default empty.
+	// example behind network address translation. Set it too on a node that joins with a certificate for a host name.
+	// Default empty.
 	Advertise string `yaml:"advertise"`
 	// AllowDamagedData starts the node even if its data directory has a damaged file. The messages in that file can
 	// then be lost on all nodes, so use it only if no other node has a good copy. Default false.
@@ -38,8 +46,8 @@ type ClusterTLS struct {
 	// this authority can join the cluster, unless cluster.token is set too.
 	CAFile string `yaml:"ca_file"`
 	// CertFile is the path of a PEM file with this node's certificate. The certificate must be valid for servers and
-	// for clients, and must name the node's host as it appears in cluster.routes. The file is read again for each new
-	// connection.
+	// for clients, and must name the node's host as it appears in cluster.advertise or cluster.routes. The file is read
+	// again for each new connection.
 	CertFile string `yaml:"cert_file"`
 	// KeyFile is the path of a PEM file with the private key of the certificate.
 	KeyFile string `yaml:"key_file"`

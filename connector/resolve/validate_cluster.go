@@ -24,9 +24,9 @@ func (v *validator) checkCluster(c ValidationInput) (endpoint, bool) {
 		return endpoint{}, false
 	}
 	v.checkClusterStorage(c)
-	if count := len(cluster.Routes); count != 3 && count != 5 {
-		v.addError("cluster.routes", "", "must list 3 or 5 nodes, but lists "+strconv.Itoa(count),
-			"list the host:port of every node, including this one")
+	if count := len(cluster.Routes); count == 0 || count > config.MaxClusterSize {
+		v.addError("cluster.routes", "", "must list 1 to 7 nodes, but lists "+strconv.Itoa(count),
+			"list the host:port of every node of a new cluster, including this one, or of any node of a running cluster")
 	}
 	checkList(v, "cluster.routes", cluster.Routes, strings.ToLower, v.checkNodeAddress)
 	if cluster.Advertise != "" {
@@ -67,8 +67,8 @@ func (v *validator) checkClusterStorage(c ValidationInput) {
 	if c.NATS.Embedded.Durability == config.DurabilityMemory {
 		v.addQuotedError("nats.embedded.durability", config.DurabilityMemory, "is not supported in a cluster", "remove this setting")
 	}
-	if replicas := c.NATS.Replicas; replicas == "1" || replicas == "5" && len(c.Cluster.Routes) < 5 {
-		v.addQuotedError("nats.replicas", replicas, "is not supported in this cluster", "use auto or 3, or 5 in a cluster of five nodes")
+	if c.NATS.Replicas == "1" {
+		v.addQuotedError("nats.replicas", c.NATS.Replicas, "is not supported in a cluster", "use auto or 3, or 5 with at least five nodes")
 	}
 }
 

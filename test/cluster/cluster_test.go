@@ -22,28 +22,40 @@ import (
 // cluster is one or more natstomp processes whose addresses do not change when they restart.
 type cluster struct {
 	nodes []*testserver.Server
-	args  [][]string // the arguments of each node's serve command
+	args  [][]string // the arguments of each node's serve command, followed by those of the nodes that join later
 	// proxies has, for each node, the proxies through which it exchanges data with other nodes or with NATS.
 	proxies [][]*faultproxy.Proxy
 	servers []*testserver.NATS // nil with embedded NATS
 }
 
 // newPartitionableCluster prepares the commands of the high-availability guide, for nodes that reach each other only
-// through proxies.
-func newPartitionableCluster(t *testing.T) *cluster {
+// through proxies. The nodes start in groups, each of which ends at one of the sizes. A node lists its own group and the
+// earlier ones in cluster.routes.
+func newPartitionableCluster(t *testing.T, sizes ...int) *cluster {
 	t.Helper()
-	c := &cluster{args: commandsFromGuide(t), proxies: make([][]*faultproxy.Proxy, 3)}
+	c := &cluster{args: commandsFromGuide(t), proxies: make([][]*faultproxy.Proxy, slices.Max(sizes))}
+	for node := len(c.args); node < len(c.proxies); node++ {
+		name := fmt.Sprint("node-", node+1)
+		c.args = append(c.args, slices.Clone(c.args[0]))
+		c.setFlag(node, "--cluster-name", name)
+		c.setFlag(node, "--nats-embedded-store-dir", name)
+		for _, flag := range []string{"--cluster-listen", "--listeners-tcp-address", "--listeners-admin-address"} {
+			c.setFlag(node, flag, testnet.FreeAddresses(t, 1)[0])
+		}
+	}
 	// Nodes also dial the addresses that they learn from each other, so each node advertises an address where nothing
 	// listens.
 	unusedAddress := testnet.FreeAddresses(t, 1)[0]
 	for from := range c.args {
-		var routes []string
-		for to := range c.args {
-			proxy := faultproxy.Start(t, c.flag(to, "--cluster-listen"))
-			routes = append(routes, proxy.Addr())
-			c.proxies[from], c.proxies[to] = append(c.proxies[from], proxy), append(c.proxies[to], proxy)
+		routes := []string{unusedAddress}
+		for to := range sizes[slices.IndexFunc(sizes, func(size int) bool { return from < size })] {
+			if to != from {
+				proxy := faultproxy.Start(t, c.flag(to, "--cluster-listen"))
+				routes = append(routes, proxy.Addr())
+				c.proxies[from], c.proxies[to] = append(c.proxies[from], proxy), append(c.proxies[to], proxy)
+			}
 		}
-		c.args[from][slices.Index(c.args[from], "--cluster-routes")+1] = strings.Join(routes, ",")
+		c.setFlag(from, "--cluster-routes", strings.Join(routes, ","))
 		c.args[from] = append(c.args[from], "--cluster-advertise", unusedAddress)
 	}
 	return c
@@ -88,9 +100,13 @@ func (c *cluster) flag(node int, name string) string {
 	return c.args[node][slices.Index(c.args[node], name)+1]
 }
 
-// addresses returns the address of the named listener on each node.
+func (c *cluster) setFlag(node int, name, value string) {
+	c.args[node][slices.Index(c.args[node], name)+1] = value
+}
+
+// addresses returns the address of the named listener on each node, including those that join later.
 func (c *cluster) addresses(listener string) (list []string) {
-	for node := range c.nodes {
+	for node := range c.args {
 		list = append(list, c.flag(node, "--listeners-"+listener+"-address"))
 	}
 	return list
@@ -112,6 +128,17 @@ func (c *cluster) changeLink(a, b int, change func(*faultproxy.Proxy)) {
 	}
 }
 
+// changeLinksOfGroup applies change to the links between the given nodes and all others.
+func (c *cluster) changeLinksOfGroup(group []int, change func(*faultproxy.Proxy)) {
+	for other := range c.nodes {
+		for _, node := range group {
+			if !slices.Contains(group, other) {
+				c.changeLink(node, other, change)
+			}
+		}
+	}
+}
+
 // restart starts the stopped nodes again and waits until they are ready.
 func (c *cluster) restart(t *testing.T, nodes ...int) {
 	t.Helper()
@@ -125,7 +152,21 @@ func (c *cluster) restart(t *testing.T, nodes ...int) {
 	}
 }
 
-func (c *cluster) nodeName(node int) string { return fmt.Sprint("node-", node+1) }
+func (c *cluster) nodeName(node int) string {
+	if slices.Contains(c.args[node], "--cluster-name") {
+		return c.flag(node, "--cluster-name")
+	}
+	return fmt.Sprint("node-", node+1)
+}
+
+// runAdminCommand runs a natstomp command against a node. An error includes the output.
+func runAdminCommand(node *testserver.Server, args ...string) (string, error) {
+	out, err := node.Command(slices.Concat(args, []string{"--admin-url", "http://" + node.AdminAddr})...)
+	if err != nil {
+		err = fmt.Errorf("%w: %s", err, out)
+	}
+	return out, err
+}
 
 func (c *cluster) dataDir(node int) string {
 	return filepath.Join(c.nodes[node].StoreDir(), c.flag(node, "--nats-embedded-store-dir"))

@@ -26,13 +26,19 @@ const publishTimeout = time.Minute
 // startPartitionableCluster starts the nodes of newPartitionableCluster.
 func startPartitionableCluster(t *testing.T) *cluster {
 	t.Helper()
-	c := newPartitionableCluster(t)
-	for _, args := range c.args {
+	c := newPartitionableCluster(t, 3)
+	c.startNodes(t, 3)
+	return c
+}
+
+// startNodes starts further nodes until there are size, and waits until all are ready.
+func (c *cluster) startNodes(t *testing.T, size int) {
+	t.Helper()
+	for _, args := range c.args[len(c.nodes):size] {
 		args = slices.Concat(args, []string{"--nats-publish-timeout", publishTimeout.String(), "--nats-embedded-listen", "127.0.0.1:0"})
 		c.nodes = append(c.nodes, testserver.StartInDirWithoutWaiting(t, natstest.StoreDir(t), args...))
 	}
 	testserver.WaitUntilReady(t, c.nodes...)
-	return c
 }
 
 // leadAllStreams makes a node the leader of all streams and consumers.

@@ -92,12 +92,16 @@ func TestFaults(t *testing.T) {
 type scenario struct {
 	*cluster
 	*load
-	t          *testing.T
-	deployment deployment
-	random     *rand.Rand
-	timeline   strings.Builder // the output of logf
-	disks      []*disk         // by node, or nil without -disks
-	configFile string          // empty, except during a fault that changes settings
+	t             *testing.T
+	deployment    deployment
+	sizes         []int    // of an embedded cluster, as for newPartitionableCluster; nil means 3
+	extraArgs     []string // for all nodes
+	env           []string
+	needsRealDisk bool
+	random        *rand.Rand
+	timeline      strings.Builder // the output of logf
+	disks         []*disk         // by node, or nil without -disks
+	configFile    string          // empty, except during a fault that changes settings
 	// lateQueues has the queue that was created during each fault so far.
 	lateQueues  []*output
 	pausedQueue string          // the queue that is paused during the current fault
@@ -114,7 +118,10 @@ func (s *scenario) start() {
 	s.random = rand.New(rand.NewPCG(seed, 0))
 	switch {
 	case s.is(embeddedCluster):
-		s.cluster = newPartitionableCluster(t)
+		if s.sizes == nil {
+			s.sizes = []int{3}
+		}
+		s.cluster = newPartitionableCluster(t, s.sizes...)
 	case s.is(external):
 		s.prepareExternal()
 	default:
@@ -124,21 +131,26 @@ func (s *scenario) start() {
 		}}}
 	}
 	s.configFile = rig.WriteFile(t, "natstomp.yaml", "")
-	var env []string
 	if seed%3 != 0 && !s.is(external) {
 		s.logf("small blocks")
-		env = []string{testserver.SmallBlocksEnvVar + "=1"}
+		s.env = []string{testserver.SmallBlocksEnvVar + "=1"}
 	}
 	for node, address := range testnet.FreeAddresses(t, len(s.args)) {
 		s.args[node] = append(s.args[node], "--listeners-nats-address", address)
 	}
-	for _, args := range s.args {
-		s.nodes = append(s.nodes, testserver.StartWithEnv(t, s.newNodeDir(), env, slices.Concat(args, loadArgs, []string{"--config", s.configFile})...))
-	}
-	testserver.WaitUntilReady(t, s.nodes...)
+	s.growTo(slices.Min(append(s.sizes, len(s.args))))
 	flows := slices.DeleteFunc(permanentFlows(), func(f *flow) bool { return !hasFlow(f.name) })
 	s.load = startLoad(t, s.cluster, flows)
 	s.waitForReceipts()
+}
+
+// growTo starts further nodes until there are size, and waits until all are ready.
+func (s *scenario) growTo(size int) {
+	for _, args := range s.args[len(s.nodes):size] {
+		args = slices.Concat(args, loadArgs, s.extraArgs, []string{"--config", s.configFile})
+		s.nodes = append(s.nodes, testserver.StartWithEnv(s.t, s.newNodeDir(), s.env, args...))
+	}
+	testserver.WaitUntilReady(s.t, s.nodes...)
 }
 
 // hasFlow reports whether the current tier runs the named permanent flow.
@@ -151,7 +163,7 @@ func (s *scenario) newNodeDir() string {
 	case *disksFlag:
 		s.disks = append(s.disks, newDisk(s.t))
 		return s.disks[len(s.disks)-1].dir
-	case s.is(singleFsync):
+	case s.is(singleFsync) || s.needsRealDisk:
 		return natstest.DiskDir(s.t)
 	default:
 		return natstest.StoreDir(s.t)
@@ -310,7 +322,7 @@ func (s *scenario) finish() {
 		})
 	}
 	s.drain(func(o *output) bool { return len(o.consumers) > 0 })
-	if s.is(embeddedCluster) {
+	if s.is(embeddedCluster) && len(s.nodes) == 3 { // In a larger cluster, only its status compares the replicas.
 		s.compareReplicas()
 	}
 	for _, f := range s.flows {
@@ -436,14 +448,12 @@ func (s *scenario) waitUntilHealthy() {
 }
 
 func (s *scenario) checkHealthy(node int) error {
-	server, args := s.nodes[node], []string{"cluster", "status"}
+	args := []string{"cluster", "status"}
 	if !s.is(embeddedCluster) {
 		args = []string{"health"}
 	}
-	if out, err := server.Command(append(args, "--admin-url", "http://"+server.AdminAddr)...); err != nil {
-		return fmt.Errorf("%w: %s", err, out)
-	}
-	return nil
+	_, err := runAdminCommand(s.nodes[node], args...)
+	return err
 }
 
 // waitUntil is like poll.Until, for conditions that are expensive to check and may have to wait for elections.

@@ -63,24 +63,26 @@ func TestClusterStatus(t *testing.T) {
 	nodes := testserver.StartCluster(t)
 	observer := nodes[0]
 	rig.Connect(t, nodes[1].TCPAddr).PublishWithReceipt("/queue/a", "x")
-	waitForCommand(t, observer, "cluster status", true, "has a quorum: 3 of 3 nodes up, 2 needed", "up, leader", `node-2 +up(, leader)? +\S+ +\S+ +1 `)
+	waitForCommand(t, observer, "cluster status", true, "has a quorum: 3 of 3 nodes up, 2 needed", "survives 1 more node failure",
+		"up, leader", `node-2 +up(, leader)? +\S+ +\S+ +1 `)
 	waitForCommand(t, observer, "status", true, "cluster +has a quorum")
-	expectRemovalRefused(t, observer, "node-2", http.StatusConflict, "node-2 is running")
+	expectRemovalRefused(t, observer, "node-2", http.StatusConflict, "fewer than 3 nodes would be left")
 	expectRemovalRefused(t, observer, "nope", http.StatusNotFound, "not found")
 
 	nodes[2].Kill()
-	waitForCommand(t, observer, "cluster status", false, "has a quorum: 2 of 3", `node-3 +down for \d+s`, "cluster remove node-3")
+	waitForCommand(t, observer, "cluster status", false, "has a quorum: 2 of 3", `node-3 +down for \d+s`, "cluster remove node-3", "survives 0 more")
+	waitForCommand(t, observer, "cluster rebalance", false, "node-3 is down")
 	waitForCommand(t, observer, "status", false, "warning +node node-3 is down")
 
 	nodes[1].Kill()
 	waitForCommand(t, observer, "cluster status", false, "NO QUORUM: 1 of 3", `node-1 +up  `, "node-2 +down", "node-3 +down")
 	waitForCommand(t, observer, "status", false, "warning +the cluster has no quorum", "queues +unavailable: .*majority")
 	expectRemovalRefused(t, observer, "node-3", http.StatusConflict, "no quorum")
-	if overview := rig.HTTPGet(t, "http://"+observer.AdminAddr+"/api/v1/overview"); !strings.Contains(overview, `"quorum":{"state":"lost","nodes":3,"nodes_up":1,"needed":2}`) {
+	if overview := rig.HTTPGet(t, "http://"+observer.AdminAddr+"/api/v1/overview"); !strings.Contains(overview, `"quorum":{"state":"lost","nodes":3,"nodes_up":1,"needed":2,"failures_survived":0}`) {
 		t.Errorf("got the overview %s", overview)
 	}
 	for series, want := range map[string]string{
-		"natstomp_cluster_nodes": "3", "natstomp_cluster_nodes_up": "1", "natstomp_cluster_quorum": "0",
+		"natstomp_cluster_nodes": "3", "natstomp_cluster_nodes_up": "1", "natstomp_cluster_quorum": "0", "natstomp_cluster_failures_survived": "0",
 		`natstomp_warnings{kind="no_quorum"}`: "1", `natstomp_warnings{kind="missing_node"}`: "2",
 	} {
 		if got := rig.Metric(t, observer.AdminAddr, series); got != want {
@@ -142,50 +144,34 @@ func restartNodes(t *testing.T, nodes ...*testserver.Server) {
 func TestCrashAndReplaceNode(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()
-	for _, order := range []string{"remove first", "join first"} {
-		t.Run(order, func(t *testing.T) {
-			t.Parallel()
-			routes := testnet.FreeAddresses(t, 3)
-			var nodes []*testserver.Server
-			for i, address := range routes {
-				nodes = append(nodes, testserver.StartClusterNode(t, "node-"+strconv.Itoa(i+1), address, routes))
-			}
-			testserver.WaitUntilReady(t, nodes...)
-			durable := []string{"durable", "true", "auto-delete", "false"}
-			c := rig.Connect(t, nodes[2].TCPAddr)
-			c.Subscribe("d", "/topic/news", durable...)
-			c.SendWithReceipt("DISCONNECT")
-			c = rig.Connect(t, nodes[0].TCPAddr)
-			c.Publish("/queue/jobs", "job")
-			c.Publish("/topic/news", "news")
+	routes := testnet.FreeAddresses(t, 3)
+	nodes := testserver.StartClusterAt(t, routes)
+	durable := []string{"durable", "true", "auto-delete", "false"}
+	c := rig.Connect(t, nodes[2].TCPAddr)
+	c.Subscribe("d", "/topic/news", durable...)
+	c.SendWithReceipt("DISCONNECT")
+	c = rig.Connect(t, nodes[0].TCPAddr)
+	c.Publish("/queue/jobs", "job")
+	c.Publish("/topic/news", "news")
 
-			nodes[2].Kill()
-			var replacement *testserver.Server
-			if order == "join first" {
-				replacement = testserver.StartClusterNode(t, "node-4", routes[2], routes)
-				waitForCommand(t, nodes[0], "cluster status", false, "has a quorum: 3 of 4")
-			}
-			waitForCommand(t, nodes[0], "cluster remove node-3", false, "Node node-3 is down for .*canceled")
-			waitForCommand(t, nodes[0], "cluster remove node-3 --yes", true, "Removed node node-3")
-			nodes[0].WaitForLog(t, `"msg":"node.removed"`)
-			if replacement == nil {
-				waitForCommand(t, nodes[0], "cluster status", false, "2 of 2 nodes up", "cluster.routes lists 3")
-				c.Publish("/queue/jobs", "job")
-				replacement = testserver.StartClusterNode(t, "node-4", routes[2], routes)
-			}
-			waitForCommand(t, nodes[0], "cluster status", true, "3 of 3", `node-4 +up.* [4-9] +\d +0\n`)
-			_, js := connectNative(t, nodes[0].NATSURL)
-			poll.Until(t, func() error { return checkReplicas(t.Context(), js, "node-1", "node-2", "node-4") })
+	nodes[2].Kill()
+	waitForCommand(t, nodes[0], "cluster remove node-3 --yes", false, "fewer than 3 nodes would be left")
+	replacement := testserver.StartClusterNode(t, "node-4", routes[2], routes)
+	waitForCommand(t, nodes[0], "cluster status", false, "has a quorum: 3 of 4")
+	waitForCommand(t, nodes[0], "cluster remove node-3", false, "Node node-3 is down for .*canceled")
+	waitForCommand(t, nodes[0], "cluster remove node-3 --yes", true, "Removed node node-3")
+	nodes[0].WaitForLog(t, `"msg":"node.removed"`)
+	waitForCommand(t, nodes[0], "cluster status", true, "3 of 3", `node-4 +up.* [4-9] +\d +0\n`)
+	_, js := connectNative(t, nodes[0].NATSURL)
+	poll.Until(t, func() error { return checkReplicas(t.Context(), js, "node-1", "node-2", "node-4") })
 
-			nodes[0].Kill()
-			waitForCommand(t, replacement, "cluster status", false, "has a quorum: 2 of 3", "node-1 +down")
-			c = rig.Connect(t, replacement.TCPAddr)
-			c.Subscribe("d", "/topic/news", durable...)
-			c.ExpectMessage("news")
-			c.Subscribe("q", "/queue/jobs")
-			c.ExpectMessage("job")
-		})
-	}
+	nodes[0].Kill()
+	waitForCommand(t, replacement, "cluster status", false, "has a quorum: 2 of 3", "node-1 +down")
+	c = rig.Connect(t, replacement.TCPAddr)
+	c.Subscribe("d", "/topic/news", durable...)
+	c.ExpectMessage("news")
+	c.Subscribe("q", "/queue/jobs")
+	c.ExpectMessage("job")
 }
 
 // checkReplicas returns an error unless exactly the named nodes hold current replicas of all streams and consumers.
@@ -224,7 +210,8 @@ func checkReplicas(ctx context.Context, js jetstream.JetStream, wantNames ...str
 func TestRemoveKeepsOnlyCopy(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()
-	nodes := testserver.StartCluster(t)
+	routes := testnet.FreeAddresses(t, 3)
+	nodes := testserver.StartClusterAt(t, routes)
 	_, js := connectNative(t, nodes[0].NATSURL)
 	s, err := js.CreateStream(t.Context(), jetstream.StreamConfig{Name: "ONLY", Replicas: 1})
 	if err != nil {
@@ -232,6 +219,7 @@ func TestRemoveKeepsOnlyCopy(t *testing.T) {
 	}
 	holderName := s.CachedInfo().Cluster.Leader
 	holder := slices.Index([]string{"node-1", "node-2", "node-3"}, holderName)
+	testserver.WaitUntilReady(t, testserver.StartClusterNode(t, "node-4", testnet.FreeAddresses(t, 1)[0], routes[:1]))
 	if err := nodes[holder].Stop(); err != nil {
 		t.Fatal(err)
 	}

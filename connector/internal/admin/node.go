@@ -48,15 +48,6 @@ func handleSettings(s Server) http.Handler {
 	})
 }
 
-func handleRemoveNode(s Server) http.Handler {
-	type result struct {
-		Name string `json:"removed"`
-	}
-	return jsonHandler(func(ctx context.Context, r *http.Request) (result, error) {
-		return result{r.PathValue("name")}, s.RemoveNode(ctx, r.PathValue("name"))
-	})
-}
-
 func handleTransactions(s Server) http.Handler {
 	return jsonHandler(func(context.Context, *http.Request) (adminapi.TransactionList, error) {
 		transactions, err := s.WaitingTransactions()

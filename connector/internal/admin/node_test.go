@@ -8,14 +8,15 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/natstomp/natstomp/connector/adminapi"
 	"github.com/natstomp/natstomp/connector/internal/admin"
 )
 
 // timedOutServer is an admin.Server whose request to remove a node gets no response from NATS.
 type timedOutServer struct{ stubServer }
 
-func (timedOutServer) RemoveNode(_ context.Context, name string) error {
-	return fmt.Errorf("removing node %s: %w", name, context.DeadlineExceeded)
+func (timedOutServer) RemoveNode(_ context.Context, name string) (adminapi.Step, error) {
+	return adminapi.Step{}, fmt.Errorf("removing node %s: %w", name, context.DeadlineExceeded)
 }
 
 // TestRemoveNodeErrors checks that the API explains an error of NATS, and that a read-only handler removes no node.

@@ -406,16 +406,25 @@ paths:
                   nodes: {type: array, items: {$ref: "#/components/schemas/Node"}}
                   problems: {type: array, description: What is wrong and what to do. Empty if all nodes are healthy., items: {type: string}}
                   warnings: {type: array, description: "The nodes of an embedded cluster whose settings, users or policy differ", items: {type: string}}
+                  uneven: {type: boolean, description: "True if the embedded cluster is healthy, and a rebalance would spread its load much better"}
         default: {$ref: "#/components/responses/Error"}
   /api/v1/nodes/{name}:
     parameters: [{name: name, in: path, required: true, schema: {type: string}}]
     delete:
-      summary: Remove a node that is down from the embedded cluster, so that other nodes take over its replicas
-      description: The request fails with 409 if the node is running, if the cluster has no quorum, or if a stream is unavailable without the node.
+      summary: Take one step toward the removal of a node from the embedded cluster
+      description: >-
+        Repeat the request until done is true. A running node first closes its clients, and its replicas are moved. A node
+        that is down is removed in one step. The request fails with 409 if too few nodes or too little disk space would be
+        left, if the cluster has no quorum, or if a stream is unavailable without the node.
       responses:
-        "200":
-          description: The name of the removed node
-          content: {application/json: {schema: {type: object, properties: {removed: {type: string}}}}}
+        "200": {description: The progress, content: {application/json: {schema: {$ref: "#/components/schemas/Step"}}}}
+        default: {$ref: "#/components/responses/Error"}
+  /api/v1/rebalance:
+    post:
+      summary: Take one step toward an even spread of the embedded cluster's replicas and leaders
+      description: Repeat the request until done is true. It fails with 409 if a node is down or has no room for a stream.
+      responses:
+        "200": {description: The progress, content: {application/json: {schema: {$ref: "#/components/schemas/Step"}}}}
         default: {$ref: "#/components/responses/Error"}
   /api/v1/overview:
     get:
@@ -748,6 +757,12 @@ components:
         nodes: {type: integer, description: The number of nodes in the cluster}
         nodes_up: {type: integer, description: The number of those nodes that this node can reach}
         needed: {type: integer, description: The number of nodes that must be up}
+        failures_survived: {type: integer, description: "The number of further nodes that can fail, whichever they are, while every queue keeps working"}
+    Step:
+      type: object
+      properties:
+        done: {type: boolean}
+        progress: {type: string, description: What is left to do. Empty if done is true.}
     Node:
       type: object
       description: If the node is down, the fields from version on are empty, 0 or null.

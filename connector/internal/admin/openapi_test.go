@@ -162,7 +162,13 @@ func (populatedServer) Refusals(context.Context) (adminapi.RefusalList, error) {
 func (populatedServer) Nodes(context.Context) (adminapi.NodeList, error) {
 	return newPopulated[adminapi.NodeList](), nil
 }
-func (populatedServer) RemoveNode(context.Context, string) error { return nil }
+func (populatedServer) RemoveNode(context.Context, string) (adminapi.Step, error) {
+	return adminapi.Step{IsDone: true}, nil
+}
+
+func (populatedServer) Rebalance(context.Context) (adminapi.Step, error) {
+	return adminapi.Step{Progress: "moving replicas: 2 left"}, nil
+}
 
 func (populatedServer) Policy() adminapi.PolicyStatus { return newPopulated[adminapi.PolicyStatus]() }
 func (populatedServer) CheckStarted() error           { return nil }

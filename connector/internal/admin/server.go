@@ -31,8 +31,10 @@ type Server interface {
 
 	// Nodes describes all nodes. It does not need a quorum.
 	Nodes(ctx context.Context) (adminapi.NodeList, error)
-	// RemoveNode removes a node that is down from the embedded cluster.
-	RemoveNode(ctx context.Context, name string) error
+	// RemoveNode takes one step toward the removal of a node from the embedded cluster.
+	RemoveNode(ctx context.Context, name string) (adminapi.Step, error)
+	// Rebalance takes one step toward an even spread of the embedded cluster's replicas and leaders.
+	Rebalance(ctx context.Context) (adminapi.Step, error)
 
 	// LocalConnections returns the open sessions of this node.
 	LocalConnections() []adminapi.Connection

@@ -85,6 +85,7 @@ var (
 	clusterNodesDesc         = serverDescs.add("cluster_nodes", "Number of nodes in the embedded cluster.")
 	clusterNodesUpDesc       = serverDescs.add("cluster_nodes_up", "Number of nodes of the embedded cluster that this node can reach, including itself.")
 	clusterQuorumDesc        = serverDescs.add("cluster_quorum", "1 if this node reaches a majority of the embedded cluster and that majority has a leader, otherwise 0.")
+	clusterSpareDesc         = serverDescs.add("cluster_failures_survived", "Number of further nodes of the embedded cluster that can fail while every queue keeps working.")
 	natsConnectedDesc        = serverDescs.add("nats_connected", "1 if the NATS connection is up, otherwise 0, by connection role.", "role")
 	natsReconnectsDesc       = serverDescs.add("nats_reconnects_total", "Total reconnects to NATS, by connection role.", "role")
 	buildInfoDesc            = serverDescs.add("build_info", "Always 1. The labels contain the versions of natstomp, Go and the NATS server.", "version", "go", "nats_server")
@@ -196,6 +197,7 @@ func (c *Cluster) collect(emitGauge func(d *prometheus.Desc, value float64, labe
 	}
 	emitGauge(clusterNodesDesc, float64(c.NodeCount))
 	emitGauge(clusterNodesUpDesc, float64(c.UpCount))
+	emitGauge(clusterSpareDesc, float64(c.SpareCount))
 	emitGauge(clusterQuorumDesc, boolToFloat(c.HasQuorum))
 }
 

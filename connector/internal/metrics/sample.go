@@ -114,6 +114,8 @@ type Totals struct {
 type Cluster struct {
 	// NodeCount is the number of members, and UpCount is the number that the node can reach, including itself.
 	NodeCount, UpCount int
+	// SpareCount is the number of further nodes that can fail while every queue keeps working.
+	SpareCount int
 	// HasQuorum is true if a majority of the members is up and has a leader.
 	HasQuorum bool
 }

@@ -88,7 +88,9 @@ func (o *Operator) Nodes(ctx context.Context) (adminapi.NodeList, error) {
 // clusterNodes describes the nodes of the embedded cluster.
 func (o *Operator) clusterNodes() adminapi.NodeList {
 	status := o.cluster.Status()
-	list := adminapi.NodeList{Mode: adminapi.ModeCluster, Quorum: newAdminQuorum(status), Problems: []string{}, Warnings: []string{}}
+	list := adminapi.NodeList{
+		Mode: adminapi.ModeCluster, Quorum: newAdminQuorum(status), Problems: []string{}, Warnings: []string{}, IsUneven: status.IsUneven,
+	}
 	for _, p := range status.Problems {
 		list.Problems = append(list.Problems, p.Text)
 	}
@@ -107,7 +109,7 @@ func (o *Operator) clusterNodes() adminapi.NodeList {
 }
 
 func newAdminQuorum(s cluster.Status) *adminapi.Quorum {
-	return &adminapi.Quorum{State: string(s.Quorum), NodeCount: s.Size, UpCount: s.UpCount, NeededCount: s.NeededCount}
+	return &adminapi.Quorum{State: string(s.Quorum), NodeCount: s.Size, UpCount: s.UpCount, NeededCount: s.NeededCount, SpareCount: s.SpareCount}
 }
 
 // Quorum returns the state of the quorum, or nil unless the node has started and is part of an embedded cluster.
@@ -128,21 +130,37 @@ func (o *Operator) checkMajority() error {
 }
 
 // RemoveNode implements admin.Server.
-func (o *Operator) RemoveNode(ctx context.Context, name string) error {
-	if !o.cfg.Node.IsStarted() {
-		return ErrNotStarted
-	}
-	if o.cluster == nil {
-		return conflictError("this node is not part of an embedded cluster, so there is no node to remove")
-	}
-	err := o.cluster.Remove(ctx, name)
-	switch {
-	case errors.Is(err, cluster.ErrNoNode):
-		return notFoundError("%v", err)
-	case errors.Is(err, cluster.ErrUnsafe):
-		return conflictError("%v", err)
-	case err == nil:
+func (o *Operator) RemoveNode(ctx context.Context, name string) (adminapi.Step, error) {
+	step, err := o.changeCluster(func() (string, error) { return o.cluster.Remove(ctx, name) })
+	if step.IsDone {
 		o.cfg.Env.Logs.Audit.Info("node.removed", "by", admin.CallerName(ctx), "node", name)
 	}
-	return err
+	return step, err
+}
+
+// Rebalance implements admin.Server.
+func (o *Operator) Rebalance(ctx context.Context) (adminapi.Step, error) {
+	step, err := o.changeCluster(func() (string, error) { return o.cluster.Rebalance(ctx) })
+	if step.IsDone {
+		o.cfg.Env.Logs.Audit.Info("cluster.rebalanced", "by", admin.CallerName(ctx))
+	}
+	return step, err
+}
+
+// changeCluster calls a method of o.cluster that takes one step, and converts its results.
+func (o *Operator) changeCluster(takeStep func() (progress string, err error)) (adminapi.Step, error) {
+	if !o.cfg.Node.IsStarted() {
+		return adminapi.Step{}, ErrNotStarted
+	}
+	if o.cluster == nil {
+		return adminapi.Step{}, conflictError("this node is not part of an embedded cluster")
+	}
+	progress, err := takeStep()
+	switch {
+	case errors.Is(err, cluster.ErrNoNode):
+		err = notFoundError("%v", err)
+	case errors.Is(err, cluster.ErrUnsafe):
+		err = conflictError("%v", err)
+	}
+	return adminapi.Step{IsDone: progress == "" && err == nil, Progress: progress}, err
 }

@@ -58,6 +58,12 @@ function renderStats(list) {
   return stats([
     nodeCountStat(list),
     quorum && { label: "Quorum", value, tone, detail: `needs ${pluralize(quorum.needed, "node")}` },
+    quorum && {
+      label: "Every queue survives",
+      value: pluralize(quorum.failures_survived, "failure"),
+      tone: quorum.failures_survived === 0 && "warning",
+      detail: "of any nodes",
+    },
     { label: "Connections", value: formatCount(nodeTotal(list, (n) => n.connections)), detail: "on all nodes" },
     list.mode !== "external" && {
       label: "Stored data",
@@ -119,11 +125,11 @@ const removeNode = (name, onChange) =>
     title: `Remove ${name} from the cluster?`,
     action: "Remove",
     isDestructive: true,
-    text: "Remove a node only if it will not come back. Start its replacement first, which then takes over its replicas. With fewer than three nodes, new queues cannot be created.",
+    text: "Remove a node only if it will not come back. The other nodes take over its replicas. At least three must be left, so you may have to start its replacement first.",
     run: async () => {
-      await fetchJSON(`nodes/${encodeName(name)}`, { method: "DELETE" });
+      const { done } = await fetchJSON(`nodes/${encodeName(name)}`, { method: "DELETE" });
       onChange();
-      return `The node ${name} was removed.`;
+      return done ? `The node ${name} was removed.` : `The node ${name} is running again, and was not removed.`;
     },
   });
 
@@ -201,6 +207,7 @@ export function nodeListView() {
       updateChildren(subtitle, modeDescriptions[list.mode]);
       // It has its own banner above the view.
       const problems = [...list.problems, ...list.warnings].filter((text) => !text.includes("has no quorum"));
+      if (list.uneven) problems.push('the load is uneven; run "natstomp cluster rebalance"');
       updateChildren(
         banners,
         problems.length > 0 &&

@@ -15,19 +15,23 @@ import (
 	"github.com/natstomp/natstomp/connector/adminapi"
 )
 
-const nodesAPIPath = "/api/v1/nodes"
+const (
+	nodesAPIPath = "/api/v1/nodes"
+	// stepInterval is the time between two steps of a rebalance or a removal.
+	stepInterval = 500 * time.Millisecond
+)
 
 // NewClusterCommand returns the cluster command and its subcommands.
 func NewClusterCommand(p cli.Process) *cobra.Command {
 	c := &cobra.Command{
 		Use:   "cluster",
-		Short: "Show the nodes of a cluster, and remove a lost node",
-		Long: `Show the nodes of a cluster, and remove a node that will not come back. You can
-run these commands against any node that is up.`,
+		Short: "Show, rebalance and remove the nodes of a cluster",
+		Long: `Show the nodes of a cluster, spread the queues over them, and remove a node. You
+can run these commands against any node that is up.`,
 		Args: cli.RequireSubcommand,
 		RunE: func(*cobra.Command, []string) error { return nil },
 	}
-	c.AddCommand(newClusterStatusCommand(p), newClusterRemoveCommand(p))
+	c.AddCommand(newClusterStatusCommand(p), newClusterRebalanceCommand(p), newClusterRemoveCommand(p))
 	return c
 }
 
@@ -42,6 +46,9 @@ command also works without a quorum. A node that fails is shown as down within
 STREAMS counts the streams of which a node holds a replica. LEADING counts those
 that it leads, and BEHIND those in which it has yet to catch up. With external
 NATS, the command lists the running nodes and their NATS servers instead.
+
+The command also says how many further failures of nodes every queue survives,
+and suggests "natstomp cluster rebalance" if the load is uneven.
 
 It is a problem if replicas that are current hold different messages for more
 than 10 seconds. If nodes have different settings, users or policies, the
@@ -77,7 +84,8 @@ func printNodes(w io.Writer, l *adminapi.NodeList, now time.Time) error {
 	isExternal, storeColumns := l.Mode == adminapi.ModeExternal, "DISK USED\tDISK FREE\tSTREAMS\tLEADING\tBEHIND"
 	switch {
 	case l.Quorum != nil:
-		table.Row("The cluster " + describeQuorum(l.Quorum) + ".\n")
+		table.Row("The cluster " + describeQuorum(l.Quorum) + ".")
+		table.Row("Every queue survives " + cli.FormatCount(l.Quorum.SpareCount, "more node failure") + ".\n")
 	case isExternal:
 		storeColumns = "NATS SERVER"
 		table.Row("The nodes use external NATS. Run \"natstomp status\" to check its servers.\n")
@@ -106,6 +114,9 @@ func printNodes(w io.Writer, l *adminapi.NodeList, now time.Time) error {
 	for _, warning := range l.Warnings {
 		table.Row("warning: " + cli.SanitizeForTerminal(warning))
 	}
+	if l.IsUneven {
+		table.Row("\nThe load is uneven. Run \"natstomp cluster rebalance\" to spread it.")
+	}
 	return table.Flush()
 }
 
@@ -132,19 +143,58 @@ func storeCells(n *adminapi.Node) []string {
 	return []string{formatSize(n.Disk.UsedBytes), free, fmt.Sprint(n.Replicas.StreamCount), fmt.Sprint(n.Replicas.LeadingCount), fmt.Sprint(n.Replicas.NotCurrentCount)}
 }
 
+func newClusterRebalanceCommand(p cli.Process) *cobra.Command {
+	c := &cobra.Command{
+		Use:   "rebalance",
+		Short: "Spread the replicas and their leaders evenly over the nodes",
+		Long: `Move replicas and leaders until all nodes have about the same number of each.
+Run it after you have added nodes, and after a rolling restart. Clients keep
+working. A replica is dropped only after its replacement has been copied.
+
+The command shows its progress. You can interrupt it and run it again. It fails
+if a node is down, or if a node has no room for a queue that it should take. A
+node keeps 1 GiB free, or a third of a smaller disk.`,
+		Example: "  natstomp cluster rebalance",
+		Args:    cli.MaxArgs(0),
+	}
+	return withClient(c, p, func(api *Client, _ []string) error {
+		return api.repeatStep(http.MethodPost, "/api/v1/rebalance", "The cluster is balanced.")
+	})
+}
+
+// repeatStep repeats a request until its adminapi.Step is done, and prints each change of the progress.
+func (c *Client) repeatStep(method, path, doneText string) error {
+	for previous := ""; ; time.Sleep(stepInterval) {
+		var step adminapi.Step
+		if _, err := c.do(method, path, &step); err != nil {
+			return err
+		}
+		if text := cmp.Or(step.Progress, doneText); text != previous {
+			if _, err := fmt.Fprintln(c.Stdout, cli.SanitizeForTerminal(text)); err != nil || step.IsDone {
+				return err
+			}
+			previous = text
+		}
+	}
+}
+
 func newClusterRemoveCommand(p cli.Process) *cobra.Command {
 	c := &cobra.Command{
 		Use:   "remove NODE",
-		Short: "Remove a node that will not come back",
-		Long: `Remove a node that is down and will not come back, so that a new node with
-another name can take over its replicas. Start the new node first if you can,
-because new queues cannot be created while the cluster has only two members.
-A node that comes back under its old name does not need to be removed, even if
-its disk is empty.
+		Short: "Remove a node from the cluster for good",
+		Long: `Remove a node from the cluster for good. At least three nodes must be left, or
+as many as nats.replicas. The command asks for confirmation unless you pass
+--yes.
 
-The command refuses to remove a node that is running. It also refuses while the
-cluster has no quorum, another node is catching up, or a stream has no leader.
-It asks for confirmation unless you pass --yes.`,
+A running node first closes its clients. Its replicas then move to the other
+nodes, as with "natstomp cluster rebalance". Finally the node exits, and cannot
+start again from its data directory. If you interrupt the command, run it again
+to continue, or restart the node to cancel the removal.
+
+A node that is down is removed at once, and the other nodes then copy its
+queues from each other. The command refuses that while the cluster has no
+quorum, another node is catching up, or a stream has no leader. A node that
+comes back under its old name need not be removed, even if its disk is empty.`,
 		Example: "  natstomp cluster remove node-3",
 		Args:    exactlyOneArg("node name", `see "natstomp cluster status"`),
 	}
@@ -155,28 +205,20 @@ It asks for confirmation unless you pass --yes.`,
 				return err
 			}
 		}
-		if _, err := api.do(http.MethodDelete, nodesAPIPath+"/"+url.PathEscape(args[0]), nil); err != nil {
-			return err
-		}
-		_, err := fmt.Fprintf(api.Stdout, "Removed node %s. Start its replacement if you have not yet done so, "+
-			"and wait until \"natstomp cluster status\" reports no problem.\n", args[0])
-		return err
+		return api.repeatStep(http.MethodDelete, nodesAPIPath+"/"+url.PathEscape(args[0]),
+			fmt.Sprintf(`Removed node %s. Wait until "natstomp cluster status" reports no problem.`, args[0]))
 	})
 }
 
-// confirmNodeRemoval asks for confirmation. If the node is not down, it fails with the reason instead.
+// confirmNodeRemoval asks for confirmation.
 func (c *Client) confirmNodeRemoval(name string) error {
 	var list adminapi.NodeList
 	if _, err := c.do(http.MethodGet, nodesAPIPath, &list); err != nil {
 		return err
 	}
 	for i := range list.Nodes {
-		switch n := &list.Nodes[i]; {
-		case n.Name != name:
-		case n.State == "down":
+		if n := &list.Nodes[i]; n.Name == name {
 			return c.Confirm(fmt.Sprintf("Node %s is %s. Remove it from the cluster for good?", name, describeNodeState(n, time.Now())))
-		default:
-			return fmt.Errorf("cannot remove the node: %s is running; stop it first", name)
 		}
 	}
 	return fmt.Errorf(`node %q not found; see "natstomp cluster status"`, name)

@@ -1,0 +1,198 @@
+package broker
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"maps"
+	"net"
+	"net/netip"
+	"net/url"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/nats-io/nats-server/v2/server"
+
+	"github.com/natstomp/natstomp/bridge/internal/nodestore"
+	"github.com/natstomp/natstomp/connector/config"
+)
+
+// The members of a cluster are those of JetStream's metadata group, which changes by one node at a time. Its leader adds
+// each new node that connects. cluster.routes only says where a node first looks for the others.
+
+const (
+	// metaGroupName is the name of the Raft group that holds JetStream's metadata.
+	metaGroupName = "_meta_"
+	// unreachableSize is the size that a joining node assumes until it hears from a leader. See preventFounding.
+	unreachableSize = 100
+	// lookupTimeout limits the search for this node's own address in cluster.routes.
+	lookupTimeout = 5 * time.Second
+	// noPlacementTag keeps JetStream from placing replicas on a server.
+	noPlacementTag = "!jetstream"
+)
+
+// Members is one node's view of the members of its cluster.
+type Members struct {
+	// SelfID is the ID by which JetStream knows this node.
+	SelfID string
+	// IDs holds the sorted IDs of the members. It is empty until the node has heard from a leader. Do not change it.
+	IDs []string
+	// Size is the number of members, or the number of nodes that a new cluster waits for.
+	Size int
+
+	// majorityErr is the result of checkMajority.
+	majorityErr error
+}
+
+// Members returns the members of the embedded cluster, as WatchCluster has last seen them. It does not block.
+func (b *Broker) Members() Members { return *b.cluster.members.Load() }
+
+// MetaGroup returns this node's view of the metadata group, or false if JetStream is not running.
+func (b *Broker) MetaGroup() (server.RaftzGroup, bool) {
+	const account = server.DEFAULT_SYSTEM_ACCOUNT
+	g, exists := (*b.srv.Raftz(&server.RaftzOptions{AccountFilter: account, GroupFilter: metaGroupName}))[account][metaGroupName]
+	return g, exists
+}
+
+// updateMembers reads the members from the metadata group. reachableNames has the nodes to which this node has a route.
+func (b *Broker) updateMembers(reachableNames []string) {
+	g, exists := b.MetaGroup()
+	if !exists && b.cluster.members.Load() != nil {
+		return // JetStream has stopped, which AwaitFailure reports.
+	}
+	m, isMember := Members{SelfID: g.ID, Size: g.Size}, len(g.Peers) < g.Size // Peers never includes this node.
+	if g.PIndex > 0 {
+		if m.IDs = slices.Collect(maps.Keys(g.Peers)); isMember {
+			m.IDs = append(m.IDs, g.ID)
+		}
+		slices.Sort(m.IDs)
+		reachableNames = slices.DeleteFunc(reachableNames, func(name string) bool {
+			return !slices.ContainsFunc(m.IDs, func(id string) bool { return g.Peers[id].Name == name })
+		})
+	}
+	const advice = "check the addresses, the firewall, cluster.token and cluster.tls"
+	switch {
+	case g.Size >= unreachableSize:
+		m.Size = config.MinClusterSize
+		m.majorityErr = fmt.Errorf("%w: this node is in contact with %d nodes, but has not heard from the leader of a cluster to join; "+
+			"%s (to found a new cluster, start with an empty data directory and list all nodes in cluster.routes, "+
+			"this one as in cluster.advertise)", ErrNoMajority, len(reachableNames), advice)
+	case !isMember:
+		m.majorityErr = fmt.Errorf("%w: this node is not a member yet; a name that was removed can join again after 5 minutes", ErrNoMajority)
+	case len(reachableNames) < m.Size/2:
+		m.majorityErr = fmt.Errorf("%w: this node is in contact with %d of the other %d nodes, and needs %d; if they are running, %s",
+			ErrNoMajority, len(reachableNames), m.Size-1, m.Size/2, advice)
+	}
+	b.cluster.members.Store(&m)
+}
+
+// prepareMembership tells the server where the other nodes are, and whether this node may found a cluster.
+func (b *Broker) prepareMembership(ctx context.Context, opts *server.Options) (err error) {
+	c := b.cluster
+	if c.savedAddresses, err = nodestore.MemberAddresses(b.storeDir); err != nil {
+		return err
+	}
+	for _, address := range c.savedAddresses {
+		if !slices.ContainsFunc(opts.Routes, func(route *url.URL) bool { return strings.EqualFold(route.Host, address) }) {
+			opts.Routes = append(opts.Routes, routeURL(c.cfg, address))
+		}
+	}
+	ownRoute := findOwnRoute(ctx, c.cfg)
+	if ownRoute == "" || len(c.cfg.Routes) < config.MinClusterSize || len(c.savedAddresses) > 0 {
+		preventFounding(opts)
+	}
+	opts.Tags.Add(NodeTag(c.nodeName))
+	c.address, c.options = cmp.Or(c.cfg.Advertise, ownRoute, c.cfg.Listen), opts
+	return nil
+}
+
+// preventFounding keeps a server with an empty store from becoming the leader before it has joined a cluster.
+//
+// nats-server expects as many members as it has routes and gateway URLs, and at least two. That many empty servers elect
+// one of themselves, even beside a cluster that exists. Gateways are off, so their URLs have no other effect.
+func preventFounding(opts *server.Options) {
+	opts.Gateway.Gateways = []*server.RemoteGatewayOpts{{URLs: slices.Repeat([]*url.URL{{}}, unreachableSize)}}
+}
+
+// findOwnRoute returns the address in cfg.Routes that leads to this node, or "".
+func findOwnRoute(ctx context.Context, cfg config.Cluster) string {
+	for _, route := range cfg.Routes {
+		if strings.EqualFold(route, cfg.Advertise) || strings.EqualFold(route, cfg.Listen) {
+			return route
+		}
+	}
+	ctx, cancel := context.WithTimeout(ctx, lookupTimeout)
+	defer cancel()
+	listenHost, listenPort, _ := net.SplitHostPort(cfg.Listen) // The addresses have been validated.
+	ownIPs, _ := net.DefaultResolver.LookupNetIP(ctx, "ip", listenHost)
+	for _, route := range cfg.Routes {
+		if host, port, _ := net.SplitHostPort(route); port == listenPort {
+			ips, _ := net.DefaultResolver.LookupNetIP(ctx, "ip", host) // Another node's name may not exist yet.
+			if slices.ContainsFunc(ips, func(ip netip.Addr) bool { return slices.Contains(ownIPs, ip) || isAnyHost(listenHost) && isLocal(ip) }) {
+				return route
+			}
+		}
+	}
+	return ""
+}
+
+// isAnyHost reports whether a listener on host accepts connections to all addresses of the machine.
+func isAnyHost(host string) bool { return host == "" || net.ParseIP(host).IsUnspecified() }
+
+// isLocal reports whether ip belongs to this machine.
+func isLocal(ip netip.Addr) bool {
+	addresses, _ := net.InterfaceAddrs() // After an error, only loopback addresses count.
+	return ip.IsLoopback() || slices.ContainsFunc(addresses, func(a net.Addr) bool {
+		network, ok := a.(*net.IPNet)
+		return ok && network.IP.Equal(ip.AsSlice())
+	})
+}
+
+// ClusterAddress returns the host:port at which the other nodes reach this node. The host may be empty or unspecified.
+func (b *Broker) ClusterAddress() string { return b.cluster.address }
+
+// SaveMembers records where this node looks for the others after a restart, even if cluster.routes is outdated. The map
+// has each other member's ClusterAddress by name, or "" if that is unknown. It is not safe for concurrent use.
+func (b *Broker) SaveMembers(addressByName map[string]string) error {
+	routes, _ := b.srv.Routez(nil) // Routez never returns an error.
+	addresses := map[string]string{}
+	for name, address := range addressByName {
+		host, port, _ := net.SplitHostPort(address)
+		i := slices.IndexFunc(routes.Routes, func(r *server.RouteInfo) bool { return r.RemoteName == name })
+		if isAnyHost(host) && port != "" && i >= 0 {
+			host = routes.Routes[i].IP
+		}
+		if !isAnyHost(host) {
+			addresses[name] = net.JoinHostPort(host, port)
+		} else if saved := b.cluster.savedAddresses[name]; saved != "" {
+			addresses[name] = saved
+		}
+	}
+	if maps.Equal(addresses, b.cluster.savedAddresses) {
+		return nil
+	}
+	err := nodestore.SaveMemberAddresses(b.storeDir, addresses)
+	if err == nil {
+		b.cluster.savedAddresses = addresses
+	}
+	return err
+}
+
+// FailAsRemoved makes the node fail for good, because it was removed while it could not hear of that. It has no effect
+// on a new node, which may have the name of a removed one. It must not be called concurrently with SaveMembers.
+func (b *Broker) FailAsRemoved() {
+	if len(b.cluster.savedAddresses) > 0 {
+		b.serverLog.wasRemoved.Store(true)
+	}
+}
+
+// NodeTag returns the placement tag that only the named node has.
+func NodeTag(name string) string { return fmt.Sprintf("node:%x", name) } // Tags ignore case.
+
+// RefuseNewReplicas keeps JetStream from placing further replicas on this node, until the node restarts.
+func (b *Broker) RefuseNewReplicas() error {
+	opts := *b.cluster.options // Options.Clone would make the TLS settings look changed.
+	opts.Tags = append(slices.Clone(opts.Tags), noPlacementTag)
+	return b.srv.ReloadOptions(&opts)
+}

@@ -32,7 +32,7 @@ type Node struct {
 	Store   *Store
 
 	peerID string // identifies a member to JetStream
-	// address and isLeaving come from the report of a node that is not Down.
+	// address and isLeaving come from the node's report. address is empty if the node is Down.
 	address   string
 	isLeaving bool
 }

@@ -39,11 +39,14 @@ func (m *Monitor) Rebalance(ctx context.Context) (progress string, err error) {
 // rebalance implements Rebalance. If leavingName is not empty, it also empties that node, and accepts an uneven spread.
 func (m *Monitor) rebalance(ctx context.Context, leavingName string) (progress string, err error) {
 	status := m.Status()
+	if status.Quorum == QuorumElecting || status.Quorum == QuorumOK && status.Size != m.cfg.Broker.Members().Size {
+		return "waiting for the leader of the cluster", nil // Its latest report may predate a join or a removal.
+	}
 	if i := slices.IndexFunc(status.Nodes, func(n Node) bool { return n.State == Down }); i >= 0 {
 		return "", fmt.Errorf("%w: node %s is down; start it again, or remove it first", ErrUnsafe, status.Nodes[i].Name)
 	}
-	if status.Quorum != QuorumOK {
-		return "waiting for the cluster to elect a leader", nil
+	if status.Quorum == QuorumLost {
+		return "", fmt.Errorf("%w: it has no quorum", ErrUnsafe)
 	}
 	list, err := m.cfg.Broker.ListStreams(ctx, "")
 	if err != nil {

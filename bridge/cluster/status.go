@@ -131,7 +131,7 @@ func nameOfPeer(reports []*report, id string) string {
 
 func newNode(r *report) Node {
 	if !r.isUp() {
-		return Node{Name: r.Name, State: Down, DownSince: r.receivedAt}
+		return Node{Name: r.Name, State: Down, DownSince: r.receivedAt, isLeaving: r.IsLeaving}
 	}
 	n := Node{Name: r.Name, State: Up, Process: r.Process, Store: new(r.Store), address: r.Address, isLeaving: r.IsLeaving}
 	if r.Process.IsDraining {

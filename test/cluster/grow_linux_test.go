@@ -168,9 +168,9 @@ func (s *scenario) waitForMove(done chan error) int {
 }
 
 // listGroups returns the Raft groups of the streams that respond, by the name of the stream.
-func (s *scenario) listGroups() map[string]*jetstream.ClusterInfo {
+func (c *cluster) listGroups() map[string]*jetstream.ClusterInfo {
 	groups := map[string]*jetstream.ClusterInfo{}
-	_ = s.withJetStream(len(s.nodes)-1, func(js jetstream.JetStream) error {
+	_ = c.withJetStream(len(c.nodes)-1, func(js jetstream.JetStream) error {
 		for info := range js.ListStreams(context.Background()).Info() {
 			groups[info.Config.Name] = cmp.Or(info.Cluster, &jetstream.ClusterInfo{})
 		}
@@ -179,8 +179,16 @@ func (s *scenario) listGroups() map[string]*jetstream.ClusterInfo {
 	return groups
 }
 
-func (s *scenario) nodeNamed(name string) int {
-	return slices.IndexFunc(s.args, func(args []string) bool { return slices.Contains(args, name) })
+func (c *cluster) nodeNamed(name string) int {
+	return slices.IndexFunc(c.args, func(args []string) bool { return slices.Contains(args, name) })
+}
+
+// areReplicas reports whether all the nodes belong to a group, which may be nil.
+func (c *cluster) areReplicas(nodes []int, group *jetstream.ClusterInfo) bool {
+	return group != nil && !slices.ContainsFunc(nodes, func(node int) bool {
+		name := c.nodeName(node)
+		return group.Leader != name && !slices.ContainsFunc(group.Replicas, func(p *jetstream.PeerInfo) bool { return p.Name == name })
+	})
 }
 
 // The faults during a move do not wait for their node, because it may have been removed meanwhile.
@@ -218,13 +226,7 @@ func (s *scenario) chooseCut() func(*faultproxy.Proxy) {
 // If there are no such nodes, it cuts off the given node and the next.
 func (s *scenario) splitTransaction(node int) {
 	groups := s.listGroups()
-	hasMajority := func(pair []int, stream string) bool {
-		group := cmp.Or(groups[stream], &jetstream.ClusterInfo{})
-		return !slices.ContainsFunc(pair, func(node int) bool {
-			name := s.nodeName(node)
-			return group.Leader != name && !slices.ContainsFunc(group.Replicas, func(p *jetstream.PeerInfo) bool { return p.Name == name })
-		})
-	}
+	hasMajority := func(pair []int, stream string) bool { return s.areReplicas(pair, groups[stream]) }
 	var pairs [][]int
 	for _, queue := range []string{"@shop.inbox", "@shop.inbox", "@shop.outbox", "@shop.archive"} {
 		for a := range s.nodes {

@@ -162,6 +162,88 @@ func TestFaultsCommitAfterElection(t *testing.T) {
 	}
 }
 
+// TestFaultsCommitsAcrossSplit cuts off the followers of the redo log in a cluster of five, while a queue keeps working.
+// Its messages are redelivered while their first COMMITs wait, or after those have succeeded beyond the partition. When the
+// network returns, only one COMMIT of each message may have taken effect.
+func TestFaultsCommitsAcrossSplit(t *testing.T) {
+	tier.Long(t)
+	t.Parallel()
+	const jobCount = 40
+	c := newPartitionableCluster(t, 5)
+	c.startNodes(t, 5)
+	setup := rig.Connect(t, c.nodes[0].TCPAddr)
+	setup.PublishWithReceipt("/queue/setup", "setup") // Its COMMIT creates the streams.
+	setup.Subscribe("s", "/queue/setup", "ack", "client-individual")
+	setup.SendRaw(commitFrames("setup", setup.ExpectMessage("setup").Get("ack")))
+	setup.ExpectReceipt("commit")
+	redo := c.listGroups()["natstomp_redo"]
+	leader, followers := c.nodeNamed(redo.Leader), []int{c.nodeNamed(redo.Replicas[0].Name), c.nodeNamed(redo.Replicas[1].Name)}
+	sender, queue := rig.Connect(t, c.nodes[leader].TCPAddr), ""
+	for i := 0; queue == "" || c.areReplicas(followers, c.listGroups()[rig.QueueStream(queue)]); i++ {
+		queue = fmt.Sprint("in-", i)
+		sender.Subscribe(queue, "/queue/"+queue)
+		sender.SendWithReceipt("UNSUBSCRIBE", "id", queue)
+	}
+	connect := func(node int) *rig.Client {
+		client := rig.Connect(t, c.nodes[node].TCPAddr)
+		client.Subscribe("s", "/queue/"+queue, "ack", "client-individual", "prefetch-count", "1")
+		return client
+	}
+	commitByClient := map[*rig.Client]string{}
+	for job := range jobCount {
+		first := connect([]int{leader, followers[0]}[job%2])
+		sender.PublishWithReceipt("/queue/"+queue, fmt.Sprint(job))
+		commitByClient[first] = commitFrames(fmt.Sprint(job), first.ExpectMessage(fmt.Sprint(job)).Get("ack"))
+	}
+	var seconds []*rig.Client
+	for range jobCount {
+		seconds = append(seconds, connect(leader))
+	}
+
+	c.changeLinksOfGroup(followers, (*faultproxy.Proxy).Pause)
+	for first, frames := range commitByClient {
+		first.SendRaw(frames)
+	}
+	for _, second := range seconds {
+		f, err := second.Expect("MESSAGE", publishTimeout)
+		must(t, err)
+		second.SendRaw(commitFrames(string(f.Body), f.Get("ack")))
+	}
+	c.changeLinksOfGroup(followers, (*faultproxy.Proxy).Disconnect)
+	c.changeLinksOfGroup(followers, (*faultproxy.Proxy).Restore)
+	for _, second := range seconds {
+		_, _ = second.Expect("RECEIPT", publishTimeout) // The COMMIT may have failed.
+	}
+	c.expectEachOutputOnce(t, jobCount)
+}
+
+// expectEachOutputOnce waits until the redo log has no records, and checks that /queue/out has "setup" and count other
+// bodies, each of them once.
+func (c *cluster) expectEachOutputOnce(t *testing.T, count int) {
+	t.Helper()
+	poll.Until(t, func() error {
+		return c.withJetStream(0, func(js jetstream.JetStream) error {
+			redo, err := js.Stream(t.Context(), "natstomp_redo")
+			if err != nil {
+				return err
+			}
+			info, err := redo.Info(t.Context(), jetstream.WithSubjectFilter("_natstomp.redo.>"))
+			if err == nil && len(info.State.Subjects) > 0 {
+				err = fmt.Errorf("%d records are left", len(info.State.Subjects))
+			}
+			return err
+		})
+	})
+	testserver.WaitUntilReady(t, c.nodes...)
+	reader := rig.Connect(t, c.nodes[0].TCPAddr)
+	reader.PublishWithReceipt("/queue/out", "end")
+	reader.Subscribe("out", "/queue/out")
+	got := slices.Sorted(slices.Values(readUntilEnd(reader)))
+	if len(got) != 1+count || len(slices.Compact(slices.Clone(got))) != len(got) {
+		t.Errorf("got %d outputs, want %d different ones: %v", len(got), 1+count, got)
+	}
+}
+
 // commitFrames returns a transaction that acks a message and sends body to /queue/out.
 func commitFrames(body, ackID string) string {
 	var frames strings.Builder

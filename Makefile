@@ -166,7 +166,7 @@ judges:
 
 powercut: binary
 	$(GOTEST) -v -timeout 60m ./test/powercut -cuts $(CUTS)
-	$(LONGTEST) -v -run '^TestFaults$$|^TestPowerCut|^TestFrozenDisk' ./test/cluster -disks
+	$(LONGTEST) -v -run '^TestFaults(Grow)?$$|^TestPowerCut|^TestFrozenDisk' ./test/cluster -disks
 
 MKDOCS_MATERIAL_VERSION := 9.7.6
 MERMAID_VERSION         := 11.17.2

@@ -392,7 +392,10 @@ func invalidClusterCases() []invalidCase {
 		{"cluster port 0", func(c *connector.Config) { useCluster(c).Listen = "127.0.0.1:0" }, wantErrorPaths("cluster.listen")},
 		{"cluster on the NATS port", func(c *connector.Config) { useCluster(c).Listen = "127.0.0.1:4222" }, wantErrorPaths("cluster.listen")},
 		{"cluster with external NATS", func(c *connector.Config) { useCluster(c); c.NATS.URL = "nats://a" }, wantErrorPaths("cluster.listen")},
-		{"two routes", func(c *connector.Config) { useCluster(c).Routes = []string{"a:1", "b:1"} }, wantErrorPaths("cluster.routes")},
+		{"no routes", func(c *connector.Config) { useCluster(c).Routes = nil }, wantErrorPaths("cluster.routes")},
+		{"eight routes", func(c *connector.Config) {
+			useCluster(c).Routes = []string{"a:1", "b:1", "c:1", "d:1", "e:1", "f:1", "g:1", "h:1"}
+		}, wantErrorPaths("cluster.routes")},
 		{"invalid routes", func(c *connector.Config) {
 			useCluster(c).Routes = []string{"a:1", "A:1", "nats://u:secret@c:1", "0.0.0.0:1", "d"}
 		}, wantErrorPaths("cluster.routes[1]", "cluster.routes[2]", "cluster.routes[3]", "cluster.routes[4]")},
@@ -412,7 +415,6 @@ func invalidClusterCases() []invalidCase {
 		{"cluster authority alone", func(c *connector.Config) { useCluster(c).TLS.CAFile = "f" }, wantErrorPaths("cluster.tls.cert_file", "cluster.tls.key_file")},
 		{"cluster certificate alone", func(c *connector.Config) { useCluster(c).TLS.CertFile = "f" }, wantErrorPaths("cluster.tls.ca_file", "cluster.tls.key_file")},
 		{"cluster in memory", func(c *connector.Config) { useCluster(c); c.NATS.Embedded.Durability = "memory" }, wantErrorPaths("nats.embedded.durability")},
-		{"five replicas on three nodes", func(c *connector.Config) { useCluster(c); c.NATS.Replicas = "5" }, wantErrorPaths("nats.replicas")},
 	}
 }
 

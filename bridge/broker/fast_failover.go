@@ -37,9 +37,9 @@ func (b *Broker) AckWait() time.Duration {
 	return DefaultAckWait
 }
 
-// replaceLeaders reacts to the loss of nodes. It starts an election in each Raft group that one of them has led, and gives
-// up each group whose majority is not among this node and reachableNames. Without EnableFastFailover it does nothing, and
-// the groups wait for their timeouts.
+// replaceLeaders reacts to the loss of nodes. It starts an election in each Raft group that one of them has led, and
+// gives up each group whose majority is not among this node and reachableNames. Without EnableFastFailover it does
+// nothing, and the groups wait for their timeouts.
 //
 // With more nodes than replicas, a group can have its majority beyond a partition, although this node has that of the
 // cluster. The old leader would keep answering reads from outdated data, for longer than FastAckWait.

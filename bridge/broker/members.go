@@ -18,8 +18,8 @@ import (
 	"github.com/natstomp/natstomp/connector/config"
 )
 
-// The members of a cluster are those of JetStream's metadata group, which changes by one node at a time. Its leader adds
-// each new node that connects. cluster.routes only says where a node first looks for the others.
+// The members of a cluster are those of JetStream's metadata group, which changes by one node at a time. Its leader
+// adds each new node that connects. cluster.routes only says where a node first looks for the others.
 
 const (
 	// metaGroupName is the name of the Raft group that holds JetStream's metadata.
@@ -109,8 +109,8 @@ func (b *Broker) prepareMembership(ctx context.Context, opts *server.Options) (e
 
 // preventFounding keeps a server with an empty store from becoming the leader before it has joined a cluster.
 //
-// nats-server expects as many members as it has routes and gateway URLs, and at least two. That many empty servers elect
-// one of themselves, even beside a cluster that exists. Gateways are off, so their URLs have no other effect.
+// nats-server expects as many members as it has routes and gateway URLs, and at least two. That many empty servers
+// elect one of themselves, even beside a cluster that exists. Gateways are off, so their URLs have no other effect.
 func preventFounding(opts *server.Options) {
 	opts.Gateway.Gateways = []*server.RemoteGatewayOpts{{URLs: slices.Repeat([]*url.URL{{}}, unreachableSize)}}
 }

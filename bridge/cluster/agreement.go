@@ -22,9 +22,9 @@ import (
 // grant, a node also says whether it has granted a lease that is still running to a node with another digest. Any two
 // majorities have a node in common, so once a majority has no such grant, every outdated lease has ended.
 //
-// Only members count, and a node grants a lease only to nodes that see the same members. Majorities from before and after
-// one change of the members still have a node in common, but after two changes they may not. A node that has seen a change
-// therefore assumes, for the duration of a lease, that there are grants of which it does not know.
+// Only members count, and a node grants a lease only to nodes that see the same members. Majorities from before and
+// after one change of the members still have a node in common, but after two changes they may not. A node that has seen
+// a change therefore assumes, for the duration of a lease, that there are grants of which it does not know.
 
 const (
 	// agreementLeaseDuration is also the longest time for which a failed node delays WaitForAgreement.

@@ -239,15 +239,16 @@ func (m *Monitor) inspectMetaGroup() metaGroup {
 	return meta
 }
 
-// trackMembers lets the broker save the addresses of the other members, while their leader counts this node as a member.
-// It makes the node fail if a node with newer metadata does not.
+// trackMembers lets the broker save the addresses of the other members, while their leader counts this node as a
+// member. It makes the node fail if a node with newer metadata does not.
 func (m *Monitor) trackMembers() {
 	g, exists := m.cfg.Broker.MetaGroup()
 	m.mu.Lock()
 	newest := bestMetaView(slices.Collect(maps.Values(m.reportByName)))
 	m.mu.Unlock()
 	if _, isMember := newest.NameByPeerID[g.ID]; !isMember {
-		// An older view may predate the node's joining. The node's own log reaches at least that far if it lists the node.
+		// An older view may predate the node's joining. The node's own log reaches at least that far if it lists the
+		// node.
 		if exists && len(g.Peers) < g.Size && newest.CommitIndex > g.PIndex {
 			m.cfg.Broker.FailAsRemoved()
 		}

@@ -23,13 +23,13 @@ const (
 	minFreeBytes = 1 << 30
 )
 
-// ErrUnsafe means that replicas were not moved or a node was not removed, because the cluster could have lost its quorum
-// or messages, or could have filled a disk.
+// ErrUnsafe means that replicas were not moved or a node was not removed, because the cluster could have lost its
+// quorum or messages, or could have filled a disk.
 var ErrUnsafe = errors.New("cannot change the cluster")
 
-// Rebalance takes one step toward an even spread of replicas and leaders, in which the nodes that are being removed have
-// none. It returns what is left to do, and the caller repeats it until that is "". It keeps no state, so any node can
-// take the next step. Moves that have started finish by themselves.
+// Rebalance takes one step toward an even spread of replicas and leaders, in which the nodes that are being removed
+// have none. It returns what is left to do, and the caller repeats it until that is "". It keeps no state, so any node
+// can take the next step. Moves that have started finish by themselves.
 //
 // It fails with ErrUnsafe if a node is down, or if the spread stays uneven because a node lacks disk space.
 func (m *Monitor) Rebalance(ctx context.Context) (progress string, err error) {

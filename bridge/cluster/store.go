@@ -40,8 +40,8 @@ type Store struct {
 	IsCurrent bool `json:"current"`
 	// IncompleteCount is the number of streams that the node leads and that have fewer replicas than configured.
 	IncompleteCount int `json:"incomplete"`
-	// SpareCount is the number of further replicas that each stream which the node leads can lose and keep its majority.
-	// It has no meaning if LeadingCount is 0.
+	// SpareCount is the number of further replicas that each stream which the node leads can lose and keep its
+	// majority. It has no meaning if LeadingCount is 0.
 	SpareCount int `json:"spare"`
 	// ReplicaPeerIDs identifies the other nodes that hold replicas of the streams that the node leads. If one of these
 	// nodes is no longer a member, its replicas have yet to be moved. This check works even if the other fields predate

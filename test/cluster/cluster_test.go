@@ -29,8 +29,8 @@ type cluster struct {
 }
 
 // newPartitionableCluster prepares the commands of the high-availability guide, for nodes that reach each other only
-// through proxies. The nodes start in groups, each of which ends at one of the sizes. A node lists its own group and the
-// earlier ones in cluster.routes.
+// through proxies. The nodes start in groups, each of which ends at one of the sizes. A node lists its own group and
+// the earlier ones in cluster.routes.
 func newPartitionableCluster(t *testing.T, sizes ...int) *cluster {
 	t.Helper()
 	c := &cluster{args: commandsFromGuide(t), proxies: make([][]*faultproxy.Proxy, slices.Max(sizes))}

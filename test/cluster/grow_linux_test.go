@@ -112,7 +112,8 @@ func (s *scenario) growAndShrink() {
 	}
 }
 
-// moveReplicas runs a cluster command until it succeeds, and causes the fault, if any, at a node that takes part in a move.
+// moveReplicas runs a cluster command until it succeeds, and causes the fault, if any, at a node that takes part in a
+// move.
 func (s *scenario) moveReplicas(f fault, args ...string) (output string) {
 	s.waitUntilHealthy()
 	operator, done := s.nodes[len(s.nodes)-1], make(chan error, 1)
@@ -222,8 +223,8 @@ func (s *scenario) chooseCut() func(*faultproxy.Proxy) {
 	return []func(*faultproxy.Proxy){(*faultproxy.Proxy).Pause, (*faultproxy.Proxy).DisconnectAndPause}[s.random.IntN(2)]
 }
 
-// splitTransaction cuts off two nodes that have the majority of the redo log or of a forwarder's queue, but not of both.
-// If there are no such nodes, it cuts off the given node and the next.
+// splitTransaction cuts off two nodes that have the majority of the redo log or of a forwarder's queue, but not of
+// both. If there are no such nodes, it cuts off the given node and the next.
 func (s *scenario) splitTransaction(node int) {
 	groups := s.listGroups()
 	hasMajority := func(pair []int, stream string) bool { return s.areReplicas(pair, groups[stream]) }
@@ -281,7 +282,8 @@ func (s *scenario) checkBalance() {
 	s.waitUntil(func() error { return checkBalance(s.nodes[0]) })
 }
 
-// checkBalance returns an error unless the cluster is healthy, and its nodes differ by at most 2 replicas and 2 leaders.
+// checkBalance returns an error unless the cluster is healthy, and its nodes differ by at most 2 replicas and 2
+// leaders.
 func checkBalance(node *testserver.Server) error {
 	out, err := runAdminCommand(node, "cluster", "status", "--output", "json")
 	var list adminapi.NodeList

@@ -162,9 +162,9 @@ func TestFaultsCommitAfterElection(t *testing.T) {
 	}
 }
 
-// TestFaultsCommitsAcrossSplit cuts off the followers of the redo log in a cluster of five, while a queue keeps working.
-// Its messages are redelivered while their first COMMITs wait, or after those have succeeded beyond the partition. When the
-// network returns, only one COMMIT of each message may have taken effect.
+// TestFaultsCommitsAcrossSplit cuts off the followers of the redo log in a cluster of five, while a queue keeps
+// working. Its messages are redelivered while their first COMMITs wait, or after those have succeeded beyond the
+// partition. When the network returns, only one COMMIT of each message may have taken effect.
 func TestFaultsCommitsAcrossSplit(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()

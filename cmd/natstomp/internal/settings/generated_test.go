@@ -245,7 +245,7 @@ var sectionIntroductions = map[string]string{
 	"nats": "natstomp routes and stores messages with NATS. JetStream is the storage layer of NATS, and it stores messages in\n" +
 		"logs called streams. By default, natstomp runs an embedded NATS server, which `nats.embedded` configures. Set\n" +
 		"`nats.url` to use [external NATS](../guides/external-nats.md) instead.",
-	"cluster": "These settings join three or five nodes into a cluster. See [High availability](../guides/high-availability.md).",
+	"cluster": "These settings join three to seven nodes into a cluster. See [High availability](../guides/high-availability.md).",
 	"authz":   "These settings control which destinations a client may use. See [Policies](policies.md).",
 	"destinations": "These settings map [destinations](destinations.md) to NATS subjects. A subject is the dot-separated address of a\n" +
 		"message in NATS. A stream is a log in which JetStream, the storage layer of NATS, stores messages.\n" +

@@ -333,6 +333,10 @@ func (st *Stream) verifyExistsAsync() {
 // is missing, verifyExists fails its publishes and subscriptions, and returns ErrBindingNotFound or ErrNoStream. Any
 // other error means that the check itself failed.
 func (st *Stream) verifyExists() error {
+	if st.EnsureExists != nil && st.client.cfg.Broker.IsShared() {
+		// JetStream drops requests during an election, and subscriptions do not pull meanwhile. The callers try again.
+		return st.client.callAPIOnce(st.client.lifetimeCtx, existenceCheckTimeout, st.EnsureExists)
+	}
 	ctx, cancel := st.client.WithTimeout(max(2*existenceCheckTimeout, st.client.cfg.PublishTimeout))
 	defer cancel()
 	if st.EnsureExists != nil {

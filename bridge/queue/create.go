@@ -141,6 +141,9 @@ func (q *queue) adaptStreamConfig(cfg *jetstream.StreamConfig) {
 // its metadata, and all nodes flag the messages up to that sequence as redelivered.
 func (m *Manager) ensureConsumer(ctx context.Context, q *queue, info *jetstream.StreamInfo) error {
 	c, err := m.cfg.Broker.JS.Consumer(ctx, q.stream.Name, stream.DurableName)
+	if m.mustReplaceConsumer(q, info, c, err) {
+		return m.deleteConsumer(ctx, q)
+	}
 	if errors.Is(err, jetstream.ErrConsumerNotFound) {
 		if info.State.Consumers > 0 { // The consumer may have delivered more messages after info was fetched.
 			if info, err = m.cfg.Streams.StreamInfo(ctx, q.stream.Name); err != nil {
@@ -151,7 +154,7 @@ func (m *Manager) ensureConsumer(ctx context.Context, q *queue, info *jetstream.
 		if info.State.Msgs > 0 {
 			maxDeliveredSeq = info.State.LastSeq
 		}
-		c, err = m.cfg.Broker.JS.CreateConsumer(ctx, q.stream.Name, m.consumerConfig(q, maxDeliveredSeq))
+		c, err = m.cfg.Broker.JS.CreateConsumer(ctx, q.stream.Name, m.consumerConfig(q, info, maxDeliveredSeq))
 		if errors.Is(err, jetstream.ErrConsumerExists) ||
 			stream.HasErrorCode(err, stream.CodeUnfilteredConsumerExists, stream.CodeFilterNotUnique, stream.CodeConsumerDeleted, stream.CodeStreamClosed) {
 			// Another node is deleting the queue, or has created the consumer first. In both cases,

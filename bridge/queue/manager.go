@@ -95,6 +95,7 @@ type queue struct {
 	argumentsMu        sync.Mutex // serializes loadArguments
 	meter              *lengthMeter
 	trimmedAtBytes     atomic.Int64 // the value of PublishWindow.PublishedBytes at the last trim; -1 if a trim is due
+	leaderlessSince    atomic.Int64 // in Unix nanoseconds; see mustReplaceConsumer
 
 	activity activity
 	sweeps   sweepSchedule

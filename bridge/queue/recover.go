@@ -67,7 +67,7 @@ func (m *Manager) recoverQueue(ctx context.Context, q *queue, info *jetstream.St
 	if err != nil && !errors.Is(err, jetstream.ErrConsumerNotFound) {
 		return fmt.Errorf("deleting the old consumer of stream %s: %w", q.stream.Name, err)
 	}
-	if _, err := m.cfg.Broker.JS.CreateConsumer(ctx, q.stream.Name, m.consumerConfig(q, q.stream.Watermark.Sequence())); err != nil {
+	if _, err := m.cfg.Broker.JS.CreateConsumer(ctx, q.stream.Name, m.consumerConfig(q, info, q.stream.Watermark.Sequence())); err != nil {
 		return fmt.Errorf("creating the consumer of stream %s: %w", q.stream.Name, err)
 	}
 	q.isReady.Store(true)

@@ -94,11 +94,11 @@ func (q *queue) loadExpiry(metadata map[string]string) {
 // an earlier consumer may have delivered.
 //
 // On a single node the consumer's state is in memory. Disk storage would not help, because JetStream writes
-// delivery counts with a delay and a crash could lose them. On shared NATS the consumer uses the stream's
-// storage.
-func (m *Manager) consumerConfig(q *queue, maxDeliveredSeq uint64) jetstream.ConsumerConfig {
+// delivery counts with a delay and a crash could lose them. On shared NATS the consumer uses the stream's storage,
+// unless needsMemoryConsumer is true.
+func (m *Manager) consumerConfig(q *queue, info *jetstream.StreamInfo, maxDeliveredSeq uint64) jetstream.ConsumerConfig {
 	c := m.cfg.Streams.BaseConsumerConfig(stream.DurableName)
-	c.FilterSubject, c.MemoryStorage = q.subject, !m.cfg.Broker.IsShared()
+	c.FilterSubject, c.MemoryStorage = q.subject, !m.cfg.Broker.IsShared() || m.needsMemoryConsumer(info)
 	if maxDeliveredSeq > 0 {
 		c.Metadata = map[string]string{watermarkMetadataKey: strconv.FormatUint(maxDeliveredSeq, 10)}
 	}

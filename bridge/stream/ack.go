@@ -265,6 +265,8 @@ func (c *Client) sendConfirmedAcks(deliveries []Delivery, makeNack func(Delivery
 		ack := &confirmedAck{RetryState: resend.RetryState{Deadline: deadline}, done: reportResult, ackSubject: d.Reply, payload: ackPayload, isServerShared: isShared}
 		if makeNack != nil {
 			makeNack(d, ack)
+		} else if c.cfg.Broker.IsExternal() {
+			ack.done = func(err error) { c.completeAck(d.Reply, err, reportResult) }
 		}
 		sender.Send(ack)
 	}

@@ -32,6 +32,7 @@ var ErrStreamBeingDeleted = errors.New("the stream is being deleted")
 // Error codes of the JetStream API and of PubAcks.
 const (
 	codeNoSuitableServers          = 10005 // no cluster server can host the stream; one may come back later
+	CodeNoLeader                   = 10008 // the cluster, stream or consumer has no leader
 	codeNotLeader                  = 10009
 	codeWrongStream                = 10060 // the subject belongs to a stream other than the expected one
 	CodeSubjectOverlap             = 10065 // another stream already has the subject

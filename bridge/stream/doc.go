@@ -38,8 +38,9 @@
 // # Failures
 //
 // If a stream disappears, it is recreated and the loss is reported (stream.go). If a server may have forgotten its
-// delivery counts, a [Watermark] makes sure that repeated deliveries are still flagged (watermark.go). Calls of the
-// JetStream API are retried with [Client.Retry] (api.go).
+// delivery counts, a [Watermark] makes sure that repeated deliveries are still flagged (watermark.go). A consumer in
+// memory can forget its deliveries altogether (memory_consumer.go). Calls of the JetStream API are retried with
+// [Client.Retry] (api.go).
 //
 // # Connections and links
 //

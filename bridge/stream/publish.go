@@ -139,13 +139,18 @@ func (st *Stream) PublishOnce(timeoutStart time.Time, dedupIDs []string, dedupMa
 	}
 	msgs = slices.Clip(msgs)
 	for _, id := range dedupIDs {
-		msgs = append(msgs, &nats.Msg{
-			Subject: st.DedupMarkerSubject(id),
-			Header:  nats.Header{jetstream.ExpectedLastSubjSeqHeader: {"0"}, jetstream.MsgTTLHeader: {strconv.Itoa(int(dedupMarkerTTL / time.Second))}},
-		})
+		msgs = append(msgs, st.NewDedupMarker(id, dedupMarkerTTL))
 	}
 	deadline := timeoutStart.Add(st.client.cfg.PublishTimeout)
 	(&publishBatch{RetryState: resend.RetryState{Deadline: deadline}, stream: st, msgs: msgs, reservedBytes: reservedBytes, markerCount: int32(len(dedupIDs)), done: onResult}).submit()
+}
+
+// NewDedupMarker returns the marker of an ID. Pass it to PublishOnce as a message if it needs a TTL of its own.
+func (st *Stream) NewDedupMarker(id string, ttl time.Duration) *nats.Msg {
+	return &nats.Msg{
+		Subject: st.DedupMarkerSubject(id),
+		Header:  nats.Header{jetstream.ExpectedLastSubjSeqHeader: {"0"}, jetstream.MsgTTLHeader: {strconv.Itoa(int(ttl / time.Second))}},
+	}
 }
 
 // submit assigns message IDs if needed and passes the batch to the stream's sender. It blocks while too many batches

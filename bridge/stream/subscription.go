@@ -408,7 +408,8 @@ func (s *Subscription) deliver(m *nats.Msg, info *message.DeliveryInfo, unseenCo
 	}
 	deliveryCount := info.DeliveryCount - unseenCount
 	d.unseenCount, d.IsReplay = unseenCount, info.Sequence <= s.consumer.ReplayEnd
-	d.Redelivered = deliveryCount > 1 || info.Sequence <= s.stream.Watermark.Sequence() || len(m.Header[message.PossibleDuplicateHeader]) > 0
+	d.Redelivered = deliveryCount > 1 || info.Sequence <= s.stream.Watermark.Sequence() || len(m.Header[message.PossibleDuplicateHeader]) > 0 ||
+		s.stream.mayHaveForgotten(info.StoredAt)
 	meta := message.Metadata{Redelivered: d.Redelivered, DeliveryCount: deliveryCount, Sequence: info.Sequence, Timestamp: info.StoredAt.UnixMilli()}
 	if message.IsPastDeadline(m.Header) {
 		s.receiver.DeadLetterExpired(d)

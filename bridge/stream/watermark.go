@@ -21,6 +21,7 @@ type Watermark struct {
 	// holds the control connection's reconnect counter at that time, plus connGenerationOffset. The value 0 means that
 	// the watermark was never updated, and 1 that it was invalidated.
 	connGenerationAtUpdate atomic.Uint64
+	election               atomic.Pointer[electionCheck] // see Stream.mayHaveForgotten
 }
 
 // connGenerationOffset is added to the reconnect counter that is stored in Watermark.connGenerationAtUpdate. The offset
@@ -74,7 +75,7 @@ func (c *Client) Watermarks() map[string]uint64 {
 
 // isWatermarkValid reports whether it is known which of the stream's messages to flag as redelivered. Subscriptions
 // pull only while it is true. It is always true on a single node. It is also always true for replicated streams,
-// whose delivery counts survive the loss of a server.
+// whose delivery counts survive the loss of a server; see also mayHaveForgotten.
 func (st *Stream) isWatermarkValid() bool {
 	return !st.client.cfg.Broker.IsShared() || st.Watermark.replicaCount.Load() > 1 || st.Watermark.connGenerationAtUpdate.Load() == st.client.cfg.Broker.ControlConn.ReconnectGeneration()+connGenerationOffset
 }

@@ -93,7 +93,8 @@ type pendingCleanup struct {
 	idPattern       string   // the ID of one record, or a wildcard that matches a whole group
 	recordIDs       []string // the records to delete; empty once they are deleted
 	markerStreams   []string
-	recordCreatedAt time.Time // when the oldest of the records was created
+	acks            []stream.Delivery // those that a consumer in memory may still forget; see confirmAcks
+	recordCreatedAt time.Time         // when the oldest of the records was created
 	// cleanupDelayStart is when the last transaction was applied, or when the records were deleted. The delay before
 	// the next cleanup step is measured from this time.
 	cleanupDelayStart     time.Time
@@ -104,7 +105,7 @@ type pendingCleanup struct {
 func (l *Log) scheduleCleanup(rec *redoRecord, appliedOnlyByThisNode bool) {
 	c := pendingCleanup{
 		idPattern: rec.id, recordIDs: []string{rec.id}, recordCreatedAt: rec.createdAt,
-		cleanupDelayStart: time.Now(), appliedOnlyByThisNode: appliedOnlyByThisNode,
+		cleanupDelayStart: time.Now(), appliedOnlyByThisNode: appliedOnlyByThisNode, acks: l.memoryAcks(rec.Acks),
 	}
 	for _, p := range rec.streamParts() {
 		c.markerStreams = append(c.markerStreams, p.streamName)
@@ -146,6 +147,7 @@ func mergeCleanups(group string, cleanups []pendingCleanup) pendingCleanup {
 	merged := pendingCleanup{idPattern: group + ".*", recordCreatedAt: cleanups[0].recordCreatedAt, appliedOnlyByThisNode: true}
 	for _, c := range cleanups {
 		merged.recordIDs, merged.markerStreams = append(merged.recordIDs, c.recordIDs...), append(merged.markerStreams, c.markerStreams...)
+		merged.acks = append(merged.acks, c.acks...)
 		merged.appliedOnlyByThisNode = merged.appliedOnlyByThisNode && c.appliedOnlyByThisNode
 		if c.recordCreatedAt.Before(merged.recordCreatedAt) {
 			merged.recordCreatedAt = c.recordCreatedAt
@@ -159,7 +161,7 @@ func mergeCleanups(group string, cleanups []pendingCleanup) pendingCleanup {
 // runDueCleanups deletes the applied records whose cleanup delay has passed. A later call deletes their deduplication
 // markers. It must not be called concurrently.
 func (l *Log) runDueCleanups(now time.Time) {
-	cleanups := append(l.startedCleanups, l.takeDueCleanups(now)...)
+	cleanups := append(l.startedCleanups, l.confirmAcks(l.takeDueCleanups(now))...)
 	l.startedCleanups = nil
 	roundStart := time.Now()
 	// Flush JetStream's data to disk before a record counts as finished. Otherwise a crash could undo a transaction's

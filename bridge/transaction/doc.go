@@ -25,6 +25,9 @@
 // A part can still fail in step 3, for example because a native publisher has filled the queue. The transaction then
 // waits and is retried, and other transactions to that queue are rejected meanwhile (waiting.go).
 //
+// On external NATS, the consumer of a queue can forget its deliveries and acks. Steps 2 and 4 then take further
+// precautions (memory_consumer.go).
+//
 // deadletter.go builds the transactions that move messages to dead-letter queues. mover.go builds the transactions for
 // two operator actions: moving messages to another queue (move.go), and returning dead letters to their queues
 // (redrive.go). It also moves the expired messages that no subscription reaches (expiry.go).

@@ -366,7 +366,7 @@ func (l *Log) removeAckedMessages(ctx context.Context, streams *streamCache, rec
 func (l *Log) fetchUpToDelivery(ctx context.Context, targetDelivery message.DeliveryInfo, recordCreatedAt time.Time) (fetchedDeliveries []stream.Delivery, err error) {
 	if l.cfg.Broker.IsShared() {
 		// A cluster or an external server keeps running when this process crashes, so its consumers have not lost their
-		// position.
+		// position. Only those of queues can be in memory, and recovery deletes their messages instead.
 		return nil, nil
 	}
 	consumer, err := l.cfg.Broker.JS.Consumer(ctx, targetDelivery.Stream, targetDelivery.Consumer)

@@ -205,8 +205,7 @@ func (m *mover) moveBatch(msgs []*nats.Msg, fetchedAt time.Time) {
 	for _, msg := range msgs {
 		info, _ := message.ParseAckSubject(msg.Reply)
 		m.recordDelivery(&info)
-		// A server without replicas can lose its delivery counts.
-		mayBeRedelivered := info.DeliveryCount > 1 || m.log.cfg.Broker.IsExternal() && m.stream.Config.Replicas < 2
+		mayBeRedelivered := info.DeliveryCount > 1 || m.log.cfg.Broker.IsExternal() // It can lose its delivery counts.
 		d := stream.Delivery{Reply: msg.Reply, Sequence: info.Sequence, Count: info.DeliveryCount, Redelivered: mayBeRedelivered, Size: len(msg.Data)}
 		send, ok := m.selectMessage(msg, &info)
 		switch hasExpired := send.Options.Expires > 0 && send.Options.Expires <= time.Now().UnixMilli(); {

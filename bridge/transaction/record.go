@@ -2,6 +2,7 @@ package transaction
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/gob"
 	"encoding/json"
@@ -101,17 +102,24 @@ func (l *Log) writeRecord(rec *redoRecord, acksValidUntil time.Time) error {
 // again with the same chunks.
 func (l *Log) publishRecord(rec *redoRecord, chunks []*nats.Msg, size int, deadline time.Time) error {
 	timeoutStart, done := deadline.Add(-l.cfg.Bridge.Streams.PublishTimeout()), make(chan error, 1)
-	l.recordStream.PublishWindow.Acquire(len(chunks)+len(rec.DedupIDs), size)
-	if len(rec.DedupIDs) == 0 {
+	ids, retention := rec.DedupIDs, rec.DedupIDRetention
+	for _, claim := range rec.claims {
+		chunks = append(chunks, l.recordStream.NewDedupMarker(claim, claimRetention))
+	}
+	if len(ids) == 0 && len(rec.claims) > 0 {
+		ids, retention = []string{rec.id}, claimRetention
+	}
+	l.recordStream.PublishWindow.Acquire(len(chunks)+len(ids), size)
+	if len(ids) == 0 {
 		l.recordStream.Publish(timeoutStart, size, func(err error) { done <- err }, chunks...)
 	} else {
-		l.recordStream.PublishOnce(timeoutStart, rec.DedupIDs, rec.DedupIDRetention, size, func(err error) { done <- err }, chunks...)
+		l.recordStream.PublishOnce(timeoutStart, ids, retention, size, func(err error) { done <- err }, chunks...)
 	}
 	err := <-done
 	switch {
 	case !errors.Is(err, stream.ErrDuplicate):
 		return err
-	case len(rec.DedupIDs) == 0:
+	case len(ids) == 0:
 		return nil // An earlier call has stored the record.
 	}
 	isStored, readErr := l.hasMessageOnSubject(recordSubjectPrefix + rec.id + ".0")
@@ -119,6 +127,9 @@ func (l *Log) publishRecord(rec *redoRecord, chunks []*nats.Msg, size int, deadl
 		// The duplicate is this very record: an earlier attempt stored it, but the PubAck was lost. The transaction is
 		// therefore committed.
 		return nil
+	}
+	if len(rec.claims) > 0 {
+		return cmp.Or(readErr, l.explainDuplicate(rec, ids))
 	}
 	// An unused ID would split this process's range in the finished list. With replicas, the response may have come
 	// from a former leader, and does not prove that the ID is unused.

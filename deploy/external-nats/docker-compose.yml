@@ -16,10 +16,12 @@ name: natstomp-external-nats
 
 services:
   nats-1: &nats
-    image: nats:2.15.3
+    image: nats:2.15.3-alpine
+    entrypoint: ["sh", "/etc/nats/start-nats.sh"]
     command: ["--config", "/etc/nats/nats.conf", "--name", "nats-1"]
     volumes:
       - ./nats.conf:/etc/nats/nats.conf:ro
+      - ./start-nats.sh:/etc/nats/start-nats.sh:ro
       - nats-1:/data
     ports: ["127.0.0.1:4222:4222"]
     restart: unless-stopped
@@ -28,6 +30,7 @@ services:
     command: ["--config", "/etc/nats/nats.conf", "--name", "nats-2"]
     volumes:
       - ./nats.conf:/etc/nats/nats.conf:ro
+      - ./start-nats.sh:/etc/nats/start-nats.sh:ro
       - nats-2:/data
     ports: []
   nats-3:
@@ -35,6 +38,7 @@ services:
     command: ["--config", "/etc/nats/nats.conf", "--name", "nats-3"]
     volumes:
       - ./nats.conf:/etc/nats/nats.conf:ro
+      - ./start-nats.sh:/etc/nats/start-nats.sh:ro
       - nats-3:/data
     ports: []
 

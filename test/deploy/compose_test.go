@@ -32,6 +32,7 @@ type composeFile struct {
 type composeService struct {
 	Image           string            `yaml:"image"`
 	Build           string            `yaml:"build"`
+	Entrypoint      []string          `yaml:"entrypoint"`
 	Command         []string          `yaml:"command"`
 	Environment     map[string]string `yaml:"environment"`
 	Volumes         []string          `yaml:"volumes"`
@@ -144,7 +145,7 @@ func TestExternalNATSServers(t *testing.T) {
 		t.Errorf("JetStream %v, max_payload %d: a body of limits.body with headers does not fit", options.JetStream, options.MaxPayload)
 	}
 	f := loadCompose(t, externalCompose)
-	image := "nats:" + goModValue(t, "github.com/nats-io/nats-server/v2 v")
+	image := "nats:" + goModValue(t, "github.com/nats-io/nats-server/v2 v") + "-alpine"
 	for _, name := range []string{"nats-1", "nats-2", "nats-3"} {
 		if s := f.Services[name]; s.Image != image || !slices.Contains(s.Volumes, name+":"+options.StoreDir) {
 			t.Errorf("%s: got %+v, want the image %s and a volume at %s", name, s, image, options.StoreDir)

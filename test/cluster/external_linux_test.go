@@ -8,6 +8,7 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+	"testing"
 	"time"
 
 	"github.com/nats-io/nats.go/jetstream"
@@ -100,21 +101,47 @@ func (s *scenario) interruptNATS(n *testserver.NATS, end func(*testserver.NATS))
 	}
 	s.waitForReceipts()
 	s.waitForDeliveries("prices", "priorities", "unstored")
-	// The guide's workaround for a defect of nats-server deletes the state of the consumers.
-	command := regexp.MustCompile(`(?m)^find /var/lib/nats(/.*)$`).FindStringSubmatch(readGuide(s.t, "external-nats.md"))
-	if command == nil {
-		s.t.Fatal("the guide has no find command")
+	restartNATS(s.t, n)
+	s.waitUntil(func() error { return checkNATSHealth(s.t, n) })
+}
+
+// killAllNATS kills all servers, so that the consumers of the queues lose their state. The load must continue as soon
+// as two servers are running.
+func (s *scenario) killAllNATS(int) {
+	for _, n := range s.servers {
+		n.Kill()
 	}
-	if out, err := exec.Command("sh", "-c", `find "$0"`+command[1]+" -print", n.Dir).CombinedOutput(); err != nil || len(out) == 0 {
-		s.t.Fatalf("the guide's command deleted no file: %v: %s", err, out)
+	s.createDuringFault()
+	order := s.random.Perm(len(s.servers))
+	restartNATS(s.t, s.servers[order[0]])
+	restartNATS(s.t, s.servers[order[1]])
+	if s.random.IntN(2) == 0 {
+		s.logf("%s stays down", s.servers[order[2]].Name)
+		s.waitForReceipts()
+		s.waitForDeliveries("batches", "priorities")
 	}
-	n.Restart(s.t)
-	s.waitUntil(func() error { // The guide asks for this before the next server goes down.
-		if health := rig.HTTPGet(s.t, "http://"+n.MonitorAddr+"/healthz"); !strings.Contains(health, `"ok"`) {
-			return fmt.Errorf("%s is not healthy: %s", n.Name, health)
-		}
-		return nil
-	})
+	restartNATS(s.t, s.servers[order[2]])
+	for _, n := range s.servers {
+		s.waitUntil(func() error { return checkNATSHealth(s.t, n) })
+	}
+}
+
+// restartNATS starts a server of a cluster again, after the guide's workaround for durable subscriptions.
+func restartNATS(t *testing.T, n *testserver.NATS) {
+	t.Helper()
+	command := regexp.MustCompile(`(?m)^for .* /var/lib/nats/.*$`).FindString(readGuide(t, "external-nats.md"))
+	if out, err := exec.Command("sh", "-c", strings.Replace(command, "/var/lib/nats", `-v "$0"`, 1), n.Dir).CombinedOutput(); err != nil || len(out) == 0 {
+		t.Fatalf("the guide's command %q deleted no file: %v: %s", command, err, out)
+	}
+	n.Restart(t)
+}
+
+// checkNATSHealth is the check that the guide asks for before the next server goes down.
+func checkNATSHealth(t *testing.T, n *testserver.NATS) error {
+	if health := rig.HTTPGet(t, "http://"+n.MonitorAddr+"/healthz"); !strings.Contains(health, `"ok"`) {
+		return fmt.Errorf("%s is not healthy: %s", n.Name, health)
+	}
+	return nil
 }
 
 // cutNATSLink loses the data in flight. After pauseNATSLink, NATS gets it late, and also the repeated requests.

@@ -68,6 +68,7 @@ var faults = []fault{
 	{name: "kill-topic-leader", run: (*scenario).killTopicLeader, only: externalCluster, keepsClients: true},
 	{name: "kill-session-leader", run: (*scenario).killSessionLeader, only: externalCluster, keepsClients: true},
 	{name: "kill-redo-leader", run: (*scenario).killRedoLeader, only: externalCluster, keepsClients: true},
+	{name: "kill-all-nats", run: (*scenario).killAllNATS, only: externalCluster},
 	{name: "cut-nats-link", run: (*scenario).cutNATSLink, only: externalServer, keepsClients: true},
 	{name: "pause-nats-link", run: (*scenario).pauseNATSLink, only: externalServer, keepsClients: true},
 }

@@ -44,6 +44,9 @@ func TestCrashAfterReplicasAreAdded(t *testing.T) {
 	c.Subscribe("1", "/queue/a")
 	c.ExpectMessage("/queue/a")
 	c.ExpectMessage("/queue/a,/queue/b")
+	if consumer, err := js.Consumer(t.Context(), rig.QueueStream("a"), "stomp"); err != nil || !consumer.CachedInfo().Config.MemoryStorage {
+		t.Errorf("the consumer of the replicated queue is not in memory (%v)", err)
+	}
 }
 
 // checkFullyReplicated returns an error unless every stream and consumer has three current replicas.

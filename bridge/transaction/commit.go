@@ -37,8 +37,8 @@ type Transaction struct {
 
 	// isMove is true if an operator moves the acked messages; see checkNotAlreadyAcked and admitBatches.
 	isMove bool
-	// claims are further deduplication IDs, which stand for the acked messages; see claimsOf.
-	claims []string
+	// isCommit is true for the COMMIT of a client; see claim.
+	isCommit bool
 	// onStored, if not nil, is called if the transaction is applied except for the disk sync of its parts; see
 	// commitWithoutSecondSync.
 	onStored func()
@@ -84,7 +84,7 @@ func (l *Log) Commit(tx Transaction, done func(error)) {
 	isForTopics := len(tx.Sends) > 0 && tx.Sends[0].Route.Pattern == router.Events
 	switch {
 	case tx.needsRecord() || isForTopics && (len(tx.Sends) > 1 || tx.Sends[0].BeforePublish != nil):
-		tx.claims = l.claimsOf(tx.Acks)
+		tx.isCommit = true
 		done(l.commitWithoutSecondSync(tx))
 	case isForTopics:
 		l.cfg.Bridge.SendQueue(tx.Sends[0], done)
@@ -159,6 +159,8 @@ func (l *Log) commitWithRecord(tx Transaction) error {
 	defer releaseDiskSpace()
 	defer l.distrustRedeliveriesIfLate(rec)
 	writtenAt, err := l.decide(rec)
+	rec.claims.isStored = err == nil
+	defer l.releaseClaims(&rec.claims)
 	if err != nil {
 		return err
 	}

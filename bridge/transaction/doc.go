@@ -6,8 +6,8 @@
 // for one stream are called a part. A commit with a redo record takes these steps:
 //
 //  1. Make sure that the transaction can be applied. Build and validate the messages, and reserve room for them in
-//     their queues (part.go). Check that no other transaction has consumed the messages that it acks (input.go).
-//     Check that there is room for its deduplication IDs (dedup_ids.go).
+//     their queues (part.go). Check that no other transaction has consumed the messages that it acks (input.go,
+//     claim.go). Check that there is room for its deduplication IDs (dedup_ids.go).
 //  2. Write the whole transaction as a redo record to the stream natstomp_redo (record.go). The PubAck of that write is
 //     the commit point.
 //  3. Apply it: send the acks, and store each part followed by a marker with the record's ID (apply.go). A part is a

@@ -42,12 +42,12 @@ func newAckedMessageKey(info message.DeliveryInfo) ackedMessageKey {
 func (l *Log) checkAcks(rec *redoRecord) (validUntil time.Time, err error) {
 	validity := l.cfg.Broker.AckWait() / 2
 	if validUntil = rec.createdAt.Add(validity); !rec.IsAckOverdue {
-		if err := l.checkNotAlreadyAcked(rec.Transaction); err != nil || time.Now().Before(validUntil) {
+		if err := l.checkNotAlreadyAcked(rec); err != nil || time.Now().Before(validUntil) {
 			return validUntil, err
 		}
 		rec.IsAckOverdue = true
 	}
-	err = l.checkNotAlreadyAcked(rec.Transaction)
+	err = l.checkNotAlreadyAcked(rec)
 	return time.Now().Add(validity), err
 }
 
@@ -61,15 +61,15 @@ func (l *Log) distrustRedeliveriesIfLate(rec *redoRecord) {
 	}
 }
 
-// checkNotAlreadyAcked returns ErrAlreadyAcked if a message that tx acks has already been consumed elsewhere. The check
-// needs requests to NATS, so it covers only the messages that JetStream may have delivered twice:
+// checkNotAlreadyAcked returns ErrAlreadyAcked if a message that rec acks has already been consumed elsewhere. The
+// check needs requests to NATS, so it covers only the messages that JetStream may have delivered twice:
 //   - All messages, if a progress report was late or lost, or after an election. JetStream may have redelivered them
 //     to another client.
 //   - The redelivered messages, if their previous client may have acked them after all. With shared NATS, that client's
 //     node may have been paused or cut off. On a single node, a COMMIT may have been late, or recovery or a move may
 //     have failed to send an ack.
-func (l *Log) checkNotAlreadyAcked(tx Transaction) error {
-	acksToCheck := tx.Acks
+func (l *Log) checkNotAlreadyAcked(rec *redoRecord) error {
+	tx, acksToCheck := rec.Transaction, rec.Acks
 	electedAt, err := l.latestElection(tx.Acks)
 	switch {
 	case err != nil:
@@ -81,8 +81,8 @@ func (l *Log) checkNotAlreadyAcked(tx Transaction) error {
 	default:
 		acksToCheck = slices.DeleteFunc(slices.Clone(acksToCheck), func(d stream.Delivery) bool { return !d.Redelivered })
 	}
-	if len(acksToCheck) == 0 {
-		return nil
+	if err := l.claim(rec, acksToCheck); err != nil || len(acksToCheck) == 0 {
+		return err
 	}
 	return l.cfg.Bridge.Streams.Retry(func(ctx context.Context) error {
 		// Read the redo records first, and the messages afterwards. Another transaction's record is deleted only after

@@ -71,6 +71,7 @@ type Log struct {
 	waitingRecords    map[string]*waitingRecord   // guarded by mu; by ID
 	recordsInProgress map[string]bool             // guarded by mu; records that this node applies or has yet to delete
 	orphanRecords     map[string]*orphanRecord    // guarded by mu; stored records not in recordsInProgress, by ID
+	claimSets         map[string]*claimSet        // guarded by mu; by the ID of each claim
 	pendingCleanups   map[string][]pendingCleanup // guarded by mu; applied transactions, by ID group
 	unsavedFinished   finishedList                // guarded by mu; see markFinished
 	// recoveryCaughtUpAt is the time from which recovery is assumed to have sent the acks of all records that it has
@@ -87,7 +88,7 @@ func New(cfg Config) *Log {
 	l := &Log{
 		cfg: cfg, recordIDs: newRecordIDGenerator(), recordsInProgress: make(map[string]bool),
 		orphanRecords: make(map[string]*orphanRecord), waitingRecords: make(map[string]*waitingRecord),
-		pendingCleanups: make(map[string][]pendingCleanup), deadLetters: newDeadLetterBacklog(),
+		pendingCleanups: make(map[string][]pendingCleanup), deadLetters: newDeadLetterBacklog(), claimSets: make(map[string]*claimSet),
 	}
 	l.recordStream = stream.NewStream(cfg.Bridge.Streams, redoStreamName)
 	l.recordStream.EnsureExists = l.ensureStream
@@ -147,6 +148,9 @@ func (l *Log) ensureStream(ctx context.Context) error {
 // decide commits a transaction by writing its record, and returns when that write began. The record is then marked as
 // in progress.
 func (l *Log) decide(rec *redoRecord) (writtenAt time.Time, err error) {
+	if err := l.claim(rec, l.memoryAcks(rec.Acks)); err != nil {
+		return writtenAt, err
+	}
 	acksValidUntil, err := l.checkAcks(rec)
 	if err != nil {
 		return writtenAt, err

@@ -47,6 +47,8 @@ type redoRecord struct {
 	// fastBatchStarts has an entry for each stream whose part is first sent as a fast batch. The value is a sequence
 	// that the stream had reached before.
 	fastBatchStarts map[string]uint64
+	// claims are further deduplication IDs, which stand for acked messages; see claim.
+	claims claimSet
 	// endTopicClaim ends the claim on the room for the messages to topics. It is nil if the record was loaded.
 	endTopicClaim func()
 }
@@ -90,7 +92,10 @@ func (l *Log) writeRecord(rec *redoRecord, acksValidUntil time.Time) error {
 		if err := l.publishRecord(rec, chunks, size, acksValidUntil); !errors.Is(err, stream.ErrTimeout) {
 			return err
 		}
-		if acksValidUntil, err = l.checkAcks(rec); err != nil {
+		if err = l.claim(rec, rec.Acks); err == nil { // JetStream will soon redeliver the messages.
+			acksValidUntil, err = l.checkAcks(rec)
+		}
+		if err != nil {
 			// The outcome is unknown. If the record was stored, ErrAlreadyAcked can be the result of its own recovery.
 			return stream.ErrTimeout
 		}
@@ -103,10 +108,10 @@ func (l *Log) writeRecord(rec *redoRecord, acksValidUntil time.Time) error {
 func (l *Log) publishRecord(rec *redoRecord, chunks []*nats.Msg, size int, deadline time.Time) error {
 	timeoutStart, done := deadline.Add(-l.cfg.Bridge.Streams.PublishTimeout()), make(chan error, 1)
 	ids, retention := rec.DedupIDs, rec.DedupIDRetention
-	for _, claim := range rec.claims {
+	for _, claim := range rec.claims.ids {
 		chunks = append(chunks, l.recordStream.NewDedupMarker(claim, claimRetention))
 	}
-	if len(ids) == 0 && len(rec.claims) > 0 {
+	if len(ids) == 0 && len(rec.claims.ids) > 0 {
 		ids, retention = []string{rec.id}, claimRetention
 	}
 	l.recordStream.PublishWindow.Acquire(len(chunks)+len(ids), size)
@@ -128,7 +133,7 @@ func (l *Log) publishRecord(rec *redoRecord, chunks []*nats.Msg, size int, deadl
 		// therefore committed.
 		return nil
 	}
-	if len(rec.claims) > 0 {
+	if len(rec.claims.ids) > 0 {
 		return cmp.Or(readErr, l.explainDuplicate(rec, ids))
 	}
 	// An unused ID would split this process's range in the finished list. With replicas, the response may have come

@@ -16,8 +16,8 @@ import (
 	"github.com/natstomp/natstomp/test/fixture/stompclient"
 )
 
-// sameInstant is how close together two COMMITs must end to count as simultaneous. Both may then consume the same
-// message.
+// sameInstant is how close together two COMMITs must end to count as simultaneous. On a single node, both may then
+// consume the same message.
 const sameInstant = time.Second
 
 // conflictErrors matches the ERRORs for a client that competes with an earlier one for a session queue or a message.
@@ -26,7 +26,8 @@ var conflictErrors = regexp.MustCompile(`has another subscriber|delivered to ano
 // history is what the clients of a load have observed. It is safe for concurrent use.
 type history struct {
 	// isFinishing tells the consumers to respond to every message at once.
-	isFinishing atomic.Bool
+	isFinishing  atomic.Bool
+	isSingleNode bool
 	// rushCount is the number of messages that some producers still send at full speed, so that a fault finds messages
 	// at every stage.
 	rushCount atomic.Int64
@@ -343,7 +344,7 @@ func (h *history) judge(m *message, o *output, deliveries []*delivery) string {
 	}
 	switch {
 	case len(commits) > 1:
-		if !h.areSimultaneous(commits) {
+		if !h.isSingleNode || !h.areSimultaneous(commits) {
 			return "messages consumed by two transactions"
 		}
 	case len(deliveries) > 0 && deliveries[0].receivedAt.Sub(m.sentAt) < m.delay:

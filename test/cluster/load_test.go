@@ -61,6 +61,7 @@ func startLoad(t *testing.T, c *cluster, permanent []*flow) *load {
 		history: newHistory(), permanent: permanent, consumerCtx: t.Context(), reportError: func(err error) { t.Error(err) },
 		addresses: c.addresses("tcp"), gatewayAddresses: c.addresses("nats"),
 	}
+	l.isSingleNode = len(c.args) == 1
 	l.producerCtx, l.stopProducers = context.WithCancel(t.Context())
 	t.Cleanup(func() {
 		l.creators.Wait()

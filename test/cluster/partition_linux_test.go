@@ -3,6 +3,7 @@ package cluster_test
 import (
 	"errors"
 	"fmt"
+	"maps"
 	"os"
 	"slices"
 	"strings"
@@ -196,8 +197,9 @@ func TestFaultsCommitsAcrossSplit(t *testing.T) {
 		commitByClient[first] = commitFrames(fmt.Sprint(job), first.ExpectMessage(fmt.Sprint(job)).Get("ack"))
 	}
 	var seconds []*rig.Client
-	for range jobCount {
-		seconds = append(seconds, connect(leader))
+	majority := slices.DeleteFunc([]int{0, 1, 2, 3, 4}, func(node int) bool { return slices.Contains(followers, node) })
+	for i := range jobCount {
+		seconds = append(seconds, connect(majority[i%len(majority)]))
 	}
 
 	c.changeLinksOfGroup(followers, (*faultproxy.Proxy).Pause)
@@ -211,8 +213,10 @@ func TestFaultsCommitsAcrossSplit(t *testing.T) {
 	}
 	c.changeLinksOfGroup(followers, (*faultproxy.Proxy).Disconnect)
 	c.changeLinksOfGroup(followers, (*faultproxy.Proxy).Restore)
-	for _, second := range seconds {
-		_, _ = second.Expect("RECEIPT", publishTimeout) // The COMMIT may have failed.
+	for _, client := range slices.AppendSeq(seconds, maps.Keys(commitByClient)) {
+		for f, err := client.Read(publishTimeout); err == nil && f.Command == "MESSAGE"; { // Each COMMIT succeeds or fails.
+			f, err = client.Read(publishTimeout)
+		}
 	}
 	c.expectEachOutputOnce(t, jobCount)
 }

@@ -55,13 +55,16 @@ func (b *Broker) MetaGroup() (server.RaftzGroup, bool) {
 	return g, exists
 }
 
+// IncludesSelf reports whether this node belongs to g, or has not heard of any members yet. g.Peers never lists it.
+func IncludesSelf(g server.RaftzGroup) bool { return len(g.Peers) < g.Size }
+
 // updateMembers reads the members from the metadata group. reachableNames has the nodes to which this node has a route.
 func (b *Broker) updateMembers(reachableNames []string) {
 	g, exists := b.MetaGroup()
 	if !exists && b.cluster.members.Load() != nil {
 		return // JetStream has stopped, which AwaitFailure reports.
 	}
-	m, isMember := Members{SelfID: g.ID, Size: g.Size}, len(g.Peers) < g.Size // Peers never includes this node.
+	m, isMember := Members{SelfID: g.ID, Size: g.Size}, IncludesSelf(g)
 	if g.PIndex > 0 {
 		if m.IDs = slices.Collect(maps.Keys(g.Peers)); isMember {
 			m.IDs = append(m.IDs, g.ID)

@@ -67,8 +67,8 @@ type MonitorConfig struct {
 	DescribeProcess func() Process
 	// SettingDigests returns a digest of each setting that all nodes should share, by its name. It must not block.
 	SettingDigests func() map[string]string
-	// Drain closes the node's clients for good, before the node is removed.
-	Drain func(context.Context) (int, error)
+	// Drain closes the node's clients for good, before the node is removed. caller is Removal.Caller.
+	Drain func(ctx context.Context, caller string) error
 	// Warnings receives the lasting problems of the cluster.
 	Warnings *warning.Set
 	Logger   *slog.Logger
@@ -81,8 +81,8 @@ type Monitor struct {
 	wg   sync.WaitGroup
 	// reportSoon asks for a report ahead of time.
 	reportSoon chan struct{}
-	// leave asks for leaveOnRequest's work, after which isLeaving is true.
-	leave     chan struct{}
+	// leave passes a request to leaveOnRequest, which then sets isLeaving.
+	leave     chan Removal
 	isLeaving atomic.Bool
 
 	mu           sync.Mutex
@@ -94,7 +94,7 @@ type Monitor struct {
 // NewMonitor returns a Monitor. Call Start before using it.
 func NewMonitor(cfg MonitorConfig) *Monitor {
 	return &Monitor{
-		cfg: cfg, reportSoon: make(chan struct{}, 1), leave: make(chan struct{}, 1), reportByName: map[string]*report{}, samples: sampleHistory{},
+		cfg: cfg, reportSoon: make(chan struct{}, 1), leave: make(chan Removal, 1), reportByName: map[string]*report{}, samples: sampleHistory{},
 	}
 }
 
@@ -226,7 +226,7 @@ func (m *Monitor) inspectMetaGroup() metaGroup {
 		return metaGroup{}
 	}
 	meta := metaGroup{PeerID: g.ID, IsLeader: g.Leader == g.ID, Term: g.Term, CommitIndex: g.Committed, NameByPeerID: map[string]string{}}
-	if len(g.Peers) < g.Size { // Otherwise this node is not a member.
+	if broker.IncludesSelf(g) {
 		meta.NameByPeerID[g.ID] = m.cfg.Broker.NodeName()
 	}
 	knownCount := 1
@@ -237,35 +237,6 @@ func (m *Monitor) inspectMetaGroup() metaGroup {
 	}
 	meta.KnowsTooFewNodes = knownCount < m.cfg.Broker.Replicas()
 	return meta
-}
-
-// trackMembers lets the broker save the addresses of the other members, while their leader counts this node as a
-// member. It makes the node fail if a node with newer metadata does not.
-func (m *Monitor) trackMembers() {
-	g, exists := m.cfg.Broker.MetaGroup()
-	m.mu.Lock()
-	newest := bestMetaView(slices.Collect(maps.Values(m.reportByName)))
-	m.mu.Unlock()
-	if _, isMember := newest.NameByPeerID[g.ID]; !isMember {
-		// An older view may predate the node's joining. The node's own log reaches at least that far if it lists the
-		// node.
-		if exists && len(g.Peers) < g.Size && newest.CommitIndex > g.PIndex {
-			m.cfg.Broker.FailAsRemoved()
-		}
-		return
-	}
-	status, addressByName := m.Status(), map[string]string{}
-	for _, n := range status.Nodes {
-		if n.State != NotMember && n.Name != m.cfg.Broker.NodeName() {
-			addressByName[n.Name] = n.address
-		}
-	}
-	if status.Quorum != QuorumOK {
-		return
-	}
-	if err := m.cfg.Broker.SaveMembers(addressByName); err != nil {
-		m.cfg.Logger.Warn("failed to save the addresses of the other nodes", "err", err)
-	}
 }
 
 // problemID identifies a problem over time.

@@ -19,6 +19,8 @@ const (
 	// maxReplicaMoves and maxLeaderMoves limit the moves of one step.
 	maxReplicaMoves = 8
 	maxLeaderMoves  = 32
+	// maxParallelRequests limits the concurrent requests to JetStream.
+	maxParallelRequests = 8
 	// minFreeBytes is the disk space that a node keeps when it takes a replica. A small disk keeps a third of its size.
 	minFreeBytes = 1 << 30
 )
@@ -33,11 +35,11 @@ var ErrUnsafe = errors.New("cannot change the cluster")
 //
 // It fails with ErrUnsafe if a node is down, or if the spread stays uneven because a node lacks disk space.
 func (m *Monitor) Rebalance(ctx context.Context) (progress string, err error) {
-	return m.rebalance(ctx, "")
+	return m.rebalance(ctx, Removal{})
 }
 
-// rebalance implements Rebalance. If leavingName is not empty, it also empties that node, and accepts an uneven spread.
-func (m *Monitor) rebalance(ctx context.Context, leavingName string) (progress string, err error) {
+// rebalance implements Rebalance. If r names a node, it also empties that node, and accepts an uneven spread.
+func (m *Monitor) rebalance(ctx context.Context, r Removal) (progress string, err error) {
 	status := m.Status()
 	if status.Quorum == QuorumElecting || status.Quorum == QuorumOK && status.Size != m.cfg.Broker.Members().Size {
 		return "waiting for the leader of the cluster", nil // Its latest report may predate a join or a removal.
@@ -50,21 +52,21 @@ func (m *Monitor) rebalance(ctx context.Context, leavingName string) (progress s
 	}
 	list, err := m.cfg.Broker.ListStreams(ctx, "")
 	if err != nil {
-		return "waiting for the cluster to respond", nil //nolint:nilerr // An election causes that, and the caller repeats the step.
+		return describeStep("waiting for the cluster to respond", err), nil
 	}
-	l := newLayout(status, list, leavingName)
+	l := newLayout(status, list, r.Name)
 	if l.busyReason != "" {
 		return l.busyReason, nil
 	}
-	moves, err := l.planReplicaMoves(leavingName == "")
-	switch leaving, _ := status.find(leavingName); {
+	moves, err := l.planReplicaMoves(r.Name == "")
+	switch leaving, _ := status.find(r.Name); {
 	case err != nil:
 		return "", err
-	case leavingName != "" && !leaving.isLeaving:
-		m.publish(removalSubject, leavingName)
-		return "closing the clients of " + leavingName, nil
+	case r.Name != "" && !leaving.isLeaving:
+		m.publish(removalSubject, r)
+		return "closing the clients of " + r.Name, nil
 	case len(moves) > 0:
-		return fmt.Sprintf("moving replicas: %d left", len(moves)), m.moveReplicas(ctx, moves[:min(len(moves), maxReplicaMoves)])
+		return describeStep(fmt.Sprintf("moving replicas: %d left", len(moves)), m.moveReplicas(ctx, moves[:min(len(moves), maxReplicaMoves)])), nil
 	}
 	moves = l.planLeaderMoves()
 	if len(moves) == 0 {
@@ -73,27 +75,33 @@ func (m *Monitor) rebalance(ctx context.Context, leavingName string) (progress s
 	if len(moves) == 0 {
 		return "", ctx.Err()
 	}
-	m.moveLeaders(ctx, moves[:min(len(moves), maxLeaderMoves)])
-	return fmt.Sprintf("moving leaders: %d left", len(moves)), nil
+	return describeStep(fmt.Sprintf("moving leaders: %d left", len(moves)), m.moveLeaders(ctx, moves[:min(len(moves), maxLeaderMoves)])), nil
+}
+
+// describeStep adds an error, if any, to the progress of a step. Elections cause such errors, and the next step tries
+// again.
+func describeStep(progress string, err error) string {
+	if err != nil {
+		return progress + " (will retry after the error: " + err.Error() + ")"
+	}
+	return progress
 }
 
 // moveReplicas starts the moves. JetStream copies a stream and its consumers before it drops the old replica.
-func (m *Monitor) moveReplicas(ctx context.Context, moves []move) error {
-	for _, mv := range moves {
-		err := m.callSystemAPI(ctx, fmt.Sprintf(server.JSApiServerStreamMoveT, server.DEFAULT_GLOBAL_ACCOUNT, mv.stream),
-			server.JSApiMetaServerStreamMoveRequest{Server: mv.from, Cluster: broker.ClusterName, Tags: []string{broker.NodeTag(mv.to)}})
-		// After other errors, the stream is already moving or the cluster has changed. The next step plans again.
-		if apiErr, ok := errors.AsType[*jetstream.APIError](err); ok && apiErr.ErrorCode == jetstream.ErrorCode(server.JSClusterNoPeersErrF) {
-			return fmt.Errorf("%w: moving stream %s to node %s: %s", ErrUnsafe, mv.stream, mv.to, apiErr.Description)
+func (m *Monitor) moveReplicas(ctx context.Context, moves []move) (firstErr error) {
+	for i, mv := range moves {
+		if !slices.ContainsFunc(moves[:i], func(earlier move) bool { return earlier.stream == mv.stream }) { // One move at a time.
+			request := server.JSApiMetaServerStreamMoveRequest{Server: mv.from, Cluster: broker.ClusterName, Tags: []string{broker.NodeTag(mv.to)}}
+			firstErr = cmp.Or(firstErr, m.callSystemAPI(ctx, fmt.Sprintf(server.JSApiServerStreamMoveT, server.DEFAULT_GLOBAL_ACCOUNT, mv.stream), request))
 		}
 	}
-	return nil
+	return firstErr
 }
 
-// moveLeaders asks the leaders to step down. The next step repeats a request that has failed.
-func (m *Monitor) moveLeaders(ctx context.Context, moves []move) {
+// moveLeaders asks the leaders to step down.
+func (m *Monitor) moveLeaders(ctx context.Context, moves []move) error {
 	var requests errgroup.Group
-	requests.SetLimit(maxReplicaMoves)
+	requests.SetLimit(maxParallelRequests)
 	for _, mv := range moves {
 		subject := "STREAM.LEADER.STEPDOWN." + mv.stream
 		if mv.consumer != "" {
@@ -103,14 +111,14 @@ func (m *Monitor) moveLeaders(ctx context.Context, moves []move) {
 			return m.cfg.Broker.CallAPI(ctx, subject, map[string]any{"placement": server.Placement{Preferred: mv.to}}, &broker.APIResponse{})
 		})
 	}
-	_ = requests.Wait()
+	return requests.Wait()
 }
 
 // findStrayConsumers returns the moves that give the consumer of each queue the leader of its stream.
 func (m *Monitor) findStrayConsumers(ctx context.Context, streams []*placement) []move {
 	moves := make([]move, len(streams))
 	var requests errgroup.Group
-	requests.SetLimit(maxLeaderMoves)
+	requests.SetLimit(maxParallelRequests)
 	for i, s := range streams {
 		requests.Go(func() error {
 			if c, err := m.cfg.Broker.JS.Consumer(ctx, s.name, nodestore.QueueConsumerName); err == nil {
@@ -152,26 +160,26 @@ type nodeLoad struct {
 	spareBytes                int64
 }
 
-// newLayout combines the status of a cluster whose members are all up with its streams.
+// newLayout combines the status of a cluster with its streams. It omits the nodes that are down, except the leaving
+// one.
 func newLayout(status Status, list broker.StreamList, leavingName string) *layout {
-	l, movingCount, electingCount := &layout{}, 0, len(list.Offline)
+	l, movingCount, leaderless := &layout{}, 0, list.Offline
 	for _, n := range status.Nodes {
-		if n.State == NotMember {
+		if n.State == NotMember || n.State == Down && n.Name != leavingName {
 			continue
 		}
-		// The reported sizes may predate the latest moves, but their sum does not change.
-		load := &nodeLoad{name: n.Name, isLeaving: n.isLeaving || n.Name == leavingName, spareBytes: 1 << 62}
-		if n.Store.TotalBytes > 0 {
-			load.spareBytes = n.Store.FreeBytes + n.Store.UsedBytes - min(minFreeBytes, n.Store.TotalBytes/3)
+		load, store := &nodeLoad{name: n.Name, isLeaving: n.isLeaving || n.Name == leavingName, spareBytes: 1 << 62}, cmp.Or(n.Store, &Store{})
+		if store.TotalBytes > 0 { // The report may predate the latest moves, which do not change the free plus the used bytes.
+			load.spareBytes = store.FreeBytes + store.UsedBytes - min(minFreeBytes, store.TotalBytes/3)
 		}
-		if l.loads = append(l.loads, load); !n.Store.IsCurrent {
-			l.busyReason = "waiting for the nodes to catch up"
+		if l.loads = append(l.loads, load); !store.IsCurrent {
+			l.busyReason = "waiting for " + n.Name + " to catch up"
 		}
 	}
 	for _, info := range list.Streams {
 		switch c := info.Cluster; {
 		case c == nil || c.Leader == "":
-			electingCount++
+			leaderless = append(leaderless, info.Config.Name)
 		case c.Desired != nil:
 			movingCount++
 		default:
@@ -183,8 +191,8 @@ func newLayout(status Status, list broker.StreamList, leavingName string) *layou
 	}
 	if movingCount > 0 {
 		l.busyReason = fmt.Sprintf("copying streams: %d in progress", movingCount)
-	} else if electingCount > 0 {
-		l.busyReason = "waiting for streams to elect a leader"
+	} else if len(leaderless) > 0 {
+		l.busyReason = "waiting for stream " + leaderless[0] + " to elect a leader"
 	}
 	return l
 }

@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"time"
 
@@ -19,43 +20,59 @@ import (
 var ErrNoNode = errors.New("not found")
 
 const (
-	// removalSubject carries the name of a node that must prepare for its removal. It is in the system account.
+	// removalSubject carries a Removal to the node that must prepare for it. It is in the system account.
 	removalSubject = "_natstomp.cluster.removal"
 	// removalPollInterval is how often Remove checks whether the Status reflects the removal.
 	removalPollInterval = 50 * time.Millisecond
+	// removalNoticeDelay gives the leader time to add a node again, as it does from 5 minutes after a removal. The node
+	// would otherwise exit as a member.
+	removalNoticeDelay = 5 * time.Second
 )
+
+// Removal asks for the removal of a node.
+type Removal struct {
+	Name string
+	// IsDown must be true if the node is down, and false otherwise. A short outage thus does not remove a node together
+	// with its replicas, and a node that has just come back keeps its clients.
+	IsDown bool
+	// Caller names the operator, for the audit log of the node.
+	Caller string
+}
 
 // Remove takes one step toward the removal of a node from the cluster. Like Rebalance, it returns what is left to do,
 // and the caller repeats it until that is "". It fails with ErrNoNode, with ErrUnsafe, or with an error from NATS.
 //
-// A running node first closes its clients, and its replicas are moved. It fails once it has been removed. A node that
-// is down is removed at once, and JetStream then replaces its replicas.
-func (m *Monitor) Remove(ctx context.Context, name string) (progress string, err error) {
-	node, err := m.checkRemovable(name)
-	if err == nil && node.State == Down {
-		err = m.checkAllStreamsHaveLeaders(ctx)
+// A running node first closes its clients, and its replicas are moved. After its removal, it exits. A node that is down
+// is removed at once, and JetStream then replaces its replicas.
+func (m *Monitor) Remove(ctx context.Context, r Removal) (progress string, err error) {
+	if _, err = m.checkRemovable(r); err == nil && r.IsDown {
+		err = m.checkStreamsWithout(ctx, r.Name)
 	} else if err == nil {
-		progress, err = m.rebalance(ctx, name)
+		progress, err = m.rebalance(ctx, r)
 	}
 	if err != nil || progress != "" {
 		return progress, err
 	}
-	if node, err = m.checkRemovable(name); err != nil { // The listing may have taken several seconds.
+	node, err := m.checkRemovable(r) // The listing may have taken several seconds.
+	if err != nil {
 		return "", err
 	}
 	if node.IsLeader { // A leader that removes itself may not confirm it.
-		return "moving the leader of the cluster", m.callSystemAPI(ctx, server.JSApiLeaderStepDown, server.JSApiLeaderStepdownRequest{})
+		// The report that names the leader can be a second old, so a repeated request may fail.
+		err := m.callSystemAPI(ctx, server.JSApiLeaderStepDown, server.JSApiLeaderStepdownRequest{})
+		return describeStep("moving the leader of the cluster", err), nil
 	}
 	if err := m.callSystemAPI(ctx, server.JSApiRemoveServer, server.JSApiMetaServerRemoveRequest{Peer: node.peerID}); err != nil {
-		return "", fmt.Errorf("removing node %s: %w", name, err)
+		return "", fmt.Errorf("removing node %s: %w", r.Name, err)
 	}
-	m.awaitRemoval(ctx, name)
+	m.awaitRemoval(ctx, r.Name)
 	return "", nil
 }
 
-// checkAllStreamsHaveLeaders guards the removal of a node that is down. A stream without a leader may have confirmed
-// messages that only this node holds, and JetStream would continue without them.
-func (m *Monitor) checkAllStreamsHaveLeaders(ctx context.Context) error {
+// checkStreamsWithout guards the removal of a node that is down. A stream without a leader may have confirmed messages
+// that only this node holds, and JetStream would continue without them. The other nodes must also have room for the
+// node's replicas, although JetStream may place them differently.
+func (m *Monitor) checkStreamsWithout(ctx context.Context, name string) error {
 	list, err := m.cfg.Broker.ListStreams(ctx, "")
 	if err != nil {
 		return err
@@ -69,11 +86,12 @@ func (m *Monitor) checkAllStreamsHaveLeaders(ctx context.Context) error {
 		return fmt.Errorf("%w: stream %s has no leader, so its messages could be lost (streams without a leader: %d); "+
 			"try again in 10 seconds, and if the error remains, start the nodes that are down", ErrUnsafe, slices.Min(list.Offline), len(list.Offline))
 	}
-	return nil
+	_, err = newLayout(m.Status(), list, name).planReplicaMoves(false)
+	return err
 }
 
-func (m *Monitor) checkRemovable(name string) (Node, error) {
-	s, minSize := m.Status(), max(config.MinClusterSize, m.cfg.Broker.Replicas())
+func (m *Monitor) checkRemovable(r Removal) (Node, error) {
+	s, name, minSize := m.Status(), r.Name, max(config.MinClusterSize, m.cfg.Broker.Replicas())
 	n, exists := s.find(name)
 	others := slices.DeleteFunc(s.Nodes, func(n Node) bool { return n.Name == name || n.State == NotMember })
 	switch {
@@ -83,7 +101,11 @@ func (m *Monitor) checkRemovable(name string) (Node, error) {
 		return n, fmt.Errorf("%w: it has no quorum; start other nodes until %d of %d are up", ErrUnsafe, s.NeededCount, s.Size)
 	case len(slices.DeleteFunc(slices.Clone(others), func(n Node) bool { return n.isLeaving })) < minSize:
 		return n, fmt.Errorf("%w: fewer than %d nodes would be left; add a node first", ErrUnsafe, minSize)
-	case n.State != Down:
+	case r.IsDown && n.State != Down:
+		return n, fmt.Errorf("%w: %s is running again", ErrUnsafe, name)
+	case !r.IsDown && n.State == Down:
+		return n, fmt.Errorf("%w: %s is down; start it again, or repeat the command to remove it with its replicas", ErrUnsafe, name)
+	case !r.IsDown:
 		return n, nil // rebalance waits for the other conditions.
 	case s.Quorum == QuorumElecting:
 		return n, fmt.Errorf("%w: it is electing a leader; try again in a few seconds", ErrUnsafe)
@@ -124,25 +146,59 @@ func (m *Monitor) awaitRemoval(ctx context.Context, name string) {
 }
 
 func (m *Monitor) handleLeaveRequest(msg *nats.Msg) {
-	var name string
-	if json.Unmarshal(msg.Data, &name) == nil && name == m.cfg.Broker.NodeName() {
-		signal(m.leave)
+	var r Removal
+	if json.Unmarshal(msg.Data, &r) == nil && r.Name == m.cfg.Broker.NodeName() {
+		select {
+		case m.leave <- r:
+		default: // The request is a repetition.
+		}
 	}
 }
 
 // leaveOnRequest prepares this node for its removal when it is asked to, or returns when ctx is done.
 func (m *Monitor) leaveOnRequest(ctx context.Context) {
 	select {
-	case <-m.leave:
+	case r := <-m.leave:
+		m.cfg.Logger.Info("this node is being removed from the cluster; to cancel that, interrupt the command and restart the node")
+		// The removal works despite these errors. Remaining clients are closed when the node exits, and new replicas
+		// move.
+		if err := errors.Join(m.cfg.Drain(ctx, r.Caller), m.cfg.Broker.RefuseNewReplicas()); err != nil {
+			m.cfg.Logger.Warn("failed to prepare for the removal", "err", err)
+		}
+		m.isLeaving.Store(true)
+		signal(m.reportSoon)
 	case <-ctx.Done():
-		return
 	}
-	m.cfg.Logger.Info("this node is being removed from the cluster; restart it to cancel that")
-	// The removal works despite these errors. Remaining clients are closed when the node exits, and new replicas move.
-	_, err := m.cfg.Drain(ctx)
-	if err = errors.Join(err, m.cfg.Broker.RefuseNewReplicas()); err != nil {
-		m.cfg.Logger.Warn("failed to prepare for the removal", "err", err)
+}
+
+// trackMembership makes this node fail if the newest metadata has omitted it for removalNoticeDelay. That happens if it
+// was removed while it was down. It returns the next value of lastMemberAt.
+func (m *Monitor) trackMembership(lastMemberAt time.Time) time.Time {
+	own, exists := m.cfg.Broker.MetaGroup()
+	m.mu.Lock()
+	newest := bestMetaView(slices.Collect(maps.Values(m.reportByName)))
+	m.mu.Unlock()
+	switch _, isMember := newest.NameByPeerID[own.ID]; {
+	case isMember && newest.IsLeader && own.Committed >= newest.CommitIndex:
+		m.saveMembers()
+	case !isMember && exists && newest.CommitIndex >= own.Committed: // An older view may predate the node's joining.
+		if time.Since(lastMemberAt) >= removalNoticeDelay {
+			m.cfg.Broker.FailAsRemoved()
+		}
+		return lastMemberAt
 	}
-	m.isLeaving.Store(true)
-	signal(m.reportSoon)
+	return time.Now()
+}
+
+// saveMembers lets the broker save the addresses of the other members.
+func (m *Monitor) saveMembers() {
+	addressByName := map[string]string{}
+	for _, n := range m.Status().Nodes {
+		if n.State != NotMember && n.Name != m.cfg.Broker.NodeName() {
+			addressByName[n.Name] = n.address
+		}
+	}
+	if err := m.cfg.Broker.SaveMembers(addressByName); err != nil {
+		m.cfg.Logger.Warn("failed to save the addresses of the other nodes", "err", err)
+	}
 }

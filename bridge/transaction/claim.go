@@ -28,6 +28,21 @@ type claimSet struct {
 	isStored bool
 }
 
+// exposedAcks returns the deliveries that an election can repeat at once, even while their COMMIT sends its record:
+// those of a consumer in memory, and those from a backlog (see latestElection).
+func (l *Log) exposedAcks(deliveries []stream.Delivery) (acks []stream.Delivery) {
+	if !l.cfg.Broker.IsShared() {
+		return nil
+	}
+	for _, d := range deliveries {
+		info, _ := message.ParseAckSubject(d.Reply)
+		if time.Since(info.StoredAt) > l.cfg.Broker.AckWait()/2 || l.cfg.Bridge.Streams.HasMemoryConsumer(info.Stream) {
+			acks = append(acks, d)
+		}
+	}
+	return acks
+}
+
 // claim adds the messages of deliveries to the claims of a client's COMMIT. The caller must call releaseClaims later.
 //
 // If another COMMIT on this node has claimed one of them, claim waits for its end, and returns ErrAlreadyAcked if it

@@ -148,7 +148,7 @@ func (l *Log) ensureStream(ctx context.Context) error {
 // decide commits a transaction by writing its record, and returns when that write began. The record is then marked as
 // in progress.
 func (l *Log) decide(rec *redoRecord) (writtenAt time.Time, err error) {
-	if err := l.claim(rec, l.memoryAcks(rec.Acks)); err != nil {
+	if err := l.claim(rec, l.exposedAcks(rec.Acks)); err != nil {
 		return writtenAt, err
 	}
 	acksValidUntil, err := l.checkAcks(rec)

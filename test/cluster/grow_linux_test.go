@@ -133,7 +133,7 @@ func (s *scenario) moveReplicas(f fault, args ...string) (output string) {
 	for timeout := time.After(maxMoveDuration); ; {
 		select {
 		case err := <-done:
-			if err == nil || f.run != nil && strings.Contains(output, "not found among the members") {
+			if err == nil || f.run != nil && strings.Contains(output, "not found") {
 				return output
 			}
 			s.logf("cluster %s: %v", args[0], err)

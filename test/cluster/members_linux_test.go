@@ -165,6 +165,24 @@ func TestFaultsRemovedNodesStillRun(t *testing.T) {
 	rig.Connect(t, c.nodes[4].TCPAddr).PublishWithReceipt("/topic/news", "confirmed")
 }
 
+// TestCrashAndRemoveNode starts a node that was removed while it was down. It must exit, and not wait to join again.
+func TestCrashAndRemoveNode(t *testing.T) {
+	tier.Long(t)
+	t.Parallel()
+	nodes := testserver.StartClusterAt(t, testnet.FreeAddresses(t, 4))
+	poll.Until(t, func() error {
+		_, err := os.Stat(filepath.Join(nodes[3].StoreDir(), "natstomp-members"))
+		return err
+	})
+	nodes[3].Kill()
+	waitForOutput(t, nodes[0], "status", false, "node node-4 is down")
+	waitForOutput(t, nodes[0], "remove node-4 --yes", true, "Removed")
+	must(t, nodes[3].Restart())
+	nodes[3].WaitForLog(t, "this node was removed from its cluster")
+	nodes[3].Kill()
+	waitForOutput(t, nodes[0], "status", true, "3 of 3")
+}
+
 // TestRebalanceNeedsRoom adds a node whose disk is too small for any queue.
 func TestRebalanceNeedsRoom(t *testing.T) {
 	tier.Long(t)
@@ -183,4 +201,7 @@ func TestRebalanceNeedsRoom(t *testing.T) {
 		waitForOutput(t, nodes[1], command, false, "node small has no room for queue q")
 	}
 	c.PublishWithReceipt("/queue/q0", "The node has kept its clients, and no disk is full.")
+	nodes[0].Kill()
+	waitForOutput(t, nodes[1], "status", false, "node node-1 is down")
+	waitForOutput(t, nodes[1], "remove node-1 --yes", false, "node small has no room for queue q")
 }

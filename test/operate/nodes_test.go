@@ -43,7 +43,8 @@ func TestSingleNodeStatus(t *testing.T) {
 	if out := n.run("cluster", "status"); !regexp.MustCompile(`(?s)single node.* up +\S+ +\S+ +1 +[1-9]\S* \S*B `).MatchString(out) {
 		t.Errorf("got %s", out)
 	}
-	n.expectFailure("not part of an embedded cluster", "cluster", "remove", "other", "--yes")
+	n.expectFailure("not part of an embedded cluster", "cluster", "rebalance")
+	n.expectFailure("not found", "cluster", "remove", "other", "--yes")
 	if status := n.fetchHTTPStatus(http.MethodDelete, "/api/v1/nodes/other"); status != http.StatusConflict {
 		t.Errorf("got status %d, want 409", status)
 	}

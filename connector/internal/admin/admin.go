@@ -85,8 +85,8 @@ func routes(s Server, metrics, perQueueMetrics http.Handler) map[string]http.Han
 		"DELETE /api/v1/transactions/{id}": handleRemove("id", s.DropTransaction),
 
 		"GET /api/v1/nodes":           handleGet(s.Nodes),
-		"DELETE /api/v1/nodes/{name}": handleObject("name", s.RemoveNode),
-		"POST /api/v1/rebalance":      handleGet(s.Rebalance),
+		"DELETE /api/v1/nodes/{name}": handleRemoveNode(s),
+		"POST /api/v1/rebalance":      handleRebalance(s),
 
 		"GET /api/v1/overview": handleOverview(s),
 		"GET /api/v1/config":   handleSettings(s),

@@ -48,6 +48,16 @@ func handleSettings(s Server) http.Handler {
 	})
 }
 
+func handleRemoveNode(s Server) http.Handler {
+	return jsonHandler(func(ctx context.Context, r *http.Request) (adminapi.Step, error) {
+		return s.RemoveNode(ctx, r.PathValue("name"), r.URL.Query().Get("down") == "true")
+	})
+}
+
+func handleRebalance(s Server) http.Handler {
+	return jsonHandler(func(ctx context.Context, _ *http.Request) (adminapi.Step, error) { return s.Rebalance(ctx) })
+}
+
 func handleTransactions(s Server) http.Handler {
 	return jsonHandler(func(context.Context, *http.Request) (adminapi.TransactionList, error) {
 		transactions, err := s.WaitingTransactions()

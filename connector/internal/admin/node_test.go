@@ -15,7 +15,7 @@ import (
 // timedOutServer is an admin.Server whose request to remove a node gets no response from NATS.
 type timedOutServer struct{ stubServer }
 
-func (timedOutServer) RemoveNode(_ context.Context, name string) (adminapi.Step, error) {
+func (timedOutServer) RemoveNode(_ context.Context, name string, _ bool) (adminapi.Step, error) {
 	return adminapi.Step{}, fmt.Errorf("removing node %s: %w", name, context.DeadlineExceeded)
 }
 

@@ -416,6 +416,7 @@ paths:
         Repeat the request until done is true. A running node first closes its clients, and its replicas are moved. A node
         that is down is removed in one step. The request fails with 409 if too few nodes or too little disk space would be
         left, if the cluster has no quorum, or if a stream is unavailable without the node.
+      parameters: [{name: down, in: query, description: "Must be true if the node is down, and false otherwise", schema: {type: boolean, default: false}}]
       responses:
         "200": {description: The progress, content: {application/json: {schema: {$ref: "#/components/schemas/Step"}}}}
         default: {$ref: "#/components/responses/Error"}

@@ -31,8 +31,9 @@ type Server interface {
 
 	// Nodes describes all nodes. It does not need a quorum.
 	Nodes(ctx context.Context) (adminapi.NodeList, error)
-	// RemoveNode takes one step toward the removal of a node from the embedded cluster.
-	RemoveNode(ctx context.Context, name string) (adminapi.Step, error)
+	// RemoveNode takes one step toward the removal of a node from the embedded cluster. It fails unless isDown
+	// says correctly whether the node is down.
+	RemoveNode(ctx context.Context, name string, isDown bool) (adminapi.Step, error)
 	// Rebalance takes one step toward an even spread of the embedded cluster's replicas and leaders.
 	Rebalance(ctx context.Context) (adminapi.Step, error)
 

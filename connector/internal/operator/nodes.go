@@ -130,12 +130,21 @@ func (o *Operator) checkMajority() error {
 }
 
 // RemoveNode implements admin.Server.
-func (o *Operator) RemoveNode(ctx context.Context, name string) (adminapi.Step, error) {
-	step, err := o.changeCluster(func() (string, error) { return o.cluster.Remove(ctx, name) })
+func (o *Operator) RemoveNode(ctx context.Context, name string, isDown bool) (adminapi.Step, error) {
+	step, err := o.changeCluster(func() (string, error) {
+		return o.cluster.Remove(ctx, cluster.Removal{Name: name, IsDown: isDown, Caller: admin.CallerName(ctx)})
+	})
 	if step.IsDone {
 		o.cfg.Env.Logs.Audit.Info("node.removed", "by", admin.CallerName(ctx), "node", name)
 	}
 	return step, err
+}
+
+// drainForRemoval closes the clients of this node, because the caller is removing it.
+func (o *Operator) drainForRemoval(ctx context.Context, caller string) error {
+	o.cfg.Env.Logs.Audit.Info("server.drained", "by", caller)
+	_, err := o.cfg.Node.Drain(ctx)
+	return err
 }
 
 // Rebalance implements admin.Server.

@@ -133,7 +133,7 @@ func (o *Operator) Attach(b *broker.Broker, br *bridge.Bridge, r *transaction.Lo
 		return err
 	}
 	o.cluster = cluster.NewMonitor(cluster.MonitorConfig{
-		Broker: b, DescribeProcess: o.describeProcess, SettingDigests: o.cfg.SettingDigests, Drain: o.cfg.Node.Drain,
+		Broker: b, DescribeProcess: o.describeProcess, SettingDigests: o.cfg.SettingDigests, Drain: o.drainForRemoval,
 		Warnings: br.Warnings, Logger: o.cfg.Env.Logs.Log,
 	})
 	return o.cluster.Start()

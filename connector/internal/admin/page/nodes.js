@@ -127,9 +127,9 @@ const removeNode = (name, onChange) =>
     isDestructive: true,
     text: "Remove a node only if it will not come back. The other nodes take over its replicas. At least three must be left, so you may have to start its replacement first.",
     run: async () => {
-      const { done } = await fetchJSON(`nodes/${encodeName(name)}`, { method: "DELETE" });
+      await fetchJSON(`nodes/${encodeName(name)}?down=true`, { method: "DELETE" });
       onChange();
-      return done ? `The node ${name} was removed.` : `The node ${name} is running again, and was not removed.`;
+      return `The node ${name} was removed.`;
     },
   });
 

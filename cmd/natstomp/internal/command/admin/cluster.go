@@ -194,32 +194,36 @@ to continue, or restart the node to cancel the removal.
 A node that is down is removed at once, and the other nodes then copy its
 queues from each other. The command refuses that while the cluster has no
 quorum, another node is catching up, or a stream has no leader. A node that
-comes back under its old name need not be removed, even if its disk is empty.`,
+comes back under its old name need not be removed, even if its disk is empty.
+
+In both cases, the command fails if the other nodes have no room for the queues.`,
 		Example: "  natstomp cluster remove node-3",
 		Args:    exactlyOneArg("node name", `see "natstomp cluster status"`),
 	}
 	skipConfirmation := cli.AddYesFlag(c)
 	return withClient(c, p, func(api *Client, args []string) error {
-		if !*skipConfirmation {
-			if err := api.confirmNodeRemoval(args[0]); err != nil {
-				return err
-			}
+		n, err := api.findNode(args[0])
+		if err == nil && !*skipConfirmation {
+			err = api.Confirm(fmt.Sprintf("Node %s is %s. Remove it from the cluster for good?", n.Name, describeNodeState(n, time.Now())))
 		}
-		return api.repeatStep(http.MethodDelete, nodesAPIPath+"/"+url.PathEscape(args[0]),
-			fmt.Sprintf(`Removed node %s. Wait until "natstomp cluster status" reports no problem.`, args[0]))
+		if err != nil {
+			return err
+		}
+		return api.repeatStep(http.MethodDelete, fmt.Sprintf("%s/%s?down=%t", nodesAPIPath, url.PathEscape(n.Name), n.State == "down"),
+			fmt.Sprintf(`Removed node %s. Wait until "natstomp cluster status" reports no problem.`, n.Name))
 	})
 }
 
-// confirmNodeRemoval asks for confirmation.
-func (c *Client) confirmNodeRemoval(name string) error {
+// findNode returns the node with the given name.
+func (c *Client) findNode(name string) (*adminapi.Node, error) {
 	var list adminapi.NodeList
 	if _, err := c.do(http.MethodGet, nodesAPIPath, &list); err != nil {
-		return err
+		return nil, err
 	}
 	for i := range list.Nodes {
-		if n := &list.Nodes[i]; n.Name == name {
-			return c.Confirm(fmt.Sprintf("Node %s is %s. Remove it from the cluster for good?", name, describeNodeState(n, time.Now())))
+		if list.Nodes[i].Name == name {
+			return &list.Nodes[i], nil
 		}
 	}
-	return fmt.Errorf(`node %q not found; see "natstomp cluster status"`, name)
+	return nil, fmt.Errorf(`node %q not found; see "natstomp cluster status"`, name)
 }

@@ -69,6 +69,7 @@ type object struct {
 		// StatefulSet
 		PodManagementPolicy string `yaml:"podManagementPolicy"`
 		Template            podTemplate
+		ClaimRetention      map[string]string `yaml:"persistentVolumeClaimRetentionPolicy"`
 		// PodDisruptionBudget
 		MaxUnavailable int `yaml:"maxUnavailable"`
 		// NetworkPolicy

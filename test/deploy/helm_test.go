@@ -65,11 +65,33 @@ config: {auth: {mode: jwt, jwt: {audience: natstomp, public_key_files: [/secrets
 	}
 }
 
+// TestHelmScales checks that a change to replicaCount restarts no pod and deletes no volume.
+func TestHelmScales(t *testing.T) {
+	needHelm(t)
+	podTemplateOf := func(nodes string) string {
+		manifest := mustOutput(t, *helmProgram, "template", chartDir, "--show-only", "templates/statefulset.yaml",
+			"--values", rig.WriteFile(t, "values.yaml", productionValues), "--set", "replicaCount="+nodes)
+		_, template, _ := strings.Cut(manifest, "\n  template:")
+		return template
+	}
+	if three, seven := podTemplateOf("3"), podTemplateOf("7"); three == "" || three != seven {
+		t.Errorf("the pod template changes from%s\nto%s", three, seven)
+	}
+	r := render(t, "natstomp", productionValues+"replicaCount: 7")
+	if config := r.all("ConfigMap")[0].Data["natstomp.yaml"]; strings.Count(config, ".svc:6222") != 7 {
+		t.Errorf("cluster.routes does not list all pods:\n%s", config)
+	}
+	if got := r.statefulSet.Spec.ClaimRetention; got["whenScaled"] != "Retain" || got["whenDeleted"] != "Retain" {
+		t.Errorf("got the retention policy %v", got)
+	}
+}
+
 func TestHelmRefusesValues(t *testing.T) {
 	needHelm(t)
 	values := rig.WriteFile(t, "values.yaml", productionValues)
 	for setting, want := range map[string]string{
 		"replicaCount=2":                                     "replicaCount",
+		"replicaCount=8":                                     "replicaCount",
 		"replicas=3":                                         "replicas",
 		"tls.existingSecrets=x":                              "existingSecrets",
 		"auth.existingSecret=":                               "set auth.existingSecret",
@@ -80,7 +102,7 @@ func TestHelmRefusesValues(t *testing.T) {
 		"config.auth.mode=none":                              "set auth.enabled=false",
 		"auth.enabled=false,config.auth.mode=users":          "needs a users file",
 		"configFile=natstomp.yaml":                           "configFile: ",
-		"cluster.existingSecret=,cluster.existingTLSSecret=": "three nodes need",
+		"cluster.existingSecret=,cluster.existingTLSSecret=": "a cluster needs",
 	} {
 		_, err := output(t, *helmProgram, "template", chartDir, "--values", values, "--set", setting)
 		if _, message, _ := strings.Cut(fmt.Sprint(err), "\nError: "); !strings.Contains(message, want) {

@@ -1,6 +1,7 @@
 # docs/guides/kubernetes.md shows how to create the Secrets that these values name.
 
-# The number of nodes: 1 or 3. It cannot be changed after the installation.
+# The number of nodes: 1, or 3 to 7. A cluster can grow and shrink, but cannot change to or from a single node. Before
+# you lower the number, remove the nodes as the guide describes.
 replicaCount: 3
 
 image:
@@ -25,11 +26,12 @@ admin:
   # A Secret with the entries of listeners.admin.tokens in the key "tokens", one on each line. Backups need a token with
   # the role operate in the key "backup-token", and the ServiceMonitor one with the role read in "metrics-token".
   existingSecret: ""
-# Three nodes need one of these Secrets, or both, to log in to each other.
+# The nodes of a cluster need one of these Secrets, or both, to log in to each other.
 cluster:
   # A Secret with the key "token".
   existingSecret: ""
-  # A Secret with the keys ca.crt, tls.crt and tls.key, which also encrypts the traffic between the nodes.
+  # A Secret with the keys ca.crt, tls.crt and tls.key, which also encrypts the traffic between the nodes. Give the
+  # certificate the name *.NAME-nodes.NAMESPACE.svc, so that it is also valid for pods that you add later.
   existingTLSSecret: ""
 
 # The text of a natstomp.yaml, for --set-file. The chart replaces its listeners' addresses and the paths of its users
@@ -56,7 +58,7 @@ service:
 
 # In a rolling update, the time that each pod gets to catch up before the next one stops.
 minReadySeconds: 30
-# Puts each node on its own machine. Turn it off to try a cluster on fewer than three machines.
+# Puts each node on its own machine. Turn it off to try a cluster with fewer machines than nodes.
 podAntiAffinity: true
 podAnnotations: {}
 # The remaining pod settings also apply to the backup jobs.

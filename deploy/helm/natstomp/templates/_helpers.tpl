@@ -36,6 +36,12 @@ helm.sh/chart: {{ printf "%s-%s" .Chart.Name .Chart.Version | replace "+" "_" }}
 {{ include "natstomp.fullname" . }}-nodes.{{ .Release.Namespace }}.svc
 {{- end }}
 
+{{/* The replicaCount before this upgrade. It is the new value if the release is not installed, or is only rendered. */}}
+{{- define "natstomp.installedNodes" -}}
+{{- $installed := lookup "apps/v1" "StatefulSet" .Release.Namespace (include "natstomp.fullname" .) }}
+{{- dig "metadata" "annotations" "natstomp/nodes" .Values.replicaCount $installed }}
+{{- end }}
+
 {{/* The fields that the nodes and the backup jobs share. */}}
 {{- define "natstomp.pod" -}}
 automountServiceAccountToken: false
@@ -66,7 +72,7 @@ admin: {{ required "set admin.existingSecret to a Secret with the admin tokens" 
 {{- end }}
 {{- if gt (int .Values.replicaCount) 1 }}
 {{- if or .Values.cluster.existingSecret (not .Values.cluster.existingTLSSecret) }}
-cluster: {{ required "three nodes need cluster.existingSecret or cluster.existingTLSSecret" .Values.cluster.existingSecret | quote }}
+cluster: {{ required "a cluster needs cluster.existingSecret or cluster.existingTLSSecret" .Values.cluster.existingSecret | quote }}
 {{- end }}
 {{- with .Values.cluster.existingTLSSecret }}
 cluster-tls: {{ quote . }}
@@ -123,6 +129,13 @@ cluster:
 {{- end }}
 {{- if not (contains "users" $config.auth.mode) }}{{ $_ := unset $config.auth "users_file" }}{{ end }}
 {{- toYaml $config }}
+{{- end }}
+
+{{/* Running nodes learn the addresses of new members, so a change to cluster.routes must not restart them. */}}
+{{- define "natstomp.configChecksum" -}}
+{{- $config := include "natstomp.config" . | fromYaml }}
+{{- with $config.cluster }}{{ $_ := unset . "routes" }}{{ end }}
+{{- toYaml $config | sha256sum }}
 {{- end }}
 
 {{/* The ports in natstomp.yaml, by the name of their listener. */}}

@@ -1,5 +1,6 @@
 {{- if gt (int .Values.replicaCount) 1 }}
-# The queues need a majority of the nodes, so kubectl drain and the cluster autoscaler may evict only one pod at a time.
+# A queue needs two of its three replicas, however many nodes there are. So kubectl drain and the cluster autoscaler may
+# evict only one pod at a time.
 apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata:

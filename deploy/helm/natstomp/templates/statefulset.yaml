@@ -3,8 +3,8 @@
 {{- $secrets := include "natstomp.secrets" . | fromYaml }}
 {{- $scheme := include "natstomp.adminScheme" . }}
 {{- $nodes := toString .Values.replicaCount }}
-{{- $installedNodes := lookup "apps/v1" "StatefulSet" .Release.Namespace $name | dig "metadata" "annotations" "natstomp/nodes" $nodes }}
-{{- if ne $nodes $installedNodes }}
+{{- $installedNodes := include "natstomp.installedNodes" . }}
+{{- if ne (eq $nodes "1") (eq $installedNodes "1") }}
 {{- fail (printf "replicaCount cannot change from %s to %s: install a new release and restore a backup into it" $installedNodes $nodes) }}
 {{- end }}
 apiVersion: apps/v1
@@ -18,6 +18,8 @@ spec:
   serviceName: {{ $name }}-nodes
   # A pod is not ready until a majority of the pods is running, so Kubernetes must not start them one by one.
   podManagementPolicy: Parallel
+  # If replicaCount is lowered before the nodes are removed, their volumes can have the only copies of some messages.
+  persistentVolumeClaimRetentionPolicy: {whenScaled: Retain, whenDeleted: Retain}
   minReadySeconds: {{ .Values.minReadySeconds }}
   selector:
     matchLabels: {{- include "natstomp.selectorLabels" . | nindent 6 }}
@@ -25,7 +27,7 @@ spec:
     metadata:
       labels: {{- include "natstomp.selectorLabels" . | nindent 8 }}
       annotations:
-        checksum/config: {{ include "natstomp.config" . | sha256sum | quote }}
+        checksum/config: {{ include "natstomp.configChecksum" . | quote }}
         {{- if not .Values.serviceMonitor.enabled }}
         prometheus.io/scrape: "true"
         prometheus.io/scheme: {{ $scheme }}

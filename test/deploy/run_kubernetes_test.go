@@ -48,16 +48,21 @@ func testChartTrial(s shell) {
 	s.run("kubectl get pvc data-trial-natstomp-0")
 }
 
-func testChartProduction(s shell) {
-	s = onKubernetes(s)
+// prepareProduction creates the guide's Secrets, and returns the guide's values for a cluster on one machine.
+func prepareProduction(s shell) string {
 	s.run(`echo wonderland | natstomp user add alice --role shop --file users.txt
 		echo 'p, role:shop, queues, orders.*, *, allow' > policy.csv`)
 	createCertificate(s, "mq.example.com")
 	s.run(s.guideCode(kubernetesGuide, "secret generic natstomp-auth"))
 	s.run(s.guideCode(kubernetesGuide, "secret generic natstomp-admin"))
+	return s.replace(s.guideCode(kubernetesGuide, "image: {"), "example.com/natstomp", "$REPOSITORY", "latest", "$TAG") +
+		"\npodAntiAffinity: false\n"
+}
+
+func testChartProduction(s shell) {
+	s = onKubernetes(s)
+	values := prepareProduction(s) + s.guideCode(kubernetesGuide, "backup: {")
 	s.run("kubectl create --filename testdata/backup-claim.yaml")
-	values := s.replace(s.guideCode(kubernetesGuide, "image: {"), "example.com/natstomp", "$REPOSITORY", "latest", "$TAG") +
-		"\n" + s.guideCode(kubernetesGuide, "backup: {") + "\npodAntiAffinity: false"
 	install := `echo "$VALUES" > production.yaml` + "\n" + s.allowProblems(s.guideCode(kubernetesGuide, "helm upgrade --install"))
 	s.with("VALUES=" + values).run(install)
 	startClientPod(s)
@@ -72,23 +77,78 @@ func testChartProduction(s shell) {
 		oldPods := s.run("kubectl get pod natstomp-{0,1,2} --output json | jq -r .items[].metadata.uid")
 		s.with("VALUES=" + s.replace(values, "per_user: 100", "per_user: 200")).run(install)
 		s.waitFor(checkNodes)
+		s.run(s.guideCommand(kubernetesGuide, "cluster rebalance"))
 		checkpoint("helm upgrade")
 		s.with("OLD_PODS=" + oldPods).run(`! kubectl get pods --output json | grep -F "$OLD_PODS"`)
 
-		s.run(s.guideCode(kubernetesGuide, "kubectl delete pvc") + "\nkubectl delete pod natstomp-2")
+		s.run(s.guideCode(kubernetesGuide, "kubectl delete pvc data-natstomp-2") + "\nkubectl delete pod natstomp-2")
 		s.waitFor(checkNodes)
 		checkpoint("replaced disk")
 
-		createCertificate(s, "*.natstomp-nodes.$NAME.svc")
-		s.run("kubectl create secret generic nodes --from-file=ca.crt=cert.pem,tls.crt=cert.pem,tls.key=key.pem")
+		createNodesSecret(s)
 		s.run(s.guideCommand(kubernetesGuide, "helm upgrade --install") + " --set cluster.existingTLSSecret=nodes")
-		s.run(s.guideCode(kubernetesGuide, "kubectl delete pod natstomp-0"))
+		s.run(s.guideCode(kubernetesGuide, "kubectl delete pod --selector"))
 		s.waitFor(checkNodes)
 		s.run("kubectl rollout status statefulset/natstomp")
 		checkpoint("restarted all nodes with TLS between them")
 	})
 	checkScrapes(s)
 	checkBackups(s)
+}
+
+// testChartScaling scales from three nodes to five and back, with TLS between the nodes. In between, it lowers
+// replicaCount without removing the nodes, and raises it again.
+func testChartScaling(s shell) {
+	const (
+		status    = "kubectl exec natstomp-0 -- /natstomp cluster status"
+		firstPods = `kubectl get pod natstomp-{0,1,2} --output json |
+			jq -c '.items[] | [.metadata.uid, .status.containerStatuses[].restartCount]'`
+		// With this many queues, some have two of their three replicas on the new nodes.
+		forEachQueue = "for queue in /queue/orders.saved{1..20}; do %s; done"
+	)
+	s = onKubernetes(s)
+	values := s.replace(prepareProduction(s), "natstomp-cluster}", "natstomp-cluster, existingTLSSecret: nodes}")
+	createNodesSecret(s)
+	scale := func(nodes int, commands string) {
+		s.t.Log(s.with(fmt.Sprint("VALUES=", values, "replicaCount: ", nodes)).
+			run(`echo "$VALUES" > production.yaml` + "\n" + commands))
+	}
+	upgrade := s.guideCommand(kubernetesGuide, "helm upgrade natstomp")
+	scale(3, s.allowProblems(s.guideCode(kubernetesGuide, "helm upgrade --install")))
+	s.waitFor(checkNodes)
+	s.expect("! "+upgrade+" --set replicaCount=1 2>&1", "cannot change from 3 to 1")
+	startClientPod(s)
+	s.run(fmt.Sprintf(forEachQueue, "$CLIENT send natstomp:61614 $queue $queue"))
+	podsBefore := s.run(firstPods)
+
+	s.underLoad("natstomp:61614", func(checkpoint func(string)) {
+		scale(5, s.guideCode(kubernetesGuide, "cluster rebalance"))
+		s.waitFor(status + " | grep '5 of 5 nodes up'")
+		checkpoint("scaled up")
+
+		scale(3, upgrade)
+		s.run("kubectl wait --for=delete pod/natstomp-{3,4} --timeout 5m; kubectl get pvc data-natstomp-{3,4}")
+		s.waitFor("(" + status + " || true) | grep '3 of 5 nodes up'")
+		scale(5, upgrade+"\nkubectl rollout status statefulset/natstomp")
+		s.waitFor(status + " | grep '5 of 5 nodes up'")
+		checkpoint("lowered replicaCount without removing the nodes, and raised it again")
+
+		s.t.Log(s.run(s.guideCode(kubernetesGuide, "cluster remove")))
+		s.waitFor("kubectl logs natstomp-4 | grep 'was removed from its cluster'")
+		scale(3, s.guideCode(kubernetesGuide, "kubectl delete pvc data-natstomp-3"))
+		s.waitFor(status + " | grep '3 of 3 nodes up'")
+		checkpoint("scaled down")
+	})
+	s.run(fmt.Sprintf(forEachQueue, `test "$($CLIENT drain natstomp:61614 $queue)" = $queue || { echo $queue; exit 1; }`))
+	if pods := s.run(firstPods); pods != podsBefore {
+		s.t.Errorf("the IDs and restart counts of the first pods changed from\n%s\nto\n%s", podsBefore, pods)
+	}
+}
+
+// createNodesSecret creates the Secret "nodes" for cluster.existingTLSSecret.
+func createNodesSecret(s shell) {
+	createCertificate(s, "*.natstomp-nodes.$NAME.svc")
+	s.run("kubectl create secret generic nodes --from-file=ca.crt=cert.pem,tls.crt=cert.pem,tls.key=key.pem")
 }
 
 // createCertificate writes cert.pem and key.pem.

@@ -65,6 +65,7 @@ func TestDeploy(t *testing.T) {
 	run("ComposeExternalNATS", testComposeExternalNATS)
 	run("ChartTrial", testChartTrial)
 	run("ChartProduction", testChartProduction)
+	run("ChartScaling", testChartScaling)
 	run("ManifestsExternalNATS", testManifestsExternalNATS)
 }
 

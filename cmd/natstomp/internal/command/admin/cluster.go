@@ -83,6 +83,8 @@ func printNodes(w io.Writer, l *adminapi.NodeList, now time.Time) error {
 	table := cli.NewTable(w)
 	isExternal, storeColumns := l.Mode == adminapi.ModeExternal, "DISK USED\tDISK FREE\tSTREAMS\tLEADING\tBEHIND"
 	switch {
+	case l.Quorum != nil && l.Quorum.State == "lost":
+		table.Row("The cluster " + describeQuorum(l.Quorum) + ".\n")
 	case l.Quorum != nil:
 		table.Row("The cluster " + describeQuorum(l.Quorum) + ".")
 		table.Row("Every queue survives " + cli.FormatCount(l.Quorum.SpareCount, "more node failure") + ".\n")

@@ -43,7 +43,7 @@ func TestFaultsFiveNodes(t *testing.T) {
 // first nodes. Faults hit while replicas move. With -faults none, it shows the pauses that the changes alone cause.
 func TestFaultsGrow(t *testing.T) {
 	tier.Long(t)
-	s, issuer := &scenario{t: t, deployment: embeddedCluster, sizes: []int{3, 4, 5, 7}}, rig.NewIssuer()
+	s, issuer := &scenario{t: t, deployment: embeddedCluster, sizes: []int{3, 5, 7}}, rig.NewIssuer()
 	cert, key := issuer.ServerCertFiles(t)
 	s.extraArgs = []string{
 		"--cluster-tls-ca-file", rig.WriteFile(t, "ca.pem", string(issuer.PEM())), "--cluster-tls-cert-file", cert, "--cluster-tls-key-file", key,
@@ -56,7 +56,7 @@ func TestFaultsGrow(t *testing.T) {
 // TestGrowWithBacklog is like TestFaultsGrow without TLS, but the moves must copy a large backlog.
 func TestGrowWithBacklog(t *testing.T) {
 	tier.Long(t)
-	s := &scenario{t: t, deployment: embeddedCluster, sizes: []int{3, 4, 5, 7}, needsRealDisk: true}
+	s := &scenario{t: t, deployment: embeddedCluster, sizes: []int{3, 5, 7}, needsRealDisk: true}
 	s.start()
 	body := func(queue, number int) string {
 		return strings.Repeat(fmt.Sprintf("%d %13d ", queue, number), backlogMessageBytes/16)

@@ -265,8 +265,8 @@ func (c *Client) sendConfirmedAcks(deliveries []Delivery, makeNack func(Delivery
 		ack := &confirmedAck{RetryState: resend.RetryState{Deadline: deadline}, done: reportResult, ackSubject: d.Reply, payload: ackPayload, isServerShared: isShared}
 		if makeNack != nil {
 			makeNack(d, ack)
-		} else if c.cfg.Broker.IsExternal() {
-			ack.done = func(err error) { c.completeAck(d.Reply, err, reportResult) }
+		} else {
+			ack.client = c
 		}
 		sender.Send(ack)
 	}
@@ -295,7 +295,8 @@ func CallAfterNResults(n int, done func(error)) func(error) {
 type confirmedAck struct {
 	resend.RetryState
 	done           func(error)
-	onConfirmed    func() // called before done; may be nil
+	client         *Client // nil for a nack
+	onConfirmed    func()  // called before done; may be nil
 	ackSubject     string
 	payload        []byte
 	isServerShared bool // if true, temporary errors are retried
@@ -303,6 +304,9 @@ type confirmedAck struct {
 
 // Transmit implements resend.Resendable.
 func (a *confirmedAck) Transmit(attempt int, _ uint64) {
+	if attempt > 1 && a.client != nil {
+		a.client.deleteAckedAsync(a.ackSubject, func() { a.ReportResult(attempt, nil, false) })
+	}
 	a.Conn().RequestAsync(&nats.Msg{Subject: a.ackSubject, Data: a.payload}, func(m *nats.Msg, err error) {
 		mayRetry := a.isServerShared
 		if err == nil && message.IsNoResponders(m) {

@@ -88,11 +88,14 @@ func (st *Stream) mayHaveForgotten(storedAt time.Time) bool {
 	return check.electedAt.IsZero() || !isFirstLeader && storedAt.Before(check.electedAt)
 }
 
-// completeAck passes the result of an ack to done. If the ack has timed out and the consumer may have forgotten the
-// delivery, completeAck first tries to delete the message instead. It does not block.
-func (c *Client) completeAck(ackSubject string, ackErr error, done func(error)) {
+// deleteAckedAsync is called when an ack is overdue. If the consumer may have forgotten the delivery, it deletes the
+// message in the background, and calls onDeleted if the message is then gone.
+func (c *Client) deleteAckedAsync(ackSubject string, onDeleted func()) {
 	info, _ := message.ParseAckSubject(ackSubject)
-	isStarted := errors.Is(ackErr, ErrTimeout) && c.HasMemoryConsumer(info.Stream) && c.StartGoroutine(func() {
+	if !c.HasMemoryConsumer(info.Stream) {
+		return
+	}
+	c.StartGoroutine(func() {
 		ctx, cancel := c.WithTimeout(electionCheckInterval)
 		defer cancel()
 		var response struct {
@@ -106,11 +109,7 @@ func (c *Client) completeAck(ackSubject string, ackErr error, done func(error)) 
 			err = c.cfg.Broker.CallAPI(ctx, "STREAM.MSG.DELETE."+info.Stream, request, &broker.APIResponse{})
 		}
 		if err == nil || errors.Is(err, jetstream.ErrMsgNotFound) {
-			ackErr = nil
+			onDeleted()
 		}
-		done(ackErr)
 	})
-	if !isStarted {
-		done(ackErr)
-	}
 }

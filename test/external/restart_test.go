@@ -96,7 +96,7 @@ func TestCrashOfAllServersWhileHeld(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()
 	servers := testserver.StartNATSCluster(t)
-	args := []string{"--nats-url", testserver.NATSURLs(servers), "--nats-replicas", "3", "--nats-publish-timeout", "10m"} // No client may wait for that.
+	args := []string{"--nats-url", testserver.NATSURLs(servers), "--nats-replicas", "3", "--nats-publish-timeout", "2m"} // No client may wait for that.
 	nodes := []*testserver.Server{testserver.Start(t, args...), testserver.Start(t, args...)}
 	take := func(node int, queue string) (*rig.Client, string) {
 		c := rig.Connect(t, nodes[node].TCPAddr)

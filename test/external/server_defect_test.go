@@ -27,7 +27,7 @@ import (
 // the snapshot, and deletes their messages when it becomes the leader.
 func TestServerLosesUnackedMessages(t *testing.T) {
 	tier.Long(t)
-	const busyCount, idleCount, heldCount = 16, 50, 10 // The idle streams make the start take longer.
+	const busyCount, idleCount, heldCount = 16, 300, 10 // The idle streams make the start take longer.
 	servers := testserver.StartNATSCluster(t)
 	_, js := connectNative(t, servers[0].URL())
 	var queues []*bareQueue
@@ -62,6 +62,7 @@ func TestServerLosesUnackedMessages(t *testing.T) {
 		return strings.Contains(rig.HTTPGet(t, "http://"+servers[2].MonitorAddr+"/healthz"), `"ok"`)
 	})
 	for _, server := range []int{2, 1, 2} {
+		time.Sleep(2 * time.Second) // The followers apply what the leader has sent.
 		lead(t, queues, servers[server].Name)
 	}
 	lostCounts := map[bool]int{}

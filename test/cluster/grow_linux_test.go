@@ -87,8 +87,10 @@ func TestGrowWithBacklog(t *testing.T) {
 // growAndShrink adds the nodes of s.sizes, and then removes the four oldest ones.
 func (s *scenario) growAndShrink() {
 	disturbances := []fault{
-		{name: "kill", run: (*scenario).killDuringMove}, {name: "partition", run: (*scenario).partitionDuringMove},
-		{name: "kill", run: (*scenario).killDuringMove}, {name: "split-transaction", run: (*scenario).splitTransaction},
+		{name: "kill", run: (*scenario).killDuringMove},
+		{name: "partition", run: (*scenario).partitionDuringMove},
+		{name: "kill", run: (*scenario).killDuringMove},
+		{name: "split-transaction", run: (*scenario).splitTransaction},
 	}
 	if s.disks != nil {
 		disturbances[0] = fault{name: "power-cut", run: (*scenario).powerCutDuringMove}

@@ -162,6 +162,7 @@ func (populatedServer) Refusals(context.Context) (adminapi.RefusalList, error) {
 func (populatedServer) Nodes(context.Context) (adminapi.NodeList, error) {
 	return newPopulated[adminapi.NodeList](), nil
 }
+
 func (populatedServer) RemoveNode(context.Context, string, bool) (adminapi.Step, error) {
 	return adminapi.Step{IsDone: true}, nil
 }

@@ -53,10 +53,11 @@ func TestFaultsGrow(t *testing.T) {
 	s.finish()
 }
 
-// TestGrowWithBacklog is like TestFaultsGrow without TLS, but the moves must copy a large backlog.
+// TestGrowWithBacklog is like TestFaultsGrow without TLS, but the moves must copy a large backlog. Its stores
+// take about 5 GiB.
 func TestGrowWithBacklog(t *testing.T) {
 	tier.Long(t)
-	s := &scenario{t: t, deployment: embeddedCluster, sizes: []int{3, 5, 7}, needsRealDisk: true}
+	s := &scenario{t: t, deployment: embeddedCluster, sizes: []int{3, 5, 7}}
 	s.start()
 	body := func(queue, number int) string {
 		return strings.Repeat(fmt.Sprintf("%d %13d ", queue, number), backlogMessageBytes/16)
@@ -64,7 +65,11 @@ func TestGrowWithBacklog(t *testing.T) {
 	for queue := range backlogQueueCount {
 		c := rig.Connect(t, s.nodes[0].TCPAddr)
 		for number := range backlogMessageCount {
-			c.PublishWithReceipt(fmt.Sprint("/queue/large-", queue), body(queue, number))
+			if f := rig.Send(fmt.Sprint("/queue/large-", queue), body(queue, number)); number%64 < 63 {
+				c.SendFrame(f)
+			} else {
+				c.SendFrameWithReceipt(f)
+			}
 		}
 		must(t, c.Close())
 	}

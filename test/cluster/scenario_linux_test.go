@@ -92,16 +92,15 @@ func TestFaults(t *testing.T) {
 type scenario struct {
 	*cluster
 	*load
-	t             *testing.T
-	deployment    deployment
-	sizes         []int    // of an embedded cluster, as for newPartitionableCluster; nil means 3
-	extraArgs     []string // for all nodes
-	env           []string
-	needsRealDisk bool
-	random        *rand.Rand
-	timeline      strings.Builder // the output of logf
-	disks         []*disk         // by node, or nil without -disks
-	configFile    string          // empty, except during a fault that changes settings
+	t          *testing.T
+	deployment deployment
+	sizes      []int    // of an embedded cluster, as for newPartitionableCluster; nil means 3
+	extraArgs  []string // for all nodes
+	env        []string
+	random     *rand.Rand
+	timeline   strings.Builder // the output of logf
+	disks      []*disk         // by node, or nil without -disks
+	configFile string          // empty, except during a fault that changes settings
 	// lateQueues has the queue that was created during each fault so far.
 	lateQueues  []*output
 	pausedQueue string          // the queue that is paused during the current fault
@@ -163,7 +162,7 @@ func (s *scenario) newNodeDir() string {
 	case *disksFlag:
 		s.disks = append(s.disks, newDisk(s.t))
 		return s.disks[len(s.disks)-1].dir
-	case s.is(singleFsync) || s.needsRealDisk:
+	case s.is(singleFsync):
 		return natstest.DiskDir(s.t)
 	default:
 		return natstest.StoreDir(s.t)

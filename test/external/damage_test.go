@@ -248,7 +248,10 @@ func TestCrashWithMissingFile(t *testing.T) {
 	if err := victim.Stop(); err != nil { // A clean stop does not end the check.
 		t.Fatal(err)
 	}
-	restartNodes(t, nodes[1], victim)
+	// The victim must not take part in the next election. As the leader, it would pass its gap on to the second node.
+	restartNodes(t, nodes[1])
+	waitForCommand(t, nodes[0], "cluster status", false, "has a quorum", `node-1 +up.* 9\.\d MiB`, `node-2 +up.* 9\.\d MiB`)
+	restartNodes(t, victim)
 	poll.True(t, "the node has not exited", func() bool {
 		if out, err := runAdminCommand(nodes[0], "cluster", "status"); err == nil {
 			t.Fatalf("the cluster counts as healthy:\n%s", out)

@@ -72,6 +72,7 @@ var routeChecks = []struct {
 	{"DELETE /api/v1/transactions/{id}", forAdmins},
 	{"GET /api/v1/nodes", forAdmins},
 	{"DELETE /api/v1/nodes/{name}", forAdmins},
+	{"POST /api/v1/rebalance", forAdmins},
 	{"GET /api/v1/config", forAdmins},
 	{"POST /api/v1/backup", forAdmins},
 	{"POST /api/v1/restore", forAdmins},

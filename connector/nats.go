@@ -211,6 +211,7 @@ func (s *Server) brokerOptions() broker.Options {
 	return broker.Options{
 		Logger:               s.log,
 		MaxPayload:           embeddedMaxPayload,
+		MemoryLimit:          int64(s.cfg.MemoryLimit),
 		Cluster:              s.cfg.Cluster,
 		IsClientPortOptional: s.isNATSPortOptional,
 		RequiresLogin:        s.cfg.authMode() != "none",

@@ -28,7 +28,7 @@ var layers = [][]string{
 // path applies. Add a library here when you introduce it.
 var importersByLibrary = map[string][]string{
 	"github.com/nats-io/nats.go":                 {"bridge/..."},
-	"github.com/nats-io/nats-server/v2":          {"bridge/backup", "bridge/broker", "bridge/cluster", "cmd/natstomp"},
+	"github.com/nats-io/nats-server/v2":          {"bridge/backup", "bridge/broker", "bridge/cluster"},
 	"github.com/synadia-io/orbit.go/natscontext": {"bridge/broker"},
 	"github.com/minio/highwayhash":               {"bridge/internal/nodestore"},
 	"github.com/klauspost/compress":              {"bridge/backup"},

@@ -1,30 +1,150 @@
 package broker
 
 import (
+	"cmp"
 	"context"
 	"log/slog"
 	"sync"
+	"sync/atomic"
+	"time"
 
 	"github.com/nats-io/nats-server/v2/server"
 )
 
-// adjustBlockSizes is nil unless EnableSmallBlocks was called.
-var adjustBlockSizes func(context.Context, *server.Server, *slog.Logger)
+// nats-server stores each stream and each Raft log in block files of 4 or 8 MiB, and loads a whole block to append,
+// read or remove one message. Many queues with a backlog would therefore fill the memory. Smaller blocks are slower, so
+// natstomp uses them only while many stores have a backlog.
 
-// EnableSmallBlocks runs adjust beside each embedded server of this process. The context ends when the server stops.
-//
-// Only the natstomp program calls it, before Start. adjust depends on unexported fields of nats-server, and a library
-// does not control the version of that module.
-func EnableSmallBlocks(adjust func(context.Context, *server.Server, *slog.Logger)) {
-	adjustBlockSizes = adjust
+const (
+	// minBlockBytes is the size of nats-server's smallest buffer. A smaller block would need as much memory.
+	minBlockBytes = 256 << 10
+	// A store has a backlog once it has received backlogBytes without becoming empty. It may hold much less, because
+	// consumed messages stay in the newest block.
+	backlogBytes = minBlockBytes / 2
+	// A store may always have blocks of 1/blockCountDivisor of its content, because each file slows down its syncs.
+	blockCountDivisor = 256
+	// The budget is 1/blockBudgetDivisor of memory_limit, or defaultBlockBudget without a limit.
+	blockBudgetDivisor, defaultBlockBudget = 17, 128 << 20
+
+	// nats-server does not announce new replicas, so the stores are counted periodically. The short interval applies
+	// while a new store would need small blocks.
+	shortStoreCountInterval, longStoreCountInterval = 10 * time.Millisecond, 100 * time.Millisecond
+	// storeScanInterval is the longest time until a new store is found, if it has replaced another one.
+	storeScanInterval = time.Second
+)
+
+// blockSizer divides a memory budget among the stores of one server that have a backlog.
+type blockSizer struct {
+	budget       int64 // in bytes, for one block of each store
+	backlogCount atomic.Int64
+	totalBytes   atomic.Int64 // the content of all stores
 }
 
-// startBlockSizing runs adjustBlockSizes, if there is one, until stop is called.
-func (b *Broker) startBlockSizing() (stop func()) {
+// forceSmallBlocks is set with the linker flag -X by the fault tests, which have few queues.
+var forceSmallBlocks string
+
+// startBlockSizing manages the block sizes of a verified server until stop is called.
+func (b *Broker) startBlockSizing(memoryLimit int64) (stop func()) {
+	sizer := blockSizer{budget: cmp.Or(memoryLimit/blockBudgetDivisor, defaultBlockBudget)}
+	if forceSmallBlocks != "" {
+		sizer.budget = 0
+	}
 	var wg sync.WaitGroup
 	ctx, cancel := context.WithCancel(context.Background())
-	if adjustBlockSizes != nil {
-		wg.Go(func() { adjustBlockSizes(ctx, b.srv, b.log) })
+	if b.hasVerifiedServer() {
+		wg.Go(func() { sizer.run(ctx, b.srv, b.log) })
 	}
 	return func() { cancel(); wg.Wait() }
+}
+
+// blockSize returns the block size for a store that holds contentBytes. The store gets an equal share of the budget, or
+// a share in proportion to its content if that is more. The result is one of nats-server's buffer sizes.
+func (z *blockSizer) blockSize(contentBytes int64) uint64 {
+	proportion := float64(contentBytes) / float64(max(z.totalBytes.Load(), 1))
+	share := max(z.budget/max(z.backlogCount.Load(), 1), int64(float64(z.budget)*proportion), contentBytes/blockCountDivisor)
+	for _, size := range [...]int64{server.FileStoreMaxBlkSize, 4 << 20, 1 << 20} {
+		if share >= size {
+			return uint64(size)
+		}
+	}
+	return minBlockBytes
+}
+
+// run manages the block sizes of the queues and Raft logs of srv until ctx is done.
+func (z *blockSizer) run(ctx context.Context, srv *server.Server, log *slog.Logger) {
+	defer warnAboutFields(log)
+	var (
+		known      map[any]bool
+		knownCount int
+		scannedAt  time.Time
+	)
+	for {
+		if count := countStores(srv); count != knownCount || time.Since(scannedAt) >= storeScanInterval {
+			current := make(map[any]bool, count)
+			for _, store := range listFileStores(srv) {
+				if current[store] = true; !known[store] {
+					z.manage(newFileStore(store))
+				}
+			}
+			known, knownCount, scannedAt = current, count, time.Now()
+		}
+		interval := longStoreCountInterval
+		if z.blockSize(0) < server.FileStoreMaxBlkSize {
+			interval = shortStoreCountInterval
+		}
+		select {
+		case <-time.After(interval):
+		case <-ctx.Done():
+			return
+		}
+	}
+}
+
+// manage makes a store adjust its block size whenever it has stored a message. The size never exceeds the one that
+// nats-server has chosen. A store that is stopped or deleted reports that it is empty, which releases its share.
+func (z *blockSizer) manage(store fileStore) {
+	store.mu.Lock()
+	defer store.mu.Unlock()
+	var (
+		usage    storeUsage
+		lastSize atomic.Uint64
+	)
+	maxSize, notifyServer := store.config.BlockSize, *store.onUpdate
+	store.config.BlockSize = min(z.recordChange(&usage, int64(store.state.Bytes)), maxSize)
+	*store.onUpdate = func(messageDelta, byteDelta int64, seq uint64, subject string) {
+		// The store reports a new message after it has released its lock.
+		if size := z.recordChange(&usage, byteDelta); messageDelta > 0 && lastSize.Swap(size) != size {
+			store.mu.Lock()
+			store.config.BlockSize = min(lastSize.Load(), maxSize)
+			store.mu.Unlock()
+		}
+		if notifyServer != nil {
+			notifyServer(messageDelta, byteDelta, seq, subject)
+		}
+	}
+}
+
+// storeUsage is the part of a blockSizer's totals that belongs to one store.
+type storeUsage struct {
+	mu            sync.Mutex
+	contentBytes  int64
+	receivedBytes int64 // since the store was last empty
+}
+
+// recordChange records that a store has grown or shrunk, and returns its new block size.
+func (z *blockSizer) recordChange(u *storeUsage, byteDelta int64) uint64 {
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	hadBacklog := u.receivedBytes >= backlogBytes
+	z.totalBytes.Add(byteDelta)
+	u.receivedBytes += max(byteDelta, 0)
+	if u.contentBytes += byteDelta; u.contentBytes <= 0 {
+		u.receivedBytes = 0
+	}
+	if hasBacklog := u.receivedBytes >= backlogBytes; hasBacklog && !hadBacklog {
+		z.backlogCount.Add(1)
+	} else if hadBacklog && !hasBacklog {
+		z.backlogCount.Add(-1)
+	}
+	return z.blockSize(u.contentBytes)
 }

@@ -1,6 +1,7 @@
 package broker
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -31,6 +32,8 @@ type Options struct {
 	Logger *slog.Logger
 	// MaxPayload is the maximum size of a message in bytes, including headers. Required.
 	MaxPayload int
+	// MemoryLimit is memory_limit in bytes, or 0. It determines the size of block files.
+	MemoryLimit int64
 	// Cluster makes the embedded server part of a cluster, if it is enabled.
 	Cluster config.Cluster
 	// IsClientPortOptional keeps the embedded server's port for native clients closed, unless it has a login.
@@ -79,6 +82,7 @@ type Broker struct {
 	cfg             Config
 	log             *slog.Logger
 	srv             *server.Server
+	serverVersion   string
 	stopBlockSizing func() // set together with srv
 	serverLog       *serverLogAdapter
 	hasClientPort   bool                 // the embedded server listens on nats.embedded.listen
@@ -113,7 +117,7 @@ type Broker struct {
 // is not an error: see ProbeJetStream.
 func Start(ctx context.Context, cfg Config, o Options) (*Broker, error) {
 	b := &Broker{
-		cfg: cfg, log: o.Logger, connClosed: make(chan error, 1),
+		cfg: cfg, log: o.Logger, serverVersion: cmp.Or(o.serverVersion, server.VERSION), connClosed: make(chan error, 1),
 		DataConn: newConn(cfg.PublishTimeout), ControlConn: newConn(cfg.PublishTimeout), WildcardConn: newConn(cfg.PublishTimeout),
 	}
 	if cfg.External() {

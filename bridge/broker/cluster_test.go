@@ -3,6 +3,7 @@ package broker_test
 import (
 	"errors"
 	"fmt"
+	"slices"
 	"testing"
 
 	"github.com/nats-io/nats.go"
@@ -10,6 +11,7 @@ import (
 	"github.com/natstomp/natstomp/bridge/broker"
 	"github.com/natstomp/natstomp/connector"
 	"github.com/natstomp/natstomp/connector/config"
+	"github.com/natstomp/natstomp/test/fixture/poll"
 	"github.com/natstomp/natstomp/test/fixture/testnet"
 )
 
@@ -26,6 +28,36 @@ func TestClusterSyncsByDefault(t *testing.T) {
 	if !b.EmbeddedServer().JetStreamConfig().SyncAlways {
 		t.Error("the server does not sync every write")
 	}
+}
+
+// TestHostApplicationReachesRaftGroups checks that a node can act on its Raft groups without the natstomp program. Early
+// elections find the groups in the same way.
+func TestHostApplicationReachesRaftGroups(t *testing.T) {
+	t.Parallel()
+	var nodes []*broker.Broker
+	options, routes := testOptions(), testnet.FreeAddresses(t, 3)
+	for _, address := range routes {
+		options.Cluster = config.Cluster{Listen: address, Routes: routes, Token: "token"}
+		b, err := broker.Start(t.Context(), testConfig(t), options)
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer stopBroker(t, b, nil)
+		nodes = append(nodes, b)
+	}
+	poll.True(t, "no node is the leader", func() bool {
+		return slices.ContainsFunc(nodes, func(b *broker.Broker) bool {
+			before, _ := b.MetaGroup()
+			if !b.EmbeddedServer().JetStreamIsLeader() {
+				return false
+			}
+			broker.StepDown(b)
+			if after, _ := b.MetaGroup(); after.State == "LEADER" && after.Term == before.Term {
+				t.Error("the node has not stepped down")
+			}
+			return true
+		})
+	})
 }
 
 // TestClusterClientPort checks who may connect to the client port of a cluster node, which is open even if

@@ -64,8 +64,8 @@ func TestAwaitFailure(t *testing.T) {
 	}
 }
 
-// TestInterruptedStreamUpdate restarts a single node that has written a stream's new configuration, but not its
-// checksum. The stream must keep its messages and its consumer.
+// TestInterruptedStreamUpdate restarts a single node that has written the new configurations of a stream and a
+// consumer, but not their checksums. The stream must keep its messages and its consumer.
 func TestInterruptedStreamUpdate(t *testing.T) {
 	t.Parallel()
 	for name, serverConfig := range map[string]string{"plain": "jetstream: {}", "encrypted": "jetstream: {key: secret}"} {
@@ -82,6 +82,11 @@ func TestInterruptedStreamUpdate(t *testing.T) {
 			unblock := natstest.BlockWrites(t, filepath.Join(streamDir(cfg, "S"), "meta.sum"))
 			if _, err := b.JS.UpdateStream(ctx, jetstream.StreamConfig{Name: "S", Subjects: []string{"s", "t"}}); err == nil {
 				t.Error("the update succeeded")
+			}
+			unblock()
+			unblock = natstest.BlockWrites(t, filepath.Join(streamDir(cfg, "S"), "obs", "c", "meta.sum"))
+			if _, err := b.JS.UpdateConsumer(ctx, "S", jetstream.ConsumerConfig{Durable: "c", Description: "new"}); err == nil {
+				t.Error("the update of the consumer succeeded")
 			}
 			unblock()
 			stopBroker(t, b, nil)

@@ -42,7 +42,7 @@ const maxServerPendingBytes = 1 << 30
 // prepareEmbedded locks and inspects the store directory, and returns the options of the embedded server.
 func (b *Broker) prepareEmbedded(ctx context.Context, o Options) (*server.Options, error) {
 	opts, hasClientPort, err := serverOptions(b.cfg.Embedded, o)
-	if err != nil {
+	if err = errors.Join(err, b.checkServerVersion(o.Cluster.Enabled())); err != nil {
 		return nil, err
 	}
 	dir, err := absoluteStoreDir(b.cfg.Embedded.StoreDir)
@@ -54,7 +54,7 @@ func (b *Broker) prepareEmbedded(ctx context.Context, o Options) (*server.Option
 	if err := b.openStoreDir(); err != nil {
 		return nil, err
 	}
-	if err := checkEncryptionKey(dir, opts); err != nil {
+	if err := b.checkEncryptionKey(opts); err != nil {
 		return nil, err
 	}
 	nodeName, err := nodestore.Name(dir, o.Cluster)
@@ -79,13 +79,15 @@ func (b *Broker) prepareEmbedded(ctx context.Context, o Options) (*server.Option
 	if err = b.checkPortsAreFree(); err == nil {
 		err = b.checkFiles(ctx, o.Cluster, &checkedBytes)
 	}
-	if err == nil && !b.IsCluster() && isVerifiedVersion(server.VERSION) { // Another version may have other files.
+	switch {
+	case err != nil:
+	case b.IsCluster():
+		err = nodestore.DiscardConsumerStates(dir)
+	case b.hasVerifiedServer(): // Another version may have other files.
 		err = errors.Join(nodestore.RemoveLeftovers(dir, b.log), nodestore.CheckEncryptedConsumers(dir))
 	}
-	if err == nil && b.IsCluster() {
-		err = nodestore.DiscardConsumerStates(dir)
-	} else if err == nil && isVerifiedVersion(server.VERSION) { // Another version may compute other checksums.
-		err = nodestore.RepairConfigChecksums(dir, b.log)
+	if err == nil {
+		err = nodestore.PrepareForServer(dir, b.serverVersion, b.log)
 	}
 	return opts, err
 }
@@ -122,13 +124,13 @@ func CopyStore(target, dir string) error {
 
 func (b *Broker) startEmbedded(ctx context.Context, opts *server.Options, o Options) (err error) {
 	// In a cluster, the server confirms a message when other nodes have written it. Only they can sync it.
-	useSyncer := !b.IsCluster() && b.configureSync(opts, o)
+	useSyncer := !b.IsCluster() && b.configureSync(opts)
 	isPortSimulated := b.hasClientPort && network.Simulated != nil
 	opts.DontListen = opts.DontListen || isPortSimulated
 	if b.srv, err = server.NewServer(opts); err != nil {
 		return fmt.Errorf("embedded NATS server: %w", err)
 	}
-	b.stopBlockSizing = b.startBlockSizing()
+	b.stopBlockSizing = b.startBlockSizing(o.MemoryLimit)
 	if err := checkPortLogins(opts, o); err != nil {
 		return fmt.Errorf("embedded NATS server: %w", err)
 	}

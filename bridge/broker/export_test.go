@@ -9,5 +9,8 @@ import (
 // ServerAddress returns the address on which the embedded server listens, even if that port is meant to be closed.
 func ServerAddress(b *Broker) net.Addr { return b.srv.Addr() }
 
+// StepDown does what a cluster node does when it loses the majority.
+func StepDown(b *Broker) { b.stepDown() }
+
 // BarrierConn returns the connection on which a cluster node responds to barriers.
 func BarrierConn(b *Broker) *nats.Conn { return b.cluster.barrierConn }

@@ -15,31 +15,21 @@ const (
 	FastAckWait = 12 * time.Second
 )
 
-// lookupRaftNode is nil unless EnableFastFailover was called.
-var lookupRaftNode func(srv *server.Server, group string) server.RaftNode
-
-// EnableFastFailover makes the cluster nodes of this process use FastAckWait, start an election as soon as their route
-// to a leader closes, and step down as soon as they lose the majority. lookup returns a server's member of a Raft
-// group, or nil.
-//
-// Only the natstomp program calls it, before Start and after it has shortened nats-server's election timers. The timers
-// belong to the whole process, so a library must not change them.
-func EnableFastFailover(lookup func(srv *server.Server, group string) server.RaftNode) {
-	lookupRaftNode = lookup
-}
+// HasFastElections makes cluster nodes use FastAckWait. Only the natstomp program sets it, before Start and after it
+// has shortened nats-server's election timers. The timers belong to the process, so a library must not change them.
+var HasFastElections bool
 
 // AckWait returns how long JetStream waits for an ack or a progress report before it redelivers a message. It
 // determines how soon the messages of a crashed node are redelivered.
 func (b *Broker) AckWait() time.Duration {
-	if b.IsCluster() && lookupRaftNode != nil {
+	if b.IsCluster() && HasFastElections {
 		return FastAckWait
 	}
 	return DefaultAckWait
 }
 
 // replaceLeaders reacts to the loss of nodes. It starts an election in each Raft group that one of them has led, and
-// gives up each group whose majority is not among this node and reachableNames. Without EnableFastFailover it does
-// nothing, and the groups wait for their timeouts.
+// gives up each group whose majority is not among this node and reachableNames.
 //
 // With more nodes than replicas, a group can have its majority beyond a partition, although this node has that of the
 // cluster. The old leader would keep answering reads from outdated data, for longer than FastAckWait.
@@ -62,8 +52,8 @@ func (b *Broker) replaceLeaders(lostNames, reachableNames []string) {
 	})
 }
 
-// stepDown gives up the leadership of all Raft groups, after this node has lost the majority. Without
-// EnableFastFailover it does nothing, and nats-server steps down after 10 to 20 s.
+// stepDown gives up the leadership of all Raft groups, after this node has lost the majority. nats-server
+// would need 10 to 20 s.
 //
 // An isolated leader keeps appending entries that cannot be committed. When it rejoins, nats-server 2.15.3 can need 2 s
 // to remove each of them, and the replica stays behind for that long.
@@ -73,15 +63,14 @@ func (b *Broker) stepDown() {
 	})
 }
 
-// forEachRaftGroup calls visit with this node's member of each Raft group, if EnableFastFailover was called.
+// forEachRaftGroup calls visit with this node's member of each Raft group.
 func (b *Broker) forEachRaftGroup(visit func(server.RaftNode, server.RaftzGroup)) {
-	if lookupRaftNode == nil {
-		return
-	}
+	defer warnAboutFields(b.log)
+	nodes := listRaftNodes(b.srv)
 	for _, account := range []string{server.DEFAULT_SYSTEM_ACCOUNT, server.DEFAULT_GLOBAL_ACCOUNT} {
 		// Raftz returns nil only if it gets no account.
 		for name, group := range (*b.srv.Raftz(&server.RaftzOptions{AccountFilter: account}))[account] {
-			if node := lookupRaftNode(b.srv, name); node != nil {
+			if node := nodes[name]; node != nil {
 				visit(node, group)
 			}
 		}

@@ -25,7 +25,7 @@ const (
 // After a killed process, nats-server completes an interrupted batch from a temporary copy. The server never syncs that
 // copy, so it cannot complete the batch after a power cut.
 //
-// The removal is also safe with a nats-server version other than verifiedServerVersion. Such a server is configured to
+// The removal is also safe with a version of nats-server that is not verified. Such a server is configured to
 // sync every write, so a confirmed batch is always complete. If its file layout differs, streamsToRepair is empty and
 // no message is removed.
 func (b *Broker) dropIncompleteBatches(ctx context.Context) {

@@ -1,8 +1,9 @@
 package broker
 
 import (
-	"cmp"
+	"fmt"
 	"path/filepath"
+	"slices"
 	"strings"
 	"time"
 
@@ -12,30 +13,36 @@ import (
 	"github.com/natstomp/natstomp/connector/config"
 )
 
-// verifiedServerVersion is the minor version of nats-server that package fsync has been verified against. That package
-// depends on the server's file layout and write order. A host application's go.mod can select another version.
-//
-// Before changing this constant, review the assumptions about nats-server in docs/architecture.md and run the power cut
-// tests in test/powercut.
-const verifiedServerVersion = "2.15"
+// verifiedServerVersions are the versions of nats-server whose files and internals natstomp has been tested with. A
+// host application's go.mod can select another one. See docs/nats-server.md before you add a version.
+var verifiedServerVersions = []string{"2.15.3", "2.15.4"}
 
-// isVerifiedVersion reports whether a version such as "2.15.3" belongs to verifiedServerVersion.
-func isVerifiedVersion(version string) bool {
-	return strings.HasPrefix(version, verifiedServerVersion+".")
+// clusterServerVersions is the prefix of the versions with which a cluster node starts. With other versions, a node is
+// safe neither with the workarounds of package nodestore nor without them.
+const clusterServerVersions = "2.15."
+
+func (b *Broker) hasVerifiedServer() bool {
+	return slices.Contains(verifiedServerVersions, b.serverVersion)
+}
+
+// checkServerVersion logs a warning for a version that is not verified, or returns an error if it must not be used.
+func (b *Broker) checkServerVersion(isCluster bool) error {
+	verified := strings.Join(verifiedServerVersions, " or ")
+	if isCluster && !strings.HasPrefix(b.serverVersion, clusterServerVersions) {
+		return fmt.Errorf("a cluster node cannot run with nats-server %s; select %s in go.mod", b.serverVersion, verified)
+	}
+	if !b.hasVerifiedServer() {
+		b.log.Warn("embedded NATS server version is not verified; natstomp may be much slower and need more memory",
+			"version", b.serverVersion, "verified", verified)
+	}
+	return nil
 }
 
 // configureSync decides whether natstomp or the embedded server syncs the store, and sets the server's options
 // accordingly. It returns true if natstomp must run its own fsync.Syncer.
-func (b *Broker) configureSync(opts *server.Options, o Options) (useSyncer bool) {
-	durability := b.cfg.Embedded.Durability
-	version := cmp.Or(o.serverVersion, server.VERSION)
-	isVerified := isVerifiedVersion(version)
-	if !isVerified {
-		o.Logger.Warn("embedded NATS server version is not verified; syncing every write separately, which is slower",
-			"version", version, "verified", verifiedServerVersion)
-	}
-	switch {
-	case !isVerified:
+func (b *Broker) configureSync(opts *server.Options) (useSyncer bool) {
+	switch durability := b.cfg.Embedded.Durability; {
+	case !b.hasVerifiedServer():
 		// Make the server sync every write, even for durability "os", which normally syncs once a second. Without
 		// SyncAlways, the server syncs neither the metadata of streams and consumers nor compacted block files. A power
 		// cut could then lose far more than the last second of messages.
@@ -43,7 +50,7 @@ func (b *Broker) configureSync(opts *server.Options, o Options) (useSyncer bool)
 	case !fsync.SupportedOnThisOS:
 		opts.SyncAlways, opts.SyncInterval = durability == config.DurabilityFsync, time.Second
 	case b.Durability() != config.DurabilityMemory && fsync.RefusesSyncAttribute(filepath.Join(b.storeDir, storeFormatFile)):
-		o.Logger.Warn("cannot use chattr +S in the data directory; syncing every write separately, which is slower", "path", b.storeDir)
+		b.log.Warn("cannot use chattr +S in the data directory; syncing every write separately, which is slower", "path", b.storeDir)
 		opts.SyncAlways, opts.SyncInterval = true, time.Second
 	default:
 		opts.SyncAlways, opts.SyncInterval = false, compactionInterval

@@ -6,7 +6,7 @@ import (
 	"log/slog"
 	"os"
 	"path/filepath"
-	"regexp"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -18,37 +18,50 @@ import (
 	"github.com/natstomp/natstomp/bridge/internal/fsync"
 	"github.com/natstomp/natstomp/connector/config"
 	"github.com/natstomp/natstomp/test/fixture/natstest"
+	"github.com/natstomp/natstomp/test/fixture/testnet"
 )
 
-// TestGoModHasVerifiedServerVersion fails when nats-server is upgraded to another minor version. The comment on
-// verifiedServerVersion says what to check before changing that constant.
-func TestGoModHasVerifiedServerVersion(t *testing.T) {
+// TestServerVersionIsVerified fails when go.mod selects a new version of nats-server. See docs/nats-server.md.
+func TestServerVersionIsVerified(t *testing.T) {
 	t.Parallel()
-	goMod, err := os.ReadFile("../../go.mod")
-	if err != nil {
-		t.Fatal(err)
+	if !slices.Contains(verifiedServerVersions, server.VERSION) {
+		t.Errorf("nats-server is %s, but verifiedServerVersions has %v", server.VERSION, verifiedServerVersions)
 	}
-	match := regexp.MustCompile(`github\.com/nats-io/nats-server/v2 v(\S+)`).FindSubmatch(goMod)
-	if match == nil {
-		t.Fatal("go.mod does not require nats-server")
-	}
-	for source, version := range map[string]string{"go.mod": string(match[1]), "server.VERSION": server.VERSION} {
-		if !isVerifiedVersion(version) {
-			t.Errorf("%s has nats-server %s, but verifiedServerVersion is %s", source, version, verifiedServerVersion)
+}
+
+func TestClusterNodeChecksServerVersion(t *testing.T) {
+	t.Parallel()
+	for version, want := range map[string]string{"2.15.3": "start", "2.15.4": "start", "2.15.5": "warn", "2.16.0": "refuse", "2.150.3": "refuse"} {
+		cfg, routes := config.DefaultNATS(), testnet.FreeAddresses(t, 3)
+		cfg.Embedded.StoreDir, cfg.Embedded.Listen = filepath.Join(natstest.StoreDir(t), "data"), "off"
+		var log bytes.Buffer
+		b, err := Start(t.Context(), cfg, Options{
+			Logger: slog.New(slog.NewTextHandler(&log, nil)), MaxPayload: 1 << 20, serverVersion: version,
+			Cluster: config.Cluster{Listen: routes[0], Routes: routes, Token: "token"},
+		})
+		if want == "refuse" {
+			if _, dirErr := os.Stat(cfg.Embedded.StoreDir); dirErr == nil || err == nil || !strings.Contains(err.Error(), "nats-server "+version) {
+				t.Errorf("%s: got %v, want a refusal before the directory is used", version, err)
+			}
+		} else if err != nil || b.Stop(time.Minute, DeliveryWatermarks{}) != nil {
+			t.Errorf("%s: %v", version, err)
+		} else if strings.Contains(log.String(), "version is not verified") != (want == "warn") {
+			t.Errorf("%s: want the node to %s; log:\n%s", version, want, &log)
 		}
 	}
 }
 
-// TestUnverifiedServerSyncsItself runs natstomp with a nats-server version other than verifiedServerVersion. natstomp
-// must log a warning and let the server sync every write (SyncAlways). Messages must still be stored.
+// TestUnverifiedServerSyncsItself runs natstomp with a version of nats-server that is not verified. natstomp must log a
+// warning and let the server sync every write (SyncAlways). Messages must still be stored.
 func TestUnverifiedServerSyncsItself(t *testing.T) {
 	t.Parallel()
 	for _, tt := range []struct {
 		version, durability         string
 		wantWarning, wantSyncAlways bool
 	}{
-		{verifiedServerVersion + ".99", config.DurabilityFsync, false, !fsync.SupportedOnThisOS},
-		{verifiedServerVersion + "0.0", config.DurabilityFsync, true, true},
+		{"2.15.3", config.DurabilityFsync, false, !fsync.SupportedOnThisOS},
+		{"2.15.4", config.DurabilityFsync, false, !fsync.SupportedOnThisOS},
+		{"2.15.30", config.DurabilityFsync, true, true},
 		{"3.0.0", config.DurabilityOS, true, true},
 		{"3.0.0", config.DurabilityMemory, true, false},
 	} {

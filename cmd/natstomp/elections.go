@@ -4,8 +4,6 @@ import (
 	"time"
 	_ "unsafe" // for go:linkname
 
-	natsserver "github.com/nats-io/nats-server/v2/server"
-
 	"github.com/natstomp/natstomp/bridge/broker"
 )
 
@@ -18,10 +16,7 @@ var minElectionTimeout time.Duration
 //go:linkname maxElectionTimeout github.com/nats-io/nats-server/v2/server.maxElectionTimeout
 var maxElectionTimeout time.Duration
 
-//go:linkname lookupRaftNode github.com/nats-io/nats-server/v2/server.(*Server).lookupRaftNode
-func lookupRaftNode(s *natsserver.Server, group string) natsserver.RaftNode
-
-// enableFastFailover makes a cluster replace a failed node sooner. Call it before any NATS server starts.
+// shortenElections makes a cluster replace a failed node sooner. Call it before any NATS server starts.
 //
 // A killed node closes its routes, and the other nodes then call an election at once. The timers matter after a tied
 // vote, and if a node goes silent. An idle leader can skip every other heartbeat, so these values let it stall for
@@ -29,7 +24,7 @@ func lookupRaftNode(s *natsserver.Server, group string) natsserver.RaftNode
 //
 // The other timers keep their defaults. Heartbeats, one a second, are the main cost of an idle queue, and a narrower
 // range of campaign delays would cause more ties.
-func enableFastFailover() {
+func shortenElections() {
 	minElectionTimeout, maxElectionTimeout = 3500*time.Millisecond, 5*time.Second
-	broker.EnableFastFailover(lookupRaftNode)
+	broker.HasFastElections = true
 }

@@ -10,7 +10,7 @@ import (
 )
 
 // TestLinkedNames checks the names that elections.go links to. If it fails after an upgrade of nats-server, review
-// enableFastFailover. The test does not run main, so it also shows that no library changes the timers.
+// shortenElections. The test does not run main, so it also shows that no library changes the timers.
 func TestLinkedNames(t *testing.T) {
 	got := [...]time.Duration{minElectionTimeout, maxElectionTimeout}
 	if want := [...]time.Duration{4 * time.Second, 9 * time.Second}; got != want {
@@ -29,7 +29,6 @@ func TestLinkedNames(t *testing.T) {
 		// These declarations determine the types.
 		"minElectionTimeout = minElectionTimeoutDefault", "minElectionTimeoutDefault = 4 * time.Second",
 		"maxElectionTimeout = maxElectionTimeoutDefault", "maxElectionTimeoutDefault = 9 * time.Second",
-		"func (s *Server) lookupRaftNode(group string) RaftNode {",
 		// The heartbeats and campaign delays must stay well below the election timeout.
 		"hbIntervalDefault = 1 * time.Second",
 		"minCampaignTimeoutDefault = 100 * time.Millisecond", "maxCampaignTimeoutDefault = 8 * minCampaignTimeoutDefault",

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"math"
 	"runtime"
 	"runtime/debug"
 	"runtime/metrics"
@@ -50,6 +51,14 @@ func tuneGC(currentGCPercent int) {
 	// The dummy must contain a pointer. The runtime packs tiny objects without pointers into shared blocks, and frees a
 	// block only when all of its objects are unreachable.
 	runtime.AddCleanup(new(*byte), tuneGC, newGCPercent)
+}
+
+// limitRuntimeMemory gives the Go runtime a soft limit of 70% of memoryLimit, unless GOMEMLIMIT has set one. Publishers
+// are paused at 75%, so the runtime collects garbage before it can cause a pause.
+func limitRuntimeMemory(memoryLimit int64) {
+	if memoryLimit > 0 && debug.SetMemoryLimit(-1) == math.MaxInt64 {
+		debug.SetMemoryLimit(memoryLimit / 10 * 7)
+	}
 }
 
 // releaseMemoryWhenQuiet returns unused memory to the operating system whenever the process has become quiet after a

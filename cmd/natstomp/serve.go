@@ -150,6 +150,7 @@ func serve(p cli.Process, config settings.LoadedConfig, signals, reloadSignals <
 		return err
 	}
 	defer stopTracing()
+	limitRuntimeMemory(int64(config.Config.MemoryLimit))
 	s, err := connector.New(config.Config)
 	if err != nil {
 		return err

@@ -5,11 +5,14 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"log/slog"
 	"os"
 	"path/filepath"
 	"regexp"
 	"slices"
 	"strconv"
+
+	"github.com/natstomp/natstomp/bridge/internal/fsync"
 )
 
 var replicaCountField = regexp.MustCompile(`"num_replicas":[2-9]`)
@@ -21,8 +24,7 @@ func CopyForSingleNode(target, dir string) error {
 		return err
 	}
 	isCluster := exists(filepath.Join(dir, nameFile))
-	// RepairConfigChecksums later updates the checksums.
-	return filepath.WalkDir(target, func(path string, entry fs.DirEntry, err error) error {
+	err := filepath.WalkDir(target, func(path string, entry fs.DirEntry, err error) error {
 		if err == nil && entry.Type() == fs.ModeSymlink { // Changes to the copy would reach the original.
 			return fmt.Errorf("%s in the data directory is a symbolic link; back up the running node instead", entry.Name())
 		}
@@ -35,6 +37,10 @@ func CopyForSingleNode(target, dir string) error {
 		}
 		return os.WriteFile(path, replicaCountField.ReplaceAll(config, []byte(`"num_replicas":1`)), 0o600)
 	})
+	if err != nil || !isCluster { // The checksums of a single node are checked and repaired at the start.
+		return errors.Join(err, fsync.WriteFile(filepath.Join(target, serverVersionFile), []byte(lastServerVersion(dir))))
+	}
+	return repairConfigChecksums(target, slog.New(slog.DiscardHandler))
 }
 
 // addConsumerState positions a consumer at its start, if dir holds one whose state was discarded and not rebuilt (see

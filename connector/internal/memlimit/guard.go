@@ -32,11 +32,8 @@ const (
 // paused.
 const (
 	resumeMemoryRatio = 0.65 // Paused publishers resume when memory use falls below this ratio.
-	// gcLimitRatio sets the Go runtime's soft memory limit. It is below pauseMemoryRatio, so that the runtime collects
-	// garbage before the garbage can cause a pause.
-	gcLimitRatio     = 0.7
-	pauseMemoryRatio = 0.75 // Publishers are paused when memory use reaches this ratio.
-	shedMemoryRatio  = 0.8  // Above this ratio, connections are closed without waiting for shedStalledConnsDelay.
+	pauseMemoryRatio  = 0.75 // Publishers are paused when memory use reaches this ratio.
+	shedMemoryRatio   = 0.8  // Above this ratio, connections are closed without waiting for shedStalledConnsDelay.
 	// After closing connections, the Guard waits for a garbage collection before it closes more. It stops waiting if
 	// memory use grows by shedAgainGrowthRatio in the meantime.
 	shedAgainGrowthRatio = 0.04
@@ -115,8 +112,7 @@ type Guard struct {
 	// collection has freed their memory.
 	usedBytesAtShed uint64
 
-	stop, stopped   chan struct{}
-	prevMemoryLimit int64
+	stop, stopped chan struct{}
 }
 
 // NewGuard returns a Guard. It is inactive until Start is called.
@@ -127,14 +123,10 @@ func NewGuard(cfg GuardConfig) *Guard {
 	}
 }
 
-// Start starts monitoring. If the Go runtime has no memory limit (GOMEMLIMIT), Start sets one until Stop. On a nil
-// Guard it is a no-op.
+// Start starts monitoring. On a nil Guard it is a no-op.
 func (g *Guard) Start() {
 	if g == nil {
 		return
-	}
-	if g.prevMemoryLimit = debug.SetMemoryLimit(-1); g.prevMemoryLimit == math.MaxInt64 {
-		debug.SetMemoryLimit(int64(g.thresholdBytes(gcLimitRatio)))
 	}
 	go func() {
 		defer close(g.stopped)
@@ -161,9 +153,6 @@ func (g *Guard) Stop() {
 	<-g.stopped
 	if g.gcDone != nil {
 		<-g.gcDone
-	}
-	if g.prevMemoryLimit == math.MaxInt64 {
-		debug.SetMemoryLimit(g.prevMemoryLimit)
 	}
 }
 

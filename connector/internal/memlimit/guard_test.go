@@ -1,8 +1,6 @@
 package memlimit_test
 
 import (
-	"math"
-	"runtime/debug"
 	"sync"
 	"testing"
 	"testing/synctest"
@@ -220,23 +218,6 @@ func TestNilGuard(t *testing.T) {
 		t.Error("Wait returned false on a nil guard")
 	}
 	g.Stop()
-}
-
-func TestStartSetsRuntimeMemoryLimit(t *testing.T) {
-	const initialLimit = int64(math.MaxInt64)
-	// Start without a runtime memory limit, even if GOMEMLIMIT is set, and restore the old limit afterwards.
-	defer debug.SetMemoryLimit(debug.SetMemoryLimit(initialLimit))
-	g := memlimit.NewGuard(memlimit.GuardConfig{
-		Limit: 1 << 30, FrameAndTxBudget: memlimit.NewBudget(1), Shed: func(uint64, memlimit.ShedReason) uint64 { return 0 }, FreeBudget: func(int, bool) {}, OnPauseChange: func(bool, uint64) {},
-	})
-	g.Start()
-	if got, limit := debug.SetMemoryLimit(-1), int64(1<<30); got >= limit || got < limit/2 {
-		t.Errorf("got a limit of %d, want one below %d", got, limit)
-	}
-	g.Stop()
-	if got := debug.SetMemoryLimit(-1); got != initialLimit {
-		t.Errorf("got a limit of %d after Stop, want %d", got, initialLimit)
-	}
 }
 
 func TestShedReasonEscalates(t *testing.T) {

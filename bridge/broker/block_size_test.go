@@ -1,8 +1,7 @@
-package main
+package broker
 
 import (
 	"bytes"
-	"context"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -11,10 +10,11 @@ import (
 	"testing"
 	"time"
 
-	natsserver "github.com/nats-io/nats-server/v2/server"
+	"github.com/nats-io/nats-server/v2/server"
 	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
 
+	"github.com/natstomp/natstomp/connector/config"
 	"github.com/natstomp/natstomp/test/fixture/bubble"
 	"github.com/natstomp/natstomp/test/fixture/natstest"
 )
@@ -47,7 +47,7 @@ func TestBlockSize(t *testing.T) {
 
 // blockTestServer is a NATS server whose streams have their name as their subject.
 type blockTestServer struct {
-	*natsserver.Server
+	*server.Server
 	t   *testing.T
 	js  jetstream.JetStream
 	dir string
@@ -56,7 +56,7 @@ type blockTestServer struct {
 func startBlockTestServer(t *testing.T) blockTestServer {
 	t.Helper()
 	dir := natstest.StoreDir(t)
-	srv := natstest.Start(t, &natsserver.Options{JetStream: true, StoreDir: dir, DontListen: true})
+	srv := natstest.Start(t, &server.Options{JetStream: true, StoreDir: dir, DontListen: true})
 	_, js := natstest.Connect(t, "", nats.InProcessServer(srv))
 	return blockTestServer{srv, t, js, dir}
 }
@@ -111,15 +111,17 @@ func TestBlockSizeFollowsBacklogs(t *testing.T) {
 	}
 }
 
+// TestBlockSizeOfNewQueues starts a Broker as a host application does, with so little memory that all blocks are small.
 func TestBlockSizeOfNewQueues(t *testing.T) {
-	t.Setenv("TEST_SMALL_BLOCKS", "1")
 	bubble.Run(t, func(t *testing.T) {
-		s := startBlockTestServer(t)
-		var wg sync.WaitGroup
-		defer wg.Wait()
-		ctx, cancel := context.WithCancel(t.Context())
-		defer cancel()
-		wg.Go(func() { adjustBlockSizes(ctx, s.Server, slog.Default()) })
+		cfg, ctx := config.DefaultNATS(), t.Context()
+		cfg.Embedded.StoreDir, cfg.Embedded.Listen = natstest.StoreDir(t), "off"
+		b, err := Start(ctx, cfg, Options{Logger: slog.Default(), MaxPayload: 1 << 20, MemoryLimit: 1 << 20})
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer func() { _ = b.Stop(time.Minute, DeliveryWatermarks{}) }()
+		s := blockTestServer{b.srv, t, b.JS, cfg.Embedded.StoreDir}
 		bubble.Settle()
 		s.create("Q_memory", jetstream.MemoryStorage)
 		s.create("Q_new", jetstream.FileStorage)

@@ -1,25 +1,25 @@
-package main
+package broker
 
 import (
 	"fmt"
 	"log/slog"
+	"maps"
 	"reflect"
 	"strings"
 	"sync"
 
-	natsserver "github.com/nats-io/nats-server/v2/server"
+	"github.com/nats-io/nats-server/v2/server"
 
-	"github.com/natstomp/natstomp/bridge/queue"
+	"github.com/natstomp/natstomp/bridge/internal/fsync"
 )
 
-// nats-server has no option for the block size, so this file finds its stores by reflection. Its functions panic if a
-// field is missing or has another type.
+// nats-server has no option for the block size and no API to start an election, so this file finds its stores and Raft
+// groups by reflection. Its functions panic if a field is missing or has another type.
 
 // warnAboutFields turns such a panic into a warning. It must be deferred.
 func warnAboutFields(log *slog.Logger) {
 	if cause := recover(); cause != nil {
-		log.Warn("cannot set the block size of this nats-server version; each queue with a backlog can use 16 MiB of memory",
-			"err", fmt.Sprint(cause))
+		log.Warn("this nats-server version lacks a field; backlogs need more memory, or failover is slower", "err", fmt.Sprint(cause))
 	}
 }
 
@@ -44,7 +44,7 @@ func readField(owner any, lockName, name string, read func(reflect.Value)) {
 
 // visitStoreOwners calls visit with the map of the Raft groups, and with the map of natstomp's streams. The field
 // storeField of each element is set before the element is added, and never changes.
-func visitStoreOwners(srv *natsserver.Server, visit func(owners reflect.Value, storeField string)) {
+func visitStoreOwners(srv *server.Server, visit func(owners reflect.Value, storeField string)) {
 	readField(srv, "rnMu", "raftNodes", func(groups reflect.Value) { visit(groups, "wal") })
 	var jetStream any
 	readField(srv.GlobalAccount(), "mu", "js", func(js reflect.Value) { jetStream = js.Interface() })
@@ -53,21 +53,27 @@ func visitStoreOwners(srv *natsserver.Server, visit func(owners reflect.Value, s
 	}
 }
 
-func countStores(srv *natsserver.Server) (count int) {
+// listRaftNodes returns the server's member of each Raft group, by the name of the group.
+func listRaftNodes(srv *server.Server) (nodes map[string]server.RaftNode) {
+	readField(srv, "rnMu", "raftNodes", func(v reflect.Value) { nodes = maps.Clone(v.Interface().(map[string]server.RaftNode)) })
+	return nodes
+}
+
+func countStores(srv *server.Server) (count int) {
 	visitStoreOwners(srv, func(owners reflect.Value, _ string) { count += owners.Len() })
 	return count
 }
 
 // listFileStores returns the stores of the queues and Raft logs that are on disk. The other streams are few, and rely
 // on atomic batches, which a power cut can split between two blocks.
-func listFileStores(srv *natsserver.Server) (stores []any) {
+func listFileStores(srv *server.Server) (stores []any) {
 	visitStoreOwners(srv, func(owners reflect.Value, storeField string) {
 		for name, owner := range owners.Seq2() {
-			if storeField == "store" && !strings.HasPrefix(name.String(), queue.StreamPrefix) {
+			if storeField == "store" && !strings.HasPrefix(name.String(), fsync.QueueStreamPrefix) {
 				continue
 			}
 			store := field(owner.Interface(), storeField).Elem().Interface()
-			if store != nil && store.(natsserver.WAL).Type() == natsserver.FileStorage {
+			if store != nil && store.(server.WAL).Type() == server.FileStorage {
 				stores = append(stores, store)
 			}
 		}
@@ -78,16 +84,16 @@ func listFileStores(srv *natsserver.Server) (stores []any) {
 // fileStore points to the fields of a result of listFileStores.
 type fileStore struct {
 	mu       *sync.RWMutex // guards the other fields
-	config   *natsserver.FileStoreConfig
-	state    *natsserver.StreamState
-	onUpdate *natsserver.StorageUpdateHandler
+	config   *server.FileStoreConfig
+	state    *server.StreamState
+	onUpdate *server.StorageUpdateHandler
 }
 
 func newFileStore(store any) fileStore {
 	return fileStore{
 		mu:       typedField[sync.RWMutex](store, "mu"),
-		config:   typedField[natsserver.FileStoreConfig](store, "fcfg"),
-		state:    typedField[natsserver.StreamState](store, "state"),
-		onUpdate: typedField[natsserver.StorageUpdateHandler](store, "scb"),
+		config:   typedField[server.FileStoreConfig](store, "fcfg"),
+		state:    typedField[server.StreamState](store, "state"),
+		onUpdate: typedField[server.StorageUpdateHandler](store, "scb"),
 	}
 }

@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -172,8 +173,8 @@ func (m *Monitor) leaveOnRequest(ctx context.Context) {
 }
 
 // trackMembership makes this node fail if the newest metadata has omitted it for removalNoticeDelay. That happens if it
-// was removed while it was down. It returns the next value of lastMemberAt.
-func (m *Monitor) trackMembership(lastMemberAt time.Time) time.Time {
+// was removed while it was down. It returns the next value of omittedSince, which is zero for a member.
+func (m *Monitor) trackMembership(omittedSince time.Time) time.Time {
 	own, exists := m.cfg.Broker.MetaGroup()
 	m.mu.Lock()
 	newest := bestMetaView(slices.Collect(maps.Values(m.reportByName)))
@@ -182,12 +183,12 @@ func (m *Monitor) trackMembership(lastMemberAt time.Time) time.Time {
 	case isMember && newest.IsLeader && own.Committed >= newest.CommitIndex:
 		m.saveMembers()
 	case !isMember && exists && newest.CommitIndex >= own.Committed: // An older view may predate the node's joining.
-		if time.Since(lastMemberAt) >= removalNoticeDelay {
+		if omittedSince = cmp.Or(omittedSince, time.Now()); time.Since(omittedSince) >= removalNoticeDelay {
 			m.cfg.Broker.FailAsRemoved()
 		}
-		return lastMemberAt
+		return omittedSince
 	}
-	return time.Now()
+	return time.Time{}
 }
 
 // saveMembers lets the broker save the addresses of the other members.

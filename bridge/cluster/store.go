@@ -140,7 +140,7 @@ func (m *Monitor) watchStore(ctx context.Context) {
 	for _, group := range m.cfg.Broker.UncheckedGroups {
 		check[group] = &replicaCheck{}
 	}
-	for wasHealthy, lastMemberAt := false, time.Now(); ; {
+	for wasHealthy, omittedSince := false, (time.Time{}); ; {
 		own := sample{Node: m.cfg.Broker.NodeName(), TakenAt: time.Now(), HasCrashed: len(m.cfg.Broker.UncheckedGroups) > 0, receivedAt: time.Now()}
 		store := InspectStore(m.cfg.Broker)
 		own.ReplicaByGroup = store.replicaByGroup
@@ -166,7 +166,7 @@ func (m *Monitor) watchStore(ctx context.Context) {
 			m.mu.Unlock()
 		}
 		wasHealthy = isHealthy
-		lastMemberAt = m.trackMembership(lastMemberAt)
+		omittedSince = m.trackMembership(omittedSince)
 		select {
 		case <-time.After(interval):
 		case <-ctx.Done():

@@ -1,6 +1,7 @@
 package stream
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"strings"
@@ -56,14 +57,16 @@ func (c *Client) LeaderSince(ctx context.Context, streamName string) (electedAt,
 	if err != nil {
 		return electedAt, serverTime, err
 	}
-	switch info := consumer.CachedInfo(); {
-	case info.Cluster == nil || len(info.Cluster.Replicas) == 0:
-		return info.Created, info.TimeStamp, nil
-	case info.Cluster.LeaderSince == nil: // The election is not over.
-		return info.TimeStamp, info.TimeStamp, nil
-	default:
-		return *info.Cluster.LeaderSince, info.TimeStamp, nil
+	info := consumer.CachedInfo()
+	return cmp.Or(ElectedAt(info), info.Created), info.TimeStamp, nil
+}
+
+// ElectedAt returns when a consumer got its leader, by that leader's clock. It is zero if the consumer has no replicas.
+func ElectedAt(info *jetstream.ConsumerInfo) time.Time {
+	if info.Cluster == nil || len(info.Cluster.Replicas) == 0 {
+		return time.Time{}
 	}
+	return *cmp.Or(info.Cluster.LeaderSince, &info.TimeStamp) // LeaderSince is nil until the election is over.
 }
 
 // mayHaveForgotten reports whether the stream's consumer may have forgotten a delivery of the message that was stored
@@ -96,6 +99,9 @@ func (c *Client) deleteAckedAsync(ackSubject string, onDeleted func()) {
 		return
 	}
 	c.StartGoroutine(func() {
+		if st, ok := c.streams.Load(info.Stream); !ok || !st.(*Stream).mayHaveForgotten(info.StoredAt) {
+			return // A slow disk also delays acks, and must not get more work.
+		}
 		ctx, cancel := c.WithTimeout(electionCheckInterval)
 		defer cancel()
 		var response struct {

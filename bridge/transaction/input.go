@@ -122,11 +122,8 @@ func (l *Log) latestElection(deliveries []stream.Delivery) (latest time.Time, er
 		case errors.Is(err, jetstream.ErrStreamNotFound) || errors.Is(err, jetstream.ErrConsumerNotFound):
 		case err != nil:
 			return latest, err
-		case info.Cluster == nil || len(info.Cluster.Replicas) == 0: // The consumer has no elections.
-		case info.Cluster.LeaderSince == nil:
-			return time.Now(), nil
-		default:
-			if electedAt := time.Now().Add(info.Cluster.LeaderSince.Sub(info.TimeStamp)); electedAt.After(latest) {
+		case !stream.ElectedAt(info).IsZero():
+			if electedAt := time.Now().Add(stream.ElectedAt(info).Sub(info.TimeStamp)); electedAt.After(latest) {
 				latest = electedAt
 			}
 		}

@@ -40,7 +40,7 @@ func CopyForSingleNode(target, dir string) error {
 	if err != nil || !isCluster { // The checksums of a single node are checked and repaired at the start.
 		return errors.Join(err, fsync.WriteFile(filepath.Join(target, serverVersionFile), []byte(lastServerVersion(dir))))
 	}
-	return repairConfigChecksums(target, slog.New(slog.DiscardHandler))
+	return repairConfigChecksums(target, true, slog.New(slog.DiscardHandler))
 }
 
 // addConsumerState positions a consumer at its start, if dir holds one whose state was discarded and not rebuilt (see

@@ -10,14 +10,8 @@ import (
 	"github.com/natstomp/natstomp/bridge/internal/fsync"
 )
 
-const (
-	// serverVersionFile holds the version of the NATS server that has last run in the data directory.
-	serverVersionFile = "natstomp-server-version"
-	// unsafeUpdateVersion replaces a configuration and its checksum one after the other. After a crash or a full disk
-	// in between, the next start ignores the stream, and from 2.15.4 on also such a consumer. Version 2.15.4 completes
-	// its own updates, and needs the checksum as it is.
-	unsafeUpdateVersion = "2.15.3"
-)
+// serverVersionFile holds the version of the NATS server that has last run in the data directory.
+const serverVersionFile = "natstomp-server-version"
 
 func lastServerVersion(dir string) string {
 	version, _ := os.ReadFile(filepath.Join(dir, serverVersionFile)) // A new directory has no such file.
@@ -25,11 +19,15 @@ func lastServerVersion(dir string) string {
 }
 
 // PrepareForServer records that a version of the NATS server is about to start in the data directory dir. On a single
-// node, it first completes the interrupted updates of unsafeUpdateVersion. A cluster node has them in its Raft log.
+// node, it first repairs the checksums for which the server would ignore a stream or consumer. A cluster node has the
+// configurations in its Raft log.
+//
+// Version 2.15.3 replaces a configuration and its checksum one after the other, and a crash or a full disk can come in
+// between. Version 2.15.4 needs the checksum to complete such an update, but a power cut can still leave it empty.
 func PrepareForServer(dir, version string, log *slog.Logger) (err error) {
 	previous := lastServerVersion(dir)
-	if previous == unsafeUpdateVersion && !exists(filepath.Join(dir, nameFile)) {
-		err = repairConfigChecksums(dir, log)
+	if (previous == "2.15.3" || previous == "2.15.4") && !exists(filepath.Join(dir, nameFile)) {
+		err = repairConfigChecksums(dir, previous == "2.15.3", log)
 	}
 	if err == nil && previous != version {
 		err = fsync.WriteFile(filepath.Join(dir, serverVersionFile), []byte(version))
@@ -37,26 +35,26 @@ func PrepareForServer(dir, version string, log *slog.Logger) (err error) {
 	return err
 }
 
-// repairConfigChecksums makes the checksum of each stream and consumer match its readable configuration.
-func repairConfigChecksums(dir string, log *slog.Logger) (err error) {
+// repairConfigChecksums writes the empty checksums of streams and consumers, and the wrong ones if mayReplace is true.
+func repairConfigChecksums(dir string, mayReplace bool, log *slog.Logger) (err error) {
 	for _, streamDir := range storeDirs(dir) {
 		stream := filepath.Base(streamDir)
-		err = errors.Join(err, repairConfigChecksum(streamDir, stream, log))
+		err = errors.Join(err, repairConfigChecksum(streamDir, stream, mayReplace, log))
 		for _, path := range subdirs(filepath.Join(streamDir, "obs")) {
 			if exists(filepath.Join(path, "meta.sum")) { // Without the file, the consumer is incomplete or damaged.
-				err = errors.Join(err, repairConfigChecksum(path, stream+"/"+filepath.Base(path), log))
+				err = errors.Join(err, repairConfigChecksum(path, stream+"/"+filepath.Base(path), mayReplace, log))
 			}
 		}
 	}
 	return err
 }
 
-func repairConfigChecksum(dir, name string, log *slog.Logger) error {
+func repairConfigChecksum(dir, name string, mayReplace bool, log *slog.Logger) error {
 	config, _ := os.ReadFile(filepath.Join(dir, "meta.inf")) // NATS reports an unreadable file.
 	h := newChecksum(name)
 	h.Write(config)
 	path, checksum := filepath.Join(dir, "meta.sum"), hex.EncodeToString(h.Sum(nil))
-	if saved, _ := os.ReadFile(path); string(saved) == checksum {
+	if saved, _ := os.ReadFile(path); string(saved) == checksum || len(saved) > 0 && !mayReplace {
 		return nil
 	}
 	var description struct{ Name string }

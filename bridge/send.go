@@ -37,7 +37,7 @@ var (
 	ErrNoMessageTTL = errors.New("the queue has no message TTL")
 )
 
-// SendOptions holds the expiry, delay and deduplication options of a SEND that is stored.
+// SendOptions holds the options of a SEND that is stored. Redo records contain it, so do not rename its fields.
 type SendOptions struct {
 	// Expires is the time after which the message is removed, in Unix milliseconds. 0 means never.
 	Expires int64

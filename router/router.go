@@ -8,7 +8,7 @@ import (
 )
 
 // Pattern is a messaging pattern, which determines how messages sent to a destination are delivered. The zero value is
-// not a valid pattern.
+// not a valid pattern. Redo records store its number, so add new patterns at the end.
 type Pattern uint8
 
 // The messaging patterns. Reply, TempQueue and TempTopic are private to a connection and have no NATS subject. The
@@ -64,7 +64,7 @@ const (
 )
 
 // Route is a parsed destination. It does not reference the memory of the parsed string, so it is safe to retain. Routes
-// can be compared with ==.
+// can be compared with ==. Redo records store a Route and its Binding, so do not rename their fields.
 type Route struct {
 	Pattern Pattern
 	// Channel is the destination's name without its prefix. Its tokens are separated by dots and may be wildcards. In a

@@ -75,7 +75,7 @@ func replayEnd(metadata map[string]string) uint64 {
 	return seq
 }
 
-// DurableKey names the JetStream consumer of a subscription.
+// DurableKey names the JetStream consumer of a subscription. Nodes exchange it as JSON.
 type DurableKey struct{ Stream, Consumer string }
 
 // ID returns the name by which operators refer to the subscription: 12 lowercase letters and digits. It is the same on

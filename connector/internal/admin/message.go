@@ -17,7 +17,7 @@ const (
 	watchWriteTimeout = 10 * time.Minute
 )
 
-// MessageFilter selects messages. A message must match both fields, unless they are empty.
+// MessageFilter selects messages. A message must match both fields, unless they are empty. Nodes exchange it as JSON.
 type MessageFilter struct {
 	Selector string // A message selector.
 	Contains string // Case-sensitive text in the body or in a header's value.

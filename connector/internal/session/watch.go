@@ -55,7 +55,7 @@ func (s *consumerSubscription) identify() *queue.Consumer {
 	}
 }
 
-// UnackedQuery asks which consumers hold some messages of a queue or a durable subscription.
+// UnackedQuery asks which consumers hold some messages of a queue or a durable subscription. Nodes exchange it.
 type UnackedQuery struct {
 	// Either Queue, which is a channel, or DurableID is set.
 	Queue, DurableID string

@@ -10,16 +10,19 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/natstomp/natstomp/connector"
 	"github.com/natstomp/natstomp/test/fixture/bubble"
+	"github.com/natstomp/natstomp/test/fixture/natstest"
 	"github.com/natstomp/natstomp/test/fixture/rig"
 	"github.com/natstomp/natstomp/test/fixture/stompclient"
 )
 
-// releasesDir has a directory for each release, with a data directory (data.zip) and a backup (backup.zip). Never
-// change the files of a published release. They are written and read on the fake clock, so their messages do not age.
+// releasesDir has a directory for each release, with a data directory after a stop (data.zip) and after a power cut
+// (powercut.zip), and a backup (backup.zip). Never change the files of a published release. They are written and read
+// on the fake clock, so their messages do not age.
 const releasesDir = "testdata/releases"
 
 var newRelease = flag.String("release", "", "the version for which TestWriteRelease adds data to "+releasesDir)
@@ -41,6 +44,7 @@ var releaseHosts = []string{"/", "shop"}
 
 func startReleaseNode(t *testing.T, dir string) *node {
 	return startNode(t, func(c *connector.Config) {
+		c.NATS.Embedded.Durability = "fsync"
 		c.NATS.Embedded.StoreDir, c.Queues.Sessions = dir, []string{"inbox.>"}
 		c.Destinations.Hosts, c.Destinations.StoredTopics = []string{"shop"}, []string{"/topic/news/>"}
 	})
@@ -60,14 +64,16 @@ func TestReleases(t *testing.T) {
 	must(t, err)
 	for _, release := range releases {
 		path := filepath.Join(releasesDir, release.Name())
-		t.Run(release.Name()+"-data", bubble.Wrap(func(t *testing.T) {
-			time.Sleep(time.Minute) // The data must not come from the future.
-			data, err := zip.OpenReader(filepath.Join(path, "data.zip"))
-			must(t, err)
-			dir := t.TempDir()
-			must(t, errors.Join(os.CopyFS(dir, data), data.Close()))
-			startReleaseNode(t, dir).expectReleaseData("")
-		}))
+		for name, wantRedelivered := range map[string]string{"data": "", "powercut": "true"} {
+			t.Run(release.Name()+"-"+name, bubble.Wrap(func(t *testing.T) {
+				time.Sleep(time.Minute) // The data must not come from the future.
+				data, err := zip.OpenReader(filepath.Join(path, name+".zip"))
+				must(t, err)
+				dir := t.TempDir()
+				must(t, errors.Join(os.CopyFS(dir, data), data.Close()))
+				startReleaseNode(t, dir).expectReleaseData(wantRedelivered)
+			}))
+		}
 		t.Run(release.Name()+"-backup", bubble.Wrap(func(t *testing.T) {
 			time.Sleep(time.Minute)
 			file, err := os.ReadFile(filepath.Join(path, "backup.zip"))
@@ -79,7 +85,8 @@ func TestReleases(t *testing.T) {
 	}
 }
 
-// TestWriteRelease writes the data for TestReleases. Without -release, it only checks that it could.
+// TestWriteRelease writes the data for TestReleases. Without -release, it only checks that it could. The journal needs
+// Linux.
 func TestWriteRelease(t *testing.T) {
 	t.Parallel()
 	bubble.Run(t, func(t *testing.T) {
@@ -87,18 +94,28 @@ func TestWriteRelease(t *testing.T) {
 		n := startReleaseNode(t, dir)
 		n.storeReleaseTopics()
 		n.storeReleaseQueues()
-		file := n.backup()
+		files := map[string][]byte{"powercut.zip": zipDir(t, n.storeReleaseTransaction(dir)), "backup.zip": n.backup()}
 		n.Stop()
-		var data bytes.Buffer // Unlike Git, a ZIP file keeps empty directories.
-		w := zip.NewWriter(&data)
-		must(t, errors.Join(w.AddFS(os.DirFS(dir)), w.Close()))
-		if *newRelease != "" && !t.Failed() {
-			path := filepath.Join(releasesDir, *newRelease)
-			must(t, os.Mkdir(path, 0o755))
-			must(t, os.WriteFile(filepath.Join(path, "data.zip"), data.Bytes(), 0o644))
-			must(t, os.WriteFile(filepath.Join(path, "backup.zip"), file, 0o644))
+		if files["data.zip"] = zipDir(t, dir); *newRelease == "" || t.Failed() {
+			return
+		}
+		changelog, err := os.ReadFile("../../CHANGELOG.md")
+		if must(t, err); !bytes.Contains(changelog, []byte(*newRelease+" (unreleased)")) {
+			t.Fatalf("CHANGELOG.md does not list %s as unreleased", *newRelease)
+		}
+		must(t, os.MkdirAll(filepath.Join(releasesDir, *newRelease), 0o755))
+		for name, content := range files {
+			must(t, os.WriteFile(filepath.Join(releasesDir, *newRelease, name), content, 0o644))
 		}
 	})
+}
+
+// zipDir returns dir as a ZIP file. Unlike Git, that keeps empty directories.
+func zipDir(t *testing.T, dir string) []byte {
+	var data bytes.Buffer
+	w := zip.NewWriter(&data)
+	must(t, errors.Join(w.AddFS(os.DirFS(dir)), w.Close()))
+	return data.Bytes()
 }
 
 // consume subscribes on a new connection, with individual acks.
@@ -121,6 +138,9 @@ func (n *node) storeReleaseTopics() {
 			p.PublishWithReceipt(d.topic, host)
 		}
 	}
+	c := n.consume("/", "/topic/postponed", "activemq.subscriptionName", "postponed")
+	n.send("/topic/postponed", "nacked")
+	c.SendWithReceipt("NACK", "id", c.ExpectMessage("nacked").Get("ack"), "x-delay", "90000")
 }
 
 func (n *node) storeReleaseQueues() {
@@ -138,6 +158,7 @@ func (n *node) storeReleaseQueues() {
 	p.PublishWithReceipt("/queue/inbox.ann", "session")
 	p.PublishWithReceipt("/queue/limited", "only", "x-max-length", "1", "x-overflow", "reject-publish")
 	p.PublishWithReceipt("/queue/later", "delayed", "x-delay", "90000")
+	n.consume("/", "/queue/later") // The delayed message is now postponed.
 	p.PublishWithReceipt("/queue/retry", "expired", "x-message-ttl", "100000", "x-dead-letter-exchange", "", "x-dead-letter-routing-key", "later")
 	p.PublishWithReceipt("/queue/dispatched", "low", "x-max-priority", "9", "priority", "1", "JMSXGroupID", "g")
 	p.PublishWithReceipt("/queue/dispatched", "high", "priority", "9")
@@ -150,19 +171,37 @@ func (n *node) storeReleaseQueues() {
 	response, err := http.DefaultClient.Do(request)
 	must(n.t, err)
 	must(n.t, response.Body.Close())
-
-	// The transaction waits for room, so its redo record stays.
-	n.send("/queue/full", "first", "second")
-	rig.LimitMessages(n.t, n.js, "full", 2)
-	n.commitReleaseTransaction()
 }
 
-func (n *node) commitReleaseTransaction() {
-	c := n.connect()
-	c.SendCommand("BEGIN", "transaction", "t")
-	c.Publish("/queue/full", "committed", "transaction", "t")
-	c.Publish("/queue/free", "committed", "transaction", "t")
-	c.SendWithReceipt("COMMIT", "transaction", "t", "x-dedup-id", "t")
+// storeReleaseTransaction commits a transaction that waits for room, so its redo record stays. It returns a copy of the
+// data directory dir as after a power cut: the ack is only in the record, and one message only in the journal.
+func (n *node) storeReleaseTransaction(dir string) (afterPowerCut string) {
+	copyData := func() string {
+		time.Sleep(2 * time.Second) // Held acks reach the files.
+		synctest.Wait()
+		target := n.t.TempDir()
+		must(n.t, os.CopyFS(target, os.DirFS(dir)))
+		return target
+	}
+	n.send("/queue/full", "first", "second", "third")
+	rig.LimitMessages(n.t, n.js, "full", 3)
+	n.send("/queue/journal", "synced")
+	n.send("/queue/input", "acked")
+	c := n.consume("/", "/queue/input")
+	ack, before := rig.Frame("ACK", "id", c.ExpectMessage("acked").Get("ack")), copyData()
+	commitReleaseTransaction(c, ack)
+	n.send("/queue/journal", "journaled")
+	after := copyData()
+	for _, stream := range []string{rig.QueueStream("input"), rig.QueueStream("journal")} {
+		must(n.t, os.RemoveAll(natstest.StreamDir(after, stream)))
+		must(n.t, os.Rename(natstest.StreamDir(before, stream), natstest.StreamDir(after, stream)))
+	}
+	return after
+}
+
+func commitReleaseTransaction(c *rig.Client, acks ...stompclient.Frame) {
+	commit(c, []string{"x-dedup-id", "t"}, append(acks, rig.Send("/queue/free", "committed"),
+		rig.Send("/queue/full", "committed"), rig.Send("/queue/full", "scheduled", "x-delay", "75000"))...)
 }
 
 // expectReleaseData consumes all data. wantRedelivered is the redelivered header of a message that no client has seen.
@@ -170,6 +209,8 @@ func (n *node) expectReleaseData(wantRedelivered string) {
 	n.connect().PublishWithReceipt("/queue/orders/eu", "duplicate", "x-dedup-id", "1")
 	later := n.consume("/", "/queue/later")
 	n.expectOnly(later)
+	postponed := n.consume("/", "/topic/postponed", "activemq.subscriptionName", "postponed")
+	n.expectOnly(n.consume("/", "/queue/journal"), "synced", "journaled")
 	n.expectOnly(n.consume("/", "/queue/inbox.ann"), "session")
 	orders := n.expectOnly(n.consume("/", "/queue/orders/eu"), "unacked", "\x00\xff")
 	n.expectHeaders(orders[0], "redelivered", "true")
@@ -178,8 +219,11 @@ func (n *node) expectReleaseData(wantRedelivered string) {
 	n.expectHeaders(n.expectOnly(n.consume("/", "/queue/dlq/orders/eu"), "rejected")[0], "x-dead-letter-from", "/queue/orders/eu")
 	n.expectHeaders(n.expectOnly(n.consume("/", "/queue/dispatched"), "high", "low")[1], "JMSXGroupID", "g")
 
-	n.expectOnly(n.consume("/", "/queue/full"), "first", "second", "committed")
-	n.commitReleaseTransaction() // This is a duplicate.
+	full := n.consume("/", "/queue/full")
+	n.expectOnly(full, "first", "second", "third", "committed")
+	input := n.consume("/", "/queue/input")
+	n.expectOnly(input)
+	commitReleaseTransaction(input) // This is a duplicate.
 	n.expectOnly(n.consume("/", "/queue/free"), "committed")
 
 	n.connect().ExpectRefusal(rig.Send("/queue/limited", "more"), "full")
@@ -203,6 +247,8 @@ func (n *node) expectReleaseData(wantRedelivered string) {
 
 	time.Sleep(time.Minute)
 	n.expectOnly(later, "delayed", "expired")
+	n.expectOnly(full, "scheduled")
+	n.expectOnly(postponed, "nacked")
 	n.expectNoWarnings()
 }
 

@@ -26,7 +26,7 @@ var (
 	// unsupportedMarkup matches other comments, and the other ways to write a code block in Markdown.
 	unsupportedMarkup = regexp.MustCompile("<!--|```|~~~|<pre|^(    |\t)")
 	// fileNameComment captures the file name in the first line of a program.
-	fileNameComment = regexp.MustCompile(`^(?:#|<!--) (\w+\.\w+)(?: -->)?\n`)
+	fileNameComment = regexp.MustCompile(`^(?:#|//|<!--) (\w+\.\w+)(?: -->)?\n`)
 	goCommand       = regexp.MustCompile(`(?m)^go `)
 )
 
@@ -55,7 +55,7 @@ func parseTutorial(page string) ([]tutorialStep, error) {
 				continue
 			case language == "sh" || language == "text":
 				step.kind = language
-			case (language == "python" || language == "html") && fileName != nil:
+			case (language == "python" || language == "mjs" || language == "html") && fileName != nil:
 				step.kind, step.fileName = "file", fileName[1]
 			default:
 				return nil, fmt.Errorf("line %d: cannot run this %q block, see TestTutorials", step.line, language)

@@ -1,7 +1,6 @@
 package interop_test
 
 import (
-	"encoding/json"
 	"fmt"
 	"io"
 	"os/exec"
@@ -11,7 +10,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/natstomp/natstomp/test/fixture/natstest"
 	"github.com/natstomp/natstomp/test/fixture/poll"
 	"github.com/natstomp/natstomp/test/fixture/rig"
 )
@@ -161,7 +159,7 @@ func outputPattern(shown string) *regexp.Regexp {
 		if line == "..." {
 			pattern += `(.*\n)*`
 		} else {
-			pattern += strings.ReplaceAll(regexp.QuoteMeta(line), "12:00:00", `\d\d:\d\d:\d\d`) + `\n`
+			pattern += regexp.QuoteMeta(line) + `\n`
 		}
 	}
 	return regexp.MustCompile(pattern + `\z`)
@@ -183,25 +181,6 @@ func nonBlankLines(text string) []string {
 	return lines
 }
 
-// waitForNATSSubscription waits until a client of the NATS server has subscribed to subject.
-func waitForNATSSubscription(t *testing.T, natsURL, subject string) {
-	t.Helper()
-	conn, _ := natstest.Connect(t, natsURL)
-	defer conn.Close()
-	request := fmt.Appendf(nil, `{"subscriptions":true,"filter_subject":%q}`, subject)
-	poll.True(t, "a NATS client subscribes to "+subject, func() bool {
-		reply, err := conn.Request("$SYS.REQ.ACCOUNT.PING.CONNZ", request, poll.Timeout)
-		if err != nil {
-			t.Fatal(err)
-		}
-		var response struct{ Data struct{ Connections []any } }
-		if err := json.Unmarshal(reply.Data, &response); err != nil {
-			t.Fatal(err)
-		}
-		return len(response.Data.Connections) > 0
-	})
-}
-
 // TestTutorialOutputPattern checks which differences between a text block and the real output TestTutorials accepts.
 func TestTutorialOutputPattern(t *testing.T) {
 	for _, test := range []struct {
@@ -209,7 +188,6 @@ func TestTutorialOutputPattern(t *testing.T) {
 		wantMatch     bool
 	}{
 		{"a\nb\n", "a \n\nb", true},
-		{"12:00:00 a\n", "23:59:01 a\n", true},
 		{"...\nb\n...\n", "a\nb\n", true},
 		{"", "a\n", false},
 		{"a\n", "", false},

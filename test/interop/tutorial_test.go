@@ -24,7 +24,8 @@ const repositoryRoot = "../.."
 //
 // The language of a fenced code block determines what the test does with the block:
 //
-//	python, html  Saves the block. The first line must be a comment that contains only the file name.
+//	python, mjs,  Saves the block. The first line must be a comment that contains only the file name.
+//	html
 //	sh            Runs the commands with bash and waits until they succeed. Commands that name ./cmd/natstomp run in
 //	              the repository root. "natstomp serve" runs in the background, and the test waits for "ready".
 //	              "make test" is not run, because CI runs it. The test checks only that the target exists.
@@ -43,9 +44,8 @@ const repositoryRoot = "../.."
 // Comments that start with "begin" or "end" enclose generated text and are ignored. Any other code block or comment
 // fails the test, so a page cannot contain an untested example.
 //
-// A page must show everything that its commands print to stdout and stderr. The exceptions are the server and the
-// installation commands (npm and "go install"). In a text block, a line that contains only "..." matches any number of
-// lines, and "12:00:00" matches any time of day. Blank lines and trailing spaces are ignored.
+// A page must show everything that its commands print to stdout and stderr. The exceptions are the server and npm. In a
+// text block, a line that contains only "..." matches any number of lines. Blank lines and trailing spaces are ignored.
 func TestTutorials(t *testing.T) {
 	pages, err := filepath.Glob(filepath.Join(repositoryRoot, "docs/getting-started/*.md"))
 	if err != nil || len(pages) == 0 {
@@ -87,12 +87,10 @@ func TestTutorials(t *testing.T) {
 
 var (
 	serveCommand   = regexp.MustCompile(`^(go run \./cmd/|\w+=\S+ )?natstomp serve\b`)
-	installCommand = regexp.MustCompile(`^(npm|go install) `)
+	installCommand = regexp.MustCompile(`^npm `)
 	loginSetting   = regexp.MustCompile(`(?m)^auth:|--auth-mode`)
 	// optionalProgram matches the programs that only some pages need.
 	optionalProgram = regexp.MustCompile(`\b(npm|openssl|curl)\b|/usr/sbin/slapd`)
-	// natsSubLine captures the subject in the first line that "nats sub" prints.
-	natsSubLine = regexp.MustCompile(`Subscribing on (\S+)`)
 )
 
 // A tutorialRunner runs the steps of one page.
@@ -124,7 +122,7 @@ func newTutorialRunner(t *testing.T) *tutorialRunner {
 		}
 	}
 
-	pagePorts := []string{"61613", "15674", "8161", "4222", "4223", "8000", "6360"}
+	pagePorts := []string{"61613", "15674", "8161", "4222", "4223", "8000", "6360", "61614", "6222"}
 	var portPairs []string
 	for i, port := range testnet.FreePorts(t, len(pagePorts)) {
 		portPairs = append(portPairs, pagePorts[i], strconv.Itoa(port))
@@ -141,7 +139,6 @@ func newTutorialRunner(t *testing.T) *tutorialRunner {
 		r.ports.Replace("NATSTOMP_LISTENERS_ADMIN_ADDRESS=127.0.0.1:8161"),
 		r.ports.Replace("NATSTOMP_NATS_EMBEDDED_LISTEN=127.0.0.1:4222"),
 		r.ports.Replace("NATSTOMP_URL=tcp://127.0.0.1:61613"),
-		r.ports.Replace("NATS_URL=nats://127.0.0.1:4222"),
 		"NATSTOMP_NATS_EMBEDDED_STORE_DIR="+filepath.Join(r.dir, "natstomp-data"),
 		"PYTHONUNBUFFERED=1", // Python would otherwise buffer its output, because stdout is a pipe.
 		"npm_config_prefer_offline=true", "npm_config_audit=false", "npm_config_update_notifier=false")
@@ -159,10 +156,6 @@ func (r *tutorialRunner) run(step tutorialStep) {
 		r.runCommands(step.terminal, text)
 	case "text":
 		r.selectTerminal(step.terminal).expect(t, text)
-		// "nats sub" prints this line before it subscribes, so the next step could publish too early.
-		if match := natsSubLine.FindStringSubmatch(text); match != nil {
-			waitForNATSSubscription(t, r.ports.Replace("nats://127.0.0.1:4222"), match[1])
-		}
 	case "browser":
 		r.openBrowser(step.terminal, text)
 	case "type":
@@ -195,8 +188,7 @@ func (r *tutorialRunner) runCommands(name, commands string) {
 		if config, _ := os.ReadFile(filepath.Join(r.dir, "natstomp.yaml")); loginSetting.MatchString(commands + string(config)) {
 			commands = "unset NATSTOMP_NATS_EMBEDDED_LISTEN\n" + commands
 		}
-		// NATS_URL is meant for the nats command. It would make natstomp use an external NATS server.
-		term := r.start(name, dir, "env", "--unset=NATS_URL", "bash", "-ec", commands)
+		term := r.start(name, dir, "bash", "-ec", commands)
 		term.waitForFirstOutput(t) // "go run" builds the program first.
 		term.expect(t, "...\nready\n...")
 		return

@@ -125,21 +125,18 @@ func TestHighAvailabilityGuides(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	run := func(dir string, env []string, args ...string) {
+	run := func(dir string, args ...string) {
 		cmd := exec.Command(args[0], args[1:]...)
-		cmd.Dir, cmd.Env = dir, append(os.Environ(), env...)
+		cmd.Dir = dir
 		if out, err := cmd.CombinedOutput(); err != nil {
 			t.Errorf("%s: %v\n%s", cmd, err, out)
 		}
 	}
-	dir := writeGuideFiles(t, "high-availability.md")
-	run(dir, nil, "haproxy", "-c", "-f", "haproxy.cfg")
-	run(dir, []string{"NATSTOMP_CLUSTER_TOKEN_FILE=cluster-token"}, binary, "check-config", "natstomp.yaml")
-	run(writeGuideFiles(t, "external-nats.md"), nil, binary, "check-config", "natstomp.yaml")
+	run(writeGuideFiles(t, "high-availability.md"), "haproxy", "-c", "-f", "haproxy.cfg")
+	run(writeGuideFiles(t, "external-nats.md"), binary, "check-config", "natstomp.yaml")
 }
 
-// writeGuideFiles writes the named code blocks of a guide, and the files that they refer to, into a new directory. That
-// directory stands in for /etc/natstomp.
+// writeGuideFiles writes the named code blocks of a guide, and the files that they refer to, into a new directory.
 func writeGuideFiles(t *testing.T, guide string) (dir string) {
 	t.Helper()
 	page, err := os.ReadFile("../../../docs/guides/" + guide)
@@ -148,12 +145,11 @@ func writeGuideFiles(t *testing.T, guide string) (dir string) {
 	}
 	dir = t.TempDir()
 	files := map[string]string{
-		"users.txt":     "bob:$2a$10$PCbL4hkaMus9C4FFMD/1ceaLoESMUhw1KKWsEUwYWdMtw4sKA5Fru\n",
-		"policy.csv":    "p, *, *, >, *, allow\n",
-		"cluster-token": "the-token-of-this-test\n",
+		"users.txt":  "bob:$2a$10$PCbL4hkaMus9C4FFMD/1ceaLoESMUhw1KKWsEUwYWdMtw4sKA5Fru\n",
+		"policy.csv": "p, *, *, >, *, allow\n",
 	}
 	for _, m := range regexp.MustCompile("(?ms)^```[a-z]+ (\\S+)\n(.*?)^```$").FindAllStringSubmatch(string(page), -1) {
-		files[m[1]] = strings.ReplaceAll(m[2], "/etc/natstomp", dir)
+		files[m[1]] = m[2]
 	}
 	for name, text := range files {
 		if err := os.WriteFile(filepath.Join(dir, name), []byte(text), 0o600); err != nil {

@@ -4,6 +4,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"runtime"
 	"slices"
 	"strings"
@@ -16,13 +17,14 @@ import (
 
 // TestDist runs "make dist" for this machine's platform. It checks the checksums and the contents of the archive and
 // the Debian package, and that the packaged binary delivers a message with the packaged configuration. If helm is
-// installed, it also checks the chart.
+// installed, it also checks the chart. The installation guide must name the files of the changelog's newest version.
 func TestDist(t *testing.T) {
 	// This test is slow, because it compiles nfpm and recompiles all dependencies with the release flags.
 	tier.Long(t)
 	if _, err := exec.LookPath("dpkg-deb"); err != nil || runtime.GOOS != "linux" {
 		tier.SkipMissing(t, "dpkg-deb on Linux")
 	}
+	version := regexp.MustCompile(`(?m)^## (\d\S+)`).FindStringSubmatch(readFile(t, "CHANGELOG.md"))[1]
 	dir := t.TempDir()
 	run := func(workDir string, args ...string) string {
 		t.Helper()
@@ -55,8 +57,14 @@ func TestDist(t *testing.T) {
 	if got := run(dir, "dpkg-deb", "--field", deb, "Version"); got != "1.2.3~rc.1\n" {
 		t.Errorf("got the package version %q", got)
 	}
-	run(dir, "tar", "-xzf", archiveDir+".tar.gz")
-	run(dir, "dpkg-deb", "--extract", deb, ".")
+	// The installation guide's commands download and unpack both files.
+	dist, guide := dir, shell{t: t}
+	dir = t.TempDir()
+	commands := guide.guideCode(installGuide, "tar -xzf") + "\n" + guide.guideCode(installGuide, "apt install")
+	commands = strings.NewReplacer("https://github.com/natstomp/natstomp/releases/download/v"+version, "file://"+dist,
+		version, "1.2.3-rc.1", "amd64", runtime.GOARCH, "sudo install", "install", "/usr/local/bin/", ".",
+		"sudo apt install", "dpkg-deb --extract").Replace(commands)
+	run(dir, "bash", "-ec", commands+" .")
 	for file, want := range map[string]string{
 		archiveDir + "/THIRD_PARTY_LICENSES":                "==== github.com/nats-io/nats-server/v2 ====",
 		archiveDir + "/completions/natstomp.ps1":            "Register-ArgumentCompleter",
@@ -70,7 +78,7 @@ func TestDist(t *testing.T) {
 		}
 	}
 	packagedBinary := filepath.Join(dir, "usr", "bin", "natstomp")
-	for _, binary := range []string{packagedBinary, filepath.Join(dir, archiveDir, "natstomp")} {
+	for _, binary := range []string{packagedBinary, filepath.Join(dir, "natstomp")} {
 		if got := run(dir, binary, "version"); !strings.Contains(got, " 1.2.3-rc.1\n") {
 			t.Errorf("%s printed the version\n%s", binary, got)
 		}

@@ -31,8 +31,8 @@ func extractShellBlocks(t *testing.T, docPath string) []string {
 	return blocks
 }
 
-// TestDocsCommands checks that the natstomp commands in the client guide work. It installs natstomp with the command
-// that the tutorials give as a prerequisite.
+// TestDocsCommands checks that the natstomp commands in the client guide work. It installs natstomp with
+// "go install".
 func TestDocsCommands(t *testing.T) {
 	t.Parallel()
 	blocks := extractShellBlocks(t, clientsDocPath)

@@ -11,6 +11,7 @@ from mkdocs.structure.files import File
 from mkdocs.utils import get_relative_url
 
 ROOT = Path(__file__).resolve().parents[2]
+MAINTAINER_PAGES = {"architecture.md", "nats-server.md"}  # Users should not find these in a search.
 search_rows = []
 
 
@@ -55,7 +56,23 @@ def indent_lists(markdown):
     return re.sub(r"(?m)^```(?s:.*?)^```$|^(?P<marker>[-*] |\d+\. )(?P<body>.*(?:\n+ .*)*)", indent, markdown)
 
 
+def home_page(index):
+    """Gives docs/README.md the introduction and the known limits of the repository's README."""
+    def link_from_docs(link):
+        path = "README.md" + link[0] if link[0].startswith("#") else link[0]
+        return posixpath.relpath(path, "docs")
+
+    readme = re.sub(r"(?<=\]\()[^):]+(?=\))", link_from_docs, (ROOT / "README.md").read_text(encoding="utf-8"))
+    sections = re.split(r"(?m)^(?=## )", readme)
+    [limits] = (section for section in sections if section.startswith("## Status and known limits"))
+    return sections[0] + index[index.index("To try it,"):].replace("## Tutorials", limits + "## Tutorials")
+
+
 def on_page_markdown(markdown, page, config, files):
+    if page.is_homepage:
+        markdown = home_page(markdown)
+    if page.file.src_uri in MAINTAINER_PAGES:
+        page.meta["search"] = {"exclude": True}
     directory = posixpath.dirname(page.file.src_uri)
     markdown = re.sub(r"(?<=\]\()\.\./[^)]*", lambda link: link_target(link[0], directory, config), markdown)
     markdown = re.sub(r"(?m)^( *```\w+) (\S+)$", r'\1 title="\2"', markdown)
@@ -73,7 +90,8 @@ def on_page_content(html, page, config, files):
         return row[0].replace("<tr>", f'<tr id="{anchor}">')
 
     html = re.sub(r"<td>.*", lambda cell: cell[0].replace(r"\|", "|"), html)  # GitHub unescapes this in code too.
-    if page.file.name != "compatibility":  # Its many rows for each header would hide the page that explains the header.
+    # The many rows of compatibility.md for each header would hide the page that explains the header.
+    if page.file.src_uri not in MAINTAINER_PAGES | {"reference/compatibility.md"}:
         html = re.sub(r"(?s)<tr>\s*<td>(?:<strong>)?(<code>.*?)</td>(.*?)</tr>", add_row, html)
     if 'class="mermaid"' in html:  # The theme would otherwise load Mermaid from a CDN.
         html += f'<script src="{get_relative_url("mermaid.tiny.js", page.url)}"></script>'

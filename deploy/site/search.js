@@ -2,12 +2,14 @@
 const [SETUP, READY, QUERY, RESULT] = [0, 1, 2, 3];
 let sections;
 
-// normalize drops punctuation and common word endings, and puts a space around each word.
+// normalize unifies spellings, drops punctuation and common word endings, and puts a space around each word.
 function normalize(text) {
   const words =
     text
       .toLowerCase()
       .replaceAll("heart-beat", "heartbeat")
+      .replaceAll("maximum", "max")
+      .replaceAll("dotnet", "net")
       .match(/[a-z0-9]+/g) ?? [];
   return ` ${words.map((word) => word.replace(/(?<=...)(ings?|ie[sd]|e[sd]?|y|(?<!s)s)$/, "")).join(" ")} `;
 }

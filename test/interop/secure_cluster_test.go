@@ -10,10 +10,14 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+	"time"
 
 	"github.com/natstomp/natstomp/test/fixture/poll"
 	"github.com/natstomp/natstomp/test/fixture/tier"
 )
+
+// failoverDelay covers an election with several tied votes, and the redelivery of the killed node's messages.
+const failoverDelay = 30 * time.Second
 
 // TestSecureClusterGuide follows the guide to a secured cluster, with free ports. It kills the first node while the
 // guide's clients use it. Both clients must continue on another node, and the worker must get every confirmed order.
@@ -123,7 +127,7 @@ func checkFailover(r *tutorialRunner, kill tutorialStep) {
 
 func waitForPattern(t *testing.T, term *terminal, pattern string) {
 	t.Helper()
-	if !term.waitForOutput(poll.Timeout, regexp.MustCompile(pattern)) {
+	if !term.waitForOutput(failoverDelay+poll.Timeout, regexp.MustCompile(pattern)) {
 		t.Fatalf("%s\nprinted no match for %s:\n%s", term, pattern, &term.output)
 	}
 }

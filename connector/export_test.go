@@ -66,3 +66,6 @@ func (s *Server) FireExpiryTimersWithRemaining(remainingLifetime time.Duration) 
 		c.FireExpiryTimer(remainingLifetime)
 	}
 }
+
+// LeakMemory reserves size bytes of the memory budget, and never releases them.
+func (s *Server) LeakMemory(size int) { s.env.MemoryBudget.Add(size) }

@@ -295,8 +295,24 @@ func (s *Server) stop(ctx context.Context) error {
 	s.deleteOverflowFiles()
 	s.env.Metrics.Unregister()
 	err = errors.Join(err, s.stopBridge(ctx))
+	s.logLeaks()
 	s.flushLogs()
 	return err
+}
+
+// logLeaks logs each limited resource that a stopped Server has not released. The test fixtures look for this record.
+func (s *Server) logLeaks() {
+	accounts := s.bridge.Streams.Accounts()
+	accounts["memory_budget"], accounts["dispatch_memory"] = s.env.MemoryBudget.ReservedBytes(), s.bridge.Dispatch.Stats().Bytes
+	accounts["connections"] = s.sessions.ClientCount()
+	if s.memoryLimitGuard != nil {
+		accounts["large_unacked_bytes"] = s.memoryLimitGuard.LargeUnackedBytes()
+	}
+	for account, amount := range accounts {
+		if amount != 0 {
+			s.log.Error("found a leak at shutdown; please report this bug", "account", account, "amount", amount)
+		}
+	}
 }
 
 // waitForGoroutines waits for the Server's goroutines to exit and stops the log limiters. The sessions and listeners

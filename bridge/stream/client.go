@@ -308,3 +308,18 @@ type Stats struct {
 func (c *Client) Stats() Stats {
 	return Stats{PullRequests: c.pullRequestCount.Load(), ExpiredMessages: c.expiredMessageCount.Load(), PublishRetries: c.publishRetryCount.Load(), LostStreams: c.lostStreamCount.Load(), DroppedMessages: c.droppedMessageCount.Load()}
 }
+
+// Accounts returns how much of each limited resource is in use. Call it after Stop, when anything but 0 is a leak.
+func (c *Client) Accounts() map[string]int {
+	accounts := map[string]int{"large_pulls": len(c.largePullSemaphore), "rotations": len(c.rotations.lines), "moves": int(c.pendingMoveCount.Load())}
+	for _, st := range c.KnownStreams() {
+		accounts["abandoned_pulls"] += len(st.abandonedPulls.counts)
+		accounts["batches"] += len(st.batchSemaphore) + len(st.fastBatchSemaphore)
+		st.PublishWindow.mu.Lock()
+		accounts["window_messages"] += st.PublishWindow.messagesInFlight
+		accounts["window_bytes"] += st.PublishWindow.bytesInFlight
+		accounts["window_subscriptions"] += st.PublishWindow.numSubscriptions
+		st.PublishWindow.mu.Unlock()
+	}
+	return accounts
+}

@@ -21,6 +21,7 @@ import (
 	"github.com/natstomp/natstomp/test/fixture/natstest"
 	"github.com/natstomp/natstomp/test/fixture/poll"
 	"github.com/natstomp/natstomp/test/fixture/rig"
+	"github.com/natstomp/natstomp/test/fixture/testserver"
 	"github.com/natstomp/natstomp/test/fixture/tier"
 )
 
@@ -195,6 +196,9 @@ func (s *scenario) stop() {
 	if s.server != nil {
 		rig.Shutdown(s.t, s.server)
 		s.server = nil
+		if err := testserver.FindLeaks(s.log.String()); err != nil {
+			s.t.Error(err)
+		}
 	}
 	s.dropConsumers()
 }

@@ -22,6 +22,9 @@ func (g *Guard) CountLarge(size, sign int) int {
 	return sign * size
 }
 
+// LargeUnackedBytes returns the total that CountLarge keeps. g must not be nil.
+func (g *Guard) LargeUnackedBytes() int { return int(g.largeUnackedBytes.Load()) }
+
 // MustWaitForAck reports whether a subscription with largeBytes of unacked large messages may take no further message.
 func (g *Guard) MustWaitForAck(largeBytes int) bool {
 	return g != nil && largeBytes > int(g.cfg.Limit/largeUnackedDivisor) && g.hasManyUnacked() &&
